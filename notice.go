@@ -10,7 +10,7 @@ import (
 
 // notice tells of something that somebody should mend, as an event and in the log. It does not block.
 func (t *target) notice(op Op, err error) {
-	t.c.tasks.run(func() {
+	t.c.tasks.Go(func() {
 		(&story{t, context.Background()}).tell(Event{Op: op, Err: err})
 		t.c.opts.log().Warn("pawl: "+string(op), "lock", t.name, "err", err)
 	})
@@ -22,7 +22,7 @@ const maxTold = 1000
 // once is notice for what is told once and not each time that it happens.
 func (t *target) once(op Op, err error) {
 	c, what := t.c.core, t.name+": "+err.Error()
-	c.tasks.run(func() {
+	c.tasks.Go(func() {
 		c.mu.Lock()
 		defer c.mu.Unlock()
 		if _, ok := c.told[what]; ok {

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/task"
 )
 
 // Plan says when a job is due. The schedules of robfig/cron are Plans.
@@ -73,7 +74,7 @@ func (s *Schedule) Run(ctx context.Context, fn func(context.Context) error) erro
 		tick = time.Now().UTC().Truncate(time.Duration(e)) // the period that has begun, unless another node has run it
 	}
 	for !tick.IsZero() {
-		if wait := time.Until(tick) + rand.N(s.opts.Jitter+1); !until(ctx, wait) {
+		if wait := time.Until(tick) + rand.N(s.opts.Jitter+1); !task.Sleep(ctx, wait) {
 			return context.Cause(ctx)
 		}
 		if err := s.run(ctx, tick, fn); err != nil {
@@ -93,21 +94,6 @@ func (s *Schedule) Run(ctx context.Context, fn func(context.Context) error) erro
 	return nil
 }
 
-// until waits for d, exactly; false when ctx ended first.
-func until(ctx context.Context, d time.Duration) bool {
-	if d <= 0 {
-		return ctx.Err() == nil
-	}
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-ctx.Done():
-		return false
-	case <-t.C:
-		return true
-	}
-}
-
 // run sees to it that one tick is run by somebody. An error ends the schedule.
 func (s *Schedule) run(ctx context.Context, tick time.Time, fn func(context.Context) error) error {
 	for pause := minPause; ; pause = min(2*pause, maxPause) {
@@ -121,7 +107,7 @@ func (s *Schedule) run(ctx context.Context, tick time.Time, fn func(context.Cont
 			return context.Cause(ctx)
 		case final(err):
 			return err
-		case !errors.Is(err, ErrHeld) && !sleep(ctx, pause):
+		case !errors.Is(err, ErrHeld) && !task.Sleep(ctx, task.Jitter(pause)):
 			return context.Cause(ctx)
 		}
 		if next := s.plan.Next(tick); !next.IsZero() && time.Now().After(next) {

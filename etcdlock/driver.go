@@ -1,9 +1,8 @@
 package etcdlock
 
 import (
+	"cmp"
 	"context"
-	"errors"
-	"fmt"
 	"slices"
 	"strings"
 	"sync"
@@ -14,6 +13,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/task"
 )
 
 // Options change how a Driver uses its cluster. The zero value, like nil, is the default.
@@ -34,21 +34,16 @@ type Options struct {
 // use.
 type Driver struct {
 	client  *clientv3.Client
-	own     bool  // Open made the client
-	bad     error // a bad option, returned by every call
+	own     bool // Open made the client
 	opts    Options
 	kv      pb.KVClient
 	leases  pb.LeaseClient
 	beats   chan beatStream // idle ones
 	watches *watches
 	cluster atomic.Uint64 // the ID of the first cluster that answered
-
-	life context.Context // ends with Close
-	end  context.CancelCauseFunc
-	wg   sync.WaitGroup
+	life    *task.Life
 
 	mu     sync.Mutex
-	closed bool
 	places map[string]*place  // by hold ID: all that have a lease
 	spare  map[int64][]*lease // without a key, by the seconds they were asked for; the last was used last
 }
@@ -67,16 +62,16 @@ var (
 func New(client *clientv3.Client, opts *Options) *Driver {
 	d := &Driver{client: client, beats: make(chan beatStream, 4),
 		places: map[string]*place{}, spare: map[int64][]*lease{}}
-	d.life, d.end = context.WithCancelCause(clientv3.WithRequireLeader(context.Background()))
+	d.life = task.NewLife(clientv3.WithRequireLeader(context.Background()))
 	if opts != nil {
 		d.opts = *opts
 	}
 	switch {
 	case client == nil || client.ActiveConnection() == nil:
-		d.bad = invalid("the client is nil or was not made by clientv3.New")
+		d.life.Bad = invalid("the client is nil or was not made by clientv3.New")
 		return d
 	case len(d.opts.Prefix) > 1024:
-		d.bad = invalid("Options.Prefix has %d bytes, at most 1024 are allowed", len(d.opts.Prefix))
+		d.life.Bad = invalid("Options.Prefix has %d bytes, at most 1024 are allowed", len(d.opts.Prefix))
 	}
 	d.kv, d.leases = clientv3.RetryKVClient(client), clientv3.RetryLeaseClient(client)
 	d.watches = &watches{d: d, client: pb.NewWatchClient(client.ActiveConnection()), kick: make(chan struct{}, 1),
@@ -88,16 +83,13 @@ func New(client *clientv3.Client, opts *Options) *Driver {
 // lease. Close waits for what is under way, which it cuts short; it takes at most about a second when the cluster does
 // not answer.
 func (d *Driver) Close() error {
-	d.mu.Lock()
-	if d.closed {
-		d.mu.Unlock()
+	if !d.life.End() {
 		return nil
 	}
-	d.closed = true
+	d.mu.Lock()
 	spare := d.spare
 	d.spare = map[int64][]*lease{}
 	d.mu.Unlock()
-	d.end(errClosed)
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(d.life), time.Second)
 	defer cancel()
 	var revoking sync.WaitGroup
@@ -107,7 +99,7 @@ func (d *Driver) Close() error {
 		}
 	}
 	revoking.Wait()
-	d.wg.Wait()
+	d.life.Wait()
 	if d.own {
 		d.client.Close()
 	}
@@ -117,7 +109,7 @@ func (d *Driver) Close() error {
 // Store names the members that the client was given, in order, and the prefix. Processes that were given different
 // members of one cluster name it differently.
 func (d *Driver) Store() string {
-	if d.bad != nil {
+	if d.life.Bad != nil {
 		return "etcd"
 	}
 	var hosts []string
@@ -131,47 +123,10 @@ func (d *Driver) Store() string {
 	return "etcd " + strings.Join(slices.Compact(hosts), ",") + " " + d.opts.Prefix
 }
 
-// run starts f in a goroutine that Close waits for. It returns false, and does nothing, once the driver is closed.
-func (d *Driver) run(f func()) bool {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	if d.closed {
-		return false
-	}
-	d.wg.Go(f)
-	return true
-}
-
-// usable returns why the driver cannot be used.
-func (d *Driver) usable() error {
-	if d.bad != nil {
-		return d.bad
-	}
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	if d.closed {
-		return errClosed
-	}
-	return nil
-}
-
 // Enter makes a place. It does no I/O.
 func (d *Driver) Enter(ctx context.Context, r driver.Request) (driver.Place, error) {
-	if err := d.usable(); err != nil {
+	if err := cmp.Or(d.life.Ready(ctx), r.Check()); err != nil {
 		return nil, err
-	}
-	if err := check(r.Hold); err != nil {
-		return nil, err
-	}
-	switch {
-	case r.Kind == driver.Permits && (r.Permits < 1 || r.Permits > r.Limit):
-		return nil, invalid("%d of %d permits can never be had", r.Permits, r.Limit)
-	case r.Kind != driver.Permits && r.Permits != 1:
-		return nil, invalid("a hold of kind %s has 1 permit, not %d", r.Kind, r.Permits)
-	case r.TTL < time.Millisecond:
-		return nil, invalid("a TTL is at least a millisecond, not %v", r.TTL)
-	case r.Notify == nil:
-		return nil, invalid("a request needs a Notify")
 	}
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -179,21 +134,6 @@ func (d *Driver) Enter(ctx context.Context, r driver.Request) (driver.Place, err
 		return p, nil
 	}
 	return newPlace(d, r), nil
-}
-
-// check refuses what cannot be in this store.
-func check(h driver.Hold) error {
-	switch {
-	case h.Kind < driver.Exclusive || h.Kind > driver.Once:
-		return fmt.Errorf("etcdlock: kind %d: %w", h.Kind, errors.ErrUnsupported)
-	case len(h.Name) < 1 || len(h.Name) > 4096:
-		return invalid("a name has 1 to 4096 bytes, not %d", len(h.Name))
-	case !goodID(h.ID):
-		return invalid("a hold's ID is \"<uuid>:<number>\", not %q", h.ID)
-	case seconds(h.TTL) > maxSeconds:
-		return invalid("etcd has no leases of more than %d seconds", int64(maxSeconds))
-	}
-	return nil
 }
 
 func (d *Driver) base(name string) string { return d.opts.Prefix + name }

@@ -17,8 +17,8 @@ var _ driver.Examiner = (*Driver)(nil)
 // Examine is driver.Examiner. With logins turned on, only root may ask for alarms.
 func (d *Driver) Examine(ctx context.Context, _ time.Duration) []driver.Finding {
 	var l checkup.List
-	if d.bad != nil {
-		l.Fail("options", "correct them", "%v", d.bad)
+	if d.life.Bad != nil {
+		l.Fail("options", "correct them", "%v", d.life.Bad)
 		return l
 	}
 	d.examineMembers(ctx, &l)

@@ -6,13 +6,13 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 	"sync"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/task"
 )
 
 // watchAfter is how old a hold must be before its key is watched, so that a steal is told at once. Shorter ones do
@@ -39,8 +39,8 @@ func (p *place) granted(ctx context.Context, rev int64, span int) (driver.Grant,
 	}
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if d.closed {
-		return driver.Grant{}, fmt.Errorf("etcdlock: %w", driver.ErrClosed)
+	if d.life.Err() != nil {
+		return driver.Grant{}, task.ErrCut
 	}
 	if !p.held { // else it is the same request again
 		p.idle()
@@ -57,7 +57,7 @@ func (p *place) watchOwn() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if key, rev := p.key, p.rev; p.held && p.watch == nil {
-		p.watch = d.watches.add(key, "", false, func() { d.run(func() { p.verify(key, rev) }) })
+		p.watch = d.watches.add(key, "", false, func() { d.life.Go(func() { p.verify(key, rev) }) })
 	}
 }
 
@@ -81,7 +81,7 @@ func (p *place) lost(rev int64) {
 		if l := p.clear(); l != nil {
 			p.d.retire(l)
 		}
-		p.tell(driver.Lost)
+		p.news.Tell(driver.Lost)
 	}
 }
 
@@ -96,10 +96,8 @@ type hold struct {
 
 // find finds a hold: among those of this driver, else in the store.
 func (d *Driver) find(ctx context.Context, h driver.Hold) (hold, error) {
-	if !strings.HasPrefix(h.ID, strangeID) {
-		if err := check(h); err != nil {
-			return hold{}, err
-		}
+	if err := d.life.Ready(ctx); err != nil {
+		return hold{}, err
 	}
 	d.mu.Lock()
 	p := d.places[h.ID]
@@ -135,11 +133,7 @@ func (d *Driver) Renew(ctx context.Context, hs []driver.Hold) []error {
 	begun := driver.Now()
 	alike := map[time.Duration][]renewal{}
 	for i, h := range hs {
-		x, err := hold{}, d.usable()
-		if err == nil {
-			x, err = d.find(ctx, h)
-		}
-		switch {
+		switch x, err := d.find(ctx, h); {
 		case err != nil:
 			errs[i] = err
 		case x.p == nil:
@@ -261,7 +255,7 @@ func (d *Driver) expire(h hold, renewed driver.Instant) {
 	if !over {
 		return
 	}
-	d.run(func() {
+	d.life.Go(func() {
 		ctx, stop := d.bound(d.life, minLimit)
 		defer stop()
 		if _, err := d.finish(ctx, h, driver.End{}); err != nil {
@@ -274,9 +268,6 @@ func (d *Driver) expire(h hold, renewed driver.Instant) {
 
 // Release ends exactly h, whoever has it.
 func (d *Driver) Release(ctx context.Context, h driver.Hold, end driver.End) error {
-	if err := d.usable(); err != nil {
-		return err
-	}
 	ctx, stop := d.bound(ctx, h.TTL)
 	defer stop()
 	x, err := d.find(ctx, h)
@@ -351,7 +342,7 @@ func (d *Driver) finish(ctx context.Context, h hold, end driver.End) (there bool
 // keep prepares what leaves a name taken after its hold. It lives by a lease of its own, so that the name gets free
 // even if this process dies. Leases end by whole seconds, so a short one is ended in time by the driver.
 func (d *Driver) keep(ctx context.Context, h hold, end driver.End) ([]op, error) {
-	l, err := d.grant(ctx, min(seconds(end.Keep), maxSeconds))
+	l, err := d.grant(ctx, seconds(min(end.Keep, driver.MaxTTL)))
 	if err != nil {
 		return nil, err
 	}

@@ -97,7 +97,7 @@ func (d *Driver) record(ctx context.Context, name string, q *queue) (driver.Reco
 // understands. The remaining time is the lease's.
 func (d *Driver) Inspect(ctx context.Context, name string) (driver.Record, error) {
 	r := driver.Record{Name: name}
-	if err := d.usable(); err != nil {
+	if err := d.life.Ready(ctx); err != nil {
 		return r, err
 	}
 	ctx, stop := d.bound(ctx, inspectLimit)
@@ -119,7 +119,7 @@ const (
 func (d *Driver) List(ctx context.Context, prefix string) iter.Seq2[driver.Record, error] {
 	return func(yield func(driver.Record, error) bool) {
 		fail := func(err error) { yield(driver.Record{}, err) }
-		if err := d.usable(); err != nil {
+		if err := d.life.Ready(ctx); err != nil {
 			fail(err)
 			return
 		}

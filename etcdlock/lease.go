@@ -9,6 +9,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/task"
 )
 
 // lease is a lease of the cluster. Each place gets one of its own, so that the store ends what nobody renews, and so
@@ -22,9 +23,6 @@ type lease struct {
 	sent    atomic.Int64  // a driver.Instant before the last answered keepalive
 	late    atomic.Bool   // a request that puts a key under it may still arrive
 }
-
-// maxSeconds is the longest lease that etcd grants.
-const maxSeconds = 9_000_000_000
 
 // seconds is a duration as a lease has it: rounded up, so that no hold is shorter than it was asked for.
 func seconds(d time.Duration) int64 { return int64((d + time.Second - 1) / time.Second) }
@@ -57,7 +55,7 @@ func (d *Driver) lease(ctx context.Context, ttl time.Duration) (*lease, error) {
 func (d *Driver) grant(ctx context.Context, seconds int64) (*lease, error) {
 	l := &lease{seconds: seconds}
 	done := make(chan error)
-	if !d.run(func() {
+	if !d.life.Go(func() {
 		own, stop := d.bound(context.Background(), time.Duration(seconds)*time.Second)
 		defer stop()
 		l.sent.Store(int64(driver.Now()))
@@ -75,7 +73,7 @@ func (d *Driver) grant(ctx context.Context, seconds int64) (*lease, error) {
 			}
 		}
 	}) {
-		return nil, errClosed
+		return nil, task.ErrClosed
 	}
 	select {
 	case err := <-done:
@@ -113,28 +111,16 @@ func (d *Driver) revoke(ctx context.Context, l *lease) error {
 
 // retire revokes a lease in the background. If that fails until the driver is closed, the lease runs out by itself.
 func (d *Driver) retire(l *lease) {
-	d.run(func() {
+	d.life.Go(func() {
 		for end := driver.Now().Add(l.ttl); driver.Now() < end; {
 			ctx, stop := d.bound(d.life, minLimit)
 			err := d.revoke(ctx, l)
 			stop()
-			if err == nil || !pause(d.life, silence) {
+			if err == nil || !task.Sleep(d.life, silence) {
 				return
 			}
 		}
 	})
-}
-
-// pause sleeps. It returns false when ctx ends first.
-func pause(ctx context.Context, d time.Duration) bool {
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-t.C:
-		return true
-	case <-ctx.Done():
-		return false
-	}
 }
 
 // refresh gives a lease its full time again.

@@ -15,6 +15,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/pawl-lock/pawl/internal/storeurl"
+	"github.com/pawl-lock/pawl/internal/task"
 )
 
 // Open connects to a cluster and makes a driver that owns the connection: Close ends it. The URL is
@@ -54,7 +55,7 @@ func Open(ctx context.Context, rawURL string, opts *Options) (*Driver, error) {
 	o.Prefix = prefix + o.Prefix
 	d := New(client, &o)
 	d.own = true
-	if err = d.bad; err == nil {
+	if err = d.life.Bad; err == nil {
 		count := &pb.RangeRequest{Key: []byte(first(o.Prefix)), RangeEnd: []byte(last(o.Prefix)), CountOnly: true}
 		_, _, err = d.txn(ctx, nil, []op{read(count)}, nil)
 	}
@@ -97,7 +98,7 @@ func probe(ctx context.Context, cfg clientv3.Config) error {
 		if !ok || st.Code() != codes.Unavailable && st.Code() != codes.Unimplemented && ctx.Err() == nil {
 			return nil // whatever it says, it says it as etcd does
 		}
-		if time.Now().After(end) || !pause(ctx, 100*time.Millisecond) {
+		if time.Now().After(end) || !task.Sleep(ctx, 100*time.Millisecond) {
 			return translate(ctx, err)
 		}
 	}

@@ -5,10 +5,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"sync"
 	"time"
 
 	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/task"
 )
 
 // place is one contender, and, once granted, one hold.
@@ -17,6 +17,7 @@ type place struct {
 	r     driver.Request
 	base  string // the prefix and the name
 	value string // of its key
+	news  task.Notifier
 
 	// Of a semaphore: what its key says.
 	limit   int
@@ -33,13 +34,10 @@ type place struct {
 	renewed driver.Instant // when it last was
 	watch   *watch         // on what is in front; once held, on its own key
 	timer   *time.Timer    // keeps the lease alive while it waits; once held, begins the watch
-
-	notify sync.Mutex // held while Notify runs, so that it does not run after Leave or Release has returned
-	muted  bool
 }
 
 func newPlace(d *Driver, r driver.Request) *place {
-	p := &place{d: d, r: r, base: d.base(r.Name), limit: r.Limit}
+	p := &place{d: d, r: r, base: d.base(r.Name), limit: r.Limit, news: task.Notifier{Notify: r.Notify}}
 	p.r.Value = bytes.Clone(r.Value)
 	p.value = p.note()
 	return p
@@ -63,7 +61,7 @@ var errAgain = errors.New("again")
 
 // Try makes one attempt. Alone at the name it is one transaction.
 func (p *place) Try(ctx context.Context, span int) (driver.Grant, error) {
-	if err := p.d.usable(); err != nil {
+	if err := p.d.life.Ready(ctx); err != nil {
 		return driver.Grant{}, err
 	}
 	if span < 1 {
@@ -83,7 +81,7 @@ func (p *place) Try(ctx context.Context, span int) (driver.Grant, error) {
 // attempt looks at the line and acts on what it finds: the place is granted, refused, or lines up and waits.
 func (p *place) attempt(ctx context.Context, span int) (driver.Grant, error) {
 	if p.left {
-		return driver.Grant{}, fmt.Errorf("etcd: the place was left: %w", driver.ErrNotDone)
+		return driver.Grant{}, task.ErrLeft
 	}
 	q, err := p.look(ctx)
 	for err == nil {
@@ -206,10 +204,10 @@ func (p *place) follow(v verdict) {
 	defer d.mu.Unlock()
 	if p.watch == nil || string(p.watch.create.Key) != key {
 		d.watches.drop(p.watch)
-		p.watch = d.watches.add(key, end, resizes, func() { p.tell(driver.Changed) })
+		p.watch = d.watches.add(key, end, resizes, func() { p.news.Tell(driver.Changed) })
 	}
 	if l := p.lease; p.timer == nil {
-		p.timer = time.AfterFunc(l.due(), func() { d.run(func() { p.stay(l) }) })
+		p.timer = time.AfterFunc(l.due(), func() { d.life.Go(func() { p.stay(l) }) })
 	}
 }
 
@@ -220,7 +218,7 @@ func (p *place) stay(l *lease) {
 	err := d.refresh(ctx, l)
 	stop()
 	if leaseGone(err) {
-		p.tell(driver.Changed)
+		p.news.Tell(driver.Changed)
 		return
 	}
 	d.mu.Lock()
@@ -233,12 +231,9 @@ func (p *place) stay(l *lease) {
 // failed makes the error of an attempt that failed. A place that the client knows to be in line has only been reading:
 // it stays in line. One that may have just come there must not be forgotten: the error is not certain.
 func (p *place) failed(err error) error {
-	for _, final := range []error{driver.ErrHeld, driver.ErrDone, driver.ErrMismatch} {
-		if errors.Is(err, final) {
-			return err
-		}
-	}
 	switch {
+	case errors.Is(err, driver.ErrHeld), errors.Is(err, driver.ErrDone), errors.Is(err, driver.ErrMismatch):
+		return err
 	case err == nil || p.lease == nil:
 		return err
 	case errors.Is(err, driver.ErrDenied): // for good: nobody keeps the place alive any more
@@ -298,9 +293,6 @@ func (p *place) Leave(ctx context.Context) error {
 	if l == nil {
 		return nil
 	}
-	if err := p.d.usable(); err != nil {
-		return err
-	}
 	ctx, stop := p.d.bound(ctx, p.r.TTL)
 	defer stop()
 	if err := p.d.revoke(ctx, l); err != nil {
@@ -313,22 +305,11 @@ func (p *place) Leave(ctx context.Context) error {
 	return nil
 }
 
-func (p *place) tell(s driver.Signal) {
-	p.notify.Lock()
-	defer p.notify.Unlock()
-	if !p.muted {
-		p.r.Notify(s)
-	}
-}
-
 // mute begins the end of a place: it ends all news, and what keeps a waiting place alive. It returns whether the place
 // is held. When it is called again, an earlier request to end the place may still be on its way, so nobody may use the
 // lease after it. It is not called with Driver.mu held, since Notify may be running.
 func (p *place) mute() (held bool) {
-	p.notify.Lock()
-	again := p.muted
-	p.muted = true
-	p.notify.Unlock()
+	again := !p.news.Stop()
 	p.d.mu.Lock()
 	defer p.d.mu.Unlock()
 	p.idle()

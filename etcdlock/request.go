@@ -21,17 +21,8 @@ const (
 // bound makes the context of a call: it ends with ctx, with the driver, and when limit is over. A member without a
 // leader refuses what is asked with it.
 func (d *Driver) bound(ctx context.Context, limit time.Duration) (context.Context, context.CancelFunc) {
-	limit = max(limit, minLimit)
-	ctx, end := context.WithCancelCause(clientv3.WithRequireLeader(ctx))
-	stop := context.AfterFunc(d.life, func() { end(context.Cause(d.life)) })
-	if at, ok := ctx.Deadline(); !ok || time.Until(at) > limit {
-		timer := time.AfterFunc(limit, func() { end(noAnswer(limit)) })
-		context.AfterFunc(ctx, func() { timer.Stop() })
-	}
-	return untimed{ctx}, func() {
-		stop()
-		end(nil)
-	}
+	ctx, stop := d.life.Bound(clientv3.WithRequireLeader(ctx), max(limit, minLimit))
+	return untimed{ctx}, stop
 }
 
 // untimed keeps a deadline from the server, which would only set a timer of its own: the end of a request is told to it

@@ -1,8 +1,8 @@
 package etcdlock
 
 import (
+	"cmp"
 	"context"
-	"math"
 	"slices"
 
 	"github.com/pawl-lock/pawl/driver"
@@ -11,14 +11,8 @@ import (
 // Resize changes the capacity of a semaphore, by changing what the keys of all its contenders say. Whoever joins
 // meanwhile and was told the old one is told the new one in a further round.
 func (d *Driver) Resize(ctx context.Context, name string, limit int) error {
-	if err := d.usable(); err != nil {
+	if err := cmp.Or(d.life.Ready(ctx), driver.CheckName(name), driver.CheckLimit(limit)); err != nil {
 		return err
-	}
-	switch {
-	case len(name) < 1 || len(name) > 4096:
-		return invalid("a name has 1 to 4096 bytes, not %d", len(name))
-	case limit < 1 || limit > math.MaxInt32:
-		return invalid("a semaphore has 1 to %d permits, not %d", math.MaxInt32, limit)
 	}
 	ctx, stop := d.bound(ctx, inspectLimit)
 	defer stop()

@@ -9,6 +9,8 @@ import (
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+
+	"github.com/pawl-lock/pawl/internal/task"
 )
 
 // watches are all watches of a driver, on one stream. None begins at an old revision: the server serves those from a
@@ -38,7 +40,7 @@ type watch struct {
 // add begins to watch a key, or, with an end, all keys up to it. tell is called when the watch is live, when a key is
 // deleted and, if puts says so, when one is put.
 func (ws *watches) add(key, end string, puts bool, tell func()) *watch {
-	ws.begin.Do(func() { go ws.d.run(ws.listen) }) // the caller may have Driver.mu
+	ws.begin.Do(func() { ws.d.life.Go(ws.listen) })
 	w := &watch{&pb.WatchCreateRequest{Key: []byte(key)}, tell}
 	if end != "" {
 		w.create.RangeEnd = []byte(end)
@@ -74,17 +76,14 @@ func (ws *watches) drop(w *watch) {
 // send lets serve send a request. The caller has watches.mu.
 func (ws *watches) send(r *pb.WatchRequest) {
 	ws.todo = append(ws.todo, r)
-	select {
-	case ws.kick <- struct{}{}:
-	default:
-	}
+	task.Wake(ws.kick)
 }
 
 // listen keeps a stream up until the driver is closed.
 func (ws *watches) listen() {
 	for ws.d.life.Err() == nil {
 		ws.serve()
-		pause(ws.d.life, 50*time.Millisecond+rand.N(200*time.Millisecond))
+		task.Sleep(ws.d.life, 50*time.Millisecond+rand.N(200*time.Millisecond))
 	}
 }
 
@@ -102,7 +101,7 @@ func (ws *watches) serve() {
 		ws.send(w.request())
 	}
 	ws.mu.Unlock()
-	ws.d.run(func() {
+	ws.d.life.Go(func() {
 		defer cancel()
 		for {
 			if r, err := stream.Recv(); err != nil || ws.hear(r) != nil {
@@ -159,18 +158,11 @@ func (ws *watches) hear(r *pb.WatchResponse) error {
 
 // Watch ticks when a contender comes to a name or goes, and when something may have been missed.
 func (d *Driver) Watch(ctx context.Context, name string) (<-chan struct{}, error) {
-	if err := d.usable(); err != nil {
+	if err := d.life.Ready(ctx); err != nil {
 		return nil, err
 	}
-	base := d.base(name)
-	told, ticks := make(chan struct{}, 1), make(chan struct{}, 1)
-	tick := func(c chan struct{}) {
-		select {
-		case c <- struct{}{}:
-		default:
-		}
-	}
-	w := d.watches.add(first(base), last(base), true, func() { tick(told) })
+	base, told := d.base(name), make(chan struct{}, 1)
+	w := d.watches.add(first(base), last(base), true, func() { task.Wake(told) })
 	begun, cancel := context.WithTimeoutCause(ctx, 2*time.Second, errNoWatch)
 	defer cancel()
 	select {
@@ -179,21 +171,5 @@ func (d *Driver) Watch(ctx context.Context, name string) (<-chan struct{}, error
 		d.watches.drop(w)
 		return nil, context.Cause(begun)
 	}
-	if !d.run(func() {
-		defer close(ticks)
-		defer d.watches.drop(w)
-		for {
-			select {
-			case <-told:
-				tick(ticks)
-			case <-ctx.Done():
-				return
-			case <-d.life.Done():
-				return
-			}
-		}
-	}) {
-		return nil, errClosed
-	}
-	return ticks, nil
+	return d.life.Relay(ctx, told, func() { d.watches.drop(w) })
 }

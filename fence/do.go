@@ -10,6 +10,7 @@ import (
 
 	"github.com/pawl-lock/pawl"
 	"github.com/pawl-lock/pawl/fence/sqltx"
+	"github.com/pawl-lock/pawl/internal/task"
 )
 
 // Do takes the lock, and runs f in a transaction of db that nobody can disturb who lost the lock before, nor f after it
@@ -77,7 +78,7 @@ func DoIn[T any](ctx context.Context, db sqltx.DB[T], t Table, lock *pawl.Mutex,
 			}
 			return sqltx.Whole(ctx, t.Dialect, tx, func() error { return f(ctx, user) })
 		})
-		if !sqltx.Conflict(err) || !sqltx.Pause(ctx, time.Millisecond<<n) {
+		if !sqltx.Conflict(err) || !task.Sleep(ctx, task.Jitter(time.Millisecond<<n)) {
 			break
 		}
 	}

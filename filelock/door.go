@@ -31,7 +31,7 @@ func (d *Driver) locked(ctx context.Context, f func() error) error {
 	case d.turn <- struct{}{}:
 	case <-ctx.Done():
 		return d.gaveUp(ctx)
-	case <-d.closed:
+	case <-d.life.Done():
 		return d.gaveUp(ctx)
 	}
 	run := func(err error) error {
@@ -40,7 +40,7 @@ func (d *Driver) locked(ctx context.Context, f func() error) error {
 		switch {
 		case err != nil:
 			return fmt.Errorf("lock %s: %w", d.door.Name(), err)
-		case d.isClosed():
+		case d.life.Err() != nil:
 			return driver.ErrClosed
 		case !d.isDoor():
 			return errReplaced
@@ -63,7 +63,7 @@ func (d *Driver) locked(ctx context.Context, f func() error) error {
 	case err := <-done:
 		return err
 	case <-ctx.Done():
-	case <-d.closed:
+	case <-d.life.Done():
 	}
 	if decided.CompareAndSwap(false, true) { // the kernel's wait has no end of its own
 		return d.gaveUp(ctx)
@@ -72,7 +72,7 @@ func (d *Driver) locked(ctx context.Context, f func() error) error {
 }
 
 func (d *Driver) gaveUp(ctx context.Context) error {
-	if d.isClosed() {
+	if d.life.Err() != nil {
 		return driver.ErrClosed
 	}
 	return fmt.Errorf("%w: %w", errBusy, context.Cause(ctx))

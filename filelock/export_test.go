@@ -6,7 +6,7 @@ package filelock
 func (d *Driver) Die() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	close(d.closed)
+	d.life.End()
 	if d.pipe != nil {
 		d.pipe.Close()
 	}

@@ -46,7 +46,7 @@ func (d *Driver) inspect(ctx context.Context, file, name string) (out driver.Rec
 func (d *Driver) List(ctx context.Context, prefix string) iter.Seq2[driver.Record, error] {
 	return func(yield func(driver.Record, error) bool) {
 		files, err := os.ReadDir(d.dir)
-		if d.isClosed() {
+		if d.life.Err() != nil {
 			err = driver.ErrClosed
 		}
 		if err != nil {

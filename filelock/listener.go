@@ -35,7 +35,7 @@ func (d *Driver) forget(id string) {
 		l.expiry.Stop()
 	}
 	delete(d.listeners, id)
-	if d.isClosed() {
+	if d.life.Err() != nil {
 		d.endPipe()
 	}
 }
@@ -51,7 +51,7 @@ func (d *Driver) tell(id string, s driver.Signal) {
 // granted answers a caller that has got h.
 func (d *Driver) granted(h driver.Hold, g driver.Grant) (driver.Grant, error) {
 	d.lasts(h, g.TTL)
-	if d.isClosed() { // perhaps before lasts, and h has ended with the pipe
+	if d.life.Err() != nil { // perhaps before lasts, and h has ended with the pipe
 		return driver.Grant{}, fmt.Errorf("filelock: the driver was %w", driver.ErrClosed)
 	}
 	return g, nil

@@ -34,7 +34,7 @@ func (d *Driver) makePipe() error {
 	switch {
 	case d.pipe != nil:
 		return nil
-	case d.isClosed():
+	case d.life.Err() != nil:
 		return driver.ErrClosed
 	}
 	name := pipePrefix + d.process
@@ -72,7 +72,7 @@ func (d *Driver) canBeCalled() bool {
 func (d *Driver) Lifeline() (*os.File, error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if d.pipe == nil || d.isClosed() {
+	if d.pipe == nil || d.life.Err() != nil {
 		return nil, fmt.Errorf("filelock: lifeline: %w", driver.ErrNotHeld)
 	}
 	// Opened anew: what a process does with its copy of a descriptor, such as making it block, is done to all copies.

@@ -5,13 +5,12 @@ package filelock
 import (
 	"context"
 	"errors"
-	"fmt"
 	"os"
-	"strings"
 	"time"
 
 	"github.com/pawl-lock/pawl/driver"
 	"github.com/pawl-lock/pawl/internal/state"
+	"github.com/pawl-lock/pawl/internal/task"
 )
 
 // place is a request's place in the line of a name.
@@ -28,22 +27,16 @@ const turn = 3 * time.Second
 
 // Enter does no I/O.
 func (d *Driver) Enter(_ context.Context, r driver.Request) (driver.Place, error) {
-	switch {
-	case r.Kind < driver.Exclusive || r.Kind > driver.Once:
-		return nil, fmt.Errorf("filelock: %v: %w", r.Kind, errors.ErrUnsupported)
-	case r.Name == "" || len(r.Name) > 4096 || len(strings.Fields(r.ID)) != 1 ||
-		r.TTL < time.Millisecond || r.TTL > state.LongestTTL,
-		r.Kind == driver.Permits && (r.Permits < 1 || r.Permits > r.Limit):
-		return nil, fmt.Errorf("filelock: name, id, ttl or permits: %w", driver.ErrInvalid)
+	if err := r.Check(); err != nil {
+		return nil, err
 	}
 	return &place{d: d, r: r}, nil
 }
 
 // Try is one step.
 func (p *place) Try(ctx context.Context, span int) (driver.Grant, error) {
-	if p.left || span > state.WidestSpan {
-		return driver.Grant{}, fmt.Errorf("filelock: %d tokens, or a place that was given up: %w: %w", span,
-			driver.ErrNotDone, driver.ErrInvalid)
+	if p.left {
+		return driver.Grant{}, task.ErrLeft
 	}
 	p.unwatch()
 	p.d.listen(p.r)

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"context"
 	"fmt"
-	"time"
 
 	"github.com/pawl-lock/pawl/driver"
 	"github.com/pawl-lock/pawl/internal/state"
@@ -18,13 +17,6 @@ func (d *Driver) on(ctx context.Context, method, name string, f func(state.Step,
 	return d.s.step(d.id, name, f)
 }
 
-func heldOr(held bool) error {
-	if held {
-		return nil
-	}
-	return driver.ErrNotHeld
-}
-
 // Renew extends holds.
 func (d *Driver) Renew(ctx context.Context, hs []driver.Hold) []error {
 	errs := make([]error, len(hs))
@@ -32,7 +24,7 @@ func (d *Driver) Renew(ctx context.Context, hs []driver.Hold) []error {
 	for i, h := range hs {
 		if errs[i] = fail; fail == nil {
 			errs[i] = d.s.step(d.id, h.Name, func(now state.Step, r *state.Record) error {
-				return heldOr(r.Renew(now, h))
+				return r.Renew(now, h)
 			})
 		}
 	}
@@ -47,7 +39,7 @@ func (d *Driver) Release(ctx context.Context, h driver.Hold, end driver.End) err
 		if a := d.s.requests[h.ID]; a != nil && a.d == d {
 			own = a
 		}
-		return heldOr(r.Release(now, h, end))
+		return r.Release(now, h, end)
 	})
 	d.s.forget(own)
 	return err
@@ -60,14 +52,11 @@ func (d *Driver) Attach(ctx context.Context, r driver.Request) (g driver.Grant, 
 	}
 	var old *requester
 	err = d.on(ctx, "Attach", r.Name, func(now state.Step, rec *state.Record) error {
-		if !rec.Renew(now, r.Hold) {
-			return driver.ErrNotHeld
+		err := rec.Attach(now, r.Hold, &g)
+		if err == nil {
+			g.Sent, old, d.s.requests[r.ID] = driver.Now(), d.s.requests[r.ID], d.requester(r)
 		}
-		old = d.s.requests[r.ID]
-		d.s.requests[r.ID] = &requester{d: d, r: r, since: time.Now()}
-		// The rest of the span may have been used by whoever had the hold before.
-		g = driver.Grant{Sent: driver.Now(), TTL: state.Millis(r.TTL), Token: rec.Find(r.Hold).Token, Span: 1}
-		return nil
+		return err
 	})
 	d.s.forget(old)
 	return g, err
@@ -75,12 +64,7 @@ func (d *Driver) Attach(ctx context.Context, r driver.Request) (g driver.Grant, 
 
 // Resize changes the capacity of a semaphore in use.
 func (d *Driver) Resize(ctx context.Context, name string, limit int) error {
-	return d.on(ctx, "Resize", name, func(now state.Step, r *state.Record) error {
-		if limit < 1 {
-			return fmt.Errorf("memlock: %w: a semaphore has at least one permit, not %d", driver.ErrInvalid, limit)
-		}
-		return r.Resize(now, limit)
-	})
+	return d.on(ctx, "Resize", name, func(now state.Step, r *state.Record) error { return r.Resize(now, limit) })
 }
 
 // Raise lets later tokens begin above token.

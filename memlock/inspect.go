@@ -65,55 +65,19 @@ func (s *store) show(m state.Moment, r *state.Record) driver.Record {
 	return out
 }
 
-// watch is one subscription to a name.
-type watch struct {
-	d    *Driver
-	ch   chan struct{}
-	stop func() bool
-}
-
 // Watch ticks at every change of who holds name and who waits for it. The channel is closed when ctx ends or d is
 // closed.
 func (d *Driver) Watch(ctx context.Context, name string) (<-chan struct{}, error) {
 	if err := d.begin(ctx, "Watch"); err != nil {
 		return nil, err
 	}
-	s := d.s
+	s, news := d.s, make(chan struct{}, 1)
 	s.mu.Lock()
-	defer s.mu.Unlock()
-	w := &watch{d: d, ch: make(chan struct{}, 1)}
-	if s.watches[name] == nil {
-		s.watches[name] = map[*watch]struct{}{}
-	}
-	s.watches[name][w] = struct{}{}
-	w.stop = context.AfterFunc(ctx, func() {
+	s.watches[news] = name
+	s.mu.Unlock()
+	return d.life.Relay(ctx, news, func() {
 		s.mu.Lock()
 		defer s.mu.Unlock()
-		s.endWatch(name, w)
+		delete(s.watches, news)
 	})
-	return w.ch, nil
-}
-
-// endWatch closes a watch, once.
-func (s *store) endWatch(name string, w *watch) {
-	ws := s.watches[name]
-	if _, ok := ws[w]; !ok {
-		return
-	}
-	delete(ws, w)
-	if len(ws) == 0 {
-		delete(s.watches, name)
-	}
-	w.stop()
-	close(w.ch)
-}
-
-// tick tells the watches of a name.
-func (s *store) tick(name string) {
-	for w := range s.watches[name] {
-		select {
-		case w.ch <- struct{}{}:
-		default:
-		}
-	}
 }

@@ -7,6 +7,7 @@ import (
 
 	"github.com/pawl-lock/pawl/driver"
 	"github.com/pawl-lock/pawl/internal/state"
+	"github.com/pawl-lock/pawl/internal/task"
 )
 
 // store is what a server would keep. All of it is guarded by mu.
@@ -14,12 +15,12 @@ type store struct {
 	epoch driver.Instant // at which its clock began
 
 	mu       sync.Mutex
-	names    map[string]*record    // only names in use: somebody holds or waits, or a result is remembered
-	floor    int64                 // the largest token of any forgotten name
-	raised   map[string]int64      // the largest tokens of those that were raised far above
-	requests map[string]*requester // by the ID of the hold that they have or ask for
-	closed   map[string]bool       // drivers, by ID
-	watches  map[string]map[*watch]struct{}
+	names    map[string]*record       // only names in use: somebody holds or waits, or a result is remembered
+	floor    int64                    // the largest token of any forgotten name
+	raised   map[string]int64         // the largest tokens of those that were raised far above
+	requests map[string]*requester    // by the ID of the hold that they have or ask for
+	closed   map[string]bool          // drivers, by ID
+	watches  map[chan struct{}]string // their names
 	life     life
 }
 
@@ -35,16 +36,16 @@ type requester struct {
 	d     *Driver
 	r     driver.Request
 	since time.Time
+	news  task.Notifier
+}
 
-	mu   sync.Mutex
-	deaf bool
+func (d *Driver) requester(r driver.Request) *requester {
+	return &requester{d: d, r: r, since: time.Now(), news: task.Notifier{Notify: r.Notify}}
 }
 
 func (a *requester) tell(s driver.Signal) {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	if !a.deaf && !a.d.closed.Load() {
-		a.r.Notify(s)
+	if a.d.life.Err() == nil {
+		a.news.Tell(s)
 	}
 }
 
@@ -76,7 +77,11 @@ func (s *store) step(process, name string, f func(state.Step, *state.Record) err
 	err := f(now, &r.Record)
 	calls := r.Calls
 	if r.Changed {
-		s.tick(name)
+		for news, watched := range s.watches {
+			if watched == name {
+				task.Wake(news)
+			}
+		}
 	}
 	r.Calls, r.Changed = nil, false
 	s.settle(r, now.Moment)
@@ -114,9 +119,7 @@ func (s *store) forget(a *requester) {
 		delete(s.requests, a.r.ID)
 	}
 	s.mu.Unlock()
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	a.deaf = true
+	a.news.Stop()
 }
 
 // sweep ends what is over.

@@ -13,6 +13,7 @@ import (
 	"github.com/pawl-lock/pawl"
 	"github.com/pawl-lock/pawl/fence"
 	"github.com/pawl-lock/pawl/fence/sqltx"
+	"github.com/pawl-lock/pawl/internal/task"
 )
 
 // OnceInTx runs fn for key in a transaction of db, and commits what fn has done together with the record of it, unless
@@ -124,7 +125,7 @@ func (c *call[Tx]) once(ctx context.Context) (stored []byte, mine bool, err erro
 		if n == attempts-1 {
 			return nil, false, c.wrap("given up, nothing was done", err)
 		}
-		if !sqltx.Pause(ctx, time.Millisecond<<n) {
+		if !task.Sleep(ctx, task.Jitter(time.Millisecond<<n)) {
 			return nil, false, errors.Join(context.Cause(ctx), err)
 		}
 	}

@@ -1,8 +1,8 @@
 package redislock
 
 import (
+	"cmp"
 	"context"
-	"math"
 	"strconv"
 	"time"
 
@@ -122,11 +122,8 @@ func (d *Driver) Raise(ctx context.Context, h driver.Hold, token int64) error {
 // Resize changes the limit of a semaphore that somebody uses or waits for.
 func (d *Driver) Resize(ctx context.Context, name string, limit int) error {
 	h := driver.Hold{Kind: driver.Permits, Name: name, ID: "resize", Permits: 1}
-	if err := d.check(h); err != nil {
+	if err := cmp.Or(d.check(h), driver.CheckLimit(limit)); err != nil {
 		return err
-	}
-	if limit < 1 || limit > math.MaxInt32 {
-		return invalid("a semaphore has 1 to %d permits, not %d", math.MaxInt32, limit)
 	}
 	script := resize
 	if d.java {

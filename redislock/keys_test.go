@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/redislock/internal/server"
 )
 
 func TestNames(t *testing.T) {
@@ -72,7 +73,7 @@ func TestClusterNames(t *testing.T) {
 		"orders": true, "{t1}:orders": true, "a{b}c": true, "x:{t}": true,
 		"a{b": false, "a}b": false, "a{}b": false, "}{a}": false, "{}x": false,
 	} {
-		if oneSlot(name) != ok {
+		if server.OneSlot(name) != ok {
 			t.Errorf("%q on a cluster: %v", name, !ok)
 		}
 	}

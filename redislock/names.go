@@ -63,15 +63,6 @@ func (n name) keys(more ...string) []string {
 	return append([]string{lock, all[:token], all[token:line], all[line:]}, more...)
 }
 
-// oneSlot reports whether all keys of a name are in the slot of key in a Redis Cluster.
-func oneSlot(key string) bool {
-	open := strings.IndexByte(key, '{')
-	if open < 0 {
-		return !strings.Contains(key, "}")
-	}
-	return strings.IndexByte(key[open:], '}') > 1 && !strings.Contains(key[:open], "}")
-}
-
 // derived reports whether a key looks like one that Redisson derives from the name of another lock, or is pawl's own.
 func derived(key string) bool {
 	if rest, ok := strings.CutPrefix(key, "redisson_"); ok {

@@ -13,16 +13,13 @@ import (
 // Attach takes over a hold that was got elsewhere, when a majority of the members confirms it. Every member must be
 // able to, else it is errors.ErrUnsupported.
 func (d *Driver) Attach(ctx context.Context, r driver.Request) (driver.Grant, error) {
-	if err := d.check(r); err != nil {
+	if err := d.check(ctx, r); err != nil {
 		return driver.Grant{}, err
 	}
 	for _, m := range d.members {
 		if _, ok := m.d.(driver.Attacher); !ok {
 			return driver.Grant{}, m.wrap(fmt.Errorf("it cannot attach holds: %w", errors.ErrUnsupported))
 		}
-	}
-	if ctx.Err() != nil {
-		return driver.Grant{}, fmt.Errorf("redlock: %w", context.Cause(ctx))
 	}
 	c := d.find(r.ID)
 	switch {
@@ -34,7 +31,7 @@ func (d *Driver) Attach(ctx context.Context, r driver.Request) (driver.Grant, er
 	case !c.is(r.Hold):
 		return driver.Grant{}, driver.ErrNotHeld
 	default:
-		c.news.set(r.Notify)
+		c.news.Set(r.Notify)
 	}
 
 	type attached struct {

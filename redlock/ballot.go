@@ -146,7 +146,7 @@ func (c *claim) bid(ctx context.Context, m *member, limit time.Duration) (driver
 	case err == nil:
 		c.setToken(m, g.Token)
 		return nil, g, nil
-	case sure(err):
+	case driver.Certain(err):
 		return nil, g, err
 	}
 	return p, g, unanswered(ctx, limit, err)
@@ -156,12 +156,6 @@ func (c *claim) setToken(m *member, token int64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.seats[m.no].token = token
-}
-
-// sure reports whether an error of Try says that nothing was done and nothing will be.
-func sure(err error) bool {
-	return slices.ContainsFunc([]error{driver.ErrHeld, driver.ErrDone, driver.ErrMismatch, driver.ErrInvalid,
-		driver.ErrNotDone, errors.ErrUnsupported}, func(e error) bool { return errors.Is(err, e) })
 }
 
 func unanswered(ctx context.Context, limit time.Duration, err error) error {

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/task"
 )
 
 // claim is one hold, or the request for one: what each member has of it.
@@ -15,9 +16,9 @@ type claim struct {
 	d     *Driver
 	r     driver.Request
 	need  int // members that must have it
-	news  news
-	seats []seat // by member
-	jobs  tasks  // goroutines that talk to a member about it
+	news  task.Notifier
+	seats []seat     // by member
+	jobs  task.Group // goroutines that talk to a member about it
 
 	mu       sync.Mutex // guards the seats too, but for busy
 	won      bool
@@ -41,7 +42,7 @@ type seat struct {
 func newClaim(d *Driver, r driver.Request, need int) *claim {
 	r.Value = bytes.Clone(r.Value)
 	c := &claim{d: d, r: r, need: need, seats: make([]seat, len(d.members))}
-	c.news.set(r.Notify)
+	c.news.Set(r.Notify)
 	for i := range c.seats {
 		c.seats[i].busy = make(chan struct{}, 1)
 	}
@@ -85,9 +86,9 @@ func (c *claim) change(m *member, f func(s *seat)) bool {
 
 // run starts a goroutine that belongs to the claim and to the driver.
 func (c *claim) run(f func()) {
-	c.jobs.begin()
-	c.d.tasks.run(func() {
-		defer c.jobs.end()
+	c.jobs.Add(1)
+	c.d.tasks.Go(func() {
+		defer c.jobs.Add(-1)
 		f()
 	})
 }
@@ -112,10 +113,10 @@ func (c *claim) lostAt(m *member) {
 	lost := c.won && !c.over && !c.mayLive()
 	c.mu.Unlock()
 	if lost {
-		c.news.tell(driver.Lost)
-		c.d.tasks.run(func() {
+		c.news.Tell(driver.Lost)
+		c.d.tasks.Go(func() {
 			// Not at once: whoever is ending it at one member after the other must not find it gone at half of them.
-			if sleep(c.d.life, c.d.nodeLimit(c.r.TTL)) && !c.isOver() {
+			if task.Sleep(c.d.life, c.d.nodeLimit(c.r.TTL)) && !c.isOver() {
 				c.release(driver.End{Last: c.end})
 			}
 		})
@@ -185,7 +186,7 @@ func (c *claim) insist(m *member, end driver.Instant, request func(context.Conte
 		err := request(ctx)
 		m.heard(ctx, err, limit)
 		stop()
-		if ended(err) || end.Until() < pause || !sleep(c.d.life, pause) {
+		if ended(err) || end.Until() < pause || !task.Sleep(c.d.life, pause) {
 			return
 		}
 	}
@@ -193,26 +194,3 @@ func (c *claim) insist(m *member, end driver.Instant, request func(context.Conte
 
 // ended reports whether the answer to a release says that nothing is left.
 func ended(err error) bool { return err == nil || errors.Is(err, driver.ErrNotHeld) }
-
-// news passes signals on until it is stopped.
-type news struct {
-	mu     sync.Mutex // held during Notify, so that none runs after stop has returned
-	notify func(driver.Signal)
-}
-
-func (e *news) set(notify func(driver.Signal)) {
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	e.notify = notify
-}
-
-func (e *news) tell(s driver.Signal) {
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	if e.notify != nil {
-		e.notify(s)
-	}
-}
-
-// stop returns when nothing is being reported; nothing is reported after it.
-func (e *news) stop() { e.set(nil) }

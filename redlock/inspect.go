@@ -101,11 +101,8 @@ func (d *Driver) List(ctx context.Context, prefix string) iter.Seq2[driver.Recor
 // look asks all members what they show. It returns what is shown of each name, and how many members did not answer.
 func (d *Driver) look(ctx context.Context, op string,
 	read func(context.Context, driver.Inspector) (records, error)) (views map[string]*view, silent int, err error) {
-	if err := d.ready(); err != nil {
+	if err := d.life.Ready(ctx); err != nil {
 		return nil, 0, err
-	}
-	if ctx.Err() != nil {
-		return nil, 0, fmt.Errorf("redlock: %w", context.Cause(ctx))
 	}
 	views = map[string]*view{}
 	e := d.poll(op, d.majority)

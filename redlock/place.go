@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/task"
 )
 
 // place is one contender. It stands in no line: it asks, and if it waits, it listens.
@@ -23,29 +24,25 @@ type place struct {
 // Enter makes a place without any I/O. Fair and Leader, which need one line across all members, are
 // errors.ErrUnsupported, and so is, at the first Try, a kind that a member does not carry.
 func (d *Driver) Enter(ctx context.Context, r driver.Request) (driver.Place, error) {
-	if err := d.check(r); err != nil {
+	if err := d.check(ctx, r); err != nil {
 		return nil, err
 	}
 	return &place{d: d, c: newClaim(d, r, d.votes(r.Kind, r.Limit))}, nil
 }
 
-// check refuses what a quorum cannot do. What no store can do the members refuse.
-func (d *Driver) check(r driver.Request) error {
-	switch err := cmp.Or(d.ready(), d.Check()); {
+// check refuses what a quorum cannot do.
+func (d *Driver) check(ctx context.Context, r driver.Request) error {
+	switch err := cmp.Or(d.life.Ready(ctx), d.Check(), r.Check()); {
 	case err != nil:
 		return err
 	case r.Kind == driver.Fair, r.Kind == driver.Leader:
 		return fmt.Errorf("redlock: kind %s needs one line across all members, and there is none: %w", r.Kind,
 			errors.ErrUnsupported)
-	case r.Kind < driver.Exclusive || r.Kind > driver.Once:
-		return fmt.Errorf("redlock: kind %d: %w", r.Kind, errors.ErrUnsupported)
 	case r.TTL < minTTL:
 		return invalid("a TTL of %v is shorter than %v, in which a quorum cannot be asked", r.TTL, minTTL)
 	case r.TTL > d.opts.MaxTTL:
 		return invalid("a TTL of %v is longer than Options.MaxTTL, %v: raise that for all users of the quorum", r.TTL,
 			d.opts.MaxTTL)
-	case r.Notify == nil:
-		return invalid("a request needs a Notify")
 	}
 	return nil
 }
@@ -53,13 +50,11 @@ func (d *Driver) check(r driver.Request) error {
 // Try asks all members at once and returns when enough of them granted and know the token, or when that has become
 // impossible. What comes later is seen to in the background.
 func (p *place) Try(ctx context.Context, span int) (driver.Grant, error) {
-	switch err := p.d.ready(); {
+	switch err := p.d.life.Ready(ctx); {
 	case err != nil:
 		return driver.Grant{}, err
-	case ctx.Err() != nil:
-		return driver.Grant{}, fmt.Errorf("redlock: %w: %w", driver.ErrNotDone, context.Cause(ctx))
 	case p.left:
-		return driver.Grant{}, fmt.Errorf("redlock: the place was left: %w", driver.ErrNotDone)
+		return driver.Grant{}, task.ErrLeft
 	case span < 1:
 		return driver.Grant{}, invalid("a grant has at least one token, not %d", span)
 	}
@@ -71,7 +66,7 @@ func (p *place) Try(ctx context.Context, span int) (driver.Grant, error) {
 	g, err := p.attempt(ctx, min(span, maxSpan))
 	if p.c.r.Wait && errors.Is(err, driver.ErrHeld) && p.listener == nil {
 		// Listen first, then look again: no release falls between.
-		p.listener = p.d.listen(ctx, p.c.r.Name, func() { p.c.news.tell(driver.Changed) }, p.d.nodeLimit(p.c.r.TTL))
+		p.listener = p.d.listen(ctx, p.c.r.Name, func() { p.c.news.Tell(driver.Changed) }, p.d.nodeLimit(p.c.r.TTL))
 		if ctx.Err() == nil {
 			g, err = p.attempt(ctx, min(span, maxSpan))
 		}
@@ -99,14 +94,12 @@ func (p *place) attempt(ctx context.Context, span int) (driver.Grant, error) {
 		return driver.Grant{}, fmt.Errorf("redlock: the hold of this request is over: %w", driver.ErrNotDone)
 	}
 	b := c.start(span)
-	timer := time.NewTimer(c.r.TTL - drift(c.r.TTL))
-	defer timer.Stop()
 	var why error
 	select {
 	case <-b.done:
 	case <-ctx.Done():
 		why = context.Cause(ctx)
-	case <-timer.C:
+	case <-time.After(c.r.TTL - drift(c.r.TTL)):
 		why = fmt.Errorf("nothing is left of the TTL of %v", c.r.TTL)
 	case <-p.d.life.Done():
 		why = driver.ErrClosed
@@ -156,11 +149,8 @@ const (
 func (p *place) Leave(ctx context.Context) error {
 	p.left = true
 	p.quiet()
-	if err := p.d.ready(); err != nil {
+	if err := p.d.life.Ready(ctx); err != nil {
 		return err
-	}
-	if ctx.Err() != nil {
-		return fmt.Errorf("redlock: %w", context.Cause(ctx))
 	}
 	c := p.c
 	if o := p.d.find(c.r.ID); o != nil {
@@ -175,15 +165,15 @@ func (p *place) Leave(ctx context.Context) error {
 	}
 	for _, x := range []*claim{c, p.c} {
 		select {
-		case <-x.jobs.done():
+		case <-x.jobs.Idle():
 		case <-ctx.Done():
 			return fmt.Errorf("redlock: some members have not answered an undo yet: %w", context.Cause(ctx))
 		case <-p.d.life.Done():
-			return errEnded
+			return task.ErrCut
 		}
 	}
 	p.d.forget(c)
-	c.news.stop()
-	p.c.news.stop()
+	c.news.Stop()
+	p.c.news.Stop()
 	return nil
 }

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/task"
 )
 
 // DefaultMaxTTL is the largest TTL of a hold, unless Options say otherwise.
@@ -65,15 +66,13 @@ type Driver struct {
 	members  []*member
 	majority int
 	opts     Options
-	bad      error
 	tokens   bool // all members can raise a token
 	twins    atomic.Pointer[error]
 
-	life  context.Context // ends when Close begins
-	end   context.CancelFunc
+	life  *task.Life      // ends when Close begins
 	base  context.Context // of every request to a member; ends at the end of Close
 	cut   context.CancelFunc
-	tasks tasks
+	tasks task.Group
 
 	mu      sync.Mutex
 	claims  map[string]*claim // by hold ID: what was got or attached here
@@ -94,12 +93,10 @@ func New(members []driver.Driver, opts *Options) *Driver {
 	if opts != nil {
 		d.opts = *opts
 	}
-	if d.opts.MaxTTL == 0 {
-		d.opts.MaxTTL = DefaultMaxTTL
-	}
+	d.opts.MaxTTL = cmp.Or(d.opts.MaxTTL, DefaultMaxTTL)
 	d.base, d.cut = context.WithCancel(context.Background())
-	d.life, d.end = context.WithCancel(d.base)
-	d.bad = cmp.Or(checkMembers(members), d.opts.check())
+	d.life = task.NewLife(d.base)
+	d.life.Bad = cmp.Or(checkMembers(members), d.opts.check())
 	d.tokens = !d.opts.WithoutToken
 	for i, x := range members {
 		m := newMember(i, x)
@@ -137,7 +134,7 @@ func (d *Driver) Check() error {
 	if err := d.twins.Load(); err != nil {
 		return *err
 	}
-	return d.bad
+	return d.life.Bad
 }
 
 // nodeLimit bounds one request to a member about a hold of that TTL.
@@ -166,16 +163,6 @@ func (d *Driver) votes(kind driver.Kind, limit int) int {
 	return n*limit/(limit+1) + 1
 }
 
-var errClosed = fmt.Errorf("redlock: the driver is %w: %w", driver.ErrClosed, driver.ErrNotDone)
-
-// ready says why nothing can be asked.
-func (d *Driver) ready() error {
-	if d.bad == nil && d.life.Err() != nil {
-		return errClosed
-	}
-	return d.bad
-}
-
 // closeGrace is how long Close lets undos and releases that are under way finish, and how long it waits for members
 // that do not notice that their requests were cancelled.
 const closeGrace = 500 * time.Millisecond
@@ -183,13 +170,12 @@ const closeGrace = 500 * time.Millisecond
 // Close ends what is under way, lets undos have a short time to finish, waits for them, and closes the members. It
 // releases no hold. A second Close returns nil at once.
 func (d *Driver) Close() error {
-	if d.life.Err() != nil {
+	if !d.life.End() {
 		return nil
 	}
-	d.end()
-	d.tasks.wait(closeGrace)
+	d.tasks.Wait(closeGrace)
 	d.cut()
-	d.tasks.wait(4 * closeGrace)
+	d.tasks.Wait(4 * closeGrace)
 	errs := make([]error, len(d.members))
 	for i, m := range d.members {
 		if m.d != nil {
@@ -251,7 +237,7 @@ type answer[T any] struct {
 func ask[T any](d *Driver, limit time.Duration, question func(ctx context.Context, m *member) T) <-chan answer[T] {
 	answers := make(chan answer[T], len(d.members))
 	for _, m := range d.members {
-		d.tasks.run(func() {
+		d.tasks.Go(func() {
 			ctx, stop := context.WithTimeout(d.base, limit)
 			defer stop()
 			answers <- answer[T]{m, question(ctx, m)}
@@ -281,11 +267,8 @@ func gather[T any](ctx context.Context, d *Driver, answers <-chan answer[T], lin
 		case <-ctx.Done():
 			return fmt.Errorf("redlock: %w", context.Cause(ctx))
 		case <-d.life.Done():
-			return errEnded
+			return task.ErrCut
 		}
 	}
 	return nil
 }
-
-// errEnded ends what is under way at Close. Unlike errClosed it does not say that nothing was done.
-var errEnded = fmt.Errorf("redlock: the driver was %w meanwhile", driver.ErrClosed)

@@ -2,7 +2,6 @@ package redlock
 
 import (
 	"context"
-	"fmt"
 	"math"
 	"time"
 
@@ -13,11 +12,8 @@ import (
 // slower: then the name can be taken. What other members do not answer goes on in the background, until the hold has
 // run out there. ErrNotHeld: a majority does not have the hold. Any other error says which members did not answer.
 func (d *Driver) Release(ctx context.Context, h driver.Hold, end driver.End) error {
-	if err := d.ready(); err != nil {
+	if err := d.life.Ready(ctx); err != nil {
 		return err
-	}
-	if ctx.Err() != nil {
-		return fmt.Errorf("redlock: %w", context.Cause(ctx))
 	}
 	c := d.find(h.ID)
 	if c == nil { // got by somebody else
@@ -28,7 +24,7 @@ func (d *Driver) Release(ctx context.Context, h driver.Hold, end driver.End) err
 	} else if c.r.Name != h.Name || h.Token != 0 && h.Token != c.token() {
 		return driver.ErrNotHeld
 	}
-	defer c.news.stop()
+	defer c.news.Stop()
 	return c.finish(ctx, end)
 }
 

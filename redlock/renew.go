@@ -22,10 +22,7 @@ type renewal struct {
 // Members that lost or never got a hold that a majority confirms are filled again in the background.
 func (d *Driver) Renew(ctx context.Context, hs []driver.Hold) []error {
 	errs := make([]error, len(hs))
-	fail := d.ready()
-	if fail == nil && ctx.Err() != nil {
-		fail = fmt.Errorf("redlock: %w", context.Cause(ctx))
-	}
+	fail := d.life.Ready(ctx)
 	limit := d.nodeLimit(0)
 	var rs []*renewal
 	for i, h := range hs {

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/task"
 )
 
 // listener hears from the members that a name may have changed, for one place that waits.
@@ -34,7 +35,7 @@ func (d *Driver) listen(ctx context.Context, name string, tell func(), limit tim
 			tried <- false
 			continue
 		}
-		d.tasks.run(func() { l.hear(m, tried) })
+		d.tasks.Go(func() { l.hear(m, tried) })
 	}
 	ctx, stop := context.WithTimeout(ctx, limit)
 	defer stop()
@@ -78,7 +79,7 @@ func (l *listener) hear(m *member, tried chan<- bool) {
 			}
 			l.live.Add(-1)
 		}
-		sleep(l.ctx, pause/2+rand.N(pause/2))
+		task.Sleep(l.ctx, pause/2+rand.N(pause/2))
 		pause = min(2*pause, 2*time.Second)
 	}
 }
@@ -112,16 +113,4 @@ func (l *listener) lookIn(t time.Duration) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.looks = driver.Now().Add(t)
-}
-
-// sleep returns false if ctx ended before.
-func sleep(ctx context.Context, t time.Duration) bool {
-	timer := time.NewTimer(t)
-	defer timer.Stop()
-	select {
-	case <-timer.C:
-		return true
-	case <-ctx.Done():
-		return false
-	}
 }

@@ -1,12 +1,11 @@
 package sqllock
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"database/sql"
-	"errors"
 	"fmt"
-	"math"
 	"slices"
 	"strings"
 	"sync"
@@ -16,7 +15,7 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/pawl-lock/pawl/driver"
-	"github.com/pawl-lock/pawl/internal/state"
+	"github.com/pawl-lock/pawl/internal/task"
 )
 
 // Driver keeps locks in a database. It is safe for concurrent use. Besides [driver.Driver] it is a [driver.Inspector],
@@ -32,12 +31,7 @@ type Driver struct {
 	sections map[string]string // the text of the statements
 	process  string            // names this driver in the line
 	turn     time.Duration     // how long a name is kept for a waiter that was called
-	bad      error             // what was wrong with the arguments of New; every call returns it
-
-	ctx    context.Context // ends with Close
-	cancel context.CancelFunc
-	wg     sync.WaitGroup // whatever runs in the background
-	closed sync.Once
+	life     *task.Life
 
 	queue   queue
 	known   known
@@ -45,9 +39,9 @@ type Driver struct {
 	sweeper sweeper
 	looks   looks
 
-	mu     sync.Mutex
-	beaten time.Time     // the last sign of life
-	life   time.Duration // for how long that counts
+	mu      sync.Mutex
+	beaten  time.Time     // the last sign of life
+	beatFor time.Duration // for how long that counts
 
 	sessions atomic.Int32 // on PostgreSQL: whose they are
 }
@@ -70,22 +64,21 @@ var (
 // the length of one statement or short transaction, and on PostgreSQL one that listens; a pool with one connection is
 // enough.
 func New(db *sql.DB, dialect Dialect, opts *Options) *Driver {
-	d := &Driver{db: db, kind: dialect, process: rand.Text()}
-	d.ctx, d.cancel = context.WithCancel(context.Background())
+	d := &Driver{db: db, kind: dialect, process: rand.Text(), life: task.NewLife(context.Background())}
 	d.queue = queue{d: d, taken: make(map[string]bool)}
 	d.known.rows = make(map[string]row)
 	d.waker = waker{d: d, kick: make(chan struct{}, 1), places: make(map[string]*notifier), holds: make(map[string]*held),
 		watches: make(map[*watch]struct{})}
 	d.waker.listener.d, d.waker.listener.news = d, make(chan struct{}, 1)
 	d.sweeper.d, d.looks.turn = d, make(chan struct{}, 1)
-	if d.opts, d.bad = opts.filled(); d.bad != nil {
+	if d.opts, d.life.Bad = opts.filled(); d.life.Bad != nil {
 		return d
 	}
 	if db == nil {
-		d.bad = fmt.Errorf("sqllock: New was called with a nil *sql.DB: %w", driver.ErrInvalid)
+		d.life.Bad = fmt.Errorf("sqllock: New was called with a nil *sql.DB: %w", driver.ErrInvalid)
 		return d
 	}
-	d.bad = d.speak()
+	d.life.Bad = d.speak()
 	return d
 }
 
@@ -97,7 +90,7 @@ func (d *Driver) connect() {
 		s.OpenConnections >= s.MaxOpenConnections {
 		return
 	}
-	ctx, cancel := context.WithTimeout(d.ctx, longestStatement)
+	ctx, cancel := context.WithTimeout(d.life, longestStatement)
 	defer cancel()
 	if c, err := d.db.Conn(ctx); err == nil {
 		c.Close()
@@ -113,69 +106,23 @@ func (d *Driver) Store() string {
 // Close ends what is under way, with an error that matches [driver.ErrClosed], and waits for the goroutines of the
 // driver. It releases no hold. It closes the database if [Open] opened it. It may be called twice.
 func (d *Driver) Close() error {
-	var err error
-	d.closed.Do(func() {
-		d.mu.Lock() // nothing is started any more
-		d.cancel()
-		d.mu.Unlock()
-		d.wg.Wait()
-		if d.owned {
-			err = d.db.Close()
-		}
-	})
-	return err
-}
-
-// start runs f in the background, unless the driver is closed.
-func (d *Driver) start(f func()) bool {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	if d.ctx.Err() != nil {
-		return false
+	first := d.life.End()
+	if d.life.Wait(); first && d.owned {
+		return d.db.Close()
 	}
-	d.wg.Go(f)
-	return true
+	return nil
 }
 
 // Enter makes a place without any I/O.
 func (d *Driver) Enter(ctx context.Context, r driver.Request) (driver.Place, error) {
-	if d.bad != nil {
-		return nil, d.bad
-	}
-	if d.ctx.Err() != nil {
-		return nil, errClosed()
-	}
-	if err := check(r.Hold); err != nil {
+	if err := cmp.Or(d.life.Ready(ctx), r.Check()); err != nil {
 		return nil, err
 	}
-	if r.Kind == driver.Permits && (r.Permits < 1 || r.Permits > r.Limit || r.Limit > math.MaxInt32) {
-		return nil, fmt.Errorf("sqllock: %d permits of a semaphore of %d: ask for at least 1 and at most all: %w",
-			r.Permits, r.Limit, driver.ErrInvalid)
-	}
-	return &place{d: d, r: r, notifier: &notifier{id: r.ID, name: d.stored(r.Name), ttl: r.TTL, notify: r.Notify}}, nil
+	return &place{d: d, r: r, notifier: d.notifier(&r)}, nil
 }
 
-// longestName is what the contract allows, in bytes.
-const longestName = 4096
-
-func check(h driver.Hold) error {
-	switch {
-	case h.Kind < driver.Exclusive || h.Kind > driver.Once:
-		return fmt.Errorf("sqllock: locks of the kind %q are not supported: %w", h.Kind, errors.ErrUnsupported)
-	case h.Name == "":
-		return fmt.Errorf("sqllock: the name is empty: %w", driver.ErrInvalid)
-	case len(h.Name) > longestName:
-		return fmt.Errorf("sqllock: the name has %d bytes, at most %d are allowed: %w", len(h.Name), longestName,
-			driver.ErrInvalid)
-	case h.ID == "":
-		return fmt.Errorf("sqllock: the hold has no ID: %w", driver.ErrInvalid)
-	case h.TTL < time.Millisecond:
-		return fmt.Errorf("sqllock: a TTL of %v is too short: at least 1ms is needed: %w", h.TTL, driver.ErrInvalid)
-	case h.TTL > state.LongestTTL:
-		return fmt.Errorf("sqllock: a TTL of %v is too long: at most %v is allowed: %w", h.TTL, state.LongestTTL,
-			driver.ErrInvalid)
-	}
-	return nil
+func (d *Driver) notifier(r *driver.Request) *notifier {
+	return &notifier{id: r.ID, name: d.stored(r.Name), ttl: r.TTL, Notifier: task.Notifier{Notify: r.Notify}}
 }
 
 // stored is the name as the database has it.
@@ -189,14 +136,14 @@ func (d *Driver) Renew(ctx context.Context, hs []driver.Hold) []error {
 	for i, h := range hs {
 		patience = max(patience, h.TTL)
 		ops[i] = d.op(h.Name, func(s *step, r *record) error {
-			return notHeldUnless(r.Renew(s.Step, h))
+			return r.Renew(s.Step, h)
 		})
 	}
 	sent := driver.Now()
-	if err := d.open(ctx, "renew"); err != nil {
+	if err := d.life.Ready(ctx); err != nil {
 		return slices.Repeat([]error{err}, len(hs))
 	}
-	ctx, cancel := within(ctx, patience)
+	ctx, cancel := d.life.Bound(ctx, patience)
 	defer cancel()
 	d.queue.post(ctx, ops...) // together: one by one, the first would be alone in a transaction
 	for i, o := range ops {
@@ -210,41 +157,24 @@ func (d *Driver) Renew(ctx context.Context, hs []driver.Hold) []error {
 // Release ends h and calls whoever may get in.
 func (d *Driver) Release(ctx context.Context, h driver.Hold, end driver.End) error {
 	d.waker.released(h.ID)
-	o := d.op(h.Name, func(s *step, r *record) error { return notHeldUnless(r.Release(s.Step, h, end)) })
+	o := d.op(h.Name, func(s *step, r *record) error { return r.Release(s.Step, h, end) })
 	o.once = true
 	return d.do(ctx, "release", h.TTL, o)
 }
 
 // Attach confirms and renews a hold that another process may have taken.
 func (d *Driver) Attach(ctx context.Context, r driver.Request) (driver.Grant, error) {
-	if d.bad != nil {
-		return driver.Grant{}, d.bad
-	}
-	if err := check(r.Hold); err != nil {
+	g := driver.Grant{Sent: driver.Now()}
+	o := d.op(r.Name, func(s *step, rec *record) error { return rec.Attach(s.Step, r.Hold, &g) })
+	if err := d.do(ctx, "attach", r.TTL, o); err != nil {
 		return driver.Grant{}, err
 	}
-	g := driver.Grant{Sent: driver.Now(), TTL: state.Millis(r.TTL)}
-	err := d.do(ctx, "attach", r.TTL, d.op(r.Name, func(s *step, rec *record) error {
-		if !rec.Renew(s.Step, r.Hold) {
-			return driver.ErrNotHeld
-		}
-		h := rec.Find(r.Hold)
-		g.Token, g.Span = h.Token, h.Span()
-		return nil
-	}))
-	if err != nil {
-		return driver.Grant{}, err
-	}
-	d.waker.hold(&notifier{id: r.ID, name: d.stored(r.Name), notify: r.Notify}, g)
+	d.waker.hold(d.notifier(&r), g)
 	return g, nil
 }
 
 // Resize changes the capacity of a semaphore that is in use.
 func (d *Driver) Resize(ctx context.Context, name string, limit int) error {
-	if limit < 1 || limit > math.MaxInt32 {
-		return fmt.Errorf("sqllock: a semaphore of %d permits: it has at least 1 and at most %d: %w", limit,
-			math.MaxInt32, driver.ErrInvalid)
-	}
 	return d.do(ctx, "resize", 0, d.op(name, func(s *step, r *record) error {
 		return r.Resize(s.Step, limit)
 	}))
@@ -255,11 +185,4 @@ func (d *Driver) Raise(ctx context.Context, h driver.Hold, token int64) error {
 	return d.do(ctx, "raise", h.TTL, d.op(h.Name, func(s *step, r *record) error {
 		return r.Raise(s.Step, h, token)
 	}))
-}
-
-func notHeldUnless(ok bool) error {
-	if ok {
-		return nil
-	}
-	return driver.ErrNotHeld
 }

@@ -17,8 +17,8 @@ var _ driver.Examiner = (*Driver)(nil)
 // Examine is driver.Examiner.
 func (d *Driver) Examine(ctx context.Context, _ time.Duration) []driver.Finding {
 	var l checkup.List
-	if d.bad != nil {
-		l.Fail("options", "correct them", "%v", d.bad)
+	if d.life.Bad != nil {
+		l.Fail("options", "correct them", "%v", d.life.Bad)
 		return l
 	}
 	examine, clock := d.examinePostgres, "SELECT extract(epoch FROM clock_timestamp())::float8"

@@ -21,7 +21,7 @@ func (d *Driver) Inspect(ctx context.Context, name string) (driver.Record, error
 	select {
 	case d.looks.turn <- struct{}{}:
 	case <-ctx.Done():
-		return out, d.open(ctx, "inspect")
+		return out, d.life.Ready(ctx)
 	}
 	defer func() { <-d.looks.turn }()
 	if l.seen == nil && l.err == nil {

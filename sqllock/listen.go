@@ -16,6 +16,7 @@ import (
 
 	"github.com/pawl-lock/pawl/driver"
 	"github.com/pawl-lock/pawl/internal/state"
+	"github.com/pawl-lock/pawl/internal/task"
 )
 
 // listener is the one connection on which a driver that waits in PostgreSQL is told of its calls (LISTEN/NOTIFY). Where
@@ -66,7 +67,7 @@ func (l *listener) enter() (leave func(), ok bool) {
 // start begins to listen, until stop, where a server can tell.
 func (l *listener) start() {
 	if l.quit == nil && l.d.kind == PostgreSQL {
-		ctx, cancel := context.WithCancel(l.d.ctx)
+		ctx, cancel := context.WithCancel(l.d.life)
 		l.quit = cancel
 		l.wg.Go(func() { l.work(ctx) })
 	}
@@ -87,10 +88,7 @@ func (l *listener) isLive() bool { return l.how.Load() == live }
 
 func (l *listener) set(how string) {
 	l.how.Store(how)
-	select {
-	case l.news <- struct{}{}:
-	default:
-	}
+	task.Wake(l.news)
 }
 
 var (
@@ -107,10 +105,7 @@ func (l *listener) work(ctx context.Context) {
 			pause = listenLater
 		}
 		l.set("polling: " + l.d.wrap("listen", err).Error())
-		select {
-		case <-time.After(pause):
-		case <-ctx.Done():
-		}
+		task.Sleep(ctx, pause)
 	}
 	l.how.Store("polling: nobody waits")
 }
@@ -188,7 +183,7 @@ func (l *listener) hear(ctx, first context.Context, conn *pgx.Conn) error {
 
 // unlisten takes a LISTEN back that has gone to a session of a pooler's, as far as that is to be had.
 func (l *listener) unlisten(channel string) {
-	ctx, cancel := context.WithTimeout(l.d.ctx, time.Second)
+	ctx, cancel := context.WithTimeout(l.d.life, time.Second)
 	defer cancel()
 	l.d.db.ExecContext(ctx, `UNLISTEN "`+channel+`"`)
 }

@@ -3,14 +3,12 @@ package sqllock
 import (
 	"context"
 	"errors"
-	"fmt"
-	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/pawl-lock/pawl/driver"
 	"github.com/pawl-lock/pawl/internal/state"
-	"github.com/pawl-lock/pawl/sqllock/internal/fault"
+	"github.com/pawl-lock/pawl/internal/task"
 )
 
 // place is a contender's place: nothing at first, a part of the row's line once a Try that waits was refused.
@@ -31,53 +29,30 @@ type place struct {
 
 // notifier tells somebody what becomes of a hold, or of the request for one.
 type notifier struct {
-	id     string
-	name   string // as stored
-	ttl    time.Duration
-	notify func(driver.Signal)
-	lined  bool         // under waker.mu: it is in line
-	asked  atomic.Int64 // how often it tried
-
-	mu      sync.Mutex
-	stopped bool
-	told    int64 // the last call
-}
-
-// tell reports s, unless nothing is to be reported any more; then it returns false.
-func (n *notifier) tell(s driver.Signal) bool {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	if !n.stopped {
-		n.notify(s)
-	}
-	return !n.stopped
+	task.Notifier
+	id    string
+	name  string // as stored
+	ttl   time.Duration
+	lined bool         // under waker.mu: it is in line
+	asked atomic.Int64 // how often it tried
+	told  atomic.Int64 // the last call
 }
 
 // call reports a call, once.
 func (n *notifier) call(at int64) {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	if !n.stopped && n.told != at {
-		n.told = at
-		n.notify(driver.Changed)
+	if n.told.Swap(at) != at {
+		n.Tell(driver.Changed)
 	}
 }
 
 // soon tells the place to try again after a pause, and again until it does: nobody else will, since it is not in line.
 func (n *notifier) soon(pause time.Duration) {
 	asked := n.asked.Load()
-	time.AfterFunc(fault.Jitter(pause), func() {
-		if n.asked.Load() == asked && n.tell(driver.Changed) {
+	time.AfterFunc(task.Jitter(pause), func() {
+		if n.asked.Load() == asked && n.Tell(driver.Changed) {
 			n.soon(min(2*pause, time.Second))
 		}
 	})
-}
-
-// stop ends all reports: none is under way when it returns.
-func (n *notifier) stop() {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	n.stopped = true
 }
 
 const (
@@ -101,12 +76,7 @@ func (p *place) Try(ctx context.Context, span int) (driver.Grant, error) {
 	p.notifier.asked.Add(1)
 	g := driver.Grant{Sent: driver.Now(), TTL: state.Millis(p.r.TTL)}
 	if p.left {
-		return g, fmt.Errorf("sqllock: this place was given up: enter anew: %w: %w", driver.ErrNotDone,
-			driver.ErrInvalid)
-	}
-	if int64(span) > state.WidestSpan {
-		return g, fmt.Errorf("sqllock: %d tokens at once are too many: at most %d are allowed: %w", span,
-			int64(state.WidestSpan), driver.ErrInvalid)
+		return g, task.ErrLeft
 	}
 	if p.r.Wait {
 		p.d.waker.expect(p.notifier) // before the row says that it waits
@@ -125,7 +95,7 @@ func (p *place) Try(ctx context.Context, span int) (driver.Grant, error) {
 		return err
 	})
 	o.until = time.Now().Add(400 * time.Millisecond)
-	if p.d.far(p.r.Kind) && !p.lined && !p.unsure {
+	if p.d.far(p.r.Kind) && !p.lined && !p.unsure && int64(span) <= state.WidestSpan {
 		last := p.held
 		if p.grabs++; p.grabs%lookBeside == 1 {
 			last = nil
@@ -149,11 +119,11 @@ func (p *place) Try(ctx context.Context, span int) (driver.Grant, error) {
 		p.stored = true
 		p.d.waker.hold(p.notifier, g)
 		if found.wanted {
-			p.notifier.tell(driver.Wanted)
+			p.notifier.Tell(driver.Wanted)
 		}
 		g.Token, g.Span, g.Limit = found.hold.Token, min(found.hold.Span(), max(span, 1)), found.limit
 		return g, nil
-	case isUnknown(err): // it may still be under way, and found is its own
+	case !driver.Certain(err): // it may still be under way, and found is its own
 		p.stored, p.unsure = true, true
 	case !refused || !p.r.Wait:
 		p.d.waker.forget(p.notifier) // until the next Try
@@ -188,12 +158,10 @@ const anyToken, anyTop, anyUntil, anySince = -9000000000000000001, -900000000000
 func (d *Driver) grab(ctx context.Context, name string, want driver.Request, span int, look bool) (state.Hold, *sight,
 	error) {
 	found := make(chan *sight, 1)
-	if look {
-		d.wg.Go(func() { // not with ctx, whose end would cost a connection
-			seen, _ := d.see(d.ctx, "look", []string{name}, false)
-			found <- seen
-		})
-	} else {
+	if !look || !d.life.Go(func() { // not with ctx, whose end would cost a connection
+		seen, _ := d.see(d.life, "look", []string{name}, false)
+		found <- seen
+	}) {
 		found <- nil
 	}
 	h := state.Request(want, d.process)

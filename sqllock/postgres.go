@@ -27,7 +27,7 @@ var postgresText string
 func NewPgx(pool *pgxpool.Pool, opts *Options) *Driver {
 	if pool == nil {
 		d := New(nil, PostgreSQL, opts)
-		d.bad = fmt.Errorf("sqllock: NewPgx was called with a nil *pgxpool.Pool: %w", driver.ErrInvalid)
+		d.life.Bad = fmt.Errorf("sqllock: NewPgx was called with a nil *pgxpool.Pool: %w", driver.ErrInvalid)
 		return d
 	}
 	d := New(stdlib.OpenDBFromPool(pool), PostgreSQL, opts)

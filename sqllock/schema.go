@@ -18,32 +18,23 @@ const layout = 2
 // may be called at any time and by several processes at once, and waits, until ctx ends, for whoever keeps the database
 // locked. A table of the same name with other columns is an error that shows the difference. [Open] calls it.
 func (d *Driver) CreateSchema(ctx context.Context) error {
-	if d.bad != nil {
-		return d.bad
-	}
-	missing := false
-	err := fault.Retry(ctx, d.ctx, func() error {
-		var err error
-		missing, err = d.checkTables(ctx)
+	if err := d.life.Ready(ctx); err != nil {
 		return err
-	})
-	if err == nil && missing {
-		err = fault.Retry(ctx, d.ctx, func() error {
-			for statement := range strings.SplitSeq(d.sections["schema"], ";\n") {
-				if _, err := d.db.ExecContext(ctx, statement); err != nil {
-					return err
-				}
-			}
-			return nil
-		})
-		if err == nil {
-			_, err = d.checkTables(ctx)
+	}
+	ctx, cancel := d.life.Bound(ctx, never)
+	defer cancel()
+	return d.wrap("create the tables", fault.Retry(ctx, func() error {
+		if missing, err := d.checkTables(ctx); err != nil || !missing {
+			return err
 		}
-	}
-	if err != nil {
-		return d.wrap("create the tables", err)
-	}
-	return nil
+		for statement := range strings.SplitSeq(d.sections["schema"], ";\n") {
+			if _, err := d.db.ExecContext(ctx, statement); err != nil {
+				return err
+			}
+		}
+		_, err := d.checkTables(ctx)
+		return err
+	}))
 }
 
 // checkTables compares the tables that exist with what schema wants.

@@ -170,18 +170,12 @@ func (d *Driver) page(ctx context.Context, from, end []byte, before *sight, n in
 
 // reading runs f, which only reads, again after a conflict, and gives up a connection that is silent for long.
 func (d *Driver) reading(ctx context.Context, what string, f func(context.Context) error) error {
-	if err := d.open(ctx, what); err != nil {
+	if err := d.life.Ready(ctx); err != nil {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(ctx, longestStatement)
+	ctx, cancel := d.life.Bound(ctx, longestStatement)
 	defer cancel()
-	stop := context.AfterFunc(d.ctx, cancel)
-	defer stop()
-	err := fault.Retry(ctx, d.ctx, func() error { return f(ctx) })
-	if err != nil {
-		return d.wrap(what, err)
-	}
-	return nil
+	return d.wrap(what, fault.Retry(ctx, func() error { return f(ctx) }))
 }
 
 // scanAll calls each with every row's scanner.

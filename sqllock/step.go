@@ -173,7 +173,7 @@ const shortestLife, longestLife = 2 * time.Second, 10 * time.Second
 func (d *Driver) beat(ctx context.Context) error {
 	life := d.waker.life() + 4*d.known.trip()
 	d.mu.Lock()
-	due := time.Since(d.beaten) >= life/8 || life < d.life
+	due := time.Since(d.beaten) >= life/8 || life < d.beatFor
 	d.mu.Unlock()
 	if !due {
 		return nil
@@ -183,7 +183,7 @@ func (d *Driver) beat(ctx context.Context) error {
 		return failure{err}
 	}
 	d.mu.Lock()
-	d.beaten, d.life = now, life
+	d.beaten, d.beatFor = now, life
 	d.mu.Unlock()
 	return nil
 }
@@ -191,7 +191,7 @@ func (d *Driver) beat(ctx context.Context) error {
 // living says of each process whether it lives. This one is not asked about if it has said so lately.
 func (d *Driver) living(ctx context.Context, processes map[string]bool) (map[string]bool, error) {
 	d.mu.Lock()
-	lately := time.Since(d.beaten) < d.life/2
+	lately := time.Since(d.beaten) < d.beatFor/2
 	d.mu.Unlock()
 	out := make(map[string]bool)
 	var list []string

@@ -6,7 +6,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/pawl-lock/pawl/sqllock/internal/fault"
+	"github.com/pawl-lock/pawl/internal/task"
 )
 
 const (
@@ -35,8 +35,8 @@ func (s *sweeper) start() {
 		s.next = now.Add(rand.N(sweepEvery))
 	}
 	if now.After(s.next) {
-		s.next = now.Add(fault.Jitter(sweepEvery))
-		s.d.start(s.work)
+		s.next = now.Add(task.Jitter(sweepEvery))
+		s.d.life.Go(s.work)
 	}
 }
 
@@ -45,7 +45,7 @@ func (s *sweeper) work() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for {
-		ctx, cancel := context.WithTimeout(s.d.ctx, longestStatement)
+		ctx, cancel := context.WithTimeout(s.d.life, longestStatement)
 		n, err := s.sweep(ctx)
 		cancel()
 		if err != nil || n < sweepRows/2 {

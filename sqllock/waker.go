@@ -1,16 +1,16 @@
 package sqllock
 
 import (
-	"hash/maphash"
 	"maps"
 	"math/rand/v2"
 	"slices"
+	"strconv"
 	"sync"
 	"time"
 
 	"github.com/pawl-lock/pawl/driver"
 	"github.com/pawl-lock/pawl/internal/state"
-	"github.com/pawl-lock/pawl/sqllock/internal/fault"
+	"github.com/pawl-lock/pawl/internal/task"
 )
 
 // waker tells the places of this driver when to try again, observers that a name has changed, and on PostgreSQL holders
@@ -34,7 +34,7 @@ type waker struct {
 	next    time.Time // when the goroutine looks again, if nobody kicks it
 
 	// The goroutine's.
-	saw     map[string]uint64 // what a name was at the last look
+	saw     map[string]string // what a name was at the last look
 	whole   time.Time         // the last look that also asked who lives
 	changed time.Time         // the last look that has found a change
 }
@@ -127,7 +127,7 @@ func (w *waker) remove(n *notifier) {
 	delete(w.places, n.id)
 	delete(w.holds, n.id)
 	w.mu.Unlock()
-	n.stop()
+	n.Stop()
 }
 
 // released ends all reports of a hold.
@@ -141,18 +141,10 @@ func (w *waker) released(id string) {
 }
 
 // start sees to it that there is a goroutine, unless the driver is closed. The caller has mu.
-func (w *waker) start() bool {
-	w.running = w.running || w.d.start(w.work)
-	return w.running
-}
+func (w *waker) start() { w.running = w.running || w.d.life.Go(w.work) }
 
 // look has the goroutine look, if there is one.
-func (w *waker) look() {
-	select {
-	case w.kick <- struct{}{}:
-	default:
-	}
-}
+func (w *waker) look() { task.Wake(w.kick) }
 
 // hear passes on to those of this driver what a change means for them.
 func (w *waker) hear(calls []state.Call) {
@@ -176,7 +168,7 @@ func (w *waker) tell(id string, s driver.Signal, at int64) {
 	switch {
 	case n == nil:
 	case s != driver.Changed || at == 0:
-		n.tell(s)
+		n.Tell(s)
 	case at > w.d.known.time():
 		w.look() // it is called for later
 	default:
@@ -186,7 +178,7 @@ func (w *waker) tell(id string, s driver.Signal, at int64) {
 
 // work is the goroutine.
 func (w *waker) work() {
-	w.saw, w.whole, w.changed = make(map[string]uint64), time.Time{}, time.Now()
+	w.saw, w.whole, w.changed = make(map[string]string), time.Time{}, time.Now()
 	timer := time.NewTimer(0)
 	defer timer.Stop()
 	for idle := time.Now(); ; {
@@ -198,9 +190,8 @@ func (w *waker) work() {
 				w.lookAtHolds()
 			}
 		case <-timer.C:
-		case <-w.d.ctx.Done():
+		case <-w.d.life.Done():
 			w.listener.stop()
-			w.end()
 			return
 		}
 		next, some := w.turn()
@@ -256,7 +247,7 @@ func (w *waker) wanted() (places map[string]*notifier, watches []*watch, long bo
 	}
 	w.mu.Unlock()
 	for _, h := range over {
-		h.tell(driver.Lost)
+		h.Tell(driver.Lost)
 	}
 	return places, watches, long, max(next, lookGap)
 }
@@ -269,16 +260,6 @@ func (w *waker) rest() bool {
 	return !w.running
 }
 
-// end closes the watches when the driver is closed.
-func (w *waker) end() {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	for t := range w.watches {
-		close(t.ticks)
-	}
-	w.watches, w.running = nil, false
-}
-
 // lookAt reads all names that somebody waits for or watches, tells whom it concerns, and says when to look again.
 func (w *waker) lookAt(places map[string]*notifier, watches []*watch) time.Duration {
 	names := make(map[string]bool)
@@ -289,29 +270,29 @@ func (w *waker) lookAt(places map[string]*notifier, watches []*watch) time.Durat
 		names[t.name] = true
 	}
 	whole := time.Since(w.whole) >= lookEvery
-	next := min(fault.Jitter(lookEvery), w.life()/4)
+	next := min(task.Jitter(lookEvery), w.life()/4)
 	if len(places) > 0 {
-		w.d.beat(w.d.ctx) // what fails is tried again by the next look
+		w.d.beat(w.d.life) // what fails is tried again by the next look
 	}
-	seen, err := w.d.see(w.d.ctx, "wait", slices.Collect(maps.Keys(names)), whole)
+	seen, err := w.d.see(w.d.life, "wait", slices.Collect(maps.Keys(names)), whole)
 	if err != nil {
-		return fault.Jitter(pollMost)
+		return task.Jitter(pollMost)
 	}
 	if whole {
 		w.whole = time.Now()
 	}
 	for name := range names {
 		r := seen.of(name)
-		if sum := r.sum(); w.saw[name] != sum {
-			w.saw[name], w.changed = sum, time.Now()
+		if now := r.ids() + strconv.Itoa(len(r.Line)); w.saw[name] != now {
+			w.saw[name], w.changed = now, time.Now()
 		}
-		w.tick(watches, r)
+		tick(watches, r)
 		next = min(next, w.lookAtLine(r, seen, whole, places))
 	}
 	for _, n := range places { // it let its turn pass, or somebody emptied the table
-		n.tell(driver.Changed)
+		n.Tell(driver.Changed)
 	}
-	maps.DeleteFunc(w.saw, func(name string, _ uint64) bool { return !names[name] })
+	maps.DeleteFunc(w.saw, func(name string, _ string) bool { return !names[name] })
 	if len(watches) > 0 || !w.listener.isLive() { // nobody tells
 		next = min(next, max(time.Since(w.changed)/8, pollLeast)+rand.N(pollLeast), pollMost)
 	}
@@ -322,7 +303,7 @@ func (w *waker) lookAt(places map[string]*notifier, watches []*watch) time.Durat
 // also takes the dead out of the line.
 func (w *waker) lookAtLine(r *record, seen *sight, whole bool, places map[string]*notifier) (next time.Duration) {
 	if whole && r.Bury(seen.lives) {
-		w.d.queue.post(w.d.ctx, &op{name: r.Name, done: make(chan struct{}), run: func(s *step, r *record) error {
+		w.d.queue.post(w.d.life, &op{name: r.Name, done: make(chan struct{}), run: func(s *step, r *record) error {
 			if r.Bury(func(p string) bool { return p == w.d.process || seen.lives(p) }) {
 				r.Settle(s.Now)
 			}
@@ -359,7 +340,7 @@ func (w *waker) lookAtHolds() {
 		for i, h := range some {
 			names[i] = h.name
 		}
-		seen, err := w.d.see(w.d.ctx, "look after holds", names, false)
+		seen, err := w.d.see(w.d.life, "look after holds", names, false)
 		if err != nil {
 			return // renewals will find it
 		}
@@ -373,18 +354,3 @@ func (w *waker) lookAtHolds() {
 		}
 	}
 }
-
-// sum stands for who holds and who waits.
-func (r *record) sum() uint64 {
-	var h maphash.Hash
-	h.SetSeed(sumSeed)
-	for _, x := range r.Holds {
-		h.WriteString(x.ID)
-	}
-	for _, x := range r.Line {
-		h.WriteString(x.ID)
-	}
-	return h.Sum64()
-}
-
-var sumSeed = maphash.MakeSeed()

@@ -3,6 +3,8 @@ package sqllock
 import (
 	"context"
 	"strings"
+
+	"github.com/pawl-lock/pawl/internal/task"
 )
 
 // watch is one observer of a name.
@@ -23,21 +25,15 @@ func (d *Driver) Watch(ctx context.Context, name string) (<-chan struct{}, error
 	t.saw = seen.of(t.name).ids()
 	w := &d.waker
 	w.mu.Lock()
-	defer w.mu.Unlock()
-	if !w.start() {
-		return nil, errClosed()
-	}
 	w.watches[t] = struct{}{}
+	w.start()
+	w.mu.Unlock()
 	w.look()
-	context.AfterFunc(ctx, func() {
+	return d.life.Relay(ctx, t.ticks, func() {
 		w.mu.Lock()
 		defer w.mu.Unlock()
-		if _, open := w.watches[t]; open {
-			delete(w.watches, t)
-			close(t.ticks)
-		}
+		delete(w.watches, t)
 	})
-	return t.ticks, nil
 }
 
 // ids are those of all holds, as one text.
@@ -50,16 +46,11 @@ func (r *record) ids() string {
 }
 
 // tick tells the observers of a name whose holds are others than at the last look.
-func (w *waker) tick(watches []*watch, r *record) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
+func tick(watches []*watch, r *record) {
 	for _, t := range watches {
-		if _, open := w.watches[t]; open && t.name == r.Name && t.saw != r.ids() {
+		if t.name == r.Name && t.saw != r.ids() {
 			t.saw = r.ids()
-			select {
-			case t.ticks <- struct{}{}:
-			default:
-			}
+			task.Wake(t.ticks)
 		}
 	}
 }

@@ -1,6 +1,7 @@
 package zklock
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
@@ -15,6 +16,7 @@ import (
 
 	"github.com/pawl-lock/pawl/driver"
 	"github.com/pawl-lock/pawl/internal/checkup"
+	"github.com/pawl-lock/pawl/internal/task"
 )
 
 // Options change how a Driver uses its store. The zero value, like nil, is the default.
@@ -49,18 +51,15 @@ type Driver struct {
 	conn      *zk.Conn
 	events    <-chan zk.Event
 	transport *transport
-	life      context.Context // ends with Close
-	end       context.CancelCauseFunc
-	once      sync.Once
+	life      *task.Life // ends with Close
+	tasks     *task.Life // ends with the connection, which may be later
 
 	watches watches
 	holds   holds
 
 	mu     sync.Mutex
-	closed bool
 	dirs   map[string]bool // see firstUse
 	warned map[string]bool // see warn
-	tasks  sync.WaitGroup  // goroutines that Close waits for
 }
 
 var (
@@ -77,8 +76,7 @@ var (
 // What nobody released, and what a minimum hold keeps taken, is not freed by Close: the connection stays until the last
 // of that has run out. If the process ends before, the session does, a session timeout later.
 func (d *Driver) Close() error {
-	d.once.Do(func() {
-		d.end(errClosed)
+	if d.life.End() {
 		d.holds.close()
 		select {
 		case <-d.holds.empty:
@@ -89,14 +87,12 @@ func (d *Driver) Close() error {
 				d.disconnect()
 			}()
 		}
-	})
+	}
 	return nil
 }
 
 func (d *Driver) disconnect() {
-	d.mu.Lock()
-	d.closed = true
-	d.mu.Unlock()
+	d.tasks.End()
 	d.transport.close(d.conn, d.events)
 	d.tasks.Wait()
 }
@@ -116,20 +112,11 @@ func (d *Driver) event(ev zk.Event) {
 	case ev.State == zk.StateExpired:
 		lost := d.holds.sessionOver()
 		d.watches.sessionOver()
-		d.spawn(func() {
+		d.tasks.Go(func() {
 			for _, h := range lost {
 				h.lost()
 			}
 		})
-	}
-}
-
-// spawn runs f, which ends when the connection does, unless that is closed.
-func (d *Driver) spawn(f func()) {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	if !d.closed {
-		d.tasks.Go(f)
 	}
 }
 
@@ -139,10 +126,7 @@ func (d *Driver) Enter(ctx context.Context, r driver.Request) (driver.Place, err
 	if kind == driver.Fair {
 		kind = driver.Exclusive // all are served in order of arrival
 	}
-	err := checkID(r.ID)
-	switch {
-	case d.life.Err() != nil:
-		return nil, errClosed
+	switch err := cmp.Or(d.life.Ready(ctx), r.Check(), checkID(r.ID)); {
 	case baseOf(kind) == "":
 		return nil, fmt.Errorf("zklock: kind %s: %w", r.Kind, errors.ErrUnsupported)
 	case err != nil:
@@ -154,7 +138,7 @@ func (d *Driver) Enter(ctx context.Context, r driver.Request) (driver.Place, err
 	case len(r.Value) > maxValue:
 		return nil, invalid("a leader's value has at most %d bytes, not %d", maxValue, len(r.Value))
 	}
-	p := &place{d: d, r: r, dir: dir, line: dir, kind: kind, data: dataOf(&r), notify: &notifier{notify: r.Notify},
+	p := &place{d: d, r: r, dir: dir, line: dir, kind: kind, data: dataOf(&r), notify: &task.Notifier{Notify: r.Notify},
 		left: make(chan struct{})}
 	if kind == driver.Permits {
 		p.line, p.kind = dir+"/"+locksDir, driver.Exclusive
@@ -177,23 +161,6 @@ func (d *Driver) trusted() time.Duration {
 
 // dir is the directory of a lock.
 func (d *Driver) dir(name string) string { return d.root + "/" + escape(name) }
-
-// bound is a context for requests that serve one call: it ends with ctx, after limit, and when the driver is closed.
-func (d *Driver) bound(ctx context.Context, limit time.Duration) (context.Context, func()) {
-	ctx, cancel := context.WithCancelCause(ctx)
-	if d.life.Err() != nil {
-		cancel(errClosed)
-	}
-	timer := time.AfterFunc(limit, func() {
-		cancel(fmt.Errorf("zookeeper: no answer within %v: %w", limit, context.DeadlineExceeded))
-	})
-	apart := context.AfterFunc(d.life, func() { cancel(errClosed) })
-	return ctx, func() {
-		timer.Stop()
-		apart()
-		cancel(nil)
-	}
-}
 
 const (
 	kazooTrouble = "kazoo's default lock and Curator do not see each other here, and kazoo does not see pawl: give " +
@@ -223,10 +190,7 @@ func (d *Driver) warnOnce(dir, child, trouble string) {
 	if known {
 		return
 	}
-	log := d.opts.Logger
-	if log == nil {
-		log = slog.Default()
-	}
+	log := cmp.Or(d.opts.Logger, slog.Default())
 	log.Warn("zklock: a strange node in a lock's directory", "path", dir, "node", child, "trouble", trouble)
 }
 

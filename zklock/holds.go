@@ -13,6 +13,7 @@ import (
 	"github.com/go-zookeeper/zk"
 
 	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/task"
 )
 
 // hold is a hold that this driver got, and what is in the store for it. Its session lives on when nobody renews it, so
@@ -23,7 +24,7 @@ type hold struct {
 	dir    string
 	nodes  []node // one, or one for each permit
 	grant  driver.Grant
-	notify *notifier
+	notify *task.Notifier
 
 	// under holds.mu
 	deadline driver.Instant // unless renewed, it is over then
@@ -149,7 +150,7 @@ func (hs *holds) sessionOver() []*hold {
 // lost is called when the nodes are gone without a release.
 func (h *hold) lost() {
 	if h.d.holds.drop(h) {
-		h.notify.tell(driver.Lost)
+		h.notify.Tell(driver.Lost)
 	}
 }
 
@@ -179,7 +180,7 @@ func (h *hold) expire() {
 }
 
 // watch makes the driver hear of it when somebody else deletes the node. It does not block.
-func (h *hold) watch(driver.Signal) { h.d.spawn(h.listen) }
+func (h *hold) watch(driver.Signal) { h.d.tasks.Go(h.listen) }
 
 func (h *hold) listen() {
 	hs := &h.d.holds
@@ -191,9 +192,9 @@ func (h *hold) listen() {
 	if !lives() {
 		return
 	}
-	ctx, cancel := h.d.bound(context.Background(), releaseLimit)
+	ctx, cancel := h.d.life.Bound(context.Background(), releaseLimit)
 	defer cancel()
-	_, err := h.d.watches.listen(ctx, source{path: h.path(h.nodes[0])}, &notifier{notify: h.watch})
+	_, err := h.d.watches.listen(ctx, source{path: h.path(h.nodes[0])}, &task.Notifier{Notify: h.watch})
 	switch {
 	case err == nil || !lives():
 	case errors.Is(err, zk.ErrNoNode):
@@ -209,7 +210,7 @@ func (h *hold) listen() {
 // End.Keep leaves another node in the place of the hold's, with the same number, so that everybody's order stays as it
 // is. The driver deletes it when its time is over, also after Close.
 func (d *Driver) Release(ctx context.Context, h driver.Hold, end driver.End) error {
-	ctx, cancel := d.bound(ctx, max(h.TTL, releaseLimit))
+	ctx, cancel := d.life.Bound(ctx, max(h.TTL, releaseLimit))
 	defer cancel()
 	x := d.holds.end(h)
 	if x == nil {
@@ -225,7 +226,7 @@ func (d *Driver) Release(ctx context.Context, h driver.Hold, end driver.End) err
 	if err != nil {
 		return err
 	}
-	x.notify.stop()
+	x.notify.Stop()
 	d.holds.drop(x)
 	if !there {
 		return driver.ErrNotHeld
@@ -235,7 +236,7 @@ func (d *Driver) Release(ctx context.Context, h driver.Hold, end driver.End) err
 
 // locate finds a hold that this driver did not get, by its ID, which for another client's is the node's name.
 func (d *Driver) locate(ctx context.Context, h driver.Hold) (*hold, error) {
-	x := &hold{d: d, Hold: h, dir: d.dir(h.Name), notify: &notifier{}}
+	x := &hold{d: d, Hold: h, dir: d.dir(h.Name), notify: &task.Notifier{}}
 	if h.Kind == driver.Permits {
 		x.dir += "/" + leasesDir
 	}
@@ -274,7 +275,7 @@ func (d *Driver) locate(ctx context.Context, h driver.Hold) (*hold, error) {
 // keep puts nodes of nobody in the place of a hold's, in one transaction. They are a hold of the driver that nobody
 // renews.
 func (d *Driver) keep(ctx context.Context, x *hold, keep time.Duration) error {
-	after := &hold{d: d, Hold: x.Hold, dir: x.dir, notify: &notifier{}, deadline: driver.Now().Add(keep)}
+	after := &hold{d: d, Hold: x.Hold, dir: x.dir, notify: &task.Notifier{}, deadline: driver.Now().Add(keep)}
 	after.ID += kept
 	session := d.holds.now()
 	var create, remove []any
@@ -297,7 +298,7 @@ func (d *Driver) keep(ctx context.Context, x *hold, keep time.Duration) error {
 	case err != nil:
 		return describe("replace a node in", x.dir, err)
 	}
-	x.notify.stop()
+	x.notify.Stop()
 	d.holds.add(after, session)
 	d.holds.drop(x)
 	return nil
@@ -317,7 +318,7 @@ func (d *Driver) Renew(ctx context.Context, hs []driver.Hold) []error {
 	for _, h := range hs {
 		limit = max(limit, h.TTL)
 	}
-	ctx, cancel := d.bound(ctx, limit)
+	ctx, cancel := d.life.Bound(ctx, limit)
 	defer cancel()
 	errs := make([]error, len(hs))
 	var batch []renewal

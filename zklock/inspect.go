@@ -22,7 +22,7 @@ const inspectLimit = 30 * time.Second
 // Inspect shows who holds a name and how many wait, clients of another make included: their holds have the name of
 // their node as ID, which Release takes. Who they are is what their node's data says, if it is text.
 func (d *Driver) Inspect(ctx context.Context, name string) (driver.Record, error) {
-	ctx, cancel := d.bound(ctx, inspectLimit)
+	ctx, cancel := d.life.Bound(ctx, inspectLimit)
 	defer cancel()
 	if err := d.sync(ctx, d.dir(name)); err != nil {
 		return driver.Record{}, err
@@ -119,7 +119,7 @@ func (d *Driver) List(ctx context.Context, prefix string) iter.Seq2[driver.Recor
 }
 
 func (d *Driver) names(ctx context.Context, prefix string) ([]string, error) {
-	ctx, cancel := d.bound(ctx, inspectLimit)
+	ctx, cancel := d.life.Bound(ctx, inspectLimit)
 	defer cancel()
 	root := cmp.Or(d.root, "/")
 	if err := d.sync(ctx, root); err != nil {
@@ -139,7 +139,7 @@ func (d *Driver) names(ctx context.Context, prefix string) ([]string, error) {
 }
 
 func (d *Driver) records(ctx context.Context, names []string) ([]driver.Record, error) {
-	ctx, cancel := d.bound(ctx, inspectLimit)
+	ctx, cancel := d.life.Bound(ctx, inspectLimit)
 	defer cancel()
 	return several(names, func(name string) (driver.Record, error) { return d.record(ctx, name) })
 }

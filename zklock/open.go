@@ -11,6 +11,7 @@ import (
 	"github.com/go-zookeeper/zk"
 
 	"github.com/pawl-lock/pawl/internal/storeurl"
+	"github.com/pawl-lock/pawl/internal/task"
 )
 
 // Open connects to an ensemble and makes a driver that owns the connection: Close ends it. The URL is
@@ -38,7 +39,7 @@ func Open(ctx context.Context, rawURL string, opts *Options) (*Driver, error) {
 	if ctx.Err() != nil {
 		return fail(context.Cause(ctx))
 	}
-	d.life, d.end = context.WithCancelCause(context.Background())
+	d.life, d.tasks = task.NewLife(context.Background()), task.NewLife(context.Background())
 	d.holds.byID, d.holds.empty = map[string]*hold{}, make(chan struct{})
 	d.watches.d, d.watches.set = d, map[source]*watch{}
 	t := newTransport(d.servers, d.opts.TLS, d.opts.SessionTimeout)

@@ -1,10 +1,10 @@
 package zklock
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
-	"math"
 	"strconv"
 	"strings"
 
@@ -320,13 +320,10 @@ func (p *permits) undo(ctx context.Context) error {
 // Resize changes the capacity of a semaphore for all clients of pawl, until none of them has or waits for a permit.
 // Curator's clients keep the limits that they were given. A semaphore that only they use is ErrNotHeld.
 func (d *Driver) Resize(ctx context.Context, name string, limit int) error {
-	switch {
-	case d.life.Err() != nil:
-		return errClosed
-	case limit < 1 || limit > math.MaxInt32:
-		return invalid("a semaphore has 1 to %d permits, not %d", math.MaxInt32, limit)
+	if err := cmp.Or(d.life.Ready(ctx), driver.CheckLimit(limit)); err != nil {
+		return err
 	}
-	ctx, cancel := d.bound(ctx, inspectLimit)
+	ctx, cancel := d.life.Bound(ctx, inspectLimit)
 	defer cancel()
 	dir := d.dir(name)
 	if err := d.sync(ctx, dir); err != nil {

@@ -9,6 +9,7 @@ import (
 	"github.com/go-zookeeper/zk"
 
 	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/task"
 )
 
 // place is a contender. It stands in a line, the children of one directory, served by their sequence numbers. Its
@@ -20,7 +21,7 @@ type place struct {
 	line    string      // where its node is: in dir, but for semaphores
 	kind    driver.Kind // of its node
 	data    []byte
-	notify  *notifier
+	notify  *task.Notifier
 	permits *permits // of a semaphore
 
 	node    string         // its name in the line; "": there is none
@@ -34,15 +35,12 @@ type place struct {
 
 // Try makes one attempt.
 func (p *place) Try(ctx context.Context, span int) (driver.Grant, error) {
-	switch {
-	case p.d.life.Err() != nil:
-		return driver.Grant{}, errClosed
-	case ctx.Err() != nil:
-		return driver.Grant{}, fmt.Errorf("%w: %w", driver.ErrNotDone, context.Cause(ctx))
-	case p.leaving:
-		return driver.Grant{}, fmt.Errorf("zookeeper: the place was left: %w", driver.ErrNotDone)
+	if err := p.d.life.Ready(ctx); err != nil {
+		return driver.Grant{}, err
+	} else if p.leaving {
+		return driver.Grant{}, task.ErrLeft
 	}
-	ctx, cancel := p.d.bound(ctx, p.r.TTL)
+	ctx, cancel := p.d.life.Bound(ctx, p.r.TTL)
 	defer cancel()
 	if g, ok := p.d.holds.granted(p.r.Hold); ok { // this very request came twice
 		return g, nil
@@ -290,13 +288,13 @@ func (p *place) dequeue(ctx context.Context) error {
 // Leave gives the place up. If the store cannot be reached, the driver goes on trying by itself: the session, and with
 // it the place, may outlive the caller's patience.
 func (p *place) Leave(ctx context.Context) error {
-	p.notify.stop()
+	p.notify.Stop()
 	if !p.leaving {
 		p.leaving = true
 		p.unwatch()
-		p.d.spawn(func() {
+		p.d.tasks.Go(func() {
 			for p.undo() != nil {
-				if !sleep(p.d.transport.life, retryAfter) {
+				if !task.Sleep(p.d.transport.life, retryAfter) {
 					return
 				}
 			}
@@ -309,7 +307,7 @@ func (p *place) Leave(ctx context.Context) error {
 	case <-ctx.Done():
 		return fmt.Errorf("zookeeper: the place in %s is not left yet: %w", p.dir, context.Cause(ctx))
 	case <-p.d.life.Done():
-		return errClosed
+		return task.ErrClosed
 	}
 }
 

@@ -4,12 +4,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math/rand/v2"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/go-zookeeper/zk"
+
+	"github.com/pawl-lock/pawl/internal/task"
 )
 
 // reply is the outcome of a call of the client library, which knows no context.
@@ -60,7 +61,7 @@ func read[T any](ctx context.Context, f func() (T, error)) (T, error) {
 		if !unanswered(err) && !isAny(err, zk.ErrNoServer, zk.ErrSessionMoved) {
 			return v, err
 		}
-		if !sleep(ctx, pause/2+rand.N(pause)) {
+		if !task.Sleep(ctx, task.Jitter(pause)) {
 			return v, errors.Join(context.Cause(ctx), err)
 		}
 	}
@@ -86,18 +87,6 @@ func several[X, Y any](xs []X, f func(X) (Y, error)) ([]Y, error) {
 }
 
 const atOnce = 64 // requests that one call has under way
-
-// sleep returns false when ctx ended before the pause.
-func sleep(ctx context.Context, pause time.Duration) bool {
-	t := time.NewTimer(pause)
-	defer t.Stop()
-	select {
-	case <-t.C:
-		return true
-	case <-ctx.Done():
-		return false
-	}
-}
 
 // source is what can be read and watched: a node's data, or the children of a directory.
 type source struct {

@@ -9,6 +9,7 @@ import (
 	"github.com/go-zookeeper/zk"
 
 	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/task"
 )
 
 // watches has the watches that are set, each shared by all who want it: the library cannot take a watch back, so one
@@ -22,36 +23,15 @@ type watches struct {
 
 type watch struct {
 	live      bool // the server has it
-	listeners map[*notifier]struct{}
+	listeners map[*task.Notifier]struct{}
 }
 
-// notifier passes signals on until it is stopped. It is told of the one event of a watch, and has to listen again to
-// hear of the next.
-type notifier struct {
-	mu     sync.Mutex // held while notify runs, so that nothing is told after stop has returned
-	notify func(driver.Signal)
-}
-
-func (n *notifier) tell(s driver.Signal) {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	if n.notify != nil {
-		n.notify(s)
-	}
-}
-
-func (n *notifier) stop() {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	n.notify = nil
-}
-
-// listen reads s, and lets n hear of the next change behind what it read.
-func (ws *watches) listen(ctx context.Context, s source, n *notifier) (content, error) {
+// listen reads s, and lets n hear of the next change behind what it read. To hear of more, n listens again.
+func (ws *watches) listen(ctx context.Context, s source, n *task.Notifier) (content, error) {
 	ws.mu.Lock()
 	w := ws.set[s]
 	if w == nil {
-		w = &watch{listeners: map[*notifier]struct{}{}}
+		w = &watch{listeners: map[*task.Notifier]struct{}{}}
 		ws.set[s] = w
 	}
 	w.listeners[n] = struct{}{}
@@ -76,7 +56,7 @@ func (ws *watches) listen(ctx context.Context, s source, n *notifier) (content, 
 }
 
 // forget ends what n hears of s.
-func (ws *watches) forget(s source, n *notifier) {
+func (ws *watches) forget(s source, n *task.Notifier) {
 	ws.mu.Lock()
 	defer ws.mu.Unlock()
 	if w := ws.set[s]; w != nil {
@@ -97,7 +77,7 @@ func (ws *watches) changed(path string) {
 	ws.mu.Unlock()
 	for _, w := range over { // nobody finds it any more, so its listeners stay as they are
 		for n := range w.listeners {
-			n.tell(driver.Changed)
+			n.Tell(driver.Changed)
 		}
 	}
 }
@@ -117,24 +97,15 @@ func (ws *watches) sessionOver() {
 
 // Watch ticks when a contender of the name comes or goes.
 func (d *Driver) Watch(ctx context.Context, name string) (<-chan struct{}, error) {
-	if d.life.Err() != nil {
-		return nil, errClosed
-	}
 	news, ticks := make(chan struct{}, 1), make(chan struct{}, 1)
-	tick := func(to chan<- struct{}) {
-		select {
-		case to <- struct{}{}:
-		default:
-		}
-	}
-	n := &notifier{notify: func(driver.Signal) { tick(news) }}
+	n := &task.Notifier{Notify: func(driver.Signal) { task.Wake(news) }}
 	dir, leases := source{d.dir(name), true}, source{d.dir(name) + "/" + leasesDir, true}
 	forget := func() {
 		d.watches.forget(dir, n)
 		d.watches.forget(leases, n)
 	}
 	listen := func() error {
-		ctx, cancel := d.bound(ctx, inspectLimit)
+		ctx, cancel := d.life.Bound(ctx, inspectLimit)
 		defer cancel()
 		c, err := d.watches.listen(ctx, dir, n)
 		if err == nil && look(c.children).semaphore {
@@ -149,7 +120,7 @@ func (d *Driver) Watch(ctx context.Context, name string) (<-chan struct{}, error
 		forget()
 		return nil, err
 	}
-	d.spawn(func() {
+	d.tasks.Go(func() {
 		defer close(ticks)
 		defer forget()
 		for {
@@ -160,9 +131,9 @@ func (d *Driver) Watch(ctx context.Context, name string) (<-chan struct{}, error
 			case <-d.life.Done():
 				return
 			}
-			tick(ticks)
+			task.Wake(ticks)
 			for listen() != nil {
-				if !sleep(ctx, time.Second) || d.life.Err() != nil {
+				if !task.Sleep(ctx, time.Second) || d.life.Err() != nil {
 					return
 				}
 			}

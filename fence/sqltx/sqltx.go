@@ -8,7 +8,6 @@ import (
 	"database/sql"
 	"errors"
 	"fmt"
-	"math/rand/v2"
 	"runtime"
 	"strings"
 	"time"
@@ -132,18 +131,6 @@ func Run[T any](ctx context.Context, db DB[T], level sql.IsolationLevel, work fu
 		return &CommitError{err}
 	}
 	return nil
-}
-
-// Pause waits for about d before another attempt; false when ctx ended first.
-func Pause(ctx context.Context, d time.Duration) bool {
-	t := time.NewTimer(d/2 + rand.N(d))
-	defer t.Stop()
-	select {
-	case <-ctx.Done():
-		return false
-	case <-t.C:
-		return true
-	}
 }
 
 // ErrEnded says that a transaction was over before its work was.

@@ -8,10 +8,9 @@ import (
 	"github.com/pawl-lock/pawl/driver"
 )
 
-// Bounds that keep sums of times and of tokens far from the end of an int64. Tokens are microseconds since 1970, or a
+// Bounds that keep sums of tokens far from the end of an int64. Tokens are microseconds since 1970, or a
 // little more.
 const (
-	LongestTTL   = 10 * 365 * 24 * time.Hour
 	LargestToken = 1 << 61
 	WidestSpan   = 1 << 40
 )
@@ -25,6 +24,9 @@ func Millis(d time.Duration) time.Duration {
 // [*driver.DoneError], [driver.ErrInvalid] or [ErrAsk]. A request that is held up and waits is in line then, where the
 // name is kept for it for the length of its turn once it is called.
 func (r *Record) Try(s Step, want driver.Request, span int, turn time.Duration) (Hold, error) {
+	if span < 1 || int64(span) > WidestSpan {
+		return Hold{}, fmt.Errorf("%w: a grant of %d tokens", driver.ErrInvalid, span)
+	}
 	r.Purge(s.Now)
 	r.Lapse(s.Now)
 	if h := r.Find(driver.Hold{ID: want.ID}); h != nil { // asked twice: still one hold
@@ -134,17 +136,15 @@ func (r *Record) refuse(s Step, want driver.Request, turn time.Duration) error {
 		at--
 		r.quit(at)
 	}
-	if !inLine {
-		if want.Wait {
-			r.Line = append(r.Line, Waiter{
-				ID: want.ID, Process: s.Process, Kind: want.Kind, Permits: max(want.Permits, 1),
-				Turn: turn.Microseconds(),
-			})
-			r.Changed = true
-			if len(r.Holds) == 1 && r.Holds[0].Process != "" {
-				r.Calls = append(r.Calls, Call{Process: r.Holds[0].Process, ID: r.Holds[0].ID, Signal: driver.Wanted,
-					At: s.Now})
-			}
+	if !inLine && want.Wait {
+		r.Line = append(r.Line, Waiter{
+			ID: want.ID, Process: s.Process, Kind: want.Kind, Permits: max(want.Permits, 1),
+			Turn: turn.Microseconds(),
+		})
+		r.Changed = true
+		if len(r.Holds) == 1 && r.Holds[0].Process != "" {
+			r.Calls = append(r.Calls, Call{Process: r.Holds[0].Process, ID: r.Holds[0].ID, Signal: driver.Wanted,
+				At: s.Now})
 		}
 	}
 	r.Settle(s.Now)
@@ -155,15 +155,24 @@ func (r *Record) refuse(s Step, want driver.Request, turn time.Duration) error {
 	return held
 }
 
-// Renew extends a hold by its TTL, and reports whether there is one.
-func (r *Record) Renew(s Step, want driver.Hold) bool {
+// Renew extends a hold by its TTL, or returns [driver.ErrNotHeld].
+func (r *Record) Renew(s Step, want driver.Hold) error {
 	h := r.live(s.Now, want)
 	if h == nil {
-		return false
+		return driver.ErrNotHeld
 	}
-	h.Until, r.Changed = max(h.Until, s.After(Millis(min(want.TTL, LongestTTL)))), true
+	h.Until, r.Changed = max(h.Until, s.After(Millis(min(want.TTL, driver.MaxTTL)))), true
 	h.Process = s.hearer()
-	return true
+	return nil
+}
+
+// Attach renews a hold that another process may have taken, and fills in g. That process may have used all its tokens.
+func (r *Record) Attach(s Step, want driver.Hold, g *driver.Grant) error {
+	err := r.Renew(s, want)
+	if err == nil {
+		g.TTL, g.Token, g.Span = Millis(want.TTL), r.Find(want).Token, 1
+	}
+	return err
 }
 
 // live is a hold that is not over.
@@ -174,11 +183,11 @@ func (r *Record) live(now int64, want driver.Hold) *Hold {
 	return nil
 }
 
-// Release ends a hold, calls whoever may get in, and reports whether there was one.
-func (r *Record) Release(s Step, want driver.Hold, end driver.End) bool {
+// Release ends a hold, and calls whoever may get in. It returns [driver.ErrNotHeld] if there was none.
+func (r *Record) Release(s Step, want driver.Hold, end driver.End) error {
 	h := r.Find(want)
 	if h == nil {
-		return false
+		return driver.ErrNotHeld
 	}
 	lived := h.Until > s.Now
 	r.Light = !r.Changed && lived && end.Keep <= 0 && s.Left(h.Until) <= lightest
@@ -197,7 +206,10 @@ func (r *Record) Release(s Step, want driver.Hold, end driver.End) bool {
 	r.Purge(s.Now)
 	r.Lapse(s.Now)
 	r.Settle(s.Now)
-	return lived
+	if !lived {
+		return driver.ErrNotHeld
+	}
+	return nil
 }
 
 // lightest is for how long a name may stay taken in vain after a crash of the store. Whoever takes it in the meantime
@@ -209,7 +221,7 @@ const survivesPowerLoss = 5 * time.Second
 
 // keep has the name stay taken for a while after its hold.
 func (r *Record) keep(s Step, h *Hold, end driver.End) {
-	keep := Millis(min(end.Keep, LongestTTL))
+	keep := Millis(min(end.Keep, driver.MaxTTL))
 	h.ID, h.Process = keptID+strings.TrimPrefix(h.ID, keptID), ""
 	h.Until, h.Kept = s.After(keep), s.Wall+keep.Microseconds()
 	if h.Kind == driver.Once {
@@ -237,7 +249,9 @@ func (r *Record) Raise(s Step, want driver.Hold, token int64) error {
 func (r *Record) Resize(s Step, limit int) error {
 	r.Purge(s.Now)
 	r.Lapse(s.Now)
-	switch {
+	switch err := driver.CheckLimit(limit); {
+	case err != nil:
+		return err
 	case r.Free():
 		return driver.ErrNotHeld
 	case r.Kind.Family() != driver.Permits:

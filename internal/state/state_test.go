@@ -70,7 +70,7 @@ func TestReleaseByAnother(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if !r.Release(at(2, process), driver.Hold{ID: h.ID}, driver.End{}) {
+		if r.Release(at(2, process), driver.Hold{ID: h.ID}, driver.End{}) != nil {
 			t.Fatal("there is no such hold")
 		}
 		want := state.Call{Process: "p", ID: "a", Signal: driver.Lost, At: 2}

@@ -1,6 +1,7 @@
 package plain
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -9,17 +10,18 @@ import (
 	"time"
 
 	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/task"
 	"github.com/pawl-lock/pawl/redislock/internal/board"
 	"github.com/pawl-lock/pawl/redislock/internal/server"
 	"github.com/pawl-lock/pawl/redislock/internal/wire"
 )
 
 // Enter makes a place. It does no I/O.
-func (d *Driver) Enter(_ context.Context, r driver.Request) (driver.Place, error) {
-	if err := d.check(r.Hold); err != nil {
+func (d *Driver) Enter(ctx context.Context, r driver.Request) (driver.Place, error) {
+	if err := cmp.Or(d.s.Life.Ready(ctx), r.Check(), d.check(r.Hold)); err != nil {
 		return nil, err
 	}
-	return &place{d: d, r: r}, d.board.Check(&r)
+	return &place{d: d, r: r}, nil
 }
 
 // place is one contender. Calls on it never overlap.
@@ -43,7 +45,7 @@ const (
 func (p *place) Try(ctx context.Context, span int) (driver.Grant, error) {
 	switch {
 	case p.over:
-		return driver.Grant{}, fmt.Errorf("redis: the place was left: %w", driver.ErrNotDone)
+		return driver.Grant{}, task.ErrLeft
 	case span < 1:
 		return driver.Grant{}, invalid("a grant has at least one token, not %d", span)
 	}
@@ -153,8 +155,5 @@ func (p *place) Leave(ctx context.Context) error {
 // Watch ticks when one of pawl's clients released the name, and about once a second in any case. The channel is closed
 // when ctx ends or the driver is closed.
 func (d *Driver) Watch(ctx context.Context, name string) (<-chan struct{}, error) {
-	if err := d.s.Ready(ctx); err != nil {
-		return nil, err
-	}
-	return d.s.Watch(ctx, false, d.channels(d.prefix+name)...), nil
+	return d.s.Watch(ctx, false, d.channels(d.prefix+name)...)
 }

@@ -139,27 +139,16 @@ func (d *Driver) Deaf() error { return d.s.Deaf() }
 
 func (d *Driver) check(h driver.Hold) error {
 	switch {
-	case d.s.Bad != nil:
-		return d.s.Bad
+	case d.s.Life.Bad != nil:
+		return d.s.Life.Bad
 	case h.Kind != driver.Exclusive:
 		return fmt.Errorf("redislock: kind %s in the layout of plain strings: %w", h.Kind, errors.ErrUnsupported)
-	case len(h.Name) < 1 || len(h.Name) > 4096:
-		return invalid("a name has 1 to 4096 bytes, not %d", len(h.Name))
 	case strings.HasPrefix(d.prefix+h.Name, "pawl:"):
 		return invalid("keys that begin with pawl: are pawl's own; choose another name or a Prefix")
-	case d.s.Cluster && !oneSlot(d.prefix+h.Name):
+	case d.s.Cluster && !server.OneSlot(d.prefix+h.Name):
 		return invalid("the keys of %q would be on different nodes of a Redis Cluster, because of its braces", h.Name)
 	}
-	return nil
-}
-
-// oneSlot reports whether own's keys are in the slot of key in a Redis Cluster.
-func oneSlot(key string) bool {
-	begin := strings.IndexByte(key, '{')
-	if begin < 0 {
-		return !strings.Contains(key, "}")
-	}
-	return strings.IndexByte(key[begin:], '}') > 1
+	return driver.CheckName(h.Name)
 }
 
 // own is a key beside a lock, in its slot.

@@ -89,26 +89,10 @@ func (d *Driver) Inspect(ctx context.Context, name string) (driver.Record, error
 // List scans the whole database. It yields every string key that begins with the prefix, since each of them is a lock
 // to this layout: give locks a Prefix of their own.
 func (d *Driver) List(ctx context.Context, prefix string) iter.Seq2[driver.Record, error] {
-	return func(yield func(driver.Record, error) bool) {
-		seen := map[string]bool{}
-		for key, err := range d.s.Keys(ctx, d.prefix+prefix) {
-			if err != nil {
-				yield(driver.Record{}, err)
-				return
-			}
-			name := strings.TrimPrefix(key, d.prefix)
-			if seen[name] || d.check(driver.Hold{Kind: driver.Exclusive, Name: name, ID: "list"}) != nil {
-				continue
-			}
-			seen[name] = true
-			r, err := d.Inspect(ctx, name)
-			if err != nil {
-				yield(driver.Record{}, err)
-				return
-			}
-			if len(r.Holds) > 0 && !yield(r, nil) {
-				return
-			}
+	return d.s.List(ctx, d, func(key string) string {
+		if name := strings.TrimPrefix(key, d.prefix); d.check(driver.Hold{Kind: driver.Exclusive, Name: name}) == nil {
+			return name
 		}
-	}
+		return ""
+	}, d.prefix+prefix)
 }

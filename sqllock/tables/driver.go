@@ -16,6 +16,7 @@ import (
 
 	"github.com/pawl-lock/pawl/driver"
 	"github.com/pawl-lock/pawl/fence/sqltx"
+	"github.com/pawl-lock/pawl/internal/task"
 	"github.com/pawl-lock/pawl/sqllock/internal/fault"
 	"github.com/pawl-lock/pawl/sqllock/internal/location"
 )
@@ -55,18 +56,12 @@ type Driver struct {
 	kind  sqltx.Dialect
 	lay   layout
 	wire  wire
-	bad   error // what was wrong with the arguments; every call answers it
-
-	ctx    context.Context // ends with Close
-	cancel context.CancelFunc
-	wg     sync.WaitGroup
-	poll   poller
-	closed sync.Once
+	life  *task.Life
+	poll  poller
 
 	mu    sync.Mutex
 	table *table    // nil: not looked at yet
 	sweep time.Time // when to look for the dead again
-	shut  bool      // nothing is started any more
 }
 
 var (
@@ -79,15 +74,14 @@ var (
 // New makes a driver on the caller's own pool, which stays the caller's. It does no I/O; what is wrong is reported by
 // the first call, or by [Driver.Check]. The table must exist: see [Schema].
 func New(db *sql.DB, dialect sqltx.Dialect, l Layout) *Driver {
-	d := &Driver{db: db, kind: dialect, wire: wires[dialect]}
-	d.ctx, d.cancel = context.WithCancel(context.Background())
+	d := &Driver{db: db, kind: dialect, wire: wires[dialect], life: task.NewLife(context.Background())}
 	d.poll.d = d
 	d.poll.kick = make(chan struct{}, 1)
 	if db == nil {
-		d.bad = invalid("New was called with a nil *sql.DB")
+		d.life.Bad = invalid("New was called with a nil *sql.DB")
 		return d
 	}
-	d.lay, d.bad = laidOut(dialect, l)
+	d.lay, d.life.Bad = laidOut(dialect, l)
 	return d
 }
 
@@ -156,32 +150,12 @@ func (d *Driver) Store() string {
 
 // Close ends what is under way and waits for the goroutines of the driver. It releases no hold.
 func (d *Driver) Close() error {
-	var err error
-	d.closed.Do(func() {
-		d.mu.Lock()
-		d.shut = true
-		d.mu.Unlock()
-		d.cancel()
-		d.wg.Wait()
-		if d.owned {
-			err = d.db.Close()
-		}
-	})
-	return err
-}
-
-// start runs f in the background, unless the driver is closed.
-func (d *Driver) start(f func()) bool {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	if !d.shut {
-		d.wg.Go(f)
+	first := d.life.End()
+	if d.life.Wait(); first && d.owned {
+		return d.db.Close()
 	}
-	return !d.shut
+	return nil
 }
-
-// longestTTL keeps every time within what the databases can store.
-const longestTTL = 10 * 365 * 24 * time.Hour
 
 // The ID of a hold is in the row, followed by its token and by who has it, for people:
 //
@@ -281,39 +255,17 @@ type sight struct {
 
 func (d *Driver) stored(name string) string { return d.lay.prefix + name }
 
-func (d *Driver) check(h driver.Hold) error {
-	switch {
-	case d.bad != nil:
-		return d.bad
-	case h.Kind != driver.Exclusive:
-		return fmt.Errorf("tables: this table carries mutexes only, no lock of the kind %q: %w", h.Kind.String(),
-			errors.ErrUnsupported)
-	case h.Name == "":
-		return invalid("the name is empty")
-	case len(h.Name) > 4096:
-		return invalid("the name has %d bytes, at most 4096 are allowed", len(h.Name))
-	case h.ID == "":
-		return invalid("the hold has no ID")
-	}
-	return nil
-}
-
 // Enter makes a place without any I/O.
-func (d *Driver) Enter(_ context.Context, r driver.Request) (driver.Place, error) {
-	if err := d.check(r.Hold); err != nil {
+func (d *Driver) Enter(ctx context.Context, r driver.Request) (driver.Place, error) {
+	switch err := cmp.Or(d.life.Ready(ctx), r.Check()); {
+	case err != nil:
 		return nil, err
-	}
-	switch {
-	case d.ctx.Err() != nil:
-		return nil, errClosed()
+	case r.Kind != driver.Exclusive:
+		return nil, fmt.Errorf("tables: this table carries mutexes only, no kind %q: %w", r.Kind, errors.ErrUnsupported)
 	case !isID(r.ID):
-		return nil, invalid("a hold's ID is \"<uuid>:<number>\", not %q", r.ID)
-	case r.TTL < time.Millisecond || r.TTL > longestTTL:
-		return nil, invalid("a TTL of %v: at least 1ms and at most %v", r.TTL, longestTTL)
-	case r.Permits > 1:
-		return nil, invalid("a mutex has one permit, not %d", r.Permits)
+		return nil, invalid(`a hold's ID is "<uuid>:<number>", not %q`, r.ID)
 	}
-	return &place{d: d, r: r}, nil
+	return &place{d: d, r: r, news: task.Notifier{Notify: r.Notify}}, nil
 }
 
 // held reads the row of a hold that is not over.
@@ -330,9 +282,6 @@ func (d *Driver) held(ctx context.Context, t *table, h driver.Hold) (l *line, no
 
 // Release ends a hold: its row is freed, or deleted, as the table's users do it. end.Keep leaves it taken.
 func (d *Driver) Release(ctx context.Context, h driver.Hold, end driver.End) error {
-	if err := d.check(h); err != nil {
-		return err
-	}
 	return d.do(ctx, "release", max(h.TTL, 5*time.Second), func(ctx context.Context, t *table) error {
 		l, now, err := d.held(ctx, t, h)
 		if err != nil {
@@ -345,7 +294,7 @@ func (d *Driver) Release(ctx context.Context, h driver.Hold, end driver.End) err
 				by = kept + strings.TrimPrefix(by, kept)
 				by = by[:min(len(by), t.byChars)]
 			}
-			d.update(s, t, l, line{by: by, until: t.ceil(now + min(end.Keep, longestTTL).Microseconds())}, false)
+			d.update(s, t, l, line{by: by, until: t.ceil(now + min(end.Keep, driver.MaxTTL).Microseconds())}, false)
 		} else {
 			d.free(s, t, l, now)
 		}
@@ -374,32 +323,26 @@ func one(n int64, err error) error {
 // Renew extends holds, all of them in one transaction. A row that somebody else has locked is left out, so that it
 // delays no other, and answers "try again".
 func (d *Driver) Renew(ctx context.Context, hs []driver.Hold) []error {
-	errs := make([]error, len(hs))
-	var todo []int
-	var ttl time.Duration
-	for i, h := range hs {
-		if errs[i] = d.check(h); errs[i] == nil {
-			todo = append(todo, i)
-			ttl = max(ttl, h.TTL)
-		}
-	}
-	for some := range slices.Chunk(todo, largestBatch) {
-		err := d.do(ctx, "renew", ttl, func(ctx context.Context, t *table) error {
-			return d.renew(ctx, t, hs, errs, some)
+	var all []error
+	for some := range slices.Chunk(hs, largestBatch) {
+		errs := make([]error, len(some))
+		ttl := slices.MaxFunc(some, func(a, b driver.Hold) int { return cmp.Compare(a.TTL, b.TTL) }).TTL
+		failed := d.do(ctx, "renew", ttl, func(ctx context.Context, t *table) error {
+			return d.renew(ctx, t, some, errs)
 		})
-		for _, i := range some {
-			errs[i] = cmp.Or(err, errs[i])
+		for _, err := range errs {
+			all = append(all, cmp.Or(failed, err))
 		}
 	}
-	return errs
+	return all
 }
 
 const largestBatch = 250
 
-func (d *Driver) renew(ctx context.Context, t *table, hs []driver.Hold, errs []error, todo []int) error {
-	keys := make([]string, len(todo))
-	for n, i := range todo {
-		keys[n] = d.stored(hs[i].Name)
+func (d *Driver) renew(ctx context.Context, t *table, hs []driver.Hold, errs []error) error {
+	keys := make([]string, len(hs))
+	for i := range hs {
+		keys[i] = d.stored(hs[i].Name)
 	}
 	var missing []int
 	err := d.transact(ctx, func(tx *sql.Conn) error {
@@ -409,16 +352,16 @@ func (d *Driver) renew(ctx context.Context, t *table, hs []driver.Hold, errs []e
 			return err
 		}
 		longer := make(map[int64][]string) // by the new end
-		for n, i := range todo {
-			l := seen.rows[keys[n]]
+		for i := range hs {
+			l := seen.rows[keys[i]]
 			errs[i] = nil
-			switch want := t.ceil(seen.now + min(hs[i].TTL, longestTTL).Microseconds()); {
+			switch want := t.ceil(seen.now + min(hs[i].TTL, driver.MaxTTL).Microseconds()); {
 			case l == nil:
 				missing = append(missing, i)
 			case !l.heldAt(seen.now) || !l.is(hs[i]):
 				errs[i] = driver.ErrNotHeld
 			case l.until < want:
-				longer[want] = append(longer[want], keys[n])
+				longer[want] = append(longer[want], keys[i])
 			}
 		}
 		for until, keys := range longer {

@@ -5,41 +5,32 @@ import (
 	"database/sql"
 	"errors"
 	"fmt"
-	"sync"
 	"time"
 
 	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/state"
+	"github.com/pawl-lock/pawl/internal/task"
 	"github.com/pawl-lock/pawl/sqllock/internal/fault"
 )
 
 // place is a contender's place. This table has no line: whoever asks first when the row is free gets it.
 type place struct {
-	d *Driver
-	r driver.Request
+	d    *Driver
+	r    driver.Request
+	news task.Notifier
 
 	// Calls on one place never overlap, so these need no lock.
 	open bool // a COMMIT may be under way, or has won something
 	over bool
-
-	mu   sync.Mutex
-	gone bool // nothing is reported any more
 }
-
-// widest keeps sums of tokens far from the end of an int64.
-const (
-	widest       = 1 << 40
-	largestToken = 1 << 61
-)
 
 // Try makes one attempt.
 func (p *place) Try(ctx context.Context, span int) (driver.Grant, error) {
 	switch {
 	case p.over, p.open:
-		return driver.Grant{},
-			fmt.Errorf("tables: this place was given up, or its last attempt had no answer: enter anew: %w: %w",
-				driver.ErrNotDone, driver.ErrInvalid)
-	case span < 1 || int64(span) > widest:
-		return driver.Grant{}, invalid("%d tokens at once: at least 1 and at most %d", span, int64(widest))
+		return driver.Grant{}, task.ErrLeft
+	case span < 1 || int64(span) > state.WidestSpan:
+		return driver.Grant{}, invalid("%d tokens at once: at least 1 and at most %d", span, int64(state.WidestSpan))
 	}
 	var g driver.Grant
 	err := p.d.do(ctx, "try", p.r.TTL, func(ctx context.Context, t *table) (err error) {
@@ -95,7 +86,7 @@ func (p *place) once(ctx context.Context, t *table, span int) (driver.Grant, err
 			if g.Token, err = d.wire.number(ctx, d, tx, key, seen.now, span); err != nil {
 				return err
 			}
-			if g.Token < 1 || g.Token > largestToken {
+			if g.Token < 1 || g.Token > state.LargestToken {
 				return invalid("the tokens of %q are used up: somebody changed the table %s", p.r.Name, d.lay.tokens)
 			}
 		}
@@ -163,12 +154,3 @@ func (p *place) Leave(ctx context.Context) error {
 }
 
 var errNothing = errors.New("there is nothing to undo")
-
-// tell reports that the row is free, unless the place is gone.
-func (p *place) tell() {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if !p.gone {
-		p.r.Notify(driver.Changed)
-	}
-}

@@ -3,10 +3,12 @@ package tables
 import (
 	"context"
 	"maps"
-	"math/rand/v2"
 	"slices"
 	"sync"
 	"time"
+
+	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/task"
 )
 
 // poller tells the waiting places of a driver when their row is free. Nothing in such a table tells of a change, so it
@@ -36,13 +38,10 @@ func (p *poller) add(w *place) {
 	_, known := p.places[w]
 	p.places[w] = struct{}{}
 	if !p.running {
-		p.running = p.d.start(p.work)
+		p.running = p.d.life.Go(p.work)
 	}
 	if !known {
-		select {
-		case p.kick <- struct{}{}:
-		default:
-		}
+		task.Wake(p.kick)
 	}
 }
 
@@ -51,9 +50,7 @@ func (p *poller) remove(w *place) {
 	p.mu.Lock()
 	delete(p.places, w)
 	p.mu.Unlock()
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	w.gone = true
+	w.news.Stop()
 }
 
 // waiting are the places by the key of their row. Without any the goroutine ends.
@@ -65,7 +62,7 @@ func (p *poller) waiting() map[string][]*place {
 		key := p.d.stored(w.r.Name)
 		out[key] = append(out[key], w)
 	}
-	p.running = len(out) > 0 && p.d.ctx.Err() == nil
+	p.running = len(out) > 0 && p.d.life.Err() == nil
 	return out
 }
 
@@ -79,10 +76,10 @@ func (p *poller) work() {
 		case <-timer.C:
 		case <-p.kick: // somebody has come: the names that are wanted are those that change
 			changed = time.Now()
-		case <-p.d.ctx.Done():
+		case <-p.d.life.Done():
 		}
 		places := p.waiting()
-		if len(places) == 0 || p.d.ctx.Err() != nil {
+		if len(places) == 0 || p.d.life.Err() != nil {
 			return
 		}
 		pause := pollLong
@@ -93,7 +90,7 @@ func (p *poller) work() {
 			}
 			pause = min(max(now.Sub(changed)/8, pollLeast), pollMost)
 		}
-		timer.Reset(pause/2 + rand.N(pause))
+		timer.Reset(task.Jitter(pause))
 	}
 }
 
@@ -102,7 +99,7 @@ func (p *poller) look(places map[string][]*place, saw map[string]string) (change
 	maps.DeleteFunc(saw, func(key, _ string) bool { return places[key] == nil })
 	for some := range slices.Chunk(slices.Collect(maps.Keys(places)), largestBatch) {
 		var seen *sight
-		err := p.d.do(p.d.ctx, "wait for", 5*time.Second, func(ctx context.Context, t *table) (err error) {
+		err := p.d.do(p.d.life, "wait for", 5*time.Second, func(ctx context.Context, t *table) (err error) {
 			seen, err = p.d.read(ctx, t, some...)
 			return err
 		})
@@ -115,7 +112,7 @@ func (p *poller) look(places map[string][]*place, saw map[string]string) (change
 				state = l.by
 			} else {
 				for _, w := range places[key] {
-					w.tell()
+					w.news.Tell(driver.Changed)
 				}
 			}
 			if was, ok := saw[key]; !ok || was != state {

@@ -215,14 +215,12 @@ func (c clock) wall(t time.Time) int64 {
 // takes a TTL is worth nothing.
 func (d *Driver) do(ctx context.Context, what string, ttl time.Duration,
 	f func(ctx context.Context, t *table) error) error {
-	if d.ctx.Err() != nil {
-		return errClosed()
+	if err := d.life.Ready(ctx); err != nil {
+		return err
 	}
-	ctx, cancel := context.WithTimeout(ctx, min(max(ttl, time.Second), longestTTL))
+	ctx, cancel := d.life.Bound(ctx, max(ttl, time.Second))
 	defer cancel()
-	stop := context.AfterFunc(d.ctx, cancel)
-	defer stop()
-	return d.wrap(what, fault.Retry(ctx, d.ctx, func() error {
+	return d.wrap(what, fault.Retry(ctx, func() error {
 		t, err := d.look(ctx)
 		if err == nil {
 			err = f(ctx, t)
@@ -231,17 +229,13 @@ func (d *Driver) do(ctx context.Context, what string, ttl time.Duration,
 	}))
 }
 
-func errClosed() error {
-	return fmt.Errorf("tables: the driver was %w: %w", driver.ErrClosed, driver.ErrNotDone)
-}
-
 // wrap says what was tried, where, what the user can do, and what the database said. Answers to a request stay as they
 // are.
 func (d *Driver) wrap(what string, err error) error {
 	if err == nil || answered(err) {
 		return err
 	}
-	if d.ctx.Err() != nil && !errors.Is(err, driver.ErrClosed) {
+	if d.life.Err() != nil && !errors.Is(err, driver.ErrClosed) {
 		err = fmt.Errorf("%w: %w", driver.ErrClosed, err)
 	}
 	return fmt.Errorf("tables: %s the table %s in %v: %w", what, d.lay.table, d.kind, fault.Explain(err, d.kind))

@@ -24,7 +24,7 @@ func (d *Driver) clean() {
 	}
 	d.mu.Unlock()
 	if due {
-		d.start(func() { d.do(d.ctx, "sweep", 10*time.Second, d.sweepSome) }) // what fails is done by the next one
+		d.life.Go(func() { d.do(d.life, "sweep", 10*time.Second, d.sweepSome) }) // what fails is done by the next one
 	}
 }
 

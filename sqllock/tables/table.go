@@ -10,6 +10,7 @@ import (
 	"time"
 	"unicode/utf8"
 
+	"github.com/pawl-lock/pawl/driver"
 	"github.com/pawl-lock/pawl/fence/sqltx"
 	"github.com/pawl-lock/pawl/sqllock/internal/fault"
 )
@@ -52,9 +53,6 @@ const noLimit = 1 << 20
 
 // look looks at the table, once.
 func (d *Driver) look(ctx context.Context) (*table, error) {
-	if d.bad != nil {
-		return nil, d.bad
-	}
 	d.mu.Lock()
 	t := d.table
 	d.mu.Unlock()
@@ -163,11 +161,13 @@ func (d *Driver) Check(ctx context.Context) error {
 
 // CreateSchema creates the tables that do not exist yet, by the statements of [Schema], and checks what is there.
 func (d *Driver) CreateSchema(ctx context.Context) error {
-	if d.bad != nil {
-		return d.bad
+	if d.life.Bad != nil {
+		return d.life.Bad
 	}
+	ctx, cancel := d.life.Bound(ctx, driver.MaxTTL)
+	defer cancel()
 	for _, statement := range d.lay.schema {
-		err := fault.Retry(ctx, d.ctx, func() error {
+		err := fault.Retry(ctx, func() error {
 			_, err := d.db.ExecContext(ctx, statement)
 			return err
 		})

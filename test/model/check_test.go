@@ -189,7 +189,7 @@ func (l *ledger) checkWake(r driver.Record, procs []*proc) {
 func (l *ledger) checkEmpty(p *proc) {
 	c := reflect.ValueOf(p.client).Elem().FieldByName("core").Elem()
 	lines, grants, tasks := c.FieldByName("lines").Len(), c.FieldByName("agenda").FieldByName("grants").Len(),
-		c.FieldByName("tasks").FieldByName("n").FieldByName("v").Int()
+		c.FieldByName("tasks").FieldByName("n").Int()
 	p.mu.Lock()
 	held := p.held
 	p.mu.Unlock()

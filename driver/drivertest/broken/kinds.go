@@ -192,7 +192,7 @@ var semaphoreMutants = []Mutant{
 				r, _ := d.Driver.Inspect(ctx, h.Name)
 				err := d.Driver.Release(ctx, h, end)
 				if err == nil && h.Kind == driver.Permits && h.Permits > 1 {
-					h.ID, h.Token, h.Permits = h.ID+" rest", 0, h.Permits-1
+					h.ID, h.Token, h.Permits = h.ID+"-rest", 0, h.Permits-1
 					if p, err := d.Driver.Enter(ctx, driver.Request{Hold: h, Limit: r.Limit,
 						Notify: func(driver.Signal) {}}); err == nil {
 						p.Try(ctx, 1)

@@ -157,7 +157,7 @@ var unknownMutants = []Mutant{
 				if errors.Is(p.err, driver.ErrHeld) && p.r.Wait {
 					p.Place.Leave(ctx)
 					r := p.r
-					r.ID += " again"
+					r.ID += "-again"
 					anew, err := p.d.Driver.Enter(ctx, r)
 					if err != nil {
 						return driver.Grant{}, err

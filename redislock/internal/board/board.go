@@ -122,7 +122,7 @@ func (b *Board) expect(t time.Time) {
 	time.AfterFunc(time.Until(t), func() {
 		b.mu.Lock()
 		defer b.mu.Unlock()
-		if b.next != t || b.s.Closed() {
+		if b.next != t || b.s.Life.Err() != nil {
 			return
 		}
 		now, next := time.Now(), time.Time{}
@@ -155,8 +155,8 @@ func (b *Board) check(holds []driver.Hold, ranOut bool) {
 	if len(holds) == 0 {
 		return
 	}
-	b.s.Go(func(life context.Context) {
-		for i, err := range b.renew(life, holds) {
+	b.s.Life.Go(func() {
+		for i, err := range b.renew(b.s.Life, holds) {
 			switch {
 			case errors.Is(err, driver.ErrNotHeld):
 				b.hear("-" + holds[i].ID)
@@ -229,7 +229,7 @@ func (b *Board) Later(id string, after time.Duration) {
 	time.AfterFunc(after, func() {
 		b.mu.Lock()
 		defer b.mu.Unlock()
-		if notify := b.places[id]; notify != nil && !b.s.Closed() {
+		if notify := b.places[id]; notify != nil && b.s.Life.Err() == nil {
 			notify(driver.Changed)
 		}
 	})
@@ -255,7 +255,7 @@ func (b *Board) missed() {
 	}
 	b.check(holds, false)
 	if len(kept) > 0 {
-		b.s.Go(func(life context.Context) { b.ask(life, kept) })
+		b.s.Life.Go(func() { b.ask(b.s.Life, kept) })
 	}
 }
 

@@ -86,26 +86,9 @@ func (b *Board) renewed(id string, ttl time.Duration) {
 	}
 }
 
-// Check says what is wrong with a request of any layout.
-func (b *Board) Check(r *driver.Request) error {
-	switch {
-	case b.s.Closed():
-		return server.ErrClosed
-	case len(r.ID) < 1 || len(r.ID) > 256 || strings.ContainsAny(r.ID, " ~*\r\n"):
-		return server.Invalid("a hold's ID is \"<uuid>:<number>\", not %q", r.ID)
-	case r.Kind != driver.Permits && r.Permits != 1:
-		return server.Invalid("a hold of kind %s has 1 permit, not %d", r.Kind, r.Permits)
-	case r.TTL < time.Millisecond:
-		return server.Invalid("a TTL is at least a millisecond, not %v", r.TTL)
-	case r.Notify == nil:
-		return server.Invalid("a request needs a Notify")
-	}
-	return nil
-}
-
 // Attach takes over a hold that another process got.
 func (b *Board) Attach(ctx context.Context, r *driver.Request) (driver.Grant, error) {
-	if err := b.Check(r); err != nil {
+	if err := r.Check(); err != nil {
 		return driver.Grant{}, err
 	}
 	b.s.Await(ctx, b.Channel(r.ID)) // so that no end of the hold is missed

@@ -3,9 +3,10 @@ package server
 import (
 	"context"
 	"errors"
-	"math/rand/v2"
+	"strings"
 	"time"
 
+	"github.com/pawl-lock/pawl/internal/task"
 	"github.com/pawl-lock/pawl/redislock/internal/wire"
 )
 
@@ -13,10 +14,9 @@ import (
 // node, so that a node that does not answer delays nobody at the others.
 func (s *Server) route(ctx context.Context, r Request, end time.Time) (wire.Reply, error) {
 	c := &call{Request: r, done: make(chan struct{}, 1)}
-	s.Go(func(life context.Context) {
-		sending, cancel := context.WithDeadline(context.WithoutCancel(ctx), end)
+	s.Life.Go(func() {
+		sending, cancel := s.Life.Bound(context.WithoutCancel(ctx), time.Until(end))
 		defer cancel()
-		defer context.AfterFunc(life, cancel)()
 		s.insist(sending, c, end)
 	})
 	// when ctx ends the request goes on: others may wait for the connection that is dialed for it
@@ -34,14 +34,16 @@ func (s *Server) insist(ctx context.Context, c *call, end time.Time) {
 			whole = true
 			continue
 		}
-		if refusal, ok := errors.AsType[wire.Refusal](err); ok && code(string(refusal)) == "TRYAGAIN" {
-			select {
-			case <-time.After(pause/2 + rand.N(pause)):
-				continue
-			case <-ctx.Done():
-			}
+		refusal, _ := errors.AsType[wire.Refusal](err)
+		if code(string(refusal)) != "TRYAGAIN" || !task.Sleep(ctx, task.Jitter(pause)) {
+			hand([]*call{c}, msg, err)
+			return
 		}
-		hand([]*call{c}, msg, err)
-		return
 	}
+}
+
+// OneSlot reports whether the keys that are derived from key are in its slot.
+func OneSlot(key string) bool {
+	before, tag, braced := strings.Cut(key, "{")
+	return !strings.Contains(before, "}") && (!braced || strings.IndexByte(tag, '}') > 0)
 }

@@ -16,8 +16,8 @@ import (
 // Examine is driver.Examiner for locks that this many replicas must confirm.
 func (s *Server) Examine(ctx context.Context, confirm int) []driver.Finding {
 	var l checkup.List
-	if s.Bad != nil {
-		l.Fail("options", "correct them", "%v", s.Bad)
+	if s.Life.Bad != nil {
+		l.Fail("options", "correct them", "%v", s.Life.Bad)
 		return l
 	}
 	nodes, err := s.nodes(ctx)

@@ -5,10 +5,10 @@ import (
 	"context"
 	"errors"
 	"log/slog"
-	"math/rand/v2"
 	"sync"
 	"time"
 
+	"github.com/pawl-lock/pawl/internal/task"
 	"github.com/pawl-lock/pawl/redislock/internal/wire"
 )
 
@@ -59,10 +59,8 @@ const (
 )
 
 func newNews(s *Server, o Options) *news {
-	n := &news{s: s, log: o.Logger, kick: make(chan struct{}, 1), subs: map[string]*sub{}, deafs: make(chan struct{})}
-	if n.log == nil {
-		n.log = slog.Default()
-	}
+	n := &news{s: s, log: cmp.Or(o.Logger, slog.Default()), kick: make(chan struct{}, 1),
+		subs: map[string]*sub{}, deafs: make(chan struct{})}
 	if o.NoMessages || o.Bad != nil {
 		n.never, n.deaf = true, cmp.Or(o.Bad, errors.New("it is set in Options"))
 		close(n.deafs)
@@ -75,7 +73,7 @@ func (s *Server) Listen(l *Listener, channels ...string) {
 	n := s.news
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	if n.never || s.Closed() {
+	if n.never || s.Life.Err() != nil {
 		return
 	}
 	for _, c := range channels {
@@ -83,17 +81,14 @@ func (s *Server) Listen(l *Listener, channels ...string) {
 		if x == nil {
 			x = &sub{channel: c, users: map[*Listener]struct{}{}, on: make(chan struct{})}
 			n.subs[c] = x
-			n.poke()
+			task.Wake(n.kick)
 		}
 		if l.Sharded && s.Cluster && x.sharded == nil {
 			n.shard(x)
 		}
 		x.users[l], x.idle = struct{}{}, time.Time{}
 	}
-	if !n.started {
-		n.started = true
-		s.Go(n.listen)
-	}
+	n.started = n.started || s.Life.Go(n.listen)
 }
 
 // Unlisten ends Listen.
@@ -105,7 +100,7 @@ func (s *Server) Unlisten(l *Listener, channels ...string) {
 		if x := n.subs[c]; x != nil {
 			if delete(x.users, l); len(x.users) == 0 {
 				x.idle = time.Now()
-				n.poke()
+				task.Wake(n.kick)
 			}
 		}
 	}
@@ -113,15 +108,26 @@ func (s *Server) Unlisten(l *Listener, channels ...string) {
 
 // Live reports whether the server has confirmed all of these channels.
 func (s *Server) Live(channels ...string) bool {
-	s.news.mu.Lock()
-	defer s.news.mu.Unlock()
+	on, _ := s.news.unconfirmed(channels)
+	return on == nil
+}
+
+// unconfirmed returns what is closed when the server confirms the first of these channels that it has not confirmed
+// yet, or nil; and what is closed while there are no messages.
+func (n *news) unconfirmed(channels []string) (on, deaf chan struct{}) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
 	for _, c := range channels {
-		x := s.news.subs[c]
-		if x == nil || !isClosed(x.on) || x.sharded != nil && !isClosed(x.sharded) {
-			return false
+		switch x := n.subs[c]; {
+		case x == nil:
+			return make(chan struct{}), n.deafs
+		case !isClosed(x.on):
+			return x.on, n.deafs
+		case x.sharded != nil && !isClosed(x.sharded):
+			return x.sharded, n.deafs
 		}
 	}
-	return true
+	return nil, nil
 }
 
 func isClosed(c chan struct{}) bool {
@@ -136,34 +142,15 @@ func isClosed(c chan struct{}) bool {
 // Await waits until the server has confirmed these channels, to which somebody listens. It returns false if that takes
 // half a second, is not allowed, or ctx ends.
 func (s *Server) Await(ctx context.Context, channels ...string) bool {
-	timer := time.NewTimer(subscribing)
-	defer timer.Stop()
-	for _, c := range channels {
-		s.news.mu.Lock()
-		x, deafs := s.news.subs[c], s.news.deafs
-		var ons [2]chan struct{}
-		if x != nil {
-			ons = [2]chan struct{}{x.on, x.sharded}
-		}
-		s.news.mu.Unlock()
-		if x == nil {
+	ctx, cancel := s.Life.Bound(ctx, subscribing)
+	defer cancel()
+	for on, deaf := s.news.unconfirmed(channels); on != nil; on, deaf = s.news.unconfirmed(channels) {
+		select {
+		case <-on:
+		case <-deaf:
 			return false
-		}
-		for _, on := range ons {
-			if on == nil {
-				continue
-			}
-			select {
-			case <-on:
-			case <-deafs:
-				return false
-			case <-ctx.Done():
-				return false
-			case <-timer.C:
-				return false
-			case <-s.life.Done():
-				return false
-			}
+		case <-ctx.Done():
+			return false
 		}
 	}
 	return true
@@ -196,37 +183,24 @@ func (n *news) deafen(why error) {
 	}
 }
 
-func (n *news) poke() {
-	select {
-	case n.kick <- struct{}{}:
-	default:
-	}
-}
-
 // listen is the goroutine that keeps the connection.
-func (n *news) listen(life context.Context) {
-	pause := 20 * time.Millisecond
-	for {
-		err := n.connection(life)
-		if err == nil {
-			pause = 20 * time.Millisecond
-		}
-		wait := pause/2 + rand.N(pause)
-		pause = min(2*pause, 2*time.Second)
-		if denied(err) {
+func (n *news) listen() {
+	const least = 20 * time.Millisecond
+	for pause := time.Duration(0); task.Sleep(n.s.Life, task.Jitter(pause)); {
+		switch err := n.connection(); {
+		case err == nil:
+			pause = least
+		case denied(err):
 			n.deafen(err)
-			wait = barred
-		}
-		select {
-		case <-life.Done():
-			return
-		case <-time.After(wait):
+			pause = barred
+		default:
+			pause = min(max(2*pause, least), 2*time.Second)
 		}
 	}
 }
 
 // connection makes one connection and serves it until it is lost. It returns nil if it was of any use.
-func (n *news) connection(life context.Context) error {
+func (n *news) connection() error {
 	conn := n.s.redis.Listen(wire.Listener{On: n.confirm, Message: n.message})
 	defer conn.Close()
 	n.mu.Lock()
@@ -247,7 +221,7 @@ func (n *news) connection(life context.Context) error {
 			return nil
 		}
 		if !useful {
-			n.speak()
+			n.s.Life.Go(n.speak)
 		}
 		if idle > 0 {
 			sweep.Reset(idle)
@@ -260,7 +234,7 @@ func (n *news) connection(life context.Context) error {
 				return err
 			}
 			return nil
-		case <-life.Done():
+		case <-n.s.Life.Done():
 			return nil
 		}
 	}
@@ -276,9 +250,7 @@ func (n *news) settle(conn wire.Subscription) (next time.Duration, err error) {
 		switch {
 		case len(x.users) == 0:
 			if left := linger - now.Sub(x.idle); left > 0 {
-				if next == 0 || left < next {
-					next = left
-				}
+				next = min(cmp.Or(next, left), left)
 				continue
 			}
 			delete(n.subs, c)
@@ -294,7 +266,7 @@ func (n *news) settle(conn wire.Subscription) (next time.Duration, err error) {
 		}
 	}
 	n.mu.Unlock()
-	ctx, cancel := context.WithTimeout(n.s.life, listenLimit)
+	ctx, cancel := context.WithTimeout(n.s.Life, listenLimit)
 	defer cancel()
 	if len(drop) > 0 {
 		err = conn.Unsubscribe(ctx, drop...)
@@ -309,13 +281,10 @@ func (n *news) settle(conn wire.Subscription) (next time.Duration, err error) {
 
 // speak finds out whether this user may publish, too: the scripts go on when they may not, and tell nobody.
 func (n *news) speak() {
-	n.s.Go(func(life context.Context) {
-		_, err := n.s.Do(life, Request{Limit: time.Second, Keys: []string{"pawl:hello"},
-			Args: []string{"PUBLISH", "hello"}})
-		if err == nil || denied(err) {
-			n.deafen(err)
-		}
-	})
+	hello := Request{Limit: time.Second, Keys: []string{"pawl:hello"}, Args: []string{"PUBLISH", "hello"}}
+	if _, err := n.s.Do(n.s.Life, hello); err == nil || denied(err) {
+		n.deafen(err)
+	}
 }
 
 // confirm runs in the goroutine that reads the connection.
@@ -354,13 +323,22 @@ func (n *news) reconnect() {
 	}
 }
 
-func (n *news) close() {
-	n.reconnect()
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	for _, x := range n.subs {
-		if x.end != nil {
-			x.end()
-		}
+// Watch is driver.Watcher. It ticks at each message on these channels, and once a second in any case, since an
+// acquisition is told to nobody.
+func (s *Server) Watch(ctx context.Context, sharded bool, channels ...string) (<-chan struct{}, error) {
+	if err := s.Life.Ready(ctx); err != nil {
+		return nil, err
 	}
+	news := make(chan struct{}, 1)
+	l := &Listener{Sharded: sharded, Hear: func(string) { task.Wake(news) }}
+	s.Listen(l, channels...)
+	s.Await(ctx, channels...)
+	ctx, stop := context.WithCancel(ctx)
+	s.Life.Go(func() {
+		defer s.Unlisten(l, channels...)
+		for task.Sleep(ctx, time.Second) {
+			task.Wake(news)
+		}
+	})
+	return s.Life.Relay(ctx, news, stop)
 }

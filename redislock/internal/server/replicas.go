@@ -24,7 +24,7 @@ func (s *Server) confirmed(ctx context.Context, r Request) (Answer, error) {
 	var few *FewError
 	c := &call{Request: r, done: make(chan struct{}, 1)}
 	end := time.Now().Add(min(r.Limit, maxLimit))
-	s.Go(func(context.Context) {
+	s.Life.Go(func() {
 		patience := min(max(r.Limit/10, 50*time.Millisecond), time.Second)
 		if d, ok := ctx.Deadline(); ok { // so that the answer is heard
 			patience = min(patience, max(time.Until(d)/2, time.Millisecond))

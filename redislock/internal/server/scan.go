@@ -1,43 +1,64 @@
 package server
 
 import (
+	"cmp"
 	"context"
 	"iter"
+	"slices"
 	"strings"
+	"sync"
+
+	"github.com/pawl-lock/pawl/driver"
 )
 
-// Keys yields the keys that begin with prefix, on all nodes, some of them more than once.
-func (s *Server) Keys(ctx context.Context, prefix string) iter.Seq2[string, error] {
-	return func(yield func(string, error) bool) {
-		nodes, err := s.nodes(ctx)
+// List is driver.Inspector's. It scans all nodes for keys with these prefixes, and inspects some names at once. nameOf
+// returns the lock that a key may be, or "".
+func (s *Server) List(ctx context.Context, d driver.Inspector, nameOf func(key string) string,
+	prefixes ...string) iter.Seq2[driver.Record, error] {
+	return func(yield func(driver.Record, error) bool) {
+		names, err := s.scan(ctx, nameOf, prefixes)
 		if err != nil {
-			yield("", err)
-			return
+			yield(driver.Record{}, err)
 		}
-		for _, node := range nodes {
-			if !node.scan(globs.Replace(prefix)+"*", yield) {
-				return
+		for some := range slices.Chunk(names, abreast) {
+			records, errs := make([]driver.Record, len(some)), make([]error, len(some))
+			var wg sync.WaitGroup
+			for i, name := range some {
+				wg.Go(func() { records[i], errs[i] = d.Inspect(ctx, name) })
+			}
+			wg.Wait()
+			for i, r := range records {
+				if (errs[i] != nil || len(r.Holds) > 0) && !yield(r, errs[i]) || errs[i] != nil {
+					return
+				}
 			}
 		}
 	}
 }
 
-func (do ask) scan(pattern string, yield func(string, error) bool) (more bool) {
-	for cursor := "0"; ; {
-		r, err := do("SCAN", cursor, "MATCH", pattern, "COUNT", "1000")
-		if err != nil {
-			yield("", err)
-			return false
-		}
-		for _, key := range r.At(1).Strings() {
-			if !yield(key, nil) {
-				return false
+func (s *Server) scan(ctx context.Context, nameOf func(string) string, prefixes []string) (names []string, err error) {
+	nodes, err := s.nodes(ctx)
+	if err != nil {
+		return nil, err
+	}
+	for _, do := range nodes {
+		for _, prefix := range prefixes {
+			for cursor := ""; cursor != "0"; {
+				r, err := do("SCAN", cmp.Or(cursor, "0"), "MATCH", globs.Replace(prefix)+"*", "COUNT", "1000")
+				if err != nil {
+					return nil, err
+				}
+				for _, key := range r.At(1).Strings() {
+					if name := nameOf(key); name != "" && len(name) <= driver.MaxName {
+						names = append(names, name)
+					}
+				}
+				cursor = cmp.Or(r.At(0).String(), "0")
 			}
 		}
-		if cursor = r.At(0).String(); cursor == "0" || cursor == "" {
-			return true
-		}
 	}
+	slices.Sort(names)
+	return slices.Compact(names), nil // a scan may show a key twice
 }
 
 // globs quotes what SCAN's patterns give a meaning to.

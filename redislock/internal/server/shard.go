@@ -3,9 +3,9 @@ package server
 import (
 	"context"
 	"errors"
-	"math/rand/v2"
 	"time"
 
+	"github.com/pawl-lock/pawl/internal/task"
 	"github.com/pawl-lock/pawl/redislock/internal/wire"
 )
 
@@ -15,9 +15,9 @@ import (
 
 // shard begins the sharded subscription of x. n.mu is held.
 func (n *news) shard(x *sub) {
-	life, end := context.WithCancel(n.s.life)
+	life, end := context.WithCancel(n.s.Life)
 	x.end, x.sharded = end, make(chan struct{})
-	n.s.Go(func(context.Context) { n.hearShard(life, x) })
+	n.s.Life.Go(func() { n.hearShard(life, x) })
 }
 
 // hearShard keeps the sharded subscription of x, also when its slot moves.
@@ -35,7 +35,7 @@ func (n *news) hearShard(life context.Context, x *sub) {
 		}
 		on()
 	}}
-	for pause := 20 * time.Millisecond; ; pause = min(2*pause, 2*time.Second) {
+	for pause := 20 * time.Millisecond; life.Err() == nil; pause = min(2*pause, 2*time.Second) {
 		began := time.Now()
 		err := n.s.redis.ListenShard(life, x.channel, l)
 		if refusal, ok := errors.AsType[wire.Refusal](err); ok {
@@ -49,10 +49,6 @@ func (n *news) hearShard(life context.Context, x *sub) {
 		if time.Since(began) > time.Minute {
 			pause = 20 * time.Millisecond
 		}
-		select {
-		case <-life.Done():
-			return
-		case <-time.After(pause/2 + rand.N(pause)):
-		}
+		task.Sleep(life, task.Jitter(pause))
 	}
 }

@@ -10,7 +10,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"math/rand/v2"
 	"net"
 	"slices"
 	"strconv"
@@ -23,6 +22,7 @@ import (
 
 	"github.com/pawl-lock/pawl/driver"
 	"github.com/pawl-lock/pawl/fence/sqltx"
+	"github.com/pawl-lock/pawl/internal/task"
 )
 
 // Fault is what an error means.
@@ -233,16 +233,16 @@ func Transact(ctx context.Context, db *sql.DB, begin string, f func(c *sql.Conn)
 	return err
 }
 
-// Retry repeats f while its error says that it may be repeated, until ctx or life ends.
-func Retry(ctx, life context.Context, f func() error) error {
+// Retry repeats f while its error says that it may be repeated, until ctx ends.
+func Retry(ctx context.Context, f func() error) error {
 	var p Pause
 	for {
 		err := f()
 		if err == nil || !Of(err).Again() {
 			return err
 		}
-		if cause := p.Wait(ctx, life); cause != nil {
-			return fmt.Errorf("%w: %w", cause, err)
+		if !p.Wait(ctx) {
+			return fmt.Errorf("%w: %w", context.Cause(ctx), err)
 		}
 	}
 }
@@ -251,8 +251,8 @@ func Retry(ctx, life context.Context, f func() error) error {
 // than a newcomer. Only a row that stays locked is asked for less often.
 type Pause struct{ begun time.Time }
 
-// Wait waits for the next attempt, and returns why not if there is none.
-func (p *Pause) Wait(ctx, life context.Context) error {
+// Wait waits for the next attempt. It returns false if ctx ends first.
+func (p *Pause) Wait(ctx context.Context) bool {
 	d := 5 * time.Millisecond
 	switch now := time.Now(); {
 	case p.begun.IsZero():
@@ -261,17 +261,5 @@ func (p *Pause) Wait(ctx, life context.Context) error {
 	case now.Sub(p.begun) < 3*time.Second:
 		d = time.Millisecond
 	}
-	t := time.NewTimer(Jitter(d))
-	defer t.Stop()
-	select {
-	case <-t.C:
-		return nil
-	case <-ctx.Done():
-		return context.Cause(ctx)
-	case <-life.Done():
-		return driver.ErrClosed
-	}
+	return task.Sleep(ctx, task.Jitter(d))
 }
-
-// Jitter is about d.
-func Jitter(d time.Duration) time.Duration { return d/2 + rand.N(d) }

@@ -1,0 +1,113 @@
+package task
+
+import (
+	"context"
+	"fmt"
+	"sync"
+	"time"
+
+	"github.com/pawl-lock/pawl/driver"
+)
+
+// ErrClosed is what a driver returns for a call after Close.
+var ErrClosed = fmt.Errorf("the driver was %w: %w", driver.ErrClosed, driver.ErrNotDone)
+
+// ErrLeft is what a place returns for a Try after Leave.
+var ErrLeft = fmt.Errorf("the place was left: %w", driver.ErrNotDone)
+
+// ErrCut ends the calls that are under way at Close. Unlike ErrClosed it does not say that nothing was done.
+var ErrCut = fmt.Errorf("the driver was %w meanwhile", driver.ErrClosed)
+
+// Life is a context that ends when a driver is closed, and the goroutines that its Close waits for.
+type Life struct {
+	context.Context
+	Bad error // what is wrong with the arguments of the driver's New: every call returns it
+
+	end context.CancelCauseFunc
+	mu  sync.Mutex
+	wg  sync.WaitGroup
+}
+
+// NewLife returns a Life that has the values of parent.
+func NewLife(parent context.Context) *Life {
+	ctx, end := context.WithCancelCause(parent)
+	return &Life{Context: ctx, end: end}
+}
+
+// Ready returns why a call with ctx need not begin, or nil.
+func (l *Life) Ready(ctx context.Context) error {
+	switch {
+	case l.Bad != nil:
+		return l.Bad
+	case l.Err() != nil:
+		return ErrClosed
+	case ctx.Err() != nil:
+		return fmt.Errorf("%w: %w", driver.ErrNotDone, context.Cause(ctx))
+	}
+	return nil
+}
+
+// Bound returns the context of a call. It ends with ctx, with l, and after limit.
+func (l *Life) Bound(ctx context.Context, limit time.Duration) (context.Context, context.CancelFunc) {
+	ctx, end := context.WithCancelCause(ctx)
+	if l.Err() != nil {
+		end(ErrClosed)
+	}
+	forget, stop := context.AfterFunc(l, func() { end(ErrCut) }), func() {}
+	if at, ok := ctx.Deadline(); !ok || time.Until(at) > limit {
+		ctx, stop = context.WithTimeoutCause(ctx, limit, noAnswer(limit))
+	}
+	return ctx, func() {
+		forget()
+		stop()
+		end(nil)
+	}
+}
+
+type noAnswer time.Duration
+
+func (d noAnswer) Error() string { return "no answer within " + time.Duration(d).String() }
+func (noAnswer) Unwrap() error   { return context.DeadlineExceeded }
+
+// Go runs f in a goroutine. After End it does nothing, and returns false.
+func (l *Life) Go(f func()) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.Err() == nil {
+		l.wg.Go(f)
+	}
+	return l.Err() == nil
+}
+
+// Relay returns the channel of a driver.Watcher. It ticks for each message on news, until ctx or l ends. Then stop is
+// called, and the channel is closed.
+func (l *Life) Relay(ctx context.Context, news <-chan struct{}, stop func()) (<-chan struct{}, error) {
+	ticks := make(chan struct{}, 1)
+	if !l.Go(func() {
+		defer close(ticks)
+		defer stop()
+		for ctx.Err() == nil && l.Err() == nil {
+			select {
+			case <-news:
+				Wake(ticks)
+			case <-ctx.Done():
+			case <-l.Done():
+			}
+		}
+	}) {
+		stop()
+		return nil, ErrClosed
+	}
+	return ticks, nil
+}
+
+// End ends the context. It returns false if that was done before.
+func (l *Life) End() (first bool) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	defer l.end(ErrCut)
+	return l.Err() == nil
+}
+
+// Wait blocks until the goroutines have ended. It follows End.
+func (l *Life) Wait() { l.wg.Wait() }

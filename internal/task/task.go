@@ -1,0 +1,106 @@
+// Package task is what the client and all drivers need to work in the background: to start goroutines and wait for
+// them, to sleep, and to wake somebody.
+package task
+
+import (
+	"context"
+	"math/rand/v2"
+	"sync"
+	"time"
+
+	"github.com/pawl-lock/pawl/driver"
+)
+
+// Sleep waits for d. It returns false if ctx ends first.
+func Sleep(ctx context.Context, d time.Duration) bool {
+	select {
+	case <-time.After(d):
+	case <-ctx.Done():
+	}
+	return ctx.Err() == nil
+}
+
+// Jitter returns a time between half of d and one and a half times d.
+func Jitter(d time.Duration) time.Duration { return max(d/2+rand.N(max(d, 1)), 1) }
+
+// Wake sends on a channel with room for one, unless it is full. It does not block.
+func Wake(c chan<- struct{}) {
+	select {
+	case c <- struct{}{}:
+	default:
+	}
+}
+
+// Notifier calls the Notify of a driver.Request until it is stopped. The zero Notifier is stopped.
+type Notifier struct {
+	mu     sync.Mutex // held during Notify
+	Notify func(driver.Signal)
+}
+
+// Tell passes s on. It returns false if n is stopped.
+func (n *Notifier) Tell(s driver.Signal) bool {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if n.Notify != nil {
+		n.Notify(s)
+	}
+	return n.Notify != nil
+}
+
+// Set replaces Notify, once no call of it is under way. It returns false if n was stopped.
+func (n *Notifier) Set(notify func(driver.Signal)) (was bool) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	was, n.Notify = n.Notify != nil, notify
+	return was
+}
+
+// Stop is Set(nil): nothing is told after it has returned.
+func (n *Notifier) Stop() (was bool) { return n.Set(nil) }
+
+// Group counts work that is under way. Unlike a sync.WaitGroup it may grow while somebody waits, and a wait can be
+// given up.
+type Group struct {
+	mu   sync.Mutex
+	n    int
+	idle []chan struct{} // closed when n is 0
+}
+
+// Go runs f in a goroutine that counts.
+func (g *Group) Go(f func()) {
+	g.Add(1)
+	go func() {
+		defer g.Add(-1)
+		f()
+	}()
+}
+
+// Add changes the count by n.
+func (g *Group) Add(n int) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if g.n += n; g.n == 0 {
+		for _, c := range g.idle {
+			close(c)
+		}
+		g.idle = nil
+	}
+}
+
+// Idle returns a channel that is closed when the count is 0.
+func (g *Group) Idle() <-chan struct{} {
+	c := make(chan struct{})
+	g.mu.Lock()
+	g.idle = append(g.idle, c)
+	g.mu.Unlock()
+	g.Add(0)
+	return c
+}
+
+// Wait blocks until the count is 0, for limit at most.
+func (g *Group) Wait(limit time.Duration) {
+	select {
+	case <-g.Idle():
+	case <-time.After(limit):
+	}
+}

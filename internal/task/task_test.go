@@ -1,0 +1,64 @@
+package task
+
+import (
+	"context"
+	"errors"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/pawl-lock/pawl/driver"
+)
+
+// A call that Close cuts short may have had its effect. Only one that begins afterwards surely had none.
+func TestBound(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := NewLife(t.Context())
+		short, stop := l.Bound(t.Context(), time.Second)
+		defer stop()
+		long, stop := l.Bound(t.Context(), time.Hour)
+		defer stop()
+		<-short.Done()
+		if !l.End() || l.End() {
+			t.Error("End does not tell the first call from the second")
+		}
+		<-long.Done()
+		late, stop := l.Bound(t.Context(), time.Hour)
+		defer stop()
+		for ctx, want := range map[context.Context]error{short: context.DeadlineExceeded, long: ErrCut, late: ErrClosed} {
+			if err := context.Cause(ctx); !errors.Is(err, want) || errors.Is(err, driver.ErrNotDone) != (ctx == late) {
+				t.Errorf("got %v, want %v", err, want)
+			}
+		}
+	})
+}
+
+func TestRelayEndsWithLife(t *testing.T) {
+	l, news, stops := NewLife(t.Context()), make(chan struct{}, 1), 0
+	ticks, _ := l.Relay(t.Context(), news, func() { stops++ })
+	Wake(news)
+	<-ticks
+	l.End()
+	l.Wait()
+	_, open := <-ticks
+	if _, err := l.Relay(t.Context(), news, func() { stops++ }); open || err != ErrClosed || stops != 2 {
+		t.Errorf("open: %v, a later one: %v, stopped: %d of 2", open, err, stops)
+	}
+}
+
+func TestGroupGrowsDuringWait(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var g Group
+		begin := time.Now()
+		g.Go(func() {
+			time.Sleep(2 * time.Second)
+			g.Go(func() { time.Sleep(time.Second) })
+		})
+		if g.Wait(time.Second); time.Since(begin) != time.Second {
+			t.Errorf("a wait of 1s took %v", time.Since(begin))
+		}
+		if g.Wait(time.Hour); time.Since(begin) != 3*time.Second {
+			t.Errorf("work of 3s was over after %v", time.Since(begin))
+		}
+	})
+}
