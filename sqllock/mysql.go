@@ -75,12 +75,7 @@ func (m *mysqlStatements) query(ctx context.Context, statement string, l literal
 	return m.d.db.QueryContext(ctx, m.d.fill(statement, l))
 }
 
-// executor is a pool or a transaction.
-type executor interface {
-	ExecContext(ctx context.Context, query string, args ...any) (sql.Result, error)
-}
-
-func (m *mysqlStatements) exec(ctx context.Context, e executor, statement string, l literals) (int64, error) {
+func (m *mysqlStatements) exec(ctx context.Context, e fault.Conn, statement string, l literals) (int64, error) {
 	r, err := e.ExecContext(ctx, m.d.fill(statement, l))
 	if err != nil {
 		return 0, err
@@ -173,7 +168,7 @@ func (m *mysqlStatements) grab(ctx context.Context, w write, span int, ttl time.
 }
 
 func (m *mysqlStatements) saveMany(ctx context.Context, ws []write, guess window) (written map[string]bool, err error) {
-	err = fault.Transact(ctx, m.d.db, "START TRANSACTION", func(c *sql.Conn) error {
+	err = fault.Transact(ctx, m.d.db, func(c *sql.Conn) error {
 		written, err = m.inTx(ctx, c, ws, guess)
 		return err
 	})

@@ -1,6 +1,6 @@
 // Package tables keeps mutexes in a table that other programs lock in, so that a Go program and the others exclude one
 // another: the table of [ShedLock], with which Spring and other Java services run a job on one node, and the [Plain]
-// table distributed_lock. [Open] and [New] work on PostgreSQL, MySQL, MariaDB and SQLite.
+// table distributed_lock. [Open] and [New] work on PostgreSQL, MySQL and MariaDB.
 //
 //	store := tables.New(db, sqltx.PostgreSQL, tables.ShedLock{}) // your *sql.DB; the Java side says usingDbTime()
 //	locks := pawl.New(store).With(pawl.Options{MinHold: time.Minute})

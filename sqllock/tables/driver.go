@@ -34,7 +34,6 @@ type layout struct {
 	at             string // when it was taken; "": there is no such column
 
 	stays  bool   // a free row stays, with a time that has passed; else it is deleted
-	millis bool   // SQLite: times are whole numbers of milliseconds; else texts
 	prefix string // of every name
 	tokens string // the table of the numbers; "": no tokens
 	clock  clock
@@ -88,13 +87,13 @@ func New(db *sql.DB, dialect sqltx.Dialect, l Layout) *Driver {
 // laidOut checks what callers say of a table.
 func laidOut(dialect sqltx.Dialect, l Layout) (layout, error) {
 	if wires[dialect] == nil {
-		return layout{}, invalid("%v is not supported: use sqltx.SQLite, sqltx.PostgreSQL or sqltx.MySQL", dialect)
+		return layout{}, invalid("%v is not supported: use sqltx.PostgreSQL or sqltx.MySQL", dialect)
 	}
 	lay := l.layout(dialect)
 	for what, name := range map[string]string{"table": lay.table, "key": lay.key, "holder": lay.by, "time": lay.until,
 		"time of taking": lay.at, "table of tokens": lay.tokens} {
-		if err := identifier(name); err != nil {
-			return lay, invalid("the name of the %s %v", what, err)
+		if len(name) > 128 || strings.ContainsRune(name, 0) || !utf8.ValidString(name) {
+			return lay, invalid("the name of the %s: at most 128 bytes of UTF-8 without NUL are allowed", what)
 		}
 	}
 	if lay.tokens != "" {
@@ -103,30 +102,10 @@ func laidOut(dialect sqltx.Dialect, l Layout) (layout, error) {
 	return lay, nil
 }
 
-func identifier(name string) error {
-	switch {
-	case len(name) > 128:
-		return fmt.Errorf("has %d bytes: at most 128 are allowed", len(name))
-	case strings.ContainsRune(name, 0) || !utf8.ValidString(name):
-		return errors.New("has a NUL byte or is not UTF-8")
-	}
-	return nil
-}
-
 // Open makes a driver with a pool of its own, which Close closes, and looks whether the table is there and fits. The
-// URL is one of sqllock.Open, or sqlite:FILE. No table is created: see [Driver.CreateSchema]. An SQLite file that is
-// not there has no table either, and is not made.
+// URL is one of sqllock.Open. No table is created: see [Driver.CreateSchema].
 func Open(ctx context.Context, url string, l Layout) (*Driver, error) {
-	var db *sql.DB
-	var dialect sqltx.Dialect
-	var where string
-	var err error
-	if scheme, _, _ := strings.Cut(url, ":"); strings.EqualFold(scheme, "sqlite") {
-		dialect = sqltx.SQLite
-		db, where, err = openFile(url, "mode=rw&_txlock=immediate&_busy_timeout=0&_error_rc=1")
-	} else {
-		db, dialect, where, err = location.Open(url)
-	}
+	db, dialect, where, err := location.Open(url)
 	if err != nil {
 		return nil, fmt.Errorf("tables: %w", err)
 	}
@@ -193,16 +172,12 @@ func compose(id string, token int64, who driver.Holder, n int) (string, error) {
 	if need := len(kept) + len(s); n < need {
 		return "", fmt.Errorf("the column of the holder takes %d characters, and %d are needed", n, need)
 	}
-	label := who.Label
-	if label == "" {
-		label = who.Host
-	}
-	label = strings.TrimSpace(strings.Map(func(r rune) rune {
+	label := strings.TrimSpace(strings.Map(func(r rune) rune {
 		if r < ' ' || r > '~' {
 			return '?'
 		}
 		return r
-	}, label))
+	}, cmp.Or(who.Label, who.Host)))
 	if room := n - len(kept) - len(s) - 1; label != "" && room > 0 {
 		s += " " + strings.TrimSpace(label[:min(len(label), room)])
 	}
@@ -345,7 +320,7 @@ func (d *Driver) renew(ctx context.Context, t *table, hs []driver.Hold, errs []e
 		keys[i] = d.stored(hs[i].Name)
 	}
 	var missing []int
-	err := d.transact(ctx, func(tx *sql.Conn) error {
+	err := fault.Transact(ctx, d.db, func(tx *sql.Conn) error {
 		missing = nil
 		seen, err := d.readIn(ctx, tx, t, skipLocked, keys...)
 		if err != nil {

@@ -2,11 +2,8 @@ package tables_test
 
 import (
 	"context"
-	"database/sql"
 	"errors"
 	"fmt"
-	"os"
-	"path/filepath"
 
 	"github.com/pawl-lock/pawl"
 	"github.com/pawl-lock/pawl/fence/sqltx"
@@ -16,15 +13,9 @@ import (
 // A table that another program locks in, by statements of its own.
 func ExamplePlain() {
 	ctx := context.Background()
-	dir, _ := os.MkdirTemp("", "locks")
-	defer os.RemoveAll(dir)
-	db, err := sql.Open("sqlite", filepath.Join(dir, "locks.db")) // yours, with the table in it
-	if err != nil {
-		fmt.Println(err)
-		return
-	}
-	defer db.Close()
-	store := tables.New(db, sqltx.SQLite, tables.Plain{UTC: true})
+	db, stop := postgres() // your *sql.DB
+	defer stop()
+	store := tables.New(db, sqltx.PostgreSQL, tables.Plain{})
 	defer store.Close()
 	if err := store.CreateSchema(ctx); err != nil {
 		fmt.Println(err)
@@ -33,8 +24,8 @@ func ExamplePlain() {
 	locks := pawl.New(store)
 	defer locks.Close()
 
-	const take = "INSERT INTO distributed_lock (lock_key, lock_value, expire_time) VALUES ('order:1', 'other', datetime('now', '+30 seconds'))"
-	err = locks.Mutex("order:1").Do(ctx, func(context.Context) error {
+	const take = "INSERT INTO distributed_lock VALUES ('order:1', 'other', now() + '30 seconds')"
+	err := locks.Mutex("order:1").Do(ctx, func(context.Context) error {
 		_, err := db.Exec(take)
 		fmt.Println("the other program is kept out:", err != nil)
 		return nil

@@ -2,11 +2,8 @@ package tables_test
 
 import (
 	"context"
-	"database/sql"
 	"errors"
 	"fmt"
-	"os"
-	"path/filepath"
 	"time"
 
 	"github.com/pawl-lock/pawl"
@@ -18,20 +15,14 @@ import (
 // it taken for the minimum hold, which is ShedLock's lockAtLeastFor, although it took no time at all.
 func ExampleShedLock() {
 	ctx := context.Background()
-	dir, _ := os.MkdirTemp("", "jobs")
-	defer os.RemoveAll(dir)
-	db, err := sql.Open("sqlite", filepath.Join(dir, "jobs.db")) // yours, with the table in it
-	if err != nil {
-		fmt.Println(err)
-		return
-	}
-	defer db.Close()
-	if err := tables.New(db, sqltx.SQLite, tables.ShedLock{}).CreateSchema(ctx); err != nil {
+	db, stop := postgres() // your *sql.DB
+	defer stop()
+	if err := tables.New(db, sqltx.PostgreSQL, tables.ShedLock{}).CreateSchema(ctx); err != nil {
 		fmt.Println(err)
 		return
 	}
 	for _, service := range []string{"a", "b"} {
-		store := tables.New(db, sqltx.SQLite, tables.ShedLock{})
+		store := tables.New(db, sqltx.PostgreSQL, tables.ShedLock{})
 		locks := pawl.New(store).With(pawl.Options{
 			MinHold: time.Minute,      // longer than the services' clocks and starts are apart, shorter than the period
 			MaxHold: 10 * time.Minute, // the job's context ends then

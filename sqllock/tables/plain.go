@@ -26,9 +26,8 @@ type Plain struct {
 	// The names of its columns. Default: lock_key, lock_value, expire_time.
 	LockKey, LockValue, ExpireTime string
 
-	// UTC says that the others write times in UTC, such as UTC_TIMESTAMP(), or CURRENT_TIMESTAMP in SQLite. Default: in
-	// the zone of the database's session, such as NOW(), or in SQLite in the machine's. Either way it is the database's
-	// clock; in SQLite, the machine's.
+	// UTC says that the others write times in UTC, such as UTC_TIMESTAMP(). Default: in the zone of the database's
+	// session, such as NOW(). Either way it is the database's clock.
 	UTC bool
 
 	// Tokens is the name of a table of pawl's own that holds the last fencing token of each name. All pawl clients that
@@ -47,12 +46,9 @@ func (o Plain) layout(dialect sqltx.Dialect) layout {
 	}
 	q := func(name string) string { return quote(dialect, name) }
 	exact, moment, index := "", "TIMESTAMP", ""
-	switch dialect {
-	case sqltx.MySQL:
+	if dialect == sqltx.MySQL {
 		exact, moment = " CHARACTER SET utf8mb4 COLLATE utf8mb4_bin", "DATETIME(6)"
 		index = fmt.Sprintf(",\n\tINDEX (%s)", q(l.until))
-	case sqltx.SQLite:
-		moment = "DATETIME"
 	}
 	l.schema = []string{
 		fmt.Sprintf(

@@ -12,8 +12,7 @@ import (
 //
 //	shedlock(name, lock_until, locked_at, locked_by)
 //
-// Its fields say how the fleet has configured it. PostgreSQL, MySQL and MariaDB are shared by both clocks of ShedLock,
-// an SQLite file as sqlite-jdbc has it.
+// Its fields say how the fleet has configured it. PostgreSQL, MySQL and MariaDB are shared by both clocks of ShedLock.
 //
 // A row that is free stays, with a lock_until that has come, or the end of pawl's MinHold, which is ShedLock's
 // lockAtLeastFor: processes of ShedLock remember which rows they have seen, and would not find the lock again. Before
@@ -30,8 +29,7 @@ type ShedLock struct {
 	// ClientClock is for services that do not say usingDbTime(): expiry is then decided by the clock of each client,
 	// and written as the wall clock of this zone: time.UTC for forceUtcTimeZone(), else the default zone of their JVMs.
 	// Whatever the clocks differ by is missing from, or added to, every hold; a zone with summer time ends or prolongs
-	// holds by an hour twice a year. Default: nil, which is the database's clock in UTC, as usingDbTime() has it. In
-	// SQLite, which has no clock, times are instants, and this means nothing.
+	// holds by an hour twice a year. Default: nil, which is the database's clock in UTC, as usingDbTime() has it.
 	ClientClock *time.Location
 
 	// Tokens is the name of a table of pawl's own that holds the last fencing token of each name. All pawl clients that
@@ -46,14 +44,11 @@ func (o ShedLock) layout(dialect sqltx.Dialect) layout {
 	l := layout{
 		table: cmp.Or(o.Table, "shedlock"), prefix: o.Prefix, tokens: o.Tokens,
 		key: cmp.Or(o.Name, "name"), by: cmp.Or(o.LockedBy, "locked_by"), until: cmp.Or(o.LockUntil, "lock_until"),
-		at: cmp.Or(o.LockedAt, "locked_at"), stays: true, millis: true, clock: clock{zone: o.ClientClock},
+		at: cmp.Or(o.LockedAt, "locked_at"), stays: true, clock: clock{zone: o.ClientClock},
 	}
 	exact, moment := "", "TIMESTAMP"
-	switch dialect {
-	case sqltx.MySQL:
+	if dialect == sqltx.MySQL {
 		exact, moment = " CHARACTER SET utf8mb4 COLLATE utf8mb4_bin", "TIMESTAMP(3)"
-	case sqltx.SQLite:
-		l.clock.zone = time.UTC
 	}
 	q := func(name string) string { return quote(dialect, name) }
 	l.schema = []string{

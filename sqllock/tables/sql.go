@@ -29,7 +29,7 @@ type wire interface {
 	number(ctx context.Context, d *Driver, tx *sql.Conn, key string, now int64, span int) (int64, error)
 }
 
-var wires = map[sqltx.Dialect]wire{sqltx.PostgreSQL: postgres{}, sqltx.MySQL: mariadb{}, sqltx.SQLite: sqlite{}}
+var wires = map[sqltx.Dialect]wire{sqltx.PostgreSQL: postgres{}, sqltx.MySQL: mariadb{}}
 
 // statement is SQL text with its arguments.
 type statement struct {
@@ -42,15 +42,7 @@ func (d *Driver) statement() *statement { return &statement{d: d} }
 
 func (s *statement) add(format string, args ...any) { fmt.Fprintf(&s.sql, format, args...) }
 
-type executor interface {
-	ExecContext(ctx context.Context, query string, args ...any) (sql.Result, error)
-}
-
-type reader interface {
-	QueryContext(ctx context.Context, query string, args ...any) (*sql.Rows, error)
-}
-
-func (s *statement) exec(ctx context.Context, e executor) (int64, error) {
+func (s *statement) exec(ctx context.Context, e fault.Conn) (int64, error) {
 	r, err := e.ExecContext(ctx, s.sql.String(), s.args...)
 	if err != nil {
 		return 0, err
@@ -138,31 +130,19 @@ func (d *Driver) read(ctx context.Context, t *table, keys ...string) (*sight, er
 	return d.scan(ctx, d.db, s, keys)
 }
 
-// transact runs f in a transaction that writes.
-func (d *Driver) transact(ctx context.Context, f func(tx *sql.Conn) error) error {
-	begin := "START TRANSACTION"
-	if d.kind == sqltx.SQLite {
-		begin = "BEGIN IMMEDIATE"
-	}
-	return fault.Transact(ctx, d.db, begin, f)
-}
-
 // What becomes of rows that others have locked: they are waited for, or left out.
 const forUpdate, skipLocked = " FOR UPDATE", " FOR UPDATE SKIP LOCKED"
 
 // readIn reads rows and locks them.
 func (d *Driver) readIn(ctx context.Context, tx *sql.Conn, t *table, locks string, keys ...string) (*sight, error) {
-	if d.kind == sqltx.SQLite {
-		locks = "" // a transaction that writes has the whole file
-	}
 	s, key := d.statement(), d.wire.quote(d.lay.key)
 	s.add("SELECT %s FROM %s AS t%s WHERE t.%s IN %s ORDER BY t.%s%s", d.fields(t), d.name(d.lay.table), d.wire.by(t),
 		key, d.wire.list(s, keys), key, locks)
 	return d.scan(ctx, tx, s, keys)
 }
 
-func (d *Driver) scan(ctx context.Context, r reader, s *statement, keys []string) (*sight, error) {
-	out := &sight{now: d.lay.clock.read(), rows: make(map[string]*line)}
+func (d *Driver) scan(ctx context.Context, r fault.Conn, s *statement, keys []string) (*sight, error) {
+	out := &sight{now: d.lay.clock.wall(time.Now()), rows: make(map[string]*line)}
 	asked := make(map[string]bool, len(keys))
 	for _, k := range keys {
 		asked[k] = true
@@ -198,16 +178,9 @@ func (d *Driver) scan(ctx context.Context, r reader, s *statement, keys []string
 	return out, rows.Err()
 }
 
-// read is the client's clock, in microseconds of its zone's wall clock.
-func (c clock) read() int64 { return c.wall(time.Now()) }
-
+// wall returns the client's clock, in microseconds of its zone's wall clock.
 func (c clock) wall(t time.Time) int64 {
-	if c.zone != nil {
-		t = t.In(c.zone)
-	} else if c.local {
-		t = t.Local()
-	}
-	_, offset := t.Zone()
+	_, offset := t.In(cmp.Or(c.zone, time.UTC)).Zone()
 	return t.UnixMicro() + int64(offset)*1e6
 }
 

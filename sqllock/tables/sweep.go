@@ -47,9 +47,6 @@ func (d *Driver) sweepSome(ctx context.Context, t *table) error {
 		_, _, _, own := parse(dead.rows[key].by)
 		return !own
 	})
-	if len(keys) == 0 {
-		return nil
-	}
 	for some := range slices.Chunk(keys, largestBatch) {
 		s := d.statement()
 		s.add("DELETE FROM %s WHERE %s IN %s AND %s < %s", d.name(d.lay.table), d.wire.quote(d.lay.key),

@@ -78,7 +78,7 @@ func (d *Driver) look(ctx context.Context) (*table, error) {
 		i := slices.IndexFunc(columns, func(c column) bool { return c.name == name })
 		if i < 0 {
 			i = slices.IndexFunc(columns, func(c column) bool {
-				return d.wire.quote("") != `""` && strings.EqualFold(c.name, name)
+				return d.kind == sqltx.MySQL && strings.EqualFold(c.name, name)
 			})
 		}
 		switch {

@@ -40,61 +40,38 @@ type Fault struct {
 // Again reports whether the same request may succeed now.
 func (f Fault) Again() bool { return f.Busy || f.Ended }
 
-// faults tells errors apart by PostgreSQL's SQLSTATE, which has five characters, by MySQL's error number, which has
-// four, and by SQLite's primary result code, which has one or two.
-// https://www.postgresql.org/docs/current/errcodes-appendix.html
-// https://dev.mysql.com/doc/mysql-errors/8.0/en/server-error-reference.html https://www.sqlite.org/rescode.html
-var faults = map[string]Fault{
-	// serialization, deadlock, lock not available; lock wait timeout, deadlock, NOWAIT, record changed, table
-	// definition changed
-	"40001 40P01 55P03 1205 1213 3572 1020 1412": {Busy: true,
-		Hint: "others change the same rows all the time, or keep them locked"},
-	"5 6 15 17": {Busy: true, Hint: "others keep the file locked"},
-	noStatement + " " + twoStatements: {
-		Busy: true,
-		Hint: "a pooler is between that knows no prepared statements: set default_query_exec_mode=exec in the pool",
-	},
-	"57P01 57P02 57P03 57P05 1053 1927 4031": {Ended: true,
-		Hint: "the server has ended the connection, or is starting"},
-	"42P07 42710": {Busy: true}, // somebody creates the tables at the same moment
-	"23505 1062":  {Exists: true},
-	"42P01 3F000 1146": {
-		Hint: "a table is missing: call CreateSchema once to create it, or name the right one"},
-	"42703 42804 42P10 22P02":  {Hint: "its tables do not fit: CreateSchema says how"},
-	"1054 1366 1265 1292 1406": {Hint: "its tables do not fit: CreateSchema says how"},
-	"42501 1142 1143 1044 1227 1370": {
-		Denied: true,
-		Hint:   "this user lacks a right: it needs SELECT, INSERT, UPDATE and DELETE on the tables, and to create them CREATE",
-	},
-	"25006 1290 1792 1836 3100": {Hint: "the server or the session is read-only: connect to the primary"},
-	"3 8": {
-		Hint: "it cannot be written: give this user the right to write to the file and to its folder"},
-	"14": {
-		Hint: "the file cannot be opened: look whether its folder exists and this user may write there"},
-	"26": {Hint: "the file is not an SQLite database: choose another file"},
-	"53300 1040 1203 1226": {
-		Hint: "the server has no connection left: raise max_connections, or make pools smaller"},
-	"53100 53200 1021 1114 1041": {Hint: "the server is out of disk space or memory"},
-	"28P01 28000 1045 1698":      {Denied: true, Hint: "the server refuses user or password"},
-	"3D000 1046 1049":            {Hint: "there is no such database: create it first, and name it in the URL"},
-	"42601 1064": {
-		Hint: "the server does not understand the statement: PostgreSQL 10, MySQL 8.0.1 or MariaDB 10.6 is needed, or later"},
-	"57014 1317 3024 1969": {
-		Hint: "the statement was interrupted: somebody killed it, or a limit on its time is too short"},
+// faults tells errors apart by PostgreSQL's SQLSTATE, which has five characters, and by MySQL's error number, which has
+// four. https://www.postgresql.org/docs/current/errcodes-appendix.html
+// https://dev.mysql.com/doc/mysql-errors/8.0/en/server-error-reference.html
+var faults = []struct {
+	codes string
+	is    Fault
+	hint  string
+}{
+	// Serialization, deadlock, lock not available; lock wait timeout, deadlock, NOWAIT, row changed, table changed.
+	{"40001 40P01 55P03 1205 1213 3572 1020 1412", Fault{Busy: true},
+		"others change the same rows all the time, or keep them locked"},
+	{noStatement + " " + twoStatements, Fault{Busy: true},
+		"a pooler is between that knows no prepared statements: set default_query_exec_mode=exec in the pool"},
+	{"57P01 57P02 57P03 57P05 1053 1927 4031", Fault{Ended: true}, "the server has ended the connection, or is starting"},
+	{"42P07 42710", Fault{Busy: true}, ""}, // somebody creates the tables at the same moment
+	{"23505 1062", Fault{Exists: true}, ""},
+	{"42P01 3F000 1146", Fault{}, "a table is missing: call CreateSchema once to create it, or name the right one"},
+	{"42703 42804 42P10 22P02 1054 1366 1265 1292 1406", Fault{}, "its tables do not fit: CreateSchema says how"},
+	{"42501 1142 1143 1044 1227 1370", Fault{Denied: true},
+		"this user lacks a right: it needs SELECT, INSERT, UPDATE and DELETE on the tables, and to create them CREATE"},
+	{"25006 1290 1792 1836 3100", Fault{}, "the server or the session is read-only: connect to the primary"},
+	{"53300 1040 1203 1226", Fault{}, "the server has no connection left: raise max_connections, or shrink pools"},
+	{"53100 53200 1021 1114 1041", Fault{}, "the server is out of disk space or memory"},
+	{"28P01 28000 1045 1698", Fault{Denied: true}, "the server refuses user or password"},
+	{"3D000 1046 1049", Fault{}, "there is no such database: create it first, and name it in the URL"},
+	{"42601 1064", Fault{},
+		"the server does not understand the statement: PostgreSQL 10, MySQL 8.0.1 or MariaDB 10.6 is needed, or later"},
+	{"57014 1317 3024 1969", Fault{}, "the statement was interrupted: somebody killed it, or a time limit did"},
 }
 
 // SQLSTATEs about prepared statements: there is none of that name, there already is one.
 const noStatement, twoStatements = "26000", "42P05"
-
-var byCode = func() map[string]Fault {
-	out := make(map[string]Fault)
-	for codes, f := range faults {
-		for code := range strings.FieldsSeq(codes) {
-			out[code] = f
-		}
-	}
-	return out
-}()
 
 // codeOf is the code of an error that a database has answered, and what kind of database it is; "": none has.
 func codeOf(err error) (string, sqltx.Dialect) {
@@ -107,12 +84,6 @@ func codeOf(err error) (string, sqltx.Dialect) {
 	}](err); is {
 		return e.SQLState(), sqltx.PostgreSQL
 	}
-	if e, is := errors.AsType[interface {
-		error
-		Code() int
-	}](err); is {
-		return strconv.Itoa(e.Code() & 0xff), sqltx.SQLite
-	}
 	return "", 0
 }
 
@@ -121,15 +92,19 @@ func codeOf(err error) (string, sqltx.Dialect) {
 var unclear = []string{"40003", "08", "57P", "58", "XX", "1053", "1180", "1927"}
 
 // Of says what an error means. What is marked as [ErrUnknown] is never to be repeated.
-func Of(err error) Fault {
+func Of(err error) (f Fault) {
 	if err == nil {
 		return Fault{}
 	}
 	code, kind := codeOf(err)
-	f, known := byCode[code]
+	for _, known := range faults {
+		if slices.Contains(strings.Fields(known.codes), code) {
+			f = known.is
+			f.Hint = known.hint
+		}
+	}
 	text := err.Error()
-	f.Undone = code != "" && (known || kind != sqltx.SQLite) &&
-		!slices.ContainsFunc(unclear, func(u string) bool { return strings.HasPrefix(code, u) })
+	f.Undone = code != "" && !slices.ContainsFunc(unclear, func(u string) bool { return strings.HasPrefix(code, u) })
 	switch {
 	case code == "" && unverified(err):
 		f = Fault{Denied: true,
@@ -140,8 +115,6 @@ func Of(err error) Fault {
 	case kind == sqltx.PostgreSQL:
 		f.Busy = f.Busy || code == "0A000" && strings.Contains(text, "cached plan") || // the table was made anew
 			code == "23505" && strings.Contains(text, "pg_") // somebody creates the tables at the same moment
-	case kind == sqltx.SQLite && code == "1" && strings.Contains(text, "no such table"):
-		f = Fault{Undone: true, Hint: byCode["1146"].Hint}
 	}
 	f.Undone = f.Undone || unconnected(err)
 	f.Over = f.Ended && code != ""
@@ -168,7 +141,6 @@ func unconnected(err error) bool {
 // unverified reports that a server speaks no TLS, or has no certificate for its name.
 func unverified(err error) bool {
 	_, bad := errors.AsType[*tls.CertificateVerificationError](err)
-	// pgx's
 	return bad || errors.Is(err, mysql.ErrNoTLS) || strings.Contains(err.Error(), "server refused TLS connection")
 }
 
@@ -208,16 +180,22 @@ func Unknown(err error) error {
 	return fmt.Errorf("%w: %w", ErrUnknown, err)
 }
 
-// Transact runs f in a transaction that a statement begins. An error without [ErrUnknown] says that nothing was done.
+// Conn is a pool, or the connection of a transaction.
+type Conn interface {
+	ExecContext(ctx context.Context, query string, args ...any) (sql.Result, error)
+	QueryContext(ctx context.Context, query string, args ...any) (*sql.Rows, error)
+}
+
+// Transact runs f in a transaction. An error without [ErrUnknown] says that nothing was done.
 // It does not use sql.Tx, whose Commit has no context: with MySQL's driver it waits for a server that is silent for as
 // long as that pleases.
-func Transact(ctx context.Context, db *sql.DB, begin string, f func(c *sql.Conn) error) error {
+func Transact(ctx context.Context, db *sql.DB, f func(c *sql.Conn) error) error {
 	c, err := db.Conn(ctx)
 	if err != nil {
 		return err
 	}
 	defer c.Close()
-	if _, err = c.ExecContext(ctx, begin); err == nil {
+	if _, err = c.ExecContext(ctx, "START TRANSACTION"); err == nil {
 		err = f(c)
 	}
 	if err == nil {

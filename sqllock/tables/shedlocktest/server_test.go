@@ -4,11 +4,8 @@ import (
 	"context"
 	"database/sql"
 	"errors"
-	"os"
-	"path/filepath"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/pawl-lock/pawl"
 	"github.com/pawl-lock/pawl/driver"
@@ -122,13 +119,13 @@ func testBadInput(t *testing.T, db rowtest.Database) {
 	if err := lock(t, d, strings.Repeat("é", 64)); err != nil {
 		t.Errorf("a name of 64 characters: %v", err)
 	}
-	for _, wrong := range []sqltx.Dialect{sqltx.PostgreSQL, sqltx.MySQL, sqltx.SQLite} {
+	for _, wrong := range []sqltx.Dialect{sqltx.PostgreSQL, sqltx.MySQL} {
 		if wrong != db.Dialect {
 			says(t, "the dialect "+wrong.String(), lock(t, tables.New(db.DB, wrong, good), "x"),
 				"New wants sqllock."+db.Dialect.String())
 		}
 	}
-	says(t, "an unknown dialect", lock(t, tables.New(db.DB, 9, good), "x"), "is not supported")
+	says(t, "an unknown dialect", lock(t, tables.New(db.DB, sqltx.SQLite, good), "x"), "is not supported")
 	says(t, "no pool", lock(t, tables.New(nil, db.Dialect, good), "x"), "nil *sql.DB")
 	says(t, "no tokens", lock(t, tables.New(db.DB, db.Dialect, tables.ShedLock{Table: "jobs", Tokens: "nowhere"}), "x"),
 		"nowhere", "create it")
@@ -212,43 +209,4 @@ func testCollation(t *testing.T, db rowtest.Database) {
 		t.Errorf("the first name: %v", err)
 	}
 	says(t, "latin1", lock(t, open(t, db.URL, tables.ShedLock{Table: "latin"}), "日"), "character set")
-}
-
-// A file of SQLite is shared as sqlite-jdbc writes it: whole milliseconds since 1970, whatever the zone.
-func TestSQLiteFile(t *testing.T) {
-	t.Parallel()
-	db := rowtest.Start(t, "SQLite")
-	create(t, db, tables.ShedLock{})
-	d := open(t, db.URL, tables.ShedLock{})
-	l, err := pawl.New(d).Mutex("job").TryLock(t.Context())
-	if err != nil {
-		t.Fatal(err)
-	}
-	now := int(time.Now().UnixMilli())
-	if n := db.Count(t, "SELECT lock_until FROM shedlock WHERE name = 'job' AND typeof(lock_until) = 'integer'"); n < now || n > now+31_000 {
-		t.Errorf("lock_until is %d, at %d", n, now)
-	}
-	if err := l.Unlock(); err != nil {
-		t.Fatal(err)
-	}
-	db.Exec(t, "INSERT INTO shedlock VALUES ('theirs', ?, ?, 'vm')", now+60_000, now)
-	var held *pawl.HeldError
-	if err := lock(t, d, "theirs"); !errors.As(err, &held) || held.Holder.Label != "vm" || held.Remaining <= 0 {
-		t.Errorf("another client's: %v", err)
-	}
-	none := filepath.Join(t.TempDir(), "none.db")
-	_, err = tables.Open(t.Context(), "sqlite://"+none, tables.ShedLock{})
-	says(t, "no file", err, "cannot be opened")
-	if _, err := os.Stat(none); err == nil {
-		t.Error("Open has made the file")
-	}
-	file := filepath.Join(t.TempDir(), "x.db")
-	if err := os.WriteFile(file,
-		[]byte(
-			"something else, and long enough to be looked at as a database file at all ......................................"),
-		0o600); err != nil {
-		t.Fatal(err)
-	}
-	_, err = tables.Open(t.Context(), "sqlite://"+file, tables.ShedLock{})
-	says(t, "no database", err, "not an SQLite database")
 }

@@ -7,13 +7,10 @@ import (
 	"errors"
 	"fmt"
 	"net/url"
-	"path/filepath"
 	"strings"
 	"sync"
 	"testing"
 	"time"
-
-	_ "modernc.org/sqlite"
 
 	"github.com/pawl-lock/pawl/driver"
 	"github.com/pawl-lock/pawl/driver/drivertest"
@@ -26,17 +23,15 @@ type Database struct {
 	Name    string
 	Dialect sqltx.Dialect
 	URL     string
-	DB      *sql.DB         // one pool for all drivers of a test, since a connection costs more than a case
-	Server  *sqltest.Server // nil: SQLite
-
-	own *sql.DB // for the tests' own statements
+	DB      *sql.DB // one pool for all drivers of a test, since a connection costs more than a case
+	Server  *sqltest.Server
 }
 
 // Each runs a test on a database of each kind, at the same time.
 func Each(t *testing.T, f func(t *testing.T, db Database)) {
 	t.Helper()
 	t.Parallel()
-	for _, name := range []string{"PostgreSQL", "MariaDB", "SQLite"} {
+	for _, name := range []string{"PostgreSQL", "MariaDB"} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			f(t, Start(t, name))
@@ -53,32 +48,17 @@ func Start(t testing.TB, name string, args ...string) Database {
 		d.Dialect, d.Server = sqltx.PostgreSQL, sqltest.StartPostgres(t, args...)
 	case "MariaDB":
 		d.Dialect, d.Server = sqltx.MySQL, sqltest.StartMariaDB(t, args...)
-	case "SQLite":
-		file := filepath.Join(t.TempDir(), "locks.db")
-		pool := func(wait string) *sql.DB {
-			db, err := sql.Open("sqlite", "file:"+file+
-				"?_pragma=journal_mode(WAL)&_pragma=synchronous(NORMAL)&_busy_timeout="+wait)
-			if err != nil {
-				t.Fatal(err)
-			}
-			t.Cleanup(func() { db.Close() })
-			return db
-		}
-		d.Dialect, d.URL, d.DB, d.own = sqltx.SQLite, "sqlite://"+file, pool("0"), pool("20000")
-		d.DB.SetMaxOpenConns(8)
-		return d
 	}
 	d.URL, d.DB = d.Server.URL, d.Server.DB()
 	d.DB.SetMaxOpenConns(40)
 	d.DB.SetMaxIdleConns(40)
-	d.own = d.DB
 	return d
 }
 
 // Exec runs a statement as the tests' own.
 func (d Database) Exec(t testing.TB, statement string, args ...any) {
 	t.Helper()
-	if _, err := d.own.ExecContext(context.Background(), statement, args...); err != nil {
+	if _, err := d.DB.ExecContext(context.Background(), statement, args...); err != nil {
 		t.Fatalf("%s: %v", statement, err)
 	}
 }
@@ -86,7 +66,7 @@ func (d Database) Exec(t testing.TB, statement string, args ...any) {
 // Count is one number that a query answers.
 func (d Database) Count(t testing.TB, query string, args ...any) (n int) {
 	t.Helper()
-	if err := d.own.QueryRowContext(context.Background(), query, args...).Scan(&n); err != nil {
+	if err := d.DB.QueryRowContext(context.Background(), query, args...).Scan(&n); err != nil {
 		t.Fatalf("%s: %v", query, err)
 	}
 	return n
@@ -101,16 +81,15 @@ func Conform(t *testing.T, db Database, open func() driver.Driver, remove func(n
 		Delete: func(_ testing.TB, name string) { remove(name) },
 	}
 	still := h
-	if s := db.Server; s != nil {
-		u, _ := url.Parse(db.URL)
-		password, _ := u.User.Password()
-		h.Secrets = []string{password, s.URL, s.DSN}
-		still.Secrets = h.Secrets
-		h.Stall = func(testing.TB) func() {
-			s.Stop()
-			var once sync.Once
-			return func() { once.Do(s.Cont) }
-		}
+	s := db.Server
+	u, _ := url.Parse(db.URL)
+	password, _ := u.User.Password()
+	h.Secrets = []string{password, s.URL, s.DSN}
+	still.Secrets = h.Secrets
+	h.Stall = func(testing.TB) func() {
+		s.Stop()
+		var once sync.Once
+		return func() { once.Do(s.Cont) }
 	}
 	d := open()
 	defer d.Close()
@@ -131,7 +110,7 @@ func Conform(t *testing.T, db Database, open func() driver.Driver, remove func(n
 		}
 	}
 	wg.Wait()
-	if len(alone) == 0 && db.Server != nil {
+	if len(alone) == 0 {
 		t.Error("no rule stops the server")
 	}
 	for _, r := range alone {

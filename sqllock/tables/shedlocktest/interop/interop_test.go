@@ -57,16 +57,10 @@ type peer struct {
 
 func startPeer(t *testing.T, db rowtest.Database, clock, zone string) *peer {
 	t.Helper()
-	var location, user, password string
-	if u, _ := url.Parse(db.URL); db.Server != nil {
-		user = u.User.Username()
-		password, _ = u.User.Password()
-		scheme := map[sqltx.Dialect]string{sqltx.PostgreSQL: "jdbc:postgresql://",
-			sqltx.MySQL: "jdbc:mariadb://"}[db.Dialect]
-		location = scheme + u.Host + u.Path
-	} else {
-		location = "jdbc:sqlite:" + u.Path
-	}
+	u, _ := url.Parse(db.URL)
+	scheme := map[sqltx.Dialect]string{sqltx.PostgreSQL: "jdbc:postgresql://", sqltx.MySQL: "jdbc:mariadb://"}
+	location, user := scheme[db.Dialect]+u.Host+u.Path, u.User.Username()
+	password, _ := u.User.Password()
 	cmd := exec.Command("java", "-Xmx128m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-cp", classpath, "Peer",
 		location, user, password, clock)
 	cmd.Env = append(os.Environ(), "TZ="+zone)
@@ -127,7 +121,6 @@ func (p *peer) ask(format string, args ...any) bool {
 var schemas = map[sqltx.Dialect]string{
 	sqltx.PostgreSQL: "CREATE TABLE shedlock (name VARCHAR(64) NOT NULL, lock_until TIMESTAMP NOT NULL, locked_at TIMESTAMP NOT NULL, locked_by VARCHAR(255) NOT NULL, PRIMARY KEY (name))",
 	sqltx.MySQL:      "CREATE TABLE shedlock (name VARCHAR(64) NOT NULL, lock_until TIMESTAMP(3) NOT NULL, locked_at TIMESTAMP(3) NOT NULL DEFAULT CURRENT_TIMESTAMP(3), locked_by VARCHAR(255) NOT NULL, PRIMARY KEY (name))",
-	sqltx.SQLite:     "CREATE TABLE shedlock (name VARCHAR(64) NOT NULL, lock_until TIMESTAMP NOT NULL, locked_at TIMESTAMP NOT NULL, locked_by VARCHAR(255) NOT NULL, PRIMARY KEY (name))",
 }
 
 func TestShedLock(t *testing.T) {
@@ -143,9 +136,6 @@ func TestShedLock(t *testing.T) {
 			"utc":      {ClientClock: time.UTC},
 			"zone":     {ClientClock: newYork},
 		} {
-			if clock == "database" && db.Dialect == sqltx.SQLite {
-				continue // ShedLock has no such clock there
-			}
 			t.Run(clock, func(t *testing.T) {
 				share(t, db, startPeer(t, db, clock, zone), tables.New(db.DB, db.Dialect, opts), clock)
 			})
@@ -159,14 +149,6 @@ func share(t *testing.T, db rowtest.Database, p *peer, d *tables.Driver, prefix 
 	locks := pawl.New(d)
 	defer locks.Close()
 	count := func(where string) int { return db.Count(t, "SELECT COUNT(*) FROM shedlock WHERE "+where) }
-
-	if db.Dialect == sqltx.SQLite { // ShedLock does not understand the error of a row that somebody else has made
-		for _, name := range []string{"first", "second", "kept", "least", "short", "cron"} {
-			if !p.ask("lock %s-%s 60000 0", prefix, name) || !p.ask("unlock %s-%s", prefix, name) {
-				t.Errorf("ShedLock could not make the row %s", name)
-			}
-		}
-	}
 
 	// Each takes what is free, by inserting the row or by updating it, and not what the other holds.
 	first, second := prefix+"-first", prefix+"-second"
