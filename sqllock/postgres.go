@@ -151,7 +151,7 @@ func (p postgres) save(ctx context.Context, ws []write, guess window) (map[strin
 		}
 	}
 	written := make(map[string]bool)
-	out, err := p.query(ctx, "save", asJSON(rows), asJSON(notices))
+	out, err := p.query(ctx, "save", asJSON(rows), asJSON(notices), guess.from, guess.to)
 	err = scanAll(out, err, func(scan func(...any) error) error {
 		var k []byte
 		var n int

@@ -97,6 +97,7 @@ FROM (
 WITH v AS (
 	SELECT decode(x.k, 'hex') AS k, decode(x.name, 'hex') AS name, x.was, x.rev, x.kind, x.lim, x.last, x.until, x.changed, x.state
 	FROM json_to_recordset($1::json) AS x(k text, name text, was bigint, rev bigint, kind int, lim bigint, last bigint, until bigint, changed bigint, state text)
+	WHERE $4::bigint = 0 OR (EXTRACT(EPOCH FROM clock_timestamp()) * 1000000)::bigint BETWEEN $3::bigint AND $4::bigint
 ), u AS (
 	SELECT l.k FROM {lock} AS l JOIN v ON v.k = l.k WHERE l.rev = v.was AND v.was <> 0 ORDER BY l.k FOR UPDATE OF l SKIP LOCKED
 ), w AS (
