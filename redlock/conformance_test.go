@@ -42,6 +42,17 @@ func harness(n int, opts *redlock.Options) drivertest.Harness {
 			}
 			return redlock.New(members, opts)
 		},
+		Denied: func(t testing.TB) driver.Driver {
+			var members []driver.Driver
+			for i, s := range of(t) {
+				m := s.Share()
+				if i <= n/2 { // a bare majority
+					m.Break(driver.ErrDenied)
+				}
+				members = append(members, m)
+			}
+			return redlock.New(members, opts)
+		},
 		Kinds:  kinds,
 		Bubble: synctest.Test,
 		Slack:  500 * time.Millisecond, // the drift is taken off the TTL, and contenders come back at random instants

@@ -13,7 +13,7 @@ import (
 )
 
 // QuorumError says that too few members did what they were asked to. It matches driver.ErrNotDone only if surely
-// nothing of the request is at any member.
+// nothing of the request is at any member, and driver.ErrDenied if too few members are left that let us in.
 type QuorumError struct {
 	Op      string
 	OK      int     // members that did it
@@ -69,7 +69,10 @@ func (e *QuorumError) Error() string {
 	return s.String()
 }
 
-func (e *QuorumError) Is(target error) bool { return e.sure && target == driver.ErrNotDone }
+func (e *QuorumError) Is(target error) bool {
+	left := slices.DeleteFunc(slices.Clone(e.Members), func(err error) bool { return errors.Is(err, driver.ErrDenied) })
+	return target == driver.ErrNotDone && e.sure || target == driver.ErrDenied && len(left) < e.Need
+}
 
 // plain turns a request that ran into its own limit into words.
 func plain(err error) error {
