@@ -10,11 +10,12 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/pawl-lock/pawl/internal/task"
 	"github.com/pawl-lock/pawl/redislock/internal/wire"
 )
 
 // nodeOf is the node that is believed to have a key.
-func (c *client) nodeOf(ctx context.Context, key string) (*redis.Client, error) {
+func (c *client) nodeOf(ctx context.Context, key string) (*node, error) {
 	one, err := c.cluster.MasterForKey(ctx, key)
 	if err != nil {
 		return nil, err
@@ -22,20 +23,20 @@ func (c *client) nodeOf(ctx context.Context, key string) (*redis.Client, error) 
 	return c.node(one), nil
 }
 
-// node is a client of that node that is fit for send.
-func (c *client) node(one *redis.Client) *redis.Client {
+// node returns the node of a client.
+func (c *client) node(one *redis.Client) *node {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	n := c.nodes[one]
 	if n == nil {
-		n = bare(one)
+		n = newNode(one)
 		c.nodes[one] = n
 	}
 	return n
 }
 
 // nodeAt is the node of that address, or nil if the client does not know it yet.
-func (c *client) nodeAt(ctx context.Context, addr string) *redis.Client {
+func (c *client) nodeAt(ctx context.Context, addr string) *node {
 	var mu sync.Mutex
 	var found *redis.Client
 	all := map[*redis.Client]bool{}
@@ -79,7 +80,7 @@ func (c *client) Do(ctx context.Context, until time.Time, cmd wire.Command) (wir
 		if !ask {
 			cmds = cmds[1:]
 		}
-		send(n, until, cmds)
+		n.send(ctx, until, cmds)
 		out := cmds[len(cmds)-1]
 		if out.Err == nil {
 			return out.Reply, nil
@@ -104,9 +105,7 @@ func (c *client) Do(ctx context.Context, until time.Time, cmd wire.Command) (wir
 		}
 		c.cluster.ReloadState(context.Background())
 		ask = false
-		select {
-		case <-time.After(pause):
-		case <-bounded.Done():
+		if !task.Sleep(bounded, pause) {
 			return wire.Reply{}, refusal
 		}
 		if next, err := c.nodeOf(bounded, cmd.Keys[0]); err == nil {
@@ -141,7 +140,7 @@ func (c *client) Nodes(ctx context.Context) ([]wire.Node, error) {
 				until = at
 			}
 			cmds := []wire.Command{cmd}
-			send(n, until, cmds)
+			n.send(ctx, until, cmds)
 			return cmds[0].Reply, cmds[0].Err
 		})
 		return nil

@@ -8,6 +8,8 @@ import (
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/stdlib"
+	"github.com/redis/go-redis/v9"
+	"github.com/redis/rueidis"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"google.golang.org/grpc"
 
@@ -15,6 +17,9 @@ import (
 	"github.com/pawl-lock/pawl/driver"
 	"github.com/pawl-lock/pawl/etcdlock"
 	"github.com/pawl-lock/pawl/etcdlock/etcdtest"
+	"github.com/pawl-lock/pawl/redislock"
+	"github.com/pawl-lock/pawl/redislock/goredis"
+	"github.com/pawl-lock/pawl/redislock/redistest"
 	"github.com/pawl-lock/pawl/sqllock"
 	"github.com/pawl-lock/pawl/sqllock/sqltest"
 )
@@ -41,6 +46,31 @@ func (c *callers) TraceQueryStart(ctx context.Context, _ *pgx.Conn, _ pgx.TraceQ
 
 func (*callers) TraceQueryEnd(context.Context, *pgx.Conn, pgx.TraceQueryEndData) {}
 
+// These three make a hook of go-redis, as redisotel is one.
+func (*callers) DialHook(next redis.DialHook) redis.DialHook { return next }
+
+func (*callers) ProcessPipelineHook(next redis.ProcessPipelineHook) redis.ProcessPipelineHook {
+	return next
+}
+
+func (c *callers) ProcessHook(next redis.ProcessHook) redis.ProcessHook {
+	return func(ctx context.Context, cmd redis.Cmder) error {
+		c.note(ctx)
+		return next(ctx, cmd)
+	}
+}
+
+// traced wraps a client of rueidis, as rueidisotel does.
+type traced struct {
+	rueidis.Client
+	*callers
+}
+
+func (c traced) Do(ctx context.Context, cmd rueidis.Completed) rueidis.RedisResult {
+	c.note(ctx)
+	return c.Client.Do(ctx, cmd)
+}
+
 // A tracer of the store's client finds the caller of a Lock in the context of its request, and that of the lease in the
 // Unlock's.
 func TestRequestsKnowTheirCaller(t *testing.T) {
@@ -58,6 +88,20 @@ func TestRequestsKnowTheirCaller(t *testing.T) {
 				t.Fatal(err)
 			}
 			return d
+		},
+		"go-redis": func(t *testing.T, c *callers) driver.Driver {
+			client := redis.NewClient(&redis.Options{Addr: redistest.Start(t).Addr})
+			t.Cleanup(func() { client.Close() })
+			client.AddHook(c)
+			return goredis.New(client, nil)
+		},
+		"rueidis": func(t *testing.T, c *callers) driver.Driver {
+			client, err := rueidis.NewClient(rueidis.ClientOption{InitAddress: []string{redistest.Start(t).Addr}})
+			if err != nil {
+				t.Fatal(err)
+			}
+			t.Cleanup(client.Close)
+			return redislock.New(traced{client, c}, nil)
 		},
 		"etcd": func(t *testing.T, c *callers) driver.Driver {
 			client, err := clientv3.New(clientv3.Config{
@@ -83,7 +127,7 @@ func TestRequestsKnowTheirCaller(t *testing.T) {
 					return context.WithValue(ctx, callerKey{}, string(e.Op))
 				}})
 			defer locks.Close()
-			for range 3 { // nobody may know yet, at first, how far the server is
+			for range 10 { // the first requests may go together with what a driver asks for itself
 				if err := locks.Mutex("x").Do(t.Context(), func(context.Context) error { return nil }); err != nil {
 					t.Fatal(err)
 				}
