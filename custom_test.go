@@ -88,7 +88,8 @@ func Test25CustomDriver(t *testing.T) {
 		var wg sync.WaitGroup
 		for range 20 {
 			wg.Go(func() {
-				if err := locks.Mutex("x").Do(t.Context(), func(context.Context) error { n++; return nil }); err != nil {
+				if err := locks.Mutex("x").Do(t.Context(),
+					func(context.Context) error { n++; return nil }); err != nil {
 					t.Error(err)
 				}
 			})

@@ -51,8 +51,8 @@ func (c *core) warnOwn(w *waiter, since driver.Instant) time.Duration {
 	}
 	w.ln.warned = true
 	w.t.once(OwnLease,
-		errors.New(
-			"a Lock waits for a lease of this very process: if its own caller has it, pass on the context of Lease.Context, which re-enters"))
+		errors.New("a Lock waits for a lease of this very process: if its own caller has it, "+
+			"pass on the context of Lease.Context, which re-enters"))
 	return maxRecheck
 }
 
@@ -65,8 +65,8 @@ func (l *Lease) warnInner() {
 		for k := l.g.leases; k != nil; k = k.next {
 			if k.inside(l) && !c.closed {
 				l.g.cl.Mutex(l.g.hold.Name).notice(InnerLease,
-					errors.New(
-						"a lease was unlocked, but one that re-entered it was not, and keeps the name: unlock that one too"))
+					errors.New("a lease was unlocked, but one that re-entered it was not, and keeps the name: "+
+						"unlock that one too"))
 				return
 			}
 		}

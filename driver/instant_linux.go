@@ -18,7 +18,8 @@ func realNow(up time.Duration) Instant {
 
 func boottime() int64 {
 	var ts syscall.Timespec
-	if _, _, errno := syscall.RawSyscall(syscall.SYS_CLOCK_GETTIME, clockBoottime, uintptr(unsafe.Pointer(&ts)), 0); errno != 0 {
+	_, _, errno := syscall.RawSyscall(syscall.SYS_CLOCK_GETTIME, clockBoottime, uintptr(unsafe.Pointer(&ts)), 0)
+	if errno != 0 {
 		panic("pawl: clock_gettime(CLOCK_BOOTTIME): " + errno.Error())
 	}
 	return ts.Nano()

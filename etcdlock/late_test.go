@@ -93,7 +93,8 @@ func TestNoAdoption(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := d.client.Put(t.Context(), plainKey("adopted", l.id), "", clientv3.WithLease(clientv3.LeaseID(l.id))); err != nil {
+	if _, err := d.client.Put(t.Context(), plainKey("adopted", l.id), "",
+		clientv3.WithLease(clientv3.LeaseID(l.id))); err != nil {
 		t.Fatal(err)
 	}
 	d.giveBack(l)

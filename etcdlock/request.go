@@ -118,9 +118,8 @@ func (d *Driver) sameCluster(id uint64) error {
 		return nil
 	}
 	if was := d.cluster.Load(); was != id {
-		return fmt.Errorf(
-			"the endpoints belong to different clusters, or the cluster was made anew: this answer comes "+
-				"from %x, earlier ones from %x", id, was)
+		return fmt.Errorf("the endpoints belong to different clusters, or the cluster was made anew: "+
+			"this answer comes from %x, earlier ones from %x", id, was)
 	}
 	return nil
 }

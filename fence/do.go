@@ -63,9 +63,8 @@ func DoIn[T any](ctx context.Context, db sqltx.DB[T], t Table, lock *pawl.Mutex,
 	defer l.Unlock() // what it returns does not matter any more: the work is done, or is not
 	here := inside{db.Pool(), l.Name()}
 	if ctx.Value(here) != nil {
-		return fmt.Errorf(
-			"fence: %q: Do was called by its own function, whose transaction has the row: use that transaction: %w",
-			l.Name(), pawl.ErrInvalid)
+		return fmt.Errorf("fence: %q: Do was called by its own function, whose transaction has the row: "+
+			"use that transaction: %w", l.Name(), pawl.ErrInvalid)
 	}
 	ctx = l.Context(context.WithValue(ctx, here, true))
 	for n := range attempts {
@@ -149,10 +148,8 @@ func prepared[T any](ctx context.Context, db sqltx.DB[T], t Table) (Table, error
 	if err := t.look(ctx, db); sqltx.Answered(err) {
 		_, failed := db.Exec(ctx, create)
 		if failed != nil && t.look(ctx, db) != nil { // nobody else has just made it either
-			return t,
-				fmt.Errorf(
-					"fence: the table of the marks is missing, and cannot be made by this user (%w): run this with the migrations: %s",
-					failed, create)
+			return t, fmt.Errorf("fence: the table of the marks is missing, and cannot be made by this user (%w): "+
+				"run this with the migrations: %s", failed, create)
 		}
 	} else if err != nil {
 		return t, fmt.Errorf("fence: look for the table of the marks: %w", err)

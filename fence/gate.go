@@ -25,7 +25,7 @@ type Gate struct {
 	marks map[string]mark
 }
 
-// Claim raises the mark of resource to the lease's token. It does not block. It answers ErrStale when a newer hold has
+// Claim raises the mark of resource to the lease's token. It does not block. It returns ErrStale when a newer hold has
 // claimed (*StaleError) or the lease has ended or is nil, and ErrNoToken; then the mark stays as it was. A hold may
 // claim as often as it likes.
 func (g *Gate) Claim(resource string, l Lease) error {

@@ -22,7 +22,7 @@ import (
 //
 //	412  the token is stale; the header Pawl-Seen has the newest      (ErrStale)
 //	428  the request has no token                                     (ErrNoToken)
-//	400  its headers are malformed, its token is ahead of the clock, it is about no resource, or a shared lease wants to write
+//	400  malformed headers, a token ahead of the clock, no resource, or a shared lease that wants to write
 //	503  the guard did not answer, or the client went while it waited for its turn
 //
 // # Whom it trusts

@@ -79,7 +79,7 @@ func (t *Transport) RoundTrip(r *http.Request) (*http.Response, error) {
 	return resp, err
 }
 
-// CheckResponse answers a *StaleError if the response is a Handler's refusal of a stale token, and nil otherwise. It
+// CheckResponse returns a *StaleError if the response is a Handler's refusal of a stale token, and nil otherwise. It
 // does not touch the body.
 func CheckResponse(r *http.Response) error {
 	if r.StatusCode != http.StatusPreconditionFailed {

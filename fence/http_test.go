@@ -286,7 +286,8 @@ func TestTransportSendsNothingUnguarded(t *testing.T) {
 			t.Errorf("%v: got %v, body closed %d times", c.l, err, body.n)
 		}
 	}
-	if _, err := (&fence.Transport{Base: base}).RoundTrip(httptest.NewRequest("GET", "http://shop/stock", nil)); !errors.Is(err, fence.ErrStale) {
+	if _, err := (&fence.Transport{Base: base}).RoundTrip(httptest.NewRequest("GET", "http://shop/stock",
+		nil)); !errors.Is(err, fence.ErrStale) {
 		t.Errorf("no lease in the context: got %v", err)
 	}
 }

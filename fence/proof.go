@@ -28,8 +28,8 @@ type Proof struct {
 // MaxHold bounds Proof.Hold, in bytes, so that every store takes it as text. A longer one is replaced by its hash.
 const MaxHold = 255
 
-// Show checks what can be checked without the resource and answers what l shows. It is for those who write a guard of
-// their own. It does not block. It answers ErrStale for a nil lease and one that has ended, ErrNoToken for one without
+// Show checks what can be checked without the resource and returns what l shows. It is for those who write a guard of
+// their own. It does not block. It returns ErrStale for a nil lease and one that has ended, ErrNoToken for one without
 // a token.
 func Show(resource string, l Lease) (Proof, error) {
 	if l == nil {
@@ -93,7 +93,7 @@ type mark struct {
 	shared int64
 }
 
-// raise answers the mark after the claim p, or a *StaleError.
+// raise returns the mark after the claim p, or a *StaleError.
 func (m mark) raise(resource string, p Proof, shared bool) (mark, error) {
 	newer := p.Token > m.Token || p == m.Proof
 	switch {

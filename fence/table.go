@@ -67,15 +67,14 @@ func (t Table) CreateTable() (string, error) {
 	if t.Dialect == MySQL {
 		claims = ", claims BIGINT NOT NULL" // changes with every claim, so that an old snapshot shows
 	}
-	return fmt.Sprintf(
-		"CREATE TABLE IF NOT EXISTS %s (resource %s NOT NULL PRIMARY KEY, token %s NOT NULL, hold %s NOT NULL, shared %[3]s NOT NULL%[5]s)%[6]s",
-		name, long, number, text, claims, tail), nil
+	return fmt.Sprintf("CREATE TABLE IF NOT EXISTS %s (resource %s NOT NULL PRIMARY KEY, token %s NOT NULL, "+
+		"hold %s NOT NULL, shared %[3]s NOT NULL%[5]s)%[6]s", name, long, number, text, claims, tail), nil
 }
 
 // Claim raises the mark of resource to the lease's token inside tx, and takes the mark's row, so that claims of one
 // resource run one after the other until tx ends. A rollback takes the claim back.
 //
-// It answers ErrStale when a newer hold has claimed (*StaleError) or the lease has ended or is nil, and ErrNoToken;
+// It returns ErrStale when a newer hold has claimed (*StaleError) or the lease has ended or is nil, and ErrNoToken;
 // then the mark stays as it was and the caller rolls back. Any other error is the database's; after a deadlock or a
 // serialization failure run the transaction again. It blocks while another transaction has the row, until ctx ends.
 //
@@ -190,7 +189,8 @@ func (c tableClaim) mysql(ctx context.Context) error {
 	var seen sql.NullInt64
 	if err := c.tx.Row(ctx, "SELECT token, hold, shared, claims, (SELECT claims FROM "+c.name+
 		" WHERE resource = ?) FROM "+c.name+
-		" WHERE resource = ? FOR UPDATE", []any{c.resource, c.resource}, &m.Token, &m.Hold, &m.shared, &claims, &seen); err != nil {
+		" WHERE resource = ? FOR UPDATE", []any{c.resource, c.resource}, &m.Token, &m.Hold, &m.shared, &claims,
+		&seen); err != nil {
 		return fmt.Errorf("read the mark: %w", err)
 	}
 	m, err := m.raise(c.resource, c.Proof, c.shared)

@@ -57,7 +57,8 @@ func TestCreateTable(t *testing.T) {
 				`token BIGINT NOT NULL, hold TEXT NOT NULL, shared BIGINT NOT NULL)`},
 		{fence.Table{Dialect: fence.MySQL, Name: "m_1"},
 			"CREATE TABLE IF NOT EXISTS `m_1` (resource VARBINARY(1024) NOT NULL PRIMARY KEY, " +
-				"token BIGINT NOT NULL, hold VARBINARY(255) NOT NULL, shared BIGINT NOT NULL, claims BIGINT NOT NULL) ENGINE=InnoDB"},
+				"token BIGINT NOT NULL, hold VARBINARY(255) NOT NULL, shared BIGINT NOT NULL, " +
+				"claims BIGINT NOT NULL) ENGINE=InnoDB"},
 	} {
 		if got, err := c.t.CreateTable(); err != nil || got != c.want {
 			t.Errorf("%+v: got %q, %v, want %q", c.t, got, err, c.want)

@@ -53,16 +53,16 @@ func openFolder(dir string) (f folder, err error) {
 	const toShare = "To share locks, root makes a folder for a group: install -d -o root -g GROUP -m 2770 FOLDER"
 	switch kind := network(dir); {
 	case kind != "":
-		return f, fmt.Errorf("%w folder: several machines can share %s (%s), and a lock would hold on one of them only: "+
-			"choose a folder on a local disk, or a server that all machines reach", driver.ErrInvalid, dir, kind)
+		return f, fmt.Errorf("%w folder: several machines can share %s (%s), and a lock would hold on one of them "+
+			"only: choose a folder on a local disk, or a server that all machines reach", driver.ErrInvalid, dir, kind)
 	case !info.IsDir():
 		return f, fmt.Errorf("%w: %s is no folder", driver.ErrInvalid, dir)
 	case mode&anybodyMayWrite != 0:
 		return f, fmt.Errorf("%w: anybody may write to %s, and so take and free its locks: chmod o-w it, "+
 			"or choose another folder", driver.ErrDenied, dir)
 	case !shared && owner != f.user:
-		return f, fmt.Errorf("%w: %s belongs to user %d, and this is user %d: each user needs a folder of their own. %s",
-			driver.ErrDenied, dir, owner, f.user, toShare)
+		return f, fmt.Errorf("%w: %s belongs to user %d, and this is user %d: "+
+			"each user needs a folder of their own. %s", driver.ErrDenied, dir, owner, f.user, toShare)
 	case !shared && mode&groupMayWrite != 0:
 		return f, fmt.Errorf("%w: the group of %s may write to it, and so take and free your locks: chmod g-w it. %s",
 			driver.ErrDenied, dir, toShare)

@@ -20,8 +20,8 @@
 //	pawl.lock.active            up-down         leases that are held now
 //	pawl.lock.active.age        gauge, s        how long the oldest of them is held: what hangs shows here first
 //	pawl.lock.losses            counter         leases that were lost; reason is expired, revoked, max hold or closing
-//	pawl.lock.unknowns          counter         requests that the store may or may not have carried out; request is lock or unlock
-//	pawl.lock.notices           counter         what somebody should mend; notice is job failed, overrun, out of order, …
+//	pawl.lock.unknowns          counter         requests whose outcome is not known; request is lock or unlock
+//	pawl.lock.notices           counter         what somebody should mend; notice is job failed, overrun, …
 //	pawl.fence.rejections       counter         late writes that a resource refused
 //
 // The outcomes of a wait are acquired, re-entered, done (a Once found its result), held (a TryLock found it taken),

@@ -105,7 +105,10 @@ func TestMetricsOfEachKind(t *testing.T) {
 		}
 	}
 	for range 2 {
-		if _, err := pawl.Once(ctx, c, "once", time.Hour, func(context.Context) (int, error) { return 1, nil }); err != nil {
+		if _, err := pawl.Once(ctx, c, "once", time.Hour, func(context.Context) (int, error) {
+			return 1,
+				nil
+		}); err != nil {
 			t.Error(err)
 		}
 	}
@@ -143,7 +146,8 @@ func TestMetricsOfNow(t *testing.T) {
 		got = read(t, r)
 		return got["pawl.lock.waiter.count mode=exclusive"] == 3
 	})
-	if held, waited := got["pawl.lock.active.age mode=exclusive"], got["pawl.lock.waiter.age mode=exclusive"]; held < 0.02 || waited <= 0 || waited >= held {
+	if held, waited := got["pawl.lock.active.age mode=exclusive"],
+		got["pawl.lock.waiter.age mode=exclusive"]; held < 0.02 || waited <= 0 || waited >= held {
 		t.Errorf("held for %v s, waited for %v s", held, waited)
 	}
 	if n := got["pawl.lock.active mode=exclusive"]; n != 1 {
@@ -268,7 +272,8 @@ func TestSpans(t *testing.T) {
 		}
 	}
 	slices.Sort(got)
-	if want := []string{"/request", "hold/release", "lock/try", "request/hold", "request/lock", "request/work"}; !slices.Equal(got, want) {
+	if want := []string{"/request", "hold/release", "lock/try", "request/hold", "request/lock",
+		"request/work"}; !slices.Equal(got, want) {
 		t.Errorf("got %q, want %q", got, want)
 	}
 }

@@ -17,20 +17,20 @@ import (
 )
 
 // OnceInTx runs fn for key in a transaction of db, and commits what fn has done together with the record of it, unless
-// a run of it was recorded within the last window, here or in another process; then it answers what that run answered
+// a run of it was recorded within the last window, here or in another process; then it returns what that run returned
 // (T goes through encoding/json). The key is 1 to 1024 bytes of any kind, compared byte by byte.
 //
 // Callers of one key come one after another under the Mutex of that name of locks: OnceInTx waits for it as Mutex.Lock
 // does. With nil for locks they do not wait for each other, and all but one of those that run at once have worked in
-// vain. An error of the locks' store is answered as it is; nil is a way to go on without that store.
+// vain. An error of the locks' store is returned as it is; nil is a way to go on without that store.
 //
 // fn must do its work through tx, must not end tx, must return the errors of the database, and may run more than once:
 // OnceInTx begins again, up to ten times, when the database reports a deadlock or a serialization failure, when another
 // run was recorded meanwhile, and when the lock was lost (but not after its MaxHold, or Close). fn's context ends with
-// ctx and with the lock, and tx is rolled back then. An error of fn is not recorded and answered as it is; it rolls
+// ctx and with the lock, and tx is rolled back then. An error of fn is not recorded and returned as it is; it rolls
 // back, and so does a panic.
 //
-// When OnceInTx answers an error, nothing was done, unless the error matches pawl.ErrUnknown: then the commit was under
+// When OnceInTx returns an error, nothing was done, unless the error matches pawl.ErrUnknown: then the commit was under
 // way and its answer did not come. The next call finds the record, or does the work. To keep such cases rare, ctx does
 // not cut a commit that was sent: it has three more seconds (if the driver lets a commit be cut at all: MySQL's goes by
 // the readTimeout of its DSN).
@@ -154,7 +154,7 @@ func (c *call[Tx]) attempt(ctx context.Context) (stored []byte, mine bool, err e
 	if err != nil {
 		return nil, false, err
 	}
-	defer l.Unlock() // what it answers does not matter any more
+	defer l.Unlock() // what it returns does not matter any more
 	stored, mine, err = c.run(l.Context(ctx), l)
 	if err == nil || ctx.Err() != nil || errors.Is(err, pawl.ErrUnknown) {
 		return stored, mine, err

@@ -41,11 +41,9 @@ func (t Table) CreateTable() (string, error) {
 	// The second index is for Sweep. Every database can make it in this statement only if it is unique. The random name
 	// of the run sees to that; with the record's name in its place, PostgreSQL would refuse what ON CONFLICT (name) is
 	// to settle.
-	return fmt.Sprintf(
-			"CREATE TABLE IF NOT EXISTS %s (name %s NOT NULL PRIMARY KEY, ends %s NOT NULL, run %s NOT NULL, hold %[4]s NOT NULL, "+
-				"token %[3]s NOT NULL, result %[5]s NOT NULL, UNIQUE (ends, run))%[6]s", name, key, number, text, value,
-			tail),
-		nil
+	const create = "CREATE TABLE IF NOT EXISTS %s (name %s NOT NULL PRIMARY KEY, ends %s NOT NULL, run %s NOT NULL, " +
+		"hold %[4]s NOT NULL, token %[3]s NOT NULL, result %[5]s NOT NULL, UNIQUE (ends, run))%[6]s"
+	return fmt.Sprintf(create, name, key, number, text, value, tail), nil
 }
 
 // How long a record that is over stays in the table, and how many Sweep takes away at a time.
@@ -54,7 +52,7 @@ const (
 	batch  = 100
 )
 
-// Sweep deletes up to 100 records that have been over for an hour, and answers how many. OnceInTx does it now and then,
+// Sweep deletes up to 100 records that have been over for an hour, and returns how many. OnceInTx does it now and then,
 // so that a table in use does not grow beyond what its windows hold; call it to have an idle one shrink, too. It blocks
 // until the database has answered, or ctx ends.
 //

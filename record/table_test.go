@@ -26,7 +26,8 @@ func TestCreateTable(t *testing.T) {
 				`run TEXT NOT NULL, hold TEXT NOT NULL, token BIGINT NOT NULL, result BYTEA NOT NULL, UNIQUE (ends, run))`},
 		{record.Table{Dialect: fence.MySQL, Name: "d_1"},
 			"CREATE TABLE IF NOT EXISTS `d_1` (name VARBINARY(1024) NOT NULL PRIMARY KEY, ends BIGINT NOT NULL, " +
-				"run VARBINARY(255) NOT NULL, hold VARBINARY(255) NOT NULL, token BIGINT NOT NULL, result LONGBLOB NOT NULL, UNIQUE (ends, run)) ENGINE=InnoDB"},
+				"run VARBINARY(255) NOT NULL, hold VARBINARY(255) NOT NULL, token BIGINT NOT NULL, " +
+				"result LONGBLOB NOT NULL, UNIQUE (ends, run)) ENGINE=InnoDB"},
 	} {
 		if got, err := c.t.CreateTable(); err != nil || got != c.want {
 			t.Errorf("%+v: got %q, %v, want %q", c.t, got, err, c.want)

@@ -4,7 +4,7 @@
 //
 //	redislock.New(client, nil)           pawl's own names, behind "pawl:": no lock is ever a key of the application's
 //	redislock.NewRedisson(client, nil)   Redisson's names and layout: Go and Java exclude each other
-//	plain.New(client, nil)               one string key each, as redis-py, redsync, Spring, ShedLock and many others have it
+//	plain.New(client, nil)               one string key each, as redis-py, redsync, Spring and ShedLock have it
 //
 // Open does the same for a URL, whose parameter layout is pawl, redisson or plain; package goredis for a client of
 // go-redis.
@@ -86,8 +86,8 @@
 // [Driver.Deaf] tells. An ACL that is enough for every kind:
 //
 //	ACL SETUSER pawl on >… ~pawl:* &pawl:* -@all +hello +ping +evalsha +eval +get +set +scan +subscribe +unsubscribe
-//	  +time +info +exists +type +del +pexpire +pttl +publish +pubsub|numsub +hset +hget +hmget +hdel +hlen +hkeys +hexists
-//	  +hgetall +hincrby +zadd +zrem +zscore +zrank +zrange +zcard +zrangebyscore +zremrangebyscore
+//	  +time +info +exists +type +del +pexpire +pttl +publish +pubsub|numsub +hset +hget +hmget +hdel +hlen +hkeys
+//	  +hexists +hgetall +hincrby +zadd +zrem +zscore +zrank +zrange +zcard +zrangebyscore +zremrangebyscore
 //
 // And besides:
 //

@@ -101,7 +101,8 @@ func TestLockOnTheWire(t *testing.T) {
 	news := java.listen("redisson_lock__channel:{orders}")
 
 	a := ask(t, d, driver.Exclusive, "orders").get()
-	if got, want := hash(t, raw, "orders"), map[string]string{a.r.ID: strconv.FormatInt(a.grant.Token, 10)}; !maps.Equal(got, want) {
+	if got, want := hash(t, raw, "orders"), map[string]string{a.r.ID: strconv.FormatInt(a.grant.Token,
+		10)}; !maps.Equal(got, want) {
 		t.Errorf("the lock is %v, Redisson has %v", got, want)
 	}
 	if ttl := number(t, raw, "PTTL", "orders"); ttl <= 29_000 || ttl > 30_000 {
@@ -225,7 +226,8 @@ func TestFairOnTheWire(t *testing.T) {
 	wait := 300 * time.Second
 
 	a := ask(t, d, driver.Fair, "orders").get()
-	if got, want := hash(t, raw, "orders"), map[string]string{a.r.ID: strconv.FormatInt(a.grant.Token, 10)}; !maps.Equal(got, want) {
+	if got, want := hash(t, raw, "orders"), map[string]string{a.r.ID: strconv.FormatInt(a.grant.Token,
+		10)}; !maps.Equal(got, want) {
 		t.Errorf("the lock is %v, Redisson has %v", got, want)
 	}
 	news := java.listen("redisson_lock__channel:{orders}:" + java.owner())
@@ -338,7 +340,8 @@ func TestReadWriteOnTheWire(t *testing.T) {
 		t.Fatal("readers should share")
 	}
 	java.readLock("orders", 60*time.Second)
-	if got, want := hash(t, raw, "orders"), map[string]string{"mode": "read", r.r.ID: "1", java.owner(): "2"}; !maps.Equal(got, want) {
+	if got, want := hash(t, raw, "orders"), map[string]string{"mode": "read", r.r.ID: "1",
+		java.owner(): "2"}; !maps.Equal(got, want) {
 		t.Errorf("the lock is %v, Redisson has %v", got, want)
 	}
 	want := []string{"orders", holdKey(r.r.ID, 1), holdKey(java.owner(), 1), holdKey(java.owner(), 2)}
@@ -369,7 +372,8 @@ func TestReadWriteOnTheWire(t *testing.T) {
 	hears(t, news, "0")
 	w.rung().getSoon()
 
-	if got, want := hash(t, raw, "orders"), map[string]string{"mode": "write", w.r.ID + ":write": "1"}; !maps.Equal(got, want) {
+	if got, want := hash(t, raw, "orders"), map[string]string{"mode": "write", w.r.ID + ":write": "1"}; !maps.Equal(got,
+		want) {
 		t.Errorf("the lock is %v, Redisson has %v", got, want)
 	}
 	if _, ok := java.readLock("orders", 30*time.Second); ok {

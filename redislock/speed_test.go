@@ -58,7 +58,8 @@ func cycles(b *testing.B, addr string, goroutines ...int) {
 		`if redis.call('GET', KEYS[1]) == ARGV[1] then return redis.call('DEL', KEYS[1]) end return 0`)
 	bare := func(name string) {
 		ctx := context.Background()
-		if err := raw.Do(ctx, raw.B().Set().Key(name).Value("owner").Nx().PxMilliseconds(30000).Build()).Error(); err != nil {
+		if err := raw.Do(ctx,
+			raw.B().Set().Key(name).Value("owner").Nx().PxMilliseconds(30000).Build()).Error(); err != nil {
 			b.Error(err)
 		}
 		if err := release.Exec(ctx, raw, []string{name}, []string{"owner"}).Error(); err != nil {

@@ -49,9 +49,8 @@ func (d *Driver) speak() error {
 		// whoever is called may be told by its next look only
 		d.sql, d.turn = &mysqlStatements{d: d}, 2*pollMost+100*time.Millisecond
 	case sqltx.SQLite:
-		return fmt.Errorf(
-			"sqllock: locks are not kept in SQLite: use package filelock for the processes of one machine: %w",
-			driver.ErrInvalid)
+		return fmt.Errorf("sqllock: locks are not kept in SQLite: "+
+			"use package filelock for the processes of one machine: %w", driver.ErrInvalid)
 	default:
 		return fmt.Errorf("sqllock: %v is not supported: use sqllock.PostgreSQL or sqllock.MySQL: %w", d.kind,
 			driver.ErrInvalid)

@@ -67,8 +67,8 @@ func New(db *sql.DB, dialect Dialect, opts *Options) *Driver {
 	d := &Driver{db: db, kind: dialect, process: rand.Text(), life: task.NewLife(context.Background())}
 	d.queue = queue{d: d, taken: make(map[string]bool)}
 	d.known.rows = make(map[string]row)
-	d.waker = waker{d: d, kick: make(chan struct{}, 1), places: make(map[string]*notifier), holds: make(map[string]*held),
-		watches: make(map[*watch]struct{})}
+	d.waker = waker{d: d, kick: make(chan struct{}, 1), places: make(map[string]*notifier),
+		holds: make(map[string]*held), watches: make(map[*watch]struct{})}
 	d.waker.listener.d, d.waker.listener.news = d, make(chan struct{}, 1)
 	d.sweeper.d, d.looks.turn = d, make(chan struct{}, 1)
 	if d.opts, d.life.Bad = opts.filled(); d.life.Bad != nil {

@@ -91,7 +91,8 @@ func (d *Driver) examinePostgres(ctx context.Context, l *checkup.List) error {
 	if d.sessions.Load() == othersSessions {
 		l.Warn("pooler",
 			"connect to the server itself, or let the pooler give pawl's user sessions of its own (pool_mode=session)",
-			"a pooler shares sessions among its clients: waiters are not notified, and get a lock later than they could")
+			"a pooler shares sessions among its clients: waiters are not notified, "+
+				"and get a lock later than they could")
 	} else {
 		l.Fine("pooler", "each connection has a session of its own")
 	}
@@ -101,7 +102,8 @@ func (d *Driver) examinePostgres(ctx context.Context, l *checkup.List) error {
 func lagging(l *checkup.List, copies int, setting string) {
 	l.Warn("replicas", "have the server wait for a replica ("+setting+
 		"), or protect what matters with fencing tokens (package fence)",
-		"%d replicas get each lock a little later: a fail-over gives away those that it did not get, while their holders still work", copies)
+		"%d replicas get each lock a little later: a fail-over gives away those that it did not get, "+
+			"while their holders still work", copies)
 }
 
 // examineTables finds tables that lose locks. query answers them, why says what is wrong with them.
@@ -127,7 +129,8 @@ func (d *Driver) examineTables(ctx context.Context, l *checkup.List, query, why,
 
 func (d *Driver) examineMySQL(ctx context.Context, l *checkup.List) error {
 	var readOnly, flush, galera int
-	if err := d.row(ctx, "SELECT @@global.read_only, @@global.innodb_flush_log_at_trx_commit", &readOnly, &flush); err != nil {
+	if err := d.row(ctx, "SELECT @@global.read_only, @@global.innodb_flush_log_at_trx_commit", &readOnly,
+		&flush); err != nil {
 		return err
 	}
 	if readOnly != 0 {
@@ -146,7 +149,8 @@ func (d *Driver) examineMySQL(ctx context.Context, l *checkup.List) error {
 	err := d.row(ctx, "SELECT count(*) FROM information_schema.processlist WHERE command LIKE 'Binlog Dump%'", &copies)
 	if err == nil {
 		err = d.row(ctx,
-			"SHOW GLOBAL STATUS WHERE variable_name IN ('Rpl_semi_sync_master_status', 'Rpl_semi_sync_source_status') AND value = 'ON'", &name, &semi)
+			"SHOW GLOBAL STATUS WHERE variable_name IN ('Rpl_semi_sync_master_status', "+
+				"'Rpl_semi_sync_source_status') AND value = 'ON'", &name, &semi)
 	}
 	if err != nil {
 		l.Blind("replicas", err)
@@ -163,7 +167,8 @@ func (d *Driver) examineMySQL(ctx context.Context, l *checkup.List) error {
 		&galera)
 	if err == nil && galera > 0 {
 		l.Warn("cluster", "let all processes use one node, or protect what matters with fencing tokens",
-			"this is a node of a Galera cluster: two nodes can give away one name, and one of them fails when it commits")
+			"this is a node of a Galera cluster: two nodes can give away one name, "+
+				"and one of them fails when it commits")
 	}
 	return nil
 }

@@ -32,12 +32,11 @@ type row struct {
 }
 
 const (
-	mostKnown = 2000
-	clockGood = 10 * time.Second // for as long a reading of the server's clock can be counted on
-	drift     = time.Millisecond // that two clocks may differ by after that
-	leastSlack,
-	mostSlack = 20 * time.Millisecond, time.Second
-	shyFor = 5 * time.Second // after a guess whose failure has cost a round trip
+	mostKnown             = 2000
+	clockGood             = 10 * time.Second // for as long a reading of the server's clock can be counted on
+	drift                 = time.Millisecond // that two clocks may differ by after that
+	leastSlack, mostSlack = 20 * time.Millisecond, time.Second
+	shyFor                = 5 * time.Second // after a guess whose failure has cost a round trip
 )
 
 // window is what the server's clock must be between for a write to count, in microseconds. The zero window is all time.

@@ -185,7 +185,7 @@ func (p postgres) notices(ws []write) []notice {
 	return out
 }
 
-// saveOne writes one row that was there. If that failed, and others seem to want the name, it answers what is there
+// saveOne writes one row that was there. If that failed, and others seem to want the name, it returns what is there
 // instead; else that is not worth the time that a query takes longer than a command.
 func (p postgres) saveOne(ctx context.Context, w write, n notice, guess window) (written map[string]bool, found *sight,
 	err error) {

@@ -43,9 +43,8 @@ func (r *record) text() string {
 // read parses what text made.
 func (r *record) read(text string) error {
 	if err := json.Unmarshal([]byte(text), &r.Contents); err != nil {
-		return fmt.Errorf(
-			"the row of a name cannot be read, somebody else has written it: delete it while nobody uses the name: %w",
-			err)
+		return fmt.Errorf("the row of a name cannot be read, somebody else has written it: "+
+			"delete it while nobody uses the name: %w", err)
 	}
 	return nil
 }

@@ -58,10 +58,8 @@ func (d *Driver) checkTables(ctx context.Context) (missing bool, err error) {
 		}
 		want := wanted(d.sections["schema"], quote(d.kind, table))
 		if diff := difference(have, want); diff != "" {
-			return false,
-				fmt.Errorf(
-					"the table %s does not fit (%s): set Options.Table to another name, or drop this table while no program uses it: %w",
-					table, diff, driver.ErrInvalid)
+			return false, fmt.Errorf("the table %s does not fit (%s): set Options.Table to another name, "+
+				"or drop this table while no program uses it: %w", table, diff, driver.ErrInvalid)
 		}
 	}
 	if missing {

@@ -81,11 +81,8 @@ func (d *Driver) load(ctx context.Context, names []string) (*sight, error) {
 	}
 	for name := range out.records {
 		if !want[name] {
-			return nil,
-				failure{
-					fmt.Errorf(
-						"the name %q is stored under the key of another one: somebody else has written its row: delete it",
-						name)}
+			return nil, failure{fmt.Errorf("the name %q is stored under the key of another one: "+
+				"somebody else has written its row: delete it", name)}
 		}
 	}
 	d.known.saw(out, out.sent)
@@ -121,9 +118,8 @@ func (s *sight) each(scan func(...any) error) error {
 			driver.ErrInvalid)
 	}
 	if version != layout {
-		return fmt.Errorf(
-			"the tables have layout %d and this program knows layout %d: use one version of pawl everywhere, or another Options.Table: %w",
-			version, layout, driver.ErrInvalid)
+		return fmt.Errorf("the tables have layout %d and this program knows layout %d: "+
+			"use one version of pawl everywhere, or another Options.Table: %w", version, layout, driver.ErrInvalid)
 	}
 	if !rev.Valid {
 		return nil

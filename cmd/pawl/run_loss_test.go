@@ -118,7 +118,8 @@ func TestRevoked(t *testing.T) {
 		} else {
 			url := strings.TrimPrefix(s.env[0], "PAWL_BACKEND=redis://")
 			host, port, _ := strings.Cut(url, ":")
-			if out, err := exec.Command("redis-cli", "-h", host, "-p", port, "del", "pawl:{x}").CombinedOutput(); err != nil || strings.TrimSpace(string(out)) != "1" {
+			if out, err := exec.Command("redis-cli", "-h", host, "-p", port, "del",
+				"pawl:{x}").CombinedOutput(); err != nil || strings.TrimSpace(string(out)) != "1" {
 				t.Fatalf("redis-cli: %s, %v", out, err)
 			}
 		}

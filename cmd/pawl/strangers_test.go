@@ -98,9 +98,9 @@ func TestStrangerOnOneMachine(t *testing.T) {
 	w := newTown(t)
 	done := make(chan string)
 	go func() {
-		_,
-			out := w.as(0,
-			"pawl run --reason secret backup -- sh -c 'touch $TOWN/tmp/held; while ! test -e $TOWN/tmp/end; do sleep 0.05; done' && echo whole")
+		_, out := w.as(0,
+			"pawl run --reason secret backup -- sh -c 'touch $TOWN/tmp/held; while ! test -e $TOWN/tmp/end; "+
+				"do sleep 0.05; done' && echo whole")
 		done <- out
 	}()
 	w.want(0, stranger, "while ! test -e $TOWN/tmp/held; do sleep 0.05; done")
@@ -171,7 +171,8 @@ func TestStrangerInASharedFolder(t *testing.T) {
 		"ln -sf $TOWN/root/precious lock-x", "ln -sf $TOWN/root/new lock-x", "mkfifo lock-x", "mkdir lock-x",
 		"cp $TOWN/tmp/record lock-x", "cp $TOWN/tmp/huge lock-x", "rm -f door; ln -s $TOWN/root/precious door",
 		"rm -f door; ln -s $TOWN/root/new door", "rm -f door; mkfifo door",
-		"ln -s $TOWN/root/precious pipe-ABCDEFGHIJKLMNOPQRSTUVWXYZ; sed s,../root/precious,ABCDEFGHIJKLMNOPQRSTUVWXYZ,g $TOWN/tmp/record >lock-x",
+		"ln -s $TOWN/root/precious pipe-ABCDEFGHIJKLMNOPQRSTUVWXYZ; " +
+			"sed s,../root/precious,ABCDEFGHIJKLMNOPQRSTUVWXYZ,g $TOWN/tmp/record >lock-x",
 	} {
 		w.want(0, stranger, "cd $TOWN/shared && "+plant)
 		for _, use := range []string{"pawl run -n x true", "pawl --store-timeout 2 inspect x",

@@ -88,7 +88,7 @@ func NewElector(locks *pawl.Client, name, value string) *Elector {
 	return &Elector{locks: locks, name: name, value: value}
 }
 
-// Run campaigns, and leads, again and again until ctx ends, and answers ctx's cause; any other error says why it never
+// Run campaigns, and leads, again and again until ctx ends, and returns ctx's cause; any other error says why it never
 // can. Then it resigns, so shut the scheduler down first.
 func (e *Elector) Run(ctx context.Context) error {
 	err := e.locks.Election(e.name).Run(ctx, e.value, func(ctx context.Context) error {
@@ -109,7 +109,7 @@ func (e *Elector) set(l *pawl.Lease) {
 	e.lease = l
 }
 
-// IsLeader answers nil while this candidate leads, else ErrNotLeader. It asks no server, and does look at the clock: a
+// IsLeader returns nil while this candidate leads, else ErrNotLeader. It asks no server, and does look at the clock: a
 // process that was stopped for longer than its TTL is no leader when it goes on.
 func (e *Elector) IsLeader(context.Context) error {
 	e.mu.Lock()

@@ -15,6 +15,7 @@ import (
 	"github.com/pawl-lock/pawl"
 	"github.com/pawl-lock/pawl/cronlock"
 	"github.com/pawl-lock/pawl/cronlock/gocronlock"
+	"github.com/pawl-lock/pawl/internal/testkit"
 	"github.com/pawl-lock/pawl/memlock"
 	"github.com/pawl-lock/pawl/redislock"
 	"github.com/pawl-lock/pawl/redislock/redistest"
@@ -29,15 +30,6 @@ func client(t *testing.T, url string, o pawl.Options) *pawl.Client {
 	c := pawl.New(d)
 	t.Cleanup(func() { c.Close() })
 	return c.With(o)
-}
-
-func within(t *testing.T, what string, ok func() bool) {
-	t.Helper()
-	for begin := time.Now(); !ok(); time.Sleep(5 * time.Millisecond) {
-		if time.Since(begin) > time.Minute {
-			t.Fatalf("not within a minute: %s", what)
-		}
-	}
 }
 
 // counts is what happened, under a mutex.
@@ -106,7 +98,7 @@ func TestLocker(t *testing.T) {
 				time.Sleep(200 * time.Millisecond)
 				sched.Start()
 			}
-			within(t, "four runs", func() bool { return c.total() >= 4 })
+			testkit.Eventually(t, "four runs", func() bool { return c.total() >= 4 })
 			time.Sleep(100 * time.Millisecond) // for the events
 			c.mu.Lock()
 			defer c.mu.Unlock()
@@ -144,7 +136,7 @@ func TestLockerWithoutPlan(t *testing.T) {
 	if _, err := b.Lock(t.Context(), "job"); !errors.Is(err, pawl.ErrHeld) && time.Since(begin) < time.Second {
 		t.Errorf("within MinHold: got %v, want ErrHeld", err)
 	}
-	within(t, "the name is free again", func() bool {
+	testkit.Eventually(t, "the name is free again", func() bool {
 		l, err := b.Lock(t.Context(), "job")
 		return err == nil && l.Unlock(t.Context()) == nil
 	})
@@ -205,7 +197,7 @@ func TestElector(t *testing.T) {
 		}
 		return who
 	}
-	within(t, "ten runs", func() bool { return c.total() >= 10 })
+	testkit.Eventually(t, "ten runs", func() bool { return c.total() >= 10 })
 	first := leader()
 	c.mu.Lock()
 	if first < 0 || len(c.runs) != 1 || c.runs[first] == 0 {
@@ -216,7 +208,7 @@ func TestElector(t *testing.T) {
 	c.mu.Lock()
 	had := c.runs[first]
 	c.mu.Unlock()
-	within(t, "another one runs", func() bool { return c.total() >= had+5 })
+	testkit.Eventually(t, "another one runs", func() bool { return c.total() >= had+5 })
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.runs[first] != had || len(c.runs) != 2 {

@@ -12,8 +12,9 @@ import (
 
 var allCases = []Case{
 	{
-		Name:     "money is conserved",
-		Sentence: "Transfers between two accounts under All, in both orders and from several clients, neither deadlock nor lose money.",
+		Name: "money is conserved",
+		Sentence: "Transfers between two accounts under All, in both orders and from several clients, " +
+			"neither deadlock nor lose money.",
 		flavours: exclusive,
 		check: func(c *run) {
 			const rounds = 6
@@ -150,9 +151,10 @@ var allCases = []Case{
 		},
 	},
 	{
-		Name:     "several kinds",
-		Sentence: "Locks of several kinds are taken together, a name that is given twice once and in the stronger mode.",
-		with:     []driver.Kind{driver.Exclusive, driver.Read, driver.Write, driver.Permits},
+		Name: "several kinds",
+		Sentence: "Locks of several kinds are taken together, " +
+			"a name that is given twice once and in the stronger mode.",
+		with: []driver.Kind{driver.Exclusive, driver.Read, driver.Write, driver.Permits},
 		check: func(c *run) {
 			a, b := c.node(pawl.Options{}), c.node(pawl.Options{})
 			m, rw, s := c.name+"-m", c.name+"-rw", c.name+"-s"

@@ -10,8 +10,9 @@ import (
 
 var detachCases = []Case{
 	{
-		Name:     "to another client",
-		Sentence: "A detached lease goes on in the client that attaches it, with the same token, and nobody gets in between.",
+		Name: "to another client",
+		Sentence: "A detached lease goes on in the client that attaches it, with the same token, " +
+			"and nobody gets in between.",
 		flavours: exclusive,
 		needs:    attaches,
 		check: func(c *run) {

@@ -15,9 +15,10 @@ var elects = []driver.Kind{driver.Leader}
 
 var electionCases = []Case{
 	{
-		Name:     "one stop for each start",
-		Sentence: "Terms follow one another with rising numbers, each is over before the next begins, and every start of a leader has one stop.",
-		with:     elects,
+		Name: "one stop for each start",
+		Sentence: "Terms follow one another with rising numbers, each is over before the next begins, " +
+			"and every start of a leader has one stop.",
+		with: elects,
 		check: func(c *run) {
 			nodes := c.several(3, pawl.Options{TTL: c.short()})
 			ctx, stop := context.WithCancel(c.ctx)
@@ -84,9 +85,10 @@ var electionCases = []Case{
 		},
 	},
 	{
-		Name:     "resigning passes on",
-		Sentence: "When a leader's function returns, Run returns what it answered, and the next in line leads at once with a larger term.",
-		with:     elects,
+		Name: "resigning passes on",
+		Sentence: "When a leader's function returns, Run returns what it answered, " +
+			"and the next in line leads at once with a larger term.",
+		with: elects,
 		check: func(c *run) {
 			a, b := c.node(pawl.Options{}), c.node(pawl.Options{})
 			first, err := a.Election(c.name).Campaign(c.ctx, "a")
@@ -136,9 +138,10 @@ var electionCases = []Case{
 		},
 	},
 	{
-		Name:     "draining",
-		Sentence: "A leader that is asked to stop keeps its term for as long as its function drains, an Overrun event tells when that takes longer than a TTL, and then the next in line leads.",
-		with:     elects,
+		Name: "draining",
+		Sentence: "A leader that is asked to stop keeps its term for as long as its function drains, " +
+			"an Overrun event tells when that takes longer than a TTL, and then the next in line leads.",
+		with: elects,
 		check: func(c *run) {
 			c.inTime(func() bool {
 				var overruns, lost atomic.Int64
@@ -182,9 +185,10 @@ var electionCases = []Case{
 		},
 	},
 	{
-		Name:     "draining, with a limit",
-		Sentence: "A leader whose function does not stop within the limit of Drain loses its term, and the next in line leads after the TTL, with a larger one.",
-		with:     elects,
+		Name: "draining, with a limit",
+		Sentence: "A leader whose function does not stop within the limit of Drain loses its term, " +
+			"and the next in line leads after the TTL, with a larger one.",
+		with: elects,
 		check: func(c *run) {
 			c.inTime(func() bool {
 				a, b := c.node(pawl.Options{TTL: c.short()}), c.node(pawl.Options{})

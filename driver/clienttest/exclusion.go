@@ -42,8 +42,9 @@ var exclusionCases = []Case{
 		},
 	},
 	{
-		Name:     "try",
-		Sentence: "TryLock gets a free name, and answers a *HeldError for one that another client holds, without waiting.",
+		Name: "try",
+		Sentence: "TryLock gets a free name, and answers a *HeldError for one that another client holds, " +
+			"without waiting.",
 		flavours: exclusive,
 		check: func(c *run) {
 			a, b := c.node(pawl.Options{Holder: "a"}), c.node(pawl.Options{})

@@ -39,8 +39,9 @@ var faultCases = []Case{
 		},
 	},
 	{
-		Name:     "an end without an answer",
-		Sentence: "On a store that never answers a TryLock ends within two seconds, also behind others of its process, and a Lock within a TTL.",
+		Name: "an end without an answer",
+		Sentence: "On a store that never answers a TryLock ends within two seconds, " +
+			"also behind others of its process, and a Lock within a TTL.",
 		flavours: exclusive,
 		check: func(c *run) {
 			a := c.node(pawl.Options{})
@@ -70,8 +71,9 @@ var faultCases = []Case{
 		},
 	},
 	{
-		Name:     "a dead connection",
-		Sentence: "Neither Lock nor TryLock fails because connections have died, and what they undo leaves nothing behind.",
+		Name: "a dead connection",
+		Sentence: "Neither Lock nor TryLock fails because connections have died, " +
+			"and what they undo leaves nothing behind.",
 		flavours: []flavour{mutex, fair, write, reader, permit},
 		check: func(c *run) {
 			a, b := c.node(pawl.Options{}), c.node(pawl.Options{})
@@ -158,8 +160,9 @@ var faultCases = []Case{
 		},
 	},
 	{
-		Name:     "a wait without an answer",
-		Sentence: "A wait that is given up while the store is silent leaves nobody in line, and does not make a free name look held.",
+		Name: "a wait without an answer",
+		Sentence: "A wait that is given up while the store is silent leaves nobody in line, " +
+			"and does not make a free name look held.",
 		flavours: exclusive,
 		check: func(c *run) {
 			a, b := c.node(pawl.Options{}), c.node(pawl.Options{})
@@ -185,8 +188,9 @@ var faultCases = []Case{
 		},
 	},
 	{
-		Name:     "an old refusal",
-		Sentence: "A Lock that ends while the store fails tells the store's error, and not who was in the way before that.",
+		Name: "an old refusal",
+		Sentence: "A Lock that ends while the store fails tells the store's error, " +
+			"and not who was in the way before that.",
 		flavours: exclusive,
 		check: func(c *run) {
 			a, b := c.node(pawl.Options{}), c.node(pawl.Options{})
@@ -226,8 +230,9 @@ var faultCases = []Case{
 		},
 	},
 	{
-		Name:     "denied",
-		Sentence: "What no second try can mend ends a Lock at once with ErrDenied, also while another client holds the name.",
+		Name: "denied",
+		Sentence: "What no second try can mend ends a Lock at once with ErrDenied, " +
+			"also while another client holds the name.",
 		flavours: exclusive,
 		check: func(c *run) {
 			a, b := c.node(pawl.Options{}), c.node(pawl.Options{})

@@ -9,8 +9,9 @@ import (
 
 var fenceCases = []Case{
 	{
-		Name:     "a late write",
-		Sentence: "A guard refuses the write of a holder that was paused between its claim and its write, from the next holder's claim on, however quick that one was; where leases have no token, it refuses to guard.",
+		Name: "a late write",
+		Sentence: "A guard refuses the write of a holder that was paused between its claim and its write, from the " +
+			"next holder's claim on, however quick that one was; where leases have no token, it refuses to guard.",
 		flavours: []flavour{mutex, fair, write}, // permits have no order
 		check: func(c *run) {
 			c.inTime(func() bool {

@@ -10,8 +10,9 @@ import (
 
 var inspectCases = []Case{
 	{
-		Name:     "who holds",
-		Sentence: "Inspect and List show what is held, by which hold and with which token, and nothing of what is free.",
+		Name: "who holds",
+		Sentence: "Inspect and List show what is held, by which hold and with which token, " +
+			"and nothing of what is free.",
 		flavours: exclusive,
 		needs:    inspects,
 		check: func(c *run) {
@@ -52,8 +53,9 @@ var inspectCases = []Case{
 		},
 	},
 	{
-		Name:     "steal",
-		Sentence: "A stolen name is free at once, its holder is told, and what Inspect showed of a hold that is over steals nothing.",
+		Name: "steal",
+		Sentence: "A stolen name is free at once, its holder is told, " +
+			"and what Inspect showed of a hold that is over steals nothing.",
 		flavours: exclusive,
 		needs:    inspects,
 		check: func(c *run) {

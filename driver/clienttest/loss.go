@@ -13,8 +13,9 @@ import (
 
 var lossCases = []Case{
 	{
-		Name:     "in time",
-		Sentence: "A client that is cut off loses its leases before another can get in, and says so; the other gets in when the TTL is over, with a larger token.",
+		Name: "in time",
+		Sentence: "A client that is cut off loses its leases before another can get in, and says so; " +
+			"the other gets in when the TTL is over, with a larger token.",
 		flavours: exclusive,
 		check: func(c *run) {
 			a, b := c.node(pawl.Options{TTL: c.short()}), c.node(pawl.Options{})

@@ -80,9 +80,10 @@ var onceCases = []Case{
 		},
 	},
 	{
-		Name:     "a crash before the record",
-		Sentence: "When a client dies in the function, the next caller runs it again after the TTL, with a larger token.",
-		with:     recordsOnce,
+		Name: "a crash before the record",
+		Sentence: "When a client dies in the function, the next caller runs it again after the TTL, " +
+			"with a larger token.",
+		with: recordsOnce,
 		check: func(c *run) {
 			a, b := c.node(pawl.Options{TTL: c.short()}), c.node(pawl.Options{})
 			var first int64
@@ -108,9 +109,10 @@ var onceCases = []Case{
 		},
 	},
 	{
-		Name:     "a paused run cannot overwrite",
-		Sentence: "A run that was paused past its TTL, until another was recorded, changes nothing of that, and its caller is told.",
-		with:     recordsOnce,
+		Name: "a paused run cannot overwrite",
+		Sentence: "A run that was paused past its TTL, until another was recorded, changes nothing of that, " +
+			"and its caller is told.",
+		with: recordsOnce,
 		check: func(c *run) {
 			a, b := c.node(pawl.Options{TTL: c.short(), NoKeepalive: true}), c.node(pawl.Options{})
 			for ran := false; !ran; {

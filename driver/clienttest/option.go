@@ -42,10 +42,11 @@ var optionCases = []Case{
 
 var limitCases = []Case{
 	{
-		Name:     "two at once",
-		Sentence: "While some clients name another limit than the one that counts, all get in by that one, and it is told once.",
-		with:     []driver.Kind{driver.Permits},
-		needs:    resizes,
+		Name: "two at once",
+		Sentence: "While some clients name another limit than the one that counts, all get in by that one, " +
+			"and it is told once.",
+		with:  []driver.Kind{driver.Permits},
+		needs: resizes,
 		check: func(c *run) {
 			old, new := c.node(pawl.Options{}), c.node(pawl.Options{})
 			l := c.take(old.Semaphore(c.name, 2), 0)
@@ -66,10 +67,11 @@ var limitCases = []Case{
 		},
 	},
 	{
-		Name:     "changed on purpose",
-		Sentence: "Resize lets waiters in at once when there are more permits, and takes none from a holder when there are fewer.",
-		with:     []driver.Kind{driver.Permits},
-		needs:    resizes,
+		Name: "changed on purpose",
+		Sentence: "Resize lets waiters in at once when there are more permits, " +
+			"and takes none from a holder when there are fewer.",
+		with:  []driver.Kind{driver.Permits},
+		needs: resizes,
 		check: func(c *run) {
 			a, b := c.node(pawl.Options{}), c.node(pawl.Options{})
 			c.mustBe("Resize of what nobody uses", a.Semaphore(c.name, 2).Resize(c.ctx), pawl.ErrNotHeld)

@@ -13,10 +13,11 @@ import (
 
 var scheduleCases = []Case{
 	{
-		Name:     "one run for each tick",
-		Sentence: "No tick is run to its end twice, runs do not overlap, and the tick of a client that dies in it is taken over by another.",
-		with:     []driver.Kind{driver.Exclusive, driver.Once},
-		check:    func(c *run) { c.inTime(c.ticks) },
+		Name: "one run for each tick",
+		Sentence: "No tick is run to its end twice, runs do not overlap, " +
+			"and the tick of a client that dies in it is taken over by another.",
+		with:  []driver.Kind{driver.Exclusive, driver.Once},
+		check: func(c *run) { c.inTime(c.ticks) },
 	},
 	{
 		Name:     "an error counts as a run",
@@ -91,7 +92,7 @@ type jobRun struct {
 	ended bool        // and was held until then
 }
 
-// ticks lets three clients run a job each second; the one that runs the second tick dies in it. It answers false when
+// ticks lets three clients run a job each second; the one that runs the second tick dies in it. It returns false when
 // another one was too slow to keep its lease, or both came so late that a later tick was due: only the latest is made
 // up for.
 func (c *run) ticks() bool {

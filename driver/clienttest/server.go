@@ -13,8 +13,9 @@ import (
 
 var serverCases = []Case{
 	{
-		Name:     "frozen",
-		Sentence: "When the server does not answer, a lock call ends with its context and is not ErrHeld, a lease is lost in time, and when it goes on all is well again.",
+		Name: "frozen",
+		Sentence: "When the server does not answer, a lock call ends with its context and is not ErrHeld, " +
+			"a lease is lost in time, and when it goes on all is well again.",
 		flavours: []flavour{mutex},
 		needs:    freezes,
 		check: func(c *run) {
@@ -42,8 +43,9 @@ var serverCases = []Case{
 		},
 	},
 	{
-		Name:     "killed",
-		Sentence: "When the server is down, a lock call answers an error that is not ErrHeld, a lease is lost in time, and when it is back locks work and tokens have not fallen.",
+		Name: "killed",
+		Sentence: "When the server is down, a lock call answers an error that is not ErrHeld, " +
+			"a lease is lost in time, and when it is back locks work and tokens have not fallen.",
 		flavours: []flavour{mutex},
 		needs:    kills,
 		check: func(c *run) {
@@ -66,10 +68,11 @@ var serverCases = []Case{
 		},
 	},
 	{
-		Name:     "killed under a leader",
-		Sentence: "A leader stops in time when the server is down, and when it is back somebody leads again, with a larger term.",
-		with:     []driver.Kind{driver.Leader},
-		needs:    kills,
+		Name: "killed under a leader",
+		Sentence: "A leader stops in time when the server is down, and when it is back somebody leads again, " +
+			"with a larger term.",
+		with:  []driver.Kind{driver.Leader},
+		needs: kills,
 		check: func(c *run) {
 			nodes := c.several(2, pawl.Options{TTL: c.short()})
 			ctx, stop := context.WithCancel(c.ctx)
@@ -105,10 +108,11 @@ var serverCases = []Case{
 		},
 	},
 	{
-		Name:     "killed under a run",
-		Sentence: "When the server was down during a Once, its caller is told whether the result counts, and all later callers get the one that does.",
-		with:     []driver.Kind{driver.Once},
-		needs:    kills,
+		Name: "killed under a run",
+		Sentence: "When the server was down during a Once, its caller is told whether the result counts, " +
+			"and all later callers get the one that does.",
+		with:  []driver.Kind{driver.Once},
+		needs: kills,
 		check: func(c *run) {
 			o := pawl.Options{TTL: c.short()}
 			a, b := c.node(o), c.node(o)

@@ -32,8 +32,9 @@ var toldCases = []Case{
 		},
 	},
 	{
-		Name:     "a wait for oneself",
-		Sentence: "Who waits for longer than a second for a lease of the same client is told once, in the log, how to re-enter it.",
+		Name: "a wait for oneself",
+		Sentence: "Who waits for longer than a second for a lease of the same client is told once, in the log, " +
+			"how to re-enter it.",
 		flavours: []flavour{mutex, fair, write},
 		check: func(c *run) {
 			a := c.node(pawl.Options{})
@@ -57,8 +58,9 @@ var toldCases = []Case{
 		},
 	},
 	{
-		Name:     "an inner lease left behind",
-		Sentence: "A lease that was re-entered keeps the name until the inner one is unlocked too, and the log tells it.",
+		Name: "an inner lease left behind",
+		Sentence: "A lease that was re-entered keeps the name until the inner one is unlocked too, " +
+			"and the log tells it.",
 		flavours: []flavour{mutex, fair, write},
 		check: func(c *run) {
 			a, b := c.node(pawl.Options{}), c.node(pawl.Options{})
@@ -75,8 +77,9 @@ var toldCases = []Case{
 		},
 	},
 	{
-		Name:     "perhaps a deadlock",
-		Sentence: "A wait against the order of locks is told once, with both names, when it lasts for longer than a second.",
+		Name: "perhaps a deadlock",
+		Sentence: "A wait against the order of locks is told once, with both names, " +
+			"when it lasts for longer than a second.",
 		flavours: exclusive,
 		check: func(c *run) {
 			a, b := c.node(pawl.Options{}), c.node(pawl.Options{})

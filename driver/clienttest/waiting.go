@@ -134,8 +134,9 @@ var waitingCases = []Case{
 		},
 	},
 	{
-		Name:     "busy while others give up",
-		Sentence: "TryLock says ErrHeld of what another client holds, also while others of its process give up waiting for it.",
+		Name: "busy while others give up",
+		Sentence: "TryLock says ErrHeld of what another client holds, " +
+			"also while others of its process give up waiting for it.",
 		flavours: exclusive,
 		check: func(c *run) {
 			a, b := c.node(pawl.Options{}), c.node(pawl.Options{})
@@ -171,8 +172,9 @@ var waitingCases = []Case{
 		},
 	},
 	{
-		Name:     "what is free is had at once",
-		Sentence: "All who want what is free for all of them ask side by side, at the latest when the first has his answer.",
+		Name: "what is free is had at once",
+		Sentence: "All who want what is free for all of them ask side by side, " +
+			"at the latest when the first has his answer.",
 		flavours: []flavour{reader, permit},
 		check: func(c *run) {
 			a := c.node(pawl.Options{})
@@ -202,7 +204,7 @@ var waitingCases = []Case{
 	},
 }
 
-// served lets six waiters of three clients come one after another, and answers the order in which they were served.
+// served lets six waiters of three clients come one after another, and returns the order in which they were served.
 func (c *run) served(nodes []*node) []int {
 	c.tb.Helper()
 	holder := c.take(c.lock(nodes[0], c.name), 0)

@@ -183,7 +183,7 @@ func (a *asker) trust() driver.Instant { return a.sent.Add(a.grant.TTL) }
 // alive reports whether the store still has to keep the hold, so that its end would be a fault.
 func (a *asker) alive() bool { return driver.Now() < a.trust() }
 
-// renew renews the hold, and answers what the driver said.
+// renew renews the hold, and returns what the driver said.
 func (a *asker) renew() error {
 	a.c.tb.Helper()
 	sent := driver.Now()
@@ -203,7 +203,7 @@ func (a *asker) mustHold() {
 	}
 }
 
-// renewFor keeps the hold for d. It answers false when it came too late itself.
+// renewFor keeps the hold for d. It returns false when it came too late itself.
 func (a *asker) renewFor(d time.Duration) bool {
 	a.c.tb.Helper()
 	for end := time.Now().Add(d); time.Now().Before(end); {

@@ -22,9 +22,10 @@ var closeRules = []Rule{
 		},
 	},
 	{
-		Name:     "later calls fail for certain",
-		Sentence: "After Close, Enter or Try answers an error that matches ErrClosed and ErrNotDone, and every other call an error that matches ErrClosed.",
-		each:     everyKind,
+		Name: "later calls fail for certain",
+		Sentence: "After Close, Enter or Try answers an error that matches ErrClosed and ErrNotDone, " +
+			"and every other call an error that matches ErrClosed.",
+		each: everyKind,
 		check: func(c *run) {
 			d := c.driver()
 			a := c.ask(d).mustGet()

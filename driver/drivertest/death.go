@@ -9,10 +9,11 @@ import (
 // These rules are for a store that learns of a process's death by itself. All TTLs are long, so that they play no part.
 var deathRules = []Rule{
 	{
-		Name:     "a killed holder's name is free at once",
-		Sentence: "Who waits is told Changed when the holder's process is killed, and gets in without waiting for the TTL.",
-		each:     single,
-		needs:    kills,
+		Name: "a killed holder's name is free at once",
+		Sentence: "Who waits is told Changed when the holder's process is killed, " +
+			"and gets in without waiting for the TTL.",
+		each:  single,
+		needs: kills,
 		check: func(c *run) {
 			a := c.ask(c.driver()).mustGet()
 			b := c.ask(c.driver(), waits)
@@ -37,10 +38,11 @@ var deathRules = []Rule{
 		},
 	},
 	{
-		Name:     "every waiter for permits is told",
-		Sentence: "Each of several waiters for permits is told when a holder's process is killed, whichever holder that is and however many are before it.",
-		with:     sema,
-		needs:    kills,
+		Name: "every waiter for permits is told",
+		Sentence: "Each of several waiters for permits is told when a holder's process is killed, " +
+			"whichever holder that is and however many are before it.",
+		with:  sema,
+		needs: kills,
 		check: func(c *run) {
 			for _, order := range [][]int{{0, 1}, {1, 0}} {
 				c.name = c.freshName()
@@ -61,10 +63,11 @@ var deathRules = []Rule{
 		},
 	},
 	{
-		Name:     "a detached hold outlives its process",
-		Sentence: "After Detach a hold lives by its TTL, also when its process is killed, and another process can attach it.",
-		each:     everyKind,
-		needs:    kills | attaches,
+		Name: "a detached hold outlives its process",
+		Sentence: "After Detach a hold lives by its TTL, also when its process is killed, " +
+			"and another process can attach it.",
+		each:  everyKind,
+		needs: kills | attaches,
 		check: func(c *run) {
 			d := c.driver()
 			a := c.ask(c.driver()).mustGet()

@@ -81,9 +81,10 @@ var exclusionRules = []Rule{
 		},
 	},
 	{
-		Name:     "a grant tells the truth",
-		Sentence: "A Grant has been sent before it is answered, has a TTL, and at least 1 and at most as many tokens as were asked for.",
-		each:     everyKind,
+		Name: "a grant tells the truth",
+		Sentence: "A Grant has been sent before it is answered, has a TTL, " +
+			"and at least 1 and at most as many tokens as were asked for.",
+		each: everyKind,
 		check: func(c *run) {
 			d := c.driver()
 			for _, span := range []int{1, 10} {

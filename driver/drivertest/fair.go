@@ -32,9 +32,10 @@ var fairRules = []Rule{
 		},
 	},
 	{
-		Name:     "a newcomer does not pass",
-		Sentence: "While a place waits, a request that came later is refused, also when the name is free and it would not wait itself.",
-		each:     lined,
+		Name: "a newcomer does not pass",
+		Sentence: "While a place waits, a request that came later is refused, " +
+			"also when the name is free and it would not wait itself.",
+		each: lined,
 		check: func(c *run) {
 			d1, d2 := c.pair()
 			a := c.ask(d1).mustGet()

@@ -12,10 +12,11 @@ import (
 
 var inspectRules = []Rule{
 	{
-		Name:     "an examination",
-		Sentence: "Examine says of everything what it saw, and of what is bad what to do about it. It changes nothing in the store and shows no secret.",
-		with:     []driver.Kind{driver.Exclusive},
-		needs:    examines,
+		Name: "an examination",
+		Sentence: "Examine says of everything what it saw, " +
+			"and of what is bad what to do about it. It changes nothing in the store and shows no secret.",
+		with:  []driver.Kind{driver.Exclusive},
+		needs: examines,
 		check: func(c *run) {
 			d1, d2 := c.pair()
 			a := c.ask(d1).mustGet()
@@ -38,10 +39,11 @@ var inspectRules = []Rule{
 		},
 	},
 	{
-		Name:     "shows a hold",
-		Sentence: "Inspect shows each hold with what Release needs to end it, its remaining time by the store's clock, and its holder or nothing.",
-		each:     everyKind,
-		needs:    inspects,
+		Name: "shows a hold",
+		Sentence: "Inspect shows each hold with what Release needs to end it, " +
+			"its remaining time by the store's clock, and its holder or nothing.",
+		each:  everyKind,
+		needs: inspects,
 		check: func(c *run) {
 			d1, d2 := c.pair()
 			a := c.ask(d1).mustGet()
@@ -140,10 +142,11 @@ var inspectRules = []Rule{
 		},
 	},
 	{
-		Name:     "names the waiters",
-		Sentence: "Record.Line is who waits, the next one first, with who they are and since when, or each of it left out.",
-		each:     single,
-		needs:    inspects,
+		Name: "names the waiters",
+		Sentence: "Record.Line is who waits, the next one first, with who they are and since when, " +
+			"or each of it left out.",
+		each:  single,
+		needs: inspects,
 		check: func(c *run) {
 			d1, d2 := c.pair()
 			in := d1.(driver.Inspector)
@@ -161,10 +164,11 @@ var inspectRules = []Rule{
 		},
 	},
 	{
-		Name:     "what is shown can be stolen",
-		Sentence: "Release of the Hold that Inspect showed ends exactly that hold: Renew is ErrNotHeld then, and the next gets in.",
-		each:     everyKind,
-		needs:    inspects,
+		Name: "what is shown can be stolen",
+		Sentence: "Release of the Hold that Inspect showed ends exactly that hold: Renew is ErrNotHeld then, " +
+			"and the next gets in.",
+		each:  everyKind,
+		needs: inspects,
 		check: func(c *run) {
 			d1, d2 := c.pair()
 			a := c.ask(d1).mustGet()
@@ -254,11 +258,12 @@ var inspectRules = []Rule{
 		},
 	},
 	{
-		Name:     "a watch ticks",
-		Sentence: "A watch is live when Watch returns, ticks when the name is taken and when it gets free, and its channel is closed when ctx ends.",
-		needs:    watches,
-		each:     everyKind,
-		slow:     true,
+		Name: "a watch ticks",
+		Sentence: "A watch is live when Watch returns, ticks when the name is taken and when it gets free, " +
+			"and its channel is closed when ctx ends.",
+		needs: watches,
+		each:  everyKind,
+		slow:  true,
 		check: func(c *run) {
 			d1, d2 := c.pair()
 			ctx, cancel := context.WithCancel(c.ctx)

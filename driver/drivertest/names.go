@@ -46,8 +46,9 @@ var nameRules = []Rule{
 		},
 	},
 	{
-		Name:     "one family at a time",
-		Sentence: "A name in use as another family is a *MismatchError, the request changes nothing, and what it says is right or left out.",
+		Name: "one family at a time",
+		Sentence: "A name in use as another family is a *MismatchError, the request changes nothing, " +
+			"and what it says is right or left out.",
 		check: func(c *run) {
 			d1, d2 := c.pair()
 			for _, have := range c.h.Kinds {

@@ -43,10 +43,11 @@ var raiseRules = []Rule{
 		},
 	},
 	{
-		Name:     "numbers are not used up",
-		Sentence: "Raise to a token that is more than RaiseLimit ahead of the store's clock is ErrInvalid and changes nothing.",
-		each:     alone,
-		needs:    raises,
+		Name: "numbers are not used up",
+		Sentence: "Raise to a token that is more than RaiseLimit ahead of the store's clock is ErrInvalid and " +
+			"changes nothing.",
+		each:  alone,
+		needs: raises,
 		check: func(c *run) {
 			d := c.driver()
 			a := c.ask(d).mustGet()

@@ -122,10 +122,11 @@ var releaseRules = []Rule{
 		},
 	},
 	{
-		Name:     "may keep the name taken",
-		Sentence: "After Release with End.Keep the name stays taken that much longer, nobody can renew or release it, and then it is free.",
-		each:     slices.DeleteFunc(slices.Clone(alone), func(k driver.Kind) bool { return k == driver.Once }),
-		slow:     true,
+		Name: "may keep the name taken",
+		Sentence: "After Release with End.Keep the name stays taken that much longer, " +
+			"nobody can renew or release it, and then it is free.",
+		each: slices.DeleteFunc(slices.Clone(alone), func(k driver.Kind) bool { return k == driver.Once }),
+		slow: true,
 		check: func(c *run) {
 			d1, d2 := c.pair()
 			c.inTime(func() bool {
@@ -152,10 +153,11 @@ var releaseRules = []Rule{
 		},
 	},
 	{
-		Name:     "may be repeated",
-		Sentence: "A Release that got no answer is an error but ErrNotHeld, and repeating it frees the name or says ErrNotHeld.",
-		each:     everyKind,
-		needs:    stalls,
+		Name: "may be repeated",
+		Sentence: "A Release that got no answer is an error but ErrNotHeld, " +
+			"and repeating it frees the name or says ErrNotHeld.",
+		each:  everyKind,
+		needs: stalls,
 		check: func(c *run) {
 			d1, d2 := c.pair()
 			a := c.ask(d1).mustGet()

@@ -34,10 +34,11 @@ var renewalRules = []Rule{
 		},
 	},
 	{
-		Name:     "counts from now",
-		Sentence: "A renewal extends a hold by the Hold's TTL, counted from the renewal, also when that is longer than before.",
-		each:     everyKind,
-		slow:     true,
+		Name: "counts from now",
+		Sentence: "A renewal extends a hold by the Hold's TTL, counted from the renewal, " +
+			"also when that is longer than before.",
+		each: everyKind,
+		slow: true,
 		check: func(c *run) {
 			d1, d2 := c.pair()
 			c.inTime(func() bool {
@@ -155,8 +156,9 @@ var renewalRules = []Rule{
 		},
 	},
 	{
-		Name:     "answers each hold of a batch",
-		Sentence: "Renew answers one error for each hold in order, whatever kinds and ends are mixed, and leaves the slice as it is.",
+		Name: "answers each hold of a batch",
+		Sentence: "Renew answers one error for each hold in order, whatever kinds and ends are mixed, " +
+			"and leaves the slice as it is.",
 		check: func(c *run) {
 			d := c.driver()
 			var hs []driver.Hold

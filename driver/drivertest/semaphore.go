@@ -25,9 +25,10 @@ var semaphoreRules = []Rule{
 		},
 	},
 	{
-		Name:     "grabbers never exceed the limit",
-		Sentence: "However many contenders of several processes try at once, the permits that are out never exceed the limit.",
-		with:     sema,
+		Name: "grabbers never exceed the limit",
+		Sentence: "However many contenders of several processes try at once, " +
+			"the permits that are out never exceed the limit.",
+		with: sema,
 		check: func(c *run) {
 			const limit = 5
 			drivers := []driver.Driver{c.driver(), c.driver(), c.driver()}
@@ -113,9 +114,10 @@ var semaphoreRules = []Rule{
 		},
 	},
 	{
-		Name:     "the store's limit counts",
-		Sentence: "A request that names another limit than the semaphore in use gets in by the store's limit, which Grant.Limit tells.",
-		with:     sema,
+		Name: "the store's limit counts",
+		Sentence: "A request that names another limit than the semaphore in use gets in by the store's limit, " +
+			"which Grant.Limit tells.",
+		with: sema,
 		check: func(c *run) {
 			d1, d2 := c.pair()
 			a := c.ask(d1, permits(1, 3)).mustGet()
@@ -132,9 +134,10 @@ var semaphoreRules = []Rule{
 		},
 	},
 	{
-		Name:     "more than the limit is a mismatch",
-		Sentence: "A request for more permits than the store's limit is a *MismatchError that shows the limit, and changes nothing.",
-		with:     sema,
+		Name: "more than the limit is a mismatch",
+		Sentence: "A request for more permits than the store's limit is a *MismatchError that shows the limit, " +
+			"and changes nothing.",
+		with: sema,
 		check: func(c *run) {
 			d1, d2 := c.pair()
 			a := c.ask(d1, permits(1, 3)).mustGet()
@@ -148,10 +151,11 @@ var semaphoreRules = []Rule{
 		},
 	},
 	{
-		Name:     "a larger limit lets waiters in",
-		Sentence: "After Resize to more permits, those who wait for them get in, and the new limit counts for everybody.",
-		with:     sema,
-		needs:    resizes,
+		Name: "a larger limit lets waiters in",
+		Sentence: "After Resize to more permits, those who wait for them get in, " +
+			"and the new limit counts for everybody.",
+		with:  sema,
+		needs: resizes,
 		check: func(c *run) {
 			d1, d2 := c.pair()
 			a := c.ask(d1, permits(2, 2)).mustGet()

@@ -1,8 +1,9 @@
 package drivertest
 
 import (
-	"github.com/pawl-lock/pawl/driver"
 	"math"
+
+	"github.com/pawl-lock/pawl/driver"
 )
 
 // wide is a span that the clock does not catch up with while a case runs, so that a store which takes its tokens from
@@ -26,10 +27,11 @@ var tokenRules = []Rule{
 		},
 	},
 	{
-		Name:     "rise over expiry",
-		Sentence: "A token is larger than all those reserved for a hold that expired, used or not: Token … Token+Span-1.",
-		each:     alone,
-		slow:     true,
+		Name: "rise over expiry",
+		Sentence: "A token is larger than all those reserved for a hold that expired, used or not: " +
+			"Token … Token+Span-1.",
+		each: alone,
+		slow: true,
 		check: func(c *run) {
 			a := c.dieWith(wide)
 			b := c.ask(c.driver(), waits).mustGetWithin(a.grant.TTL + c.soon())
@@ -80,9 +82,10 @@ var tokenRules = []Rule{
 		},
 	},
 	{
-		Name:     "rise between kinds of a family",
-		Sentence: "Tokens of the kinds that share a name are one sequence: a Fair's rises above an Exclusive's, a Write's above every Read's.",
-		each:     []driver.Kind{driver.Fair, driver.Read},
+		Name: "rise between kinds of a family",
+		Sentence: "Tokens of the kinds that share a name are one sequence: a Fair's rises above an Exclusive's, " +
+			"a Write's above every Read's.",
+		each: []driver.Kind{driver.Fair, driver.Read},
 		check: func(c *run) {
 			other := driver.Exclusive
 			if c.kind == driver.Read {

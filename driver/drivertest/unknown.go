@@ -11,9 +11,10 @@ import (
 
 var unknownRules = []Rule{
 	{
-		Name:     "a request sent twice is one hold",
-		Sentence: "A request that arrives again before the release is the same hold with the same token, and one release ends it.",
-		each:     everyKind,
+		Name: "a request sent twice is one hold",
+		Sentence: "A request that arrives again before the release is the same hold with the same token, " +
+			"and one release ends it.",
+		each: everyKind,
 		check: func(c *run) {
 			d1, d2 := c.pair()
 			a := c.ask(d1).mustGet()
@@ -76,9 +77,10 @@ var unknownRules = []Rule{
 		},
 	},
 	{
-		Name:     "nothing is granted after leaving",
-		Sentence: "Once Leave has returned nil, nothing of the request can arrive any more: Try of that place is never granted.",
-		each:     everyKind,
+		Name: "nothing is granted after leaving",
+		Sentence: "Once Leave has returned nil, nothing of the request can arrive any more: " +
+			"Try of that place is never granted.",
+		each: everyKind,
 		check: func(c *run) {
 			d1, d2 := c.pair()
 			a := c.ask(d1, waits)
@@ -116,10 +118,11 @@ var unknownRules = []Rule{
 		},
 	},
 	{
-		Name:     "a cancelled request leaves nothing",
-		Sentence: "Whatever came of a Try that ended with ctx, after Leave nothing of it is in the store and nothing arrives later.",
-		each:     everyKind,
-		slow:     true,
+		Name: "a cancelled request leaves nothing",
+		Sentence: "Whatever came of a Try that ended with ctx, " +
+			"after Leave nothing of it is in the store and nothing arrives later.",
+		each: everyKind,
+		slow: true,
 		check: func(c *run) {
 			d1, d2 := c.pair()
 			for i := range 20 {
@@ -138,10 +141,11 @@ var unknownRules = []Rule{
 		},
 	},
 	{
-		Name:     "an unanswered request is undone",
-		Sentence: "A request that a silent store took is not called refused or not done, and Leave undoes it once the store answers again.",
-		each:     everyKind,
-		needs:    stalls,
+		Name: "an unanswered request is undone",
+		Sentence: "A request that a silent store took is not called refused or not done, " +
+			"and Leave undoes it once the store answers again.",
+		each:  everyKind,
+		needs: stalls,
 		check: func(c *run) {
 			d1, d2 := c.pair()
 			c.ask(d1, named(c.freshName())).mustGet().release() // so that there is a connection
@@ -178,10 +182,11 @@ var unknownRules = []Rule{
 		},
 	},
 	{
-		Name:     "who is in line keeps the place",
-		Sentence: "A place in line whose Try had no answer may Try again and has lost no turn; its hold ends for good with Release and Leave.",
-		each:     lined,
-		needs:    stalls,
+		Name: "who is in line keeps the place",
+		Sentence: "A place in line whose Try had no answer may Try again and has lost no turn; " +
+			"its hold ends for good with Release and Leave.",
+		each:  lined,
+		needs: stalls,
 		check: func(c *run) {
 			d1, d2 := c.pair()
 			a := c.ask(d1).mustGet()

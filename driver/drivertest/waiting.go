@@ -119,10 +119,11 @@ var waitingRules = []Rule{
 		},
 	},
 	{
-		Name:     "a long wait does not wear out",
-		Sentence: "A place that looks again when HeldError.Again says so may wait for longer than its TTL, and is told, gets in and holds as any other.",
-		each:     single,
-		slow:     true,
+		Name: "a long wait does not wear out",
+		Sentence: "A place that looks again when HeldError.Again says so may wait for longer than its TTL, " +
+			"and is told, gets in and holds as any other.",
+		each: single,
+		slow: true,
 		check: func(c *run) {
 			d1, d2 := c.pair()
 			c.inTime(func() bool {
@@ -245,10 +246,11 @@ var waitingRules = []Rule{
 		},
 	},
 	{
-		Name:     "a waiter is Wanted to the holder",
-		Sentence: "The holder of several tokens is told Wanted when somebody waits for the name, or waited when it was granted.",
-		with:     []driver.Kind{driver.Exclusive},
-		needs:    tellsWanted,
+		Name: "a waiter is Wanted to the holder",
+		Sentence: "The holder of several tokens is told Wanted when somebody waits for the name, " +
+			"or waited when it was granted.",
+		with:  []driver.Kind{driver.Exclusive},
+		needs: tellsWanted,
 		check: func(c *run) {
 			d1, d2 := c.pair()
 			a := c.ask(d1).mustGetSpan(2)
@@ -269,10 +271,11 @@ var waitingRules = []Rule{
 		},
 	},
 	{
-		Name:     "how long to the end",
-		Sentence: "A store that knows how long a hold lives says so in each refusal up to its end: a Remaining of 0 is not known, and a waiter would sleep.",
-		each:     single,
-		slow:     true,
+		Name: "how long to the end",
+		Sentence: "A store that knows how long a hold lives says so in each refusal up to its end: " +
+			"a Remaining of 0 is not known, and a waiter would sleep.",
+		each: single,
+		slow: true,
 		check: func(c *run) {
 			d1, d2 := c.pair()
 			for range 2 {
@@ -362,7 +365,7 @@ func (a *asker) mustBeCalled() {
 	}
 }
 
-// keepsTrying looks for d when HeldError.Again says so, and only then. It answers false when it came too late itself.
+// keepsTrying looks for d when HeldError.Again says so, and only then. It returns false when it came too late itself.
 func (a *asker) keepsTrying(d time.Duration) bool {
 	a.c.tb.Helper()
 	for end := time.Now().Add(d); ; {

@@ -11,7 +11,7 @@ import (
 	"sync"
 )
 
-// built answers the path of an etcd server that was built from its own Go module, which the module in the folder server
+// built returns the path of an etcd server that was built from its own Go module, which the module in the folder server
 // requires. The first call on a machine takes a minute or two; the go command keeps the program in its build cache.
 var built = sync.OnceValues(func() (string, error) {
 	if bin := os.Getenv("ETCD_SERVER"); bin != "" {
@@ -28,10 +28,8 @@ var built = sync.OnceValues(func() (string, error) {
 	cmd.Stderr = &diag
 	out, err := cmd.Output()
 	if err != nil {
-		return "",
-			fmt.Errorf(
-				"etcdtest: building an etcd server: %w: %s (or say where one is in the environment variable ETCD_SERVER)",
-				err, diag.String())
+		return "", fmt.Errorf("etcdtest: building an etcd server: %w: "+
+			"%s (or say where one is in the environment variable ETCD_SERVER)", err, diag.String())
 	}
 	return strings.TrimSpace(string(out)), nil
 })
@@ -55,31 +53,28 @@ func exists(path string) bool {
 	return err == nil
 }
 
-// debian answers the path of the etcd server that Debian's package etcd-server has: version 3.4.
+// debian returns the path of the etcd server that Debian's package etcd-server has: version 3.4.
 func debian() (string, error) {
 	if bin := os.Getenv("ETCD34_SERVER"); bin != "" {
 		return bin, nil
 	}
 	bin, err := exec.LookPath("etcd")
 	if err != nil {
-		return "",
-			fmt.Errorf(
-				"etcdtest: %w: install the package etcd-server (Debian), or say where an etcd 3.4 is in the environment variable ETCD34_SERVER", err)
+		return "", fmt.Errorf("etcdtest: %w: install the package etcd-server (Debian), "+
+			"or say where an etcd 3.4 is in the environment variable ETCD34_SERVER", err)
 	}
 	return bin, nil
 }
 
-// Etcdctl answers the path of etcdctl, from Debian's package etcd-client or the environment variable ETCDCTL.
+// Etcdctl returns the path of etcdctl, from Debian's package etcd-client or the environment variable ETCDCTL.
 func Etcdctl() (string, error) {
 	if bin := os.Getenv("ETCDCTL"); bin != "" {
 		return bin, nil
 	}
 	bin, err := exec.LookPath("etcdctl")
 	if err != nil {
-		return "",
-			fmt.Errorf(
-				"etcdtest: %w: install the package etcd-client (Debian), or say where etcdctl is in the environment variable ETCDCTL",
-				err)
+		return "", fmt.Errorf("etcdtest: %w: install the package etcd-client (Debian), "+
+			"or say where etcdctl is in the environment variable ETCDCTL", err)
 	}
 	return bin, nil
 }

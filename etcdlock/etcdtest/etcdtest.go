@@ -261,7 +261,7 @@ func (c *Cluster) Client(members ...*Member) *clientv3.Client {
 	return cli
 }
 
-// Leader answers the member that leads, once the running ones agree on one.
+// Leader returns the member that leads, once the running ones agree on one.
 func (c *Cluster) Leader() *Member {
 	c.t.Helper()
 	for end := time.Now().Add(testkit.Patience); time.Now().Before(end); time.Sleep(20 * time.Millisecond) {

@@ -95,9 +95,8 @@ func killReplicas(t *testing.T, phones, kills int, where ...string) {
 	replicas.Wait()
 
 	var left, orders, cents int
-	if err := db.QueryRow(
-		"SELECT (SELECT n FROM stock), (SELECT COUNT(*) FROM orders), (SELECT cents FROM account)").Scan(&left, &orders,
-		&cents); err != nil {
+	if err := db.QueryRow("SELECT (SELECT n FROM stock), (SELECT COUNT(*) FROM orders), "+
+		"(SELECT cents FROM account)").Scan(&left, &orders, &cents); err != nil {
 		t.Fatal(err)
 	}
 	t.Logf("%d replicas killed; %d phones: %d left, %d orders, %d customers told that they have one, %d.%02d booked",

@@ -47,7 +47,8 @@ func main() {
 	for i := range *replicas {
 		all.Go(func() {
 			defer stop() // one that fails ends the others
-			if err := run(ctx, fmt.Sprintf("localhost:%d", *port+i), *url, *dir); !errors.Is(err, http.ErrServerClosed) {
+			if err := run(ctx, fmt.Sprintf("localhost:%d", *port+i), *url, *dir); !errors.Is(err,
+				http.ErrServerClosed) {
 				log.Print(err)
 			}
 		})

@@ -79,7 +79,8 @@ func (s *shop) buy(ctx context.Context, buyer string) error {
 // middle.
 func (s *shop) pay(ctx context.Context, buyer string) (receipt string, err error) {
 	var ordered int
-	if err := s.db.QueryRowContext(ctx, "SELECT COUNT(*) FROM orders WHERE buyer = $1", buyer).Scan(&ordered); err != nil {
+	if err := s.db.QueryRowContext(ctx, "SELECT COUNT(*) FROM orders WHERE buyer = $1",
+		buyer).Scan(&ordered); err != nil {
 		return "", err
 	} else if ordered == 0 {
 		return "", errNoOrder

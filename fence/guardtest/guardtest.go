@@ -29,7 +29,7 @@ type Register interface {
 	Write(ctx context.Context, l fence.Lease, v int) error
 }
 
-// Case is one rule. It answers how a guard breaks it.
+// Case is one rule. It returns how a guard breaks it.
 type Case struct {
 	Name string // what the rule says, for go test -run
 	Why  string

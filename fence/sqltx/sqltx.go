@@ -134,8 +134,8 @@ func Run[T any](ctx context.Context, db DB[T], level sql.IsolationLevel, work fu
 }
 
 // ErrEnded says that a transaction was over before its work was.
-var ErrEnded = errors.New(
-	"the transaction is not the same any more: did the function end it, or go on after a deadlock?")
+var ErrEnded = errors.New("the transaction is not the same any more: did the function end it, " +
+	"or go on after a deadlock?")
 
 // Whole runs work in tx and makes sure that tx is still the same one afterwards. MySQL and SQLite end a transaction by
 // themselves after some errors (and MySQL before any change of a table) and go on without one: what follows would be
@@ -223,9 +223,8 @@ func (d Dialect) Table(name string) (string, error) {
 	for _, part := range parts {
 		if len(parts) > 2 || part == "" || len(part) > 63 || strings.Trim(part, letters+digits) != "" ||
 			strings.Contains(digits, part[:1]) {
-			return "",
-				fmt.Errorf(
-					"table name %.80q: it takes letters, digits and underscores, at most 63, and one dot after a schema", name)
+			return "", fmt.Errorf("table name %.80q: it takes letters, digits and underscores, at most 63, "+
+				"and one dot after a schema", name)
 		}
 	}
 	return quote + strings.Join(parts, quote+"."+quote) + quote, nil

@@ -51,5 +51,6 @@ func (l *List) Clock(server, before, after time.Time) {
 		side = "behind"
 	}
 	l.Warn("clock", "keep both clocks in step (chrony, systemd-timesyncd)",
-		"the server's clock is %v %s this machine's: locks do not depend on it, but schedules run by this machine's, and people compare log lines", off.Abs().Round(time.Millisecond), side)
+		"the server's clock is %v %s this machine's: locks do not depend on it, but schedules run by this machine's, "+
+			"and people compare log lines", off.Abs().Round(time.Millisecond), side)
 }

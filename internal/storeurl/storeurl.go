@@ -25,9 +25,8 @@ type URL struct {
 
 var (
 	errScheme = errors.New("this is no URL; it begins with a scheme, such as redis://host")
-	errSecret = errors.New(
-		"the URL has a special character where none can be: write each / ? # @ : % of a user's name or a password as " +
-			"%2F %3F %23 %40 %3A %25, and an @ in the path or the parameters as %40")
+	errSecret = errors.New("the URL has a special character where none can be: write each / ? # @ : " +
+		"% of a user's name or a password as %2F %3F %23 %40 %3A %25, and an @ in the path or the parameters as %40")
 	errFragment = errors.New("the URL has a #, which it cannot have; write %23 if it is part of something")
 	errParams   = errors.New("the parameters of the URL cannot be read")
 )

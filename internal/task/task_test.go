@@ -25,7 +25,8 @@ func TestBound(t *testing.T) {
 		<-long.Done()
 		late, stop := l.Bound(t.Context(), time.Hour)
 		defer stop()
-		for ctx, want := range map[context.Context]error{short: context.DeadlineExceeded, long: ErrCut, late: ErrClosed} {
+		for ctx, want := range map[context.Context]error{short: context.DeadlineExceeded, long: ErrCut,
+			late: ErrClosed} {
 			if err := context.Cause(ctx); !errors.Is(err, want) || errors.Is(err, driver.ErrNotDone) != (ctx == late) {
 				t.Errorf("got %v, want %v", err, want)
 			}

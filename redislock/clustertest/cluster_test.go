@@ -334,7 +334,8 @@ func TestPeers(t *testing.T) {
 		do("DEL", "orders")
 		if publish == "PUBLISH" { // at whatever node
 			for _, node := range raw.Nodes() {
-				if err := node.Do(t.Context(), node.B().Publish().Channel(channel).Message("0").Build()).Error(); err != nil {
+				if err := node.Do(t.Context(),
+					node.B().Publish().Channel(channel).Message("0").Build()).Error(); err != nil {
 					t.Fatal(err)
 				}
 				break

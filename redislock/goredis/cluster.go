@@ -114,7 +114,7 @@ func (c *client) Do(ctx context.Context, until time.Time, cmd wire.Command) (wir
 	}
 }
 
-// redirection reads MOVED and ASK, which came from the node at that address. It answers "" if it is neither.
+// redirection reads MOVED and ASK, which came from the node at that address. It returns "" if it is neither.
 func redirection(text, from string) (addr string, ask bool) {
 	f := strings.Fields(text)
 	if len(f) != 3 || f[0] != "MOVED" && f[0] != "ASK" {

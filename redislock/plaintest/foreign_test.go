@@ -102,7 +102,8 @@ func TestFencedBesideOthers(t *testing.T) {
 		t.Errorf("without Fenced: token %d, %v", l.Token(), err)
 	}
 	l.Unlock()
-	if err := open(t, s.URL, nil).Raise(t.Context(), request("orders").Hold, 5); !errors.Is(err, errors.ErrUnsupported) {
+	if err := open(t, s.URL, nil).Raise(t.Context(), request("orders").Hold, 5); !errors.Is(err,
+		errors.ErrUnsupported) {
 		t.Errorf("Raise without Fenced: %v", err)
 	}
 }

@@ -137,7 +137,8 @@ func TestForeignClient(t *testing.T) {
 	t.Parallel()
 	s := redistest.Start(t)
 	locks := pawl.New(open(t, s.URL, &plain.Options{Prefix: "mutex:"})).With(pawl.Options{TTL: 3 * time.Second})
-	const compareAndDelete = "if redis.call('get', KEYS[1]) == ARGV[1] then return redis.call('del', KEYS[1]) end return 0"
+	const compareAndDelete = "if redis.call('get', KEYS[1]) == ARGV[1] then return redis.call('del', " +
+		"KEYS[1]) end return 0"
 
 	lease, err := locks.Mutex("orders").Lock(t.Context())
 	if err != nil {

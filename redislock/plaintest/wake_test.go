@@ -147,7 +147,8 @@ func TestNothingIsLeft(t *testing.T) {
 	s := redistest.Start(t)
 	d := open(t, s.URL, nil)
 	for i := range 5 {
-		if err := pawl.New(d).Mutex(fmt.Sprint(i)).Do(t.Context(), func(context.Context) error { return nil }); err != nil {
+		if err := pawl.New(d).Mutex(fmt.Sprint(i)).Do(t.Context(),
+			func(context.Context) error { return nil }); err != nil {
 			t.Error(err)
 		}
 	}

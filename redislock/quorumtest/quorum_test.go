@@ -97,7 +97,8 @@ func TestWarnings(t *testing.T) {
 	warned := func(q *redlock.Driver, what string) bool {
 		return slices.ContainsFunc(q.Warnings(t.Context()), func(w string) bool { return strings.Contains(w, what) })
 	}
-	for end := time.Now().Add(30 * time.Second); !warned(q, "member 1 has replicas (1)"); time.Sleep(50 * time.Millisecond) {
+	for end := time.Now().Add(30 * time.Second); !warned(q,
+		"member 1 has replicas (1)"); time.Sleep(50 * time.Millisecond) {
 		if time.Now().After(end) {
 			t.Fatalf("no word of the replica: %q", q.Warnings(t.Context()))
 		}

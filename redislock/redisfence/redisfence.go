@@ -82,7 +82,7 @@ var claimOnly = rueidis.NewLuaScriptRetryable(claimLua + "return 1\n") // a clai
 
 // Claim raises the mark of resource to the lease's token. It blocks until Redis has answered, or ctx ends.
 //
-// It answers fence.ErrStale when a newer hold has claimed (*fence.StaleError) or the lease has ended or is nil, and
+// It returns fence.ErrStale when a newer hold has claimed (*fence.StaleError) or the lease has ended or is nil, and
 // fence.ErrNoToken; then the mark stays as it was. Any other error is Redis's, and the mark may have been raised. A
 // hold may claim as often as it likes, so ask again.
 func (g *Guard) Claim(ctx context.Context, resource string, l fence.Lease) error {
@@ -155,10 +155,8 @@ func (g *Guard) run(ctx context.Context, lua *rueidis.Lua, resource string, l fe
 	mark := g.prefix + resource
 	for _, k := range keys { // the client would panic
 		if g.client.Mode() == rueidis.ClientModeCluster && g.slot(k) != g.slot(mark) {
-			return fail(
-				fmt.Errorf(
-					"redisfence: the key %.40q and the resource %.40q are in different slots of the cluster: give them the same {tag}", k,
-					resource))
+			return fail(fmt.Errorf("redisfence: the key %.40q and the resource %.40q are in different slots of the "+
+				"cluster: give them the same {tag}", k, resource))
 		}
 	}
 	allKeys := append(append(make([]string, 0, len(keys)+1), keys...), mark)

@@ -102,7 +102,8 @@ func TestKeep(t *testing.T) {
 		}
 	}
 	short := redisfence.New(c, &redisfence.Options{Prefix: "c:", Keep: time.Second})
-	for end := time.Now().Add(20 * time.Second); short.Claim(ctx, "r", hold("h", 4)) != nil; time.Sleep(50 * time.Millisecond) {
+	for end := time.Now().Add(20 * time.Second); short.Claim(ctx, "r", hold("h",
+		4)) != nil; time.Sleep(50 * time.Millisecond) {
 		if time.Now().After(end) {
 			t.Fatal("the mark was kept for 20 s instead of one")
 		}
@@ -115,9 +116,8 @@ func TestScript(t *testing.T) {
 	c, ctx := dial(t, redistest.Start(t)), t.Context()
 	g := redisfence.New(c, nil)
 	l := hold("h", 5)
-	all,
-		err := redisfence.NewScript(
-		"local m = {#KEYS, #ARGV} for _, k in ipairs(KEYS) do m[#m+1] = k end for _, a in ipairs(ARGV) do m[#m+1] = a end return m -- the end").
+	all, err := redisfence.NewScript("local m = {#KEYS, #ARGV} for _, k in ipairs(KEYS) do m[#m+1] = k end for _, "+
+		"a in ipairs(ARGV) do m[#m+1] = a end return m -- the end").
 		Exec(ctx, g, "r", l, []string{"k1", "k2"}, []string{"a1", "a2", "a3"}).ToAny()
 	if err != nil || fmt.Sprint(all) != "[2 3 k1 k2 a1 a2 a3]" {
 		t.Errorf("got %v, %v", all, err)
@@ -136,7 +136,8 @@ func TestScript(t *testing.T) {
 	if err := g.Claim(ctx, "failing", hold("h", 8)); !errors.Is(err, fence.ErrStale) {
 		t.Errorf("a failing body has claimed: got %v for an older token", err)
 	}
-	if err := redisfence.NewScript("this is not Lua").Exec(ctx, g, "unborn", hold("h", 9), nil, nil).Error(); err == nil || errors.Is(err, fence.ErrStale) {
+	if err := redisfence.NewScript("this is not Lua").Exec(ctx, g, "unborn", hold("h", 9), nil,
+		nil).Error(); err == nil || errors.Is(err, fence.ErrStale) {
 		t.Errorf("no Lua: got %v", err)
 	}
 	// A stale script does nothing at all.
@@ -228,10 +229,12 @@ func TestCluster(t *testing.T) {
 		!strings.Contains(err.Error(), "{tag}") {
 		t.Errorf("another slot: got %v", err)
 	}
-	if err := set.Exec(ctx, g, "{stock:1}", hold("h", 5), []string{"{stock:1}:left"}, []string{"7"}).Error(); err != nil {
+	if err := set.Exec(ctx, g, "{stock:1}", hold("h", 5), []string{"{stock:1}:left"},
+		[]string{"7"}).Error(); err != nil {
 		t.Errorf("the same tag: got %v", err)
 	}
-	if err := set.Exec(ctx, g, "{stock:1}", hold("h", 4), []string{"{stock:1}:left"}, []string{"9"}).Error(); !errors.Is(err, fence.ErrStale) {
+	if err := set.Exec(ctx, g, "{stock:1}", hold("h", 4), []string{"{stock:1}:left"},
+		[]string{"9"}).Error(); !errors.Is(err, fence.ErrStale) {
 		t.Errorf("stale: got %v", err)
 	}
 }

@@ -141,7 +141,8 @@ func (th *goThread) turns(kind, name string, d time.Duration) (turns int, err er
 			return turns, err
 		}
 		time.Sleep(time.Millisecond)
-		if err := th.redis.Do(ctx, th.redis.B().Set().Key(key).Value(strconv.FormatInt(n+1, 10)).Build()).Error(); err != nil {
+		if err := th.redis.Do(ctx, th.redis.B().Set().Key(key).Value(strconv.FormatInt(n+1,
+			10)).Build()).Error(); err != nil {
 			return turns, err
 		}
 		if err := h.Unlock(); err != nil {

@@ -189,7 +189,7 @@ func (s *Server) Command(args ...string) (rueidis.RedisMessage, error) {
 	return c.Do(ctx, c.B().Arbitrary(args...).Build()).ToMessage()
 }
 
-// Do is Command for one that must work. It answers the text of the answer.
+// Do is Command for one that must work. It returns the text of the answer.
 func (s *Server) Do(args ...string) string {
 	s.t.Helper()
 	msg, err := s.Command(args...)

@@ -122,7 +122,8 @@ func (d *database) do(t *testing.T, sell selling) {
 	}
 
 	failed := errors.New("no money")
-	if err := sell(t.Context(), locks[0].Mutex("lost"), "lost", func(context.Context) error { return failed }); err != failed {
+	if err := sell(t.Context(), locks[0].Mutex("lost"), "lost",
+		func(context.Context) error { return failed }); err != failed {
 		t.Errorf("the function's own error: got %v", err)
 	}
 	if err := sell(t.Context(), locks[1].Mutex("lost"), "lost", atOnce); err != nil {
@@ -158,7 +159,10 @@ func (d *database) misuse(t *testing.T) {
 			t.Errorf("%s: got %v, want ErrInvalid", what, err)
 		}
 	}
-	if err := fence.Do(ctx, d.DB, locks.Mutex("a"), func(_ context.Context, tx *sql.Tx) error { return tx.Rollback() }); err == nil {
+	if err := fence.Do(ctx, d.DB, locks.Mutex("a"), func(_ context.Context,
+		tx *sql.Tx) error {
+		return tx.Rollback()
+	}); err == nil {
 		t.Error("a function that ended the transaction itself: got nil")
 	}
 	if d.Dialect == fence.SQLite {

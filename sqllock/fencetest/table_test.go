@@ -130,7 +130,8 @@ func (d *database) row(t *testing.T) {
 	if d.Dialect != fence.SQLite {
 		ctx, stop := context.WithTimeout(t.Context(), 10*time.Second)
 		defer stop()
-		if err := d.claimed(ctx, sql.LevelDefault, "row 2", hold("c", 1), false, func(*sql.Tx) error { return nil }); err != nil {
+		if err := d.claimed(ctx, sql.LevelDefault, "row 2", hold("c", 1), false,
+			func(*sql.Tx) error { return nil }); err != nil {
 			t.Errorf("another resource: %v", err)
 		}
 	}
@@ -256,7 +257,8 @@ func (d *database) crash(t *testing.T) {
 		l    fence.Lease
 		want error
 	}{{hold("x", 4), fence.ErrStale}, {hold("x", 5), fence.ErrStale}, {hold("a", 5), nil}, {hold("c", 6), nil}} {
-		if err := d.claimed(t.Context(), sql.LevelDefault, "crash", c.l, false, func(*sql.Tx) error { return nil }); !errors.Is(err, c.want) {
+		if err := d.claimed(t.Context(), sql.LevelDefault, "crash", c.l, false,
+			func(*sql.Tx) error { return nil }); !errors.Is(err, c.want) {
 			t.Errorf("token %d: got %v, want %v", c.l.Token(), err, c.want)
 		}
 	}

@@ -226,7 +226,10 @@ func (d *database) errors(t *testing.T) {
 	if n := d.orders(t, key); n != 0 {
 		t.Errorf("%d orders are left", n)
 	}
-	if v, err := once(func(ctx context.Context, tx *sql.Tx) (any, error) { return "yes \x00 \xff ü", nil }); err != nil || v != "yes \x00 \xff ü" {
+	if v, err := once(func(ctx context.Context, tx *sql.Tx) (any, error) {
+		return "yes \x00 \xff ü",
+			nil
+	}); err != nil || v != "yes \x00 \xff ü" {
 		t.Errorf("the next: got %q, %v", v, err)
 	}
 	if v, err := once(nil); err != nil || v != "yes \x00 � ü" { // as JSON has it
@@ -307,8 +310,8 @@ func (d *database) sweep(t *testing.T) {
 	insert := func(n int, ends time.Time) {
 		for k := range n {
 			d.exec(t,
-				fmt.Sprintf(
-					"INSERT INTO pawl_once (name, ends, run, hold, token, result) VALUES (?, ?, 'r%d', '', 0, ?)", k),
+				fmt.Sprintf("INSERT INTO pawl_once (name, ends, run, hold, token, result) VALUES (?, ?, 'r%d', '', "+
+					"0, ?)", k),
 				[]byte(fmt.Sprint("old", ends.Unix(), k)), ends.UnixMilli(), []byte("1"))
 		}
 	}
@@ -474,7 +477,8 @@ func (d *database) wrong(t *testing.T) {
 		key    string
 		window time.Duration
 	}{{nil, "k", day}, {d.DB, "", day}, {d.DB, strings.Repeat("k", 1025), day}, {d.DB, "k", 0}, {d.DB, "k", -day}} {
-		if _, err := record.OnceInTx(t.Context(), locks[0], c.db, d.Table, c.key, c.window, none); !errors.Is(err, pawl.ErrInvalid) {
+		if _, err := record.OnceInTx(t.Context(), locks[0], c.db, d.Table, c.key, c.window, none); !errors.Is(err,
+			pawl.ErrInvalid) {
 			t.Errorf("%+v: got %v, want ErrInvalid", c, err)
 		}
 	}
@@ -495,7 +499,8 @@ func (d *database) wrong(t *testing.T) {
 		t.Error("a missing table is swept")
 	}
 	locks[0].Close()
-	if _, err := record.OnceInTx(t.Context(), locks[0], d.DB, d.Table, "k2", day, none); !errors.Is(err, pawl.ErrClosed) {
+	if _, err := record.OnceInTx(t.Context(), locks[0], d.DB, d.Table, "k2", day, none); !errors.Is(err,
+		pawl.ErrClosed) {
 		t.Errorf("a closed client: got %v, want ErrClosed", err)
 	}
 }
@@ -540,7 +545,8 @@ func (d *database) late(t *testing.T) {
 			if runs++; runs > 1 {
 				return d.insert(ctx, tx, key, "anew")
 			}
-			if _, err := record.OnceInTx(t.Context(), nil, d.DB, d.Table, key, day, d.making(key, "quick")); err != nil {
+			if _, err := record.OnceInTx(t.Context(), nil, d.DB, d.Table, key, day, d.making(key,
+				"quick")); err != nil {
 				t.Error(err)
 			}
 			end := time.Now()
@@ -568,7 +574,8 @@ func (d *database) slowCommit(t *testing.T) {
 	d.exec(t,
 		"CREATE FUNCTION nap() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN PERFORM pg_sleep(NEW.s); RETURN NEW; END'")
 	d.exec(t,
-		"CREATE CONSTRAINT TRIGGER nap AFTER INSERT ON naps DEFERRABLE INITIALLY DEFERRED FOR EACH ROW EXECUTE FUNCTION nap()")
+		"CREATE CONSTRAINT TRIGGER nap AFTER INSERT ON naps DEFERRABLE INITIALLY DEFERRED FOR EACH ROW EXECUTE "+
+			"FUNCTION nap()")
 	call := func(key, who string, nap float64, cancel time.Duration) (order, error) {
 		ctx, stop := context.WithCancel(t.Context())
 		defer stop()

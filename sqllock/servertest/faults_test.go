@@ -80,8 +80,8 @@ func testForgottenRelease(t *testing.T, s product) {
 // killConnections ends every session but that of db, and returns how many there were.
 func (s product) killConnections(db *sql.DB) (killed int) {
 	if s.dialect == sqllock.PostgreSQL {
-		db.QueryRow(
-			"SELECT COUNT(pg_terminate_backend(pid)) FROM pg_stat_activity WHERE backend_type = 'client backend' AND pid <> pg_backend_pid()").Scan(&killed)
+		db.QueryRow("SELECT COUNT(pg_terminate_backend(pid)) FROM pg_stat_activity WHERE backend_type = 'client " +
+			"backend' AND pid <> pg_backend_pid()").Scan(&killed)
 		return killed
 	}
 	var ids []int
@@ -205,7 +205,8 @@ func testKilledConnections(t *testing.T, s product) {
 				}
 				time.Sleep(time.Millisecond)
 				inside.Add(-1)
-				for err = d.Release(ctx, c.Hold, driver.End{}); err != nil && !errors.Is(err, driver.ErrNotHeld); err = d.Release(ctx, c.Hold, driver.End{}) {
+				for err = d.Release(ctx, c.Hold, driver.End{}); err != nil && !errors.Is(err,
+					driver.ErrNotHeld); err = d.Release(ctx, c.Hold, driver.End{}) {
 					if ctx.Err() != nil {
 						t.Errorf("a release came to no end: %v", err)
 						break

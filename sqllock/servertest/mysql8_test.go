@@ -63,7 +63,8 @@ func testMySQLStatements(t *testing.T, s product) {
 	}
 	exchange(t, s.asMySQL(t, s.DSN), s.asMySQL(t, s.DSN))
 	exchange(t, s.asMySQL(t, s.DSN), s.open(t))
-	if n := s.count(t, "SELECT variable_value FROM information_schema.global_status WHERE variable_name = 'COM_BEGIN'"); n < 20 {
+	if n := s.count(t, "SELECT variable_value FROM information_schema.global_status WHERE variable_name = "+
+		"'COM_BEGIN'"); n < 20 {
 		t.Errorf("only %d transactions: this was not how MySQL is spoken to", n)
 	}
 }

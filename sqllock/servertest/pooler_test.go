@@ -115,7 +115,8 @@ func testPgx(t *testing.T, s product) {
 	}
 	settle(t, "Close gives all connections back", func() bool { return pool.Stat().AcquiredConns() == 0 })
 	var listening int
-	if err := pool.QueryRow(within(t, soon), "SELECT COUNT(*) FROM pg_listening_channels()").Scan(&listening); err != nil || listening > 0 {
+	if err := pool.QueryRow(within(t, soon),
+		"SELECT COUNT(*) FROM pg_listening_channels()").Scan(&listening); err != nil || listening > 0 {
 		t.Errorf("Close closed the caller's pool, or left a listener: %d, %v", listening, err)
 	}
 

@@ -87,7 +87,8 @@ func (s product) statements() string {
 	if s.dialect == sqllock.PostgreSQL {
 		return "SELECT xact_commit FROM pg_stat_database WHERE datname = current_database()"
 	}
-	return "SELECT SUM(variable_value) FROM information_schema.global_status WHERE variable_name IN ('COM_SELECT', 'COM_INSERT', 'COM_UPDATE')"
+	return "SELECT SUM(variable_value) FROM information_schema.global_status WHERE variable_name IN ('COM_SELECT', " +
+		"'COM_INSERT', 'COM_UPDATE')"
 }
 
 // rate is how many statements a second the server runs over some time.

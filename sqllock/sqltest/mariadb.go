@@ -28,9 +28,8 @@ var mariadb = kind{
 		}
 		s.Socket = filepath.Join(s.Dir, "s")
 		// Every start runs this; the first has something to do.
-		init := fmt.Sprintf(
-			"CREATE DATABASE IF NOT EXISTS pawl;\nCREATE USER IF NOT EXISTS pawl@'%%' IDENTIFIED BY '%s';\n"+
-				"GRANT ALL ON *.* TO pawl@'%%' WITH GRANT OPTION;\n", password)
+		init := fmt.Sprintf("CREATE DATABASE IF NOT EXISTS pawl;\nCREATE USER IF NOT EXISTS pawl@'%%' IDENTIFIED BY "+
+			"'%s';\nGRANT ALL ON *.* TO pawl@'%%' WITH GRANT OPTION;\n", password)
 		if err := os.WriteFile(filepath.Join(s.Dir, "init.sql"), []byte(init), 0o600); err != nil {
 			return nil, err
 		}

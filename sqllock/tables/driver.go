@@ -296,7 +296,7 @@ func one(n int64, err error) error {
 }
 
 // Renew extends holds, all of them in one transaction. A row that somebody else has locked is left out, so that it
-// delays no other, and answers "try again".
+// delays no other, and returns "try again".
 func (d *Driver) Renew(ctx context.Context, hs []driver.Hold) []error {
 	var all []error
 	for some := range slices.Chunk(hs, largestBatch) {

@@ -63,10 +63,9 @@ func (p *place) once(ctx context.Context, t *table, span int) (driver.Grant, err
 		return driver.Grant{}, err
 	}
 	if seen.like != nil {
-		return driver.Grant{},
-			invalid(
-				"the name %.80q cannot be told from %.80q, which is in the table %s: its column %s compares by the collation %s; choose another name, or give the column a binary collation",
-				key, seen.like.key, d.lay.table, d.lay.key, t.collation)
+		return driver.Grant{}, invalid("the name %.80q cannot be told from %.80q, which is in the table %s: its "+
+			"column %s compares by the collation %s; choose another name, or give the column a binary collation", key,
+			seen.like.key, d.lay.table, d.lay.key, t.collation)
 	}
 	l := seen.rows[key]
 	switch {

@@ -50,10 +50,9 @@ func (o Plain) layout(dialect sqltx.Dialect) layout {
 		exact, moment = " CHARACTER SET utf8mb4 COLLATE utf8mb4_bin", "DATETIME(6)"
 		index = fmt.Sprintf(",\n\tINDEX (%s)", q(l.until))
 	}
-	l.schema = []string{
-		fmt.Sprintf(
-			"CREATE TABLE IF NOT EXISTS %s (\n\t%s VARCHAR(100)%s NOT NULL PRIMARY KEY,\n\t%s VARCHAR(100) NOT NULL,\n\t%s %s NOT NULL%s\n)",
-			q(l.table), q(l.key), exact, q(l.by), q(l.until), moment, index)}
+	l.schema = []string{fmt.Sprintf("CREATE TABLE IF NOT EXISTS %s (\n\t%s VARCHAR(100)%s NOT NULL PRIMARY KEY,\n"+
+		"\t%s VARCHAR(100) NOT NULL,\n\t%s %s NOT NULL%s\n)",
+		q(l.table), q(l.key), exact, q(l.by), q(l.until), moment, index)}
 	if index == "" {
 		name := l.table[strings.LastIndexByte(l.table, '.')+1:]
 		l.schema = append(l.schema, fmt.Sprintf("CREATE INDEX IF NOT EXISTS %s ON %s (%s)", q(name+"_expires"),

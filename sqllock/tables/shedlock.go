@@ -51,9 +51,8 @@ func (o ShedLock) layout(dialect sqltx.Dialect) layout {
 		exact, moment = " CHARACTER SET utf8mb4 COLLATE utf8mb4_bin", "TIMESTAMP(3)"
 	}
 	q := func(name string) string { return quote(dialect, name) }
-	l.schema = []string{
-		fmt.Sprintf(
-			"CREATE TABLE IF NOT EXISTS %s (\n\t%s VARCHAR(64)%s NOT NULL PRIMARY KEY,\n\t%s %s NOT NULL,\n\t%s %s NOT NULL,\n\t%s VARCHAR(255) NOT NULL\n)",
-			q(l.table), q(l.key), exact, q(l.until), moment, q(l.at), moment, q(l.by))}
+	l.schema = []string{fmt.Sprintf("CREATE TABLE IF NOT EXISTS %s (\n\t%s VARCHAR(64)%s NOT NULL PRIMARY KEY,\n"+
+		"\t%s %s NOT NULL,\n\t%s %s NOT NULL,\n\t%s VARCHAR(255) NOT NULL\n)",
+		q(l.table), q(l.key), exact, q(l.until), moment, q(l.at), moment, q(l.by))}
 	return l
 }

@@ -182,7 +182,8 @@ var about = []struct{ name, module, settings string }{
 		"TTL 30 s; a session for each that waits, opened beforehand; one session for different keys"},
 	{"go-zookeeper Lock", "github.com/go-zookeeper/zk", "session timeout 30 s; one connection a process"},
 	{"table, every 10 ms", "",
-		"INSERT and DELETE of a row by its primary key, 64 connections; no expiry. PostgreSQL does not count statements that fail"},
+		"INSERT and DELETE of a row by its primary key, 64 connections; " +
+			"no expiry. PostgreSQL does not count statements that fail"},
 	{"GET_LOCK", "github.com/go-sql-driver/mysql", "a connection for each that waits, opened beforehand"},
 	{"pg_advisory_lock", "github.com/jackc/pgx/v5", "a connection for each that waits, opened beforehand"},
 }

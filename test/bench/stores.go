@@ -152,7 +152,8 @@ func openTable(ctx context.Context, url string, _ bench.Case) (*bench.Session, e
 	}
 	db.SetMaxOpenConns(64)
 	db.SetMaxIdleConns(64)
-	if _, err := db.ExecContext(ctx, "CREATE TABLE IF NOT EXISTS bench_lock (name varchar(200) PRIMARY KEY)"); err != nil && !duplicate(err) {
+	if _, err := db.ExecContext(ctx,
+		"CREATE TABLE IF NOT EXISTS bench_lock (name varchar(200) PRIMARY KEY)"); err != nil && !duplicate(err) {
 		db.Close()
 		return nil, err
 	}

@@ -351,9 +351,8 @@ func resource(h *history) (found []finding) {
 			continue
 		}
 		f := finding{grade: lockBroken, name: r.Name, from: r.Got.add(-time.Duration(r.N)), at: r.Got,
-			text: fmt.Sprintf(
-				"client %s, with the older token %d, wrote the %s number %v after its last look at the lease",
-				r.Who, r.Token, r.Result, time.Duration(r.N).Round(time.Millisecond))}
+			text: fmt.Sprintf("client %s, with the older token %d, wrote the %s number %v after its last look at the "+
+				"lease", r.Who, r.Token, r.Result, time.Duration(r.N).Round(time.Millisecond))}
 		if r.Result == "fenced" {
 			f.grade = tokenLost
 		}

@@ -61,7 +61,8 @@ func runStore(s store, trials []trial, out string, tell func(result)) {
 			var all []record
 			r.err = st.Try(func() {
 				var err error
-				if all, err = (&experiment{trial: t, store: s, servers: on, dir: dir, workers: workers}).run(); err != nil {
+				if all, err = (&experiment{trial: t, store: s, servers: on, dir: dir,
+					workers: workers}).run(); err != nil {
 					st.Fatal(err)
 				}
 			})

@@ -120,5 +120,6 @@ func (t *timeline) axis(high int) {
 			map[bool]string{true: "end", false: "middle"}[i == 5], float64(at-t.f.at)/1e6)
 	}
 	fmt.Fprintf(&t.b, `<text x="10" y="%d" fill="#666">%s</text>`+"\n", high-6, "blue: the holder trusts its lease · "+
-		"pale: it does not, and the store may still count it · grey line: waits · red: faults, and writes that undo others")
+		"pale: it does not, and the store may still count it · grey line: waits · red: faults, "+
+		"and writes that undo others")
 }

@@ -16,7 +16,8 @@ type stranger struct{ env []string }
 // All other modules come from this machine's cache, or from where it is configured to look.
 func newStranger(t *testing.T, repo *repository, modules []string, versions ...string) *stranger {
 	var have struct{ GOMODCACHE, GOPROXY string }
-	if err := json.Unmarshal([]byte(output(t, exec.Command("go", "env", "-json", "GOMODCACHE", "GOPROXY"))), &have); err != nil {
+	if err := json.Unmarshal([]byte(output(t, exec.Command("go", "env", "-json", "GOMODCACHE", "GOPROXY"))),
+		&have); err != nil {
 		t.Fatal(err)
 	}
 	fetched := t.TempDir()

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/pawl-lock/pawl"
+	"github.com/pawl-lock/pawl/internal/testkit"
 )
 
 const jobWork = 200 * time.Millisecond
@@ -55,7 +56,7 @@ func cron(t *testing.T, b *backend) {
 	}
 	ps := b.processes(t, 3, "cron")
 	alive := slices.Clone(ps)
-	within(t, "a run begins", func() bool {
+	testkit.Eventually(t, "a run begins", func() bool {
 		return slices.ContainsFunc(all(ps), func(l line) bool { return l.is("begin") })
 	})
 	type killed struct {
@@ -87,7 +88,7 @@ func cron(t *testing.T, b *backend) {
 			break
 		}
 	}
-	within(t, "the last killed run is taken over", func() bool {
+	testkit.Eventually(t, "the last killed run is taken over", func() bool {
 		return len(kills) == 0 || kills[len(kills)-1].tick == 0 || slices.ContainsFunc(all(ps), func(l line) bool {
 			return l.is("end") && l.number(1) == kills[len(kills)-1].tick
 		})

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/pawl-lock/pawl"
+	"github.com/pawl-lock/pawl/internal/testkit"
 )
 
 // electionProcess is a candidate. While it leads it says so every few milliseconds, as one who does things.
@@ -46,7 +47,7 @@ func election(t *testing.T, b *backend) {
 		t.Helper()
 		var who *process
 		var term int64
-		within(t, "somebody leads with a term beyond "+strconv.FormatInt(after, 10), func() bool {
+		testkit.Eventually(t, "somebody leads with a term beyond "+strconv.FormatInt(after, 10), func() bool {
 			for _, p := range ps {
 				for _, l := range p.said() {
 					if l.is("start") && l.number(1) > max(term, after) {
@@ -74,7 +75,7 @@ func election(t *testing.T, b *backend) {
 	if b.restart != nil {
 		b.restart()
 		n := len(all(ps))
-		within(t, "somebody leads after the restart", func() bool {
+		testkit.Eventually(t, "somebody leads after the restart", func() bool {
 			for _, l := range all(ps)[n:] {
 				if l.is("lead") {
 					return true

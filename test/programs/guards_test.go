@@ -119,7 +119,8 @@ func (s inSQL) claimed(ctx context.Context, l fence.Lease, f func(tx *sql.Tx) er
 
 func (s inSQL) read(ctx context.Context, l fence.Lease) (n int, err error) {
 	err = s.claimed(ctx, l, func(tx *sql.Tx) error {
-		if _, err := tx.ExecContext(ctx, "INSERT INTO stock VALUES ($1, $2) ON CONFLICT DO NOTHING", s.item, inStock); err != nil {
+		if _, err := tx.ExecContext(ctx, "INSERT INTO stock VALUES ($1, $2) ON CONFLICT DO NOTHING", s.item,
+			inStock); err != nil {
 			return err
 		}
 		return tx.QueryRowContext(ctx, "SELECT n FROM stock WHERE item = $1", s.item).Scan(&n)

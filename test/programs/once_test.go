@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/pawl-lock/pawl"
+	"github.com/pawl-lock/pawl/internal/testkit"
 )
 
 // made is an order, by the process that made it.
@@ -88,7 +89,7 @@ func once(t *testing.T, b *backend) {
 		answer := ""
 		for _, p := range by {
 			got := ""
-			within(t, fmt.Sprintf("process %d answers about %s; it said %v", p.id, key, p.said()), func() bool {
+			testkit.Eventually(t, fmt.Sprintf("process %d answers about %s; it said %v", p.id, key, p.said()), func() bool {
 				for _, l := range p.said()[ns[p]:] {
 					switch {
 					case l.is("got") && l.words[1] == key:
@@ -153,7 +154,7 @@ func once(t *testing.T, b *backend) {
 		b.restart()
 		ps[1].tell("go on")
 		var said line
-		within(t, "the caller is told", func() bool {
+		testkit.Eventually(t, "the caller is told", func() bool {
 			for _, l := range ps[1].said() {
 				if (l.is("got") || l.is("doubt")) && l.words[1] == "restart" {
 					said = l

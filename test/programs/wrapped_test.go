@@ -8,6 +8,7 @@ import (
 
 	"github.com/pawl-lock/pawl"
 	"github.com/pawl-lock/pawl/cronlock"
+	"github.com/pawl-lock/pawl/internal/testkit"
 )
 
 // wrappedProcess is a node of a cron library that knows nothing of locks: at each second of its own clock, which may be
@@ -56,7 +57,7 @@ func wrapped(t *testing.T, b *backend) {
 		}
 		return ticks
 	}
-	within(t, "three ticks are run", func() bool { return len(count()) >= 3 })
+	testkit.Eventually(t, "three ticks are run", func() bool { return len(count()) >= 3 })
 	for _, p := range ps {
 		p.finish()
 	}

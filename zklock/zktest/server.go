@@ -149,7 +149,7 @@ func (s *Server) wait() error {
 	return nil
 }
 
-// Ask sends one of the four-letter commands and answers what came back.
+// Ask sends one of the four-letter commands and returns what came back.
 func (s *Server) Ask(command string) string {
 	conn, err := net.DialTimeout("tcp", s.Addr, time.Second)
 	if err != nil {

@@ -92,7 +92,8 @@ func TestCompare(t *testing.T) {
 		}
 	}
 	failed := Result{Case: "hot-1", Backend: "redis", Client: "pawl", Error: "no answer"}
-	if worse, _ := Compare(&bytes.Buffer{}, []Result{one("hot-1", sample{"cycles_per_s": 1})}, []Result{failed}, 9); len(worse) != 1 {
+	if worse, _ := Compare(&bytes.Buffer{}, []Result{one("hot-1", sample{"cycles_per_s": 1})}, []Result{failed},
+		9); len(worse) != 1 {
 		t.Errorf("a failure is not worse: %q", worse)
 	}
 }

@@ -25,7 +25,7 @@ var measures = []struct {
 	{Held, "goroutines_per_item", false, 0.01},
 }
 
-// Compare writes how now differs from old, and answers what is worse by more than the tolerance (0.1 is a tenth). What
+// Compare writes how now differs from old, and returns what is worse by more than the tolerance (0.1 is a tenth). What
 // only one of them has is named and counts as nothing.
 func Compare(w io.Writer, old, now []Result, tolerance float64) (worse []string, err error) {
 	t := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)

@@ -340,8 +340,7 @@ func openMySQLCounter(ctx context.Context, raw string) (counter, error) {
 	db := sql.OpenDB(connector)
 	db.SetMaxOpenConns(1)
 	return &sqlCounter{db: db, ask: func(ctx context.Context, db *sql.DB) (counts, error) {
-		rows,
-			err := db.QueryContext(ctx,
+		rows, err := db.QueryContext(ctx,
 			"SHOW GLOBAL STATUS WHERE Variable_name IN ('Questions', 'Bytes_received', 'Bytes_sent')")
 		if err != nil {
 			return unknown, err

@@ -142,7 +142,7 @@ func (w *client) run(o order) (*cycles, error) {
 	return a, nil
 }
 
-// step is one cycle of goroutine i, or of all keys at once; it answers how many that were.
+// step is one cycle of goroutine i, or of all keys at once; it returns how many that were.
 func (w *client) step(o order) func(ctx context.Context, i, round int) (int, error) {
 	s, c := w.session, w.c
 	key := func(i, round int) string {
@@ -190,7 +190,7 @@ func (w *client) step(o order) func(ctx context.Context, i, round int) (int, err
 	}
 }
 
-// profile begins profiles, if they are wanted, and answers how to end and write them.
+// profile begins profiles, if they are wanted, and returns how to end and write them.
 func (w *client) profile(o order) (end func() error) {
 	if o.Profile == "" {
 		return func() error { return nil }

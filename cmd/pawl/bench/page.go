@@ -115,10 +115,8 @@ func (p *page) node() g.Node {
 			h.TitleEl(g.Text("pawl bench")), h.StyleEl(g.Raw(pageStyle))),
 		h.Body(
 			h.H1(g.Text("pawl bench")),
-			h.P(
-				g.Textf(
-					"%s. Medians of %d interleaved rounds; the dark line in a bar is their spread. Bars are on a logarithmic scale.",
-					p.When, p.Rounds)),
+			h.P(g.Textf("%s. Medians of %d interleaved rounds; "+
+				"the dark line in a bar is their spread. Bars are on a logarithmic scale.", p.When, p.Rounds)),
 			g.Map(p.Cases, pageCase.node),
 		),
 	))

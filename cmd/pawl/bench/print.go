@@ -41,8 +41,8 @@ func Table(w io.Writer, rs []Result) error {
 			case Idle, Held:
 				fmt.Fprintln(t, "backend\tclient\tcommands/s\tclient CPU ms/s\tgoroutines each\theap bytes each")
 			default:
-				fmt.Fprintln(t,
-					"backend\tclient\tcycles/s\t(spread)\tmean\tp50\tp99\tp99.9\tmax\tcommands/cycle\tbytes/cycle\tJain\tstarved\tshares\tclient CPU/cycle\tserver CPU/cycle")
+				fmt.Fprintln(t, "backend\tclient\tcycles/s\t(spread)\tmean\tp50\tp99\tp99.9\tmax\tcommands/cycle\t"+
+					"bytes/cycle\tJain\tstarved\tshares\tclient CPU/cycle\tserver CPU/cycle")
 			}
 			last = r.Case
 		}

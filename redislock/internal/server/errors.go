@@ -56,14 +56,13 @@ func translate(err error) error {
 		if strings.Contains(text, "user executing the script can't") ||
 			strings.Contains(text, "ACL failure in script") {
 			// The server does not say which command, and the script may have been stopped halfway.
-			return fmt.Errorf(
-				"redis: the server's user may not run a command that the scripts need, or touch a key; ACL LOG at the server "+
-					"says which, and package redislock documents an ACL (%w): %w", err, driver.ErrDenied)
+			return fmt.Errorf("redis: the server's user may not run a command that the scripts need, or touch a key; "+
+				"ACL LOG at the server says which, and package redislock documents an ACL (%w): %w", err,
+				driver.ErrDenied)
 		}
 		if strings.Contains(text, "Unknown Redis command called from") {
-			return fmt.Errorf(
-				"redis: the server lacks a command that the scripts need; it must be Redis 6.2 or later, or Valkey: %w",
-				err)
+			return fmt.Errorf("redis: the server lacks a command that the scripts need; "+
+				"it must be Redis 6.2 or later, or Valkey: %w", err)
 		}
 		if what, ok := refusals[code(text)]; ok {
 			return fmt.Errorf("redis: %s (%w): %w", what, err, certain(text))

@@ -80,8 +80,9 @@ func examineRole(l *checkup.List, confirm int, info map[string]string) {
 	l.Fine("role", "the server is a primary")
 	if n, _ := strconv.Atoi(info["connected_slaves"]); n > confirm {
 		l.Warn("replicas",
-			"protect what matters with fencing tokens (package fence), or have all replicas confirm each lock (Options.Replicas)",
-			"%d replicas get each lock a little later: a fail-over gives away those that it did not get, while their holders still work", n)
+			"protect what matters with fencing tokens (package fence), or have all replicas confirm each lock "+
+				"(Options.Replicas)", "%d replicas get each lock a little later: "+
+				"a fail-over gives away those that it did not get, while their holders still work", n)
 	}
 }
 
@@ -92,7 +93,8 @@ func examineDisk(l *checkup.List, info map[string]string, do ask) {
 		l.Fail("persistence", "free the disk", "the server cannot write its file, and refuses locks")
 	case info["aof_enabled"] == "1" && fsync == "no":
 		l.Warn("persistence", remedy,
-			"the append-only file is written when the system likes: a crash of the machine forgets the locks of half a minute")
+			"the append-only file is written when the system likes: "+
+				"a crash of the machine forgets the locks of half a minute")
 	case info["aof_enabled"] == "1" && fsync == "always":
 		l.Fine("persistence", "each lock is on disk before it is given")
 	case info["aof_enabled"] == "1":
@@ -103,7 +105,8 @@ func examineDisk(l *checkup.List, info map[string]string, do ask) {
 			"the server keeps nothing on disk: a restart frees all locks while their holders still work")
 	default:
 		l.Warn("persistence", remedy,
-			"the server keeps snapshots only: a crash frees all locks since the last one while their holders still work")
+			"the server keeps snapshots only: "+
+				"a crash frees all locks since the last one while their holders still work")
 	}
 }
 

@@ -53,7 +53,8 @@ var faults = []struct {
 		"others change the same rows all the time, or keep them locked"},
 	{noStatement + " " + twoStatements, Fault{Busy: true},
 		"a pooler is between that knows no prepared statements: set default_query_exec_mode=exec in the pool"},
-	{"57P01 57P02 57P03 57P05 1053 1927 4031", Fault{Ended: true}, "the server has ended the connection, or is starting"},
+	{"57P01 57P02 57P03 57P05 1053 1927 4031", Fault{Ended: true},
+		"the server has ended the connection, or is starting"},
 	{"42P07 42710", Fault{Busy: true}, ""}, // somebody creates the tables at the same moment
 	{"23505 1062", Fault{Exists: true}, ""},
 	{"42P01 3F000 1146", Fault{}, "a table is missing: call CreateSchema once to create it, or name the right one"},
@@ -109,7 +110,8 @@ func Of(err error) (f Fault) {
 	case code == "" && unverified(err):
 		f = Fault{Denied: true,
 			Hint: "servers on other machines must prove who they are: SSL_CERT_FILE names who vouches for this one, " +
-				"if the system does not know; where nobody else can listen or answer, sslmode=disable (MySQL: tls=false) in the URL does without"}
+				"if the system does not know; where nobody else can listen or answer, sslmode=disable (MySQL: " +
+				"tls=false) in the URL does without"}
 	case code == "": // not an answer
 		f.Busy, f.Ended = errors.Is(err, ErrConflict), ended(err)
 	case kind == sqltx.PostgreSQL:

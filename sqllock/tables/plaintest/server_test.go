@@ -229,7 +229,8 @@ func testStrangers(t *testing.T, db rowtest.Database, utc bool) {
 		wg.Go(func() {
 			own := pawl.New(tables.New(pool, db.Dialect, opts))
 			for range 20 {
-				if err := own.Mutex("crowd").Do(ctx, func(context.Context) error { work(); pawls.Add(1); return nil }); err != nil {
+				if err := own.Mutex("crowd").Do(ctx,
+					func(context.Context) error { work(); pawls.Add(1); return nil }); err != nil {
 					t.Error(err)
 				}
 			}
@@ -274,11 +275,13 @@ func testSweep(t *testing.T, db rowtest.Database) {
 	create(t, db, opts)
 	for i := range 400 {
 		db.Exec(t,
-			fmt.Sprintf(
-				"INSERT INTO swept (lock_key, lock_value, expire_time) VALUES ('dead %d', '00000000-0000-4000-8000-000000000000:%d who', '2001-01-01 00:00:00')", i, i))
+			fmt.Sprintf("INSERT INTO swept (lock_key, lock_value, expire_time) VALUES ('dead %d', "+
+				"'00000000-0000-4000-8000-000000000000:%d who', '2001-01-01 00:00:00')", i, i))
 	}
 	db.Exec(t,
-		"INSERT INTO swept (lock_key, lock_value, expire_time) VALUES ('kept', 'kept/00000000-0000-4000-8000-000000000000:9', '2001-01-01 00:00:00'), ('theirs', 'worker', '2001-01-01 00:00:00')")
+		"INSERT INTO swept (lock_key, lock_value, expire_time) VALUES ('kept', "+
+			"'kept/00000000-0000-4000-8000-000000000000:9', '2001-01-01 00:00:00'), ('theirs', 'worker', "+
+			"'2001-01-01 00:00:00')")
 	d := open(t, db.URL, opts)
 	l, err := pawl.New(d).Mutex("live").TryLock(t.Context())
 	if err != nil {
@@ -305,7 +308,9 @@ func testSweep(t *testing.T, db rowtest.Database) {
 func testOtherColumns(t *testing.T, db rowtest.Database) {
 	if db.Dialect == sqltx.MySQL {
 		db.Exec(t,
-			"CREATE TABLE `my \"locks` (id BIGINT AUTO_INCREMENT PRIMARY KEY, `the key` VARCHAR(50) COLLATE utf8mb4_bin NOT NULL UNIQUE, owner VARCHAR(80), expires TIMESTAMP(3) NULL, create_time TIMESTAMP NOT NULL DEFAULT CURRENT_TIMESTAMP)")
+			"CREATE TABLE `my \"locks` (id BIGINT AUTO_INCREMENT PRIMARY KEY, `the key` VARCHAR(50) COLLATE "+
+				"utf8mb4_bin NOT NULL UNIQUE, owner VARCHAR(80), expires TIMESTAMP(3) NULL, "+
+				"create_time TIMESTAMP NOT NULL DEFAULT CURRENT_TIMESTAMP)")
 	} else {
 		db.Exec(t,
 			`CREATE TABLE "my ""locks" (id BIGSERIAL PRIMARY KEY, "the key" TEXT NOT NULL UNIQUE, owner VARCHAR(80), expires TIMESTAMPTZ, create_time TIMESTAMPTZ NOT NULL DEFAULT now())`)
@@ -376,7 +381,8 @@ func testOtherColumns(t *testing.T, db rowtest.Database) {
 // counts.
 func testWholeSeconds(t *testing.T, db rowtest.Database) {
 	db.Exec(t,
-		"CREATE TABLE seconds (lock_key VARCHAR(100) PRIMARY KEY, lock_value VARCHAR(100) NOT NULL, expire_time DATETIME NOT NULL, INDEX idx_expire (expire_time))")
+		"CREATE TABLE seconds (lock_key VARCHAR(100) PRIMARY KEY, lock_value VARCHAR(100) NOT NULL, "+
+			"expire_time DATETIME NOT NULL, INDEX idx_expire (expire_time))")
 	d := open(t, db.URL, tables.Plain{Table: "seconds"})
 	for i := range 2 {
 		h := driver.Hold{Kind: driver.Exclusive, Name: fmt.Sprint("x", i),

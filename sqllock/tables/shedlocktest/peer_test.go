@@ -99,7 +99,9 @@ func testPeers(t *testing.T, db rowtest.Database) {
 		t.Run(clock, func(t *testing.T) {
 			if db.Dialect == sqltx.MySQL { // as ShedLock's documentation has it
 				db.Exec(t,
-					"CREATE TABLE IF NOT EXISTS shedlock (name VARCHAR(64) NOT NULL, lock_until TIMESTAMP(3) NOT NULL, locked_at TIMESTAMP(3) NOT NULL DEFAULT CURRENT_TIMESTAMP(3), locked_by VARCHAR(255) NOT NULL, PRIMARY KEY (name))")
+					"CREATE TABLE IF NOT EXISTS shedlock (name VARCHAR(64) NOT NULL, lock_until TIMESTAMP(3) NOT "+
+						"NULL, locked_at TIMESTAMP(3) NOT NULL DEFAULT CURRENT_TIMESTAMP(3), "+
+						"locked_by VARCHAR(255) NOT NULL, PRIMARY KEY (name))")
 			} else {
 				create(t, db, opts)
 			}
@@ -160,7 +162,8 @@ func testPeer(t *testing.T, db rowtest.Database, p *peer, d *tables.Driver, pref
 		t.Fatal(err)
 	}
 	mark := mark(db)
-	if n := db.Count(t, "SELECT COUNT(*) FROM shedlock WHERE name = "+mark+" AND locked_at <= lock_until", job); n != 1 {
+	if n := db.Count(t, "SELECT COUNT(*) FROM shedlock WHERE name = "+mark+" AND locked_at <= lock_until",
+		job); n != 1 {
 		t.Errorf("%d rows of the job: want the one that stays", n)
 	}
 
@@ -175,7 +178,8 @@ func testPeer(t *testing.T, db rowtest.Database, p *peer, d *tables.Driver, pref
 	if !p.ask("lock %sleast2 7200000 3600000", prefix) || !p.ask("unlock %sleast2", prefix) {
 		t.Error("the peer could not take and free what is free")
 	}
-	if err := locks.Mutex(prefix+"least2").TryDo(ctx, func(context.Context) error { return nil }); !errors.Is(err, pawl.ErrHeld) {
+	if err := locks.Mutex(prefix+"least2").TryDo(ctx, func(context.Context) error { return nil }); !errors.Is(err,
+		pawl.ErrHeld) {
 		t.Errorf("what the peer keeps: %v", err)
 	}
 
@@ -249,10 +253,14 @@ func testPeer(t *testing.T, db rowtest.Database, p *peer, d *tables.Driver, pref
 	t.Logf("of %d ticks pawl ran %d, the peer %d", ticks, ours, theirs)
 
 	// What the row has no room for is refused at once.
-	if _, err := pawl.Once(ctx, locks, prefix+"once", time.Hour, func(context.Context) (int, error) { return 0, nil }); !errors.Is(err, errors.ErrUnsupported) {
+	if _, err := pawl.Once(ctx, locks, prefix+"once", time.Hour, func(context.Context) (int, error) {
+		return 0,
+			nil
+	}); !errors.Is(err, errors.ErrUnsupported) {
 		t.Errorf("Once: %v", err)
 	}
-	if _, err := d.Enter(ctx, driver.Request{Hold: driver.Hold{Kind: driver.Fair, Name: "x", ID: "x"}}); !errors.Is(err, errors.ErrUnsupported) {
+	if _, err := d.Enter(ctx, driver.Request{Hold: driver.Hold{Kind: driver.Fair, Name: "x", ID: "x"}}); !errors.Is(err,
+		errors.ErrUnsupported) {
 		t.Errorf("a fair lock: %v", err)
 	}
 }
@@ -308,9 +316,8 @@ func servePeer(name, dsn string, database bool) {
 				same, now)}
 		case "unlock":
 			statements = []string{
-				fmt.Sprintf(
-					"UPDATE shedlock SET lock_until = CASE WHEN %[1]s > %[2]s THEN %[1]s ELSE %[2]s END WHERE %[3]s",
-					atLeast, now, same)}
+				fmt.Sprintf("UPDATE shedlock SET lock_until = CASE WHEN %[1]s > %[2]s THEN %[1]s ELSE %[2]s END "+
+					"WHERE %[3]s", atLeast, now, same)}
 		}
 		done := false
 		for _, statement := range statements {

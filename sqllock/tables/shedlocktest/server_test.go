@@ -88,7 +88,8 @@ func testBadInput(t *testing.T, db rowtest.Database) {
 		{"not_unique", "name VARCHAR(64), lock_until TS, locked_at TS, locked_by VARCHAR(255)",
 			"neither the primary key nor unique"},
 		{"half_unique",
-			"name VARCHAR(64), tenant INT DEFAULT 0, lock_until TS, locked_at TS, locked_by VARCHAR(255), PRIMARY KEY (name, tenant)", "neither the primary key nor unique"},
+			"name VARCHAR(64), tenant INT DEFAULT 0, lock_until TS, locked_at TS, locked_by VARCHAR(255), " +
+				"PRIMARY KEY (name, tenant)", "neither the primary key nor unique"},
 		{"one_more",
 			"name VARCHAR(64) PRIMARY KEY, lock_until TS, locked_at TS, locked_by VARCHAR(255), tenant INT NOT NULL",
 			"column tenant has no default"},
@@ -143,11 +144,13 @@ func testBadInput(t *testing.T, db rowtest.Database) {
 	switch db.Dialect {
 	case sqltx.PostgreSQL:
 		db.Exec(t,
-			"CREATE TABLE zoned (name VARCHAR(64) PRIMARY KEY, lock_until TIMESTAMPTZ, locked_at TIMESTAMPTZ, locked_by VARCHAR(255))")
+			"CREATE TABLE zoned (name VARCHAR(64) PRIMARY KEY, lock_until TIMESTAMPTZ, locked_at TIMESTAMPTZ, "+
+				"locked_by VARCHAR(255))")
 		says(t, "times with a zone", lock(t, tables.New(db.DB, db.Dialect, tables.ShedLock{Table: "zoned"}), "x"),
 			"session's time zone")
 		db.Exec(t,
-			"CREATE SCHEMA other CREATE TABLE jobs2 (name VARCHAR(64) PRIMARY KEY, lock_until TIMESTAMP, locked_at TIMESTAMP, locked_by TEXT)")
+			"CREATE SCHEMA other CREATE TABLE jobs2 (name VARCHAR(64) PRIMARY KEY, lock_until TIMESTAMP, "+
+				"locked_at TIMESTAMP, locked_by TEXT)")
 		if err := lock(t, open(t, db.URL, tables.ShedLock{Table: "other.jobs2"}), "x"); err != nil {
 			t.Errorf("a table in another schema: %v", err)
 		}
@@ -191,9 +194,11 @@ func testRights(t *testing.T, db rowtest.Database) {
 // The usual tables of MySQL take Job and job for one name. ShedLock would lock both by one row; pawl says so.
 func testCollation(t *testing.T, db rowtest.Database) {
 	db.Exec(t,
-		"CREATE TABLE usual (name VARCHAR(64) NOT NULL PRIMARY KEY, lock_until TIMESTAMP(3) NOT NULL, locked_at TIMESTAMP(3) NOT NULL, locked_by VARCHAR(255) NOT NULL) CHARACTER SET utf8mb4 COLLATE utf8mb4_general_ci")
+		"CREATE TABLE usual (name VARCHAR(64) NOT NULL PRIMARY KEY, lock_until TIMESTAMP(3) NOT NULL, locked_at "+
+			"TIMESTAMP(3) NOT NULL, locked_by VARCHAR(255) NOT NULL) CHARACTER SET utf8mb4 COLLATE utf8mb4_general_ci")
 	db.Exec(t,
-		"CREATE TABLE latin (name VARCHAR(64) NOT NULL PRIMARY KEY, lock_until TIMESTAMP(3) NOT NULL, locked_at TIMESTAMP(3) NOT NULL, locked_by VARCHAR(255) NOT NULL) CHARACTER SET latin1")
+		"CREATE TABLE latin (name VARCHAR(64) NOT NULL PRIMARY KEY, lock_until TIMESTAMP(3) NOT NULL, "+
+			"locked_at TIMESTAMP(3) NOT NULL, locked_by VARCHAR(255) NOT NULL) CHARACTER SET latin1")
 	d := open(t, db.URL, tables.ShedLock{Table: "usual"})
 	if err := lock(t, d, "Job"); err != nil {
 		t.Fatal(err)

@@ -21,14 +21,13 @@ func Database(raw string) (*sql.DB, error) {
 	if Kind(raw) == "postgres" {
 		c, err := pgx.ParseConfig(raw)
 		if err != nil { // it quotes raw
-			return nil,
-				errors.New(
-					"the URL cannot be understood: write postgres://user:password@host:5432/database, with bytes that have a meaning in URLs as %XX")
+			return nil, errors.New("the URL cannot be understood: write postgres://user:password@host:5432/database, " +
+				"with bytes that have a meaning in URLs as %XX")
 		}
 		return stdlib.OpenDB(*c), nil
 	}
-	bad := errors.New(
-		"the URL cannot be understood: write mysql://user:password@host:3306/database, with bytes that have a meaning in URLs as %XX")
+	bad := errors.New("the URL cannot be understood: write mysql://user:password@host:3306/database, " +
+		"with bytes that have a meaning in URLs as %XX")
 	u, err := url.Parse(raw)
 	if err != nil || strings.Trim(u.Path, "/") == "" {
 		return nil, bad

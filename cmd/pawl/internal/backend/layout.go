@@ -19,7 +19,7 @@ var layoutParams = map[string][]string{
 	"plain":    {"layout", "table", "key", "value", "expires", "utc", "tokens"},
 }
 
-// openLayout opens a database whose URL has the parameter layout; without it, it answers nil.
+// openLayout opens a database whose URL has the parameter layout; without it, it returns nil.
 //
 //	?layout=shedlock&table=shedlock&clock=database&tokens=shedlock_tokens
 //	?layout=plain&table=distributed_lock&key=lock_key&value=lock_value&expires=expire_time&utc=false&tokens=lock_tokens
@@ -37,9 +37,8 @@ func openLayout(ctx context.Context, raw, prefix string) (driver.Driver, error) 
 	if !ok {
 		return nil,
 			&URLError{
-				fmt.Sprintf(
-					"layout=%s is not known: write layout=shedlock or layout=plain, or leave it out for pawl's own tables",
-					layout)}
+				fmt.Sprintf("layout=%s is not known: write layout=shedlock or layout=plain, "+
+					"or leave it out for pawl's own tables", layout)}
 	}
 	var rest []string
 	for part := range strings.SplitSeq(query, "&") {
@@ -58,7 +57,8 @@ func openLayout(ctx context.Context, raw, prefix string) (driver.Driver, error) 
 			if err != nil {
 				return nil,
 					&URLError{
-						"clock is \"database\", or the zone in which the services write their own clock, such as UTC or Europe/Berlin"}
+						"clock is \"database\", or the zone in which the services write their own clock, " +
+							"such as UTC or Europe/Berlin"}
 			}
 			o.ClientClock = zone
 		}

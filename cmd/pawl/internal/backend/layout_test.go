@@ -28,8 +28,10 @@ func TestLayouts(t *testing.T) {
 	}
 	location := server.URL
 	for params, query := range map[string]string{
-		"layout=shedlock&table=jobs&tokens=numbers&clock=Europe/Berlin": "SELECT COUNT(*) FROM jobs WHERE name = 'app:job' AND locked_by LIKE '%#%'",
-		"layout=plain&table=locks&key=k&value=v&expires=x&utc=true":     "SELECT COUNT(*) FROM locks WHERE k = 'app:job'",
+		"layout=shedlock&table=jobs&tokens=numbers&clock=Europe/Berlin": "SELECT COUNT(*) FROM jobs WHERE name = " +
+			"'app:job' AND locked_by LIKE '%#%'",
+		"layout=plain&table=locks&key=k&value=v&expires=x&utc=true": "SELECT COUNT(*) FROM locks WHERE k = " +
+			"'app:job'",
 	} {
 		d, err := Open(t.Context(), location+"?"+params, "app:")
 		if err != nil {

@@ -16,7 +16,8 @@ import (
 	"github.com/pawl-lock/pawl/redlock"
 )
 
-const quorumForm = "write redlock://[user:password@]host[:port],host[:port],host[:port][/db][?tls=true&max_ttl=30s], an odd number of independent Redis servers"
+const quorumForm = "write redlock://[user:password@]host[:port],host[:port],host[:port][/db][?tls=true&max_ttl=30s], " +
+	"an odd number of independent Redis servers"
 
 // memberLimit is how long a member has to answer when it is connected to.
 const memberLimit = 3 * time.Second

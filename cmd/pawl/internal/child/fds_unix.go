@@ -72,7 +72,7 @@ func (t *table) set(i int, fd uintptr) {
 	(*t)[i] = fd
 }
 
-// add puts fd at the first free number and answers it.
+// add puts fd at the first free number and returns it.
 func (t *table) add(fd uintptr) int {
 	for i := 3; ; i++ {
 		if i >= len(*t) || (*t)[i] == none {

@@ -22,7 +22,7 @@ type globals struct {
 	say     printer
 }
 
-// Main runs the command line args (without the program's name) and answers the exit code.
+// Main runs the command line args (without the program's name) and returns the exit code.
 func Main(args []string) int {
 	g := &globals{say: printer{w: os.Stderr}}
 	root := newRoot(g, os.Stdout)
@@ -74,7 +74,8 @@ folder in your state directory, which locks among your processes on one machine.
 	})
 	f := root.PersistentFlags()
 	f.StringVar(&g.backend, "backend", "",
-		"`URL` of the store, such as redis://host:6379 or file:///folder; 'pawl version' lists the kinds\n(default: PAWL_BACKEND, else a folder in your state directory)")
+		"`URL` of the store, such as redis://host:6379 or file:///folder; 'pawl version' lists the kinds\n(default: "+
+			"PAWL_BACKEND, else a folder in your state directory)")
 	f.StringVar(&g.prefix, "prefix", "", "put `TEXT` before every name in the store")
 	g.timeout = 10 * time.Second
 	f.Var((*duration)(&g.timeout), "store-timeout",

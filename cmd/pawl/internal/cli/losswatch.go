@@ -46,7 +46,7 @@ func leadOf(ttl time.Duration) time.Duration {
 	return min(max(ttl/50, 5*time.Millisecond), 250*time.Millisecond)
 }
 
-// step takes the time, the lease's trust deadline and whether the lease is lost, and answers what to do and when to ask
+// step takes the time, the lease's trust deadline and whether the lease is lost, and returns what to do and when to ask
 // again at the latest (0: nothing more can come).
 func (w *lossWatch) step(now, deadline driver.Instant, lost bool) (action, driver.Instant) {
 	if !w.told && !lost {

@@ -51,8 +51,8 @@ func (g *globals) raise(ctx context.Context, name string, token int64) error {
 	defer locks.Close()
 	raiser, ok := store.(driver.Raiser)
 	if !ok {
-		return usage(
-			"raise: the numbers of this store cannot be moved: give the resource another name. (Of a quorum, raise them on each server.)")
+		return usage("raise: the numbers of this store cannot be moved: " +
+			"give the resource another name. (Of a quorum, raise them on each server.)")
 	}
 	h := driver.Hold{Kind: driver.Exclusive, Name: name, Permits: 1, TTL: pawl.DefaultTTL}
 	l, err := locks.Mutex(name).Lock(ctx)

@@ -116,7 +116,8 @@ A pawl run inside COMMAND that names the same store and NAME joins the lock.`,
 	f.VarP((*duration)(&o.killAfter), "kill-after", "k",
 		"time between SIGTERM and SIGKILL, a third of the ttl at most\n(default: 5s or a fifth of the ttl)")
 	f.Var(&o.onLoss, "on-loss",
-		"what the command gets when the lock is lost:\n`ACTION` is term, kill, warn (only a message) or signal=SIG, which stands in for SIGTERM")
+		"what the command gets when the lock is lost:\n`ACTION` is term, kill, warn (only a message) or signal=SIG, "+
+			"which stands in for SIGTERM")
 	f.IntVar(&o.lostCode, "lost-exit-code", exitLost, "exit `code` when the lock was lost")
 	f.Var((*duration)(&o.minHold), "min-hold", "keep the name taken this long, even if the command ends sooner")
 	f.Var((*duration)(&o.maxHold), "max-hold", "end the command after this, as if the lock were lost")
@@ -127,10 +128,12 @@ A pawl run inside COMMAND that names the same store and NAME joins the lock.`,
 		"keep the command in pawl's process group; signals then reach its first process only")
 	f.BoolVar(&o.keyFromCommand, "key-from-command", false, "no NAME: it is a hash of COMMAND and its arguments")
 	f.BoolVar(&o.hideBackend, "hide-backend", false,
-		"the command does not get PAWL_BACKEND, which may have a password;\na pawl run inside it must be told its store then")
+		"the command does not get PAWL_BACKEND, "+
+			"which may have a password;\na pawl run inside it must be told its store then")
 	f.StringVar(&o.reason, "reason", "", "`TEXT` stored with the lock, for people who look at it")
 	f.IntVar(&o.printLock, "print-lock", 0,
-		"before the command starts, print name, fencing token and ttl to descriptor `FD`\n(--print-lock alone: standard error)")
+		"before the command starts, print name, fencing token and ttl to descriptor `FD`\n(--print-lock alone: "+
+			"standard error)")
 	f.Lookup("print-lock").NoOptDefVal = "2"
 	f.IntVar(&o.statusFD, "status-fd", 0, "at the end, write what happened to descriptor `FD`, as JSON")
 	f.BoolVarP(&o.noFork, "no-fork", "F", false, "refused: a lease needs a living process that renews it")
@@ -192,10 +195,9 @@ func (o *runOptions) job(args []string, dashFirst bool, g *globals) (*job, error
 			return nil, usage("run: the lock's NAME is empty")
 		}
 		if digits(j.name) && o.nonblock && !dashFirst {
-			return nil,
-				usage(
-					"run: -n takes no number: it means \"do not wait\", as in flock. For a semaphore of %s permits say --permits %[1]s; "+
-						"for a lock that is really named %[1]s say: pawl run -n -- %[1]s COMMAND", j.name)
+			return nil, usage("run: -n takes no number: it means \"do not wait\", as in flock. For a semaphore of %s "+
+				"permits say --permits %[1]s; for a lock that is really named %[1]s say: pawl run -n -- %[1]s COMMAND",
+				j.name)
 		}
 	}
 	dash := len(args) > 0 && args[0] == "--"
@@ -242,14 +244,14 @@ func (o *runOptions) check() error {
 	}
 	switch {
 	case o.noFork:
-		return usage(
-			"run: -F (--no-fork) is not possible: a lease needs a living process that renews it, and pawl is that process")
+		return usage("run: -F (--no-fork) is not possible: a lease needs a living process that renews it, " +
+			"and pawl is that process")
 	case o.close:
 		return usage("run: -o (--close) has no meaning here: the command has no descriptor that holds the lock. " +
 			"Background processes of the command keep it only as long as they stay in its process group")
 	case o.unlock:
-		return usage(
-			"run: -u (--unlock) is not needed: the lock is given back when the command ends. 'pawl unlock NAME' takes one from a holder that is dead")
+		return usage("run: -u (--unlock) is not needed: " +
+			"the lock is given back when the command ends. 'pawl unlock NAME' takes one from a holder that is dead")
 	case modes > 1:
 		return usage("run: -s, -x, --permits and --fair are different kinds of lock: say one of them")
 	case o.permits < 0:

@@ -67,8 +67,8 @@ func (j *job) take(c *pawl.Client, lock pawl.Locker, signals <-chan os.Signal) (
 			go j.look(ctx, c, said)
 		case l := <-said:
 			if l.itself && itself == nil {
-				itself = usage(
-					"run: %q is held by the pawl run around this one, which names the store in other words: say the same --backend, to join it", j.name)
+				itself = usage("run: %q is held by the pawl run around this one, "+
+					"which names the store in other words: say the same --backend, to join it", j.name)
 				cancel(itself)
 			}
 			if j.g.say.quiet || j.skip {

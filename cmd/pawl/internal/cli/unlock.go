@@ -69,7 +69,8 @@ Exit code 0: done; 1: the lock is free, somebody else's by now, or you said no.`
 		},
 	}
 	c.Flags().StringVar(&fence, "fence", "",
-		"take it only from the hold with this `TOKEN`, and do not ask; 'pawl inspect' shows it as fence,\nor as id where the store has no tokens")
+		"take it only from the hold with this `TOKEN`, and do not ask; "+
+			"'pawl inspect' shows it as fence,\nor as id where the store has no tokens")
 	return c
 }
 

@@ -90,8 +90,8 @@ func (r *redis) Del(ctx context.Context, key string) error {
 	return r.c.Do(ctx, r.c.B().Del().Key(key).Build()).Error()
 }
 
-var compareAndDelete = rueidis.NewLuaScript(
-	"if redis.call('GET', KEYS[1]) == ARGV[1] then return redis.call('DEL', KEYS[1]) end return 0")
+var compareAndDelete = rueidis.NewLuaScript("if redis.call('GET', KEYS[1]) == ARGV[1] then return redis.call('DEL', " +
+	"KEYS[1]) end return 0")
 
 // Release deletes a key if it still has the value.
 func (r *redis) Release(ctx context.Context, key, value string) error {

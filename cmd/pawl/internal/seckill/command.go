@@ -73,7 +73,8 @@ refuses us; 130 or 143 after Ctrl-C or TERM; 70 for anything else.`,
 	f.IntVar(&o.servers, "servers", 3, "server processes behind the balancer")
 	f.StringSliceVar(&o.strategies, "strategy", nil, "sell this way, repeated or with commas (default all)")
 	f.StringVar(&o.backend, "backend", "",
-		"`URL` of the lock store, such as redis://host:6379, postgres://user@host/database or file:///folder (default a fresh folder)")
+		"`URL` of the lock store, such as redis://host:6379, "+
+			"postgres://user@host/database or file:///folder (default a fresh folder)")
 	f.Float64Var(&o.rate, "rate", 0, "buyers per second; 0: as fast as the shop lets them in")
 	f.Uint64Var(&o.seed, "seed", 1, "same seed, same buyers")
 	f.BoolVar(&o.json, "json", false, "print the result as JSON")

@@ -75,7 +75,8 @@ func TestClaimGoesWithItsTransaction(t *testing.T) {
 	if err := l.claim(ctx, l.marks, "r", message{"k", "h:1", 1}); err != nil {
 		t.Errorf("a claim that was rolled back counts: %v", err)
 	}
-	if err := l.claim(ctx, fence.Table{Dialect: fence.SQLite, Name: "missing"}, "r", message{"k", "h:1", 1}); err == nil || errors.Is(err, fence.ErrStale) {
+	if err := l.claim(ctx, fence.Table{Dialect: fence.SQLite, Name: "missing"}, "r", message{"k", "h:1",
+		1}); err == nil || errors.Is(err, fence.ErrStale) {
 		t.Errorf("a missing table: got %v, want an error that is not ErrStale", err)
 	}
 }
@@ -196,9 +197,8 @@ func TestClaimBeforeTheRead(t *testing.T) {
 				left)
 		}
 		if !before && (late != nil || consistent) {
-			t.Errorf(
-				"with a check at the write alone: late write %v, %d orders, %d left; want it let in and the stock wrong", late,
-				n.orders, left)
+			t.Errorf("with a check at the write alone: late write %v, %d orders, %d left; "+
+				"want it let in and the stock wrong", late, n.orders, left)
 		}
 	}
 }

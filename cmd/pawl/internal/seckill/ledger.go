@@ -175,10 +175,9 @@ func refusal(err error) error {
 	}
 	switch code {
 	case "42501", "1142", "1044", "1227":
-		return fmt.Errorf(
-			"this user may not create tables, and a sale has its stock in tables of its own, which it drops at its end: "+
-				"grant CREATE (and on MySQL DROP and INDEX too) on a database for trials: %w: %w", fs.ErrPermission,
-			err)
+		return fmt.Errorf("this user may not create tables, and a sale has its stock in tables of its own, which it "+
+			"drops at its end: grant CREATE (and on MySQL DROP and INDEX too) on a database for trials: %w: %w",
+			fs.ErrPermission, err)
 	case "28P01", "28000", "1045":
 		return fmt.Errorf("the server refuses user or password: %w: %w", fs.ErrPermission, err)
 	}
@@ -200,7 +199,7 @@ func (l *ledger) fill(ctx context.Context, n, parts int) error {
 	return nil
 }
 
-// drop removes the tables, and those that the locks have beside them. It answers the first error.
+// drop removes the tables, and those that the locks have beside them. It returns the first error.
 func (l *ledger) drop(ctx context.Context) error {
 	var first error
 	for _, t := range slices.Concat(lockTables, shopTables) {
@@ -235,7 +234,7 @@ func (l *ledger) inTx(ctx context.Context, f func(tx *sql.Tx) error) error {
 	return tx.Commit()
 }
 
-// take is the check and the write in one statement. It answers false when nothing is left.
+// take is the check and the write in one statement. It returns false when nothing is left.
 func (l *ledger) take(ctx context.Context, tx *sql.Tx, part int) (bool, error) {
 	r, err := tx.ExecContext(ctx, l.text["take"], item, part)
 	if err != nil {

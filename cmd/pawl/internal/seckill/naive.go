@@ -85,11 +85,13 @@ type naiveTable struct {
 
 const (
 	naiveHeld = "SELECT EXISTS (SELECT 1 FROM {}setnx WHERE k = ? AND until > ?)"
-	naivePut  = "INSERT INTO {}setnx AS t (k, until) VALUES (?, ?) ON CONFLICT (k) DO UPDATE SET until = excluded.until WHERE t.until <= ?"
-	naiveDel  = "DELETE FROM {}setnx WHERE k = ?"
+	naivePut  = "INSERT INTO {}setnx AS t (k, until) VALUES (?, " +
+		"?) ON CONFLICT (k) DO UPDATE SET until = excluded.until WHERE t.until <= ?"
+	naiveDel = "DELETE FROM {}setnx WHERE k = ?"
 
 	// naivePutMySQL counts no row when it leaves it as it was.
-	naivePutMySQL = "INSERT INTO {}setnx (k, until) VALUES (?, ?) ON DUPLICATE KEY UPDATE until = IF(until <= ?, VALUES(until), until)"
+	naivePutMySQL = "INSERT INTO {}setnx (k, until) VALUES (?, ?) ON DUPLICATE KEY UPDATE until = IF(until <= ?, " +
+		"VALUES(until), until)"
 )
 
 // naive is a table beside the shop's.

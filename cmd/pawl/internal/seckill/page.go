@@ -17,7 +17,8 @@ var pageStyle string
 
 // writePage writes the report as one HTML file. store says in which kinds of store the locks and the stock are.
 func (r *report) writePage(w io.Writer, seed uint64, store string, when time.Time) error {
-	conclusion := "Every strategy that promises not to oversell kept its promise, and the broken ones were seen to break."
+	conclusion := "Every strategy that promises not to oversell kept its promise, " +
+		"and the broken ones were seen to break."
 	if f := r.failures(); f != "" {
 		conclusion = "Failed: " + f + "."
 	}
@@ -89,7 +90,8 @@ func (r *report) charts() (g.Group, error) {
 			bar("within the stock", chart.Green, func(s result) float64 { return float64(s.Sold - s.Oversold) }),
 			bar("oversold", chart.Red, func(s result) float64 { return float64(s.Oversold) })}},
 		{"Duplicates and refused writes",
-			"A few buyers press twice, and must get one order. A refused write came from a holder that was paused past its lease.",
+			"A few buyers press twice, " +
+				"and must get one order. A refused write came from a holder that was paused past its lease.",
 			"orders", false, []chart.Series{
 				bar("bought twice", chart.Amber, func(s result) float64 { return float64(s.Duplicates) }),
 				bar("refused", chart.Blue, func(s result) float64 { return float64(s.RefusedStale) })}},

@@ -25,8 +25,8 @@ func checkStore(raw string, chosen []strategy) error {
 		return fmt.Errorf("--backend: %w", err)
 	}
 	if scheme == "mem" {
-		return errors.New(
-			"--backend: mem lives in one process, and the servers of the shop are several: leave --backend out for locks in files")
+		return errors.New("--backend: mem lives in one process, and the servers of the shop are several: " +
+			"leave --backend out for locks in files")
 	}
 	_, query, _ := strings.Cut(raw, "?")
 	if q, _ := url.ParseQuery(query); q.Has("layout") && onServer(scheme) {
@@ -34,9 +34,8 @@ func checkStore(raw string, chosen []strategy) error {
 	}
 	for _, s := range chosen {
 		if s.naive && !hasNaive(scheme) {
-			return fmt.Errorf(
-				"--backend: %s cannot be shown on %s: leave it out, or choose redis:// without Sentinels or cluster, or a database",
-				s.name, scheme)
+			return fmt.Errorf("--backend: %s cannot be shown on %s: leave it out, "+
+				"or choose redis:// without Sentinels or cluster, or a database", s.name, scheme)
 		}
 	}
 	return nil

@@ -172,10 +172,9 @@ func (t *top) foot(wide int) string {
 	text := "q quit  j k move  Enter open  s sort  f freeze  b break"
 	switch {
 	case t.asking != nil:
-		text = fmt.Sprintf(
-			"Break the hold of %s on %s, %s? Both may write for a while. The last four signs of %s, or Esc: %s_",
-			watch.Who(t.asking.Holder), fit(watch.Plain(t.name), 40), watch.Short(t.view.At.Sub(t.asking.Since)),
-			watch.Plain(t.asking.Sign()), t.typed)
+		text = fmt.Sprintf("Break the hold of %s on %s, %s? Both may write for a while. The last four signs of %s, "+
+			"or Esc: %s_", watch.Who(t.asking.Holder), fit(watch.Plain(t.name), 40),
+			watch.Short(t.view.At.Sub(t.asking.Since)), watch.Plain(t.asking.Sign()), t.typed)
 		return paint(red, fit(text, wide))
 	case t.said != "":
 		return paint(bold, fit(t.said, wide))

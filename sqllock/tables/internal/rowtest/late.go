@@ -147,7 +147,8 @@ func IdleWaiters(t *testing.T, db Database, d driver.Driver) {
 	questions := func() int {
 		var name string
 		var n int
-		if err := db.DB.QueryRowContext(t.Context(), "SHOW GLOBAL STATUS LIKE 'Questions'").Scan(&name, &n); err != nil {
+		if err := db.DB.QueryRowContext(t.Context(), "SHOW GLOBAL STATUS LIKE 'Questions'").Scan(&name,
+			&n); err != nil {
 			t.Fatal(err)
 		}
 		return n

@@ -119,8 +119,10 @@ func (p *peer) ask(format string, args ...any) bool {
 
 // The schemas are those of ShedLock's documentation.
 var schemas = map[sqltx.Dialect]string{
-	sqltx.PostgreSQL: "CREATE TABLE shedlock (name VARCHAR(64) NOT NULL, lock_until TIMESTAMP NOT NULL, locked_at TIMESTAMP NOT NULL, locked_by VARCHAR(255) NOT NULL, PRIMARY KEY (name))",
-	sqltx.MySQL:      "CREATE TABLE shedlock (name VARCHAR(64) NOT NULL, lock_until TIMESTAMP(3) NOT NULL, locked_at TIMESTAMP(3) NOT NULL DEFAULT CURRENT_TIMESTAMP(3), locked_by VARCHAR(255) NOT NULL, PRIMARY KEY (name))",
+	sqltx.PostgreSQL: "CREATE TABLE shedlock (name VARCHAR(64) NOT NULL, lock_until TIMESTAMP NOT NULL, " +
+		"locked_at TIMESTAMP NOT NULL, locked_by VARCHAR(255) NOT NULL, PRIMARY KEY (name))",
+	sqltx.MySQL: "CREATE TABLE shedlock (name VARCHAR(64) NOT NULL, lock_until TIMESTAMP(3) NOT NULL, locked_at " +
+		"TIMESTAMP(3) NOT NULL DEFAULT CURRENT_TIMESTAMP(3), locked_by VARCHAR(255) NOT NULL, PRIMARY KEY (name))",
 }
 
 func TestShedLock(t *testing.T) {
@@ -210,7 +212,8 @@ func share(t *testing.T, db rowtest.Database, p *peer, d *tables.Driver, prefix 
 	if !p.ask("lock %s-least 7200000 3600000", prefix) || !p.ask("unlock %s-least", prefix) {
 		t.Error("ShedLock could not take and free what is free")
 	}
-	if err := locks.Mutex(prefix+"-least").TryDo(ctx, func(context.Context) error { return nil }); !errors.Is(err, pawl.ErrHeld) {
+	if err := locks.Mutex(prefix+"-least").TryDo(ctx, func(context.Context) error { return nil }); !errors.Is(err,
+		pawl.ErrHeld) {
 		t.Errorf("what ShedLock keeps: %v", err)
 	}
 
