@@ -72,10 +72,7 @@ func (d *Driver) locked(ctx context.Context, f func() error) error {
 }
 
 func (d *Driver) gaveUp(ctx context.Context) error {
-	if d.life.Err() != nil {
-		return driver.ErrClosed
-	}
-	return fmt.Errorf("%w: %w", errBusy, context.Cause(ctx))
+	return cmp.Or(context.Cause(d.life), fmt.Errorf("%w: %w", errBusy, context.Cause(ctx)))
 }
 
 func (d *Driver) flock(how int) error {

@@ -3,6 +3,7 @@
 package filelock
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -41,7 +42,7 @@ func openFolder(dir string) (f folder, err error) {
 		return f, err
 	}
 	info, err := os.Lstat(dir)
-	if err != nil {
+	if err := cmp.Or(err, checkWay(dir)); err != nil { // the way behind the links, too
 		return f, err
 	}
 	f = folder{dir: dir, mode: 0o600, user: os.Geteuid()}

@@ -66,8 +66,8 @@ func (t *recordFile) close() { t.File.Close() }
 
 func (t *recordFile) read(r *state.Record) error {
 	var head [headSize]byte
-	if _, err := t.ReadAt(head[:], 0); err == io.EOF {
-		return nil // its maker died
+	if _, err := t.ReadAt(head[:], 0); err == io.EOF || err == nil && head == [headSize]byte{} {
+		return nil // its maker died before it had written the head
 	} else if err != nil {
 		return err
 	}

@@ -134,6 +134,13 @@ func TestKilledWriter(t *testing.T) {
 		t.Fatal(err)
 	}
 	h := hold(t, a, "x") // an empty file is no record
+	// Nor is a first text without the head that points to it.
+	if err := os.WriteFile(filepath.Join(dir, "lock-y"), append(make([]byte, 32), `{"name":`...), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	if err := try(a, "y", "a:3"); err != nil {
+		t.Errorf("after the maker of the record was killed: %v", err)
+	}
 	whole, err := os.ReadFile(file)
 	if err != nil {
 		t.Fatal(err)
