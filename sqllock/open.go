@@ -2,6 +2,7 @@ package sqllock
 
 import (
 	"context"
+	"database/sql"
 	"fmt"
 
 	"github.com/pawl-lock/pawl/sqllock/internal/location"
@@ -35,4 +36,10 @@ func Open(ctx context.Context, url string, opts *Options) (*Driver, error) {
 		return nil, err
 	}
 	return d, nil
+}
+
+// OpenDB makes only the pool of [Open], for work beside the locks. It does no I/O.
+func OpenDB(url string) (*sql.DB, error) {
+	db, _, _, err := location.Open(url)
+	return db, err
 }

@@ -9,15 +9,14 @@ import (
 	"io"
 	"net"
 	"net/http"
-	"net/url"
 	"slices"
 	"strconv"
 	"strings"
 	"time"
 
-	"github.com/go-sql-driver/mysql"
-	_ "github.com/jackc/pgx/v5/stdlib" // the driver named "pgx"
 	"github.com/redis/rueidis"
+
+	"github.com/pawl-lock/pawl/sqllock"
 )
 
 // counts is what a store's own counters say. -1: not known.
@@ -323,21 +322,10 @@ func (s *sqlCounter) read(ctx context.Context) (counts, error) {
 }
 
 func openMySQLCounter(ctx context.Context, raw string) (counter, error) {
-	u, err := url.Parse(raw)
-	if err != nil {
-		return nil, errors.New("the URL cannot be read")
-	}
-	cfg := mysql.NewConfig()
-	cfg.User, cfg.Net, cfg.Addr, cfg.InterpolateParams = u.User.Username(), "tcp", u.Host, true
-	cfg.Passwd, _ = u.User.Password()
-	if u.Port() == "" {
-		cfg.Addr = net.JoinHostPort(u.Hostname(), "3306")
-	}
-	connector, err := mysql.NewConnector(cfg)
+	db, err := sqllock.OpenDB(raw)
 	if err != nil {
 		return nil, err
 	}
-	db := sql.OpenDB(connector)
 	db.SetMaxOpenConns(1)
 	return &sqlCounter{db: db, ask: func(ctx context.Context, db *sql.DB) (counts, error) {
 		rows, err := db.QueryContext(ctx,
@@ -366,9 +354,9 @@ func openMySQLCounter(ctx context.Context, raw string) (counter, error) {
 // openPostgresCounter counts statements if the extension pg_stat_statements is there; what else PostgreSQL counts it
 // tells only now and then.
 func openPostgresCounter(ctx context.Context, raw string) (counter, error) {
-	db, err := sql.Open("pgx", raw)
+	db, err := sqllock.OpenDB(raw)
 	if err != nil {
-		return nil, errors.New("the URL cannot be read")
+		return nil, err
 	}
 	db.SetMaxOpenConns(1)
 	const statements = "SELECT coalesce(sum(calls), 0)::bigint FROM pg_stat_statements"

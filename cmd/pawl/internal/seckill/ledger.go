@@ -16,6 +16,7 @@ import (
 
 	"github.com/pawl-lock/pawl/cmd/pawl/internal/backend"
 	"github.com/pawl-lock/pawl/fence"
+	"github.com/pawl-lock/pawl/sqllock"
 )
 
 // place is where a shop has its database.
@@ -61,7 +62,7 @@ func openLedger(p place) (*ledger, error) {
 		if l.dialect = fence.MySQL; backend.Kind(p.Server) == "postgres" {
 			l.dialect = fence.PostgreSQL
 		}
-		if l.write, err = backend.Database(p.Server); err != nil {
+		if l.write, err = sqllock.OpenDB(p.Server); err != nil {
 			return nil, err
 		}
 		l.read = l.write
