@@ -21,7 +21,6 @@ import (
 	"net/http"
 	"os"
 	"os/signal"
-	"path/filepath"
 	"sync"
 	"syscall"
 
@@ -42,15 +41,11 @@ func main() {
 	flag.Parse()
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
-
 	var all sync.WaitGroup
 	for i := range *replicas {
 		all.Go(func() {
 			defer stop() // one that fails ends the others
-			if err := run(ctx, fmt.Sprintf("localhost:%d", *port+i), *url, *dir); !errors.Is(err,
-				http.ErrServerClosed) {
-				log.Print(err)
-			}
+			log.Print(run(ctx, fmt.Sprintf("localhost:%d", *port+i), *url, *dir))
 		})
 	}
 	all.Wait()
@@ -66,7 +61,6 @@ func run(ctx context.Context, addr, url, dir string) error {
 	defer s.locks.Close() // before the database: it waits for the work under the locks
 	s.addr = addr
 	server := &http.Server{Addr: addr, Handler: s.routes()}
-
 	var work sync.WaitGroup
 	defer work.Wait()
 	ctx, stop := context.WithCancel(ctx)
@@ -94,15 +88,11 @@ func open(ctx context.Context, url, dir string) (*shop, error) {
 		}
 		return newShop(ctx, db, pawl.New(store), fence.PostgreSQL)
 	}
-	if err := os.MkdirAll(dir, 0o700); err != nil {
-		return nil, err
-	}
-	store, err := filelock.Open(filepath.Join(dir, "locks"), nil)
+	store, err := filelock.Open(dir, nil) // which makes the folder
 	if err != nil {
 		return nil, err
 	}
-	db, err := sql.Open("sqlite", "file:"+filepath.Join(dir, "shop.db")+
-		"?_txlock=immediate&_pragma=busy_timeout(10000)&_pragma=journal_mode(wal)")
+	db, err := sql.Open("sqlite", "file:"+dir+"/shop.db?_txlock=immediate&_busy_timeout=10000&_journal=wal")
 	if err != nil {
 		return nil, err
 	}
@@ -130,7 +120,7 @@ func reply(w http.ResponseWriter, text string, err error) {
 	switch {
 	case err == nil:
 		fmt.Fprintln(w, text)
-	case errors.Is(err, errSoldOut), errors.Is(err, errNoOrder):
+	case errors.Is(err, errSoldOut), errors.Is(err, sql.ErrNoRows):
 		http.Error(w, err.Error(), http.StatusConflict)
 	default:
 		log.Print(err)

@@ -13,10 +13,7 @@ import (
 	"github.com/pawl-lock/pawl/record"
 )
 
-var (
-	errSoldOut = errors.New("sold out")
-	errNoOrder = errors.New("no such order")
-)
+var errSoldOut = errors.New("sold out")
 
 const schema = `
 CREATE TABLE IF NOT EXISTS stock   (item TEXT PRIMARY KEY, n INTEGER NOT NULL);
@@ -26,8 +23,7 @@ CREATE TABLE IF NOT EXISTS reports (day TEXT PRIMARY KEY, orders INTEGER NOT NUL
 CREATE TABLE IF NOT EXISTS page    (id INTEGER PRIMARY KEY, text TEXT NOT NULL, term BIGINT NOT NULL);
 INSERT INTO stock   VALUES ('phone', 100) ON CONFLICT DO NOTHING;
 INSERT INTO account VALUES (1, 0)         ON CONFLICT DO NOTHING;
-INSERT INTO page    VALUES (1, '', 0)     ON CONFLICT DO NOTHING;
-`
+INSERT INTO page    VALUES (1, '', 0)     ON CONFLICT DO NOTHING;`
 
 // shop is one replica. What it shares with the others is in db and behind locks.
 type shop struct {
@@ -39,9 +35,9 @@ type shop struct {
 }
 
 func newShop(ctx context.Context, db *sql.DB, locks *pawl.Client, dialect fence.Dialect) (*shop, error) {
-	// how long the others wait for the locks of a replica that died
-	locks = locks.With(pawl.Options{TTL: 5 * time.Second})
-	s := &shop{db: db, locks: locks, paid: record.Table{Dialect: dialect}, charge: slowPartner}
+	locks = locks.With(pawl.Options{TTL: 5 * time.Second}) // how long the others wait for a replica that died
+	s := &shop{db: db, locks: locks, paid: record.Table{Dialect: dialect}}
+	s.charge = func(context.Context, string) error { time.Sleep(20 * time.Millisecond); return nil } // a stand-in
 	create, err := s.paid.CreateTable()
 	if err != nil {
 		return nil, err
@@ -56,15 +52,11 @@ func newShop(ctx context.Context, db *sql.DB, locks *pawl.Client, dialect fence.
 func (s *shop) buy(ctx context.Context, buyer string) error {
 	return fence.Do(ctx, s.db, s.locks.Mutex("stock:phone"), func(ctx context.Context, tx *sql.Tx) error {
 		var left, has int
-		err := tx.QueryRowContext(ctx,
-			"SELECT n, (SELECT COUNT(*) FROM orders WHERE buyer = $1) FROM stock WHERE item = 'phone'",
-			buyer).Scan(&left, &has)
-		switch {
-		case err != nil:
+		const look = "SELECT n, (SELECT COUNT(*) FROM orders WHERE buyer = $1) FROM stock WHERE item = 'phone'"
+		err := tx.QueryRowContext(ctx, look, buyer).Scan(&left, &has)
+		if err != nil || has > 0 {
 			return err
-		case has > 0:
-			return nil
-		case left == 0:
+		} else if left == 0 {
 			return errSoldOut
 		}
 		if _, err := tx.ExecContext(ctx, "UPDATE stock SET n = $1 WHERE item = 'phone'", left-1); err != nil {
@@ -75,18 +67,13 @@ func (s *shop) buy(ctx context.Context, buyer string) error {
 	})
 }
 
-// pay charges the buyer and books the money exactly once, also when the request comes twice or a replica dies in the
-// middle.
+// pay books the money exactly once, also when the request comes twice or a replica dies in the middle.
 func (s *shop) pay(ctx context.Context, buyer string) (receipt string, err error) {
-	var ordered int
-	if err := s.db.QueryRowContext(ctx, "SELECT COUNT(*) FROM orders WHERE buyer = $1",
-		buyer).Scan(&ordered); err != nil {
-		return "", err
-	} else if ordered == 0 {
-		return "", errNoOrder
+	err = s.db.QueryRowContext(ctx, "SELECT buyer FROM orders WHERE buyer = $1", buyer).Scan(&buyer)
+	if err != nil {
+		return "", fmt.Errorf("the order of %q: %w", buyer, err)
 	}
-	// The partner allows five calls at a time, from all replicas together. It knows a repeated charge by the buyer's
-	// name.
+	// The partner allows five calls at a time, from all replicas together. It knows a repeated charge by the buyer.
 	err = s.locks.Semaphore("partner", 5).Do(ctx, func(ctx context.Context) error { return s.charge(ctx, buyer) })
 	if err != nil {
 		return "", err
@@ -98,12 +85,6 @@ func (s *shop) pay(ctx context.Context, buyer string) (receipt string, err error
 		})
 }
 
-// slowPartner stands for a call to another company.
-func slowPartner(context.Context, string) error {
-	time.Sleep(20 * time.Millisecond)
-	return nil
-}
-
 // nightly writes the report of each day, at midnight UTC, on one replica.
 func (s *shop) nightly(ctx context.Context) {
 	s.locks.Schedule("report", 24*time.Hour).Run(ctx, func(ctx context.Context) error {
@@ -113,12 +94,15 @@ func (s *shop) nightly(ctx context.Context) {
 	})
 }
 
+// refresh writes the page, unless a newer leader has written it: this one may have been paused.
+const refresh = "UPDATE page SET text = (SELECT n FROM stock) || ' phones left', term = $1 WHERE term <= $1"
+
 // lead keeps the front page fresh, on one replica. When that one dies, another goes on.
 func (s *shop) lead(ctx context.Context) {
 	s.locks.Election("front page").Run(ctx, s.addr, func(ctx context.Context) error {
 		term := pawl.FromContext(ctx, "front page").Token()
 		for {
-			if err := s.refresh(ctx, term); err != nil && ctx.Err() == nil {
+			if _, err := s.db.ExecContext(ctx, refresh, term); err != nil && ctx.Err() == nil {
 				log.Print(err)
 			}
 			select {
@@ -128,17 +112,6 @@ func (s *shop) lead(ctx context.Context) {
 			}
 		}
 	})
-}
-
-// refresh writes the page, unless a newer leader has written it: this one may have been paused.
-func (s *shop) refresh(ctx context.Context, term int64) error {
-	var left int
-	if err := s.db.QueryRowContext(ctx, "SELECT n FROM stock WHERE item = 'phone'").Scan(&left); err != nil {
-		return err
-	}
-	_, err := s.db.ExecContext(ctx, "UPDATE page SET text = $1, term = $2 WHERE term <= $2",
-		fmt.Sprintf("%d phones left", left), term)
-	return err
 }
 
 func (s *shop) frontPage(ctx context.Context) (text string, err error) {

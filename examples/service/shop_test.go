@@ -78,12 +78,13 @@ func TestPaidOnce(t *testing.T) {
 	replicas(t, func(t *testing.T, _ *memlock.Driver, shops []*shop) {
 		var calls, most atomic.Int32
 		for _, s := range shops {
+			partner := s.charge
 			s.charge = func(ctx context.Context, buyer string) error {
 				if n := calls.Add(1); n > most.Load() {
 					most.Store(n)
 				}
 				defer calls.Add(-1)
-				return slowPartner(ctx, buyer)
+				return partner(ctx, buyer)
 			}
 		}
 		var all sync.WaitGroup
@@ -106,7 +107,7 @@ func TestPaidOnce(t *testing.T) {
 		if most.Load() != 5 {
 			t.Errorf("%d calls to the partner at a time, want 5", most.Load())
 		}
-		if _, err := shops[0].pay(t.Context(), "nobody"); !errors.Is(err, errNoOrder) {
+		if _, err := shops[0].pay(t.Context(), "nobody"); !errors.Is(err, sql.ErrNoRows) {
 			t.Errorf("to pay without an order returned %v", err)
 		}
 	})
@@ -152,7 +153,7 @@ func TestLeader(t *testing.T) {
 		if err := shops[0].buy(t.Context(), "ann"); err != nil {
 			t.Fatal(err)
 		}
-		if err := shops[0].refresh(t.Context(), int64(old)); err != nil {
+		if _, err := shops[0].db.Exec(refresh, old); err != nil {
 			t.Fatal(err)
 		}
 		if page, err := shops[0].frontPage(t.Context()); err != nil || page != "100 phones left" {
