@@ -63,9 +63,7 @@ func New(client *clientv3.Client, opts *Options) *Driver {
 	d := &Driver{client: client, beats: make(chan beatStream, 4),
 		places: map[string]*place{}, spare: map[int64][]*lease{}}
 	d.life = task.NewLife(clientv3.WithRequireLeader(context.Background()))
-	if opts != nil {
-		d.opts = *opts
-	}
+	d.opts = *cmp.Or(opts, &Options{})
 	switch {
 	case client == nil || client.ActiveConnection() == nil:
 		d.life.Bad = invalid("the client is nil or was not made by clientv3.New")

@@ -1,6 +1,7 @@
 package etcdlock
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"iter"
@@ -15,6 +16,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/task"
 )
 
 // heldBy shows a contender. What has no ID of pawl's (another client, a name that stays taken after its hold) gets one
@@ -117,38 +119,24 @@ const (
 // List yields the names in use. It reads every key that begins with the prefix, locks or not, page by page, and is no
 // snapshot. A key of another client counts only if it is named after its own lease, as a lock's is.
 func (d *Driver) List(ctx context.Context, prefix string) iter.Seq2[driver.Record, error] {
-	return func(yield func(driver.Record, error) bool) {
-		fail := func(err error) { yield(driver.Record{}, err) }
-		if err := d.life.Ready(ctx); err != nil {
-			fail(err)
-			return
-		}
-		all := map[string][]*mvccpb.KeyValue{}
-		from, end := d.opts.Prefix+prefix, clientv3.GetPrefixRangeEnd(d.opts.Prefix+prefix)
-		if from == "" {
-			from, end = "\x00", "\x00"
-		}
-		for from != "" {
-			next, err := d.page(ctx, from, end, all)
-			if err != nil {
-				fail(err)
-				return
-			}
-			from = next
+	var all map[string][]*mvccpb.KeyValue
+	return task.List(func() (names []string, err error) {
+		all = map[string][]*mvccpb.KeyValue{}
+		from, end := cmp.Or(d.base(prefix), "\x00"), clientv3.GetPrefixRangeEnd(d.base(prefix))
+		for err = d.life.Ready(ctx); err == nil && from != ""; {
+			from, err = d.page(ctx, from, end, all)
 		}
 		for _, base := range slices.Sorted(maps.Keys(all)) {
-			name, ok := strings.CutPrefix(base, d.opts.Prefix)
-			if !ok || name == "" || !strings.HasPrefix(name, prefix) {
-				continue
-			}
-			ctx, stop := d.bound(ctx, inspectLimit)
-			r, err := d.record(ctx, name, newQueue(contenders(base, all[base])))
-			stop()
-			if !yield(r, err) || err != nil {
-				return
+			if name, ok := strings.CutPrefix(base, d.opts.Prefix); ok && name != "" && strings.HasPrefix(name, prefix) {
+				names = append(names, name)
 			}
 		}
-	}
+		return names, err
+	}, func(name string) (driver.Record, error) {
+		ctx, stop := d.bound(ctx, inspectLimit)
+		defer stop()
+		return d.record(ctx, name, newQueue(contenders(d.base(name), all[d.base(name)])))
+	})
 }
 
 // page reads some keys, and returns where to go on.

@@ -166,15 +166,8 @@ func isLease(s string) bool {
 
 // goodID reports whether an ID can be part of a key.
 func goodID(id string) bool {
-	if len(id) < 1 || len(id) > 256 {
-		return false
-	}
-	for _, b := range []byte(id) {
-		if b <= ' ' || b >= 0x7f || b == '/' {
-			return false
-		}
-	}
-	return true
+	odd := func(c rune) bool { return c <= ' ' || c >= 0x7f || c == '/' }
+	return id != "" && len(id) <= 256 && !strings.ContainsFunc(id, odd)
 }
 
 // family is what the name is in use as; 0: a foreign key does not tell a mutex from an election.

@@ -1,6 +1,7 @@
 package etcdlock
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"strings"
@@ -48,10 +49,7 @@ func Open(ctx context.Context, rawURL string, opts *Options) (*Driver, error) {
 		end()
 		return nil, fmt.Errorf("etcd at %s: %w", where, openError(ctx, err))
 	}
-	o := Options{}
-	if opts != nil {
-		o = *opts
-	}
+	o := *cmp.Or(opts, &Options{})
 	o.Prefix = prefix + o.Prefix
 	d := New(client, &o)
 	d.own = true

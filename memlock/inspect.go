@@ -10,42 +10,35 @@ import (
 
 	"github.com/pawl-lock/pawl/driver"
 	"github.com/pawl-lock/pawl/internal/state"
+	"github.com/pawl-lock/pawl/internal/task"
 )
 
 // Inspect shows the holds of a name in the order of their tokens. A hold that was released and keeps its name taken is
 // shown too; nobody can release it.
-func (d *Driver) Inspect(ctx context.Context, name string) (out driver.Record, err error) {
-	err = d.on(ctx, "Inspect", name, func(now state.Step, r *state.Record) error {
-		out = d.s.show(now.Moment, r)
-		return nil
-	})
-	return out, err
+func (d *Driver) Inspect(ctx context.Context, name string) (driver.Record, error) {
+	if err := d.begin(ctx, "Inspect"); err != nil {
+		return driver.Record{}, err
+	}
+	return d.s.inspect(name)
 }
 
 // List yields the names in use, sorted.
 func (d *Driver) List(ctx context.Context, prefix string) iter.Seq2[driver.Record, error] {
-	return func(yield func(driver.Record, error) bool) {
-		if err := d.begin(ctx, "List"); err != nil {
-			yield(driver.Record{}, err)
-			return
-		}
+	return task.List(func() ([]string, error) {
+		err := d.begin(ctx, "List")
 		d.s.mu.Lock()
-		names := slices.Sorted(maps.Keys(d.s.names))
-		d.s.mu.Unlock()
-		for _, name := range names {
-			if !strings.HasPrefix(name, prefix) {
-				continue
-			}
-			var out driver.Record
-			d.s.step("", name, func(now state.Step, r *state.Record) error {
-				out = d.s.show(now.Moment, r)
-				return nil
-			})
-			if !yield(out, nil) {
-				return
-			}
-		}
-	}
+		defer d.s.mu.Unlock()
+		other := func(name string) bool { return !strings.HasPrefix(name, prefix) }
+		return slices.DeleteFunc(slices.Sorted(maps.Keys(d.s.names)), other), err
+	}, d.s.inspect)
+}
+
+func (s *store) inspect(name string) (out driver.Record, err error) {
+	err = s.step("", name, func(now state.Step, r *state.Record) error {
+		out = s.show(now.Moment, r)
+		return nil
+	})
+	return out, err
 }
 
 func (s *store) show(m state.Moment, r *state.Record) driver.Record {

@@ -90,9 +90,7 @@ var (
 // work is told by every later call, as ErrInvalid, and by Check.
 func New(members []driver.Driver, opts *Options) *Driver {
 	d := &Driver{majority: len(members)/2 + 1, claims: map[string]*claim{}}
-	if opts != nil {
-		d.opts = *opts
-	}
+	d.opts = *cmp.Or(opts, &Options{})
 	d.opts.MaxTTL = cmp.Or(d.opts.MaxTTL, DefaultMaxTTL)
 	d.base, d.cut = context.WithCancel(context.Background())
 	d.life = task.NewLife(d.base)

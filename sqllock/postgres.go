@@ -115,10 +115,7 @@ func (d *Driver) findPooler(ctx context.Context) error {
 }
 
 func asJSON(v any) string {
-	text, err := json.Marshal(v)
-	if err != nil { // strings and numbers always can be marshalled
-		panic(err)
-	}
+	text, _ := json.Marshal(v) // strings, numbers and bytes always can be marshalled
 	return string(text)
 }
 

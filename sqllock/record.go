@@ -21,12 +21,8 @@ func (r *record) key() []byte { return keyOf(r.Name) }
 
 // text is the contents as JSON that is ASCII, so that no character set of a database matters.
 func (r *record) text() string {
-	raw, err := json.Marshal(r.Contents)
-	if err != nil { // strings, numbers and bytes always can be marshalled
-		panic(err)
-	}
 	var out strings.Builder
-	for _, r := range string(raw) {
+	for _, r := range asJSON(r.Contents) {
 		switch {
 		case r < utf8.RuneSelf:
 			out.WriteByte(byte(r))

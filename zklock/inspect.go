@@ -15,6 +15,7 @@ import (
 	"github.com/go-zookeeper/zk"
 
 	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/task"
 )
 
 const inspectLimit = 30 * time.Second
@@ -62,7 +63,7 @@ func (d *Driver) record(ctx context.Context, name string) (driver.Record, error)
 	if err != nil {
 		return out, err
 	}
-	return out, d.each(ctx, dir, holders, func(n node, c content) {
+	err = d.each(ctx, dir, holders, func(n node, c content) {
 		h := d.heldBy(name, v.born, n, c)
 		at := slices.IndexFunc(out.Holds, func(x driver.HeldBy) bool { return x.ID == h.ID })
 		if at >= 0 && n.kind == driver.Permits {
@@ -71,6 +72,7 @@ func (d *Driver) record(ctx context.Context, name string) (driver.Record, error)
 			out.Holds = append(out.Holds, h)
 		}
 	})
+	return out, err
 }
 
 // each reads nodes of a directory, and calls f in their order for those that are still there.
@@ -99,23 +101,12 @@ func (d *Driver) heldBy(name string, born int64, n node, c content) driver.HeldB
 
 // List reads the children of the root. It yields those that are pawl's spelling of a name.
 func (d *Driver) List(ctx context.Context, prefix string) iter.Seq2[driver.Record, error] {
-	return func(yield func(driver.Record, error) bool) {
-		names, err := d.names(ctx, prefix)
-		for some := range slices.Chunk(names, atOnce) {
-			var records []driver.Record
-			if records, err = d.records(ctx, some); err != nil {
-				break
-			}
-			for _, r := range records {
-				if len(r.Holds)+r.Waiters > 0 && !yield(r, nil) {
-					return
-				}
-			}
-		}
-		if err != nil {
-			yield(driver.Record{}, err)
-		}
-	}
+	names := func() ([]string, error) { return d.names(ctx, prefix) }
+	return task.List(names, func(name string) (driver.Record, error) {
+		ctx, cancel := d.life.Bound(ctx, inspectLimit)
+		defer cancel()
+		return d.record(ctx, name)
+	})
 }
 
 func (d *Driver) names(ctx context.Context, prefix string) ([]string, error) {
@@ -138,12 +129,6 @@ func (d *Driver) names(ctx context.Context, prefix string) ([]string, error) {
 	return names, nil
 }
 
-func (d *Driver) records(ctx context.Context, names []string) ([]driver.Record, error) {
-	ctx, cancel := d.life.Bound(ctx, inspectLimit)
-	defer cancel()
-	return several(names, func(name string) (driver.Record, error) { return d.record(ctx, name) })
-}
-
 // card is the data of a pawl node: who holds or waits, for people. No client of the family reads the data of a lock
 // node.
 type card struct {
@@ -163,13 +148,7 @@ func dataOf(r *driver.Request) []byte {
 	return data
 }
 
-func clip(s string) string {
-	const most = 2048
-	if len(s) <= most {
-		return s
-	}
-	return strings.ToValidUTF8(s[:most], "")
-}
+func clip(s string) string { return strings.ToValidUTF8(s[:min(len(s), 2048)], "") }
 
 // whoOf reads the data of a lock node. Another client's is its label, if it is a line of text: for Curator the host's
 // address, for kazoo the identifier.

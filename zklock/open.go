@@ -79,9 +79,7 @@ func (d *Driver) begin(ctx context.Context, user string) error {
 // configure makes a driver of what a URL and opts say, and returns the credentials. Its errors do not repeat the URL.
 func configure(rawURL string, opts *Options) (d *Driver, user string, err error) {
 	d = &Driver{}
-	if opts != nil {
-		d.opts = *opts
-	}
+	d.opts = *cmp.Or(opts, &Options{})
 	o := &d.opts
 	u, err := storeurl.Parse(rawURL)
 	if err != nil {

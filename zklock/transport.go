@@ -82,20 +82,10 @@ func (t *transport) dial(_, addr string, timeout time.Duration) (net.Conn, error
 func (t *transport) connect(addr string, timeout time.Duration) (net.Conn, error) {
 	ctx, cancel := context.WithTimeout(t.life, timeout)
 	defer cancel()
-	conn, err := (&net.Dialer{}).DialContext(ctx, "tcp", addr)
-	if err != nil || t.tls == nil {
-		return conn, err
+	if t.tls != nil {
+		return (&tls.Dialer{Config: t.tls}).DialContext(ctx, "tcp", addr)
 	}
-	config := t.tls.Clone()
-	if config.ServerName == "" {
-		config.ServerName, _, _ = net.SplitHostPort(addr)
-	}
-	secure := tls.Client(conn, config)
-	if err := secure.HandshakeContext(ctx); err != nil {
-		conn.Close()
-		return nil, err
-	}
-	return secure, nil
+	return (&net.Dialer{}).DialContext(ctx, "tcp", addr)
 }
 
 func (t *transport) sessionTimeout() time.Duration { return time.Duration(t.timeout.Load()) }

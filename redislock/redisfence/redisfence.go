@@ -21,10 +21,12 @@
 package redisfence
 
 import (
+	"cmp"
 	"context"
 	_ "embed"
 	"errors"
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -56,21 +58,12 @@ var _ fence.Guard = (*Guard)(nil)
 // New makes a guard on the caller's client, which stays the caller's. It does no I/O; wrong options are told by the
 // first claim.
 func New(client rueidis.Client, opts *Options) *Guard {
-	g := &Guard{client: client, prefix: "pawl_fence:", keep: "0"}
+	o := cmp.Or(opts, &Options{})
+	g := &Guard{client: client, prefix: cmp.Or(o.Prefix, "pawl_fence:"), keep: fmt.Sprint(o.Keep.Milliseconds())}
 	if client == nil {
 		g.bad = errors.New("redisfence: no client")
-	}
-	if opts == nil {
-		return g
-	}
-	if opts.Prefix != "" {
-		g.prefix = opts.Prefix
-	}
-	if opts.Keep != 0 {
-		if opts.Keep < time.Second {
-			g.bad = fmt.Errorf("redisfence: Options.Keep of %v: it takes at least a second, or 0 for ever", opts.Keep)
-		}
-		g.keep = strconv.FormatInt(opts.Keep.Milliseconds(), 10)
+	} else if o.Keep != 0 && o.Keep < time.Second {
+		g.bad = fmt.Errorf("redisfence: Options.Keep of %v: it takes at least a second, or 0 for ever", o.Keep)
 	}
 	return g
 }
@@ -78,7 +71,7 @@ func New(client rueidis.Client, opts *Options) *Guard {
 //go:embed claim.lua
 var claimLua string
 
-var claimOnly = rueidis.NewLuaScriptRetryable(claimLua + "return 1\n") // a claim may be repeated
+var claimOnly = &Script{lua: rueidis.NewLuaScriptRetryable(claimLua + "return 1\n")} // a claim may be repeated
 
 // Claim raises the mark of resource to the lease's token. It blocks until Redis has answered, or ctx ends.
 //
@@ -121,29 +114,23 @@ func NewScript(body string) *Script {
 // one that is not of package fence the script may have run, as with any command.
 func (s *Script) Exec(ctx context.Context, g *Guard, resource string, l fence.Lease, keys,
 	args []string) rueidis.RedisResult {
-	if s.bad != nil {
-		return rueidis.NewErrorResult(s.bad)
-	}
-	return g.run(ctx, s.lua, resource, l, "", keys, args)
+	return g.run(ctx, s, resource, l, "", keys, args)
 }
 
 // ExecShared is Exec with a shared claim, for a body that only reads.
 func (s *Script) ExecShared(ctx context.Context, g *Guard, resource string, l fence.Lease, keys,
 	args []string) rueidis.RedisResult {
-	if s.bad != nil {
-		return rueidis.NewErrorResult(s.bad)
-	}
-	return g.run(ctx, s.lua, resource, l, "shared", keys, args)
+	return g.run(ctx, s, resource, l, "shared", keys, args)
 }
 
 // maxResource bounds a resource's name, in bytes, as fence.Table does.
 const maxResource = 1024
 
-func (g *Guard) run(ctx context.Context, lua *rueidis.Lua, resource string, l fence.Lease, how string, keys,
+func (g *Guard) run(ctx context.Context, s *Script, resource string, l fence.Lease, how string, keys,
 	args []string) rueidis.RedisResult {
 	fail := func(err error) rueidis.RedisResult { return rueidis.NewErrorResult(fence.Refused(l, err)) }
-	if g.bad != nil {
-		return fail(g.bad)
+	if err := cmp.Or(s.bad, g.bad); err != nil {
+		return fail(err)
 	}
 	if resource == "" || len(resource) > maxResource {
 		return fail(fmt.Errorf("redisfence: resource name %.40q: it takes 1 to %d bytes", resource, maxResource))
@@ -159,10 +146,8 @@ func (g *Guard) run(ctx context.Context, lua *rueidis.Lua, resource string, l fe
 				"cluster: give them the same {tag}", k, resource))
 		}
 	}
-	allKeys := append(append(make([]string, 0, len(keys)+1), keys...), mark)
-	allArgs := append(append(make([]string, 0, len(args)+4), args...), strconv.FormatInt(p.Token, 10), p.Hold, how,
-		g.keep)
-	r := lua.Exec(ctx, g.client, allKeys, allArgs)
+	claim := []string{strconv.FormatInt(p.Token, 10), p.Hold, how, g.keep}
+	r := s.lua.Exec(ctx, g.client, append(slices.Clip(keys), mark), slices.Concat(args, claim))
 	if e, ok := errors.AsType[*rueidis.RedisError](r.Error()); ok {
 		if _, seen, found := strings.Cut(e.Error(), "PAWLSTALE "); found {
 			n, _ := strconv.ParseInt(seen, 10, 64)

@@ -6,34 +6,17 @@ import (
 	"iter"
 	"slices"
 	"strings"
-	"sync"
 
 	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/task"
 )
 
 // List is driver.Inspector's. It scans all nodes for keys with these prefixes, and inspects some names at once. nameOf
 // returns the lock that a key may be, or "".
 func (s *Server) List(ctx context.Context, d driver.Inspector, nameOf func(key string) string,
 	prefixes ...string) iter.Seq2[driver.Record, error] {
-	return func(yield func(driver.Record, error) bool) {
-		names, err := s.scan(ctx, nameOf, prefixes)
-		if err != nil {
-			yield(driver.Record{}, err)
-		}
-		for some := range slices.Chunk(names, abreast) {
-			records, errs := make([]driver.Record, len(some)), make([]error, len(some))
-			var wg sync.WaitGroup
-			for i, name := range some {
-				wg.Go(func() { records[i], errs[i] = d.Inspect(ctx, name) })
-			}
-			wg.Wait()
-			for i, r := range records {
-				if (errs[i] != nil || len(r.Holds) > 0) && !yield(r, errs[i]) || errs[i] != nil {
-					return
-				}
-			}
-		}
-	}
+	return task.List(func() ([]string, error) { return s.scan(ctx, nameOf, prefixes) },
+		func(name string) (driver.Record, error) { return d.Inspect(ctx, name) })
 }
 
 func (s *Server) scan(ctx context.Context, nameOf func(string) string, prefixes []string) (names []string, err error) {
