@@ -233,10 +233,10 @@ func (d *Driver) stored(name string) string { return d.lay.prefix + name }
 // Enter makes a place without any I/O.
 func (d *Driver) Enter(ctx context.Context, r driver.Request) (driver.Place, error) {
 	switch err := cmp.Or(d.life.Ready(ctx), r.Check()); {
-	case err != nil:
-		return nil, err
 	case r.Kind != driver.Exclusive:
 		return nil, fmt.Errorf("tables: this table carries mutexes only, no kind %q: %w", r.Kind, errors.ErrUnsupported)
+	case err != nil:
+		return nil, err
 	case !isID(r.ID):
 		return nil, invalid(`a hold's ID is "<uuid>:<number>", not %q`, r.ID)
 	}
