@@ -1,21 +1,33 @@
-# The commands that matter: `make quick` needs no server and takes seconds; `make test` installs what the tests need and runs them
-# all with the race detector; `make check` is what CI runs.
+# The commands that matter: `make quick` needs no server and takes seconds; `make test` installs what the tests need and
+# runs them all; `make check` is what CI runs.
 
 MODULES   := . admin cronlock redislock redislock/goredis sqllock sqllock/tables etcdlock zklock otel cmd/pawl examples test
 FUZZTIME  ?= 10000x
-# Without vet, which is a target of its own: for these flags it would analyse every dependency once more.
-TESTFLAGS ?= -race -vet=off -timeout 25m
+# Four packages at a time, since most tests wait more than they work.
+TESTFLAGS ?= -p 4
+# What `make race` runs: all code with goroutines, over one server of each kind.
+RACED     := . ./driver/... ./internal/... ./memlock ./filelock ./redlock ./fence/... ./cronlock/... ./admin ./otel \
+	./redislock ./redislock/goredis ./redislock/plaintest ./sqllock/servertest ./sqllock/tables/plaintest ./etcdlock \
+	./etcdlock/tests/faults ./zklock ./cmd/pawl ./test/model
 
-.PHONY: quick dist test check deps tools fmt vet staticcheck tidy fuzz torture torture-short bench bench-peers bench-counts bench-growth interop-shedlock
+.PHONY: quick dist test test-install race check deps tools fmt vet staticcheck tidy fuzz torture torture-short bench bench-peers bench-counts bench-growth interop-shedlock
 
 # What needs no server: the core and the suites over memory. For while you write.
 quick:
 	go test . ./driver/... ./memlock ./fence/... ./record ./internal/... ./test/model
 
 test: deps tools
-	GOTESTSUM=bin/gotestsum scripts/test.sh $(TESTFLAGS)
+	GOTESTSUM=bin/gotestsum scripts/test.sh "$$(go list work | grep -v /test/install | xargs)" $(TESTFLAGS)
 
-check: fmt vet staticcheck tidy test torture-short bench-counts fuzz
+# Releases the working tree into a repository of its own, and installs each module from there as a stranger does.
+test-install:
+	go test -count=1 -timeout 25m ./test/install
+
+# The race detector makes tests three times as slow. For all of them: make test TESTFLAGS=-race.
+race: deps tools
+	GOTESTSUM=bin/gotestsum scripts/test.sh '$(RACED)' -race
+
+check: fmt vet staticcheck tidy test race test-install torture-short bench-counts fuzz
 
 # For people without Go: binaries, Debian packages, checksums. VERSION=vX.Y.Z names a tag of scripts/release; without it, the last commit.
 dist:
