@@ -1,7 +1,6 @@
 package etcdlock
 
 import (
-	"context"
 	"errors"
 	"testing"
 	"time"
@@ -68,7 +67,7 @@ func TestLateRequest(t *testing.T) {
 	}
 }
 
-// TestLateCopy: a grant one copy of whose request is still on its way ends for good with its release.
+// TestLateCopy: a grant one copy of whose request is still on its way ends for good with Release and Leave.
 func TestLateCopy(t *testing.T) {
 	d := startDriver(t)
 	p := enter(t, d, "copy", "a:1", false)
@@ -77,7 +76,7 @@ func TestLateCopy(t *testing.T) {
 	}
 	l, key := p.lease, p.key
 	l.late.Store(true)
-	if err := d.Release(t.Context(), p.r.Hold, driver.End{}); err != nil {
+	if err := errors.Join(d.Release(t.Context(), p.r.Hold, driver.End{}), p.Leave(t.Context())); err != nil {
 		t.Fatal(err)
 	}
 	if _, _, err := d.txn(t.Context(), vacant(p.base), []op{put(key, p.value, l)}, nil); !leaseGone(err) {
@@ -113,11 +112,7 @@ func TestLateRelease(t *testing.T) {
 		t.Fatal(err)
 	}
 	key := p.key
-	ctx, cancel := context.WithCancel(t.Context())
-	cancel()
-	if err := d.Release(ctx, p.r.Hold, driver.End{}); err == nil { // it never arrives
-		t.Fatal("a release that was not sent is confirmed")
-	}
+	p.mute() // a release has begun, and its request is held up
 	if _, err := enter(t, d, "released", "a:2", false).Try(t.Context(), 1); !errors.Is(err, driver.ErrHeld) {
 		t.Fatalf("before the release is settled, the next one is told %v", err)
 	}

@@ -20,8 +20,7 @@ import (
 // the name to another.
 func goneBefore(t *testing.T, pgid int, frozen time.Time, ttl time.Duration) {
 	t.Helper()
-	testkit.Eventually(t, "the whole command is gone", func() bool { return group(pgid) == 0 })
-	after := time.Since(frozen)
+	after := lastAlive(t, pgid, frozen).Sub(frozen) // and not when a busy test saw that it was gone
 	t.Logf("gone %v after the store froze; the trust deadline is at most %v, the ttl %v", after, ttl-ttl/10, ttl)
 	if after > ttl {
 		t.Errorf("gone %v after the store froze, ttl %v", after, ttl)

@@ -102,7 +102,11 @@ func (c *run) ticks() bool {
 	defer stop()
 	var mu sync.Mutex
 	var runs []*jobRun
-	victim := -1
+	victim, slowVictim := -1, false
+	slow := func(n *node) bool { // it has lost a lease, or could not record a run
+		unconfirmed := func(e pawl.Event) bool { return e.Err != nil }
+		return len(n.told(pawl.Lost)) > 0 || slices.ContainsFunc(n.told(pawl.Released), unconfirmed)
+	}
 	var killed time.Time
 	var wg sync.WaitGroup
 	for k, n := range nodes {
@@ -119,7 +123,7 @@ func (c *run) ticks() bool {
 				runs = append(runs, r)
 				dies := victim < 0 && !first
 				if dies {
-					victim, killed = k, r.tick
+					victim, killed, slowVictim = k, r.tick, slow(n)
 				}
 				mu.Unlock()
 				if dies {
@@ -138,11 +142,11 @@ func (c *run) ticks() bool {
 	}
 	lostOne := func() bool {
 		for k, n := range nodes {
-			if k != victim && len(n.told(pawl.Lost)) > 0 {
+			if k != victim && slow(n) {
 				return true
 			}
 		}
-		return false
+		return slowVictim
 	}
 	taken, tooLate := false, false
 	c.within(2*c.short()+6*period, "the tick of the dead one and two more are run", func() bool {

@@ -133,8 +133,9 @@ func Run(t *testing.T, h Harness) {
 	var wg sync.WaitGroup
 	seats := make(chan struct{}, h.Together)
 	for _, l := range slow {
+		seats <- struct{}{}
+		time.Sleep(20 * time.Millisecond) // if all connect at once, a busy machine takes longer than their short TTL
 		wg.Go(func() {
-			seats <- struct{}{}
 			defer func() { <-seats }()
 			l.run(t, h)
 		})

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/pawl-lock/pawl"
+	"github.com/pawl-lock/pawl/internal/task"
 )
 
 // However many look at a Board, a store is asked once a second, for some names that are known. All its names are listed
@@ -84,24 +85,12 @@ type State struct {
 	Err    error     // since then
 }
 
-// pause waits, and reports whether to go on.
-func pause(ctx context.Context, d time.Duration) bool {
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-ctx.Done():
-		return false
-	case <-t.C:
-		return true
-	}
-}
-
 // lookOn looks at what is known.
 func (s *Store) lookOn(ctx context.Context) {
 	for {
 		began := time.Now()
 		s.look(ctx, s.choose(began))
-		if !pause(ctx, max(every-time.Since(began), every/2)) {
+		if !task.Sleep(ctx, max(every-time.Since(began), every/2)) {
 			return
 		}
 	}
@@ -180,7 +169,7 @@ func (s *Store) listOn(ctx context.Context) {
 		if err != nil {
 			rest = patience
 		}
-		if !pause(ctx, rest) {
+		if !task.Sleep(ctx, rest) {
 			return
 		}
 	}

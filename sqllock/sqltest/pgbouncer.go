@@ -43,7 +43,7 @@ postgres = host=127.0.0.1 port=%s dbname=postgres
 listen_addr = 127.0.0.1
 listen_port = %s
 unix_socket_dir = %s
-auth_type = scram-sha-256
+auth_type = md5
 auth_file = %s
 pool_mode = transaction
 server_round_robin = 1

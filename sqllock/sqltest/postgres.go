@@ -27,7 +27,8 @@ func StartPostgres(t testing.TB, args ...string) *Server {
 var postgres = kind{
 	name: "postgres",
 	install: func(s *Server) (*exec.Cmd, error) {
-		cmd, err := postgresCommand("initdb", "--no-sync", "--auth=scram-sha-256", "--username=pawl", "--encoding=UTF8",
+		// Not SCRAM, which is slow on purpose: the tests make thousands of connections.
+		cmd, err := postgresCommand("initdb", "--no-sync", "--auth=md5", "--username=pawl", "--encoding=UTF8",
 			"--pwfile="+filepath.Join(s.Dir, "password"), "--pgdata="+filepath.Join(s.Dir, "data"))
 		if err != nil {
 			return nil, err
