@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/go-zookeeper/zk"
@@ -56,6 +57,7 @@ type Driver struct {
 
 	watches watches
 	holds   holds
+	leaving atomic.Int32 // places that were given up, and may still be in the store
 
 	mu     sync.Mutex
 	dirs   map[string]bool // see firstUse

@@ -673,3 +673,27 @@ func TestNodesDeletedByHand(t *testing.T) {
 	}
 	within(t, patience, "no child is left", func() bool { return len(kids(t, conn, "/locks/"+name)) == 0 })
 }
+
+// Callers who give up faster than the server answers do not pile up requests without end.
+func TestImpatientCallersDoNotPileUp(t *testing.T) {
+	t.Parallel()
+	proxy := testkit.StartProxy(t, server.Addr)
+	locks := pawl.New(open(t, "zookeeper://"+proxy.Addr+"/locks", &zklock.Options{SessionTimeout: time.Minute}))
+	defer locks.Close()
+	m := locks.FairMutex("impatient")
+	l, err := m.Lock(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer l.Unlock()
+	proxy.Block(testkit.Down, true)
+	defer proxy.Block(testkit.Down, false)
+	for range 300 {
+		ctx, stop := context.WithTimeout(t.Context(), 3*time.Millisecond)
+		m.Lock(ctx)
+		stop()
+	}
+	if n := len(kids(t, connect(t, server.Addr, time.Minute), "/locks/impatient")); n > 150 {
+		t.Errorf("%d of 300 who gave up are in line", n)
+	}
+}

@@ -45,6 +45,12 @@ func (p *place) Try(ctx context.Context, span int) (driver.Grant, error) {
 	if g, ok := p.d.holds.granted(p.r.Hold); ok { // this very request came twice
 		return g, nil
 	}
+	// Callers who give up faster than the ensemble answers would fill the line, and each listing would take longer.
+	for p.nothing() && p.d.leaving.Load() >= atOnce {
+		if !task.Sleep(ctx, task.Jitter(10*time.Millisecond)) {
+			return driver.Grant{}, fmt.Errorf("%w: %w", driver.ErrNotDone, context.Cause(ctx))
+		}
+	}
 	try := p.try
 	if p.permits != nil {
 		try = p.permits.try
@@ -293,6 +299,8 @@ func (p *place) Leave(ctx context.Context) error {
 		p.leaving = true
 		p.unwatch()
 		p.d.tasks.Go(func() {
+			p.d.leaving.Add(1)
+			defer p.d.leaving.Add(-1)
 			for p.undo() != nil {
 				if !task.Sleep(p.d.transport.life, retryAfter) {
 					return

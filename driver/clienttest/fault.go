@@ -201,6 +201,7 @@ var faultCases = []Case{
 			c.within(0, "the waiter is in line", func() bool { return b.waiting() > 0 })
 			const many = 1000
 			b.fail(many, deadConnection)
+			c.pause() // a request that is under way would get the lock
 			c.free(l)
 			c.within(0, "the waiter asks in vain", func() bool { return b.faultsLeft() <= many-5 })
 			stop()

@@ -145,7 +145,7 @@ var waitingCases = []Case{
 			var wg sync.WaitGroup
 			for k := range 20 {
 				wg.Go(func() {
-					for ctx.Err() == nil {
+					for n := 0; n < 100 && ctx.Err() == nil; n++ { // so that a busy machine comes to an end, too
 						brief, stop := context.WithTimeout(ctx, time.Duration(10+k)*time.Millisecond)
 						l, err := c.lock(b, c.name).Lock(brief)
 						stop()
