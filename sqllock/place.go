@@ -127,6 +127,8 @@ func (p *place) Try(ctx context.Context, span int) (driver.Grant, error) {
 		p.stored, p.unsure = true, true
 	case !refused || !p.r.Wait:
 		p.d.waker.forget(p.notifier) // until the next Try
+	case o.outrun && found.lined && !p.lined: // it steps back, or a crowd that lines up keeps the holder from releasing
+		p.notifier.soon(lookSoon + 8*p.d.known.trip())
 	case !found.lined:
 		p.held = held
 		p.notifier.soon(lookSoon)
