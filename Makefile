@@ -5,6 +5,8 @@ MODULES   := . admin cronlock redislock redislock/goredis sqllock sqllock/tables
 FUZZTIME  ?= 10000x
 # Four packages at a time, since most tests wait more than they work.
 TESTFLAGS ?= -p 4
+# In the order of their names, so that those of one store, which start many servers, do not run side by side.
+TESTED     = $(shell go list -f '{{.Name}} {{.ImportPath}}' work | grep -v /test/install | sort | cut -d' ' -f2)
 # What `make race` runs: all code with goroutines, over one server of each kind.
 RACED     := . ./driver/... ./internal/... ./memlock ./filelock ./redlock ./fence/... ./cronlock/... ./admin ./otel \
 	./redislock ./redislock/goredis ./redislock/plaintest ./sqllock/servertest ./sqllock/tables/plaintest ./etcdlock \
@@ -17,7 +19,7 @@ quick:
 	go test . ./driver/... ./memlock ./fence/... ./record ./internal/... ./test/model
 
 test: deps tools
-	GOTESTSUM=bin/gotestsum scripts/test.sh "$$(go list work | grep -v /test/install | xargs)" $(TESTFLAGS)
+	GOTESTSUM=bin/gotestsum scripts/test.sh '$(TESTED)' $(TESTFLAGS)
 
 # Releases the working tree into a repository of its own, and installs each module from there as a stranger does.
 test-install:
