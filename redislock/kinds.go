@@ -99,7 +99,7 @@ func held(h *driver.Hold) int { return max(h.Permits, 1) }
 func alone(n name, _ string) []string { return n.keys() }
 
 // ownForms are those of pawl's own layout.
-var ownForms = map[driver.Kind]*form{
+var ownForms = [1 << 8]*form{
 	driver.Exclusive: mutex("", alone),
 	driver.Fair:      ordered(mutex("", alone)),
 	driver.Leader:    ordered(mutex("leader", alone)),
@@ -112,7 +112,7 @@ var ownForms = map[driver.Kind]*form{
 }
 
 // javaForms are those of Redisson's layout. Elections and onces are as in pawl's own.
-var javaForms = map[driver.Kind]*form{
+var javaForms = [1 << 8]*form{
 	driver.Exclusive: mutex("", java),
 	driver.Fair: {
 		take: fair, end: unlock, keys: java, word: "hash", renewed: []int{0},

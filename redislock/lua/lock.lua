@@ -13,9 +13,9 @@ for i = 1, n do
   if more == '0' and clock and each < 8 and ask('EXISTS', lock, KEYS[k + 2], KEYS[k + 3]) == 0 then
     if not fresh then -- a token above all that were ever stamped; it serves for all, since a name is taken here once at most
       local now = time[1] .. string.sub('00000' .. time[2], -6)
-      local last = ask('SET', clock, now, 'PX', 86400001, 'GET')
+      local last = ask('SET', clock, now, 'PX', '86400001', 'GET')
       if last and not (type(last) == 'string' and #last == #now and last < now) then -- the server's clock was set back
-        ask('SET', clock, last, 'PX', 86400001)
+        ask('SET', clock, last, 'PX', '86400001')
       else
         fresh = now
       end

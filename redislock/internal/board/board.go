@@ -23,8 +23,8 @@ type Board struct {
 
 	listener server.Listener
 
-	mu      sync.Mutex // held while Notify runs, so that it does not run after Leave or Release has returned
-	clients map[string]bool
+	mu      sync.Mutex        // held while Notify runs, so that it does not run after Leave or Release has returned
+	clients map[string]string // their channels, by UUID
 	places  map[string]func(driver.Signal)
 	holds   map[string]Hold
 	next    time.Time // when the first of them may run out; zero: there was none
@@ -61,7 +61,7 @@ func Client(id string) string {
 
 // New makes a Board. renew is the driver's own.
 func New(s *server.Server, renew func(context.Context, []driver.Hold) []error) *Board {
-	b := &Board{s: s, renew: renew, clients: map[string]bool{}, places: map[string]func(driver.Signal){},
+	b := &Board{s: s, renew: renew, clients: map[string]string{}, places: map[string]func(driver.Signal){},
 		holds: map[string]Hold{}}
 	b.listener.Hear = b.hear
 	return b
@@ -69,10 +69,12 @@ func New(s *server.Server, renew func(context.Context, []driver.Hold) []error) *
 
 // Channel is that of the client that made id. It is listened to from now on, soon.
 func (b *Board) Channel(id string) string {
-	c := Channels + Client(id)
 	b.mu.Lock()
-	known := b.clients[c]
-	b.clients[c] = true
+	c, known := b.clients[Client(id)]
+	if !known {
+		c = Channels + Client(id)
+		b.clients[Client(id)] = c
+	}
 	b.mu.Unlock()
 	if !known {
 		b.s.Listen(&b.listener, c)
