@@ -28,7 +28,7 @@ const (
 // for concurrent use.
 //
 // It is not the table that sqllock keeps its locks in, and touches none of its rows: a transaction that takes its time
-// delays nobody's renewal. On SQLite a write takes the whole file, so there the locks belong in another file.
+// delays nobody's renewal.
 //
 // Whoever claims needs the right to SELECT, INSERT and UPDATE.
 type Table struct {

@@ -35,8 +35,7 @@ import (
 // not cut a commit that was sent: it has three more seconds (if the driver lets a commit be cut at all: MySQL's goes by
 // the readTimeout of its DSN).
 //
-// On SQLite let transactions begin as writers (with modernc's driver: _txlock=immediate), and keep the locks in another
-// file.
+// On SQLite let transactions begin as writers (with modernc's driver: _txlock=immediate).
 func OnceInTx[T any](ctx context.Context, locks *pawl.Client, db *sql.DB, t Table, key string, window time.Duration,
 	fn func(ctx context.Context, tx *sql.Tx) (T, error)) (T, error) {
 	if db == nil {
