@@ -63,9 +63,9 @@ tidy:
 fuzz:
 	scripts/fuzz.sh $(FUZZTIME)
 
-# The guarantees, shown by breaking things: every store and fault, in about half an hour; writes the table in docs/guarantees.md.
+# The guarantees, shown by breaking things: every store and fault, in about twenty minutes; writes the table in docs/guarantees.md.
 torture: deps
-	go run ./test/faults -duration 20s -pairs 3 -table docs/guarantees.md
+	go run ./test/faults -duration 15s -pairs 3 -beside 3 -table docs/guarantees.md
 
 # A minute of it, always the same faults.
 torture-short: deps

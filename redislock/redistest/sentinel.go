@@ -3,6 +3,8 @@ package redistest
 import (
 	"fmt"
 	"net"
+	"slices"
+	"strconv"
 	"strings"
 	"testing"
 
@@ -23,12 +25,12 @@ type Sentinel struct {
 func NewSentinel(t testing.TB, args ...string) *Sentinel {
 	t.Helper()
 	s := &Sentinel{t: t}
+	args = append([]string{"--repl-diskless-sync-delay", "0"}, args...)
 	primary := Start(t, args...)
 	s.Servers = append(s.Servers, primary)
 	host, port, _ := net.SplitHostPort(primary.Addr)
 	for range 2 {
-		s.Servers = append(s.Servers,
-			Start(t, append([]string{"--replicaof", host + " " + port, "--repl-diskless-sync-delay", "0"}, args...)...))
+		s.Servers = append(s.Servers, Start(t, append([]string{"--replicaof", host + " " + port}, args...)...))
 	}
 	testkit.Eventually(t, "two replicas in step", func() bool {
 		return strings.Count(primary.Do("INFO", "replication"), "state=online") == 2
@@ -80,6 +82,33 @@ func (s *Sentinel) Primary() *Server {
 		return false
 	})
 	return found
+}
+
+// Whole waits until the primary has both replicas again.
+func (s *Sentinel) Whole() {
+	s.t.Helper()
+	testkit.Eventually(s.t, "two replicas in step", func() bool {
+		return strings.Count(s.Primary().Do("INFO", "replication"), "state=online") == 2
+	})
+}
+
+// CatchUp stops the primary's writes, and waits until the replicas have all of them. It asks the replicas, since the
+// Sentinels soon take such a primary for dead, and cut its connections.
+func (s *Sentinel) CatchUp(primary *Server) {
+	s.t.Helper()
+	offset := func(x *Server) (n int) {
+		msg, _ := x.Command("INFO", "replication")
+		text, _ := msg.ToString()
+		if m := wrote.FindStringSubmatch(text); m != nil {
+			n, _ = strconv.Atoi(m[1])
+		}
+		return n
+	}
+	primary.Do("CLIENT", "PAUSE", "60000", "WRITE")
+	last := offset(primary)
+	testkit.Eventually(s.t, "all writes at all replicas", func() bool {
+		return last > 0 && !slices.ContainsFunc(s.Servers, func(x *Server) bool { return offset(x) < last })
+	})
 }
 
 // CutOff keeps the replicas from the primary's writes from now on; all else goes on as before.

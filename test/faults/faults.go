@@ -15,6 +15,7 @@ type fault struct {
 
 	client bool // it is done to one client, the one that step.Pick says
 	wire   bool // it is done by the proxies between the clients and the servers
+	rare   bool // what it breaks is seldom seen: its own trial is three times as long
 	spoils bool // the servers cannot be used for another trial
 
 	moment string                                // at which it hurts most; "": any
@@ -139,7 +140,7 @@ var faults = []fault{
 		inject: func(x *experiment, s step) { x.servers.failOver(nil) },
 	}, {
 		name: "fail-over behind", what: "the same with a replica that lacks the last writes", promise: none,
-		ttl: longTTL, pause: 3 * time.Second,
+		rare: true, ttl: longTTL, pause: 3 * time.Second,
 		inject: func(x *experiment, s step) { x.servers.failOver(func() { x.guarded.await(aLongHold) }) },
 	}, {
 		name: "slots moved", what: "locks moved to another node", promise: none,

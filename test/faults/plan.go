@@ -91,6 +91,9 @@ const calm = 700 * time.Millisecond
 
 // newTrial plans one trial. The faults follow one another; several kinds overlap.
 func newTrial(r *rand.Rand, st string, faults []fault, length time.Duration) trial {
+	if len(faults) == 1 && faults[0].rare {
+		length *= 3
+	}
 	t := trial{Store: st, Seed: r.Uint64(), Length: length}
 	for _, f := range faults {
 		t.Faults = append(t.Faults, f.name)
@@ -100,12 +103,12 @@ func newTrial(r *rand.Rand, st string, faults []fault, length time.Duration) tri
 		if f.inject == nil {
 			continue
 		}
-		for at := calm + spread(r, calm); ; {
+		for n, at := 0, calm+spread(r, calm); ; n++ {
 			s := step{Fault: f.name, At: at, Pick: r.IntN(1 << 16)}
 			if f.least != nil {
 				s.For = f.least(t.TTL) + spread(r, f.least(t.TTL)/2)
 			}
-			if len(t.Steps) > 0 && s.At+s.For > length-calm {
+			if n > 0 && s.At+s.For > length-calm {
 				break
 			}
 			t.Steps = append(t.Steps, s)

@@ -24,15 +24,15 @@ func runPlan(plan []trial, out string, beside int) (all []result, err error) {
 	var wg sync.WaitGroup
 	var mu sync.Mutex
 	free := make(chan bool, beside)
-	for _, s := range stores {
+	for _, s := range slices.Backward(stores) { // those that take longest first
 		var mine []trial
 		for _, t := range plan {
 			if t.Store == s.name {
 				mine = append(mine, t)
 			}
 		}
+		free <- true
 		wg.Go(func() {
-			free <- true
 			defer func() { <-free }()
 			runStore(s, mine, out, func(r result) {
 				mu.Lock()

@@ -8,6 +8,7 @@ import (
 	"net/url"
 	"os"
 	"path/filepath"
+	"strconv"
 	"strings"
 	"sync"
 	"testing"
@@ -143,12 +144,13 @@ func startSentinel(t testing.TB) *servers {
 			c.CutOff(old)
 			behind()
 		} else {
-			old.Do("CLIENT", "PAUSE", "60000", "WRITE")
-			old.InStep()
+			c.CatchUp(old)
 		}
 		old.Kill()
-		c.Primary()
+		next := c.Primary()
 		old.Restart()
+		old.Do("REPLICAOF", "127.0.0.1", strconv.Itoa(next.Port())) // the Sentinels would, some seconds later
+		c.Whole()
 	}}
 }
 
