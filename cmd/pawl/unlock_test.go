@@ -44,7 +44,7 @@ func TestUnlock(t *testing.T) {
 		p := s.start("unlock", "x")
 		p.wantCode(64)
 		p.wantErr("pawl unlock --fence " + token + " x")
-		p = s.start("unlock", "--fence", token+"0", "x")
+		p = s.start("unlock", "--token", token+"0", "x")
 		p.wantCode(1)
 		p.wantErr("held by")
 		s.start("run", "-n", "x", "--", "true").wantCode(1)

@@ -15,6 +15,7 @@ import (
 	"golang.org/x/term"
 
 	"github.com/pawl-lock/pawl"
+	"github.com/pawl-lock/pawl/internal/watch"
 )
 
 func newUnlock(g *globals) *cobra.Command {
@@ -71,6 +72,7 @@ Exit code 0: done; 1: the lock is free, somebody else's by now, or you said no.`
 	c.Flags().StringVar(&fence, "fence", "",
 		"take it only from the hold with this `TOKEN`, and do not ask; "+
 			"'pawl inspect' shows it as fence,\nor as id where the store has no tokens")
+	c.Flags().StringVar(&fence, "token", "", "the same as --fence")
 	return c
 }
 
@@ -91,7 +93,7 @@ func choose(i pawl.Info, fence string, in io.Reader, out io.Writer) (pawl.Holder
 	h := i.Holders[0]
 	if f, ok := in.(*os.File); !ok || !term.IsTerminal(int(f.Fd())) || len(i.Holders) > 1 {
 		return none, usage("unlock: %q: %s. Say which hold is meant: pawl unlock --fence %s %s", i.Name,
-			heldBy(i.Holders), plain(sign(h)), plain(i.Name))
+			heldBy(i.Holders), watch.Quote(sign(h)), watch.Quote(i.Name)) // it is pasted into a shell
 	}
 	if err := show(out, i); err != nil {
 		return none, err
