@@ -85,7 +85,7 @@ func killReplicas(t *testing.T, phones, kills int, where ...string) {
 				twice.Wait()
 				paid.Store(buyer, true)
 				if int(killed.Load()) < kills {
-					time.Sleep(100 * time.Millisecond) // so that the sale lasts for some deaths
+					time.Sleep(time.Second) // so that the sale lasts for some deaths
 				}
 			}
 		})
