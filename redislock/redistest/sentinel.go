@@ -84,12 +84,23 @@ func (s *Sentinel) Primary() *Server {
 	return found
 }
 
-// Whole waits until the primary has both replicas again.
+// Whole waits until each Sentinel has finished the last fail-over, and sees a primary with two replicas again. Before
+// that, they may find no replica that is fit for the next one.
 func (s *Sentinel) Whole() {
 	s.t.Helper()
-	testkit.Eventually(s.t, "two replicas in step", func() bool {
-		return strings.Count(s.Primary().Do("INFO", "replication"), "state=online") == 2
-	})
+	for _, x := range s.Sentinels {
+		testkit.Eventually(s.t, "a Sentinel that sees two replicas in step", func() bool {
+			msg, _ := x.Command("SENTINEL", "REPLICAS", "mymaster")
+			all, _ := msg.ToArray()
+			fit := 0
+			for _, r := range all {
+				if facts, _ := r.AsStrMap(); facts["flags"] == "slave" && facts["master-link-status"] == "ok" {
+					fit++
+				}
+			}
+			return fit == 2
+		})
+	}
 }
 
 // CatchUp stops the primary's writes, and waits until the replicas have all of them. It asks the replicas, since the

@@ -73,7 +73,7 @@ func run() error {
 	sum := summary(results)
 	fmt.Println(sum)
 	if *table != "" {
-		if err := writeTable(*table, sum, results); err != nil {
+		if err := writeTable(*table, sum, *storeList+*faultList+*planFile == "", results); err != nil {
 			return err
 		}
 	}

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"fmt"
 	"os"
 	"slices"
@@ -29,14 +30,14 @@ const (
 	tableEnd   = "<!-- written by test/faults: end -->\n"
 )
 
-// writeTable puts what was seen into the page.
-func writeTable(path, sum string, results []result) error {
+// writeTable puts what was seen into the page. A run that is not whole leaves the other cells as they are.
+func writeTable(path, sum string, whole bool, results []result) error {
 	page, err := os.ReadFile(path)
 	if err != nil {
 		return err
 	}
 	before, rest, ok := strings.Cut(string(page), tableBegin)
-	_, after, ok2 := strings.Cut(rest, tableEnd)
+	old, after, ok2 := strings.Cut(rest, tableEnd)
 	if !ok || !ok2 {
 		return fmt.Errorf("%s has no place for the table", path)
 	}
@@ -48,8 +49,11 @@ func writeTable(path, sum string, results []result) error {
 	b.WriteString("\n|---|" + strings.Repeat("---|", len(stores)) + "\n")
 	for _, f := range faults {
 		b.WriteString("| " + f.what + " |")
+		_, row, _ := strings.Cut(old, "\n| "+f.what+" |")
 		for _, s := range stores {
-			b.WriteString(" " + cell(s, f, results) + " |")
+			var was string
+			was, row, _ = strings.Cut(row, "|")
+			b.WriteString(" " + cmp.Or(cell(s, f, results), strings.TrimSpace(was)) + " |")
 		}
 		b.WriteByte('\n')
 	}
@@ -57,11 +61,15 @@ func writeTable(path, sum string, results []result) error {
 	for i, s := range stores {
 		fmt.Fprintf(&b, "%s %s: %s", map[bool]string{true: ";"}[i > 0], s.name, s.setup)
 	}
-	fmt.Fprintf(&b, ".\n\nThe last whole run: %s.\n", sum)
+	const last = "The last whole run: "
+	if _, runs, ok := strings.Cut(old, last); ok && !whole {
+		sum = runs + "Repeated since: " + sum
+	}
+	fmt.Fprintf(&b, ".\n\n%s%s.\n", last, sum)
 	return os.WriteFile(path, []byte(before+tableBegin+b.String()+tableEnd+after), 0o644)
 }
 
-// cell is what is promised, and the counts behind it.
+// cell is what is promised, and the counts behind it; "": it was not tried.
 func cell(s store, f fault, results []result) string {
 	promise := s.promised(f)
 	var faults, seen, bad int
@@ -83,7 +91,7 @@ func cell(s store, f fault, results []result) string {
 	case failed:
 		return fmt.Sprintf("%s: **the trial failed**", promise)
 	case ops == 0:
-		return string(promise)
+		return ""
 	case bad > 0:
 		return fmt.Sprintf("%s %d×, %s: **%s %d×**", promise, faults, short(ops), what, bad)
 	case promise.weak():
