@@ -57,10 +57,11 @@ const (
 	aWriteOf  = "write of " // a slow write of that process is on its way to the resource
 )
 
-// Soon says that such a moment begins.
-func (r *Resource) Soon(moment string, _ *bool) error {
+// Soon says that such a moment begins. The reply says whether a fault has waited for it.
+func (r *Resource) Soon(moment string, awaited *bool) error {
 	select {
 	case r.moments <- moment:
+		*awaited = true
 	default:
 	}
 	return nil
