@@ -42,8 +42,10 @@ var mutants = map[string]mutant{
 		}},
 	"says that it renewed, and did not": {fault: "none", rule: "one holder",
 		renew: func(_ context.Context, _ *seam, hs []driver.Hold) []error { return make([]error, len(hs)) }},
-	"takes silence for a yes": {fault: "partition", rule: "one holder",
+	"takes silence for a yes": {fault: "slow network", rule: "one holder",
 		try: func(ctx context.Context, p driver.Place, r driver.Request, span int) (driver.Grant, error) {
+			ctx, stop := context.WithTimeout(ctx, 5*time.Millisecond)
+			defer stop()
 			g, err := p.Try(ctx, span)
 			if err != nil && !errors.Is(err, driver.ErrHeld) {
 				return driver.Grant{Sent: driver.Now(), TTL: r.TTL, Token: time.Now().UnixMicro(), Span: 1}, nil
