@@ -19,7 +19,7 @@ quick:
 	go test . ./driver/... ./memlock ./fence/... ./record ./internal/... ./test/model
 
 test: deps tools
-	GOTESTSUM=bin/gotestsum scripts/test.sh '$(TESTED)' $(TESTFLAGS)
+	@GOTESTSUM=bin/gotestsum scripts/test.sh '$(TESTED)' $(TESTFLAGS)
 
 # Releases the working tree into a repository of its own, and installs each module from there as a stranger does.
 test-install:
