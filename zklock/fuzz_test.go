@@ -9,6 +9,7 @@ import (
 func FuzzNode(f *testing.F) {
 	f.Add("_c_0f1e2d3c-4b5a-4678-9abc-0123456789ab-7-lock-0000000001", []byte(`{"holder":"me","pid":7}`))
 	f.Add("_c_0f1e2d3c-4b5a-4678-9abc-0123456789ab-7.kept-lock--2147483648", []byte("10.0.0.1"))
+	f.Add("_c_0f1e2d3c-4b5a-4678-9abc-0123456789ab-7lock-0000000001", []byte(nil))
 	f.Add("x__rlock__0000000001", []byte("{"))
 	f.Fuzz(func(t *testing.T, name string, data []byte) {
 		if n, ok := parse(name); ok && n.id != "" && !strings.HasPrefix(name, tag(n.id)) {

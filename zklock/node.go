@@ -70,8 +70,9 @@ func tag(id string) string { return "_c_" + strings.Replace(id, ":", "-", 1) + "
 
 // idOf is the ID that a tag was made of; "" if it is another client's.
 func idOf(tag string) string {
-	head, ok := strings.CutPrefix(strings.TrimSuffix(tag, "-"), "_c_")
-	if !ok || len(head) < 38 || head[36] != '-' {
+	head, begins := strings.CutPrefix(tag, "_c_")
+	head, ends := strings.CutSuffix(head, "-")
+	if !begins || !ends || len(head) < 38 || head[36] != '-' {
 		return ""
 	}
 	id := head[:36] + ":" + head[37:]
