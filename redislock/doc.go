@@ -83,7 +83,7 @@
 // # The server
 //
 // Redis 6.2 or later, or Valkey; RESP2 or RESP3. A server that allows no pub/sub is used in a slower way, of which
-// [Driver.Deaf] tells. An ACL that is enough for every kind:
+// Driver.Deaf tells. An ACL that is enough for every kind:
 //
 //	ACL SETUSER pawl on >… ~pawl:* &pawl:* -@all +hello +ping +evalsha +eval +get +set +scan +subscribe +unsubscribe
 //	  +time +info +exists +type +del +pexpire +pttl +publish +pubsub|numsub +hset +hget +hmget +hdel +hlen +hkeys

@@ -4,10 +4,10 @@ import (
 	"cmp"
 	"embed"
 	"strconv"
-	"strings"
 	"time"
 
 	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/redislock/internal/holds"
 	"github.com/pawl-lock/pawl/redislock/internal/server"
 )
 
@@ -15,8 +15,8 @@ import (
 var files embed.FS
 
 var (
-	lock      = server.Load(files, "lock").Clocked().Many()
-	unlock    = server.Load(files, "unlock").Many()
+	lock      = server.Load(files, "lock").Clocked().Many(1)
+	unlock    = server.Load(files, "unlock").Many(2)
 	share     = server.Load(files, "share").Clocked()
 	unshare   = server.Load(files, "unshare")
 	fair      = server.Load(files, "fair").Clocked()
@@ -36,13 +36,13 @@ var (
 var invalid, millis, number = server.Invalid, server.Millis, server.Number
 
 // form says what a kind of lock is made of: scripts, keys, and what the scripts want to know besides. Places, releases
-// and renewals read it. What all scripts want to know is in place.arguments and ending.more.
+// and renewals read it. What all scripts want to know is in layout.Take and layout.End.
 type form struct {
 	take, end *server.Script
 	keys      func(n name, id string) []string // of both
 
 	taking func(r *driver.Request, span int) []string // more arguments of take
-	ending func(e ending) []string                    // more arguments of end
+	ending func(e holds.Ending) []string              // more arguments of end
 	order  string                                     // "~": places keep their order in line
 	beat   time.Duration                              // for how long they count as alive at most
 
@@ -52,6 +52,12 @@ type form struct {
 	field   string
 	renewed []int
 	raised  int // besides the lock and its token; 0: none
+}
+
+// ending returns the arguments that all scripts which end a hold take behind its ID and its token, and then more.
+func ending(e holds.Ending, more ...string) []string {
+	flag := map[bool]string{true: "1"}
+	return append([]string{number(e.Last), millis(e.Keep), flag[e.Leave], millis(e.Refuse), flag[e.Robbed]}, more...)
 }
 
 // everything is the limit of a read-write lock in pawl's own layout: a writer takes all of it.
@@ -66,11 +72,11 @@ func mutex(kind string, keys func(name, string) []string) *form {
 		}
 		return []string{strconv.Itoa(span), kind, string(r.Value)}
 	}
-	f.ending = func(e ending) []string {
-		if kind == "" && e.hold.Token != 0 && e.last == e.hold.Token && e.plain() {
+	f.ending = func(e holds.Ending) []string {
+		if kind == "" && e.Token != 0 && e.Last == e.Token && e.Keep <= 0 && e.Refuse == 0 && !e.Leave && !e.Robbed {
 			return nil
 		}
-		return append(e.more(), kind, e.result)
+		return ending(e, kind, string(e.Value))
 	}
 	return f
 }
@@ -89,7 +95,7 @@ func shared(kind string, weight func(h *driver.Hold) int, limit func(r *driver.R
 		taking: func(r *driver.Request, span int) []string {
 			return []string{strconv.Itoa(span), kind, strconv.Itoa(weight(&r.Hold)), strconv.Itoa(limit(r))}
 		},
-		ending: func(e ending) []string { return append(e.more(), strconv.Itoa(weight(&e.hold))) },
+		ending: func(e holds.Ending) []string { return ending(e, strconv.Itoa(weight(&e.Hold))) },
 		word:   "share", renewed: []int{0, 4}, raised: 4,
 	}
 }
@@ -117,19 +123,19 @@ var javaForms = [1 << 8]*form{
 	driver.Fair: {
 		take: fair, end: unlock, keys: java, word: "hash", renewed: []int{0},
 		taking: func(_ *driver.Request, span int) []string { return []string{strconv.Itoa(span)} },
-		ending: func(e ending) []string { return append(e.more(), "fair", "") },
+		ending: func(e holds.Ending) []string { return ending(e, "fair", "") },
 		beat:   15 * time.Second, // the others do not know a dead one
 	},
 	driver.Read: {
 		take: rw, end: unrw, keys: javaRW, word: "read", renewed: []int{0, 6, 5}, raised: 6,
 		taking: func(_ *driver.Request, span int) []string { return []string{strconv.Itoa(span), ""} },
-		ending: func(e ending) []string { return append(e.more(), "") },
+		ending: func(e holds.Ending) []string { return ending(e, "") },
 	},
 	driver.Write: {
 		take: rw, end: unrw, keys: javaRW, word: "hash", renewed: []int{0},
 		field:  ":write",
 		taking: func(_ *driver.Request, span int) []string { return []string{strconv.Itoa(span), "1"} },
-		ending: func(e ending) []string { return append(e.more(), "1") },
+		ending: func(e holds.Ending) []string { return ending(e, "1") },
 	},
 	driver.Permits: {
 		take: permits, end: unpermits, word: "permits", renewed: []int{0, 4, 5, 6}, raised: 4,
@@ -140,11 +146,11 @@ var javaForms = [1 << 8]*form{
 			return append([]string{strconv.Itoa(span), strconv.Itoa(r.Permits), strconv.Itoa(r.Limit)},
 				permitNames(r.ID, r.Permits)...)
 		},
-		ending: func(e ending) []string {
-			names := permitNames(e.hold.ID, held(&e.hold))
-			args := append(append(e.more(), strconv.Itoa(len(names))), names...)
-			if e.keep > 0 {
-				args = append(args, permitNames(e.hold.ID+":kept", len(names))...)
+		ending: func(e holds.Ending) []string {
+			names := permitNames(e.ID, held(&e.Hold))
+			args := append(ending(e, strconv.Itoa(len(names))), names...)
+			if e.Keep > 0 {
+				args = append(args, permitNames(e.ID+":kept", len(names))...)
 			}
 			return args
 		},
@@ -174,26 +180,7 @@ func javaChannel(n name, kind driver.Kind, id string) string {
 	return "redisson_sc:" + n.tag()
 }
 
-// kindOf reads what a script calls a kind.
-func kindOf(word string) driver.Kind {
-	for k := driver.Exclusive; k <= driver.Once; k++ {
-		if k.String() == word {
-			return k
-		}
-	}
-	return 0
-}
-
 // alive is for how long a place in line counts as alive. It tries again after a third of it.
 func (f *form) alive(ttl time.Duration) time.Duration {
 	return min(max(ttl, 3*time.Second), cmp.Or(f.beat, 30*time.Second))
-}
-
-// owner is a hold as its owner string shows it.
-func owner(kind driver.Kind, name, text string) driver.Hold {
-	h := driver.Hold{Kind: kind.Family(), Name: name, ID: text, Permits: 1}
-	if id, ok := strings.CutSuffix(text, ":write"); ok && h.Kind == driver.Read {
-		h.Kind, h.ID = driver.Write, id
-	}
-	return h
 }

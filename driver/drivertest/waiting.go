@@ -181,7 +181,7 @@ var waitingRules = []Rule{
 			if n := b.count(driver.Changed); n > 0 {
 				c.failf("a place that does not wait was told Changed %d times", n)
 			}
-			b.mustGet()
+			c.ask(d2).mustGet()
 		},
 	},
 	{

@@ -31,6 +31,20 @@ func Wake(c chan<- struct{}) {
 	}
 }
 
+// Each calls f for each of xs, for at most n of them at once, and returns when all calls have.
+func Each[X any](xs []X, n int, f func(int, X)) {
+	var wg sync.WaitGroup
+	slots := make(chan struct{}, n)
+	for i, x := range xs {
+		slots <- struct{}{}
+		wg.Go(func() {
+			f(i, x)
+			<-slots
+		})
+	}
+	wg.Wait()
+}
+
 // Notifier calls the Notify of a driver.Request until it is stopped. The zero Notifier is stopped.
 type Notifier struct {
 	mu     sync.Mutex // held during Notify

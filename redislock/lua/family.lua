@@ -14,8 +14,8 @@ local function family(key)
   return 'type:' .. t
 end
 
--- idle reports whether key is a semaphore or a read-write lock that nobody uses any more, and removes it. Redisson's semaphores are
--- strings; one that pawl did not make has no TTL, and stays.
+-- idle reports whether key is a semaphore or a read-write lock that nobody uses any more, and removes it. Redisson's
+-- semaphores are strings; one that pawl did not make has no TTL, and stays.
 local function idle(key)
   if redis.call('EXISTS', line) == 1 then return false end
   if redis.pcall('HGET', key, 'used') == '0' then return redis.call('DEL', key) == 1 end

@@ -1,23 +1,27 @@
 -- Reads all that is known of a name in pawl's own layout.
 -- KEYS 1 lock, 2 due, 3 token, 4 line, 5 holds by expiry
--- Replies {kind, ms that the key has left, record of the token key, limit, waiters, value, {id, what stands there, ms left, …},
--- {place, µs of its arrival, …}}.
+-- Replies {limit of a semaphore or 0, waiters, {{place, µs of its arrival}, …},
+--   {{kind, id, ms left, token or false, permits, value}, …}, the recorded token or false}.
 local lock, due, token, line, holds = unpack(KEYS)
 local set, time = nil, redis.call('TIME')
+--@ token
 --@ line
 --@ family
-
 --@ places
-local waiters, places = living()
-local all, kind, left = {}, family(lock), redis.call('PTTL', lock)
-local hash = kind ~= 'type:none' and not string.find(kind, ':', 1, true) and redis.call('HGETALL', lock) or {}
-for i = 1, #hash, 2 do
-  if string.find(hash[i], ':', 1, true) then
-    local till = tonumber(redis.call('ZSCORE', holds, hash[i]) or nil)
-    if not till or till > ms then
-      for _, x in ipairs({hash[i], hash[i + 1], till and till - ms or left}) do all[#all + 1] = x end
-    end
+
+local all, kind = {}, family(lock)
+local fields = string.find(kind, ':', 1, true) and {} or redis.call('HGETALL', lock)
+local function get(field) return redis.call('HGET', lock, field) end
+for i = 1, #fields, 2 do
+  local id, value = fields[i], fields[i + 1]
+  local till = tonumber(redis.call('ZSCORE', holds, id) or nil)
+  if till and till > ms then
+    local weight, first = string.match(value, '^(%d+) (%d+)$')
+    local writes = kind == 'read' and weight == get('limit')
+    all[#all + 1] = {writes and 'write' or kind, id, till - ms, first, writes and 1 or weight}
+  elseif not till and string.find(id, ':', 1, true) then
+    all[#all + 1] = {kind, id, redis.call('PTTL', lock), stamped(value) or false, 1, get('value')}
   end
 end
-local function field(name) return #hash > 0 and redis.call('HGET', lock, name) or '' end
-return {kind, left, redis.pcall('GET', token) or '', field('limit'), waiters, field('value'), all, places}
+local waiters, places = living({}, 0)
+return {kind == 'permits' and get('limit') or 0, waiters, places, all, select(3, recorded()) or false}

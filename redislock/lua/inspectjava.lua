@@ -1,57 +1,50 @@
 -- Reads all that is known of a name in Redisson's layout.
--- KEYS 1 main key, 2 due, 3 token, 4 line, 5 set of permits, 6 queue, 7 tokens, 8 permits of pawl
--- Replies {waiters, record of the token key, now in ms, {kind, field, ms left, token …}, free permits or false, {permit, expiry …},
--- {permit of pawl, expiry …}, {place, µs of its arrival, …}}.
-local main, due, token, line, set, queue, held, ours = unpack(KEYS)
+-- KEYS as in permits.lua, 8 fair queue
+-- Replies as inspect.lua does, and last all permits, pawl's too: {{name, ms left or -1}, …}.
+local main, due, token, line, set, held, ours, queue = unpack(KEYS)
 local time = redis.call('TIME')
+--@ token
 --@ line
 --@ family
 --@ tag
-
-local holds = {}
-local function add(kind, field, left, first)
-  for _, x in ipairs({kind, field, tostring(left), first or ''}) do holds[#holds + 1] = x end
-end
-
-local waiters = redis.pcall('LLEN', queue)
-if type(waiters) ~= 'number' then waiters = 0 end
 --@ places
-local more, places = living()
-waiters = waiters + more
-local queued = redis.pcall('LRANGE', queue, 0, 99)
-for i = queued.err and 0 or #queued, 1, -1 do -- when they came is not known
-  table.insert(places, 1, '0')
-  table.insert(places, 1, queued[i])
+
+local kind, limit, holds, permits, queued = family(main), 0, {}, {}, {}
+local function add(kind, id, left, first)
+  holds[#holds + 1] = {kind, id, left, first or false, 1}
+  return holds[#holds]
 end
 
-local f = family(main)
-local free, permits, mine = false, {}, {}
-if f == 'permits' then
-  free = redis.call('GET', main)
-  permits = redis.pcall('ZRANGE', set, 0, -1, 'WITHSCORES')
-  if permits.err then permits = {} end
-  mine = redis.call('ZRANGE', ours, 0, -1, 'WITHSCORES')
-  for i = 1, #mine, 2 do
-    local id = string.match(mine[i], '^(.*)/1$')
-    if id then add('token', id, 0, redis.call('HGET', held, id)) end
+if kind == 'permits' then
+  local all, byid, never = redis.pcall('ZRANGE', set, 0, -1, 'WITHSCORES'), {}, 922337203685477
+  limit = redis.call('GET', main) + #all / 2
+  for i = 1, #all, 2 do
+    local till = tonumber(all[i + 1])
+    if till > ms then permits[#permits + 1] = {all[i], till >= never and -1 or till - ms} end
   end
-elseif f == 'exclusive' or f == 'read' then
-  local all = redis.call('HGETALL', main)
-  local left = redis.call('PTTL', main)
-  if #all > 20000 then all = {} end
+  all = redis.call('ZRANGE', ours, 0, -1, 'WITHSCORES')
+  for i = 1, #all, 2 do
+    local id, n = string.match(all[i], '^(.*)/(%d+)$')
+    byid[id] = byid[id] or add(kind, id, all[i + 1] - ms, redis.call('HGET', held, id))
+    byid[id][5] = math.max(byid[id][5], n)
+  end
+elseif (kind == 'exclusive' or kind == 'read') and redis.call('HLEN', main) <= 10000 then
+  local all, left = redis.call('HGETALL', main), redis.call('PTTL', main)
   for i = 1, #all, 2 do
     local field, count = all[i], tonumber(all[i + 1])
-    if f == 'exclusive' then
-      if count and string.find(field, ':', 1, true) then add('exclusive', field, left, #all[i + 1] > 9 and all[i + 1]) end
+    if kind == 'exclusive' then
+      if count and string.find(field, ':', 1, true) then add(kind, field, left, stamped(all[i + 1])) end
     elseif string.sub(field, -6) == ':write' then
       add('write', string.sub(field, 1, -7), left)
-    elseif count and field ~= 'mode' then
+    elseif count then
       local most = -2
       for j = 1, math.min(count, 1000) do
         most = math.max(most, redis.call('PTTL', tag(main) .. ':' .. field .. ':rwlock_timeout:' .. j))
       end
-      if most ~= -2 then add('read', field, most, redis.call('HGET', held, field)) end
+      if most ~= -2 then add(kind, field, most, redis.call('HGET', held, field)) end
     end
   end
 end
-return {waiters, redis.pcall('GET', token) or '', ms, holds, free, permits, mine, places}
+for i, m in ipairs(redis.pcall('LRANGE', queue, 0, 99)) do queued[i] = {m, 0} end -- when they came is not known
+local waiters, places = living(queued, #queued > 0 and redis.call('LLEN', queue) or 0)
+return {limit, waiters, places, holds, select(3, recorded()) or false, permits}

@@ -1,6 +1,6 @@
--- The line is pawl's own queue of places that wait for a name: a sorted set by arrival, with a second one that says until
--- when each counts as alive. Who is asked to come ("called") is alive for a grace only; then its turn is over. A place that keeps its
--- order, of a fair mutex or an election, has "~" at its end, and more time to come.
+-- The line is pawl's own queue of places that wait for a name: a sorted set by arrival, with a second one that says
+-- until when each counts as alive. Who is asked to come ("called") is alive for a grace only; then its turn is over. A
+-- place that keeps its order, of a fair mutex or an election, has "~" at its end, and more time to come.
 
 local ms = time[1] * 1000 + math.floor(time[2] / 1000)
 
@@ -19,9 +19,9 @@ local function publish(channel, payload)
   return type(n) == 'number' and n or nil
 end
 
--- wake tells the process of m to look, at once or after some ms. It returns whether that process listens; in a cluster it
--- may do so at any node, and is taken to do so. Those behind it are then told to look later (see behind), since it may be
--- dead.
+-- wake tells the process of m to look, at once or after some ms. It returns whether that process listens; in a cluster
+-- it may do so at any node, and is taken to do so. Those behind it are then told to look later (see behind), since it
+-- may be dead.
 local function wake(m, later)
   local n = publish('pawl:client:' .. process(m), later and m .. ' ' .. later or m)
   return not n or n > 0 or cluster
@@ -31,6 +31,12 @@ end
 local function listens(m)
   local n = not cluster and redis.pcall('PUBSUB', 'NUMSUB', 'pawl:client:' .. process(m))
   return not n or n.err or n[2] > 0
+end
+
+-- hint lets the first in line look at who holds the name now.
+local function hint()
+  local m = redis.call('ZRANGE', line, 0, 0)[1]
+  if m then wake(m) end
 end
 
 local behind = cluster and 8 or 1
@@ -44,8 +50,8 @@ local function call(m)
   return true
 end
 
--- join returns whether me was not in line before.
-local function join(me, beat)
+-- enqueue returns whether me was not in line before.
+local function enqueue(me, beat)
   local new = redis.call('ZADD', line, 'NX', time[1] * 1000000 + time[2], me)
   redis.call('ZADD', due, ms + beat, me)
   redis.call('PEXPIRE', line, 2 * beat)
@@ -53,8 +59,8 @@ local function join(me, beat)
   return new == 1
 end
 
--- want tells the process of a holder that others wait, if it took more than one token: then it may keep the hold for others of
--- its own.
+-- want tells the process of a holder that others wait, if it took more than one token: then it may keep the hold for
+-- others of its own.
 local function want(owner)
   local last, _, first = recorded()
   if last and last ~= first then publish('pawl:client:' .. process(owner), '!' .. owner) end

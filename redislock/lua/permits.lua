@@ -1,6 +1,7 @@
 -- Takes permits of Redisson's expiring semaphore, or gets in line for them.
 -- KEYS 1 free permits, 2 due, 3 token, 4 line, 5 set of permits by expiry, 6 tokens, 7 permits of pawl
--- ARGV 1 id, 2 ttl, 3 for how long the place counts as alive or "" not to wait, 4 span, 5 permits, 6 limit, 7 … names of the permits
+-- ARGV 1 id, 2 ttl, 3 for how long the place counts as alive or "" not to wait, 4 span, 5 permits, 6 limit, 7 … names
+--      of the permits
 -- Replies {"new", token, limit}, or as lock.lua does for one request.
 local sem, due, token, line, set, held, ours = unpack(KEYS)
 local id, ttl, beat, k, limit, counter = ARGV[1], tonumber(ARGV[2]), tonumber(ARGV[3]), tonumber(ARGV[5]), tonumber(ARGV[6]), nil
@@ -49,8 +50,8 @@ if redis.call('ZSCORE', set, ARGV[7]) then
   return {'again', redis.call('HGET', held, id) or reserve(1), total}
 end
 
---@ turn
-local till = turn(v)
+--@ weights
+local till = blocked(v)
 if not till then
   redis.call('DECRBY', sem, k)
   for i = 1, k do
@@ -72,7 +73,7 @@ if not till then
   return {'new', first, total}
 end
 
-if beat then join(me, beat) end
+if beat then enqueue(me, beat) end
 local next = redis.call('ZRANGE', set, 0, 0, 'WITHSCORES')[2]
 local m = redis.call('ZRANGE', ours, 0, 0)[1]
 return {'held', next and v < k and math.max(1, tonumber(next) - ms) or 0, till > ms and till - ms + 1 or 0, ahead(me),

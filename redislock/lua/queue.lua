@@ -36,8 +36,8 @@ local function summon(m)
     if not cluster then wait = 500 end
   end
   redis.call('ZADD', qdue, 'XX', 'LT', ms + wait, m)
-  -- The next one that lives looks then. One of another make cannot be told when: until the first has come or lost its place it asks
-  -- again and again, as it does behind any that is slow to come.
+  -- The next one that lives looks then. One of another make cannot be told when: until the first has come or lost its
+  -- place it asks again and again, as it does behind any that is slow to come.
   for _, next in ipairs(redis.call('LRANGE', queue, 1, -1)) do
     if process(next) ~= process(m) and (publish('pawl:client:' .. process(next), next .. ' ' .. wait) ~= 0 or
       tell(channel .. ':' .. next, '0') > 0 or cluster) then

@@ -5,7 +5,7 @@ local lock, due, token, line, holds = unpack(KEYS)
 local set, k, me, time = nil, nil, nil, redis.call('TIME')
 --@ line
 --@ family
---@ turn
+--@ weights
 --@ shares
 if redis.call('EXISTS', lock) == 0 then return 0 end
 if redis.pcall('HGET', lock, 'kind') ~= 'permits' then return {'mismatch', family(lock)} end

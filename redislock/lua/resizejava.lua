@@ -5,7 +5,7 @@ local sem, due, token, line, set = unpack(KEYS)
 local k, me, lock, time = nil, nil, sem, redis.call('TIME')
 --@ line
 --@ family
---@ turn
+--@ weights
 --@ tag
 --@ java
 if redis.call('EXISTS', sem) == 0 or idle(sem) then return 0 end

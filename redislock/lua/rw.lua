@@ -4,11 +4,14 @@
 -- Replies as lock.lua does for one request.
 local lock, due, token, line, set, held, hold = unpack(KEYS)
 local id, ttl, beat, span, write, counter = ARGV[1], ARGV[2], tonumber(ARGV[3]), tonumber(ARGV[4]), ARGV[5] == '1', nil
-local me = write and id .. ':write' or id
+local field, k, me = write and id .. ':write' or id, nil, nil
 local time = redis.call('TIME')
 --@ token
 --@ line
 --@ family
+--@ weights
+k = write and everything or 1
+me = id .. '*' .. k
 
 local function stretch(key)
   if redis.call('PTTL', key) < tonumber(ttl) then redis.call('PEXPIRE', key, ttl) end
@@ -17,7 +20,7 @@ end
 local function take(mode)
   if write then
     local first = reserve(span)
-    redis.call('HSET', lock, 'mode', 'write', me, '1')
+    redis.call('HSET', lock, 'mode', 'write', field, '1')
     redis.call('PEXPIRE', lock, ttl)
     return first
   end
@@ -36,45 +39,20 @@ if redis.call('ZSCORE', due, '!' .. id) then return {'gone'} end
 local mode = redis.pcall('HGET', lock, 'mode')
 if type(mode) == 'table' and idle(lock) then mode = false end
 if type(mode) == 'table' or not mode and redis.call('EXISTS', lock) == 1 then return {'mismatch', family(lock)} end
-if mode and redis.call('HEXISTS', lock, me) == 1 then
+if mode and redis.call('HEXISTS', lock, field) == 1 then
   stretch(lock)
   if write then return {'again', select(3, recorded()) or reserve(1)} end
   redis.call('SET', hold, '1', 'PX', ttl)
   return {'again', redis.call('HGET', held, id) or reserve(1)}
 end
 
-local function writes(m) return string.sub(m, -6) == ':write' end
-
--- first returns nil if me may go in beside what is held, or until when (ms, 0 for unknown) another one's turn is.
-local function first()
-  local till = others()
-  if till then return till end
-  for _, m in ipairs(redis.call('ZRANGE', line, 0, -1)) do
-    if m == me then return nil end
-    if write or writes(m) then
-      till = alive(m)
-      if till <= ms then
-        drop(m)
-      elseif not mode then
-        if till <= ms + grace(m) then return till end
-        if call(m) then return ms + grace(m) end
-      elseif listens(m) then
-        return 0
-      else
-        drop(m)
-      end
-    end
-  end
-  return nil
-end
-
 local fits = not mode or mode == 'read' and not write
-local till = fits and first()
+local till = fits and (others() or blocked(mode and everything - 1 or everything))
 if fits and not till then
   drop(me)
   return take(mode)
 end
-if beat then join(me, beat) end
+if beat then enqueue(me, beat) end
 local owners = {}
 if mode and redis.call('HLEN', lock) <= 33 then
   for _, f in ipairs(redis.call('HKEYS', lock)) do

@@ -1,7 +1,8 @@
--- Takes a share of a name in pawl's own layout: a read lock is one of very many, a write lock is all of them, and a semaphore has its
--- permits. However many a hold has, it costs the same. Or gets in line for it.
+-- Takes a share of a name in pawl's own layout: a read lock is one of very many, a write lock is all of them, and a
+-- semaphore has its permits. However many a hold has, it costs the same. Or gets in line for it.
 -- KEYS 1 lock, 2 due, 3 token, 4 line, 5 holds by expiry
--- ARGV 1 id, 2 ttl, 3 for how long the place counts as alive or "" not to wait, 4 span, 5 kind ("read" or "permits"), 6 weight, 7 limit
+-- ARGV 1 id, 2 ttl, 3 for how long the place counts as alive or "" not to wait, 4 span, 5 kind ("read" or "permits"), 6
+--      weight, 7 limit
 -- Replies {"new", token, limit}, or as lock.lua does for one request.
 local lock, due, token, line, holds = unpack(KEYS)
 local id, ttl, beat, span, kind = ARGV[1], tonumber(ARGV[2]), tonumber(ARGV[3]), tonumber(ARGV[4]), ARGV[5]
@@ -11,7 +12,7 @@ local time = redis.call('TIME')
 --@ token
 --@ line
 --@ family
---@ turn
+--@ weights
 --@ shares
 
 if redis.call('ZSCORE', due, '!' .. id) then return {'gone'} end
@@ -29,7 +30,7 @@ if mine then
   redis.call('ZADD', holds, 'GT', ms + ttl, id)
   return {'again', string.match(mine, '%d+$'), total}
 end
-local till = turn(total - used)
+local till = blocked(total - used)
 if not till then
   local first = span == 1 and stamp() or reserve(span)
   redis.call('HSET', lock, id, ARGV[6] .. ' ' .. first)
@@ -41,7 +42,7 @@ if not till then
 end
 
 if beat then
-  join(me, beat)
+  enqueue(me, beat)
   stretch(beat) -- who waits keeps the limit
 end
 local next = redis.call('ZRANGE', holds, 0, 0, 'WITHSCORES')

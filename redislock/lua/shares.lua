@@ -1,7 +1,8 @@
--- A name that is shared in pawl's own layout is a hash: its kind, its limit, how much of it is used, and for each hold its weight and
--- its token. A sorted set says until when each hold lives.
+-- A name that is shared in pawl's own layout is a hash: its kind, its limit, how much of it is used, and for each hold
+-- its weight and its token. A sorted set says until when each hold lives.
 
--- stretch lets both live for ttl at least, and as long as each other: a sorted set that got empty comes back without its TTL.
+-- stretch lets both live for ttl at least, and as long as each other: a sorted set that got empty comes back without
+-- its TTL.
 local function stretch(ttl)
   ttl = math.max(ttl, redis.call('PTTL', lock))
   for _, key in ipairs({lock, holds}) do

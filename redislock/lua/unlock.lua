@@ -1,37 +1,36 @@
--- Ends holds of mutexes, elections and onces, or gives up places for them, and lets the next one in. Each request is whole, and is
+-- Ends holds of mutexes, elections and onces, or gives up places for them, and lets the next one in. Each request is
 -- treated as if it had come alone.
 -- KEYS as in lock.lua
--- ARGV 1 number of requests; for each 1 id, 2 its token or "", 3 how many more: 0, or 7: 1 the last token used or "", 2 ms to keep or
---      "", 3 "1" to leave a place, 4 ms to refuse requests of id that are still on their way or "", 5 "1" if the holder is to be told,
---      6 kind, 7 result
+-- ARGV the number of requests; for each its id, and its token or ""; for all, unless it is a plain release of a mutex:
+--      1 the last token used or "", 2 ms to keep or "", 3 "1" to leave a place, 4 ms to refuse requests of id that are
+--      still on their way or "", 5 "1" if the holder is to be told, 6 kind, 7 result
 -- Replies for each 1 if the hold was there, else 0, or an error.
-local time, n, ask = nil, tonumber(ARGV[1]), redis.pcall
-local each, k, a, out, left, heard = #KEYS / n, 0, 1, {}, {}, {}
-
+local n, ask = tonumber(ARGV[1]), redis.pcall
+local last, keep, leaves, late, robbed, kind, result = unpack(ARGV, 2 * n + 2)
+local each, out, left = #KEYS / n, {}, n
 --@ tag
 
--- The usual case: a hold of a mutex for which nobody waits.
-for i = 1, n do
-  local more, answer, lock, due = ARGV[a + 3], nil, KEYS[k + 1], KEYS[k + 2]
-  if more == '0' and each < 8 and (each < 5 or not cluster) and ask('HGET', lock, ARGV[a + 1]) == ARGV[a + 2] and ask('EXISTS', due, KEYS[k + 6] or due) == 0 then
-    answer = ask('DEL', lock)
-    if answer == 1 and each > 4 and ask('PUBLISH', 'redisson_lock__channel:' .. tag(lock), '0') ~= 0 then heard[#heard + 1] = k end
+-- The usual case: a hold of a mutex for which nobody waits, nor listens as Redisson's clients do.
+for i = 1, not last and (each == 4 or each == 7 and not cluster) and n or 0 do
+  local lock, due, _, _, _, queue = unpack(KEYS, (i - 1) * each + 1, i * each)
+  if ask('HGET', lock, ARGV[2 * i]) == ARGV[2 * i + 1] and ask('EXISTS', due, queue or due) == 0 and
+    (not queue or ask('PUBSUB', 'NUMSUB', 'redisson_lock__channel:' .. tag(lock))[2] == 0) then
+    out[i], left = ask('DEL', lock), left - 1
   end
-  if answer then out[i] = answer else left[#left + 1] = {i, k, a} end
-  k, a = k + each, a + 3 + more
 end
-if #left == 0 and #heard == 0 then return out end
+if left == 0 then return out end
 
-time = redis.call('TIME')
-local lock, due, token, line, set, queue, qdue, counter, channel
-local id, held, last, keep, leaves, late, robbed, kind, result
+local time = redis.call('TIME')
+local lock, due, token, line, set, queue, qdue, counter, channel, id, held
+keep, late = keep or '', late or ''
 --@ attempt
 --@ token
 --@ line
 --@ java
 --@ queue
 
--- pass lets the next of the line come, and tells the one behind it to look when that did not. It returns whether there is one.
+-- pass lets the next of the line come, and tells the one behind it to look when that did not. It returns whether there
+-- is one.
 local function pass()
   while true do
     local next = redis.call('ZRANGE', line, 0, behind)
@@ -69,7 +68,7 @@ local function whole()
   if mine and held ~= '' then
     local first = stamped(field) or select(3, recorded())
     if first and first ~= held then return 0 end
-    used(last)
+    if not stamped(field) then used(last or held) end
   end
   if leaves == '1' then
     drop(id)
@@ -98,8 +97,7 @@ local function whole()
   else
     redis.call('HDEL', lock, id)
     redis.call('HSET', lock, id .. ':kept', 1)
-    local m = redis.call('ZRANGE', line, 0, 0)[1]
-    if m then wake(m) end
+    hint()
     local h = queue and head()
     if h and (publish('pawl:client:' .. process(h), h) == 0 or cluster) then tell(channel .. ':' .. h, '0') end
   end
@@ -108,20 +106,9 @@ local function whole()
   return 1
 end
 
-local function at(k)
-  lock, due, token, line, set, queue, qdue, counter = unpack(KEYS, k + 1, k + each)
-  channel = queue and 'redisson_lock__channel:' .. tag(lock)
-end
-
-for _, x in ipairs(left) do
-  local i, k, a = unpack(x)
-  at(k)
-  id, held, last, keep, leaves, late, robbed, kind, result = ARGV[a + 1], ARGV[a + 2], ARGV[a + 2], '', '', '', '', '', ''
-  if ARGV[a + 3] ~= '0' then last, keep, leaves, late, robbed, kind, result = unpack(ARGV, a + 4, a + 10) end
-  out[i] = attempt(whole)
-end
-for _, k in ipairs(heard) do
-  at(k)
-  stand(channel)
+for i = 1, n do
+  lock, due, token, line, set, queue, qdue, counter = unpack(KEYS, (i - 1) * each + 1, i * each)
+  id, held, channel = ARGV[2 * i], ARGV[2 * i + 1], queue and 'redisson_lock__channel:' .. tag(lock)
+  out[i] = out[i] or attempt(whole)
 end
 return out

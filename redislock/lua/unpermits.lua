@@ -1,8 +1,8 @@
 -- Gives permits of Redisson's back, or gives up a place for them, and lets the next ones in.
 -- KEYS as in permits.lua
--- ARGV 1 id, 2 its token or "", 3 the last token used or "", 4 ms to keep or "", 5 "1" to leave a place, 6 ms to refuse requests of id
---      that are still on their way or "", 7 "1" if the holder is to be told, 8 permits, 9 … their names, and with 4 those under
---      which they are kept
+-- ARGV 1 id, 2 its token or "", 3 the last token used or "", 4 ms to keep or "", 5 "1" to leave a place, 6 ms to refuse
+--      requests of id that are still on their way or "", 7 "1" if the holder is to be told, 8 permits, 9 … their names,
+--      and with 4 those under which they are kept
 -- Replies 1 if the permits were there, else 0.
 local sem, due, token, line, set, held, ours = unpack(KEYS)
 local id, keep, k, counter = ARGV[1], ARGV[4], tonumber(ARGV[8]), nil
@@ -12,7 +12,7 @@ local time = redis.call('TIME')
 --@ line
 --@ tag
 --@ java
---@ turn
+--@ weights
 local channel = 'redisson_sc:' .. tag(sem)
 
 local first = redis.call('HGET', held, id)
@@ -37,8 +37,7 @@ if live == 1 and keep ~= '' then
     redis.call('ZADD', ours, ms + keep, id .. ':kept/' .. i)
   end
   back = 0
-  local m = redis.call('ZRANGE', line, 0, 0)[1]
-  if m then wake(m) end
+  hint()
 end
 local v = redis.pcall('GET', sem)
 v = type(v) == 'string' and tonumber(v) or nil

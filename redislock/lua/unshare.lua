@@ -1,14 +1,14 @@
 -- Ends a hold of share.lua, or gives up a place for it, and lets the next ones in.
 -- KEYS as in share.lua
--- ARGV 1 id, 2 its token or "", 3 the last token used or "", 4 ms to keep or "", 5 "1" to leave a place, 6 ms to refuse requests of id
---      that are still on their way or "", 7 "1" if the holder is to be told, 8 weight
+-- ARGV 1 id, 2 its token or "", 3 the last token used or "", 4 ms to keep or "", 5 "1" to leave a place, 6 ms to refuse
+--      requests of id that are still on their way or "", 7 "1" if the holder is to be told, 8 weight
 -- Replies 1 if the hold was there, else 0.
 local lock, due, token, line, holds = unpack(KEYS)
 local id, keep, counter = ARGV[1], ARGV[4], nil
 local time = redis.call('TIME')
 --@ token
 --@ line
---@ turn
+--@ weights
 --@ shares
 
 local mine = redis.pcall('HGET', lock, id)
@@ -28,8 +28,7 @@ if first then
     redis.call('HINCRBY', lock, 'used', weight)
     redis.call('ZADD', holds, ms + keep, id .. ':kept')
     stretch(tonumber(keep))
-    local m = redis.call('ZRANGE', line, 0, 0)[1]
-    if m then wake(m) end
+    hint()
   end
 end
 if redis.call('EXISTS', lock) == 1 then pass() end

@@ -11,20 +11,22 @@
 package plain
 
 import (
+	"cmp"
 	"context"
 	"embed"
 	"errors"
 	"fmt"
 	"log/slog"
+	"slices"
+	"strconv"
 	"strings"
 	"sync"
-	"time"
 
 	"github.com/redis/rueidis"
 
 	"github.com/pawl-lock/pawl/driver"
-	"github.com/pawl-lock/pawl/redislock/internal/board"
 	"github.com/pawl-lock/pawl/redislock/internal/dial"
+	"github.com/pawl-lock/pawl/redislock/internal/holds"
 	"github.com/pawl-lock/pawl/redislock/internal/server"
 	"github.com/pawl-lock/pawl/redislock/internal/wire"
 )
@@ -62,25 +64,22 @@ type Options struct {
 	Logger *slog.Logger
 }
 
-// Driver keeps mutexes (Exclusive), and nothing else. It is safe for concurrent use.
+// Driver keeps mutexes (Exclusive), and nothing else. It is safe for concurrent use, and has the methods of
+// redislock.Driver, but for Resize. Without Options.Fenced, Raise returns errors.ErrUnsupported.
 type Driver struct {
+	*common
 	s      *server.Server
-	board  *board.Board
-	prefix string
-	spring string
-	fenced bool
+	layout layout
 	once   sync.Once
 }
 
-var (
-	_ driver.Driver     = (*Driver)(nil)
-	_ driver.Inspector  = (*Driver)(nil)
-	_ driver.Watcher    = (*Driver)(nil)
-	_ driver.Attacher   = (*Driver)(nil)
-	_ driver.Raiser     = (*Driver)(nil)
-	_ driver.Incarnated = (*Driver)(nil)
-	_ driver.Surveyed   = (*Driver)(nil)
-)
+type common = holds.Driver
+
+// layout is the holds.Layout of plain strings.
+type layout struct {
+	prefix, spring  string
+	fenced, cluster bool
+}
 
 // New makes a driver over a client, which stays the caller's: Close leaves it as it is. It does no I/O.
 func New(client rueidis.Client, opts *Options) *Driver {
@@ -114,17 +113,14 @@ func Over(client wire.Client, bad error, opts *Options) *Driver {
 }
 
 func build(client wire.Client, bad error, own bool, opts *Options) *Driver {
-	d := &Driver{}
-	o := server.Options{Bad: bad, Own: own}
-	if opts != nil {
-		d.prefix, d.fenced, o.Logger = opts.Prefix, opts.Fenced, opts.Logger
-		if opts.SpringRegistry != "" {
-			d.spring = opts.Prefix + opts.SpringRegistry
-			d.prefix = d.spring + ":"
-		}
+	o := cmp.Or(opts, &Options{})
+	s := server.New(client, server.Options{Bad: bad, Own: own, Logger: o.Logger})
+	d := &Driver{s: s, layout: layout{prefix: o.Prefix, fenced: o.Fenced, cluster: s.Cluster}}
+	if o.SpringRegistry != "" {
+		d.layout.spring = o.Prefix + o.SpringRegistry
+		d.layout.prefix = d.layout.spring + ":"
 	}
-	d.s = server.New(client, o)
-	d.board = board.New(d.s, d.Renew)
+	d.common = holds.New(s, &d.layout, 0)
 	return d
 }
 
@@ -134,18 +130,19 @@ func (d *Driver) Close() error {
 	return nil
 }
 
-// Deaf says why pawl's waiters are not told of releases by messages; nil: they are.
-func (d *Driver) Deaf() error { return d.s.Deaf() }
+// Watch ticks when one of pawl's clients released the name, and about once a second in any case. The channel is closed
+// when ctx ends or the driver is closed.
+func (d *Driver) Watch(ctx context.Context, name string) (<-chan struct{}, error) {
+	return d.s.Watch(ctx, false, d.layout.channels(d.layout.prefix+name)...)
+}
 
-func (d *Driver) check(h driver.Hold) error {
+func (l *layout) Check(h driver.Hold) error {
 	switch {
-	case d.s.Life.Bad != nil:
-		return d.s.Life.Bad
 	case h.Kind != driver.Exclusive:
 		return fmt.Errorf("redislock: kind %s in the layout of plain strings: %w", h.Kind, errors.ErrUnsupported)
-	case strings.HasPrefix(d.prefix+h.Name, "pawl:"):
+	case strings.HasPrefix(l.prefix+h.Name, "pawl:"):
 		return invalid("keys that begin with pawl: are pawl's own; choose another name or a Prefix")
-	case d.s.Cluster && !server.OneSlot(d.prefix+h.Name):
+	case l.cluster && !server.OneSlot(l.prefix+h.Name):
 		return invalid("the keys of %q would be on different nodes of a Redis Cluster, because of its braces", h.Name)
 	}
 	return driver.CheckName(h.Name)
@@ -160,94 +157,61 @@ func own(what, key string) string {
 }
 
 // keys are the lock, the mark that refuses a late request of this hold, and with Fenced the tokens.
-func (d *Driver) keys(h *driver.Hold) []string {
-	key := d.prefix + h.Name
+func (l *layout) keys(h *driver.Hold) []string {
+	key := l.prefix + h.Name
 	keys := []string{key, own("gone", key) + ":" + value(h.ID)}
-	if d.fenced {
+	if l.fenced {
 		keys = append(keys, own("token", key))
 	}
 	return keys
 }
 
 // channels are where a release is told to Spring's waiters, and where pawl's listen: the last one.
-func (d *Driver) channels(key string) []string {
-	if d.spring != "" {
-		return []string{d.spring + "-channel", d.spring + "-channel:" + key}
+func (l *layout) channels(key string) []string {
+	if l.spring != "" {
+		return []string{l.spring + "-channel", l.spring + "-channel:" + key}
 	}
 	return []string{"pawl:free:" + key}
 }
 
-// release ends a hold, and refuses requests for it that come later for as long as refuse.
-func (d *Driver) release(ctx context.Context, h driver.Hold, keep, refuse time.Duration, robbed bool) (bool, error) {
-	keys, news := d.keys(&h), ""
-	if robbed {
-		news = "-" + h.ID
+func (l *layout) Span(_ *driver.Request, want int) (int, string) {
+	if !l.fenced {
+		want = 1
 	}
-	args := []string{value(h.ID), number(h.Token), millis(keep), kept(h.ID), millis(refuse),
-		board.Channels + board.Client(h.ID), news}
-	a, err := d.s.Do(ctx, server.Request{Limit: max(h.TTL, time.Second), Script: end, Keys: keys,
-		Args: append(args, d.channels(keys[0])...)})
-	if err != nil {
-		return false, err
-	}
-	return a.Int() == 1 || a.Twice, nil // the first request may have done it
+	return want, ""
 }
 
-// Release ends a hold.
-func (d *Driver) Release(ctx context.Context, h driver.Hold, end driver.End) error {
-	if err := d.check(h); err != nil {
-		return err
-	}
-	mine, known := d.board.Release(h.ID)
-	refuse := time.Duration(0)
-	if !known && h.Token == 0 || mine.Twice {
-		refuse = h.TTL + server.Late // its request may still be on the way
-	}
-	there, err := d.release(ctx, h, end.Keep, refuse, !known)
-	if err == nil && !there {
-		err = driver.ErrNotHeld
-	}
-	return err
+func (l *layout) Take(r *driver.Request, span int) server.Request {
+	args := []string{value(r.ID), millis(r.TTL), strconv.Itoa(span)}
+	return server.Request{Script: take, Keys: l.keys(&r.Hold), Args: args}
 }
 
-// Renew extends holds, many with one request. Whose key is gone, or has another's value, has lost it.
-func (d *Driver) Renew(ctx context.Context, hs []driver.Hold) []error {
-	return d.board.Renew(ctx, hs, renew, 0, func(h *driver.Hold) (keys, args []string, err error) {
-		return []string{d.prefix + h.Name}, []string{value(h.ID), millis(max(h.TTL, 1))}, d.check(*h)
-	})
-}
-
-// Attach takes over a hold that another process got.
-func (d *Driver) Attach(ctx context.Context, r driver.Request) (driver.Grant, error) {
-	if err := d.check(r.Hold); err != nil {
-		return driver.Grant{}, err
+func (l *layout) End(e holds.Ending) server.Request {
+	keys, news := l.keys(&e.Hold), ""
+	if e.Robbed {
+		news = "-" + e.ID
 	}
-	return d.board.Attach(ctx, &r)
+	args := []string{value(e.ID), number(e.Token), millis(e.Keep), kept(e.ID), millis(e.Refuse),
+		holds.Channels + holds.Client(e.ID), news}
+	return server.Request{Script: end, Keys: keys, Args: append(args, l.channels(keys[0])...)}
 }
 
-// Raise lets later tokens begin above token. Without Fenced there are none: errors.ErrUnsupported.
-func (d *Driver) Raise(ctx context.Context, h driver.Hold, token int64) error {
-	if err := d.check(h); err != nil {
-		return err
+func (l *layout) Renew(h *driver.Hold) server.Request {
+	return server.Request{Script: renew, Keys: l.keys(h)[:1], Args: []string{value(h.ID), millis(max(h.TTL, 1))}}
+}
+
+func (l *layout) Raise(h driver.Hold) (server.Request, error) {
+	if !l.fenced {
+		return server.Request{}, fmt.Errorf("redislock: tokens without Options.Fenced: %w", errors.ErrUnsupported)
 	}
-	if !d.fenced {
-		return fmt.Errorf("redislock: tokens without Options.Fenced: %w", errors.ErrUnsupported)
-	}
-	keys := d.keys(&h)
-	return d.board.Raise(ctx, h.TTL, token, raise, []string{keys[0], keys[2]}, value(h.ID))
+	return server.Request{Script: raise, Keys: slices.Delete(l.keys(&h), 1, 2), Args: []string{value(h.ID)}}, l.Check(h)
 }
 
-// Incarnation is the server's run id, and how long it runs; a cluster is errors.ErrUnsupported.
-func (d *Driver) Incarnation(ctx context.Context) (id string, age time.Duration, err error) {
-	return d.s.Incarnation(ctx)
+func (l *layout) Waiting(r *driver.Request) holds.Waiting {
+	all := l.channels(l.prefix + r.Name)
+	return holds.Waiting{Channels: all[len(all)-1:]}
 }
 
-// Survey says what an operator should know of the server; a cluster is errors.ErrUnsupported.
-func (d *Driver) Survey(ctx context.Context) (driver.Survey, error) {
-	return d.s.Survey(ctx)
-}
-
-// Examine is driver.Examiner. It needs the rights to INFO, TIME and CONFIG GET, which locks do not need.
-func (d *Driver) Examine(ctx context.Context, _ time.Duration) []driver.Finding {
-	return d.s.Examine(ctx, 0)
+func (l *layout) Holder(_ context.Context, r *driver.Request, value string) driver.HeldBy {
+	return driver.HeldBy{Hold: driver.Hold{Kind: driver.Exclusive, Name: r.Name, ID: owner(value), Permits: 1}}
 }

@@ -7,11 +7,13 @@ import (
 	"encoding/hex"
 	"fmt"
 	"iter"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
 
 	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/redislock/internal/holds"
 	"github.com/pawl-lock/pawl/redislock/internal/server"
 )
 
@@ -68,17 +70,17 @@ const inspectLimit = 5 * time.Second
 // of it ends it. Waiters are not known.
 func (d *Driver) Inspect(ctx context.Context, name string) (driver.Record, error) {
 	out := driver.Record{Name: name, Waiters: -1}
-	h := driver.Hold{Kind: driver.Exclusive, Name: name, ID: "inspect"}
-	if err := d.check(h); err != nil {
+	h := driver.Hold{Kind: driver.Exclusive, Name: name, Permits: 1}
+	if err := d.layout.Check(h); err != nil {
 		return out, err
 	}
-	keys := d.keys(&h)
-	keys = append(keys[:1], keys[2:]...)
+	keys := slices.Delete(d.layout.keys(&h), 1, 2)
 	msg, err := d.s.Do(ctx, server.Request{Limit: inspectLimit, Script: show, Keys: keys})
-	if err != nil || msg.IsNull() {
+	if err != nil || msg.Value == nil {
 		return out, err
 	}
-	held := heldBy(name, msg.At(0).String(), msg.At(1).Int())
+	h.ID = owner(msg.At(0).String())
+	held := driver.HeldBy{Hold: h, Remaining: holds.Remaining(msg.At(1).Int())}
 	if !strings.HasPrefix(held.ID, valueForeign) {
 		held.Token = msg.At(2).Int()
 	}
@@ -90,9 +92,10 @@ func (d *Driver) Inspect(ctx context.Context, name string) (driver.Record, error
 // to this layout: give locks a Prefix of their own.
 func (d *Driver) List(ctx context.Context, prefix string) iter.Seq2[driver.Record, error] {
 	return d.s.List(ctx, d, func(key string) string {
-		if name := strings.TrimPrefix(key, d.prefix); d.check(driver.Hold{Kind: driver.Exclusive, Name: name}) == nil {
+		name := strings.TrimPrefix(key, d.layout.prefix)
+		if d.layout.Check(driver.Hold{Kind: driver.Exclusive, Name: name}) == nil {
 			return name
 		}
 		return ""
-	}, d.prefix+prefix)
+	}, d.layout.prefix+prefix)
 }

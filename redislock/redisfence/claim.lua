@@ -1,6 +1,6 @@
 -- Raises the mark of a resource, or answers with the error "PAWLSTALE <what was seen>".
--- The last of KEYS is the mark. The last four of ARGV are the token, the hold, "shared", "check" or "", and for how many
--- milliseconds to keep the mark ("0": for ever). They are gone when the rest of the script runs.
+-- The last of KEYS is the mark. The last four of ARGV are the token, the hold, "shared", "check" or "", and for how
+-- many milliseconds to keep the mark ("0": for ever). They are gone when the rest of the script runs.
 do
   local n = #ARGV
   local mark, token, hold, how, keep = KEYS[#KEYS], ARGV[n - 3], ARGV[n - 2], ARGV[n - 1], ARGV[n]

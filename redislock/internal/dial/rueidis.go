@@ -4,7 +4,6 @@ package dial
 import (
 	"context"
 	"errors"
-	"fmt"
 	"net"
 	"strconv"
 	"sync"
@@ -13,6 +12,7 @@ import (
 
 	"github.com/redis/rueidis"
 
+	"github.com/pawl-lock/pawl/internal/task"
 	"github.com/pawl-lock/pawl/redislock/internal/wire"
 )
 
@@ -97,15 +97,7 @@ func (c *client) Follow(ctx context.Context, turned func()) {
 	if c.Mode() != rueidis.ClientModeSentinel {
 		return
 	}
-	tick := time.NewTicker(followEvery)
-	defer tick.Stop()
-	at := c.Addr()
-	for {
-		select {
-		case <-tick.C:
-		case <-ctx.Done():
-			return
-		}
+	for at := c.Addr(); task.Sleep(ctx, followEvery); {
 		if now := c.Addr(); now != at {
 			at = now
 			turned()
@@ -126,11 +118,11 @@ func build(b rueidis.Builder, cmd *wire.Command, pool bool) rueidis.Completed {
 }
 
 func result(r rueidis.RedisResult) (wire.Reply, error) {
-	msg, err := r.ToMessage()
+	value, err := r.ToAny()
 	if err != nil {
 		return wire.Reply{}, problem(err)
 	}
-	return reply(&msg), nil
+	return wire.Reply{Value: value}, nil
 }
 
 func problem(err error) error {
@@ -144,44 +136,6 @@ func problem(err error) error {
 		return wire.Unsent{Why: err}
 	}
 	return err
-}
-
-func reply(m *rueidis.RedisMessage) wire.Reply {
-	switch {
-	case m.IsString():
-		s, _ := m.ToString()
-		return wire.Text(s)
-	case m.IsInt64():
-		n, _ := m.ToInt64()
-		return wire.Int(n)
-	case m.IsArray():
-		all, _ := m.ToArray()
-		out := make([]wire.Reply, len(all))
-		for i := range all {
-			out[i] = reply(&all[i])
-		}
-		return wire.Array(out)
-	case m.IsMap():
-		all, _ := m.ToMap()
-		out := make([]wire.Reply, 0, 2*len(all))
-		for k, v := range all {
-			out = append(out, wire.Text(k), reply(&v))
-		}
-		return wire.Array(out)
-	case m.IsFloat64():
-		f, _ := m.ToFloat64()
-		return wire.Text(fmt.Sprint(f))
-	}
-	refusal, ok := rueidis.IsRedisErr(m.Error())
-	switch {
-	case ok && !refusal.IsNil():
-		return wire.Failure(wire.Refusal(refusal.Error()))
-	case m.Error() == nil && !m.IsBool(): // a verbatim text, as of INFO, begins with its format: "txt:"
-		if s, err := m.ToString(); err == nil && len(s) >= 4 && s[3] == ':' {
-			return wire.Text(s[4:])
-		}
-	}
-	return wire.Reply{}
 }
 
 // bound is a context with a deadline that costs no timer unless somebody waits for it. rueidis does so only when its

@@ -1,16 +1,20 @@
 package server
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"iter"
 	"net"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
 
 	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/task"
 	"github.com/pawl-lock/pawl/redislock/internal/wire"
 )
 
@@ -63,10 +67,15 @@ var field = regexp.MustCompile(`(?m)^(\w+):([^\r\n]*)`)
 
 // config reads a setting; "?" if the user may not.
 func (do ask) config(name string) string {
-	if r, err := do("CONFIG", "GET", name); err == nil && len(r.All()) == 2 {
-		return r.At(1).String()
+	r, _ := do("CONFIG", "GET", name)
+	value := r.At(1).Value // RESP2
+	switch m := r.Value.(type) {
+	case map[string]any:
+		value = m[name]
+	case map[any]any:
+		value = m[name]
 	}
-	return "?"
+	return fmt.Sprint(cmp.Or(value, "?"))
 }
 
 // Incarnation is driver.Incarnated: the server's run id, and how long it runs. The server is not believed to keep
@@ -134,3 +143,39 @@ func (s *Server) Survey(ctx context.Context) (driver.Survey, error) {
 	}
 	return out, nil
 }
+
+// List is driver.Inspector's. It scans all nodes for keys with these prefixes, and inspects some names at once. nameOf
+// returns the lock that a key may be, or "".
+func (s *Server) List(ctx context.Context, d driver.Inspector, nameOf func(key string) string,
+	prefixes ...string) iter.Seq2[driver.Record, error] {
+	return task.List(func() ([]string, error) { return s.scan(ctx, nameOf, prefixes) },
+		func(name string) (driver.Record, error) { return d.Inspect(ctx, name) })
+}
+
+func (s *Server) scan(ctx context.Context, nameOf func(string) string, prefixes []string) (names []string, err error) {
+	nodes, err := s.nodes(ctx)
+	if err != nil {
+		return nil, err
+	}
+	for _, do := range nodes {
+		for _, prefix := range prefixes {
+			for cursor := ""; cursor != "0"; {
+				r, err := do("SCAN", cmp.Or(cursor, "0"), "MATCH", globs.Replace(prefix)+"*", "COUNT", "1000")
+				if err != nil {
+					return nil, err
+				}
+				for key := range r.At(1).All {
+					if name := nameOf(key.String()); name != "" && len(name) <= driver.MaxName {
+						names = append(names, name)
+					}
+				}
+				cursor = cmp.Or(r.At(0).String(), "0")
+			}
+		}
+	}
+	slices.Sort(names)
+	return slices.Compact(names), nil // a scan may show a key twice
+}
+
+// globs quotes what SCAN's patterns give a meaning to.
+var globs = strings.NewReplacer(`*`, `\*`, `?`, `\?`, `[`, `\[`, `]`, `\]`, `\`, `\\`)

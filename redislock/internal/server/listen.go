@@ -22,8 +22,8 @@ type Listener struct {
 	Sharded bool
 }
 
-// news is the one connection that listens. It exists as soon as somebody does, and is made again when it is lost.
-type news struct {
+// subscriber is the one connection that listens. It exists as soon as somebody does, and is made again when it is lost.
+type subscriber struct {
 	s    *Server
 	log  *slog.Logger
 	kick chan struct{} // capacity 1: something changed in subs
@@ -58,8 +58,8 @@ const (
 	barred      = 10 * time.Second // before a server that refused to let us subscribe is asked again
 )
 
-func newNews(s *Server, o Options) *news {
-	n := &news{s: s, log: cmp.Or(o.Logger, slog.Default()), kick: make(chan struct{}, 1),
+func newSubscriber(s *Server, o Options) *subscriber {
+	n := &subscriber{s: s, log: cmp.Or(o.Logger, slog.Default()), kick: make(chan struct{}, 1),
 		subs: map[string]*sub{}, deafs: make(chan struct{})}
 	if o.NoMessages || o.Bad != nil {
 		n.never, n.deaf = true, cmp.Or(o.Bad, errors.New("it is set in Options"))
@@ -70,7 +70,7 @@ func newNews(s *Server, o Options) *news {
 
 // Listen lets l hear these channels, soon: see Await.
 func (s *Server) Listen(l *Listener, channels ...string) {
-	n := s.news
+	n := s.subscriber
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if n.never || s.Life.Err() != nil {
@@ -93,7 +93,7 @@ func (s *Server) Listen(l *Listener, channels ...string) {
 
 // Unlisten ends Listen.
 func (s *Server) Unlisten(l *Listener, channels ...string) {
-	n := s.news
+	n := s.subscriber
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	for _, c := range channels {
@@ -108,13 +108,13 @@ func (s *Server) Unlisten(l *Listener, channels ...string) {
 
 // Live reports whether the server has confirmed all of these channels.
 func (s *Server) Live(channels ...string) bool {
-	on, _ := s.news.unconfirmed(channels)
+	on, _ := s.subscriber.unconfirmed(channels)
 	return on == nil
 }
 
 // unconfirmed returns what is closed when the server confirms the first of these channels that it has not confirmed
 // yet, or nil; and what is closed while there are no messages.
-func (n *news) unconfirmed(channels []string) (on, deaf chan struct{}) {
+func (n *subscriber) unconfirmed(channels []string) (on, deaf chan struct{}) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	for _, c := range channels {
@@ -144,7 +144,7 @@ func isClosed(c chan struct{}) bool {
 func (s *Server) Await(ctx context.Context, channels ...string) bool {
 	ctx, cancel := s.Life.Bound(ctx, subscribing)
 	defer cancel()
-	for on, deaf := s.news.unconfirmed(channels); on != nil; on, deaf = s.news.unconfirmed(channels) {
+	for on, deaf := s.subscriber.unconfirmed(channels); on != nil; on, deaf = s.subscriber.unconfirmed(channels) {
 		select {
 		case <-on:
 		case <-deaf:
@@ -159,13 +159,13 @@ func (s *Server) Await(ctx context.Context, channels ...string) bool {
 // Deaf says why there are no messages: the server, or a proxy in between, does not let us subscribe or publish. nil:
 // there are.
 func (s *Server) Deaf() error {
-	s.news.mu.Lock()
-	defer s.news.mu.Unlock()
-	return s.news.deaf
+	s.subscriber.mu.Lock()
+	defer s.subscriber.mu.Unlock()
+	return s.subscriber.deaf
 }
 
 // deafen notes why there are no messages, or with nil that there are.
-func (n *news) deafen(why error) {
+func (n *subscriber) deafen(why error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if (why == nil) == (n.deaf == nil) {
@@ -184,7 +184,7 @@ func (n *news) deafen(why error) {
 }
 
 // listen is the goroutine that keeps the connection.
-func (n *news) listen() {
+func (n *subscriber) listen() {
 	const least = 20 * time.Millisecond
 	for pause := time.Duration(0); task.Sleep(n.s.Life, task.Jitter(pause)); {
 		switch err := n.connection(); {
@@ -200,7 +200,7 @@ func (n *news) listen() {
 }
 
 // connection makes one connection and serves it until it is lost. It returns nil if it was of any use.
-func (n *news) connection() error {
+func (n *subscriber) connection() error {
 	conn := n.s.redis.Listen(wire.Listener{On: n.confirm, Message: n.message})
 	defer conn.Close()
 	n.mu.Lock()
@@ -242,7 +242,7 @@ func (n *news) connection() error {
 
 // settle subscribes to what is wanted and not there, and ends what was idle for long. It returns when to look for idle
 // ones again; 0: there are none.
-func (n *news) settle(conn wire.Subscription) (next time.Duration, err error) {
+func (n *subscriber) settle(conn wire.Subscription) (next time.Duration, err error) {
 	var add, drop []string
 	now := time.Now()
 	n.mu.Lock()
@@ -280,7 +280,7 @@ func (n *news) settle(conn wire.Subscription) (next time.Duration, err error) {
 }
 
 // speak finds out whether this user may publish, too: the scripts go on when they may not, and tell nobody.
-func (n *news) speak() {
+func (n *subscriber) speak() {
 	hello := Request{Limit: time.Second, Keys: []string{"pawl:hello"}, Args: []string{"PUBLISH", "hello"}}
 	if _, err := n.s.Do(n.s.Life, hello); err == nil || denied(err) {
 		n.deafen(err)
@@ -288,7 +288,7 @@ func (n *news) speak() {
 }
 
 // confirm runs in the goroutine that reads the connection.
-func (n *news) confirm(channel string) {
+func (n *subscriber) confirm(channel string) {
 	n.mu.Lock()
 	if x := n.subs[channel]; x != nil && x.sent && !isClosed(x.on) {
 		close(x.on)
@@ -298,7 +298,7 @@ func (n *news) confirm(channel string) {
 }
 
 // message runs in the goroutine that reads the connection.
-func (n *news) message(channel, payload string) {
+func (n *subscriber) message(channel, payload string) {
 	var few [4]*Listener
 	ls := few[:0]
 	n.mu.Lock()
@@ -314,7 +314,7 @@ func (n *news) message(channel, payload string) {
 }
 
 // reconnect drops the connection, so that another is made: it may be to a server that is no longer the primary.
-func (n *news) reconnect() {
+func (n *subscriber) reconnect() {
 	n.mu.Lock()
 	conn := n.conn
 	n.mu.Unlock()

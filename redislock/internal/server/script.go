@@ -3,11 +3,10 @@ package server
 import (
 	"crypto/sha1"
 	"embed"
-	"encoding/hex"
+	"fmt"
 	"io/fs"
 	"regexp"
 	"strconv"
-	"strings"
 	"sync"
 	"time"
 
@@ -17,9 +16,8 @@ import (
 // Script is one atomic step.
 type Script struct {
 	single, clustered func() text // as it runs on one server, and on a node of a cluster; made when it is first needed
-	clocked           bool        // the last of its keys on one server is Options.Clock
-	// it takes many requests: its first argument says how many, and its answer is an array
-	many bool
+	clocked           bool
+	own               int // see Many; 0: it takes one request
 }
 
 type text struct{ body, sha string }
@@ -37,39 +35,30 @@ var (
 // Load reads the script lua/name.lua, with a line "--@ other" replaced by lua/other.lua, and without comments. It
 // panics if there is none: then the program was built without its scripts.
 func Load(files fs.FS, name string) *Script {
-	raw := file(files, name)
-	body := sync.OnceValue(func() string { // not in every program that starts
-		whole := include.ReplaceAllStringFunc(raw, func(s string) string {
-			return file(files, include.FindStringSubmatch(s)[1])
+	s, raw := &Script{}, file(files, name)
+	made := func(cluster bool) func() text {
+		return sync.OnceValue(func() text {
+			body := include.ReplaceAllStringFunc(raw, func(l string) string { return file(files, l[len("--@ "):]) })
+			body = fmt.Sprintf("local cluster, clock = %t, %t and table.remove(KEYS)\n%s", cluster,
+				s.clocked && !cluster, comment.ReplaceAllString(body, ""))
+			return text{body, fmt.Sprintf("%x", sha1.Sum([]byte(body)))}
 		})
-		return comment.ReplaceAllString(whole, "")
-	})
-	beginning := func(line string) func() text {
-		return sync.OnceValue(func() text { return newText(line + "\n" + body()) })
 	}
-	return &Script{single: beginning("local cluster, clock = false, nil"),
-		clustered: beginning("local cluster, clock = true, nil")}
+	s.single, s.clustered = made(false), made(true)
+	return s
 }
 
-// Many says that the script takes many requests.
-func (s *Script) Many() *Script {
-	s.many = true
+// Many says that the script takes many requests, if they differ only in their keys and their first own arguments. It
+// gets their number, those arguments of each, and the others once. It replies with an array.
+func (s *Script) Many(own int) *Script {
+	s.own = own
 	return s
 }
 
 // Clocked gives the script the key Options.Clock, but not in a cluster, where that would be on another node.
 func (s *Script) Clocked() *Script {
 	s.clocked = true
-	single := s.single
-	s.single = sync.OnceValue(func() text {
-		return newText(strings.Replace(single().body, "nil", "table.remove(KEYS)", 1))
-	})
 	return s
-}
-
-func newText(body string) text {
-	sum := sha1.Sum([]byte(body))
-	return text{body, hex.EncodeToString(sum[:])}
 }
 
 func file(files fs.FS, name string) string {
@@ -89,12 +78,13 @@ func (s *Server) command(whole bool, cs ...*call) wire.Command {
 	if x == nil {
 		return wire.Command{Name: args[0], Keys: keys, Args: args[1:]}
 	}
-	if x.many {
-		keys, args = make([]string, 0, len(cs)*len(keys)+1),
-			append(make([]string, 0, len(cs)*len(args)+1), strconv.Itoa(len(cs)))
+	if x.own > 0 {
+		keys = make([]string, 0, len(cs)*len(keys)+1)
+		args = append(make([]string, 0, len(cs)*x.own+len(args)), strconv.Itoa(len(cs)))
 		for _, c := range cs {
-			keys, args = append(keys, c.Keys...), append(args, c.Args...)
+			keys, args = append(keys, c.Keys...), append(args, c.Args[:x.own]...)
 		}
+		args = append(args, cs[0].Args[x.own:]...)
 	}
 	t := x.clustered
 	if !s.Cluster {

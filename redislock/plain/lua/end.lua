@@ -1,7 +1,8 @@
 -- Ends a lock that is one plain string key, if it has this value.
 -- KEYS 1 lock, 2 tombstone, 3 token (fenced only)
--- ARGV 1 value, or "sha1:" and the hash of one, 2 token or "", 3 ms to keep the name taken or "", 4 the value it is then kept with,
---      5 ms to refuse a late request or "", 6 the holder's channel and 7 what it is told, or "", 8 … channels that are told the key
+-- ARGV 1 value, or "sha1:" and the hash of one, 2 token or "", 3 ms to keep the name taken or "", 4 the value it is
+--      then kept with, 5 ms to refuse a late request or "", 6 the holder's channel and 7 what it is told, or "", 8 …
+--      channels that are told the key
 -- Replies 1 if the lock was there, else 0.
 local lock, token, counter, time = KEYS[1], KEYS[3], nil, nil
 --@ token

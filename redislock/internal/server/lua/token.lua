@@ -1,9 +1,9 @@
 -- Tokens are decimal text of at most 19 digits, since Lua's numbers are exact up to 2^53 only.
 --
--- On one server the clock key remembers the highest token that was ever stamped on any name. A stamped hold has its token in its
--- own field, and nothing is kept for its name. Otherwise, and in a cluster always (clock is nil), the name's token key holds the
--- last token reserved and, unless that is the same, the first one of the present hold: "<last> <first>", or "<last>+<first>" if
--- the last was raised.
+-- On one server the clock key remembers the highest token that was ever stamped on any name. A stamped hold has its
+-- token in its own field, and nothing is kept for its name. Otherwise, and in a cluster always (clock is nil), the
+-- name's token key holds the last token reserved and, unless that is the same, the first one of the present hold:
+-- "<last> <first>", or "<last>+<first>" if the last was raised.
 
 local function above(a, b) return #a > #b or #a == #b and a > b end
 
@@ -22,7 +22,8 @@ end
 
 local function record(last, sign, first) remember(token, last, last == first and last or last .. sign .. first) end
 
--- recorded returns the last token, what follows it (" ", "+" or ""), and the first one of the present hold, unless it is stamped.
+-- recorded returns the last token, what follows it (" ", "+" or ""), and the first one of the present hold, unless it
+-- is stamped.
 local function recorded()
   local last, sign, first = string.match(redis.call('GET', token) or '', '^(%d+)([ +]?)(%d*)$')
   return last, sign, first == '' and last or first
@@ -36,7 +37,8 @@ local function upcoming()
   return now
 end
 
--- stamp takes one token above all earlier ones of the name. It returns nil if that has to be recorded for the name itself.
+-- stamp takes one token above all earlier ones of the name. It returns nil if that has to be recorded for the name
+-- itself.
 local function stamp()
   if not clock then return nil end
   local first, was = upcoming(), recorded()
