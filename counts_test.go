@@ -96,7 +96,7 @@ func (c *core) count(t *testing.T) {
 	}
 	for k, ln := range c.lines {
 		var requests int32
-		for _, q := range []*queue{&ln.turns, &ln.tries, &ln.alone} {
+		for _, q := range []*queue{&ln.locks, &ln.tries, &ln.alone} {
 			for w := q.head; w != nil; w = w.next {
 				if w.state == asking {
 					requests++
@@ -113,7 +113,7 @@ func (c *core) count(t *testing.T) {
 			t.Errorf("%v: %d requests, %d grants, %d permits, but it counts %d, %d, %d",
 				k, requests, grants[ln], permits[ln], ln.asking, ln.grants, ln.permits)
 		}
-		if ln.leader == nil && ln.writer == nil && ln.turns.next() != nil {
+		if ln.leader == nil && ln.writer == nil && ln.locks.next() != nil {
 			t.Errorf("%v: somebody waits for his turn, and nobody is before him", k)
 		}
 	}

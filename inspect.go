@@ -64,10 +64,9 @@ type Info struct {
 	Name    string
 	Kind    string // "exclusive", "fair", "read", "write", "permits", …; empty when it is free
 	Holders []Holder
-	Limit   int // of a semaphore
-	Waiters int // -1: not known
-	// who waits, since when, the next one first: the first hundred, or none where the store does not tell
-	Line []Holder
+	Limit   int      // of a semaphore
+	Waiters int      // -1: not known
+	Line    []Holder // the first hundred who wait, in order; none where the store does not tell
 }
 
 func info(r driver.Record) Info {

@@ -16,24 +16,11 @@ func (t *target) notice(op Op, err error) {
 	})
 }
 
-// maxTold bounds the memory of what was told.
-const maxTold = 1000
-
 // once is notice for what is told once and not each time that it happens.
 func (t *target) once(op Op, err error) {
-	c, what := t.c.core, t.name+": "+err.Error()
-	c.tasks.Go(func() {
-		c.mu.Lock()
-		defer c.mu.Unlock()
-		if _, ok := c.told[what]; ok {
-			return
-		}
-		if len(c.told) >= maxTold {
-			clear(c.told)
-		}
-		c.told[what] = struct{}{}
+	if t.c.told.First(t.name + ": " + err.Error()) {
 		t.notice(op, err)
-	})
+	}
 }
 
 // longWait is how long a wait may last before it looks like a deadlock.

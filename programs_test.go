@@ -644,9 +644,10 @@ func Test22Panic(t *testing.T) {
 //
 //	redsync   m := rs.NewMutex("x", redsync.WithExpiry(8*time.Second)); m.LockContext(ctx); defer m.UnlockContext(ctx)
 //	bsm       l, err := locker.Obtain(ctx, "x", 8*time.Second, nil); defer l.Release(ctx); l.Refresh(ctx, …) in a loop
-//	etcd      s, _ := concurrency.NewSession(cli); m := concurrency.NewMutex(s, "x"); m.Lock(ctx); defer m.Unlock(ctx); <-s.Done()
-//	Redisson  lock.tryLock(10, 30, SECONDS)                       -> With(Options{Wait: 10s, TTL: 30s}), and it IS renewed
-//	x/sync    sem.Acquire(ctx, 2); defer sem.Release(2)           -> Semaphore("s", 5).Weight(2).Lock(ctx); defer l.Unlock()
+//	etcd      s, _ := concurrency.NewSession(cli); m := concurrency.NewMutex(s, "x"); m.Lock(ctx);
+//	          defer m.Unlock(ctx); <-s.Done()
+//	Redisson  lock.tryLock(10, 30, SECONDS) -> With(Options{Wait: 10s, TTL: 30s}), and it IS renewed
+//	x/sync    sem.Acquire(ctx, 2); defer sem.Release(2) -> Semaphore("s", 5).Weight(2).Lock(ctx); defer l.Unlock()
 //
 // What they type by habit and what happens: lease.Unlock(ctx), lease.Release(ctx), m.Unlock(): do not compile. TTL as
 // "how long my work takes": harmless, since it is renewed.

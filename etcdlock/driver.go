@@ -3,6 +3,7 @@ package etcdlock
 import (
 	"cmp"
 	"context"
+	"maps"
 	"slices"
 	"strings"
 	"sync"
@@ -85,18 +86,12 @@ func (d *Driver) Close() error {
 		return nil
 	}
 	d.mu.Lock()
-	spare := d.spare
+	spare := slices.Concat(slices.Collect(maps.Values(d.spare))...)
 	d.spare = map[int64][]*lease{}
 	d.mu.Unlock()
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(d.life), time.Second)
 	defer cancel()
-	var revoking sync.WaitGroup
-	for _, ls := range spare {
-		for _, l := range ls {
-			revoking.Go(func() { d.leases.LeaseRevoke(ctx, &pb.LeaseRevokeRequest{ID: l.id}) })
-		}
-	}
-	revoking.Wait()
+	task.Each(spare, len(spare), func(_ int, l *lease) { d.leases.LeaseRevoke(ctx, &pb.LeaseRevokeRequest{ID: l.id}) })
 	d.life.Wait()
 	if d.own {
 		d.client.Close()

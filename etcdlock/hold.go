@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"sync"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -124,11 +123,7 @@ func (d *Driver) find(ctx context.Context, h driver.Hold) (hold, error) {
 // Renew extends holds of this driver.
 func (d *Driver) Renew(ctx context.Context, hs []driver.Hold) []error {
 	errs := make([]error, len(hs))
-	limit := time.Duration(0)
-	for _, h := range hs {
-		limit = max(limit, h.TTL)
-	}
-	ctx, stop := d.bound(ctx, limit)
+	ctx, stop := d.bound(ctx, task.Longest(hs, 0))
 	defer stop()
 	begun := driver.Now()
 	alike := map[time.Duration][]renewal{}
@@ -146,8 +141,6 @@ func (d *Driver) Renew(ctx context.Context, hs []driver.Hold) []error {
 			d.mu.Unlock()
 		}
 	}
-	var wg sync.WaitGroup
-	slots := make(chan struct{}, cap(d.beats))
 	for ttl, rs := range alike {
 		time.AfterFunc(ttl, func() {
 			for _, r := range rs {
@@ -156,15 +149,9 @@ func (d *Driver) Renew(ctx context.Context, hs []driver.Hold) []error {
 		})
 		// In the same order each time, so that those which share a lease stay together.
 		slices.SortFunc(rs, func(a, b renewal) int { return cmp.Compare(a.rev, b.rev) })
-		for some := range slices.Chunk(rs, perTxn) {
-			slots <- struct{}{}
-			wg.Go(func() {
-				d.renew(ctx, ttl, some)
-				<-slots
-			})
-		}
+		batches := slices.Collect(slices.Chunk(rs, perTxn))
+		task.Each(batches, cap(d.beats), func(_ int, some []renewal) { d.renew(ctx, ttl, some) })
 	}
-	wg.Wait()
 	return errs
 }
 

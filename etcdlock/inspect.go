@@ -8,7 +8,6 @@ import (
 	"maps"
 	"slices"
 	"strings"
-	"sync"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -28,7 +27,7 @@ func heldBy(name string, q *queue, c *contender) driver.HeldBy {
 		h.Token = 0
 	}
 	if c.note != nil {
-		h.Who = driver.Holder{Label: c.note.Label, Host: c.note.Host, Note: c.note.Note, PID: c.note.PID}
+		h.Who = c.note.Holder
 	}
 	if c.form == formLeader || c.form == formTerm {
 		h.Value = c.value
@@ -80,18 +79,11 @@ func (d *Driver) record(ctx context.Context, name string, q *queue) (driver.Reco
 	}
 	r.Waiters = len(q.line) - len(r.Holds)
 	errs := make([]error, len(r.Holds))
-	var wg sync.WaitGroup
-	slots := make(chan struct{}, 16)
-	for i := range r.Holds {
+	task.Each(leases, 16, func(i int, lease int64) {
 		if h := &r.Holds[i]; h.Remaining == 0 {
-			slots <- struct{}{}
-			wg.Go(func() {
-				h.Remaining, h.TTL, errs[i] = d.left(ctx, leases[i])
-				<-slots
-			})
+			h.Remaining, h.TTL, errs[i] = d.left(ctx, lease)
 		}
-	}
-	wg.Wait()
+	})
 	return r, errors.Join(errs...)
 }
 

@@ -3,7 +3,6 @@ package etcdlock
 import (
 	"cmp"
 	"encoding/json"
-	"fmt"
 	"slices"
 	"strconv"
 	"strings"
@@ -30,6 +29,10 @@ const (
 	formResult = byte('y') // what a Once left: no contender
 )
 
+// kinds says what the forms of contenders stand for, but for the plain one.
+var kinds = map[byte]driver.Kind{formRead: driver.Read, formWrite: driver.Write, formPermit: driver.Permits,
+	formLeader: driver.Leader, formTerm: driver.Leader, formOnce: driver.Once}
+
 // first and last bound the keys of the contenders for base.
 func first(base string) string { return base + "/0" }
 func last(base string) string  { return base + "/g" }
@@ -50,13 +53,10 @@ type contender struct {
 // record is the value of pawl's keys, but of a leader's, whose value is what it publishes. Other clients do not read
 // it.
 type record struct {
-	ID    string `json:"id"`
-	Kind  string `json:"kind"`
-	Label string `json:"label,omitempty"`
-	Host  string `json:"host,omitempty"`
-	Note  string `json:"note,omitempty"`
-	PID   int    `json:"pid,omitempty"`
-	Peer  bool   `json:"peer,omitempty"` // its token is a plain revision
+	ID   string `json:"id"`
+	Kind string `json:"kind"`
+	driver.Holder
+	Peer bool `json:"peer,omitempty"` // its token is a plain revision
 
 	// Of a semaphore's contender; see queue.limit.
 	Limit   int  `json:"limit,omitempty"`
@@ -71,23 +71,16 @@ func (r record) text() string {
 
 // keyOf is the key of a hold under a lease.
 func keyOf(base string, lease int64, h driver.Hold, peer bool) string {
-	key := plainKey(base, lease)
-	switch h.Kind {
-	case driver.Read:
-		return key + "/" + string(formRead) + h.ID
-	case driver.Write:
-		return key + "/" + string(formWrite) + h.ID
-	case driver.Permits:
-		return fmt.Sprintf("%s/%c%d.%s", key, formPermit, h.Permits, h.ID)
-	case driver.Leader:
-		if peer {
-			return key + "/" + string(formTerm) + h.ID
-		}
-		return key + "/" + string(formLeader) + h.ID
-	case driver.Once:
-		return key + "/" + string(formOnce) + h.ID
+	form := h.Kind.String()[:1] // the forms are the initials of the kinds
+	switch {
+	case h.Kind.Family() == driver.Exclusive:
+		return plainKey(base, lease)
+	case h.Kind == driver.Permits:
+		form += strconv.Itoa(h.Permits) + "."
+	case h.Kind == driver.Leader && peer:
+		form = string(formTerm)
 	}
-	return key
+	return plainKey(base, lease) + "/" + form + h.ID
 }
 
 func plainKey(base string, lease int64) string { return base + "/" + strconv.FormatInt(lease, 16) }
@@ -119,19 +112,15 @@ func (c *contender) read(form string) bool {
 		return false
 	}
 	c.form, c.id = form[0], form[1:]
-	switch c.form {
-	case formPermit:
+	if c.form == formPermit {
 		n, id, _ := strings.Cut(c.id, ".")
-		c.id = id
 		var err error
 		if c.permits, err = strconv.Atoi(n); err != nil || c.permits < 1 {
 			return false
 		}
-	case formRead, formWrite, formLeader, formTerm, formOnce, formKept, formResult:
-	default:
-		return false
+		c.id = id
 	}
-	return goodID(c.id)
+	return goodID(c.id) && (kinds[c.form] != 0 || c.form == formKept || c.form == formResult)
 }
 
 // split finds the base of any contender's key, from the end.
@@ -153,15 +142,7 @@ func split(key string) (base string, ok bool) {
 
 // isLease reports whether s is a lease as keys have it: hex digits in lower case without leading zeros.
 func isLease(s string) bool {
-	if len(s) == 0 || len(s) > 16 || s[0] == '0' {
-		return false
-	}
-	for _, b := range []byte(s) {
-		if (b < '0' || b > '9') && (b < 'a' || b > 'f') {
-			return false
-		}
-	}
-	return true
+	return s != "" && len(s) <= 16 && s[0] != '0' && strings.Trim(s, "0123456789abcdef") == ""
 }
 
 // goodID reports whether an ID can be part of a key.
@@ -172,35 +153,17 @@ func goodID(id string) bool {
 
 // family is what the name is in use as; 0: a foreign key does not tell a mutex from an election.
 func (c *contender) family() driver.Kind {
-	switch c.form {
-	case formPlain:
-		if c.note == nil {
-			return 0
-		}
-		return driver.Exclusive
-	case formRead, formWrite:
-		return driver.Read
-	case formPermit:
-		return driver.Permits
-	case formLeader, formTerm:
-		return driver.Leader
+	if c.form == formPlain && c.note == nil {
+		return 0
 	}
-	return driver.Once
+	return c.kind().Family()
 }
 
 func (c *contender) kind() driver.Kind {
-	switch c.form {
-	case formRead:
-		return driver.Read
-	case formWrite:
-		return driver.Write
-	case formPlain:
-		if c.note != nil && c.note.Kind == driver.Fair.String() {
-			return driver.Fair
-		}
-		return driver.Exclusive
+	if c.form == formPlain && c.note != nil && c.note.Kind == driver.Fair.String() {
+		return driver.Fair
 	}
-	return c.family()
+	return cmp.Or(kinds[c.form], driver.Exclusive)
 }
 
 // peer reports whether the contender's token is a plain revision.

@@ -49,8 +49,8 @@ func (p *place) note() string {
 	if r.Kind == driver.Leader {
 		return string(r.Value)
 	}
-	return record{ID: r.ID, Kind: r.Kind.String(), Label: r.Who.Label, Host: r.Who.Host, Note: r.Who.Note,
-		PID: r.Who.PID, Peer: p.peer(), Limit: p.limit, Resized: p.resized}.text()
+	return record{ID: r.ID, Kind: r.Kind.String(), Holder: r.Who,
+		Peer: p.peer(), Limit: p.limit, Resized: p.resized}.text()
 }
 
 // peer reports whether its token is a plain revision.
@@ -232,9 +232,7 @@ func (p *place) stay(l *lease) {
 // it stays in line. One that may have just come there must not be forgotten: the error is not certain.
 func (p *place) failed(err error) error {
 	switch {
-	case errors.Is(err, driver.ErrHeld), errors.Is(err, driver.ErrDone), errors.Is(err, driver.ErrMismatch):
-		return err
-	case err == nil || p.lease == nil:
+	case err == nil, p.lease == nil, task.IsAny(err, driver.ErrHeld, driver.ErrDone, driver.ErrMismatch):
 		return err
 	case errors.Is(err, driver.ErrDenied): // for good: nobody keeps the place alive any more
 		p.d.retire(p.clear())

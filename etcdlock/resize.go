@@ -8,7 +8,7 @@ import (
 	"github.com/pawl-lock/pawl/driver"
 )
 
-// Resize changes the capacity of a semaphore, by changing what the keys of all its contenders say. Whoever joins
+// Resize changes the capacity of a semaphore, by changing what the keys of all its contenders say. Whoever comes
 // meanwhile and was told the old one is told the new one in a further round.
 func (d *Driver) Resize(ctx context.Context, name string, limit int) error {
 	if err := cmp.Or(d.life.Ready(ctx), driver.CheckName(name), driver.CheckLimit(limit)); err != nil {

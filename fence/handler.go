@@ -2,6 +2,7 @@ package fence
 
 import (
 	"cmp"
+	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -41,8 +42,9 @@ type Handler struct {
 	Resource func(*http.Request) string // what the request is about; "" is refused
 	Next     http.Handler
 	Parallel bool // requests for one resource may run at the same time
-	// is told what the client is not: why a guard did not answer, and who shows impossible tokens. It may be called
-	// concurrently
+
+	// OnError is told what the client is not: why a guard did not answer, and who shows impossible tokens. It may
+	// be called concurrently.
 	OnError func(error)
 
 	// Ahead is how far a token may be ahead of this server's clock. The tokens of Redis, SQL databases and files are
@@ -55,7 +57,7 @@ type Handler struct {
 	// Default: 10 s.
 	Turn time.Duration
 
-	turns turns
+	serial serial
 }
 
 // problem is the body of a refusal.
@@ -113,25 +115,23 @@ func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		bad(fmt.Sprintf("the token is more than %v ahead of this server's clock: no store has given it out", ahead))
 		return
 	}
-	if !h.Parallel {
-		ctx, leave, err := h.turns.enter(w, r, resource, cmp.Or(h.Turn, 10*time.Second))
-		if err != nil {
-			problem{Title: "not served", Status: http.StatusServiceUnavailable,
-				Detail: "the request ended before its turn", Resource: resource}.write(w)
-			return
-		}
-		defer leave()
-		r = r.WithContext(ctx)
-	}
 	claim, with := h.Guard.Claim, WithLease
 	if shared { // its number is believed, too, so it must not keep anybody out
 		claim, with = h.Guard.Check, WithSharedLease
 	}
-	if err := claim(r.Context(), resource, l); err != nil {
-		h.refuse(w, resource, l, err)
-		return
+	serve := func(ctx context.Context) {
+		if err := claim(ctx, resource, l); err != nil {
+			h.refuse(w, resource, l, err)
+			return
+		}
+		h.Next.ServeHTTP(w, r.WithContext(with(ctx, l)))
 	}
-	h.Next.ServeHTTP(w, r.WithContext(with(r.Context(), l)))
+	if h.Parallel {
+		serve(r.Context())
+	} else if !h.serial.run(w, r, resource, cmp.Or(h.Turn, 10*time.Second), serve) {
+		problem{Title: "not served", Status: http.StatusServiceUnavailable,
+			Detail: "the request ended before its turn", Resource: resource}.write(w)
+	}
 }
 
 func (h *Handler) refuse(w http.ResponseWriter, resource string, l Lease, err error) {

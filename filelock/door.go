@@ -28,14 +28,14 @@ var (
 // processes on few cores, each switch with the lock in hand would make all others wait.
 func (d *Driver) locked(ctx context.Context, f func() error) error {
 	select {
-	case d.turn <- struct{}{}:
+	case d.atDoor <- struct{}{}:
 	case <-ctx.Done():
 		return d.gaveUp(ctx)
 	case <-d.life.Done():
 		return d.gaveUp(ctx)
 	}
 	run := func(err error) error {
-		defer func() { <-d.turn }()
+		defer func() { <-d.atDoor }()
 		defer d.flock(syscall.LOCK_UN)
 		switch {
 		case err != nil:
@@ -92,9 +92,8 @@ func (d *Driver) isDoor() bool {
 
 // common is what counts for all names. It is the text of the door.
 type common struct {
-	floor int64 // new tokens are larger: the largest of all names that have no record any more
-	// no token is larger. It is on the disk before any that comes near it, so that a power loss forgets none
-	reserved int64
+	floor    int64  // new tokens are larger: the largest of all names that have no record any more
+	reserved int64  // no token is larger; flushed ahead of time, so that a power loss forgets none
 	boot     string // of the machine, during which all of this was written
 }
 

@@ -10,7 +10,7 @@ func (d *Driver) Die() {
 	if d.pipe != nil {
 		d.pipe.Close()
 	}
-	d.turn <- struct{}{}
+	d.atDoor <- struct{}{}
 	d.door.Close()
 }
 

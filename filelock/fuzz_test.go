@@ -33,7 +33,7 @@ func FuzzRecord(f *testing.F) {
 		defer file.close()
 		r.Try(state.Step{Linked: true, Lives: func(string) bool { return true }},
 			driver.Request{Hold: driver.Hold{Kind: driver.Permits, Name: "x", ID: "b:1", Permits: 1}, Limit: 3,
-				Wait: true}, 1, turn)
+				Wait: true}, 1, grace)
 		if line, ok := parseLine(formatLine(r.Line)); !ok || len(line) != len(r.Line) {
 			t.Errorf("a line of %d is read as one of %d", len(r.Line), len(line))
 		}

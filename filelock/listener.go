@@ -48,7 +48,7 @@ func (d *Driver) tell(id string, s driver.Signal) {
 	}
 }
 
-// granted answers a caller that has got h.
+// granted returns the grant for a caller that has got h.
 func (d *Driver) granted(h driver.Hold, g driver.Grant) (driver.Grant, error) {
 	d.lasts(h, g.TTL)
 	if d.life.Err() != nil { // perhaps before lasts, and h has ended with the pipe

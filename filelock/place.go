@@ -22,8 +22,8 @@ type place struct {
 	watched []*os.File // the pipes of those whose end lets it come
 }
 
-// turn is how long a name is kept for a waiter that was called. The dead are known at once: this is for the stopped.
-const turn = 3 * time.Second
+// grace is how long a name is kept for a waiter that was called. The dead are known at once: this is for the stopped.
+const grace = 3 * time.Second
 
 // Enter does no I/O.
 func (d *Driver) Enter(_ context.Context, r driver.Request) (driver.Place, error) {
@@ -45,7 +45,7 @@ func (p *place) Try(ctx context.Context, span int) (driver.Grant, error) {
 	var ahead []string
 	err := p.d.step(ctx, "try", p.r.Name, func(s *step, r *state.Record) error {
 		g.Sent = s.sent // and not before the wait at the door
-		h, err := r.Try(s.Step, p.r, span, turn)
+		h, err := r.Try(s.Step, p.r, span, grace)
 		if err != nil {
 			ahead = waitsFor(r, r.InLine(p.r.ID))
 			return err

@@ -160,7 +160,7 @@ func parseLine(text string) (line []state.Waiter, ok bool) {
 			return nil, false
 		}
 		line = append(line, state.Waiter{ID: words[0], Process: words[1], Kind: driver.Kind(kind),
-			Permits: int(permits), Turn: turn.Microseconds(), At: at})
+			Permits: int(permits), Grace: grace.Microseconds(), At: at})
 	}
 	return line, len(words) == 0
 }

@@ -316,11 +316,11 @@ func TestTheNextIsToldWhenTheHeadDoesNotCome(t *testing.T) {
 		release(t, d, a)
 		line[0].hears(t, driver.Changed)
 		line[1].hears(t)
-		time.Sleep(turn)
+		time.Sleep(grace)
 		synctest.Wait()
 		line[1].hears(t, driver.Changed)
 		line[2].hears(t)
-		time.Sleep(turn)
+		time.Sleep(grace)
 		synctest.Wait()
 		line[2].hears(t, driver.Changed)
 		line[2].get(t)
@@ -348,7 +348,7 @@ func TestSilentPlaceIsDropped(t *testing.T) {
 		time.Sleep(ttl - time.Microsecond) // for as long as the name is held, nobody needs to come
 		release(t, d, a)
 		silent.hears(t, driver.Changed)
-		time.Sleep(turn - time.Microsecond)
+		time.Sleep(grace - time.Microsecond)
 		if held := b.refused(t); held.By.ID != "" || held.Ahead != 1 {
 			t.Fatalf("refused by %q behind %d, want nobody and 1", held.By.ID, held.Ahead)
 		}

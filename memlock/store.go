@@ -49,8 +49,8 @@ func (a *requester) tell(s driver.Signal) {
 	}
 }
 
-// turn is how long a name is kept for a place that was told to come.
-const turn = time.Second
+// grace is how long a name is kept for a place that was told to come.
+const grace = time.Second
 
 // moment reads the clocks. What begins now lasts for whole microseconds.
 func (s *store) moment() state.Moment {
@@ -155,8 +155,8 @@ func (s *store) settle(r *record, m state.Moment) {
 		next = min(next, h.Until)
 	}
 	for _, w := range r.Line {
-		if w.At != 0 && w.At+w.Turn > m.Now { // else there is room for all
-			next = min(next, w.At+w.Turn)
+		if w.At != 0 && w.At+w.Grace > m.Now { // else there is room for all
+			next = min(next, w.At+w.Grace)
 		}
 	}
 	switch {

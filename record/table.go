@@ -15,9 +15,8 @@ import (
 // Table keeps the records in a SQL table, in the database (and best the schema) that the work changes. It is plain data
 // and safe for concurrent use. Whoever uses it needs the right to SELECT, INSERT, UPDATE and DELETE.
 type Table struct {
-	Dialect fence.Dialect // required
-	// of the table, also as "schema.table": letters, digits, underscores. Default "pawl_once"
-	Name      string
+	Dialect   fence.Dialect      // required
+	Name      string             // "table" or "schema.table": letters, digits, underscores. Default "pawl_once"
 	Isolation sql.IsolationLevel // of the transactions. Default: the database's
 }
 

@@ -20,10 +20,12 @@ func TestCreateTable(t *testing.T) {
 	}{
 		{record.Table{Dialect: fence.SQLite},
 			`CREATE TABLE IF NOT EXISTS "pawl_once" (name BLOB NOT NULL PRIMARY KEY, ends INTEGER NOT NULL, ` +
-				`run TEXT NOT NULL, hold TEXT NOT NULL, token INTEGER NOT NULL, result BLOB NOT NULL, UNIQUE (ends, run))`},
+				`run TEXT NOT NULL, hold TEXT NOT NULL, token INTEGER NOT NULL, result BLOB NOT NULL, ` +
+				`UNIQUE (ends, run))`},
 		{record.Table{Dialect: fence.PostgreSQL, Name: "shop.done"},
 			`CREATE TABLE IF NOT EXISTS "shop"."done" (name BYTEA NOT NULL PRIMARY KEY, ends BIGINT NOT NULL, ` +
-				`run TEXT NOT NULL, hold TEXT NOT NULL, token BIGINT NOT NULL, result BYTEA NOT NULL, UNIQUE (ends, run))`},
+				`run TEXT NOT NULL, hold TEXT NOT NULL, token BIGINT NOT NULL, result BYTEA NOT NULL, ` +
+				`UNIQUE (ends, run))`},
 		{record.Table{Dialect: fence.MySQL, Name: "d_1"},
 			"CREATE TABLE IF NOT EXISTS `d_1` (name VARBINARY(1024) NOT NULL PRIMARY KEY, ends BIGINT NOT NULL, " +
 				"run VARBINARY(255) NOT NULL, hold VARBINARY(255) NOT NULL, token BIGINT NOT NULL, " +

@@ -148,3 +148,15 @@ func open(t testing.TB, url string, opts *redislock.Options) *redislock.Driver {
 	t.Cleanup(func() { d.Close() })
 	return d
 }
+
+// The suites pass over what a driver does not have, so nothing else would notice the loss of a method.
+var _ interface {
+	driver.Inspector
+	driver.Watcher
+	driver.Attacher
+	driver.Raiser
+	driver.Examiner
+	driver.Incarnated
+	driver.Surveyed
+	driver.Resizer
+} = (*redislock.Driver)(nil)

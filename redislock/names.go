@@ -1,6 +1,7 @@
 package redislock
 
 import (
+	"cmp"
 	"crypto/sha256"
 	"encoding/hex"
 	"strconv"
@@ -10,8 +11,7 @@ import (
 // name is a lock's name as the store has it.
 type name struct {
 	main string // Redisson's key; "" in pawl's own layout
-	// what pawl's own keys begin with; in its own layout, and for what Redisson does not have, the lock itself
-	own string
+	own  string // what pawl's own keys begin with; without main, the lock itself
 }
 
 // ownPrefix is what pawl's own keys begin with, in any layout, unless Options.Prefix says otherwise.
@@ -53,14 +53,10 @@ func (n name) theirs(before, behind string) string {
 
 // keys are those of a script: the lock, which is main or own, and what belongs to it.
 func (n name) keys(more ...string) []string {
-	lock := n.main
-	if lock == "" {
-		lock = n.own
-	}
 	all := n.own + ":due" + n.own + ":token" + n.own + ":line" // one allocation
 	token := len(n.own) + len(":due")
 	line := token + len(n.own) + len(":token")
-	return append([]string{lock, all[:token], all[token:line], all[line:]}, more...)
+	return append([]string{cmp.Or(n.main, n.own), all[:token], all[token:line], all[line:]}, more...)
 }
 
 // derived reports whether a key looks like one that Redisson derives from the name of another lock, or is pawl's own.

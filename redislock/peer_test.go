@@ -59,7 +59,7 @@ func (p *peer) eval(script string, keys, args []string) (n int64, ok bool) {
 	return n, true
 }
 
-// lock answers the remaining TTL and false, or true.
+// lock returns the remaining TTL and false, or true.
 func (p *peer) lock(name string, lease time.Duration) (time.Duration, bool) {
 	p.t.Helper()
 	n, refused := p.eval(`
@@ -91,7 +91,7 @@ func (p *peer) mustNotLock(name string) {
 	}
 }
 
-// unlock answers false if the lock was not the peer's.
+// unlock returns false if the lock was not the peer's.
 func (p *peer) unlock(name string) bool {
 	p.t.Helper()
 	_, ok := p.eval(`
@@ -107,7 +107,7 @@ func (p *peer) unlock(name string) bool {
 	return ok
 }
 
-// fairLock answers how long to wait, and false, or true.
+// fairLock returns how long to wait, and false, or true.
 func (p *peer) fairLock(name string, wait, lease time.Duration) (time.Duration, bool) {
 	p.t.Helper()
 	n, refused := p.eval(`
@@ -126,7 +126,8 @@ func (p *peer) fairLock(name string, wait, lease time.Duration) (time.Duration, 
 		if redis.call('exists', KEYS[1]) == 0 and (not head or head == ARGV[2]) then
 			redis.call('lpop', KEYS[2])
 			redis.call('zrem', KEYS[3], ARGV[2])
-			for _, m in ipairs(redis.call('zrange', KEYS[3], 0, -1)) do redis.call('zincrby', KEYS[3], -tonumber(ARGV[3]), m) end
+			for _, m in ipairs(redis.call('zrange', KEYS[3], 0, -1)) do
+				redis.call('zincrby', KEYS[3], -tonumber(ARGV[3]), m) end
 			redis.call('hset', KEYS[1], ARGV[2], 1)
 			redis.call('pexpire', KEYS[1], ARGV[1])
 			return nil
@@ -216,7 +217,8 @@ func (p *peer) readUnlock(name string) bool {
 			for _, f in ipairs(redis.call('hkeys', KEYS[1])) do
 				local n = tonumber(redis.call('hget', KEYS[1], f))
 				if n then
-					for i = n, 1, -1 do most = math.max(most, redis.call('pttl', ARGV[3] .. ':' .. f .. ':rwlock_timeout:' .. i)) end
+					for i = n, 1, -1 do
+						most = math.max(most, redis.call('pttl', ARGV[3] .. ':' .. f .. ':rwlock_timeout:' .. i)) end
 				end
 			end
 			if most > 0 then
@@ -284,7 +286,7 @@ func (p *peer) initPermits(name string, n int) bool {
 	return r == 1
 }
 
-// takePermit answers the id of a permit, or "".
+// takePermit returns the id of a permit, or "".
 func (p *peer) takePermit(name string, lease time.Duration) string {
 	p.t.Helper()
 	var id [16]byte

@@ -9,10 +9,11 @@ import (
 	"time"
 
 	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/task"
 )
 
 // ballot is one attempt to get a claim. Every member that is asked has a goroutine of its own, which does all that is
-// to be done there, also after the attempt has ended: it writes the token back, lets a late vote join, or undoes it.
+// to be done there, also after the attempt has ended: it writes the token back, lets a late vote count, or undoes it.
 //
 // A member's vote is unasked, open, cast (it granted), then counted (it knows the interval's end, still has the hold,
 // and is in the life in which it granted), or it failed. With enough votes cast the token is fixed; with enough counted
@@ -206,8 +207,7 @@ func (b *ballot) count() {
 	for _, v := range b.votes {
 		n[v.state]++
 		taken = taken || errors.Is(v.err, driver.ErrHeld)
-		final = final || errors.Is(v.err, driver.ErrDone) || errors.Is(v.err, driver.ErrInvalid) ||
-			errors.Is(v.err, errors.ErrUnsupported)
+		final = final || task.IsAny(v.err, driver.ErrDone, driver.ErrInvalid, errors.ErrUnsupported)
 	}
 	need, may := b.c.need, len(b.votes)-n[failed]
 	switch {

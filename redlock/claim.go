@@ -22,7 +22,7 @@ type claim struct {
 
 	mu       sync.Mutex // guards the seats too, but for busy
 	won      bool
-	over     bool           // lost, left or released: nothing joins any more
+	over     bool           // lost, left or released: no member is added any more
 	released bool           // every member is being told so
 	grant    driver.Grant   // as reported; its token is the first of the interval
 	end      int64          // the last token, to be known to every member; 0: no tokens

@@ -2,6 +2,7 @@ package redlock
 
 import (
 	"context"
+	"errors"
 	"math/rand/v2"
 	"sync"
 	"sync/atomic"
@@ -29,30 +30,17 @@ type listener struct {
 func (d *Driver) listen(ctx context.Context, name string, tell func(), limit time.Duration) *listener {
 	l := &listener{d: d, name: name, tell: tell}
 	l.ctx, l.stop = context.WithCancel(d.life)
-	tried := make(chan bool, len(d.members))
+	tried := make(chan answer[error], len(d.members))
 	for _, m := range d.members {
 		if m.watch == nil {
-			tried <- false
+			tried <- answer[error]{m, errors.ErrUnsupported}
 			continue
 		}
 		d.tasks.Go(func() { l.hear(m, tried) })
 	}
 	ctx, stop := context.WithTimeout(ctx, limit)
 	defer stop()
-	live := 0
-	for range d.members {
-		select {
-		case ok := <-tried:
-			if ok {
-				live++
-			}
-			if live == d.majority {
-				return l
-			}
-		case <-ctx.Done():
-			return l
-		}
-	}
+	gather(ctx, d, tried, false, func(*member, error) bool { return !l.deaf() })
 	return l
 }
 
@@ -60,7 +48,7 @@ func (d *Driver) listen(ctx context.Context, name string, tell func(), limit tim
 func (l *listener) deaf() bool { return int(l.live.Load()) < l.d.majority }
 
 // hear keeps a watch at one member for as long as the listener lives, and says whether the first one came about.
-func (l *listener) hear(m *member, tried chan<- bool) {
+func (l *listener) hear(m *member, tried chan<- answer[error]) {
 	const least = 50 * time.Millisecond
 	for pause, first := least, true; l.ctx.Err() == nil; first = false {
 		ticks, err := m.watch.Watch(l.ctx, l.name)
@@ -69,7 +57,7 @@ func (l *listener) hear(m *member, tried chan<- bool) {
 			pause = least
 		}
 		if first {
-			tried <- err == nil
+			tried <- answer[error]{m, err}
 		} else if err == nil {
 			l.changed() // who knows what happened meanwhile
 		}

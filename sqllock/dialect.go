@@ -44,10 +44,10 @@ type statements interface {
 func (d *Driver) speak() error {
 	switch d.kind {
 	case PostgreSQL:
-		d.sql, d.turn = postgres{d}, 100*time.Millisecond
+		d.sql, d.grace = postgres{d}, 100*time.Millisecond
 	case MySQL:
 		// whoever is called may be told by its next look only
-		d.sql, d.turn = &mysqlStatements{d: d}, 2*pollMost+100*time.Millisecond
+		d.sql, d.grace = &mysqlStatements{d: d}, 2*pollMost+100*time.Millisecond
 	case sqltx.SQLite:
 		return fmt.Errorf("sqllock: locks are not kept in SQLite: "+
 			"use package filelock for the processes of one machine: %w", driver.ErrInvalid)
@@ -59,15 +59,6 @@ func (d *Driver) speak() error {
 	return nil
 }
 
-// quote makes an identifier safe in SQL text.
-func quote(d Dialect, identifier string) string {
-	mark := `"`
-	if d == MySQL {
-		mark = "`"
-	}
-	return mark + strings.ReplaceAll(identifier, mark, mark+mark) + mark
-}
-
 // tables are the names of the tables, by the word that stands for them in SQL text.
 func tables(o Options) map[string]string {
 	return map[string]string{
@@ -77,13 +68,12 @@ func tables(o Options) map[string]string {
 	}
 }
 
-// sections splits a dialect's SQL text at its lines "-- name: word", and fills in the table names.
+// sections splits a dialect's SQL text at its lines "-- name: word", and fills in table names and earlier sections.
 func sections(d Dialect, o Options) map[string]string {
 	var pairs []string
 	for word, table := range tables(o) {
-		pairs = append(pairs, "{"+word+"}", quote(d, table))
+		pairs = append(pairs, "{"+word+"}", d.Quote(table))
 	}
-	fill := strings.NewReplacer(pairs...)
 	text := postgresText
 	if d == MySQL {
 		text = mysqlText
@@ -91,7 +81,8 @@ func sections(d Dialect, o Options) map[string]string {
 	out := make(map[string]string)
 	for _, part := range strings.Split(text, "\n-- name: ")[1:] {
 		name, body, _ := strings.Cut(part, "\n")
-		out[name] = fill.Replace(strings.TrimSpace(body))
+		out[name] = strings.NewReplacer(pairs...).Replace(strings.TrimSpace(body))
+		pairs = append(pairs, "{"+name+"}", out[name]+"\n") // it may end with a comment
 	}
 	return out
 }

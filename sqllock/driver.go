@@ -30,14 +30,13 @@ type Driver struct {
 	sql      statements
 	sections map[string]string // the text of the statements
 	process  string            // names this driver in the line
-	turn     time.Duration     // how long a name is kept for a waiter that was called
+	grace    time.Duration     // how long a name is kept for a waiter that was called
 	life     *task.Life
 
 	queue   queue
 	known   known
 	waker   waker
 	sweeper sweeper
-	looks   looks
 
 	mu      sync.Mutex
 	beaten  time.Time     // the last sign of life
@@ -70,7 +69,7 @@ func New(db *sql.DB, dialect Dialect, opts *Options) *Driver {
 	d.waker = waker{d: d, kick: make(chan struct{}, 1), places: make(map[string]*notifier),
 		holds: make(map[string]*held), watches: make(map[*watch]struct{})}
 	d.waker.listener.d, d.waker.listener.news = d, make(chan struct{}, 1)
-	d.sweeper.d, d.looks.turn = d, make(chan struct{}, 1)
+	d.sweeper.d = d
 	if d.opts, d.life.Bad = opts.filled(); d.life.Bad != nil {
 		return d
 	}
@@ -132,9 +131,7 @@ func (d *Driver) stored(name string) string { return d.opts.Prefix + name }
 func (d *Driver) Renew(ctx context.Context, hs []driver.Hold) []error {
 	errs := make([]error, len(hs))
 	ops := make([]*op, len(hs))
-	patience := time.Second
 	for i, h := range hs {
-		patience = max(patience, h.TTL)
 		ops[i] = d.op(h.Name, func(s *step, r *record) error {
 			return r.Renew(s.Step, h)
 		})
@@ -143,7 +140,7 @@ func (d *Driver) Renew(ctx context.Context, hs []driver.Hold) []error {
 	if err := d.life.Ready(ctx); err != nil {
 		return slices.Repeat([]error{err}, len(hs))
 	}
-	ctx, cancel := d.life.Bound(ctx, patience)
+	ctx, cancel := d.life.Bound(ctx, task.Longest(hs, time.Second))
 	defer cancel()
 	d.queue.post(ctx, ops...) // together: one by one, the first would be alone in a transaction
 	for i, o := range ops {

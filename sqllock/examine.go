@@ -21,20 +21,20 @@ func (d *Driver) Examine(ctx context.Context, _ time.Duration) []driver.Finding 
 		l.Fail("options", "correct them", "%v", d.life.Bad)
 		return l
 	}
-	examine, clock := d.examinePostgres, "SELECT extract(epoch FROM clock_timestamp())::float8"
+	examine := d.examinePostgres
 	if d.kind == MySQL {
-		examine, clock = d.examineMySQL, "SELECT unix_timestamp(now(6)) + 0e0"
+		examine = d.examineMySQL
 	}
 	if err := examine(ctx, &l); err != nil {
 		l.Fail("role", "see the error", "the server cannot be asked: %v", d.wrap("examine", err))
 		return l
 	}
-	var server float64 // seconds
+	var server int64
 	before := time.Now()
-	if err := d.row(ctx, clock, &server); err != nil {
+	if err := d.row(ctx, "SELECT "+d.sections["now"], &server); err != nil {
 		l.Blind("clock", err)
 	} else {
-		l.Clock(time.UnixMicro(int64(server*1e6)), before, time.Now())
+		l.Clock(time.UnixMicro(server), before, time.Now())
 	}
 	return l
 }
@@ -106,12 +106,12 @@ func lagging(l *checkup.List, copies int, setting string) {
 			"while their holders still work", copies)
 }
 
-// examineTables finds tables that lose locks. query answers them, why says what is wrong with them.
+// examineTables finds tables that lose locks. query returns them, why says what is wrong with them.
 func (d *Driver) examineTables(ctx context.Context, l *checkup.List, query, why, remedy string) {
 	var names []string
 	for _, t := range tables(d.opts) {
 		if d.kind == PostgreSQL {
-			t = quote(d.kind, t)
+			t = d.kind.Quote(t)
 		}
 		names = append(names, "'"+strings.ReplaceAll(t, "'", "''")+"'")
 	}

@@ -11,11 +11,14 @@ import (
 // Whatever somebody writes into the row of a name is a record that can be worked with, or an error.
 func FuzzRow(f *testing.F) {
 	f.Add(int64(1), int64(0), int64(7),
-		`{"holds":[{"kind":1,"id":"a:1","token":7,"top":7,"permits":1,"until":99}],"line":[{"id":"b:1","process":"p","kind":1}]}`)
+		`{"holds":[{"kind":1,"id":"a:1","token":7,"top":7,"permits":1,"until":99}],`+
+			`"line":[{"id":"b:1","process":"p","kind":1}]}`)
 	f.Add(int64(5), int64(-3), int64(-7),
-		`{"holds":[{"kind":200,"permits":-9223372036854775808,"until":9223372036854775807,"token":9223372036854775807}]}`)
+		`{"holds":[{"kind":200,"permits":-9223372036854775808,"until":9223372036854775807,`+
+			`"token":9223372036854775807}]}`)
 	f.Add(int64(255), int64(1<<62), int64(1<<62),
-		`{"line":[{"kind":5,"permits":9223372036854775807},{"kind":5,"permits":9223372036854775807,"turn":9223372036854775807,"at":1}]}`)
+		`{"line":[{"kind":5,"permits":9223372036854775807},{"kind":5,"permits":9223372036854775807,`+
+			`"turn":9223372036854775807,"at":1}]}`)
 	f.Fuzz(func(t *testing.T, kind, limit, last int64, contents string) {
 		for _, k := range []driver.Kind{driver.Exclusive, driver.Write, driver.Permits, driver.Once} {
 			r := &record{}

@@ -4,80 +4,37 @@ import (
 	"bytes"
 	"context"
 	"iter"
-	"runtime"
-	"slices"
 	"strings"
-	"sync"
 
 	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/state"
+	"github.com/pawl-lock/pawl/internal/task"
 )
 
 // Inspect reads a name's row. A minimum hold is shown as a hold of nobody, whose ID begins with "kept/"; a result that
 // is remembered is not a hold, and not shown.
 func (d *Driver) Inspect(ctx context.Context, name string) (driver.Record, error) {
-	out, stored := driver.Record{Name: name}, d.stored(name)
-	l := d.looks.join(stored)
-	runtime.Gosched() // let others that are about to ask come along
-	select {
-	case d.looks.turn <- struct{}{}:
-	case <-ctx.Done():
-		return out, d.life.Ready(ctx)
-	}
-	defer func() { <-d.looks.turn }()
-	if l.seen == nil && l.err == nil {
-		seen, err := d.see(ctx, "inspect", d.looks.leave(l), true)
-		if err != nil && ctx.Err() != nil {
-			return out, err // the others have time left, and ask again
+	var out driver.Record
+	// As a request, so that those who look at a hundred names share one statement.
+	err := d.do(ctx, "inspect", longestStatement, d.op(name, func(s *step, r *record) error {
+		if len(r.Line) > 0 && s.Lives == nil {
+			return state.ErrAsk
 		}
-		l.seen, l.err = seen, err
+		out = show(r.Record, s.Moment, s.Lives, name)
+		return nil
+	}))
+	if err != nil {
+		return driver.Record{Name: name}, err // out may still be written
 	}
-	if l.err != nil {
-		return out, l.err
-	}
-	return l.seen.show(stored, name), nil
+	return out, nil
 }
 
-// looks puts calls of Inspect together: those that come while one is under way read their names in one statement. So
-// who looks at a hundred names takes one connection of the pool, and not a hundred.
-type looks struct {
-	turn chan struct{} // capacity 1: who has it may read
-	mu   sync.Mutex
-	next *look
-}
-
-type look struct {
-	names []string
-	seen  *sight // under turn, as err
-	err   error
-}
-
-func (s *looks) join(name string) *look {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.next == nil || len(s.next.names) == largestBatch {
-		s.next = &look{}
-	}
-	if !slices.Contains(s.next.names, name) {
-		s.next.names = append(s.next.names, name)
-	}
-	return s.next
-}
-
-// leave returns the names of l, to which none is added any more.
-func (s *looks) leave(l *look) []string {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.next == l {
-		s.next = nil
-	}
-	return l.names
-}
-
-// show is the record of a name for people. Who is dead does not wait.
-func (s *sight) show(stored, name string) driver.Record {
-	r := s.of(stored)
-	r.Bury(s.lives)
-	return r.Shown(s.Moment, name)
+// show returns a record for people. Who is dead does not wait.
+func show(r state.Record, m state.Moment, lives func(string) bool, name string) driver.Record {
+	r.Contents = r.Contents.Clone()
+	r.Purge(m.Now)
+	r.Bury(lives)
+	return r.Shown(m, name)
 }
 
 const listPage = 256
@@ -96,7 +53,7 @@ func (d *Driver) List(ctx context.Context, prefix string) iter.Seq2[driver.Recor
 				return
 			}
 			for _, r := range page.order {
-				rec := page.show(r.Name, strings.TrimPrefix(r.Name, d.opts.Prefix))
+				rec := show(r.Record, page.Moment, page.lives, strings.TrimPrefix(r.Name, d.opts.Prefix))
 				if !strings.HasPrefix(r.Name, string(from)) || len(rec.Holds) == 0 && rec.Waiters == 0 {
 					continue
 				}
@@ -120,4 +77,52 @@ func after(prefix []byte) []byte {
 	end = bytes.Clone(end)
 	end[len(end)-1]++
 	return end
+}
+
+// watch is one observer of a name.
+type watch struct {
+	name  string // as stored
+	ticks chan struct{}
+	saw   string // the IDs of the holds, "" while the name is free
+}
+
+// Watch reports when the hold of a name begins or ends; renewals and waiters are not reported. The end of a hold whose
+// process died is noticed within about a second.
+func (d *Driver) Watch(ctx context.Context, name string) (<-chan struct{}, error) {
+	t := &watch{name: d.stored(name), ticks: make(chan struct{}, 1)}
+	seen, err := d.see(ctx, "watch", []string{t.name}, false)
+	if err != nil {
+		return nil, err
+	}
+	t.saw = seen.of(t.name).ids()
+	w := &d.waker
+	w.mu.Lock()
+	w.watches[t] = struct{}{}
+	w.start()
+	w.mu.Unlock()
+	w.look()
+	return d.life.Relay(ctx, t.ticks, func() {
+		w.mu.Lock()
+		defer w.mu.Unlock()
+		delete(w.watches, t)
+	})
+}
+
+// ids are those of all holds, as one text.
+func (r *record) ids() string {
+	var all strings.Builder
+	for _, h := range r.Holds {
+		all.WriteString(h.ID + " ")
+	}
+	return all.String()
+}
+
+// tick tells the observers of a name whose holds are others than at the last look.
+func tick(watches []*watch, r *record) {
+	for _, t := range watches {
+		if t.name == r.Name && t.saw != r.ids() {
+			t.saw = r.ids()
+			task.Wake(t.ticks)
+		}
+	}
 }

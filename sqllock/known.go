@@ -108,7 +108,7 @@ func (r *record) changesIn(w window) bool {
 		}
 	}
 	for _, l := range r.Line {
-		if in(l.At) || in(l.At+l.Turn) {
+		if in(l.At) || in(l.At+l.Grace) {
 			return true
 		}
 	}

@@ -42,31 +42,19 @@ type literals map[string]string
 
 func (d *Driver) fill(statement string, l literals) string {
 	text := d.sections[statement]
-	var out strings.Builder
-	for {
-		before, rest, found := strings.Cut(text, "<")
-		out.WriteString(before)
-		if !found {
-			return out.String()
-		}
-		word, after, _ := strings.Cut(rest, ">")
-		if value, is := l[word]; is {
-			out.WriteString(value)
-			text = after
-		} else { // less than
-			out.WriteByte('<')
-			text = rest
-		}
+	for word, value := range l {
+		text = strings.ReplaceAll(text, "<"+word+">", value)
 	}
+	return text
 }
 
 func blob(b []byte) string { return "X'" + hex.EncodeToString(b) + "'" }
 func num(n int64) string   { return strconv.FormatInt(n, 10) }
 
-func blobs(list [][]byte) string {
+func blobs[T string | []byte](list []T) string {
 	all := make([]string, len(list))
 	for i, b := range list {
-		all[i] = blob(b)
+		all[i] = blob([]byte(b))
 	}
 	return strings.Join(all, ", ")
 }
@@ -222,11 +210,7 @@ func (m *mysqlStatements) inTx(ctx context.Context, tx *sql.Conn, ws []write, gu
 }
 
 func (m *mysqlStatements) living(ctx context.Context, processes []string) (*sql.Rows, error) {
-	var keys [][]byte
-	for _, p := range processes {
-		keys = append(keys, []byte(p))
-	}
-	return m.query(ctx, "living", literals{"keys": blobs(keys)})
+	return m.query(ctx, "living", literals{"keys": blobs(processes)})
 }
 
 func (m *mysqlStatements) beat(ctx context.Context, process string, life time.Duration) error {

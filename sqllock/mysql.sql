@@ -1,9 +1,13 @@
--- Every statement that pawl sends to MySQL and MariaDB. {lock}, {process} and {state} stand for the quoted table names.
+-- Every statement that pawl sends to MySQL and MariaDB. {lock}, {process} and {state} stand for the quoted table names,
+-- and {now} for the section of that name.
 --
 -- All times are microseconds since 1970 on the server's clock: UTC_TIMESTAMP knows no session's time zone. Values are
 -- written into the text by mysql.go, at the words in angle brackets, as numbers and as hexadecimal literals: so each
 -- statement is one round trip whatever the pool's settings are, nothing is prepared in a session, and no SQL mode,
 -- character set or collation can change what a value means.
+
+-- name: now
+TIMESTAMPDIFF(MICROSECOND, '1970-01-01', UTC_TIMESTAMP(6))
 
 -- name: schema
 CREATE TABLE IF NOT EXISTS {lock} (
@@ -20,7 +24,7 @@ CREATE TABLE IF NOT EXISTS {lock} (
 
 CREATE TABLE IF NOT EXISTS {process} (
 	id    VARBINARY(64) NOT NULL PRIMARY KEY,    -- of a driver that waits
-	until BIGINT        NOT NULL                 -- it is dead from then on, and its waiters with it, unless it says otherwise
+	until BIGINT        NOT NULL                 -- from then on it counts as dead, and its waiters with it
 ) ENGINE = InnoDB;
 
 CREATE TABLE IF NOT EXISTS {state} (
@@ -35,42 +39,41 @@ INSERT IGNORE INTO {state} (one, version, floor) VALUES (1, 2, 0);
 SELECT VERSION();
 
 -- name: load
-SELECT IF(@@autocommit, s.version, 0), s.floor, TIMESTAMPDIFF(MICROSECOND, '1970-01-01', UTC_TIMESTAMP(6)),
-	l.name, l.rev, l.kind, l.lim, l.last, l.changed, l.state
+SELECT IF(@@autocommit, s.version, 0), s.floor, {now}, l.name, l.rev, l.kind, l.lim, l.last, l.changed, l.state
 FROM {state} AS s LEFT JOIN {lock} AS l ON l.k IN (<keys>) WHERE s.one = 1;
 
 -- name: page
-SELECT IF(@@autocommit, s.version, 0), s.floor, TIMESTAMPDIFF(MICROSECOND, '1970-01-01', UTC_TIMESTAMP(6)),
-	l.name, l.rev, l.kind, l.lim, l.last, l.changed, l.state
+SELECT IF(@@autocommit, s.version, 0), s.floor, {now}, l.name, l.rev, l.kind, l.lim, l.last, l.changed, l.state
 FROM {state} AS s LEFT JOIN (
 	SELECT * FROM {lock} WHERE k >= <from> AND k > <cursor> AND <below> ORDER BY k LIMIT <n>
 ) AS l ON TRUE
 WHERE s.one = 1 ORDER BY l.k;
 
--- MariaDB can be told not to wait for a row, which on a far server is less than another round trip. (Reading it FOR UPDATE SKIP LOCKED in a derived table of the UPDATE would do
--- the same, but crashes MariaDB 10.11 now and then.) On MySQL, and for several rows, "lock" says in a transaction which
--- rows may be written.
+-- MariaDB can be told not to wait for a row, which on a far server is less than another round trip. (Reading it FOR
+-- UPDATE SKIP LOCKED in a derived table of the UPDATE would do the same, but crashes MariaDB 10.11 now and then.) On
+-- MySQL, and for several rows, "lock" says in a transaction which rows may be written.
 
 -- name: update
 SET STATEMENT innodb_lock_wait_timeout = <wait> FOR UPDATE {lock}
 SET rev = <rev>, kind = <kind>, lim = <lim>, last = <last>, until = <until>, changed = <changed>, state = <state>
 WHERE k = <k> AND rev = <was> AND <when>;
 
--- A name that is free, and that nobody waits for, whatever its version is. The numbers of the new hold are made here, and stand in its text
--- for those that only the server knows. Each assignment may see those before it, so that of "last" is the last.
+-- A name that is free, and that nobody waits for, whatever its version is. The numbers of the new hold are made here,
+-- and stand in its text for those that only the server knows. Each assignment may see those before it, so that of
+-- "last" is the last.
 
 -- name: grab
 UPDATE {lock} SET
 	state = REPLACE(REPLACE(REPLACE(REPLACE(<state>,
-		'-9000000000000000001', GREATEST(last + 1, TIMESTAMPDIFF(MICROSECOND, '1970-01-01', UTC_TIMESTAMP(6)))),
-		'-9000000000000000002', GREATEST(last + 1, TIMESTAMPDIFF(MICROSECOND, '1970-01-01', UTC_TIMESTAMP(6))) + <span> - 1),
-		'-9000000000000000003', TIMESTAMPDIFF(MICROSECOND, '1970-01-01', UTC_TIMESTAMP(6)) + <ttl>),
-		'-9000000000000000004', TIMESTAMPDIFF(MICROSECOND, '1970-01-01', UTC_TIMESTAMP(6))),
+		'-9000000000000000001', GREATEST(last + 1, {now})),
+		'-9000000000000000002', GREATEST(last + 1, {now}) + <span> - 1),
+		'-9000000000000000003', {now} + <ttl>),
+		'-9000000000000000004', {now}),
 	rev = <rev>, kind = <kind>, lim = 0,
-	changed = TIMESTAMPDIFF(MICROSECOND, '1970-01-01', UTC_TIMESTAMP(6)),
-	until = TIMESTAMPDIFF(MICROSECOND, '1970-01-01', UTC_TIMESTAMP(6)) + <ttl>,
-	last = LAST_INSERT_ID(GREATEST(last + 1, TIMESTAMPDIFF(MICROSECOND, '1970-01-01', UTC_TIMESTAMP(6)))) + <span> - 1
-WHERE k = <k> AND until <= TIMESTAMPDIFF(MICROSECOND, '1970-01-01', UTC_TIMESTAMP(6)) AND LOCATE('"line":[', state) = 0;
+	changed = {now},
+	until = {now} + <ttl>,
+	last = LAST_INSERT_ID(GREATEST(last + 1, {now})) + <span> - 1
+WHERE k = <k> AND until <= {now} AND LOCATE('"line":[', state) = 0;
 
 -- name: lock
 SELECT k, rev FROM {lock} WHERE k IN (<keys>) AND <when> ORDER BY k FOR UPDATE SKIP LOCKED;
@@ -80,14 +83,14 @@ INSERT IGNORE INTO {lock} (k, name, rev, kind, lim, last, until, changed, state)
 
 -- name: rewrite
 INSERT INTO {lock} (k, name, rev, kind, lim, last, until, changed, state) VALUES <rows>
-ON DUPLICATE KEY UPDATE rev = VALUES(rev), kind = VALUES(kind), lim = VALUES(lim), last = VALUES(last), until = VALUES(until),
-	changed = VALUES(changed), state = VALUES(state);
+ON DUPLICATE KEY UPDATE rev = VALUES(rev), kind = VALUES(kind), lim = VALUES(lim), last = VALUES(last),
+	until = VALUES(until), changed = VALUES(changed), state = VALUES(state);
 
 -- name: living
-SELECT id FROM {process} WHERE until > TIMESTAMPDIFF(MICROSECOND, '1970-01-01', UTC_TIMESTAMP(6)) AND id IN (<keys>);
+SELECT id FROM {process} WHERE until > {now} AND id IN (<keys>);
 
 -- name: beat
-INSERT INTO {process} (id, until) VALUES (<k>, TIMESTAMPDIFF(MICROSECOND, '1970-01-01', UTC_TIMESTAMP(6)) + <n>)
+INSERT INTO {process} (id, until) VALUES (<k>, {now} + <n>)
 ON DUPLICATE KEY UPDATE until = VALUES(until);
 
 -- name: floor
@@ -97,8 +100,9 @@ UPDATE {state} SET floor = GREATEST(floor, <n>) WHERE one = 1;
 DELETE FROM {lock} WHERE (k, rev) IN (<pairs>);
 
 -- name: sweep_process
-DELETE FROM {process} WHERE until < TIMESTAMPDIFF(MICROSECOND, '1970-01-01', UTC_TIMESTAMP(6)) - <n>;
+DELETE FROM {process} WHERE until < {now} - <n>;
 
 -- name: fields
-SELECT column_name, CONCAT(data_type, IF(is_nullable = 'NO', ' not null', ''), IF(column_key = 'PRI', ' primary key', ''))
+SELECT column_name,
+	CONCAT(data_type, IF(is_nullable = 'NO', ' not null', ''), IF(column_key = 'PRI', ' primary key', ''))
 FROM information_schema.columns WHERE table_schema = DATABASE() AND table_name = <table>;

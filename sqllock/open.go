@@ -1,10 +1,13 @@
 package sqllock
 
 import (
+	"cmp"
 	"context"
 	"database/sql"
 	"fmt"
+	"strings"
 
+	"github.com/pawl-lock/pawl/driver"
 	"github.com/pawl-lock/pawl/sqllock/internal/location"
 )
 
@@ -42,4 +45,31 @@ func Open(ctx context.Context, url string, opts *Options) (*Driver, error) {
 func OpenDB(url string) (*sql.DB, error) {
 	db, _, _, err := location.Open(url)
 	return db, err
+}
+
+// Options change what [New] and [Open] do. nil, and the zero value of each field, mean the default. Two clients share
+// locks if all their options are equal.
+type Options struct {
+	// Table is the name of the table that holds the locks. Its companions are called Table_process and Table_state.
+	// Default: pawl_lock.
+	Table string
+
+	// Prefix is put before every name in the database, so that several applications can use one table.
+	// Default: none.
+	Prefix string
+}
+
+const longestTable = 48 // leaves room for "_process" in every database's limit for identifiers
+
+func (o *Options) filled() (Options, error) {
+	f := *cmp.Or(o, &Options{})
+	f.Table = cmp.Or(f.Table, "pawl_lock")
+	switch {
+	case len(f.Table) > longestTable:
+		return f, fmt.Errorf("sqllock: Options.Table has %d bytes: at most %d are allowed: %w", len(f.Table),
+			longestTable, driver.ErrInvalid)
+	case strings.ContainsRune(f.Table, 0):
+		return f, fmt.Errorf("sqllock: Options.Table has a NUL byte: choose another name: %w", driver.ErrInvalid)
+	}
+	return f, nil
 }

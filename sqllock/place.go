@@ -56,11 +56,9 @@ func (n *notifier) soon(pause time.Duration) {
 }
 
 const (
-	lookBeside = 5 // attempts at a far server to a look who has the name
-	// for a waiter that hears nothing, which should not happen: the driver itself looks every second
-	lookAgain = time.Minute
-	// for one that is not in line: nobody tells it, and the way to the server is pause enough
-	lookSoon = time.Millisecond
+	lookBeside = 5                // at a far server, every fifth attempt also reads who has the name
+	lookAgain  = time.Minute      // for a place in line, in case that the waker fails to tell it
+	lookSoon   = time.Millisecond // for one that is not in line: the way to the server is pause enough
 )
 
 // answer is what an attempt has found.
@@ -85,7 +83,7 @@ func (p *place) Try(ctx context.Context, span int) (driver.Grant, error) {
 	o := p.d.op(p.r.Name, func(s *step, r *record) (err error) {
 		want := p.r
 		want.Wait = want.Wait && (!s.d.far(want.Kind) || len(r.Line) > 0) // known by now
-		found.hold, err = r.Try(s.Step, want, span, p.d.turnOf(want.Hold))
+		found.hold, err = r.Try(s.Step, want, span, p.d.graceOf(want.Hold))
 		found.limit, found.wanted, found.lined = r.Limit, len(r.Line) > 0, r.InLine(want.ID) >= 0
 		if found.lined {
 			if err := s.d.beat(s.ctx); err != nil {
@@ -141,7 +139,7 @@ func (p *place) Try(ctx context.Context, span int) (driver.Grant, error) {
 	return driver.Grant{}, err
 }
 
-// Far is a server whose answers take longer than that. Whoever has the name for a moment is gone before others could be
+// farAway is the round trip beyond which a server is far. There a short hold is over before others could be
 // told, and before a line could form: so a mutex is taken there by whoever comes first after a release, with one
 // statement that needs no knowledge of the row, as people do by hand with INSERT and DELETE. Who must keep an order
 // still stands in line.
@@ -155,8 +153,8 @@ func (d *Driver) far(k driver.Kind) bool {
 const anyToken, anyTop, anyUntil, anySince = -9000000000000000001, -9000000000000000002, -9000000000000000003,
 	-9000000000000000004
 
-// grab gives the name to a request if it is free. With look, it finds out what there is else beside that, so that it
-// takes no longer.
+// grab gives the name to a request if it is free. With look, it reads the row at the same time, so that a refusal
+// takes no second round trip.
 func (d *Driver) grab(ctx context.Context, name string, want driver.Request, span int, look bool) (state.Hold, *sight,
 	error) {
 	found := make(chan *sight, 1)
@@ -206,11 +204,11 @@ func (p *place) Leave(ctx context.Context) error {
 	return err
 }
 
-// turnOf is how long a name is kept for a waiter that was called. A dead waiter costs the others that much, once.
-func (d *Driver) turnOf(h driver.Hold) time.Duration {
-	turn := d.turn
+// graceOf is how long a name is kept for a waiter that was called. A dead waiter costs the others that much, once.
+func (d *Driver) graceOf(h driver.Hold) time.Duration {
+	grace := d.grace
 	if h.Kind == driver.Fair || h.Kind == driver.Leader { // order counts for more than speed
-		turn = min(h.TTL, 3*time.Second)
+		grace = min(h.TTL, 3*time.Second)
 	}
-	return turn + 4*d.known.trip()
+	return grace + 4*d.known.trip()
 }

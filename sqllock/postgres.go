@@ -192,7 +192,6 @@ func (p postgres) saveOne(ctx context.Context, w write, n notice, guess window) 
 	}
 	args := []any{w.key(), w.was, w.rev, int64(w.Kind), int64(w.Limit), w.Last, w.End(), w.written, w.text(),
 		guess.from, guess.to, flush}
-	done := true
 	if len(w.Line) == 0 && n.C == "" {
 		if args, err = p.d.mode(ctx, args); err != nil {
 			return nil, nil, notDone(err)
@@ -207,14 +206,8 @@ func (p postgres) saveOne(ctx context.Context, w write, n notice, guess window) 
 	}
 	found = &sight{}
 	rows, err := p.query(ctx, "write", append(args, n.C, n.P)...)
-	err = scanAll(rows, err, func(scan func(...any) error) error {
-		done = false
-		return found.each(scan)
-	})
-	if err != nil {
-		return nil, nil, err
-	}
-	return map[string]bool{string(w.key()): done}, found, nil
+	err = scanAll(rows, err, found.each)
+	return map[string]bool{string(w.key()): found.Now == 0}, found, err // it returns a row only if it wrote none
 }
 
 func (p postgres) grab(ctx context.Context, w write, span int, ttl time.Duration) (token int64, err error) {
@@ -248,5 +241,5 @@ func (p postgres) bury(ctx context.Context, floor int64, dead []*record) error {
 }
 
 func (p postgres) fields(ctx context.Context, table string) (*sql.Rows, error) {
-	return p.query(ctx, "fields", quote(PostgreSQL, table))
+	return p.query(ctx, "fields", PostgreSQL.Quote(table))
 }

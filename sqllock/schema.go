@@ -56,7 +56,7 @@ func (d *Driver) checkTables(ctx context.Context) (missing bool, err error) {
 			missing = true
 			continue
 		}
-		want := wanted(d.sections["schema"], quote(d.kind, table))
+		want := wanted(d.sections["schema"], d.kind.Quote(table))
 		if diff := difference(have, want); diff != "" {
 			return false, fmt.Errorf("the table %s does not fit (%s): set Options.Table to another name, "+
 				"or drop this table while no program uses it: %w", table, diff, driver.ErrInvalid)
@@ -65,7 +65,7 @@ func (d *Driver) checkTables(ctx context.Context) (missing bool, err error) {
 	if missing {
 		return true, nil
 	}
-	rows, err := d.ask(ctx, "SELECT one FROM "+quote(d.kind, tables(d.opts)["state"]))
+	rows, err := d.ask(ctx, "SELECT one FROM "+d.kind.Quote(tables(d.opts)["state"]))
 	missing = true
 	err = scanAll(rows, err, func(func(...any) error) error { missing = false; return nil })
 	return missing, err

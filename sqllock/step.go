@@ -3,7 +3,9 @@ package sqllock
 import (
 	"context"
 	"errors"
+	"maps"
 	"math/rand/v2"
+	"slices"
 	"time"
 
 	"github.com/pawl-lock/pawl/internal/state"
@@ -38,13 +40,11 @@ const longestStatement = 5 * time.Second
 // them.
 func (d *Driver) try(ctx context.Context, ops []*op) (again []*op, err error) {
 	var names []string
-	asked := make(map[string]bool)
 	for _, o := range ops {
-		if !asked[o.name] {
-			asked[o.name] = true
-			names = append(names, o.name)
-		}
+		names = append(names, o.name)
 	}
+	slices.Sort(names)
+	names = slices.Compact(names)
 	guess := d.known.guess(names)
 	seen := guess
 	if len(ops) == 1 && ops[0].grab != nil {
@@ -120,7 +120,7 @@ func (s *step) run(o *op) error {
 		if s.Slack != 0 {
 			return err // a guess is not worth a question
 		}
-		if s.living, err = s.d.living(s.ctx, processes(s.records)); err != nil {
+		if s.living, err = s.d.living(s.ctx, s.records); err != nil {
 			return err
 		}
 		s.Lives = func(process string) bool { return process == s.d.process || s.living[process] }
@@ -145,6 +145,7 @@ func (d *Driver) save(ctx context.Context, writes []write, guess window) (stale 
 	}
 	took := time.Since(sent)
 	d.known.saw(found, sent)
+	d.sweeper.start() // not by those who only read
 	stale = make(map[string]bool)
 	for _, w := range writes {
 		if written[string(w.key())] {
@@ -188,18 +189,18 @@ func (d *Driver) beat(ctx context.Context) error {
 	return nil
 }
 
-// living says of each process whether it lives. This one is not asked about if it has said so lately.
-func (d *Driver) living(ctx context.Context, processes map[string]bool) (map[string]bool, error) {
+// living returns which of the waiting processes live. This one is not asked about if it has said so lately.
+func (d *Driver) living(ctx context.Context, records map[string]*record) (map[string]bool, error) {
 	d.mu.Lock()
 	lately := time.Since(d.beaten) < d.beatFor/2
 	d.mu.Unlock()
 	out := make(map[string]bool)
-	var list []string
-	for p := range processes {
-		if out[p] = p == d.process && lately; !out[p] {
-			list = append(list, p)
+	for _, r := range records {
+		for _, w := range r.Line {
+			out[w.Process] = w.Process == d.process && lately
 		}
 	}
+	list := slices.DeleteFunc(slices.Collect(maps.Keys(out)), func(p string) bool { return out[p] })
 	if len(list) == 0 {
 		return out, nil
 	}
@@ -211,15 +212,4 @@ func (d *Driver) living(ctx context.Context, processes map[string]bool) (map[str
 		return err
 	})
 	return out, err
-}
-
-// processes are those that wait for any of the records.
-func processes(records map[string]*record) map[string]bool {
-	out := make(map[string]bool)
-	for _, r := range records {
-		for _, w := range r.Line {
-			out[w.Process] = true
-		}
-	}
-	return out
 }

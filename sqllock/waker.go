@@ -194,7 +194,7 @@ func (w *waker) work() {
 			w.listener.stop()
 			return
 		}
-		next, some := w.turn()
+		next, some := w.round()
 		if some {
 			idle = time.Now()
 		} else if time.Since(idle) >= wakerLingers {
@@ -209,8 +209,8 @@ func (w *waker) work() {
 	}
 }
 
-// turn looks if there is somebody to look for, and says when to do so again.
-func (w *waker) turn() (next time.Duration, some bool) {
+// round looks if there is somebody to look for, and says when to do so again.
+func (w *waker) round() (next time.Duration, some bool) {
 	places, watches, long, next := w.wanted()
 	if len(places) > 0 || long {
 		w.listener.start()

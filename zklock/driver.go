@@ -9,7 +9,6 @@ import (
 	"log/slog"
 	"slices"
 	"strings"
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -59,9 +58,8 @@ type Driver struct {
 	holds   holds
 	leaving atomic.Int32 // places that were given up, and may still be in the store
 
-	mu     sync.Mutex
-	dirs   map[string]bool // see firstUse
-	warned map[string]bool // see warn
+	dirs   task.Seen // that were used lately, and so are likely to exist
+	warned task.Seen
 }
 
 var (
@@ -182,18 +180,9 @@ func (d *Driver) warn(dir string, v view) {
 }
 
 func (d *Driver) warnOnce(dir, child, trouble string) {
-	d.mu.Lock()
-	known := d.warned[dir+trouble]
-	if d.warned == nil || len(d.warned) >= 1000 {
-		d.warned = map[string]bool{}
+	if log := cmp.Or(d.opts.Logger, slog.Default()); d.warned.First(dir + trouble) {
+		log.Warn("zklock: a strange node in a lock's directory", "path", dir, "node", child, "trouble", trouble)
 	}
-	d.warned[dir+trouble] = true
-	d.mu.Unlock()
-	if known {
-		return
-	}
-	log := cmp.Or(d.opts.Logger, slog.Default())
-	log.Warn("zklock: a strange node in a lock's directory", "path", dir, "node", child, "trouble", trouble)
 }
 
 // Examine is driver.Examiner. It compares the TTL with the session that the ensemble grants.

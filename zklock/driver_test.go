@@ -324,7 +324,14 @@ func TestRequestsPerCycle(t *testing.T) {
 func TestRequestsOfASemaphore(t *testing.T) {
 	t.Parallel()
 	p := proxied(t)
-	sem := client(t, p.Addr, 20*time.Second).Semaphore(fresh(), 3)
+	name := fresh()
+	conn := connect(t, server.Addr, 20*time.Second) // directories that the server does not remove meanwhile
+	for _, dir := range []string{"", "/" + name, "/" + name + "/locks", "/" + name + "/leases"} {
+		if _, err := conn.Create("/locks"+dir, nil, 0, zk.WorldACL(zk.PermAll)); err != nil && err != zk.ErrNodeExists {
+			t.Fatal(err)
+		}
+	}
+	sem := client(t, p.Addr, 20*time.Second).Semaphore(name, 3)
 	cycle := func() {
 		t.Helper()
 		lease, err := sem.Lock(t.Context())

@@ -314,22 +314,11 @@ type renewal struct {
 // Unlike a read, which a member that lags behind may answer, it goes through the leader, which refuses it for a session
 // that is over.
 func (d *Driver) Renew(ctx context.Context, hs []driver.Hold) []error {
-	limit := releaseLimit
-	for _, h := range hs {
-		limit = max(limit, h.TTL)
-	}
-	ctx, cancel := d.life.Bound(ctx, limit)
+	ctx, cancel := d.life.Bound(ctx, task.Longest(hs, releaseLimit))
 	defer cancel()
 	errs := make([]error, len(hs))
-	var batch []renewal
-	var wg sync.WaitGroup
-	size := 0
-	send := func() {
-		if some := batch; len(some) > 0 {
-			wg.Go(func() { d.confirm(ctx, some) })
-		}
-		batch, size = nil, 0
-	}
+	var batches [][]renewal
+	size := maxBatch
 	for i, h := range hs {
 		x := d.holds.renew(h)
 		if x == nil {
@@ -338,12 +327,12 @@ func (d *Driver) Renew(ctx context.Context, hs []driver.Hold) []error {
 		}
 		n := len(x.nodes) * (len(x.dir) + 128)
 		if size+n > maxBatch {
-			send()
+			batches, size = append(batches, nil), 0
 		}
-		batch, size = append(batch, renewal{x, &errs[i]}), size+n
+		last := len(batches) - 1
+		batches[last], size = append(batches[last], renewal{x, &errs[i]}), size+n
 	}
-	send()
-	wg.Wait()
+	task.Each(batches, atOnce, func(_ int, batch []renewal) { d.confirm(ctx, batch) })
 	return errs
 }
 

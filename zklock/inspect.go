@@ -77,13 +77,14 @@ func (d *Driver) record(ctx context.Context, name string) (driver.Record, error)
 
 // each reads nodes of a directory, and calls f in their order for those that are still there.
 func (d *Driver) each(ctx context.Context, dir string, nodes []node, f func(node, content)) error {
-	contents, err := several(nodes, func(n node) (content, error) { return d.get(ctx, dir+"/"+n.name) })
+	contents, errs := make([]content, len(nodes)), make([]error, len(nodes))
+	task.Each(nodes, atOnce, func(i int, n node) { contents[i], errs[i] = d.get(ctx, dir+"/"+n.name) })
 	for i, c := range contents {
-		if c.stat != nil {
+		if errs[i] == nil && c.stat != nil {
 			f(nodes[i], c)
 		}
 	}
-	return err
+	return cmp.Or(errs...)
 }
 
 // heldBy shows the hold that has a node, or waits with it.

@@ -120,10 +120,7 @@ func look(children []string) view {
 	}
 	ref := v.nodes[0].seq
 	slices.SortFunc(v.nodes, func(a, b node) int {
-		if c := int64(a.seq-ref) - int64(b.seq-ref); c != 0 {
-			return int(max(min(c, 1), -1))
-		}
-		return strings.Compare(a.name, b.name)
+		return cmp.Or(cmp.Compare(a.seq-ref, b.seq-ref), strings.Compare(a.name, b.name))
 	})
 	return v
 }

@@ -1,11 +1,12 @@
 package zklock
 
 import (
+	"fmt"
+	"net/url"
 	"strings"
+	"unicode"
 	"unicode/utf8"
 )
-
-const hexDigits = "0123456789ABCDEF"
 
 // escape makes one path element of a name. It is injective: '%' is always escaped, and so is whatever ZooKeeper or its
 // clients refuse in a path: "/", NUL and other control characters, U+D800 to U+F8FF and U+FFF0 to U+FFFF, all beyond
@@ -25,9 +26,7 @@ func escape(name string) string {
 			b.WriteString(name[i : i+n])
 		} else {
 			for _, c := range []byte(name[i : i+n]) {
-				b.WriteByte('%')
-				b.WriteByte(hexDigits[c>>4])
-				b.WriteByte(hexDigits[c&15])
+				fmt.Fprintf(&b, "%%%02X", c)
 			}
 		}
 		i += n
@@ -36,32 +35,12 @@ func escape(name string) string {
 }
 
 func plain(r rune) bool {
-	switch {
-	case r < 0x20, r == '/', r == '%', r >= 0x7f && r <= 0x9f, r >= 0xd800 && r <= 0xf8ff, r >= 0xfff0:
-		return false
-	}
-	return true
+	return !unicode.IsControl(r) && r != '/' && r != '%' && (r < 0xd800 || r > 0xf8ff && r < 0xfff0)
 }
 
 // unescape is the name that escape made an element of, if one did.
 func unescape(element string) (string, bool) {
-	var b strings.Builder
-	for i := 0; i < len(element); i++ {
-		c := element[i]
-		if c == '%' {
-			if i+2 >= len(element) {
-				return "", false
-			}
-			hi, lo := strings.IndexByte(hexDigits, element[i+1]), strings.IndexByte(hexDigits, element[i+2])
-			if hi < 0 || lo < 0 {
-				return "", false
-			}
-			c = byte(hi<<4 | lo)
-			i += 2
-		}
-		b.WriteByte(c)
-	}
-	name := b.String()
+	name, _ := url.PathUnescape(element)
 	return name, name != "" && escape(name) == element
 }
 
@@ -75,11 +54,8 @@ func cleanRoot(root string) (string, error) {
 		return "", invalid("a root is an absolute path such as /locks, not %q", root)
 	}
 	for _, e := range strings.Split(root[1:], "/") {
-		ok := e != "" && e != "." && e != ".." && utf8.ValidString(e)
-		for _, r := range e {
-			ok = ok && (plain(r) || r == '%')
-		}
-		if !ok {
+		if e == "" || e == "." || e == ".." ||
+			strings.ContainsFunc(e, func(r rune) bool { return !plain(r) && r != '%' }) {
 			return "", invalid("the root %q has an element %q, which ZooKeeper refuses", root, e)
 		}
 	}

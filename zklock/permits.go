@@ -11,6 +11,7 @@ import (
 	"github.com/go-zookeeper/zk"
 
 	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/task"
 )
 
 // permits is what a contender for permits has beside its place in line, in the layout of Curator's
@@ -162,7 +163,7 @@ func (p *permits) try(ctx context.Context, span int) (driver.Grant, error) {
 		switch err := p.take(ctx, s, limit); {
 		case err == nil:
 			return p.granted(ctx, sent, span)
-		case isAny(err, zk.ErrBadVersion, zk.ErrNoNode): // the limit has changed, or something is gone
+		case task.IsAny(err, zk.ErrBadVersion, zk.ErrNoNode): // the limit has changed, or something is gone
 		default:
 			return driver.Grant{}, err
 		}
@@ -352,7 +353,7 @@ func (d *Driver) Resize(ctx context.Context, name string, limit int) error {
 				return nil
 			}
 		}
-		if err != nil && !isAny(err, zk.ErrBadVersion, zk.ErrNoNode) {
+		if err != nil && !task.IsAny(err, zk.ErrBadVersion, zk.ErrNoNode) {
 			return describe("change the limit in", leases, err)
 		}
 	}

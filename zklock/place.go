@@ -61,7 +61,7 @@ func (p *place) Try(ctx context.Context, span int) (driver.Grant, error) {
 		p.unwatch()
 	case errors.Is(err, driver.ErrHeld):
 		p.waits = p.r.Wait
-	case isAny(err, driver.ErrMismatch, driver.ErrInvalid, driver.ErrNotDone):
+	case task.IsAny(err, driver.ErrMismatch, driver.ErrInvalid, driver.ErrNotDone):
 	case p.waits, p.nothing(): // it stays in line, or is not there
 		err = fmt.Errorf("%w: %w", driver.ErrNotDone, err)
 	}
@@ -176,7 +176,7 @@ func (p *place) refuse(ctx context.Context, err error) error {
 	return err
 }
 
-// queue lists the line. Who is not in it yet, or not any more, joins it at its end.
+// queue lists the line. Who is not in it yet, or not any more, goes to its end.
 func (p *place) queue(ctx context.Context) (view, *node, error) {
 	for {
 		err := p.settle(ctx)
@@ -236,7 +236,7 @@ func (p *place) create() (listed *reply[content]) {
 		return p.d.conn.Create(p.line+"/"+tag(p.r.ID)+baseOf(p.kind), p.data, zk.FlagEphemeralSequential, p.d.opts.ACL)
 	}
 	p.asked = asked
-	if !p.d.firstUse(p.line) {
+	if !p.d.dirs.First(p.line) {
 		go asked.fill(create)
 		return listed
 	}

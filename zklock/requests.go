@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"strings"
 	"time"
 
@@ -58,32 +57,13 @@ func call[T any](ctx context.Context, f func() (T, error)) (T, error) {
 func read[T any](ctx context.Context, f func() (T, error)) (T, error) {
 	for pause := 10 * time.Millisecond; ; pause = min(2*pause, 500*time.Millisecond) {
 		v, err := call(ctx, f)
-		if !unanswered(err) && !isAny(err, zk.ErrNoServer, zk.ErrSessionMoved) {
+		if !unanswered(err) && !task.IsAny(err, zk.ErrNoServer, zk.ErrSessionMoved) {
 			return v, err
 		}
 		if !task.Sleep(ctx, task.Jitter(pause)) {
 			return v, errors.Join(context.Cause(ctx), err)
 		}
 	}
-}
-
-// several calls f for each, some at once.
-func several[X, Y any](xs []X, f func(X) (Y, error)) ([]Y, error) {
-	ys := make([]Y, 0, len(xs))
-	for some := range slices.Chunk(xs, atOnce) {
-		var replies []*reply[Y]
-		for _, x := range some {
-			replies = append(replies, ask(func() (Y, error) { return f(x) }))
-		}
-		for _, r := range replies {
-			<-r.done
-			if r.err != nil {
-				return nil, r.err
-			}
-			ys = append(ys, r.value)
-		}
-	}
-	return ys, nil
 }
 
 const atOnce = 64 // requests that one call has under way
@@ -205,20 +185,6 @@ func (d *Driver) removeAll(ctx context.Context, dir string, nodes []node) (found
 func (d *Driver) transact(ctx context.Context, ops []any) error {
 	_, err := call(ctx, func() ([]zk.MultiResponse, error) { return d.conn.Multi(ops...) })
 	return err
-}
-
-// firstUse returns true if the driver has not used a directory lately, so that it may be missing.
-func (d *Driver) firstUse(dir string) bool {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	if d.dirs[dir] {
-		return false
-	}
-	if d.dirs == nil || len(d.dirs) >= 10_000 {
-		d.dirs = map[string]bool{}
-	}
-	d.dirs[dir] = true
-	return true
 }
 
 func (d *Driver) createDir(dir string) (string, error) {

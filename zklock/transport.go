@@ -16,6 +16,8 @@ import (
 	"time"
 
 	"github.com/go-zookeeper/zk"
+
+	"github.com/pawl-lock/pawl/internal/task"
 )
 
 // transport makes the connections that the client library talks over. It mends what the library leaves open: the names
@@ -103,9 +105,8 @@ func (t *transport) close(conn *zk.Conn, events <-chan zk.Event) {
 
 // troubles asks each server what is wrong with it.
 func (t *transport) troubles() error {
-	errs, _ := several(t.servers, func(server string) (error, error) {
-		return fmt.Errorf("%s: %w", server, t.trouble(server)), nil
-	})
+	errs := make([]error, len(t.servers))
+	task.Each(t.servers, atOnce, func(i int, addr string) { errs[i] = fmt.Errorf("%s: %w", addr, t.trouble(addr)) })
 	return errors.Join(errs...)
 }
 

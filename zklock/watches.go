@@ -3,6 +3,7 @@ package zklock
 import (
 	"context"
 	"errors"
+	"maps"
 	"sync"
 	"time"
 
@@ -85,13 +86,10 @@ func (ws *watches) changed(path string) {
 // sessionOver ends all watches: what was seen may have gone with the session.
 func (ws *watches) sessionOver() {
 	ws.mu.Lock()
-	var paths []string
-	for s := range ws.set {
-		paths = append(paths, s.path)
-	}
+	all := maps.Clone(ws.set)
 	ws.mu.Unlock()
-	for _, path := range paths {
-		ws.changed(path)
+	for s := range all {
+		ws.changed(s.path)
 	}
 }
 

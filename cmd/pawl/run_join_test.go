@@ -105,7 +105,8 @@ func TestJoinedTurns(t *testing.T) {
 
 	p := s.start("run", "x", "--", "sh", "-c", `
 		pawl run x -- sh meet.sh in out & while ! test -e in; do sleep 0.01; done
-		pawl run -n x true; echo $?; pawl run -w 0.1 -E 9 x true; echo $?; pawl run -n -q x echo ran; echo $?; touch out; wait $!`)
+		pawl run -n x true; echo $?; pawl run -w 0.1 -E 9 x true; echo $?; pawl run -n -q x echo ran; echo $?;
+		touch out; wait $!`)
 	p.wantCode(0)
 	if got := p.out.String(); got != "1\n9\n0\n" {
 		t.Errorf("got %q", got)

@@ -201,7 +201,8 @@ func lastAlive(t *testing.T, pgid int, alive time.Time) time.Time {
 const holds = `echo $$ >held.tmp; mv held.tmp held; while ! test -e go; do sleep 0.005; done; date +%s%N >ended`
 
 // stubborn is a script of several processes that ignore what can be ignored and say so in file "held".
-const stubborn = `trap '' TERM HUP INT; (sleep 1000; :) & sleep 1000 & echo $$ >held.tmp; mv held.tmp held; wait; sleep 1000`
+const stubborn = `trap '' TERM HUP INT; (sleep 1000; :) & sleep 1000 & echo $$ >held.tmp; mv held.tmp held;
+	wait; sleep 1000`
 
 // hold starts "pawl run flags x -- sh -c script" and waits until the script runs. It answers its process group too.
 func (s *shop) hold(script string, flags ...string) (*proc, int) {
@@ -277,7 +278,8 @@ func TestSignals(t *testing.T) {
 			s := onFiles(t)
 			p, _ := s.hold(fmt.Sprintf(`
 				trap "echo >>outer; exit 9" %[1]d
-				sh -c 'trap "echo >>inner; exit" %[1]d; echo $PPID >held.tmp; mv held.tmp held; while :; do sleep 0.01; done'
+				sh -c 'trap "echo >>inner; exit" %[1]d; echo $PPID >held.tmp; mv held.tmp held;
+					while :; do sleep 0.01; done'
 				exit 1`, int(sig)))
 			if probe := s.start("run", "-n", "x", "--", "true"); probe.code() != 1 {
 				t.Error("the lock is not held")

@@ -134,9 +134,11 @@ func TestStrangerForgesAnOffer(t *testing.T) {
 		while ! test -e $TOWN/tmp/go; do sleep 0.05; done
 		pawl run -n x -- echo beside the holder; echo $? >late.code`), 0o644))
 	w.want(0, 0,
-		`pawl run x -- sh -c 'cat ${PAWL_JOIN%%:*} >offer; echo $PAWL_JOIN >join; chmod 644 offer join; setsid sh late.sh >late.out 2>&1 &'`)
+		`pawl run x -- sh -c 'cat ${PAWL_JOIN%%:*} >offer; echo $PAWL_JOIN >join; chmod 644 offer join;
+			setsid sh late.sh >late.out 2>&1 &'`)
 	w.want(0, stranger, `join=$(cat $TOWN/root/join); ! test -e $join || exit 9
-		sed "1s/.*/09000000000000000000 09000000000000000000/" $TOWN/root/offer >$join; chmod 644 $join; touch $TOWN/tmp/go`)
+		sed "1s/.*/09000000000000000000 09000000000000000000/" $TOWN/root/offer >$join; chmod 644 $join;
+			touch $TOWN/tmp/go`)
 	out := w.want(0, 0, "while ! test -s late.code; do sleep 0.05; done; cat late.code late.out")
 	if !strings.HasPrefix(out, "64\n") || strings.Contains(out, "beside the holder\n") {
 		t.Errorf("who has outlived its pawl run, and finds a forged lock, should end with 64: %s", out)
@@ -160,7 +162,8 @@ func TestStrangerInASharedFolder(t *testing.T) {
 
 	record := func(process string) string {
 		text := fmt.Sprintf(
-			`{"name":"eA==","kind":1,"last":1,"holds":[{"kind":1,"id":"a:1","token":1,"top":1,"permits":1,"until":1,"since":1,"process":%q}],`+
+			`{"name":"eA==","kind":1,"last":1,"holds":[{"kind":1,"id":"a:1","token":1,"top":1,"permits":1,`+
+				`"until":1,"since":1,"process":%q}],`+
 				`"line":"b:1 %[1]s 1 1 0 "}`, process)
 		return fmt.Sprintf("%015d %015d\n%s", 32, len(text), text)
 	}

@@ -210,22 +210,27 @@ var unnumbered = strings.NewReplacer("$1", "?", "$2", "?", "$3", "?", "$4", "?",
 
 // Table quotes the name of a table, which may have a schema and a dot before it.
 func (d Dialect) Table(name string) (string, error) {
-	quote := `"`
-	switch d {
-	case SQLite, PostgreSQL:
-	case MySQL:
-		quote = "`"
-	default:
+	if d < SQLite || d > PostgreSQL {
 		return "", errors.New("Table.Dialect is missing: name SQLite, MySQL or PostgreSQL")
 	}
 	const letters, digits = "ABCDEFGHIJKLMNOPQRSTUVWXYZ_abcdefghijklmnopqrstuvwxyz", "0123456789"
 	parts := strings.Split(name, ".")
-	for _, part := range parts {
+	for i, part := range parts {
 		if len(parts) > 2 || part == "" || len(part) > 63 || strings.Trim(part, letters+digits) != "" ||
 			strings.Contains(digits, part[:1]) {
 			return "", fmt.Errorf("table name %.80q: it takes letters, digits and underscores, at most 63, "+
 				"and one dot after a schema", name)
 		}
+		parts[i] = d.Quote(part)
 	}
-	return quote + strings.Join(parts, quote+"."+quote) + quote, nil
+	return strings.Join(parts, "."), nil
+}
+
+// Quote makes any identifier safe in SQL text.
+func (d Dialect) Quote(identifier string) string {
+	mark := `"`
+	if d == MySQL {
+		mark = "`"
+	}
+	return mark + strings.ReplaceAll(identifier, mark, mark+mark) + mark
 }

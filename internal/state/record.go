@@ -20,9 +20,8 @@ type Record struct {
 	Last  int64 // the largest token reserved
 	Contents
 
-	Changed bool // since it was read
-	// a crash of the store may undo the change: all it does is end a hold that would soon have ended by itself
-	Light   bool
+	Changed bool   // since it was read
+	Light   bool   // the change need not survive a crash: it only ends a hold that would soon have run out
 	Durable bool   // the change must survive a power loss before anybody hears of it
 	Calls   []Call // to be told once the change is written
 }
@@ -44,16 +43,12 @@ type Hold struct {
 	Token   int64       `json:"token"`
 	Top     int64       `json:"top"` // the last token reserved with it
 	Permits int         `json:"permits"`
-	Until   int64       `json:"until"` // it is over from then on
-	Since   int64       `json:"since"` // on the wall clock
-	// end of a minimum hold on the wall clock, which a reboot does not shorten
-	Kept    int64  `json:"kept,omitempty"`
-	Label   string `json:"label,omitempty"`
-	Host    string `json:"host,omitempty"`
-	PID     int    `json:"pid,omitempty"`
-	Note    string `json:"note,omitempty"`
-	Value   []byte `json:"value,omitempty"`   // of a leader, or the result of a Once
-	Process string `json:"process,omitempty"` // who is told what becomes of it; "": nobody hears
+	Until   int64       `json:"until"`             // it is over from then on
+	Since   int64       `json:"since"`             // on the wall clock
+	Kept    int64       `json:"kept,omitempty"`    // end of a minimum hold, on the wall clock: it outlives a reboot
+	Value   []byte      `json:"value,omitempty"`   // of a leader, or the result of a Once
+	Process string      `json:"process,omitempty"` // who is told what becomes of it; "": nobody hears
+	driver.Holder
 }
 
 // Waiter is a place in line.
@@ -62,7 +57,7 @@ type Waiter struct {
 	Process string      `json:"process"`
 	Kind    driver.Kind `json:"kind"`
 	Permits int         `json:"permits"`
-	Turn    int64       `json:"turn"`         // how long the name is kept for it once it is called, in µs
+	Grace   int64       `json:"turn"`         // how long the name is kept for it once it is called, in µs
 	At      int64       `json:"at,omitempty"` // its turn begins then; 0: not yet known
 }
 
@@ -92,7 +87,7 @@ func (h *Hold) is(want driver.Hold) bool {
 func (h *Hold) Shown(m Moment, name string) driver.HeldBy {
 	return driver.HeldBy{
 		Hold:      driver.Hold{Kind: h.Kind, Name: name, ID: h.ID, Token: h.Token, Permits: h.Permits},
-		Who:       driver.Holder{Label: h.Label, Host: h.Host, PID: h.PID, Note: h.Note},
+		Who:       h.Holder,
 		Since:     time.UnixMicro(h.Since),
 		Remaining: m.Left(h.Until),
 		Value:     h.Value,

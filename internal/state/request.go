@@ -22,8 +22,8 @@ func Millis(d time.Duration) time.Duration {
 
 // Try gives the name to the request, or says why not: [*driver.HeldError], [*driver.MismatchError],
 // [*driver.DoneError], [driver.ErrInvalid] or [ErrAsk]. A request that is held up and waits is in line then, where the
-// name is kept for it for the length of its turn once it is called.
-func (r *Record) Try(s Step, want driver.Request, span int, turn time.Duration) (Hold, error) {
+// name is kept for it for its grace once it is called.
+func (r *Record) Try(s Step, want driver.Request, span int, grace time.Duration) (Hold, error) {
 	if span < 1 || int64(span) > WidestSpan {
 		return Hold{}, fmt.Errorf("%w: a grant of %d tokens", driver.ErrInvalid, span)
 	}
@@ -53,7 +53,7 @@ func (r *Record) Try(s Step, want driver.Request, span int, turn time.Duration) 
 		return Hold{}, &driver.DoneError{Value: h.Value, Remaining: s.Left(h.Until)}
 	}
 	if !r.mayEnter(want.ID, want.Kind, want.Permits, s.Now) {
-		return Hold{}, r.refuse(s, want, turn)
+		return Hold{}, r.refuse(s, want, grace)
 	}
 	return r.grant(s, want, span)
 }
@@ -95,11 +95,7 @@ func (r *Record) grant(s Step, want driver.Request, span int) (Hold, error) {
 
 // Request is the hold that a request asks for, without its numbers.
 func Request(want driver.Request, process string) Hold {
-	who := readable(want.Who)
-	h := Hold{
-		Kind: want.Kind, ID: want.ID, Permits: max(want.Permits, 1),
-		Label: who.Label, Host: who.Host, PID: who.PID, Note: who.Note, Process: process,
-	}
+	h := Hold{Kind: want.Kind, ID: want.ID, Permits: max(want.Permits, 1), Holder: readable(want.Who), Process: process}
 	if want.Kind == driver.Leader {
 		h.Value = want.Value
 	}
@@ -115,7 +111,7 @@ func (s Step) hearer() string {
 }
 
 // refuse puts a request in line if it will wait, and says by whom it was kept out.
-func (r *Record) refuse(s Step, want driver.Request, turn time.Duration) error {
+func (r *Record) refuse(s Step, want driver.Request, grace time.Duration) error {
 	held := &driver.HeldError{}
 	if !r.room(s.Now).fits(r, want.Kind, want.Permits) {
 		// A writer needs every reader to be gone, everybody else the first that goes.
@@ -139,7 +135,7 @@ func (r *Record) refuse(s Step, want driver.Request, turn time.Duration) error {
 	if !inLine && want.Wait {
 		r.Line = append(r.Line, Waiter{
 			ID: want.ID, Process: s.Process, Kind: want.Kind, Permits: max(want.Permits, 1),
-			Turn: turn.Microseconds(),
+			Grace: grace.Microseconds(),
 		})
 		r.Changed = true
 		if len(r.Holds) == 1 && r.Holds[0].Process != "" {

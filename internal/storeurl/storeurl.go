@@ -3,6 +3,7 @@
 package storeurl
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"net"
@@ -98,8 +99,7 @@ func (u *URL) authority(text string) error {
 		host, port := SplitHost(h)
 		_, err := strconv.ParseUint(port, 10, 16)
 		if host == "" || strings.ContainsAny(host, ":[]@ ") && net.ParseIP(strings.Split(host, "%")[0]) == nil ||
-			port != "" && err != nil ||
-			strings.HasSuffix(h, ":") {
+			port != "" && err != nil || strings.HasSuffix(h, ":") {
 			return fmt.Errorf("host number %d of the URL is no host[:port]", i+1)
 		}
 	}
@@ -121,10 +121,7 @@ func (u *URL) Addresses(port string) []string {
 	var out []string
 	for _, h := range u.Hosts {
 		host, own := SplitHost(h)
-		if own == "" {
-			own = port
-		}
-		out = append(out, net.JoinHostPort(host, own))
+		out = append(out, net.JoinHostPort(host, cmp.Or(own, port)))
 	}
 	return out
 }

@@ -4,8 +4,11 @@ import (
 	"crypto/tls"
 	"crypto/x509"
 	"fmt"
+	"net"
 	"net/url"
 	"os"
+	"slices"
+	"strings"
 
 	"github.com/pawl-lock/pawl/driver"
 )
@@ -40,4 +43,49 @@ func TakeTLS(q url.Values) (*tls.Config, error) {
 		c.Certificates = []tls.Certificate{pair}
 	}
 	return c, nil
+}
+
+// Secured is the URL of a PostgreSQL or a MySQL with connections that are encrypted, to a server that proves who it is,
+// if it is on another machine and the URL says nothing of that itself (sslmode, tls). The client libraries would send
+// the password to whoever answers.
+func Secured(raw string) string {
+	u, err := Parse(raw)
+	if err != nil {
+		return raw
+	}
+	add := "tls=true"
+	hosts := u.Hosts
+	switch u.Scheme {
+	case "postgres", "postgresql":
+		add = "sslmode=verify-full"
+		if h := u.Params.Get("host"); h != "" {
+			hosts = strings.Split(h, ",")
+		} else if len(hosts) == 0 {
+			hosts = strings.Split(os.Getenv("PGHOST"), ",")
+		}
+		if u.Params.Has("sslmode") || os.Getenv("PGSSLMODE") != "" {
+			return raw
+		}
+	default:
+		if u.Params.Has("tls") || u.Params.Has("socket") {
+			return raw
+		}
+	}
+	switch {
+	case !slices.ContainsFunc(hosts, func(h string) bool { return !isHere(h) }):
+		return raw
+	case strings.Contains(raw, "?"):
+		return raw + "&" + add
+	}
+	return raw + "?" + add
+}
+
+// isHere reports whether a host is this machine: a socket, or the loopback.
+func isHere(host string) bool {
+	if host == "" || host[0] == '/' || host[0] == '@' {
+		return true
+	}
+	host, _ = SplitHost(host)
+	ip := net.ParseIP(host)
+	return strings.EqualFold(host, "localhost") || ip != nil && ip.IsLoopback()
 }

@@ -2,7 +2,9 @@ package task
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"slices"
 	"sync"
 	"time"
 
@@ -17,6 +19,11 @@ var ErrLeft = fmt.Errorf("the place was left: %w", driver.ErrNotDone)
 
 // ErrCut ends the calls that are under way at Close. Unlike ErrClosed it does not say that nothing was done.
 var ErrCut = fmt.Errorf("the driver was %w meanwhile", driver.ErrClosed)
+
+// IsAny reports whether err matches one of targets.
+func IsAny(err error, targets ...error) bool {
+	return slices.ContainsFunc(targets, func(t error) bool { return errors.Is(err, t) })
+}
 
 // Life is a context that ends when a driver is closed, and the goroutines that its Close waits for.
 type Life struct {
@@ -62,6 +69,14 @@ func (l *Life) Bound(ctx context.Context, limit time.Duration) (context.Context,
 		stop()
 		end(nil)
 	}
+}
+
+// Longest returns the longest TTL of hs, but at least least: the limit of a call that renews them.
+func Longest(hs []driver.Hold, least time.Duration) time.Duration {
+	for _, h := range hs {
+		least = max(least, h.TTL)
+	}
+	return least
 }
 
 type noAnswer time.Duration

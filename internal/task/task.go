@@ -4,7 +4,9 @@ package task
 
 import (
 	"context"
+	"iter"
 	"math/rand/v2"
+	"slices"
 	"sync"
 	"time"
 
@@ -43,6 +45,24 @@ func Each[X any](xs []X, n int, f func(int, X)) {
 		})
 	}
 	wg.Wait()
+}
+
+// Seen remembers texts, and forgets them all when there are ten thousand. The zero Seen is empty.
+type Seen struct {
+	mu  sync.Mutex
+	all map[string]bool
+}
+
+// First adds text, and reports whether it is new.
+func (s *Seen) First(text string) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.all == nil || len(s.all) >= 10_000 {
+		s.all = map[string]bool{}
+	}
+	first := !s.all[text]
+	s.all[text] = true
+	return first
 }
 
 // Notifier calls the Notify of a driver.Request until it is stopped. The zero Notifier is stopped.
@@ -116,5 +136,26 @@ func (g *Group) Wait(limit time.Duration) {
 	select {
 	case <-g.Idle():
 	case <-time.After(limit):
+	}
+}
+
+// List is that of a driver.Inspector whose store tells the names first, and their records one by one. It inspects some
+// at once, since the store may be far.
+func List(names func() ([]string, error), inspect func(string) (driver.Record, error)) iter.Seq2[driver.Record, error] {
+	return func(yield func(driver.Record, error) bool) {
+		all, err := names()
+		if err != nil {
+			yield(driver.Record{}, err)
+			return
+		}
+		for some := range slices.Chunk(all, 64) {
+			records, errs := make([]driver.Record, len(some)), make([]error, len(some))
+			Each(some, len(some), func(i int, name string) { records[i], errs[i] = inspect(name) })
+			for i, r := range records {
+				if (errs[i] != nil || len(r.Holds) > 0 || r.Waiters > 0) && !yield(r, errs[i]) || errs[i] != nil {
+					return
+				}
+			}
+		}
 	}
 }

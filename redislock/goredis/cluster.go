@@ -135,10 +135,7 @@ func (c *client) Nodes(ctx context.Context) ([]wire.Node, error) {
 		mu.Lock()
 		defer mu.Unlock()
 		out = append(out, func(ctx context.Context, cmd wire.Command) (wire.Reply, error) {
-			until := time.Now().Add(most)
-			if at, ok := ctx.Deadline(); ok && at.Before(until) {
-				until = at
-			}
+			until, _ := ctx.Deadline()
 			cmds := []wire.Command{cmd}
 			n.send(ctx, until, cmds)
 			return cmds[0].Reply, cmds[0].Err

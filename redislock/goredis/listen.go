@@ -13,32 +13,32 @@ import (
 // know what was missed meanwhile, so that it is given up then.
 type subscription struct {
 	*redis.PubSub
-	l    wire.Listener
 	lost chan error
 	wg   sync.WaitGroup
 }
 
 func (c *client) Listen(l wire.Listener) wire.Subscription {
-	s := &subscription{PubSub: c.listen.Subscribe(context.Background()), l: l, lost: make(chan error, 1)}
-	s.wg.Go(s.read)
+	s := &subscription{PubSub: c.listen.Subscribe(context.Background()), lost: make(chan error, 1)}
+	s.wg.Go(func() { s.lost <- read(s.PubSub, l) })
 	return s
 }
 
-func (s *subscription) read() {
-	defer close(s.lost)
+// read passes on what comes by ps, until it fails or its slot has moved.
+func read(ps *redis.PubSub, l wire.Listener) error {
 	for {
-		msg, err := s.Receive(context.Background())
+		msg, err := ps.Receive(context.Background())
 		if err != nil {
-			s.lost <- problem(err)
-			return
+			return problem(err)
 		}
 		switch m := msg.(type) {
 		case *redis.Subscription:
-			if m.Kind == "subscribe" {
-				s.l.On(m.Channel)
+			if m.Kind == "sunsubscribe" {
+				return nil
+			} else if m.Kind != "unsubscribe" {
+				l.On(m.Channel)
 			}
 		case *redis.Message:
-			s.l.Message(m.Channel, m.Payload)
+			l.Message(m.Channel, m.Payload)
 		}
 	}
 }
@@ -63,25 +63,8 @@ func (c *client) ListenShard(ctx context.Context, channel string, l wire.Listene
 	ps := c.cluster.SSubscribe(ctx, channel)
 	defer ps.Close()
 	defer context.AfterFunc(ctx, func() { ps.Close() })()
-	for {
-		msg, err := ps.Receive(ctx)
-		if err = problem(err); err != nil {
-			c.cluster.ReloadState(context.Background()) // the slot may be elsewhere
-			return err
-		}
-		switch m := msg.(type) {
-		case *redis.Subscription:
-			if m.Kind == "sunsubscribe" { // the slot has moved
-				c.cluster.ReloadState(context.Background())
-				return nil
-			}
-			if m.Kind == "ssubscribe" {
-				l.On(m.Channel)
-			}
-		case *redis.Message:
-			l.Message(m.Channel, m.Payload)
-		}
-	}
+	defer c.cluster.ReloadState(context.Background()) // the slot may be elsewhere
+	return read(ps, l)
 }
 
 // Follow has nothing to do: go-redis drops the connections of its pool to a primary that is none any more, and a

@@ -71,7 +71,9 @@ local function whole()
     if kind == '' and span > 1 and redis.call('EXISTS', line) == 1 then want(id) end
     return first
   end
-  if beat and enqueue(me, beat) and kind == '' and owners and owners[1] and redis.call('ZCARD', line) == 1 then want(owners[1]) end
+  if beat and enqueue(me, beat) and kind == '' and owners and owners[1] and redis.call('ZCARD', line) == 1 then
+    want(owners[1])
+  end
   return {'held', redis.call('PTTL', lock), till and till - ms + 1 or 0, ahead(me), owners or {},
     kind == 'leader' and redis.call('HGET', lock, 'value') or ''}
 end

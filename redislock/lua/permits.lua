@@ -4,8 +4,8 @@
 --      of the permits
 -- Replies {"new", token, limit}, or as lock.lua does for one request.
 local sem, due, token, line, set, held, ours = unpack(KEYS)
-local id, ttl, beat, k, limit, counter = ARGV[1], tonumber(ARGV[2]), tonumber(ARGV[3]), tonumber(ARGV[5]), tonumber(ARGV[6]), nil
-local me = id .. '*' .. k
+local id, ttl, beat, k = ARGV[1], tonumber(ARGV[2]), tonumber(ARGV[3]), tonumber(ARGV[5])
+local me, limit, counter = id .. '*' .. k, tonumber(ARGV[6]), nil
 local time = redis.call('TIME')
 --@ token
 --@ line

@@ -3,7 +3,8 @@
 -- bury removes one that is dead, and all others of its process to whom nobody listens: a process dies once.
 local function bury(dead)
   for _, m in ipairs(redis.call('LRANGE', queue, 0, -1)) do
-    local n = process(m) == process(dead) and not cluster and redis.pcall('PUBSUB', 'NUMSUB', 'pawl:client:' .. process(m), channel .. ':' .. m)
+    local n = process(m) == process(dead) and not cluster and
+      redis.pcall('PUBSUB', 'NUMSUB', 'pawl:client:' .. process(m), channel .. ':' .. m)
     if m == dead or n and not n.err and n[2] + n[4] == 0 then
       redis.call('ZREM', qdue, m)
       redis.call('LREM', queue, 1, m)

@@ -47,5 +47,8 @@ if beat then
 end
 local next = redis.call('ZRANGE', holds, 0, 0, 'WITHSCORES')
 local owner = next[1]
-if owner and kind == 'read' and string.match(redis.call('HGET', lock, owner), '^%d+') == ARGV[7] then owner = owner .. ':write' end
-return {'held', next[2] and k > total - used and math.max(1, next[2] - ms) or 0, till > ms and till - ms + 1 or 0, ahead(me), {owner}, ''}
+if owner and kind == 'read' and string.match(redis.call('HGET', lock, owner), '^%d+') == ARGV[7] then
+  owner = owner .. ':write'
+end
+return {'held', next[2] and k > total - used and math.max(1, next[2] - ms) or 0, till > ms and till - ms + 1 or 0,
+  ahead(me), {owner}, ''}

@@ -77,7 +77,9 @@ local function whole()
   end
   if late ~= '' then refuse(id, late) end
   if not mine then
-    if leaves == '1' and redis.call('EXISTS', lock) == 0 and redis.call('EXISTS', line, queue or line) > 0 then free() end
+    if leaves == '1' and redis.call('EXISTS', lock) == 0 and redis.call('EXISTS', line, queue or line) > 0 then
+      free()
+    end
     return 0
   end
   if robbed == '1' then publish('pawl:client:' .. process(id), '-' .. id) end

@@ -197,3 +197,14 @@ func TestForeignClient(t *testing.T) {
 		t.Error("a hash is no lock of this layout")
 	}
 }
+
+// The suites pass over what a driver does not have, so nothing else would notice the loss of a method.
+var _ interface {
+	driver.Inspector
+	driver.Watcher
+	driver.Attacher
+	driver.Raiser
+	driver.Examiner
+	driver.Incarnated
+	driver.Surveyed
+} = (*plain.Driver)(nil)

@@ -21,8 +21,10 @@ import org.springframework.integration.redis.util.RedisLockRegistry.RedisLockTyp
 import org.springframework.scheduling.concurrent.ThreadPoolTaskScheduler;
 
 /**
- * Redisson, and Spring Integration's lock registry, told what to do by lines of the standard input: THREAD VERB KIND NAME.
- * Each thread does what it is told in order, and says of each command, when it is done, the monotonic time in nanoseconds,
+ * Redisson, and Spring Integration's lock registry, told what to do by lines of the standard input: 
+ * THREAD VERB KIND NAME.
+ * Each thread does what it is told in order, and says of each command, when it is done, 
+ * the monotonic time in nanoseconds,
  * its own name, and the outcome: "ok", perhaps with a number, "refused", or what went wrong.
  */
 public class Peer {
@@ -85,7 +87,8 @@ public class Peer {
             case "fair" -> redisson.getFairLock(name);
             case "read" -> redisson.getReadWriteLock(name).readLock();
             case "write" -> redisson.getReadWriteLock(name).writeLock();
-            case "multi" -> redisson.getMultiLock(Stream.of(name.split("[+]")).map(redisson::getLock).toArray(RLock[]::new));
+            case "multi" -> redisson.getMultiLock(
+                Stream.of(name.split("[+]")).map(redisson::getLock).toArray(RLock[]::new));
             case "spring" -> Spring.listening.obtain(name);
             case "spring-spin" -> Spring.spinning.obtain(name);
             default -> throw new IllegalArgumentException(kind);

@@ -506,7 +506,7 @@ func (d *database) wrong(t *testing.T) {
 }
 
 // paused: a run that is paused, with its work done but not committed, until another has been recorded commits nothing
-// and answers the other's result. Its lease was lost meanwhile, and it does not know.
+// and returns the other's result. Its lease was lost meanwhile, and it does not know.
 func (d *database) paused(t *testing.T) {
 	key := t.Name()
 	runs := 0

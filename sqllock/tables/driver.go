@@ -11,6 +11,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 	"unicode/utf8"
 
@@ -49,18 +50,18 @@ type clock struct {
 // Driver keeps mutexes in one table. It is safe for concurrent use. Besides [driver.Driver] it is a [driver.Inspector],
 // a [driver.Attacher] and [driver.Named].
 type Driver struct {
-	db    *sql.DB
-	owned bool
-	where string
-	kind  sqltx.Dialect
-	lay   layout
-	wire  wire
-	life  *task.Life
-	poll  poller
+	db     *sql.DB
+	owned  bool
+	where  string
+	kind   sqltx.Dialect
+	lay    layout
+	quoted layout // its names, as SQL text
+	wire   wire
+	life   *task.Life
+	poll   poller
 
-	mu    sync.Mutex
-	table *table    // nil: not looked at yet
-	sweep time.Time // when to look for the dead again
+	table atomic.Pointer[table] // nil: not looked at yet
+	sweep atomic.Int64          // a driver.Instant: when to look for the dead again
 }
 
 var (
@@ -74,13 +75,15 @@ var (
 // the first call, or by [Driver.Check]. The table must exist: see [Schema].
 func New(db *sql.DB, dialect sqltx.Dialect, l Layout) *Driver {
 	d := &Driver{db: db, kind: dialect, wire: wires[dialect], life: task.NewLife(context.Background())}
-	d.poll.d = d
-	d.poll.kick = make(chan struct{}, 1)
+	d.poll = poller{d: d, kick: make(chan struct{}, 1), places: map[*place]string{}}
 	if db == nil {
 		d.life.Bad = invalid("New was called with a nil *sql.DB")
 		return d
 	}
 	d.lay, d.life.Bad = laidOut(dialect, l)
+	q := dialect.Quote
+	d.quoted = layout{table: quote(dialect, d.lay.table), tokens: quote(dialect, d.lay.tokens),
+		key: q(d.lay.key), by: q(d.lay.by), until: q(d.lay.until), at: q(d.lay.at)}
 	return d
 }
 
@@ -282,7 +285,7 @@ func (d *Driver) free(s *statement, t *table, l *line, now int64) {
 	if d.lay.stays {
 		d.update(s, t, l, line{by: l.by, until: t.floor(now)}, false)
 	} else {
-		s.add("DELETE FROM %s", d.name(d.lay.table))
+		s.add("DELETE FROM %s", d.quoted.table)
 		d.still(s, l)
 	}
 }
@@ -301,8 +304,7 @@ func (d *Driver) Renew(ctx context.Context, hs []driver.Hold) []error {
 	var all []error
 	for some := range slices.Chunk(hs, largestBatch) {
 		errs := make([]error, len(some))
-		ttl := slices.MaxFunc(some, func(a, b driver.Hold) int { return cmp.Compare(a.TTL, b.TTL) }).TTL
-		failed := d.do(ctx, "renew", ttl, func(ctx context.Context, t *table) error {
+		failed := d.do(ctx, "renew", task.Longest(some, 0), func(ctx context.Context, t *table) error {
 			return d.renew(ctx, t, some, errs)
 		})
 		for _, err := range errs {

@@ -66,9 +66,9 @@ func (d *Driver) page(ctx context.Context, last string, first bool) (seen *sight
 		if err != nil {
 			return err
 		}
-		s, key := d.statement(), "t."+d.wire.quote(d.lay.key)
-		until := "t." + d.wire.quote(d.lay.until)
-		s.add("SELECT %s FROM %s AS t WHERE (%s > %s OR %s IS NULL)", d.fields(t), d.name(d.lay.table), until,
+		s, key := d.statement(), "t."+d.quoted.key
+		until := "t." + d.quoted.until
+		s.add("SELECT %s FROM %s AS t WHERE (%s > %s OR %s IS NULL)", d.fields(t), d.quoted.table, until,
 			t.time(s, t.floor(now.now)), d.wire.micros(until))
 		if !first {
 			s.add(" AND %s > %s", key, d.wire.text(s, last))

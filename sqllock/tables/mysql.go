@@ -15,10 +15,6 @@ import (
 // takes the collation of the column that it is compared with.
 type mariadb struct{}
 
-func (mariadb) quote(identifier string) string {
-	return "`" + strings.ReplaceAll(identifier, "`", "``") + "`"
-}
-
 func (mariadb) text(_ *statement, v string) string {
 	return "_utf8mb4 X'" + hex.EncodeToString([]byte(v)) + "'"
 }
@@ -56,7 +52,7 @@ func (m mariadb) now(c clock, _ *table) string {
 }
 
 // by has the server find rows by their key, since a scan, which it likes better in small tables, would lock all others.
-func (m mariadb) by(t *table) string { return " FORCE INDEX (" + m.quote(t.index) + ")" }
+func (m mariadb) by(t *table) string { return " FORCE INDEX (" + t.d.kind.Quote(t.index) + ")" }
 
 func (m mariadb) columns(s *statement) {
 	schema, name := "DATABASE()", s.d.lay.table
@@ -82,7 +78,7 @@ FROM information_schema.COLUMNS AS c WHERE TABLE_SCHEMA = %[2]s AND TABLE_NAME =
 
 func (m mariadb) number(ctx context.Context, d *Driver, tx *sql.Conn, key string, now int64, span int) (last int64,
 	err error) {
-	table, name := d.name(d.lay.tokens), "X'"+hex.EncodeToString([]byte(key))+"'"
+	table, name := d.quoted.tokens, "X'"+hex.EncodeToString([]byte(key))+"'"
 	if _, err := tx.ExecContext(ctx, fmt.Sprintf("INSERT INTO %s (name, last) VALUES (%s, %d) ON DUPLICATE KEY "+
 		"UPDATE last = GREATEST(last, %d) + %d", table, name, now+int64(span)-1, now-1, span)); err != nil {
 		return 0, err

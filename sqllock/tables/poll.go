@@ -19,7 +19,7 @@ type poller struct {
 	kick chan struct{}
 
 	mu      sync.Mutex
-	places  map[*place]struct{}
+	places  map[*place]string // who had the row at the last look
 	running bool
 }
 
@@ -32,17 +32,11 @@ const (
 func (p *poller) add(w *place) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.places == nil {
-		p.places = make(map[*place]struct{})
-	}
-	_, known := p.places[w]
-	p.places[w] = struct{}{}
-	if !p.running {
-		p.running = p.d.life.Go(p.work)
-	}
-	if !known {
+	if _, known := p.places[w]; !known {
+		p.places[w] = ""
 		task.Wake(p.kick)
 	}
+	p.running = p.running || p.d.life.Go(p.work)
 }
 
 // remove ends all reports to a place: none is under way when it returns.
@@ -53,72 +47,51 @@ func (p *poller) remove(w *place) {
 	w.news.Stop()
 }
 
-// waiting are the places by the key of their row. Without any the goroutine ends.
-func (p *poller) waiting() map[string][]*place {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	out := make(map[string][]*place)
-	for w := range p.places {
-		key := p.d.stored(w.r.Name)
-		out[key] = append(out[key], w)
-	}
-	p.running = len(out) > 0 && p.d.life.Err() == nil
-	return out
-}
-
 func (p *poller) work() {
-	changed := time.Now()
-	saw := make(map[string]string)
-	timer := time.NewTimer(0)
-	defer timer.Stop()
-	for {
-		select {
-		case <-timer.C:
-		case <-p.kick: // somebody has come: the names that are wanted are those that change
-			changed = time.Now()
-		case <-p.d.life.Done():
-		}
-		places := p.waiting()
-		if len(places) == 0 || p.d.life.Err() != nil {
+	for changed := time.Now(); p.d.life.Err() == nil; {
+		p.mu.Lock()
+		places := slices.Collect(maps.Keys(p.places))
+		p.running = len(places) > 0
+		p.mu.Unlock()
+		if len(places) == 0 {
 			return
 		}
-		pause := pollLong
-		if any, err := p.look(places, saw); err == nil {
-			now := time.Now()
-			if any {
-				changed = now
+		pause := min(max(time.Since(changed)/8, pollLeast), pollMost)
+		for some := range slices.Chunk(places, largestBatch) {
+			look := func(ctx context.Context, t *table) error { return p.look(ctx, t, some) }
+			if p.d.do(p.d.life, "wait for", 5*time.Second, look) != nil {
+				pause = pollLong
 			}
-			pause = min(max(now.Sub(changed)/8, pollLeast), pollMost)
 		}
-		timer.Reset(task.Jitter(pause))
+		select {
+		case <-time.After(task.Jitter(pause)):
+		case <-p.d.life.Done():
+		case <-p.kick: // somebody has come, or a row has changed
+			changed = time.Now()
+			task.Sleep(p.d.life, pollLeast)
+		}
 	}
 }
 
-// look reads all rows that are waited for, and reports whether any has changed.
-func (p *poller) look(places map[string][]*place, saw map[string]string) (changed bool, err error) {
-	maps.DeleteFunc(saw, func(key, _ string) bool { return places[key] == nil })
-	for some := range slices.Chunk(slices.Collect(maps.Keys(places)), largestBatch) {
-		var seen *sight
-		err := p.d.do(p.d.life, "wait for", 5*time.Second, func(ctx context.Context, t *table) (err error) {
-			seen, err = p.d.read(ctx, t, some...)
-			return err
-		})
-		if err != nil {
-			return false, err
-		}
-		for _, key := range some {
-			l, state := seen.rows[key], ""
-			if l.heldAt(seen.now) {
-				state = l.by
-			} else {
-				for _, w := range places[key] {
-					w.news.Tell(driver.Changed)
-				}
-			}
-			if was, ok := saw[key]; !ok || was != state {
-				saw[key], changed = state, true
-			}
+// look reads the rows of some places, and tells those whose row is free.
+func (p *poller) look(ctx context.Context, t *table, places []*place) error {
+	keys := make([]string, len(places))
+	for i, w := range places {
+		keys[i] = p.d.stored(w.r.Name)
+	}
+	seen, err := p.d.read(ctx, t, keys...)
+	if err != nil {
+		return err
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for i, w := range places {
+		if l := seen.rows[keys[i]]; !l.heldAt(seen.now) {
+			w.news.Tell(driver.Changed)
+		} else if was, waits := p.places[w]; waits && was != l.by {
+			p.places[w] = l.by
+			task.Wake(p.kick)
 		}
 	}
-	return changed, nil
+	return nil
 }

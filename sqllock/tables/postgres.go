@@ -5,15 +5,10 @@ import (
 	"database/sql"
 	"encoding/json"
 	"fmt"
-	"strings"
 )
 
 // postgres sends every value as an argument.
 type postgres struct{}
-
-func (postgres) quote(identifier string) string {
-	return `"` + strings.ReplaceAll(identifier, `"`, `""`) + `"`
-}
 
 func (s *statement) dollar(v any) string {
 	s.args = append(s.args, v)
@@ -72,7 +67,7 @@ func (postgres) columns(s *statement) {
 	t.name = 'timestamp with time zone' AS zoned, TRUE AS commits
 FROM pg_attribute AS a CROSS JOIN LATERAL (SELECT format_type(a.atttypid, NULL) AS name) AS t
 LEFT JOIN pg_collation AS c ON c.oid = a.attcollation
-WHERE a.attrelid = to_regclass(%s) AND a.attnum > 0 AND NOT a.attisdropped`, s.dollar(s.d.name(s.d.lay.table)))
+WHERE a.attrelid = to_regclass(%s) AND a.attnum > 0 AND NOT a.attisdropped`, s.dollar(s.d.quoted.table))
 }
 
 // number reserves span numbers above all that were given out for a name.
@@ -80,7 +75,7 @@ func (postgres) number(ctx context.Context, d *Driver, tx *sql.Conn, key string,
 	err error) {
 	s, w := d.statement(), d.wire
 	s.add("INSERT INTO %s AS t (name, last) VALUES (%s, %s) ON CONFLICT (name) DO UPDATE SET last = ",
-		d.name(d.lay.tokens), w.text(s, key), w.num(s, now+int64(span)-1))
+		d.quoted.tokens, w.text(s, key), w.num(s, now+int64(span)-1))
 	s.add("CASE WHEN t.last < %s THEN %s ELSE t.last END + %s RETURNING last", w.num(s, now-1), w.num(s, now-1),
 		w.num(s, int64(span)))
 	err = tx.QueryRowContext(ctx, s.sql.String(), s.args...).Scan(&token)

@@ -16,7 +16,6 @@ import (
 
 // wire is what a database does differently.
 type wire interface {
-	quote(identifier string) string
 	text(s *statement, v string) string           // a text value
 	num(s *statement, n int64) string             // a number
 	list(s *statement, vs []string) string        // what stands behind IN
@@ -50,14 +49,11 @@ func (s *statement) exec(ctx context.Context, e fault.Conn) (int64, error) {
 	return r.RowsAffected()
 }
 
-// name quotes "schema.table" and plain identifiers.
-func (d *Driver) name(identifier string) string { return quote(d.kind, identifier) }
-
 // quote makes a name safe in SQL text: "schema.table" part by part.
 func quote(kind sqltx.Dialect, identifier string) string {
 	parts := strings.SplitN(identifier, ".", 2)
 	for i, p := range parts {
-		parts[i] = wires[kind].quote(p)
+		parts[i] = kind.Quote(p)
 	}
 	return strings.Join(parts, ".")
 }
@@ -65,10 +61,10 @@ func quote(kind sqltx.Dialect, identifier string) string {
 // insert adds a row. If there is one, it does nothing, or fails with fault.Exists.
 func (d *Driver) insert(s *statement, t *table, l line) {
 	w := d.wire
-	s.add("INSERT INTO %s (%s, %s, %s", d.name(d.lay.table), w.quote(d.lay.key), w.quote(d.lay.by),
-		w.quote(d.lay.until))
+	s.add("INSERT INTO %s (%s, %s, %s", d.quoted.table, d.quoted.key, d.quoted.by,
+		d.quoted.until)
 	if d.lay.at != "" {
-		s.add(", %s", w.quote(d.lay.at))
+		s.add(", %s", d.quoted.at)
 	}
 	s.add(") VALUES (%s, %s, %s", w.text(s, l.key), w.text(s, l.by), t.time(s, l.until))
 	if d.lay.at != "" {
@@ -83,10 +79,10 @@ func (d *Driver) insert(s *statement, t *table, l line) {
 // update makes next of a row that is still old; takes says that it is taken anew.
 func (d *Driver) update(s *statement, t *table, old *line, next line, takes bool) {
 	w := d.wire
-	s.add("UPDATE %s SET %s = %s, %s = %s", d.name(d.lay.table), w.quote(d.lay.by), w.text(s, next.by),
-		w.quote(d.lay.until), t.time(s, next.until))
+	s.add("UPDATE %s SET %s = %s, %s = %s", d.quoted.table, d.quoted.by, w.text(s, next.by),
+		d.quoted.until, t.time(s, next.until))
 	if takes && d.lay.at != "" {
-		s.add(", %s = %s", w.quote(d.lay.at), t.time(s, next.at))
+		s.add(", %s = %s", d.quoted.at, t.time(s, next.at))
 	}
 	d.still(s, old)
 }
@@ -94,8 +90,8 @@ func (d *Driver) update(s *statement, t *table, old *line, next line, takes bool
 // still is the condition that a row is what it was when it was read, byte by byte.
 func (d *Driver) still(s *statement, old *line) {
 	w := d.wire
-	until := w.micros(w.quote(d.lay.until))
-	s.add(" WHERE %s = %s AND %s = %s AND ", w.quote(d.lay.key), w.text(s, old.key), w.bytes(w.quote(d.lay.by)),
+	until := w.micros(d.quoted.until)
+	s.add(" WHERE %s = %s AND %s = %s AND ", d.quoted.key, w.text(s, old.key), w.bytes(d.quoted.by),
 		w.bytes(w.text(s, old.by)))
 	if old.until == never {
 		s.add("%s IS NULL", until)
@@ -107,8 +103,8 @@ func (d *Driver) still(s *statement, old *line) {
 // extend moves the end of rows that the transaction has locked.
 func (d *Driver) extend(s *statement, t *table, keys []string, until int64) {
 	w := d.wire
-	s.add("UPDATE %s%s SET %s = %s WHERE %s IN %s", d.name(d.lay.table), w.by(t), w.quote(d.lay.until),
-		t.time(s, until), w.quote(d.lay.key), w.list(s, keys))
+	s.add("UPDATE %s%s SET %s = %s WHERE %s IN %s", d.quoted.table, w.by(t), d.quoted.until,
+		t.time(s, until), d.quoted.key, w.list(s, keys))
 }
 
 // fields are the columns that scan reads.
@@ -116,17 +112,17 @@ func (d *Driver) fields(t *table) string {
 	w := d.wire
 	at := "NULL"
 	if d.lay.at != "" {
-		at = w.micros("t." + w.quote(d.lay.at))
+		at = w.micros("t." + d.quoted.at)
 	}
 	return fmt.Sprintf("%s, %s, %s, %s, %s", cmp.Or(w.now(d.lay.clock, t), "NULL"),
-		w.bytes("t."+w.quote(d.lay.key)), w.bytes("t."+w.quote(d.lay.by)), w.micros("t."+w.quote(d.lay.until)), at)
+		w.bytes("t."+d.quoted.key), w.bytes("t."+d.quoted.by), w.micros("t."+d.quoted.until), at)
 }
 
 // read reads rows without any lock, and the time even if there are none.
 func (d *Driver) read(ctx context.Context, t *table, keys ...string) (*sight, error) {
 	s := d.statement()
-	s.add("SELECT %s FROM (SELECT 1 AS one) AS o LEFT JOIN %s AS t ON t.%s IN %s", d.fields(t), d.name(d.lay.table),
-		d.wire.quote(d.lay.key), d.wire.list(s, keys))
+	s.add("SELECT %s FROM (SELECT 1 AS one) AS o LEFT JOIN %s AS t ON t.%s IN %s", d.fields(t), d.quoted.table,
+		d.quoted.key, d.wire.list(s, keys))
 	return d.scan(ctx, d.db, s, keys)
 }
 
@@ -135,8 +131,8 @@ const forUpdate, skipLocked = " FOR UPDATE", " FOR UPDATE SKIP LOCKED"
 
 // readIn reads rows and locks them.
 func (d *Driver) readIn(ctx context.Context, tx *sql.Conn, t *table, locks string, keys ...string) (*sight, error) {
-	s, key := d.statement(), d.wire.quote(d.lay.key)
-	s.add("SELECT %s FROM %s AS t%s WHERE t.%s IN %s ORDER BY t.%s%s", d.fields(t), d.name(d.lay.table), d.wire.by(t),
+	s, key := d.statement(), d.quoted.key
+	s.add("SELECT %s FROM %s AS t%s WHERE t.%s IN %s ORDER BY t.%s%s", d.fields(t), d.quoted.table, d.wire.by(t),
 		key, d.wire.list(s, keys), key, locks)
 	return d.scan(ctx, tx, s, keys)
 }

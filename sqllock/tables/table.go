@@ -53,10 +53,7 @@ const noLimit = 1 << 20
 
 // look looks at the table, once.
 func (d *Driver) look(ctx context.Context) (*table, error) {
-	d.mu.Lock()
-	t := d.table
-	d.mu.Unlock()
-	if t != nil {
+	if t := d.table.Load(); t != nil {
 		return t, nil
 	}
 	columns, err := d.columns(ctx)
@@ -64,23 +61,21 @@ func (d *Driver) look(ctx context.Context) (*table, error) {
 		return nil, err
 	}
 	if len(columns) == 0 { // it is missing, or hidden: the server knows which
-		s := d.statement()
-		s.add("SELECT 1 FROM %s WHERE 1 = 0", d.name(d.lay.table))
-		rows, err := d.db.QueryContext(ctx, s.sql.String())
-		if err == nil {
-			rows.Close()
-			err = fmt.Errorf("its columns cannot be seen: this user lacks the right to SELECT from it")
-		}
-		return nil, err
+		_, err := d.db.ExecContext(ctx, "SELECT 1 FROM "+d.quoted.table+" WHERE 1 = 0")
+		return nil, cmp.Or(err, errors.New("its columns cannot be seen: this user lacks the right to SELECT from it"))
 	}
+	t, err := d.describe(columns)
+	d.table.CompareAndSwap(nil, t)
+	return t, err
+}
+
+// describe returns the table that has these columns, or why they do not fit.
+func (d *Driver) describe(columns []column) (*table, error) {
 	var wrong []string
 	find := func(name string, want class) *column {
-		i := slices.IndexFunc(columns, func(c column) bool { return c.name == name })
-		if i < 0 {
-			i = slices.IndexFunc(columns, func(c column) bool {
-				return d.kind == sqltx.MySQL && strings.EqualFold(c.name, name)
-			})
-		}
+		i := slices.IndexFunc(columns, func(c column) bool {
+			return c.name == name || d.kind == sqltx.MySQL && strings.EqualFold(c.name, name)
+		})
 		switch {
 		case i < 0:
 			wrong = append(wrong, "column "+name+" is missing")
@@ -119,16 +114,13 @@ func (d *Driver) look(ctx context.Context) (*table, error) {
 		return nil, invalid("the column %s of the table %s is %s, whose values would depend on each session's time "+
 			"zone: %s", until.name, d.lay.table, until.kind, remedy)
 	}
-	t = &table{
+	t := &table{
 		d: d, keyChars: cmp.Or(key.chars, noLimit), byChars: cmp.Or(by.chars, 255), step: 1, zoned: until.zoned,
 		widest: key.widest, collation: key.collation, index: key.index,
 	}
 	for range 6 - until.digits {
 		t.step *= 10
 	}
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	d.table = t
 	return t, nil
 }
 

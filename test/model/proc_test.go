@@ -80,7 +80,7 @@ func (p *proc) cut() bool {
 	return p.broken
 }
 
-// setBroken answers what it was.
+// setBroken returns what it was.
 func (p *proc) setBroken(b bool) (was bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

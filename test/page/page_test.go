@@ -201,7 +201,8 @@ func TestLive(t *testing.T) {
 	do(t, ctx, chromedp.KeyEvent("/"), chromedp.KeyEvent("web"))
 	main.free(b)
 	is("a row that went is gone",
-		`document.querySelectorAll('.lock').length === 4 || !document.querySelector('#quiet').textContent.includes('web-01 1b')`)
+		`document.querySelectorAll('.lock').length === 4 ||
+			!document.querySelector('#quiet').textContent.includes('web-01 1b')`)
 	is("what was typed stays", `document.activeElement.name === 'q' && document.activeElement.value.endsWith('web')`)
 	age := `document.querySelector('.lock + * + * + .age time').textContent`
 	was := eval[string](t, ctx, age)
@@ -239,7 +240,8 @@ func TestScripts(t *testing.T) {
 	for _, page := range pages {
 		do(t, ctx, chromedp.EmulateViewport(390, 844), chromedp.Navigate(page), chromedp.Sleep(1200*time.Millisecond))
 		if !eval[bool](t, ctx,
-			`!('bad' in top) && document.querySelectorAll('script, img').length === 1 && !document.querySelector('b b')`) {
+			`!('bad' in top) && document.querySelectorAll('script, img').length === 1 &&
+				!document.querySelector('b b')`) {
 			t.Errorf("%.100s: a name became a part of the page", page)
 		}
 		if eval[bool](t, ctx, `document.documentElement.scrollWidth > innerWidth`) {

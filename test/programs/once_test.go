@@ -89,18 +89,19 @@ func once(t *testing.T, b *backend) {
 		answer := ""
 		for _, p := range by {
 			got := ""
-			testkit.Eventually(t, fmt.Sprintf("process %d answers about %s; it said %v", p.id, key, p.said()), func() bool {
-				for _, l := range p.said()[ns[p]:] {
-					switch {
-					case l.is("got") && l.words[1] == key:
-						got = l.words[2]
-					case l.is("doubt") && l.words[1] == key: // it was too slow to say
-						ns[p] = len(p.said())
-						p.tell("quick " + key)
+			testkit.Eventually(t, fmt.Sprintf("process %d answers about %s; it said %v", p.id, key, p.said()),
+				func() bool {
+					for _, l := range p.said()[ns[p]:] {
+						switch {
+						case l.is("got") && l.words[1] == key:
+							got = l.words[2]
+						case l.is("doubt") && l.words[1] == key: // it was too slow to say
+							ns[p] = len(p.said())
+							p.tell("quick " + key)
+						}
 					}
-				}
-				return got != ""
-			})
+					return got != ""
+				})
 			if answer != "" && got != answer {
 				t.Errorf("%s: the answers %s and %s", key, answer, got)
 			}

@@ -76,7 +76,8 @@ public class Peer {
             case "mutex": lock = mutex(new InterProcessMutex(client, path)); break;
             case "read": lock = mutex(rw.readLock()); break;
             case "write": lock = mutex(rw.writeLock()); break;
-            case "semaphore": lock = semaphore(new InterProcessSemaphoreV2(client, path, Integer.parseInt(args[3]))); break;
+            case "semaphore":
+                lock = semaphore(new InterProcessSemaphoreV2(client, path, Integer.parseInt(args[3]))); break;
             case "latch": lock = latch(client, path); break;
             default: throw new IllegalArgumentException(args[2]);
         }

@@ -2,6 +2,7 @@ package interop
 
 import (
 	"fmt"
+	"math/rand/v2"
 	"slices"
 	"strconv"
 	"testing"
@@ -29,7 +30,11 @@ func BenchmarkBeside(b *testing.B) {
 		{"curator", newCurator(b, s), newCurator(b, s)},
 		{"go-zookeeper", newGoZK(b, s), newGoZK(b, s)},
 	}
-	const rounds, cycles = 21, 30
+	for _, c := range clients { // until both Javas have compiled what they run
+		c.a.cycles(2000)
+	}
+	// Short rounds in a random order: the speed of a machine changes by the second.
+	const rounds, cycles = 201, 7
 	for _, m := range []struct {
 		what    string
 		measure func(a, b contender) time.Duration
@@ -39,8 +44,10 @@ func BenchmarkBeside(b *testing.B) {
 	} {
 		took, times := make([][]float64, len(clients)), make([][]float64, len(clients))
 		for range rounds * b.N {
-			for i, c := range clients {
-				took[i] = append(took[i], m.measure(c.a, c.b).Seconds()*1000)
+			for _, i := range rand.Perm(len(clients)) {
+				took[i] = append(took[i], m.measure(clients[i].a, clients[i].b).Seconds()*1000)
+			}
+			for i := range clients {
 				times[i] = append(times[i], took[i][len(took[i])-1]/took[0][len(took[0])-1])
 			}
 		}

@@ -5,6 +5,8 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"maps"
+	"slices"
 	"sync"
 	"time"
 
@@ -51,8 +53,7 @@ type sub struct {
 }
 
 const (
-	// an unused subscription is kept this long, for the next to wait for the same name
-	linger      = 2 * time.Second
+	linger      = 2 * time.Second        // an unused subscription is kept for the next who waits for the name
 	subscribing = 500 * time.Millisecond // how long Await waits
 	listenLimit = 5 * time.Second
 	barred      = 10 * time.Second // before a server that refused to let us subscribe is asked again
@@ -299,13 +300,10 @@ func (n *subscriber) confirm(channel string) {
 
 // message runs in the goroutine that reads the connection.
 func (n *subscriber) message(channel, payload string) {
-	var few [4]*Listener
-	ls := few[:0]
+	var ls []*Listener
 	n.mu.Lock()
 	if x := n.subs[channel]; x != nil {
-		for l := range x.users {
-			ls = append(ls, l)
-		}
+		ls = slices.Collect(maps.Keys(x.users))
 	}
 	n.mu.Unlock()
 	for _, l := range ls {

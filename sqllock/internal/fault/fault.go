@@ -27,10 +27,9 @@ import (
 
 // Fault is what an error means.
 type Fault struct {
-	Busy  bool // another writer was in the way: the same may succeed now
-	Ended bool // the connection has, perhaps long ago, while it lay in the pool: another one will do
-	// whatever the statement has done, nothing of it can come any more: the server has ended the connection
-	Over   bool
+	Busy   bool   // another writer was in the way: the same may succeed now
+	Ended  bool   // the connection is dead, perhaps since it lay in the pool: another one will do
+	Over   bool   // the server has ended the connection, so the statement cannot take effect later
 	Undone bool   // the server says so: the statement had no effect
 	Exists bool   // there is such a row
 	Denied bool   // no second try can mend it
@@ -128,9 +127,8 @@ func Of(err error) (f Fault) {
 
 // ended reports that a connection has ended without a word.
 func ended(err error) bool {
-	is := func(end error) bool { return errors.Is(err, end) }
-	return !unconnected(err) && slices.ContainsFunc(
-		[]error{io.EOF, io.ErrUnexpectedEOF, syscall.ECONNRESET, syscall.EPIPE, mysql.ErrInvalidConn}, is)
+	return !unconnected(err) &&
+		task.IsAny(err, io.EOF, io.ErrUnexpectedEOF, syscall.ECONNRESET, syscall.EPIPE, mysql.ErrInvalidConn)
 }
 
 // unconnected reports that no connection could be made.

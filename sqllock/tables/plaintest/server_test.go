@@ -313,7 +313,8 @@ func testOtherColumns(t *testing.T, db rowtest.Database) {
 				"create_time TIMESTAMP NOT NULL DEFAULT CURRENT_TIMESTAMP)")
 	} else {
 		db.Exec(t,
-			`CREATE TABLE "my ""locks" (id BIGSERIAL PRIMARY KEY, "the key" TEXT NOT NULL UNIQUE, owner VARCHAR(80), expires TIMESTAMPTZ, create_time TIMESTAMPTZ NOT NULL DEFAULT now())`)
+			`CREATE TABLE "my ""locks" (id BIGSERIAL PRIMARY KEY, "the key" TEXT NOT NULL UNIQUE,
+				owner VARCHAR(80), expires TIMESTAMPTZ, create_time TIMESTAMPTZ NOT NULL DEFAULT now())`)
 	}
 	opts := tables.Plain{Table: `my "locks`, LockKey: "the key", LockValue: "owner", ExpireTime: "expires"}
 	if db.Dialect == sqltx.PostgreSQL {

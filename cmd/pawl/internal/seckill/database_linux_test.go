@@ -20,7 +20,8 @@ var servers = map[string]func(testing.TB, ...string) *sqltest.Server{
 // tablesOf lists the tables of a database that are not the system's.
 func tablesOf(t *testing.T, s *sqltest.Server) []string {
 	t.Helper()
-	rows, err := s.DB().Query("SELECT table_name FROM information_schema.tables WHERE table_schema IN ('pawl', 'public')")
+	rows, err := s.DB().Query(
+		"SELECT table_name FROM information_schema.tables WHERE table_schema IN ('pawl', 'public')")
 	if err != nil {
 		t.Fatal(err)
 	}

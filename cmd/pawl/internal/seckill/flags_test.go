@@ -34,7 +34,8 @@ func TestBadFlags(t *testing.T) {
 		{"--rate 1e-9", "--rate 1e-09: it takes"},
 		{"--seed -1", "invalid argument"},
 		{"--strategy hope",
-			`unknown strategy "hope": there are none, process-mutex, setnx-del, row-update, lock, lock-wait, striped, lock-paused, lock+token`},
+			`unknown strategy "hope": there are none, process-mutex, setnx-del, row-update, lock, ` +
+				`lock-wait, striped, lock-paused, lock+token`},
 		{"--strategy lock,", `unknown strategy ""`},
 		{"--backend gopher://user:geheim@host", "--backend: unknown backend"},
 		{"--backend mem:", "--backend: mem lives in one process"},

@@ -161,7 +161,8 @@ func TestJSONShape(t *testing.T) {
 	if err := r.writeJSON(&b); err != nil {
 		t.Fatal(err)
 	}
-	const want = `{"buyers":9,"stock":2,"servers":3,"strategies":[{"name":"lock+token","safe":true,"sold":2,"oversold":0,"duplicates":0,` +
+	const want = `{"buyers":9,"stock":2,"servers":3,"strategies":[` +
+		`{"name":"lock+token","safe":true,"sold":2,"oversold":0,"duplicates":0,` +
 		`"refused_stale":1,"unsold":0,"buyers_per_s":12.346,"p50_ms":1,"p99_ms":2,"seconds":0.5}]}` + "\n"
 	if b.String() != want {
 		t.Errorf("got  %swant %s", b.String(), want)

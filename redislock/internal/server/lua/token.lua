@@ -33,7 +33,9 @@ end
 local function upcoming()
   local now = string.format('%.0f', time[1] * 1000000 + time[2])
   local last = clock and redis.pcall('GET', clock)
-  if type(last) == 'string' and #last < 18 and string.find(last, '^%d+$') and not above(now, last) then return plus(last, 1) end
+  if type(last) == 'string' and #last < 18 and string.find(last, '^%d+$') and not above(now, last) then
+    return plus(last, 1)
+  end
   return now
 end
 
@@ -70,7 +72,7 @@ local function stamped(value) return type(value) == 'string' and #value > 9 and 
 
 -- used lets the next tokens begin behind the last one that a hold of lock used, unless they were raised since.
 local function used(last)
-  redis.call('HDEL', lock, '') -- on a full server a script may write what needs memory only once it has written something else
+  redis.call('HDEL', lock, '') -- a full server lets a script go on writing once it has begun
   local top, sign, first = recorded()
   if first and sign == ' ' and not above(first, last) and above(top, last) then record(last, ' ', first) end
 end

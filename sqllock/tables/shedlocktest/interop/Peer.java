@@ -37,13 +37,15 @@ public class Peer {
                 switch (word[0]) {
                     case "lock" -> {
                         Optional<SimpleLock> lock = provider.lock(new LockConfiguration(Instant.now(), word[1],
-                                Duration.ofMillis(Long.parseLong(word[2])), Duration.ofMillis(Long.parseLong(word[3]))));
+                                Duration.ofMillis(Long.parseLong(word[2])),
+                                    Duration.ofMillis(Long.parseLong(word[3]))));
                         lock.ifPresent(l -> held.put(word[1], l));
                         done = lock.isPresent();
                     }
                     case "extend" -> {
                         Optional<SimpleLock> lock = held.get(word[1])
-                                .extend(Duration.ofMillis(Long.parseLong(word[2])), Duration.ofMillis(Long.parseLong(word[3])));
+                                .extend(Duration.ofMillis(Long.parseLong(word[2])),
+                                    Duration.ofMillis(Long.parseLong(word[3])));
                         lock.ifPresent(l -> held.put(word[1], l));
                         done = lock.isPresent();
                     }

@@ -3,10 +3,64 @@ package tables
 import (
 	"cmp"
 	"fmt"
+	"strings"
 	"time"
 
 	"github.com/pawl-lock/pawl/fence/sqltx"
 )
+
+// Plain is the table of many teaching texts, in which INSERT takes a lock and DELETE by key and value frees it:
+//
+//	distributed_lock(lock_key, lock_value, expire_time)
+//
+// Others may also take over a row whose expire_time has passed, on condition that it still has. Who deletes a row by
+// its key alone, or takes over one that has not expired, ends pawl's hold, which learns it at its next renewal.
+//
+// Rows that dead holders of pawl's left are deleted ten minutes after their end; those of others stay until somebody
+// takes the lock or they clean up by themselves. In a column of whole seconds a hold of pawl's ends up to a second
+// late, and the others need a second of margin.
+type Plain struct {
+	// Table is the name of the table, as the database has it; "schema.table" names a schema too. Default:
+	// distributed_lock.
+	Table string
+
+	// The names of its columns. Default: lock_key, lock_value, expire_time.
+	LockKey, LockValue, ExpireTime string
+
+	// UTC says that the others write times in UTC, such as UTC_TIMESTAMP(). Default: in the zone of the database's
+	// session, such as NOW(). Either way it is the database's clock.
+	UTC bool
+
+	// Tokens is the name of a table of pawl's own that holds the last fencing token of each name. All pawl clients that
+	// share locks must name the same one. Default: none, and no tokens.
+	Tokens string
+
+	// Prefix is put before every name in the table. Default: none.
+	Prefix string
+}
+
+func (o Plain) layout(dialect sqltx.Dialect) layout {
+	l := layout{
+		table: cmp.Or(o.Table, "distributed_lock"), prefix: o.Prefix, tokens: o.Tokens,
+		key: cmp.Or(o.LockKey, "lock_key"), by: cmp.Or(o.LockValue, "lock_value"),
+		until: cmp.Or(o.ExpireTime, "expire_time"), clock: clock{local: !o.UTC},
+	}
+	q := func(name string) string { return quote(dialect, name) }
+	exact, moment, index := "", "TIMESTAMP", ""
+	if dialect == sqltx.MySQL {
+		exact, moment = " CHARACTER SET utf8mb4 COLLATE utf8mb4_bin", "DATETIME(6)"
+		index = fmt.Sprintf(",\n\tINDEX (%s)", q(l.until))
+	}
+	l.schema = []string{fmt.Sprintf("CREATE TABLE IF NOT EXISTS %s (\n\t%s VARCHAR(100)%s NOT NULL PRIMARY KEY,\n"+
+		"\t%s VARCHAR(100) NOT NULL,\n\t%s %s NOT NULL%s\n)",
+		q(l.table), q(l.key), exact, q(l.by), q(l.until), moment, index)}
+	if index == "" {
+		name := l.table[strings.LastIndexByte(l.table, '.')+1:]
+		l.schema = append(l.schema, fmt.Sprintf("CREATE INDEX IF NOT EXISTS %s ON %s (%s)", q(name+"_expires"),
+			q(l.table), q(l.until)))
+	}
+	return l
+}
 
 // ShedLock is the table of ShedLock, the scheduler lock of Spring and other Java services:
 //
