@@ -11,7 +11,7 @@ import (
 )
 
 // Once runs fn for key unless a run of it was recorded within the last window, here or in another process; then it
-// answers what that run answered (T goes through encoding/json). Callers that come while it runs wait for it, as
+// returns what that run returned (T goes through encoding/json). Callers that come while it runs wait for it, as
 // Mutex.Lock waits. An error of fn is not recorded: the next caller runs it again.
 //
 // At most one run is recorded: the result is stored in the step that ends this very hold, so a run that was paused

@@ -49,7 +49,7 @@ func (c *Client) ScheduleOn(name string, plan Plan) *Schedule {
 	return &Schedule{c: c, name: name, plan: plan}
 }
 
-// With is the same schedule with other options.
+// With returns the same schedule with other options.
 func (s *Schedule) With(o ScheduleOptions) *Schedule {
 	n := *s
 	n.opts = o

@@ -25,23 +25,23 @@ type Striped struct {
 // maxSegments bounds n. It is what three digits number, so that the order of the names is that of the segments.
 const maxSegments = 1000
 
-// Striped is the name split in n segments, 1 to 1000 (else ErrInvalid, when a segment is asked for). Segment i is the
-// Mutex "name#iii", three digits from 000, whatever n is: users who name another n still exclude one another segment by
-// segment, but Of answers something else to them.
+// Striped returns the name split in n segments, 1 to 1000 (else ErrInvalid, when a segment is asked for). Segment i is
+// the Mutex "name#iii", three digits from 000, whatever n is: users who name another n still exclude one another
+// segment by segment, but Of returns something else to them.
 func (c *Client) Striped(name string, n int) *Striped { return &Striped{c: c, name: name, n: n} }
 
-// Len is the number of segments.
+// Len returns the number of segments.
 func (s *Striped) Len() int { return s.n }
 
-// Of is the segment that belongs to key: the same in every process, by the FNV-1a hash of 64 bits. Callers that spread
-// by it spread evenly, and Segment(Of(key)) is a lock for key that it shares with about one in n other keys.
+// Of returns the segment that belongs to key: the same in every process, by the FNV-1a hash of 64 bits. Callers that
+// spread by it spread evenly, and Segment(Of(key)) is a lock for key that it shares with about one in n other keys.
 func (s *Striped) Of(key string) int {
 	h := fnv.New64a()
 	h.Write([]byte(key))
 	return int(h.Sum64() % uint64(max(s.n, 1)))
 }
 
-// Segment is the lock of segment i, 0 to n-1. Several of them at once are taken with All.
+// Segment returns the lock of segment i, 0 to n-1. Several of them at once are taken with All.
 func (s *Striped) Segment(i int) *Mutex {
 	c := s.c
 	if c == nil {
@@ -56,21 +56,21 @@ func (s *Striped) Segment(i int) *Mutex {
 	return &Mutex{target{c: c, kind: driver.Exclusive, name: fmt.Sprintf("%s#%03d", s.name, i), permits: 1}}
 }
 
-// Any runs fn under one segment after another, until fn answers true or an error: it begins at segment from (any
+// Any runs fn under one segment after another, until fn returns true or an error: it begins at segment from (any
 // number; Of, a random one, or the last one that served well), goes around once, passes over the segments that are
 // held, and then waits for these, one by one. It holds one segment at a time, as Mutex.Do does, and waits while it
 // holds none.
 //
-// true: fn answered true, and no further segment was asked. false and no error: fn has answered false under every
+// true: fn returned true, and no further segment was asked. false and no error: fn has returned false under every
 // segment, once each and not at the same time: if a part that was found empty stays empty, all are empty. With an error
-// it is what fn answered last. ctx and Options.Wait bound the waits; the error of a wait that ended matches ErrHeld as
+// it is what fn returned last. ctx and Options.Wait bound the waits; the error of a wait that ended matches ErrHeld as
 // that of Lock.
 func (s *Striped) Any(ctx context.Context, from int, fn func(ctx context.Context, segment int) (bool, error)) (bool,
 	error) {
 	return s.any(ctx, from, false, fn)
 }
 
-// TryAny is Any without waiting. ErrHeld means that fn answered false under the segments that were free, and that
+// TryAny is Any without waiting. ErrHeld means that fn returned false under the segments that were free, and that
 // others were not: unlike false, it says nothing about those.
 func (s *Striped) TryAny(ctx context.Context, from int, fn func(ctx context.Context, segment int) (bool, error)) (bool,
 	error) {

@@ -93,8 +93,8 @@ func (t *Turn) End(ran bool) error {
 
 type tickKey struct{}
 
-// Tick is the tick that ctx's function runs for, as Schedule.Run passes it, or the zero time elsewhere. A tick may be
-// run late: a job that works on a period of time (a report of the last hour) must go by it and not by the clock.
+// Tick returns the tick that ctx's function runs for, as Schedule.Run passes it, or the zero time elsewhere. A tick may
+// be run late: a job that works on a period of time (a report of the last hour) must go by it and not by the clock.
 func Tick(ctx context.Context) time.Time {
 	tick, _ := ctx.Value(tickKey{}).(time.Time)
 	return tick

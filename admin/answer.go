@@ -53,7 +53,7 @@ func (s *scene) answer() g.Node {
 	return el("section", append(nodes{id("answer"), class(kind)}, out...)...)
 }
 
-// calm is the answer when no lock is to be spoken of.
+// calm returns the answer when no lock is to be spoken of.
 func (s *scene) calm() nodes {
 	say := func(title, more string, rest ...g.Node) nodes {
 		return nodes{el("div", el("h1", text(title)), el("p", append(nodes{text(more)}, rest...)...))}
@@ -113,7 +113,7 @@ func headline(r *watch.Row) g.Node {
 	return text("is held" + wait)
 }
 
-// facts are the four lines below the headline.
+// facts returns the four lines below the headline.
 func (s *scene) facts(r *watch.Row) nodes {
 	out := nodes{}
 	h := r.Oldest()

@@ -50,7 +50,7 @@ func fact(name string, value ...g.Node) g.Node {
 	return nodes{el("dt", text(name)), el("dd", value...)}
 }
 
-// document is the whole page.
+// document returns the whole page.
 func (s *scene) document() g.Node {
 	main := nodes{s.failures(), s.answer()}
 	if s.Lock {

@@ -18,7 +18,7 @@ func svg(height int, inside ...g.Node) g.Node {
 	return el("svg", append(nodes{attr("height", fmt.Sprint(height))}, inside...)...)
 }
 
-// waits is the line of somebody who waits.
+// waits returns the line of somebody who waits.
 func waits(b bar, y int) g.Node {
 	return nodes{rect(b, y, 2), el("circle", attr("cx", b.X), attr("cy", fmt.Sprint(y+1)), attr("r", "3"))}
 }
@@ -33,7 +33,7 @@ func (p *picture) had(y, height int) g.Node {
 	return el("g", class("had"), g.Map(p.Had, func(b bar) g.Node { return rect(b, y, height) }))
 }
 
-// node is the picture beside the answer.
+// node returns the picture beside the answer.
 func (p *picture) node() g.Node {
 	has := p.Has[0]
 	return el("figure", svg(p.Height(), attr("role", "img"),
@@ -46,7 +46,7 @@ func (p *picture) node() g.Node {
 		}))), when(p.More > 0, func() g.Node { return el("figcaption", text(fmt.Sprintf("and %d more", p.More))) }))
 }
 
-// queue is who had the lock, who has it and who waits for it, each in a line.
+// queue returns who had the lock, who has it and who waits for it, each in a line.
 func (s *scene) queue() g.Node {
 	out := nodes{id("queue"), class("rows")}
 	var p *picture

@@ -142,14 +142,14 @@ func (s *scene) body(name string, rows []watch.Row) part {
 	return out
 }
 
-// html is the part as text.
+// html returns the part as text.
 func (x part) html() string {
 	var b strings.Builder
 	x.node.Render(&b) // a Builder takes all
 	return b.String()
 }
 
-// Hurting are the rows on top, if they are on this page, and Calm the others.
+// Hurting returns the rows on top, if they are on this page, and Calm the others.
 func (s *scene) Hurting() []watch.Row { return s.Shown[:s.split()] }
 func (s *scene) Calm() []watch.Row    { return s.Shown[s.split():] }
 
@@ -189,7 +189,7 @@ func (s *scene) With(key, value string) string {
 	return link("", q)
 }
 
-// To is the page of a lock, or the way to break one of its holds.
+// To returns the page of a lock, or the way to break one of its holds.
 func (s *scene) To(view string, l *watch.Lock, hold string) string {
 	q := url.Values{"store": {l.Store.Name}, "name": {l.Name}}
 	if hold != "" {
@@ -198,7 +198,7 @@ func (s *scene) To(view string, l *watch.Lock, hold string) string {
 	return link(view, q)
 }
 
-// Stream is where this page's news come from.
+// Stream returns where this page's news come from.
 func (s *scene) Stream() string {
 	q := url.Values{}
 	for k, v := range s.Query {

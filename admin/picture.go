@@ -39,7 +39,7 @@ var steps = []time.Duration{5 * time.Second, 10 * time.Second, 30 * time.Second,
 
 const drawn = 9 // waiters
 
-// Picture is the picture of a lock, or nil if there is nothing to see.
+// Picture returns the picture of a lock, or nil if there is nothing to see.
 func (s *scene) Picture(l *watch.Lock) *picture {
 	if len(l.Holds) == 0 {
 		return nil
@@ -99,5 +99,5 @@ func (p *picture) bar(who pawl.Holder, from, till time.Time) bar {
 	return bar{Who: who, From: from, X: p.x(from), W: fmt.Sprintf("%.1f%%", max(0.3, 100*till.Sub(from).Seconds()/all))}
 }
 
-// Height is the room that the picture needs.
+// Height returns the room that the picture needs.
 func (p *picture) Height() int { return 50 + 13*len(p.Waits) }

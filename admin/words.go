@@ -14,10 +14,10 @@ import (
 	"github.com/pawl-lock/pawl/internal/watch"
 )
 
-// Ago is the time since t, which the browser counts on.
+// Ago returns the time since t, which the browser counts on.
 func (s *scene) Ago(t time.Time) g.Node { return s.span("since", t, s.At.Sub(t)) }
 
-// Left is the time until t.
+// Left returns the time until t.
 func (s *scene) Left(t time.Time) g.Node { return s.span("until", t, t.Sub(s.At)) }
 
 // Span is d as a number and its unit.
@@ -30,7 +30,7 @@ func (s *scene) span(way string, t time.Time, d time.Duration) g.Node {
 	return el("time", attr("data-"+way, fmt.Sprint(t.UnixMilli())), when(!s.Live, func() g.Node { return s.Span(d) }))
 }
 
-// Clock is the time of day, with the day if that is another one.
+// Clock returns the time of day, with the day if that is another one.
 func (s *scene) Clock(t time.Time) string {
 	if t.YearDay() != s.At.YearDay() || t.Year() != s.At.Year() {
 		return t.Format("2 Jan 15:04")
@@ -38,7 +38,7 @@ func (s *scene) Clock(t time.Time) string {
 	return t.Format("15:04:05")
 }
 
-// Lead is the lock that the page speaks of first, or nil.
+// Lead returns the lock that the page speaks of first, or nil.
 func (s *scene) Lead() *watch.Row {
 	switch {
 	case s.Lock:
@@ -49,12 +49,12 @@ func (s *scene) Lead() *watch.Row {
 	return nil
 }
 
-// Failed are the stores that do not answer.
+// Failed returns the stores that do not answer.
 func (s *scene) Failed() []*watch.Store {
 	return slices.DeleteFunc(slices.Clone(s.Stores), func(x *watch.Store) bool { return s.States[x].Err == nil })
 }
 
-// Well are the names of the stores that answer, in words.
+// Well returns the names of the stores that answer, in words.
 func (s *scene) Well() string {
 	var names []string
 	for _, x := range s.Stores {
@@ -79,13 +79,13 @@ func and(words []string) string {
 	return strings.Join(words, "")
 }
 
-// Blocked are those who wait, by program, as far as they are known.
+// Blocked returns those who wait, by program, as far as they are known.
 func (s *scene) Blocked(l *watch.Lock) []watch.Crowd {
 	all := watch.Crowds(l.Line)
 	return all[:min(len(all), 5)]
 }
 
-// Hosts are where the holders are, in few words.
+// Hosts returns where the holders are, in few words.
 func (s *scene) Hosts(l *watch.Lock) string {
 	var hosts []string
 	for _, h := range l.Holds {
@@ -100,7 +100,7 @@ func (s *scene) Hosts(l *watch.Lock) string {
 	return strings.Join(hosts, ", ")
 }
 
-// Holders are the programs that hold a lock.
+// Holders returns the programs that hold a lock.
 func (s *scene) Holders(l *watch.Lock) []watch.Crowd {
 	var all []pawl.Holder
 	for _, h := range l.Holds {
@@ -109,7 +109,7 @@ func (s *scene) Holders(l *watch.Lock) []watch.Crowd {
 	return watch.Crowds(all)
 }
 
-// Kind is what a lock is used as.
+// Kind returns what a lock is used as.
 func (s *scene) Kind(l *watch.Lock) string {
 	if l.Kind == "permits" {
 		return fmt.Sprintf("permits %d/%d", l.Used(), l.Limit)
@@ -137,7 +137,7 @@ func (s *scene) Split(name string) [2]string {
 	return [2]string{name[:at], name[at:]}
 }
 
-// Unlock is the command that breaks a hold.
+// Unlock returns the command that breaks a hold.
 func (s *scene) Unlock(l *watch.Lock, h *watch.Hold) string {
 	words := []string{"pawl unlock"}
 	if l.Store.URL != "" {
@@ -166,7 +166,7 @@ type branch struct {
 	N  int
 }
 
-// Names are the branches below the chosen one that have the most locks, by name.
+// Names returns the branches below the chosen one that have the most locks, by name.
 func (s *scene) Names() []branch {
 	count := map[string]int{}
 	for _, r := range s.Found {
@@ -187,7 +187,7 @@ func (s *scene) Names() []branch {
 	return out
 }
 
-// More is how many locks are in none of the branches shown.
+// More returns how many locks are in none of the branches shown.
 func (s *scene) More(shown []branch) int {
 	n := len(s.Found)
 	for _, b := range shown {
@@ -196,14 +196,14 @@ func (s *scene) More(shown []branch) int {
 	return n
 }
 
-// Ended are the latest holds of the past, the latest first.
+// Ended returns the latest holds of the past, the latest first.
 func (s *scene) Ended() []watch.Past {
 	past := slices.Clone(s.Past)
 	slices.Reverse(past)
 	return past[:min(len(past), 10)]
 }
 
-// Took is how long a hold of the past lasted.
+// Took returns how long a hold of the past lasted.
 func (s *scene) Took(p watch.Past) g.Node {
 	if p.About {
 		return nodes{text("≥ "), s.Span(p.Till.Sub(p.From))}
@@ -211,13 +211,13 @@ func (s *scene) Took(p watch.Past) g.Node {
 	return s.Span(p.Till.Sub(p.From))
 }
 
-// Sign is the token of the hold to break, else its ID, in two parts: the second one is to be typed.
+// Sign returns the token of the hold to break, else its ID, in two parts: the second one is to be typed.
 func (s *scene) Sign() [2]string {
 	text, end := watch.Plain(s.Hold.Sign()), watch.Plain(s.Hold.Last())
 	return [2]string{strings.TrimSuffix(text, end), end}
 }
 
-// NextIn is who gets the lock then, if that is known.
+// NextIn returns who gets the lock then, if that is known.
 func (s *scene) NextIn() *pawl.Holder {
 	if len(s.Row.Line) == 0 || len(s.Row.Holds) > 1 {
 		return nil

@@ -29,9 +29,9 @@ func Parse(spec string) (pawl.Plan, error) {
 	return s, nil
 }
 
-// Every is the plan of a fixed period of at least a second. Its ticks are multiples of the period since the year 1, in
-// UTC, as those of pawl's Schedule are, and so the same on every node. The schedules of cron.Every and "@every" count
-// from when they were started, so each node has others: they are no plans.
+// Every returns the plan of a fixed period of at least a second. Its ticks are multiples of the period since the year
+// 1, in UTC, as those of pawl's Schedule are, and so the same on every node. The schedules of cron.Every and "@every"
+// count from when they were started, so each node has others: they are no plans.
 func Every(period time.Duration) pawl.Plan { return every(max(period, time.Second)) }
 
 type every time.Duration
@@ -40,7 +40,7 @@ func (e every) Next(t time.Time) time.Time {
 	return t.UTC().Truncate(time.Duration(e)).Add(time.Duration(e))
 }
 
-// last is the last tick of p up to now; zero: none in the last ten years.
+// last returns the last tick of p up to now; zero: none in the last ten years.
 func last(p pawl.Plan, now time.Time) time.Time {
 	for back := 2 * time.Second; back < 10*365*24*time.Hour; back *= 2 {
 		tick := p.Next(now.Add(-back))

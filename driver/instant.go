@@ -23,11 +23,11 @@ const century = 100 * 365 * 24 * time.Hour
 
 var start = time.Now()
 
-// Add is the instant d after i.
+// Add returns the instant d after i.
 func (i Instant) Add(d time.Duration) Instant { return i + Instant(d) }
 
-// Sub is the time from j to i.
+// Sub returns the time from j to i.
 func (i Instant) Sub(j Instant) time.Duration { return time.Duration(i - j) }
 
-// Until is the time left until i, negative once it has passed.
+// Until returns the time left until i, negative once it has passed.
 func (i Instant) Until() time.Duration { return i.Sub(Now()) }

@@ -50,7 +50,7 @@ func (d *Driver) doneError(ctx context.Context, c *contender) error {
 	return e
 }
 
-// left is what a lease has left and was granted.
+// left returns what a lease has left and was granted.
 func (d *Driver) left(ctx context.Context, lease int64) (left, granted time.Duration, err error) {
 	r, _, err := ask(ctx, d, func(ctx context.Context) (*pb.LeaseTimeToLiveResponse, error) {
 		return d.leases.LeaseTimeToLive(ctx, &pb.LeaseTimeToLiveRequest{ID: lease})

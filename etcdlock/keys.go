@@ -69,7 +69,7 @@ func (r record) text() string {
 	return string(b)
 }
 
-// keyOf is the key of a hold under a lease.
+// keyOf returns the key of a hold under a lease.
 func keyOf(base string, lease int64, h driver.Hold, peer bool) string {
 	form := h.Kind.String()[:1] // the forms are the initials of the kinds
 	switch {
@@ -151,7 +151,7 @@ func goodID(id string) bool {
 	return id != "" && len(id) <= 256 && !strings.ContainsFunc(id, odd)
 }
 
-// family is what the name is in use as; 0: a foreign key does not tell a mutex from an election.
+// family returns what the name is in use as; 0: a foreign key does not tell a mutex from an election.
 func (c *contender) family() driver.Kind {
 	if c.form == formPlain && c.note == nil {
 		return 0

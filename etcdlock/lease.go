@@ -29,7 +29,7 @@ func seconds(d time.Duration) int64 { return int64((d + time.Second - 1) / time.
 
 func (l *lease) age() time.Duration { return driver.Now().Sub(driver.Instant(l.sent.Load())) }
 
-// due is how long the next keepalive can wait.
+// due returns how long the next keepalive can wait.
 func (l *lease) due() time.Duration { return max(l.ttl/4-l.age(), l.ttl/20) }
 
 // lease returns a lease that has most of its time left: a spare one, or a new one.

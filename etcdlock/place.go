@@ -43,7 +43,7 @@ func newPlace(d *Driver, r driver.Request) *place {
 	return p
 }
 
-// note is the value of its key.
+// note returns the value of its key.
 func (p *place) note() string {
 	r := &p.r
 	if r.Kind == driver.Leader {

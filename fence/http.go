@@ -33,7 +33,7 @@ func WithSharedLease(ctx context.Context, l Lease) context.Context {
 	return context.WithValue(ctx, leaseKey{}, carried{l, true})
 }
 
-// FromContext is the lease that WithLease, WithSharedLease or a Handler put into ctx, or nil.
+// FromContext returns the lease that WithLease, WithSharedLease or a Handler put into ctx, or nil.
 func FromContext(ctx context.Context) Lease {
 	c, _ := ctx.Value(leaseKey{}).(carried)
 	return c.l
@@ -108,7 +108,7 @@ func (s shown) ID() string   { return s.Hold }
 func (s shown) Token() int64 { return s.Proof.Token }
 func (s shown) Err() error   { return nil }
 
-// received is the lease that r shows for resource. The error is for the client's eyes.
+// received returns the lease that r shows for resource. The error is for the client's eyes.
 func received(r *http.Request, resource string) (l Lease, shared bool, err error) {
 	token, err := strconv.ParseInt(r.Header.Get(TokenHeader), 10, 64)
 	if err != nil || token <= 0 {

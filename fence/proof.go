@@ -12,7 +12,7 @@ import (
 // ID() string (unique to the hold, as that of *pawl.Lease is) tells holds with equal tokens apart by it; without it
 // they are told apart by Name.
 //
-// A value that was sent from another process (a name and a number) can implement it with an Err that answers nil.
+// A value that was sent from another process (a name and a number) can implement it with an Err that returns nil.
 type Lease interface {
 	Name() string
 	Token() int64

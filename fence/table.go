@@ -49,7 +49,8 @@ var ErrReadFirst = errors.New("the transaction has read before it claimed")
 // maxResource bounds a resource's name, in bytes, on every database.
 const maxResource = 1024
 
-// CreateTable is the statement that makes the table unless it is there. Run it with the migrations of the database.
+// CreateTable returns the statement that makes the table unless it is there. Run it with the migrations of the
+// database.
 func (t Table) CreateTable() (string, error) {
 	name, err := t.quoted()
 	if err != nil {

@@ -122,8 +122,9 @@ func (f folder) open(name string, flags int) (*os.File, error) {
 	return os.NewFile(uintptr(fd), path), nil
 }
 
-// Default is the folder of the locks of this user on this machine, which pawl run uses: pawl/locks in $XDG_STATE_HOME
-// or ~/.local/state. If that is on a network, or there is no home, it is /var/tmp/pawl-UID. Folders above it are made.
+// Default returns the folder of the locks of this user on this machine, which pawl run uses: pawl/locks in
+// $XDG_STATE_HOME or ~/.local/state. If that is on a network, or there is no home, it is /var/tmp/pawl-UID. Folders
+// above it are made.
 //
 // It does not depend on whether the home can be written to: then two processes of one user could have two folders, and
 // the same lock.
@@ -164,7 +165,7 @@ func anothers(dir string) bool {
 	return os.Geteuid() == 0 && err == nil && ownerOf(info) != 0
 }
 
-// existing is the innermost folder of a path that exists.
+// existing returns the innermost folder of a path that exists.
 func existing(dir string) string {
 	for {
 		if _, err := os.Stat(dir); err == nil || dir == filepath.Dir(dir) {

@@ -176,7 +176,7 @@ func number(word string) int64 {
 
 const recordPrefix = "lock-"
 
-// fileOf is the file of a name: people can read it if the name is short and has nothing that file systems mix up.
+// fileOf returns the file of a name: people can read it if the name is short and has nothing that file systems mix up.
 func fileOf(name string) string {
 	const plain = "abcdefghijklmnopqrstuvwxyz0123456789.-_"
 	if len(name) <= 100 && strings.Trim(name, plain) == "" {

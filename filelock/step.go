@@ -161,8 +161,8 @@ func (s *step) settle(r *state.Record, before state.Contents) {
 	}
 }
 
-// waitsFor are the processes whose end lets the place number i of a line come: that of the one before it, or those that
-// hold.
+// waitsFor returns the processes whose end lets the place number i of a line come: that of the one before it, or those
+// that hold.
 func waitsFor(r *state.Record, i int) (processes []string) {
 	switch {
 	case i > 0:

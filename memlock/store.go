@@ -57,7 +57,7 @@ func (s *store) moment() state.Moment {
 	return state.Moment{Now: driver.Now().Sub(s.epoch).Microseconds(), Wall: time.Now().UnixMicro(), Slack: -1}
 }
 
-// until is the time that is left until an instant of a record.
+// until returns the time that is left until an instant of a record.
 func (s *store) until(at int64) time.Duration {
 	return s.epoch.Add(time.Duration(at) * time.Microsecond).Until()
 }

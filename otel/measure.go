@@ -118,7 +118,7 @@ func (w *watcher) zero(g *group) {
 	}
 }
 
-// with is the attributes of g and one more.
+// with returns the attributes of g and one more.
 func (g *group) with(key, value string) metric.MeasurementOption {
 	k := [2]string{key, value}
 	if o, ok := g.more.Load(k); ok {
@@ -171,7 +171,7 @@ func (l *list) remove(e *entry) {
 	l.n--
 }
 
-// look is how many there are, and since when the oldest.
+// look returns how many there are, and since when the oldest.
 func (l *list) look() (n int64, age time.Duration) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -140,7 +140,7 @@ func (l *lock) end(outcome string, bad bool) {
 	l.span.End()
 }
 
-// outcome is how a wait or a hold ended.
+// outcome returns how a wait or a hold ended.
 func outcome(e pawl.Event) string {
 	switch err := e.Err; {
 	case err == nil:

@@ -22,7 +22,8 @@ type Table struct {
 
 const maxKey = 1024 // bytes, on every database
 
-// CreateTable is the statement that makes the table unless it is there. Run it with the migrations of the database.
+// CreateTable returns the statement that makes the table unless it is there. Run it with the migrations of the
+// database.
 func (t Table) CreateTable() (string, error) {
 	name, err := t.quoted()
 	if err != nil {
@@ -83,7 +84,7 @@ func (t Table) SweepIn(ctx context.Context, db sqltx.Conn) (int64, error) {
 	return n, nil
 }
 
-// now is the database's clock, in milliseconds since 1970.
+// now returns the database's clock, in milliseconds since 1970.
 func (t Table) now() string {
 	switch t.Dialect {
 	case fence.SQLite:

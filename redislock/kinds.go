@@ -157,7 +157,7 @@ var javaForms = [1 << 8]*form{
 	},
 }
 
-// java are the keys of an RLock and an RFairLock.
+// java returns the keys of an RLock and an RFairLock.
 func java(n name, _ string) []string {
 	return n.keys(n.theirs("", ":timeout"), n.theirs("redisson_lock_queue:", ""),
 		n.theirs("redisson_lock_timeout:", ""))
@@ -167,7 +167,7 @@ func javaRW(n name, id string) []string {
 	return n.keys(n.theirs("", ":timeout"), n.own+":tokens", n.tag()+":"+id+":rwlock_timeout:1")
 }
 
-// javaChannel is where Redisson's clients publish that the name got free.
+// javaChannel returns where Redisson's clients publish that the name got free.
 func javaChannel(n name, kind driver.Kind, id string) string {
 	switch kind {
 	case driver.Exclusive:
@@ -180,7 +180,7 @@ func javaChannel(n name, kind driver.Kind, id string) string {
 	return "redisson_sc:" + n.tag()
 }
 
-// alive is for how long a place in line counts as alive. It tries again after a third of it.
+// alive returns for how long a place in line counts as alive. It tries again after a third of it.
 func (f *form) alive(ttl time.Duration) time.Duration {
 	return min(max(ttl, 3*time.Second), cmp.Or(f.beat, 30*time.Second))
 }

@@ -29,7 +29,7 @@ func javaName(key string) name {
 	return name{key, ownPrefix + "java:{" + key + "}"}
 }
 
-// tag is what Redisson's derived keys and channels have in their names.
+// tag returns what Redisson's derived keys and channels have in their names.
 func (n name) tag() string {
 	if strings.Contains(n.main, "{") {
 		return n.main
@@ -51,7 +51,7 @@ func (n name) theirs(before, behind string) string {
 	return before + n.tag() + behind
 }
 
-// keys are those of a script: the lock, which is main or own, and what belongs to it.
+// keys returns those of a script: the lock, which is main or own, and what belongs to it.
 func (n name) keys(more ...string) []string {
 	all := n.own + ":due" + n.own + ":token" + n.own + ":line" // one allocation
 	token := len(n.own) + len(":due")
@@ -77,8 +77,8 @@ func derived(key string) bool {
 // clientKey and a client's UUID are, behind the prefix, the key that says who that is.
 const clientKey = "client:"
 
-// permitNames are the names of the permits of a hold in Redisson's layout: 16 bytes each. A permit of another client is
-// known by its own name alone, in hex.
+// permitNames returns the names of the permits of a hold in Redisson's layout: 16 bytes each. A permit of another
+// client is known by its own name alone, in hex.
 func permitNames(id string, n int) []string {
 	if b, err := hex.DecodeString(id); err == nil && len(b) == 16 {
 		return []string{string(b)}

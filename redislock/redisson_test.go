@@ -415,7 +415,7 @@ func TestReadWriteOnTheWire(t *testing.T) {
 	noneImmortal(t, raw)
 }
 
-// A Java reader that joins pawl's readers while a pawl writer waits must wake that writer.
+// A Java reader that reads beside pawl's readers while a pawl writer waits must wake that writer.
 func TestReaderOfAnotherMakeWakesTheWriter(t *testing.T) {
 	s, raw := start(t)
 	d := openRedisson(t, s.URL, nil)

@@ -49,8 +49,8 @@ func newClaim(d *Driver, r driver.Request, need int) *claim {
 	return c
 }
 
-// request is what a member is asked for. It never waits in a member's line: contenders that stand first in different
-// members' lines would wait for one another.
+// request returns what a member is asked for. It never waits in a member's line: contenders that stand first in
+// different members' lines would wait for one another.
 func (c *claim) request(m *member) driver.Request {
 	r := c.r
 	r.Wait = false

@@ -20,8 +20,8 @@ type view struct {
 	holds map[string][]driver.HeldBy // by ID, one for each member that shows it
 }
 
-// record is the majority's view: what so many members have, together with those that did not answer, that it may be a
-// hold of the quorum.
+// record returns the majority's view: what so many members have, together with those that did not answer, that it may
+// be a hold of the quorum.
 func (d *Driver) record(name string, v *view, silent int) driver.Record {
 	out := driver.Record{Name: name, Waiters: -1}
 	if v == nil {

@@ -56,7 +56,7 @@ const (
 	maxSpan = 1 << 16 // tokens of one grant
 )
 
-// drift is the part of a TTL by which the members' clocks may differ from ours, in whole milliseconds.
+// drift returns the part of a TTL by which the members' clocks may differ from ours, in whole milliseconds.
 func drift(ttl time.Duration) time.Duration {
 	return (ttl/100 + 2*time.Millisecond + time.Millisecond - 1).Truncate(time.Millisecond)
 }
@@ -147,9 +147,9 @@ func (d *Driver) nodeLimit(ttl time.Duration) time.Duration {
 	return max(min(limit, ttl/3), time.Millisecond)
 }
 
-// votes is how many members must agree to a request. Two majorities share a member, which is enough where any two holds
-// that conflict do so at each member. Of a semaphore of L permits, L holds may be at each member, and L+1 of them must
-// not find enough members all the same: (L+1)·votes > N·L.
+// votes returns how many members must agree to a request. Two majorities share a member, which is enough where any two
+// holds that conflict do so at each member. Of a semaphore of L permits, L holds may be at each member, and L+1 of them
+// must not find enough members all the same: (L+1)·votes > N·L.
 func (d *Driver) votes(kind driver.Kind, limit int) int {
 	n := len(d.members)
 	switch {
@@ -183,14 +183,14 @@ func (d *Driver) Close() error {
 	return errors.Join(errs...)
 }
 
-// find is what was got here under that ID and may live.
+// find returns what was got here under that ID and may live.
 func (d *Driver) find(id string) *claim {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return d.claims[id]
 }
 
-// token is what the quorum agreed on for a hold that was got here; else it is what the members say.
+// token returns what the quorum agreed on for a hold that was got here; else it is what the members say.
 func (d *Driver) token(id string, said int64) int64 {
 	if c := d.find(id); c != nil {
 		return c.token()

@@ -195,7 +195,7 @@ func TestPartialGrantsAreUndone(t *testing.T) {
 	})
 }
 
-// A vote that comes after the quorum joins, and knows the token; one that comes after the release is undone.
+// A vote that comes after the quorum is kept, and knows the token; one that comes after the release is undone.
 func TestLateVote(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		q := stores(3)

@@ -75,7 +75,7 @@ func (c *claim) is(h driver.Hold) bool {
 	return !c.over && c.r.Name == h.Name && (h.Token == 0 || h.Token == c.grant.Token)
 }
 
-// left is how long the claim is trusted. It does not live again after that.
+// left returns how long the claim is trusted. It does not live again after that.
 func (c *claim) left() time.Duration {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -1,7 +1,6 @@
 #!/bin/sh
-# Runs every fuzz target of the workspace for so many executions each, which take a few seconds. 
-# With a time instead of a
-# count, go test may fail with "context deadline exceeded" when that time ends in the middle of an execution.
+# Runs every fuzz target of the workspace for so many executions each, which take a few seconds. With a time instead of
+# a count, go test may fail with "context deadline exceeded" when that time ends in the middle of an execution.
 set -eu
 cd "$(dirname "$0")/.."
 count=${1:-10000x}

@@ -59,7 +59,7 @@ func (d *Driver) speak() error {
 	return nil
 }
 
-// tables are the names of the tables, by the word that stands for them in SQL text.
+// tables returns the names of the tables, by the word that stands for them in SQL text.
 func tables(o Options) map[string]string {
 	return map[string]string{
 		"lock":    o.Table,

@@ -124,7 +124,7 @@ func (d *Driver) notifier(r *driver.Request) *notifier {
 	return &notifier{id: r.ID, name: d.stored(r.Name), ttl: r.TTL, Notifier: task.Notifier{Notify: r.Notify}}
 }
 
-// stored is the name as the database has it.
+// stored returns the name as the database has it.
 func (d *Driver) stored(name string) string { return d.opts.Prefix + name }
 
 // Renew extends holds by their TTL, many of them in one transaction.

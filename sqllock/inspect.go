@@ -68,7 +68,7 @@ func (d *Driver) List(ctx context.Context, prefix string) iter.Seq2[driver.Recor
 	}
 }
 
-// after is the smallest string of bytes that is larger than all that begin with prefix; nil: there is none.
+// after returns the smallest string of bytes that is larger than all that begin with prefix; nil: there is none.
 func after(prefix []byte) []byte {
 	end := bytes.TrimRight(prefix, "\xff")
 	if len(end) == 0 {
@@ -108,7 +108,7 @@ func (d *Driver) Watch(ctx context.Context, name string) (<-chan struct{}, error
 	})
 }
 
-// ids are those of all holds, as one text.
+// ids returns those of all holds, as one text.
 func (r *record) ids() string {
 	var all strings.Builder
 	for _, h := range r.Holds {

@@ -82,21 +82,21 @@ func (k *known) took(d time.Duration) {
 	}
 }
 
-// trip is how long a statement is on its way, there and back; 0: not known yet.
+// trip returns how long a statement is on its way, there and back; 0: not known yet.
 func (k *known) trip() time.Duration {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	return k.least
 }
 
-// time is what the server's clock shows now, or a little less.
+// time returns what the server's clock shows now, or a little less.
 func (k *known) time() int64 {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	return k.estimate()
 }
 
-// estimate is what the server's clock shows now, or a little less. The caller has mu.
+// estimate returns what the server's clock shows now, or a little less. The caller has mu.
 func (k *known) estimate() int64 { return k.now + (time.Since(k.at) - drift).Microseconds() }
 
 // changesIn reports whether a hold or a turn begins or ends within a window, so that it matters which instant it is.

@@ -116,7 +116,7 @@ func (m *mysqlStatements) save(ctx context.Context, ws []write, guess window) (m
 	return map[string]bool{string(w.key()): n > 0}, nil, err // rev changes always, so changed rows are matched rows
 }
 
-// when is the condition that the server's clock is within a window.
+// when returns the condition that the server's clock is within a window.
 func when(w window) string {
 	if w == (window{}) {
 		return "TRUE"
@@ -124,7 +124,7 @@ func when(w window) string {
 	return "TIMESTAMPDIFF(MICROSECOND, '1970-01-01', UTC_TIMESTAMP(6)) BETWEEN " + num(w.from) + " AND " + num(w.to)
 }
 
-// values are what INSERT takes.
+// values returns what INSERT takes.
 func (w write) values() string {
 	return "(" + strings.Join([]string{
 		blob(w.key()), blob([]byte(w.Name)), num(w.rev), num(int64(w.Kind)), num(int64(w.Limit)), num(w.Last),

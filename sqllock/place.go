@@ -204,7 +204,7 @@ func (p *place) Leave(ctx context.Context) error {
 	return err
 }
 
-// graceOf is how long a name is kept for a waiter that was called. A dead waiter costs the others that much, once.
+// graceOf returns how long a name is kept for a waiter that was called. A dead waiter costs the others that much, once.
 func (d *Driver) graceOf(h driver.Hold) time.Duration {
 	grace := d.grace
 	if h.Kind == driver.Fair || h.Kind == driver.Leader { // order counts for more than speed

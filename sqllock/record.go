@@ -23,10 +23,10 @@ type record struct {
 	written int64 // when, by the server's clock
 }
 
-// key is what the row is found by.
+// key returns what the row is found by.
 func (r *record) key() []byte { return keyOf(r.Name) }
 
-// text is the contents as JSON that is ASCII, so that no character set of a database matters.
+// text returns the contents as JSON that is ASCII, so that no character set of a database matters.
 func (r *record) text() string {
 	var out strings.Builder
 	for _, unit := range utf16.Encode([]rune(asJSON(r.Contents))) {
@@ -58,7 +58,7 @@ type sight struct {
 	living  map[string]bool // whether the waiting processes live
 }
 
-// rev is the version of a name's row; 0: there is none.
+// rev returns the version of a name's row; 0: there is none.
 func (s *sight) rev(name string) int64 {
 	if r := s.records[name]; r != nil {
 		return r.rev
@@ -66,7 +66,7 @@ func (s *sight) rev(name string) int64 {
 	return 0
 }
 
-// of is the record of a name, empty if there is none. What is over is taken out.
+// of returns the record of a name, empty if there is none. What is over is taken out.
 func (s *sight) of(name string) *record {
 	r := s.records[name]
 	if r == nil {
@@ -93,8 +93,8 @@ func (s *sight) add(r *record) {
 // keyPart is how much of a long name is in its key.
 const keyPart = 200
 
-// keyOf is what a name is found by: itself, or if it is too long for a key its beginning and its SHA-256. No key of the
-// second kind is as short as one of the first. The whole name is stored and compared as well.
+// keyOf returns what a name is found by: itself, or if it is too long for a key its beginning and its SHA-256. No key
+// of the second kind is as short as one of the first. The whole name is stored and compared as well.
 func keyOf(name string) []byte {
 	if len(name) <= keyPart {
 		return []byte(name)

@@ -71,7 +71,7 @@ func (d *Driver) checkTables(ctx context.Context) (missing bool, err error) {
 	return missing, err
 }
 
-// Schema is the DDL that CreateSchema runs, for those who create tables by themselves. opts may be nil.
+// Schema returns the DDL that CreateSchema runs, for those who create tables by themselves. opts may be nil.
 func Schema(dialect Dialect, opts *Options) (string, error) {
 	o, err := opts.filled()
 	if err != nil {

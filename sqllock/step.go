@@ -158,7 +158,7 @@ func (d *Driver) save(ctx context.Context, writes []write, guess window) (stale 
 	return stale, found, nil
 }
 
-// write is what a record is to be in the database.
+// write returns what a record is to be in the database.
 func (r *record) write(now int64) write {
 	w := write{*r, r.rev}
 	w.rev, w.written = 1+rand.Int64N(1<<62), now

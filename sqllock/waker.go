@@ -75,7 +75,7 @@ func (w *waker) watchOver(n *notifier) {
 	}
 }
 
-// life is how long this driver counts as alive without a word.
+// life returns how long this driver counts as alive without a word.
 func (w *waker) life() time.Duration {
 	w.mu.Lock()
 	defer w.mu.Unlock()

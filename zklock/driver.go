@@ -153,13 +153,13 @@ const (
 	maxBytes  = 512 << 10 // of paths in one transaction; servers take a megabyte
 )
 
-// trusted is the longest TTL of a grant: two thirds of the session timeout. The leader of the ensemble may hear of our
-// request up to half a tick after the member that answered it, and a session timeout is at least two ticks.
+// trusted returns the longest TTL of a grant: two thirds of the session timeout. The leader of the ensemble may hear of
+// our request up to half a tick after the member that answered it, and a session timeout is at least two ticks.
 func (d *Driver) trusted() time.Duration {
 	return (d.transport.sessionTimeout() * 2 / 3).Truncate(time.Millisecond)
 }
 
-// dir is the directory of a lock.
+// dir returns the directory of a lock.
 func (d *Driver) dir(name string) string { return d.root + "/" + escape(name) }
 
 const (

@@ -50,7 +50,7 @@ type holds struct {
 	empty   chan struct{} // closed when nothing is held after that
 }
 
-// now is the number of the live session.
+// now returns the number of the live session.
 func (hs *holds) now() int {
 	hs.mu.Lock()
 	defer hs.mu.Unlock()
@@ -70,7 +70,7 @@ func (hs *holds) add(h *hold, session int) bool {
 	return true
 }
 
-// find is the live hold that h names, or nil.
+// find returns the live hold that h names, or nil.
 func (hs *holds) find(h driver.Hold) *hold {
 	x := hs.byID[h.ID]
 	if x == nil || x.Name != h.Name || x.Kind.Family() != h.Kind.Family() || h.Token != 0 && h.Token != x.Token {
@@ -79,7 +79,7 @@ func (hs *holds) find(h driver.Hold) *hold {
 	return x
 }
 
-// granted is the grant of a live hold.
+// granted returns the grant of a live hold.
 func (hs *holds) granted(h driver.Hold) (driver.Grant, bool) {
 	hs.mu.Lock()
 	defer hs.mu.Unlock()
@@ -379,8 +379,8 @@ const tokenShift = 8
 var errUsedUp = errors.New("zookeeper: the directory has numbered all the children that it can, and Curator sorts " +
 	"new ones wrongly: servers remove it once it has been empty for a minute, if it is a container; else delete it")
 
-// token is the first token of the hold that has node n in a directory, and how many it has. With Options.PeerToken it
-// needs the node's stat.
+// token returns the first token of the hold that has node n in a directory, and how many it has. With Options.PeerToken
+// it needs the node's stat.
 func (d *Driver) token(born int64, n node, stat *zk.Stat, span int) (int64, int, error) {
 	switch {
 	case d.opts.PeerToken:

@@ -139,8 +139,8 @@ type card struct {
 	Note   string `json:"note,omitempty"`
 }
 
-// dataOf is what a request's node says: the value of a leader, exactly, as Curator's latches have their participant's
-// id there; else who asks.
+// dataOf returns what a request's node says: the value of a leader, exactly, as Curator's latches have their
+// participant's id there; else who asks.
 func dataOf(r *driver.Request) []byte {
 	if r.Kind == driver.Leader {
 		return append([]byte{}, r.Value...)

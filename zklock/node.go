@@ -65,10 +65,10 @@ func parse(name string) (node, bool) {
 // after the hold's end has the hold's ID with ".kept" behind it.
 const kept = ".kept"
 
-// tag is the part of a node's name before its base.
+// tag returns the part of a node's name before its base.
 func tag(id string) string { return "_c_" + strings.Replace(id, ":", "-", 1) + "-" }
 
-// idOf is the ID that a tag was made of; "" if it is another client's.
+// idOf returns the ID that a tag was made of; "" if it is another client's.
 func idOf(tag string) string {
 	head, begins := strings.CutPrefix(tag, "_c_")
 	head, ends := strings.CutSuffix(head, "-")
@@ -130,7 +130,7 @@ func (v view) ours() bool {
 	return slices.ContainsFunc(v.nodes, func(n node) bool { return n.id != "" })
 }
 
-// own are the nodes of a hold, the oldest first.
+// own returns the nodes of a hold, the oldest first.
 func (v view) own(id string) []node {
 	var out []node
 	for _, n := range v.nodes {
@@ -141,7 +141,7 @@ func (v view) own(id string) []node {
 	return out
 }
 
-// named is the node of that name, or nil.
+// named returns the node of that name, or nil.
 func (v view) named(name string) *node {
 	for i := range v.nodes {
 		if v.nodes[i].name == name {
@@ -151,7 +151,7 @@ func (v view) named(name string) *node {
 	return nil
 }
 
-// holders are the nodes that have the lock: the first, or the readers before the first writer.
+// holders returns the nodes that have the lock: the first, or the readers before the first writer.
 func (v view) holders() []node {
 	n := min(len(v.nodes), 1)
 	if n > 0 && v.nodes[0].kind == driver.Read {

@@ -38,7 +38,7 @@ func plain(r rune) bool {
 	return !unicode.IsControl(r) && r != '/' && r != '%' && (r < 0xd800 || r > 0xf8ff && r < 0xfff0)
 }
 
-// unescape is the name that escape made an element of, if one did.
+// unescape returns the name that escape made an element of, if one did.
 func unescape(element string) (string, bool) {
 	name, _ := url.PathUnescape(element)
 	return name, name != "" && escape(name) == element

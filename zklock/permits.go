@@ -95,8 +95,8 @@ func (p *permits) look(ctx context.Context, watch bool) (*semaphore, error) {
 	return p.d.semaphore(ctx, p.dir, func(s source) (content, error) { return p.d.watches.listen(ctx, s, p.notify) })
 }
 
-// capacity is the limit that counts: the one in the store, if somebody else has used the semaphore since this place
-// came. An error says why the place can never get in.
+// capacity returns the limit that counts: the one in the store, if somebody else has used the semaphore since this
+// place came. An error says why the place can never get in.
 func (p *permits) capacity(s *semaphore) (int, error) {
 	if !p.looked {
 		p.looked, p.version = true, s.version

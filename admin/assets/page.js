@@ -22,9 +22,9 @@ function tick() {
     p.value = Math.max(0, (p.dataset.until - now) / 1000)
 }
 
-// A message is HTML, and each element in it takes the place of the one with its id. 
-// A stream begins with all of them, so it may be closed
-// at any time: while the page is paused, and while nobody sees it, since a browser has few connections to one server.
+// A message is HTML, and each element in it takes the place of the one with its id. A stream begins with all of them,
+// so it may be closed at any time: while the page is paused, and while nobody sees it, since a browser has few
+// connections to one server.
 let stream
 function live() {
   stream?.close()

@@ -36,7 +36,7 @@ var _ gocron.Locker = (*Locker)(nil)
 
 const defaultMinHold = 500 * time.Millisecond
 
-// Lock takes the job's tick, or answers an error that matches pawl.ErrHeld: another scheduler has it, or an earlier run
+// Lock takes the job's tick, or returns an error that matches pawl.ErrHeld: another scheduler has it, or an earlier run
 // goes on.
 func (l *Locker) Lock(ctx context.Context, job string) (gocron.Lock, error) {
 	if l.Plan != nil {

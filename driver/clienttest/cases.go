@@ -18,7 +18,7 @@ type Case struct {
 	check    func(c *run)
 }
 
-// String is the case's name as a subtest: "area/name".
+// String returns the case's name as a subtest: "area/name".
 func (cs Case) String() string { return cs.Area + "/" + cs.Name }
 
 // Cases lists every case, area by area.

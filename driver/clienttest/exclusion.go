@@ -192,7 +192,7 @@ var exclusionCases = []Case{
 	},
 }
 
-// ordered is the token, or 0 where tokens are no order: those of permits.
+// ordered returns the token, or 0 where tokens are no order: those of permits.
 func (c *run) ordered(token int64) int64 {
 	if c.leaf.flavour.name == one.name {
 		return 0

@@ -42,7 +42,7 @@ type node struct {
 	logged bytes.Buffer
 }
 
-// told is the events of one kind so far.
+// told returns the events of one kind so far.
 func (n *node) told(op pawl.Op) (es []pawl.Event) {
 	n.seen.Lock()
 	defer n.seen.Unlock()
@@ -54,7 +54,7 @@ func (n *node) told(op pawl.Op) (es []pawl.Event) {
 	return es
 }
 
-// warned is how many lines of the log contain text.
+// warned returns how many lines of the log contain text.
 func (n *node) warned(text string) int {
 	n.seen.Lock()
 	defer n.seen.Unlock()
@@ -131,7 +131,7 @@ func (c *run) several(n int, o pawl.Options) []*node {
 // Close is the client's; the wire closes with it.
 func (n *node) Close() error { return n.Client.Close() }
 
-// lock is the case's name, or another one, in the case's flavour.
+// lock returns the case's name, or another one, in the case's flavour.
 func (c *run) lock(n *node, name string) pawl.Locker { return c.leaf.lock(n.Client, name) }
 
 // long is a TTL that no case outlives, short one that cases wait for.
@@ -259,7 +259,7 @@ func (r *region) done(n int) {
 	}
 }
 
-// tokenOf is the fencing token that ctx's lease of a name carries.
+// tokenOf returns the fencing token that ctx's lease of a name carries.
 func tokenOf(ctx context.Context, name string) int64 { return pawl.FromContext(ctx, name).Token() }
 
 var everyKind = []driver.Kind{driver.Exclusive, driver.Fair, driver.Read, driver.Write, driver.Permits, driver.Leader,

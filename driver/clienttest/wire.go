@@ -38,7 +38,7 @@ var errCut = errors.New("clienttest: the wire to the store is cut")
 
 func newWire(d driver.Driver) *wire { return &wire{inner: d, inLine: map[string]bool{}} }
 
-// driver is the wire as a driver that can do what the inner one can, and no more.
+// driver returns the wire as a driver that can do what the inner one can, and no more.
 func (w *wire) driver() driver.Driver {
 	i, _ := w.inner.(driver.Inspector)
 	o, _ := w.inner.(driver.Watcher)
@@ -164,7 +164,7 @@ func (w *wire) fail(n int, f fault) {
 	}
 }
 
-// faultsLeft is how many of them no request has met yet.
+// faultsLeft returns how many of them no request has met yet.
 func (w *wire) faultsLeft() int {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -189,7 +189,7 @@ func (w *wire) heal() {
 	}
 }
 
-// waitsForAnswer is how many requests the silence keeps.
+// waitsForAnswer returns how many requests the silence keeps.
 func (w *wire) waitsForAnswer() int {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -212,14 +212,14 @@ func (w *wire) crash() {
 	w.inner.Close()
 }
 
-// waiting is how many places were seen to be in line so far.
+// waiting returns how many places were seen to be in line so far.
 func (w *wire) waiting() int {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return len(w.inLine)
 }
 
-// renewals are how many were confirmed and how many did not pass.
+// renewals returns how many were confirmed and how many did not pass.
 func (w *wire) renewals() (confirmed, missed int) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -245,7 +245,7 @@ func (w *wire) pass(ctx context.Context, request func() error) error {
 	return err
 }
 
-// meet is the next fault, after the silence.
+// meet returns the next fault, after the silence.
 func (w *wire) meet(ctx context.Context) (f fault) {
 	w.mu.Lock()
 	defer w.mu.Unlock()

@@ -177,7 +177,7 @@ func (a *asker) leave() {
 	a.granted, a.left = false, true
 }
 
-// trust is the instant until which a client trusts the hold.
+// trust returns the instant until which a client trusts the hold.
 func (a *asker) trust() driver.Instant { return a.sent.Add(a.grant.TTL) }
 
 // alive reports whether the store still has to keep the hold, so that its end would be a fault.

@@ -19,7 +19,7 @@ type Rule struct {
 	check func(c *run)
 }
 
-// String is the rule's name as a subtest: "area/name".
+// String returns the rule's name as a subtest: "area/name".
 func (r Rule) String() string { return r.Area + "/" + r.Name }
 
 // Rules lists every rule, area by area.

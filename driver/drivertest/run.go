@@ -86,10 +86,10 @@ func (c *run) freshName() string { return "drivertest-" + uuid()[:13] }
 func (c *run) long() time.Duration  { return max(30*time.Second, 10*c.h.MinTTL) }
 func (c *run) short() time.Duration { return c.h.MinTTL << c.stretch }
 
-// soon is how long something may take that is due at once.
+// soon returns how long something may take that is due at once.
 func (c *run) soon() time.Duration { return c.h.Slack + time.Millisecond }
 
-// lateness is how long after a TTL a hold is surely over for a store that judges by its clock.
+// lateness returns how long after a TTL a hold is surely over for a store that judges by its clock.
 func (c *run) lateness() time.Duration {
 	if c.fake() {
 		return time.Millisecond
@@ -97,7 +97,7 @@ func (c *run) lateness() time.Duration {
 	return 300 * time.Millisecond
 }
 
-// tick is how far two honest clocks may be apart: stores count whole milliseconds, and some only now and then.
+// tick returns how far two honest clocks may be apart: stores count whole milliseconds, and some only now and then.
 func (c *run) tick() time.Duration {
 	if c.fake() {
 		return 0

@@ -156,7 +156,7 @@ var tokenRules = []Rule{
 	},
 }
 
-// lastReserved is the last token that belongs to the hold.
+// lastReserved returns the last token that belongs to the hold.
 func (a *asker) lastReserved() int64 {
 	if a.grant.Token == 0 {
 		return 0

@@ -350,7 +350,7 @@ var waitingRules = []Rule{
 	},
 }
 
-// turn is how long a next in line may have to wait for one who does not come.
+// turn returns how long a next in line may have to wait for one who does not come.
 func (c *run) turn() time.Duration { return time.Second }
 
 // called reports whether the place was told, or is to look again by itself.

@@ -34,7 +34,7 @@ var built = sync.OnceValues(func() (string, error) {
 	return strings.TrimSpace(string(out)), nil
 })
 
-// source is the folder of this package.
+// source returns the folder of this package.
 func source() (string, error) {
 	if _, file, _, ok := runtime.Caller(0); ok && filepath.IsAbs(file) {
 		if dir := filepath.Dir(file); exists(filepath.Join(dir, "server", "go.mod")) {

@@ -182,7 +182,7 @@ func (m *Member) Cut() { m.cuts.set(m.id, true) }
 // Heal ends a Cut.
 func (m *Member) Heal() { m.cuts.set(m.id, false) }
 
-// disk is where a cluster keeps its data: in memory where there is such a place, since etcd waits for each write.
+// disk returns where a cluster keeps its data: in memory where there is such a place, since etcd waits for each write.
 func disk(o Options) string {
 	if st, err := os.Stat("/dev/shm"); err == nil && st.IsDir() && !o.Durable {
 		return "/dev/shm"
@@ -333,5 +333,5 @@ func (m *Member) running() {
 	}
 }
 
-// PID is the member's process.
+// PID returns the member's process.
 func (m *Member) PID() int { return m.run.PID() }

@@ -60,7 +60,7 @@ func Run(t *testing.T, open func(resource string) Register) {
 	}
 }
 
-// Cases are the rules.
+// Cases returns the rules.
 func Cases() []Case {
 	return []Case{
 		{"order", "a smaller token is refused, and so is an equal one of another hold; the same hold may repeat itself",
@@ -89,7 +89,8 @@ func (s Shown) ID() string   { return s.Hold }
 func (s Shown) Token() int64 { return s.Number }
 func (s Shown) Err() error   { return s.Ended }
 
-// Freeze is what l shows, from now on whatever happens to l: a process that is paused after it has looked at its lease.
+// Freeze returns what l shows, from now on whatever happens to l: a process that is paused after it has looked at its
+// lease.
 func Freeze(l *pawl.Lease) Shown { return Shown{Lock: l.Name(), Hold: l.ID(), Number: l.Token()} }
 
 func by(hold string, token int64) Shown { return Shown{Lock: "lock", Hold: hold, Number: token} }
@@ -209,7 +210,7 @@ func shared(ctx context.Context, open func(string) Register) error {
 			{"write", by("w1", 5), 2, 0},
 			{"shared", by("r2", 8), 2, 0},
 			{"shared", by("r3", 7), 2, 0},
-			{"shared", by("r4", 8), 2, 0}, // readers that joined share a number
+			{"shared", by("r4", 8), 2, 0}, // readers of one grant share a number
 			{"write", by("w1", 5), 3, 8},
 			{"write", by("w2", 7), 3, 8},
 			{"write", by("w3", 9), 3, 0},

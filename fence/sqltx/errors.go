@@ -43,7 +43,7 @@ func Answered(err error) bool {
 	return strings.Contains(err.Error(), "no such table")
 }
 
-// mysqlNumber is the number in "Error 1213 (40001): Deadlock found"; "": there is none.
+// mysqlNumber returns the number in "Error 1213 (40001): Deadlock found"; "": there is none.
 func mysqlNumber(err error) string {
 	_, rest, _ := strings.Cut(err.Error(), "Error 1")
 	if number := rest[:min(3, len(rest))]; len(number) == 3 && strings.Trim(number, "0123456789") == "" {
@@ -52,7 +52,7 @@ func mysqlNumber(err error) string {
 	return ""
 }
 
-// sqlState is the SQLSTATE with which a PostgreSQL has answered; "": it has not.
+// sqlState returns the SQLSTATE with which a PostgreSQL has answered; "": it has not.
 func sqlState(err error) string {
 	if s, ok := errors.AsType[interface {
 		error

@@ -75,7 +75,7 @@ const keptID = "kept/"
 // IsKept reports whether h is no hold any more, but a name that stays taken after one.
 func (h *Hold) IsKept() bool { return strings.HasPrefix(h.ID, keptID) }
 
-// Span is how many tokens belong to h.
+// Span returns how many tokens belong to h.
 func (h *Hold) Span() int { return int(max(h.Top-h.Token+1, 1)) }
 
 // is reports whether h is what a caller means.
@@ -83,7 +83,7 @@ func (h *Hold) is(want driver.Hold) bool {
 	return h.ID == want.ID && (want.Token == 0 || want.Token == h.Token)
 }
 
-// Shown is the hold, seen from outside. name is the one that users know.
+// Shown returns the hold, seen from outside. name is the one that users know.
 func (h *Hold) Shown(m Moment, name string) driver.HeldBy {
 	return driver.HeldBy{
 		Hold:      driver.Hold{Kind: h.Kind, Name: name, ID: h.ID, Token: h.Token, Permits: h.Permits},
@@ -94,7 +94,7 @@ func (h *Hold) Shown(m Moment, name string) driver.HeldBy {
 	}
 }
 
-// Shown is the record, seen from outside. A result that is remembered is not a hold, and not shown.
+// Shown returns the record, seen from outside. A result that is remembered is not a hold, and not shown.
 func (r *Record) Shown(m Moment, name string) driver.Record {
 	out := driver.Record{Name: name, Waiters: len(r.Line)}
 	if !r.Free() {
@@ -114,7 +114,7 @@ func (r *Record) Shown(m Moment, name string) driver.Record {
 // Free reports whether nobody has or wants the name.
 func (r *Record) Free() bool { return len(r.Holds) == 0 && len(r.Line) == 0 }
 
-// End is when the last of the holds is over.
+// End returns when the last of the holds is over.
 func (r *Record) End() int64 {
 	var end int64
 	for _, h := range r.Holds {
@@ -133,7 +133,7 @@ func (r *Record) Find(want driver.Hold) *Hold {
 	return nil
 }
 
-// InLine is the index of a place in line, or -1.
+// InLine returns the index of a place in line, or -1.
 func (r *Record) InLine(id string) int {
 	return slices.IndexFunc(r.Line, func(w Waiter) bool { return w.ID == id })
 }
@@ -177,7 +177,7 @@ func (r *Record) Reboot(m Moment) {
 	r.Contents, r.Changed = Contents{Holds: kept}, true
 }
 
-// done is the result of a Once that is remembered, or nil.
+// done returns the result of a Once that is remembered, or nil.
 func (r *Record) done() *Hold {
 	for i := range r.Holds {
 		if h := &r.Holds[i]; h.Kind == driver.Once && h.IsKept() {

@@ -93,7 +93,7 @@ func (r *Record) grant(s Step, want driver.Request, span int) (Hold, error) {
 	return h, nil
 }
 
-// Request is the hold that a request asks for, without its numbers.
+// Request returns the hold that a request asks for, without its numbers.
 func Request(want driver.Request, process string) Hold {
 	h := Hold{Kind: want.Kind, ID: want.ID, Permits: max(want.Permits, 1), Holder: readable(want.Who), Process: process}
 	if want.Kind == driver.Leader {
@@ -102,7 +102,7 @@ func Request(want driver.Request, process string) Hold {
 	return h
 }
 
-// hearer is who is told what becomes of a hold.
+// hearer returns who is told what becomes of a hold.
 func (s Step) hearer() string {
 	if s.Deaf {
 		return ""

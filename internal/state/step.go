@@ -13,10 +13,11 @@ type Moment struct {
 	Boot  string // Now means nothing to another boot of the machine; "": a server's clock, which goes on
 }
 
-// After is the end of a time d that begins now. Now is rounded down, so the end is rounded up: a hold never ends early.
+// After returns the end of a time d that begins now. Now is rounded down, so the end is rounded up: a hold never ends
+// early.
 func (m Moment) After(d time.Duration) int64 { return m.Now + m.Slack + 1 + d.Microseconds() }
 
-// Left is the time until an end.
+// Left returns the time until an end.
 func (m Moment) Left(end int64) time.Duration {
 	return time.Duration(max(end-m.Now, 0)) * time.Microsecond
 }

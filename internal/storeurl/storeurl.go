@@ -116,7 +116,7 @@ func SplitHost(s string) (host, port string) {
 	return host, port
 }
 
-// Addresses are the hosts, each with its port or this one.
+// Addresses returns the hosts, each with its port or this one.
 func (u *URL) Addresses(port string) []string {
 	var out []string
 	for _, h := range u.Hosts {
@@ -133,7 +133,7 @@ func (u *URL) Take(name string) string {
 	return v
 }
 
-// String is the URL without user, password and parameters.
+// String returns the URL without user, password and parameters.
 func (u *URL) String() string {
 	path := (&url.URL{Path: u.Path}).EscapedPath()
 	if u.opaque {

@@ -45,9 +45,9 @@ func TakeTLS(q url.Values) (*tls.Config, error) {
 	return c, nil
 }
 
-// Secured is the URL of a PostgreSQL or a MySQL with connections that are encrypted, to a server that proves who it is,
-// if it is on another machine and the URL says nothing of that itself (sslmode, tls). The client libraries would send
-// the password to whoever answers.
+// Secured returns the URL of a PostgreSQL or a MySQL with connections that are encrypted, to a server that proves who
+// it is, if it is on another machine and the URL says nothing of that itself (sslmode, tls). The client libraries would
+// send the password to whoever answers.
 func Secured(raw string) string {
 	u, err := Parse(raw)
 	if err != nil {

@@ -41,7 +41,7 @@ func Start(cmd *exec.Cmd, log string) (*Process, error) {
 	return p, nil
 }
 
-// PID is the number of the process that was started.
+// PID returns the number of the process that was started.
 func (p *Process) PID() int { return p.cmd.Process.Pid }
 
 // Stopped reports whether Stop froze it.
@@ -50,7 +50,7 @@ func (p *Process) Stopped() bool { return len(p.stopped) > 0 }
 // Ended is closed when the program has ended.
 func (p *Process) Ended() <-chan struct{} { return p.ended }
 
-// Output is what the program has written so far.
+// Output returns what the program has written so far.
 func (p *Process) Output() string {
 	text, _ := os.ReadFile(p.log)
 	return string(text)
@@ -135,7 +135,7 @@ func (p *Process) Cont() {
 	p.stopped = nil
 }
 
-// family is the children of a process, where the system tells them in /proc.
+// family returns the children of a process, where the system tells them in /proc.
 func family(pid int) []int {
 	files, _ := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/children", pid))
 	var all []int

@@ -51,7 +51,7 @@ const (
 	memories = 10_000 // names and clients that are remembered
 )
 
-// Used is the number of permits that are taken.
+// Used returns the number of permits that are taken.
 func (l *Lock) Used() (n int) {
 	for _, h := range l.Holds {
 		n += max(h.Permits, 1)
@@ -59,7 +59,7 @@ func (l *Lock) Used() (n int) {
 	return n
 }
 
-// Oldest is the hold that began first, or nil.
+// Oldest returns the hold that began first, or nil.
 func (l *Lock) Oldest() *Hold {
 	if len(l.Holds) == 0 {
 		return nil
@@ -211,7 +211,7 @@ func (s *Store) gone(old *Lock, now []pawl.Holder, at time.Time) {
 	}
 }
 
-// usual is the median of the holds that were released, once there are some.
+// usual returns the median of the holds that were released, once there are some.
 func (s *Store) usual(name string) time.Duration {
 	var took []time.Duration
 	for _, p := range s.past[name] {
@@ -226,7 +226,7 @@ func (s *Store) usual(name string) time.Duration {
 	return max(took[len(took)/2], time.Second)
 }
 
-// Past is who had a name before, the latest last.
+// Past returns who had a name before, the latest last.
 func (s *Store) Past(name string) []Past {
 	s.mu.Lock()
 	defer s.mu.Unlock()

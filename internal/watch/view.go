@@ -47,7 +47,7 @@ type Remark struct {
 	Until time.Time // or the time until then
 }
 
-// View is what is known now. It is made when somebody asks, at most twice a second.
+// View returns what is known now. It is made when somebody asks, at most twice a second.
 func (b *Board) View() *View {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -89,7 +89,7 @@ func (b *Board) see(now time.Time) *View {
 	return v
 }
 
-// Find is the row of a name, or nil.
+// Find returns the row of a name, or nil.
 func (v *View) Find(s *Store, name string) *Row {
 	s.mu.Lock()
 	l := s.locks[name]

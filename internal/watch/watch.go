@@ -213,7 +213,7 @@ func (s *Store) answered(err error) {
 	s.state.Err = err
 }
 
-// State is how the store is now.
+// State returns how the store is now.
 func (s *Store) State() State {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -70,7 +70,7 @@ func Who(h pawl.Holder) string {
 	return "client " + string(id)
 }
 
-// Where is the host and the process of a holder.
+// Where returns the host and the process of a holder.
 func Where(h pawl.Holder) string {
 	s := Plain(h.Host)
 	if h.PID != 0 {
@@ -99,7 +99,7 @@ func Quote(s string) string {
 	return "$'" + b.String() + "'"
 }
 
-// At is the remark in words, as they are now.
+// At returns the remark in words, as they are now.
 func (r Remark) At(now time.Time) string {
 	switch {
 	case !r.Since.IsZero():
@@ -131,7 +131,7 @@ func Crowds(all []pawl.Holder) []Crowd {
 	return out
 }
 
-// Sign is what tells a hold from others for people: its token, else its ID.
+// Sign returns what tells a hold from others for people: its token, else its ID.
 func (h *Hold) Sign() string {
 	if h.Token != 0 {
 		return fmt.Sprint(h.Token)
@@ -139,7 +139,7 @@ func (h *Hold) Sign() string {
 	return h.ID
 }
 
-// Last is the end of the Sign, by which somebody confirms that they mean this hold.
+// Last returns the end of the Sign, by which somebody confirms that they mean this hold.
 func (h *Hold) Last() string {
 	s := h.Sign()
 	return s[max(0, len(s)-4):]
@@ -164,5 +164,5 @@ func (h *Hold) Advice(now time.Time) string {
 	return "Not yet: it is alive, renewed " + Short(now.Sub(h.Renewed)) + " ago. Stop " + pid + " first"
 }
 
-// Sure is when it will be known whether a holder renews.
+// Sure returns when it will be known whether a holder renews.
 func (h *Hold) Sure() time.Time { return h.Until.Add(-h.Lease * 6 / 10) }

@@ -14,7 +14,7 @@ import (
 	"github.com/pawl-lock/pawl/redislock/internal/wire"
 )
 
-// nodeOf is the node that is believed to have a key.
+// nodeOf returns the node that is believed to have a key.
 func (c *client) nodeOf(ctx context.Context, key string) (*node, error) {
 	one, err := c.cluster.MasterForKey(ctx, key)
 	if err != nil {
@@ -35,7 +35,7 @@ func (c *client) node(one *redis.Client) *node {
 	return n
 }
 
-// nodeAt is the node of that address, or nil if the client does not know it yet.
+// nodeAt returns the node of that address, or nil if the client does not know it yet.
 func (c *client) nodeAt(ctx context.Context, addr string) *node {
 	var mu sync.Mutex
 	var found *redis.Client

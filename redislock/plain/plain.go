@@ -156,7 +156,7 @@ func own(what, key string) string {
 	return "pawl:" + what + ":{" + key + "}"
 }
 
-// keys are the lock, the mark that refuses a late request of this hold, and with Fenced the tokens.
+// keys returns the lock, the mark that refuses a late request of this hold, and with Fenced the tokens.
 func (l *layout) keys(h *driver.Hold) []string {
 	key := l.prefix + h.Name
 	keys := []string{key, own("gone", key) + ":" + value(h.ID)}
@@ -166,7 +166,7 @@ func (l *layout) keys(h *driver.Hold) []string {
 	return keys
 }
 
-// channels are where a release is told to Spring's waiters, and where pawl's listen: the last one.
+// channels returns where a release is told to Spring's waiters, and where pawl's listen: the last one.
 func (l *layout) channels(key string) []string {
 	if l.spring != "" {
 		return []string{l.spring + "-channel", l.spring + "-channel:" + key}

@@ -30,7 +30,7 @@ const (
 	valueForeign = "sha1:"
 )
 
-// value is what the key of a hold holds, or valueForeign and the hash of it.
+// value returns what the key of a hold holds, or valueForeign and the hash of it.
 func value(id string) string {
 	if strings.HasPrefix(id, valueForeign) {
 		return id
@@ -45,13 +45,13 @@ func value(id string) string {
 	return valueHash + hex.EncodeToString(sum[:24])
 }
 
-// kept is what the key holds when the hold has ended and the name stays taken.
+// kept returns what the key holds when the hold has ended and the name stays taken.
 func kept(id string) string {
 	sum := sha256.Sum256([]byte(id))
 	return valueKept + hex.EncodeToString(sum[:24])
 }
 
-// owner is the ID of the hold whose key holds that value.
+// owner returns the ID of the hold whose key holds that value.
 func owner(value string) string {
 	if rest, ok := strings.CutPrefix(value, valueOurs); ok && len(rest) == 48 {
 		n, err := strconv.ParseUint(rest[32:], 16, 64)

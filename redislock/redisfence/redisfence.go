@@ -157,7 +157,7 @@ func (g *Guard) run(ctx context.Context, s *Script, resource string, l fence.Lea
 	return r
 }
 
-// slot is where a key is in a cluster.
+// slot returns where a key is in a cluster.
 func (g *Guard) slot(key string) uint16 {
 	cmd := g.client.B().Get().Key(key).Build()
 	return cmd.Slot()

@@ -21,11 +21,9 @@ import org.springframework.integration.redis.util.RedisLockRegistry.RedisLockTyp
 import org.springframework.scheduling.concurrent.ThreadPoolTaskScheduler;
 
 /**
- * Redisson, and Spring Integration's lock registry, told what to do by lines of the standard input: 
- * THREAD VERB KIND NAME.
- * Each thread does what it is told in order, and says of each command, when it is done, 
- * the monotonic time in nanoseconds,
- * its own name, and the outcome: "ok", perhaps with a number, "refused", or what went wrong.
+ * Redisson, and Spring Integration's lock registry, told what to do by lines of the standard input: THREAD VERB KIND
+ * NAME. Each thread does what it is told in order, and says of each command, when it is done, the monotonic time in
+ * nanoseconds, its own name, and the outcome: "ok", perhaps with a number, "refused", or what went wrong.
  */
 public class Peer {
     static String host;

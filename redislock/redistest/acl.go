@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-// DocumentedACL is the ACL that package redislock documents, in the file doc, with what it wants besides in these
+// DocumentedACL returns the ACL that package redislock documents, in the file doc, with what it wants besides in these
 // cases: the beginnings of their lines, such as "in a cluster".
 func DocumentedACL(t testing.TB, doc string, cases ...string) []string {
 	t.Helper()

@@ -71,7 +71,7 @@ func NewCluster(t testing.TB, primaries int, replicated bool, nodeTimeout int) *
 	return c
 }
 
-// bus is the port that the nodes of a cluster talk to each other on.
+// bus returns the port that the nodes of a cluster talk to each other on.
 func (s *Server) bus() string {
 	for i, a := range s.args {
 		if a == "--cluster-port" {
@@ -87,7 +87,7 @@ func (s *Server) ID() string {
 	return s.Do("CLUSTER", "MYID")
 }
 
-// Slot is the slot of a key, and the primary that had it at first.
+// Slot returns the slot of a key, and the primary that had it at first.
 func (c *Cluster) Slot(key string) (slot int, owner *Server) {
 	c.t.Helper()
 	msg, err := c.Primaries[0].Command("CLUSTER", "KEYSLOT", key)

@@ -233,10 +233,10 @@ func (s *Server) Is(role string) bool {
 	return err == nil && err2 == nil && strings.Contains(text, "role:"+role)
 }
 
-// PID is the server's process.
+// PID returns the server's process.
 func (s *Server) PID() int { return s.run.PID() }
 
-// Port is the server's port.
+// Port returns the server's port.
 func (s *Server) Port() int {
 	_, port, _ := net.SplitHostPort(s.Addr)
 	n, _ := strconv.Atoi(port)

@@ -55,7 +55,7 @@ func NewSentinel(t testing.TB, args ...string) *Sentinel {
 	return s
 }
 
-// Primary is the server that all Sentinels call the primary, and that agrees. It waits for that.
+// Primary returns the server that all Sentinels call the primary, and that agrees. It waits for that.
 func (s *Sentinel) Primary() *Server {
 	s.t.Helper()
 	var found *Server

@@ -57,7 +57,7 @@ var mariadb = kind{
 	finish: syscall.SIGKILL,
 }
 
-// asRoot is what MariaDB wants to be told before it runs as root.
+// asRoot returns what MariaDB wants to be told before it runs as root.
 func asRoot() []string {
 	if os.Getuid() == 0 {
 		return []string{"--user=root"}

@@ -152,7 +152,7 @@ func (s *Server) launch() error {
 	}
 }
 
-// Output is what the server has printed since it was started last: its log.
+// Output returns what the server has printed since it was started last: its log.
 func (s *Server) Output() string {
 	text, _ := os.ReadFile(s.log())
 	return string(text)
@@ -243,7 +243,7 @@ func (s *Server) running() {
 	}
 }
 
-// PID is the server's process; on PostgreSQL, the one whose children serve.
+// PID returns the server's process; on PostgreSQL, the one whose children serve.
 func (s *Server) PID() int {
 	s.t.Helper()
 	s.running()

@@ -166,7 +166,7 @@ func parse(by string) (id string, token int64, who driver.Holder, own bool) {
 	return m[1], token, driver.Holder{Label: m[3]}, true
 }
 
-// compose is what is stored of a hold, in at most n characters of ASCII.
+// compose returns what is stored of a hold, in at most n characters of ASCII.
 func compose(id string, token int64, who driver.Holder, n int) (string, error) {
 	s := id
 	if token != 0 {
@@ -213,7 +213,7 @@ func (l *line) shown(name string, now int64) driver.HeldBy {
 	return by
 }
 
-// left is the time until an end; a row whose time is NULL never ends.
+// left returns the time until an end; a row whose time is NULL never ends.
 func left(until, now int64) time.Duration {
 	if until == never {
 		return -1

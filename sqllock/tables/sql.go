@@ -107,7 +107,7 @@ func (d *Driver) extend(s *statement, t *table, keys []string, until int64) {
 		t.time(s, until), d.quoted.key, w.list(s, keys))
 }
 
-// fields are the columns that scan reads.
+// fields returns the columns that scan reads.
 func (d *Driver) fields(t *table) string {
 	w := d.wire
 	at := "NULL"

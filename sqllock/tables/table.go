@@ -176,7 +176,7 @@ func Schema(dialect sqltx.Dialect, l Layout) (string, error) {
 	return strings.Join(lay.schema, ";\n\n") + ";\n", err
 }
 
-// tokens is the statement that creates the table of the numbers.
+// tokens returns the statement that creates the table of the numbers.
 func tokens(dialect sqltx.Dialect, table string) string {
 	name := "TEXT"
 	if dialect == sqltx.MySQL {

@@ -30,7 +30,7 @@ func (j *judge) pawl(name, backend string) *bench.Result {
 // itself there.
 const plain = "SET NX PX, every 10 ms"
 
-// best is the peer with the best measure, and its name.
+// best returns the peer with the best measure, and its name.
 func (j *judge) best(name, backend, field string, more bool) *bench.Result {
 	var best *bench.Result
 	for _, client := range clients[backend] {

@@ -27,7 +27,7 @@ func rounds(set settings) string {
 	return fmt.Sprintf("%d interleaved rounds, %d where all want one key", set.rounds, set.hotRounds)
 }
 
-// page is the text that a run writes, in Markdown.
+// page returns the text that a run writes, in Markdown.
 func (su *suite) page(set settings, began time.Time, cut error) string {
 	var b bytes.Buffer
 	p := func(format string, args ...any) { fmt.Fprintf(&b, format+"\n", args...) }
@@ -188,7 +188,7 @@ var about = []struct{ name, module, settings string }{
 	{"pg_advisory_lock", "github.com/jackc/pgx/v5", "a connection for each that waits, opened beforehand"},
 }
 
-// module is the version of a dependency in this program.
+// module returns the version of a dependency in this program.
 func module(path string) string {
 	info, ok := debug.ReadBuildInfo()
 	if path == "" || !ok {

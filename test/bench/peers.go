@@ -169,7 +169,7 @@ func replacePart(page, who, text string) error {
 	return os.WriteFile(page, []byte(string(old[:i])+text+string(old[j:])), 0o644)
 }
 
-// index is where sub begins and ends in s, from a place on; -1 if it is not there.
+// index returns where sub begins and ends in s, from a place on; -1 if it is not there.
 func index(s, sub string, from int) (begin, end int) {
 	i := strings.Index(s[from:], sub)
 	if i < 0 {

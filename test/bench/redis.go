@@ -38,14 +38,14 @@ const deleteIfOurs = `if redis.call("GET", KEYS[1]) == ARGV[1] then return redis
 
 var errNotOurs = errors.New("the lock was not ours any more")
 
-// hostsOf are the servers of redis://host:port,host:port,…
+// hostsOf returns the servers of redis://host:port,host:port,…
 func hostsOf(url string) []string {
 	_, rest, _ := strings.Cut(url, "://")
 	return strings.Split(rest, ",")
 }
 
-// openPolling is the lock of countless tutorials, done without their mistakes: a unique value, an expiry, a release
-// that checks the owner, and a new try every 10 ms.
+// openPolling is the lock of countless tutorials, done without their mistakes: a unique value, an expiry, a
+// release that checks the owner, and a new try every 10 ms.
 func openPolling(_ context.Context, url string, _ bench.Case) (*bench.Session, error) {
 	client, err := rueidis.NewClient(rueidis.ClientOption{InitAddress: hostsOf(url), DisableCache: true,
 		DisableRetry: true, ForceSingleClient: true})
@@ -175,8 +175,8 @@ func openRueidislock(ctx context.Context, url string, _ bench.Case) (*bench.Sess
 	}, nil
 }
 
-// openRaw is the limit: SET NX PX and a script that deletes, written to one socket, as many keys at a time as are asked
-// for.
+// openRaw is the limit: SET NX PX and a script that deletes, written to one socket, as many keys at a time as are
+// asked for.
 func openRaw(ctx context.Context, url string, _ bench.Case) (*bench.Session, error) {
 	var d net.Dialer
 	conn, err := d.DialContext(ctx, "tcp", hostsOf(url)[0])

@@ -37,7 +37,7 @@ type hold struct {
 	killed instant // 0: it was not
 }
 
-// left is when the hold was over for its holder.
+// left returns when the hold was over for its holder.
 func (h *hold) left() instant { return cmp.Or(h.end.Ended, h.killed) }
 
 // history is what a trial left, by lock.
@@ -195,8 +195,8 @@ func tokens(h *history) (found []finding) {
 // slack is what a machine may add to anything that has a limit. A busy one may add more: see patient.
 const slack = 3 * time.Second
 
-// patient is the slack of a history. The slowest tenth of the releases that asked the store shows how long anything
-// takes on that machine just then, and a wake-up may take many such times.
+// patient returns the slack of a history. The slowest tenth of the releases that asked the store shows how long
+// anything takes on that machine just then, and a wake-up may take many such times.
 func (h *history) patient() time.Duration {
 	var took []time.Duration
 	for _, holds := range h.holds {
@@ -257,7 +257,7 @@ type span struct {
 	hurt     bool // what follows may take a TTL
 }
 
-// spans are those of a waiter, in order: others have the lock, or a fault goes on that keeps it from the store.
+// spans returns those of a waiter, in order: others have the lock, or a fault goes on that keeps it from the store.
 func (h *history) spans(w record) (all []span) {
 	for _, x := range h.holds[w.Name] {
 		if x.Got < w.Got && x.left() > w.Asked {

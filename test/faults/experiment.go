@@ -171,8 +171,8 @@ func (x *experiment) fail(err error) {
 	x.errs = append(x.errs, err)
 }
 
-// locks are the names that the clients use: others than in other trials, which may have left something. A mutant gets
-// none that keeps the clients from what it does wrong.
+// locks returns the names that the clients use: others than in other trials, which may have left something. A mutant
+// gets none that keeps the clients from what it does wrong.
 func (x *experiment) locks() (names []string) {
 	for _, k := range lockKinds {
 		if k.burst == 0 || x.mutant == "" {

@@ -59,7 +59,7 @@ var lockKinds = []lockKind{
 		}},
 }
 
-// kindOf is the kind of the lock with that name.
+// kindOf returns the kind of the lock with that name.
 func kindOf(name string) lockKind {
 	for _, k := range lockKinds {
 		if strings.HasPrefix(name, k.name) {

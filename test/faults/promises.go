@@ -28,7 +28,7 @@ func (c class) admits(g grade) bool {
 // weak reports whether the cell says that the lock may break.
 func (c class) weak() bool { return c == F || c == V }
 
-// promised is the cell of a fault in a store's column.
+// promised returns the cell of a fault in a store's column.
 func (s store) promised(f fault) class {
 	if c, ok := s.promises[f.name]; ok {
 		return c

@@ -102,7 +102,7 @@ func init() { // of a variable that needs faults, which need it
 	}
 }
 
-// direct are the promises of a store whose clients are told by the servers where to go, past any proxy.
+// direct returns the promises of a store whose clients are told by the servers where to go, past any proxy.
 func direct(promises map[string]class) map[string]class {
 	for _, f := range faults {
 		if f.wire {

@@ -69,7 +69,7 @@ func writeTable(path, sum string, whole bool, results []result) error {
 	return os.WriteFile(path, []byte(before+tableBegin+b.String()+tableEnd+after), 0o644)
 }
 
-// cell is what is promised, and the counts behind it; "": it was not tried.
+// cell returns what is promised, and the counts behind it; "": it was not tried.
 func cell(s store, f fault, results []result) string {
 	promise := s.promised(f)
 	var faults, seen, bad int

@@ -34,7 +34,7 @@ func TestStealKeepsTokensRising(t *testing.T) {
 	})
 }
 
-// A reader joined a grant that was being given back: it held nothing, for ever, and nothing told it.
+// A reader shared a grant that was being given back: it held nothing, for ever, and nothing told it.
 func TestNoReaderJoinsADrainingGrant(t *testing.T) {
 	bubble(t, func(t *world) {
 		a, wire := t.process()

@@ -162,7 +162,7 @@ func (p *Proxy) Hole(on bool) {
 	p.hole = on
 }
 
-// Counts are the requests by operation since the last call. Pings are left out.
+// Counts returns the requests by operation since the last call. Pings are left out.
 func (p *Proxy) Counts() map[int32]int {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -172,8 +172,8 @@ func (p *Proxy) Counts() map[int32]int {
 	return c
 }
 
-// Seen is the zxid that the client which connected last says it has seen: a server that lags behind it sends the client
-// away.
+// Seen returns the zxid that the client which connected last says it has seen: a server that lags behind it sends the
+// client away.
 func (p *Proxy) Seen() int64 {
 	p.mu.Lock()
 	defer p.mu.Unlock()

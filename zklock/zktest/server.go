@@ -37,7 +37,7 @@ type Server struct {
 	run    *testkit.Process // nil: it does not run
 }
 
-// Classpath is what Java needs to run a server or a client.
+// Classpath returns what Java needs to run a server or a client.
 func Classpath() string {
 	if p := os.Getenv("ZOOKEEPER_CLASSPATH"); p != "" {
 		return p
@@ -274,7 +274,7 @@ func newEnsemble(n int, config Config) (Ensemble, error) {
 	return e, nil
 }
 
-// Addrs are the servers' addresses, with commas between them.
+// Addrs returns the servers' addresses, with commas between them.
 func (e Ensemble) Addrs() string {
 	var addrs []string
 	for _, s := range e {
@@ -283,7 +283,7 @@ func (e Ensemble) Addrs() string {
 	return strings.Join(addrs, ",")
 }
 
-// Leader is the server that leads now, or nil.
+// Leader returns the server that leads now, or nil.
 func (e Ensemble) Leader() *Server {
 	for _, s := range e {
 		if s.Running() && s.Mode() == "leader" {

@@ -75,7 +75,7 @@ func (c Case) ttl() time.Duration {
 	return DefaultTTL
 }
 
-// Cases are those that have a name.
+// Cases returns those that have a name.
 func Cases() []Case {
 	return []Case{
 		{Name: "uncontended-1", About: "one goroutine, a key of its own", Kind: Cycles, Goroutines: 1, Processes: 1,

@@ -15,7 +15,7 @@ func now() int64 {
 	return t.Nano()
 }
 
-// cpu is what this process has used so far, in nanoseconds.
+// cpu returns what this process has used so far, in nanoseconds.
 func cpu() int64 {
 	var r unix.Rusage
 	if unix.Getrusage(unix.RUSAGE_SELF, &r) != nil {

@@ -71,7 +71,7 @@ func Compare(w io.Writer, old, now []Result, tolerance float64) (worse []string,
 	return worse, t.Flush()
 }
 
-// kindOf is what was measured, by what there is.
+// kindOf returns what was measured, by what there is.
 func kindOf(r *Result) Kind {
 	for _, c := range Cases() {
 		if c.Name == r.Case {
@@ -81,7 +81,7 @@ func kindOf(r *Result) Kind {
 	return Cycles
 }
 
-// ClassicCases are what ClassicTable shows.
+// ClassicCases returns what ClassicTable shows.
 func ClassicCases() []string { return []string{"uncontended-1000", "hot-1"} }
 
 // ClassicTable writes the table that texts about distributed locks end on: the mean response, and the requests per

@@ -132,7 +132,7 @@ func openCounters(ctx context.Context, raw string, sends []string) ([]counter, e
 	return []counter{uncounted{}}, nil
 }
 
-// authority is the part of a URL, behind its scheme, that names the user and the hosts.
+// authority returns the part of a URL, behind its scheme, that names the user and the hosts.
 func authority(rest string) string {
 	rest = strings.TrimPrefix(rest, "//")
 	if end := strings.IndexAny(rest, "/?#"); end >= 0 {

@@ -76,7 +76,7 @@ func Table(w io.Writer, rs []Result) error {
 	return t.Flush()
 }
 
-// Range is the spread of a measure over the rounds, for people.
+// Range returns the spread of a measure over the rounds, for people.
 func (r *Result) Range(name string) string {
 	s, ok := r.Spread[name]
 	if !ok {

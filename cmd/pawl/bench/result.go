@@ -41,7 +41,7 @@ type Result struct {
 	samples []sample // the rounds, in order
 }
 
-// fields are the measures by their name in JSON.
+// fields returns the measures by their name in JSON.
 func (r *Result) fields() map[string]**float64 {
 	return map[string]**float64{
 		"cycles_per_s": &r.CyclesPerS, "p50_us": &r.P50, "p99_us": &r.P99, "p999_us": &r.P999, "max_us": &r.Max,
@@ -55,7 +55,7 @@ func (r *Result) fields() map[string]**float64 {
 	}
 }
 
-// Get is the measure of that name in JSON, if it is known.
+// Get returns the measure of that name in JSON, if it is known.
 func (r *Result) Get(name string) (float64, bool) {
 	if r == nil {
 		return 0, false
@@ -110,7 +110,7 @@ func Ratio(a, b *Result, field string, least float64) (mid, low, high float64, o
 	return (xs[(len(xs)-1)/2] + xs[len(xs)/2]) / 2, xs[0], xs[len(xs)-1], true
 }
 
-// Find is the result of a client in a case, or nil.
+// Find returns the result of a client in a case, or nil.
 func Find(rs []Result, name, backend, client string) *Result {
 	for i := range rs {
 		if r := &rs[i]; r.Case == name && r.Backend == backend && r.Client == client {

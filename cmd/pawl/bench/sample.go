@@ -181,7 +181,7 @@ func (r *runner) cycles(ctx context.Context, profile string, block bool) (sample
 	return s, nil
 }
 
-// jain is the fairness index of Jain, Chiu and Hawe (1984): 1 is equal, 1/n is one for all.
+// jain returns the fairness index of Jain, Chiu and Hawe (1984): 1 is equal, 1/n is one for all.
 func jain(xs []float64) float64 {
 	var sum, squares float64
 	for _, x := range xs {
@@ -261,7 +261,7 @@ func (r *runner) handover(ctx context.Context) (sample, error) {
 // settled is how long a process gets to come to rest before it is looked at.
 const settled = time.Second
 
-// rest is what a process that does nothing costs over d.
+// rest returns what a process that does nothing costs over d.
 func (r *runner) rest(ctx context.Context, w *process, s sample, d time.Duration) (standing, error) {
 	before, err := r.count.read(ctx)
 	if err != nil {

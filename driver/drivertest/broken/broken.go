@@ -43,7 +43,7 @@ func (m Mutant) Harness() drivertest.Harness {
 	return h
 }
 
-// Sound is the harness of the same driver with nothing broken: it passes every rule.
+// Sound returns the harness of the same driver with nothing broken: it passes every rule.
 func Sound() drivertest.Harness { return harness(func() hooks { return hooks{} }) }
 
 func harness(mk func() hooks) drivertest.Harness {

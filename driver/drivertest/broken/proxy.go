@@ -81,7 +81,7 @@ func (s *store) open() *proxy {
 	return d
 }
 
-// places are those of all drivers.
+// places returns those of all drivers.
 func (s *store) places() (all []*place) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -175,7 +175,7 @@ func (d *proxy) answer(ctx context.Context, ttl time.Duration) error {
 	return errSilent
 }
 
-// stored is the hold as the store knows it.
+// stored returns the hold as the store knows it.
 func (d *proxy) stored(h driver.Hold) driver.Hold {
 	if d.hooks.rename != nil {
 		h.Name = d.hooks.rename(h)
@@ -362,7 +362,7 @@ func (p *place) times(s driver.Signal) int {
 	return p.heard[s]
 }
 
-// find is the living hold with the ID that h has, or, with by "", any hold of the name.
+// find returns the living hold with the ID that h has, or, with by "", any hold of the name.
 func (d *proxy) find(name, id string) (driver.Hold, bool) {
 	r, _ := d.s.Driver.Inspect(context.Background(), name)
 	for _, h := range r.Holds {

@@ -72,7 +72,7 @@ func (c *client) Apart(_ string, until time.Time, cmds []wire.Command) {
 	back()
 }
 
-// Addr is the address of the one server, or of the primary that the client knows.
+// Addr returns the address of the one server, or of the primary that the client knows.
 func (c *client) Addr() string {
 	for addr := range c.Client.Nodes() {
 		return addr

@@ -24,7 +24,7 @@ type Layout interface {
 
 	Take(r *driver.Request, span int) server.Request // replies as lock.lua does for one request
 	End(e Ending) server.Request                     // replies 1 if the hold was there
-	Renew(h *driver.Hold) server.Request             // may be joined with others; replies "1" or "0" for each
+	Renew(h *driver.Hold) server.Request             // may share a command; replies "1" or "0" for each
 	Raise(h driver.Hold) (server.Request, error)     // gets the token as its last argument; replies as raise.lua does
 
 	// Waiting returns how a place that was refused waits.

@@ -49,7 +49,7 @@ func after(ttl time.Duration) driver.Instant {
 	return driver.Now().Add(ttl + ttl/1000 + 2*time.Millisecond)
 }
 
-// Client is the UUID of the client that made an ID.
+// Client returns the UUID of the client that made an ID.
 func Client(id string) string {
 	uuid, _, _ := strings.Cut(id, ":")
 	return uuid

@@ -111,7 +111,7 @@ func denied(err error) bool {
 	return ok && (strings.HasPrefix(text, "noperm") || strings.Contains(text, "unknown command"))
 }
 
-// code is the first word of an error, also of one that Redis 6 wrapped because it came up inside a script.
+// code returns the first word of an error, also of one that Redis 6 wrapped because it came up inside a script.
 func code(text string) string {
 	first, _, _ := strings.Cut(text, " ")
 	if first != "ERR" {

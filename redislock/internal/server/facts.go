@@ -23,7 +23,7 @@ const factsLimit = 5 * time.Second
 // ask sends one command to one server.
 type ask func(name string, args ...string) (wire.Reply, error)
 
-// nodes are the one server, or the primaries of a cluster.
+// nodes returns the one server, or the primaries of a cluster.
 func (s *Server) nodes(ctx context.Context) ([]ask, error) {
 	if !s.Cluster {
 		return []ask{func(name string, args ...string) (wire.Reply, error) {
@@ -44,7 +44,7 @@ func (s *Server) nodes(ctx context.Context) ([]ask, error) {
 	return all, translate(err)
 }
 
-// only is the one server; a cluster has none.
+// only returns the one server; a cluster has none.
 func (s *Server) only(ctx context.Context) (ask, error) {
 	if s.Cluster {
 		return nil, fmt.Errorf("redislock: a cluster is not one store: %w", errors.ErrUnsupported)

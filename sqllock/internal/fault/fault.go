@@ -73,7 +73,7 @@ var faults = []struct {
 // SQLSTATEs about prepared statements: there is none of that name, there already is one.
 const noStatement, twoStatements = "26000", "42P05"
 
-// codeOf is the code of an error that a database has answered, and what kind of database it is; "": none has.
+// codeOf returns the code of an error that a database has answered, and what kind of database it is; "": none has.
 func codeOf(err error) (string, sqltx.Dialect) {
 	if e, is := errors.AsType[*mysql.MySQLError](err); is {
 		return strconv.Itoa(int(e.Number)), sqltx.MySQL

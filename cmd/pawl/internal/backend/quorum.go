@@ -61,7 +61,7 @@ func openQuorum(ctx context.Context, raw, prefix string) (driver.Driver, error) 
 	return q, nil
 }
 
-// members are the URLs of a quorum's servers. Errors do not repeat raw.
+// members returns the URLs of a quorum's servers. Errors do not repeat raw.
 func members(raw string) (urls []string, maxTTL time.Duration, err error) {
 	bad := func(format string, args ...any) ([]string, time.Duration, error) {
 		return nil, 0, &URLError{fmt.Sprintf(format, args...) + "; " + quorumForm}

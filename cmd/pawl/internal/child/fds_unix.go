@@ -36,7 +36,8 @@ func unguarded() []int {
 	return fds
 }
 
-// Inherited are the descriptors above 2 that this process got from whoever started it, and that the command gets too.
+// Inherited returns the descriptors above 2 that this process got from whoever started it, and that the command gets
+// too.
 func Inherited() []int { return slices.Clone(inherited) }
 
 // Keep takes descriptor fd, which this process was started with, for itself: the command does not get it. It fails if

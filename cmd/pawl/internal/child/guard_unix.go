@@ -55,7 +55,7 @@ func (g *guard) tell(what byte, n int64) {
 	fmt.Fprintf(g.w, "%c%019d", what, n)
 }
 
-// program is the path of the running program. On Linux it is right even when the file was replaced meanwhile.
+// program returns the path of the running program. On Linux it is right even when the file was replaced meanwhile.
 func program() (string, error) {
 	if _, err := os.Stat("/proc/self/exe"); err == nil {
 		return "/proc/self/exe", nil

@@ -257,7 +257,7 @@ func (p *Process) alive() bool {
 	return helper.Members(p.group) != 0
 }
 
-// Members is the number of living processes of the command's group, or -1 where that is not known.
+// Members returns the number of living processes of the command's group, or -1 where that is not known.
 func (p *Process) Members() int {
 	if p.group == 0 {
 		return -1
@@ -271,7 +271,7 @@ func (p *Process) Ended() <-chan struct{} { return p.ended }
 // Gone is closed when its whole group has ended.
 func (p *Process) Gone() <-chan struct{} { return p.gone }
 
-// Result is how the first process ended; zero before Ended.
+// Result returns how the first process ended; zero before Ended.
 func (p *Process) Result() Result {
 	p.mu.Lock()
 	defer p.mu.Unlock()

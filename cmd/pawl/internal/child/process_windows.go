@@ -30,10 +30,10 @@ var (
 	Kill os.Signal = os.Kill
 )
 
-// Forwarded are the signals that a supervisor waits for. Ctrl-C reaches the command by itself.
+// Forwarded returns the signals that a supervisor waits for. Ctrl-C reaches the command by itself.
 func Forwarded() []os.Signal { return []os.Signal{os.Interrupt, syscall.SIGTERM} }
 
-// Ending are the signals that end a process.
+// Ending returns the signals that end a process.
 func Ending() []os.Signal { return Forwarded() }
 
 // ParseSignal knows no signals here, except by number.
@@ -46,7 +46,7 @@ func ParseSignal(s string) (os.Signal, bool) {
 	})
 }
 
-// SignalName is the name of a signal.
+// SignalName returns the name of a signal.
 func SignalName(s os.Signal) string { return s.String() }
 
 // Start runs c. killAt, Foreground and LostFD mean nothing here.
@@ -84,7 +84,7 @@ func (p *Process) Ended() <-chan struct{} { return p.ended }
 // Gone is Ended here.
 func (p *Process) Gone() <-chan struct{} { return p.ended }
 
-// Result is how it ended; zero before Ended.
+// Result returns how it ended; zero before Ended.
 func (p *Process) Result() Result {
 	select {
 	case <-p.ended:

@@ -19,7 +19,7 @@ func parseSignal(s string, number func(string) syscall.Signal) (os.Signal, bool)
 	return n, n != 0
 }
 
-// Number is the number of a signal.
+// Number returns the number of a signal.
 func Number(s os.Signal) int {
 	if n, ok := s.(syscall.Signal); ok {
 		return int(n)

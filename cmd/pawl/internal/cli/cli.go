@@ -49,7 +49,7 @@ func Main(args []string) int {
 	return f.code
 }
 
-// Root is the command line, to be read and not run: manual pages are made from it.
+// Root returns the command line, to be read and not run: manual pages are made from it.
 func Root() *cobra.Command { return newRoot(&globals{}, io.Discard) }
 
 // Notes is the annotation of a command that has more to say after its flags.

@@ -41,7 +41,7 @@ type lossWatch struct {
 	killed   bool
 }
 
-// leadOf is the lead for a TTL. The trust deadline itself is ahead of the store's by a tenth.
+// leadOf returns the lead for a TTL. The trust deadline itself is ahead of the store's by a tenth.
 func leadOf(ttl time.Duration) time.Duration {
 	return min(max(ttl/50, 5*time.Millisecond), 250*time.Millisecond)
 }
@@ -83,7 +83,7 @@ func (w *lossWatch) step(now, deadline driver.Instant, lost bool) (action, drive
 	return doNothing, end.Add(-grace)
 }
 
-// guardAt is the instant at which the guard is to kill, whatever happens to this process; 0: never.
+// guardAt returns the instant at which the guard is to kill, whatever happens to this process; 0: never.
 func (w *lossWatch) guardAt() driver.Instant {
 	switch {
 	case w.policy == lossWarn:

@@ -288,7 +288,8 @@ func (o *runOptions) check() error {
 	return nil
 }
 
-// grace is the time between SIGTERM and SIGKILL. It must leave a lease room to be renewed in spite of a failed attempt.
+// grace returns the time between SIGTERM and SIGKILL. It must leave a lease room to be renewed in spite of a failed
+// attempt.
 func (o *runOptions) grace() (d time.Duration, capped bool) {
 	switch most := o.ttl / 3; {
 	case !o.graced:
@@ -299,7 +300,7 @@ func (o *runOptions) grace() (d time.Duration, capped bool) {
 	return o.killAfter, false
 }
 
-// lock is the lock that the flags name.
+// lock returns the lock that the flags name.
 func (j *job) lock(c *pawl.Client) pawl.Locker {
 	switch {
 	case j.shared:
@@ -314,7 +315,7 @@ func (j *job) lock(c *pawl.Client) pawl.Locker {
 	return c.Mutex(j.name)
 }
 
-// mode is the kind of it, for people and scripts.
+// mode returns the kind of it, for people and scripts.
 func (o *runOptions) mode() string {
 	switch {
 	case o.shared:

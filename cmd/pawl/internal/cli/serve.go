@@ -141,7 +141,7 @@ func (g *globals) introduce(at net.Addr, o *serveOptions) {
 	}
 }
 
-// stores are those to show. They connect when they are first asked.
+// stores returns those to show. They connect when they are first asked.
 func (g *globals) stores(args []string) ([]admin.Store, error) {
 	if len(args) == 0 {
 		url, err := g.url()

@@ -55,8 +55,8 @@ func (g *globals) warn(d driver.Driver) {
 	}
 }
 
-// patience is how long pawl waits for something before it says so. Who sits at a terminal wants to know at once; what
-// is told elsewhere ends in a log, or in a mail from cron.
+// patience returns how long pawl waits for something before it says so. Who sits at a terminal wants to know at once;
+// what is told elsewhere ends in a log, or in a mail from cron.
 func (g *globals) patience() time.Duration {
 	if g.say.verbose || term.IsTerminal(int(os.Stderr.Fd())) {
 		return 200 * time.Millisecond

@@ -106,7 +106,7 @@ func choose(i pawl.Info, fence string, in io.Reader, out io.Writer) (pawl.Holder
 	return h, nil
 }
 
-// sign is what tells a hold from the others of its name.
+// sign returns what tells a hold from the others of its name.
 func sign(h pawl.Holder) string {
 	if h.Token == 0 {
 		return h.ID

@@ -96,13 +96,13 @@ func (r *run) sale(ctx context.Context, st strategy, progress func(done, sold in
 	}, nil
 }
 
-// pauseLevels are how many items are left when a holder is paused: about three quarters, a half and a quarter of the
-// stock.
+// pauseLevels returns how many items are left when a holder is paused: about three quarters, a half and a quarter of
+// the stock.
 func pauseLevels(stock int) []int {
 	return slices.Compact([]int{max(1, stock*3/4), max(1, stock/2), max(1, stock/4)})
 }
 
-// database is the shop's database for one sale: on the server that has the locks, or else a file of its own, which
+// database returns the shop's database for one sale: on the server that has the locks, or else a file of its own, which
 // leave removes.
 func (r *run) database(ctx context.Context, st strategy) (db *ledger, at place, leave func(), err error) {
 	if r.server != nil {
@@ -124,7 +124,7 @@ func (r *run) database(ctx context.Context, st strategy) (db *ledger, at place, 
 	return db, at, leave, err
 }
 
-// place is where the shop is on a database server, for one of the shop's servers.
+// place returns where the shop is on a database server, for one of the shop's servers.
 func (r *run) place() place {
 	const all = 60 // connections; databases are often set to take 100 or 150
 	return place{Server: r.backend, Tables: "pawl_seckill_" + r.id + "_", Conns: min(max(all/r.servers, 2), 12)}

@@ -49,7 +49,8 @@ func (s *shop) outcome(left int, has bool) (answer, bool) {
 	return 0, false
 }
 
-// readThenWrite is the sale as it is written without a thought of others: read, check, think, write what was computed.
+// readThenWrite is the sale as it is written without a thought of others: read, check, think, write what was
+// computed.
 func (s *shop) readThenWrite(ctx context.Context, buyer uint32) (answer, error) {
 	left, has, err := s.db.look(ctx, s.db.read, whole, buyer)
 	if err != nil {

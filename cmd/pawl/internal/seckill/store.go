@@ -64,8 +64,8 @@ func openStore(ctx context.Context, raw, prefix string, db *ledger) (driver.Driv
 	return d, nil
 }
 
-// shortSession is the URL of a lock store for holders that are paused past the end of their lease: ZooKeeper, where a
-// lease lives as long as a session, is asked for a short one, unless the URL says how long.
+// shortSession returns the URL of a lock store for holders that are paused past the end of their lease: ZooKeeper,
+// where a lease lives as long as a session, is asked for a short one, unless the URL says how long.
 func shortSession(raw string) string {
 	_, query, has := strings.Cut(raw, "?")
 	if q, err := url.ParseQuery(query); backend.Kind(raw) != "zk" || err != nil || q.Has("timeout") {
@@ -120,10 +120,10 @@ func (r *run) tryStore(ctx context.Context) (tokens bool, err error) {
 	return tokens, errors.Join(err, locks.Close())
 }
 
-// lock is the name of one strategy's lock.
+// lock returns the name of one strategy's lock.
 func (r *run) lock(strategy string) string { return "pawl-seckill:" + r.id + ":" + strategy }
 
-// storeCode is the exit code for a store that cannot be used.
+// storeCode returns the exit code for a store that cannot be used.
 func storeCode(err error) int {
 	switch {
 	case errors.Is(err, pawl.ErrInvalid), errors.Is(err, pawl.ErrMismatch), errors.Is(err, errors.ErrUnsupported):

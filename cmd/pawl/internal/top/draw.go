@@ -25,7 +25,7 @@ func paint(how, s string) string {
 	return how + s + off
 }
 
-// draw is the whole screen.
+// draw returns the whole screen.
 func (t *top) draw(wide, high int) []string {
 	var out []string
 	say := func(how, format string, args ...any) {

@@ -162,7 +162,7 @@ func cells(s string) (n int) {
 	return n
 }
 
-// cell is how many cells of a terminal a sign takes.
+// cell returns how many cells of a terminal a sign takes.
 func cell(r rune) int {
 	switch k := width.LookupRune(r).Kind(); {
 	case unicode.In(r, unicode.Mn, unicode.Me):

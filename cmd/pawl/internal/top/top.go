@@ -101,7 +101,7 @@ func Run(ctx context.Context, in, out *os.File, b *watch.Board) error {
 	}
 }
 
-// split is what was typed, key by key.
+// split returns what was typed, key by key.
 func split(s string) (keys []string) {
 	for s != "" {
 		n := 1
@@ -141,7 +141,7 @@ func (t *top) choose(at int) {
 	t.at = max(t.at, 0)
 }
 
-// row is the chosen lock, or nil.
+// row returns the chosen lock, or nil.
 func (t *top) row() *watch.Row {
 	if t.store == nil {
 		return nil

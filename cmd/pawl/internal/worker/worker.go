@@ -21,7 +21,7 @@ type Conn struct {
 	out *json.Encoder
 }
 
-// NewConn is the worker's end: it reads from in and writes to out.
+// NewConn returns the worker's end: it reads from in and writes to out.
 func NewConn(in io.Reader, out io.Writer) *Conn {
 	return &Conn{in: json.NewDecoder(in), out: json.NewEncoder(out)}
 }
