@@ -18,7 +18,7 @@ local function busy()
   local owners = {}
   for _, f in ipairs(redis.call('HKEYS', lock)) do
     if f == id then
-      if redis.call('PTTL', lock) < tonumber(ttl) then redis.call('PEXPIRE', lock, ttl) end
+      extend(lock, ttl)
       return {'again', stamped(redis.call('HGET', lock, id)) or select(3, recorded()) or reserve(1)}
     end
     if f == 'done' then return {'done', redis.call('PTTL', lock), redis.call('HGET', lock, 'done')} end

@@ -28,7 +28,7 @@ local pause = 5
 local function stand(channel)
   if not stranger(channel) then return false end
   redis.call('ZADD', due, ms + pause, '*')
-  if redis.call('PTTL', due) < pause then redis.call('PEXPIRE', due, pause) end
+  extend(due, pause)
   return true
 end
 

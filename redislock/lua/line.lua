@@ -8,6 +8,11 @@ local function process(m) return string.match(m, '^[^:]*') end
 local function grace(m) return string.sub(m, -1) == '~' and 1000 or 30 end
 local function alive(m) return tonumber(redis.call('ZSCORE', due, m) or '0') end
 
+-- extend lets a key live for ttl at least.
+local function extend(key, ttl)
+  if redis.call('PTTL', key) < tonumber(ttl) then redis.call('PEXPIRE', key, string.format('%.0f', ttl)) end
+end
+
 local function drop(m)
   redis.call('ZREM', line, m)
   redis.call('ZREM', due, m)
@@ -46,7 +51,7 @@ local function call(m)
     drop(m)
     return false
   end
-  redis.call('ZADD', due, ms + grace(m), m)
+  redis.call('ZADD', due, 'LT', ms + grace(m), m) -- a second call gives no more time
   return true
 end
 
@@ -54,8 +59,8 @@ end
 local function enqueue(me, beat)
   local new = redis.call('ZADD', line, 'NX', time[1] * 1000000 + time[2], me)
   redis.call('ZADD', due, ms + beat, me)
-  redis.call('PEXPIRE', line, 2 * beat)
-  if redis.call('PTTL', due) < 2 * beat then redis.call('PEXPIRE', due, 2 * beat) end
+  extend(line, 2 * beat)
+  extend(due, 2 * beat)
   return new == 1
 end
 
@@ -72,7 +77,7 @@ local function ahead(me) return redis.call('ZRANK', line, me) or redis.call('ZCA
 local function refuse(id, time)
   redis.call('ZREMRANGEBYSCORE', due, '-inf', ms)
   redis.call('ZADD', due, ms + time, '!' .. id)
-  if redis.call('PTTL', due) < tonumber(time) then redis.call('PEXPIRE', due, time) end
+  extend(due, time)
 end
 
 -- others returns until when (ms) it is the turn of clients that do not know the line, or nil: see java.lua.

@@ -1,19 +1,20 @@
 -- Takes mutexes, elections and onces, or gets in line for them. Each request is treated as if it had come alone.
 -- KEYS for each 1 lock, 2 due, 3 token, 4 line; in Redisson's layout 5 set of permits, 6 queue, 7 its deadlines,
 --      8 counter (fenced only)
--- ARGV the number of requests; the id of each; for all 1 ttl, 2 "" not to wait, or for how long the place counts as
---      alive, and "~" if it keeps its order; unless it is a mutex with one token 3 span, 4 kind ("": mutex), 5 value
+-- ARGV n, the id of each of n requests, and for all: ttl, wait; span, kind and value unless it is a mutex of one token.
+--      wait is "" not to wait, else for how long the place counts as alive, with "~" if it keeps its order.
 -- Replies for each the first token, or {"again", token}, {"held", pttl, again, ahead, owners, value},
 -- {"done", pttl, result}, {"mismatch", family}, {"gone"}, or an error.
+-- server.Load defines cluster and clock, and puts the file x.lua in the place of a line "--@ x".
 local time, n, ask = redis.call('TIME'), tonumber(ARGV[1]), redis.pcall
 local ttl, wait, span, kind, value = unpack(ARGV, n + 2)
 local each, out, left, fresh = #KEYS / n, {}, n, nil
 
 -- The usual case: a mutex that nobody has and nobody waits for.
-for i = 1, not span and clock and each < 8 and n or 0 do
+for i = 1, n do
   local k = (i - 1) * each
   local lock = KEYS[k + 1]
-  if ask('EXISTS', lock, KEYS[k + 2], KEYS[k + 3]) == 0 then
+  if clock and not span and each < 8 and ask('EXISTS', lock, KEYS[k + 2], KEYS[k + 3]) == 0 then
     if not fresh then -- a token above all that were ever stamped; it serves for all, since the names differ
       fresh = time[1] .. string.sub('00000' .. time[2], -6)
       local last = ask('SET', clock, fresh, 'PX', '86400001', 'GET')

@@ -67,8 +67,8 @@ if not till then
   end
   local first = reserve(1)
   redis.call('HSET', held, id, first)
-  redis.call('PEXPIRE', held, ttl + day)
-  redis.call('PEXPIRE', ours, ttl + day)
+  extend(held, ttl + day)
+  extend(ours, ttl + day)
   drop(me)
   return {'new', first, total}
 end

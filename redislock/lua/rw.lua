@@ -13,10 +13,6 @@ local time = redis.call('TIME')
 k = write and everything or 1
 me = id .. '*' .. k
 
-local function stretch(key)
-  if redis.call('PTTL', key) < tonumber(ttl) then redis.call('PEXPIRE', key, ttl) end
-end
-
 local function take(mode)
   if write then
     local first = reserve(span)
@@ -29,8 +25,8 @@ local function take(mode)
   redis.call('HSET', lock, 'mode', 'read', id, '1')
   redis.call('SET', hold, '1', 'PX', ttl)
   redis.call('HSET', held, id, first)
-  stretch(lock)
-  stretch(held)
+  extend(lock, ttl)
+  extend(held, ttl)
   return first
 end
 
@@ -40,7 +36,7 @@ local mode = redis.pcall('HGET', lock, 'mode')
 if type(mode) == 'table' and idle(lock) then mode = false end
 if type(mode) == 'table' or not mode and redis.call('EXISTS', lock) == 1 then return {'mismatch', family(lock)} end
 if mode and redis.call('HEXISTS', lock, field) == 1 then
-  stretch(lock)
+  extend(lock, ttl)
   if write then return {'again', select(3, recorded()) or reserve(1)} end
   redis.call('SET', hold, '1', 'PX', ttl)
   return {'again', redis.call('HGET', held, id) or reserve(1)}

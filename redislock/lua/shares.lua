@@ -4,10 +4,8 @@
 -- stretch lets both live for ttl at least, and as long as each other: a sorted set that got empty comes back without
 -- its TTL.
 local function stretch(ttl)
-  ttl = math.max(ttl, redis.call('PTTL', lock))
-  for _, key in ipairs({lock, holds}) do
-    if redis.call('PTTL', key) < ttl then redis.call('PEXPIRE', key, string.format('%.0f', ttl)) end
-  end
+  extend(lock, ttl)
+  extend(holds, math.max(ttl, redis.call('PTTL', lock)))
 end
 
 -- back takes a hold away, and returns its weight, or nil if there is none.

@@ -11,9 +11,10 @@ local each, out, left = #KEYS / n, {}, n
 --@ tag
 
 -- The usual case: a hold of a mutex for which nobody waits, nor listens as Redisson's clients do.
-for i = 1, not last and (each == 4 or each == 7 and not cluster) and n or 0 do
+local usual = not last and (each == 4 or each == 7 and not cluster)
+for i = 1, n do
   local lock, due, _, _, _, queue = unpack(KEYS, (i - 1) * each + 1, i * each)
-  if ask('HGET', lock, ARGV[2 * i]) == ARGV[2 * i + 1] and ask('EXISTS', due, queue or due) == 0 and
+  if usual and ask('HGET', lock, ARGV[2 * i]) == ARGV[2 * i + 1] and ask('EXISTS', due, queue or due) == 0 and
     (not queue or ask('PUBSUB', 'NUMSUB', 'redisson_lock__channel:' .. tag(lock))[2] == 0) then
     out[i], left = ask('DEL', lock), left - 1
   end
@@ -93,8 +94,10 @@ local function whole()
   if kind == 'once' then
     redis.call('DEL', lock)
     redis.call('HSET', lock, 'kind', 'once', 'done', result)
-    for _, m in ipairs(redis.call('ZRANGE', line, 0, -1)) do wake(m) end
-    redis.call('DEL', line, due)
+    for _, m in ipairs(redis.call('ZRANGE', line, 0, -1)) do
+      wake(m)
+      drop(m)
+    end
     publish('pawl:watch:' .. lock, '0')
   else
     redis.call('HDEL', lock, id)

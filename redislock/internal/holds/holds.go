@@ -1,4 +1,4 @@
-// Package holds takes, renews and releases holds on Redis, in the same way for every [Layout]. place.go takes them,
+// Package holds takes, renews and releases holds on Redis, in the same way for every [Layout]. acquire.go takes them,
 // and news.go passes on what other processes tell.
 package holds
 
@@ -47,7 +47,7 @@ type Ending struct {
 	driver.End
 	Leave  bool          // also leave the line
 	Refuse time.Duration // for how long to refuse requests of this ID that come later
-	Robbed bool          // somebody else has it, and is to be told
+	Robbed bool          // this driver did not get it, so its holder is to be told
 }
 
 // Driver is what the drivers of all layouts have in common.
@@ -86,6 +86,8 @@ func (d *Driver) Release(ctx context.Context, h driver.Hold, end driver.End) err
 	there, err := d.finish(ctx, e)
 	if err == nil && !there {
 		err = driver.ErrNotHeld
+	} else if err != nil && mine.twice { // the next Release must know that, too
+		d.news.hold(&driver.Request{Hold: h, Notify: func(driver.Signal) {}}, hold{twice: true})
 	}
 	return err
 }
@@ -137,12 +139,19 @@ func (d *Driver) Attach(ctx context.Context, r driver.Request) (driver.Grant, er
 	if err := cmp.Or(d.s.Life.Bad, d.layout.Check(r.Hold), r.Check()); err != nil {
 		return driver.Grant{}, err
 	}
-	d.s.Await(ctx, d.news.channel(r.ID)) // so that no end of the hold is missed
+	channel := Channels + Client(r.ID)
+	end := d.s.Listen(func(message string) {
+		if message == "-"+r.ID {
+			d.news.hear(message)
+		}
+	}, false, channel)
+	d.s.Await(ctx, channel) // so that no end of the hold is missed
 	sent := driver.Now()
 	if err := d.Renew(ctx, []driver.Hold{r.Hold})[0]; err != nil {
+		end()
 		return driver.Grant{}, err
 	}
-	d.news.hold(&r, hold{})
+	d.news.hold(&r, hold{end: end})
 	return driver.Grant{Sent: sent, TTL: r.TTL, Token: r.Token, Span: 1}, nil
 }
 

@@ -20,8 +20,6 @@ type news struct {
 	s     *server.Server
 	renew func(context.Context, []driver.Hold) []error
 
-	listener server.Listener
-
 	mu      sync.Mutex        // held while Notify runs, so that it does not run after Leave or Release has returned
 	clients map[string]string // their channels, by UUID
 	places  map[string]func(driver.Signal)
@@ -32,6 +30,7 @@ type news struct {
 // hold is one that this driver got.
 type hold struct {
 	notify  func(driver.Signal)
+	end     func() // ends listening for a hold that was attached; else nil
 	name    string
 	line    string         // the key where others wait, if it may be kept for others of this process; else ""
 	until   driver.Instant // then it has run out, unless it was renewed
@@ -57,10 +56,8 @@ func Client(id string) string {
 
 // newNews makes news. renew is the driver's own.
 func newNews(s *server.Server, renew func(context.Context, []driver.Hold) []error) *news {
-	n := &news{s: s, renew: renew, clients: map[string]string{}, places: map[string]func(driver.Signal){},
+	return &news{s: s, renew: renew, clients: map[string]string{}, places: map[string]func(driver.Signal){},
 		holds: map[string]hold{}}
-	n.listener.Hear = n.hear
-	return n
 }
 
 // channel is that of the client that made id. It is listened to from now on, soon.
@@ -73,7 +70,7 @@ func (n *news) channel(id string) string {
 	}
 	n.mu.Unlock()
 	if !known {
-		n.s.Listen(&n.listener, c)
+		n.s.Listen(n.hear, false, c)
 	}
 	return c
 }
@@ -87,27 +84,17 @@ func (n *news) wait(id string, notify func(driver.Signal)) {
 	}
 }
 
-// listen has a place look at each message on these channels, too, until it calls end.
-func (n *news) listen(id string, sharded bool, channels ...string) (end func()) {
-	l := &server.Listener{Sharded: sharded, Hear: func(message string) {
-		if message != "" {
-			n.later(id, 0)
-		}
-	}}
-	n.s.Listen(l, channels...)
-	return func() { n.s.Unlisten(l, channels...) }
-}
-
 // hold lets the holder hear news, until it is released or runs out.
 func (n *news) hold(r *driver.Request, h hold) {
 	h.notify, h.name, h.kind, h.permits, h.until = r.Notify, r.Name, r.Kind, int32(r.Permits), after(r.TTL)
 	n.mu.Lock()
 	defer n.mu.Unlock()
+	n.forget(r.ID)
 	n.holds[r.ID] = h
 	n.expect(h.until)
 }
 
-// expect looks at t who ran out. n.mu is held.
+// expect sees to it that holds which have run out by t are checked then. n.mu is held.
 func (n *news) expect(t driver.Instant) {
 	if n.next != 0 && t >= n.next {
 		return
@@ -159,7 +146,7 @@ func (n *news) check(holds []driver.Hold, ranOut bool) {
 				if err != nil { // the server said nothing
 					n.expect(driver.Now().Add(time.Second))
 				} else if n.holds[holds[i].ID].until < driver.Now() { // and was not renewed here meanwhile
-					delete(n.holds, holds[i].ID)
+					n.forget(holds[i].ID)
 				}
 				n.mu.Unlock()
 			}
@@ -167,13 +154,21 @@ func (n *news) check(holds []driver.Hold, ranOut bool) {
 	})
 }
 
-// release ends hold.
+// release forgets a hold, and returns it if it was known.
 func (n *news) release(id string) (hold, bool) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	h, ok := n.holds[id]
-	delete(n.holds, id)
+	n.forget(id)
 	return h, ok
+}
+
+// forget drops a hold. n.mu is held.
+func (n *news) forget(id string) {
+	if end := n.holds[id].end; end != nil {
+		end()
+	}
+	delete(n.holds, id)
 }
 
 // hear is told a message on the channel of a client, or "" when it is live: some may have been missed before.
@@ -189,7 +184,7 @@ func (n *news) hear(message string) {
 	h, held := n.holds[message[1:]]
 	switch id := PlaceID(member); {
 	case held && message[0] == '-':
-		delete(n.holds, message[1:])
+		n.forget(message[1:])
 		h.notify(driver.Lost)
 	case held && message[0] == '!' && h.line != "":
 		h.notify(driver.Wanted)

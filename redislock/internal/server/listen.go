@@ -14,15 +14,8 @@ import (
 	"github.com/pawl-lock/pawl/redislock/internal/wire"
 )
 
-// Listener hears what is published on the channels that it listens to.
-type Listener struct {
-	// Hear is told each message, and "" each time when the server has confirmed a channel: what was published before
-	// was missed. It runs in the goroutine that reads the connection, so it does not block.
-	Hear func(payload string)
-
-	// Sharded wants the sharded messages of a cluster on these channels, too: clients of another make may publish so.
-	Sharded bool
-}
+// listener is one call of Listen.
+type listener struct{ hear func(message string) }
 
 // subscriber is the one connection that listens. It exists as soon as somebody does, and is made again when it is lost.
 type subscriber struct {
@@ -43,7 +36,7 @@ type subscriber struct {
 // sub is one channel, wanted or subscribed to.
 type sub struct {
 	channel string
-	users   map[*Listener]struct{}
+	users   map[*listener]struct{}
 	on      chan struct{} // closed when the server has confirmed it
 	sent    bool          // asked for on the present connection
 	idle    time.Time     // since when there are no users
@@ -69,32 +62,33 @@ func newSubscriber(s *Server, o Options) *subscriber {
 	return n
 }
 
-// Listen lets l hear these channels, soon: see Await.
-func (s *Server) Listen(l *Listener, channels ...string) {
-	n := s.subscriber
+// Listen calls hear for each message on these channels, until end is called; with sharded, for the sharded messages of
+// a cluster too. It does not block: see Await. Each time that the server confirms a channel, hear gets "": what was
+// published before was missed. hear runs in the goroutine that reads the connection, so it must not block.
+func (s *Server) Listen(hear func(message string), sharded bool, channels ...string) (end func()) {
+	n, l := s.subscriber, &listener{hear}
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if n.never || s.Life.Err() != nil {
-		return
+		return func() {}
 	}
 	for _, c := range channels {
 		x := n.subs[c]
 		if x == nil {
-			x = &sub{channel: c, users: map[*Listener]struct{}{}, on: make(chan struct{})}
+			x = &sub{channel: c, users: map[*listener]struct{}{}, on: make(chan struct{})}
 			n.subs[c] = x
 			task.Wake(n.kick)
 		}
-		if l.Sharded && s.Cluster && x.sharded == nil {
+		if sharded && s.Cluster && x.sharded == nil {
 			n.shard(x)
 		}
 		x.users[l], x.idle = struct{}{}, time.Time{}
 	}
 	n.started = n.started || s.Life.Go(n.listen)
+	return func() { n.remove(l, channels) }
 }
 
-// Unlisten ends Listen.
-func (s *Server) Unlisten(l *Listener, channels ...string) {
-	n := s.subscriber
+func (n *subscriber) remove(l *listener, channels []string) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	for _, c := range channels {
@@ -300,14 +294,14 @@ func (n *subscriber) confirm(channel string) {
 
 // message runs in the goroutine that reads the connection.
 func (n *subscriber) message(channel, payload string) {
-	var ls []*Listener
+	var ls []*listener
 	n.mu.Lock()
 	if x := n.subs[channel]; x != nil {
 		ls = slices.Collect(maps.Keys(x.users))
 	}
 	n.mu.Unlock()
 	for _, l := range ls {
-		l.Hear(payload)
+		l.hear(payload)
 	}
 }
 
@@ -328,12 +322,11 @@ func (s *Server) Watch(ctx context.Context, sharded bool, channels ...string) (<
 		return nil, err
 	}
 	news := make(chan struct{}, 1)
-	l := &Listener{Sharded: sharded, Hear: func(string) { task.Wake(news) }}
-	s.Listen(l, channels...)
+	end := s.Listen(func(string) { task.Wake(news) }, sharded, channels...)
 	s.Await(ctx, channels...)
 	ctx, stop := context.WithCancel(ctx)
 	s.Life.Go(func() {
-		defer s.Unlisten(l, channels...)
+		defer end()
 		for task.Sleep(ctx, time.Second) {
 			task.Wake(news)
 		}

@@ -57,7 +57,11 @@ func (p *place) Try(ctx context.Context, span int) (driver.Grant, error) {
 	if p.r.Wait && errors.Is(err, driver.ErrHeld) {
 		w := d.layout.Waiting(&p.r)
 		if p.inLine = w.Alive > 0; p.unlisten == nil && w.Channels != nil {
-			p.unlisten, live = d.news.listen(id, w.Sharded, w.Channels...), false
+			p.unlisten, live = d.s.Listen(func(message string) {
+				if message != "" {
+					d.news.later(id, 0)
+				}
+			}, w.Sharded, w.Channels...), false
 		}
 		if !live && d.s.Await(ctx, append(w.Channels, channel)...) {
 			live = true

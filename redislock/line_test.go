@@ -1,0 +1,79 @@
+package redislock_test
+
+import (
+	"errors"
+	"strconv"
+	"testing"
+	"time"
+
+	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/testkit"
+	"github.com/pawl-lock/pawl/redislock/redistest"
+)
+
+// A waiter that was called and does not come holds up the next one for its grace, and not until that looks by itself.
+func TestCalledAndStopped(t *testing.T) {
+	t.Parallel()
+	d := open(t, redistest.Start(t).URL, nil)
+	for _, kind := range []driver.Kind{driver.Exclusive, driver.Write} {
+		holder := ask(t, d, kind, kind.String()).get()
+		ask(t, d, kind, kind.String()).refused()
+		told := make(chan driver.Signal, 100)
+		ask(t, d, kind, kind.String(),
+			func(r *driver.Request) { r.Notify = func(s driver.Signal) { told <- s } }).refused()
+		time.Sleep(300 * time.Millisecond) // all look once when the subscription begins
+		before := len(told)
+		holder.release()
+		testkit.Eventually(t, "a call for the second "+kind.String(), func() bool { return len(told) > before })
+	}
+}
+
+// The grace of the first in line ends although others come and go behind it all the time.
+func TestGraceIsNotRenewed(t *testing.T) {
+	t.Parallel()
+	d := open(t, redistest.Start(t).URL, nil)
+	holder := ask(t, d, driver.Fair, "a").get()
+	ask(t, d, driver.Fair, "a").refused()
+	holder.release()
+	testkit.Eventually(t, "an impatient one gets in", func() bool {
+		a := ask(t, d, driver.Fair, "a")
+		defer a.p.Leave(t.Context())
+		return a.try() == nil
+	})
+}
+
+// A waiter with a short TTL does not let the line expire under those who ask less often.
+func TestLineOutlivesItsWaiters(t *testing.T) {
+	t.Parallel()
+	s := redistest.Start(t)
+	d := open(t, s.URL, nil)
+	ask(t, d, driver.Fair, "a").get()
+	ask(t, d, driver.Fair, "a").refused()
+	ask(t, d, driver.Fair, "a", func(r *driver.Request) { r.TTL = 3 * time.Second }).refused()
+	if ms, _ := strconv.Atoi(text(t, connect(t, s), "PTTL", "pawl:{a}:line")); ms < 30_000 {
+		t.Errorf("the line expires in %d ms, and its first waiter counts as alive for 30 s", ms)
+	}
+}
+
+// Who attaches a hold listens on the channel of its client, but no longer than the hold lives.
+func TestAttachStopsListening(t *testing.T) {
+	t.Parallel()
+	s := redistest.Start(t)
+	first, second, raw := open(t, s.URL, nil), open(t, s.URL, nil), connect(t, s)
+	a := ask(t, first, driver.Exclusive, "a").get()
+	first.Close()
+	if _, err := second.Attach(t.Context(), a.r); err != nil {
+		t.Fatal(err)
+	}
+	if err := second.Release(t.Context(), a.r.Hold, driver.End{}); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := second.Attach(t.Context(), a.r); !errors.Is(err, driver.ErrNotHeld) {
+		t.Fatalf("Attach of what is over: %v", err)
+	}
+	testkit.Eventually(t, "nobody listens", func() bool {
+		reply := do(t, raw, "PUBSUB", "CHANNELS")
+		channels, err := reply.ToArray()
+		return err == nil && len(channels) == 0
+	})
+}
