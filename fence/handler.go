@@ -2,7 +2,6 @@ package fence
 
 import (
 	"cmp"
-	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -119,15 +118,15 @@ func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if shared { // its number is believed, too, so it must not keep anybody out
 		claim, with = h.Guard.Check, WithSharedLease
 	}
-	serve := func(ctx context.Context) {
-		if err := claim(ctx, resource, l); err != nil {
+	serve := func(r *http.Request) {
+		if err := claim(r.Context(), resource, l); err != nil {
 			h.refuse(w, resource, l, err)
 			return
 		}
-		h.Next.ServeHTTP(w, r.WithContext(with(ctx, l)))
+		h.Next.ServeHTTP(w, r.WithContext(with(r.Context(), l)))
 	}
 	if h.Parallel {
-		serve(r.Context())
+		serve(r)
 	} else if !h.serial.run(w, r, resource, cmp.Or(h.Turn, 10*time.Second), serve) {
 		problem{Title: "not served", Status: http.StatusServiceUnavailable,
 			Detail: "the request ended before its turn", Resource: resource}.write(w)

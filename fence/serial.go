@@ -4,8 +4,10 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"io"
 	"net/http"
 	"sync"
+	"sync/atomic"
 	"time"
 )
 
@@ -40,10 +42,10 @@ func (s *serial) update(resource string, change func(*queue)) *queue {
 	return q
 }
 
-// run waits until no other request for resource is under way, and calls serve, which has the time of limit, and more
-// if nobody waits. It returns false if the request ends before.
+// run waits until no other request for resource is under way, and calls serve. After limit, serve is aborted as soon
+// as another request waits. run returns false if r ends while it waits.
 func (s *serial) run(w http.ResponseWriter, r *http.Request, resource string, limit time.Duration,
-	serve func(context.Context)) bool {
+	serve func(*http.Request)) bool {
 	q := s.update(resource, func(q *queue) { q.users++ })
 	select {
 	case q.busy <- struct{}{}:
@@ -54,9 +56,16 @@ func (s *serial) run(w http.ResponseWriter, r *http.Request, resource string, li
 	}
 	ctx, end := context.WithCancelCause(r.Context())
 	conn, served := http.NewResponseController(w), false
+	body := &upload{ReadCloser: r.Body}
+	body.read.Store(r.ContentLength == 0)
+	if r = r.WithContext(ctx); r.ContentLength != 0 {
+		r.Body = body
+	}
 	abort := func() { // where the connection knows no deadlines, the context must do
 		end(errTooLong)
-		conn.SetReadDeadline(time.Now())
+		if !body.read.Load() { // after the body a deadline would end all later requests of the connection
+			conn.SetReadDeadline(time.Now())
+		}
 		conn.SetWriteDeadline(time.Now().Add(time.Second))
 	}
 	defer time.AfterFunc(limit, func() {
@@ -72,6 +81,18 @@ func (s *serial) run(w http.ResponseWriter, r *http.Request, resource string, li
 			conn.SetWriteDeadline(time.Time{}) // the connection may serve another request
 		}
 	})
-	serve(ctx)
+	serve(r)
 	return true
+}
+
+// upload is a body that knows whether it was read to its end.
+type upload struct {
+	io.ReadCloser
+	read atomic.Bool
+}
+
+func (u *upload) Read(p []byte) (int, error) {
+	n, err := u.ReadCloser.Read(p)
+	u.read.Store(err == io.EOF)
+	return n, err
 }

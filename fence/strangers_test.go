@@ -1,6 +1,7 @@
 package fence_test
 
 import (
+	"errors"
 	"fmt"
 	"io"
 	"math"
@@ -135,5 +136,34 @@ func TestLateRequestKeepsItsConnection(t *testing.T) {
 		if _, err := r.Read(t.Context(), guardtest.Shown{Hold: "c", Number: int64(3 + n)}); err != nil {
 			t.Errorf("a later request: %v", err)
 		}
+	}
+}
+
+// A request that is ended after its body was read does not end the later ones of its connection.
+func TestLateRequestWithoutBody(t *testing.T) {
+	t.Parallel()
+	busy := make(chan struct{})
+	next := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if io.Copy(io.Discard, r.Body); r.Method == "PUT" {
+			close(busy)
+			<-r.Context().Done()
+			time.Sleep(100 * time.Millisecond) // in which the server notices a deadline
+		} else if r.Context().Err() != nil {
+			t.Error("a request begins with a context that has ended")
+		}
+		fmt.Fprint(w, 1)
+	})
+	base, c := serve(t, &fence.Handler{Guard: new(fence.Gate).Guard(), Resource: byQuery, Next: next,
+		Turn: 10 * time.Millisecond})
+	late := remote{&http.Client{Transport: &fence.Transport{Base: &http.Transport{}}}, base, "stock"}
+	lease, done := guardtest.Shown{Hold: "a", Number: 1}, make(chan error)
+	go func() { done <- late.Write(t.Context(), lease, 0) }()
+	<-busy
+	_, err := remote{c, base, "stock"}.Read(t.Context(), lease)
+	if err := errors.Join(err, <-done); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := late.Read(t.Context(), lease); err != nil {
+		t.Errorf("the next request on the same connection: %v", err)
 	}
 }
