@@ -16,15 +16,16 @@ import (
 func (d *Driver) Inspect(ctx context.Context, name string) (driver.Record, error) {
 	var out driver.Record
 	// As a request, so that those who look at a hundred names share one statement.
-	err := d.do(ctx, "inspect", longestStatement, d.op(name, func(s *step, r *record) error {
+	o := d.op(name, func(s *step, r *record) error {
 		if len(r.Line) > 0 && s.Lives == nil {
 			return state.ErrAsk
 		}
 		out = show(r.Record, s.Moment, s.Lives, name)
 		return nil
-	}))
-	if err != nil {
-		return driver.Record{Name: name}, err // out may still be written
+	})
+	o.reads = true
+	if err := d.do(ctx, "inspect", longestStatement, o); err != nil {
+		return driver.Record{Name: name}, err // the queue may still write to out
 	}
 	return out, nil
 }

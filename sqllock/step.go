@@ -129,7 +129,7 @@ func (s *step) run(o *op) error {
 	if failed(err) {
 		return err
 	}
-	o.err = err
+	o.err, o.read = err, o.reads && s.Slack == 0
 	return nil
 }
 

@@ -145,11 +145,14 @@ func (r *Record) Purge(now int64) {
 
 // Bury takes the places of dead processes out of the line.
 func (r *Record) Bury(lives func(process string) bool) (any bool) {
+	return r.dropWaiters(func(w Waiter) bool { return !lives(w.Process) })
+}
+
+func (r *Record) dropWaiters(gone func(Waiter) bool) (any bool) {
 	n := len(r.Line)
-	r.Line = slices.DeleteFunc(r.Line, func(w Waiter) bool { return !lives(w.Process) })
-	any = len(r.Line) < n
-	r.Changed = r.Changed || any
-	return any
+	r.Line = slices.DeleteFunc(r.Line, gone)
+	r.Changed = r.Changed || len(r.Line) < n
+	return len(r.Line) < n
 }
 
 // BuryHolds ends the holds of dead processes, for a store whose holds do not outlive them. A minimum hold has no
