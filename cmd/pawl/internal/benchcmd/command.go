@@ -17,7 +17,7 @@ import (
 
 	"github.com/pawl-lock/pawl/cmd/pawl/bench"
 	"github.com/pawl-lock/pawl/cmd/pawl/internal/backend"
-	"github.com/pawl-lock/pawl/cmd/pawl/internal/command"
+	"github.com/pawl-lock/pawl/cmd/pawl/internal/console"
 	"github.com/pawl-lock/pawl/cmd/pawl/internal/worker"
 )
 
@@ -25,7 +25,7 @@ import (
 const codeWorse = 3
 
 func exit(code int, format string, args ...any) error {
-	return command.Exit("bench", code, fmt.Errorf(format, args...))
+	return console.Exit("bench", code, fmt.Errorf(format, args...))
 }
 
 // workerFlag makes this program a worker process. It is not for people.
@@ -39,13 +39,13 @@ type options struct {
 	html, compare   string
 	tolerance       float64
 	profile         string
-	command.Globals
+	console.Globals
 }
 
 // openers are the clients: pawl alone.
 var openers = map[string]bench.Opener{"pawl": bench.Pawl(bench.OpenStore)}
 
-// Command is `pawl bench`. Its errors are *command.ExitError.
+// Command is `pawl bench`. Its errors are *console.ExitError.
 func Command() *cobra.Command {
 	var o options
 	var asWorker bool
@@ -69,7 +69,7 @@ be used (the others are measured all the same); 130 after Ctrl-C, with what was 
 		SilenceErrors: true,
 		Args: func(_ *cobra.Command, args []string) error {
 			if len(args) > 0 {
-				return exit(command.Usage, "unexpected argument %q: it takes flags only", args[0])
+				return exit(console.Usage, "unexpected argument %q: it takes flags only", args[0])
 			}
 			return nil
 		},
@@ -78,11 +78,11 @@ be used (the others are measured all the same); 130 after Ctrl-C, with what was 
 				bench.Worker(cmd.InOrStdin(), cmd.OutOrStdout(), openers)
 				return nil
 			}
-			o.Globals = command.GlobalsOf(cmd)
+			o.Globals = console.GlobalsOf(cmd)
 			return o.run(cmd)
 		},
 	}
-	cmd.SetFlagErrorFunc(func(_ *cobra.Command, err error) error { return exit(command.Usage, "%w", err) })
+	cmd.SetFlagErrorFunc(func(_ *cobra.Command, err error) error { return exit(console.Usage, "%w", err) })
 	f := cmd.Flags()
 	f.SortFlags = false
 	f.StringArrayVar(&o.backends, "backend", nil,
@@ -121,7 +121,7 @@ func caseList() string {
 func (o *options) plan(cmd *cobra.Command) (*bench.Plan, error) {
 	if o.rounds < 1 || o.length < time.Millisecond || o.warmup < 0 || o.tolerance < 0 {
 		return nil,
-			exit(command.Usage, "--rounds and --duration must be above zero, --warmup and --tolerance not below it")
+			exit(console.Usage, "--rounds and --duration must be above zero, --warmup and --tolerance not below it")
 	}
 	if o.classic && len(o.cases) == 0 {
 		o.cases = bench.ClassicCases()
@@ -135,13 +135,13 @@ func (o *options) plan(cmd *cobra.Command) (*bench.Plan, error) {
 	}
 	for _, name := range o.cases {
 		if !slices.ContainsFunc(p.Cases, func(c bench.Case) bool { return c.Name == name }) {
-			return nil, exit(command.Usage, "no case is called %q; there are:\n%s", name, caseList())
+			return nil, exit(console.Usage, "no case is called %q; there are:\n%s", name, caseList())
 		}
 	}
 	names := map[string]int{}
 	for _, raw := range o.backends {
 		if _, err := backend.Scheme(raw); err != nil {
-			return nil, exit(command.Usage, "--backend: %w", err)
+			return nil, exit(console.Usage, "--backend: %w", err)
 		}
 		name := backend.Kind(raw)
 		if names[name]++; names[name] > 1 {
@@ -151,12 +151,12 @@ func (o *options) plan(cmd *cobra.Command) (*bench.Plan, error) {
 	}
 	if o.profile != "" {
 		if err := os.MkdirAll(o.profile, 0o755); err != nil {
-			return nil, exit(command.Usage, "--profile: %w", err)
+			return nil, exit(console.Usage, "--profile: %w", err)
 		}
 	}
 	var err error
 	if p.Worker, err = worker.Command(cmd.CommandPath(), workerFlag); err != nil {
-		return nil, exit(command.Internal, "%w", err)
+		return nil, exit(console.Internal, "%w", err)
 	}
 	return p, nil
 }
@@ -167,7 +167,7 @@ func (o *options) run(cmd *cobra.Command) (err error) {
 		if o.backends[0] == "" {
 			dir, err := os.MkdirTemp("", "pawl-bench-")
 			if err != nil {
-				return exit(command.Internal, "make a temporary directory: %w", err)
+				return exit(console.Internal, "make a temporary directory: %w", err)
 			}
 			defer os.RemoveAll(dir)
 			o.backends[0] = (&url.URL{Scheme: "file", Path: filepath.Join(dir, "locks")}).String()
@@ -184,18 +184,18 @@ func (o *options) run(cmd *cobra.Command) (err error) {
 			err = json.Unmarshal(text, &old)
 		}
 		if err != nil {
-			return exit(command.Usage, "--compare: %w", err)
+			return exit(console.Usage, "--compare: %w", err)
 		}
 	}
 	var html *os.File
 	if o.html != "" {
 		if html, err = os.Create(o.html); err != nil {
-			return exit(command.Usage, "--html: %w", err)
+			return exit(console.Usage, "--html: %w", err)
 		}
 		defer html.Close()
 	}
 	stderr := cmd.ErrOrStderr()
-	line := command.NewProgress(stderr, o.Quiet)
+	line := console.NewProgress(stderr, o.Quiet)
 	p.Progress = func(text string) {
 		if !line.Show(text) && !o.Quiet {
 			fmt.Fprintln(stderr, text)
@@ -205,15 +205,15 @@ func (o *options) run(cmd *cobra.Command) (err error) {
 		line.Clear()
 		fmt.Fprintln(stderr, "pawl: bench: "+text)
 	}
-	ctx, stop := command.Interruptible(cmd.Context())
+	ctx, stop := console.Interruptible(cmd.Context())
 	defer stop()
 	rs, cut := p.Run(ctx)
 	line.Clear()
 	if err := o.print(cmd.OutOrStdout(), html, rs); err != nil {
-		return exit(command.Internal, "%w", err)
+		return exit(console.Internal, "%w", err)
 	}
 	if cut != nil {
-		code, _ := command.Interrupted(ctx)
+		code, _ := console.Interrupted(ctx)
 		return exit(code, "%w: what is above was done until then", cut)
 	}
 	if o.compare != "" {
@@ -223,7 +223,7 @@ func (o *options) run(cmd *cobra.Command) (err error) {
 		}
 		worse, err := bench.Compare(out, old, rs, o.tolerance)
 		if err != nil {
-			return exit(command.Internal, "%w", err)
+			return exit(console.Internal, "%w", err)
 		}
 		if len(worse) > 0 {
 			return exit(codeWorse, "worse by more than %.0f %%: %s", 100*o.tolerance, strings.Join(worse, "; "))
@@ -241,7 +241,7 @@ func (o *options) run(cmd *cobra.Command) (err error) {
 			texts = append(texts, name+": "+text)
 		}
 		slices.Sort(texts)
-		return exit(command.Unavailable, "%s", strings.Join(texts, "; "))
+		return exit(console.Unavailable, "%s", strings.Join(texts, "; "))
 	}
 	return nil
 }

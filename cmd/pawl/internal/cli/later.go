@@ -13,14 +13,14 @@ import (
 type later struct {
 	g    *globals
 	url  string
-	turn chan struct{} // has a token while somebody connects or looks whether it is done
+	busy chan struct{} // has a token while somebody connects or looks whether it is done
 	d    driver.Driver
 }
 
 func (l *later) get(ctx context.Context) (driver.Driver, driver.Inspector, error) {
 	select {
-	case l.turn <- struct{}{}:
-		defer func() { <-l.turn }()
+	case l.busy <- struct{}{}:
+		defer func() { <-l.busy }()
 	case <-ctx.Done():
 		return nil, nil, context.Cause(ctx)
 	}
@@ -63,8 +63,8 @@ func (l *later) Release(ctx context.Context, h driver.Hold, e driver.End) error 
 }
 
 func (l *later) Close() error {
-	l.turn <- struct{}{}
-	defer func() { <-l.turn }()
+	l.busy <- struct{}{}
+	defer func() { <-l.busy }()
 	if l.d == nil {
 		return nil
 	}

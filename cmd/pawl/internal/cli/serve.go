@@ -166,7 +166,7 @@ func (g *globals) stores(args []string) ([]admin.Store, error) {
 		}
 		seen[name] = true
 		out = append(out, admin.Store{Name: name, URL: shown,
-			Client: pawl.New(&later{g: g, url: url, turn: make(chan struct{}, 1)})})
+			Client: pawl.New(&later{g: g, url: url, busy: make(chan struct{}, 1)})})
 	}
 	return out, nil
 }

@@ -20,7 +20,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/pawl-lock/pawl/cmd/pawl/internal/backend"
-	"github.com/pawl-lock/pawl/cmd/pawl/internal/command"
+	"github.com/pawl-lock/pawl/cmd/pawl/internal/console"
 	"github.com/pawl-lock/pawl/cmd/pawl/internal/worker"
 )
 
@@ -30,7 +30,7 @@ const codeFailed = 2
 // serverFlag makes this program a server of the shop. It is not for people.
 const serverFlag = "as-server"
 
-// Command is `pawl seckill`. Its errors are *command.ExitError.
+// Command is `pawl seckill`. Its errors are *console.ExitError.
 func Command() *cobra.Command {
 	var o options
 	var asServer bool
@@ -59,13 +59,13 @@ refuses us; 130 or 143 after Ctrl-C or TERM; 70 for anything else.`,
 		SilenceErrors: true,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if asServer {
-				return asExit(command.Internal, serve(cmd.InOrStdin(), cmd.OutOrStdout()))
+				return asExit(console.Internal, serve(cmd.InOrStdin(), cmd.OutOrStdout()))
 			}
-			o.Globals = command.GlobalsOf(cmd)
+			o.Globals = console.GlobalsOf(cmd)
 			return o.run(cmd)
 		},
 	}
-	cmd.SetFlagErrorFunc(func(_ *cobra.Command, err error) error { return asExit(command.Usage, err) })
+	cmd.SetFlagErrorFunc(func(_ *cobra.Command, err error) error { return asExit(console.Usage, err) })
 	f := cmd.Flags()
 	f.SortFlags = false
 	f.IntVar(&o.buyers, "buyers", 100_000, "how many people want one")
@@ -88,7 +88,7 @@ refuses us; 130 or 143 after Ctrl-C or TERM; 70 for anything else.`,
 
 func noArgs(_ *cobra.Command, args []string) error {
 	if len(args) > 0 {
-		return asExit(command.Usage, fmt.Errorf("unexpected argument %q: seckill takes flags only", args[0]))
+		return asExit(console.Usage, fmt.Errorf("unexpected argument %q: seckill takes flags only", args[0]))
 	}
 	return nil
 }
@@ -105,16 +105,16 @@ func asExit(code int, err error) error {
 	if err == nil {
 		return nil
 	}
-	return command.Exit("seckill", code, err)
+	return console.Exit("seckill", code, err)
 }
 
 func (o *options) run(cmd *cobra.Command) error {
 	if err := o.check(); err != nil {
-		return asExit(command.Usage, err)
+		return asExit(console.Usage, err)
 	}
 	chosen, left, err := o.chosen()
 	if err != nil {
-		return asExit(command.Usage, err)
+		return asExit(console.Usage, err)
 	}
 	leaveOut := func(s strategy, why string) {
 		if !o.Quiet {
@@ -127,18 +127,18 @@ func (o *options) run(cmd *cobra.Command) error {
 	var html *os.File
 	if o.html != "" {
 		if html, err = reserve(o.html); err != nil {
-			return asExit(command.Usage, err)
+			return asExit(console.Usage, err)
 		}
 		defer os.Remove(html.Name()) // after success it has its other name
 		defer html.Close()
 	}
 
-	ctx, stop := command.Interruptible(cmd.Context())
+	ctx, stop := console.Interruptible(cmd.Context())
 	defer stop()
 
 	dir, err := os.MkdirTemp("", "pawl-seckill-")
 	if err != nil {
-		return asExit(command.Internal, fmt.Errorf("make a temporary directory: %w", err))
+		return asExit(console.Internal, fmt.Errorf("make a temporary directory: %w", err))
 	}
 	defer os.RemoveAll(dir)
 	r := &run{options: *o, id: newID(), dir: dir, own: o.backend == "", clicks: clicks(o)}
@@ -146,7 +146,7 @@ func (o *options) run(cmd *cobra.Command) error {
 		r.backend = (&url.URL{Scheme: "file", Path: filepath.Join(dir, "locks")}).String()
 	}
 	if r.command, err = worker.Command(cmd.CommandPath(), serverFlag); err != nil {
-		return asExit(command.Internal, err)
+		return asExit(console.Internal, err)
 	}
 	if scheme, err := backend.Scheme(r.backend); err == nil && onServer(scheme) {
 		leave, err := r.openServer(ctx, cmd.ErrOrStderr())
@@ -163,7 +163,7 @@ func (o *options) run(cmd *cobra.Command) error {
 		if i := slices.IndexFunc(chosen, func(s strategy) bool { return s.token }); i >= 0 && !tokens {
 			const why = "this store gives no tokens"
 			if len(o.strategies) > 0 {
-				return asExit(command.Usage, fmt.Errorf("--backend: %s: leave %s out", why, chosen[i].name))
+				return asExit(console.Usage, fmt.Errorf("--backend: %s: leave %s out", why, chosen[i].name))
 			}
 			leaveOut(chosen[i], why)
 			chosen = slices.Delete(slices.Clone(chosen), i, i+1)
@@ -171,10 +171,10 @@ func (o *options) run(cmd *cobra.Command) error {
 	}
 	rep, err := r.all(ctx, chosen, cmd.ErrOrStderr())
 	if err != nil {
-		return o.ended(ctx, command.Internal, err)
+		return o.ended(ctx, console.Internal, err)
 	}
 	if err := o.print(rep, cmd.OutOrStdout(), html, r.where()); err != nil {
-		return asExit(command.Internal, err)
+		return asExit(console.Internal, err)
 	}
 	if f := rep.failures(); f != "" {
 		return asExit(codeFailed, errors.New(f))
@@ -184,14 +184,14 @@ func (o *options) run(cmd *cobra.Command) error {
 
 // ended is the error of a run that did not come to its end.
 func (o *options) ended(ctx context.Context, code int, err error) error {
-	if c, why := command.Interrupted(ctx); c != 0 {
+	if c, why := console.Interrupted(ctx); c != 0 {
 		code, err = c, why
 	}
 	return asExit(code, err)
 }
 
 func (r *run) all(ctx context.Context, chosen []strategy, stderr io.Writer) (*report, error) {
-	line := command.NewProgress(stderr, r.Quiet)
+	line := console.NewProgress(stderr, r.Quiet)
 	defer line.Clear()
 	rep := &report{Buyers: r.buyers, Stock: r.stock, Servers: r.servers}
 	for _, st := range chosen {

@@ -8,7 +8,7 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/pawl-lock/pawl/cmd/pawl/internal/command"
+	"github.com/pawl-lock/pawl/cmd/pawl/internal/console"
 	"github.com/pawl-lock/pawl/internal/testkit"
 	"github.com/pawl-lock/pawl/sqllock/sqltest"
 )
@@ -88,7 +88,7 @@ func TestSaleOnAServer(t *testing.T) {
 			t.Run("no server", func(t *testing.T) {
 				s.Kill()
 				o := program(t, "--backend", s.URL, "--strategy", "row-update,lock")
-				if o.code != command.Unavailable || strings.Contains(o.stderr, "sesame") {
+				if o.code != console.Unavailable || strings.Contains(o.stderr, "sesame") {
 					t.Errorf("exit code %d, stderr %q", o.code, o.stderr)
 				}
 			})
@@ -110,13 +110,13 @@ func noRight(t *testing.T, name string, s *sqltest.Server) {
 	url := strings.Replace(s.URL, "pawl:sesame-open", "guest:sesame-guest", 1)
 	for _, strategy := range []string{"row-update", "lock"} {
 		o := program(t, "--backend", url, "--strategy", strategy)
-		if o.code != command.Permission || !strings.Contains(o.stderr, "may not create tables") ||
+		if o.code != console.Permission || !strings.Contains(o.stderr, "may not create tables") ||
 			strings.Contains(o.stderr, "sesame") || o.stdout != "" {
 			t.Errorf("%s: exit code %d, stderr %q", strategy, o.code, o.stderr)
 		}
 	}
 	o := program(t, "--backend", strings.Replace(s.URL, "sesame-open", "sesame-wrong", 1), "--strategy", "row-update")
-	if o.code != command.Permission || strings.Contains(o.stderr, "sesame") {
+	if o.code != console.Permission || strings.Contains(o.stderr, "sesame") {
 		t.Errorf("a wrong password: exit code %d, stderr %q", o.code, o.stderr)
 	}
 }

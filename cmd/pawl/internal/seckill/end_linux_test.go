@@ -11,7 +11,7 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/pawl-lock/pawl/cmd/pawl/internal/command"
+	"github.com/pawl-lock/pawl/cmd/pawl/internal/console"
 	"github.com/pawl-lock/pawl/internal/testkit"
 )
 
@@ -122,8 +122,8 @@ func TestServerDies(t *testing.T) {
 		break
 	}
 	cmd.Wait()
-	if code := cmd.ProcessState.ExitCode(); code != command.Internal || !strings.Contains(stderr.String(), "server ") {
-		t.Errorf("exit code %d, %q, want %d and the server's number", code, stderr.String(), command.Internal)
+	if code := cmd.ProcessState.ExitCode(); code != console.Internal || !strings.Contains(stderr.String(), "server ") {
+		t.Errorf("exit code %d, %q, want %d and the server's number", code, stderr.String(), console.Internal)
 	}
 	mustBeEmpty(t, tmp)
 }

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/pawl-lock/pawl/cmd/pawl/internal/command"
+	"github.com/pawl-lock/pawl/cmd/pawl/internal/console"
 )
 
 func TestBadFlags(t *testing.T) {
@@ -49,9 +49,9 @@ func TestBadFlags(t *testing.T) {
 	} {
 		t.Run(c.args, func(t *testing.T) {
 			o := program(t, strings.Fields(c.args)...)
-			if o.code != command.Usage || !strings.HasPrefix(o.stderr, "pawl: seckill: ") ||
+			if o.code != console.Usage || !strings.HasPrefix(o.stderr, "pawl: seckill: ") ||
 				!strings.Contains(o.stderr, c.want) {
-				t.Errorf("exit code %d, stderr %q, want %d and %q", o.code, o.stderr, command.Usage, c.want)
+				t.Errorf("exit code %d, stderr %q, want %d and %q", o.code, o.stderr, console.Usage, c.want)
 			}
 			if strings.Count(o.stderr, "\n") != 1 || strings.Contains(o.stderr, "geheim") || o.stdout != "" {
 				t.Errorf("want one line without secrets, and nothing on stdout: %q, %q", o.stderr, o.stdout)
@@ -66,11 +66,11 @@ func TestBadFlags(t *testing.T) {
 func TestUnusableStore(t *testing.T) {
 	t.Parallel()
 	o := program(t, "--backend", "file://"+filepath.Join(t.TempDir(), "missing", "locks"), "--strategy", "lock")
-	if o.code != command.Unavailable || !strings.Contains(o.stderr, "lock store: ") {
+	if o.code != console.Unavailable || !strings.Contains(o.stderr, "lock store: ") {
 		t.Errorf("a missing folder: exit code %d, %q", o.code, o.stderr)
 	}
 	o = program(t, "--backend", "redis://user:geheim@127.0.0.1:1", "--strategy", "setnx-del")
-	if o.code != command.Unavailable || !strings.Contains(o.stderr, "lock store: ") ||
+	if o.code != console.Unavailable || !strings.Contains(o.stderr, "lock store: ") ||
 		strings.Contains(o.stderr, "geheim") {
 		t.Errorf("nobody listens: exit code %d, %q", o.code, o.stderr)
 	}

@@ -8,7 +8,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/pawl-lock/pawl/cmd/pawl/internal/command"
+	"github.com/pawl-lock/pawl/cmd/pawl/internal/console"
 )
 
 // The test binary is also the program under test: called as "seckill …" it runs the command, in its servers too.
@@ -21,7 +21,7 @@ func TestMain(m *testing.M) {
 			os.Exit(0)
 		}
 		fmt.Fprintln(os.Stderr, "pawl:", err)
-		if e, ok := errors.AsType[*command.ExitError](err); ok {
+		if e, ok := errors.AsType[*console.ExitError](err); ok {
 			os.Exit(e.Code)
 		}
 		os.Exit(1)

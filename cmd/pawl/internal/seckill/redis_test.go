@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/pawl-lock/pawl/cmd/pawl/internal/command"
+	"github.com/pawl-lock/pawl/cmd/pawl/internal/console"
 	"github.com/pawl-lock/pawl/etcdlock/etcdtest"
 	"github.com/pawl-lock/pawl/redislock/redistest"
 	"github.com/pawl-lock/pawl/zklock/zktest"
@@ -28,7 +28,7 @@ func TestSaleOverRedis(t *testing.T) {
 		}
 	}
 	o = program(t, "--backend", fmt.Sprintf("redis://default:geheim2@127.0.0.1:%d", s.Port()))
-	if o.code != command.Permission && o.code != command.Unavailable || o.stderr == "" ||
+	if o.code != console.Permission && o.code != console.Unavailable || o.stderr == "" ||
 		strings.Contains(o.stderr, "geheim") || o.stdout != "" {
 		t.Errorf("a wrong password: exit code %d, stderr %q, stdout %q", o.code, o.stderr, o.stdout)
 	}
@@ -39,7 +39,7 @@ func TestSaleWithoutTokens(t *testing.T) {
 	t.Parallel()
 	url := redistest.Start(t).URL + "?layout=plain"
 	o := program(t, "--backend", url, "--strategy", "lock,lock+token")
-	if o.code != command.Usage || !strings.Contains(o.stderr, "this store gives no tokens: leave lock+token out") {
+	if o.code != console.Usage || !strings.Contains(o.stderr, "this store gives no tokens: leave lock+token out") {
 		t.Errorf("exit code %d, stderr %q", o.code, o.stderr)
 	}
 	o = program(t, "--backend", url, "--buyers", "300", "--stock", "10", "--json")
@@ -72,7 +72,7 @@ func TestSaleOnOtherStores(t *testing.T) {
 				}
 			}
 			o = program(t, "--backend", url, "--strategy", "setnx-del")
-			if o.code != command.Usage || !strings.Contains(o.stderr, "setnx-del cannot be shown on "+name) {
+			if o.code != console.Usage || !strings.Contains(o.stderr, "setnx-del cannot be shown on "+name) {
 				t.Errorf("exit code %d, stderr %q", o.code, o.stderr)
 			}
 		})

@@ -12,7 +12,7 @@ import (
 
 	"github.com/pawl-lock/pawl"
 	"github.com/pawl-lock/pawl/cmd/pawl/internal/backend"
-	"github.com/pawl-lock/pawl/cmd/pawl/internal/command"
+	"github.com/pawl-lock/pawl/cmd/pawl/internal/console"
 	"github.com/pawl-lock/pawl/driver"
 	"github.com/pawl-lock/pawl/fence"
 	"github.com/pawl-lock/pawl/sqllock"
@@ -127,9 +127,9 @@ func (r *run) lock(strategy string) string { return "pawl-seckill:" + r.id + ":"
 func storeCode(err error) int {
 	switch {
 	case errors.Is(err, pawl.ErrInvalid), errors.Is(err, pawl.ErrMismatch), errors.Is(err, errors.ErrUnsupported):
-		return command.Usage
+		return console.Usage
 	case errors.Is(err, fs.ErrPermission):
-		return command.Permission
+		return console.Permission
 	}
-	return command.Unavailable
+	return console.Unavailable
 }

@@ -1,6 +1,6 @@
-// Package command has what the long-running commands of pawl share: exit codes, Ctrl-C, the program's own flags, and a
+// Package console has what the long-running commands of pawl share: exit codes, Ctrl-C, the program's own flags, and a
 // line of progress.
-package command
+package console
 
 import (
 	"context"
