@@ -14,6 +14,7 @@ import (
 
 	"github.com/pawl-lock/pawl"
 	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/testkit"
 	"github.com/pawl-lock/pawl/zklock"
 	"github.com/pawl-lock/pawl/zklock/zktest"
 )
@@ -51,7 +52,7 @@ func TestUnrenewedHoldRunsOut(t *testing.T) {
 				}
 			}
 			h, g := take(t, d, r)
-			within(t, patience, "the hold runs out", func() bool { return lost.Load() != 0 })
+			testkit.Eventually(t, "the hold runs out", func() bool { return lost.Load() != 0 })
 			if early := g.Sent.Add(g.TTL).Sub(driver.Instant(lost.Load())); early > 0 {
 				t.Errorf("it ran out %v before its TTL", early)
 			}
@@ -151,7 +152,7 @@ func TestCloseFreesNothing(t *testing.T) {
 			t.Error(err)
 		}
 	}
-	within(t, patience, "what the closed driver had is free", func() bool {
+	testkit.Eventually(t, "what the closed driver had is free", func() bool {
 		return len(kids(t, conn, "/locks/"+held.Name))+len(kids(t, conn, "/locks/"+kept.Name)) == 0
 	})
 	if took := time.Since(begin); took > 25*time.Second { // the session would last for 30 s
@@ -512,7 +513,7 @@ func TestNamesLeaveNothing(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	within(t, 30*time.Second, "all directories are gone", func() bool { return len(kids(t, conn, "/locks")) == 0 })
+	testkit.Eventually(t, "all directories are gone", func() bool { return len(kids(t, conn, "/locks")) == 0 })
 }
 
 // TestNestedNames do not disturb each other, nor a Curator client that counts every child.

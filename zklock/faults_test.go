@@ -69,7 +69,7 @@ func TestLostReplies(t *testing.T) {
 				case errors.Is(err, driver.ErrHeld):
 					t.Errorf("nobody holds the name, but Try says: %v", err)
 				default:
-					within(t, patience, "Leave succeeds", func() bool { return place.Leave(t.Context()) == nil })
+					testkit.Eventually(t, "Leave succeeds", func() bool { return place.Leave(t.Context()) == nil })
 				}
 				if n := nodes(); n != 0 {
 					t.Errorf("%d nodes are left", n)
@@ -153,7 +153,7 @@ func TestReleaseIsCarriedOut(t *testing.T) {
 		t.Error("Release without a connection succeeds")
 	}
 	p.Refuse(false)
-	within(t, 15*time.Second, "the node is gone", func() bool { return len(kids(t, conn, "/locks/"+h.Name)) == 0 })
+	testkit.Eventually(t, "the node is gone", func() bool { return len(kids(t, conn, "/locks/"+h.Name)) == 0 })
 }
 
 // TestLeaveFindsALostCreate: the reply to the create was lost, and the caller gave up before the connection was back.
@@ -182,7 +182,7 @@ func TestLeaveFindsALostCreate(t *testing.T) {
 				t.Errorf("%s: the reply to a create was lost, but Try says: %v", kind, err)
 			}
 			p.Refuse(false)
-			within(t, patience, "Leave succeeds", func() bool { return place.Leave(t.Context()) == nil })
+			testkit.Eventually(t, "Leave succeeds", func() bool { return place.Leave(t.Context()) == nil })
 			dir := "/locks/" + r.Name
 			if left := countLocks(kids(t, conn, dir)) + len(kids(t, conn, dir+"/locks")) + len(
 				kids(t, conn, dir+"/leases")); left != 0 {
@@ -218,7 +218,7 @@ func TestLeaveDuringAnOutage(t *testing.T) {
 		if err := a.Release(t.Context(), h, driver.End{}); err != nil {
 			t.Fatal(err)
 		}
-		within(t, 15*time.Second, "the waiter's node is gone", func() bool {
+		testkit.Eventually(t, "the waiter's node is gone", func() bool {
 			return countLocks(kids(t, conn, "/locks/"+r.Name))+len(kids(t, conn, "/locks/"+r.Name+"/locks")) == 0
 		})
 	}
@@ -365,12 +365,12 @@ func TestWaiterWhoseSessionEnded(t *testing.T) {
 		}
 		got <- err
 	}()
-	within(t, patience, "the waiter is in line", func() bool { return len(kids(t, conn, "/locks/"+name)) == 2 })
+	testkit.Eventually(t, "the waiter is in line", func() bool { return len(kids(t, conn, "/locks/"+name)) == 2 })
 	if err := p.EndSession(); err != nil {
 		t.Fatal(err)
 	}
 	p.Cut()
-	within(t, patience, "the waiter is in line again", func() bool { return len(kids(t, conn, "/locks/"+name)) == 2 })
+	testkit.Eventually(t, "the waiter is in line again", func() bool { return len(kids(t, conn, "/locks/"+name)) == 2 })
 	lease.Unlock()
 	if err := <-got; err != nil {
 		t.Errorf("the waiter got: %v", err)
@@ -419,7 +419,7 @@ func TestRequestInTheNextSession(t *testing.T) {
 			if err := rival.Release(t.Context(), held, driver.End{Last: g.Token}); err != nil {
 				t.Fatal(err)
 			}
-			within(t, patience, "the place gets in", func() bool {
+			testkit.Eventually(t, "the place gets in", func() bool {
 				_, err = place.Try(t.Context(), 1)
 				return err == nil
 			})
@@ -517,7 +517,7 @@ func TestBouncingConnections(t *testing.T) {
 		return n
 	}
 	// Undone in the background, or with a session that a client could not close for a cut connection.
-	within(t, 10*time.Second+patience, "no child is left", func() bool { return left() == 0 })
+	testkit.Eventually(t, "no child is left", func() bool { return left() == 0 })
 	for k := range cycles {
 		if cycles[k].Load() < 20 {
 			t.Errorf("%s: only %d cycles", names[k], cycles[k].Load())
@@ -556,7 +556,7 @@ func TestCancelledWaits(t *testing.T) {
 			})
 		}
 		wg.Wait()
-		within(t, patience, "no child is left", func() bool {
+		testkit.Eventually(t, "no child is left", func() bool {
 			return countLocks(kids(t, conn, "/locks/"+l.name))+len(kids(t, conn, "/locks/"+l.name+"/locks"))+len(
 				kids(t, conn, "/locks/"+l.name+"/leases")) == 0
 		})
@@ -671,7 +671,7 @@ func TestNodesDeletedByHand(t *testing.T) {
 	if deleted < 10 {
 		t.Errorf("only %d nodes were deleted: nothing was tested", deleted)
 	}
-	within(t, patience, "no child is left", func() bool { return len(kids(t, conn, "/locks/"+name)) == 0 })
+	testkit.Eventually(t, "no child is left", func() bool { return len(kids(t, conn, "/locks/"+name)) == 0 })
 }
 
 // Callers who give up faster than the server answers do not pile up requests without end.

@@ -62,16 +62,6 @@ func try(t testing.TB, d *zklock.Driver, r driver.Request) (driver.Grant, error)
 	return p.Try(t.Context(), 1)
 }
 
-// within waits until ok says yes.
-func within(t testing.TB, limit time.Duration, what string, ok func() bool) {
-	t.Helper()
-	for end := time.Now().Add(limit); !ok(); time.Sleep(5 * time.Millisecond) {
-		if time.Now().After(end) {
-			t.Fatalf("%s: not within %v", what, limit)
-		}
-	}
-}
-
 // kids are the children of a lock's directory.
 func kids(t testing.TB, conn *zk.Conn, path string) []string {
 	t.Helper()

@@ -57,7 +57,7 @@ func TestCloseEndsAllGoroutines(t *testing.T) {
 			t.Fatal(err)
 		}
 		other.Close()
-		within(t, patience, "all goroutines have ended", func() bool { return left() == 0 })
+		testkit.Eventually(t, "all goroutines have ended", func() bool { return left() == 0 })
 	}
 }
 

@@ -238,7 +238,7 @@ func TestAuthSurvivesReconnect(t *testing.T) {
 		t.Fatal(err)
 	}
 	p.Cut()
-	within(t, patience, "a lock after the cut", func() bool {
+	testkit.Eventually(t, "a lock after the cut", func() bool {
 		_, err := try(t, d, request(driver.Exclusive, "b", time.Minute))
 		return err == nil
 	})

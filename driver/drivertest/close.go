@@ -86,7 +86,7 @@ var closeRules = []Rule{
 			if c.h.powers()&notifies != 0 {
 				b.mustHear(driver.Changed)
 			}
-			b.mustGetWithin(c.soon() + c.turn())
+			b.mustGetWithin(c.soon() + c.grace())
 		},
 	},
 	{
@@ -105,7 +105,7 @@ var closeRules = []Rule{
 			}()
 			c.pause()
 			d.Close()
-			t := time.NewTimer(c.soon() + c.turn())
+			t := time.NewTimer(c.soon() + c.grace())
 			defer t.Stop()
 			select {
 			case err := <-ended:
@@ -113,7 +113,7 @@ var closeRules = []Rule{
 					c.failf("Try was granted by a store that does not answer")
 				}
 			case <-t.C:
-				c.failf("Try is still under way %v after Close", c.soon()+c.turn())
+				c.failf("Try is still under way %v after Close", c.soon()+c.grace())
 			}
 			a.left = true
 		},

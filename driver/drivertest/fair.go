@@ -27,7 +27,7 @@ var fairRules = []Rule{
 						c.failf("number %d of the line got in before number %d", j, i)
 					}
 				}
-				holder = w.mustGetWithin(c.soon() + c.turn())
+				holder = w.mustGetWithin(c.soon() + c.grace())
 			}
 		},
 	},
@@ -46,7 +46,7 @@ var fairRules = []Rule{
 			c.ask(d2).mustNotGet()
 			late := c.ask(d1, waits)
 			late.mustNotGet()
-			b.mustGetWithin(c.soon() + c.turn())
+			b.mustGetWithin(c.soon() + c.grace())
 		},
 	},
 	{
@@ -68,8 +68,8 @@ var fairRules = []Rule{
 			if line[3].try(1) == nil {
 				c.failf("number 3 of the line got in before number 1")
 			}
-			line[1].mustGetWithin(c.soon() + c.turn()).release()
-			line[3].mustGetWithin(c.soon() + c.turn())
+			line[1].mustGetWithin(c.soon() + c.grace()).release()
+			line[3].mustGetWithin(c.soon() + c.grace())
 		},
 	},
 	{
@@ -86,7 +86,7 @@ var fairRules = []Rule{
 			b := c.ask(d, waits)
 			b.mustNotGet()
 			a.release()
-			b.mustGetWithin(c.short() + c.soon() + c.turn())
+			b.mustGetWithin(c.short() + c.soon() + c.grace())
 		},
 	},
 	{
@@ -117,7 +117,7 @@ var fairRules = []Rule{
 				if err == nil {
 					c.failf("a later place got in before one that kept trying")
 				}
-				b.mustGetWithin(c.soon() + c.turn())
+				b.mustGetWithin(c.soon() + c.grace())
 				return true
 			})
 		},

@@ -195,7 +195,7 @@ var inspectRules = []Rule{
 				left.leave()
 				a.mustHold()
 				a.release()
-				b.mustGetWithin(c.soon() + c.turn()).release()
+				b.mustGetWithin(c.soon() + c.grace()).release()
 			}
 			c.mustBeFree(d1.(driver.Inspector), c.name)
 		},

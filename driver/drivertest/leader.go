@@ -44,7 +44,7 @@ var leaderRules = []Rule{
 			later.mustNotGet()
 			a.release()
 			later.mustNotGet()
-			b.mustGetWithin(c.soon() + c.turn())
+			b.mustGetWithin(c.soon() + c.grace())
 			c.mustRise(a.grant.Token, b)
 			if held := later.mustNotGet(); held.By.ID != "" &&
 				(held.By.ID != b.r.ID || held.By.Value != nil && !bytes.Equal(held.By.Value, b.r.Value)) {

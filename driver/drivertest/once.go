@@ -89,7 +89,7 @@ var onceRules = []Rule{
 			b2.mustNotGet()
 			a.releaseWith(driver.End{Keep: c.long(), Value: []byte("result")})
 			for _, b := range []*asker{b1, b2} {
-				if c.h.powers()&notifies != 0 && !b.hear(driver.Changed, c.soon()+c.turn()) {
+				if c.h.powers()&notifies != 0 && !b.hear(driver.Changed, c.soon()+c.grace()) {
 					c.failf("a waiter was not told of the result")
 				}
 				if done := b.mustBeDone(); string(done.Value) != "result" {

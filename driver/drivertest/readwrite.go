@@ -52,7 +52,7 @@ var readWriteRules = []Rule{
 			w := c.ask(d1, as(driver.Write), waits)
 			w.mustNotGet()
 			r2.release()
-			w.mustGetWithin(c.soon() + c.turn())
+			w.mustGetWithin(c.soon() + c.grace())
 		},
 	},
 	{
@@ -74,13 +74,13 @@ var readWriteRules = []Rule{
 			w.release()
 			if c.h.powers()&notifies != 0 {
 				for _, r := range readers {
-					if !r.hear(driver.Changed, c.soon()+c.turn()) {
+					if !r.hear(driver.Changed, c.soon()+c.grace()) {
 						c.failf("a waiting reader was not told of the writer's end")
 					}
 				}
 			}
 			for _, r := range readers {
-				r.mustGetWithin(c.soon() + c.turn())
+				r.mustGetWithin(c.soon() + c.grace())
 			}
 		},
 	},
@@ -98,10 +98,10 @@ var readWriteRules = []Rule{
 			late := c.ask(d1, as(driver.Read), waits)
 			late.mustNotGet()
 			r.release()
-			w.mustGetWithin(c.soon() + c.turn())
+			w.mustGetWithin(c.soon() + c.grace())
 			late.mustNotGet()
 			w.release()
-			late.mustGetWithin(c.soon() + c.turn())
+			late.mustGetWithin(c.soon() + c.grace())
 		},
 	},
 	{
@@ -150,7 +150,7 @@ var readWriteRules = []Rule{
 			long.mustHold()
 			c.ask(d2, as(driver.Write)).mustNotGet()
 			long.release()
-			c.ask(d2, as(driver.Write), waits).mustGetWithin(c.soon() + c.turn())
+			c.ask(d2, as(driver.Write), waits).mustGetWithin(c.soon() + c.grace())
 		},
 	},
 	{
@@ -165,7 +165,7 @@ var readWriteRules = []Rule{
 			w := c.ask(c.driver(), as(driver.Write), lasting(c.short()), waits)
 			w.mustNotGet()
 			w.vanish()
-			c.ask(d, as(driver.Read), waits).mustGetWithin(c.short() + c.soon() + c.turn())
+			c.ask(d, as(driver.Read), waits).mustGetWithin(c.short() + c.soon() + c.grace())
 		},
 	},
 }

@@ -110,7 +110,7 @@ var semaphoreRules = []Rule{
 			if c.h.powers()&notifies != 0 {
 				w.mustHear(driver.Changed)
 			}
-			w.mustGetWithin(c.soon() + c.turn())
+			w.mustGetWithin(c.soon() + c.grace())
 		},
 	},
 	{

@@ -237,9 +237,9 @@ var unknownRules = []Rule{
 func (c *run) mustInTheEnd(what string, f func() error) {
 	c.tb.Helper()
 	err := f()
-	for end := time.Now().Add(c.soon() + c.turn()); err != nil; err = f() {
+	for end := time.Now().Add(c.soon() + c.grace()); err != nil; err = f() {
 		if time.Now().After(end) {
-			c.failf("%s still fails after %v: %s", what, c.soon()+c.turn(), say(err))
+			c.failf("%s still fails after %v: %s", what, c.soon()+c.grace(), say(err))
 		}
 		time.Sleep(20 * time.Millisecond)
 	}

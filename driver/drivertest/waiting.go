@@ -144,7 +144,7 @@ var waitingRules = []Rule{
 				if !told {
 					c.failf("a place that waited for longer than its TTL was not told of the release")
 				}
-				b.mustGetWithin(c.soon() + c.turn())
+				b.mustGetWithin(c.soon() + c.grace())
 				err := c.ask(d1).try(1)
 				if !b.alive() {
 					return false
@@ -220,7 +220,7 @@ var waitingRules = []Rule{
 			}
 			b.leave()
 			next.mustBeCalled()
-			next.mustGetWithin(c.soon() + c.turn())
+			next.mustGetWithin(c.soon() + c.grace())
 		},
 	},
 	{
@@ -350,18 +350,18 @@ var waitingRules = []Rule{
 	},
 }
 
-// turn returns how long a next in line may have to wait for one who does not come.
-func (c *run) turn() time.Duration { return time.Second }
+// grace returns how long a next in line may have to wait for one who does not come.
+func (c *run) grace() time.Duration { return time.Second }
 
 // called reports whether the place was told, or is to look again by itself.
 func (a *asker) called() bool {
-	return a.again > 0 && a.again <= a.c.soon()+a.c.turn() || a.hear(driver.Changed, a.c.soon()+a.c.turn())
+	return a.again > 0 && a.again <= a.c.soon()+a.c.grace() || a.hear(driver.Changed, a.c.soon()+a.c.grace())
 }
 
 func (a *asker) mustBeCalled() {
 	a.c.tb.Helper()
 	if !a.called() {
-		a.c.failf("%s was not told Changed within %v", a.what(), a.c.soon()+a.c.turn())
+		a.c.failf("%s was not told Changed within %v", a.what(), a.c.soon()+a.c.grace())
 	}
 }
 

@@ -11,14 +11,12 @@ import (
 	"encoding/pem"
 	"errors"
 	"fmt"
-	"io"
 	"math/big"
 	"net"
 	"net/http"
 	"os"
 	"path/filepath"
 	"strings"
-	"sync"
 	"testing"
 	"time"
 
@@ -30,6 +28,7 @@ import (
 	"github.com/pawl-lock/pawl/etcdlock"
 	"github.com/pawl-lock/pawl/etcdlock/etcdtest"
 	"github.com/pawl-lock/pawl/etcdlock/etcdtest/suite"
+	"github.com/pawl-lock/pawl/internal/testkit"
 )
 
 const patience = 20 * time.Second
@@ -378,68 +377,20 @@ func certificate(t *testing.T, dir string) (cert, key string) {
 	return write("cert.pem", "CERTIFICATE", der), write("key.pem", "EC PRIVATE KEY", keyDER)
 }
 
-// switchboard leads connections to one of several addresses.
-type switchboard struct {
-	addr  string
-	mu    sync.Mutex
-	to    string
-	conns []net.Conn
-}
-
-func newSwitchboard(t *testing.T, to string) *switchboard {
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	s := &switchboard{addr: l.Addr().String(), to: to}
-	t.Cleanup(func() { l.Close(); s.lead("") })
-	go func() {
-		for {
-			in, err := l.Accept()
-			if err != nil {
-				return
-			}
-			s.mu.Lock()
-			out, err := net.Dial("tcp", s.to)
-			if err != nil {
-				s.mu.Unlock()
-				in.Close()
-				continue
-			}
-			s.conns = append(s.conns, in, out)
-			s.mu.Unlock()
-			go func() { io.Copy(out, in); out.Close() }()
-			go func() { io.Copy(in, out); in.Close() }()
-		}
-	}()
-	return s
-}
-
-// lead ends all connections; new ones go to another address.
-func (s *switchboard) lead(to string) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.to = to
-	for _, c := range s.conns {
-		c.Close()
-	}
-	s.conns = nil
-}
-
 // A cluster that was made anew behind the same address is no place where a lock could be found lost or free: its
 // answers are refused, the waiter does not get in, and the holder is told when its trust is over.
 func TestAnotherCluster(t *testing.T) {
 	t.Parallel()
 	a, b := etcdtest.Start(t, etcdtest.Options{}), etcdtest.Start(t, etcdtest.Options{})
-	s := newSwitchboard(t, a.Members[0].Addr)
-	d := suite.Open(t, "etcd://"+s.addr, nil)
+	s := testkit.StartProxy(t, a.Members[0].Addr)
+	d := suite.Open(t, "etcd://"+s.Addr, nil)
 	locks := pawl.New(d).With(pawl.Options{TTL: 5 * time.Second})
 	defer locks.Close()
 	l, err := locks.Mutex("held").Lock(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}
-	s.lead(b.Members[0].Addr)
+	s.Redirect(b.Members[0].Addr)
 	for end := time.Now().Add(patience); ; time.Sleep(50 * time.Millisecond) {
 		p, _ := place(t, d, "new")
 		ctx, cancel := context.WithTimeout(t.Context(), patience)
@@ -473,7 +424,7 @@ func TestAnotherCluster(t *testing.T) {
 		t.Fatal("the holder was not told")
 	}
 	l.Unlock()
-	s.lead(a.Members[0].Addr)
+	s.Redirect(a.Members[0].Addr)
 	for end := time.Now().Add(patience); ; time.Sleep(50 * time.Millisecond) {
 		l, err := locks.Mutex("new").TryLock(t.Context())
 		if err == nil {
