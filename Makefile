@@ -1,7 +1,7 @@
 # The commands that matter: `make quick` needs no server and takes seconds; `make test` installs what the tests need and
 # runs them all; `make check` is what CI runs.
 
-MODULES   := . admin cronlock redislock redislock/goredis sqllock sqllock/tables etcdlock zklock otel cmd/pawl examples test
+MODULES    = $(shell go list -m -f '{{.Dir}}')
 FUZZTIME  ?= 10000x
 # Four packages at a time, since most tests wait more than they work.
 TESTFLAGS ?= -p 4

@@ -4,6 +4,7 @@
 # around it) are run once more, and named. go vet is a target of its own.
 set -eu
 cd "$(dirname "$0")/.."
+export GOGC="${GOGC:-400}" # compiler, linker and tests are short of processors here, not of memory
 packages=$1
 shift
 redis-server --version
