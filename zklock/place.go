@@ -207,7 +207,7 @@ func (p *place) queue(ctx context.Context) (view, *node, error) {
 func (p *place) enqueue(ctx context.Context) (view, error) {
 	for {
 		p.session = p.d.holds.now()
-		listed := p.create()
+		c, err := p.create().wait(ctx) // the later reply first, so that this goroutine is woken once
 		if _, err := p.asked.wait(ctx); errors.Is(err, zk.ErrNoNode) {
 			p.asked = nil
 			if err := p.d.makeDir(ctx, p.line); err != nil {
@@ -218,7 +218,6 @@ func (p *place) enqueue(ctx context.Context) (view, error) {
 		if err := p.settle(ctx); err != nil {
 			return view{}, err
 		}
-		c, err := listed.wait(ctx)
 		if v := p.d.view(p.line, c); err == nil && v.named(p.node) != nil {
 			return v, nil
 		}

@@ -1,6 +1,7 @@
 package zklock
 
 import (
+	"bufio"
 	"context"
 	"crypto/tls"
 	"encoding/binary"
@@ -78,7 +79,7 @@ func (t *transport) dial(_, addr string, timeout time.Duration) (net.Conn, error
 	}
 	conn.SetReadDeadline(time.Now().Add(t.handshake))
 	stop := context.AfterFunc(t.life, func() { conn.Close() })
-	return &serverConn{Conn: conn, t: t, stop: stop, again: t.sessionTimeout() > 0}, nil
+	return &serverConn{Conn: conn, in: bufio.NewReader(conn), t: t, stop: stop, again: t.sessionTimeout() > 0}, nil
 }
 
 func (t *transport) connect(addr string, timeout time.Duration) (net.Conn, error) {
@@ -137,6 +138,7 @@ func (t *transport) trouble(server string) error {
 // serverConn is one connection to a server.
 type serverConn struct {
 	net.Conn
+	in    *bufio.Reader // the library reads the length and the body of each reply apart
 	t     *transport
 	stop  func() bool // of what closes it when the transport ends
 	words []byte      // what the server said first, until the session timeout is known
@@ -177,7 +179,7 @@ func (c *serverConn) Read(p []byte) (int, error) {
 		time.Sleep(rewatchPause)
 		c.again = false
 	}
-	n, err := c.Conn.Read(p)
+	n, err := c.in.Read(p)
 	if n == 0 {
 		return n, err
 	}
