@@ -18,7 +18,7 @@ RACED     := . ./driver/... ./internal/... ./memlock ./filelock ./redlock ./fenc
 quick:
 	go test . ./driver/... ./memlock ./fence/... ./record ./internal/... ./test/model
 
-test: deps tools
+test: deps bin/gotestsum
 	@GOTESTSUM=bin/gotestsum scripts/test.sh '$(TESTED)' $(TESTFLAGS)
 
 # Releases the working tree into a repository of its own, and installs each module from there as a stranger does.
@@ -26,7 +26,7 @@ test-install:
 	go test -count=1 -timeout 25m ./test/install
 
 # The race detector makes tests three times as slow. For all of them: make test TESTFLAGS=-race.
-race: deps tools
+race: deps bin/gotestsum
 	GOTESTSUM=bin/gotestsum scripts/test.sh '$(RACED)' -race
 
 check: fmt vet staticcheck tidy test race test-install torture-short bench-counts fuzz
@@ -42,8 +42,8 @@ deps:
 tools: bin/gotestsum bin/staticcheck
 
 bin/gotestsum bin/staticcheck: tools/go.mod tools/go.sum
-	GOWORK=off go -C tools build -o ../bin/ tool
-	@touch bin/gotestsum bin/staticcheck
+	GOWORK=off go -C tools build -o ../$@ $$(GOWORK=off go -C tools list tool | grep /$(@F))
+	@touch $@
 
 fmt:
 	@out=$$(gofmt -l $$(git ls-files '*.go')); test -z "$$out" || { echo "not gofmt-ed:"; echo "$$out"; exit 1; }
@@ -53,7 +53,7 @@ vet:
 	GOOS=darwin go vet . ./driver ./memlock ./filelock ./fence ./record
 	GOOS=windows go vet . ./driver ./memlock ./filelock ./fence ./record
 
-staticcheck: tools
+staticcheck: bin/staticcheck
 	@bad=0; for m in $(MODULES); do echo "staticcheck $$m"; (cd $$m && $(CURDIR)/bin/staticcheck ./...) || bad=1; done; exit $$bad
 
 # Every go.mod is tidy, so that what the repository says is what is built.
