@@ -60,8 +60,10 @@ var countGoals = []struct {
 		map[string]float64{"mysql": 15, "redlock": 3 * 5}},
 	// some a member
 	{"idle", "goroutines_per_item", "goroutines for each that waits", 0.05, map[string]float64{"redlock": 0.1}},
+	// Leases that were taken slowly fall into all five steps a second of the renewal grid, and a step takes several
+	// commands on MySQL and etcd. Renewed one by one they would take 500 at least.
 	{"held", "commands_per_s", "commands a second to renew 1,000 leases of 6 s", 20,
-		map[string]float64{"redlock": 3 * 20}},
+		map[string]float64{"redlock": 3 * 20, "mysql": 35, "etcd": 35}},
 	// up to five a member, however many leases
 	{"held", "goroutines_per_item", "goroutines for each lease", 0.01, map[string]float64{"redlock": 0.02}},
 }
