@@ -3,6 +3,7 @@ package redislock_test
 import (
 	"errors"
 	"strconv"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -76,4 +77,19 @@ func TestAttachStopsListening(t *testing.T) {
 		channels, err := reply.ToArray()
 		return err == nil && len(channels) == 0
 	})
+}
+
+// Who has attached a hold learns after a reconnection that it ended meanwhile.
+func TestAttachLooksAfterAReconnection(t *testing.T) {
+	t.Parallel()
+	s := redistest.Start(t)
+	r, raw := ask(t, open(t, s.URL, nil), driver.Exclusive, "a").get().r, connect(t, s)
+	var lost atomic.Bool
+	r.TTL, r.Notify = time.Hour, func(s driver.Signal) { lost.Store(s == driver.Lost) }
+	if _, err := open(t, s.URL, nil).Attach(t.Context(), r); err != nil {
+		t.Fatal(err)
+	}
+	do(t, raw, "DEL", "pawl:{a}")
+	do(t, raw, "CLIENT", "KILL", "TYPE", "pubsub")
+	testkit.Eventually(t, "the loss is told", lost.Load)
 }

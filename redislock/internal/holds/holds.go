@@ -143,6 +143,9 @@ func (d *Driver) Attach(ctx context.Context, r driver.Request) (driver.Grant, er
 	end := d.s.Listen(func(message string) {
 		if message == "-"+r.ID {
 			d.news.hear(message)
+		} else if h := r.Hold; message == "" { // that message may have been missed
+			h.TTL = looking
+			d.news.check([]driver.Hold{h}, false)
 		}
 	}, false, channel)
 	d.s.Await(ctx, channel) // so that no end of the hold is missed
