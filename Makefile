@@ -12,7 +12,7 @@ RACED     := . ./driver/... ./internal/... ./memlock ./filelock ./redlock ./fenc
 	./redislock ./redislock/goredis ./redislock/plaintest ./sqllock/servertest ./sqllock/tables/plaintest ./etcdlock \
 	./etcdlock/tests/faults ./zklock ./cmd/pawl ./test/model
 
-.PHONY: quick dist test test-install race check deps tools fmt vet staticcheck tidy fuzz torture torture-short bench bench-peers bench-counts bench-growth interop-shedlock
+.PHONY: quick dist test test-install race check deps fmt vet staticcheck tidy fuzz torture torture-short bench bench-peers bench-counts bench-growth interop-shedlock
 
 # What needs no server: the core and the suites over memory. For while you write.
 quick:
@@ -38,8 +38,6 @@ dist:
 # Debian packages: servers that the tests start for themselves.
 deps:
 	scripts/deps.sh
-
-tools: bin/gotestsum bin/staticcheck
 
 bin/gotestsum bin/staticcheck: tools/go.mod tools/go.sum
 	GOWORK=off go -C tools build -o ../$@ $$(GOWORK=off go -C tools list tool | grep /$(@F))
@@ -80,7 +78,7 @@ bench: deps
 bench-peers: deps
 	cd test/bench && go run . -peers ../../docs/benchmarks.md
 
-# The counts that have no noise, on every store; fails if one is above its goal.
+# The counts that have little noise, on every store; fails if one is above its goal.
 bench-counts: deps
 	cd test/bench && go run . -counts || { echo 'once more: something else may have disturbed the counts'; go run . -counts; }
 

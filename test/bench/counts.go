@@ -68,7 +68,7 @@ var countGoals = []struct {
 	{"held", "goroutines_per_item", "goroutines for each lease", 0.01, map[string]float64{"redlock": 0.02}},
 }
 
-// counts measures what has no noise, on all stores at once, and tells what is above its goal.
+// counts measures what has little noise, on all stores at once, and tells what is above its goal.
 func counts(ctx context.Context, p *bench.Plan, kinds []string, say func(string)) ([]bench.Result, error) {
 	s := &testkit.Stage{}
 	defer s.Close()

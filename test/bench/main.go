@@ -3,7 +3,7 @@
 //	go run .                                  one hot key and many held leases on Redis
 //	go run . -case all -backend etcd,zk       what there is, over those stores
 //	go run . -case uncontended-16 -far 500us  over a Redis server that is a millisecond away
-//	go run . -counts                          what has no noise, on every store; fails above a goal
+//	go run . -counts                          what has little noise, on every store; fails above a goal
 //	go run . -growth ../docs                  cost as work grows: charts, and its part of the page there
 //	go run . -peers ../docs/benchmarks.md     everything; writes its part of that page. With -quick in two minutes
 package main
@@ -46,7 +46,7 @@ func main() {
 	flag.StringVar(&o.profile, "profile", "", "write CPU, allocation, block and mutex profiles to this folder")
 	flag.StringVar(&o.json, "json", "", "write the results to this file as JSON")
 	flag.StringVar(&o.peers, "peers", "", "measure everything and write its part of this page; -: print it")
-	flag.BoolVar(&o.counts, "counts", false, "measure the counts that have no noise, and fail if one is above its goal")
+	flag.BoolVar(&o.counts, "counts", false, "measure the counts with little noise, and fail if one is above its goal")
 	flag.StringVar(&o.growth, "growth", "",
 		"measure cost as work grows, and write charts and their part of benchmarks.md to this folder")
 	flag.BoolVar(&o.quick, "quick", false, "with -peers and -growth: one short round, to see that it works")
