@@ -74,8 +74,7 @@ func TestOpenRefuses(t *testing.T) {
 	replica := redistest.Start(t, "--replicaof", "127.0.0.1 "+s.Addr[strings.LastIndex(s.Addr, ":")+1:], "--masterauth",
 		secret)
 	cluster := redistest.Start(t, "--cluster-enabled", "yes")
-	free, _ := net.Listen("tcp", "127.0.0.1:0")
-	free.Close()
+	free, _ := testkit.FreeAddr()
 	web := listener(t, func(c net.Conn) {
 		bufio.NewReader(c).ReadString('\n')
 		c.Write([]byte("HTTP/1.1 400 Bad Request\r\n\r\n"))
@@ -116,7 +115,7 @@ func TestOpenRefuses(t *testing.T) {
 		{"redis://:wrong" + secretURL + "@" + s.Addr, "wrong user name or password"},
 		{"redis://worker:" + secretURL + "@" + s.Addr, "wrong user name or password"},
 		{"redis://" + s.Addr, "wants a password"},
-		{"redis://:" + secretURL + "@" + free.Addr().String(), "connection refused"},
+		{"redis://:" + secretURL + "@" + free, "connection refused"},
 		{"redis://:" + secretURL + "@" + web, "no Redis"},
 		{"redis://:" + secretURL + "@" + mute, "deadline exceeded"},
 		{"redis://" + old, "too old"},
@@ -206,9 +205,8 @@ func TestOpenOverTLS(t *testing.T) {
 		return path
 	}
 	certFile, keyFile := save("cert.pem", "CERTIFICATE", der), save("key.pem", "EC PRIVATE KEY", bytes)
-	l, _ := net.Listen("tcp", "127.0.0.1:0")
-	_, port, _ := net.SplitHostPort(l.Addr().String())
-	l.Close()
+	addr, _ := testkit.FreeAddr()
+	_, port, _ := net.SplitHostPort(addr)
 	redistest.Start(t, "--tls-port", port, "--tls-cert-file", certFile, "--tls-key-file", keyFile, "--tls-ca-cert-file",
 		certFile, "--tls-auth-clients", "no")
 	_, err = redislock.Open(t.Context(), "rediss://127.0.0.1:"+port, nil)

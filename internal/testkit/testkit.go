@@ -3,7 +3,6 @@
 package testkit
 
 import (
-	"net"
 	"testing"
 	"time"
 )
@@ -19,28 +18,4 @@ func Eventually(t testing.TB, what string, f func() bool) {
 			t.Fatalf("not within %v: %s", Patience, what)
 		}
 	}
-}
-
-// FreeAddrs returns n different addresses "127.0.0.1:port" at which nobody listens. Somebody else may take one before
-// the caller does, so whoever starts a server there tries some more times.
-func FreeAddrs(n int) ([]string, error) {
-	var addrs []string
-	for range n {
-		l, err := net.Listen("tcp", "127.0.0.1:0")
-		if err != nil {
-			return nil, err
-		}
-		defer l.Close()
-		addrs = append(addrs, l.Addr().String())
-	}
-	return addrs, nil
-}
-
-// FreeAddr is FreeAddrs for one.
-func FreeAddr() (string, error) {
-	addrs, err := FreeAddrs(1)
-	if err != nil {
-		return "", err
-	}
-	return addrs[0], nil
 }

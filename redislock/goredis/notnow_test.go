@@ -23,12 +23,11 @@ import (
 // libraries.
 func TestNotNow(t *testing.T) {
 	t.Parallel()
-	nobody, err := net.Listen("tcp", "127.0.0.1:0")
+	nobody, err := testkit.FreeAddr()
 	if err != nil {
 		t.Fatal(err)
 	}
-	host, port, _ := net.SplitHostPort(nobody.Addr().String())
-	nobody.Close()
+	host, port, _ := net.SplitHostPort(nobody)
 	for _, c := range []struct {
 		code string
 		args []string

@@ -27,7 +27,7 @@ func NewCluster(t testing.TB, primaries int, replicated bool, nodeTimeout int) *
 	c := &Cluster{t: t}
 	var all []*Server
 	node := func() *Server {
-		s := Start(t, "--cluster-enabled", "yes", "--cluster-port", anyPort, "--cluster-node-timeout",
+		s := Start(t, "--cluster-enabled", "yes", "--cluster-node-timeout",
 			strconv.Itoa(nodeTimeout), "--repl-diskless-sync-delay", "0")
 		all = append(all, s)
 		return s

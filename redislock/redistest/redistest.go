@@ -65,9 +65,9 @@ func start(t testing.TB, conf string, args ...string) *Server {
 	for tries := 0; ; tries++ {
 		s.Addr = freeAddr(t)
 		s.URL = "redis://" + s.Addr
-		if i := slices.Index(args, anyPort); i >= 0 {
-			s.args = slices.Clone(args)
-			_, s.args[i], _ = net.SplitHostPort(freeAddr(t))
+		if slices.Contains(args, "--cluster-enabled") { // else its bus takes a port that is not reserved
+			_, bus, _ := net.SplitHostPort(freeAddr(t))
+			s.args = append(slices.Clone(args), "--cluster-port", bus)
 		}
 		err := s.launch()
 		if err == nil {
@@ -78,9 +78,6 @@ func start(t testing.TB, conf string, args ...string) *Server {
 		}
 	}
 }
-
-// anyPort, as an argument of a server, stands for a port that is free.
-const anyPort = "<any port>"
 
 func freeAddr(t testing.TB) string {
 	t.Helper()

@@ -108,12 +108,10 @@ func TestNoEtcd(t *testing.T) {
 		}
 		return err
 	}
-	l, err := net.Listen("tcp", "127.0.0.1:0")
+	addr, err := testkit.FreeAddr()
 	if err != nil {
 		t.Fatal(err)
 	}
-	addr := l.Addr().String()
-	l.Close()
 	says(t, open(addr), addr)
 
 	web, err := net.Listen("tcp", "127.0.0.1:0")
