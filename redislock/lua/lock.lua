@@ -4,7 +4,7 @@
 -- ARGV n, the id of each of n requests, and for all: ttl, wait; span, kind and value unless it is a mutex of one token.
 --      wait is "" not to wait, else for how long the place counts as alive, with "~" if it keeps its order.
 -- Replies for each the first token, or {"again", token}, {"held", pttl, again, ahead, owners, value},
--- {"done", pttl, result}, {"mismatch", family}, {"gone"}, or an error.
+-- {"done", pttl, result}, {"mismatch", family}, {"gone"}, or an error; or one token for all.
 -- server.Load defines cluster and clock, and puts the file x.lua in the place of a line "--@ x".
 local time, n, ask = redis.call('TIME'), tonumber(ARGV[1]), redis.pcall
 local ttl, wait, span, kind, value = unpack(ARGV, n + 2)
@@ -25,11 +25,11 @@ for i = 1, n do
     end
     local answer = ask('HSET', lock, ARGV[i + 1], fresh)
     if answer == 1 then answer = ask('PEXPIRE', lock, ttl) end
-    if answer ~= 1 then ask('DEL', lock) end
-    out[i], left = answer == 1 and fresh or answer, left - 1
+    if answer == 1 then left = left - 1 else ask('DEL', lock) end
+    out[i] = answer == 1 and fresh or answer
   end
 end
-if left == 0 then return out end
+if left == 0 then return fresh end
 
 local lock, due, token, line, set, queue, qdue, counter, id, me
 local beat, order = string.match(wait, '^(%d*)(~?)$')

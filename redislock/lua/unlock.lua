@@ -4,7 +4,7 @@
 -- ARGV the number of requests; for each its id, and its token or ""; for all, unless it is a plain release of a mutex:
 --      1 the last token used or "", 2 ms to keep or "", 3 "1" to leave a place, 4 ms to refuse requests of id that are
 --      still on their way or "", 5 "1" if the holder is to be told, 6 kind, 7 result
--- Replies for each 1 if the hold was there, else 0, or an error.
+-- Replies for each 1 if the hold was there, else 0, or an error; or one 1 for all.
 local n, ask = tonumber(ARGV[1]), redis.pcall
 local last, keep, leaves, late, robbed, kind, result = unpack(ARGV, 2 * n + 2)
 local each, out, left = #KEYS / n, {}, n
@@ -13,13 +13,15 @@ local each, out, left = #KEYS / n, {}, n
 -- The usual case: a hold of a mutex for which nobody waits, nor listens as Redisson's clients do.
 local usual = not last and (each == 4 or each == 7 and not cluster)
 for i = 1, n do
-  local lock, due, _, _, _, queue = unpack(KEYS, (i - 1) * each + 1, i * each)
-  if usual and ask('HGET', lock, ARGV[2 * i]) == ARGV[2 * i + 1] and ask('EXISTS', due, queue or due) == 0 and
-    (not queue or ask('PUBSUB', 'NUMSUB', 'redisson_lock__channel:' .. tag(lock))[2] == 0) then
-    out[i], left = ask('DEL', lock), left - 1
+  local k = (i - 1) * each
+  local lock, due, queue = KEYS[k + 1], KEYS[k + 2], each > 4 and KEYS[k + 6]
+  if usual and ask('HGET', lock, ARGV[2 * i]) == ARGV[2 * i + 1] and ask('EXISTS', due) == 0 and (not queue or
+    ask('EXISTS', queue) == 0 and ask('PUBSUB', 'NUMSUB', 'redisson_lock__channel:' .. tag(lock))[2] == 0) then
+    out[i] = ask('DEL', lock)
+    if out[i] == 1 then left = left - 1 end
   end
 end
-if left == 0 then return out end
+if left == 0 then return 1 end
 
 local time = redis.call('TIME')
 local lock, due, token, line, set, queue, qdue, counter, channel, id, held

@@ -68,7 +68,7 @@ func New(s *server.Server, l Layout, replicas int) *Driver {
 // finish carries out an Ending. It returns whether there was a hold.
 func (d *Driver) finish(ctx context.Context, e Ending) (bool, error) {
 	r := d.layout.End(e)
-	r.Limit = max(e.TTL, time.Second)
+	r.Limit, r.Ends = max(e.TTL, time.Second), true
 	a, err := d.s.Do(ctx, r)
 	return a.Int() == 1 || a.Twice, err // the first request may have done it
 }

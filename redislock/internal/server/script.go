@@ -49,7 +49,8 @@ func Load(files fs.FS, name string) *Script {
 }
 
 // Many says that the script takes many requests, if they differ only in their keys and their first own arguments. It
-// gets their number, those arguments of each, and the others once. It replies with an array.
+// gets their number, those arguments of each, and the others once. It replies with an array of their answers, or with
+// one text or number that stands for all.
 func (s *Script) Many(own int) *Script {
 	s.own = own
 	return s
