@@ -26,36 +26,41 @@ var (
 	crowdSeed = flag.Uint64("seed", 1, "of TestCrowd's faults")
 )
 
+// ways are those to get a driver for the server at an address.
+var ways = map[string]func(t *testing.T, addr string) *redislock.Driver{
+	"Open": func(t *testing.T, addr string) *redislock.Driver {
+		d, err := redislock.Open(t.Context(), "redis://"+addr, nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return d
+	},
+	"rueidis": func(t *testing.T, addr string) *redislock.Driver {
+		c, err := rueidis.NewClient(rueidis.ClientOption{InitAddress: []string{addr}})
+		if err != nil {
+			t.Fatal(err)
+		}
+		t.Cleanup(c.Close)
+		return redislock.New(c, nil)
+	},
+	"go-redis": func(t *testing.T, addr string) *redislock.Driver {
+		c := redis.NewClient(&redis.Options{Addr: addr})
+		t.Cleanup(func() { c.Close() })
+		return over(t, c, nil)
+	},
+}
+
 // A server is killed, restarted, stopped, flushed and left alone until it closes what is idle, under a hundred holders
 // and a hundred who wait for them.
 func TestCrowd(t *testing.T) {
 	t.Parallel()
-	for name, open := range map[string]func(t *testing.T, s *redistest.Server) *redislock.Driver{
-		"Open": func(t *testing.T, s *redistest.Server) *redislock.Driver {
-			d, err := redislock.Open(t.Context(), s.URL, nil)
-			if err != nil {
-				t.Fatal(err)
-			}
-			return d
-		},
-		"rueidis": func(t *testing.T, s *redistest.Server) *redislock.Driver {
-			c, err := rueidis.NewClient(rueidis.ClientOption{InitAddress: []string{s.Addr}})
-			if err != nil {
-				t.Fatal(err)
-			}
-			t.Cleanup(c.Close)
-			return redislock.New(c, nil)
-		},
-		"go-redis": func(t *testing.T, s *redistest.Server) *redislock.Driver {
-			return over(t, single(t, s, redis.Options{}), nil)
-		},
-	} {
+	for name, open := range ways {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			s := redistest.Start(t, "--timeout", "3", "--appendonly", "yes", "--appendfsync", "always")
 			c := &crowd{t: t, s: s}
 			for range 2 {
-				locks := pawl.New(open(t, s))
+				locks := pawl.New(open(t, s.Addr))
 				t.Cleanup(func() { locks.Close() })
 				c.clients = append(c.clients, locks)
 			}

@@ -257,3 +257,45 @@ func TestServerForgets(t *testing.T) {
 		}
 	}
 }
+
+// A firewall forgets the connection that listens, and tells neither end. The driver finds that out without a request
+// of its caller's, and tells a place what it missed.
+func TestForgottenSubscription(t *testing.T) {
+	t.Parallel()
+	for name, open := range ways {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			s := redistest.Start(t)
+			firewall := testkit.StartProxy(t, s.Addr)
+			holder, d := pawl.New(open(t, s.Addr)), open(t, firewall.Addr)
+			defer holder.Close()
+			defer d.Close()
+			lease := lock(t, holder, "orders")
+			var told atomic.Bool
+			place, err := d.Enter(t.Context(), driver.Request{
+				Hold: driver.Hold{Kind: driver.Exclusive, Name: "orders", ID: "waiter:1", TTL: ttl, Permits: 1},
+				Wait: true, Notify: func(driver.Signal) { told.Store(true) },
+			})
+			if err != nil {
+				t.Fatal(err)
+			}
+			if _, err := place.Try(t.Context(), 1); !errors.Is(err, driver.ErrHeld) {
+				t.Fatal(err)
+			}
+			time.Sleep(time.Second) // for the news that follows the first subscription
+			told.Store(false)
+			firewall.Forget()
+			began := time.Now()
+			if err := lease.Unlock(); err != nil {
+				t.Fatal(err)
+			}
+			testkit.Eventually(t, "the place is told", told.Load)
+			if took := time.Since(began); took > 20*time.Second { // 8 s, and a busy machine
+				t.Errorf("the place was told after %v", took)
+			}
+			if _, err := place.Try(t.Context(), 1); err != nil {
+				t.Error(err)
+			}
+		})
+	}
+}

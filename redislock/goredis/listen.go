@@ -6,6 +6,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/pawl-lock/pawl/internal/task"
 	"github.com/pawl-lock/pawl/redislock/internal/wire"
 )
 
@@ -14,17 +15,19 @@ import (
 type subscription struct {
 	*redis.PubSub
 	lost chan error
+	pong chan struct{}
 	wg   sync.WaitGroup
 }
 
 func (c *client) Listen(l wire.Listener) wire.Subscription {
-	s := &subscription{PubSub: c.listen.Subscribe(context.Background()), lost: make(chan error, 1)}
-	s.wg.Go(func() { s.lost <- read(s.PubSub, l) })
+	s := &subscription{PubSub: c.listen.Subscribe(context.Background()), lost: make(chan error, 1),
+		pong: make(chan struct{}, 1)}
+	s.wg.Go(func() { s.lost <- read(s.PubSub, l, s.pong) })
 	return s
 }
 
 // read passes on what comes by ps, until it fails or its slot has moved.
-func read(ps *redis.PubSub, l wire.Listener) error {
+func read(ps *redis.PubSub, l wire.Listener, pong chan<- struct{}) error {
 	for {
 		msg, err := ps.Receive(context.Background())
 		if err != nil {
@@ -39,6 +42,8 @@ func read(ps *redis.PubSub, l wire.Listener) error {
 			}
 		case *redis.Message:
 			l.Message(m.Channel, m.Payload)
+		case *redis.Pong:
+			task.Wake(pong)
 		}
 	}
 }
@@ -49,6 +54,20 @@ func (s *subscription) Subscribe(ctx context.Context, channels ...string) error 
 
 func (s *subscription) Unsubscribe(ctx context.Context, channels ...string) error {
 	return problem(s.PubSub.Unsubscribe(ctx, channels...))
+}
+
+func (s *subscription) Ping(ctx context.Context) error {
+	if err := s.PubSub.Ping(ctx); err != nil {
+		return problem(err)
+	}
+	select {
+	case <-s.pong:
+		return nil
+	case err := <-s.lost:
+		return err
+	case <-ctx.Done():
+		return ctx.Err()
+	}
 }
 
 func (s *subscription) Lost() <-chan error { return s.lost }
@@ -64,10 +83,9 @@ func (c *client) ListenShard(ctx context.Context, channel string, l wire.Listene
 	defer ps.Close()
 	defer context.AfterFunc(ctx, func() { ps.Close() })()
 	defer c.cluster.ReloadState(context.Background()) // the slot may be elsewhere
-	return read(ps, l)
+	return read(ps, l, nil)
 }
 
 // Follow has nothing to do: go-redis drops the connections of its pool to a primary that is none any more, and a
-// Sentinel has such a server drop those that listen. One that hangs keeps them, and is noticed by the driver's own
-// looking now and then.
+// Sentinel has such a server drop those that listen. One that hangs keeps them, and is noticed by Ping.
 func (c *client) Follow(context.Context, func()) {}

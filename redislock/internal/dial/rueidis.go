@@ -189,6 +189,10 @@ func (e *subscription) Unsubscribe(ctx context.Context, channels ...string) erro
 	return problem(e.Do(ctx, e.B().Unsubscribe().Channel(channels...).Build()).Error())
 }
 
+func (e *subscription) Ping(ctx context.Context) error {
+	return problem(e.Do(ctx, e.B().Ping().Build()).Error())
+}
+
 func (e *subscription) Lost() <-chan error { return e.lost }
 func (e *subscription) Close()             { e.once.Do(e.DedicatedClient.Close) }
 

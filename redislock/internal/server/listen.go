@@ -21,7 +21,7 @@ type listener struct{ hear func(message string) }
 type subscriber struct {
 	s    *Server
 	log  *slog.Logger
-	kick chan struct{} // capacity 1: something changed in subs
+	kick chan struct{} // capacity 1: there is a new one in subs
 
 	mu      sync.Mutex
 	started bool
@@ -46,10 +46,11 @@ type sub struct {
 }
 
 const (
-	linger      = 2 * time.Second        // an unused subscription is kept for the next who waits for the name
+	linger      = time.Second            // an unused subscription is kept for the next who waits for the name
 	subscribing = 500 * time.Millisecond // how long Await waits
-	listenLimit = 5 * time.Second
-	barred      = 10 * time.Second // before a server that refused to let us subscribe is asked again
+	heartbeat   = 2 * time.Second        // a firewall that forgot the connection, or a server that hangs, does not close it
+	listenLimit = 5 * time.Second        // for an answer; not less, since a place that is called meanwhile loses its turn
+	barred      = 10 * time.Second       // before a server that refused to let us subscribe is asked again
 )
 
 func newSubscriber(s *Server, o Options) *subscriber {
@@ -95,7 +96,6 @@ func (n *subscriber) remove(l *listener, channels []string) {
 		if x := n.subs[c]; x != nil {
 			if delete(x.users, l); len(x.users) == 0 {
 				x.idle = time.Now()
-				task.Wake(n.kick)
 			}
 		}
 	}
@@ -174,7 +174,7 @@ func (n *subscriber) deafen(why error) {
 	if !n.warned {
 		n.warned = true
 		n.log.Warn("redislock: the server does not let waiters be called; they look now and then, which is slower. "+
-			"Allow it: ACL SETUSER … &redisson_* &pawl:* +subscribe +unsubscribe +publish", "err", why)
+			"Allow it: ACL SETUSER … &redisson_* &pawl:* +subscribe +unsubscribe +publish +ping", "err", why)
 	}
 }
 
@@ -194,7 +194,7 @@ func (n *subscriber) listen() {
 	}
 }
 
-// connection makes one connection and serves it until it is lost. It returns nil if it was of any use.
+// connection makes one connection and serves it until it is lost. It returns nil if the next may be made at once.
 func (n *subscriber) connection() error {
 	conn := n.s.redis.Listen(wire.Listener{On: n.confirm, Message: n.message})
 	defer conn.Close()
@@ -206,11 +206,9 @@ func (n *subscriber) connection() error {
 		}
 	}
 	n.mu.Unlock()
-	sweep := time.NewTimer(time.Hour)
-	defer sweep.Stop()
+	beat := time.Tick(heartbeat)
 	for useful := false; ; useful = true {
-		idle, err := n.settle(conn)
-		if err != nil && !useful {
+		if err := n.settle(conn); err != nil && !useful {
 			return err
 		} else if err != nil {
 			return nil
@@ -218,12 +216,14 @@ func (n *subscriber) connection() error {
 		if !useful {
 			n.s.Life.Go(n.speak)
 		}
-		if idle > 0 {
-			sweep.Reset(idle)
-		}
 		select {
 		case <-n.kick:
-		case <-sweep.C:
+		case <-beat:
+			ctx, cancel := context.WithTimeout(n.s.Life, listenLimit)
+			err := conn.Ping(ctx)
+			if cancel(); err != nil {
+				return err
+			}
 		case err := <-conn.Lost():
 			if denied(err) {
 				return err
@@ -235,19 +235,13 @@ func (n *subscriber) connection() error {
 	}
 }
 
-// settle subscribes to what is wanted and not there, and ends what was idle for long. It returns when to look for idle
-// ones again; 0: there are none.
-func (n *subscriber) settle(conn wire.Subscription) (next time.Duration, err error) {
+// settle subscribes to what is wanted and not there, and ends what was idle for long.
+func (n *subscriber) settle(conn wire.Subscription) (err error) {
 	var add, drop []string
-	now := time.Now()
 	n.mu.Lock()
 	for c, x := range n.subs {
 		switch {
-		case len(x.users) == 0:
-			if left := linger - now.Sub(x.idle); left > 0 {
-				next = min(cmp.Or(next, left), left)
-				continue
-			}
+		case len(x.users) == 0 && time.Since(x.idle) >= linger:
 			delete(n.subs, c)
 			if x.end != nil {
 				x.end()
@@ -271,7 +265,7 @@ func (n *subscriber) settle(conn wire.Subscription) (next time.Duration, err err
 		add = add[len(some):]
 		err = conn.Subscribe(ctx, some...)
 	}
-	return next, err
+	return err
 }
 
 // speak finds out whether this user may publish, too: the scripts go on when they may not, and tell nobody.
