@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/testkit"
 	"github.com/pawl-lock/pawl/memlock"
 )
 
@@ -30,33 +31,30 @@ func (d *dice) n(n int) int {
 
 func (d *dice) ms(n int) time.Duration { return time.Duration(d.n(n)) * time.Millisecond }
 
-// flaky is a store of which every so many requests in a hundred go wrong, in all ways that there are.
+// flaky lets so many requests in a hundred go wrong, in all ways that there are.
 type flaky struct {
-	driver.Driver
 	*dice
 	percent int
 }
 
-type flakyPlace struct {
-	driver.Place
-	f *flaky
-}
-
-func (f *flaky) pass(ctx context.Context, request func() error) error {
+func (f flaky) pass(ctx context.Context, c testkit.Call) error {
+	if c.Method == "Renew" {
+		return c.Send(ctx)
+	}
 	time.Sleep(f.ms(3)) // there and back
 	if f.n(100) >= f.percent {
-		return request()
+		return c.Send(ctx)
 	}
 	switch f.n(5) {
 	case 0: // it does not arrive
 		return io.EOF
 	case 1: // its answer is lost
-		request()
+		c.Send(ctx)
 		return io.EOF
 	case 2: // it was surely not sent
 		return driver.ErrNotDone
 	case 3: // there is no answer
-		request()
+		c.Send(ctx)
 		<-ctx.Done()
 	case 4: // it comes late
 		time.Sleep(f.ms(500))
@@ -64,25 +62,7 @@ func (f *flaky) pass(ctx context.Context, request func() error) error {
 	if ctx.Err() != nil {
 		return ctx.Err()
 	}
-	return request()
-}
-
-func (f *flaky) Enter(ctx context.Context, r driver.Request) (driver.Place, error) {
-	p, err := f.Driver.Enter(ctx, r)
-	return &flakyPlace{p, f}, err
-}
-
-func (f *flaky) Release(ctx context.Context, h driver.Hold, e driver.End) error {
-	return f.pass(ctx, func() error { return f.Driver.Release(ctx, h, e) })
-}
-
-func (p *flakyPlace) Try(ctx context.Context, span int) (g driver.Grant, err error) {
-	err = p.f.pass(ctx, func() error { g, err = p.Place.Try(ctx, span); return err })
-	return g, err
-}
-
-func (p *flakyPlace) Leave(ctx context.Context) error {
-	return p.f.pass(ctx, func() error { return p.Place.Leave(ctx) })
+	return c.Send(ctx)
 }
 
 // count compares what the lines count with what there is.
@@ -192,7 +172,7 @@ func TestCounts(t *testing.T) {
 				}
 				var clients []*Client
 				for range 2 {
-					clients = append(clients, New(&flaky{store.Share(), d, percent}).With(o))
+					clients = append(clients, New(testkit.WithFault(store.Share(), flaky{d, percent}.pass)).With(o))
 				}
 				var users sync.WaitGroup
 				for k := range 40 {

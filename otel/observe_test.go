@@ -215,32 +215,13 @@ func same(t *testing.T, got, want map[string]float64) {
 	}
 }
 
-// traced is a store whose client traces its requests, as those of Redis and databases do.
-type traced struct {
-	driver.Driver
-	trace.Tracer
-}
-
-func (d traced) Enter(ctx context.Context, r driver.Request) (driver.Place, error) {
-	p, err := d.Driver.Enter(ctx, r)
-	return place{p, d.Tracer}, err
-}
-
-func (d traced) Release(ctx context.Context, h driver.Hold, end driver.End) error {
-	ctx, s := d.Start(ctx, "release")
-	defer s.End()
-	return d.Driver.Release(ctx, h, end)
-}
-
-type place struct {
-	driver.Place
-	trace.Tracer
-}
-
-func (p place) Try(ctx context.Context, span int) (driver.Grant, error) {
-	ctx, s := p.Start(ctx, "try")
-	defer s.End()
-	return p.Place.Try(ctx, span)
+// traced returns a store whose client traces its requests, as those of Redis and databases do.
+func traced(tracer trace.Tracer) driver.Driver {
+	return testkit.WithFault(memlock.New(), func(ctx context.Context, c testkit.Call) error {
+		ctx, s := tracer.Start(ctx, strings.ToLower(c.Method))
+		defer s.End()
+		return c.Send(ctx)
+	})
 }
 
 // The spans of a lock are the caller's children, and the requests to the store are theirs.
@@ -248,7 +229,7 @@ func TestSpans(t *testing.T) {
 	out := tracetest.NewInMemoryExporter()
 	provider := sdktrace.NewTracerProvider(sdktrace.WithSyncer(out))
 	tracer := provider.Tracer("test")
-	c := pawlotel.Observe(pawl.New(traced{memlock.New(), tracer}), &pawlotel.Options{TracerProvider: provider})
+	c := pawlotel.Observe(pawl.New(traced(tracer)), &pawlotel.Options{TracerProvider: provider})
 	defer c.Close()
 	ctx, root := tracer.Start(t.Context(), "request")
 	if err := c.Mutex("order:4711").Do(ctx, func(ctx context.Context) error {

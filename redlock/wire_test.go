@@ -1,6 +1,7 @@
 package redlock_test
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -11,13 +12,15 @@ import (
 	"time"
 
 	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/testkit"
 	"github.com/pawl-lock/pawl/memlock"
 	"github.com/pawl-lock/pawl/redlock"
 )
 
 // wire is a process's way to a member.
 type wire struct {
-	*memlock.Driver
+	testkit.Faulty
+	member
 	mu      sync.Mutex
 	delay   time.Duration // of every answer
 	lost    bool          // requests do not arrive
@@ -26,6 +29,9 @@ type wire struct {
 	watched atomic.Int32  // ever
 	raises  atomic.Int32
 }
+
+// member gives a wire the methods that Faulty does not have.
+type member struct{ *memlock.Driver }
 
 var errCut = errors.New("connection reset")
 
@@ -64,48 +70,10 @@ func healthy(w *wire)                    { w.lost, w.deaf, w.delay = false, fals
 func slow(d time.Duration) func(w *wire) { return func(w *wire) { w.delay = d } }
 func refusing(w *wire)                   { w.Break(fmt.Errorf("connection refused: %w", driver.ErrNotDone)) }
 func background() context.Context        { return context.Background() }
-func (w *wire) Enter(ctx context.Context, r driver.Request) (driver.Place, error) {
-	p, err := w.Driver.Enter(ctx, r)
-	return &wirePlace{w, p}, err
-}
 
-type wirePlace struct {
-	w *wire
-	driver.Place
-}
-
-func (p *wirePlace) Try(ctx context.Context, span int) (g driver.Grant, err error) {
-	sent := driver.Now()
-	lost := p.w.pass(ctx, func() { g, err = p.Place.Try(background(), span) })
-	g.Sent = sent
-	if lost != nil {
-		return driver.Grant{}, lost
-	}
-	return g, err
-}
-
-func (p *wirePlace) Leave(ctx context.Context) (err error) {
-	if lost := p.w.pass(ctx, func() { err = p.Place.Leave(background()) }); lost != nil {
-		return lost
-	}
-	return err
-}
-
-func (w *wire) Renew(ctx context.Context, hs []driver.Hold) (errs []error) {
-	if lost := w.pass(ctx, func() { errs = w.Driver.Renew(background(), hs) }); lost != nil {
-		errs = make([]error, len(hs))
-		for i := range errs {
-			errs[i] = lost
-		}
-	}
-	return errs
-}
-
-func (w *wire) Release(ctx context.Context, h driver.Hold, end driver.End) (err error) {
-	if lost := w.pass(ctx, func() { err = w.Driver.Release(background(), h, end) }); lost != nil {
-		return lost
-	}
-	return err
+func (w *wire) fault(ctx context.Context, c testkit.Call) (err error) {
+	lost := w.pass(ctx, func() { err = c.Send(background()) })
+	return cmp.Or(lost, err)
 }
 
 func (w *wire) Raise(ctx context.Context, h driver.Hold, token int64) (err error) {
@@ -155,7 +123,8 @@ func (q quorum) process(t *testing.T, opts *redlock.Options) (*redlock.Driver, [
 	var members []driver.Driver
 	var wires []*wire
 	for _, s := range q {
-		w := &wire{Driver: s.Share()}
+		w := &wire{member: member{s.Share()}}
+		w.Faulty = testkit.WithFault(w.Driver, w.fault)
 		members, wires = append(members, w), append(wires, w)
 	}
 	d := redlock.New(members, opts)

@@ -239,7 +239,7 @@ var unsupportedCases = []Case{
 		lacks:    true,
 		check: func(c *run) {
 			n := c.node(pawl.Options{})
-			can := powersOf(n.wire.inner)
+			can := powersOf(n.wire.Store)
 			no := func(what string, err error) { c.tb.Helper(); c.mustBe(what, err, errors.ErrUnsupported) }
 			for _, f := range exclusive {
 				if !c.h.carries(f.with...) {

@@ -4,15 +4,16 @@ import (
 	"context"
 	"errors"
 	"sync"
-	"time"
 
 	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/task"
+	"github.com/pawl-lock/pawl/internal/testkit"
 )
 
 // wire is one client's way to the store, on which a case breaks things: all of it (cut, silence), or a request or two
 // (fail), or what they say (tellLate). What asks without holding anything (inspecting, watching) goes past it.
 type wire struct {
-	inner driver.Driver
+	testkit.Faulty
 
 	mu      sync.Mutex
 	down    bool
@@ -36,15 +37,19 @@ const (
 
 var errCut = errors.New("clienttest: the wire to the store is cut")
 
-func newWire(d driver.Driver) *wire { return &wire{inner: d, inLine: map[string]bool{}} }
+func newWire(d driver.Driver) *wire {
+	w := &wire{inLine: map[string]bool{}}
+	w.Faulty = testkit.WithFault(d, w.carry)
+	return w
+}
 
-// driver returns the wire as a driver that can do what the inner one can, and no more.
+// driver returns the wire as a driver that can do what the store can, and no more.
 func (w *wire) driver() driver.Driver {
-	i, _ := w.inner.(driver.Inspector)
-	o, _ := w.inner.(driver.Watcher)
-	a, _ := w.inner.(driver.Attacher)
-	n, _ := w.inner.(driver.Named)
-	switch powersOf(w.inner) &^ resizes {
+	i, _ := w.Store.(driver.Inspector)
+	o, _ := w.Store.(driver.Watcher)
+	a, _ := w.Store.(driver.Attacher)
+	n, _ := w.Store.(driver.Named)
+	switch powersOf(w.Store) &^ resizes {
 	case inspects:
 		return struct {
 			*wire
@@ -209,7 +214,7 @@ func (w *wire) err() error {
 // crash is the end of the process that this wire belongs to, as the store sees it.
 func (w *wire) crash() {
 	w.cut()
-	w.inner.Close()
+	w.Store.Close()
 }
 
 // waiting returns how many places were seen to be in line so far.
@@ -275,21 +280,11 @@ func (w *wire) Enter(ctx context.Context, r driver.Request) (driver.Place, error
 	if err := w.err(); err != nil {
 		return nil, err
 	}
-	p, err := w.inner.Enter(ctx, r)
-	if err != nil {
-		return nil, err
-	}
-	return &wirePlace{p, w, r}, nil
+	return w.Faulty.Enter(ctx, r)
 }
 
-func (w *wire) Renew(ctx context.Context, hs []driver.Hold) (errs []error) {
-	cut := w.pass(ctx, func() error { errs = w.inner.Renew(ctx, hs); return nil })
-	if cut != nil {
-		errs = make([]error, len(hs))
-		for i := range errs {
-			errs[i] = cut
-		}
-	}
+func (w *wire) Renew(ctx context.Context, hs []driver.Hold) []error {
+	errs := w.Faulty.Renew(ctx, hs)
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	for _, err := range errs {
@@ -302,45 +297,29 @@ func (w *wire) Renew(ctx context.Context, hs []driver.Hold) (errs []error) {
 	return errs
 }
 
-func (w *wire) Release(ctx context.Context, h driver.Hold, end driver.End) error {
-	return w.pass(ctx, func() error { return w.inner.Release(ctx, h, end) })
-}
-
 // Resize is there for every store: one without it gives the same error as a driver without it.
 func (w *wire) Resize(ctx context.Context, name string, limit int) error {
-	r, ok := w.inner.(driver.Resizer)
+	r, ok := w.Store.(driver.Resizer)
 	if !ok {
 		return errors.ErrUnsupported
 	}
 	return w.pass(ctx, func() error { return r.Resize(ctx, name, limit) })
 }
 
-func (w *wire) Close() error { return w.inner.Close() }
-
-type wirePlace struct {
-	driver.Place
-	w *wire
-	r driver.Request
-}
-
-func (p *wirePlace) Try(ctx context.Context, span int) (g driver.Grant, err error) {
-	err = p.w.pass(ctx, func() error { g, err = p.Place.Try(ctx, span); return err })
-	p.w.mu.Lock()
-	late := p.w.late
-	if p.r.Wait && errors.Is(err, driver.ErrHeld) {
-		p.w.inLine[p.r.ID] = true
+// carry is the wire's testkit.Fault.
+func (w *wire) carry(ctx context.Context, c testkit.Call) error {
+	err := w.pass(ctx, func() error { return c.Send(ctx) })
+	if c.Method != "Try" {
+		return err
 	}
-	p.w.mu.Unlock()
-	if late && err == nil {
-		select {
-		case <-time.After(g.Sent.Add(g.TTL).Until()):
-		case <-ctx.Done():
-			return g, ctx.Err()
-		}
+	w.mu.Lock()
+	late := w.late
+	if c.Request.Wait && errors.Is(err, driver.ErrHeld) {
+		w.inLine[c.Request.ID] = true
 	}
-	return g, err
-}
-
-func (p *wirePlace) Leave(ctx context.Context) error {
-	return p.w.pass(ctx, func() error { return p.Place.Leave(ctx) })
+	w.mu.Unlock()
+	if late && err == nil && !task.Sleep(ctx, c.Grant.Sent.Add(c.Grant.TTL).Until()) {
+		return ctx.Err()
+	}
+	return err
 }

@@ -1,5 +1,5 @@
 // Package testkit is what the tests of all modules share: a server's process, the network between it and its clients,
-// and patience. It needs nothing but the standard library.
+// a driver that injects faults, and patience.
 package testkit
 
 import (
