@@ -2,6 +2,7 @@ package redislock_test
 
 import (
 	"errors"
+	"fmt"
 	"strconv"
 	"sync/atomic"
 	"testing"
@@ -92,4 +93,24 @@ func TestAttachLooksAfterAReconnection(t *testing.T) {
 	do(t, raw, "DEL", "pawl:{a}")
 	do(t, raw, "CLIENT", "KILL", "TYPE", "pubsub")
 	testkit.Eventually(t, "the loss is told", lost.Load)
+}
+
+// Inspect does not count a waiter whose process has gone, in pawl's line or in Redisson's queue.
+func TestGoneWaitersAreNotCounted(t *testing.T) {
+	t.Parallel()
+	s, _ := start(t)
+	for _, url := range []string{s.URL, s.URL + "?layout=redisson"} {
+		for _, kind := range []driver.Kind{driver.Exclusive, driver.Fair} {
+			d, other := open(t, url, nil), open(t, url, nil)
+			a := ask(t, d, kind, fmt.Sprint(kind, len(url))).get()
+			ask(t, other, kind, a.r.Name).refused()
+			for _, want := range []int{1, 0} {
+				testkit.Eventually(t, fmt.Sprint(url, " ", kind, ": waiters ", want), func() bool {
+					r, err := d.Inspect(t.Context(), a.r.Name)
+					return err == nil && r.Waiters == want && len(r.Line) == want
+				})
+				other.Close()
+			}
+		}
+	}
 }

@@ -1,7 +1,7 @@
 -- Reads all that is known of a name in Redisson's layout.
--- KEYS as in permits.lua, 8 fair queue
+-- KEYS as in permits.lua, 8 fair queue, 9 its deadlines
 -- Replies as inspect.lua does, and last all permits, pawl's too: {{name, ms left or -1}, …}.
-local main, due, token, line, set, held, ours, queue = unpack(KEYS)
+local main, due, token, line, set, held, ours, queue, qdue = unpack(KEYS)
 local time = redis.call('TIME')
 --@ token
 --@ line
@@ -45,6 +45,9 @@ elseif (kind == 'exclusive' or kind == 'read') and redis.call('HLEN', main) <= 1
     end
   end
 end
-for i, m in ipairs(redis.pcall('LRANGE', queue, 0, 99)) do queued[i] = {m, 0} end -- when they came is not known
-local waiters, places = living(queued, #queued > 0 and redis.call('LLEN', queue) or 0)
+for _, m in ipairs(redis.pcall('LRANGE', queue, 0, -1)) do -- when they came is not known
+  local there = listens(m) or listens(m, 'redisson_lock__channel:' .. tag(main) .. ':' .. m)
+  if there and (tonumber(redis.pcall('ZSCORE', qdue, m)) or 0) > ms then queued[#queued + 1] = {m, 0} end
+end
+local waiters, places = living({unpack(queued, 1, math.min(#queued, 100))}, #queued)
 return {limit, waiters, places, holds, select(3, recorded()) or false, permits}

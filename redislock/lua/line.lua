@@ -32,9 +32,9 @@ local function wake(m, later)
   return not n or n > 0 or cluster
 end
 
--- listens reports whether the process of m listens; true if the user may not know.
-local function listens(m)
-  local n = not cluster and redis.pcall('PUBSUB', 'NUMSUB', 'pawl:client:' .. process(m))
+-- listens reports whether the process of m listens, on its own channel or on that one; true if the user may not know.
+local function listens(m, channel)
+  local n = not cluster and redis.pcall('PUBSUB', 'NUMSUB', channel or 'pawl:client:' .. process(m))
   return not n or n.err or n[2] > 0
 end
 
