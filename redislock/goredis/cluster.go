@@ -69,10 +69,7 @@ func (c *client) Do(ctx context.Context, until time.Time, cmd wire.Command) (wir
 	n, err := c.nodeOf(bounded, cmd.Keys[0])
 	if err != nil {
 		c.cluster.ReloadState(context.Background())
-		if err = problem(err); err == context.DeadlineExceeded || err == context.Canceled {
-			err = wire.Unsent{Why: err}
-		}
-		return wire.Reply{}, err
+		return wire.Reply{}, wire.Unsent{Why: problem(err)}
 	}
 	ask := false // the slot is being moved to n
 	for pause := 5 * time.Millisecond; ; pause = min(2*pause, 100*time.Millisecond) {

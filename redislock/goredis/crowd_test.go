@@ -27,26 +27,26 @@ var (
 )
 
 // ways are those to get a driver for the server at an address.
-var ways = map[string]func(t *testing.T, addr string) *redislock.Driver{
-	"Open": func(t *testing.T, addr string) *redislock.Driver {
-		d, err := redislock.Open(t.Context(), "redis://"+addr, nil)
+var ways = map[string]func(t *testing.T, addr string, o *redislock.Options) *redislock.Driver{
+	"Open": func(t *testing.T, addr string, o *redislock.Options) *redislock.Driver {
+		d, err := redislock.Open(t.Context(), "redis://"+addr, o)
 		if err != nil {
 			t.Fatal(err)
 		}
 		return d
 	},
-	"rueidis": func(t *testing.T, addr string) *redislock.Driver {
+	"rueidis": func(t *testing.T, addr string, o *redislock.Options) *redislock.Driver {
 		c, err := rueidis.NewClient(rueidis.ClientOption{InitAddress: []string{addr}})
 		if err != nil {
 			t.Fatal(err)
 		}
 		t.Cleanup(c.Close)
-		return redislock.New(c, nil)
+		return redislock.New(c, o)
 	},
-	"go-redis": func(t *testing.T, addr string) *redislock.Driver {
-		c := redis.NewClient(&redis.Options{Addr: addr})
+	"go-redis": func(t *testing.T, addr string, o *redislock.Options) *redislock.Driver {
+		c := redis.NewClient(&redis.Options{Addr: addr, MinIdleConns: 10})
 		t.Cleanup(func() { c.Close() })
-		return over(t, c, nil)
+		return over(t, c, o)
 	},
 }
 
@@ -60,7 +60,7 @@ func TestCrowd(t *testing.T) {
 			s := redistest.Start(t, "--timeout", "3", "--appendonly", "yes", "--appendfsync", "always")
 			c := &crowd{t: t, s: s}
 			for range 2 {
-				locks := pawl.New(open(t, s.Addr))
+				locks := pawl.New(open(t, s.Addr, nil))
 				t.Cleanup(func() { locks.Close() })
 				c.clients = append(c.clients, locks)
 			}

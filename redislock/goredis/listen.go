@@ -15,19 +15,19 @@ import (
 type subscription struct {
 	*redis.PubSub
 	lost chan error
-	pong chan struct{}
+	off  chan struct{} // the server has confirmed an UNSUBSCRIBE
 	wg   sync.WaitGroup
 }
 
 func (c *client) Listen(l wire.Listener) wire.Subscription {
 	s := &subscription{PubSub: c.listen.Subscribe(context.Background()), lost: make(chan error, 1),
-		pong: make(chan struct{}, 1)}
-	s.wg.Go(func() { s.lost <- read(s.PubSub, l, s.pong) })
+		off: make(chan struct{}, 1)}
+	s.wg.Go(func() { s.lost <- read(s.PubSub, l, s.off) })
 	return s
 }
 
 // read passes on what comes by ps, until it fails or its slot has moved.
-func read(ps *redis.PubSub, l wire.Listener, pong chan<- struct{}) error {
+func read(ps *redis.PubSub, l wire.Listener, off chan<- struct{}) error {
 	for {
 		msg, err := ps.Receive(context.Background())
 		if err != nil {
@@ -35,15 +35,16 @@ func read(ps *redis.PubSub, l wire.Listener, pong chan<- struct{}) error {
 		}
 		switch m := msg.(type) {
 		case *redis.Subscription:
-			if m.Kind == "sunsubscribe" {
+			switch m.Kind {
+			case "sunsubscribe":
 				return nil
-			} else if m.Kind != "unsubscribe" {
+			case "unsubscribe":
+				task.Wake(off)
+			default:
 				l.On(m.Channel)
 			}
 		case *redis.Message:
 			l.Message(m.Channel, m.Payload)
-		case *redis.Pong:
-			task.Wake(pong)
 		}
 	}
 }
@@ -53,15 +54,11 @@ func (s *subscription) Subscribe(ctx context.Context, channels ...string) error 
 }
 
 func (s *subscription) Unsubscribe(ctx context.Context, channels ...string) error {
-	return problem(s.PubSub.Unsubscribe(ctx, channels...))
-}
-
-func (s *subscription) Ping(ctx context.Context) error {
-	if err := s.PubSub.Ping(ctx); err != nil {
+	if err := s.PubSub.Unsubscribe(ctx, channels...); err != nil {
 		return problem(err)
 	}
 	select {
-	case <-s.pong:
+	case <-s.off:
 		return nil
 	case err := <-s.lost:
 		return err
@@ -87,5 +84,5 @@ func (c *client) ListenShard(ctx context.Context, channel string, l wire.Listene
 }
 
 // Follow has nothing to do: go-redis drops the connections of its pool to a primary that is none any more, and a
-// Sentinel has such a server drop those that listen. One that hangs keeps them, and is noticed by Ping.
+// Sentinel has such a server drop those that listen. One that hangs keeps them, and is noticed by the heartbeat.
 func (c *client) Follow(context.Context, func()) {}

@@ -12,6 +12,7 @@ import (
 
 	"github.com/redis/rueidis"
 
+	"github.com/pawl-lock/pawl/driver"
 	"github.com/pawl-lock/pawl/internal/task"
 	"github.com/pawl-lock/pawl/redislock/internal/wire"
 )
@@ -19,7 +20,9 @@ import (
 // client speaks to Redis by rueidis.
 type client struct {
 	rueidis.Client
-	busy atomic.Bool // the connection that a client has in any case
+	busy    atomic.Bool  // the connection that a client has in any case
+	shunned atomic.Int64 // until which driver.Instant it is not used
+	idle    atomic.Int32 // about so many were given back to the pool; rueidis does not tell
 }
 
 // Over makes a client of rueidis fit for a driver. It stays the caller's.
@@ -30,11 +33,31 @@ func (c *client) Cluster() bool { return c.Mode() == rueidis.ClientModeCluster }
 // Send takes the connection that the client has in any case, or while that is busy one of its pool. So each is used by
 // one at a time, and rueidis writes and reads in this goroutine; it would need others from the first overlap on.
 func (c *client) Send(ctx context.Context, until time.Time, cmds []wire.Command) {
-	free := c.busy.CompareAndSwap(false, true)
+	free := int64(driver.Now()) >= c.shunned.Load() && c.busy.CompareAndSwap(false, true)
 	if free {
 		defer c.busy.Store(false)
+	} else {
+		defer c.borrow()(cmds)
 	}
 	send(c.Client, !free, bound{ctx, until}, cmds)
+}
+
+// borrow counts a connection of the pool as taken, and then as given back if it has brought an answer.
+func (c *client) borrow() (done func([]wire.Command)) {
+	if c.idle.Add(-1) < 0 {
+		c.idle.Add(1)
+	}
+	return func(cmds []wire.Command) {
+		if _, refused := cmds[0].Err.(wire.Refusal); refused || cmds[0].Err == nil {
+			c.idle.Add(1)
+		}
+	}
+}
+
+// Suspect keeps to the pool for a while. A shared connection that is silent ends only when rueidis's own PING fails.
+func (c *client) Suspect() int {
+	c.shunned.Store(int64(driver.Now().Add(15 * time.Second)))
+	return int(c.idle.Load())
 }
 
 func send(c rueidis.CoreClient, pool bool, ctx bound, cmds []wire.Command) {
@@ -61,13 +84,11 @@ func (c *client) Do(ctx context.Context, until time.Time, cmd wire.Command) (wir
 }
 
 func (c *client) Apart(_ string, until time.Time, cmds []wire.Command) {
+	defer c.borrow()(cmds)
 	conn, back := c.Dedicate()
 	send(conn, false, bound{context.Background(), until}, cmds)
-	for _, cmd := range cmds {
-		if cmd.Err != nil { // perhaps the server is the primary no more
-			conn.Close()
-			return
-		}
+	if cmds[0].Err != nil || cmds[len(cmds)-1].Err != nil { // perhaps the server is the primary no more
+		back = conn.Close
 	}
 	back()
 }
@@ -119,10 +140,7 @@ func build(b rueidis.Builder, cmd *wire.Command, pool bool) rueidis.Completed {
 
 func result(r rueidis.RedisResult) (wire.Reply, error) {
 	value, err := r.ToAny()
-	if err != nil {
-		return wire.Reply{}, problem(err)
-	}
-	return wire.Reply{Value: value}, nil
+	return wire.Reply{Value: value}, problem(err)
 }
 
 func problem(err error) error {
@@ -187,10 +205,6 @@ func (e *subscription) Subscribe(ctx context.Context, channels ...string) error 
 
 func (e *subscription) Unsubscribe(ctx context.Context, channels ...string) error {
 	return problem(e.Do(ctx, e.B().Unsubscribe().Channel(channels...).Build()).Error())
-}
-
-func (e *subscription) Ping(ctx context.Context) error {
-	return problem(e.Do(ctx, e.B().Ping().Build()).Error())
 }
 
 func (e *subscription) Lost() <-chan error { return e.lost }

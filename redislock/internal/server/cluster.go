@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/pawl-lock/pawl/internal/task"
@@ -51,13 +52,7 @@ func (n *subscriber) shard(x *sub) {
 
 // hearShard keeps the sharded subscription of x, also when its slot moves.
 func (n *subscriber) hearShard(life context.Context, x *sub) {
-	on := func() {
-		n.mu.Lock()
-		defer n.mu.Unlock()
-		if !isClosed(x.sharded) {
-			close(x.sharded)
-		}
-	}
+	on := sync.OnceFunc(func() { close(x.sharded) })
 	l := wire.Listener{Message: n.message, On: func(channel string) {
 		if isClosed(x.sharded) { // again: what was published meanwhile is lost
 			n.message(channel, "?")

@@ -70,7 +70,7 @@ func translate(err error) error {
 		return fmt.Errorf("redis: %w", err)
 	}
 	if _, ok := errors.AsType[wire.Unsent](err); ok {
-		return notSent(err)
+		return fmt.Errorf("redis: the request was not sent: %w: %w", driver.ErrNotDone, err)
 	}
 	return &lostError{err}
 }
@@ -82,10 +82,6 @@ func certain(text string) error {
 		return driver.ErrDenied
 	}
 	return driver.ErrNotDone
-}
-
-func notSent(why error) error {
-	return fmt.Errorf("redis: the request was not sent: %w: %w", driver.ErrNotDone, why)
 }
 
 // lostError says that a request was lost with its connection, or its answer.

@@ -10,7 +10,6 @@ import (
 
 	"github.com/pawl-lock/pawl/driver"
 	"github.com/pawl-lock/pawl/internal/checkup"
-	"github.com/pawl-lock/pawl/redislock/internal/wire"
 )
 
 // Examine is driver.Examiner for locks that this many replicas must confirm.
@@ -47,7 +46,7 @@ func worst(all []driver.Finding) (l checkup.List) {
 }
 
 func examine(l *checkup.List, confirm int, do ask) {
-	if r, err := do("EVAL", "return 1", "0"); err != nil || r.Error() != nil {
+	if _, err := do("EVAL", "return 1", "0"); err != nil {
 		l.Fail("scripts", "let the user run EVAL and EVALSHA (the package documentation of redislock has the ACL)",
 			"scripts are refused, and every lock is one: %v", err)
 	} else {
@@ -127,23 +126,15 @@ func examineMemory(l *checkup.List, info map[string]string) {
 
 // examineMessages subscribes to a channel on which nobody publishes.
 func (s *Server) examineMessages(ctx context.Context, l *checkup.List) {
-	err := s.Deaf()
-	if err == nil && !s.Cluster {
-		ctx, stop := context.WithTimeout(ctx, factsLimit)
-		defer stop()
-		on := make(chan struct{})
-		sub := s.redis.Listen(wire.Listener{On: func(string) { close(on) }, Message: func(string, string) {}})
-		defer sub.Close()
-		if err = sub.Subscribe(ctx, cmp.Or(s.clock, "pawl:clock")); err == nil {
-			select {
-			case <-on:
-			case err = <-sub.Lost():
-			case <-ctx.Done():
-				err = context.Cause(ctx)
-			}
+	const channel = "pawl:doctor"
+	defer s.Listen(func(string) {}, false, channel)()
+	err := errSlow
+	for range factsLimit / subscribing {
+		if s.Await(ctx, channel) {
+			err = nil
 		}
 	}
-	if err != nil {
+	if err = cmp.Or(s.Deaf(), err); err != nil {
 		l.Warn("messages",
 			"let the user SUBSCRIBE and PUBLISH on the channels pawl:*, and use a proxy that passes them",
 			"the server sends no messages: waiters look for themselves, and get a lock up to half a second late (%v)",

@@ -39,7 +39,7 @@ type sub struct {
 	users   map[*listener]struct{}
 	on      chan struct{} // closed when the server has confirmed it
 	sent    bool          // asked for on the present connection
-	idle    time.Time     // since when there are no users
+	idle    time.Time     // when a user last left
 
 	sharded chan struct{} // nil: needs none; closed when the server has confirmed the sharded one too, or has none
 	end     func()
@@ -48,9 +48,11 @@ type sub struct {
 const (
 	linger      = time.Second            // an unused subscription is kept for the next who waits for the name
 	subscribing = 500 * time.Millisecond // how long Await waits
-	heartbeat   = 2 * time.Second        // a firewall that forgot the connection, or a server that hangs, does not close it
-	listenLimit = 5 * time.Second        // for an answer; not less, since a place that is called meanwhile loses its turn
 	barred      = 10 * time.Second       // before a server that refused to let us subscribe is asked again
+
+	// A firewall that forgot the connection does not close it, nor does a server that hangs. The limit for an answer is
+	// long, since a place that is called between two connections loses its turn.
+	heartbeat, listenLimit = 2 * time.Second, 5 * time.Second
 )
 
 func newSubscriber(s *Server, o Options) *subscriber {
@@ -83,7 +85,7 @@ func (s *Server) Listen(hear func(message string), sharded bool, channels ...str
 		if sharded && s.Cluster && x.sharded == nil {
 			n.shard(x)
 		}
-		x.users[l], x.idle = struct{}{}, time.Time{}
+		x.users[l] = struct{}{}
 	}
 	n.started = n.started || s.Life.Go(n.listen)
 	return func() { n.remove(l, channels) }
@@ -94,9 +96,8 @@ func (n *subscriber) remove(l *listener, channels []string) {
 	defer n.mu.Unlock()
 	for _, c := range channels {
 		if x := n.subs[c]; x != nil {
-			if delete(x.users, l); len(x.users) == 0 {
-				x.idle = time.Now()
-			}
+			delete(x.users, l)
+			x.idle = time.Now()
 		}
 	}
 }
@@ -174,7 +175,7 @@ func (n *subscriber) deafen(why error) {
 	if !n.warned {
 		n.warned = true
 		n.log.Warn("redislock: the server does not let waiters be called; they look now and then, which is slower. "+
-			"Allow it: ACL SETUSER … &redisson_* &pawl:* +subscribe +unsubscribe +publish +ping", "err", why)
+			"Allow it: ACL SETUSER … &redisson_* &pawl:* +subscribe +unsubscribe +publish", "err", why)
 	}
 }
 
@@ -194,7 +195,7 @@ func (n *subscriber) listen() {
 	}
 }
 
-// connection makes one connection and serves it until it is lost. It returns nil if the next may be made at once.
+// connection makes one connection and serves it until it is lost. It returns nil if it was of any use.
 func (n *subscriber) connection() error {
 	conn := n.s.redis.Listen(wire.Listener{On: n.confirm, Message: n.message})
 	defer conn.Close()
@@ -206,24 +207,22 @@ func (n *subscriber) connection() error {
 		}
 	}
 	n.mu.Unlock()
-	beat := time.Tick(heartbeat)
+	beat, drop := time.Tick(heartbeat), []string(nil)
 	for useful := false; ; useful = true {
-		if err := n.settle(conn); err != nil && !useful {
+		if err := n.settle(conn, drop); err != nil {
+			if n.s.sweep(); useful { // the next connection may come from the library's pool
+				return nil
+			}
 			return err
-		} else if err != nil {
-			return nil
 		}
 		if !useful {
 			n.s.Life.Go(n.speak)
 		}
 		select {
 		case <-n.kick:
-		case <-beat:
-			ctx, cancel := context.WithTimeout(n.s.Life, listenLimit)
-			err := conn.Ping(ctx)
-			if cancel(); err != nil {
-				return err
-			}
+			drop = nil
+		case <-beat: // unlike PING this needs no further right, and no library sends it by another connection
+			drop = []string{"pawl:heartbeat"}
 		case err := <-conn.Lost():
 			if denied(err) {
 				return err
@@ -235,9 +234,9 @@ func (n *subscriber) connection() error {
 	}
 }
 
-// settle subscribes to what is wanted and not there, and ends what was idle for long.
-func (n *subscriber) settle(conn wire.Subscription) (err error) {
-	var add, drop []string
+// settle subscribes to what is wanted and not there, and unsubscribes from drop and from what was idle for long.
+func (n *subscriber) settle(conn wire.Subscription, drop []string) (err error) {
+	var add []string
 	n.mu.Lock()
 	for c, x := range n.subs {
 		switch {

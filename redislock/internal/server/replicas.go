@@ -7,6 +7,7 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/pawl-lock/pawl/driver"
 	"github.com/pawl-lock/pawl/redislock/internal/wire"
 )
 
@@ -21,6 +22,9 @@ func (e *FewError) Error() string {
 // asked. They have a tenth of the limit for it, at least 50 ms and at most a second, and half of the time until ctx
 // ends.
 func (s *Server) confirmed(ctx context.Context, r Request) (Answer, error) {
+	if now := driver.Now(); now.Sub(driver.Instant(s.waited.Swap(int64(now)))) > time.Second {
+		s.Do(ctx, Request{Limit: r.Limit, Args: []string{"PING"}}) // a WAIT would hide that connections died meanwhile
+	}
 	var few *FewError
 	c := &call{Request: r, done: make(chan struct{}, 1)}
 	end := time.Now().Add(min(r.Limit, maxLimit))
@@ -29,8 +33,7 @@ func (s *Server) confirmed(ctx context.Context, r Request) (Answer, error) {
 		if d, ok := ctx.Deadline(); ok { // so that the answer is heard
 			patience = min(patience, max(time.Until(d)/2, time.Millisecond))
 		}
-		wait := wire.Command{Name: "WAIT", Args: []string{strconv.Itoa(r.Replicas),
-			strconv.FormatInt(patience.Milliseconds(), 10)}}
+		wait := wire.Command{Name: "WAIT", Args: []string{strconv.Itoa(r.Replicas), Millis(patience)}}
 		var cmds []wire.Command
 		for _, whole := range []bool{false, true} {
 			cmds = []wire.Command{s.command(whole, c), wait}
@@ -42,6 +45,8 @@ func (s *Server) confirmed(ctx context.Context, r Request) (Answer, error) {
 		err := cmp.Or(cmds[0].Err, cmds[1].Err) // without an answer to WAIT nobody knows
 		if have := int(cmds[1].Reply.Int()); err == nil && have < r.Replicas {
 			few = &FewError{have, r.Replicas}
+		} else if lost(translate(err)) { // the client asks again: a WAIT counts only on the connection that wrote
+			s.sweep()
 		}
 		hand([]*call{c}, cmds[0].Reply, err)
 	})
