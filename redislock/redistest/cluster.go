@@ -48,7 +48,7 @@ func NewCluster(t testing.TB, primaries int, replicated bool, nodeTimeout int) *
 	}
 	host, port, _ := net.SplitHostPort(all[0].Addr)
 	for _, s := range all[1:] {
-		s.Do("CLUSTER", "MEET", host, port, all[0].bus())
+		s.Do("CLUSTER", "MEET", host, port, all[0].Bus())
 	}
 	for _, s := range all {
 		testkit.Eventually(t, "a cluster whose nodes know each other", func() bool {
@@ -71,8 +71,8 @@ func NewCluster(t testing.TB, primaries int, replicated bool, nodeTimeout int) *
 	return c
 }
 
-// bus returns the port that the nodes of a cluster talk to each other on.
-func (s *Server) bus() string {
+// Bus returns the port that the nodes of a cluster talk to each other on.
+func (s *Server) Bus() string {
 	for i, a := range s.args {
 		if a == "--cluster-port" {
 			return s.args[i+1]

@@ -47,7 +47,7 @@ func startCluster(t *testing.T) *moving {
 		words = append(words, strconv.Itoa(i))
 	}
 	m.a.do(t, words...)
-	m.a.do(t, "CLUSTER", "MEET", "127.0.0.1", port(m.to))
+	m.a.do(t, "CLUSTER", "MEET", "127.0.0.1", port(m.to), m.to.Bus())
 	m.aID, _ = m.a.do(t, "CLUSTER", "MYID").ToString()
 	m.bID, _ = m.b.do(t, "CLUSTER", "MYID").ToString()
 	for _, r := range []*redis{m.a, m.b} {
