@@ -42,7 +42,7 @@
 // side sees the other's holders, waits for them, and is woken by their releases. Elections and onces are those of New.
 //
 //   - Redisson's clients do not know pawl's line, and take a lock that they find free. When some wait, pawl's stand
-//     back for 5 ms at each release.
+//     back for 5 ms at each release; of a semaphore, if all permits were taken.
 //   - Holds of Redisson's have no pawl token, and are outside the order, unless both sides use its counter (Fenced).
 //   - Redisson's renewal of a read lock may shorten the TTL that it shares with longer holds.
 //   - The same name must be used as the same kind on both sides. pawl refuses another kind, Redisson does not always.

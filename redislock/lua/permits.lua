@@ -51,7 +51,7 @@ if redis.call('ZSCORE', set, ARGV[7]) then
 end
 
 --@ weights
-local till = blocked(v)
+local till = others() or blocked(v)
 if not till then
   redis.call('DECRBY', sem, k)
   for i = 1, k do

@@ -3,7 +3,6 @@
 -- ARGV 1 field or permit, 2 "hash", "share", "read", "permits" or "fenced", 3 token
 -- Replies 1, 0 if the hold is not there, or -1 if the token is too large.
 local lock, token, third = unpack(KEYS)
-local counter = nil
 local time = redis.call('TIME')
 --@ token
 local field, what, to, there = ARGV[1], ARGV[2], ARGV[3], nil

@@ -5,10 +5,9 @@
 --      and with 4 those under which they are kept
 -- Replies 1 if the permits were there, else 0.
 local sem, due, token, line, set, held, ours = unpack(KEYS)
-local id, keep, k, counter = ARGV[1], ARGV[4], tonumber(ARGV[8]), nil
-local me = id .. '*' .. k
+local id, keep, k = ARGV[1], ARGV[4], tonumber(ARGV[8])
+local me, lock = id .. '*' .. k, sem
 local time = redis.call('TIME')
---@ token
 --@ line
 --@ tag
 --@ java
@@ -45,6 +44,7 @@ if not v then return live end
 if back > 0 then
   v = redis.call('INCRBY', sem, back)
   tell(channel, v)
+  if v <= back then stand(channel) end -- all were taken
 end
 front(v)
 return live

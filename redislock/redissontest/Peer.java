@@ -61,6 +61,9 @@ public class Peer {
     }
 
     static String run(String thread, String verb, String kind, String name) throws Exception {
+        if (Character.isDigit(verb.charAt(0))) { // a number of milliseconds
+            return "ok " + turns(thread, kind, name, Long.parseLong(verb));
+        }
         if (kind.startsWith("permits:")) {
             return permit(thread + " " + name, verb, Integer.parseInt(kind.substring(8)), name);
         }
@@ -71,9 +74,7 @@ public class Peer {
             case "try" -> done = lock.tryLock();
             case "unlock" -> lock.unlock();
             case "force" -> done = ((RLock) lock).forceUnlock();
-            default -> { // a number of milliseconds
-                return "ok " + turns(lock, name, Long.parseLong(verb));
-            }
+            default -> throw new IllegalArgumentException(verb);
         }
         return !done ? "refused" : lock instanceof RFencedLock fenced ? "ok " + fenced.getToken() : "ok";
     }
@@ -111,17 +112,17 @@ public class Peer {
     }
 
     /** Takes turns for a time. In each it reads a counter and writes it back: two at once would lose a count. */
-    static long turns(Lock lock, String name, long millis) throws Exception {
+    static long turns(String thread, String kind, String name, long millis) throws Exception {
         var counter = redisson.<String>getBucket("counter:" + name, StringCodec.INSTANCE);
         long turns = 0;
         for (long end = System.nanoTime() + millis * 1_000_000; System.nanoTime() < end; turns++) {
-            lock.lock();
+            run(thread, "lock", kind, name);
             try {
                 String n = counter.get();
                 Thread.sleep(1);
                 counter.set(Long.toString(n == null ? 1 : Long.parseLong(n) + 1));
             } finally {
-                lock.unlock();
+                run(thread, "unlock", kind, name);
             }
         }
         return turns;

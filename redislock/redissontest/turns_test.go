@@ -14,10 +14,11 @@ func TestTurns(t *testing.T) {
 	s := redistest.Start(t)
 	java, java2 := start(t, s, "Java", long), start(t, s, "Java", long)
 	golang, golang2 := start(t, s, "Go", long), start(t, s, "Go", long)
-	for _, kind := range []string{"lock", "fair", "write", "spring"} {
+	for _, kind := range []string{"lock", "fair", "fenced", "write", "permits:1", "multi", "spring"} {
 		share := takeTurns(t, s, lock{kind, "crowd:" + kind}, []*peer{java, golang, java2, golang2}, 4, 4, 4, 4)
 		for side, have := range map[string]float64{"Java": share[0] + share[2], "Go": share[1] + share[3]} {
-			if have < 0.02 { // little, since a busy machine lets Java come late to its turn
+			// little, since a busy machine lets Java come late to its turn; plain strings promise no turns at all
+			if have < 0.02 && kind != "spring" {
 				t.Errorf("%s: %s had %.0f %% of the turns", kind, side, 100*have)
 			}
 		}
@@ -25,7 +26,7 @@ func TestTurns(t *testing.T) {
 
 	// One goroutine that wants a lock again and again leaves a good part of the turns to the threads of Java that wait
 	// for it. For comparison, one thread of Redisson in its place.
-	for _, kind := range []string{"lock", "write"} {
+	for _, kind := range []string{"lock", "write", "permits:1"} {
 		takeTurns(t, s, lock{kind, "greedy-java:" + kind}, []*peer{java, java2}, 32, 1)
 		if share := takeTurns(t, s, lock{kind, "greedy-go:" + kind}, []*peer{java, golang}, 32, 1); share[1] > 0.75 {
 			t.Errorf("%s: one goroutine had %.0f %% of the turns", kind, 100*share[1])
