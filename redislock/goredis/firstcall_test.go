@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math/rand/v2"
 	"net"
 	"strings"
 	"sync/atomic"
@@ -26,7 +27,8 @@ func fillPool(t *testing.T, locks *pawl.Client, network *testkit.Proxy) {
 	defer network.Delay(0)
 	task.Each(make([]struct{}, 16), 16, func(i int, _ struct{}) {
 		for range 5 {
-			if err := locks.Mutex(fmt.Sprint(i)).Do(t.Context(), func(context.Context) error { return nil }); err != nil {
+			err := locks.Mutex(fmt.Sprint(i)).Do(t.Context(), func(context.Context) error { return nil })
+			if err != nil {
 				t.Error(err)
 			}
 		}
@@ -66,7 +68,7 @@ func TestFirstCallOverADeadPool(t *testing.T) {
 					locks := pawl.New(open(t, network.Addr, &redislock.Options{Replicas: replicas, Prefix: t.Name()}))
 					defer locks.Close()
 					fillPool(t, locks, network)
-					time.Sleep(1100 * time.Millisecond) // it is idle connections that die
+					time.Sleep(time.Second + rand.N(2*time.Second)) // idle, at any moment of the heartbeats
 					fault(network)
 					firstCalls(t, locks)
 				})

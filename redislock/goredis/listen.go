@@ -82,7 +82,3 @@ func (c *client) ListenShard(ctx context.Context, channel string, l wire.Listene
 	defer c.cluster.ReloadState(context.Background()) // the slot may be elsewhere
 	return read(ps, l, nil)
 }
-
-// Follow has nothing to do: go-redis drops the connections of its pool to a primary that is none any more, and a
-// Sentinel has such a server drop those that listen. One that hangs keeps them, and is noticed by the heartbeat.
-func (c *client) Follow(context.Context, func()) {}

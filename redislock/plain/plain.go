@@ -20,7 +20,6 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"sync"
 
 	"github.com/redis/rueidis"
 
@@ -70,7 +69,6 @@ type Driver struct {
 	*common
 	s      *server.Server
 	layout layout
-	once   sync.Once
 }
 
 type common = holds.Driver
@@ -126,7 +124,7 @@ func build(client wire.Client, bad error, own bool, opts *Options) *Driver {
 
 // Close stops what New or Open started. It releases nothing.
 func (d *Driver) Close() error {
-	d.once.Do(d.s.Close)
+	d.s.Close()
 	return nil
 }
 

@@ -10,7 +10,6 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"time"
 
 	"github.com/pawl-lock/pawl/driver"
 	"github.com/pawl-lock/pawl/redislock/internal/holds"
@@ -64,8 +63,6 @@ func owner(value string) string {
 	return valueForeign + hex.EncodeToString(sum[:])
 }
 
-const inspectLimit = 5 * time.Second
-
 // Inspect shows who holds a name. A hold of another client has the ID "sha1:…", the hash of what the key holds; Release
 // of it ends it. Waiters are not known.
 func (d *Driver) Inspect(ctx context.Context, name string) (driver.Record, error) {
@@ -75,7 +72,7 @@ func (d *Driver) Inspect(ctx context.Context, name string) (driver.Record, error
 		return out, err
 	}
 	keys := slices.Delete(d.layout.keys(&h), 1, 2)
-	msg, err := d.s.Do(ctx, server.Request{Limit: inspectLimit, Script: show, Keys: keys})
+	msg, err := d.s.Do(ctx, server.Request{Script: show, Keys: keys})
 	if err != nil || msg.Value == nil {
 		return out, err
 	}

@@ -6,14 +6,12 @@ import (
 	"errors"
 	"net"
 	"strconv"
-	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/redis/rueidis"
 
 	"github.com/pawl-lock/pawl/driver"
-	"github.com/pawl-lock/pawl/internal/task"
 	"github.com/pawl-lock/pawl/redislock/internal/wire"
 )
 
@@ -88,7 +86,8 @@ func (c *client) Apart(_ string, until time.Time, cmds []wire.Command) {
 	conn, back := c.Dedicate()
 	send(conn, false, bound{context.Background(), until}, cmds)
 	if cmds[0].Err != nil || cmds[len(cmds)-1].Err != nil { // perhaps the server is the primary no more
-		back = conn.Close
+		go conn.Close() // which takes a second if the server is silent
+		return
 	}
 	back()
 }
@@ -109,21 +108,6 @@ func (c *client) Nodes(context.Context) ([]wire.Node, error) {
 		})
 	}
 	return out, nil
-}
-
-// followEvery is how soon a driver over Sentinels notices that its client has turned to another primary.
-const followEvery = 100 * time.Millisecond
-
-func (c *client) Follow(ctx context.Context, turned func()) {
-	if c.Mode() != rueidis.ClientModeSentinel {
-		return
-	}
-	for at := c.Addr(); task.Sleep(ctx, followEvery); {
-		if now := c.Addr(); now != at {
-			at = now
-			turned()
-		}
-	}
 }
 
 // build makes a command. What rueidis calls blocking takes a connection of its pool.
@@ -181,13 +165,15 @@ func (b bound) Done() <-chan struct{} {
 // subscription is a connection that subscribes.
 type subscription struct {
 	rueidis.DedicatedClient
-	lost <-chan error
-	once sync.Once
+	stale func() bool // the Sentinels have named another primary since it was made
+	lost  <-chan error
 }
 
 func (c *client) Listen(l wire.Listener) wire.Subscription {
+	at := c.Addr()
 	conn, _ := c.Dedicate()
 	e := &subscription{DedicatedClient: conn}
+	e.stale = func() bool { return c.Mode() == rueidis.ClientModeSentinel && c.Addr() != at }
 	e.lost = e.SetPubSubHooks(rueidis.PubSubHooks{
 		OnMessage: func(m rueidis.PubSubMessage) { l.Message(m.Channel, m.Message) },
 		OnSubscription: func(s rueidis.PubSubSubscription) {
@@ -204,11 +190,13 @@ func (e *subscription) Subscribe(ctx context.Context, channels ...string) error 
 }
 
 func (e *subscription) Unsubscribe(ctx context.Context, channels ...string) error {
+	if e.stale() {
+		return net.ErrClosed
+	}
 	return problem(e.Do(ctx, e.B().Unsubscribe().Channel(channels...).Build()).Error())
 }
 
 func (e *subscription) Lost() <-chan error { return e.lost }
-func (e *subscription) Close()             { e.once.Do(e.DedicatedClient.Close) }
 
 func (c *client) ListenShard(ctx context.Context, channel string, l wire.Listener) error {
 	hook := rueidis.WithOnSubscriptionHook(ctx, func(s rueidis.PubSubSubscription) {

@@ -129,7 +129,7 @@ func (s *Server) examineMessages(ctx context.Context, l *checkup.List) {
 	const channel = "pawl:doctor"
 	defer s.Listen(func(string) {}, false, channel)()
 	err := errSlow
-	for range factsLimit / subscribing {
+	for range maxLimit / subscribing {
 		if s.Await(ctx, channel) {
 			err = nil
 		}

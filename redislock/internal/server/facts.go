@@ -18,8 +18,6 @@ import (
 	"github.com/pawl-lock/pawl/redislock/internal/wire"
 )
 
-const factsLimit = 5 * time.Second
-
 // ask sends one command to one server.
 type ask func(name string, args ...string) (wire.Reply, error)
 
@@ -27,7 +25,7 @@ type ask func(name string, args ...string) (wire.Reply, error)
 func (s *Server) nodes(ctx context.Context) ([]ask, error) {
 	if !s.Cluster {
 		return []ask{func(name string, args ...string) (wire.Reply, error) {
-			a, err := s.Do(ctx, Request{Limit: factsLimit, Args: append([]string{name}, args...)})
+			a, err := s.Do(ctx, Request{Args: append([]string{name}, args...)})
 			return a.Reply, err
 		}}, nil
 	}
@@ -35,7 +33,7 @@ func (s *Server) nodes(ctx context.Context) ([]ask, error) {
 	all := make([]ask, len(nodes))
 	for i, node := range nodes {
 		all[i] = func(name string, args ...string) (wire.Reply, error) {
-			ctx, cancel := context.WithTimeout(ctx, factsLimit)
+			ctx, cancel := context.WithTimeout(ctx, maxLimit)
 			defer cancel()
 			r, err := node(ctx, wire.Command{Name: name, Args: args})
 			return r, translate(err)

@@ -25,7 +25,6 @@ type subscriber struct {
 
 	mu      sync.Mutex
 	started bool
-	conn    wire.Subscription
 	subs    map[string]*sub
 	deaf    error         // why there are no messages
 	deafs   chan struct{} // closed while deaf is set
@@ -200,7 +199,6 @@ func (n *subscriber) connection() error {
 	conn := n.s.redis.Listen(wire.Listener{On: n.confirm, Message: n.message})
 	defer conn.Close()
 	n.mu.Lock()
-	n.conn = conn
 	for _, x := range n.subs {
 		if x.sent = false; isClosed(x.on) {
 			x.on = make(chan struct{})
@@ -295,16 +293,6 @@ func (n *subscriber) message(channel, payload string) {
 	n.mu.Unlock()
 	for _, l := range ls {
 		l.hear(payload)
-	}
-}
-
-// reconnect drops the connection, so that another is made: it may be to a server that is no longer the primary.
-func (n *subscriber) reconnect() {
-	n.mu.Lock()
-	conn := n.conn
-	n.mu.Unlock()
-	if conn != nil {
-		conn.Close()
 	}
 }
 
