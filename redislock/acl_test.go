@@ -70,6 +70,7 @@ func use(t *testing.T, d, other *redislock.Driver, kind driver.Kind) {
 	w, l := ask(t, other, kind, n), ask(t, d, kind, n)
 	w.refused()
 	l.refused()
+	ask(t, d, kind, n, noWait).refused()
 	if err := a.renew(); err != nil {
 		t.Errorf("Renew of %s: %v", kind, err)
 	}

@@ -3,8 +3,10 @@ package redislock_test
 import (
 	"context"
 	"crypto/sha256"
+	"errors"
 	"fmt"
 	"maps"
+	"math"
 	"slices"
 	"strconv"
 	"strings"
@@ -656,12 +658,11 @@ func TestForceUnlockWakes(t *testing.T) {
 	w.rung().get().release()
 }
 
-// Any number of permits costs the server the same: a PING beside a hold of 100,000 is not kept waiting.
+// Any number of permits costs the server the same commands.
 func TestPermitsCostTheSame(t *testing.T) {
 	t.Parallel()
 	s, raw := start(t)
 	d := open(t, s.URL, nil)
-	do(t, raw, "CONFIG", "SET", "slowlog-log-slower-than", "5000")
 	for _, n := range []int{1, 100_000, 2_000_000_000} {
 		a := ask(t, d, driver.Permits, fmt.Sprint("pool", n), permits(n, n)).get()
 		w := ask(t, d, driver.Permits, a.r.Name, permits(n, n))
@@ -672,10 +673,20 @@ func TestPermitsCostTheSame(t *testing.T) {
 		a.release()
 		w.getSoon().release()
 	}
-	before := text(t, raw, "INFO", "commandstats")
-	ask(t, d, driver.Permits, "pool", permits(100_000, 100_000)).get().release()
-	after := text(t, raw, "INFO", "commandstats")
-	if n := commands(t, after)["zadd"] - commands(t, before)["zadd"]; n > 3 {
-		t.Errorf("a hold of 100,000 permits cost %d ZADD", n)
+	cost := func(weight int) (sum int64) {
+		do(t, raw, "CONFIG", "RESETSTAT")
+		ask(t, d, driver.Permits, fmt.Sprint("cost", weight), permits(weight, 100_000)).get().release()
+		for _, n := range commands(t, text(t, raw, "INFO", "commandstats")) {
+			sum += n
+		}
+		return sum
+	}
+	if one, all := cost(1), cost(100_000); all > 2*one { // a heartbeat may fall in between
+		t.Errorf("one permit cost %d commands, and 100,000 cost %d", one, all)
+	}
+	r := ask(t, d, driver.Permits, "huge").r
+	r.Limit = math.MaxInt
+	if _, err := d.Enter(t.Context(), r); !errors.Is(err, driver.ErrInvalid) {
+		t.Errorf("a limit that Lua cannot count: %v", err)
 	}
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/pawl-lock/pawl"
 	"github.com/pawl-lock/pawl/driver"
 	"github.com/pawl-lock/pawl/driver/drivertest"
+	"github.com/pawl-lock/pawl/internal/testkit"
 	"github.com/pawl-lock/pawl/redislock"
 	"github.com/pawl-lock/pawl/redislock/redistest"
 	"github.com/pawl-lock/pawl/redlock"
@@ -281,4 +282,28 @@ func TestIncarnation(t *testing.T) {
 	if promoted, age := life(s[1]); promoted == other || age != 0 {
 		t.Errorf("before the promotion %q, after it %q of %v", other, promoted, age)
 	}
+}
+
+// A member that restarted empty has the holder back after one renewal.
+func TestHolderIsBackAfterOneRenewal(t *testing.T) {
+	t.Parallel()
+	s := servers(t, 3)
+	q := quorum(t, s, redlock.Options{Durable: true, NodeTimeout: 5 * time.Second})
+	h := driver.Hold{Kind: driver.Exclusive, Name: "orders", ID: "holder:1", Permits: 1, TTL: 30 * time.Second}
+	place, err := q.Enter(t.Context(), driver.Request{Hold: h, Notify: func(driver.Signal) {}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	g, err := place.Try(t.Context(), 1)
+	if err != nil {
+		t.Fatal(err)
+	}
+	h.Token = g.Token
+	there := func() bool { return s[0].Do("TYPE", "pawl:{orders}") == "hash" }
+	testkit.Eventually(t, "the member has the hold", there)
+	s[0].Restart()
+	if err := q.Renew(t.Context(), []driver.Hold{h})[0]; err != nil {
+		t.Fatal(err)
+	}
+	testkit.Eventually(t, "the member has it again", there) // Renew does not wait for the last member
 }
