@@ -12,7 +12,7 @@ RACED     := . ./driver/... ./internal/... ./memlock ./filelock ./redlock ./fenc
 	./redislock ./redislock/goredis ./redislock/plaintest ./sqllock/servertest ./sqllock/tables/plaintest ./etcdlock \
 	./etcdlock/tests/faults ./zklock ./cmd/pawl ./test/model
 
-.PHONY: quick dist test test-install race check deps fmt vet staticcheck tidy fuzz torture torture-short bench bench-peers bench-counts bench-growth interop-shedlock
+.PHONY: quick dist test test-install test-oldest race check deps fmt vet staticcheck tidy fuzz torture torture-short bench bench-peers bench-counts bench-growth interop-shedlock
 
 # What needs no server: the core and the suites over memory. For while you write.
 quick:
@@ -25,11 +25,15 @@ test: deps bin/gotestsum
 test-install:
 	go test -count=1 -timeout 25m ./test/install
 
+# The workspace has the newest go-redis. This is the oldest that pawl asks for, under faults.
+test-oldest: deps bin/gotestsum
+	cd redislock/goredis && GOWORK=off ../../bin/gotestsum --rerun-fails=2 --packages=. -- -skip 'Conformance|Client'
+
 # The race detector makes tests three times as slow. For all of them: make test TESTFLAGS=-race.
 race: deps bin/gotestsum
 	GOTESTSUM=bin/gotestsum scripts/test.sh '$(RACED)' -race
 
-check: fmt vet staticcheck tidy test race test-install torture-short bench-counts fuzz
+check: fmt vet staticcheck tidy test race test-install test-oldest torture-short bench-counts fuzz
 
 # For people without Go: binaries, Debian packages, checksums. VERSION=vX.Y.Z names a tag of scripts/release; without it, the last commit.
 dist:

@@ -33,9 +33,6 @@ func commands(t testing.TB, info string) map[string]int64 {
 	return out
 }
 
-// heartbeat is what the connection that listens sends by itself.
-var heartbeat = map[string]bool{"unsubscribe": true, "ping": true}
-
 // A cycle is two scripts, and nothing else. What is sent again on a slow machine does not count: one round of five must
 // be right.
 func TestTwoCommandsACycle(t *testing.T) {
@@ -104,7 +101,7 @@ func TestThousandWaiters(t *testing.T) {
 		time.Sleep(500 * time.Millisecond)
 		after := commands(t, text(t, raw, "INFO", "commandstats"))
 		for c, n := range after {
-			if n != before[c] && !heartbeat[c] {
+			if n != before[c] && c != "subscribe" { // which is the heartbeat
 				t.Errorf("%d names: while all wait, %d × %s were sent", names, n-before[c], c)
 			}
 		}

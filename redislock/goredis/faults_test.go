@@ -122,6 +122,7 @@ func TestFailoverOverSentinels(t *testing.T) {
 func TestFailoverInACluster(t *testing.T) {
 	t.Parallel()
 	c := redistest.NewCluster(t, 3, true, 2000)
+	lock(t, pawl.New(over(t, nodes(t, c), &redislock.Options{Replicas: 1})), "confirmed").Unlock()
 	underWaiters(t, 5, func() redis.UniversalClient { return nodes(t, c) }, func() {
 		_, owner := c.Slot("orders")
 		owner.InStep()

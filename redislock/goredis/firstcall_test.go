@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/redis/go-redis/v9"
 	"github.com/redis/rueidis"
 
 	"github.com/pawl-lock/pawl"
@@ -181,5 +182,34 @@ func TestSubscriptionIsKept(t *testing.T) {
 				t.Errorf("subscribed again: %v; deaf: %v", told.Load(), d.Deaf())
 			}
 		})
+	}
+}
+
+// A server that stalls for a moment costs the application none of its idle connections.
+func TestStallKeepsThePool(t *testing.T) {
+	t.Parallel()
+	s := redistest.Start(t)
+	var dials atomic.Int32
+	c := single(t, s, redis.Options{PoolSize: 20, OnConnect: func(context.Context, *redis.Conn) error {
+		dials.Add(1)
+		return nil
+	}})
+	use := func() {
+		task.Each(make([]int, 15), 15, func(int, int) { c.Do(t.Context(), "BLPOP", "nothing", "0.5") })
+	}
+	locks := pawl.New(over(t, c, nil))
+	lock(t, locks, "orders").Unlock()
+	use()
+	before := dials.Load()
+	s.Stop()
+	done := make(chan error)
+	go func() { done <- locks.Mutex("orders").Do(t.Context(), func(context.Context) error { return nil }) }()
+	time.Sleep(1200 * time.Millisecond)
+	s.Cont()
+	if err := <-done; err != nil {
+		t.Error(err)
+	}
+	if use(); dials.Load()-before > 7 {
+		t.Errorf("%d connections were made again", dials.Load()-before)
 	}
 }

@@ -15,19 +15,19 @@ import (
 type subscription struct {
 	*redis.PubSub
 	lost chan error
-	off  chan struct{} // the server has confirmed an UNSUBSCRIBE
+	on   chan struct{} // the server has confirmed a channel
 	wg   sync.WaitGroup
 }
 
 func (c *client) Listen(l wire.Listener) wire.Subscription {
 	s := &subscription{PubSub: c.listen.Subscribe(context.Background()), lost: make(chan error, 1),
-		off: make(chan struct{}, 1)}
-	s.wg.Go(func() { s.lost <- read(s.PubSub, l, s.off) })
+		on: make(chan struct{}, 1)}
+	s.wg.Go(func() { s.lost <- read(s.PubSub, l, s.on) })
 	return s
 }
 
 // read passes on what comes by ps, until it fails or its slot has moved.
-func read(ps *redis.PubSub, l wire.Listener, off chan<- struct{}) error {
+func read(ps *redis.PubSub, l wire.Listener, on chan<- struct{}) error {
 	for {
 		msg, err := ps.Receive(context.Background())
 		if err != nil {
@@ -35,12 +35,10 @@ func read(ps *redis.PubSub, l wire.Listener, off chan<- struct{}) error {
 		}
 		switch m := msg.(type) {
 		case *redis.Subscription:
-			switch m.Kind {
-			case "sunsubscribe":
+			if m.Kind == "sunsubscribe" {
 				return nil
-			case "unsubscribe":
-				task.Wake(off)
-			default:
+			} else if m.Kind != "unsubscribe" {
+				task.Wake(on)
 				l.On(m.Channel)
 			}
 		case *redis.Message:
@@ -50,21 +48,21 @@ func read(ps *redis.PubSub, l wire.Listener, off chan<- struct{}) error {
 }
 
 func (s *subscription) Subscribe(ctx context.Context, channels ...string) error {
-	return problem(s.PubSub.Subscribe(ctx, channels...))
-}
-
-func (s *subscription) Unsubscribe(ctx context.Context, channels ...string) error {
-	if err := s.PubSub.Unsubscribe(ctx, channels...); err != nil {
+	if err := s.PubSub.Subscribe(ctx, channels...); err != nil {
 		return problem(err)
 	}
 	select {
-	case <-s.off:
+	case <-s.on:
 		return nil
 	case err := <-s.lost:
 		return err
 	case <-ctx.Done():
 		return ctx.Err()
 	}
+}
+
+func (s *subscription) Unsubscribe(ctx context.Context, channels ...string) error {
+	return problem(s.PubSub.Unsubscribe(ctx, channels...))
 }
 
 func (s *subscription) Lost() <-chan error { return s.lost }

@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"os"
+	"path/filepath"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -52,6 +54,11 @@ func TestNotNow(t *testing.T) {
 			s.Do("REPLICAOF", host, port)
 		},
 			func(s *redistest.Server) { s.Do("REPLICAOF", "NO", "ONE") }},
+		{"MISCONF", []string{"--save", "3600 1"}, func(s *redistest.Server) { // as on a full disk
+			os.MkdirAll(filepath.Join(s.Dir, "dump.rdb", "in the way"), 0o700)
+			s.Do("BGSAVE")
+			testkit.Eventually(t, "MISCONF", func() bool { _, err := s.Command("DEL", "x"); return err != nil })
+		}, func(s *redistest.Server) { s.Do("CONFIG", "SET", "stop-writes-on-bgsave-error", "no") }},
 		{"NOREPLICAS", nil, func(s *redistest.Server) { s.Do("CONFIG", "SET", "min-replicas-to-write", "1") },
 			func(s *redistest.Server) { s.Do("CONFIG", "SET", "min-replicas-to-write", "0") }},
 	} {
@@ -65,7 +72,17 @@ func TestNotNow(t *testing.T) {
 			t.Cleanup(func() { theirs.Close() })
 			ds := map[string]*redislock.Driver{"rueidis": theirs,
 				"go-redis": over(t, single(t, s, redis.Options{}), nil)}
-			notNow(t, c.code, ds, func() { c.on(s) }, func() { c.off(s) })
+			watching, stop := context.WithCancel(t.Context())
+			for _, d := range ds {
+				if _, err := d.Watch(watching, "orders"); err != nil {
+					t.Error(err)
+				}
+			}
+			notNow(t, c.code, ds, func() {
+				c.on(s)
+				stop()
+				time.Sleep(5 * time.Second) // heartbeats and the end of a subscription meet the refusal, too
+			}, func() { c.off(s) })
 		})
 	}
 }

@@ -4,8 +4,11 @@ package dial
 import (
 	"context"
 	"errors"
+	"maps"
 	"net"
+	"slices"
 	"strconv"
+	"strings"
 	"sync/atomic"
 	"time"
 
@@ -53,9 +56,9 @@ func (c *client) borrow() (done func([]wire.Command)) {
 }
 
 // Suspect keeps to the pool for a while. A shared connection that is silent ends only when rueidis's own PING fails.
-func (c *client) Suspect() int {
+func (c *client) Suspect() (int, int) {
 	c.shunned.Store(int64(driver.Now().Add(15 * time.Second)))
-	return int(c.idle.Load())
+	return int(c.idle.Load()), 0
 }
 
 func send(c rueidis.CoreClient, pool bool, ctx bound, cmds []wire.Command) {
@@ -92,13 +95,8 @@ func (c *client) Apart(_ string, until time.Time, cmds []wire.Command) {
 	back()
 }
 
-// Addr returns the address of the one server, or of the primary that the client knows.
-func (c *client) Addr() string {
-	for addr := range c.Client.Nodes() {
-		return addr
-	}
-	return ""
-}
+// Addr returns the address of the one server, or of the primary that the client knows and the replica that it reads.
+func (c *client) Addr() string { return strings.Join(slices.Sorted(maps.Keys(c.Client.Nodes())), ",") }
 
 func (c *client) Nodes(context.Context) ([]wire.Node, error) {
 	var out []wire.Node
@@ -186,14 +184,22 @@ func (c *client) Listen(l wire.Listener) wire.Subscription {
 }
 
 func (e *subscription) Subscribe(ctx context.Context, channels ...string) error {
+	if e.stale() {
+		return net.ErrClosed
+	}
 	return problem(e.Do(ctx, e.B().Subscribe().Channel(channels...).Build()).Error())
 }
 
 func (e *subscription) Unsubscribe(ctx context.Context, channels ...string) error {
-	if e.stale() {
-		return net.ErrClosed
+	return unsubscribe(ctx, e, e.B().Unsubscribe().Channel(channels...).Build())
+}
+
+// unsubscribe asks first whether the server serves: rueidis 1.0.79 panics if it says BUSY or MISCONF to this command.
+func unsubscribe(ctx context.Context, c rueidis.CommandClient, cmd rueidis.Completed) error {
+	if err := c.Do(ctx, c.B().Ping().Build()).Error(); err != nil {
+		return problem(err)
 	}
-	return problem(e.Do(ctx, e.B().Unsubscribe().Channel(channels...).Build()).Error())
+	return problem(c.Do(ctx, cmd).Error())
 }
 
 func (e *subscription) Lost() <-chan error { return e.lost }
@@ -208,7 +214,7 @@ func (c *client) ListenShard(ctx context.Context, channel string, l wire.Listene
 		if ctx.Err() != nil {
 			limit, cancel := context.WithTimeout(context.Background(), time.Second)
 			defer cancel()
-			c.Do(limit, c.B().Sunsubscribe().Channel(channel).Build()) // or else the connection has gone
+			unsubscribe(limit, c, c.B().Sunsubscribe().Channel(channel).Build()) // or else the connection has gone
 		}
 		return err
 	})

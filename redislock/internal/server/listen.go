@@ -205,22 +205,24 @@ func (n *subscriber) connection() error {
 		}
 	}
 	n.mu.Unlock()
-	beat, drop := time.Tick(heartbeat), []string(nil)
+	ticks, beat := time.Tick(heartbeat), false
 	for useful := false; ; useful = true {
-		if err := n.settle(conn, drop); err != nil {
-			if n.s.sweep(); useful { // the next connection may come from the library's pool
-				return nil
-			}
-			return err
+		err := n.settle(conn, beat)
+		if errors.Is(err, context.DeadlineExceeded) { // the next connection may come from the library's pool
+			n.s.sweep()
 		}
-		if !useful {
+		switch beat = false; {
+		case err != nil && useful:
+			return nil
+		case err != nil:
+			return err
+		case !useful:
 			n.s.Life.Go(n.speak)
 		}
 		select {
 		case <-n.kick:
-			drop = nil
-		case <-beat: // unlike PING this needs no further right, and no library sends it by another connection
-			drop = []string{"pawl:heartbeat"}
+		case <-ticks:
+			beat = true
 		case err := <-conn.Lost():
 			if denied(err) {
 				return err
@@ -232,9 +234,10 @@ func (n *subscriber) connection() error {
 	}
 }
 
-// settle subscribes to what is wanted and not there, and unsubscribes from drop and from what was idle for long.
-func (n *subscriber) settle(conn wire.Subscription, drop []string) (err error) {
-	var add []string
+// settle subscribes to what is wanted and not there, and ends what was idle for long. For a heartbeat it subscribes to
+// a channel again: unlike PING that needs no further right, and no library sends it by another connection.
+func (n *subscriber) settle(conn wire.Subscription, beat bool) (err error) {
+	var add, drop []string
 	n.mu.Lock()
 	for c, x := range n.subs {
 		switch {
@@ -246,7 +249,7 @@ func (n *subscriber) settle(conn wire.Subscription, drop []string) (err error) {
 			if x.sent {
 				drop = append(drop, c)
 			}
-		case !x.sent:
+		case !x.sent, beat && add == nil:
 			x.sent = true
 			add = append(add, c)
 		}
@@ -278,9 +281,9 @@ func (n *subscriber) confirm(channel string) {
 	n.mu.Lock()
 	if x := n.subs[channel]; x != nil && x.sent && !isClosed(x.on) {
 		close(x.on)
+		defer n.message(channel, "") // without mu
 	}
 	n.mu.Unlock()
-	n.message(channel, "")
 }
 
 // message runs in the goroutine that reads the connection.

@@ -22,7 +22,7 @@ func (e *FewError) Error() string {
 // asked. They have a tenth of the limit for it, at least 50 ms and at most a second, and half of the time until ctx
 // ends.
 func (s *Server) confirmed(ctx context.Context, r Request) (Answer, error) {
-	if now := driver.Now(); now.Sub(driver.Instant(s.waited.Swap(int64(now)))) > time.Second {
+	if now := driver.Now(); !s.Cluster && now.Sub(driver.Instant(s.waited.Swap(int64(now)))) > time.Second {
 		s.Do(ctx, Request{Limit: r.Limit, Args: []string{"PING"}}) // a WAIT would hide that connections died meanwhile
 	}
 	var few *FewError
