@@ -87,13 +87,14 @@ func ordered(f *form) *form {
 	return f
 }
 
-// shared is a form of share.lua.
-func shared(kind string, weight func(h *driver.Hold) int, limit func(r *driver.Request) int) *form {
+// shared is a form of share.lua. A limit of 0 is that of the request.
+func shared(kind string, weight func(h *driver.Hold) int, limit int) *form {
 	return &form{
 		take: share, end: unshare,
 		keys: func(n name, _ string) []string { return n.keys(n.own + ":holds") },
 		taking: func(r *driver.Request, span int) []string {
-			return []string{strconv.Itoa(span), kind, strconv.Itoa(weight(&r.Hold)), strconv.Itoa(limit(r))}
+			return []string{strconv.Itoa(span), kind, strconv.Itoa(weight(&r.Hold)),
+				strconv.Itoa(cmp.Or(limit, r.Limit))}
 		},
 		ending: func(e holds.Ending) []string { return ending(e, strconv.Itoa(weight(&e.Hold))) },
 		word:   "share", renewed: []int{0, 4}, raised: 4,
@@ -110,11 +111,9 @@ var ownForms = [1 << 8]*form{
 	driver.Fair:      ordered(mutex("", alone)),
 	driver.Leader:    ordered(mutex("leader", alone)),
 	driver.Once:      mutex("once", alone),
-	driver.Read:      shared("read", held, func(*driver.Request) int { return everything }),
-	driver.Write: shared("read", func(*driver.Hold) int { return everything }, func(*driver.Request) int {
-		return everything
-	}),
-	driver.Permits: shared("permits", held, func(r *driver.Request) int { return r.Limit }),
+	driver.Read:      shared("read", held, everything),
+	driver.Write:     shared("read", func(*driver.Hold) int { return everything }, everything),
+	driver.Permits:   shared("permits", held, 0),
 }
 
 // javaForms are those of Redisson's layout. Elections and onces are as in pawl's own.

@@ -379,8 +379,5 @@ func (d *Driver) Attach(ctx context.Context, r driver.Request) (driver.Grant, er
 			return err
 		})
 	}
-	if err != nil {
-		return driver.Grant{}, err
-	}
-	return g, nil
+	return g, err
 }

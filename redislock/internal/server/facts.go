@@ -125,19 +125,13 @@ func (s *Server) Survey(ctx context.Context) (driver.Survey, error) {
 	if n, err := strconv.Atoi(info["connected_slaves"]); err == nil {
 		out.Replicas = n
 	}
-	switch {
-	case info["aof_enabled"] == "1" && do.config("appendfsync") == "always":
+	switch aof, save := info["aof_enabled"] == "1", do.config("save"); {
+	case aof && do.config("appendfsync") == "always":
 		out.Keeps = driver.KeepsAll
-	case info["aof_enabled"] == "1":
+	case aof || save != "" && save != "?":
 		out.Keeps = driver.KeepsMost
-	default:
-		switch do.config("save") {
-		case "":
-			out.Keeps = driver.KeepsNothing
-		case "?":
-		default:
-			out.Keeps = driver.KeepsMost
-		}
+	case save == "":
+		out.Keeps = driver.KeepsNothing
 	}
 	return out, nil
 }
