@@ -174,7 +174,7 @@ func (n *subscriber) deafen(why error) {
 	if !n.warned {
 		n.warned = true
 		n.log.Warn("redislock: the server does not let waiters be called; they look now and then, which is slower. "+
-			"Allow it: ACL SETUSER … &redisson_* &pawl:* +subscribe +unsubscribe +publish", "err", why)
+			"Allow it: ACL SETUSER … &redisson_* &pawl:* +subscribe +unsubscribe +publish +ping", "err", why)
 	}
 }
 
