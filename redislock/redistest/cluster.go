@@ -5,6 +5,7 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/pawl-lock/pawl/internal/testkit"
 )
@@ -115,7 +116,7 @@ func (c *Cluster) Migrate(slot int, from, to *Server, between func()) {
 	}
 	between()
 	host, port, _ := net.SplitHostPort(to.Addr)
-	for {
+	for end := time.Now().Add(testkit.Patience); ; {
 		msg, err := from.Command("CLUSTER", "GETKEYSINSLOT", n, "1")
 		keys, err2 := msg.AsStrSlice()
 		if err != nil || err2 != nil {
@@ -124,7 +125,13 @@ func (c *Cluster) Migrate(slot int, from, to *Server, between func()) {
 		if len(keys) == 0 {
 			break
 		}
-		from.Do("MIGRATE", host, port, keys[0], "0", "10000")
+		_, err = from.Command("MIGRATE", host, port, keys[0], "0", "10000")
+		if down := err != nil && strings.Contains(err.Error(), "CLUSTERDOWN"); down && time.Now().Before(end) {
+			time.Sleep(50 * time.Millisecond) // a node has just restarted
+			continue
+		} else if err != nil {
+			c.t.Fatalf("redistest: MIGRATE %q: %v", keys[0], err)
+		}
 		between()
 	}
 	for _, s := range []*Server{to, from} {

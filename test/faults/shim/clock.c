@@ -20,7 +20,8 @@ static long seconds(void) {
 		looked = ms;
 		int f = open("pawl-clock", O_RDONLY | O_CLOEXEC);
 		if (f < 0) return 0;
-		void *m = mmap(0, sizeof *ahead, PROT_READ, MAP_SHARED, f, 0);
+		// A file that was just created is empty, and to read its mapping would be a SIGBUS.
+		void *m = lseek(f, 0, SEEK_END) <= 0 ? MAP_FAILED : mmap(0, sizeof *ahead, PROT_READ, MAP_SHARED, f, 0);
 		close(f);
 		if (m == MAP_FAILED) return 0;
 		ahead = m;
