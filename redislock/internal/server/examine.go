@@ -128,13 +128,10 @@ func examineMemory(l *checkup.List, info map[string]string) {
 func (s *Server) examineMessages(ctx context.Context, l *checkup.List) {
 	const channel = "pawl:doctor"
 	defer s.Listen(func(string) {}, false, channel)()
-	err := errSlow
-	for range maxLimit / subscribing {
-		if s.Await(ctx, channel) {
-			err = nil
-		}
+	for n := maxLimit / subscribing; n > 0 && !s.Await(ctx, channel); n-- { // a far server may take that long
 	}
-	if err = cmp.Or(s.Deaf(), err); err != nil {
+	if err := s.Deaf(); err != nil || !s.Live(channel) {
+		err = cmp.Or(err, errSlow)
 		l.Warn("messages",
 			"let the user SUBSCRIBE and PUBLISH on the channels pawl:*, and use a proxy that passes them",
 			"the server sends no messages: waiters look for themselves, and get a lock up to half a second late (%v)",
