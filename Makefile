@@ -9,8 +9,8 @@ TESTFLAGS ?= -p 4
 TESTED     = $(shell go list -f '{{.Name}} {{.ImportPath}}' work | grep -v /test/install | sort | cut -d' ' -f2)
 # What `make race` runs: all code with goroutines, over one server of each kind.
 RACED     := . ./driver/... ./internal/... ./memlock ./filelock ./redlock ./fence/... ./cronlock/... ./admin ./otel \
-	./redislock ./redislock/goredis ./redislock/plaintest ./sqllock/servertest ./sqllock/tables/plaintest ./etcdlock \
-	./etcdlock/tests/faults ./zklock ./cmd/pawl ./test/model
+	./redislock ./redislock/goredis ./redislock/integration/plain ./sqllock/integration/server ./sqllock/tables/integration/plain ./etcdlock \
+	./etcdlock/integration/faults ./zklock ./cmd/pawl ./test/model
 
 .PHONY: quick dist test test-install test-oldest race check deps fmt vet staticcheck tidy fuzz torture torture-short bench bench-peers bench-counts bench-growth interop-shedlock
 
@@ -93,4 +93,4 @@ bench-growth: deps
 # sqllock/tables beside ShedLock itself, which Maven downloads (Debian's packages maven and default-jdk-headless).
 interop-shedlock: deps
 	@command -v mvn >/dev/null || { echo "please install maven"; exit 1; }
-	cd sqllock/tables && go test -count=1 -tags maven -timeout 10m ./shedlocktest/interop
+	cd sqllock/tables && go test -count=1 -tags maven -timeout 10m ./integration/interop

@@ -1,9 +1,0 @@
-package quorumtest
-
-import (
-	"testing"
-
-	"github.com/pawl-lock/pawl/redislock/redistest"
-)
-
-func TestMain(m *testing.M) { redistest.Main(m) }

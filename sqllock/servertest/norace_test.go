@@ -1,7 +1,0 @@
-//go:build !race
-
-package servertest
-
-import "time"
-
-const minTTL = time.Second

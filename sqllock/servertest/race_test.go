@@ -1,7 +1,0 @@
-//go:build race
-
-package servertest
-
-import "time"
-
-const minTTL = 2 * time.Second // everything takes several times as long

@@ -1,0 +1,45 @@
+package shedlock_test
+
+import (
+	"context"
+	"testing"
+	"time"
+
+	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/fence/sqltx"
+	"github.com/pawl-lock/pawl/sqllock/tables"
+	"github.com/pawl-lock/pawl/sqllock/tables/internal/rowtest"
+)
+
+// mark is how a database writes the first argument.
+func mark(db rowtest.Database) string {
+	if db.Dialect == sqltx.PostgreSQL {
+		return "$1"
+	}
+	return "?"
+}
+
+func create(t testing.TB, db rowtest.Database, opts tables.ShedLock) {
+	t.Helper()
+	if err := tables.New(db.DB, db.Dialect, opts).CreateSchema(context.Background()); err != nil {
+		t.Fatal(err)
+	}
+}
+
+func conform(t *testing.T, db rowtest.Database, opts tables.ShedLock) {
+	create(t, db, opts)
+	rowtest.Conform(t, db,
+		func() driver.Driver { return tables.New(db.DB, db.Dialect, opts) },
+		func(name string) { db.Exec(t, "DELETE FROM shedlock WHERE name = "+mark(db), name) })
+}
+
+func TestConformance(t *testing.T) {
+	rowtest.Each(t, func(t *testing.T, db rowtest.Database) {
+		conform(t, db, tables.ShedLock{Tokens: "shedlock_tokens"})
+	})
+}
+
+func TestConformanceByTheClientsClock(t *testing.T) {
+	t.Parallel()
+	conform(t, rowtest.Start(t, "PostgreSQL"), tables.ShedLock{ClientClock: time.FixedZone("", -8*3600)})
+}
