@@ -1,4 +1,4 @@
-# Alert rules for Prometheus over the metrics of package pawlotel. docs/metrics.md says what to do about each.
+# Alert rules for Prometheus over the metrics of package pawlotel. docs/operations.md says what to do about each.
 groups:
   - name: pawl
     rules:

@@ -28,7 +28,7 @@
 // timeout, canceled, error, and unknown: the store did not answer, and may have given the lock or not. Those of a hold
 // are released, lost, and unknown: the store did not confirm the Unlock.
 //
-// docs/metrics.md has the queries, a dashboard for Grafana and the alerts.
+// docs/operations.md has the queries, a dashboard for Grafana and the alerts.
 //
 // # Traces
 //

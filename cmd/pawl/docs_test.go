@@ -17,7 +17,7 @@ import (
 
 // This file holds every page of the repository to what it says: its Go code compiles, its commands run or name what
 // there is, its links lead somewhere, and a Chinese page shows the same code as the English one. What the programs of
-// docs/patterns.md do is tested in internal/patterns.
+// docs/pitfalls.md do is tested in internal/patterns.
 
 const root = "../.."
 
@@ -130,7 +130,7 @@ func TestPagesCompile(t *testing.T) {
 	write("pages/go.mod", "module pages\n\ngo 1.26.0\n")
 	n := 0
 	for name, page := range pages(t) {
-		if strings.HasPrefix(name, "docs/patterns") || strings.HasSuffix(name, ".zh-CN.md") {
+		if strings.HasPrefix(name, "docs/pitfalls") || strings.HasSuffix(name, ".zh-CN.md") {
 			continue
 		}
 		for i, snippet := range blocks(page, "go") {
@@ -174,7 +174,7 @@ func TestPagesRun(t *testing.T) {
 			if err != nil {
 				t.Errorf("%s: %v: %s\n%s", name, err, block, out)
 			}
-			if name != "docs/run.md" {
+			if name != "docs/cli.md" {
 				continue
 			}
 			for _, want := range []string{"deploying with token ", "nightly\n", "two words\n$HOME\n*\n",
@@ -285,14 +285,14 @@ func TestRunPage(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	flags := regexp.MustCompile("`(--?[a-z][a-z-]*)").FindAllStringSubmatch(pages(t)["docs/run.md"], -1)
+	flags := regexp.MustCompile("`(--?[a-z][a-z-]*)").FindAllStringSubmatch(pages(t)["docs/cli.md"], -1)
 	for _, f := range flags {
 		if !regexp.MustCompile(`(^|[ ,])`+regexp.QuoteMeta(f[1])+`\b`).Match(help) && f[1] != "-u" {
-			t.Errorf("docs/run.md speaks of %s, which pawl run does not have", f[1])
+			t.Errorf("docs/cli.md speaks of %s, which pawl run does not have", f[1])
 		}
 	}
 	if len(flags) < 10 {
-		t.Errorf("only %d flags found in docs/run.md: has its form changed?", len(flags))
+		t.Errorf("only %d flags found in docs/cli.md: has its form changed?", len(flags))
 	}
 }
 

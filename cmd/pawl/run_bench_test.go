@@ -19,7 +19,7 @@ import (
 var measured = flag.String("pawl", "", "the program that BenchmarkRun measures (default: it builds one)")
 
 // BenchmarkRun is pawl run under the locks of this machine, beside flock(1) and beside the start of a program as large
-// as pawl that does nothing. They take turns, so that a busy minute is one for all. docs/run.md has its figures:
+// as pawl that does nothing. They take turns, so that a busy minute is one for all. docs/cli.md has its figures:
 //
 //	go test -run '^$' -bench Run -benchtime 1x ./cmd/pawl
 func BenchmarkRun(b *testing.B) {

@@ -26,7 +26,7 @@
 //     each hold of pawl's gets a larger token than every one of pawl's before, raised in the transaction that takes the
 //     row. The others' holds have none: they are outside of the order, and a guard at the resource does not see them.
 //   - Once, Schedule, Election, fair locks, read-write locks and semaphores: the row has no room for them, and they are
-//     [errors.ErrUnsupported]. A periodic job is TryDo at each tick, with a MinHold; docs/sql-layouts.md says what that
+//     [errors.ErrUnsupported]. A periodic job is TryDo at each tick, with a MinHold; docs/sql.md says what that
 //     trusts.
 //   - Order. Nobody queues: whoever asks first when the row is free gets it. Waiters look, all names of a client with
 //     one statement, every 2 ms after a change and up to every 100 ms.

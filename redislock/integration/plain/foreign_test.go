@@ -157,7 +157,7 @@ func TestRefusals(t *testing.T) {
 	}
 }
 
-// The ACL in docs/redis-string.md is enough, and nothing in it is too much.
+// The ACL in docs/redis.md is enough, and nothing in it is too much.
 func TestDocumentedACL(t *testing.T) {
 	t.Parallel()
 	doc, err := os.ReadFile("../../../docs/redis.md")

@@ -31,7 +31,7 @@ func TestPages(t *testing.T) {
 	}
 	tests := read(t, "trap_test.go") + read(t, "cluster_test.go")
 	strategies := read(t, filepath.Join("..", "seckill", "strategy.go"))
-	for _, name := range []string{"patterns.md", "patterns.zh-CN.md"} {
+	for _, name := range []string{"pitfalls.md", "pitfalls.zh-CN.md"} {
 		page := read(t, filepath.Join("..", "..", "..", "..", "docs", name))
 		var shown []string
 		for _, m := range regexp.MustCompile("(?s)```go\n(.*?)\n```").FindAllStringSubmatch(page, -1) {

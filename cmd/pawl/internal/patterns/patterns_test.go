@@ -9,7 +9,7 @@ import (
 	"github.com/pawl-lock/pawl/fence"
 )
 
-// The programs of docs/patterns.md: "wrong" and "right" for each trap. The page shows them word for word, and the tests
+// The programs of docs/pitfalls.md: "wrong" and "right" for each trap. The page shows them word for word, and the tests
 // beside this file run them.
 
 // page: 1 wrong
