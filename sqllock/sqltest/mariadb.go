@@ -13,10 +13,10 @@ import (
 
 // StartMariaDB starts a MariaDB and waits until it answers. args are added to its command line, such as
 // "--transaction-isolation=READ-COMMITTED". It ends with the test. The programs mariadbd and mariadb-install-db must be
-// in the search path: Debian's package mariadb-server.
+// in the search path: Debian's package mariadb-server. If [UsesMySQL] is true, it is [StartMySQL].
 func StartMariaDB(t testing.TB, args ...string) *Server {
 	t.Helper()
-	return start(t, mariadb, args)
+	return start(t, mysqlFamily(), args)
 }
 
 var mariadb = kind{
@@ -26,11 +26,7 @@ var mariadb = kind{
 		if err != nil {
 			return nil, err
 		}
-		s.Socket = filepath.Join(s.Dir, "s")
-		// Every start runs this; the first has something to do.
-		init := fmt.Sprintf("CREATE DATABASE IF NOT EXISTS pawl;\nCREATE USER IF NOT EXISTS pawl@'%%' IDENTIFIED BY "+
-			"'%s';\nGRANT ALL ON *.* TO pawl@'%%' WITH GRANT OPTION;\n", password)
-		if err := os.WriteFile(filepath.Join(s.Dir, "init.sql"), []byte(init), 0o600); err != nil {
+		if err := writeInitFile(s); err != nil {
 			return nil, err
 		}
 		return exec.Command(program, append([]string{"--no-defaults", "--datadir=" + filepath.Join(s.Dir, "data"),
@@ -42,11 +38,7 @@ var mariadb = kind{
 		if err != nil {
 			return nil, err
 		}
-		args := append([]string{"--no-defaults", "--datadir=" + filepath.Join(s.Dir, "data"), "--socket=" + s.Socket,
-			"--port=" + s.port(), "--bind-address=127.0.0.1", "--pid-file=" + filepath.Join(s.Dir, "pid"),
-			"--init-file=" + filepath.Join(s.Dir, "init.sql"), "--tmpdir=" + s.Dir, "--skip-name-resolve",
-			"--max-connections=1000", "--innodb-log-file-size=16M", "--innodb-buffer-pool-size=64M",
-			"--innodb-flush-log-at-trx-commit=2"}, asRoot()...)
+		args := append(serverArgs(s), "--innodb-log-file-size=16M")
 		return exec.Command(program, append(args, s.args...)...), nil
 	},
 	where: func(s *Server) {
@@ -57,7 +49,23 @@ var mariadb = kind{
 	finish: syscall.SIGKILL,
 }
 
-// asRoot returns what MariaDB wants to be told before it runs as root.
+// writeInitFile writes the statements that every start runs. They create the database and the user.
+func writeInitFile(s *Server) error {
+	s.Socket = filepath.Join(s.Dir, "s")
+	init := fmt.Sprintf("CREATE DATABASE IF NOT EXISTS pawl;\nCREATE USER IF NOT EXISTS pawl@'%%' IDENTIFIED BY "+
+		"'%s';\nGRANT ALL ON *.* TO pawl@'%%' WITH GRANT OPTION;\n", password)
+	return os.WriteFile(filepath.Join(s.Dir, "init.sql"), []byte(init), 0o600)
+}
+
+// serverArgs returns the arguments that MariaDB and MySQL have in common.
+func serverArgs(s *Server) []string {
+	return append([]string{"--no-defaults", "--datadir=" + filepath.Join(s.Dir, "data"), "--socket=" + s.Socket,
+		"--port=" + s.port(), "--bind-address=127.0.0.1", "--pid-file=" + filepath.Join(s.Dir, "pid"),
+		"--init-file=" + filepath.Join(s.Dir, "init.sql"), "--tmpdir=" + s.Dir, "--skip-name-resolve",
+		"--max-connections=1000", "--innodb-buffer-pool-size=64M", "--innodb-flush-log-at-trx-commit=2"}, asRoot()...)
+}
+
+// asRoot returns the argument that MariaDB and MySQL need to run as root.
 func asRoot() []string {
 	if os.Getuid() == 0 {
 		return []string{"--user=root"}

@@ -53,7 +53,7 @@ type kind struct {
 // faketime.
 func StartMariaDBAhead(t testing.TB, ahead time.Duration, args ...string) *Server {
 	t.Helper()
-	k := mariadb
+	k := mysqlFamily()
 	k.ahead = ahead
 	return start(t, k, args)
 }
