@@ -2,6 +2,7 @@
 # runs them all; `make check` is what CI runs.
 
 MODULES    = $(shell go list -m -f '{{.Dir}}')
+export PAWL_SERVERS ?= $(HOME)/.cache/pawl/servers
 FUZZTIME  ?= 10000x
 # Four packages at a time, since most tests wait more than they work.
 TESTFLAGS ?= -p 4
@@ -12,28 +13,33 @@ RACED     := . ./driver/... ./internal/... ./memlock ./filelock ./redlock ./fenc
 	./redislock ./redislock/goredis ./redislock/integration/plain ./sqllock/integration/server ./sqllock/tables/integration/plain ./etcdlock \
 	./etcdlock/integration/faults ./zklock ./cmd/pawl ./test/model
 
-.PHONY: quick dist test test-install test-oldest race check deps fmt vet staticcheck tidy fuzz torture torture-short bench bench-peers bench-counts bench-growth interop-shedlock
+.PHONY: quick dist test test-install test-oldest race check deps deps-conda test-tools fmt vet staticcheck tidy fuzz torture torture-short bench bench-peers bench-counts bench-growth interop-shedlock
 
 # What needs no server: the core and the suites over memory. For while you write.
 quick:
 	go test . ./driver/... ./memlock ./fence/... ./record ./internal/... ./test/model
 
-test: deps bin/gotestsum
-	@GOTESTSUM=bin/gotestsum scripts/test.sh '$(TESTED)' $(TESTFLAGS)
+test: deps
+	@dpkg-query -W -f '$${Package} $${Version}\n' redis-server mariadb-server postgresql etcd-server zookeeper 2>/dev/null || true
+	@scripts/test.sh '$(TESTED)' $(TESTFLAGS)
+
+# The tests of the tools that run the tests.
+test-tools: bin/gotestsum bin/testguard
+	GOWORK=off go -C tools test -count=1 ./...
 
 # Releases the working tree into a repository of its own, and installs each module from there as a stranger does.
 test-install:
 	go test -count=1 -timeout 25m ./test/install
 
 # The workspace has the newest go-redis. This is the oldest that pawl asks for, under faults.
-test-oldest: deps bin/gotestsum
-	cd redislock/goredis && GOWORK=off ../../bin/gotestsum --rerun-fails=2 --packages=. -- -skip 'Conformance|Client'
+test-oldest: deps
+	cd redislock/goredis && GOWORK=off ../../scripts/test.sh . -skip 'Conformance|Client'
 
 # The race detector makes tests three times as slow. For all of them: make test TESTFLAGS=-race.
-race: deps bin/gotestsum
-	GOTESTSUM=bin/gotestsum scripts/test.sh '$(RACED)' -race
+race: deps
+	scripts/test.sh '$(RACED)' -race
 
-check: fmt vet staticcheck tidy test race test-install test-oldest torture-short bench-counts fuzz
+check: fmt vet staticcheck tidy test-tools test race test-install test-oldest torture-short bench-counts fuzz
 
 # For people without Go: binaries, Debian packages, checksums. VERSION=vX.Y.Z names a tag of scripts/release; without it, the last commit.
 dist:
@@ -42,6 +48,15 @@ dist:
 # Debian packages: servers that the tests start for themselves.
 deps:
 	scripts/deps.sh
+	@# An etcd of the current line is built once, from its own module, and kept in the build cache.
+	@GOWORK=off go -C etcdlock/etcdtest/server tool -n go.etcd.io/etcd/server/v3 >/dev/null
+
+# The servers that Debian lacks.
+deps-conda:
+	scripts/conda.sh
+
+bin/testguard: tools/testguard/main.go
+	GOWORK=off go -C tools build -o ../$@ ./testguard
 
 bin/gotestsum bin/staticcheck: tools/go.mod tools/go.sum
 	GOWORK=off go -C tools build -o ../$@ $$(GOWORK=off go -C tools list tool | grep /$(@F))
@@ -52,11 +67,13 @@ fmt:
 
 vet:
 	go vet work
+	GOWORK=off go -C tools vet ./...
 	GOOS=darwin go vet . ./driver ./memlock ./filelock ./fence ./record
 	GOOS=windows go vet . ./driver ./memlock ./filelock ./fence ./record
 
 staticcheck: bin/staticcheck
 	@bad=0; for m in $(MODULES); do echo "staticcheck $$m"; (cd $$m && $(CURDIR)/bin/staticcheck ./...) || bad=1; done; exit $$bad
+	cd tools && GOWORK=off ../bin/staticcheck ./...
 
 # Every go.mod is tidy, so that what the repository says is what is built.
 tidy:

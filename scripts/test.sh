@@ -1,15 +1,14 @@
 #!/bin/sh
-# scripts/test.sh PACKAGES [FLAG...] runs tests. The last line counts them. The tests start many real servers and kill
-# them: on a busy machine a few may miss their generous limits, so up to thirty failures (a test counts with those
-# around it) are run once more, and named. go vet is a target of its own.
+# scripts/test.sh 'PACKAGE...' [FLAG...] runs go test in the current directory. The last line counts the tests.
+#
+# The tests start many real servers, so on a busy machine a few may miss a timeout. Up to thirty failures (a subtest
+# counts with its parents) are repeated once, and named. Nothing is repeated after a safety failure: see
+# tools/testguard. go vet is a target of its own.
 set -eu
-cd "$(dirname "$0")/.."
+top=$(cd "$(dirname "$0")/.." && pwd)
 export GOGC="${GOGC:-400}" # compiler, linker and tests are short of processors here, not of memory
 packages=$1
 shift
-redis-server --version
-dpkg-query -W -f '${Package} ${Version}\n' mariadb-server postgresql etcd-server zookeeper 2>/dev/null || true
-# An etcd of the current line is built once, from its own module, and kept in the build cache.
-GOWORK=off go -C etcdlock/etcdtest/server tool -n go.etcd.io/etcd/server/v3 >/dev/null
-exec "${GOTESTSUM:-gotestsum}" --format pkgname --format-hide-empty-pkg --rerun-fails=1 --rerun-fails-max-failures=30 \
-	--packages="$packages" -- -vet=off -timeout 25m "$@"
+make -s -C "$top" bin/gotestsum bin/testguard
+exec "$top/bin/gotestsum" --format pkgname --format-hide-empty-pkg --rerun-fails=1 --rerun-fails-max-failures=30 \
+	--raw-command -- "$top/bin/testguard" "$packages" -vet=off -timeout 25m "$@"
