@@ -111,7 +111,7 @@ func (a *asker) mustNotGet() *driver.HeldError {
 	a.c.tb.Helper()
 	err := a.try(1)
 	if err == nil {
-		a.c.failf("%s was granted although the name is taken", a.what())
+		a.c.failf(violation+"%s was granted although the name is taken", a.what())
 	}
 	var held *driver.HeldError
 	if !errors.As(err, &held) || !errors.Is(err, driver.ErrHeld) {

@@ -58,7 +58,7 @@ var attachRules = []Rule{
 					return false
 				}
 				if err == nil {
-					c.failf("another got the name that is renewed")
+					c.failf(violation + "another got the name that is renewed")
 				}
 				return true
 			})
@@ -87,7 +87,7 @@ var attachRules = []Rule{
 				}
 				c.sleepOver(a)
 				if c.rival(d2).try(1) == nil {
-					c.failf("the hold ended with its first TTL")
+					c.failf(violation + "the hold ended with its first TTL")
 				}
 				return true
 			})

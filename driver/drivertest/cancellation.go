@@ -24,7 +24,7 @@ var cancellationRules = []Rule{
 					if p, err := d2.Enter(ended, b.r); err == nil {
 						b.place = p
 						if _, err := p.Try(ended, 1); err == nil {
-							c.errorf("Try was granted although the name is taken")
+							c.errorf(violation + "Try was granted although the name is taken")
 						}
 					}
 				})

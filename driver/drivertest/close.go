@@ -62,7 +62,9 @@ var closeRules = []Rule{
 				if !a.alive() {
 					return false
 				}
-				if !errors.Is(err, driver.ErrHeld) {
+				if err == nil {
+					c.failf(violation + "the name of a closed driver's hold was granted")
+				} else if !errors.Is(err, driver.ErrHeld) {
 					c.failf("a request for the name of a closed driver's hold should be refused, got: %s", say(err))
 				}
 				return true

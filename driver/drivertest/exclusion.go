@@ -117,7 +117,7 @@ var exclusionRules = []Rule{
 			a.vanish()
 			b := c.ask(c.driver(), waits).mustGetWithin(a.grant.TTL + c.soon())
 			if early := a.trust().Sub(b.at); early > c.tick() {
-				c.failf("the next holder got the name %v before the trust in the dead one ended", early)
+				c.failf(violation+"the next holder got the name %v before the trust in the dead one ended", early)
 			}
 		},
 	},
@@ -146,7 +146,7 @@ var exclusionRules = []Rule{
 				a.release()
 				silence *= 2
 			}
-			c.failf("Grant.Sent is after the silence in which the request was sent")
+			c.failf(violation + "Grant.Sent is after the silence in which the request was sent")
 		},
 	},
 }
@@ -166,7 +166,7 @@ func (c *run) grab(d driver.Driver, inside *atomic.Int32, limit int32, changes .
 	}
 	n := int32(a.r.Permits)
 	if in := inside.Add(n); in > limit {
-		c.errorf("%d inside at once, at most %d may be", in, limit)
+		c.errorf(violation+"%d inside at once, at most %d may be", in, limit)
 	}
 	time.Sleep(time.Millisecond)
 	inside.Add(-n)

@@ -22,7 +22,9 @@ var nameRules = []Rule{
 				holders = append(holders, c.ask([]driver.Driver{d1, d2}[i%2], named(name)).mustGet())
 			}
 			for i, a := range holders {
-				if err := c.ask(d2, named(names[i])).try(1); !errors.Is(err, driver.ErrHeld) {
+				if err := c.ask(d2, named(names[i])).try(1); err == nil {
+					c.failf(violation+"%s is held, but another request for it was granted", show(names[i]))
+				} else if !errors.Is(err, driver.ErrHeld) {
 					c.failf("%s is held, but another request for it got: %s", show(names[i]), say(err))
 				}
 				a.mustHold()

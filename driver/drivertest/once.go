@@ -23,7 +23,7 @@ var onceRules = []Rule{
 				for _, b := range []*asker{c.ask(d1), c.ask(d2), c.ask(d2, waits)} {
 					done := b.mustBeDone()
 					if !bytes.Equal(done.Value, value) {
-						c.failf("remembered is %q, right would be %q", done.Value, value)
+						c.failf(violation+"remembered is %q, right would be %q", done.Value, value)
 					}
 					if done.Remaining <= 0 || done.Remaining > c.long()+time.Second {
 						c.failf("DoneError.Remaining is %v of %v", done.Remaining, c.long())
@@ -52,7 +52,7 @@ var onceRules = []Rule{
 				err := b.try(1)
 				if err == nil {
 					if early := sent.Add(c.short()).Sub(b.at); early > c.tick() {
-						c.failf("the result was forgotten %v too early", early)
+						c.failf(violation+"the result was forgotten %v too early", early)
 					}
 					return
 				}
@@ -105,6 +105,9 @@ var onceRules = []Rule{
 func (a *asker) mustBeDone() *driver.DoneError {
 	a.c.tb.Helper()
 	err := a.try(1)
+	if err == nil {
+		a.c.failf(violation + "Try was granted although a result is recorded")
+	}
 	var done *driver.DoneError
 	if !errors.As(err, &done) || !errors.Is(err, driver.ErrDone) {
 		a.c.failf("Try after a result should be a *DoneError, got: %s", say(err))

@@ -132,7 +132,7 @@ var readWriteRules = []Rule{
 			live.release()
 			w := c.ask(d1, as(driver.Write), waits).mustGetWithin(dead.grant.TTL + c.soon())
 			if early := dead.trust().Sub(w.at); early > c.tick() {
-				c.failf("the writer got in %v before the trust in the dead reader ended", early)
+				c.failf(violation+"the writer got in %v before the trust in the dead reader ended", early)
 			}
 		},
 	},

@@ -146,7 +146,7 @@ var releaseRules = []Rule{
 				}
 				b := c.ask(d2, waits).mustGetWithin(keep + c.soon())
 				if early := sent.Add(keep).Sub(b.at); early > c.tick() {
-					c.failf("the name was free %v too early", early)
+					c.failf(violation+"the name was free %v too early", early)
 				}
 				return true
 			})
@@ -215,7 +215,9 @@ func isNotHeld(err error) bool { return errors.Is(err, driver.ErrNotHeld) }
 // mustNotRelease wants ErrNotHeld.
 func (c *run) mustNotRelease(d driver.Driver, h driver.Hold) {
 	c.tb.Helper()
-	if err := d.Release(c.ctx, h, driver.End{}); !isNotHeld(err) {
+	if err := d.Release(c.ctx, h, driver.End{}); err == nil {
+		c.failf(violation + "Release of a hold that does not exist succeeded")
+	} else if !isNotHeld(err) {
 		c.failf("Release of a hold that is not there should be ErrNotHeld, got: %s", say(err))
 	}
 }
@@ -223,7 +225,9 @@ func (c *run) mustNotRelease(d driver.Driver, h driver.Hold) {
 // mustBeOver wants ErrNotHeld from Renew.
 func (c *run) mustBeOver(d driver.Driver, h driver.Hold) {
 	c.tb.Helper()
-	if err := renewOne(c, d, h); !isNotHeld(err) {
+	if err := renewOne(c, d, h); err == nil {
+		c.failf(violation + "Renew of a hold that has ended succeeded")
+	} else if !isNotHeld(err) {
 		c.failf("Renew of a hold that has ended should be ErrNotHeld, got: %s", say(err))
 	}
 }

@@ -27,7 +27,7 @@ var renewalRules = []Rule{
 					return false
 				}
 				if err == nil {
-					c.failf("another got the name that is renewed")
+					c.failf(violation + "another got the name that is renewed")
 				}
 				return true
 			})
@@ -55,7 +55,7 @@ var renewalRules = []Rule{
 				}
 				c.sleepOver(a)
 				if c.rival(d2).try(1) == nil {
-					c.failf("another got the name after the first TTL, although the hold was renewed for longer")
+					c.failf(violation + "another got the name after the first TTL, although the hold was renewed for longer")
 				}
 				return true
 			})
@@ -76,7 +76,7 @@ var renewalRules = []Rule{
 			}
 			time.Sleep(c.short() + c.lateness())
 			if c.rival(d2).try(1) == nil {
-				c.failf("a renewal for %v ended a hold of %v", h.TTL, a.grant.TTL)
+				c.failf(violation+"a renewal for %v ended a hold of %v", h.TTL, a.grant.TTL)
 			}
 			a.mustHold()
 		},

@@ -54,6 +54,10 @@ func (c *run) end() {
 	c.cancel()
 }
 
+// violation starts the message of a safety failure: two holders, tokens out of order or lost data. A test runner must
+// not repeat such a test.
+const violation = "VIOLATION: "
+
 // failf ends the case and prints the rule that was broken.
 func (c *run) failf(format string, args ...any) {
 	c.tb.Helper()

@@ -147,7 +147,7 @@ var tokenRules = []Rule{
 			}
 			if i, ok := d2.(driver.Inspector); ok {
 				if h := c.mustShow(i, a); h.Token != 0 && h.Token != a.grant.Token {
-					c.failf("the token was %d, after renewals it is %d", a.grant.Token, h.Token)
+					c.failf(violation+"the token was %d, after renewals it is %d", a.grant.Token, h.Token)
 				}
 			}
 			a.release() // by its token
@@ -171,6 +171,6 @@ func (c *run) mustRise(last int64, a *asker) {
 		return // a store without tokens; that it is one, always, is a rule of its own
 	}
 	if a.grant.Token <= last {
-		c.failf("token %d follows %d", a.grant.Token, last)
+		c.failf(violation+"token %d follows %d", a.grant.Token, last)
 	}
 }

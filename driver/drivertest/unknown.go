@@ -29,7 +29,7 @@ var unknownRules = []Rule{
 				c.failf("the same request again should be granted, got: %s", say(err))
 			}
 			if g.Token != a.grant.Token {
-				c.failf("the same request got token %d, then %d", a.grant.Token, g.Token)
+				c.failf(violation+"the same request got token %d, then %d", a.grant.Token, g.Token)
 			}
 			if now := driver.Now(); g.Sent == 0 || g.Sent > now {
 				c.failf("Grant.Sent is %d, but the answer came at %d", g.Sent, now)
@@ -92,7 +92,7 @@ var unknownRules = []Rule{
 			b.release()
 			for _, p := range []driver.Place{a.place, late.place} {
 				if _, err := p.Try(c.ctx, 1); err == nil {
-					c.failf("Try was granted after Leave")
+					c.failf(violation + "Try was granted after Leave")
 				}
 			}
 			c.rival(d2).mustGet()
@@ -199,7 +199,7 @@ var unknownRules = []Rule{
 			cancel()
 			resume()
 			if err == nil {
-				c.failf("Try was granted although another holds the name")
+				c.failf(violation + "Try was granted although another holds the name")
 			}
 			c.mustInTheEnd("Release", func() error { return d1.Release(c.ctx, a.r.Hold, driver.End{}) })
 			a.granted, a.left = false, true

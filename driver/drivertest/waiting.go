@@ -150,7 +150,7 @@ var waitingRules = []Rule{
 					return false
 				}
 				if err == nil {
-					c.failf("the hold of a place that had waited for longer than its TTL did not last")
+					c.failf(violation + "the hold of a place that had waited for longer than its TTL did not last")
 				}
 				return true
 			})
