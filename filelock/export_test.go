@@ -19,3 +19,6 @@ func (d *Driver) Poll() { d.polls = true }
 
 // Name is the driver's pipe.
 func (d *Driver) Name() string { return d.path(pipePrefix + d.process) }
+
+// SetBootID makes a new driver see another boot ID, as a process in an LXC container does.
+func (d *Driver) SetBootID(id string) { d.bootID = id }

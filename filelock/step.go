@@ -3,6 +3,7 @@
 package filelock
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -82,25 +83,42 @@ func (d *Driver) begin() (*step, error) {
 	if s.Moment, err = now(); err != nil {
 		return nil, err
 	}
+	s.Boot = cmp.Or(d.bootID, s.Boot)
 	if s.common, err = d.readCommon(); err != nil {
 		return nil, err
 	}
-	if s.boot != s.Boot {
-		if err := s.reboot(); err != nil {
+	if !d.joined { // later steps need no check: this process has not lived through a reboot
+		if err := s.recoverIfRebooted(); err != nil {
 			return nil, err
 		}
+		markInUse(d.door)
+		d.joined = true
 	}
 	s.Floor, s.Process, s.Lives, s.Linked = s.floor, d.process, s.alive, true
 	return s, d.makePipe()
 }
 
-// reboot comes before the first step of a boot: all processes have ended, and what no flush protected may be torn.
-func (s *step) reboot() error {
-	s.floor = max(s.floor, s.reserved)
+// recoverIfRebooted repairs the directory after a reboot: all processes have ended, and unsynced writes may be torn.
+//
+// A different boot ID does not prove a reboot, because LXC and systemd-nspawn give each container its own. Any running
+// user of the directory disproves it. If there is none, recovery is harmless even without a reboot: it keeps the holds
+// that do not depend on a process.
+func (s *step) recoverIfRebooted() error {
+	if s.boot == s.Boot || inUse(s.d.door) {
+		return nil
+	}
 	files, err := os.ReadDir(s.d.dir)
 	if err != nil {
 		return err
 	}
+	for _, f := range files {
+		if process, ok := strings.CutPrefix(f.Name(), pipePrefix); ok {
+			if fd, err := s.d.openPipe(process); err == nil { // it has a reader
+				return syscall.Close(fd)
+			}
+		}
+	}
+	s.floor = max(s.floor, s.reserved)
 	for _, f := range files {
 		switch name := f.Name(); {
 		case strings.HasPrefix(name, pipePrefix):

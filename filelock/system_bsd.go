@@ -35,3 +35,7 @@ func network(dir string) string {
 
 // reserve does nothing: a full disk may end a renewal here.
 func reserve(*os.File, int64) error { return nil }
+
+// markInUse and inUse are not needed here: all processes of a kernel see the same boot ID.
+func markInUse(*os.File)  {}
+func inUse(*os.File) bool { return false }

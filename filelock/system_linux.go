@@ -78,3 +78,18 @@ func reserve(f *os.File, size int64) error {
 	}
 	return nil
 }
+
+// Commands of fcntl(2) for open file description locks, which are independent of flock(2).
+const ofdGetLock, ofdSetLock = 36, 37
+
+// markInUse makes inUse true for other processes until the lock file is closed. Where the kernel lacks such locks, the
+// FIFOs remain as evidence.
+func markInUse(lockFile *os.File) {
+	syscall.FcntlFlock(lockFile.Fd(), ofdSetLock, &syscall.Flock_t{Type: syscall.F_RDLCK})
+}
+
+// inUse reports whether another driver has called markInUse and is still open.
+func inUse(lockFile *os.File) bool {
+	l := syscall.Flock_t{Type: syscall.F_WRLCK}
+	return syscall.FcntlFlock(lockFile.Fd(), ofdGetLock, &l) == nil && l.Type != syscall.F_UNLCK
+}

@@ -1,0 +1,48 @@
+package filelock_test
+
+import (
+	"errors"
+	"os"
+	"testing"
+
+	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/filelock"
+)
+
+// LXC and systemd-nspawn mount a random boot ID over the kernel's. A process that reads another ID than the one in the
+// lock file must not conclude that the machine rebooted and discard the holds.
+func TestContainerWithOwnBootID(t *testing.T) {
+	for name, after := range map[string]func(*filelock.Driver, driver.Hold) error{
+		"holder is running": func(*filelock.Driver, driver.Hold) error { return nil },
+		"holder's FIFO was deleted": func(d *filelock.Driver, _ driver.Hold) error {
+			return os.Remove(d.Name())
+		},
+		"holder closed its driver": func(d *filelock.Driver, _ driver.Hold) error { return d.Close() },
+		"hold is detached and its process has exited": func(d *filelock.Driver, h driver.Hold) error {
+			defer d.Die()
+			return d.Detach(t.Context(), h)
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			dir := t.TempDir()
+			host, container := open(t, dir), open(t, dir)
+			defer host.Close()
+			defer container.Close()
+			container.SetBootID("00000000-1111-4222-8333-444444444444")
+			if err := after(host, hold(t, host, "backup")); err != nil {
+				t.Fatal(err)
+			}
+			if err := try(container, "backup", "container:1"); !errors.Is(err, driver.ErrHeld) {
+				t.Errorf("VIOLATION: the container's attempt on the host's lock returned %v, want ErrHeld", err)
+			}
+			hold(t, container, "report")
+			second := open(t, dir)
+			defer second.Close()
+			for _, name := range []string{"backup", "report"} {
+				if err := try(second, name, "host:2"); !errors.Is(err, driver.ErrHeld) {
+					t.Errorf("VIOLATION: a second host process's attempt on %q returned %v, want ErrHeld", name, err)
+				}
+			}
+		})
+	}
+}
