@@ -3,7 +3,6 @@
 package filelock
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -23,31 +22,23 @@ type folder struct {
 	user int    // who this process is
 }
 
-const (
-	groupMayWrite   fs.FileMode = 0o020
-	anybodyMayWrite fs.FileMode = 0o002
-)
-
 func openFolder(dir string) (f folder, err error) {
 	if dir, err = filepath.Abs(dir); err != nil {
+		return f, err
+	}
+	if dir, err = resolveTrusted(dir); err != nil {
 		return f, err
 	}
 	if err := os.Mkdir(dir, 0o700); err != nil && !errors.Is(err, fs.ErrExist) {
 		return f, err
 	}
-	if err := checkWay(dir); err != nil {
-		return f, err
-	}
-	if dir, err = filepath.EvalSymlinks(dir); err != nil {
-		return f, err
-	}
 	info, err := os.Lstat(dir)
-	if err := cmp.Or(err, checkWay(dir)); err != nil { // the way behind the links, too
+	if err != nil {
 		return f, err
 	}
 	f = folder{dir: dir, mode: 0o600, user: os.Geteuid()}
 	mode, owner := info.Mode(), ownerOf(info)
-	shared := owner == 0 && mode&fs.ModeSetgid != 0 && mode&groupMayWrite != 0
+	shared := isShared(info)
 	if shared {
 		f.mode = 0o660
 	}
@@ -58,41 +49,17 @@ func openFolder(dir string) (f folder, err error) {
 			"only: choose a folder on a local disk, or a server that all machines reach", driver.ErrInvalid, dir, kind)
 	case !info.IsDir():
 		return f, fmt.Errorf("%w: %s is no folder", driver.ErrInvalid, dir)
-	case mode&anybodyMayWrite != 0:
+	case mode&worldWritable != 0:
 		return f, fmt.Errorf("%w: anybody may write to %s, and so take and free its locks: chmod o-w it, "+
 			"or choose another folder", driver.ErrDenied, dir)
 	case !shared && owner != f.user:
 		return f, fmt.Errorf("%w: %s belongs to user %d, and this is user %d: "+
 			"each user needs a folder of their own. %s", driver.ErrDenied, dir, owner, f.user, toShare)
-	case !shared && mode&groupMayWrite != 0:
+	case !shared && mode&groupWritable != 0:
 		return f, fmt.Errorf("%w: the group of %s may write to it, and so take and free your locks: chmod g-w it. %s",
 			driver.ErrDenied, dir, toShare)
 	}
 	return f, nil
-}
-
-func ownerOf(i fs.FileInfo) int { return int(i.Sys().(*syscall.Stat_t).Uid) }
-
-// checkWay refuses a path on which any stranger can put another folder in the place of the one that is meant.
-func checkWay(dir string) error {
-	for at := dir; ; at = filepath.Dir(at) {
-		info, err := os.Lstat(at)
-		if err != nil {
-			return err
-		}
-		owner, mode := ownerOf(info), info.Mode()
-		isLink := mode&fs.ModeSymlink != 0
-		switch {
-		case isLink && owner != 0 && owner != os.Geteuid():
-			return fmt.Errorf("%w: %s is a link that user %d has made: name the folder itself", driver.ErrDenied, at,
-				owner)
-		case !isLink && at != dir && mode&anybodyMayWrite != 0 && mode&fs.ModeSticky == 0:
-			return fmt.Errorf("%w: anybody may write to %s, and so replace what is in it: chmod o-w it, "+
-				"or choose another folder", driver.ErrDenied, at)
-		case at == filepath.Dir(at):
-			return nil
-		}
-	}
 }
 
 func (f folder) path(name string) string { return f.dir + "/" + name }

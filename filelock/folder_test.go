@@ -150,3 +150,51 @@ func TestDefault(t *testing.T) {
 		t.Errorf("%q, want an error", got)
 	}
 }
+
+// A user who can rename the directory, or any directory or link on the path to it, can give the next process a fresh
+// one while the first still holds a lock.
+func TestParentWritableByAnotherUser(t *testing.T) {
+	const other = 4242
+	me, myGroup := os.Geteuid(), os.Getegid()
+	for _, c := range []struct {
+		name     string
+		mode     uint32
+		uid, gid int
+		refused  bool
+	}{
+		{"own", 0o755, me, myGroup, false},
+		{"own and sticky", 0o1777, me, myGroup, false},
+		{"writable by all", 0o777, me, myGroup, true},
+		{"another user's", 0o755, other, other, true},
+		{"another user's and sticky", 0o1777, other, other, true},
+		{"writable by another group", 0o775, me, other, true},
+		{"readable by another group", 0o750, me, other, false},
+	} {
+		if me != 0 && (c.uid != me || c.gid != myGroup) {
+			continue // only root can give a directory away
+		}
+		base := t.TempDir()
+		parent := filepath.Join(base, "parent")
+		err := errors.Join(os.MkdirAll(parent+"/sub", 0o700), os.Mkdir(base+"/safe", 0o700),
+			os.Symlink("../safe", parent+"/hop"), os.Symlink("parent/hop", base+"/link"),
+			os.Chown(parent, c.uid, c.gid), syscall.Chmod(parent, c.mode))
+		if err != nil {
+			t.Fatal(err)
+		}
+		for _, dir := range []string{"parent/locks", "parent/sub/locks", "link", "link/locks"} {
+			d, err := filelock.Open(filepath.Join(base, dir), nil)
+			switch {
+			case err == nil && c.refused:
+				t.Errorf("VIOLATION: %s: %s was accepted, although another user can replace it", c.name, dir)
+			case err != nil && (!c.refused || !errors.Is(err, driver.ErrDenied) || !strings.Contains(err.Error(), parent)):
+				t.Errorf("%s: %s: %v", c.name, dir, err)
+			}
+			if err == nil {
+				d.Close()
+			}
+		}
+		if _, err := os.Stat(parent + "/locks"); err == nil && c.refused {
+			t.Errorf("%s: the refused directory was created", c.name)
+		}
+	}
+}

@@ -39,3 +39,6 @@ func reserve(*os.File, int64) error { return nil }
 // markInUse and inUse are not needed here: all processes of a kernel see the same boot ID.
 func markInUse(*os.File)  {}
 func inUse(*os.File) bool { return false }
+
+// hasACL is false: access control lists are not examined here.
+func hasACL(string) bool { return false }

@@ -93,3 +93,9 @@ func inUse(lockFile *os.File) bool {
 	l := syscall.Flock_t{Type: syscall.F_WRLCK}
 	return syscall.FcntlFlock(lockFile.Fd(), ofdGetLock, &l) == nil && l.Type != syscall.F_UNLCK
 }
+
+// hasACL reports whether a file has an access control list. Its group bits are then the limit for all named entries.
+func hasACL(path string) bool {
+	n, err := syscall.Getxattr(path, "system.posix_acl_access", nil)
+	return err == nil && n > 0
+}
