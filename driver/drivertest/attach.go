@@ -7,18 +7,18 @@ import (
 var attachRules = []Rule{
 	{
 		Name:     "confirms a hold",
-		Sentence: "Attach answers the hold's own token, renews it, and its new process can renew and release it.",
+		Sentence: "Attach returns the hold's own token, renews it, and its new process can renew and release it.",
 		each:     everyKind,
 		needs:    attaches,
 		check: func(c *run) {
 			d1, d2 := c.pair()
-			a := c.ask(d1).mustGet()
+			a := c.enter(d1).mustGet()
 			b := c.mustAttach(d2, a)
 			if b.grant.Token != a.grant.Token {
 				c.failf("attached is token %d, granted was %d", b.grant.Token, a.grant.Token)
 			}
 			if b.grant.Sent == 0 || b.grant.Sent > b.at || b.grant.TTL <= 0 || b.grant.Span < 1 {
-				c.failf("Attach answers %+v at %d", b.grant, b.at)
+				c.failf("Attach returns %+v at %d", b.grant, b.at)
 			}
 			c.rival(d1).mustNotGet()
 			b.mustHold()
@@ -35,21 +35,21 @@ var attachRules = []Rule{
 		slow:     true,
 		check: func(c *run) {
 			d := c.driver()
-			c.inTime(func() bool {
-				a := c.ask(c.driver(), lasting(c.short())).mustGet()
-				r := c.newAsker(d, lasting(c.short())).r
+			c.retryIfSlow(func() bool {
+				a := c.enter(c.driver(), withTTL(c.short())).mustGet()
+				r := c.newContender(d, withTTL(c.short())).r
 				r.Hold = a.r.Hold
 				g, err := d.(driver.Attacher).Attach(c.ctx, r)
 				if !a.alive() {
 					return false
 				}
 				if err != nil {
-					c.failf("Attach: %s", say(err))
+					c.failf("Attach: %s", describe(err))
 				}
 				a.vanish()
-				b := &asker{c: c, d: d, r: r}
+				b := &contender{c: c, d: d, r: r}
 				b.took(g)
-				defer c.giveBack(b)
+				defer c.releaseIfHeld(b)
 				if !b.renewFor(2 * g.TTL) {
 					return false
 				}
@@ -72,9 +72,9 @@ var attachRules = []Rule{
 		slow:     true,
 		check: func(c *run) {
 			d1, d2 := c.pair()
-			c.inTime(func() bool {
-				a := c.ask(d1, lasting(c.short())).mustGet()
-				r := c.newAsker(d2).r
+			c.retryIfSlow(func() bool {
+				a := c.enter(d1, withTTL(c.short())).mustGet()
+				r := c.newContender(d2).r
 				ttl := r.TTL
 				r.Hold = a.r.Hold
 				r.TTL = ttl
@@ -83,7 +83,7 @@ var attachRules = []Rule{
 					return false
 				}
 				if err != nil {
-					c.failf("Attach: %s", say(err))
+					c.failf("Attach: %s", describe(err))
 				}
 				c.sleepOver(a)
 				if c.rival(d2).try(1) == nil {
@@ -100,50 +100,50 @@ var attachRules = []Rule{
 		needs:    attaches,
 		check: func(c *run) {
 			d1, d2 := c.pair()
-			a := c.ask(d1).mustGet()
+			a := c.enter(d1).mustGet()
 			for _, change := range []func(*driver.Request){
 				func(r *driver.Request) { r.ID, r.Token = c.newID(), 0 },
 				func(r *driver.Request) { r.Name = c.freshName() },
 			} {
-				r := c.newAsker(d2).r
+				r := c.newContender(d2).r
 				r.Hold = a.r.Hold
 				change(&r)
 				if _, err := d2.(driver.Attacher).Attach(c.ctx, r); !isNotHeld(err) {
-					c.failf("Attach of a hold that never was should be ErrNotHeld, got: %s", say(err))
+					c.failf("Attach of a hold that never was should be ErrNotHeld, got: %s", describe(err))
 				}
 			}
 			a.mustHold()
 			r := a.r
 			a.release()
 			if _, err := d2.(driver.Attacher).Attach(c.ctx, r); !isNotHeld(err) {
-				c.failf("Attach of a released hold should be ErrNotHeld, got: %s", say(err))
+				c.failf("Attach of a released hold should be ErrNotHeld, got: %s", describe(err))
 			}
 			c.rival(d1).mustGet()
 		},
 	},
 	{
 		Name:     "Lost is told to the new process",
-		Sentence: "When an attached hold is ended by another process, Lost is told to the Notify of Attach.",
+		Sentence: "When an attached hold is ended by another process, Lost is passed to the Notify of Attach.",
 		each:     single,
-		needs:    attaches | tellsLost | inspects,
+		needs:    attaches | reportsLost | inspects,
 		check: func(c *run) {
 			d1, d2 := c.pair()
 			d3 := c.driver()
-			b := c.mustAttach(d2, c.ask(d1).mustGet())
-			c.steal(d3, b)
-			b.mustHear(driver.Lost)
+			b := c.mustAttach(d2, c.enter(d1).mustGet())
+			c.forceRelease(d3, b)
+			b.mustBeNotified(driver.Lost)
 		},
 	},
 }
 
 // mustAttach takes a's hold over through d.
-func (c *run) mustAttach(d driver.Driver, a *asker) *asker {
+func (c *run) mustAttach(d driver.Driver, a *contender) *contender {
 	c.tb.Helper()
 	b := c.request(d)
 	b.r.Hold = a.r.Hold
 	g, err := d.(driver.Attacher).Attach(c.ctx, b.r)
 	if err != nil {
-		c.failf("Attach: %s", say(err))
+		c.failf("Attach: %s", describe(err))
 	}
 	a.granted, a.left = false, true
 	b.took(g)

@@ -17,7 +17,7 @@ var cancellationRules = []Rule{
 			d1, d2 := c.pair()
 			ended, cancel := context.WithCancel(c.ctx)
 			cancel()
-			a := c.ask(d1).mustGet()
+			a := c.enter(d1).mustGet()
 			for _, wait := range []bool{false, true} {
 				b := c.request(d2, func(r *driver.Request) { r.Wait = wait })
 				c.promptly("Enter and Try", func() {
@@ -34,13 +34,13 @@ var cancellationRules = []Rule{
 			}
 			c.promptly("Renew, Release and Leave", func() {
 				d1.Renew(ended, []driver.Hold{a.r.Hold})
-				b := c.ask(d2, waits)
+				b := c.enter(d2, waits)
 				b.mustNotGet()
 				b.place.Leave(ended)
 				b.leave()
 			})
 			a.release()
-			c.ask(d2).mustGet()
+			c.enter(d2).mustGet()
 		},
 	},
 	{
@@ -55,24 +55,24 @@ var cancellationRules = []Rule{
 			ctx, cancel := context.WithCancel(c.ctx)
 			p, err := d1.Enter(ctx, a.r)
 			if err != nil {
-				c.failf("Enter: %s", say(err))
+				c.failf("Enter: %s", describe(err))
 			}
 			a.place = p
 			if _, err := p.Try(ctx, 1); !errors.Is(err, driver.ErrHeld) {
-				c.failf("Try for a taken name: %s", say(err))
+				c.failf("Try for a taken name: %s", describe(err))
 			}
 			cancel()
 			c.pause()
-			a.forget()
+			a.resetSignals()
 			holder.release()
-			if c.h.powers()&notifies != 0 {
-				a.mustHear(driver.Changed)
+			if c.h.abilities()&notifies != 0 {
+				a.mustBeNotified(driver.Changed)
 			}
 			ctx, cancel = context.WithTimeout(c.ctx, 10*time.Second+c.soon())
 			g, err := p.Try(ctx, 1)
 			cancel()
 			if err != nil {
-				c.failf("Try for a free name: %s", say(err))
+				c.failf("Try for a free name: %s", describe(err))
 			}
 			a.took(g)
 			ctx, cancel = context.WithCancel(c.ctx)
@@ -85,20 +85,20 @@ var cancellationRules = []Rule{
 	},
 	{
 		Name:     "a cancelled waiter leaves nothing",
-		Sentence: "A waiter that gave up, at whatever moment, is neither in line nor a holder after Leave.",
+		Sentence: "A waiter that gave up, at whatever moment, is neither in the queue nor a holder after Leave.",
 		each:     single,
 		check: func(c *run) {
 			d1, d2 := c.pair()
 			for i := range 20 {
-				a := c.ask(d1).mustGet()
-				b := c.ask(d2, waits)
+				a := c.enter(d1).mustGet()
+				b := c.enter(d2, waits)
 				b.mustNotGet()
 				ctx, cancel := context.WithTimeout(c.ctx, time.Duration(i)*100*time.Microsecond)
 				a.release()
 				b.place.Try(ctx, 1)
 				cancel()
 				b.leave()
-				c.ask(d1).mustGet().release()
+				c.enter(d1).mustGet().release()
 			}
 			if i, ok := d1.(driver.Inspector); ok {
 				c.mustBeFree(i, c.name)
@@ -107,14 +107,14 @@ var cancellationRules = []Rule{
 	},
 	{
 		Name:     "a silent store does not stop a context",
-		Sentence: "A call returns promptly when ctx ends, whatever the store does.",
+		Sentence: "A call returns promptly when ctx ends, whatever the backend does.",
 		needs:    stalls,
 		check: func(c *run) {
 			d := c.driver()
-			a := c.ask(d).mustGet()
-			b := c.ask(d, waits)
+			a := c.enter(d).mustGet()
+			b := c.enter(d, waits)
 			b.mustNotGet()
-			fresh := c.ask(d, named(c.freshName()))
+			fresh := c.enter(d, named(c.freshName()))
 			resume := c.h.Stall(c.tb)
 			defer resume()
 			for what, call := range map[string]func(context.Context){
@@ -134,16 +134,16 @@ var cancellationRules = []Rule{
 	},
 	{
 		Name:     "a request is given up after its TTL",
-		Sentence: "Even when ctx has no end, a request is given up after Hold.TTL.",
+		Sentence: "Even when ctx has no end, a request times out after Hold.TTL.",
 		needs:    stalls,
 		slow:     true,
 		check: func(c *run) {
-			a := c.ask(c.driver(), lasting(c.short()))
+			a := c.enter(c.driver(), withTTL(c.short()))
 			resume := c.h.Stall(c.tb)
 			defer resume()
 			c.within(c.short()+c.soon(), "Try", func() {
 				if _, err := a.place.Try(context.Background(), 1); err == nil {
-					c.errorf("Try was granted by a store that does not answer")
+					c.errorf("Try was granted by a backend that does not respond")
 				}
 			})
 		},

@@ -13,26 +13,26 @@ var closeRules = []Rule{
 		Sentence: "Close may be called twice.",
 		check: func(c *run) {
 			d := c.driver()
-			c.ask(d).mustGet().release()
+			c.enter(d).mustGet().release()
 			for range 2 {
 				if err := d.Close(); err != nil {
-					c.failf("Close: %s", say(err))
+					c.failf("Close: %s", describe(err))
 				}
 			}
 		},
 	},
 	{
 		Name: "later calls fail for certain",
-		Sentence: "After Close, Enter or Try answers an error that matches ErrClosed and ErrNotDone, " +
+		Sentence: "After Close, Enter or Try returns an error that matches ErrClosed and ErrNotDone, " +
 			"and every other call an error that matches ErrClosed.",
 		each: everyKind,
 		check: func(c *run) {
 			d := c.driver()
-			a := c.ask(d).mustGet()
-			early := c.ask(d, named(c.freshName()))
+			a := c.enter(d).mustGet()
+			early := c.enter(d, named(c.freshName()))
 			d.Close()
 			a.granted, a.left = false, true
-			late := c.newAsker(d, named(c.freshName()))
+			late := c.newContender(d, named(c.freshName()))
 			p, err := d.Enter(c.ctx, late.r)
 			if err == nil {
 				_, err = p.Try(c.ctx, 1)
@@ -54,8 +54,8 @@ var closeRules = []Rule{
 		each:     everyKind,
 		check: func(c *run) {
 			d1, d2 := c.pair()
-			c.inTime(func() bool {
-				a := c.ask(d1, lasting(5*c.short())).mustGet()
+			c.retryIfSlow(func() bool {
+				a := c.enter(d1, withTTL(5*c.short())).mustGet()
 				a.vanish()
 				err := c.rival(d2).try(1)
 				d1 = c.driver()
@@ -65,7 +65,7 @@ var closeRules = []Rule{
 				if err == nil {
 					c.failf(violation + "the name of a closed driver's hold was granted")
 				} else if !errors.Is(err, driver.ErrHeld) {
-					c.failf("a request for the name of a closed driver's hold should be refused, got: %s", say(err))
+					c.failf("a request for the name of a closed driver's hold should be refused, got: %s", describe(err))
 				}
 				return true
 			})
@@ -78,26 +78,26 @@ var closeRules = []Rule{
 		check: func(c *run) {
 			d1, d2 := c.pair()
 			d3 := c.driver()
-			a := c.ask(d2).mustGet()
+			a := c.enter(d2).mustGet()
 			b := c.rival(d3, waits)
 			b.mustNotGet()
 			d1.Close()
 			a.mustHold()
-			b.forget()
+			b.resetSignals()
 			a.release()
-			if c.h.powers()&notifies != 0 {
-				b.mustHear(driver.Changed)
+			if c.h.abilities()&notifies != 0 {
+				b.mustBeNotified(driver.Changed)
 			}
 			b.mustGetWithin(c.soon() + c.grace())
 		},
 	},
 	{
 		Name:     "calls under way end",
-		Sentence: "Calls that are under way when the driver is closed end with an error.",
+		Sentence: "Calls that are in flight when the driver is closed end with an error.",
 		needs:    stalls,
 		check: func(c *run) {
 			d := c.driver()
-			a := c.ask(d)
+			a := c.enter(d)
 			resume := c.h.Stall(c.tb)
 			defer resume()
 			ended := make(chan error, 1)
@@ -112,10 +112,10 @@ var closeRules = []Rule{
 			select {
 			case err := <-ended:
 				if err == nil {
-					c.failf("Try was granted by a store that does not answer")
+					c.failf("Try was granted by a backend that does not respond")
 				}
 			case <-t.C:
-				c.failf("Try is still under way %v after Close", c.soon()+c.grace())
+				c.failf("Try is still in flight %v after Close", c.soon()+c.grace())
 			}
 			a.left = true
 		},
@@ -125,6 +125,6 @@ var closeRules = []Rule{
 func (c *run) mustBeClosed(what string, err, also error) {
 	c.tb.Helper()
 	if !errors.Is(err, driver.ErrClosed) || !errors.Is(err, also) {
-		c.failf("%s after Close should match %q and %q, got: %s", what, driver.ErrClosed, also, say(err))
+		c.failf("%s after Close should match %q and %q, got: %s", what, driver.ErrClosed, also, describe(err))
 	}
 }

@@ -6,58 +6,58 @@ import (
 	"github.com/pawl-lock/pawl/driver"
 )
 
-// These rules are for a store that learns of a process's death by itself. All TTLs are long, so that they play no part.
+// These rules are for a backend that learns of a process's death by itself. All TTLs are long, so that they play no part.
 var deathRules = []Rule{
 	{
 		Name: "a killed holder's name is free at once",
-		Sentence: "Who waits is told Changed when the holder's process is killed, " +
-			"and gets in without waiting for the TTL.",
+		Sentence: "A waiter is notified with Changed when the holder's process is killed, " +
+			"and is granted without waiting for the TTL.",
 		each:  single,
 		needs: kills,
 		check: func(c *run) {
-			a := c.ask(c.driver()).mustGet()
-			b := c.ask(c.driver(), waits)
+			a := c.enter(c.driver()).mustGet()
+			b := c.enter(c.driver(), waits)
 			b.mustNotGet()
 			a.killed()
-			b.mustGetWhenTold()
+			b.mustGetWhenNotified()
 		},
 	},
 	{
 		Name:     "a killed waiter is passed over",
-		Sentence: "When the process of a place in line is killed, those behind it get in as if it had never come.",
+		Sentence: "When the process of a queued waiter is killed, those behind it are granted as if it had never come.",
 		each:     single,
 		needs:    kills,
 		check: func(c *run) {
-			a := c.ask(c.driver()).mustGet()
-			first, second := c.ask(c.driver(), waits), c.ask(c.driver(), waits)
+			a := c.enter(c.driver()).mustGet()
+			first, second := c.enter(c.driver(), waits), c.enter(c.driver(), waits)
 			first.mustNotGet()
 			second.mustNotGet()
 			first.killed()
 			a.killed()
-			second.mustGetWhenTold()
+			second.mustGetWhenNotified()
 		},
 	},
 	{
 		Name: "every waiter for permits is told",
-		Sentence: "Each of several waiters for permits is told when a holder's process is killed, " +
+		Sentence: "Each of several waiters for permits is notified when a holder's process is killed, " +
 			"whichever holder that is and however many are before it.",
 		with:  sema,
 		needs: kills,
 		check: func(c *run) {
 			for _, order := range [][]int{{0, 1}, {1, 0}} {
 				c.name = c.freshName()
-				var holders, waiters []*asker
+				var holders, waiters []*contender
 				for range 2 {
-					holders = append(holders, c.ask(c.driver(), permits(1, 2)).mustGet())
+					holders = append(holders, c.enter(c.driver(), permits(1, 2)).mustGet())
 				}
 				for range 2 {
-					w := c.ask(c.driver(), permits(1, 2), waits)
+					w := c.enter(c.driver(), permits(1, 2), waits)
 					w.mustNotGet()
 					waiters = append(waiters, w)
 				}
 				for i, w := range waiters {
 					holders[order[i]].killed()
-					w.mustGetWhenTold()
+					w.mustGetWhenNotified()
 				}
 			}
 		},
@@ -70,10 +70,10 @@ var deathRules = []Rule{
 		needs: kills | attaches,
 		check: func(c *run) {
 			d := c.driver()
-			a := c.ask(c.driver()).mustGet()
+			a := c.enter(c.driver()).mustGet()
 			if dt, ok := a.d.(driver.Detacher); ok {
 				if err := dt.Detach(c.ctx, a.r.Hold); err != nil {
-					c.failf("Detach: %s", say(err))
+					c.failf("Detach: %s", describe(err))
 				}
 			}
 			a.killed()
@@ -87,19 +87,19 @@ var deathRules = []Rule{
 }
 
 // killed kills the process of a.
-func (a *asker) killed() {
+func (a *contender) killed() {
 	a.c.h.Kill(a.c.tb, a.d)
 	a.granted, a.left = false, true
 }
 
-// mustGetWhenTold tries when it is told to, and only then.
-func (a *asker) mustGetWhenTold() {
+// mustGetWhenNotified tries when it is notified, and only then.
+func (a *contender) mustGetWhenNotified() {
 	a.c.tb.Helper()
 	for end := time.Now().Add(a.c.soon()); ; {
-		if !a.hear(driver.Changed, time.Until(end)) {
-			a.c.failf("%s was not told that it can come", a.what())
+		if !a.await(driver.Changed, time.Until(end)) {
+			a.c.failf("%s was not notified that the lock is free", a.what())
 		}
-		a.forget()
+		a.resetSignals()
 		if a.try(1) == nil {
 			return
 		}

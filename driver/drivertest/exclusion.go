@@ -15,10 +15,10 @@ var exclusionRules = []Rule{
 		each:     single,
 		check: func(c *run) {
 			d1, d2 := c.pair()
-			a := c.ask(d1).mustGet()
-			c.ask(d1).mustNotGet()
-			c.ask(d2).mustNotGet()
-			c.ask(d2, waits).mustNotGet()
+			a := c.enter(d1).mustGet()
+			c.enter(d1).mustNotGet()
+			c.enter(d2).mustNotGet()
+			c.enter(d2, waits).mustNotGet()
 			a.mustHold()
 		},
 	},
@@ -35,7 +35,7 @@ var exclusionRules = []Rule{
 			for i := range goroutines {
 				wg.Go(func() {
 					for range rounds {
-						if !c.grab(drivers[i%len(drivers)], &inside, 1) {
+						if !c.contend(drivers[i%len(drivers)], &inside, 1) {
 							return
 						}
 					}
@@ -51,21 +51,21 @@ var exclusionRules = []Rule{
 		check: func(c *run) {
 			d1, d2 := c.pair()
 			for _, k := range [][2]driver.Kind{{driver.Fair, driver.Exclusive}, {driver.Exclusive, driver.Fair}} {
-				a := c.ask(d1, as(k[0])).mustGet()
-				c.ask(d2, as(k[1])).mustNotGet()
+				a := c.enter(d1, as(k[0])).mustGet()
+				c.enter(d2, as(k[1])).mustNotGet()
 				a.release()
-				c.ask(d2, as(k[1])).mustGet().release()
+				c.enter(d2, as(k[1])).mustGet().release()
 			}
 		},
 	},
 	{
 		Name:     "a refusal tells the truth",
-		Sentence: "What a HeldError says of the holder, its remaining time and the line is right, or left out.",
+		Sentence: "What a HeldError says of the holder, its remaining time and the queue is right, or left out.",
 		each:     single,
 		check: func(c *run) {
 			d1, d2 := c.pair()
-			a := c.ask(d1).mustGet()
-			held := c.ask(d2).mustNotGet()
+			a := c.enter(d1).mustGet()
+			held := c.enter(d2).mustNotGet()
 			if id := held.By.ID; id != "" && id != a.r.ID {
 				c.failf("HeldError.By.ID is %q, but %q holds the name", id, a.r.ID)
 			}
@@ -88,10 +88,10 @@ var exclusionRules = []Rule{
 		check: func(c *run) {
 			d := c.driver()
 			for _, span := range []int{1, 10} {
-				a := c.ask(d).mustGetSpan(span)
+				a := c.enter(d).mustGetSpan(span)
 				g := a.grant
 				if g.Sent == 0 || g.Sent > a.at {
-					c.failf("Grant.Sent is %d, but the answer came at %d", g.Sent, a.at)
+					c.failf("Grant.Sent is %d, but the response came at %d", g.Sent, a.at)
 				}
 				if g.TTL <= 0 {
 					c.failf("Grant.TTL is %v", g.TTL)
@@ -112,10 +112,10 @@ var exclusionRules = []Rule{
 		each:     single,
 		slow:     true,
 		check: func(c *run) {
-			// Half a second more, to find out a store that cuts a TTL to whole seconds.
-			a := c.ask(c.driver(), lasting(c.short()+500*time.Millisecond)).mustGet()
+			// Half a second more, to find out a backend that cuts a TTL to whole seconds.
+			a := c.enter(c.driver(), withTTL(c.short()+500*time.Millisecond)).mustGet()
 			a.vanish()
-			b := c.ask(c.driver(), waits).mustGetWithin(a.grant.TTL + c.soon())
+			b := c.enter(c.driver(), waits).mustGetWithin(a.grant.TTL + c.soon())
 			if early := a.trust().Sub(b.at); early > c.tick() {
 				c.failf(violation+"the next holder got the name %v before the trust in the dead one ended", early)
 			}
@@ -123,44 +123,44 @@ var exclusionRules = []Rule{
 	},
 	{
 		Name:     "a late answer is no longer trust",
-		Sentence: "Trust counts from before the request was sent, not from its answer, however late that comes.",
+		Sentence: "Trust counts from before the request was sent, not from its response, however late that comes.",
 		each:     everyKind,
 		needs:    stalls,
 		check: func(c *run) {
 			d := c.driver()
-			c.ask(d, named(c.freshName())).mustGet().release() // so that there is a connection
-			silence := 200 * time.Millisecond
+			c.enter(d, named(c.freshName())).mustGet().release() // so that there is a connection
+			stall := 200 * time.Millisecond
 			for range 5 { // a busy machine may send late too
-				a := c.ask(d)
+				a := c.enter(d)
 				resume := c.h.Stall(c.tb)
 				back := make(chan driver.Instant, 1)
-				time.AfterFunc(silence, func() {
+				time.AfterFunc(stall, func() {
 					at := driver.Now()
 					resume()
 					back <- at
 				})
 				err := a.try(1)
 				if at := <-back; err != nil || a.grant.Sent < at {
-					return // without an answer there is no trust either
+					return // without a response there is no trust either
 				}
 				a.release()
-				silence *= 2
+				stall *= 2
 			}
 			c.failf(violation + "Grant.Sent is after the silence in which the request was sent")
 		},
 	},
 }
 
-// grab takes the name, waiting like a client, checks that no more than limit are inside, and gives it back.
-func (c *run) grab(d driver.Driver, inside *atomic.Int32, limit int32, changes ...func(*driver.Request)) bool {
-	a := c.newAsker(d, append(changes, waits)...)
+// contend takes the name, waiting like a client, checks that no more than limit are inside, and releases it.
+func (c *run) contend(d driver.Driver, inside *atomic.Int32, limit int32, changes ...func(*driver.Request)) bool {
+	a := c.newContender(d, append(changes, waits)...)
 	var err error
 	if a.place, err = d.Enter(c.ctx, a.r); err != nil {
-		c.errorf("Enter: %s", say(err))
+		c.errorf("Enter: %s", describe(err))
 		return false
 	}
 	if err := a.getWithin(c.h.Slack + 30*time.Second); err != nil {
-		c.errorf("a grabber got no turn: %s", say(err))
+		c.errorf("a contender was never granted the lock: %s", describe(err))
 		a.place.Leave(c.ctx)
 		return false
 	}
@@ -171,7 +171,7 @@ func (c *run) grab(d driver.Driver, inside *atomic.Int32, limit int32, changes .
 	time.Sleep(time.Millisecond)
 	inside.Add(-n)
 	if err := d.Release(c.ctx, a.r.Hold, driver.End{}); err != nil {
-		c.errorf("Release by the holder: %s", say(err))
+		c.errorf("Release by the holder: %s", describe(err))
 		return false
 	}
 	return true

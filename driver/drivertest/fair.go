@@ -4,27 +4,27 @@ import (
 	"github.com/pawl-lock/pawl/driver"
 )
 
-var lined = []driver.Kind{driver.Fair, driver.Leader}
+var queuedKinds = []driver.Kind{driver.Fair, driver.Leader}
 
 var fairRules = []Rule{
 	{
 		Name:     "first come first served",
-		Sentence: "Waiting places get in by the order of their first Try, across processes.",
-		each:     lined,
+		Sentence: "Waiters are granted by the order of their first Try, across processes.",
+		each:     queuedKinds,
 		check: func(c *run) {
 			drivers := []driver.Driver{c.driver(), c.driver(), c.driver()}
-			holder := c.ask(drivers[0]).mustGet()
-			var line []*asker
+			holder := c.enter(drivers[0]).mustGet()
+			var queue []*contender
 			for i := range 6 {
-				w := c.ask(drivers[i%3], waits)
+				w := c.enter(drivers[i%3], waits)
 				w.mustNotGet()
-				line = append(line, w)
+				queue = append(queue, w)
 			}
-			for i, w := range line {
+			for i, w := range queue {
 				holder.release()
-				for j := len(line) - 1; j > i; j-- {
-					if line[j].try(1) == nil {
-						c.failf("number %d of the line got in before number %d", j, i)
+				for j := len(queue) - 1; j > i; j-- {
+					if queue[j].try(1) == nil {
+						c.failf("waiter %d was granted before number %d", j, i)
 					}
 				}
 				holder = w.mustGetWithin(c.soon() + c.grace())
@@ -33,57 +33,57 @@ var fairRules = []Rule{
 	},
 	{
 		Name: "a newcomer does not pass",
-		Sentence: "While a place waits, a request that came later is refused, " +
+		Sentence: "While a waiter is queued, a request that came later is refused, " +
 			"also when the name is free and it would not wait itself.",
-		each: lined,
+		each: queuedKinds,
 		check: func(c *run) {
 			d1, d2 := c.pair()
-			a := c.ask(d1).mustGet()
-			b := c.ask(d2, waits)
+			a := c.enter(d1).mustGet()
+			b := c.enter(d2, waits)
 			b.mustNotGet()
 			a.release()
-			c.ask(d1).mustNotGet()
-			c.ask(d2).mustNotGet()
-			late := c.ask(d1, waits)
+			c.enter(d1).mustNotGet()
+			c.enter(d2).mustNotGet()
+			late := c.enter(d1, waits)
 			late.mustNotGet()
 			b.mustGetWithin(c.soon() + c.grace())
 		},
 	},
 	{
 		Name:     "who leaves does not block",
-		Sentence: "A place that leaves, at the head or in the middle, gives its turn to the next.",
-		each:     lined,
+		Sentence: "A waiter that leaves, at the head or in the middle, makes way for the next.",
+		each:     queuedKinds,
 		check: func(c *run) {
 			d1, d2 := c.pair()
-			a := c.ask(d1).mustGet()
-			var line []*asker
+			a := c.enter(d1).mustGet()
+			var queue []*contender
 			for i := range 4 {
-				w := c.ask([]driver.Driver{d1, d2}[i%2], waits)
+				w := c.enter([]driver.Driver{d1, d2}[i%2], waits)
 				w.mustNotGet()
-				line = append(line, w)
+				queue = append(queue, w)
 			}
-			line[0].leave()
-			line[2].leave()
+			queue[0].leave()
+			queue[2].leave()
 			a.release()
-			if line[3].try(1) == nil {
-				c.failf("number 3 of the line got in before number 1")
+			if queue[3].try(1) == nil {
+				c.failf("waiter 3 was granted before number 1")
 			}
-			line[1].mustGetWithin(c.soon() + c.grace()).release()
-			line[3].mustGetWithin(c.soon() + c.grace())
+			queue[1].mustGetWithin(c.soon() + c.grace()).release()
+			queue[3].mustGetWithin(c.soon() + c.grace())
 		},
 	},
 	{
 		Name:     "a dead head blocks for its TTL at most",
-		Sentence: "A place whose process died holds up the line no longer than its TTL and the Slack.",
-		each:     lined,
+		Sentence: "A waiter whose process died holds up the queue no longer than its TTL and the Slack.",
+		each:     queuedKinds,
 		slow:     true,
 		check: func(c *run) {
 			d := c.driver()
-			a := c.ask(d).mustGet()
-			dead := c.ask(c.driver(), lasting(c.short()), waits)
+			a := c.enter(d).mustGet()
+			dead := c.enter(c.driver(), withTTL(c.short()), waits)
 			dead.mustNotGet()
 			dead.vanish()
-			b := c.ask(d, waits)
+			b := c.enter(d, waits)
 			b.mustNotGet()
 			a.release()
 			b.mustGetWithin(c.short() + c.soon() + c.grace())
@@ -91,31 +91,31 @@ var fairRules = []Rule{
 	},
 	{
 		Name:     "who keeps trying keeps the place",
-		Sentence: "A place that tries again when HeldError.Again says so keeps its turn for longer than its TTL.",
-		each:     lined,
+		Sentence: "A waiter that tries again when HeldError.Again says so keeps its position for longer than its TTL.",
+		each:     queuedKinds,
 		slow:     true,
 		check: func(c *run) {
 			d1, d2 := c.pair()
-			c.inTime(func() bool {
-				a := c.ask(d1).mustGet()
-				b := c.ask(d2, lasting(c.short()), waits)
+			c.retryIfSlow(func() bool {
+				a := c.enter(d1).mustGet()
+				b := c.enter(d2, withTTL(c.short()), waits)
 				b.mustNotGet()
-				late := c.ask(d1, waits)
+				late := c.enter(d1, waits)
 				late.mustNotGet()
-				defer c.giveBack(a)
+				defer c.releaseIfHeld(a)
 				defer late.leaveOrRelease()
 				defer b.leaveOrRelease()
-				if !b.keepsTrying(5 * c.short() / 2) {
+				if !b.keepsRetrying(5 * c.short() / 2) {
 					return false
 				}
-				looked := driver.Now()
-				c.giveBack(a)
+				polled := driver.Now()
+				c.releaseIfHeld(a)
 				err := late.try(1)
-				if driver.Now().Sub(looked) >= c.short() {
+				if driver.Now().Sub(polled) >= c.short() {
 					return false
 				}
 				if err == nil {
-					c.failf("a later place got in before one that kept trying")
+					c.failf("a later waiter was granted before one that kept trying")
 				}
 				b.mustGetWithin(c.soon() + c.grace())
 				return true
@@ -124,27 +124,27 @@ var fairRules = []Rule{
 	},
 	{
 		Name:     "the position is right or left out",
-		Sentence: "HeldError.Ahead is the number of waiters in front of the place, or -1.",
-		each:     lined,
+		Sentence: "HeldError.Ahead is the number of waiters ahead in the queue, or -1.",
+		each:     queuedKinds,
 		check: func(c *run) {
 			d1, d2 := c.pair()
-			a := c.ask(d1).mustGet()
-			var line []*asker
+			a := c.enter(d1).mustGet()
+			var queue []*contender
 			for i := range 4 {
-				w := c.ask([]driver.Driver{d1, d2}[i%2], waits)
+				w := c.enter([]driver.Driver{d1, d2}[i%2], waits)
 				w.mustNotGet()
-				line = append(line, w)
+				queue = append(queue, w)
 			}
 			want := func(i, ahead int) {
-				if held := line[i].mustNotGet(); held.Ahead != ahead && held.Ahead != -1 {
-					c.failf("HeldError.Ahead of number %d of the line is %d, but %d are in front of it", i, held.Ahead,
+				if held := queue[i].mustNotGet(); held.Ahead != ahead && held.Ahead != -1 {
+					c.failf("HeldError.Ahead of waiter %d is %d, but %d are in front of it", i, held.Ahead,
 						ahead)
 				}
 			}
-			for i := range line {
+			for i := range queue {
 				want(i, i)
 			}
-			line[1].leave()
+			queue[1].leave()
 			want(0, 0)
 			want(2, 1)
 			want(3, 2)

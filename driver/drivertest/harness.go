@@ -25,27 +25,27 @@ import (
 	"github.com/pawl-lock/pawl/driver"
 )
 
-// Harness tells the suite how to reach a store and what to expect of it.
+// Harness tells the suite how to reach a backend and what to expect of it.
 type Harness struct {
-	// Open makes a new driver over the store under test, as another process would have it. It is called several times
-	// in one case, always with that case's t: drivers opened with the same t must share one store, and those of all
+	// Open makes a new driver over the backend under test, as another process would have it. It is called several times
+	// in one case, always with that case's t: drivers opened with the same t must share one backend, and those of all
 	// cases may. It may be called by several cases at once. The suite closes what it opened.
 	Open func(t testing.TB) driver.Driver
 
-	// Kinds are the kinds that the store carries. Every other kind must be refused with errors.ErrUnsupported.
+	// Kinds are the kinds that the backend carries. Every other kind must be refused with errors.ErrUnsupported.
 	Kinds []driver.Kind
 
 	// Bubble runs f in fake time: synctest.Test for a driver without sockets. Open is called inside. nil: real time.
 	Bubble func(t *testing.T, f func(t *testing.T))
 
-	// MinTTL is the shortest TTL that the store carries well. 0: a second.
+	// MinTTL is the shortest TTL that the backend carries well. 0: a second.
 	MinTTL time.Duration
 
 	// Slack is how late, at most, an expiry or a wake-up may be noticed. 0: not at all in fake time, ten seconds in
 	// real time, where the machine may be busy.
 	Slack time.Duration
 
-	// Polls says that the store cannot notify: instead of Changed, HeldError.Again tells a waiting place when to look,
+	// Polls says that the backend cannot notify: instead of Changed, HeldError.Again tells a waiter when to retry,
 	// at most Slack later.
 	Polls bool
 
@@ -61,21 +61,21 @@ type Harness struct {
 	// Together is how many of the cases that sleep run at once in real time, each with up to three drivers. 0: 32.
 	Together int
 
-	// Delete, if not nil, destroys all that the store knows of a name, as a stranger might (a key deleted by hand).
+	// Delete, if not nil, destroys all that the backend knows of a name, as an operator might (a key deleted by hand).
 	Delete func(t testing.TB, name string)
 
-	// Denied, if not nil, opens a driver that the store refuses: a wrong password, a missing right, an unknown
+	// Denied, if not nil, opens a driver that the backend refuses: a wrong password, a missing privilege, an unknown
 	// certificate.
 	Denied func(t testing.TB) driver.Driver
 
-	// Kill, if not nil, says that the store learns of a process's death at once and not by the TTL. It ends a driver
-	// that Open made as kill -9 ends its process: without a word to the store.
+	// Kill, if not nil, says that the backend learns of a process's death at once and not by the TTL. It ends a driver
+	// that Open made as kill -9 ends its process: without contacting the backend.
 	Kill func(t testing.TB, d driver.Driver)
 
-	// Secrets are texts that no error may show: the store's password, its full URL.
+	// Secrets are texts that no error may show: the backend's password, its full URL.
 	Secrets []string
 
-	// Stall, if not nil, makes the store take requests and answer none until resume is called. The cases that use it
+	// Stall, if not nil, makes the backend take requests and answer none until resume is called. The cases that use it
 	// run alone, and resume is always called.
 	Stall func(t testing.TB) (resume func())
 }
@@ -106,11 +106,11 @@ func (h Harness) carries(kinds ...driver.Kind) bool {
 // time, after the others, so the whole suite takes a few TTLs and not a hundred.
 func Run(t *testing.T, h Harness) {
 	h = h.withDefaults()
-	var can powers
+	var can abilities
 	opens := t.Run("open", func(t *testing.T) {
 		h.bubble(t, func(t *testing.T) {
 			d := h.Open(t)
-			can = powersOf(d)
+			can = abilitiesOf(d)
 			if err := d.Close(); err != nil {
 				t.Fatalf("Close of a driver that did nothing: %v", err)
 			}
@@ -131,12 +131,12 @@ func Run(t *testing.T, h Harness) {
 	}
 	// Not t.Parallel: it runs no more tests at once than there are processors, and these only wait.
 	var wg sync.WaitGroup
-	seats := make(chan struct{}, h.Together)
+	slots := make(chan struct{}, h.Together)
 	for _, l := range slow {
-		seats <- struct{}{}
+		slots <- struct{}{}
 		time.Sleep(20 * time.Millisecond) // if all connect at once, a busy machine takes longer than their short TTL
 		wg.Go(func() {
-			defer func() { <-seats }()
+			defer func() { <-slots }()
 			l.run(t, h)
 		})
 	}
@@ -151,11 +151,11 @@ func (h Harness) bubble(t *testing.T, f func(t *testing.T)) {
 	f(t)
 }
 
-// powers are the optional interfaces of a driver and the abilities that a Harness states.
-type powers uint
+// abilities are the optional interfaces of a driver and the abilities that a Harness states.
+type abilities uint
 
 const (
-	inspects powers = 1 << iota
+	inspects abilities = 1 << iota
 	watches
 	attaches
 	raises
@@ -163,8 +163,8 @@ const (
 	notifies
 	polls
 	writerFirst
-	tellsLost
-	tellsWanted
+	reportsLost
+	reportsWanted
 	deletes
 	denies
 	kills
@@ -173,7 +173,7 @@ const (
 	examines
 )
 
-func powersOf(d driver.Driver) (p powers) {
+func abilitiesOf(d driver.Driver) (p abilities) {
 	if _, ok := d.(driver.Inspector); ok {
 		p |= inspects
 	}
@@ -195,7 +195,7 @@ func powersOf(d driver.Driver) (p powers) {
 	return p
 }
 
-func (h Harness) powers() (p powers) {
+func (h Harness) abilities() (p abilities) {
 	p = notifies
 	if h.Polls {
 		p = polls
@@ -204,10 +204,10 @@ func (h Harness) powers() (p powers) {
 		p |= writerFirst
 	}
 	if h.Lost {
-		p |= tellsLost
+		p |= reportsLost
 	}
 	if h.Wanted {
-		p |= tellsWanted
+		p |= reportsWanted
 	}
 	if h.Delete != nil {
 		p |= deletes

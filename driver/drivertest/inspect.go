@@ -14,12 +14,12 @@ var inspectRules = []Rule{
 	{
 		Name: "an examination",
 		Sentence: "Examine says of everything what it saw, " +
-			"and of what is bad what to do about it. It changes nothing in the store and shows no secret.",
+			"and of what is bad what to do about it. It changes nothing in the backend and shows no secret.",
 		with:  []driver.Kind{driver.Exclusive},
 		needs: examines,
 		check: func(c *run) {
 			d1, d2 := c.pair()
-			a := c.ask(d1).mustGet()
+			a := c.enter(d1).mustGet()
 			found := d2.(driver.Examiner).Examine(c.ctx, c.long())
 			if len(found) == 0 {
 				c.failf("nothing was looked at")
@@ -41,12 +41,12 @@ var inspectRules = []Rule{
 	{
 		Name: "shows a hold",
 		Sentence: "Inspect shows each hold with what Release needs to end it, " +
-			"its remaining time by the store's clock, and its holder or nothing.",
+			"its remaining time by the backend's clock, and its holder or nothing.",
 		each:  everyKind,
 		needs: inspects,
 		check: func(c *run) {
 			d1, d2 := c.pair()
-			a := c.ask(d1).mustGet()
+			a := c.enter(d1).mustGet()
 			h := c.mustShow(d2.(driver.Inspector), a)
 			if h.Kind.Family() != c.kind.Family() || h.Name != c.name || h.Permits != 1 {
 				c.failf("shown is a hold of kind %s, name %q, %d permits", h.Kind, h.Name, h.Permits)
@@ -58,7 +58,7 @@ var inspectRules = []Rule{
 				c.failf("shown are %v remaining of %v", h.Remaining, a.grant.TTL)
 			}
 			if _, ok := d2.(driver.Attacher); ok && h.Remaining == 0 {
-				c.failf("no remaining time is shown, though the store ends holds by their TTL")
+				c.failf("no remaining time is shown, though the backend ends holds by their TTL")
 			}
 			if w := h.Who; w.Label != "" && w.Label != "drivertest" || w.Host != "" && w.Host != "host" || w.PID != 0 &&
 				w.PID != 7 || w.Note != "" && w.Note != "note" {
@@ -78,24 +78,24 @@ var inspectRules = []Rule{
 				if c.kind == driver.Permits {
 					n = i + 1
 				}
-				c.ask([]driver.Driver{d1, d2}[i%2], func(r *driver.Request) { r.Permits, r.Limit = n, 9 }).mustGet()
+				c.enter([]driver.Driver{d1, d2}[i%2], func(r *driver.Request) { r.Permits, r.Limit = n, 9 }).mustGet()
 			}
 			in := d2.(driver.Inspector)
-			for _, a := range c.askers {
+			for _, a := range c.contenders {
 				if h := c.mustShow(in, a); h.Permits != a.r.Permits {
 					c.failf("shown are %d permits of %d", h.Permits, a.r.Permits)
 				}
 			}
 			r := c.inspect(in, c.name)
 			if len(r.Holds) != 3 {
-				c.failf("%d holds are shown, right would be 3", len(r.Holds))
+				c.failf("%d holds are shown, want 3", len(r.Holds))
 			}
 			if c.kind == driver.Permits && r.Limit != 9 {
-				c.failf("the limit is shown as %d, right would be 9", r.Limit)
+				c.failf("the limit is shown as %d, want 9", r.Limit)
 			}
-			c.askers[0].release()
+			c.contenders[0].release()
 			if r := c.inspect(in, c.name); len(r.Holds) != 2 {
-				c.failf("after a release %d holds are shown, right would be 2", len(r.Holds))
+				c.failf("after a release %d holds are shown, want 2", len(r.Holds))
 			}
 		},
 	},
@@ -108,13 +108,13 @@ var inspectRules = []Rule{
 			d := c.driver()
 			in := d.(driver.Inspector)
 			c.mustBeFree(in, c.name)
-			c.ask(d).mustGet().release()
+			c.enter(d).mustGet().release()
 			c.mustBeFree(in, c.name)
 		},
 	},
 	{
 		Name:     "counts the waiters",
-		Sentence: "Record.Waiters is the number of places in line, or -1.",
+		Sentence: "Record.Waiters is the number of queued waiters, or -1.",
 		each:     single,
 		needs:    inspects,
 		check: func(c *run) {
@@ -122,20 +122,20 @@ var inspectRules = []Rule{
 			in := d1.(driver.Inspector)
 			want := func(n int) {
 				if got := c.inspect(in, c.name).Waiters; got != n && got != -1 {
-					c.failf("%d waiters are shown, right would be %d", got, n)
+					c.failf("%d waiters are shown, want %d", got, n)
 				}
 			}
-			c.ask(d1).mustGet()
+			c.enter(d1).mustGet()
 			want(0)
-			var line []*asker
+			var queue []*contender
 			for i := range 3 {
-				w := c.ask(d2, waits)
+				w := c.enter(d2, waits)
 				w.mustNotGet()
 				w.mustNotGet()
-				line = append(line, w)
+				queue = append(queue, w)
 				want(i + 1)
 			}
-			for i, w := range line {
+			for i, w := range queue {
 				w.leave()
 				want(2 - i)
 			}
@@ -143,36 +143,36 @@ var inspectRules = []Rule{
 	},
 	{
 		Name: "names the waiters",
-		Sentence: "Record.Line is who waits, the next one first, with who they are and since when, " +
+		Sentence: "Record.Line is the waiters in order, with their holders and arrival times, " +
 			"or each of it left out.",
 		each:  single,
 		needs: inspects,
 		check: func(c *run) {
 			d1, d2 := c.pair()
 			in := d1.(driver.Inspector)
-			c.ask(d1).mustGet()
+			c.enter(d1).mustGet()
 			before := time.Now().Add(-time.Minute)
-			var line []*asker
+			var queue []*contender
 			for range 3 {
-				w := c.ask(d2, waits)
+				w := c.enter(d2, waits)
 				w.mustNotGet()
-				line = append(line, w)
-				c.mustLine(in, line, before)
+				queue = append(queue, w)
+				c.mustShowQueue(in, queue, before)
 			}
-			line[1].leave()
-			c.mustLine(in, []*asker{line[0], line[2]}, before)
+			queue[1].leave()
+			c.mustShowQueue(in, []*contender{queue[0], queue[2]}, before)
 		},
 	},
 	{
 		Name: "what is shown can be stolen",
 		Sentence: "Release of the Hold that Inspect showed ends exactly that hold: Renew is ErrNotHeld then, " +
-			"and the next gets in.",
+			"and the next is granted.",
 		each:  everyKind,
 		needs: inspects,
 		check: func(c *run) {
 			d1, d2 := c.pair()
-			a := c.ask(d1).mustGet()
-			c.steal(d2, a)
+			a := c.enter(d1).mustGet()
+			c.forceRelease(d2, a)
 			c.mustBeOver(d1, a.r.Hold)
 			b := c.rival(d2).mustGet()
 			c.mustNotRelease(d1, a.r.Hold)
@@ -188,7 +188,7 @@ var inspectRules = []Rule{
 			d1, d2 := c.pair()
 			for range 3 {
 				a := c.rival(d1).mustGet()
-				b, left, tried := c.ask(d2, waits), c.ask(d1, waits), c.ask(d2)
+				b, left, tried := c.enter(d2, waits), c.enter(d1, waits), c.enter(d2)
 				b.mustNotGet()
 				left.mustNotGet()
 				tried.mustNotGet()
@@ -207,9 +207,9 @@ var inspectRules = []Rule{
 		each:     []driver.Kind{driver.Exclusive, driver.Read, driver.Permits},
 		check: func(c *run) {
 			d1, d2 := c.pair()
-			want := map[string]*asker{}
-			for _, name := range nastyNames(c.name) {
-				a := c.ask(d1, named(name)).mustGet()
+			want := map[string]*contender{}
+			for _, name := range confusableNames(c.name) {
+				a := c.enter(d1, named(name)).mustGet()
 				if strings.HasPrefix(name, c.name) {
 					want[name] = a
 				}
@@ -269,7 +269,7 @@ var inspectRules = []Rule{
 			ctx, cancel := context.WithCancel(c.ctx)
 			ticks, err := d2.(driver.Watcher).Watch(ctx, c.name)
 			if err != nil {
-				c.failf("Watch: %s", say(err))
+				c.failf("Watch: %s", describe(err))
 			}
 			defer cancel()
 			next := func(what string) bool {
@@ -283,7 +283,7 @@ var inspectRules = []Rule{
 					return false
 				}
 			}
-			a := c.ask(d1).mustGet()
+			a := c.enter(d1).mustGet()
 			if !next("the name was taken") {
 				c.failf("the watch ended by itself")
 			}
@@ -307,16 +307,16 @@ func (c *run) inspect(in driver.Inspector, name string) driver.Record {
 	c.tb.Helper()
 	r, err := in.Inspect(c.ctx, name)
 	if err != nil {
-		c.failf("Inspect: %s", say(err))
+		c.failf("Inspect: %s", describe(err))
 	}
 	if r.Name != name {
-		c.failf("Inspect of %s answers a record of %s", show(name), show(r.Name))
+		c.failf("Inspect of %s returns a record of %s", show(name), show(r.Name))
 	}
 	return r
 }
 
 // mustShow wants a's hold to be shown, once.
-func (c *run) mustShow(in driver.Inspector, a *asker) driver.HeldBy {
+func (c *run) mustShow(in driver.Inspector, a *contender) driver.HeldBy {
 	c.tb.Helper()
 	var found []driver.HeldBy
 	r := c.inspect(in, a.r.Name)
@@ -331,22 +331,22 @@ func (c *run) mustShow(in driver.Inspector, a *asker) driver.HeldBy {
 	return found[0]
 }
 
-// mustLine wants the line to be shown as it is, or not at all.
-func (c *run) mustLine(in driver.Inspector, line []*asker, before time.Time) {
+// mustShowQueue wants the queue to be shown as it is, or not at all.
+func (c *run) mustShowQueue(in driver.Inspector, queue []*contender, before time.Time) {
 	c.tb.Helper()
 	shown := c.inspect(in, c.name).Line
-	if shown != nil && len(shown) != len(line) {
-		c.failf("%d wait, and %d are named", len(line), len(shown))
+	if shown != nil && len(shown) != len(queue) {
+		c.failf("%d wait, and %d are named", len(queue), len(shown))
 	}
 	for i, w := range shown {
-		if w.ID != line[i].r.ID {
-			c.failf("number %d in line is %q, shown is %q", i+1, line[i].r.ID, w.ID)
+		if w.ID != queue[i].r.ID {
+			c.failf("waiter %d is %q, shown is %q", i+1, queue[i].r.ID, w.ID)
 		}
 		if w.Who != (driver.Holder{}) && w.Who.Label != "drivertest" {
 			c.failf("shown as waiting is %+v", w.Who)
 		}
 		if since := w.Since; !since.IsZero() && (since.Before(before) || since.After(time.Now().Add(time.Minute))) {
-			c.failf("number %d in line is said to wait since %v", i+1, since)
+			c.failf("waiter %d is said to wait since %v", i+1, since)
 		}
 	}
 }
@@ -358,12 +358,12 @@ func (c *run) mustBeFree(in driver.Inspector, name string) {
 	}
 }
 
-// steal ends a's hold through d.
-func (c *run) steal(d driver.Driver, a *asker) {
+// forceRelease ends a's hold through d.
+func (c *run) forceRelease(d driver.Driver, a *contender) {
 	c.tb.Helper()
 	h := c.mustShow(d.(driver.Inspector), a)
 	if err := d.Release(c.ctx, h.Hold, driver.End{}); err != nil {
-		c.failf("Release of the hold that Inspect showed: %s", say(err))
+		c.failf("Release of the hold that Inspect showed: %s", describe(err))
 	}
 	a.granted, a.left = false, true
 }
@@ -374,7 +374,7 @@ func (c *run) list(d driver.Driver, prefix string) map[string]driver.Record {
 	out := map[string]driver.Record{}
 	for r, err := range d.(driver.Inspector).List(c.ctx, prefix) {
 		if err != nil {
-			c.failf("List: %s", say(err))
+			c.failf("List: %s", describe(err))
 		}
 		if _, twice := out[r.Name]; twice {
 			c.failf("%s is listed twice", show(r.Name))

@@ -12,20 +12,20 @@ import (
 var nameRules = []Rule{
 	{
 		Name:     "never meet",
-		Sentence: "Two different names never meet in the store, whatever bytes they have.",
+		Sentence: "Two different names never collide in the backend, whatever bytes they have.",
 		each:     []driver.Kind{driver.Exclusive, driver.Fair, driver.Write, driver.Permits},
 		check: func(c *run) {
 			d1, d2 := c.pair()
-			names := nastyNames(c.name)
-			var holders []*asker
+			names := confusableNames(c.name)
+			var holders []*contender
 			for i, name := range names {
-				holders = append(holders, c.ask([]driver.Driver{d1, d2}[i%2], named(name)).mustGet())
+				holders = append(holders, c.enter([]driver.Driver{d1, d2}[i%2], named(name)).mustGet())
 			}
 			for i, a := range holders {
-				if err := c.ask(d2, named(names[i])).try(1); err == nil {
+				if err := c.enter(d2, named(names[i])).try(1); err == nil {
 					c.failf(violation+"%s is held, but another request for it was granted", show(names[i]))
 				} else if !errors.Is(err, driver.ErrHeld) {
-					c.failf("%s is held, but another request for it got: %s", show(names[i]), say(err))
+					c.failf("%s is held, but another request for it got: %s", show(names[i]), describe(err))
 				}
 				a.mustHold()
 			}
@@ -33,7 +33,7 @@ var nameRules = []Rule{
 				holders[i].release()
 			}
 			for i, a := range holders {
-				b := c.ask(d1, named(names[i]))
+				b := c.enter(d1, named(names[i]))
 				if i%2 == 0 {
 					b.mustGet().release()
 				} else {
@@ -43,7 +43,7 @@ var nameRules = []Rule{
 				}
 			}
 			for _, name := range names {
-				c.ask(d2, named(name)).mustGet().release()
+				c.enter(d2, named(name)).mustGet().release()
 			}
 		},
 	},
@@ -55,27 +55,27 @@ var nameRules = []Rule{
 			d1, d2 := c.pair()
 			for _, have := range c.h.Kinds {
 				name := named(c.freshName())
-				a := c.ask(d1, as(have), name).mustGet()
+				a := c.enter(d1, as(have), name).mustGet()
 				for _, want := range c.h.Kinds {
 					if want.Family() == have.Family() {
 						continue
 					}
-					b := c.ask(d2, as(want), name, waits)
+					b := c.enter(d2, as(want), name, waits)
 					err := b.try(1)
 					var m *driver.MismatchError
 					if !errors.As(err, &m) || !errors.Is(err, driver.ErrMismatch) || errors.Is(err, driver.ErrHeld) {
-						c.failf("%s on a name in use as %s should be a *MismatchError, got: %s", want, have, say(err))
+						c.failf("%s on a name in use as %s should be a *MismatchError, got: %s", want, have, describe(err))
 					}
 					if m.Have != 0 && m.Have.Family() != have.Family() || m.Want != 0 &&
 						m.Want.Family() != want.Family() {
-						c.failf("the MismatchError says %q, right would be %s and %s", m, have, want)
+						c.failf("the MismatchError says %q, want %s and %s", m, have, want)
 					}
 					b.leave()
 				}
 				a.mustHold()
 				if i, ok := d2.(driver.Inspector); ok {
 					if r := c.inspect(i, a.r.Name); len(r.Holds) != 1 || r.Waiters > 0 {
-						c.failf("after a mismatch %d holds and %d waiters are shown, right would be 1 and 0",
+						c.failf("after a mismatch %d holds and %d waiters are shown, want 1 and 0",
 							len(r.Holds), r.Waiters)
 					}
 				}
@@ -90,9 +90,9 @@ var nameRules = []Rule{
 			d1, d2 := c.pair()
 			for range 2 {
 				for _, k := range c.h.Kinds {
-					c.ask(d1, as(k)).mustGet().release()
+					c.enter(d1, as(k)).mustGet().release()
 					if k == driver.Permits {
-						c.ask(d2, as(k), permits(2, 3)).mustGet().release()
+						c.enter(d2, as(k), permits(2, 3)).mustGet().release()
 					}
 				}
 			}
@@ -100,7 +100,7 @@ var nameRules = []Rule{
 	},
 	{
 		Name:     "unknown kinds are unsupported",
-		Sentence: "Enter for a kind that the store cannot carry is errors.ErrUnsupported.",
+		Sentence: "Enter for a kind that the backend cannot carry is errors.ErrUnsupported.",
 		check: func(c *run) {
 			d := c.driver()
 			kinds := []driver.Kind{0, 99}
@@ -110,22 +110,22 @@ var nameRules = []Rule{
 				}
 			}
 			for _, k := range kinds {
-				if _, err := d.Enter(c.ctx, c.newAsker(d, as(k)).r); !errors.Is(err, errors.ErrUnsupported) {
-					c.failf("Enter for kind %s (%d) should be errors.ErrUnsupported, got: %s", k, k, say(err))
+				if _, err := d.Enter(c.ctx, c.newContender(d, as(k)).r); !errors.Is(err, errors.ErrUnsupported) {
+					c.failf("Enter for kind %s (%d) should be errors.ErrUnsupported, got: %s", k, k, describe(err))
 				}
 			}
 		},
 	},
 	{
 		Name:     "what a stranger destroyed is over",
-		Sentence: "When the name's state is destroyed in the store, the hold is ErrNotHeld and the next gets in.",
+		Sentence: "When the name's state is destroyed in the backend, the hold is ErrNotHeld and the next is granted.",
 		each:     everyKind,
 		needs:    deletes,
 		slow:     true,
 		check: func(c *run) {
 			d1, d2 := c.pair()
-			a := c.ask(d1).mustGet()
-			b := c.rival(d2, lasting(c.short()), waits)
+			a := c.enter(d1).mustGet()
+			b := c.rival(d2, withTTL(c.short()), waits)
 			b.mustNotGet()
 			c.h.Delete(c.tb, c.name)
 			b.mustGetWithin(c.short() + c.soon() + time.Second)
@@ -133,16 +133,16 @@ var nameRules = []Rule{
 			c.mustNotRelease(d1, a.r.Hold)
 			a.granted, a.left = false, true
 			if c.h.Lost {
-				a.mustHear(driver.Lost)
+				a.mustBeNotified(driver.Lost)
 			}
 			b.mustHold()
 		},
 	},
 }
 
-// nastyNames are names that careless stores take for one another or for something else. Each holds base, so that no
+// confusableNames are names that careless backends take for one another or for something else. Each holds base, so that no
 // other case has it.
-func nastyNames(base string) []string {
+func confusableNames(base string) []string {
 	names := []string{base, strings.ToUpper(base), "{" + base + "}", "{" + base, base + "}", "}" + base + "{",
 		" " + base, "/" + base, "../" + base}
 	for _, tail := range []string{

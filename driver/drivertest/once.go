@@ -18,12 +18,12 @@ var onceRules = []Rule{
 		check: func(c *run) {
 			d1, d2 := c.pair()
 			for _, value := range [][]byte{[]byte("result \x00\xff"), nil} {
-				a := c.ask(d1).mustGet()
+				a := c.enter(d1).mustGet()
 				a.releaseWith(driver.End{Keep: c.long(), Value: value})
-				for _, b := range []*asker{c.ask(d1), c.ask(d2), c.ask(d2, waits)} {
+				for _, b := range []*contender{c.enter(d1), c.enter(d2), c.enter(d2, waits)} {
 					done := b.mustBeDone()
 					if !bytes.Equal(done.Value, value) {
-						c.failf(violation+"remembered is %q, right would be %q", done.Value, value)
+						c.failf(violation+"remembered is %q, want %q", done.Value, value)
 					}
 					if done.Remaining <= 0 || done.Remaining > c.long()+time.Second {
 						c.failf("DoneError.Remaining is %v of %v", done.Remaining, c.long())
@@ -32,7 +32,7 @@ var onceRules = []Rule{
 				}
 				c.mustBeOver(d1, a.r.Hold)
 				c.mustNotRelease(d2, a.r.Hold)
-				c.ask(d2).mustBeDone()
+				c.enter(d2).mustBeDone()
 				c.name = c.freshName()
 			}
 		},
@@ -44,11 +44,11 @@ var onceRules = []Rule{
 		slow:     true,
 		check: func(c *run) {
 			d1, d2 := c.pair()
-			a := c.ask(d1).mustGet()
+			a := c.enter(d1).mustGet()
 			sent := driver.Now()
 			a.releaseWith(driver.End{Keep: c.short(), Value: []byte("result")})
 			for end := time.Now().Add(c.short() + c.soon()); ; time.Sleep(c.short() / 20) {
-				b := c.ask(d2)
+				b := c.enter(d2)
 				err := b.try(1)
 				if err == nil {
 					if early := sent.Add(c.short()).Sub(b.at); early > c.tick() {
@@ -57,7 +57,7 @@ var onceRules = []Rule{
 					return
 				}
 				if !errors.Is(err, driver.ErrDone) {
-					c.failf("a Try for a remembered name: %s", say(err))
+					c.failf("a Try for a remembered name: %s", describe(err))
 				}
 				b.leave()
 				if time.Now().After(end) {
@@ -72,25 +72,25 @@ var onceRules = []Rule{
 		with:     one,
 		check: func(c *run) {
 			d1, d2 := c.pair()
-			c.ask(d1).mustGet().releaseWith(driver.End{Value: []byte("not kept")})
-			c.ask(d2).mustGet().releaseWith(driver.End{Keep: c.long()})
-			c.ask(d1).mustBeDone()
+			c.enter(d1).mustGet().releaseWith(driver.End{Value: []byte("not kept")})
+			c.enter(d2).mustGet().releaseWith(driver.End{Keep: c.long()})
+			c.enter(d1).mustBeDone()
 		},
 	},
 	{
 		Name:     "waiters get the result",
-		Sentence: "Places that wait are told Changed when a result is remembered, and get it.",
+		Sentence: "Waiters are notified with Changed when a result is remembered, and get it.",
 		with:     one,
 		check: func(c *run) {
 			d1, d2 := c.pair()
-			a := c.ask(d1).mustGet()
-			b1, b2 := c.ask(d2, waits), c.ask(d1, waits)
+			a := c.enter(d1).mustGet()
+			b1, b2 := c.enter(d2, waits), c.enter(d1, waits)
 			b1.mustNotGet()
 			b2.mustNotGet()
 			a.releaseWith(driver.End{Keep: c.long(), Value: []byte("result")})
-			for _, b := range []*asker{b1, b2} {
-				if c.h.powers()&notifies != 0 && !b.hear(driver.Changed, c.soon()+c.grace()) {
-					c.failf("a waiter was not told of the result")
+			for _, b := range []*contender{b1, b2} {
+				if c.h.abilities()&notifies != 0 && !b.await(driver.Changed, c.soon()+c.grace()) {
+					c.failf("a waiter was not notified of the result")
 				}
 				if done := b.mustBeDone(); string(done.Value) != "result" {
 					c.failf("a waiter got %q", done.Value)
@@ -102,7 +102,7 @@ var onceRules = []Rule{
 }
 
 // mustBeDone wants a *DoneError.
-func (a *asker) mustBeDone() *driver.DoneError {
+func (a *contender) mustBeDone() *driver.DoneError {
 	a.c.tb.Helper()
 	err := a.try(1)
 	if err == nil {
@@ -110,7 +110,7 @@ func (a *asker) mustBeDone() *driver.DoneError {
 	}
 	var done *driver.DoneError
 	if !errors.As(err, &done) || !errors.Is(err, driver.ErrDone) {
-		a.c.failf("Try after a result should be a *DoneError, got: %s", say(err))
+		a.c.failf("Try after a result should be a *DoneError, got: %s", describe(err))
 	}
 	return done
 }

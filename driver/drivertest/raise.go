@@ -15,15 +15,15 @@ var raiseRules = []Rule{
 		needs:    raises,
 		check: func(c *run) {
 			d1, d2 := c.pair()
-			a := c.ask(d1).mustGet()
+			a := c.enter(d1).mustGet()
 			high := a.grant.Token + wide
 			c.mustRaise(d1, a, high)
 			a.mustHold()
 			a.release()
-			b := c.ask(d2).mustGet()
+			b := c.enter(d2).mustGet()
 			c.mustRise(high, b)
 			b.release()
-			c.mustRise(b.grant.Token, c.ask(d1).mustGet())
+			c.mustRise(b.grant.Token, c.enter(d1).mustGet())
 		},
 	},
 	{
@@ -33,32 +33,32 @@ var raiseRules = []Rule{
 		needs:    raises,
 		check: func(c *run) {
 			d1, d2 := c.pair()
-			a := c.ask(d1).mustGet()
+			a := c.enter(d1).mustGet()
 			high := a.grant.Token + wide
 			for _, token := range []int64{high, high - 1, a.grant.Token, 1} {
 				c.mustRaise(d1, a, token)
 			}
 			a.release()
-			c.mustRise(high, c.ask(d2).mustGet())
+			c.mustRise(high, c.enter(d2).mustGet())
 		},
 	},
 	{
 		Name: "numbers are not used up",
-		Sentence: "Raise to a token that is more than RaiseLimit ahead of the store's clock is ErrInvalid and " +
+		Sentence: "Raise to a token that is more than RaiseLimit ahead of the backend's clock is ErrInvalid and " +
 			"changes nothing.",
 		each:  alone,
 		needs: raises,
 		check: func(c *run) {
 			d := c.driver()
-			a := c.ask(d).mustGet()
+			a := c.enter(d).mustGet()
 			for _, token := range []int64{1 << 60, 1<<63 - 1} {
 				if err := d.(driver.Raiser).Raise(c.ctx, a.r.Hold, token); !errors.Is(err, driver.ErrInvalid) {
-					c.failf("Raise to %d should be ErrInvalid, got: %s", token, say(err))
+					c.failf("Raise to %d should be ErrInvalid, got: %s", token, describe(err))
 				}
 			}
 			c.mustRaise(d, a, a.grant.Token+(driver.RaiseLimit-24*time.Hour).Microseconds())
 			a.release()
-			if b := c.ask(d).mustGet(); b.grant.Token >= 1<<60 {
+			if b := c.enter(d).mustGet(); b.grant.Token >= 1<<60 {
 				c.failf("the token is %d after a Raise that was refused", b.grant.Token)
 			}
 		},
@@ -70,14 +70,14 @@ var raiseRules = []Rule{
 		needs:    raises,
 		check: func(c *run) {
 			d := c.driver()
-			a := c.ask(d).mustGet()
+			a := c.enter(d).mustGet()
 			high := a.grant.Token + driver.RaiseLimit.Microseconds()/2
 			c.mustRaise(d, a, high)
 			a.release()
-			if b := c.ask(d, func(r *driver.Request) { r.Name = c.freshName() }).mustGet(); b.grant.Token >= high {
+			if b := c.enter(d, func(r *driver.Request) { r.Name = c.freshName() }).mustGet(); b.grant.Token >= high {
 				c.failf("the token of another name is %d after a Raise to %d", b.grant.Token, high)
 			}
-			c.mustRise(high, c.ask(d).mustGet())
+			c.mustRise(high, c.enter(d).mustGet())
 		},
 	},
 	{
@@ -87,28 +87,28 @@ var raiseRules = []Rule{
 		needs:    raises,
 		check: func(c *run) {
 			d1, d2 := c.pair()
-			over := c.ask(d1).mustGet()
+			over := c.enter(d1).mustGet()
 			over.release()
-			a := c.ask(d1).mustGet()
+			a := c.enter(d1).mustGet()
 			never := a.r.Hold
 			never.ID = c.newID()
 			high := a.grant.Token + 1000*wide
 			for _, h := range []driver.Hold{over.r.Hold, never} {
 				if err := d1.(driver.Raiser).Raise(c.ctx, h, high); !isNotHeld(err) {
-					c.failf("Raise for a hold that is not there should be ErrNotHeld, got: %s", say(err))
+					c.failf("Raise for a hold that is not there should be ErrNotHeld, got: %s", describe(err))
 				}
 			}
 			a.release()
-			if b := c.ask(d2).mustGet(); b.grant.Token >= high {
-				c.failf("the token is %d after a Raise to %d by a stranger", b.grant.Token, high)
+			if b := c.enter(d2).mustGet(); b.grant.Token >= high {
+				c.failf("the token is %d after a Raise to %d by a client without the hold", b.grant.Token, high)
 			}
 		},
 	},
 }
 
-func (c *run) mustRaise(d driver.Driver, a *asker, token int64) {
+func (c *run) mustRaise(d driver.Driver, a *contender, token int64) {
 	c.tb.Helper()
 	if err := d.(driver.Raiser).Raise(c.ctx, a.r.Hold, token); err != nil {
-		c.failf("Raise by the holder: %s", say(err))
+		c.failf("Raise by the holder: %s", describe(err))
 	}
 }

@@ -13,9 +13,9 @@ var readWriteRules = []Rule{
 		with:     rw,
 		check: func(c *run) {
 			d1, d2 := c.pair()
-			var readers []*asker
+			var readers []*contender
 			for i := range 5 {
-				readers = append(readers, c.ask([]driver.Driver{d1, d2}[i%2], as(driver.Read)).mustGet())
+				readers = append(readers, c.enter([]driver.Driver{d1, d2}[i%2], as(driver.Read)).mustGet())
 			}
 			for _, r := range readers {
 				r.mustHold()
@@ -29,13 +29,13 @@ var readWriteRules = []Rule{
 		with:     rw,
 		check: func(c *run) {
 			d1, d2 := c.pair()
-			w := c.ask(d1, as(driver.Write)).mustGet()
+			w := c.enter(d1, as(driver.Write)).mustGet()
 			for _, d := range []driver.Driver{d1, d2} {
-				c.ask(d, as(driver.Read)).mustNotGet()
-				c.ask(d, as(driver.Write)).mustNotGet()
+				c.enter(d, as(driver.Read)).mustNotGet()
+				c.enter(d, as(driver.Write)).mustNotGet()
 			}
 			w.release()
-			c.ask(d2, as(driver.Read)).mustGet()
+			c.enter(d2, as(driver.Read)).mustGet()
 		},
 	},
 	{
@@ -44,12 +44,12 @@ var readWriteRules = []Rule{
 		with:     rw,
 		check: func(c *run) {
 			d1, d2 := c.pair()
-			r1, r2 := c.ask(d1, as(driver.Read)).mustGet(), c.ask(d2, as(driver.Read)).mustGet()
-			c.ask(d2, as(driver.Write)).mustNotGet()
+			r1, r2 := c.enter(d1, as(driver.Read)).mustGet(), c.enter(d2, as(driver.Read)).mustGet()
+			c.enter(d2, as(driver.Write)).mustNotGet()
 			r1.release()
-			c.ask(d1, as(driver.Write)).mustNotGet()
+			c.enter(d1, as(driver.Write)).mustNotGet()
 			r2.mustHold()
-			w := c.ask(d1, as(driver.Write), waits)
+			w := c.enter(d1, as(driver.Write), waits)
 			w.mustNotGet()
 			r2.release()
 			w.mustGetWithin(c.soon() + c.grace())
@@ -57,25 +57,25 @@ var readWriteRules = []Rule{
 	},
 	{
 		Name:     "a writer lets all readers in",
-		Sentence: "When a Write ends, every Read that waits gets in.",
+		Sentence: "When a Write ends, every Read that waits is granted.",
 		with:     rw,
 		check: func(c *run) {
 			d1, d2 := c.pair()
-			w := c.ask(d1, as(driver.Write)).mustGet()
-			var readers []*asker
+			w := c.enter(d1, as(driver.Write)).mustGet()
+			var readers []*contender
 			for i := range 3 {
-				r := c.ask([]driver.Driver{d1, d2}[i%2], as(driver.Read), waits)
+				r := c.enter([]driver.Driver{d1, d2}[i%2], as(driver.Read), waits)
 				r.mustNotGet()
 				readers = append(readers, r)
 			}
 			for _, r := range readers {
-				r.forget()
+				r.resetSignals()
 			}
 			w.release()
-			if c.h.powers()&notifies != 0 {
+			if c.h.abilities()&notifies != 0 {
 				for _, r := range readers {
-					if !r.hear(driver.Changed, c.soon()+c.grace()) {
-						c.failf("a waiting reader was not told of the writer's end")
+					if !r.await(driver.Changed, c.soon()+c.grace()) {
+						c.failf("a waiting reader was not notified of the writer's end")
 					}
 				}
 			}
@@ -86,16 +86,16 @@ var readWriteRules = []Rule{
 	},
 	{
 		Name:     "a waiting writer stops new readers",
-		Sentence: "While a Write waits for Reads to end, no new Read is granted, and then the Write gets in.",
+		Sentence: "While a Write waits for Reads to end, no new Read is granted, and then the Write is granted.",
 		with:     rw,
 		needs:    writerFirst,
 		check: func(c *run) {
 			d1, d2 := c.pair()
-			r := c.ask(d1, as(driver.Read)).mustGet()
-			w := c.ask(d2, as(driver.Write), waits)
+			r := c.enter(d1, as(driver.Read)).mustGet()
+			w := c.enter(d2, as(driver.Write), waits)
 			w.mustNotGet()
-			c.ask(d1, as(driver.Read)).mustNotGet()
-			late := c.ask(d1, as(driver.Read), waits)
+			c.enter(d1, as(driver.Read)).mustNotGet()
+			late := c.enter(d1, as(driver.Read), waits)
 			late.mustNotGet()
 			r.release()
 			w.mustGetWithin(c.soon() + c.grace())
@@ -110,29 +110,29 @@ var readWriteRules = []Rule{
 		with:     rw,
 		check: func(c *run) {
 			d1, d2 := c.pair()
-			c.ask(d1, as(driver.Read)).mustGet()
-			c.ask(d2, as(driver.Write)).mustNotGet()
-			c.ask(d1, as(driver.Read)).mustGet()
-			w := c.ask(d2, as(driver.Write), waits)
+			c.enter(d1, as(driver.Read)).mustGet()
+			c.enter(d2, as(driver.Write)).mustNotGet()
+			c.enter(d1, as(driver.Read)).mustGet()
+			w := c.enter(d2, as(driver.Write), waits)
 			w.mustNotGet()
 			w.leave()
-			c.ask(d1, as(driver.Read)).mustGet()
+			c.enter(d1, as(driver.Read)).mustGet()
 		},
 	},
 	{
 		Name:     "a dead reader's share is taken",
-		Sentence: "A Write gets in within the TTL of a Read that died, and not before its trust ends.",
+		Sentence: "A Write is granted within the TTL of a Read that died, and not before its trust ends.",
 		with:     rw,
 		slow:     true,
 		check: func(c *run) {
 			d1 := c.driver()
-			dead := c.ask(c.driver(), as(driver.Read), lasting(c.short())).mustGet()
-			live := c.ask(d1, as(driver.Read)).mustGet()
+			dead := c.enter(c.driver(), as(driver.Read), withTTL(c.short())).mustGet()
+			live := c.enter(d1, as(driver.Read)).mustGet()
 			dead.vanish()
 			live.release()
-			w := c.ask(d1, as(driver.Write), waits).mustGetWithin(dead.grant.TTL + c.soon())
+			w := c.enter(d1, as(driver.Write), waits).mustGetWithin(dead.grant.TTL + c.soon())
 			if early := dead.trust().Sub(w.at); early > c.tick() {
-				c.failf(violation+"the writer got in %v before the trust in the dead reader ended", early)
+				c.failf(violation+"the writer was granted %v before the trust in the dead reader ended", early)
 			}
 		},
 	},
@@ -143,14 +143,14 @@ var readWriteRules = []Rule{
 		slow:     true,
 		check: func(c *run) {
 			d1, d2 := c.pair()
-			long := c.ask(d1, as(driver.Read)).mustGet()
-			dead := c.ask(c.driver(), as(driver.Read), lasting(c.short())).mustGet()
+			long := c.enter(d1, as(driver.Read)).mustGet()
+			dead := c.enter(c.driver(), as(driver.Read), withTTL(c.short())).mustGet()
 			dead.vanish()
 			c.sleepOver(dead)
 			long.mustHold()
-			c.ask(d2, as(driver.Write)).mustNotGet()
+			c.enter(d2, as(driver.Write)).mustNotGet()
 			long.release()
-			c.ask(d2, as(driver.Write), waits).mustGetWithin(c.soon() + c.grace())
+			c.enter(d2, as(driver.Write), waits).mustGetWithin(c.soon() + c.grace())
 		},
 	},
 	{
@@ -161,11 +161,11 @@ var readWriteRules = []Rule{
 		slow:     true,
 		check: func(c *run) {
 			d := c.driver()
-			c.ask(d, as(driver.Read)).mustGet()
-			w := c.ask(c.driver(), as(driver.Write), lasting(c.short()), waits)
+			c.enter(d, as(driver.Read)).mustGet()
+			w := c.enter(c.driver(), as(driver.Write), withTTL(c.short()), waits)
 			w.mustNotGet()
 			w.vanish()
-			c.ask(d, as(driver.Read), waits).mustGetWithin(c.short() + c.soon() + c.grace())
+			c.enter(d, as(driver.Read), waits).mustGetWithin(c.short() + c.soon() + c.grace())
 		},
 	},
 }

@@ -17,7 +17,7 @@ var releaseRules = []Rule{
 		check: func(c *run) {
 			d1, d2 := c.pair()
 			for range 5 {
-				c.ask(d1).mustGet().release()
+				c.enter(d1).mustGet().release()
 				c.rival(d2).mustGet().release()
 			}
 		},
@@ -28,7 +28,7 @@ var releaseRules = []Rule{
 		each:     everyKind,
 		check: func(c *run) {
 			d1, d2 := c.pair()
-			a := c.ask(d1).mustGet()
+			a := c.enter(d1).mustGet()
 			h := a.r.Hold
 			a.release()
 			c.mustNotRelease(d1, h)
@@ -37,7 +37,7 @@ var releaseRules = []Rule{
 			h.Token = 0
 			c.mustNotRelease(d1, h)
 			b.mustHold()
-			c.ask(d1, as(b.r.Kind)).mustNotGet()
+			c.enter(d1, as(b.r.Kind)).mustNotGet()
 		},
 	},
 	{
@@ -46,7 +46,7 @@ var releaseRules = []Rule{
 		each:     everyKind,
 		check: func(c *run) {
 			d1, d2 := c.pair()
-			a := c.ask(d1).mustGet()
+			a := c.enter(d1).mustGet()
 			h := a.r.Hold
 			h.ID = c.newID()
 			c.mustNotRelease(d1, h)
@@ -64,9 +64,9 @@ var releaseRules = []Rule{
 		each:     everyKind,
 		check: func(c *run) {
 			d1, d2 := c.pair()
-			a := c.ask(d1).mustGet()
+			a := c.enter(d1).mustGet()
 			if a.grant.Token == 0 {
-				return // a store without tokens
+				return // a backend without tokens
 			}
 			for _, wrong := range []int64{a.grant.Token - 1, a.grant.Token + 1} {
 				h := a.r.Hold
@@ -83,7 +83,7 @@ var releaseRules = []Rule{
 		each:     everyKind,
 		check: func(c *run) {
 			d1, d2 := c.pair()
-			a := c.ask(d1).mustGet()
+			a := c.enter(d1).mustGet()
 			a.r.Hold.Token = 0
 			a.release()
 			c.rival(d2).mustGet()
@@ -91,13 +91,13 @@ var releaseRules = []Rule{
 	},
 	{
 		Name:     "from another process",
-		Sentence: "A Hold is plain data: whoever has it can release it, through any driver of the store.",
+		Sentence: "A Hold is plain data: whoever has it can release it, through any driver of the backend.",
 		each:     everyKind,
 		check: func(c *run) {
 			d1, d2 := c.pair()
-			a := c.ask(d1).mustGet()
+			a := c.enter(d1).mustGet()
 			if err := d2.Release(c.ctx, a.r.Hold, driver.End{Last: a.lastReserved()}); err != nil {
-				c.failf("Release through another driver: %s", say(err))
+				c.failf("Release through another driver: %s", describe(err))
 			}
 			a.granted, a.left = false, true
 			c.mustBeOver(d1, a.r.Hold)
@@ -118,7 +118,7 @@ var releaseRules = []Rule{
 			h.Token = 0
 			c.mustNotRelease(d, h)
 			b.mustHold()
-			c.ask(d).mustNotGet()
+			c.enter(d).mustNotGet()
 		},
 	},
 	{
@@ -129,22 +129,22 @@ var releaseRules = []Rule{
 		slow: true,
 		check: func(c *run) {
 			d1, d2 := c.pair()
-			c.inTime(func() bool {
-				a := c.ask(d1).mustGet()
+			c.retryIfSlow(func() bool {
+				a := c.enter(d1).mustGet()
 				h, sent := a.r.Hold, driver.Now()
 				keep := 2 * c.short()
 				a.releaseWith(driver.End{Keep: keep})
-				errs := []error{c.ask(d2).try(1), renewOne(c, d1, h), d2.Release(c.ctx, h, driver.End{}),
-					c.ask(d1).try(1)}
+				errs := []error{c.enter(d2).try(1), renewOne(c, d1, h), d2.Release(c.ctx, h, driver.End{}),
+					c.enter(d1).try(1)}
 				if driver.Now().Sub(sent) >= keep {
 					return false
 				}
 				for i, want := range []error{driver.ErrHeld, driver.ErrNotHeld, driver.ErrNotHeld, driver.ErrHeld} {
 					if !errors.Is(errs[i], want) {
-						c.failf("while the name is kept, step %d should answer %q, got: %s", i, want, say(errs[i]))
+						c.failf("while the name is kept, step %d should return %q, got: %s", i, want, describe(errs[i]))
 					}
 				}
-				b := c.ask(d2, waits).mustGetWithin(keep + c.soon())
+				b := c.enter(d2, waits).mustGetWithin(keep + c.soon())
 				if early := sent.Add(keep).Sub(b.at); early > c.tick() {
 					c.failf(violation+"the name was free %v too early", early)
 				}
@@ -154,20 +154,20 @@ var releaseRules = []Rule{
 	},
 	{
 		Name: "may be repeated",
-		Sentence: "A Release that got no answer is an error but ErrNotHeld, " +
+		Sentence: "A Release that got no response is an error but ErrNotHeld, " +
 			"and repeating it frees the name or says ErrNotHeld.",
 		each:  everyKind,
 		needs: stalls,
 		check: func(c *run) {
 			d1, d2 := c.pair()
-			a := c.ask(d1).mustGet()
+			a := c.enter(d1).mustGet()
 			resume := c.h.Stall(c.tb)
 			ctx, cancel := context.WithTimeout(c.ctx, 50*time.Millisecond)
 			err := d1.Release(ctx, a.r.Hold, driver.End{})
 			cancel()
 			resume()
 			if err == nil || isNotHeld(err) {
-				c.failf("Release by a store that does not answer says: %s", say(err))
+				c.failf("Release by a backend that does not respond says: %s", describe(err))
 			}
 			for end := time.Now().Add(c.soon()); ; time.Sleep(50 * time.Millisecond) {
 				err := d1.Release(c.ctx, a.r.Hold, driver.End{})
@@ -175,7 +175,7 @@ var releaseRules = []Rule{
 					break
 				}
 				if time.Now().After(end) {
-					c.failf("Release still fails %v after the store came back: %s", c.soon(), say(err))
+					c.failf("Release still fails %v after the backend came back: %s", c.soon(), describe(err))
 				}
 			}
 			a.granted, a.left = false, true
@@ -191,20 +191,20 @@ var releaseRules = []Rule{
 		slow:     true,
 		check: func(c *run) {
 			d1, d2 := c.pair()
-			a := c.ask(d1, waits).mustGet()
+			a := c.enter(d1, waits).mustGet()
 			b := c.rival(d2, waits)
 			b.mustNotGet()
 			a.mustHold()
 			a.release()
-			a.endNotices()
+			a.stopSignals()
 			b.mustGetWithin(c.soon()).release()
 			c.rival(d2).mustGet().release()
 			c.pause()
-			if n := a.lateNotices(); n > 0 {
+			if n := a.lateSignals(); n > 0 {
 				c.failf("Notify was called %d times after Release", n)
 			}
 			if n := a.count(driver.Lost); n > 0 {
-				c.failf("the holder was told Lost %d times", n)
+				c.failf("the holder was notified with Lost %d times", n)
 			}
 		},
 	},
@@ -218,7 +218,7 @@ func (c *run) mustNotRelease(d driver.Driver, h driver.Hold) {
 	if err := d.Release(c.ctx, h, driver.End{}); err == nil {
 		c.failf(violation + "Release of a hold that does not exist succeeded")
 	} else if !isNotHeld(err) {
-		c.failf("Release of a hold that is not there should be ErrNotHeld, got: %s", say(err))
+		c.failf("Release of a hold that is not there should be ErrNotHeld, got: %s", describe(err))
 	}
 }
 
@@ -228,6 +228,6 @@ func (c *run) mustBeOver(d driver.Driver, h driver.Hold) {
 	if err := renewOne(c, d, h); err == nil {
 		c.failf(violation + "Renew of a hold that has ended succeeded")
 	} else if !isNotHeld(err) {
-		c.failf("Renew of a hold that has ended should be ErrNotHeld, got: %s", say(err))
+		c.failf("Renew of a hold that has ended should be ErrNotHeld, got: %s", describe(err))
 	}
 }

@@ -16,9 +16,9 @@ var renewalRules = []Rule{
 		slow:     true,
 		check: func(c *run) {
 			d1, d2 := c.pair()
-			c.inTime(func() bool {
-				a := c.ask(d1, lasting(c.short())).mustGet()
-				defer c.giveBack(a)
+			c.retryIfSlow(func() bool {
+				a := c.enter(d1, withTTL(c.short())).mustGet()
+				defer c.releaseIfHeld(a)
 				if !a.renewFor(5 * a.grant.TTL / 2) {
 					return false
 				}
@@ -41,9 +41,9 @@ var renewalRules = []Rule{
 		slow: true,
 		check: func(c *run) {
 			d1, d2 := c.pair()
-			c.inTime(func() bool {
-				a := c.ask(d1, lasting(c.short())).mustGet()
-				defer c.giveBack(a)
+			c.retryIfSlow(func() bool {
+				a := c.enter(d1, withTTL(c.short())).mustGet()
+				defer c.releaseIfHeld(a)
 				h := a.r.Hold
 				h.TTL = c.long()
 				err := renewOne(c, d1, h)
@@ -51,7 +51,7 @@ var renewalRules = []Rule{
 					return false
 				}
 				if err != nil {
-					c.failf("Renew: %s", say(err))
+					c.failf("Renew: %s", describe(err))
 				}
 				c.sleepOver(a)
 				if c.rival(d2).try(1) == nil {
@@ -68,11 +68,11 @@ var renewalRules = []Rule{
 		slow:     true,
 		check: func(c *run) {
 			d1, d2 := c.pair()
-			a := c.ask(d1).mustGet()
+			a := c.enter(d1).mustGet()
 			h := a.r.Hold
 			h.TTL = c.short()
 			if err := renewOne(c, d1, h); err != nil {
-				c.failf("Renew: %s", say(err))
+				c.failf("Renew: %s", describe(err))
 			}
 			time.Sleep(c.short() + c.lateness())
 			if c.rival(d2).try(1) == nil {
@@ -87,7 +87,7 @@ var renewalRules = []Rule{
 		each:     everyKind,
 		check: func(c *run) {
 			d1, d2 := c.pair()
-			a := c.ask(d1).mustGet()
+			a := c.enter(d1).mustGet()
 			h := a.r.Hold
 			a.release()
 			c.mustBeOver(d1, h)
@@ -104,7 +104,7 @@ var renewalRules = []Rule{
 		slow:     true,
 		check: func(c *run) {
 			d1, d2 := c.pair()
-			a := c.ask(d1, lasting(c.short())).mustGet()
+			a := c.enter(d1, withTTL(c.short())).mustGet()
 			c.sleepOver(a)
 			c.mustBeOver(d1, a.r.Hold)
 			b := c.rival(d2).mustGet()
@@ -121,35 +121,35 @@ var renewalRules = []Rule{
 		slow:     true,
 		check: func(c *run) {
 			d1, d2 := c.pair()
-			a := c.ask(d1, lasting(c.short())).mustGet()
+			a := c.enter(d1, withTTL(c.short())).mustGet()
 			h := a.r.Hold
 			h.ID, h.Token, h.TTL = c.newID(), 0, c.long()
 			c.mustBeOver(d1, h)
 			c.mustBeOver(d2, h)
-			b := c.ask(d2, waits).mustGetWithin(a.grant.TTL + c.soon())
+			b := c.enter(d2, waits).mustGetWithin(a.grant.TTL + c.soon())
 			a.granted = false
 			b.mustHold()
 		},
 	},
 	{
 		Name:     "silence is not an end",
-		Sentence: "A Renew that got no answer is neither nil nor ErrNotHeld, and the next one may succeed.",
+		Sentence: "A Renew that got no response is neither nil nor ErrNotHeld, and the next one may succeed.",
 		each:     everyKind,
 		needs:    stalls,
 		check: func(c *run) {
 			d := c.driver()
-			a := c.ask(d).mustGet()
+			a := c.enter(d).mustGet()
 			resume := c.h.Stall(c.tb)
 			ctx, cancel := context.WithTimeout(c.ctx, 50*time.Millisecond)
 			errs := d.Renew(ctx, []driver.Hold{a.r.Hold})
 			cancel()
 			resume()
 			if len(errs) != 1 || errs[0] == nil || isNotHeld(errs[0]) {
-				c.failf("Renew by a store that does not answer says %v", errs)
+				c.failf("Renew by a backend that does not respond says %v", errs)
 			}
 			for end := time.Now().Add(c.soon()); a.renew() != nil; time.Sleep(50 * time.Millisecond) {
 				if time.Now().After(end) {
-					c.failf("Renew still fails %v after the store came back", c.soon())
+					c.failf("Renew still fails %v after the backend came back", c.soon())
 				}
 			}
 			a.release()
@@ -157,15 +157,15 @@ var renewalRules = []Rule{
 	},
 	{
 		Name: "answers each hold of a batch",
-		Sentence: "Renew answers one error for each hold in order, whatever kinds and ends are mixed, " +
+		Sentence: "Renew returns one error for each hold in order, whatever kinds and ends are mixed, " +
 			"and leaves the slice as it is.",
 		check: func(c *run) {
 			d := c.driver()
 			var hs []driver.Hold
 			var live []bool
 			for _, k := range c.h.Kinds {
-				a := c.ask(d, as(k), named(c.freshName())).mustGet()
-				over := c.ask(d, as(k), named(c.freshName())).mustGet()
+				a := c.enter(d, as(k), named(c.freshName())).mustGet()
+				over := c.enter(d, as(k), named(c.freshName())).mustGet()
 				never := over.r.Hold
 				never.Name, never.ID, never.Token = a.r.Name, c.newID(), 0
 				hs = append(hs, over.r.Hold, a.r.Hold, never)
@@ -175,7 +175,7 @@ var renewalRules = []Rule{
 			given := slices.Clone(hs)
 			errs := d.Renew(c.ctx, given)
 			if len(errs) != len(hs) {
-				c.failf("Renew of %d holds answered %d errors", len(hs), len(errs))
+				c.failf("Renew of %d holds returned %d errors", len(hs), len(errs))
 			}
 			if !slices.Equal(given, hs) {
 				c.failf("Renew changed the slice that it was given")
@@ -183,14 +183,14 @@ var renewalRules = []Rule{
 			for i, err := range errs {
 				switch {
 				case live[i] && err != nil:
-					c.failf("Renew of a live hold (%s, number %d of the batch): %s", hs[i].Kind, i, say(err))
+					c.failf("Renew of a live hold (%s, number %d of the batch): %s", hs[i].Kind, i, describe(err))
 				case !live[i] && !isNotHeld(err):
 					c.failf("Renew of an ended hold (%s, number %d of the batch) should be ErrNotHeld, got: %s",
-						hs[i].Kind, i, say(err))
+						hs[i].Kind, i, describe(err))
 				}
 			}
 			if errs := d.Renew(c.ctx, nil); len(errs) != 0 {
-				c.failf("Renew of nothing answered %v", errs)
+				c.failf("Renew of nothing returned %v", errs)
 			}
 		},
 	},

@@ -7,14 +7,14 @@ import (
 	"github.com/pawl-lock/pawl/driver"
 )
 
-// Rule is one sentence of the contract and the test of it.
+// Rule is one sentence of the contract and the test of it. Area and Name are stable, so a test can select rules by them.
 type Rule struct {
 	Area, Name, Sentence string
 
 	each []driver.Kind // run once for each of these that is carried; nil: once
 	// runs only if all of these are carried, for the first; nil: for the first of alone that is carried
 	with  []driver.Kind
-	needs powers
+	needs abilities
 	slow  bool // sleeps, or waits for a driver that may poll: in real time it runs beside others
 	check func(c *run)
 }
@@ -68,7 +68,7 @@ var (
 )
 
 // Applies reports whether the rule applies to a driver that h.Open made.
-func (r Rule) Applies(h Harness, d driver.Driver) bool { return len(r.leaves(h, powersOf(d))) > 0 }
+func (r Rule) Applies(h Harness, d driver.Driver) bool { return len(r.leaves(h, abilitiesOf(d))) > 0 }
 
 // Check runs this one rule, for each kind that it is about, in the caller's goroutine (and bubble, whatever h.Bubble
 // says: give the Slack that goes with it). It fails t when the rule is broken, and when it does not apply to the
@@ -76,7 +76,7 @@ func (r Rule) Applies(h Harness, d driver.Driver) bool { return len(r.leaves(h, 
 func (r Rule) Check(t testing.TB, h Harness) {
 	h = h.withDefaults()
 	d := h.Open(t)
-	can := powersOf(d)
+	can := abilitiesOf(d)
 	d.Close()
 	leaves := r.leaves(h, can)
 	if len(leaves) == 0 {
@@ -93,8 +93,8 @@ type leaf struct {
 	kind driver.Kind
 }
 
-func (r Rule) leaves(h Harness, can powers) []leaf {
-	if can |= h.powers(); r.needs&^can != 0 || !h.carries(r.with...) {
+func (r Rule) leaves(h Harness, can abilities) []leaf {
+	if can |= h.abilities(); r.needs&^can != 0 || !h.carries(r.with...) {
 		return nil
 	}
 	var out []leaf

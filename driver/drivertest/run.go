@@ -12,7 +12,7 @@ import (
 	"github.com/pawl-lock/pawl/driver"
 )
 
-// run is one run of one rule: a fresh name, the drivers opened for it, and everybody who asked for something.
+// run is one run of one rule: a fresh name, the drivers opened for it, and their requests.
 type run struct {
 	h    Harness
 	leaf leaf
@@ -21,12 +21,12 @@ type run struct {
 	kind driver.Kind
 	name string
 
-	stretch int // of the short TTL
-	cancel  context.CancelFunc
-	drivers []driver.Driver
-	askers  []*asker
-	client  string
-	ids     atomic.Int64
+	stretch    int // of the short TTL
+	cancel     context.CancelFunc
+	drivers    []driver.Driver
+	contenders []*contender
+	client     string
+	ids        atomic.Int64
 }
 
 func newRun(t testing.TB, h Harness, l leaf) *run {
@@ -36,11 +36,11 @@ func newRun(t testing.TB, h Harness, l leaf) *run {
 	return c
 }
 
-// end gives everything back and closes the drivers, also after a failure.
+// end releases everything and closes the drivers, also after a failure.
 func (c *run) end() {
 	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
 	defer cancel()
-	for _, a := range c.askers {
+	for _, a := range c.contenders {
 		switch {
 		case a.granted:
 			a.d.Release(ctx, a.r.Hold, driver.End{})
@@ -70,7 +70,7 @@ func (c *run) errorf(format string, args ...any) {
 	c.tb.Errorf("%s: %s\n\trule %s: %s", c.kind, fmt.Sprintf(format, args...), c.leaf.Rule, c.leaf.Sentence)
 }
 
-// driver opens one more driver over the case's store: another process.
+// driver opens one more driver over the case's backend: another process.
 func (c *run) driver() driver.Driver {
 	c.tb.Helper()
 	d := c.h.Open(c.tb)
@@ -93,7 +93,7 @@ func (c *run) short() time.Duration { return c.h.MinTTL << c.stretch }
 // soon returns how long something may take that is due at once.
 func (c *run) soon() time.Duration { return c.h.Slack + time.Millisecond }
 
-// lateness returns how long after a TTL a hold is surely over for a store that judges by its clock.
+// lateness returns how long after a TTL a hold is surely over for a backend that judges by its clock.
 func (c *run) lateness() time.Duration {
 	if c.fake() {
 		return time.Millisecond
@@ -101,7 +101,7 @@ func (c *run) lateness() time.Duration {
 	return 300 * time.Millisecond
 }
 
-// tick returns how far two honest clocks may be apart: stores count whole milliseconds, and some only now and then.
+// tick returns how far two honest clocks may be apart: backends count whole milliseconds, and some only now and then.
 func (c *run) tick() time.Duration {
 	if c.fake() {
 		return 0
@@ -115,13 +115,13 @@ func (c *run) fake() bool { return c.h.Bubble != nil }
 func (c *run) pause() { time.Sleep(100 * time.Millisecond) }
 
 // sleepOver sleeps until a hold that nobody renewed is surely over.
-func (c *run) sleepOver(a *asker) {
+func (c *run) sleepOver(a *contender) {
 	time.Sleep(a.at.Add(a.grant.TTL + c.lateness()).Until())
 }
 
-// inTime is for cases that must act before a short TTL is over. f answers false when the machine was too slow to say
+// retryIfSlow is for cases that must act before a short TTL is over. f returns false when the machine was too slow to say
 // anything; it is then run again with twice the TTL.
-func (c *run) inTime(f func() bool) {
+func (c *run) retryIfSlow(f func() bool) {
 	c.tb.Helper()
 	for c.stretch = 0; c.stretch < 7; c.stretch++ {
 		if f() {

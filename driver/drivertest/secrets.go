@@ -27,7 +27,7 @@ var secretRules = []Rule{
 				}
 			}
 			calls := func(when string, ctx context.Context) {
-				r := c.newAsker(d, named(c.freshName())).r
+				r := c.newContender(d, named(c.freshName())).r
 				if p, err := d.Enter(ctx, r); err == nil {
 					_, err = p.Try(ctx, 1)
 					said("Try "+when, err)
@@ -42,10 +42,10 @@ var secretRules = []Rule{
 					said("Inspect "+when, err)
 				}
 			}
-			a := c.ask(d).mustGet()
-			said("a refused Try", c.ask(d).try(1))
+			a := c.enter(d).mustGet()
+			said("a refused Try", c.enter(d).try(1))
 			a.release()
-			_, err := d.Enter(c.ctx, c.newAsker(d, as(99)).r)
+			_, err := d.Enter(c.ctx, c.newContender(d, as(99)).r)
 			said("Enter for an unknown kind", err)
 			calls("without trouble", c.ctx)
 			ended, cancel := context.WithCancel(c.ctx)
@@ -54,7 +54,7 @@ var secretRules = []Rule{
 			if c.h.Stall != nil {
 				resume := c.h.Stall(c.tb)
 				ctx, cancel := context.WithTimeout(c.ctx, 100*time.Millisecond)
-				calls("of a silent store", ctx)
+				calls("of an unresponsive backend", ctx)
 				cancel()
 				resume()
 			}

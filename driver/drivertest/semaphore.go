@@ -18,10 +18,10 @@ var semaphoreRules = []Rule{
 		check: func(c *run) {
 			d1, d2 := c.pair()
 			for i := range 3 {
-				c.ask([]driver.Driver{d1, d2}[i%2], permits(1, 3)).mustGet()
+				c.enter([]driver.Driver{d1, d2}[i%2], permits(1, 3)).mustGet()
 			}
-			c.ask(d1, permits(1, 3)).mustNotGet()
-			c.ask(d2, permits(1, 3), waits).mustNotGet()
+			c.enter(d1, permits(1, 3)).mustNotGet()
+			c.enter(d2, permits(1, 3), waits).mustNotGet()
 		},
 	},
 	{
@@ -37,7 +37,7 @@ var semaphoreRules = []Rule{
 			for i := range 9 {
 				wg.Go(func() {
 					for range 4 {
-						if !c.grab(drivers[i%3], &inside, limit, permits(1+i%3, limit)) {
+						if !c.contend(drivers[i%3], &inside, limit, permits(1+i%3, limit)) {
 							return
 						}
 					}
@@ -52,10 +52,10 @@ var semaphoreRules = []Rule{
 		with:     sema,
 		check: func(c *run) {
 			d1, d2 := c.pair()
-			c.ask(d1, permits(3, 5)).mustGet()
-			c.ask(d2, permits(3, 5)).mustNotGet()
-			c.ask(d2, permits(2, 5)).mustGet()
-			c.ask(d1, permits(1, 5)).mustNotGet()
+			c.enter(d1, permits(3, 5)).mustGet()
+			c.enter(d2, permits(3, 5)).mustNotGet()
+			c.enter(d2, permits(2, 5)).mustGet()
+			c.enter(d1, permits(1, 5)).mustNotGet()
 		},
 	},
 	{
@@ -64,14 +64,14 @@ var semaphoreRules = []Rule{
 		with:     sema,
 		check: func(c *run) {
 			d1, d2 := c.pair()
-			a, b := c.ask(d1, permits(3, 5)).mustGet(), c.ask(d2, permits(2, 5)).mustGet()
+			a, b := c.enter(d1, permits(3, 5)).mustGet(), c.enter(d2, permits(2, 5)).mustGet()
 			a.release()
-			c.ask(d2, permits(4, 5)).mustNotGet()
-			c.ask(d2, permits(3, 5)).mustGet()
+			c.enter(d2, permits(4, 5)).mustNotGet()
+			c.enter(d2, permits(3, 5)).mustGet()
 			b.mustHold()
 			b.release()
-			c.ask(d1, permits(3, 5)).mustNotGet()
-			c.ask(d1, permits(2, 5)).mustGet()
+			c.enter(d1, permits(3, 5)).mustNotGet()
+			c.enter(d1, permits(2, 5)).mustGet()
 		},
 	},
 	{
@@ -81,120 +81,120 @@ var semaphoreRules = []Rule{
 		slow:     true,
 		check: func(c *run) {
 			d := c.driver()
-			live := c.ask(d, permits(1, 4)).mustGet()
-			dead := c.ask(c.driver(), permits(3, 4), lasting(c.short())).mustGet()
+			live := c.enter(d, permits(1, 4)).mustGet()
+			dead := c.enter(c.driver(), permits(3, 4), withTTL(c.short())).mustGet()
 			dead.vanish()
-			c.ask(d, permits(3, 4), waits).mustGetWithin(dead.grant.TTL + c.soon())
+			c.enter(d, permits(3, 4), waits).mustGetWithin(dead.grant.TTL + c.soon())
 			live.mustHold()
-			c.ask(d, permits(1, 4)).mustNotGet()
+			c.enter(d, permits(1, 4)).mustNotGet()
 		},
 	},
 	{
 		Name:     "a waiter is told when there is enough",
-		Sentence: "A place that waits for several permits gets in once that many are free.",
+		Sentence: "A waiter for several permits is granted once that many are free.",
 		with:     sema,
 		check: func(c *run) {
 			d1, d2 := c.pair()
-			var ones []*asker
+			var ones []*contender
 			for range 4 {
-				ones = append(ones, c.ask(d1, permits(1, 4)).mustGet())
+				ones = append(ones, c.enter(d1, permits(1, 4)).mustGet())
 			}
-			w := c.ask(d2, permits(3, 4), waits)
+			w := c.enter(d2, permits(3, 4), waits)
 			w.mustNotGet()
 			ones[0].release()
 			w.mustNotGet()
 			ones[1].release()
 			w.mustNotGet()
-			w.forget()
+			w.resetSignals()
 			ones[2].release()
-			if c.h.powers()&notifies != 0 {
-				w.mustHear(driver.Changed)
+			if c.h.abilities()&notifies != 0 {
+				w.mustBeNotified(driver.Changed)
 			}
 			w.mustGetWithin(c.soon() + c.grace())
 		},
 	},
 	{
 		Name: "the store's limit counts",
-		Sentence: "A request that names another limit than the semaphore in use gets in by the store's limit, " +
+		Sentence: "A request that names another limit than the semaphore in use is granted by the backend's limit, " +
 			"which Grant.Limit tells.",
 		with: sema,
 		check: func(c *run) {
 			d1, d2 := c.pair()
-			a := c.ask(d1, permits(1, 3)).mustGet()
+			a := c.enter(d1, permits(1, 3)).mustGet()
 			for _, limit := range []int{1, 2, 7} {
-				b := c.ask(d2, permits(1, limit)).mustGet()
+				b := c.enter(d2, permits(1, limit)).mustGet()
 				if b.grant.Limit != 3 {
 					c.failf("asked for one of %d permits of a semaphore of 3: Grant.Limit is %d", limit, b.grant.Limit)
 				}
 				b.release()
 			}
-			c.ask(d2, permits(2, 2)).mustGet()
-			c.ask(d2, permits(1, 7)).mustNotGet()
+			c.enter(d2, permits(2, 2)).mustGet()
+			c.enter(d2, permits(1, 7)).mustNotGet()
 			a.mustHold()
 		},
 	},
 	{
 		Name: "more than the limit is a mismatch",
-		Sentence: "A request for more permits than the store's limit is a *MismatchError that shows the limit, " +
+		Sentence: "A request for more permits than the backend's limit is a *MismatchError that shows the limit, " +
 			"and changes nothing.",
 		with: sema,
 		check: func(c *run) {
 			d1, d2 := c.pair()
-			a := c.ask(d1, permits(1, 3)).mustGet()
+			a := c.enter(d1, permits(1, 3)).mustGet()
 			for _, wait := range []bool{false, true} {
-				b := c.ask(d2, permits(4, 5), func(r *driver.Request) { r.Wait = wait })
+				b := c.enter(d2, permits(4, 5), func(r *driver.Request) { r.Wait = wait })
 				b.mustNeverFit(3)
 				b.leave()
 			}
-			c.ask(d2, permits(2, 3)).mustGet()
+			c.enter(d2, permits(2, 3)).mustGet()
 			a.mustHold()
 		},
 	},
 	{
 		Name: "a larger limit lets waiters in",
-		Sentence: "After Resize to more permits, those who wait for them get in, " +
+		Sentence: "After Resize to more permits, those who wait for them are granted, " +
 			"and the new limit counts for everybody.",
 		with:  sema,
 		needs: resizes,
 		check: func(c *run) {
 			d1, d2 := c.pair()
-			a := c.ask(d1, permits(2, 2)).mustGet()
-			w := c.ask(d2, permits(2, 2), waits)
+			a := c.enter(d1, permits(2, 2)).mustGet()
+			w := c.enter(d2, permits(2, 2), waits)
 			w.mustNotGet()
-			w.forget()
+			w.resetSignals()
 			c.resize(d1, 4)
-			if c.h.powers()&notifies != 0 {
-				w.mustHear(driver.Changed)
+			if c.h.abilities()&notifies != 0 {
+				w.mustBeNotified(driver.Changed)
 			}
 			w.mustGetWithin(c.soon())
 			if w.grant.Limit != 4 {
 				c.failf("after Resize to 4, Grant.Limit is %d", w.grant.Limit)
 			}
-			c.ask(d1, permits(1, 2)).mustNotGet()
+			c.enter(d1, permits(1, 2)).mustNotGet()
 			a.mustHold()
 		},
 	},
 	{
 		Name:     "a smaller limit takes nothing away",
-		Sentence: "After Resize to fewer permits holders keep theirs, and nobody gets in until enough came back.",
+		Sentence: "After Resize to fewer permits holders keep theirs, and nobody is granted until enough came back.",
 		with:     sema,
 		needs:    resizes,
 		check: func(c *run) {
 			d1, d2 := c.pair()
-			a, b := c.ask(d1, permits(2, 5)).mustGet(), c.ask(d2, permits(2, 5)).mustGet()
-			w := c.ask(d1, permits(4, 5), waits)
+			a, b := c.enter(d1, permits(2, 5)).mustGet(), c.enter(d2, permits(2, 5)).mustGet()
+			w := c.enter(d1, permits(4, 5), waits)
 			w.mustNotGet()
 			c.resize(d2, 2)
 			w.mustNeverFit(2)
 			w.leave()
 			a.mustHold()
 			b.mustHold()
-			c.ask(d1, permits(1, 5)).mustNotGet()
+			c.enter(d1, permits(1, 5)).mustNotGet()
 			a.release()
-			c.ask(d1, permits(1, 5)).mustNotGet()
+			c.enter(d1, permits(1, 5)).mustNotGet()
 			b.release()
-			c.ask(d1, permits(2, 2)).mustGet()
-			c.ask(d2, permits(1, 2)).mustNotGet()
+			c.enter(d1, permits(2, 2)).mustGet()
+			c.enter(d2, permits(1, 2)).mustNotGet()
 		},
 	},
 	{
@@ -206,19 +206,19 @@ var semaphoreRules = []Rule{
 			d := c.driver()
 			r := d.(driver.Resizer)
 			if err := r.Resize(c.ctx, c.name, 4); !errors.Is(err, driver.ErrNotHeld) {
-				c.failf("Resize of a free name should be ErrNotHeld, got: %s", say(err))
+				c.failf("Resize of a free name should be ErrNotHeld, got: %s", describe(err))
 			}
-			c.ask(d, permits(1, 2)).mustGet().release()
+			c.enter(d, permits(1, 2)).mustGet().release()
 			if err := r.Resize(c.ctx, c.name, 4); !errors.Is(err, driver.ErrNotHeld) {
-				c.failf("Resize of a name that got free should be ErrNotHeld, got: %s", say(err))
+				c.failf("Resize of a name that got free should be ErrNotHeld, got: %s", describe(err))
 			}
 			for _, k := range c.h.Kinds {
 				if k == driver.Permits {
 					continue
 				}
-				a := c.ask(d, as(k), named(c.name+k.String())).mustGet()
+				a := c.enter(d, as(k), named(c.name+k.String())).mustGet()
 				if err := r.Resize(c.ctx, a.r.Name, 4); !errors.Is(err, driver.ErrMismatch) {
-					c.failf("Resize of a name in use as %s should be ErrMismatch, got: %s", k, say(err))
+					c.failf("Resize of a name in use as %s should be ErrMismatch, got: %s", k, describe(err))
 				}
 				a.mustHold()
 			}
@@ -230,11 +230,11 @@ var semaphoreRules = []Rule{
 		with:     sema,
 		check: func(c *run) {
 			d1, d2 := c.pair()
-			a := c.ask(d1).mustGetSpan(wide)
+			a := c.enter(d1).mustGetSpan(wide)
 			for i := range 5 {
 				last := a.lastReserved()
 				a.releaseWith(driver.End{Last: last})
-				a = c.ask([]driver.Driver{d1, d2}[i%2]).mustGetSpan(1)
+				a = c.enter([]driver.Driver{d1, d2}[i%2]).mustGetSpan(1)
 				c.mustRise(last, a)
 			}
 		},
@@ -242,21 +242,21 @@ var semaphoreRules = []Rule{
 }
 
 // mustNeverFit wants to hear that there are fewer permits than were asked for.
-func (a *asker) mustNeverFit(limit int) {
+func (a *contender) mustNeverFit(limit int) {
 	a.c.tb.Helper()
 	err := a.try(1)
 	var m *driver.MismatchError
 	if !errors.As(err, &m) || !errors.Is(err, driver.ErrMismatch) {
-		a.c.failf("%d permits of a semaphore of %d should be a *MismatchError, got: %s", a.r.Permits, limit, say(err))
+		a.c.failf("%d permits of a semaphore of %d should be a *MismatchError, got: %s", a.r.Permits, limit, describe(err))
 	}
 	if m.HaveLimit != limit {
-		a.c.failf("the MismatchError says that the limit is %d, right would be %d", m.HaveLimit, limit)
+		a.c.failf("the MismatchError says that the limit is %d, want %d", m.HaveLimit, limit)
 	}
 }
 
 func (c *run) resize(d driver.Driver, limit int) {
 	c.tb.Helper()
 	if err := d.(driver.Resizer).Resize(c.ctx, c.name, limit); err != nil {
-		c.failf("Resize to %d: %s", limit, say(err))
+		c.failf("Resize to %d: %s", limit, describe(err))
 	}
 }

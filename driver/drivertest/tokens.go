@@ -6,7 +6,7 @@ import (
 	"github.com/pawl-lock/pawl/driver"
 )
 
-// wide is a span that the clock does not catch up with while a case runs, so that a store which takes its tokens from
+// wide is a span that the clock does not catch up with while a case runs, so that a backend which takes its tokens from
 // the clock alone is found out.
 const wide = 200_000_000
 
@@ -17,10 +17,10 @@ var tokenRules = []Rule{
 		each:     alone,
 		check: func(c *run) {
 			d1, d2 := c.pair()
-			a := c.ask(d1).mustGet()
+			a := c.enter(d1).mustGet()
 			for i := range 20 {
 				a.release()
-				b := c.ask([]driver.Driver{d1, d2}[i%2]).mustGet()
+				b := c.enter([]driver.Driver{d1, d2}[i%2]).mustGet()
 				c.mustRise(a.grant.Token, b)
 				a = b
 			}
@@ -34,20 +34,20 @@ var tokenRules = []Rule{
 		slow: true,
 		check: func(c *run) {
 			a := c.dieWith(wide)
-			b := c.ask(c.driver(), waits).mustGetWithin(a.grant.TTL + c.soon())
+			b := c.enter(c.driver(), waits).mustGetWithin(a.grant.TTL + c.soon())
 			c.mustRise(a.lastReserved(), b)
 		},
 	},
 	{
 		Name:     "rise over a steal",
-		Sentence: "A token is larger than those of a hold that was stolen.",
+		Sentence: "A token is larger than those of a hold that was force-released.",
 		each:     alone,
 		needs:    inspects,
 		check: func(c *run) {
 			d1, d2 := c.pair()
-			a := c.ask(d1).mustGet()
-			c.steal(d2, a)
-			c.mustRise(a.grant.Token, c.ask(d2).mustGet())
+			a := c.enter(d1).mustGet()
+			c.forceRelease(d2, a)
+			c.mustRise(a.grant.Token, c.enter(d2).mustGet())
 		},
 	},
 	{
@@ -56,13 +56,13 @@ var tokenRules = []Rule{
 		each:     alone,
 		check: func(c *run) {
 			d1, d2 := c.pair()
-			a := c.ask(d1).mustGetSpan(wide)
+			a := c.enter(d1).mustGetSpan(wide)
 			last := a.lastReserved()
 			a.releaseWith(driver.End{Last: last})
-			b := c.ask(d2).mustGet()
+			b := c.enter(d2).mustGet()
 			c.mustRise(last, b)
 			b.release()
-			c.mustRise(b.grant.Token, c.ask(d1).mustGet())
+			c.mustRise(b.grant.Token, c.enter(d1).mustGet())
 		},
 	},
 	{
@@ -71,10 +71,10 @@ var tokenRules = []Rule{
 		each:     alone,
 		check: func(c *run) {
 			d1, d2 := c.pair()
-			a := c.ask(d1).mustGetSpan(wide)
+			a := c.enter(d1).mustGetSpan(wide)
 			last := a.lastReserved()
 			a.releaseWith(driver.End{Last: math.MaxInt64})
-			b := c.ask(d2).mustGet()
+			b := c.enter(d2).mustGet()
 			c.mustRise(last, b)
 			if b.grant.Token > math.MaxInt64/2 {
 				c.errorf("the next token is %d: the driver believed a number that it never reserved", b.grant.Token)
@@ -97,15 +97,15 @@ var tokenRules = []Rule{
 			d1, d2 := c.pair()
 			var last int64
 			for range 5 {
-				a, b := c.ask(d1, as(other)).mustGetSpan(1000), (*asker)(nil)
+				a, b := c.enter(d1, as(other)).mustGetSpan(1000), (*contender)(nil)
 				if last != 0 {
 					c.mustRise(last, a)
 				}
 				last = a.lastReserved()
 				a.releaseWith(driver.End{Last: last})
-				a = c.ask(d2).mustGetSpan(1000)
+				a = c.enter(d2).mustGetSpan(1000)
 				if c.kind == driver.Read {
-					b = c.ask(d1).mustGetSpan(1000)
+					b = c.enter(d1).mustGetSpan(1000)
 					c.mustRise(last, b)
 				}
 				c.mustRise(last, a)
@@ -120,14 +120,14 @@ var tokenRules = []Rule{
 	},
 	{
 		Name:     "all or none",
-		Sentence: "A store that cannot order its holds grants token 0, always; one that can, never.",
+		Sentence: "A backend that cannot order its holds grants token 0, always; one that can, never.",
 		each:     everyKind,
 		check: func(c *run) {
 			d1, d2 := c.pair()
-			first := c.ask(d1).mustGet()
+			first := c.enter(d1).mustGet()
 			first.release()
 			for i := range 10 {
-				a := c.ask([]driver.Driver{d1, d2}[i%2]).mustGet()
+				a := c.enter([]driver.Driver{d1, d2}[i%2]).mustGet()
 				if (a.grant.Token == 0) != (first.grant.Token == 0) {
 					c.failf("the first token was %d, a later one %d", first.grant.Token, a.grant.Token)
 				}
@@ -141,7 +141,7 @@ var tokenRules = []Rule{
 		each:     alone,
 		check: func(c *run) {
 			d1, d2 := c.pair()
-			a := c.ask(d1).mustGet()
+			a := c.enter(d1).mustGet()
 			for range 3 {
 				a.mustHold()
 			}
@@ -151,13 +151,13 @@ var tokenRules = []Rule{
 				}
 			}
 			a.release() // by its token
-			c.mustRise(a.grant.Token, c.ask(d2).mustGet())
+			c.mustRise(a.grant.Token, c.enter(d2).mustGet())
 		},
 	},
 }
 
 // lastReserved returns the last token that belongs to the hold.
-func (a *asker) lastReserved() int64 {
+func (a *contender) lastReserved() int64 {
 	if a.grant.Token == 0 {
 		return 0
 	}
@@ -165,10 +165,10 @@ func (a *asker) lastReserved() int64 {
 }
 
 // mustRise wants a grant above the last token of the hold before it.
-func (c *run) mustRise(last int64, a *asker) {
+func (c *run) mustRise(last int64, a *contender) {
 	c.tb.Helper()
 	if last == 0 && a.grant.Token == 0 {
-		return // a store without tokens; that it is one, always, is a rule of its own
+		return // a backend without tokens; that it is one, always, is a rule of its own
 	}
 	if a.grant.Token <= last {
 		c.failf(violation+"token %d follows %d", a.grant.Token, last)

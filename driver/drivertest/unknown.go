@@ -17,22 +17,22 @@ var unknownRules = []Rule{
 		each: everyKind,
 		check: func(c *run) {
 			d1, d2 := c.pair()
-			a := c.ask(d1).mustGet()
-			again := c.newAsker(d1)
+			a := c.enter(d1).mustGet()
+			again := c.newContender(d1)
 			again.r = a.r
 			p, err := d1.Enter(c.ctx, again.r)
 			if err != nil {
-				c.failf("Enter again: %s", say(err))
+				c.failf("Enter again: %s", describe(err))
 			}
 			g, err := p.Try(c.ctx, 1)
 			if err != nil {
-				c.failf("the same request again should be granted, got: %s", say(err))
+				c.failf("the same request again should be granted, got: %s", describe(err))
 			}
 			if g.Token != a.grant.Token {
 				c.failf(violation+"the same request got token %d, then %d", a.grant.Token, g.Token)
 			}
 			if now := driver.Now(); g.Sent == 0 || g.Sent > now {
-				c.failf("Grant.Sent is %d, but the answer came at %d", g.Sent, now)
+				c.failf("Grant.Sent is %d, but the response came at %d", g.Sent, now)
 			}
 			if i, ok := d2.(driver.Inspector); ok {
 				if n := len(c.inspect(i, c.name).Holds); n != 1 {
@@ -46,14 +46,14 @@ var unknownRules = []Rule{
 	},
 	{
 		Name:     "leave undoes an unheard grant",
-		Sentence: "Leave ends the hold that a Try won whose answer nobody heard.",
+		Sentence: "Leave ends the hold that a Try won whose response was lost.",
 		each:     everyKind,
 		check: func(c *run) {
 			d1, d2 := c.pair()
 			for _, wait := range []bool{false, true} {
-				a := c.ask(d1, func(r *driver.Request) { r.Wait = wait })
+				a := c.enter(d1, func(r *driver.Request) { r.Wait = wait })
 				if _, err := a.place.Try(c.ctx, 3); err != nil {
-					c.failf("Try for a free name: %s", say(err))
+					c.failf("Try for a free name: %s", describe(err))
 				}
 				a.leave()
 				c.rival(d2).mustGet().release()
@@ -67,7 +67,7 @@ var unknownRules = []Rule{
 		each:     everyKind,
 		check: func(c *run) {
 			d1, d2 := c.pair()
-			a := c.ask(d1).mustGet()
+			a := c.enter(d1).mustGet()
 			b := c.rival(d2, waits)
 			b.mustNotGet()
 			c.mustNotRelease(d2, b.r.Hold)
@@ -83,10 +83,10 @@ var unknownRules = []Rule{
 		each: everyKind,
 		check: func(c *run) {
 			d1, d2 := c.pair()
-			a := c.ask(d1, waits)
+			a := c.enter(d1, waits)
 			a.leave()
 			b := c.rival(d2).mustGet()
-			late := c.ask(d1, waits)
+			late := c.enter(d1, waits)
 			late.mustNotGet()
 			late.leave()
 			b.release()
@@ -100,15 +100,15 @@ var unknownRules = []Rule{
 	},
 	{
 		Name:     "leave may be repeated",
-		Sentence: "Leave of a place that has left, or never tried, is harmless.",
+		Sentence: "Leave of a waiter that has left, or never tried, is harmless.",
 		each:     everyKind,
 		check: func(c *run) {
 			d1, d2 := c.pair()
-			a := c.ask(d1, waits)
+			a := c.enter(d1, waits)
 			a.leave()
 			a.leave()
 			b := c.rival(d2).mustGet()
-			a = c.ask(d1, waits)
+			a = c.enter(d1, waits)
 			a.mustNotGet()
 			a.leave()
 			a.leave()
@@ -120,7 +120,7 @@ var unknownRules = []Rule{
 	{
 		Name: "a cancelled request leaves nothing",
 		Sentence: "Whatever came of a Try that ended with ctx, " +
-			"after Leave nothing of it is in the store and nothing arrives later.",
+			"after Leave nothing of it is in the backend and nothing arrives later.",
 		each: everyKind,
 		slow: true,
 		check: func(c *run) {
@@ -130,7 +130,7 @@ var unknownRules = []Rule{
 				if i%4 == 0 {
 					cancel()
 				}
-				a := c.ask(d1, waits)
+				a := c.enter(d1, waits)
 				a.place.Try(ctx, 1)
 				cancel()
 				a.leave()
@@ -142,21 +142,21 @@ var unknownRules = []Rule{
 	},
 	{
 		Name: "an unanswered request is undone",
-		Sentence: "A request that a silent store took is not called refused or not done, " +
-			"and Leave undoes it once the store answers again.",
+		Sentence: "A request that an unresponsive backend took is not called refused or not done, " +
+			"and Leave undoes it once the backend responds again.",
 		each:  everyKind,
 		needs: stalls,
 		check: func(c *run) {
 			d1, d2 := c.pair()
-			c.ask(d1, named(c.freshName())).mustGet().release() // so that there is a connection
-			a := c.ask(d1)
+			c.enter(d1, named(c.freshName())).mustGet().release() // so that there is a connection
+			a := c.enter(d1)
 			resume := c.h.Stall(c.tb)
 			ctx, cancel := context.WithTimeout(c.ctx, 50*time.Millisecond)
 			_, err := a.place.Try(ctx, 1)
 			cancel()
 			resume()
 			if err == nil {
-				c.failf("Try was granted by a store that does not answer")
+				c.failf("Try was granted by a backend that does not respond")
 			}
 			for _, certain := range []error{driver.ErrHeld, driver.ErrDone, driver.ErrMismatch, driver.ErrInvalid,
 				errors.ErrUnsupported} {
@@ -170,7 +170,7 @@ var unknownRules = []Rule{
 			}
 			for end := time.Now().Add(c.soon()); a.place.Leave(c.ctx) != nil; time.Sleep(50 * time.Millisecond) {
 				if time.Now().After(end) {
-					c.failf("Leave still fails %v after the store came back", c.soon())
+					c.failf("Leave still fails %v after the backend came back", c.soon())
 				}
 			}
 			a.left = true
@@ -183,14 +183,14 @@ var unknownRules = []Rule{
 	},
 	{
 		Name: "who is in line keeps the place",
-		Sentence: "A place in line whose Try had no answer may Try again and has lost no turn; " +
+		Sentence: "A queued waiter whose Try had no response may Try again and keeps its position; " +
 			"its hold ends for good with Release and Leave.",
-		each:  lined,
+		each:  queuedKinds,
 		needs: stalls,
 		check: func(c *run) {
 			d1, d2 := c.pair()
-			a := c.ask(d1).mustGet()
-			b, late := c.ask(d2, waits), c.ask(d1, waits)
+			a := c.enter(d1).mustGet()
+			b, late := c.enter(d2, waits), c.enter(d1, waits)
 			b.mustNotGet()
 			late.mustNotGet()
 			resume := c.h.Stall(c.tb)
@@ -201,45 +201,45 @@ var unknownRules = []Rule{
 			if err == nil {
 				c.failf(violation + "Try was granted although another holds the name")
 			}
-			c.mustInTheEnd("Release", func() error { return d1.Release(c.ctx, a.r.Hold, driver.End{}) })
+			c.mustEventually("Release", func() error { return d1.Release(c.ctx, a.r.Hold, driver.End{}) })
 			a.granted, a.left = false, true
 			if late.try(1) == nil {
-				c.failf("who came later got in before a place whose Try had no answer")
+				c.failf("a later waiter was granted before one whose Try had no response")
 			}
-			c.mustInTheEnd("Try again", func() error { return b.try(1) })
-			c.mustInTheEnd("Release", func() error { return d2.Release(c.ctx, b.r.Hold, driver.End{}) })
-			c.mustInTheEnd("Leave", func() error { return b.place.Leave(c.ctx) })
+			c.mustEventually("Try again", func() error { return b.try(1) })
+			c.mustEventually("Release", func() error { return d2.Release(c.ctx, b.r.Hold, driver.End{}) })
+			c.mustEventually("Leave", func() error { return b.place.Leave(c.ctx) })
 			b.granted, b.left = false, true
-			c.mustInTheEnd("Try of the next in line", func() error { return late.try(1) })
+			c.mustEventually("Try of the next waiter", func() error { return late.try(1) })
 			c.pause()
 			late.mustHold()
 		},
 	},
 	{
 		Name:     "who may not is told so",
-		Sentence: "A store that refuses our password, right or certificate is ErrDenied, at once.",
+		Sentence: "A backend that refuses our password, privileges or certificate is ErrDenied, at once.",
 		needs:    denies,
 		check: func(c *run) {
-			a := c.newAsker(c.h.Denied(c.tb))
+			a := c.newContender(c.h.Denied(c.tb))
 			defer a.d.Close()
 			p, err := a.d.Enter(c.ctx, a.r)
 			if err == nil {
 				_, err = p.Try(c.ctx, 1)
 			}
 			if !errors.Is(err, driver.ErrDenied) {
-				c.failf("should be ErrDenied, got: %s", say(err))
+				c.failf("should be ErrDenied, got: %s", describe(err))
 			}
 		},
 	},
 }
 
-// mustInTheEnd repeats a call that may fail while a store comes back.
-func (c *run) mustInTheEnd(what string, f func() error) {
+// mustEventually repeats a call that may fail while a backend comes back.
+func (c *run) mustEventually(what string, f func() error) {
 	c.tb.Helper()
 	err := f()
 	for end := time.Now().Add(c.soon() + c.grace()); err != nil; err = f() {
 		if time.Now().After(end) {
-			c.failf("%s still fails after %v: %s", what, c.soon()+c.grace(), say(err))
+			c.failf("%s still fails after %v: %s", what, c.soon()+c.grace(), describe(err))
 		}
 		time.Sleep(20 * time.Millisecond)
 	}

@@ -11,31 +11,31 @@ import (
 var waitingRules = []Rule{
 	{
 		Name:     "a release is told",
-		Sentence: "A waiting place is told Changed when the name gets free, and then gets in.",
+		Sentence: "A waiter is notified with Changed when the name gets free, and then is granted.",
 		each:     single,
 		needs:    notifies,
 		slow:     true,
 		check: func(c *run) {
 			d1, d2 := c.pair()
-			a := c.ask(d1).mustGet()
-			b := c.ask(d2, waits)
+			a := c.enter(d1).mustGet()
+			b := c.enter(d2, waits)
 			b.mustNotGet()
 			c.pause()
-			b.forget()
+			b.resetSignals()
 			a.release()
-			b.mustHear(driver.Changed)
+			b.mustBeNotified(driver.Changed)
 			b.mustGet()
 		},
 	},
 	{
 		Name:     "a poller is told when to look",
-		Sentence: "Where the store cannot notify, HeldError.Again sends a waiting place back within the Slack.",
+		Sentence: "Where the backend cannot notify, HeldError.Again sends a waiter back within the Slack.",
 		each:     single,
 		needs:    polls,
 		check: func(c *run) {
 			d1, d2 := c.pair()
-			a := c.ask(d1).mustGet()
-			held := c.ask(d2, waits).mustNotGet()
+			a := c.enter(d1).mustGet()
+			held := c.enter(d2, waits).mustNotGet()
 			if held.Again <= 0 || held.Again > c.soon() {
 				c.failf("HeldError.Again is %v, more than 0 and at most %v would be right", held.Again, c.soon())
 			}
@@ -44,15 +44,15 @@ var waitingRules = []Rule{
 	},
 	{
 		Name:     "no change falls between the look and the wait",
-		Sentence: "A driver subscribes before it reads: a release right behind the refusal is told too.",
+		Sentence: "A driver subscribes before it reads: a release right behind the refusal is reported too.",
 		each:     single,
 		needs:    notifies,
 		slow:     true,
 		check: func(c *run) {
 			d1, d2 := c.pair()
 			for i := range 30 {
-				a := c.ask(d1).mustGet()
-				b := c.ask(d2, waits)
+				a := c.enter(d1).mustGet()
+				b := c.enter(d2, waits)
 				var wg sync.WaitGroup
 				var err error
 				if i%2 == 0 { // at the same time, or right after
@@ -65,10 +65,10 @@ var waitingRules = []Rule{
 				wg.Wait()
 				a.granted, a.left = false, true
 				if err != nil {
-					c.failf("Release by the holder: %s", say(err))
+					c.failf("Release by the holder: %s", describe(err))
 				}
 				if refused != nil {
-					b.mustHear(driver.Changed)
+					b.mustBeNotified(driver.Changed)
 					b.mustGet()
 				}
 				b.release()
@@ -77,21 +77,21 @@ var waitingRules = []Rule{
 	},
 	{
 		Name:     "every change is told",
-		Sentence: "A place that was passed by a newcomer is told again when that one releases.",
+		Sentence: "A waiter that was passed by a newcomer is notified again when that one releases.",
 		each:     single,
 		needs:    notifies,
 		slow:     true,
 		check: func(c *run) {
 			d1, d2 := c.pair()
-			a := c.ask(d1).mustGet()
-			b := c.ask(d2, waits)
+			a := c.enter(d1).mustGet()
+			b := c.enter(d2, waits)
 			for range 3 {
 				b.mustNotGet()
 				c.pause()
-				b.forget()
+				b.resetSignals()
 				a.release()
-				b.mustHear(driver.Changed)
-				newcomer := c.ask(d1)
+				b.mustBeNotified(driver.Changed)
+				newcomer := c.enter(d1)
 				if newcomer.try(1) != nil {
 					break // this kind lets nobody pass
 				}
@@ -99,58 +99,58 @@ var waitingRules = []Rule{
 			}
 			if a.granted {
 				b.mustNotGet()
-				b.forget()
+				b.resetSignals()
 				a.release()
-				b.mustHear(driver.Changed)
+				b.mustBeNotified(driver.Changed)
 			}
 			b.mustGetWithin(c.soon())
 		},
 	},
 	{
 		Name:     "a dead holder's name is taken",
-		Sentence: "A waiting place gets the name of a holder that died, within its TTL and the Slack.",
+		Sentence: "A waiter gets the name of a holder that died, within its TTL and the Slack.",
 		each:     single,
 		slow:     true,
 		check: func(c *run) {
 			d := c.driver()
 			a := c.die()
-			b := c.ask(d, waits).mustGetWithin(a.grant.TTL + c.soon())
+			b := c.enter(d, waits).mustGetWithin(a.grant.TTL + c.soon())
 			b.mustHold()
 		},
 	},
 	{
 		Name: "a long wait does not wear out",
-		Sentence: "A place that looks again when HeldError.Again says so may wait for longer than its TTL, " +
-			"and is told, gets in and holds as any other.",
+		Sentence: "A waiter that retries when HeldError.Again says so may wait for longer than its TTL, " +
+			"and is notified, is granted and holds as any other.",
 		each: single,
 		slow: true,
 		check: func(c *run) {
 			d1, d2 := c.pair()
-			c.inTime(func() bool {
-				a := c.ask(d1).mustGet()
-				b := c.ask(d2, lasting(c.short()), waits)
-				defer c.giveBack(a)
+			c.retryIfSlow(func() bool {
+				a := c.enter(d1).mustGet()
+				b := c.enter(d2, withTTL(c.short()), waits)
+				defer c.releaseIfHeld(a)
 				defer b.leaveOrRelease()
-				if !b.keepsTrying(5 * c.short() / 2) {
+				if !b.keepsRetrying(5 * c.short() / 2) {
 					return false
 				}
-				b.forget()
-				looked := driver.Now()
+				b.resetSignals()
+				polled := driver.Now()
 				a.release()
-				told := c.h.Polls || b.hear(driver.Changed, c.soon())
-				if driver.Now().Sub(looked) >= c.short() {
+				notified := c.h.Polls || b.await(driver.Changed, c.soon())
+				if driver.Now().Sub(polled) >= c.short() {
 					return false
 				}
-				if !told {
-					c.failf("a place that waited for longer than its TTL was not told of the release")
+				if !notified {
+					c.failf("a waiter that waited for longer than its TTL was not notified of the release")
 				}
 				b.mustGetWithin(c.soon() + c.grace())
-				err := c.ask(d1).try(1)
+				err := c.enter(d1).try(1)
 				if !b.alive() {
 					return false
 				}
 				if err == nil {
-					c.failf(violation + "the hold of a place that had waited for longer than its TTL did not last")
+					c.failf(violation + "the hold of a waiter that had waited for longer than its TTL did not last")
 				}
 				return true
 			})
@@ -158,13 +158,13 @@ var waitingRules = []Rule{
 	},
 	{
 		Name:     "who does not wait is not in line",
-		Sentence: "A place without Wait never queues, subscribes or disturbs others.",
+		Sentence: "A request without Wait never queues, subscribes or disturbs others.",
 		each:     single,
 		slow:     true,
 		check: func(c *run) {
 			d1, d2 := c.pair()
-			a := c.ask(d1, waits).mustGet()
-			b := c.ask(d2)
+			a := c.enter(d1, waits).mustGet()
+			b := c.enter(d2)
 			b.mustNotGet()
 			c.pause()
 			if i, ok := d1.(driver.Inspector); ok {
@@ -173,25 +173,25 @@ var waitingRules = []Rule{
 				}
 			}
 			if n := a.count(driver.Wanted); n > 0 {
-				c.failf("the holder was told Wanted by somebody who does not wait")
+				c.failf("the holder was notified with Wanted by somebody who does not wait")
 			}
 			a.release()
-			c.ask(d1).mustGet().release()
+			c.enter(d1).mustGet().release()
 			c.pause()
 			if n := b.count(driver.Changed); n > 0 {
-				c.failf("a place that does not wait was told Changed %d times", n)
+				c.failf("a request that does not wait was notified with Changed %d times", n)
 			}
-			c.ask(d2).mustGet()
+			c.enter(d2).mustGet()
 		},
 	},
 	{
 		Name:     "who left is not in line",
-		Sentence: "Leave takes the place out of the line: it holds up nobody and is not shown.",
+		Sentence: "Leave takes the place out of the queue: it holds up nobody and is not shown.",
 		each:     single,
 		check: func(c *run) {
 			d1, d2 := c.pair()
-			a := c.ask(d1).mustGet()
-			b := c.ask(d2, waits)
+			a := c.enter(d1).mustGet()
+			b := c.enter(d2, waits)
 			b.mustNotGet()
 			b.leave()
 			if i, ok := d1.(driver.Inspector); ok {
@@ -200,26 +200,26 @@ var waitingRules = []Rule{
 				}
 			}
 			a.release()
-			c.ask(d1).mustGet()
+			c.enter(d1).mustGet()
 		},
 	},
 	{
 		Name:     "who leaves passes the turn on",
-		Sentence: "A place that was told to come and leaves instead does not use up the turn of the next.",
+		Sentence: "A waiter that was notified and leaves instead does not delay the next.",
 		each:     single,
 		check: func(c *run) {
 			d1, d2 := c.pair()
 			d3 := c.driver()
-			a := c.ask(d1).mustGet()
-			b, next := c.ask(d2, waits), c.ask(d3, waits)
+			a := c.enter(d1).mustGet()
+			b, next := c.enter(d2, waits), c.enter(d3, waits)
 			b.mustNotGet()
 			next.mustNotGet()
 			a.release()
-			if c.h.powers()&notifies != 0 {
-				b.mustHear(driver.Changed)
+			if c.h.abilities()&notifies != 0 {
+				b.mustBeNotified(driver.Changed)
 			}
 			b.leave()
-			next.mustBeCalled()
+			next.mustBeWoken()
 			next.mustGetWithin(c.soon() + c.grace())
 		},
 	},
@@ -230,49 +230,49 @@ var waitingRules = []Rule{
 		slow:     true,
 		check: func(c *run) {
 			d1, d2 := c.pair()
-			a := c.ask(d1).mustGet()
-			b := c.ask(d2, waits)
+			a := c.enter(d1).mustGet()
+			b := c.enter(d2, waits)
 			b.mustNotGet()
 			b.leave()
-			b.endNotices()
+			b.stopSignals()
 			a.release()
 			for range 3 {
-				c.ask(d1).mustGet().release()
+				c.enter(d1).mustGet().release()
 			}
 			c.pause()
-			if n := b.lateNotices(); n > 0 {
+			if n := b.lateSignals(); n > 0 {
 				c.failf("Notify was called %d times after Leave", n)
 			}
 		},
 	},
 	{
 		Name: "a waiter is Wanted to the holder",
-		Sentence: "The holder of several tokens is told Wanted when somebody waits for the name, " +
+		Sentence: "The holder of several tokens is notified with Wanted when somebody waits for the name, " +
 			"or waited when it was granted.",
 		with:  []driver.Kind{driver.Exclusive},
-		needs: tellsWanted,
+		needs: reportsWanted,
 		check: func(c *run) {
 			d1, d2 := c.pair()
-			a := c.ask(d1).mustGetSpan(2)
-			b := c.ask(d2, waits)
+			a := c.enter(d1).mustGetSpan(2)
+			b := c.enter(d2, waits)
 			b.mustNotGet()
-			a.mustHear(driver.Wanted)
-			b2 := c.ask(d1, waits)
+			a.mustBeNotified(driver.Wanted)
+			b2 := c.enter(d1, waits)
 			b2.mustNotGet()
 			a.release()
 			for end := time.Now().Add(c.soon()); b.try(2) != nil; {
 				if time.Now().After(end) {
-					c.failf("the first in line does not get the free name")
+					c.failf("the first waiter does not get the free name")
 				}
-				b.waitRing(10 * time.Millisecond)
+				b.awaitAny(10 * time.Millisecond)
 			}
-			b.mustHear(driver.Wanted)
+			b.mustBeNotified(driver.Wanted)
 			b2.leave()
 		},
 	},
 	{
 		Name: "how long to the end",
-		Sentence: "A store that knows how long a hold lives says so in each refusal up to its end: " +
+		Sentence: "A backend that knows how long a hold lives says so in each refusal up to its end: " +
 			"a Remaining of 0 is not known, and a waiter would sleep.",
 		each: single,
 		slow: true,
@@ -280,12 +280,12 @@ var waitingRules = []Rule{
 			d1, d2 := c.pair()
 			for range 2 {
 				c.name = c.freshName()
-				a := c.ask(d1, lasting(c.short())).mustGet()
+				a := c.enter(d1, withTTL(c.short())).mustGet()
 				refusal := func() *driver.HeldError {
-					b := c.newAsker(d2)
+					b := c.newContender(d2)
 					p, err := d2.Enter(c.ctx, b.r)
 					if err != nil {
-						c.failf("Enter: %s", say(err))
+						c.failf("Enter: %s", describe(err))
 					}
 					b.place = p
 					if err = b.try(1); err == nil {
@@ -294,7 +294,7 @@ var waitingRules = []Rule{
 					}
 					held, ok := errors.AsType[*driver.HeldError](err)
 					if !ok {
-						c.failf("a request for a name that is taken: %s", say(err))
+						c.failf("a request for a name that is taken: %s", describe(err))
 					}
 					return held
 				}
@@ -321,55 +321,55 @@ var waitingRules = []Rule{
 	},
 	{
 		Name:     "a stolen hold is Lost",
-		Sentence: "The holder is told Lost when another process ends its hold.",
+		Sentence: "The holder is notified with Lost when another process ends its hold.",
 		each:     everyKind,
-		needs:    tellsLost | inspects,
+		needs:    reportsLost | inspects,
 		check: func(c *run) {
 			d1, d2 := c.pair()
-			a := c.ask(d1).mustGet()
-			c.steal(d2, a)
-			a.mustHear(driver.Lost)
+			a := c.enter(d1).mustGet()
+			c.forceRelease(d2, a)
+			a.mustBeNotified(driver.Lost)
 		},
 	},
 	{
 		Name:     "an expired hold is Lost",
-		Sentence: "The holder is told Lost when its hold expires in the store, and not before.",
+		Sentence: "The holder is notified with Lost when its hold expires in the backend, and not before.",
 		each:     everyKind,
-		needs:    tellsLost | attaches,
+		needs:    reportsLost | attaches,
 		slow:     true,
 		check: func(c *run) {
-			a := c.ask(c.driver(), lasting(c.short())).mustGet()
-			if !a.hear(driver.Lost, a.grant.TTL+c.soon()) {
-				c.failf("no Lost was heard")
+			a := c.enter(c.driver(), withTTL(c.short())).mustGet()
+			if !a.await(driver.Lost, a.grant.TTL+c.soon()) {
+				c.failf("no Lost arrived")
 			}
 			if early := a.trust().Sub(driver.Now()); early > c.tick() {
-				c.failf("Lost was told %v before the TTL was over", early)
+				c.failf("Lost was reported %v before the TTL was over", early)
 			}
 			a.granted = false
 		},
 	},
 }
 
-// grace returns how long a next in line may have to wait for one who does not come.
+// grace returns how long the next waiter may have to wait for one who does not come.
 func (c *run) grace() time.Duration { return time.Second }
 
-// called reports whether the place was told, or is to look again by itself.
-func (a *asker) called() bool {
-	return a.again > 0 && a.again <= a.c.soon()+a.c.grace() || a.hear(driver.Changed, a.c.soon()+a.c.grace())
+// woken reports whether the place was notified, or is to retry by itself.
+func (a *contender) woken() bool {
+	return a.again > 0 && a.again <= a.c.soon()+a.c.grace() || a.await(driver.Changed, a.c.soon()+a.c.grace())
 }
 
-func (a *asker) mustBeCalled() {
+func (a *contender) mustBeWoken() {
 	a.c.tb.Helper()
-	if !a.called() {
-		a.c.failf("%s was not told Changed within %v", a.what(), a.c.soon()+a.c.grace())
+	if !a.woken() {
+		a.c.failf("%s was not notified with Changed within %v", a.what(), a.c.soon()+a.c.grace())
 	}
 }
 
-// keepsTrying looks for d when HeldError.Again says so, and only then. It returns false when it came too late itself.
-func (a *asker) keepsTrying(d time.Duration) bool {
+// keepsRetrying looks for d when HeldError.Again says so, and only then. It returns false when it came too late itself.
+func (a *contender) keepsRetrying(d time.Duration) bool {
 	a.c.tb.Helper()
 	for end := time.Now().Add(d); ; {
-		looked := driver.Now()
+		polled := driver.Now()
 		again := a.mustNotGet().Again
 		left := time.Until(end)
 		if left <= 0 {
@@ -379,27 +379,27 @@ func (a *asker) keepsTrying(d time.Duration) bool {
 			again = left
 		}
 		time.Sleep(again)
-		if again < a.r.TTL && driver.Now().Sub(looked) >= a.r.TTL {
+		if again < a.r.TTL && driver.Now().Sub(polled) >= a.r.TTL {
 			return false
 		}
 	}
 }
 
 // leaveOrRelease ends whatever there is.
-func (a *asker) leaveOrRelease() {
+func (a *contender) leaveOrRelease() {
 	if a.granted {
-		a.c.giveBack(a)
+		a.c.releaseIfHeld(a)
 	} else if !a.left {
 		a.left = true
 		a.place.Leave(a.c.ctx)
 	}
 }
 
-// mustHear wants a signal at once.
-func (a *asker) mustHear(s driver.Signal) {
+// mustBeNotified wants a signal at once.
+func (a *contender) mustBeNotified(s driver.Signal) {
 	a.c.tb.Helper()
 	names := map[driver.Signal]string{driver.Changed: "Changed", driver.Lost: "Lost", driver.Wanted: "Wanted"}
-	if !a.hear(s, a.c.soon()) {
-		a.c.failf("%s was not told %s within %v", a.what(), names[s], a.c.soon())
+	if !a.await(s, a.c.soon()) {
+		a.c.failf("%s was not notified with %s within %v", a.what(), names[s], a.c.soon())
 	}
 }

@@ -20,7 +20,7 @@ type Mutant struct {
 	Fault string // what the driver does wrong
 
 	polls bool
-	hooks func() hooks // made anew for each store: hooks may have a state that all its drivers share
+	hooks func() hooks // made anew for each backend: hooks may have a state that all its drivers share
 }
 
 // Mutants lists all of them.
@@ -36,7 +36,7 @@ func Mutants() []Mutant {
 	return all
 }
 
-// Harness opens the mutant. Drivers opened with the same t share a store.
+// Harness opens the mutant. Drivers opened with the same t share a backend.
 func (m Mutant) Harness() drivertest.Harness {
 	h := harness(m.hooks)
 	h.Polls = m.polls
@@ -47,13 +47,13 @@ func (m Mutant) Harness() drivertest.Harness {
 func Sound() drivertest.Harness { return harness(func() hooks { return hooks{} }) }
 
 func harness(mk func() hooks) drivertest.Harness {
-	var stores sync.Map // of *store, by case
-	of := func(t testing.TB) *store {
-		s, had := stores.LoadOrStore(t, &store{Driver: memlock.New(), hooks: mk()})
+	var backends sync.Map // of *backend, by case
+	of := func(t testing.TB) *backend {
+		s, had := backends.LoadOrStore(t, &backend{Driver: memlock.New(), hooks: mk()})
 		if !had {
-			t.Cleanup(func() { stores.Delete(t) })
+			t.Cleanup(func() { backends.Delete(t) })
 		}
-		return s.(*store)
+		return s.(*backend)
 	}
 	return drivertest.Harness{
 		Open: func(t testing.TB) driver.Driver { return of(t).open() },

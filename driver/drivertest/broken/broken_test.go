@@ -74,7 +74,7 @@ func check(t *testing.T, rule drivertest.Rule, h drivertest.Harness) (rec *recor
 	return rec
 }
 
-// recorder is a testing.TB whose failures are news, not failures.
+// recorder is a testing.TB whose failures are only recorded.
 type recorder struct {
 	testing.TB
 	ctx context.Context

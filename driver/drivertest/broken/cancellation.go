@@ -45,7 +45,7 @@ var cancellationMutants = []Mutant{
 	},
 	{
 		Rule:  "cancellation/a cancelled waiter leaves nothing",
-		Fault: "leaves the place in line when its context has ended", hooks: func() hooks {
+		Fault: "leaves the waiter queued when its context has ended", hooks: func() hooks {
 			return hooks{leave: func(p *place, ctx context.Context) error {
 				if p.err != nil && !isHeld(p.err) {
 					return nil
@@ -56,13 +56,13 @@ var cancellationMutants = []Mutant{
 	},
 	{
 		Rule:  "cancellation/a silent store does not stop a context",
-		Fault: "waits for the answer whatever its context says", hooks: func() hooks {
-			return hooks{deafToContext: true}
+		Fault: "waits for the response whatever its context says", hooks: func() hooks {
+			return hooks{ignoresContext: true}
 		},
 	},
 	{
-		Rule: "cancellation/a request is given up after its TTL", Fault: "waits for the answer for ever",
-		hooks: func() hooks { return hooks{deafToTTL: true} },
+		Rule: "cancellation/a request is given up after its TTL", Fault: "waits for the response forever",
+		hooks: func() hooks { return hooks{ignoresTTL: true} },
 	},
 }
 

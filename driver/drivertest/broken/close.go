@@ -77,7 +77,7 @@ var closeMutants = []Mutant{
 		},
 	},
 	{
-		Rule: "close/calls under way end", Fault: "waits for the answer also when it is closed",
-		hooks: func() hooks { return hooks{deafToClose: true} },
+		Rule: "close/calls under way end", Fault: "waits for the response also when it is closed",
+		hooks: func() hooks { return hooks{ignoresClose: true} },
 	},
 }

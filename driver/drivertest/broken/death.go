@@ -7,7 +7,7 @@ import (
 	"github.com/pawl-lock/pawl/driver"
 )
 
-// unnoticed leaves the holds, or the places in line, of killed processes to their TTL.
+// unnoticed leaves the holds, or the queued waiters, of killed processes to their TTL.
 func unnoticed(holds bool) func() hooks {
 	return func() hooks {
 		return hooks{dead: func(p *place) bool { return p.granted != holds }}
@@ -17,7 +17,7 @@ func unnoticed(holds bool) func() hooks {
 var deathMutants = []Mutant{
 	{Rule: "death/a killed holder's name is free at once", Fault: "waits for the TTL of the dead",
 		hooks: unnoticed(true)},
-	{Rule: "death/a killed waiter is passed over", Fault: "keeps the place of a dead process in line",
+	{Rule: "death/a killed waiter is passed over", Fault: "keeps the place of a dead process in the queue",
 		hooks: unnoticed(false)},
 	{
 		Rule: "death/every waiter for permits is told", Fault: "has a waiter watch one holder only",

@@ -12,7 +12,7 @@ func plenty(r *driver.Request) {
 	r.Kind, r.Limit = driver.Permits, 1_000_000
 }
 
-// checkThenSet looks first and takes a moment later, whatever came between.
+// checkThenSet checks first and acquires a moment later, whatever came between.
 func checkThenSet(p *place, ctx context.Context, span int) (driver.Grant, error) {
 	r, _ := p.d.Driver.Inspect(ctx, p.r.Name)
 	used := 0
@@ -30,7 +30,7 @@ func checkThenSet(p *place, ctx context.Context, span int) (driver.Grant, error)
 func longTTL() hooks {
 	return hooks{
 		close: func(*proxy) error { return nil },
-		hear: func(p *place, s driver.Signal) bool {
+		filterSignal: func(p *place, s driver.Signal) bool {
 			select {
 			case <-p.d.closed:
 				if s == driver.Changed {
@@ -86,7 +86,7 @@ var exclusionMutants = []Mutant{
 		},
 	},
 	{
-		Rule: "exclusion/grabbers never overlap", Fault: "looks first and takes a moment later",
+		Rule: "exclusion/grabbers never overlap", Fault: "checks first and acquires a moment later",
 		hooks: func() hooks { return hooks{enter: plenty, try: checkThenSet} },
 	},
 	{
@@ -127,7 +127,7 @@ var exclusionMutants = []Mutant{
 		hooks: func() hooks { return hooks{try: grants(func(p *place, g *driver.Grant) { g.TTL = 0 })} },
 	},
 	{
-		Rule: "exclusion/a late answer is no longer trust", Fault: "counts from the answer",
+		Rule: "exclusion/a late answer is no longer trust", Fault: "counts from the response",
 		hooks: func() hooks { return hooks{sentLate: true} },
 	},
 	{

@@ -120,7 +120,7 @@ var inspectMutants = []Mutant{
 		hooks: func() hooks { return hooks{inspect: shown(func(h *driver.HeldBy) { h.Token++ })} },
 	},
 	{
-		Rule: "inspect/what is shown can be stolen", Fault: "confirms stolen holds from memory",
+		Rule: "inspect/what is shown can be stolen", Fault: "confirms force-released holds from memory",
 		hooks: logged(func(l *log) hooks {
 			return hooks{
 				renew: eachRenewal(func(d *proxy, ctx context.Context, h driver.Hold) error {
@@ -132,7 +132,7 @@ var inspectMutants = []Mutant{
 			}
 		}),
 	},
-	{Rule: "inspect/nothing is left", Fault: "leaves the places of those that gave up", hooks: stayInLine},
+	{Rule: "inspect/nothing is left", Fault: "leaves the places of those that gave up", hooks: staysQueued},
 	{
 		Rule: "inspect/lists the names in use", Fault: "lists names outside the prefix",
 		hooks: func() hooks {

@@ -59,7 +59,7 @@ var readWriteMutants = []Mutant{
 					mu.Unlock()
 					return d.Driver.Release(ctx, h, end)
 				},
-				hear: func(p *place, s driver.Signal) bool {
+				filterSignal: func(p *place, s driver.Signal) bool {
 					if s != driver.Changed {
 						return true
 					}
@@ -73,14 +73,14 @@ var readWriteMutants = []Mutant{
 		},
 	},
 	{
-		Rule: "read-write/a waiting writer stops new readers", Fault: "keeps no line for writers",
+		Rule: "read-write/a waiting writer stops new readers", Fault: "keeps no queue for writers",
 		hooks: func() hooks {
 			return hooks{enter: func(r *driver.Request) { r.Wait = r.Wait && r.Kind != driver.Write }}
 		},
 	},
-	{Rule: "read-write/a writer that gave up stops nobody", Fault: "leaves the place in line", hooks: stayInLine},
+	{Rule: "read-write/a writer that gave up stops nobody", Fault: "leaves the waiter queued", hooks: staysQueued},
 	{
-		Rule: "read-write/a writer that gave up stops nobody", Fault: "puts everybody in line",
+		Rule: "read-write/a writer that gave up stops nobody", Fault: "puts everybody in the queue",
 		hooks: func() hooks { return hooks{enter: func(r *driver.Request) { r.Wait = true }} },
 	},
 	{Rule: "read-write/a dead reader's share is taken", Fault: "keeps holds for much longer than it says",
@@ -101,11 +101,11 @@ var readWriteMutants = []Mutant{
 	},
 }
 
-// pushy lets newcomers pass where they may not.
-func pushy() hooks { return noLine(math.MaxInt) }
+// barging lets newcomers pass where they may not.
+func barging() hooks { return noQueue(math.MaxInt) }
 
-// noLine gives a name to whoever comes first after a release. Each place is told of so many releases.
-func noLine(times int) hooks {
+// noQueue gives a name to whoever comes first after a release. Each place is notified of so many releases.
+func noQueue(times int) hooks {
 	return hooks{
 		enter: func(r *driver.Request) { r.Wait = false },
 		release: func(d *proxy, ctx context.Context, h driver.Hold, end driver.End) error {
@@ -122,9 +122,9 @@ func noLine(times int) hooks {
 
 var fairMutants = []Mutant{
 	{Rule: "fair/first come first served", Fault: "gives the name to whoever comes first after the release",
-		hooks: pushy},
+		hooks: barging},
 	{Rule: "fair/a newcomer does not pass", Fault: "gives the name to whoever comes first after the release",
-		hooks: pushy},
+		hooks: barging},
 	{
 		Rule: "fair/a newcomer does not pass", Fault: "lets those pass who do not wait",
 		hooks: func() hooks {
@@ -137,7 +137,7 @@ var fairMutants = []Mutant{
 			}}
 		},
 	},
-	{Rule: "fair/who leaves does not block", Fault: "leaves the place in line", hooks: stayInLine},
+	{Rule: "fair/who leaves does not block", Fault: "leaves the waiter queued", hooks: staysQueued},
 	{Rule: "fair/a dead head blocks for its TTL at most", Fault: "keeps places for much longer than their TTL",
 		hooks: longTTL},
 	{
@@ -158,7 +158,7 @@ var fairMutants = []Mutant{
 		},
 	},
 	{
-		Rule: "fair/the position is right or left out", Fault: "says the length of the line",
+		Rule: "fair/the position is right or left out", Fault: "says the length of the queue",
 		hooks: func() hooks {
 			return hooks{try: func(p *place, ctx context.Context, span int) (driver.Grant, error) {
 				g, err := p.Place.Try(ctx, span)
@@ -178,7 +178,7 @@ var semaphoreMutants = []Mutant{
 		hooks: func() hooks { return hooks{enter: func(r *driver.Request) { r.Limit++ }} },
 	},
 	{
-		Rule: "semaphore/grabbers never exceed the limit", Fault: "looks first and takes a moment later",
+		Rule: "semaphore/grabbers never exceed the limit", Fault: "checks first and acquires a moment later",
 		hooks: func() hooks { return hooks{enter: plenty, try: checkThenSet} },
 	},
 	{
@@ -214,9 +214,9 @@ var semaphoreMutants = []Mutant{
 		},
 	},
 	{
-		Rule: "semaphore/a waiter is told when there is enough", Fault: "tells only those that want one permit",
+		Rule: "semaphore/a waiter is told when there is enough", Fault: "notifies only those that want one permit",
 		hooks: func() hooks {
-			return hooks{hear: func(p *place, s driver.Signal) bool { return s != driver.Changed || p.r.Permits == 1 }}
+			return hooks{filterSignal: func(p *place, s driver.Signal) bool { return s != driver.Changed || p.r.Permits == 1 }}
 		},
 	},
 	{
@@ -250,7 +250,7 @@ var semaphoreMutants = []Mutant{
 					resized.Store(true)
 					return d.Driver.Resize(ctx, name, limit)
 				},
-				hear: func(p *place, s driver.Signal) bool { return !resized.Load() },
+				filterSignal: func(p *place, s driver.Signal) bool { return !resized.Load() },
 			}
 		},
 	},
@@ -334,8 +334,8 @@ var onceMutants = []Mutant{
 			}}
 		},
 	},
-	{Rule: "once/waiters get the result", Fault: "tells waiters only when the name gets free",
-		hooks: deafTo(driver.Changed)},
+	{Rule: "once/waiters get the result", Fault: "notifies waiters only when the name gets free",
+		hooks: dropsSignal(driver.Changed)},
 }
 
 var leaderMutants = []Mutant{
@@ -362,7 +362,7 @@ var leaderMutants = []Mutant{
 			}
 		},
 	},
-	{Rule: "leader/the next in line follows", Fault: "lets whoever comes first lead", hooks: pushy},
+	{Rule: "leader/the next in line follows", Fault: "lets whoever comes first lead", hooks: barging},
 	{
 		Rule: "leader/the next in line follows", Fault: "numbers the terms of each candidate",
 		hooks: func() hooks { return counters(func(p *place) string { return p.r.Name + p.r.ID }) },
@@ -502,7 +502,7 @@ var attachMutants = []Mutant{
 		},
 	},
 	{
-		Rule: "attach/Lost is told to the new process", Fault: "goes on telling the old process",
+		Rule: "attach/Lost is told to the new process", Fault: "keeps notifying the old process",
 		hooks: func() hooks {
 			return hooks{attach: func(d *proxy, ctx context.Context, r driver.Request) (driver.Grant, error) {
 				r.Notify = func(driver.Signal) {}

@@ -14,32 +14,32 @@ import (
 
 // hooks are what a mutant does otherwise. What is nil is done as it should be.
 type hooks struct {
-	rename func(driver.Hold) string // the store's name for a hold
+	rename func(driver.Hold) string // the backend's name for a hold
 	byID   bool                     // the token of a Hold is not looked at
 
-	enter   func(r *driver.Request) // changes what is asked for
-	try     func(p *place, ctx context.Context, span int) (driver.Grant, error)
-	leave   func(p *place, ctx context.Context) error
-	hear    func(p *place, s driver.Signal) bool // false: the signal is dropped
-	renew   func(d *proxy, ctx context.Context, hs []driver.Hold) []error
-	release func(d *proxy, ctx context.Context, h driver.Hold, end driver.End) error
-	close   func(d *proxy) error
-	examine func(d *proxy, found []driver.Finding) []driver.Finding
-	inspect func(d *proxy, ctx context.Context, name string) (driver.Record, error)
-	list    func(d *proxy, ctx context.Context, prefix string) iter.Seq2[driver.Record, error]
-	watch   func(d *proxy, ctx context.Context, name string) (<-chan struct{}, error)
-	attach  func(d *proxy, ctx context.Context, r driver.Request) (driver.Grant, error)
-	resize  func(d *proxy, ctx context.Context, name string, limit int) error
-	raise   func(d *proxy, ctx context.Context, h driver.Hold, token int64) error
-	detach  func(d *proxy, ctx context.Context, h driver.Hold) error
-	dead    func(p *place) bool // false: the store does not notice that the place's process was killed
+	enter        func(r *driver.Request) // changes what is asked for
+	try          func(p *place, ctx context.Context, span int) (driver.Grant, error)
+	leave        func(p *place, ctx context.Context) error
+	filterSignal func(p *place, s driver.Signal) bool // false: the signal is dropped
+	renew        func(d *proxy, ctx context.Context, hs []driver.Hold) []error
+	release      func(d *proxy, ctx context.Context, h driver.Hold, end driver.End) error
+	close        func(d *proxy) error
+	examine      func(d *proxy, found []driver.Finding) []driver.Finding
+	inspect      func(d *proxy, ctx context.Context, name string) (driver.Record, error)
+	list         func(d *proxy, ctx context.Context, prefix string) iter.Seq2[driver.Record, error]
+	watch        func(d *proxy, ctx context.Context, name string) (<-chan struct{}, error)
+	attach       func(d *proxy, ctx context.Context, r driver.Request) (driver.Grant, error)
+	resize       func(d *proxy, ctx context.Context, name string, limit int) error
+	raise        func(d *proxy, ctx context.Context, h driver.Hold, token int64) error
+	detach       func(d *proxy, ctx context.Context, h driver.Hold) error
+	dead         func(p *place) bool // false: the backend does not notice that the place's process was killed
 
-	// What a call that waits for a silent store does not notice.
-	deafToContext, deafToTTL, deafToClose bool
+	// What a call that waits for an unresponsive backend does not notice.
+	ignoresContext, ignoresTTL, ignoresClose bool
 
-	sureOfSilence error // what silence is taken for
-	sentLate      bool  // a grant counts from its answer
-	plainDenial   bool  // a refusal is an error as any other
+	timeoutAs   error // the error that a timeout is reported as
+	sentLate    bool  // a grant counts from its response
+	plainDenial bool  // a refusal is an error as any other
 }
 
 func (h hooks) denied() error {
@@ -49,31 +49,31 @@ func (h hooks) denied() error {
 	return driver.ErrDenied
 }
 
-// store is a memlock that can fall silent.
-type store struct {
+// backend is a memlock that can stop responding.
+type backend struct {
 	*memlock.Driver
 	hooks hooks
 
 	mu      sync.Mutex
 	drivers []*proxy
-	silence chan struct{} // closed when the store answers again; nil: it answers
+	stalled chan struct{} // closed when the backend responds again; nil: it answers
 }
 
-// stall makes the store take requests and not answer them.
-func (s *store) stall() (resume func()) {
+// stall makes the backend take requests and not answer them.
+func (s *backend) stall() (resume func()) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	ch := make(chan struct{})
-	s.silence = ch
+	s.stalled = ch
 	return sync.OnceFunc(func() {
 		s.mu.Lock()
 		defer s.mu.Unlock()
-		s.silence = nil
+		s.stalled = nil
 		close(ch)
 	})
 }
 
-func (s *store) open() *proxy {
+func (s *backend) open() *proxy {
 	d := &proxy{Driver: s.Share(), s: s, hooks: s.hooks, closed: make(chan struct{})}
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -82,7 +82,7 @@ func (s *store) open() *proxy {
 }
 
 // places returns those of all drivers.
-func (s *store) places() (all []*place) {
+func (s *backend) places() (all []*place) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, d := range s.drivers {
@@ -93,12 +93,12 @@ func (s *store) places() (all []*place) {
 	return all
 }
 
-var errSilent = errors.New("broken: no answer from the store")
+var errNoResponse = errors.New("broken: no response from the backend")
 
-// proxy is one driver of a store.
+// proxy is one driver of a backend.
 type proxy struct {
 	*memlock.Driver
-	s     *store
+	s     *backend
 	hooks hooks
 
 	once   sync.Once
@@ -109,7 +109,7 @@ type proxy struct {
 	detached map[string]bool // by ID
 }
 
-// kill ends the process of d, and the store learns of it at once.
+// kill ends the process of d, and the backend learns of it at once.
 func (d *proxy) kill() {
 	d.mu.Lock()
 	places := slices.Clone(d.places)
@@ -142,40 +142,40 @@ func (d *proxy) Detach(ctx context.Context, h driver.Hold) error {
 	return nil
 }
 
-// answer waits for the store's answer to a request that it has already done.
-func (d *proxy) answer(ctx context.Context, ttl time.Duration) error {
+// awaitResponse waits for the backend's response to a request that it has already done.
+func (d *proxy) awaitResponse(ctx context.Context, ttl time.Duration) error {
 	d.s.mu.Lock()
-	silence := d.s.silence
+	stalled := d.s.stalled
 	d.s.mu.Unlock()
-	if silence == nil {
+	if stalled == nil {
 		return nil
 	}
 	done, closed := ctx.Done(), d.closed
-	if d.hooks.deafToContext {
+	if d.hooks.ignoresContext {
 		done = nil
 	}
-	if d.hooks.deafToClose {
+	if d.hooks.ignoresClose {
 		closed = nil
 	}
-	if d.hooks.deafToTTL || ttl <= 0 {
+	if d.hooks.ignoresTTL || ttl <= 0 {
 		ttl = time.Hour
 	}
 	t := time.NewTimer(ttl)
 	defer t.Stop()
 	select {
-	case <-silence:
+	case <-stalled:
 		return nil
 	case <-done:
 	case <-closed:
 	case <-t.C:
 	}
-	if d.hooks.sureOfSilence != nil {
-		return d.hooks.sureOfSilence
+	if d.hooks.timeoutAs != nil {
+		return d.hooks.timeoutAs
 	}
-	return errSilent
+	return errNoResponse
 }
 
-// stored returns the hold as the store knows it.
+// stored returns the hold as the backend knows it.
 func (d *proxy) stored(h driver.Hold) driver.Hold {
 	if d.hooks.rename != nil {
 		h.Name = d.hooks.rename(h)
@@ -217,7 +217,7 @@ func (d *proxy) Renew(ctx context.Context, hs []driver.Hold) []error {
 		renew = func(d *proxy, ctx context.Context, hs []driver.Hold) []error { return d.Driver.Renew(ctx, hs) }
 	}
 	errs := renew(d, ctx, inner)
-	if err := d.answer(ctx, ttl); err != nil {
+	if err := d.awaitResponse(ctx, ttl); err != nil {
 		for i := range errs {
 			errs[i] = err
 		}
@@ -231,7 +231,7 @@ func (d *proxy) Release(ctx context.Context, h driver.Hold, end driver.End) (err
 	} else {
 		err = d.Driver.Release(ctx, h, end)
 	}
-	if silent := d.answer(ctx, h.TTL); silent != nil {
+	if silent := d.awaitResponse(ctx, h.TTL); silent != nil {
 		return silent
 	}
 	return err
@@ -312,7 +312,7 @@ func (p *place) Try(ctx context.Context, span int) (g driver.Grant, err error) {
 	} else {
 		g, err = p.Place.Try(ctx, span)
 	}
-	if silent := p.d.answer(ctx, p.r.TTL); silent != nil {
+	if silent := p.d.awaitResponse(ctx, p.r.TTL); silent != nil {
 		g, err = driver.Grant{}, silent
 		if p.d.hooks.try != nil && errors.Is(p.err, driver.ErrHeld) {
 			err = p.err // the mutant has its own idea of what silence means
@@ -337,7 +337,7 @@ func (p *place) Leave(ctx context.Context) (err error) {
 		err = p.Place.Leave(ctx)
 	}
 	p.left = p.left || err == nil
-	if silent := p.d.answer(ctx, p.r.TTL); silent != nil {
+	if silent := p.d.awaitResponse(ctx, p.r.TTL); silent != nil {
 		return silent
 	}
 	return err
@@ -350,7 +350,7 @@ func (p *place) notify(s driver.Signal) {
 	}
 	p.heard[s]++
 	p.mu.Unlock()
-	if p.d.hooks.hear == nil || p.d.hooks.hear(p, s) {
+	if p.d.hooks.filterSignal == nil || p.d.hooks.filterSignal(p, s) {
 		p.asked.Notify(s)
 	}
 }

@@ -35,7 +35,7 @@ var releaseMutants = []Mutant{
 		},
 	},
 	{
-		Rule: "release/twice is harmless", Fault: "deletes the name without looking whose it is",
+		Rule: "release/twice is harmless", Fault: "deletes the name without checking its holder",
 		hooks: func() hooks { return hooks{release: deleteBlindly} },
 	},
 	{
@@ -129,8 +129,8 @@ var releaseMutants = []Mutant{
 		},
 	},
 	{
-		Rule: "release/may be repeated", Fault: "takes silence for the end",
-		hooks: func() hooks { return hooks{sureOfSilence: driver.ErrNotHeld} },
+		Rule: "release/may be repeated", Fault: "treats a timeout as the end",
+		hooks: func() hooks { return hooks{timeoutAs: driver.ErrNotHeld} },
 	},
 	{
 		Rule: "release/is told to nobody who released", Fault: "takes its own deletion for a loss",

@@ -37,7 +37,7 @@ func (d *proxy) upsert(ctx context.Context, h driver.Hold) error {
 	return nil
 }
 
-// log remembers what happened to the holds of a store.
+// log remembers what happened to the holds of a backend.
 type log struct {
 	mu       sync.Mutex
 	ttl      map[string]time.Duration // of granted holds
@@ -85,7 +85,7 @@ func (l *log) of(id string) (ttl time.Duration, by *proxy, released bool) {
 
 var renewalMutants = []Mutant{
 	{
-		Rule: "renewal/keeps a hold", Fault: "confirms without telling the store",
+		Rule: "renewal/keeps a hold", Fault: "confirms without telling the backend",
 		hooks: func() hooks {
 			return hooks{renew: eachRenewal(func(d *proxy, ctx context.Context, h driver.Hold) error {
 				if _, ok := d.find(h.Name, h.ID); !ok {
@@ -142,7 +142,7 @@ var renewalMutants = []Mutant{
 		}),
 	},
 	{
-		Rule: "renewal/only its own hold", Fault: "prolongs the name without looking whose it is",
+		Rule: "renewal/only its own hold", Fault: "prolongs the name without checking its holder",
 		hooks: func() hooks {
 			return hooks{renew: eachRenewal(func(d *proxy, ctx context.Context, h driver.Hold) error {
 				err := d.renewOne(ctx, h)
@@ -155,11 +155,11 @@ var renewalMutants = []Mutant{
 		},
 	},
 	{
-		Rule: "renewal/silence is not an end", Fault: "takes silence for a loss",
-		hooks: func() hooks { return hooks{sureOfSilence: driver.ErrNotHeld} },
+		Rule: "renewal/silence is not an end", Fault: "treats a timeout as a loss",
+		hooks: func() hooks { return hooks{timeoutAs: driver.ErrNotHeld} },
 	},
 	{
-		Rule: "renewal/answers each hold of a batch", Fault: "answers one error for the whole batch",
+		Rule: "renewal/answers each hold of a batch", Fault: "returns one error for the whole batch",
 		hooks: func() hooks {
 			return hooks{renew: func(d *proxy, ctx context.Context, hs []driver.Hold) []error {
 				errs := d.Driver.Renew(ctx, hs)
@@ -176,7 +176,7 @@ var renewalMutants = []Mutant{
 		},
 	},
 	{
-		Rule: "renewal/answers each hold of a batch", Fault: "answers only what failed",
+		Rule: "renewal/answers each hold of a batch", Fault: "returns only what failed",
 		hooks: func() hooks {
 			return hooks{renew: func(d *proxy, ctx context.Context, hs []driver.Hold) []error {
 				var failed []error

@@ -8,14 +8,14 @@ import (
 	"github.com/pawl-lock/pawl/driver"
 )
 
-// password is what the store was opened with, if it were one that is opened.
+// password is what the backend was opened with, if it were one that is opened.
 const password = "correct horse battery staple"
 
 var secretMutants = []Mutant{
 	{
 		Rule: "secrets/no error shows one", Fault: "says which server it could not reach, and how",
 		hooks: func() hooks {
-			return hooks{sureOfSilence: errors.New("broken: no answer from redis://pawl:" + password + "@10.0.0.7")}
+			return hooks{timeoutAs: errors.New("broken: no response from redis://pawl:" + password + "@10.0.0.7")}
 		},
 	},
 	{

@@ -40,7 +40,7 @@ var tokenMutants = []Mutant{
 		},
 	},
 	{
-		Rule: "tokens/rise over a steal", Fault: "deletes the counter with a hold that is stolen",
+		Rule: "tokens/rise over a steal", Fault: "deletes the counter with a hold that is force-released",
 		hooks: func() hooks {
 			var mu sync.Mutex
 			last, by := map[string]int64{}, map[string]*proxy{}

@@ -71,7 +71,7 @@ var unknownMutants = []Mutant{
 	},
 	{
 		Rule:  "unknown outcome/release undoes exactly that hold or nothing",
-		Fault: "deletes the name without looking whose it is", hooks: func() hooks {
+		Fault: "deletes the name without checking its holder", hooks: func() hooks {
 			return hooks{release: deleteBlindly}
 		},
 	},
@@ -127,7 +127,7 @@ var unknownMutants = []Mutant{
 		},
 	},
 	{
-		Rule: "unknown outcome/an unanswered request is undone", Fault: "takes silence for a refusal",
+		Rule: "unknown outcome/an unanswered request is undone", Fault: "treats a timeout as a refusal",
 		hooks: func() hooks {
 			return hooks{try: func(p *place, ctx context.Context, span int) (driver.Grant, error) {
 				p.err = &driver.HeldError{}
@@ -137,13 +137,13 @@ var unknownMutants = []Mutant{
 	},
 	{
 		Rule: "unknown outcome/an unanswered request is undone", Fault: "says that nothing was done",
-		hooks: func() hooks { return hooks{sureOfSilence: driver.ErrNotDone} },
+		hooks: func() hooks { return hooks{timeoutAs: driver.ErrNotDone} },
 	},
 	{
 		Rule:  "unknown outcome/an unanswered request is undone",
 		Fault: "believes that an unanswered request did nothing", hooks: func() hooks {
 			return hooks{leave: func(p *place, ctx context.Context) error {
-				if errors.Is(p.err, errSilent) {
+				if errors.Is(p.err, errNoResponse) {
 					return nil
 				}
 				return p.Place.Leave(ctx)
@@ -151,7 +151,7 @@ var unknownMutants = []Mutant{
 		},
 	},
 	{
-		Rule: "unknown outcome/who is in line keeps the place", Fault: "goes to the end of the line with each request",
+		Rule: "unknown outcome/who is in line keeps the place", Fault: "goes to the end of the queue with each request",
 		hooks: func() hooks {
 			return hooks{try: func(p *place, ctx context.Context, span int) (driver.Grant, error) {
 				if errors.Is(p.err, driver.ErrHeld) && p.r.Wait {

@@ -8,15 +8,15 @@ import (
 	"github.com/pawl-lock/pawl/driver"
 )
 
-// deafTo drops a signal.
-func deafTo(s driver.Signal) func() hooks {
+// dropsSignal drops a signal.
+func dropsSignal(s driver.Signal) func() hooks {
 	return func() hooks {
-		return hooks{hear: func(p *place, got driver.Signal) bool { return got != s }}
+		return hooks{filterSignal: func(p *place, got driver.Signal) bool { return got != s }}
 	}
 }
 
-// stayInLine says that a place has left which has not.
-func stayInLine() hooks {
+// staysQueued says that a place has left which has not.
+func staysQueued() hooks {
 	return hooks{
 		leave: func(p *place, ctx context.Context) error {
 			if p.granted {
@@ -24,7 +24,7 @@ func stayInLine() hooks {
 			}
 			return nil
 		},
-		hear: func(p *place, s driver.Signal) bool {
+		filterSignal: func(p *place, s driver.Signal) bool {
 			if p.left && s == driver.Changed {
 				go p.Place.Try(context.Background(), 1)
 			}
@@ -34,9 +34,9 @@ func stayInLine() hooks {
 }
 
 var waitingMutants = []Mutant{
-	{Rule: "waiting/a release is told", Fault: "does not subscribe", hooks: deafTo(driver.Changed)},
+	{Rule: "waiting/a release is told", Fault: "does not subscribe", hooks: dropsSignal(driver.Changed)},
 	{
-		Rule: "waiting/a poller is told when to look", Fault: "cannot notify, and does not say when to look either",
+		Rule: "waiting/a poller is told when to look", Fault: "cannot notify, and does not say when to retry either",
 		polls: true, hooks: func() hooks {
 			return hooks{try: refusals(func(p *place, e *driver.HeldError) { e.Again = 0 })}
 		},
@@ -44,7 +44,7 @@ var waitingMutants = []Mutant{
 	{
 		Rule:  "waiting/no change falls between the look and the wait",
 		Fault: "subscribes a moment after it was refused", hooks: func() hooks {
-			return hooks{hear: func(p *place, s driver.Signal) bool {
+			return hooks{filterSignal: func(p *place, s driver.Signal) bool {
 				p.mu.Lock()
 				defer p.mu.Unlock()
 				return s != driver.Changed || !p.refused.IsZero() && time.Since(p.refused) > time.Millisecond
@@ -52,14 +52,14 @@ var waitingMutants = []Mutant{
 		},
 	},
 	{
-		Rule: "waiting/every change is told", Fault: "tells a place once only",
-		hooks: func() hooks { return noLine(1) },
+		Rule: "waiting/every change is told", Fault: "notifies a waiter once only",
+		hooks: func() hooks { return noQueue(1) },
 	},
 	{Rule: "waiting/a dead holder's name is taken", Fault: "keeps holds for much longer than it says", hooks: longTTL},
 	{
-		Rule: "waiting/a long wait does not wear out", Fault: "drops a place that has waited for its TTL",
+		Rule: "waiting/a long wait does not wear out", Fault: "drops a waiter that has waited for its TTL",
 		hooks: func() hooks {
-			return hooks{hear: func(p *place, s driver.Signal) bool {
+			return hooks{filterSignal: func(p *place, s driver.Signal) bool {
 				return s != driver.Changed || time.Since(p.first) < p.r.TTL
 			}}
 		},
@@ -81,16 +81,16 @@ var waitingMutants = []Mutant{
 		},
 	},
 	{
-		Rule: "waiting/who does not wait is not in line", Fault: "puts everybody in line",
+		Rule: "waiting/who does not wait is not in line", Fault: "puts everybody in the queue",
 		hooks: func() hooks { return hooks{enter: func(r *driver.Request) { r.Wait = true }} },
 	},
-	{Rule: "waiting/who left is not in line", Fault: "leaves the place in line", hooks: stayInLine},
+	{Rule: "waiting/who left is not in line", Fault: "leaves the waiter queued", hooks: staysQueued},
 	{
-		Rule: "waiting/who leaves passes the turn on", Fault: "tells nobody when one that was called leaves",
+		Rule: "waiting/who leaves passes the turn on", Fault: "notifies nobody when one that was called leaves",
 		hooks: func() hooks {
 			var leaving atomic.Bool
 			return hooks{
-				hear: func(p *place, s driver.Signal) bool { return s != driver.Changed || !leaving.Load() },
+				filterSignal: func(p *place, s driver.Signal) bool { return s != driver.Changed || !leaving.Load() },
 				leave: func(p *place, ctx context.Context) error {
 					leaving.Store(leaving.Load() || p.times(driver.Changed) > 0)
 					return p.Place.Leave(ctx)
@@ -115,9 +115,9 @@ var waitingMutants = []Mutant{
 			})}
 		},
 	},
-	{Rule: "waiting/a waiter is Wanted to the holder", Fault: "does not tell holders", hooks: deafTo(driver.Wanted)},
-	{Rule: "waiting/a stolen hold is Lost", Fault: "does not watch its holds", hooks: deafTo(driver.Lost)},
-	{Rule: "waiting/an expired hold is Lost", Fault: "does not watch its holds", hooks: deafTo(driver.Lost)},
+	{Rule: "waiting/a waiter is Wanted to the holder", Fault: "does not notify holders", hooks: dropsSignal(driver.Wanted)},
+	{Rule: "waiting/a stolen hold is Lost", Fault: "does not watch its holds", hooks: dropsSignal(driver.Lost)},
+	{Rule: "waiting/an expired hold is Lost", Fault: "does not watch its holds", hooks: dropsSignal(driver.Lost)},
 	{
 		Rule: "waiting/an expired hold is Lost", Fault: "guesses at half of the TTL",
 		hooks: func() hooks {
