@@ -32,6 +32,15 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
+func mustLaunch(t *testing.T, s *testkit.Stage, kinds ...string) []*backend {
+	t.Helper()
+	backends, err := launch(s, kinds, setup{}, func(string) {})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return backends
+}
+
 func testPlan(t *testing.T) *bench.Plan {
 	self, err := os.Executable()
 	if err != nil {
@@ -45,9 +54,7 @@ func testPlan(t *testing.T) *bench.Plan {
 func TestClientsExclude(t *testing.T) {
 	s := &testkit.Stage{}
 	t.Cleanup(s.Close) // when the parallel tests have ended
-	for _, st := range launch(s, []string{"redis", "etcd", "zk", "mysql", "postgres", "file"}, func(text string) {
-		t.Log(text)
-	}) {
+	for _, st := range mustLaunch(t, s, "redis", "etcd", "zk", "mariadb", "postgres", "file") {
 		for _, target := range targets(st, nil) {
 			if target.Client == limit {
 				continue
@@ -84,7 +91,10 @@ func TestClientsExclude(t *testing.T) {
 				}
 				select {
 				case err := <-got:
-					t.Fatalf("a lock that is held was given to another one (%v)", err)
+					if err != nil {
+						t.Fatal(err)
+					}
+					t.Fatalf("VIOLATION: a held lock was granted to another client")
 				case <-time.After(300 * time.Millisecond):
 				}
 				if err := held.Unlock(); err != nil {
@@ -106,10 +116,7 @@ func TestFailuresAreShown(t *testing.T) {
 	s := &testkit.Stage{}
 	defer s.Close()
 	p := testPlan(t)
-	st := launch(s, []string{"redis"}, func(string) {})
-	if len(st) != 1 {
-		t.Fatal("no Redis")
-	}
+	st := mustLaunch(t, s, "redis")
 	p.Targets = targets(st[0], []string{"pawl", "SET NX PX, every 10 ms"})
 	nobody := p.Targets[1]
 	nobody.URL, nobody.Count, nobody.Backend = "redis://127.0.0.1:1", []string{"redis://127.0.0.1:1"}, "nobody"
@@ -154,10 +161,7 @@ func TestProfiles(t *testing.T) {
 	p := testPlan(t)
 	p.Profile = t.TempDir()
 	p.Note = func(text string) { t.Error(text) }
-	st := launch(s, []string{"redis"}, func(string) {})
-	if len(st) != 1 {
-		t.Fatal("no Redis")
-	}
+	st := mustLaunch(t, s, "redis")
 	p.Targets = targets(st[0], []string{"bsm/redislock"})
 	p.Cases = []bench.Case{{Name: "cycle", Kind: bench.Cycles, Goroutines: 1, Processes: 1, Own: true}}
 	if _, err := p.Run(t.Context()); err != nil {
@@ -179,7 +183,7 @@ func TestGoalsAreMeasured(t *testing.T) {
 			if !slices.ContainsFunc(bench.Cases(), func(c bench.Case) bool { return c.Name == name }) {
 				t.Errorf("%s: no case is called %q", pr.kind, name)
 			}
-			for _, target := range targets(&store{kind: pr.kind, hosts: []string{"h"}}, nil) {
+			for _, target := range targets(&backend{kind: pr.kind, hosts: []string{"h"}}, nil) {
 				if slices.Contains(target.Skip, name) {
 					continue
 				}

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"os"
 	"slices"
-	"strings"
 	"sync"
 	"text/tabwriter"
 	"time"
@@ -57,13 +56,13 @@ var countGoals = []struct {
 	// PostgreSQL it looks once. Besides, it says each 2 s that it lives (1 statement), the holder renews each 2 s (2),
 	// and each of both looks for dead rows every 5 s (2 or 3). That makes 13 and 4 a second.
 	{"idle", "commands_per_s", "commands a second while 200 wait", 5,
-		map[string]float64{"mysql": 15, "redlock": 3 * 5}},
+		map[string]float64{"mariadb": 15, "mysql-8.4": 15, "redlock": 3 * 5}},
 	// some a member
 	{"idle", "goroutines_per_item", "goroutines for each that waits", 0.05, map[string]float64{"redlock": 0.1}},
 	// Leases that were taken slowly fall into all five steps a second of the renewal grid, and a step takes several
 	// commands on MySQL and etcd. Renewed one by one they would take 500 at least.
 	{"held", "commands_per_s", "commands a second to renew 1,000 leases of 6 s", 20,
-		map[string]float64{"redlock": 3 * 20, "mysql": 35, "etcd": 35}},
+		map[string]float64{"redlock": 3 * 20, "mariadb": 35, "mysql-8.4": 35, "etcd": 35}},
 	// up to five a member, however many leases
 	{"held", "goroutines_per_item", "goroutines for each lease", 0.01, map[string]float64{"redlock": 0.02}},
 }
@@ -72,29 +71,22 @@ var countGoals = []struct {
 func counts(ctx context.Context, p *bench.Plan, kinds []string, say func(string)) ([]bench.Result, error) {
 	s := &testkit.Stage{}
 	defer s.Close()
-	began := time.Now()
-	stores := launch(s, kinds, say)
-	if len(stores) < len(kinds) {
-		return nil, errors.New("a store is missing")
+	stores, err := launch(s, kinds, setup{durable: true, quorum: 3, maxTTL: shortTTL}, say)
+	if err != nil {
+		return nil, err
 	}
 	found := make([][]bench.Result, len(stores))
 	errs := make([]error, len(stores))
 	turns := make(chan struct{}, 3)
 	var wg sync.WaitGroup
 	for i, st := range stores {
-		if st.kind == "redlock" { // its members are young, and so are its leases
-			st.hosts = st.hosts[:3]
-			st.url = "redlock://" + strings.Join(st.hosts, ",") + "?max_ttl=" + shortTTL.String()
-		}
 		wg.Go(func() {
-			if st.kind == "redlock" {
-				time.Sleep(time.Until(began.Add(shortTTL + time.Second)))
-			}
+			st.awaitReady(ctx, say)
 			turns <- struct{}{}
 			defer func() { <-turns }()
 			q := *p
 			q.Cases, q.Rounds, q.For = countCases, 1, time.Second
-			if st.kind == "mysql" || st.kind == "postgres" {
+			if st.dsn != "" {
 				q.Cases = withSweeps(countCases)
 			}
 			q.Targets = targets(st, []string{"pawl"})

@@ -35,7 +35,7 @@ func (j *judge) best(name, backend, field string, more bool) *bench.Result {
 	var best *bench.Result
 	for _, client := range clients[backend] {
 		r := bench.Find(j.rs, name, backend, client)
-		if client == "pawl" || client == limit || r == nil || client == plain &&
+		if isPawl(client) || client == limit || r == nil || client == plain &&
 			strings.HasPrefix(name, "uncontended-") && name != "uncontended-1" {
 			continue
 		}
@@ -212,7 +212,7 @@ func judgeAll(rs []bench.Result, length float64) []verdict {
 		bound               float64
 	}{
 		{"etcd", "etcd", "concurrency.Mutex", 50}, {"ZooKeeper", "zk", "go-zookeeper Lock", 30},
-		{"MySQL", "mysql", "table, every 10 ms", 50}, {"PostgreSQL", "postgres", "table, every 10 ms", 50},
+		{"MySQL", "mariadb", "table, every 10 ms", 50}, {"PostgreSQL", "postgres", "table, every 10 ms", 50},
 	} {
 		for _, name := range []string{"hot-1", "hot-4"} {
 			p := j.pawl(name, s.backend)
@@ -225,7 +225,7 @@ func judgeAll(rs []bench.Result, length float64) []verdict {
 		name, backend, peer string
 		bound               float64
 	}{
-		{"etcd", "etcd", "concurrency.Mutex", 0.95}, {"MySQL", "mysql", "table, every 10 ms", 0.95},
+		{"etcd", "etcd", "concurrency.Mutex", 0.95}, {"MySQL", "mariadb", "table, every 10 ms", 0.95},
 		{"PostgreSQL", "postgres", "table, every 10 ms", 0.95}, {"ZooKeeper", "zk", "go-zookeeper Lock", 1.25},
 	} {
 		for _, name := range []string{"uncontended-1", "uncontended-1000"} {
@@ -235,7 +235,7 @@ func judgeAll(rs []bench.Result, length float64) []verdict {
 	}
 	j.ratio("Redis, linger, p50, beside uncontended-1 of the best peer", j.pawl("linger", "redis"),
 		j.best("uncontended-1", "redis", "p50_us", less), "p50_us", less, 0.01, length)
-	for _, st := range []string{"redis", "etcd", "zk", "mysql", "postgres", "file"} {
+	for _, st := range []string{"redis", "etcd", "zk", "mariadb", "postgres", "file"} {
 		for _, name := range []string{"hot-1", "hot-4"} {
 			j.patience(st+", "+name, j.pawl(name, st))
 		}

@@ -3,7 +3,6 @@ package main
 import (
 	"bytes"
 	"context"
-	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -89,9 +88,9 @@ func sweeps(quick bool) []sweep {
 func growth(ctx context.Context, p *bench.Plan, folder string, quick bool, say func(string)) ([]bench.Result, error) {
 	s := &testkit.Stage{}
 	defer s.Close()
-	stores := launch(s, []string{"redis"}, say)
-	if len(stores) == 0 {
-		return nil, errors.New("no Redis")
+	stores, err := launch(s, []string{"redis"}, setup{}, say)
+	if err != nil {
+		return nil, err
 	}
 	p.Rounds, p.For = 3, time.Second
 	if quick {

@@ -3,12 +3,14 @@
 //	go run .                                  one hot key and many held leases on Redis
 //	go run . -case all -backend etcd,zk       what there is, over those stores
 //	go run . -case uncontended-16 -far 500us  over a Redis server that is a millisecond away
+//	go run . -round-trips -backend redis      round trips, through a relay that delays all traffic
 //	go run . -counts                          what has little noise, on every store; fails above a goal
 //	go run . -growth ../docs                  cost as work grows: charts, and its part of the page there
 //	go run . -peers ../docs/benchmarks.md     everything; writes its part of that page. With -quick in two minutes
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"flag"
@@ -27,19 +29,24 @@ import (
 const workerFlag = "as-worker"
 
 type options struct {
-	rounds                   int
-	length                   time.Duration
-	cases, backends, clients string
-	profile, json            string
-	peers, growth            string
-	counts, quick            bool
+	rounds                    int
+	length                    time.Duration
+	cases, backends, clients  string
+	profile, json             string
+	peers, growth             string
+	counts, quick, roundTrips bool
+	delay, far                time.Duration
 }
 
 func main() {
 	var o options
 	flag.IntVar(&o.rounds, "rounds", 3, "rounds of each client, interleaved")
 	flag.DurationVar(&o.length, "for", 1200*time.Millisecond, "length of a round")
-	flag.StringVar(&o.cases, "case", "hot-1,held", "cases, with commas; all: every one")
+	flag.StringVar(&o.cases, "case", "",
+		"cases, with commas; all: every one (default hot-1,held; with -round-trips all)")
+	flag.BoolVar(&o.roundTrips, "round-trips", false, "count round trips through a relay that delays all traffic")
+	flag.DurationVar(&o.delay, "delay", defaultDelay,
+		"with -round-trips: the one-way delay; a longer one is more exact on a busy machine")
 	flag.StringVar(&o.backends, "backend", "",
 		"kinds of stores, with commas; all: every one (default redis; with -peers all)")
 	flag.StringVar(&o.clients, "client", "", "clients, with commas; of \"table, every 10 ms\" just table (default all)")
@@ -50,14 +57,14 @@ func main() {
 	flag.StringVar(&o.growth, "growth", "",
 		"measure cost as work grows, and write charts and their part of benchmarks.md to this folder")
 	flag.BoolVar(&o.quick, "quick", false, "with -peers and -growth: one short round, to see that it works")
-	flag.DurationVar(&far, "far", 0, "how long each way to a Redis server takes, by a relay")
+	flag.DurationVar(&o.far, "far", 0, "how long each way to a Redis server takes, by a relay")
 	worker := flag.Bool(workerFlag, false, "be a worker process; not for people")
 	flag.Parse()
 	if *worker {
 		bench.Worker(os.Stdin, os.Stdout, openers)
 		return
 	}
-	if flag.NArg() > 0 || o.rounds < 1 || o.length <= 0 {
+	if flag.NArg() > 0 || o.rounds < 1 || o.length <= 0 || o.delay <= 0 {
 		fmt.Fprintln(os.Stderr, "bench: all numbers must be positive, and there are no arguments")
 		flag.Usage()
 		os.Exit(64)
@@ -81,6 +88,9 @@ func (o *options) kinds(usual ...string) []string {
 	ks := list(o.backends)
 	if len(ks) == 0 {
 		ks = usual
+	}
+	if i := slices.Index(ks, "mysql"); i >= 0 {
+		ks[i] = "mariadb"
 	}
 	if slices.Contains(ks, "all") {
 		ks = nil
@@ -107,8 +117,11 @@ func (o *options) run(ctx context.Context) error {
 	}
 	var rs []bench.Result
 	switch {
+	case o.roundTrips:
+		err = o.printRoundTrips(ctx, os.Stdout, say)
 	case o.counts:
 		rs, err = counts(ctx, p, o.kinds("all"), say)
+		err = errors.Join(err, checkRoundTrips(ctx, os.Stdout, o.kinds("all"), say))
 	case o.growth != "":
 		rs, err = growth(ctx, p, o.growth, o.quick, say)
 	case o.peers != "":
@@ -136,17 +149,18 @@ func (o *options) run(ctx context.Context) error {
 func (o *options) some(ctx context.Context, p *bench.Plan, say func(string)) ([]bench.Result, error) {
 	s := &testkit.Stage{}
 	defer s.Close()
-	cases := list(o.cases)
+	cases := list(cmp.Or(o.cases, "hot-1,held"))
 	for _, c := range bench.Cases() {
 		if slices.Contains(cases, c.Name) || slices.Contains(cases, "all") {
 			p.Cases = append(p.Cases, c)
 		}
 	}
-	began := time.Now()
-	for _, st := range launch(s, o.kinds("redis"), say) {
-		if st.kind == "redlock" {
-			awaitQuorum(ctx, began, say)
-		}
+	backends, err := launch(s, o.kinds("redis"), setup{durable: true, delay: o.far}, say)
+	if err != nil {
+		return nil, err
+	}
+	for _, st := range backends {
+		st.awaitReady(ctx, say)
 		p.Targets = append(p.Targets, targets(st, list(o.clients))...)
 	}
 	if len(p.Cases) == 0 || len(p.Targets) == 0 {

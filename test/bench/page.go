@@ -96,10 +96,10 @@ func (su *suite) page(set settings, began time.Time, cut error) string {
 	p("")
 	p("### Servers and clients")
 	p("")
-	p("| store | version | settings |")
-	p("|---|---|---|")
+	p("| backend | version |")
+	p("|---|---|")
 	for _, s := range su.stores {
-		p("| %s | %s | %s |", s.kind, s.version, s.settings)
+		p("| %s | %s |", s.kind, s.version)
 	}
 	p("")
 	p("| client | version | settings |")
@@ -221,7 +221,7 @@ func kernel() string {
 }
 
 // learn asks a store for its version.
-func (st *store) learn() {
+func (st *backend) learn() {
 	st.version = "-"
 	if len(st.hosts) == 0 {
 		return
@@ -255,7 +255,7 @@ func (st *store) learn() {
 			line, _, _ = strings.Cut(line, "-")
 			st.version = "ZooKeeper " + strings.TrimRight(line, ",")
 		}
-	case "mysql", "postgres":
+	case "mariadb", "postgres":
 		if db, isMySQL, err := openDB(st.url); err == nil {
 			defer db.Close()
 			st.version = serverVersion(db, isMySQL)

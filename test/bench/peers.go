@@ -26,7 +26,7 @@ var programs = []program{
 		"hot-4", "handover", "read-mostly", "sem", "linger"}, once: []string{"idle", "held"}},
 	{kind: "etcd", cases: onStores, once: []string{"idle"}, slow: true},
 	{kind: "zk", cases: onStores, once: []string{"idle"}, slow: true},
-	{kind: "mysql", cases: onStores, once: []string{"idle"}, slow: true},
+	{kind: "mariadb", cases: onStores, once: []string{"idle"}, slow: true},
 	{kind: "postgres", cases: onStores, once: []string{"idle"}, slow: true},
 	{kind: "file", cases: []string{"uncontended-1", "uncontended-1000", "hot-1", "hot-4", "handover"}},
 	{kind: "redlock", cases: []string{"uncontended-1", "uncontended-16", "hot-1", "handover"}},
@@ -52,7 +52,7 @@ func near(c bench.Case) bool { return c.Own || c.Kind == bench.Handover }
 type suite struct {
 	*bench.Plan // Openers, Worker and so on; Cases, Targets, Rounds and For are set for each part
 
-	stores  []*store
+	stores  []*backend
 	results []bench.Result
 	say     func(string)
 }
@@ -63,10 +63,12 @@ func (su *suite) peers(ctx context.Context, set settings, kinds []string) error 
 	// when their turn comes.
 	early := &testkit.Stage{}
 	defer early.Close()
-	var quorum []*store
-	began := time.Now()
+	var quorum []*backend
 	if slices.Contains(kinds, "redlock") {
-		quorum = launch(early, []string{"redlock"}, su.say)
+		var err error
+		if quorum, err = launch(early, []string{"redlock"}, setup{}, su.say); err != nil {
+			return err
+		}
 	}
 	for _, pr := range programs {
 		if !slices.Contains(kinds, pr.kind) || ctx.Err() != nil {
@@ -77,13 +79,12 @@ func (su *suite) peers(ctx context.Context, set settings, kinds []string) error 
 			defer s.Close()
 			stores := quorum
 			if pr.kind != "redlock" {
-				stores = launch(s, []string{pr.kind}, su.say)
-			} else {
-				awaitQuorum(ctx, began, su.say)
+				var err error
+				if stores, err = launch(s, []string{pr.kind}, setup{durable: true}, su.say); err != nil {
+					return err
+				}
 			}
-			if len(stores) == 0 {
-				return nil // told
-			}
+			stores[0].awaitReady(ctx, su.say)
 			su.stores = append(su.stores, stores...)
 			stores[0].learn()
 			targets := targets(stores[0], nil)
@@ -124,19 +125,6 @@ func (su *suite) peers(ctx context.Context, set settings, kinds []string) error 
 		}
 	}
 	return ctx.Err()
-}
-
-// awaitQuorum waits until the members of a quorum, started at began, trust themselves.
-func awaitQuorum(ctx context.Context, began time.Time, say func(string)) {
-	wait := time.Until(began.Add(bench.DefaultTTL + time.Second))
-	if wait <= 0 {
-		return
-	}
-	say(fmt.Sprintf("wait %.0f s, until the quorum's members trust themselves", wait.Seconds()))
-	select {
-	case <-time.After(wait):
-	case <-ctx.Done():
-	}
 }
 
 // writePeers measures and writes the page.

@@ -1,6 +1,8 @@
 package main
 
 import (
+	"cmp"
+	"context"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -8,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/pawl-lock/pawl/cmd/pawl/bench"
 	"github.com/pawl-lock/pawl/etcdlock/etcdtest"
 	"github.com/pawl-lock/pawl/internal/testkit"
 	"github.com/pawl-lock/pawl/redislock/redistest"
@@ -15,96 +18,157 @@ import (
 	"github.com/pawl-lock/pawl/zklock/zktest"
 )
 
-// store is a server, or several, that was started.
-type store struct {
-	kind     string
-	url      string   // as pawl opens it
-	hosts    []string // of each server
-	settings string   // what it does to keep what it has confirmed
-	version  string
+// A backend is a running server, or several.
+type backend struct {
+	kind, title string
+	url         string   // as pawl opens it
+	hosts       []string // the address of each server, or of its relay
+	relays      []*testkit.Proxy
+	version     string
+	readyAt     time.Time // Redlock grants nothing before
+
+	sqlDriver, dsn string // for database/sql
 }
 
-// starters start a store of each kind, durable as one in use would be.
+// A setup says how to start backends.
+type setup struct {
+	durable bool          // sync to disk as the server does by default
+	delay   time.Duration // one way, by a relay in front of each server; 0: no relay
+	quorum  int           // servers of Redlock; 0: five
+	maxTTL  time.Duration // of Redlock; 0: the default
+}
+
+// starters start a backend of each kind.
 var starters = []struct {
-	kind     string
-	settings string
-	start    func(s *testkit.Stage) *store
+	kind, title string
+	start       func(*testkit.Stage, setup) *backend
 }{
-	{"redis", "no persistence: neither snapshots nor an append-only file", func(s *testkit.Stage) *store {
-		return redises(s, "redis", 1)
+	{"redis", "Redis", func(s *testkit.Stage, _ setup) *backend { return startRedis(s, "redis", 1) }},
+	{"redlock", "Redlock", func(s *testkit.Stage, set setup) *backend {
+		b := startRedis(s, "redlock", cmp.Or(set.quorum, 5))
+		if set.maxTTL > 0 {
+			b.url += "?max_ttl=" + set.maxTTL.String()
+		}
+		// A member votes once it has been up for MaxTTL, and Redis reports its uptime in whole seconds.
+		b.readyAt = time.Now().Add(cmp.Or(set.maxTTL, bench.DefaultTTL) + 3*time.Second)
+		return b
 	}},
-	{"redlock", "five servers without persistence", func(s *testkit.Stage) *store { return redises(s, "redlock", 5) }},
-	{"etcd", "one member; fsync before a write is confirmed (the default)", func(s *testkit.Stage) *store {
-		c := etcdtest.Start(s, etcdtest.Options{Durable: true})
-		return &store{url: c.URL, hosts: []string{c.Members[0].Addr}}
+	{"postgres", "PostgreSQL", func(s *testkit.Stage, set setup) *backend {
+		args := []string{"-c", "max_connections=1200", "-c", "shared_preload_libraries=pg_stat_statements"}
+		if set.durable {
+			args = append(args, "-c", "fsync=on")
+		}
+		p := sqltest.StartPostgres(s, args...)
+		if _, err := p.DB().Exec("CREATE EXTENSION IF NOT EXISTS pg_stat_statements"); err != nil {
+			s.Fatal(err)
+		}
+		return sqlBackend(p)
 	}},
-	{"zk", "one server; forceSync=yes: fsync before a write is confirmed (the default); heap of 1 GB",
-		func(s *testkit.Stage) *store {
-			z := zktest.Start(s, zktest.Config{Sync: true,
-				// as in use, not as in tests
-				Java: []string{"-Xmx1g", "-XX:TieredStopAtLevel=4", "-Dzookeeper.preAllocSize=65536"}})
-			return &store{url: "zk://" + z.Addr, hosts: []string{z.Addr}}
-		}},
-	{"mysql", "MariaDB; innodb_flush_log_at_trx_commit=1: fsync at each commit (the default)",
-		func(s *testkit.Stage) *store {
-			m := sqltest.StartMariaDB(s, "--innodb-flush-log-at-trx-commit=1", "--max-connections=1200")
-			return &store{url: m.URL, hosts: []string{m.Addr}}
-		}},
-	{"postgres", "fsync=on, synchronous_commit=on (the defaults); pg_stat_statements is loaded, to count",
-		func(s *testkit.Stage) *store {
-			p := sqltest.StartPostgres(s, "-c", "fsync=on", "-c", "max_connections=1200", "-c",
-				"shared_preload_libraries=pg_stat_statements")
-			db := p.DB()
-			if _, err := db.Exec("CREATE EXTENSION IF NOT EXISTS pg_stat_statements"); err != nil {
-				s.Fatal(err)
-			}
-			return &store{url: p.URL, hosts: []string{p.Addr}}
-		}},
-	{"file", "a folder, without a server", func(s *testkit.Stage) *store {
+	{"mariadb", "MariaDB", func(s *testkit.Stage, set setup) *backend {
+		return sqlBackend(sqltest.StartMariaDB(s, set.mysqlArgs()...))
+	}},
+	{"mysql-8.4", "MySQL", func(s *testkit.Stage, set setup) *backend {
+		return sqlBackend(sqltest.StartMySQL(s, set.mysqlArgs()...))
+	}},
+	{"etcd", "etcd", func(s *testkit.Stage, set setup) *backend {
+		c := etcdtest.Start(s, etcdtest.Options{Durable: set.durable})
+		return &backend{url: c.URL, hosts: []string{c.Members[0].Addr}}
+	}},
+	{"zk", "ZooKeeper", func(s *testkit.Stage, set setup) *backend {
+		config := zktest.Config{Sync: set.durable}
+		if set.durable { // The defaults of zktest favour a quick start over throughput.
+			config.Java = []string{"-Xmx1g", "-XX:TieredStopAtLevel=4", "-Dzookeeper.preAllocSize=65536"}
+		}
+		z := zktest.Start(s, config)
+		return &backend{url: "zk://" + z.Addr, hosts: []string{z.Addr}}
+	}},
+	{"file", "files", func(s *testkit.Stage, _ setup) *backend {
 		dir, err := os.MkdirTemp("", "pawl-bench-")
 		if err != nil {
 			s.Fatal(err)
 		}
 		s.Cleanup(func() { os.RemoveAll(dir) })
-		return &store{url: "file://" + filepath.Join(dir, "locks")}
+		return &backend{url: "file://" + filepath.Join(dir, "locks")}
 	}},
-	{"mem", "the memory of one process", func(s *testkit.Stage) *store { return &store{url: "mem:"} }},
+	{"mem", "memory", func(*testkit.Stage, setup) *backend { return &backend{url: "mem:"} }},
 }
 
-// far is how long each way to a Redis server takes.
-var far time.Duration
-
-func redises(s *testkit.Stage, scheme string, n int) *store {
-	st := &store{}
-	for range n {
-		addr := redistest.Start(s).Addr
-		if far > 0 {
-			p := testkit.StartProxy(s, addr)
-			p.Delay(far)
-			addr = p.Addr
-		}
-		st.hosts = append(st.hosts, addr)
+func (set setup) mysqlArgs() []string {
+	if set.durable {
+		return []string{"--max-connections=1200", "--innodb-flush-log-at-trx-commit=1"}
 	}
-	st.url = scheme + "://" + strings.Join(st.hosts, ",")
-	return st
+	return []string{"--max-connections=1200"}
 }
 
-// launch starts the stores of those kinds. One that does not start is told, and missing.
-func launch(s *testkit.Stage, kinds []string, note func(string)) []*store {
-	var all []*store
+func sqlBackend(s *sqltest.Server) *backend {
+	return &backend{url: s.URL, hosts: []string{s.Addr}, sqlDriver: s.Driver, dsn: s.DSN}
+}
+
+func startRedis(s *testkit.Stage, scheme string, n int) *backend {
+	b := &backend{}
+	for range n {
+		b.hosts = append(b.hosts, redistest.Start(s).Addr)
+	}
+	b.url = scheme + "://" + strings.Join(b.hosts, ",")
+	return b
+}
+
+// launch starts the backends of those kinds. They end with s.
+func launch(s *testkit.Stage, kinds []string, set setup, say func(string)) ([]*backend, error) {
+	var all []*backend
 	for _, st := range starters {
 		if !slices.Contains(kinds, st.kind) {
 			continue
 		}
-		note("start " + st.kind)
+		say("starting " + st.kind)
 		err := s.Try(func() {
-			got := st.start(s)
-			got.kind, got.settings = st.kind, st.settings
-			all = append(all, got)
+			b := st.start(s, set)
+			b.kind, b.title = st.kind, st.title
+			if set.delay > 0 {
+				b.addRelays(s, set.delay)
+			}
+			all = append(all, b)
 		})
 		if err != nil {
-			note(fmt.Sprintf("%s does not start: %v", st.kind, err))
+			return nil, fmt.Errorf("starting %s: %w", st.kind, err)
 		}
 	}
-	return all
+	return all, nil
+}
+
+// addRelays makes clients reach each server through a relay.
+func (b *backend) addRelays(s *testkit.Stage, delay time.Duration) {
+	var replacements []string
+	for i, host := range b.hosts {
+		relay := testkit.StartProxy(s, host)
+		relay.Delay(delay)
+		b.relays = append(b.relays, relay)
+		b.hosts[i] = relay.Addr
+		replacements = append(replacements, host, relay.Addr)
+	}
+	r := strings.NewReplacer(replacements...)
+	b.url, b.dsn = r.Replace(b.url), r.Replace(b.dsn)
+}
+
+// awaitReady waits until the backend grants locks, or ctx ends.
+func (b *backend) awaitReady(ctx context.Context, say func(string)) {
+	wait := time.Until(b.readyAt)
+	if wait <= 0 {
+		return
+	}
+	say(fmt.Sprintf("waiting %.0f s until the members of %s may vote", wait.Seconds(), b.title))
+	select {
+	case <-time.After(wait):
+	case <-ctx.Done():
+	}
+}
+
+func (b *backend) isRedis() bool { return b.kind == "redis" || b.kind == "redlock" }
+
+// urlFor returns the URL for a client's opener. Only pawl knows the scheme and the parameters of Redlock.
+func (b *backend) urlFor(client string) string {
+	if b.isRedis() && client != "pawl" {
+		return "redis://" + strings.Join(b.hosts, ",")
+	}
+	return b.url
 }

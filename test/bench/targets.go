@@ -1,14 +1,10 @@
 package main
 
 import (
-	"context"
 	"slices"
 	"strings"
 
 	"github.com/pawl-lock/pawl/cmd/pawl/bench"
-	"github.com/pawl-lock/pawl/driver"
-	"github.com/pawl-lock/pawl/etcdlock"
-	"github.com/pawl-lock/pawl/zklock"
 )
 
 // limit is no lock: what the store can do at most.
@@ -16,7 +12,9 @@ const limit = "limit: raw socket"
 
 // openers are all clients, by the name that results have.
 var openers = map[string]bench.Opener{
-	"pawl":                   bench.Pawl(openStore),
+	"pawl":                   bench.Pawl(bench.OpenStore),
+	pawlGoRedis:              openGoRedis,
+	pawlPgx:                  openPgx,
 	"SET NX PX, every 10 ms": openPolling,
 	"redsync":                openRedsync,
 	"bsm/redislock":          openBSM,
@@ -29,26 +27,24 @@ var openers = map[string]bench.Opener{
 	"pg_advisory_lock":       openAdvisory,
 }
 
-func openStore(ctx context.Context, url string) (driver.Driver, error) {
-	switch scheme, _, _ := strings.Cut(url, ":"); scheme {
-	case "etcd":
-		return etcdlock.Open(ctx, url, nil)
-	case "zk":
-		return zklock.Open(ctx, url, nil)
-	}
-	return bench.OpenStore(ctx, url)
+// selected reports whether a client is among the wanted ones; none means all. Commas separate the names in the flag,
+// so the part of a name before its comma is enough.
+func selected(client string, wanted []string) bool {
+	short, _, _ := strings.Cut(client, ",")
+	return len(wanted) == 0 || slices.Contains(wanted, client) || slices.Contains(wanted, short)
 }
 
 // clients are those of each kind of store, pawl first.
 var clients = map[string][]string{
-	"redis":    {"pawl", "rueidislock", "bsm/redislock", "redsync", "SET NX PX, every 10 ms", limit},
-	"redlock":  {"pawl", "redsync"},
-	"etcd":     {"pawl", "concurrency.Mutex"},
-	"zk":       {"pawl", "go-zookeeper Lock"},
-	"mysql":    {"pawl", "GET_LOCK", "table, every 10 ms"},
-	"postgres": {"pawl", "pg_advisory_lock", "table, every 10 ms"},
-	"file":     {"pawl"},
-	"mem":      {"pawl"},
+	"redis":     {"pawl", pawlGoRedis, "rueidislock", "bsm/redislock", "redsync", "SET NX PX, every 10 ms", limit},
+	"redlock":   {"pawl", "redsync"},
+	"etcd":      {"pawl", "concurrency.Mutex"},
+	"zk":        {"pawl", "go-zookeeper Lock"},
+	"mariadb":   {"pawl", "GET_LOCK", "table, every 10 ms"},
+	"mysql-8.4": {"pawl", "GET_LOCK", "table, every 10 ms"},
+	"postgres":  {"pawl", "pg_advisory_lock", "table, every 10 ms"},
+	"file":      {"pawl"},
+	"mem":       {"pawl"},
 }
 
 // limitOnly are the cases that the limit is measured in; the others are for locks.
@@ -63,20 +59,16 @@ var unrenewed = []string{"bsm/redislock", "redsync", "SET NX PX, every 10 ms", "
 // setters send SET by themselves; the others call it in scripts only.
 var setters = []string{"redsync", "SET NX PX, every 10 ms", limit}
 
-func targets(st *store, wanted []string) []bench.Target {
+func targets(st *backend, wanted []string) []bench.Target {
 	var all []bench.Target
 	for _, name := range clients[st.kind] {
-		short, _, _ := strings.Cut(name, ",") // the flag has commas between names
-		if len(wanted) > 0 && !slices.Contains(wanted, name) && !slices.Contains(wanted, short) {
+		if !selected(name, wanted) {
 			continue
 		}
-		t := bench.Target{Client: name, Backend: st.kind, URL: st.url, Count: st.count()}
-		if name != "pawl" {
-			if strings.HasPrefix(st.kind, "red") {
-				t.URL = "redis://" + strings.Join(st.hosts, ",")
-				if slices.Contains(setters, name) {
-					t.Sends = []string{"set"}
-				}
+		t := bench.Target{Client: name, Backend: st.kind, URL: st.urlFor(name), Count: st.count()}
+		if !isPawl(name) {
+			if slices.Contains(setters, name) {
+				t.Sends = []string{"set"}
 			}
 			t.Skip = slices.Clone(pawlOnly)
 			if slices.Contains(unrenewed, name) {
@@ -96,8 +88,8 @@ func targets(st *store, wanted []string) []bench.Target {
 }
 
 // count is whose counters tell what a client sends.
-func (st *store) count() []string {
-	if !strings.HasPrefix(st.kind, "red") {
+func (st *backend) count() []string {
+	if !st.isRedis() {
 		return nil
 	}
 	var urls []string
