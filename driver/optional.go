@@ -54,6 +54,32 @@ type Raiser interface {
 // RaiseLimit bounds Raiser, so that no mistake uses up the numbers of a name: ten years.
 const RaiseLimit = 10 * 365 * 24 * time.Hour
 
+// Limiter is an optional interface for a backend that cannot store values of every size. The client checks the limits
+// before it sends a request.
+type Limiter interface {
+	// Limits returns the sizes above which the backend fails. It does no I/O and does not block.
+	Limits() Limits
+}
+
+// Limits are the largest sizes that a backend accepts, in bytes before any encoding by the driver. Zero means no limit.
+// A driver that truncates a field instead of failing reports no limit for it.
+//
+// If a server has a lower limit than its driver reports, Release returns ErrInvalid and leaves the hold as it is. The
+// client then releases it again with a short End.Value, which records that the result was too large.
+type Limits struct {
+	Result int // End.Value: the result of a Once
+	Value  int // Request.Value: what a leader publishes
+	Holder int // Holder.Label and Holder.Note together
+}
+
+// LimitsOf returns the limits of d, or the zero Limits if d is not a Limiter.
+func LimitsOf(d Driver) Limits {
+	if l, ok := d.(Limiter); ok {
+		return l.Limits()
+	}
+	return Limits{}
+}
+
 // Named is optional: which store this is.
 type Named interface {
 	// Store names the store and the namespace in it, the same in every process that uses them and without secrets, such
