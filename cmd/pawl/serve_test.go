@@ -95,10 +95,11 @@ func TestServeBreaks(t *testing.T) {
 	page, at := s.serve("--auth-file", "users", "--allow-unlock", "main="+server.URL,
 		"other=redis://user:hunter2@127.0.0.1:1")
 	for _, login := range [][2]string{{"", ""}, {"ann", "wrong"}, {"bob", "s3cret"}, {"ann", ""}} {
-		for _, path := range []string{"", "locks.json", "metrics", "live", "break"} {
+		for _, path := range []string{"", "locks.json", "metrics", "live", "break", "healthz/", "readyz/",
+			"x/healthz/", "healthz//", "healthz%2F", "healthz/../locks.json", "x/readyz"} {
 			if code, text := ask(t, at+path, login[0], login[1], nil); code != http.StatusUnauthorized ||
 				text != "Please log in.\n" {
-				t.Errorf("%q is answered %d %s", login, code, text)
+				t.Errorf("/%s with login %q: status %d, body %.80q", path, login, code, text)
 			}
 		}
 	}

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"net/http"
 	"os"
-	"path"
 	"strings"
 	"sync"
 
@@ -38,7 +37,7 @@ func readLogins(file string) (logins, error) {
 	return out, nil
 }
 
-// guard lets in who has a login. Whether the program lives is for everybody to know.
+// guard requires a login for every path except exactly /healthz and /readyz.
 func (l logins) guard(next http.Handler) http.Handler {
 	var known sync.Map // logins that were right, since a check takes long on purpose
 	turn := make(chan struct{}, 1)
@@ -67,8 +66,8 @@ func (l logins) guard(next http.Handler) http.Handler {
 	}
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		user, password, ok := r.BasicAuth()
-		if last := path.Base(r.URL.Path); last != "healthz" && last != "readyz" &&
-			(!ok || !check(r.Context(), user, password)) {
+		public := r.URL.Path == "/healthz" || r.URL.Path == "/readyz"
+		if !public && (!ok || !check(r.Context(), user, password)) {
 			w.Header().Set("WWW-Authenticate", `Basic realm="pawl", charset="UTF-8"`)
 			http.Error(w, "Please log in.", http.StatusUnauthorized)
 			return
