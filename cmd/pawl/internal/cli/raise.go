@@ -5,12 +5,16 @@ import (
 	"errors"
 	"fmt"
 	"strconv"
+	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/pawl-lock/pawl"
 	"github.com/pawl-lock/pawl/driver"
 )
+
+// handlerAhead is the default of fence.Handler.Ahead.
+const handlerAhead = 24 * time.Hour
 
 func newRaise(g *globals) *cobra.Command {
 	return &cobra.Command{
@@ -24,7 +28,7 @@ so refuses the true holders: its refusals say which one. Never lower what the
 resource remembers: a late write of an old holder would get in.
 
 Exit code 0: done; 1: the lock is held by another for longer than --store-timeout.`,
-		Example: "  pawl raise stock:1001 1893456000000000",
+		Example: "  pawl raise stock:1001 1790000000000000",
 		Args:    cobra.ExactArgs(2),
 		RunE: func(c *cobra.Command, args []string) error {
 			token, err := strconv.ParseInt(args[1], 10, 64)
@@ -53,6 +57,12 @@ func (g *globals) raise(ctx context.Context, name string, token int64) error {
 	if !ok {
 		return usage("raise: the numbers of this store cannot be moved: " +
 			"give the resource another name. (Of a quorum, raise them on each server.)")
+	}
+	if accepted := time.UnixMicro(token).Add(-handlerAhead); time.Now().Before(accepted) &&
+		token <= time.Now().Add(driver.RaiseLimit).UnixMicro() {
+		g.say.note("warning: token %d is more than a day ahead of the clock: a fence.Handler with the default Ahead "+
+			"refuses every holder of %q until %s. Increase its Ahead", token, name,
+			accepted.UTC().Format("2006-01-02 15:04 MST"))
 	}
 	h := driver.Hold{Kind: driver.Exclusive, Name: name, Permits: 1, TTL: pawl.DefaultTTL}
 	l, err := locks.Mutex(name).Lock(ctx)
