@@ -102,7 +102,7 @@ A pawl run inside COMMAND that names the same store and NAME joins the lock.`,
 	f.VarP((*duration)(&o.wait), "wait", "w",
 		"wait this long at most; 0 is -n (default: for ever); also --timeout, as in flock")
 	f.IntVarP(&o.conflict, "conflict-exit-code", "E", exitConflict, "exit `code` when the lock is held by another")
-	f.BoolVarP(&o.skip, "skip", "q", false, "exit 0, silently, when the lock is held by another")
+	f.BoolVarP(&o.skip, "skip", "q", false, "exit 0 silently if the lock is held; does not wait unless -w is given")
 	f.BoolVarP(&o.exclusive, "exclusive", "x", false, "write side of a read-write lock, whose readers say -s")
 	f.BoolVarP(&o.exclusive, "write", "e", false, "as -x")
 	f.MarkHidden("write") // flock has -e
@@ -199,6 +199,9 @@ func (o *runOptions) job(args []string, dashFirst bool, g *globals) (*job, error
 				"permits say --permits %[1]s; for a lock that is really named %[1]s say: pawl run -n -- %[1]s COMMAND",
 				j.name)
 		}
+	}
+	if o.skip && !o.waits {
+		o.nonblock = true
 	}
 	dash := len(args) > 0 && args[0] == "--"
 	if dash {
