@@ -256,6 +256,43 @@ func TestJoinedIsLost(t *testing.T) {
 	}
 }
 
+// After kill -9 of the outer pawl run, a joined command outside its process group ends before the next holder starts,
+// and long before the TTL.
+func TestJoinedEndsBeforeHandover(t *testing.T) {
+	t.Parallel()
+	for name, rest := range map[string]string{"outer command runs": "; sleep 1000", "outer command has ended": ""} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			s := onFiles(t)
+			s.inTemp()
+			script := strings.Replace(leaving(stubborn2), "pawl run", "pawl run -k 0.3", 1)
+			p, pgid := s.hold(script+rest, "-v", "--ttl", "1h")
+			if rest == "" {
+				testkit.Eventually(t, "pawl waits", func() bool { return strings.Contains(p.err.String(), "joined") })
+			}
+			p.Process.Kill()
+			s.start("run", "x", "--", "true").wantCode(0)
+			if n := group(pgid); n != 0 {
+				t.Errorf("VIOLATION: the next holder ran beside %d processes of the joined command", n)
+			}
+		})
+	}
+}
+
+// A copy of the offer file does not grant the lock, even with a descriptor of that copy.
+func TestJoinRefusesCopy(t *testing.T) {
+	t.Parallel()
+	s := onFiles(t)
+	s.inTemp()
+	p := s.start("run", "x", "--", "sh", "-c", `
+		copy=$PWD/${PAWL_JOIN##*/}; cp $PAWL_JOIN $copy
+		PAWL_JOIN=$copy pawl run -n x echo joined 9<$copy`)
+	p.wantCode(64)
+	if p.out.String() != "" {
+		t.Error("VIOLATION: a command ran under a copy of the offer")
+	}
+}
+
 // kill -9 of one that joined: the next one has its turn when its command is gone.
 func TestKilledInside(t *testing.T) {
 	t.Parallel()

@@ -39,6 +39,9 @@ type Command struct {
 	LostFD     string   // environment variable that gets the number of a descriptor which ends at Lose; empty: none
 	Pass       *os.File // the command inherits it too, at some number; nil: nothing
 
+	// PassHigh are inherited at numbers that the redirections of a shell script (3 to 9) do not overwrite.
+	PassHigh []*os.File
+
 	// What outlives this process when it is killed, until the guard has seen the command end: Hold stays open, the file
 	// Scratch is removed. Nil and empty: nothing.
 	Hold    *os.File

@@ -73,9 +73,14 @@ func (t *table) set(i int, fd uintptr) {
 	(*t)[i] = fd
 }
 
+// firstHigh is where Command.PassHigh begins. It is far below every system's limit on open files.
+const firstHigh = 23
+
 // add puts fd at the first free number and returns it.
-func (t *table) add(fd uintptr) int {
-	for i := 3; ; i++ {
+func (t *table) add(fd uintptr) int { return t.addFrom(3, fd) }
+
+func (t *table) addFrom(first int, fd uintptr) int {
+	for i := first; ; i++ {
 		if i >= len(*t) || (*t)[i] == none {
 			t.set(i, fd)
 			return i

@@ -154,6 +154,9 @@ func (p *Process) start() error {
 	if p.c.Pass != nil {
 		fds.add(p.c.Pass.Fd())
 	}
+	for _, f := range p.c.PassHigh {
+		fds.addFrom(firstHigh, f.Fd())
+	}
 	gate, status := fds.add(gateR.Fd()), fds.add(statusW.Fd())
 	argv := append([]string{helper.Name, "gate", strconv.Itoa(gate), strconv.Itoa(status), p.c.Path}, p.c.Argv...)
 

@@ -11,6 +11,9 @@ import (
 	"testing"
 )
 
+// offers are those that the tests have made, by path.
+var offers = map[string]*Offer{}
+
 // inherited are the proofs of the offers that a test has made.
 func inherited(t *testing.T) (fds []int) {
 	t.Helper()
@@ -18,6 +21,9 @@ func inherited(t *testing.T) (fds []int) {
 		if f, err := os.Open(path); err == nil {
 			t.Cleanup(func() { f.Close() })
 			fds = append(fds, int(f.Fd()))
+		}
+		if o := offers[path]; o != nil {
+			fds = append(fds, int(o.Pipe().Fd()))
 		}
 	}
 	return fds
@@ -30,6 +36,7 @@ func offer(t *testing.T, store, name string, until int64) *Offer {
 		t.Fatal(err)
 	}
 	t.Cleanup(o.Close)
+	offers[o.Path()] = o
 	return o
 }
 
@@ -170,7 +177,7 @@ func TestForgedOffer(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	fds := []int{int(proof.Fd())}
+	fds := []int{int(proof.Fd()), int(o.Pipe().Fd())}
 	if turn, err := Find("s", "x", fds); err != nil {
 		t.Fatal(err)
 	} else {

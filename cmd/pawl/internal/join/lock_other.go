@@ -10,3 +10,9 @@ const supported = false
 func lock(*os.File, bool) bool { return false }
 
 func unlock(*os.File) {}
+
+func inode(int) uint64 { return 0 }
+
+func isPipe(int) bool { return false }
+
+func hungUp(int) bool { return false }

@@ -28,3 +28,21 @@ func control(f *os.File, how int) error {
 		}
 	}
 }
+
+// inode returns the inode number of an open file, or 0.
+func inode(fd int) uint64 {
+	var st unix.Stat_t
+	unix.Fstat(fd, &st)
+	return uint64(st.Ino)
+}
+
+func isPipe(fd int) bool {
+	var st unix.Stat_t
+	return unix.Fstat(fd, &st) == nil && st.Mode&unix.S_IFMT == unix.S_IFIFO
+}
+
+// hungUp reports whether a pipe to which nobody writes has lost its last writer.
+func hungUp(fd int) bool {
+	n, err := unix.Poll([]unix.PollFd{{Fd: int32(fd), Events: unix.POLLIN}}, 0)
+	return err == nil && n > 0
+}
