@@ -75,7 +75,7 @@ be used (the others are measured all the same); 130 after Ctrl-C, with what was 
 		},
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if asWorker {
-				bench.Worker(cmd.InOrStdin(), cmd.OutOrStdout(), openers)
+				bench.Worker(cmd.InOrStdin(), console.Unfiltered(cmd.OutOrStdout()), openers)
 				return nil
 			}
 			o.Globals = console.GlobalsOf(cmd)
@@ -254,7 +254,7 @@ func (o *options) print(w io.Writer, html *os.File, rs []bench.Result) error {
 	}
 	switch {
 	case o.json:
-		return bench.JSON(w, rs)
+		return bench.JSON(console.JSONWriter{Writer: w}, rs)
 	case o.classic:
 		return bench.ClassicTable(w, rs)
 	}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/pawl-lock/pawl/cmd/pawl/internal/benchcmd"
 	"github.com/pawl-lock/pawl/cmd/pawl/internal/child"
+	"github.com/pawl-lock/pawl/cmd/pawl/internal/console"
 	"github.com/pawl-lock/pawl/cmd/pawl/internal/seckill"
 )
 
@@ -24,8 +25,9 @@ type globals struct {
 
 // Main runs the command line args (without the program's name) and returns the exit code.
 func Main(args []string) int {
-	g := &globals{say: printer{w: os.Stderr}}
-	root := newRoot(g, os.Stdout)
+	redactor := console.NewRedactor(append([]string{os.Getenv("PAWL_BACKEND")}, args...)...)
+	g := &globals{say: printer{w: console.Output{Raw: os.Stderr, Redactor: redactor}}}
+	root := newRoot(g, console.Output{Raw: os.Stdout, Redactor: redactor})
 	root.SetArgs(args)
 	err := root.Execute()
 	if err == nil {

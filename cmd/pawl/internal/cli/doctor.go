@@ -10,11 +10,11 @@ import (
 	"slices"
 	"strings"
 	"time"
-	"unicode"
 
 	"github.com/spf13/cobra"
 
 	"github.com/pawl-lock/pawl/cmd/pawl/internal/backend"
+	"github.com/pawl-lock/pawl/cmd/pawl/internal/console"
 	"github.com/pawl-lock/pawl/driver"
 	"github.com/pawl-lock/pawl/internal/checkup"
 )
@@ -23,7 +23,7 @@ func newDoctor(g *globals) *cobra.Command {
 	var asJSON, strict bool
 	ttl := 30 * time.Second
 	c := &cobra.Command{
-		Use:   "doctor",
+		Use:   "doctor [URL]",
 		Short: "Find what would make the locks of a store unsafe or slow",
 		Long: `Look at the store as it is now, and say what would make its locks unsafe or
 slow: each line is ok, a warning (a rare event breaks them) or a failure, with
@@ -31,8 +31,11 @@ the reason and what to do about it. Nothing is changed in the store.
 
 Exit code 0: no failure; 1: a warning, with --strict; 2: a failure.`,
 		Example: "  pawl doctor --backend redis://localhost:6379\n  pawl doctor --strict --json",
-		Args:    cobra.NoArgs,
-		RunE: func(c *cobra.Command, _ []string) error {
+		Args:    cobra.MaximumNArgs(1),
+		RunE: func(c *cobra.Command, args []string) error {
+			if len(args) == 1 {
+				g.backend = args[0]
+			}
 			url, err := g.url()
 			if err != nil {
 				return err
@@ -156,23 +159,13 @@ func examineLeftovers(ctx context.Context, l *checkup.List, i driver.Inspector) 
 func report(w io.Writer, found []driver.Finding) error {
 	var b strings.Builder
 	for _, f := range found {
-		fmt.Fprintf(&b, "%-8s %s: %s\n", f.Level, f.Check, printable(f.Why))
+		fmt.Fprintf(&b, "%-8s %s: %s\n", f.Level, f.Check, console.Escape(f.Why))
 		if f.Remedy != "" {
-			fmt.Fprintf(&b, "%8s %s\n", "", "-> "+f.Remedy)
+			fmt.Fprintf(&b, "%8s %s\n", "", "-> "+console.Escape(f.Remedy))
 		}
 	}
 	_, err := io.WriteString(w, b.String())
 	return err
-}
-
-// printable is s without what could play tricks with a terminal: an error may repeat what others wrote.
-func printable(s string) string {
-	return strings.Map(func(r rune) rune {
-		if !unicode.IsPrint(r) {
-			return ' '
-		}
-		return r
-	}, s)
 }
 
 func reportJSON(w io.Writer, store string, found []driver.Finding) error {
@@ -186,7 +179,7 @@ func reportJSON(w io.Writer, store string, found []driver.Finding) error {
 	for i, f := range found {
 		lines[i] = line{f.Check, f.Level.String(), f.Why, f.Remedy}
 	}
-	return json.NewEncoder(w).Encode(struct {
+	return json.NewEncoder(console.JSONWriter{Writer: w}).Encode(struct {
 		Store    string `json:"store"`
 		Findings []line `json:"findings"`
 	}{store, lines})

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/pawl-lock/pawl"
+	"github.com/pawl-lock/pawl/cmd/pawl/internal/console"
 	"github.com/pawl-lock/pawl/internal/watch"
 )
 
@@ -62,7 +63,7 @@ func changes(out io.Writer, v *watch.View, known map[string]string, asJSON bool)
 	slices.SortFunc(rows, func(a, b watch.Row) int { return strings.Compare(a.Name, b.Name) })
 	show := func(i pawl.Info) error {
 		if asJSON {
-			return json.NewEncoder(jsonWriter{out}).Encode(newEntry(i))
+			return json.NewEncoder(console.JSONWriter{Writer: out}).Encode(newEntry(i))
 		}
 		if len(i.Holders) == 0 {
 			return printRow(out, []string{plain(i.Name), "free"})

@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/pawl-lock/pawl"
+	"github.com/pawl-lock/pawl/cmd/pawl/internal/console"
 )
 
 func newInspect(g *globals) *cobra.Command {
@@ -36,7 +37,7 @@ Exit code 0: it is held; 1: it is free. The answer may be old when you read it.`
 			}
 			i.Name = args[0]
 			if asJSON {
-				err = json.NewEncoder(jsonWriter{c.OutOrStdout()}).Encode(newEntry(i))
+				err = json.NewEncoder(console.JSONWriter{Writer: c.OutOrStdout()}).Encode(newEntry(i))
 			} else {
 				err = show(c.OutOrStdout(), i)
 			}

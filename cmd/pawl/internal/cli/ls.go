@@ -13,6 +13,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/pawl-lock/pawl"
+	"github.com/pawl-lock/pawl/cmd/pawl/internal/console"
 )
 
 // entry is one holder of one name, as ls and inspect print it in JSON.
@@ -88,7 +89,7 @@ func newLs(g *globals) *cobra.Command {
 				for _, i := range found {
 					entries = append(entries, newEntry(i))
 				}
-				return json.NewEncoder(jsonWriter{c.OutOrStdout()}).Encode(entries)
+				return json.NewEncoder(console.JSONWriter{Writer: c.OutOrStdout()}).Encode(entries)
 			}
 			if len(found) == 0 {
 				g.say.note("no locks")

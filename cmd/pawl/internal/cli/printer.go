@@ -3,18 +3,16 @@ package cli
 import (
 	"context"
 	"fmt"
-	"io"
 	"log/slog"
-	"strconv"
 	"strings"
 	"sync"
-	"unicode/utf16"
-	"unicode/utf8"
+
+	"github.com/pawl-lock/pawl/cmd/pawl/internal/console"
 )
 
 // printer writes the program's own messages. Data goes to standard output instead. It is safe for concurrent use.
 type printer struct {
-	w              io.Writer
+	w              console.Output
 	quiet, verbose bool
 	format         logFormat
 
@@ -43,7 +41,7 @@ func (p *printer) detail(format string, args ...any) {
 func (p *printer) overwrite(text string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	fmt.Fprint(p.w, "\r", strings.ReplaceAll(visible(text), "\n", " "), "\x1b[K")
+	fmt.Fprint(p.w.Raw, "\r", console.Escape(p.w.Redactor.Redact(text)), "\x1b[K")
 	p.status = true
 }
 
@@ -56,7 +54,7 @@ func (p *printer) wipe() {
 
 func (p *printer) clear() {
 	if p.status {
-		fmt.Fprint(p.w, "\r\x1b[K")
+		fmt.Fprint(p.w.Raw, "\r\x1b[K")
 		p.status = false
 	}
 }
@@ -65,9 +63,9 @@ func (p *printer) print(level slog.Level, text string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.clear()
-	text = visible(text)
+	text = p.w.Redactor.Redact(text) // before JSON encodes it
 	if p.format == "json" {
-		slog.New(slog.NewJSONHandler(p.w, nil)).Log(context.Background(), level, text)
+		slog.New(slog.NewJSONHandler(console.JSONWriter{Writer: p.w}, nil)).Log(context.Background(), level, text)
 		return
 	}
 	fmt.Fprintf(p.w, "pawl: %s\n", text)
@@ -79,47 +77,9 @@ func (p *printer) logger() *slog.Logger {
 	case !p.verbose:
 		return slog.New(slog.DiscardHandler) // the command line tells all that it concerns in its own words
 	case p.format == "json":
-		return slog.New(slog.NewJSONHandler(jsonWriter{p.w}, nil))
+		return slog.New(slog.NewJSONHandler(console.JSONWriter{Writer: p.w}, nil))
 	}
 	return slog.New(slog.NewTextHandler(p.w, nil))
-}
-
-// visible escapes all that a terminal would not just show. Much of what pawl says was written by others: holders,
-// servers.
-func visible(text string) string {
-	var b strings.Builder
-	for i, r := range text {
-		switch {
-		case r == utf8.RuneError && !strings.HasPrefix(text[i:], string(r)):
-			fmt.Fprintf(&b, `\x%02x`, text[i])
-		case r == '\n' || strconv.IsPrint(r):
-			b.WriteRune(r)
-		default:
-			b.WriteString(strings.Trim(strconv.QuoteRune(r), "'"))
-		}
-	}
-	return b.String()
-}
-
-// jsonWriter takes whole lines of JSON, and escapes in them what a terminal would not just show. That changes no value.
-type jsonWriter struct{ io.Writer }
-
-func (w jsonWriter) Write(line []byte) (int, error) {
-	var b []byte
-	for _, r := range string(line) {
-		switch {
-		case r == '\n' || strconv.IsPrint(r):
-			b = utf8.AppendRune(b, r)
-		default:
-			for _, u := range utf16.AppendRune(nil, r) {
-				b = fmt.Appendf(b, `\u%04x`, u)
-			}
-		}
-	}
-	if _, err := w.Writer.Write(b); err != nil {
-		return 0, err
-	}
-	return len(line), nil
 }
 
 type logFormat string

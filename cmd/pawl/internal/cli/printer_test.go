@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/pawl-lock/pawl"
+	"github.com/pawl-lock/pawl/cmd/pawl/internal/console"
 )
 
 // attack clears the screen, sets the title, writes the clipboard, begins a line, turns text around, and has a C1
@@ -44,21 +45,21 @@ func TestStrangersWords(t *testing.T) {
 	tame(t, "inspect", b.String())
 	for _, format := range []logFormat{"text", "json"} {
 		b.Reset()
-		p := printer{w: &b, format: format, verbose: true}
+		p := printer{w: console.Output{Raw: &b}, format: format, verbose: true}
 		p.error(attack)
 		p.note("%s", attack)
 		p.logger().Warn(attack, "who", attack)
 		tame(t, "a message", b.String())
 	}
 	b.Reset()
-	(&printer{w: &b}).overwrite(attack)
+	(&printer{w: console.Output{Raw: &b}}).overwrite(attack)
 	tame(t, "the line of who waits", strings.TrimSuffix(strings.TrimPrefix(b.String(), "\r"), "\x1b[K"))
 	if got := storeFailure("run", &pawl.HeldError{Name: "x", Holder: h}).text; strings.Contains(got, "\n") {
 		t.Errorf("a server begins a line: %q", got)
 	}
 
 	b.Reset()
-	if err := json.NewEncoder(jsonWriter{&b}).Encode(newEntry(i)); err != nil {
+	if err := json.NewEncoder(console.JSONWriter{Writer: &b}).Encode(newEntry(i)); err != nil {
 		t.Fatal(err)
 	}
 	tame(t, "JSON", b.String())
@@ -67,22 +68,4 @@ func TestStrangersWords(t *testing.T) {
 		got.Holders[0].Label != strings.ToValidUTF8(attack, "\ufffd") {
 		t.Errorf("JSON has %q, %v", got.Holders[0].Label, err)
 	}
-}
-
-func FuzzVisible(f *testing.F) {
-	f.Add(attack)
-	f.Add("\ufffd\xff\U0001F600\u2028")
-	f.Fuzz(func(t *testing.T, text string) {
-		tame(t, "text", visible(text))
-		var b bytes.Buffer
-		if err := json.NewEncoder(jsonWriter{&b}).Encode(text); err != nil {
-			t.Fatal(err)
-		}
-		tame(t, "JSON", b.String())
-		var got, want string
-		plain, _ := json.Marshal(text)
-		if json.Unmarshal(b.Bytes(), &got) != nil || json.Unmarshal(plain, &want) != nil || got != want {
-			t.Errorf("%q is written as %s", text, b.String())
-		}
-	})
 }

@@ -178,11 +178,13 @@ type job struct {
 	name string
 	path string // of the command
 	argv []string
+
+	files map[int]*os.File // of --print-lock and --status-fd; a File that is garbage closes its descriptor
 }
 
 // job checks the flags and the operands.
 func (o *runOptions) job(args []string, dashFirst bool, g *globals) (*job, error) {
-	j := &job{runOptions: o, g: g}
+	j := &job{runOptions: o, g: g, files: map[int]*os.File{1: os.Stdout, 2: os.Stderr}}
 	if err := o.check(); err != nil {
 		return nil, err
 	}

@@ -18,6 +18,7 @@ import (
 	"github.com/pawl-lock/pawl"
 	"github.com/pawl-lock/pawl/admin"
 	"github.com/pawl-lock/pawl/cmd/pawl/internal/backend"
+	"github.com/pawl-lock/pawl/cmd/pawl/internal/console"
 )
 
 const exitBusy = 73 // the address is in use
@@ -94,7 +95,7 @@ func serve(ctx context.Context, g *globals, o *serveOptions, args []string) erro
 	}
 	o.page.Logger = slog.New(slog.NewTextHandler(g.say.w, nil))
 	if g.say.format == "json" {
-		o.page.Logger = slog.New(slog.NewJSONHandler(g.say.w, nil))
+		o.page.Logger = slog.New(slog.NewJSONHandler(console.JSONWriter{Writer: g.say.w}, nil))
 	}
 	page := admin.New(&o.page, stores...)
 	defer page.Close()

@@ -104,6 +104,7 @@ type Progress struct {
 
 // NewProgress returns the line for w. It stays empty if quiet is true or w is no terminal.
 func NewProgress(w io.Writer, quiet bool) *Progress {
+	w = Unfiltered(w)
 	f, ok := w.(*os.File)
 	return &Progress{w: w, terminal: ok && !quiet && isatty.IsTerminal(f.Fd())}
 }
@@ -111,7 +112,7 @@ func NewProgress(w io.Writer, quiet bool) *Progress {
 // Show writes the line anew, and reports whether it did.
 func (p *Progress) Show(text string) bool {
 	if p.terminal {
-		fmt.Fprintf(p.w, "\r%s\x1b[K", text)
+		fmt.Fprintf(p.w, "\r%s\x1b[K", Escape(text))
 		p.shown = true
 	}
 	return p.terminal

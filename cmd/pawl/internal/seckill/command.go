@@ -59,7 +59,7 @@ refuses us; 130 or 143 after Ctrl-C or TERM; 70 for anything else.`,
 		SilenceErrors: true,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if asServer {
-				return asExit(console.Internal, serve(cmd.InOrStdin(), cmd.OutOrStdout()))
+				return asExit(console.Internal, serve(cmd.InOrStdin(), console.Unfiltered(cmd.OutOrStdout())))
 			}
 			o.Globals = console.GlobalsOf(cmd)
 			return o.run(cmd)

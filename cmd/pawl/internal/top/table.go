@@ -10,6 +10,7 @@ import (
 
 	"golang.org/x/text/width"
 
+	"github.com/pawl-lock/pawl/cmd/pawl/internal/console"
 	"github.com/pawl-lock/pawl/internal/watch"
 )
 
@@ -131,7 +132,9 @@ func line(r *watch.Row, now time.Time, wide int) string {
 }
 
 // fit takes the middle out of a text that is too wide.
+// All text on the screen passes through it, so it also escapes what a terminal would interpret.
 func fit(s string, wide int) string {
+	s = console.Escape((*console.Redactor)(nil).Redact(s))
 	if cells(s) <= wide {
 		return s
 	}

@@ -1,0 +1,83 @@
+package console
+
+import (
+	"cmp"
+	"encoding/json"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+)
+
+// mask replaces a password.
+const mask = "***"
+
+// typedPasswords match a password inside one argument or variable. The groups are the text just before the password,
+// the password, and the text just after it.
+var typedPasswords = []*regexp.Regexp{
+	regexp.MustCompile(`(?s)://[^:/]*(:)(.+)(@)`),                   // a URL; the password may be unescaped
+	regexp.MustCompile(`(?s)^[^:]*(:)(.+)(@)(?:\w*\(.*\))?/[^@]*$`), // a Go MySQL DSN
+	regexp.MustCompile(`(?i)(?:^|[\s?&;"'=_-]|pg|ssl)((?:password|passwd|pwd|cli_auth)\s*=\s*)` +
+		`('(?:[^'\\]|\\.)*'|"[^"]*"|[^\s&]+)()`), // a parameter or a variable
+	regexp.MustCompile(`-cli\s(?:.*\s)?((?:-a|--pass)\s+)('[^']*'|"[^"]*"|\S+)()`), // a command line of redis-cli
+	regexp.MustCompile(`(?:mysql|mariadb)\s(?:.*\s)?(-p)('[^']*'|"[^"]*"|\S+)()`),  // or of mysql
+}
+
+var (
+	// urlPassword matches the password of a well-formed URL in any text, JSON included.
+	urlPassword = regexp.MustCompile(`(://[^\s"\\/:@]*:)((?:[^\s"\\/]|\\u)+)@`)
+	// portAndPath matches a web address whose path, not its authority, contains the @.
+	portAndPath = regexp.MustCompile(`(?i)^https?://[^/@]*:[0-9]+/`)
+)
+
+// Redactor removes passwords from text. It replaces a password only together with its delimiters: replacing a password
+// such as "postgres" everywhere would garble messages, and so reveal it. A nil Redactor knows only well-formed URLs.
+type Redactor struct{ typed *strings.Replacer }
+
+// NewRedactor returns a Redactor for the passwords in inputs, which are arguments and values of variables.
+func NewRedactor(inputs ...string) *Redactor {
+	var pairs [][2]string
+	for _, input := range inputs {
+		for i, pattern := range typedPasswords {
+			if i == 0 && portAndPath.MatchString(input) {
+				continue
+			}
+			for _, m := range pattern.FindAllStringSubmatch(input, -1) {
+				if strings.HasPrefix(m[2], "//") && i == 1 { // a URL, not a DSN
+					continue
+				}
+				for _, encode := range encodings {
+					pairs = append(pairs, [2]string{encode(m[1] + m[2] + m[3]), encode(m[1] + mask + m[3])})
+				}
+			}
+		}
+	}
+	slices.SortFunc(pairs, func(a, b [2]string) int { return cmp.Compare(len(b[0]), len(a[0])) })
+	var flat []string
+	for _, p := range pairs {
+		flat = append(flat, p[:]...)
+	}
+	return &Redactor{strings.NewReplacer(flat...)}
+}
+
+// encodings are the ways in which pawl repeats an argument: as it is, or quoted for Go, JSON or a shell.
+var encodings = []func(string) string{
+	func(s string) string { return s },
+	func(s string) string { q := strconv.Quote(s); return q[1 : len(q)-1] },
+	func(s string) string { q, _ := json.Marshal(s); return string(q[1 : len(q)-1]) },
+	func(s string) string { return strings.ReplaceAll(s, "'", `'\''`) },
+}
+
+// Redact returns text with its passwords masked.
+func (r *Redactor) Redact(text string) string {
+	if r != nil {
+		text = r.typed.Replace(text)
+	}
+	return urlPassword.ReplaceAllStringFunc(text, func(match string) string {
+		m := urlPassword.FindStringSubmatch(match)
+		if m[2] == "password" { // the placeholder in help texts
+			return match
+		}
+		return m[1] + mask + "@"
+	})
+}
