@@ -146,7 +146,7 @@ func (d *Driver) page(ctx context.Context, from, end string, all map[string][]*m
 		if !ok {
 			continue
 		}
-		if c, ok := parse(base, kv); ok && (c.id != "" || plainKey(base, kv.Lease) == c.key) {
+		if c, ok := parse(base, kv); ok && (c.form != formPlain || c.id != "" || plainKey(base, kv.Lease) == c.key) {
 			all[base] = append(all[base], kv)
 		}
 	}

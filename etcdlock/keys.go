@@ -18,19 +18,21 @@ import (
 // a name "a/b" mean nothing to a name "a". No two names share a key: read from its end, a key has one shape only, since
 // a form is never a hex digit.
 const (
-	formPlain  = byte(0) // <base>/<lease>: a mutex, pawl's or not
-	formRead   = byte('r')
-	formWrite  = byte('w')
-	formPermit = byte('p') // p<permits>.<id>
-	formLeader = byte('l')
-	formTerm   = byte('L') // a leader whose token is the plain create revision
-	formOnce   = byte('o')
-	formKept   = byte('k') // beside the key of a hold that ended but keeps its name: no contender
-	formResult = byte('y') // what a Once left: no contender
+	formPlain   = byte(0)   // <base>/<lease>: a mutex, pawl's or not
+	formMutex   = byte('x') // format 1 only: a further mutex contender of one process
+	formRead    = byte('r')
+	formWrite   = byte('w')
+	formPermit  = byte('p') // see parsePermits
+	formLeader  = byte('l')
+	formTerm    = byte('L') // a leader whose token is the plain create revision
+	formOnce    = byte('o')
+	formKept    = byte('k') // beside the key of a hold that ended but keeps its name: no contender
+	formResult  = byte('y') // what a Once left: no contender
+	formUnknown = byte('?') // any other, as a later version may write it: it excludes everybody
 )
 
 // kinds says what the forms of contenders stand for, but for the plain one.
-var kinds = map[byte]driver.Kind{formRead: driver.Read, formWrite: driver.Write, formPermit: driver.Permits,
+var kinds = map[byte]driver.Kind{formMutex: driver.Exclusive, formRead: driver.Read, formWrite: driver.Write, formPermit: driver.Permits,
 	formLeader: driver.Leader, formTerm: driver.Leader, formOnce: driver.Once}
 
 // first and last bound the keys of the contenders for base.
@@ -46,6 +48,7 @@ type contender struct {
 	form     byte
 	id       string // pawl's; "" of a foreign one
 	permits  int
+	limit    int // of a semaphore; 0: the key does not tell
 	value    []byte
 	note     *record // of a mutex of pawl's, else nil
 }
@@ -76,11 +79,20 @@ func keyOf(base string, lease int64, h driver.Hold, peer bool) string {
 	case h.Kind.Family() == driver.Exclusive:
 		return plainKey(base, lease)
 	case h.Kind == driver.Permits:
-		form += strconv.Itoa(h.Permits) + "."
+		return plainKey(base, lease) + "/" + form + strconv.Itoa(h.Permits) + "." + storedID(h)
 	case h.Kind == driver.Leader && peer:
 		form = string(formTerm)
 	}
 	return plainKey(base, lease) + "/" + form + h.ID
+}
+
+// storedID returns the ID in the value of a hold's key. For permits it is what format 2 takes for the ID in the key:
+// that format ignores a value with any other, and so would not learn the limit.
+func storedID(h driver.Hold) string {
+	if h.Kind == driver.Permits {
+		return strconv.Itoa(h.Permits) + "." + h.ID
+	}
+	return h.ID
 }
 
 func plainKey(base string, lease int64) string { return base + "/" + strconv.FormatInt(lease, 16) }
@@ -94,33 +106,58 @@ func parse(base string, kv *mvccpb.KeyValue) (contender, bool) {
 	c := contender{key: string(kv.Key), rest: rest, rev: kv.CreateRevision, attached: kv.Lease, value: kv.Value,
 		permits: 1}
 	lease, form, formed := strings.Cut(rest, "/")
-	if !isLease(lease) || formed && !c.read(form) {
+	if !isLease(lease) || formed && !isSuffix(form) {
 		return contender{}, false
 	}
+	if formed && !c.read(form) {
+		// Every key of pawl's has a lease and a hold's ID. One with neither is application data.
+		c.form, c.id, c.permits, c.limit = formUnknown, "", 1, 0
+		return c, kv.Lease != 0 || strings.Contains(form, ":")
+	}
+	var r record
 	switch c.form {
-	case formPlain, formRead, formWrite, formPermit, formOnce:
-		var r record
-		if json.Unmarshal(kv.Value, &r) == nil && goodID(r.ID) && (c.form == formPlain || r.ID == c.id) {
+	case formPlain:
+		if json.Unmarshal(kv.Value, &r) == nil && goodID(r.ID) {
 			c.note, c.id = &r, r.ID
+		}
+	case formMutex, formRead, formWrite, formPermit, formOnce:
+		if json.Unmarshal(kv.Value, &r) == nil && strings.HasSuffix(r.ID, c.id) {
+			c.note, c.limit = &r, cmp.Or(r.Limit, c.limit)
 		}
 	}
 	return c, true
 }
 
+// isSuffix reports whether s can follow "<lease>/" in a key of the same name, and so is not part of a nested name's.
+func isSuffix(s string) bool { return s != "" && !strings.Contains(s, "/") && !isLease(s) }
+
 func (c *contender) read(form string) bool {
-	if form == "" || strings.Contains(form, "/") {
+	c.form, c.id = form[0], form[1:]
+	if c.form == formPermit && !c.parsePermits() {
 		return false
 	}
-	c.form, c.id = form[0], form[1:]
-	if c.form == formPermit {
-		n, id, _ := strings.Cut(c.id, ".")
-		var err error
-		if c.permits, err = strconv.Atoi(n); err != nil || c.permits < 1 {
-			return false
-		}
-		c.id = id
-	}
 	return goodID(c.id) && (kinds[c.form] != 0 || c.form == formKept || c.form == formResult)
+}
+
+// parsePermits reads p<limit>.<permits>.<id> (format 1) and p<permits>.<id> (format 2). This version writes
+// p<permits>.<permits>.<id>, in which both formats find the number of permits, and has the limit in the value.
+func (c *contender) parsePermits() bool {
+	number := func() int {
+		digits, rest, found := strings.Cut(c.id, ".")
+		n, err := strconv.ParseInt(digits, 10, 32)
+		if !found || err != nil || n < 1 {
+			return 0
+		}
+		c.id = rest
+		return int(n)
+	}
+	if c.permits = number(); c.permits == 0 {
+		return false
+	}
+	if n := number(); n > 0 {
+		c.limit, c.permits = c.permits, n
+	}
+	return true
 }
 
 // split finds the base of any contender's key, from the end.
@@ -133,8 +170,7 @@ func split(key string) (base string, ok bool) {
 		return key[:i], true
 	}
 	j := strings.LastIndexByte(key[:i], '/')
-	var c contender
-	if j < 1 || !isLease(key[j+1:i]) || !c.read(key[i+1:]) {
+	if j < 1 || !isLease(key[j+1:i]) || !isSuffix(key[i+1:]) {
 		return "", false
 	}
 	return key[:j], true
@@ -153,14 +189,14 @@ func goodID(id string) bool {
 
 // family returns what the name is in use as; 0: a foreign key does not tell a mutex from an election.
 func (c *contender) family() driver.Kind {
-	if c.form == formPlain && c.note == nil {
+	if c.form == formUnknown || c.form == formPlain && c.note == nil {
 		return 0
 	}
 	return c.kind().Family()
 }
 
 func (c *contender) kind() driver.Kind {
-	if c.form == formPlain && c.note != nil && c.note.Kind == driver.Fair.String() {
+	if c.note != nil && c.note.Kind == driver.Fair.String() {
 		return driver.Fair
 	}
 	return cmp.Or(kinds[c.form], driver.Exclusive)

@@ -19,10 +19,11 @@ func TestShapes(t *testing.T) {
 	}{
 		{"1f", formPlain, true},
 		{"694d7fe65d00b112", formPlain, true},
-		{"1f/x" + id, 0, false},
+		{"1f/x" + id, formMutex, true},
 		{"1f/r" + id, formRead, true},
 		{"1f/w" + id, formWrite, true},
 		{"1f/p2." + id, formPermit, true},
+		{"1f/p5.2." + id, formPermit, true},
 		{"1f/l" + id, formLeader, true},
 		{"1f/L" + id, formTerm, true},
 		{"1f/o" + id, formOnce, true},
@@ -38,9 +39,10 @@ func TestShapes(t *testing.T) {
 		{"1f/x" + id + "/2e", 0, false}, // of a name that looks like a key
 		{"1f/", 0, false},
 		{"/1f", 0, false},
-		{"1f/z" + id, 0, false},
-		{"1f/p0." + id, 0, false},
-		{"1f/p-1." + id, 0, false},
+		{"1f/status", 0, false}, // application data
+		{"1f/z" + id, formUnknown, true},
+		{"1f/p0." + id, formUnknown, true},
+		{"1f/p-1." + id, formUnknown, true},
 		{"12345678901234567", 0, false},
 	} {
 		got, ok := parse("base", &mvccpb.KeyValue{Key: []byte("base/" + c.rest), CreateRevision: 5})

@@ -49,7 +49,7 @@ func (p *place) note() string {
 	if r.Kind == driver.Leader {
 		return string(r.Value)
 	}
-	return record{ID: r.ID, Kind: r.Kind.String(), Holder: r.Who,
+	return record{ID: storedID(r.Hold), Kind: r.Kind.String(), Holder: r.Who,
 		Peer: p.peer(), Limit: p.limit, Resized: p.resized}.text()
 }
 
