@@ -137,7 +137,7 @@ func (d *Driver) Renew(ctx context.Context, hs []driver.Hold) []error {
 			d.mu.Lock()
 			x.p.renewed = begun
 			ttl := max(x.p.ttl, time.Duration(seconds(h.TTL))*time.Second)
-			alike[ttl] = append(alike[ttl], renewal{x, x.p.ttl < ttl, &errs[i]})
+			alike[ttl] = append(alike[ttl], renewal{hold: x, mustMove: x.p.ttl < ttl, err: &errs[i]})
 			d.mu.Unlock()
 		}
 	}
@@ -155,24 +155,27 @@ func (d *Driver) Renew(ctx context.Context, hs []driver.Hold) []error {
 	return errs
 }
 
+// renewal is one hold of a Renew.
 type renewal struct {
 	hold
-	longer bool // than before
-	err    *error
+	mustMove bool // keepalives are not enough: the TTL grows, or an earlier move may still be applied
+	err      *error
+	leaseID  int64 // that the key was attached to when it was read
 }
 
-// fewLeases is how many leases the keys of one transaction may live by before they move to a common one.
-const fewLeases = 4
+// maxLeasesPerBatch is how many leases the keys of one batch may have before they move to a shared one.
+const maxLeasesPerBatch = 4
 
-// renew extends holds of one TTL: it looks at their keys, and keeps alive the leases by which those live.
-func (d *Driver) renew(ctx context.Context, ttl time.Duration, rs []renewal) {
-	leases, err := d.leasesOf(ctx, rs)
-	longer := slices.ContainsFunc(rs, func(r renewal) bool { return r.longer })
-	if err == nil && (longer || len(leases) > fewLeases) {
-		if err = d.move(ctx, ttl, rs); err == nil {
-			leases = nil // the new one has just begun
-		} else if !longer {
-			err = nil // a full cluster grants no leases, but keeps those that are there
+// renew extends holds of one TTL. It reads their keys, and either keeps their leases alive or moves them to a new one.
+func (d *Driver) renew(ctx context.Context, ttl time.Duration, batch []renewal) {
+	live, leases, err := d.readLeases(ctx, batch)
+	mustMove := slices.ContainsFunc(live, func(r renewal) bool { return r.mustMove })
+	if mustMove || len(leases) > maxLeasesPerBatch {
+		err = d.move(ctx, ttl, live)
+		if certain(err) && !mustMove {
+			err = nil // a full cluster grants no leases, but keeps the existing ones alive
+		} else {
+			leases = nil
 		}
 	}
 	for _, l := range leases {
@@ -180,56 +183,106 @@ func (d *Driver) renew(ctx context.Context, ttl time.Duration, rs []renewal) {
 			err = d.refresh(ctx, l)
 		}
 	}
-	for _, r := range rs {
+	for _, r := range batch {
 		if *r.err == nil {
 			*r.err = err
 		}
 	}
 }
 
-// leasesOf looks at the keys of some holds, and returns the leases by which those live that are there.
-func (d *Driver) leasesOf(ctx context.Context, rs []renewal) (map[int64]*lease, error) {
-	ops := make([]op, len(rs))
-	for i, r := range rs {
+// readLeases reads the keys of a batch. It returns the holds that still exist, and their leases.
+func (d *Driver) readLeases(ctx context.Context, batch []renewal) (live []renewal, _ map[int64]*lease, _ error) {
+	ops := make([]op, len(batch))
+	for i, r := range batch {
 		ops[i] = read(&pb.RangeRequest{Key: []byte(r.key)}) // with KeysOnly, etcd 3.7 leaves out the lease
 	}
 	resp, _, err := d.txn(ctx, nil, ops, nil)
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 	leases := map[int64]*lease{}
-	for i, r := range rs {
-		kvs := resp.Responses[i].GetResponseRange().GetKvs()
-		switch {
-		case len(kvs) == 0 || kvs[0].CreateRevision != r.rev:
-			*r.err = driver.ErrNotHeld
-			r.p.lost(r.rev)
-		case kvs[0].Lease == r.own.id:
-			leases[r.own.id] = r.own
-		case leases[kvs[0].Lease] == nil:
-			leases[kvs[0].Lease] = &lease{id: kvs[0].Lease}
+	for i, r := range batch {
+		if !d.checkKey(&r, resp.Responses[i]) {
+			continue
+		}
+		live = append(live, r)
+		if leases[r.leaseID] = r.own; r.leaseID != r.own.id {
+			leases[r.leaseID] = &lease{id: r.leaseID}
 		}
 	}
-	return leases, nil
+	return live, leases, nil
 }
 
-// move lets some holds live by one new lease. Their keys keep their names and their places in line.
-func (d *Driver) move(ctx context.Context, ttl time.Duration, rs []renewal) error {
+// checkKey updates a renewal from a read of its key, and reports whether the hold still exists. A key that is attached
+// to a lease which the hold never had was released with a minimum hold.
+func (d *Driver) checkKey(r *renewal, resp *pb.ResponseOp) bool {
+	if kvs := resp.GetResponseRange().GetKvs(); len(kvs) > 0 && kvs[0].CreateRevision == r.rev {
+		r.leaseID = kvs[0].Lease
+		d.mu.Lock()
+		ours := r.leaseID == r.own.id || slices.ContainsFunc(r.p.moves, func(m move) bool { return m.to == r.leaseID })
+		r.mustMove = r.mustMove || slices.ContainsFunc(r.p.moves, func(m move) bool { return m.from == r.leaseID })
+		d.mu.Unlock()
+		if ours {
+			return true
+		}
+	}
+	*r.err = driver.ErrNotHeld
+	r.p.lost(r.rev)
+	return false
+}
+
+// move is a request to attach a key to another lease. It is conditional on the present lease, and a key never returns
+// to a lease that it has left, so of all moves from one lease at most one is applied.
+//
+// While a move may still be applied, keepalives of the present lease prove nothing: the key may yet go to a lease that
+// ends earlier. The next renewal must therefore move the key itself.
+type move struct{ from, to int64 }
+
+var errMoved = errors.New("etcd: another renewal moved the key meanwhile")
+
+// move attaches the keys of a batch to one new lease. They keep their names and their positions in the queue.
+func (d *Driver) move(ctx context.Context, ttl time.Duration, batch []renewal) error {
 	l, err := d.grant(ctx, seconds(ttl))
 	if err != nil {
 		return err
 	}
-	ops := make([]op, len(rs))
-	for i, r := range rs {
-		ops[i] = nested(created(r.key, r.rev), []op{relet(r.key, l)}, nil)
+	ops := make([]op, len(batch))
+	d.mu.Lock()
+	for i, r := range batch {
+		if at := slices.IndexFunc(r.p.moves, func(m move) bool { return m.to == r.leaseID }); at > 0 {
+			r.p.moves = slices.Delete(r.p.moves, 0, at) // these began at leases that the key has left
+		}
+		r.p.moves = append(r.p.moves, move{r.leaseID, l.id})
+		ops[i] = nested(append(created(r.key, r.rev), attachedTo(r.key, r.leaseID)), []op{relet(r.key, l)},
+			[]op{read(&pb.RangeRequest{Key: []byte(r.key)})})
 	}
-	if _, _, err = d.txn(ctx, nil, ops, nil); err != nil {
+	d.mu.Unlock()
+	resp, late, err := d.txn(ctx, nil, ops, nil)
+	switch {
+	case err != nil && late:
+		return fmt.Errorf("%s; the keys may have moved", err)
+	case err != nil:
+		d.mu.Lock()
+		for _, r := range batch {
+			r.p.moves = slices.DeleteFunc(r.p.moves, func(m move) bool { return m.to == l.id })
+		}
+		d.mu.Unlock()
+		d.giveBack(l)
 		return err
 	}
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	for _, r := range rs {
+	for i, r := range batch {
+		if txn := resp.Responses[i].GetResponseTxn(); !txn.Succeeded {
+			if !d.checkKey(&r, txn.Responses[0]) {
+				continue
+			}
+			if r.leaseID != l.id { // else a duplicate of this request was first
+				*r.err = errMoved
+				continue
+			}
+		}
+		d.mu.Lock()
 		r.p.ttl = ttl
+		d.mu.Unlock()
 	}
 	return nil
 }

@@ -32,6 +32,7 @@ type place struct {
 	token   int64
 	ttl     time.Duration  // of the hold: the longest one that it was promised
 	renewed driver.Instant // when it last was
+	moves   []move         // of its key to shared leases: the last one that was applied, and those that may be
 	watch   *watch         // on what is in front; once held, on its own key
 	timer   *time.Timer    // keeps the lease alive while it waits; once held, begins the watch
 }

@@ -147,6 +147,11 @@ func created(key string, rev int64) []cond {
 		TargetUnion: &pb.Compare_CreateRevision{CreateRevision: rev}}}
 }
 
+// attachedTo holds if a key is attached to a lease.
+func attachedTo(key string, leaseID int64) cond {
+	return &pb.Compare{Target: pb.Compare_LEASE, Key: []byte(key), TargetUnion: &pb.Compare_Lease{Lease: leaseID}}
+}
+
 // vacant holds if a name has no contender.
 func vacant(base string) []cond {
 	c := created(first(base), 0)
