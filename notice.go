@@ -10,15 +10,13 @@ import (
 
 // notice tells of something that somebody should mend, as an event and in the log. It does not block.
 func (t *target) notice(op Op, err error) {
-	t.c.tasks.Go(func() {
-		(&story{t, context.Background()}).tell(Event{Op: op, Err: err})
-		t.c.opts.log().Warn("pawl: "+string(op), "lock", t.name, "err", err)
-	})
+	t.c.events.add(func() { (&story{t, context.Background()}).tell(Event{Op: op, Err: err}) })
+	t.c.warn("pawl: "+string(op), "lock", t.name, "err", err)
 }
 
 // once is notice for what is told once and not each time that it happens.
 func (t *target) once(op Op, err error) {
-	if t.c.told.First(t.name + ": " + err.Error()) {
+	if t.c.reported.First(t.name + ": " + err.Error()) {
 		t.notice(op, err)
 	}
 }

@@ -36,6 +36,7 @@ func TestEvents(t *testing.T) {
 		l2 := t.must(a.Mutex("x"))
 		time.Sleep(time.Second)
 		t.store.Expire("x")
+		synctest.Wait() // a loss is reported in the background
 		err2 := l2.Unlock()
 		l3 := t.must(a.Mutex("x"))
 		wire.all("Release", fault{Never: true})
