@@ -44,7 +44,7 @@ func Once[T any](ctx context.Context, c *Client, key string, window time.Duratio
 	}
 	var end driver.End
 	defer func() {
-		if uerr := l.unlock(end); err == nil && uerr != nil {
+		if uerr := l.unlock(end, false); err == nil && uerr != nil {
 			err = fmt.Errorf("pawl: once %q: done, but perhaps not recorded: %w", key, uerr)
 		}
 	}()

@@ -46,7 +46,7 @@ func (s *Schedule) begin(ctx context.Context, tick time.Time, try bool) (*Turn, 
 		return nil, err
 	}
 	if t.job, err = s.c.Mutex(s.name).acquire(t.tick.Context(ctx), try); err != nil {
-		t.tick.Unlock()
+		t.tick.abort()
 		return nil, err
 	}
 	return t, nil
@@ -88,7 +88,7 @@ func (t *Turn) End(ran bool) error {
 	if ran {
 		end.Keep = t.keep
 	}
-	return errors.Join(t.job.Unlock(), t.tick.unlock(end))
+	return errors.Join(t.job.unlock(driver.End{}, ran), t.tick.unlock(end, false))
 }
 
 type tickKey struct{}

@@ -208,6 +208,10 @@ var (
 	}}
 	keepsAll = hooks{enter: neverExpires.enter, grant: neverExpires.grant, release: neverReleases.release,
 		stays: true}
+	alwaysKeeps = hooks{release: func(d *bad, h driver.Hold, end *driver.End) bool {
+		end.Keep = max(end.Keep, time.Hour)
+		return true
+	}}
 	cannotResize = hooks{rigid: true}
 	silentThief  = hooks{mute: true}
 )
@@ -264,6 +268,8 @@ var mutants = map[string]map[string]hooks{
 	"told/who is in the way":              {"keeps nothing": keepsNothing},
 	"option/time to stop":                 {"trusts too long": promisesTooMuch},
 	"option/a minimum":                    {"keeps nothing": keepsNothing},
+	"option/no minimum after a rollback":  {"keeps every name": alwaysKeeps},
+	"option/no minimum for a failed Once": {"keeps every name": alwaysKeeps},
 	"limit/two at once":                   {"hides the limit": hidesLimit},
 	"limit/changed on purpose":            {"resizes nothing": cannotResize},
 	"all/inside another lock":             {"never releases": neverReleases},
@@ -274,6 +280,7 @@ var mutants = map[string]map[string]hooks{
 
 // alone are the cases that say nothing about other clients.
 var alone = map[string]bool{
+	"option/no minimum for a failed Once": true,
 	"loss/told by Do":                     true,
 	"close/names what is left":            true,
 	"once/a crash before the record":      true,

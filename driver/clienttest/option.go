@@ -1,6 +1,8 @@
 package clienttest
 
 import (
+	"context"
+	"errors"
 	"time"
 
 	"github.com/pawl-lock/pawl"
@@ -36,6 +38,48 @@ var optionCases = []Case{
 				c.failf("it was kept for %v", kept)
 			}
 			c.free(next)
+		},
+	},
+	{
+		Name:     "no minimum after a rollback",
+		Sentence: "MinHold does not apply to a lock that All or Schedule.Try acquired and then had to release unused.",
+		with:     []driver.Kind{driver.Exclusive},
+		check: func(c *run) {
+			a, b := c.node(pawl.Options{MinHold: time.Hour}), c.node(pawl.Options{})
+			first, second := c.name+"-a", c.name+"-b"
+			busy := c.take(b.Mutex(second), 0)
+			_, err := pawl.All(a.Mutex(first), a.Mutex(second)).TryLock(c.ctx)
+			c.mustBe("All of two, one of them held", err, pawl.ErrHeld)
+			c.free(c.take(b.Mutex(first), 0))
+
+			tick := time.Now()
+			_, err = a.Schedule(second, time.Hour).Try(c.ctx, tick)
+			c.mustBe("Try while the job's mutex is held", err, pawl.ErrHeld)
+			c.free(busy)
+			c.within(0, "another client gets the tick that was not run", func() bool {
+				turn, err := b.Schedule(second, time.Hour).Try(c.ctx, tick)
+				if err == nil {
+					turn.End(false)
+				}
+				return err == nil
+			})
+		},
+	},
+	{
+		Name:     "no minimum for a failed Once",
+		Sentence: "With MinHold, a Once whose function failed is not recorded as done.",
+		with:     recordsOnce,
+		check: func(c *run) {
+			a := c.node(pawl.Options{MinHold: time.Hour})
+			declined := errors.New("declined")
+			_, err := pawl.Once(c.ctx, a.Client, c.name, c.long(), func(context.Context) (int, error) {
+				return 0, declined
+			})
+			c.mustBe("a run that failed", err, declined)
+			v, err := pawl.Once(c.ctx, a.Client, c.name, c.long(), func(context.Context) (int, error) { return 7, nil })
+			if v != 7 || err != nil {
+				c.failf("the call after a failed one: got %d, %v", v, err)
+			}
 		},
 	},
 }
