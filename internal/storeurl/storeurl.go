@@ -1,20 +1,22 @@
-// Package storeurl reads the URL that names a store, such as redis://user:password@host:6379/0, for all backends and
-// the command line. No error of it repeats any part of the URL: what could not be read may be a password.
+// Package storeurl parses the URL of a backend, such as redis://user:password@host:6379/0, for all backends and the
+// command line. Its errors repeat no part of a URL except the names of parameters: the rest may be a password.
 package storeurl
 
 import (
 	"cmp"
 	"errors"
 	"fmt"
+	"maps"
 	"net"
 	"net/url"
+	"slices"
 	"strconv"
 	"strings"
 
 	"github.com/pawl-lock/pawl/driver"
 )
 
-// URL is what a URL says. Its String has no secret.
+// URL is a parsed URL. Its String contains no secret.
 type URL struct {
 	Scheme         string // in lower case
 	User, Password string
@@ -25,14 +27,14 @@ type URL struct {
 }
 
 var (
-	errScheme = errors.New("this is no URL; it begins with a scheme, such as redis://host")
-	errSecret = errors.New("the URL has a special character where none can be: write each / ? # @ : " +
-		"% of a user's name or a password as %2F %3F %23 %40 %3A %25, and an @ in the path or the parameters as %40")
-	errFragment = errors.New("the URL has a #, which it cannot have; write %23 if it is part of something")
-	errParams   = errors.New("the parameters of the URL cannot be read")
+	errScheme = errors.New("not a URL: it must begin with a scheme, as in redis://host:6379 or file:///directory")
+	errSecret = errors.New("the URL has an unescaped special character: in a user name or password write " +
+		"/ ? # @ : % and space as %2F %3F %23 %40 %3A %25 %20, and in the path or the parameters @ as %40")
+	errFragment = errors.New("the URL contains a #: remove the comment, or write %23")
+	errParams   = errors.New("the parameters of the URL are malformed: write ?name=value&name=value, with % as %25")
 )
 
-// Parse reads a URL. Its errors match driver.ErrInvalid.
+// Parse parses a URL, or any form that [Normalize] accepts. Its errors match driver.ErrInvalid.
 func Parse(raw string) (*URL, error) {
 	u, err := parse(raw)
 	if err != nil {
@@ -42,11 +44,12 @@ func Parse(raw string) (*URL, error) {
 }
 
 func parse(raw string) (*URL, error) {
-	scheme, rest, ok := strings.Cut(raw, ":")
-	u := &URL{Scheme: strings.ToLower(scheme)}
-	if !ok || scheme == "" || strings.Trim(u.Scheme, "abcdefghijklmnopqrstuvwxyz0123456789+.-") != "" {
-		return nil, errScheme
+	raw, err := normalize(raw)
+	if err != nil {
+		return nil, err
 	}
+	scheme, rest, _ := strings.Cut(raw, ":")
+	u := &URL{Scheme: scheme}
 	rest, slashes := strings.CutPrefix(rest, "//")
 	u.opaque = !slashes
 	end := 0
@@ -69,7 +72,6 @@ func parse(raw string) (*URL, error) {
 		return nil, errFragment
 	}
 	path, query, _ := strings.Cut(rest, "?")
-	var err error
 	if u.Path, err = url.PathUnescape(path); err != nil {
 		return nil, errSecret
 	}
@@ -94,13 +96,16 @@ func (u *URL) authority(text string) error {
 	if text = text[at+1:]; text == "" {
 		return nil
 	}
+	if strings.ContainsFunc(text, isBlank) {
+		return errors.New("the host of the URL contains whitespace: remove it")
+	}
 	u.Hosts = strings.Split(text, ",")
 	for i, h := range u.Hosts {
 		host, port := SplitHost(h)
 		_, err := strconv.ParseUint(port, 10, 16)
 		if host == "" || strings.ContainsAny(host, ":[]@ ") && net.ParseIP(strings.Split(host, "%")[0]) == nil ||
 			port != "" && err != nil || strings.HasSuffix(h, ":") {
-			return fmt.Errorf("host number %d of the URL is no host[:port]", i+1)
+			return fmt.Errorf("host number %d of the URL is not of the form host[:port]", i+1)
 		}
 	}
 	return nil
@@ -133,9 +138,46 @@ func (u *URL) Take(name string) string {
 	return v
 }
 
+// CheckUnused returns an error that names the parameters which are still in u.Params, or nil if there are none. known
+// lists the valid ones, for the message. The error matches driver.ErrInvalid.
+func (u *URL) CheckUnused(known string) error {
+	var names []string
+	for _, name := range slices.Sorted(maps.Keys(u.Params)) {
+		if u.Params.Get(name) == "" { // it may be the rest of a password with an unescaped &
+			names = append(names, "one without a value")
+		} else {
+			names = append(names, fmt.Sprintf("%.40q", name))
+		}
+	}
+	if len(names) == 0 {
+		return nil
+	}
+	return fmt.Errorf("%w: unknown parameter in the URL: %s (known: %s)", driver.ErrInvalid,
+		strings.Join(names[:min(len(names), 5)], ", "), known)
+}
+
+// Encode returns the whole URL, including the password.
+func (u *URL) Encode() string {
+	s := u.String()
+	if !u.opaque && (u.User != "" || u.Password != "") {
+		login := escape(u.User)
+		if u.Password != "" {
+			login += ":" + escape(u.Password)
+		}
+		s = strings.Replace(s, "://", "://"+login+"@", 1)
+	}
+	if len(u.Params) > 0 {
+		s += "?" + strings.ReplaceAll(u.Params.Encode(), "+", "%20")
+	}
+	return s
+}
+
+// escape writes a space as %20, since libpq does not read + as one.
+func escape(s string) string { return strings.ReplaceAll(url.QueryEscape(s), "+", "%20") }
+
 // String returns the URL without user, password and parameters.
 func (u *URL) String() string {
-	path := (&url.URL{Path: u.Path}).EscapedPath()
+	path := strings.ReplaceAll((&url.URL{Path: u.Path}).EscapedPath(), "@", "%40")
 	if u.opaque {
 		return u.Scheme + ":" + path
 	}

@@ -20,7 +20,7 @@ func TestParse(t *testing.T) {
 			hosts: []string{"host:1"}},
 		"redis+sentinel://:pw@h1:1,[::1]:2,h3/my": {password: "pw", path: "/my",
 			text: "redis+sentinel://h1:1,[::1]:2,h3/my", hosts: []string{"h1:1", "[::1]:2", "h3"}},
-		"unix:///run/a@b.sock?db=1": {path: "/run/a@b.sock", text: "unix:///run/a@b.sock"},
+		"unix:///run/a@b.sock?db=1": {path: "/run/a@b.sock", text: "unix:///run/a%40b.sock"},
 		"unix://me:pw@/run/redis": {user: "me", password: "pw", path: "/run/redis",
 			text: "unix:///run/redis"},
 		"sqlite:locks.db": {path: "locks.db", text: "sqlite:locks.db"},
@@ -48,7 +48,7 @@ func TestParse(t *testing.T) {
 
 const secret = "s3cret"
 
-func TestErrorsAreMute(t *testing.T) {
+func TestErrorsHideSecrets(t *testing.T) {
 	t.Parallel()
 	for _, raw := range []string{
 		"", secret, ":" + secret, "redis://user:/" + secret + "@host", "redis://user:?" + secret + "@host",

@@ -13,9 +13,8 @@ import (
 	"github.com/pawl-lock/pawl/driver"
 )
 
-// TakeTLS makes the settings of a verified connection, and takes the parameters from q that name files in PEM form: ca,
-// who vouches for the server (else those whom the system trusts), and cert and key, with which this client proves who
-// it is.
+// TakeTLS returns the configuration of a verified connection. It removes the parameters from q that name PEM files: ca,
+// the certificate authority (default: the system's), and cert and key, the client certificate.
 func TakeTLS(q url.Values) (*tls.Config, error) {
 	ca, cert, key := q.Get("ca"), q.Get("cert"), q.Get("key")
 	for _, name := range []string{"ca", "cert", "key"} {
@@ -45,9 +44,8 @@ func TakeTLS(q url.Values) (*tls.Config, error) {
 	return c, nil
 }
 
-// Secured returns the URL of a PostgreSQL or a MySQL with connections that are encrypted, to a server that proves who
-// it is, if it is on another machine and the URL says nothing of that itself (sslmode, tls). The client libraries would
-// send the password to whoever answers.
+// Secured adds TLS with certificate verification to the URL of a remote PostgreSQL or MySQL, unless the URL has sslmode
+// or tls. By default the client libraries would send the password to an unverified server.
 func Secured(raw string) string {
 	u, err := Parse(raw)
 	if err != nil {
@@ -72,7 +70,7 @@ func Secured(raw string) string {
 		}
 	}
 	switch {
-	case !slices.ContainsFunc(hosts, func(h string) bool { return !isHere(h) }):
+	case !slices.ContainsFunc(hosts, func(h string) bool { return !isLocal(h) }):
 		return raw
 	case strings.Contains(raw, "?"):
 		return raw + "&" + add
@@ -80,8 +78,8 @@ func Secured(raw string) string {
 	return raw + "?" + add
 }
 
-// isHere reports whether a host is this machine: a socket, or the loopback.
-func isHere(host string) bool {
+// isLocal reports whether a host is this machine: a socket, or the loopback.
+func isLocal(host string) bool {
 	if host == "" || host[0] == '/' || host[0] == '@' {
 		return true
 	}

@@ -5,7 +5,11 @@ import (
 	"database/sql"
 	"errors"
 	"fmt"
+	"maps"
 	"net"
+	"net/url"
+	"regexp"
+	"slices"
 	"strings"
 	"time"
 
@@ -22,15 +26,14 @@ const forms = "write postgres://user:password@host:5432/database, or mysql://use
 
 // Open makes a pool, without any I/O. where names the server. Errors never show the location, since it has a password.
 func Open(location string) (db *sql.DB, kind sqltx.Dialect, where string, err error) {
-	location = storeurl.Secured(location)
-	u, err := storeurl.Parse(location)
+	location, u, err := parse(location)
 	if err != nil {
 		return nil, 0, "", bad(err)
 	}
 	switch u.Scheme {
 	case "postgres", "postgresql":
 		kind = sqltx.PostgreSQL
-		db, where, err = openPostgres(location)
+		db, where, err = openPostgres(location, u)
 	case "mysql", "mariadb":
 		kind = sqltx.MySQL
 		db, where, err = openMySQL(u)
@@ -47,19 +50,57 @@ func Open(location string) (db *sql.DB, kind sqltx.Dialect, where string, err er
 	return db, kind, where, nil
 }
 
-// bad says what is wrong with a URL, and how to write one.
-func bad(cause error) error {
-	return fmt.Errorf("the URL cannot be understood (%w): %s: %w", cause, forms, driver.ErrInvalid)
+// parse returns location as a URL for the client library: normalized, with other clients' parameters translated, and
+// with TLS by default.
+func parse(location string) (string, *storeurl.URL, error) {
+	location, err := storeurl.Normalize(location)
+	if err != nil {
+		return "", nil, err
+	}
+	u, err := storeurl.Parse(location)
+	if err != nil {
+		return "", nil, err
+	}
+	if changed, err := translate(u); err != nil {
+		return "", nil, err
+	} else if changed {
+		location = u.Encode()
+	}
+	location = storeurl.Secured(location)
+	u, err = storeurl.Parse(location)
+	return location, u, err
 }
 
-func openPostgres(location string) (*sql.DB, string, error) {
+// invalidParameter names the first parameter of u that check rejects. The client libraries' own errors may contain
+// the password.
+func invalidParameter(u *storeurl.URL, check func(query string) error) error {
+	for _, name := range slices.Sorted(maps.Keys(u.Params)) {
+		if check(url.Values{name: u.Params[name]}.Encode()) != nil {
+			return bad(fmt.Errorf("the parameter %.40q has an invalid value, or names a file that cannot be read", name))
+		}
+	}
+	return bad(errors.New("its parameters are invalid in this combination"))
+}
+
+// bad says what is wrong with a URL, and how to write one.
+func bad(cause error) error {
+	return fmt.Errorf("bad URL (%w): %s: %w", cause, forms, driver.ErrInvalid)
+}
+
+func openPostgres(location string, u *storeurl.URL) (*sql.DB, string, error) {
 	c, err := pgx.ParseConfig(location)
 	if err != nil {
-		// its own error may show the URL
-		return nil, "", bad(errors.New("pgx does not know one of its parameters, or its value"))
+		return nil, "", invalidParameter(u, func(query string) error {
+			_, err := pgx.ParseConfig("postgres://localhost/?" + query)
+			return err
+		})
 	}
 	return stdlib.OpenDB(*c), fmt.Sprintf("%s/%s", net.JoinHostPort(c.Host, fmt.Sprint(c.Port)), c.Database), nil
 }
+
+// variablePattern matches what can be the name of a system variable, and not the camelCase or hyphenated parameters of
+// other clients.
+var variablePattern = regexp.MustCompile(`^[@a-z0-9_.]+$|^[@A-Z0-9_.]+$|^[@\w.]*_[@\w.]*$`)
 
 func openMySQL(u *storeurl.URL) (*sql.DB, string, error) {
 	database, socket := strings.TrimPrefix(u.Path, "/"), u.Take("socket")
@@ -73,7 +114,17 @@ func openMySQL(u *storeurl.URL) (*sql.DB, string, error) {
 	if len(u.Params) > 0 {
 		var err error
 		if c, err = mysql.ParseDSN("/?" + u.Params.Encode()); err != nil {
-			return nil, "", bad(errors.New("go-sql-driver/mysql does not know one of its parameters, or its value"))
+			return nil, "", invalidParameter(u, func(query string) error {
+				_, err := mysql.ParseDSN("/?" + query)
+				return err
+			})
+		}
+		// The driver sends every other parameter to the server as SET name=value.
+		for name := range c.Params {
+			if !variablePattern.MatchString(name) {
+				return nil, "", bad(fmt.Errorf("%.40q is neither a parameter of go-sql-driver/mysql (such as tls, "+
+					"timeout, charset) nor a system variable", name))
+			}
 		}
 	}
 	c.User, c.Passwd, c.DBName = u.User, u.Password, database

@@ -37,7 +37,7 @@ func TestOpen(t *testing.T) {
 		"mysql://me:s3cret@[/x", "postgres://user:/s3cret@h:5/db", "postgres://user:12/s3cret@h:5/db",
 		"mysql://user:/s3cret@h:5", "mysql://user:12/s3cret@h:5/db", "postgres://user:12/s3cret@h",
 		"mysql://user:p%s3cret@h:5/db", "postgres://user:p%s3cret@h:5/db", "postgres://u@h/db?password=s3cret&port=x",
-		"host=h password=s3cret", "sqlite:///x.db",
+		"host=h password=s3cret port=x", "sqlite:///x.db",
 	} {
 		_, _, _, err := Open(location)
 		if err == nil || !errors.Is(err, driver.ErrInvalid) || strings.Contains(err.Error(), "s3cret") {
