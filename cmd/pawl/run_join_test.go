@@ -155,7 +155,7 @@ func TestJoinTooLate(t *testing.T) {
 	s.env = append(s.env, "PAWL_JOIN="+strings.TrimSpace(string(b)))
 	p := s.start("run", "x", "--", "true")
 	p.wantCode(75)
-	p.wantErr(`"x": the lock that this command runs under is over`)
+	p.wantErr(`"x": the lock that this command runs under has ended`)
 	p.wantErr("unset PAWL_JOIN (exit 75)")
 	s.start("run", "--lost-exit-code", "5", "x", "--", "true").wantCode(5)
 	s.start("run", "other", "--", "true").wantCode(0)
@@ -234,7 +234,7 @@ func TestJoinedIsLost(t *testing.T) {
 			goneBefore(t, pgid, begin, ttl)
 			if what == "killed in its group" {
 				if d := time.Since(begin); d > ttl/2 {
-					t.Errorf("the guards took %v", d)
+					t.Errorf("the watchdogs took %v", d)
 				}
 			}
 			switch what {

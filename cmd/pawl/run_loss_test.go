@@ -148,7 +148,7 @@ func TestLockedFolder(t *testing.T) {
 	p.wantCode(75)
 }
 
-// pawl itself is stopped: the guard kills the command before its lock is given to another.
+// pawl itself is stopped: the watchdog kills the command before its lock is given to another.
 func TestStoppedPawl(t *testing.T) {
 	stores(t, func(t *testing.T, s *shop) {
 		const ttl = 5 * time.Second

@@ -6,12 +6,12 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/pawl-lock/pawl/cmd/pawl/internal/worker"
+	"github.com/pawl-lock/pawl/cmd/pawl/internal/loadworker"
 )
 
 // process is a worker as its parent sees it. It is for one goroutine.
 type process struct {
-	*worker.Process
+	*loadworker.Process
 	answers chan answer // closed when the process has ended, because of err
 	err     error
 	timeout time.Duration
@@ -19,7 +19,7 @@ type process struct {
 
 // start runs a worker and connects its client.
 func (p *Plan) start(ctx context.Context, t Target, c Case, key string) (*process, error) {
-	started, err := worker.Start(p.Worker)
+	started, err := loadworker.Start(p.Worker)
 	if err != nil {
 		return nil, err
 	}

@@ -12,13 +12,13 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/pawl-lock/pawl/cmd/pawl/internal/worker"
+	"github.com/pawl-lock/pawl/cmd/pawl/internal/loadworker"
 )
 
 // client is one client, in a process of its own.
 type client struct {
 	openers map[string]Opener
-	conn    *worker.Conn
+	conn    *loadworker.Conn
 	session *Session
 	c       Case
 
@@ -32,7 +32,7 @@ type client struct {
 // Worker makes this process one that a Plan's Worker command starts: it does what it is told on in, until in ends. It
 // returns when the process should exit.
 func Worker(in io.Reader, out io.Writer, openers map[string]Opener) {
-	w := &client{openers: openers, conn: worker.NewConn(in, out)}
+	w := &client{openers: openers, conn: loadworker.NewConn(in, out)}
 	for {
 		var o order
 		if w.conn.Receive(&o) != nil {

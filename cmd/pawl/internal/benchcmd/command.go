@@ -18,7 +18,7 @@ import (
 	"github.com/pawl-lock/pawl/cmd/pawl/bench"
 	"github.com/pawl-lock/pawl/cmd/pawl/internal/backend"
 	"github.com/pawl-lock/pawl/cmd/pawl/internal/console"
-	"github.com/pawl-lock/pawl/cmd/pawl/internal/worker"
+	"github.com/pawl-lock/pawl/cmd/pawl/internal/loadworker"
 )
 
 // codeWorse is the exit code when something is worse than in --compare's file.
@@ -155,7 +155,7 @@ func (o *options) plan(cmd *cobra.Command) (*bench.Plan, error) {
 		}
 	}
 	var err error
-	if p.Worker, err = worker.Command(cmd.CommandPath(), workerFlag); err != nil {
+	if p.Worker, err = loadworker.Command(cmd.CommandPath(), workerFlag); err != nil {
 		return nil, exit(console.Internal, "%w", err)
 	}
 	return p, nil

@@ -10,8 +10,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/pawl-lock/pawl/cmd/pawl/internal/benchcmd"
-	"github.com/pawl-lock/pawl/cmd/pawl/internal/child"
 	"github.com/pawl-lock/pawl/cmd/pawl/internal/console"
+	"github.com/pawl-lock/pawl/cmd/pawl/internal/run/process"
 	"github.com/pawl-lock/pawl/cmd/pawl/internal/seckill"
 )
 
@@ -46,7 +46,7 @@ func Main(args []string) int {
 		g.say.error(f.text)
 	}
 	if f.signal != nil {
-		child.DieOf(f.signal, false)
+		process.DieOf(f.signal, false)
 	}
 	return f.code
 }

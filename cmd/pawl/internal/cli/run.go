@@ -16,7 +16,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/pawl-lock/pawl"
-	"github.com/pawl-lock/pawl/cmd/pawl/internal/child"
+	"github.com/pawl-lock/pawl/cmd/pawl/internal/run/process"
 )
 
 // runOptions are the flags of pawl run.
@@ -286,7 +286,7 @@ func (o *runOptions) check() error {
 		if d.fd == 0 {
 			continue
 		}
-		if d.fd < 0 || d.fd > math.MaxInt32 || child.Keep(d.fd) != nil {
+		if d.fd < 0 || d.fd > math.MaxInt32 || process.Keep(d.fd) != nil {
 			return usage("run: --%s %d: this descriptor is not open", d.flag, d.fd)
 		}
 	}
@@ -353,7 +353,7 @@ func (l *onLoss) Set(s string) error {
 	case s == "warn":
 		*l = onLoss{policy: lossWarn}
 	case isSignal:
-		sig, ok := child.ParseSignal(name)
+		sig, ok := process.ParseSignal(name)
 		if !ok {
 			return fmt.Errorf("unknown signal %q", name)
 		}
@@ -371,7 +371,7 @@ func (l *onLoss) String() string {
 	case l.policy == lossWarn:
 		return "warn"
 	case l.signal != nil:
-		return "signal=" + child.SignalName(l.signal)
+		return "signal=" + process.SignalName(l.signal)
 	}
 	return "term"
 }

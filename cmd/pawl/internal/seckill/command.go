@@ -21,7 +21,7 @@ import (
 
 	"github.com/pawl-lock/pawl/cmd/pawl/internal/backend"
 	"github.com/pawl-lock/pawl/cmd/pawl/internal/console"
-	"github.com/pawl-lock/pawl/cmd/pawl/internal/worker"
+	"github.com/pawl-lock/pawl/cmd/pawl/internal/loadworker"
 )
 
 // codeFailed is the exit code when a promise was broken, or a broken strategy did not break.
@@ -145,7 +145,7 @@ func (o *options) run(cmd *cobra.Command) error {
 	if r.own {
 		r.backend = (&url.URL{Scheme: "file", Path: filepath.Join(dir, "locks")}).String()
 	}
-	if r.command, err = worker.Command(cmd.CommandPath(), serverFlag); err != nil {
+	if r.command, err = loadworker.Command(cmd.CommandPath(), serverFlag); err != nil {
 		return asExit(console.Internal, err)
 	}
 	if scheme, err := backend.Scheme(r.backend); err == nil && onServer(scheme) {

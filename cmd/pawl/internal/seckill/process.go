@@ -3,7 +3,7 @@ package seckill
 import (
 	"fmt"
 
-	"github.com/pawl-lock/pawl/cmd/pawl/internal/worker"
+	"github.com/pawl-lock/pawl/cmd/pawl/internal/loadworker"
 )
 
 // slots is how many requests the balancer lets wait at one server.
@@ -37,7 +37,7 @@ const (
 
 // process is one server as the crowd sees it.
 type process struct {
-	*worker.Process
+	*loadworker.Process
 	number  int
 	replies [slots]chan reply
 	ended   chan struct{} // closed when the server has ended, because of err
@@ -51,7 +51,7 @@ type process struct {
 
 // start runs a server. command is this program and the arguments that make it a server.
 func start(command []string, cfg config) (*process, error) {
-	w, err := worker.Start(command)
+	w, err := loadworker.Start(command)
 	if err != nil {
 		return nil, err
 	}

@@ -10,7 +10,7 @@ import (
 	"sync"
 
 	"github.com/pawl-lock/pawl"
-	"github.com/pawl-lock/pawl/cmd/pawl/internal/worker"
+	"github.com/pawl-lock/pawl/cmd/pawl/internal/loadworker"
 )
 
 // config is what the parent tells a server. It is sent over a pipe, since the backend's URL may carry a password.
@@ -26,7 +26,7 @@ type config struct {
 
 // serve is a server process: it serves the buyers who come in until in ends.
 func serve(in io.Reader, out io.Writer) error {
-	conn := worker.NewConn(in, out)
+	conn := loadworker.NewConn(in, out)
 	var cfg config
 	if err := conn.Receive(&cfg); err != nil {
 		return errors.Join(errors.New("a server of the shop is started by its parent"), err)
@@ -101,7 +101,7 @@ func openShop(ctx context.Context, cfg config) (_ *shop, _ sellFunc, closeShop f
 type desk struct {
 	shop    *shop
 	sell    sellFunc
-	conn    *worker.Conn
+	conn    *loadworker.Conn
 	room    chan struct{} // full: as many are being served as there is room for
 	pausing sync.RWMutex  // locked to read by all who are being served, and to write by one who is paused
 	resumed chan struct{}

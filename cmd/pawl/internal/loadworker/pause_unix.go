@@ -1,0 +1,14 @@
+//go:build unix
+
+package loadworker
+
+import "syscall"
+
+// CanPause reports whether this system can pause a process from outside, as a hypervisor does.
+const CanPause = true
+
+// Pause stops the worker in the middle of whatever it does, until Continue.
+func (p *Process) Pause() error { return p.cmd.Process.Signal(syscall.SIGSTOP) }
+
+// Continue lets a paused worker go on.
+func (p *Process) Continue() error { return p.cmd.Process.Signal(syscall.SIGCONT) }

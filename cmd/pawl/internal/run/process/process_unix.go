@@ -1,0 +1,387 @@
+//go:build unix
+
+package process
+
+import (
+	"cmp"
+	"errors"
+	"io"
+	"os"
+	"os/signal"
+	"runtime"
+	"strconv"
+	"sync"
+	"syscall"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/pawl-lock/pawl/cmd/pawl/internal/run/watchdog"
+)
+
+// Process is a started command. It is safe for concurrent use. There is one at a time in a program, which starts no
+// other children meanwhile: the command's orphans are waited for, and with them everything else.
+type Process struct {
+	c     Command
+	pid   int
+	group int // 0: none (Foreground)
+	ended chan struct{}
+	gone  chan struct{}
+	tty   *terminal
+	lost  *os.File // the end that we hold; nil: none
+
+	mu       sync.Mutex
+	watchdog *watchdogConn
+	killAt   int64
+	result   Result
+	wants    bool // the command is to have the terminal
+	closed   bool
+	atTTY    bool
+}
+
+// Start runs c, which is to be killed at the instant killAt of Now unless KillAt says otherwise; 0: never. When it has
+// returned nil, the command runs. Close must be called in the end.
+func Start(c Command, killAt int64) (*Process, error) {
+	p := &Process{c: c, killAt: killAt, ended: make(chan struct{}), gone: make(chan struct{})}
+	adoptOrphans()
+	closeStrays()
+	fail := func(err error) (*Process, error) {
+		p.Close()
+		var se *StartError
+		if !errors.As(err, &se) {
+			err = &StartError{Path: c.Path, Code: 70, Err: err}
+		}
+		return nil, err
+	}
+	var err error
+	if p.watchdog, err = startWatchdog(p.c); err != nil {
+		close(p.gone)
+		return fail(err)
+	}
+	started := make(chan error)
+	go p.run(started)
+	if err := <-started; err != nil {
+		<-p.gone
+		return fail(err)
+	}
+	return p, nil
+}
+
+// run starts the command and waits for it, on one thread for as long as the command lives: Linux ties the death signal
+// to the thread that forked.
+func (p *Process) run(started chan<- error) {
+	runtime.LockOSThread()
+	defer runtime.UnlockOSThread()
+	defer close(p.gone)
+	sigchld := make(chan os.Signal, 1)
+	signal.Notify(sigchld, syscall.SIGCHLD)
+	defer signal.Stop(sigchld)
+	if err := p.start(); err != nil {
+		if p.pid != 0 {
+			wait(p.pid) // the launcher
+			close(p.ended)
+		}
+		started <- err
+		return
+	}
+	close(started)
+
+	pause := 5 * time.Millisecond
+	for {
+		p.reap()
+		select {
+		case <-p.ended:
+			if !p.alive() {
+				return
+			}
+			// SIGCHLD reports most remaining processes, since we adopt orphans. Poll for the others.
+			t := time.NewTimer(pause)
+			select {
+			case <-sigchld:
+			case <-t.C:
+				pause = min(2*pause, time.Second)
+			}
+			t.Stop()
+		default:
+			<-sigchld
+		}
+	}
+}
+
+// start forks the launcher, informs the watchdog, and lets the launcher proceed.
+func (p *Process) start() error {
+	path, err := program()
+	if err != nil {
+		return err
+	}
+	var open []*os.File
+	defer func() {
+		for _, f := range open {
+			f.Close()
+		}
+	}()
+	pipe := func() (r, w *os.File, err error) {
+		if r, w, err = os.Pipe(); err == nil {
+			open = append(open, r, w)
+		}
+		return r, w, err
+	}
+	startR, startW, err1 := pipe()
+	statusR, statusW, err2 := pipe()
+	if err := cmp.Or(err1, err2); err != nil {
+		return err
+	}
+	stdin := uintptr(0)
+	if p.c.NoStdin {
+		null, err := os.Open(os.DevNull)
+		if err != nil {
+			return err
+		}
+		open = append(open, null)
+		stdin = null.Fd()
+	}
+	fds := newTable(stdin)
+	env := p.c.Env
+	if p.c.LostFD != "" {
+		r, w, err := os.Pipe()
+		if err != nil {
+			return err
+		}
+		open = append(open, r)
+		p.lost = w
+		env = append(env[:len(env):len(env)], p.c.LostFD+"="+strconv.Itoa(fds.add(r.Fd())))
+	}
+	if p.c.Pass != nil {
+		fds.add(p.c.Pass.Fd())
+	}
+	for _, f := range p.c.PassHigh {
+		fds.addFrom(firstHigh, f.Fd())
+	}
+	start, status := fds.add(startR.Fd()), fds.add(statusW.Fd())
+	argv := append([]string{watchdog.Name, "launch", strconv.Itoa(start), strconv.Itoa(status), p.c.Path}, p.c.Argv...)
+
+	attr := &syscall.SysProcAttr{Setpgid: !p.c.Foreground}
+	dieWithParent(attr)
+	p.pid, err = syscall.ForkExec(path, argv, &syscall.ProcAttr{Env: env, Files: fds, Sys: attr})
+	if err != nil {
+		return err
+	}
+	if !p.c.Foreground {
+		p.group = p.pid
+	}
+	p.mu.Lock()
+	p.informLocked()
+	p.mu.Unlock()
+	if p.tty = openTerminal(); p.group != 0 && !p.c.NoStdin && p.tty.interactive() {
+		p.wants = p.tty.give(p.group)
+	}
+	if _, err := startW.Write([]byte{1}); err != nil {
+		return err
+	}
+	statusW.Close()
+	b, _ := io.ReadAll(statusR)
+	if len(b) == 0 {
+		return nil
+	}
+	n, _ := strconv.Atoi(string(b))
+	return startError(p.c.Path, syscall.Errno(n))
+}
+
+func startError(path string, errno syscall.Errno) error {
+	e := &StartError{Path: path, Code: NotExecutable, Err: errno}
+	switch errno {
+	case syscall.ENOENT:
+		e.Code = NotFound
+		if _, err := os.Stat(path); err == nil {
+			e.Err = errors.New("its interpreter does not exist")
+		}
+	case syscall.ENOEXEC:
+		e.Err = errors.New("it is no program for this machine and has no #! line")
+	}
+	return e
+}
+
+// informLocked sends the watchdog all that it needs.
+func (p *Process) informLocked() {
+	p.watchdog.send('g', int64(p.group))
+	p.watchdog.send('p', int64(p.pid))
+	p.watchdog.send('k', p.killAt)
+}
+
+// reap waits for what has ended or stopped, without blocking.
+func (p *Process) reap() {
+	for {
+		var ws unix.WaitStatus
+		pid, err := unix.Wait4(-1, &ws, unix.WNOHANG|unix.WUNTRACED, nil)
+		switch {
+		case err == unix.EINTR:
+			continue
+		case err != nil || pid <= 0:
+			return
+		case pid == p.pid && ws.Stopped():
+			p.stopped(ws.StopSignal())
+		case ws.Stopped():
+		case pid == p.pid:
+			p.mu.Lock()
+			p.result = Result{Code: ws.ExitStatus()}
+			if ws.Signaled() {
+				p.result = Result{Code: 128 + int(ws.Signal()), Signal: ws.Signal()}
+			}
+			p.mu.Unlock()
+			close(p.ended)
+		default:
+			p.replaceWatchdog(pid)
+		}
+	}
+}
+
+// replaceWatchdog starts a new watchdog if pid was the watchdog.
+func (p *Process) replaceWatchdog(pid int) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.watchdog == nil || pid != p.watchdog.pid {
+		return
+	}
+	p.watchdog.w.Close()
+	if p.watchdog = nil; p.closed {
+		return
+	}
+	if g, err := startWatchdog(p.c); err == nil {
+		p.watchdog = g
+		p.informLocked()
+	}
+}
+
+// alive reports whether anything of the group is left.
+func (p *Process) alive() bool {
+	if p.group == 0 || errors.Is(unix.Kill(-p.group, 0), unix.ESRCH) {
+		return false
+	}
+	return watchdog.Members(p.group) != 0
+}
+
+// Members returns the number of living processes of the command's group, or -1 where that is not known.
+func (p *Process) Members() int {
+	if p.group == 0 {
+		return -1
+	}
+	return watchdog.Members(p.group)
+}
+
+// Ended is closed when the command's first process has ended.
+func (p *Process) Ended() <-chan struct{} { return p.ended }
+
+// Gone is closed when its whole group has ended.
+func (p *Process) Gone() <-chan struct{} { return p.gone }
+
+// Result returns how the first process ended; zero before Ended.
+func (p *Process) Result() Result {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.result
+}
+
+// Signal sends a signal to the whole group. A group that has ended is no error.
+//
+// With Foreground, SIGINT, SIGQUIT and SIGTSTP are not sent while the terminal is at this process's group: then the
+// terminal has sent them to the command already.
+func (p *Process) Signal(s os.Signal) error {
+	n, ok := s.(syscall.Signal)
+	if !ok {
+		return errors.ErrUnsupported
+	}
+	select {
+	case <-p.gone:
+		return nil
+	default:
+	}
+	if n == syscall.SIGCONT {
+		return p.resume()
+	}
+	return p.send(n)
+}
+
+func (p *Process) send(n syscall.Signal) error {
+	to := -p.group
+	if p.group == 0 {
+		to = p.pid
+		switch n {
+		case syscall.SIGINT, syscall.SIGQUIT, syscall.SIGTSTP:
+			if p.tty.ours() {
+				return nil
+			}
+		}
+		select {
+		case <-p.ended:
+			return nil
+		default:
+		}
+	}
+	if err := unix.Kill(to, n); err != nil && err != unix.ESRCH {
+		return err
+	}
+	return nil
+}
+
+// KillAt moves the instant of Now at which the watchdog kills the group, whatever this process does; 0: never.
+func (p *Process) KillAt(t int64) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if t == p.killAt {
+		return
+	}
+	p.killAt = t
+	if p.watchdog != nil && !p.closed {
+		p.watchdog.send('k', t)
+	}
+}
+
+// Lose ends the descriptor that Command.LostFD names.
+func (p *Process) Lose() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.lost != nil {
+		p.lost.Close()
+		p.lost = nil
+	}
+}
+
+// Dismiss takes the terminal back and ends the watchdog, once Gone is closed; before that it waits.
+func (p *Process) Dismiss() {
+	<-p.gone
+	p.Lose()
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.closed {
+		return
+	}
+	p.closed = true
+	p.tty.takeBack(p.group)
+	p.atTTY = p.tty.ours()
+	p.tty.close()
+	if p.watchdog != nil {
+		unix.Kill(p.watchdog.pid, unix.SIGKILL) // nothing is left to watch
+	}
+}
+
+// Close is Dismiss, and waits until the watchdog has ended.
+func (p *Process) Close() {
+	p.Dismiss()
+	p.mu.Lock()
+	g := p.watchdog
+	p.watchdog = nil
+	p.mu.Unlock()
+	if g != nil {
+		wait(g.pid)
+		g.w.Close()
+	}
+}
+
+// wait waits for a child that has ended, or is about to.
+func wait(pid int) {
+	for {
+		if _, err := unix.Wait4(pid, nil, 0, nil); err != unix.EINTR {
+			return
+		}
+	}
+}

@@ -1,0 +1,64 @@
+//go:build unix
+
+package process
+
+import (
+	"fmt"
+	"os"
+	"syscall"
+	"time"
+
+	"github.com/pawl-lock/pawl/cmd/pawl/internal/run/watchdog"
+)
+
+// watchdogConn is the supervisor's pipe to its watchdog process.
+//
+// Once the group is gone the supervisor ends its watchdog by SIGKILL.
+type watchdogConn struct {
+	pid int
+	w   *os.File
+}
+
+// startWatchdog starts the watchdog of a command.
+func startWatchdog(c Command) (*watchdogConn, error) {
+	path, err := program()
+	if err != nil {
+		return nil, err
+	}
+	r, w, err := os.Pipe()
+	if err != nil {
+		return nil, err
+	}
+	defer r.Close()
+	argv, files := []string{watchdog.Name, "guard"}, []uintptr{r.Fd(), 2, 2}
+	if c.Scratch != "" {
+		argv = append(argv, c.Scratch)
+	}
+	if c.Hold != nil {
+		files = append(files, c.Hold.Fd())
+	}
+	pid, err := syscall.ForkExec(path, argv, &syscall.ProcAttr{
+		Env:   os.Environ(),
+		Files: files,
+		Sys:   &syscall.SysProcAttr{Setsid: true}, // no Ctrl-C, no hangup, no kill of the supervisor's group reaches it
+	})
+	if err != nil {
+		w.Close()
+		return nil, err
+	}
+	return &watchdogConn{pid: pid, w: w}, nil
+}
+
+// send writes one message. A watchdog that is dead is noticed when it is reaped; one that is stopped must not stop us.
+func (g *watchdogConn) send(what byte, n int64) {
+	g.w.SetWriteDeadline(time.Now().Add(100 * time.Millisecond))
+	fmt.Fprintf(g.w, "%c%019d", what, n)
+}
+
+// program returns the path of the running program. On Linux it is right even when the file was replaced meanwhile.
+func program() (string, error) {
+	if _, err := os.Stat("/proc/self/exe"); err == nil {
+		return "/proc/self/exe", nil
+	}
+	return os.Executable()
+}

@@ -1,0 +1,48 @@
+//go:build darwin || dragonfly || freebsd || linux || netbsd || openbsd
+
+package reentry
+
+import (
+	"os"
+
+	"golang.org/x/sys/unix"
+)
+
+const supported = true
+
+// lock tries to get a lock on f's file, which ends when all descriptors of this opening are closed.
+func lock(f *os.File, alone bool) bool {
+	how := unix.LOCK_SH
+	if alone {
+		how = unix.LOCK_EX
+	}
+	return control(f, how|unix.LOCK_NB) == nil
+}
+
+func unlock(f *os.File) { control(f, unix.LOCK_UN) }
+
+func control(f *os.File, how int) error {
+	for {
+		if err := unix.Flock(int(f.Fd()), how); err != unix.EINTR {
+			return err
+		}
+	}
+}
+
+// inode returns the inode number of an open file, or 0.
+func inode(fd int) uint64 {
+	var st unix.Stat_t
+	unix.Fstat(fd, &st)
+	return uint64(st.Ino)
+}
+
+func isPipe(fd int) bool {
+	var st unix.Stat_t
+	return unix.Fstat(fd, &st) == nil && st.Mode&unix.S_IFMT == unix.S_IFIFO
+}
+
+// hungUp reports whether a pipe to which nobody writes has lost its last writer.
+func hungUp(fd int) bool {
+	n, err := unix.Poll([]unix.PollFd{{Fd: int32(fd), Events: unix.POLLIN}}, 0)
+	return err == nil && n > 0
+}

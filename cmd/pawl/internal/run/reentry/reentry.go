@@ -1,0 +1,251 @@
+// Package reentry lets a nested pawl run join the lock of an outer one, instead of waiting for it forever.
+//
+// The holder creates an [Offer]: a file, readable only by its user, that says until when the lease is valid. The
+// environment of its command names the file. A nested run opens it as a [Joiner] and locks it with flock(2), shared for
+// readers and exclusive for all others. So joiners exclude each other as they would in the backend, the holder can tell
+// when the last of them has ended, and a killed process leaves no lock behind.
+//
+// The environment alone proves nothing: it outlives the lock, and by then another user may have created a file of that
+// name. So the command also inherits a descriptor of the file and the read end of a pipe, and only a process that has
+// both can join. The pipe also reports the holder's death. This protects against accidents and other users, not against
+// the holder's own user, who could run the command without any lock.
+//
+// Joiners send no request to the backend. The holder renews the lease and writes the new deadline; if it stops, the
+// last deadline passes before the backend can grant the lock to another. So this works with every backend, and the file
+// contains no secret.
+package reentry
+
+import (
+	"bytes"
+	"crypto/sha256"
+	"encoding/hex"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+)
+
+// Variable is the environment variable that lists the offers around a process, the innermost first.
+const Variable = "PAWL_JOIN"
+
+// Info describes an offered lock. It does not change.
+type Info struct {
+	Mode  string `json:"mode"`  // as pawl run names the kinds
+	Hold  string `json:"hold"`  // the hold's ID
+	Token int64  `json:"token"` // 0: none
+	TTL   int64  `json:"ttl_ms"`
+
+	// The inode numbers of the offer file and of the holder's pipe. Both are 0 in offers of older versions.
+	Inode uint64 `json:"inode,omitempty"`
+	Pipe  uint64 `json:"pipe,omitempty"`
+}
+
+var (
+	// ErrEnded says that the offered lock is not held any more.
+	ErrEnded = errors.New("the lock that this command runs under has ended")
+	// ErrUnproven says that an offer may be somebody else's.
+	ErrUnproven = errors.New("the descriptors that prove that this command runs under the lock were not inherited")
+)
+
+const prefix = "pawl-run-"
+
+// key names a lock of a backend, in the file's name, so that it can be told even when the file is gone.
+func key(backend, name string) string {
+	sum := sha256.Sum256([]byte(backend + "\x00" + name))
+	return hex.EncodeToString(sum[:12])
+}
+
+// Offer is a lock that others may join. It is safe for concurrent use.
+type Offer struct {
+	path string
+	pipe [2]*os.File // the command inherits the read end, which reports end-of-file once this process has gone
+
+	mu    sync.Mutex
+	f     *os.File
+	until int64
+}
+
+// New offers the lock name of backend until an instant of a clock that all processes of the machine share. Close ends
+// it.
+func New(backend, name string, f Info, until int64) (*Offer, error) {
+	if !supported {
+		return nil, errors.ErrUnsupported
+	}
+	if strings.ContainsRune(os.TempDir(), os.PathListSeparator) {
+		return nil, fmt.Errorf("the path of the directory for temporary files has a %q in it", os.PathListSeparator)
+	}
+	file, err := os.CreateTemp("", prefix+key(backend, name)+"-*")
+	if err != nil {
+		return nil, err
+	}
+	o := &Offer{path: file.Name(), f: file, until: until}
+	if o.pipe[0], o.pipe[1], err = os.Pipe(); err == nil {
+		f.Inode, f.Pipe = inode(int(file.Fd())), inode(int(o.pipe[0].Fd()))
+		text, _ := json.Marshal(f) // cannot fail
+		_, err = file.Write(append(stamp(until), text...))
+	}
+	if err != nil {
+		o.Close()
+		return nil, err
+	}
+	return o, nil
+}
+
+// stamp is written twice side by side, so that a reader can tell when it has read half of a new one.
+func stamp(until int64) []byte { return fmt.Appendf(nil, "%020d %020d\n", until, until) }
+
+var stampSize = len(stamp(0))
+
+// Path returns the file.
+func (o *Offer) Path() string { return o.path }
+
+// Proof returns the descriptor that a process inside must inherit. The caller closes it.
+func (o *Offer) Proof() (*os.File, error) { return os.Open(o.path) }
+
+// Pipe returns the other descriptor that a process inside must inherit. It stays the Offer's.
+func (o *Offer) Pipe() *os.File { return o.pipe[0] }
+
+// Environ returns the value of Variable for a process inside.
+func (o *Offer) Environ() string {
+	if outer := os.Getenv(Variable); outer != "" {
+		return o.path + string(os.PathListSeparator) + outer
+	}
+	return o.path
+}
+
+// Extend moves the instant until which the lock may be trusted, which is never moved back. 0: it is over; nothing moves
+// it then.
+func (o *Offer) Extend(until int64) error {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if o.until == 0 || until != 0 && until < o.until+int64(time.Millisecond) { // less is not worth a write
+		return nil
+	}
+	o.until = until
+	_, err := o.f.WriteAt(stamp(until), 0)
+	return err
+}
+
+// Alone reports whether no joiner is running. Once it has returned true, nobody can join any more.
+func (o *Offer) Alone() bool { return lock(o.f, true) }
+
+// Close ends the offer, and removes its file.
+func (o *Offer) Close() {
+	o.Extend(0)
+	os.Remove(o.path)
+	o.f.Close()
+	o.pipe[0].Close()
+	o.pipe[1].Close()
+}
+
+// Joiner is an offer as a nested run sees it.
+type Joiner struct {
+	Info
+	f    *os.File
+	pipe int // descriptor of the holder's pipe; -1: none
+}
+
+// Find looks for an offer of a lock around this process, which has inherited the descriptors fds. Without one the
+// answer is nil. An offer that is over is ErrEnded, one that none of fds proves is ErrUnproven.
+func Find(backend, name string, fds []int) (*Joiner, error) {
+	k := prefix + key(backend, name) + "-"
+	for _, path := range filepath.SplitList(os.Getenv(Variable)) {
+		if strings.HasPrefix(filepath.Base(path), k) {
+			return open(path, fds)
+		}
+	}
+	return nil, nil
+}
+
+// Holds reports whether a hold of that name is offered around this process, whatever its backend is called there.
+func Holds(hold string, fds []int) bool {
+	for _, path := range filepath.SplitList(os.Getenv(Variable)) {
+		if t, err := open(path, fds); err == nil {
+			t.f.Close()
+			if t.Hold == hold {
+				return true
+			}
+		}
+	}
+	return false
+}
+
+func open(path string, fds []int) (*Joiner, error) {
+	found, err := os.Stat(path)
+	if errors.Is(err, os.ErrNotExist) {
+		return nil, ErrEnded
+	} else if err != nil {
+		return nil, err
+	}
+	if !proven(found, fds) { // before it is opened, which a pipe would make us wait for
+		return nil, ErrUnproven
+	}
+	f, err := os.Open(path)
+	if err != nil {
+		return nil, err
+	}
+	if opened, err := f.Stat(); err != nil || !os.SameFile(opened, found) {
+		f.Close()
+		return nil, ErrUnproven
+	}
+	t := &Joiner{f: f, pipe: -1}
+	b := make([]byte, 4096)
+	n, _ := f.ReadAt(b, 0)
+	if n < stampSize || json.Unmarshal(b[stampSize:n], &t.Info) != nil || t.TTL < 1 {
+		f.Close()
+		return nil, fmt.Errorf("%s is not a lock offer", path)
+	}
+	if t.Pipe != 0 {
+		i := slices.IndexFunc(fds, func(fd int) bool { return isPipe(fd) && inode(fd) == t.Pipe })
+		if i < 0 || inode(int(f.Fd())) != t.Inode { // the latter is a copy of the file
+			f.Close()
+			return nil, ErrUnproven
+		}
+		t.pipe = fds[i]
+	}
+	return t, nil
+}
+
+// proven reports whether a file is open as one of fds.
+func proven(file os.FileInfo, fds []int) bool {
+	return slices.ContainsFunc(fds, func(fd int) bool {
+		mine, err := os.Stat(fmt.Sprintf("/dev/fd/%d", fd))
+		return err == nil && os.SameFile(mine, file)
+	})
+}
+
+// TryLock tries to exclude the other joiners. Readers share the lock.
+func (t *Joiner) TryLock(shared bool) bool { return lock(t.f, !shared) }
+
+// Until returns the instant until which the lock may be trusted. 0: it is over.
+func (t *Joiner) Until() int64 {
+	if t.pipe >= 0 && hungUp(t.pipe) {
+		return 0
+	}
+	b := make([]byte, stampSize)
+	for range 100 {
+		if _, err := t.f.ReadAt(b, 0); err != nil {
+			break
+		}
+		first, second, _ := bytes.Cut(bytes.TrimSpace(b), []byte(" "))
+		var until int64
+		if _, err := fmt.Sscanf(string(first), "%d", &until); err == nil && bytes.Equal(first, second) {
+			return until
+		}
+	}
+	return 0
+}
+
+// File returns the locked file. A process that inherits it keeps the lock if this one dies.
+func (t *Joiner) File() *os.File { return t.f }
+
+// Close lets the next joiner run.
+func (t *Joiner) Close() {
+	unlock(t.f)
+	t.f.Close()
+}

@@ -1,0 +1,32 @@
+//go:build unix
+
+// Package watchdog is the process that kills the command of pawl run when its supervisor dies or misses a deadline.
+//
+// Package process starts the watchdog and the launcher from the pawl executable. Both do their work in an init
+// function. Go initializes a package as soon as its imports are initialized, so one with few imports runs before the
+// backends' client libraries: these processes start in 2 ms, while main is reached after 10 ms. They must therefore
+// import only small packages of the standard library, and not package strings, which is initialized late.
+package watchdog
+
+import (
+	"os"
+
+	"github.com/pawl-lock/pawl/cmd/pawl/internal/run/launcher"
+)
+
+// Name is the argv[0] of these processes.
+const Name = launcher.Name
+
+func init() {
+	if len(os.Args) < 2 || os.Args[0] != Name {
+		return
+	}
+	if os.Args[1] != "guard" {
+		os.Exit(64)
+	}
+	scratch := ""
+	if len(os.Args) > 2 {
+		scratch = os.Args[2]
+	}
+	os.Exit(run(os.Stdin, os.Stderr, scratch))
+}
