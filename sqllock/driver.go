@@ -43,6 +43,7 @@ type Driver struct {
 	beatFor time.Duration // for how long that counts
 
 	sessions atomic.Int32 // on PostgreSQL: whose they are
+	execMode atomic.Bool  // statements accept a pgx.QueryExecMode
 }
 
 var (

@@ -92,16 +92,17 @@ func (l *listener) set(how string) {
 }
 
 var (
-	errNoPgx  = errors.New("the pool's driver is not pgx")
-	errNoRoom = fmt.Errorf("the pool allows less than %d connections for each driver on it", pollRoom)
-	errPooler = errors.New("notifications do not arrive: there is a pooler between, or a replica")
+	errNoPgx   = errors.New("the pool's driver is not pgx")
+	errNoRoom  = fmt.Errorf("the pool allows less than %d connections for each driver on it", pollRoom)
+	errHandler = errors.New("the pool's own OnNotification handler receives all notifications")
+	errPooler  = errors.New("notifications do not arrive: there is a pooler between, or a replica")
 )
 
 func (l *listener) work(ctx context.Context) {
 	for ctx.Err() == nil {
 		err := l.listen(ctx)
 		pause := listenAgain
-		if errors.Is(err, errNoPgx) || errors.Is(err, errNoRoom) || errors.Is(err, errPooler) {
+		if task.IsAny(err, errNoPgx, errNoRoom, errPooler, errHandler) {
 			pause = listenLater
 		}
 		l.set("polling: " + l.d.wrap("listen", err).Error())
@@ -129,12 +130,12 @@ func (l *listener) listen(ctx context.Context) error {
 	defer conn.Close()
 	var cause error
 	conn.Raw(func(inner any) error {
-		c, ok := inner.(interface{ Conn() *pgx.Conn })
-		if !ok {
+		c := unwrapPgx(inner)
+		if c == nil {
 			cause = errNoPgx
 			return nil
 		}
-		cause = l.hear(ctx, first, c.Conn())
+		cause = l.hear(ctx, first, c)
 		return sqldriver.ErrBadConn
 	})
 	return cause
@@ -169,6 +170,9 @@ func (l *listener) hear(ctx, first context.Context, conn *pgx.Conn) error {
 			}
 			return err
 		}
+		if n == nil {
+			return errHandler
+		}
 		heard = n.Payload
 	}
 	l.set(live)
@@ -176,6 +180,9 @@ func (l *listener) hear(ctx, first context.Context, conn *pgx.Conn) error {
 		n, err := conn.WaitForNotification(ctx)
 		if err != nil {
 			return err
+		}
+		if n == nil {
+			return errHandler
 		}
 		l.d.heard(n.Payload)
 	}

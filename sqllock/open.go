@@ -25,6 +25,21 @@ import (
 // Bytes that have a meaning in URLs are written as %XX. The database must exist. Errors never show the URL, since it
 // carries a password.
 func Open(ctx context.Context, url string, opts *Options) (*Driver, error) {
+	d, err := OpenExisting(url, opts)
+	if err != nil {
+		return nil, err
+	}
+	if err := d.CreateSchema(ctx); err != nil {
+		d.Close()
+		return nil, err
+	}
+	return d, nil
+}
+
+// OpenExisting is [Open] for tables that exist: it does no I/O and creates nothing. With it, [Driver.Inspect],
+// [Driver.List], [Driver.Watch] and [Driver.Examine] need only the SELECT privilege. If the tables are missing, Examine
+// reports that as a finding, and other calls return an error that matches [ErrNoTables].
+func OpenExisting(url string, opts *Options) (*Driver, error) {
 	if _, err := opts.filled(); err != nil {
 		return nil, err
 	}
@@ -34,10 +49,6 @@ func Open(ctx context.Context, url string, opts *Options) (*Driver, error) {
 	}
 	d := New(db, kind, opts)
 	d.owned, d.where = true, where
-	if err := d.CreateSchema(ctx); err != nil {
-		d.Close()
-		return nil, err
-	}
 	return d, nil
 }
 

@@ -61,16 +61,19 @@ func (d *Driver) ask(ctx context.Context, text string, args ...any) (*sql.Rows, 
 // is of no use where a pooler hands out another session each time, and takes a round trip more for the first time in
 // each session; there nothing is prepared.
 func (d *Driver) mode(ctx context.Context, args []any) ([]any, error) {
-	if _, is := d.db.Driver().(*stdlib.Driver); !is {
+	if d.kind != PostgreSQL {
 		return args, nil
 	}
-	trip := d.known.trip()
-	far := trip == 0 || trip > farAway // or nobody knows yet
-	if !far && d.sessions.Load() == unknownSessions {
+	if d.sessions.Load() == unknownSessions {
 		if err := d.findPooler(ctx); err != nil {
 			return nil, err
 		}
 	}
+	if !d.execMode.Load() {
+		return args, nil
+	}
+	trip := d.known.trip()
+	far := trip == 0 || trip > farAway // or nobody knows yet
 	if far || d.sessions.Load() == othersSessions {
 		args = append([]any{pgx.QueryExecModeExec}, args...)
 	}
@@ -89,6 +92,7 @@ const (
 	unknownSessions = iota
 	ownSessions     // each connection has one
 	othersSessions  // there is a pooler
+	hiddenSessions  // the connections are not pgx's, or a wrapper hides that
 )
 
 // findPooler asks a session whether it is the one that the connection was given when it was made. A pooler makes up its
@@ -99,8 +103,13 @@ func (d *Driver) findPooler(ctx context.Context) error {
 		return err
 	}
 	defer conn.Close()
+	d.execMode.Store(passesExecMode(conn))
 	return conn.Raw(func(inner any) error {
-		c := inner.(*stdlib.Conn).Conn()
+		c := unwrapPgx(inner)
+		if c == nil {
+			d.sessions.Store(hiddenSessions)
+			return nil
+		}
 		var pid uint32
 		if err := c.QueryRow(ctx, "SELECT pg_backend_pid()", pgx.QueryExecModeSimpleProtocol).Scan(&pid); err != nil {
 			return err

@@ -23,6 +23,9 @@ func (d *Driver) CreateSchema(ctx context.Context) error {
 	}
 	ctx, cancel := d.life.Bound(ctx, never)
 	defer cancel()
+	if err := fault.Retry(ctx, func() error { return d.db.PingContext(ctx) }); err != nil {
+		return d.wrap("connect", err)
+	}
 	return d.wrap("create the tables", fault.Retry(ctx, func() error {
 		if missing, err := d.checkTables(ctx); err != nil || !missing {
 			return err

@@ -77,7 +77,7 @@ func TestServer(t *testing.T) {
 			{"sweep", testSweep}, {"renew_many", testRenewMany}, {"crowd", testCrowd},
 			{"mysql_statements", testMySQLStatements}, {"late_end", testLateCommit},
 			{"killed_connections", testKilledConnections},
-			{"dead_pool", testDeadPool},
+			{"dead_pool", testDeadPool}, {"wrappers", testWrappers}, {"on_notification", testOnNotification},
 			{"pooler", testPooler}, {"pooler_again", testPoolerAgain}, {"pgx", testPgx}, {"statements", testStatements},
 			{"light", testLight}, {"far", testFar}, {"dead_line", testDeadLine}, {"read_only", testReadOnly},
 		} {

@@ -27,13 +27,14 @@ import (
 
 // Fault is what an error means.
 type Fault struct {
-	Busy   bool   // another writer was in the way: the same may succeed now
-	Ended  bool   // the connection is dead, perhaps since it lay in the pool: another one will do
-	Over   bool   // the server has ended the connection, so the statement cannot take effect later
-	Undone bool   // the server says so: the statement had no effect
-	Exists bool   // there is such a row
-	Denied bool   // no second try can mend it
-	Hint   string // what the user can do; "": unknown
+	Busy    bool   // another writer was in the way: the same may succeed now
+	Ended   bool   // the connection is dead, perhaps since it lay in the pool: another one will do
+	Over    bool   // the server has ended the connection, so the statement cannot take effect later
+	Undone  bool   // the server says so: the statement had no effect
+	Exists  bool   // there is such a row
+	NoTable bool   // a table does not exist
+	Denied  bool   // no second try can mend it
+	Hint    string // what the user can do; "": unknown
 }
 
 // Again reports whether the same request may succeed now.
@@ -56,7 +57,7 @@ var faults = []struct {
 		"the server has ended the connection, or is starting"},
 	{"42P07 42710", Fault{Busy: true}, ""}, // somebody creates the tables at the same moment
 	{"23505 1062", Fault{Exists: true}, ""},
-	{"42P01 3F000 1146", Fault{}, "a table is missing: call CreateSchema once to create it, or name the right one"},
+	{"42P01 3F000 1146", Fault{NoTable: true}, "call CreateSchema once to create it, or name the right one"},
 	{"42703 42804 42P10 22P02 1054 1366 1265 1292 1406", Fault{}, "its tables do not fit: CreateSchema says how"},
 	{"42501 1142 1143 1044 1227 1370", Fault{Denied: true},
 		"this user lacks a right: it needs SELECT, INSERT, UPDATE and DELETE on the tables, and to create them CREATE"},
@@ -163,8 +164,14 @@ func Explain(err error, kind sqltx.Dialect) error {
 	if f.Hint != "" {
 		err = fmt.Errorf("%s: %w", f.Hint, err)
 	}
+	if f.NoTable {
+		err = fmt.Errorf("%w: %w", ErrNoTable, err)
+	}
 	return err
 }
+
+// ErrNoTable marks the error of a statement whose table does not exist.
+var ErrNoTable = errors.New("a table is missing")
 
 // ErrConflict says that a step was made in vain. The same step may succeed now.
 var ErrConflict = errors.New("others change the same row, or keep it locked")
