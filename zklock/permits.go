@@ -248,7 +248,7 @@ func (p *permits) take(ctx context.Context, s *semaphore, limit int) error {
 		ops = append(ops, create)
 	}
 	ops = append(ops, &zk.DeleteRequest{Path: p.line + "/" + p.node, Version: -1})
-	p.limit, p.born = limit, s.leases.born
+	p.limit, p.born, p.lastWrite = limit, s.leases.born, driver.Now()
 	p.taking = ask(func() ([]zk.MultiResponse, error) { return p.d.conn.Multi(ops...) })
 	return p.settle(ctx)
 }

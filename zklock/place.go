@@ -24,13 +24,14 @@ type place struct {
 	notify  *task.Notifier
 	permits *permits // of a semaphore
 
-	node    string         // its name in the line; "": there is none
-	asked   *reply[string] // the request to create it, until its outcome is known
-	session int            // the live one when that was sent
-	watched []source
-	waits   bool // a Try has said that it is in line
-	leaving bool
-	left    chan struct{} // closed when nothing of it is in the store any more
+	node      string         // its name in the line; "": there is none
+	asked     *reply[string] // the request to create it, until its outcome is known
+	session   int            // the live one when that was sent
+	lastWrite driver.Instant // before the request that created its node or its leases
+	watched   []source
+	waits     bool // a Try has said that it is in line
+	leaving   bool
+	left      chan struct{} // closed when nothing of it is in the store any more
 }
 
 // Try makes one attempt.
@@ -206,7 +207,7 @@ func (p *place) queue(ctx context.Context) (view, *node, error) {
 // enqueue creates the node and lists the line, both in one round trip.
 func (p *place) enqueue(ctx context.Context) (view, error) {
 	for {
-		p.session = p.d.holds.now()
+		p.session, p.lastWrite = p.d.holds.now(), driver.Now()
 		c, err := p.create().wait(ctx) // the later reply first, so that this goroutine is woken once
 		if _, err := p.asked.wait(ctx); errors.Is(err, zk.ErrNoNode) {
 			p.asked = nil
@@ -352,7 +353,15 @@ func (p *place) grant(ctx context.Context, dir string, born int64, nodes []node,
 	if err != nil {
 		return driver.Grant{}, p.refuse(ctx, err)
 	}
-	g := driver.Grant{Sent: sent, TTL: min(p.r.TTL, p.d.trusted()), Token: token, Span: span}
+	g := driver.Grant{TTL: min(p.r.TTL, p.d.trusted()), Token: token, Span: span}
+	// Only a write proves that the session is alive: a follower serves reads for a while after it has lost the leader.
+	// The trust therefore ends d.trusted() after the last one. If that costs the grant too much, write again.
+	if g.Sent = min(sent, p.lastWrite.Add(p.d.trusted()-g.TTL)); sent.Sub(g.Sent) > g.TTL/8 {
+		if err := p.d.checkExists(ctx, dir+"/"+nodes[0].name); err != nil {
+			return driver.Grant{}, err
+		}
+		g.Sent = sent
+	}
 	h := &hold{d: p.d, Hold: p.r.Hold, dir: dir, nodes: nodes, grant: g, notify: p.notify, deadline: sent.Add(p.r.TTL)}
 	h.Token = token
 	if !p.d.holds.add(h, p.session) {

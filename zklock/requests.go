@@ -187,6 +187,15 @@ func (d *Driver) transact(ctx context.Context, ops []any) error {
 	return err
 }
 
+// checkExists asks the leader whether a node exists and the session is alive, in a transaction that changes nothing.
+func (d *Driver) checkExists(ctx context.Context, path string) error {
+	err := d.transact(ctx, []any{&zk.CheckVersionRequest{Path: path, Version: -1}})
+	if errors.Is(err, zk.ErrNoNode) {
+		return errGone
+	}
+	return describe("confirm", path, err)
+}
+
 func (d *Driver) createDir(dir string) (string, error) {
 	return d.conn.CreateContainer(dir, []byte{}, zk.FlagContainer, d.opts.ACL)
 }
