@@ -92,7 +92,7 @@ func checkID(id string) error {
 	return nil
 }
 
-// before orders sequence numbers, which a server counts as signed 32-bit numbers that wrap around.
+// before orders sequence numbers. Negative ones come after the largest: see node.counterExhausted.
 func before(a, b int32) bool { return a-b < 0 }
 
 // view is a lock's directory at one moment: the contenders, by their sequence numbers.
@@ -100,6 +100,7 @@ type view struct {
 	nodes     []node
 	strangers []string // children that are no contender's
 	semaphore bool     // has a semaphore's subdirectories, in use or not
+	zxid      int64    // of the last change of the children: a lower bound of the current zxid
 	born      int64    // the directory's czxid: when it was created
 }
 

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -24,6 +25,7 @@ type permits struct {
 	won    []node                     // the leases, until there is a grant
 	limit  int                        // that they were taken by
 	born   int64                      // their directory's czxid
+	zxid   int64                      // a lower bound of the current zxid
 
 	// What this place knows of the limit in the store; see semaphore.
 	looked  bool
@@ -160,6 +162,7 @@ func (p *permits) try(ctx context.Context, span int) (driver.Grant, error) {
 			}
 			return driver.Grant{}, p.full(ctx, s, 0)
 		}
+		p.zxid = max(line.zxid, s.leases.zxid)
 		switch err := p.take(ctx, s, limit); {
 		case err == nil:
 			return p.granted(ctx, sent, span)
@@ -292,7 +295,20 @@ func (p *permits) granted(ctx context.Context, sent driver.Instant, span int) (d
 		}
 		p.born = v.born
 	}
-	g, err := p.grant(ctx, p.leases, p.born, p.won, sent, span)
+	if slices.ContainsFunc(p.won, node.counterExhausted) {
+		if err := p.undo(ctx); err != nil {
+			return driver.Grant{}, err
+		}
+		return driver.Grant{}, p.d.resetCounter(ctx, p.leases)
+	}
+	var g driver.Grant
+	var err error
+	if first := p.won[0]; !p.d.opts.PeerToken {
+		err = p.d.advanceZxid(ctx, p.leases+"/"+first.name, p.born+int64(first.seq)-max(p.zxid, p.born))
+	}
+	if err == nil {
+		g, err = p.grant(ctx, p.leases, p.born, p.won, sent, span)
+	}
 	switch {
 	case err == nil:
 		p.won = nil

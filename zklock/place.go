@@ -57,6 +57,9 @@ func (p *place) Try(ctx context.Context, span int) (driver.Grant, error) {
 		try = p.permits.try
 	}
 	g, err := try(ctx, span)
+	for errors.Is(err, errCounterReset) {
+		g, err = try(ctx, span)
+	}
 	switch {
 	case err == nil:
 		p.unwatch()
@@ -197,10 +200,17 @@ func (p *place) queue(ctx context.Context) (view, *node, error) {
 		if err != nil {
 			return view{}, nil, err
 		}
-		if own := v.named(p.node); own != nil {
+		switch own := v.named(p.node); {
+		case own == nil:
+			p.node = "" // somebody deleted it
+		case !own.counterExhausted():
 			return v, own, nil
+		default:
+			if err := p.dequeue(ctx); err != nil {
+				return view{}, nil, err
+			}
+			return view{}, nil, p.d.resetCounter(ctx, p.line)
 		}
-		p.node = "" // somebody deleted it
 	}
 }
 

@@ -145,7 +145,7 @@ func (d *Driver) syncAndList(ctx context.Context, dir string) (view, error) {
 func (d *Driver) view(dir string, c content) view {
 	v := look(c.children)
 	if c.stat != nil {
-		v.born = c.stat.Czxid
+		v.born, v.zxid = c.stat.Czxid, c.stat.Pzxid
 	}
 	d.warn(dir, v)
 	return v
