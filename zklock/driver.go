@@ -38,6 +38,12 @@ type Options struct {
 	// request.
 	PeerToken bool
 
+	// MaxSessionBytes bounds the total length of the paths of this driver's holds and waiters; each takes about 70
+	// bytes more than root and name, and each permit counts. Beyond it an acquisition fails with ErrSessionFull. It must
+	// stay below the servers' jute.maxbuffer plus zookeeper.jute.maxbuffer.extrasize, or the end of the session takes
+	// the ensemble down. Default: 1.5 MiB, which suits the servers' defaults.
+	MaxSessionBytes int
+
 	// Logger gets a warning, once for each directory, when pawl or other clients of a lock cannot honour what is there:
 	// kazoo's Lock as it comes, or a node of something else. Default: slog.Default().
 	Logger *slog.Logger
@@ -56,6 +62,7 @@ type Driver struct {
 
 	watches watches
 	holds   holds
+	budget  budget
 	leaving atomic.Int32 // places that were given up, and may still be in the store
 
 	dirs   task.Seen // that were used lately, and so are likely to exist
@@ -133,25 +140,21 @@ func (d *Driver) Enter(ctx context.Context, r driver.Request) (driver.Place, err
 		return nil, err
 	case r.Permits > maxWeight:
 		return nil, invalid("a hold has at most %d permits, not %d: each is a node", maxWeight, r.Permits)
-	case r.Permits*(len(dir)+128) > maxBytes:
-		return nil, invalid("%d permits of a name of %d bytes are too much for one transaction", r.Permits, len(r.Name))
 	case len(r.Value) > maxValue:
 		return nil, invalid("a leader's value has at most %d bytes, not %d", maxValue, len(r.Value))
 	}
 	p := &place{d: d, r: r, dir: dir, line: dir, kind: kind, data: dataOf(&r), notify: &task.Notifier{Notify: r.Notify},
 		left: make(chan struct{})}
+	if n := requestBytes(dir, r.Hold, p.data, d.opts.ACL); n > maxRequestBytes {
+		return nil, invalid("%d permits of a name of %d bytes need a request of %d bytes, and servers take %d: "+
+			"use fewer permits or a shorter name", r.Permits, len(r.Name), n, maxRequestBytes)
+	}
 	if kind == driver.Permits {
 		p.line, p.kind = dir+"/"+locksDir, driver.Exclusive
 		p.permits = &permits{place: p, leases: dir + "/" + leasesDir}
 	}
 	return p, nil
 }
-
-const (
-	maxWeight = 1000
-	maxValue  = 64 << 10
-	maxBytes  = 512 << 10 // of paths in one transaction; servers take a megabyte
-)
 
 // trusted returns the longest TTL of a grant: two thirds of the session timeout. The leader of the ensemble may hear of
 // our request up to half a tick after the member that answered it, and a session timeout is at least two ticks.

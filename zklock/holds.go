@@ -27,6 +27,7 @@ type hold struct {
 	notify *task.Notifier
 
 	// under holds.mu
+	reserved int            // bytes of the budget
 	deadline driver.Instant // unless renewed, it is over then
 	expiry   *time.Timer    // runs expire
 	watching *time.Timer    // runs watch
@@ -124,6 +125,8 @@ func (hs *holds) drop(h *hold) bool {
 	h.expiry.Stop()
 	h.watching.Stop()
 	delete(hs.byID, h.ID)
+	h.d.budget.free(h.reserved)
+	h.reserved = 0
 	if hs.closed && len(hs.byID) == 0 {
 		close(hs.empty)
 	}
@@ -289,6 +292,14 @@ func (d *Driver) keep(ctx context.Context, x *hold, keep time.Duration) error {
 		create = append(create, &zk.CreateRequest{Path: after.path(n), Data: []byte{}, Acl: d.opts.ACL,
 			Flags: zk.FlagEphemeral})
 	}
+	// The new nodes take the room of the old ones, unless those belong to another session.
+	size, inherited := len(x.nodes)*pathBytes(d.dir(x.Name), x.Hold), x.grant.TTL != 0
+	if !inherited {
+		if err := d.budget.reserve(size); err != nil {
+			return err
+		}
+		defer d.budget.free(size)
+	}
 	err := d.transact(ctx, append(create, remove...))
 	switch {
 	case errors.Is(err, zk.ErrNoNode):
@@ -299,7 +310,11 @@ func (d *Driver) keep(ctx context.Context, x *hold, keep time.Duration) error {
 		return describe("replace a node in", x.dir, err)
 	}
 	x.notify.Stop()
-	d.holds.add(after, session)
+	after.reserved = size
+	d.budget.transfer(size)
+	if !d.holds.add(after, session) {
+		d.budget.free(size)
+	}
 	d.holds.drop(x)
 	return nil
 }

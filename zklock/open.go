@@ -109,6 +109,9 @@ func configure(rawURL string, opts *Options) (d *Driver, user string, err error)
 	if o.SessionTimeout < time.Millisecond {
 		return nil, "", invalid("a session timeout of %v is below 1ms: is a unit missing?", o.SessionTimeout)
 	}
+	if d.budget.limit = cmp.Or(o.MaxSessionBytes, defaultSessionBytes); d.budget.limit < 0 {
+		return nil, "", invalid("Options.MaxSessionBytes is negative")
+	}
 	switch open := u.Take("acl"); {
 	case open != "" && open != "open":
 		return nil, "", invalid("the URL's acl can only be open")

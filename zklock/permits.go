@@ -245,10 +245,10 @@ func (p *permits) take(ctx context.Context, s *semaphore, limit int) error {
 	if !s.leases.ours() {
 		ops[0] = &zk.SetDataRequest{Path: p.leases, Data: []byte(strconv.Itoa(limit)), Version: s.version}
 	}
-	create := &zk.CreateRequest{Path: p.leases + "/" + tag(p.r.ID) + baseOf(driver.Permits), Data: p.data,
-		Acl: p.d.opts.ACL, Flags: zk.FlagEphemeralSequential}
+	path, data := p.leases+"/"+tag(p.r.ID)+baseOf(driver.Permits), p.data
 	for range p.r.Permits {
-		ops = append(ops, create)
+		ops = append(ops, &zk.CreateRequest{Path: path, Data: data, Acl: p.d.opts.ACL, Flags: zk.FlagEphemeralSequential})
+		data = []byte{} // readers take the holder from the first node
 	}
 	ops = append(ops, &zk.DeleteRequest{Path: p.line + "/" + p.node, Version: -1})
 	p.limit, p.born, p.lastWrite = limit, s.leases.born, driver.Now()

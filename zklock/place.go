@@ -28,6 +28,7 @@ type place struct {
 	asked     *reply[string] // the request to create it, until its outcome is known
 	session   int            // the live one when that was sent
 	lastWrite driver.Instant // before the request that created its node or its leases
+	reserved  int            // bytes of the budget
 	watched   []source
 	waits     bool // a Try has said that it is in line
 	leaving   bool
@@ -52,6 +53,10 @@ func (p *place) Try(ctx context.Context, span int) (driver.Grant, error) {
 			return driver.Grant{}, fmt.Errorf("%w: %w", driver.ErrNotDone, context.Cause(ctx))
 		}
 	}
+	if err := p.reserve(); err != nil {
+		return driver.Grant{}, err
+	}
+	defer p.unreserve()
 	try := p.try
 	if p.permits != nil {
 		try = p.permits.try
@@ -70,6 +75,31 @@ func (p *place) Try(ctx context.Context, span int) (driver.Grant, error) {
 		err = fmt.Errorf("%w: %w", driver.ErrNotDone, err)
 	}
 	return g, err
+}
+
+// reserve makes room in the session for all nodes that the place may create.
+func (p *place) reserve() error {
+	if p.reserved > 0 {
+		return nil
+	}
+	nodes := 1
+	if p.permits != nil {
+		nodes += p.r.Permits
+	}
+	n := nodes * pathBytes(p.dir, p.r.Hold)
+	err := p.d.budget.reserve(n)
+	if err == nil {
+		p.reserved = n
+	}
+	return err
+}
+
+// unreserve frees that room if the place has no nodes.
+func (p *place) unreserve() {
+	if p.nothing() {
+		p.d.budget.free(p.reserved)
+		p.reserved = 0
+	}
 }
 
 // nothing reports whether surely nothing of the place is in the store.
@@ -316,6 +346,7 @@ func (p *place) Leave(ctx context.Context) error {
 					return
 				}
 			}
+			p.unreserve()
 			close(p.left)
 		})
 	}
@@ -373,9 +404,12 @@ func (p *place) grant(ctx context.Context, dir string, born int64, nodes []node,
 		g.Sent = sent
 	}
 	h := &hold{d: p.d, Hold: p.r.Hold, dir: dir, nodes: nodes, grant: g, notify: p.notify, deadline: sent.Add(p.r.TTL)}
-	h.Token = token
+	h.Token, h.reserved = token, len(nodes)*pathBytes(p.dir, p.r.Hold)
+	unused := p.reserved - h.reserved
 	if !p.d.holds.add(h, p.session) {
 		return driver.Grant{}, errGone
 	}
+	p.d.budget.free(unused)
+	p.reserved = 0
 	return g, nil
 }
