@@ -1,0 +1,79 @@
+package compat
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/pawl-lock/pawl/etcdlock/etcdtest"
+	"github.com/pawl-lock/pawl/redislock/redistest"
+	"github.com/pawl-lock/pawl/sqllock/sqltest"
+	"github.com/pawl-lock/pawl/zklock/zktest"
+)
+
+// layout is one way to keep locks in a running backend.
+type layout struct {
+	name    string
+	driver  string // as the peer's openDriver names it
+	address string
+	url     string // for the pawl command; "": it has no way to name this layout
+}
+
+// backends start their servers and return the layouts on them.
+var backends = []struct {
+	name  string
+	start func(t *testing.T) []layout
+}{
+	{"redis", func(t *testing.T) []layout {
+		url := redistest.Start(t).URL
+		return []layout{
+			{"default", "redis", url, url},
+			{"go-redis", "go-redis", url, ""},
+			{"prefix", "redis-prefix", url, ""},
+			{"redisson", "redis", url + "?layout=redisson", url + "?layout=redisson"},
+			{"redisson-fenced", "redis-fenced", url + "?layout=redisson", ""},
+			{"plain", "redis-plain", url, url + "?layout=plain"},
+			{"plain-fenced", "redis-plain-fenced", url, ""},
+		}
+	}},
+	{"redis-cluster", func(t *testing.T) []layout {
+		url := redistest.NewCluster(t, 3, false, 60_000).URL
+		return []layout{{"default", "redis", url, url}}
+	}},
+	{"redlock", func(t *testing.T) []layout {
+		var urls, addrs []string
+		for range 3 {
+			s := redistest.Start(t)
+			urls, addrs = append(urls, s.URL), append(addrs, s.Addr)
+		}
+		url := "redlock://" + strings.Join(addrs, ",") + "?max_ttl=" + commandTTL
+		return []layout{{"default", "redlock", strings.Join(urls, " "), url}}
+	}},
+	{"postgres", func(t *testing.T) []layout { return sqlLayouts(sqltest.StartPostgres(t)) }},
+	{"mariadb", func(t *testing.T) []layout { return sqlLayouts(sqltest.StartMariaDB(t)) }},
+	{"etcd", func(t *testing.T) []layout {
+		url := etcdtest.Start(t, etcdtest.Options{}).URL
+		return []layout{{"default", "etcd", url, url}}
+	}},
+	{"zookeeper", func(t *testing.T) []layout {
+		url := "zk://" + zktest.Start(t, zktest.Config{}).Addr
+		return []layout{{"default", "zookeeper", url, url}}
+	}},
+	{"file", func(t *testing.T) []layout {
+		dir := t.TempDir()
+		return []layout{{"default", "file", dir, "file://" + dir}}
+	}},
+}
+
+func sqlLayouts(s *sqltest.Server) []layout {
+	url, dsn := s.URL, s.Driver+" "+s.DSN
+	with := url + "?"
+	if strings.Contains(url, "?") {
+		with = url + "&"
+	}
+	return []layout{
+		{"default", "sql", url, url},
+		{"prefix", "sql-prefix", url, ""},
+		{"shedlock", "shedlock", dsn, with + "layout=shedlock&tokens=shedlock_tokens"},
+		{"plain", "plain-table", dsn, with + "layout=plain&tokens=lock_tokens"},
+	}
+}

@@ -1,0 +1,144 @@
+package compat
+
+import (
+	"crypto/rand"
+	"testing"
+	"time"
+)
+
+// TestProcesses runs every scenario between an old and a new process, in both directions, on every backend and layout.
+func TestProcesses(t *testing.T) {
+	t.Parallel()
+	for _, b := range backends {
+		t.Run(b.name, func(t *testing.T) {
+			t.Parallel()
+			for _, l := range b.start(t) {
+				t.Run(l.name, func(t *testing.T) {
+					t.Parallel()
+					eachBase(t, func(t *testing.T, old *tree) { runScenarios(t, l, old) })
+				})
+			}
+		})
+	}
+}
+
+// pair is two processes of different versions on one backend. The first one writes, the second one reads.
+type pair struct {
+	*testing.T
+	layout        layout
+	old           *tree
+	first, second *peer
+	kinds         []string // what the release supports in this layout
+	name          string   // of a lock that nobody has used
+}
+
+// scenario is one check on a pair. It applies where the release supports all that it needs.
+type scenario struct {
+	name  string
+	needs []string
+	run   func(p pair)
+}
+
+var scenarios = []scenario{
+	{"mutex", nil, excludes("mutex", "mutex")},
+	{"stripe", nil, excludes("stripe", "stripe")},
+	{"fair", []string{"fair"}, excludes("fair", "fair")},
+	{"write-write", []string{"write"}, excludes("write", "write")},
+	{"write-read", []string{"write"}, excludes("write", "read")},
+	{"read-write", []string{"write"}, excludes("read", "write")},
+	{"semaphore", []string{"semaphore"}, excludes("semaphore", "permit")},
+	{"leader", []string{"leader"}, excludes("leader", "leader")},
+	{"read-read", []string{"write"}, readersShare},
+	{"permits", []string{"semaphore"}, permitsAddUp},
+	{"fair-order", []string{"fair"}, queueIsShared},
+	{"other-kind", []string{"write"}, otherKindsAreRefused},
+	{"contended-mutex", nil, contended("mutex")},
+	{"contended-fair", []string{"fair"}, contended("fair")},
+	{"contended-write", []string{"write"}, contended("write")},
+	{"contended-permit", []string{"semaphore"}, contended("permit")},
+	{"crash", nil, crashedHolder},
+	{"inspect", nil, holderIsVisible},
+	{"leader-value", []string{"leader"}, leaderIsVisible},
+	{"force-release", []string{"force-release"}, forceRelease},
+	{"raise", []string{"raise"}, raisedToken},
+	{"min-hold", []string{"min-hold"}, minimumHold},
+	{"ticket", []string{"detach"}, ticket},
+	{"once", []string{"once"}, onceResult},
+	{"tick", []string{"tick"}, tickIsDone("tick")},
+	{"cron", []string{"cron"}, tickIsDone("cron")},
+	{"command", []string{"command"}, commandsExclude},
+}
+
+func runScenarios(t *testing.T, l layout, old *tree) {
+	probe := startPeer(t, old)
+	switch r := probe.send(l.open(old, longTTL)); r.Status {
+	case "ok":
+	case "unsupported":
+		t.Skip("the release does not have this backend")
+	default:
+		t.Fatal(r.Error)
+	}
+	supported := features(probe)
+	supported["command"] = l.url != ""
+	var kinds []string
+	for _, kind := range []string{"mutex", "fair", "write", "semaphore"} {
+		if supported[kind] {
+			kinds = append(kinds, kind)
+		}
+	}
+	eachDirection(t, old, func(t *testing.T, first, second *tree) {
+		var a, b *peer
+	next:
+		for _, s := range scenarios {
+			for _, feature := range s.needs {
+				if !supported[feature] {
+					continue next
+				}
+			}
+			if a == nil {
+				a, b = l.connect(t, first, longTTL), l.connect(t, second, longTTL)
+			}
+			if !t.Run(s.name, func(t *testing.T) { s.run(pair{t, l, old, a.within(t), b.within(t), kinds, newName()}) }) {
+				a, b = nil, nil // they may still have requests in the background
+			}
+		}
+	})
+}
+
+// features finds out what a release supports in a layout. The working tree must support the same.
+func features(old *peer) map[string]bool {
+	supported := map[string]bool{}
+	try := func(feature string, q request) response {
+		r := old.send(q)
+		if r.Status != "ok" && r.Status != "unsupported" {
+			old.t.Fatalf("the release fails at %s: %s", feature, r.Error)
+		}
+		supported[feature] = r.Status == "ok"
+		return r
+	}
+	for _, kind := range []string{"mutex", "fair", "write", "semaphore", "leader"} {
+		try(kind, request{Op: "lock", Kind: kind, Name: newName(), Wait: timeout})
+	}
+	for _, op := range []string{"once", "tick", "cron", "raise"} {
+		try(op, request{Op: op, Name: newName(), Token: time.Now().Unix() - 1})
+	}
+	name := newName()
+	old.lock("mutex", name)
+	try("force-release", request{Op: "force-release", Name: name})
+	try("detach", request{Op: "detach", Lease: old.lock("mutex", newName()).Lease})
+	try("min-hold", request{Op: "lock", Kind: "mutex", Name: newName(), Wait: timeout, MinHold: longTTL})
+	return supported
+}
+
+func (l layout) open(tr *tree, ttl time.Duration) request {
+	return request{Op: "open", Kind: l.driver, Value: l.address, Name: tr.label, TTL: ttl}
+}
+
+// connect starts a process that uses the layout.
+func (l layout) connect(t *testing.T, tr *tree, ttl time.Duration) *peer {
+	p := startPeer(t, tr)
+	p.do(l.open(tr, ttl))
+	return p
+}
+
+func newName() string { return "n" + rand.Text()[:12] }

@@ -1,0 +1,57 @@
+package compat
+
+import (
+	"flag"
+	"fmt"
+	"os"
+	"slices"
+	"testing"
+)
+
+// releases are the commits that count as released, oldest first. A new one needs a line here and, if the calls of the
+// peer program differ, a file in testdata/peer.
+var releases = []*release{
+	{commit: "6ad6850", peerAPI: "api_6ad6850.go", onRequest: true},
+	{commit: "97822b1", peerAPI: "api_97822b1.go"},
+}
+
+type release struct {
+	commit    string
+	peerAPI   string // the file of testdata/peer that is written for it
+	onRequest bool   // checked only when -base names it
+}
+
+var base = flag.String("base", "", "run every check against this released `commit` only")
+
+// bases returns the releases to check against.
+func bases() []*release {
+	return slices.DeleteFunc(slices.Clone(releases), func(r *release) bool {
+		if *base != "" {
+			return r.commit != *base
+		}
+		return r.onRequest
+	})
+}
+
+// eachBase runs f in a subtest for each release to check against.
+func eachBase(t *testing.T, f func(t *testing.T, old *tree)) {
+	for _, r := range bases() {
+		t.Run(r.commit, func(t *testing.T) { f(t, r.tree(t)) })
+	}
+}
+
+func TestMain(m *testing.M) {
+	flag.Set("test.parallel", "6") // the tests mostly wait; the command line overrides this
+	flag.Parse()
+	if len(bases()) == 0 {
+		fmt.Fprintf(os.Stderr, "-base %s is not listed in releases_test.go\n", *base)
+		os.Exit(2)
+	}
+	var err error
+	if scratch, err = os.MkdirTemp("", "pawl-compat"); err != nil {
+		fmt.Fprintln(os.Stderr, err)
+		os.Exit(2)
+	}
+	defer os.RemoveAll(scratch)
+	m.Run()
+}

@@ -1,0 +1,94 @@
+package compat
+
+import (
+	"bufio"
+	"bytes"
+	"context"
+	"io"
+	"os"
+	"os/exec"
+	"strings"
+	"syscall"
+	"testing"
+
+	"github.com/pawl-lock/pawl/internal/testkit"
+)
+
+// commandTTL is the TTL of locks that the command holds. A quorum grants nothing for this long after its servers start.
+const commandTTL = "10s"
+
+// shell runs the pawl command of one version, with a home directory of its own.
+type shell struct {
+	*tree
+	t       *testing.T
+	home    string
+	backend string // "": the default, which is below home
+}
+
+func newShell(t *testing.T, tr *tree, backend string) shell {
+	return shell{tr, t, t.TempDir(), backend}
+}
+
+func (s shell) cmd(args ...string) *exec.Cmd {
+	path := s.command(s.t)
+	ctx, cancel := context.WithTimeout(context.Background(), 2*timeout)
+	s.t.Cleanup(cancel)
+	cmd := exec.CommandContext(ctx, path, args...)
+	cmd.Dir = s.home
+	cmd.Env = []string{"PATH=" + os.Getenv("PATH"), "HOME=" + s.home, "XDG_STATE_HOME=" + s.home, "PAWL_BACKEND=" + s.backend}
+	testkit.DieWithParent(cmd)
+	return cmd
+}
+
+type result struct {
+	code           int
+	stdout, stderr string
+}
+
+func (s shell) run(args ...string) result {
+	cmd := s.cmd(args...)
+	var stdout, stderr bytes.Buffer
+	cmd.Stdout, cmd.Stderr = &stdout, &stderr
+	if err := cmd.Run(); cmd.ProcessState == nil {
+		s.t.Fatal(err)
+	}
+	return result{cmd.ProcessState.ExitCode(), stdout.String(), stderr.String()}
+}
+
+// start runs a command until the test ends, and returns its standard output.
+func (s shell) start(args ...string) *bufio.Reader {
+	cmd := s.cmd(args...)
+	_, err := cmd.StdinPipe() // stays open
+	must(s.t, err)
+	out, err := cmd.StdoutPipe()
+	must(s.t, err)
+	must(s.t, cmd.Start())
+	s.t.Cleanup(func() {
+		cmd.Process.Signal(syscall.SIGTERM)
+		io.Copy(io.Discard, out)
+		cmd.Wait()
+	})
+	return bufio.NewReader(out)
+}
+
+// hold acquires a lock with pawl run and keeps it until the test ends.
+func (s shell) hold(flagsAndName ...string) {
+	args := append(append([]string{"run"}, flagsAndName...), "sh", "-c", "echo held; exec cat")
+	if line, _ := s.start(args...).ReadString('\n'); line != "held\n" {
+		s.t.Fatalf("%s pawl run %s did not acquire the lock", s.label, strings.Join(flagsAndName, " "))
+	}
+}
+
+// commandsExclude checks that pawl run of both versions means the same lock by the same URL.
+func commandsExclude(p pair) {
+	runExcludes(newShell(p.T, p.first.tree, p.layout.url), newShell(p.T, p.second.tree, p.layout.url), p.name)
+}
+
+func runExcludes(first, second shell, name string) {
+	first.hold("--ttl", commandTTL, name)
+	if r := second.run("run", "--ttl", commandTTL, "-n", name, "true"); r.code == 0 {
+		second.t.Errorf("VIOLATION: %s pawl run acquired a lock that the other version holds", second.label)
+	} else if r.code != 1 {
+		second.t.Errorf("%s pawl run: exit code %d, want 1: %s", second.label, r.code, r.stderr)
+	}
+}

@@ -1,0 +1,105 @@
+package compat
+
+import (
+	"os"
+	"path/filepath"
+	"time"
+
+	"github.com/pawl-lock/pawl/internal/testkit"
+)
+
+// holderIsVisible checks that the other version reads about a holder what its own version reads.
+func holderIsVisible(p pair) {
+	reader := p.layout.connect(p.T, p.first.tree, longTTL)
+	for _, kind := range p.kinds {
+		name := newName()
+		p.first.lock(kind, name)
+		want := reader.do(request{Op: "inspect", Name: name}).Info
+		got := p.second.do(request{Op: "inspect", Name: name}).Info
+		if len(want.Holders) == 0 || len(got.Holders) != len(want.Holders) || got.Kind != want.Kind || got.Limit != want.Limit {
+			p.Fatalf("%s: the %s process reads %+v, want %+v", kind, p.second.label, got, want)
+		}
+		if g, w := got.Holders[0], want.Holders[0]; g.ID != w.ID || g.Token != w.Token || g.Permits != w.Permits ||
+			g.Label != w.Label || g.Host != w.Host || g.PID != w.PID || g.Note != w.Note {
+			p.Errorf("%s: the %s process reads the holder %#v, want %#v", kind, p.second.label, g, w)
+		}
+	}
+}
+
+func leaderIsVisible(p pair) {
+	held := p.first.lock("leader", p.name)
+	if got := p.second.do(request{Op: "leader", Name: p.name}); got.Value != p.first.label || got.Token != held.Token {
+		p.Errorf("the leader is %q in term %d, want %q in term %d", got.Value, got.Token, p.first.label, held.Token)
+	}
+}
+
+func forceRelease(p pair) {
+	before := p.first.lock("mutex", p.name)
+	p.second.do(request{Op: "force-release", Name: p.name})
+	after := p.second.lock("mutex", p.name)
+	p.ordered(before, after)
+	p.first.send(request{Op: "unlock", Lease: before.Lease}) // too late: it must not release the new hold
+	p.first.refused("mutex", p.name)
+}
+
+func raisedToken(p pair) {
+	floor := time.Now().Add(24 * time.Hour).UnixMicro()
+	p.first.do(request{Op: "raise", Name: p.name, Token: floor})
+	raised := p.second.lock("mutex", p.name)
+	p.ordered(response{Token: floor}, raised)
+	p.second.unlock(raised)
+	if next := p.first.lock("mutex", p.name); next.Token <= raised.Token {
+		p.Errorf("VIOLATION: token %d of the %s process follows token %d", next.Token, p.first.label, raised.Token)
+	}
+}
+
+func minimumHold(p pair) {
+	p.first.unlock(p.first.do(request{Op: "lock", Kind: "mutex", Name: p.name, Wait: timeout, MinHold: longTTL}))
+	p.second.refused("mutex", p.name)
+}
+
+func ticket(p pair) {
+	for _, kind := range p.kinds {
+		name := newName()
+		held := p.first.lock(kind, name)
+		text := p.first.do(request{Op: "detach", Lease: held.Lease}).Value
+		attached := p.second.do(request{Op: "attach", Value: text})
+		if attached.Token != held.Token {
+			p.Errorf("VIOLATION: %s: the attached lease has token %d, want %d", kind, attached.Token, held.Token)
+		}
+		p.first.refused(kind, name)
+		p.second.unlock(attached)
+		p.first.lock(kind, name)
+	}
+}
+
+// onceResult checks that the second version waits for a run of the first, and returns its result then and later.
+func onceResult(p pair) {
+	const want = "résultat \x00 \"1\""
+	running := filepath.Join(p.TempDir(), "running")
+	p.first.start(request{Op: "once", Name: p.name, Kind: running, Value: want})
+	testkit.Eventually(p, "the function runs", func() bool { _, err := os.Stat(running); return err == nil })
+	again := request{Op: "once", Name: p.name, Value: "second run"}
+	p.second.start(again)
+	p.second.pending("the other version runs the function")
+	must(p.T, os.Remove(running))
+	p.first.result()
+	for _, got := range []response{p.second.result(), p.second.do(again)} {
+		if got.Ran || got.Value != want {
+			p.Errorf("VIOLATION: the %s process got %q (ran: %v), want the recorded %q", p.second.label, got.Value, got.Ran, want)
+		}
+	}
+}
+
+// tickIsDone checks that a tick which one version has run is not run by the other.
+func tickIsDone(op string) func(pair) {
+	return func(p pair) {
+		q := request{Op: op, Name: p.name, Token: time.Now().Unix() - 1}
+		if !p.first.do(q).Ran {
+			p.Fatalf("the %s process did not run the tick", p.first.label)
+		}
+		if p.second.do(q).Ran {
+			p.Errorf("VIOLATION: the %s process ran the tick again", p.second.label)
+		}
+	}
+}

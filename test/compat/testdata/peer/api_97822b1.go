@@ -1,0 +1,38 @@
+package main
+
+import (
+	"context"
+	"database/sql"
+
+	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/fence"
+	"github.com/pawl-lock/pawl/filelock"
+	"github.com/pawl-lock/pawl/redislock/plain"
+	"github.com/pawl-lock/pawl/sqllock/tables"
+)
+
+func openRedisPlain(ctx context.Context, url string, fenced bool) (driver.Driver, error) {
+	return plain.Open(ctx, url, &plain.Options{Fenced: fenced})
+}
+
+func newTable(db *sql.DB, mysql, shedLock bool) tableDriver {
+	dialect := fence.PostgreSQL
+	if mysql {
+		dialect = fence.MySQL
+	}
+	if shedLock {
+		return tables.New(db, dialect, tables.ShedLock{Tokens: "shedlock_tokens"})
+	}
+	return tables.New(db, dialect, tables.Plain{Tokens: "lock_tokens"})
+}
+
+func openFiles(dir string) (driver.Driver, error) { return filelock.Open(dir, nil) }
+
+// fenced runs an empty transaction under fence.Do and returns the token that it claimed.
+func fenced(ctx context.Context, q request) (r response, err error) {
+	err = fence.Do(ctx, db, locks.Mutex(q.Name), func(ctx context.Context, _ *sql.Tx) error {
+		r.Token = tokenIn(ctx, q.Name)
+		return nil
+	})
+	return r, err
+}
