@@ -7,15 +7,15 @@ import (
 	"sync"
 )
 
-// Ports for servers are below those that systems give to outgoing connections and to listeners at port 0.
+// Ports for servers are below the ephemeral range, which systems use for outgoing connections and for port 0.
 const firstPort, lastPort = 10000, 32767
 
-// reserved has a UDP socket for each port that was given out. Servers use TCP, so it is in nobody's way but that of
-// FreeAddr, in this process and in others.
+// reserved holds a UDP socket for each port that FreeAddr returned. Servers use TCP, so the socket only keeps FreeAddr,
+// in this and other processes, from returning the port again.
 var reserved sync.Map
 
-// FreeAddr returns an address "127.0.0.1:port" at which nobody listens. No other test gets it while this process lives:
-// a server may take its time to start there, be killed, and start again.
+// FreeAddr returns an unused address "127.0.0.1:port". No other test gets it while this process runs, so a server can
+// start slowly, be killed and restart there.
 func FreeAddr() (addr string, err error) {
 	for range 100 {
 		addr = fmt.Sprint("127.0.0.1:", firstPort+rand.N(lastPort-firstPort+1))

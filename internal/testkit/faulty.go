@@ -7,29 +7,28 @@ import (
 	"github.com/pawl-lock/pawl/driver"
 )
 
-// Faulty is a driver whose requests meet a Fault on their way to the store: what a Proxy is to a connection. It has
-// none of the store's optional interfaces.
+// Faulty is a driver that passes every request through a Fault. It implements none of the optional interfaces.
 type Faulty struct {
 	Store driver.Driver
 	Fault Fault
 }
 
-// Fault decides what becomes of a call, and returns what its caller is told. It may wait, leave out c.Send, or drop the
-// answer. It is called concurrently.
+// Fault handles a call and returns the error for its caller. It may block, skip c.Send, or discard the response. It is
+// called concurrently.
 type Fault func(ctx context.Context, c Call) error
 
-// Call is one request to the store.
+// Call is one request to the backend.
 type Call struct {
 	Method  string                      // "Try", "Leave", "Renew" or "Release"
-	Send    func(context.Context) error // has the store carry it out; for Renew it returns nil in any case
-	Request driver.Request              // of the place, for Try and Leave
-	Grant   *driver.Grant               // for Try: what Send got
+	Send    func(context.Context) error // sends it to the backend; for Renew it always returns nil
+	Request driver.Request              // for Try and Leave
+	Grant   *driver.Grant               // for Try: the result of Send
 }
 
 // WithFault returns a Faulty.
 func WithFault(store driver.Driver, f Fault) Faulty { return Faulty{store, f} }
 
-// Enter sends nothing, and so meets no fault.
+// Enter sends no request, so it bypasses the Fault.
 func (f Faulty) Enter(ctx context.Context, r driver.Request) (driver.Place, error) {
 	p, err := f.Store.Enter(ctx, r)
 	if err != nil {
@@ -47,13 +46,13 @@ func (f Faulty) Renew(ctx context.Context, hs []driver.Hold) (errs []error) {
 	return errs
 }
 
-// Release returns what the Fault does.
+// Release returns the Fault's error.
 func (f Faulty) Release(ctx context.Context, h driver.Hold, end driver.End) error {
 	send := func(ctx context.Context) error { return f.Store.Release(ctx, h, end) }
 	return f.Fault(ctx, Call{Method: "Release", Send: send})
 }
 
-// Close closes the store.
+// Close closes the wrapped driver.
 func (f Faulty) Close() error { return f.Store.Close() }
 
 type faultyPlace struct {

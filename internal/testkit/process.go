@@ -15,16 +15,16 @@ import (
 	"time"
 )
 
-// Process is a program that serves a test, with the processes that it starts itself. It does not outlive the test
-// binary, even if that is killed (on Linux). It is for one goroutine.
+// Process is a program that a test runs, with its child processes. On Linux it does not outlive the test binary, even
+// if that is killed. It is not safe for concurrent use.
 type Process struct {
 	cmd     *exec.Cmd
 	log     string
 	ended   chan struct{}
-	stopped []int // the processes that Stop froze
+	stopped []int // the processes that Stop paused
 }
 
-// Start starts a program whose output goes to the end of a file.
+// Start starts a program and appends its output to the file log.
 func Start(cmd *exec.Cmd, log string) (*Process, error) {
 	out, err := os.OpenFile(log, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
 	if err != nil {
@@ -41,10 +41,10 @@ func Start(cmd *exec.Cmd, log string) (*Process, error) {
 	return p, nil
 }
 
-// PID returns the number of the process that was started.
+// PID returns the process ID.
 func (p *Process) PID() int { return p.cmd.Process.Pid }
 
-// Stopped reports whether Stop froze it.
+// Stopped reports whether the program is paused by Stop.
 func (p *Process) Stopped() bool { return len(p.stopped) > 0 }
 
 // Ended is closed when the program has ended.
@@ -56,7 +56,7 @@ func (p *Process) Output() string {
 	return string(text)
 }
 
-// Await repeats ready until it returns nil, and returns its last error when the program has ended or Patience is over.
+// Await calls ready until it returns nil. It returns ready's last error if the program exits or Patience elapses.
 func (p *Process) Await(ready func() error) error {
 	for end := time.Now().Add(Patience); ; {
 		err := ready()
@@ -74,15 +74,14 @@ func (p *Process) Await(ready func() error) error {
 	}
 }
 
-// Kill ends the program and what it started at once, as kill -9 does, and waits for that.
+// Kill sends SIGKILL to the program and its children, and waits for the program to exit.
 func (p *Process) Kill() { p.End(syscall.SIGKILL) }
 
-// End ends the program by a signal, and waits for that: not for long, then it is killed. SIGKILL goes to all that it
-// started.
+// End sends a signal and waits for the program to exit; after 10 s it kills it. SIGKILL also goes to its children.
 func (p *Process) End(s syscall.Signal) {
 	p.Cont()
 	if s == syscall.SIGKILL {
-		for _, pid := range family(p.PID()) {
+		for _, pid := range children(p.PID()) {
 			defer syscall.Kill(pid, s)
 		}
 	}
@@ -95,21 +94,21 @@ func (p *Process) End(s syscall.Signal) {
 	}
 }
 
-// Stop freezes the program and what it started: a server takes connections and requests, and answers none until Cont.
-// It returns when no thread runs any more.
+// Stop pauses the program and its children until Cont: a server accepts connections but does not respond. Stop returns
+// when all threads have stopped.
 func (p *Process) Stop() error {
-	if err := p.freeze(p.PID()); err != nil {
+	if err := p.pause(p.PID()); err != nil {
 		return err
 	}
-	for _, pid := range family(p.PID()) { // it starts no more of them
-		if err := p.freeze(pid); err != nil {
+	for _, pid := range children(p.PID()) { // The paused parent cannot start more.
+		if err := p.pause(pid); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-func (p *Process) freeze(pid int) error {
+func (p *Process) pause(pid int) error {
 	if slices.Contains(p.stopped, pid) {
 		return nil
 	}
@@ -119,7 +118,7 @@ func (p *Process) freeze(pid int) error {
 		return fmt.Errorf("process %d cannot be stopped: %w", pid, err)
 	}
 	p.stopped = append(p.stopped, pid)
-	for end := time.Now().Add(Patience); !still(pid); time.Sleep(time.Millisecond) {
+	for end := time.Now().Add(Patience); !isStopped(pid); time.Sleep(time.Millisecond) {
 		if time.Now().After(end) {
 			return fmt.Errorf("process %d does not stop", pid)
 		}
@@ -127,7 +126,7 @@ func (p *Process) freeze(pid int) error {
 	return nil
 }
 
-// Cont lets a frozen program go on. It does nothing to one that runs.
+// Cont resumes a paused program. It has no effect on a running one.
 func (p *Process) Cont() {
 	for _, pid := range p.stopped {
 		syscall.Kill(pid, syscall.SIGCONT)
@@ -135,8 +134,8 @@ func (p *Process) Cont() {
 	p.stopped = nil
 }
 
-// family returns the children of a process, where the system tells them in /proc.
-func family(pid int) []int {
+// children returns the child processes, on systems that list them in /proc.
+func children(pid int) []int {
 	files, _ := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/children", pid))
 	var all []int
 	for _, f := range files {
@@ -150,15 +149,15 @@ func family(pid int) []int {
 	return all
 }
 
-// still reports whether every thread of a process is stopped, or gone; without /proc it takes that for granted.
-func still(pid int) bool {
+// isStopped reports whether every thread of a process has stopped or exited. Without /proc it returns true.
+func isStopped(pid int) bool {
 	files, _ := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/stat", pid))
 	for _, f := range files {
 		text, err := os.ReadFile(f)
 		if err != nil {
 			continue
 		}
-		_, after, _ := strings.Cut(string(text), ") ") // behind the name
+		_, after, _ := strings.Cut(string(text), ") ") // The state follows the name.
 		if after != "" && !strings.ContainsRune("TtZX", rune(after[0])) {
 			return false
 		}

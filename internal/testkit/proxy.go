@@ -16,35 +16,35 @@ const (
 	Down            // from the server to the client
 )
 
-// Moment is where in an exchange CutAt ends a connection.
+// Moment is the point of an exchange at which CutAt closes a connection.
 type Moment int
 
 const (
 	BeforeRequest Moment = iota // the server never sees the next request
-	AfterRequest                // the server gets it, and cannot answer
-	BeforeAnswer                // the server has answered, and the client never sees that
+	AfterRequest                // the server receives the request, but cannot respond
+	BeforeAnswer                // the server has responded, but the client never receives it
 )
 
-// Fate is what becomes of some bytes.
+// Fate is what a proxy does with a chunk of data.
 type Fate int
 
 const (
-	Pass Fate = iota // they go on
-	Lose             // they do not, and the connection stays
-	Cut              // they do not, and the connection ends
-	Last             // they go on, and then the connection ends
+	Pass Fate = iota // forward it
+	Lose             // drop it, and keep the connection
+	Cut              // drop it, and close the connection
+	Last             // forward it, then close the connection
 )
 
 // Proxy relays TCP connections to one server, and breaks them as a network would. It is safe for concurrent use.
 type Proxy struct {
-	Addr string // where clients find it
+	Addr string // the address for clients
 
 	listener net.Listener
 	wg       sync.WaitGroup
 
 	mu      sync.Mutex
 	read    Reader
-	look    Looker
+	inspect Looker
 	changed *sync.Cond
 	closed  bool
 	target  string
@@ -55,17 +55,17 @@ type Proxy struct {
 	cut     *Moment
 }
 
-// Looker sees what is sent through a proxy, may keep it waiting, and says what becomes of it.
+// Looker is called for every chunk that passes through a proxy. It may block, and it decides the chunk's fate.
 type Looker func(l *Link, w Way, data []byte) Fate
 
-// Reader takes the next piece for a Looker from a connection.
+// Reader reads the next chunk for a Looker from a connection.
 type Reader func(from io.Reader) ([]byte, error)
 
-// Link is a client's connection and the one to the server.
+// Link is a pair of connections: from a client to the proxy, and from the proxy to the server.
 type Link struct {
-	Note           any // whatever a Looker wants to remember; it is called for both ways at once
+	Note           any // state of the Looker, which is called for both directions concurrently
 	client, server net.Conn
-	forgotten      bool // by Proxy.mu
+	blackholed     bool // guarded by Proxy.mu
 }
 
 // End closes the link.
@@ -74,7 +74,7 @@ func (l *Link) End() {
 	l.server.Close()
 }
 
-// NewProxy starts a proxy before the server at target. The caller must Close it.
+// NewProxy starts a proxy in front of the server at target. The caller must Close it.
 func NewProxy(target string) (*Proxy, error) { return NewProxyAt("127.0.0.1:0", target) }
 
 // NewProxyAt is NewProxy at an address of the caller's choice.
@@ -83,13 +83,13 @@ func NewProxyAt(addr, target string) (*Proxy, error) {
 	if err != nil {
 		return nil, err
 	}
-	p := &Proxy{Addr: l.Addr().String(), listener: l, target: target, links: map[*Link]bool{}, read: readSome}
+	p := &Proxy{Addr: l.Addr().String(), listener: l, target: target, links: map[*Link]bool{}, read: readAvailable}
 	p.changed = sync.NewCond(&p.mu)
 	p.wg.Go(p.accept)
 	return p, nil
 }
 
-// StartProxy is NewProxy for a test, with which it ends.
+// StartProxy is NewProxy for a test. The proxy is closed when the test ends.
 func StartProxy(t testing.TB, target string) *Proxy {
 	t.Helper()
 	p, err := NewProxy(target)
@@ -100,45 +100,50 @@ func StartProxy(t testing.TB, target string) *Proxy {
 	return p
 }
 
-// Watch has look see every piece that read takes from the connections to come; a nil read takes whatever has arrived.
-func (p *Proxy) Watch(read Reader, look Looker) {
+// Watch calls inspect for every chunk that read returns, on connections accepted from now on. A nil read returns
+// whatever has arrived.
+func (p *Proxy) Watch(read Reader, inspect Looker) {
 	if read == nil {
-		read = readSome
+		read = readAvailable
 	}
-	p.set(func() { p.read, p.look = read, look })
+	p.set(func() { p.read, p.inspect = read, inspect })
 }
 
-// Block keeps back all that goes one way, or lets it go on: late, as a network does that sends again what was lost.
+// Block starts or stops buffering the traffic in one direction. Buffered data is delivered late, as after a TCP
+// retransmission.
 func (p *Proxy) Block(w Way, on bool) { p.set(func() { p.blocked[w] = on }) }
 
-// Delay makes everything arrive so much later, each way.
+// Delay sets the latency that is added in each direction.
 func (p *Proxy) Delay(d time.Duration) { p.set(func() { p.delay = d }) }
 
-// Refuse makes the proxy close new connections at once, or ends that.
+// Refuse sets whether the proxy closes new connections at once.
 func (p *Proxy) Refuse(on bool) { p.set(func() { p.refuses = on }) }
 
-// CutAt ends the connection that reaches the moment next.
+// CutAt closes the next connection that reaches the moment.
 func (p *Proxy) CutAt(at Moment) { p.set(func() { p.cut = &at }) }
 
-// Redirect sends new connections to another server, and ends the ones that there are.
+// Redirect sends new connections to another server, and closes the existing ones.
 func (p *Proxy) Redirect(target string) {
 	p.set(func() { p.target = target })
 	p.Cut()
 }
 
-// Cut ends all connections.
+// Retarget sends new connections to another server and leaves the existing ones open, like a change in DNS.
+func (p *Proxy) Retarget(target string) { p.set(func() { p.target = target }) }
+
+// Cut closes all connections.
 func (p *Proxy) Cut() { p.CutThose(func(*Link) bool { return true }) }
 
-// Forget has the connections that there are swallow everything from now on, as a firewall does that has forgotten them.
+// Forget silently drops all further traffic on the existing connections, like a firewall that has lost their state.
 func (p *Proxy) Forget() {
 	p.set(func() {
 		for l := range p.links {
-			l.forgotten = true
+			l.blackholed = true
 		}
 	})
 }
 
-// CutThose ends the connections for which f returns true.
+// CutThose closes the connections for which f returns true.
 func (p *Proxy) CutThose(f func(*Link) bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -149,7 +154,7 @@ func (p *Proxy) CutThose(f func(*Link) bool) {
 	}
 }
 
-// Close ends the proxy and all its connections.
+// Close stops the proxy and closes all its connections.
 func (p *Proxy) Close() {
 	p.listener.Close()
 	p.set(func() { p.closed = true })
@@ -184,41 +189,41 @@ func (p *Proxy) accept() {
 		}
 		l := &Link{client: client, server: server}
 		p.mu.Lock()
-		read, look := p.read, p.look
+		read, inspect := p.read, p.inspect
 		p.links[l] = true
 		if p.closed || p.refuses || p.target != target {
 			l.End()
 		}
 		p.mu.Unlock()
-		p.wg.Go(func() { p.carry(l, Up, client, server, read, look) })
-		p.wg.Go(func() { p.carry(l, Down, server, client, read, look) })
+		p.wg.Go(func() { p.relay(l, Up, client, server, read, inspect) })
+		p.wg.Go(func() { p.relay(l, Down, server, client, read, inspect) })
 	}
 }
 
-// piece is what was read, and when it may arrive.
-type piece struct {
+// chunk is data that was read, and the time at which it is due.
+type chunk struct {
 	data []byte
 	due  time.Time
 }
 
-// carry copies one way until an end closes. What was read goes on even when the one who sent it is gone.
-func (p *Proxy) carry(l *Link, w Way, from, to net.Conn, read Reader, look Looker) {
-	way := make(chan piece, 1<<10) // what is on its way: a delay holds nobody up who sends more
+// relay copies one direction until either side closes. Data that was read is delivered even if its sender is gone.
+func (p *Proxy) relay(l *Link, w Way, from, to net.Conn, read Reader, inspect Looker) {
+	inFlight := make(chan chunk, 1<<10) // buffered, so that latency does not limit throughput
 	sent := make(chan struct{})
 	go func() {
 		defer close(sent)
-		for b := range way {
+		for b := range inFlight {
 			time.Sleep(time.Until(b.due))
 			fate := Pass
-			if look != nil {
-				fate = look(l, w, b.data)
+			if inspect != nil {
+				fate = inspect(l, w, b.data)
 			}
 			if !p.send(l, w, from, to, b.data, fate) {
 				break
 			}
 		}
-		p.drop(l) // so that no more comes
-		for range way {
+		p.drop(l) // This ends the reader.
+		for range inFlight {
 		}
 	}()
 	for {
@@ -227,24 +232,24 @@ func (p *Proxy) carry(l *Link, w Way, from, to net.Conn, read Reader, look Looke
 			p.mu.Lock()
 			due := time.Now().Add(p.delay)
 			p.mu.Unlock()
-			way <- piece{data, due}
+			inFlight <- chunk{data, due}
 		}
 		if err != nil {
 			break
 		}
 	}
-	close(way)
+	close(inFlight)
 	<-sent
 }
 
-func readSome(from io.Reader) ([]byte, error) {
+func readAvailable(from io.Reader) ([]byte, error) {
 	buf := make([]byte, 16<<10)
 	n, err := from.Read(buf)
 	return buf[:n], err
 }
 
-// send passes some bytes on when the way is free, unless their fate is another, and reports whether the connection goes
-// on.
+// send waits until the direction is not blocked, applies the fate to data, and reports whether the connection stays
+// open.
 func (p *Proxy) send(l *Link, w Way, from, to net.Conn, data []byte, fate Fate) bool {
 	p.mu.Lock()
 	for p.blocked[w] && !p.closed {
@@ -257,12 +262,12 @@ func (p *Proxy) send(l *Link, w Way, from, to net.Conn, data []byte, fate Fate) 
 			fate = Last
 		}
 	}
-	if l.forgotten {
+	if l.blackholed {
 		fate = Lose
 	}
 	p.mu.Unlock()
 	if fate == Last {
-		from.Close() // first, or the answer is quicker
+		from.Close() // Close first, or the response could get through.
 	}
 	if fate == Pass || fate == Last {
 		if _, err := to.Write(data); err != nil {

@@ -10,14 +10,14 @@ import (
 	"testing"
 )
 
-// Stage is a testing.TB outside a test: programs that need real servers start them on it, and Close ends them. What
-// servers log is dropped. What is not below must not be called. The zero value is ready.
+// Stage is a testing.TB for use outside a test: programs start real servers on it, and Close stops them. Log output is
+// discarded. Methods that are not defined below panic. The zero value is ready to use.
 type Stage struct {
 	testing.TB // nil
 
-	mu  sync.Mutex
-	end []func()
-	err error
+	mu       sync.Mutex
+	cleanups []func()
+	err      error
 }
 
 func (s *Stage) Helper()                   {}
@@ -28,7 +28,7 @@ func (s *Stage) Log(...any)                {}
 func (s *Stage) Fatal(a ...any)            { s.fail(errors.New(strings.TrimSpace(fmt.Sprintln(a...)))) }
 func (s *Stage) Fatalf(f string, a ...any) { s.fail(fmt.Errorf(f, a...)) }
 func (s *Stage) Errorf(f string, a ...any) { s.mu.Lock(); s.err = fmt.Errorf(f, a...); s.mu.Unlock() }
-func (s *Stage) Cleanup(f func())          { s.mu.Lock(); s.end = append(s.end, f); s.mu.Unlock() }
+func (s *Stage) Cleanup(f func())          { s.mu.Lock(); s.cleanups = append(s.cleanups, f); s.mu.Unlock() }
 
 func (s *Stage) fail(err error) {
 	s.mu.Lock()
@@ -37,7 +37,7 @@ func (s *Stage) fail(err error) {
 	runtime.Goexit()
 }
 
-// Try runs f, which may call Fatal, and returns what that said.
+// Try runs f, which may call Fatal or Errorf, and returns that error.
 func (s *Stage) Try(f func()) error {
 	done := make(chan struct{})
 	go func() { defer close(done); f() }()
@@ -49,9 +49,9 @@ func (s *Stage) Try(f func()) error {
 	return err
 }
 
-// Close runs what Cleanup was given, the last first.
+// Close runs the cleanup functions in reverse order.
 func (s *Stage) Close() {
-	for i := len(s.end) - 1; i >= 0; i-- {
-		s.Try(s.end[i])
+	for i := len(s.cleanups) - 1; i >= 0; i-- {
+		s.Try(s.cleanups[i])
 	}
 }

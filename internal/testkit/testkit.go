@@ -1,5 +1,5 @@
-// Package testkit is what the tests of all modules share: a server's process, the network between it and its clients,
-// a driver that injects faults, and patience.
+// Package testkit has the helpers that the tests of all modules share: server processes, a TCP proxy and a driver
+// wrapper that inject faults, and polling with a timeout.
 package testkit
 
 import (
@@ -7,10 +7,10 @@ import (
 	"time"
 )
 
-// Patience is how long what must happen may take: long, since the machine may be busy. No test measures time by it.
+// Patience is the timeout for something that must happen. It is long because the machine may be busy.
 const Patience = time.Minute
 
-// Eventually repeats f until it returns true. It fails the test, with what it waits for, when Patience is over.
+// Eventually polls f until it returns true. After Patience it fails the test, and names what it waited for.
 func Eventually(t testing.TB, what string, f func() bool) {
 	t.Helper()
 	for end := time.Now().Add(Patience); !f(); time.Sleep(5 * time.Millisecond) {
