@@ -96,13 +96,13 @@ func TestTrap10ClusterMoves(t *testing.T) {
 	t.Parallel()
 	ctx := t.Context()
 	m := startCluster(t)
-	_, err := during(t, func(w work) error { return rotateDeaf(ctx, m.a, "a", w) }, func() error {
+	_, err := during(t, func(w work) error { return rotateOneNode(ctx, m.a, "a", w) }, func() error {
 		m.begin(t, "lock:rotate")
 		m.carry(t)
 		return nil
 	})
 	is(t, "wrong: the holder hears", err, nil)
-	is(t, "wrong: the next hears", rotateDeaf(ctx, m.a, "b", nothing), errBusy)
+	is(t, "wrong: the next hears", rotateOneNode(ctx, m.a, "b", nothing), errBusy)
 	m.finish(t)
 	if !m.b.there(t, "lock:rotate") {
 		t.Error("wrong: the lock was given back, which it should not have been")

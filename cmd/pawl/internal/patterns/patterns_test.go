@@ -45,7 +45,7 @@ func reportShort(ctx context.Context, me string, work func(context.Context) erro
 
 // page: 2 right
 func report(ctx context.Context, work func(context.Context) error) error {
-	short := locks.With(pawl.Options{TTL: 300 * time.Millisecond}) // renewed until Unlock all the same
+	short := locks.With(pawl.Options{TTL: 300 * time.Millisecond}) // renewed until Unlock
 	return short.Mutex("report").TryDo(ctx, work)                  // work's ctx ends when renewal fails
 }
 
@@ -85,16 +85,16 @@ func shipBlind(ctx context.Context, me string, work func(context.Context) error)
 func ship(ctx context.Context, work func(context.Context) error) error {
 	lease, err := locks.Mutex("ship").TryLock(ctx)
 	if errors.Is(err, pawl.ErrHeld) {
-		return errBusy // somebody else ships
+		return errBusy // another process is shipping
 	} else if err != nil {
-		return err // the store is in trouble: not the same
+		return err // the backend failed: this is not busy
 	}
 	defer lease.Unlock()
 	return work(lease.Context(ctx))
 }
 
 // page: 5 wrong
-func syncRude(ctx context.Context, me string, work func(context.Context) error) error {
+func syncUnchecked(ctx context.Context, me string, work func(context.Context) error) error {
 	ok, err := rdb.SetNX(ctx, "lock:sync", me, 50*time.Millisecond)
 	if err != nil {
 		return err
@@ -113,7 +113,7 @@ func syncAll(ctx context.Context, work func(context.Context) error) error {
 		return err
 	}
 	err = work(lease.Context(ctx))
-	return errors.Join(err, lease.Unlock()) // frees this very hold or nothing; ErrLost if it was lost
+	return errors.Join(err, lease.Unlock()) // releases only this lease; ErrLost if it was lost
 }
 
 // page: 6 wrong
@@ -133,14 +133,14 @@ func withdraw(gate *fence.Gate, lease fence.Lease, balance *int, n int) error {
 // page: 7 wrong
 func migrateForever(ctx context.Context, me string, work func(context.Context) error) error {
 	for {
-		ok, err := rdb.SetNX(ctx, "lock:migrate", me, 0) // no expiry: a crash locks for ever
+		ok, err := rdb.SetNX(ctx, "lock:migrate", me, 0) // no expiry: a crash locks forever
 		if err != nil {
 			return err
 		}
 		if ok {
 			break
 		}
-		time.Sleep(20 * time.Millisecond) // no limit either: it waits for ever
+		time.Sleep(20 * time.Millisecond) // no limit either: it waits forever
 	}
 	defer rdb.Release(ctx, "lock:migrate", me)
 	return work(ctx)
@@ -148,8 +148,8 @@ func migrateForever(ctx context.Context, me string, work func(context.Context) e
 
 // page: 7 right
 func migrate(ctx context.Context, work func(context.Context) error) error {
-	patient := locks.With(pawl.Options{Wait: 5 * time.Second, MaxHold: time.Minute})
-	return patient.Mutex("migrate").Do(ctx, work) // errors.Is(err, pawl.ErrHeld) after 5 s
+	bounded := locks.With(pawl.Options{Wait: 5 * time.Second, MaxHold: time.Minute})
+	return bounded.Mutex("migrate").Do(ctx, work) // errors.Is(err, pawl.ErrHeld) after 5 s
 }
 
 // page: 8 wrong
@@ -162,7 +162,7 @@ func buildPolling(ctx context.Context, me string, work func(context.Context) err
 		if ok {
 			break
 		}
-		time.Sleep(10 * time.Millisecond) // a hundred questions a second, for each that waits
+		time.Sleep(10 * time.Millisecond) // 100 requests a second per waiter
 	}
 	defer rdb.Release(ctx, "lock:build", me)
 	return work(ctx)
@@ -170,7 +170,7 @@ func buildPolling(ctx context.Context, me string, work func(context.Context) err
 
 // page: 8 right
 func build(ctx context.Context, work func(context.Context) error) error {
-	return locks.Mutex("build").Do(ctx, work) // is woken; a process has one in line, however many wait
+	return locks.Mutex("build").Do(ctx, work) // notified when the lock is free
 }
 
 // page: 9 wrong
@@ -215,7 +215,7 @@ func sell(ctx context.Context, db *shop) error {
 }
 
 // page: 10 wrong
-func rotateDeaf(ctx context.Context, node *redis, me string, work func(context.Context) error) error {
+func rotateOneNode(ctx context.Context, node *redis, me string, work func(context.Context) error) error {
 	ok, err := node.SetNX(ctx, "lock:rotate", me, time.Hour)
 	if err != nil || !ok {
 		return errBusy // MOVED, ASK and TRYAGAIN are not "busy"
@@ -230,7 +230,7 @@ func rotate(ctx context.Context, cluster *pawl.Client, work func(context.Context
 	if errors.Is(err, pawl.ErrHeld) {
 		return errBusy
 	}
-	return err // ErrUnknown, ErrLost: told, not guessed
+	return err // ErrUnavailable, ErrLost or the error of work
 }
 
 // page: end

@@ -140,7 +140,7 @@ func TestTrap05DeletesAnothersLock(t *testing.T) {
 	rdb.do(t, "DEL", "lock:sync")
 	var second, third error
 	done := make(chan struct{})
-	_, _ = during(t, func(w work) error { return syncRude(ctx, "a", w) }, func() error {
+	_, _ = during(t, func(w work) error { return syncUnchecked(ctx, "a", w) }, func() error {
 		soon(t, "the first one's key runs out", func() error {
 			if rdb.there(t, "lock:sync") {
 				return errBusy
@@ -156,7 +156,7 @@ func TestTrap05DeletesAnothersLock(t *testing.T) {
 			for end := time.Now().Add(20 * time.Second); time.Now().Before(end) && rdb.there(t, "lock:sync"); {
 				time.Sleep(time.Millisecond)
 			}
-			third = syncRude(ctx, "c", nothing)
+			third = syncUnchecked(ctx, "c", nothing)
 		}()
 		return nil
 	})
