@@ -1,4 +1,4 @@
-package patterns
+package pitfalls
 
 import (
 	"context"
@@ -57,7 +57,7 @@ func (o *outside) end() {
 	}
 }
 
-// redis is one Redis server with the few commands that locks of the first blog post are made of.
+// redis is one Redis server with the commands that hand-written locks use.
 type redis struct{ c rueidis.Client }
 
 func dial(t testing.TB, s *redistest.Server) *redis {

@@ -1,4 +1,4 @@
-package patterns
+package pitfalls
 
 import (
 	"os"
@@ -17,29 +17,29 @@ func read(t *testing.T, file string) string {
 	return string(b)
 }
 
-// The pages in both languages show the programs of patterns_test.go, all of them, in their order, and name tests and
+// The pages in both languages show the programs of examples_test.go, all of them, in their order, and name tests and
 // strategies that there are.
 func TestPages(t *testing.T) {
 	t.Parallel()
 	var programs []string
 	for _, m := range regexp.MustCompile(`(?s)// page: \d+ \w+\n(.*?)\n\n// page:`).FindAllStringSubmatch(
-		strings.ReplaceAll(read(t, "patterns_test.go"), "\n\n// page:", "\n\n// page:\n\n// page:"), -1) {
+		strings.ReplaceAll(read(t, "examples_test.go"), "\n\n// page:", "\n\n// page:\n\n// page:"), -1) {
 		programs = append(programs, m[1])
 	}
 	if len(programs) != 20 {
-		t.Fatalf("patterns_test.go has %d programs, want two for each of ten traps", len(programs))
+		t.Fatalf("examples_test.go has %d programs, want two for each of ten traps", len(programs))
 	}
 	tests := read(t, "trap_test.go") + read(t, "cluster_test.go")
-	strategies := read(t, filepath.Join("..", "seckill", "strategy.go"))
+	strategies := read(t, "../../cmd/pawl/internal/seckill/strategy.go")
 	for _, name := range []string{"pitfalls.md", "pitfalls.zh-CN.md"} {
-		page := read(t, filepath.Join("..", "..", "..", "..", "docs", name))
+		page := read(t, filepath.Join("..", "..", "docs", name))
 		var shown []string
 		for _, m := range regexp.MustCompile("(?s)```go\n(.*?)\n```").FindAllStringSubmatch(page, -1) {
 			shown = append(shown, m[1])
 		}
 		for i := range max(len(shown), len(programs)) {
 			if i >= len(shown) || i >= len(programs) || shown[i] != programs[i] {
-				t.Errorf("docs/%s: program %d of %d is not the one of patterns_test.go, which has %d", name, i+1,
+				t.Errorf("docs/%s: program %d of %d is not the one of examples_test.go, which has %d", name, i+1,
 					len(shown), len(programs))
 				break
 			}

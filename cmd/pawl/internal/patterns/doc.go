@@ -1,3 +1,0 @@
-// Package patterns holds the programs of docs/pitfalls.md, as tests: each mistake is seen to do harm, and each remedy
-// to work.
-package patterns
