@@ -7,13 +7,13 @@ FUZZTIME  ?= 10000x
 # Four packages at a time, since most tests wait more than they work.
 TESTFLAGS ?= -p 4
 # In the order of their names, so that those of one store, which start many servers, do not run side by side.
-TESTED     = $(shell go list -f '{{.Name}} {{.ImportPath}}' work | grep -v /test/install | sort | cut -d' ' -f2)
+TESTED     = $(shell go list -f '{{.Name}} {{.ImportPath}}' work | grep -Ev /test/install\|/test/compat | sort | cut -d' ' -f2)
 # What `make race` runs: all code with goroutines, over one server of each kind.
 RACED     := . ./driver/... ./internal/... ./memlock ./filelock ./redlock ./fence/... ./cronlock/... ./admin ./otel \
 	./redislock ./redislock/goredis ./redislock/integration/plain ./sqllock/integration/server ./sqllock/tables/integration/plain ./etcdlock \
 	./etcdlock/integration/faults ./zklock ./cmd/pawl ./test/model
 
-.PHONY: quick dist test test-install test-oldest race check deps deps-conda test-tools fmt vet staticcheck tidy fuzz torture torture-short bench bench-peers bench-counts bench-growth interop-shedlock
+.PHONY: compat quick dist test test-install test-oldest race check deps deps-conda test-tools fmt vet staticcheck pawlvet tidy fuzz torture torture-short bench bench-peers bench-counts bench-growth interop-shedlock
 
 # What needs no server: the core and the suites over memory. For while you write.
 quick:
@@ -31,6 +31,10 @@ test-tools: bin/gotestsum bin/testguard
 test-install:
 	go test -count=1 -timeout 25m ./test/install
 
+# Builds the released commits from git history: their programs, commands and stored data must still work.
+compat: deps
+	go test -count=1 -timeout 20m ./test/compat
+
 # The workspace has the newest go-redis. This is the oldest that pawl asks for, under faults.
 test-oldest: deps
 	cd redislock/goredis && GOWORK=off ../../scripts/test.sh . -skip 'Conformance|Client'
@@ -39,7 +43,7 @@ test-oldest: deps
 race: deps
 	scripts/test.sh '$(RACED)' -race
 
-check: fmt vet staticcheck tidy test-tools test race test-install test-oldest torture-short bench-counts fuzz
+check: fmt vet staticcheck pawlvet tidy test-tools test race compat test-install test-oldest torture-short bench-counts fuzz
 
 # For people without Go: binaries, Debian packages, checksums. VERSION=vX.Y.Z names a tag of scripts/release; without it, the last commit.
 dist:
@@ -75,6 +79,10 @@ staticcheck: bin/staticcheck
 	@bad=0; for m in $(MODULES); do echo "staticcheck $$m"; (cd $$m && $(CURDIR)/bin/staticcheck ./...) || bad=1; done; exit $$bad
 	cd tools && GOWORK=off ../bin/staticcheck ./...
 
+# pawl's own code and examples have none of the mistakes that its linter knows.
+pawlvet:
+	go run ./pawlvet -test=false work
+
 # Every go.mod is tidy, so that what the repository says is what is built.
 tidy:
 	@bad=0; for m in $(MODULES) tools tools/dist; do echo "tidy $$m"; (cd $$m && GOWORK=off go mod tidy -diff) || bad=1; done; exit $$bad
@@ -100,7 +108,7 @@ bench-peers: deps
 	cd test/bench && go run . -peers ../../docs/benchmarks.md
 
 # The counts that have little noise, on every store; fails if one is above its goal.
-bench-counts: deps
+bench-counts: deps deps-conda
 	cd test/bench && go run . -counts || { echo 'once more: something else may have disturbed the counts'; go run . -counts; }
 
 # Cost as work grows, and the curves of the two knobs; writes charts and its part of docs/benchmarks.md.

@@ -1,0 +1,155 @@
+package analyzer
+
+import (
+	"go/ast"
+	"go/types"
+	"slices"
+)
+
+// releasesAfterSuccess reports whether release, in the function that sends acquire, runs when the key was set and the
+// work succeeded. That is what tells a lock from a de-duplication key, which is deleted only after a failure.
+func (f *function) releasesAfterSuccess(acquire, release *command) bool {
+	if release.call.Pos() < acquire.call.Pos() && !f.isDeferred(release.call) {
+		return false
+	}
+	if ret, ok := f.nextStatement(release.call).(*ast.ReturnStmt); ok && f.createsError(ret) {
+		return false
+	}
+	for parent, child := range f.ancestors(release.call) {
+		if branch, ok := parent.(*ast.IfStmt); ok && (child == branch.Body || child == branch.Else) &&
+			!encloses(child, acquire.call) {
+			taken := evaluate(branch.Cond, func(e ast.Expr) truth { return f.whileHolding(acquire, e) })
+			if child == branch.Body && taken != isTrue || child == branch.Else && taken != isFalse {
+				return false
+			}
+		}
+		if encloses(parent, acquire.call) {
+			return !f.isSkippedWhileHolding(acquire, parent, child)
+		}
+		switch parent := parent.(type) {
+		case *ast.CaseClause:
+			return false
+		case *ast.FuncLit:
+			if !f.alwaysRuns(parent) || f.returnsEarly(acquire, parent.Body, release) {
+				return false
+			}
+		}
+	}
+	return false
+}
+
+// isSkippedWhileHolding reports whether block returns before statement if acquire has succeeded: what follows then
+// deals with another holder's key.
+func (f *function) isSkippedWhileHolding(acquire *command, block, statement ast.Node) bool {
+	b, ok := block.(*ast.BlockStmt)
+	return ok && slices.ContainsFunc(b.List, func(s ast.Stmt) bool {
+		branch, ok := s.(*ast.IfStmt)
+		if !ok || s.End() < acquire.call.End() || s.Pos() >= statement.Pos() || len(branch.Body.List) == 0 {
+			return false
+		}
+		_, returns := branch.Body.List[len(branch.Body.List)-1].(*ast.ReturnStmt)
+		return returns && f.testsReply(acquire, branch.Cond) &&
+			evaluate(branch.Cond, func(e ast.Expr) truth { return f.whileHolding(acquire, e) }) == isTrue
+	})
+}
+
+func (f *function) testsReply(acquire *command, cond ast.Expr) bool {
+	return encloses(cond, acquire.call) || f.uses(cond, f.replyOf(acquire).value)
+}
+
+// returnsEarly reports whether a closure may return before release for another reason than the state of the lock, as
+// in defer func() { if err == nil { return }; del() }().
+func (f *function) returnsEarly(acquire *command, body *ast.BlockStmt, release *command) bool {
+	return slices.ContainsFunc(body.List, func(s ast.Stmt) bool {
+		branch, ok := s.(*ast.IfStmt)
+		return ok && s.End() < release.call.Pos() &&
+			contains(branch.Body, func(n ast.Node) bool { _, ok := n.(*ast.ReturnStmt); return ok }) &&
+			evaluate(branch.Cond, func(e ast.Expr) truth { return f.whileHolding(acquire, e) }) != isFalse
+	})
+}
+
+// whileHolding evaluates an operand of a condition, assuming that acquire succeeded and that a GET of its key returns
+// the holder's own value.
+func (f *function) whileHolding(acquire *command, e ast.Expr) truth {
+	for _, cmd := range slices.Concat(f.commands, f.delegated) {
+		if cmd != acquire && (cmd.verb != get || cmd.key != acquire.key) {
+			continue
+		}
+		r := f.replyOf(cmd)
+		x, y, ifEqual := comparison(e)
+		switch {
+		case ifEqual != unknown && f.isNil(y):
+			if r.err != nil && f.variable(x) == r.err && f.lastValue(r.err, e, cmd) {
+				return ifEqual
+			}
+		case !encloses(e, cmd.call) && !f.uses(e, r.value):
+		case ifEqual == unknown && cmd == acquire:
+			return isTrue
+		case ifEqual != unknown && slices.Contains([]string{"0", "false", `""`}, types.ExprString(y)):
+			return -ifEqual
+		default:
+			return ifEqual
+		}
+	}
+	return unknown
+}
+
+// lastValue reports whether v, where e reads it, still has the value that cmd gave it.
+func (f *function) lastValue(v types.Object, e ast.Expr, cmd *command) bool {
+	_, reader := f.enclosing(e)
+	_, writer := f.enclosing(cmd.call)
+	return reader == writer && !slices.ContainsFunc(f.values[v], func(value ast.Expr) bool {
+		return cmd.call.End() < value.Pos() && value.End() < e.Pos()
+	})
+}
+
+// alwaysRuns reports whether a closure is deferred, started or returned, as opposed to called on some path.
+func (f *function) alwaysRuns(closure *ast.FuncLit) bool {
+	var variable types.Object
+	switch parent := f.parents[closure].(type) {
+	case *ast.ReturnStmt:
+		return true
+	case *ast.CallExpr:
+		if parent.Fun == closure || f.isDeferred(parent) || f.calleeIs(parent, "sync", "Do", "OnceFunc", "Go") {
+			return true
+		}
+	default:
+		if targets, values := assignment(parent); len(targets) == 1 && len(values) == 1 {
+			variable = f.variable(targets[0])
+		}
+	}
+	return variable != nil && contains(f.node, func(n ast.Node) bool {
+		switch n := n.(type) {
+		case *ast.DeferStmt:
+			return f.variable(n.Call.Fun) == variable
+		case *ast.ReturnStmt:
+			return slices.ContainsFunc(n.Results, func(e ast.Expr) bool { return f.variable(e) == variable })
+		}
+		return false
+	})
+}
+
+func (f *function) isDeferred(n ast.Node) bool {
+	for parent := range f.ancestors(n) {
+		if _, ok := parent.(*ast.DeferStmt); ok {
+			return true
+		}
+	}
+	return false
+}
+
+func (f *function) createsError(ret *ast.ReturnStmt) bool {
+	return contains(ret, func(n ast.Node) bool {
+		call, ok := n.(*ast.CallExpr)
+		return ok && (f.calleeIs(call, "errors", "New") || f.calleeIs(call, "fmt", "Errorf"))
+	})
+}
+
+// isTransactional reports whether f uses WATCH, which makes a GET and a later write atomic.
+func (f *function) isTransactional() bool {
+	return slices.ContainsFunc(f.calls, func(call *ast.CallExpr) bool {
+		callee := f.callee(call)
+		return callee != nil && callee.Name() == "Watch" && (isGoRedis(pathOf(callee)) || isRueidis(pathOf(callee))) ||
+			slices.ContainsFunc(call.Args, func(e ast.Expr) bool { return f.text(e) == "WATCH" })
+	})
+}

@@ -1,0 +1,25 @@
+package redigo
+
+import "github.com/gomodule/redigo/redis"
+
+func Lock(conn redis.Conn, key string) (bool, error) {
+	reply, err := redis.String(conn.Do("SET", key, 1, "EX", 10, "NX")) // want `unhandled-nil`
+	if err != nil {
+		return false, err
+	}
+	return reply == "OK", nil
+}
+
+func Unlock(conn redis.Conn, key string) { conn.Do("del", key) } // want `plain-del`
+
+func undecoded(conn redis.Conn) (bool, error) {
+	reply, err := conn.Do("SET", "a", 1, "EX", 10, "NX") // nil, nil if the key exists
+	return reply != nil, err
+}
+
+func twoCommands(conn redis.Conn) {
+	if n, _ := redis.Int(conn.Do("SETNX", "b", 1)); n == 1 { // want `setnx-expire`
+		conn.Do("EXPIRE", "b", 10)
+		defer conn.Do("DEL", "b") // want `plain-del`
+	}
+}
