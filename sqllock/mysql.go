@@ -5,7 +5,6 @@ import (
 	"database/sql"
 	_ "embed"
 	"encoding/hex"
-	"errors"
 	"fmt"
 	"strconv"
 	"strings"
@@ -13,7 +12,9 @@ import (
 	"time"
 
 	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/task"
 	"github.com/pawl-lock/pawl/sqllock/internal/fault"
+	"github.com/pawl-lock/pawl/sqllock/internal/mysqlserver"
 )
 
 //go:embed mysql.sql
@@ -21,20 +22,19 @@ var mysqlText string
 
 type mysqlStatements struct {
 	d       *Driver
-	mariadb atomic.Pointer[bool] // nil: not known yet
+	product atomic.Uint32 // a mysqlserver.Product; 0: not known yet
 }
 
-// isMariaDB asks once.
-func (m *mysqlStatements) isMariaDB(ctx context.Context) (bool, error) {
-	if m.mariadb.Load() == nil {
-		var version string
-		if err := m.d.db.QueryRowContext(ctx, m.d.sections["version"]).Scan(&version); err != nil {
-			return false, err
+// detect asks once.
+func (m *mysqlStatements) detect(ctx context.Context) (mysqlserver.Product, error) {
+	if m.product.Load() == 0 {
+		p, err := mysqlserver.Detect(ctx, m.d.db)
+		if err != nil {
+			return 0, fmt.Errorf("%w: %w", driver.ErrNotDone, err)
 		}
-		is := strings.Contains(strings.ToLower(version), "mariadb")
-		m.mariadb.Store(&is)
+		m.product.Store(uint32(p))
 	}
-	return *m.mariadb.Load(), nil
+	return mysqlserver.Product(m.product.Load()), nil
 }
 
 // literals are what stands for the words in angle brackets.
@@ -84,36 +84,44 @@ func (m *mysqlStatements) page(ctx context.Context, from, end, cursor []byte, n 
 		"n": num(int64(n))})
 }
 
-// save writes one row in one statement, where the server can be told not to wait for it, and else in a transaction, in
-// which it looks which rows it may write.
+// save writes each row with an autocommit statement of its own, so that no row lock spans a round trip.
 func (m *mysqlStatements) save(ctx context.Context, ws []write, guess window) (map[string]bool, *sight, error) {
-	w := ws[0]
-	single := len(ws) == 1
-	if single && w.was != 0 {
-		var err error
-		if single, err = m.isMariaDB(ctx); err != nil {
-			return nil, nil, fmt.Errorf("%w: %w", driver.ErrNotDone, err)
+	product, err := m.detect(ctx)
+	if err != nil {
+		return nil, nil, err
+	}
+	applied, errs := make([]bool, len(ws)), make([]error, len(ws))
+	task.Each(ws, lanes, func(i int, w write) { applied[i], errs[i] = m.saveOne(ctx, product, w, guess) })
+	written := make(map[string]bool)
+	for i, w := range ws {
+		written[string(w.key())] = applied[i]
+		switch err := errs[i]; {
+		case err == nil, fault.Of(err).Busy:
+		case len(ws) > 1: // Other rows may have been written.
+			return nil, nil, fmt.Errorf("%w: %v", fault.ErrUnknown, err)
+		default:
+			return nil, nil, err
 		}
 	}
-	if !single {
-		written, err := m.saveMany(ctx, ws, guess)
-		return written, nil, err
+	return written, nil, nil
+}
+
+func (m *mysqlStatements) saveOne(ctx context.Context, p mysqlserver.Product, w write, guess window) (bool, error) {
+	text := m.d.fill("insert", literals{"rows": w.values()})
+	if w.was != 0 {
+		table, where := p.Unlocked(MySQL.Quote(m.d.opts.Table), "PRIMARY", "k", blob(w.key()))
+		text = p.Write("UPDATE", table+" "+m.d.fill("update", literals{
+			"where": where, "rev": num(w.rev), "kind": num(int64(w.Kind)), "lim": num(int64(w.Limit)),
+			"last": num(w.Last), "until": num(w.End()), "changed": num(w.written), "state": blob([]byte(w.text())),
+			"was": num(w.was), "when": when(guess),
+		}))
 	}
-	if w.was == 0 {
-		n, err := m.exec(ctx, m.d.db, "insert", literals{"rows": w.values()})
-		return map[string]bool{string(w.key()): n > 0}, nil, err
+	r, err := m.d.db.ExecContext(ctx, text)
+	if err != nil {
+		return false, err
 	}
-	wait := "0"
-	if m.d.known.trip() > farAway { // whoever asks for the name in vain locks the row for a moment
-		wait = "1"
-	}
-	n, err := m.exec(ctx, m.d.db, "update", literals{
-		"wait": wait,
-		"k":    blob(w.key()), "rev": num(w.rev), "kind": num(int64(w.Kind)), "lim": num(int64(w.Limit)),
-		"last": num(w.Last), "until": num(w.End()), "changed": num(w.written), "state": blob([]byte(w.text())),
-		"was": num(w.was), "when": when(guess),
-	})
-	return map[string]bool{string(w.key()): n > 0}, nil, err // rev changes always, so changed rows are matched rows
+	n, err := r.RowsAffected()
+	return n > 0, err // rev always changes, so changed rows are matched rows
 }
 
 // when returns the condition that the server's clock is within a window.
@@ -133,16 +141,16 @@ func (w write) values() string {
 }
 
 func (m *mysqlStatements) grab(ctx context.Context, w write, span int, ttl time.Duration) (int64, error) {
-	mariadb, err := m.isMariaDB(ctx)
+	product, err := m.detect(ctx)
 	if err != nil {
-		return 0, fmt.Errorf("%w: %w", driver.ErrNotDone, err)
+		return 0, err
 	}
 	text := m.d.fill("grab", literals{
 		"k": blob(w.key()), "rev": num(w.rev), "kind": num(int64(w.Kind)), "span": num(int64(span)),
 		"ttl": num(ttl.Microseconds() + 1), "state": blob([]byte(w.text())),
 	})
 	// the row may be locked for as long as the release before takes to reach the disk: less than another round trip
-	if mariadb {
+	if product == mysqlserver.MariaDB {
 		text = "SET STATEMENT innodb_lock_wait_timeout = 1 FOR " + text
 	}
 	r, err := m.d.db.ExecContext(ctx, text)
@@ -153,60 +161,6 @@ func (m *mysqlStatements) grab(ctx context.Context, w write, span int, ttl time.
 		return 0, err
 	}
 	return r.LastInsertId()
-}
-
-func (m *mysqlStatements) saveMany(ctx context.Context, ws []write, guess window) (written map[string]bool, err error) {
-	err = fault.Transact(ctx, m.d.db, func(c *sql.Conn) error {
-		written, err = m.inTx(ctx, c, ws, guess)
-		return err
-	})
-	if err != nil && !errors.Is(err, fault.ErrUnknown) {
-		err = notDone(err)
-	}
-	return written, err
-}
-
-// inTx adds the rows that are new, locks all that nobody else has locked, and writes those that have the right version.
-func (m *mysqlStatements) inTx(ctx context.Context, tx *sql.Conn, ws []write, guess window) (map[string]bool, error) {
-	var keys [][]byte
-	var added, old []string
-	for _, w := range ws {
-		keys = append(keys, w.key())
-		if w.was == 0 {
-			added = append(added, w.values())
-		}
-	}
-	if len(added) > 0 {
-		if _, err := m.exec(ctx, tx, "insert", literals{"rows": strings.Join(added, ", ")}); err != nil {
-			return nil, err
-		}
-	}
-	revs := make(map[string]int64)
-	rows, err := tx.QueryContext(ctx, m.d.fill("lock", literals{"keys": blobs(keys), "when": when(guess)}))
-	err = scanAll(rows, err, func(scan func(...any) error) error {
-		var k []byte
-		var rev int64
-		err := scan(&k, &rev)
-		revs[string(k)] = rev
-		return err
-	})
-	if err != nil {
-		return nil, err
-	}
-	written := make(map[string]bool)
-	for _, w := range ws {
-		switch rev := revs[string(w.key())]; {
-		case rev == w.rev: // it is new
-			written[string(w.key())] = true
-		case w.was != 0 && rev == w.was:
-			written[string(w.key())] = true
-			old = append(old, w.values())
-		}
-	}
-	if len(old) > 0 {
-		_, err = m.exec(ctx, tx, "rewrite", literals{"rows": strings.Join(old, ", ")})
-	}
-	return written, err
 }
 
 func (m *mysqlStatements) living(ctx context.Context, processes []string) (*sql.Rows, error) {

@@ -35,9 +35,6 @@ CREATE TABLE IF NOT EXISTS {state} (
 
 INSERT IGNORE INTO {state} (one, version, floor) VALUES (1, 2, 0);
 
--- name: version
-SELECT VERSION();
-
 -- name: load
 SELECT IF(@@autocommit, s.version, 0), s.floor, {now}, l.name, l.rev, l.kind, l.lim, l.last, l.changed, l.state
 FROM {state} AS s LEFT JOIN {lock} AS l ON l.k IN (<keys>) WHERE s.one = 1;
@@ -49,14 +46,9 @@ FROM {state} AS s LEFT JOIN (
 ) AS l ON TRUE
 WHERE s.one = 1 ORDER BY l.k;
 
--- MariaDB can be told not to wait for a row, which on a far server is less than another round trip. (Reading it FOR
--- UPDATE SKIP LOCKED in a derived table of the UPDATE would do the same, but crashes MariaDB 10.11 now and then.) On
--- MySQL, and for several rows, "lock" says in a transaction which rows may be written.
-
 -- name: update
-SET STATEMENT innodb_lock_wait_timeout = <wait> FOR UPDATE {lock}
 SET rev = <rev>, kind = <kind>, lim = <lim>, last = <last>, until = <until>, changed = <changed>, state = <state>
-WHERE k = <k> AND rev = <was> AND <when>;
+WHERE <where> AND rev = <was> AND <when>;
 
 -- A name that is free, and that nobody waits for, whatever its version is. The numbers of the new hold are made here,
 -- and stand in its text for those that only the server knows. Each assignment may see those before it, so that of
@@ -75,16 +67,8 @@ UPDATE {lock} SET
 	last = LAST_INSERT_ID(GREATEST(last + 1, {now})) + <span> - 1
 WHERE k = <k> AND until <= {now} AND LOCATE('"line":[', state) = 0;
 
--- name: lock
-SELECT k, rev FROM {lock} WHERE k IN (<keys>) AND <when> ORDER BY k FOR UPDATE SKIP LOCKED;
-
 -- name: insert
 INSERT IGNORE INTO {lock} (k, name, rev, kind, lim, last, until, changed, state) VALUES <rows>;
-
--- name: rewrite
-INSERT INTO {lock} (k, name, rev, kind, lim, last, until, changed, state) VALUES <rows>
-ON DUPLICATE KEY UPDATE rev = VALUES(rev), kind = VALUES(kind), lim = VALUES(lim), last = VALUES(last),
-	until = VALUES(until), changed = VALUES(changed), state = VALUES(state);
 
 -- name: living
 SELECT id FROM {process} WHERE until > {now} AND id IN (<keys>);

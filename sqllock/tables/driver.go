@@ -286,7 +286,7 @@ func (d *Driver) free(s *statement, t *table, l *line, now int64) {
 		d.update(s, t, l, line{by: l.by, until: t.floor(now)}, false)
 	} else {
 		s.add("DELETE FROM %s", d.quoted.table)
-		d.still(s, l)
+		s.add(" WHERE %s", d.unchanged(s, d.quoted.key, l))
 	}
 }
 
@@ -298,7 +298,7 @@ func one(n int64, err error) error {
 	return err
 }
 
-// Renew extends holds, all of them in one transaction. A row that somebody else has locked is left out, so that it
+// Renew extends holds, many in one statement. A row that somebody else has locked is left out, so that it
 // delays no other, and returns "try again".
 func (d *Driver) Renew(ctx context.Context, hs []driver.Hold) []error {
 	var all []error
@@ -316,50 +316,50 @@ func (d *Driver) Renew(ctx context.Context, hs []driver.Hold) []error {
 
 const largestBatch = 250
 
+// renew reads the rows, extends those that nobody has locked, and reads again only if it could not extend them all.
+// Each statement commits by itself, so a host that vanishes leaves no row locked.
 func (d *Driver) renew(ctx context.Context, t *table, hs []driver.Hold, errs []error) error {
 	keys := make([]string, len(hs))
 	for i := range hs {
 		keys[i] = d.stored(hs[i].Name)
 	}
-	var missing []int
-	err := fault.Transact(ctx, d.db, func(tx *sql.Conn) error {
-		missing = nil
-		seen, err := d.readIn(ctx, tx, t, skipLocked, keys...)
-		if err != nil {
-			return err
-		}
-		longer := make(map[int64][]string) // by the new end
-		for i := range hs {
-			l := seen.rows[keys[i]]
-			errs[i] = nil
-			switch want := t.ceil(seen.now + min(hs[i].TTL, driver.MaxTTL).Microseconds()); {
-			case l == nil:
-				missing = append(missing, i)
-			case !l.heldAt(seen.now) || !l.is(hs[i]):
-				errs[i] = driver.ErrNotHeld
-			case l.until < want:
-				longer[want] = append(longer[want], keys[i])
-			}
-		}
-		for until, keys := range longer {
-			s := d.statement()
-			d.extend(s, t, keys, until)
-			if _, err := s.exec(ctx, tx); err != nil {
-				return err
-			}
-		}
-		return nil
-	})
-	if err != nil || len(missing) == 0 {
-		return err
-	}
-	seen, err := d.read(ctx, t, keys...)
+	before, err := d.readIn(ctx, d.db, t, skipLocked, keys...)
 	if err != nil {
 		return err
 	}
-	for _, i := range missing { // these rows are not there, or somebody has locked them
-		errs[i] = driver.ErrNotHeld
-		if l := seen.rows[d.stored(hs[i].Name)]; l.heldAt(seen.now) && l.is(hs[i]) {
+	wanted := make([]int64, len(hs))
+	byExpiry := make(map[int64][]*line)
+	complete := true
+	for i, h := range hs {
+		wanted[i] = t.ceil(before.now + min(h.TTL, driver.MaxTTL).Microseconds())
+		switch l := before.rows[keys[i]]; {
+		case !l.heldAt(before.now) || !l.is(h):
+			wanted[i], complete = never, false
+		case l.until < wanted[i]:
+			byExpiry[wanted[i]] = append(byExpiry[wanted[i]], l)
+		}
+	}
+	for until, rows := range byExpiry {
+		s := d.statement()
+		d.wire.extend(s, t, rows, until)
+		n, err := s.exec(ctx, d.db)
+		if err != nil {
+			return err
+		}
+		complete = complete && n == int64(len(rows))
+	}
+	if clear(errs); complete {
+		return nil
+	}
+	after, err := d.read(ctx, t, keys...)
+	if err != nil {
+		return err
+	}
+	for i, h := range hs {
+		switch l := after.rows[keys[i]]; {
+		case !l.heldAt(after.now) || !l.is(h):
+			errs[i] = driver.ErrNotHeld
+		case l.until < wanted[i]:
 			errs[i] = d.wrap("renew", fault.ErrConflict)
 		}
 	}

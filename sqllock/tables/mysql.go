@@ -54,6 +54,24 @@ func (m mariadb) now(c clock, _ *table) string {
 // by has the server find rows by their key, since a scan, which it likes better in small tables, would lock all others.
 func (m mariadb) by(t *table) string { return " FORCE INDEX (" + t.d.kind.Quote(t.index) + ")" }
 
+func (m mariadb) extend(s *statement, t *table, rows []*line, until int64) {
+	keys := make([]string, len(rows))
+	for i, r := range rows {
+		keys[i] = m.text(s, r.key)
+	}
+	q := s.d.quoted
+	unlocked, where := t.product.Unlocked(q.table, s.d.kind.Quote(t.index), q.key, strings.Join(keys, ", "))
+	s.add("%s", t.product.Write("UPDATE", fmt.Sprintf("%s SET l.%s = %s WHERE %s AND %s", unlocked, q.until,
+		t.time(s, until), where, s.d.renewable(s, t, m.bytes(q.key), rows))))
+}
+
+// begin uses wait_timeout, the only limit on idle transactions that both MySQL and MariaDB have.
+func (mariadb) begin(timeout time.Duration) (start []string, restore string) {
+	set := fmt.Sprint("SET @pawl_wait_timeout = @@session.wait_timeout, SESSION wait_timeout = ",
+		int64((timeout+time.Second-1)/time.Second))
+	return []string{set, "START TRANSACTION"}, "SET SESSION wait_timeout = @pawl_wait_timeout"
+}
+
 func (m mariadb) columns(s *statement) {
 	schema, name := "DATABASE()", s.d.lay.table
 	if before, after, ok := strings.Cut(name, "."); ok {

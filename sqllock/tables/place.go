@@ -79,7 +79,7 @@ func (p *place) once(ctx context.Context, t *table, span int) (driver.Grant, err
 		by := l.shown(p.r.Name, seen.now)
 		return driver.Grant{}, &driver.HeldError{By: by, Remaining: by.Remaining, Ahead: -1}
 	}
-	err = fault.Transact(ctx, d.db, func(tx *sql.Conn) error {
+	err = d.transact(ctx, p.r.TTL, func(tx *sql.Conn) error {
 		if d.lay.tokens != "" {
 			g.Span = span
 			if g.Token, err = d.wire.number(ctx, d, tx, key, seen.now, span); err != nil {
@@ -123,7 +123,7 @@ func (p *place) Leave(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		return fault.Transact(ctx, d.db, func(tx *sql.Conn) error {
+		return d.transact(ctx, p.r.TTL, func(tx *sql.Conn) error {
 			s := d.statement()
 			d.insert(s, t, line{key: key, by: p.r.ID, at: t.floor(seen.now), until: t.floor(seen.now)})
 			switch n, err := s.exec(ctx, tx); {

@@ -5,6 +5,7 @@ import (
 	"database/sql"
 	"encoding/json"
 	"fmt"
+	"time"
 )
 
 // postgres sends every value as an argument.
@@ -52,6 +53,17 @@ func (postgres) now(c clock, t *table) string {
 }
 
 func (postgres) by(*table) string { return "" }
+
+func (postgres) extend(s *statement, t *table, rows []*line, until int64) {
+	q := s.d.quoted
+	s.add("UPDATE %[1]s SET %[2]s = %[3]s WHERE %[4]s IN (SELECT %[4]s FROM %[1]s WHERE %[5]s FOR UPDATE SKIP LOCKED)",
+		q.table, q.until, t.time(s, until), q.key, s.d.renewable(s, t, q.key, rows))
+}
+
+func (postgres) begin(timeout time.Duration) (start []string, restore string) {
+	return []string{fmt.Sprint("START TRANSACTION; SET LOCAL idle_in_transaction_session_timeout = ",
+		timeout.Milliseconds())}, ""
+}
 
 func (postgres) columns(s *statement) {
 	s.add(`SELECT a.attname, t.name,

@@ -25,6 +25,14 @@ type wire interface {
 	now(c clock, t *table) string                 // microseconds; "": the client's clock
 	by(t *table) string                           // how rows that are to be locked are found
 	columns(s *statement)                         // asks for the fields of each column, in their order
+
+	// extend moves the expiry of rows that are unchanged. It does not wait for a row that is locked.
+	extend(s *statement, t *table, rows []*line, until int64)
+
+	// begin returns the statements that start a transaction which the server ends if it is idle for longer than
+	// timeout, and the statement, if any, that restores the session afterwards.
+	begin(timeout time.Duration) (start []string, restore string)
+
 	number(ctx context.Context, d *Driver, tx *sql.Conn, key string, now int64, span int) (int64, error)
 }
 
@@ -84,27 +92,32 @@ func (d *Driver) update(s *statement, t *table, old *line, next line, takes bool
 	if takes && d.lay.at != "" {
 		s.add(", %s = %s", d.quoted.at, t.time(s, next.at))
 	}
-	d.still(s, old)
+	s.add(" WHERE %s", d.unchanged(s, d.quoted.key, old))
 }
 
-// still is the condition that a row is what it was when it was read, byte by byte.
-func (d *Driver) still(s *statement, old *line) {
+// unchanged returns the condition that a row is what it was when it was read, byte by byte. key is the
+// expression for its key.
+func (d *Driver) unchanged(s *statement, key string, old *line) string {
 	w := d.wire
-	until := w.micros(d.quoted.until)
-	s.add(" WHERE %s = %s AND %s = %s AND ", d.quoted.key, w.text(s, old.key), w.bytes(d.quoted.by),
-		w.bytes(w.text(s, old.by)))
-	if old.until == never {
-		s.add("%s IS NULL", until)
-	} else {
-		s.add("%s = %s", until, w.num(s, old.until))
+	until := " IS NULL"
+	if old.until != never {
+		until = " = " + w.num(s, old.until)
 	}
+	return fmt.Sprintf("%s = %s AND %s = %s AND %s%s", key, w.text(s, old.key), w.bytes(d.quoted.by),
+		w.bytes(w.text(s, old.by)), w.micros(d.quoted.until), until)
 }
 
-// extend moves the end of rows that the transaction has locked.
-func (d *Driver) extend(s *statement, t *table, keys []string, until int64) {
-	w := d.wire
-	s.add("UPDATE %s%s SET %s = %s WHERE %s IN %s", d.quoted.table, w.by(t), d.quoted.until,
-		t.time(s, until), d.quoted.key, w.list(s, keys))
+// renewable returns the condition that a row is one of rows, is unchanged, and has not expired.
+func (d *Driver) renewable(s *statement, t *table, key string, rows []*line) string {
+	each := make([]string, len(rows))
+	for i, r := range rows {
+		each[i] = d.unchanged(s, key, r)
+	}
+	condition := "(" + strings.Join(each, " OR ") + ")"
+	if now := d.wire.now(d.lay.clock, t); now != "" {
+		condition += " AND " + d.wire.micros(d.quoted.until) + " > " + now
+	}
+	return condition
 }
 
 // fields returns the columns that scan reads.
@@ -130,7 +143,7 @@ func (d *Driver) read(ctx context.Context, t *table, keys ...string) (*sight, er
 const forUpdate, skipLocked = " FOR UPDATE", " FOR UPDATE SKIP LOCKED"
 
 // readIn reads rows and locks them.
-func (d *Driver) readIn(ctx context.Context, tx *sql.Conn, t *table, locks string, keys ...string) (*sight, error) {
+func (d *Driver) readIn(ctx context.Context, tx fault.Conn, t *table, locks string, keys ...string) (*sight, error) {
 	s, key := d.statement(), d.quoted.key
 	s.add("SELECT %s FROM %s AS t%s WHERE t.%s IN %s ORDER BY t.%s%s", d.fields(t), d.quoted.table, d.wire.by(t),
 		key, d.wire.list(s, keys), key, locks)

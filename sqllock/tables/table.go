@@ -13,17 +13,19 @@ import (
 	"github.com/pawl-lock/pawl/driver"
 	"github.com/pawl-lock/pawl/fence/sqltx"
 	"github.com/pawl-lock/pawl/sqllock/internal/fault"
+	"github.com/pawl-lock/pawl/sqllock/internal/mysqlserver"
 )
 
 // table is what the driver needs to know of the table's columns.
 type table struct {
 	d                 *Driver
 	keyChars, byChars int
-	step              int64  // the microseconds that a time is rounded to
-	zoned             bool   // PostgreSQL: times are instants, not readings of a wall clock
-	widest            int    // bytes of a character that the key can store
-	collation         string // of the key
-	index             string // of the key
+	step              int64               // the microseconds that a time is rounded to
+	zoned             bool                // PostgreSQL: times are instants, not readings of a wall clock
+	widest            int                 // bytes of a character that the key can store
+	collation         string              // of the key
+	index             string              // of the key
+	product           mysqlserver.Product // zero on PostgreSQL
 }
 
 // column is a column of it, as the database describes it.
@@ -65,8 +67,14 @@ func (d *Driver) look(ctx context.Context) (*table, error) {
 		return nil, cmp.Or(err, errors.New("its columns cannot be seen: this user lacks the right to SELECT from it"))
 	}
 	t, err := d.describe(columns)
-	d.table.CompareAndSwap(nil, t)
-	return t, err
+	if err == nil && d.kind == sqltx.MySQL {
+		t.product, err = mysqlserver.Detect(ctx, d.db)
+	}
+	if err != nil {
+		return nil, err
+	}
+	d.table.Store(t)
+	return t, nil
 }
 
 // describe returns the table that has these columns, or why they do not fit.

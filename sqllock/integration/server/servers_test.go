@@ -75,7 +75,7 @@ func TestServer(t *testing.T) {
 			{"idle", testIdle}, {"locked_row", testLockedRow}, {"pools", testPools}, {"rights", testRights},
 			{"refuses", testRefuses},
 			{"sweep", testSweep}, {"renew_many", testRenewMany}, {"crowd", testCrowd},
-			{"mysql_statements", testMySQLStatements}, {"late_end", testLateCommit},
+			{"vanished_host", testVanishedHost},
 			{"killed_connections", testKilledConnections},
 			{"dead_pool", testDeadPool}, {"wrappers", testWrappers}, {"on_notification", testOnNotification},
 			{"pooler", testPooler}, {"pooler_again", testPoolerAgain}, {"pgx", testPgx}, {"statements", testStatements},

@@ -6,7 +6,6 @@ import (
 	"context"
 	"crypto/tls"
 	"database/sql"
-	sqldriver "database/sql/driver"
 	"errors"
 	"fmt"
 	"io"
@@ -191,31 +190,6 @@ func Unknown(err error) error {
 type Conn interface {
 	ExecContext(ctx context.Context, query string, args ...any) (sql.Result, error)
 	QueryContext(ctx context.Context, query string, args ...any) (*sql.Rows, error)
-}
-
-// Transact runs f in a transaction. An error without [ErrUnknown] says that nothing was done.
-// It does not use sql.Tx, whose Commit has no context: with MySQL's driver it waits for a server that is silent for as
-// long as that pleases.
-func Transact(ctx context.Context, db *sql.DB, f func(c *sql.Conn) error) error {
-	c, err := db.Conn(ctx)
-	if err != nil {
-		return err
-	}
-	defer c.Close()
-	if _, err = c.ExecContext(ctx, "START TRANSACTION"); err == nil {
-		err = f(c)
-	}
-	if err == nil {
-		if _, err = c.ExecContext(ctx, "COMMIT"); err == nil {
-			return nil
-		}
-		err = Unknown(err)
-	}
-	// the database rolls back what belongs to a connection that is closed
-	if _, bad := c.ExecContext(ctx, "ROLLBACK"); bad != nil {
-		c.Raw(func(any) error { return sqldriver.ErrBadConn })
-	}
-	return err
 }
 
 // Retry repeats f while its error says that it may be repeated, until ctx ends.

@@ -14,6 +14,7 @@ import (
 	"github.com/pawl-lock/pawl"
 	"github.com/pawl-lock/pawl/driver"
 	"github.com/pawl-lock/pawl/fence/sqltx"
+	"github.com/pawl-lock/pawl/sqllock/internal/vanishtest"
 	"github.com/pawl-lock/pawl/sqllock/tables"
 	"github.com/pawl-lock/pawl/sqllock/tables/internal/rowtest"
 )
@@ -29,6 +30,9 @@ func TestServer(t *testing.T) {
 			create(t, db, opts)
 			t.Run("late_commits", func(t *testing.T) {
 				rowtest.LateCommits(t, db, func(url string) driver.Driver { return open(t, url, opts) })
+			})
+			t.Run("vanished host", func(t *testing.T) {
+				vanishtest.Run(t, db.Server, func(url string) driver.Driver { return open(t, url, opts) })
 			})
 			t.Run("locked_rows", func(t *testing.T) {
 				rowtest.LockedRows(t, db, open(t, db.URL, opts), "locks", "lock_key")

@@ -1,0 +1,16 @@
+package server_test
+
+import (
+	"testing"
+
+	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/sqllock/internal/vanishtest"
+)
+
+func testVanishedHost(t *testing.T, s product) {
+	vanishtest.Run(t, s.Server, func(url string) driver.Driver {
+		server := *s.Server
+		server.URL = url
+		return product{&server, s.dialect, s.table}.open(t)
+	})
+}

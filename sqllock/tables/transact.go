@@ -1,0 +1,45 @@
+package tables
+
+import (
+	"context"
+	"database/sql"
+	sqldriver "database/sql/driver"
+	"time"
+
+	"github.com/pawl-lock/pawl/sqllock/internal/fault"
+)
+
+// The server ends a transaction that is idle for the hold's TTL, within these bounds. Otherwise a host that vanishes
+// would keep the row locked until TCP keepalive notices, which takes hours by default.
+const minIdleTimeout, maxIdleTimeout = time.Second, 10 * time.Second
+
+// transact runs f in a transaction. An error without [fault.ErrUnknown] means that nothing was applied.
+//
+// It does not use sql.Tx, whose Commit has no context: MySQL's driver would wait for a silent server without limit.
+func (d *Driver) transact(ctx context.Context, ttl time.Duration, f func(tx *sql.Conn) error) error {
+	c, err := d.db.Conn(ctx)
+	if err != nil {
+		return err
+	}
+	defer c.Close()
+	exec := func(statement string) error {
+		_, err := c.ExecContext(ctx, statement)
+		return err
+	}
+	start, restore := d.wire.begin(min(max(ttl, minIdleTimeout), maxIdleTimeout))
+	for _, statement := range start {
+		if err == nil {
+			err = exec(statement)
+		}
+	}
+	if err == nil {
+		err = f(c)
+	}
+	if err == nil {
+		err = fault.Unknown(exec("COMMIT"))
+	}
+	if err != nil && exec("ROLLBACK") != nil || restore != "" && exec(restore) != nil {
+		c.Raw(func(any) error { return sqldriver.ErrBadConn }) // Closing the connection rolls back.
+	}
+	return err
+}
