@@ -26,7 +26,7 @@ for i = 1, n do
     local answer = ask('HSET', lock, ARGV[i + 1], fresh)
     if answer == 1 then answer = ask('PEXPIRE', lock, ttl) end
     if answer == 1 then left = left - 1 else ask('DEL', lock) end
-    out[i] = answer == 1 and fresh or answer
+    out[i] = answer == 1 and fresh or nil -- the general case meets the error again, and reports it
   end
 end
 if left == 0 then return fresh end

@@ -17,8 +17,7 @@ for i = 1, n do
   local lock, due, queue = KEYS[k + 1], KEYS[k + 2], each > 4 and KEYS[k + 6]
   if usual and ask('HGET', lock, ARGV[2 * i]) == ARGV[2 * i + 1] and ask('EXISTS', due) == 0 and (not queue or
     ask('EXISTS', queue) == 0 and ask('PUBSUB', 'NUMSUB', 'redisson_lock__channel:' .. tag(lock))[2] == 0) then
-    out[i] = ask('DEL', lock)
-    if out[i] == 1 then left = left - 1 end
+    if ask('DEL', lock) == 1 then out[i], left = 1, left - 1 end
   end
 end
 if left == 0 then return 1 end
