@@ -99,3 +99,53 @@ func TestExclusionAtMaxmemory(t *testing.T) {
 	}
 	wg.Wait()
 }
+
+// prefixHook puts a prefix before all keys: go-redis has no option for that.
+type prefixHook struct{ pipelines bool }
+
+func (prefixHook) DialHook(next redis.DialHook) redis.DialHook { return next }
+
+func (h prefixHook) ProcessHook(next redis.ProcessHook) redis.ProcessHook {
+	return func(ctx context.Context, cmd redis.Cmder) error { h.rewrite(cmd); return next(ctx, cmd) }
+}
+
+func (h prefixHook) ProcessPipelineHook(next redis.ProcessPipelineHook) redis.ProcessPipelineHook {
+	return func(ctx context.Context, cmds []redis.Cmder) error {
+		for _, cmd := range cmds {
+			if h.pipelines {
+				h.rewrite(cmd)
+			}
+		}
+		return next(ctx, cmds)
+	}
+}
+
+func (prefixHook) rewrite(cmd redis.Cmder) {
+	var keys []any
+	switch args := cmd.Args(); cmd.Name() {
+	case "eval", "evalsha":
+		keys = args[3 : 3+args[2].(int)]
+	case "get", "set", "del", "zcard":
+		keys = args[1:2]
+	}
+	for i, key := range keys {
+		keys[i] = fmt.Sprint("shop:", key)
+	}
+}
+
+func TestExclusionWithAHookThatPrefixesKeys(t *testing.T) {
+	t.Parallel()
+	for _, hook := range []prefixHook{{pipelines: true}} {
+		s := redistest.Start(t)
+		process := func() *pawl.Client {
+			c := clientAt(t, s.Addr)
+			c.AddHook(hook)
+			return locksOver(t, over(t, c, nil))
+		}
+		holdJobs(t, process(), 48)
+		contendForJobs(t, process(), 48, 5)
+		if keys := clientAt(t, s.Addr).Keys(t.Context(), "pawl:*").Val(); len(keys) > 0 {
+			t.Errorf("%+v: %d keys bypassed the hook, such as %s", hook, len(keys), keys[0])
+		}
+	}
+}
