@@ -149,3 +149,26 @@ func TestExclusionWithAHookThatPrefixesKeys(t *testing.T) {
 		}
 	}
 }
+
+func TestExclusionBehindAProxyThatRoutesByFirstKey(t *testing.T) {
+	t.Parallel()
+	addr := redistest.StartRouter(t, redistest.ByFirstKey(redistest.Start(t), redistest.Start(t)))
+	d := over(t, clientAt(t, addr), nil)
+	holder := locksOver(t, d)
+	holdJobs(t, holder, 48)
+	var holds []driver.Hold
+	for i := range 48 {
+		r, err := d.Inspect(t.Context(), fmt.Sprint("job:", i))
+		if err != nil || len(r.Holds) != 1 {
+			t.Fatalf("Inspect: %+v, %v", r, err)
+		}
+		r.Holds[0].TTL = time.Minute
+		holds = append(holds, r.Holds[0].Hold)
+	}
+	contendForJobs(t, locksOver(t, over(t, clientAt(t, addr), nil)), 48, 5)
+	for i, err := range d.Renew(t.Context(), holds) {
+		if err != nil {
+			t.Errorf("renewal of job:%d: %v", i, err)
+		}
+	}
+}

@@ -105,12 +105,13 @@ type renewal struct {
 func (d *Driver) Renew(ctx context.Context, hs []driver.Hold) []error {
 	errs := make([]error, len(hs))
 	var all []*renewal
+	merge := len(hs) > 1 && d.s.Merges(ctx)
 	for i := range hs {
 		if errs[i] = d.layout.Check(hs[i]); errs[i] != nil {
 			continue
 		}
 		one := d.layout.Renew(&hs[i])
-		if len(all) == 0 || len(all[len(all)-1].of) == together || d.s.Cluster { // where their slots differ
+		if len(all) == 0 || len(all[len(all)-1].of) == together || !merge {
 			all = append(all, &renewal{Request: server.Request{Script: one.Script, Replicas: d.replicas}})
 		}
 		r := all[len(all)-1]
