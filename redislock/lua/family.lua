@@ -14,14 +14,18 @@ local function family(key)
   return 'type:' .. t
 end
 
--- idle reports whether key is a semaphore or a read-write lock that nobody uses any more, and removes it. Redisson's
--- semaphores are strings; one that pawl did not make has no TTL, and stays.
+-- marker is the key that holds the limit of a semaphore which pawl created in Redisson's layout.
+local function marker() return string.sub(line, 1, -5) .. 'created' end
+
+-- idle reports whether key is a semaphore or a read-write lock that nobody uses any more, and removes it. In Redisson's
+-- layout the key may be the application's, so it must have pawl's marker, and the value that the marker gives.
 local function idle(key)
   if redis.call('EXISTS', line) == 1 then return false end
-  if redis.pcall('HGET', key, 'used') == '0' then return redis.call('DEL', key) == 1 end
-  if not set or redis.call('TYPE', key).ok ~= 'string' or family(key) ~= 'permits' or redis.call('PTTL', key) <= 0 or
+  if not set then return redis.pcall('HGET', key, 'used') == '0' and redis.call('DEL', key) == 1 end
+  local free, limit = redis.pcall('GET', key), tonumber(redis.call('GET', marker()) or '')
+  if not limit or type(free) ~= 'string' or tonumber(free) ~= limit - redis.call('ZCARD', set) or
     redis.call('ZCOUNT', set, '(' .. time[1] * 1000 + math.floor(time[2] / 1000), '+inf') > 0 then
     return false
   end
-  return redis.call('DEL', key, set) > 0
+  return redis.call('DEL', key, set, marker()) > 0
 end

@@ -33,6 +33,7 @@ if v and over > 0 then
 elseif not v then
   v = limit - redis.call('ZCARD', set)
   redis.call('SET', sem, v, 'PX', ttl + day)
+  redis.call('SET', marker(), limit, 'PX', ttl + day)
   if v > 0 then tell(channel, v) end
 end
 v = tonumber(v)
@@ -40,6 +41,7 @@ local total = v + redis.call('ZCARD', set)
 if total ~= limit and idle(sem) then
   v, total = limit, limit
   redis.call('SET', sem, v, 'PX', ttl + day)
+  redis.call('SET', marker(), limit, 'PX', ttl + day)
 end
 if k > total then return {'mismatch', 'permits', total} end
 if redis.call('ZSCORE', set, ARGV[7]) then
@@ -64,6 +66,7 @@ if not till then
     left = math.max(left, ttl + day)
     redis.call('PEXPIRE', sem, left)
     redis.call('PEXPIRE', set, left)
+    redis.call('PEXPIRE', marker(), left)
   end
   local first = reserve(1)
   redis.call('HSET', held, id, first)

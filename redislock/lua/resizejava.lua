@@ -13,6 +13,7 @@ if family(sem) ~= 'permits' then return {'mismatch', family(sem)} end
 local taken = redis.call('ZCARD', set)
 if taken == 0 and redis.call('EXISTS', line) == 0 then return 0 end
 local free = redis.call('INCRBY', sem, ARGV[1] - redis.call('GET', sem) - taken)
+if redis.call('EXISTS', marker()) == 1 then redis.call('SET', marker(), ARGV[1], 'KEEPTTL') end
 if free > 0 then tell('redisson_sc:' .. tag(sem), free) end
 front(free)
 return 1
