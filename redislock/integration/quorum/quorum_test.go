@@ -244,7 +244,7 @@ func TestIncarnation(t *testing.T) {
 		return id, age
 	}
 	first, young := life(s[0])
-	time.Sleep(1500 * time.Millisecond)
+	time.Sleep(2500 * time.Millisecond)
 	same, old := life(s[0])
 	if first != same || old <= young || old > time.Minute {
 		t.Errorf("one life: %q of %v, then %q of %v", first, young, same, old)

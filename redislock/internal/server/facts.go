@@ -85,26 +85,23 @@ func (s *Server) Incarnation(ctx context.Context) (id string, age time.Duration,
 	if err != nil {
 		return "", 0, err
 	}
-	server, err := do.info("server")
+	info, err := do.info()
 	if err != nil {
 		return "", 0, err
 	}
-	replication, err := do.info("replication")
-	if err != nil {
-		return "", 0, err
-	}
-	run := server["run_id"]
+	run := info["run_id"]
 	if run == "" {
 		return "", 0, fmt.Errorf("redis: INFO tells no run_id: %w", errors.ErrUnsupported)
 	}
-	if strings.Trim(replication["master_replid2"], "0") != "" { // it was a replica
-		return run + " " + replication["master_replid"], 0, nil
+	if strings.Trim(info["master_replid2"], "0") != "" { // it was a replica
+		return run + " " + info["master_replid"], 0, nil
 	}
-	seconds, err := strconv.ParseInt(server["uptime_in_seconds"], 10, 64)
+	seconds, err := strconv.ParseInt(info["uptime_in_seconds"], 10, 64)
 	if err != nil || seconds < 0 {
-		return "", 0, fmt.Errorf("redis: INFO tells an uptime of %q", server["uptime_in_seconds"])
+		return "", 0, fmt.Errorf("redis: INFO tells an uptime of %q", info["uptime_in_seconds"])
 	}
-	return run, time.Duration(seconds) * time.Second, nil
+	// Redis subtracts two clock readings that are cut to whole seconds, so it reports up to a second too much.
+	return run, time.Duration(max(seconds-1, 0)) * time.Second, nil
 }
 
 // Survey is driver.Surveyed. It asks INFO, and CONFIG GET if the user may: without it only an append-only file is known
