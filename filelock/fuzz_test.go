@@ -31,11 +31,11 @@ func FuzzRecord(f *testing.F) {
 			return
 		}
 		defer file.close()
-		r.Try(state.Step{Linked: true, Lives: func(string) bool { return true }},
+		r.Try(state.Step{HoldsEndWithProcess: true, Alive: func(string) bool { return true }},
 			driver.Request{Hold: driver.Hold{Kind: driver.Permits, Name: "x", ID: "b:1", Permits: 1}, Limit: 3,
 				Wait: true}, 1, grace)
-		if line, ok := parseLine(formatLine(r.Line)); !ok || len(line) != len(r.Line) {
-			t.Errorf("a line of %d is read as one of %d", len(r.Line), len(line))
+		if line, ok := parseLine(formatLine(r.Queue)); !ok || len(line) != len(r.Queue) {
+			t.Errorf("a line of %d is read as one of %d", len(r.Queue), len(line))
 		}
 	})
 }

@@ -29,13 +29,13 @@ func (d *Driver) Inspect(ctx context.Context, name string) (driver.Record, error
 func (d *Driver) inspect(ctx context.Context, file, name string) (out driver.Record, err error) {
 	err = d.stepOn(ctx, "inspect", file, name, func(s *step, r *state.Record) error {
 		r.Purge(s.Now)
-		r.BuryHolds(s.alive)
-		r.Bury(s.alive)
+		r.RemoveDeadHolds(s.alive)
+		r.RemoveDeadWaiters(s.alive)
 		if r.Changed {
-			r.Lapse(s.Now)
-			r.Settle(s.Now)
+			r.RemoveLateWaiters(s.Now)
+			r.Advance(s.Now)
 		}
-		out = r.Shown(s.Moment, strings.TrimPrefix(r.Name, d.prefix))
+		out = r.Describe(s.Moment, strings.TrimPrefix(r.Name, d.prefix))
 		out.Name = r.Name
 		return nil
 	})

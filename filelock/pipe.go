@@ -87,7 +87,7 @@ func (d *Driver) hear(pipe *os.File) {
 		if err != nil {
 			return
 		}
-		var c state.Call
+		var c state.Notification
 		if _, err := fmt.Sscan(string(line), &c.ID, &c.Signal, &c.At); err != nil || cut {
 			continue // nonsense
 		}
@@ -117,7 +117,7 @@ func (p patient) Read(b []byte) (n int, err error) {
 }
 
 // call writes to the pipe of another process. It does not wait: who is stopped with a full pipe is not told.
-func (d *Driver) call(c state.Call) {
+func (d *Driver) call(c state.Notification) {
 	if fd, err := d.openPipe(c.Process); err == nil {
 		syscall.Write(fd, fmt.Appendf(nil, "%s %d %d\n", c.ID, c.Signal, c.At))
 		syscall.Close(fd)

@@ -47,14 +47,14 @@ func (p *place) Try(ctx context.Context, span int) (driver.Grant, error) {
 		g.Sent = s.sent // and not before the wait at the door
 		h, err := r.Try(s.Step, p.r, span, grace)
 		if err != nil {
-			ahead = waitsFor(r, r.InLine(p.r.ID))
+			ahead = waitsFor(r, r.Position(p.r.ID))
 			return err
 		}
 		g.Token, g.Span = h.Token, h.Span()
 		if r.Kind == driver.Permits {
 			g.Limit = r.Limit
 		}
-		others = len(r.Line) > 0
+		others = len(r.Queue) > 0
 		return nil
 	})
 	if err == nil {

@@ -88,13 +88,13 @@ func (t *recordFile) read(r *state.Record) error {
 	if err != nil || !ok {
 		return bad
 	}
-	r.Name, r.Kind, r.Limit, r.Last, r.Holds, r.Line = string(s.Name), s.Kind, s.Limit, s.Last, s.Holds, line
+	r.Name, r.Kind, r.Limit, r.Last, r.Holds, r.Queue = string(s.Name), s.Kind, s.Limit, s.Last, s.Holds, line
 	return nil
 }
 
 // write writes a record that is not free.
 func (t *recordFile) write(r *state.Record) error {
-	b, err := json.Marshal(saved{[]byte(r.Name), r.Kind, r.Limit, r.Last, r.Holds, formatLine(r.Line)})
+	b, err := json.Marshal(saved{[]byte(r.Name), r.Kind, r.Limit, r.Last, r.Holds, formatLine(r.Queue)})
 	if err != nil {
 		return err
 	}

@@ -34,7 +34,7 @@ func (d *Driver) step(ctx context.Context, what, name string, f func(*step, *sta
 
 func (d *Driver) stepOn(ctx context.Context, what, file, name string, f func(*step, *state.Record) error) error {
 	var answer error
-	var calls []state.Call
+	var calls []state.Notification
 	var flush bool
 	err := context.Cause(ctx)
 	if err == nil {
@@ -53,7 +53,7 @@ func (d *Driver) stepOn(ctx context.Context, what, file, name string, f func(*st
 				return nil
 			}
 			s.settle(r, before)
-			calls = r.Calls
+			calls = r.Notifications
 			flush, err = s.save(t, r)
 			return err
 		})
@@ -94,7 +94,7 @@ func (d *Driver) begin() (*step, error) {
 		markInUse(d.door)
 		d.joined = true
 	}
-	s.Floor, s.Process, s.Lives, s.Linked = s.floor, d.process, s.alive, true
+	s.Floor, s.Process, s.Alive, s.HoldsEndWithProcess = s.floor, d.process, s.alive, true
 	return s, d.makePipe()
 }
 
@@ -155,26 +155,26 @@ func (s *step) alive(process string) bool {
 
 // settle passes over the dead among those who are called, and calls those who wait for another process from now on.
 func (s *step) settle(r *state.Record, before state.Contents) {
-	if slices.ContainsFunc(r.Calls, func(c state.Call) bool { return !s.alive(c.Process) }) {
-		r.BuryHolds(s.alive)
-		r.Bury(s.alive)
-		r.Settle(s.Now)
+	if slices.ContainsFunc(r.Notifications, func(c state.Notification) bool { return !s.alive(c.Process) }) {
+		r.RemoveDeadHolds(s.alive)
+		r.RemoveDeadWaiters(s.alive)
+		r.Advance(s.Now)
 	}
 	if len(r.Holds) == 1 && r.Holds[0].Span() == 1 { // who has one token does not linger
-		r.Calls = slices.DeleteFunc(r.Calls, func(c state.Call) bool { return c.Signal == driver.Wanted })
+		r.Notifications = slices.DeleteFunc(r.Notifications, func(c state.Notification) bool { return c.Signal == driver.Wanted })
 	}
 	old := &state.Record{Contents: before}
 	i := 0
-	for j, w := range r.Line {
-		for i < len(old.Line) && old.Line[i].ID != w.ID {
+	for j, w := range r.Queue {
+		for i < len(old.Queue) && old.Queue[i].ID != w.ID {
 			i++
 		}
-		if i == len(old.Line) {
+		if i == len(old.Queue) {
 			return // they came in this step, and will look themselves
 		}
 		known := waitsFor(old, i)
 		if slices.ContainsFunc(waitsFor(r, j), func(p string) bool { return !slices.Contains(known, p) }) {
-			r.Calls = append(r.Calls, state.Call{Process: w.Process, ID: w.ID, Signal: driver.Changed, At: s.Now})
+			r.Notifications = append(r.Notifications, state.Notification{Process: w.Process, ID: w.ID, Signal: driver.Changed, At: s.Now})
 		}
 	}
 }
@@ -184,7 +184,7 @@ func (s *step) settle(r *state.Record, before state.Contents) {
 func waitsFor(r *state.Record, i int) (processes []string) {
 	switch {
 	case i > 0:
-		return []string{r.Line[i-1].Process}
+		return []string{r.Queue[i-1].Process}
 	case i == 0:
 		for _, h := range r.Holds {
 			if h.Process != "" && !slices.Contains(processes, h.Process) {

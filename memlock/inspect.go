@@ -46,7 +46,7 @@ func (s *store) inspect(name string) (out driver.Record, err error) {
 }
 
 func (s *store) show(m state.Moment, r *state.Record) driver.Record {
-	out := r.Shown(m, r.Name)
+	out := r.Describe(m, r.Name)
 	for i := range out.Holds {
 		h := &out.Holds[i]
 		h.Value = bytes.Clone(h.Value)

@@ -47,7 +47,7 @@ func (p *place) Try(ctx context.Context, span int) (g driver.Grant, err error) {
 		if err != nil {
 			return err
 		}
-		wanted = len(r.Line) > 0 && span > 1
+		wanted = len(r.Queue) > 0 && span > 1
 		g = driver.Grant{Sent: driver.Now(), TTL: state.Millis(p.r.TTL), Token: h.Token, Span: h.Span()}
 		if r.Kind == driver.Permits {
 			g.Limit = r.Limit

@@ -70,12 +70,12 @@ func (s *store) step(process, name string, f func(state.Step, *state.Record) err
 		r = &record{Record: state.Record{Name: name, Last: s.raised[name]}}
 		s.names[name] = r
 	}
-	now := state.Step{Moment: s.moment(), Floor: s.floor, Process: process, Lives: func(id string) bool {
+	now := state.Step{Moment: s.moment(), Floor: s.floor, Process: process, Alive: func(id string) bool {
 		return !s.closed[id]
 	}}
 	r.sweep(now)
 	err := f(now, &r.Record)
-	calls := r.Calls
+	calls := r.Notifications
 	if r.Changed {
 		for news, watched := range s.watches {
 			if watched == name {
@@ -83,7 +83,7 @@ func (s *store) step(process, name string, f func(state.Step, *state.Record) err
 			}
 		}
 	}
-	r.Calls, r.Changed = nil, false
+	r.Notifications, r.Changed = nil, false
 	s.settle(r, now.Moment)
 	s.mu.Unlock()
 	for _, c := range calls {
@@ -96,7 +96,7 @@ func (s *store) step(process, name string, f func(state.Step, *state.Record) err
 	return err
 }
 
-func (s *store) tell(c state.Call) {
+func (s *store) tell(c state.Notification) {
 	s.mu.Lock()
 	a := s.requests[c.ID]
 	s.mu.Unlock()
@@ -126,13 +126,13 @@ func (s *store) forget(a *requester) {
 func (r *record) sweep(s state.Step) {
 	for _, h := range r.Holds {
 		if h.Until <= s.Now && h.Process != "" {
-			r.Calls = append(r.Calls, state.Call{ID: h.ID, Signal: driver.Lost})
+			r.Notifications = append(r.Notifications, state.Notification{ID: h.ID, Signal: driver.Lost})
 		}
 	}
 	r.Purge(s.Now)
-	r.Lapse(s.Now)
+	r.RemoveLateWaiters(s.Now)
 	if r.Changed {
-		r.Settle(s.Now)
+		r.Advance(s.Now)
 	}
 }
 
@@ -154,7 +154,7 @@ func (s *store) settle(r *record, m state.Moment) {
 	for _, h := range r.Holds {
 		next = min(next, h.Until)
 	}
-	for _, w := range r.Line {
+	for _, w := range r.Queue {
 		if w.At != 0 && w.At+w.Grace > m.Now { // else there is room for all
 			next = min(next, w.At+w.Grace)
 		}

@@ -26,7 +26,7 @@ func FuzzRow(f *testing.F) {
 			if r.read(contents) != nil {
 				return
 			}
-			s := state.Step{Moment: state.Moment{Now: 50, Wall: 50}, Process: "me", Lives: func(string) bool {
+			s := state.Step{Moment: state.Moment{Now: 50, Wall: 50}, Process: "me", Alive: func(string) bool {
 				return true
 			}}
 			h := driver.Hold{Kind: k, Name: "x", ID: "c:1", Permits: 1, TTL: time.Second}
@@ -36,7 +36,7 @@ func FuzzRow(f *testing.F) {
 			}
 			r.Resize(s, 2)
 			r.Leave(s, h.ID)
-			shown := r.Shown(s.Moment, "x")
+			shown := r.Describe(s.Moment, "x")
 			for _, h := range shown.Holds {
 				_ = h.Kind.String()
 			}

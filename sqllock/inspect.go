@@ -17,10 +17,10 @@ func (d *Driver) Inspect(ctx context.Context, name string) (driver.Record, error
 	var out driver.Record
 	// As a request, so that those who look at a hundred names share one statement.
 	o := d.op(name, func(s *step, r *record) error {
-		if len(r.Line) > 0 && s.Lives == nil {
-			return state.ErrAsk
+		if len(r.Queue) > 0 && s.Alive == nil {
+			return state.ErrLivenessUnknown
 		}
-		out = show(r.Record, s.Moment, s.Lives, name)
+		out = show(r.Record, s.Moment, s.Alive, name)
 		return nil
 	})
 	o.reads = true
@@ -34,8 +34,8 @@ func (d *Driver) Inspect(ctx context.Context, name string) (driver.Record, error
 func show(r state.Record, m state.Moment, lives func(string) bool, name string) driver.Record {
 	r.Contents = r.Contents.Clone()
 	r.Purge(m.Now)
-	r.Bury(lives)
-	return r.Shown(m, name)
+	r.RemoveDeadWaiters(lives)
+	return r.Describe(m, name)
 }
 
 const listPage = 256

@@ -107,7 +107,7 @@ func (r *record) changesIn(w window) bool {
 			return true
 		}
 	}
-	for _, l := range r.Line {
+	for _, l := range r.Queue {
 		if in(l.At) || in(l.At+l.Grace) {
 			return true
 		}
@@ -159,7 +159,7 @@ func (k *known) put(r row) {
 	if len(k.rows) >= mostKnown {
 		clear(k.rows)
 	}
-	r.Changed, r.Calls = false, nil
+	r.Changed, r.Notifications = false, nil
 	k.rows[r.Name] = r
 }
 

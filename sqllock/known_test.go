@@ -34,10 +34,10 @@ func TestWrongGuessWritesNothing(t *testing.T) {
 		now, hour := time.Now().UnixMicro(), time.Hour.Microseconds()
 		for _, process := range []string{"a", "b", "c"} {
 			if wrong, right := save(window{now - hour, now - 1}), save(window{now, now + hour}); wrong || !right {
-				t.Errorf("%v, %d to tell: written on a wrong guess: %v, on a right one: %v", d.kind, len(r.Calls),
+				t.Errorf("%v, %d to tell: written on a wrong guess: %v, on a right one: %v", d.kind, len(r.Notifications),
 					wrong, right)
 			}
-			r.Calls = append(r.Calls, state.Call{Process: process, ID: process + ":1", Signal: driver.Changed})
+			r.Notifications = append(r.Notifications, state.Notification{Process: process, ID: process + ":1", Signal: driver.Changed})
 		}
 	}
 }

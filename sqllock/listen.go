@@ -200,7 +200,7 @@ const probe = "?"
 
 // payload says who is called, for as long as that fits, and what the row has become, so that whoever is told need not
 // read it first. Calls for later, and too many, are found by a look.
-func payload(calls []state.Call, w write) string {
+func payload(calls []state.Notification, w write) string {
 	var all strings.Builder
 	for _, c := range calls {
 		if c.Signal == driver.Changed && c.At > w.written {

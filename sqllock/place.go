@@ -82,9 +82,9 @@ func (p *place) Try(ctx context.Context, span int) (driver.Grant, error) {
 	var found answer
 	o := p.d.op(p.r.Name, func(s *step, r *record) (err error) {
 		want := p.r
-		want.Wait = want.Wait && (!s.d.far(want.Kind) || len(r.Line) > 0) // known by now
+		want.Wait = want.Wait && (!s.d.far(want.Kind) || len(r.Queue) > 0) // known by now
 		found.hold, err = r.Try(s.Step, want, span, p.d.graceOf(want.Hold))
-		found.limit, found.wanted, found.lined = r.Limit, len(r.Line) > 0, r.InLine(want.ID) >= 0
+		found.limit, found.wanted, found.lined = r.Limit, len(r.Queue) > 0, r.Position(want.ID) >= 0
 		if found.lined {
 			if err := s.d.beat(s.ctx); err != nil {
 				return err

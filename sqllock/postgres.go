@@ -178,8 +178,8 @@ type notice struct {
 func (p postgres) notices(ws []write) []notice {
 	out := []notice{} // not null, in JSON
 	for _, w := range ws {
-		by := make(map[string][]state.Call)
-		for _, c := range w.Calls {
+		by := make(map[string][]state.Notification)
+		for _, c := range w.Notifications {
 			if c.Process != p.d.process {
 				by[c.Process] = append(by[c.Process], c)
 			}
@@ -196,12 +196,12 @@ func (p postgres) notices(ws []write) []notice {
 func (p postgres) saveOne(ctx context.Context, w write, n notice, guess window) (written map[string]bool, found *sight,
 	err error) {
 	flush := ""
-	if w.Light {
+	if w.SkipFlush {
 		flush = "off"
 	}
 	args := []any{w.key(), w.was, w.rev, int64(w.Kind), int64(w.Limit), w.Last, w.End(), w.written, w.text(),
 		guess.from, guess.to, flush}
-	if len(w.Line) == 0 && n.C == "" {
+	if len(w.Queue) == 0 && n.C == "" {
 		if args, err = p.d.mode(ctx, args); err != nil {
 			return nil, nil, notDone(err)
 		}

@@ -11,10 +11,10 @@ func TestNobodyIsBuriedUnseen(t *testing.T) {
 	seen := sight{living: map[string]bool{"lives": true, "is dead": false}}
 	var r record
 	for _, p := range []string{"lives", "is dead", "came later"} {
-		r.Line = append(r.Line, state.Waiter{ID: p, Process: p})
+		r.Queue = append(r.Queue, state.Waiter{ID: p, Process: p})
 	}
-	r.Bury(seen.lives)
-	if len(r.Line) != 2 || r.InLine("is dead") >= 0 {
-		t.Errorf("in line: %+v", r.Line)
+	r.RemoveDeadWaiters(seen.lives)
+	if len(r.Queue) != 2 || r.Position("is dead") >= 0 {
+		t.Errorf("in line: %+v", r.Queue)
 	}
 }

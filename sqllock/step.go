@@ -75,7 +75,7 @@ func (d *Driver) try(ctx context.Context, ops []*op) (again []*op, err error) {
 func (d *Driver) on(ctx context.Context, ops []*op, names []string, seen *sight) (again []*op, found *sight, sure bool,
 	err error) {
 	s := &step{d: d, ctx: ctx, records: make(map[string]*record)}
-	s.Step = state.Step{Moment: seen.Moment, Floor: seen.floor, Process: d.process, Deaf: d.kind != PostgreSQL}
+	s.Step = state.Step{Moment: seen.Moment, Floor: seen.floor, Process: d.process, NoHoldNotifications: d.kind != PostgreSQL}
 	for _, name := range names {
 		if s.records[name] = seen.records[name]; s.records[name] == nil {
 			// No number that a deleted row of the name had is larger than the floor, and the new row remembers it.
@@ -84,7 +84,7 @@ func (d *Driver) on(ctx context.Context, ops []*op, names []string, seen *sight)
 	}
 	guess := seen.window()
 	for _, o := range ops {
-		if err := s.run(o); errors.Is(err, state.ErrAsk) {
+		if err := s.run(o); errors.Is(err, state.ErrLivenessUnknown) {
 			return nil, nil, false, nil
 		} else if err != nil {
 			return nil, nil, true, notDone(err)
@@ -114,16 +114,16 @@ func (d *Driver) on(ctx context.Context, ops []*op, names []string, seen *sight)
 // run runs one request. An error of the database, as opposed to an answer to the request, ends the step.
 func (s *step) run(o *op) error {
 	r := s.records[o.name]
-	r.Light = false // unless this request says so again
+	r.SkipFlush = false // unless this request says so again
 	err := o.run(s, r)
-	if errors.Is(err, state.ErrAsk) {
+	if errors.Is(err, state.ErrLivenessUnknown) {
 		if s.Slack != 0 {
 			return err // a guess is not worth a question
 		}
 		if s.living, err = s.d.living(s.ctx, s.records); err != nil {
 			return err
 		}
-		s.Lives = func(process string) bool { return process == s.d.process || s.living[process] }
+		s.Alive = func(process string) bool { return process == s.d.process || s.living[process] }
 		err = o.run(s, r)
 	}
 	if failed(err) {
@@ -150,7 +150,7 @@ func (d *Driver) save(ctx context.Context, writes []write, guess window) (stale 
 	for _, w := range writes {
 		if written[string(w.key())] {
 			d.known.wrote(w, took)
-			d.waker.hear(w.Calls)
+			d.waker.hear(w.Notifications)
 		} else {
 			stale[w.Name] = true
 		}
@@ -196,7 +196,7 @@ func (d *Driver) living(ctx context.Context, records map[string]*record) (map[st
 	d.mu.Unlock()
 	out := make(map[string]bool)
 	for _, r := range records {
-		for _, w := range r.Line {
+		for _, w := range r.Queue {
 			out[w.Process] = w.Process == d.process && lately
 		}
 	}

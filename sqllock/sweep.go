@@ -65,9 +65,9 @@ func (s *sweeper) sweep(ctx context.Context) (int, error) {
 	var dead []*record
 	floor, old := int64(0), page.Now-restsFor.Microseconds()
 	for _, r := range page.order {
-		r.Bury(page.lives)
+		r.RemoveDeadWaiters(page.lives)
 		// who was raised stays, or all names would follow
-		if len(r.Line) == 0 && r.End() < old && r.written < old && r.Last < page.Now {
+		if len(r.Queue) == 0 && r.End() < old && r.written < old && r.Last < page.Now {
 			dead = append(dead, r)
 			floor = max(floor, r.Last)
 		}

@@ -147,7 +147,7 @@ func (w *waker) start() { w.running = w.running || w.d.life.Go(w.work) }
 func (w *waker) look() { task.Wake(w.kick) }
 
 // hear passes on to those of this driver what a change means for them.
-func (w *waker) hear(calls []state.Call) {
+func (w *waker) hear(calls []state.Notification) {
 	for _, c := range calls {
 		if c.Process == w.d.process {
 			w.tell(c.ID, c.Signal, c.At)
@@ -283,7 +283,7 @@ func (w *waker) lookAt(places map[string]*notifier, watches []*watch) time.Durat
 	}
 	for name := range names {
 		r := seen.of(name)
-		if now := r.ids() + strconv.Itoa(len(r.Line)); w.saw[name] != now {
+		if now := r.ids() + strconv.Itoa(len(r.Queue)); w.saw[name] != now {
 			w.saw[name], w.changed = now, time.Now()
 		}
 		tick(watches, r)
@@ -302,21 +302,21 @@ func (w *waker) lookAt(places map[string]*notifier, watches []*watch) time.Durat
 // lookAtLine tells the places that may come, takes them out of places, and says when something is due. A whole look
 // also takes the dead out of the line.
 func (w *waker) lookAtLine(r *record, seen *sight, whole bool, places map[string]*notifier) (next time.Duration) {
-	if whole && r.Bury(seen.lives) {
+	if whole && r.RemoveDeadWaiters(seen.lives) {
 		w.d.queue.post(w.d.life, &op{name: r.Name, done: make(chan struct{}), run: func(s *step, r *record) error {
-			if r.Bury(func(p string) bool { return p == w.d.process || seen.lives(p) }) {
-				r.Settle(s.Now)
+			if r.RemoveDeadWaiters(func(p string) bool { return p == w.d.process || seen.lives(p) }) {
+				r.Advance(s.Now)
 			}
 			return nil
 		}})
 	}
-	r.Lapse(seen.Now)
-	r.Settle(seen.Now) // as whoever comes next will find it
+	r.RemoveLateWaiters(seen.Now)
+	r.Advance(seen.Now) // as whoever comes next will find it
 	next = never
 	for _, h := range r.Holds {
 		next = min(next, max(seen.Left(h.Until), lookGap))
 	}
-	for _, l := range r.Line {
+	for _, l := range r.Queue {
 		n := places[l.ID]
 		delete(places, l.ID)
 		switch {
@@ -348,7 +348,7 @@ func (w *waker) lookAtHolds() {
 			switch r := seen.of(h.name); {
 			case r.Find(driver.Hold{ID: h.id}) == nil:
 				w.tell(h.id, driver.Lost, 0)
-			case len(r.Line) > 0:
+			case len(r.Queue) > 0:
 				w.tell(h.id, driver.Wanted, 0)
 			}
 		}

@@ -1,7 +1,7 @@
-// Package state is what a store knows of one name, and every change of it: the holds, the line of waiting places and
-// the last token. It does no I/O. A store reads a [Record], has it changed here in memory, and writes it back whole if
-// [Record.Changed], in one atomic step: so stores as different as a database server, a folder of files and a map share
-// one body of logic. What a change means for others is in [Record.Calls], to be passed on once the record is written.
+// Package state is the logic of one lock name, without I/O: its holds, its queue of waiters and its last fencing token.
+//
+// A backend reads a [Record], applies a request to it in memory, and if [Record.Changed] writes it back in one atomic
+// step. It then delivers [Record.Notifications]. SQL, files and memory share this logic.
 package state
 
 import (
@@ -12,67 +12,67 @@ import (
 	"github.com/pawl-lock/pawl/driver"
 )
 
-// Record is all that a store knows of one name.
+// Record is the state of one name.
 type Record struct {
-	Name  string // as the store has it
+	Name  string // as stored
 	Kind  driver.Kind
 	Limit int   // of a semaphore
 	Last  int64 // the largest token reserved
 	Contents
 
-	Changed bool   // since it was read
-	Light   bool   // the change need not survive a crash: it only ends a hold that would soon have run out
-	Durable bool   // the change must survive a power loss before anybody hears of it
-	Calls   []Call // to be told once the change is written
+	Changed       bool           // since it was read
+	SkipFlush     bool           // the change need not survive a crash: it only ends a hold that would soon expire
+	Durable       bool           // the change must survive a power loss before it is acknowledged
+	Notifications []Notification // to be delivered once the change is written
 }
 
-// Contents are the holds and the line.
+// Contents are the holds and the queue. Their JSON is a stored format.
 type Contents struct {
 	Holds []Hold   `json:"holds,omitempty"`
-	Line  []Waiter `json:"line,omitempty"`
+	Queue []Waiter `json:"line,omitempty"`
 }
 
-// Clone copies c, for one who will change it.
-func (c Contents) Clone() Contents { return Contents{slices.Clone(c.Holds), slices.Clone(c.Line)} }
+// Clone returns a copy of c that can be modified.
+func (c Contents) Clone() Contents { return Contents{slices.Clone(c.Holds), slices.Clone(c.Queue)} }
 
-// Hold is a hold, or the time that a name stays taken after one. All times are in µs of the store's clock, unless they
-// say otherwise.
+// Hold is a hold, or the time for which a name stays unavailable after one. Times are microseconds on the backend's
+// clock unless stated otherwise.
 type Hold struct {
 	Kind    driver.Kind `json:"kind"`
 	ID      string      `json:"id"` // "kept/…" once it was released with a minimum hold or a result
 	Token   int64       `json:"token"`
 	Top     int64       `json:"top"` // the last token reserved with it
 	Permits int         `json:"permits"`
-	Until   int64       `json:"until"`             // it is over from then on
+	Until   int64       `json:"until"`             // when it expires
 	Since   int64       `json:"since"`             // on the wall clock
 	Kept    int64       `json:"kept,omitempty"`    // end of a minimum hold, on the wall clock: it outlives a reboot
 	Value   []byte      `json:"value,omitempty"`   // of a leader, or the result of a Once
-	Process string      `json:"process,omitempty"` // who is told what becomes of it; "": nobody hears
+	Process string      `json:"process,omitempty"` // the process to notify about it; "": none
 	driver.Holder
 }
 
-// Waiter is a place in line.
+// Waiter is an entry of the queue.
 type Waiter struct {
-	ID      string      `json:"id"` // of the hold that is asked for
+	ID      string      `json:"id"` // of the requested hold
 	Process string      `json:"process"`
 	Kind    driver.Kind `json:"kind"`
 	Permits int         `json:"permits"`
-	Grace   int64       `json:"turn"`         // how long the name is kept for it once it is called, in µs
-	At      int64       `json:"at,omitempty"` // its turn begins then; 0: not yet known
+	Grace   int64       `json:"turn"`         // how long the name is reserved for it once it is notified, in µs
+	At      int64       `json:"at,omitempty"` // when its grace period begins; 0: not yet known
 }
 
-// Call is news for another process.
-type Call struct {
+// Notification is a signal for a waiter or a holder, possibly in another process.
+type Notification struct {
 	Process string
-	ID      string // of the hold, or of the one that is asked for
+	ID      string // of the hold or the waiter
 	Signal  driver.Signal
-	At      int64 // of Changed: the place may come from then on
+	At      int64 // of Changed: the waiter may acquire from then on
 }
 
-// keptID marks a name that stays taken after its hold has ended. No hold has such an ID.
+// keptID is the prefix of the ID of a minimum hold or a recorded result. No request has such an ID.
 const keptID = "kept/"
 
-// IsKept reports whether h is no hold any more, but a name that stays taken after one.
+// IsKept reports whether h was released and remains as a minimum hold or a recorded result.
 func (h *Hold) IsKept() bool { return strings.HasPrefix(h.ID, keptID) }
 
 // Span returns how many tokens belong to h.
@@ -83,8 +83,8 @@ func (h *Hold) is(want driver.Hold) bool {
 	return h.ID == want.ID && (want.Token == 0 || want.Token == h.Token)
 }
 
-// Shown returns the hold, seen from outside. name is the one that users know.
-func (h *Hold) Shown(m Moment, name string) driver.HeldBy {
+// Describe returns the hold as Inspect reports it. name is the name without any prefix.
+func (h *Hold) Describe(m Moment, name string) driver.HeldBy {
 	return driver.HeldBy{
 		Hold:      driver.Hold{Kind: h.Kind, Name: name, ID: h.ID, Token: h.Token, Permits: h.Permits},
 		Who:       h.Holder,
@@ -94,27 +94,27 @@ func (h *Hold) Shown(m Moment, name string) driver.HeldBy {
 	}
 }
 
-// Shown returns the record, seen from outside. A result that is remembered is not a hold, and not shown.
-func (r *Record) Shown(m Moment, name string) driver.Record {
-	out := driver.Record{Name: name, Waiters: len(r.Line)}
+// Describe returns the record as Inspect reports it. A recorded result is not a hold, and is left out.
+func (r *Record) Describe(m Moment, name string) driver.Record {
+	out := driver.Record{Name: name, Waiters: len(r.Queue)}
 	if !r.Free() {
 		out.Limit = r.Limit
 	}
-	for _, w := range r.Line[:min(len(r.Line), driver.MaxLine)] {
+	for _, w := range r.Queue[:min(len(r.Queue), driver.MaxLine)] {
 		out.Line = append(out.Line, driver.Waiter{ID: w.ID})
 	}
 	for i := range r.Holds {
 		if h := &r.Holds[i]; h.Kind != driver.Once || !h.IsKept() {
-			out.Holds = append(out.Holds, h.Shown(m, name))
+			out.Holds = append(out.Holds, h.Describe(m, name))
 		}
 	}
 	return out
 }
 
-// Free reports whether nobody has or wants the name.
-func (r *Record) Free() bool { return len(r.Holds) == 0 && len(r.Line) == 0 }
+// Free reports whether the name has neither holds nor waiters.
+func (r *Record) Free() bool { return len(r.Holds) == 0 && len(r.Queue) == 0 }
 
-// End returns when the last of the holds is over.
+// End returns when the last hold expires.
 func (r *Record) End() int64 {
 	var end int64
 	for _, h := range r.Holds {
@@ -123,7 +123,7 @@ func (r *Record) End() int64 {
 	return end
 }
 
-// Find finds a hold by what a caller has of it, or nil.
+// Find returns the hold that has the ID of want, and its token if it has one, or nil.
 func (r *Record) Find(want driver.Hold) *Hold {
 	for i := range r.Holds {
 		if r.Holds[i].is(want) {
@@ -133,32 +133,32 @@ func (r *Record) Find(want driver.Hold) *Hold {
 	return nil
 }
 
-// InLine returns the index of a place in line, or -1.
-func (r *Record) InLine(id string) int {
-	return slices.IndexFunc(r.Line, func(w Waiter) bool { return w.ID == id })
+// Position returns the index of a waiter in the queue, or -1.
+func (r *Record) Position(id string) int {
+	return slices.IndexFunc(r.Queue, func(w Waiter) bool { return w.ID == id })
 }
 
-// Purge takes out the holds that are over.
+// Purge removes expired holds.
 func (r *Record) Purge(now int64) {
 	r.keepHolds(func(h *Hold) bool { return h.Until > now })
 }
 
-// Bury takes the places of dead processes out of the line.
-func (r *Record) Bury(lives func(process string) bool) (any bool) {
-	return r.dropWaiters(func(w Waiter) bool { return !lives(w.Process) })
+// RemoveDeadWaiters removes the waiters of dead processes, and reports whether there were any.
+func (r *Record) RemoveDeadWaiters(alive func(process string) bool) (removed bool) {
+	return r.dropWaiters(func(w Waiter) bool { return !alive(w.Process) })
 }
 
-func (r *Record) dropWaiters(gone func(Waiter) bool) (any bool) {
-	n := len(r.Line)
-	r.Line = slices.DeleteFunc(r.Line, gone)
-	r.Changed = r.Changed || len(r.Line) < n
-	return len(r.Line) < n
+func (r *Record) dropWaiters(gone func(Waiter) bool) (removed bool) {
+	n := len(r.Queue)
+	r.Queue = slices.DeleteFunc(r.Queue, gone)
+	r.Changed = r.Changed || len(r.Queue) < n
+	return len(r.Queue) < n
 }
 
-// BuryHolds ends the holds of dead processes, for a store whose holds do not outlive them. A minimum hold has no
-// process.
-func (r *Record) BuryHolds(lives func(process string) bool) {
-	r.keepHolds(func(h *Hold) bool { return h.IsKept() || h.Process == "" || lives(h.Process) })
+// RemoveDeadHolds removes the holds of dead processes, for a backend whose holds end with their process. Minimum holds
+// stay.
+func (r *Record) RemoveDeadHolds(alive func(process string) bool) {
+	r.keepHolds(func(h *Hold) bool { return h.IsKept() || h.Process == "" || alive(h.Process) })
 }
 
 func (r *Record) keepHolds(stays func(*Hold) bool) {
@@ -167,8 +167,8 @@ func (r *Record) keepHolds(stays func(*Hold) bool) {
 	r.Changed = r.Changed || len(r.Holds) < n
 }
 
-// Reboot ends all holds and places of an earlier boot of the machine, whose processes died with it. A minimum hold goes
-// on: its end on the wall clock is known.
+// Reboot removes the holds and waiters of an earlier boot of the machine. Minimum holds stay, because their end on the
+// wall clock is known.
 func (r *Record) Reboot(m Moment) {
 	var kept []Hold
 	for _, h := range r.Holds {
@@ -180,8 +180,8 @@ func (r *Record) Reboot(m Moment) {
 	r.Contents, r.Changed = Contents{Holds: kept}, true
 }
 
-// done returns the result of a Once that is remembered, or nil.
-func (r *Record) done() *Hold {
+// result returns the recorded result of a Once, or nil.
+func (r *Record) result() *Hold {
 	for i := range r.Holds {
 		if h := &r.Holds[i]; h.Kind == driver.Once && h.IsKept() {
 			return h
@@ -190,9 +190,9 @@ func (r *Record) done() *Hold {
 	return nil
 }
 
-// quit takes a place out of the line.
-func (r *Record) quit(i int) {
+// dequeue removes the waiter at position i, unless i is negative.
+func (r *Record) dequeue(i int) {
 	if i >= 0 {
-		r.Line, r.Changed = slices.Delete(r.Line, i, i+1), true
+		r.Queue, r.Changed = slices.Delete(r.Queue, i, i+1), true
 	}
 }

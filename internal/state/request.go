@@ -20,20 +20,19 @@ func Millis(d time.Duration) time.Duration {
 	return (d + time.Millisecond - 1).Truncate(time.Millisecond)
 }
 
-// Try gives the name to the request, or says why not: [*driver.HeldError], [*driver.MismatchError],
-// [*driver.DoneError], [driver.ErrInvalid] or [ErrAsk]. A request that is held up and waits is in line then, where the
-// name is kept for it for its grace once it is called.
+// Try grants the request, or returns [*driver.HeldError], [*driver.MismatchError], [*driver.DoneError],
+// [driver.ErrInvalid] or [ErrLivenessUnknown]. A refused request with Wait joins the queue with the given grace period.
 func (r *Record) Try(s Step, want driver.Request, span int, grace time.Duration) (Hold, error) {
 	if span < 1 || int64(span) > WidestSpan {
 		return Hold{}, fmt.Errorf("%w: a grant of %d tokens", driver.ErrInvalid, span)
 	}
 	r.Purge(s.Now)
-	r.Lapse(s.Now)
-	if h := r.Find(driver.Hold{ID: want.ID}); h != nil { // asked twice: still one hold
+	r.RemoveLateWaiters(s.Now)
+	if h := r.Find(driver.Hold{ID: want.ID}); h != nil { // A repeated request is the same hold.
 		h.Until, r.Changed = max(h.Until, s.After(Millis(want.TTL))), true
 		return *h, nil
 	}
-	if err := r.clear(s, want); err != nil {
+	if err := r.removeDead(s, want); err != nil {
 		return Hold{}, err
 	}
 	if r.Free() {
@@ -43,38 +42,38 @@ func (r *Record) Try(s Step, want driver.Request, span int, grace time.Duration)
 	case r.Kind.Family() != want.Kind.Family():
 		return Hold{}, &driver.MismatchError{Have: r.Kind, Want: want.Kind}
 	case want.Kind == driver.Permits && want.Permits > r.Limit:
-		r.quit(r.InLine(want.ID))
-		r.Settle(s.Now)
+		r.dequeue(r.Position(want.ID))
+		r.Advance(s.Now)
 		return Hold{}, &driver.MismatchError{Have: r.Kind, Want: want.Kind, HaveLimit: r.Limit,
 			WantPermits: want.Permits}
 	}
-	if h := r.done(); h != nil {
-		r.quit(r.InLine(want.ID))
+	if h := r.result(); h != nil {
+		r.dequeue(r.Position(want.ID))
 		return Hold{}, &driver.DoneError{Value: h.Value, Remaining: s.Left(h.Until)}
 	}
-	if !r.mayEnter(want.ID, want.Kind, want.Permits, s.Now) {
+	if !r.canAcquire(want.ID, want.Kind, want.Permits, s.Now) {
 		return Hold{}, r.refuse(s, want, grace)
 	}
 	return r.grant(s, want, span)
 }
 
-// clear takes the dead out of a request's way. Who lives is asked only if somebody is in the way.
-func (r *Record) clear(s Step, want driver.Request) error {
+// removeDead removes dead processes that block a request. It needs Step.Alive only if the request is blocked.
+func (r *Record) removeDead(s Step, want driver.Request) error {
 	other := r.Kind.Family() != want.Kind.Family()
-	if r.Free() || !other && r.mayEnter(want.ID, want.Kind, want.Permits, s.Now) {
+	if r.Free() || !other && r.canAcquire(want.ID, want.Kind, want.Permits, s.Now) {
 		return nil
 	}
-	if s.Linked {
-		r.BuryHolds(s.Lives)
+	if s.HoldsEndWithProcess {
+		r.RemoveDeadHolds(s.Alive)
 	}
-	onlyLine := len(r.Holds) == 0 || !other && r.room(s.Now).fits(r, want.Kind, want.Permits)
-	if len(r.Line) == 0 || !onlyLine {
+	onlyWaiters := len(r.Holds) == 0 || !other && r.usage(s.Now).fits(r, want.Kind, want.Permits)
+	if len(r.Queue) == 0 || !onlyWaiters {
 		return nil
 	}
-	if s.Lives == nil {
-		return ErrAsk
+	if s.Alive == nil {
+		return ErrLivenessUnknown
 	}
-	r.Bury(s.Lives)
+	r.RemoveDeadWaiters(s.Alive)
 	return nil
 }
 
@@ -84,36 +83,36 @@ func (r *Record) grant(s Step, want driver.Request, span int) (Hold, error) {
 		return Hold{}, fmt.Errorf("the tokens of %q are used up: somebody raised them: %w", want.Name,
 			driver.ErrInvalid)
 	}
-	h := Request(want, s.hearer())
+	h := Request(want, s.subscriber())
 	h.Token, h.Top, h.Until, h.Since = token, token+int64(max(span, 1))-1, s.After(Millis(want.TTL)), s.Wall
 	r.Last, r.Changed = h.Top, true
 	r.Holds = append(r.Holds, h)
-	r.quit(r.InLine(want.ID))
-	r.Settle(s.Now)
+	r.dequeue(r.Position(want.ID))
+	r.Advance(s.Now)
 	return h, nil
 }
 
-// Request returns the hold that a request asks for, without its numbers.
+// Request returns the hold for a request, without tokens and times.
 func Request(want driver.Request, process string) Hold {
-	h := Hold{Kind: want.Kind, ID: want.ID, Permits: max(want.Permits, 1), Holder: readable(want.Who), Process: process}
+	h := Hold{Kind: want.Kind, ID: want.ID, Permits: max(want.Permits, 1), Holder: sanitize(want.Who), Process: process}
 	if want.Kind == driver.Leader {
 		h.Value = want.Value
 	}
 	return h
 }
 
-// hearer returns who is told what becomes of a hold.
-func (s Step) hearer() string {
-	if s.Deaf {
+// subscriber returns the process to notify about a hold of this step.
+func (s Step) subscriber() string {
+	if s.NoHoldNotifications {
 		return ""
 	}
 	return s.Process
 }
 
-// refuse puts a request in line if it will wait, and says by whom it was kept out.
+// refuse queues a request that waits, and returns the error that says what blocks it.
 func (r *Record) refuse(s Step, want driver.Request, grace time.Duration) error {
 	held := &driver.HeldError{}
-	if !r.room(s.Now).fits(r, want.Kind, want.Permits) {
+	if !r.usage(s.Now).fits(r, want.Kind, want.Permits) {
 		// A writer needs every reader to be gone, everybody else the first that goes.
 		var by *Hold
 		for i := range r.Holds {
@@ -121,32 +120,32 @@ func (r *Record) refuse(s Step, want driver.Request, grace time.Duration) error 
 				by = h
 			}
 		}
-		held.By = by.Shown(s.Moment, want.Name)
+		held.By = by.Describe(s.Moment, want.Name)
 		held.Remaining = held.By.Remaining
 	}
-	at, inLine := r.InLine(want.ID), true
+	at, queued := r.Position(want.ID), true
 	if at < 0 {
-		at, inLine = len(r.Line), false
+		at, queued = len(r.Queue), false
 	}
-	for s.Linked && want.Wait && at > 0 && !s.Lives(r.Line[at-1].Process) { // it will watch the one before it
+	for s.HoldsEndWithProcess && want.Wait && at > 0 && !s.Alive(r.Queue[at-1].Process) { // It watches its predecessor.
 		at--
-		r.quit(at)
+		r.dequeue(at)
 	}
-	if !inLine && want.Wait {
-		r.Line = append(r.Line, Waiter{
+	if !queued && want.Wait {
+		r.Queue = append(r.Queue, Waiter{
 			ID: want.ID, Process: s.Process, Kind: want.Kind, Permits: max(want.Permits, 1),
 			Grace: grace.Microseconds(),
 		})
 		r.Changed = true
 		if len(r.Holds) == 1 && r.Holds[0].Process != "" {
-			r.Calls = append(r.Calls, Call{Process: r.Holds[0].Process, ID: r.Holds[0].ID, Signal: driver.Wanted,
+			r.Notifications = append(r.Notifications, Notification{Process: r.Holds[0].Process, ID: r.Holds[0].ID, Signal: driver.Wanted,
 				At: s.Now})
 		}
 	}
-	r.Settle(s.Now)
+	r.Advance(s.Now)
 	held.Ahead = at
-	if held.Remaining == 0 { // the name is kept for others
-		held.Remaining = s.Left(r.turnsEnd(at))
+	if held.Remaining == 0 { // The name is reserved for waiters.
+		held.Remaining = s.Left(r.reservedUntil(at))
 	}
 	return held
 }
@@ -158,11 +157,12 @@ func (r *Record) Renew(s Step, want driver.Hold) error {
 		return driver.ErrNotHeld
 	}
 	h.Until, r.Changed = max(h.Until, s.After(Millis(min(want.TTL, driver.MaxTTL)))), true
-	h.Process = s.hearer()
+	h.Process = s.subscriber()
 	return nil
 }
 
-// Attach renews a hold that another process may have taken, and fills in g. That process may have used all its tokens.
+// Attach renews a hold that another process may have acquired, and fills in g. That process may have used all its
+// tokens.
 func (r *Record) Attach(s Step, want driver.Hold, g *driver.Grant) error {
 	err := r.Renew(s, want)
 	if err == nil {
@@ -171,7 +171,7 @@ func (r *Record) Attach(s Step, want driver.Hold, g *driver.Grant) error {
 	return err
 }
 
-// live is a hold that is not over.
+// live returns the hold that want names if it is neither expired nor released, or nil.
 func (r *Record) live(now int64, want driver.Hold) *Hold {
 	if h := r.Find(want); h != nil && h.Until > now && !h.IsKept() {
 		return h
@@ -179,43 +179,43 @@ func (r *Record) live(now int64, want driver.Hold) *Hold {
 	return nil
 }
 
-// Release ends a hold, and calls whoever may get in. It returns [driver.ErrNotHeld] if there was none.
+// Release ends a hold and notifies the waiters that fit. It returns [driver.ErrNotHeld] if there was no such hold.
 func (r *Record) Release(s Step, want driver.Hold, end driver.End) error {
 	h := r.Find(want)
 	if h == nil {
 		return driver.ErrNotHeld
 	}
-	lived := h.Until > s.Now
-	r.Light = !r.Changed && lived && end.Keep <= 0 && s.Left(h.Until) <= lightest
-	if lived && r.Last == h.Top && !h.IsKept() { // nothing was given out or raised since
+	wasLive := h.Until > s.Now
+	r.SkipFlush = !r.Changed && wasLive && end.Keep <= 0 && s.Left(h.Until) <= maxUnflushedTTL
+	if wasLive && r.Last == h.Top && !h.IsKept() { // nothing was given out or raised since
 		r.Last = min(r.Last, max(end.Last, h.Token))
-	} // Of a hold that had run out, nobody knows which numbers were used.
-	if lived && h.Process != "" && h.Process != s.Process && !h.IsKept() {
-		r.Calls = append(r.Calls, Call{Process: h.Process, ID: h.ID, Signal: driver.Lost, At: s.Now})
+	} // It is unknown which tokens an expired hold has used.
+	if wasLive && h.Process != "" && h.Process != s.Process && !h.IsKept() {
+		r.Notifications = append(r.Notifications, Notification{Process: h.Process, ID: h.ID, Signal: driver.Lost, At: s.Now})
 	}
-	if lived && end.Keep > 0 {
+	if wasLive && end.Keep > 0 {
 		r.keep(s, h, end)
 	} else {
 		id := h.ID
 		r.keepHolds(func(h *Hold) bool { return h.ID != id })
 	}
 	r.Purge(s.Now)
-	r.Lapse(s.Now)
-	r.Settle(s.Now)
-	if !lived {
+	r.RemoveLateWaiters(s.Now)
+	r.Advance(s.Now)
+	if !wasLive {
 		return driver.ErrNotHeld
 	}
 	return nil
 }
 
-// lightest is for how long a name may stay taken in vain after a crash of the store. Whoever takes it in the meantime
-// has its change flushed, and with it the release before.
-const lightest = time.Minute
+// maxUnflushedTTL is how long a name may stay blocked after a crash of the backend has undone its release. Exclusion is
+// not at risk: the next acquisition is flushed, and the release with it.
+const maxUnflushedTTL = time.Minute
 
 // survivesPowerLoss is the shortest minimum hold that is worth a flush: booting takes longer than that.
 const survivesPowerLoss = 5 * time.Second
 
-// keep has the name stay taken for a while after its hold.
+// keep turns h into a minimum hold or a recorded result.
 func (r *Record) keep(s Step, h *Hold, end driver.End) {
 	keep := Millis(min(end.Keep, driver.MaxTTL))
 	h.ID, h.Process = keptID+strings.TrimPrefix(h.ID, keptID), ""
@@ -240,11 +240,11 @@ func (r *Record) Raise(s Step, want driver.Hold, token int64) error {
 	return nil
 }
 
-// Resize makes limit the capacity of a semaphore, as [driver.Resizer] says. Who waits for more than that is called, to
-// hear that it can never be had.
+// Resize sets the capacity of a semaphore, as [driver.Resizer] specifies. Waiters that need more than the new capacity
+// are notified, so that their next Try fails.
 func (r *Record) Resize(s Step, limit int) error {
 	r.Purge(s.Now)
-	r.Lapse(s.Now)
+	r.RemoveLateWaiters(s.Now)
 	switch err := driver.CheckLimit(limit); {
 	case err != nil:
 		return err
@@ -254,29 +254,29 @@ func (r *Record) Resize(s Step, limit int) error {
 		return &driver.MismatchError{Have: r.Kind, Want: driver.Permits}
 	}
 	r.Limit, r.Changed = limit, true
-	for i := len(r.Line) - 1; i >= 0; i-- {
-		if r.Line[i].Permits > limit {
-			r.call(&r.Line[i], s.Now)
-			r.quit(i)
+	for i := len(r.Queue) - 1; i >= 0; i-- {
+		if r.Queue[i].Permits > limit {
+			r.notify(&r.Queue[i], s.Now)
+			r.dequeue(i)
 		}
 	}
-	r.Settle(s.Now)
+	r.Advance(s.Now)
 	return nil
 }
 
-// Leave undoes all that a request may have in the record.
+// Leave removes the waiter or the hold of a request.
 func (r *Record) Leave(s Step, id string) {
-	r.quit(r.InLine(id))
+	r.dequeue(r.Position(id))
 	if r.Find(driver.Hold{ID: id}) != nil {
 		r.Release(s, driver.Hold{ID: id}, driver.End{})
 		return
 	}
 	r.Purge(s.Now)
-	r.Settle(s.Now)
+	r.Advance(s.Now)
 }
 
-// readable makes what describes a holder fit for any store, and short.
-func readable(who driver.Holder) driver.Holder {
+// sanitize truncates the description of a holder and makes it valid text for every backend.
+func sanitize(who driver.Holder) driver.Holder {
 	for _, s := range []*string{&who.Label, &who.Host, &who.Note} {
 		const most = 1024
 		*s = strings.ReplaceAll(strings.ToValidUTF8((*s)[:min(len(*s), most)], "\uFFFD"), "\x00", "\uFFFD")

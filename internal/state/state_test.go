@@ -25,7 +25,7 @@ func ask(kind driver.Kind, id string) driver.Request {
 func TestPermitsAddUp(t *testing.T) {
 	r := &state.Record{}
 	s := at(1, "p")
-	s.Lives = func(string) bool { return true }
+	s.Alive = func(string) bool { return true }
 	all := ask(driver.Permits, "holder")
 	all.Permits, all.Limit = math.MaxInt, math.MaxInt
 	if _, err := r.Try(s, all, 1, time.Second); err != nil {
@@ -53,10 +53,10 @@ func TestAskWhoLives(t *testing.T) {
 	}
 	r.Release(at(3, "p"), driver.Hold{ID: held.ID}, driver.End{})
 	s := at(4, "p")
-	if _, err := r.Try(s, mine, 1, time.Second); !errors.Is(err, state.ErrAsk) {
+	if _, err := r.Try(s, mine, 1, time.Second); !errors.Is(err, state.ErrLivenessUnknown) {
 		t.Fatalf("nobody knows who lives: %v", err)
 	}
-	s.Lives = func(process string) bool { return process != "gone" }
+	s.Alive = func(process string) bool { return process != "gone" }
 	if _, err := r.Try(s, mine, 1, time.Second); err != nil {
 		t.Errorf("only a dead waiter is in the way: %v", err)
 	}
@@ -73,9 +73,9 @@ func TestReleaseByAnother(t *testing.T) {
 		if r.Release(at(2, process), driver.Hold{ID: h.ID}, driver.End{}) != nil {
 			t.Fatal("there is no such hold")
 		}
-		want := state.Call{Process: "p", ID: "a", Signal: driver.Lost, At: 2}
-		if got := slices.Contains(r.Calls, want); got != told {
-			t.Errorf("released by %s: told %v: %+v", process, got, r.Calls)
+		want := state.Notification{Process: "p", ID: "a", Signal: driver.Lost, At: 2}
+		if got := slices.Contains(r.Notifications, want); got != told {
+			t.Errorf("released by %s: told %v: %+v", process, got, r.Notifications)
 		}
 	}
 }
@@ -86,7 +86,7 @@ func TestLinked(t *testing.T) {
 	gone := map[string]bool{}
 	step := func(now int64, process string) state.Step {
 		s := at(now, process)
-		s.Linked, s.Lives = true, func(p string) bool { return !gone[p] }
+		s.HoldsEndWithProcess, s.Alive = true, func(p string) bool { return !gone[p] }
 		return s
 	}
 	for i, id := range []string{"a", "b", "c"} {

@@ -5,12 +5,12 @@ import (
 	"time"
 )
 
-// Moment is one reading of a store's clocks, in microseconds.
+// Moment is one reading of a backend's clocks, in microseconds.
 type Moment struct {
 	Now   int64  // decides expiry
-	Slack int64  // the change may count from that much later than Now, and no more
-	Wall  int64  // since 1970; the least that a new token is
-	Boot  string // Now means nothing to another boot of the machine; "": a server's clock, which goes on
+	Slack int64  // the change may take effect up to this much later than Now
+	Wall  int64  // since 1970; the lower bound of a new token
+	Boot  string // the boot of the machine that Now belongs to; "": a server's clock
 }
 
 // After returns the end of a time d that begins now. Now is rounded down, so the end is rounded up: a hold never ends
@@ -22,20 +22,21 @@ func (m Moment) Left(end int64) time.Duration {
 	return time.Duration(max(end-m.Now, 0)) * time.Microsecond
 }
 
-// Step is what a store knows when it has a record changed, besides the record.
+// Step is the context in which a request is applied to a record.
 type Step struct {
 	Moment
-	Floor   int64  // new tokens are larger: the largest of any name that has no record any more
-	Process string // whose request it is
-	Deaf    bool   // it will be told nothing of what it holds
+	Floor               int64  // new tokens are larger: the largest of any name that has no record any more
+	Process             string // the process that sends the request
+	NoHoldNotifications bool   // the process cannot be notified about its holds
 
-	// Lives reports whether a process lives; one of which nothing is known does. nil: not known yet, see [ErrAsk].
-	Lives func(process string) bool
+	// Alive reports whether a process is alive; an unknown process counts as alive. If it is nil, a request may fail
+	// with [ErrLivenessUnknown].
+	Alive func(process string) bool
 
-	// Linked: a hold ends with its process, and not only with its TTL.
-	Linked bool
+	// HoldsEndWithProcess: a hold ends with its process, and not only with its TTL.
+	HoldsEndWithProcess bool
 }
 
-// ErrAsk says that a request can be decided only by one who knows which processes live: repeat it with Step.Lives, on
-// the same record.
-var ErrAsk = errors.New("it is not known which processes live")
+// ErrLivenessUnknown means that the request depends on which processes are alive. Repeat it on the same record with
+// Step.Alive set.
+var ErrLivenessUnknown = errors.New("it is not known which processes are alive")
