@@ -11,7 +11,7 @@ import (
 )
 
 // found is a pool in which every table is there. (This module has no database: what Do does is tested in
-// sqllock/integration/fence.)
+// test/fence.)
 type found struct{ sqltx.DB[*sql.Tx] }
 
 func (found) Row(context.Context, string, []any, ...any) error { return nil }

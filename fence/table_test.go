@@ -10,7 +10,7 @@ import (
 	"github.com/pawl-lock/pawl/fence/guardtest"
 )
 
-// What Table does with a database is tested in sqllock/integration/fence, since this module has no drivers.
+// What Table does with a database is tested in test/fence, since this module has no drivers.
 
 func TestTableRefusesWhatCannotWork(t *testing.T) {
 	l := guardtest.Shown{Lock: "k", Hold: "a:1", Number: 1}

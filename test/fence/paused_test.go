@@ -84,7 +84,11 @@ func TestPausedHolders(t *testing.T) {
 	t.Parallel()
 	for name, start := range map[string]func(testing.TB) *database{
 		"MariaDB": func(t testing.TB) *database {
-			s := sqltest.StartMariaDB(t, "--idle-write-transaction-timeout=2")
+			idleTimeout := "--idle-write-transaction-timeout=2"
+			if sqltest.UsesMySQL() {
+				idleTimeout = "--wait-timeout=2"
+			}
+			s := sqltest.StartMariaDB(t, idleTimeout)
 			return prepare(t, &database{DB: s.DB(), Table: fence.Table{Dialect: fence.MySQL}, server: s})
 		},
 		"PostgreSQL": openPostgres,
