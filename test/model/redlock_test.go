@@ -125,6 +125,7 @@ type qmutant struct {
 	ownerless bool // Raise does not check who holds
 	forgetful bool // Raise is answered but not done
 	ageless   bool // a restart does not show
+	credulous bool // the member's driver takes Redis's uptime at face value
 }
 
 // qworld is one run.
@@ -135,24 +136,24 @@ type qworld struct {
 	procs   []*qproc
 	acquire sync.WaitGroup
 
-	mu     sync.Mutex
-	rng    *rand.Rand
-	seq    int
-	ids    int
-	grants []*qgrant
-	sins   []string
-	log    []string
-	count  map[string]int
+	mu         sync.Mutex
+	rng        *rand.Rand
+	seq        int
+	ids        int
+	grants     []*qgrant
+	violations []string
+	log        []string
+	count      map[string]int
 }
 
-func (w *qworld) notef(format string, args ...any) {
+func (w *qworld) logf(format string, args ...any) {
 	w.log = append(w.log, fmt.Sprintf("%6d %9.6f ", w.seq, float64(time.Now().UnixNano()%1e15)/1e9)+fmt.Sprintf(format,
 		args...))
 }
 
-func (w *qworld) sinf(format string, args ...any) {
-	w.notef("VIOLATION: "+format, args...)
-	w.sins = append(w.sins, fmt.Sprintf(format, args...))
+func (w *qworld) violatef(format string, args ...any) {
+	w.logf("VIOLATION: "+format, args...)
+	w.violations = append(w.violations, fmt.Sprintf(format, args...))
 }
 
 // next numbers an event. The caller has w.mu.
@@ -205,10 +206,9 @@ type qack struct {
 }
 
 type qvote struct {
-	seq, given int
+	seq, given int // when the response arrived (0: not yet), and when the member voted
 	id         string
 	token      int64
-	at         time.Time // when the answer arrived; zero: not yet
 }
 
 // qgrant is one lease, from both sides.
@@ -320,13 +320,20 @@ func (l *qlink) travel(cut func() time.Time) bool {
 }
 
 func (l *qlink) Enter(ctx context.Context, r driver.Request) (driver.Place, error) {
-	r.Notify = func(driver.Signal) {} // a store that tells nothing by itself
-	return &qplace{l: l, r: r}, nil
+	notify := r.Notify
+	r.Notify = func(s driver.Signal) { // the member never reports a loss, and drops some notifications
+		if s == driver.Changed && rand.N(4) > 0 {
+			notify(s)
+		}
+	}
+	place, err := l.d.Enter(ctx, r)
+	return &qplace{l: l, r: r, place: place}, err
 }
 
 type qplace struct {
-	l *qlink
-	r driver.Request
+	l     *qlink
+	r     driver.Request
+	place driver.Place
 }
 
 type qanswer struct {
@@ -342,11 +349,7 @@ func (p *qplace) Try(ctx context.Context, span int) (driver.Grant, error) {
 		if n.left[p.r.ID] { // an undo was here first
 			return qanswer{err: driver.ErrNotDone}
 		}
-		place, err := l.d.Enter(context.Background(), p.r)
-		if err == nil {
-			a.g, err = place.Try(context.Background(), span)
-		}
-		if a.err = err; err != nil {
+		if a.g, a.err = p.place.Try(context.Background(), span); a.err != nil {
 			return a
 		}
 		w.mu.Lock()
@@ -356,7 +359,7 @@ func (p *qplace) Try(ctx context.Context, span int) (driver.Grant, error) {
 		a.g.Token, a.at = n.last, len(n.votes)
 		n.given[p.r.ID] = n.last
 		n.votes = append(n.votes, qvote{given: w.next(), id: p.r.ID, token: n.last})
-		w.notef("member %d votes for %s with %d, vanishes: %v", n.no, p.r.ID, n.last, vanish)
+		w.logf("member %d votes for %s with %d, vanishes: %v", n.no, p.r.ID, n.last, vanish)
 		if vanish {
 			n.store.Release(context.Background(), p.r.Hold, driver.End{})
 			delete(n.given, p.r.ID)
@@ -368,7 +371,7 @@ func (p *qplace) Try(ctx context.Context, span int) (driver.Grant, error) {
 			defer n.mu.Unlock()
 			w.mu.Lock()
 			defer w.mu.Unlock()
-			n.votes[a.at].seq, n.votes[a.at].at = w.next(), time.Now()
+			n.votes[a.at].seq = w.next()
 		}
 	})
 	if err != nil {
@@ -386,7 +389,7 @@ func (p *qplace) Leave(ctx context.Context) error {
 		if err := p.l.n.store.Release(context.Background(), h, driver.End{}); !errors.Is(err, driver.ErrNotHeld) {
 			return err
 		}
-		return nil
+		return p.place.Leave(context.Background())
 	}, nil)
 	return errors.Join(err, lost)
 }
@@ -428,7 +431,7 @@ func (l *qlink) Raise(ctx context.Context, h driver.Hold, token int64) error {
 		w.mu.Lock()
 		defer w.mu.Unlock()
 		n.acks = append(n.acks, qack{w.next(), h.ID, token})
-		w.notef("member %d raises %s to %d", n.no, h.ID, token)
+		w.logf("member %d raises %s to %d", n.no, h.ID, token)
 		return nil
 	}, nil)
 	if lost != nil {
@@ -449,6 +452,13 @@ func (l *qlink) Incarnation(ctx context.Context) (string, time.Duration, error) 
 	}
 	v, err := call(ctx, l, func() (v qlife) {
 		v.id, v.age, v.err = l.n.store.Incarnation(context.Background())
+		// Redis subtracts two clock readings that are truncated to seconds, which is up to a second too much. Its
+		// driver takes that second off.
+		now := time.Now()
+		v.age = time.Duration(now.Unix()-now.Add(-min(v.age, time.Hour)).Unix()) * time.Second
+		if !l.p.w.mutant.credulous {
+			v.age = max(v.age-time.Second, 0)
+		}
 		return v
 	}, nil)
 	return v.id, v.age, errors.Join(v.err, err)
@@ -457,7 +467,7 @@ func (l *qlink) Incarnation(ctx context.Context) (string, time.Duration, error) 
 func (l *qlink) Close() error { return l.d.Close() }
 
 // run plays a plan and answers what was wrong.
-func (p qplan) run(m qmutant) (sins, log []string, count map[string]int) {
+func (p qplan) run(m qmutant) (violations, log []string, count map[string]int) {
 	w := &qworld{plan: p, mutant: m, rng: rand.New(rand.NewPCG(p.Seed, 1)), count: map[string]int{}}
 	for i := range p.Members {
 		w.nodes = append(w.nodes, &qnode{w: w, no: i, store: memlock.New(), left: map[string]bool{},
@@ -476,12 +486,12 @@ func (p qplan) run(m qmutant) (sins, log []string, count map[string]int) {
 		switch op.What {
 		case qCut:
 			pr.cut[op.Member] = till
-			w.notef("process %d and member %d are cut for %v", op.Proc, op.Member, op.For)
+			w.logf("process %d and member %d are cut for %v", op.Proc, op.Member, op.For)
 		case qMute:
 			pr.mute[op.Member] = till
 		case qFreeze:
 			pr.freeze = till
-			w.notef("process %d freezes for %v", op.Proc, op.For)
+			w.logf("process %d freezes for %v", op.Proc, op.For)
 		}
 		w.mu.Unlock()
 		switch op.What {
@@ -493,14 +503,14 @@ func (p qplan) run(m qmutant) (sins, log []string, count map[string]int) {
 			switch op.What {
 			case qStop:
 				n.stops = till
-				w.notef("member %d stops for %v", op.Member, op.For)
+				w.logf("member %d stops for %v", op.Member, op.For)
 			case qSkew:
 				n.skew = op.Skew
 			case qWipe:
 				n.store.Wipe()
 				n.last, n.left, n.given = 0, map[string]bool{}, map[string]int64{}
 				n.wiped = append(n.wiped, w.next())
-				w.notef("member %d restarts empty", op.Member)
+				w.logf("member %d restarts empty", op.Member)
 			}
 			w.mu.Unlock()
 			n.mu.Unlock()
@@ -512,7 +522,7 @@ func (p qplan) run(m qmutant) (sins, log []string, count map[string]int) {
 				pr.cut[i] = till.Add(time.Hour) // what it sent and has not arrived is lost
 			}
 			w.procs[op.Proc] = w.newProc(op.Proc)
-			w.notef("process %d dies", op.Proc)
+			w.logf("process %d dies", op.Proc)
 			w.mu.Unlock()
 			dead = append(dead, pr)
 		}
@@ -525,11 +535,11 @@ func (p qplan) run(m qmutant) (sins, log []string, count map[string]int) {
 	time.Sleep(2*qMaxTTL + time.Second)
 	for _, n := range w.nodes {
 		if r, err := n.store.Inspect(context.Background(), "n"); err != nil || len(r.Holds) > 0 {
-			w.sinf("left at member %d: %v %v", n.no, r.Holds, err)
+			w.violatef("left at member %d: %v %v", n.no, r.Holds, err)
 		}
 	}
 	w.checkTokens()
-	return w.sins, w.log, w.count
+	return w.violations, w.log, w.count
 }
 
 // acquires is one lease of a process, from the call to its end.
@@ -624,7 +634,7 @@ func (p *qproc) acquires(op qop) {
 		w.mu.Lock()
 		now := driver.Now()
 		if told := w.told(g, asked); err == nil && told <= len(w.nodes)/2 {
-			w.sinf("%s is renewed when %d members know its last token", g.id, told)
+			w.violatef("%s is renewed when %d members know its last token", g.id, told)
 		}
 		if err == nil && now < g.trust && !p.isDead {
 			g.trust = max(g.trust, sent.Add(grant.TTL))
@@ -662,19 +672,19 @@ func (w *qworld) granted(g *qgrant, grant driver.Grant) bool {
 	now := driver.Now()
 	g.ret, g.token, g.reserved = w.next(), grant.Token, grant.Token+int64(grant.Span)-1
 	g.used, g.trust = g.reserved, grant.Sent.Add(grant.TTL)
-	w.notef("granted %s %v: %d to %d", g.id, g.kind, g.token, g.reserved)
+	w.logf("granted %s %v: %d to %d", g.id, g.kind, g.token, g.reserved)
 	if g.proc.isDead {
 		g.ended = true
 	}
 	if grant.Token <= 0 {
-		w.sinf("%s has token %d", g.id, grant.Token)
+		w.violatef("%s has token %d", g.id, grant.Token)
 	}
 	if told := w.told(g, g.call); told <= len(w.nodes)/2 {
-		w.sinf("%s is reported when %d members know its last token", g.id, told)
+		w.violatef("%s is reported when %d members know its last token", g.id, told)
 	}
 	for _, o := range w.grants {
 		if !o.ended && now < o.trust && now < g.trust && !g.ended && (o.kind != driver.Read || g.kind != driver.Read) {
-			w.sinf("%s is granted while %s is trusted for another %v", g.id, o.id, o.trust.Sub(now))
+			w.violatef("%s is granted while %s is trusted for another %v", g.id, o.id, o.trust.Sub(now))
 		}
 	}
 	w.grants = append(w.grants, g)
@@ -698,7 +708,7 @@ func (w *qworld) end(g *qgrant, used int64) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	g.ended, g.used = true, used
-	w.notef("ends %s, used up to %d", g.id, used)
+	w.logf("ends %s, used up to %d", g.id, used)
 }
 
 // checkTokens compares all leases of which one came surely after the other.
@@ -717,7 +727,7 @@ func (w *qworld) checkTokens() {
 				w.count["compared"]++
 			}
 			if kept && b.token <= a.used {
-				w.sinf("%s got token %d after %s had used up to %d", b.id, b.token, a.id, a.used)
+				w.violatef("%s got token %d after %s had used up to %d", b.id, b.token, a.id, a.used)
 			}
 		}
 	}
@@ -728,35 +738,26 @@ type qvoter struct {
 	given int
 }
 
-// quorum are the members whose proposals surely made the token of g: those that answered first.
-func (w *qworld) quorum(g *qgrant) []qvoter {
-	type vote struct {
-		qvoter
-		at time.Time
-	}
-	var votes []vote
+// quorum returns the members on which the token of g rests: the last vote that the process got from each proposed no
+// more than the token, and the member confirmed the interval after that vote.
+func (w *qworld) quorum(g *qgrant) (voters []qvoter) {
 	for _, n := range w.nodes {
+		var last qvote
 		for _, v := range n.votes {
-			if v.id == g.id && !v.at.IsZero() && v.seq > g.call && v.seq < g.ret {
-				votes = append(votes, vote{qvoter{n, v.given}, v.at})
+			if v.id == g.id && v.seq != 0 && v.seq < g.ret {
+				last = v
 			}
 		}
-	}
-	slices.SortFunc(votes, func(a, b vote) int { return a.at.Compare(b.at) })
-	need := len(w.nodes)/2 + 1
-	if len(votes) < need {
-		w.sinf("%s was granted by %d votes", g.id, len(votes))
-		return nil
-	}
-	last := votes[need-1].at
-	tie := len(votes) > need && votes[need].at.Equal(last)
-	var out []qvoter
-	for _, v := range votes[:need] {
-		if v.at.Before(last) || !tie {
-			out = append(out, v.qvoter)
+		if last.seq != 0 && last.token <= g.token && slices.ContainsFunc(n.acks, func(a qack) bool {
+			return a.id == g.id && a.token >= g.reserved && last.given < a.seq && a.seq < g.ret
+		}) {
+			voters = append(voters, qvoter{n, last.given})
 		}
 	}
-	return out
+	if len(voters) <= len(w.nodes)/2 {
+		w.violatef("the token of %s rests on %d votes", g.id, len(voters))
+	}
+	return voters
 }
 
 // kept reports whether the member was told the last token of g and had not forgotten it at an instant.
@@ -778,14 +779,14 @@ func TestRedlockModel(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		plan := qplans.Draw(t, "plan")
 		rapid.SyncTest(t, func(t *rapid.T) {
-			sins, log, count := plan.run(qmutant{})
+			violations, log, count := plan.run(qmutant{})
 			mu.Lock()
 			for k, n := range count {
 				total[k] += n
 			}
 			mu.Unlock()
-			if len(sins) > 0 {
-				t.Fatalf("%s\n\n%s", strings.Join(sins, "\n"), strings.Join(log, "\n"))
+			if len(violations) > 0 {
+				t.Fatalf("VIOLATION: %s\n\n%s", strings.Join(violations, "\n"), strings.Join(log, "\n"))
 			}
 		})
 	})
@@ -808,14 +809,47 @@ func TestRedlockMutants(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			for i := range histories {
 				plan := qplans.Example(i + 1)
-				var sins []string
-				synctest.Test(t, func(t *testing.T) { sins, _, _ = plan.run(m) })
-				if len(sins) > 0 {
-					t.Logf("found in history %d: %s", i+1, sins[0])
+				var violations []string
+				synctest.Test(t, func(t *testing.T) { violations, _, _ = plan.run(m) })
+				if len(violations) > 0 {
+					t.Logf("found in history %d: %s", i+1, violations[0])
 					return
 				}
 			}
 			t.Fatalf("not found in %d histories", histories)
 		})
+	}
+}
+
+// A holder has two of three members, and one of them restarts late in a second of the wall clock. A new process tries
+// from the next second on. Random histories rarely meet all these conditions at once.
+func TestRedlockUptimeInWholeSeconds(t *testing.T) {
+	const ms = time.Millisecond
+	plan := qplan{Members: 3, Procs: 2, Ops: []qop{
+		{What: qCut, Proc: 0, Member: 2, For: time.Minute},
+		{Gap: 900 * ms, What: qAcquire, Kind: driver.Write, TTL: qMaxTTL, Hold: time.Minute / 10, Span: 1, Tries: 1,
+			End: qVanish},
+		{Gap: 50 * ms, What: qWipe, Member: 1},
+	}}
+	for range 20 {
+		plan.Ops = append(plan.Ops, qop{Gap: 100 * ms, What: qAcquire, Proc: 1, Kind: driver.Write, TTL: qMaxTTL,
+			Span: 1, Tries: 1})
+	}
+	caught := 0
+	for seed := range uint64(20) {
+		plan.Seed = seed
+		synctest.Test(t, func(t *testing.T) {
+			if violations, _, _ := plan.run(qmutant{}); len(violations) > 0 {
+				t.Errorf("VIOLATION: %s", violations[0])
+			}
+		})
+		synctest.Test(t, func(t *testing.T) {
+			if violations, _, _ := plan.run(qmutant{credulous: true}); len(violations) > 0 {
+				caught++
+			}
+		})
+	}
+	if caught == 0 {
+		t.Error("a driver that takes the uptime at face value was not caught")
 	}
 }
