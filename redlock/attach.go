@@ -10,10 +10,10 @@ import (
 	"github.com/pawl-lock/pawl/driver"
 )
 
-// Attach takes over a hold that was got elsewhere, when a majority of the members confirms it. Every member must be
-// able to, else it is errors.ErrUnsupported.
+// Attach takes over a hold that another process acquired, if a majority of the members confirms it. It returns
+// errors.ErrUnsupported unless every member is a driver.Attacher.
 func (d *Driver) Attach(ctx context.Context, r driver.Request) (driver.Grant, error) {
-	if err := d.check(ctx, r); err != nil {
+	if err := d.checkRequest(ctx, r); err != nil {
 		return driver.Grant{}, err
 	}
 	for _, m := range d.members {
@@ -21,59 +21,79 @@ func (d *Driver) Attach(ctx context.Context, r driver.Request) (driver.Grant, er
 			return driver.Grant{}, m.wrap(fmt.Errorf("it cannot attach holds: %w", errors.ErrUnsupported))
 		}
 	}
-	c := d.find(r.ID)
-	switch {
-	case c == nil:
-		c = newClaim(d, r, d.votes(r.Kind, r.Limit))
-		if d.tokens && r.Token != 0 {
-			c.end = r.Token + maxSpan - 1 // at least: how much of it was reserved is not known here
-		}
-	case !c.is(r.Hold):
-		return driver.Grant{}, driver.ErrNotHeld
-	default:
-		c.news.Set(r.Notify)
+	c, err := d.adopt(r)
+	if err != nil {
+		return driver.Grant{}, err
 	}
-
 	type attached struct {
 		driver.Grant
-		at  driver.Instant
 		err error
 	}
-	known := cmp.Or(r.Token, c.token())
+	known := cmp.Or(r.Token, d.quorumToken(r.ID, 0))
 	g := driver.Grant{Sent: driver.Now(), Token: known, Span: 1}
 	until := g.Sent.Add(r.TTL)
-	e := d.poll("attach", d.majority)
-	answers := ask(d, d.nodeLimit(r.TTL), func(ctx context.Context, m *member) (a attached) {
-		q := c.request(m)
-		q.TTL = r.TTL
-		a.Grant, a.err = m.d.(driver.Attacher).Attach(ctx, q)
-		a.at = driver.Now()
-		if a.err == nil {
-			c.mu.Lock()
-			defer c.mu.Unlock()
-			c.seats[m.no].held, c.seats[m.no].token = true, a.Token
-		}
+	tally := d.newTally("attach", d.majority)
+	responses := broadcast(d, d.nodeTimeout(r.TTL), func(ctx context.Context, m *member) (a attached) {
+		a.Grant, a.err = c.attachAt(ctx, m, r.TTL)
 		return a
 	})
-	why := gather(ctx, d, answers, false, func(m *member, a attached) bool {
+	cause := gather(ctx, d, responses, false, func(m *member, a attached) bool {
 		if a.err == nil {
-			until = min(until, min(a.Sent, a.at).Add(a.TTL))
+			until = min(until, min(a.Sent, driver.Now()).Add(a.TTL))
 			if known == 0 && d.tokens {
 				g.Token = max(g.Token, a.Token)
 			}
 		}
-		return e.note(m, a.err)
+		return tally.add(m, a.err)
 	})
-	if err := e.result(why); err != nil {
+	if err := tally.result(cause); err != nil {
 		return driver.Grant{}, err
 	}
 	g.TTL = (until.Sub(g.Sent) - drift(r.TTL)).Truncate(time.Millisecond)
 	if until = g.Sent.Add(g.TTL); until.Until() <= 0 {
-		return driver.Grant{}, errors.New("redlock: a quorum confirmed the hold, but nothing is left of its TTL")
+		return driver.Grant{}, fmt.Errorf("redlock: attach: %w", errTTLUsedUp)
 	}
-	c.mu.Lock()
-	c.won, c.until, c.grant = true, max(c.until, until), g
-	c.mu.Unlock()
-	d.keep(c)
+	c.update(func() { c.adopted, c.until, c.grant = true, max(c.until, until), g })
+	d.addClaim(c)
 	return g, nil
+}
+
+// adopt returns the claim for a hold that is to be attached. A new one sends no requests until it is trusted.
+func (d *Driver) adopt(r driver.Request) (*claim, error) {
+	if c := d.findClaim(r.ID); c != nil {
+		if _, _, ok := c.current(r.Hold); !ok {
+			return nil, driver.ErrNotHeld
+		}
+		c.notifier.Set(r.Notify)
+		return c, nil
+	}
+	r.Wait = false
+	c := newClaim(d, r)
+	c.phase = phaseHeld
+	if d.tokens && r.Token != 0 {
+		c.lastToken = r.Token + maxSpan - 1 // how many tokens were reserved is not known here
+	}
+	for i := range c.voters {
+		c.voters[i].err = errNoResponse
+	}
+	return c, nil
+}
+
+// attachAt attaches the hold at one member.
+func (c *claim) attachAt(ctx context.Context, m *member, ttl time.Duration) (driver.Grant, error) {
+	v, before := &c.voters[m.index], c.snapshot(m)
+	if before.inCleanup {
+		return driver.Grant{}, errCleanupPending
+	}
+	r := c.memberRequest(v)
+	r.TTL, r.Wait = ttl, false
+	g, err := m.d.(driver.Attacher).Attach(ctx, r)
+	if err == nil {
+		c.update(func() {
+			if !v.busy && !v.inCleanup() {
+				v.state, v.vote.token = confirmed, cmp.Or(g.Token, v.vote.token) // the next renewal writes the token
+			}
+		})
+	}
+	return g, err
 }

@@ -2,8 +2,6 @@ package redlock
 
 import (
 	"bytes"
-	"context"
-	"errors"
 	"sync"
 	"time"
 
@@ -11,186 +9,163 @@ import (
 	"github.com/pawl-lock/pawl/internal/task"
 )
 
-// claim is one hold, or the request for one: what each member has of it.
+// claim is one hold, or the request for one. Its phase says what the members should have, and its voters say what each
+// of them has. The coordinator (coordinator.go) sends the requests that close the gap.
 type claim struct {
-	d     *Driver
-	r     driver.Request
-	need  int // members that must have it
-	news  task.Notifier
-	seats []seat     // by member
-	jobs  task.Group // goroutines that talk to a member about it
+	d        *Driver
+	r        driver.Request
+	notifier task.Notifier
+	replies  chan reply // has room for one reply per member
 
-	mu       sync.Mutex // guards the seats too, but for busy
-	won      bool
-	over     bool           // lost, left or released: no member is added any more
-	released bool           // every member is being told so
-	grant    driver.Grant   // as reported; its token is the first of the interval
-	end      int64          // the last token, to be known to every member; 0: no tokens
-	until    driver.Instant // it is trusted until then: a majority of members has it
+	mu       sync.Mutex // guards all that follows
+	phase    phase
+	voters   []voter // by member
+	need     int     // votes that make a grant
+	inFlight int     // requests; the coordinator loop runs while there are any
+	timer    *time.Timer
+	awaiting []condition
+	signal   driver.Signal // to be sent once mu is released; 0: none
+
+	attempt attempt
+	splits  int            // votes released because nobody had a majority
+	retryAt driver.Instant // when to notify the waiter after a split vote; 0: not at all
+
+	grant     driver.Grant   // as reported to the client; zero until then
+	lastToken int64          // the end of the token interval, which the members must know; 0: no tokens
+	until     driver.Instant // a majority has the hold until then
+	adopted   bool           // another process acquired it, so any member may have it
+	lostAt    driver.Instant // when members reported that no majority has it any more; 0: they did not
+
+	end     driver.End
+	endedAt driver.Instant
 }
 
-// seat is what one member has of a claim.
-type seat struct {
-	busy   chan struct{} // capacity 1: full while somebody talks to the member about the claim. Renewals do not take it
-	place  driver.Place  // of a request without an answer: it may have won
-	token  int64         // the member's own; 0: not known
-	held   bool          // the member confirmed it
-	raised bool          // the member knows the interval's end
-	spent  bool          // an undo had no answer and may still arrive: never ask there again
+// phase is what a claim wants from the members.
+type phase uint8
+
+const (
+	phaseIdle    phase = iota // nothing; another attempt may follow
+	phaseVoting               // a confirmed vote from each: an attempt is running
+	phaseWaiting              // a position in the queue of each; votes are kept for a short time only
+	phaseHeld                 // the hold and its last token at each
+	phaseEnded                // nothing, for good
+)
+
+// voter is what one member has of a claim.
+type voter struct {
+	*member
+	state   voterState
+	busy    bool   // a request is in flight. There is never a second one, except for renewals
+	stale   bool   // the response to that request may be out of date when it arrives
+	version uint32 // changes with each request and each response
+	err     error  // why the member is not asked again in this attempt; in phaseEnded, the result of the release
+
+	queue      driver.Place // its position in the member's queue
+	unanswered driver.Place // of a request with an unknown outcome, which only Leave can cancel
+	vote       vote
+	raised     int64 // the member has confirmed that it knows this token
+
+	retries int            // failed cleanup requests
+	retryAt driver.Instant // of the next one
+	expires driver.Instant // the member drops the hold by itself then, which ends the cleanup
 }
 
-func newClaim(d *Driver, r driver.Request, need int) *claim {
+// voterState is the state of a claim at one member.
+//
+//	idle ⇄ queued → granted → confirmed      the usual path; a free name skips queued
+//	granted, confirmed → releasing → idle    a vote is released, and may be requested again
+//	queued, unknown → leaving → retired      as is releasing, if its outcome was ever unknown
+type voterState uint8
+
+const (
+	idle      voterState = iota // the member has nothing
+	queued                      // it refused, and will notify
+	unknown                     // a request got no response: it may have voted, or may yet
+	granted                     // it voted
+	confirmed                   // after voting, it stored the token and showed that it has not restarted
+	releasing                   // its vote is being released
+	leaving                     // its queue position or unanswered request is being cancelled
+	retired                     // it has nothing, and is never asked again: a late cleanup could delete a new vote
+)
+
+// vote is a member's grant.
+type vote struct {
+	token int64          // the member's proposal, and its own name for the hold; 0: none or not known
+	limit int            // of a semaphore
+	sent  driver.Instant // when it was requested
+	until driver.Instant // the member keeps it until then
+}
+
+func (v *voter) hasVote() bool { return v.state == granted || v.state == confirmed }
+
+// inCleanup reports whether a request that removes the claim from the member may still take effect.
+func (v *voter) inCleanup() bool { return v.state >= releasing }
+
+func newClaim(d *Driver, r driver.Request) *claim {
 	r.Value = bytes.Clone(r.Value)
-	c := &claim{d: d, r: r, need: need, seats: make([]seat, len(d.members))}
-	c.news.Set(r.Notify)
-	for i := range c.seats {
-		c.seats[i].busy = make(chan struct{}, 1)
+	c := &claim{d: d, r: r, need: d.votesNeeded(r.Kind, r.Limit), voters: make([]voter, len(d.members)),
+		replies: make(chan reply, len(d.members))}
+	c.notifier.Set(r.Notify)
+	for i, m := range d.members {
+		c.voters[i].member = m
 	}
 	return c
 }
 
-// request returns what a member is asked for. It never waits in a member's line: contenders that stand first in
-// different members' lines would wait for one another.
-func (c *claim) request(m *member) driver.Request {
-	r := c.r
-	r.Wait = false
-	r.Token = 0
-	r.Notify = func(s driver.Signal) {
-		if s == driver.Lost {
-			c.lostAt(m)
-		}
-	}
-	return r
-}
-
-// at names the claim to a member. Each has a token of its own for it. Where that is known it is told: what is ended by
-// its ID alone may be refused for good, since a request for it may still be under way.
-func (c *claim) at(m *member) driver.Hold {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	h := c.r.Hold
-	h.Token = c.seats[m.no].token
-	return h
-}
-
-// change runs f on a member's seat, unless the claim is over or nobody may trust it any more.
-func (c *claim) change(m *member, f func(s *seat)) bool {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if c.over || driver.Now() >= c.until {
-		return false
-	}
-	f(&c.seats[m.no])
-	return true
-}
-
-// run starts a goroutine that belongs to the claim and to the driver.
-func (c *claim) run(f func()) {
-	c.jobs.Add(1)
-	c.d.tasks.Go(func() {
-		defer c.jobs.Add(-1)
-		f()
-	})
-}
-
-// take waits until nobody else talks to the member about the claim.
-func (s *seat) take(ctx context.Context) bool {
-	select {
-	case s.busy <- struct{}{}:
-		return true
-	case <-ctx.Done():
-		return false
-	}
-}
-
-func (s *seat) give() { <-s.busy }
-
-// lostAt notes that a member reported the loss of its part, and tells the holder when no majority is left.
-func (c *claim) lostAt(m *member) {
-	c.mu.Lock()
-	s := &c.seats[m.no]
-	s.held, s.raised = false, false
-	lost := c.won && !c.over && !c.mayLive()
-	c.mu.Unlock()
-	if lost {
-		c.news.Tell(driver.Lost)
-		c.d.tasks.Go(func() {
-			// Not at once: whoever is ending it at one member after the other must not find it gone at half of them.
-			if task.Sleep(c.d.life, c.d.nodeLimit(c.r.TTL)) && !c.isOver() {
-				c.release(driver.End{Last: c.end})
-			}
-		})
-	}
-}
-
-func (c *claim) isOver() bool {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	return c.over
-}
-
-// mayLive reports whether a majority has the claim or may have it. That is enough also for permits, which more members
-// had to agree to.
-func (c *claim) mayLive() bool {
-	n := 0
-	for i := range c.seats {
-		if s := &c.seats[i]; s.held || s.place != nil {
+// countLocked returns the number of voters for which f is true.
+func (c *claim) countLocked(f func(*voter) bool) (n int) {
+	for i := range c.voters {
+		if f(&c.voters[i]) {
 			n++
 		}
 	}
-	return n >= c.d.majority
+	return n
 }
 
-func (c *claim) ranOut(now driver.Instant) bool {
+// holdLocked names the claim to a member, by that member's own token where it is known. A member may refuse an ID for
+// good once it was released without a token.
+func (c *claim) holdLocked(v *voter) driver.Hold {
+	h := c.r.Hold
+	h.Token = v.vote.token
+	return h
+}
+
+// current returns the grant and how long it is still trusted. ok is false if h is not this claim, or it has ended.
+func (c *claim) current(h driver.Hold) (g driver.Grant, left time.Duration, ok bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if now < c.until.Add(drift(c.r.TTL)) {
-		return false
-	}
-	c.over = true
-	return true
+	return c.grant, c.until.Until(), c.phase == phaseHeld && c.matchesLocked(h)
 }
 
-// undo takes back what a member granted, or may have granted to a request that p made and that had no answer. It goes
-// on until the member has answered or nothing can be left. The caller has taken the seat.
-func (c *claim) undo(m *member, p driver.Place) {
-	c.mu.Lock()
-	released := c.released // that sees to every member, one after the other
-	c.mu.Unlock()
-	if released && p == nil {
-		return
-	}
-	h := c.at(m)
-	sure := p == nil && h.Token != 0 // else the request itself may still arrive, or is refused from now on
-	c.insist(m, driver.Now().Add(c.r.TTL+drift(c.r.TTL)), func(ctx context.Context) (err error) {
-		if p != nil {
-			err = p.Leave(ctx)
-		} else {
-			err = m.d.Release(ctx, h, driver.End{})
+func (c *claim) matchesLocked(h driver.Hold) bool {
+	return c.r.Name == h.Name && (h.Token == 0 || h.Token == c.grant.Token)
+}
+
+// onSignal handles what a member reports by itself.
+func (c *claim) onSignal(v *voter, s driver.Signal) {
+	c.update(func() {
+		switch {
+		case s == driver.Changed && c.phase != phaseEnded:
+			if v.stale = v.busy && !v.hasVote() || v.stale; v.state == queued && c.phase != phaseWaiting {
+				v.err = nil // ask again at once
+			}
+			if c.r.Wait && c.phase != phaseHeld {
+				c.signal = driver.Changed
+			}
+		case s == driver.Lost && v.hasVote():
+			v.dropVote()
+			if c.phase == phaseHeld && c.until != 0 && c.lostAt == 0 && !c.mayHaveMajorityLocked() {
+				c.lostAt, c.signal = driver.Now(), driver.Lost
+			}
 		}
-		sure = sure && ended(err)
-		return err
 	})
-	if !sure {
-		c.mu.Lock()
-		defer c.mu.Unlock()
-		c.seats[m.no].spent = true
-	}
 }
 
-// insist repeats a request to a member until it has ended the claim there, or the claim has run out.
-func (c *claim) insist(m *member, end driver.Instant, request func(context.Context) error) {
-	limit := c.d.nodeLimit(c.r.TTL)
-	for pause := 10 * time.Millisecond; ; pause = min(2*pause, time.Second) {
-		ctx, stop := context.WithTimeout(c.d.base, limit)
-		err := request(ctx)
-		m.heard(ctx, err, limit)
-		stop()
-		if ended(err) || end.Until() < pause || !task.Sleep(c.d.life, pause) {
-			return
-		}
-	}
-}
+// dropVote records that the member no longer has the hold.
+func (v *voter) dropVote() { v.state, v.vote, v.raised, v.err = idle, vote{}, 0, errVoteGone }
 
-// ended reports whether the answer to a release says that nothing is left.
-func ended(err error) bool { return err == nil || errors.Is(err, driver.ErrNotHeld) }
+// mayHaveMajorityLocked reports whether a majority has the claim or may have it. That also suffices for permits, which
+// more members had to grant.
+func (c *claim) mayHaveMajorityLocked() bool {
+	return c.countLocked(func(v *voter) bool { return v.hasVote() || v.state == unknown }) >= c.d.majority
+}

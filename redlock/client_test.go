@@ -78,7 +78,7 @@ func TestClientOverAFailingMinority(t *testing.T) {
 							token := pawl.FromContext(ctx, "n").Token()
 							mu.Lock()
 							if inside++; inside > 1 || token <= last {
-								t.Errorf("%d inside, token %d after %d", inside, token, last)
+								t.Errorf("VIOLATION: %d inside, token %d after %d", inside, token, last)
 							}
 							last = token
 							mu.Unlock()
@@ -168,7 +168,7 @@ func TestAttach(t *testing.T) {
 		}
 		p, _ := q[0].Share().Enter(t.Context(), request())
 		if g, err := p.Try(t.Context(), 1); err != nil || g.Token <= last {
-			t.Errorf("the member that was filled goes on with token %d (%v) after %d", g.Token, err, last)
+			t.Errorf("VIOLATION: the member that was filled goes on with token %d (%v) after %d", g.Token, err, last)
 		}
 	})
 }
@@ -195,7 +195,7 @@ func TestMembersThatGrantLess(t *testing.T) {
 		defer d.Close()
 		_, g := get(t, d)
 		if left := g.Sent.Add(g.TTL).Until(); left > 3*time.Second-100*time.Millisecond {
-			t.Errorf("%v are trusted, but a majority keeps it for 3s only", left)
+			t.Errorf("VIOLATION: %v are trusted, but a majority keeps it for 3s only", left)
 		}
 	})
 }

@@ -15,8 +15,8 @@ import (
 
 var _ driver.Examiner = (*Driver)(nil)
 
-// Examine is driver.Examiner: what Warnings finds, and what the members find about themselves. What a quorum outlives,
-// a member that forgets or is replaced, Warnings alone judges.
+// Examine is driver.Examiner: what Warnings finds, and the members' own findings. Persistence and replicas
+// matter differently in a quorum, so only Warnings judges those.
 func (d *Driver) Examine(ctx context.Context, ttl time.Duration) []driver.Finding {
 	var l checkup.List
 	for _, w := range d.Warnings(ctx) {
@@ -42,27 +42,27 @@ func (d *Driver) Examine(ctx context.Context, ttl time.Duration) []driver.Findin
 	return l
 }
 
-// surveyLimit is how long Warnings waits for the members.
-const surveyLimit = 3 * time.Second
+// surveyTimeout is how long Warnings waits for the members.
+const surveyTimeout = 3 * time.Second
 
-// Warnings asks the members, for three seconds at most, and lists what makes the quorum weaker than it looks, as whole
+// Warnings queries the members, for three seconds at most, and lists what makes the quorum weaker than it looks, as whole
 // sentences for an operator: members that share a host, that have replicas, that keep too little on disk, or that do
-// not answer. Members that cannot tell (driver.Surveyed) are not judged. nil: nothing was found, or the driver was
+// not respond. Members that cannot tell (driver.Surveyed) are not judged. nil: nothing was found, or the driver was
 // closed.
 func (d *Driver) Warnings(ctx context.Context) []string {
 	if err := d.Check(); err != nil {
 		return []string{err.Error()}
 	}
-	ctx, stop := d.life.Bound(ctx, surveyLimit)
+	ctx, stop := d.life.Bound(ctx, surveyTimeout)
 	defer stop()
-	type self struct {
+	type survey struct {
 		driver.Survey
 		addrs []string
 		err   error
 	}
-	said := make([]self, len(d.members))
-	task.Each(d.members, len(said), func(i int, m *member) {
-		a := &said[i]
+	surveys := make([]survey, len(d.members))
+	task.Each(d.members, len(surveys), func(i int, m *member) {
+		a := &surveys[i]
 		if s, ok := m.d.(driver.Surveyed); ok {
 			a.Survey, a.err = s.Survey(ctx)
 		}
@@ -75,33 +75,33 @@ func (d *Driver) Warnings(ctx context.Context) []string {
 		return nil
 	}
 	var out []string
-	say := func(format string, args ...any) { out = append(out, fmt.Sprintf(format, args...)) }
-	for i, a := range said {
+	warn := func(format string, args ...any) { out = append(out, fmt.Sprintf(format, args...)) }
+	for i, a := range surveys {
 		n := i + 1
 		switch {
 		case errors.Is(a.err, errors.ErrUnsupported), errors.Is(a.err, driver.ErrClosed):
 			continue
 		case a.err != nil:
-			say("member %d could not be asked about itself: %v", n, a.err)
+			warn("member %d could not be queried: %v", n, a.err)
 			continue
 		}
-		for j, b := range said[:i] {
+		for j, b := range surveys[:i] {
 			if slices.ContainsFunc(a.addrs, func(addr string) bool { return slices.Contains(b.addrs, addr) }) {
-				say("members %d and %d are on one host (%s) and fail together: put each on a host of its own", j+1, n,
+				warn("members %d and %d are on one host (%s) and fail together: put each on a host of its own", j+1, n,
 					a.Host)
 				break
 			}
 		}
 		if a.Replicas > 0 {
-			say("member %d has replicas (%d): a fail-over to one that lags forgets a vote, and two may hold one name; "+
+			warn("member %d has replicas (%d): a failover to one that lags loses votes, so two clients can hold one name; "+
 				"use servers without replicas", n, a.Replicas)
 		}
 		switch {
 		case d.opts.Durable && (a.Keeps == driver.KeepsNothing || a.Keeps == driver.KeepsMost):
-			say("Options.Durable is set, but member %d does not sync every write to disk (Redis: appendonly yes, "+
+			warn("Options.Durable is set, but member %d does not sync every write to disk (Redis: appendonly yes, "+
 				"appendfsync always): after a crash it may vote a second time", n)
 		case a.Keeps == driver.KeepsNothing:
-			say("member %d keeps nothing on disk: after a restart it does not vote for %v, and tokens rest on the "+
+			warn("member %d keeps nothing on disk: after a restart it does not vote for %v, and tokens depend on the "+
 				"other members", n, d.opts.MaxTTL)
 		}
 	}

@@ -14,27 +14,25 @@ import (
 
 type records = []driver.Record
 
-// view is what the members that answered say of one name.
+// view is what the members that responded report of one name.
 type view struct {
 	limit int
 	holds map[string][]driver.HeldBy // by ID, one for each member that shows it
 }
 
-// record returns the majority's view: what so many members have, together with those that did not answer, that it may
-// be a hold of the quorum.
-func (d *Driver) record(name string, v *view, silent int) driver.Record {
+// record returns the majority's view: the holds that a majority has, or may have counting the members that did not
+// respond.
+func (d *Driver) record(name string, v *view, missing int) driver.Record {
 	out := driver.Record{Name: name, Waiters: -1}
 	if v == nil {
 		return out
 	}
 	for _, hs := range v.holds {
-		if len(hs)+silent < d.majority {
+		if len(hs)+missing < d.majority {
 			continue
 		}
 		h := hs[0]
-		slices.SortFunc(hs, func(a, b driver.HeldBy) int {
-			return cmp.Compare(forever(b.Remaining), forever(a.Remaining))
-		})
+		slices.SortFunc(hs, func(a, b driver.HeldBy) int { return compareRemaining(b.Remaining, a.Remaining) })
 		h.Remaining = hs[min(d.majority, len(hs))-1].Remaining
 		for _, x := range hs {
 			if x.Token != h.Token {
@@ -47,7 +45,7 @@ func (d *Driver) record(name string, v *view, silent int) driver.Record {
 				h.Since = x.Since
 			}
 		}
-		h.Token = d.token(h.ID, h.Token)
+		h.Token = d.quorumToken(h.ID, h.Token)
 		out.Holds = append(out.Holds, h)
 	}
 	if len(out.Holds) > 0 {
@@ -59,24 +57,24 @@ func (d *Driver) record(name string, v *view, silent int) driver.Record {
 	return out
 }
 
-// Inspect asks all members and shows the holds that a majority has, or may have if some do not answer. Less than a
-// majority of answers is an error. Waiters are not known, and the token of a hold that another process got only when
-// all members gave it the same number: which of several the quorum agreed on is known to nobody but the holder.
+// Inspect reads all members and returns the holds that a majority has, or may have if some do not respond. Fewer
+// responses than a majority are an error. Waiters are not reported. The token of another process's hold is reported only
+// if all members proposed the same one: only the holder knows which proposal won.
 func (d *Driver) Inspect(ctx context.Context, name string) (driver.Record, error) {
-	views, silent, err := d.look(ctx, "inspect", func(ctx context.Context, in driver.Inspector) (records, error) {
+	views, missing, err := d.readAll(ctx, "inspect", func(ctx context.Context, in driver.Inspector) (records, error) {
 		r, err := in.Inspect(ctx, name)
 		return records{r}, err
 	})
 	if err != nil {
 		return driver.Record{}, err
 	}
-	return d.record(name, views[name], silent), nil
+	return d.record(name, views[name], missing), nil
 }
 
-// List asks all members and yields the names of which Inspect would show a hold, sorted.
+// List reads all members and yields the names of which Inspect would show a hold, sorted.
 func (d *Driver) List(ctx context.Context, prefix string) iter.Seq2[driver.Record, error] {
 	return func(yield func(driver.Record, error) bool) {
-		views, silent, err := d.look(ctx, "list", func(ctx context.Context, in driver.Inspector) (records, error) {
+		views, missing, err := d.readAll(ctx, "list", func(ctx context.Context, in driver.Inspector) (records, error) {
 			var rs records
 			for r, err := range in.List(ctx, prefix) {
 				if err != nil {
@@ -91,48 +89,48 @@ func (d *Driver) List(ctx context.Context, prefix string) iter.Seq2[driver.Recor
 			return
 		}
 		for _, name := range slices.Sorted(maps.Keys(views)) {
-			if r := d.record(name, views[name], silent); len(r.Holds) > 0 && !yield(r, nil) {
+			if r := d.record(name, views[name], missing); len(r.Holds) > 0 && !yield(r, nil) {
 				return
 			}
 		}
 	}
 }
 
-// look asks all members what they show. It returns what is shown of each name, and how many members did not answer.
-func (d *Driver) look(ctx context.Context, op string,
-	read func(context.Context, driver.Inspector) (records, error)) (views map[string]*view, silent int, err error) {
+// readAll reads from all members. It returns their view of each name, and how many did not respond.
+func (d *Driver) readAll(ctx context.Context, op string,
+	read func(context.Context, driver.Inspector) (records, error)) (views map[string]*view, missing int, err error) {
 	if err := d.life.Ready(ctx); err != nil {
 		return nil, 0, err
 	}
 	views = map[string]*view{}
-	e := d.poll(op, d.majority)
-	unable := 0
-	type shown struct {
+	e := d.newTally(op, d.majority)
+	unsupported := 0
+	type result struct {
 		rs  records
 		err error
 	}
-	answers := ask(d, d.nodeLimit(0), func(ctx context.Context, m *member) (s shown) {
+	responses := broadcast(d, d.nodeTimeout(0), func(ctx context.Context, m *member) (s result) {
 		in, ok := m.d.(driver.Inspector)
 		if !ok {
-			return shown{err: errors.ErrUnsupported}
+			return result{err: errors.ErrUnsupported}
 		}
 		s.rs, s.err = read(ctx, in)
 		return s
 	})
-	why := gather(ctx, d, answers, true, func(m *member, s shown) bool {
+	cause := gather(ctx, d, responses, true, func(m *member, s result) bool {
 		for _, r := range s.rs {
 			add(views, r)
 		}
 		if errors.Is(s.err, errors.ErrUnsupported) {
-			unable++
+			unsupported++
 		}
-		return e.note(m, s.err)
+		return e.add(m, s.err)
 	})
-	if unable > len(d.members)-d.majority {
-		return nil, 0, fmt.Errorf("redlock: %s: %d of %d members cannot: %w", op, unable, len(d.members),
+	if unsupported > len(d.members)-d.majority {
+		return nil, 0, fmt.Errorf("redlock: %s: %d of %d members cannot: %w", op, unsupported, len(d.members),
 			errors.ErrUnsupported)
 	}
-	return views, len(d.members) - e.OK, e.result(why)
+	return views, len(d.members) - e.OK, e.result(cause)
 }
 
 func add(views map[string]*view, r driver.Record) {

@@ -10,26 +10,24 @@ import (
 	"github.com/pawl-lock/pawl/driver"
 )
 
-// member is one of the stores.
+// member is one backend of the quorum, and what all claims know about its health.
 type member struct {
-	no     int // from 0
-	d      driver.Driver
-	raiser driver.Raiser // nil: cannot
-	lives  driver.Incarnated
-	watch  driver.Watcher
+	index      int
+	d          driver.Driver
+	raiser     driver.Raiser     // nil: not supported
+	incarnated driver.Incarnated // nil: not supported
 
-	mu    sync.Mutex
-	life  string         // its incarnation when it was asked last
-	seen  driver.Instant // when that was asked
-	mute  driver.Instant // it does not vote before this
-	rests driver.Instant // it did not answer the last request, and is not asked for votes before this; 0: it did
+	mu               sync.Mutex
+	runID            string         // its incarnation at the last check
+	checkedAt        driver.Instant // when that check was sent
+	quarantinedUntil driver.Instant // it restarted, and does not vote before this
+	backoffUntil     driver.Instant // its last request timed out, and it is skipped until this; 0: it responds
 }
 
-func newMember(no int, d driver.Driver) *member {
-	m := &member{no: no, d: d}
+func newMember(index int, d driver.Driver) *member {
+	m := &member{index: index, d: d}
 	m.raiser, _ = d.(driver.Raiser)
-	m.lives, _ = d.(driver.Incarnated)
-	m.watch, _ = d.(driver.Watcher)
+	m.incarnated, _ = d.(driver.Incarnated)
 	return m
 }
 
@@ -38,96 +36,95 @@ func (m *member) wrap(err error) error {
 	if err == nil {
 		return nil
 	}
-	return fmt.Errorf("redlock: member %d: %w", m.no+1, err)
+	return fmt.Errorf("redlock: member %d: %w", m.index+1, err)
 }
 
-// heard notes whether the member answered a request that was made with ctx. Who did not, for the whole of its limit, is
-// left in peace for as long again, so that requests to a dead member do not pile up.
-func (m *member) heard(ctx context.Context, err error, limit time.Duration) {
+// observe records whether a request that was made with ctx timed out. The member is then skipped for as long again, so
+// that requests to a dead member do not pile up.
+func (m *member) observe(ctx context.Context, err error, timeout time.Duration) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.rests = 0
+	m.backoffUntil = 0
 	if err != nil && errors.Is(ctx.Err(), context.DeadlineExceeded) {
-		m.rests = driver.Now().Add(limit)
+		m.backoffUntil = driver.Now().Add(timeout)
 	}
 }
 
-// resting reports whether the member is not to be asked for a vote now. Of those who may ask one that was silent, only
-// one does, and the others wait for what comes of it.
-func (m *member) resting(now driver.Instant, limit time.Duration) bool {
+// inBackoff reports whether an attempt should skip the member. When the backoff is over, one caller gets to probe it.
+func (m *member) inBackoff(now driver.Instant, timeout time.Duration) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if now < m.rests {
+	if now < m.backoffUntil {
 		return true
 	}
-	if m.rests != 0 {
-		m.rests = now.Add(limit)
+	if m.backoffUntil != 0 {
+		m.backoffUntil = now.Add(timeout)
 	}
 	return false
 }
 
-// silent reports whether the member did not answer the last request.
-func (m *member) silent() bool {
+// unresponsive reports whether the member's last request timed out.
+func (m *member) unresponsive() bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	return m.rests != 0
+	return m.backoffUntil != 0
 }
 
-// muted says why the member is known not to vote now.
-func (m *member) muted(now driver.Instant) error {
+// quarantine returns an error if the member is known to have restarted too recently to vote.
+func (m *member) quarantine(now driver.Instant) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if now < m.mute {
-		return fmt.Errorf("it restarted and may have forgotten holds: it votes again in %v",
-			m.mute.Sub(now).Round(time.Millisecond))
+	if now < m.quarantinedUntil {
+		return fmt.Errorf("it restarted and may have lost holds: it votes again in %v",
+			m.quarantinedUntil.Sub(now).Round(time.Millisecond))
 	}
 	return nil
 }
 
-// vouch asks which life the member is in. nil: what it confirmed before it was asked counts.
-func (d *Driver) vouch(ctx context.Context, m *member) error {
-	if m.lives == nil || d.opts.Durable && !m.isLife("") {
+// checkRestart fetches the member's run ID and uptime. nil means that a vote which it gave before the call counts.
+func (d *Driver) checkRestart(ctx context.Context, m *member) error {
+	if m.incarnated == nil || d.opts.Durable && !m.hasRunID("") { // a durable member is checked once, for duplicates
 		return nil
 	}
-	asked := driver.Now()
-	life, age, err := m.lives.Incarnation(ctx)
+	sent := driver.Now()
+	id, uptime, err := m.incarnated.Incarnation(ctx)
 	switch {
-	case errors.Is(err, errors.ErrUnsupported), err == nil && life == "":
+	case errors.Is(err, errors.ErrUnsupported), err == nil && id == "":
 		return nil
 	case err != nil:
-		return fmt.Errorf("it does not say since when it runs: %w", err)
+		return fmt.Errorf("reading its uptime: %w", err)
 	}
-	m.live(asked, life, age, d.opts)
-	for _, o := range d.members {
-		if o != m && o.isLife(life) {
-			err := fmt.Errorf("redlock: %w: members %d and %d are one and the same store", driver.ErrInvalid,
-				min(m.no, o.no)+1, max(m.no, o.no)+1)
-			d.twins.Store(&err)
+	m.recordRun(sent, id, uptime, d.opts)
+	for _, other := range d.members {
+		if other != m && other.hasRunID(id) {
+			err := invalid("members %d and %d are the same server", min(m.index, other.index)+1,
+				max(m.index, other.index)+1)
+			d.duplicateErr.Store(&err)
 			return err
 		}
 	}
-	return m.muted(driver.Now())
+	return m.quarantine(driver.Now())
 }
 
-// live notes which life a member is in. It does not vote before every hold is over that it may have forgotten.
-func (m *member) live(asked driver.Instant, life string, age time.Duration, opts Options) {
+// recordRun quarantines a member with a new run ID until every hold that it may have lost has expired.
+func (m *member) recordRun(sent driver.Instant, id string, uptime time.Duration, opts Options) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if life != m.life {
+	if id != m.runID {
 		now := driver.Now()
-		if m.life != "" { // it began after we saw another, whatever its own clock says
-			age = min(age, now.Sub(m.seen))
+		if m.runID != "" { // it started after the last check, whatever its own clock says
+			uptime = min(uptime, now.Sub(m.checkedAt))
 		}
-		m.life, m.mute = life, 0
-		if forgets := opts.MaxTTL + drift(opts.MaxTTL); age < forgets && !opts.Durable {
-			m.mute = now.Add(forgets - max(age, 0))
+		m.runID, m.quarantinedUntil = id, 0
+		if needed := opts.MaxTTL + drift(opts.MaxTTL); uptime < needed && !opts.Durable {
+			m.quarantinedUntil = now.Add(needed - max(uptime, 0))
 		}
 	}
-	m.seen = max(m.seen, asked)
+	m.checkedAt = max(m.checkedAt, sent)
 }
 
-func (m *member) isLife(id string) bool {
+func (m *member) hasRunID(id string) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	return m.life == id
+	return m.runID == id
 }

@@ -4,7 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
+	"maps"
 	"reflect"
 	"slices"
 	"sync"
@@ -15,25 +15,25 @@ import (
 	"github.com/pawl-lock/pawl/internal/task"
 )
 
-// DefaultMaxTTL is the largest TTL of a hold, unless Options say otherwise.
+// DefaultMaxTTL is the default of Options.MaxTTL.
 const DefaultMaxTTL = 30 * time.Second
 
-// Options change how a quorum works. All users of one quorum should use the same MaxTTL and Durable.
+// Options configure a quorum. The zero value and nil are the defaults. All users of one quorum must use the same MaxTTL
+// and Durable.
 type Options struct {
 	// NodeTimeout bounds each request to a member. 0: a twentieth of the hold's TTL, at least 250 ms and at most 2 s.
 	// It is never more than a third of the TTL.
 	NodeTimeout time.Duration
 
-	// MaxTTL is the largest TTL of a hold that any user of the quorum asks for, and so the time for which a member that
-	// restarted does not vote. 0: DefaultMaxTTL. A request for more is ErrInvalid.
+	// MaxTTL is the largest TTL that any user of the quorum requests, and so the time for which a restarted member does
+	// not vote. 0: DefaultMaxTTL. A request with a longer TTL is ErrInvalid.
 	MaxTTL time.Duration
 
-	// WithoutToken leaves the write-back of the token out, which saves a round trip if the members are Durable: every
-	// grant has token 0, so no resource can be guarded by it.
+	// WithoutToken turns fencing tokens off: every grant has token 0. That saves a round trip if Durable is set too.
 	WithoutToken bool
 
-	// Durable says that the members keep over a restart all that they confirmed (Redis: appendfsync always), so that a
-	// member that restarted may vote at once. Wrong, it lets two clients hold one name.
+	// Durable declares that the members keep every acknowledged write across a restart (Redis: appendfsync always), so
+	// that a restarted member may vote at once. If that is not true, two clients can hold one name.
 	Durable bool
 }
 
@@ -47,52 +47,49 @@ func (o Options) check() error {
 	return nil
 }
 
-func invalid(format string, args ...any) error {
-	return fmt.Errorf("redlock: %w: %s", driver.ErrInvalid, fmt.Sprintf(format, args...))
-}
-
 const (
 	minTTL  = 10 * time.Millisecond
 	maxSpan = 1 << 16 // tokens of one grant
 )
 
-// drift returns the part of a TTL by which the members' clocks may differ from ours, in whole milliseconds.
+// drift returns by how much a member's clock may differ from the local one over a TTL, in whole milliseconds.
 func drift(ttl time.Duration) time.Duration {
 	return (ttl/100 + 2*time.Millisecond + time.Millisecond - 1).Truncate(time.Millisecond)
 }
 
-// Driver is a quorum over several stores. It is safe for concurrent use.
+// Driver is a quorum over several backends. It is safe for concurrent use.
 type Driver struct {
-	members  []*member
-	majority int
-	opts     Options
-	tokens   bool // all members can raise a token
-	twins    atomic.Pointer[error]
+	members      []*member
+	majority     int
+	opts         Options
+	tokens       bool                  // grants have fencing tokens: every member is a driver.Raiser
+	duplicateErr atomic.Pointer[error] // two members turned out to be one server
 
-	life  *task.Life      // ends when Close begins
-	base  context.Context // of every request to a member; ends at the end of Close
-	cut   context.CancelFunc
-	tasks task.Group
+	life   *task.Life      // ends when Close begins
+	base   context.Context // of every request to a member; ends at the end of Close
+	cancel context.CancelFunc
+	tasks  task.Group
 
 	mu      sync.Mutex
-	claims  map[string]*claim // by hold ID: what was got or attached here
-	sweepAt int               // sweep claims that are over when there are so many
+	claims  map[string]*claim // the holds that were acquired or attached here, by ID
+	sweepAt int               // expired claims are removed when there are this many
 }
 
 var (
 	_ driver.Driver    = (*Driver)(nil)
 	_ driver.Inspector = (*Driver)(nil)
 	_ driver.Attacher  = (*Driver)(nil)
+	_ driver.Limiter   = (*Driver)(nil)
 )
 
-// New makes a quorum over members, an odd number of at least three independent stores, none of them twice. It owns the
-// members from now on: Close closes them. It does no I/O and starts nothing. A set of members or options that cannot
-// work is told by every later call, as ErrInvalid, and by Check.
+// New returns a quorum over members: an odd number of independent backends, at least three. All users of the quorum
+// should list them in the same order. The quorum owns the members, and Close closes them. New does no I/O. If the
+// members or options are invalid, Check and every later call return ErrInvalid.
 func New(members []driver.Driver, opts *Options) *Driver {
 	d := &Driver{majority: len(members)/2 + 1, claims: map[string]*claim{}}
 	d.opts = *cmp.Or(opts, &Options{})
 	d.opts.MaxTTL = cmp.Or(d.opts.MaxTTL, DefaultMaxTTL)
-	d.base, d.cut = context.WithCancel(context.Background())
+	d.base, d.cancel = context.WithCancel(context.Background())
 	d.life = task.NewLife(d.base)
 	d.life.Bad = cmp.Or(checkMembers(members), d.opts.check())
 	d.tokens = !d.opts.WithoutToken
@@ -120,37 +117,44 @@ func checkMembers(members []driver.Driver) error {
 			continue
 		}
 		if j := slices.Index(members[:i], x); j >= 0 {
-			return invalid("members %d and %d are the same: every member must be a store of its own", j+1, i+1)
+			return invalid("members %d and %d are the same: every member must be a separate server", j+1, i+1)
 		}
 	}
 	return nil
 }
 
-// Check says why the quorum cannot work at all, or nil. It does no I/O: that two members are one and the same store is
-// only known after the first acquisition.
+// Check returns why the quorum cannot work at all, or nil. It does no I/O, so it reports two drivers for one server
+// only after the first acquisition.
 func (d *Driver) Check() error {
-	if err := d.twins.Load(); err != nil {
+	if err := d.duplicateErr.Load(); err != nil {
 		return *err
 	}
 	return d.life.Bad
 }
 
-// nodeLimit bounds one request to a member about a hold of that TTL.
-func (d *Driver) nodeLimit(ttl time.Duration) time.Duration {
-	if ttl <= 0 { // of a hold that was only seen from outside
-		ttl = d.opts.MaxTTL
+// Limits returns the smallest limits of any member.
+func (d *Driver) Limits() (l driver.Limits) {
+	smaller := func(a, b int) int { return cmp.Or(min(a, b), a, b) } // 0 is no limit
+	for _, m := range d.members {
+		x := driver.LimitsOf(m.d)
+		l.Result, l.Value, l.Holder = smaller(l.Result, x.Result), smaller(l.Value, x.Value), smaller(l.Holder, x.Holder)
 	}
-	limit := d.opts.NodeTimeout
-	if limit == 0 {
-		limit = min(max(ttl/20, 250*time.Millisecond), 2*time.Second)
-	}
-	return max(min(limit, ttl/3), time.Millisecond)
+	return l
 }
 
-// votes returns how many members must agree to a request. Two majorities share a member, which is enough where any two
-// holds that conflict do so at each member. Of a semaphore of L permits, L holds may be at each member, and L+1 of them
-// must not find enough members all the same: (L+1)·votes > N·L.
-func (d *Driver) votes(kind driver.Kind, limit int) int {
+// nodeTimeout bounds one request to a member about a hold with that TTL; 0 if it is not known.
+func (d *Driver) nodeTimeout(ttl time.Duration) time.Duration {
+	if ttl <= 0 {
+		ttl = d.opts.MaxTTL
+	}
+	timeout := cmp.Or(d.opts.NodeTimeout, min(max(ttl/20, 250*time.Millisecond), 2*time.Second))
+	return max(min(timeout, ttl/3), time.Millisecond)
+}
+
+// votesNeeded returns how many members must grant a request. Two majorities share a member, which is enough where any
+// two conflicting holds conflict at each member. A member admits L holds of a semaphore with L permits, so L+1 holds
+// must not all find enough of the N members: (L+1)·votes > N·L.
+func (d *Driver) votesNeeded(kind driver.Kind, limit int) int {
 	n := len(d.members)
 	switch {
 	case kind != driver.Permits:
@@ -161,19 +165,18 @@ func (d *Driver) votes(kind driver.Kind, limit int) int {
 	return n*limit/(limit+1) + 1
 }
 
-// closeGrace is how long Close lets undos and releases that are under way finish, and how long it waits for members
-// that do not notice that their requests were cancelled.
+// closeGrace is how long Close waits for cleanup requests that are in flight.
 const closeGrace = 500 * time.Millisecond
 
-// Close ends what is under way, lets undos have a short time to finish, waits for them, and closes the members. It
+// Close interrupts all calls, gives cleanup requests in flight a short time to finish, and closes the members. It
 // releases no hold. A second Close returns nil at once.
 func (d *Driver) Close() error {
 	if !d.life.End() {
 		return nil
 	}
 	d.tasks.Wait(closeGrace)
-	d.cut()
-	d.tasks.Wait(4 * closeGrace)
+	d.cancel()
+	d.tasks.Wait(4 * closeGrace) // for members that are slow to notice the cancellation
 	errs := make([]error, len(d.members))
 	for i, m := range d.members {
 		if m.d != nil {
@@ -183,90 +186,43 @@ func (d *Driver) Close() error {
 	return errors.Join(errs...)
 }
 
-// find returns what was got here under that ID and may live.
-func (d *Driver) find(id string) *claim {
+// findClaim returns the claim of a hold that was acquired or attached here, or nil.
+func (d *Driver) findClaim(id string) *claim {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return d.claims[id]
 }
 
-// token returns what the quorum agreed on for a hold that was got here; else it is what the members say.
-func (d *Driver) token(id string, said int64) int64 {
-	if c := d.find(id); c != nil {
-		return c.token()
+// quorumToken returns the token that the quorum agreed on for a hold that was acquired here, else reported.
+func (d *Driver) quorumToken(id string, reported int64) int64 {
+	if c := d.findClaim(id); c != nil {
+		g, _, _ := c.current(c.r.Hold)
+		return g.Token
 	}
 	if !d.tokens {
 		return 0
 	}
-	return said
+	return reported
 }
 
-// keep remembers a claim, and forgets others that ran out.
-func (d *Driver) keep(c *claim) {
+// addClaim registers a claim, and occasionally drops those that expired without a release.
+func (d *Driver) addClaim(c *claim) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if len(d.claims) >= d.sweepAt {
-		now := driver.Now()
-		for id, x := range d.claims {
-			if x.ranOut(now) {
-				delete(d.claims, id)
-			}
-		}
+		maps.DeleteFunc(d.claims, func(_ string, old *claim) bool {
+			_, left, _ := old.current(old.r.Hold)
+			return left <= -drift(old.r.TTL)
+		})
 		d.sweepAt = 2*len(d.claims) + 64
 	}
 	d.claims[c.r.ID] = c
 }
 
-func (d *Driver) forget(c *claim) {
+func (d *Driver) removeClaim(c *claim) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if d.claims[c.r.ID] == c {
 		delete(d.claims, c.r.ID)
 	}
-}
-
-// answer is what a member said.
-type answer[T any] struct {
-	m *member
-	v T
-}
-
-// ask asks all members at once, each within limit. What nobody waits for goes on.
-func ask[T any](d *Driver, limit time.Duration, question func(ctx context.Context, m *member) T) <-chan answer[T] {
-	answers := make(chan answer[T], len(d.members))
-	for _, m := range d.members {
-		d.tasks.Go(func() {
-			ctx, stop := context.WithTimeout(d.base, limit)
-			defer stop()
-			answers <- answer[T]{m, question(ctx, m)}
-		})
-	}
-	return answers
-}
-
-// gather hands the members' answers to got until it has enough, all have answered, or ctx or the driver ends. Members
-// that are only a little slower than those that are enough get as long again, if linger says so.
-func gather[T any](ctx context.Context, d *Driver, answers <-chan answer[T], linger bool,
-	got func(m *member, v T) (enough bool)) error {
-	began := driver.Now()
-	var late <-chan time.Time
-	for range d.members {
-		select {
-		case a := <-answers:
-			if !got(a.m, a.v) || late != nil {
-				continue
-			}
-			if !linger {
-				return nil
-			}
-			late = time.After(max(driver.Now().Sub(began), time.Millisecond))
-		case <-late:
-			return nil
-		case <-ctx.Done():
-			return fmt.Errorf("redlock: %w", context.Cause(ctx))
-		case <-d.life.Done():
-			return task.ErrCut
-		}
-	}
-	return nil
 }

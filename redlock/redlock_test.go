@@ -3,7 +3,6 @@ package redlock_test
 import (
 	"context"
 	"errors"
-	"fmt"
 	"math/rand/v2"
 	"sync"
 	"testing"
@@ -77,7 +76,7 @@ func TestOneStoreTwice(t *testing.T) {
 		_, err := d.Enter(t.Context(), request())
 		for _, err := range []error{err, d.Check()} {
 			wantIs(t, "afterwards", err, driver.ErrInvalid)
-			wantSays(t, err, "members 1 and 3 are one and the same store")
+			wantSays(t, err, "members 1 and 3 are the same server")
 		}
 	})
 }
@@ -157,7 +156,7 @@ func TestPartialGrantsAreUndone(t *testing.T) {
 			w.set(deaf)
 		}
 		if _, _, _, err := try(t, d, request()); err == nil {
-			t.Fatal("granted by two of five")
+			t.Fatal("VIOLATION: granted by two of five")
 		}
 		synctest.Wait()
 		time.Sleep(5 * time.Second)
@@ -216,7 +215,7 @@ func TestLateVote(t *testing.T) {
 		time.Sleep(time.Second)
 		alone, _ := q[2].Share().Enter(t.Context(), request())
 		if g, err := alone.Try(t.Context(), 1); err != nil || g.Token <= last {
-			t.Errorf("the late member goes on with token %d (%v) after %d", g.Token, err, last)
+			t.Errorf("VIOLATION: the late member goes on with token %d (%v) after %d", g.Token, err, last)
 		}
 	})
 	bubble(t, func(t *testing.T) {
@@ -271,7 +270,7 @@ func TestRefill(t *testing.T) {
 		for i, s := range q {
 			p, _ := s.Share().Enter(t.Context(), request())
 			if g, err := p.Try(t.Context(), 1); err != nil || g.Token <= last {
-				t.Errorf("member %d goes on with token %d (%v) after %d", i+1, g.Token, err, last)
+				t.Errorf("VIOLATION: member %d goes on with token %d (%v) after %d", i+1, g.Token, err, last)
 			}
 		}
 	})
@@ -319,7 +318,7 @@ func TestStolenIsNotRefilled(t *testing.T) {
 		}
 		for range 3 {
 			if err := renew(t, d, h); err == nil {
-				t.Fatal("a stolen hold was renewed")
+				t.Fatal("VIOLATION: a force-released hold was renewed")
 			}
 		}
 		if n := q.holds("n"); n > 2 {
@@ -345,7 +344,7 @@ func TestRestartedMembersDoNotVote(t *testing.T) {
 		for what, d := range map[string]*redlock.Driver{"one that knew it": d, "one that did not": fresh} {
 			p, _, _, err := try(t, d, request())
 			if err == nil {
-				t.Fatalf("%s was granted by members that restarted", what)
+				t.Fatalf("VIOLATION: %s was granted by members that restarted", what)
 			}
 			wantSays(t, err, "restarted", "votes again in 25")
 			p.Leave(t.Context())
@@ -430,7 +429,7 @@ func TestSlowMembers(t *testing.T) {
 		if err == nil {
 			t.Fatal("granted when nothing was left")
 		}
-		wantSays(t, err, "no certain answer in 100ms")
+		wantSays(t, err, "unknown outcome after 100ms")
 		if err := p.Leave(t.Context()); err != nil {
 			t.Error(err)
 		}
@@ -470,12 +469,10 @@ func TestContendersDoNotLiveLock(t *testing.T) {
 							t.Error(err)
 							return
 						}
-						var h driver.Hold
 						for {
-							g, err := p.Try(t.Context(), 1)
+							_, err := p.Try(t.Context(), 1)
 							var held *driver.HeldError
 							if err == nil {
-								h = driver.Hold{Kind: driver.Exclusive, Name: "n", ID: fmt.Sprint(g.Token), TTL: g.TTL}
 								break
 							}
 							if !errors.As(err, &held) {
@@ -493,7 +490,7 @@ func TestContendersDoNotLiveLock(t *testing.T) {
 						}
 						mu.Lock()
 						if inside++; inside > 1 {
-							t.Errorf("%d hold it", inside)
+							t.Errorf("VIOLATION: %d hold it", inside)
 						}
 						worst = max(worst, time.Since(began))
 						mu.Unlock()
@@ -501,7 +498,6 @@ func TestContendersDoNotLiveLock(t *testing.T) {
 						mu.Lock()
 						inside--
 						mu.Unlock()
-						_ = h
 						if err := p.Leave(t.Context()); err != nil {
 							t.Error(err)
 						}
@@ -517,37 +513,35 @@ func TestContendersDoNotLiveLock(t *testing.T) {
 	}
 }
 
-// Who waits has one watch at each member, however often it looks, and nobody listens when nobody waits.
-func TestWhoListens(t *testing.T) {
+// A waiter has one position in each member's queue, however often it tries. A request without Wait has none.
+func TestQueuePositions(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		q := stores(3)
 		holder, _ := q.process(t, nil)
-		d, wires := q.process(t, nil)
-		live := func(want int32) {
+		d, _ := q.process(t, nil)
+		waiters := func(want int) {
 			t.Helper()
 			synctest.Wait()
-			for i, w := range wires {
-				if n := w.watches.Load(); n != want {
-					t.Errorf("%d watches at member %d, want %d", n, i+1, want)
+			for i, s := range q {
+				if r, _ := s.Share().Inspect(t.Context(), "n"); r.Waiters != want {
+					t.Errorf("%d waiters at member %d, want %d", r.Waiters, i+1, want)
 				}
 			}
 		}
 		get(t, holder)
+		waiters(0)
 		try(t, d, request())
-		live(0)
+		waiters(0)
 		p, _, _, err := try(t, d, request(waits))
 		for range 10 {
 			wantIs(t, "Try", err, driver.ErrHeld)
 			_, err = p.Try(t.Context(), 1)
 		}
-		live(1)
-		if n := wires[0].watched.Load(); n != 1 {
-			t.Errorf("watched %d times", n)
-		}
+		waiters(1)
 		if err := p.Leave(t.Context()); err != nil {
 			t.Error(err)
 		}
-		live(0)
+		waiters(0)
 	})
 }
 
@@ -572,10 +566,7 @@ func TestMembersWithoutPowers(t *testing.T) {
 		_, err = d.Attach(t.Context(), request())
 		wantIs(t, "Attach", err, errors.ErrUnsupported)
 		_, _, _, err = try(t, other, request(waits))
-		var held *driver.HeldError
-		if !errors.As(err, &held) || held.Again <= 0 || held.Again > time.Second {
-			t.Errorf("a waiter that cannot listen is told %+v (%v), want to look again soon", held, err)
-		}
+		wantIs(t, "a waiter", err, driver.ErrHeld)
 		if err := d.Release(t.Context(), h, driver.End{}); err != nil {
 			t.Error(err)
 		}
@@ -624,8 +615,10 @@ func TestPermitsAreNotOverdrawn(t *testing.T) {
 				}
 				synctest.Wait()
 			}
-			if got == 0 || got > c.limit {
-				t.Errorf("%d members, limit %d: %d permits are out", c.members, c.limit, got)
+			if got == 0 {
+				t.Errorf("%d members, limit %d: no permit was granted", c.members, c.limit)
+			} else if got > c.limit {
+				t.Errorf("VIOLATION: %d members, limit %d: %d permits are out", c.members, c.limit, got)
 			}
 			d, wires := stores(c.members).process(t, nil)
 			for _, w := range wires[c.need-1:] {
@@ -634,7 +627,7 @@ func TestPermitsAreNotOverdrawn(t *testing.T) {
 			if _, _, _, err := try(t, d, request(func(r *driver.Request) {
 				r.Kind, r.Limit = driver.Permits, c.limit
 			})); err == nil {
-				t.Errorf("%d members, limit %d: a permit was granted by fewer than %d", c.members, c.limit, c.need)
+				t.Errorf("VIOLATION: %d members, limit %d: a permit was granted by fewer than %d", c.members, c.limit, c.need)
 			}
 		}
 	})

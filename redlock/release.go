@@ -1,6 +1,7 @@
 package redlock
 
 import (
+	"cmp"
 	"context"
 	"math"
 	"time"
@@ -8,110 +9,100 @@ import (
 	"github.com/pawl-lock/pawl/driver"
 )
 
-// Release ends a hold at every member. It returns when a majority has answered, and the others too if they are not much
-// slower: then the name can be taken. What other members do not answer goes on in the background, until the hold has
-// run out there. ErrNotHeld: a majority does not have the hold. Any other error says which members did not answer.
+// Release ends a hold at every member. It returns when a majority has responded, and the others too if they are not
+// much slower. Failed requests are retried in the background until the hold has expired. ErrNotHeld means that a
+// majority does not have the hold; any other error says which members did not respond.
 func (d *Driver) Release(ctx context.Context, h driver.Hold, end driver.End) error {
 	if err := d.life.Ready(ctx); err != nil {
 		return err
 	}
-	c := d.find(h.ID)
-	if c == nil { // got by somebody else
+	c := d.findClaim(h.ID)
+	if c == nil { // another process acquired it
 		if h.TTL <= 0 {
 			h.TTL = d.opts.MaxTTL
 		}
-		c = newClaim(d, driver.Request{Hold: h}, d.votes(h.Kind, 0))
-	} else if c.r.Name != h.Name || h.Token != 0 && h.Token != c.token() {
+		c = newClaim(d, driver.Request{Hold: h})
+		c.adopted = true
+	} else if g, _, _ := c.current(h); c.r.Name != h.Name || h.Token != 0 && h.Token != g.Token {
 		return driver.ErrNotHeld
 	}
-	defer c.news.Stop()
-	return c.finish(ctx, end)
+	c.notifier.Stop()
+	return c.release(ctx, end)
 }
 
-func (c *claim) token() int64 {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	return c.grant.Token
-}
-
-// finish releases the claim and waits for the answers.
-func (c *claim) finish(ctx context.Context, end driver.End) error {
-	d := c.d
-	e := d.poll("release", d.majority)
-	// When nothing is left anywhere, whoever comes next finds no divided votes. The next permits may need each member.
-	why := gather(ctx, d, c.release(end), true, func(m *member, err error) bool {
-		return e.note(m, err) && c.r.Kind != driver.Permits
-	})
-	if e.OK+e.gone < d.majority {
-		return e.result(why)
+// release ends the claim and waits for the members' responses.
+func (c *claim) release(ctx context.Context, end driver.End) error {
+	began := driver.Now()
+	c.update(func() { c.endLocked(end) })
+	var e *QuorumError
+	count := func() (decided bool) {
+		e = c.d.newTally("release", c.d.majority)
+		for i := range c.voters {
+			if v := &c.voters[i]; v.responded() {
+				decided = e.add(v.member, v.err)
+			} else {
+				e.Members[i] = errNoResponse
+			}
+		}
+		return decided || c.countLocked((*voter).responded) == len(c.voters)
 	}
-	d.forget(c)
-	if e.isGone() {
+	cause := c.await(ctx, count)
+	if cause == nil {
+		// Wait as long again for the rest, so that the next attempt does not meet a split vote. The next permits may
+		// need every member.
+		grace := max(driver.Now().Sub(began), time.Millisecond)
+		if c.r.Kind == driver.Permits {
+			grace = c.timeout()
+		}
+		ctx, cancel := context.WithTimeout(ctx, grace)
+		defer cancel()
+		c.await(ctx, c.allRespondedLocked)
+	}
+	c.update(func() { count() })
+	// The name is free if a majority does not have it. A result or a minimum hold must reach the members that have it.
+	clean := e.OK + e.notHeld
+	if clean < c.d.majority || end.Keep > 0 && e.OK < c.d.majority && !e.isNotHeld() && clean < len(c.voters) {
+		return e.result(cause)
+	}
+	c.d.removeClaim(c)
+	if e.isNotHeld() {
 		return driver.ErrNotHeld
 	}
 	return nil
 }
 
-// release ends the claim at all members, in the background, until each has answered or has forgotten it by itself. It
-// returns what they say first.
-func (c *claim) release(end driver.End) <-chan answer[error] {
-	d := c.d
-	answers := make(chan answer[error], len(d.members))
-	c.mu.Lock()
-	now := driver.Now()
-	until := max(c.until, now.Add(c.r.TTL)).Add(drift(c.r.TTL))
-	c.released, c.over = true, true
-	if end.Last == 0 {
-		end.Last = c.grant.Token
+// endLocked moves the claim to phaseEnded. If it is there already, the failed cleanup requests are retried at once.
+func (c *claim) endLocked(end driver.End) {
+	first := c.phase != phaseEnded
+	if first {
+		c.endedAt = driver.Now()
+		// After the trust has run out here, another process may have attached the hold and taken it to other members.
+		c.adopted = c.adopted || c.phase == phaseHeld && c.endedAt >= c.until
+		c.phase = phaseEnded
 	}
-	if c.end != 0 {
-		end.Last = min(end.Last, c.end)
+	if end.Last = cmp.Or(end.Last, c.grant.Token); c.lastToken != 0 {
+		end.Last = min(end.Last, c.lastToken)
 	}
-	if end.Last == 0 { // what was used is not known, and the members' own numbers do not tell
+	if end.Last == 0 && (c.adopted || c.until != 0) { // the members' own tokens do not tell which were used
 		end.Last = math.MaxInt64
 	}
-	c.mu.Unlock()
-	for _, m := range d.members {
-		c.run(func() {
-			said := m.silent() // who did not answer lately is not waited for
-			if said {
-				answers <- answer[error]{m, errResting}
-			}
-			c.insist(m, until, func(ctx context.Context) error {
-				e := end
-				if end.Keep > 0 { // it counts from the first request
-					e.Keep = max(end.Keep-driver.Now().Sub(now), time.Millisecond).Round(time.Millisecond)
-				}
-				err := c.leave(ctx, m, e)
-				if !said {
-					said = true
-					answers <- answer[error]{m, err}
-				}
-				return err
-			})
-		})
+	if first || end.Keep > 0 && c.end.Keep > 0 { // the client may repeat a release with a shorter result
+		c.end.Last, c.end.Keep, c.end.Value = end.Last, cmp.Or(c.end.Keep, end.Keep), end.Value
 	}
-	return answers
-}
-
-// leave ends the claim at one member.
-func (c *claim) leave(ctx context.Context, m *member, end driver.End) error {
-	s := &c.seats[m.no]
-	if !s.take(ctx) { // whoever has it may be placing the claim there just now: a refill, a late vote
-		return errBusy
-	}
-	defer s.give()
-	c.mu.Lock()
-	p := s.place
-	if s.raised && c.end != 0 { // it knows the end of the interval, and goes by that
-		end.Last = 0
-	}
-	c.mu.Unlock()
-	err := m.d.Release(ctx, c.at(m), end)
-	if p != nil && ended(err) {
-		if e := p.Leave(ctx); e != nil { // so that a request that was never answered does not come later
-			err = e
+	for i := range c.voters {
+		switch v := &c.voters[i]; {
+		case v.state == retired && first:
+			v.err = driver.ErrNotHeld
+		case v.state != retired:
+			v.err, v.retryAt = nil, 0
 		}
 	}
-	return err
+}
+
+// responded reports whether the member has responded since the claim was last told to end.
+func (v *voter) responded() bool { return v.state == retired || v.inCleanup() && v.err != nil }
+
+// allRespondedLocked reports whether every member has responded that is worth waiting for.
+func (c *claim) allRespondedLocked() bool {
+	return c.countLocked(func(v *voter) bool { return !v.responded() && !v.unresponsive() }) == 0
 }

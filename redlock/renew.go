@@ -9,176 +9,161 @@ import (
 	"github.com/pawl-lock/pawl/driver"
 )
 
-// renewal is one hold of a Renew.
+// renewal is one hold of a call of Renew.
 type renewal struct {
-	c    *claim // nil: got elsewhere
-	h    driver.Hold
-	err  *error // what Renew returns for it
-	said *QuorumError
-	done chan struct{} // closed when Renew has its answer
+	c     *claim // nil: another process acquired it
+	h     driver.Hold
+	err   *error // what Renew returns for it
+	tally *QuorumError
 }
 
-// Renew extends holds at all members and returns as soon as each of them is confirmed or refused by enough members.
-// Members that lost or never got a hold that a majority confirms are filled again in the background.
+// Renew extends holds at all members. It returns as soon as enough members have confirmed or refused each of them. A
+// hold that a majority confirms is restored, in the background, at the members that lost it or never had it.
 func (d *Driver) Renew(ctx context.Context, hs []driver.Hold) []error {
 	errs := make([]error, len(hs))
-	fail := d.life.Ready(ctx)
-	limit := d.nodeLimit(0)
-	var rs []*renewal
+	timeout := d.nodeTimeout(0)
+	var rs []renewal
 	for i, h := range hs {
-		c := d.find(h.ID)
-		switch {
-		case fail != nil:
-			errs[i] = fail
-		case h.TTL > d.opts.MaxTTL:
-			errs[i] = invalid("a TTL of %v is longer than Options.MaxTTL, %v", h.TTL, d.opts.MaxTTL)
-		case c != nil && !c.is(h):
-			errs[i] = driver.ErrNotHeld
-		case c != nil && c.left() <= 0: // members may keep a hold a moment longer than we trust it
-			c.finish(ctx, driver.End{Last: c.end})
-			errs[i] = driver.ErrNotHeld
-		default:
-			limit = min(limit, d.nodeLimit(h.TTL))
-			need := d.votes(h.Kind, 0)
-			if c != nil {
-				need = c.need
-			}
-			rs = append(rs, &renewal{c: c, h: h, err: &errs[i], said: d.poll("renew", need), done: make(chan struct{})})
+		c, need, err := d.renewable(ctx, h)
+		if errs[i] = err; err == nil {
+			timeout = min(timeout, d.nodeTimeout(h.TTL))
+			rs = append(rs, renewal{c: c, h: h, err: &errs[i], tally: d.newTally("renew", need)})
 		}
 	}
 	if len(rs) == 0 {
 		return errs
 	}
-	sent := driver.Now()
-	answers := ask(d, limit, func(ctx context.Context, m *member) []error { return m.renew(ctx, rs, limit) })
-	why := gather(ctx, d, answers, false, func(m *member, answers []error) bool {
+	sent, decided := driver.Now(), make(chan struct{})
+	defer close(decided)
+	responses := broadcast(d, timeout, func(ctx context.Context, m *member) []error {
+		return d.renewAt(ctx, m, rs, timeout, decided)
+	})
+	cause := gather(ctx, d, responses, false, func(m *member, errs []error) bool {
 		all := true
-		for n, r := range rs {
-			all = r.said.note(m, answers[n]) && all
+		for i, r := range rs {
+			all = r.tally.add(m, errs[i]) && all
 		}
 		return all
 	})
 	for _, r := range rs {
-		*r.err = r.said.result(why)
-		if r.c != nil {
-			r.c.renewed(sent.Add(r.h.TTL), *r.err)
+		err := r.tally.result(cause)
+		if *r.err = err; r.c == nil {
+			continue
 		}
-		close(r.done)
-	}
-	return errs
-}
-
-// is reports whether h is the claim and may be renewed.
-func (c *claim) is(h driver.Hold) bool {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	return !c.over && c.r.Name == h.Name && (h.Token == 0 || h.Token == c.grant.Token)
-}
-
-// left returns how long the claim is trusted. It does not live again after that.
-func (c *claim) left() time.Duration {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	return c.until.Until()
-}
-
-// renewed notes what became of a renewal.
-func (c *claim) renewed(until driver.Instant, err error) {
-	switch {
-	case err == nil:
-		c.mu.Lock()
-		defer c.mu.Unlock()
-		c.until = max(c.until, until)
-	case errors.Is(err, driver.ErrNotHeld):
-		c.release(driver.End{Last: c.end})
-	}
-}
-
-// renew renews at one member.
-func (m *member) renew(ctx context.Context, rs []*renewal, limit time.Duration) []error {
-	hs := make([]driver.Hold, len(rs))
-	for n, r := range rs {
-		hs[n] = r.h
-		hs[n].Token = 0
-		if r.c != nil {
-			hs[n].Token = r.c.at(m).Token
-		}
-		hs[n].TTL += drift(r.h.TTL) // so that it surely lasts for the TTL by our clock
-	}
-	errs := m.d.Renew(ctx, hs)
-	for n, r := range rs {
-		if r.c != nil {
-			errs[n] = r.heard(ctx, m, errs[n])
-		}
-	}
-	m.heard(ctx, errs[len(errs)-1], limit)
-	return errs
-}
-
-// heard notes what a member said of the claim. A member that has it but was never told the interval's end is told now,
-// or does not count: each majority that confirms the hold knows its last token. A member that does not have it is
-// filled again if a majority does.
-func (r *renewal) heard(ctx context.Context, m *member, err error) error {
-	c := r.c
-	c.mu.Lock()
-	s := &c.seats[m.no]
-	raise := err == nil && !s.raised
-	switch {
-	case err == nil:
-		s.place, s.held = nil, true
-	case errors.Is(err, driver.ErrNotHeld):
-		s.held, s.raised = false, false
-		c.run(func() {
-			<-r.done
-			if r.said.OK >= c.d.majority {
-				c.refill(m)
+		r.c.update(func() {
+			if err == nil {
+				r.c.until = max(r.c.until, sent.Add(r.h.TTL))
+			} else if errors.Is(err, driver.ErrNotHeld) {
+				r.c.endLocked(driver.End{Last: r.c.lastToken})
 			}
 		})
 	}
-	c.mu.Unlock()
-	if raise {
-		if err := c.raise(ctx, m); err != nil {
-			return fmt.Errorf("its token was not raised: %w", err)
-		}
-		c.change(m, func(s *seat) { s.raised = s.held })
+	return errs
+}
+
+// renewable returns the claim of a hold if this driver has one, and how many members must confirm its renewal.
+func (d *Driver) renewable(ctx context.Context, h driver.Hold) (c *claim, need int, err error) {
+	if err := d.life.Ready(ctx); err != nil {
+		return nil, 0, err
 	}
+	if h.TTL > d.opts.MaxTTL {
+		return nil, 0, invalid("a TTL of %v is longer than Options.MaxTTL, %v", h.TTL, d.opts.MaxTTL)
+	}
+	if c = d.findClaim(h.ID); c == nil {
+		return nil, d.votesNeeded(h.Kind, 0), nil
+	}
+	switch _, left, ok := c.current(h); {
+	case !ok:
+		return nil, 0, driver.ErrNotHeld
+	case left <= 0: // the members keep a hold a moment longer than it is trusted
+		c.release(ctx, driver.End{Last: c.lastToken})
+		return nil, 0, driver.ErrNotHeld
+	}
+	return c, c.need, nil // neither need nor lastToken changes after the grant
+}
+
+// renewAt renews holds at one member. decided is closed when their tallies are final.
+func (d *Driver) renewAt(ctx context.Context, m *member, rs []renewal, timeout time.Duration,
+	decided <-chan struct{}) []error {
+	hs := make([]driver.Hold, len(rs))
+	before := make([]voterSnapshot, len(rs))
+	for i, r := range rs {
+		hs[i] = r.h
+		hs[i].Token = 0
+		if r.c != nil {
+			before[i] = r.c.snapshot(m)
+			hs[i].Token = before[i].hold.Token
+		}
+		hs[i].TTL += drift(r.h.TTL) // so that it lasts for the whole TTL by the local clock
+	}
+	errs := m.d.Renew(ctx, hs)
+	m.observe(ctx, errs[len(errs)-1], timeout)
+	var missing []int
+	for i, r := range rs {
+		if r.c == nil {
+			continue
+		}
+		if errs[i] = r.c.renewed(ctx, m, before[i], errs[i]); errors.Is(errs[i], driver.ErrNotHeld) {
+			missing = append(missing, i)
+		}
+	}
+	if len(missing) > 0 {
+		d.tasks.Go(func() {
+			<-decided
+			for _, i := range missing {
+				// Only while a majority still has the hold: otherwise another client may have had it in between.
+				if r := rs[i]; r.tally.OK >= d.majority {
+					r.c.restore(m)
+				}
+			}
+		})
+	}
+	return errs
+}
+
+// voterSnapshot is a voter as it was before a renewal or an attach, which do not go through the coordinator loop.
+type voterSnapshot struct {
+	hold      driver.Hold
+	version   uint32
+	raised    int64
+	inCleanup bool
+}
+
+func (c *claim) snapshot(m *member) voterSnapshot {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	v := &c.voters[m.index]
+	return voterSnapshot{c.holdLocked(v), v.version, v.raised, v.inCleanup()}
+}
+
+// renewed applies a member's response to a renewal, and returns what it counts as. A member that does not know the last
+// token is told now or does not count, so every majority that confirms the hold knows it.
+func (c *claim) renewed(ctx context.Context, m *member, before voterSnapshot, err error) error {
+	if err == nil && before.inCleanup { // a cleanup request may still delete what was just renewed
+		return errCleanupPending
+	}
+	if err == nil && before.raised < c.lastToken {
+		if err = m.raiser.Raise(ctx, before.hold, c.lastToken); err != nil {
+			err = fmt.Errorf("writing the token: %w", err)
+		}
+	}
+	c.update(func() {
+		switch v := &c.voters[m.index]; {
+		case c.phase != phaseHeld, v.busy, v.version != before.version, v.inCleanup(): // the loop knows better
+		case err == nil:
+			v.state, v.raised, v.err = confirmed, max(v.raised, c.lastToken), nil
+		case errors.Is(err, driver.ErrNotHeld) && v.state != queued:
+			v.dropVote()
+		}
+	})
 	return err
 }
 
-// raise tells a member that has the claim the end of the interval.
-func (c *claim) raise(ctx context.Context, m *member) error {
-	if c.end == 0 {
-		return nil
-	}
-	return m.raiser.Raise(ctx, c.at(m), c.end)
-}
-
-// refill gives the claim to a member that does not have it. That is right only while a majority still has it, so that
-// nobody else can have got it in between, and where no undo may still arrive. An answer that comes later is undone.
-func (c *claim) refill(m *member) {
-	s := &c.seats[m.no]
-	select {
-	case s.busy <- struct{}{}:
-	default:
-		return // somebody is at it
-	}
-	defer s.give()
-	missing := false
-	if !c.change(m, func(s *seat) { missing = !s.held && !s.spent }) || !missing {
-		return
-	}
-	limit := min(c.d.nodeLimit(c.r.TTL), max(c.left(), time.Millisecond))
-	ctx, stop := context.WithTimeout(c.d.base, limit)
-	defer stop()
-	p, _, err := c.bid(ctx, m, limit)
-	if p != nil && !c.change(m, func(s *seat) { s.place = p }) {
-		c.undo(m, p)
-	}
-	if err != nil {
-		return
-	}
-	err = c.raise(ctx, m)
-	if !errors.Is(err, driver.ErrNotHeld) && !c.change(m, func(s *seat) { s.held, s.raised = true, err == nil }) {
-		c.undo(m, nil)
-	}
+// restore has the coordinator acquire the hold again at a member that does not have it.
+func (c *claim) restore(m *member) {
+	c.update(func() {
+		if v := &c.voters[m.index]; c.phase == phaseHeld && (v.state == idle || v.state == queued) {
+			v.err = nil
+		}
+	})
 }

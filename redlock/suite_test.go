@@ -12,9 +12,7 @@ import (
 	"github.com/pawl-lock/pawl/redlock"
 )
 
-// What a user is promised, over a quorum of three, with and without tokens. One promise is not kept: that others have
-// their turn. There is no line across members, and over members that answer in no time a client with many local waiters
-// is always the quicker one.
+// The client suite over a quorum of three, with and without tokens.
 func TestClient(t *testing.T) {
 	for name, opts := range map[string]*redlock.Options{"with tokens": {MaxTTL: time.Hour},
 		"without": {MaxTTL: time.Hour, WithoutToken: true}} {
@@ -42,7 +40,7 @@ func TestClient(t *testing.T) {
 				d := h.Open(t)
 				applies := cs.Applies(h, d)
 				d.Close()
-				if !applies || cs.Name == "others have their turn" {
+				if !applies {
 					continue
 				}
 				ran++

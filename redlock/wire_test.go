@@ -21,13 +21,11 @@ import (
 type wire struct {
 	testkit.Faulty
 	member
-	mu      sync.Mutex
-	delay   time.Duration // of every answer
-	lost    bool          // requests do not arrive
-	deaf    bool          // requests arrive, answers do not come back
-	watches atomic.Int32  // live
-	watched atomic.Int32  // ever
-	raises  atomic.Int32
+	mu     sync.Mutex
+	delay  time.Duration // of every answer
+	lost   bool          // requests do not arrive
+	deaf   bool          // requests arrive, answers do not come back
+	raises atomic.Int32
 }
 
 // member gives a wire the methods that Faulty does not have.
@@ -98,16 +96,6 @@ func (w *wire) Inspect(ctx context.Context, name string) (r driver.Record, err e
 	return r, err
 }
 
-func (w *wire) Watch(ctx context.Context, name string) (<-chan struct{}, error) {
-	if lost := w.pass(ctx, func() {}); lost != nil {
-		return nil, lost
-	}
-	w.watches.Add(1)
-	w.watched.Add(1)
-	context.AfterFunc(ctx, func() { w.watches.Add(-1) })
-	return w.Driver.Watch(ctx, name)
-}
-
 // quorum is n stores.
 type quorum []*memlock.Driver
 
@@ -118,14 +106,22 @@ func stores(n int) (q quorum) {
 	return q
 }
 
-// process is another process's driver over the stores, and its wires.
-func (q quorum) process(t *testing.T, opts *redlock.Options) (*redlock.Driver, []*wire) {
-	var members []driver.Driver
-	var wires []*wire
+// wires connects another process to the members.
+func (q quorum) wires() (wires []*wire) {
 	for _, s := range q {
 		w := &wire{member: member{s.Share()}}
 		w.Faulty = testkit.WithFault(w.Driver, w.fault)
-		members, wires = append(members, w), append(wires, w)
+		wires = append(wires, w)
+	}
+	return wires
+}
+
+// process is another process's driver over the stores, and its wires.
+func (q quorum) process(t *testing.T, opts *redlock.Options) (*redlock.Driver, []*wire) {
+	var members []driver.Driver
+	wires := q.wires()
+	for _, w := range wires {
+		members = append(members, w)
 	}
 	d := redlock.New(members, opts)
 	t.Cleanup(func() { d.Close() })

@@ -1,0 +1,168 @@
+package redlock
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/task"
+)
+
+// attempt is one try for a majority. It has two rounds: the members vote and propose tokens, then they confirm the
+// largest proposal.
+type attempt struct {
+	started driver.Instant
+	took    time.Duration // until it failed
+	span    int
+	chosen  bool  // enough members have voted, and the second round has begun
+	token   int64 // the largest proposal by then; 0: the grant has no token
+	err     error // why it failed
+}
+
+// last returns the end of the interval that begins with token.
+func (a *attempt) last(token int64) int64 {
+	if token == 0 {
+		return 0
+	}
+	return token + int64(a.span) - 1
+}
+
+// target returns the token to write to a member. A late voter may have proposed more than the chosen token.
+func (a *attempt) target(v *voter) int64 {
+	if a.token == 0 {
+		return 0
+	}
+	return a.last(max(a.token, v.vote.token))
+}
+
+// startAttemptLocked makes every member eligible that can vote. Votes that are kept from the last attempt count.
+func (c *claim) startAttemptLocked(span int) {
+	now := driver.Now()
+	c.phase, c.attempt, c.retryAt = phaseVoting, attempt{started: now, span: span}, 0
+	for i := range c.voters {
+		v := &c.voters[i]
+		v.err, v.stale = nil, v.busy
+		switch quarantine := v.quarantine(now); {
+		case v.state >= leaving, v.state == releasing && v.retries > 0:
+			v.err = errCleanupPending
+		case v.state == unknown:
+			v.err = errUnknown
+		case quarantine != nil:
+			v.err = fmt.Errorf("%w: %w", driver.ErrNotDone, quarantine)
+		case v.hasVote():
+			v.state = granted // to be confirmed again
+		case v.inBackoff(now, c.timeout()):
+			v.err = errBackoff
+		}
+	}
+}
+
+// tallyLocked ends the attempt if its result is certain, and begins the second round when enough members have voted.
+func (c *claim) tallyLocked() {
+	var possible, votes, confirmations, pending, skipped int
+	var refused, final bool
+	for i := range c.voters {
+		switch v := &c.voters[i]; {
+		case v.err == errBackoff:
+			skipped++
+		case v.err != nil:
+			refused = refused || errors.Is(v.err, driver.ErrHeld)
+			final = final || task.IsAny(v.err, driver.ErrDone, driver.ErrInvalid, errors.ErrUnsupported)
+		case v.state == confirmed:
+			confirmations++
+			fallthrough
+		case v.state == granted:
+			votes++
+			possible++
+		case v.busy:
+			pending++
+			fallthrough
+		default:
+			possible++
+		}
+	}
+	switch {
+	case final, possible < c.need && refused:
+		c.failLocked(nil)
+	case possible < c.need && possible+skipped >= c.need: // the responsive members do not suffice: ask the others too
+		for i := range c.voters {
+			if v := &c.voters[i]; v.err == errBackoff {
+				v.err = nil
+			}
+		}
+	case possible < c.need:
+		if pending == 0 { // else the pending responses may show that the name is held, or nothing was applied
+			c.failLocked(nil)
+		}
+	case votes >= c.need && !c.attempt.chosen:
+		c.chooseTokenLocked()
+	case confirmations >= c.need:
+		for i := range c.voters {
+			if c.tryGrantLocked(min(c.voters[i].vote.token, c.attempt.token)) ||
+				c.attempt.token != 0 && c.tryGrantLocked(c.voters[i].vote.token) {
+				return
+			}
+		}
+		c.chooseTokenLocked() // a late voter with a larger proposal is needed: the others must learn that one
+	}
+}
+
+// chooseTokenLocked picks the largest proposal. The last token of every earlier hold was written to a majority, and one
+// of those members is among the voters.
+func (c *claim) chooseTokenLocked() {
+	a := &c.attempt
+	a.chosen, a.token = true, 0
+	for i := range c.voters {
+		if v := &c.voters[i]; v.hasVote() && v.err == nil {
+			if !c.d.tokens || v.vote.token == 0 {
+				a.token = 0
+				return
+			}
+			a.token = max(a.token, v.vote.token)
+		}
+	}
+}
+
+// tryGrantLocked turns the claim into a hold with the given token, if enough members support it. A member does if it
+// proposed no more than the token, and has confirmed the whole interval.
+func (c *claim) tryGrantLocked(token int64) bool {
+	a := &c.attempt
+	supports := func(v *voter) bool {
+		return v.state == confirmed && v.err == nil &&
+			(a.token == 0 || v.vote.token != 0 && v.vote.token <= token && v.raised >= a.last(token))
+	}
+	if c.countLocked(supports) < c.need {
+		return false
+	}
+	sent, until := a.started, a.started.Add(c.r.TTL)
+	var limits []int // of a semaphore. A member where it was unused reports the limit of this very request
+	for i := range c.voters {
+		v := &c.voters[i]
+		if v.hasVote() && v.vote.limit > 0 {
+			limits = append(limits, v.vote.limit)
+		}
+		if supports(v) {
+			sent, until = min(sent, v.vote.sent), min(until, v.vote.until)
+		}
+	}
+	c.phase, c.lastToken, c.until = phaseHeld, a.last(token), until.Add(-drift(c.r.TTL))
+	c.grant = driver.Grant{Sent: sent, TTL: c.until.Sub(sent).Truncate(time.Millisecond), Token: token, Span: 1}
+	if token != 0 {
+		c.grant.Span = a.span
+	}
+	if slices.Sort(limits); len(limits) > 0 {
+		c.grant.Limit = limits[(len(limits)-1)/2] // the median
+	}
+	return true
+}
+
+// failLocked ends the attempt without a grant. cause, if not nil, ended it early.
+func (c *claim) failLocked(cause error) {
+	a := &c.attempt
+	a.err, a.took = c.attemptErrorLocked(cause), driver.Now().Sub(a.started)
+	if c.phase = phaseIdle; c.r.Wait && errors.Is(a.err, driver.ErrHeld) {
+		c.phase = phaseWaiting
+	}
+}

@@ -1,0 +1,57 @@
+package redlock
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/task"
+)
+
+// response is what one member returned for a broadcast.
+type response[T any] struct {
+	from  *member
+	value T
+}
+
+// broadcast sends a request to all members at once, each with its own timeout. It serves the operations that do not
+// belong to one claim's coordinator: batched renewals, attaching and inspection.
+func broadcast[T any](d *Driver, timeout time.Duration, request func(context.Context, *member) T) <-chan response[T] {
+	responses := make(chan response[T], len(d.members))
+	for _, m := range d.members {
+		d.tasks.Go(func() {
+			ctx, cancel := context.WithTimeout(d.base, timeout)
+			defer cancel()
+			responses <- response[T]{m, request(ctx, m)}
+		})
+	}
+	return responses
+}
+
+// gather passes responses to add until it has enough, all members have responded, ctx ends or the driver is closed.
+// With linger, the remaining members get as much time again as those that were enough.
+func gather[T any](ctx context.Context, d *Driver, responses <-chan response[T], linger bool,
+	add func(*member, T) (enough bool)) error {
+	began := driver.Now()
+	var late <-chan time.Time
+	for range d.members {
+		select {
+		case r := <-responses:
+			if !add(r.from, r.value) || late != nil {
+				continue
+			}
+			if !linger {
+				return nil
+			}
+			late = time.After(max(driver.Now().Sub(began), time.Millisecond))
+		case <-late:
+			return nil
+		case <-ctx.Done():
+			return fmt.Errorf("redlock: %w", context.Cause(ctx))
+		case <-d.life.Done():
+			return task.ErrCut
+		}
+	}
+	return nil
+}

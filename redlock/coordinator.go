@@ -1,0 +1,213 @@
+package redlock
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/task"
+)
+
+// reply is the outcome of one request to a member. The requests are in requests.go.
+type reply struct {
+	from   *voter
+	op     op
+	err    error
+	vote   vote         // opVote
+	place  driver.Place // opVote: set if the member may have a queue position or an unreported vote
+	raised int64        // opConfirm: the token that was written
+	unsafe error        // opConfirm: why the vote must not count towards a grant
+}
+
+type op uint8
+
+const (
+	opVote op = iota
+	opConfirm
+	opCleanup
+)
+
+// coordinate reads the members' replies until no request is in flight. So a hold that is merely held has no goroutine.
+func (c *claim) coordinate() {
+	for more := true; more; {
+		r := <-c.replies
+		c.update(func() {
+			c.applyLocked(r)
+			c.advanceLocked() // before the count drops, so that no second loop starts
+			c.inFlight--
+			more = c.inFlight > 0
+		})
+	}
+}
+
+// update changes the claim and then does whatever follows from its new state. Every change goes through it.
+func (c *claim) update(change func()) {
+	c.mu.Lock()
+	change()
+	c.advanceLocked()
+	signal := c.signal
+	c.signal = 0
+	c.mu.Unlock()
+	if signal != 0 {
+		c.notifier.Tell(signal)
+	}
+}
+
+// applyLocked moves a voter to the state that a reply shows.
+func (c *claim) applyLocked(r reply) {
+	v, stale := r.from, r.from.stale
+	v.busy, v.stale = false, false
+	v.version++
+	switch r.op {
+	case opVote:
+		v.err = r.err
+		switch {
+		case r.err == nil:
+			v.state, v.vote, v.raised, v.queue = granted, r.vote, 0, nil
+			if c.phase != phaseHeld && r.vote.limit > c.r.Limit { // other clients are admitted by that limit
+				c.need = max(c.need, c.d.votesNeeded(driver.Permits, r.vote.limit))
+			}
+		case errors.Is(r.err, errUnknown):
+			v.state, v.unanswered, v.queue = unknown, r.place, nil
+		case r.place != nil:
+			v.state, v.queue = queued, r.place
+		}
+		if stale && errors.Is(r.err, driver.ErrHeld) && c.phase != phaseWaiting {
+			v.err = nil // ask again
+		}
+	case opConfirm:
+		switch {
+		case !v.hasVote(): // the member reported its loss meanwhile
+		case errors.Is(r.err, driver.ErrNotHeld):
+			v.dropVote()
+		case r.err != nil:
+			v.err = r.err
+		case r.unsafe != nil && c.phase != phaseHeld:
+			v.err = r.unsafe
+		case !stale:
+			v.state, v.raised = confirmed, r.raised
+		}
+	case opCleanup:
+		c.cleanedLocked(v, r.err)
+	}
+}
+
+// advanceLocked decides a running attempt if it can, sends each member the request that is due, sets the timer for what
+// is due later, and wakes those whose condition has come true. It is idempotent.
+func (c *claim) advanceLocked() {
+	now := driver.Now()
+	var next driver.Instant
+	due := func(at driver.Instant) bool {
+		if at > now && (next == 0 || at < next) {
+			next = at
+		}
+		return at <= now
+	}
+	switch {
+	case c.phase == phaseVoting:
+		c.tallyLocked()
+	case c.phase == phaseWaiting && c.retryAt != 0 && due(c.retryAt):
+		c.retryAt, c.signal = 0, driver.Changed
+	case c.phase == phaseHeld && c.lostAt != 0 && due(c.lostAt.Add(c.timeout())):
+		// Not at once: a force-release that is still on its way must not find the hold gone at half of the members.
+		c.endLocked(driver.End{Last: c.lastToken})
+	}
+	for i := range c.voters {
+		if v := &c.voters[i]; !v.busy && c.d.base.Err() == nil {
+			c.stepLocked(v, now, due)
+		}
+	}
+	switch {
+	case next != 0 && c.timer == nil:
+		c.timer = time.AfterFunc(next.Sub(now), func() { c.update(func() {}) })
+	case next != 0:
+		c.timer.Reset(next.Sub(now))
+	case c.timer != nil:
+		c.timer.Stop()
+	}
+	c.awaiting = slices.DeleteFunc(c.awaiting, func(w condition) bool {
+		holds := w.holds()
+		if holds {
+			close(w.done)
+		}
+		return holds
+	})
+}
+
+// stepLocked sends a member the request that its state and the claim's phase call for, if any. due reports whether an
+// instant has come, and has the timer set for it otherwise.
+func (c *claim) stepLocked(v *voter, now driver.Instant, due func(driver.Instant) bool) {
+	wanted := c.phase == phaseVoting || c.phase == phaseHeld && now < c.until && c.lostAt == 0
+	switch {
+	case v.state == retired:
+	case v.inCleanup():
+		if c.d.life.Err() == nil && due(v.retryAt) {
+			c.sendCleanupLocked(v)
+		}
+	case c.phase == phaseIdle, c.phase == phaseEnded:
+		c.startCleanupLocked(v)
+	case c.phase == phaseWaiting:
+		if v.state == unknown || v.hasVote() && due(c.keepVoteUntilLocked(v)) {
+			c.startCleanupLocked(v)
+		}
+	case !wanted, v.err != nil:
+	case v.state == idle, v.state == queued:
+		c.sendVoteLocked(v)
+	case v.state == unknown:
+	case c.phase == phaseHeld:
+		if v.state == granted || v.raised < c.lastToken {
+			c.sendConfirmLocked(v, c.lastToken)
+		}
+	case c.attempt.chosen:
+		if v.state == granted || v.raised < c.attempt.last(c.attempt.token) {
+			c.sendConfirmLocked(v, c.attempt.target(v))
+		}
+	}
+}
+
+// sendLocked runs one request to a member in a goroutine, and has the coordinator loop read its reply.
+func (c *claim) sendLocked(v *voter, request func(ctx context.Context) reply) {
+	v.busy = true
+	v.version++
+	if c.inFlight++; c.inFlight == 1 {
+		c.d.tasks.Go(c.coordinate)
+	}
+	c.d.tasks.Go(func() {
+		ctx, cancel := context.WithTimeout(c.d.base, c.timeout())
+		defer cancel()
+		r := request(ctx)
+		r.from = v
+		v.observe(ctx, r.err, c.timeout())
+		c.replies <- r
+	})
+}
+
+// timeout bounds one request to a member.
+func (c *claim) timeout() time.Duration { return c.d.nodeTimeout(c.r.TTL) }
+
+// condition is a goroutine's wait for a state of the claim.
+type condition struct {
+	holds func() bool // called with claim.mu held
+	done  chan struct{}
+}
+
+// await blocks until holds is true. It returns an error if ctx ends or the driver is closed first.
+func (c *claim) await(ctx context.Context, holds func() bool) (err error) {
+	done := make(chan struct{})
+	c.update(func() { c.awaiting = append(c.awaiting, condition{holds, done}) })
+	select {
+	case <-done:
+		return nil
+	case <-ctx.Done():
+		err = fmt.Errorf("redlock: %w", context.Cause(ctx))
+	case <-c.d.life.Done():
+		err = task.ErrCut
+	}
+	c.update(func() {
+		c.awaiting = slices.DeleteFunc(c.awaiting, func(w condition) bool { return w.done == done })
+	})
+	return err
+}

@@ -1,0 +1,152 @@
+package redlock
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/pawl-lock/pawl/driver"
+)
+
+// memberRequest returns what a member is asked for.
+func (c *claim) memberRequest(v *voter) driver.Request {
+	r := c.r
+	r.Token = 0
+	r.Notify = func(s driver.Signal) { c.onSignal(v, s) }
+	return r
+}
+
+// sendVoteLocked asks a member for the hold, from the claim's position in its queue if it has one.
+func (c *claim) sendVoteLocked(v *voter) {
+	place := v.queue
+	c.sendLocked(v, func(ctx context.Context) reply {
+		var err error
+		sent := driver.Now()
+		if place == nil {
+			if place, err = v.d.Enter(ctx, c.memberRequest(v)); err != nil {
+				return reply{op: opVote, err: err}
+			}
+		}
+		g, err := place.Try(ctx, 1)
+		switch {
+		case err == nil:
+			// A member may grant less than was requested, or count from an earlier instant.
+			until := min(sent.Add(c.r.TTL), min(g.Sent, driver.Now()).Add(g.TTL))
+			return reply{op: opVote, vote: vote{token: g.Token, limit: g.Limit, sent: sent, until: until}}
+		case !driver.Certain(err):
+			return reply{op: opVote, err: c.unknownOutcome(ctx, err), place: place}
+		case c.r.Wait && errors.Is(err, driver.ErrHeld):
+			return reply{op: opVote, err: err, place: place}
+		}
+		return reply{op: opVote, err: err}
+	})
+}
+
+// sendConfirmLocked writes the last token to a member that voted, which also checks that it still has the hold. In the
+// same round trip it checks that the member has not restarted recently. That check must follow the vote: the member
+// could restart between an earlier check and the vote.
+func (c *claim) sendConfirmLocked(v *voter, last int64) {
+	h := c.holdLocked(v)
+	c.sendLocked(v, func(ctx context.Context) reply {
+		restart := make(chan error, 1)
+		go func() { restart <- c.d.checkRestart(ctx, v.member) }()
+		r := reply{op: opConfirm, raised: last}
+		if last != 0 {
+			r.err = v.raiser.Raise(ctx, h, last)
+		}
+		if r.unsafe = <-restart; r.err == nil && r.unsafe != nil && ctx.Err() != nil {
+			r.err = r.unsafe
+		}
+		if r.err != nil && !errors.Is(r.err, driver.ErrNotHeld) {
+			r.err = c.unknownOutcome(ctx, r.err)
+		}
+		return r
+	})
+}
+
+func (c *claim) unknownOutcome(ctx context.Context, err error) error {
+	if ctx.Err() != nil {
+		return fmt.Errorf("%w after %v: %w", errUnknown, c.timeout(), err)
+	}
+	return fmt.Errorf("%w: %w", errUnknown, err)
+}
+
+// startCleanupLocked begins to remove from a member whatever it has or may have of the claim.
+func (c *claim) startCleanupLocked(v *voter) {
+	ended := c.phase == phaseEnded
+	switch {
+	case v.hasVote(), ended && (c.adopted || v.state == unknown && c.end.Keep > 0):
+		v.state = releasing
+	case v.queue != nil, v.unanswered != nil:
+		v.state = leaving
+	case ended:
+		v.state, v.err = retired, driver.ErrNotHeld
+		return
+	default:
+		return
+	}
+	v.expires = max(c.until, driver.Now().Add(c.r.TTL)).Add(drift(c.r.TTL))
+	c.sendCleanupLocked(v)
+}
+
+func (c *claim) sendCleanupLocked(v *voter) {
+	h, end, release := c.holdLocked(v), c.end, v.state == releasing
+	if end.Keep > 0 { // it counts from the first request
+		end.Keep = max(end.Keep-driver.Now().Sub(c.endedAt), time.Millisecond).Round(time.Millisecond)
+	}
+	if c.lastToken != 0 && v.raised >= c.lastToken { // the member knows the interval, and continues after it
+		end.Last = 0
+	}
+	places := [...]driver.Place{v.queue, v.unanswered}
+	c.sendLocked(v, func(ctx context.Context) reply {
+		err := driver.ErrNotHeld
+		if release {
+			err = v.d.Release(ctx, h, end)
+		}
+		for _, p := range places {
+			if p != nil && isGone(err) {
+				if failed := p.Leave(ctx); failed != nil {
+					err = failed
+				}
+			}
+		}
+		return reply{op: opCleanup, err: err}
+	})
+}
+
+const minCleanupBackoff, maxCleanupBackoff = 10 * time.Millisecond, time.Second
+
+// cleanedLocked applies the response to a cleanup request. A failed one is retried until the hold has expired.
+func (c *claim) cleanedLocked(v *voter, err error) {
+	now := driver.Now()
+	backoff := min(minCleanupBackoff<<min(v.retries, 10), maxCleanupBackoff)
+	// A queue position has no TTL on backends with sessions, and would block that member.
+	if !isGone(err) && (now.Add(backoff) < v.expires || v.queue != nil) {
+		v.retries++
+		v.retryAt, v.err = now.Add(backoff), err
+		if c.phase != phaseEnded {
+			v.err = errCleanupPending
+		}
+		return
+	}
+	// The ID can be used again only if no copy of a cleanup request can arrive later and match the new vote.
+	reusable := v.state == releasing && isGone(err) && v.retries == 0 && v.vote.token != 0 && v.unanswered == nil
+	v.state, v.vote, v.raised, v.queue, v.unanswered = retired, vote{}, 0, nil, nil
+	switch {
+	case c.phase == phaseEnded && err == nil:
+		v.err = nil
+	case c.phase == phaseEnded:
+		v.err = driver.ErrNotHeld
+	case reusable:
+		v.state = idle
+	default:
+		v.err = errCleanupPending
+	}
+	if c.phase == phaseWaiting {
+		c.rejoinLocked()
+	}
+}
+
+// isGone reports whether the response to a release says that the member has nothing left.
+func isGone(err error) bool { return err == nil || errors.Is(err, driver.ErrNotHeld) }

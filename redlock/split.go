@@ -1,0 +1,69 @@
+package redlock
+
+import (
+	"errors"
+	"math/rand/v2"
+	"time"
+
+	"github.com/pawl-lock/pawl/driver"
+)
+
+// Waiters queue at every member. Two that arrive at about the same time can be in different orders there, so each gets
+// some votes and neither a majority. This file resolves such a split vote: the waiter that the first working member
+// voted for keeps its votes, and the others release theirs and rejoin those queues at the end. So the first member's
+// order prevails. Clients that list the members in different orders fall back on the timeout of a kept vote.
+
+const (
+	minSplitDelay = 2 * time.Millisecond
+	maxSplitDelay = 500 * time.Millisecond
+)
+
+// keepVoteUntilLocked returns until when a waiter without a majority keeps a vote.
+func (c *claim) keepVoteUntilLocked(v *voter) driver.Instant {
+	failed, roundTrip := c.attempt.started.Add(c.attempt.took), max(c.attempt.took, minSplitDelay)
+	latest := v.vote.sent.Add(c.timeout())
+	switch {
+	case v.err != nil: // it cannot count
+		return failed
+	case c.holderLocked() != nil: // its release may be on the way to the other members
+		return min(failed.Add(4*roundTrip), latest)
+	case c.hasPriorityLocked():
+		return latest
+	}
+	return min(failed.Add(roundTrip), latest)
+}
+
+// hasPriorityLocked reports whether the first member that voted or refused has voted.
+func (c *claim) hasPriorityLocked() bool {
+	for i := range c.voters {
+		if v := &c.voters[i]; v.hasVote() || v.state == queued {
+			return v.hasVote()
+		}
+	}
+	return false
+}
+
+// rejoinLocked schedules another attempt after a waiter has released a vote, and with it lost its position at that
+// member. Behind a holder that is not needed: the other members will notify it, and the holder needs the free member.
+func (c *claim) rejoinLocked() {
+	if c.retryAt == 0 && c.holderLocked() == nil {
+		c.retryAt = driver.Now().Add(jitter(min(max(c.attempt.took, minSplitDelay)<<min(c.splits, 10), maxSplitDelay)))
+		c.splits++
+	}
+}
+
+// holderLocked returns the hold that a majority of the members named in their refusals, or nil.
+func (c *claim) holderLocked() *driver.HeldBy {
+	counts := map[string]int{}
+	for i := range c.voters {
+		if held, ok := errors.AsType[*driver.HeldError](c.voters[i].err); ok && held.By.ID != "" {
+			if counts[held.By.ID]++; counts[held.By.ID] == c.d.majority {
+				return &held.By
+			}
+		}
+	}
+	return nil
+}
+
+// jitter returns a random duration between d/2 and d.
+func jitter(d time.Duration) time.Duration { return d/2 + rand.N(d/2) }
