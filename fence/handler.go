@@ -10,56 +10,57 @@ import (
 	"time"
 )
 
-// Handler is an http.Handler that lets a request through to Next only after its token was claimed for the resource that
-// it is about, and the one that passes carries the lease in its context ([FromContext]). Clients use a [Transport].
+// Handler is an http.Handler that passes a request to Next only after claiming its fencing token for the resource that
+// it addresses. The request then carries the lease in its context ([FromContext]). Clients use a [Transport].
 //
-// Requests for one resource run one after the other, since a claim holds only for the instant in which it runs: without
-// this, a slow request could write after a newer holder's request has read. That holds within this process. Where
-// several processes serve one resource, Next claims again where it writes, with the lease from its context and a
-// guard that is one step with the write ([Table], redisfence.Script); then Parallel may be set.
+// Requests for one resource run one at a time: otherwise a slow request could write after a newer holder's request has
+// read. That holds within this process. If several processes serve one resource, Next must claim again where it writes,
+// with the lease from its context and a guard that is atomic with the write ([Table], redisfence.Script). Parallel may
+// be set then.
 //
-// What is refused never reaches Next, and is told as application/problem+json (RFC 9457) with one of these codes:
+// A rejected request never reaches Next. The response is application/problem+json (RFC 9457) with one of these codes:
 //
-//	412  the token is stale; the header Pawl-Seen has the newest      (ErrStale)
-//	428  the request has no token                                     (ErrNoToken)
-//	400  malformed headers, a token ahead of the clock, no resource, or a shared lease that wants to write
-//	503  the guard did not answer, or the client went while it waited for its turn
+//	412  the token is stale; the header Pawl-Seen has the high-water mark  (ErrStale)
+//	428  the request has no token                                          (ErrNoToken)
+//	400  malformed headers, a token ahead of the clock, no resource, or a write with a shared lease
+//	503  the guard failed, or the request was cancelled while it waited
 //
-// # Whom it trusts
+// # Trust
 //
-// The headers are believed. Whoever can send a request with an exclusive lease can show a number that nobody has given
-// out, and so shut out the true holders until their tokens are larger: a day, by the default of Ahead. So let in only
-// clients that have proved who they are, such as with certificates: see the example. A request with a shared lease
-// ([WithSharedLease]) shuts out nobody: it is checked, and leaves no mark.
+// The headers are not authenticated. A client that sends a made-up token with an exclusive lease locks out the real
+// holders until their tokens are larger, which takes up to Ahead. So admit only authenticated clients, for instance by
+// certificates as in the example. A request with a shared lease ([WithSharedLease]) is checked but does not raise the
+// high-water mark, so it locks out nobody.
 //
-// After a wrong mark the command "pawl raise" lets the true tokens begin above it. Never lower a mark: the late write
-// of a holder that was paused would get in.
+// After a wrong high-water mark, the command "pawl raise" makes the real tokens continue above it. Never lower the
+// mark: that would admit the late write of a paused holder.
 //
-// Guard, Resource and Next are required. It is safe for concurrent use and must not be copied after its first use.
+// Guard, Resource and Next are required. A Handler is safe for concurrent use and must not be copied after first use.
 type Handler struct {
 	Guard    Guard
-	Resource func(*http.Request) string // what the request is about; "" is refused
+	Resource func(*http.Request) string // names the resource that a request addresses; "" is rejected
 	Next     http.Handler
 	Parallel bool // requests for one resource may run at the same time
 
-	// OnError is told what the client is not: why a guard did not answer, and who shows impossible tokens. It may
+	// OnError receives what the client is not shown: errors of the guard, and the senders of implausible tokens. It may
 	// be called concurrently.
 	OnError func(error)
 
 	// Ahead is how far a token may be ahead of this server's clock. The tokens of Redis, SQL databases and files are
-	// microseconds since 1970, or a little more. Default: a day. Negative: no limit, for stores whose tokens have
-	// nothing to do with a clock and are larger: ZooKeeper's, after some 1,600 elections.
+	// microseconds since 1970, or a little more. Default: a day. Negative: no limit, for backends whose tokens are
+	// unrelated to a clock and larger, such as ZooKeeper's after some 1,600 leader elections.
 	Ahead time.Duration
 
-	// Turn is how long a request may take while another one waits for the same resource. Then its context ends, and
-	// reading its body fails, so that an upload that hangs does not keep newer holders out; Next must return then.
+	// Turn is how long a request may run while another one waits for the same resource. Then its context is cancelled,
+	// reading its body fails, and after another second so does writing the response; Next must return. A newer holder's
+	// request goes ahead of older holders' waiting ones, so it waits for one Turn at most, however many of them hang.
 	// Default: 10 s.
 	Turn time.Duration
 
-	serial serial
+	serializer serializer
 }
 
-// problem is the body of a refusal.
+// problem is the body of a rejection.
 type problem struct {
 	Title    string `json:"title"`
 	Status   int    `json:"status"`
@@ -78,7 +79,7 @@ func (p problem) write(w http.ResponseWriter) {
 	json.NewEncoder(w).Encode(p) // the client may be gone
 }
 
-// ServeHTTP claims and serves. It waits for its turn until the request's context ends.
+// ServeHTTP claims the token and calls Next. It blocks behind other requests for the resource until r's context ends.
 func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if h.Guard == nil || h.Resource == nil || h.Next == nil {
 		problem{Title: "misconfigured", Status: http.StatusInternalServerError,
@@ -90,16 +91,16 @@ func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		problem{Title: "bad request", Status: http.StatusBadRequest, Detail: detail, Resource: resource}.write(w)
 	}
 	if resource == "" {
-		bad("the request is about no guarded resource")
+		bad("the request addresses no guarded resource")
 		return
 	}
 	if r.Header.Get(TokenHeader) == "" {
 		problem{Title: "token required", Status: http.StatusPreconditionRequired, Resource: resource,
-			Detail: "take the lock first, and show its token in " + TokenHeader + " and its hold in " +
+			Detail: "acquire the lock first, and send its token in " + TokenHeader + " and its hold ID in " +
 				HoldHeader}.write(w)
 		return
 	}
-	l, shared, err := received(r, resource)
+	l, shared, err := parseLease(r, resource)
 	if err != nil {
 		bad(err.Error())
 		return
@@ -109,13 +110,13 @@ func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	if ahead := cmp.Or(h.Ahead, 24*time.Hour); ahead > 0 && l.Token() > time.Now().Add(ahead).UnixMicro() {
-		h.report(fmt.Errorf("fence: %q: %s shows the token %d, which is more than %v ahead of the clock", resource,
+		h.report(fmt.Errorf("fence: %q: %s sent the token %d, which is more than %v ahead of the clock", resource,
 			r.RemoteAddr, l.Token(), ahead))
-		bad(fmt.Sprintf("the token is more than %v ahead of this server's clock: no store has given it out", ahead))
+		bad(fmt.Sprintf("the token is more than %v ahead of this server's clock: no backend has issued it", ahead))
 		return
 	}
 	claim, with := h.Guard.Claim, WithLease
-	if shared { // its number is believed, too, so it must not keep anybody out
+	if shared { // its token is not authenticated either, so it must not lock anybody out
 		claim, with = h.Guard.Check, WithSharedLease
 	}
 	serve := func(r *http.Request) {
@@ -127,9 +128,9 @@ func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 	if h.Parallel {
 		serve(r)
-	} else if !h.serial.run(w, r, resource, cmp.Or(h.Turn, 10*time.Second), serve) {
+	} else if !h.serializer.run(w, r, resource, l.Token(), shared, cmp.Or(h.Turn, 10*time.Second), serve) {
 		problem{Title: "not served", Status: http.StatusServiceUnavailable,
-			Detail: "the request ended before its turn", Resource: resource}.write(w)
+			Detail: "the request was cancelled while it waited", Resource: resource}.write(w)
 	}
 }
 
@@ -140,9 +141,9 @@ func (h *Handler) refuse(w http.ResponseWriter, resource string, l Lease, err er
 		p.Title, p.Status, p.Detail, p.Seen = "stale token", http.StatusPreconditionFailed, stale.Error(), stale.Seen
 	case errors.Is(err, ErrStale), errors.Is(err, ErrNoToken):
 		p.Title, p.Status, p.Detail = "stale token", http.StatusPreconditionFailed, "the guard refuses the token"
-	default: // err may name what the client need not know
+	default: // err may contain details that the client must not see
 		p.Title, p.Status, p.Detail = "guard unavailable", http.StatusServiceUnavailable,
-			"the guard did not answer; nothing was done"
+			"the guard failed; the request was not applied"
 		h.report(err)
 	}
 	p.write(w)

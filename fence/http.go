@@ -8,43 +8,43 @@ import (
 	"strconv"
 )
 
-// The headers in which a proof travels. The resource is not among them: the server knows what a request is about.
+// The headers that carry a proof. The resource is not among them: the server derives it from the request.
 const (
 	TokenHeader = "Pawl-Token" // decimal
 	HoldHeader  = "Pawl-Hold"  // percent-encoded
 	ModeHeader  = "Pawl-Mode"  // "shared", or absent
-	SeenHeader  = "Pawl-Seen"  // of a refusal: the mark
+	SeenHeader  = "Pawl-Seen"  // in a rejection: the high-water mark
 )
 
 type leaseKey struct{}
 
-type carried struct {
+type contextLease struct {
 	l      Lease
 	shared bool
 }
 
-// WithLease is ctx with the lease that a Transport shows for requests made with it.
+// WithLease returns ctx with the lease that a Transport sends with requests made with it.
 func WithLease(ctx context.Context, l Lease) context.Context {
-	return context.WithValue(ctx, leaseKey{}, carried{l, false})
+	return context.WithValue(ctx, leaseKey{}, contextLease{l, false})
 }
 
 // WithSharedLease is WithLease for a lease that others may hold at the same time: a read lock's.
 func WithSharedLease(ctx context.Context, l Lease) context.Context {
-	return context.WithValue(ctx, leaseKey{}, carried{l, true})
+	return context.WithValue(ctx, leaseKey{}, contextLease{l, true})
 }
 
 // FromContext returns the lease that WithLease, WithSharedLease or a Handler put into ctx, or nil.
 func FromContext(ctx context.Context) Lease {
-	c, _ := ctx.Value(leaseKey{}).(carried)
+	c, _ := ctx.Value(leaseKey{}).(contextLease)
 	return c.l
 }
 
-// Transport is an http.RoundTripper that shows a lease to the server: its token and its hold, in headers. The lease is
-// the one that the request's context carries (WithLease), so that one client serves many leases; in a Handler it is the
-// one that came with the request, so that a server passes it on to the next.
+// Transport is an http.RoundTripper that sends a lease's fencing token and hold ID in headers. It uses the lease in the
+// request's context (WithLease), so one client serves many leases. Inside a Handler that is the lease of the incoming
+// request, so a server passes it on to the next.
 //
-// A request without a lease, or with one that has ended, is not sent: the error matches ErrStale or ErrNoToken. Make
-// the request with the lease's own context too, so that it ends when the lease is lost.
+// A request without a lease, or with one that has ended, is not sent: the error matches ErrStale or ErrNoToken. Derive
+// the request's context from the lease's, so that it is cancelled when the lease is lost.
 //
 // The zero Transport is ready and safe for concurrent use.
 type Transport struct {
@@ -53,7 +53,7 @@ type Transport struct {
 
 // RoundTrip sends r with the proof of its lease. It blocks as Base does.
 func (t *Transport) RoundTrip(r *http.Request) (*http.Response, error) {
-	c, _ := r.Context().Value(leaseKey{}).(carried)
+	c, _ := r.Context().Value(leaseKey{}).(contextLease)
 	p, err := Show(r.URL.Host+r.URL.Path, c.l)
 	if err != nil {
 		if r.Body != nil {
@@ -97,19 +97,19 @@ func CheckResponse(r *http.Response) error {
 	return e
 }
 
-// shown is a lease as it looks from the other end of the wire: what was true when it was sent.
-type shown struct {
+// remoteLease is a lease as the server sees it: as it was when the request was sent.
+type remoteLease struct {
 	resource string
 	Proof
 }
 
-func (s shown) Name() string { return s.resource }
-func (s shown) ID() string   { return s.Hold }
-func (s shown) Token() int64 { return s.Proof.Token }
-func (s shown) Err() error   { return nil }
+func (s remoteLease) Name() string { return s.resource }
+func (s remoteLease) ID() string   { return s.Hold }
+func (s remoteLease) Token() int64 { return s.Proof.Token }
+func (s remoteLease) Err() error   { return nil }
 
-// received returns the lease that r shows for resource. The error is for the client's eyes.
-func received(r *http.Request, resource string) (l Lease, shared bool, err error) {
+// parseLease returns the lease in the headers of r. The error is meant for the client.
+func parseLease(r *http.Request, resource string) (l Lease, shared bool, err error) {
 	token, err := strconv.ParseInt(r.Header.Get(TokenHeader), 10, 64)
 	if err != nil || token <= 0 {
 		return nil, false, fmt.Errorf("%s must be a positive decimal of at most 63 bits", TokenHeader)
@@ -120,9 +120,9 @@ func received(r *http.Request, resource string) (l Lease, shared bool, err error
 	}
 	switch mode := r.Header.Get(ModeHeader); mode {
 	case "":
-		return shown{resource, Proof{token, hold}}, false, nil
+		return remoteLease{resource, Proof{token, hold}}, false, nil
 	case "shared":
-		return shown{resource, Proof{token, hold}}, true, nil
+		return remoteLease{resource, Proof{token, hold}}, true, nil
 	default:
 		return nil, false, fmt.Errorf("%s must be absent or %q", ModeHeader, "shared")
 	}

@@ -1,86 +1,133 @@
 package fence
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"io"
 	"net/http"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
 )
 
-// serial lets the requests for one resource work one after the other.
-type serial struct {
+// serializer runs the requests for one resource one at a time.
+type serializer struct {
 	mu     sync.Mutex
-	queues map[string]*queue // of the resources that somebody works on
+	queues map[string]*requestQueue // of the resources that have a running request
 }
 
-type queue struct {
-	busy  chan struct{} // has an element while somebody works
-	users int           // who works, and who waits
-	abort func()        // ends the request that works, once its time is over; else nil
+type requestQueue struct {
+	running *queuedRequest
+	waiting []*queuedRequest // in order of arrival
+
+	newestWriter int64 // the largest exclusive token that has run
+	aborted      bool  // a request ran out of time
+	hungWriter   int64 // the largest exclusive token among those that did
+}
+
+type queuedRequest struct {
+	token  int64
+	shared bool
+	start  chan struct{} // closed when it may run
+	abort  func()        // set once it has run for too long
 }
 
 var errTooLong = errors.New("fence: another request has waited too long for this one to end")
 
-// update changes the queue of a resource. Then it ends the request whose time is over, if somebody waits.
-func (s *serial) update(resource string, change func(*queue)) *queue {
+// next returns the index of the waiting request to run now. That is normally the oldest. A newer holder goes first, so
+// that it does not wait for each hanging request of an older one in turn. A shared token is not trusted enough to
+// overtake a writer that has never hung: a reader must not be able to lock writers out.
+func (q *requestQueue) next() int {
+	newest := func(shared bool) (index int, token int64) {
+		for i, r := range q.waiting {
+			if r.shared == shared && r.token > token {
+				index, token = i, r.token
+			}
+		}
+		return index, token
+	}
+	writer, writerToken := newest(false)
+	reader, readerToken := newest(true)
+	switch {
+	case writerToken > q.newestWriter:
+		return writer
+	case !q.aborted:
+		return 0
+	case writerToken <= q.hungWriter && readerToken > writerToken:
+		return reader
+	}
+	return writer
+}
+
+// update changes the queue of a resource. Then it starts the next request if none is running, or aborts the running one
+// if its time is over and another is waiting.
+func (s *serializer) update(resource string, change func(*requestQueue)) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.queues == nil {
-		s.queues = map[string]*queue{}
+		s.queues = map[string]*requestQueue{}
 	}
-	q := cmp.Or(s.queues[resource], &queue{busy: make(chan struct{}, 1)})
-	s.queues[resource] = q
-	if change(q); q.users == 0 {
+	q := s.queues[resource]
+	if q == nil {
+		q = &requestQueue{}
+		s.queues[resource] = q
+	}
+	change(q)
+	switch r := q.running; {
+	case r == nil && len(q.waiting) == 0:
 		delete(s.queues, resource)
-	} else if q.users > 1 && q.abort != nil {
-		q.abort()
+	case r == nil:
+		i := q.next()
+		q.running = q.waiting[i]
+		q.waiting = slices.Delete(q.waiting, i, i+1)
+		if !q.running.shared {
+			q.newestWriter = max(q.newestWriter, q.running.token)
+		}
+		close(q.running.start)
+	case r.abort != nil && len(q.waiting) > 0:
+		r.abort()
+		if q.aborted = true; !r.shared {
+			q.hungWriter = max(q.hungWriter, r.token)
+		}
 	}
-	return q
 }
 
-// run waits until no other request for resource is under way, and calls serve. After limit, serve is aborted as soon
-// as another request waits. run returns false if r ends while it waits.
-func (s *serial) run(w http.ResponseWriter, r *http.Request, resource string, limit time.Duration,
-	serve func(*http.Request)) bool {
-	q := s.update(resource, func(q *queue) { q.users++ })
+// run waits until no other request for resource is running, and calls serve. After timeout, serve is aborted as soon as
+// another request waits. run returns false if r ends while it waits.
+func (s *serializer) run(w http.ResponseWriter, r *http.Request, resource string, token int64, shared bool,
+	timeout time.Duration, serve func(*http.Request)) bool {
+	me := &queuedRequest{token: token, shared: shared, start: make(chan struct{})}
+	ctx, cancel := context.WithCancelCause(r.Context())
+	conn := http.NewResponseController(w)
+	s.update(resource, func(q *requestQueue) { q.waiting = append(q.waiting, me) })
+	defer s.update(resource, func(q *requestQueue) {
+		q.waiting = slices.DeleteFunc(q.waiting, func(r *queuedRequest) bool { return r == me })
+		if q.running == me {
+			q.running = nil
+		}
+		if cancel(nil); context.Cause(ctx) == errTooLong {
+			conn.SetWriteDeadline(time.Time{}) // the connection may serve another request
+		}
+	})
 	select {
-	case q.busy <- struct{}{}:
-		defer func() { <-q.busy }()
-	case <-r.Context().Done():
-		s.update(resource, func(q *queue) { q.users-- })
+	case <-me.start:
+	case <-ctx.Done():
 		return false
 	}
-	ctx, end := context.WithCancelCause(r.Context())
-	conn, served := http.NewResponseController(w), false
 	body := &upload{ReadCloser: r.Body}
 	body.read.Store(r.ContentLength == 0)
 	if r = r.WithContext(ctx); r.ContentLength != 0 {
 		r.Body = body
 	}
-	abort := func() { // where the connection knows no deadlines, the context must do
-		end(errTooLong)
-		if !body.read.Load() { // after the body a deadline would end all later requests of the connection
+	abort := sync.OnceFunc(func() { // if the connection does not support deadlines, the context has to do
+		cancel(errTooLong)
+		if !body.read.Load() { // after the body, a deadline would end all later requests on the connection
 			conn.SetReadDeadline(time.Now())
 		}
 		conn.SetWriteDeadline(time.Now().Add(time.Second))
-	}
-	defer time.AfterFunc(limit, func() {
-		s.update(resource, func(q *queue) {
-			if !served {
-				q.abort = sync.OnceFunc(abort)
-			}
-		})
-	}).Stop()
-	defer s.update(resource, func(q *queue) {
-		served, q.abort, q.users = true, nil, q.users-1
-		if end(nil); context.Cause(ctx) == errTooLong {
-			conn.SetWriteDeadline(time.Time{}) // the connection may serve another request
-		}
 	})
+	defer time.AfterFunc(timeout, func() { s.update(resource, func(*requestQueue) { me.abort = abort }) }).Stop()
 	serve(r)
 	return true
 }
