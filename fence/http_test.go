@@ -163,7 +163,7 @@ func TestHandlerRefusals(t *testing.T) {
 		{good, "GET", "/?r=r", "9223372036854775807", "h", "", 400, "bad request", "ahead of this server's clock", ""},
 		{good, "PUT", "/?r=r", "9907199254740993", "h", "shared", 400, "bad request", "exclusive lease", ""},
 		{good, "GET", "/", "5", "h", "", 400, "bad request", "no guarded resource", ""},
-		{broken, "GET", "/?r=r", "5", "h", "", 503, "guard unavailable", "nothing was done", ""},
+		{broken, "GET", "/?r=r", "5", "h", "", 503, "guard unavailable", "was not applied", ""},
 		{broken, "GET", "/?r=r", "5", "h", "shared", 412, "stale token", "refuses", ""},
 		{&fence.Handler{}, "GET", "/?r=r", "5", "h", "", 500, "misconfigured", "needs Guard", ""},
 	} {
