@@ -10,33 +10,33 @@ import (
 	"syscall"
 )
 
-// fillDisk lets a server and all its processes write no file any more, as if the disk were full: each write beyond the
-// first byte fails. What is started later writes again.
+// fillDisk simulates a full disk: it limits the file size of a server and its child processes to one byte, until the
+// server is restarted.
 func fillDisk(server int) error {
-	for _, pid := range family(server) {
+	for _, pid := range descendants(server) {
 		st, err := os.Stat(fmt.Sprintf("/proc/%d", pid))
 		if err != nil {
 			continue // it has ended
 		}
-		owner := st.Sys().(*syscall.Stat_t) // nobody else may
+		owner := st.Sys().(*syscall.Stat_t) // prlimit must run as the owner.
 		cmd := exec.Command("prlimit", "--fsize=1:", "--pid", strconv.Itoa(pid))
 		if int(owner.Uid) != os.Getuid() {
 			cmd.SysProcAttr = &syscall.SysProcAttr{Credential: &syscall.Credential{Uid: owner.Uid, Gid: owner.Gid}}
 		}
 		if out, err := cmd.CombinedOutput(); err != nil && syscall.Kill(pid, 0) == nil {
-			return fmt.Errorf("process %d keeps its disk: %w: %s", pid, err, out)
+			return fmt.Errorf("limiting the file size of process %d: %w: %s", pid, err, out)
 		}
 	}
 	return nil
 }
 
-// family is a process and all its descendants, parents first.
-func family(pid int) []int {
+// descendants returns a process and all its descendants, parents first.
+func descendants(pid int) []int {
 	parents := map[int][]int{}
 	stats, _ := filepath.Glob("/proc/[0-9]*/stat")
 	for _, file := range stats {
 		text, _ := os.ReadFile(file)
-		_, rest, _ := strings.Cut(string(text), ") ") // behind the program's name: state, parent
+		_, rest, _ := strings.Cut(string(text), ") ") // The state and the parent follow the name.
 		if f := strings.Fields(rest); len(f) > 1 {
 			child, _ := strconv.Atoi(filepath.Base(filepath.Dir(file)))
 			parent, _ := strconv.Atoi(f[1])

@@ -1,64 +1,51 @@
 package main
 
 import (
-	"bufio"
-	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
+	"math/rand/v2"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"slices"
-	"strconv"
-	"strings"
 	"sync"
 	"syscall"
 	"time"
 
+	"github.com/pawl-lock/pawl"
 	"github.com/pawl-lock/pawl/driver"
-	"github.com/pawl-lock/pawl/internal/testkit"
 )
 
-// patience is how long anything may take that must happen: long, since the machine may be busy.
-const patience = 45 * time.Second
+// timeout bounds anything that must happen. It is long because the machine may be busy.
+const timeout = 45 * time.Second
 
-// experiment is a trial that runs.
+// slots is the number of client processes that run at a time.
+const slots = 4
+
+// An experiment is a running trial.
 type experiment struct {
 	trial
-	store
-	servers *servers
-	dir     string // of the journals
-	workers int    // goroutines of each client
-	mutant  string
-	socket  string // of the resource
-	guarded *Resource
-	journal *journal
-	ahead   time.Duration // the servers' clocks
+	backend
+	servers     *servers
+	dir         string // of the journals
+	workers     int    // goroutines of each client
+	mutant      string
+	socket      string // of the resource
+	resource    *Resource
+	journal     *journal
+	clockOffset time.Duration // of the servers
+	mustRecover bool          // every name must be available again after the faults
 
 	mu      sync.Mutex
-	clients []*process // one a slot
-	started int
+	clients [slots]*process
+	all     []*process // including the retired ones
+	lastID  int
 	errs    []error
 }
 
-// slots is how many client processes there are at a time.
-const slots = 4
-
-// process is a client from outside, with its own way to the servers.
-type process struct {
-	id, slot int
-	cmd      *exec.Cmd
-	in       io.Closer
-	proxies  []*testkit.Proxy
-	ended    chan struct{}
-	err      error
-}
-
-// run does what the trial says and returns the history.
+// run runs the trial and returns its history.
 func (x *experiment) run() ([]record, error) {
+	x.mustRecover = !x.destructive() && x.mutant == ""
 	if err := os.MkdirAll(x.dir, 0o755); err != nil {
 		return nil, err
 	}
@@ -67,102 +54,120 @@ func (x *experiment) run() ([]record, error) {
 		return nil, err
 	}
 	defer x.journal.file.Close()
-	dir, err := os.MkdirTemp("", "pawl-") // the path of a socket must be short
+	dir, err := os.MkdirTemp("", "pawl-") // The path of a socket must be short.
 	if err != nil {
 		return nil, err
 	}
 	defer os.RemoveAll(dir)
 	x.socket = filepath.Join(dir, "resource")
-	var end func()
-	if x.guarded, end, err = serveResource(x.socket, x.journal); err != nil {
+	var stopResource func()
+	if x.resource, stopResource, err = serveResource(x.socket, x.journal); err != nil {
 		return nil, err
 	}
-	defer end()
-	x.clients = make([]*process, slots)
-	for i := range slots {
-		x.start(i)
+	defer stopResource()
+	defer func() { // Last, so that the sockets of vanished hosts are still open during checkLeftovers.
+		for _, c := range x.all {
+			c.kill()
+		}
+	}()
+	for slot := range slots {
+		if err := x.startClient(slot); err != nil {
+			return nil, err
+		}
 	}
-	x.play()
-	x.finish()
-	x.look()
-	x.journal.write(record{Op: opCount, Name: "refused", N: x.guarded.refused})
+	x.injectAll()
+	x.stopClients()
+	x.checkLeftovers()
+	x.journal.write(record{Op: opCount, Name: "refused", N: x.resource.refused})
 	if len(x.errs) > 0 {
 		return nil, errors.Join(x.errs...)
 	}
 	return readHistory(x.dir)
 }
 
-// play injects the faults, each at its time or when the one before it of the same kind is over.
-func (x *experiment) play() {
+// injectAll injects each step at its time, or when the previous step of the same fault is over.
+func (x *experiment) injectAll() {
 	begin := time.Now()
 	var wg sync.WaitGroup
-	for _, f := range faults {
+	for _, f := range x.faults() {
 		wg.Go(func() {
 			for _, s := range x.Steps {
-				if s.Fault != f.name {
-					continue
+				if s.Fault == f.name {
+					time.Sleep(time.Until(begin.Add(s.At)))
+					x.inject(f, s)
 				}
-				time.Sleep(time.Until(begin.Add(s.At)))
-				x.inject(f, s)
 			}
 		})
 	}
 	wg.Wait()
-	time.Sleep(max(calm, time.Until(begin.Add(x.Length))))
+	time.Sleep(max(quietPeriod, time.Until(begin.Add(x.Length))))
 }
 
 func (x *experiment) inject(f fault, s step) {
 	r := record{Op: opFault, Name: f.name}
+	var c *process
 	if f.client {
-		r.Who = x.client(s.Pick).name()
+		c = x.client(s.Pick)
+		r.Who = c.name()
 	} else {
 		x.servers.mu.Lock()
 		defer x.servers.mu.Unlock()
 	}
-	switch f.moment {
-	case "":
-	case aWriteOf:
-		x.guarded.await(aWriteOf + r.Who)
-	default:
-		x.guarded.await(f.moment)
+	if f.moment != "" {
+		x.resource.await(f.moment + r.Who)
 	}
-	r.Asked = now()
-	f.inject(x, s)
-	r.Got = now()
+	r.Start = now()
+	f.inject(x, c, s)
+	r.End = now()
 	x.journal.write(r)
 }
 
-// look records who still has a lock when all have given theirs back and all that is forgotten had time to run out.
-func (x *experiment) look() {
-	ctx, stop := context.WithTimeout(context.Background(), patience)
-	defer stop()
-	d, err := open(ctx, x.servers.url, x.TTL)
+// checkLeftovers records the names that a new client finds held or cannot acquire, after all clients have stopped and
+// abandoned holds had time to expire.
+func (x *experiment) checkLeftovers() {
+	ctx, cancel := context.WithTimeout(context.Background(), timeout)
+	defer cancel()
+	d, err := open(ctx, x.servers.url, x.library(0), x.TTL)
 	if err != nil {
-		x.fail(fmt.Errorf("after all: %w", err))
+		x.fail(fmt.Errorf("connecting after the trial: %w", err))
 		return
 	}
-	defer d.Close()
-	end := time.Now().Add(x.TTL + slack + x.queue)
-	for _, name := range x.locks() {
-		for {
-			r, err := d.(driver.Inspector).Inspect(ctx, name)
-			if err == nil && len(r.Holds) == 0 {
-				break
-			}
-			if time.Now().After(end) {
-				x.journal.write(record{Op: opLeft, Name: name, Got: now(), Result: fmt.Sprint(r.Holds, err)})
-				break
-			}
-			time.Sleep(50 * time.Millisecond)
+	locks := pawl.New(d).With(pawl.Options{TTL: x.TTL, Logger: discard})
+	defer locks.Close()
+	deadline := time.Now().Add(x.TTL + slack + x.queueDelay)
+	available := func(name string) error {
+		r, err := d.(driver.Inspector).Inspect(ctx, name)
+		switch {
+		case err != nil:
+			return err
+		case len(r.Holds) > 0:
+			return fmt.Errorf("still held: %v", r.Holds)
+		case !x.mustRecover:
+			return nil
 		}
+		// A name without a hold can still be blocked, for example by the open transaction of a vanished host.
+		acquire, _ := kindOf(name).pick(locks, name, rand.New(rand.NewPCG(x.Seed, 0)))
+		lease, err := acquire(ctx)
+		if err == nil {
+			lease.Unlock()
+		} else if !errors.Is(err, errors.ErrUnsupported) {
+			return fmt.Errorf("cannot be acquired: %w", err)
+		}
+		return nil
 	}
-}
-
-// start starts a client in a slot and waits until it has connected.
-func (x *experiment) start(slot int) {
-	if err := x.launch(slot); err != nil {
-		x.fail(err)
+	var wg sync.WaitGroup
+	for _, name := range slices.Concat(x.locks(), x.crowdLocks()) {
+		wg.Go(func() {
+			for err := available(name); err != nil; err = available(name) {
+				if time.Now().After(deadline) {
+					x.journal.write(record{Op: opLeftover, Name: name, End: now(), Result: err.Error()})
+					return
+				}
+				time.Sleep(100 * time.Millisecond)
+			}
+		})
 	}
+	wg.Wait()
 }
 
 func (x *experiment) fail(err error) {
@@ -171,73 +176,71 @@ func (x *experiment) fail(err error) {
 	x.errs = append(x.errs, err)
 }
 
-// locks returns the names that the clients use: others than in other trials, which may have left something. A mutant
-// gets none that keeps the clients from what it does wrong.
+// lockName returns a name that no other trial uses, because an earlier trial may have left holds.
+func (x *experiment) lockName(kind string) string { return fmt.Sprintf("%s-%06x", kind, x.Seed>>40) }
+
+// locks returns the names that workers use. A mutant gets no hot name, whose hand-offs would bypass its bug.
 func (x *experiment) locks() (names []string) {
 	for _, k := range lockKinds {
 		if k.burst == 0 || x.mutant == "" {
-			names = append(names, fmt.Sprintf("%s-%04x", k.name, x.Seed>>48))
+			names = append(names, x.lockName(k.name))
 		}
 	}
 	return names
 }
 
-func (x *experiment) launch(slot int) error {
+// crowdLocks returns the names of the crowd, which are mutexes.
+func (x *experiment) crowdLocks() (names []string) {
+	if x.mutant != "" {
+		return nil
+	}
+	for i := range x.crowd {
+		names = append(names, x.lockName(fmt.Sprint("mutex", i)))
+	}
+	return names
+}
+
+// library returns the client library of the clients in a slot.
+func (x *experiment) library(slot int) string {
+	if all := x.servers.libraries; len(all) > 0 {
+		return all[slot%len(all)]
+	}
+	return byURL
+}
+
+// startClient starts a client and, once it has connected, puts it in the slot.
+func (x *experiment) startClient(slot int) error {
 	x.mu.Lock()
-	x.started++
-	c := &process{id: x.started, slot: slot, ended: make(chan struct{})}
-	x.clients[slot] = c
+	x.lastID++
+	j := job{Process: x.lastID, URL: x.servers.url, Library: x.library(slot), TTL: x.TTL, Workers: x.workers,
+		Dir: x.dir, Resource: x.socket, Locks: x.locks(), Crowd: x.crowdLocks(), Mutant: x.mutant, Seed: x.Seed}
 	x.mu.Unlock()
-	j := job{Process: c.id, URL: x.servers.url, TTL: x.TTL, Workers: x.workers, Dir: x.dir, Resource: x.socket,
-		Locks: x.locks(), Mutant: x.mutant, Seed: x.Seed}
-	for _, addr := range x.servers.addrs {
-		p, err := testkit.NewProxy(addr)
-		if err != nil {
-			return err
-		}
-		c.proxies = append(c.proxies, p)
-		j.URL = strings.Replace(j.URL, addr, p.Addr, 1)
+	if x.mustRecover {
+		j.Private = x.lockName(fmt.Sprint("mutex-of-", j.Process))
 	}
-	text, err := json.Marshal(j)
+	c, err := startProcess(j, slot, x.servers.addrs)
 	if err != nil {
 		return err
 	}
-	self, err := os.Executable()
-	if err != nil {
-		return err
-	}
-	c.cmd = exec.Command(self)
-	c.cmd.Env = append(os.Environ(), clientEnv+"="+string(text))
-	testkit.DieWithParent(c.cmd)
-	stderr, err := os.Create(filepath.Join(x.dir, fmt.Sprintf("client-%d.stderr", c.id)))
-	if err != nil {
-		return err
-	}
-	defer stderr.Close()
-	c.cmd.Stderr = stderr
-	if c.in, err = c.cmd.StdinPipe(); err != nil {
-		return err
-	}
-	out, err := c.cmd.StdoutPipe()
-	if err != nil {
-		return err
-	}
-	if err := c.cmd.Start(); err != nil {
-		return err
-	}
-	_, err = bufio.NewReader(out).ReadString('\n')
-	go func() {
-		c.err = c.cmd.Wait()
-		close(c.ended)
-	}()
-	if err != nil {
-		<-c.ended
-		return fmt.Errorf("client %d did not start: %w; see %s", c.id, cmp.Or(c.err, err), stderr.Name())
-	}
+	x.journal.write(record{Op: opClient, Who: c.name(), Result: j.Library})
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	x.clients[slot], x.all = c, append(x.all, c)
 	return nil
 }
 
-// client is one of those that run.
+// replace ends a client with the given function and starts its successor.
+func (x *experiment) replace(c *process, end func()) {
+	if !c.retire() {
+		return // A concurrent fault is replacing it.
+	}
+	x.journal.write(record{Op: opKill, Who: c.name(), End: now()})
+	end()
+	if err := x.startClient(c.slot); err != nil {
+		x.fail(err)
+	}
+}
+
 func (x *experiment) client(pick int) *process {
 	x.mu.Lock()
 	defer x.mu.Unlock()
@@ -246,43 +249,20 @@ func (x *experiment) client(pick int) *process {
 
 func (x *experiment) node(pick int) node { return x.servers.nodes[pick%len(x.servers.nodes)] }
 
-// kill ends a client at once.
-func (x *experiment) kill(c *process) {
-	x.journal.write(record{Op: opKill, Who: c.name(), Got: now()}) // what it does after this instant counts for nothing
-	c.cmd.Process.Kill()
-	<-c.ended
-	c.close()
-}
-
-func (c *process) name() string { return strconv.Itoa(c.id) }
-
-func (c *process) close() {
-	for _, p := range c.proxies {
-		p.Close()
+// stopClients tells the clients to finish their work, and waits for them.
+func (x *experiment) stopClients() {
+	running := slices.DeleteFunc(slices.Clone(x.all), func(c *process) bool { return c.retired })
+	for _, c := range running {
+		c.stdin.Close()
 	}
-}
-
-// finish lets all clients end what they do, and waits for them.
-func (x *experiment) finish() {
-	for _, c := range x.clients {
-		if c.in != nil {
-			c.in.Close()
-		}
-	}
-	late := time.After(2 * patience)
-	for _, c := range slices.Clone(x.clients) {
-		select {
-		case <-c.ended:
-			if c.err != nil {
-				x.errs = append(x.errs, fmt.Errorf("client %d: %w; see %s", c.id, c.err, x.dir))
-			}
-			c.close()
-		case <-late:
-			c.cmd.Process.Signal(syscall.SIGQUIT) // it prints where it hangs
-			<-c.ended
-			c.close()
-			x.errs = append(x.errs, fmt.Errorf("client %d did not end: see %s", c.id, x.dir))
-			late = time.After(0)
+	deadline := time.Now().Add(3 * timeout)
+	for _, c := range running {
+		hung := time.AfterFunc(time.Until(deadline), func() { c.signal(syscall.SIGQUIT) }) // It prints its stacks.
+		<-c.exited
+		hung.Stop()
+		c.closeProxies()
+		if c.err != nil {
+			x.fail(fmt.Errorf("client %d failed or hung: %w; see %s", c.id, c.err, x.dir))
 		}
 	}
 }

@@ -1,74 +1,88 @@
 package main
 
 import (
+	"cmp"
 	"syscall"
 	"time"
 
 	"github.com/pawl-lock/pawl/internal/testkit"
 )
 
-// fault is one way to break things. To add one, add it to faults.
+// A fault is a row of the table of guarantees. To add one, add it to faults.
 type fault struct {
-	name    string
-	what    string // in the table of guarantees
-	promise class  // of a store that says nothing else
+	name        string
+	alias       string    // another name that -faults accepts
+	description string    // for the table of guarantees
+	guarantee   guarantee // unless the backend has its own
 
-	client bool // it is done to one client, the one that step.Pick says
-	wire   bool // it is done by the proxies between the clients and the servers
-	rare   bool // what it breaks is seldom seen: its own trial is three times as long
-	spoils bool // the servers cannot be used for another trial
+	client      bool // it affects one client, which step.Pick selects
+	network     bool // the proxies between clients and servers inject it
+	rare        bool // its violation is rare, so its own trial is three times as long
+	once        bool // it is injected once in a trial
+	destructive bool // the servers cannot be used for another trial, and clients need not recover
+	lossless    bool // no lease may be lost
 
-	moment string                                // at which it hurts most; "": any
-	ttl    time.Duration                         // of the leases; 0: shortTTL
-	least  func(ttl time.Duration) time.Duration // how long it lasts: up to half as long again; nil: it is done at once
-	pause  time.Duration                         // until the next one, at least
-	inject func(x *experiment, s step)           // returns when all is well again; nil: nothing but load
+	moment   string                                // the moment to wait for before injecting; "": none
+	ttl      time.Duration                         // of the leases; 0: shortTTL
+	duration func(ttl time.Duration) time.Duration // the minimum, extended by up to half; nil: instantaneous
+	pause    time.Duration                         // the minimum until the next injection
+
+	// inject returns when the fault is over. c is the selected client. nil: there is only the load.
+	inject func(x *experiment, c *process, s step)
 }
 
-// shortTTL is that of leases whose end is waited for; the least that etcd grants. With longTTL, nothing but a wake-up
-// brings a waiter in soon, and leases outlast a fail-over.
 const (
+	// shortTTL is for faults that wait for leases to expire. It is the shortest that etcd grants.
 	shortTTL = 2 * time.Second
-	longTTL  = 10 * time.Second
+	// mediumTTL outlasts a planned failover. A lease that cannot be renewed afterwards still expires within the trial.
+	mediumTTL = 6 * time.Second
+	// longTTL outlasts a Sentinel failover. With it, only a notification lets a waiter in quickly.
+	longTTL = 10 * time.Second
 )
 
-// outlasts is longer than a TTL.
-func outlasts(ttl time.Duration) time.Duration { return ttl * 6 / 5 }
+func overTTL(ttl time.Duration) time.Duration { return ttl * 6 / 5 }
 
-// outlastsAll is long enough for another to have it, even behind some who were stopped too.
-func outlastsAll(ttl time.Duration) time.Duration { return 2 * ttl }
+// twoTTLs is long enough for another client to acquire a lock, even behind waiters of the affected client.
+func twoTTLs(ttl time.Duration) time.Duration { return 2 * ttl }
 
-func lasts(d time.Duration) func(time.Duration) time.Duration {
+func fixed(d time.Duration) func(time.Duration) time.Duration {
 	return func(time.Duration) time.Duration { return d }
 }
 
+const (
+	clientPaused = "client paused"
+	hooksBlocked = "hooks blocked"
+)
+
 var faults = []fault{
-	{name: "none", what: "nothing is broken", promise: K, ttl: longTTL},
+	{name: "none", description: "no fault", guarantee: K, ttl: longTTL, lossless: true},
 
 	{
-		name: "client killed", what: "client killed (`kill -9`)", promise: K,
+		name: "client killed", description: "client killed (`kill -9`)", guarantee: K,
 		client: true, pause: 700 * time.Millisecond,
-		inject: func(x *experiment, s step) {
-			c := x.client(s.Pick)
-			x.kill(c)
-			x.start(c.slot)
+		inject: func(x *experiment, c *process, _ step) { x.replace(c, c.kill) },
+	}, {
+		name: "host vanished", description: "client host vanishes mid-request, sockets left open", guarantee: K,
+		client: true, network: true, pause: 700 * time.Millisecond,
+		inject: func(x *experiment, c *process, s step) {
+			c.silencer.silence(uint64(s.Pick), 300*time.Millisecond)
+			x.replace(c, c.freeze)
 		},
 	}, {
-		name: "client stopped", what: "client stopped for longer than the TTL", promise: F,
-		client: true, moment: aWriteOf, least: outlastsAll, pause: 300 * time.Millisecond,
-		inject: func(x *experiment, s step) {
-			c := x.client(s.Pick)
-			c.cmd.Process.Signal(syscall.SIGSTOP)
+		name: clientPaused, alias: "client stopped", description: "client paused for longer than the TTL", guarantee: F,
+		client: true, moment: slowWriteBy, duration: twoTTLs, pause: 300 * time.Millisecond,
+		inject: func(_ *experiment, c *process, s step) {
+			c.signal(syscall.SIGSTOP)
 			time.Sleep(s.For)
-			c.cmd.Process.Signal(syscall.SIGCONT)
+			c.signal(syscall.SIGCONT)
 		},
 	},
 
 	{
-		name: "connections cut", what: "connections cut before a request, after it, before its answer", promise: K,
-		client: true, wire: true, ttl: longTTL, least: lasts(300 * time.Millisecond), pause: 500 * time.Millisecond,
-		inject: func(x *experiment, s step) {
-			c := x.client(s.Pick)
+		name: "connections cut", description: "connections cut before or after a request, or before its response",
+		guarantee: K, client: true, network: true, lossless: true,
+		ttl: longTTL, duration: fixed(300 * time.Millisecond), pause: 500 * time.Millisecond,
+		inject: func(_ *experiment, c *process, s step) {
 			for end := time.Now().Add(s.For); time.Now().Before(end); s.Pick++ {
 				for _, p := range c.proxies {
 					p.CutAt(testkit.Moment(s.Pick % 3))
@@ -77,45 +91,61 @@ var faults = []fault{
 			}
 		},
 	}, {
-		name: "partition", what: "client cut off from the servers for longer than the TTL", promise: D,
-		client: true, wire: true, least: outlasts, pause: time.Second,
-		inject: func(x *experiment, s step) { x.block(s, testkit.Up, testkit.Down) },
+		name: "partition", description: "client partitioned for longer than the TTL", guarantee: D,
+		client: true, network: true, duration: overTTL, pause: time.Second,
+		inject: func(_ *experiment, c *process, s step) { c.block(s.For, testkit.Up, testkit.Down) },
 	}, {
-		name: "requests late", what: "one way only: its requests arrive after the TTL", promise: D,
-		client: true, wire: true, least: outlasts, pause: time.Second,
-		inject: func(x *experiment, s step) { x.block(s, testkit.Up) },
+		name: hooksBlocked, description: "the same, while its logger and event hook block", guarantee: D,
+		client: true, network: true, duration: twoTTLs, pause: time.Second,
+		inject: func(_ *experiment, c *process, s step) {
+			c.send(commandBlockHooks)
+			c.block(s.For, testkit.Up, testkit.Down)
+			c.send(commandUnblockHooks)
+		},
 	}, {
-		name: "answers late", what: "the other way only: the answers do", promise: D,
-		client: true, wire: true, least: outlasts, pause: time.Second,
-		inject: func(x *experiment, s step) { x.block(s, testkit.Down) },
+		name: "requests late", description: "requests delayed for longer than the TTL", guarantee: D,
+		client: true, network: true, duration: overTTL, pause: time.Second,
+		inject: func(_ *experiment, c *process, s step) { c.block(s.For, testkit.Up) },
 	}, {
-		name: "slow network", what: "everything takes 100 ms longer, each way", promise: K,
-		wire: true, ttl: longTTL, least: lasts(2 * time.Second), pause: time.Second,
-		inject: func(x *experiment, s step) { x.delay(s, 100*time.Millisecond) },
+		name: "responses late", alias: "answers late", description: "responses delayed for longer than the TTL",
+		guarantee: D, client: true, network: true, duration: overTTL, pause: time.Second,
+		inject: func(_ *experiment, c *process, s step) { c.block(s.For, testkit.Down) },
+	}, {
+		name: "slow network", description: "100 ms of latency in each direction", guarantee: K,
+		network: true, lossless: true, ttl: longTTL, duration: fixed(2 * time.Second), pause: time.Second,
+		inject: func(x *experiment, _ *process, s step) {
+			for i := range slots {
+				for _, p := range x.client(i).proxies {
+					p.Delay(100 * time.Millisecond)
+					defer p.Delay(0)
+				}
+			}
+			time.Sleep(s.For)
+		},
 	},
 
 	{
-		name: "server restarted", what: "a server killed, and started again with what it had", promise: K,
-		least: lasts(100 * time.Millisecond), pause: 2 * time.Second,
-		inject: func(x *experiment, s step) {
+		name: "server restarted", description: "server killed and restarted", guarantee: K,
+		duration: fixed(100 * time.Millisecond), pause: 2 * time.Second,
+		inject: func(x *experiment, _ *process, s step) {
 			n := x.node(s.Pick)
 			n.Kill()
 			time.Sleep(s.For)
 			n.Restart()
 		},
 	}, {
-		name: "server stopped", what: "a server stopped for longer than the TTL", promise: D,
-		least: outlasts, pause: time.Second,
-		inject: func(x *experiment, s step) {
+		name: "server paused", alias: "server stopped", description: "server paused for longer than the TTL",
+		guarantee: D, duration: overTTL, pause: time.Second,
+		inject: func(x *experiment, _ *process, s step) {
 			n := x.node(s.Pick)
 			n.Stop()
 			time.Sleep(s.For)
 			n.Cont()
 		},
 	}, {
-		name: "disk full", what: "a server that can write no file any more, then restarted", promise: D,
-		least: lasts(time.Second), pause: 2 * time.Second,
-		inject: func(x *experiment, s step) {
+		name: "disk full", description: "disk full, then a restart", guarantee: D,
+		duration: fixed(time.Second), pause: 2 * time.Second,
+		inject: func(x *experiment, _ *process, s step) {
 			n := x.node(s.Pick)
 			if err := fillDisk(n.(interface{ PID() int }).PID()); err != nil {
 				x.fail(err)
@@ -124,9 +154,21 @@ var faults = []fault{
 			n.Restart()
 		},
 	}, {
-		name: "majority lost", what: "a majority of the servers killed, then restarted", promise: none,
-		least: outlasts, pause: 2 * time.Second,
-		inject: func(x *experiment, s step) {
+		name: "maxmemory", description: "Redis at `maxmemory`, with `noeviction`", guarantee: none,
+		lossless: true, ttl: longTTL, duration: fixed(time.Second), pause: 300 * time.Millisecond,
+		inject: func(x *experiment, _ *process, s step) {
+			// A server that is also a cache crosses its limit again and again, as entries are added and expire.
+			for end := time.Now().Add(s.For); time.Now().Before(end); s.Pick++ {
+				x.servers.setFull(true)
+				time.Sleep(time.Duration(s.Pick%20) * time.Millisecond)
+				x.servers.setFull(false)
+				time.Sleep(time.Duration(s.Pick%7) * time.Millisecond)
+			}
+		},
+	}, {
+		name: "majority lost", description: "majority of the servers killed and restarted", guarantee: none,
+		duration: overTTL, pause: 2 * time.Second,
+		inject: func(x *experiment, _ *process, s step) {
 			lost := x.servers.nodes[:len(x.servers.nodes)/2+1]
 			for _, n := range lost {
 				n.Kill()
@@ -134,79 +176,71 @@ var faults = []fault{
 			time.Sleep(s.For)
 			restart(lost)
 		},
-	}, {
-		name: "fail-over", what: "the primary killed, a replica with all writes promoted", promise: none,
-		ttl: longTTL, pause: 3 * time.Second,
-		inject: func(x *experiment, s step) { x.servers.failOver(nil) },
-	}, {
-		name: "fail-over behind", what: "the same with a replica that lacks the last writes", promise: none,
-		rare: true, ttl: longTTL, pause: 3 * time.Second,
-		inject: func(x *experiment, s step) { x.servers.failOver(func() { x.guarded.await(aLongHold) }) },
-	}, {
-		name: "slots moved", what: "locks moved to another node", promise: none,
-		ttl: longTTL, pause: 200 * time.Millisecond,
-		inject: func(x *experiment, s step) { x.servers.move(s.Pick, x.locks()[s.Pick%len(x.locks())]) },
 	},
 
 	{
-		name: "clock ahead", what: "the server's clock set ahead by more than the TTL", promise: none,
-		spoils: true, moment: aLongHold, pause: time.Second,
-		inject: func(x *experiment, s step) { x.setClocks(time.Minute) },
+		name: "failover", alias: "fail-over", description: "primary killed, up-to-date replica promoted",
+		guarantee: none, ttl: longTTL, pause: 3 * time.Second,
+		inject: func(x *experiment, _ *process, _ step) { x.servers.failOver(nil) },
 	}, {
-		name: "clock back", what: "the server's clock set back by more than the TTL", promise: none,
-		spoils: true, pause: time.Second,
-		inject: func(x *experiment, s step) { x.setClocks(-2 * x.TTL) },
+		name: "lossy failover", alias: "fail-over behind", description: "primary killed, lagging replica promoted",
+		guarantee: none, rare: true, ttl: longTTL, pause: 3 * time.Second,
+		inject: func(x *experiment, _ *process, _ step) {
+			x.servers.failOver(func() { x.resource.await(longHold) })
+		},
 	}, {
-		name: "keys deleted", what: "an operator deletes all keys, nodes or rows", promise: F,
-		moment: aLongHold, pause: 700 * time.Millisecond,
-		inject: func(x *experiment, s step) { x.servers.wipe() },
+		// Once, because a second failover would lead a client that stayed with the old primary back to the right one.
+		name: "address moved", description: "planned failover behind one address, old primary stays up read-only",
+		guarantee: none, once: true, lossless: true, ttl: mediumTTL,
+		inject: func(x *experiment, _ *process, _ step) { x.servers.switchOver() },
 	}, {
-		name: "storage lost", what: "all servers restarted with nothing", promise: V,
-		spoils: true, moment: aLongHold, pause: 3 * time.Second,
-		inject: func(x *experiment, s step) { x.servers.lose() },
+		name: "cluster failover", description: "planned `CLUSTER FAILOVER` of every shard",
+		guarantee: none, once: true, lossless: true, ttl: mediumTTL,
+		inject: func(x *experiment, _ *process, _ step) { x.servers.switchOver() },
+	}, {
+		name: "slots moved", description: "slots migrated to another node", guarantee: none,
+		lossless: true, ttl: longTTL, pause: 200 * time.Millisecond,
+		inject: func(x *experiment, _ *process, s step) {
+			x.servers.moveSlot(s.Pick, x.locks()[s.Pick%len(x.locks())])
+		},
+	}, {
+		name: "proxied shards", description: "shards behind a proxy (twemproxy)", guarantee: none,
+		lossless: true, ttl: mediumTTL,
+	},
+
+	{
+		name: "clock ahead", description: "server clock set ahead by more than the TTL", guarantee: none,
+		destructive: true, moment: longHold, pause: time.Second,
+		inject: func(x *experiment, _ *process, _ step) { x.shiftClocks(time.Minute) },
+	}, {
+		name: "clock back", description: "server clock set back by more than the TTL", guarantee: none,
+		destructive: true, pause: time.Second,
+		inject: func(x *experiment, _ *process, _ step) { x.shiftClocks(-2 * x.TTL) },
+	}, {
+		name: "keys deleted", description: "operator deletes all keys, nodes or rows", guarantee: F,
+		moment: longHold, pause: 700 * time.Millisecond,
+		inject: func(x *experiment, _ *process, _ step) { x.servers.deleteAll() },
+	}, {
+		name: "storage lost", description: "all servers restarted without their data", guarantee: V,
+		destructive: true, moment: longHold, pause: 3 * time.Second,
+		inject: func(x *experiment, _ *process, _ step) { x.servers.loseStorage() },
 	},
 }
 
 func findFault(name string) (fault, bool) {
 	for _, f := range faults {
-		if f.name == name {
+		if name == f.name || name == cmp.Or(f.alias, f.name) {
 			return f, true
 		}
 	}
 	return fault{}, false
 }
 
-// block keeps back what one client sends, or gets, for a while.
-func (x *experiment) block(s step, ways ...testkit.Way) {
-	c := x.client(s.Pick)
-	for _, on := range []bool{true, false} {
-		for _, p := range c.proxies {
-			for _, w := range ways {
-				p.Block(w, on)
-			}
-		}
-		if on {
-			time.Sleep(s.For)
-		}
-	}
-}
-
-// delay makes all ways to the servers longer for a while.
-func (x *experiment) delay(s step, by time.Duration) {
-	for i := range slots {
-		for _, p := range x.client(i).proxies {
-			p.Delay(by)
-			defer p.Delay(0)
-		}
-	}
-	time.Sleep(s.For)
-}
-
-// setClocks sets the servers' clocks further ahead. They stay so: to set them right would be the opposite fault.
-func (x *experiment) setClocks(ahead time.Duration) {
-	x.ahead += ahead
+// shiftClocks moves the servers' wall clocks. They are not reset, because that would be the opposite fault.
+func (x *experiment) shiftClocks(by time.Duration) {
+	x.clockOffset += by
 	for _, pid := range x.servers.clocks {
-		if err := setClock(pid(), x.ahead); err != nil {
+		if err := setClock(pid(), x.clockOffset); err != nil {
 			x.fail(err)
 		}
 	}

@@ -6,13 +6,14 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"strings"
 	"sync"
 	"time"
 
 	"golang.org/x/sys/unix"
 )
 
-// instant is a reading of the one clock that all processes of the machine share, in nanoseconds.
+// An instant is a reading of the clock that all processes of the machine share, in nanoseconds.
 type instant int64
 
 func now() instant {
@@ -26,44 +27,49 @@ func now() instant {
 func (i instant) add(d time.Duration) instant { return i + instant(d) }
 func (i instant) sub(j instant) time.Duration { return time.Duration(i - j) }
 
-// Ops are what a record can tell of.
+// The kinds of record.
 const (
-	opHold  = "hold"   // a lock was taken; its end may follow
-	opEnd   = "end"    // the end of that hold
-	opWait  = "wait"   // a lock was asked for and not taken
-	opFault = "fault"  // what the program did to others; Who is the process if it was done to one client
-	opKill  = "kill"   // the end of a client
-	opSpoil = "spoil"  // a write undid another one's
-	opCount = "count"  // N renewals, or accesses that the resource refused
-	opZombi = "zombie" // a renewal after the release
-	opLeft  = "left"   // a hold that nobody has, and that does not run out
+	opAcquire     = "acquire"      // a lock was acquired; its release may follow
+	opRelease     = "release"      // the release of that lease
+	opFailed      = "failed"       // an acquisition failed
+	opFault       = "fault"        // an injected fault; Who is the process if it affected one client
+	opClient      = "client"       // a client started; Result is its library
+	opKill        = "kill"         // a client was killed or frozen
+	opLostUpdate  = "lost update"  // a write to the resource overwrote another holder's
+	opCount       = "count"        // N renewals, or accesses that the resource refused
+	opLateRenewal = "late renewal" // a renewal after the release
+	opLeftover    = "leftover"     // a name that is not available after the trial
+	opStuck       = "stuck"        // a client that cannot acquire a free name after the faults
 )
 
-// record is one thing that happened. Which fields it has depends on Op.
+// A record is one event. Op determines which fields are set.
 type record struct {
 	Op   string `json:"op"`
 	Who  string `json:"who,omitempty"`  // "3.1" is goroutine 1 of process 3
-	Seq  int    `json:"seq,omitempty"`  // of that goroutine
-	Name string `json:"name,omitempty"` // of the lock, or of the fault
+	Seq  int    `json:"seq,omitempty"`  // counts the acquisitions of that goroutine
+	Name string `json:"name,omitempty"` // of the lock or the fault
 
-	Asked instant `json:"asked,omitempty"` // before the call, or when a fault began
-	Got   instant `json:"got,omitempty"`   // after the call, or when a fault was over
+	Start instant `json:"start,omitempty"` // before the call or the fault
+	End   instant `json:"end,omitempty"`   // after it
 	Token int64   `json:"token,omitempty"`
-	ID    string  `json:"id,omitempty"`   // of the hold in the store, which leases of one client may share
-	Need  int     `json:"need,omitempty"` // of the lock's capacity
+	ID    string  `json:"id,omitempty"`   // of the hold, which leases of one client may share
+	Need  int     `json:"need,omitempty"` // how much of the lock's capacity
 
-	// The end of a hold.
-	From  instant `json:"from,omitempty"`  // the first and the last instant at which the lease said that it was held
-	To    instant `json:"to,omitempty"`    //
-	Trust instant `json:"trust,omitempty"` // lost: its trust deadline
-	Told  instant `json:"told,omitempty"`  // lost: when the holder knew
-	Ended instant `json:"ended,omitempty"` // when Unlock had returned
+	// In a release.
+	From      instant `json:"from,omitempty"`       // the first instant at which Lease.Err was nil
+	To        instant `json:"to,omitempty"`         // the last such instant
+	LiveUntil instant `json:"live_until,omitempty"` // the last instant at which its context was live, if that was polled
+	Deadline  instant `json:"deadline,omitempty"`   // of a lost lease
+	Noticed   instant `json:"noticed,omitempty"`    // when the holder learned of the loss
 
-	Result string `json:"result,omitempty"` // "ok", or what went wrong
+	Result string `json:"result,omitempty"` // see outcome
 	N      int64  `json:"n,omitempty"`
 }
 
-// journal is a file of records. Each is written at once, so that a process may be killed at any time.
+// process returns the client process of the record.
+func (r record) process() string { p, _, _ := strings.Cut(r.Who, "."); return p }
+
+// A journal is a file of records. It is not buffered, so its process may be killed at any time.
 type journal struct {
 	mu   sync.Mutex
 	file *os.File
@@ -84,7 +90,7 @@ func (j *journal) write(r record) {
 	j.file.Write(append(line, '\n'))
 }
 
-// readHistory reads all journals of a folder.
+// readHistory reads all journals in a directory.
 func readHistory(dir string) ([]record, error) {
 	files, err := filepath.Glob(filepath.Join(dir, "*.jsonl"))
 	if err != nil {

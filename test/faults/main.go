@@ -1,7 +1,11 @@
-// Faults breaks real servers and the programs that lock with them, under load, and holds what it sees against the table
-// of guarantees (docs/guarantees.md).
+// Faults injects faults into real servers, networks and client processes under load, and checks the recorded history
+// against the table of guarantees (docs/guarantees.md).
 //
-//	go run ./test/faults -store redis,etcd -faults "client killed,server restarted" -seed 7 -duration 10s
+//	go run ./test/faults -backend redis,etcd -faults "client killed,server restarted" -seed 7 -duration 10s
+//
+// A trial is one backend with one or two kinds of fault. Its four client processes use different client libraries,
+// take every kind of lock (worker.go), and compete for many names at once (crowd.go). Each writes a journal, and the
+// rules in check.go are applied to the merged journals.
 package main
 
 import (
@@ -13,11 +17,11 @@ import (
 	"time"
 )
 
-// clientEnv tells a process that it is a client, and which one.
+// clientEnv holds the job of a client process. If it is set, the program runs as that client.
 const clientEnv = "PAWL_FAULTS_CLIENT"
 
 func main() {
-	err := error(nil)
+	var err error
 	if text := os.Getenv(clientEnv); text != "" {
 		err = runClient(text)
 	} else {
@@ -31,34 +35,41 @@ func main() {
 
 func run() error {
 	var (
-		storeList = flag.String("store", "", "stores, with commas between them; default: all")
-		faultList = flag.String("faults", "",
-			"faults, with commas between them; a+b are two at a time; default: all, one at a time")
-		seed     = flag.Uint64("seed", uint64(time.Now().UnixNano()%1e6), "what the plan is made of")
-		length   = flag.Duration("duration", 10*time.Second, "how long the load of each trial goes on")
-		pairs    = flag.Int("pairs", 0, "beside all that, so many random pairs of faults for each store")
-		planFile = flag.String("plan", "", "do what this file says, instead of a new plan")
-		out      = flag.String("out", "", "folder for plan, pictures and bad histories; default: a new temporary one")
-		table    = flag.String("table", "", "write what was seen into the table of this page")
-		beside   = flag.Int("beside", 2, "how many stores are tried at a time")
+		backendList = flag.String("backend", "", "comma-separated backends (default all)")
+		faultList   = flag.String("faults", "",
+			"comma-separated faults; a+b injects two at a time (default all, one at a time)")
+		seed     = flag.Uint64("seed", uint64(time.Now().UnixNano()%1e6), "seed of the plan")
+		length   = flag.Duration("duration", 10*time.Second, "duration of the load in each trial")
+		pairs    = flag.Int("pairs", 0, "additional trials for each backend, each with a random pair of faults")
+		planFile = flag.String("plan", "", "run the plan in this file instead of a new one")
+		out      = flag.String("out", "", "directory for the plan, timelines and failed histories (default temporary)")
+		table    = flag.String("table", "", "replace the table of guarantees in this file with the results")
+		parallel = flag.Int("parallel", 2, "how many backends are tested at a time")
 	)
+	flag.StringVar(backendList, "store", "", "same as -backend")
+	flag.IntVar(parallel, "beside", 2, "same as -parallel")
 	flag.Parse()
-	if *out == "" {
-		dir, err := os.MkdirTemp("", "pawl-faults-")
-		if err != nil {
-			return err
-		}
-		*out = dir
+	if flag.NArg() > 0 || *parallel < 1 || *length <= 0 {
+		return fmt.Errorf("-parallel and -duration must be positive, and there are no arguments")
 	}
 	var plan []trial
 	var err error
 	if *planFile != "" {
 		plan, err = readPlan(*planFile)
 	} else {
-		plan, err = newPlan(*storeList, *faultList, *pairs, *seed, *length)
+		fmt.Println("seed", *seed)
+		plan, err = newPlan(*backendList, *faultList, *pairs, *seed, *length)
 	}
 	if err != nil {
 		return err
+	}
+	if len(plan) == 0 {
+		return fmt.Errorf("none of these faults applies to these backends")
+	}
+	if *out == "" {
+		if *out, err = os.MkdirTemp("", "pawl-faults-"); err != nil {
+			return err
+		}
 	}
 	if err := os.MkdirAll(*out, 0o755); err != nil {
 		return err
@@ -66,19 +77,18 @@ func run() error {
 	if err := writePlan(filepath.Join(*out, "plan.json"), plan); err != nil {
 		return err
 	}
-	results, err := runPlan(plan, *out, *beside)
+	results, err := runPlan(plan, *out, *parallel)
 	if err != nil {
 		return err
 	}
-	sum := summary(results)
-	fmt.Println(sum)
+	fmt.Println(summary(results))
 	if *table != "" {
-		if err := writeTable(*table, sum, *storeList+*faultList+*planFile == "", results); err != nil {
+		if err := writeTable(*table, results); err != nil {
 			return err
 		}
 	}
-	if bad := slices.DeleteFunc(results, result.good); len(bad) > 0 {
-		return fmt.Errorf("%d of %d trials have findings: see %s", len(bad), len(plan), *out)
+	if failed := slices.DeleteFunc(results, result.passed); len(failed) > 0 {
+		return fmt.Errorf("%d of %d trials failed: see %s", len(failed), len(plan), *out)
 	}
 	return nil
 }

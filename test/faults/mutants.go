@@ -9,22 +9,22 @@ import (
 	"github.com/pawl-lock/pawl/driver"
 )
 
-// mutant is a mistake that lock libraries have made, put between pawl and a real store. The program must see each.
+// A mutant is a bug that lock libraries have had, inserted between pawl and a real backend. The rules must find each.
 type mutant struct {
-	fault string        // under which it shows
-	ttl   time.Duration // with which it shows soon; 0: half a second
+	fault string        // under which the bug shows
+	ttl   time.Duration // with which it shows quickly; 0: half a second
 	rule  string        // that it breaks
 
 	enter   func(r *driver.Request)
 	token   func(r driver.Request, real int64) int64
 	try     func(ctx context.Context, p driver.Place, r driver.Request, span int) (driver.Grant, error)
-	renew   func(ctx context.Context, d *seam, hs []driver.Hold) []error
-	release func(ctx context.Context, d *seam, h driver.Hold, end driver.End) error
+	renew   func(ctx context.Context, d *observedDriver, hs []driver.Hold) []error
+	release func(ctx context.Context, d *observedDriver, h driver.Hold, end driver.End) error
 }
 
 var mutants = map[string]mutant{
-	"repeats a release, and does not look whose lock it is": {fault: "none", rule: "one holder",
-		release: func(ctx context.Context, d *seam, h driver.Hold, end driver.End) error {
+	"repeats a release without checking the owner": {fault: "none", rule: "one holder",
+		release: func(ctx context.Context, d *observedDriver, h driver.Hold, end driver.End) error {
 			err := d.Release(ctx, h, end)
 			time.Sleep(2 * time.Millisecond)
 			r, _ := d.Driver.(driver.Inspector).Inspect(ctx, h.Name)
@@ -33,16 +33,16 @@ var mutants = map[string]mutant{
 			}
 			return err
 		}},
-	"trusts for longer than the store keeps": {fault: "client killed", rule: "one holder",
+	"overstates the TTL": {fault: "client killed", rule: "one holder",
 		enter: func(r *driver.Request) { r.TTL /= 4 },
 		try: func(ctx context.Context, p driver.Place, r driver.Request, span int) (driver.Grant, error) {
 			g, err := p.Try(ctx, span)
 			g.TTL *= 4
 			return g, err
 		}},
-	"says that it renewed, and did not": {fault: "none", rule: "one holder",
-		renew: func(_ context.Context, _ *seam, hs []driver.Hold) []error { return make([]error, len(hs)) }},
-	"takes silence for a yes": {fault: "slow network", rule: "one holder",
+	"reports a renewal that it never sent": {fault: "none", rule: "one holder",
+		renew: func(_ context.Context, _ *observedDriver, hs []driver.Hold) []error { return make([]error, len(hs)) }},
+	"treats a timeout as a grant": {fault: "slow network", rule: "one holder",
 		try: func(ctx context.Context, p driver.Place, r driver.Request, span int) (driver.Grant, error) {
 			ctx, stop := context.WithTimeout(ctx, 5*time.Millisecond)
 			defer stop()
@@ -53,20 +53,20 @@ var mutants = map[string]mutant{
 			return g, err
 		}},
 	"renews after the release": {fault: "none", rule: "no renewal after release",
-		release: func(ctx context.Context, d *seam, h driver.Hold, end driver.End) error {
+		release: func(ctx context.Context, d *observedDriver, h driver.Hold, end driver.End) error {
 			err := d.Release(ctx, h, end)
 			for range 3 {
 				d.Renew(ctx, []driver.Hold{h})
 			}
 			return err
 		}},
-	"gives out a token again": {fault: "none", rule: "tokens rise",
+	"repeats tokens": {fault: "none", rule: "tokens rise",
 		token: func(_ driver.Request, real int64) int64 { return real &^ (1<<20 - 1) }}, // the same for a second
-	"makes tokens of the client's clock": {fault: "none", rule: "tokens rise",
-		token: func(r driver.Request, _ int64) int64 { // no two clocks are alike
+	"derives tokens from the client's clock": {fault: "none", rule: "tokens rise",
+		token: func(r driver.Request, _ int64) int64 { // Clocks are skewed.
 			return time.Now().Add(time.Duration(r.ID[0]%8) * time.Second).UnixMicro()
 		}},
-	"does not look again after it has queued": {fault: "none", ttl: longTTL, rule: "no lost wake-up",
+	"misses notifications": {fault: "none", ttl: longTTL, rule: "no lost wake-up",
 		try: func(ctx context.Context, p driver.Place, r driver.Request, span int) (driver.Grant, error) {
 			g, err := p.Try(ctx, span)
 			if held, ok := errors.AsType[*driver.HeldError](err); ok {
@@ -76,7 +76,7 @@ var mutants = map[string]mutant{
 		},
 		enter: func(r *driver.Request) { r.Notify = func(driver.Signal) {} }},
 	"forgets to release": {fault: "none", ttl: 5 * time.Second, rule: "no lost wake-up",
-		release: func(context.Context, *seam, driver.Hold, driver.End) error { return nil }},
+		release: func(context.Context, *observedDriver, driver.Hold, driver.End) error { return nil }},
 	"lets writers in as readers": {fault: "none", rule: "one holder", enter: func(r *driver.Request) {
 		if r.Kind == driver.Write {
 			r.Kind = driver.Read
@@ -84,47 +84,47 @@ var mutants = map[string]mutant{
 	}},
 }
 
-// wrap puts the mistake between pawl and a driver. The zero mutant makes none.
-func (m mutant) wrap(d *seam) driver.Driver {
+// wrap inserts the bug in front of a driver. The zero mutant has none.
+func (m mutant) wrap(d *observedDriver) driver.Driver {
 	if m.rule == "" {
 		return d
 	}
-	return &mutantDriver{seam: d, m: m}
+	return &mutantDriver{observedDriver: d, m: m}
 }
 
 type mutantDriver struct {
-	*seam
+	*observedDriver
 	m     mutant
-	holds sync.Map // as the store knows them, by ID
+	holds sync.Map // with their real tokens, by ID
 }
 
 func (d *mutantDriver) Enter(ctx context.Context, r driver.Request) (driver.Place, error) {
 	if d.m.enter != nil {
 		d.m.enter(&r)
 	}
-	p, err := d.seam.Enter(ctx, r)
+	p, err := d.observedDriver.Enter(ctx, r)
 	return &mutantPlace{p, r, d}, err
 }
 
 func (d *mutantDriver) Renew(ctx context.Context, hs []driver.Hold) []error {
 	if d.m.renew != nil {
-		return d.m.renew(ctx, d.seam, hs)
+		return d.m.renew(ctx, d.observedDriver, hs)
 	}
-	known := make([]driver.Hold, len(hs))
+	originals := make([]driver.Hold, len(hs))
 	for i, h := range hs {
-		known[i] = d.known(h)
+		originals[i] = d.original(h)
 	}
-	return d.seam.Renew(ctx, known)
+	return d.observedDriver.Renew(ctx, originals)
 }
 
 func (d *mutantDriver) Release(ctx context.Context, h driver.Hold, end driver.End) error {
 	if d.m.release != nil {
-		return d.m.release(ctx, d.seam, h, end)
+		return d.m.release(ctx, d.observedDriver, h, end)
 	}
-	return d.seam.Release(ctx, d.known(h), driver.End{})
+	return d.observedDriver.Release(ctx, d.original(h), driver.End{})
 }
 
-func (d *mutantDriver) known(h driver.Hold) driver.Hold {
+func (d *mutantDriver) original(h driver.Hold) driver.Hold {
 	if k, ok := d.holds.Load(h.ID); ok {
 		return k.(driver.Hold)
 	}

@@ -9,7 +9,7 @@ import (
 	"time"
 )
 
-// The test binary is also the program of the clients.
+// The test binary also runs as the client processes.
 func TestMain(m *testing.M) {
 	if os.Getenv(clientEnv) != "" {
 		main()
@@ -18,15 +18,14 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-// A check that no mistake can fail proves nothing: each mutant must break the rule that it names, and nothing must
-// without one.
+// Each mutant must violate the rule that it names, and the unmodified driver must violate none.
 func TestMutants(t *testing.T) {
 	all := map[string]mutant{"": {fault: "client killed"}}
 	for name, m := range mutants {
 		all[name] = m
 	}
-	redis := stores[0]
-	slots := make(chan bool, 4) // they wait more than they work
+	redis := backends[0]
+	slots := make(chan bool, 4) // They mostly wait.
 	for name, m := range all {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -43,19 +42,23 @@ func TestMutants(t *testing.T) {
 			var seen []finding
 			for begin := time.Now(); time.Since(begin) < time.Minute; {
 				r := rand.New(rand.NewPCG(1, uint64(time.Since(begin))))
-				x := &experiment{trial: newTrial(r, redis.name, []fault{f}, 5*time.Second), store: redis,
+				x := &experiment{trial: newTrial(r, redis.name, []fault{f}, 5*time.Second), backend: redis,
 					servers: servers, dir: t.TempDir(), workers: 3, mutant: name}
 				all, err := x.run()
 				if err != nil {
 					t.Fatal(err)
 				}
-				seen = append(seen, newHistory(x.trial, redis.queue, all).check()...)
+				seen = append(seen, newHistory(x.trial, redis.queueDelay, all).check()...)
 				if m.rule == "" || slices.ContainsFunc(seen, func(f finding) bool { return f.rule == m.rule }) {
 					break
 				}
 			}
 			if m.rule == "" && len(seen) > 0 {
-				t.Errorf("without a mistake: %v", seen)
+				prefix := ""
+				if slices.ContainsFunc(seen, func(f finding) bool { return f.severity == lockBroken || f.severity == tokenBroken }) {
+					prefix = "VIOLATION: "
+				}
+				t.Errorf("%sfindings without a mutant: %v", prefix, seen)
 			}
 			if m.rule != "" && !slices.ContainsFunc(seen, func(f finding) bool { return f.rule == m.rule }) {
 				t.Errorf("in a minute nothing broke %q; found %v", m.rule, seen)

@@ -15,7 +15,7 @@ import (
 func deleteEtcd(c *etcdtest.Cluster) {
 	cli := c.Client()
 	defer cli.Close()
-	ctx, stop := context.WithTimeout(context.Background(), patience)
+	ctx, stop := context.WithTimeout(context.Background(), timeout)
 	defer stop()
 	cli.Delete(ctx, "", clientv3.WithPrefix())
 }

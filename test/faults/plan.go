@@ -11,57 +11,84 @@ import (
 	"time"
 )
 
-// trial is one experiment: a store under load, and what is done to it. A plan is a list of them, made by a seed alone.
+// A trial is one backend under load, and the faults to inject. A plan is a list of trials, determined by a seed.
 type trial struct {
-	Store  string
-	Faults []string
-	Seed   uint64 // of the clients
-	TTL    time.Duration
-	Length time.Duration // of the load
-	Steps  []step
+	Backend string `json:"Store"`
+	Faults  []string
+	Seed    uint64 // of the clients
+	TTL     time.Duration
+	Length  time.Duration // of the load
+	Steps   []step
 }
 
-// step is one fault at a time after the beginning of the load. What Pick chooses among depends on the fault.
+func (t trial) name() string {
+	return strings.ReplaceAll(t.Backend+"-"+strings.Join(t.Faults, "+"), " ", "-")
+}
+
+func (t trial) faults() (all []fault) {
+	for _, name := range t.Faults {
+		f, _ := findFault(name)
+		all = append(all, f)
+	}
+	return all
+}
+
+func (t trial) destructive() bool {
+	return slices.ContainsFunc(t.faults(), func(f fault) bool { return f.destructive })
+}
+
+// A step is one injection, At a time after the load begins. What Pick selects depends on the fault.
 type step struct {
 	Fault   string
 	At, For time.Duration
 	Pick    int
 }
 
-// newPlan is a trial for each store and each fault that it can have.
-func newPlan(storeList, faultList string, pairs int, seed uint64, length time.Duration) (plan []trial, err error) {
+// newPlan returns a trial for each backend and each fault that applies to it, and that many random pairs of faults for
+// each backend.
+func newPlan(backendList, faultList string, pairs int, seed uint64, length time.Duration) (plan []trial, err error) {
 	sets, err := parseFaults(faultList)
 	if err != nil {
 		return nil, err
 	}
-	wanted := split(storeList)
+	wanted := split(backendList)
 	for _, name := range wanted {
-		if !slices.ContainsFunc(stores, func(s store) bool { return s.name == name }) {
-			return nil, fmt.Errorf("no store %q", name)
+		if !isBackend(name) {
+			return nil, fmt.Errorf("no backend %q", name)
 		}
 	}
-	for i, s := range stores {
+	for i, s := range backends {
 		if len(wanted) > 0 && !slices.Contains(wanted, s.name) {
 			continue
 		}
 		r := rand.New(rand.NewPCG(seed, uint64(i)))
 		for _, fs := range sets {
-			if !slices.ContainsFunc(fs, func(f fault) bool { return s.promised(f) == none }) {
-				plan = append(plan, newTrial(r, s.name, fs, length))
+			if slices.ContainsFunc(fs, func(f fault) bool { return s.guaranteeFor(f) == none }) {
+				continue
 			}
+			for _, f := range fs {
+				if len(fs) > 1 && s.topologies[f.name] != nil {
+					return nil, fmt.Errorf("%q needs its own servers, and cannot be combined with another fault", f.name)
+				}
+			}
+			plan = append(plan, newTrial(r, s.name, fs, length))
 		}
-		can := slices.DeleteFunc(slices.Clone(faults), func(f fault) bool {
-			return f.inject == nil || s.promised(f) == none
+		combinable := slices.DeleteFunc(slices.Clone(faults), func(f fault) bool {
+			return f.inject == nil || s.guaranteeFor(f) == none || s.topologies[f.name] != nil
 		})
 		for range pairs {
-			r.Shuffle(len(can), func(i, j int) { can[i], can[j] = can[j], can[i] })
-			plan = append(plan, newTrial(r, s.name, can[:2], length))
+			r.Shuffle(len(combinable), func(i, j int) { combinable[i], combinable[j] = combinable[j], combinable[i] })
+			plan = append(plan, newTrial(r, s.name, combinable[:2], length))
 		}
 	}
 	return plan, nil
 }
 
-// parseFaults reads "a,b+c": a alone, and b with c. Nothing means each alone.
+func isBackend(name string) bool {
+	return slices.ContainsFunc(backends, func(b backend) bool { return b.name == name })
+}
+
+// parseFaults parses "a,b+c": a alone, and b together with c. An empty list means each fault alone.
 func parseFaults(list string) (sets [][]fault, err error) {
 	for _, set := range split(list) {
 		var fs []fault
@@ -86,15 +113,15 @@ func split(list string) []string {
 	return slices.DeleteFunc(strings.Split(list, ","), func(s string) bool { return s == "" })
 }
 
-// calm is how long the load goes on before the first fault, and after the last.
-const calm = 700 * time.Millisecond
+// quietPeriod is how long the load runs before the first fault and after the last.
+const quietPeriod = 700 * time.Millisecond
 
-// newTrial plans one trial. The faults follow one another; several kinds overlap.
-func newTrial(r *rand.Rand, st string, faults []fault, length time.Duration) trial {
+// newTrial plans one trial. The steps of one fault follow one another; those of different faults overlap.
+func newTrial(r *rand.Rand, backend string, faults []fault, length time.Duration) trial {
 	if len(faults) == 1 && faults[0].rare {
 		length *= 3
 	}
-	t := trial{Store: st, Seed: r.Uint64(), Length: length}
+	t := trial{Backend: backend, Seed: r.Uint64(), Length: length}
 	for _, f := range faults {
 		t.Faults = append(t.Faults, f.name)
 		t.TTL = max(t.TTL, cmp.Or(f.ttl, shortTTL))
@@ -103,23 +130,23 @@ func newTrial(r *rand.Rand, st string, faults []fault, length time.Duration) tri
 		if f.inject == nil {
 			continue
 		}
-		for n, at := 0, calm+spread(r, calm); ; n++ {
+		for n, at := 0, quietPeriod+jitter(r, quietPeriod); ; n++ {
 			s := step{Fault: f.name, At: at, Pick: r.IntN(1 << 16)}
-			if f.least != nil {
-				s.For = f.least(t.TTL) + spread(r, f.least(t.TTL)/2)
+			if f.duration != nil {
+				s.For = f.duration(t.TTL) + jitter(r, f.duration(t.TTL)/2)
 			}
-			if n > 0 && s.At+s.For > length-calm {
+			if n > 0 && (f.once || s.At+s.For > length-quietPeriod) {
 				break
 			}
 			t.Steps = append(t.Steps, s)
-			at += s.For + f.pause + spread(r, f.pause)
+			at += s.For + f.pause + jitter(r, f.pause)
 		}
 	}
 	slices.SortStableFunc(t.Steps, func(a, b step) int { return int(a.At - b.At) })
 	return t
 }
 
-func spread(r *rand.Rand, d time.Duration) time.Duration {
+func jitter(r *rand.Rand, d time.Duration) time.Duration {
 	return time.Duration(r.Int64N(int64(d) + 1)).Round(time.Millisecond)
 }
 
@@ -128,7 +155,28 @@ func readPlan(path string) (p []trial, err error) {
 	if err != nil {
 		return nil, err
 	}
-	return p, json.Unmarshal(text, &p)
+	if err := json.Unmarshal(text, &p); err != nil {
+		return nil, fmt.Errorf("%s: %w", path, err)
+	}
+	resolve := func(name *string) {
+		if f, ok := findFault(*name); ok {
+			*name = f.name
+		} else {
+			err = fmt.Errorf("%s: no fault %q", path, *name)
+		}
+	}
+	for _, t := range p {
+		if len(t.Faults) == 0 || !isBackend(t.Backend) {
+			return nil, fmt.Errorf("%s: a trial needs a known backend and at least one fault", path)
+		}
+		for i := range t.Faults {
+			resolve(&t.Faults[i])
+		}
+		for i := range t.Steps {
+			resolve(&t.Steps[i].Fault)
+		}
+	}
+	return p, err
 }
 
 func writePlan(path string, p []trial) error {

@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-func TestPlanIsMadeOfItsSeed(t *testing.T) {
+func TestSeedDeterminesPlan(t *testing.T) {
 	plan := func(seed uint64) []trial {
 		p, err := newPlan("", "", 3, seed, 10*time.Second)
 		if err != nil {
@@ -19,9 +19,9 @@ func TestPlanIsMadeOfItsSeed(t *testing.T) {
 		t.Error("one seed must make one plan, and another seed another")
 	}
 	for _, x := range plan(1) {
-		for _, f := range x.Faults {
-			if f != "none" && !slices.ContainsFunc(x.Steps, func(s step) bool { return s.Fault == f }) {
-				t.Errorf("%s never injects %q", x.name(), f)
+		for _, f := range x.faults() {
+			if f.inject != nil && !slices.ContainsFunc(x.Steps, func(s step) bool { return s.Fault == f.name }) {
+				t.Errorf("%s never injects %q", x.name(), f.name)
 			}
 		}
 	}

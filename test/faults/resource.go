@@ -11,54 +11,54 @@ import (
 	"github.com/pawl-lock/pawl/fence"
 )
 
-// Resource is what the locks are there for: two numbers for each lock, which every holder reads and writes one higher.
-// The plain one takes what it gets; the fenced one refuses whoever is not the newest holder. It is asked over a socket.
+// Resource is what the locks protect: two counters for each lock, which every exclusive holder reads and increments.
+// The moments at which some faults are most likely to cause a violation.
 type Resource struct {
 	journal *journal
 	gate    fence.Gate
-	moments chan string // for whoever listens
+	moments chan string // to await
 
-	mu      sync.Mutex
-	numbers map[string]*numbers
-	refused int64
-	slow    string // the process whose writes shall be slow
+	mu       sync.Mutex
+	counters map[string]*counters
+	refused  int64
+	slow     string // the process that is to delay and announce its writes
 }
 
-type numbers struct {
+type counters struct {
 	plain, fenced int64
-	last          Access // that wrote
+	last          Access // the last write
 }
 
-// Access is one request. It shows the lease as a fence.Lease.
+// Access is a request to the resource. It implements fence.Lease.
 type Access struct {
 	Lock, Hold    string
-	Number        int64 // the token
+	FencingToken  int64
 	Write         bool
 	Plain, Fenced int64         // to be written
-	Late          time.Duration // since the writer last looked at its lease
+	SincePoll     time.Duration // since the writer last checked its lease
 	Who           string
 }
 
 func (a Access) Name() string { return a.Lock }
 func (a Access) ID() string   { return a.Hold }
-func (a Access) Token() int64 { return a.Number }
+func (a Access) Token() int64 { return a.FencingToken }
 func (a Access) Err() error   { return nil }
 
-// Numbers are what was read.
-type Numbers struct {
+// Counters are the response to an Access.
+type Counters struct {
 	Plain, Fenced int64
-	Refused       bool // the fenced one
-	Slow          bool // the write shall be slow, and announced
+	Refused       bool // by the fenced counter
+	Slow          bool // the client is to delay and announce its write
 }
 
 // The moments at which some faults hurt most.
 const (
-	aLongHold = "long hold" // somebody begins one
-	aWriteOf  = "write of " // a slow write of that process is on its way to the resource
+	longHold    = "long hold"      // a worker begins a long hold
+	slowWriteBy = "slow write by " // followed by a process: its delayed write is in flight
 )
 
-// Soon says that such a moment begins. The reply says whether a fault has waited for it.
-func (r *Resource) Soon(moment string, awaited *bool) error {
+// Announce signals that a moment begins. The reply says whether a fault was waiting for it.
+func (r *Resource) Announce(moment string, awaited *bool) error {
 	select {
 	case r.moments <- moment:
 		*awaited = true
@@ -67,37 +67,37 @@ func (r *Resource) Soon(moment string, awaited *bool) error {
 	return nil
 }
 
-// await returns at such a moment, or after a while.
+// await returns when the moment is announced, or after 4 s.
 func (r *Resource) await(moment string) {
-	process, _ := strings.CutPrefix(moment, aWriteOf)
-	r.beSlow(process)
-	defer r.beSlow("")
-	for late := time.After(4 * time.Second); ; {
+	process, _ := strings.CutPrefix(moment, slowWriteBy)
+	r.setSlow(process)
+	defer r.setSlow("")
+	for expired := time.After(4 * time.Second); ; {
 		select {
 		case m := <-r.moments:
 			if m == moment {
 				return
 			}
-		case <-late:
+		case <-expired:
 			return
 		}
 	}
 }
 
-func (r *Resource) beSlow(process string) {
+func (r *Resource) setSlow(process string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.slow = process
 }
 
-// Touch reads or writes.
-func (r *Resource) Touch(a Access, out *Numbers) error {
+// Access reads or writes.
+func (r *Resource) Access(a Access, out *Counters) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	n := r.numbers[a.Lock]
+	n := r.counters[a.Lock]
 	if n == nil {
-		n = &numbers{}
-		r.numbers[a.Lock] = n
+		n = &counters{}
+		r.counters[a.Lock] = n
 	}
 	out.Refused = errors.Is(r.gate.Claim(a.Lock, a), fence.ErrStale)
 	if out.Refused {
@@ -117,22 +117,22 @@ func (r *Resource) Touch(a Access, out *Numbers) error {
 	return nil
 }
 
-// check records a write that undoes what another holder wrote since the writer read.
-func (r *Resource) check(which string, a Access, n *numbers, next, have int64) {
+// check records a write that overwrites what another holder wrote since the writer read.
+func (r *Resource) check(which string, a Access, n *counters, next, have int64) {
 	if next == have+1 {
 		return
 	}
-	late, other := a, n.last // the older of the two is to blame
-	if other.Number < late.Number {
-		late, other = other, late
+	stale, other := a, n.last // Blame the one with the older token.
+	if other.FencingToken < stale.FencingToken {
+		stale, other = other, stale
 	}
-	r.journal.write(record{Op: opSpoil, Name: a.Lock, Who: late.Who, Asked: now(), Got: now(), Token: late.Number,
-		N: int64(late.Late), Result: which})
+	r.journal.write(record{Op: opLostUpdate, Name: a.Lock, Who: stale.Who, Start: now(), End: now(), Token: stale.FencingToken,
+		N: int64(stale.SincePoll), Result: which})
 }
 
 // serveResource starts the resource at a Unix socket.
 func serveResource(path string, j *journal) (*Resource, func(), error) {
-	r := &Resource{journal: j, numbers: map[string]*numbers{}, moments: make(chan string)}
+	r := &Resource{journal: j, counters: map[string]*counters{}, moments: make(chan string)}
 	l, err := net.Listen("unix", path)
 	if err != nil {
 		return nil, nil, err

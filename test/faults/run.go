@@ -5,36 +5,28 @@ import (
 	"fmt"
 	"path/filepath"
 	"slices"
-	"strings"
 	"sync"
+	"time"
 
 	"github.com/pawl-lock/pawl/internal/testkit"
 )
 
-// workers is how many goroutines each client has.
-const workers = 4
-
-// runPlan runs the trials of each store one after another, and some stores beside one another.
-func runPlan(plan []trial, out string, beside int) (all []result, err error) {
-	end, err := prepareClocks()
-	defer end()
+// runPlan runs the trials of each backend in sequence, and several backends in parallel.
+func runPlan(plan []trial, out string, parallel int) (all []result, err error) {
+	cleanup, err := prepareClocks()
 	if err != nil {
-		return nil, fmt.Errorf("no clocks that can be set: %w", err)
+		return nil, fmt.Errorf("building the clock shim: %w", err)
 	}
+	defer cleanup()
 	var wg sync.WaitGroup
 	var mu sync.Mutex
-	free := make(chan bool, beside)
-	for _, s := range slices.Backward(stores) { // those that take longest first
-		var mine []trial
-		for _, t := range plan {
-			if t.Store == s.name {
-				mine = append(mine, t)
-			}
-		}
-		free <- true
+	running := make(chan struct{}, parallel)
+	for _, b := range slices.Backward(backends) { // The slowest are last in the list.
+		trials := slices.DeleteFunc(slices.Clone(plan), func(t trial) bool { return t.Backend != b.name })
+		running <- struct{}{}
 		wg.Go(func() {
-			defer func() { <-free }()
-			runStore(s, mine, out, func(r result) {
+			defer func() { <-running }()
+			runBackend(b, trials, out, func(r result) {
 				mu.Lock()
 				defer mu.Unlock()
 				fmt.Print(r)
@@ -46,46 +38,53 @@ func runPlan(plan []trial, out string, beside int) (all []result, err error) {
 	return all, nil
 }
 
-// runStore runs trials over the same servers, as long as they are as good as new.
-func runStore(s store, trials []trial, out string, tell func(result)) {
-	var st *testkit.Stage
-	var on *servers
+// A deployment is a set of servers that is started on first use.
+type deployment struct {
+	start   startFunc
+	stage   *testkit.Stage
+	servers *servers
+}
+
+// run runs one trial and returns its history.
+func (d *deployment) run(b backend, t trial, dir string) (records []record, err error) {
+	if d.stage == nil {
+		d.stage = &testkit.Stage{}
+		if err := d.stage.Try(func() { d.servers = d.start(d.stage) }); err != nil {
+			return nil, err
+		}
+	}
+	x := &experiment{trial: t, backend: b, servers: d.servers, dir: dir, workers: 4}
+	serverErr := d.stage.Try(func() { records, err = x.run() })
+	return records, errors.Join(serverErr, err)
+}
+
+func (d *deployment) stop() {
+	if d.stage != nil {
+		d.stage.Close()
+		d.stage = nil
+	}
+}
+
+// runBackend runs trials on shared servers. It replaces them after a trial that left them unusable.
+func runBackend(b backend, trials []trial, out string, report func(result)) {
+	shared := &deployment{start: b.start}
+	defer shared.stop()
 	for _, t := range trials {
-		r := result{trial: t}
-		if st == nil {
-			st = &testkit.Stage{}
-			r.err = st.Try(func() { on = s.start(st) })
+		d := shared
+		if start := b.topologies[t.Faults[0]]; start != nil {
+			d = &deployment{start: start}
 		}
-		dir := filepath.Join(out, t.name())
-		if r.err == nil {
-			var all []record
-			r.err = st.Try(func() {
-				var err error
-				if all, err = (&experiment{trial: t, store: s, servers: on, dir: dir,
-					workers: workers}).run(); err != nil {
-					st.Fatal(err)
-				}
-			})
-			if r.err == nil { // else a fault may be missing in the history, and what it explains
-				r.judge(s, newHistory(t, s.queue, all))
-			}
+		r, dir, began := result{trial: t}, filepath.Join(out, t.name()), time.Now()
+		records, err := d.run(b, t, dir)
+		if err == nil { // Otherwise the history may lack a fault that explains a finding.
+			r.judge(b, newHistory(t, b.queueDelay, records))
 		}
-		r.err = errors.Join(r.err, r.keep(dir))
-		tell(r)
-		if r.err != nil || t.spoils() {
-			st.Close()
-			st = nil
+		r.err = err
+		r.err = errors.Join(err, r.save(dir))
+		r.took = time.Since(began)
+		report(r)
+		if d != shared || !r.passed() || t.destructive() {
+			d.stop()
 		}
 	}
-	if st != nil {
-		st.Close()
-	}
-}
-
-func (t trial) name() string {
-	return strings.ReplaceAll(t.Store+"-"+strings.Join(t.Faults, "+"), " ", "-")
-}
-
-func (t trial) spoils() bool {
-	return slices.ContainsFunc(t.Faults, func(name string) bool { f, _ := findFault(name); return f.spoils })
 }

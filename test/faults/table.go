@@ -1,111 +1,97 @@
 package main
 
 import (
-	"cmp"
 	"fmt"
 	"os"
 	"slices"
 	"strings"
 )
 
-// summary is a run in a sentence.
+// summary describes a run in one sentence.
 func summary(results []result) string {
-	var faults, ops int64
-	bad, pairs := 0, 0
+	var injected, ops int64
+	violations, pairs, failed := 0, 0, 0
 	for _, r := range results {
-		faults, ops = faults+int64(r.faults), ops+r.ops
+		injected, ops, violations = injected+int64(r.injected), ops+r.ops, violations+len(r.unexpected)
 		if len(r.Faults) > 1 {
 			pairs++
 		}
-		bad += len(r.unexpected)
+		if r.err != nil {
+			failed++
+		}
 	}
-	return fmt.Sprintf("%d trials, %d of them with two faults at a time; %d faults in %d operations; "+
-		"%d violations that the table does not admit",
-		len(results), pairs, faults, ops, bad)
+	text := fmt.Sprintf("%d trials (%d with two kinds of fault at once), %d injected faults and %d operations, "+
+		"with %d violations that the table does not admit", len(results), pairs, injected, ops, violations)
+	if failed > 0 {
+		text += fmt.Sprintf("; %d trials did not finish", failed)
+	}
+	return text
 }
 
-// The table of guarantees is between these lines of the page.
+// The table of guarantees is between these lines of its page.
 const (
 	tableBegin = "<!-- written by test/faults: begin -->\n"
 	tableEnd   = "<!-- written by test/faults: end -->\n"
 )
 
-// writeTable puts what was seen into the page. A run that is not whole leaves the other cells as they are.
-func writeTable(path, sum string, whole bool, results []result) error {
+// writeTable replaces the table in the page at path. The new table shows this run and nothing of an earlier one.
+func writeTable(path string, results []result) error {
 	page, err := os.ReadFile(path)
 	if err != nil {
 		return err
 	}
-	before, rest, ok := strings.Cut(string(page), tableBegin)
-	old, after, ok2 := strings.Cut(rest, tableEnd)
-	if !ok || !ok2 {
-		return fmt.Errorf("%s has no place for the table", path)
+	before, rest, hasBegin := strings.Cut(string(page), tableBegin)
+	_, after, hasEnd := strings.Cut(rest, tableEnd)
+	if !hasBegin || !hasEnd {
+		return fmt.Errorf("%s lacks the lines %q and %q", path, tableBegin, tableEnd)
 	}
-	var b strings.Builder
-	b.WriteString("| what is broken |")
-	for _, s := range stores {
-		b.WriteString(" " + s.name + " |")
+	return os.WriteFile(path, []byte(before+tableBegin+formatTable(results)+tableEnd+after), 0o644)
+}
+
+func formatTable(results []result) string {
+	var w strings.Builder
+	var setups []string
+	w.WriteString("| fault |")
+	for _, b := range backends {
+		w.WriteString(" " + b.name + " |")
+		setups = append(setups, b.name+": "+b.setup)
 	}
-	b.WriteString("\n|---|" + strings.Repeat("---|", len(stores)) + "\n")
+	w.WriteString("\n|---|" + strings.Repeat("---|", len(backends)) + "\n")
 	for _, f := range faults {
-		b.WriteString("| " + f.what + " |")
-		_, row, _ := strings.Cut(old, "\n| "+f.what+" |")
-		for _, s := range stores {
-			var was string
-			was, row, _ = strings.Cut(row, "|")
-			b.WriteString(" " + cmp.Or(cell(s, f, results), strings.TrimSpace(was)) + " |")
+		w.WriteString("| " + f.description + " |")
+		for _, b := range backends {
+			w.WriteString(" " + cell(b, f, results) + " |")
 		}
-		b.WriteByte('\n')
+		w.WriteByte('\n')
 	}
-	b.WriteString("\nThe stores:")
-	for i, s := range stores {
-		fmt.Fprintf(&b, "%s %s: %s", map[bool]string{true: ";"}[i > 0], s.name, s.setup)
+	if strings.Contains(w.String(), "†") {
+		w.WriteString("\n† The violation is possible, but the run did not produce it.\n")
 	}
-	const last = "The last whole run: "
-	if _, runs, ok := strings.Cut(old, last); ok && !whole {
-		sum = runs + "Repeated since: " + sum
-	}
-	fmt.Fprintf(&b, ".\n\n%s%s.\n", last, sum)
-	return os.WriteFile(path, []byte(before+tableBegin+b.String()+tableEnd+after), 0o644)
+	fmt.Fprintf(&w, "\nServers: %s. The rows for planned failovers and shards add the servers that they need.\n"+
+		"Every Redis trial runs rueidis and go-redis clients together; every PostgreSQL trial, database/sql and pgxpool.\n"+
+		"\nThe table comes from one run of `make torture`: %s.\n", strings.Join(setups, "; "), summary(results))
+	return w.String()
 }
 
-// cell returns what is promised, and the counts behind it; "": it was not tried.
-func cell(s store, f fault, results []result) string {
-	promise := s.promised(f)
-	var faults, seen, bad int
-	var failed bool
-	what := "late"
-	var ops int64
-	for _, r := range results {
-		if r.Store == s.name && len(r.Faults) == 1 && r.Faults[0] == f.name {
-			faults, seen, bad, ops = faults+r.faults, seen+len(r.expected), bad+len(r.unexpected), ops+r.ops
-			failed = failed || r.err != nil
-			if slices.ContainsFunc(r.unexpected, func(f finding) bool { return f.grade != late }) {
-				what = "broken"
-			}
-		}
-	}
+// cell returns the guarantee, and says so if the trial of this single fault did not confirm it.
+func cell(b backend, f fault, results []result) string {
+	g := b.guaranteeFor(f)
+	i := slices.IndexFunc(results, func(r result) bool {
+		return r.Backend == b.name && slices.Equal(r.Faults, []string{f.name})
+	})
 	switch {
-	case promise == none:
+	case g == none:
 		return string(none)
-	case failed:
-		return fmt.Sprintf("%s: **the trial failed**", promise)
-	case ops == 0:
-		return ""
-	case bad > 0:
-		return fmt.Sprintf("%s %d×, %s: **%s %d×**", promise, faults, short(ops), what, bad)
-	case promise.weak():
-		return fmt.Sprintf("**%s** %d×, %s: %d", promise, faults, short(ops), seen)
-	case faults == 0:
-		return fmt.Sprintf("%s %s", promise, short(ops))
+	case i < 0:
+		return "not run"
+	case results[i].err != nil:
+		return fmt.Sprintf("%s: **trial failed**", g)
+	case len(results[i].unexpected) > 0:
+		return fmt.Sprintf("%s: **violated**", g)
+	case g.weak() && len(results[i].expected) == 0:
+		return fmt.Sprintf("**%s**†", g)
+	case g.weak():
+		return fmt.Sprintf("**%s**", g)
 	}
-	return fmt.Sprintf("%s %d×, %s", promise, faults, short(ops))
-}
-
-// short is a number of operations in a few letters.
-func short(n int64) string {
-	if n < 1000 {
-		return fmt.Sprint(n)
-	}
-	return fmt.Sprintf("%.1fk", float64(n)/1000)
+	return string(g)
 }

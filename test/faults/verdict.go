@@ -7,30 +7,31 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"time"
 )
 
-// result is what came of a trial.
+// A result is the outcome of a trial.
 type result struct {
 	trial
 	history    *history
-	promises   []class // of each of its faults
-	faults     int
+	guarantees []guarantee // of each of its faults
+	injected   int
+	took       time.Duration
 	ops        int64
 	expected   []finding // what the table of guarantees admits
 	unexpected []finding
-	err        error  // the trial itself went wrong
-	again      string // the plan to see it again
+	err        error  // the trial did not finish
+	planFile   string // repeats a failed trial
 }
 
-// judge holds the history against the table of guarantees. Of two faults at a time, each may do what its cell admits.
-func (r *result) judge(s store, h *history) {
-	r.history, r.faults, r.ops = h, len(h.faults), h.ops
-	for _, name := range r.Faults {
-		f, _ := findFault(name)
-		r.promises = append(r.promises, s.promised(f))
+// judge sorts the findings of a history into those that a guarantee of one of its faults admits, and the others.
+func (r *result) judge(s backend, h *history) {
+	r.history, r.injected, r.ops = h, len(h.injected), h.ops
+	for _, f := range r.faults() {
+		r.guarantees = append(r.guarantees, s.guaranteeFor(f))
 	}
 	for _, f := range h.check() {
-		if slices.ContainsFunc(r.promises, func(c class) bool { return c.admits(f.grade) }) {
+		if slices.ContainsFunc(r.guarantees, func(c guarantee) bool { return c.admits(f.severity) }) {
 			r.expected = append(r.expected, f)
 		} else {
 			r.unexpected = append(r.unexpected, f)
@@ -38,8 +39,8 @@ func (r *result) judge(s store, h *history) {
 	}
 }
 
-// keep draws the first finding, and keeps the history and the plan if nothing excuses it.
-func (r *result) keep(dir string) error {
+// save draws the first finding. For a failed trial it also keeps the history and the plan.
+func (r *result) save(dir string) error {
 	h := r.history
 	r.history = nil
 	if found := append(r.unexpected, r.expected...); len(found) > 0 {
@@ -47,39 +48,40 @@ func (r *result) keep(dir string) error {
 			return err
 		}
 	}
-	if r.good() {
+	if r.passed() {
 		return os.RemoveAll(dir)
 	}
-	r.again = filepath.Join(dir, "plan.json")
-	return errors.Join(os.MkdirAll(dir, 0o755), writePlan(r.again, []trial{r.trial}))
+	r.planFile = filepath.Join(dir, "plan.json")
+	return errors.Join(os.MkdirAll(dir, 0o755), writePlan(r.planFile, []trial{r.trial}))
 }
 
-func (r result) good() bool { return r.err == nil && len(r.unexpected) == 0 }
+func (r result) passed() bool { return r.err == nil && len(r.unexpected) == 0 }
 
 func (r result) String() string {
 	var b strings.Builder
-	fmt.Fprintf(&b, "%-10s %-18s ", r.Store, strings.Join(r.Faults, "+"))
+	fmt.Fprintf(&b, "%-10s %-18s ", r.Backend, strings.Join(r.Faults, "+"))
 	if r.err != nil {
 		fmt.Fprintf(&b, "FAILED: %v\n", r.err)
 		return b.String()
 	}
-	fmt.Fprintf(&b, "%-5s %4d faults %7d operations", fmt.Sprint(r.promises), r.faults, r.ops)
+	fmt.Fprintf(&b, "%-5s %4d faults %7d operations %4.0f s", fmt.Sprint(r.guarantees), r.injected, r.ops,
+		r.took.Seconds())
 	switch {
 	case len(r.expected) > 0:
-		fmt.Fprintf(&b, ", %d violations as documented: %s", len(r.expected), r.expected[0])
-	case slices.ContainsFunc(r.promises, class.weak):
-		b.WriteString(", its documented violation was not reproduced")
+		fmt.Fprintf(&b, ", %d admitted violations", len(r.expected))
+	case slices.ContainsFunc(r.guarantees, guarantee.weak):
+		b.WriteString(", no admitted violation occurred")
 	}
 	b.WriteByte('\n')
-	for i, f := range r.unexpected {
-		if i == 5 {
-			fmt.Fprintf(&b, "    … and %d more\n", len(r.unexpected)-i)
-			break
+	shown := map[string]int{} // by rule
+	for _, f := range r.unexpected {
+		if shown[f.rule]++; shown[f.rule] <= 2 {
+			fmt.Fprintf(&b, "    VIOLATION: %s\n", f)
 		}
-		fmt.Fprintf(&b, "    %s\n", f)
 	}
 	if len(r.unexpected) > 0 {
-		fmt.Fprintf(&b, "    again: go run ./test/faults -plan %s; picture: %s.svg\n", r.again, filepath.Dir(r.again))
+		fmt.Fprintf(&b, "    %d in all; to repeat: go run ./test/faults -plan %s; timeline: %s.svg\n", len(r.unexpected),
+			r.planFile, filepath.Dir(r.planFile))
 	}
 	return b.String()
 }

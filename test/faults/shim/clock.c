@@ -11,13 +11,13 @@
 static volatile long *ahead; // the file, once it is there
 
 static long seconds(void) {
-	static volatile long looked;
+	static volatile long polled;
 	if (!ahead) {
 		struct timespec t;
 		syscall(SYS_clock_gettime, CLOCK_MONOTONIC, &t);
 		long ms = t.tv_sec * 1000 + t.tv_nsec / 1000000;
-		if (ms - looked < 20) return 0;
-		looked = ms;
+		if (ms - polled < 20) return 0;
+		polled = ms;
 		int f = open("pawl-clock", O_RDONLY | O_CLOEXEC);
 		if (f < 0) return 0;
 		// A file that was just created is empty, and to read its mapping would be a SIGBUS.

@@ -1,0 +1,36 @@
+package main
+
+import (
+	"context"
+	"sync"
+	"sync/atomic"
+
+	"github.com/pawl-lock/pawl/driver"
+)
+
+// observedDriver counts renewals, and records those of a hold whose release has returned. It tolerates one, which may
+// have been in flight.
+type observedDriver struct {
+	driver.Driver
+	journal  *journal
+	renewals atomic.Int64
+	released sync.Map // the number of renewals since the release, by hold ID
+}
+
+func (s *observedDriver) Renew(ctx context.Context, hs []driver.Hold) []error {
+	s.renewals.Add(int64(len(hs)))
+	for _, h := range hs {
+		if n, over := s.released.Load(h.ID); over && n.(*atomic.Int64).Add(1) > 1 {
+			s.journal.write(record{Op: opLateRenewal, Name: h.Name, Token: h.Token, Start: now(), End: now()})
+		}
+	}
+	return s.Driver.Renew(ctx, hs)
+}
+
+func (s *observedDriver) Release(ctx context.Context, h driver.Hold, end driver.End) error {
+	err := s.Driver.Release(ctx, h, end)
+	if err == nil {
+		s.released.Store(h.ID, new(atomic.Int64))
+	}
+	return err
+}
