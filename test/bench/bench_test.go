@@ -14,10 +14,10 @@ import (
 	"github.com/pawl-lock/pawl/internal/testkit"
 )
 
-// brokenClient can be reached, and then fails.
+// brokenClient passes the connection check and then fails.
 const brokenClient = "broken"
 
-// TestMain lets the test binary be a worker.
+// TestMain lets the test binary run as a worker process.
 func TestMain(m *testing.M) {
 	openers[brokenClient] = func(ctx context.Context, url string, c bench.Case) (*bench.Session, error) {
 		if c.Name == "reach" {
@@ -50,13 +50,13 @@ func testPlan(t *testing.T) *bench.Plan {
 		Timeout: 30 * time.Second, Worker: []string{self, "-" + workerFlag}, Note: func(text string) { t.Log(text) }}
 }
 
-// TestClientsExclude: what is measured beside pawl are locks, between two processes' sessions and within one.
+// TestClientsExclude checks that every measured client is a lock, across sessions and within one.
 func TestClientsExclude(t *testing.T) {
 	s := &testkit.Stage{}
 	t.Cleanup(s.Close) // when the parallel tests have ended
 	for _, st := range mustLaunch(t, s, "redis", "etcd", "zk", "mariadb", "postgres", "file") {
 		for _, target := range targets(st, nil) {
-			if target.Client == limit {
+			if target.Client == rawSocket {
 				continue
 			}
 			t.Run(st.kind+"/"+target.Client, func(t *testing.T) {
@@ -110,8 +110,7 @@ func TestClientsExclude(t *testing.T) {
 	}
 }
 
-// TestFailuresAreShown: a client that fails and a server that is not there have a result that says so, and the others
-// go on.
+// TestFailuresAreShown checks that a failing client and a missing server are reported, and do not stop the others.
 func TestFailuresAreShown(t *testing.T) {
 	s := &testkit.Stage{}
 	defer s.Close()
@@ -119,7 +118,11 @@ func TestFailuresAreShown(t *testing.T) {
 	st := mustLaunch(t, s, "redis")
 	p.Targets = targets(st[0], []string{"pawl", "SET NX PX, every 10 ms"})
 	nobody := p.Targets[1]
-	nobody.URL, nobody.Count, nobody.Backend = "redis://127.0.0.1:1", []string{"redis://127.0.0.1:1"}, "nobody"
+	unused, err := testkit.FreeAddr()
+	if err != nil {
+		t.Fatal(err)
+	}
+	nobody.URL, nobody.Count, nobody.Backend = "redis://"+unused, []string{"redis://" + unused}, "nobody"
 	broken := p.Targets[1]
 	broken.Client, broken.Backend = brokenClient, "redis"
 	p.Targets = append(p.Targets, nobody, broken)
@@ -154,7 +157,7 @@ func TestFailuresAreShown(t *testing.T) {
 	}
 }
 
-// TestProfiles: each client has its profiles, whatever it is called.
+// TestProfiles checks that a client gets its profiles, even with a slash in its name.
 func TestProfiles(t *testing.T) {
 	s := &testkit.Stage{}
 	defer s.Close()
@@ -174,33 +177,42 @@ func TestProfiles(t *testing.T) {
 	}
 }
 
-// TestGoalsAreMeasured: each goal is about something that the program of its store measures.
-func TestGoalsAreMeasured(t *testing.T) {
-	var rs []bench.Result
-	one := func() *float64 { x := 1.0; return &x }
-	for _, pr := range programs {
-		for _, name := range append(slices.Clone(pr.cases), pr.once...) {
-			if !slices.ContainsFunc(bench.Cases(), func(c bench.Case) bool { return c.Name == name }) {
-				t.Errorf("%s: no case is called %q", pr.kind, name)
-			}
-			for _, target := range targets(&backend{kind: pr.kind, hosts: []string{"h"}}, nil) {
-				if slices.Contains(target.Skip, name) {
-					continue
-				}
-				r := bench.Result{Case: name, Backend: pr.kind, Client: target.Client, Rounds: 1,
-					CyclesPerS: one(), P50: one(), P99: one(), Max: one(), Mean: one(), CommandsPerCycle: one(),
-					Jain: one(), Starved: one(), LowestShare: one(), HighestShare: one(), CommandsPerS: one(),
-					HeapBytesPerItem: one(), GoroutinesPerItem: one()}
-				rs = append(rs, r)
-			}
+// TestPageShowsLossesAndFailures checks that the page ranks a peer above pawl where it is, and has no number for a
+// client that failed or finished nothing.
+func TestPageShowsLossesAndFailures(t *testing.T) {
+	r := &report{backends: []*backend{{kind: "redis", title: "Redis"}}}
+	for client, rate := range map[string]float64{"pawl": 100, "rueidislock": 200, "redsync": 0} {
+		r.results = append(r.results,
+			bench.Result{Case: "hot-1", Backend: "redis", Client: client, Rounds: 1, CyclesPerS: &rate})
+	}
+	r.results = append(r.results, bench.Result{Case: "hot-1", Backend: "redis", Client: "bsm/redislock", Error: "EOF"})
+	page, err := r.render()
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, want := range []string{"| pawl | – | – | 100 |", "| rueidislock | – | – | **200** |",
+		"| redsync | – | – | none finished | – |", "| bsm/redislock | – | – | failed |"} {
+		if !strings.Contains(string(page), want) {
+			t.Errorf("no row with %q in:\n%s", want, page)
 		}
 	}
-	for _, v := range judgeAll(rs, 1) {
-		if v.pawl == "" || v.pawl == "-" {
-			t.Errorf("%s: pawl is not measured", v.what)
-		}
-		if v.ratio == "" && v.beside == "" && v.goal[len(v.goal)-1:] == "×" {
-			t.Errorf("%s: what it is compared with is not measured", v.what)
-		}
+}
+
+// TestMeterCountsRoundTrips checks the meter with a lock that is known to need two round trips. A busy machine can
+// only add time, so there is no upper bound.
+func TestMeterCountsRoundTrips(t *testing.T) {
+	t.Parallel()
+	s := &testkit.Stage{}
+	defer s.Close()
+	n, err := startNetwork(s, []string{"redis"}, defaultDelay, func(string) {})
+	if err != nil {
+		t.Fatal(err)
+	}
+	rows := n.rows([]string{"bsm/redislock"}, []string{caseCycle, caseConcurrent})
+	if err := n.measure(t.Context(), rows); err != nil {
+		t.Fatal(err)
+	}
+	if found := rows[0].found; len(found) != 2 || found[caseCycle] < 2 || found[caseConcurrent] < 2 {
+		t.Errorf("got %v, want at least 2 round trips in each of two cases", found)
 	}
 }

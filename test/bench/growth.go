@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"runtime"
 	"strings"
 	"time"
 
@@ -15,7 +14,7 @@ import (
 	"github.com/pawl-lock/pawl/internal/testkit"
 )
 
-// sweep is one thing that grows.
+// A sweep varies one parameter of a case.
 type sweep struct {
 	name, title, axis string
 	at                []int
@@ -24,14 +23,14 @@ type sweep struct {
 	lines             []line
 }
 
-// line is a curve in a chart: a measure of a client.
+// A line is a curve in a chart: one field of one client's results.
 type line struct {
 	label, client, field string
 	scale                float64
 }
 
-// knob is what the two bounds of a hand-off change.
-var knob = []line{{"cycles/s", "pawl", "cycles_per_s", 1}, {"p99 in µs", "pawl", "p99_us", 1},
+// handOffLines show the effect of Options.Span and Options.Slice.
+var handOffLines = []line{{"cycles/s", "pawl", "cycles_per_s", 1}, {"p99 in µs", "pawl", "p99_us", 1},
 	{"longest wait in µs", "pawl", "max_us", 1},
 	{"commands per 1,000 cycles", "pawl", "commands_per_cycle", 1000},
 	{"smallest share, in 1/1,000", "pawl", "lowest_share", 1000}}
@@ -75,20 +74,23 @@ func sweeps(quick bool) []sweep {
 		{"span", "Hot key, 4 processes of 250 goroutines: Options.Span (Slice 5 ms)", "Span",
 			upTo(1, 4, 16, 64, 256, 1024), func(n int) bench.Case {
 				return bench.Case{Kind: bench.Cycles, Goroutines: 1000, Processes: 4, Span: n}
-			}, []string{"pawl"}, knob},
+			}, []string{"pawl"}, handOffLines},
 		{"slice", "Hot key, 4 processes of 250 goroutines: Options.Slice (Span 1,024)", "Slice in ms",
 			upTo(1, 2, 5, 10, 20, 50), func(n int) bench.Case {
 				return bench.Case{Kind: bench.Cycles, Goroutines: 1000, Processes: 4,
 					Slice: time.Duration(n) * time.Millisecond}
-			}, []string{"pawl"}, knob},
+			}, []string{"pawl"}, handOffLines},
 	}
 }
 
-// growth measures and writes charts, and its part of the page.
-func growth(ctx context.Context, p *bench.Plan, folder string, quick bool, say func(string)) ([]bench.Result, error) {
+// growth runs the sweeps, and writes their charts and growth.md to dir.
+func growth(ctx context.Context, p *bench.Plan, dir string, quick bool, say func(string)) ([]bench.Result, error) {
+	if err := os.MkdirAll(dir, 0o755); err != nil {
+		return nil, err
+	}
 	s := &testkit.Stage{}
 	defer s.Close()
-	stores, err := launch(s, []string{"redis"}, setup{}, say)
+	backends, err := launch(s, []string{"redis"}, setup{}, say)
 	if err != nil {
 		return nil, err
 	}
@@ -97,12 +99,11 @@ func growth(ctx context.Context, p *bench.Plan, folder string, quick bool, say f
 		p.Rounds, p.For = 1, 300*time.Millisecond
 	}
 	var text bytes.Buffer
-	fmt.Fprintf(&text, "\n%s, %s on %d cores shared by client and server, %s; Redis without persistence.\n",
-		time.Now().Format("2006-01-02"), processor(), runtime.NumCPU(), plural(p.Rounds, "round"))
+	fmt.Fprintf(&text, "# Cost against load\n\n%s; Redis without persistence; rounds: %d.\n", describeMachine(), p.Rounds)
 	var all []bench.Result
 	for _, sw := range sweeps(quick) {
 		q := *p
-		q.Targets = targets(stores[0], sw.clients)
+		q.Targets = targets(backends[0], sw.clients)
 		for i := range q.Targets {
 			q.Targets[i].Skip = nil
 		}
@@ -116,20 +117,20 @@ func growth(ctx context.Context, p *bench.Plan, folder string, quick bool, say f
 		if err != nil {
 			return all, err
 		}
-		if err := draw(folder, sw.name, sw.title, sw.axis, sw.at, sw.lines, rs, &text); err != nil {
+		if err := draw(dir, sw.name, sw.title, sw.axis, sw.at, sw.lines, rs, &text); err != nil {
 			return all, err
 		}
 	}
-	return all, replacePart(filepath.Join(folder, "benchmarks.md"), "make bench-growth", text.String())
+	return all, os.WriteFile(filepath.Join(dir, "growth.md"), text.Bytes(), 0o644)
 }
 
-var colours = []string{chart.Green, chart.Blue, chart.Amber, chart.Violet, chart.Red}
+var colors = []string{chart.Green, chart.Blue, chart.Amber, chart.Violet, chart.Red}
 
 // draw writes an SVG with logarithmic axes, and the same figures as a table.
-func draw(folder, name, title, axis string, at []int, lines []line, rs []bench.Result, text *bytes.Buffer) error {
+func draw(dir, name, title, axis string, at []int, lines []line, rs []bench.Result, text *bytes.Buffer) error {
 	var curves []chart.Series
 	for i, l := range lines {
-		c := chart.Series{Name: l.label, Color: colours[i%len(colours)]}
+		c := chart.Series{Name: l.label, Color: colors[i%len(colors)]}
 		for _, n := range at {
 			x, _ := bench.Find(rs, fmt.Sprintf("%s-%d", name, n), "redis", l.client).Get(l.field)
 			c.Values = append(c.Values, x*l.scale)
@@ -141,7 +142,7 @@ func draw(folder, name, title, axis string, at []int, lines []line, rs []bench.R
 		return err
 	}
 	file := "growth-" + name + ".svg"
-	if err := os.WriteFile(filepath.Join(folder, file), picture, 0o644); err != nil {
+	if err := os.WriteFile(filepath.Join(dir, file), picture, 0o644); err != nil {
 		return err
 	}
 	fmt.Fprintf(text, "\n### %s\n\n%s.\n\n![%s](%s)\n\n", strings.ToUpper(name[:1])+name[1:], title, title, file)

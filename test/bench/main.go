@@ -1,12 +1,18 @@
-// Command bench measures pawl beside other people's locks, over servers that it starts for itself.
+// Command bench measures pawl beside other lock libraries, on servers that it starts itself.
 //
-//	go run .                                  one hot key and many held leases on Redis
-//	go run . -case all -backend etcd,zk       what there is, over those stores
-//	go run . -case uncontended-16 -far 500us  over a Redis server that is a millisecond away
+//	go run .                                  one hot name and many held leases on Redis
+//	go run . -case all -backend etcd,zk       all loopback cases on those backends
+//	go run . -case uncontended-16 -far 500us  with a round-trip time of 1 ms
 //	go run . -round-trips -backend redis      round trips, through a relay that delays all traffic
-//	go run . -counts                          what has little noise, on every store; fails above a goal
-//	go run . -growth ../docs                  cost as work grows: charts, and its part of the page there
-//	go run . -peers ../docs/benchmarks.md     everything; writes its part of that page. With -quick in two minutes
+//	go run . -counts                          requests and round trips on every backend; fails above a target
+//	go run . -peers ../../docs/benchmarks.md  writes that page, in under ten minutes
+//	go run . -growth DIR                      charts of cost against load
+//
+// Each loopback round runs in new processes, and the rounds of all clients are interleaved, so that a busy moment of
+// the machine affects all of them. Requests are read from the server's own counters. To profile:
+//
+//	go build -o bench . && ./bench -case hot-1 -client pawl -profile DIR
+//	go tool pprof -top -cum bench DIR/hot-1.redis.pawl.cpu
 package main
 
 import (
@@ -30,42 +36,39 @@ const workerFlag = "as-worker"
 
 type options struct {
 	rounds                    int
-	length                    time.Duration
+	length, delay, far        time.Duration
 	cases, backends, clients  string
 	profile, json             string
 	peers, growth             string
 	counts, quick, roundTrips bool
-	delay, far                time.Duration
 }
 
 func main() {
 	var o options
-	flag.IntVar(&o.rounds, "rounds", 3, "rounds of each client, interleaved")
-	flag.DurationVar(&o.length, "for", 1200*time.Millisecond, "length of a round")
-	flag.StringVar(&o.cases, "case", "",
-		"cases, with commas; all: every one (default hot-1,held; with -round-trips all)")
+	flag.IntVar(&o.rounds, "rounds", 3, "interleaved rounds of each client")
+	flag.DurationVar(&o.length, "for", 1200*time.Millisecond, "duration of a round")
+	flag.StringVar(&o.cases, "case", "", "comma-separated cases, or all (default hot-1,held; with -round-trips all)")
+	flag.StringVar(&o.backends, "backend", "",
+		"comma-separated backends, or all (default redis; with -round-trips, -counts and -peers all)")
+	flag.StringVar(&o.clients, "client", "", `comma-separated clients; "table" for "table, every 10 ms" (default all)`)
 	flag.BoolVar(&o.roundTrips, "round-trips", false, "count round trips through a relay that delays all traffic")
 	flag.DurationVar(&o.delay, "delay", defaultDelay,
 		"with -round-trips: the one-way delay; a longer one is more exact on a busy machine")
-	flag.StringVar(&o.backends, "backend", "",
-		"kinds of stores, with commas; all: every one (default redis; with -peers all)")
-	flag.StringVar(&o.clients, "client", "", "clients, with commas; of \"table, every 10 ms\" just table (default all)")
-	flag.StringVar(&o.profile, "profile", "", "write CPU, allocation, block and mutex profiles to this folder")
-	flag.StringVar(&o.json, "json", "", "write the results to this file as JSON")
-	flag.StringVar(&o.peers, "peers", "", "measure everything and write its part of this page; -: print it")
-	flag.BoolVar(&o.counts, "counts", false, "measure the counts with little noise, and fail if one is above its goal")
-	flag.StringVar(&o.growth, "growth", "",
-		"measure cost as work grows, and write charts and their part of benchmarks.md to this folder")
-	flag.BoolVar(&o.quick, "quick", false, "with -peers and -growth: one short round, to see that it works")
-	flag.DurationVar(&o.far, "far", 0, "how long each way to a Redis server takes, by a relay")
-	worker := flag.Bool(workerFlag, false, "be a worker process; not for people")
+	flag.DurationVar(&o.far, "far", 0, "one-way delay in front of each server, for the loopback cases")
+	flag.StringVar(&o.profile, "profile", "", "write CPU, allocation, block and mutex profiles to this directory")
+	flag.StringVar(&o.json, "json", "", "write the results of the loopback cases to this file as JSON")
+	flag.StringVar(&o.peers, "peers", "", "measure everything and write the page to this file; - prints it")
+	flag.BoolVar(&o.counts, "counts", false, "count requests and round trips, and fail if one misses its target")
+	flag.StringVar(&o.growth, "growth", "", "measure cost against load, and write charts and growth.md to this directory")
+	flag.BoolVar(&o.quick, "quick", false, "with -peers and -growth: one round only")
+	worker := flag.Bool(workerFlag, false, "run as a worker process (internal)")
 	flag.Parse()
 	if *worker {
-		bench.Worker(os.Stdin, os.Stdout, openers)
+		bench.Worker(os.Stdin, os.Stdout, withWork(openers))
 		return
 	}
-	if flag.NArg() > 0 || o.rounds < 1 || o.length <= 0 || o.delay <= 0 {
-		fmt.Fprintln(os.Stderr, "bench: all numbers must be positive, and there are no arguments")
+	if err := o.validate(flag.Args()); err != nil {
+		fmt.Fprintln(os.Stderr, "bench:", err)
 		flag.Usage()
 		os.Exit(64)
 	}
@@ -77,6 +80,18 @@ func main() {
 	}
 }
 
+func (o *options) validate(args []string) error {
+	if len(args) > 0 || o.rounds < 1 || o.length <= 0 || o.delay <= 0 {
+		return errors.New("all numbers must be positive, and there are no arguments")
+	}
+	for _, kind := range o.kinds("all") {
+		if !slices.Contains(allKinds(), kind) {
+			return fmt.Errorf("no backend %q; the backends are %s", kind, strings.Join(allKinds(), ", "))
+		}
+	}
+	return nil
+}
+
 func list(s string) []string {
 	if s == "" {
 		return nil
@@ -84,21 +99,23 @@ func list(s string) []string {
 	return strings.Split(s, ",")
 }
 
-func (o *options) kinds(usual ...string) []string {
-	ks := list(o.backends)
-	if len(ks) == 0 {
-		ks = usual
+// kinds returns the backends that -backend selects. The name mysql stands for MariaDB, which needs only Debian.
+func (o *options) kinds(byDefault string) []string {
+	kinds := list(cmp.Or(o.backends, byDefault))
+	if slices.Contains(kinds, "all") {
+		return allKinds()
 	}
-	if i := slices.Index(ks, "mysql"); i >= 0 {
-		ks[i] = "mariadb"
+	if i := slices.Index(kinds, "mysql"); i >= 0 {
+		kinds[i] = "mariadb"
 	}
-	if slices.Contains(ks, "all") {
-		ks = nil
-		for _, st := range starters {
-			ks = append(ks, st.kind)
-		}
+	return kinds
+}
+
+func allKinds() (kinds []string) {
+	for _, s := range starters {
+		kinds = append(kinds, s.kind)
 	}
-	return ks
+	return kinds
 }
 
 func (o *options) run(ctx context.Context) error {
@@ -115,57 +132,46 @@ func (o *options) run(ctx context.Context) error {
 			return err
 		}
 	}
-	var rs []bench.Result
+	var results []bench.Result
 	switch {
 	case o.roundTrips:
 		err = o.printRoundTrips(ctx, os.Stdout, say)
 	case o.counts:
-		rs, err = counts(ctx, p, o.kinds("all"), say)
+		results, err = checkCounts(ctx, p, o.kinds("all"), say)
 		err = errors.Join(err, checkRoundTrips(ctx, os.Stdout, o.kinds("all"), say))
 	case o.growth != "":
-		rs, err = growth(ctx, p, o.growth, o.quick, say)
+		results, err = growth(ctx, p, o.growth, o.quick, say)
 	case o.peers != "":
-		su := &suite{Plan: p, say: say}
-		set := full
-		if o.quick {
-			set = quick
-		}
-		err = su.writePeers(ctx, set, o.kinds("all"), strings.TrimPrefix(o.peers, "-"))
-		rs = su.results
+		results, err = writePage(ctx, p, o.kinds("all"), o.peers, o.quick)
 	default:
-		rs, err = o.some(ctx, p, say)
+		results, err = o.printLoopback(ctx, p, say)
 	}
 	if o.json != "" {
 		f, ferr := os.Create(o.json)
 		if ferr != nil {
-			return ferr
+			return errors.Join(err, ferr)
 		}
-		err = errors.Join(err, bench.JSON(f, rs), f.Close())
+		err = errors.Join(err, bench.JSON(f, results), f.Close())
 	}
 	return err
 }
 
-// some measures what was asked for, and prints it.
-func (o *options) some(ctx context.Context, p *bench.Plan, say func(string)) ([]bench.Result, error) {
+// printLoopback measures the loopback cases that the flags select, and prints the results.
+func (o *options) printLoopback(ctx context.Context, p *bench.Plan, say func(string)) ([]bench.Result, error) {
 	s := &testkit.Stage{}
 	defer s.Close()
-	cases := list(cmp.Or(o.cases, "hot-1,held"))
-	for _, c := range bench.Cases() {
-		if slices.Contains(cases, c.Name) || slices.Contains(cases, "all") {
-			p.Cases = append(p.Cases, c)
-		}
-	}
+	p.Cases = casesNamed(list(cmp.Or(o.cases, "hot-1,held")))
 	backends, err := launch(s, o.kinds("redis"), setup{durable: true, delay: o.far}, say)
 	if err != nil {
 		return nil, err
 	}
-	for _, st := range backends {
-		st.awaitReady(ctx, say)
-		p.Targets = append(p.Targets, targets(st, list(o.clients))...)
+	for _, b := range backends {
+		b.awaitReady(ctx, say)
+		p.Targets = append(p.Targets, targets(b, list(o.clients))...)
 	}
 	if len(p.Cases) == 0 || len(p.Targets) == 0 {
-		return nil, errors.New("nothing to measure: no such case, store or client")
+		return nil, errors.New("nothing to measure: no such case or client")
 	}
-	rs, err := p.Run(ctx)
-	return rs, errors.Join(err, bench.Table(os.Stdout, rs))
+	results, err := p.Run(ctx)
+	return results, errors.Join(err, bench.Table(os.Stdout, results))
 }

@@ -2,166 +2,272 @@ package main
 
 import (
 	"context"
+	"database/sql"
 	"errors"
 	"fmt"
-	"os"
-	"slices"
+	"net/url"
 	"strings"
+	"sync"
 	"time"
 
+	"github.com/go-sql-driver/mysql"
+	"github.com/go-zookeeper/zk"
+	"github.com/jackc/pgx/v5/pgconn"
+	_ "github.com/jackc/pgx/v5/stdlib" // the driver named "pgx"
+	clientv3 "go.etcd.io/etcd/client/v3"
+	"go.etcd.io/etcd/client/v3/concurrency"
+	"go.uber.org/zap"
+
 	"github.com/pawl-lock/pawl/cmd/pawl/bench"
-	"github.com/pawl-lock/pawl/internal/testkit"
 )
 
-// program is what the whole comparison does over one kind of store.
-type program struct {
-	kind  string
-	cases []string
-	once  []string // one round: counts without noise
-	slow  bool     // the hot cases need longer rounds, or the peers hardly finish a cycle
-}
-
-var programs = []program{
-	{kind: "redis", cases: []string{"uncontended-1", "uncontended-16", "uncontended-256", "uncontended-1000", "hot-1",
-		"hot-4", "handover", "read-mostly", "sem", "linger"}, once: []string{"idle", "held"}},
-	{kind: "etcd", cases: onStores, once: []string{"idle"}, slow: true},
-	{kind: "zk", cases: onStores, once: []string{"idle"}, slow: true},
-	{kind: "mariadb", cases: onStores, once: []string{"idle"}, slow: true},
-	{kind: "postgres", cases: onStores, once: []string{"idle"}, slow: true},
-	{kind: "file", cases: []string{"uncontended-1", "uncontended-1000", "hot-1", "hot-4", "handover"}},
-	{kind: "redlock", cases: []string{"uncontended-1", "uncontended-16", "hot-1", "handover"}},
-}
-
-var onStores = []string{"uncontended-1", "uncontended-1000", "hot-1", "hot-4", "handover"}
-
-// settings are how long it takes.
-type settings struct {
-	rounds, hotRounds int           // hotRounds where the ratios are so large that noise does not matter
-	length, hot, rest time.Duration // of a round; of a hot one on a slow store; of watching what rests
-}
-
-var (
-	full  = settings{5, 3, 1200 * time.Millisecond, 2 * time.Second, 2 * time.Second}
-	quick = settings{1, 1, 300 * time.Millisecond, 600 * time.Millisecond, 500 * time.Millisecond}
-)
-
-// near reports whether the clients of a case are so near to each other that more rounds are needed.
-func near(c bench.Case) bool { return c.Own || c.Kind == bench.Handover }
-
-// suite is a run over several stores, one kind after the other, so that only one is at work.
-type suite struct {
-	*bench.Plan // Openers, Worker and so on; Cases, Targets, Rounds and For are set for each part
-
-	stores  []*backend
-	results []bench.Result
-	say     func(string)
-}
-
-// peers measures everything. What was done before ctx ended is in the suite.
-func (su *suite) peers(ctx context.Context, set settings, kinds []string) error {
-	// A quorum does not trust a member that may have forgotten holds: those start first, and have been up for a TTL
-	// when their turn comes.
-	early := &testkit.Stage{}
-	defer early.Close()
-	var quorum []*backend
-	if slices.Contains(kinds, "redlock") {
-		var err error
-		if quorum, err = launch(early, []string{"redlock"}, setup{}, su.say); err != nil {
-			return err
-		}
-	}
-	for _, pr := range programs {
-		if !slices.Contains(kinds, pr.kind) || ctx.Err() != nil {
-			continue
-		}
-		err := func() error {
-			s := &testkit.Stage{}
-			defer s.Close()
-			stores := quorum
-			if pr.kind != "redlock" {
-				var err error
-				if stores, err = launch(s, []string{pr.kind}, setup{durable: true}, su.say); err != nil {
-					return err
-				}
-			}
-			stores[0].awaitReady(ctx, su.say)
-			su.stores = append(su.stores, stores...)
-			stores[0].learn()
-			targets := targets(stores[0], nil)
-			hot := func(c bench.Case) bool { return !near(c) }
-			all := func(bench.Case) bool { return true }
-			for _, part := range []struct {
-				names  []string
-				of     func(bench.Case) bool
-				rounds int
-				length time.Duration
-			}{{pr.cases, near, set.rounds, set.length}, {pr.cases, hot, set.hotRounds, set.length},
-				{pr.once, all, 1, set.rest}} {
-				p := *su.Plan
-				p.Targets, p.Rounds, p.For = targets, part.rounds, part.length
-				p.Cases = nil
-				for _, c := range bench.Cases() {
-					if !slices.Contains(part.names, c.Name) || !part.of(c) {
-						continue
-					}
-					if pr.slow && !c.Own && c.Kind == bench.Cycles {
-						c.For = set.hot
-					}
-					p.Cases = append(p.Cases, c)
-				}
-				if len(p.Cases) == 0 {
-					continue
-				}
-				rs, err := p.Run(ctx)
-				su.results = append(su.results, rs...)
-				if err != nil {
-					return err
-				}
-			}
-			return nil
-		}()
-		if err != nil {
-			return err
-		}
-	}
-	return ctx.Err()
-}
-
-// writePeers measures and writes the page.
-func (su *suite) writePeers(ctx context.Context, set settings, kinds []string, page string) error {
-	began := time.Now()
-	err := su.peers(ctx, set, kinds)
-	text := su.page(set, began, err)
-	if page == "" {
-		fmt.Print(text)
-		return err
-	}
-	return errors.Join(err, replacePart(page, "make bench-peers", text))
-}
-
-// replacePart puts text between the two marks of a page that name who writes it.
-func replacePart(page, who, text string) error {
-	old, err := os.ReadFile(page)
+// openConcurrency is etcd's concurrency.Mutex. Contenders for one name need a session each, or both would hold the
+// lock. So each waiter takes a session from a pool, unless all names are different.
+func openConcurrency(ctx context.Context, url string, c bench.Case) (*bench.Session, error) {
+	client, err := clientv3.New(clientv3.Config{Endpoints: hostsOf(url), Logger: zap.NewNop(),
+		DialTimeout: 5 * time.Second})
 	if err != nil {
-		return err
+		return nil, err
 	}
-	begin, end := "<!-- "+who+" writes from here -->\n", "<!-- to here -->\n"
-	_, i := index(string(old), begin, 0)
-	if i < 0 {
-		return fmt.Errorf("%s: the mark %q is missing", page, begin)
+	session := func() (*concurrency.Session, error) {
+		return concurrency.NewSession(client, concurrency.WithTTL(int(ttl.Seconds())))
 	}
-	j, _ := index(string(old), end, i)
-	if j < 0 {
-		return fmt.Errorf("%s: the mark %q is missing", page, end)
+	var mu sync.Mutex
+	var pool []*concurrency.Session
+	get := func() (*concurrency.Session, error) {
+		mu.Lock()
+		defer mu.Unlock()
+		if n := len(pool); n > 0 {
+			s := pool[n-1]
+			if !c.Own && c.Kind != bench.Held {
+				pool = pool[:n-1]
+			}
+			return s, nil
+		}
+		s, err := session()
+		if err == nil && (c.Own || c.Kind == bench.Held) {
+			pool = append(pool, s)
+		}
+		return s, err
 	}
-	return os.WriteFile(page, []byte(string(old[:i])+text+string(old[j:])), 0o644)
+	put := func(s *concurrency.Session) {
+		if c.Own || c.Kind == bench.Held {
+			return
+		}
+		mu.Lock()
+		defer mu.Unlock()
+		pool = append(pool, s)
+	}
+	// Create all sessions beforehand, so that they are not measured.
+	if !c.Own && c.Kind != bench.Held {
+		for range max(c.Goroutines/max(c.Processes, 1), 1) {
+			s, err := session()
+			if err != nil {
+				return nil, err
+			}
+			pool = append(pool, s)
+		}
+	}
+	return &bench.Session{
+		Lock: func(ctx context.Context, key string) (bench.Unlocker, error) {
+			s, err := get()
+			if err != nil {
+				return nil, err
+			}
+			m := concurrency.NewMutex(s, key)
+			if err := m.Lock(ctx); err != nil {
+				put(s)
+				return nil, err
+			}
+			return unlock(func(ctx context.Context) error {
+				defer put(s)
+				return m.Unlock(ctx)
+			}), nil
+		},
+		Close: client.Close,
+	}, nil
 }
 
-// index returns where sub begins and ends in s, from a place on; -1 if it is not there.
-func index(s, sub string, from int) (begin, end int) {
-	i := strings.Index(s[from:], sub)
-	if i < 0 {
-		return -1, -1
+// openZooLock is the Lock of go-zookeeper/zk. It takes no context: only closing the connection ends a wait.
+func openZooLock(ctx context.Context, url string, _ bench.Case) (*bench.Session, error) {
+	conn, events, err := zk.Connect(hostsOf(url), ttl, zk.WithLogInfo(false), zk.WithLogger(quiet{}))
+	if err != nil {
+		return nil, err
 	}
-	return from + i, from + i + len(sub)
+	for ok := false; !ok; {
+		select {
+		case e := <-events:
+			ok = e.State == zk.StateHasSession
+		case <-ctx.Done():
+			conn.Close()
+			return nil, ctx.Err()
+		}
+	}
+	go func() {
+		for range events { // The client may block if nobody reads them.
+		}
+	}()
+	return &bench.Session{
+		Lock: func(ctx context.Context, key string) (bench.Unlocker, error) {
+			l := zk.NewLock(conn, "/"+key, zk.WorldACL(zk.PermAll))
+			if err := l.Lock(); err != nil {
+				return nil, err
+			}
+			return unlock(func(context.Context) error { return l.Unlock() }), nil
+		},
+		Close: func() error { conn.Close(); return nil },
+	}, nil
+}
+
+type quiet struct{}
+
+func (quiet) Printf(string, ...any) {}
+
+// openDB opens the database at a pawl URL.
+func openDB(raw string) (db *sql.DB, isMySQL bool, err error) {
+	u, err := url.Parse(raw)
+	if err != nil {
+		return nil, false, errors.New("the URL cannot be read")
+	}
+	if u.Scheme != "mysql" {
+		db, err = sql.Open("pgx", raw)
+		return db, false, err
+	}
+	cfg := mysql.NewConfig()
+	cfg.User, cfg.Net, cfg.Addr, cfg.DBName, cfg.InterpolateParams = u.User.Username(), "tcp", u.Host,
+		strings.Trim(u.Path, "/"), true
+	cfg.Passwd, _ = u.User.Password()
+	connector, err := mysql.NewConnector(cfg)
+	if err != nil {
+		return nil, true, err
+	}
+	return sql.OpenDB(connector), true, nil
+}
+
+// openTable is a table of the held names: INSERT acquires, DELETE releases, and a waiter retries every 10 ms.
+func openTable(ctx context.Context, url string, _ bench.Case) (*bench.Session, error) {
+	db, isMySQL, err := openDB(url)
+	if err != nil {
+		return nil, err
+	}
+	db.SetMaxOpenConns(64)
+	db.SetMaxIdleConns(64)
+	if _, err := db.ExecContext(ctx,
+		"CREATE TABLE IF NOT EXISTS bench_lock (name varchar(200) PRIMARY KEY)"); err != nil && !duplicate(err) {
+		db.Close()
+		return nil, err
+	}
+	insert, remove := "INSERT INTO bench_lock VALUES ($1)", "DELETE FROM bench_lock WHERE name = $1"
+	if isMySQL {
+		insert, remove = "INSERT INTO bench_lock VALUES (?)", "DELETE FROM bench_lock WHERE name = ?"
+	}
+	return &bench.Session{
+		Lock: func(ctx context.Context, key string) (bench.Unlocker, error) {
+			err := polled(ctx, func() (bool, error) {
+				_, err := db.ExecContext(ctx, insert, key)
+				if err == nil {
+					return true, nil
+				}
+				if duplicate(err) {
+					return false, nil
+				}
+				return false, err
+			})
+			if err != nil {
+				return nil, err
+			}
+			return unlock(func(ctx context.Context) error {
+				_, err := db.ExecContext(ctx, remove, key)
+				return err
+			}), nil
+		},
+		Close: db.Close,
+	}, nil
+}
+
+// duplicate reports whether the row exists already, or the statement was rolled back because of a conflict.
+func duplicate(err error) bool {
+	if e, ok := errors.AsType[*mysql.MySQLError](err); ok {
+		return e.Number == 1062 || e.Number == 1213 || e.Number == 1205
+	}
+	if e, ok := errors.AsType[*pgconn.PgError](err); ok {
+		return e.Code == "23505" || e.Code == "40P01" || e.Code == "42P07"
+	}
+	return false
+}
+
+// openGetLock is MySQL's GET_LOCK, which needs a connection for each waiter.
+func openGetLock(ctx context.Context, url string, c bench.Case) (*bench.Session, error) {
+	return openSessionLock(ctx, url, c, "SELECT GET_LOCK(?, 100000)", "SELECT RELEASE_LOCK(?)")
+}
+
+// openAdvisory is PostgreSQL's pg_advisory_lock, which also does. Its keys are numbers.
+func openAdvisory(ctx context.Context, url string, c bench.Case) (*bench.Session, error) {
+	return openSessionLock(ctx, url, c, "SELECT 1 FROM (SELECT pg_advisory_lock(hashtextextended($1, 0))) AS l",
+		"SELECT pg_advisory_unlock(hashtextextended($1, 0))::int")
+}
+
+func openSessionLock(ctx context.Context, url string, c bench.Case, lock, unlockQuery string) (*bench.Session, error) {
+	db, _, err := openDB(url)
+	if err != nil {
+		return nil, err
+	}
+	n := max(c.Goroutines/max(c.Processes, 1), 2)
+	if n > 1100 {
+		return nil, fmt.Errorf("it would need %d connections", n)
+	}
+	db.SetMaxOpenConns(n)
+	db.SetMaxIdleConns(n)
+	// Open the connections beforehand, so that they are not measured.
+	if c.Kind != bench.Cycles {
+		n = 1
+	}
+	conns := make([]*sql.Conn, n)
+	errs := make(chan error, n)
+	var wg sync.WaitGroup
+	for g := range 16 {
+		wg.Go(func() {
+			for i := g; i < n; i += 16 {
+				conn, err := db.Conn(ctx)
+				if err != nil {
+					errs <- err
+					return
+				}
+				conns[i] = conn
+			}
+		})
+	}
+	wg.Wait()
+	select {
+	case err := <-errs:
+		db.Close()
+		return nil, err
+	default:
+	}
+	for _, conn := range conns {
+		conn.Close()
+	}
+	return &bench.Session{
+		Lock: func(ctx context.Context, key string) (bench.Unlocker, error) {
+			conn, err := db.Conn(ctx)
+			if err != nil {
+				return nil, err
+			}
+			var got int
+			if err := conn.QueryRowContext(ctx, lock, key).Scan(&got); err != nil || got != 1 {
+				conn.Close()
+				return nil, errors.Join(err, ctx.Err())
+			}
+			return unlock(func(ctx context.Context) error {
+				defer conn.Close()
+				var done int
+				err := conn.QueryRowContext(ctx, unlockQuery, key).Scan(&done)
+				if err == nil && done != 1 {
+					err = errNotOwner
+				}
+				return err
+			}), nil
+		},
+		Close: func() error { return db.Close() },
+	}, nil
 }

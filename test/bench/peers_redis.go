@@ -24,7 +24,7 @@ import (
 	"github.com/pawl-lock/pawl/cmd/pawl/bench"
 )
 
-// unlock makes a function an Unlocker. A release is never bounded by the context of the wait.
+// unlock adapts a function to bench.Unlocker. The context of the wait does not bound the release.
 type unlock func(ctx context.Context) error
 
 func (u unlock) Unlock() error { return u(context.Background()) }
@@ -34,9 +34,9 @@ const (
 	poll = 10 * time.Millisecond
 )
 
-const deleteIfOurs = `if redis.call("GET", KEYS[1]) == ARGV[1] then return redis.call("DEL", KEYS[1]) end return 0`
+const deleteIfOwner = `if redis.call("GET", KEYS[1]) == ARGV[1] then return redis.call("DEL", KEYS[1]) end return 0`
 
-var errNotOurs = errors.New("the lock was not ours any more")
+var errNotOwner = errors.New("the lock was no longer held")
 
 // hostsOf returns the servers of redis://host:port,host:port,…
 func hostsOf(url string) []string {
@@ -44,15 +44,15 @@ func hostsOf(url string) []string {
 	return strings.Split(rest, ",")
 }
 
-// openPolling is the lock of countless tutorials, done without their mistakes: a unique value, an expiry, a
-// release that checks the owner, and a new try every 10 ms.
+// openPolling is the usual hand-written lock: SET NX PX with a unique value, a release that checks the owner, and a
+// retry every 10 ms.
 func openPolling(_ context.Context, url string, _ bench.Case) (*bench.Session, error) {
 	client, err := rueidis.NewClient(rueidis.ClientOption{InitAddress: hostsOf(url), DisableCache: true,
 		DisableRetry: true, ForceSingleClient: true})
 	if err != nil {
 		return nil, err
 	}
-	release := rueidis.NewLuaScript(deleteIfOurs)
+	release := rueidis.NewLuaScript(deleteIfOwner)
 	return &bench.Session{
 		Lock: func(ctx context.Context, key string) (bench.Unlocker, error) {
 			value := rand.Text()
@@ -69,7 +69,7 @@ func openPolling(_ context.Context, url string, _ bench.Case) (*bench.Session, e
 			return unlock(func(ctx context.Context) error {
 				n, err := release.Exec(ctx, client, []string{key}, []string{value}).AsInt64()
 				if err == nil && n != 1 {
-					err = errNotOurs
+					err = errNotOwner
 				}
 				return err
 			}), nil
@@ -78,7 +78,7 @@ func openPolling(_ context.Context, url string, _ bench.Case) (*bench.Session, e
 	}, nil
 }
 
-// polled tries every 10 ms.
+// polled calls try every 10 ms until it is done.
 func polled(ctx context.Context, try func() (done bool, err error)) error {
 	for {
 		if done, err := try(); done || err != nil {
@@ -92,7 +92,7 @@ func polled(ctx context.Context, try func() (done bool, err error)) error {
 	}
 }
 
-// openRedsync is redsync over one or several servers, with its default delay between tries, and tries without end.
+// openRedsync is redsync over one or several servers, with its default retry delay and unlimited retries.
 func openRedsync(ctx context.Context, url string, _ bench.Case) (*bench.Session, error) {
 	var pools []rsredis.Pool
 	var clients []*goredislib.Client
@@ -114,7 +114,7 @@ func openRedsync(ctx context.Context, url string, _ bench.Case) (*bench.Session,
 			return unlock(func(ctx context.Context) error {
 				ok, err := m.UnlockContext(ctx)
 				if err == nil && !ok {
-					err = errNotOurs
+					err = errNotOwner
 				}
 				return err
 			}), nil
@@ -129,7 +129,7 @@ func openRedsync(ctx context.Context, url string, _ bench.Case) (*bench.Session,
 	}, nil
 }
 
-// openBSM is github.com/bsm/redislock with a try every 10 ms.
+// openBSM is github.com/bsm/redislock with a retry every 10 ms.
 func openBSM(ctx context.Context, url string, _ bench.Case) (*bench.Session, error) {
 	c := goredislib.NewClient(&goredislib.Options{Addr: hostsOf(url)[0]})
 	if err := c.Ping(ctx).Err(); err != nil {
@@ -138,7 +138,7 @@ func openBSM(ctx context.Context, url string, _ bench.Case) (*bench.Session, err
 	locks := bsm.New(c)
 	return &bench.Session{
 		Lock: func(ctx context.Context, key string) (bench.Unlocker, error) {
-			if _, ok := ctx.Deadline(); !ok { // else it gives up after the TTL
+			if _, ok := ctx.Deadline(); !ok { // Without one, it stops waiting after the TTL.
 				var stop context.CancelFunc
 				ctx, stop = context.WithTimeout(ctx, time.Hour)
 				defer stop()
@@ -153,7 +153,7 @@ func openBSM(ctx context.Context, url string, _ bench.Case) (*bench.Session, err
 	}, nil
 }
 
-// openRueidislock is rueidis's own lock, on one server, told that the server is new enough for all that it can do.
+// openRueidislock is rueidis's lock on one server, with the options for Redis 7.
 func openRueidislock(ctx context.Context, url string, _ bench.Case) (*bench.Session, error) {
 	locks, err := rueidislock.NewLocker(rueidislock.LockerOption{
 		ClientOption: rueidis.ClientOption{InitAddress: hostsOf(url), ForceSingleClient: true},
@@ -175,8 +175,7 @@ func openRueidislock(ctx context.Context, url string, _ bench.Case) (*bench.Sess
 	}, nil
 }
 
-// openRaw is the limit: SET NX PX and a script that deletes, written to one socket, as many keys at a time as are
-// asked for.
+// openRaw is the upper bound for any client: SET NX PX and a delete script, pipelined over one socket.
 func openRaw(ctx context.Context, url string, _ bench.Case) (*bench.Session, error) {
 	var d net.Dialer
 	conn, err := d.DialContext(ctx, "tcp", hostsOf(url)[0])
@@ -187,11 +186,11 @@ func openRaw(ctx context.Context, url string, _ bench.Case) (*bench.Session, err
 	reply := func(want byte) error {
 		line, err := r.ReadSlice('\n')
 		if err == nil && line[0] != want {
-			err = fmt.Errorf("redis answered %.40q", line)
+			err = fmt.Errorf("redis responded %.40q", line)
 		}
 		return err
 	}
-	load := fmt.Sprintf("*3\r\n$6\r\nSCRIPT\r\n$4\r\nLOAD\r\n$%d\r\n%s\r\n", len(deleteIfOurs), deleteIfOurs)
+	load := fmt.Sprintf("*3\r\n$6\r\nSCRIPT\r\n$4\r\nLOAD\r\n$%d\r\n%s\r\n", len(deleteIfOwner), deleteIfOwner)
 	if _, err := conn.Write([]byte(load)); err != nil {
 		return nil, err
 	}
@@ -237,6 +236,6 @@ func openRaw(ctx context.Context, url string, _ bench.Case) (*bench.Session, err
 }
 
 var hexDigest = func() string {
-	sum := sha1.Sum([]byte(deleteIfOurs))
+	sum := sha1.Sum([]byte(deleteIfOwner))
 	return hex.EncodeToString(sum[:])
 }()
