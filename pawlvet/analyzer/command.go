@@ -27,10 +27,11 @@ type command struct {
 	key  key
 	call *ast.CallExpr
 
-	script    bool     // it runs Lua
-	noExpiry  bool     // setNX: the key is known to get no TTL
-	nilIfHeld bool     // setNX: the reply is nil, not false, if the key exists
-	ttl       ast.Expr // setNX, expire: the argument of type time.Duration, if there is one
+	wrapsClient bool     // call is of a function of the package that sends the same command through a client
+	script      bool     // it runs Lua
+	noExpiry    bool     // setNX: the key is known to get no TTL
+	nilIfHeld   bool     // setNX: the reply is nil, not false, if the key exists
+	ttl         ast.Expr // setNX, expire: the argument of type time.Duration, if there is one
 
 	// A command that is sent by another function of the package: call calls that function.
 	helper *function
@@ -117,7 +118,11 @@ func (cmd *command) fromMethod(f *function, name string) {
 		return
 	}
 	for _, arg := range cmd.call.Args {
-		if t := f.info.TypeOf(arg); cmd.key == "" && isBasic(t, types.IsString) {
+		t := f.info.TypeOf(arg)
+		if s, ok := t.(*types.Slice); ok { // Del(ctx, keys...)
+			t = s.Elem()
+		}
+		if cmd.key == "" && isBasic(t, types.IsString) {
 			cmd.key = f.keyOf(arg)
 		} else if isType(t, "time", "Duration") {
 			cmd.ttl = arg

@@ -58,8 +58,11 @@ func (c *checker) findCommands() {
 				continue
 			}
 			i := slices.IndexFunc(f.commands, func(cmd *command) bool { return cmd.call == call })
-			if i >= 0 && f.commands[i].verb != safeRelease {
-				continue // a wrapper that is known by its name
+			if i >= 0 && f.commands[i].verb != safeRelease { // a wrapper that is known by its name
+				f.commands[i].wrapsClient = slices.ContainsFunc(helper.commands, func(cmd *command) bool {
+					return cmd.verb == f.commands[i].verb && isClient(site{helper, cmd}.clientPath())
+				})
+				continue
 			}
 			for _, cmd := range helper.commands {
 				if cmd.verb == setNX && hasWord(helper.name, acquireWords) || cmd.verb == del && helper.isNamedRelease() {
@@ -103,9 +106,12 @@ func (c *checker) lockOf(acquire site) (l lock, isLock bool) {
 			}
 		}
 	}
-	// Beside a release that compares the value, one that does not is a deliberate force-release.
-	if !slices.ContainsFunc(paired, func(s site) bool { return s.verb == safeRelease && s.script }) {
-		l.releases = append(l.releases, paired...)
+	// Beside a function that compares the value, another one that does not is a deliberate force-release.
+	safe := slices.IndexFunc(paired, func(s site) bool { return s.verb == safeRelease && s.script })
+	for _, s := range paired {
+		if safe < 0 || paired[safe].function == s.function {
+			l.releases = append(l.releases, s)
+		}
 	}
 	return l, isLock
 }
@@ -113,7 +119,7 @@ func (c *checker) lockOf(acquire site) (l lock, isLock bool) {
 // sameClient reports whether two commands can go to the same Redis. A function that is merely called Delete counts
 // only beside a SetNX of the same package.
 func sameClient(a, b site) bool {
-	if b.verb == safeRelease {
+	if b.verb == safeRelease || b.wrapsClient {
 		return true
 	}
 	pa, pb := a.clientPath(), b.clientPath()

@@ -27,7 +27,7 @@ func (f *function) releasesAfterSuccess(acquire, release *command) bool {
 			return !f.isSkippedWhileHolding(acquire, parent, child)
 		}
 		switch parent := parent.(type) {
-		case *ast.CaseClause:
+		case *ast.CaseClause, *ast.CommClause:
 			return false
 		case *ast.FuncLit:
 			if !f.alwaysRuns(parent) || f.returnsEarly(acquire, parent.Body, release) {

@@ -94,3 +94,14 @@ func anotherKey(a, b string) {
 		defer rdb.Del(ctx, b)
 	}
 }
+
+func deduplicateUntilConfirmed(id string, confirmed chan bool) {
+	if !rdb.SetNX(ctx, "d:"+id, 1, time.Hour).Val() {
+		return
+	}
+	select {
+	case <-confirmed:
+	case <-time.After(time.Second):
+		rdb.Del(ctx, "d:"+id)
+	}
+}

@@ -67,3 +67,19 @@ func throughAHelper() {
 		defer release("sync")
 	}
 }
+
+type Cache struct{}
+
+func (Cache) Delete(keys ...string) { rdb.Del(ctx, keys...) }
+func (Cache) Lock(key string) bool  { return rdb.SetNX(ctx, key, 1, time.Minute).Val() }
+func (c Cache) Unlock(key string)   { c.Delete(key) } // want `plain-del`
+
+func lockUser(id string) bool { return rdb.SetNX(ctx, "user:"+id, 1, time.Minute).Val() }
+
+func unlockUser(id, value string) {
+	if value == "" {
+		rdb.Del(ctx, "user:"+id) // want `plain-del`
+		return
+	}
+	rdb.Eval(ctx, compareAndDelete, []string{"user:" + id}, value)
+}
