@@ -69,31 +69,31 @@ func (f flaky) pass(ctx context.Context, c testkit.Call) error {
 func (c *core) count(t *testing.T) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	grants, permits := map[*line]int32{}, map[*line]int{}
-	for _, g := range c.agenda.grants {
-		grants[g.ln]++
-		permits[g.ln] += g.hold.Permits
+	grants, permits := map[*localQueue]int32{}, map[*localQueue]int{}
+	for _, g := range c.timers.holds {
+		grants[g.q]++
+		permits[g.q] += g.Permits
 	}
-	for k, ln := range c.lines {
+	for k, ln := range c.queues {
 		var requests int32
-		for _, q := range []*queue{&ln.locks, &ln.tries, &ln.alone} {
+		for _, q := range []*waitList{&ln.locks, &ln.tries, &ln.ordered} {
 			for w := q.head; w != nil; w = w.next {
-				if w.state == asking {
+				if w.state == requesting {
 					requests++
 					permits[ln] += w.t.permits
 				}
-				if w.state == served {
+				if w.state == finished {
 					t.Errorf("%v: one who was served is still in line", k)
 				}
 			}
 		}
-		leaving := ln.grants - grants[ln] // they count too
-		if requests != ln.asking || leaving < 0 || permits[ln] > ln.permits || leaving == 0 &&
+		leaving := ln.holds - grants[ln] // they count too
+		if requests != ln.inFlight || leaving < 0 || permits[ln] > ln.permits || leaving == 0 &&
 			permits[ln] != ln.permits {
 			t.Errorf("%v: %d requests, %d grants, %d permits, but it counts %d, %d, %d",
-				k, requests, grants[ln], permits[ln], ln.asking, ln.grants, ln.permits)
+				k, requests, grants[ln], permits[ln], ln.inFlight, ln.holds, ln.permits)
 		}
-		if ln.leader == nil && ln.writer == nil && ln.locks.next() != nil {
+		if ln.contender == nil && ln.exclusive == nil && ln.locks.firstQueued() != nil {
 			t.Errorf("%v: somebody waits for his turn, and nobody is before him", k)
 		}
 	}
@@ -106,10 +106,13 @@ func (c *core) count(t *testing.T) {
 func (c *core) empty(t *testing.T) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if len(c.lines)+len(c.agenda.grants) > 0 {
-		t.Errorf("%d lines and %d grants are left", len(c.lines), len(c.agenda.grants))
+	if len(c.queues)+len(c.timers.holds) > 0 {
+		t.Errorf("%d lines and %d grants are left", len(c.queues), len(c.timers.holds))
 	}
-	c.ghosts.Range(func(id, _ any) bool { t.Errorf("the ghost %v is left", id); return true })
+	q := &c.cleanups
+	if n := len(q.byID) + len(q.byName) + q.inDoubt.Len() + q.first.Len() + q.retry.Len() + q.workers; n > 0 {
+		t.Errorf("the cleanup queue is not empty: %v", q.byID)
+	}
 }
 
 var countedNames = []string{"m0", "m1", "r0", "r1", "s0", "s1"}

@@ -12,20 +12,20 @@ import (
 	"github.com/pawl-lock/pawl/driver"
 )
 
-// Holder describes a holder, for people: it decides nothing.
+// Holder describes a holder or a waiter, for people. No locking decision depends on it.
 type Holder struct {
 	Label, Host, Note string
 	PID               int
-	ID                string        // the hold's id in the store
-	Token             int64         // 0: none, or not known
-	Permits           int           // of a semaphore; else 1
-	Since             time.Time     // zero: not known
-	Remaining         time.Duration // by the store's clock; 0: not known; negative: it never expires
+	ID                string        // of the hold in the backend
+	Token             int64         // 0: none, or unknown
+	Permits           int           // of a semaphore; otherwise 1
+	Since             time.Time     // zero: unknown
+	Remaining         time.Duration // by the backend's clock; 0: unknown; negative: it never expires
 	Value             []byte        // what a leader published
 	hold              driver.Hold
 }
 
-// String is safe to print: what could command a terminal, or begin a new line of a log, is quoted.
+// String is safe to print: control characters and line breaks are quoted.
 func (h Holder) String() string {
 	s := printable(h.Label)
 	switch {
@@ -46,7 +46,7 @@ func (h Holder) String() string {
 	return s
 }
 
-// printable quotes what another process wrote, unless it just shows.
+// printable quotes s, which another process wrote, if it needs escapes.
 func printable(s string) string {
 	if q := strconv.Quote(s); len(q) > len(s)+2 {
 		return q
@@ -54,7 +54,7 @@ func printable(s string) string {
 	return s
 }
 
-func holder(h driver.HeldBy) Holder {
+func holderOf(h driver.HeldBy) Holder {
 	return Holder{Label: h.Who.Label, Host: h.Who.Host, Note: h.Who.Note, PID: h.Who.PID, ID: h.ID, Token: h.Token,
 		Permits: h.Permits, Since: h.Since, Remaining: h.Remaining, Value: h.Value, hold: h.Hold}
 }
@@ -62,45 +62,75 @@ func holder(h driver.HeldBy) Holder {
 // Info is the state of a name.
 type Info struct {
 	Name    string
-	Kind    string // "exclusive", "fair", "read", "write", "permits", …; empty when it is free
+	Kind    string // "exclusive", "fair", "read", "write", "permits", …; empty if the name is free
 	Holders []Holder
-	Limit   int      // of a semaphore
-	Waiters int      // -1: not known
-	Line    []Holder // the first hundred who wait, in order; none where the store does not tell
+	Limit   int // of a semaphore
+
+	// Waiters counts the positions in the backend's queue and the goroutines that wait inside this client. Goroutines
+	// of another client may share one position. If the backend keeps no count, Waiters counts only those of this
+	// client, and is -1 if there are none.
+	Waiters int
+	// Line lists the first hundred waiters: the backend's queue in order, then those inside this client, which have no
+	// ID. It is empty if the backend does not list its queue.
+	Line []Holder
 }
 
-func info(r driver.Record) Info {
+func (c *core) infoOf(r driver.Record) Info {
 	i := Info{Name: r.Name, Limit: r.Limit, Waiters: r.Waiters}
 	for _, h := range r.Holds {
 		i.Kind = h.Kind.String()
-		i.Holders = append(i.Holders, holder(h))
+		i.Holders = append(i.Holders, holderOf(h))
 	}
 	for _, w := range r.Line {
 		i.Line = append(i.Line, Holder{Label: w.Who.Label, Host: w.Who.Host, Note: w.Who.Note, PID: w.Who.PID, ID: w.ID,
 			Since: w.Since})
 	}
+	c.addLocalWaiters(&i)
 	return i
+}
+
+// addLocalWaiters adds to i the waiters of this client that the backend has not counted.
+func (c *core) addLocalWaiters(i *Info) {
+	counted, listed := i.Waiters >= 0, len(i.Line) == i.Waiters
+	add := func(list *waitList) {
+		for w := list.head; w != nil; w = w.next {
+			if counted && w.keepsPosition {
+				continue
+			}
+			i.Waiters = max(i.Waiters, 0) + 1
+			if o := &w.t.c.opts; listed && len(i.Line) < driver.MaxLine {
+				i.Line = append(i.Line, Holder{Label: o.Holder, Host: c.host, Note: o.Note, PID: pid,
+					Since: time.Now().Add(w.since.Until())})
+			}
+		}
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for _, q := range c.queuesOfLocked(i.Name) {
+		add(&q.locks)
+		add(&q.ordered)
+	}
 }
 
 func (c *Client) inspector(op string) (driver.Inspector, error) {
 	if i, ok := c.d.(driver.Inspector); ok {
 		return i, nil
 	}
-	return nil, fmt.Errorf("pawl: %s: this store cannot tell: %w", op, errors.ErrUnsupported)
+	return nil, fmt.Errorf("pawl: %s: this backend cannot be inspected: %w", op, errors.ErrUnsupported)
 }
 
-// Inspect says who holds name; ctx bounds it. The answer may be old when it arrives: never decide by it whether to
-// lock.
+// Inspect returns the holders and waiters of name. ctx bounds the call. The result may be out of date when it arrives:
+// never use it to decide whether to lock.
 func (c *Client) Inspect(ctx context.Context, name string) (Info, error) {
 	i, err := c.inspector("inspect")
 	if err != nil {
 		return Info{}, err
 	}
 	r, err := i.Inspect(ctx, name)
-	return info(r), wrap("inspect", name, err)
+	return c.infoOf(r), wrap("inspect", name, err)
 }
 
-// List yields the held names that begin with prefix, in no order. After an error it stops.
+// List yields the held names that begin with prefix, in no particular order. It stops after an error.
 func (c *Client) List(ctx context.Context, prefix string) iter.Seq2[Info, error] {
 	return func(yield func(Info, error) bool) {
 		i, err := c.inspector("list")
@@ -112,20 +142,20 @@ func (c *Client) List(ctx context.Context, prefix string) iter.Seq2[Info, error]
 			if err == nil && len(r.Holds) == 0 {
 				continue
 			}
-			if !yield(info(r), wrap("list", prefix, err)) || err != nil {
+			if !yield(c.infoOf(r), wrap("list", prefix, err)) || err != nil {
 				return
 			}
 		}
 	}
 }
 
-// Steal ends the hold h of name, as Inspect showed it, and lets the next one in; ErrNotHeld if that hold is over. The
-// holder learns it with its next renewal at the latest, and may work until then: steal only what is known to be dead.
+// Steal force-releases the hold h of name, as Inspect returned it. It returns ErrNotHeld if that hold has ended. The
+// holder notices at its next renewal at the latest and may work until then, so force-release only a holder that is
+// known to be dead.
 func (c *Client) Steal(ctx context.Context, name string, h Holder) error {
 	if h.hold.ID == "" || h.hold.Name != name {
 		return wrap("steal", name, ErrNotHeld)
 	}
-	// The holder knows how many tokens of its interval it has used, and may use more until it is told: all count as
-	// used.
+	// The holder may use more of its reserved fencing tokens until it notices, so all of them count as used.
 	return wrap("steal", name, c.d.Release(ctx, h.hold, driver.End{Last: math.MaxInt64}))
 }

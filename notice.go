@@ -3,57 +3,126 @@ package pawl
 import (
 	"context"
 	"errors"
+	"fmt"
+	"sync/atomic"
 	"time"
 
 	"github.com/pawl-lock/pawl/driver"
 )
 
-// notice tells of something that somebody should mend, as an event and in the log. It does not block.
+// notice reports a problem that needs a fix, as an event and in the log. It does not block, and may be called with
+// core.mu held.
 func (t *target) notice(op Op, err error) {
-	t.c.events.add(func() { (&story{t, context.Background()}).tell(Event{Op: op, Err: err}) })
+	t.c.events.add(func() { (&leaseTrace{t, context.Background()}).emit(Event{Op: op, Err: err}) })
 	t.c.warn("pawl: "+string(op), "lock", t.name, "err", err)
 }
 
-// once is notice for what is told once and not each time that it happens.
-func (t *target) once(op Op, err error) {
+// noticeOnce is notice for a problem that is reported only the first time.
+func (t *target) noticeOnce(op Op, err error) {
 	if t.c.reported.First(t.name + ": " + err.Error()) {
 		t.notice(op, err)
 	}
 }
 
-// longWait is how long a wait may last before it looks like a deadlock.
+// longWait is how long a suspicious wait lasts before it is reported.
 const longWait = time.Second
 
-// warnOwn tells once for each name that w has waited since then for what this process itself has, which is for ever if
-// the same flow of calls has it. It returns when to look again.
-func (c *core) warnOwn(w *waiter, since driver.Instant) time.Duration {
-	so := driver.Now().Sub(since)
-	switch {
-	case w.ln.warned || !reenters(w.t.kind):
-		return maxRecheck
-	case so < longWait:
-		return longWait - so
+var errOwnLease = errors.New("a Lock waits for a lease that its own context carries and that it cannot re-enter: " +
+	"unlock that lease first")
+
+// watchForDeadlock reports a Lock of t that waits for longWait, if the leases in ctx suggest a deadlock. Contention
+// between goroutines is normal and is not reported. The caller calls stop when the wait ends.
+func (t *target) watchForDeadlock(ctx context.Context) (stop func()) {
+	var report func()
+	if leasesOf(ctx) == nil {
+		return func() {}
+	} else if t.blockedByOwnLease(ctx) {
+		report = func() { t.noticeOnce(OwnLease, errOwnLease) }
+	} else if l := t.outOfOrderLease(ctx); l != nil {
+		report = func() {
+			t.noticeOnce(OutOfOrder, fmt.Errorf("waited for under %q, which follows %q in the lock order: %w",
+				l.Name(), t.name, ErrOrder))
+		}
+	} else {
+		return func() {}
 	}
-	w.ln.warned = true
-	w.t.once(OwnLease,
-		errors.New("a Lock waits for a lease of this very process: if its own caller has it, "+
-			"pass on the context of Lease.Context, which re-enters"))
-	return maxRecheck
+	timer := time.AfterFunc(longWait, report)
+	return func() { timer.Stop() }
 }
 
-// warnInner tells that l was unlocked and that a lease nested in it keeps the name, unless that one ends soon.
-func (l *Lease) warnInner() {
-	c := l.g.cl.core
+// blockedByOwnLease reports whether t cannot be acquired until a lease that ctx carries is unlocked.
+func (t *target) blockedByOwnLease(ctx context.Context) bool {
+	if t.outerLease(ctx) != nil {
+		return false
+	}
+	permits, counted := t.permits, map[*Lease]bool{}
+	for s := leasesOf(ctx); s != nil; s = s.outer {
+		h := s.l.h
+		if !t.names(s.l) || counted[s.l] || s.l.Err() != nil || t.kind == driver.Read && h.Kind == driver.Read {
+			continue
+		}
+		counted[s.l] = true
+		if permits += h.Permits; t.kind != driver.Permits || permits > h.limit {
+			return true
+		}
+	}
+	return false
+}
+
+// outOfOrderLease returns a live lease in ctx that follows t in the lock order, or nil.
+func (t *target) outOfOrderLease(ctx context.Context) *Lease {
+	for s := leasesOf(ctx); s != nil; s = s.outer {
+		if l := s.l; !l.unordered && t.compare(&target{c: l.h.client, name: l.Name()}) < 0 && l.Err() == nil {
+			return l
+		}
+	}
+	return nil
+}
+
+// watchInnerLeases reports a lease nested in l that still holds the lock longWait after l was unlocked.
+func (l *Lease) watchInnerLeases() {
+	c := l.h.client
 	time.AfterFunc(longWait, func() {
 		c.mu.Lock()
 		defer c.mu.Unlock()
-		for k := l.g.leases; k != nil; k = k.next {
-			if k.inside(l) && !c.closed {
-				l.g.cl.Mutex(l.g.hold.Name).notice(InnerLease,
-					errors.New("a lease was unlocked, but one that re-entered it was not, and keeps the name: "+
-						"unlock that one too"))
+		for inner := l.h.leases; inner != nil && !c.closed; inner = inner.next {
+			if inner.nestedIn(l) {
+				c.Mutex(l.h.Name).notice(InnerLease, errors.New("a lease was unlocked, but one that re-entered it "+
+					"was not, and still holds the lock: unlock that one too"))
 				return
 			}
 		}
 	})
+}
+
+// logInterval is the time between two log records about a problem that persists.
+const logInterval = time.Minute
+
+// logLimiter limits log records to one per logInterval. The zero value allows the next one.
+type logLimiter struct{ next atomic.Int64 }
+
+func (l *logLimiter) allow() bool {
+	now, next := driver.Now(), l.next.Load()
+	return int64(now) >= next && l.next.CompareAndSwap(next, int64(now.Add(logInterval)))
+}
+
+// failureLog logs the backend errors of a loop that retries for ever and so has no caller to return them to.
+type failureLog struct {
+	logLimiter
+	c         *Client
+	msg, name string
+}
+
+// withFailureLog returns a copy of c that logs msg while the backend keeps failing its requests.
+func (c *Client) withFailureLog(msg, name string) *Client {
+	logging := *c
+	logging.failures = &failureLog{c: c, msg: msg, name: name}
+	return &logging
+}
+
+// report logs err unless it has logged recently. f may be nil. It may be called with core.mu held.
+func (f *failureLog) report(err error) {
+	if f != nil && f.allow() {
+		f.c.warn(f.msg, "lock", f.name, "err", err)
+	}
 }

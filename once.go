@@ -1,6 +1,7 @@
 package pawl
 
 import (
+	"bytes"
 	"context"
 	"encoding/json"
 	"errors"
@@ -10,51 +11,91 @@ import (
 	"github.com/pawl-lock/pawl/driver"
 )
 
-// Once runs fn for key unless a run of it was recorded within the last window, here or in another process; then it
-// returns what that run returned (T goes through encoding/json). Callers that come while it runs wait for it, as
-// Mutex.Lock waits. An error of fn is not recorded: the next caller runs it again.
+// Once runs fn for key, unless a run in this or another process was recorded within the last window. It then returns
+// the result of that run, which is stored as JSON. Callers that arrive during a run wait for it, as Mutex.Lock waits.
+// If fn returns an error or panics, nothing is recorded and the next caller runs it again. Options.MinHold is ignored.
 //
-// At most one run is recorded: the result is stored in the step that ends this very hold, so a run that was paused
-// until others had taken over cannot overwrite theirs. But it is not exactly once for fn's effects. A process that dies
-// or loses the lease after the effect and before the record leaves the key to the next caller, with a larger token.
-// When that matters and fn works in one SQL database, use OnceInTx of package record: it commits work and record
-// together.
+// At most one run is recorded: the result is stored by the request that releases the run's own hold, so a run that was
+// paused until another took over cannot overwrite that one's result. The effects of fn are not exactly-once, though. If
+// a process dies or loses its lease between the effect and the record, the next caller runs fn with a larger fencing
+// token. If fn works in one SQL database, OnceInTx of package record commits the work and the record together.
 //
-// An error that matches ErrLost or ErrUnknown beside a result says that fn succeeded but may not be recorded.
+// An error that matches ErrLost or ErrUnknown, returned together with a result, means that fn succeeded but may not be
+// recorded. If the result is larger than the backend can store, or cannot be encoded, the run is recorded without it:
+// this caller gets the result and ErrNoResult, and later callers get only that error.
 func Once[T any](ctx context.Context, c *Client, key string, window time.Duration,
 	fn func(context.Context) (T, error)) (v T, err error) {
+	t := &target{c: c, kind: driver.Once, name: key, permits: 1}
+	if err := t.check(); err != nil {
+		return v, err
+	}
 	if window < time.Millisecond {
 		return v, invalid("once %q: a window of %v: at least 1ms", key, window)
 	}
-	for k, _ := ctx.Value(leaseKey{}).(*carried); k != nil; k = k.up {
-		if g := k.l.g; g.cl.core == c.core && g.hold.Name == key && g.hold.Kind == driver.Once {
+	for s := leasesOf(ctx); s != nil; s = s.outer {
+		if t.names(s.l) && s.l.h.Kind == driver.Once {
 			return v, invalid("once %q: called by its own function", key)
 		}
 	}
-	t := &target{c: c, kind: driver.Once, name: key, permits: 1}
 	l, err := t.acquire(ctx, false)
 	if done, ok := errors.AsType[*driver.DoneError](err); ok {
-		if err := json.Unmarshal(done.Value, &v); err != nil {
-			return v, fmt.Errorf("pawl: once %q: the recorded result is no %T: %w", key, v, err)
-		}
-		return v, nil
+		err := decodeResult(done.Value, &v)
+		return v, wrap("once", key, err)
 	}
 	if err != nil {
 		return v, err
 	}
-	var end driver.End
-	defer func() {
-		if uerr := l.unlock(end, false); err == nil && uerr != nil {
-			err = fmt.Errorf("pawl: once %q: done, but perhaps not recorded: %w", key, uerr)
-		}
-	}()
+	defer l.abort() // unless the run is recorded below
 	if v, err = fn(l.Context(ctx)); err != nil {
 		return v, err
 	}
-	b, err := json.Marshal(v)
+	return v, wrap("once", key, t.recordResult(ctx, l, v, window))
+}
+
+// recordResult ends l, the lease of the Once t, and stores v for window.
+func (t *target) recordResult(ctx context.Context, l *Lease, v any, window time.Duration) error {
+	value, err := json.Marshal(v)
+	size := len(value)
 	if err != nil {
-		return v, fmt.Errorf("pawl: once %q: done, but its result cannot be recorded: %w", key, err)
+		value = []byte(noResultPrefix + "it cannot be encoded as JSON")
+		err = fmt.Errorf("done, but its result cannot be recorded: %w: %w", err, ErrNoResult)
+	} else if limit := t.c.limits().Result; exceeds(size, limit) {
+		value = tooLargeMarker(size)
+		err = fmt.Errorf("done, but its result has %d bytes and this backend stores at most %d: %w", size, limit,
+			ErrNoResult)
 	}
-	end = driver.End{Keep: (window + time.Millisecond - 1).Truncate(time.Millisecond), Value: b}
-	return v, nil
+	rec := &record{keep: ceilMillis(window), value: value}
+	if e := l.end(byAbort, rec); e != nil && !(errors.Is(e, errReleaseUnconfirmed) && t.hasRecord(ctx, rec.value)) {
+		return fmt.Errorf("done, but perhaps not recorded: %w", e)
+	}
+	if err == nil && rec.replaced.Load() {
+		return fmt.Errorf("done, but the backend rejects its result of %d bytes: %w", size, ErrNoResult)
+	}
+	return err
+}
+
+// hasRecord reports whether the backend shows value as the result of the Once t.
+func (t *target) hasRecord(ctx context.Context, value []byte) bool {
+	l, err := t.obtain(ctx, true)
+	l.abort()
+	done, ok := errors.AsType[*driver.DoneError](err)
+	return ok && bytes.Equal(done.Value, value)
+}
+
+// noResultPrefix begins the value of a run that is recorded without its result; the reason follows. It is not JSON, so
+// a release that does not know it returns an error too, and does not run the function again.
+const noResultPrefix = "!no result: "
+
+func tooLargeMarker(size int) []byte {
+	return fmt.Appendf(nil, "%s%d bytes are too many for the backend", noResultPrefix, size)
+}
+
+func decodeResult[T any](value []byte, v *T) error {
+	if reason, ok := bytes.CutPrefix(value, []byte(noResultPrefix)); ok {
+		return fmt.Errorf("%w: %s", ErrNoResult, printable(string(reason)))
+	}
+	if err := json.Unmarshal(value, v); err != nil {
+		return fmt.Errorf("the recorded result is no %T: %w", *v, err)
+	}
+	return nil
 }

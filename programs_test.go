@@ -150,8 +150,8 @@ func Test03Reentry(t *testing.T) {
 		defer lease.Unlock()
 		err := audit(ctx) // the mistake: should be lease.Context(ctx)
 		wantIs(t, err, pawl.ErrHeld, context.DeadlineExceeded)
-		if !strings.Contains(err.Error(), "Lease.Context") {
-			t.Errorf("the error does not help: %v", err)
+		if !strings.Contains(err.Error(), "another lease of this client") {
+			t.Errorf("the error does not name the holder: %v", err)
 		}
 		ctx = lease.Context(t.Context())
 		inner, err := acct().Lock(ctx)

@@ -96,7 +96,7 @@ func (s *Schedule) Run(ctx context.Context, fn func(context.Context) error) erro
 
 // run sees to it that one tick is run by somebody. An error ends the schedule.
 func (s *Schedule) run(ctx context.Context, tick time.Time, fn func(context.Context) error) error {
-	for pause := minPause; ; pause = min(2*pause, maxPause) {
+	for pause := minBackoff; ; pause = min(2*pause, maxBackoff) {
 		t, err := s.begin(ctx, tick, false)
 		switch {
 		case err == nil:
@@ -105,7 +105,7 @@ func (s *Schedule) run(ctx context.Context, tick time.Time, fn func(context.Cont
 			return nil
 		case ctx.Err() != nil:
 			return context.Cause(ctx)
-		case final(err):
+		case permanent(err):
 			return err
 		case !errors.Is(err, ErrHeld) && !task.Sleep(ctx, task.Jitter(pause)):
 			return context.Cause(ctx)

@@ -9,39 +9,39 @@ import (
 	"github.com/pawl-lock/pawl/driver"
 )
 
-// Striped is a name split in n segments, each a Mutex of its own, made by Client.Striped. It is for what is too hot for
-// one lock and can be split: the stock of a flash sale in n rows, a quota in n parts. Up to n holders work at once, and
-// on a store of several servers the segments spread over them. (Lock striping is old; Java's LongAdder and Guava's
-// Striped are the well-known ones inside a process.) It is a name, not a state, and safe for concurrent use.
+// Striped is a name split into n segments, each a Mutex of its own. It is created by Client.Striped, has no state, and
+// is safe for concurrent use. Use it for a resource that is too contended for one lock and can be split, such as the
+// stock of a flash sale in n rows. Up to n holders work at once, and a sharded backend spreads the segments over its
+// servers.
 //
-// Each segment guards its own part and nothing else: what must be true of all parts together (one order for each buyer,
-// a total) needs a lock or a constraint of its own.
+// Each segment protects only its own part. An invariant over all parts, such as one order per buyer, needs a lock or a
+// constraint of its own.
 type Striped struct {
 	c    *Client
 	name string
 	n    int
 }
 
-// maxSegments bounds n. It is what three digits number, so that the order of the names is that of the segments.
+// maxSegments keeps segment numbers to three digits, so that their names sort in numeric order.
 const maxSegments = 1000
 
-// Striped returns the name split in n segments, 1 to 1000 (else ErrInvalid, when a segment is asked for). Segment i is
-// the Mutex "name#iii", three digits from 000, whatever n is: users who name another n still exclude one another
-// segment by segment, but Of returns something else to them.
+// Striped returns name split into n segments. n is 1 to 1000; otherwise its locks return ErrInvalid. Segment i is the
+// Mutex "name#iii", from 000, whatever n is. Callers with different n still exclude each other segment by segment, but
+// Of maps their keys differently.
 func (c *Client) Striped(name string, n int) *Striped { return &Striped{c: c, name: name, n: n} }
 
 // Len returns the number of segments.
 func (s *Striped) Len() int { return s.n }
 
-// Of returns the segment that belongs to key: the same in every process, by the FNV-1a hash of 64 bits. Callers that
-// spread by it spread evenly, and Segment(Of(key)) is a lock for key that it shares with about one in n other keys.
+// Of returns the segment for key, by its 64-bit FNV-1a hash, which is the same in every process. Segment(Of(key)) is a
+// lock for key that about one in n other keys shares.
 func (s *Striped) Of(key string) int {
 	h := fnv.New64a()
 	h.Write([]byte(key))
 	return int(h.Sum64() % uint64(max(s.n, 1)))
 }
 
-// Segment returns the lock of segment i, 0 to n-1. Several of them at once are taken with All.
+// Segment returns the lock of segment i, 0 to n-1. Use All to acquire several at once.
 func (s *Striped) Segment(i int) *Mutex {
 	c := s.c
 	if c == nil {
@@ -49,29 +49,27 @@ func (s *Striped) Segment(i int) *Mutex {
 	}
 	if s.n < 1 || s.n > maxSegments || i < 0 || i >= s.n || s.name == "" {
 		bad := *c
-		bad.bad = invalid("striped %q: segment %d of %d: a name, 1 to %d segments, and one of them from 0 are needed",
+		bad.optsErr = invalid("striped %q: segment %d of %d: a name, 1 to %d segments, and one of them from 0 are needed",
 			s.name, i, s.n, maxSegments)
 		c = &bad
 	}
 	return &Mutex{target{c: c, kind: driver.Exclusive, name: fmt.Sprintf("%s#%03d", s.name, i), permits: 1}}
 }
 
-// Any runs fn under one segment after another, until fn returns true or an error: it begins at segment from (any
-// number; Of, a random one, or the last one that served well), goes around once, passes over the segments that are
-// held, and then waits for these, one by one. It holds one segment at a time, as Mutex.Do does, and waits while it
-// holds none.
+// Any runs fn under one segment after another, until fn returns true or an error. It starts at segment from, which may
+// be any number, and visits each free segment once. It then waits for the segments that were held, one by one. It holds
+// one segment at a time, as Mutex.Do does, and holds none while it waits.
 //
-// true: fn returned true, and no further segment was asked. false and no error: fn has returned false under every
-// segment, once each and not at the same time: if a part that was found empty stays empty, all are empty. With an error
-// it is what fn returned last. ctx and Options.Wait bound the waits; the error of a wait that ended matches ErrHeld as
-// that of Lock.
+// Any returns true if fn did. It returns false and no error if fn returned false under every segment, though not at the
+// same time: if an empty part stays empty, all parts are empty. With an error, the result is what fn returned last. ctx
+// and Options.Wait bound the waits, which fail as Lock does.
 func (s *Striped) Any(ctx context.Context, from int, fn func(ctx context.Context, segment int) (bool, error)) (bool,
 	error) {
 	return s.any(ctx, from, false, fn)
 }
 
-// TryAny is Any without waiting. ErrHeld means that fn returned false under the segments that were free, and that
-// others were not: unlike false, it says nothing about those.
+// TryAny is Any without waiting. ErrHeld means that fn returned false under the free segments and that others were
+// held, so that nothing is known about those.
 func (s *Striped) TryAny(ctx context.Context, from int, fn func(ctx context.Context, segment int) (bool, error)) (bool,
 	error) {
 	return s.any(ctx, from, true, fn)
@@ -102,9 +100,9 @@ func (s *Striped) any(ctx context.Context, from int, try bool, fn func(context.C
 	}
 	wait := ctx
 	if d := s.c.opts.Wait; d > 0 {
-		var stop context.CancelFunc
-		wait, stop = context.WithTimeout(ctx, d)
-		defer stop()
+		var cancel context.CancelFunc
+		wait, cancel = context.WithTimeout(ctx, d)
+		defer cancel()
 	}
 	for _, i := range later {
 		l, err := s.Segment(i).Lock(wait)
@@ -118,9 +116,9 @@ func (s *Striped) any(ctx context.Context, from int, try bool, fn func(context.C
 	return false, nil
 }
 
-// Each runs fn under every segment once, in the order of the segments, waiting for each as Mutex.Do does, and holding
-// one at a time: to drain the parts, to fill them up, to count. Parts that it has left may change while it is at
-// others; for one look at all of them at once, take the segments with All. The first error of fn or of a lock ends it.
+// Each runs fn under every segment once, in order, as Mutex.Do does: to drain, refill or count the parts. It holds one
+// segment at a time, so parts may change after their visit; for a snapshot, acquire the segments with All. Each stops
+// at the first error of fn or of a lock.
 func (s *Striped) Each(ctx context.Context, fn func(ctx context.Context, segment int) error) error {
 	for i := range max(s.n, 1) {
 		if err := s.Segment(i).Do(ctx, func(ctx context.Context) error { return fn(ctx, i) }); err != nil {

@@ -57,20 +57,20 @@ func (s *Schedule) begin(ctx context.Context, tick time.Time, try bool) (*Turn, 
 func (s *Schedule) claim(ctx context.Context, tick time.Time, try bool) (*Lease, error) {
 	name := s.name + "@" + tick.UTC().Format(time.RFC3339Nano)
 	t := &target{c: s.c.With(Options{MaxHold: math.MaxInt64 / 2}), kind: driver.Once, name: name, permits: 1}
-	return t.told(ctx, func(ctx context.Context) (*Lease, error) {
-		l, err := t.take(ctx, try)
+	return t.withEvents(ctx, func(ctx context.Context) (*Lease, error) {
+		l, err := t.obtain(ctx, try)
 		if !errors.Is(err, errors.ErrUnsupported) {
 			return l, err
 		}
 		// This store cannot record that something was done, but it can keep a mutex taken. Whether its holder has done
 		// the work nobody can tell, so a tick whose node dies is lost.
 		t.kind = driver.Exclusive
-		l, err = t.take(ctx, true)
+		l, err = t.obtain(ctx, true)
 		switch {
 		case errors.Is(err, ErrHeld):
 			err = driver.ErrDone
 		case err == nil:
-			l.aside = true
+			l.unordered = true
 		}
 		return l, err
 	})
@@ -84,11 +84,10 @@ func (t *Turn) Context(parent context.Context) context.Context {
 // End ends the run. If the job ran, the tick stays taken, for an hour at least; else another node may run it. ErrLost
 // if the locks were lost meanwhile, so that another run may have overlapped.
 func (t *Turn) End(ran bool) error {
-	var end driver.End
-	if ran {
-		end.Keep = t.keep
+	if !ran {
+		return join(t.job.abort(), t.tick.abort())
 	}
-	return errors.Join(t.job.unlock(driver.End{}, ran), t.tick.unlock(end, false))
+	return join(t.job.Unlock(), t.tick.end(byAbort, &record{keep: t.keep}))
 }
 
 type tickKey struct{}

@@ -40,7 +40,7 @@ var allCases = []Case{
 								c.errorf("the leases are in another order than the locks")
 							}
 							if in.Add(1) != 1 {
-								c.errorf("two transfers at once")
+								c.errorf("VIOLATION: two transfers at once")
 							}
 							f, t := balance[from].Load(), balance[to].Load()
 							time.Sleep(time.Millisecond)
@@ -56,7 +56,7 @@ var allCases = []Case{
 			}
 			wg.Wait()
 			if x, y := balance[a].Load(), balance[b].Load(); x != 0 || y != 0 { // as many there as back
-				c.failf("the balances are %d and %d, want 0 and 0", x, y)
+				c.failf("VIOLATION: the balances are %d and %d, want 0 and 0", x, y)
 			}
 		},
 	},

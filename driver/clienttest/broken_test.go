@@ -200,13 +200,7 @@ var (
 	}}
 	keepsNothing = hooks{release: func(d *bad, h driver.Hold, end *driver.End) bool { end.Keep = 0; return true }}
 	hidesLimit   = hooks{grant: func(r driver.Request, g *driver.Grant) { g.Limit = 0 }}
-	hidesHolder  = hooks{try: func(_ context.Context, _ *badPlace, err error) error {
-		if held, _ := errors.AsType[*driver.HeldError](err); held != nil {
-			held.By = driver.HeldBy{}
-		}
-		return err
-	}}
-	keepsAll = hooks{enter: neverExpires.enter, grant: neverExpires.grant, release: neverReleases.release,
+	keepsAll     = hooks{enter: neverExpires.enter, grant: neverExpires.grant, release: neverReleases.release,
 		stays: true}
 	alwaysKeeps = hooks{release: func(d *bad, h driver.Hold, end *driver.End) bool {
 		end.Keep = max(end.Keep, time.Hour)
@@ -263,13 +257,15 @@ var mutants = map[string]map[string]hooks{
 	"waiting/busy while others give up":   {"takes a refusal for a failure": fails},
 	"waiting/what is free is had at once": {"lets in one at a time": oneAtATime},
 	"told/a result that was found":        {"records nothing": recordsNothing},
-	"told/a wait for oneself":             {"hides who holds": hidesHolder},
 	"told/an inner lease left behind":     {"never releases": neverReleases},
 	"told/who is in the way":              {"keeps nothing": keepsNothing},
 	"option/time to stop":                 {"trusts too long": promisesTooMuch},
 	"option/a minimum":                    {"keeps nothing": keepsNothing},
 	"option/no minimum after a rollback":  {"keeps every name": alwaysKeeps},
 	"option/no minimum for a failed Once": {"keeps every name": alwaysKeeps},
+	"fault/unavailable":                   {"takes a refusal for a failure": fails},
+	"loss/with blocked callbacks":         {"trusts too long": promisesTooMuch},
+	"once/a result that is too large":     {"records nothing": recordsNothing},
 	"limit/two at once":                   {"hides the limit": hidesLimit},
 	"limit/changed on purpose":            {"resizes nothing": cannotResize},
 	"all/inside another lock":             {"never releases": neverReleases},
@@ -280,6 +276,7 @@ var mutants = map[string]map[string]hooks{
 
 // alone are the cases that say nothing about other clients.
 var alone = map[string]bool{
+	"loss/with blocked callbacks":         true,
 	"option/no minimum for a failed Once": true,
 	"loss/told by Do":                     true,
 	"close/names what is left":            true,
@@ -291,7 +288,6 @@ var alone = map[string]bool{
 	"fault/after a restart":               true,
 	"fault/one for many":                  true,
 	"fault/later than the TTL":            true,
-	"told/a wait for oneself":             true,
 	"told/who is in the way":              true,
 }
 

@@ -42,7 +42,7 @@ var detachCases = []Case{
 					c.failf("while the ticket was under way, another got %v, want ErrHeld", err)
 				}
 				if l.Token() != token {
-					c.failf("the token %d became %d", token, l.Token())
+					c.failf("VIOLATION: the token %d became %d", token, l.Token())
 				}
 				time.Sleep(3 * c.short() / 2) // renewed by the new holder alone
 				_, err = c.lock(other, c.name).TryLock(c.ctx)
@@ -58,7 +58,7 @@ var detachCases = []Case{
 				}
 				next := c.take(c.lock(other, c.name), 0)
 				if t := c.ordered(next.Token()); t <= token && t != 0 {
-					c.failf("the token %d is followed by %d", token, t)
+					c.failf("VIOLATION: the token %d is followed by %d", token, t)
 				}
 				c.free(next)
 				_, err = b.Attach(c.ctx, ticket)

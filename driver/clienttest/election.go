@@ -39,16 +39,16 @@ var electionCases = []Case{
 						if len(terms) > 0 {
 							last := terms[len(terms)-1].lease
 							if last.Err() == nil {
-								c.errorf("a term begins while the one before is trusted")
+								c.errorf("VIOLATION: a term begins while the one before is trusted")
 							}
 							if last.Token() >= l.Token() {
-								c.errorf("the term %d is followed by %d", last.Token(), l.Token())
+								c.errorf("VIOLATION: the term %d is followed by %d", last.Token(), l.Token())
 							}
 						}
 						terms = append(terms, term{k, l})
 						mu.Unlock()
 						if starts[k].Add(1) != stops[k].Load()+1 {
-							c.errorf("a leader was started before it had stopped")
+							c.errorf("VIOLATION: a leader was started before it had stopped")
 						}
 						<-ctx.Done()
 						stops[k].Add(1)
@@ -119,7 +119,7 @@ var electionCases = []Case{
 			c.free(first)
 			c.within(0, "the second leads", func() bool { return term.Load() != 0 })
 			if term.Load() <= first.Token() {
-				c.failf("the term %d is followed by %d", first.Token(), term.Load())
+				c.failf("VIOLATION: the term %d is followed by %d", first.Token(), term.Load())
 			}
 			waiting := make(chan *pawl.Lease, 1)
 			go func() {
@@ -163,7 +163,7 @@ var electionCases = []Case{
 					return false
 				}
 				if early {
-					c.failf("another one leads while the first still drains")
+					c.failf("VIOLATION: another one leads while the first still drains")
 				}
 				if n := overruns.Load(); n != 1 {
 					c.failf("%d Overrun events", n)
@@ -177,7 +177,7 @@ var electionCases = []Case{
 				c.within(0, "the next one leads", func() bool { return len(d.next) > 0 })
 				l := <-d.next
 				if l.Token() <= d.term {
-					c.failf("the term %d is followed by %d", d.term, l.Token())
+					c.failf("VIOLATION: the term %d is followed by %d", d.term, l.Token())
 				}
 				c.free(l)
 				return true
@@ -203,7 +203,7 @@ var electionCases = []Case{
 				})
 				l := <-d.next
 				if l.Token() <= d.term {
-					c.failf("the term %d is followed by %d", d.term, l.Token())
+					c.failf("VIOLATION: the term %d is followed by %d", d.term, l.Token())
 				}
 				d.end()
 				c.mustBe("Run", <-d.ran, context.Canceled, pawl.ErrLost)
@@ -325,7 +325,7 @@ func (c *run) drain(a, b *node, limit time.Duration) *drained {
 	c.within(0, "the second is in line", func() bool { return b.waiting() > before || len(d.next) > 0 })
 	if len(d.next) > 0 && d.lease.Err() == nil {
 		d.end()
-		c.failf("two lead")
+		c.failf("VIOLATION: two lead")
 	}
 	return d
 }

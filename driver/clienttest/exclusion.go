@@ -62,7 +62,7 @@ var exclusionCases = []Case{
 					c.failf("the HeldError says %+v", held)
 				}
 				err = c.lock(b, c.name).TryDo(c.ctx, func(context.Context) error {
-					c.errorf("TryDo ran beside a holder")
+					c.errorf("VIOLATION: TryDo ran beside a holder")
 					return nil
 				})
 				c.mustBe("TryDo of what another client holds", err, pawl.ErrHeld)
@@ -103,7 +103,7 @@ var exclusionCases = []Case{
 								reading.Add(1)
 								defer reading.Add(-1)
 								if r.in.Load() != 0 {
-									c.errorf("a reader beside a writer")
+									c.errorf("VIOLATION: a reader beside a writer")
 								}
 								time.Sleep(time.Millisecond)
 								return nil
@@ -120,7 +120,7 @@ var exclusionCases = []Case{
 						err := n.RWMutex(c.name).Do(c.ctx, func(ctx context.Context) error {
 							r.visit(tokenOf(ctx, c.name))
 							if reading.Load() != 0 {
-								c.errorf("a writer beside a reader")
+								c.errorf("VIOLATION: a writer beside a reader")
 							}
 							return nil
 						})
@@ -169,7 +169,7 @@ var exclusionCases = []Case{
 						for range rounds {
 							err := n.Semaphore(c.name, limit).Weight(weight).Do(c.ctx, func(context.Context) error {
 								if got := in.Add(int64(weight)); got > limit {
-									c.errorf("%d of %d permits are out", got, limit)
+									c.errorf("VIOLATION: %d of %d permits are out", got, limit)
 								}
 								time.Sleep(time.Millisecond)
 								in.Add(-int64(weight))

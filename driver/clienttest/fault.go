@@ -14,6 +14,24 @@ import (
 // What a store or a network does wrong must reach nobody whom it does not concern.
 var faultCases = []Case{
 	{
+		Name: "unavailable",
+		Sentence: "A lock that is not acquired because the backend fails or does not respond is ErrUnavailable, " +
+			"and one that has another holder is not.",
+		flavours: []flavour{mutex, fair},
+		check: func(c *run) {
+			a, b := c.node(pawl.Options{Wait: 100 * time.Millisecond}), c.node(pawl.Options{})
+			for k, fault := range []func(){a.silence, a.cut} {
+				fault()
+				_, err := c.lock(a, fmt.Sprint(c.name, k)).Lock(c.ctx)
+				c.mustBe("Lock while the backend is down", err, pawl.ErrUnavailable, context.DeadlineExceeded)
+				a.heal()
+			}
+			l := c.take(c.lock(b, c.name), 0)
+			c.mustBeHeld(c.lock(a, c.name))
+			c.free(l)
+		},
+	},
+	{
 		Name:     "busy means busy",
 		Sentence: "While no answer comes, no TryLock of what is free says ErrHeld, however many try at once.",
 		flavours: []flavour{mutex, fair, write, reader, permit},
@@ -65,6 +83,8 @@ var faultCases = []Case{
 				c.within(call.due, call.name+" ends", func() bool { return len(ended) > 0 })
 				if err := <-ended; err == nil || errors.Is(err, pawl.ErrHeld) {
 					c.failf("%s: got %v", call.name, err)
+				} else {
+					c.mustBe(call.name, err, pawl.ErrUnavailable)
 				}
 			}
 			a.heal()

@@ -78,7 +78,7 @@ var inspectCases = []Case{
 				}
 				next := c.take(c.lock(b, c.name), 0)
 				if t := c.ordered(next.Token()); t <= l.Token() && t != 0 {
-					c.failf("the token %d is followed by %d", l.Token(), t)
+					c.failf("VIOLATION: the token %d is followed by %d", l.Token(), t)
 				}
 				c.mustEnd("the stolen lease", l.Done(), c.short())
 				c.mustBe("Unlock of it", l.Unlock(), pawl.ErrLost)

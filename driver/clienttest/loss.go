@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"strings"
 	"time"
 
@@ -27,10 +28,34 @@ var lossCases = []Case{
 			c.mustEnd("the context of a lost lease", ctx.Done(), 0)
 			c.mustBe("its cause", context.Cause(ctx), pawl.ErrLost)
 			if t := c.ordered(next.Token()); t <= l.Token() && t != 0 {
-				c.failf("the token %d is followed by %d", l.Token(), t)
+				c.failf("VIOLATION: the token %d is followed by %d", l.Token(), t)
 			}
 			c.mustBe("Unlock of a lost lease", l.Unlock(), pawl.ErrLost)
 			c.free(next)
+		},
+	},
+	{
+		Name:     "with blocked callbacks",
+		Sentence: "A logger and an OnEvent that block do not keep the contexts of lost leases from being cancelled.",
+		with:     []driver.Kind{driver.Exclusive},
+		check: func(c *run) {
+			a := c.node(pawl.Options{TTL: c.short(), Logger: slog.New(slog.NewTextHandler(blockedWriter{c.ctx}, nil)),
+				OnEvent: func(e pawl.Event) {
+					if e.Op == pawl.Renewed || e.Op == pawl.Lost {
+						<-c.ctx.Done()
+					}
+				}})
+			var contexts []context.Context
+			for k := range 5 {
+				contexts = append(contexts, c.take(a.Mutex(fmt.Sprint(c.name, k)), 0).Context(c.ctx))
+			}
+			a.crash()
+			b := c.node(pawl.Options{})
+			for k, ctx := range contexts {
+				next := c.take(b.Mutex(fmt.Sprint(c.name, k)), 2*c.short())
+				c.mustEnd("VIOLATION: the context of a lease whose lock has another holder", ctx.Done(), 0)
+				c.free(next)
+			}
 		},
 	},
 	{
@@ -72,7 +97,7 @@ var lossCases = []Case{
 				}
 				if lease, err := c.lock(b, c.name).TryLock(c.ctx); err == nil {
 					if l.Err() == nil {
-						c.failf("another got in beside a lease that is held")
+						c.failf("VIOLATION: another got in beside a lease that is held")
 					}
 					lease.Unlock()
 					return false
@@ -135,13 +160,21 @@ var lossCases = []Case{
 						return false
 					}
 					if err == nil {
-						c.failf("another got in beside a lease that is held")
+						c.failf("VIOLATION: another got in beside a lease that is held")
 					}
 				}
 				return true
 			})
 		},
 	},
+}
+
+// blockedWriter blocks until its context ends.
+type blockedWriter struct{ ctx context.Context }
+
+func (w blockedWriter) Write([]byte) (int, error) {
+	<-w.ctx.Done()
+	return 0, w.ctx.Err()
 }
 
 var closeCases = []Case{

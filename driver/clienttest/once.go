@@ -44,7 +44,7 @@ var onceCases = []Case{
 			}
 			wg.Wait()
 			if n := runs.Load(); n != 1 {
-				c.failf("%d runs", n)
+				c.failf("VIOLATION: %d runs", n)
 			}
 		},
 	},
@@ -75,7 +75,7 @@ var onceCases = []Case{
 				return order{ID: 4}, nil
 			})
 			if err != nil || o.ID != 3 {
-				c.failf("a caller after that: got %+v, %v, want what was recorded", o, err)
+				c.failf("VIOLATION: a caller after that: got %+v, %v, want what was recorded", o, err)
 			}
 		},
 	},
@@ -137,8 +137,28 @@ var onceCases = []Case{
 					return order{ID: 3}, nil
 				})
 				if err != nil || got.ID != 2 {
-					c.failf("later: got %+v, %v, want what the second run recorded", got, err)
+					c.failf("VIOLATION: later: got %+v, %v, want what the second run recorded", got, err)
 				}
+			}
+		},
+	},
+	{
+		Name:     "a result that is too large",
+		Sentence: "A result above the backend's limit is an error for every caller, and the function runs only once.",
+		with:     recordsOnce,
+		check: func(c *run) {
+			a, b := c.node(pawl.Options{}), c.node(pawl.Options{})
+			a.maxResult.Store(1000) // the real limit may be hundreds of megabytes
+			runs := 0
+			for _, n := range []*node{a, b} {
+				_, err := pawl.Once(c.ctx, n.Client, c.name, c.long(), func(context.Context) ([]byte, error) {
+					runs++
+					return make([]byte, 1000), nil
+				})
+				c.mustBe("Once", err, pawl.ErrNoResult, pawl.ErrInvalid)
+			}
+			if runs != 1 {
+				c.failf("VIOLATION: %d runs", runs)
 			}
 		},
 	},
@@ -164,7 +184,7 @@ var onceCases = []Case{
 			}
 			c.within(c.short(), "the function runs again", func() bool { return call(b) == 2 })
 			if d := time.Since(begin); d < c.short()-10*time.Millisecond {
-				c.failf("the result was forgotten after %v of %v", d, c.short())
+				c.failf("VIOLATION: the result was forgotten after %v of %v", d, c.short())
 			}
 		},
 	},

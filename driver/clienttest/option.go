@@ -20,7 +20,7 @@ var optionCases = []Case{
 			end := c.take(c.lock(a, c.name), 0).Deadline()
 			next := c.take(c.lock(b, c.name), 2*c.short())
 			if had := time.Since(end); had < margin*9/10 {
-				c.failf("the next one got in %v after the end, want %v", had, margin)
+				c.failf("VIOLATION: the next one got in %v after the end, want %v", had, margin)
 			}
 			c.free(next)
 		},

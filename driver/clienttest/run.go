@@ -201,8 +201,10 @@ func (c *run) free(l interface{ Unlock() error }) {
 // mustBeHeld tries and wants ErrHeld.
 func (c *run) mustBeHeld(l pawl.Locker) {
 	c.tb.Helper()
-	if lease, err := l.TryLock(c.ctx); !errors.Is(err, pawl.ErrHeld) {
+	if lease, err := l.TryLock(c.ctx); err == nil {
 		lease.Unlock()
+		c.failf("VIOLATION: TryLock acquired a lock that has another holder")
+	} else if !errors.Is(err, pawl.ErrHeld) || errors.Is(err, pawl.ErrUnavailable) {
 		c.failf("TryLock of what another holds: got %v, want ErrHeld", err)
 	}
 }
@@ -240,10 +242,10 @@ type region struct {
 // visit is one visit of a holder who has the region for himself.
 func (r *region) visit(token int64) {
 	if n := r.in.Add(1); n != 1 {
-		r.c.errorf("%d holders at once", n)
+		r.c.errorf("VIOLATION: %d holders at once", n)
 	}
 	if before := r.token.Swap(token); before >= token && token != 0 {
-		r.c.errorf("the token %d of a holder is followed by %d", before, token)
+		r.c.errorf("VIOLATION: the token %d of a holder is followed by %d", before, token)
 	}
 	n := r.count.Load()
 	time.Sleep(time.Millisecond)
@@ -255,7 +257,7 @@ func (r *region) visit(token int64) {
 func (r *region) done(n int) {
 	r.c.tb.Helper()
 	if got := r.count.Load(); got != int64(n) {
-		r.c.failf("%d of %d visits are in the counter: others have overwritten some", got, n)
+		r.c.failf("VIOLATION: %d of %d visits are in the counter: others have overwritten some", got, n)
 	}
 }
 

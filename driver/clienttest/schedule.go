@@ -48,7 +48,7 @@ var scheduleCases = []Case{
 			wg.Wait()
 			for tick, n := range ran {
 				if n != 1 {
-					c.failf("the tick %v was run %d times", tick, n)
+					c.failf("VIOLATION: the tick %v was run %d times", tick, n)
 				}
 			}
 		},
@@ -116,7 +116,7 @@ func (c *run) ticks() bool {
 				mu.Lock()
 				if len(runs) > 0 {
 					if last := runs[len(runs)-1]; last.lease.Err() == nil {
-						c.errorf("a run begins while another is under way")
+						c.errorf("VIOLATION: a run begins while another is under way")
 					}
 				}
 				first := !slices.ContainsFunc(runs, func(o *jobRun) bool { return !o.tick.Equal(r.tick) })
@@ -172,7 +172,7 @@ func (c *run) ticks() bool {
 	}
 	for tick, n := range ended {
 		if n > 1 && !lostOne() {
-			c.failf("the tick %v was run %d times", tick, n)
+			c.failf("VIOLATION: the tick %v was run %d times", tick, n)
 		}
 	}
 	return taken && !lostOne()

@@ -86,7 +86,7 @@ var serverCases = []Case{
 						defer stops.Add(1)
 						t := tokenOf(ctx, c.name)
 						if before := term.Swap(t); before >= t {
-							c.errorf("the term %d is followed by %d", before, t)
+							c.errorf("VIOLATION: the term %d is followed by %d", before, t)
 						}
 						<-ctx.Done()
 						return nil
@@ -138,7 +138,7 @@ var serverCases = []Case{
 				return order{ID: 3}, nil
 			})
 			if err != nil || later != got {
-				c.failf("later: got %+v, %v, want %+v", later, err, got)
+				c.failf("VIOLATION: later: got %+v, %v, want %+v", later, err, got)
 			}
 		},
 	},
@@ -156,7 +156,7 @@ var serverCases = []Case{
 				wg.Go(func() {
 					err := n.Schedule(c.name, time.Second).Run(ctx, func(ctx context.Context) error {
 						if in.Add(1) != 1 {
-							c.errorf("two runs at once")
+							c.errorf("VIOLATION: two runs at once")
 						}
 						defer in.Add(-1)
 						runs.Add(1)
@@ -203,7 +203,7 @@ func (c *run) recovers(n *node, after int64) {
 		switch {
 		case err == nil:
 			if t := l.Token(); t <= after && t != 0 {
-				c.failf("the token %d is followed by %d", after, t)
+				c.failf("VIOLATION: the token %d is followed by %d", after, t)
 			}
 			c.free(l)
 			return

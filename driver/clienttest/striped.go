@@ -56,7 +56,7 @@ var stripedCases = []Case{
 			}
 			wg.Wait()
 			if s, t := sold.Load(), turned.Load(); s != items || t != buyers-items {
-				c.failf("%d sold and %d turned away, want %d and %d", s, t, items, buyers-items)
+				c.failf("VIOLATION: %d sold and %d turned away, want %d and %d", s, t, items, buyers-items)
 			}
 		},
 	},

@@ -33,28 +33,31 @@ var toldCases = []Case{
 	},
 	{
 		Name: "a wait for oneself",
-		Sentence: "Who waits for longer than a second for a lease of the same client is told once, in the log, " +
-			"how to re-enter it.",
-		flavours: []flavour{mutex, fair, write},
+		Sentence: "A wait for a lease that the caller's own context carries is logged once. " +
+			"Contention between goroutines is not logged.",
+		flavours: exclusive,
 		check: func(c *run) {
-			a := c.node(pawl.Options{})
-			l := c.take(c.lock(a, c.name), 0)
+			a := c.node(pawl.Options{NoReentry: true})
+			other := c.name + "-other"
+			l, contended := c.take(c.lock(a, c.name), 0), c.take(c.lock(a, other), 0)
+			c.mustBeHeld(c.lock(c.node(pawl.Options{}), c.name))
 			ctx, stop := context.WithCancel(c.ctx)
 			ended := make(chan error, 3)
-			for range cap(ended) {
-				go func() { _, err := c.lock(a, c.name).Lock(ctx); ended <- err }()
+			go func() { _, err := c.lock(a, other).Lock(ctx); ended <- err }()
+			for range 2 {
+				go func() { _, err := c.lock(a, c.name).Lock(l.Context(ctx)); ended <- err }()
 			}
-			c.within(time.Second, "the log names the remedy", func() bool { return a.warned("Lease.Context") > 0 })
-			time.Sleep(time.Second)
+			c.within(time.Second, "the log names the remedy", func() bool { return a.warned("unlock that lease") > 0 })
+			time.Sleep(300 * time.Millisecond)
 			stop()
 			for range cap(ended) {
-				c.mustBe("the wait", <-ended, context.Canceled, pawl.ErrHeld)
+				c.mustBe("the wait", <-ended, context.Canceled)
 			}
-			if n := a.warned("Lease.Context"); n != 1 {
-				c.failf("told %d times", n)
+			if n := a.warned("own lease"); n != 1 || a.warned(other) > 0 {
+				c.failf("%d warnings in all, %d about ordinary contention", n, a.warned(other))
 			}
 			c.free(l)
-			c.free(c.take(c.lock(c.node(pawl.Options{}), c.name), 0))
+			c.free(contended)
 		},
 	},
 	{

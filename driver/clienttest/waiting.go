@@ -36,7 +36,7 @@ var waitingCases = []Case{
 				c.within(0, "the waiter is in line", func() bool { return b.waiting() > before })
 				select {
 				case <-got:
-					c.failf("got in beside the holder")
+					c.failf("VIOLATION: got in beside the holder")
 				case <-time.After(100 * time.Millisecond):
 				}
 				c.free(l)
@@ -150,7 +150,7 @@ var waitingCases = []Case{
 						l, err := c.lock(b, c.name).Lock(brief)
 						stop()
 						if err == nil {
-							c.errorf("got in beside the holder")
+							c.errorf("VIOLATION: got in beside the holder")
 							l.Unlock()
 							return
 						}

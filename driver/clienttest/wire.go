@@ -1,9 +1,11 @@
 package clienttest
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"sync"
+	"sync/atomic"
 
 	"github.com/pawl-lock/pawl/driver"
 	"github.com/pawl-lock/pawl/internal/task"
@@ -14,6 +16,7 @@ import (
 // (fail), or what they say (tellLate). What asks without holding anything (inspecting, watching) goes past it.
 type wire struct {
 	testkit.Faulty
+	maxResult atomic.Int64 // overrides Limits.Result unless it is 0
 
 	mu      sync.Mutex
 	down    bool
@@ -295,6 +298,13 @@ func (w *wire) Renew(ctx context.Context, hs []driver.Hold) []error {
 		}
 	}
 	return errs
+}
+
+// Limits returns the limits of the backend, which are zero if it states none.
+func (w *wire) Limits() driver.Limits {
+	l := driver.LimitsOf(w.Store)
+	l.Result = cmp.Or(int(w.maxResult.Load()), l.Result)
+	return l
 }
 
 // Resize is there for every store: one without it gives the same error as a driver without it.

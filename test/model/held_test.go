@@ -42,7 +42,7 @@ func TestHeldError(t *testing.T) {
 		wantIs(t, err, pawl.ErrHeld, context.DeadlineExceeded)
 		want(t, "text of a wait", err.Error(), text+": gave up: context deadline exceeded")
 
-		const here = `pawl: "x": held by another lease of this client (to re-enter, pass the ctx of Lease.Context)`
+		const here = `pawl: "x": held by another lease of this client`
 		for _, k := range []pawl.Locker{b.Mutex("x"), b.FairMutex("x"),
 			b.With(pawl.Options{Note: "other"}).Mutex("x")} {
 			_, err = k.TryLock(t.Context())

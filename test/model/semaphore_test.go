@@ -149,7 +149,7 @@ func TestPermitLimits(t *testing.T) {
 		for _, c := range []struct {
 			limit, weight int
 			text          string
-		}{{5, 6, "could never be taken"}, {5, 0, "weight 0"}, {5, -1, "weight -1"}, {0, 1, "limit 0"},
+		}{{5, 6, "could never be acquired"}, {5, 0, "weight 0"}, {5, -1, "weight -1"}, {0, 1, "limit 0"},
 			{-3, 1, "limit -3"}} {
 			_, err = a.Semaphore("x", c.limit).Weight(c.weight).Lock(t.Context())
 			wantIs(t, err, pawl.ErrInvalid)

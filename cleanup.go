@@ -1,0 +1,215 @@
+package pawl
+
+import (
+	"container/list"
+	"context"
+	"time"
+
+	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/task"
+)
+
+const (
+	// maxCleanupWorkers limits concurrent cleanup requests. Retries use at most half of the workers, so that a shard
+	// that is down does not delay first attempts on the others.
+	maxCleanupWorkers = 128
+	// maxCleanupsInDoubt limits the cleanups that an outage can leave behind. Beyond it the oldest is dropped.
+	maxCleanupsInDoubt = 1 << 15
+)
+
+// cleanup removes from the backend something that no caller uses: a request with an unknown outcome, the position of a
+// waiter that has left, a hold that lingered, or a hold whose release was not confirmed. It is retried until it
+// succeeds, also beyond the TTL: on a backend with sessions the entry would stay for as long as the process lives.
+type cleanup struct {
+	h        *hold
+	since    driver.Instant
+	inDoubt  bool // a request for it has failed, so it counts against maxCleanupsInDoubt
+	attempts int
+	started  bool // the workers own it, and no longer a waiter
+	done     bool
+
+	retry, unblock *time.Timer
+
+	// Its elements in the lists of the cleanupQueue.
+	byName, byAge, ready *list.Element
+}
+
+// cleanupQueue is a client's record of what may be left in the backend. It is guarded by core.mu.
+type cleanupQueue struct {
+	byID         map[string]*cleanup
+	byName       map[string]*list.List // oldest first
+	inDoubt      list.List             // started cleanups that are inDoubt, oldest first
+	first, retry list.List             // cleanups that wait for a worker
+	workers      int
+	retrying     int // workers that are busy with a retry
+	overflow     logLimiter
+}
+
+func (q *cleanupQueue) init() { q.byID, q.byName = map[string]*cleanup{}, map[string]*list.List{} }
+
+// pendingBefore reports whether name has a cleanup that began before t.
+func (q *cleanupQueue) pendingBefore(name string, t driver.Instant) bool {
+	l := q.byName[name]
+	return l != nil && l.Front().Value.(*cleanup).since < t
+}
+
+// cleanUpLocked removes h from the backend in the background.
+func (c *core) cleanUpLocked(h *hold) { c.startCleanupLocked(c.trackCleanupLocked(h)) }
+
+// trackCleanupLocked records that h needs a cleanup. The caller must start it or finish it.
+func (c *core) trackCleanupLocked(h *hold) *cleanup {
+	q, cu := &c.cleanups, &cleanup{h: h, since: driver.Now()}
+	if q.byName[h.Name] == nil {
+		q.byName[h.Name] = list.New()
+	}
+	q.byID[h.ID], cu.byName = cu, q.byName[h.Name].PushBack(cu)
+	return cu
+}
+
+// startCleanupLocked passes cu to the workers. A hold that is still in its local queue blocks the waiters there until
+// the cleanup is done, at most for one TTL.
+func (c *core) startCleanupLocked(cu *cleanup) {
+	if c.base.Err() != nil {
+		c.finishCleanupLocked(cu)
+		return
+	}
+	cu.started = true
+	c.tasks.Add(1) // Close waits for it
+	if cu.h.q != nil {
+		cu.unblock = time.AfterFunc(cu.h.TTL, func() {
+			c.mu.Lock()
+			defer c.mu.Unlock()
+			c.unblockQueueLocked(cu.h)
+		})
+	}
+	c.boundCleanupsLocked(cu)
+	c.readyCleanupLocked(cu)
+}
+
+// boundCleanupsLocked counts cu against maxCleanupsInDoubt, if it is in doubt.
+func (c *core) boundCleanupsLocked(cu *cleanup) {
+	q := &c.cleanups
+	if !cu.inDoubt || cu.byAge != nil {
+		return
+	}
+	cu.byAge = q.inDoubt.PushBack(cu)
+	if q.inDoubt.Len() > maxCleanupsInDoubt {
+		oldest := q.inDoubt.Front().Value.(*cleanup)
+		if q.overflow.allow() {
+			oldest.h.client.warn("pawl: too many requests await cleanup; the oldest are left to expire with their "+
+				"TTL or session", "lock", oldest.h.Name)
+		}
+		c.finishCleanupLocked(oldest)
+	}
+}
+
+// readyCleanupLocked queues cu for a worker, and starts one if the limits allow.
+func (c *core) readyCleanupLocked(cu *cleanup) {
+	q, limit := &c.cleanups, maxCleanupWorkers
+	if cu.attempts == 0 {
+		cu.ready = q.first.PushBack(cu)
+	} else {
+		cu.ready = q.retry.PushBack(cu)
+	}
+	if q.workers < limit && (cu.attempts == 0 || q.retrying < limit/2) {
+		q.workers++
+		c.tasks.Go(c.runCleanups)
+	}
+}
+
+// next removes and returns the cleanup that a worker should attempt, or nil.
+func (q *cleanupQueue) next() *cleanup {
+	l := &q.first
+	if l.Len() == 0 && q.retrying < maxCleanupWorkers/2 {
+		l = &q.retry
+	}
+	if l.Len() == 0 {
+		return nil
+	}
+	return l.Remove(l.Front()).(*cleanup)
+}
+
+// runCleanups is a worker. It returns when no cleanup is ready.
+func (c *core) runCleanups() {
+	q := &c.cleanups
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for cu := q.next(); cu != nil; cu = q.next() {
+		retries := min(cu.attempts, 1)
+		q.retrying += retries
+		c.mu.Unlock()
+		err := cu.send(c.base, cu.h.client.opts.requestTimeout())
+		c.mu.Lock()
+		q.retrying -= retries
+		if err == nil || task.IsAny(err, ErrNotHeld, ErrClosed) || c.base.Err() != nil {
+			c.finishCleanupLocked(cu)
+		} else if !cu.done {
+			c.retryCleanupLocked(cu)
+		}
+	}
+	q.workers--
+}
+
+// send makes one attempt. Only the owner of cu calls it: a waiter or a worker.
+func (cu *cleanup) send(ctx context.Context, timeout time.Duration) error {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	cu.attempts++
+	return cu.h.sendRelease(ctx)
+}
+
+// retryCleanupLocked schedules the next attempt. The backoff grows further once the TTL has passed.
+func (c *core) retryCleanupLocked(cu *cleanup) {
+	limit := maxBackoff
+	if driver.Now().Sub(cu.since) > cu.h.TTL {
+		limit = maxPoll
+	}
+	cu.retry = time.AfterFunc(task.Jitter(min(minBackoff<<min(cu.attempts-1, 16), limit)), func() {
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		if !cu.done {
+			c.readyCleanupLocked(cu)
+		}
+	})
+	cu.inDoubt = true
+	c.boundCleanupsLocked(cu)
+}
+
+// finishCleanupLocked forgets cu, whether or not it has succeeded.
+func (c *core) finishCleanupLocked(cu *cleanup) {
+	if cu.done {
+		return
+	}
+	cu.done = true
+	q, h := &c.cleanups, cu.h
+	delete(q.byID, h.ID)
+	l := q.byName[h.Name]
+	if l.Remove(cu.byName); l.Len() == 0 {
+		delete(q.byName, h.Name)
+	}
+	if cu.byAge != nil {
+		q.inDoubt.Remove(cu.byAge)
+	}
+	if cu.ready != nil { // Remove ignores an element of another list
+		q.first.Remove(cu.ready)
+		q.retry.Remove(cu.ready)
+	}
+	for _, t := range [...]*time.Timer{cu.retry, cu.unblock} {
+		if t != nil {
+			t.Stop()
+		}
+	}
+	if cu.started {
+		c.tasks.Add(-1)
+	}
+	c.unblockQueueLocked(h)
+}
+
+// abandonCleanupsLocked forgets the cleanups that are left when the client closes.
+func (c *core) abandonCleanupsLocked() {
+	for _, cu := range c.cleanups.byID {
+		if cu.started {
+			c.finishCleanupLocked(cu)
+		}
+	}
+}

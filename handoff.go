@@ -1,0 +1,62 @@
+package pawl
+
+import (
+	"time"
+
+	"github.com/pawl-lock/pawl/driver"
+)
+
+// A hold passes from one local waiter to the next until its fencing tokens or its time slice are used up. Then it is
+// released, so that other processes can acquire the lock (lock cohorting: Dice, Marathe and Shavit, PPoPP 2012).
+const (
+	maxSpan      = 1024
+	defaultSlice = 5 * time.Millisecond
+)
+
+// mayHandOff reports whether h can serve one more lease. It needs a token, more than half of its validity, and the rest
+// of its time slice. A hold that may linger can exceed the slice.
+func (h *hold) mayHandOff(now driver.Instant) bool {
+	o := &h.client.opts
+	return h.handOffs > 0 && 2*h.deadline.Sub(now) > o.validity(h.TTL) && (now.Sub(h.start) < o.Slice || h.mayLinger())
+}
+
+func (h *hold) mayLinger() bool { return h.client.opts.Linger > 0 && !h.wanted && !h.Kind.Shared() }
+
+// acceptsLease reports whether a new lease would not conflict with those that use h.
+func (h *hold) acceptsLease() bool {
+	return h.state == lingering || h.state == active && h.Kind == driver.Read
+}
+
+// suits reports whether h is the hold that t would request.
+func (h *hold) suits(t *target) bool {
+	return t.equivalent(&target{c: h.client, kind: h.Kind, permits: h.Permits})
+}
+
+// successor returns the waiter that a hand-off would go to, or nil.
+func (q *localQueue) successor() *waiter {
+	if q.contender != nil { // for a semaphore; it is ahead of the queued waiters
+		return q.contender
+	}
+	return q.locks.firstQueued()
+}
+
+// handOffLocked gives w a lease on h.
+func (c *core) handOffLocked(h *hold, w *waiter, now driver.Instant) {
+	h.state = active
+	if h.Kind != driver.Read { // readers share a token
+		h.lastToken++
+		h.handOffs--
+		var endAt driver.Instant
+		if d := h.client.opts.MaxHold; d > 0 {
+			endAt = now.Add(d)
+		}
+		c.setEndLocked(h, endAt)
+	}
+	c.finishLocked(w, h.newLease(nil, h.lastToken, now), nil)
+}
+
+// stopLingeringLocked releases a lingering hold in the background.
+func (c *core) stopLingeringLocked(h *hold) {
+	c.deactivateLocked(h, releasing)
+	c.cleanUpLocked(h)
+}

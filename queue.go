@@ -1,0 +1,305 @@
+package pawl
+
+import (
+	"cmp"
+	"context"
+
+	"github.com/pawl-lock/pawl/driver"
+)
+
+// localQueue has the waiters and the holds that one client has for one name. It exists while there are any.
+type localQueue struct {
+	key       queueKey
+	locks     waitList       // Lock calls that share one position in the backend's queue
+	tries     waitList       // TryLock calls: they wait only for a response that is outstanding
+	ordered   waitList       // Lock calls that each have their own position
+	contender *waiter        // sends requests on behalf of locks and tries
+	exclusive *hold          // keeps all other local waiters from sending requests until it is removed
+	shared    *hold          // a read hold that new readers may join
+	outage    *outage        // nil while the backend responds
+	lastHeld  driver.Instant // when the lock was last known to have a holder that excludes the waiters
+	permits   int            // held or requested
+	limit     int            // of a semaphore, as the backend last reported it; 0: unknown
+	holds     int32
+	inFlight  int32 // requests
+	round     int32 // requests sent so far
+	full      bool  // the backend refused the last new request, so concurrent ones would be refused too
+}
+
+// outage is a period in which the requests for a name fail.
+type outage struct {
+	since driver.Instant
+	err   error // the most recent one
+}
+
+// maxInFlight limits concurrent requests for one semaphore or read lock.
+const maxInFlight = 32
+
+type queueKey struct {
+	name string
+	kind driver.Kind
+}
+
+// key returns the key of t's queue. Readers and writers share a queue; every other kind has its own.
+func (t *target) key() queueKey {
+	if t.kind == driver.Write {
+		return queueKey{t.name, driver.Read}
+	}
+	return queueKey{t.name, t.kind}
+}
+
+func (c *core) queueLocked(k queueKey) *localQueue {
+	q := c.queues[k]
+	if q == nil {
+		q = &localQueue{key: k}
+		c.queues[k] = q
+	}
+	return q
+}
+
+// queuesOfLocked returns the queues of a name, whatever kind of lock it is used as.
+func (c *core) queuesOfLocked(name string) (qs []*localQueue) {
+	for kind := driver.Exclusive; kind <= driver.Once; kind++ {
+		if q := c.queues[queueKey{name, kind}]; q != nil {
+			qs = append(qs, q)
+		}
+	}
+	return qs
+}
+
+// listOf returns the list that w belongs in.
+func (q *localQueue) listOf(w *waiter) *waitList {
+	switch {
+	case w.ordered:
+		return &q.ordered
+	case w.try:
+		return &q.tries
+	}
+	return &q.locks
+}
+
+// enqueue adds w to the queue of its name and returns its state.
+func (c *core) enqueue(w *waiter) waiterState {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.closed {
+		w.err = wrap("lock", w.t.name, ErrClosed)
+		return finished
+	}
+	q := c.queueLocked(w.t.key())
+	w.q, w.since, w.round = q, driver.Now(), q.round
+	list := q.listOf(w)
+	list.push(w)
+	switch {
+	case w.ordered:
+		c.startRequestLocked(w)
+	case list.firstQueued() == w:
+		c.advanceLocked(w)
+	}
+	if o := q.contender; w.try && w.state == queued && o != nil && o.state == sleeping && o.delay > tryRetryPeriod/4 {
+		o.wake() // during an outage its backoff may be longer than a TryLock waits
+	}
+	return w.state
+}
+
+// wait lets w sleep and returns its next state.
+func (c *core) wait(ctx context.Context, w *waiter) waiterState {
+	w.sleep(ctx)
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	switch {
+	case w.state == finished:
+		return finished
+	case c.closed:
+		c.finishLocked(w, nil, wrap("lock", w.t.name, ErrClosed))
+	case ctx.Err() != nil:
+		c.finishLocked(w, nil, c.waitErrorLocked(ctx, w))
+	case w.state == sleeping:
+		c.startRequestLocked(w)
+		return requesting
+	default:
+		return w.state
+	}
+	c.dispatchLocked(w.q)
+	return finished
+}
+
+// dispatchLocked wakes the waiters that can proceed, and deletes q if it is empty. It follows every change of q.
+func (c *core) dispatchLocked(q *localQueue) {
+	for _, list := range [...]*waitList{&q.locks, &q.tries} {
+		for w := list.firstQueued(); w != nil && c.advanceLocked(w); w = list.firstQueued() {
+			w.wake()
+		}
+	}
+	if q.locks.head == nil && q.tries.head == nil && q.ordered.head == nil && q.holds == 0 {
+		delete(c.queues, q.key)
+	}
+}
+
+// advanceLocked moves on w, the first queued waiter of its list: it gets a lease on a hold of this client, fails as a
+// TryLock of a held lock, or starts a request. advanceLocked returns false if w has to wait.
+func (c *core) advanceLocked(w *waiter) bool {
+	switch {
+	case c.closed:
+		return false
+	case c.reuseHoldLocked(w), w.try && c.failIfHeldLocked(w):
+		return true
+	case !w.q.mayRequest(w.t):
+		return false
+	}
+	c.startRequestLocked(w)
+	return true
+}
+
+// reuseHoldLocked gives w a lease on a lingering hold or on a shared read hold, if no waiter is ahead of w. A lingering
+// hold that does not suit w becomes w's to release before its request.
+func (c *core) reuseHoldLocked(w *waiter) bool {
+	q := w.q
+	h := q.exclusive
+	if h == nil && w.t.kind == driver.Read {
+		h = q.shared
+	}
+	if h == nil || q.contender != nil || !h.acceptsLease() {
+		return false
+	}
+	if now := driver.Now(); h.suits(w.t) && h.mayHandOff(now) {
+		c.handOffLocked(h, w, now)
+		return true
+	}
+	if h.state == lingering {
+		c.deactivateLocked(h, releasing)
+		q.remove(h)
+		w.cleanup = c.trackCleanupLocked(h)
+	}
+	return false
+}
+
+// mayRequest reports whether one more waiter may send a request. Beside the contender, that needs a shared kind of lock
+// and a reason to expect a grant.
+func (q *localQueue) mayRequest(t *target) bool {
+	switch {
+	case q.exclusive != nil:
+		return false
+	case q.contender == nil:
+		return true
+	case !t.kind.Shared() || q.contender.t.kind != t.kind || q.full || q.outage != nil || q.inFlight >= maxInFlight:
+		return false
+	}
+	return q.shared != nil || t.permits <= cmp.Or(q.limit, t.limit)-q.permits
+}
+
+// startRequestLocked makes w send a request.
+func (c *core) startRequestLocked(w *waiter) {
+	q := w.q
+	if q.contender == nil && !w.ordered {
+		q.contender = w
+	}
+	w.keepsPosition = !w.try && (w.ordered || q.contender == w)
+	w.span = q.span(w)
+	// Check before sending: the cleanup may finish while the request is in flight.
+	w.behindCleanup = w.try && c.cleanups.pendingBefore(w.t.name, w.since)
+	q.round++
+	w.round = q.round
+	c.setStateLocked(w, requesting)
+}
+
+// span returns how many fencing tokens w reserves: more than one only if a hand-off may follow.
+func (q *localQueue) span(w *waiter) int {
+	o, k := &w.t.c.opts, w.t.kind
+	others := q.locks.head != nil && (q.locks.head != w || w.next != nil)
+	switch {
+	case o.NoKeepalive, o.MinHold > 0, k == driver.Read, k == driver.Once, strictlyOrdered(k):
+		return 1
+	case others, o.Linger > 0 && !k.Shared():
+		return o.Span
+	}
+	return 1
+}
+
+// finishLocked ends the wait of w with a lease or an error. Its position in the backend's queue passes to the next
+// waiter if that wants the same, and is cleaned up otherwise.
+func (c *core) finishLocked(w *waiter, l *Lease, err error) {
+	q := w.q
+	w.lease, w.err = l, err
+	q.listOf(w).remove(w)
+	if w.cleanup != nil {
+		w.cleanup.h.waiter = nil
+		c.startCleanupLocked(w.cleanup)
+	}
+	if h := w.pending; h != nil {
+		next := q.locks.firstQueued()
+		if q.contender == w && h.place != nil && next != nil && h.suits(next.t) && !c.closed {
+			h.waiter, next.pending, next.held = next, h, w.held
+		} else {
+			h.waiter = nil
+			c.cleanUpLocked(h)
+		}
+	}
+	if q.contender == w {
+		q.contender = nil
+	}
+	c.setStateLocked(w, finished)
+}
+
+// shareErrorLocked gives the error of w to all waiters in list that want the same and arrived before w sent its
+// request. They would only get the same response one after another.
+func (c *core) shareErrorLocked(list *waitList, w *waiter, err error) {
+	for o := list.head; o != nil; {
+		next := o.next
+		if o.state == queued && o.round < w.round && o.t.equivalent(w.t) {
+			c.finishLocked(o, nil, err)
+			o.wake()
+		}
+		o = next
+	}
+}
+
+// setStateLocked changes the state of w and the counters of its queue.
+func (c *core) setStateLocked(w *waiter, s waiterState) {
+	q := w.q
+	if w.state == requesting {
+		q.inFlight--
+		q.permits -= w.t.permits
+		if c.closed {
+			c.tasks.Add(-1) // see closeQueuesLocked
+		}
+	}
+	if w.state = s; s == requesting {
+		q.inFlight++
+		q.permits += w.t.permits
+	}
+}
+
+// add records that the backend has granted h.
+func (q *localQueue) add(h *hold) {
+	h.q = q
+	q.holds++
+	q.permits += h.Permits
+	switch h.Kind {
+	case driver.Exclusive, driver.Write, driver.Once, driver.Leader:
+		q.exclusive = h
+	case driver.Read:
+		q.shared = h
+	}
+}
+
+// remove undoes add.
+func (q *localQueue) remove(h *hold) {
+	h.q = nil
+	q.holds--
+	q.permits -= h.Permits
+	if q.exclusive == h {
+		q.exclusive = nil
+	}
+	if q.shared == h {
+		q.shared = nil
+	}
+}
+
+// unblockQueueLocked removes h from its queue, if it is in one, so that the next waiter may send a request.
+func (c *core) unblockQueueLocked(h *hold) {
+	if q := h.q; q != nil {
+		q.remove(h)
+		c.dispatchLocked(q)
+	}
+}

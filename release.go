@@ -1,0 +1,241 @@
+package pawl
+
+import (
+	"context"
+	"errors"
+	"sync/atomic"
+	"time"
+
+	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/task"
+)
+
+// endReason says why a lease ends.
+type endReason uint8
+
+const (
+	byUnlock endReason = iota // its holder has finished
+	byAbort                   // its work was not done, or is recorded in another way: MinHold does not apply
+	byLoss                    // its hold was lost first: others may have acquired the lock since
+)
+
+// holdAction is what happens to a hold when one of its leases ends.
+type holdAction uint8
+
+const (
+	doNothing holdAction = iota // other leases use it, or the backend no longer has it
+	doHandOff                   // it passes to the next local waiter
+	doLinger                    // it waits for the next local caller
+	doRelease                   // it is removed from the backend
+)
+
+// record is what the release of a Once or of a tick stores.
+type record struct {
+	keep     time.Duration
+	value    []byte
+	replaced atomic.Bool // the backend rejected the value, so a marker was stored instead
+}
+
+// releaseTimeout bounds Unlock, and a renewal, on a backend that does not respond.
+const releaseTimeout = 3 * time.Second
+
+// abort ends a lease under which no work was done.
+func (l *Lease) abort() error { return l.end(byAbort, nil) }
+
+// end is the one way in which a caller ends a lease and with it, perhaps, the hold. rec may be nil.
+func (l *Lease) end(reason endReason, rec *record) error {
+	if l == nil {
+		return ErrNotHeld
+	}
+	h, c, now := l.h, l.h.client.core, driver.Now()
+	var after deferred
+	c.mu.Lock()
+	if l.unlocked {
+		c.mu.Unlock()
+		return wrap("unlock", h.Name, ErrNotHeld)
+	}
+	c.expireLocked(h, now, &after)
+	l.markUnlockedLocked(&after)
+	h.minHold = h.minHold || reason == byUnlock
+	heldFor := now.Sub(l.acquired)
+	var trace *leaseTrace // set while the Released event is still to be emitted
+	if h.loss == nil {
+		trace = l.claimFinalEventLocked()
+	}
+	if trace != nil && (l.sharesHold() || h.mayHandOff(now)) {
+		// Emit Released before the next local holder can emit Acquired.
+		c.mu.Unlock()
+		after.run()
+		trace.emitReleased(l, heldFor, nil)
+		trace, now = nil, driver.Now()
+		c.mu.Lock()
+		c.expireLocked(h, now, &after)
+	}
+	l.leaveHoldLocked()
+	loss := h.loss
+	if loss != nil {
+		reason = byLoss
+	}
+	// Close cancels a lease while its hold is still exclusive, so work that has finished can be recorded.
+	if loss == nil || loss.err.Reason == Closing && now < h.deadline {
+		h.record = rec
+	}
+	action := c.decideLocked(h, reason, now)
+	c.applyLocked(h, action, now)
+	ctx, cancel := c.releaseContextLocked(h, action, now)
+	c.mu.Unlock()
+	after.run()
+
+	var err error
+	if action == doRelease {
+		if trace != nil {
+			ctx = &mergedContext{ctx, trace.ctx}
+		}
+		err = c.release(ctx, h)
+		cancel()
+		trace.emitReleased(l, heldFor, err)
+		c.releaseDone(h)
+	}
+	if loss != nil {
+		l.emitLost()
+		return loss.err
+	}
+	return err
+}
+
+// decideLocked returns what happens to h now that one of its leases has ended. It changes nothing.
+func (c *core) decideLocked(h *hold, reason endReason, now driver.Instant) holdAction {
+	switch {
+	case h.leases != nil:
+		return doNothing
+	case reason == byLoss && h.loss.err.Reason == Revoked && !h.inDoubt:
+		return doNothing
+	case reason == byLoss, c.closed, h.record != nil, !h.mayHandOff(now):
+		return doRelease
+	}
+	switch w := h.q.successor(); {
+	case w == nil && h.mayLinger():
+		return doLinger
+	case w != nil && w.state != requesting && h.suits(w.t):
+		return doHandOff
+	}
+	return doRelease
+}
+
+// applyLocked carries out an action. After doRelease the caller must call release and releaseDone, without the mutex.
+func (c *core) applyLocked(h *hold, action holdAction, now driver.Instant) {
+	if q := h.q; q != nil && q.exclusive == h {
+		q.lastHeld = now
+	}
+	switch action {
+	case doHandOff:
+		q, w := h.q, h.q.successor()
+		c.handOffLocked(h, w, now)
+		w.wake()
+		c.dispatchLocked(q)
+	case doLinger:
+		h.state = lingering
+		c.setEndLocked(h, now.Add(h.client.opts.Linger))
+	case doRelease:
+		if h.live() {
+			c.deactivateLocked(h, releasing)
+		}
+		c.tasks.Add(1) // Close waits for the release
+	}
+}
+
+// releaseDone lets the next local waiter, and Close, proceed after a release.
+func (c *core) releaseDone(h *hold) {
+	c.mu.Lock()
+	c.unblockQueueLocked(h)
+	c.mu.Unlock()
+	if h.loss != nil && h.loss.err.Reason == Closing {
+		c.closing.Add(-1)
+	}
+	c.tasks.Add(-1)
+}
+
+// errReleaseUnconfirmed says that a record may or may not have been stored, and that nothing is left to retry.
+var errReleaseUnconfirmed = errors.New("the hold is gone, but the response to its release was lost: " +
+	"it may have ended earlier")
+
+// release removes h from the backend, and retries until ctx ends. What is then unconfirmed goes to the cleanup queue.
+func (c *core) release(ctx context.Context, h *hold) error {
+	inDoubt := false // an earlier request may have been applied
+	for backoff := minBackoff; ; backoff = min(2*backoff, maxBackoff) {
+		err := h.sendRelease(ctx)
+		switch {
+		case err == nil:
+			return nil
+		case errors.Is(err, ErrNotHeld) && inDoubt && !errors.Is(err, driver.ErrRevoked):
+			if h.record == nil {
+				return nil // the lock is free, and nothing indicates a loss
+			}
+			return &UnknownError{Op: "unlock", Name: h.Name, FreeBy: h.freeBy(0), Err: errReleaseUnconfirmed}
+		case errors.Is(err, ErrNotHeld):
+			return &LostError{Name: h.Name, Token: h.lastToken, Reason: Revoked}
+		case errors.Is(err, ErrClosed) || !task.Sleep(ctx, task.Jitter(backoff)):
+			c.releaseInBackground(h)
+			return &UnknownError{Op: "unlock", Name: h.Name, FreeBy: h.freeBy(h.TTL), Err: err}
+		}
+		inDoubt = inDoubt || !errors.Is(err, driver.ErrNotDone)
+	}
+}
+
+// releaseInBackground passes an unconfirmed release to the cleanup queue.
+func (c *core) releaseInBackground(h *hold) {
+	c.mu.Lock()
+	renewing := h.renewing
+	c.mu.Unlock()
+	if renewing != nil {
+		// A renewal in flight could extend the hold. It has had as long as the release, so it ends about now.
+		select {
+		case <-renewing:
+		case <-time.After(minBackoff):
+		}
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.cleanUpLocked(h)
+}
+
+// freeBy returns when h no longer blocks its name, if the backend keeps it for at most d or until MinHold has passed.
+func (h *hold) freeBy(d time.Duration) time.Time { return time.Now().Add(max(d, h.minHoldLeft())) }
+
+// minHoldLeft returns how long the name must stay held after a release that is sent now.
+func (h *hold) minHoldLeft() time.Duration {
+	if d := h.client.opts.MinHold; d > 0 && h.minHold {
+		return ceilMillis(max(h.start.Add(d).Until(), 0))
+	}
+	return 0
+}
+
+// sendRelease makes one attempt to remove from the backend whatever h has there or may still get.
+func (h *hold) sendRelease(ctx context.Context) error {
+	if h.deadline == 0 { // it was never granted
+		return h.place.Leave(ctx)
+	}
+	var err error
+	if !h.released {
+		err = h.client.d.Release(ctx, h.Hold, h.driverEnd())
+		if r := h.record; r != nil && errors.Is(err, ErrInvalid) && !r.replaced.Swap(true) {
+			r.value = tooLargeMarker(len(r.value))
+			err = h.client.d.Release(ctx, h.Hold, h.driverEnd())
+		}
+		h.released = err == nil
+	}
+	if h.inDoubt && (err == nil || errors.Is(err, ErrNotHeld)) {
+		if err := h.place.Leave(ctx); err != nil {
+			return err
+		}
+	}
+	return err
+}
+
+// driverEnd returns the arguments for the release of h.
+func (h *hold) driverEnd() driver.End {
+	if r := h.record; r != nil {
+		return driver.End{Last: h.lastToken, Keep: r.keep, Value: r.value}
+	}
+	return driver.End{Last: h.lastToken, Keep: h.minHoldLeft()}
+}

@@ -1,0 +1,135 @@
+package pawl
+
+import (
+	"context"
+	"time"
+
+	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/task"
+)
+
+// waiterState says what the goroutine of a waiter does next. See target.obtain for the loop.
+type waiterState uint8
+
+const (
+	queued     waiterState = iota // sleeps behind other local waiters
+	requesting                    // sends a request; only its own goroutine ends this state
+	sleeping                      // sleeps until the next request is due; a hand-off may end that
+	finished                      // has its lease or its error, and is in no queue
+)
+
+// waiter is one goroutine inside Lock or TryLock.
+type waiter struct {
+	t       *target
+	try     bool
+	ordered bool // has its own position in the backend's queue: it waits for a fair lock or an election
+	ch      chan struct{}
+
+	// Guarded by core.mu.
+	q          *localQueue
+	next, prev *waiter
+	state      waiterState
+	round      int32          // q.round when it arrived or last sent a request
+	since      driver.Instant // when it arrived
+	lease      *Lease
+	err        error
+	held       *driver.HeldError // the backend's last response, if that was "held"
+
+	// Owned by its goroutine while it is requesting.
+	pending       *hold          // what it requests; between requests, its position in the backend's queue
+	cleanup       *cleanup       // what it must remove from the backend before its next request
+	sent          driver.Instant // when it last sent a request
+	failures      int            // consecutive failed requests
+	retryDeadline driver.Instant // when it stops retrying; 0 while the backend works
+	span          int            // how many fencing tokens to reserve
+	keepsPosition bool           // if the lock is held, its request stays in the backend's queue
+	behindCleanup bool           // a cleanup of its name, older than itself, was pending when it sent the request
+	delay         time.Duration  // how long to sleep; 0: until it is woken
+}
+
+func (c *core) newWaiter(t *target, try bool) *waiter {
+	w, _ := c.waiters.Get().(*waiter)
+	if w == nil {
+		w = &waiter{ch: make(chan struct{}, 1)}
+	}
+	w.t, w.try, w.ordered = t, try, !try && strictlyOrdered(t.kind)
+	return w
+}
+
+// freeWaiter recycles w. It is in no queue any more, so nobody wakes it.
+func (c *core) freeWaiter(w *waiter) {
+	select {
+	case <-w.ch:
+	default:
+	}
+	*w = waiter{ch: w.ch}
+	c.waiters.Put(w)
+}
+
+// strictlyOrdered reports whether every waiter for a lock of this kind has its own position in the backend's queue.
+func strictlyOrdered(k driver.Kind) bool { return k == driver.Fair || k == driver.Leader }
+
+func (w *waiter) wake() { task.Wake(w.ch) }
+
+// sleep blocks until w is woken, its delay has passed or ctx ends.
+func (w *waiter) sleep(ctx context.Context) {
+	if w.delay == 0 && ctx.Done() == nil {
+		<-w.ch // twice as fast as the select below
+		return
+	}
+	var due <-chan time.Time
+	if w.delay > 0 {
+		t := time.NewTimer(w.delay)
+		defer t.Stop()
+		due = t.C
+	}
+	select {
+	case <-w.ch:
+	case <-due:
+	case <-ctx.Done():
+	}
+}
+
+// detachPendingLocked separates w from its request and returns that. Notifications about it no longer wake w.
+func (w *waiter) detachPendingLocked() *hold {
+	h := w.pending
+	if h != nil {
+		h.waiter, w.pending = nil, nil
+	}
+	return h
+}
+
+// waitList is a list of waiters in order of arrival.
+type waitList struct{ head, tail *waiter }
+
+// firstQueued returns the first waiter in the state queued. At most maxInFlight waiters are ahead of it.
+func (l *waitList) firstQueued() *waiter {
+	w := l.head
+	for w != nil && w.state != queued {
+		w = w.next
+	}
+	return w
+}
+
+func (l *waitList) push(w *waiter) {
+	if w.prev = l.tail; w.prev == nil {
+		l.head = w
+	} else {
+		w.prev.next = w
+	}
+	l.tail = w
+}
+
+func (l *waitList) remove(w *waiter) {
+	if w.prev == nil {
+		l.head = w.next
+	} else {
+		w.prev.next = w.next
+	}
+	if w.next == nil {
+		l.tail = w.prev
+	} else {
+		w.next.prev = w.prev
+	}
+	w.next, w.prev = nil, nil
+}
