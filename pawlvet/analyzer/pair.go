@@ -25,9 +25,9 @@ func hasWord(text string, list []string) bool {
 var (
 	lockWords = strings.Fields("lock locks locker locked unlock trylock redislock distlock dlock redlock mutex lease " +
 		"leader leadership election elector")
-	acquireWords = strings.Fields("lock trylock acquire obtain try get set take add grab campaign elect become claim")
+	acquireWords = strings.Fields("lock trylock acquire acquired obtain try get set take add grab campaign elect become claim")
 	releaseWords = strings.Fields("unlock release free resign")
-	deleteWords  = strings.Fields("del delete remove") // mean a release only beside a lock word
+	deleteWords  = strings.Fields("un del delete remove clear") // mean a release only beside a lock word
 	renewWords   = strings.Fields("renew renewal refresh extend keepalive keep alive watchdog dog heartbeat prolong")
 	forceWords   = strings.Fields("force forced admin all stale expired orphaned unsafe break steal")
 	fillerWords  = strings.Fields("with timeout retry ttl wait context ctx blocking spin once redis distributed nx " +
@@ -57,6 +57,7 @@ func counterpart(f *function, acquire *command, g *function, cmd *command) bool 
 		return true
 	}
 	return f.receiver() == g.receiver() && (subject(f.name) == subject(g.name) ||
+		subject(g.name) == "" && hasWord(f.name, lockWords) ||
 		!acquire.key.generic() && !placeholder.MatchString(string(acquire.key)))
 }
 

@@ -91,6 +91,9 @@ func (c *checker) lockOf(acquire site) (l lock, isLock bool) {
 	if acquire.helper != nil {
 		return l, isLock // the helper's own SET NX finds its counterparts
 	}
+	if acquire.noExpiry && len(l.expires) > 0 && c.acquiresLock(f) {
+		isLock = true
+	}
 	var paired []site
 	for _, g := range c.functions {
 		for _, cmd := range g.commands {
@@ -114,6 +117,24 @@ func (c *checker) lockOf(acquire site) (l lock, isLock bool) {
 		}
 	}
 	return l, isLock
+}
+
+// acquiresLock reports whether f, or a function that calls it, is named as one that acquires a lock.
+func (c *checker) acquiresLock(f *function) bool {
+	return slices.ContainsFunc(c.withCallers(f), func(g *function) bool {
+		return hasWord(g.name, lockWords) && hasWord(g.name, acquireWords)
+	})
+}
+
+// withCallers returns f and the functions of the package that call it.
+func (c *checker) withCallers(f *function) []*function {
+	found := []*function{f}
+	for _, g := range c.functions {
+		if f.object != nil && slices.ContainsFunc(g.calls, func(e *ast.CallExpr) bool { return g.callee(e) == f.object }) {
+			found = append(found, g)
+		}
+	}
+	return found
 }
 
 // sameClient reports whether two commands can go to the same Redis. A function that is merely called Delete counts

@@ -4,6 +4,7 @@ import (
 	"go/ast"
 	"go/types"
 	"slices"
+	"strings"
 )
 
 // releasesAfterSuccess reports whether release, in the function that sends acquire, runs when the key was set and the
@@ -145,11 +146,14 @@ func (f *function) createsError(ret *ast.ReturnStmt) bool {
 	})
 }
 
-// isTransactional reports whether f uses WATCH, which makes a GET and a later write atomic.
-func (f *function) isTransactional() bool {
-	return slices.ContainsFunc(f.calls, func(call *ast.CallExpr) bool {
-		callee := f.callee(call)
-		return callee != nil && callee.Name() == "Watch" && (isGoRedis(pathOf(callee)) || isRueidis(pathOf(callee))) ||
-			slices.ContainsFunc(call.Args, func(e ast.Expr) bool { return f.text(e) == "WATCH" })
-	})
+// isTransactional reports whether the command is queued after a WATCH, which makes it atomic with an earlier GET.
+func (s site) isTransactional() bool {
+	sends := func(name string) bool {
+		return slices.ContainsFunc(s.calls, func(call *ast.CallExpr) bool {
+			callee := s.callee(call)
+			return callee != nil && isClient(pathOf(callee)) && strings.EqualFold(callee.Name(), name) ||
+				slices.ContainsFunc(call.Args, func(e ast.Expr) bool { return strings.EqualFold(s.text(e), name) })
+		})
+	}
+	return sends("WATCH") && (s.isPipelined() || sends("MULTI"))
 }

@@ -92,12 +92,8 @@ var mentionsNil = regexp.MustCompile(`Nil|redis: nil|nil returned|nil message`)
 
 // handlesNil reports whether f, or a function that calls it, mentions the client's nil error.
 func (c *checker) handlesNil(f *function) bool {
-	for _, g := range c.functions {
-		related := g == f
-		for _, call := range g.calls {
-			related = related || f.object != nil && g.callee(call) == f.object
-		}
-		if related && contains(g.node, func(n ast.Node) bool {
+	for _, g := range c.withCallers(f) {
+		if contains(g.node, func(n ast.Node) bool {
 			switch n := n.(type) {
 			case *ast.Ident:
 				return mentionsNil.MatchString(n.Name)

@@ -143,3 +143,9 @@ var command = struct{ run func() }{func() {
 		defer rdb.Del(ctx, "i") // want `plain-del`
 	}
 }}
+
+func watchedWithoutMulti() {
+	if rdb.SetNX(ctx, "j", 1, time.Minute).Val() {
+		defer rdb.Watch(ctx, func(tx *redis.Tx) error { return tx.Del(ctx, "j").Err() }, "j") // want `plain-del`
+	}
+}

@@ -23,3 +23,22 @@ func twoCommands(conn redis.Conn) {
 		defer conn.Do("DEL", "b") // want `plain-del`
 	}
 }
+
+func setWithTTL(conn redis.Conn, key string) bool {
+	ok, _ := redis.Bool(conn.Do("SETNX", key, 1)) // want `setnx-expire`
+	if ok {
+		conn.Do("EXPIRE", key, 10)
+	}
+	return ok
+}
+
+func TryLockJob(conn redis.Conn) bool { return setWithTTL(conn, "job") }
+
+type Pool struct{ conn redis.Conn }
+
+func (p Pool) PoolLock(key string) bool {
+	reply, _ := p.conn.Do("SET", key, 1, "EX", 10, "NX")
+	return reply != nil
+}
+
+func (p Pool) UnPoolLock(key string) { p.conn.Do("DEL", key) } // want `plain-del`
