@@ -21,6 +21,7 @@ const (
 	maxRequestBytes = 1_000_000 // servers close the connection beyond jute.maxbuffer, by default 1 MiB
 	maxWeight       = 1000
 	maxValue        = 64 << 10
+	maxResult       = 900 << 10 // leaves room for three paths of the longest name
 )
 
 // budget bounds the paths of the session's ephemeral nodes. The transaction that closes a session lists them all, and
@@ -53,7 +54,7 @@ func (b *budget) free(n int) {
 
 // pathBytes returns the most that the path of one node of a hold takes in a transaction, length included.
 func pathBytes(dir string, h driver.Hold) int {
-	n := 4 + len(dir+"/"+tag(h.ID+kept)+baseOf(h.Kind.Family())) + 10
+	n := 4 + len(dir+"/"+tag(h.ID+roleMinHold)+baseOf(h.Kind)) + 10
 	if h.Kind == driver.Permits {
 		n += len("/" + leasesDir)
 	}

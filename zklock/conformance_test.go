@@ -38,7 +38,8 @@ func TestMain(m *testing.M) {
 // session is the session timeout of most tests: as short as a busy machine allows.
 const session = 5 * time.Second
 
-var everyKind = []driver.Kind{driver.Exclusive, driver.Fair, driver.Read, driver.Write, driver.Permits, driver.Leader}
+var everyKind = []driver.Kind{driver.Exclusive, driver.Fair, driver.Read, driver.Write, driver.Permits, driver.Leader,
+	driver.Once}
 
 func TestConformance(t *testing.T) {
 	t.Parallel()

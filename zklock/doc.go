@@ -1,31 +1,31 @@
-// Package zklock keeps pawl's locks in ZooKeeper, in the layout of Apache Curator's recipes: a Curator client of the
-// same path contends for the same lock, in both directions.
+// Package zklock keeps pawl's locks in ZooKeeper 3.5 or later. [Open] returns a [Driver] for pawl.New; [Options]
+// configure it.
 //
-//	InterProcessMutex          Exclusive and Fair (they are the same here: all are served in order of arrival)
+// The nodes are those of Apache Curator's recipes, so a Curator client on the same path contends for the same lock:
+//
+//	InterProcessMutex          Exclusive and Fair (the same here: all waiters are served in order of arrival)
 //	InterProcessReadWriteLock  Read and Write
 //	InterProcessSemaphoreV2    Permits
 //	LeaderLatch                Leader
 //
+// Once has no counterpart. Its result is a persistent node, which outlives the process that wrote it.
+//
 // A name is one path element below a root: the lock "stock:1001" of zookeeper://host/locks is Curator's path
-// /locks/stock:1001. What a path cannot have is percent-encoded, "/" and "%" included.
+// /locks/stock:1001. Bytes that a path cannot contain are percent-encoded, as are "/" and "%".
 //
-// # What it promises
+// # Guarantees
 //
-// Exclusion is kept by the ensemble for as long as the holder stops at its trust deadline, through any loss, delay or
-// restart of servers, clients and connections. A hold is a node of a session. The session of a process that died ends a
-// session timeout later, give or take a tick, and with it all its holds; the TTL of a hold that is longer or shorter
-// does not change that. A living process that does not renew a hold loses it at its TTL: the driver deletes the node
-// then.
+// A lock has one holder through any loss, delay or restart of servers, clients and connections, provided that a holder
+// stops at its lease's deadline. That deadline is at most two thirds of the session timeout after the last write that
+// the leader applied for the session, so it passes before the ensemble can expire the session.
 //
-// A grant is trusted for at most two thirds of the session timeout, from before the first of the requests that got it.
-// Every renewal is a transaction that the leader carried out for the live session, so the deadline passes before the
-// ensemble can end the session, also when a member hears of our requests before the leader does.
+// A hold is an ephemeral node. The holds of a process that died end with its session, after the session timeout,
+// whatever their TTL. A living process that does not renew a hold loses it after its TTL: the driver deletes the node.
 //
-// # What it does not promise
+// # What is not guaranteed
 //
-// Other clients of the family do not stop at a deadline: a Curator or kazoo holder whose session ended may go on
-// working, and only fencing helps. A semaphore's limit counts for pawl's clients; each Curator client has its own.
-// kazoo's Lock is honoured, but honours nobody unless it is told to: see Options.Logger.
-//
-// The full story, with the facts of the layout and how it was measured, is in docs/zookeeper.md.
+// Curator and kazoo holders have no deadline and may go on working after their session has expired; only fencing helps.
+// A semaphore's limit binds pawl's clients; each Curator client has its own. pawl waits for kazoo's Lock, but that does
+// not see pawl or Curator unless it is configured to. A minimum hold ends early if its session does. Restoring an
+// ensemble from a backup lowers the fencing tokens.
 package zklock

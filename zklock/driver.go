@@ -4,8 +4,6 @@ import (
 	"cmp"
 	"context"
 	"crypto/tls"
-	"errors"
-	"fmt"
 	"log/slog"
 	"slices"
 	"strings"
@@ -19,54 +17,71 @@ import (
 	"github.com/pawl-lock/pawl/internal/task"
 )
 
-// Options change how a Driver uses its store. The zero value, like nil, is the default.
+// Options configure a Driver. The zero value, like nil, is the default.
 type Options struct {
-	// SessionTimeout is what the ensemble is asked for: how long after the death of this process its locks stay taken,
-	// give or take a tick. The ensemble may answer with more or less (2 to 20 of its ticks, if not configured
-	// otherwise). Holds are granted for at most two thirds of it at a time. Default: 30 s, or the URL's timeout.
+	// SessionTimeout is requested from the ensemble: how long the locks of this process stay held after it has died, to
+	// within a tick. Servers grant 2 to 20 of their ticks unless configured otherwise. A lease is valid for at most two
+	// thirds of the granted timeout between renewals. The URL's timeout overrides it. Default: 30 s.
 	SessionTimeout time.Duration
 
-	// ACL is given to every node that the driver creates, directories included. Default: zk.AuthACL(zk.PermAll), all
-	// rights for this user and none for others, if Open's URL has credentials; else open to the world, as Curator's.
+	// ACL is set on every node that the driver creates, directories included. Default: zk.AuthACL(zk.PermAll), all
+	// privileges for this user only, if Open's URL has credentials; otherwise open to the world, like Curator's.
 	ACL []zk.ACL
 
-	// TLS, if not nil, makes Open talk TLS to the servers' secure ports, as a URL of the scheme zookeepers does.
+	// TLS, if not nil, makes Open connect with TLS, as a URL of the scheme zookeepers does.
 	TLS *tls.Config
 
-	// PeerToken makes a hold's token the plain czxid of its node, as other clients of the family use it. A grant then
-	// has one token, so nothing is handed off inside the process without asking the ensemble, and costs one more
-	// request.
+	// PeerToken makes a hold's fencing token the czxid of its node, which is what Curator and kazoo clients use. It costs
+	// one more request per acquisition and turns off hand-offs inside the process.
 	PeerToken bool
 
-	// MaxSessionBytes bounds the total length of the paths of this driver's holds and waiters; each takes about 70
-	// bytes more than root and name, and each permit counts. Beyond it an acquisition fails with ErrSessionFull. It must
-	// stay below the servers' jute.maxbuffer plus zookeeper.jute.maxbuffer.extrasize, or the end of the session takes
-	// the ensemble down. Default: 1.5 MiB, which suits the servers' defaults.
+	// MaxSessionBytes bounds the total length of the paths of this driver's holds and waiters. Each takes about 70 bytes
+	// more than root and name, and each permit counts. Beyond it an acquisition fails with ErrSessionFull. It must stay
+	// below the servers' jute.maxbuffer plus zookeeper.jute.maxbuffer.extrasize, or the end of the session takes the
+	// ensemble down. Default: 1.5 MiB, which suits the servers' defaults.
 	MaxSessionBytes int
 
-	// Logger gets a warning, once for each directory, when pawl or other clients of a lock cannot honour what is there:
-	// kazoo's Lock as it comes, or a node of something else. Default: slog.Default().
+	// Logger receives a warning, once per directory, about a node that pawl or other clients of the lock do not honour:
+	// that of kazoo's default Lock, or one that belongs to no lock. Default: slog.Default().
 	Logger *slog.Logger
+
+	// Root is the path below which the locks are, if the URL has none. Default: "/".
+	//
+	// Deprecated: Put the root into the URL of Open.
+	Root string
+
+	// OnStranger, if not nil, is called on a goroutine of its own for each node that Logger is warned about.
+	//
+	// Deprecated: Use Logger.
+	OnStranger func(Stranger)
 }
 
 // Driver keeps locks in ZooKeeper, in the layout of Curator's recipes. It is safe for concurrent use.
 type Driver struct {
-	opts      Options
-	servers   []string
-	root      string // "" is the root "/"
-	conn      *zk.Conn
-	events    <-chan zk.Event
-	transport *transport
-	life      *task.Life // ends with Close
-	tasks     *task.Life // ends with the connection, which may be later
+	opts    Options
+	servers []string
+	root    string // "" is the root "/"
+	conn    *zk.Conn
+	session session
+	life    *task.Life // ends with Close
+	tasks   *task.Life // ends with the connection, which may be later
 
 	watches watches
-	holds   holds
+	holds   holdTable
 	budget  budget
-	leaving atomic.Int32 // places that were given up, and may still be in the store
+	sweeper sweeper
+	leaving atomic.Int32 // contenders that were abandoned and may still have a node
 
-	dirs   task.Seen // that were used lately, and so are likely to exist
-	warned task.Seen
+	recentDirs task.Seen // directories that probably exist
+	warned     task.Seen
+}
+
+// session is what the driver needs to know of its connection beyond zk.Conn.
+type session interface {
+	// timeout returns the session timeout that the servers granted last; 0 before the first session.
+	timeout() time.Duration
+	// close ends the connection and its session, if they are the driver's.
+	close()
 }
 
 var (
@@ -76,21 +91,39 @@ var (
 	_ driver.Resizer   = (*Driver)(nil)
 	_ driver.Named     = (*Driver)(nil)
 	_ driver.Examiner  = (*Driver)(nil)
+	_ driver.Limiter   = (*Driver)(nil)
 )
 
-// Close ends the driver's session, if nothing is held, and with it all that the driver has in the store.
+// newDriver returns a driver without a connection. It reports bad options, except those of the connection.
+func newDriver(opts Options) (d *Driver, err error) {
+	d = &Driver{opts: opts, life: task.NewLife(context.Background()), tasks: task.NewLife(context.Background())}
+	d.holds.byID, d.holds.drained = map[string]*hold{}, make(chan struct{})
+	d.watches.d, d.watches.set = d, map[target]*watch{}
+	d.sweeper.d = d
+	if len(opts.ACL) == 0 {
+		d.opts.ACL = zk.WorldACL(zk.PermAll)
+	}
+	if d.budget.limit = cmp.Or(opts.MaxSessionBytes, defaultSessionBytes); d.budget.limit < 0 {
+		return d, invalid("Options.MaxSessionBytes is negative")
+	}
+	d.root, err = cleanRoot(opts.Root)
+	return d, err
+}
+
+// Close ends the driver's session if nothing is held. It always returns nil.
 //
-// What nobody released, and what a minimum hold keeps taken, is not freed by Close: the connection stays until the last
-// of that has run out. If the process ends before, the session does, a session timeout later.
+// Close releases nothing: the connection stays open in the background until every unreleased hold and every minimum
+// hold has expired. If the process exits before that, they end with the session, after the session timeout.
 func (d *Driver) Close() error {
 	if d.life.End() {
+		d.sweeper.close()
 		d.holds.close()
 		select {
-		case <-d.holds.empty:
+		case <-d.holds.drained:
 			d.disconnect()
 		default:
 			go func() {
-				<-d.holds.empty
+				<-d.holds.drained
 				d.disconnect()
 			}()
 		}
@@ -100,25 +133,29 @@ func (d *Driver) Close() error {
 
 func (d *Driver) disconnect() {
 	d.tasks.End()
-	d.transport.close(d.conn, d.events)
+	d.session.close()
 	d.tasks.Wait()
 }
 
-// Store names the servers that Open was given, in order, and the root. Processes that were given different servers of
-// one ensemble name it differently.
+// Store returns the sorted addresses that Open was given, and the root. Processes that were given different servers of
+// one ensemble return different strings.
 func (d *Driver) Store() string {
 	servers := slices.Compact(slices.Sorted(slices.Values(d.servers)))
 	return "zookeeper " + strings.Join(servers, ",") + " " + d.root + "/"
 }
 
-// event is told of everything by the client library, and must not block it.
-func (d *Driver) event(ev zk.Event) {
+// Limits returns the largest result of a Once, 900 KiB, and the largest value of a leader, 64 KiB. A holder's label,
+// host and note are truncated to 2 KiB each.
+func (d *Driver) Limits() driver.Limits { return driver.Limits{Result: maxResult, Value: maxValue} }
+
+// onEvent receives the client library's events. It must not block.
+func (d *Driver) onEvent(ev zk.Event) {
 	switch {
 	case ev.Type != zk.EventSession:
-		d.watches.changed(ev.Path)
+		d.watches.fire(ev.Path)
 	case ev.State == zk.StateExpired:
-		lost := d.holds.sessionOver()
-		d.watches.sessionOver()
+		lost := d.holds.sessionExpired()
+		d.watches.fireAll()
 		d.tasks.Go(func() {
 			for _, h := range lost {
 				h.lost()
@@ -127,15 +164,9 @@ func (d *Driver) event(ev zk.Event) {
 	}
 }
 
-// Enter makes a place. It does no I/O.
+// Enter checks a request and returns its contender. It does no I/O.
 func (d *Driver) Enter(ctx context.Context, r driver.Request) (driver.Place, error) {
-	dir, kind := d.dir(r.Name), r.Kind
-	if kind == driver.Fair {
-		kind = driver.Exclusive // all are served in order of arrival
-	}
 	switch err := cmp.Or(d.life.Ready(ctx), r.Check(), checkID(r.ID)); {
-	case baseOf(kind) == "":
-		return nil, fmt.Errorf("zklock: kind %s: %w", r.Kind, errors.ErrUnsupported)
 	case err != nil:
 		return nil, err
 	case r.Permits > maxWeight:
@@ -143,68 +174,67 @@ func (d *Driver) Enter(ctx context.Context, r driver.Request) (driver.Place, err
 	case len(r.Value) > maxValue:
 		return nil, invalid("a leader's value has at most %d bytes, not %d", maxValue, len(r.Value))
 	}
-	p := &place{d: d, r: r, dir: dir, line: dir, kind: kind, data: dataOf(&r), notify: &task.Notifier{Notify: r.Notify},
-		left: make(chan struct{})}
-	if n := requestBytes(dir, r.Hold, p.data, d.opts.ACL); n > maxRequestBytes {
-		return nil, invalid("%d permits of a name of %d bytes need a request of %d bytes, and servers take %d: "+
+	c := newContender(d, r)
+	if n := requestBytes(c.dir, r.Hold, c.data, d.opts.ACL); n > maxRequestBytes {
+		return nil, invalid("%d permits of a name of %d bytes need a request of %d bytes, and servers accept %d: "+
 			"use fewer permits or a shorter name", r.Permits, len(r.Name), n, maxRequestBytes)
 	}
-	if kind == driver.Permits {
-		p.line, p.kind = dir+"/"+locksDir, driver.Exclusive
-		p.permits = &permits{place: p, leases: dir + "/" + leasesDir}
-	}
-	return p, nil
+	return c, nil
 }
 
-// trusted returns the longest TTL of a grant: two thirds of the session timeout. The leader of the ensemble may hear of
-// our request up to half a tick after the member that answered it, and a session timeout is at least two ticks.
-func (d *Driver) trusted() time.Duration {
-	return (d.transport.sessionTimeout() * 2 / 3).Truncate(time.Millisecond)
+// maxTTL returns for how long after a write the session is certain to live: two thirds of its timeout. The leader may
+// never learn that a follower has heard from the client, and then counts from the ping before, a third earlier.
+func (d *Driver) maxTTL() time.Duration {
+	return (d.session.timeout() * 2 / 3).Truncate(time.Millisecond)
 }
 
 // dir returns the directory of a lock.
 func (d *Driver) dir(name string) string { return d.root + "/" + escape(name) }
 
 const (
-	kazooTrouble = "kazoo's default lock and Curator do not see each other here, and kazoo does not see pawl: give " +
-		"kazoo's Lock extra_lock_patterns=[\"-lock-\"], or both may hold the lock"
-	orphanTrouble = "this is no contender's node: pawl passes over it, but Curator's clients count every child, and " +
-		"wait for ever behind one whose name sorts before digits: do not put other nodes into a lock's directory"
+	kazooWarning = "kazoo's default lock sees neither pawl nor Curator: give kazoo's Lock " +
+		"extra_lock_patterns=[\"-lock-\"], or both may hold the lock"
+	unrelatedWarning = "this node belongs to no lock: pawl ignores it, but Curator counts every child and waits forever " +
+		"behind one whose name sorts before digits: do not put other nodes into a lock's directory"
 )
 
-// warn logs what pawl or the other clients of a lock cannot honour in its directory, once for each.
-func (d *Driver) warn(dir string, v view) {
-	if len(v.strangers) > 0 {
-		d.warnOnce(dir, v.strangers[0], orphanTrouble)
+// warn logs the nodes of a directory that pawl or other clients of the lock do not honour, once for each reason.
+func (d *Driver) warn(dir string, l listing) {
+	if len(l.unrelated) > 0 {
+		d.warnOnce(dir, l.unrelated[0], unrelatedWarning)
 	}
-	if i := slices.IndexFunc(v.nodes, func(n node) bool { return n.kazoo }); i >= 0 {
-		d.warnOnce(dir, v.nodes[i].name, kazooTrouble)
-	}
-}
-
-func (d *Driver) warnOnce(dir, child, trouble string) {
-	if log := cmp.Or(d.opts.Logger, slog.Default()); d.warned.First(dir + trouble) {
-		log.Warn("zklock: a strange node in a lock's directory", "path", dir, "node", child, "trouble", trouble)
+	if i := slices.IndexFunc(l.nodes, func(n node) bool { return n.kazoo }); i >= 0 {
+		d.warnOnce(dir, l.nodes[i].name, kazooWarning)
 	}
 }
 
-// Examine is driver.Examiner. It compares the TTL with the session that the ensemble grants.
+func (d *Driver) warnOnce(dir, child, reason string) {
+	if !d.warned.First(dir + reason) {
+		return
+	}
+	cmp.Or(d.opts.Logger, slog.Default()).Warn("zklock: unexpected node in a lock's directory",
+		"path", dir, "node", child, "trouble", reason)
+	if report := d.opts.OnStranger; report != nil {
+		d.tasks.Go(func() { report(Stranger{Path: dir, Node: child, Trouble: reason}) })
+	}
+}
+
+// Examine implements driver.Examiner. It compares the TTL with the session timeout that the ensemble has granted.
 func (d *Driver) Examine(_ context.Context, ttl time.Duration) []driver.Finding {
 	var l checkup.List
-	switch session := d.transport.sessionTimeout(); {
-	case session == 0:
+	switch timeout := d.session.timeout(); {
+	case timeout == 0:
 		l.Fail("session", "see the servers' logs", "there is no session now")
-	case session < ttl:
-		l.Warn("session",
-			"raise maxSessionTimeout on the servers (and the URL's timeout), or take locks with a shorter TTL",
+	case timeout < ttl:
+		l.Warn("session", "raise maxSessionTimeout on the servers (and the URL's timeout), or use a shorter TTL",
 			"the session lasts %v, less than the TTL of %v: a holder that is paused or cut off for %v loses its locks",
-			session, ttl, d.trusted())
-	case session > 2*ttl:
-		l.Warn("session", "lower the URL's timeout, or minSessionTimeout on the servers if that is what keeps it up",
-			"the session lasts %v, far longer than the TTL of %v: for so long the locks of a dead process stay taken",
-			session, ttl)
+			timeout, ttl, d.maxTTL())
+	case timeout > 2*ttl:
+		l.Warn("session", "lower the URL's timeout, and minSessionTimeout on the servers if that keeps it high",
+			"the session lasts %v, far longer than the TTL of %v: the locks of a dead process stay held that long",
+			timeout, ttl)
 	default:
-		l.Fine("session", "the session lasts %v", session)
+		l.Fine("session", "the session lasts %v", timeout)
 	}
 	return l
 }

@@ -12,10 +12,10 @@ func FuzzNode(f *testing.F) {
 	f.Add("_c_0f1e2d3c-4b5a-4678-9abc-0123456789ab-7lock-0000000001", []byte(nil))
 	f.Add("x__rlock__0000000001", []byte("{"))
 	f.Fuzz(func(t *testing.T, name string, data []byte) {
-		if n, ok := parse(name); ok && n.id != "" && !strings.HasPrefix(name, tag(n.id)) {
+		if n, ok := parseNode(name); ok && n.id != "" && !strings.HasPrefix(name, tag(n.id)) {
 			t.Errorf("%q is read as the hold %q", name, n.id)
 		}
-		whoOf(data)
+		parseHolder(data)
 	})
 }
 
@@ -25,12 +25,12 @@ func FuzzURL(f *testing.F) {
 	f.Add("zks://me:s3cretW0rd@[::1]:1?acl=open&cert=/s3cretW0rd")
 	f.Add("zk://@,:/%zz?ca=")
 	f.Fuzz(func(t *testing.T, raw string) {
-		d, _, err := configure(raw, nil)
+		servers, _, err := parseURL(raw, &Options{})
 		if err != nil && strings.Contains(raw, ":s3cretW0rd@") && strings.Count(raw, "s3cretW0rd") == 1 &&
 			strings.Contains(err.Error(), "s3cretW0rd") {
 			t.Errorf("%q: %v", raw, err)
 		}
-		if err == nil && len(d.servers) == 0 {
+		if err == nil && len(servers) == 0 {
 			t.Errorf("%q has no server", raw)
 		}
 	})

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
-	"errors"
 	"iter"
 	"slices"
 	"strings"
@@ -12,18 +11,19 @@ import (
 	"unicode"
 	"unicode/utf8"
 
-	"github.com/go-zookeeper/zk"
-
 	"github.com/pawl-lock/pawl/driver"
 	"github.com/pawl-lock/pawl/internal/task"
 )
 
-const inspectLimit = 30 * time.Second
+const inspectTimeout = 30 * time.Second
 
-// Inspect shows who holds a name and how many wait, clients of another make included: their holds have the name of
-// their node as ID, which Release takes. Who they are is what their node's data says, if it is text.
+// Inspect returns the holders and waiters of a name. Those of other clients have their node's name as ID, which Release
+// accepts, and its data as label if that is text.
 func (d *Driver) Inspect(ctx context.Context, name string) (driver.Record, error) {
-	ctx, cancel := d.life.Bound(ctx, inspectLimit)
+	if err := d.life.Ready(ctx); err != nil {
+		return driver.Record{}, err
+	}
+	ctx, cancel := d.life.Bound(ctx, inspectTimeout)
 	defer cancel()
 	if err := d.sync(ctx, d.dir(name)); err != nil {
 		return driver.Record{}, err
@@ -34,37 +34,37 @@ func (d *Driver) Inspect(ctx context.Context, name string) (driver.Record, error
 func (d *Driver) record(ctx context.Context, name string) (driver.Record, error) {
 	out := driver.Record{Name: name}
 	dir := d.dir(name)
-	v, err := d.list(ctx, dir)
+	l, err := d.list(ctx, dir)
 	if err != nil {
 		return out, err
 	}
-	line, holders := dir, v.holders()
-	waiters := v.nodes[len(holders):]
-	if len(v.nodes) == 0 && v.semaphore {
-		line = dir + "/" + locksDir
-		queue, err := d.list(ctx, line)
+	queueDir, holders := dir, l.holders()
+	waiters := l.nodes[len(holders):]
+	if len(l.nodes) == 0 && l.hasSemaphore {
+		queueDir = dir + "/" + locksDir
+		queue, err := d.list(ctx, queueDir)
 		if err != nil {
 			return out, err
 		}
-		s, err := d.semaphore(ctx, dir, d.fetch)
+		s, err := d.readSemaphore(ctx, dir, d.read)
 		if err != nil {
 			return out, err
 		}
-		if s.leases.ours() || queue.ours() {
+		if s.leases.hasPawlNodes() || queue.hasPawlNodes() {
 			out.Limit = s.limit
 		}
-		v, dir, holders, waiters = s.leases, dir+"/"+leasesDir, s.leases.nodes, queue.nodes
+		l, dir, holders, waiters = s.leases, dir+"/"+leasesDir, s.leases.nodes, queue.nodes
 	}
 	out.Waiters = len(waiters)
-	err = d.each(ctx, line, waiters[:min(len(waiters), driver.MaxLine)], func(n node, c content) {
-		h := d.heldBy(name, v.born, n, c)
+	err = d.readEach(ctx, queueDir, waiters[:min(len(waiters), driver.MaxLine)], func(n node, c content) {
+		h := d.heldBy(name, l.czxid, n, c)
 		out.Line = append(out.Line, driver.Waiter{ID: h.ID, Who: h.Who, Since: h.Since})
 	})
 	if err != nil {
 		return out, err
 	}
-	err = d.each(ctx, dir, holders, func(n node, c content) {
-		h := d.heldBy(name, v.born, n, c)
+	err = d.readEach(ctx, dir, holders, func(n node, c content) {
+		h := d.heldBy(name, l.czxid, n, c)
 		at := slices.IndexFunc(out.Holds, func(x driver.HeldBy) bool { return x.ID == h.ID })
 		if at >= 0 && n.kind == driver.Permits {
 			out.Holds[at].Permits++
@@ -75,51 +75,61 @@ func (d *Driver) record(ctx context.Context, name string) (driver.Record, error)
 	return out, err
 }
 
-// each reads nodes of a directory, and calls f in their order for those that are still there.
-func (d *Driver) each(ctx context.Context, dir string, nodes []node, f func(node, content)) error {
-	contents, errs := make([]content, len(nodes)), make([]error, len(nodes))
-	task.Each(nodes, atOnce, func(i int, n node) { contents[i], errs[i] = d.get(ctx, dir+"/"+n.name) })
+// readEach reads nodes of a directory, and calls f in their order for those that still exist.
+func (d *Driver) readEach(ctx context.Context, dir string, nodes []node, f func(node, content)) error {
+	paths := make([]string, len(nodes))
+	for i, n := range nodes {
+		paths[i] = dir + "/" + n.name
+	}
+	contents, err := d.getAll(ctx, paths...)
+	if err != nil {
+		return err
+	}
 	for i, c := range contents {
-		if errs[i] == nil && c.stat != nil {
+		if c.stat != nil {
 			f(nodes[i], c)
 		}
 	}
-	return cmp.Or(errs...)
+	return nil
 }
 
-// heldBy shows the hold that has a node, or waits with it.
-func (d *Driver) heldBy(name string, born int64, n node, c content) driver.HeldBy {
+// heldBy describes the holder or waiter that has node n.
+func (d *Driver) heldBy(name string, dirCzxid int64, n node, c content) driver.HeldBy {
 	h := driver.HeldBy{Since: time.UnixMilli(c.stat.Ctime)}
 	h.Hold = driver.Hold{Kind: n.kind, Name: name, ID: cmp.Or(n.id, n.name), Permits: 1}
-	h.Token, _, _ = d.token(born, n, c.stat, 1)
+	h.Token, _, _ = d.token(dirCzxid, n, c.stat, 1)
 	if n.kind == driver.Leader {
 		h.Value = c.data
 	} else {
-		h.Who = whoOf(c.data)
+		h.Who = parseHolder(c.data)
 	}
 	return h
 }
 
-// List reads the children of the root. It yields those that are pawl's spelling of a name.
+// List yields the names in use that begin with prefix. It reads all children of the root, and skips those that are not
+// an escaped name.
 func (d *Driver) List(ctx context.Context, prefix string) iter.Seq2[driver.Record, error] {
 	names := func() ([]string, error) { return d.names(ctx, prefix) }
 	return task.List(names, func(name string) (driver.Record, error) {
-		ctx, cancel := d.life.Bound(ctx, inspectLimit)
+		ctx, cancel := d.life.Bound(ctx, inspectTimeout)
 		defer cancel()
 		return d.record(ctx, name)
 	})
 }
 
 func (d *Driver) names(ctx context.Context, prefix string) ([]string, error) {
-	ctx, cancel := d.life.Bound(ctx, inspectLimit)
+	if err := d.life.Ready(ctx); err != nil {
+		return nil, err
+	}
+	ctx, cancel := d.life.Bound(ctx, inspectTimeout)
 	defer cancel()
 	root := cmp.Or(d.root, "/")
 	if err := d.sync(ctx, root); err != nil {
 		return nil, err
 	}
-	c, err := read(ctx, func() (content, error) { return d.fetch(source{root, true}) })
-	if err != nil && !errors.Is(err, zk.ErrNoNode) {
-		return nil, describe("list", root, err)
+	c, err := d.read(ctx, target{root, true})
+	if err != nil {
+		return nil, err
 	}
 	var names []string
 	for _, child := range c.children {
@@ -130,33 +140,32 @@ func (d *Driver) names(ctx context.Context, prefix string) ([]string, error) {
 	return names, nil
 }
 
-// card is the data of a pawl node: who holds or waits, for people. No client of the family reads the data of a lock
-// node.
-type card struct {
+// holderData is the data of pawl's nodes. It is for operators: no lock client reads it.
+type holderData struct {
 	Holder string `json:"holder,omitempty"`
 	Host   string `json:"host,omitempty"`
 	PID    int    `json:"pid,omitempty"`
 	Note   string `json:"note,omitempty"`
 }
 
-// dataOf returns what a request's node says: the value of a leader, exactly, as Curator's latches have their
-// participant's id there; else who asks.
-func dataOf(r *driver.Request) []byte {
+// nodeData returns the data of a request's node. For a leader it is exactly the value, where Curator's latch has the
+// participant's ID.
+func nodeData(r *driver.Request) []byte {
 	if r.Kind == driver.Leader {
 		return append([]byte{}, r.Value...)
 	}
-	data, _ := json.Marshal(card{clip(r.Who.Label), clip(r.Who.Host), r.Who.PID, clip(r.Who.Note)})
+	data, _ := json.Marshal(holderData{truncate(r.Who.Label), truncate(r.Who.Host), r.Who.PID, truncate(r.Who.Note)})
 	return data
 }
 
-func clip(s string) string { return strings.ToValidUTF8(s[:min(len(s), 2048)], "") }
+func truncate(s string) string { return strings.ToValidUTF8(s[:min(len(s), 2048)], "") }
 
-// whoOf reads the data of a lock node. Another client's is its label, if it is a line of text: for Curator the host's
-// address, for kazoo the identifier.
-func whoOf(data []byte) driver.Holder {
-	var c card
-	if len(data) > 0 && data[0] == '{' && json.Unmarshal(data, &c) == nil {
-		return driver.Holder{Label: c.Holder, Host: c.Host, PID: c.PID, Note: c.Note}
+// parseHolder parses the data of a node. Another client's data becomes the label if it is short text: for Curator the
+// host's address, for kazoo the identifier.
+func parseHolder(data []byte) driver.Holder {
+	var h holderData
+	if len(data) > 0 && data[0] == '{' && json.Unmarshal(data, &h) == nil {
+		return driver.Holder{Label: h.Holder, Host: h.Host, PID: h.PID, Note: h.Note}
 	}
 	s := string(data)
 	if len(s) > 200 || !utf8.ValidString(s) || strings.ContainsFunc(s, unicode.IsControl) {

@@ -28,6 +28,8 @@ func TestServerRestarts(t *testing.T) {
 	s := zktest.Start(t, zktest.Config{})
 	t.Run("sequence counter at its end", func(t *testing.T) { testCounterEnd(t, s) })
 	t.Run("full session", func(t *testing.T) { testFullSession(t, s) })
+	t.Run("minimum hold across an outage", func(t *testing.T) { testMinHoldAcrossOutage(t, s) })
+	t.Run("restored with less data", func(t *testing.T) { testRestoredServer(t, s) })
 }
 
 func release(t testing.TB, d *zklock.Driver, h driver.Hold) {

@@ -1,16 +1,22 @@
 package zklock
 
 import (
-	"cmp"
-	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/pawl-lock/pawl/driver"
 )
 
-// bases are what the names of nodes have before their numbers, and what such a node is there for: those of Curator's
-// recipes, and kazoo's own two.
+// A node of pawl's is named _c_<uuid>-<n>[<role>]-<base><sequence>, after the ID "<uuid>:<n>" of its hold. Other
+// clients read only base and sequence. The roles are:
+const (
+	roleMinHold = ".kept" // keeps the name held after the hold's release
+	roleOnce    = ".once" // a contender of a Once
+	roleResult  = ".done" // the persistent result of a Once; followed by its window in milliseconds
+)
+
+// bases precede the sequence number in a node's name: those of Curator's recipes, and kazoo's own two.
 var bases = []struct {
 	text string
 	kind driver.Kind
@@ -19,179 +25,105 @@ var bases = []struct {
 	{"lease-", driver.Permits}, {"__lock__", driver.Exclusive}, {"__rlock__", driver.Read},
 }
 
-// baseOf is Curator's base for a kind; "" if it has none.
+// baseOf returns Curator's base for a kind. Fair and Once use that of a mutex.
 func baseOf(k driver.Kind) string {
 	for _, b := range bases {
 		if b.kind == k {
 			return b.text
 		}
 	}
-	return ""
+	return bases[0].text
 }
 
-// The directories of a semaphore, inside that of its name.
+// The subdirectories of a semaphore.
 const (
 	locksDir  = "locks"
 	leasesDir = "leases"
 )
 
-// node is a contender's node, as its name tells.
+// node is what the name of a contender's node says.
 type node struct {
-	name  string
-	kind  driver.Kind // never Fair: that is Exclusive here
-	seq   int32
-	id    string // of a pawl hold; "" for another client's
-	kazoo bool   // has kazoo's own base
+	name   string
+	kind   driver.Kind // never Fair: that is Exclusive here
+	seq    int32
+	id     string        // of pawl's hold, followed by roleMinHold if it has that role; "" for another client's
+	kazoo  bool          // has kazoo's own base
+	window time.Duration // of a result; 0: it is none
 }
 
-// parse reads a child's name. It returns false for one that is no contender's.
-func parse(name string) (node, bool) {
+// parseNode parses a child's name. It returns false for one that belongs to no lock.
+func parseNode(name string) (node, bool) {
 	for _, b := range bases {
 		i := strings.LastIndex(name, b.text)
 		if i < 0 {
 			continue
 		}
-		digits := name[i+len(b.text):]
-		seq, err := strconv.ParseInt(digits, 10, 32)
-		if err != nil || len(digits) < 10 || digits[0] == '+' {
-			continue
+		if seq, ok := parseSequence(name[i+len(b.text):]); ok {
+			n := node{name: name, kind: b.kind, seq: seq, kazoo: strings.HasSuffix(b.text, "lock__")}
+			n.parseTag(name[:i])
+			return n, true
 		}
-		return node{name, b.kind, int32(seq), idOf(name[:i]), strings.HasSuffix(b.text, "lock__")}, true
 	}
-	return node{}, false
+	if !hasUUID(name) {
+		return node{}, false
+	}
+	// A later version of pawl or another recipe wrote it. It counts as a mutex, and as the first if it has no number.
+	seq, ok := parseSequence(name[len(name)-10:])
+	if !ok {
+		seq = -1
+	}
+	return node{name: name, kind: driver.Exclusive, seq: seq}, true
 }
 
-// A pawl node is named _c_<uuid>-<n>-<base><sequence>, from the ID "<uuid>:<n>" of its hold. What keeps the name taken
-// after the hold's end has the hold's ID with ".kept" behind it.
-const kept = ".kept"
+func parseSequence(digits string) (int32, bool) {
+	seq, err := strconv.ParseInt(digits, 10, 32)
+	return int32(seq), err == nil && len(digits) >= 10 && digits[0] != '+'
+}
+
+// hasUUID reports whether a name begins with _c_<uuid>-, as pawl's and Curator's do.
+func hasUUID(name string) bool {
+	return len(name) >= 40 && strings.HasPrefix(name, "_c_") && name[39] == '-' && isUUID(name[3:39])
+}
+
+func isUUID(s string) bool { return len(s) == 36 && strings.Trim(s, "0123456789abcdef-") == "" }
 
 // tag returns the part of a node's name before its base.
 func tag(id string) string { return "_c_" + strings.Replace(id, ":", "-", 1) + "-" }
 
-// idOf returns the ID that a tag was made of; "" if it is another client's.
-func idOf(tag string) string {
-	head, begins := strings.CutPrefix(tag, "_c_")
-	head, ends := strings.CutSuffix(head, "-")
-	if !begins || !ends || len(head) < 38 || head[36] != '-' {
-		return ""
+// parseTag fills in what a tag of pawl's says. A node with an unknown role counts as another client's.
+func (n *node) parseTag(tag string) {
+	if !hasUUID(tag) {
+		return
 	}
-	id := head[:36] + ":" + head[37:]
-	if checkID(strings.TrimSuffix(id, kept)) != nil {
-		return ""
+	rest, complete := strings.CutSuffix(tag[40:], "-")
+	number, _, _ := strings.Cut(rest, ".")
+	id, role := tag[3:39]+":"+number, rest[len(number):]
+	if !complete || checkID(id) != nil {
+		return
 	}
-	return id
+	switch window, isResult := strings.CutPrefix(role, roleResult); {
+	case role == "", role == roleMinHold:
+		n.id = id + role
+	case role == roleOnce:
+		n.id, n.kind = id, driver.Once
+	case isResult:
+		if ms, err := strconv.ParseInt(window, 10, 64); err == nil && ms > 0 && ms <= driver.MaxTTL.Milliseconds() {
+			n.id, n.kind, n.window = id, driver.Once, time.Duration(ms)*time.Millisecond
+		}
+	}
 }
 
-// checkID refuses an ID that no node name can be made of.
+// withRole returns the node that replaces n at its position in the queue.
+func (n node) withRole(role string) node {
+	n.name = tag(n.id+role) + n.name[strings.LastIndex(n.name, baseOf(n.kind)):]
+	return n
+}
+
+// checkID refuses an ID that cannot be part of a node's name.
 func checkID(id string) error {
 	uuid, number, _ := strings.Cut(id, ":")
-	odd := strings.Trim(uuid, "0123456789abcdef-") + strings.Trim(number, "0123456789")
-	if len(uuid) != 36 || number == "" || odd != "" {
+	if !isUUID(uuid) || number == "" || strings.Trim(number, "0123456789") != "" {
 		return invalid("a hold's ID is \"<uuid>:<number>\", not %q", id)
 	}
 	return nil
-}
-
-// before orders sequence numbers. Negative ones come after the largest: see node.counterExhausted.
-func before(a, b int32) bool { return a-b < 0 }
-
-// view is a lock's directory at one moment: the contenders, by their sequence numbers.
-type view struct {
-	nodes     []node
-	strangers []string // children that are no contender's
-	semaphore bool     // has a semaphore's subdirectories, in use or not
-	zxid      int64    // of the last change of the children: a lower bound of the current zxid
-	born      int64    // the directory's czxid: when it was created
-}
-
-func look(children []string) view {
-	var v view
-	for _, name := range children {
-		switch n, ok := parse(name); {
-		case ok:
-			v.nodes = append(v.nodes, n)
-		case name == locksDir || name == leasesDir:
-			v.semaphore = true
-		default:
-			v.strangers = append(v.strangers, name)
-		}
-	}
-	if len(v.nodes) == 0 {
-		return v
-	}
-	ref := v.nodes[0].seq
-	slices.SortFunc(v.nodes, func(a, b node) int {
-		return cmp.Or(cmp.Compare(a.seq-ref, b.seq-ref), strings.Compare(a.name, b.name))
-	})
-	return v
-}
-
-// ours reports whether clients of pawl have nodes in the directory.
-func (v view) ours() bool {
-	return slices.ContainsFunc(v.nodes, func(n node) bool { return n.id != "" })
-}
-
-// own returns the nodes of a hold, the oldest first.
-func (v view) own(id string) []node {
-	var out []node
-	for _, n := range v.nodes {
-		if n.id == id {
-			out = append(out, n)
-		}
-	}
-	return out
-}
-
-// named returns the node of that name, or nil.
-func (v view) named(name string) *node {
-	for i := range v.nodes {
-		if v.nodes[i].name == name {
-			return &v.nodes[i]
-		}
-	}
-	return nil
-}
-
-// holders returns the nodes that have the lock: the first, or the readers before the first writer.
-func (v view) holders() []node {
-	n := min(len(v.nodes), 1)
-	if n > 0 && v.nodes[0].kind == driver.Read {
-		for n < len(v.nodes) && v.nodes[n].kind == driver.Read {
-			n++
-		}
-	}
-	return v.nodes[:n]
-}
-
-// verdict says what a contender may do.
-type verdict struct {
-	blocker  string      // the nearest node in front that must go first; "": it may get in
-	oldest   string      // the first of those in front that must go first
-	holder   node        // the first of those that hold
-	ahead    int         // waiters in front
-	mismatch driver.Kind // the blocker uses the name as this; 0: as the contender does
-}
-
-// judge says what a contender of kind k may do: own is its node, or nil for one that has none and would come last.
-func (v view) judge(k driver.Kind, own *node) verdict {
-	var out verdict
-	front := v.nodes
-	if own != nil {
-		front = front[:slices.IndexFunc(front, func(n node) bool { return !before(n.seq, own.seq) })]
-	}
-	for _, n := range front {
-		if n.kind.Family() != k.Family() {
-			return verdict{mismatch: n.kind, blocker: n.name, oldest: n.name}
-		}
-		if k != driver.Read || n.kind == driver.Write {
-			out.oldest = cmp.Or(out.oldest, n.name)
-			out.blocker = n.name
-		}
-	}
-	if out.blocker != "" {
-		h := view{nodes: front}.holders()
-		out.holder = h[0]
-		out.ahead = len(front) - len(h)
-	}
-	return out
 }

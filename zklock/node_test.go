@@ -19,6 +19,10 @@ func TestParse(t *testing.T) {
 		"_c_" + uuid + "-__WRIT__0000000005":                  {kind: driver.Write, seq: 5},
 		"_c_" + uuid + "-7-latch-2147483647":                  {kind: driver.Leader, seq: 2147483647, id: uuid + ":7"},
 		"_c_" + uuid + "-7-lease-0000000005":                  {kind: driver.Permits, seq: 5, id: uuid + ":7"},
+		"_c_" + uuid + "-7.once-lock-0000000017":              {kind: driver.Once, seq: 17, id: uuid + ":7"},
+		"_c_" + uuid + "-7.done60-lock-0000000017":            {kind: driver.Once, seq: 17, id: uuid + ":7", window: 60e6},
+		"_c_" + uuid + "-7.done0-lock-0000000017":             {kind: driver.Exclusive, seq: 17},
+		"_c_" + uuid + "-7-future-0000000017":                 {kind: driver.Exclusive, seq: 17},
 		"_c_" + uuid + "-7.odd-lease-0000000005":              {kind: driver.Permits, seq: 5},
 		"_c_" + uuid + "-lock--2147483648":                    {kind: driver.Exclusive, seq: -2147483648},
 		"_c_" + uuid + "-lock--000000001":                     {kind: driver.Exclusive, seq: -1},
@@ -30,13 +34,13 @@ func TestParse(t *testing.T) {
 		"a-lock-b-lock-0000000001":                            {kind: driver.Exclusive, seq: 1},
 	} {
 		want.name = name
-		if got, ok := parse(name); !ok || got != want {
+		if got, ok := parseNode(name); !ok || got != want {
 			t.Errorf("%q: got %+v, %v, want %+v", name, got, ok, want)
 		}
 	}
 	for _, name := range []string{"0", "locks", "leases", "lock-", "lock-1", "lock-+000000001", "lock-00000000x1",
 		"lock-2147483648", "lock--2147483649", "_c_", "_c_x-lock-", "", "config"} {
-		if got, ok := parse(name); ok {
+		if got, ok := parseNode(name); ok {
 			t.Errorf("%q is no contender's name, got %+v", name, got)
 		}
 	}
@@ -47,7 +51,7 @@ func TestTagsAreReadBack(t *testing.T) {
 		if err := checkID(id); err != nil {
 			t.Fatal(err)
 		}
-		n, ok := parse(tag(id) + baseOf(driver.Exclusive) + "0000000001")
+		n, ok := parseNode(tag(id) + baseOf(driver.Exclusive) + "0000000001")
 		if !ok || n.id != id {
 			t.Errorf("%q came back as %+v", id, n)
 		}
@@ -60,8 +64,8 @@ func TestTagsAreReadBack(t *testing.T) {
 	}
 }
 
-// TestWrap: the servers count in 32 bits, with a sign; behind the largest number comes the smallest.
-func TestWrap(t *testing.T) {
+// Nodes that are created together at the counter's end get negative numbers, which follow the largest.
+func TestOrderOfSequenceNumbers(t *testing.T) {
 	name := func(seq int32) string { return fmt.Sprintf("_c_%s-lock-%010d", uuid, seq) }
 	for _, first := range []int32{0, 17, 2147483640, 2147483647, -2147483648, -3, -1} {
 		var names []string
@@ -70,59 +74,59 @@ func TestWrap(t *testing.T) {
 		}
 		want := append([]string{}, names...)
 		rand.Shuffle(len(names), func(i, j int) { names[i], names[j] = names[j], names[i] })
-		v := look(names)
+		v := parseListing(names)
 		for i, n := range v.nodes {
 			if n.name != want[i] {
 				t.Fatalf("from %d: number %d is %q, want %q", first, i, n.name, want[i])
 			}
-			w := v.judge(driver.Exclusive, &n)
+			w := v.decide(driver.Exclusive, &n)
 			if i == 0 && w.blocker != "" || i > 0 &&
 				(w.blocker != want[i-1] || w.holder.name != want[0] || w.ahead != i-1) {
-				t.Errorf("from %d: the judgement of number %d is %+v", first, i, w)
+				t.Errorf("from %d: the decision of number %d is %+v", first, i, w)
 			}
 		}
 	}
 }
 
-func TestJudge(t *testing.T) {
+func TestDecide(t *testing.T) {
 	name := func(k driver.Kind, seq int) string { return fmt.Sprintf("_c_%s-%s%010d", uuid, baseOf(k), seq) }
 	r0, r1, w2 := name(driver.Read, 0), name(driver.Read, 1), name(driver.Write, 2)
 	r3, w4 := name(driver.Read, 3), name(driver.Write, 4)
-	v := look([]string{w4, r3, w2, r1, r0, "stranger"})
+	v := parseListing([]string{w4, r3, w2, r1, r0, "unrelated"})
 	for _, c := range []struct {
 		own, blocker, holder string
 		ahead                int
 	}{{r0, "", "", 0}, {r1, "", "", 0}, {w2, r1, r0, 0}, {r3, w2, r0, 1}, {w4, r3, r0, 2}} {
 		n := v.named(c.own)
-		if w := v.judge(n.kind, n); w.blocker != c.blocker || w.holder.name != c.holder || w.ahead != c.ahead ||
+		if w := v.decide(n.kind, n); w.blocker != c.blocker || w.holder.name != c.holder || w.ahead != c.ahead ||
 			w.mismatch != 0 {
 			t.Errorf("%s: got %+v, want %+v", c.own, w, c)
 		}
 	}
-	if w := v.judge(driver.Read, nil); w.blocker != w4 {
+	if w := v.decide(driver.Read, nil); w.blocker != w4 {
 		t.Errorf("a reader who comes now waits for %q, want %q", w.blocker, w4)
 	}
-	if w := v.judge(driver.Exclusive, nil); w.mismatch != driver.Read {
+	if w := v.decide(driver.Exclusive, nil); w.mismatch != driver.Read {
 		t.Errorf("a mutex on a read-write lock: got %+v", w)
 	}
 	// Curator's downgrade: a read node with the number of its thread's own write node. The next one waits for both.
-	down := look([]string{name(driver.Write, 5), "_c_a" + name(driver.Read, 5), name(driver.Write, 6)})
+	down := parseListing([]string{name(driver.Write, 5), "_c_a" + name(driver.Read, 5), name(driver.Write, 6)})
 	last := down.named(name(driver.Write, 6))
-	if w := down.judge(driver.Write, last); w.blocker == "" || w.ahead > 1 {
+	if w := down.decide(driver.Write, last); w.blocker == "" || w.ahead > 1 {
 		t.Errorf("behind a downgrade: got %+v", w)
 	}
-	only := look([]string{"_c_a" + name(driver.Read, 5), name(driver.Write, 6)})
+	only := parseListing([]string{"_c_a" + name(driver.Read, 5), name(driver.Write, 6)})
 	last = only.named(name(driver.Write, 6))
-	if w := only.judge(driver.Write, last); w.blocker != "_c_a"+name(driver.Read, 5) {
+	if w := only.decide(driver.Write, last); w.blocker != "_c_a"+name(driver.Read, 5) {
 		t.Errorf("behind the read node of a downgrade: got %+v", w)
 	}
 	// Two kinds that came at the same time: the later one gives way.
-	mixed := look([]string{name(driver.Exclusive, 1), name(driver.Leader, 2)})
+	mixed := parseListing([]string{name(driver.Exclusive, 1), name(driver.Leader, 2)})
 	first, second := mixed.nodes[0], mixed.nodes[1]
-	if w := mixed.judge(driver.Exclusive, &first); w.mismatch != 0 || w.blocker != "" {
+	if w := mixed.decide(driver.Exclusive, &first); w.mismatch != 0 || w.blocker != "" {
 		t.Errorf("the first kind: got %+v", w)
 	}
-	if w := mixed.judge(driver.Leader, &second); w.mismatch != driver.Exclusive {
+	if w := mixed.decide(driver.Leader, &second); w.mismatch != driver.Exclusive {
 		t.Errorf("the second kind: got %+v", w)
 	}
 }

@@ -32,7 +32,7 @@ func TestBadURLs(t *testing.T) {
 	t.Parallel()
 	for _, u := range []string{"", "zookeeper", "redis://h", "zookeeper://", "zookeeper:///locks", "zk://h:port",
 		"zk://h:1,", "zk://user@h", "zk://hunter2:s%zz@h", "zk://h/a//b", "zk://h/../x", "zk://h/a%00",
-		"zk://h/zookeeper", "zk://h/locks?tiemout=1s", "zk://h?timeout=30", "zk://h?timeout=-1s",
+		"zk://h/zookeeper", "zk://h/locks?tiemout=1s", "zk://h?timeout=soon", "zk://h?timeout=-1s",
 		"zk://user:hunter2@h?x=1", "zk://user:hunter2@h/a/./b"} {
 		d, err := zklock.Open(t.Context(), u, nil)
 		if err == nil {
@@ -68,8 +68,6 @@ func TestBadRequests(t *testing.T) {
 		_, err := d.Enter(t.Context(), r)
 		wantIs(t, what, err, driver.ErrInvalid)
 	}
-	_, err := d.Enter(t.Context(), request(driver.Once, fresh(), time.Second))
-	wantIs(t, "Once", err, errors.ErrUnsupported)
 }
 
 // TestNULInAName works, as every byte does.
@@ -115,7 +113,7 @@ func TestUnreachable(t *testing.T) {
 		t.Errorf("Open took %v with a context of 500 ms", took)
 	}
 	wantIs(t, "Open", err, context.DeadlineExceeded)
-	for _, want := range []string{closed, "refused", silent.Addr().String(), "did not answer"} {
+	for _, want := range []string{closed, "refused", silent.Addr().String(), "did not respond"} {
 		if !strings.Contains(err.Error(), want) {
 			t.Errorf("the error should say %q: %v", want, err)
 		}
@@ -176,8 +174,8 @@ func TestRights(t *testing.T) {
 	wantIs(t, "a stranger's Try", err, zk.ErrNoAuth, driver.ErrNotDone)
 	_, err = stranger.Inspect(t.Context(), "b")
 	wantIs(t, "a stranger's Inspect", err, zk.ErrNoAuth)
-	if err == nil || !strings.Contains(err.Error(), base+"/shared/b") || !strings.Contains(err.Error(), "no right") {
-		t.Errorf("the error should say what there is no right to: %v", err)
+	if err == nil || !strings.Contains(err.Error(), base+"/shared/b") || !strings.Contains(err.Error(), "no privilege") {
+		t.Errorf("the error should say which privilege is missing: %v", err)
 	}
 
 	if err := conn.Delete(base+"/shared/b", -1); !errors.Is(err, zk.ErrNotEmpty) && !errors.Is(err, zk.ErrNoAuth) {

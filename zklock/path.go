@@ -8,7 +8,7 @@ import (
 	"unicode/utf8"
 )
 
-// escape makes one path element of a name. It is injective: '%' is always escaped, and so is whatever ZooKeeper or its
+// escape turns a name into one path element. It is injective: '%' is always escaped, and so is whatever ZooKeeper or its
 // clients refuse in a path: "/", NUL and other control characters, U+D800 to U+F8FF and U+FFF0 to U+FFFF, all beyond
 // U+FFFF (a Java server sees two surrogates), bytes that are not UTF-8, and the names "." and "..". Ordinary names stay
 // as they are.
@@ -16,13 +16,13 @@ func escape(name string) string {
 	if name == "." || name == ".." {
 		return strings.ReplaceAll(name, ".", "%2E")
 	}
-	if name == "zookeeper" { // beside the root "/" that is the server's own
+	if name == "zookeeper" { // below the root "/" that directory is the server's own
 		return "%7Aookeeper"
 	}
 	var b strings.Builder
 	for i := 0; i < len(name); {
 		r, n := utf8.DecodeRuneInString(name[i:])
-		if plain(r) {
+		if allowedInPath(r) {
 			b.WriteString(name[i : i+n])
 		} else {
 			for _, c := range []byte(name[i : i+n]) {
@@ -34,11 +34,11 @@ func escape(name string) string {
 	return b.String()
 }
 
-func plain(r rune) bool {
+func allowedInPath(r rune) bool {
 	return !unicode.IsControl(r) && r != '/' && r != '%' && (r < 0xd800 || r > 0xf8ff && r < 0xfff0)
 }
 
-// unescape returns the name that escape made an element of, if one did.
+// unescape is the inverse of escape. It returns false for an element that escape never produces.
 func unescape(element string) (string, bool) {
 	name, _ := url.PathUnescape(element)
 	return name, name != "" && escape(name) == element
@@ -55,7 +55,7 @@ func cleanRoot(root string) (string, error) {
 	}
 	for _, e := range strings.Split(root[1:], "/") {
 		if e == "" || e == "." || e == ".." ||
-			strings.ContainsFunc(e, func(r rune) bool { return !plain(r) && r != '%' }) {
+			strings.ContainsFunc(e, func(r rune) bool { return !allowedInPath(r) && r != '%' }) {
 			return "", invalid("the root %q has an element %q, which ZooKeeper refuses", root, e)
 		}
 	}

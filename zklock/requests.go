@@ -1,6 +1,7 @@
 package zklock
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -12,143 +13,153 @@ import (
 	"github.com/pawl-lock/pawl/internal/task"
 )
 
-// reply is the outcome of a call of the client library, which knows no context.
-type reply[T any] struct {
-	done  chan struct{} // closed when the others are set
+// maxInFlight limits the concurrent requests of one call.
+const maxInFlight = 64
+
+// future is the outcome of a call of the client library, which takes no context.
+type future[T any] struct {
+	done  chan struct{} // closed when value and err are set
 	value T
 	err   error
 }
 
-func newReply[T any]() *reply[T] { return &reply[T]{done: make(chan struct{})} }
+func newFuture[T any]() *future[T] { return &future[T]{done: make(chan struct{})} }
 
-func (r *reply[T]) fill(f func() (T, error)) {
-	defer close(r.done)
-	r.value, r.err = f()
+func (f *future[T]) resolve(value T, err error) {
+	f.value, f.err = value, err
+	close(f.done)
 }
 
-// ask runs a call of the library on a goroutine of its own. That ends when the library answers: at the latest when the
-// connection is lost and found again, given up, or closed.
-func ask[T any](f func() (T, error)) *reply[T] {
-	r := newReply[T]()
-	go r.fill(f)
-	return r
-}
-
-// wait returns the reply, or an error when ctx ends before.
-func (r *reply[T]) wait(ctx context.Context) (T, error) {
+// wait returns the outcome, or an error if ctx ends first.
+func (f *future[T]) wait(ctx context.Context) (T, error) {
 	select {
-	case <-r.done:
-		return r.value, r.err
+	case <-f.done:
+		return f.value, f.err
 	case <-ctx.Done():
-		var none T
-		return none, context.Cause(ctx)
+		var zero T
+		return zero, context.Cause(ctx)
 	}
 }
 
-func call[T any](ctx context.Context, f func() (T, error)) (T, error) {
+// start runs a call of the library on a goroutine of its own. The library returns at the latest when the connection is
+// re-established, abandoned or closed.
+func start[T any](request func() (T, error)) *future[T] {
+	f := newFuture[T]()
+	go func() { f.resolve(request()) }()
+	return f
+}
+
+// pipeline starts requests without waiting for responses. The library has only blocking calls, so each needs a
+// goroutine, and the scheduler usually runs the next one when the previous one blocks. The order is therefore likely
+// but not certain: the caller must detect a request that overtook another, and repeat it.
+func pipeline(requests ...func()) {
+	go func() {
+		if len(requests) > 1 {
+			pipeline(requests[1:]...)
+		}
+		requests[0]()
+	}()
+}
+
+// call sends one request and waits for its response until ctx ends.
+func call[T any](ctx context.Context, request func() (T, error)) (T, error) {
 	if ctx.Err() != nil {
-		var none T
-		return none, context.Cause(ctx)
+		var zero T
+		return zero, context.Cause(ctx)
 	}
-	return ask(f).wait(ctx)
+	return start(request).wait(ctx)
 }
 
-// read is call for what changes nothing: it asks again when the connection was lost, until ctx ends.
-func read[T any](ctx context.Context, f func() (T, error)) (T, error) {
-	for pause := 10 * time.Millisecond; ; pause = min(2*pause, 500*time.Millisecond) {
-		v, err := call(ctx, f)
-		if !unanswered(err) && !task.IsAny(err, zk.ErrNoServer, zk.ErrSessionMoved) {
+// callIdempotent is call for a request that changes nothing. It retries after a lost connection until ctx ends.
+func callIdempotent[T any](ctx context.Context, request func() (T, error)) (T, error) {
+	for backoff := 10 * time.Millisecond; ; backoff = min(2*backoff, 500*time.Millisecond) {
+		v, err := call(ctx, request)
+		if !unknownOutcome(err) && !task.IsAny(err, zk.ErrNoServer, zk.ErrSessionMoved) {
 			return v, err
 		}
-		if !task.Sleep(ctx, task.Jitter(pause)) {
+		if !task.Sleep(ctx, task.Jitter(backoff)) {
 			return v, errors.Join(context.Cause(ctx), err)
 		}
 	}
 }
 
-const atOnce = 64 // requests that one call has under way
-
-// source is what can be read and watched: a node's data, or the children of a directory.
-type source struct {
+// target is what can be read and watched: a node's data or its children.
+type target struct {
 	path     string
 	children bool
 }
 
-// content is what a node has. Its stat is nil if it is not there.
+// content is the result of reading a target. stat is nil if the node does not exist.
 type content struct {
 	data     []byte
 	children []string
 	stat     *zk.Stat
 }
 
-func (d *Driver) fetch(s source) (c content, err error) {
-	if s.children {
-		c.children, c.stat, err = d.conn.Children(s.path)
+// fetch sends one read, and blocks without a timeout.
+func (d *Driver) fetch(t target) (c content, err error) {
+	if t.children {
+		c.children, c.stat, err = d.conn.Children(t.path)
 	} else {
-		c.data, c.stat, err = d.conn.Get(s.path)
+		c.data, c.stat, err = d.conn.Get(t.path)
 	}
 	return c, err
 }
 
-// fetchAndWatch is fetch that also sets a watch, whose event the library reports to Driver.event. One on a directory
-// that is missing waits for its creation.
-func (d *Driver) fetchAndWatch(s source) (c content, err error) {
-	if !s.children {
-		c.data, c.stat, _, err = d.conn.GetW(s.path)
-		return c, err
-	}
-	for {
-		c.children, c.stat, _, err = d.conn.ChildrenW(s.path)
-		if !errors.Is(err, zk.ErrNoNode) {
-			return c, err
-		}
-		if there, _, _, failed := d.conn.ExistsW(s.path); failed != nil {
-			return c, failed
-		} else if !there {
-			return c, err
-		}
-	}
-}
-
-// get reads a node, which need not be there.
-func (d *Driver) get(ctx context.Context, path string) (content, error) {
-	c, err := read(ctx, func() (content, error) { return d.fetch(source{path: path}) })
-	if errors.Is(err, zk.ErrNoNode) {
+// read reads a target, which need not exist.
+func (d *Driver) read(ctx context.Context, t target) (content, error) {
+	c, err := callIdempotent(ctx, func() (content, error) { return d.fetch(t) })
+	switch {
+	case errors.Is(err, zk.ErrNoNode):
 		return content{}, nil
+	case t.children:
+		return c, describe("list", t.path, err)
 	}
-	return c, describe("read", path, err)
+	return c, describe("read", t.path, err)
 }
 
-// list reads a directory. One that is missing is empty.
-func (d *Driver) list(ctx context.Context, dir string) (view, error) {
-	c, err := read(ctx, func() (content, error) { return d.fetch(source{dir, true}) })
-	if err != nil && !errors.Is(err, zk.ErrNoNode) {
-		return view{}, describe("list", dir, err)
-	}
-	return d.view(dir, c), nil
+// get reads a node's data.
+func (d *Driver) get(ctx context.Context, path string) (content, error) {
+	return d.read(ctx, target{path: path})
 }
 
-// sync makes every change visible that was complete before: the member of the ensemble that is asked may lag behind.
+// getAll reads the data of several nodes concurrently.
+func (d *Driver) getAll(ctx context.Context, paths ...string) ([]content, error) {
+	contents, errs := make([]content, len(paths)), make([]error, len(paths))
+	task.Each(paths, maxInFlight, func(i int, path string) { contents[i], errs[i] = d.get(ctx, path) })
+	return contents, cmp.Or(errs...)
+}
+
+// list reads a lock's directory. A missing one is empty.
+func (d *Driver) list(ctx context.Context, dir string) (listing, error) {
+	c, err := d.read(ctx, target{dir, true})
+	if err != nil {
+		return listing{}, err
+	}
+	return d.listing(dir, c), nil
+}
+
+// listing parses the children of a lock's directory, and warns about unexpected ones.
+func (d *Driver) listing(dir string, c content) listing {
+	l := parseListing(c.children)
+	if c.stat != nil {
+		l.czxid, l.pzxid = c.stat.Czxid, c.stat.Pzxid
+	}
+	d.warn(dir, l)
+	return l
+}
+
+// sync makes every earlier change visible to the reads that follow: the connected server may lag behind the leader.
 func (d *Driver) sync(ctx context.Context, path string) error {
-	_, err := read(ctx, func() (string, error) { return d.conn.Sync(path) })
+	_, err := callIdempotent(ctx, func() (string, error) { return d.conn.Sync(path) })
 	return describe("sync", path, err)
 }
 
-func (d *Driver) syncAndList(ctx context.Context, dir string) (view, error) {
+func (d *Driver) syncAndList(ctx context.Context, dir string) (listing, error) {
 	if err := d.sync(ctx, dir); err != nil {
-		return view{}, err
+		return listing{}, err
 	}
 	return d.list(ctx, dir)
-}
-
-// view makes a view of a directory's content, and warns of what is strange in it.
-func (d *Driver) view(dir string, c content) view {
-	v := look(c.children)
-	if c.stat != nil {
-		v.born, v.zxid = c.stat.Czxid, c.stat.Pzxid
-	}
-	d.warn(dir, v)
-	return v
 }
 
 // remove deletes a node. It returns false if there was none.
@@ -160,50 +171,58 @@ func (d *Driver) remove(ctx context.Context, path string) (bool, error) {
 	return err == nil, describe("delete", path, err)
 }
 
-// removeAll deletes nodes of a directory. It returns false if none of them was there.
+// removeAll deletes nodes of a directory. It returns false if none of them existed.
 func (d *Driver) removeAll(ctx context.Context, dir string, nodes []node) (found bool, err error) {
 	if len(nodes) > 1 {
 		ops := make([]any, len(nodes))
 		for i, n := range nodes {
-			ops[i] = &zk.DeleteRequest{Path: dir + "/" + n.name, Version: -1}
+			ops[i] = deleteOp(dir + "/" + n.name)
 		}
-		if err := d.transact(ctx, ops); !errors.Is(err, zk.ErrNoNode) {
+		if err := d.transact(ctx, ops...); !errors.Is(err, zk.ErrNoNode) {
 			return err == nil, describe("delete nodes in", dir, err)
 		}
 	}
-	for _, n := range nodes { // there is one, or somebody else deleted some
-		there, err := d.remove(ctx, dir+"/"+n.name)
+	for _, n := range nodes { // there is only one, or somebody else deleted some
+		existed, err := d.remove(ctx, dir+"/"+n.name)
 		if err != nil {
 			return found, err
 		}
-		found = found || there
+		found = found || existed
 	}
 	return found, nil
 }
 
-// transact does all of ops or none.
-func (d *Driver) transact(ctx context.Context, ops []any) error {
+// transact applies all of ops or none.
+func (d *Driver) transact(ctx context.Context, ops ...any) error {
 	_, err := call(ctx, func() ([]zk.MultiResponse, error) { return d.conn.Multi(ops...) })
 	return err
 }
 
-// checkExists asks the leader whether a node exists and the session is alive, in a transaction that changes nothing.
+func (d *Driver) createOp(path string, data []byte, flags int32) any {
+	return &zk.CreateRequest{Path: path, Data: data, Acl: d.opts.ACL, Flags: flags}
+}
+
+func deleteOp(path string) any { return &zk.DeleteRequest{Path: path, Version: -1} }
+
+func existsOp(path string) any { return &zk.CheckVersionRequest{Path: path, Version: -1} }
+
+// checkExists has the leader confirm that a node exists and the session is alive, in a transaction that changes nothing.
 func (d *Driver) checkExists(ctx context.Context, path string) error {
-	err := d.transact(ctx, []any{&zk.CheckVersionRequest{Path: path, Version: -1}})
+	err := d.transact(ctx, existsOp(path))
 	if errors.Is(err, zk.ErrNoNode) {
-		return errGone
+		return errNodeGone
 	}
 	return describe("confirm", path, err)
 }
 
-func (d *Driver) createDir(dir string) (string, error) {
+func (d *Driver) createContainer(dir string) (string, error) {
 	return d.conn.CreateContainer(dir, []byte{}, zk.FlagContainer, d.opts.ACL)
 }
 
-// makeDir makes a directory and whatever is missing above it, as containers, which the servers remove when they have
-// been empty for a while. What exists is not touched, and needs no rights.
-func (d *Driver) makeDir(ctx context.Context, dir string) error {
-	_, err := call(ctx, func() (string, error) { return d.createDir(dir) })
+// mkdirAll creates a directory and its missing parents as containers, which the servers delete once they are empty.
+// Existing ones are left as they are and need no privileges.
+func (d *Driver) mkdirAll(ctx context.Context, dir string) error {
+	_, err := call(ctx, func() (string, error) { return d.createContainer(dir) })
 	switch {
 	case err == nil, errors.Is(err, zk.ErrNodeExists):
 		return nil
@@ -212,10 +231,10 @@ func (d *Driver) makeDir(ctx context.Context, dir string) error {
 		if i <= 0 {
 			return fmt.Errorf("zookeeper: the node / does not exist: is the server's chroot wrong?: %w", err)
 		}
-		if err := d.makeDir(ctx, dir[:i]); err != nil {
+		if err := d.mkdirAll(ctx, dir[:i]); err != nil {
 			return err
 		}
-		return d.makeDir(ctx, dir)
+		return d.mkdirAll(ctx, dir)
 	}
 	return describe("create the directory", dir, err)
 }

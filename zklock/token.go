@@ -53,18 +53,15 @@ func (d *Driver) advanceZxid(ctx context.Context, path string, n int64) error {
 // nodes have no order.
 func (n node) counterExhausted() bool { return n.seq == math.MaxInt32 || n.seq < 0 }
 
-var (
-	errCounterExhausted = errors.New("zookeeper: the lock's directory has used up its sequence numbers: " +
-		"it is replaced once its holders and waiters are gone")
-	errCounterReset = errors.New("zookeeper: the lock's directory was deleted to reset its sequence numbers")
-)
+var errCounterExhausted = errors.New("zookeeper: the lock's directory has used up its sequence numbers: " +
+	"it is replaced once its holders and waiters are gone")
 
-// resetCounter deletes a directory whose counter is exhausted, if it is empty. It returns errCounterReset if the
+// resetCounter deletes a directory whose counter is exhausted, if it is empty. It returns errRetry if the
 // directory is gone, else errCounterExhausted.
 func (d *Driver) resetCounter(ctx context.Context, dir string) error {
-	v, err := d.list(ctx, dir)
-	if err == nil && v.born != 0 {
-		if v.zxid < v.born+math.MaxInt32 { // the tokens of the next directory would be lower
+	l, err := d.list(ctx, dir)
+	if err == nil && l.czxid != 0 {
+		if l.pzxid < l.czxid+math.MaxInt32 { // the tokens of the next directory would be lower
 			return errCounterExhausted
 		}
 		_, err = d.remove(ctx, dir)
@@ -75,5 +72,5 @@ func (d *Driver) resetCounter(ctx context.Context, dir string) error {
 	case err != nil:
 		return errors.Join(errCounterExhausted, err)
 	}
-	return errCounterReset
+	return errRetry
 }

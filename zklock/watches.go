@@ -13,124 +13,165 @@ import (
 	"github.com/pawl-lock/pawl/internal/task"
 )
 
-// watches has the watches that are set, each shared by all who want it: the library cannot take a watch back, so one
-// that nobody wants any more is kept for the next who does.
+// watches shares each watch among its subscribers. The library cannot remove a watch, so one without subscribers is
+// kept for the next.
 type watches struct {
-	d *Driver
+	d             *Driver
+	forwardEvents bool // the connection does not report to Driver.onEvent, so each watch's channel has to be read
 
 	mu  sync.Mutex
-	set map[source]*watch
+	set map[target]*watch
 }
 
 type watch struct {
-	live      bool // the server has it
-	listeners map[*task.Notifier]struct{}
+	registered  bool // the server has it
+	subscribers map[*task.Notifier]struct{}
 }
 
-// listen reads s, and lets n hear of the next change behind what it read. To hear of more, n listens again.
-func (ws *watches) listen(ctx context.Context, s source, n *task.Notifier) (content, error) {
+// subscribe reads t like Driver.read, and notifies n once, of the next change. The creation of a missing node is
+// reported only if t is its children.
+func (ws *watches) subscribe(ctx context.Context, t target, n *task.Notifier) (content, error) {
 	ws.mu.Lock()
-	w := ws.set[s]
+	w := ws.set[t]
 	if w == nil {
-		w = &watch{listeners: map[*task.Notifier]struct{}{}}
-		ws.set[s] = w
+		w = &watch{subscribers: map[*task.Notifier]struct{}{}}
+		ws.set[t] = w
 	}
-	w.listeners[n] = struct{}{}
-	fetch := ws.d.fetchAndWatch
-	if w.live {
+	w.subscribers[n] = struct{}{}
+	fetch := ws.fetchAndWatch
+	if w.registered {
 		fetch = ws.d.fetch
 	}
 	ws.mu.Unlock()
 
-	c, err := read(ctx, func() (content, error) { return fetch(s) })
+	c, err := callIdempotent(ctx, func() (content, error) { return fetch(t) })
+	missing := errors.Is(err, zk.ErrNoNode)
 	ws.mu.Lock()
 	defer ws.mu.Unlock()
-	if err == nil || s.children && errors.Is(err, zk.ErrNoNode) {
-		w.live = true // if its event has come already, it is not in the map any more
-	} else if !w.live && ws.set[s] == w {
-		delete(w.listeners, n)
-		if len(w.listeners) == 0 {
-			delete(ws.set, s)
+	if err == nil || t.children && missing {
+		w.registered = true // if it has fired already, it is no longer in the map
+	} else if !w.registered && ws.set[t] == w {
+		delete(w.subscribers, n)
+		if len(w.subscribers) == 0 {
+			delete(ws.set, t)
 		}
 	}
-	return c, describe("watch", s.path, err)
+	if missing {
+		return content{}, nil
+	}
+	return c, describe("watch", t.path, err)
 }
 
-// forget ends what n hears of s.
-func (ws *watches) forget(s source, n *task.Notifier) {
-	ws.mu.Lock()
-	defer ws.mu.Unlock()
-	if w := ws.set[s]; w != nil {
-		delete(w.listeners, n)
+// fetchAndWatch is Driver.fetch that also sets a watch.
+func (ws *watches) fetchAndWatch(t target) (c content, err error) {
+	conn := ws.d.conn
+	var events <-chan zk.Event
+	defer func() { ws.forward(events) }()
+	if !t.children {
+		c.data, c.stat, events, err = conn.GetW(t.path)
+		return c, err
+	}
+	for {
+		c.children, c.stat, events, err = conn.ChildrenW(t.path)
+		if !errors.Is(err, zk.ErrNoNode) {
+			return c, err
+		}
+		var exists bool
+		if exists, _, events, err = conn.ExistsW(t.path); err != nil {
+			return c, err
+		} else if !exists {
+			return c, zk.ErrNoNode
+		}
 	}
 }
 
-// changed ends the watches of a path, after an event there. Who was about to set one is told too.
-func (ws *watches) changed(path string) {
-	var over []*watch
+func (ws *watches) forward(events <-chan zk.Event) {
+	if !ws.forwardEvents || events == nil {
+		return
+	}
+	ws.d.tasks.Go(func() {
+		select {
+		case ev := <-events:
+			ws.fire(ev.Path)
+		case <-ws.d.tasks.Done():
+		}
+	})
+}
+
+func (ws *watches) unsubscribe(t target, n *task.Notifier) {
 	ws.mu.Lock()
-	for _, s := range []source{{path, false}, {path, true}} {
-		if w := ws.set[s]; w != nil {
-			delete(ws.set, s)
-			over = append(over, w)
+	defer ws.mu.Unlock()
+	if w := ws.set[t]; w != nil {
+		delete(w.subscribers, n)
+	}
+}
+
+// fire removes the watches of a path and notifies their subscribers, including those whose request is in flight.
+func (ws *watches) fire(path string) {
+	var fired []*watch
+	ws.mu.Lock()
+	for _, t := range []target{{path, false}, {path, true}} {
+		if w := ws.set[t]; w != nil {
+			delete(ws.set, t)
+			fired = append(fired, w)
 		}
 	}
 	ws.mu.Unlock()
-	for _, w := range over { // nobody finds it any more, so its listeners stay as they are
-		for n := range w.listeners {
+	for _, w := range fired { // it is out of the map, so its subscribers no longer change
+		for n := range w.subscribers {
 			n.Tell(driver.Changed)
 		}
 	}
 }
 
-// sessionOver ends all watches: what was seen may have gone with the session.
-func (ws *watches) sessionOver() {
+// fireAll fires all watches, which end with their session.
+func (ws *watches) fireAll() {
 	ws.mu.Lock()
 	all := maps.Clone(ws.set)
 	ws.mu.Unlock()
-	for s := range all {
-		ws.changed(s.path)
+	for t := range all {
+		ws.fire(t.path)
 	}
 }
 
-// Watch ticks when a contender of the name comes or goes.
+// Watch returns a channel that ticks when a contender for the name arrives or leaves. It is closed when ctx ends.
 func (d *Driver) Watch(ctx context.Context, name string) (<-chan struct{}, error) {
-	news, ticks := make(chan struct{}, 1), make(chan struct{}, 1)
-	n := &task.Notifier{Notify: func(driver.Signal) { task.Wake(news) }}
-	dir, leases := source{d.dir(name), true}, source{d.dir(name) + "/" + leasesDir, true}
-	forget := func() {
-		d.watches.forget(dir, n)
-		d.watches.forget(leases, n)
+	if err := d.life.Ready(ctx); err != nil {
+		return nil, err
 	}
-	listen := func() error {
-		ctx, cancel := d.life.Bound(ctx, inspectLimit)
+	fired, ticks := make(chan struct{}, 1), make(chan struct{}, 1)
+	n := &task.Notifier{Notify: func(driver.Signal) { task.Wake(fired) }}
+	dir, leases := target{d.dir(name), true}, target{d.dir(name) + "/" + leasesDir, true}
+	unsubscribe := func() {
+		d.watches.unsubscribe(dir, n)
+		d.watches.unsubscribe(leases, n)
+	}
+	subscribe := func() error {
+		ctx, cancel := d.life.Bound(ctx, inspectTimeout)
 		defer cancel()
-		c, err := d.watches.listen(ctx, dir, n)
-		if err == nil && look(c.children).semaphore {
-			_, err = d.watches.listen(ctx, leases, n)
-		}
-		if errors.Is(err, zk.ErrNoNode) {
-			err = nil // it is told of its creation
+		c, err := d.watches.subscribe(ctx, dir, n)
+		if err == nil && parseListing(c.children).hasSemaphore {
+			_, err = d.watches.subscribe(ctx, leases, n)
 		}
 		return err
 	}
-	if err := listen(); err != nil {
-		forget()
+	if err := subscribe(); err != nil {
+		unsubscribe()
 		return nil, err
 	}
 	d.tasks.Go(func() {
 		defer close(ticks)
-		defer forget()
+		defer unsubscribe()
 		for {
 			select {
-			case <-news:
+			case <-fired:
 			case <-ctx.Done():
 				return
 			case <-d.life.Done():
 				return
 			}
 			task.Wake(ticks)
-			for listen() != nil {
+			for subscribe() != nil {
 				if !task.Sleep(ctx, time.Second) || d.life.Err() != nil {
 					return
 				}

@@ -70,7 +70,7 @@ func TestConformance(t *testing.T) {
 	drivertest.Run(t, drivertest.Harness{
 		Open: func(t testing.TB) driver.Driver { return open(t, three.Addrs(), 6*time.Second) },
 		Kinds: []driver.Kind{driver.Exclusive, driver.Fair, driver.Read, driver.Write, driver.Permits,
-			driver.Leader},
+			driver.Leader, driver.Once},
 		MinTTL:      time.Second,
 		WriterFirst: true,
 	})

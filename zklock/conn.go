@@ -1,0 +1,115 @@
+package zklock
+
+import (
+	"bufio"
+	"bytes"
+	"context"
+	"encoding/binary"
+	"errors"
+	"net"
+	"os"
+	"sync"
+	"time"
+)
+
+// serverConn is one connection of the client library to a server.
+type serverConn struct {
+	net.Conn
+	t           *transport
+	addr        string
+	in          *bufio.Reader // the library reads the length and the body of each response separately
+	stopClosing func() bool   // cancels the closing at the end of the transport
+	reconnected bool          // the library had a session before, and sets its watches again
+
+	// The library does the handshake on one goroutine.
+	lastZxid        int64  // of the connect request
+	connectResponse []byte // its beginning, until the session timeout is known
+
+	mu              sync.Mutex
+	responseTimeout time.Duration // 0 until the handshake has granted a session
+	responseDue     bool          // something was sent, and nothing has been received since
+}
+
+func newServerConn(t *transport, addr string, conn net.Conn) *serverConn {
+	conn.SetReadDeadline(time.Now().Add(t.handshakeTimeout))
+	return &serverConn{Conn: conn, t: t, addr: addr, in: bufio.NewReader(conn), reconnected: t.timeout() > 0,
+		stopClosing: context.AfterFunc(t.ctx, func() { conn.Close() })}
+}
+
+// SetReadDeadline ignores the library's deadlines. It would wait several session timeouts for the handshake, and two
+// thirds of one for a response, by which time all leases have expired.
+func (c *serverConn) SetReadDeadline(time.Time) error { return nil }
+
+func (c *serverConn) Close() error {
+	c.stopClosing()
+	return c.Conn.Close()
+}
+
+func (c *serverConn) Write(p []byte) (int, error) {
+	c.mu.Lock()
+	switch {
+	case c.responseTimeout == 0 && len(p) >= 16: // the connect request: length, protocol version, last zxid, …
+		c.lastZxid = int64(binary.BigEndian.Uint64(p[8:]))
+	case c.responseTimeout > 0 && !c.responseDue:
+		c.responseDue = true
+		c.Conn.SetReadDeadline(time.Now().Add(c.responseTimeout))
+	}
+	c.mu.Unlock()
+	return c.Conn.Write(p)
+}
+
+// setWatchesDelay is far longer than the library needs to prepare its watches on a new connection.
+const setWatchesDelay = 10 * time.Millisecond
+
+// sessionExpiredResponse is the connect response for an expired session: its length, and zeros for protocol version,
+// timeout, session ID and the length of the password.
+var sessionExpiredResponse = [24]byte{3: 20}
+
+func (c *serverConn) Read(p []byte) (int, error) {
+	if c.responseTimeout > 0 && c.reconnected {
+		// To set its watches again the library reads its last zxid without a lock, while responses update it. If one came
+		// first, a change during the outage would be missed.
+		time.Sleep(setWatchesDelay)
+		c.reconnected = false
+	}
+	n, err := c.in.Read(p)
+	if n == 0 && c.handshakeRefused(err) && c.t.ensembleWasRestored(c.addr, c.lastZxid) {
+		// The library forgets its last zxid only when its session expires.
+		c.in.Reset(bytes.NewReader(sessionExpiredResponse[:]))
+		n, err = c.in.Read(p)
+	}
+	if n == 0 {
+		return n, err
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.responseTimeout == 0 {
+		c.parseConnectResponseLocked(p[:n])
+	}
+	c.responseDue = false
+	if c.responseTimeout > 0 {
+		c.Conn.SetReadDeadline(time.Time{})
+	}
+	return n, err
+}
+
+// handshakeRefused reports whether the server closed the connection instead of responding to a returning client.
+func (c *serverConn) handshakeRefused(err error) bool {
+	return c.responseTimeout == 0 && c.connectResponse == nil && c.lastZxid > 0 && !errors.Is(err, os.ErrDeadlineExceeded)
+}
+
+// parseConnectResponseLocked collects the beginning of the connect response: length, protocol version, and the session
+// timeout in milliseconds.
+func (c *serverConn) parseConnectResponseLocked(p []byte) {
+	c.connectResponse = append(c.connectResponse, p...)
+	if len(c.connectResponse) < 12 {
+		return
+	}
+	timeout := time.Duration(binary.BigEndian.Uint32(c.connectResponse[8:])) * time.Millisecond
+	if timeout == 0 { // the session has expired: the library connects again, and need not back off
+		c.t.Connected()
+		return
+	}
+	c.t.negotiated.Store(int64(timeout))
+	c.responseTimeout = max(timeout/4, min(timeout/2, 1500*time.Millisecond))
+}

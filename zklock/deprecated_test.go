@@ -1,0 +1,87 @@
+package zklock_test
+
+//lint:file-ignore SA1019 these are the tests of the deprecated API
+
+import (
+	"log/slog"
+	"testing"
+	"time"
+
+	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/zklock"
+)
+
+func TestNewOverTheCallersConnection(t *testing.T) {
+	t.Parallel()
+	conn := connect(t, server.Addr, time.Hour) // the server grants a minute
+	root, name := "/"+fresh(), fresh()
+	makePersistent(t, conn, root, root+"/"+name, root+"/"+name+"/unrelated")
+	reported, discard := make(chan zklock.Stranger, 1), slog.New(slog.DiscardHandler)
+	d := zklock.New(conn, &zklock.Options{Root: root, Logger: discard,
+		OnStranger: func(s zklock.Stranger) { reported <- s }})
+	other := open(t, "zk://"+server.Addr, &zklock.Options{Root: root, Logger: discard})
+	first, _ := take(t, other, request(driver.Exclusive, name, time.Minute))
+
+	signals := make(chan driver.Signal, 10)
+	await := func(want driver.Signal) {
+		t.Helper()
+		select {
+		case got := <-signals:
+			if got != want {
+				t.Fatalf("got the signal %v, want %v", got, want)
+			}
+		case <-time.After(patience):
+			t.Fatalf("no signal %v", want)
+		}
+	}
+	r := waiting(request(driver.Exclusive, name, time.Hour))
+	r.Notify = func(s driver.Signal) { signals <- s }
+	waiter, err := d.Enter(t.Context(), r)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if _, err := waiter.Try(t.Context(), 1); err == nil {
+		t.Fatalf("VIOLATION: two holders of %q", name)
+	}
+	if s := <-reported; s.Node != "unrelated" {
+		t.Errorf("OnStranger got %+v", s)
+	}
+	release(t, other, first)
+	await(driver.Changed)
+	if g, err := waiter.Try(t.Context(), 1); err != nil || g.TTL != 40*time.Second {
+		t.Fatalf("granted for %v, %v, want two thirds of the negotiated timeout", g.TTL, err)
+	}
+	release(t, other, r.Hold)
+	await(driver.Lost)
+
+	d.Close()
+	if _, _, err := conn.Exists(root); err != nil {
+		t.Errorf("the caller's connection after Close: %v", err)
+	}
+	for _, bad := range []*zklock.Driver{zklock.New(nil, nil), zklock.New(conn, &zklock.Options{Root: "relative"})} {
+		_, err := bad.Enter(t.Context(), r)
+		wantIs(t, "a bad argument of New", err, driver.ErrInvalid)
+		bad.Close()
+	}
+}
+
+// The tokens of format 1 are a node's czxid times 256. Later ones are lower for as long as the directory exists in
+// which format 1 has granted some, and higher once it has been replaced.
+func TestTokensContinueAboveFormat1(t *testing.T) {
+	t.Parallel()
+	conn, name := connect(t, server.Addr, time.Minute), fresh()
+	makePersistent(t, conn, "/locks", "/locks/"+name)
+	format1 := open(t, url(server.Addr), &zklock.Options{PeerToken: true})
+	var last int64
+	for range 10 {
+		h, g := take(t, format1, request(driver.Exclusive, name, time.Minute))
+		last = g.Token<<8 + 255
+		release(t, format1, h)
+	}
+	if err := conn.Delete("/locks/"+name, -1); err != nil { // unlike deleteall, this cannot remove a holder
+		t.Fatal(err)
+	}
+	if _, g := take(t, open(t, url(server.Addr), nil), request(driver.Exclusive, name, time.Minute)); g.Token <= last {
+		t.Errorf("VIOLATION: token %d follows %d of format 1", g.Token, last)
+	}
+}

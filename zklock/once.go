@@ -1,0 +1,105 @@
+package zklock
+
+import (
+	"context"
+	"errors"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/go-zookeeper/zk"
+
+	"github.com/pawl-lock/pawl/driver"
+)
+
+// The result of a Once is a persistent node that replaces the holder's. Its data is the value and its name has the
+// window, which counts from its ctime. Expiry is judged by the servers' wall clock only, so the clients' clocks do not
+// matter. Other clients, and format 2, take the node for the holder of a mutex.
+
+// recordResult replaces the node of x by its result and adds that to the expiry index, in one transaction. It returns
+// false if x did not exist.
+func (d *Driver) recordResult(ctx context.Context, x *hold, end driver.End) (existed bool, err error) {
+	window := (min(end.Keep, driver.MaxTTL) + time.Millisecond - 1).Truncate(time.Millisecond)
+	result := x.nodes[0].withRole(roleResult + strconv.FormatInt(window.Milliseconds(), 10))
+	due := bucketOf(time.Now(), window)
+	bucket := d.bucketPath(due)
+	for bucketExists := !d.recentDirs.First(bucket); ; bucketExists = false {
+		if !bucketExists {
+			if err := d.mkdirAll(ctx, bucket); err != nil {
+				return false, err
+			}
+		}
+		responses, err := call(ctx, func() ([]zk.MultiResponse, error) {
+			return d.conn.Multi(
+				d.createOp(x.path(result), append([]byte{}, end.Value...), zk.FlagPersistent),
+				deleteOp(x.path(x.nodes[0])),
+				d.createOp(bucket+"/"+result.name, []byte(escape(x.Name)), zk.FlagPersistent))
+		})
+		switch {
+		case err == nil, errors.Is(err, zk.ErrNodeExists): // the latter: an earlier request was applied
+			d.sweeper.runAt(due)
+			return true, nil
+		case !errors.Is(err, zk.ErrNoNode):
+			return false, describe("record a result in", x.dir, err)
+		case len(responses) < 3 || !errors.Is(responses[2].Error, zk.ErrNoNode):
+			return false, nil
+		}
+	}
+}
+
+// remaining returns how much of a result's window is left when the servers' clock shows nowMs.
+func remaining(result node, stat *zk.Stat, nowMs int64) time.Duration {
+	return result.window - time.Duration(max(nowMs-stat.Ctime, 0))*time.Millisecond
+}
+
+// checkResults ends the attempt of a contender in the queue if the listing of its name has a live result, and deletes
+// expired ones.
+func (c *contender) checkResults(ctx context.Context, l listing) error {
+	if c.adoptFormat2Tick(l) {
+		return c.abort(ctx, &driver.DoneError{Remaining: time.Millisecond}) // its window is not stored
+	}
+	for _, result := range l.results {
+		age := driver.Now().Sub(c.created)
+		got, err := c.d.getAll(ctx, c.dir+"/"+result.name, c.queueDir+"/"+c.node)
+		if err != nil {
+			return err
+		}
+		stored, own := got[0], got[1]
+		if stored.stat == nil || own.stat == nil {
+			return errRetry
+		}
+		switch left := remaining(result, stored.stat, own.stat.Ctime+age.Milliseconds()); {
+		case left <= 0:
+			if _, err := c.d.remove(ctx, c.dir+"/"+result.name); err != nil {
+				return err
+			}
+		case c.kind != driver.Once:
+			return c.abort(ctx, &driver.MismatchError{Have: driver.Once, Want: c.r.Kind})
+		case len(stored.data) == 0:
+			return c.abort(ctx, &driver.DoneError{Remaining: left})
+		default:
+			return c.abort(ctx, &driver.DoneError{Value: stored.data, Remaining: left})
+		}
+	}
+	return nil
+}
+
+// adoptFormat2Tick lets the contender for a schedule's tick share it with processes of format 2, which hold a tick as a
+// mutex and record its run as a minimum hold. It turns their nodes in l into those of a Once, and reports whether one
+// of them has run the tick.
+func (c *contender) adoptFormat2Tick(l listing) (done bool) {
+	at := strings.LastIndexByte(c.r.Name, '@')
+	if c.kind != driver.Once || at < 0 {
+		return false
+	}
+	if _, err := time.Parse(time.RFC3339Nano, c.r.Name[at+1:]); err != nil {
+		return false
+	}
+	for i := range l.nodes {
+		if n := &l.nodes[i]; n.kind == driver.Exclusive {
+			n.kind = driver.Once
+			done = done || strings.HasSuffix(n.id, roleMinHold)
+		}
+	}
+	return done
+}

@@ -1,0 +1,138 @@
+package zklock_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/go-zookeeper/zk"
+
+	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/testkit"
+	"github.com/pawl-lock/pawl/zklock/zktest"
+)
+
+func TestScheduleAfterRestart(t *testing.T) {
+	t.Parallel()
+	name, tick := fresh(), time.Now().Truncate(24*time.Hour)
+	for process := range 2 {
+		p := proxied(t)
+		run, err := client(t, p.Addr, time.Minute).Schedule(name, 24*time.Hour).Try(t.Context(), tick)
+		if process == 0 && err != nil {
+			t.Fatal(err)
+		}
+		if process == 1 && !errors.Is(err, driver.ErrHeld) {
+			t.Fatalf("VIOLATION: the tick that ran before the restart: %v", err)
+		}
+		if err == nil {
+			if err := errors.Join(run.End(true), p.EndSession()); err != nil {
+				t.Fatal(err)
+			}
+		}
+	}
+}
+
+// Format 2 claims a tick as a mutex, and records its run as a minimum hold.
+func TestTicksOfFormat2(t *testing.T) {
+	t.Parallel()
+	conn, d := connect(t, server.Addr, time.Minute), open(t, url(server.Addr), nil)
+	name := fresh() + "@2026-01-02T03:04:05Z"
+	old, _ := take(t, d, request(driver.Exclusive, name, time.Minute))
+	waiter, err := d.Enter(t.Context(), waiting(request(driver.Once, name, time.Minute)))
+	if err != nil {
+		t.Fatal(err)
+	}
+	if _, err := waiter.Try(t.Context(), 1); !errors.Is(err, driver.ErrHeld) {
+		t.Errorf("VIOLATION: a tick that format 2 is running: %v", err)
+	}
+	if err := d.Release(t.Context(), old, driver.End{Keep: time.Minute}); err != nil {
+		t.Fatal(err)
+	}
+	_, waited := waiter.Try(t.Context(), 1)
+	_, tried := try(t, d, request(driver.Once, name, time.Minute))
+	if !errors.Is(waited, driver.ErrDone) || !errors.Is(tried, driver.ErrDone) {
+		t.Errorf("VIOLATION: a tick that format 2 has run: %v, %v", waited, tried)
+	}
+
+	// It must in turn see a mutex node in a result.
+	h, _ := take(t, d, request(driver.Once, fresh(), time.Minute))
+	if err := d.Release(t.Context(), h, driver.End{Keep: time.Minute}); err != nil {
+		t.Fatal(err)
+	}
+	if nodes := kids(t, conn, "/locks/"+h.Name); len(nodes) != 1 || !strings.HasSuffix(nodes[0], "-lock-0000000000") {
+		t.Errorf("VIOLATION: format 2 does not count the result %q", nodes)
+	}
+}
+
+// Expired results go although nobody uses their names again, and although their writer is gone.
+func TestExpiredResultsAreDeleted(t *testing.T) {
+	t.Parallel()
+	root := "/" + fresh()
+	conn, writer := connect(t, server.Addr, time.Minute), open(t, "zk://"+server.Addr+root, nil)
+	makePersistent(t, conn, root)
+	for i := range 21 {
+		h, _ := take(t, writer, request(driver.Once, fmt.Sprint("r", i), time.Minute))
+		end := driver.End{Keep: time.Second, Value: []byte("result")}
+		if i == 0 {
+			end.Keep = time.Hour
+		}
+		if err := writer.Release(t.Context(), h, end); err != nil {
+			t.Fatal(err)
+		}
+	}
+	writer.Close()
+	d := open(t, "zk://"+server.Addr+root, nil)
+	_, err := try(t, d, request(driver.Once, "r0", time.Minute))
+	wantIs(t, "a recorded name", err, driver.ErrDone)
+	testkit.Eventually(t, "only the live result and its index entry are left", func() bool {
+		return len(kids(t, conn, root)) == 2 && len(kids(t, conn, root+"/%expiry")) == 1
+	})
+	if _, err := try(t, d, request(driver.Once, "r0", time.Minute)); !errors.Is(err, driver.ErrDone) {
+		t.Errorf("VIOLATION: a live result after the cleanup: %v", err)
+	}
+}
+
+func TestResultLimit(t *testing.T) {
+	t.Parallel()
+	p := proxied(t)
+	d := open(t, url(p.Addr), nil)
+	limit := driver.LimitsOf(d).Result
+	h, _ := take(t, d, request(driver.Once, fresh()+strings.Repeat("\x00", 4000), time.Minute))
+	err := d.Release(t.Context(), h, driver.End{Keep: time.Minute, Value: make([]byte, limit+1)})
+	wantIs(t, "a result beyond the limit", err, driver.ErrInvalid)
+
+	// The largest result fits beside the longest name, and a repeated release finds that it was applied.
+	p.CutReply(zktest.Multi)
+	testkit.Eventually(t, "the release succeeds", func() bool {
+		return d.Release(context.Background(), h, driver.End{Keep: time.Minute, Value: make([]byte, limit)}) == nil
+	})
+	_, err = try(t, d, request(driver.Once, h.Name, time.Minute))
+	if done := new(driver.DoneError); !errors.As(err, &done) || len(done.Value) != limit {
+		t.Errorf("VIOLATION: the result is not recorded whole: %v", err)
+	}
+}
+
+// A node of pawl's that this version does not understand is never passed over.
+func TestUnknownNodesCountAsHeld(t *testing.T) {
+	t.Parallel()
+	conn, d := connect(t, server.Addr, time.Minute), open(t, url(server.Addr), nil)
+	for _, child := range []string{"7-future-0000000000", "7-future", "7.future-lock-0000000000"} {
+		name := fresh()
+		makePersistent(t, conn, "/locks", "/locks/"+name)
+		path := "/locks/" + name + "/_c_0f1e2d3c-4b5a-4678-9abc-def012345678-" + child
+		if _, err := conn.Create(path, nil, zk.FlagEphemeral, zk.WorldACL(zk.PermAll)); err != nil {
+			t.Fatal(err)
+		}
+		for _, kind := range everyKind {
+			r := request(kind, name, time.Minute)
+			for _, r := range []driver.Request{r, waiting(r)} {
+				if _, err := try(t, d, r); !errors.Is(err, driver.ErrHeld) && !errors.Is(err, driver.ErrMismatch) {
+					t.Errorf("VIOLATION: %s beside the node %q: %v", kind, child, err)
+				}
+			}
+		}
+	}
+}

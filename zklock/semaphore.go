@@ -1,0 +1,108 @@
+package zklock
+
+import (
+	"cmp"
+	"context"
+	"strconv"
+
+	"github.com/go-zookeeper/zk"
+
+	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/task"
+)
+
+// semaphore is a snapshot of a semaphore, in the layout of Curator's InterProcessSemaphoreV2: the first contender in
+// locksDir may add one node per permit to leasesDir, up to the limit.
+//
+// For pawl's clients the limit is the data of leasesDir, which Curator leaves empty. A contender that acquires permits
+// while no client of pawl has any writes it in the same transaction; all others check in theirs that it is unchanged.
+// The limit of a semaphore that nobody uses binds nobody, and is deleted with the directory.
+type semaphore struct {
+	leases  listing
+	parent  listing // the name's directory, where other kinds have their nodes
+	limit   int     // 0: none was written
+	version int32   // of the limit; -1: leasesDir does not exist
+}
+
+// otherKind returns the kind that the name is in use as, if it is not a semaphore; else 0.
+func (s *semaphore) otherKind() driver.Kind {
+	if len(s.parent.nodes) > 0 {
+		return s.parent.nodes[0].kind
+	}
+	return 0
+}
+
+// readSemaphore reads a semaphore in one round trip. It reads the leases and the limit with read.
+func (d *Driver) readSemaphore(ctx context.Context, dir string,
+	read func(context.Context, target) (content, error)) (*semaphore, error) {
+	path := dir + "/" + leasesDir
+	leases := start(func() (content, error) { return read(ctx, target{path, true}) })
+	limit := start(func() (content, error) { return read(ctx, target{path, false}) })
+	parent, err := d.list(ctx, dir)
+	<-leases.done // read returns when ctx ends
+	<-limit.done
+	if err := cmp.Or(leases.err, limit.err, err); err != nil {
+		return nil, err
+	}
+	s := &semaphore{leases: d.listing(path, leases.value), parent: parent, version: -1}
+	if stat := limit.value.stat; stat != nil {
+		s.limit, _ = strconv.Atoi(string(limit.value.data))
+		s.version = stat.Version
+	}
+	return s, nil
+}
+
+// semaphoreInUse returns driver.Permits if a semaphore has holders or waiters below dir, else 0.
+func (d *Driver) semaphoreInUse(ctx context.Context, dir string) (driver.Kind, error) {
+	for _, sub := range []string{leasesDir, locksDir} {
+		l, err := d.list(ctx, dir+"/"+sub)
+		if err != nil {
+			return 0, err
+		}
+		if l.size() > 0 {
+			return driver.Permits, nil
+		}
+	}
+	return 0, nil
+}
+
+// Resize changes the limit of a semaphore for all clients of pawl, until none of them holds or waits for a permit.
+// Curator's clients keep the limits that they were given. It returns ErrNotHeld if no client of pawl uses the name.
+func (d *Driver) Resize(ctx context.Context, name string, limit int) error {
+	if err := cmp.Or(d.life.Ready(ctx), driver.CheckLimit(limit)); err != nil {
+		return err
+	}
+	ctx, cancel := d.life.Bound(ctx, inspectTimeout)
+	defer cancel()
+	dir := d.dir(name)
+	if err := d.sync(ctx, dir); err != nil {
+		return err
+	}
+	leases := dir + "/" + leasesDir
+	for {
+		s, err := d.readSemaphore(ctx, dir, d.read)
+		if err != nil {
+			return err
+		}
+		queue, err := d.list(ctx, dir+"/"+locksDir)
+		switch {
+		case err != nil:
+			return err
+		case s.otherKind() != 0:
+			return &driver.MismatchError{Have: s.otherKind(), Want: driver.Permits}
+		case !s.leases.hasPawlNodes() && !queue.hasPawlNodes():
+			return driver.ErrNotHeld
+		case s.version < 0:
+			err = d.mkdirAll(ctx, leases)
+		default:
+			data := []byte(strconv.Itoa(limit))
+			_, err = call(ctx, func() (*zk.Stat, error) { return d.conn.Set(leases, data, s.version) })
+			if err == nil {
+				return nil
+			}
+		}
+		if err != nil && !task.IsAny(err, zk.ErrBadVersion, zk.ErrNoNode) {
+			return describe("change the limit in", leases, err)
+		}
+	}
+}

@@ -1,0 +1,165 @@
+package zklock
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"math/bits"
+	"slices"
+	"strconv"
+	"sync"
+	"time"
+
+	"github.com/go-zookeeper/zk"
+
+	"github.com/pawl-lock/pawl/internal/task"
+)
+
+// indexDir is the expiry index, below the root. No lock's name is escaped to it. Servers have no TTL nodes by default,
+// so clients delete expired results, and find them here without reading the live ones:
+//
+//	<indexDir>/<bucket>/<name of the result's node>    data: the name of its directory
+//
+// A bucket is the Unix time at which its results have expired. It is only a hint, by the writer's clock.
+const indexDir = "%expiry"
+
+// bucketOf rounds up the end of a window by at most an eighth of it or a second, which keeps the buckets few.
+func bucketOf(now time.Time, window time.Duration) time.Time {
+	step := int64(1) << bits.Len64(uint64(window/(16*time.Second)))
+	return time.Unix((now.Add(window).Unix()/step+1)*step, 0)
+}
+
+func (d *Driver) bucketPath(due time.Time) string {
+	return d.root + "/" + indexDir + "/" + strconv.FormatInt(due.Unix(), 10)
+}
+
+const (
+	sweepTimeout    = time.Minute            // of one sweep, and the delay after one that left something behind
+	sweepCloseGrace = 500 * time.Millisecond // how long Close waits for a sweep, so that short-lived processes clean up
+)
+
+// sweeper deletes the expired results of all clients below the root. It runs when the driver is first used for a Once,
+// and then whenever a bucket is due.
+type sweeper struct {
+	d       *Driver
+	first   sync.Once
+	running task.Group
+	serial  sync.Mutex // held during a sweep
+
+	mu     sync.Mutex
+	timer  *time.Timer
+	next   time.Time // when timer fires; zero: it does not
+	closed bool
+}
+
+func (s *sweeper) start() { s.first.Do(s.run) }
+
+// runAt schedules a sweep, unless an earlier one is scheduled.
+func (s *sweeper) runAt(t time.Time) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.closed || !s.next.IsZero() && !t.Before(s.next) {
+		return
+	}
+	if s.timer != nil {
+		s.timer.Stop()
+	}
+	// The jitter lets one process do the work before the others look.
+	s.next, s.timer = t, time.AfterFunc(time.Until(t)+task.Jitter(time.Second), s.run)
+}
+
+func (s *sweeper) run() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.next = (time.Time{}); s.closed {
+		return
+	}
+	s.running.Add(1)
+	s.d.tasks.Go(func() {
+		defer s.running.Add(-1)
+		if !s.serial.TryLock() {
+			s.runAt(time.Now().Add(time.Second))
+			return
+		}
+		defer s.serial.Unlock()
+		ctx, cancel := context.WithTimeout(s.d.tasks, sweepTimeout)
+		defer cancel()
+		if err := s.sweep(ctx); err != nil {
+			s.runAt(time.Now().Add(sweepTimeout))
+		}
+	})
+}
+
+func (s *sweeper) close() {
+	s.mu.Lock()
+	if s.closed = true; s.timer != nil {
+		s.timer.Stop()
+	}
+	s.mu.Unlock()
+	s.running.Wait(sweepCloseGrace)
+}
+
+// sweep empties the buckets that are due, and schedules the next sweep.
+func (s *sweeper) sweep(ctx context.Context) error {
+	d, index := s.d, s.d.root+"/"+indexDir
+	buckets, err := d.read(ctx, target{index, true})
+	if err != nil {
+		return err
+	}
+	var due []time.Time
+	for _, name := range buckets.children {
+		if seconds, err := strconv.ParseInt(name, 10, 64); err != nil {
+			continue
+		} else if t := time.Unix(seconds, 0); t.After(time.Now()) {
+			s.runAt(t)
+		} else {
+			due = append(due, t)
+		}
+	}
+	if len(due) == 0 {
+		return nil
+	}
+	// A write is the only way to read the servers' clock.
+	now, err := call(ctx, func() (*zk.Stat, error) { return d.conn.Set(index, []byte{}, -1) })
+	if err != nil {
+		return err
+	}
+	slices.SortFunc(due, time.Time.Compare)
+	errs := make([]error, len(due))
+	task.Each(due, 4, func(i int, t time.Time) { errs[i] = s.sweepBucket(ctx, d.bucketPath(t), now.Mtime) })
+	return cmp.Or(errs...)
+}
+
+// sweepBucket deletes the expired results of a bucket and then the bucket, which fails if one of them is still live.
+func (s *sweeper) sweepBucket(ctx context.Context, bucket string, nowMs int64) error {
+	entries, err := s.d.read(ctx, target{bucket, true})
+	if err != nil {
+		return err
+	}
+	errs := make([]error, len(entries.children))
+	task.Each(entries.children, maxInFlight, func(i int, name string) {
+		errs[i] = s.sweepEntry(ctx, bucket, name, nowMs)
+	})
+	_, err = s.d.remove(ctx, bucket)
+	return errors.Join(cmp.Or(errs...), err)
+}
+
+// sweepEntry deletes a result if it has expired, and then its entry. It leaves entries that it does not understand.
+func (s *sweeper) sweepEntry(ctx context.Context, bucket, name string, nowMs int64) error {
+	d := s.d
+	entry, err := d.get(ctx, bucket+"/"+name)
+	if err != nil || entry.stat == nil {
+		return err
+	}
+	result, _ := parseNode(name)
+	lock, ok := unescape(string(entry.data))
+	// Result and entry were created by one transaction, so they have the same ctime.
+	if !ok || result.window == 0 || remaining(result, entry.stat, nowMs) > 0 {
+		return nil
+	}
+	if _, err := d.remove(ctx, d.dir(lock)+"/"+name); err != nil {
+		return err
+	}
+	_, err = d.remove(ctx, bucket+"/"+name)
+	return err
+}
