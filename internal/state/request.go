@@ -138,8 +138,9 @@ func (r *Record) refuse(s Step, want driver.Request, grace time.Duration) error 
 		})
 		r.Changed = true
 		if len(r.Holds) == 1 && r.Holds[0].Process != "" {
-			r.Notifications = append(r.Notifications, Notification{Process: r.Holds[0].Process, ID: r.Holds[0].ID, Signal: driver.Wanted,
-				At: s.Now})
+			r.Notifications = append(r.Notifications, Notification{Process: r.Holds[0].Process, ID: r.Holds[0].ID,
+				Signal: driver.Wanted,
+				At:     s.Now})
 		}
 	}
 	r.Advance(s.Now)
