@@ -1,37 +1,41 @@
-// Package pawl gives Go programs distributed locks over the store that a team already runs.
-//
-// What it does not promise comes first. A lock alone cannot protect a resource against a holder that was paused past
-// its TTL: pass Token to the resource and check it there before the first read (package fence). A lease that is lost
-// ends its Context before the store can give the name away, but only code that looks at its context stops. And a lease
-// that nobody unlocks is renewed until the process ends: use Do, or defer lease.Unlock(). Options.MaxHold sets a limit:
-// after it the lease's Context ends, and renewal with it, so that others can have the name after the TTL.
+// Package pawl provides distributed locks, leader election and run-once jobs on a backend that you already operate:
+// Redis, PostgreSQL, MySQL, etcd, ZooKeeper or a directory.
 //
 //	locks := pawl.New(redislock.New(client, nil))
 //	defer locks.Close()
 //
-//	err := locks.Mutex("stock:1001").Do(ctx, sell)        // sell's ctx ends when the lock is lost
-//
-//	lease, err := locks.Mutex("stock:1001").TryLock(ctx)  // or Lock, which waits
+//	err := locks.Mutex("order:1001").TryDo(ctx, ship) // ship's context is cancelled if the lock is lost
 //	switch {
 //	case errors.Is(err, pawl.ErrHeld):
-//		return soldOut
+//		// busy: another holder is working on this order; try again later
+//	case errors.Is(err, pawl.ErrUnavailable):
+//		// the backend is down, and ship has not run
 //	case err != nil:
-//		return err
+//		// ship has failed, or the lock was lost while it ran
 //	}
-//	defer lease.Unlock()
-//	return sellWith(lease.Context(ctx), lease.Token())
 //
-// # Words
+// # Types
 //
-// A lease is a time-limited right to a name; TTL is how long the store keeps it when nobody renews it. Keepalive is the
-// renewing (Redisson: watchdog), on unless switched off. The trust deadline is the local instant, ahead of the TTL's
-// end, after which a holder must stop: counted from before the last request that the store answered, on a clock that
-// goes on while the machine is suspended. A fencing token is a number that only rises from holder to holder. Lost means
-// ended without Unlock; unknown means that the store did not answer.
+// A [Client] creates the locks: [Mutex], [RWMutex], [Semaphore] and [Striped]. [All] acquires several at once. Lock and
+// TryLock return a [Lease]; Do and TryDo run a function under one. [Options] set the TTL and other policies. [Election]
+// chooses a leader, [Schedule] runs a periodic job on one node, and [Once] runs a function once per key.
 //
-// # Waiting
+// # Leases
 //
-// The goroutines of one Client that want one name queue in memory; one of them contends in the store. Unlock passes the
-// lease to the next of them without asking the store, for at most a few milliseconds and a bounded number of times,
-// then other processes have their turn.
+// A lease is the time-limited right to a name. Its entry in the backend, the hold, expires after the TTL unless it is
+// renewed, which the client does in the background. The lease ends at its deadline, shortly before the hold can expire.
+// The deadline is counted from before the last successful request, on a clock that keeps running while the machine is
+// suspended. A lease that ends without Unlock is lost, and its Context is cancelled. Each lease has a fencing token, a
+// number that rises from holder to holder.
+//
+// The goroutines of one Client that want the same lock queue in memory, and one of them contends in the backend. Unlock
+// hands the lock off to the next of them without a request, for a few milliseconds at most. It is then released for
+// other processes.
+//
+// # What is not guaranteed
+//
+// A lock alone cannot protect a resource from a holder that was paused past its TTL. Pass the fencing token to the
+// resource and check it there before the first read; package fence does that. Only code that watches its context stops
+// when a lease is lost. A lease that is never unlocked is renewed until the process ends, so use Do or defer Unlock, or
+// set Options.MaxHold.
 package pawl

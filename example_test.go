@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log"
 	"time"
 
 	"github.com/pawl-lock/pawl"
@@ -11,20 +12,24 @@ import (
 )
 
 func Example() {
-	ctx, driver := context.Background(), memlock.New()
-	locks := pawl.New(driver) // redislock.New(client, nil), sqllock.New(db, dialect, nil), memlock.New(), …
+	ctx := context.Background()
+	locks := pawl.New(memlock.New()) // or the driver of redislock, sqllock, etcdlock, zklock or filelock
 	defer locks.Close()
 
-	lease, err := locks.Mutex("stock:1001").TryLock(ctx) // or Lock, which waits
-	if errors.Is(err, pawl.ErrHeld) {
-		fmt.Println("busy:", err) // says who holds it, and for how long
+	lease, err := locks.Mutex("order:1001").TryLock(ctx) // or Lock, which waits
+	switch {
+	case errors.Is(err, pawl.ErrHeld):
+		fmt.Println("busy, try again later:", err)
 		return
-	} else if err != nil {
-		fmt.Println("the store is in trouble:", err) // never the same as busy
+	case errors.Is(err, pawl.ErrUnavailable):
+		fmt.Println("the backend is down:", err)
+		return
+	case err != nil:
+		fmt.Println(err)
 		return
 	}
 	defer lease.Unlock()
-	ctx = lease.Context(ctx) // ends when the lease is lost: pass it to everything guarded
+	ctx = lease.Context(ctx) // cancelled if the lease is lost: pass it to all work under the lock
 	fmt.Println("fenced:", lease.Token() > 0, "alive:", ctx.Err() == nil)
 	// Output: fenced: true alive: true
 }
@@ -69,4 +74,143 @@ func ExampleSemaphore_Weight() {
 	// <nil>
 	// true
 	// <nil>
+}
+
+func ExampleMutex() {
+	ctx, locks := context.Background(), pawl.New(memlock.New())
+	defer locks.Close()
+	m := locks.Mutex("report")
+	lease, err := m.Lock(ctx)
+	if err != nil {
+		log.Fatal(err)
+	}
+	_, err = m.TryLock(ctx)
+	fmt.Println("held:", errors.Is(err, pawl.ErrHeld))
+	fmt.Println("unlock:", lease.Unlock())
+	// Output:
+	// held: true
+	// unlock: <nil>
+}
+
+func ExampleClient_FairMutex() {
+	locks := pawl.New(memlock.New())
+	defer locks.Close()
+	// The waiters of all processes are served in order of arrival.
+	err := locks.FairMutex("deploy").Do(context.Background(), func(ctx context.Context) error {
+		fmt.Println("deploying")
+		return nil
+	})
+	fmt.Println(err)
+	// Output:
+	// deploying
+	// <nil>
+}
+
+func ExampleRWMutex() {
+	ctx, locks := context.Background(), pawl.New(memlock.New())
+	defer locks.Close()
+	config := locks.RWMutex("config")
+	for range 2 {
+		lease, err := config.RLock(ctx)
+		if err != nil {
+			log.Fatal(err)
+		}
+		defer lease.Unlock()
+		fmt.Println("reading")
+	}
+	_, err := config.TryLock(ctx)
+	fmt.Println("the writer must wait:", errors.Is(err, pawl.ErrHeld))
+	// Output:
+	// reading
+	// reading
+	// the writer must wait: true
+}
+
+func ExampleSemaphore() {
+	locks := pawl.New(memlock.New())
+	defer locks.Close()
+	for range 3 {
+		lease, err := locks.Semaphore("exports", 2).TryLock(context.Background())
+		defer lease.Unlock() // safe on a nil lease
+		fmt.Println("admitted:", err == nil)
+	}
+	// Output:
+	// admitted: true
+	// admitted: true
+	// admitted: false
+}
+
+func ExampleAll() {
+	locks := pawl.New(memlock.New())
+	defer locks.Close()
+	// Transfers in opposite directions cannot deadlock, whatever the order of the arguments.
+	accounts := pawl.All(locks.Mutex("account:bob"), locks.Mutex("account:alice"))
+	err := accounts.Do(context.Background(), func(ctx context.Context) error {
+		fmt.Println("both accounts are locked")
+		return nil
+	})
+	fmt.Println(err)
+	// Output:
+	// both accounts are locked
+	// <nil>
+}
+
+func ExampleOptions_noReentry() {
+	locks := pawl.New(memlock.New()).With(pawl.Options{NoReentry: true})
+	defer locks.Close()
+	err := locks.Mutex("repo:7").Do(context.Background(), func(ctx context.Context) error {
+		_, err := locks.Mutex("repo:7").TryLock(ctx)
+		return err
+	})
+	fmt.Println(errors.Is(err, pawl.ErrHeld))
+	// Output: true
+}
+
+func ExampleElection() {
+	locks := pawl.New(memlock.New())
+	defer locks.Close()
+	election := locks.Election("indexer")
+	err := election.Run(context.Background(), "10.0.0.7:8080", func(ctx context.Context) error {
+		// A real leader works here until ctx ends.
+		leader, err := election.Leader(ctx)
+		fmt.Printf("the leader is at %s\n", leader.Value)
+		return err
+	})
+	fmt.Println(err)
+	// Output:
+	// the leader is at 10.0.0.7:8080
+	// <nil>
+}
+
+func ExampleSchedule() {
+	locks := pawl.New(memlock.New())
+	defer locks.Close()
+	ctx, stop := context.WithCancel(context.Background())
+	// Every node calls Run, and one of them runs each tick. The first tick is the start of the current hour.
+	err := locks.Schedule("report", time.Hour).Run(ctx, func(ctx context.Context) error {
+		fmt.Println("minute of the tick:", pawl.Tick(ctx).Minute())
+		stop() // as a shutdown would
+		return nil
+	})
+	fmt.Println(err)
+	// Output:
+	// minute of the tick: 0
+	// context canceled
+}
+
+func ExampleOnce() {
+	locks := pawl.New(memlock.New())
+	defer locks.Close()
+	for range 2 { // the client sends its request twice, with the same idempotency key
+		receipt, err := pawl.Once(context.Background(), locks, "charge:7f3a", 24*time.Hour,
+			func(ctx context.Context) (string, error) {
+				fmt.Println("charging the card")
+				return "receipt 1", nil
+			})
+		fmt.Println(receipt, err)
+	}
+	// Output:
+	// charging the card
+	// receipt 1 <nil>
+	// receipt 1 <nil>
 }

@@ -7,44 +7,48 @@ import (
 	"time"
 
 	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/plan"
 	"github.com/pawl-lock/pawl/internal/task"
 )
 
-// Plan says when a job is due. The schedules of robfig/cron are Plans.
+// Plan says when a job is due. cronlock.Parse returns the Plan of a cron expression.
+//
+// The schedules of robfig/cron are Plans too. One that adds a constant delay to t, like "@every 1h", is treated as a
+// fixed period. One that uses the zone of t runs in local time: the first node records its zone in the backend, and a
+// node whose zone has other ticks gets ErrInvalid.
 type Plan interface {
-	// Next is the first tick after t; the zero time means never again. All nodes must compute the same ticks.
+	// Next returns the first tick after t, or the zero time if there is none. All nodes must compute the same ticks.
 	Next(t time.Time) time.Time
 }
 
-// every is the plan of a fixed period. Its ticks are multiples of the period since the year 1, in UTC, and so the same
-// on every node.
-type every time.Duration
-
-func (e every) Next(t time.Time) time.Time {
-	return t.UTC().Truncate(time.Duration(e)).Add(time.Duration(e))
-}
-
-// Schedule is a job that runs once per tick on one of the nodes that Run it, made by Client.Schedule or
-// Client.ScheduleOn. It is safe for concurrent use.
+// Schedule is a job that runs once per tick, on one of the nodes that call Run. It is created by Client.Schedule or
+// Client.ScheduleOn, and is safe for concurrent use.
 type Schedule struct {
-	c    *Client
-	name string
-	plan Plan
-	opts ScheduleOptions
+	c        *Client
+	name     string
+	plan     Plan
+	periodic bool // created by Client.Schedule
+	opts     ScheduleOptions
 }
 
 // ScheduleOptions change how ticks are treated. The zero value is the default.
 type ScheduleOptions struct {
-	Jitter     time.Duration // each node waits a random part of this after a tick. Default: none
-	SkipMissed bool          // a tick that nobody ran in time is not made up. Default: the latest one is
+	// Jitter makes each node wait for a random part of this duration after a tick. Default: none.
+	Jitter time.Duration
+	// SkipMissed skips a tick that passes while no node is running, or while an earlier run is under way. Default: the
+	// latest such tick is run late.
+	SkipMissed bool
 }
 
-// Schedule runs a job once per period; periods begin at multiples of it since the year 1, in UTC.
+// Schedule returns a job that runs once per period, of at least 1 ms. Periods begin at multiples of it since the year
+// 1, in UTC. Unless SkipMissed is set, Run starts with the current period, even on a first deployment.
 func (c *Client) Schedule(name string, period time.Duration) *Schedule {
-	return &Schedule{c: c, name: name, plan: every(period)}
+	return &Schedule{c: c, name: name, plan: plan.Every(period), periodic: true}
 }
 
-// ScheduleOn runs a job once per tick of plan.
+// ScheduleOn returns a job that runs once per tick of plan. Unless SkipMissed is set, Run starts with the latest tick
+// that has passed if the backend shows that the job ran at one of the 30 ticks before it. A first deployment and an
+// edited plan therefore wait for their next tick.
 func (c *Client) ScheduleOn(name string, plan Plan) *Schedule {
 	return &Schedule{c: c, name: name, plan: plan}
 }
@@ -56,80 +60,200 @@ func (s *Schedule) With(o ScheduleOptions) *Schedule {
 	return &n
 }
 
-// Run runs fn at each tick that no node has run, until ctx ends (it returns ctx's cause) or the plan does (nil). Ticks
-// are told apart by their time, and a run is recorded under it as Once does: no tick is recorded twice, whatever the
-// clocks of the nodes say, as long as they differ by less than an hour. Runs never overlap: they hold the Mutex of the
-// schedule's name. An error of fn is an Event (JobFailed) and the tick counts as run, also when fn exceeds
-// Options.MaxHold. A node that dies or loses the lease in fn leaves the tick to another one, after the TTL. Errors of
-// the store are waited out, until the next tick is due.
+// Run calls fn at each tick that no node has run. It blocks until ctx ends, and returns ctx's cause, or until the plan
+// ends, and returns nil. It also returns errors that a retry cannot fix, such as ErrInvalid and ErrDenied.
 //
-// A node that is started in the middle of a period makes up for its beginning, unless SkipMissed is set or it was run;
-// it does not look for the last tick of a plan (ScheduleOn).
+// A run is recorded under the name "NAME@tick", as by Once, for the next 30 ticks and one more hour. No tick is run to
+// its end twice if the nodes' clocks differ by less than that; for periods below a second the hour shrinks to 3,600
+// periods. Runs never overlap, because they hold the Mutex with the schedule's name.
+//
+// If fn returns an error or exceeds Options.MaxHold, the notice JobFailed reports it and the tick counts as run. If a
+// node dies or loses its lease during fn, another node takes the tick over after the TTL. While the backend fails, Run
+// retries until the next tick is due, and logs a warning once a minute.
 func (s *Schedule) Run(ctx context.Context, fn func(context.Context) error) error {
-	if e, ok := s.plan.(every); s.plan == nil || ok && e < every(time.Millisecond) || s.opts.Jitter < 0 {
-		return invalid("schedule %q: a period of at least 1ms is needed, and a jitter that is not negative", s.name)
+	if err := s.c.Mutex(s.name).check(); err != nil {
+		return err
 	}
-	tick := s.plan.Next(time.Now())
-	if e, ok := s.plan.(every); ok && !s.opts.SkipMissed {
-		tick = time.Now().UTC().Truncate(time.Duration(e)) // the period that has begun, unless another node has run it
+	p, err := plan.Resolve(s.plan, time.Now())
+	if err != nil {
+		return invalid("schedule %q: %v", s.name, err)
 	}
-	for !tick.IsZero() {
-		if wait := time.Until(tick) + rand.N(s.opts.Jitter+1); !task.Sleep(ctx, wait) {
-			return context.Cause(ctx)
-		}
-		if err := s.run(ctx, tick, fn); err != nil {
-			return err
-		}
-		now := time.Now()
-		next := s.plan.Next(tick)
-		for after := next; !after.IsZero() && !after.After(now); after = s.plan.Next(after) {
-			next = after
-			if s.opts.SkipMissed {
-				next = s.plan.Next(now)
-				break
-			}
-		}
-		tick = next
+	if s.opts.Jitter < 0 {
+		return invalid("schedule %q: the jitter is negative: %v", s.name, s.opts.Jitter)
 	}
-	return nil
+	resolved := *s
+	resolved.plan, resolved.opts.Jitter = p, min(s.opts.Jitter, forever)
+	resolved.c = s.c.withFailureLog("pawl: cannot run a scheduled job: the backend keeps failing", s.name)
+	return resolved.loop(ctx, fn)
 }
 
-// run sees to it that one tick is run by somebody. An error ends the schedule.
-func (s *Schedule) run(ctx context.Context, tick time.Time, fn func(context.Context) error) error {
-	for pause := minBackoff; ; pause = min(2*pause, maxBackoff) {
-		t, err := s.begin(ctx, tick, false)
-		switch {
+func (s *Schedule) loop(ctx context.Context, fn func(context.Context) error) error {
+	tick, err := s.firstTick(ctx)
+	for err == nil && !tick.IsZero() {
+		if !sleepUntil(ctx, tick.Add(rand.N(s.opts.Jitter+1))) {
+			return context.Cause(ctx)
+		}
+		if err = s.runTick(ctx, tick, fn); err == nil {
+			tick, err = s.nextTick(tick)
+		}
+	}
+	return err
+}
+
+// sleepUntil blocks until the wall clock shows t, and returns false if ctx ends first. It reads the clock at least once
+// a minute, because timers ignore clock steps and do not run during a suspend.
+func sleepUntil(ctx context.Context, t time.Time) bool {
+	for t = t.Round(0); time.Until(t) > 0; {
+		if !task.Sleep(ctx, min(time.Until(t), time.Minute)) {
+			return false
+		}
+	}
+	return ctx.Err() == nil
+}
+
+// firstTick returns the tick at which a node starts, which may have passed.
+func (s *Schedule) firstTick(ctx context.Context) (time.Time, error) {
+	now := time.Now()
+	latest, next := plan.Last(s.plan, now), s.plan.Next(now)
+	if latest.IsZero() && next.IsZero() {
+		s.c.warn("pawl: the plan of a scheduled job has no ticks", "lock", s.name)
+	}
+	if err := s.checkZone(ctx, next); permanent(err) { // claim repeats the check if the backend has failed
+		return next, err
+	}
+	switch {
+	case s.opts.SkipMissed || latest.IsZero():
+		return next, nil
+	case s.periodic:
+		return latest, nil
+	}
+	first := next
+	err := s.retry(ctx, latest, func() error {
+		ran, err := s.ranBefore(ctx, latest)
+		if ran {
+			first = latest
+		}
+		return err
+	})
+	return first, err
+}
+
+// nextTick returns the tick that a node turns to when it has finished with tick.
+func (s *Schedule) nextTick(tick time.Time) (time.Time, error) {
+	now := time.Now()
+	switch next := s.plan.Next(tick); {
+	case next.IsZero():
+		return next, nil
+	case !next.After(tick):
+		return next, invalid("schedule %q: %v", s.name, plan.ErrStuck)
+	case next.After(now):
+		return next, nil
+	case s.opts.SkipMissed:
+		return s.plan.Next(now), nil
+	default:
+		if latest := plan.Last(s.plan, now); latest.After(next) {
+			return latest, nil
+		}
+		return next, nil
+	}
+}
+
+// deadline returns when tick is superseded: when the next tick is due on every node. The last tick of a plan is
+// superseded when its record may have expired.
+func (s *Schedule) deadline(tick time.Time) time.Time {
+	if next := s.plan.Next(tick); !next.IsZero() {
+		return next.Add(s.opts.Jitter)
+	}
+	return tick.Add(lastTickRetention)
+}
+
+func (s *Schedule) superseded(tick time.Time) bool { return time.Now().After(s.deadline(tick)) }
+
+// retry calls f until it succeeds or tick is superseded. It returns an error only if that must end Run.
+func (s *Schedule) retry(ctx context.Context, tick time.Time, f func() error) error {
+	for backoff := minBackoff; !s.superseded(tick); backoff = min(2*backoff, maxBackoff) {
+		switch err := f(); {
 		case err == nil:
-			return s.lead(ctx, t, fn)
-		case errors.Is(err, driver.ErrDone):
 			return nil
 		case ctx.Err() != nil:
 			return context.Cause(ctx)
 		case permanent(err):
 			return err
-		case !errors.Is(err, ErrHeld) && !task.Sleep(ctx, task.Jitter(pause)):
-			return context.Cause(ctx)
-		}
-		if next := s.plan.Next(tick); !next.IsZero() && time.Now().After(next) {
-			return nil // missed
+		case !errors.Is(err, ErrHeld):
+			s.c.failures.report(err)
+			if !task.Sleep(ctx, task.Jitter(backoff)) {
+				return context.Cause(ctx)
+			}
 		}
 	}
+	return nil
 }
 
-// lead runs fn for a tick that is ours. The tick is recorded unless fn was cut short by ctx, or lost the tick.
-func (s *Schedule) lead(ctx context.Context, t *Turn, fn func(context.Context) error) error {
-	ran := false
-	defer func() { t.End(ran) }()
-	err := fn(t.Context(ctx))
-	if lost := t.job.Err(); errors.Is(lost, ErrLost) {
-		err = errors.Join(err, lost)
+// runTick returns when some node has run or skipped tick, or when it is superseded.
+func (s *Schedule) runTick(ctx context.Context, tick time.Time, fn func(context.Context) error) error {
+	var turn *Turn
+	err := s.retry(ctx, tick, func() (err error) {
+		if turn, err = s.await(ctx, tick); errors.Is(err, driver.ErrDone) {
+			return nil
+		}
+		return err
+	})
+	if turn == nil {
+		return err
+	}
+	ran := false // the tick is recorded unless ctx interrupted fn, or fn failed after the tick was lost
+	defer func() {
+		if err := turn.End(ran); errors.Is(err, ErrUnknown) {
+			s.c.failures.report(err)
+		}
+	}()
+	err = fn(turn.Context(ctx))
+	if lost := turn.job.Err(); errors.Is(lost, ErrLost) {
+		err = join(err, lost)
 	}
 	if err != nil && ctx.Err() != nil {
 		return context.Cause(ctx)
 	}
-	ran = err == nil || t.tick.Err() == nil
+	ran = err == nil || turn.tick.Err() == nil
 	if err != nil {
 		s.c.Mutex(s.name).notice(JobFailed, err)
 	}
 	return nil
+}
+
+// await acquires tick and then the job's mutex. It returns driver.ErrDone if the tick has been run, or is skipped.
+func (s *Schedule) await(ctx context.Context, tick time.Time) (*Turn, error) {
+	t, takeover, err := s.claim(ctx, tick, false)
+	if err != nil {
+		return nil, err
+	}
+	// A node that takes a tick over waits for the mutex, which the node that died may still hold.
+	skipIfBusy := s.opts.SkipMissed && !takeover
+	var busy bool
+	job := s.jobMutex()
+	t.job, err = job.withEvents(t.tick.Context(ctx), func(ctx context.Context) (l *Lease, err error) {
+		l, busy, err = job.tryThenWait(ctx, skipIfBusy)
+		return l, err
+	})
+	switch {
+	case busy && skipIfBusy, err == nil && (s.opts.SkipMissed || busy && !takeover) && s.superseded(tick):
+		// Record the tick, or another node that waits for it would run it even later.
+		t.job.abort()
+		t.tick.end(byAbort, t.record)
+		return nil, driver.ErrDone
+	case err != nil:
+		t.tick.abort()
+		return nil, err
+	}
+	return t, nil
+}
+
+// tryThenWait is Lock, and also reports whether the lock had another holder. With failIfBusy it then returns ErrHeld.
+func (t *target) tryThenWait(ctx context.Context, failIfBusy bool) (l *Lease, busy bool, err error) {
+	l, err = t.obtain(ctx, true)
+	busy = errors.Is(err, ErrHeld)
+	if busy && !failIfBusy || errors.Is(err, ErrUnavailable) { // Lock allows for a slower backend than TryLock
+		l, err = t.obtain(ctx, false)
+	}
+	return l, busy, err
 }

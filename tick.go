@@ -2,99 +2,190 @@ package pawl
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
-	"fmt"
-	"math"
 	"time"
 
 	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/plan"
 )
 
-// remember is how long a tick stays recorded at least, which bounds by how much the nodes' clocks may differ.
-const remember = time.Hour
+// A schedule keeps these entries in the backend:
+//
+//	NAME        a Mutex, held during a run
+//	NAME@tick   a Once for each tick. Its result is the tick that the plan had next, which reveals an edited plan
+//	NAME@zone   a Once with the nodes' time zone, only if the plan depends on it
+//
+// On a backend without Once a tick is a Mutex that stays held after its release.
 
-// Turn is this node's run of a job for one tick, from Schedule.Try to End.
-type Turn struct {
-	at        time.Time
-	tick, job *Lease
-	keep      time.Duration
+const (
+	rememberedTicks   = 30                  // a run stays recorded for this many further ticks,
+	maxClockSkew      = time.Hour           // and this much longer,
+	maxSkewTicks      = 3600                // but not for more than this many ticks longer
+	lastTickRetention = 30 * 24 * time.Hour // how long Run records the last tick of a plan
+)
+
+// jobMutex returns the lock that keeps runs from overlapping. It never lingers, which would look like a run.
+func (s *Schedule) jobMutex() *target {
+	c := *s.c
+	c.opts.Linger = 0
+	return &c.Mutex(s.name).target
 }
 
-// Try takes a tick for this node without waiting, for callers that have a clockwork of their own. An error that matches
-// ErrHeld says that another node runs it or has run it, or that an earlier run of the job is under way: then nothing is
-// to be done. Any other error says that the store did not decide. ctx bounds the call. Who got the tick must call End.
-func (s *Schedule) Try(ctx context.Context, tick time.Time) (*Turn, error) {
-	if s.plan == nil {
-		return nil, invalid("schedule %q: it has no plan", s.name)
-	}
-	t, err := s.begin(ctx, tick, true)
-	if errors.Is(err, driver.ErrDone) {
-		return nil, fmt.Errorf("pawl: %q: the tick %s was run by another node: %w", s.name,
-			tick.UTC().Format(time.RFC3339), ErrHeld)
-	}
-	return t, err
+// entry returns the Once with the given suffix. MaxHold bounds the run and not the hold on its tick: a run that takes
+// too long would take too long on another node as well.
+func (s *Schedule) entry(suffix string) *target {
+	c := *s.c
+	c.opts.MaxHold, c.opts.MinHold, c.opts.Linger = 0, 0, 0
+	return &target{c: &c, kind: driver.Once, name: s.name + "@" + suffix, permits: 1}
 }
 
-// begin takes the tick, and then the job itself, so that runs never overlap.
-func (s *Schedule) begin(ctx context.Context, tick time.Time, try bool) (*Turn, error) {
-	t := &Turn{at: tick, keep: remember}
-	if next := s.plan.Next(tick); !next.IsZero() {
-		t.keep = max(t.keep, 2*next.Sub(tick)).Truncate(time.Millisecond)
-	}
-	var err error
-	if t.tick, err = s.claim(ctx, tick, try); err != nil {
-		return nil, err
-	}
-	if t.job, err = s.c.Mutex(s.name).acquire(t.tick.Context(ctx), try); err != nil {
-		t.tick.abort()
-		return nil, err
-	}
-	return t, nil
-}
+func formatTick(tick time.Time) string { return tick.UTC().Format(time.RFC3339Nano) }
 
-// claim takes the tick alone. MaxHold bounds the run and not the hold of its tick: the tick has been run then, and
-// would be no better run once more.
-func (s *Schedule) claim(ctx context.Context, tick time.Time, try bool) (*Lease, error) {
-	name := s.name + "@" + tick.UTC().Format(time.RFC3339Nano)
-	t := &target{c: s.c.With(Options{MaxHold: math.MaxInt64 / 2}), kind: driver.Once, name: name, permits: 1}
-	return t.withEvents(ctx, func(ctx context.Context) (*Lease, error) {
-		l, err := t.obtain(ctx, try)
-		if !errors.Is(err, errors.ErrUnsupported) {
-			return l, err
+// tickResult is the result that is recorded for a tick, given the next one.
+func tickResult(next time.Time) []byte { return []byte(`"` + formatTick(next) + `"`) }
+
+// retention returns how long the run of tick stays recorded.
+func (s *Schedule) retention(tick time.Time) time.Duration {
+	last := tick
+	for range rememberedTicks {
+		next := s.plan.Next(last)
+		if !next.After(last) {
+			return ceilMillis(min(last.Sub(tick), forever) + maxClockSkew)
 		}
-		// This store cannot record that something was done, but it can keep a mutex taken. Whether its holder has done
-		// the work nobody can tell, so a tick whose node dies is lost.
-		t.kind = driver.Exclusive
-		l, err = t.obtain(ctx, true)
+		last = next
+	}
+	span := min(last.Sub(tick), forever)
+	return ceilMillis(span + min(maxClockSkew, min(span, maxClockSkew)*(maxSkewTicks/rememberedTicks)))
+}
+
+// claim acquires a tick and returns a Turn without the job's mutex, or driver.ErrDone if the tick has been run.
+// takeover reports that it has waited for another holder, which has left the tick unfinished.
+func (s *Schedule) claim(ctx context.Context, tick time.Time, try bool) (_ *Turn, takeover bool, err error) {
+	if err := s.checkZone(ctx, tick); err != nil {
+		return nil, false, err
+	}
+	next := s.plan.Next(tick)
+	turn := &Turn{at: tick, record: &record{keep: s.retention(tick), value: tickResult(next)}}
+	if next.IsZero() && !try {
+		turn.record.keep = lastTickRetention + maxClockSkew
+	}
+	t := s.entry(formatTick(tick))
+	turn.tick, err = t.withEvents(ctx, func(ctx context.Context) (l *Lease, err error) {
+		if try {
+			l, err = t.obtain(ctx, true)
+		} else {
+			l, takeover, err = t.tryThenWait(ctx, false)
+		}
 		switch {
-		case errors.Is(err, ErrHeld):
-			err = driver.ErrDone
-		case err == nil:
-			l.unordered = true
+		case heldAsMutex(err):
+			return nil, driver.ErrDone
+		case errors.Is(err, errors.ErrUnsupported):
+			turn.record.value = nil
+			return t.claimAsMutex(ctx)
 		}
 		return l, err
 	})
-}
-
-// Context is parent, ending when the tick or the job is lost, and at End. Tick finds the tick in it.
-func (t *Turn) Context(parent context.Context) context.Context {
-	return context.WithValue(t.job.Context(t.tick.Context(parent)), tickKey{}, t.at)
-}
-
-// End ends the run. If the job ran, the tick stays taken, for an hour at least; else another node may run it. ErrLost
-// if the locks were lost meanwhile, so that another run may have overlapped.
-func (t *Turn) End(ran bool) error {
-	if !ran {
-		return join(t.job.abort(), t.tick.abort())
+	if err != nil {
+		return nil, false, err
 	}
-	return join(t.job.Unlock(), t.tick.end(byAbort, &record{keep: t.keep}))
+	return turn, takeover, nil
 }
 
-type tickKey struct{}
+// claimAsMutex claims the tick t on a backend without Once. A held mutex does not show whether its holder has finished,
+// so the tick of a node that dies is not taken over.
+func (t *target) claimAsMutex(ctx context.Context) (*Lease, error) {
+	t.kind = driver.Exclusive
+	l, err := t.obtain(ctx, true)
+	switch {
+	case errors.Is(err, ErrHeld):
+		return nil, driver.ErrDone
+	case err == nil:
+		l.unordered = true
+	}
+	return l, err
+}
 
-// Tick returns the tick that ctx's function runs for, as Schedule.Run passes it, or the zero time elsewhere. A tick may
-// be run late: a job that works on a period of time (a report of the last hour) must go by it and not by the clock.
-func Tick(ctx context.Context) time.Time {
-	tick, _ := ctx.Value(tickKey{}).(time.Time)
-	return tick
+// heldAsMutex reports whether err may say that a tick is a held mutex, which is how the first release of package
+// cronlock records a run.
+func heldAsMutex(err error) bool {
+	if e, ok := errors.AsType[*driver.MismatchError](err); ok && e.Have != 0 {
+		return e.Have.Family() == driver.Exclusive
+	}
+	return errors.Is(err, ErrMismatch)
+}
+
+// ranBefore reports whether the backend has the record of an earlier tick than latest, written under the same plan.
+func (s *Schedule) ranBefore(ctx context.Context, latest time.Time) (bool, error) {
+	next := latest
+	for range rememberedTicks {
+		tick := plan.Last(s.plan, next.Add(-1))
+		if tick.IsZero() {
+			break
+		}
+		result, found, err := s.lookUp(ctx, tick)
+		if found || err != nil { // earlier releases and mutexes record no result
+			return found && (len(result) == 0 || string(result) == string(tickResult(next))), err
+		}
+		next = tick
+	}
+	return false, nil
+}
+
+// lookUp returns the record of a tick, and leaves none. If the tick is being run, it waits for the outcome.
+func (s *Schedule) lookUp(ctx context.Context, tick time.Time) (result []byte, found bool, err error) {
+	t := s.entry(formatTick(tick))
+	if err := t.check(); err != nil {
+		return nil, false, err
+	}
+	l, err := t.obtain(ctx, false)
+	l.abort()
+	if done, ok := errors.AsType[*driver.DoneError](err); ok {
+		return done.Value, true, nil
+	}
+	switch {
+	case heldAsMutex(err):
+		return nil, true, nil
+	case !errors.Is(err, errors.ErrUnsupported):
+		return nil, false, err
+	}
+	// Do not acquire a mutex to read it: another node that reads at the same time would see a record.
+	info, err := s.c.Inspect(ctx, t.name)
+	if errors.Is(err, errors.ErrUnsupported) {
+		return nil, false, nil
+	}
+	return nil, len(info.Holders) > 0, err
+}
+
+// checkZone returns ErrInvalid if the plan depends on the node's time zone, and the zone that is recorded in the
+// backend gives other ticks. Each zone would otherwise run the job. If no zone is recorded, it records that of tick.
+func (s *Schedule) checkZone(ctx context.Context, tick time.Time) error {
+	before := tick.Add(-1)
+	if tick.IsZero() || !plan.FollowsZone(s.plan, before) || !s.plan.Next(before).Equal(tick) {
+		return nil
+	}
+	const remedy = "name the zone in the plan, as in CRON_TZ=Europe/Berlin"
+	own, t := plan.ZoneOf(tick.Location()), s.entry("zone")
+	l, err := t.obtain(ctx, true)
+	if done, ok := errors.AsType[*driver.DoneError](err); ok {
+		var other plan.Zone
+		if json.Unmarshal(done.Value, &other) != nil || !plan.SameIn(s.plan, before, own, other) {
+			return invalid("schedule %q: the plan uses each node's time zone, and another node has a different one: %s",
+				s.name, remedy)
+		}
+		return nil
+	}
+	switch {
+	case err == nil:
+		value, _ := json.Marshal(own)
+		l.end(byAbort, &record{keep: max(s.retention(tick)/10, maxClockSkew).Truncate(time.Second), value: value})
+	case errors.Is(err, errors.ErrUnsupported):
+		if s.c.reported.First(t.name) {
+			s.c.warn("pawl: the plan of a scheduled job uses each node's time zone, and this backend cannot check "+
+				"that they agree: "+remedy, "lock", s.name)
+		}
+	case !errors.Is(err, ErrHeld): // held: another node is recording its zone, and the next tick checks that
+		return err
+	}
+	return nil
 }

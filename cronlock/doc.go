@@ -1,28 +1,28 @@
-// Package cronlock lets the jobs of a cron library run on one node per tick. It has the wrapper for robfig/cron;
-// package gocronlock has the Locker and the Elector of gocron; for another library, [Job] is the part that is common.
+// Package cronlock makes the jobs of a cron library run on one node per tick. [Parse] turns a cron expression into a
+// plan, [Job.Wrap] is the wrapper for robfig/cron, and package gocronlock has the Locker and the Elector for gocron. For
+// another library, use [Job] directly.
 //
-// Who has no cron library yet needs none of this: pawl's own Schedule runs a job once per tick, with the same
-// expressions:
+// If you do not already use a cron library, use pawl.Client.ScheduleOn instead:
 //
 //	plan, err := cronlock.Parse("CRON_TZ=Europe/Berlin 30 3 * * *")
 //	…
 //	err = locks.ScheduleOn("report", plan).Run(ctx, report)
 //
-// Schedule can do what no wrapper can, since it decides when to look: a node that dies in a run leaves the tick to
-// another one, a tick that all have missed is made up, and a run's context ends when its lock is lost.
+// It decides when to run, so it can do what a wrapper cannot: take over the tick of a node that dies, catch up on a
+// tick that all nodes have missed, and cancel a run whose lock is lost.
 //
-// # How a tick is known
+// # How a tick is identified
 //
-// Every node is told by its own clock that the job is due, and asks for the tick that its clock has just passed. Two
-// nodes that are due for one tick so ask for the same one, whatever the difference of their clocks. The first takes it,
-// and it stays taken for a while after the run; the others are refused. Below it, the Mutex of the job's name is held,
-// so that runs of one job do not overlap: a tick that comes while a run is under way is left out.
+// When its scheduler fires, a node requests the latest tick of the plan by its own clock. Nodes that fire for one tick
+// therefore request the same one, however their clocks differ. The first acquires it, and it stays recorded after the
+// run; the others are refused. A run also holds the Mutex with the job's name, so runs do not overlap: a tick that
+// comes during a run is skipped.
 //
-// # What is not promised
+// # What is not guaranteed
 //
-//   - A tick whose node dies is lost; so is one at which the store of the locks did not answer.
-//   - A node whose clock is behind the others' by more than an hour runs their ticks once more.
-//   - If the lock is lost under a run (a pause, a store that is away for longer than the TTL), a node whose clock is
-//     behind may run that tick too. The job is not told, since these libraries have no way to; it can ask
-//     pawl.FromContext for its token and claim with package fence where the library passes it a context.
+//   - A tick is lost if its node dies, or if the backend does not respond at that time.
+//   - A node whose clock is more than an hour behind may repeat the ticks of the others.
+//   - If the lock is lost during a run, because of a pause or of an outage longer than the TTL, a node whose clock is
+//     behind may run that tick too. These libraries cannot cancel the job. Where the job has the run's context, it can
+//     get its fencing token from pawl.FromContext and use package fence.
 package cronlock

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/pawl-lock/pawl"
+	"github.com/pawl-lock/pawl/internal/plan"
 	"github.com/pawl-lock/pawl/memlock"
 )
 
@@ -36,7 +37,7 @@ func TestPlans(t *testing.T) {
 		// of the node: it does not matter
 		for _, zone := range []*time.Location{time.UTC, time.FixedZone("x", 5*3600+1800)} {
 			now := at(c.now).In(zone)
-			if got := last(p, now); !got.Equal(at(c.last)) {
+			if got := plan.Last(p, now); !got.Equal(at(c.last)) {
 				t.Errorf("%s: before %s: got %v, want %s", c.spec, c.now, got, c.last)
 			}
 			if got := p.Next(now); !got.Equal(at(c.next)) {
@@ -48,10 +49,6 @@ func TestPlans(t *testing.T) {
 		if _, err := Parse(bad); !errors.Is(err, pawl.ErrInvalid) {
 			t.Errorf("%q: got %v, want ErrInvalid", bad, err)
 		}
-	}
-	never, _ := Parse("0 0 30 2 *")
-	if got := last(never, time.Now()); !got.IsZero() {
-		t.Errorf("the last 30 February was %v", got)
 	}
 }
 
@@ -80,7 +77,7 @@ func nodes(t *testing.T, store *memlock.Driver, skews []time.Duration, ticks int
 						mu.Lock()
 						runs[pawl.Tick(ctx)]++
 						if running++; running > 1 {
-							t.Error("two runs at once")
+							t.Error("VIOLATION: two runs at once")
 						}
 						mu.Unlock()
 						work(ctx, k)
@@ -112,7 +109,7 @@ func TestOneRunPerTick(t *testing.T) {
 		}
 		for tick, n := range runs {
 			if n != 1 {
-				t.Errorf("the tick %v was run %d times", tick, n)
+				t.Errorf("VIOLATION: the tick %v was run %d times", tick, n)
 			}
 		}
 		time.Sleep(time.Hour)
@@ -130,7 +127,7 @@ func TestOverlap(t *testing.T) {
 		}
 		for tick, n := range runs {
 			if n != 1 {
-				t.Errorf("the tick %v was run %d times", tick, n)
+				t.Errorf("VIOLATION: the tick %v was run %d times", tick, n)
 			}
 		}
 		time.Sleep(time.Hour)

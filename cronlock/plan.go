@@ -1,6 +1,7 @@
 package cronlock
 
 import (
+	"errors"
 	"fmt"
 	"strings"
 	"time"
@@ -8,49 +9,93 @@ import (
 	"github.com/robfig/cron/v3"
 
 	"github.com/pawl-lock/pawl"
+	"github.com/pawl-lock/pawl/internal/plan"
 )
 
-// Parse reads a cron expression of five fields, or one of @hourly, @daily, @every 1h30m and the like, as robfig/cron
-// does. Its ticks are in the time zone that it names ("CRON_TZ=Asia/Shanghai 0 3 * * *"), and otherwise in UTC, so that
-// all nodes have the same ones. The ticks of "@every" are those of [Every].
+// Parse returns the plan of a cron expression: five fields, or a descriptor such as @hourly, @daily or @every 1h30m, in
+// the syntax of robfig/cron. The ticks are in the time zone that the expression names ("CRON_TZ=Asia/Shanghai 0 3 * *
+// *"), and otherwise in UTC, so that all nodes have the same ones. The ticks of "@every" are those of [Every].
+//
+// A job with fixed hours runs once on the days when the clocks change: a time that is skipped is due at the change, and
+// a time that occurs twice is due the first time. A job that runs in every hour follows real time.
+//
+// The error matches pawl.ErrInvalid and names the problem. An expression that is never due is an error, and so is a
+// period that is not a positive number of whole seconds.
 func Parse(spec string) (pawl.Plan, error) {
-	s, err := cron.ParseStandard(spec)
+	p, err := parse(spec)
 	if err != nil {
-		return nil, fmt.Errorf("cronlock: %q is no cron expression: %w (%w)", spec, err, pawl.ErrInvalid)
+		return nil, fmt.Errorf("cronlock: %q is not a valid cron expression: %w (%w)", spec, err, pawl.ErrInvalid)
 	}
-	switch s := s.(type) {
-	case cron.ConstantDelaySchedule:
-		return Every(s.Delay), nil
-	case *cron.SpecSchedule:
-		if !strings.HasPrefix(spec, "TZ=") && !strings.HasPrefix(spec, "CRON_TZ=") {
-			s.Location = time.UTC
-		}
-	}
-	return s, nil
+	return p, nil
 }
 
-// Every returns the plan of a fixed period of at least a second. Its ticks are multiples of the period since the year
-// 1, in UTC, as those of pawl's Schedule are, and so the same on every node. The schedules of cron.Every and "@every"
-// count from when they were started, so each node has others: they are no plans.
-func Every(period time.Duration) pawl.Plan { return every(max(period, time.Second)) }
-
-type every time.Duration
-
-func (e every) Next(t time.Time) time.Time {
-	return t.UTC().Truncate(time.Duration(e)).Add(time.Duration(e))
+func parse(spec string) (pawl.Plan, error) {
+	loc, fields, err := cutZone(strings.Fields(spec))
+	if err != nil {
+		return nil, err
+	}
+	if len(fields) > 0 && fields[0] == "@every" {
+		return parseEvery(strings.Join(fields[1:], " "))
+	}
+	parsed, err := cron.ParseStandard(strings.Join(fields, " "))
+	if err != nil {
+		return nil, err
+	}
+	s := parsed.(*cron.SpecSchedule) // only "@every" has another type
+	s.Location = time.UTC
+	if s.Minute == 0 || s.Hour == 0 || s.Dom == 0 || s.Month == 0 || s.Dow == 0 {
+		return nil, errors.New("a field has no values")
+	}
+	if s.Next(time.Date(2000, 1, 1, 0, 0, 0, 0, time.UTC)).IsZero() {
+		return nil, errors.New("it is never due: none of its months has such a day")
+	}
+	if loc == time.UTC || s.Hour&everyHour == everyHour {
+		s.Location = loc
+		return s, nil
+	}
+	return wallClock{s, loc}, nil
 }
 
-// last returns the last tick of p up to now; zero: none in the last ten years.
-func last(p pawl.Plan, now time.Time) time.Time {
-	for back := 2 * time.Second; back < 10*365*24*time.Hour; back *= 2 {
-		tick := p.Next(now.Add(-back))
-		if tick.IsZero() || tick.After(now) {
-			continue
-		}
-		for next := p.Next(tick); !next.IsZero() && !next.After(now); next = p.Next(tick) {
-			tick = next
-		}
-		return tick
+// everyHour has the bits of all hours in cron.SpecSchedule.Hour.
+const everyHour = 1<<24 - 1
+
+// cutZone removes a leading CRON_TZ= or TZ= from fields. Without one the zone is UTC.
+func cutZone(fields []string) (*time.Location, []string, error) {
+	if len(fields) == 0 || !isZone(fields[0]) {
+		return time.UTC, fields, nil
 	}
-	return time.Time{}
+	if len(fields) == 1 || isZone(fields[1]) {
+		return nil, nil, errors.New("a schedule must follow the time zone")
+	}
+	_, name, _ := strings.Cut(fields[0], "=")
+	loc, err := time.LoadLocation(name)
+	if err != nil {
+		return nil, nil, fmt.Errorf("%w (a system without zone files needs the import of time/tzdata)", err)
+	}
+	return loc, fields[1:], nil
+}
+
+func isZone(field string) bool {
+	return strings.HasPrefix(field, "CRON_TZ=") || strings.HasPrefix(field, "TZ=")
+}
+
+func parseEvery(period string) (pawl.Plan, error) {
+	d, err := time.ParseDuration(period)
+	if err != nil {
+		return nil, fmt.Errorf("@every needs a period such as 1h30m: %w", err)
+	}
+	if d < time.Second || d%time.Second != 0 {
+		return nil, fmt.Errorf("the period %v is not a positive number of whole seconds", d)
+	}
+	return Every(d), nil
+}
+
+// Every returns the plan of a fixed period. Its ticks are multiples of the period since the year 1, in UTC, like those
+// of pawl.Client.Schedule, so they are the same on every node. A period below a second counts as a second. If it is not
+// positive, the plan has no ticks and a job that uses it returns pawl.ErrInvalid.
+func Every(period time.Duration) pawl.Plan {
+	if period <= 0 {
+		return plan.Every(period)
+	}
+	return plan.Every(max(period, time.Second))
 }

@@ -6,6 +6,7 @@ package gocronlock
 import (
 	"context"
 	"errors"
+	"fmt"
 	"sync"
 	"time"
 
@@ -18,17 +19,17 @@ import (
 // Locker is a gocron.Locker: give it to gocron.WithDistributedLocker or WithDistributedJobLocker. It is safe for
 // concurrent use.
 //
-// gocron asks by the job's name only and does not say for which tick; so name each job with gocron.WithName, and name
-// its ticks in Plan. A job without a plan is locked by its name alone, for MinHold at least: then two schedulers run
-// one tick twice if one of them is later than the other by more than that, and a tick that comes sooner is left out.
+// gocron passes only the job's name and not the tick, so name each job with gocron.WithName and return its plan from
+// Plan. Use the same expression for both, including CRON_TZ: gocron's default zone is the local one, and that of
+// cronlock.Parse is UTC. A job without a plan is locked by its name alone, for at least MinHold. Two schedulers that are
+// further apart than that both run it, and a tick that comes sooner is skipped.
 //
-// Lock does not wait. What gocron does when it is refused: it skips the run, and calls the job's AfterLockError
-// listener.
+// Lock does not wait. When it fails, gocron skips the run and calls the job's AfterLockError listener.
 type Locker struct {
 	Locks *pawl.Client               // required
 	Plan  func(job string) pawl.Plan // the ticks of a job, the same on all nodes; nil: none has a plan
-	// MinHold is for jobs without a plan: longer than their clocks and starts are apart, and shorter than their period.
-	// Default: half a second.
+	// MinHold is for jobs without a plan. It must exceed the time by which the schedulers differ, and be shorter than
+	// the period. Default: half a second.
 	MinHold time.Duration
 }
 
@@ -36,9 +37,12 @@ var _ gocron.Locker = (*Locker)(nil)
 
 const defaultMinHold = 500 * time.Millisecond
 
-// Lock takes the job's tick, or returns an error that matches pawl.ErrHeld: another scheduler has it, or an earlier run
-// goes on.
+// Lock acquires the job's tick, or returns an error that matches pawl.ErrHeld: another scheduler has it, or an earlier run
+// is under way.
 func (l *Locker) Lock(ctx context.Context, job string) (gocron.Lock, error) {
+	if l.Locks == nil {
+		return nil, fmt.Errorf("gocronlock: Locker.Locks is nil (%w)", pawl.ErrInvalid)
+	}
 	if l.Plan != nil {
 		if plan := l.Plan(job); plan != nil {
 			r, err := cronlock.Job{Locks: l.Locks, Name: job, Plan: plan}.Try(ctx)
@@ -59,7 +63,7 @@ func (l *Locker) Lock(ctx context.Context, job string) (gocron.Lock, error) {
 	return unlock(lease.Unlock), nil
 }
 
-// unlock is a gocron.Lock. Unlock is bounded by itself, so that it works also after gocron has ended the context.
+// unlock is a gocron.Lock. Unlock has its own timeout, so it works after gocron has cancelled the context.
 type unlock func() error
 
 func (u unlock) Unlock(context.Context) error { return u() }
@@ -67,8 +71,8 @@ func (u unlock) Unlock(context.Context) error { return u() }
 // Elector is a gocron.Elector: give it to gocron.WithDistributedElector. While it leads, its scheduler runs all jobs,
 // and the others none.
 //
-// It cannot tell ticks apart: when the leadership moves to a node whose clock is behind, that one runs again what it is
-// due for; and a job that runs when the leadership is lost goes on. Where a tick must not run twice, use a Locker.
+// It does not track ticks. If leadership moves to a node whose clock is behind, that node repeats runs, and a job that
+// is running when leadership is lost continues. Use a Locker if a tick must not run twice.
 type Elector struct {
 	locks       *pawl.Client
 	name, value string
@@ -79,17 +83,17 @@ type Elector struct {
 
 var _ gocron.Elector = (*Elector)(nil)
 
-// ErrNotLeader is what IsLeader answers while another scheduler leads.
+// ErrNotLeader is what IsLeader returns while another scheduler leads.
 var ErrNotLeader = errors.New("gocronlock: another scheduler leads")
 
-// NewElector makes a candidate of the election of that name, which publishes value (its address, say). It does nothing
+// NewElector returns a candidate in the named election that publishes value, such as its address. It does nothing
 // until Run.
 func NewElector(locks *pawl.Client, name, value string) *Elector {
 	return &Elector{locks: locks, name: name, value: value}
 }
 
-// Run campaigns, and leads, again and again until ctx ends, and returns ctx's cause; any other error says why it never
-// can. Then it resigns, so shut the scheduler down first.
+// Run campaigns and leads until ctx ends, then resigns and returns ctx's cause, so shut the scheduler down first. Any
+// other error is one that a retry cannot fix.
 func (e *Elector) Run(ctx context.Context) error {
 	err := e.locks.Election(e.name).Run(ctx, e.value, func(ctx context.Context) error {
 		e.set(pawl.FromContext(ctx, e.name))
@@ -109,13 +113,13 @@ func (e *Elector) set(l *pawl.Lease) {
 	e.lease = l
 }
 
-// IsLeader returns nil while this candidate leads, else ErrNotLeader. It asks no server, and does look at the clock: a
-// process that was stopped for longer than its TTL is no leader when it goes on.
+// IsLeader returns nil while this candidate leads, else ErrNotLeader. It sends no request but checks the clock, so a
+// process that was paused for longer than its TTL is not the leader when it resumes.
 func (e *Elector) IsLeader(context.Context) error {
 	e.mu.Lock()
 	l := e.lease
 	e.mu.Unlock()
-	if l.Err() != nil { // also of nil
+	if l.Err() != nil { // a nil lease has an error too
 		return ErrNotLeader
 	}
 	return nil

@@ -54,6 +54,62 @@ var scheduleCases = []Case{
 		},
 	},
 	{
+		Name: "a restart",
+		Sentence: "A client that starts later catches up on the latest missed tick of a job that has run before, " +
+			"and repeats no run. A new job waits for its next tick.",
+		with:  []driver.Kind{driver.Exclusive},
+		needs: inspects,
+		check: func(c *run) {
+			daily := dailyFrom(time.Now().Add(-time.Hour).Truncate(time.Second))
+			missed := time.Time(daily)
+			// start runs the job in a new client, which is closed again. It returns the ticks that it has run.
+			start := func(wantRun bool) (ticks []time.Time) {
+				n := c.node(pawl.Options{})
+				defer n.Close()
+				ctx, stop := context.WithTimeout(c.ctx, 300*time.Millisecond)
+				if wantRun {
+					stop()
+					ctx, stop = context.WithTimeout(c.ctx, c.soon())
+				}
+				defer stop()
+				n.ScheduleOn(c.name, daily).Run(ctx, func(ctx context.Context) error {
+					ticks = append(ticks, pawl.Tick(ctx))
+					stop()
+					return nil
+				})
+				return ticks
+			}
+			if ticks := start(false); len(ticks) > 0 {
+				c.failf("a first deployment has run %v", ticks)
+			}
+			first := c.node(pawl.Options{})
+			var turn *pawl.Turn
+			c.within(0, "an earlier tick is acquired", func() bool {
+				turn, _ = first.ScheduleOn(c.name, daily).Try(c.ctx, missed.Add(-48*time.Hour))
+				return turn != nil
+			})
+			c.free(turnEnd{turn})
+			first.Close()
+			if ticks := start(true); len(ticks) != 1 || !ticks[0].Equal(missed) {
+				c.failf("after a downtime: got the runs %v, want %v", ticks, missed)
+			}
+			if ticks := start(false); len(ticks) > 0 {
+				c.failf("VIOLATION: a restart has repeated %v", ticks)
+			}
+		},
+	},
+	{
+		Name:     "a tick of an earlier release",
+		Sentence: "A tick that is held as a mutex, as the first cronlock recorded it, counts as run.",
+		with:     []driver.Kind{driver.Exclusive},
+		check: func(c *run) {
+			old, tick := c.node(pawl.Options{MinHold: time.Minute}), time.Now().UTC()
+			c.free(c.take(old.Mutex(c.name+"@"+tick.Format(time.RFC3339Nano)), 0))
+			_, err := c.node(pawl.Options{}).Schedule(c.name, time.Hour).Try(c.ctx, tick)
+			c.mustBe("Try", err, pawl.ErrHeld)
+		},
+	},
+	{
 		Name:     "by another clockwork",
 		Sentence: "Try gives a tick to one client, and to another one only if the first did not run it.",
 		with:     []driver.Kind{driver.Exclusive},
@@ -77,6 +133,15 @@ var scheduleCases = []Case{
 			c.mustBe("Try of a tick that was run", err, pawl.ErrHeld)
 		},
 	},
+}
+
+// dailyFrom is the plan with a tick at that time and every 24 hours before and after it.
+type dailyFrom time.Time
+
+func (d dailyFrom) Next(t time.Time) time.Time {
+	const day = 24 * time.Hour
+	offset := time.Time(d).Sub(time.Time(d).Truncate(day))
+	return t.Add(-offset).Truncate(day).Add(day + offset)
 }
 
 // turnEnd is the end of a run as an Unlock.

@@ -1,0 +1,105 @@
+// Package plan computes with the plans of scheduled jobs, for packages pawl and cronlock.
+package plan
+
+import (
+	"errors"
+	"fmt"
+	"time"
+)
+
+// Plan is pawl.Plan.
+type Plan interface {
+	Next(t time.Time) time.Time
+}
+
+// Every is the plan of a fixed period. Its ticks are multiples of the period since the year 1, in UTC, so they are the
+// same on every node. A period that is not positive has no ticks.
+type Every time.Duration
+
+// Next returns the first tick after t.
+func (e Every) Next(t time.Time) time.Time {
+	if e <= 0 {
+		return time.Time{}
+	}
+	return t.UTC().Truncate(time.Duration(e)).Add(time.Duration(e))
+}
+
+// ErrStuck is the error of a plan that would repeat one tick for ever.
+var ErrStuck = errors.New("the plan's Next does not return a time after its argument")
+
+// Resolve returns a plan with the same ticks on every node, or an error that says why p cannot have them. A plan that
+// adds a constant delay to its argument counts from each node's start; it becomes Every of that delay.
+func Resolve(p Plan, now time.Time) (Plan, error) {
+	if p == nil {
+		return nil, errors.New("the plan is nil")
+	}
+	if e, ok := p.(Every); ok {
+		if period := time.Duration(e); period < time.Millisecond {
+			return nil, fmt.Errorf("a period of %v: at least 1ms", period)
+		}
+		return p, nil
+	}
+	first := p.Next(now)
+	switch {
+	case first.IsZero():
+		return p, nil
+	case !first.After(now):
+		return nil, ErrStuck
+	case p.Next(now.Add(first.Sub(now) / 2)).Equal(first):
+		return p, nil
+	}
+	second := p.Next(first)
+	if delay := second.Sub(first); p.Next(second).Sub(second) == delay {
+		return Resolve(Every(delay), now)
+	}
+	return nil, errors.New("the plan's ticks depend on when Next is called, so each node would have its own")
+}
+
+// Last returns the latest tick of p that is not after now, or the zero time if there is none in the last ten years.
+func Last(p Plan, now time.Time) time.Time {
+	if e, ok := p.(Every); ok && e > 0 {
+		return now.UTC().Truncate(time.Duration(e))
+	}
+	for back := time.Second; back < 20*365*24*time.Hour; back *= 2 {
+		tick := p.Next(now.Add(-back))
+		if tick.IsZero() || tick.After(now) {
+			continue
+		}
+		for next := p.Next(tick); next.After(tick) && !next.After(now); next = p.Next(tick) {
+			tick = next
+		}
+		return tick
+	}
+	return time.Time{}
+}
+
+// Zone identifies a time zone by its offsets from UTC in January and July, in seconds.
+type Zone [2]int
+
+// reference returns the instant at which Zone[i] is the offset. It is fixed, so that all nodes compare the same.
+func reference(i int) time.Time {
+	return time.Date(2025, time.Month(1+6*i), 15, 0, 0, 0, 0, time.UTC)
+}
+
+// ZoneOf returns the Zone of loc.
+func ZoneOf(loc *time.Location) (z Zone) {
+	for i := range z {
+		_, z[i] = reference(i).In(loc).Zone()
+	}
+	return z
+}
+
+// SameIn reports whether p has the same tick after t for nodes in the zones a and b.
+func SameIn(p Plan, t time.Time, a, b Zone) bool {
+	for i := range a {
+		if !p.Next(t.In(time.FixedZone("", a[i]))).Equal(p.Next(t.In(time.FixedZone("", b[i])))) {
+			return false
+		}
+	}
+	return true
+}
+
+// FollowsZone reports whether the ticks of p depend on the time zone of Next's argument, which is the node's zone.
+func FollowsZone(p Plan, t time.Time) bool {
+	return !SameIn(p, t, Zone{}, Zone{-5 * 3600, 5*3600 + 45*60})
+}

@@ -1,0 +1,66 @@
+package pawl
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/pawl-lock/pawl/driver"
+)
+
+// Turn is one node's run of a job for one tick, from Schedule.Try to End.
+type Turn struct {
+	at        time.Time
+	tick, job *Lease
+	record    *record // what marks the tick as run
+}
+
+// Try acquires a tick without waiting, for callers that have their own scheduler. ErrHeld means that another node is
+// running the tick or has run it, or that an earlier run is under way: there is nothing to do. ErrUnavailable means
+// that the backend did not decide. ctx bounds the call. After a success the caller must call End.
+func (s *Schedule) Try(ctx context.Context, tick time.Time) (*Turn, error) {
+	if err := s.c.Mutex(s.name).check(); err != nil {
+		return nil, err
+	}
+	if s.plan == nil {
+		return nil, invalid("schedule %q: the plan is nil", s.name)
+	}
+	t, _, err := s.claim(ctx, tick, true)
+	if errors.Is(err, driver.ErrDone) {
+		return nil, fmt.Errorf("pawl: %q: the tick %s was run by another node: %w", s.name,
+			tick.UTC().Format(time.RFC3339), ErrHeld)
+	}
+	if err != nil {
+		return nil, err
+	}
+	if t.job, err = s.jobMutex().acquire(t.tick.Context(ctx), true); err != nil {
+		t.tick.abort()
+		return nil, err
+	}
+	return t, nil
+}
+
+// Context returns a child of parent that is cancelled at End, and when the tick or the job's mutex is lost. It carries
+// the tick for the function Tick.
+func (t *Turn) Context(parent context.Context) context.Context {
+	return context.WithValue(t.job.Context(t.tick.Context(parent)), tickKey{}, t.at)
+}
+
+// End ends the run. If ran is true, the tick is recorded as by Schedule.Run; otherwise another node may run it. End
+// returns ErrLost if a lock was lost, so that another run may have overlapped.
+func (t *Turn) End(ran bool) error {
+	if !ran {
+		return join(t.job.abort(), t.tick.abort())
+	}
+	return join(t.job.Unlock(), t.tick.end(byAbort, t.record))
+}
+
+type tickKey struct{}
+
+// Tick returns the tick for which a scheduled function was called with ctx, or the zero time for another context. A
+// tick may be run late, so a job that covers a period of time, such as an hourly report, must use it and not the clock.
+func Tick(ctx context.Context) time.Time {
+	tick, _ := ctx.Value(tickKey{}).(time.Time)
+	return tick
+}
