@@ -1,3 +1,5 @@
+//go:build linux
+
 package main
 
 import (
@@ -22,7 +24,7 @@ import (
 	"github.com/pawl-lock/pawl/zklock/zktest"
 )
 
-// patient is a store and what pawl doctor has to find there.
+// patient is a backend and what pawl doctor has to find there.
 type patient struct {
 	name  string
 	store func(t *testing.T) string // starts it, and returns its URL
@@ -30,11 +32,13 @@ type patient struct {
 	want  map[string]string // by check: a level; what is not here is ok
 }
 
-// Each store is wrong in one way, which is found, and the first of each kind in none.
+// Each backend is wrong in one way, which is found, and the first of each kind in none.
 var patients = []patient{
-	{name: "files", store: func(t *testing.T) string { return "file://" + t.TempDir() + "/locks" }},
+	{name: "files", store: func(t *testing.T) string { return "file://" + t.TempDir() }},
+	{name: "files, never used", store: func(t *testing.T) string { return "file://" + t.TempDir() + "/locks" },
+		want: map[string]string{"directory": "warning"}},
 	{name: "memory", store: func(*testing.T) string { return "mem:" }, want: map[string]string{"reach": "warning"}},
-	{name: "files in a folder that anybody may write to", store: func(t *testing.T) string {
+	{name: "files in a directory that anybody may write to", store: func(t *testing.T) string {
 		dir := t.TempDir()
 		os.Chmod(dir, 0o777)
 		return "file://" + dir

@@ -1,8 +1,12 @@
+//go:build linux
+
 package main
 
 import (
 	"errors"
 	"flag"
+	"fmt"
+	"net/url"
 	"os"
 	"os/exec"
 	"os/signal"
@@ -15,12 +19,16 @@ import (
 	"github.com/rogpeppe/go-internal/testscript"
 
 	"github.com/pawl-lock/pawl/cmd/pawl/internal/cli"
+	"github.com/pawl-lock/pawl/internal/testkit"
+	"github.com/pawl-lock/pawl/redislock/redistest"
+	"github.com/pawl-lock/pawl/sqllock/sqltest"
 )
 
 // TestMain lets the test binary be the program: the tests run it as "pawl" from their PATH.
 func TestMain(m *testing.M) {
 	if filepath.Base(os.Args[0]) != "pawl" {
 		flag.Parse()
+		os.Unsetenv("PAWL_BACKEND")
 		flag.Set("test.parallel", "12") // these tests wait for other processes and for time to pass
 		os.Setenv("GORACE", "atexit_sleep_ms=0 "+os.Getenv("GORACE"))
 		signal.Notify(make(chan os.Signal, 1), syscall.SIGHUP) // under nohup, what is started here would ignore it too
@@ -30,7 +38,7 @@ func TestMain(m *testing.M) {
 	})
 }
 
-// TestScripts runs testdata/script as real processes, each with a state folder of its own.
+// TestScripts runs testdata/script as real processes, each with a state directory of its own.
 func TestScripts(t *testing.T) {
 	testscript.Run(t, testscript.Params{
 		Dir:                 filepath.Join("testdata", "script"),
@@ -41,11 +49,17 @@ func TestScripts(t *testing.T) {
 			e.Setenv("XDG_STATE_HOME", filepath.Join(e.WorkDir, "state"))
 			e.Setenv("SHELL", "/bin/sh")
 			e.Setenv("GORACE", os.Getenv("GORACE"))
+			t := e.T().(testing.TB)
+			e.Values["t"] = t
+			for i := range 3 {
+				e.Setenv(fmt.Sprint("DOWN", i+1), closedAddr(t))
+			}
 			return os.Mkdir(filepath.Join(e.WorkDir, "home"), 0o700)
 		},
 		Cmds: map[string]func(*testscript.TestScript, bool, []string){
-			"code":  scriptCode,
-			"await": scriptAwait,
+			"code":   scriptCode,
+			"await":  scriptAwait,
+			"server": scriptServer,
 		},
 	})
 }
@@ -83,4 +97,38 @@ func scriptAwait(ts *testscript.TestScript, neg bool, args []string) {
 			ts.Fatalf("%s did not appear", args[0])
 		}
 	}
+}
+
+// scriptServer starts a server and sets URL, ADDR, HOST and PORT; for a database also USER, PASSWORD and DB:
+// server redis|postgres|mariadb [argument...].
+func scriptServer(ts *testscript.TestScript, neg bool, args []string) {
+	t := ts.Value("t").(testing.TB)
+	var raw string
+	switch {
+	case neg || len(args) == 0:
+		ts.Fatalf("usage: server redis|postgres|mariadb [argument...]")
+	case args[0] == "redis":
+		raw = redistest.Start(t, args[1:]...).URL
+	case args[0] == "postgres":
+		raw = sqltest.StartPostgres(t, args[1:]...).URL
+	case args[0] == "mariadb":
+		raw = sqltest.StartMariaDB(t, args[1:]...).URL
+	}
+	u, err := url.Parse(raw)
+	ts.Check(err)
+	password, _ := u.User.Password()
+	for name, value := range map[string]string{"URL": raw, "ADDR": u.Host, "HOST": u.Hostname(), "PORT": u.Port(),
+		"USER": u.User.Username(), "PASSWORD": password, "DB": filepath.Base(u.Path)} {
+		ts.Setenv(name, value)
+	}
+}
+
+// closedAddr returns an address that is reserved for this test, where nothing listens.
+func closedAddr(t testing.TB) string {
+	t.Helper()
+	addr, err := testkit.FreeAddr()
+	if err != nil {
+		t.Fatal(err)
+	}
+	return addr
 }

@@ -33,7 +33,6 @@ func BenchmarkRun(b *testing.B) {
 		}
 	}
 	b.Setenv("XDG_STATE_HOME", b.TempDir())
-	b.Setenv("PAWL_BACKEND", "")
 	rivals := []rival{
 		{"pawl", []string{pawl, "run", "x", "--", "true"}},
 		{"flock", []string{"flock", filepath.Join(b.TempDir(), "x"), "true"}},
@@ -146,7 +145,7 @@ func benchmarkWaiting(b *testing.B, pawl string) {
 		}
 		return ticks / 100
 	}
-	time.Sleep(5 * time.Second) // all are in line
+	time.Sleep(5 * time.Second) // all are in the queue
 	before := cpu()
 	time.Sleep(5 * time.Second)
 	b.ReportMetric(cpu()-before, "cpu-s")

@@ -42,7 +42,7 @@ func TestCrowd(t *testing.T) {
 		}
 	}
 	if n := s.number("number"); n < done || n > done+int64(killed) {
-		t.Errorf("%d commands have counted to %d", done, n)
+		t.Errorf("VIOLATION: %d commands have counted to %d", done, n)
 	}
 	s.start("run", "x", "--", "sort", "-nc", "tokens").wantCode(0)
 	testkit.Eventually(t, "nothing is left but the door", func() bool {

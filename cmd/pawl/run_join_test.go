@@ -3,8 +3,10 @@
 package main
 
 import (
+	"fmt"
 	"os"
 	"path/filepath"
+	"strconv"
 	"strings"
 	"syscall"
 	"testing"
@@ -13,10 +15,11 @@ import (
 	"github.com/pawl-lock/pawl/etcdlock/etcdtest"
 	"github.com/pawl-lock/pawl/internal/testkit"
 	"github.com/pawl-lock/pawl/redislock/redistest"
+	"github.com/pawl-lock/pawl/sqllock/sqltest"
 	"github.com/pawl-lock/pawl/zklock/zktest"
 )
 
-// inTemp gives the processes of a shop a folder of their own for temporary files.
+// inTemp gives the processes of a shop a directory of their own for temporary files.
 func (s *shop) inTemp() string {
 	s.t.Helper()
 	dir := s.path("tmp")
@@ -36,8 +39,8 @@ func (s *shop) noOffers() {
 	})
 }
 
-// A pawl run inside another one of the same name works under its lock, on every store, at any depth, also with another
-// name between them; and to everybody else the name stays taken.
+// A pawl run inside another one of the same name works under its lock, on every backend, at any depth, also with
+// another name between them; and to everybody else the name stays taken.
 func TestJoin(t *testing.T) {
 	t.Parallel()
 	on := func(name string, open func(t *testing.T) *shop) {
@@ -65,10 +68,17 @@ func TestJoin(t *testing.T) {
 			}
 			s.start("run", "-w", "20", "x", "--", "true").wantCode(0)
 			s.noOffers()
+			checkModes(s)
+			if name == "zk" {
+				checkShortSession(s)
+			}
 		})
 	}
 	on("file", onFiles)
 	on("redis", func(t *testing.T) *shop { return onRedis(t, redistest.Start(t)) })
+	on("postgres", func(t *testing.T) *shop {
+		return &shop{t: t, dir: t.TempDir(), env: []string{"PAWL_BACKEND=" + sqltest.StartPostgres(t).URL}}
+	})
 	on("etcd", func(t *testing.T) *shop {
 		return &shop{t: t, dir: t.TempDir(), env: []string{
 			"PAWL_BACKEND=" + etcdtest.Start(t, etcdtest.Options{Debian: true}).URL}}
@@ -77,6 +87,42 @@ func TestJoin(t *testing.T) {
 		return &shop{t: t, dir: t.TempDir(), env: []string{
 			"PAWL_BACKEND=zk://" + zktest.Start(t, zktest.Config{}).Addr}}
 	})
+}
+
+// checkModes checks that the default, -x and -s are modes of one lock.
+func checkModes(s *shop) {
+	for i, c := range [][2]string{{"-v", "-x"}, {"-v", "-s"}, {"-x", "-v"}, {"-s", "-v"}} { // -v selects no mode
+		name := fmt.Sprint("mode", i)
+		holder := s.start("run", c[0], name, "sh", "-c",
+			"touch $0.held; while ! test -e $0.go; do sleep 0.01; done; touch $0.ended", name)
+		testkit.Eventually(s.t, "the holder runs", func() bool { return s.exists(name + ".held") })
+		waiter := s.start("run", c[1], name, "test", "-e", name+".ended")
+		for _, flag := range []string{"-n", "-w.05"} {
+			switch p := s.start("run", c[1], flag, "-E", "123", name, "true"); p.code() {
+			case 0:
+				s.t.Errorf("VIOLATION: %s ran beside %s", c[1], c[0])
+			default:
+				p.wantCode(123)
+			}
+		}
+		s.touch(name + ".go")
+		holder.wantCode(0)
+		if waiter.code() == 1 {
+			s.t.Errorf("VIOLATION: %s did not wait for %s", c[1], c[0])
+		}
+		waiter.wantCode(0)
+	}
+}
+
+// checkShortSession checks that the grace period follows the granted TTL. That of the requested one would be over at
+// once.
+func checkShortSession(s *shop) {
+	p := s.start("run", "--ttl", "10m", "--kill-after", "1m", "--backend",
+		strings.TrimPrefix(s.env[0], "PAWL_BACKEND=")+"?timeout=20s", "short", "sh", "-c", "sleep 0.3; echo $PAWL_TTL_MS")
+	p.wantCode(0)
+	if ms, _ := strconv.Atoi(strings.TrimSpace(p.out.String())); ms < 1 || ms > 20_000 {
+		s.t.Errorf("PAWL_TTL_MS is %q, want the session timeout", p.out.String())
+	}
 }
 
 // script writes a file for sh.
@@ -96,7 +142,7 @@ func TestJoinedTurns(t *testing.T) {
 	s.script("add.sh", `n=$(cat count); sleep 0.02; echo $((n+1)) >count`)
 	s.start("run", "x", "--", "sh", "-c", `for i in 1 2 3 4 5 6; do pawl run x -- sh add.sh & done; wait`).wantCode(0)
 	if n := s.number("count"); n != 6 {
-		t.Errorf("counted to %d, want 6", n)
+		t.Errorf("VIOLATION: counted to %d, want 6", n)
 	}
 
 	s.script("meet.sh", `touch $1; while ! test -e $2; do sleep 0.01; done`)
@@ -111,20 +157,22 @@ func TestJoinedTurns(t *testing.T) {
 	if got := p.out.String(); got != "1\n9\n0\n" {
 		t.Errorf("got %q", got)
 	}
-	p.wantErr("another command has its turn under the pawl run around this one (exit 9)")
+	p.wantErr("held by another command inside the outer pawl run (exit 9)")
 
 	for _, c := range []struct {
 		outer, inner string
 		code         int
 		err          string
 	}{
-		{"-s", "-x", 64, "held to read by the pawl run around this one"},
-		{"-x", "--fair", 64, "as another kind of lock (write, not fair)"},
-		{"--fair", "-s", 64, "as another kind of lock (fair, not read)"},
+		{"-s", "-x", 64, "an exclusive run inside it would wait forever"},
+		{"-x", "--fair", 0, ""},
+		{"--fair", "-s", 0, ""},
+		{"-s", "-n", 64, "would wait forever"},
+		{"-n", "-x", 0, ""},
 		{"-s", "-s", 0, ""},
 		{"-x", "-x", 0, ""},
 		{"-p2", "-p2", 0, ""},      // a permit of its own
-		{"-p2", "--fair", 64, "2"}, // the store says so
+		{"-p2", "--fair", 64, "2"}, // the backend says so
 	} {
 		p := s.start("run", c.outer, "k"+c.outer, "--", "pawl", "run", "-n", c.inner, "k"+c.outer, "--", "true")
 		p.wantCode(c.code)
@@ -206,12 +254,12 @@ func TestLastChildIsTold(t *testing.T) {
 // stubborn2 is stubborn, for use inside single quotes.
 const stubborn2 = `trap "" TERM HUP INT; sleep 1000 & echo $$ >held.tmp; mv held.tmp held; wait; sleep 1000`
 
-// Who joined is gone before the store gives the name to another: when the store freezes, when the outer one is stopped
-// or killed.
+// Who joined is gone before the backend gives the name to another: when the backend freezes, when the outer one is
+// stopped or killed.
 func TestJoinedIsLost(t *testing.T) {
 	t.Parallel()
 	const ttl = 8 * time.Second
-	for _, what := range []string{"frozen store", "stopped", "killed", "killed in its group"} {
+	for _, what := range []string{"frozen backend", "stopped", "killed", "killed in its group"} {
 		t.Run(what, func(t *testing.T) {
 			t.Parallel()
 			server := redistest.Start(t)
@@ -224,7 +272,7 @@ func TestJoinedIsLost(t *testing.T) {
 			p, pgid := s.hold(script+"; sleep 1000", "--ttl", ttl.String())
 			begin := time.Now()
 			switch what {
-			case "frozen store":
+			case "frozen backend":
 				server.Stop()
 			case "stopped":
 				p.Process.Signal(syscall.SIGSTOP)
@@ -238,7 +286,7 @@ func TestJoinedIsLost(t *testing.T) {
 				}
 			}
 			switch what {
-			case "frozen store":
+			case "frozen backend":
 				s.noOffers()
 				p.wantCode(75)
 			case "stopped":
@@ -305,7 +353,7 @@ func TestKilledInside(t *testing.T) {
 	syscall.Kill(int(s.number("inner")), syscall.SIGKILL)
 	p.wantCode(0)
 	if s.exists("alive") && group(int(s.number("held"))) != 0 {
-		t.Error("the second one ran beside the first one's command")
+		t.Error("VIOLATION: the second one ran beside the first one's command")
 	}
 	s.noOffers()
 }

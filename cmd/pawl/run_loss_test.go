@@ -16,18 +16,18 @@ import (
 	"github.com/pawl-lock/pawl/redislock/redistest"
 )
 
-// goneBefore watches a process group until it is gone, which must be before the instant at which the store could give
+// goneBefore watches a process group until it is gone, which must be before the instant at which the backend could give
 // the name to another.
 func goneBefore(t *testing.T, pgid int, frozen time.Time, ttl time.Duration) {
 	t.Helper()
 	after := lastAlive(t, pgid, frozen).Sub(frozen) // and not when a busy test saw that it was gone
-	t.Logf("gone %v after the store froze; the trust deadline is at most %v, the ttl %v", after, ttl-ttl/10, ttl)
+	t.Logf("gone %v after the backend froze; the trust deadline is at most %v, the ttl %v", after, ttl-ttl/10, ttl)
 	if after > ttl {
-		t.Errorf("gone %v after the store froze, ttl %v", after, ttl)
+		t.Errorf("gone %v after the backend froze, ttl %v", after, ttl)
 	}
 }
 
-// The store stops answering: the command is told, and is gone before anybody else could get the lock.
+// The backend stops answering: the command is told, and is gone before anybody else could get the lock.
 func TestFrozenStore(t *testing.T) {
 	const ttl = 6 * time.Second
 	t.Parallel()
@@ -59,7 +59,7 @@ func TestFrozenStore(t *testing.T) {
 				want = 99
 			}
 			p.wantCode(want)
-			p.wantErr("the store did not confirm it in time")
+			p.wantErr("the backend did not confirm a renewal in time")
 			p.wantErr(c.ending)
 			var st struct{ Acquired, Lost bool }
 			if err := json.Unmarshal([]byte(p.out.String()), &st); err != nil || !st.Acquired || !st.Lost {
@@ -71,7 +71,7 @@ func TestFrozenStore(t *testing.T) {
 	}
 }
 
-// A store that comes back in time is no loss.
+// A backend that comes back in time is no loss.
 func TestStoreComesBack(t *testing.T) {
 	t.Parallel()
 	server := redistest.Start(t)
@@ -102,7 +102,7 @@ func TestOnLossWarn(t *testing.T) {
 	}
 	s.touch("go")
 	p.wantCode(75)
-	p.wantErr("goes on without it")
+	p.wantErr("continues without it")
 	p.wantErr("the command ended with code 0 (exit 75)")
 }
 
@@ -123,14 +123,14 @@ func TestRevoked(t *testing.T) {
 			}
 		}
 		p.wantCode(75)
-		p.wantErr("the store says that it is gone")
+		p.wantErr("it was force-released, deleted or has expired")
 		if n := group(pgid); n != 0 {
 			t.Errorf("%d processes are left", n)
 		}
 	})
 }
 
-// A folder that somebody keeps locked is a store that does not answer.
+// A directory that somebody keeps locked is a backend that does not answer.
 func TestLockedFolder(t *testing.T) {
 	t.Parallel()
 	const ttl = 6 * time.Second
@@ -160,7 +160,7 @@ func TestStoppedPawl(t *testing.T) {
 		t.Logf("alive until %v after pawl was stopped at least, ttl %v", alive.Sub(stopped), ttl)
 		waiter.wantCode(0)
 		if began := time.Unix(0, s.number("began")); began.Before(alive) {
-			t.Errorf("another ran %v before it was gone", alive.Sub(began))
+			t.Errorf("VIOLATION: another ran %v before it was gone", alive.Sub(began))
 		}
 		p.Process.Signal(syscall.SIGCONT)
 		p.wantCode(75)
@@ -175,7 +175,7 @@ func TestMaxHold(t *testing.T) {
 		if n := group(pgid); n != 0 {
 			t.Errorf("%d processes are left", n)
 		}
-		// Nothing was lost in the store, so the name is free at once and not when the ttl of 30 s is over.
+		// Nothing was lost in the backend, so the name is free at once and not when the ttl of 30 s is over.
 		s.start("run", "-w", "10", "x", "--", "true").wantCode(0)
 		s.start("run", "--max-hold", "60", "x", "--", "true").wantCode(0)
 	})
@@ -197,5 +197,5 @@ func TestKillAfterIsCapped(t *testing.T) {
 	s := onFiles(t)
 	p := s.start("run", "--kill-after", "20", "--ttl", "30", "x", "--", "true")
 	p.wantCode(0)
-	p.wantErr("--kill-after 20s is cut to 10s")
+	p.wantErr("--kill-after 20s is reduced to 10s")
 }

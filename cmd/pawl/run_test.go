@@ -42,26 +42,26 @@ func (b *buffer) String() string {
 	return b.b.String()
 }
 
-// shop is a store and a folder that the processes of one test share.
+// shop is a backend and a directory that the processes of one test share.
 type shop struct {
 	t   *testing.T
 	dir string
 	env []string
 
-	files bool // the store is the default one
+	files bool // the backend is the default one
 }
 
-// onFiles is the default store, in a state folder of its own.
+// onFiles is the default backend, in a state directory of its own.
 func onFiles(t *testing.T) *shop {
 	dir := t.TempDir()
-	return &shop{t, dir, []string{"XDG_STATE_HOME=" + filepath.Join(dir, "state"), "PAWL_BACKEND="}, true}
+	return &shop{t, dir, []string{"XDG_STATE_HOME=" + filepath.Join(dir, "state")}, true}
 }
 
 func onRedis(t *testing.T, server *redistest.Server) *shop {
 	return &shop{t, t.TempDir(), []string{"PAWL_BACKEND=" + server.URL}, false}
 }
 
-// stores runs a test on each store.
+// backends runs a test on each backend.
 func stores(t *testing.T, f func(t *testing.T, s *shop)) {
 	t.Parallel()
 	t.Run("files", func(t *testing.T) { t.Parallel(); f(t, onFiles(t)) })
@@ -76,7 +76,7 @@ type proc struct {
 	done     chan struct{} // closed when it has ended
 }
 
-// start runs "pawl args" in the shop's folder.
+// start runs "pawl args" in the shop's directory.
 func (s *shop) start(args ...string) *proc {
 	s.t.Helper()
 	p := &proc{Cmd: exec.Command("pawl", args...), t: s.t, done: make(chan struct{})}
@@ -236,7 +236,10 @@ func TestWaiterGetsTheLock(t *testing.T) {
 		waiter.wantCode(0)
 		waited := time.Duration(s.number("began") - s.number("ended"))
 		t.Logf("from the end of the first command to the start of the second: %v", waited)
-		if waited < 0 || waited > 10*time.Second {
+		if waited < 0 {
+			t.Errorf("VIOLATION: the second command began %v before the first ended", -waited)
+		}
+		if waited > 10*time.Second {
 			t.Errorf("the second command began %v after the first ended", waited)
 		}
 	})
@@ -250,7 +253,7 @@ func TestKilledHolder(t *testing.T) {
 		}
 		holder, pgid := s.hold(stubborn, "--ttl", ttl.String())
 		waiter := s.start("run", "-v", "x", "--", "sh", "-c", "date +%s%N >began")
-		time.Sleep(300 * time.Millisecond) // it is in line
+		time.Sleep(300 * time.Millisecond) // it is in the queue
 		killed := time.Now()
 		holder.Process.Kill()
 		alive := lastAlive(t, pgid, killed)
@@ -260,7 +263,7 @@ func TestKilledHolder(t *testing.T) {
 		t.Logf("command alive until %v after the kill at least; next command began after %v, ttl %v", alive.Sub(killed),
 			began.Sub(killed), ttl)
 		if began.Before(alive) {
-			t.Errorf("the next command began %v before the last one had ended", alive.Sub(began))
+			t.Errorf("VIOLATION: the next command began %v before the last one had ended", alive.Sub(began))
 		}
 		if d := began.Sub(killed); d > late {
 			t.Errorf("the lock was free %v after the kill, ttl %v", d, ttl)
@@ -282,7 +285,7 @@ func TestSignals(t *testing.T) {
 					while :; do sleep 0.01; done'
 				exit 1`, int(sig)))
 			if probe := s.start("run", "-n", "x", "--", "true"); probe.code() != 1 {
-				t.Error("the lock is not held")
+				t.Error("VIOLATION: the lock is not held")
 			}
 			p.Process.Signal(sig)
 			p.wantCode(9)
@@ -323,7 +326,7 @@ func TestInterruptedWhileWaiting(t *testing.T) {
 			})
 			waiter.Process.Signal(sig)
 			waiter.wantCode(-int(sig))
-			waiter.wantErr("before the lock was taken")
+			waiter.wantErr("before the lock was acquired")
 		}
 		s.touch("go")
 		holder.wantCode(0)
@@ -375,7 +378,7 @@ func TestLockDelay(t *testing.T) {
 		s.start("run", "-n", "x", "--", "true").wantCode(0)
 		p := s.start("run", "--lock-delay", "60", "x", "--", "sh", "-c", "exit 3")
 		p.wantCode(3)
-		p.wantErr("stays taken for 1m (--lock-delay)")
+		p.wantErr("stays held for 1m (--lock-delay)")
 		s.start("run", "-n", "x", "--", "true").wantCode(1)
 
 		begin := time.Now()
@@ -429,17 +432,17 @@ func TestStoreErrors(t *testing.T) {
 	run(0, "", "--backend", "redis://:s3cretW0rd@"+server.Addr)
 	run(77, "", "--backend", "redis://:s3cretWrong@"+server.Addr)
 	run(77, "", "--backend", server.URL)
-	run(69, "", "--backend", "redis://:s3cretW0rd@127.0.0.1:1")
+	run(69, "", "--backend", "redis://:s3cretW0rd@"+closedAddr(t))
 	run(69, "", "--backend", "unix:///no/such/socket")
-	run(64, "", "--backend", "redis://:s3cretW0rd@"+server.Addr+"/0?s3cret=1")
+	run(64, "", "--backend", "redis://:s3cretW0rd@"+server.Addr+"/0?colour=s3cret")
 
 	maria := sqltest.StartMariaDB(t)
 	run(0, "", "--backend", maria.URL)
-	run(77, "refuses user or password", "--backend", strings.Replace(maria.URL, "sesame-open", "s3cretWrong", 1))
+	run(77, "--backend: mysql://", "--backend", strings.Replace(maria.URL, "sesame-open", "s3cretWrong", 1))
 
 	frozen := redistest.Start(t)
 	frozen.Stop()
-	run(69, "no answer in time", "--store-timeout", "0.5", "--backend", frozen.URL)
+	run(69, "no response in time", "--store-timeout", "0.5", "--backend", frozen.URL)
 
 	if os.Getuid() != 0 { // root may write everywhere
 		dir := t.TempDir()
@@ -447,11 +450,11 @@ func TestStoreErrors(t *testing.T) {
 		run(77, "", "--backend", "file://"+dir+"/locks")
 	}
 	other := filepath.Join(t.TempDir(), "text")
-	os.WriteFile(other, []byte("this is no folder"), 0o600)
-	run(64, "text is no folder", "--backend", "file://"+other)
+	os.WriteFile(other, []byte("this is no directory"), 0o600)
+	run(64, "/text", "--backend", "file://"+other)
 }
 
-// Kinds that a store does not have yet, and names that are in use as another kind.
+// Kinds that a backend does not have yet, and names that are in use as another kind.
 func TestKinds(t *testing.T) {
 	t.Parallel()
 	server := redistest.Start(t)
@@ -467,7 +470,7 @@ func TestKinds(t *testing.T) {
 	s.start("run", "-n", "--permits", "2", "x", "--", "true").wantCode(0)
 	p := s.start("run", "-n", "x", "--", "true")
 	p.wantCode(64)
-	p.wantErr("who shares one with --permits N says the same")
+	p.wantErr("All users of a semaphore must pass --permits")
 	s.touch("go")
 }
 
@@ -499,7 +502,7 @@ func TestExclusion(t *testing.T) {
 			}
 		}
 		if n := s.number("count"); n != workers*rounds {
-			t.Errorf("counted to %d, want %d", n, workers*rounds)
+			t.Errorf("VIOLATION: counted to %d, want %d", n, workers*rounds)
 		}
 	})
 }

@@ -68,6 +68,9 @@ func TestServe(t *testing.T) {
 		if code, text := ask(t, at+"break?store=x", "", "", nil); code != http.StatusForbidden {
 			t.Errorf("a page that only reads answers a wish to break %d %s", code, text)
 		}
+		if code, text := ask(t, at+"?q="+strings.Repeat("x", 60_000), "", "", nil); code != 414 || len(text) > 100 {
+			t.Errorf("an oversized query: status %d, %d bytes", code, len(text))
+		}
 		second := s.start("serve", "--listen", strings.Trim(strings.TrimPrefix(at, "http://"), "/"))
 		second.wantCode(73)
 		second.wantErr("is in use: choose another with --listen")
@@ -91,9 +94,9 @@ func TestServeBreaks(t *testing.T) {
 		t.Fatal(err)
 	}
 	holder, _ := s.hold(holds, "--ttl", "12")
-	// The second store refuses every connection: the first one goes on.
+	// The second backend refuses every connection: the first one goes on.
 	page, at := s.serve("--auth-file", "users", "--allow-unlock", "main="+server.URL,
-		"other=redis://user:hunter2@127.0.0.1:1")
+		"other=redis://user:hunter2@"+closedAddr(t))
 	for _, login := range [][2]string{{"", ""}, {"ann", "wrong"}, {"bob", "s3cret"}, {"ann", ""}} {
 		for _, path := range []string{"", "locks.json", "metrics", "live", "break", "healthz/", "readyz/",
 			"x/healthz/", "healthz//", "healthz%2F", "healthz/../locks.json", "x/readyz"} {
@@ -136,26 +139,26 @@ func TestTop(t *testing.T) {
 		holder, _ := s.hold(holds, "--reason", "shipping", "--ttl", "12")
 		table := s.start("top")
 		table.wantCode(0)
-		for _, want := range []string{"NAME", "HELD BY", "“shipping”"} {
+		for _, want := range []string{"NAME", "HOLDER", "“shipping”"} {
 			if !strings.Contains(table.out.String(), want) || strings.Contains(table.out.String(), "\x1b") {
 				t.Errorf("without a terminal it says %q", table.out.String())
 			}
 		}
 		c := s.on("pawl", "top")
-		c.await("Nothing is stuck, and nobody waits")
+		c.await("Nothing is stuck, and nobody is waiting")
 		c.await("“shipping”")
 		c.keys("\r")
-		c.await("has it")
+		c.await("holder  ")
 		c.keys("b")
-		c.await("Both may write for a while")
+		c.await("the next one will work beside it")
 		c.keys("zzzz\r")
-		c.await("nothing was broken")
+		c.await("nothing was released")
 		c.keys("b")
-		token := regexp.MustCompile(`The last four signs of ([0-9]+),`)
+		token := regexp.MustCompile(`Its token is ([0-9]+)\x1b`)
 		testkit.Eventually(t, "it asks for the token", func() bool { return token.MatchString(c.text.String()) })
 		sign := token.FindStringSubmatch(c.text.String())[1]
 		c.keys(sign[len(sign)-4:] + "\r")
-		c.await("was broken")
+		c.await("Force-released x")
 		c.await("x is free")
 		c.keys("q")
 		if ws := c.state(); ws.ExitStatus() != 0 {
@@ -174,7 +177,7 @@ func TestListWatches(t *testing.T) {
 		testkit.Eventually(t, "a lock that is taken", func() bool { return held.MatchString(ls.out.String()) })
 		s.touch("go")
 		holder.wantCode(0)
-		testkit.Eventually(t, "and given back", func() bool { return strings.HasSuffix(ls.out.String(), "free\n") })
+		testkit.Eventually(t, "and released", func() bool { return strings.HasSuffix(ls.out.String(), "free\n") })
 		if n := len(held.FindAllString(ls.out.String(), -1)); n != 1 {
 			t.Errorf("it was told %d times", n)
 		}

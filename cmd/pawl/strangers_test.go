@@ -14,7 +14,7 @@ import (
 	"testing"
 )
 
-// town is a machine with a victim, root, and an ordinary user who attacks. Both have the program and the folder for
+// town is a machine with a victim, root, and an ordinary user who attacks. Both have the program and the directory for
 // temporary files.
 type town struct {
 	t   *testing.T
@@ -145,8 +145,8 @@ func TestStrangerForgesAnOffer(t *testing.T) {
 	}
 }
 
-// In a folder that root has made for a group, its users can free and block each other's locks, and nothing more: no
-// file outside is read, written, changed or deleted, whatever somebody puts into the folder.
+// In a directory that root has made for a group, its users can free and block each other's locks, and nothing more: no
+// file outside is read, written, changed or deleted, whatever somebody puts into the directory.
 func TestStrangerInASharedFolder(t *testing.T) {
 	t.Parallel()
 	if os.Geteuid() != 0 {

@@ -43,7 +43,7 @@ func TestUnlock(t *testing.T) {
 		token := s.abandon()
 		p := s.start("unlock", "x")
 		p.wantCode(64)
-		p.wantErr("pawl unlock --fence " + token + " x")
+		p.wantErr(" --token " + token + " x\n")
 		p = s.start("unlock", "--token", token+"0", "x")
 		p.wantCode(1)
 		p.wantErr("held by")
@@ -85,7 +85,7 @@ func TestUnlockAsks(t *testing.T) {
 		s.start("run", "-n", "x", "--", "true").wantCode(1)
 		c := s.on("pawl", "unlock", "x")
 		c.await("[y/N]")
-		if !strings.Contains(c.text.String(), "fence:  "+token) {
+		if !strings.Contains(c.text.String(), "token:  "+token) {
 			t.Errorf("the terminal shows %q, without the token %s", c.text.String(), token)
 		}
 		c.keys(answer.keys)

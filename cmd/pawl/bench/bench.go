@@ -1,6 +1,6 @@
-// Package bench measures clients of locks beside each other: pawl over any store, and whatever else is given to it as
+// Package bench measures clients of locks beside each other: pawl over any backend, and whatever else is given to it as
 // an Opener. Each round runs in fresh processes of the calling program, so that heap, CPU and goroutines belong to one
-// client alone; the rounds of all clients are interleaved, and results are medians with their spread. The store's
+// client alone; the rounds of all clients are interleaved, and results are medians with their spread. The backend's
 // commands and bytes are read from its own counters.
 //
 // It is the engine of the command "pawl bench" and of the module bench, which adds other people's locks.
@@ -15,7 +15,7 @@ import (
 // Unlocker is a lock that is held. Unlock is called once.
 type Unlocker interface{ Unlock() error }
 
-// Session is one client in one process, connected to its store. Its functions are called concurrently.
+// Session is one client in one process, connected to its backend. Its functions are called concurrently.
 type Session struct {
 	// Lock waits for an exclusive lock, until ctx ends.
 	Lock func(ctx context.Context, key string) (Unlocker, error)
@@ -23,15 +23,15 @@ type Session struct {
 	Read, Write func(ctx context.Context, key string) (Unlocker, error)
 	// Permit waits for one of limit permits. nil: there are none.
 	Permit func(ctx context.Context, key string, limit int) (Unlocker, error)
-	// Batch locks and unlocks all keys in one go: the store's limit, not a client. If it is there, nothing else is.
+	// Batch locks and unlocks all keys in one go: the backend's limit, not a client. If it is there, nothing else is.
 	Batch func(ctx context.Context, keys []string) error
-	// Calls is how often the store was asked so far, for a store that does not count. nil: not known.
+	// Calls is how often the backend was asked so far, for a backend that does not count. nil: not known.
 	Calls func() int64
 	// Close need not wait for those who still wait for a lock.
 	Close func() error
 }
 
-// Opener connects a client to the store at url, for the case c. ctx bounds the connecting.
+// Opener connects a client to the backend at url, for the case c. ctx bounds the connecting.
 type Opener func(ctx context.Context, url string, c Case) (*Session, error)
 
 // ErrNone is what an Opener answers for a case that its client cannot do at all: it is left out, and not a failure.
@@ -104,10 +104,10 @@ func Cases() []Case {
 	}
 }
 
-// Target is one client over one store.
+// Target is one client over one backend.
 type Target struct {
 	Client  string   // the name of its Opener
-	Backend string   // the kind of store, for people
+	Backend string   // the kind of backend, for people
 	URL     string   // for the Opener
 	Count   []string // URLs of the servers whose counters tell the commands. nil: URL
 	Sends   []string // names of Redis commands that the client sends by itself, and not only from scripts: "set"
@@ -124,7 +124,7 @@ type Plan struct {
 	Warmup  time.Duration // before it
 	Timeout time.Duration // to connect, and to answer questions
 	Worker  []string      // the command that makes the calling program call Worker
-	Profile string        // a folder for profiles, each made in a round that does not count. "": none
+	Profile string        // a directory for profiles, each made in a round that does not count. "": none
 
 	Progress func(text string) // what is being done now. nil: nobody asks
 	Note     func(text string) // what somebody should know. nil: nobody asks

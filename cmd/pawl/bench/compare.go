@@ -89,7 +89,7 @@ func ClassicCases() []string { return []string{"uncontended-1000", "hot-1"} }
 func ClassicTable(w io.Writer, rs []Result) error {
 	t := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
 	fmt.Fprintln(t, "1,000 concurrent\t\tmean response\trequests/s\tmean response\trequests/s")
-	fmt.Fprintln(t, "store\tclient\t1,000 keys\t1,000 keys\tone key\tone key")
+	fmt.Fprintln(t, "backend\tclient\t1,000 keys\t1,000 keys\tone key\tone key")
 	for i := range rs {
 		r := &rs[i]
 		if r.Case != "uncontended-1000" {

@@ -19,7 +19,7 @@ import (
 	"github.com/pawl-lock/pawl/sqllock"
 )
 
-// counts is what a store's own counters say. -1: not known.
+// counts is what a backend's own counters say. -1: not known.
 type counts struct {
 	commands int64 // that clients sent
 	bytes    int64 // both ways
@@ -38,26 +38,26 @@ func (c *counts) add(o counts) {
 	c.commands, c.bytes, c.cpu = sum(c.commands, o.commands), sum(c.bytes, o.bytes), sum(c.cpu, o.cpu)
 }
 
-// counter reads the counters of a store.
+// counter reads the counters of a backend.
 type counter interface {
 	read(ctx context.Context) (counts, error)
 	close()
 }
 
-// uncounted is a store that does not count.
+// uncounted is a backend that does not count.
 type uncounted struct{}
 
 func (uncounted) read(context.Context) (counts, error) { return unknown, nil }
 func (uncounted) close()                               {}
 
-// several servers are one store.
+// several servers are one backend.
 type several []counter
 
 func (s several) read(ctx context.Context) (sum counts, err error) {
 	for _, c := range s {
 		n, err := c.read(ctx)
 		if err != nil {
-			return unknown, fmt.Errorf("the store's counters: %w", err)
+			return unknown, fmt.Errorf("the backend's counters: %w", err)
 		}
 		sum.add(n)
 	}
@@ -89,7 +89,7 @@ func newCounter(ctx context.Context, t Target, limit time.Duration) (counter, er
 	return all, nil
 }
 
-// openCounters knows the stores by the scheme of their URLs.
+// openCounters knows the backends by the scheme of their URLs.
 func openCounters(ctx context.Context, raw string, sends []string) ([]counter, error) {
 	scheme, rest, _ := strings.Cut(raw, ":")
 	var out []counter
@@ -108,7 +108,7 @@ func openCounters(ctx context.Context, raw string, sends []string) ([]counter, e
 		return out, nil
 	}
 	switch strings.ToLower(scheme) {
-	case "redis", "rediss", "unix":
+	case "redis", "rediss", "valkey", "valkeys", "unix":
 		c, err := openRedisCounter(raw, sends)
 		return []counter{c}, err
 	case "redis+unix":

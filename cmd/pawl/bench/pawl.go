@@ -10,12 +10,12 @@ import (
 	"github.com/pawl-lock/pawl/driver"
 )
 
-// OpenStore opens a store that pawl knows, by its URL.
+// OpenStore opens a backend that pawl knows, by its URL.
 func OpenStore(ctx context.Context, url string) (driver.Driver, error) {
 	return backend.Open(ctx, url, "")
 }
 
-// Pawl is the Opener of pawl itself, over the stores that open knows.
+// Pawl is the Opener of pawl itself, over the backends that open knows.
 func Pawl(open func(ctx context.Context, url string) (driver.Driver, error)) Opener {
 	return func(ctx context.Context, url string, c Case) (*Session, error) {
 		kind := backend.Kind(url)
@@ -60,7 +60,7 @@ func held(l *pawl.Lease, err error) (Unlocker, error) {
 	return l, nil
 }
 
-// counting counts the requests to a store without a server.
+// counting counts the requests to a backend without a server.
 type counting struct {
 	driver.Driver
 	n atomic.Int64

@@ -41,7 +41,7 @@ func (p *Plan) Run(ctx context.Context) ([]Result, error) {
 			}
 		}
 		for round := range p.Rounds {
-			// Who is first changes: what one leaves behind in the store is not always the same one's burden.
+			// Who is first changes: what one leaves behind in the backend is not always the same one's burden.
 			for i := range es {
 				e := es[(i+round)%len(es)]
 				if e.err != nil || ctx.Err() != nil {

@@ -65,7 +65,7 @@ func (r *runner) open(ctx context.Context, n int) ([]*process, func(), error) {
 
 func (r *runner) length() time.Duration { return max(r.For, r.c.For) }
 
-// cycles lets all processes begin at one instant, and reads the store's counters when the warm-up and the time are
+// cycles lets all processes begin at one instant, and reads the backend's counters when the warm-up and the time are
 // over.
 func (r *runner) cycles(ctx context.Context, profile string, block bool) (sample, error) {
 	ws, end, err := r.open(ctx, r.c.Processes)
@@ -194,7 +194,7 @@ func jain(xs []float64) float64 {
 	return sum * sum / (float64(len(xs)) * squares)
 }
 
-// counted enters what the store counted.
+// counted enters what the backend counted.
 func (r *runner) counted(s sample, before, after counts, cycles float64) {
 	if before.commands >= 0 && after.commands >= 0 {
 		s["commands_per_cycle"] = float64(after.commands-before.commands) / cycles
@@ -227,7 +227,7 @@ func (r *runner) handover(ctx context.Context) (sample, error) {
 	times := newTimes()
 	for end := time.Now().Add(r.length()); time.Now().Before(end) || times.TotalCount() < 3; {
 		waits.tell(lock)
-		// Long enough to be in line; never in step with somebody's polls.
+		// Long enough to be in the queue; never in step with somebody's polls.
 		if err := pause(ctx, 15*time.Millisecond+rand.N(20*time.Millisecond)); err != nil {
 			return nil, err
 		}

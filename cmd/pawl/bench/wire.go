@@ -39,7 +39,7 @@ type cycles struct {
 	Times   *hdrhistogram.Snapshot // of whole cycles, in nanoseconds
 	Pending int64                  // the longest cycle that was not finished, in nanoseconds
 	CPU     int64                  // user and system, in nanoseconds; -1: not known
-	Calls   int64                  // of the store; -1: not counted here
+	Calls   int64                  // of the backend; -1: not counted here
 }
 
 // standing is how a process stands while it does nothing.
@@ -47,5 +47,5 @@ type standing struct {
 	Goroutines  int // the median of samples
 	Heap, Stack int64
 	CPU         int64 // in nanoseconds so far; -1: not known
-	Calls       int64 // of the store so far; -1: not counted here
+	Calls       int64 // of the backend so far; -1: not counted here
 }

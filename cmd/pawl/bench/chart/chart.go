@@ -10,7 +10,7 @@ import (
 	"github.com/go-analyze/charts"
 )
 
-// Colours that are told apart in any kind of sight.
+// The colors of series.
 const (
 	Blue   = "#3b78c2"
 	Amber  = "#e0a030"
@@ -37,9 +37,15 @@ func Bars(unit string, labels []string, stacked bool, series ...Series) ([]byte,
 	opt.Theme = theme(series)
 	opt.StackSeries = &stacked
 	opt.Horizontal = true
-	opt.CategoryAxis = charts.CategoryAxisOption{Labels: labels, LabelCount: len(labels)}
-	opt.ValueAxis = []charts.ValueAxisOption{{Title: unit, Min: charts.Ptr(0.0), ValueFormatter: number}}
+	for i := range labels {
+		labels[i] += "\u00a0\u00a0" // the library has no option for the distance to the axis
+	}
+	font := charts.FontStyle{FontSize: 10.5}
+	opt.CategoryAxis = charts.CategoryAxisOption{Labels: labels, LabelCount: len(labels), LabelFontStyle: font}
+	opt.ValueAxis = []charts.ValueAxisOption{{Title: unit, Min: charts.Ptr(0.0), ValueFormatter: number,
+		LabelFontStyle: font, TitleFontStyle: font, PreferNiceIntervals: charts.Ptr(true)}}
 	opt.Legend = legend(series)
+	opt.Legend.FontStyle = font
 	p := charts.NewPainter(charts.PainterOptions{OutputFormat: charts.ChartOutputSVG, Width: 900,
 		Height: 120 + 32*len(labels)})
 	if err := p.BarChart(opt); err != nil {

@@ -16,12 +16,13 @@ func TestScheme(t *testing.T) {
 		}
 	}
 	for raw, want := range map[string]string{
-		"":                             "is a URL such as",
-		"localhost:6379":               "is a URL such as",
-		"me:s3cret@host":               "is a URL such as",
+		"":                             "empty",
+		"localhost:6379":               "not a URL",
+		"me:s3cret@host":               "not a URL",
 		"etdc://me:s3cret@h/":          "did you mean etcd://?",
+		"mem://127.0.0.1:6379":         "takes no address",
 		"fiel:///x":                    "did you mean file://?",
-		"sqlite3:x":                    "name a folder instead",
+		"sqlite3:x":                    "name a directory instead",
 		"ftp://me:s3cret@h/?p=s3cret":  `unknown backend "ftp"`,
 		"completely://me:s3cret@other": `unknown backend "completely"`,
 	} {
@@ -48,7 +49,7 @@ func TestRedact(t *testing.T) {
 		"zk://me:s3cret@h1,h2:2,h3/app?timeout=9s":                              "zk://h1,h2:2,h3/app",
 		"redlock://me:s3cret,x@[,h2":                                            "redlock://…",
 		"redis://h:s3cret@[":                                                    "redis://…",
-		"redis:me:s3cret@h":                                                     "redis://…",
+		"redis:me:s3cret@h":                                                     "…",
 		"s3cret@h":                                                              "…",
 	} {
 		if got := Redact(raw); got != want {
@@ -128,10 +129,10 @@ func TestLocal(t *testing.T) {
 	s.Close()
 	fi, err := os.Stat(filepath.Join(dir, "pawl"))
 	if err != nil || fi.Mode().Perm() != 0o700 {
-		t.Errorf("folder: %v, %v, want mode 0700", fi, err)
+		t.Errorf("directory: %v, %v, want mode 0700", fi, err)
 	}
 	if _, err := os.Stat(filepath.Join(dir, "pawl", "locks", "door")); err != nil {
-		t.Errorf("the folder is elsewhere: %v", err)
+		t.Errorf("the directory is elsewhere: %v", err)
 	}
 }
 
@@ -147,7 +148,7 @@ func FuzzURL(f *testing.F) {
 		Identity(raw, "")
 		_, err1 := Scheme(raw)
 		_, _, err2 := members(raw)
-		_, err3 := folder(raw)
+		_, err3 := directory(raw)
 		for _, err := range []error{err1, err2, err3} {
 			if err != nil && strings.Contains(raw, "://me:s3cretW0rd@") && strings.Count(raw, "s3cretW0rd") == 1 &&
 				strings.Contains(err.Error(), "s3cretW0rd") {
@@ -155,4 +156,28 @@ func FuzzURL(f *testing.F) {
 			}
 		}
 	})
+}
+
+func TestWithPassword(t *testing.T) {
+	file := filepath.Join(t.TempDir(), "password")
+	if err := os.WriteFile(file, []byte("f@ le%40\r\n"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	for _, c := range []struct{ raw, flag, variable, value, want string }{
+		{"redis://h/1?layout=plain", file, PasswordVariable, "x", "redis://:f%40%20le%2540@h/1?layout=plain"},
+		{"etcd://ann@h1,h2/app", "", PasswordFileVariable, file, "etcd://ann:f%40%20le%2540@h1,h2/app"},
+		{"postgres://ann@h/db", "", PasswordVariable, "p/w\r", "postgres://ann:p%2Fw@h/db"},
+		{"redis://:own@h", "", PasswordVariable, "x", "redis://:own@h"},
+		{"file:///dir", file, PasswordVariable, "x", "file:///dir"},
+		{"redis://ann@h", "", URLVariable, "redis://ann:x@h", "redis://ann:x@h"},
+		{"redis://ann@other", "", URLVariable, "redis://ann:x@h", "redis://ann@other"},
+	} {
+		for _, name := range []string{URLVariable, PasswordVariable, PasswordFileVariable} {
+			t.Setenv(name, "")
+		}
+		t.Setenv(c.variable, c.value)
+		if got, err := WithPassword(c.raw, c.flag); err != nil || got != c.want {
+			t.Errorf("%s with %s: %q, %v, want %q", c.raw, c.variable, got, err, c.want)
+		}
+	}
 }

@@ -12,8 +12,7 @@ import (
 	"github.com/pawl-lock/pawl/sqllock/tables"
 )
 
-// layoutParams are the parameters of a database's URL that say how locks are laid out in it, by layout. They are pawl's
-// own, and never reach the database.
+// layoutParams lists the URL parameters of each table layout. They are not passed to the database.
 var layoutParams = map[string][]string{
 	"shedlock": {"layout", "table", "clock", "tokens"},
 	"plain":    {"layout", "table", "key", "value", "expires", "utc", "tokens"},
@@ -37,7 +36,7 @@ func openLayout(ctx context.Context, raw, prefix string) (driver.Driver, error) 
 	if !ok {
 		return nil,
 			&URLError{
-				fmt.Sprintf("layout=%s is not known: write layout=shedlock or layout=plain, "+
+				fmt.Sprintf("layout=%.30q is unknown: write layout=shedlock or layout=plain, "+
 					"or leave it out for pawl's own tables", layout)}
 	}
 	var rest []string
@@ -72,12 +71,4 @@ func openLayout(ctx context.Context, raw, prefix string) (driver.Driver, error) 
 		Table: q.Get("table"), LockKey: q.Get("key"), LockValue: q.Get("value"), ExpireTime: q.Get("expires"),
 		UTC: utc == "true", Tokens: q.Get("tokens"), Prefix: prefix,
 	}))
-}
-
-// opened makes no driver of a nil pointer.
-func opened[D driver.Driver](d D, err error) (driver.Driver, error) {
-	if err != nil {
-		return nil, err
-	}
-	return d, nil
 }

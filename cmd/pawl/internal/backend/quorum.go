@@ -5,8 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"iter"
-	"net/url"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -19,8 +19,8 @@ import (
 const quorumForm = "write redlock://[user:password@]host[:port],host[:port],host[:port][/db][?tls=true&max_ttl=30s], " +
 	"an odd number of independent Redis servers"
 
-// memberLimit is how long a member has to answer when it is connected to.
-const memberLimit = 3 * time.Second
+// memberTimeout bounds connecting to one member.
+const memberTimeout = 3 * time.Second
 
 // openQuorum opens a quorum of Redis servers. A minority that cannot be reached is tried again whenever it is needed.
 func openQuorum(ctx context.Context, raw, prefix string) (driver.Driver, error) {
@@ -31,7 +31,7 @@ func openQuorum(ctx context.Context, raw, prefix string) (driver.Driver, error) 
 	var ms []driver.Driver
 	for _, u := range urls {
 		ms = append(ms, &member{open: func(ctx context.Context) (*redislock.Driver, error) {
-			ctx, cancel := context.WithTimeout(ctx, memberLimit)
+			ctx, cancel := context.WithTimeout(ctx, memberTimeout)
 			defer cancel()
 			return redislock.Open(ctx, u, &redislock.Options{Prefix: prefix})
 		}})
@@ -71,7 +71,10 @@ func members(raw string) (urls []string, maxTTL time.Duration, err error) {
 		return bad("the URL of the quorum cannot be read: %v", err)
 	}
 	scheme := "redis"
-	switch tls := u.Take("tls"); tls {
+	if u.Params.Has("layout") {
+		return bad("a quorum takes no parameter layout")
+	}
+	switch strings.ToLower(u.Take("tls")) {
 	case "", "false":
 	case "true":
 		scheme = "rediss"
@@ -79,22 +82,18 @@ func members(raw string) (urls []string, maxTTL time.Duration, err error) {
 		return bad("tls should be true or false")
 	}
 	if text := u.Take("max_ttl"); text != "" {
-		if maxTTL, err = time.ParseDuration(text); err != nil || maxTTL <= 0 {
+		if maxTTL, err = storeurl.ParseDuration(text); err != nil || maxTTL <= 0 {
 			return bad("max_ttl should be a duration such as 30s")
 		}
 	}
-	if len(u.Params) > 0 {
-		return bad("the URL has a parameter that is not known")
-	}
+	// The other parameters are those of a single Redis server, which checks them.
 	for i, h := range u.Hosts {
 		if slices.Contains(u.Hosts[:i], h) {
-			return bad("host number %d of the quorum is there twice", i+1)
+			return bad("host number %d of the quorum is listed twice", i+1)
 		}
-		one := url.URL{Scheme: scheme, Host: h, Path: u.Path}
-		if u.User != "" || u.Password != "" {
-			one.User = url.UserPassword(u.User, u.Password)
-		}
-		urls = append(urls, one.String())
+		one := storeurl.URL{Scheme: scheme, User: u.User, Password: u.Password, Hosts: []string{h}, Path: u.Path,
+			Params: u.Params}
+		urls = append(urls, one.Encode())
 	}
 	return urls, maxTTL, nil
 }
@@ -103,43 +102,43 @@ func members(raw string) (urls []string, maxTTL time.Duration, err error) {
 type member struct {
 	open func(ctx context.Context) (*redislock.Driver, error)
 
-	one    sync.Mutex // held by who connects
-	mu     sync.Mutex
-	d      *redislock.Driver
-	err    error
-	again  time.Time
-	closed bool
+	connecting sync.Mutex
+	mu         sync.Mutex
+	d          *redislock.Driver
+	err        error
+	retryAt    time.Time
+	closed     bool
 }
 
-const memberPause = time.Second // before a server that could not be connected to is tried again
+const memberBackoff = time.Second // before a server that could not be connected to is tried again
 
 func (m *member) get(ctx context.Context) (*redislock.Driver, error) {
-	look := func() (*redislock.Driver, error) {
+	current := func() (*redislock.Driver, error) {
 		m.mu.Lock()
 		defer m.mu.Unlock()
 		switch {
 		case m.closed:
 			return nil, fmt.Errorf("%w: %w", driver.ErrClosed, driver.ErrNotDone)
-		case m.d == nil && time.Now().Before(m.again):
+		case m.d == nil && time.Now().Before(m.retryAt):
 			return nil, m.err
 		}
 		return m.d, nil
 	}
-	if d, err := look(); d != nil || err != nil {
+	if d, err := current(); d != nil || err != nil {
 		return d, err
 	}
-	if !m.one.TryLock() { // nobody waits for another's attempt
+	if !m.connecting.TryLock() { // do not wait for another goroutine's attempt
 		return nil, fmt.Errorf("the server is being connected to: %w", driver.ErrNotDone)
 	}
-	defer m.one.Unlock()
-	if d, err := look(); d != nil || err != nil {
+	defer m.connecting.Unlock()
+	if d, err := current(); d != nil || err != nil {
 		return d, err
 	}
 	d, err := m.open(ctx)
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if err != nil {
-		m.err, m.again = fmt.Errorf("%w: %w", driver.ErrNotDone, err), time.Now().Add(memberPause)
+		m.err, m.retryAt = fmt.Errorf("%w: %w", driver.ErrNotDone, err), time.Now().Add(memberBackoff)
 		return nil, m.err
 	}
 	if m.closed {
@@ -273,7 +272,7 @@ func (m *member) Examine(ctx context.Context, ttl time.Duration) []driver.Findin
 	d, err := m.get(ctx)
 	if err != nil {
 		return []driver.Finding{{Check: "connection", Level: driver.Warning, Why: err.Error(),
-			Remedy: "bring it back: a quorum needs more than half of its members"}}
+			Remedy: "restore the member: a quorum needs more than half of its members"}}
 	}
 	return d.Examine(ctx, ttl)
 }

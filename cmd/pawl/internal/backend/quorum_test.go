@@ -43,7 +43,7 @@ func TestQuorumWithOneServerDown(t *testing.T) {
 	}
 	do()
 	servers[2].Restart()
-	time.Sleep(maxTTL + memberPause)
+	time.Sleep(maxTTL + memberBackoff)
 	do()
 	servers[0].Kill()
 	do()

@@ -28,11 +28,12 @@ func exit(code int, format string, args ...any) error {
 	return console.Exit("bench", code, fmt.Errorf(format, args...))
 }
 
-// workerFlag makes this program a worker process. It is not for people.
+// workerFlag makes this program a worker process. It is internal.
 const workerFlag = "as-worker"
 
 type options struct {
 	backends, cases []string
+	source          string // of backends: the flag or the variable
 	rounds          int
 	length, warmup  time.Duration
 	json, classic   bool
@@ -51,15 +52,15 @@ func Command() *cobra.Command {
 	var asWorker bool
 	cmd := &cobra.Command{
 		Use:   "bench [flags]",
-		Short: "Measure locks over your stores: throughput, waits, fairness, what it costs the store",
-		Long: `Measure locks over one or several stores, beside each other: each round runs in processes of
-its own, the rounds of all stores are interleaved, and the figures are medians with their spread.
-The store's commands are read from its own counters. Load is closed: each goroutine locks again
+		Short: "Measure throughput, wait times, fairness and backend load",
+		Long: `Measure locks over one or several backends, beside each other: each round runs in processes of
+its own, the rounds of all backends are interleaved, and the figures are medians with their spread.
+The backend's commands are read from its own counters. Load is closed: each goroutine locks again
 when it has unlocked. Keys begin with "bench:" and are left to their expiry if a round is cut off.
 
 Cases:
 ` + caseList() + `
-Exit code: 0; 3 if something is worse than in --compare's file; 64 for bad flags; 69 if a store cannot
+Exit code: 0; 3 if something is worse than in --compare's file; 64 for bad flags; 69 if a backend cannot
 be used (the others are measured all the same); 130 after Ctrl-C, with what was done until then.`,
 		Example: `  pawl bench --backend redis://localhost:6379
   pawl bench --backend redis://localhost --backend postgres://localhost/app --case hot-1,handover
@@ -86,19 +87,20 @@ be used (the others are measured all the same); 130 after Ctrl-C, with what was 
 	f := cmd.Flags()
 	f.SortFlags = false
 	f.StringArrayVar(&o.backends, "backend", nil,
-		"`URL` of a store, repeated for several (default: PAWL_BACKEND, else a fresh folder)")
+		"`URL` of a backend, repeated for several (default: PAWL_BACKEND, else a fresh directory)")
 	f.StringSliceVar(&o.cases, "case", nil, "measure this case, repeated or with commas (default all)")
-	f.IntVar(&o.rounds, "rounds", 3, "rounds of each store, interleaved")
-	f.DurationVar(&o.length, "duration", time.Second, "length of a round")
-	f.DurationVar(&o.warmup, "warmup", 300*time.Millisecond, "what goes before each round and does not count")
-	f.BoolVar(&o.json, "json", false, "print a JSON array, one object a case and store")
+	f.IntVar(&o.rounds, "rounds", 3, "rounds of each backend, interleaved")
+	o.length, o.warmup = time.Second, 300*time.Millisecond
+	f.Var((*console.Duration)(&o.length), "duration", "length of a round")
+	f.Var((*console.Duration)(&o.warmup), "warmup", "unmeasured time before each round")
+	f.BoolVar(&o.json, "json", false, "print a JSON array, one object a case and backend")
 	f.StringVar(&o.html, "html", "", "write a page with charts to `FILE` too")
 	f.StringVar(&o.compare, "compare", "", "say what changed since `FILE`, which --json wrote")
-	f.Float64Var(&o.tolerance, "tolerance", 0.1, "with --compare: how much worse is bearable, as a fraction")
+	f.Float64Var(&o.tolerance, "tolerance", 0.1, "with --compare: the regression to tolerate, as a fraction")
 	f.BoolVar(&o.classic, "classic-table", false,
-		"print mean response and requests per second at 1,000 concurrent, a line a store")
+		"print mean response and requests per second at 1,000 concurrent, a line a backend")
 	f.StringVar(&o.profile, "profile", "",
-		"write CPU, allocation, block and mutex profiles of each case to `FOLDER`, from rounds that do not count")
+		"write CPU, allocation, block and mutex profiles of each case to `DIRECTORY`, from rounds that do not count")
 	f.BoolVar(&asWorker, workerFlag, false, "")
 	f.MarkHidden(workerFlag)
 	var names []string
@@ -135,13 +137,19 @@ func (o *options) plan(cmd *cobra.Command) (*bench.Plan, error) {
 	}
 	for _, name := range o.cases {
 		if !slices.ContainsFunc(p.Cases, func(c bench.Case) bool { return c.Name == name }) {
-			return nil, exit(console.Usage, "no case is called %q; there are:\n%s", name, caseList())
+			return nil, exit(console.Usage, "no case is called %q; there are:\n%s", console.Word(name), caseList())
 		}
 	}
 	names := map[string]int{}
 	for _, raw := range o.backends {
-		if _, err := backend.Scheme(raw); err != nil {
-			return nil, exit(console.Usage, "--backend: %w", err)
+		raw, err := backend.Normalize(raw)
+		if err != nil {
+			return nil, exit(console.Usage, "%s: %w", o.source, err)
+		}
+		if len(o.backends) == 1 { // with several, the password could reach the wrong server
+			if raw, err = backend.WithPassword(raw, o.PasswordFile); err != nil {
+				return nil, exit(console.Usage, "%w", err)
+			}
 		}
 		name := backend.Kind(raw)
 		if names[name]++; names[name] > 1 {
@@ -162,8 +170,9 @@ func (o *options) plan(cmd *cobra.Command) (*bench.Plan, error) {
 }
 
 func (o *options) run(cmd *cobra.Command) (err error) {
+	o.source = "--backend"
 	if len(o.backends) == 0 {
-		o.backends = []string{os.Getenv("PAWL_BACKEND")}
+		o.source, o.backends = backend.URLVariable, []string{os.Getenv(backend.URLVariable)}
 		if o.backends[0] == "" {
 			dir, err := os.MkdirTemp("", "pawl-bench-")
 			if err != nil {
@@ -203,7 +212,7 @@ func (o *options) run(cmd *cobra.Command) (err error) {
 	}
 	p.Note = func(text string) {
 		line.Clear()
-		fmt.Fprintln(stderr, "pawl: bench: "+text)
+		fmt.Fprintln(stderr, "pawl: bench: "+console.Escape(text))
 	}
 	ctx, stop := console.Interruptible(cmd.Context())
 	defer stop()

@@ -1,14 +1,18 @@
-// Package cli is the command line of pawl: one file a command.
+// Package cli is the command line of pawl: one file for each command, and several for run.
 package cli
 
 import (
+	"context"
 	"errors"
+	"fmt"
 	"io"
 	"os"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
 
+	"github.com/pawl-lock/pawl/cmd/pawl/internal/backend"
 	"github.com/pawl-lock/pawl/cmd/pawl/internal/benchcmd"
 	"github.com/pawl-lock/pawl/cmd/pawl/internal/console"
 	"github.com/pawl-lock/pawl/cmd/pawl/internal/run/process"
@@ -17,82 +21,97 @@ import (
 
 // globals are the flags that every command has.
 type globals struct {
-	backend string
-	prefix  string
-	timeout time.Duration
-	say     printer
+	backend      string
+	backendSet   bool // --backend was given, perhaps empty
+	passwordFile string
+	prefix       string
+	timeout      time.Duration
+	log          printer
 }
 
 // Main runs the command line args (without the program's name) and returns the exit code.
 func Main(args []string) int {
-	redactor := console.NewRedactor(append([]string{os.Getenv("PAWL_BACKEND")}, args...)...)
-	g := &globals{say: printer{w: console.Output{Raw: os.Stderr, Redactor: redactor}}}
-	root := newRoot(g, console.Output{Raw: os.Stdout, Redactor: redactor})
-	root.SetArgs(args)
-	err := root.Execute()
-	if err == nil {
-		return exitOK
-	}
-	var f *failure
-	var coded interface{ ExitCode() int }
-	switch {
-	case errors.As(err, &f):
-	case errors.As(err, &coded):
-		f = &failure{code: coded.ExitCode(), text: err.Error()}
-	default: // cobra's own
-		f = &failure{code: exitUsage, text: err.Error() + "\nSee 'pawl --help'."}
-	}
-	if f.text != "" {
-		g.say.error(f.text)
-	}
+	f := execute(context.Background(), args, os.Stdout, os.Stderr)
 	if f.signal != nil {
 		process.DieOf(f.signal, false)
 	}
 	return f.code
 }
 
-// Root returns the command line, to be read and not run: manual pages are made from it.
+// execute runs the command line args and prints its error.
+func execute(ctx context.Context, args []string, stdout, stderr io.Writer) *failure {
+	redactor := console.NewRedactor(append([]string{os.Getenv(backend.URLVariable)}, args...)...)
+	g := &globals{log: printer{w: console.Output{Raw: stderr, Redactor: redactor}}}
+	root := newRoot(g, console.Output{Raw: stdout, Redactor: redactor})
+	root.SetArgs(args)
+	c, err := root.ExecuteContextC(ctx)
+	if err == nil {
+		return &failure{code: exitOK}
+	}
+	f, ok := errors.AsType[*failure](err)
+	if !ok {
+		f = &failure{code: exitUsage, text: redactor.Redact(err.Error())}
+		if exit, ok := errors.AsType[*console.ExitError](err); ok {
+			f.code = exit.Code
+		}
+		if f.code == exitUsage { // from the flag parser, or from a command of another package
+			f.text, f.hint, _ = strings.Cut(console.RedactLogins(f.text), "\n")
+			f.hint = strings.TrimLeft(fmt.Sprintf("%s\nSee '%s --help'.", strings.Trim(f.hint, "\n"), c.CommandPath()),
+				"\n")
+		}
+	}
+	g.log.fail(f)
+	return f
+}
+
+// Root returns the command tree, for generating manual pages. It must not be executed.
 func Root() *cobra.Command { return newRoot(&globals{}, io.Discard) }
 
-// Notes is the annotation of a command that has more to say after its flags.
+// Notes is the annotation with the help text that follows a command's flags.
 const Notes = "notes"
 
 func newRoot(g *globals, stdout io.Writer) *cobra.Command {
 	root := &cobra.Command{
 		Use:   "pawl",
 		Short: "Distributed locks",
-		Long: `pawl takes distributed locks, over the store that you have.
+		Long: `pawl runs commands under distributed locks, and shows and manages those locks.
 
-The store is named by --backend or PAWL_BACKEND. Without either it is a
-folder in your state directory, which locks among your processes on one machine.`,
-		SilenceErrors:     true,
-		SilenceUsage:      true,
-		DisableAutoGenTag: true,
+--backend or PAWL_BACKEND chooses the backend. Without either, locks are files in
+your state directory, and exclude only your own processes on this machine.`,
+		SilenceErrors:              true,
+		SilenceUsage:               true,
+		DisableAutoGenTag:          true,
+		SuggestionsMinimumDistance: 1, // "lock" must not suggest "unlock"
 	}
 	root.SetOut(stdout)
-	root.SetErr(g.say.w)
-	root.SetFlagErrorFunc(func(c *cobra.Command, err error) error {
-		return usage("%v\nSee '%s --help'.", err, c.CommandPath())
-	})
+	root.SetErr(g.log.w)
 	f := root.PersistentFlags()
-	f.StringVar(&g.backend, "backend", "",
-		"`URL` of the store, such as redis://host:6379 or file:///folder; 'pawl version' lists the kinds\n(default: "+
-			"PAWL_BACKEND, else a folder in your state directory)")
-	f.StringVar(&g.prefix, "prefix", "", "put `TEXT` before every name in the store")
+	f.StringVar(&g.backend, "backend", "", "`URL` of the backend, such as redis://host:6379 or file:///directory\n"+
+		"(default: PAWL_BACKEND, else files in your state directory)")
+	f.StringVar(&g.passwordFile, "password-file", "", "read the backend's password from `FILE`\n"+
+		"(default: PAWL_PASSWORD_FILE, else the value of PAWL_PASSWORD)")
+	f.StringVar(&g.prefix, "prefix", "", "put `TEXT` before every name in the backend")
 	g.timeout = 10 * time.Second
-	f.Var((*duration)(&g.timeout), "store-timeout",
-		"give a store this long to connect and to answer questions, as 5, 2.5 or 500ms")
-	f.BoolVar(&g.say.quiet, "quiet", false, "no messages except errors")
-	f.BoolVarP(&g.say.verbose, "verbose", "v", false, "more messages")
-	f.Var(&g.say.format, "log-format", "messages as text or json")
+	f.Var((*console.Duration)(&g.timeout), "store-timeout", "timeout for connecting to the backend and for a request")
+	f.Var((*console.Duration)(&g.timeout), "timeout", "the same as --store-timeout; for run it means --wait")
+	f.MarkHidden("timeout")
+	f.BoolVar(&g.log.quiet, "quiet", false, "print no messages except errors")
+	f.BoolVarP(&g.log.verbose, "verbose", "v", false, "print more messages")
+	f.Var(&g.log.format, "log-format", "print messages as text or json")
 	root.RegisterFlagCompletionFunc("log-format",
 		cobra.FixedCompletions([]string{"text", "json"}, cobra.ShellCompDirectiveNoFileComp))
 	root.MarkFlagsMutuallyExclusive("quiet", "verbose")
-	root.PersistentPreRunE = func(*cobra.Command, []string) error {
-		if g.timeout <= 0 {
+	root.PersistentPreRunE = func(c *cobra.Command, _ []string) error {
+		g.backendSet = c.Flags().Changed("backend")
+		switch {
+		case g.timeout <= 0:
 			return usage("--store-timeout must be above zero")
+		case g.passwordFile == "" && c.Flags().Changed("password-file"):
+			return usage("--password-file is empty (is a variable unset?)")
+		case g.prefix == "" && c.Flags().Changed("prefix"):
+			g.log.warn("--prefix is empty (is a variable unset?): using no prefix")
 		}
-		return nil
+		return g.checkKey("--prefix", g.prefix)
 	}
 	version := root.Flags().BoolP("version", "V", false, "print the version")
 	root.RunE = func(c *cobra.Command, _ []string) error {

@@ -24,31 +24,26 @@ func newDoctor(g *globals) *cobra.Command {
 	ttl := 30 * time.Second
 	c := &cobra.Command{
 		Use:   "doctor [URL]",
-		Short: "Find what would make the locks of a store unsafe or slow",
-		Long: `Look at the store as it is now, and say what would make its locks unsafe or
-slow: each line is ok, a warning (a rare event breaks them) or a failure, with
-the reason and what to do about it. Nothing is changed in the store.
+		Short: "Check whether a backend is safe and fast enough for locks",
+		Long: `Check the configuration of the backend at URL (default: that of --backend). Each
+finding is ok, a warning (a rare event breaks locks) or a failure, with its reason
+and a fix. Nothing in the backend is changed.
 
 Exit code 0: no failure; 1: a warning, with --strict; 2: a failure.`,
-		Example: "  pawl doctor --backend redis://localhost:6379\n  pawl doctor --strict --json",
+		Example: "  pawl doctor redis://localhost:6379\n  pawl doctor --strict --json",
 		Args:    cobra.MaximumNArgs(1),
 		RunE: func(c *cobra.Command, args []string) error {
-			if len(args) == 1 {
-				g.backend = args[0]
-			}
-			url, err := g.url()
+			targets, err := g.targets(args)
 			if err != nil {
 				return err
 			}
-			if _, err := backend.Scheme(url); err != nil {
-				return storeFailure("open", err)
-			}
+			t := targets[0]
 			if ttl < 6*time.Millisecond {
 				return usage("--ttl must be at least 6ms")
 			}
-			found := g.examine(c.Context(), url, ttl)
+			found := g.examine(c.Context(), t, ttl)
 			if asJSON {
-				err = reportJSON(c.OutOrStdout(), backend.Redact(url), found)
+				err = reportJSON(c.OutOrStdout(), backend.Redact(t.url), found)
 			} else {
 				err = report(c.OutOrStdout(), found)
 			}
@@ -65,66 +60,92 @@ Exit code 0: no failure; 1: a warning, with --strict; 2: a failure.`,
 		},
 	}
 	f := c.Flags()
-	f.BoolVar(&asJSON, "json", false, "as a JSON object")
+	f.BoolVar(&asJSON, "json", false, "print a JSON object")
 	f.BoolVar(&strict, "strict", false, "exit with 1 if there is a warning")
-	f.Var((*duration)(&ttl), "ttl", "the `TTL` of the locks that the store is for")
+	f.Var((*console.Duration)(&ttl), "ttl", "the `TTL` of your locks")
 	return c
 }
 
-// examine looks at a store. It returns at least one finding.
-func (g *globals) examine(ctx context.Context, url string, ttl time.Duration) []driver.Finding {
+// examine checks a backend. It returns at least one finding. Each check has its own timeout, so that a slow one does
+// not hide the others.
+func (g *globals) examine(ctx context.Context, t target, ttl time.Duration) []driver.Finding {
 	var l checkup.List
-	d, err := g.open(ctx, url)
-	if err != nil {
-		l.Fail("connection", "mend what the message names", "%s", err)
+	check := func(f func(context.Context)) {
+		ctx, stop := context.WithTimeout(ctx, g.timeout)
+		defer stop()
+		f(ctx)
+	}
+	d, err := g.open(ctx, t, backend.OpenExisting)
+	if backend.Unused(err) {
+		l.Warn("directory", "nothing, if this is the right path: the first pawl run creates it",
+			"%s does not exist", t)
 		return l
 	}
-	defer d.Close()
-	l.Fine("connection", "the store answers")
-	ctx, stop := context.WithTimeout(ctx, g.timeout)
-	defer stop()
-	if e, ok := d.(driver.Examiner); ok {
-		l = append(l, e.Examine(ctx, ttl)...)
+	if err == nil {
+		defer d.Close()
 	}
-	if i, ok := d.(driver.Inspector); ok {
-		examineTrip(ctx, &l, i, ttl)
-		examineLeftovers(ctx, &l, i)
+	inspector, _ := d.(driver.Inspector)
+	var probeErr error
+	if inspector != nil {
+		check(func(ctx context.Context) { probeErr = probe(ctx, inspector) })
+	}
+	if err != nil {
+		l.Fail("connection", "check the URL, the credentials and the server", "%s", oneLine.Replace(err.Error()))
+		return l
+	}
+	l.Fine("connection", "connected to %s", t)
+	if e, ok := d.(driver.Examiner); ok {
+		check(func(ctx context.Context) { l = append(l, e.Examine(ctx, ttl)...) })
+	}
+	if inspector != nil && !backend.Unused(probeErr) { // Examine reports missing tables
+		check(func(ctx context.Context) { examineLatency(ctx, &l, inspector, ttl) })
+		if probeErr == nil {
+			check(func(ctx context.Context) { examineLeftovers(ctx, &l, inspector) })
+		}
 	}
 	return l
 }
 
-// examineTrip measures how long a question takes. The first one may have to connect, and does not count.
-func examineTrip(ctx context.Context, l *checkup.List, i driver.Inspector, ttl time.Duration) {
+// probe reads a lock that does not exist.
+func probe(ctx context.Context, i driver.Inspector) error {
+	_, err := i.Inspect(ctx, "pawl doctor "+rand.Text())
+	if errors.Is(err, errors.ErrUnsupported) {
+		return nil
+	}
+	return err
+}
+
+// examineLatency measures the round trip time.
+func examineLatency(ctx context.Context, l *checkup.List, i driver.Inspector, ttl time.Duration) {
 	var trips []time.Duration
-	for range 6 {
+	for range 5 {
 		begin := time.Now()
-		if _, err := i.Inspect(ctx, "pawl doctor "+rand.Text()); err != nil && !errors.Is(err, errors.ErrUnsupported) {
-			l.Fail("round trip", "see the error", "the store does not say who holds a name: %v", err)
+		if err := probe(ctx, i); err != nil {
+			l.Fail("round trip", "check the user's privileges and the server", "cannot read a lock: %v", err)
 			return
 		}
 		trips = append(trips, time.Since(begin))
 	}
-	trips = trips[1:]
 	slices.Sort(trips)
 	trip := trips[len(trips)/2]
 	shown := trip.Round(max(trip/100, time.Microsecond))
-	const remedy = "use a store that is nearer or less busy, or locks with a longer TTL"
+	const remedy = "use a backend with lower latency or less load, or a longer TTL"
 	switch {
 	case trip > ttl/6:
 		l.Fail("round trip", remedy,
-			"a question takes %v: with a TTL of %v leases are lost as soon as one renewal is slow", shown, ttl)
+			"a request takes %v: with a TTL of %v, one slow renewal loses a lease", shown, ttl)
 	case trip > ttl/30:
 		l.Warn("round trip", remedy,
-			"a question takes %v, much beside a TTL of %v: a few slow renewals in a row lose a lease", shown, ttl)
+			"a request takes %v: with a TTL of %v, a few slow renewals in a row lose a lease", shown, ttl)
 	default:
-		l.Fine("round trip", "a question takes %v, little beside a TTL of %v", shown, ttl)
+		l.Fine("round trip", "a request takes %v, well within a TTL of %v", shown, ttl)
 	}
 }
 
-// looked is how many names are looked at for leftovers: a doctor must not be what makes a store slow.
-const looked = 10_000
+// maxScanned bounds the search for leftovers, so that it does not slow the backend down.
+const maxScanned = 10_000
 
-// examineLeftovers finds names that are taken for ever.
+// examineLeftovers finds locks that never expire.
 func examineLeftovers(ctx context.Context, l *checkup.List, i driver.Inspector) {
 	var left []string
 	n := 0
@@ -137,23 +158,23 @@ func examineLeftovers(ctx context.Context, l *checkup.List, i driver.Inspector) 
 			return
 		}
 		if slices.ContainsFunc(r.Holds, func(h driver.HeldBy) bool { return h.Remaining < 0 }) {
-			left = append(left, plain(r.Name))
+			left = append(left, field(r.Name))
 		}
-		if n++; n == looked {
+		if n++; n == maxScanned {
 			break
 		}
 	}
 	if len(left) == 0 {
-		l.Fine("leftovers", "no name is taken for ever")
+		l.Fine("leftovers", "every lock expires")
 		return
 	}
-	const some = 5
-	names := strings.Join(left[:min(some, len(left))], ", ")
-	if len(left) > some {
+	const maxShown = 5
+	names := strings.Join(left[:min(maxShown, len(left))], ", ")
+	if len(left) > maxShown {
 		names += ", …"
 	}
-	l.Warn("leftovers", "look with pawl inspect NAME who took it, and delete what nobody works under",
-		"%d of %d names are taken without a TTL, and stay so if their holder died: %s", len(left), n, names)
+	l.Warn("leftovers", "find the holder with pawl inspect, and force-release a dead one with pawl unlock",
+		"%d of %d locks have no TTL, and stay held if their holder dies: %s", len(left), n, names)
 }
 
 func report(w io.Writer, found []driver.Finding) error {
@@ -168,7 +189,7 @@ func report(w io.Writer, found []driver.Finding) error {
 	return err
 }
 
-func reportJSON(w io.Writer, store string, found []driver.Finding) error {
+func reportJSON(w io.Writer, url string, found []driver.Finding) error {
 	type line struct {
 		Check  string `json:"check"`
 		Level  string `json:"level"`
@@ -182,5 +203,5 @@ func reportJSON(w io.Writer, store string, found []driver.Finding) error {
 	return json.NewEncoder(console.JSONWriter{Writer: w}).Encode(struct {
 		Store    string `json:"store"`
 		Findings []line `json:"findings"`
-	}{store, lines})
+	}{url, lines})
 }

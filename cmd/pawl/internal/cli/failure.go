@@ -10,10 +10,9 @@ import (
 
 	"github.com/pawl-lock/pawl"
 	"github.com/pawl-lock/pawl/cmd/pawl/internal/backend"
-	"github.com/pawl-lock/pawl/driver"
 )
 
-// The exit codes, after sysexits(3) and flock(1). A command that ran has its own.
+// The exit codes follow sysexits(3) and flock(1). A command that ran has its own.
 const (
 	exitOK          = 0
 	exitConflict    = 1
@@ -24,47 +23,59 @@ const (
 	exitPermission  = 77
 )
 
-// failure ends the program with a code, and a line that says why; an empty text says nothing.
+// failure ends the program with an exit code and a message.
 type failure struct {
 	code int
-	text string
-	// the program was asked to end by it, and does: a service that was stopped has not failed. nil: none
+	text string // printed as one line, shortened if it is very long; empty: nothing is printed
+	hint string // printed in full on a line of its own
+	err  error  // the cause, if any
+
+	// signal, if set, is the signal that asked the program to end. The program dies of it, so that a service manager
+	// sees a clean stop.
 	signal os.Signal
 }
 
 func (f *failure) Error() string { return f.text }
+func (f *failure) Unwrap() error { return f.err }
 
 func usage(format string, args ...any) error {
 	return &failure{code: exitUsage, text: fmt.Sprintf(format, args...)}
 }
 
-// storeFailure sorts what a store, or the way to it, answered.
-func storeFailure(doing string, err error) *failure {
-	var bad *backend.URLError
-	code := exitUnavailable
+// backendFailure classifies an error of a backend. source says where the backend was named, or what was being done.
+func backendFailure(source string, err error) *failure {
+	if f, ok := errors.AsType[*failure](err); ok {
+		return f
+	}
+	f := &failure{code: exitUnavailable, err: err}
+	text := strings.TrimPrefix(err.Error(), "pawl: ")
+	bad, isBad := errors.AsType[*backend.URLError](err)
 	switch {
-	case errors.As(err, &bad):
-		return &failure{code: exitUsage, text: "--backend: " + bad.Text}
-	case errors.Is(err, driver.ErrInvalid), errors.Is(err, pawl.ErrMismatch), errors.Is(err, errors.ErrUnsupported):
-		code = exitUsage
-	case errors.Is(err, driver.ErrDenied) || errors.Is(err, fs.ErrPermission) || refused(err.Error()):
-		code = exitPermission
+	case isBad:
+		f.code, text = exitUsage, bad.Text
+	case errors.Is(err, pawl.ErrInvalid), errors.Is(err, pawl.ErrMismatch), errors.Is(err, errors.ErrUnsupported):
+		f.code = exitUsage
+	case errors.Is(err, pawl.ErrDenied):
+		f.code = exitPermission
+	case errors.Is(err, fs.ErrPermission) || isDenial(text):
+		f.code, f.err = exitPermission, errors.Join(pawl.ErrDenied, err)
+	case errors.Is(err, context.DeadlineExceeded):
+		text = "no response in time: " + text
 	}
-	text := strings.ReplaceAll(strings.TrimPrefix(err.Error(), "pawl: "), "\n", "; ") // a server's words begin no line
-	if errors.Is(err, context.DeadlineExceeded) && code == exitUnavailable {
-		text = "no answer in time: " + text
-	}
-	return &failure{code: code, text: doing + ": " + text}
+	f.text = source + ": " + text
+	return f
 }
 
-// refused knows the words with which servers answer a wrong password or a missing right.
-func refused(text string) bool {
-	for _, w := range []string{"WRONGPASS", "NOAUTH", "NOPERM", "invalid username-password pair", "permission denied",
-		// etcd
-		"refuses user or password", "lacks a right", "wrong user name or password", "refuses the login",
-		"wants a user name and password", "the user does not exist", "lacks a permission", "zookeeper: no right to",
-		"zk: authentication failed"} {
-		if strings.Contains(text, w) {
+// failure classifies an error of a request to t.
+func (t target) failure(err error) *failure {
+	return backendFailure(t.source+": "+backend.Redact(t.url), err)
+}
+
+// isDenial recognizes the servers' own replies to a wrong password or a missing privilege.
+func isDenial(text string) bool {
+	for _, reply := range []string{"WRONGPASS", "NOAUTH", "NOPERM", "invalid username-password pair",
+		"permission denied", "Access denied", "authentication failed"} {
+		if strings.Contains(text, reply) {
 			return true
 		}
 	}

@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/pawl-lock/pawl"
+	"github.com/pawl-lock/pawl/cmd/pawl/internal/backend"
 	"github.com/pawl-lock/pawl/cmd/pawl/internal/console"
 )
 
@@ -18,28 +19,33 @@ func newInspect(g *globals) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "inspect NAME",
 		Short: "Show who holds a lock",
-		Long: `Show who holds the lock NAME, and who waits for it.
+		Long: `Show who holds the lock NAME, and how many wait for it.
 
-Exit code 0: it is held; 1: it is free. The answer may be old when you read it.`,
+Exit code 0: it is held; 1: it is free. That may change at any moment.`,
 		Args:              cobra.ExactArgs(1),
-		ValidArgsFunction: g.names,
+		ValidArgsFunction: g.completeName,
 		RunE: func(c *cobra.Command, args []string) error {
+			if err := g.checkName(args[0]); err != nil {
+				return err
+			}
 			ctx, stop := context.WithTimeout(c.Context(), g.timeout)
 			defer stop()
-			locks, err := g.client(ctx)
+			locks, r, err := g.read(ctx)
 			if err != nil {
 				return err
 			}
 			defer locks.Close()
 			i, err := locks.Inspect(ctx, args[0])
 			if err != nil {
-				return storeFailure("inspect", err)
+				return r.target.failure(err)
 			}
 			i.Name = args[0]
 			if asJSON {
-				err = json.NewEncoder(console.JSONWriter{Writer: c.OutOrStdout()}).Encode(newEntry(i))
+				e := newEntry(i)
+				e.Backend = backend.Public(r.target.url)
+				err = json.NewEncoder(console.JSONWriter{Writer: c.OutOrStdout()}).Encode(e)
 			} else {
-				err = show(c.OutOrStdout(), i)
+				err = show(c.OutOrStdout(), i, r.String())
 			}
 			if err == nil && len(i.Holders) == 0 {
 				return &failure{code: 1}
@@ -47,16 +53,18 @@ Exit code 0: it is held; 1: it is free. The answer may be old when you read it.`
 			return err
 		},
 	}
-	c.Flags().BoolVar(&asJSON, "json", false, "as a JSON object")
+	c.Flags().BoolVar(&asJSON, "json", false, "print a JSON object")
 	return c
 }
 
-func show(w io.Writer, i pawl.Info) error {
-	line := func(key string, value any) { fmt.Fprintf(w, "%-9s %v\n", key+":", value) }
-	line("name", plain(i.Name))
+// show prints a lock of the backend called where.
+func show(w io.Writer, i pawl.Info, where string) (err error) {
+	line := func(key string, value any) { _, err = fmt.Fprintf(w, "%-9s %v\n", key+":", value) }
+	line("name", field(i.Name))
+	line("backend", where)
 	if len(i.Holders) == 0 {
 		line("state", "free")
-		return nil
+		return err
 	}
 	line("kind", i.Kind)
 	if i.Limit > 0 {
@@ -66,21 +74,20 @@ func show(w io.Writer, i pawl.Info) error {
 		line("waiters", i.Waiters)
 	}
 	for _, h := range i.Holders {
-		line("holder", h)
-		line("  id", plain(h.ID))
+		line("holder", describeHolder(h))
+		line("  id", field(h.ID))
 		if h.Token != 0 {
-			line("  fence", h.Token)
+			line("  token", h.Token)
 		}
 		if !h.Since.IsZero() {
-			line("  since", fmt.Sprintf("%s (%s ago)", h.Since.Format(time.RFC3339),
-				short(max(0, time.Since(h.Since)).Round(time.Second))))
+			line("  since", fmt.Sprintf("%s (%s ago)", h.Since.Format(time.RFC3339), age(h)))
 		}
 		switch {
 		case h.Remaining > 0:
-			line("  ttl", short(h.Remaining)+" left")
+			line("  ttl", console.Short(h.Remaining)+" left")
 		case h.Remaining < 0:
 			line("  ttl", "none: it never expires")
 		}
 	}
-	return nil
+	return err
 }

@@ -37,18 +37,18 @@ func readLogins(file string) (logins, error) {
 	return out, nil
 }
 
-// guard requires a login for every path except exactly /healthz and /readyz.
-func (l logins) guard(next http.Handler) http.Handler {
-	var known sync.Map // logins that were right, since a check takes long on purpose
-	turn := make(chan struct{}, 1)
+// require demands a login for every path except exactly /healthz and /readyz.
+func (l logins) require(next http.Handler) http.Handler {
+	var verified sync.Map // caches correct logins, since bcrypt is slow by design
+	busy := make(chan struct{}, 1)
 	check := func(ctx context.Context, user, password string) bool {
 		key := sha256.Sum256([]byte(user + "\x00" + password))
-		if _, ok := known.Load(key); ok {
+		if _, ok := verified.Load(key); ok {
 			return true
 		}
 		select { // one at a time: guesses must not cost all processors
-		case turn <- struct{}{}:
-			defer func() { <-turn }()
+		case busy <- struct{}{}:
+			defer func() { <-busy }()
 		case <-ctx.Done():
 			return false
 		}
@@ -61,7 +61,7 @@ func (l logins) guard(next http.Handler) http.Handler {
 		if bcrypt.CompareHashAndPassword(hash, []byte(password)) != nil || !ok {
 			return false
 		}
-		known.Store(key, nil)
+		verified.Store(key, nil)
 		return true
 	}
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {

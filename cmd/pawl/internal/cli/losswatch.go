@@ -10,7 +10,7 @@ import (
 type lossPolicy uint8
 
 const (
-	lossTerm lossPolicy = iota // a signal, and SIGKILL at the end of the grace
+	lossTerm lossPolicy = iota // a signal, and SIGKILL at the end of the grace period
 	lossKill                   // SIGKILL only
 	lossWarn                   // nothing but a message
 )
@@ -25,31 +25,31 @@ const (
 	doWarn           // tell the user that the lease is lost
 )
 
-// lossWatch decides when a command must be told and when it must be killed, so that it is gone before the trust
-// deadline of its lease. It knows no clock: step is told the time.
+// lossWatch decides when a command must be signaled and when it must be killed, so that it is gone before the trust
+// deadline of its lease. It reads no clock: the time is an argument of step.
 //
-// An unrenewed lease ends at a known instant, so the command is told a grace before that. A lease that is lost at once
-// (revoked, held too long) leaves it the grace or the time until that instant, whichever ends first.
+// An unrenewed lease ends at a known instant, so the command is signaled a grace before that. A lease that is lost at
+// once (revoked, held too long) leaves it the grace or the time until that instant, whichever ends first.
 type lossWatch struct {
 	policy lossPolicy
 	grace  time.Duration // between doSignal and doKill
 	lead   time.Duration // doKill comes this long before the trust deadline: dying takes a moment too
 
 	deadline driver.Instant // the last one known before the loss
-	killAt   driver.Instant // set once the command was told
-	told     bool
+	killAt   driver.Instant // set once the command was signaled
+	signaled bool
 	killed   bool
 }
 
-// leadOf returns the lead for a TTL. The trust deadline itself is ahead of the store's by a tenth.
+// leadOf returns the lead for a TTL. The trust deadline itself is ahead of the backend's by a tenth.
 func leadOf(ttl time.Duration) time.Duration {
 	return min(max(ttl/50, 5*time.Millisecond), 250*time.Millisecond)
 }
 
-// step takes the time, the lease's trust deadline and whether the lease is lost, and returns what to do and when to ask
-// again at the latest (0: nothing more can come).
+// step takes the time, the lease's trust deadline and whether the lease is lost, and returns what to do and when to
+// call it again at the latest (0: nothing more can come).
 func (w *lossWatch) step(now, deadline driver.Instant, lost bool) (action, driver.Instant) {
-	if !w.told && !lost {
+	if !w.signaled && !lost {
 		w.deadline = deadline
 	}
 	switch {
@@ -57,7 +57,7 @@ func (w *lossWatch) step(now, deadline driver.Instant, lost bool) (action, drive
 		return doNothing, 0
 	case w.policy == lossWarn:
 		if lost {
-			w.told, w.killed = true, true
+			w.signaled, w.killed = true, true
 			return doWarn, 0
 		}
 		return doNothing, w.deadline
@@ -68,27 +68,27 @@ func (w *lossWatch) step(now, deadline driver.Instant, lost bool) (action, drive
 		grace = 0
 	}
 	switch {
-	case w.told && now >= w.killAt, !w.told && now >= end, !w.told && lost && grace == 0:
-		w.told, w.killed = true, true
+	case w.signaled && now >= w.killAt, !w.signaled && now >= end, !w.signaled && lost && grace == 0:
+		w.signaled, w.killed = true, true
 		return doKill, 0
-	case w.told:
+	case w.signaled:
 		return doNothing, w.killAt
 	case lost:
-		w.told, w.killAt = true, min(now.Add(grace), end)
+		w.signaled, w.killAt = true, min(now.Add(grace), end)
 		return doSignal, w.killAt
 	case grace > 0 && now >= end.Add(-grace):
-		w.told, w.killAt = true, end
+		w.signaled, w.killAt = true, end
 		return doSignal, w.killAt
 	}
 	return doNothing, end.Add(-grace)
 }
 
-// guardAt returns the instant at which the guard is to kill, whatever happens to this process; 0: never.
-func (w *lossWatch) guardAt() driver.Instant {
+// watchdogAt returns the instant at which the watchdog is to kill, whatever happens to this process; 0: never.
+func (w *lossWatch) watchdogAt() driver.Instant {
 	switch {
 	case w.policy == lossWarn:
 		return 0
-	case w.told:
+	case w.signaled:
 		return max(w.killAt, 1)
 	}
 	return w.deadline.Add(-w.lead)

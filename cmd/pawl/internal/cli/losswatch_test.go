@@ -113,7 +113,7 @@ func TestLossWatchAlwaysKillsInTime(t *testing.T) {
 				}
 				break
 			}
-			if g := w.guardAt(); g <= 0 || g >= last {
+			if g := w.watchdogAt(); g <= 0 || g >= last {
 				t.Fatalf("seed %d: the guard kills at %v, deadline %v", seed, g, last)
 			}
 			if next <= now || step > 10000 {

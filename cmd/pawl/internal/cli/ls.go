@@ -3,29 +3,30 @@ package cli
 import (
 	"context"
 	"encoding/json"
-	"fmt"
+	"io"
 	"slices"
 	"strconv"
 	"strings"
-	"text/tabwriter"
 	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/pawl-lock/pawl"
 	"github.com/pawl-lock/pawl/cmd/pawl/internal/console"
+	"github.com/pawl-lock/pawl/internal/watch"
 )
 
-// entry is one holder of one name, as ls and inspect print it in JSON.
+// entry is one lock, as ls and inspect print it in JSON.
 type entry struct {
-	Name    string  `json:"name"`
-	Kind    string  `json:"kind"`
-	Limit   int     `json:"limit,omitempty"`
-	Waiters *int    `json:"waiters"` // null: not known
-	Holders []owner `json:"holders"`
+	Name    string        `json:"name"`
+	Kind    string        `json:"kind"`
+	Limit   int           `json:"limit,omitempty"`
+	Waiters *int          `json:"waiters"` // null: not known
+	Holders []holderEntry `json:"holders"`
+	Backend string        `json:"backend,omitempty"` // inspect only
 }
 
-type owner struct {
+type holderEntry struct {
 	ID      string     `json:"id"`
 	Label   string     `json:"label,omitempty"`
 	Host    string     `json:"host,omitempty"`
@@ -38,12 +39,12 @@ type owner struct {
 }
 
 func newEntry(i pawl.Info) entry {
-	e := entry{Name: i.Name, Kind: i.Kind, Limit: i.Limit, Holders: []owner{}}
+	e := entry{Name: i.Name, Kind: i.Kind, Limit: i.Limit, Holders: []holderEntry{}}
 	if i.Waiters >= 0 {
 		e.Waiters = &i.Waiters
 	}
 	for _, h := range i.Holders {
-		o := owner{ID: h.ID, Label: h.Label, Host: h.Host, PID: h.PID, Reason: h.Note, Token: h.Token,
+		o := holderEntry{ID: h.ID, Label: h.Label, Host: h.Host, PID: h.PID, Reason: h.Note, Token: h.Token,
 			Permits: h.Permits}
 		if !h.Since.IsZero() {
 			o.Since = &h.Since
@@ -56,88 +57,98 @@ func newEntry(i pawl.Info) entry {
 	return e
 }
 
+// lsColumns are the headings of ls.
+var lsColumns = []string{"NAME", "KIND", "HOLDER", "HOST", "PID", "TOKEN", "AGE", "TTL", "WAITERS"}
+
 func newLs(g *globals) *cobra.Command {
 	var asJSON, follow bool
 	c := &cobra.Command{
-		Use:               "ls [PREFIX]",
-		Aliases:           []string{"list"},
-		Short:             "List the locks that are held",
-		Long:              "List the locks that are held, those whose name begins with PREFIX, in order of name.",
+		Use:     "ls [PREFIX]",
+		Aliases: []string{"list"},
+		Short:   "List the locks that are held",
+		Long: `List the held locks whose name begins with PREFIX, sorted by name.
+
+With --watch, poll once a second and print a lock again when its holders have
+changed. A hold that begins and ends between two polls is not shown.`,
 		Args:              cobra.MaximumNArgs(1),
-		ValidArgsFunction: g.names,
+		ValidArgsFunction: g.completeName,
 		RunE: func(c *cobra.Command, args []string) error {
-			if follow {
-				return g.follow(c.Context(), c.OutOrStdout(), strings.Join(args, ""), asJSON)
-			}
-			ctx, stop := context.WithTimeout(c.Context(), g.timeout)
-			defer stop()
-			locks, err := g.client(ctx)
-			if err != nil {
+			prefix := strings.Join(args, "")
+			if err := g.checkKey("PREFIX", prefix); err != nil {
 				return err
 			}
-			defer locks.Close()
-			var found []pawl.Info
-			for i, err := range locks.List(ctx, strings.Join(args, "")) {
-				if err != nil {
-					return storeFailure("ls", err)
-				}
-				found = append(found, i)
+			if follow {
+				return g.lsWatch(c.Context(), c.OutOrStdout(), prefix, asJSON)
 			}
-			slices.SortFunc(found, func(a, b pawl.Info) int { return strings.Compare(a.Name, b.Name) })
-			if asJSON {
-				entries := []entry{}
-				for _, i := range found {
-					entries = append(entries, newEntry(i))
-				}
-				return json.NewEncoder(console.JSONWriter{Writer: c.OutOrStdout()}).Encode(entries)
-			}
-			if len(found) == 0 {
-				g.say.note("no locks")
-				return nil
-			}
-			w := tabwriter.NewWriter(c.OutOrStdout(), 0, 0, 2, ' ', 0)
-			fmt.Fprintln(w, "NAME\tKIND\tHOLDER\tHOST\tPID\tFENCE\tAGE\tTTL\tWAITERS")
-			for _, i := range found {
-				for _, h := range i.Holders {
-					fmt.Fprintln(w, strings.Join(row(i, h), "\t"))
-				}
-			}
-			return w.Flush()
+			return g.ls(c.Context(), c.OutOrStdout(), prefix, asJSON)
 		},
 	}
-	c.Flags().BoolVar(&asJSON, "json", false, "as a JSON array; with --watch, an object a line")
-	c.Flags().BoolVarP(&follow, "watch", "w", false, "go on, and print a lock again when its holder changes")
+	c.Flags().BoolVar(&asJSON, "json", false, "print a JSON array; with --watch, one object per line")
+	c.Flags().BoolVarP(&follow, "watch", "w", false, "poll once a second, and print what has changed")
 	return c
 }
 
+func (g *globals) ls(ctx context.Context, out io.Writer, prefix string, asJSON bool) error {
+	ctx, stop := context.WithTimeout(ctx, g.timeout)
+	defer stop()
+	locks, r, err := g.read(ctx)
+	if err != nil {
+		return err
+	}
+	defer locks.Close()
+	var found []pawl.Info
+	for i, err := range locks.List(ctx, prefix) {
+		if err != nil {
+			return r.target.failure(err)
+		}
+		found = append(found, i)
+	}
+	slices.SortFunc(found, func(a, b pawl.Info) int { return strings.Compare(a.Name, b.Name) })
+	switch {
+	case len(found) == 0 && prefix != "":
+		g.log.note("no locks that begin with %q in %s", prefix, r)
+	case len(found) == 0:
+		g.log.note("no locks in %s", r)
+	}
+	entries, rows := []entry{}, [][]string{lsColumns}
+	for _, i := range found {
+		entries = append(entries, newEntry(i))
+		for _, h := range i.Holders {
+			rows = append(rows, row(i, h))
+		}
+	}
+	switch {
+	case asJSON:
+		return json.NewEncoder(console.JSONWriter{Writer: out}).Encode(entries)
+	case len(found) > 0:
+		return console.Table(out, rows)
+	}
+	return nil
+}
+
 func row(i pawl.Info, h pawl.Holder) []string {
-	some := func(s string) string {
+	orDash := func(s string) string {
 		if s == "" || s == "0" {
 			return "-"
 		}
-		return plain(s)
+		return field(s)
 	}
-	age, ttl, waiters := "-", "-", "-"
+	holder, since, ttl, waiters := orDash(h.Label), "-", "-", "-"
+	if watch.Kept(h) {
+		holder = "(minimum-hold)"
+	}
 	if !h.Since.IsZero() {
-		age = short(max(0, time.Since(h.Since)).Round(time.Second))
+		since = age(h)
 	}
 	switch {
 	case h.Remaining > 0:
-		ttl = short(h.Remaining)
+		ttl = console.Short(h.Remaining)
 	case h.Remaining < 0:
 		ttl = "never"
 	}
 	if i.Waiters >= 0 {
 		waiters = strconv.Itoa(i.Waiters)
 	}
-	return []string{plain(i.Name), some(i.Kind), some(h.Label), some(h.Host), some(strconv.Itoa(h.PID)),
-		some(strconv.FormatInt(h.Token, 10)), age, ttl, waiters}
-}
-
-// plain quotes a name that would disturb a table or a terminal.
-func plain(s string) string {
-	if q := strconv.Quote(s); q != `"`+s+`"` || strings.ContainsRune(s, ' ') {
-		return q
-	}
-	return s
+	return []string{field(i.Name), orDash(i.Kind), holder, orDash(h.Host), orDash(strconv.Itoa(h.PID)),
+		orDash(strconv.FormatInt(h.Token, 10)), since, ttl, waiters}
 }

@@ -2,6 +2,7 @@ package cli
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
 	"strings"
@@ -10,7 +11,7 @@ import (
 	"github.com/pawl-lock/pawl/cmd/pawl/internal/console"
 )
 
-// printer writes the program's own messages. Data goes to standard output instead. It is safe for concurrent use.
+// printer writes the program's own messages to standard error. It is safe for concurrent use.
 type printer struct {
 	w              console.Output
 	quiet, verbose bool
@@ -20,68 +21,95 @@ type printer struct {
 	status bool // the last line is a status line, to be overwritten
 }
 
-// error says why the program ends, even with --quiet.
-func (p *printer) error(text string) { p.print(slog.LevelError, text) }
+// fail prints why the program ends, even with --quiet.
+func (p *printer) fail(f *failure) {
+	if f.text != "" {
+		p.print(slog.LevelError, f.text, f.hint)
+	}
+}
 
-// note says what a user should know.
+// alert prints a warning that --quiet does not suppress, because the lock may not exclude what the user expects.
+func (p *printer) alert(text string) { p.print(slog.LevelWarn, "warning: "+text, "") }
+
+// warn prints a warning about doubtful input or configuration.
+func (p *printer) warn(format string, args ...any) { p.note("warning: "+format, args...) }
+
+// note prints a message unless --quiet is set.
 func (p *printer) note(format string, args ...any) {
 	if !p.quiet {
-		p.print(slog.LevelWarn, fmt.Sprintf(format, args...))
+		p.print(slog.LevelWarn, fmt.Sprintf(format, args...), "")
 	}
 }
 
-// detail says what --verbose asks for.
+// detail prints a message if --verbose is set.
 func (p *printer) detail(format string, args ...any) {
 	if p.verbose {
-		p.print(slog.LevelInfo, fmt.Sprintf(format, args...))
+		p.print(slog.LevelInfo, fmt.Sprintf(format, args...), "")
 	}
 }
 
-// overwrite shows text in a line that the next message replaces. It is for terminals and for --log-format text.
-func (p *printer) overwrite(text string) {
+// setStatus shows text on a terminal, in a line that the next message replaces.
+func (p *printer) setStatus(text string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	fmt.Fprint(p.w.Raw, "\r", console.Escape(p.w.Redactor.Redact(text)), "\x1b[K")
 	p.status = true
 }
 
-// wipe removes a line of overwrite.
-func (p *printer) wipe() {
+// clearStatus erases the line of setStatus.
+func (p *printer) clearStatus() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.clear()
+	p.clearStatusLocked()
 }
 
-func (p *printer) clear() {
+func (p *printer) clearStatusLocked() {
 	if p.status {
 		fmt.Fprint(p.w.Raw, "\r\x1b[K")
 		p.status = false
 	}
 }
 
-func (p *printer) print(level slog.Level, text string) {
+// maxMessage bounds the width of a message, which may repeat an argument or a server's reply.
+const maxMessage = 800
+
+// oneLine joins lines, so that text from a backend cannot pose as a message of pawl.
+var oneLine = strings.NewReplacer(":\n\t", ": ", "\n\t", "; ", "\n", "; ")
+
+func (p *printer) print(level slog.Level, text, hint string) {
+	// Redact first: a password that is shortened or escaped is no longer recognized.
+	text = console.Fit(oneLine.Replace(p.w.Redactor.Redact(text)), maxMessage)
+	if hint != "" {
+		text += "\n" + p.w.Redactor.Redact(hint)
+	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.clear()
-	text = p.w.Redactor.Redact(text) // before JSON encodes it
+	p.clearStatusLocked()
 	if p.format == "json" {
-		slog.New(slog.NewJSONHandler(console.JSONWriter{Writer: p.w}, nil)).Log(context.Background(), level, text)
+		p.logger().Log(context.Background(), level, text)
 		return
 	}
 	fmt.Fprintf(p.w, "pawl: %s\n", text)
 }
 
-// logger is for the client: what nobody can receive.
+// logger returns a logger in the format of --log-format.
 func (p *printer) logger() *slog.Logger {
-	switch {
-	case !p.verbose:
-		return slog.New(slog.DiscardHandler) // the command line tells all that it concerns in its own words
-	case p.format == "json":
+	if p.format == "json" {
 		return slog.New(slog.NewJSONHandler(console.JSONWriter{Writer: p.w}, nil))
 	}
 	return slog.New(slog.NewTextHandler(p.w, nil))
 }
 
+// clientLogger returns the logger for the library. It is silent without --verbose, since the commands report what
+// matters themselves.
+func (p *printer) clientLogger() *slog.Logger {
+	if !p.verbose {
+		return slog.New(slog.DiscardHandler)
+	}
+	return p.logger()
+}
+
+// logFormat is the flag --log-format.
 type logFormat string
 
 func (f *logFormat) String() string {
@@ -92,9 +120,9 @@ func (f *logFormat) String() string {
 }
 
 func (f *logFormat) Set(s string) error {
-	s = strings.ToLower(s)
+	s = strings.ToLower(strings.TrimSpace(s))
 	if s != "text" && s != "json" {
-		return fmt.Errorf("it is text or json")
+		return errors.New("must be text or json")
 	}
 	*f = logFormat(s)
 	return nil

@@ -3,6 +3,7 @@ package cli
 import (
 	"bytes"
 	"encoding/json"
+	"errors"
 	"strconv"
 	"strings"
 	"testing"
@@ -11,11 +12,11 @@ import (
 	"github.com/pawl-lock/pawl/cmd/pawl/internal/console"
 )
 
-// attack clears the screen, sets the title, writes the clipboard, begins a line, turns text around, and has a C1
+// hostile clears the screen, sets the title, writes the clipboard, begins a line, turns text around, and has a C1
 // command.
-const attack = "bob\x1b]0;PWNED\x07\x1b[2J\r\npawl: \"deploy\" is free\x1b]52;c;Y3VybA==\x07\u202e\u009b2J\x7f\xff"
+const hostile = "bob\x1b]0;PWNED\x07\x1b[2J\r\npawl: \"deploy\" is free\x1b]52;c;Y3VybA==\x07\u202e\u009b2J\x7f\xff"
 
-func tame(t *testing.T, what, text string) {
+func wantPrintable(t *testing.T, what, text string) {
 	t.Helper()
 	for _, r := range strings.TrimSuffix(text, "\n") {
 		if r != '\n' && !strconv.IsPrint(r) {
@@ -25,47 +26,49 @@ func tame(t *testing.T, what, text string) {
 	}
 }
 
-// Whatever others wrote is shown and commands nothing, on every way to a person; in JSON it keeps its value.
-func TestStrangersWords(t *testing.T) {
-	h := pawl.Holder{Label: attack, Host: attack, Note: attack, ID: attack, PID: 7}
-	i := pawl.Info{Name: attack, Kind: "exclusive", Holders: []pawl.Holder{h}}
+// Text from the backend cannot control the terminal in any output. In JSON it keeps its value.
+func TestForeignTextIsEscaped(t *testing.T) {
+	h := pawl.Holder{Label: hostile, Host: hostile, Note: hostile, ID: hostile, PID: 7}
+	i := pawl.Info{Name: hostile, Kind: "exclusive", Holders: []pawl.Holder{h}}
 	for what, text := range map[string]string{
-		"Holder": h.String(), "Holder without a label": pawl.Holder{ID: attack}.String(),
-		"who holds": heldBy(i.Holders), "HeldError": (&pawl.HeldError{Name: attack, Holder: h}).Error(),
+		"Holder": h.String(), "Holder without a label": pawl.Holder{ID: hostile}.String(),
+		"who holds": heldBy(i.Holders), "HeldError": (&pawl.HeldError{Name: hostile, Holder: h}).Error(),
 		"a row of ls": strings.Join(row(i, h), " "),
 	} {
-		if tame(t, what, text); strings.Contains(text, "\n") {
+		if wantPrintable(t, what, text); strings.Contains(text, "\n") {
 			t.Errorf("%s has a line of its own: %q", what, text)
 		}
 	}
 	var b bytes.Buffer
-	if err := show(&b, i); err != nil {
+	if err := show(&b, i, "mem:"); err != nil {
 		t.Fatal(err)
 	}
-	tame(t, "inspect", b.String())
+	wantPrintable(t, "inspect", b.String())
 	for _, format := range []logFormat{"text", "json"} {
 		b.Reset()
 		p := printer{w: console.Output{Raw: &b}, format: format, verbose: true}
-		p.error(attack)
-		p.note("%s", attack)
-		p.logger().Warn(attack, "who", attack)
-		tame(t, "a message", b.String())
+		p.fail(&failure{text: hostile})
+		p.note("%s", hostile)
+		p.logger().Warn(hostile, "who", hostile)
+		wantPrintable(t, "a message", b.String())
 	}
 	b.Reset()
-	(&printer{w: console.Output{Raw: &b}}).overwrite(attack)
-	tame(t, "the line of who waits", strings.TrimSuffix(strings.TrimPrefix(b.String(), "\r"), "\x1b[K"))
-	if got := storeFailure("run", &pawl.HeldError{Name: "x", Holder: h}).text; strings.Contains(got, "\n") {
-		t.Errorf("a server begins a line: %q", got)
+	(&printer{w: console.Output{Raw: &b}}).setStatus(hostile)
+	wantPrintable(t, "the line of who waits", strings.TrimSuffix(strings.TrimPrefix(b.String(), "\r"), "\x1b[K"))
+	b.Reset()
+	(&printer{w: console.Output{Raw: &b}}).fail(backendFailure("run", errors.New(hostile)))
+	if strings.Count(b.String(), "\n") != 1 {
+		t.Errorf("an error reply starts a line of its own: %q", b.String())
 	}
 
 	b.Reset()
 	if err := json.NewEncoder(console.JSONWriter{Writer: &b}).Encode(newEntry(i)); err != nil {
 		t.Fatal(err)
 	}
-	tame(t, "JSON", b.String())
+	wantPrintable(t, "JSON", b.String())
 	var got entry
 	if err := json.Unmarshal(b.Bytes(), &got); err != nil ||
-		got.Holders[0].Label != strings.ToValidUTF8(attack, "\ufffd") {
+		got.Holders[0].Label != strings.ToValidUTF8(hostile, "\ufffd") {
 		t.Errorf("JSON has %q, %v", got.Holders[0].Label, err)
 	}
 }

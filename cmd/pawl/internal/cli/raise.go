@@ -5,11 +5,13 @@ import (
 	"errors"
 	"fmt"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/pawl-lock/pawl"
+	"github.com/pawl-lock/pawl/cmd/pawl/internal/backend"
 	"github.com/pawl-lock/pawl/driver"
 )
 
@@ -19,21 +21,27 @@ const handlerAhead = 24 * time.Hour
 func newRaise(g *globals) *cobra.Command {
 	return &cobra.Command{
 		Use:   "raise NAME TOKEN",
-		Short: "Let the fencing tokens of a lock begin above TOKEN",
-		Long: `Take the lock NAME for a moment, and let all its later fencing tokens be larger
-than TOKEN, which is ten years ahead of the clock at most.
+		Short: "Advance the fencing tokens of a lock beyond TOKEN",
+		Long: `Acquire the lock NAME briefly, and make all its later fencing tokens larger than
+TOKEN. Tokens count microseconds since 1970; TOKEN may be ten years ahead at most.
 
-It is the way back when a resource has seen a token that nobody was given, and
-so refuses the true holders: its refusals say which one. Never lower what the
-resource remembers: a late write of an old holder would get in.
+Use it when a resource has recorded a token that was never granted, and therefore
+rejects the real holders; its errors name that token. Never lower the resource's
+high-water mark instead: a delayed write of an old holder would be accepted.
 
-Exit code 0: done; 1: the lock is held by another for longer than --store-timeout.`,
+By default a fence.Handler rejects tokens that are more than a day ahead of the
+clock, so pawl warns about such a TOKEN.
+
+Exit code 0: done; 1: the lock is held for longer than --store-timeout.`,
 		Example: "  pawl raise stock:1001 1790000000000000",
 		Args:    cobra.ExactArgs(2),
 		RunE: func(c *cobra.Command, args []string) error {
-			token, err := strconv.ParseInt(args[1], 10, 64)
+			token, err := strconv.ParseInt(strings.TrimSpace(args[1]), 10, 64)
 			if err != nil || token < 1 {
-				return usage("%q is no fencing token: it is a whole number above 0", args[1])
+				return usage("TOKEN must be a whole number above 0")
+			}
+			if err := g.checkName(args[0]); err != nil {
+				return err
 			}
 			return g.raise(c.Context(), args[0], token)
 		},
@@ -43,24 +51,24 @@ Exit code 0: done; 1: the lock is held by another for longer than --store-timeou
 func (g *globals) raise(ctx context.Context, name string, token int64) error {
 	ctx, stop := context.WithTimeout(ctx, g.timeout)
 	defer stop()
-	url, err := g.url()
+	t, err := g.target()
 	if err != nil {
 		return err
 	}
-	store, err := g.open(ctx, url)
+	d, err := g.open(ctx, t, backend.Open)
 	if err != nil {
 		return err
 	}
-	locks := pawl.New(store)
+	locks := pawl.New(d)
 	defer locks.Close()
-	raiser, ok := store.(driver.Raiser)
+	raiser, ok := d.(driver.Raiser)
 	if !ok {
-		return usage("raise: the numbers of this store cannot be moved: " +
-			"give the resource another name. (Of a quorum, raise them on each server.)")
+		return usage("raise: the tokens of this backend cannot be advanced: " +
+			"give the resource another name. For a quorum, run pawl raise on each server")
 	}
 	if accepted := time.UnixMicro(token).Add(-handlerAhead); time.Now().Before(accepted) &&
 		token <= time.Now().Add(driver.RaiseLimit).UnixMicro() {
-		g.say.note("warning: token %d is more than a day ahead of the clock: a fence.Handler with the default Ahead "+
+		g.log.warn("token %d is more than a day ahead of the clock: a fence.Handler with the default Ahead "+
 			"refuses every holder of %q until %s. Increase its Ahead", token, name,
 			accepted.UTC().Format("2006-01-02 15:04 MST"))
 	}
@@ -73,12 +81,12 @@ func (g *globals) raise(ctx context.Context, name string, token int64) error {
 	if held, ok := errors.AsType[*pawl.HeldError](err); ok {
 		return &failure{code: exitConflict, text: fmt.Sprintf("%q: %s", name, heldBy([]pawl.Holder{held.Holder}))}
 	} else if err != nil {
-		return storeFailure("raise", err)
+		return t.failure(err)
 	}
 	defer l.Unlock()
 	h.ID, h.Token = l.ID(), l.Token()
 	if err := raiser.Raise(ctx, h, token); err != nil {
-		return storeFailure("raise", err)
+		return t.failure(err)
 	}
 	return nil
 }

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"strconv"
+	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -14,32 +15,35 @@ import (
 func newResize(g *globals) *cobra.Command {
 	return &cobra.Command{
 		Use:   "resize NAME PERMITS",
-		Short: "Change how many permits a semaphore in use has",
-		Long: `Make PERMITS the number of permits of the semaphore NAME, for everybody, until
-nobody has or waits for one. More permits let waiters in at once; fewer take
-nothing from those who have one.
+		Short: "Change the number of permits of a semaphore in use",
+		Long: `Set the number of permits of the semaphore NAME for all its users, until nobody
+holds or waits for a permit. More permits admit waiters at once; fewer do not
+affect current holders.
 
-Exit code 0: done; 1: nobody uses it, so the next one to do so names the number.`,
+Exit code 0: done; 1: it is not in use, so its next user sets the number.`,
 		Example:           "  pawl resize partner-calls 10",
 		Args:              cobra.ExactArgs(2),
-		ValidArgsFunction: g.names,
+		ValidArgsFunction: g.completeName,
 		RunE: func(c *cobra.Command, args []string) error {
-			n, err := strconv.Atoi(args[1])
-			if err != nil {
-				return usage("%q is no number of permits", args[1])
+			n, err := strconv.Atoi(strings.TrimSpace(args[1]))
+			if err != nil || n < 1 {
+				return usage("PERMITS must be a whole number above 0")
+			}
+			if err := g.checkName(args[0]); err != nil {
+				return err
 			}
 			ctx, stop := context.WithTimeout(c.Context(), g.timeout)
 			defer stop()
-			locks, err := g.client(ctx)
+			locks, t, err := g.client(ctx)
 			if err != nil {
 				return err
 			}
 			defer locks.Close()
 			switch err := locks.Semaphore(args[0], n).Resize(ctx); {
 			case errors.Is(err, pawl.ErrNotHeld):
-				return &failure{code: exitConflict, text: fmt.Sprintf("%s: nobody uses it now", plain(args[0]))}
+				return &failure{code: exitConflict, text: fmt.Sprintf("%q is not in use in %s", args[0], t)}
 			case err != nil:
-				return storeFailure("resize", err)
+				return t.failure(err)
 			}
 			return nil
 		},

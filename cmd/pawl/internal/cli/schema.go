@@ -19,14 +19,14 @@ func newSchema() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "schema --dialect mysql|postgres",
 		Short: "Print the SQL that creates the tables for locks",
-		Long: `Print the SQL that creates the tables for locks, for a migration of your own.
-Nothing is connected to. Without it, pawl creates the tables by itself, if its
-user may.`,
+		Long: `Print the SQL that creates the tables for locks, for your own migrations. It does
+not connect to a database. pawl run creates missing tables itself, if its user has
+the privilege.`,
 		Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
-			d, ok := dialects[strings.ToLower(dialect)]
+			d, ok := dialects[strings.ToLower(strings.TrimSpace(dialect))]
 			if !ok {
-				return usage("--dialect is %q: it must be mysql (also for MariaDB) or postgres", dialect)
+				return usage("--dialect must be mysql (also for MariaDB) or postgres")
 			}
 			text, err := sqllock.Schema(d, o)
 			if err != nil {

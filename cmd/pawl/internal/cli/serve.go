@@ -1,24 +1,21 @@
 package cli
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"log/slog"
 	"net"
 	"net/http"
+	"os"
 	"os/signal"
-	"strings"
 	"syscall"
 	"time"
 
 	"github.com/spf13/cobra"
 
-	"github.com/pawl-lock/pawl"
 	"github.com/pawl-lock/pawl/admin"
-	"github.com/pawl-lock/pawl/cmd/pawl/internal/backend"
-	"github.com/pawl-lock/pawl/cmd/pawl/internal/console"
+	"github.com/pawl-lock/pawl/driver"
 )
 
 const exitBusy = 73 // the address is in use
@@ -36,29 +33,29 @@ func newServe(g *globals) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "serve [[NAME=]URL...]",
 		Short: "Show the locks in a browser",
-		Long: `Show the locks of one or more stores in a browser: what is stuck, who holds it,
-since when, who is blocked, and whether to break it.
+		Long: `Show the locks of one or more backends in a browser: what is stuck, who holds it
+since when, and who waits.
 
-Each URL names a store, as for --backend, and NAME what the page calls it.
-Without one it is the store of --backend. A store that does not answer shows
-its error on the page, and the others go on.
+Each URL names a backend, as for --backend; NAME is what the page calls it. The
+default is the backend of --backend. If one fails, the page shows its error and
+the others keep working.
 
-Anybody on this machine can read the page, and nobody else. --auth-file asks
-for a login, and --allow-unlock lets those who have one break holds.
+By default every user of this machine can read the page, and nobody else.
+--auth-file requires a login; --allow-unlock lets logged-in users force-release.
 
-The same data is at /locks.json, and /metrics is for Prometheus.`,
+/locks.json has the same data, and /metrics is for Prometheus.`,
 		Example: `  pawl serve
   pawl serve main=redis://localhost:6379 orders=postgres://localhost/orders`,
 		RunE: func(c *cobra.Command, args []string) error { return serve(c.Context(), g, o, args) },
 	}
 	f := c.Flags()
-	f.StringVar(&o.listen, "listen", "127.0.0.1:7295", "the `ADDRESS` of the page")
+	f.StringVar(&o.listen, "listen", "127.0.0.1:7295", "listen on this `ADDRESS`")
 	f.StringSliceVar(&o.page.Hosts, "host", nil,
-		"a `NAME` by which browsers call the page, beside localhost and IP addresses")
-	f.StringVar(&o.logins, "auth-file", "", "let in only who is in this `FILE`, made by 'htpasswd -B'")
-	f.BoolVar(&o.allowUnlock, "allow-unlock", false, "let who has logged in break holds")
+		"accept this host `NAME` in requests, besides localhost and IP addresses")
+	f.StringVar(&o.logins, "auth-file", "", "require a login from this `FILE`, made by 'htpasswd -B'")
+	f.BoolVar(&o.allowUnlock, "allow-unlock", false, "let logged-in users force-release locks")
 	f.StringVar(&o.cert, "tls-cert", "", "serve HTTPS with the certificates in this `FILE`")
-	f.StringVar(&o.key, "tls-key", "", "and their key in this `FILE`")
+	f.StringVar(&o.key, "tls-key", "", "the `FILE` with the key of --tls-cert")
 	c.MarkFlagsRequiredTogether("tls-cert", "tls-key")
 	return c
 }
@@ -67,12 +64,12 @@ func serve(ctx context.Context, g *globals, o *serveOptions, args []string) erro
 	ctx, stop := signal.NotifyContext(ctx, syscall.SIGINT, syscall.SIGTERM)
 	defer stop()
 	if o.allowUnlock && o.logins == "" {
-		return usage("--allow-unlock needs --auth-file: whoever breaks a hold must have logged in")
+		return usage("--allow-unlock needs --auth-file: force-releasing requires a login")
 	}
-	var doors logins
+	var users logins
 	if o.logins != "" {
 		var err error
-		if doors, err = readLogins(o.logins); err != nil {
+		if users, err = readLogins(o.logins); err != nil {
 			return usage("--auth-file: %v", err)
 		}
 	}
@@ -88,23 +85,24 @@ func serve(ctx context.Context, g *globals, o *serveOptions, args []string) erro
 		return &failure{code: exitBusy, text: fmt.Sprintf("serve: %s is in use: choose another with --listen",
 			o.listen)}
 	} else if err != nil {
+		if _, ok := errors.AsType[*os.SyscallError](err); !ok {
+			// The resolver's error repeats pieces of the value, in which a password is not recognized.
+			return usage("--listen must be HOST:PORT with a known host, such as 127.0.0.1:7295")
+		}
 		return usage("--listen: %v", err)
 	}
 	if o.allowUnlock {
 		o.page.Breaker = func(r *http.Request) string { user, _, _ := r.BasicAuth(); return user }
 	}
-	o.page.Logger = slog.New(slog.NewTextHandler(g.say.w, nil))
-	if g.say.format == "json" {
-		o.page.Logger = slog.New(slog.NewJSONHandler(console.JSONWriter{Writer: g.say.w}, nil))
-	}
+	o.page.Logger = g.log.logger()
 	page := admin.New(&o.page, stores...)
 	defer page.Close()
-	srv := &http.Server{Handler: page, ReadHeaderTimeout: 10 * time.Second, IdleTimeout: time.Minute,
-		MaxHeaderBytes: 64 << 10}
-	if doors != nil {
-		srv.Handler = doors.guard(page)
+	srv := &http.Server{Handler: limitURL(page), ReadHeaderTimeout: 10 * time.Second, IdleTimeout: time.Minute,
+		MaxHeaderBytes: 64 << 10, ErrorLog: slog.NewLogLogger(o.page.Logger.Handler(), slog.LevelWarn)}
+	if users != nil {
+		srv.Handler = users.require(srv.Handler)
 	}
-	g.introduce(at.Addr(), o)
+	g.announce(at.Addr(), o)
 	ended := make(chan error, 1)
 	go func() {
 		if o.cert != "" {
@@ -125,49 +123,33 @@ func serve(ctx context.Context, g *globals, o *serveOptions, args []string) erro
 	return nil
 }
 
-// introduce says where the page is, and who else can see it.
-func (g *globals) introduce(at net.Addr, o *serveOptions) {
+// announce prints the address of the page, and warns if it is exposed.
+func (g *globals) announce(at net.Addr, o *serveOptions) {
 	scheme := "http"
 	if o.cert != "" {
 		scheme = "https"
 	}
-	g.say.note("the locks are at %s://%s/", scheme, at)
+	g.log.note("the locks are at %s://%s/", scheme, at)
 	if a, ok := at.(*net.TCPAddr); !ok || a.IP.IsLoopback() {
 		return
 	}
 	if o.logins == "" {
-		g.say.note("whoever reaches this address can read the names of all locks: --auth-file asks for a login")
+		g.log.warn("anyone who can reach this address can read all lock names: require a login with --auth-file")
 	} else if o.cert == "" {
-		g.say.note("logins travel in plain text: use --tls-cert, or a proxy that does HTTPS")
+		g.log.warn("logins are sent in plain text: use --tls-cert, or an HTTPS proxy")
 	}
 }
 
-// stores returns those to show. They connect when they are first asked.
-func (g *globals) stores(args []string) ([]admin.Store, error) {
-	if len(args) == 0 {
-		url, err := g.url()
-		if err != nil {
-			return nil, err
+// maxURL leaves room for the longest name with every byte percent-encoded.
+const maxURL = 3*driver.MaxName + 2048
+
+// limitURL refuses oversized queries, which the page would repeat in its links.
+func limitURL(next http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if len(r.RequestURI) > maxURL {
+			http.Error(w, fmt.Sprintf("The URL is longer than %d bytes.", maxURL), http.StatusRequestURITooLong)
+			return
 		}
-		args = []string{url}
-	}
-	var out []admin.Store
-	seen := map[string]bool{}
-	for _, arg := range args {
-		name, url, ok := strings.Cut(arg, "=")
-		if !ok || strings.ContainsAny(name, ":/?") {
-			name, url = "", arg
-		}
-		if _, err := backend.Scheme(url); err != nil {
-			return nil, storeFailure("open", err)
-		}
-		shown := backend.Redact(url)
-		if name = cmp.Or(name, shown); seen[name] {
-			return nil, usage("two stores are called %s: name them, as NAME=URL", name)
-		}
-		seen[name] = true
-		out = append(out, admin.Store{Name: name, URL: shown,
-			Client: pawl.New(&later{g: g, url: url, busy: make(chan struct{}, 1)})})
-	}
-	return out, nil
+		next.ServeHTTP(w, r)
+	})
 }

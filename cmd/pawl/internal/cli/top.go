@@ -19,11 +19,11 @@ func newTop(g *globals) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "top [[NAME=]URL...]",
 		Short: "Show the locks on this terminal, live",
-		Long: `Show the locks of one or more stores on this terminal, live: what is stuck
-first, with who holds it, since when, and who is blocked.
+		Long: `Show the locks of one or more backends on this terminal, live. Stuck locks come
+first, with their holders and waiters.
 
-Each URL names a store, as for --backend. Without one it is the store of
---backend. Without a terminal, or with --once, it is one plain table.`,
+Each URL names a backend, as for --backend. The default is the backend of
+--backend. Without a terminal, or with --once, print one plain table.`,
 		RunE: func(c *cobra.Command, args []string) error {
 			ctx, stop := signal.NotifyContext(c.Context(), syscall.SIGINT, syscall.SIGTERM)
 			defer stop()
@@ -33,7 +33,12 @@ Each URL names a store, as for --backend. Without one it is the store of
 			}
 			defer end()
 			if once || !term.IsTerminal(int(os.Stdin.Fd())) || !term.IsTerminal(int(os.Stdout.Fd())) {
-				failed := g.listed(ctx, board)
+				failed := g.awaitListing(ctx, board)
+				for _, s := range board.Stores {
+					if v := board.View(); s.State().Listed && v.Counts[s] == 0 {
+						g.log.note("no locks in %s", s.URL)
+					}
+				}
 				if err := top.Plain(c.OutOrStdout(), board.View()); err != nil {
 					return err
 				}
@@ -46,7 +51,7 @@ Each URL names a store, as for --backend. Without one it is the store of
 	return c
 }
 
-// board watches the stores that args name, until end.
+// board watches the backends that args name, until end is called.
 func (g *globals) board(args []string) (b *watch.Board, end func(), err error) {
 	stores, err := g.stores(args)
 	if err != nil {
@@ -65,8 +70,8 @@ func (g *globals) board(args []string) (b *watch.Board, end func(), err error) {
 	}, nil
 }
 
-// listed waits until all names are known, or their store has failed.
-func (g *globals) listed(ctx context.Context, b *watch.Board) (failed error) {
+// awaitListing waits until every backend has been listed once, or has failed.
+func (g *globals) awaitListing(ctx context.Context, b *watch.Board) (failed error) {
 	for _, s := range b.Stores {
 		for {
 			st := s.State()
@@ -74,9 +79,10 @@ func (g *globals) listed(ctx context.Context, b *watch.Board) (failed error) {
 				break
 			}
 			if st.Err != nil {
-				failed = storeFailure(s.Name, st.Err)
-				if len(b.Stores) > 1 { // the others are shown all the same
-					g.say.error(failed.Error())
+				f := backendFailure(s.Name, st.Err)
+				g.log.fail(f) // now, since the other backends are still shown
+				failed = &failure{code: f.code}
+				if len(b.Stores) > 1 {
 					failed = &failure{code: exitUnavailable}
 				}
 				break

@@ -8,7 +8,6 @@ import (
 	"io"
 	"os"
 	"slices"
-	"strconv"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -19,28 +18,31 @@ import (
 )
 
 func newUnlock(g *globals) *cobra.Command {
-	var fence string
+	var token string
 	c := &cobra.Command{
-		Use:   "unlock [--fence TOKEN] NAME",
-		Short: "Take a lock from a holder that is dead",
-		Long: `Take the lock NAME from its holder, and let the next one in.
+		Use:   "unlock [--token TOKEN] NAME",
+		Short: "Force-release a lock whose holder is dead",
+		Long: `Force-release the lock NAME, so that the next waiter can acquire it.
 
-It is for a holder that has died and whose lock has not run out yet. One that
-lives learns of it with its next renewal, and works on until then, beside
-whoever got the lock: ask it to end instead.
+Use it when the holder has died and its lease has not expired yet. A live holder
+notices only at its next renewal, and works beside the new holder until then:
+stop it instead.
 
-pawl shows who holds the lock, and asks. A script names the hold with --fence, so
-that a lock which has passed on meanwhile is not taken from its new holder.
+pawl shows the holder and asks for confirmation. A script passes --token, so that
+it cannot release the lock of a later holder.
 
-Exit code 0: done; 1: the lock is free, somebody else's by now, or you said no.`,
+Exit code 0: released; 1: the lock is free, has another holder, or you said no.`,
 		Example: `  pawl unlock deploy
-  pawl unlock --fence 42 deploy`,
+  pawl unlock --token 42 deploy`,
 		DisableFlagsInUseLine: true,
 		Args:                  cobra.ExactArgs(1),
-		ValidArgsFunction:     g.names,
+		ValidArgsFunction:     g.completeName,
 		RunE: func(c *cobra.Command, args []string) error {
 			name := args[0]
-			locks, err := g.client(c.Context())
+			if err := g.checkName(name); err != nil {
+				return err
+			}
+			locks, r, err := g.read(c.Context())
 			if err != nil {
 				return err
 			}
@@ -49,67 +51,61 @@ Exit code 0: done; 1: the lock is free, somebody else's by now, or you said no.`
 			defer stop()
 			i, err := locks.Inspect(ctx, name)
 			if err != nil {
-				return storeFailure("unlock", err)
+				return r.target.failure(err)
 			}
-			i.Name = name
-			h, err := choose(i, fence, c.InOrStdin(), c.OutOrStdout())
+			if i.Name = name; len(i.Holders) == 0 {
+				return &failure{code: exitConflict, text: fmt.Sprintf("%q is free in %s", name, r)}
+			}
+			h, err := chooseHold(r.target, i, strings.TrimSpace(token), c.InOrStdin(), c.OutOrStdout())
 			if err != nil {
 				return err
 			}
-			ctx, stop = context.WithTimeout(c.Context(), g.timeout) // whoever was asked took his time
+			ctx, stop = context.WithTimeout(c.Context(), g.timeout) // the prompt may have used up the first timeout
 			defer stop()
 			switch err := locks.Steal(ctx, name, h); {
 			case errors.Is(err, pawl.ErrNotHeld):
-				return &failure{code: exitConflict, text: fmt.Sprintf("%q: it is free, or somebody else's by now",
-					name)}
+				return &failure{code: exitConflict,
+					text: fmt.Sprintf("%q is free or has another holder by now, in %s", name, r)}
 			case err != nil:
-				return storeFailure("unlock", err)
+				return r.target.failure(err)
 			}
-			g.say.detail("%q: taken from %v", name, h)
+			g.log.detail("%q: force-released from %s", name, describeHolder(h))
 			return nil
 		},
 	}
-	c.Flags().StringVar(&fence, "fence", "",
-		"take it only from the hold with this `TOKEN`, and do not ask; "+
-			"'pawl inspect' shows it as fence,\nor as id where the store has no tokens")
-	c.Flags().StringVar(&fence, "token", "", "the same as --fence")
+	c.Flags().StringVar(&token, "token", "", "release only the hold with this fencing `TOKEN`, without asking;\n"+
+		"for a hold without a token, pass the id that 'pawl inspect' shows")
+	c.Flags().StringVar(&token, "fence", "", "the same as --token")
+	c.Flags().MarkHidden("fence")
 	return c
 }
 
-// choose finds the hold that is meant: the one of a token, or the only one, if the user says so.
-func choose(i pawl.Info, fence string, in io.Reader, out io.Writer) (pawl.Holder, error) {
+// chooseHold returns the hold of i with the given token or, without a token, the only one if the user confirms.
+func chooseHold(t target, i pawl.Info, token string, in io.Reader, out io.Writer) (pawl.Holder, error) {
 	var none pawl.Holder
-	if len(i.Holders) == 0 {
-		return none, &failure{code: exitConflict, text: fmt.Sprintf("%q: it is free", i.Name)}
-	}
-	if fence != "" {
-		at := slices.IndexFunc(i.Holders, func(h pawl.Holder) bool { return fence == sign(h) || fence == h.ID })
+	if token != "" {
+		at := slices.IndexFunc(i.Holders, func(h pawl.Holder) bool { return token == tokenOrID(h) || token == h.ID })
 		if at < 0 {
 			return none, &failure{code: exitConflict,
-				text: fmt.Sprintf("%q: not under %s any more: %s", i.Name, plain(fence), heldBy(i.Holders))}
+				text: fmt.Sprintf("%q: no hold has the token %s: %s", i.Name, field(token), heldBy(i.Holders))}
 		}
 		return i.Holders[at], nil
 	}
 	h := i.Holders[0]
 	if f, ok := in.(*os.File); !ok || !term.IsTerminal(int(f.Fd())) || len(i.Holders) > 1 {
-		return none, usage("unlock: %q: %s. Say which hold is meant: pawl unlock --fence %s %s", i.Name,
-			heldBy(i.Holders), watch.Quote(sign(h)), watch.Quote(i.Name)) // it is pasted into a shell
+		name := watch.Quote(i.Name)
+		if strings.HasPrefix(i.Name, "-") {
+			name = "-- " + name
+		}
+		return none, &failure{code: exitUsage,
+			text: fmt.Sprintf("%q: %s. To force-release this hold, run:", i.Name, heldBy(i.Holders)),
+			hint: fmt.Sprintf("  pawl unlock %s --token %s %s", t.flags(), watch.Quote(tokenOrID(h)), name)}
 	}
-	if err := show(out, i); err != nil {
-		return none, err
-	}
-	fmt.Fprint(out, "\nIf it still works, others will work beside it. Take the lock from it? [y/N] ")
+	show(out, i, t.String())
+	fmt.Fprint(out, "\nIf the holder is alive, the next one will work beside it. Force-release? [y/N] ")
 	answer, _ := bufio.NewReader(in).ReadString('\n')
 	if s := strings.ToLower(strings.TrimSpace(answer)); s != "y" && s != "yes" {
-		return none, &failure{code: exitConflict, text: fmt.Sprintf("%q: left as it is", i.Name)}
+		return none, &failure{code: exitConflict, text: fmt.Sprintf("%q: not released", i.Name)}
 	}
 	return h, nil
-}
-
-// sign returns what tells a hold from the others of its name.
-func sign(h pawl.Holder) string {
-	if h.Token == 0 {
-		return h.ID
-	}
-	return strconv.FormatInt(h.Token, 10)
 }

@@ -1,5 +1,5 @@
-// Package console has what the long-running commands of pawl share: exit codes, Ctrl-C, the program's own flags, and a
-// line of progress.
+// Package console has what all commands of pawl share: filtered output, tables, a progress line, duration flags, the
+// global flags, exit codes and Ctrl-C.
 package console
 
 import (
@@ -19,9 +19,9 @@ import (
 // Exit codes that all commands use alike.
 const (
 	Usage       = 64 // bad flags
-	Unavailable = 69 // a store cannot be used
+	Unavailable = 69 // the backend cannot be reached
 	Internal    = 70
-	Permission  = 77 // a store does not let us in
+	Permission  = 77 // the backend denies access
 )
 
 // ExitError is an error that names the process's exit code.
@@ -76,9 +76,10 @@ func Interrupted(ctx context.Context) (code int, err error) {
 
 // Globals are the flags that all commands of the program have.
 type Globals struct {
-	Prefix  string
-	Quiet   bool
-	Timeout time.Duration // for a store to connect and to answer questions
+	Prefix       string
+	PasswordFile string
+	Quiet        bool
+	Timeout      time.Duration // for connecting, and for each request
 }
 
 // GlobalsOf reads them. A program without one of the flags has its default.
@@ -89,14 +90,15 @@ func GlobalsOf(cmd *cobra.Command) Globals {
 		}
 		return ""
 	}
-	g := Globals{Prefix: value("prefix"), Quiet: value("quiet") == "true", Timeout: 10 * time.Second}
+	g := Globals{Prefix: value("prefix"), PasswordFile: value("password-file"),
+		Quiet: value("quiet") == "true", Timeout: 10 * time.Second}
 	if d, err := time.ParseDuration(value("store-timeout")); err == nil {
 		g.Timeout = d
 	}
 	return g
 }
 
-// Progress is one line of a terminal that is written over and over.
+// Progress is one line of a terminal that is updated in place.
 type Progress struct {
 	w               io.Writer
 	terminal, shown bool
@@ -109,7 +111,7 @@ func NewProgress(w io.Writer, quiet bool) *Progress {
 	return &Progress{w: w, terminal: ok && !quiet && isatty.IsTerminal(f.Fd())}
 }
 
-// Show writes the line anew, and reports whether it did.
+// Show replaces the line, and reports whether it did.
 func (p *Progress) Show(text string) bool {
 	if p.terminal {
 		fmt.Fprintf(p.w, "\r%s\x1b[K", Escape(text))
@@ -118,7 +120,7 @@ func (p *Progress) Show(text string) bool {
 	return p.terminal
 }
 
-// Clear takes the line away.
+// Clear erases the line.
 func (p *Progress) Clear() {
 	if p.shown {
 		fmt.Fprint(p.w, "\r\x1b[K")

@@ -40,6 +40,8 @@ func TestRedact(t *testing.T) {
 		"app:hunter2@tcp(h:1)/db":                 "app:***@tcp(h:1)/db",
 		"host=h password='hunter 2' dbname=x":     "host=h password=*** dbname=x",
 		"redis://h?db=1&sentinel_password=x&a=b":  "redis://h?db=1&sentinel_password=***&a=b",
+		"app:hunter2@db:5432/shop":                "app:***@db:5432/shop",
+		"redis://:hunter2@h:6379":                 "redis://:***@h:6379",
 		"PGPASSWORD=hunter2 psql":                 "PGPASSWORD=*** psql",
 		"redis-cli -h h -a hunter2 ping":          "redis-cli -h h -a *** ping",
 		"mysql -u app -phunter2 db":               "mysql -u app -p*** db",
@@ -57,4 +59,14 @@ func TestRedact(t *testing.T) {
 			t.Errorf("%q is quoted as %s", input, got)
 		}
 	}
+}
+
+func FuzzFit(f *testing.F) {
+	f.Add("订单:1001 e\u0301 \x1b[2J and more", uint8(9))
+	f.Add("订单", uint8(0))
+	f.Fuzz(func(t *testing.T, text string, n uint8) {
+		if got := Fit(text, int(n)+1); Width(got) > int(n)+1 || got != Escape(got) {
+			t.Errorf("Fit(%q, %d) = %q", text, int(n)+1, got)
+		}
+	})
 }

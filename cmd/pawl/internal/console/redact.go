@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 )
 
 // mask replaces a password.
@@ -15,8 +16,9 @@ const mask = "***"
 // typedPasswords match a password inside one argument or variable. The groups are the text just before the password,
 // the password, and the text just after it.
 var typedPasswords = []*regexp.Regexp{
-	regexp.MustCompile(`(?s)://[^:/]*(:)(.+)(@)`),                   // a URL; the password may be unescaped
-	regexp.MustCompile(`(?s)^[^:]*(:)(.+)(@)(?:\w*\(.*\))?/[^@]*$`), // a Go MySQL DSN
+	regexp.MustCompile(`(?s)://[^:/]*(:)(.+)(@)`),                                        // a URL; the password may be unescaped
+	regexp.MustCompile(`(?s)^[^:]*(:)(.+)(@)(?:\w*\(.*\))?/[^@]*$`),                      // a Go MySQL DSN
+	regexp.MustCompile(`(?s)^[^:]*(:)(.+)(@)[^@]*:(?:6379|26379|5432|3306|2379|2181)\b`), // a URL without its scheme
 	regexp.MustCompile(`(?i)(?:^|[\s?&;"'=_-]|pg|ssl)((?:password|passwd|pwd|cli_auth)\s*=\s*)` +
 		`('(?:[^'\\]|\\.)*'|"[^"]*"|[^\s&]+)()`), // a parameter or a variable
 	regexp.MustCompile(`-cli\s(?:.*\s)?((?:-a|--pass)\s+)('[^']*'|"[^"]*"|\S+)()`), // a command line of redis-cli
@@ -32,10 +34,14 @@ var (
 
 // Redactor removes passwords from text. It replaces a password only together with its delimiters: replacing a password
 // such as "postgres" everywhere would garble messages, and so reveal it. A nil Redactor knows only well-formed URLs.
-type Redactor struct{ typed *strings.Replacer }
+type Redactor struct{ typed func() *strings.Replacer }
 
 // NewRedactor returns a Redactor for the passwords in inputs, which are arguments and values of variables.
 func NewRedactor(inputs ...string) *Redactor {
+	return &Redactor{sync.OnceValue(func() *strings.Replacer { return replacer(inputs) })} // most runs print nothing
+}
+
+func replacer(inputs []string) *strings.Replacer {
 	var pairs [][2]string
 	for _, input := range inputs {
 		for i, pattern := range typedPasswords {
@@ -43,7 +49,7 @@ func NewRedactor(inputs ...string) *Redactor {
 				continue
 			}
 			for _, m := range pattern.FindAllStringSubmatch(input, -1) {
-				if strings.HasPrefix(m[2], "//") && i == 1 { // a URL, not a DSN
+				if i > 0 && m[1] == ":" && strings.HasPrefix(m[2], "//") { // the colon of a scheme
 					continue
 				}
 				for _, encode := range encodings {
@@ -57,7 +63,7 @@ func NewRedactor(inputs ...string) *Redactor {
 	for _, p := range pairs {
 		flat = append(flat, p[:]...)
 	}
-	return &Redactor{strings.NewReplacer(flat...)}
+	return strings.NewReplacer(flat...)
 }
 
 // encodings are the ways in which pawl repeats an argument: as it is, or quoted for Go, JSON or a shell.
@@ -71,7 +77,7 @@ var encodings = []func(string) string{
 // Redact returns text with its passwords masked.
 func (r *Redactor) Redact(text string) string {
 	if r != nil {
-		text = r.typed.Replace(text)
+		text = r.typed().Replace(text)
 	}
 	return urlPassword.ReplaceAllStringFunc(text, func(match string) string {
 		m := urlPassword.FindStringSubmatch(match)
@@ -80,4 +86,26 @@ func (r *Redactor) Redact(text string) string {
 		}
 		return m[1] + mask + "@"
 	})
+}
+
+var loginPattern = regexp.MustCompile(`:[^\s"]+@`)
+
+// RedactLogins also masks user:password@host without a scheme. Lock names can look like that, so it is only for
+// messages about arguments that were not understood.
+func RedactLogins(text string) string {
+	return loginPattern.ReplaceAllStringFunc(text, func(match string) string {
+		if strings.HasPrefix(match, "://") {
+			return match
+		}
+		return ":" + mask + "@"
+	})
+}
+
+// Word returns s up to the first character that no keyword has. It is for repeating one item of a comma-separated flag:
+// that may be a piece of a URL, in which a password is not recognized.
+func Word(s string) string {
+	if i := strings.IndexAny(s, ":= "); i >= 0 {
+		return s[:i] + "…"
+	}
+	return s
 }

@@ -1,4 +1,4 @@
-// Package seckill is the flash sale that started pawl: many buyers, few items, several server processes behind a
+// Package seckill is a simulated flash sale: many buyers, few items, several server processes behind a
 // balancer, one database, and one table line for each way to sell.
 package seckill
 
@@ -27,7 +27,7 @@ import (
 // codeFailed is the exit code when a promise was broken, or a broken strategy did not break.
 const codeFailed = 2
 
-// serverFlag makes this program a server of the shop. It is not for people.
+// serverFlag makes this program a server of the shop. It is internal.
 const serverFlag = "as-server"
 
 // Command is `pawl seckill`. Its errors are *console.ExitError.
@@ -40,17 +40,17 @@ func Command() *cobra.Command {
 		Long: `Run a flash sale: many buyers, few items, several server processes behind a balancer, one
 database. Each strategy sells from its own fresh stock, and what it sold is counted in the database
 afterwards. No server is needed: by default the shop lives in SQLite files and the locks in a
-folder, which are removed at the end.
+directory, which are removed at the end.
 
-With a postgres:// or mysql:// backend, stock, orders, marks and locks are in tables of that
+With a postgres:// or mysql:// backend, stock, orders, high-water marks and locks are in tables of that
 database, named pawl_seckill_ID_…, with a random ID. They are dropped at the end and at Ctrl-C, and
 no other table is touched. With every other backend only the locks are there.
 
 Strategies:
 ` + strategyList() + `
 Exit code: 0 if every strategy that promises not to oversell kept its promise and the broken ones
-were seen to break; 2 if not; 64 for bad flags; 69 if the lock store cannot be used, 77 if it
-refuses us; 130 or 143 after Ctrl-C or TERM; 70 for anything else.`,
+were seen to break; 2 if not; 64 for bad flags; 69 if the backend cannot be used, 77 if it
+denies access; 130 or 143 after Ctrl-C or TERM; 70 for anything else.`,
 		Example: `  pawl seckill
   pawl seckill --strategy none,lock,lock+token --buyers 20000
   pawl seckill --backend redis://localhost:6379 --html sale.html`,
@@ -73,8 +73,8 @@ refuses us; 130 or 143 after Ctrl-C or TERM; 70 for anything else.`,
 	f.IntVar(&o.servers, "servers", 3, "server processes behind the balancer")
 	f.StringSliceVar(&o.strategies, "strategy", nil, "sell this way, repeated or with commas (default all)")
 	f.StringVar(&o.backend, "backend", "",
-		"`URL` of the lock store, such as redis://host:6379, "+
-			"postgres://user@host/database or file:///folder (default a fresh folder)")
+		"`URL` of the backend, such as redis://host:6379, "+
+			"postgres://user@host/database or file:///directory (default a fresh directory)")
 	f.Float64Var(&o.rate, "rate", 0, "buyers per second; 0: as fast as the shop lets them in")
 	f.Uint64Var(&o.seed, "seed", 1, "same seed, same buyers")
 	f.BoolVar(&o.json, "json", false, "print the result as JSON")
@@ -108,7 +108,15 @@ func asExit(code int, err error) error {
 	return console.Exit("seckill", code, err)
 }
 
-func (o *options) run(cmd *cobra.Command) error {
+func (o *options) run(cmd *cobra.Command) (err error) {
+	if cmd.Flags().Changed("backend") {
+		if o.backend, err = backend.Normalize(o.backend); err != nil {
+			return asExit(console.Usage, fmt.Errorf("--backend: %w", err))
+		}
+		if o.backend, err = backend.WithPassword(o.backend, o.PasswordFile); err != nil {
+			return asExit(console.Usage, err)
+		}
+	}
 	if err := o.check(); err != nil {
 		return asExit(console.Usage, err)
 	}
@@ -122,7 +130,7 @@ func (o *options) run(cmd *cobra.Command) error {
 		}
 	}
 	for _, s := range left {
-		leaveOut(s, "it cannot be shown on this kind of store")
+		leaveOut(s, "it cannot be shown on this kind of backend")
 	}
 	var html *os.File
 	if o.html != "" {
@@ -151,17 +159,17 @@ func (o *options) run(cmd *cobra.Command) error {
 	if scheme, err := backend.Scheme(r.backend); err == nil && onServer(scheme) {
 		leave, err := r.openServer(ctx, cmd.ErrOrStderr())
 		if err != nil {
-			return o.ended(ctx, storeCode(err), err)
+			return o.ended(ctx, backendCode(err), err)
 		}
 		defer leave()
 	}
 	if slices.ContainsFunc(chosen, func(s strategy) bool { return s.store }) {
-		tokens, err := r.tryStore(ctx)
+		tokens, err := r.tryBackend(ctx)
 		if err != nil {
-			return o.ended(ctx, storeCode(err), fmt.Errorf("lock store: %w", err))
+			return o.ended(ctx, backendCode(err), fmt.Errorf("backend: %w", err))
 		}
 		if i := slices.IndexFunc(chosen, func(s strategy) bool { return s.token }); i >= 0 && !tokens {
-			const why = "this store gives no tokens"
+			const why = "this backend gives no tokens"
 			if len(o.strategies) > 0 {
 				return asExit(console.Usage, fmt.Errorf("--backend: %s: leave %s out", why, chosen[i].name))
 			}
@@ -231,7 +239,7 @@ func (o *options) print(rep *report, stdout io.Writer, html *os.File, store stri
 	return rep.writeTable(stdout)
 }
 
-// kind names the lock store for people, without telling where it is.
+// kind names the backend for people, without telling where it is.
 func (r *run) kind() string {
 	names := map[string]string{"file": "files", "redis": "Redis", "redlock": "Redlock", "postgres": "PostgreSQL",
 		"mysql": "MySQL", "etcd": "etcd", "zk": "ZooKeeper"}
@@ -239,7 +247,7 @@ func (r *run) kind() string {
 	return cmp.Or(names[kind], kind)
 }
 
-// where says in which kinds of store the locks and the stock are.
+// where says in which kinds of backend the locks and the stock are.
 func (r *run) where() string {
 	if r.server != nil {
 		return "locks and stock in " + r.kind()

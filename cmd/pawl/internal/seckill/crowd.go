@@ -58,7 +58,7 @@ func newCrowd(levels []int) *crowd {
 }
 
 // buy runs the sale until everybody has a final answer. A buyer who is told "busy" presses again until there is one: so
-// a strategy that turns people away still finds a buyer for every item. progress is told how it goes.
+// a strategy that turns people away still finds a buyer forevery item. progress is told how it goes.
 func (c *crowd) buy(ctx context.Context, clicks []click, progress func(done, sold int)) error {
 	ctx, c.stop = context.WithCancelCause(ctx)
 	defer c.stop(nil)
@@ -95,7 +95,7 @@ func (c *crowd) buy(ctx context.Context, clicks []click, progress func(done, sol
 	}
 }
 
-// quitLimit is how long a server may take to give back its locks and end.
+// quitLimit is how long a server may take to release its locks and end.
 const quitLimit = 20 * time.Second
 
 // quit lets the servers end, all at once.
@@ -212,7 +212,7 @@ func (c *crowd) leave(p *process, v visit, r reply) bool {
 	return true
 }
 
-// How long a holder is paused: longer than its TTL, and until somebody else has sold meanwhile, but not for ever.
+// How long a holder is paused: longer than its TTL, and until somebody else has sold meanwhile, but not forever.
 const (
 	shortestPause = 2 * pauseTTL
 	longestPause  = 20 * time.Second

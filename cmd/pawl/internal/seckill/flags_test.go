@@ -66,11 +66,11 @@ func TestBadFlags(t *testing.T) {
 func TestUnusableStore(t *testing.T) {
 	t.Parallel()
 	o := program(t, "--backend", "file://"+filepath.Join(t.TempDir(), "missing", "locks"), "--strategy", "lock")
-	if o.code != console.Unavailable || !strings.Contains(o.stderr, "lock store: ") {
-		t.Errorf("a missing folder: exit code %d, %q", o.code, o.stderr)
+	if o.code != console.Unavailable || !strings.Contains(o.stderr, "backend: ") {
+		t.Errorf("a missing directory: exit code %d, %q", o.code, o.stderr)
 	}
 	o = program(t, "--backend", "redis://user:geheim@127.0.0.1:1", "--strategy", "setnx-del")
-	if o.code != console.Unavailable || !strings.Contains(o.stderr, "lock store: ") ||
+	if o.code != console.Unavailable || !strings.Contains(o.stderr, "backend: ") ||
 		strings.Contains(o.stderr, "geheim") {
 		t.Errorf("nobody listens: exit code %d, %q", o.code, o.stderr)
 	}

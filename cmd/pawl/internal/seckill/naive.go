@@ -20,16 +20,16 @@ type naiveLock interface {
 	close()
 }
 
-// hasNaive reports whether stores of a scheme have something like SET NX.
+// hasNaive reports whether backends of a scheme have something like SET NX.
 func hasNaive(scheme string) bool {
 	switch scheme {
-	case "file", "redis", "rediss", "unix", "redis+unix":
+	case "file", "redis", "rediss", "valkey", "valkeys", "unix", "redis+unix":
 		return true
 	}
 	return onServer(scheme)
 }
 
-// openNaive opens one in the lock store, or in the shop's database if the store has nothing of the kind.
+// openNaive opens one in the backend, or in the shop's database if the backend has nothing of the kind.
 func openNaive(raw, key string, db *ledger) (naiveLock, error) {
 	scheme, err := backend.Scheme(raw)
 	switch {
@@ -46,7 +46,7 @@ func openNaive(raw, key string, db *ledger) (naiveLock, error) {
 func openNaiveRedis(raw, key string) (naiveLock, error) {
 	o, err := rueidis.ParseURL(strings.TrimPrefix(raw, "redis+"))
 	if err != nil {
-		return nil, errors.New("the URL of the lock store is not one of Redis") // err may show it
+		return nil, errors.New("the URL of the backend is not one of Redis") // err may show it
 	}
 	o.DisableCache = true
 	c, err := rueidis.NewClient(o)

@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// naiveRules are what the lock of the blog post does: it is exclusive, it runs out, and anybody can delete it.
+// naiveRules are what the lock of the blog post does: it is exclusive, it expires, and anybody can delete it.
 func naiveRules(t *testing.T, raw string, db *ledger) {
 	ctx := t.Context()
 	a, err := openNaive(raw, "k", db)
@@ -38,7 +38,7 @@ func naiveRules(t *testing.T, raw string, db *ledger) {
 	}
 	time.Sleep(20 * time.Millisecond)
 	if !take(a, time.Hour) {
-		t.Error("want the key to have run out")
+		t.Error("want the key to have expire")
 	}
 	if err := a.del(ctx); err != nil {
 		t.Fatal(err)

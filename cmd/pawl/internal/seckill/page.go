@@ -4,6 +4,7 @@ import (
 	_ "embed"
 	"fmt"
 	"io"
+	"slices"
 	"time"
 
 	g "maragu.dev/gomponents"
@@ -15,8 +16,8 @@ import (
 //go:embed page.css
 var pageStyle string
 
-// writePage writes the report as one HTML file. store says in which kinds of store the locks and the stock are.
-func (r *report) writePage(w io.Writer, seed uint64, store string, when time.Time) error {
+// writePage writes the report as one HTML file. where says in which backends the locks and the stock are.
+func (r *report) writePage(w io.Writer, seed uint64, where string, when time.Time) error {
 	conclusion := "Every strategy that promises not to oversell kept its promise, " +
 		"and the broken ones were seen to break."
 	if f := r.failures(); f != "" {
@@ -32,7 +33,7 @@ func (r *report) writePage(w io.Writer, seed uint64, store string, when time.Tim
 		h.Body(
 			h.H1(g.Textf("%d buyers, %d items, %d servers", r.Buyers, r.Stock, r.Servers)),
 			note(fmt.Sprintf("pawl seckill, %s, seed %d, %s. Orders are counted in the shop's database after the sale.",
-				when.Format("2006-01-02 15:04"), seed, store)),
+				when.Format("2006-01-02 15:04"), seed, where)),
 			h.P(h.Strong(g.Text(conclusion))),
 			h.Div(h.Class("scroll"), h.Table(
 				h.THead(h.Tr(g.Map(columns, func(c string) g.Node { return h.Th(g.Text(c)) }))),
@@ -54,7 +55,7 @@ func (r *report) row(s result) g.Node {
 	case s.Safe:
 		class = "good"
 	case s.Oversold > 0:
-		class = "bad"
+		class = "expected"
 	}
 	tr := g.Group{h.Class(class)}
 	for i, c := range r.cells(s) {
@@ -66,6 +67,14 @@ func (r *report) row(s result) g.Node {
 		tr = append(tr, h.Td(g.Text(c), about))
 	}
 	return h.Tr(tr...)
+}
+
+// oversoldColor is red only if a promise was broken: the other strategies are there to oversell.
+func (r *report) oversoldColor() string {
+	if slices.ContainsFunc(r.Strategies, func(s result) bool { return s.Safe && s.Oversold > 0 }) {
+		return chart.Red
+	}
+	return chart.Amber
 }
 
 func (r *report) charts() (g.Group, error) {
@@ -88,7 +97,7 @@ func (r *report) charts() (g.Group, error) {
 	}{
 		{"Sold", fmt.Sprintf("Orders in the database. There were %d items.", r.Stock), "orders", true, []chart.Series{
 			bar("within the stock", chart.Green, func(s result) float64 { return float64(s.Sold - s.Oversold) }),
-			bar("oversold", chart.Red, func(s result) float64 { return float64(s.Oversold) })}},
+			bar("oversold", r.oversoldColor(), func(s result) float64 { return float64(s.Oversold) })}},
 		{"Duplicates and refused writes",
 			"A few buyers press twice, " +
 				"and must get one order. A refused write came from a holder that was paused past its lease.",

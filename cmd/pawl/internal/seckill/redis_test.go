@@ -39,11 +39,11 @@ func TestSaleWithoutTokens(t *testing.T) {
 	t.Parallel()
 	url := redistest.Start(t).URL + "?layout=plain"
 	o := program(t, "--backend", url, "--strategy", "lock,lock+token")
-	if o.code != console.Usage || !strings.Contains(o.stderr, "this store gives no tokens: leave lock+token out") {
+	if o.code != console.Usage || !strings.Contains(o.stderr, "this backend gives no tokens: leave lock+token out") {
 		t.Errorf("exit code %d, stderr %q", o.code, o.stderr)
 	}
 	o = program(t, "--backend", url, "--buyers", "300", "--stock", "10", "--json")
-	if o.code != 0 || o.stderr != "seckill: lock+token is left out: this store gives no tokens\n" {
+	if o.code != 0 || o.stderr != "seckill: lock+token is left out: this backend gives no tokens\n" {
 		t.Errorf("exit code %d, stderr %q", o.code, o.stderr)
 	}
 	if n := len(parse(t, o.stdout).Strategies); n != len(strategies)-1 {
@@ -51,7 +51,7 @@ func TestSaleWithoutTokens(t *testing.T) {
 	}
 }
 
-// The other kinds of store, in short.
+// The other kinds of backend, in short.
 func TestSaleOnOtherStores(t *testing.T) {
 	t.Parallel()
 	for name, start := range map[string]func(t *testing.T) string{

@@ -33,8 +33,8 @@ type run struct {
 	options          // its backend is never empty
 	id      string   // in the names of its locks
 	dir     string   // for its databases
-	own     bool     // the lock store is in dir
-	server  *ledger  // the shop's database if the lock store is a database server
+	own     bool     // the backend is in dir
+	server  *ledger  // the shop's database if the backend is a database server
 	command []string // starts a server
 	clicks  []click
 }

@@ -20,7 +20,7 @@ type outcome struct {
 	stdout, stderr string
 }
 
-// program runs this test binary as pawl, in an empty temporary folder, and checks that the folder is empty again.
+// program runs this test binary as pawl, in an empty temporary directory, and checks that the directory is empty again.
 func program(t *testing.T, args ...string) outcome {
 	t.Helper()
 	tmp := t.TempDir()

@@ -18,7 +18,7 @@ type config struct {
 	Server   int    // 1, 2, …
 	Strategy string // by name
 	Database place  // of the shop
-	Backend  string // URL of the lock store
+	Backend  string // URL of the backend
 	Prefix   string // of its names
 	Lock     string // name of the lock
 	Pauses   []int  // ask to be paused when so many are left
@@ -83,7 +83,7 @@ func openShop(ctx context.Context, cfg config) (_ *shop, _ sellFunc, closeShop f
 		if st.pauses {
 			at = shortSession(at)
 		}
-		d, failed := openStore(ctx, at, cfg.Prefix, s.db)
+		d, failed := openBackend(ctx, at, cfg.Prefix, s.db)
 		if err = failed; err == nil {
 			// leases are lost on purpose
 			s.locks = pawl.New(d).With(pawl.Options{Logger: slog.New(slog.DiscardHandler)})
@@ -92,7 +92,7 @@ func openShop(ctx context.Context, cfg config) (_ *shop, _ sellFunc, closeShop f
 	}
 	if err != nil {
 		s.db.close()
-		return nil, nil, nil, fmt.Errorf("open the lock store: %w", err)
+		return nil, nil, nil, fmt.Errorf("open the backend: %w", err)
 	}
 	return s, st.sell(s), func() { closeLocks(); s.db.close() }, nil
 }

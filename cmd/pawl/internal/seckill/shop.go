@@ -89,7 +89,7 @@ func (s *shop) processMutex() sellFunc {
 	}
 }
 
-// setnxDel makes two mistakes: the lock runs out during the work, and whoever ends deletes it, although it may be
+// setnxDel makes two mistakes: the lock expires during the work, and whoever ends deletes it, although it may be
 // somebody else's by then.
 func (s *shop) setnxDel() sellFunc {
 	return func(ctx context.Context, buyer uint32) (answer, error) {
@@ -186,7 +186,7 @@ const buyerStripes = 256
 
 // striped sells from the first part that is free and not empty. The lock of a part guards its stock and nothing else:
 // that a buyer gets one order is a matter of all parts, and so of a lock of the buyer's own, around the other. It is
-// one of a few hundred that all buyers share by hash, for else every buyer would leave a name in the store.
+// one of a few hundred that all buyers share by hash, for else every buyer would leave a name in the backend.
 func (s *shop) striped() sellFunc {
 	buyers := s.locks.Striped(s.cfg.Lock+":buyer", buyerStripes)
 	stock := s.locks.Striped(s.cfg.Lock+":stock", s.parts)

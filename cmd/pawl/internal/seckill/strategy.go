@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+
+	"github.com/pawl-lock/pawl/cmd/pawl/internal/console"
 )
 
 // strategy is one way to sell.
@@ -12,7 +14,7 @@ type strategy struct {
 	about  string
 	safe   bool // promises never to sell more than there is, nor twice to one buyer
 	broken bool // expected to break in every run
-	store  bool // needs the lock store
+	store  bool // needs the backend
 	naive  bool // as a plain key, without pawl
 	pauses bool // servers are stopped between read and write
 	token  bool // needs fencing tokens
@@ -28,7 +30,7 @@ var strategies = []strategy{
 		store: true, naive: true, sell: (*shop).setnxDel},
 	{name: "row-update", about: "UPDATE … WHERE stock > 0", safe: true, sell: (*shop).rowUpdate},
 	{name: "lock", about: "pawl TryLock, or else: busy, try again", safe: true, store: true, sell: (*shop).tryLock},
-	{name: "lock-wait", about: "pawl Lock: wait in line", safe: true, store: true, sell: (*shop).lockWait},
+	{name: "lock-wait", about: "pawl Lock: wait in the queue", safe: true, store: true, sell: (*shop).lockWait},
 	{name: "striped", about: "pawl Striped: the stock in parts, each with its own lock", safe: true, store: true,
 		parts: 8, sell: (*shop).striped},
 	{name: "lock-paused", about: "pawl without tokens, holders paused past their TTL: may oversell", store: true,
@@ -60,7 +62,8 @@ func choose(names []string) ([]strategy, error) {
 	}
 	for _, n := range names {
 		if _, ok := findStrategy(n); !ok {
-			return nil, fmt.Errorf("unknown strategy %q: there are %s", n, strings.Join(strategyNames(), ", "))
+			return nil, fmt.Errorf("unknown strategy %q: there are %s", console.Word(n),
+				strings.Join(strategyNames(), ", "))
 		}
 	}
 	var chosen []strategy

@@ -1,14 +1,19 @@
 package top
 
 import (
+	"errors"
 	"fmt"
 	"os"
+	"slices"
 	"strings"
+	"time"
 
+	"github.com/pawl-lock/pawl"
+	"github.com/pawl-lock/pawl/cmd/pawl/internal/console"
 	"github.com/pawl-lock/pawl/internal/watch"
 )
 
-// What a terminal shows by these is said in words too.
+// Everything that these styles convey is also said in words. Red is for trouble only.
 const (
 	bold    = "\x1b[1m"
 	red     = "\x1b[1;31m"
@@ -18,62 +23,88 @@ const (
 	off     = "\x1b[0m"
 )
 
-func paint(how, s string) string {
-	if (how == red || how == yellow) && os.Getenv("NO_COLOR") != "" {
-		how = bold
+func paint(style, s string) string {
+	if (style == red || style == yellow) && os.Getenv("NO_COLOR") != "" {
+		style = bold
 	}
-	return how + s + off
+	return style + s + off
 }
 
-// draw returns the whole screen.
-func (t *top) draw(wide, high int) []string {
-	var out []string
-	say := func(how, format string, args ...any) {
-		text := fit(fmt.Sprintf(format, args...), wide)
-		if how != "" {
-			text = paint(how, text)
-		}
-		out = append(out, text)
+// screen collects the lines of one frame. All text passes through console.Fit, which escapes control characters.
+type screen struct {
+	width int
+	lines []string
+}
+
+// add adds one line, shortened to the screen's width.
+func (s *screen) add(style, format string, args ...any) {
+	text := console.Fit(fmt.Sprintf(format, args...), s.width)
+	if style != "" {
+		text = paint(style, text)
 	}
-	say(dim, "%s", t.state())
-	for _, s := range t.board.Stores {
-		if st := t.view.States[s]; st.Err != nil {
-			say(red, "%s does not answer: %s", s.Name, watch.Plain(st.Err.Error()))
+	s.lines = append(s.lines, text)
+}
+
+// wrap adds text behind a label, on up to three lines.
+func (s *screen) wrap(style, label, text string) {
+	line, n := label, 1
+	for i, word := range strings.Fields(console.Escape(text)) {
+		if i > 0 && n < 3 && console.Width(line+word) > s.width {
+			s.add(style, "%s", strings.TrimRight(line, " "))
+			line, n = strings.Repeat(" ", len(label)), n+1
+		}
+		line += word + " "
+	}
+	s.add(style, "%s", strings.TrimRight(line, " "))
+}
+
+// draw returns the lines of the whole screen.
+func (t *top) draw(width, height int) []string {
+	s, footer := &screen{width: width}, &screen{width: width}
+	t.footer(footer)
+	height = max(0, height-len(footer.lines))
+	s.add(dim, "%s", t.header())
+	failed := 0
+	for _, b := range t.board.Stores {
+		if err := t.view.States[b].Err; err != nil {
+			what := "is unavailable"
+			if failed++; errors.Is(err, pawl.ErrDenied) {
+				what = "denies access"
+			}
+			s.wrap(red, "", fmt.Sprintf("%s %s: %v", b.Name, what, err))
 		}
 	}
 	lead := t.row()
 	if !t.open {
-		lead = nil
-		if t.view.Stuck > 0 {
-			lead = t.stuck()
-		}
+		lead = t.firstStuck()
 	}
 	switch {
 	case lead != nil:
-		t.facts(say, lead)
+		t.summary(s, lead)
+	case failed == len(t.board.Stores): // nothing is known
 	case t.open:
-		say(bold, "%s is free", watch.Plain(t.name))
+		s.add(bold, "%s is free in %s", t.name, t.store.Name)
 	case len(t.view.Rows) == 0:
-		say(bold, "Nothing is held")
+		s.add(bold, "No locks are held")
 	case t.view.Waiting > 0:
-		say(bold, "Nothing is stuck. %d wait, the first for %s", t.view.Waiting,
+		s.add(bold, "Nothing is stuck. %d waiting, the longest for %s", t.view.Waiting,
 			watch.Short(t.view.At.Sub(t.view.Queued)))
 	default:
-		say(bold, "Nothing is stuck, and nobody waits")
+		s.add(bold, "Nothing is stuck, and nobody is waiting")
 	}
-	say("", "")
+	s.add("", "")
 	if t.open {
-		t.detail(say, lead)
+		t.detail(s, lead)
 	} else {
-		t.table(say, wide, high-len(out)-2)
+		t.table(s, height-len(s.lines)-1)
 	}
-	for len(out) < high-1 {
-		out = append(out, "")
+	for len(s.lines) < height {
+		s.add("", "")
 	}
-	return append(out[:high-1], t.foot(wide))
+	return append(s.lines[:height], footer.lines...)
 }
 
-func (t *top) stuck() *watch.Row {
+func (t *top) firstStuck() *watch.Row {
 	for i := range t.view.Rows {
 		if t.view.Rows[i].Trouble == watch.Stuck {
 			return &t.view.Rows[i]
@@ -82,104 +113,122 @@ func (t *top) stuck() *watch.Row {
 	return nil
 }
 
-// state says how fresh all this is, and how much there is.
-func (t *top) state() string {
+// header shows the time of the data, the number of locks in each backend, and the sort order.
+func (t *top) header() string {
 	parts := []string{"pawl top " + t.view.At.Format("15:04:05")}
 	if t.frozen {
 		parts[0] += " FROZEN"
 	}
-	for _, s := range t.board.Stores {
-		if t.view.States[s].Err == nil {
-			parts = append(parts, fmt.Sprintf("%s %d held", s.Name, t.view.Counts[s]))
+	for _, b := range t.board.Stores {
+		if t.view.States[b].Err == nil {
+			parts = append(parts, fmt.Sprintf("%s %d held", b.Name, t.view.Counts[b]))
 		}
 	}
 	return strings.Join(append(parts, orders[t.order].name), "   ")
 }
 
-type sayer = func(how, format string, args ...any)
-
-// facts answer: what is stuck, who has it, since when, who is blocked, may I break it?
-func (t *top) facts(say sayer, r *watch.Row) {
-	how, state := bold, "is held"
+// summary says who holds a lock since when, who waits, and whether to force-release it.
+func (t *top) summary(s *screen, r *watch.Row) {
+	style, state := bold, "is held"
 	if r.Trouble == watch.Stuck {
-		how, state = red, "is stuck"
+		style, state = red, "is stuck"
 	}
 	if r.Waiters > 0 {
-		state += fmt.Sprintf(", and %d wait for it", r.Waiters)
+		state += fmt.Sprintf(", with %d waiting", r.Waiters)
 	}
-	say(how, "%s %s", watch.Plain(r.Name), state)
+	s.add(style, "%s %s", console.Fit(r.Name, max(8, s.width-len(state)-1)), state)
 	h := r.Oldest()
 	if h == nil {
 		return
 	}
-	since := watch.Short(t.view.At.Sub(h.Since)) + ", from " + h.Since.Format("2 Jan 15:04:05")
+	if watch.Kept(h.Holder) {
+		s.wrap("", "  ", "This is a minimum hold: its holder has finished, and the lock is free in "+
+			watch.Short(h.Until.Sub(t.view.At)))
+		return
+	}
+	age := watch.Short(t.view.At.Sub(h.Since)) + ", since " + h.Since.Format("2 Jan 15:04:05")
 	if h.About {
-		since = "at least " + since
+		age = "at least " + age
 	}
 	if r.Usual > 0 {
-		since += ". It usually takes " + watch.Short(r.Usual)
+		age += " (usually " + watch.Short(r.Usual) + ")"
 	}
-	say("", "  Held by    %s", holders(*r, t.view.At))
-	say("", "  Since      %s", since)
+	s.add("", "  Holder          %s", holders(*r, t.view.At))
+	s.add("", "  Held for        %s", age)
 	if len(r.Line) > 0 {
-		var who []string
+		var programs []string
 		for _, c := range watch.Crowds(r.Line) {
-			who = append(who, fmt.Sprint(watch.Who(c.Who), " ", c.N))
+			programs = append(programs, fmt.Sprintf("%d × %s", c.N, watch.Who(c.Who)))
 		}
-		say("", "  Blocked    %s. The first for %s", strings.Join(who, ", "), watch.Short(t.view.At.Sub(r.Queued)))
+		s.wrap("", "  Waiting         ", fmt.Sprintf("%s; the longest for %s", strings.Join(programs, ", "),
+			watch.Short(t.view.At.Sub(r.Queued))))
 	}
-	say("", "  Break it?  %s", h.Advice(t.view.At))
+	s.wrap("", "  Force-release?  ", h.Advice(t.view.At))
 }
 
-// detail is one lock: who waits, and who had it before.
-func (t *top) detail(say sayer, r *watch.Row) {
+// detail lists the holders, the waiters and the earlier holders of one lock.
+func (t *top) detail(s *screen, r *watch.Row) {
+	entry := func(style, role string, h pawl.Holder, d time.Duration, rest string) {
+		who := watch.Who(h) + " " + watch.Where(h)
+		if watch.Kept(h) {
+			who = "(minimum hold)"
+		}
+		width := max(16, min(48, s.width-46))
+		s.add(style, "%-10s %s %7s  %s", role, console.Pad(console.Fit(who, width), width), watch.Short(d), rest)
+	}
 	if r != nil {
 		for _, h := range r.Holds {
-			say("", "has it  %-40s %8s   hold %s", watch.Who(h.Holder)+" "+watch.Where(h.Holder),
-				watch.Short(t.view.At.Sub(h.Since)), watch.Plain(h.Sign()))
+			entry("", "holder", h.Holder, t.view.At.Sub(h.Since), identifier(&h)+" "+h.Sign())
 		}
 		for i, w := range r.Line {
-			say("", "%6d  %-40s %8s", i+1, watch.Who(w)+" "+watch.Where(w), watch.Short(t.view.At.Sub(w.Since)))
+			entry("", fmt.Sprint("waiter ", i+1), w, t.view.At.Sub(w.Since), "")
 		}
 	}
-	past := t.store.Past(t.name)
-	for i := len(past) - 1; i >= 0; i-- {
-		p := past[i]
-		say(dim, "before  %-40s %8s   %s, %s", watch.Who(p.Who)+" "+watch.Where(p.Who), watch.Short(p.Till.Sub(p.From)),
-			p.Till.Format("15:04:05"), watch.Plain(p.End))
+	for _, p := range slices.Backward(t.store.Past(t.name)) {
+		entry(dim, "earlier", p.Who, p.Till.Sub(p.From), p.Till.Format("15:04:05")+", "+p.End)
 	}
 }
 
-// table shows the rows around the chosen one.
-func (t *top) table(say sayer, wide, high int) {
-	say(dim, "%s", line(nil, t.view.At, wide))
-	from := 0
-	if t.at >= high {
-		from = t.at - high + 1
+// identifier says what identifies h: its token, or its ID if it has none.
+func identifier(h *watch.Hold) string {
+	if h.Token == 0 {
+		return "ID"
 	}
-	for i := from; i < min(from+high, len(t.view.Rows)); i++ {
+	return "token"
+}
+
+// table shows as many rows around the selected one as fit.
+func (t *top) table(s *screen, height int) {
+	s.add(dim, "%s", line(nil, t.view.At, s.width))
+	from := max(0, t.at-height+1)
+	for i := from; i < min(from+height, len(t.view.Rows)); i++ {
 		r := &t.view.Rows[i]
 		r.Store.Want(r.Name)
-		how := [...]string{"", yellow, red}[r.Trouble]
+		style := [...]string{"", yellow, red}[r.Trouble]
 		if i == t.at {
-			how += reverse
+			style += reverse
 		}
-		say(how, "%s", line(r, t.view.At, wide))
+		s.add(style, "%s", line(r, t.view.At, s.width))
 	}
 }
 
-func (t *top) foot(wide int) string {
-	text := "q quit  j k move  Enter open  s sort  f freeze  b break"
-	switch {
-	case t.asking != nil:
-		text = fmt.Sprintf("Break the hold of %s on %s, %s? Both may write for a while. The last four signs of %s, "+
-			"or Esc: %s_", watch.Who(t.asking.Holder), fit(watch.Plain(t.name), 40),
-			watch.Short(t.view.At.Sub(t.asking.Since)), watch.Plain(t.asking.Sign()), t.typed)
-		return paint(red, fit(text, wide))
-	case t.said != "":
-		return paint(bold, fit(t.said, wide))
+// footer shows the keys, the result of the last action, or the confirmation prompt. Only names are shortened in the
+// prompt, never the warning or the instruction.
+func (t *top) footer(s *screen) {
+	switch h := t.confirming; {
+	case h != nil:
+		s.add(bold, "Force-release %s?", console.Fit(t.name, max(1, s.width-15)))
+		s.add("", "Held by %s for %s", console.Fit(watch.Who(h.Holder)+" "+watch.Where(h.Holder), max(1, s.width-20)),
+			watch.Short(t.view.At.Sub(h.Since)))
+		s.wrap(yellow, "", "If the holder is alive, the next one will work beside it.")
+		s.add("", "Its %s is %s", identifier(h), h.Sign())
+		s.wrap(bold, "", fmt.Sprintf("Type %s and Enter to confirm, or Esc to cancel: %s_",
+			map[string]string{"token": "its last 4 digits", "ID": "its last 4 characters"}[identifier(h)], t.typed))
+	case t.message != "":
+		s.wrap(bold, "", t.message)
 	case t.open:
-		text = "q quit  Esc back  f freeze  b break"
+		s.add(dim, "q quit  Esc back  f freeze  b force-release")
+	default:
+		s.add(dim, "q quit  j k move  Enter open  s sort  f freeze  b force-release")
 	}
-	return paint(dim, fit(text, wide))
 }

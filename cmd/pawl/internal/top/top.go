@@ -17,16 +17,16 @@ import (
 	"github.com/pawl-lock/pawl/internal/watch"
 )
 
-// order is one of the rows.
+// order is a sort order of the rows.
 type order struct {
 	name    string
 	compare func(a, b watch.Row) int // nil: as the View has them
 }
 
 var orders = []order{
-	{"what hurts first", nil},
-	{"the oldest first", func(a, b watch.Row) int { return began(a).Compare(began(b)) }},
-	{"the most waiting first", func(a, b watch.Row) int { return cmp.Compare(b.Waiters, a.Waiters) }},
+	{"stuck first", nil},
+	{"oldest first", func(a, b watch.Row) int { return began(a).Compare(began(b)) }},
+	{"most waiters first", func(a, b watch.Row) int { return cmp.Compare(b.Waiters, a.Waiters) }},
 	{"by name", func(a, b watch.Row) int { return strings.Compare(a.Name, b.Name) }},
 }
 
@@ -39,17 +39,17 @@ func began(r watch.Row) time.Time {
 
 // top is what is on the screen.
 type top struct {
-	board  *watch.Board
-	view   *watch.View
-	frozen bool
-	order  int
-	at     int    // the chosen row
-	name   string // its lock, so that it stays chosen when others come and go
-	store  *watch.Store
-	open   bool // that lock alone is shown
-	asking *watch.Hold
-	typed  string
-	said   string // about what was done last
+	board      *watch.Board
+	view       *watch.View
+	frozen     bool
+	order      int
+	at         int    // the selected row
+	name       string // its lock, so that it stays selected when others come and go
+	store      *watch.Store
+	open       bool // that lock alone is shown
+	confirming *watch.Hold
+	typed      string
+	message    string // the result of the last action
 }
 
 // Run shows the locks until somebody presses q, or ctx ends.
@@ -59,7 +59,7 @@ func Run(ctx context.Context, in, out *os.File, b *watch.Board) error {
 		return err
 	}
 	defer term.Restore(int(in.Fd()), before)
-	fmt.Fprint(out, "\x1b[?1049h\x1b[?25l") // another screen, no cursor
+	fmt.Fprint(out, "\x1b[?1049h\x1b[?25l") // alternate screen, hidden cursor
 	defer fmt.Fprint(out, "\x1b[?25h\x1b[?1049l")
 	keys := make(chan string)
 	go func() {
@@ -83,15 +83,15 @@ func Run(ctx context.Context, in, out *os.File, b *watch.Board) error {
 	tick := time.NewTicker(time.Second)
 	defer tick.Stop()
 	for {
-		wide, high, err := term.GetSize(int(out.Fd()))
-		if err != nil || wide < 20 || high < 5 {
-			wide, high = 80, 24
+		width, height, err := term.GetSize(int(out.Fd()))
+		if err != nil || width < 20 || height < 5 {
+			width, height = 80, 24
 		}
-		t.look()
-		fmt.Fprint(out, "\x1b[H"+strings.Join(t.draw(wide, high), "\x1b[K\r\n")+"\x1b[K\x1b[J")
+		t.refresh()
+		fmt.Fprint(out, "\x1b[H"+strings.Join(t.draw(width, height), "\x1b[K\r\n")+"\x1b[K\x1b[J")
 		select {
 		case k, ok := <-keys:
-			if !ok || !t.press(ctx, k, high) {
+			if !ok || !t.press(ctx, k, height) {
 				return nil
 			}
 		case <-tick.C:
@@ -114,8 +114,8 @@ func split(s string) (keys []string) {
 	return keys
 }
 
-// look takes in what is known now.
-func (t *top) look() {
+// refresh updates the view.
+func (t *top) refresh() {
 	if t.view != nil && t.frozen {
 		return
 	}
@@ -129,19 +129,19 @@ func (t *top) look() {
 	if at >= 0 {
 		t.at = at
 	}
-	if !t.open {
-		t.choose(t.at)
+	if !t.open && t.confirming == nil { // the prompt must keep naming the same lock
+		t.selectRow(t.at)
 	}
 }
 
-func (t *top) choose(at int) {
+func (t *top) selectRow(at int) {
 	if t.at = min(max(at, 0), len(t.view.Rows)-1); t.at >= 0 {
 		t.name, t.store = t.view.Rows[t.at].Name, t.view.Rows[t.at].Store
 	}
 	t.at = max(t.at, 0)
 }
 
-// row returns the chosen lock, or nil.
+// row returns the selected lock, or nil.
 func (t *top) row() *watch.Row {
 	if t.store == nil {
 		return nil
@@ -150,21 +150,21 @@ func (t *top) row() *watch.Row {
 }
 
 // press does what a key says, and reports whether to go on.
-func (t *top) press(ctx context.Context, key string, high int) bool {
-	if t.asking != nil {
-		t.answer(ctx, key)
+func (t *top) press(ctx context.Context, key string, height int) bool {
+	if t.confirming != nil {
+		t.confirm(ctx, key)
 		return key != "\x03"
 	}
-	t.said = ""
+	t.message = ""
 	switch key {
 	case "q", "\x03":
 		return false
 	case "j", "\x1b[B":
-		t.choose(t.at + 1)
+		t.selectRow(t.at + 1)
 	case "k", "\x1b[A":
-		t.choose(t.at - 1)
+		t.selectRow(t.at - 1)
 	case " ":
-		t.choose(t.at + high/2)
+		t.selectRow(t.at + height/2)
 	case "s":
 		t.order = (t.order + 1) % len(orders)
 	case "f":
@@ -175,35 +175,35 @@ func (t *top) press(ctx context.Context, key string, high int) bool {
 		t.open = false
 	case "b":
 		if r := t.row(); r != nil {
-			t.asking, t.typed = r.Oldest(), ""
+			t.confirming, t.typed = r.Oldest(), ""
 		}
 	}
 	return true
 }
 
-// answer takes in the last signs of a token, and breaks the hold if they are right.
-func (t *top) answer(ctx context.Context, key string) {
+// confirm reads the last digits of the token, and force-releases the hold if they match.
+func (t *top) confirm(ctx context.Context, key string) {
 	switch key {
 	case "\x1b", "\x03":
-		t.asking, t.said = nil, "Nothing was broken"
+		t.confirming, t.message = nil, "Canceled: nothing was released"
 	case "\x7f", "\b":
 		t.typed = t.typed[:max(0, len(t.typed)-1)]
 	case "\r", "\n":
-		h := t.asking
-		if t.asking = nil; t.typed != h.Last() {
-			t.said = "That is not the end of " + h.Sign() + ": nothing was broken"
+		h := t.confirming
+		if t.confirming = nil; t.typed != h.Last() {
+			t.message = "That is not the end of " + h.Sign() + ": nothing was released"
 			return
 		}
 		ctx, stop := context.WithTimeout(ctx, 10*time.Second)
 		defer stop()
 		switch err := t.store.Client.Steal(ctx, t.name, h.Holder); {
 		case errors.Is(err, pawl.ErrNotHeld):
-			t.said = "It was over already"
+			t.message = "The hold had already ended"
 		case err != nil:
-			t.said = "It could not be broken: " + watch.Plain(err.Error())
+			t.message = "Cannot force-release: " + err.Error()
 		default:
 			t.store.Broke(h.ID, "you")
-			t.said = "The hold of " + watch.Who(h.Holder) + " on " + watch.Plain(t.name) + " was broken"
+			t.message = "Force-released " + t.name
 		}
 	default:
 		if len(key) == 1 && key > " " && len(t.typed) < 8 {

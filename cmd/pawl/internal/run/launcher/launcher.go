@@ -46,7 +46,27 @@ func launch(start, status, path string, argv []string) int {
 		break
 	}
 	err := syscall.Exec(path, argv, os.Environ())
+	if err == syscall.ENOEXEC && isText(path) { // a script without #!, as execvp(3) and flock(1) run it
+		err = syscall.Exec("/bin/sh", append([]string{"/bin/sh", "--", path}, argv[1:]...), os.Environ())
+	}
 	errno, _ := err.(syscall.Errno)
 	syscall.Write(s, []byte(strconv.Itoa(int(errno))))
 	return 126
+}
+
+// isText reports whether the first line of a file has no NUL byte, which is how shells tell a script from a binary.
+func isText(path string) bool {
+	f, err := os.Open(path)
+	if err != nil {
+		return false
+	}
+	defer f.Close()
+	head := make([]byte, 128)
+	n, _ := f.Read(head)
+	for _, c := range head[:n] {
+		if c == 0 || c == '\n' {
+			return c != 0
+		}
+	}
+	return true
 }

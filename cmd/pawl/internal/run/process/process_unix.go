@@ -196,7 +196,7 @@ func startError(path string, errno syscall.Errno) error {
 			e.Err = errors.New("its interpreter does not exist")
 		}
 	case syscall.ENOEXEC:
-		e.Err = errors.New("it is no program for this machine and has no #! line")
+		e.Err = errors.New("it is neither a script nor a program for this machine")
 	}
 	return e
 }

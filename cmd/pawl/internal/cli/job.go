@@ -8,6 +8,7 @@ import (
 	"os"
 	"os/signal"
 	"os/user"
+	"path/filepath"
 	"strconv"
 	"strings"
 	"syscall"
@@ -22,11 +23,23 @@ import (
 	"github.com/pawl-lock/pawl/filelock"
 )
 
+// job is one invocation of pawl run.
+type job struct {
+	*runOptions
+	g      *globals
+	target target
+	name   string
+	path   string // of the command
+	argv   []string
+
+	files map[int]*os.File // of --print-lock and --status-fd; a File that is garbage closes its descriptor
+}
+
 // status is what --status-fd writes: one line of JSON at the end.
 type status struct {
 	Name     string `json:"name"`
 	Acquired bool   `json:"acquired"`
-	Joined   bool   `json:"joined,omitempty"` // under the lock of the pawl run around this one
+	Joined   bool   `json:"joined,omitempty"` // under the lock of an outer pawl run
 	Lost     bool   `json:"lost"`
 	Child    *int   `json:"child"` // exit code of the command; null: it did not run
 	Signal   string `json:"signal,omitempty"`
@@ -37,9 +50,9 @@ type status struct {
 	HeldMS   int64  `json:"held_ms"`
 }
 
-// run does the job: everything between the command line and the exit code.
+// run runs the job and reports its status.
 func (j *job) run() error {
-	// A broken pipe on our own messages must not end us: the command would go on unprotected.
+	// A closed standard error must not kill pawl while the command runs.
 	signal.Notify(make(chan os.Signal, 1), syscall.SIGPIPE)
 	st := status{Name: j.name}
 	var p *process.Process
@@ -49,9 +62,9 @@ func (j *job) run() error {
 		st.Exit, st.Reason = f.code, f.text
 	}
 	if j.statusFD > 0 {
-		st.Reason = j.g.say.w.Redactor.Redact(st.Reason)
+		st.Reason = j.g.log.w.Redactor.Redact(st.Reason)
 		if werr := json.NewEncoder(console.JSONWriter{Writer: j.output(j.statusFD)}).Encode(st); werr != nil {
-			j.g.say.note("--status-fd %d: %v", j.statusFD, werr)
+			j.g.log.note("--status-fd %d: %v", j.statusFD, werr)
 		}
 	}
 	if p != nil && !st.Lost && p.AtTerminal() && p.Result().Signal == os.Interrupt {
@@ -65,22 +78,26 @@ func (j *job) output(fd int) console.Output {
 	if j.files[fd] == nil {
 		j.files[fd] = os.NewFile(uintptr(fd), "fd "+strconv.Itoa(fd))
 	}
-	return console.Output{Raw: j.files[fd], Redactor: j.g.say.w.Redactor}
+	return console.Output{Raw: j.files[fd], Redactor: j.g.log.w.Redactor}
 }
 
-// attempt takes the lock, runs the command and gives the lock back.
+// attempt acquires or joins the lock, runs the command and releases the lock.
 func (j *job) attempt(st *status, started **process.Process) error {
 	var err error
-	if j.path, err = process.LookPath(j.argv[0]); err != nil { // before anybody waits for it
+	if j.path, err = process.LookPath(j.argv[0]); err != nil { // before waiting for the lock
 		return j.notStarted(err)
 	}
 	signals := make(chan os.Signal, 16)
 	signal.Notify(signals, process.Ending()...)
 
 	begin := driver.Now()
-	url, err := j.g.url()
-	if err != nil {
+	if j.target, err = j.g.target(); err != nil {
 		return err
+	}
+	url := j.target.url
+	if looksLikePath(j.name) && backend.Kind(url) != "zk" { // ZooKeeper's names are paths
+		j.g.log.warn("%q is a name, not a file: another spelling of the same path is another lock, "+
+			"and flock(1) on that file is not excluded", j.name)
 	}
 	id := backend.Identity(url, j.g.prefix)
 	if t, err := j.join(id, signals); t != nil || err != nil {
@@ -91,55 +108,56 @@ func (j *job) attempt(st *status, started **process.Process) error {
 		defer t.Close()
 		st.Joined = true
 		j.ttl = time.Duration(t.TTL) * time.Millisecond
-		j.g.say.detail("%q: joined after %s, token %d", j.name, short(driver.Now().Sub(begin)), t.Token())
+		j.g.log.detail("%q: joined after %s, token %d", j.name, console.Short(driver.Now().Sub(begin)), t.Token())
 		grace := j.capped()
-		// ahead of the pawl run around this one
+		// The longer lead stops this command before the outer run stops its own.
 		w := lossWatch{policy: j.onLoss.policy, grace: grace, lead: 2 * leadOf(j.ttl)}
-		s := &supervisor{job: j, lease: t, turn: t, signals: signals, watch: w, offer: j.offer(id, j.mode(), t.Hold, t)}
-		return j.command(st, started, s, backend.Kind(url), func(bool, driver.Instant) error { return nil })
+		s := &supervisor{job: j, lease: t, joined: t, signals: signals, watch: w, offer: j.offer(id, j.mode(), t.Hold, t)}
+		return j.runCommand(st, started, s, backend.Kind(url), func(bool, driver.Instant) error { return nil })
 	}
 
 	ctx, cancel := context.WithCancelCause(context.Background())
 	defer cancel(nil)
 	stop := j.interruptible(signals, cancel)
-	store, err := j.g.open(ctx, url)
+	d, err := j.g.open(ctx, j.target, backend.Open)
 	if s := stop(); s != nil {
 		if err == nil {
-			store.Close()
+			d.Close()
 		}
 		return j.interrupted(s)
 	}
 	if err != nil {
 		return err
 	}
-	go j.g.warn(store) // while the lock is waited for
-	base := pawl.New(store)
+	go j.g.warnQuorum(d) // while waiting for the lock
+	base := pawl.New(d)
 	defer closeSoon(base)
-	grace := j.capped()
-	policy := pawl.Options{TTL: j.ttl, Wait: j.wait, MaxHold: j.maxHold, MinHold: j.minHold, Note: j.reason,
-		Holder: login(), Logger: j.g.say.logger()}
-	lease, err := j.take(base, j.lock(base.With(policy)), signals)
+	policy := pawl.Options{TTL: j.ttl, MaxHold: j.maxHold, MinHold: j.minHold, Note: j.reason,
+		Holder: j.label(), Logger: j.g.log.clientLogger()}
+	lease, err := j.await(base.With(policy), signals)
 	st.WaitedMS = driver.Now().Sub(begin).Milliseconds()
 	if err != nil {
 		return err
 	}
-	j.g.say.detail("%q: taken after %s, token %d", j.name, short(driver.Now().Sub(begin)), lease.Token())
-	w := lossWatch{policy: j.onLoss.policy, grace: grace, lead: leadOf(j.ttl)}
+	j.g.log.detail("%q: acquired after %s, token %d, in %s", j.name, console.Short(driver.Now().Sub(begin)),
+		lease.Token(), j.target)
+	j.ttl = min(j.ttl, lease.TTL()) // the backend may grant less, as ZooKeeper does with a short session
+	w := lossWatch{policy: j.onLoss.policy, grace: j.capped(), lead: leadOf(j.ttl)}
 	s := &supervisor{job: j, lease: lease, signals: signals, watch: w, offer: j.offer(id, j.mode(), lease.ID(), lease)}
-	if d, ok := store.(*filelock.Driver); ok {
-		if s.life, err = d.Lifeline(); err != nil {
-			j.g.say.note("%q: if this pawl is killed, another may start before the command has ended: %v", j.name, err)
+	if files, ok := d.(*filelock.Driver); ok {
+		if s.lifeline, err = files.Lifeline(); err != nil {
+			j.g.log.note("%q: if this pawl is killed, another may start before the command has ended: %v", j.name, err)
 		}
 	}
-	return j.command(st, started, s, backend.Kind(url), func(failed bool, taken driver.Instant) error {
-		return j.release(base, lease, failed, taken)
+	return j.runCommand(st, started, s, backend.Kind(url), func(failed bool, acquired driver.Instant) error {
+		return j.release(base, lease, failed, acquired)
 	})
 }
 
-// command runs the command of s and gives its lock back.
-func (j *job) command(st *status, started **process.Process, s *supervisor, kind string,
-	release func(failed bool, taken driver.Instant) error) error {
-	taken := driver.Now()
+// runCommand runs the command of s and releases its lock.
+func (j *job) runCommand(st *status, started **process.Process, s *supervisor, kind string,
+	release func(failed bool, acquired driver.Instant) error) error {
+	acquired := driver.Now()
 	st.Acquired, st.Token = true, s.lease.Token()
 	if s.offer != nil {
 		defer s.offer.Close()
@@ -159,27 +177,27 @@ func (j *job) command(st *status, started **process.Process, s *supervisor, kind
 	}
 	failed := err != nil || *st.Child != 0
 
-	unlockErr := release(failed && !st.Lost, taken)
-	st.HeldMS = driver.Now().Sub(taken).Milliseconds()
+	unlockErr := release(failed && !st.Lost, acquired)
+	st.HeldMS = driver.Now().Sub(acquired).Milliseconds()
 	var lost *pawl.LostError
 	switch {
 	case err != nil:
 		return j.notStarted(err)
 	case st.Lost:
 	case errors.As(unlockErr, &lost):
-		st.Lost, s.lost = true, fmt.Errorf("lost while the command ran, which was only seen at its end (%s)",
+		st.Lost, s.lost = true, fmt.Errorf("the lock was lost while the command ran, which was noticed only at its end (%s)",
 			lost.Reason)
 	case unlockErr != nil:
-		j.g.say.note("%q: the lock could not be given back, others wait until it runs out: %v", j.name, unlockErr)
+		j.g.log.note("%q: cannot release the lock, so others wait until it expires: %v", j.name, unlockErr)
 	default:
-		j.g.say.detail("%q: given back after %s", j.name, short(driver.Now().Sub(taken)))
+		j.g.log.detail("%q: released after %s", j.name, console.Short(driver.Now().Sub(acquired)))
 	}
 	r := s.p.Result()
 	switch {
 	case st.Lost:
 		return &failure{code: j.lostCode, text: fmt.Sprintf("%q: %v; %s (exit %d)", j.name, s.lost, s.ending(),
 			j.lostCode)}
-	// also one that ends with this code itself, as Java does
+	// This includes a command that exits with 128+n itself, as Java does.
 	case s.passed != nil && r.Code == 128+process.Number(s.passed):
 		return &failure{code: r.Code, signal: s.passed}
 	case r.Signal != nil && r.Signal != os.Interrupt:
@@ -191,18 +209,17 @@ func (j *job) command(st *status, started **process.Process, s *supervisor, kind
 	return nil
 }
 
-// capped returns the grace, and says when it is not what was asked for.
+// capped returns the grace period, and warns if it is shorter than --kill-after.
 func (j *job) capped() time.Duration {
 	grace, capped := j.grace()
 	if capped {
-		j.g.say.note("--kill-after %s is cut to %s, a third of --ttl %s, so that the lock can be renewed before",
-			short(j.killAfter), short(grace), short(j.ttl))
+		j.g.log.warn("--kill-after %s is reduced to %s, a third of the ttl of %s, to leave time for renewals",
+			console.Short(j.killAfter), console.Short(grace), console.Short(j.ttl))
 	}
 	return grace
 }
 
-// closeSoon closes the client, but does not stay for a store that does not answer: what could not be given back runs
-// out.
+// closeSoon closes the client, without waiting long for an unresponsive backend: what is not released expires.
 func closeSoon(c *pawl.Client) {
 	closed := make(chan struct{})
 	go func() {
@@ -215,8 +232,7 @@ func closeSoon(c *pawl.Client) {
 	}
 }
 
-// interruptible lets a signal end what a context bounds, until the function that it returns is called, which tells the
-// signal that came.
+// interruptible calls cancel when a signal arrives. The returned function stops that, and returns the signal or nil.
 func (j *job) interruptible(signals <-chan os.Signal, cancel context.CancelCauseFunc) func() os.Signal {
 	quit, done := make(chan struct{}), make(chan os.Signal, 1)
 	go func() {
@@ -236,8 +252,8 @@ func (j *job) interruptible(signals <-chan os.Signal, cancel context.CancelCause
 
 func (j *job) interrupted(s os.Signal) error {
 	code := 128 + process.Number(s)
-	return &failure{code, fmt.Sprintf("%q: interrupted by %s before the lock was taken", j.name, process.SignalName(s)),
-		s}
+	return &failure{code: code, signal: s,
+		text: fmt.Sprintf("%q: interrupted by %s before the lock was acquired", j.name, process.SignalName(s))}
 }
 
 func (j *job) notStarted(err error) error {
@@ -248,36 +264,37 @@ func (j *job) notStarted(err error) error {
 	return &failure{code: se.Code, text: fmt.Sprintf("%v (exit %d)", se, se.Code)}
 }
 
-// release gives the lock back, or keeps the name for the lock delay after a failure.
-func (j *job) release(base *pawl.Client, lease *pawl.Lease, failed bool, taken driver.Instant) error {
+// release releases the lock, or keeps it for --lock-delay if the command failed.
+func (j *job) release(base *pawl.Client, lease *pawl.Lease, failed bool, acquired driver.Instant) error {
 	if !failed || j.lockDelay == 0 {
 		return lease.Unlock()
 	}
-	// What a name is kept for is decided when a lease begins, so the hold passes to a lease that begins now.
+	// A minimum hold counts from the start of a lease, so move the hold to a new lease.
 	ticket, err := lease.Detach()
 	if errors.Is(err, errors.ErrUnsupported) {
-		j.g.say.note("%q: --lock-delay is not possible on this store: the lock is free", j.name)
+		j.g.log.note("%q: --lock-delay is not supported by this backend: the lock is released", j.name)
 		return lease.Unlock()
 	} else if err != nil {
 		return err
 	}
-	keep := max(j.lockDelay, j.minHold-driver.Now().Sub(taken))
+	keep := max(j.lockDelay, j.minHold-driver.Now().Sub(acquired))
 	ctx, stop := context.WithTimeout(context.Background(), min(3*time.Second, j.ttl))
 	defer stop()
 	last, err := base.With(pawl.Options{MinHold: keep}).Attach(ctx, ticket)
 	if err != nil {
 		return err
 	}
-	j.g.say.note("%q: the command failed: the name stays taken for %s (--lock-delay)", j.name, short(keep))
+	j.g.log.note("%q: the command failed: the lock stays held for %s (--lock-delay)", j.name, console.Short(keep))
 	return last.Unlock()
 }
 
-// environment returns the command's: ours, with the lock's facts.
+// environment returns the command's environment.
 func (j *job) environment(s *supervisor, kind string) []string {
 	host, _ := os.Hostname()
-	facts := []string{
+	added := []string{
 		"PAWL_HELD=1",
 		"PAWL_LOCK=" + j.name,
+		"PAWL_TOKEN=" + strconv.FormatInt(s.lease.Token(), 10),
 		"PAWL_FENCE=" + strconv.FormatInt(s.lease.Token(), 10),
 		fmt.Sprintf("PAWL_OWNER=%s@%s:%d", login(), host, os.Getpid()),
 		"PAWL_TTL_MS=" + strconv.FormatInt(j.ttl.Milliseconds(), 10),
@@ -285,7 +302,7 @@ func (j *job) environment(s *supervisor, kind string) []string {
 		"PAWL_BACKEND_KIND=" + kind,
 	}
 	if s.offer != nil {
-		facts = append(facts, reentry.Variable+"="+s.offer.Environ())
+		added = append(added, reentry.Variable+"="+s.offer.Environ())
 	}
 	var env []string
 	for _, e := range os.Environ() {
@@ -295,20 +312,29 @@ func (j *job) environment(s *supervisor, kind string) []string {
 			if s.offer == nil {
 				env = append(env, e)
 			}
-		case "PAWL_BACKEND":
+		case backend.URLVariable, backend.PasswordVariable, backend.PasswordFileVariable:
 			if !j.hideBackend {
 				env = append(env, e)
 			}
 		case "PAWL_HELD", "PAWL_LOCK", "PAWL_FENCE", "PAWL_OWNER", "PAWL_TTL_MS", "PAWL_MODE", "PAWL_BACKEND_KIND",
-			"PAWL_LOST_FD":
+			"PAWL_TOKEN", "PAWL_LOST_FD":
 		default:
 			env = append(env, e)
 		}
 	}
-	return append(env, facts...)
+	return append(env, added...)
 }
 
-// login returns who runs us, for people.
+// label describes the holder as user:program. It omits the arguments, which may be secret.
+func (j *job) label() string {
+	program := j.argv[0]
+	if words := strings.Fields(j.command); len(words) > 0 && !strings.ContainsAny(words[0], `="'$(){};`) {
+		program = words[0] // of -c STRING
+	}
+	return fmt.Sprintf("%s:%.64s", login(), filepath.Base(program))
+}
+
+// login returns the name of the current user.
 func login() string {
 	if u, err := user.Current(); err == nil && u.Username != "" {
 		return u.Username

@@ -1,4 +1,4 @@
-package cli
+package console
 
 import (
 	"testing"
@@ -28,8 +28,8 @@ func TestShort(t *testing.T) {
 		1234 * time.Millisecond: "1.2s", time.Minute: "1m", 192 * time.Second: "3m12s", time.Hour: "1h",
 		25*time.Hour + 30*time.Minute: "25h30m", 10 * time.Minute: "10m",
 	} {
-		if got := short(d); got != want {
-			t.Errorf("short(%v) = %q, want %q", d, got, want)
+		if got := Short(d); got != want {
+			t.Errorf("Short(%v) = %q, want %q", d, got, want)
 		}
 	}
 }

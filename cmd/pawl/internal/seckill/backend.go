@@ -18,8 +18,8 @@ import (
 	"github.com/pawl-lock/pawl/sqllock"
 )
 
-// checkStore refuses a lock store that the servers of the shop cannot share. No error shows the URL.
-func checkStore(raw string, chosen []strategy) error {
+// checkBackend refuses a backend that the servers of the shop cannot share. No error shows the URL.
+func checkBackend(raw string, chosen []strategy) error {
 	scheme, err := backend.Scheme(raw)
 	if err != nil {
 		return fmt.Errorf("--backend: %w", err)
@@ -41,14 +41,14 @@ func checkStore(raw string, chosen []strategy) error {
 	return nil
 }
 
-// onServer reports whether stores of a scheme are database servers, where the shop is too.
+// onServer reports whether backends of a scheme are database servers, where the shop is too.
 func onServer(scheme string) bool {
 	kind := backend.Kind(scheme + "://")
 	return kind == "postgres" || kind == "mysql"
 }
 
-// openStore opens the lock store: on a database server, in a table of its own beside the shop's.
-func openStore(ctx context.Context, raw, prefix string, db *ledger) (driver.Driver, error) {
+// openBackend opens the backend: on a database server, in a table of its own beside the shop's.
+func openBackend(ctx context.Context, raw, prefix string, db *ledger) (driver.Driver, error) {
 	if scheme, err := backend.Scheme(raw); err != nil || !onServer(scheme) {
 		return backend.Open(ctx, raw, prefix)
 	}
@@ -64,7 +64,7 @@ func openStore(ctx context.Context, raw, prefix string, db *ledger) (driver.Driv
 	return d, nil
 }
 
-// shortSession returns the URL of a lock store for holders that are paused past the end of their lease: ZooKeeper,
+// shortSession returns the URL of a backend for holders that are paused past the end of their lease: ZooKeeper,
 // where a lease lives as long as a session, is asked for a short one, unless the URL says how long.
 func shortSession(raw string) string {
 	_, query, has := strings.Cut(raw, "?")
@@ -102,12 +102,12 @@ func (r *run) openServer(ctx context.Context, stderr io.Writer) (leave func(), e
 	return leave, nil
 }
 
-// tryStore takes and gives back a lock, so that a store that cannot be used is an error before anything starts, and
-// tells whether it has tokens.
-func (r *run) tryStore(ctx context.Context) (tokens bool, err error) {
+// tryBackend acquires and releases a lock, so that a backend that cannot be used is an error before anything starts,
+// and tells whether it has tokens.
+func (r *run) tryBackend(ctx context.Context) (tokens bool, err error) {
 	ctx, stop := context.WithTimeout(ctx, r.Timeout)
 	defer stop()
-	d, err := openStore(ctx, r.backend, r.Prefix, r.server)
+	d, err := openBackend(ctx, r.backend, r.Prefix, r.server)
 	if err != nil {
 		return false, err
 	}
@@ -123,12 +123,12 @@ func (r *run) tryStore(ctx context.Context) (tokens bool, err error) {
 // lock returns the name of one strategy's lock.
 func (r *run) lock(strategy string) string { return "pawl-seckill:" + r.id + ":" + strategy }
 
-// storeCode returns the exit code for a store that cannot be used.
-func storeCode(err error) int {
+// backendCode returns the exit code for a backend that cannot be used.
+func backendCode(err error) int {
 	switch {
 	case errors.Is(err, pawl.ErrInvalid), errors.Is(err, pawl.ErrMismatch), errors.Is(err, errors.ErrUnsupported):
 		return console.Usage
-	case errors.Is(err, fs.ErrPermission):
+	case errors.Is(err, fs.ErrPermission), errors.Is(err, pawl.ErrDenied):
 		return console.Permission
 	}
 	return console.Unavailable

@@ -1,0 +1,158 @@
+package backend
+
+import (
+	"fmt"
+	"maps"
+	"net/url"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/filelock"
+	"github.com/pawl-lock/pawl/internal/storeurl"
+)
+
+// URLError reports a URL that can never be opened. It shows no part of the URL that could be a password.
+type URLError struct{ Text string }
+
+func (e *URLError) Error() string { return e.Text }
+
+// oldLayout matches layout=string, the former name of layout=plain on Redis.
+var oldLayout = regexp.MustCompile(`([?&]layout=)string(&|$)`)
+
+// Normalize returns the URL that raw stands for (see storeurl.Normalize). If this build has no such backend, the error
+// is a *URLError.
+func Normalize(raw string) (string, error) {
+	clean, err := storeurl.Normalize(raw)
+	if err != nil {
+		return "", &URLError{strings.TrimPrefix(err.Error(), driver.ErrInvalid.Error()+": ")}
+	}
+	scheme, rest, _ := strings.Cut(clean, ":")
+	kind := kinds[scheme]
+	switch {
+	case kind == "mem" && strings.Trim(rest, "/") != "":
+		return "", &URLError{"mem: takes no address: its locks exist inside one process and exclude nobody else. " +
+			"For a server write its scheme, such as redis://host:6379"}
+	case strings.HasPrefix(scheme, "sqlite"):
+		return "", &URLError{"locks are not kept in SQLite: name a directory instead, as file:///path/to/directory"}
+	case kind != "mem" && kind != "file" && !strings.HasPrefix(rest, "//"):
+		return "", &URLError{"not a URL: it must begin with a scheme and ://, as in redis://host:6379 or " +
+			"file:///directory"}
+	case kind == "":
+		if near := closest(scheme); near != "" {
+			return "", &URLError{fmt.Sprintf("unknown backend %.30q: did you mean %s://?", scheme, near)}
+		}
+		return "", &URLError{fmt.Sprintf("unknown backend %.30q; 'pawl version' lists the schemes", scheme)}
+	case kind == "redis":
+		clean = oldLayout.ReplaceAllString(clean, "${1}plain$2")
+	}
+	return clean, nil
+}
+
+// Scheme returns the scheme of raw. Its errors are those of Normalize.
+func Scheme(raw string) (string, error) {
+	clean, err := Normalize(raw)
+	scheme, _, _ := strings.Cut(clean, ":")
+	return scheme, err
+}
+
+// Kind returns the kind of backend that raw names: redis (also Valkey, Sentinel and Cluster), redlock, etcd, zk,
+// postgres, mysql, file or mem; or "".
+func Kind(raw string) string {
+	scheme, _ := Scheme(raw)
+	return kinds[scheme]
+}
+
+// Schemes returns the schemes that this build can open, sorted.
+func Schemes() []string { return slices.Sorted(maps.Keys(kinds)) }
+
+// IsURL reports whether s looks like the URL of a backend, and not like the name of a lock.
+func IsURL(s string) bool { return strings.Contains(s, "://") && Kind(s) != "" }
+
+// IsServer reports whether raw names a backend that can have a password.
+func IsServer(raw string) bool { return !slices.Contains([]string{"", "mem", "file"}, Kind(raw)) }
+
+// directory returns the directory of a URL file:///full/path or file:relative.
+func directory(raw string) (string, error) {
+	_, rest, _ := strings.Cut(raw, ":")
+	dir, err := url.PathUnescape(strings.TrimPrefix(rest, "//"))
+	if err != nil || dir == "" || strings.ContainsAny(rest, "?#") || strings.HasPrefix(rest, "//") && dir[0] != '/' {
+		return "", &URLError{"write file:///path/to/directory, with ? # % as %3F %23 %25"}
+	}
+	return dir, nil
+}
+
+// Redact returns raw without user, password and parameters.
+func Redact(raw string) string {
+	u, err := storeurl.Parse(raw)
+	if err == nil {
+		return u.String()
+	}
+	if scheme, err := Scheme(raw); err == nil {
+		return scheme + "://…"
+	}
+	return "…"
+}
+
+// secretParam matches the names of parameters that may carry a credential.
+var secretParam = regexp.MustCompile(`(?i)pass(word|wd)?$|pwd|secret|(^|_)(token|auth)$`)
+
+// Public returns a URL that selects the same locks as raw from any directory, with its user and parameters but without
+// any password.
+func Public(raw string) string {
+	clean, _ := Normalize(raw)
+	if Kind(clean) == "file" {
+		if dir, err := absDirectory(clean); err == nil {
+			return (&url.URL{Scheme: "file", Path: dir}).String()
+		}
+	}
+	u, err := storeurl.Parse(clean)
+	if err != nil {
+		return Redact(raw)
+	}
+	u.Password = ""
+	maps.DeleteFunc(u.Params, func(name string, values []string) bool {
+		return secretParam.MatchString(name) || values[0] == "" // the latter may be the rest of a password
+	})
+	return u.Encode()
+}
+
+func absDirectory(raw string) (string, error) {
+	dir, err := directory(raw)
+	if err != nil {
+		return "", err
+	}
+	return filepath.Abs(dir)
+}
+
+// Identity is equal for two URLs that spell the same backend in the same way, whoever logs in. It contains no password,
+// and is empty for a backend that no other process can share. Nested runs of different versions compare it, so its
+// format must not change.
+func Identity(raw, prefix string) string {
+	raw, _ = Normalize(raw)
+	u, err := storeurl.Parse(raw)
+	if err != nil || u.Scheme == "mem" {
+		return ""
+	}
+	maps.DeleteFunc(u.Params, func(name string, _ []string) bool {
+		return strings.Contains(name, "user") || strings.Contains(name, "pass")
+	})
+	where := u.String()
+	if u.Scheme == "file" {
+		if dir, err := absDirectory(raw); err == nil {
+			where = dir
+		}
+	}
+	return strings.Join([]string{Kind(raw), where, u.Params.Encode(), prefix}, "\x00")
+}
+
+// Local returns the URL of the default backend: this user's lock directory on this machine.
+func Local() (string, error) {
+	dir, err := filelock.Default()
+	if err != nil {
+		return "", fmt.Errorf("%w; choose a backend with --backend or PAWL_BACKEND", err)
+	}
+	return (&url.URL{Scheme: "file", Path: dir}).String(), nil
+}

@@ -1,0 +1,133 @@
+package cli
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"strings"
+	"unicode"
+
+	"github.com/pawl-lock/pawl"
+	"github.com/pawl-lock/pawl/cmd/pawl/internal/backend"
+	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/watch"
+)
+
+// target is a backend that the user chose.
+type target struct {
+	url    string // normalized
+	source string // the flag, variable or argument that it came from
+	prefix string
+
+	shared bool // one of several: a password from outside the URL could reach the wrong server
+}
+
+const defaultSource = "default backend"
+
+// String names the backend and its source, without any password.
+func (t target) String() string {
+	s := backend.Public(t.url)
+	if t.prefix != "" {
+		s += fmt.Sprintf(" with prefix %q", t.prefix)
+	}
+	if t.source == defaultSource {
+		return s + " (the default, for this user on this machine)"
+	}
+	return s + " (from " + t.source + ")"
+}
+
+// flags returns the flags that select this backend, quoted for a shell, without any password.
+func (t target) flags() string {
+	s := "--backend " + watch.Quote(backend.Public(t.url))
+	if t.prefix != "" {
+		s += " --prefix " + watch.Quote(t.prefix)
+	}
+	return s
+}
+
+// target returns the backend of --backend, else of PAWL_BACKEND, else the default one.
+func (g *globals) target() (target, error) {
+	env, envSet := os.LookupEnv(backend.URLVariable)
+	switch {
+	case g.backend != "":
+		return g.newTarget(g.backend, "--backend")
+	case g.backendSet && env == "":
+		return target{}, usage("--backend is empty (is a variable unset?): give a URL, " +
+			"or omit the flag to lock on this machine only")
+	case env != "":
+		if g.backendSet {
+			g.log.warn("--backend is empty (is a variable unset?): using PAWL_BACKEND")
+		}
+		return g.newTarget(env, backend.URLVariable)
+	case envSet:
+		g.log.alert("PAWL_BACKEND is set but empty: locking on this machine only, so other machines are not " +
+			"excluded. Set it to a URL, or unset it")
+	case backend.PasswordSource(g.passwordFile) != "":
+		g.log.alert(backend.PasswordSource(g.passwordFile) + " is set but neither --backend nor PAWL_BACKEND is: " +
+			"locking on this machine only, so other machines are not excluded")
+	}
+	url, err := backend.Local()
+	if err != nil {
+		return target{}, backendFailure(defaultSource, err)
+	}
+	return target{url: url, source: defaultSource, prefix: g.prefix}, nil
+}
+
+func (g *globals) newTarget(raw, source string) (target, error) {
+	url, err := backend.Normalize(raw)
+	if err != nil {
+		return target{}, backendFailure(source, err)
+	}
+	if strings.TrimRightFunc(url, unicode.IsSpace) != url {
+		g.log.warn("%s ends with whitespace (%q), which is part of the path: these are not the locks of the path "+
+			"without it", source, url[len(strings.TrimRightFunc(url, unicode.IsSpace)):])
+	}
+	return target{url: url, source: source, prefix: g.prefix}, nil
+}
+
+// opener is backend.Open or backend.OpenExisting.
+type opener func(ctx context.Context, url, prefix string) (driver.Driver, error)
+
+// open connects to t within --store-timeout.
+func (g *globals) open(ctx context.Context, t target, open opener) (driver.Driver, error) {
+	url, err := t.url, error(nil)
+	if !t.shared {
+		if url, err = backend.WithPassword(t.url, g.passwordFile); err != nil {
+			return nil, usage("%v", err)
+		}
+	}
+	ctx, stop := context.WithTimeout(ctx, g.timeout)
+	defer stop()
+	d, err := open(ctx, url, t.prefix)
+	if err != nil {
+		return nil, backendFailure(t.source, err)
+	}
+	return d, nil
+}
+
+// client connects to the chosen backend, for a command that changes locks.
+func (g *globals) client(ctx context.Context) (*pawl.Client, target, error) {
+	t, err := g.target()
+	if err != nil {
+		return nil, t, err
+	}
+	d, err := g.open(ctx, t, backend.Open)
+	if err != nil {
+		return nil, t, err
+	}
+	g.warnQuorum(d)
+	return pawl.New(d), t, nil
+}
+
+// warnQuorum prints what makes a quorum weaker than it looks. It blocks for a few seconds at most.
+func (g *globals) warnQuorum(d driver.Driver) {
+	q, ok := d.(interface {
+		Warnings(context.Context) []string
+	})
+	if !ok || g.log.quiet {
+		return
+	}
+	for _, w := range q.Warnings(context.Background()) {
+		g.log.warn("%s", w)
+	}
+}

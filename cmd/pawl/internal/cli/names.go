@@ -1,0 +1,77 @@
+package cli
+
+import (
+	"context"
+	"os"
+	"strings"
+	"time"
+	"unicode"
+
+	"github.com/spf13/cobra"
+
+	"github.com/pawl-lock/pawl"
+	"github.com/pawl-lock/pawl/cmd/pawl/internal/backend"
+	"github.com/pawl-lock/pawl/driver"
+)
+
+// checkName checks the name of a lock. It never alters it, since that would select another lock.
+func (g *globals) checkName(name string) error {
+	if name == "" {
+		return usage("the lock's NAME is empty (is a variable unset?)")
+	}
+	return g.checkKey("NAME", name)
+}
+
+// checkKey refuses a name or a prefix that is too long or is meant as the backend, and warns of stray characters.
+func (g *globals) checkKey(what, key string) error {
+	switch {
+	case len(key) > driver.MaxName:
+		return usage("%s has %d bytes; the limit is %d", what, len(key), driver.MaxName)
+	case backend.IsURL(key) && g.backend == "" && os.Getenv(backend.URLVariable) == "":
+		return usage("%s is the URL of a backend (%s): pass it with --backend or PAWL_BACKEND. "+
+			"If it really is a name, choose a backend explicitly", what, backend.Redact(key))
+	case backend.IsURL(key):
+		g.log.warn("%s looks like the URL of a backend (%s), but does not choose one: --backend does", what,
+			backend.Redact(key))
+	case strings.TrimSpace(key) != key:
+		g.log.warn("%s %q begins or ends with whitespace, which is part of it: it differs from %q", what, key,
+			strings.TrimSpace(key))
+	case len(key) > 1 && key[0] == key[len(key)-1] && strings.ContainsRune(`"'`, rune(key[0])):
+		g.log.warn("%s %s includes its quotes: it differs from the one without them", what, key)
+	}
+	return nil
+}
+
+// looksLikePath reports whether name is probably meant as flock's lock file.
+func looksLikePath(name string) bool {
+	for _, prefix := range []string{"/", "./", "../", "~/"} {
+		if strings.HasPrefix(name, prefix) {
+			return true
+		}
+	}
+	_, err := os.Stat(name)
+	return err == nil && (strings.Contains(name, "/") || strings.HasSuffix(name, ".lock"))
+}
+
+// completeName completes the first operand with the names of held locks.
+func (g *globals) completeName(_ *cobra.Command, args []string, begun string) (found []cobra.Completion,
+	_ cobra.ShellCompDirective) {
+	const noFiles = cobra.ShellCompDirectiveNoFileComp
+	t, err := g.target()
+	if err != nil || len(args) > 0 {
+		return nil, noFiles
+	}
+	ctx, stop := context.WithTimeout(context.Background(), time.Second) // the user is waiting at the prompt
+	defer stop()
+	locks := pawl.New(g.newReader(t))
+	defer closeSoon(locks)
+	for i, err := range locks.List(ctx, begun) {
+		if err != nil {
+			break
+		}
+		if !strings.ContainsFunc(i.Name, func(r rune) bool { return !unicode.IsPrint(r) }) {
+			found = append(found, cobra.CompletionWithDesc(i.Name, describeHolder(i.Holders[0])))
+		}
+	}
+	return found, noFiles
+}

@@ -1,0 +1,96 @@
+package cli
+
+import (
+	"crypto/sha256"
+	"encoding/hex"
+	"os"
+	"path/filepath"
+	"runtime"
+	"strings"
+)
+
+// job checks the flags and the operands. dashFirst says that -- precedes all operands.
+func (o *runOptions) job(args []string, dashFirst bool, g *globals) (*job, error) {
+	j := &job{runOptions: o, g: g, files: map[int]*os.File{1: os.Stdout, 2: os.Stderr}}
+	if len(args) == 1 && isNumber(args[0]) && o.command == "" && !o.keyFromCommand {
+		return nil, usage("run: locking a file descriptor (flock %.9s) is not supported, since pawl must stay alive to "+
+			"renew the lease. Run the commands under a name instead: pawl run NAME -- COMMAND", args[0])
+	}
+	if err := o.check(); err != nil {
+		return nil, err
+	}
+	if !o.keyFromCommand {
+		if len(args) == 0 {
+			return nil, missing("NAME and COMMAND are missing")
+		}
+		j.name, args = args[0], args[1:]
+		if err := j.checkName(dashFirst); err != nil {
+			return nil, err
+		}
+	}
+	if o.skip && !o.waitSet {
+		o.nonblock = true
+	}
+	var err error
+	if j.argv, err = o.commandLine(args, dashFirst); err != nil {
+		return nil, err
+	}
+	if o.keyFromCommand {
+		sum := sha256.Sum256([]byte(strings.Join(j.argv, "\x00")))
+		j.name = "command:" + filepath.Base(j.argv[0]) + ":" + hex.EncodeToString(sum[:8])
+	}
+	return j, nil
+}
+
+func missing(text string) error {
+	return &failure{code: exitUsage, text: "run: " + text, hint: "See 'pawl run --help'."}
+}
+
+// checkName also catches the value of a flag that has become the name.
+func (j *job) checkName(dashFirst bool) error {
+	if err := j.g.checkName(j.name); err != nil || dashFirst || !isNumber(j.name) {
+		return err
+	}
+	if j.nonblock {
+		return usage("run: -n takes no number: it means \"do not wait\", as in flock. For a semaphore write --permits "+
+			"%s; for a lock that really has this name write pawl run -n -- %[1]s COMMAND", j.name)
+	}
+	if j.printLock == 2 {
+		j.g.log.warn("the lock's NAME is %s: if that is the descriptor of --print-lock, write --print-lock=%[1]s",
+			j.name)
+	}
+	return nil
+}
+
+// commandLine returns the command's arguments, given the operands after NAME.
+func (o *runOptions) commandLine(args []string, dashFirst bool) ([]string, error) {
+	dash := len(args) > 0 && args[0] == "--"
+	switch {
+	case dash:
+		args = args[1:]
+	case o.command != "":
+	case len(args) == 2 && (args[0] == "-c" || args[0] == "--command"): // flock NAME -c STRING
+		o.command, args = args[1], nil
+	case len(args) == 1 && strings.HasPrefix(args[0], "--command="):
+		o.command, args = strings.TrimPrefix(args[0], "--command="), nil
+	}
+	switch {
+	case o.command != "" && len(args) > 0:
+		return nil, usage("run: both -c and a COMMAND (%q) are given: choose one", args[0])
+	case o.command != "":
+		shell, flag := "/bin/sh", "-c"
+		if s := os.Getenv("SHELL"); s != "" {
+			shell = s
+		} else if runtime.GOOS == "windows" {
+			shell, flag = os.Getenv("COMSPEC"), "/C"
+		}
+		return []string{shell, flag, o.command}, nil
+	case len(args) == 0:
+		return nil, missing("COMMAND is missing")
+	case args[0] == "":
+		return nil, usage("run: COMMAND is empty")
+	case args[0][0] == '-' && !dash && !dashFirst:
+		return nil, usage("run: %q is not a COMMAND: flags go before NAME. If it is one, put -- before it", args[0])
+	}
+	return args, nil
+}

@@ -1,0 +1,133 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"iter"
+	"sync/atomic"
+
+	"github.com/pawl-lock/pawl"
+	"github.com/pawl-lock/pawl/cmd/pawl/internal/backend"
+	"github.com/pawl-lock/pawl/driver"
+)
+
+// reader is the driver of the commands that show locks. It creates nothing in the backend, and shows one that pawl has
+// never used as empty. It connects on first use, and retries on every call until that succeeds.
+type reader struct {
+	g      *globals
+	target target
+	unused atomic.Bool // a call found no tables or no directory
+
+	mu chan struct{} // a mutex that a context can stop waiting for
+	d  driver.Driver
+}
+
+func (g *globals) newReader(t target) *reader {
+	return &reader{g: g, target: t, mu: make(chan struct{}, 1)}
+}
+
+// read connects to the chosen backend, for a command that only shows locks.
+func (g *globals) read(ctx context.Context) (*pawl.Client, *reader, error) {
+	t, err := g.target()
+	if err != nil {
+		return nil, nil, err
+	}
+	r := g.newReader(t)
+	if _, err := r.connect(ctx); r.check(err) != nil {
+		return nil, nil, err
+	}
+	g.warnQuorum(r.d)
+	return pawl.New(r), r, nil
+}
+
+// String says which backend was asked.
+func (r *reader) String() string {
+	if r.unused.Load() {
+		return r.target.String() + ", which pawl has not used yet"
+	}
+	return r.target.String()
+}
+
+func (r *reader) connect(ctx context.Context) (driver.Inspector, error) {
+	select {
+	case r.mu <- struct{}{}:
+		defer func() { <-r.mu }()
+	case <-ctx.Done():
+		return nil, context.Cause(ctx)
+	}
+	if r.d == nil {
+		var err error
+		if r.d, err = r.g.open(ctx, r.target, backend.OpenExisting); err != nil {
+			return nil, err
+		}
+	}
+	in, ok := r.d.(driver.Inspector)
+	if !ok {
+		return nil, errors.ErrUnsupported
+	}
+	return in, nil
+}
+
+// check returns err, or nil if it only says that the backend is unused.
+func (r *reader) check(err error) error {
+	if backend.Unused(err) {
+		r.unused.Store(true)
+		return nil
+	}
+	return err
+}
+
+func (r *reader) Inspect(ctx context.Context, name string) (driver.Record, error) {
+	in, err := r.connect(ctx)
+	if err == nil {
+		var record driver.Record
+		if record, err = in.Inspect(ctx, name); err == nil {
+			return record, nil
+		}
+	}
+	return driver.Record{Name: name}, r.check(err)
+}
+
+func (r *reader) List(ctx context.Context, prefix string) iter.Seq2[driver.Record, error] {
+	return func(yield func(driver.Record, error) bool) {
+		in, err := r.connect(ctx)
+		if err == nil {
+			var record driver.Record
+			for record, err = range in.List(ctx, prefix) {
+				if err != nil || !yield(record, nil) {
+					break
+				}
+			}
+		}
+		if r.check(err) != nil {
+			yield(driver.Record{}, err)
+		}
+	}
+}
+
+// Release force-releases a hold. It is the only write, and uses a connection of its own.
+func (r *reader) Release(ctx context.Context, h driver.Hold, end driver.End) error {
+	d, err := r.g.open(ctx, r.target, backend.Open)
+	if err != nil {
+		return err
+	}
+	defer d.Close()
+	return d.Release(ctx, h, end)
+}
+
+func (r *reader) Close() error {
+	r.mu <- struct{}{}
+	defer func() { <-r.mu }()
+	if r.d == nil {
+		return nil
+	}
+	return r.d.Close()
+}
+
+func (r *reader) Enter(context.Context, driver.Request) (driver.Place, error) {
+	return nil, errors.ErrUnsupported
+}
+
+func (r *reader) Renew(_ context.Context, holds []driver.Hold) []error {
+	return make([]error, len(holds)) // there are none
+}

@@ -1,0 +1,60 @@
+package top
+
+import (
+	"fmt"
+	"regexp"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/pawl-lock/pawl"
+	"github.com/pawl-lock/pawl/cmd/pawl/internal/console"
+	"github.com/pawl-lock/pawl/internal/watch"
+)
+
+var styles = regexp.MustCompile("\x1b\\[[0-9;]*m")
+
+// frame returns the text of a screen, and checks that it fits and has no control character but the styles.
+func frame(t *testing.T, top *top, width, height int) string {
+	t.Helper()
+	lines := top.draw(width, height)
+	for i, line := range lines {
+		if lines[i] = styles.ReplaceAllString(line, ""); console.Width(lines[i]) > width ||
+			console.Escape(lines[i]) != lines[i] {
+			t.Errorf("%d columns: %q", width, line)
+		}
+	}
+	return strings.Join(lines, "\n")
+}
+
+func TestConfirmationFits(t *testing.T) {
+	hostile := strings.Repeat("订单\x1b]0;title\x07\u202e", 20)
+	store := &watch.Store{Name: "main"}
+	for _, h := range []pawl.Holder{{Label: hostile, Host: hostile, Token: 1798225340305223}, {ID: hostile}} {
+		lock := &watch.Lock{Store: store, Name: hostile, Holds: []watch.Hold{{Holder: h}}, Line: []pawl.Holder{h}}
+		top := &top{board: &watch.Board{Stores: []*watch.Store{store}}, store: store, name: hostile,
+			view:       &watch.View{At: time.Now(), Rows: []watch.Row{{Lock: lock, Trouble: watch.Stuck}}},
+			confirming: &lock.Holds[0]}
+		top.open = true
+		frame(t, top, 20, 5)
+		text := frame(t, top, 80, 24)
+		if n := strings.Count(text, "\n") + 1; n != 24 {
+			t.Errorf("%d lines", n)
+		}
+		for _, want := range []string{"Force-release 订单", "the next one will work beside it.",
+			"and Enter to confirm, or Esc to cancel: _"} {
+			if !strings.Contains(text, want) {
+				t.Errorf("the screen lacks %q:\n%s", want, text)
+			}
+		}
+	}
+}
+
+func TestDeniedIsNotUnavailable(t *testing.T) {
+	store := &watch.Store{Name: "main"}
+	top := &top{board: &watch.Board{Stores: []*watch.Store{store}}, view: &watch.View{
+		States: map[*watch.Store]watch.State{store: {Err: fmt.Errorf("\x1b[2J: %w", pawl.ErrDenied)}}}}
+	if text := frame(t, top, 80, 24); !strings.Contains(text, "main denies access") || strings.Contains(text, "No locks") {
+		t.Errorf("the screen shows:\n%s", text)
+	}
+}

@@ -1,0 +1,13 @@
+package watch
+
+import (
+	"strings"
+
+	"github.com/pawl-lock/pawl"
+)
+
+// Kept reports whether h is a minimum hold: its holder has released the lock, which stays held until Options.MinHold
+// is over. The backends mark such a hold in its ID.
+func Kept(h pawl.Holder) bool {
+	return strings.HasPrefix(h.ID, "kept/") || strings.Contains(h.ID, ":kept") || strings.HasSuffix(h.ID, ".kept")
+}
