@@ -278,17 +278,18 @@ func checkFlags(t *testing.T, name string, words []string, help map[string]strin
 	}
 }
 
-// The flags that the page of pawl run explains are there.
+// The flags that docs/cli.md explains are there.
 func TestRunPage(t *testing.T) {
 	t.Parallel()
-	help, err := exec.Command("pawl", "run", "--help").Output()
+	help, err := exec.Command("sh", "-ec", "for c in run ls top serve doctor unlock seckill; do pawl $c --help; done").
+		Output()
 	if err != nil {
 		t.Fatal(err)
 	}
 	flags := regexp.MustCompile("`(--?[a-z][a-z-]*)").FindAllStringSubmatch(pages(t)["docs/cli.md"], -1)
 	for _, f := range flags {
 		if !regexp.MustCompile(`(^|[ ,])`+regexp.QuoteMeta(f[1])+`\b`).Match(help) && f[1] != "-u" {
-			t.Errorf("docs/cli.md speaks of %s, which pawl run does not have", f[1])
+			t.Errorf("docs/cli.md speaks of %s, which no command has", f[1])
 		}
 	}
 	if len(flags) < 10 {
