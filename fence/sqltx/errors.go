@@ -2,74 +2,64 @@ package sqltx
 
 import (
 	"errors"
-	"strings"
+	"slices"
+
+	"github.com/pawl-lock/pawl/internal/sqlerr"
 )
 
-// Conflict reports whether err says that the database has undone the transaction because of another one, so that it
-// would succeed if it ran again. The drivers of MySQL and mattn's of SQLite tell it by nothing but their text, unless
-// imported.
+// CommitError is the error of a commit that was sent. Its outcome is unknown unless [Answered] reports true for it.
+type CommitError struct{ Err error }
+
+func (e *CommitError) Error() string { return "commit: " + e.Err.Error() }
+func (e *CommitError) Unwrap() error { return e.Err }
+
+// ErrEnded reports that a transaction ended before its work did. Part of the work may have been committed.
+var ErrEnded = errors.New("the transaction ended before its function returned: the function must not commit or " +
+	"roll back, change a table's definition on MySQL, or continue after a deadlock")
+
+// Conflict reports whether err is a database's response that the transaction collided with another one, so that a
+// retry can succeed: a deadlock, a serialization failure, a lock wait timeout on MySQL, or SQLITE_BUSY.
+//
+// It knows the error types of pgx, lib/pq, bun's pgdriver, go-sql-driver/mysql and the common SQLite drivers, also when
+// they are wrapped. It does not read an error's text.
 func Conflict(err error) bool {
-	switch state := sqlState(err); {
-	case err == nil:
-		return false
-	case state != "":
-		return state == "40001" || state == "40P01"
-	}
-	if code, ok := sqliteCode(err); ok {
-		return code&0xff == 5 // SQLITE_BUSY
-	}
-	switch mysqlNumber(err) {
-	case "1213", "1205", "1020": // deadlock, lock wait timeout, changed since the snapshot
-		return true
-	}
-	return strings.Contains(err.Error(), "database is locked")
+	c := sqlerr.Of(err)
+	const deadlock, lockWaitTimeout, changedSinceRead, sqliteBusy = 1213, 1205, 1020, 5
+	return c.SQLState == "40001" || c.SQLState == "40P01" ||
+		c.MySQL == deadlock || c.MySQL == lockWaitTimeout || c.MySQL == changedSinceRead ||
+		c.SQLite&0xff == sqliteBusy
 }
 
-// Answered reports whether err is what the database has answered, as opposed to a connection that broke, or could not
-// be made.
+// Answered reports whether err is a database's definite rejection of a statement, so that the statement was not
+// applied. It is false where the outcome is unknown: a broken connection, a timeout, a server or proxy that failed.
 func Answered(err error) bool {
-	if err == nil {
-		return false
+	switch c := sqlerr.Of(err); {
+	case c.SQLState != "":
+		return c.SQLState != "40003" && !slices.Contains(unknownClasses, c.SQLState[:2]) // statement_completion_unknown
+	case c.MySQL != 0:
+		fromProxy := c.MySQL >= 2000 && c.MySQL < 3000 || c.MySQL >= 9000 // a client's numbers; ProxySQL's and TiDB's
+		return !fromProxy && !slices.Contains(unknownNumbers, c.MySQL)
+	case c.SQLite != 0:
+		const sqliteIOErr = 10
+		return c.SQLite&0xff != sqliteIOErr
 	}
-	if s := sqlState(err); s != "" {
-		return s[:2] != "08" && s[:2] != "57" // those are about the connection and the server
-	}
-	if _, ok := sqliteCode(err); ok {
-		return true
-	}
-	if number := mysqlNumber(err); number != "" {
-		return number != "1053" && number != "1317" && number != "1927" // shutting down, interrupted, killed
-	}
-	return strings.Contains(err.Error(), "no such table")
+	commit, ok := errors.AsType[*CommitError](err)
+	return ok && slices.Contains(rolledBack, commit.Err.Error())
 }
 
-// mysqlNumber returns the number in "Error 1213 (40001): Deadlock found"; "": there is none.
-func mysqlNumber(err error) string {
-	_, rest, _ := strings.Cut(err.Error(), "Error 1")
-	if number := rest[:min(3, len(rest))]; len(number) == 3 && strings.Trim(number, "0123456789") == "" {
-		return "1" + number
-	}
-	return ""
-}
+var (
+	// SQLSTATE classes: connection exception, insufficient resources, operator intervention, system and internal error.
+	unknownClasses = []string{"08", "53", "57", "58", "XX"}
 
-// sqlState returns the SQLSTATE with which a PostgreSQL has answered; "": it has not.
-func sqlState(err error) string {
-	if s, ok := errors.AsType[interface {
-		error
-		SQLState() string
-	}](err); ok {
-		return s.SQLState()
+	unknownNumbers = []int{
+		1053, 1317, 1927, // shutdown, interrupted, connection killed
+		1152, 1158, 1159, 1160, 1161, // aborted connection, network errors
+		1105, 1180, 1598, // unknown error, error during commit, binary log failure
+		1969, 3024, // statement timeout of MariaDB and of MySQL
 	}
-	return ""
-}
 
-func sqliteCode(err error) (int, bool) {
-	s, ok := errors.AsType[interface {
-		error
-		Code() int
-	}](err)
-	if !ok {
-		return 0, false
+	// What pgx and lib/pq return for the commit of a transaction that had already failed. These errors have no code.
+	rolledBack = []string{
+		"commit unexpectedly resulted in rollback", "pq: could not complete operation in a failed transaction",
 	}
-	return s.Code(), true
-}
+)

@@ -1,0 +1,86 @@
+// Package sqlerr reads the error codes of SQL drivers without importing the drivers.
+//
+// An error counts as a database's only by its type, never by its text or by a common method such as Code, so that an
+// application's own error is not mistaken for one.
+package sqlerr
+
+import (
+	"reflect"
+	"slices"
+	"strings"
+)
+
+// Code is what a database reported. At most one field is set; the zero value means that the error is not a database's.
+type Code struct {
+	SQLState string // PostgreSQL, through pgx, lib/pq or bun's pgdriver
+	MySQL    int    // the error number of MySQL or MariaDB
+	SQLite   int    // the result code, extended if the driver has it
+}
+
+// Of returns the code of the first database error in err's tree.
+func Of(err error) Code {
+	v := reflect.Indirect(reflect.ValueOf(err))
+	if !v.IsValid() { // nil, or a nil pointer
+		return Code{}
+	}
+	if c := (Code{sqlState(err), mysqlNumber(v), sqliteCode(err, v)}); c != (Code{}) {
+		return c
+	}
+	switch err := err.(type) {
+	case interface{ Unwrap() error }:
+		return Of(err.Unwrap())
+	case interface{ Unwrap() []error }:
+		for _, wrapped := range err.Unwrap() {
+			if c := Of(wrapped); c != (Code{}) {
+				return c
+			}
+		}
+	}
+	return Code{}
+}
+
+func sqlState(err error) (state string) {
+	switch e := err.(type) {
+	case interface{ SQLState() string }: // pgx and lib/pq
+		state = e.SQLState()
+	case interface{ Field(byte) string }: // pgdriver, by the field types of the wire protocol
+		state = e.Field('C')
+	}
+	if len(state) != 5 || strings.Trim(state, "0123456789ABCDEFGHIJKLMNOPQRSTUVWXYZ") != "" {
+		return ""
+	}
+	return state
+}
+
+// mysqlNumber recognizes the error type of go-sql-driver/mysql and its forks, which has no method for the number.
+func mysqlNumber(v reflect.Value) int {
+	if v.Kind() != reflect.Struct || v.Type().Name() != "MySQLError" {
+		return 0
+	}
+	if f, ok := v.Type().FieldByName("Number"); ok && len(f.Index) == 1 && f.Type.Kind() == reflect.Uint16 {
+		return int(v.Field(f.Index[0]).Uint())
+	}
+	return 0
+}
+
+var sqliteDrivers = []string{
+	"modernc.org/sqlite", "github.com/glebarez/go-sqlite", "github.com/mattn/go-sqlite3", "github.com/ncruces/go-sqlite3",
+}
+
+func sqliteCode(err error, v reflect.Value) int {
+	if v.Kind() != reflect.Struct || !slices.Contains(sqliteDrivers, v.Type().PkgPath()) {
+		return 0
+	}
+	if e, ok := err.(interface{ Code() int }); ok { // modernc and glebarez
+		return e.Code()
+	}
+	for _, name := range []string{"ExtendedCode", "Code", "code"} { // mattn's two, then ncruces's
+		switch f := v.FieldByName(name); {
+		case f.CanInt() && f.Int() != 0:
+			return int(f.Int())
+		case f.CanUint():
+			return int(f.Uint())
+		}
+	}
+	return 0
+}
