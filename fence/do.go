@@ -5,7 +5,6 @@ import (
 	"database/sql"
 	"errors"
 	"fmt"
-	"sync"
 	"time"
 
 	"github.com/pawl-lock/pawl"
@@ -13,32 +12,31 @@ import (
 	"github.com/pawl-lock/pawl/internal/task"
 )
 
-// Do takes the lock, and runs f in a transaction of db that nobody can disturb who lost the lock before, nor f after it
-// has lost it itself: the transaction begins with the claim of the lock's token, for the resource of the lock's name,
-// and is committed or rolled back as a whole. What f reads is what the last holder has left.
+// Do acquires the lock and runs f in a transaction fenced by the lock's token, so a stale holder cannot commit. The
+// transaction first claims the resource that has the lock's name; f therefore reads what the previous holder committed.
 //
 //	err := fence.Do(ctx, db, locks.Mutex("stock:1001"), func(ctx context.Context, tx *sql.Tx) error {
 //		_, err := tx.ExecContext(ctx, "UPDATE stock SET n = n - 1 WHERE item = 1001")
 //		return err
 //	})
 //
-// Do waits for the lock as Lock does; ctx bounds the wait and the work. f's context ends with ctx and when the lease is
-// lost, and tx is rolled back then. f must do its work through tx, must not end tx, and must return the errors of the
-// database. It may run more than once: Do begins again, up to ten times, after a deadlock or a serialization failure.
+// Do blocks as Lock does; ctx bounds both the wait and the work. f's context also ends when the lease is lost, and tx
+// is then rolled back. f must do its work through tx, must not end tx, and must return the database's errors. It may
+// run up to ten times, because Do retries after a deadlock or a serialization failure.
 //
-// When Do returns an error, nothing was done, and it is safe to call it again; unless the error matches
-// [pawl.ErrUnknown]: then the commit was sent, and no answer came. (record.OnceInTx tells in that case, too.) The error
-// of f is returned as it is, joined with a [*pawl.LostError] if the lease was lost.
+// If Do returns an error, nothing was committed, unless the error matches [pawl.ErrUnknown]: then the commit got no
+// response, or f ended the transaction. (record.OnceInTx can resolve a commit without a response.) An error of f is
+// returned unchanged, joined with a [*pawl.LostError] if the lease was lost.
 //
-// The marks are in the table pawl_fence of the same database, which Do makes if it is not there. A [Table] has another
-// name for it, and the statement for a migration. The transaction keeps the row of the resource until it ends, so that
-// the next holder waits for it, even if the lease is long over: see Table.Idle for holders that are paused in the
-// middle. If the locks are kept through the same pool, the pool needs a second connection to renew them.
+// The high-water marks are in the table pawl_fence of the same database, which Do creates if it is missing. Use a
+// [Table] for another name, or to create it in a migration. The transaction locks the resource's row until it ends, so
+// the next holder waits for it even after the lease has expired; see Table.Idle. If the locks use the same pool, it
+// needs more connections than there are concurrent transactions, or leases cannot be renewed.
 func Do(ctx context.Context, db *sql.DB, lock *pawl.Mutex, f func(ctx context.Context, tx *sql.Tx) error) error {
 	return Table{}.Do(ctx, db, lock, f)
 }
 
-// Do is [Do] with the marks in this table. Dialect may be 0.
+// Do is [Do] with the high-water marks in this table. Dialect may be 0.
 func (t Table) Do(ctx context.Context, db *sql.DB, lock *pawl.Mutex,
 	f func(ctx context.Context, tx *sql.Tx) error) error {
 	if db == nil {
@@ -47,12 +45,21 @@ func (t Table) Do(ctx context.Context, db *sql.DB, lock *pawl.Mutex,
 	return DoIn(ctx, sqltx.Std(db), t, lock, f)
 }
 
-const attempts = 10
+const maxAttempts = 10
 
-// DoIn is [Do] on a pool of another client library than database/sql, such as sqllock/pgxfence has it for pgx.
+// activeKey marks the context of a function that runs under Do for a resource.
+type activeKey struct {
+	pool     any
+	resource string
+}
+
+// DoIn is [Do] for a pool of another client library: see sqltx.Wrap and package sqllock/pgxfence.
 func DoIn[T any](ctx context.Context, db sqltx.DB[T], t Table, lock *pawl.Mutex,
 	f func(context.Context, T) error) error {
-	t, err := prepared(ctx, db, t)
+	if db == nil || lock == nil || f == nil {
+		return fmt.Errorf("fence: Do needs a database, a lock and a function: %w", pawl.ErrInvalid)
+	}
+	t, err := ensureTable(ctx, db, t)
 	if err != nil {
 		return err
 	}
@@ -60,112 +67,41 @@ func DoIn[T any](ctx context.Context, db sqltx.DB[T], t Table, lock *pawl.Mutex,
 	if err != nil {
 		return err
 	}
-	defer l.Unlock() // what it returns does not matter any more: the work is done, or is not
-	here := inside{db.Pool(), l.Name()}
-	if ctx.Value(here) != nil {
-		return fmt.Errorf("fence: %q: Do was called by its own function, whose transaction has the row: "+
+	defer l.Unlock() // its error does not change the outcome of the transaction
+	active := activeKey{db.Pool(), l.Name()}
+	if ctx.Value(active) != nil {
+		return fmt.Errorf("fence: %q: Do was called by its own function, whose transaction has locked the row: "+
 			"use that transaction: %w", l.Name(), pawl.ErrInvalid)
 	}
-	ctx = l.Context(context.WithValue(ctx, here, true))
-	for n := range attempts {
-		err = sqltx.Run(ctx, db, sql.LevelDefault, func(user T, tx sqltx.Tx) error {
-			if err := t.limit(ctx, tx); err != nil {
-				return err
-			}
-			if err := t.ClaimIn(ctx, tx, l.Name(), l, false); err != nil {
-				return err
-			}
-			return sqltx.Whole(ctx, t.Dialect, tx, func() error { return f(ctx, user) })
-		})
-		if !sqltx.Conflict(err) || !task.Sleep(ctx, task.Jitter(time.Millisecond<<n)) {
-			break
+	ctx = l.Context(context.WithValue(ctx, active, true))
+	for attempt := 1; ; attempt++ {
+		unknown, err := runFenced(ctx, db, t, l, f)
+		if unknown {
+			err = fmt.Errorf("fence: %q: check whether the work was committed: %w: %w", l.Name(), pawl.ErrUnknown, err)
+		} else if sqltx.Conflict(err) && attempt < maxAttempts && task.Sleep(ctx, task.Jitter(time.Millisecond<<attempt)) {
+			continue
 		}
-	}
-	return outcome(l, err)
-}
-
-// limit has the server end the transaction when nothing comes from here for too long, unless it does so earlier anyway.
-func (t Table) limit(ctx context.Context, tx sqltx.Conn) error {
-	if t.Dialect != PostgreSQL {
-		return nil
-	}
-	idle := t.Idle
-	if idle <= 0 {
-		idle = time.Minute
-	}
-	_, err := tx.Exec(ctx, fmt.Sprintf("SELECT set_config(name, '%d', true) FROM pg_settings "+
-		"WHERE name = 'idle_in_transaction_session_timeout' AND setting::bigint NOT BETWEEN 1 AND %[1]d",
-		idle.Milliseconds()))
-	return err
-}
-
-// inside marks the context of a function that works on a resource.
-type inside struct {
-	pool any
-	name string
-}
-
-// outcome is what the caller hears of an error.
-func outcome(l *pawl.Lease, err error) error {
-	if err == nil {
-		return nil
-	}
-	if c, ok := errors.AsType[*sqltx.CommitError](err); ok && !sqltx.Answered(c.Err) {
-		err = fmt.Errorf("fence: %q: the commit was not confirmed, look whether the work is there: %w: %w", l.Name(),
-			pawl.ErrUnknown, err)
-	}
-	if lost, ok := errors.AsType[*pawl.LostError](l.Err()); ok && !errors.Is(err, pawl.ErrLost) {
-		err = errors.Join(err, lost)
-	}
-	return err
-}
-
-// ready has the tables that were found or made, each with its dialect, for as long as their pools live.
-var ready sync.Map
-
-type place struct {
-	pool any
-	name string
-}
-
-// prepared finds out the dialect, and makes the table if it is not there, once for each pool.
-func prepared[T any](ctx context.Context, db sqltx.DB[T], t Table) (Table, error) {
-	here := place{db.Pool(), t.Name}
-	if d, ok := ready.Load(here); ok {
-		t.Dialect = d.(Dialect)
-		return t, nil
-	}
-	if t.Dialect == 0 {
-		var err error
-		if t.Dialect, err = sqltx.Find(ctx, db); err != nil {
-			return t, fmt.Errorf("fence: ask the database what it is: %w", err)
+		if lost, ok := errors.AsType[*pawl.LostError](l.Err()); ok && err != nil && !errors.Is(err, pawl.ErrLost) {
+			err = errors.Join(err, lost)
 		}
-	}
-	create, err := t.CreateTable()
-	if err != nil {
-		return t, err
-	}
-	if err := t.look(ctx, db); sqltx.Answered(err) {
-		_, failed := db.Exec(ctx, create)
-		if failed != nil && t.look(ctx, db) != nil { // nobody else has just made it either
-			return t, fmt.Errorf("fence: the table of the marks is missing, and cannot be made by this user (%w): "+
-				"run this with the migrations: %s", failed, create)
-		}
-	} else if err != nil {
-		return t, fmt.Errorf("fence: look for the table of the marks: %w", err)
-	}
-	if _, found := ready.Swap(here, t.Dialect); !found {
-		db.AfterPool(func() { ready.Delete(here) })
-	}
-	return t, nil
-}
-
-// look reports why the table cannot be read.
-func (t Table) look(ctx context.Context, db sqltx.Conn) error {
-	name, err := t.quoted()
-	if err != nil {
 		return err
 	}
-	var n int
-	return db.Row(ctx, "SELECT COUNT(*) FROM "+name+" WHERE 1 = 0", nil, &n)
+}
+
+// runFenced runs one transaction, and reports whether its work may have been committed despite an error.
+func runFenced[T any](ctx context.Context, db sqltx.DB[T], t Table, l *pawl.Lease,
+	f func(context.Context, T) error) (unknown bool, err error) {
+	worked := false // errors before this is set are not about our commit, even if f returns one of another transaction
+	err = sqltx.Run(ctx, db, sql.LevelDefault, func(user T, tx sqltx.Tx) error {
+		if err := t.claim(ctx, tableClaim{tx: tx, resource: l.Name(), first: true}, l); err != nil {
+			return err
+		}
+		return sqltx.Whole(ctx, t.Dialect, tx, func() error {
+			err := f(ctx, user)
+			worked = err == nil
+			return err
+		})
+	})
+	_, committing := errors.AsType[*sqltx.CommitError](err)
+	return worked && (committing && !sqltx.Answered(err) || errors.Is(err, sqltx.ErrEnded)), err
 }

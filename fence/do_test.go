@@ -19,11 +19,11 @@ func (found) Row(context.Context, string, []any, ...any) error { return nil }
 // What Do remembers of a pool goes with the pool.
 func TestPoolIsForgotten(t *testing.T) {
 	remembered := func() (n int) {
-		ready.Range(func(any, any) bool { n++; return true })
+		knownTables.Range(func(any, any) bool { n++; return true })
 		return n
 	}
 	for range 100 {
-		if _, err := prepared(t.Context(), found{sqltx.Std(new(sql.DB))}, Table{Dialect: PostgreSQL}); err != nil {
+		if _, err := ensureTable(t.Context(), found{sqltx.Std(new(sql.DB))}, Table{Dialect: PostgreSQL}); err != nil {
 			t.Fatal(err)
 		}
 	}

@@ -147,10 +147,10 @@ func TestHandlerRefusals(t *testing.T) {
 		code                 int
 		title, detail, extra string
 	}{
-		{good, "GET", "/?r=r", "5", "h", "", 412, "stale token", "9007199254740993 has been here",
+		{good, "GET", "/?r=r", "5", "h", "", 412, "stale token", "mark is 9007199254740993",
 			`"token":"5","seen":"9007199254740993"`},
 		{good, "PUT", "/?r=r", "9007199254740993", "other", "", 412, "stale token", "another hold", ""},
-		{good, "GET", "/?r=r", "5", "h", "shared", 412, "stale token", "has been here", ""},
+		{good, "GET", "/?r=r", "5", "h", "shared", 412, "stale token", "high-water mark", ""},
 		{good, "GET", "/?r=r", "", "h", "", 428, "token required", "Pawl-Token", ""},
 		{good, "GET", "/?r=r", "0", "h", "", 400, "bad request", "Pawl-Token", ""},
 		{good, "GET", "/?r=r", "-5", "h", "", 400, "bad request", "Pawl-Token", ""},

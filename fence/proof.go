@@ -8,29 +8,27 @@ import (
 	"unicode/utf8"
 )
 
-// Lease is what a guard needs to know of a lock that is held; a *pawl.Lease is one. A type that also has the method
-// ID() string (unique to the hold, as that of *pawl.Lease is) tells holds with equal tokens apart by it; without it
-// they are told apart by Name.
+// Lease is what a guard needs to know about a lease; *pawl.Lease implements it. Holds with equal tokens are told apart
+// by the method ID() string if the type has it, and otherwise by Name.
 //
-// A value that was sent from another process (a name and a number) can implement it with an Err that returns nil.
+// A name and a token received from another process can implement it with an Err that returns nil.
 type Lease interface {
 	Name() string
 	Token() int64
 	Err() error // nil while the lease is held
 }
 
-// Proof is what a lease shows to a guard. It is plain data.
+// Proof is the fencing token and hold ID that a lease presents to a guard. It is plain data.
 type Proof struct {
 	Token int64  // positive
 	Hold  string // 1 to MaxHold bytes of UTF-8 without NUL
 }
 
-// MaxHold bounds Proof.Hold, in bytes, so that every store takes it as text. A longer one is replaced by its hash.
+// MaxHold is the maximum length of Proof.Hold in bytes. A longer ID is replaced by its hash.
 const MaxHold = 255
 
-// Show checks what can be checked without the resource and returns what l shows. It is for those who write a guard of
-// their own. It does not block. It returns ErrStale for a nil lease and one that has ended, ErrNoToken for one without
-// a token.
+// Show validates a lease and returns its Proof, for use in a guard of your own. It does not block. It returns ErrStale
+// for a lease that is nil or has ended, and ErrNoToken for one without a token.
 func Show(resource string, l Lease) (Proof, error) {
 	if l == nil {
 		return Proof{}, fmt.Errorf("fence: %q: %w: no lease", resource, ErrStale)
@@ -54,8 +52,8 @@ func Show(resource string, l Lease) (Proof, error) {
 	return Proof{token, hold}, nil
 }
 
-// Refused returns err, what a guard says to l, and tells l of it if it is an ErrStale: so the listeners of a
-// *pawl.Lease learn of every late write that was stopped. It is for those who write a guard of their own.
+// Refused returns err, the result of l's claim. If that is ErrStale it first reports it to l, so that the observers of a
+// *pawl.Lease see every rejected write. It is for use in a guard of your own.
 func Refused(l Lease, err error) error {
 	if r, ok := l.(interface{ Refused(error) }); ok && errors.Is(err, ErrStale) {
 		r.Refused(err)
@@ -63,37 +61,37 @@ func Refused(l Lease, err error) error {
 	return err
 }
 
-// ErrStale says that the lease is not the resource's newest: nothing may be read for writing, and nothing written. A
-// *StaleError carries the numbers. An ended or nil lease matches it too.
+// ErrStale reports that a newer holder has claimed the resource, or that the lease has ended or is nil. The caller must
+// not write. In the first case the error is a *StaleError.
 var ErrStale = errors.New("stale token")
 
-// ErrNoToken says that the lease carries no token (its store cannot order its holds), so that nothing can be guarded.
+// ErrNoToken reports that the lease has no fencing token, because its backend does not issue any.
 var ErrNoToken = errors.New("lease without a fencing token")
 
-// StaleError says which token was refused, and which one the resource had seen. It matches ErrStale.
+// StaleError reports a rejected token and the high-water mark that rejected it. It matches ErrStale.
 type StaleError struct {
 	Resource string
-	Token    int64 // what the caller showed
-	Seen     int64 // the mark; equal to Token when another hold has shown the same number
+	Token    int64 // what the caller presented
+	Seen     int64 // the high-water mark; equal to Token if another hold has presented the same token
 }
 
 func (e *StaleError) Error() string {
 	if e.Token == e.Seen {
-		return fmt.Sprintf("fence: %q: stale token %d: another hold has shown the same number", e.Resource, e.Token)
+		return fmt.Sprintf("fence: %q: stale token %d: another hold has presented the same token", e.Resource, e.Token)
 	}
-	return fmt.Sprintf("fence: %q: stale token %d: %d has been here", e.Resource, e.Token, e.Seen)
+	return fmt.Sprintf("fence: %q: stale token %d: the high-water mark is %d", e.Resource, e.Token, e.Seen)
 }
 
 // Is makes the error match ErrStale.
 func (e *StaleError) Is(target error) bool { return target == ErrStale }
 
-// mark is what a resource remembers: the newest exclusive claim, and the largest token of the shared ones.
+// mark is a resource's high-water mark: the newest exclusive claim, and the largest token of the shared ones.
 type mark struct {
 	Proof
 	shared int64
 }
 
-// raise returns the mark after the claim p, or a *StaleError.
+// raise returns the high-water mark after the claim p, or a *StaleError.
 func (m mark) raise(resource string, p Proof, shared bool) (mark, error) {
 	newer := p.Token > m.Token || p == m.Proof
 	switch {

@@ -70,9 +70,15 @@ func TestDo(t *testing.T) {
 			d.exec(t, "DROP TABLE pawl_fence")
 			t.Run("database/sql", func(t *testing.T) { d.do(t, d.selling(fence.Table{})) })
 			t.Run("misuse", d.misuse)
+			t.Run("claims", d.doClaims)
+			t.Run("outcomes", d.doOutcomes)
+			if d.Dialect == fence.MySQL {
+				t.Run("session settings", d.doWithSettings)
+			}
 			if d.Dialect != fence.PostgreSQL {
 				return
 			}
+			t.Run("idle timeout", d.idleTimeout)
 			pool, err := pgxpool.New(t.Context(), d.server.DSN)
 			if err != nil {
 				t.Fatal(err)
@@ -105,7 +111,7 @@ func (d *database) do(t *testing.T, sell selling) {
 	}
 	wg.Wait()
 	if n := d.stock(t, "crowd"); n != 0 {
-		t.Errorf("%d are left of 40 after 40 were sold", n)
+		t.Errorf("VIOLATION: %d are left of 40 after 40 were sold", n)
 	}
 
 	d.exec(t, "INSERT INTO stock VALUES ('lost', 5)")
@@ -118,7 +124,7 @@ func (d *database) do(t *testing.T, sell selling) {
 		t.Errorf("the lease was lost: got %v", err)
 	}
 	if n := d.stock(t, "lost"); n != 5 {
-		t.Errorf("a holder that had lost its lease has changed 5 to %d", n)
+		t.Errorf("VIOLATION: a holder that had lost its lease has changed 5 to %d", n)
 	}
 
 	failed := errors.New("no money")
@@ -130,14 +136,14 @@ func (d *database) do(t *testing.T, sell selling) {
 		t.Errorf("after an error: %v", err)
 	}
 	if n := d.stock(t, "lost"); n != 4 {
-		t.Errorf("%d are left of 5 after one was sold", n)
+		t.Errorf("VIOLATION: %d are left of 5 after one was sold", n)
 	}
 
 	old := pawl.New(memlock.New()) // a store that went back: its tokens are not newer
 	defer old.Close()
 	d.exec(t, d.q("UPDATE pawl_fence SET token = token + 1000000000000 WHERE resource = 'lost'"))
 	if err := sell(t.Context(), old.Mutex("lost"), "lost", atOnce); !errors.Is(err, fence.ErrStale) {
-		t.Errorf("a stale token: got %v", err)
+		t.Errorf("VIOLATION: a stale token: got %v", err)
 	}
 }
 
@@ -151,6 +157,8 @@ func (d *database) misuse(t *testing.T) {
 	for what, err := range map[string]error{
 		"no database": fence.Do(ctx, nil, locks.Mutex("a"), nothing),
 		"no lock":     fence.Do(ctx, d.DB, new(pawl.Mutex), nothing),
+		"nil lock":    fence.Do(ctx, d.DB, nil, nothing),
+		"no function": fence.Do(ctx, d.DB, locks.Mutex("a"), nil),
 		"inside of itself": fence.Do(ctx, d.DB, locks.Mutex("a"), func(ctx context.Context, _ *sql.Tx) error {
 			return fence.Do(ctx, d.DB, locks.Mutex("a"), nothing)
 		}),
@@ -225,6 +233,6 @@ func TestDoAfterConflict(t *testing.T) {
 	}
 	wg.Wait()
 	if a, b := d.stock(t, "a"), d.stock(t, "b"); a != 98 || b != 98 || runs.Load() < 3 {
-		t.Errorf("after a deadlock and %d runs: %d and %d are left, want 98 of both", runs.Load(), a, b)
+		t.Errorf("VIOLATION: after a deadlock and %d runs: %d and %d are left, want 98 of both", runs.Load(), a, b)
 	}
 }

@@ -181,6 +181,6 @@ func (d *database) paused(t *testing.T) {
 	gone := stock - d.stock(t, "phone")
 	t.Logf("%d sold, %d unknown, %d gone", sold, unknown, gone)
 	if gone < sold || gone > sold+unknown {
-		t.Errorf("%d pieces are gone, but %d were sold, and of %d more it is not known", gone, sold, unknown)
+		t.Errorf("VIOLATION: %d pieces are gone, but %d were sold, and of %d more it is not known", gone, sold, unknown)
 	}
 }

@@ -31,9 +31,9 @@ func TestMariaDB(t *testing.T) {
 	}
 	d.rules(t)
 	t.Run("overtaken", func(t *testing.T) { overtaken(t, d, sql.LevelDefault) })
-	t.Run("rights", func(t *testing.T) {
+	t.Run("privileges", func(t *testing.T) {
 		d.exec(t, "CREATE USER shop@'%' IDENTIFIED BY 'x'")
-		d.rights(t, "pawl.marks", "shop@'%'", "shop:x@tcp("+d.server.Addr+")/pawl")
+		d.privileges(t, "pawl.marks", "shop@'%'", "shop:x@tcp("+d.server.Addr+")/pawl")
 	})
 	t.Run("frozen", d.frozen)
 	t.Run("crash", d.crash)
@@ -47,9 +47,9 @@ func TestPostgres(t *testing.T) {
 	}
 	d.rules(t)
 	t.Run("overtaken", func(t *testing.T) { overtaken(t, d, sql.LevelRepeatableRead) })
-	t.Run("rights", func(t *testing.T) {
+	t.Run("privileges", func(t *testing.T) {
 		d.exec(t, "CREATE ROLE shop LOGIN PASSWORD 'x'")
-		d.rights(t, "public.marks", "shop", "postgres://shop:x@"+d.server.Addr+"/postgres?sslmode=disable")
+		d.privileges(t, "public.marks", "shop", "postgres://shop:x@"+d.server.Addr+"/postgres?sslmode=disable")
 	})
 	t.Run("frozen", d.frozen)
 	t.Run("crash", d.crash)
@@ -94,13 +94,13 @@ func (d *database) rollback(t *testing.T) {
 		t.Fatal(err)
 	}
 	if err := d.Claim(t.Context(), tx, "rollback", hold("a", 2)); !errors.Is(err, fence.ErrStale) {
-		t.Fatalf("an older one: got %v, want ErrStale", err)
+		t.Fatalf("VIOLATION: an older one: got %v, want ErrStale", err)
 	}
 	if err := tx.Rollback(); err != nil {
 		t.Fatal(err)
 	}
 	if n := d.stock(t, "rollback"); n != 99 {
-		t.Errorf("stock: got %d, want 99", n)
+		t.Errorf("VIOLATION: stock: got %d, want 99", n)
 	}
 }
 
@@ -200,7 +200,7 @@ func overtaken(t *testing.T, d *database, level sql.IsolationLevel) {
 		}
 		if err := d.Claim(t.Context(), tx, "over", by.own); !refused(err) {
 			n, _ := d.left(t.Context(), tx, "over")
-			t.Errorf("overtaken by %s: got %v, and then reads %d", by.what, err, n)
+			t.Errorf("VIOLATION: overtaken by %s: got %v, and then reads %d", by.what, err, n)
 		}
 		if err := tx.Rollback(); err != nil {
 			t.Fatal(err)
@@ -251,7 +251,7 @@ func (d *database) crash(t *testing.T) {
 	}
 	tx.Rollback()
 	if n := d.stock(t, "crash"); n != 50 {
-		t.Errorf("stock: got %d, want 50", n)
+		t.Errorf("VIOLATION: stock: got %d, want 50", n)
 	}
 	for _, c := range []struct {
 		l    fence.Lease
@@ -259,7 +259,7 @@ func (d *database) crash(t *testing.T) {
 	}{{hold("x", 4), fence.ErrStale}, {hold("x", 5), fence.ErrStale}, {hold("a", 5), nil}, {hold("c", 6), nil}} {
 		if err := d.claimed(t.Context(), sql.LevelDefault, "crash", c.l, false,
 			func(*sql.Tx) error { return nil }); !errors.Is(err, c.want) {
-			t.Errorf("token %d: got %v, want %v", c.l.Token(), err, c.want)
+			t.Errorf("VIOLATION: token %d: got %v, want %v", c.l.Token(), err, c.want)
 		}
 	}
 }
@@ -297,8 +297,8 @@ func (d *database) errors(t *testing.T) {
 	}
 }
 
-// rights: SELECT, INSERT and UPDATE on a table with a name of its own are enough, and less is told.
-func (d *database) rights(t *testing.T, table, user, dsn string) {
+// privileges: SELECT, INSERT and UPDATE on a table with a name of its own are enough, and less is told.
+func (d *database) privileges(t *testing.T, table, user, dsn string) {
 	tb := fence.Table{Dialect: d.Dialect, Name: table}
 	create, err := tb.CreateTable()
 	if err != nil {
@@ -326,7 +326,7 @@ func (d *database) rights(t *testing.T, table, user, dsn string) {
 		t.Errorf("token 5: got %v, want nil", err)
 	}
 	if err := claim(4); !errors.Is(err, fence.ErrStale) {
-		t.Errorf("token 4: got %v, want ErrStale", err)
+		t.Errorf("VIOLATION: token 4: got %v, want ErrStale", err)
 	}
 }
 

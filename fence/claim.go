@@ -1,0 +1,120 @@
+package fence
+
+import (
+	"cmp"
+	"context"
+	"database/sql"
+	"errors"
+	"fmt"
+	"math"
+	"time"
+
+	"github.com/pawl-lock/pawl/fence/sqltx"
+	"github.com/pawl-lock/pawl/internal/sqlerr"
+)
+
+// tableClaim is one claim in a SQL transaction.
+type tableClaim struct {
+	tx              sqltx.Conn
+	table, resource string
+	Proof
+	shared bool
+	first  bool // an exclusive claim by Do, and so the first statement of its transaction
+}
+
+// upsert claims with one statement on PostgreSQL and SQLite. It locks the row even if the claim is rejected.
+func (c tableClaim) upsert(ctx context.Context, t Table) error {
+	source := "VALUES ($1, $2, $3, 0)"
+	set := "token = excluded.token, hold = excluded.hold"
+	accepted := "(mark.token < $2 OR mark.token = $2 AND mark.hold = $3)"
+	if c.shared {
+		source, set = "VALUES ($1, 0, '', $2)", "shared = CASE WHEN mark.shared < $2 THEN $2 ELSE mark.shared END"
+	} else {
+		accepted += " AND mark.shared <= $2"
+	}
+	if c.first && t.Dialect == PostgreSQL {
+		source = "SELECT $1::text, $2::bigint, $3::text, 0 WHERE " + setIdleTimeout(t.Idle) + " IS NOT NULL"
+	}
+	q := "INSERT INTO " + c.table + " AS mark (resource, token, hold, shared) " + source +
+		" ON CONFLICT (resource) DO UPDATE SET " + set + " WHERE " + accepted
+	n, err := c.tx.Exec(ctx, t.Dialect.Place(q), c.resource, c.Token, c.Hold)
+	const sqliteBusySnapshot = 517 // a reader cannot become a writer, because another has written since
+	switch {
+	case sqlerr.Of(err).SQLite == sqliteBusySnapshot:
+		return fmt.Errorf("%w: %w", ErrReadFirst, err)
+	case err != nil || n > 0:
+		return err
+	}
+	return c.rejection(ctx, t.Dialect)
+}
+
+// setIdleTimeout returns a PostgreSQL expression that limits how long the current transaction may be idle, unless the
+// session has a shorter timeout.
+func setIdleTimeout(idle time.Duration) string {
+	if idle <= 0 {
+		idle = time.Minute
+	}
+	return fmt.Sprintf("set_config(%[1]s, CASE WHEN current_setting(%[1]s)::interval BETWEEN '1ms' AND '%[2]dms' "+
+		"THEN current_setting(%[1]s) ELSE '%[2]d' END, true)",
+		"'idle_in_transaction_session_timeout'", min(max(idle.Milliseconds(), 1), math.MaxInt32))
+}
+
+// mysqlUpsert claims with one statement, in a transaction that has no snapshot yet.
+//
+// The values are literals, because the driver needs a second round trip for a statement with parameters. A rejected
+// claim raises an arithmetic overflow, which is an error in every SQL mode. The count of affected rows cannot report
+// it: with clientFoundRows, an unchanged row counts the same as an inserted one.
+func (c tableClaim) mysqlUpsert(ctx context.Context) error {
+	// MySQL's assignments see the earlier ones. In this order, none of them changes the value of the condition.
+	accepted := fmt.Sprintf("shared <= %d AND (token < %[1]d OR token = %[1]d AND hold = X'%x')", c.Token, c.Hold)
+	n, err := c.tx.Exec(ctx, fmt.Sprintf("INSERT INTO %[1]s (resource, token, hold, shared, claims) "+
+		"VALUES (X'%[2]x', %[3]d, X'%[4]x', 0, 1) ON DUPLICATE KEY UPDATE "+
+		"claims = IF(%[5]s, claims + 1, LEAST(claims, ~0 + (claims + 1))), "+
+		"hold = IF(%[5]s, X'%[4]x', hold), token = IF(%[5]s, %[3]d, token)",
+		c.table, c.resource, c.Token, c.Hold, accepted))
+	const outOfRange = 1690
+	if sqlerr.Of(err).MySQL == outOfRange || err == nil && n == 0 {
+		return c.rejection(ctx, MySQL)
+	}
+	return err
+}
+
+// rejection reads the high-water mark and returns why it rejects the claim.
+func (c tableClaim) rejection(ctx context.Context, d Dialect) error {
+	var m mark
+	q := d.Place("SELECT token, hold, shared FROM " + c.table + " WHERE resource = $1")
+	if err := c.tx.Row(ctx, q, []any{c.resource}, &m.Token, &m.Hold, &m.shared); err != nil {
+		return fmt.Errorf("read the high-water mark: %w", err)
+	}
+	_, err := m.raise(c.resource, c.Proof, c.shared)
+	return cmp.Or(err, errors.New("the table did not accept a valid claim: check it for triggers and rules"))
+}
+
+// mysqlCheckingSnapshot claims in a transaction that may have read already. It locks the row without changing it, and
+// compares it with the transaction's snapshot. The comparison comes first because a transaction sees its own changes.
+func (c tableClaim) mysqlCheckingSnapshot(ctx context.Context) error {
+	if _, err := c.tx.Exec(ctx, "INSERT INTO "+c.table+" (resource, token, hold, shared, claims) "+
+		"VALUES (?, 0, '', 0, 0) ON DUPLICATE KEY UPDATE resource = resource", c.resource); err != nil {
+		return err
+	}
+	// The subquery takes no lock and so reads the snapshot; the outer query reads the current row.
+	q := "SELECT token, hold, shared, claims, (SELECT claims FROM " + c.table + " WHERE resource = ?) FROM " + c.table +
+		" WHERE resource = ? FOR UPDATE"
+	var m mark
+	var claims int64
+	var inSnapshot sql.NullInt64
+	if err := c.tx.Row(ctx, q, []any{c.resource, c.resource}, &m.Token, &m.Hold, &m.shared, &claims,
+		&inSnapshot); err != nil {
+		return fmt.Errorf("read the high-water mark: %w", err)
+	}
+	m, err := m.raise(c.resource, c.Proof, c.shared)
+	if err != nil {
+		return err
+	}
+	if !inSnapshot.Valid || inSnapshot.Int64 != claims {
+		return ErrReadFirst
+	}
+	_, err = c.tx.Exec(ctx, "UPDATE "+c.table+" SET token = ?, hold = ?, shared = ?, claims = claims + 1 WHERE resource = ?",
+		m.Token, m.Hold, m.shared, c.resource)
+	return err
+}
