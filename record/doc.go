@@ -1,24 +1,24 @@
-// Package record commits a piece of work together with the record that it was done, in the caller's own SQL database:
-// the side effect of a request happens exactly once, however often the request comes.
+// Package record commits a piece of work together with the record that it was done, in the caller's own SQL database,
+// so that a request takes effect exactly once however often it is sent. [OnceInTx] runs the work, and a [Table] stores
+// the records.
 //
-// pawl.Once is for work of any kind. Its record is kept in the store of the locks, apart from what the work changes, so
-// a process that dies between the two leaves the work to be done again. [OnceInTx] is for work in one database: the
-// record is a row that is written in the transaction of the work, so there is nothing between them.
+// pawl.Once is for work of any kind. It stores its record in the lock backend, separately from the work, so the work
+// runs again if the process dies between the two. OnceInTx writes the record in the transaction of the work.
 //
 //	order, err := record.OnceInTx(ctx, locks, db, records, "order:"+requestID, 24*time.Hour,
 //		func(ctx context.Context, tx *sql.Tx) (Order, error) {
 //			return insertOrder(ctx, tx, cart)
 //		})
 //
-// # What is promised
+// # What is guaranteed
 //
-// For each key and window at most one transaction is committed, and all callers that get an answer get that one's. This
-// rests on the primary key of the table alone. The lock only keeps callers from doing the same work at the same time to
-// no end: it may be lost, its store may forget it, its holder may be paused for as long as it likes.
+// For each key and window at most one transaction commits, and every caller that succeeds gets its result. This depends
+// only on the table's primary key. The lock merely keeps callers from doing the same work concurrently: the guarantee
+// holds if the lease is lost, the backend loses data, or the holder is paused.
 //
-// # What is not
+// # What is not guaranteed
 //
-// Only what the function does through its transaction is bound to the record. A mail that it sends is sent as often as
-// the function runs, and it may run several times: after an error, a crash, a lost lock, a conflict with another
-// transaction. The window is counted on the database's clock.
+// Only what the function does through its transaction is tied to the record. An email is sent each time the function
+// runs, and it may run again after an error, a crash, a lost lease or a conflict with another transaction. The window
+// is measured by the database's clock.
 package record

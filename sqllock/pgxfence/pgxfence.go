@@ -5,13 +5,14 @@
 //		return err
 //	})
 //
-// What package fence and package record say is true here as well, except that a transaction of pgx is rolled back when
-// the function returns, and not at the moment at which its context ends: pass that context to every call.
+// The documentation of packages fence and record applies, with one difference: pgx rolls a transaction back when the
+// function returns, not as soon as its context ends. Pass that context to every call.
 package pgxfence
 
 import (
 	"context"
 	"database/sql"
+	"errors"
 	"fmt"
 	"runtime"
 	"time"
@@ -27,7 +28,7 @@ import (
 	"github.com/pawl-lock/pawl/record"
 )
 
-// Do is fence.Do on a pool of pgx. For marks in a table of another name, call fence.DoIn with Pool(pool).
+// Do is fence.Do on a pool of pgx. For a table with another name, call fence.DoIn with Pool(pool).
 func Do(ctx context.Context, pool *pgxpool.Pool, lock *pawl.Mutex, f func(ctx context.Context, tx pgx.Tx) error) error {
 	if pool == nil {
 		return fmt.Errorf("pgxfence: Do without a pool: %w", pawl.ErrInvalid)
@@ -48,10 +49,14 @@ func ClaimShared(ctx context.Context, tx pgx.Tx, t fence.Table, resource string,
 // OnceInTx is record.OnceInTx on a pool of pgx.
 func OnceInTx[T any](ctx context.Context, locks *pawl.Client, pool *pgxpool.Pool, t record.Table, key string,
 	window time.Duration, fn func(ctx context.Context, tx pgx.Tx) (T, error)) (T, error) {
+	if pool == nil {
+		var zero T
+		return zero, fmt.Errorf("pgxfence: OnceInTx without a pool: %w", pawl.ErrInvalid)
+	}
 	return record.OnceIn(ctx, locks, Pool(pool), t, key, window, fn)
 }
 
-// Pool is a pool of pgx, as fence.DoIn and record.OnceIn want it.
+// Pool adapts a pool of pgx for fence.DoIn and record.OnceIn.
 func Pool(p *pgxpool.Pool) sqltx.DB[pgx.Tx] { return pool{conn{p}, p} }
 
 type conn struct {
@@ -63,6 +68,9 @@ type conn struct {
 
 func (c conn) Exec(ctx context.Context, query string, args ...any) (int64, error) {
 	tag, err := c.c.Exec(ctx, query, args...)
+	if errors.Is(err, pgx.ErrTxClosed) {
+		err = errors.Join(err, sql.ErrTxDone)
+	}
 	return tag.RowsAffected(), err
 }
 
@@ -99,14 +107,14 @@ func (p pool) Begin(ctx context.Context, level sql.IsolationLevel) (pgx.Tx, sqlt
 
 type transaction struct {
 	conn
-	ctx context.Context // of its life
+	ctx context.Context // bounds the commit
 	tx  pgx.Tx
 }
 
 func (t transaction) Commit() error { return t.tx.Commit(t.ctx) }
 
 func (t transaction) Rollback() error {
-	// a connection that does not answer is closed
+	// pgx closes a connection that does not respond in time.
 	ctx, stop := context.WithTimeout(context.WithoutCancel(t.ctx), time.Second)
 	defer stop()
 	return t.tx.Rollback(ctx)

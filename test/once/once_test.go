@@ -46,6 +46,7 @@ func TestMariaDB(t *testing.T) {
 		e := &database{DB: db, Table: d.Table, server: d.server}
 		t.Run("paused", e.paused)
 		t.Run("duplicates", e.duplicates)
+		t.Run("late", e.late)
 	})
 }
 
@@ -64,7 +65,10 @@ func (d *database) rules(t *testing.T) {
 	t.Run("errors", d.errors)
 	t.Run("keys", d.keys)
 	t.Run("window", d.windows)
+	t.Run("large result", d.largeResult)
 	t.Run("sweep", d.sweep)
+	t.Run("sweep uses an index", d.sweepUsesIndex)
+	t.Run("commits itself", d.commitsItself)
 	t.Run("conflicts", d.conflicts)
 	t.Run("cancelled", d.cancelled)
 	t.Run("lost", d.lost)
@@ -85,6 +89,7 @@ func (d *database) serverRules(t *testing.T) {
 			t.Run("conflicts", e.conflicts)
 		})
 	}
+	t.Run("unknown commit", d.unknownCommit)
 	t.Run("restart", d.restart)
 }
 
@@ -123,7 +128,7 @@ func (d *database) duplicates(t *testing.T) {
 	}
 	wg.Wait()
 	if n, r := d.orders(t, key), runs.Load(); n != 1 || r != 1 {
-		t.Errorf("%d orders by %d runs, want one", n, r)
+		t.Errorf("VIOLATION: %d orders by %d runs, want one", n, r)
 	}
 }
 
@@ -146,15 +151,15 @@ func (d *database) lockless(t *testing.T) {
 		wg.Wait()
 		for _, o := range answers {
 			if o != answers[0] || o.Item != key {
-				t.Errorf("answers differ: %v", answers)
+				t.Errorf("VIOLATION: results differ: %v", answers)
 				break
 			}
 		}
 		if n := d.orders(t, key); n != 1 {
-			t.Errorf("%d orders, want one", n)
+			t.Errorf("VIOLATION: %d orders, want one", n)
 		}
 		if n := d.number(t, "SELECT COUNT(*) FROM orders WHERE item = ? AND who = ?", key, answers[0].Who); n != 1 {
-			t.Errorf("the order is not the one that was answered, %+v", answers[0])
+			t.Errorf("VIOLATION: the order is not the one that was answered, %+v", answers[0])
 		}
 	}
 }
@@ -186,7 +191,7 @@ func (d *database) together(t *testing.T) {
 		}
 		wg.Wait()
 		if n := d.orders(t, key); n != 1 {
-			t.Errorf("%d orders, want one", n)
+			t.Errorf("VIOLATION: %d orders, want one", n)
 		}
 	}
 }
@@ -224,7 +229,7 @@ func (d *database) errors(t *testing.T) {
 		t.Errorf("a result that is no JSON: %v", err)
 	}
 	if n := d.orders(t, key); n != 0 {
-		t.Errorf("%d orders are left", n)
+		t.Errorf("VIOLATION: %d orders are left", n)
 	}
 	if v, err := once(func(ctx context.Context, tx *sql.Tx) (any, error) {
 		return "yes \x00 \xff ü",
@@ -255,6 +260,23 @@ func (d *database) keys(t *testing.T) {
 			if err != nil || got != k {
 				t.Errorf("%.20q: got %d, %v, want %d", key, got, err, k)
 			}
+		}
+	}
+}
+
+// largeResult: results on both sides of the limit for literals are stored whole, in a new record and in an expired one.
+func (d *database) largeResult(t *testing.T) {
+	for _, size := range []int{16<<10 - 2, 16<<10 - 1, 1 << 20} {
+		key := fmt.Sprint(t.Name(), size)
+		for _, want := range []string{strings.Repeat("a", size), strings.Repeat("b", size)} {
+			for _, value := range []string{want, "second run"} {
+				got, err := record.OnceInTx(t.Context(), nil, d.DB, d.Table, key, day,
+					func(context.Context, *sql.Tx) (string, error) { return value, nil })
+				if err != nil || got != want {
+					t.Fatalf("got %.20q (%d bytes), %v, want %.20q (%d bytes)", got, len(got), err, want, size)
+				}
+			}
+			d.over(t, key, time.Minute)
 		}
 	}
 }
@@ -385,7 +407,7 @@ func (d *database) conflicts(t *testing.T) {
 	}
 	wg.Wait()
 	if n := d.number(t, "SELECT n FROM counter"); n != keys {
-		t.Errorf("the counter is at %d, want %d", n, keys)
+		t.Errorf("VIOLATION: the counter is at %d, want %d", n, keys)
 	}
 	if runs.Load() == keys && d.server != nil {
 		t.Error("nothing was undone: this shows nothing")
@@ -531,7 +553,7 @@ func (d *database) paused(t *testing.T) {
 			return o, err
 		})
 	if err != nil || o.Who != "quick" || d.orders(t, key) != 1 {
-		t.Errorf("got %+v, %v and %d orders, want one by the other", o, err, d.orders(t, key))
+		t.Errorf("VIOLATION: got %+v, %v and %d orders, want one by the other", o, err, d.orders(t, key))
 	}
 }
 
@@ -560,7 +582,7 @@ func (d *database) late(t *testing.T) {
 		t.Errorf("got %+v, %v, want a run of a new window", o, err)
 	}
 	if n := d.number(t, "SELECT COUNT(*) FROM orders WHERE item = ? AND who = 'late'", key); n != 0 {
-		t.Error("the late run was committed")
+		t.Error("VIOLATION: the late run was committed")
 	}
 	if n := d.orders(t, key); n != 2 || runs != 2 {
 		t.Errorf("%d orders in %d runs, want two in two windows", n, runs)
@@ -607,7 +629,7 @@ func (d *database) slowCommit(t *testing.T) {
 			t.Errorf("the next: got %+v, %v and %d orders, want one", o, err, d.orders(t, key))
 		}
 		if n := d.number(t, "SELECT COUNT(*) FROM orders WHERE item = ? AND who = ?", key, o.Who); n != 1 {
-			t.Errorf("it answers %+v, which was not committed", o)
+			t.Errorf("VIOLATION: it returns %+v, which was not committed", o)
 		}
 	})
 	t.Run("refused", func(t *testing.T) { // by what the database looks at in the end
@@ -674,7 +696,7 @@ func (d *database) restart(t *testing.T) {
 	for k := range keys {
 		key := fmt.Sprint(prefix, k)
 		if n := d.orders(t, key); n != 1 || len(told[key]) != 1 {
-			t.Errorf("%s: %d orders, and answers %v", key, n, told[key])
+			t.Errorf("VIOLATION: %s: %d orders, and results %v", key, n, told[key])
 		}
 	}
 }

@@ -1,0 +1,88 @@
+package record
+
+import (
+	"context"
+	"database/sql"
+	"fmt"
+	"time"
+
+	"github.com/pawl-lock/pawl/fence"
+	"github.com/pawl-lock/pawl/fence/sqltx"
+	"github.com/pawl-lock/pawl/internal/sqlerr"
+)
+
+// entry reads and writes the record of one key.
+type entry struct {
+	Table
+	table  string // quoted
+	key    string
+	window time.Duration
+}
+
+// row is a record.
+type row struct {
+	run    string // the random ID of the recorded run
+	hold   string // the hold under which it ran, for operators
+	token  int64
+	result []byte
+
+	// Set by read.
+	exists, live bool
+	readAt       int64 // by the database's clock
+}
+
+// maxLiteral is the size of the largest result that is sent to MySQL as a literal. The driver needs a second round trip
+// for a statement with parameters, but a literal is twice as long and counts against max_allowed_packet.
+const maxLiteral = 16 << 10
+
+func (e entry) read(ctx context.Context, db sqltx.Conn) (r row, err error) {
+	key, args := e.Dialect.Place("$1"), []any{[]byte(e.key)}
+	if e.Dialect == fence.MySQL {
+		key, args = fmt.Sprintf("X'%x'", e.key), nil
+	}
+	q := "SELECT n.ms, r.ends, r.run, r.result FROM (SELECT " + e.now() + " AS ms) n LEFT JOIN " + e.table +
+		" r ON r.name = " + key
+	var ends sql.NullInt64
+	var run sql.NullString
+	if err := db.Row(ctx, q, args, &r.readAt, &ends, &run, &r.result); err != nil {
+		return row{}, err
+	}
+	r.run, r.exists, r.live = run.String, ends.Valid, ends.Valid && ends.Int64 > r.readAt
+	return r, nil
+}
+
+// write stores r in tx and reports whether it did. It does not if another run was recorded after before was read. It
+// blocks while another transaction has an uncommitted record of the key.
+func (e entry) write(ctx context.Context, tx sqltx.Conn, r, before row) (bool, error) {
+	window := (e.window - 1).Milliseconds() + 1 // rounded up
+	if e.Dialect == fence.MySQL {
+		return e.writeMySQL(ctx, tx, r, before, window)
+	}
+	q := "INSERT INTO " + e.table + " AS old (name, ends, run, hold, token, result) " +
+		"VALUES ($1, " + e.now() + " + $2, $3, $4, $5, $6) " +
+		"ON CONFLICT (name) DO UPDATE SET ends = excluded.ends, run = excluded.run, hold = excluded.hold, " +
+		"token = excluded.token, result = excluded.result WHERE old.ends <= $7"
+	n, err := tx.Exec(ctx, e.Dialect.Place(q), []byte(e.key), window, r.run, r.hold, r.token, r.result, before.readAt)
+	return err == nil && n > 0, err
+}
+
+// writeMySQL inserts or updates. An upsert would not report whether it wrote: with clientFoundRows, an unchanged row
+// counts the same as an inserted one.
+func (e entry) writeMySQL(ctx context.Context, tx sqltx.Conn, r, before row, window int64) (bool, error) {
+	result, args := "?", []any{r.result}
+	if len(r.result) <= maxLiteral {
+		result, args = fmt.Sprintf("X'%x'", r.result), nil
+	}
+	set := fmt.Sprintf("SET ends = %s + %d, run = X'%x', hold = X'%x', token = %d, result = %s",
+		e.now(), window, r.run, r.hold, r.token, result)
+	q := fmt.Sprintf("INSERT INTO %s %s, name = X'%x'", e.table, set, e.key)
+	if before.exists {
+		q = fmt.Sprintf("UPDATE %s %s WHERE name = X'%x' AND ends <= %d", e.table, set, e.key, before.readAt)
+	}
+	n, err := tx.Exec(ctx, q, args...)
+	const duplicateKey = 1062
+	if sqlerr.Of(err).MySQL == duplicateKey {
+		return false, nil
+	}
+	return err == nil && n > 0, err
+}
