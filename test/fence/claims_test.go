@@ -41,6 +41,7 @@ func (d *database) doClaims(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+		defer l.Unlock()
 		claim := func(l fence.Lease, shared bool) error {
 			return d.claimed(t.Context(), sql.LevelDefault, name, l, shared, func(*sql.Tx) error { return nil })
 		}
