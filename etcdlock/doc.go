@@ -1,17 +1,21 @@
-// Package etcdlock keeps pawl's locks in etcd (3.4 or later), with the keys of etcd's own package concurrency and of
-// the command etcdctl lock: whoever locks with those and whoever locks with pawl exclude one another, stand in one
-// line, and wake one another. See docs/etcd.md for the layout and the reasons.
+// Package etcdlock keeps pawl's locks in etcd 3.4 or later. [Open] and [New] return a [Driver] for pawl.New; [Options]
+// configure it.
 //
-// What it guarantees. A name has one holder at a time by the cluster's own order, also across a change of leader, a
-// crash and a restart: a write is in the quorum or nowhere. A holder that stops at its trust deadline (pawl's client
-// does) never overlaps with the next one. All kinds are fair: contenders get in by the create revision of their keys.
-// Tokens rise with the holds of a name.
+// The keys are those of etcd's package concurrency and of etcdctl lock, so their users and pawl's exclude each other
+// and wait in one queue.
 //
-// What it does not. A holder that goes on after its trust deadline (a process that was stopped for longer than its TTL)
-// overlaps with the next one; only a check of the token at the resource helps. A cluster that is restored from a backup
-// begins again at older revisions, and so do the tokens.
+// # Guarantees
 //
-// Each contender has a lease of its own, so the cluster ends what nobody renews. It counts in whole seconds, and grants
-// two at least with its default settings: TTLs are rounded up, and Grant.TTL says what was granted.
-// Time is the cluster leader's monotonic clock and this process's driver.Now; wall clocks play no part.
+// A lock has one holder through leader changes, crashes and restarts, provided that a holder stops at its lease's
+// deadline. Every kind of lock is fair: contenders are served by the create revision of their keys. Fencing tokens rise
+// with the holds of a name.
+//
+// Each contender has an etcd lease, so the cluster expires what nobody renews. TTLs are rounded up to whole seconds, and
+// are at least two with etcd's default settings. Wall clocks play no part.
+//
+// # What is not guaranteed
+//
+// A holder that goes on after its deadline, such as a process that was paused for longer than the TTL, overlaps with the
+// next one; only fencing helps. An etcd leader that was paused for longer than a TTL may revoke live leases. Restoring a
+// cluster from a backup lowers the fencing tokens, unless the revision is bumped.
 package etcdlock

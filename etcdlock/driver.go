@@ -3,12 +3,11 @@ package etcdlock
 import (
 	"cmp"
 	"context"
-	"maps"
+	"log/slog"
 	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
-	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
@@ -17,36 +16,45 @@ import (
 	"github.com/pawl-lock/pawl/internal/task"
 )
 
-// Options change how a Driver uses its cluster. The zero value, like nil, is the default.
+// Options configure a Driver. The zero value, like nil, is the default.
 type Options struct {
-	// Prefix is put before every name, as it is: a namespace such as "locks/", at most 1024 bytes. By default there is
-	// none, so that another client sees exactly the name that pawl was given. All keys of the driver begin with it.
+	// Prefix is put before every name as it is, for example "locks/". It has at most 1024 bytes. By default there is
+	// none, so that other clients see exactly the name that pawl was given. All keys of the driver begin with it.
 	Prefix string
 
-	// PeerToken numbers mutexes (Exclusive and Fair) by the revision that etcdctl lock exports as ETCD_LOCK_REV and
-	// that concurrency.Mutex has in its header, and leaders by the revision that concurrency.Election calls Rev: one
-	// token a hold, without local hand-off. By default the token is the create revision of the hold's key, times 256.
-	// The two have no common order, so all clients of a name must agree; a name that is in use the other way is
-	// ErrMismatch.
+	// PeerToken makes the fencing token of a mutex the revision that etcdctl lock exports as ETCD_LOCK_REV and that
+	// concurrency.Mutex has in its header, and that of a leader concurrency.Election's Rev. It turns off hand-offs inside
+	// the process. By default the token is the create revision of the hold's key, times 256. The two have no common
+	// order, so all clients of a name must agree; a name that is in use the other way is ErrMismatch.
 	PeerToken bool
+
+	// MaxRequestBytes is the servers' --max-request-bytes. It limits the result of a Once, a leader's value, and a
+	// holder's label and note. Default: 1.5 MiB, as in etcd.
+	MaxRequestBytes int
+
+	// Logger receives the warning of New about a client with a namespace. Default: slog.Default().
+	Logger *slog.Logger
 }
 
-// Driver keeps locks in an etcd cluster, with the keys of etcd's own package concurrency. It is safe for concurrent
-// use.
-type Driver struct {
-	client  *clientv3.Client
-	own     bool // Open made the client
-	opts    Options
-	kv      pb.KVClient
-	leases  pb.LeaseClient
-	beats   chan beatStream // idle ones
-	watches *watches
-	cluster atomic.Uint64 // the ID of the first cluster that answered
-	life    *task.Life
+const (
+	maxPrefix              = 1024
+	defaultMaxRequestBytes = 1536 << 10
+)
 
-	mu     sync.Mutex
-	places map[string]*place  // by hold ID: all that have a lease
-	spare  map[int64][]*lease // without a key, by the seconds they were asked for; the last was used last
+// Driver keeps locks in an etcd cluster, with the keys of etcd's package concurrency. It is safe for concurrent use.
+type Driver struct {
+	client     *clientv3.Client
+	ownsClient bool // Open made it
+	opts       Options
+	kv         pb.KVClient
+	leases     *leasePool
+	watches    *watches
+	floors     floorCache
+	clusterID  atomic.Uint64 // of the first response
+	life       *task.Life
+
+	mu         sync.Mutex
+	contenders map[string]*contender // by hold ID: all that have a lease
 }
 
 var (
@@ -55,52 +63,51 @@ var (
 	_ driver.Watcher   = (*Driver)(nil)
 	_ driver.Resizer   = (*Driver)(nil)
 	_ driver.Named     = (*Driver)(nil)
+	_ driver.Examiner  = (*Driver)(nil)
+	_ driver.Limiter   = (*Driver)(nil)
 )
 
-// New makes a driver over a client, which stays the caller's: Close leaves it as it is. New does no I/O; a bad option
-// is returned by the first call. The driver uses the client's connection and login. It does not see a KV, Lease or
-// Watcher that the caller has put into the client, such as those of package namespace: use Options.Prefix.
+// New returns a driver over a client, which stays the caller's: Close leaves it open. New does no I/O; a bad option is
+// returned by the first call.
+//
+// The driver uses the client's connection and credentials, but not a KV, Lease or Watcher that the caller has put into
+// it. To share locks with other users of a client from package namespace, begin Options.Prefix with that namespace; New
+// logs a warning otherwise.
 func New(client *clientv3.Client, opts *Options) *Driver {
-	d := &Driver{client: client, beats: make(chan beatStream, 4),
-		places: map[string]*place{}, spare: map[int64][]*lease{}}
-	d.life = task.NewLife(clientv3.WithRequireLeader(context.Background()))
-	d.opts = *cmp.Or(opts, &Options{})
+	d := &Driver{client: client, opts: *cmp.Or(opts, &Options{}), contenders: map[string]*contender{},
+		life: task.NewLife(clientv3.WithRequireLeader(context.Background()))}
 	switch {
 	case client == nil || client.ActiveConnection() == nil:
 		d.life.Bad = invalid("the client is nil or was not made by clientv3.New")
-		return d
-	case len(d.opts.Prefix) > 1024:
-		d.life.Bad = invalid("Options.Prefix has %d bytes, at most 1024 are allowed", len(d.opts.Prefix))
+	case len(d.opts.Prefix) > maxPrefix:
+		d.life.Bad = invalid("Options.Prefix has %d bytes, at most %d are allowed", len(d.opts.Prefix), maxPrefix)
+	case d.opts.MaxRequestBytes < 0:
+		d.life.Bad = invalid("Options.MaxRequestBytes is negative")
+	default:
+		d.kv, d.leases, d.watches = clientv3.RetryKVClient(client), newLeasePool(d), newWatches(d)
+		d.warnAboutNamespace()
 	}
-	d.kv, d.leases = clientv3.RetryKVClient(client), clientv3.RetryLeaseClient(client)
-	d.watches = &watches{d: d, client: pb.NewWatchClient(client.ActiveConnection()), kick: make(chan struct{}, 1),
-		all: map[int64]*watch{}}
 	return d
 }
 
-// Close stops what the driver started, and the client if Open made it. It releases no hold: each runs out with its
-// lease. Close waits for what is under way, which it cuts short; it takes at most about a second when the cluster does
-// not answer.
+// Close stops the driver's goroutines, and closes the client if Open made it. It releases no hold: each expires with its
+// lease. Calls in flight are cancelled. Close takes at most about a second, and always returns nil.
 func (d *Driver) Close() error {
 	if !d.life.End() {
 		return nil
 	}
-	d.mu.Lock()
-	spare := slices.Concat(slices.Collect(maps.Values(d.spare))...)
-	d.spare = map[int64][]*lease{}
-	d.mu.Unlock()
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(d.life), time.Second)
-	defer cancel()
-	task.Each(spare, len(spare), func(_ int, l *lease) { d.leases.LeaseRevoke(ctx, &pb.LeaseRevokeRequest{ID: l.id}) })
+	if d.life.Bad == nil {
+		d.leases.close()
+	}
 	d.life.Wait()
-	if d.own {
+	if d.ownsClient {
 		d.client.Close()
 	}
 	return nil
 }
 
-// Store names the members that the client was given, in order, and the prefix. Processes that were given different
-// members of one cluster name it differently.
+// Store returns the client's sorted endpoints and the prefix. Processes that were given different members of one
+// cluster return different strings.
 func (d *Driver) Store() string {
 	if d.life.Bad != nil {
 		return "etcd"
@@ -116,17 +123,25 @@ func (d *Driver) Store() string {
 	return "etcd " + strings.Join(slices.Compact(hosts), ",") + " " + d.opts.Prefix
 }
 
-// Enter makes a place. It does no I/O.
+// Limits returns Options.MaxRequestBytes for every size. A request also contains keys, so the server refuses a value
+// that is just below the limit; that is ErrInvalid too.
+func (d *Driver) Limits() driver.Limits {
+	n := cmp.Or(d.opts.MaxRequestBytes, defaultMaxRequestBytes)
+	return driver.Limits{Result: n, Value: n, Holder: n}
+}
+
+// Enter checks a request and returns its contender. It does no I/O.
 func (d *Driver) Enter(ctx context.Context, r driver.Request) (driver.Place, error) {
 	if err := cmp.Or(d.life.Ready(ctx), r.Check()); err != nil {
 		return nil, err
 	}
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if p := d.places[r.ID]; p != nil && p.r.Name == r.Name { // the same request again is the same place
-		return p, nil
+	if c := d.contenders[r.ID]; c != nil && c.r.Name == r.Name { // a duplicate of a request
+		return c, nil
 	}
-	return newPlace(d, r), nil
+	return newContender(d, r), nil
 }
 
+// base returns what all keys of a name begin with, without the slash.
 func (d *Driver) base(name string) string { return d.opts.Prefix + name }

@@ -4,22 +4,22 @@ import (
 	"context"
 	"time"
 
-	clientv3 "go.etcd.io/etcd/client/v3"
-
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/pawl-lock/pawl/driver"
 	"github.com/pawl-lock/pawl/internal/checkup"
 )
 
-var _ driver.Examiner = (*Driver)(nil)
-
-// Examine is driver.Examiner. With logins turned on, only root may ask for alarms.
+// Examine implements driver.Examiner. With authentication enabled, only root may read the alarms.
 func (d *Driver) Examine(ctx context.Context, _ time.Duration) []driver.Finding {
 	var l checkup.List
 	if d.life.Bad != nil {
 		l.Fail("options", "correct them", "%v", d.life.Bad)
 		return l
+	}
+	if ns := d.ignoredNamespace(); ns != "" {
+		l.Warn("namespace", namespaceRemedy, "%s (the namespace is %q)", namespaceWarning, ns)
 	}
 	d.examineMembers(ctx, &l)
 	alarms, err := d.client.AlarmList(ctx)
@@ -33,7 +33,7 @@ func (d *Driver) Examine(ctx context.Context, _ time.Duration) []driver.Finding 
 			if a.Alarm == pb.AlarmType_NOSPACE {
 				l.Fail("alarms",
 					"compact, run etcdctl defrag, raise --quota-backend-bytes if need be, then etcdctl alarm disarm",
-					"member %x has raised NOSPACE: the cluster takes no new locks until it is disarmed", a.MemberID)
+					"member %x has raised NOSPACE: the cluster grants no new locks until it is disarmed", a.MemberID)
 			} else {
 				l.Fail("alarms", "replace that member, then etcdctl alarm disarm", "member %x has raised %s",
 					a.MemberID, a.Alarm)
@@ -43,7 +43,7 @@ func (d *Driver) Examine(ctx context.Context, _ time.Duration) []driver.Finding 
 	return l
 }
 
-// examineMembers looks whether the cluster can lose a member, and how full it is.
+// examineMembers checks whether the cluster can lose a member, and how full it is.
 func (d *Driver) examineMembers(ctx context.Context, l *checkup.List) {
 	members, err := d.client.MemberList(ctx)
 	if err != nil {
@@ -67,23 +67,23 @@ func (d *Driver) examineMembers(ctx context.Context, l *checkup.List) {
 	switch {
 	case down > 0:
 		l.Warn("members", "bring them back",
-			"%d of %d members do not answer: with more than %d the cluster takes no locks", down, voters, (voters-1)/2)
+			"%d of %d members do not respond: with more than %d the cluster grants no locks", down, voters, (voters-1)/2)
 	case voters%2 == 0:
 		l.Warn("members", "run an odd number of members",
-			"there are %d members: one more than are needed to outlive the loss of %d", voters, (voters-1)/2)
+			"there are %d members: one more than are needed to survive the loss of %d", voters, (voters-1)/2)
 	default:
-		l.Fine("members", "all %d members answer", voters)
+		l.Fine("members", "all %d members respond", voters)
 	}
 	if full > 0.8 {
 		l.Warn("space", "compact and defragment, or raise --quota-backend-bytes",
-			"%.0f%% of the space are in use: a full cluster takes no locks", full*100)
+			"%.0f%% of the space is in use: a full cluster grants no locks", full*100)
 	}
 }
 
-// status asks one member; nil: it does not answer.
+// status returns a member's status, or nil if it does not respond.
 func (d *Driver) status(ctx context.Context, urls []string) *clientv3.StatusResponse {
-	ctx, stop := context.WithTimeout(ctx, 2*time.Second)
-	defer stop()
+	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
+	defer cancel()
 	for _, u := range urls {
 		if s, err := d.client.Status(ctx, u); err == nil {
 			return s

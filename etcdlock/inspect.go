@@ -18,136 +18,123 @@ import (
 	"github.com/pawl-lock/pawl/internal/task"
 )
 
-// heldBy shows a contender. What has no ID of pawl's (another client, a name that stays taken after its hold) gets one
-// that Release understands, and no token.
-func heldBy(name string, q *queue, c *contender) driver.HeldBy {
-	h := driver.HeldBy{Hold: driver.Hold{Kind: c.kind(), Name: name, ID: q.idOf(c), Token: c.token(),
-		Permits: c.permits}}
-	if h.ID != c.id {
+const (
+	inspectTimeout = 30 * time.Second
+	pageSize       = 1000
+)
+
+// heldBy describes a holder or waiter. Another client's, and a minimum hold, have no token.
+func heldBy(name string, q *queue, e *entry) driver.HeldBy {
+	h := driver.HeldBy{Hold: driver.Hold{Kind: e.kind(), Name: name, ID: q.idOf(e), Token: e.token(),
+		Permits: e.permits}}
+	if h.ID != e.id {
 		h.Token = 0
 	}
-	if c.note != nil {
-		h.Who = c.note.Holder
+	if e.meta != nil {
+		h.Who = e.meta.Holder
 	}
-	if c.form == formLeader || c.form == formTerm {
-		h.Value = c.value
+	if e.form == formLeader || e.form == formPeerLeader {
+		h.Value = e.value
 	}
-	if c.attached == 0 {
-		h.Remaining = -1 // such a key ends by hand only
+	if e.leaseID == 0 {
+		h.Remaining = -1 // the key never expires
 	}
 	return h
 }
 
-// doneError shows what a Once left.
-func (d *Driver) doneError(ctx context.Context, c *contender) error {
-	e := &driver.DoneError{Value: c.value, Remaining: time.Millisecond}
-	if len(e.Value) == 0 {
-		e.Value = nil
+// doneError describes the result of a Once.
+func (d *Driver) doneError(ctx context.Context, result *entry) error {
+	e := &driver.DoneError{Remaining: time.Millisecond}
+	if len(result.value) > 0 {
+		e.Value = result.value
 	}
-	if left, _, err := d.left(ctx, c.attached); err == nil {
-		e.Remaining = max(left, e.Remaining)
+	if remaining, _, err := d.leases.timeToLive(ctx, result.leaseID); err == nil {
+		e.Remaining = max(remaining, e.Remaining)
 	}
 	return e
 }
 
-// left returns what a lease has left and was granted.
-func (d *Driver) left(ctx context.Context, lease int64) (left, granted time.Duration, err error) {
-	r, _, err := ask(ctx, d, func(ctx context.Context) (*pb.LeaseTimeToLiveResponse, error) {
-		return d.leases.LeaseTimeToLive(ctx, &pb.LeaseTimeToLiveRequest{ID: lease})
-	})
-	if err != nil {
-		return 0, 0, err
-	}
-	return max(time.Duration(r.TTL)*time.Second, 0), time.Duration(r.GrantedTTL) * time.Second, nil
-}
-
-// record shows a queue. It asks for the time of each lease, a few at once.
+// record describes a queue. It takes one request per holder, for the remaining time of its lease.
 func (d *Driver) record(ctx context.Context, name string, q *queue) (driver.Record, error) {
 	r := driver.Record{Name: name}
 	r.Limit, _ = q.limit()
-	var leases []int64
+	var leaseIDs []int64
 	for i, holds := range q.holders() {
-		c := &q.line[i]
-		h := heldBy(name, q, c)
+		e := &q.entries[i]
+		h := heldBy(name, q, e)
 		switch {
 		case holds:
 			r.Holds = append(r.Holds, h)
-			leases = append(leases, c.attached)
+			leaseIDs = append(leaseIDs, e.leaseID)
 		case len(r.Line) < driver.MaxLine:
 			r.Line = append(r.Line, driver.Waiter{ID: h.ID, Who: h.Who})
 		}
 	}
-	r.Waiters = len(q.line) - len(r.Holds)
+	r.Waiters = len(q.entries) - len(r.Holds)
 	errs := make([]error, len(r.Holds))
-	task.Each(leases, 16, func(i int, lease int64) {
+	task.Each(leaseIDs, 16, func(i int, id int64) {
 		if h := &r.Holds[i]; h.Remaining == 0 {
-			h.Remaining, h.TTL, errs[i] = d.left(ctx, lease)
+			h.Remaining, h.TTL, errs[i] = d.leases.timeToLive(ctx, id)
 		}
 	})
 	return r, errors.Join(errs...)
 }
 
-// Inspect says what the store knows of a name. Contenders of other clients are shown too, with an ID that Release
-// understands. The remaining time is the lease's.
+// Inspect returns the holders and waiters of a name. Those of other clients have an ID that Release accepts. The
+// remaining time is that of the etcd lease.
 func (d *Driver) Inspect(ctx context.Context, name string) (driver.Record, error) {
 	r := driver.Record{Name: name}
 	if err := d.life.Ready(ctx); err != nil {
 		return r, err
 	}
-	ctx, stop := d.bound(ctx, inspectLimit)
-	defer stop()
-	q, err := d.look(ctx, d.base(name))
+	ctx, cancel := d.withTimeout(ctx, inspectTimeout)
+	defer cancel()
+	q, err := d.readQueue(ctx, d.fullQuery(d.base(name)))
 	if err != nil {
 		return r, err
 	}
 	return d.record(ctx, name, q)
 }
 
-const (
-	inspectLimit = 30 * time.Second
-	page         = 1000
-)
-
-// List yields the names in use. It reads every key that begins with the prefix, locks or not, page by page, and is no
-// snapshot. A key of another client counts only if it is named after its own lease, as a lock's is.
+// List yields the names in use that begin with prefix. It reads every key below the prefix, lock or not, page by page,
+// and is no snapshot. Another client's key counts only if it is named after its own lease, as a lock's is.
 func (d *Driver) List(ctx context.Context, prefix string) iter.Seq2[driver.Record, error] {
-	var all map[string][]*mvccpb.KeyValue
+	var byBase map[string][]*mvccpb.KeyValue
 	return task.List(func() (names []string, err error) {
-		all = map[string][]*mvccpb.KeyValue{}
+		byBase = map[string][]*mvccpb.KeyValue{}
 		from, end := cmp.Or(d.base(prefix), "\x00"), clientv3.GetPrefixRangeEnd(d.base(prefix))
 		for err = d.life.Ready(ctx); err == nil && from != ""; {
-			from, err = d.page(ctx, from, end, all)
+			from, err = d.readPage(ctx, from, end, byBase)
 		}
-		for _, base := range slices.Sorted(maps.Keys(all)) {
+		for _, base := range slices.Sorted(maps.Keys(byBase)) {
 			if name, ok := strings.CutPrefix(base, d.opts.Prefix); ok && name != "" && strings.HasPrefix(name, prefix) {
 				names = append(names, name)
 			}
 		}
 		return names, err
 	}, func(name string) (driver.Record, error) {
-		ctx, stop := d.bound(ctx, inspectLimit)
-		defer stop()
-		return d.record(ctx, name, newQueue(contenders(d.base(name), all[d.base(name)])))
+		ctx, cancel := d.withTimeout(ctx, inspectTimeout)
+		defer cancel()
+		return d.record(ctx, name, newQueue(d.base(name), 0, byBase[d.base(name)]))
 	})
 }
 
-// page reads some keys, and returns where to go on.
-func (d *Driver) page(ctx context.Context, from, end string, all map[string][]*mvccpb.KeyValue) (string, error) {
-	ctx, stop := d.bound(ctx, inspectLimit)
-	defer stop()
-	keys := read(&pb.RangeRequest{Key: []byte(from), RangeEnd: []byte(end), Limit: page})
-	txn, _, err := d.txn(ctx, nil, []op{keys}, nil)
+// readPage adds one page of keys to byBase. It returns the start of the next page, or "" after the last.
+func (d *Driver) readPage(ctx context.Context, from, end string, byBase map[string][]*mvccpb.KeyValue) (string, error) {
+	ctx, cancel := d.withTimeout(ctx, inspectTimeout)
+	defer cancel()
+	page := rangeOp(&pb.RangeRequest{Key: []byte(from), RangeEnd: []byte(end), Limit: pageSize})
+	resp, _, err := d.txn(ctx, nil, []op{page}, nil)
 	if err != nil {
 		return "", err
 	}
-	r := txn.Responses[0].GetResponseRange()
+	r := resp.Responses[0].GetResponseRange()
 	for _, kv := range r.Kvs {
-		base, ok := split(string(kv.Key))
-		if !ok {
-			continue
-		}
-		if c, ok := parse(base, kv); ok && (c.form != formPlain || c.id != "" || plainKey(base, kv.Lease) == c.key) {
-			all[base] = append(all[base], kv)
+		base, _ := baseOf(string(kv.Key))
+		switch e, ok := parseEntry(base, kv); {
+		case !ok, e.form == formResult: // results are not listed, and may be large
+		case e.form != formPlain || e.id != "" || plainKey(base, kv.Lease) == e.key:
+			byBase[base] = append(byBase[base], kv)
 		}
 	}
 	if !r.More || len(r.Kvs) == 0 {

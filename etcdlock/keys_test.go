@@ -25,9 +25,9 @@ func TestShapes(t *testing.T) {
 		{"1f/p2." + id, formPermit, true},
 		{"1f/p5.2." + id, formPermit, true},
 		{"1f/l" + id, formLeader, true},
-		{"1f/L" + id, formTerm, true},
+		{"1f/L" + id, formPeerLeader, true},
 		{"1f/o" + id, formOnce, true},
-		{"1f/k" + id, formKept, true},
+		{"1f/k" + id, formMinHold, true},
 		{"1f/y" + id, formResult, true},
 		{"", 0, false},
 		{"0", 0, false},
@@ -45,12 +45,12 @@ func TestShapes(t *testing.T) {
 		{"1f/p-1." + id, formUnknown, true},
 		{"12345678901234567", 0, false},
 	} {
-		got, ok := parse("base", &mvccpb.KeyValue{Key: []byte("base/" + c.rest), CreateRevision: 5})
-		if ok != c.ok || ok && (got.form != c.form || got.rest != c.rest) {
+		got, ok := parseEntry("base", &mvccpb.KeyValue{Key: []byte("base/" + c.rest), CreateRevision: 5})
+		if ok != c.ok || ok && (got.form != c.form || got.suffix != c.rest) {
 			t.Errorf("%q: %v, form %q", c.rest, ok, got.form)
 		}
-		if base, found := split("base/" + c.rest); c.ok && (!found || base != "base") {
-			t.Errorf("split of %q: %q, %v", c.rest, base, found)
+		if base, found := baseOf("base/" + c.rest); c.ok && (!found || base != "base") {
+			t.Errorf("base of %q: %q, %v", c.rest, base, found)
 		}
 	}
 }
@@ -66,26 +66,26 @@ func TestTokens(t *testing.T) {
 		`{"id":"a:1","kind":"exclusive","token":`: 0,
 	} {
 		kv.Value = []byte(value)
-		if c, ok := parse("n", kv); !ok || c.token() != want {
-			t.Errorf("%q: token %d, right would be %d", value, c.token(), want)
+		if c, ok := parseEntry("n", kv); !ok || c.token() != want {
+			t.Errorf("%q: token %d, want %d", value, c.token(), want)
 		}
 	}
 }
 
-// FuzzSplit wants every key to belong to one name at most, and to be read from both ends alike.
-func FuzzSplit(f *testing.F) {
+// FuzzBaseOf wants every key to belong to one name at most, and to be read from both ends alike.
+func FuzzBaseOf(f *testing.F) {
 	for _, s := range []string{"a/1f", "a/1f/x1:2", "a/b/1f/2e", "/", "//1f", "a/1f/p2.z", "\x00/1f", "a/1f/xid/2e",
 		"a/1/1/1"} {
 		f.Add(s, int64(0x1f), "id:1")
 	}
 	f.Fuzz(func(t *testing.T, name string, lease int64, id string) {
-		if name == "" || lease <= 0 || !goodID(id) {
+		if name == "" || lease <= 0 || !validID(id) {
 			return
 		}
 		for kind := driver.Exclusive; kind <= driver.Once; kind++ {
 			h := driver.Hold{Kind: kind, Name: name, ID: id, Permits: 2}
 			for _, key := range []string{keyOf(name, lease, h, true), keyOf(name, lease, h, false)} {
-				base, ok := split(key)
+				base, ok := baseOf(key)
 				if !ok || base != name {
 					t.Fatalf("the key %q of %q is read as one of %q, %v", key, name, base, ok)
 				}
@@ -94,7 +94,7 @@ func FuzzSplit(f *testing.F) {
 					if key[i] != '/' || key[:i] == name {
 						continue
 					}
-					if c, ok := parse(key[:i], &mvccpb.KeyValue{Key: []byte(key)}); ok {
+					if c, ok := parseEntry(key[:i], &mvccpb.KeyValue{Key: []byte(key)}); ok {
 						t.Fatalf("the key %q of %q counts for %q too: %+v", key, name, key[:i], c)
 					}
 				}
@@ -103,18 +103,14 @@ func FuzzSplit(f *testing.F) {
 	})
 }
 
-func TestJudge(t *testing.T) {
-	key := func(i int, rest string) contender {
+func TestDecide(t *testing.T) {
+	key := func(i int, rest string) *mvccpb.KeyValue {
 		value := fmt.Appendf(nil, `{"id":"%d","limit":3}`, i)
-		c, ok := parse("n", &mvccpb.KeyValue{Key: []byte("n/" + rest), CreateRevision: int64(i + 1), Value: value})
-		if !ok {
-			panic(rest)
-		}
-		return c
+		return &mvccpb.KeyValue{Key: []byte("n/" + rest), CreateRevision: int64(i + 1), Value: value}
 	}
 	read, write, perm := "1/r%d", "1/w%d", "1/p%d.%d"
-	line := func(rests ...any) *queue {
-		var cs []contender
+	queueOf := func(rests ...any) *queue {
+		var cs []*mvccpb.KeyValue
 		for i, r := range rests {
 			switch r := r.(type) {
 			case int:
@@ -129,7 +125,7 @@ func TestJudge(t *testing.T) {
 				cs = append(cs, key(i, r))
 			}
 		}
-		return newQueue(cs)
+		return newQueue("n", 0, cs)
 	}
 	for _, c := range []struct {
 		q       *queue
@@ -139,23 +135,26 @@ func TestJudge(t *testing.T) {
 		watch   string
 		holders int
 	}{
-		{line(), driver.Exclusive, 1, true, "", 0},
-		{line("1", "2"), driver.Exclusive, 1, false, "n/2", 1},
-		{line("r", "r"), driver.Read, 1, true, "", 2},
-		{line("r", "w", "r"), driver.Read, 1, false, "n/1/w1", 1},
-		{line("r", "r"), driver.Write, 1, false, "n/1/r1", 2},
-		{line("w", "r"), driver.Write, 1, false, "n/1/r1", 1},
-		{line(1, 1), driver.Permits, 1, true, "", 2},
-		{line(1, 1), driver.Permits, 2, false, "", 2},
-		{line(2, 2, 1), driver.Permits, 1, false, "", 1}, // nobody passes the second, who waits
+		{queueOf(), driver.Exclusive, 1, true, "", 0},
+		{queueOf("1", "2"), driver.Exclusive, 1, false, "n/2", 1},
+		{queueOf("r", "r"), driver.Read, 1, true, "", 2},
+		{queueOf("r", "w", "r"), driver.Read, 1, false, "n/1/w1", 1},
+		{queueOf("r", "r"), driver.Write, 1, false, "n/1/r1", 2},
+		{queueOf("w", "r"), driver.Write, 1, false, "n/1/r1", 1},
+		{queueOf(1, 1), driver.Permits, 1, true, "", 2},
+		{queueOf(1, 1), driver.Permits, 2, false, "", 2},
+		{queueOf(2, 2, 1), driver.Permits, 1, false, "", 1}, // nobody passes the second, who waits
 	} {
 		r := &driver.Request{Hold: driver.Hold{Kind: c.kind, Permits: c.permits}, Limit: 3}
-		v := c.q.judge(r, len(c.q.line), false)
-		if v.wrong != nil || v.free != c.free || v.watch != c.watch {
-			t.Errorf("%s after %d: %+v", c.kind, len(c.q.line), v)
+		v, watch := c.q.decide(r, len(c.q.entries), false), ""
+		if v.blocker != nil {
+			watch = v.blocker.key
+		}
+		if v.mismatch != nil || (v.holder == nil) != c.free || watch != c.watch {
+			t.Errorf("VIOLATION: %s after %d: %+v", c.kind, len(c.q.entries), v)
 		}
 		if n := len(slices.DeleteFunc(c.q.holders(), func(holds bool) bool { return !holds })); n != c.holders {
-			t.Errorf("%d holders, right would be %d", n, c.holders)
+			t.Errorf("%d holders, want %d", n, c.holders)
 		}
 	}
 }

@@ -18,7 +18,7 @@ func startDriver(t *testing.T) *Driver {
 	return d
 }
 
-func enter(t *testing.T, d *Driver, name, id string, wait bool) *place {
+func enter(t *testing.T, d *Driver, name, id string, wait bool) *contender {
 	t.Helper()
 	p, err := d.Enter(t.Context(), driver.Request{
 		Hold: driver.Hold{Kind: driver.Exclusive, Name: name, ID: id, Permits: 1,
@@ -26,33 +26,33 @@ func enter(t *testing.T, d *Driver, name, id string, wait bool) *place {
 	if err != nil {
 		t.Fatal(err)
 	}
-	return p.(*place)
+	return p.(*contender)
 }
 
 // TestLateRequest lets a copy of an acquisition arrive after it was given up: before and after the next hold, which
-// gets a spare lease if there is one.
+// gets an idle lease if there is one.
 func TestLateRequest(t *testing.T) {
 	d := startDriver(t)
 	for _, arrived := range []bool{false, true} {
 		p := enter(t, d, "late", "a:1", false)
-		l, err := d.lease(t.Context(), p.r.TTL)
+		l, err := d.leases.get(t.Context(), p.r.TTL)
 		if err != nil {
 			t.Fatal(err)
 		}
 		p.lease, p.key = l, keyOf(p.base, l.id, p.r.Hold, false)
 		late := func() bool { // the request, as it would arrive late
-			r, _, err := d.txn(t.Context(), vacant(p.base), []op{put(plainKey(p.base, l.id), p.value, l)}, nil)
+			r, _, err := d.txn(t.Context(), d.floors.get(p.base).vacant(p.base), []op{putOp(plainKey(p.base, l.id), p.value, l)}, nil)
 			return err == nil && r.Succeeded
 		}
-		l.late.Store(true) // it was sent, and no answer came
+		l.tainted.Store(true) // it was sent, and no response came
 		if arrived && !late() {
-			t.Fatal("the request should have taken the free name")
+			t.Fatal("the request should have acquired the free lock")
 		}
 		if err := p.Leave(t.Context()); err != nil {
 			t.Fatal(err)
 		}
 		if late() {
-			t.Fatal("a copy that arrived after Leave took the name")
+			t.Fatal("VIOLATION: a copy that arrived after Leave acquired the lock")
 		}
 		q := enter(t, d, "late", "a:2", false)
 		if _, err := q.Try(t.Context(), 1); err != nil {
@@ -62,12 +62,12 @@ func TestLateRequest(t *testing.T) {
 			t.Fatal(err)
 		}
 		if late() {
-			t.Fatal("a copy that arrived after the next hold took the name")
+			t.Fatal("VIOLATION: a copy that arrived after the next hold acquired the lock")
 		}
 	}
 }
 
-// TestLateCopy: a grant one copy of whose request is still on its way ends for good with Release and Leave.
+// TestLateCopy: a grant one copy of whose request is still in flight ends for good with Release and Leave.
 func TestLateCopy(t *testing.T) {
 	d := startDriver(t)
 	p := enter(t, d, "copy", "a:1", false)
@@ -75,12 +75,12 @@ func TestLateCopy(t *testing.T) {
 		t.Fatal(err)
 	}
 	l, key := p.lease, p.key
-	l.late.Store(true)
+	l.tainted.Store(true)
 	if err := errors.Join(d.Release(t.Context(), p.r.Hold, driver.End{}), p.Leave(t.Context())); err != nil {
 		t.Fatal(err)
 	}
-	if _, _, err := d.txn(t.Context(), vacant(p.base), []op{put(key, p.value, l)}, nil); !leaseGone(err) {
-		t.Fatalf("the copy that arrives after the release: %v", err)
+	if _, _, err := d.txn(t.Context(), d.floors.get(p.base).vacant(p.base), []op{putOp(key, p.value, l)}, nil); !leaseGone(err) {
+		t.Fatalf("VIOLATION: the copy that arrives after the release: %v", err)
 	}
 }
 
@@ -88,7 +88,7 @@ func TestLateCopy(t *testing.T) {
 func TestNoAdoption(t *testing.T) {
 	d := startDriver(t)
 	p := enter(t, d, "adopted", "a:1", false)
-	l, err := d.lease(t.Context(), p.r.TTL)
+	l, err := d.leases.get(t.Context(), p.r.TTL)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -96,13 +96,13 @@ func TestNoAdoption(t *testing.T) {
 		clientv3.WithLease(clientv3.LeaseID(l.id))); err != nil {
 		t.Fatal(err)
 	}
-	d.giveBack(l)
+	d.leases.put(l)
 	if _, err := p.Try(t.Context(), 1); err == nil && p.lease == l {
-		t.Fatal("a key that was there before the request counts as granted")
+		t.Fatal("VIOLATION: a key that was there before the request counts as granted")
 	}
 }
 
-// TestLateRelease: a release that had no answer is settled by repeating it, and a copy of it that arrives later does
+// TestLateRelease: a release that had no response is settled by repeating it, and a copy of it that arrives later does
 // nothing to the next hold, which has another key.
 func TestLateRelease(t *testing.T) {
 	d := startDriver(t)
@@ -112,9 +112,9 @@ func TestLateRelease(t *testing.T) {
 		t.Fatal(err)
 	}
 	key := p.key
-	p.mute() // a release has begun, and its request is held up
+	p.beginEnd() // a release has begun, and its request is held up
 	if _, err := enter(t, d, "released", "a:2", false).Try(t.Context(), 1); !errors.Is(err, driver.ErrHeld) {
-		t.Fatalf("before the release is settled, the next one is told %v", err)
+		t.Fatalf("VIOLATION: before the release is settled, the next Try returns %v", err)
 	}
 	if err := d.Release(t.Context(), p.r.Hold, driver.End{}); err != nil {
 		t.Fatal(err)
@@ -122,7 +122,7 @@ func TestLateRelease(t *testing.T) {
 	q := enter(t, d, "released", "a:3", false)
 	g, err := q.Try(t.Context(), 1)
 	if err != nil || g.Token <= first.Token {
-		t.Fatalf("after the release is settled: token %d after %d, %v", g.Token, first.Token, err)
+		t.Fatalf("VIOLATION: after the release is settled: token %d after %d, %v", g.Token, first.Token, err)
 	}
 	if _, err := d.client.Delete(t.Context(), key); err != nil { // the late copy
 		t.Fatal(err)

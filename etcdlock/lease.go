@@ -2,65 +2,84 @@ package etcdlock
 
 import (
 	"context"
-	"errors"
+	"maps"
+	"slices"
+	"sync"
 	"sync/atomic"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/pawl-lock/pawl/driver"
 	"github.com/pawl-lock/pawl/internal/task"
 )
 
-// lease is a lease of the cluster. Each place gets one of its own, so that the store ends what nobody renews, and so
-// that ending the lease undoes a request for certain: what arrives later has no lease to live by. A lease whose key is
-// gone is spared for the next place, so that a lock costs no more than its key. Many holds that are renewed share one,
-// so that few keepalives are enough.
+// lease is an etcd lease.
 type lease struct {
-	id      int64
-	seconds int64         // asked for
-	ttl     time.Duration // granted
-	sent    atomic.Int64  // a driver.Instant before the last answered keepalive
-	late    atomic.Bool   // a request that puts a key under it may still arrive
+	id        int64
+	seconds   int64         // requested
+	ttl       time.Duration // granted
+	refreshed atomic.Int64  // a driver.Instant before the last confirmed grant or keepalive
+	tainted   atomic.Bool   // a request that names it may still be applied, so it must not be reused
 }
 
-// seconds is a duration as a lease has it: rounded up, so that no hold is shorter than it was asked for.
+// seconds rounds a TTL up, so that no hold is shorter than requested.
 func seconds(d time.Duration) int64 { return int64((d + time.Second - 1) / time.Second) }
 
-func (l *lease) age() time.Duration { return driver.Now().Sub(driver.Instant(l.sent.Load())) }
+func (l *lease) age() time.Duration { return driver.Now().Sub(driver.Instant(l.refreshed.Load())) }
 
-// due returns how long the next keepalive can wait.
-func (l *lease) due() time.Duration { return max(l.ttl/4-l.age(), l.ttl/20) }
+// nextKeepAlive returns the delay before a waiter's next keepalive.
+func (l *lease) nextKeepAlive() time.Duration { return max(l.ttl/4-l.age(), l.ttl/20) }
 
-// lease returns a lease that has most of its time left: a spare one, or a new one.
-func (d *Driver) lease(ctx context.Context, ttl time.Duration) (*lease, error) {
+// leasePool grants leases and keeps the idle ones, so that most acquisitions need no request for one.
+//
+// A lease has one owner. Whoever gets one from get or grant ends its ownership in one of three ways: put, if no key is
+// attached to it; revoke or discard, which also delete its keys and make every late request for it fail; or by leaving
+// it to expire with the keys of a result, a minimum hold or a batch of renewed holds.
+type leasePool struct {
+	d       *Driver
+	client  pb.LeaseClient
+	streams chan keepAliveStream // idle ones
+
+	mu   sync.Mutex
+	idle map[int64][]*lease // by requested seconds, the most recently used last
+}
+
+func newLeasePool(d *Driver) *leasePool {
+	return &leasePool{d: d, client: clientv3.RetryLeaseClient(d.client),
+		streams: make(chan keepAliveStream, maxIdleStreams), idle: map[int64][]*lease{}}
+}
+
+// get returns a lease that has at least three quarters of ttl left: an idle one, or a new one.
+func (p *leasePool) get(ctx context.Context, ttl time.Duration) (*lease, error) {
 	n := seconds(ttl)
 	for {
-		d.mu.Lock()
-		spare := d.spare[n]
-		if len(spare) == 0 {
-			d.mu.Unlock()
-			return d.grant(ctx, n)
+		p.mu.Lock()
+		idle := p.idle[n]
+		if len(idle) == 0 {
+			p.mu.Unlock()
+			return p.grant(ctx, ttl)
 		}
-		l := spare[len(spare)-1]
-		d.spare[n] = spare[:len(spare)-1]
-		d.mu.Unlock()
-		if age := l.age(); age < l.ttl/4 || age < l.ttl*3/4 && d.refresh(ctx, l) == nil {
+		l := idle[len(idle)-1]
+		p.idle[n] = idle[:len(idle)-1]
+		p.mu.Unlock()
+		if age := l.age(); age < l.ttl/4 || age < l.ttl*3/4 && p.keepAlive(ctx, l) == nil {
 			return l, nil
 		}
 	}
 }
 
-// grant gets a new lease. If ctx ends first, the next place gets it.
-func (d *Driver) grant(ctx context.Context, seconds int64) (*lease, error) {
-	l := &lease{seconds: seconds}
+// grant returns a new lease. If ctx ends first, the request goes on and its lease goes to the pool.
+func (p *leasePool) grant(ctx context.Context, ttl time.Duration) (*lease, error) {
+	d, l := p.d, &lease{seconds: seconds(ttl)}
 	done := make(chan error)
 	if !d.life.Go(func() {
-		own, stop := d.bound(context.Background(), time.Duration(seconds)*time.Second)
-		defer stop()
-		l.sent.Store(int64(driver.Now()))
-		r, _, err := ask(own, d, func(ctx context.Context) (*pb.LeaseGrantResponse, error) {
-			return d.leases.LeaseGrant(ctx, &pb.LeaseGrantRequest{TTL: seconds})
+		background, cancel := d.withTimeout(context.Background(), ttl)
+		defer cancel()
+		l.refreshed.Store(int64(driver.Now()))
+		r, _, err := send(background, d, func(ctx context.Context) (*pb.LeaseGrantResponse, error) {
+			return p.client.LeaseGrant(ctx, &pb.LeaseGrantRequest{TTL: l.seconds})
 		})
 		if err == nil {
 			l.id, l.ttl = r.ID, time.Duration(r.TTL)*time.Second
@@ -69,7 +88,7 @@ func (d *Driver) grant(ctx context.Context, seconds int64) (*lease, error) {
 		case done <- err:
 		case <-ctx.Done():
 			if err == nil {
-				d.giveBack(l)
+				p.put(l)
 			}
 		}
 	}) {
@@ -77,31 +96,31 @@ func (d *Driver) grant(ctx context.Context, seconds int64) (*lease, error) {
 	}
 	select {
 	case err := <-done:
-		return l, undone(err)
+		return l, markNotApplied(err)
 	case <-ctx.Done():
-		return nil, undone(translate(ctx, ctx.Err()))
+		return nil, markNotApplied(translate(ctx, ctx.Err()))
 	}
 }
 
-// giveBack takes a lease that no key lives by.
-func (d *Driver) giveBack(l *lease) {
-	if l.late.Load() {
-		d.retire(l)
+// put takes back a lease without keys. It discards a tainted one.
+func (p *leasePool) put(l *lease) {
+	if l.tainted.Load() {
+		p.discard(l)
 		return
 	}
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	spare := d.spare[l.seconds]
-	for len(spare) > 0 && spare[0].age() > l.ttl {
-		spare = spare[1:]
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	idle := p.idle[l.seconds]
+	for len(idle) > 0 && idle[0].age() > l.ttl {
+		idle = idle[1:]
 	}
-	d.spare[l.seconds] = append(spare, l)
+	p.idle[l.seconds] = append(idle, l)
 }
 
-// revoke ends a lease, and with it every key and every late request for one.
-func (d *Driver) revoke(ctx context.Context, l *lease) error {
-	_, _, err := ask(ctx, d, func(ctx context.Context) (*pb.LeaseRevokeResponse, error) {
-		return d.leases.LeaseRevoke(ctx, &pb.LeaseRevokeRequest{ID: l.id})
+// revoke ends a lease. One that has already ended is no error.
+func (p *leasePool) revoke(ctx context.Context, l *lease) error {
+	_, _, err := send(ctx, p.d, func(ctx context.Context) (*pb.LeaseRevokeResponse, error) {
+		return p.client.LeaseRevoke(ctx, &pb.LeaseRevokeRequest{ID: l.id})
 	})
 	if leaseGone(err) {
 		return nil
@@ -109,72 +128,42 @@ func (d *Driver) revoke(ctx context.Context, l *lease) error {
 	return err
 }
 
-// retire revokes a lease in the background. If that fails until the driver is closed, the lease runs out by itself.
-func (d *Driver) retire(l *lease) {
+// discard revokes a lease in the background, with retries until it has expired or the driver is closed. nil is ignored.
+func (p *leasePool) discard(l *lease) {
+	if l == nil {
+		return
+	}
+	d := p.d
 	d.life.Go(func() {
 		for end := driver.Now().Add(l.ttl); driver.Now() < end; {
-			ctx, stop := d.bound(d.life, minLimit)
-			err := d.revoke(ctx, l)
-			stop()
-			if err == nil || !task.Sleep(d.life, silence) {
+			ctx, cancel := d.withTimeout(d.life, minTimeout)
+			err := p.revoke(ctx, l)
+			cancel()
+			if err == nil || !task.Sleep(d.life, retryDelay) {
 				return
 			}
 		}
 	})
 }
 
-// refresh gives a lease its full time again.
-func (d *Driver) refresh(ctx context.Context, l *lease) error {
-	sent := driver.Now()
-	r, _, err := ask(ctx, d, func(ctx context.Context) (*pb.LeaseKeepAliveResponse, error) { return d.beat(ctx, l.id) })
-	switch {
-	case err != nil:
-		return err
-	case r.TTL <= 0:
-		return errLeaseGone
-	}
-	l.sent.Store(int64(sent))
-	return nil
-}
-
-// beatStream is a stream of keepalives. A few idle ones are kept, since with authentication each new one costs the
-// cluster a login.
-type beatStream struct {
-	pb.Lease_LeaseKeepAliveClient
-	cancel context.CancelFunc
-}
-
-// beat sends one keepalive.
-func (d *Driver) beat(ctx context.Context, id int64) (r *pb.LeaseKeepAliveResponse, err error) {
-	var s beatStream
-	var life context.Context
-	select {
-	case s = <-d.beats:
-	default:
-		life, s.cancel = context.WithCancel(d.life)
-	}
-	stop := context.AfterFunc(ctx, s.cancel)
-	if life != nil {
-		s.Lease_LeaseKeepAliveClient, err = d.leases.LeaseKeepAlive(life)
-	}
-	if err == nil {
-		s.Send(&pb.LeaseKeepAliveRequest{ID: id}) // Recv says what was wrong
-		r, err = s.Recv()
-	}
-	if err == nil && r.ID != id {
-		err = errors.New("a keepalive was answered for another lease")
-	}
-	if !stop() && err == nil {
-		err = ctx.Err()
-	}
+// timeToLive returns a lease's remaining and granted time.
+func (p *leasePool) timeToLive(ctx context.Context, id int64) (remaining, granted time.Duration, err error) {
+	r, _, err := send(ctx, p.d, func(ctx context.Context) (*pb.LeaseTimeToLiveResponse, error) {
+		return p.client.LeaseTimeToLive(ctx, &pb.LeaseTimeToLiveRequest{ID: id})
+	})
 	if err != nil {
-		s.cancel()
-		return nil, err
+		return 0, 0, err
 	}
-	select {
-	case d.beats <- s:
-	default:
-		s.cancel()
-	}
-	return r, nil
+	return max(time.Duration(r.TTL)*time.Second, 0), time.Duration(r.GrantedTTL) * time.Second, nil
+}
+
+// close revokes the idle leases. It waits for a second at most.
+func (p *leasePool) close() {
+	p.mu.Lock()
+	idle := slices.Concat(slices.Collect(maps.Values(p.idle))...)
+	clear(p.idle)
+	p.mu.Unlock()
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(p.d.life), time.Second)
+	defer cancel()
+	task.Each(idle, len(idle), func(_ int, l *lease) { p.client.LeaseRevoke(ctx, &pb.LeaseRevokeRequest{ID: l.id}) })
 }

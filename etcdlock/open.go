@@ -19,24 +19,24 @@ import (
 	"github.com/pawl-lock/pawl/internal/task"
 )
 
-// Open connects to a cluster and makes a driver that owns the connection: Close ends it. The URL is
+// Open connects to a cluster and returns a driver that owns the connection. The URL is
 //
 //	etcd://[user:password@]host[:port][,host[:port]…][/prefix]
 //	etcds://…[?ca=file][&cert=file&key=file]     the same over TLS
 //
-// with port 2379 if none is named. A prefix stands before every name, with a slash behind it: with /locks the name "a"
-// is the lock that other clients call "locks/a". Options.Prefix comes behind it. ca replaces the system's authorities;
-// cert and key are the client's certificate.
+// The default port is 2379. The prefix and a slash are put before every name: with /locks, the name "a" is the lock that
+// other clients call "locks/a". Options.Prefix follows it. ca replaces the system's certificate authorities; cert and
+// key are the client's certificate.
 //
-// Open asks the cluster for one read that needs the quorum, and fails if there is none, if the login is wrong or if the
-// user may not read the keys. ctx bounds Open only; without an end it is 10 s. No error shows the password.
+// Open sends one linearizable read. It fails without a quorum, with wrong credentials, and if the user may not read the
+// keys. ctx bounds only Open, which takes 10 s at most. No error contains the password.
 func Open(ctx context.Context, rawURL string, opts *Options) (*Driver, error) {
 	cfg, prefix, err := parseURL(rawURL)
 	if err != nil {
 		return nil, err
 	}
-	where := strings.Join(cfg.Endpoints, ", ")
-	ctx, cancel := context.WithTimeout(ctx, openLimit)
+	endpoints := strings.Join(cfg.Endpoints, ", ")
+	ctx, cancel := context.WithTimeout(ctx, openTimeout)
 	defer cancel()
 	life, end := context.WithCancel(context.Background())
 	cfg.Context = life
@@ -47,31 +47,31 @@ func Open(ctx context.Context, rawURL string, opts *Options) (*Driver, error) {
 	}
 	if err != nil {
 		end()
-		return nil, fmt.Errorf("etcd at %s: %w", where, openError(ctx, err))
+		return nil, fmt.Errorf("etcd at %s: %w", endpoints, openError(ctx, err))
 	}
 	o := *cmp.Or(opts, &Options{})
 	o.Prefix = prefix + o.Prefix
 	d := New(client, &o)
-	d.own = true
+	d.ownsClient = true
 	if err = d.life.Bad; err == nil {
-		count := &pb.RangeRequest{Key: []byte(first(o.Prefix)), RangeEnd: []byte(last(o.Prefix)), CountOnly: true}
-		_, _, err = d.txn(ctx, nil, []op{read(count)}, nil)
+		count := &pb.RangeRequest{Key: []byte(rangeStart(o.Prefix)), RangeEnd: []byte(rangeEnd(o.Prefix)), CountOnly: true}
+		_, _, err = d.txn(ctx, nil, []op{rangeOp(count)}, nil)
 	}
 	if !stop() || err != nil {
 		d.Close()
 		end()
-		return nil, fmt.Errorf("etcd at %s: %w", where, openError(ctx, err))
+		return nil, fmt.Errorf("etcd at %s: %w", endpoints, openError(ctx, err))
 	}
 	context.AfterFunc(d.life, end)
 	return d, nil
 }
 
-const openLimit = 10 * time.Second
+const openTimeout = 10 * time.Second
 
 func openError(ctx context.Context, err error) error {
 	switch text := err.Error(); {
 	case ctx.Err() != nil && strings.Contains(text, context.DeadlineExceeded.Error()):
-		return fmt.Errorf("no answer in time: is the address right, and has the cluster its quorum? %w",
+		return fmt.Errorf("no response in time: is the address correct, and does the cluster have a quorum? %w",
 			context.Cause(ctx))
 	case ctx.Err() != nil && strings.Contains(text, context.Canceled.Error()):
 		return context.Cause(ctx)
@@ -81,9 +81,9 @@ func openError(ctx context.Context, err error) error {
 	return translate(ctx, err)
 }
 
-// probe asks whether there is an etcd at all. The client itself would try again until ctx ends, and not say why.
+// probe checks that the endpoints are etcd servers. The client itself would retry until ctx ends, and not say why.
 func probe(ctx context.Context, cfg clientv3.Config) error {
-	cfg.Username, cfg.Password = "", "" // whoever it is need not be told
+	cfg.Username, cfg.Password = "", "" // do not send them to an unknown server
 	client, err := clientv3.New(cfg)
 	if err != nil {
 		return err
@@ -94,7 +94,7 @@ func probe(ctx context.Context, cfg clientv3.Config) error {
 			&pb.RangeRequest{Key: []byte("/"), Serializable: true})
 		st, ok := status.FromError(err)
 		if !ok || st.Code() != codes.Unavailable && st.Code() != codes.Unimplemented && ctx.Err() == nil {
-			return nil // whatever it says, it says it as etcd does
+			return nil // any other response is that of an etcd server
 		}
 		if time.Now().After(end) || !task.Sleep(ctx, 100*time.Millisecond) {
 			return translate(ctx, err)
@@ -102,13 +102,13 @@ func probe(ctx context.Context, cfg clientv3.Config) error {
 	}
 }
 
-// parseURL reads a URL. Its errors do not repeat it.
+// parseURL parses a URL. Its errors do not repeat it.
 func parseURL(raw string) (clientv3.Config, string, error) {
 	cfg := clientv3.Config{
-		Logger:               zap.NewNop(), // what goes wrong is in the errors
+		Logger:               zap.NewNop(), // the errors have everything that it would log
 		DialKeepAliveTime:    10 * time.Second,
 		DialKeepAliveTimeout: 3 * time.Second,
-		DialTimeout:          openLimit,
+		DialTimeout:          openTimeout,
 		// A member that comes back is used again soon.
 		DialOptions: []grpc.DialOption{grpc.WithConnectParams(grpc.ConnectParams{MinConnectTimeout: 3 * time.Second,
 			Backoff: backoff.Config{BaseDelay: 100 * time.Millisecond, Multiplier: 1.6, Jitter: 0.2,
@@ -137,8 +137,8 @@ func parseURL(raw string) (clientv3.Config, string, error) {
 	case u.Params.Has("ca") || u.Params.Has("cert") || u.Params.Has("key"):
 		return cfg, "", invalid("the URL names certificates, but not TLS: its scheme should be etcds")
 	}
-	if len(u.Params) > 0 {
-		return cfg, "", invalid("the URL has parameters that etcdlock does not know; it knows ca, cert and key")
+	if err := u.CheckUnused("ca, cert, key"); err != nil {
+		return cfg, "", fmt.Errorf("etcdlock: %w", err)
 	}
 	prefix := strings.TrimPrefix(u.Path, "/")
 	if prefix != "" && !strings.HasSuffix(prefix, "/") {

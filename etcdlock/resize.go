@@ -8,21 +8,21 @@ import (
 	"github.com/pawl-lock/pawl/driver"
 )
 
-// Resize changes the capacity of a semaphore, by changing what the keys of all its contenders say. Whoever comes
-// meanwhile and was told the old one is told the new one in a further round.
+// Resize changes the limit of a semaphore by rewriting the keys of all its contenders. It repeats that until no
+// contender that arrived meanwhile has the old limit. It returns ErrNotHeld if nobody uses the name.
 func (d *Driver) Resize(ctx context.Context, name string, limit int) error {
 	if err := cmp.Or(d.life.Ready(ctx), driver.CheckName(name), driver.CheckLimit(limit)); err != nil {
 		return err
 	}
-	ctx, stop := d.bound(ctx, inspectLimit)
-	defer stop()
-	target := 0 // how often it was changed, this time included
+	ctx, cancel := d.withTimeout(ctx, inspectTimeout)
+	defer cancel()
+	generation := 0 // metadata.Resized after this change
 	for {
-		q, err := d.look(ctx, d.base(name))
+		q, err := d.readQueue(ctx, d.fullQuery(d.base(name)))
 		if err != nil {
 			return err
 		}
-		if err := mismatch(q.line, &driver.Request{Hold: driver.Hold{Kind: driver.Permits}}, false); err != nil {
+		if err := checkKind(q.entries, driver.Permits, false); err != nil {
 			return err
 		}
 		if q.result != nil {
@@ -30,37 +30,37 @@ func (d *Driver) Resize(ctx context.Context, name string, limit int) error {
 		}
 		old, resized := q.limit()
 		switch {
-		case old == 0 && target > 0: // all have left since
+		case old == 0 && generation > 0: // all contenders have left meanwhile
 			return nil
 		case old == 0:
 			return driver.ErrNotHeld
-		case target == 0:
-			target = resized + 1
+		case generation == 0:
+			generation = resized + 1
 		}
-		changes := q.resize(limit, target)
-		if len(changes) == 0 {
+		updates := q.resizeOps(limit, generation)
+		if len(updates) == 0 {
 			return nil
 		}
-		for some := range slices.Chunk(changes, perTxn) {
-			if _, _, err := d.txn(ctx, nil, some, nil); err != nil {
+		for ops := range slices.Chunk(updates, maxTxnOps) {
+			if _, _, err := d.txn(ctx, nil, ops, nil); err != nil {
 				return err
 			}
 		}
 	}
 }
 
-// resize changes the keys that do not say that the limit was changed so often.
-func (q *queue) resize(limit, resized int) []op {
-	var changes []op
+// resizeOps rewrites the keys that are older than generation.
+func (q *queue) resizeOps(limit, generation int) []op {
+	var updates []op
 	holds := q.holders()
-	for i := range q.line {
-		c := &q.line[i]
-		if c.form != formPermit || c.note == nil || c.note.Resized >= resized {
+	for i := range q.entries {
+		e := &q.entries[i]
+		if e.form != formPermit || e.meta == nil || e.meta.Resized >= generation {
 			continue
 		}
-		note := *c.note
-		note.Limit, note.Resized, note.Holds = limit, resized, holds[i]
-		changes = append(changes, nested(created(c.key, c.rev), []op{rewrite(c.key, note.text())}, nil))
+		m := *e.meta
+		m.Limit, m.Resized, m.Holds = limit, generation, holds[i]
+		updates = append(updates, updateOp(e.key, e.rev, m.encode()))
 	}
-	return changes
+	return updates
 }

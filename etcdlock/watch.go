@@ -3,173 +3,250 @@ package etcdlock
 import (
 	"context"
 	"errors"
-	"math/rand/v2"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/mvccpb"
 
 	"github.com/pawl-lock/pawl/internal/task"
 )
 
-// watches are all watches of a driver, on one stream. None begins at an old revision: the server serves those from a
-// loop that runs every 100 ms. So whoever watches is told to look when the watch begins, and again when it does so anew
-// because the stream was lost.
-type watches struct {
-	d      *Driver
-	client pb.WatchClient
-	begin  sync.Once
-	kick   chan struct{} // capacity 1: there is something to send
-	heard  atomic.Bool   // something, since the last look
-
-	mu   sync.Mutex
-	all  map[int64]*watch
-	last int64 // ID
-	todo []*pb.WatchRequest
-}
-
-// quiet is how long a member may say nothing after it was asked for a sign of life.
-const quiet = 2 * time.Second
+// watchTarget is either the deletion of one key, or every change of a name's keys.
+type watchTarget struct{ key, base string }
 
 type watch struct {
-	create *pb.WatchCreateRequest
-	tell   func() // does not block
+	target watchTarget
+	notify func() // does not block; nil for a probe, which only makes the server respond
+	id     int64  // on the current stream, if watchStream.byID has it
 }
 
-// add begins to watch a key, or, with an end, all keys up to it. tell is called when the watch is live, when a key is
-// deleted and, if puts says so, when one is put.
-func (ws *watches) add(key, end string, puts bool, tell func()) *watch {
-	ws.begin.Do(func() { ws.d.life.Go(ws.listen) })
-	w := &watch{&pb.WatchCreateRequest{Key: []byte(key)}, tell}
-	if end != "" {
-		w.create.RangeEnd = []byte(end)
-	}
-	if !puts {
-		w.create.Filters = []pb.WatchCreateRequest_FilterType{pb.WatchCreateRequest_NOPUT}
-	}
+// watches has all watches of a driver, on one stream.
+//
+// None begins at an old revision, because the server serves those from a loop that runs every 100 ms. Instead a watch
+// notifies when it is created, also on a new stream, and its owner then reads the current state.
+type watches struct {
+	d        *Driver
+	client   pb.WatchClient
+	start    sync.Once
+	wake     chan struct{} // capacity 1: there are requests to send
+	received atomic.Bool   // a response, since the last heartbeat
+	direct   atomic.Bool   // the server accepts the client's watch IDs, so it is not etcd's gRPC proxy
+
+	mu     sync.Mutex
+	all    map[*watch]struct{}
+	stream *watchStream
+}
+
+// watchStream is the state of one stream.
+//
+// etcd's gRPC proxy assigns watch IDs itself, and the order of its responses is not that of the requests. So watches are
+// created one at a time, unless the first response shows that the server accepts the client's IDs.
+type watchStream struct {
+	byID       map[int64]*watch
+	lastID     int64
+	toCreate   []*watch
+	toCancel   []int64
+	toProgress bool
+	pipelined  bool
+	pending    *watch // without pipelining: the watch whose creation is not confirmed yet
+}
+
+// heartbeatInterval is how often a stream has to respond, or is replaced by one to another member.
+const heartbeatInterval = 2 * time.Second
+
+func newWatches(d *Driver) *watches {
+	return &watches{d: d, client: pb.NewWatchClient(d.client.ActiveConnection()), wake: make(chan struct{}, 1),
+		all: map[*watch]struct{}{}, stream: &watchStream{}}
+}
+
+// add starts a watch. notify is called when the watch is live, and for each change of its target.
+func (ws *watches) add(target watchTarget, notify func()) *watch {
+	ws.start.Do(func() { ws.d.life.Go(ws.run) })
+	w := &watch{target: target, notify: notify}
 	ws.mu.Lock()
 	defer ws.mu.Unlock()
-	ws.last++
-	w.create.WatchId = ws.last
-	ws.all[ws.last] = w
-	ws.send(w.request())
+	ws.all[w] = struct{}{}
+	ws.stream.toCreate = append(ws.stream.toCreate, w)
+	task.Wake(ws.wake)
 	return w
 }
 
-func (w *watch) request() *pb.WatchRequest {
-	return &pb.WatchRequest{RequestUnion: &pb.WatchRequest_CreateRequest{CreateRequest: w.create}}
-}
-
-// drop ends a watch; nil is none. A tell that is under way may still be heard.
-func (ws *watches) drop(w *watch) {
+// remove ends a watch. nil is ignored. A notification that is in progress may still arrive.
+func (ws *watches) remove(w *watch) {
 	if w == nil {
 		return
 	}
 	ws.mu.Lock()
 	defer ws.mu.Unlock()
-	delete(ws.all, w.create.WatchId)
-	end := &pb.WatchCancelRequest{WatchId: w.create.WatchId}
-	ws.send(&pb.WatchRequest{RequestUnion: &pb.WatchRequest_CancelRequest{CancelRequest: end}})
-}
-
-// send lets serve send a request. The caller has watches.mu.
-func (ws *watches) send(r *pb.WatchRequest) {
-	ws.todo = append(ws.todo, r)
-	task.Wake(ws.kick)
-}
-
-// listen keeps a stream up until the driver is closed.
-func (ws *watches) listen() {
-	for ws.d.life.Err() == nil {
-		ws.serve()
-		task.Sleep(ws.d.life, 50*time.Millisecond+rand.N(200*time.Millisecond))
+	delete(ws.all, w)
+	if s := ws.stream; s.byID[w.id] == w {
+		delete(s.byID, w.id)
+		s.toCancel = append(s.toCancel, w.id)
+		task.Wake(ws.wake)
 	}
 }
 
-// serve makes a stream with all watches, and serves it until it is lost.
+// run keeps a stream open until the driver is closed.
+func (ws *watches) run() {
+	for ws.d.life.Err() == nil {
+		ws.serve()
+		task.Sleep(ws.d.life, task.Jitter(150*time.Millisecond))
+	}
+}
+
+// serve opens a stream, creates all watches on it, and sends requests until it fails.
 func (ws *watches) serve() {
 	ctx, cancel := context.WithCancel(ws.d.life)
 	defer cancel()
+	s := &watchStream{byID: map[int64]*watch{}}
+	ws.mu.Lock()
+	for w := range ws.all {
+		s.toCreate = append(s.toCreate, w)
+	}
+	ws.stream = s
+	ws.mu.Unlock()
 	stream, err := ws.client.Watch(ctx)
 	if err != nil {
 		return
 	}
-	ws.mu.Lock()
-	ws.todo = nil
-	for _, w := range ws.all {
-		ws.send(w.request())
-	}
-	ws.mu.Unlock()
 	ws.d.life.Go(func() {
 		defer cancel()
 		for {
-			if r, err := stream.Recv(); err != nil || ws.hear(r) != nil {
+			if r, err := stream.Recv(); err != nil || ws.handle(s, r) != nil {
 				return
 			}
 		}
 	})
-	ws.heard.Store(true)
-	look := time.NewTicker(quiet)
-	defer look.Stop()
+	ws.received.Store(true)
+	heartbeat := time.NewTicker(heartbeatInterval)
+	defer heartbeat.Stop()
 	for {
+		for _, r := range ws.takeRequests(s) {
+			stream.Send(r) // Recv returns the error
+		}
 		select {
 		case <-ctx.Done():
 			return
-		case <-ws.kick:
-		case <-look.C:
-			if !ws.heard.Load() { // the member stands still: another one may not
+		case <-ws.wake:
+		case <-heartbeat.C:
+			if !ws.received.Load() {
 				return
 			}
-			ws.mu.Lock()
-			if len(ws.all) > 0 { // it has to answer
-				ws.heard.Store(false)
-				ws.send(&pb.WatchRequest{RequestUnion: &pb.WatchRequest_ProgressRequest{}})
-			}
-			ws.mu.Unlock()
-		}
-		ws.mu.Lock()
-		todo := ws.todo
-		ws.todo = nil
-		ws.mu.Unlock()
-		for _, r := range todo {
-			stream.Send(r) // Recv says what was wrong
+			ws.requestHeartbeat(s)
 		}
 	}
 }
 
-// hear carries out one message. An error ends the stream.
-func (ws *watches) hear(r *pb.WatchResponse) error {
-	ws.heard.Store(true)
-	if err := ws.d.sameCluster(r.Header.GetClusterId()); err != nil {
+// requestHeartbeat queues a request that the server has to respond to, if there are any watches.
+func (ws *watches) requestHeartbeat(s *watchStream) {
+	ws.mu.Lock()
+	defer ws.mu.Unlock()
+	for w := range ws.all {
+		ws.received.Store(false)
+		if s.toProgress = s.pipelined; !s.pipelined { // the proxy ignores progress requests
+			s.toCreate = append(s.toCreate, &watch{target: w.target})
+		}
+		return
+	}
+}
+
+// takeRequests returns the requests that can be sent now.
+func (ws *watches) takeRequests(s *watchStream) (requests []*pb.WatchRequest) {
+	ws.mu.Lock()
+	defer ws.mu.Unlock()
+	for _, id := range s.toCancel {
+		requests = append(requests, &pb.WatchRequest{
+			RequestUnion: &pb.WatchRequest_CancelRequest{CancelRequest: &pb.WatchCancelRequest{WatchId: id}}})
+	}
+	if s.toProgress {
+		requests = append(requests, &pb.WatchRequest{RequestUnion: &pb.WatchRequest_ProgressRequest{
+			ProgressRequest: &pb.WatchProgressRequest{}}})
+	}
+	s.toCancel, s.toProgress = nil, false
+	for ; len(s.toCreate) > 0 && s.pending == nil; s.toCreate = s.toCreate[1:] {
+		w := s.toCreate[0]
+		if _, wanted := ws.all[w]; !wanted && (w.notify != nil || s.pipelined) {
+			continue
+		}
+		s.lastID++ // from 1; the proxy counts from 0
+		if w.id = s.lastID; s.pipelined {
+			s.byID[w.id] = w
+		} else {
+			s.pending = w
+		}
+		requests = append(requests, w.createRequest())
+	}
+	return requests
+}
+
+func (w *watch) createRequest() *pb.WatchRequest {
+	r := &pb.WatchCreateRequest{WatchId: w.id, Key: []byte(w.target.key)}
+	if base := w.target.base; w.target.key == "" {
+		r.Key, r.RangeEnd = []byte(rangeStart(base)), []byte(rangeEnd(base))
+	} else {
+		r.Filters = []pb.WatchCreateRequest_FilterType{pb.WatchCreateRequest_NOPUT}
+	}
+	return &pb.WatchRequest{RequestUnion: &pb.WatchRequest_CreateRequest{CreateRequest: r}}
+}
+
+// handle processes one response. An error ends the stream.
+func (ws *watches) handle(s *watchStream, r *pb.WatchResponse) error {
+	ws.received.Store(true)
+	if err := ws.d.checkCluster(r.Header.GetClusterId()); err != nil {
 		return err
 	}
 	ws.mu.Lock()
-	w := ws.all[r.WatchId]
+	if r.Created && !r.Canceled && s.pending != nil {
+		ws.confirmPendingLocked(s, r.WatchId)
+	}
+	w := s.byID[r.WatchId]
 	ws.mu.Unlock()
 	switch {
-	case r.Canceled && (w != nil || r.WatchId == -1): // not at our request: perhaps the login is over
+	case r.Canceled && (w != nil || r.Created || r.WatchId == -1): // not at our request: the login may have expired
 		return errors.New(r.CancelReason)
-	case w != nil && (r.Created || len(r.Events) > 0):
-		w.tell()
+	case w != nil && (r.Created || slices.ContainsFunc(r.Events, w.matches)):
+		w.notify()
 	}
 	return nil
 }
 
-// Watch ticks when a contender comes to a name or goes, and when something may have been missed.
+func (ws *watches) confirmPendingLocked(s *watchStream, id int64) {
+	w := s.pending
+	if s.pending = nil; s.lastID == 1 {
+		s.pipelined = id == 1
+		ws.direct.Store(s.pipelined)
+	}
+	if _, wanted := ws.all[w]; wanted {
+		w.id, s.byID[id] = id, w
+	} else {
+		s.toCancel = append(s.toCancel, id)
+	}
+	task.Wake(ws.wake)
+}
+
+// matches filters out the events of nested names.
+func (w *watch) matches(ev *mvccpb.Event) bool {
+	return w.target.key != "" || belongsTo(w.target.base, ev.Kv.GetKey())
+}
+
+// Watch returns a channel that ticks when a contender for the name arrives or leaves, and when a change may have been
+// missed. It is closed when ctx ends.
 func (d *Driver) Watch(ctx context.Context, name string) (<-chan struct{}, error) {
 	if err := d.life.Ready(ctx); err != nil {
 		return nil, err
 	}
-	base, told := d.base(name), make(chan struct{}, 1)
-	w := d.watches.add(first(base), last(base), true, func() { task.Wake(told) })
-	begun, cancel := context.WithTimeoutCause(ctx, 2*time.Second, errNoWatch)
+	changed := make(chan struct{}, 1)
+	w := d.watches.add(watchTarget{base: d.base(name)}, func() { task.Wake(changed) })
+	starting, cancel := context.WithTimeoutCause(ctx, minTimeout, errNoWatch)
 	defer cancel()
 	select {
-	case <-told: // it is live
-	case <-begun.Done():
-		d.watches.drop(w)
-		return nil, context.Cause(begun)
+	case <-changed: // it is live
+	case <-starting.Done():
+		d.watches.remove(w)
+		return nil, context.Cause(starting)
 	}
-	return d.life.Relay(ctx, told, func() { d.watches.drop(w) })
+	return d.life.Relay(ctx, changed, func() { d.watches.remove(w) })
 }

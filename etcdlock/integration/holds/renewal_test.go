@@ -126,3 +126,39 @@ func TestRenewalRaces(t *testing.T) {
 		}
 	})
 }
+
+// However often a release with a result is repeated, it uses one lease, and it notices that it was applied.
+func TestRepeatedRelease(t *testing.T) {
+	t.Parallel()
+	c := etcdtest.Start(t, etcdtest.Options{})
+	var failures atomic.Int32
+	d := intercepted(t, c, func(_ *pb.TxnRequest, send func() error) error {
+		switch left := failures.Add(-1); {
+		case left < 0:
+			return send()
+		case left == 0:
+			send()
+		}
+		return errors.New("no response")
+	})
+	r := newRequest(driver.Once, "repeated", time.Minute)
+	if _, err := try(t, d, r); err != nil {
+		t.Fatal(err)
+	}
+	failures.Store(5)
+	end := driver.End{Keep: time.Hour, Value: []byte("result")}
+	for range 5 {
+		if err := d.Release(t.Context(), r.Hold, end); err == nil || driver.Certain(err) {
+			t.Fatalf("Release without a response: %v", err)
+		}
+	}
+	if err := d.Release(t.Context(), r.Hold, end); err != nil {
+		t.Errorf("Release after one that was applied: %v", err)
+	}
+	if n := leases(t, c.Client()); n > 2 {
+		t.Errorf("%d leases are left, want at most the hold's and the result's", n)
+	}
+	if _, err := try(t, d, newRequest(driver.Once, r.Name, time.Minute)); !errors.Is(err, driver.ErrDone) {
+		t.Errorf("VIOLATION: the result is not recorded: %v", err)
+	}
+}

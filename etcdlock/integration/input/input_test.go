@@ -398,7 +398,7 @@ func TestAnotherCluster(t *testing.T) {
 			t.Fatal("a lock was granted by another cluster")
 		}
 		if strings.Contains(err.Error(), "different clusters") {
-			says(t, err, "different clusters", "made anew")
+			says(t, err, "different clusters", "recreated")
 			break
 		}
 		if time.Now().After(end) {

@@ -1,0 +1,375 @@
+package etcdlock
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/task"
+)
+
+// contender is a driver.Place and, once granted, a hold. It has one key and owns one lease, so the cluster expires it
+// when nobody renews it, and revoking the lease undoes even a request that has not arrived yet.
+type contender struct {
+	d      *Driver
+	r      driver.Request
+	base   string
+	value  string // of its key
+	notify task.Notifier
+
+	limit, resized int // of a semaphore: what its key says
+
+	// In a long queue: the result of the last attempt, and the conditions under which it still applies.
+	lastHeld *driver.HeldError
+	sameWhen []compare
+
+	// Guarded by Driver.mu.
+	lease  *lease // nil: it has no key, and none can be created
+	key    string
+	rev    int64 // the create revision of its key; 0: the key is not known to exist
+	state  state
+	ending bool        // Release or Leave has begun
+	left   bool        // Leave has begun
+	watch  *watch      // waiting: on the blocker; held: on its own key
+	timer  *time.Timer // waiting: sends keepalives; held: starts the watch
+
+	// Of a hold; guarded by Driver.mu.
+	token     int64
+	ttl       time.Duration  // the longest that it was granted
+	renewed   driver.Instant // when its last renewal began
+	moves     []move         // of its key: the last one that was applied, and those that may be
+	keepLease *lease         // of a release with End.Keep whose outcome is unknown
+}
+
+type state uint8
+
+const (
+	stateNew     state = iota // no attempt has found it in the queue
+	stateWaiting              // the driver keeps its lease alive
+	stateHeld                 // the client renews it
+)
+
+func newContender(d *Driver, r driver.Request) *contender {
+	c := &contender{d: d, r: r, base: d.base(r.Name), limit: r.Limit, notify: task.Notifier{Notify: r.Notify}}
+	c.r.Value = bytes.Clone(r.Value)
+	c.value = c.encodeValue()
+	return c
+}
+
+func (c *contender) encodeValue() string {
+	r := &c.r
+	if r.Kind == driver.Leader {
+		return string(r.Value)
+	}
+	return metadata{ID: storedID(r.Hold), Kind: r.Kind.String(), Holder: r.Who, Peer: c.usesPeerToken(), Limit: c.limit,
+		Resized: c.resized}.encode()
+}
+
+func (c *contender) usesPeerToken() bool { return c.d.opts.PeerToken && hasPeerToken(c.r.Kind) }
+
+// errRetry makes Try start over, because the contender's key or lease is gone.
+var errRetry = errors.New("etcd: the contender's key or lease is gone")
+
+// Try makes one attempt to acquire the lock. For a free name that is one transaction.
+func (c *contender) Try(ctx context.Context, span int) (driver.Grant, error) {
+	if err := c.d.life.Ready(ctx); err != nil {
+		return driver.Grant{}, err
+	}
+	if span < 1 {
+		return driver.Grant{}, invalid("a grant has at least one token, not %d", span)
+	}
+	ctx, cancel := c.d.withTimeout(ctx, c.r.TTL)
+	defer cancel()
+	for range 8 {
+		g, err := c.attempt(ctx, span)
+		if !errors.Is(err, errRetry) {
+			return g, c.classify(err)
+		}
+	}
+	return driver.Grant{}, errors.New("etcd: the contender's key or lease was deleted repeatedly")
+}
+
+// attempt reads the queue, and then grants the lock, refuses it, or joins the queue and waits.
+func (c *contender) attempt(ctx context.Context, span int) (driver.Grant, error) {
+	if c.left {
+		return driver.Grant{}, task.ErrLeft
+	}
+	read := c.createIfVacant
+	if c.rev != 0 {
+		read = c.reread
+	}
+	q, err := read(ctx)
+	for err == nil {
+		n, queued := q.position(c.key)
+		dec := q.decide(&c.r, n, c.usesPeerToken())
+		switch {
+		case dec.done:
+			return driver.Grant{}, c.abort(ctx, c.d.doneError(ctx, q.result))
+		case dec.mismatch != nil:
+			return driver.Grant{}, c.abort(ctx, dec.mismatch)
+		case dec.holder != nil && !c.r.Wait:
+			return driver.Grant{}, c.abort(ctx, c.heldError(q, dec))
+		case !queued:
+			q, err = c.enqueue(ctx, q)
+			continue
+		}
+		if c.adoptLimit(q) { // the limit was changed while the key was being created
+			if _, _, err := c.d.txn(ctx, nil, []op{updateOp(c.key, c.rev, c.value)}, nil); err != nil {
+				return driver.Grant{}, err
+			}
+		}
+		if dec.holder == nil {
+			return c.grant(ctx, q.rev, span)
+		}
+		return driver.Grant{}, c.wait(q, dec)
+	}
+	return driver.Grant{}, err
+}
+
+func (c *contender) heldError(q *queue, dec decision) *driver.HeldError {
+	return &driver.HeldError{Ahead: dec.ahead, By: heldBy(c.r.Name, q, dec.holder)}
+}
+
+// query returns the read that the contender's kind needs. ownKey is "" if the contender is not in the queue.
+func (c *contender) query(ownKey string) query {
+	q := c.d.fullQuery(c.base)
+	q.partial, q.ownKey, q.ownRev = !c.r.Kind.Shared() && c.r.Kind != driver.Once, ownKey, c.rev
+	return q
+}
+
+// createIfVacant creates the key if the name has no other, and otherwise only reads the queue.
+func (c *contender) createIfVacant(ctx context.Context) (*queue, error) {
+	if c.lease == nil {
+		l, err := c.d.leases.get(ctx, c.r.TTL)
+		if err != nil {
+			return nil, err
+		}
+		c.d.mu.Lock()
+		c.lease, c.key = l, keyOf(c.base, l.id, c.r.Hold, c.usesPeerToken())
+		c.d.contenders[c.r.ID] = c
+		c.d.mu.Unlock()
+	}
+	q := c.query("")
+	if c.lease.tainted.Load() { // an earlier request may have created the key
+		q = c.query(c.key)
+	}
+	return c.create(ctx, q.floor.vacant(c.base), q, false)
+}
+
+// enqueue creates the key at the end of the queue.
+func (c *contender) enqueue(ctx context.Context, q *queue) (*queue, error) {
+	c.adoptLimit(q)
+	return c.create(ctx, []compare{createdAt(c.key, 0)}, c.query(c.key), true)
+}
+
+// create creates the key on a condition, and returns the queue after that. Without alwaysRead the condition must imply
+// that the key is alone in the queue.
+func (c *contender) create(ctx context.Context, when []compare, query query, alwaysRead bool) (*queue, error) {
+	reads, then := query.ops(), []op{putOp(c.key, c.value, c.lease)}
+	if alwaysRead {
+		then = append(then, reads...)
+	}
+	resp, inFlight, err := c.d.txn(ctx, when, then, reads)
+	if inFlight {
+		c.lease.tainted.Store(true)
+	}
+	switch {
+	case leaseGone(err):
+		c.reset()
+		return nil, errRetry
+	case notApplied(err) && !c.lease.tainted.Load():
+		c.d.leases.put(c.reset())
+		return nil, err
+	case err != nil:
+		return nil, err
+	}
+	rev := resp.Header.GetRevision()
+	q := &queue{rev: rev, entries: []entry{{key: c.key, id: c.r.ID, rev: rev}}}
+	if alwaysRead || !resp.Succeeded {
+		if q, err = c.d.finishQuery(ctx, query, rev, resp.Responses[len(resp.Responses)-len(reads):]); err != nil {
+			return nil, err
+		}
+	}
+	n, queued := q.position(c.key)
+	switch {
+	case !queued && alwaysRead, queued && q.entries[n].id != c.r.ID: // deleted at once, or somebody else used the lease
+		c.d.leases.discard(c.reset())
+		return nil, errRetry
+	case queued:
+		c.d.mu.Lock()
+		defer c.d.mu.Unlock()
+		c.rev = q.entries[n].rev
+	}
+	return q, nil
+}
+
+// reread reads the queue from inside. If nothing that matters has changed in a long queue, it returns the last
+// *driver.HeldError instead, which saves the server from reading the range.
+func (c *contender) reread(ctx context.Context) (*queue, error) {
+	query := c.query(c.key)
+	then, otherwise := query.ops(), []op(nil)
+	if c.sameWhen != nil {
+		then, otherwise = []op{existsOp(c.key)}, then
+	}
+	resp, _, err := c.d.txn(ctx, c.sameWhen, then, otherwise)
+	if err != nil {
+		return nil, err
+	}
+	if c.sameWhen != nil && resp.Succeeded {
+		return nil, &driver.HeldError{By: c.lastHeld.By, Ahead: -1}
+	}
+	q, err := c.d.finishQuery(ctx, query, resp.Header.GetRevision(), resp.Responses)
+	if err != nil {
+		return nil, err
+	}
+	c.sameWhen = nil
+	if n, queued := q.position(c.key); !queued || q.entries[n].rev != c.rev { // deleted by hand, or with its lease
+		c.d.leases.discard(c.reset())
+		return nil, errRetry
+	}
+	return q, nil
+}
+
+// adoptLimit takes over the limit of a semaphore that is in use. It returns true if that changes the key's value.
+func (c *contender) adoptLimit(q *queue) bool {
+	limit, resized := q.limit()
+	if c.r.Kind != driver.Permits || limit == 0 || limit == c.limit && resized == c.resized {
+		return false
+	}
+	c.limit, c.resized = limit, resized
+	c.value = c.encodeValue()
+	return true
+}
+
+// wait watches the blocker, keeps the lease alive from now on, and returns the *driver.HeldError. The client is notified
+// when the blocker is deleted, and also when the watch begins, since it may have been deleted before.
+func (c *contender) wait(q *queue, dec decision) error {
+	d := c.d
+	c.lastHeld, c.sameWhen = c.heldError(q, dec), nil
+	if q.partial {
+		c.sameWhen = []compare{createdAt(c.key, c.rev), unchanged(dec.holder), unchanged(dec.blocker)}
+	}
+	target := watchTarget{base: c.base} // a semaphore also needs the puts of Resize
+	if dec.blocker != nil {
+		target = watchTarget{key: dec.blocker.key}
+	}
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if c.watch == nil || c.watch.target != target {
+		d.watches.remove(c.watch)
+		c.watch = d.watches.add(target, func() { c.notify.Tell(driver.Changed) })
+	}
+	if l := c.lease; c.state == stateNew {
+		c.state = stateWaiting
+		c.timer = time.AfterFunc(l.nextKeepAlive(), func() { d.life.Go(func() { c.keepAlive(l) }) })
+	}
+	return c.lastHeld
+}
+
+// keepAlive keeps the lease of a waiter alive.
+func (c *contender) keepAlive(l *lease) {
+	d := c.d
+	ctx, cancel := d.withTimeout(d.life, l.ttl/4)
+	err := d.leases.keepAlive(ctx, l)
+	cancel()
+	if leaseGone(err) {
+		c.notify.Tell(driver.Changed)
+		return
+	}
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if c.lease == l && c.state == stateWaiting && c.timer != nil {
+		c.timer.Reset(l.nextKeepAlive())
+	}
+}
+
+// classify returns the error of Try for that of an attempt. A waiter has only been reading and keeps its position. A
+// contender that may just have created its key has an unknown outcome, so that the client leaves it.
+func (c *contender) classify(err error) error {
+	switch {
+	case err == nil, c.lease == nil, task.IsAny(err, driver.ErrHeld, driver.ErrDone, driver.ErrMismatch):
+		return err
+	case task.IsAny(err, driver.ErrDenied, driver.ErrInvalid): // final, so the client does not come back
+		c.d.leases.discard(c.reset())
+		return err
+	case c.state != stateNew:
+		return markNotApplied(err)
+	case notApplied(err):
+		return fmt.Errorf("%s; the contender may be in the queue", err)
+	}
+	return err
+}
+
+// abort ends an attempt with err, and deletes the key if there is one.
+func (c *contender) abort(ctx context.Context, err error) error {
+	if c.rev == 0 {
+		c.d.leases.put(c.reset())
+		return err
+	}
+	if failed := c.d.leases.revoke(ctx, c.lease); failed != nil {
+		return fmt.Errorf("etcd: %s; the contender is still in the queue: %s", err, failed)
+	}
+	c.reset()
+	return err
+}
+
+// reset returns the contender to its initial state. The caller becomes the owner of its lease, which may be nil.
+func (c *contender) reset() *lease {
+	d := c.d
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	l := c.lease
+	c.stopBackgroundLocked()
+	c.lease, c.key, c.rev, c.state = nil, "", 0, stateNew
+	if d.contenders[c.r.ID] == c {
+		delete(d.contenders, c.r.ID)
+	}
+	return l
+}
+
+func (c *contender) stopBackgroundLocked() {
+	c.d.watches.remove(c.watch)
+	if c.timer != nil {
+		c.timer.Stop()
+	}
+	c.watch, c.timer = nil, nil
+}
+
+// Leave revokes the contender's lease.
+func (c *contender) Leave(ctx context.Context) error {
+	d := c.d
+	c.beginEnd()
+	d.mu.Lock()
+	l, first := c.lease, !c.left
+	c.left = true
+	d.mu.Unlock()
+	if l == nil {
+		return nil
+	}
+	ctx, cancel := d.withTimeout(ctx, c.r.TTL)
+	defer cancel()
+	if err := d.leases.revoke(ctx, l); err != nil {
+		if first { // the client may not call again
+			d.leases.discard(l)
+		}
+		return err
+	}
+	c.reset()
+	return nil
+}
+
+// beginEnd stops notifications, the watch and the keepalives, and reports whether the contender holds the lock.
+func (c *contender) beginEnd() (held bool) {
+	c.notify.Stop() // waits for a notification in progress, so not under Driver.mu
+	c.d.mu.Lock()
+	defer c.d.mu.Unlock()
+	c.stopBackgroundLocked()
+	if c.ending && c.lease != nil { // the request of an earlier Release or Leave may still be in flight
+		c.lease.tainted.Store(true)
+	}
+	c.ending = true
+	return c.state == stateHeld
+}

@@ -1,0 +1,71 @@
+package etcdlock
+
+import (
+	"context"
+	"errors"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+
+	"github.com/pawl-lock/pawl/driver"
+)
+
+// maxIdleStreams limits the keepalive streams that are kept for reuse. With authentication, each new stream costs the
+// cluster a login.
+const maxIdleStreams = 4
+
+type keepAliveStream struct {
+	pb.Lease_LeaseKeepAliveClient
+	cancel context.CancelFunc
+}
+
+// keepAlive gives a lease its full TTL again.
+func (p *leasePool) keepAlive(ctx context.Context, l *lease) error {
+	sent := driver.Now()
+	r, _, err := send(ctx, p.d, func(ctx context.Context) (*pb.LeaseKeepAliveResponse, error) {
+		return p.sendKeepAlive(ctx, l.id)
+	})
+	switch {
+	case err != nil:
+		return err
+	case r.TTL <= 0:
+		return errLeaseGone
+	}
+	l.refreshed.Store(int64(sent))
+	return nil
+}
+
+func (p *leasePool) sendKeepAlive(ctx context.Context, id int64) (r *pb.LeaseKeepAliveResponse, err error) {
+	var s keepAliveStream
+	var streamCtx context.Context
+	select {
+	case s = <-p.streams:
+	default:
+		streamCtx, s.cancel = context.WithCancel(p.d.life)
+	}
+	stop := context.AfterFunc(ctx, s.cancel)
+	if streamCtx != nil {
+		s.Lease_LeaseKeepAliveClient, err = p.client.LeaseKeepAlive(streamCtx)
+	}
+	if err == nil {
+		s.Send(&pb.LeaseKeepAliveRequest{ID: id}) // Recv returns the error
+		r, err = s.Recv()
+	}
+	if err == nil && r.ID != id {
+		err = errors.New("the response to a keepalive is for another lease")
+	}
+	if !stop() && err == nil {
+		err = ctx.Err()
+	}
+	// etcd's gRPC proxy keeps a lease alive by itself while the stream is open, and delays further responses on it until
+	// its own next keepalive.
+	if err != nil || !p.d.watches.direct.Load() {
+		s.cancel()
+		return r, err
+	}
+	select {
+	case p.streams <- s:
+	default:
+		s.cancel()
+	}
+	return r, nil
+}

@@ -1,0 +1,202 @@
+package etcdlock
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+
+	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/task"
+)
+
+// Renew extends holds of this driver, up to 100 with one read and a few keepalives.
+func (d *Driver) Renew(ctx context.Context, hs []driver.Hold) []error {
+	errs := make([]error, len(hs))
+	ctx, cancel := d.withTimeout(ctx, task.Longest(hs, 0))
+	defer cancel()
+	begun := driver.Now()
+	byTTL := map[time.Duration][]renewal{}
+	for i, h := range hs {
+		switch x, err := d.findHold(ctx, h); {
+		case err != nil:
+			errs[i] = err
+		case x.c == nil:
+			errs[i] = fmt.Errorf("etcd: only the driver that acquired a hold can renew it: %w", errors.ErrUnsupported)
+		default:
+			d.mu.Lock()
+			x.c.renewed = begun
+			ttl := max(x.c.ttl, time.Duration(seconds(h.TTL))*time.Second)
+			byTTL[ttl] = append(byTTL[ttl], renewal{hold: x, mustMove: x.c.ttl < ttl, err: &errs[i]})
+			d.mu.Unlock()
+		}
+	}
+	for ttl, rs := range byTTL {
+		time.AfterFunc(ttl, func() {
+			for _, r := range rs {
+				d.expire(r.hold, begun)
+			}
+		})
+		// In the same order each time, so that those which share a lease stay together.
+		slices.SortFunc(rs, func(a, b renewal) int { return cmp.Compare(a.rev, b.rev) })
+		batches := slices.Collect(slices.Chunk(rs, maxTxnOps))
+		task.Each(batches, maxIdleStreams, func(_ int, batch []renewal) { d.renewBatch(ctx, ttl, batch) })
+	}
+	return errs
+}
+
+// renewal is one hold of a Renew.
+type renewal struct {
+	hold
+	mustMove bool // keepalives are not enough: the TTL grows, or an earlier move may still be applied
+	err      *error
+	leaseID  int64 // that the key was attached to when it was read
+}
+
+// maxLeasesPerBatch is how many leases the keys of one batch may have before they move to a shared one.
+const maxLeasesPerBatch = 4
+
+// renewBatch extends holds of one TTL. It reads their keys, and either keeps their leases alive or moves them to a new one.
+func (d *Driver) renewBatch(ctx context.Context, ttl time.Duration, batch []renewal) {
+	live, leases, err := d.readLeases(ctx, batch)
+	mustMove := slices.ContainsFunc(live, func(r renewal) bool { return r.mustMove })
+	if mustMove || len(leases) > maxLeasesPerBatch {
+		err = d.move(ctx, ttl, live)
+		if notApplied(err) && !mustMove {
+			err = nil // a full cluster grants no leases, but keeps the existing ones alive
+		} else {
+			leases = nil
+		}
+	}
+	for _, l := range leases {
+		if err == nil {
+			err = d.leases.keepAlive(ctx, l)
+		}
+	}
+	for _, r := range batch {
+		if *r.err == nil {
+			*r.err = err
+		}
+	}
+}
+
+// readLeases reads the keys of a batch. It returns the holds that still exist, and their leases.
+func (d *Driver) readLeases(ctx context.Context, batch []renewal) (live []renewal, _ map[int64]*lease, _ error) {
+	ops := make([]op, len(batch))
+	for i, r := range batch {
+		ops[i] = getOp(r.key)
+	}
+	resp, _, err := d.txn(ctx, nil, ops, nil)
+	if err != nil {
+		return nil, nil, err
+	}
+	leases := map[int64]*lease{}
+	for i, r := range batch {
+		if !d.checkKey(&r, resp.Responses[i]) {
+			continue
+		}
+		live = append(live, r)
+		if leases[r.leaseID] = r.lease; r.leaseID != r.lease.id {
+			leases[r.leaseID] = &lease{id: r.leaseID}
+		}
+	}
+	return live, leases, nil
+}
+
+// checkKey updates a renewal from a read of its key, and reports whether the hold still exists. A key that is attached
+// to a lease which the hold never had was released with a minimum hold.
+func (d *Driver) checkKey(r *renewal, resp *pb.ResponseOp) bool {
+	if kvs := resp.GetResponseRange().GetKvs(); len(kvs) > 0 && kvs[0].CreateRevision == r.rev {
+		r.leaseID = kvs[0].Lease
+		d.mu.Lock()
+		ours := r.leaseID == r.lease.id || slices.ContainsFunc(r.c.moves, func(m move) bool { return m.to == r.leaseID })
+		r.mustMove = r.mustMove || slices.ContainsFunc(r.c.moves, func(m move) bool { return m.from == r.leaseID })
+		d.mu.Unlock()
+		if ours {
+			return true
+		}
+	}
+	*r.err = driver.ErrNotHeld
+	r.c.lost(r.rev)
+	return false
+}
+
+// move is a request to attach a key to another lease. It is conditional on the present lease, and a key never returns
+// to a lease that it has left, so of all moves from one lease at most one is applied.
+//
+// While a move may still be applied, keepalives of the present lease prove nothing: the key may yet go to a lease that
+// ends earlier. The next renewal must therefore move the key itself.
+type move struct{ from, to int64 }
+
+var errMoved = errors.New("etcd: another renewal moved the key meanwhile")
+
+// move attaches the keys of a batch to one new lease. They keep their names and their positions in the queue.
+func (d *Driver) move(ctx context.Context, ttl time.Duration, batch []renewal) error {
+	l, err := d.leases.grant(ctx, ttl)
+	if err != nil {
+		return err
+	}
+	ops := make([]op, len(batch))
+	d.mu.Lock()
+	for i, r := range batch {
+		if at := slices.IndexFunc(r.c.moves, func(m move) bool { return m.to == r.leaseID }); at > 0 {
+			r.c.moves = slices.Delete(r.c.moves, 0, at) // these began at leases that the key has left
+		}
+		r.c.moves = append(r.c.moves, move{r.leaseID, l.id})
+		ops[i] = txnOp([]compare{createdAt(r.key, r.rev), attachedTo(r.key, r.leaseID)},
+			[]op{attachOp(r.key, l)}, []op{getOp(r.key)})
+	}
+	d.mu.Unlock()
+	resp, inFlight, err := d.txn(ctx, nil, ops, nil)
+	switch {
+	case err != nil && inFlight:
+		return fmt.Errorf("%s; the keys may have moved", err)
+	case err != nil:
+		d.mu.Lock()
+		for _, r := range batch {
+			r.c.moves = slices.DeleteFunc(r.c.moves, func(m move) bool { return m.to == l.id })
+		}
+		d.mu.Unlock()
+		d.leases.put(l)
+		return err
+	}
+	for i, r := range batch {
+		if txn := resp.Responses[i].GetResponseTxn(); !txn.Succeeded {
+			if !d.checkKey(&r, txn.Responses[0]) {
+				continue
+			}
+			if r.leaseID != l.id { // else a duplicate of this request was first
+				*r.err = errMoved
+				continue
+			}
+		}
+		d.mu.Lock()
+		r.c.ttl = ttl
+		d.mu.Unlock()
+	}
+	return nil
+}
+
+// expire deletes a hold that has not been renewed since renewed. A shared lease would not do that: it lives for as long
+// as any of its holds is renewed.
+func (d *Driver) expire(h hold, renewed driver.Instant) {
+	d.mu.Lock()
+	expired := h.c.state == stateHeld && h.c.rev == h.rev && h.c.renewed == renewed
+	d.mu.Unlock()
+	if !expired {
+		return
+	}
+	d.life.Go(func() {
+		ctx, cancel := d.withTimeout(d.life, minTimeout)
+		defer cancel()
+		if _, err := d.deleteIfSame(ctx, h); err != nil {
+			time.AfterFunc(retryDelay, func() { d.expire(h, renewed) })
+			return
+		}
+		h.c.lost(h.rev)
+	})
+}
