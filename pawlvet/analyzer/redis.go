@@ -170,7 +170,9 @@ func (c *checker) checkAcquire(l lock) {
 	expires := l.expires
 	if acquire.noExpiry {
 		if len(expires) == 0 {
-			c.report(noExpiry, acquire.call)
+			if !setNXName.MatchString(acquire.name) { // a wrapper of SETNX serves other keys too
+				c.report(noExpiry, acquire.call)
+			}
 		} else if first := expires[0]; first.function == acquire.function {
 			if !acquire.isPipelined() {
 				c.report(setnxExpire, acquire.call, moveTTL(acquire, first)...)

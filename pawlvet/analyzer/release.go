@@ -13,6 +13,10 @@ func (f *function) releasesAfterSuccess(acquire, release *command) bool {
 	if release.call.Pos() < acquire.call.Pos() && !f.isDeferred(release.call) {
 		return false
 	}
+	if next := f.nextStatement(acquire.call); next != nil && f.replyOf(acquire).ignored &&
+		encloses(next, release.call) && !f.isDeferred(release.call) {
+		return false // no work in between: a test of the connection
+	}
 	if ret, ok := f.nextStatement(release.call).(*ast.ReturnStmt); ok && f.createsError(ret) {
 		return false
 	}

@@ -105,3 +105,13 @@ func deduplicateUntilConfirmed(id string, confirmed chan bool) {
 		rdb.Del(ctx, "d:"+id)
 	}
 }
+
+func testConnection() error {
+	rdb.SetNX(ctx, "ping", 1, time.Second)
+	return rdb.Del(ctx, "ping").Err()
+}
+
+type Client struct{}
+
+func (Client) SetNX(key string) bool { return rdb.SetNX(ctx, key, 1, 0).Val() }
+func (Client) Unlock(key string)     { rdb.Del(ctx, key) }
