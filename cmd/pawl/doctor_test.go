@@ -24,67 +24,67 @@ import (
 	"github.com/pawl-lock/pawl/zklock/zktest"
 )
 
-// patient is a backend and what pawl doctor has to find there.
-type patient struct {
+// doctorCase is a backend and what pawl doctor has to find there.
+type doctorCase struct {
 	name  string
-	store func(t *testing.T) string // starts it, and returns its URL
+	start func(t *testing.T) string // starts it, and returns its URL
 	args  []string
 	want  map[string]string // by check: a level; what is not here is ok
 }
 
 // Each backend is wrong in one way, which is found, and the first of each kind in none.
-var patients = []patient{
-	{name: "files", store: func(t *testing.T) string { return "file://" + t.TempDir() }},
-	{name: "files, never used", store: func(t *testing.T) string { return "file://" + t.TempDir() + "/locks" },
+var doctorCases = []doctorCase{
+	{name: "files", start: func(t *testing.T) string { return "file://" + t.TempDir() }},
+	{name: "files, never used", start: func(t *testing.T) string { return "file://" + t.TempDir() + "/locks" },
 		want: map[string]string{"directory": "warning"}},
-	{name: "memory", store: func(*testing.T) string { return "mem:" }, want: map[string]string{"reach": "warning"}},
-	{name: "files in a directory that anybody may write to", store: func(t *testing.T) string {
+	{name: "memory", start: func(*testing.T) string { return "mem:" }, want: map[string]string{"reach": "warning"}},
+	{name: "files in a directory that anybody may write to", start: func(t *testing.T) string {
 		dir := t.TempDir()
 		os.Chmod(dir, 0o777)
 		return "file://" + dir
 	}, want: map[string]string{"connection": "failure"}},
 
-	{name: "redis", store: func(t *testing.T) string { return redistest.Start(t, onDisk...).URL }},
-	{name: "redis without a disk", store: func(t *testing.T) string {
+	{name: "redis", start: func(t *testing.T) string { return redistest.Start(t, onDisk...).URL }},
+	{name: "redis without a disk", start: func(t *testing.T) string {
 		return redistest.Start(t, "--save", "", "--appendonly", "no").URL
 	},
 		want: map[string]string{"persistence": "warning"}},
-	{name: "redis with snapshots", store: func(t *testing.T) string {
+	{name: "redis with snapshots", start: func(t *testing.T) string {
 		return redistest.Start(t, "--save", "3600 1", "--appendonly", "no").URL
 	},
 		want: map[string]string{"persistence": "warning"}},
-	{name: "redis that evicts", store: func(t *testing.T) string {
+	{name: "redis that evicts", start: func(t *testing.T) string {
 		return redistest.Start(t, append([]string{"--maxmemory", "100mb", "--maxmemory-policy", "volatile-lru"},
 			onDisk...)...).URL
 	}, want: map[string]string{"eviction": "failure"}},
-	{name: "redis replica", store: func(t *testing.T) string { _, replica := replicated(t); return replica.URL },
+	{name: "redis replica", start: func(t *testing.T) string { _, replica := replicated(t); return replica.URL },
 		want: map[string]string{"connection": "failure"}},
-	{name: "redis with a replica", store: func(t *testing.T) string { primary, _ := replicated(t); return primary.URL },
+	{name: "redis with a replica", start: func(t *testing.T) string { primary, _ := replicated(t); return primary.URL },
 		want: map[string]string{"replicas": "warning"}},
-	{name: "redis without scripts", store: func(t *testing.T) string { return limited(t, "allchannels", "-eval") },
+	{name: "redis without scripts", start: func(t *testing.T) string { return limited(t, "allchannels", "-eval") },
 		want: map[string]string{"scripts": "failure", "round trip": "failure"}},
-	{name: "redis without messages", store: func(t *testing.T) string { return limited(t, "resetchannels") },
+	{name: "redis without messages", start: func(t *testing.T) string { return limited(t, "resetchannels") },
 		want: map[string]string{"messages": "warning"}},
-	{name: "redis that says little", store: func(t *testing.T) string { return limited(t, "allchannels", "-info") },
+	{name: "redis that says little", start: func(t *testing.T) string { return limited(t, "allchannels", "-info") },
 		want: map[string]string{"role, persistence and eviction": "warning"}},
-	{name: "redis with a leftover", store: func(t *testing.T) string {
+	{name: "redis with a leftover", start: func(t *testing.T) string {
 		s := redistest.Start(t, onDisk...)
 		s.Do("HSET", "job", "8743c9c0-0795-4907-87fd-6c719a6b4586:1", "1")
 		return s.URL + "?layout=redisson"
 	}, want: map[string]string{"leftovers": "warning"}},
-	{name: "redis far away", store: func(t *testing.T) string {
+	{name: "redis far away", start: func(t *testing.T) string {
 		p := testkit.StartProxy(t, redistest.Start(t, onDisk...).Addr)
 		p.Delay(60 * time.Millisecond)
 		return "redis://" + p.Addr
 	}, args: []string{"--ttl", "300ms"}, want: map[string]string{"round trip": "failure"}},
-	{name: "redis cluster, one node of which has no disk", store: func(t *testing.T) string {
+	{name: "redis cluster, one node of which has no disk", start: func(t *testing.T) string {
 		c := redistest.NewCluster(t, 3, false, 2000)
 		for _, s := range c.Primaries[1:] {
 			s.Do("CONFIG", "SET", "appendonly", "yes")
 		}
 		return c.URL
 	}, want: map[string]string{"persistence": "warning"}},
-	{name: "quorum on one host", store: func(t *testing.T) string {
+	{name: "quorum on one host", start: func(t *testing.T) string {
 		var hosts []string
 		for range 3 {
 			hosts = append(hosts, redistest.Start(t, onDisk...).Addr)
@@ -92,8 +92,8 @@ var patients = []patient{
 		return "redlock://" + strings.Join(hosts, ",")
 	}, want: map[string]string{"quorum": "warning"}},
 
-	{name: "postgres", store: func(t *testing.T) string { return sqltest.StartPostgres(t, "-c", "fsync=on").URL }},
-	{name: "postgres that forgets, an hour ahead", store: func(t *testing.T) string {
+	{name: "postgres", start: func(t *testing.T) string { return sqltest.StartPostgres(t, "-c", "fsync=on").URL }},
+	{name: "postgres that forgets, an hour ahead", start: func(t *testing.T) string {
 		s := sqltest.StartPostgresAhead(t, time.Hour, "-c", "fsync=on", "-c", "synchronous_commit=off")
 		withLocks(t, s.URL)
 		if _, err := s.DB().Exec("ALTER TABLE pawl_lock SET UNLOGGED"); err != nil {
@@ -101,21 +101,21 @@ var patients = []patient{
 		}
 		return s.URL
 	}, want: map[string]string{"persistence": "warning", "tables": "failure", "clock": "warning"}},
-	{name: "postgres behind a pooler", store: func(t *testing.T) string {
+	{name: "postgres behind a pooler", start: func(t *testing.T) string {
 		return sqltest.StartPgBouncer(t, sqltest.StartPostgres(t, "-c", "fsync=on")).URL
 	}, want: map[string]string{"pooler": "warning"}},
 
-	{name: "postgres that is copied", store: func(t *testing.T) string {
+	{name: "postgres that is copied", start: func(t *testing.T) string {
 		s := sqltest.StartPostgres(t, "-c", "fsync=on")
 		found, _ := filepath.Glob("/usr/lib/postgresql/*/bin/pg_receivewal")
 		copies(t, s, "pg_stat_replication", append(found, "pg_receivewal")[0], "-D", t.TempDir(), "-d", s.URL)
 		return s.URL
 	}, want: map[string]string{"replicas": "warning"}},
 
-	{name: "mariadb", store: func(t *testing.T) string {
+	{name: "mariadb", start: func(t *testing.T) string {
 		return sqltest.StartMariaDB(t, "--innodb-flush-log-at-trx-commit=1").URL
 	}},
-	{name: "mariadb that forgets and is read-only", store: func(t *testing.T) string {
+	{name: "mariadb that forgets and is read-only", start: func(t *testing.T) string {
 		s := sqltest.StartMariaDB(t)
 		withLocks(t, s.URL)
 		for _, q := range []string{"ALTER TABLE pawl_lock ENGINE=Aria", "SET GLOBAL read_only=1"} {
@@ -126,7 +126,7 @@ var patients = []patient{
 		return s.URL
 	}, want: map[string]string{"persistence": "warning", "tables": "failure", "role": "failure"}},
 
-	{name: "mariadb that is copied", store: func(t *testing.T) string {
+	{name: "mariadb that is copied", start: func(t *testing.T) string {
 		s := sqltest.StartMariaDB(t, "--innodb-flush-log-at-trx-commit=1", "--log-bin=log", "--server-id=1")
 		u, _ := url.Parse(s.URL)
 		password, _ := u.User.Password()
@@ -136,8 +136,8 @@ var patients = []patient{
 		return s.URL
 	}, want: map[string]string{"replicas": "warning"}},
 
-	{name: "etcd", store: func(t *testing.T) string { return etcdtest.Start(t, etcdtest.Options{}).URL }},
-	{name: "etcd with two members, full", store: func(t *testing.T) string {
+	{name: "etcd", start: func(t *testing.T) string { return etcdtest.Start(t, etcdtest.Options{}).URL }},
+	{name: "etcd with two members, full", start: func(t *testing.T) string {
 		c := etcdtest.Start(t, etcdtest.Options{Members: 2, Args: []string{"--quota-backend-bytes=1000000"}})
 		client := c.Client()
 		for range 100 {
@@ -149,13 +149,13 @@ var patients = []patient{
 		return ""
 	}, want: map[string]string{"members": "warning", "space": "warning", "alarms": "failure"}},
 
-	{name: "zookeeper", store: func(t *testing.T) string {
+	{name: "zookeeper", start: func(t *testing.T) string {
 		return "zk://" + zktest.Start(t, zktest.Config{Lines: []string{"maxSessionTimeout=60000"}}).Addr
 	}},
-	{name: "zookeeper with short sessions", store: func(t *testing.T) string {
+	{name: "zookeeper with short sessions", start: func(t *testing.T) string {
 		return "zk://" + zktest.Start(t, zktest.Config{Lines: []string{"maxSessionTimeout=4000"}}).Addr
 	}, want: map[string]string{"session": "warning"}},
-	{name: "zookeeper with long sessions", store: func(t *testing.T) string {
+	{name: "zookeeper with long sessions", start: func(t *testing.T) string {
 		return "zk://" + zktest.Start(t, zktest.Config{
 			Lines: []string{"minSessionTimeout=120000", "maxSessionTimeout=240000"}}).Addr
 	}, args: []string{"--ttl", "20s"}, want: map[string]string{"session": "warning"}},
@@ -210,10 +210,10 @@ func withLocks(t *testing.T, url string) {
 
 func TestDoctor(t *testing.T) {
 	t.Parallel()
-	for _, p := range patients {
+	for _, p := range doctorCases {
 		t.Run(p.name, func(t *testing.T) {
 			t.Parallel()
-			s := &shop{t: t, dir: t.TempDir(), env: []string{"PAWL_BACKEND=" + p.store(t)}}
+			s := &sandbox{t: t, dir: t.TempDir(), env: []string{"PAWL_BACKEND=" + p.start(t)}}
 			levels := slices.Collect(maps.Values(p.want))
 			code := 0
 			switch {

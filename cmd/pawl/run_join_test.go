@@ -19,8 +19,8 @@ import (
 	"github.com/pawl-lock/pawl/zklock/zktest"
 )
 
-// inTemp gives the processes of a shop a directory of their own for temporary files.
-func (s *shop) inTemp() string {
+// inTemp gives the processes of a sandbox a directory of their own for temporary files.
+func (s *sandbox) inTemp() string {
 	s.t.Helper()
 	dir := s.path("tmp")
 	if err := os.MkdirAll(dir, 0o700); err != nil {
@@ -31,7 +31,7 @@ func (s *shop) inTemp() string {
 }
 
 // noOffers checks that no file of an offered lock is left.
-func (s *shop) noOffers() {
+func (s *sandbox) noOffers() {
 	s.t.Helper()
 	testkit.Eventually(s.t, "no offer is left", func() bool {
 		left, _ := filepath.Glob(filepath.Join(s.path("tmp"), "pawl-run-*"))
@@ -43,7 +43,7 @@ func (s *shop) noOffers() {
 // another name between them; and to everybody else the name stays taken.
 func TestJoin(t *testing.T) {
 	t.Parallel()
-	on := func(name string, open func(t *testing.T) *shop) {
+	on := func(name string, open func(t *testing.T) *sandbox) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			s := open(t)
@@ -51,7 +51,7 @@ func TestJoin(t *testing.T) {
 			s.script("inner.sh", `
 				echo $PAWL_FENCE $PAWL_MODE $PAWL_LOCK >>facts
 				test "$PAWL_BACKEND_KIND" = "$1" || echo kind >>facts
-				env -u PAWL_JOIN pawl run -n x true; echo stranger $? >>facts`)
+				env -u PAWL_JOIN pawl run -n x true; echo other $? >>facts`)
 			p := s.start("run", "x", "--", "sh", "-c", `
 				echo $PAWL_FENCE $PAWL_MODE $PAWL_LOCK >>facts
 				pawl run -n --status-fd 1 x -- sh inner.sh `+name+` &&
@@ -63,8 +63,8 @@ func TestJoin(t *testing.T) {
 			b, _ := os.ReadFile(s.path("facts"))
 			lines := strings.Split(string(b), "\n")
 			if len(lines) != 4 || lines[0] != lines[1] || !strings.HasSuffix(lines[0], " exclusive x") ||
-				lines[2] != "stranger 1" {
-				t.Errorf("facts %q, want the same twice and the stranger kept out", lines)
+				lines[2] != "other 1" {
+				t.Errorf("facts %q, want the same twice and the other kept out", lines)
 			}
 			s.start("run", "-w", "20", "x", "--", "true").wantCode(0)
 			s.noOffers()
@@ -75,22 +75,22 @@ func TestJoin(t *testing.T) {
 		})
 	}
 	on("file", onFiles)
-	on("redis", func(t *testing.T) *shop { return onRedis(t, redistest.Start(t)) })
-	on("postgres", func(t *testing.T) *shop {
-		return &shop{t: t, dir: t.TempDir(), env: []string{"PAWL_BACKEND=" + sqltest.StartPostgres(t).URL}}
+	on("redis", func(t *testing.T) *sandbox { return onRedis(t, redistest.Start(t)) })
+	on("postgres", func(t *testing.T) *sandbox {
+		return &sandbox{t: t, dir: t.TempDir(), env: []string{"PAWL_BACKEND=" + sqltest.StartPostgres(t).URL}}
 	})
-	on("etcd", func(t *testing.T) *shop {
-		return &shop{t: t, dir: t.TempDir(), env: []string{
+	on("etcd", func(t *testing.T) *sandbox {
+		return &sandbox{t: t, dir: t.TempDir(), env: []string{
 			"PAWL_BACKEND=" + etcdtest.Start(t, etcdtest.Options{Debian: true}).URL}}
 	})
-	on("zk", func(t *testing.T) *shop {
-		return &shop{t: t, dir: t.TempDir(), env: []string{
+	on("zk", func(t *testing.T) *sandbox {
+		return &sandbox{t: t, dir: t.TempDir(), env: []string{
 			"PAWL_BACKEND=zk://" + zktest.Start(t, zktest.Config{}).Addr}}
 	})
 }
 
 // checkModes checks that the default, -x and -s are modes of one lock.
-func checkModes(s *shop) {
+func checkModes(s *sandbox) {
 	for i, c := range [][2]string{{"-v", "-x"}, {"-v", "-s"}, {"-x", "-v"}, {"-s", "-v"}} { // -v selects no mode
 		name := fmt.Sprint("mode", i)
 		holder := s.start("run", c[0], name, "sh", "-c",
@@ -116,9 +116,10 @@ func checkModes(s *shop) {
 
 // checkShortSession checks that the grace period follows the granted TTL. That of the requested one would be over at
 // once.
-func checkShortSession(s *shop) {
+func checkShortSession(s *sandbox) {
 	p := s.start("run", "--ttl", "10m", "--kill-after", "1m", "--backend",
-		strings.TrimPrefix(s.env[0], "PAWL_BACKEND=")+"?timeout=20s", "short", "sh", "-c", "sleep 0.3; echo $PAWL_TTL_MS")
+		strings.TrimPrefix(s.env[0], "PAWL_BACKEND=")+"?timeout=20s", "short",
+		"sh", "-c", "sleep 0.3; echo $PAWL_TTL_MS")
 	p.wantCode(0)
 	if ms, _ := strconv.Atoi(strings.TrimSpace(p.out.String())); ms < 1 || ms > 20_000 {
 		s.t.Errorf("PAWL_TTL_MS is %q, want the session timeout", p.out.String())
@@ -126,7 +127,7 @@ func checkShortSession(s *shop) {
 }
 
 // script writes a file for sh.
-func (s *shop) script(name, text string) {
+func (s *sandbox) script(name, text string) {
 	s.t.Helper()
 	if err := os.WriteFile(s.path(name), []byte(text), 0o600); err != nil {
 		s.t.Fatal(err)
@@ -134,7 +135,7 @@ func (s *shop) script(name, text string) {
 }
 
 // Those who join one lock exclude one another, except readers.
-func TestJoinedTurns(t *testing.T) {
+func TestJoinersExclude(t *testing.T) {
 	t.Parallel()
 	s := onFiles(t)
 	s.inTemp()
@@ -218,7 +219,7 @@ func leaving(script string) string { return strings.Replace(leaver, "%s", script
 
 // The lock is kept as long as somebody who joined it works, in whatever group.
 func TestLastChild(t *testing.T) {
-	stores(t, func(t *testing.T, s *shop) {
+	eachBackend(t, func(t *testing.T, s *sandbox) {
 		s.inTemp()
 		p, pgid := s.hold(leaving(holds), "-v", "--ttl", "6s")
 		testkit.Eventually(t, "pawl says what it waits for", func() bool {
@@ -237,11 +238,11 @@ func TestLastChild(t *testing.T) {
 }
 
 // Whoever asks the outer one to end, ends those who joined too.
-func TestLastChildIsTold(t *testing.T) {
+func TestLastChildIsSignaled(t *testing.T) {
 	t.Parallel()
 	s := onFiles(t)
 	s.inTemp()
-	p, pgid := s.hold(leaving(stubborn2), "-v", "--ttl", "8s")
+	p, pgid := s.hold(leaving(stubbornQuoted), "-v", "--ttl", "8s")
 	testkit.Eventually(t, "pawl waits", func() bool { return strings.Contains(p.err.String(), "joined the lock") })
 	p.Process.Signal(syscall.SIGTERM)
 	p.wantCode(0)
@@ -251,8 +252,8 @@ func TestLastChildIsTold(t *testing.T) {
 	s.noOffers()
 }
 
-// stubborn2 is stubborn, for use inside single quotes.
-const stubborn2 = `trap "" TERM HUP INT; sleep 1000 & echo $$ >held.tmp; mv held.tmp held; wait; sleep 1000`
+// stubbornQuoted is stubborn, for use inside single quotes.
+const stubbornQuoted = `trap "" TERM HUP INT; sleep 1000 & echo $$ >held.tmp; mv held.tmp held; wait; sleep 1000`
 
 // Who joined is gone before the backend gives the name to another: when the backend freezes, when the outer one is
 // stopped or killed.
@@ -265,9 +266,9 @@ func TestJoinedIsLost(t *testing.T) {
 			server := redistest.Start(t)
 			s := onRedis(t, server)
 			s.inTemp()
-			script := leaving(stubborn2)
+			script := leaving(stubbornQuoted)
 			if what == "killed in its group" {
-				script = `pawl run x -- sh -c '` + stubborn2 + `'`
+				script = `pawl run x -- sh -c '` + stubbornQuoted + `'`
 			}
 			p, pgid := s.hold(script+"; sleep 1000", "--ttl", ttl.String())
 			begin := time.Now()
@@ -313,7 +314,7 @@ func TestJoinedEndsBeforeHandover(t *testing.T) {
 			t.Parallel()
 			s := onFiles(t)
 			s.inTemp()
-			script := strings.Replace(leaving(stubborn2), "pawl run", "pawl run -k 0.3", 1)
+			script := strings.Replace(leaving(stubbornQuoted), "pawl run", "pawl run -k 0.3", 1)
 			p, pgid := s.hold(script+rest, "-v", "--ttl", "1h")
 			if rest == "" {
 				testkit.Eventually(t, "pawl waits", func() bool { return strings.Contains(p.err.String(), "joined") })
@@ -347,7 +348,7 @@ func TestKilledInside(t *testing.T) {
 	s := onFiles(t)
 	s.inTemp()
 	p := s.start("run", "x", "--", "sh", "-c",
-		`pawl run x -- sh -c '`+stubborn2+`' & echo $! >inner.tmp; mv inner.tmp inner; wait
+		`pawl run x -- sh -c '`+stubbornQuoted+`' & echo $! >inner.tmp; mv inner.tmp inner; wait
 		pawl run x -- sh -c 'kill -0 -'$(cat held)' 2>/dev/null && echo alive >alive; exit 0'`)
 	testkit.Eventually(t, "the inner command runs", func() bool { return s.exists("held") && s.exists("inner") })
 	syscall.Kill(int(s.number("inner")), syscall.SIGKILL)
@@ -359,7 +360,7 @@ func TestKilledInside(t *testing.T) {
 }
 
 // The offer has no secret.
-func TestJoinTellsNoSecret(t *testing.T) {
+func TestOfferHasNoSecret(t *testing.T) {
 	t.Parallel()
 	server := redistest.Start(t, "--requirepass", "s3cretW0rd")
 	s := onFiles(t)

@@ -28,7 +28,7 @@ func goneBefore(t *testing.T, pgid int, frozen time.Time, ttl time.Duration) {
 }
 
 // The backend stops answering: the command is told, and is gone before anybody else could get the lock.
-func TestFrozenStore(t *testing.T) {
+func TestFrozenBackend(t *testing.T) {
 	const ttl = 6 * time.Second
 	t.Parallel()
 	for _, c := range []struct {
@@ -108,7 +108,7 @@ func TestOnLossWarn(t *testing.T) {
 
 // Somebody takes the lock away: there is no deadline to wait for.
 func TestRevoked(t *testing.T) {
-	stores(t, func(t *testing.T, s *shop) {
+	eachBackend(t, func(t *testing.T, s *sandbox) {
 		p, pgid := s.hold(stubborn, "--ttl", "6s", "--kill-after", "0.3")
 		if file := filepath.Join(s.dir, "state", "pawl", "locks", "lock-x"); s.exists("state") {
 			if err := os.Remove(file); err != nil {
@@ -150,7 +150,7 @@ func TestLockedFolder(t *testing.T) {
 
 // pawl itself is stopped: the watchdog kills the command before its lock is given to another.
 func TestStoppedPawl(t *testing.T) {
-	stores(t, func(t *testing.T, s *shop) {
+	eachBackend(t, func(t *testing.T, s *sandbox) {
 		const ttl = 5 * time.Second
 		p, pgid := s.hold(stubborn, "--ttl", ttl.String())
 		p.Process.Signal(syscall.SIGSTOP)
@@ -168,7 +168,7 @@ func TestStoppedPawl(t *testing.T) {
 }
 
 func TestMaxHold(t *testing.T) {
-	stores(t, func(t *testing.T, s *shop) {
+	eachBackend(t, func(t *testing.T, s *sandbox) {
 		p, pgid := s.hold(stubborn, "--max-hold", "4", "--kill-after", "0.3") // long enough for the trap to be set
 		p.wantCode(75)
 		p.wantErr("the lock was held for --max-hold 4s")

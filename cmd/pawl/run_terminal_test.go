@@ -25,7 +25,7 @@ type screen struct {
 }
 
 // on starts a program on a new terminal, of which it is the session's leader, in the foreground.
-func (s *shop) on(name string, args ...string) *screen {
+func (s *sandbox) on(name string, args ...string) *screen {
 	s.t.Helper()
 	c := &screen{Cmd: exec.Command(name, args...), t: s.t, done: make(chan struct{})}
 	c.Dir = s.dir

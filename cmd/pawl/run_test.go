@@ -42,8 +42,8 @@ func (b *buffer) String() string {
 	return b.b.String()
 }
 
-// shop is a backend and a directory that the processes of one test share.
-type shop struct {
+// sandbox is a backend and a directory that the processes of one test share.
+type sandbox struct {
 	t   *testing.T
 	dir string
 	env []string
@@ -52,17 +52,17 @@ type shop struct {
 }
 
 // onFiles is the default backend, in a state directory of its own.
-func onFiles(t *testing.T) *shop {
+func onFiles(t *testing.T) *sandbox {
 	dir := t.TempDir()
-	return &shop{t, dir, []string{"XDG_STATE_HOME=" + filepath.Join(dir, "state")}, true}
+	return &sandbox{t, dir, []string{"XDG_STATE_HOME=" + filepath.Join(dir, "state")}, true}
 }
 
-func onRedis(t *testing.T, server *redistest.Server) *shop {
-	return &shop{t, t.TempDir(), []string{"PAWL_BACKEND=" + server.URL}, false}
+func onRedis(t *testing.T, server *redistest.Server) *sandbox {
+	return &sandbox{t, t.TempDir(), []string{"PAWL_BACKEND=" + server.URL}, false}
 }
 
-// backends runs a test on each backend.
-func stores(t *testing.T, f func(t *testing.T, s *shop)) {
+// eachBackend runs a test on each backend.
+func eachBackend(t *testing.T, f func(t *testing.T, s *sandbox)) {
 	t.Parallel()
 	t.Run("files", func(t *testing.T) { t.Parallel(); f(t, onFiles(t)) })
 	t.Run("redis", func(t *testing.T) { t.Parallel(); f(t, onRedis(t, redistest.Start(t))) })
@@ -76,8 +76,8 @@ type proc struct {
 	done     chan struct{} // closed when it has ended
 }
 
-// start runs "pawl args" in the shop's directory.
-func (s *shop) start(args ...string) *proc {
+// start runs "pawl args" in the sandbox's directory.
+func (s *sandbox) start(args ...string) *proc {
 	s.t.Helper()
 	p := &proc{Cmd: exec.Command("pawl", args...), t: s.t, done: make(chan struct{})}
 	p.Dir = s.dir
@@ -109,7 +109,7 @@ func (s *shop) start(args ...string) *proc {
 	return p
 }
 
-// code waits for the end and answers the exit code, or -n if a signal n ended pawl itself.
+// code waits for the end and returns the exit code, or -n if a signal n ended pawl itself.
 func (p *proc) code() int {
 	p.t.Helper()
 	select {
@@ -138,14 +138,14 @@ func (p *proc) wantErr(part string) {
 	}
 }
 
-func (s *shop) path(name string) string { return filepath.Join(s.dir, name) }
+func (s *sandbox) path(name string) string { return filepath.Join(s.dir, name) }
 
-func (s *shop) exists(name string) bool {
+func (s *sandbox) exists(name string) bool {
 	_, err := os.Stat(s.path(name))
 	return err == nil
 }
 
-func (s *shop) touch(name string) {
+func (s *sandbox) touch(name string) {
 	s.t.Helper()
 	if err := os.WriteFile(s.path(name), nil, 0o600); err != nil {
 		s.t.Fatal(err)
@@ -153,7 +153,7 @@ func (s *shop) touch(name string) {
 }
 
 // number reads a file that holds one.
-func (s *shop) number(name string) int64 {
+func (s *sandbox) number(name string) int64 {
 	s.t.Helper()
 	b, err := os.ReadFile(s.path(name))
 	if err != nil {
@@ -182,7 +182,7 @@ func group(pgid int) int {
 	return n
 }
 
-// lastAlive waits until a process group is gone, and answers the last instant at which it was seen to be there, alive
+// lastAlive waits until a process group is gone, and returns the last instant at which it was seen to be there, alive
 // if that was the last one: the end of it came later.
 func lastAlive(t *testing.T, pgid int, alive time.Time) time.Time {
 	t.Helper()
@@ -204,8 +204,8 @@ const holds = `echo $$ >held.tmp; mv held.tmp held; while ! test -e go; do sleep
 const stubborn = `trap '' TERM HUP INT; (sleep 1000; :) & sleep 1000 & echo $$ >held.tmp; mv held.tmp held;
 	wait; sleep 1000`
 
-// hold starts "pawl run flags x -- sh -c script" and waits until the script runs. It answers its process group too.
-func (s *shop) hold(script string, flags ...string) (*proc, int) {
+// hold starts "pawl run flags x -- sh -c script" and waits until the script runs. It returns its process group too.
+func (s *sandbox) hold(script string, flags ...string) (*proc, int) {
 	s.t.Helper()
 	p := s.start(append(append([]string{"run"}, flags...), "x", "--", "sh", "-c", script)...)
 	testkit.Eventually(s.t, "the command runs", func() bool {
@@ -222,7 +222,7 @@ func (s *shop) hold(script string, flags ...string) (*proc, int) {
 }
 
 func TestWaiterGetsTheLock(t *testing.T) {
-	stores(t, func(t *testing.T, s *shop) {
+	eachBackend(t, func(t *testing.T, s *sandbox) {
 		holder, _ := s.hold(holds, "--reason", "shipping")
 		waiter := s.start("run", "-v", "x", "--", "sh", "-c", "date +%s%N >began")
 		testkit.Eventually(t, "the waiter says whom it waits for", func() bool {
@@ -246,7 +246,7 @@ func TestWaiterGetsTheLock(t *testing.T) {
 }
 
 func TestKilledHolder(t *testing.T) {
-	stores(t, func(t *testing.T, s *shop) {
+	eachBackend(t, func(t *testing.T, s *sandbox) {
 		ttl, late := 3*time.Second, 13*time.Second
 		if s.files {
 			ttl = time.Hour // the kernel tells of the death
@@ -317,7 +317,7 @@ func TestSignalEndsCommand(t *testing.T) {
 }
 
 func TestInterruptedWhileWaiting(t *testing.T) {
-	stores(t, func(t *testing.T, s *shop) {
+	eachBackend(t, func(t *testing.T, s *sandbox) {
 		holder, _ := s.hold(holds)
 		for _, sig := range []syscall.Signal{syscall.SIGINT, syscall.SIGTERM, syscall.SIGHUP} {
 			waiter := s.start("run", "-v", "x", "--", "sh", "-c", "echo >ran")
@@ -364,7 +364,7 @@ func TestBackgroundProcess(t *testing.T) {
 }
 
 func TestMinHold(t *testing.T) {
-	stores(t, func(t *testing.T, s *shop) {
+	eachBackend(t, func(t *testing.T, s *sandbox) {
 		s.start("run", "--min-hold", "60", "x", "--", "true").wantCode(0)
 		s.start("run", "-n", "x", "--", "true").wantCode(1)
 		s.start("run", "--min-hold", "0.2", "y", "--", "true").wantCode(0)
@@ -373,7 +373,7 @@ func TestMinHold(t *testing.T) {
 }
 
 func TestLockDelay(t *testing.T) {
-	stores(t, func(t *testing.T, s *shop) {
+	eachBackend(t, func(t *testing.T, s *sandbox) {
 		s.start("run", "--lock-delay", "60", "x", "--", "true").wantCode(0)
 		s.start("run", "-n", "x", "--", "true").wantCode(0)
 		p := s.start("run", "--lock-delay", "60", "x", "--", "sh", "-c", "exit 3")
@@ -416,7 +416,7 @@ func TestBrokenStderr(t *testing.T) {
 	}
 }
 
-func TestStoreErrors(t *testing.T) {
+func TestBackendErrors(t *testing.T) {
 	t.Parallel()
 	server := redistest.Start(t, "--requirepass", "s3cretW0rd")
 	run := func(want int, part string, args ...string) {
@@ -476,7 +476,7 @@ func TestKinds(t *testing.T) {
 
 // Two programs cannot be in at once, whatever they do: many short runs of one name, each reading and writing a file.
 func TestExclusion(t *testing.T) {
-	stores(t, func(t *testing.T, s *shop) {
+	eachBackend(t, func(t *testing.T, s *sandbox) {
 		const workers, rounds = 4, 5
 		if err := os.WriteFile(s.path("count"), []byte("0"), 0o600); err != nil {
 			t.Fatal(err)

@@ -16,11 +16,11 @@ import (
 
 // scheduledJob installs what the cron and systemd examples of docs/cli.md need, in a directory. It returns the examples
 // in the given language, with only the server's address and the installation directories replaced.
-func scheduledJob(t *testing.T, language string) (*shop, []string) {
+func scheduledJob(t *testing.T, language string) (*sandbox, []string) {
 	t.Helper()
 	const password = "p@ss%40"
 	server := redistest.Start(t, "--requirepass", password)
-	s := &shop{t: t, dir: t.TempDir()}
+	s := &sandbox{t: t, dir: t.TempDir()}
 	s.script("password", password+"\n")
 	// The wrapper records how each pawl ended. The job runs until the other pawl has ended.
 	pawl, err := exec.LookPath("pawl")
@@ -52,7 +52,7 @@ func scheduledJob(t *testing.T, language string) (*shop, []string) {
 }
 
 // wantOneRun checks that of two overlapping runs, one ran the job and both ended silently with 0.
-func (s *shop) wantOneRun() {
+func (s *sandbox) wantOneRun() {
 	s.t.Helper()
 	read := func(name string) string { b, _ := os.ReadFile(s.path(name)); return string(b) }
 	testkit.Eventually(s.t, "both runs end", func() bool { return strings.Count(read("codes"), "\n") == 2 })
@@ -65,7 +65,7 @@ func (s *shop) wantOneRun() {
 }
 
 // background starts a command, and kills it at the end of the test.
-func (s *shop) background(name string, args ...string) {
+func (s *sandbox) background(name string, args ...string) {
 	s.t.Helper()
 	log := filepath.Join(s.t.TempDir(), "log")
 	p, err := testkit.Start(exec.Command(name, args...), log)

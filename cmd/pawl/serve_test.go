@@ -19,8 +19,8 @@ import (
 	"github.com/pawl-lock/pawl/redislock/redistest"
 )
 
-// serve starts the page on a free port and answers its address.
-func (s *shop) serve(args ...string) (*proc, string) {
+// serve starts the page on a free port and returns its address.
+func (s *sandbox) serve(args ...string) (*proc, string) {
 	s.t.Helper()
 	p := s.start(append([]string{"serve", "--listen", "127.0.0.1:0"}, args...)...)
 	var at []string
@@ -31,8 +31,8 @@ func (s *shop) serve(args ...string) (*proc, string) {
 	return p, at[1]
 }
 
-// ask sends a request of a browser that has logged in as user, or not.
-func ask(t *testing.T, address, user, password string, form url.Values) (int, string) {
+// request sends a request of a browser that has logged in as user, or not.
+func request(t *testing.T, address, user, password string, form url.Values) (int, string) {
 	t.Helper()
 	r, _ := http.NewRequest("GET", address, nil)
 	if form != nil {
@@ -53,22 +53,22 @@ func ask(t *testing.T, address, user, password string, form url.Values) (int, st
 }
 
 func TestServe(t *testing.T) {
-	stores(t, func(t *testing.T, s *shop) {
+	eachBackend(t, func(t *testing.T, s *sandbox) {
 		holder, _ := s.hold(holds, "--reason", "shipping")
 		page, at := s.serve()
 		has := func(text string) {
 			t.Helper()
 			testkit.Eventually(t, "the page has "+text, func() bool {
-				_, b := ask(t, at, "", "", nil)
+				_, b := request(t, at, "", "", nil)
 				return strings.Contains(b, text)
 			})
 		}
 		has("Nothing is stuck")
 		has("“shipping”")
-		if code, text := ask(t, at+"break?store=x", "", "", nil); code != http.StatusForbidden {
+		if code, text := request(t, at+"break?store=x", "", "", nil); code != http.StatusForbidden {
 			t.Errorf("a page that only reads answers a wish to break %d %s", code, text)
 		}
-		if code, text := ask(t, at+"?q="+strings.Repeat("x", 60_000), "", "", nil); code != 414 || len(text) > 100 {
+		if code, text := request(t, at+"?q="+strings.Repeat("x", 60_000), "", "", nil); code != 414 || len(text) > 100 {
 			t.Errorf("an oversized query: status %d, %d bytes", code, len(text))
 		}
 		second := s.start("serve", "--listen", strings.Trim(strings.TrimPrefix(at, "http://"), "/"))
@@ -82,7 +82,7 @@ func TestServe(t *testing.T) {
 	})
 }
 
-func TestServeBreaks(t *testing.T) {
+func TestServeForceReleases(t *testing.T) {
 	t.Parallel()
 	server := redistest.Start(t)
 	s := onRedis(t, server)
@@ -100,18 +100,18 @@ func TestServeBreaks(t *testing.T) {
 	for _, login := range [][2]string{{"", ""}, {"ann", "wrong"}, {"bob", "s3cret"}, {"ann", ""}} {
 		for _, path := range []string{"", "locks.json", "metrics", "live", "break", "healthz/", "readyz/",
 			"x/healthz/", "healthz//", "healthz%2F", "healthz/../locks.json", "x/readyz"} {
-			if code, text := ask(t, at+path, login[0], login[1], nil); code != http.StatusUnauthorized ||
+			if code, text := request(t, at+path, login[0], login[1], nil); code != http.StatusUnauthorized ||
 				text != "Please log in.\n" {
 				t.Errorf("/%s with login %q: status %d, body %.80q", path, login, code, text)
 			}
 		}
 	}
-	if code, _ := ask(t, at+"healthz", "", "", nil); code != http.StatusOK {
+	if code, _ := request(t, at+"healthz", "", "", nil); code != http.StatusOK {
 		t.Errorf("/healthz answers %d", code)
 	}
 	token := ""
 	testkit.Eventually(t, "the page shows the token and what fails", func() bool {
-		_, text := ask(t, at+"locks.json", "ann", "s3cret", nil)
+		_, text := request(t, at+"locks.json", "ann", "s3cret", nil)
 		if strings.Contains(text, "hunter2") {
 			t.Fatalf("the page tells a password: %s", text)
 		}
@@ -122,7 +122,7 @@ func TestServeBreaks(t *testing.T) {
 		token = m[2]
 		form := url.Values{"store": {"main"}, "name": {"x"}, "hold": {m[1]}, "digits": {token[len(token)-4:]},
 			"reason": {"it hangs"}}
-		code, _ := ask(t, at+"break", "ann", "s3cret", form)
+		code, _ := request(t, at+"break", "ann", "s3cret", form)
 		return code == http.StatusSeeOther
 	})
 	holder.wantCode(75) // lost
@@ -135,7 +135,7 @@ func TestServeBreaks(t *testing.T) {
 }
 
 func TestTop(t *testing.T) {
-	stores(t, func(t *testing.T, s *shop) {
+	eachBackend(t, func(t *testing.T, s *sandbox) {
 		holder, _ := s.hold(holds, "--reason", "shipping", "--ttl", "12")
 		table := s.start("top")
 		table.wantCode(0)
@@ -169,7 +169,7 @@ func TestTop(t *testing.T) {
 }
 
 func TestListWatches(t *testing.T) {
-	stores(t, func(t *testing.T, s *shop) {
+	eachBackend(t, func(t *testing.T, s *sandbox) {
 		ls := s.start("ls", "--watch")
 		testkit.Eventually(t, "the titles", func() bool { return strings.Contains(ls.out.String(), "NAME ") })
 		holder, _ := s.hold(holds)

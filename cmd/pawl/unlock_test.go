@@ -14,9 +14,9 @@ import (
 	"github.com/pawl-lock/pawl/internal/testkit"
 )
 
-// abandon leaves a lock that is held for an hour with nobody behind it, and answers its token, or its id where it has
+// abandon leaves a lock that is held for an hour with nobody behind it, and returns its token, or its id where it has
 // none.
-func (s *shop) abandon() string {
+func (s *sandbox) abandon() string {
 	s.t.Helper()
 	s.start("run", "--min-hold", "1h", "x", "--", "true").wantCode(0)
 	p := s.start("inspect", "--json", "x")
@@ -38,7 +38,7 @@ func (s *shop) abandon() string {
 
 // A script names the hold, and takes the lock from no other.
 func TestUnlock(t *testing.T) {
-	stores(t, func(t *testing.T, s *shop) {
+	eachBackend(t, func(t *testing.T, s *sandbox) {
 		s.start("unlock", "x").wantCode(1)
 		token := s.abandon()
 		p := s.start("unlock", "x")
@@ -59,7 +59,7 @@ func TestUnlock(t *testing.T) {
 
 // One that lives loses the lock too, and its command ends.
 func TestUnlockLiving(t *testing.T) {
-	stores(t, func(t *testing.T, s *shop) {
+	eachBackend(t, func(t *testing.T, s *sandbox) {
 		p, pgid := s.hold(holds, "--ttl", "2", "--print-lock=2")
 		testkit.Eventually(t, "pawl prints the token", func() bool { return strings.Contains(p.err.String(), " ttl=") })
 		_, token, _ := strings.Cut(p.err.String(), "fence=")

@@ -1,4 +1,4 @@
-// Package checkup is what the drivers' Examine have in common.
+// Package checkup helps drivers build the findings of Examine.
 package checkup
 
 import (
@@ -8,41 +8,41 @@ import (
 	"github.com/pawl-lock/pawl/driver"
 )
 
-// List is findings, in the order in which they were made.
+// List is findings, in order.
 type List []driver.Finding
 
-// Fine adds what is as it should be.
+// Fine adds a check that passed.
 func (l *List) Fine(check, format string, args ...any) {
 	*l = append(*l, driver.Finding{Check: check, Why: fmt.Sprintf(format, args...)})
 }
 
-// Warn adds what a rare event makes bad.
+// Warn adds a problem that only a rare event triggers.
 func (l *List) Warn(check, remedy, format string, args ...any) {
 	*l = append(*l, driver.Finding{Check: check, Level: driver.Warning, Remedy: remedy,
 		Why: fmt.Sprintf(format, args...)})
 }
 
-// Fail adds what is bad.
+// Fail adds a problem that breaks locks in normal use.
 func (l *List) Fail(check, remedy, format string, args ...any) {
 	*l = append(*l, driver.Finding{Check: check, Level: driver.Failure, Remedy: remedy,
 		Why: fmt.Sprintf(format, args...)})
 }
 
-// Blind adds what could not be looked at.
+// Blind adds a check that could not run.
 func (l *List) Blind(check string, err error) {
-	l.Warn(check, "run pawl doctor as a user who may ask for it", "it could not be looked at: %v", err)
+	l.Warn(check, "run pawl doctor as a user with the privilege to read it", "cannot be checked: %v", err)
 }
 
-// apart is by how much two clocks may differ before somebody is misled.
-const apart = time.Second
+// maxSkew is the difference between two clocks that is not reported.
+const maxSkew = time.Second
 
-// Clock compares the clock of a server with this machine's, which was read before the server was asked and after.
+// Clock compares the clock of a server with this machine's, which was read before and after the request.
 func (l *List) Clock(server, before, after time.Time) {
 	off := server.Sub(before)
 	if off > 0 {
 		off = max(server.Sub(after), 0)
 	}
-	if off.Abs() <= apart {
+	if off.Abs() <= maxSkew {
 		l.Fine("clock", "the server's clock and this machine's agree")
 		return
 	}
@@ -50,7 +50,7 @@ func (l *List) Clock(server, before, after time.Time) {
 	if off < 0 {
 		side = "behind"
 	}
-	l.Warn("clock", "keep both clocks in step (chrony, systemd-timesyncd)",
-		"the server's clock is %v %s this machine's: locks do not depend on it, but schedules run by this machine's, "+
-			"and people compare log lines", off.Abs().Round(time.Millisecond), side)
+	l.Warn("clock", "synchronize both clocks (chrony, systemd-timesyncd)",
+		"the server's clock is %v %s this machine's: locks do not depend on it, but schedules use this machine's, "+
+			"and log timestamps will disagree", off.Abs().Round(time.Millisecond), side)
 }

@@ -38,9 +38,9 @@ func TestNormalize(t *testing.T) {
 		"u:p@/db":                            "mysql://u:p@127.0.0.1/db",
 		"tcp([::1]:2)/db":                    "mysql://[::1]:2/db",
 
-		`host=h port = 1 user=u password='a \'b' dbname=db sslmode=disable`: "postgres://u:a%20%27b@h:1/db?sslmode=disable",
-		"host=/run/postgresql dbname=db":                                    "postgres:///db?host=%2Frun%2Fpostgresql",
-		"host=::1 options='-c a=b'":                                         "postgres://[::1]/?options=-c%20a%3Db",
+		`host=h port = 1 user=u password='a \'b' dbname=db ssl=x`: "postgres://u:a%20%27b@h:1/db?ssl=x",
+		"host=/run/postgresql dbname=db":                          "postgres:///db?host=%2Frun%2Fpostgresql",
+		"host=::1 options='-c a=b'":                               "postgres://[::1]/?options=-c%20a%3Db",
 	} {
 		got, err := Normalize(raw)
 		if err != nil || got != want {

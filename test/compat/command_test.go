@@ -150,7 +150,7 @@ func exitCodesRemain(t *testing.T, old, now shell) {
 			{1, "run -w 0.1 HELD true"},
 			{0, "run -n -q HELD false"},
 			{9, "run -n -E 9 HELD true"},
-			{64, "run -n -s HELD true"},
+			{64, "run -n --permits 2 HELD true"},
 			{75, "run --max-hold 200ms FREE sleep 60"},
 			{8, "run --max-hold 200ms --lost-exit-code 8 FREE sleep 60"},
 			{64, "run"},

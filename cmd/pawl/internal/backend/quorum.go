@@ -22,7 +22,7 @@ const quorumForm = "write redlock://[user:password@]host[:port],host[:port],host
 // memberTimeout bounds connecting to one member.
 const memberTimeout = 3 * time.Second
 
-// openQuorum opens a quorum of Redis servers. A minority that cannot be reached is tried again whenever it is needed.
+// openQuorum opens a quorum of Redis servers. A minority that cannot be reached is retried whenever it is needed.
 func openQuorum(ctx context.Context, raw, prefix string) (driver.Driver, error) {
 	urls, maxTTL, err := members(raw)
 	if err != nil {
@@ -98,7 +98,7 @@ func members(raw string) (urls []string, maxTTL time.Duration, err error) {
 	return urls, maxTTL, nil
 }
 
-// member is a server of a quorum, connected to when it is first needed and, if that fails, again a little later.
+// member is a server of a quorum, connected to when it is first needed and retried after a backoff.
 type member struct {
 	open func(ctx context.Context) (*redislock.Driver, error)
 
@@ -110,7 +110,7 @@ type member struct {
 	closed     bool
 }
 
-const memberBackoff = time.Second // before a server that could not be connected to is tried again
+const memberBackoff = time.Second // after a failed connection
 
 func (m *member) get(ctx context.Context) (*redislock.Driver, error) {
 	current := func() (*redislock.Driver, error) {

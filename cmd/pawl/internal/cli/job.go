@@ -112,7 +112,8 @@ func (j *job) attempt(st *status, started **process.Process) error {
 		grace := j.capped()
 		// The longer lead stops this command before the outer run stops its own.
 		w := lossWatch{policy: j.onLoss.policy, grace: grace, lead: 2 * leadOf(j.ttl)}
-		s := &supervisor{job: j, lease: t, joined: t, signals: signals, watch: w, offer: j.offer(id, j.mode(), t.Hold, t)}
+		s := &supervisor{job: j, lease: t, joined: t, signals: signals, watch: w,
+			offer: j.offer(id, j.mode(), t.Hold, t)}
 		return j.runCommand(st, started, s, backend.Kind(url), func(bool, driver.Instant) error { return nil })
 	}
 
@@ -185,7 +186,7 @@ func (j *job) runCommand(st *status, started **process.Process, s *supervisor, k
 		return j.notStarted(err)
 	case st.Lost:
 	case errors.As(unlockErr, &lost):
-		st.Lost, s.lost = true, fmt.Errorf("the lock was lost while the command ran, which was noticed only at its end (%s)",
+		st.Lost, s.lost = true, fmt.Errorf("the lock was lost before the command ended (%s)",
 			lost.Reason)
 	case unlockErr != nil:
 		j.g.log.note("%q: cannot release the lock, so others wait until it expires: %v", j.name, unlockErr)

@@ -13,8 +13,8 @@ import (
 func (o *runOptions) job(args []string, dashFirst bool, g *globals) (*job, error) {
 	j := &job{runOptions: o, g: g, files: map[int]*os.File{1: os.Stdout, 2: os.Stderr}}
 	if len(args) == 1 && isNumber(args[0]) && o.command == "" && !o.keyFromCommand {
-		return nil, usage("run: locking a file descriptor (flock %.9s) is not supported, since pawl must stay alive to "+
-			"renew the lease. Run the commands under a name instead: pawl run NAME -- COMMAND", args[0])
+		return nil, usage("run: locking a file descriptor (flock %.9s) is not supported, since pawl must stay alive "+
+			"to renew the lease. Run the commands under a name instead: pawl run NAME -- COMMAND", args[0])
 	}
 	if err := o.check(); err != nil {
 		return nil, err

@@ -102,7 +102,8 @@ func FuzzPasswordInEveryPosition(f *testing.F) {
 	host, port, _ := net.SplitHostPort(l.Addr().String())
 	f.Fuzz(func(t *testing.T, form uint8, before, after string) {
 		// These characters end a password in some forms, and what follows could name another host.
-		if strings.ContainsFunc(before+after, func(r rune) bool { return r <= ' ' || strings.ContainsRune(`&='"(`, r) }) {
+		ends := func(r rune) bool { return r <= ' ' || strings.ContainsRune(`&='"(`, r) }
+		if strings.ContainsFunc(before+after, ends) {
 			return
 		}
 		t.Chdir(t.TempDir())

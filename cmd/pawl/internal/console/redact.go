@@ -16,13 +16,18 @@ const mask = "***"
 // typedPasswords match a password inside one argument or variable. The groups are the text just before the password,
 // the password, and the text just after it.
 var typedPasswords = []*regexp.Regexp{
-	regexp.MustCompile(`(?s)://[^:/]*(:)(.+)(@)`),                                        // a URL; the password may be unescaped
-	regexp.MustCompile(`(?s)^[^:]*(:)(.+)(@)(?:\w*\(.*\))?/[^@]*$`),                      // a Go MySQL DSN
-	regexp.MustCompile(`(?s)^[^:]*(:)(.+)(@)[^@]*:(?:6379|26379|5432|3306|2379|2181)\b`), // a URL without its scheme
+	// A URL, whose password may be unescaped. It must be first.
+	regexp.MustCompile(`(?s)://[^:/]*(:)(.+)(@)`),
+	// A Go MySQL DSN.
+	regexp.MustCompile(`(?s)^[^:]*(:)(.+)(@)(?:\w*\(.*\))?/[^@]*$`),
+	// A URL without its scheme.
+	regexp.MustCompile(`(?s)^[^:]*(:)(.+)(@)[^@]*:(?:6379|26379|5432|3306|2379|2181)\b`),
+	// A parameter or a variable.
 	regexp.MustCompile(`(?i)(?:^|[\s?&;"'=_-]|pg|ssl)((?:password|passwd|pwd|cli_auth)\s*=\s*)` +
-		`('(?:[^'\\]|\\.)*'|"[^"]*"|[^\s&]+)()`), // a parameter or a variable
-	regexp.MustCompile(`-cli\s(?:.*\s)?((?:-a|--pass)\s+)('[^']*'|"[^"]*"|\S+)()`), // a command line of redis-cli
-	regexp.MustCompile(`(?:mysql|mariadb)\s(?:.*\s)?(-p)('[^']*'|"[^"]*"|\S+)()`),  // or of mysql
+		`('(?:[^'\\]|\\.)*'|"[^"]*"|[^\s&]+)()`),
+	// The command lines of redis-cli and mysql.
+	regexp.MustCompile(`-cli\s(?:.*\s)?((?:-a|--pass)\s+)('[^']*'|"[^"]*"|\S+)()`),
+	regexp.MustCompile(`(?:mysql|mariadb)\s(?:.*\s)?(-p)('[^']*'|"[^"]*"|\S+)()`),
 }
 
 var (

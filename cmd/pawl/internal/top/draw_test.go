@@ -54,7 +54,8 @@ func TestDeniedIsNotUnavailable(t *testing.T) {
 	store := &watch.Store{Name: "main"}
 	top := &top{board: &watch.Board{Stores: []*watch.Store{store}}, view: &watch.View{
 		States: map[*watch.Store]watch.State{store: {Err: fmt.Errorf("\x1b[2J: %w", pawl.ErrDenied)}}}}
-	if text := frame(t, top, 80, 24); !strings.Contains(text, "main denies access") || strings.Contains(text, "No locks") {
+	text := frame(t, top, 80, 24)
+	if !strings.Contains(text, "main denies access") || strings.Contains(text, "No locks") {
 		t.Errorf("the screen shows:\n%s", text)
 	}
 }

@@ -13,8 +13,8 @@ import (
 // Forwarded returns the signals that a supervisor passes on. One that was ignored when this process started (nohup) is
 // left out, so that the command finds it ignored too.
 func Forwarded() []os.Signal {
-	return notIgnored(syscall.SIGHUP, syscall.SIGINT, syscall.SIGQUIT, syscall.SIGTERM, syscall.SIGUSR1, syscall.SIGUSR2,
-		syscall.SIGALRM, syscall.SIGWINCH, syscall.SIGCONT, syscall.SIGTSTP)
+	return notIgnored(syscall.SIGHUP, syscall.SIGINT, syscall.SIGQUIT, syscall.SIGTERM, syscall.SIGUSR1,
+		syscall.SIGUSR2, syscall.SIGALRM, syscall.SIGWINCH, syscall.SIGCONT, syscall.SIGTSTP)
 }
 
 // Ending returns those of them that end a process which does nothing about them, by custom and not by accident.
