@@ -36,8 +36,8 @@ var pageParts = []struct {
 	length time.Duration
 }{
 	{[]string{workCase.Name}, pageRounds, 1200 * time.Millisecond},
-	{[]string{"uncontended-1", "uncontended-16", "uncontended-1000"}, pageRounds, 700 * time.Millisecond},
-	{[]string{"hot-1"}, 1, 2 * time.Second},
+	{[]string{"uncontended-1", "uncontended-16"}, pageRounds, 700 * time.Millisecond},
+	{[]string{"uncontended-1000", "hot-1"}, 1, 2 * time.Second},
 }
 
 const pageRounds = 3

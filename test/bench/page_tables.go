@@ -115,6 +115,8 @@ func (c column) figure(r *bench.Result) figure {
 		return figure{text: "none finished"}
 	case !ok || rate == 0 || c.field == "mean_us" && starved > 0:
 		return figure{text: "–"}
+	case c.field == "cycles_per_s" && x < 1:
+		return figure{"under 1", x, true}
 	case c.field == "cycles_per_s":
 		return figure{bench.Number(&x, 0), x, true}
 	case c.field == "lowest_share":

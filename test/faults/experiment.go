@@ -85,16 +85,20 @@ func (x *experiment) run() ([]record, error) {
 	return readHistory(x.dir)
 }
 
-// injectAll injects each step at its time, or when the previous step of the same fault is over.
+// injectAll injects each step at its time, or when the previous step of the same fault is over. Steps that
+// are still pending at the end of the load are dropped, but each fault is injected at least once.
 func (x *experiment) injectAll() {
 	begin := time.Now()
 	var wg sync.WaitGroup
 	for _, f := range x.faults() {
 		wg.Go(func() {
 			for _, s := range x.Steps {
-				if s.Fault == f.name {
-					time.Sleep(time.Until(begin.Add(s.At)))
-					x.inject(f, s)
+				if s.Fault != f.name {
+					continue
+				}
+				time.Sleep(time.Until(begin.Add(s.At)))
+				if x.inject(f, s); time.Since(begin) > x.Length {
+					return
 				}
 			}
 		})

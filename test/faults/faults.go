@@ -17,7 +17,6 @@ type fault struct {
 
 	client      bool // it affects one client, which step.Pick selects
 	network     bool // the proxies between clients and servers inject it
-	rare        bool // its violation is rare, so its own trial is three times as long
 	once        bool // it is injected once in a trial
 	destructive bool // the servers cannot be used for another trial, and clients need not recover
 	lossless    bool // no lease may be lost
@@ -184,7 +183,7 @@ var faults = []fault{
 		inject: func(x *experiment, _ *process, _ step) { x.servers.failOver(nil) },
 	}, {
 		name: "lossy failover", alias: "fail-over behind", description: "primary killed, lagging replica promoted",
-		guarantee: none, rare: true, ttl: longTTL, pause: 3 * time.Second,
+		guarantee: none, ttl: longTTL, pause: 3 * time.Second,
 		inject: func(x *experiment, _ *process, _ step) {
 			x.servers.failOver(func() { x.resource.await(longHold) })
 		},

@@ -118,9 +118,6 @@ const quietPeriod = 700 * time.Millisecond
 
 // newTrial plans one trial. The steps of one fault follow one another; those of different faults overlap.
 func newTrial(r *rand.Rand, backend string, faults []fault, length time.Duration) trial {
-	if len(faults) == 1 && faults[0].rare {
-		length *= 3
-	}
 	t := trial{Backend: backend, Seed: r.Uint64(), Length: length}
 	for _, f := range faults {
 		t.Faults = append(t.Faults, f.name)

@@ -21,12 +21,16 @@ func runPlan(plan []trial, out string, parallel int) (all []result, err error) {
 	var wg sync.WaitGroup
 	var mu sync.Mutex
 	running := make(chan struct{}, parallel)
-	for _, b := range slices.Backward(backends) { // The slowest are last in the list.
-		trials := slices.DeleteFunc(slices.Clone(plan), func(t trial) bool { return t.Backend != b.name })
+	trials := map[string][]trial{}
+	for _, t := range plan {
+		trials[t.Backend] = append(trials[t.Backend], t)
+	}
+	longestFirst := func(a, b backend) int { return len(trials[b.name]) - len(trials[a.name]) }
+	for _, b := range slices.SortedStableFunc(slices.Values(backends), longestFirst) {
 		running <- struct{}{}
 		wg.Go(func() {
 			defer func() { <-running }()
-			runBackend(b, trials, out, func(r result) {
+			runBackend(b, trials[b.name], out, func(r result) {
 				mu.Lock()
 				defer mu.Unlock()
 				fmt.Print(r)

@@ -68,7 +68,7 @@ func formatTable(results []result) string {
 		w.WriteString("\n† The violation is possible, but the run did not produce it.\n")
 	}
 	fmt.Fprintf(&w, "\nServers: %s. The rows for planned failovers and shards add the servers that they need.\n"+
-		"Every Redis trial runs rueidis and go-redis clients together; every PostgreSQL trial, database/sql and pgxpool.\n"+
+		"Redis trials mix rueidis and go-redis clients, and PostgreSQL trials mix database/sql and pgxpool.\n"+
 		"\nThe table comes from one run of `make torture`: %s.\n", strings.Join(setups, "; "), summary(results))
 	return w.String()
 }
