@@ -1,12 +1,11 @@
-// Package admin is a page that shows the locks of some stores: what is stuck, who holds it, since when, who is blocked,
-// and whether to break it. A service mounts it among its own pages, under a path that ends with "/":
+// Package admin is a web UI for the locks of one or more backends: what is stuck, who holds it and since when, who is
+// waiting, and whether to force-release it. [Page] is the http.Handler. Mount it under a path that ends with "/":
 //
 //	page := admin.New(nil, admin.Store{Name: "redis-main", Client: locks})
 //	defer page.Close()
 //	mux.Handle("/admin/locks/", page)
 //
-// Whoever may send a request to it may read all names and notes: it has no login of its own. The command pawl serve is
-// this page with one.
+// It has no authentication: whoever can reach it can read all lock names and notes. The command pawl serve adds a login.
 package admin
 
 import (
@@ -20,28 +19,32 @@ import (
 	"github.com/pawl-lock/pawl/internal/watch"
 )
 
-// Store is one store to show.
+// Store is one backend to show.
 type Store struct {
-	Name   string       // as the page calls it
-	Client *pawl.Client // it stays the caller's; needs a store that can tell what it holds
-	URL    string       // how a pawl command would name it, without secrets: for the commands on the page; "": left out
+	Name   string       // shown on the page
+	Client *pawl.Client // remains the caller's; its backend must support Inspect and List
+
+	// URL and Prefix are the --backend and --prefix of the pawl commands that the page offers; empty ones are left out.
+	// Include parameters such as the layout. A password in the URL's user information is removed.
+	URL    string
+	Prefix string
 }
 
-// Options are optional.
+// Options configure a Page. The zero value and nil are the defaults.
 type Options struct {
-	// Breaker says who sent a request, for the log, if they may break holds, else "". nil: nobody may, and the page
-	// only reads. It is asked for every request of a page, and may be called concurrently.
+	// Breaker returns the name of the user who sent a request if that user may force-release locks, and "" otherwise.
+	// The name is logged. nil makes the page read-only. It is called for every page request, possibly concurrently.
 	Breaker func(*http.Request) string
 
-	// Hosts are the names by which browsers may call the page, beside localhost and every IP address. All others are
-	// refused: a page on the web could give its own name this machine's address, and read the locks.
+	// Hosts are the host names under which the page is served, besides localhost and IP addresses. Others are refused,
+	// to prevent DNS rebinding.
 	Hosts []string
 
-	Logger *slog.Logger // is told of every broken hold; nil: slog.Default()
+	Logger *slog.Logger // receives a record of every force-release; nil: slog.Default()
 }
 
-// Page is an [http.Handler]. It asks each store once a second, however many look, and until Close even if nobody does:
-// that is how it knows how long a lock is usually held, and who had it before.
+// Page is the web UI, an [http.Handler]. It polls each backend once a second until Close, however many browsers view
+// it, even none: that is how it learns a lock's usual hold time and previous holders.
 type Page struct {
 	opts  Options
 	board *watch.Board
@@ -50,7 +53,7 @@ type Page struct {
 	once  sync.Once
 }
 
-// New starts to watch the stores. It does not wait for them: one that fails shows its error on the page.
+// New starts polling the backends. It does not block: a backend that fails shows its error on the page.
 func New(o *Options, stores ...Store) *Page {
 	p := &Page{done: make(chan struct{})}
 	if o != nil {
@@ -61,22 +64,22 @@ func New(o *Options, stores ...Store) *Page {
 	}
 	var all []*watch.Store
 	for _, s := range stores {
-		all = append(all, &watch.Store{Name: s.Name, URL: s.URL, Client: s.Client})
+		all = append(all, &watch.Store{Name: s.Name, URL: withoutPassword(s.URL), KeyPrefix: s.Prefix,
+			Client: s.Client})
 	}
 	p.board = watch.New(all...)
-	p.serve = p.guard(http.HandlerFunc(p.route))
+	p.serve = p.secure(http.HandlerFunc(p.route))
 	return p
 }
 
-// Close ends the watching and all live pages, and waits for looks at the stores that are under way, for some seconds at
-// most. Close the clients after it.
+// Close stops polling, ends all event streams, and waits a few seconds at most for reads in flight. Close the clients
+// afterwards.
 func (p *Page) Close() {
 	p.once.Do(func() { close(p.done) })
 	p.board.Close()
 }
 
-// ServeHTTP serves the page and what belongs to it. Only the last part of a request's path counts, so that the page
-// works under any path.
+// ServeHTTP serves the page and its resources. It routes by the last element of the path, so it works under any prefix.
 func (p *Page) ServeHTTP(w http.ResponseWriter, r *http.Request) { p.serve.ServeHTTP(w, r) }
 
 func (p *Page) route(w http.ResponseWriter, r *http.Request) {
@@ -92,7 +95,7 @@ func (p *Page) route(w http.ResponseWriter, r *http.Request) {
 	case "", "lock":
 		p.page(w, r, last)
 	case "break":
-		p.breakHold(w, r)
+		p.serveForceRelease(w, r)
 	case "live":
 		p.live(w, r)
 	case "locks.json":
@@ -111,7 +114,7 @@ func (p *Page) route(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// ready says whether any store answers: one that fails must not take the page away that says so.
+// ready reports whether any backend responds. One that fails must not take down the page that reports its failure.
 func (p *Page) ready(w http.ResponseWriter) {
 	for _, s := range p.board.Stores {
 		if st := s.State(); st.Err == nil && !st.Good.IsZero() {
@@ -119,8 +122,8 @@ func (p *Page) ready(w http.ResponseWriter) {
 			return
 		}
 	}
-	http.Error(w, "no store answers", http.StatusServiceUnavailable)
+	http.Error(w, "no backend is available", http.StatusServiceUnavailable)
 }
 
-// lately is how long a live page may take to read a message.
-const lately = 10 * time.Second
+// streamWriteTimeout is how long a browser may take to read one event.
+const streamWriteTimeout = 10 * time.Second

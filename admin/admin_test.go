@@ -109,7 +109,7 @@ func (s *shop) lock(name string) *pawl.Lease {
 func TestSaysWhatIsStuck(t *testing.T) {
 	inShop(t, func(s *shop) {
 		time.Sleep(3 * time.Second)
-		s.wants("/", "Nothing is held", "main answers")
+		s.wants("/", "Nothing is held", "main is available")
 		for range 4 {
 			l := s.lock("settle:eu")
 			time.Sleep(12 * time.Second)
@@ -122,10 +122,10 @@ func TestSaysWhatIsStuck(t *testing.T) {
 		other := pawl.New(s.store.Share())
 		go other.Mutex("settle:eu").Lock(context.Background())
 		time.Sleep(5 * time.Second)
-		s.wants("/", "settle:eu is stuck, and 1 waits for it", "Since3 min, from", "It usually takes 12 s",
-			"Not yet. It is alive, renewed", "The first for 5 s", "long, usually 12 s")
-		s.wants("/lock?store=main&name=settle:eu", "is stuck, and 1 waits", "before3 holds", "12 sreleased",
-			"pawl unlock --fence "+fmt.Sprint(l.Token())+" settle:eu")
+		s.wants("/", "settle:eu is stuck, and 1 waits for it", "Since3 min, from", "Usually held for 12 s",
+			"Not yet. It is alive, renewed", "Longest wait: 5 s", "usually held 12 s")
+		s.wants("/lock?store=main&name=settle:eu", "is stuck, and 1 waits", "earlier3 holds", "12 sreleased",
+			"pawl unlock --token "+fmt.Sprint(l.Token())+" settle:eu")
 		other.Close()
 		l.Unlock()
 		time.Sleep(3 * time.Second)
@@ -141,15 +141,15 @@ func TestSeesAHolderThatMissesARenewal(t *testing.T) {
 			t.Fatal(err)
 		}
 		time.Sleep(8 * time.Second)
-		s.wants("/lock?store=main&name=lost", "Whether its holder is alive shows in")
+		s.wants("/lock?store=main&name=lost", "Its next renewal is due within")
 		time.Sleep(6 * time.Second) // it should have renewed after ten
 		s.wants("/", "not renewed, free in 16 s")
 		if m := s.get("/metrics"); !strings.Contains(m, `pawl_store_unrenewed{store="main"} 1`) {
 			t.Errorf("the metrics do not tell: %s", m)
 		}
-		s.wants("/lock?store=main&name=lost", "No need. It is not renewed any more, and free in 16 s")
+		s.wants("/lock?store=main&name=lost", "No need. It is no longer renewed, and expires in 16 s")
 		time.Sleep(20 * time.Second)
-		s.wantsFree("lost", "ran out")
+		s.wantsFree("lost", "expired")
 		lost.Unlock()
 	})
 }
@@ -260,7 +260,7 @@ func TestBreaksExactlyOneHold(t *testing.T) {
 		}
 		for _, wrong := range []string{"", "0", right[1:], "x" + right, strings.Repeat("9", 5000)} {
 			if w := send("ann", wrong); w.Code != http.StatusUnprocessableEntity ||
-				!strings.Contains(w.Body.String(), "Nothing was broken") {
+				!strings.Contains(w.Body.String(), "Nothing was released") {
 				t.Errorf("digits %.9q: the answer is %d", wrong, w.Code)
 			}
 		}
@@ -277,7 +277,7 @@ func TestBreaksExactlyOneHold(t *testing.T) {
 			}
 		}
 		time.Sleep(3 * time.Second)
-		s.wants("/lock?store=main&name=pool", "broken by ann")
+		s.wants("/lock?store=main&name=pool", "force-released by ann")
 		send("ann", right) // the same form once more: it is over
 		held(1)
 		for _, l := range leases {
@@ -319,7 +319,7 @@ func TestTrustsNoName(t *testing.T) {
 		}
 		s.wants("/lock?store=main&name=%24(reboot)", "'$(reboot)'")
 		s.wants("/lock?store=main&name=it%27s", `'it'\''s'`)
-		var a answer
+		var a listJSON
 		if err := json.Unmarshal([]byte(s.get("/locks.json")), &a); err != nil || a.Total != len(nasty) {
 			t.Errorf("%d locks in JSON, %v", a.Total, err)
 		}
@@ -370,8 +370,8 @@ func TestStoreFails(t *testing.T) {
 		time.Sleep(3 * time.Second)
 		bad.Break(errors.New("the disk <is> full"))
 		time.Sleep(3 * time.Second)
-		s.wants("/", "bad has not answered since", "the disk <is> full", "bad no answer", "Nothing is stuck in good",
-			"The 1 that are shown in italics")
+		s.wants("/", "bad: unavailable since", "the disk <is> full", "bad unavailable", "Nothing is stuck in good",
+			"Rows in italics")
 		for _, want := range []string{`pawl_store_up{store="good"} 1`, `pawl_store_up{store="bad"} 0`,
 			`pawl_store_locks{store="good"} 1`} {
 			if !strings.Contains(s.get("/metrics"), want+"\n") {
@@ -415,7 +415,7 @@ func TestStoreHangs(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		good, bad := pawl.New(memlock.New()), pawl.New(hung{memlock.New()})
 		s := &shop{t: t, page: New(nil, Store{Name: "bad", Client: bad})}
-		s.wants("/", "Looking at the stores") // at once, whatever the stores do
+		s.wants("/", "Connecting to the backends") // at once, whatever the stores do
 		s.page.Close()
 		s.page = New(nil, Store{Name: "good", Client: good}, Store{Name: "bad", Client: bad})
 		l, err := good.Mutex("here").Lock(context.Background())
@@ -423,8 +423,8 @@ func TestStoreHangs(t *testing.T) {
 			t.Fatal(err)
 		}
 		time.Sleep(6 * time.Second)
-		s.wants("/", "bad has not answered yet", "no answer within 5 s", "Nothing is stuck in good", "1 held")
-		s.wants("/lock?store=bad&name=x", "Looking at x")
+		s.wants("/", "bad: unavailable", "no response within 5 s", "Nothing is stuck in good", "1 held")
+		s.wants("/lock?store=bad&name=x", "Reading x")
 		l.Unlock()
 		before := time.Now()
 		s.page.Close()

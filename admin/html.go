@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"errors"
 	"fmt"
 	"strconv"
 
@@ -10,14 +11,19 @@ import (
 	"github.com/pawl-lock/pawl/internal/watch"
 )
 
-// The page is written with functions, and not with templates: those call methods by name, so that a program which has
-// one keeps every method of everything, and is half as large again. Whatever others wrote goes through text and attr,
-// which escape it.
-var (
-	el   = g.El
-	attr = g.Attr
-	text = g.Text
-)
+// The page is built with functions instead of templates. Templates call methods by name, which stops the linker from
+// removing unused methods and makes a program half as large again.
+var el = g.El
+
+// text and attr are the only ways for a string into the page. They escape HTML and make control characters visible.
+func text(s string) g.Node { return g.Text(watch.Plain(s)) }
+
+func attr(name string, value ...string) g.Node {
+	if len(value) == 0 {
+		return g.Attr(name)
+	}
+	return g.Attr(name, watch.Plain(value[0]))
+}
 
 type nodes = g.Group
 
@@ -45,20 +51,20 @@ func anchor(href string, inside ...g.Node) g.Node {
 
 func button(href, words string) g.Node { return anchor(href, class("button"), text(words)) }
 
-// fact is a line of a list of facts.
+// fact is an entry of a definition list.
 func fact(name string, value ...g.Node) g.Node {
 	return nodes{el("dt", text(name)), el("dd", value...)}
 }
 
 // document returns the whole page.
-func (s *scene) document() g.Node {
-	main := nodes{s.failures(), s.answer()}
+func (s *pageData) document() g.Node {
+	main := nodes{s.failures(), s.summary()}
 	if s.Lock {
 		main = append(main, s.queue(), s.more())
 	} else {
 		main = append(main, s.tools(), el("div", class("rows"),
 			el("table", class("locks"), attr("aria-label", "Locks"), s.head(),
-				s.body("hurting", s.Hurting()).node, s.body("quiet", s.Calm()).node)), s.foot())
+				s.body("hurting", s.Troubled()).node, s.body("quiet", s.Healthy()).node)), s.foot())
 	}
 	return nodes{g.Raw("<!doctype html>\n"), el("html", attr("lang", "en"), attr("data-live", s.Stream()),
 		el("head",
@@ -80,48 +86,50 @@ func (s *scene) document() g.Node {
 	)}
 }
 
-func (s *scene) title() g.Node { return el("title", id("title"), text(s.Title())) }
+func (s *pageData) title() g.Node { return el("title", id("title"), text(s.Title())) }
 
-func (s *scene) stores() g.Node {
-	return el("nav", id("stores"), class("stores"), attr("aria-label", "Stores"),
+func (s *pageData) stores() g.Node {
+	return el("nav", id("stores"), class("stores"), attr("aria-label", "Backends"),
 		g.Map(s.Stores, func(x *watch.Store) g.Node {
 			down, state := s.States[x].Err != nil, fmt.Sprint(" ", s.Counts[x], " held")
 			if down {
-				state = " no answer"
+				state = " " + s.States[x].Summary()
 			}
 			return nodes{text(" "), anchor(s.With("store", x.Name), flag(s.Store == x, "aria-current", "true"),
 				flag(down, "class", "down"), bold(x.Name), text(state))}
 		}))
 }
 
-func (s *scene) fresh() g.Node {
+func (s *pageData) fresh() g.Node {
 	return el("span", id("fresh"), text("Live, "),
 		el("time", attr("data-now", fmt.Sprint(s.At.UnixMilli())), text(s.At.Format("15:04:05 MST"))))
 }
 
-func (s *scene) failures() g.Node {
+func (s *pageData) failures() g.Node {
 	return el("div", id("failures"), g.Map(s.Failed(), func(x *watch.Store) g.Node {
-		st, since := s.States[x], " has not answered yet"
+		st := s.States[x]
+		title, advice := x.Name+": "+st.Summary(), "Check that it is running and reachable from here."
 		if !st.Good.IsZero() {
-			since = " has not answered since " + s.Clock(st.Good)
+			title += " since " + s.Clock(st.Good)
+		}
+		if errors.Is(st.Err, pawl.ErrDenied) {
+			advice = "Check the user name, password, certificate and privileges that this page uses."
 		}
 		return el("section", class("failure"), attr("role", "alert"),
-			el("h2", text(x.Name+since)),
+			el("h2", text(title)),
 			el("dl",
-				fact("Error", code(watch.Plain(st.Err.Error())), text(". It is asked again every few seconds")),
+				fact("Error", code(st.Err.Error())),
+				fact("What to do", text(advice+" The page retries every few seconds.")),
 				when(s.Counts[x] > 0, func() g.Node {
-					return fact("Its locks",
-						text(fmt.Sprintf("The %d that are shown in italics are as they were then", s.Counts[x])))
+					return fact("Its locks", text("Rows in italics show the last known state."))
 				}),
-				fact("Break one?", bold("No need."),
-					text(" Holders that cannot reach the store either stop by themselves when their lease is over")),
 			))
 	}))
 }
 
-func (s *scene) tools() g.Node {
+func (s *pageData) tools() g.Node {
 	hidden := func(name, value string) g.Node {
-		return when(value != "", func() g.Node {
+		return when(value != "" && watch.Plain(value) == value, func() g.Node {
 			return el("input", attr("type", "hidden"), attr("name", name), attr("value", value))
 		})
 	}
@@ -132,7 +140,7 @@ func (s *scene) tools() g.Node {
 				attr("placeholder", "name, holder, host"), attr("maxlength", "200"))))
 }
 
-func (s *scene) names() g.Node {
+func (s *pageData) names() g.Node {
 	kind, all, here := "names", "All", s.In != ""
 	if len(s.Rows) == 0 {
 		kind += " none"
@@ -159,18 +167,18 @@ func (s *scene) names() g.Node {
 	return el("nav", out...)
 }
 
-func (s *scene) head() g.Node {
+func (s *pageData) head() g.Node {
 	cells := nodes{}
 	for _, c := range [][2]string{{"lock", "Lock"}, {"kind", "Kind"}, {"who", "Held by"}, {"age", "Held for"},
-		{"waiting", "Waiting"}, {"lease", "Lease"},
-		{"token", "Token"}, {"store", "Store"}, {"remark", "What is odd"}} {
+		{"waiting", "Waiting"}, {"lease", "TTL"},
+		{"token", "Token"}, {"store", "Backend"}, {"remark", "Status"}} {
 		cells = append(cells, el("th", class(c[0]), text(c[1])))
 	}
 	return el("thead", el("tr", cells...))
 }
 
 // row is one lock in the table.
-func (s *scene) row(r watch.Row) g.Node {
+func (s *pageData) row(r watch.Row) g.Node {
 	name, state := s.Split(r.Name), r.Trouble.String()
 	if s.States[r.Store].Err != nil {
 		state += " stale"
@@ -197,7 +205,7 @@ func (s *scene) row(r watch.Row) g.Node {
 			lease = el("progress", attr("max", fmt.Sprint(h.Lease.Seconds())),
 				attr("data-until", fmt.Sprint(h.Until.UnixMilli())),
 				flag(!s.Live, "value", fmt.Sprint(max(0, h.Until.Sub(s.At).Seconds()))),
-				attr("aria-label", "left of the lease"))
+				attr("aria-label", "remaining TTL"))
 		}
 	}
 	waiting := ""
@@ -211,35 +219,35 @@ func (s *scene) row(r watch.Row) g.Node {
 	if !r.Remark.Until.IsZero() {
 		remark = append(remark, text(" "), s.Left(r.Remark.Until))
 	}
-	return el("tr", id(ident(r.Lock)), class(state),
+	return el("tr", id(elementID(r.Lock)), class(state),
 		cell("lock", anchor(s.To("lock", r.Lock, ""), el("span", text(name[0])), bold(name[1]))),
 		cell("kind", text(s.Kind(r.Lock))), cell("who", who...), cell("age", age),
 		cell("waiting", text(waiting)), cell("lease", lease),
 		cell("token", text(token)), cell("store", text(r.Store.Name)), cell("remark", remark...))
 }
 
-func (s *scene) foot() g.Node {
+func (s *pageData) foot() g.Node {
 	if len(s.Found) == 0 {
 		return el("p", id("foot"), class("foot"),
 			el("span", when(s.Search != "" || s.In != "",
-				func() g.Node { return text("Nothing of that kind is held.") })))
+				func() g.Node { return text("No lock matches.") })))
 	}
 	end := s.From + len(s.Shown)
-	turn := func(yes bool, from int, rel, word string) g.Node {
+	pager := func(yes bool, from int, rel, word string) g.Node {
 		return when(yes, func() g.Node {
 			return nodes{text(" "), anchor(s.With("from", strconv.Itoa(from)), attr("rel", rel), text(word))}
 		})
 	}
 	return el("p", id("foot"), class("foot"),
 		el("span", text(fmt.Sprintf("%d to %d of %d.", s.From+1, end, len(s.Found))),
-			turn(s.From > 0, max(0, s.From-rows), "prev", "Before"), turn(end < len(s.Found), end, "next", "Next"),
-			text(" What hurts first, by waiting × age, then by name.")),
+			pager(s.From > 0, max(0, s.From-rows), "prev", "Previous"), pager(end < len(s.Found), end, "next", "Next"),
+			text(" Stuck locks and warnings first, then by name.")),
 		text(" "), el("span", el("kbd", text("j")), text(" "), el("kbd", text("k")), text(" move, "),
 			el("kbd", text("Enter")), text(" open, "),
 			el("kbd", text("/")), text(" search")))
 }
 
-// person names somebody in a sentence.
+// person names a holder in a sentence.
 func person(h pawl.Holder) g.Node {
 	out := nodes{bold(watch.Who(h))}
 	if h.Host != "" {
@@ -251,14 +259,14 @@ func person(h pawl.Holder) g.Node {
 	return out
 }
 
-// crowd names some by program, with how many there are of each.
-func crowd(all []watch.Crowd) g.Node {
+// groups lists labels with their counts.
+func groups(all []watch.Crowd) g.Node {
 	out := nodes{}
 	for i, c := range all {
 		if i > 0 {
 			out = append(out, text(", "))
 		}
-		out = append(out, bold(watch.Who(c.Who)), text(fmt.Sprint(" ", c.N)))
+		out = append(out, bold(watch.Who(c.Who)), text(fmt.Sprint(" ×", c.N)))
 	}
 	return out
 }

@@ -7,27 +7,27 @@ import (
 	"time"
 )
 
-// live tells a page its news, as server-sent events. A message is HTML, each element of which takes the place of the
-// one with its id. A stream begins with all of them, so that a page may leave and come back. Times are counted by the
-// browser: a row is sent again only when something else in it has changed.
+// live streams updates as server-sent events. An event is HTML, and each of its elements replaces the one with the same
+// id. A stream begins with all elements, so a browser can reconnect at any time. The browser counts the times, so a row
+// is sent again only when something else in it has changed.
 func (p *Page) live(w http.ResponseWriter, r *http.Request) {
 	w.Header().Set("Content-Type", "text/event-stream")
-	w.Header().Set("X-Accel-Buffering", "no") // nginx would keep the news
+	w.Header().Set("X-Accel-Buffering", "no") // nginx would buffer the events
 	out := http.NewResponseController(w)
 	sent := map[string]string{}
 	tick := time.NewTicker(time.Second)
 	defer tick.Stop()
 	for {
-		s := p.scene(r, r.URL.Query().Get("lock") != "")
+		s := p.pageData(r, r.URL.Query().Get("lock") != "")
 		s.Live = true
 		if s.Lock && s.Store == nil {
 			return
 		}
 		var b bytes.Buffer
 		for _, x := range append(s.parts(), part{id: "fresh", node: s.fresh()}) {
-			x.news(&b, sent)
+			x.writeChanges(&b, sent)
 		}
-		out.SetWriteDeadline(time.Now().Add(lately)) // a server that cannot is one that does not mind
+		out.SetWriteDeadline(time.Now().Add(streamWriteTimeout)) // best effort: not every server supports it
 		if _, err := w.Write(event(b.String())); err != nil || out.Flush() != nil {
 			return
 		}
@@ -41,14 +41,15 @@ func (p *Page) live(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// event is a message. Every line of it needs a word of its own.
+// event encodes text as one event. Each line needs its own field name.
 func event(text string) []byte {
 	text = strings.NewReplacer("\r", " ", "\n", "\ndata: ").Replace(strings.TrimSpace(text))
 	return []byte("data: " + text + "\n\n")
 }
 
-// news writes the part, or those of its rows that have changed if they are the same rows, and remembers what was sent.
-func (x part) news(b *bytes.Buffer, sent map[string]string) {
+// writeChanges writes the part if it has changed, or only its changed rows if it has the same ones. sent remembers what
+// was written.
+func (x part) writeChanges(b *bytes.Buffer, sent map[string]string) {
 	if !x.body {
 		if now := x.html(); sent[x.id] != now {
 			sent[x.id] = now

@@ -20,34 +20,34 @@ import (
 //go:embed assets
 var assets embed.FS
 
-const rows = 50 // on one page
+const rows = 50 // per page
 
-// scene is what a request sees: one moment, and a choice of it.
-type scene struct {
+// pageData is what one request shows: a snapshot, filtered by the query.
+type pageData struct {
 	*watch.View
-	Live    bool // times are left to the browser, so that nothing looks changed because time goes on
+	Live    bool // the browser fills in the times, so that their passing does not count as a change
 	Lock    bool // the page of one lock
 	Breaker string
 	Query   url.Values
 
 	Store  *watch.Store // nil: all
 	Stores []*watch.Store
-	In     string // names that begin so
+	In     string // a name prefix
 	Search string
-	Found  []watch.Row // all that was chosen
+	Found  []watch.Row // all rows that match
 	Shown  []watch.Row
 	From   int
 
-	Name  string // of one lock
-	Row   *watch.Row
-	Past  []watch.Past
-	Hold  *watch.Hold // to break
-	Wrong string
+	Name      string // of one lock
+	Row       *watch.Row
+	Past      []watch.Past
+	Hold      *watch.Hold // to force-release
+	FormError string
 }
 
-func (p *Page) scene(r *http.Request, lock bool) *scene {
+func (p *Page) pageData(r *http.Request, lock bool) *pageData {
 	q := r.URL.Query()
-	s := &scene{View: p.board.View(), Lock: lock, Query: q, Stores: p.board.Stores, In: q.Get("in"),
+	s := &pageData{View: p.board.View(), Lock: lock, Query: q, Stores: p.board.Stores, In: q.Get("in"),
 		Search: strings.TrimSpace(q.Get("q"))}
 	if p.opts.Breaker != nil {
 		s.Breaker = p.opts.Breaker(r)
@@ -56,18 +56,18 @@ func (p *Page) scene(r *http.Request, lock bool) *scene {
 		s.Store = s.Stores[at]
 	}
 	if !lock {
-		s.choose()
+		s.selectRows()
 		return s
 	}
-	if s.Name = q.Get("name"); s.Store != nil && s.Name != "" && len(s.Name) <= 4096 {
+	if s.Name = q.Get("name"); s.Store != nil && s.Name != "" {
 		s.Store.Want(s.Name)
 		s.Row, s.Past = s.Find(s.Store, s.Name), s.Store.Past(s.Name)
 	}
 	return s
 }
 
-// choose picks the rows of one page.
-func (s *scene) choose() {
+// selectRows picks the rows of one page.
+func (s *pageData) selectRows() {
 	s.Found = s.Rows
 	if s.Store != nil || s.In != "" || s.Search != "" {
 		s.Found = nil
@@ -96,17 +96,17 @@ func matches(r watch.Row, want string) bool {
 		slices.ContainsFunc(r.Line, who)
 }
 
-// page writes the whole page of a scene.
+// page serves a whole HTML page.
 func (p *Page) page(w http.ResponseWriter, r *http.Request, view string) {
-	s := p.scene(r, view == "lock")
+	s := p.pageData(r, view == "lock")
 	if s.Lock && (s.Store == nil || s.Name == "") {
-		http.Error(w, "There is no such store, or no name.", http.StatusNotFound)
+		http.Error(w, "Unknown backend, or no lock name.", http.StatusNotFound)
 		return
 	}
 	s.write(w, http.StatusOK)
 }
 
-func (s *scene) write(w http.ResponseWriter, status int) {
+func (s *pageData) write(w http.ResponseWriter, status int) {
 	w.Header().Set("Content-Type", "text/html; charset=utf-8")
 	w.WriteHeader(status)
 	s.document().Render(w)
@@ -116,26 +116,26 @@ func (s *scene) write(w http.ResponseWriter, status int) {
 type part struct {
 	id   string
 	node g.Node
-	rows []part // of a body of the table, which is replaced if it has others than before
+	rows []part // of a table body, which is replaced as a whole if its set of rows changes
 	body bool
 }
 
-// parts are all of them.
-func (s *scene) parts() []part {
+// parts returns the parts of the page.
+func (s *pageData) parts() []part {
 	out := []part{{id: "title", node: s.title()}, {id: "stores", node: s.stores()},
-		{id: "failures", node: s.failures()}, {id: "answer", node: s.answer()}}
+		{id: "failures", node: s.failures()}, {id: "answer", node: s.summary()}}
 	if s.Lock {
 		return append(out, part{id: "queue", node: s.queue()}, part{id: "more", node: s.more()})
 	}
 	return append(out, part{id: "names", node: s.names()}, part{id: "foot", node: s.foot()},
-		s.body("hurting", s.Hurting()), s.body("quiet", s.Calm()))
+		s.body("hurting", s.Troubled()), s.body("quiet", s.Healthy()))
 }
 
 // body is a body of the table.
-func (s *scene) body(name string, rows []watch.Row) part {
+func (s *pageData) body(name string, rows []watch.Row) part {
 	out, inside := part{id: name, body: true}, nodes{id(name)}
 	for _, r := range rows {
-		row := part{id: ident(r.Lock), node: s.row(r)}
+		row := part{id: elementID(r.Lock), node: s.row(r)}
 		out.rows, inside = append(out.rows, row), append(inside, row.node)
 	}
 	out.node = el("tbody", inside...)
@@ -145,15 +145,15 @@ func (s *scene) body(name string, rows []watch.Row) part {
 // html returns the part as text.
 func (x part) html() string {
 	var b strings.Builder
-	x.node.Render(&b) // a Builder takes all
+	x.node.Render(&b) // a Builder never fails
 	return b.String()
 }
 
-// Hurting returns the rows on top, if they are on this page, and Calm the others.
-func (s *scene) Hurting() []watch.Row { return s.Shown[:s.split()] }
-func (s *scene) Calm() []watch.Row    { return s.Shown[s.split():] }
+// Troubled returns the stuck and warning rows of this page, and Healthy the others.
+func (s *pageData) Troubled() []watch.Row { return s.Shown[:s.split()] }
+func (s *pageData) Healthy() []watch.Row  { return s.Shown[s.split():] }
 
-func (s *scene) split() int {
+func (s *pageData) split() int {
 	at := slices.IndexFunc(s.Shown, func(r watch.Row) bool { return r.Trouble == watch.Quiet })
 	if at < 0 {
 		return len(s.Shown)
@@ -162,7 +162,7 @@ func (s *scene) split() int {
 }
 
 // Title is for the browser's tab.
-func (s *scene) Title() string {
+func (s *pageData) Title() string {
 	switch {
 	case s.Lock:
 		return watch.Plain(s.Name) + " · pawl"
@@ -172,11 +172,11 @@ func (s *scene) Title() string {
 	return "pawl"
 }
 
-// link is a relative address with some of the query changed.
+// link returns a relative URL.
 func link(to string, q url.Values) string { return cmp.Or(to, ".") + "?" + q.Encode() }
 
-// With is this view with one more choice; from the first page of it.
-func (s *scene) With(key, value string) string {
+// With returns the URL of the first page of this view, with one parameter changed.
+func (s *pageData) With(key, value string) string {
 	q := url.Values{}
 	for _, k := range []string{"store", "in", "q"} {
 		if v := s.Query.Get(k); v != "" && !s.Lock {
@@ -189,8 +189,8 @@ func (s *scene) With(key, value string) string {
 	return link("", q)
 }
 
-// To returns the page of a lock, or the way to break one of its holds.
-func (s *scene) To(view string, l *watch.Lock, hold string) string {
+// To returns the URL of a lock's page, or of the force-release of one of its holds.
+func (s *pageData) To(view string, l *watch.Lock, hold string) string {
 	q := url.Values{"store": {l.Store.Name}, "name": {l.Name}}
 	if hold != "" {
 		q.Set("hold", hold)
@@ -198,20 +198,22 @@ func (s *scene) To(view string, l *watch.Lock, hold string) string {
 	return link(view, q)
 }
 
-// Stream returns where this page's news come from.
-func (s *scene) Stream() string {
+// Stream returns the URL of this page's event stream.
+func (s *pageData) Stream() string {
 	q := url.Values{}
-	for k, v := range s.Query {
-		q[k] = v
+	for _, k := range []string{"store", "name", "in", "q", "from"} {
+		if v := s.Query.Get(k); v != "" {
+			q.Set(k, v)
+		}
 	}
-	if q.Del("lock"); s.Lock {
+	if s.Lock {
 		q.Set("lock", "1")
 	}
 	return link("live", q)
 }
 
-// ident is a name for an element that no other lock has, whatever bytes are in the names.
-func ident(l *watch.Lock) string {
+// elementID returns an HTML id that is unique to a lock, whatever bytes its name has.
+func elementID(l *watch.Lock) string {
 	sum := sha256.Sum256([]byte(l.Store.Name + "\x00" + l.Name))
 	return "l" + hex.EncodeToString(sum[:10])
 }

@@ -4,13 +4,13 @@ const pause = id('pause')
 const paused = () => pause.getAttribute('aria-pressed') === 'true'
 const state = (word, lost) => { id('fresh').firstChild.data = word + ', '; id('fresh').classList.toggle('lost', lost) }
 
-// Times run here, by the server's clock, so that a row is sent again only when something else in it has changed.
+// Times are counted here, by the server's clock, so that a row is sent again only when something else in it has changed.
 let ahead = 0
 const span = s => s < 120 ? [s, 's'] : s < 7200 ? [s / 60, 'min'] : s < 172800 ? [s / 3600, 'h'] : [s / 86400, 'd']
 function tick() {
   const now = Date.now() + ahead
   for (const t of document.querySelectorAll('time[data-since], time[data-until]')) {
-    if (t.firstChild && t.closest('.stale')) continue // as it was when its store last answered
+    if (t.firstChild && t.closest('.stale')) continue // as it was when its backend last responded
     const ms = t.dataset.since ? now - t.dataset.since : t.dataset.until - now
     const [n, unit] = span(Math.max(0, ms / 1000)), text = Math.floor(n) + ' '
     if (t.firstChild?.data === text && t.lastChild.textContent === unit) continue
@@ -36,9 +36,9 @@ function live() {
   }
   stream.onmessage = e => {
     const at = document.activeElement.closest('[id]')?.id, link = document.activeElement.getAttribute('href')
-    const news = document.createElement('template')
-    news.innerHTML = e.data
-    for (const x of [...news.content.children]) id(x.id)?.replaceWith(x)
+    const update = document.createElement('template')
+    update.innerHTML = e.data
+    for (const x of [...update.content.children]) id(x.id)?.replaceWith(x)
     if (document.activeElement === document.body && at) {
       const links = [...id(at)?.querySelectorAll('a') ?? []]
       links.find(a => a.getAttribute('href') === link)?.focus({ preventScroll: true })

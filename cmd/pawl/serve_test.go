@@ -126,7 +126,7 @@ func TestServeForceReleases(t *testing.T) {
 		return code == http.StatusSeeOther
 	})
 	holder.wantCode(75) // lost
-	page.wantErr("a hold was broken by hand")
+	page.wantErr("pawl: lock force-released")
 	page.wantErr("by=ann")
 	page.wantErr(`reason="it hangs"`)
 	if strings.Contains(page.err.String(), "hunter2") || strings.Contains(page.err.String(), "s3cret") {

@@ -9,7 +9,7 @@ import (
 	"github.com/pawl-lock/pawl"
 )
 
-// Lock is a name in use. It is not changed any more once it can be seen.
+// Lock is a snapshot of a name in use. It is immutable once published.
 type Lock struct {
 	Store   *Store
 	Name    string
@@ -17,22 +17,22 @@ type Lock struct {
 	Limit   int
 	Holds   []Hold
 	Waiters int           // -1: not known
-	Line    []pawl.Holder // who waits, the next one first, as far as it is known
-	Queued  time.Time     // somebody has waited since; zero: nobody waits
-	Moved   time.Time     // a hold began or ended last
-	Usual   time.Duration // a hold usually lasts so long; 0: not known
-	Seen    time.Time
+	Line    []pawl.Holder // the waiters that are known, the next one first
+	Queued  time.Time     // when the oldest waiter arrived; zero: nobody waits
+	Moved   time.Time     // when a hold last began or ended
+	Usual   time.Duration // the median hold time; 0: not known
+	Seen    time.Time     // when it was read
 }
 
 // Hold is one hold of a name.
 type Hold struct {
 	pawl.Holder               // Since is never zero
 	About       bool          // it may have begun before Since
-	Until       time.Time     // it ends then unless it is renewed; zero: the store does not tell, or it never ends
-	Lease       time.Duration // the most that was seen to be left
-	Renewed     time.Time     // when it was seen to be renewed; zero: not yet
+	Until       time.Time     // when it expires unless renewed; zero: not known, or never
+	Lease       time.Duration // an estimate of its TTL, for display
+	Renewed     time.Time     // when a renewal was last observed; zero: not yet
 
-	first time.Time
+	maxRemaining time.Duration // the largest Remaining that was read
 }
 
 // Past is a hold that has ended.
@@ -42,13 +42,13 @@ type Past struct {
 	From     time.Time
 	About    bool // it may have begun earlier
 	Till     time.Time
-	End      string // "released", "ran out", "broken by …"
+	End      string // "released", "expired", "ended" if it is not known how, or "force-released by …"
 	released bool
 }
 
 const (
-	keep     = 20     // holds in the past of a name
-	memories = 10_000 // names and clients that are remembered
+	maxHistory    = 20     // ended holds per name
+	maxRemembered = 10_000 // names and clients
 )
 
 // Used returns the number of permits that are taken.
@@ -67,16 +67,16 @@ func (l *Lock) Oldest() *Hold {
 	return &l.Holds[0]
 }
 
-// saw takes in what a store says of a name.
-func (s *Store) saw(i pawl.Info, now time.Time) {
+// record updates a name with what the backend reported.
+func (s *Store) record(i pawl.Info, now time.Time) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if w, ok := s.wanted[i.Name]; ok {
-		s.wanted[i.Name] = want{w.at, true}
+		s.wanted[i.Name] = interest{w.at, true}
 	}
 	old := s.locks[i.Name]
 	if old != nil {
-		s.gone(old, i.Holders, now)
+		s.recordEnded(old, i.Holders, now)
 	}
 	if len(i.Holders) == 0 && i.Waiters <= 0 {
 		delete(s.locks, i.Name)
@@ -87,7 +87,7 @@ func (s *Store) saw(i pawl.Info, now time.Time) {
 		l.Holds = append(l.Holds, s.hold(old, h, now))
 	}
 	slices.SortStableFunc(l.Holds, func(a, b Hold) int { return a.Since.Compare(b.Since) })
-	s.line(l, old, i.Line)
+	s.queue(l, old, i.Line)
 	if l.Usual = s.usual(i.Name); l.Kind == "" && old != nil {
 		l.Kind, l.Limit = old.Kind, old.Limit
 	}
@@ -108,27 +108,28 @@ func (s *Store) saw(i pawl.Info, now time.Time) {
 	s.locks[i.Name] = l
 }
 
-// hold is a hold as the store tells it now, with what is known of it from before.
+// hold merges a hold as reported now with what is known of it from earlier reads.
 func (s *Store) hold(old *Lock, h pawl.Holder, now time.Time) Hold {
 	client, _, _ := strings.Cut(h.ID, ":")
 	if h.Label != "" {
-		if len(s.people) > memories {
-			clear(s.people)
+		if len(s.clients) > maxRemembered {
+			clear(s.clients)
 		}
-		s.people[client] = h
+		s.clients[client] = h
 	}
-	out := Hold{Holder: h, first: now}
+	out := Hold{Holder: h, maxRemaining: h.Remaining}
 	if h.Remaining > 0 {
 		out.Until = now.Add(h.Remaining)
 	}
 	if old != nil {
 		if at := slices.IndexFunc(old.Holds, func(x Hold) bool { return x.ID == h.ID }); at >= 0 {
 			before := old.Holds[at]
-			out.first, out.About, out.Renewed, out.Lease = before.first, before.About, before.Renewed, before.Lease
+			out.About, out.Renewed, out.Lease = before.About, before.Renewed, before.Lease
+			out.maxRemaining = max(out.maxRemaining, before.maxRemaining)
 			if out.Since.IsZero() {
 				out.Since = before.Since
 			}
-			// What is left comes over a network and, from some stores, in whole seconds.
+			// The remaining TTL is delayed by the network, and some backends report it in whole seconds.
 			slack := min(before.Lease/10+200*time.Millisecond, 1200*time.Millisecond)
 			switch moved := out.Until.Sub(before.Until); {
 			case h.Remaining <= 0 || before.Until.IsZero():
@@ -141,19 +142,19 @@ func (s *Store) hold(old *Lock, h pawl.Holder, now time.Time) Hold {
 	}
 	out.Lease = max(out.Lease, h.Remaining.Round(time.Second))
 	if out.Since.IsZero() {
-		out.Since, out.About = now, old == nil || now.Sub(old.Seen) > 3*every
+		out.Since, out.About = now, old == nil || now.Sub(old.Seen) > 3*pollInterval
 	} else if out.Since.After(now) {
 		out.Since = now
 	}
 	return out
 }
 
-// line says who waits, and since when.
-func (s *Store) line(l, old *Lock, line []pawl.Holder) {
+// queue records who waits, and since when.
+func (s *Store) queue(l, old *Lock, queue []pawl.Holder) {
 	if l.Waiters == 0 {
 		return
 	}
-	for _, w := range line {
+	for _, w := range queue {
 		if old != nil && w.Since.IsZero() {
 			if at := slices.IndexFunc(old.Line, func(x pawl.Holder) bool { return x.ID == w.ID }); at >= 0 {
 				w.Since = old.Line[at].Since
@@ -164,7 +165,7 @@ func (s *Store) line(l, old *Lock, line []pawl.Holder) {
 		}
 		if w.Label == "" {
 			client, _, _ := strings.Cut(w.ID, ":")
-			p := s.people[client]
+			p := s.clients[client]
 			w.Label, w.Host, w.PID = p.Label, p.Host, p.PID
 		}
 		l.Line = append(l.Line, w)
@@ -180,38 +181,41 @@ func (s *Store) line(l, old *Lock, line []pawl.Holder) {
 	}
 }
 
-// gone writes down the holds that have ended.
-func (s *Store) gone(old *Lock, now []pawl.Holder, at time.Time) {
+// recordEnded adds the holds that have ended to the history.
+func (s *Store) recordEnded(old *Lock, now []pawl.Holder, at time.Time) {
 	for _, h := range old.Holds {
-		if slices.ContainsFunc(now, func(x pawl.Holder) bool { return x.ID == h.ID }) {
+		if Kept(h.Holder) || slices.ContainsFunc(now, func(x pawl.Holder) bool { return x.ID == h.ID }) {
 			continue
 		}
 		p := Past{Name: old.Name, Who: h.Holder, From: h.Since, About: h.About,
 			Till: old.Seen.Add(at.Sub(old.Seen) / 2), End: "released", released: true}
-		for _, n := range now { // the next one came when it ended, or later
+		for _, n := range now { // it ended no later than the next one began
 			if n.Since.After(old.Seen) && n.Since.Before(at) {
 				p.Till = n.Since
 			}
 		}
-		if by, ok := s.broken[h.ID]; ok {
-			p.End, p.released = "broken by "+by, false
-			delete(s.broken, h.ID)
+		if by, ok := s.forced[h.ID]; ok {
+			p.End, p.released = "force-released by "+by, false
+			delete(s.forced, h.ID)
 		} else if !h.Until.IsZero() && !at.Before(h.Until) {
-			p.End, p.released = "ran out", false
+			p.End, p.released = "ended", false // it may have been renewed and released since the last read
+			if h.Life(at) == Fading || at.Sub(old.Seen) <= 3*pollInterval {
+				p.End = "expired"
+			}
 		}
-		if s.past[old.Name] == nil && len(s.past) >= memories {
+		if s.past[old.Name] == nil && len(s.past) >= maxRemembered {
 			for name := range s.past {
 				delete(s.past, name)
 				break
 			}
 		}
 		all := append(s.past[old.Name], p)
-		s.past[old.Name] = slices.Clone(all[max(0, len(all)-keep):])
+		s.past[old.Name] = slices.Clone(all[max(0, len(all)-maxHistory):])
 		s.last = &p
 	}
 }
 
-// usual returns the median of the holds that were released, once there are some.
+// usual returns the median duration of the released holds, or 0 if there are too few.
 func (s *Store) usual(name string) time.Duration {
 	var took []time.Duration
 	for _, p := range s.past[name] {
@@ -226,19 +230,19 @@ func (s *Store) usual(name string) time.Duration {
 	return max(took[len(took)/2], time.Second)
 }
 
-// Past returns who had a name before, the latest last.
+// Past returns the ended holds of a name, the latest last.
 func (s *Store) Past(name string) []Past {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.past[name]
 }
 
-// Broke says that a hold was broken by somebody here.
+// Broke records who force-released a hold here.
 func (s *Store) Broke(id, by string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if len(s.broken) > memories {
-		clear(s.broken)
+	if len(s.forced) > maxRemembered {
+		clear(s.forced)
 	}
-	s.broken[id] = by
+	s.forced[id] = by
 }

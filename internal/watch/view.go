@@ -7,57 +7,57 @@ import (
 	"time"
 )
 
-// View is all that is known at one moment: first what is stuck, then what is odd, by waiters × time, then the rest by
-// name.
+// View is a snapshot of all backends. Its rows are sorted: stuck locks, then those with a warning, both by waiters ×
+// time, then the rest by name.
 type View struct {
 	At      time.Time
 	Rows    []Row
-	Stuck   int // the first rows
-	Odd     int // the rows behind those
-	Waiting int // who wait for a lock; candidates in an election do not
+	Stuck   int // how many rows are stuck
+	Odd     int // how many have a warning
+	Waiting int // waiters, not counting election candidates
 	Queued  time.Time
 	Last    *Past // the latest end of a hold
 	Counts  map[*Store]int
 	States  map[*Store]State
 }
 
-// Trouble is how much a lock hurts.
+// Trouble is the severity of a lock's state.
 type Trouble uint8
 
 const (
 	Quiet Trouble = iota
-	Odd           // worth a look
-	Stuck         // somebody waits, and nothing moves for far longer than usual
+	Odd           // a warning
+	Stuck         // it has waiters, and is held for far longer than usual
 )
 
 func (t Trouble) String() string { return [...]string{"", "odd", "stuck"}[t] }
 
-// Row is a lock, judged.
+// Row is a lock with its assessment.
 type Row struct {
 	*Lock
 	Trouble
 	Remark Remark
-	hurts  time.Duration
+	impact time.Duration
 }
 
-// Remark says what is odd, in words that end with a time.
+// Remark explains an assessment. Its text may be followed by a duration that keeps changing.
 type Remark struct {
 	Text  string
-	Since time.Time // the time since then stands behind Text
+	Since time.Time // the time since then follows Text
 	Until time.Time // or the time until then
 }
 
-// View returns what is known now. It is made when somebody asks, at most twice a second.
+// View returns the current snapshot. It is built on demand, at most twice a second.
 func (b *Board) View() *View {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if now := time.Now(); b.view == nil || now.Sub(b.view.At) > every/2 {
-		b.view = b.see(now)
+	if now := time.Now(); b.view == nil || now.Sub(b.view.At) > pollInterval/2 {
+		b.view = b.snapshot(now)
 	}
 	return b.view
 }
 
-func (b *Board) see(now time.Time) *View {
+func (b *Board) snapshot(now time.Time) *View {
 	v := &View{At: now, Counts: map[*Store]int{}, States: map[*Store]State{}}
 	for _, s := range b.Stores {
 		s.mu.Lock()
@@ -83,7 +83,7 @@ func (b *Board) see(now time.Time) *View {
 		s.mu.Unlock()
 	}
 	slices.SortFunc(v.Rows, func(a, b Row) int {
-		return cmp.Or(-cmp.Compare(a.Trouble, b.Trouble), -cmp.Compare(a.hurts, b.hurts),
+		return cmp.Or(-cmp.Compare(a.Trouble, b.Trouble), -cmp.Compare(a.impact, b.impact),
 			strings.Compare(a.Name, b.Name), strings.Compare(a.Store.Name, b.Store.Name))
 	})
 	return v
@@ -101,80 +101,104 @@ func (v *View) Find(s *Store, name string) *Row {
 	return &r
 }
 
-// A lock is stuck when nothing moved for so long, and somebody waits.
+// A lock with waiters is stuck when no hold has begun or ended for this many times the usual hold, and this long.
 const (
-	timesUsual = 10
-	atLeast    = 10 * time.Second
+	stuckFactor  = 10
+	minStuckTime = 10 * time.Second
 )
 
-// If it is not known how long it is usually held, it is stuck when all who wait have lost so much time together.
+// Without a history, it is stuck when the waiters together and the oldest one have waited this long.
 const (
-	lost    = 10 * time.Minute
-	eachOne = time.Minute
-	patient = 30 * time.Second // a longer wait is odd
+	stuckTotalWait = 10 * time.Minute
+	stuckFirstWait = time.Minute
+	longWait       = 30 * time.Second // a longer wait is a warning
 )
 
-// Judge says whether a lock needs somebody.
+// Judge assesses whether a lock needs attention.
 func (l *Lock) Judge(now time.Time) Row {
 	r := Row{Lock: l}
-	waited, still := time.Duration(0), now.Sub(l.Moved)
-	if l.Kind != "leader" && !l.Queued.IsZero() { // candidates wait for as long as all is well
+	if fresh := l.Seen.Add(3 * pollInterval); now.After(fresh) { // nothing is known about the time since the last read
+		now = fresh
+	}
+	waited, unchanged := time.Duration(0), now.Sub(l.Moved)
+	if l.Kind != "leader" && !l.Queued.IsZero() { // candidates wait indefinitely by design
 		waited = now.Sub(l.Queued)
 	}
 	full := l.Limit > 0 && l.Used() >= l.Limit
-	var never, fading *Hold
+	var never, fading, minimum *Hold
 	for i := range l.Holds {
 		switch h := &l.Holds[i]; h.Life(now) {
 		case Never:
 			never = h
-		case Fading:
+		case Fading: // not renewed in time: it will expire
 			fading = h
+		case Minimum:
+			minimum = h
 		}
 	}
 	switch {
-	case waited > 0 && l.Usual > 0 && still > max(timesUsual*l.Usual, atLeast):
-		r.Trouble, r.Remark.Text = Stuck, "long, usually "+Short(l.Usual)
-	case l.Usual == 0 && min(waited, still) > max(eachOne, lost/time.Duration(max(l.Waiters, 1))):
-		r.Trouble, r.Remark = Stuck, Remark{Text: "first waits", Since: l.Queued}
+	case minimum != nil && len(l.Holds) == 1 && minimum.Until.IsZero():
+		r.Remark.Text = "minimum hold"
+	case minimum != nil && len(l.Holds) == 1:
+		r.Remark = Remark{Text: "minimum hold, free in", Until: minimum.Until}
+	case waited > 0 && l.Usual > 0 && unchanged > max(stuckFactor*l.Usual, minStuckTime):
+		r.Trouble, r.Remark.Text = Stuck, "usually held "+Short(l.Usual)
+	case l.Usual == 0 && min(waited, unchanged) > max(stuckFirstWait, stuckTotalWait/time.Duration(max(l.Waiters, 1))):
+		r.Trouble, r.Remark = Stuck, Remark{Text: "longest wait", Since: l.Queued}
 	case fading != nil:
 		r.Trouble, r.Remark = Odd, Remark{Text: "not renewed, free in", Until: fading.Until}
 	case never != nil:
 		r.Trouble, r.Remark.Text = Odd, "never expires"
-	case waited > patient && full:
-		r.Trouble, r.Remark = Odd, Remark{Text: "full, first waits", Since: l.Queued}
-	case waited > patient:
-		r.Trouble, r.Remark = Odd, Remark{Text: "first waits", Since: l.Queued}
+	case waited > longWait && full:
+		r.Trouble, r.Remark = Odd, Remark{Text: "full, longest wait", Since: l.Queued}
+	case waited > longWait:
+		r.Trouble, r.Remark = Odd, Remark{Text: "longest wait", Since: l.Queued}
 	case len(l.Holds) == 0:
-		r.Remark.Text = "free, the next one comes"
+		r.Remark.Text = "handover in progress"
 	}
 	if r.Trouble != Quiet {
-		r.hurts = time.Duration(max(l.Waiters, 0)) * still.Round(time.Second)
+		r.impact = time.Duration(max(l.Waiters, 0)) * unchanged.Round(time.Second)
 	}
 	return r
 }
 
-// Life is whether a holder still cares for its hold.
+// Life is whether a hold is still being renewed.
 type Life uint8
 
 const (
-	Unknown Life = iota // it was not watched for long enough
+	Unknown Life = iota // it has not been watched for long enough
 	Alive               // renewed as it should be
-	Fading              // not renewed in time: it will end by itself
-	Never               // it does not end by itself
-	Session             // the store ends it with its holder's session
+	Fading              // not renewed in time: it will expire
+	Never               // it never expires
+	Session             // it ends with its holder's session
+	Minimum             // it was released, and its minimum hold keeps the name taken
 )
 
-// Life judges by how much is left: a holder renews when a third of its time is over.
-func (h *Hold) Life(now time.Time) Life {
+// Life assesses a hold as of its last read, which may be long ago. A holder renews after a third of its TTL, so a
+// healthy hold always has more than renewedShare of it left.
+func (h *Hold) Life(time.Time) Life {
+	left := h.Remaining
+	if left%time.Second == 0 && h.maxRemaining%time.Second == 0 { // the backend may round down to seconds
+		left += time.Second
+	}
 	switch {
+	case Kept(h.Holder):
+		return Minimum
 	case h.Remaining < 0:
 		return Never
 	case h.Until.IsZero():
 		return Session
-	case h.Until.Sub(now) < h.Lease*6/10:
+	case left < h.overdueBelow():
 		return Fading
 	case h.Renewed.IsZero():
 		return Unknown
 	}
 	return Alive
+}
+
+const renewedShare = 0.6
+
+// overdueBelow returns the remaining TTL below which a renewal is overdue. It allows for the renewal's own latency.
+func (h *Hold) overdueBelow() time.Duration {
+	return time.Duration(renewedShare*float64(h.maxRemaining)) - 100*time.Millisecond
 }

@@ -1,5 +1,5 @@
-// Package watch looks at the locks of some stores again and again, and says what is stuck. Whatever no store can tell,
-// it learns by watching: how long a lock is usually held, who had it before, whether its holder still renews it.
+// Package watch polls the locks of some backends and reports what is stuck. It derives from successive reads what no
+// backend records: how long a lock is usually held, who held it before, and whether its holder still renews it.
 package watch
 
 import (
@@ -14,18 +14,18 @@ import (
 	"github.com/pawl-lock/pawl/internal/task"
 )
 
-// However many look at a Board, a store is asked once a second, for some names that are known. All its names are listed
-// for a small part of the time only: every other second if that costs nothing, once a minute if there is much.
+// A backend is polled once a second for some of the known names, however many users view the Board. All names are
+// listed less often: every two seconds if that is cheap, and once a minute if there are many.
 const (
-	every    = time.Second
-	patience = 5 * time.Second // with one look
-	most     = 100             // names in one look
-	often    = 2 * time.Second
-	seldom   = time.Minute
-	share    = 100 // a list may cost this part of the time
+	pollInterval    = time.Second
+	pollTimeout     = 5 * time.Second
+	maxNamesPerPoll = 100
+	minListInterval = 2 * time.Second
+	maxListInterval = time.Minute
+	listCostFactor  = 100 // the pause after a listing is this many times its duration
 )
 
-// Board watches some stores until Close.
+// Board watches some backends until Close.
 type Board struct {
 	Stores []*Store
 
@@ -36,69 +36,80 @@ type Board struct {
 	view *View
 }
 
-// New starts to watch. The clients stay the caller's, and must be closed after the Board.
+// New starts watching. The clients remain the caller's, and must be closed after the Board.
 func New(stores ...*Store) *Board {
 	ctx, end := context.WithCancel(context.Background())
 	b := &Board{Stores: stores, end: end}
 	for _, s := range stores {
-		s.locks, s.past, s.people = map[string]*Lock{}, map[string][]Past{}, map[string]pawl.Holder{}
-		s.wanted, s.broken = map[string]want{}, map[string]string{}
-		b.wg.Go(func() { s.lookOn(ctx) })
-		b.wg.Go(func() { s.listOn(ctx) })
+		s.locks, s.past, s.clients = map[string]*Lock{}, map[string][]Past{}, map[string]pawl.Holder{}
+		s.wanted, s.forced = map[string]interest{}, map[string]string{}
+		b.wg.Go(func() { s.pollLoop(ctx) })
+		b.wg.Go(func() { s.listLoop(ctx) })
 	}
 	return b
 }
 
-// Close ends the watching. It waits for looks that are under way.
+// Close stops watching, and waits for the reads in flight.
 func (b *Board) Close() {
 	b.end()
 	b.wg.Wait()
 }
 
-// Store is one store that is watched.
+// Store is one watched backend.
 type Store struct {
-	Name   string
-	URL    string // without secrets; "": not known
-	Prefix string // only names that begin so
-	Client *pawl.Client
+	Name      string
+	URL       string // without secrets; "": not known
+	KeyPrefix string // the driver's prefix, for commands that name the backend
+	Prefix    string // only names with this prefix are listed
+	Client    *pawl.Client
 
-	mu     sync.Mutex
-	locks  map[string]*Lock
-	past   map[string][]Past      // by name, the latest last
-	people map[string]pawl.Holder // by client
-	wanted map[string]want        // names that somebody looks at
-	broken map[string]string      // by whom, for each hold that was broken here
-	last   *Past                  // the latest end of any hold
-	state  State
+	mu      sync.Mutex
+	locks   map[string]*Lock
+	past    map[string][]Past      // by name, the latest last
+	clients map[string]pawl.Holder // by client
+	wanted  map[string]interest    // names that a user is viewing
+	forced  map[string]string      // who force-released a hold here, by hold ID
+	last    *Past                  // the latest end of any hold
+	state   State
 }
 
-// want is a name that somebody looks at.
-type want struct {
-	at    time.Time // when somebody looked last
-	known bool      // it was looked at in the store since
+// interest is a name that a user is viewing.
+type interest struct {
+	at    time.Time // when it was last viewed
+	known bool      // it has been read from the backend since it was first viewed
 }
 
-// State is how a store is.
+// State is the health of a backend.
 type State struct {
 	Listed bool      // all its names are known
-	Good   time.Time // its latest answer; zero: none yet
-	Err    error     // since then
+	Good   time.Time // its latest successful response; zero: none yet
+	Err    error     // the latest error since then
 }
 
-// lookOn looks at what is known.
-func (s *Store) lookOn(ctx context.Context) {
+// Summary says in a few words what is wrong with the backend; "" if nothing is.
+func (st State) Summary() string {
+	switch {
+	case st.Err == nil:
+		return ""
+	case errors.Is(st.Err, pawl.ErrDenied):
+		return "access denied"
+	}
+	return "unavailable"
+}
+
+// pollLoop polls the known names.
+func (s *Store) pollLoop(ctx context.Context) {
 	for {
 		began := time.Now()
-		s.look(ctx, s.choose(began))
-		if !task.Sleep(ctx, max(every-time.Since(began), every/2)) {
+		s.poll(ctx, s.selectNames(began))
+		if !task.Sleep(ctx, max(pollInterval-time.Since(began), pollInterval/2)) {
 			return
 		}
 	}
 }
 
-// choose picks the names for one look: those that somebody looks at or waits for, then those that were not looked at
-// for longest.
-func (s *Store) choose(now time.Time) []string {
+// selectNames picks the names for one poll: those that are viewed or waited for, then the least recently read.
+func (s *Store) selectNames(now time.Time) []string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	type candidate struct {
@@ -112,31 +123,31 @@ func (s *Store) choose(now time.Time) []string {
 		all = append(all, candidate{name, wanted || l.Waiters > 0, l.Seen})
 	}
 	for name, w := range s.wanted {
-		if now.Sub(w.at) > 3*every {
+		if now.Sub(w.at) > 3*pollInterval {
 			delete(s.wanted, name)
 		} else if s.locks[name] == nil {
 			all = append(all, candidate{name, true, time.Time{}})
 		}
 	}
-	if len(all) > most {
+	if len(all) > maxNamesPerPoll {
 		slices.SortFunc(all, func(a, b candidate) int {
 			if a.first != b.first {
 				return map[bool]int{true: -1, false: 1}[a.first]
 			}
 			return a.seen.Compare(b.seen)
 		})
-		all = all[:most]
+		all = all[:maxNamesPerPoll]
 	}
-	names := []string{"pawl"} // whether the store answers is worth knowing, too
+	names := []string{"pawl"} // without any, a dummy name shows whether the backend responds
 	for i, c := range all {
 		names = append(names[:i], c.name)
 	}
 	return names
 }
 
-// look asks for some names, at once: a store that can carries such questions together.
-func (s *Store) look(ctx context.Context, names []string) {
-	ctx, stop := context.WithTimeout(ctx, patience)
+// poll reads names concurrently, so that a backend can batch the requests.
+func (s *Store) poll(ctx context.Context, names []string) {
+	ctx, stop := context.WithTimeout(ctx, pollTimeout)
 	defer stop()
 	var wg sync.WaitGroup
 	var mu sync.Mutex
@@ -145,54 +156,54 @@ func (s *Store) look(ctx context.Context, names []string) {
 		wg.Go(func() {
 			i, err := s.Client.Inspect(ctx, name)
 			if err == nil {
-				s.saw(i, time.Now())
+				s.record(i, time.Now())
 				return
 			}
 			mu.Lock()
 			defer mu.Unlock()
-			if failed == nil { // one is enough, and the others only end with it
+			if failed == nil { // the others only fail because of the cancellation
 				failed = err
 				stop()
 			}
 		})
 	}
 	wg.Wait()
-	s.answered(failed)
+	s.recordResult(failed)
 }
 
-// listOn lists all names.
-func (s *Store) listOn(ctx context.Context) {
+// listLoop lists all names.
+func (s *Store) listLoop(ctx context.Context) {
 	for {
 		began := time.Now()
 		n, err := s.list(ctx)
-		rest := min(max(share*time.Since(began), time.Duration(n)*seldom/5000, often), seldom)
+		pause := min(max(listCostFactor*time.Since(began), time.Duration(n)*maxListInterval/5000, minListInterval), maxListInterval)
 		if err != nil {
-			rest = patience
+			pause = pollTimeout
 		}
-		if !task.Sleep(ctx, rest) {
+		if !task.Sleep(ctx, pause) {
 			return
 		}
 	}
 }
 
 func (s *Store) list(ctx context.Context) (n int, err error) {
-	ctx, stop := context.WithTimeout(ctx, seldom)
+	ctx, stop := context.WithTimeout(ctx, maxListInterval)
 	defer stop()
 	began := time.Now()
 	found := map[string]bool{}
 	for i, err := range s.Client.List(ctx, s.Prefix) {
 		if err != nil {
-			s.answered(err)
+			s.recordResult(err)
 			return 0, err
 		}
 		found[i.Name] = true
-		s.saw(i, time.Now())
+		s.record(i, time.Now())
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for name, l := range s.locks {
 		if !found[name] && l.Seen.Before(began) {
-			s.gone(l, nil, time.Now())
+			s.recordEnded(l, nil, time.Now())
 			delete(s.locks, name)
 		}
 	}
@@ -200,38 +211,38 @@ func (s *Store) list(ctx context.Context) (n int, err error) {
 	return len(found), nil
 }
 
-func (s *Store) answered(err error) {
+func (s *Store) recordResult(err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if err == nil {
 		s.state.Good = time.Now()
 	} else if errors.Is(err, context.DeadlineExceeded) {
-		err = fmt.Errorf("no answer within %s", Short(patience))
-	} else if cause := errors.Unwrap(err); cause != nil { // without the name that was asked for
+		err = fmt.Errorf("no response within %s", Short(pollTimeout))
+	} else if cause := errors.Unwrap(err); cause != nil && errors.Is(cause, pawl.ErrDenied) == errors.Is(err, pawl.ErrDenied) { // drop the lock name
 		err = cause
 	}
 	s.state.Err = err
 }
 
-// State returns how the store is now.
+// State returns the current health of the backend.
 func (s *Store) State() State {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.state
 }
 
-// Want says that somebody looks at these names, so that they are looked at in the store too.
+// Want marks names as being viewed, so that they are polled first.
 func (s *Store) Want(names ...string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, name := range names {
-		if w, again := s.wanted[name]; again || len(s.wanted) < 10*most {
-			s.wanted[name] = want{time.Now(), w.known}
+		if w, again := s.wanted[name]; again || len(s.wanted) < 10*maxNamesPerPoll {
+			s.wanted[name] = interest{time.Now(), w.known}
 		}
 	}
 }
 
-// Knows reports whether a name that is wanted was looked at: if it is not shown then, it is free.
+// Knows reports whether a wanted name has been read. If it is not shown then, it is free.
 func (s *Store) Knows(name string) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()

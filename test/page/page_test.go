@@ -147,26 +147,26 @@ func TestStates(t *testing.T) {
 		map[string]*stage{"redis-main": main, "orders-db": orders})
 	ctx := browser(t)
 	until(t, url, "Nothing is held")
-	see(t, ctx, "idle", url, "Nothing is held", "redis-main and orders-db answer",
+	see(t, ctx, "idle", url, "Nothing is held", "redis-main and orders-db are available",
 		"pawl run --backend redis://redis-main hello -- sleep 60")
 	quiet(main, orders)
 	until(t, url, "21 held")
-	see(t, ctx, "calm", url, "Nothing is stuck", "21 held, 1 waiting, the first for", "elect/scheduler")
+	see(t, ctx, "calm", url, "Nothing is stuck", "21 held, 1 waiting, the longest for", "elect/scheduler")
 	odd(main, orders)
 	h := stuck(main)
 	until(t, url+"metrics", `pawl_store_stuck{store="redis-main"} 1`)
-	see(t, ctx, "overview", url, "checkout:settle:eu is stuck, and 9 wait for it", "It usually takes 1 s",
-		"payments-api 6, refunds 2, pawl-run 1", "Not yet. It is alive, renewed", "full, first waits", "never expires",
+	see(t, ctx, "overview", url, "checkout:settle:eu is stuck, and 9 wait for it", "Usually held for 1 s",
+		"payments-api ×6, refunds ×2, pawl-run ×1", "Not yet. It is alive, renewed", "full, longest wait", "never expires",
 		"not renewed, free in")
 	lock := url + "lock?store=redis-main&name=checkout%3Asettle%3Aeu"
-	see(t, ctx, "lock", lock, "is stuck, and 9 wait for it", "has it", "Who had it before", "released",
-		fmt.Sprintf("pawl unlock --backend redis://redis-main --fence %d checkout:settle:eu", h.Token))
+	see(t, ctx, "lock", lock, "is stuck, and 9 wait for it", "holder", "Previous holders", "released",
+		fmt.Sprintf("pawl unlock --backend redis://redis-main --token %d checkout:settle:eu", h.Token))
 	see(t, ctx, "break", strings.Replace(lock, "lock?", "break?", 1)+"&hold="+h.ID,
-		"Break the hold on checkout:settle:eu?", "payments-api on pay-01 gets the lock at once", "both may write")
+		"Force-release checkout:settle:eu?", "payments-api on pay-01 gets the lock at once", "both may write")
 	orders.fail(errors.New("connect 10.0.0.21:5432: connection refused"))
-	until(t, url, "no answer")
-	see(t, ctx, "store-down", url, "orders-db has not answered since", "connection refused",
-		"checkout:settle:eu is stuck", "no answer")
+	until(t, url, "unavailable")
+	see(t, ctx, "store-down", url, "orders-db: unavailable since", "connection refused",
+		"checkout:settle:eu is stuck", "unavailable")
 }
 
 // TestLive uses the page as people do, while it changes.
@@ -213,7 +213,7 @@ func TestLive(t *testing.T) {
 	do(t, ctx, chromedp.Navigate(eval[string](t, ctx, `document.querySelector('a[href^=break]').href`)))
 	is("the first field has the focus", `document.activeElement.name === 'digits'`)
 	do(t, ctx, chromedp.KeyEvent("nope\r"))
-	is("wrong digits are refused", `document.querySelector('dialog').textContent.includes('Nothing was broken')`)
+	is("wrong digits are refused", `document.querySelector('dialog').textContent.includes('Nothing was released')`)
 	do(t, ctx, chromedp.KeyEvent(eval[string](t, ctx, `document.querySelector('mark').textContent`)+"\r"))
 	is("the lock is free",
 		`!document.querySelector('dialog') && document.querySelector('h1').textContent === 'a is free'`)

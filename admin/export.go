@@ -7,20 +7,22 @@ import (
 	"slices"
 	"strings"
 	"time"
+	"unicode"
+	"unicode/utf16"
+	"unicode/utf8"
 
 	"github.com/pawl-lock/pawl"
 	"github.com/pawl-lock/pawl/internal/watch"
 )
 
-// What locks.json has. Times that are not known are left out; names that are no valid text lose the bytes that are
-// none.
+// The schema of locks.json. Unknown times are omitted. Bytes of a name that are not valid UTF-8 become U+FFFD.
 type (
-	answer struct {
+	listJSON struct {
 		At      time.Time   `json:"at"`
 		Stuck   int         `json:"stuck"`
 		Waiting int         `json:"waiting"`
 		Stores  []storeJSON `json:"stores"`
-		Total   int         `json:"total"` // of those that were asked for
+		Total   int         `json:"total"` // locks that match the query
 		From    int         `json:"from"`
 		Locks   []lockJSON  `json:"locks"`
 	}
@@ -61,10 +63,10 @@ func holder(h pawl.Holder) holderJSON {
 		Permits: h.Permits, Since: h.Since}
 }
 
-// json tells what the page shows, with the same choices.
+// json serves the data of the page, with the same query parameters.
 func (p *Page) json(w http.ResponseWriter, r *http.Request) {
-	s := p.scene(r, false)
-	a := answer{At: s.At, Stuck: s.Stuck, Waiting: s.Waiting, Total: len(s.Found), From: s.From, Locks: []lockJSON{}}
+	s := p.pageData(r, false)
+	a := listJSON{At: s.At, Stuck: s.Stuck, Waiting: s.Waiting, Total: len(s.Found), From: s.From, Locks: []lockJSON{}}
 	for _, x := range s.Stores {
 		st := s.States[x]
 		one := storeJSON{Name: x.Name, Held: s.Counts[x], Seen: st.Good}
@@ -88,11 +90,31 @@ func (p *Page) json(w http.ResponseWriter, r *http.Request) {
 		a.Locks = append(a.Locks, l)
 	}
 	w.Header().Set("Content-Type", "application/json")
-	json.NewEncoder(w).Encode(a)
+	data, err := json.Marshal(a)
+	if err != nil { // a backend reported a time beyond the year 9999
+		http.Error(w, err.Error(), http.StatusInternalServerError)
+		return
+	}
+	w.Write(append(escapeUnprintable(data), '\n'))
 }
 
-// metrics tells Prometheus what only somebody who looks at the stores can see. Programs tell of their own locks
-// themselves.
+// escapeUnprintable rewrites the C1, bidirectional and other invisible characters that encoding/json leaves in strings
+// as \u escapes. The decoded value is the same, and the text is safe to print in a terminal.
+func escapeUnprintable(data []byte) (out []byte) {
+	for _, r := range string(data) {
+		if unicode.IsPrint(r) {
+			out = utf8.AppendRune(out, r)
+			continue
+		}
+		for _, unit := range utf16.AppendRune(nil, r) {
+			out = fmt.Appendf(out, `\u%04x`, unit)
+		}
+	}
+	return out
+}
+
+// metrics serves, in Prometheus's text format, what only the backends know. Each process reports its own locks through
+// package pawlotel.
 func (p *Page) metrics(w http.ResponseWriter) {
 	v := p.board.View()
 	type sums struct {
@@ -121,19 +143,19 @@ func (p *Page) metrics(w http.ResponseWriter) {
 		name, help string
 		of         func(*watch.Store) any
 	}{
-		{"pawl_store_up", "Whether the store answers.", func(s *watch.Store) any {
+		{"pawl_store_up", "Whether the backend responds.", func(s *watch.Store) any {
 			if st := v.States[s]; st.Err != nil || st.Good.IsZero() {
 				return 0
 			}
 			return 1
 		}},
-		{"pawl_store_locks", "Names that are held.", func(s *watch.Store) any { return v.Counts[s] }},
-		{"pawl_store_waiting", "Who wait for a lock.", func(s *watch.Store) any { return all[s].waiting }},
-		{"pawl_store_stuck", "Locks that are waited for and held far longer than usual.",
+		{"pawl_store_locks", "Locks that are held.", func(s *watch.Store) any { return v.Counts[s] }},
+		{"pawl_store_waiting", "Waiters, not counting election candidates.", func(s *watch.Store) any { return all[s].waiting }},
+		{"pawl_store_stuck", "Locks that have waiters and are held far longer than usual.",
 			func(s *watch.Store) any { return all[s].stuck }},
 		{"pawl_store_unrenewed", "Locks whose holder did not renew in time.",
 			func(s *watch.Store) any { return all[s].late }},
-		{"pawl_store_first_wait_seconds", "How long somebody has waited for a lock.",
+		{"pawl_store_first_wait_seconds", "Age of the oldest waiter.",
 			func(s *watch.Store) any { return all[s].first }},
 	} {
 		fmt.Fprintf(w, "# HELP %s %s\n# TYPE %s gauge\n", m.name, m.help, m.name)

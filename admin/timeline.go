@@ -9,20 +9,21 @@ import (
 	"github.com/pawl-lock/pawl/internal/watch"
 )
 
-// picture has the time running to the right. It moves on in steps, so that it need not be drawn anew each second.
-type picture struct {
+// timeline is the chart of a lock, with time running to the right. It advances in steps, so that it need not be redrawn
+// every second.
+type timeline struct {
 	from, to time.Time
 	Ticks    []tick
-	Had      []bar // by those before
-	Has      []bar
+	Past     []bar // previous holders
+	Current  []bar
 	Waits    []bar
-	More     int // who wait and are not drawn
+	More     int // waiters that are not drawn
 }
 
 type tick struct {
 	X     string
 	Text  string
-	Extra bool // left out where there is little room
+	Extra bool // hidden on narrow screens
 }
 
 type bar struct {
@@ -32,23 +33,23 @@ type bar struct {
 	From time.Time
 }
 
-// steps between the times that are written at the top.
+// steps are the possible intervals between axis labels.
 var steps = []time.Duration{5 * time.Second, 10 * time.Second, 30 * time.Second, time.Minute, 2 * time.Minute,
 	5 * time.Minute, 10 * time.Minute, 30 * time.Minute, time.Hour, 2 * time.Hour, 6 * time.Hour,
 	12 * time.Hour, 24 * time.Hour, 7 * 24 * time.Hour, 30 * 24 * time.Hour}
 
-const drawn = 9 // waiters
+const maxDrawnWaiters = 9
 
-// Picture returns the picture of a lock, or nil if there is nothing to see.
-func (s *scene) Picture(l *watch.Lock) *picture {
+// Timeline returns the chart of a lock, or nil if it has no holder.
+func (s *pageData) Timeline(l *watch.Lock) *timeline {
 	if len(l.Holds) == 0 {
 		return nil
 	}
-	p := &picture{from: l.Holds[0].Since}
+	p := &timeline{from: l.Holds[0].Since}
 	if !l.Queued.IsZero() && l.Queued.Before(p.from) {
 		p.from = l.Queued
 	}
-	span := max(s.At.Sub(p.from), 20*time.Second) * 5 / 4 // the last part for those before
+	span := max(s.At.Sub(p.from), 20*time.Second) * 5 / 4 // the extra quarter shows previous holders
 	p.to = s.At.Truncate(max(span/200, time.Second)).Add(max(span/200, time.Second))
 	p.from = p.to.Add(-span.Truncate(max(span/200, time.Second)))
 
@@ -70,28 +71,28 @@ func (s *scene) Picture(l *watch.Lock) *picture {
 	}
 	for _, h := range l.Store.Past(l.Name) {
 		if h.Till.After(p.from) {
-			p.Had = append(p.Had, p.bar(h.Who, h.From, h.Till))
+			p.Past = append(p.Past, p.bar(h.Who, h.From, h.Till))
 		}
 	}
 	for _, h := range l.Holds {
-		p.Has = append(p.Has, p.bar(h.Holder, h.Since, p.to))
+		p.Current = append(p.Current, p.bar(h.Holder, h.Since, p.to))
 	}
 	for i, w := range l.Line {
-		if i < drawn {
+		if i < maxDrawnWaiters {
 			b := p.bar(w, w.Since, p.to)
 			b.Y = 50 + 13*i
 			p.Waits = append(p.Waits, b)
 		}
 	}
-	p.More = max(l.Waiters-drawn, 0)
+	p.More = max(l.Waiters-maxDrawnWaiters, 0)
 	return p
 }
 
-func (p *picture) x(t time.Time) string {
+func (p *timeline) x(t time.Time) string {
 	return fmt.Sprintf("%.1f%%", 100*min(1, max(0, t.Sub(p.from).Seconds()/p.to.Sub(p.from).Seconds())))
 }
 
-func (p *picture) bar(who pawl.Holder, from, till time.Time) bar {
+func (p *timeline) bar(who pawl.Holder, from, till time.Time) bar {
 	if from.Before(p.from) {
 		from = p.from
 	}
@@ -99,5 +100,5 @@ func (p *picture) bar(who pawl.Holder, from, till time.Time) bar {
 	return bar{Who: who, From: from, X: p.x(from), W: fmt.Sprintf("%.1f%%", max(0.3, 100*till.Sub(from).Seconds()/all))}
 }
 
-// Height returns the room that the picture needs.
-func (p *picture) Height() int { return 50 + 13*len(p.Waits) }
+// Height returns the height of the chart in pixels.
+func (p *timeline) Height() int { return 50 + 13*len(p.Waits) }

@@ -14,32 +14,32 @@ import (
 	"github.com/pawl-lock/pawl/internal/watch"
 )
 
-// Ago returns the time since t, which the browser counts on.
-func (s *scene) Ago(t time.Time) g.Node { return s.span("since", t, s.At.Sub(t)) }
+// Ago returns the time since t, which the browser keeps counting.
+func (s *pageData) Ago(t time.Time) g.Node { return s.span("since", t, s.At.Sub(t)) }
 
 // Left returns the time until t.
-func (s *scene) Left(t time.Time) g.Node { return s.span("until", t, t.Sub(s.At)) }
+func (s *pageData) Left(t time.Time) g.Node { return s.span("until", t, t.Sub(s.At)) }
 
 // Span is d as a number and its unit.
-func (s *scene) Span(d time.Duration) g.Node {
+func (s *pageData) Span(d time.Duration) g.Node {
 	n, unit := watch.Split(d)
 	return nodes{text(fmt.Sprint(n, " ")), el("i", text(unit))}
 }
 
-func (s *scene) span(way string, t time.Time, d time.Duration) g.Node {
+func (s *pageData) span(way string, t time.Time, d time.Duration) g.Node {
 	return el("time", attr("data-"+way, fmt.Sprint(t.UnixMilli())), when(!s.Live, func() g.Node { return s.Span(d) }))
 }
 
 // Clock returns the time of day, with the day if that is another one.
-func (s *scene) Clock(t time.Time) string {
+func (s *pageData) Clock(t time.Time) string {
 	if t.YearDay() != s.At.YearDay() || t.Year() != s.At.Year() {
 		return t.Format("2 Jan 15:04")
 	}
 	return t.Format("15:04:05")
 }
 
-// Lead returns the lock that the page speaks of first, or nil.
-func (s *scene) Lead() *watch.Row {
+// Featured returns the lock that the summary is about, or nil.
+func (s *pageData) Featured() *watch.Row {
 	switch {
 	case s.Lock:
 		return s.Row
@@ -49,13 +49,15 @@ func (s *scene) Lead() *watch.Row {
 	return nil
 }
 
-// Failed returns the stores that do not answer.
-func (s *scene) Failed() []*watch.Store {
-	return slices.DeleteFunc(slices.Clone(s.Stores), func(x *watch.Store) bool { return s.States[x].Err == nil })
+// Failed returns the failing backends that concern this page.
+func (s *pageData) Failed() []*watch.Store {
+	return slices.DeleteFunc(slices.Clone(s.Stores), func(x *watch.Store) bool {
+		return s.States[x].Err == nil || s.Lock && x != s.Store
+	})
 }
 
-// Well returns the names of the stores that answer, in words.
-func (s *scene) Well() string {
+// Available returns the names of the backends that respond, as an English list.
+func (s *pageData) Available() string {
 	var names []string
 	for _, x := range s.Stores {
 		if st := s.States[x]; st.Err == nil && !st.Good.IsZero() {
@@ -65,8 +67,8 @@ func (s *scene) Well() string {
 	return and(names)
 }
 
-// Known reports whether all names of all stores that answer are known.
-func (s *scene) Known() bool {
+// Listed reports whether every available backend has been listed.
+func (s *pageData) Listed() bool {
 	return !slices.ContainsFunc(s.Stores, func(x *watch.Store) bool {
 		return s.States[x].Err == nil && !s.States[x].Listed
 	})
@@ -79,14 +81,14 @@ func and(words []string) string {
 	return strings.Join(words, "")
 }
 
-// Blocked returns those who wait, by program, as far as they are known.
-func (s *scene) Blocked(l *watch.Lock) []watch.Crowd {
+// WaiterGroups returns the largest groups of known waiters.
+func (s *pageData) WaiterGroups(l *watch.Lock) []watch.Crowd {
 	all := watch.Crowds(l.Line)
 	return all[:min(len(all), 5)]
 }
 
-// Hosts returns where the holders are, in few words.
-func (s *scene) Hosts(l *watch.Lock) string {
+// Hosts returns a short list of the holders' hosts.
+func (s *pageData) Hosts(l *watch.Lock) string {
 	var hosts []string
 	for _, h := range l.Holds {
 		if h.Host != "" {
@@ -100,8 +102,8 @@ func (s *scene) Hosts(l *watch.Lock) string {
 	return strings.Join(hosts, ", ")
 }
 
-// Holders returns the programs that hold a lock.
-func (s *scene) Holders(l *watch.Lock) []watch.Crowd {
+// Holders returns the holders of a lock, grouped by label.
+func (s *pageData) Holders(l *watch.Lock) []watch.Crowd {
 	var all []pawl.Holder
 	for _, h := range l.Holds {
 		all = append(all, h.Holder)
@@ -110,15 +112,15 @@ func (s *scene) Holders(l *watch.Lock) []watch.Crowd {
 }
 
 // Kind returns what a lock is used as.
-func (s *scene) Kind(l *watch.Lock) string {
+func (s *pageData) Kind(l *watch.Lock) string {
 	if l.Kind == "permits" {
 		return fmt.Sprintf("permits %d/%d", l.Used(), l.Limit)
 	}
 	return l.Kind
 }
 
-// Brief is a name without its middle, if it is very long.
-func (s *scene) Brief(name string) string {
+// Abbreviate escapes a name, and drops its middle if it is very long.
+func (s *pageData) Abbreviate(name string) string {
 	name = watch.Plain(name)
 	if r := []rune(name); len(r) > 160 {
 		return string(r[:100]) + "…" + string(r[len(r)-40:])
@@ -126,9 +128,9 @@ func (s *scene) Brief(name string) string {
 	return name
 }
 
-// Split shows a name in two: the second part stays when there is no room.
-func (s *scene) Split(name string) [2]string {
-	name = s.Brief(name)
+// Split cuts a name in two. The second part stays visible when space is short.
+func (s *pageData) Split(name string) [2]string {
+	name = s.Abbreviate(name)
 	at := strings.LastIndexAny(strings.TrimRight(name, ":/."), ":/.") + 1
 	if utf8.RuneCountInString(name[at:]) > 24 {
 		r := []rune(name)
@@ -137,27 +139,33 @@ func (s *scene) Split(name string) [2]string {
 	return [2]string{name[:at], name[at:]}
 }
 
-// Unlock returns the command that breaks a hold.
-func (s *scene) Unlock(l *watch.Lock, h *watch.Hold) string {
-	words := []string{"pawl unlock"}
-	if l.Store.URL != "" {
-		words = append(words, "--backend "+watch.Quote(l.Store.URL))
-	}
-	words = append(words, "--fence "+watch.Quote(h.Sign()))
+// UnlockCommand returns the command that force-releases a hold.
+func (s *pageData) UnlockCommand(l *watch.Lock, h *watch.Hold) string {
+	name := watch.Quote(l.Name)
 	if strings.HasPrefix(l.Name, "-") {
-		words = append(words, "--")
+		name = "-- " + name
 	}
-	return strings.Join(append(words, watch.Quote(l.Name)), " ")
+	return "pawl unlock" + backendFlags(l.Store) + " --token " + watch.Quote(h.Sign()) + " " + name
 }
 
-// Try is a command that shows how a lock looks here.
-func (s *scene) Try() string {
-	for _, x := range s.Stores {
-		if x.URL != "" {
-			return "pawl run --backend " + watch.Quote(x.URL) + " hello -- sleep 60"
-		}
+// ExampleCommand returns a command whose lock appears on this page.
+func (s *pageData) ExampleCommand() string {
+	flags := ""
+	if i := slices.IndexFunc(s.Stores, func(x *watch.Store) bool { return x.URL != "" }); i >= 0 {
+		flags = backendFlags(s.Stores[i])
 	}
-	return "pawl run hello -- sleep 60"
+	return "pawl run" + flags + " hello -- sleep 60"
+}
+
+// backendFlags returns the flags that make a pawl command use the backend, each after a space.
+func backendFlags(x *watch.Store) (flags string) {
+	if x.URL != "" {
+		flags += " --backend " + watch.Quote(x.URL)
+	}
+	if x.KeyPrefix != "" {
+		flags += " --prefix " + watch.Quote(x.KeyPrefix)
+	}
+	return flags
 }
 
 // branch is a level of the tree of names.
@@ -166,8 +174,8 @@ type branch struct {
 	N  int
 }
 
-// Names returns the branches below the chosen one that have the most locks, by name.
-func (s *scene) Names() []branch {
+// Names returns the largest branches below the selected prefix, sorted by name.
+func (s *pageData) Names() []branch {
 	count := map[string]int{}
 	for _, r := range s.Found {
 		rest := r.Name[len(s.In):]
@@ -188,7 +196,7 @@ func (s *scene) Names() []branch {
 }
 
 // More returns how many locks are in none of the branches shown.
-func (s *scene) More(shown []branch) int {
+func (s *pageData) More(shown []branch) int {
 	n := len(s.Found)
 	for _, b := range shown {
 		n -= b.N
@@ -196,29 +204,29 @@ func (s *scene) More(shown []branch) int {
 	return n
 }
 
-// Ended returns the latest holds of the past, the latest first.
-func (s *scene) Ended() []watch.Past {
+// History returns the most recent ended holds, the latest first.
+func (s *pageData) History() []watch.Past {
 	past := slices.Clone(s.Past)
 	slices.Reverse(past)
 	return past[:min(len(past), 10)]
 }
 
-// Took returns how long a hold of the past lasted.
-func (s *scene) Took(p watch.Past) g.Node {
+// Took returns how long an ended hold lasted.
+func (s *pageData) Took(p watch.Past) g.Node {
 	if p.About {
 		return nodes{text("≥ "), s.Span(p.Till.Sub(p.From))}
 	}
 	return s.Span(p.Till.Sub(p.From))
 }
 
-// Sign returns the token of the hold to break, else its ID, in two parts: the second one is to be typed.
-func (s *scene) Sign() [2]string {
+// Sign returns the token of the hold to force-release, else its ID, in two parts. The second must be typed to confirm.
+func (s *pageData) Sign() [2]string {
 	text, end := watch.Plain(s.Hold.Sign()), watch.Plain(s.Hold.Last())
 	return [2]string{strings.TrimSuffix(text, end), end}
 }
 
-// NextIn returns who gets the lock then, if that is known.
-func (s *scene) NextIn() *pawl.Holder {
+// NextIn returns the waiter that gets the lock after a force-release, or nil if that is not known.
+func (s *pageData) NextIn() *pawl.Holder {
 	if len(s.Row.Line) == 0 || len(s.Row.Holds) > 1 {
 		return nil
 	}

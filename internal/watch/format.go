@@ -11,7 +11,7 @@ import (
 	"github.com/pawl-lock/pawl"
 )
 
-// Split is d as people say it: a number and its unit.
+// Split returns d as a whole number and a suitable unit.
 func Split(d time.Duration) (int, string) {
 	switch s := int(max(d, 0) / time.Second); {
 	case s < 120:
@@ -25,16 +25,16 @@ func Split(d time.Duration) (int, string) {
 	}
 }
 
-// Short is d in words, such as "47 min".
+// Short formats d, such as "47 min".
 func Short(d time.Duration) string {
 	n, unit := Split(d)
 	return fmt.Sprint(n, " ", unit)
 }
 
-// Plain shows a text that others wrote, with everything that is no visible sign as an escape: so a name cannot reorder
-// a line, hide, or speak to a terminal.
+// Plain escapes every unprintable character of an untrusted text, so that it cannot reorder a line, hide itself or
+// control a terminal.
 func Plain(s string) string {
-	if strings.IndexFunc(s, odd) < 0 {
+	if strings.IndexFunc(s, unprintable) < 0 {
 		return s
 	}
 	var b strings.Builder
@@ -42,7 +42,7 @@ func Plain(s string) string {
 		switch {
 		case r == unicode.ReplacementChar && s[i] != "\uFFFD"[0]:
 			fmt.Fprintf(&b, `\x%02x`, s[i])
-		case !odd(r):
+		case !unprintable(r):
 			b.WriteRune(r)
 		case r < 0x80:
 			fmt.Fprintf(&b, `\x%02x`, r)
@@ -53,10 +53,19 @@ func Plain(s string) string {
 	return b.String()
 }
 
-func odd(r rune) bool { return !unicode.IsPrint(r) || r == unicode.ReplacementChar }
+func unprintable(r rune) bool { return !unicode.IsPrint(r) || r == unicode.ReplacementChar }
 
-// Who names a holder or a waiter by its program, else by its ID.
+// Kept reports whether h is no holder, but the minimum hold (Options.MinHold) that keeps a name taken after a release.
+// Each backend marks that in the ID.
+func Kept(h pawl.Holder) bool {
+	return strings.HasPrefix(h.ID, "kept/") || strings.Contains(h.ID, ":kept") || strings.HasSuffix(h.ID, ".kept")
+}
+
+// Who names a holder or waiter by its label, else by its ID.
 func Who(h pawl.Holder) string {
+	if Kept(h) {
+		return "minimum hold"
+	}
 	if h.Label != "" {
 		return Plain(h.Label)
 	}
@@ -79,13 +88,13 @@ func Where(h pawl.Holder) string {
 	return s
 }
 
-// Quote is s as a word for a shell that does just what it says, whatever is in s.
+// Quote returns s as one literal shell word.
 func Quote(s string) string {
 	const safe = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789-_./:@%+=,"
 	switch {
 	case s != "" && s[0] != '-' && strings.Trim(s, safe) == "":
 		return s
-	case strings.IndexFunc(s, odd) < 0:
+	case strings.IndexFunc(s, unprintable) < 0:
 		return "'" + strings.ReplaceAll(s, "'", `'\''`) + "'"
 	}
 	var b strings.Builder
@@ -99,7 +108,7 @@ func Quote(s string) string {
 	return "$'" + b.String() + "'"
 }
 
-// At returns the remark in words, as they are now.
+// At returns the text of the remark at a given time.
 func (r Remark) At(now time.Time) string {
 	switch {
 	case !r.Since.IsZero():
@@ -110,13 +119,13 @@ func (r Remark) At(now time.Time) string {
 	return r.Text
 }
 
-// Crowd is how many there are of one program.
+// Crowd is the number of holders or waiters with one label.
 type Crowd struct {
 	Who pawl.Holder // one of them
 	N   int
 }
 
-// Crowds counts holders or waiters by program, the most first.
+// Crowds groups holders or waiters by label, the largest group first.
 func Crowds(all []pawl.Holder) []Crowd {
 	var out []Crowd
 	for _, h := range all {
@@ -131,7 +140,7 @@ func Crowds(all []pawl.Holder) []Crowd {
 	return out
 }
 
-// Sign returns what tells a hold from others for people: its token, else its ID.
+// Sign returns what identifies a hold to an operator: its token, else its ID.
 func (h *Hold) Sign() string {
 	if h.Token != 0 {
 		return fmt.Sprint(h.Token)
@@ -139,30 +148,32 @@ func (h *Hold) Sign() string {
 	return h.ID
 }
 
-// Last returns the end of the Sign, by which somebody confirms that they mean this hold.
+// Last returns the last characters of Sign, which an operator types to confirm a force-release.
 func (h *Hold) Last() string {
 	s := h.Sign()
 	return s[max(0, len(s)-4):]
 }
 
-// Advice says whether to break a hold.
+// Advice says whether to force-release a hold.
 func (h *Hold) Advice(now time.Time) string {
-	pid := "its program"
+	pid := "its process"
 	if h.PID != 0 {
 		pid = fmt.Sprint("pid ", h.PID)
 	}
 	switch h.Life(now) {
+	case Minimum:
+		return "No need: its holder has finished, and the minimum hold ends by itself"
 	case Fading:
-		return "No need: it is not renewed any more, and free in " + Short(h.Until.Sub(now))
+		return "No need: it is no longer renewed, and expires in " + Short(h.Until.Sub(now))
 	case Never:
-		return "Only if its program is gone: it never expires"
+		return "Only if its process is gone: it never expires"
 	case Unknown:
-		return "Not yet: whether its holder is alive shows in " + Short(h.Sure().Sub(now)) + " at most"
+		return "Not yet: its next renewal is due within " + Short(h.Sure().Sub(now))
 	case Session:
-		return "Not yet: its session with the store is alive. Stop " + pid + " first"
+		return "Not yet: its session is alive. Stop " + pid + " first"
 	}
 	return "Not yet: it is alive, renewed " + Short(now.Sub(h.Renewed)) + " ago. Stop " + pid + " first"
 }
 
-// Sure returns when it will be known whether a holder renews.
-func (h *Hold) Sure() time.Time { return h.Until.Add(-h.Lease * 6 / 10) }
+// Sure returns when it will be known whether the holder renews.
+func (h *Hold) Sure() time.Time { return h.Until.Add(-h.overdueBelow()) }
