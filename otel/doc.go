@@ -1,38 +1,38 @@
-// Package pawlotel tells OpenTelemetry what happens to locks: how long callers wait, how long they hold, who waits now,
-// what was lost and why. One line turns it on for a client, and for all that is made from it:
+// Package pawlotel records OpenTelemetry metrics and traces for locks: wait and hold times, current waiters, and lost
+// leases. [Observe] turns it on for a client and everything derived from it:
 //
 //	locks := pawlotel.Observe(pawl.New(driver), nil)
 //
-// It covers every lock: mutexes, readers and writers, semaphores, elections, Once, Schedule, each lock of an All, and
-// the late writes that the guards of package fence refuse.
+// It covers mutexes, read-write locks, semaphores, elections, Once, Schedule, each lock of an All, and the writes that
+// the guards of package fence reject.
 //
 // # Metrics
 //
-// Each has the attributes pawl.lock.mode ("exclusive", "read", "permits", …) and, if there is one, pawl.lock.group,
-// which is Options.Group of package pawl. The name of a lock is never an attribute: names are many, and some are
-// people's.
+// Each has the attributes pawl.lock.mode ("exclusive", "read", "permits", …) and, if Options.Group of package pawl is
+// set, pawl.lock.group. Lock names are never attributes: they have high cardinality and may contain personal data.
 //
-//	pawl.lock.acquire.duration  histogram, s    how long a Lock or TryLock took; outcome
-//	pawl.lock.hold.duration     histogram, s    how long a lease was held; outcome
-//	pawl.lock.renew.duration    histogram, s    the store's answer to a renewal; outcome is ok or error
-//	pawl.lock.waiter.count      up-down         who waits now
-//	pawl.lock.waiter.age        gauge, s        how long the one who waits longest has waited
-//	pawl.lock.active            up-down         leases that are held now
-//	pawl.lock.active.age        gauge, s        how long the oldest of them is held: what hangs shows here first
-//	pawl.lock.losses            counter         leases that were lost; reason is expired, revoked, max hold or closing
-//	pawl.lock.unknowns          counter         requests whose outcome is not known; request is lock or unlock
-//	pawl.lock.notices           counter         what somebody should mend; notice is job failed, overrun, …
-//	pawl.fence.rejections       counter         late writes that a resource refused
+//	pawl.lock.acquire.duration  histogram, s  time in Lock or TryLock, by pawl.lock.outcome
+//	pawl.lock.hold.duration     histogram, s  time a lease was held, by pawl.lock.outcome
+//	pawl.lock.renew.duration    histogram, s  time of a renewal, by pawl.lock.outcome: ok or error
+//	pawl.lock.waiting           up-down       current waiters
+//	pawl.lock.waiter.age        gauge, s      age of the oldest waiter
+//	pawl.lock.active            up-down       current leases
+//	pawl.lock.active.age        gauge, s      age of the oldest lease
+//	pawl.lock.losses            counter       lost leases, by pawl.lock.loss.reason: expired, revoked, max hold, closing
+//	pawl.lock.unknowns          counter       unknown outcomes, by pawl.lock.request: lock or unlock
+//	pawl.lock.notices           counter       conditions that need attention, by pawl.lock.notice: job failed, …
+//	pawl.fence.rejections       counter       writes rejected for a stale token
 //
 // The outcomes of a wait are acquired, re-entered, done (a Once found its result), held (a TryLock found it taken),
-// timeout, canceled, error, and unknown: the store did not answer, and may have given the lock or not. Those of a hold
-// are released, lost, and unknown: the store did not confirm the Unlock.
+// timeout, canceled, error, and unknown (the backend may or may not have granted it). Those of a hold are released,
+// lost, and unknown (the backend did not confirm the release). The outcomes error, unknown and lost also set error.type,
+// to _OTHER, unknown and lost.
 //
-// docs/operations.md has the queries, a dashboard for Grafana and the alerts.
+// The attributes outcome, reason, request and notice, and the metric pawl.lock.waiter.count, are deprecated names with
+// the same values. docs/operations.md has a Grafana dashboard and alert rules.
 //
 // # Traces
 //
-// A Lock is a span "lock", and the lease that it got a span "hold"; both are children of the caller's. What the client
-// library of the store traces itself is a child of "lock", or of "hold" for the Unlock, as long as the request serves
-// one caller.
+// A call of Lock is a span "lock", and its lease a span "hold". Both are children of the caller's span. Spans of the
+// backend's client library are children of "lock", or of "hold" for the release, unless the request is batched.
 package pawlotel

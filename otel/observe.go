@@ -3,6 +3,7 @@ package pawlotel
 import (
 	"context"
 	"errors"
+	"runtime"
 	"sync"
 
 	"go.opentelemetry.io/otel"
@@ -14,24 +15,24 @@ import (
 	"github.com/pawl-lock/pawl"
 )
 
-// Options say where to tell. The zero value tells the global providers, without further attributes.
+// Options configure Observe. The zero value and nil use the global providers.
 type Options struct {
 	MeterProvider  metric.MeterProvider
 	TracerProvider trace.TracerProvider
 
-	// Attributes are added to all metrics and spans. Several clients of one provider need one to tell them apart, such
-	// as the name of the store: else the ages of what waits and is held are those of only one of them.
+	// Attributes are added to all metrics and spans. Clients that share a provider need one that tells them apart, such
+	// as the backend's name. Otherwise the age gauges show only one of them.
 	Attributes []attribute.KeyValue
 }
 
-// Observe is c, telling its metrics and spans from now on; o may be nil. Call it once for a client, and use what it
-// returns: c itself goes on to say nothing. It takes the place of an Options.Trace that c has, and not of its OnEvent.
-// What OpenTelemetry cannot set up it tells to its own error handler.
+// Observe returns a client like c that records metrics and spans; o may be nil. Call it once per client and use the
+// result: c itself records nothing. It replaces the client's Options.Trace, but not its OnEvent. Setup errors go to
+// OpenTelemetry's error handler. The gauges are unregistered once the client and its leases are garbage collected.
 func Observe(c *pawl.Client, o *Options) *pawl.Client {
 	if o == nil {
 		o = &Options{}
 	}
-	w := &watcher{attrs: o.Attributes, groups: map[[2]string]*group{}}
+	w := &observer{attrs: o.Attributes, groups: map[[2]string]*group{}}
 	meters, tracers := o.MeterProvider, o.TracerProvider
 	if meters == nil {
 		meters = otel.GetMeterProvider()
@@ -40,16 +41,22 @@ func Observe(c *pawl.Client, o *Options) *pawl.Client {
 		tracers = otel.GetTracerProvider()
 	}
 	w.tracer = tracers.Tracer(scope)
-	if err := w.measure(meters.Meter(scope)); err != nil {
+	// The meter keeps the observer alive through its callback, so the client reaches it through a separate object.
+	owner := &struct{ *observer }{w}
+	if gauges, err := w.createInstruments(meters.Meter(scope)); err != nil {
 		otel.Handle(err)
+	} else {
+		runtime.AddCleanup(owner, func(r metric.Registration) { go r.Unregister() }, gauges)
 	}
-	return c.With(pawl.Options{Trace: w.event})
+	return c.With(pawl.Options{Trace: func(ctx context.Context, e pawl.Event) context.Context {
+		return owner.event(ctx, e)
+	}})
 }
 
 const scope = "github.com/pawl-lock/pawl/otel"
 
-// watcher is told what happens to the locks of one client.
-type watcher struct {
+// observer records the events of one client.
+type observer struct {
 	attrs  []attribute.KeyValue
 	tracer trace.Tracer
 	instruments
@@ -58,7 +65,7 @@ type watcher struct {
 	groups map[[2]string]*group // by mode and Options.Group
 }
 
-// lock is one Lock and its lease.
+// lock is one call of Lock and its lease.
 type lock struct {
 	entry
 	group  *group
@@ -69,7 +76,7 @@ type lock struct {
 type lockKey struct{}
 
 // event is the pawl.Options.Trace of a client.
-func (w *watcher) event(ctx context.Context, e pawl.Event) context.Context {
+func (w *observer) event(ctx context.Context, e pawl.Event) context.Context {
 	if e.Op == pawl.Waiting {
 		l := &lock{group: w.group(e.Kind, e.Group), caller: ctx}
 		l.group.waiting.add(&l.entry)
@@ -78,63 +85,62 @@ func (w *watcher) event(ctx context.Context, e pawl.Event) context.Context {
 	}
 	l, _ := ctx.Value(lockKey{}).(*lock)
 	if l == nil { // a notice about no lock in particular
-		w.notices.Add(ctx, 1, w.group(e.Kind, e.Group).with("notice", string(e.Op)))
+		w.notices.Add(ctx, 1, w.group(e.Kind, e.Group).with(noticeKey, string(e.Op)))
 		return ctx
 	}
 	switch g := l.group; e.Op {
 	case pawl.Acquired:
-		l.waited(w, ctx, e)
+		l.endWait(w, ctx, e)
 		g.active.add(&l.entry)
 		ctx, l.span = w.tracer.Start(l.caller, "hold", g.spans)
 		l.span.SetAttributes(attribute.Int64("pawl.lock.token", e.Token))
 		return context.WithValue(ctx, lockKey{}, l)
 	case pawl.Reentered, pawl.Failed, pawl.Done:
-		l.waited(w, ctx, e)
+		l.endWait(w, ctx, e)
 	case pawl.Renewed:
 		out := "ok"
 		if e.Err != nil {
 			out = "error"
 			l.span.AddEvent("renewal failed")
 		}
-		w.renew.Record(ctx, e.Took.Seconds(), g.with("outcome", out))
+		w.renew.Record(ctx, e.Took.Seconds(), g.with(outcomeKey, out))
 	case pawl.Released, pawl.Lost:
-		l.ended(w, ctx, e)
+		l.endHold(w, ctx, e)
 	case pawl.Refused:
 		w.rejections.Add(ctx, 1, g.plain)
 	}
 	return ctx
 }
 
-// waited ends the wait of l.
-func (l *lock) waited(w *watcher, ctx context.Context, e pawl.Event) {
+// endWait ends the wait of l.
+func (l *lock) endWait(w *observer, ctx context.Context, e pawl.Event) {
 	l.group.waiting.remove(&l.entry)
 	out := outcome(e)
-	w.acquire.Record(ctx, e.Took.Seconds(), l.group.with("outcome", out))
+	w.acquire.Record(ctx, e.Took.Seconds(), l.group.with(outcomeKey, out))
 	if out == "unknown" {
-		w.unknowns.Add(ctx, 1, l.group.with("request", "lock"))
+		w.unknowns.Add(ctx, 1, l.group.with(requestKey, "lock"))
 	}
-	l.end(out, out == "error" || out == "unknown")
+	l.end(out)
 }
 
-// ended ends the hold of l.
-func (l *lock) ended(w *watcher, ctx context.Context, e pawl.Event) {
+// endHold ends the hold of l.
+func (l *lock) endHold(w *observer, ctx context.Context, e pawl.Event) {
 	l.group.active.remove(&l.entry)
 	out := outcome(e)
-	w.hold.Record(ctx, e.Took.Seconds(), l.group.with("outcome", out))
+	w.hold.Record(ctx, e.Took.Seconds(), l.group.with(outcomeKey, out))
 	if lost, ok := errors.AsType[*pawl.LostError](e.Err); ok {
-		w.losses.Add(ctx, 1, l.group.with("reason", string(lost.Reason)))
-		l.span.SetAttributes(attribute.String("reason", string(lost.Reason)))
+		w.losses.Add(ctx, 1, l.group.with(reasonKey, string(lost.Reason)))
+		l.span.SetAttributes(reasonKey.attributes(string(lost.Reason))...)
 	} else if out == "unknown" {
-		w.unknowns.Add(ctx, 1, l.group.with("request", "unlock"))
+		w.unknowns.Add(ctx, 1, l.group.with(requestKey, "unlock"))
 	}
-	l.end(out, out != "released")
+	l.end(out)
 }
 
-// end ends the present span of l. It does not show the error, which may name the lock; the log has it, and the span of
-// the store's client.
-func (l *lock) end(outcome string, bad bool) {
-	l.span.SetAttributes(attribute.String("outcome", outcome))
-	if bad {
+// end ends the current span of l. It omits the error text, which may contain the lock's name.
+func (l *lock) end(outcome string) {
+	l.span.SetAttributes(outcomeKey.attributes(outcome)...)
+	if isError(outcome) {
 		l.span.SetStatus(codes.Error, outcome)
 	}
 	l.span.End()

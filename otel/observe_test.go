@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
+	"runtime"
 	"slices"
 	"strings"
 	"testing"
@@ -34,9 +36,29 @@ func read(t *testing.T, r metric.Reader) map[string]float64 {
 	got := map[string]float64{}
 	add := func(name string, a attribute.Set, v float64) {
 		var attrs []string
+		value := func(key string) string { v, _ := a.Value(attribute.Key(key)); return v.AsString() }
+		deprecated := map[string]string{"outcome": "pawl.lock.outcome", "reason": "pawl.lock.loss.reason",
+			"request": "pawl.lock.request", "notice": "pawl.lock.notice"}
+		for old, current := range deprecated {
+			if value(old) != value(current) {
+				t.Errorf("%s: %s is %q, but %s is %q", name, old, value(old), current, value(current))
+			} else if value(old) != "" {
+				attrs = append(attrs, old+"="+value(old))
+			}
+		}
+		errorTypes := map[string]string{"error": "_OTHER", "unknown": "unknown", "lost": "lost"}
+		if got, want := value("error.type"), errorTypes[value("outcome")]; got != want {
+			t.Errorf("%s: error.type is %q for the outcome %q, want %q", name, got, value("outcome"), want)
+		}
+		attrs = append(attrs, "mode="+value("pawl.lock.mode"))
+		if group := value("pawl.lock.group"); group != "job:{id}" {
+			t.Errorf("%s: the group is %q", name, group)
+		}
 		for _, kv := range a.ToSlice() {
-			if k := string(kv.Key); k != "pawl.lock.group" || kv.Value.AsString() != "job:{id}" {
-				attrs = append(attrs, strings.TrimPrefix(k, "pawl.lock.")+"="+kv.Value.AsString())
+			k := string(kv.Key)
+			known := []string{"pawl.lock.mode", "pawl.lock.group", "error.type"}
+			if deprecated[k] == "" && !slices.Contains(slices.AppendSeq(known, maps.Values(deprecated)), k) {
+				attrs = append(attrs, k+"="+kv.Value.AsString())
 			}
 		}
 		slices.Sort(attrs)
@@ -144,7 +166,7 @@ func TestMetricsOfNow(t *testing.T) {
 	var got map[string]float64
 	testkit.Eventually(t, "three wait", func() bool {
 		got = read(t, r)
-		return got["pawl.lock.waiter.count mode=exclusive"] == 3
+		return got["pawl.lock.waiting mode=exclusive"] == 3 && got["pawl.lock.waiter.count mode=exclusive"] == 3
 	})
 	if held, waited := got["pawl.lock.active.age mode=exclusive"],
 		got["pawl.lock.waiter.age mode=exclusive"]; held < 0.02 || waited <= 0 || waited >= held {
@@ -257,4 +279,29 @@ func TestSpans(t *testing.T) {
 		"request/work"}; !slices.Equal(got, want) {
 		t.Errorf("got %q, want %q", got, want)
 	}
+}
+
+// A client that is no longer used does not stay registered with the meter.
+func TestGaugesEndWithTheClient(t *testing.T) {
+	c, r := observed(memlock.New())
+	l, err := c.Mutex("a").Lock(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+	hasGauges := func() bool {
+		runtime.GC()
+		var all metricdata.ResourceMetrics
+		r.Collect(t.Context(), &all)
+		return slices.ContainsFunc(all.ScopeMetrics[0].Metrics, func(m metricdata.Metrics) bool {
+			return m.Name == "pawl.lock.active"
+		})
+	}
+	for range 3 {
+		if !hasGauges() {
+			t.Fatal("the gauges ended while a lease is held")
+		}
+	}
+	l.Unlock()
+	c.Close()
+	testkit.Eventually(t, "the gauges are unregistered", func() bool { return !hasGauges() })
 }

@@ -88,6 +88,23 @@ func TestDashboardAndAlerts(t *testing.T) {
 		!strings.Contains(string(text), "of job:{id} was lost") {
 		t.Errorf("the alerts say: %s (%v)", text, err)
 	}
+	checkNames(t, web.URL)
+}
+
+// checkNames has promtool check the exposition. Only the deprecated gauge may be reported.
+func checkNames(t *testing.T, url string) {
+	r, err := http.Get(url)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer r.Body.Close()
+	cmd := exec.Command("promtool", "check", "metrics")
+	cmd.Stdin = r.Body
+	out, err := cmd.CombinedOutput()
+	if problems := strings.Split(strings.TrimSpace(string(out)), "\n"); len(problems) != 1 ||
+		!strings.HasPrefix(problems[0], "pawl_lock_waiter_count ") {
+		t.Errorf("promtool check metrics: %v\n%s", err, out)
+	}
 }
 
 // trouble has everything go wrong, again and again.

@@ -14,19 +14,19 @@ import (
 	"github.com/pawl-lock/pawl"
 )
 
-// instruments are the metrics that are told as they happen.
+// instruments are the synchronous metrics.
 type instruments struct {
 	acquire, hold, renew                  metric.Float64Histogram
 	losses, unknowns, notices, rejections metric.Int64Counter
 }
 
 var (
-	waits = []float64{0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10, 30, 60}
-	holds = append(slices.Clone(waits), 300, 900, 3600)
+	waitBuckets = []float64{0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10, 30, 60}
+	holdBuckets = append(slices.Clone(waitBuckets), 300, 900, 3600)
 )
 
-// measure makes the metrics.
-func (w *watcher) measure(m metric.Meter) error {
+// createInstruments creates the metrics, and returns the registration of the callback for the gauges.
+func (w *observer) createInstruments(m metric.Meter) (metric.Registration, error) {
 	var errs []error
 	seconds := func(name, what string, buckets []float64) metric.Float64Histogram {
 		h, err := m.Float64Histogram(name, metric.WithUnit("s"), metric.WithDescription(what),
@@ -39,52 +39,55 @@ func (w *watcher) measure(m metric.Meter) error {
 		errs = append(errs, err)
 		return c
 	}
-	w.acquire = seconds("pawl.lock.acquire.duration", "How long a Lock or TryLock took.", waits)
-	w.hold = seconds("pawl.lock.hold.duration", "How long a lease was held.", holds)
-	w.renew = seconds("pawl.lock.renew.duration", "How long the store took to renew a lease.", waits)
+	w.acquire = seconds("pawl.lock.acquire.duration", "How long a Lock or TryLock took.", waitBuckets)
+	w.hold = seconds("pawl.lock.hold.duration", "How long a lease was held.", holdBuckets)
+	w.renew = seconds("pawl.lock.renew.duration", "How long a renewal took.", waitBuckets)
 	w.losses = count("pawl.lock.losses", "{loss}", "Leases that ended without their holder's Unlock.")
-	w.unknowns = count("pawl.lock.unknowns", "{request}", "Requests that the store may or may not have carried out.")
-	w.notices = count("pawl.lock.notices", "{notice}", "What somebody should mend, such as a job that failed.")
-	w.rejections = count("pawl.fence.rejections", "{rejection}", "Late writes that a resource refused.")
+	w.unknowns = count("pawl.lock.unknowns", "{request}", "Requests with an unknown outcome.")
+	w.notices = count("pawl.lock.notices", "{notice}", "Conditions that need attention, such as a failed job.")
+	w.rejections = count("pawl.fence.rejections", "{rejection}", "Writes that were rejected for a stale fencing token.")
 
-	waiters, err1 := m.Int64ObservableUpDownCounter("pawl.lock.waiter.count", metric.WithUnit("{waiter}"),
-		metric.WithDescription("Who waits now."))
+	waiters, err1 := m.Int64ObservableUpDownCounter("pawl.lock.waiting", metric.WithUnit("{waiter}"),
+		metric.WithDescription("Calls that are waiting for a lock."))
+	// Prometheus reserves the suffix _count for histograms and summaries.
+	waiterCount, err5 := m.Int64ObservableUpDownCounter("pawl.lock.waiter.count", metric.WithUnit("{waiter}"),
+		metric.WithDescription("Deprecated: use pawl.lock.waiting."))
 	waiting, err2 := m.Float64ObservableGauge("pawl.lock.waiter.age", metric.WithUnit("s"),
-		metric.WithDescription("The longest wait now."))
+		metric.WithDescription("Age of the oldest waiter."))
 	held, err3 := m.Int64ObservableUpDownCounter("pawl.lock.active", metric.WithUnit("{lock}"),
 		metric.WithDescription("Leases that are held now."))
 	oldest, err4 := m.Float64ObservableGauge("pawl.lock.active.age", metric.WithUnit("s"),
-		metric.WithDescription("The longest hold now."))
-	errs = append(errs, err1, err2, err3, err4)
+		metric.WithDescription("Age of the oldest lease."))
+	errs = append(errs, err1, err2, err3, err4, err5)
 	if err := errors.Join(errs...); err != nil {
-		return err
+		return nil, err
 	}
-	_, err := m.RegisterCallback(func(_ context.Context, o metric.Observer) error {
+	return m.RegisterCallback(func(_ context.Context, o metric.Observer) error {
 		w.mu.Lock()
 		defer w.mu.Unlock()
 		for _, g := range w.groups {
-			n, age := g.waiting.look()
+			n, age := g.waiting.snapshot()
 			o.ObserveInt64(waiters, n, g.plain)
+			o.ObserveInt64(waiterCount, n, g.plain)
 			o.ObserveFloat64(waiting, age.Seconds(), g.plain)
-			n, age = g.active.look()
+			n, age = g.active.snapshot()
 			o.ObserveInt64(held, n, g.plain)
 			o.ObserveFloat64(oldest, age.Seconds(), g.plain)
 		}
 		return nil
-	}, waiters, waiting, held, oldest)
-	return err
+	}, waiters, waiterCount, waiting, held, oldest)
 }
 
-// group is all locks of one mode and Options.Group. They share their attributes, which cost more to make than to use.
+// group is all locks with one mode and Options.Group. They share their attribute sets, which are expensive to build.
 type group struct {
 	waiting, active list
 	attrs           []attribute.KeyValue
 	plain           metric.MeasurementOption
 	spans           trace.SpanStartEventOption
-	more            sync.Map // by [2]string, a further attribute: a metric.MeasurementOption
+	extended        sync.Map // metric.MeasurementOption by the [2]string of one more attribute
 }
 
-func (w *watcher) group(mode, name string) *group {
+func (w *observer) group(mode, name string) *group {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	g := w.groups[[2]string{mode, name}]
@@ -96,40 +99,39 @@ func (w *watcher) group(mode, name string) *group {
 		g = &group{attrs: attrs, plain: metric.WithAttributeSet(attribute.NewSet(attrs...)),
 			spans: trace.WithAttributes(attrs...)}
 		w.groups[[2]string{mode, name}] = g
-		w.zero(g)
+		w.initCounters(g)
 	}
 	return g
 }
 
-// zero makes the counters of what is rare begin at 0: else nobody sees the first time, since a rate needs a value
-// before it.
-func (w *watcher) zero(g *group) {
+// initCounters starts the counters of rare events at 0. A rate needs an earlier sample, or it misses the first event.
+func (w *observer) initCounters(g *group) {
 	ctx := context.Background()
 	w.rejections.Add(ctx, 0, g.plain)
 	for _, r := range []pawl.Reason{pawl.Expired, pawl.Revoked, pawl.TooLong, pawl.Closing} {
-		w.losses.Add(ctx, 0, g.with("reason", string(r)))
+		w.losses.Add(ctx, 0, g.with(reasonKey, string(r)))
 	}
 	for _, r := range []string{"lock", "unlock"} {
-		w.unknowns.Add(ctx, 0, g.with("request", r))
+		w.unknowns.Add(ctx, 0, g.with(requestKey, r))
 	}
 	for _, n := range []pawl.Op{pawl.OutOfOrder, pawl.OtherLimit, pawl.Overrun, pawl.JobFailed, pawl.OwnLease,
 		pawl.InnerLease} {
-		w.notices.Add(ctx, 0, g.with("notice", string(n)))
+		w.notices.Add(ctx, 0, g.with(noticeKey, string(n)))
 	}
 }
 
 // with returns the attributes of g and one more.
-func (g *group) with(key, value string) metric.MeasurementOption {
-	k := [2]string{key, value}
-	if o, ok := g.more.Load(k); ok {
+func (g *group) with(key key, value string) metric.MeasurementOption {
+	k := [2]string{key.name, value}
+	if o, ok := g.extended.Load(k); ok {
 		return o.(metric.MeasurementOption)
 	}
-	o := metric.WithAttributeSet(attribute.NewSet(append(slices.Clone(g.attrs), attribute.String(key, value))...))
-	g.more.Store(k, o)
+	o := metric.WithAttributeSet(attribute.NewSet(append(slices.Clone(g.attrs), key.attributes(value)...)...))
+	g.extended.Store(k, o)
 	return o
 }
 
-// list is who waits or holds now, the oldest first.
+// list holds the current waiters or holders, the oldest first.
 type list struct {
 	mu         sync.Mutex
 	head, tail *entry
@@ -171,8 +173,8 @@ func (l *list) remove(e *entry) {
 	l.n--
 }
 
-// look returns how many there are, and since when the oldest.
-func (l *list) look() (n int64, age time.Duration) {
+// snapshot returns the length of the list and the age of its oldest entry.
+func (l *list) snapshot() (n int64, age time.Duration) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.head != nil {
