@@ -16,7 +16,7 @@ import (
 var everyKind = []driver.Kind{driver.Exclusive, driver.Fair, driver.Read, driver.Write, driver.Permits, driver.Leader,
 	driver.Once}
 
-// opener opens drivers over one folder for each test.
+// opener opens drivers over one directory for each test.
 func opener() func(t testing.TB) driver.Driver {
 	var mu sync.Mutex
 	dirs := make(map[testing.TB]string)

@@ -10,8 +10,8 @@ func (d *Driver) Die() {
 	if d.pipe != nil {
 		d.pipe.Close()
 	}
-	d.atDoor <- struct{}{}
-	d.door.Close()
+	d.lockSem <- struct{}{}
+	d.lockFile.Close()
 }
 
 // Poll has a new driver do without the kernel's word on pipes, as on macOS and FreeBSD.

@@ -3,9 +3,12 @@
 package filelock
 
 import (
+	"cmp"
 	"context"
+	"errors"
+	"fmt"
+	"io/fs"
 	"iter"
-	"math/rand/v2"
 	"os"
 	"strings"
 	"syscall"
@@ -18,16 +21,16 @@ import (
 
 var _ driver.Examiner = (*Driver)(nil)
 
-// Inspect reads a record. What is over, or belongs to the dead, is cleared away.
+// Inspect reads a record. Unless the driver is read-only, it also removes what has expired or belongs to dead processes.
 func (d *Driver) Inspect(ctx context.Context, name string) (driver.Record, error) {
 	r, err := d.inspect(ctx, fileOf(d.prefix+name), d.prefix+name)
 	r.Name = name
 	return r, err
 }
 
-// inspect reads a file. The answer has the name as it is in there.
+// inspect reads a file. The result has the name as it is stored, with its prefix.
 func (d *Driver) inspect(ctx context.Context, file, name string) (out driver.Record, err error) {
-	err = d.stepOn(ctx, "inspect", file, name, func(s *step, r *state.Record) error {
+	describe := func(s *step, r *state.Record) error {
 		r.Purge(s.Now)
 		r.RemoveDeadHolds(s.alive)
 		r.RemoveDeadWaiters(s.alive)
@@ -38,14 +41,55 @@ func (d *Driver) inspect(ctx context.Context, file, name string) (out driver.Rec
 		out = r.Describe(s.Moment, strings.TrimPrefix(r.Name, d.prefix))
 		out.Name = r.Name
 		return nil
-	})
+	}
+	if d.readOnly {
+		err = d.dryStep(ctx, file, describe)
+	} else {
+		err = d.stepOn(ctx, "inspect", file, name, describe)
+	}
 	return out, err
+}
+
+// dryStep calls f as a step would, but without the lock file, and discards its changes.
+func (d *Driver) dryStep(ctx context.Context, file string, f func(*step, *state.Record) error) error {
+	if err := d.life.Ready(ctx); err != nil {
+		return err
+	}
+	dir, err := openDirectory(d.dir, false) // it may have been created since Open
+	s := &step{d: d, isAlive: map[string]bool{}}
+	var lockFile *os.File
+	if err == nil {
+		lockFile, err = dir.open(lockFileName, syscall.O_RDONLY|syscall.O_NONBLOCK)
+	}
+	if errors.Is(err, fs.ErrNotExist) {
+		return f(s, &state.Record{})
+	} else if err != nil {
+		return fmt.Errorf("filelock: inspect: %w", err)
+	}
+	defer lockFile.Close()
+	var err1, err2, err3, err4 error
+	var r *state.Record
+	var rebooted bool
+	r, err1 = dir.peekRecord(file)
+	s.Moment, err2 = now()
+	s.header, err3 = readHeader(lockFile)
+	rebooted, err4 = d.rebooted(lockFile, s.header, s.Boot)
+	if err := cmp.Or(err1, err2, err3, err4); err != nil {
+		return fmt.Errorf("filelock: inspect: %w", err)
+	}
+	if rebooted {
+		r.Reboot(s.Moment)
+	}
+	return f(s, r)
 }
 
 // List reads the records one after another.
 func (d *Driver) List(ctx context.Context, prefix string) iter.Seq2[driver.Record, error] {
 	return func(yield func(driver.Record, error) bool) {
 		files, err := os.ReadDir(d.dir)
+		if d.readOnly && errors.Is(err, fs.ErrNotExist) {
+			err = nil
+		}
 		if d.life.Err() != nil {
 			err = driver.ErrClosed
 		}
@@ -69,55 +113,17 @@ func (d *Driver) List(ctx context.Context, prefix string) iter.Seq2[driver.Recor
 	}
 }
 
-// sweep clears away what the killed have left. It looks at pipes until it has seen a few that live, and at every record
-// only if one is a dead process's. The pipe goes last: as long as a record may name it, it is what proves the death.
-func (d *Driver) sweep(ctx context.Context) {
-	dir, err := os.Open(d.dir)
-	if err != nil {
-		return
-	}
-	names, _ := dir.Readdirnames(-1)
-	dir.Close()
-	var dead []string
-	const few = 16
-	live := 0
-	for _, i := range rand.Perm(len(names)) {
-		process, isPipe := strings.CutPrefix(names[i], pipePrefix)
-		switch {
-		case !isPipe || live == few:
-		case d.dead(process):
-			dead = append(dead, process)
-		default:
-			live++
-		}
-	}
-	if len(dead) == 0 {
-		return
-	}
-	for range d.List(ctx, "") {
-	}
-	d.locked(ctx, func() error {
-		for _, process := range dead {
-			if d.dead(process) { // and not one that is just being born
-				os.Remove(d.path(pipePrefix + process))
-			}
-		}
-		return nil
-	})
-}
-
-// Examine is driver.Examiner. What else is wrong with a folder, Open says: one that several machines share, or that
-// others may write to.
+// Examine is driver.Examiner. Open has already refused a directory that is on a network or writable by others.
 func (d *Driver) Examine(context.Context, time.Duration) []driver.Finding {
 	var l checkup.List
-	l.Fine("folder", "the folder is on this machine, and only those may write to it who share its locks")
-	const enough = 1 << 20 // a lock takes a few KB
+	l.Fine("directory", "the directory is local, and writable only by the users who share its locks")
+	const enough = 1 << 20 // a lock needs a few KB
 	var st syscall.Statfs_t
-	switch err := syscall.Statfs(d.dir, &st); {
+	switch err := syscall.Statfs(existingAncestor(d.dir), &st); {
 	case err != nil:
 		l.Blind("space", err)
 	case uint64(st.Bavail)*uint64(st.Bsize) < enough || st.Files > 0 && st.Ffree < 16:
-		l.Fail("space", "free the disk", "the disk is full: no new lock can be taken")
+		l.Fail("space", "free the disk", "the disk is full: no new lock can be acquired")
 	default:
 		l.Fine("space", "the disk has space")
 	}

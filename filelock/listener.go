@@ -12,13 +12,13 @@ import (
 	"github.com/pawl-lock/pawl/driver"
 )
 
-// listener is the caller of a request, who hears what becomes of it until it is over.
+// listener receives the signals for one request, until it ends.
 type listener struct {
 	notify func(driver.Signal)
 	expiry *time.Timer // nil: it has no hold yet
 }
 
-// listen tells the caller of r what becomes of it from now on, until forget.
+// listen passes the signals for r to its Notify, until unlisten.
 func (d *Driver) listen(r driver.Request) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -27,8 +27,8 @@ func (d *Driver) listen(r driver.Request) {
 	}
 }
 
-// forget ends a listener: nothing is told once it has returned.
-func (d *Driver) forget(id string) {
+// unlisten removes a listener. It is not notified once unlisten has returned.
+func (d *Driver) unlisten(id string) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if l := d.listeners[id]; l != nil && l.expiry != nil {
@@ -36,11 +36,11 @@ func (d *Driver) forget(id string) {
 	}
 	delete(d.listeners, id)
 	if d.life.Err() != nil {
-		d.endPipe()
+		d.closePipeLocked()
 	}
 }
 
-func (d *Driver) tell(id string, s driver.Signal) {
+func (d *Driver) notify(id string, s driver.Signal) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if l := d.listeners[id]; l != nil {
@@ -48,41 +48,41 @@ func (d *Driver) tell(id string, s driver.Signal) {
 	}
 }
 
-// granted returns the grant for a caller that has got h.
+// granted starts the expiry timer of a new hold, and returns its grant.
 func (d *Driver) granted(h driver.Hold, g driver.Grant) (driver.Grant, error) {
-	d.lasts(h, g.TTL)
-	if d.life.Err() != nil { // perhaps before lasts, and h has ended with the pipe
+	d.extendExpiry(h, g.TTL)
+	if d.life.Err() != nil { // Close may have closed the FIFO, which ends h
 		return driver.Grant{}, fmt.Errorf("filelock: the driver was %w", driver.ErrClosed)
 	}
 	return g, nil
 }
 
-// lasts says that h lives for another ttl, unless it is renewed.
-func (d *Driver) lasts(h driver.Hold, ttl time.Duration) {
+// extendExpiry records that h expires after ttl, unless it is renewed.
+func (d *Driver) extendExpiry(h driver.Hold, ttl time.Duration) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	switch l := d.listeners[h.ID]; {
 	case l == nil:
 	case l.expiry == nil:
-		l.expiry = time.AfterFunc(ttl, func() { d.expired(h) })
+		l.expiry = time.AfterFunc(ttl, func() { d.checkExpiry(h) })
 	default:
 		l.expiry.Reset(ttl)
 	}
 }
 
-// expired looks whether h is over, which nobody but its holder could tell.
-func (d *Driver) expired(h driver.Hold) {
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
+// checkExpiry reports the loss of h if it has expired. No other process would.
+func (d *Driver) checkExpiry(h driver.Hold) {
+	ctx, cancel := context.WithTimeout(context.Background(), backgroundTimeout)
 	defer cancel()
 	r, err := d.Inspect(ctx, h.Name)
 	i := slices.IndexFunc(r.Holds, func(by driver.HeldBy) bool { return by.ID == h.ID })
 	switch {
 	case i >= 0:
-		d.lasts(h, r.Holds[i].Remaining+time.Millisecond)
+		d.extendExpiry(h, r.Holds[i].Remaining+time.Millisecond)
 	case err == nil:
-		d.tell(h.ID, driver.Lost)
-		d.forget(h.ID)
+		d.notify(h.ID, driver.Lost)
+		d.unlisten(h.ID)
 	case errors.Is(err, driver.ErrClosed):
-		d.forget(h.ID)
-	} // Else it is not known. The caller counts the TTL, too.
+		d.unlisten(h.ID)
+	} // Otherwise it is not known, and the client counts the TTL too.
 }

@@ -13,7 +13,7 @@ import (
 )
 
 // Two machines would both get the lock.
-func TestNetworkFolder(t *testing.T) {
+func TestNetworkDirectory(t *testing.T) {
 	dir, err := os.MkdirTemp("/dev/shm", "pawl-")
 	if err != nil {
 		t.Fatal(err)
@@ -27,6 +27,6 @@ func TestNetworkFolder(t *testing.T) {
 	own := "/var/tmp/pawl-" + strconv.Itoa(os.Geteuid())
 	t.Setenv("XDG_STATE_HOME", filepath.Join(dir, "not", "there"))
 	if got, err := filelock.Default(); got != own || err != nil {
-		t.Errorf("a state folder on a network: %q, %v, want %q", got, err, own)
+		t.Errorf("a state directory on a network: %q, %v, want %q", got, err, own)
 	}
 }

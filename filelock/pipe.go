@@ -16,18 +16,18 @@ import (
 	"github.com/pawl-lock/pawl/internal/state"
 )
 
-// The pipe of a driver is named pipe-ID. It is open for as long as the process lives: so it shows that the process
-// does, and others write to it what the process should know.
+// The FIFO of a driver is named pipe-ID. It stays open while the process runs, which shows its liveness, and other
+// processes write notifications to it.
 const pipePrefix = "pipe-"
 
-// How often pipes are looked at where Driver.polls.
+// Poll intervals, if Driver.polls is set.
 const (
-	pollNews  = 20 * time.Millisecond
-	pollDeath = 50 * time.Millisecond
+	pollNotifications = 20 * time.Millisecond
+	pollDeath         = 50 * time.Millisecond
 )
 
-// makePipe makes this driver's pipe, once. At the door, or others could take it for that of a dead process before it is
-// open.
+// makePipe creates this driver's FIFO once. It runs under the lock file, or others could take the FIFO for a dead
+// process's before it is open.
 func (d *Driver) makePipe() error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -41,47 +41,46 @@ func (d *Driver) makePipe() error {
 	if err := syscall.Mkfifo(d.path(name), d.mode); err != nil {
 		return &fs.PathError{Op: "mkfifo", Path: d.path(name), Err: err}
 	}
-	// open for writing, too, so that it never ends
+	// Open for writing too, so that reads never see the end of the file.
 	pipe, err := d.open(name, syscall.O_RDWR|syscall.O_NONBLOCK)
 	if err != nil {
 		os.Remove(d.path(name))
 		return err
 	}
 	d.pipe = pipe
-	go d.hear(pipe)
+	go d.readPipe(pipe)
 	return nil
 }
 
-// endPipe shows that this driver, which is closed, has ended, once it has no hold any more: they would pass on at once.
-// The caller holds mu.
-func (d *Driver) endPipe() {
+// closePipeLocked closes the FIFO of a closed driver once it has no holds, since that would end them at once.
+func (d *Driver) closePipeLocked() {
 	if d.pipe != nil && len(d.listeners) == 0 {
 		d.pipe.Close()
 	}
 }
 
-// canBeCalled reports whether others find the pipe.
-func (d *Driver) canBeCalled() bool {
+// pipeExists reports whether other processes can find the FIFO.
+func (d *Driver) pipeExists() bool {
 	_, err := os.Lstat(d.path(pipePrefix + d.process))
 	return err == nil
 }
 
-// Lifeline is a descriptor for another process that must end before the holds of this driver pass on: a child that ends
-// what was done under a lock when this process is killed. As long as a copy of it is open anywhere, this process counts
-// as alive; the TTL still counts. It fails before the first lock was asked for.
+// Lifeline returns a descriptor for a process that must exit before this driver's holds pass on, such as a child that
+// works under the lock. While any copy of it is open, this process counts as alive; the TTL still applies. Lifeline
+// fails before the first lock request.
 func (d *Driver) Lifeline() (*os.File, error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if d.pipe == nil || d.life.Err() != nil {
 		return nil, fmt.Errorf("filelock: lifeline: %w", driver.ErrNotHeld)
 	}
-	// Opened anew: what a process does with its copy of a descriptor, such as making it block, is done to all copies.
+	// Open it again instead of duplicating it: flags such as O_NONBLOCK are shared by all duplicates.
 	return os.OpenFile(d.pipe.Name(), os.O_RDONLY|syscall.O_NONBLOCK|syscall.O_NOFOLLOW, 0)
 }
 
-// hear passes on what is written to the pipe, until it is closed.
-func (d *Driver) hear(pipe *os.File) {
-	lines := bufio.NewReader(patient{pipe, d.polls})
+// readPipe delivers the notifications that are written to the FIFO, until it is closed.
+func (d *Driver) readPipe(pipe *os.File) {
+	lines := bufio.NewReader(pollingReader{pipe, d.polls})
 	for {
 		line, cut, err := lines.ReadLine()
 		if err != nil {
@@ -89,26 +88,26 @@ func (d *Driver) hear(pipe *os.File) {
 		}
 		var c state.Notification
 		if _, err := fmt.Sscan(string(line), &c.ID, &c.Signal, &c.At); err != nil || cut {
-			continue // nonsense
+			continue // malformed
 		}
 		if m, err := now(); err == nil && m.Left(c.At) > 0 {
-			time.AfterFunc(m.Left(c.At), func() { d.tell(c.ID, c.Signal) })
+			time.AfterFunc(m.Left(c.At), func() { d.notify(c.ID, c.Signal) })
 			continue
 		}
-		d.tell(c.ID, c.Signal)
+		d.notify(c.ID, c.Signal)
 	}
 }
 
-// patient is a pipe whose Read waits for news, also where the kernel does not tell of them.
-type patient struct {
+// pollingReader reads a FIFO, also where the kernel does not report that it is readable.
+type pollingReader struct {
 	pipe  *os.File
 	polls bool
 }
 
-func (p patient) Read(b []byte) (n int, err error) {
+func (p pollingReader) Read(b []byte) (n int, err error) {
 	for {
 		if p.polls {
-			p.pipe.SetReadDeadline(time.Now().Add(pollNews))
+			p.pipe.SetReadDeadline(time.Now().Add(pollNotifications))
 		}
 		if n, err = p.pipe.Read(b); !errors.Is(err, os.ErrDeadlineExceeded) {
 			return n, err
@@ -116,21 +115,22 @@ func (p patient) Read(b []byte) (n int, err error) {
 	}
 }
 
-// call writes to the pipe of another process. It does not wait: who is stopped with a full pipe is not told.
-func (d *Driver) call(c state.Notification) {
+// send writes a notification to another process's FIFO. It does not block: a stopped process with a full FIFO misses
+// it.
+func (d *Driver) send(c state.Notification) {
 	if fd, err := d.openPipe(c.Process); err == nil {
 		syscall.Write(fd, fmt.Appendf(nil, "%s %d %d\n", c.ID, c.Signal, c.At))
 		syscall.Close(fd)
 	}
 }
 
-// errDead is the kernel's word that no process reads a pipe.
+// errDead is the error for opening a FIFO that no process reads.
 var errDead = syscall.ENXIO
 
-// openPipe opens the pipe of a process for writing. Only errDead says that the process has ended: the pipe may be
-// missing, or another user's.
+// openPipe opens the FIFO of a process for writing. Only errDead means that the process has exited: the FIFO may also
+// be missing, or another user's.
 func (d *Driver) openPipe(process string) (fd int, err error) {
-	if strings.Contains(process, "/") { // whoever shares the folder may have written any
+	if strings.Contains(process, "/") { // records are written by other users too
 		return -1, syscall.EINVAL
 	}
 	fd, err = syscall.Open(d.path(pipePrefix+process),
@@ -154,8 +154,8 @@ func (d *Driver) dead(process string) bool {
 	return errors.Is(err, errDead)
 }
 
-// outlives waits for the end of a process whose pipe is open for writing, or for the end of pipe, which is false.
-func (d *Driver) outlives(pipe *os.File, process string) bool {
+// awaitExit blocks until the process that reads pipe has exited. It returns false if pipe is closed first.
+func (d *Driver) awaitExit(pipe *os.File, process string) bool {
 	conn, err := pipe.SyscallConn()
 	if err != nil {
 		return false
@@ -164,8 +164,8 @@ func (d *Driver) outlives(pipe *os.File, process string) bool {
 		if d.polls {
 			pipe.SetReadDeadline(time.Now().Add(pollDeath))
 		}
-		// Nothing can be read here: if the kernel wakes us, it is for the end. What came before this wait began, it
-		// does not repeat.
+		// The descriptor is write-only, so the kernel wakes it only when the last reader exits. It does not repeat an
+		// event from before this wait, so check once first.
 		woken := false
 		err := conn.Read(func(uintptr) bool {
 			dead := woken && !d.polls || d.dead(process)

@@ -13,16 +13,17 @@ import (
 	"github.com/pawl-lock/pawl/internal/task"
 )
 
-// place is a request's place in the line of a name.
+// place is one request's position in the queue of a name.
 type place struct {
 	d       *Driver
 	r       driver.Request
-	stored  bool       // the folder may have something of it
+	stored  bool       // the record may have its position or hold
 	left    bool       // Leave was called
-	watched []*os.File // the pipes of those whose end lets it come
+	watched []*os.File // the FIFOs of the processes whose exit may admit it
 }
 
-// grace is how long a name is kept for a waiter that was called. The dead are known at once: this is for the stopped.
+// grace is how long a name is reserved for a notified waiter. It matters only for stopped processes: dead ones are
+// skipped at once.
 const grace = 3 * time.Second
 
 // Enter does no I/O.
@@ -44,7 +45,7 @@ func (p *place) Try(ctx context.Context, span int) (driver.Grant, error) {
 	var others bool
 	var ahead []string
 	err := p.d.step(ctx, "try", p.r.Name, func(s *step, r *state.Record) error {
-		g.Sent = s.sent // and not before the wait at the door
+		g.Sent = s.sent // after the wait for the lock file
 		h, err := r.Try(s.Step, p.r, span, grace)
 		if err != nil {
 			ahead = waitsFor(r, r.Position(p.r.ID))
@@ -60,28 +61,28 @@ func (p *place) Try(ctx context.Context, span int) (driver.Grant, error) {
 	if err == nil {
 		p.stored = true
 		if others && g.Span > 1 {
-			p.d.tell(p.r.ID, driver.Wanted)
+			p.d.notify(p.r.ID, driver.Wanted)
 		}
 		return p.d.granted(p.r.Hold, g)
 	}
-	if p.r.Wait && errors.Is(err, errBusy) { // a queue is no failure of the store, and who waits stays in it
+	if p.r.Wait && errors.Is(err, errBusy) { // contention is no backend failure
 		return driver.Grant{}, &driver.HeldError{Ahead: -1, Again: time.Millisecond}
 	}
 	held, refused := errors.AsType[*driver.HeldError](err)
 	waits := refused && p.r.Wait
 	if p.stored = p.stored || waits; !p.stored {
-		p.d.forget(p.r.ID)
+		p.d.unlisten(p.r.ID)
 	}
 	for _, process := range ahead {
 		p.watch(process)
 	}
-	if waits && !p.d.canBeCalled() {
+	if waits && !p.d.pipeExists() {
 		held.Again = time.Second
 	}
 	return driver.Grant{}, err
 }
 
-// Leave takes the place out of the line, and what it may have got.
+// Leave removes the place from the queue, along with any hold that it got.
 func (p *place) Leave(ctx context.Context) error {
 	p.left = true
 	p.unwatch()
@@ -94,18 +95,18 @@ func (p *place) Leave(ctx context.Context) error {
 			return err
 		}
 	}
-	p.d.forget(p.r.ID)
+	p.d.unlisten(p.r.ID)
 	return nil
 }
 
-// watch tells the place Changed when a process ends, until unwatch.
+// watch signals Changed when a process exits, until unwatch.
 func (p *place) watch(process string) {
 	if process == p.d.process {
 		return
 	}
 	fd, err := p.d.openPipe(process)
 	if errors.Is(err, errDead) {
-		p.d.tell(p.r.ID, driver.Changed)
+		p.d.notify(p.r.ID, driver.Changed)
 	}
 	if err != nil {
 		return
@@ -113,8 +114,8 @@ func (p *place) watch(process string) {
 	pipe := os.NewFile(uintptr(fd), process)
 	p.watched = append(p.watched, pipe)
 	go func() {
-		if p.d.outlives(pipe, process) {
-			p.d.tell(p.r.ID, driver.Changed)
+		if p.d.awaitExit(pipe, process) {
+			p.d.notify(p.r.ID, driver.Changed)
 		}
 	}()
 }

@@ -19,34 +19,37 @@ import (
 	"github.com/pawl-lock/pawl/internal/state"
 )
 
-// recordFile is the file of a name's record: 32 bytes that say where its text is, and the text. A new text is written
-// where the old one is not, and counts from the moment that the 32 bytes, one small write, point to it. So a writer
-// that is killed anywhere, and a full disk, leave the old text; and a renewal needs no new space.
+// recordFile is the file of a name's record: a 32-byte pointer (offset and size) and the JSON that it points to. New
+// JSON is written beside the old, and takes effect with the single small write of the pointer. So a killed writer or a
+// full disk leaves the old record, and a renewal needs no new space.
 type recordFile struct {
-	folder
+	directory
 	name     string
-	*os.File // nil: there is none
+	*os.File // nil: the file does not exist
 	at, size int64
 }
 
-const headSize = 32
+const (
+	pointerSize   = 32
+	maxRecordSize = 1 << 26 // bytes, and the largest offset: readers must not trust the pointer
+)
 
-var errUnreadable = errors.New("it is no record: delete it while nobody uses the name")
+var errUnreadable = errors.New("not a record that this version can read: upgrade, or delete it while nobody uses the name")
 
-// saved is a record as JSON.
-type saved struct {
+// recordJSON is a record as JSON.
+type recordJSON struct {
 	Name  []byte       `json:"name"`
 	Kind  driver.Kind  `json:"kind"`
 	Limit int          `json:"limit,omitempty"`
 	Last  int64        `json:"last"`
 	Holds []state.Hold `json:"holds,omitempty"`
-	// five words for each waiter: half as long as JSON, and read ten times as fast
+	// The queue, as five words per waiter: half the size of JSON, and ten times as fast to parse.
 	Line string `json:"line,omitempty"`
 }
 
-// openRecord reads a record, a new one of that name if there is none.
-func (f folder) openRecord(file, name string) (*recordFile, *state.Record, error) {
-	t, r := &recordFile{folder: f, name: file, at: headSize}, &state.Record{Name: name}
+// openRecord reads a record, or returns an empty one with that name if there is none.
+func (f directory) openRecord(file, name string) (*recordFile, *state.Record, error) {
+	t, r := &recordFile{directory: f, name: file, at: pointerSize}, &state.Record{Name: name}
 	var err error
 	if t.File, err = f.open(file, syscall.O_RDWR); errors.Is(err, fs.ErrNotExist) {
 		return t, r, nil
@@ -61,31 +64,48 @@ func (f folder) openRecord(file, name string) (*recordFile, *state.Record, error
 	return t, r, nil
 }
 
+// peekRecord reads a record without holding the lock file. A concurrent writer can make that fail, so it retries.
+func (f directory) peekRecord(file string) (r *state.Record, err error) {
+	t := &recordFile{directory: f, name: file}
+	r = &state.Record{}
+	if t.File, err = f.open(file, syscall.O_RDONLY|syscall.O_NONBLOCK); errors.Is(err, fs.ErrNotExist) {
+		return r, nil
+	} else if err != nil {
+		return nil, err
+	}
+	defer t.close()
+	for range 10 {
+		if err = t.read(r); !errors.Is(err, errUnreadable) {
+			break
+		}
+	}
+	return r, err
+}
+
 // close may be called without a file.
 func (t *recordFile) close() { t.File.Close() }
 
 func (t *recordFile) read(r *state.Record) error {
-	var head [headSize]byte
-	if _, err := t.ReadAt(head[:], 0); err == io.EOF || err == nil && head == [headSize]byte{} {
-		return nil // its maker died before it had written the head
-	} else if err != nil {
+	var head [pointerSize]byte
+	if _, err := t.ReadAt(head[:], 0); err != nil && err != io.EOF {
 		return err
+	} else if head == [pointerSize]byte{} {
+		return nil // its creator died before writing the pointer
 	}
 	bad := &fs.PathError{Op: "read", Path: t.Name(), Err: errUnreadable}
 	at, size, _ := strings.Cut(strings.TrimSpace(string(head[:])), " ")
 	t.at, t.size = number(at), number(size)
-	const most = 1 << 26 // bytes: whoever shares the folder may have written any number
-	if t.at < headSize || t.at > most || t.size < 0 || t.size > most {
+	if t.at < pointerSize || t.at > maxRecordSize || t.size < 0 || t.size > maxRecordSize {
 		return bad
 	}
 	b := make([]byte, t.size)
 	if _, err := t.ReadAt(b, t.at); err != nil {
 		return bad
 	}
-	var s saved
+	var s recordJSON
 	err := json.Unmarshal(b, &s)
-	line, ok := parseLine(s.Line)
-	if err != nil || !ok {
+	line, ok := parseQueue(s.Line)
+	if err != nil || !ok || len(s.Name) == 0 {
 		return bad
 	}
 	r.Name, r.Kind, r.Limit, r.Last, r.Holds, r.Queue = string(s.Name), s.Kind, s.Limit, s.Last, s.Holds, line
@@ -94,9 +114,16 @@ func (t *recordFile) read(r *state.Record) error {
 
 // write writes a record that is not free.
 func (t *recordFile) write(r *state.Record) error {
-	b, err := json.Marshal(saved{[]byte(r.Name), r.Kind, r.Limit, r.Last, r.Holds, formatLine(r.Queue)})
+	b, err := json.Marshal(recordJSON{[]byte(r.Name), r.Kind, r.Limit, r.Last, r.Holds, formatQueue(r.Queue)})
 	if err != nil {
 		return err
+	}
+	at, n := int64(pointerSize), int64(len(b))
+	if n > t.at-pointerSize { // it does not fit before the old one
+		at = t.at + t.size
+	}
+	if max(at, n) > maxRecordSize {
+		return fmt.Errorf("%w: a record of %d bytes is too large: the limit is %d", driver.ErrInvalid, n, maxRecordSize)
 	}
 	isNew := t.File == nil
 	if isNew {
@@ -104,13 +131,9 @@ func (t *recordFile) write(r *state.Record) error {
 			return err
 		}
 	}
-	at := int64(headSize)
-	if n := int64(len(b)); n > t.at-headSize { // it does not fit in before the old one
-		at = t.at + t.size
-		const block = 4096 // the first one is there with the first byte
-		if end := at + 2*n; end > block {
-			err = reserve(t.File, end)
-		}
+	const block = 4096 // the first one is allocated with the first byte
+	if end := at + 2*n; end > block && at >= t.at {
+		err = reserve(t.File, end)
 	}
 	if err == nil {
 		_, err = t.WriteAt(b, at)
@@ -124,11 +147,11 @@ func (t *recordFile) write(r *state.Record) error {
 	return err
 }
 
-// flush brings a file onto the disk, and the folder's entry of it.
-func (f folder) flush(name string) error {
+// flush syncs a file and its directory entry.
+func (f directory) flush(name string) error {
 	file, err := f.open(name, syscall.O_RDWR)
 	if errors.Is(err, fs.ErrNotExist) {
-		return nil // deleted since, by one who knew the record
+		return nil // a later step has deleted it
 	} else if err != nil {
 		return err
 	}
@@ -141,7 +164,7 @@ func (f folder) flush(name string) error {
 	return errors.Join(file.Sync(), dir.Sync())
 }
 
-func formatLine(line []state.Waiter) string {
+func formatQueue(line []state.Waiter) string {
 	var b []byte
 	for _, w := range line {
 		b = append(append(append(b, w.ID...), ' '), w.Process...)
@@ -152,7 +175,7 @@ func formatLine(line []state.Waiter) string {
 	return string(b)
 }
 
-func parseLine(text string) (line []state.Waiter, ok bool) {
+func parseQueue(text string) (line []state.Waiter, ok bool) {
 	words := strings.Fields(text)
 	for ; len(words) >= 5; words = words[5:] {
 		kind, permits, at := number(words[2]), number(words[3]), number(words[4])
@@ -165,7 +188,7 @@ func parseLine(text string) (line []state.Waiter, ok bool) {
 	return line, len(words) == 0
 }
 
-// number reads a number that was written here, and is negative if it was not.
+// number parses a decimal. It returns -1 if that fails.
 func number(word string) int64 {
 	n, err := strconv.ParseInt(word, 10, 64)
 	if err != nil {
@@ -176,7 +199,8 @@ func number(word string) int64 {
 
 const recordPrefix = "lock-"
 
-// fileOf returns the file of a name: people can read it if the name is short and has nothing that file systems mix up.
+// fileOf returns the file name for a lock name. It is readable if the name is short and has no characters that file
+// systems conflate.
 func fileOf(name string) string {
 	const plain = "abcdefghijklmnopqrstuvwxyz0123456789.-_"
 	if len(name) <= 100 && strings.Trim(name, plain) == "" {

@@ -64,17 +64,17 @@ func TestMissingPipeIsNoDeath(t *testing.T) {
 		t.Fatal(err)
 	}
 	if err := try(b, "x", "b:1"); !errors.Is(err, driver.ErrHeld) {
-		t.Errorf("while the holder lives: %v, want ErrHeld", err)
+		t.Errorf("VIOLATION: while the holder lives: %v, want ErrHeld", err)
 	}
 	a.Die()
 	if err := try(b, "x", "b:2"); !errors.Is(err, driver.ErrHeld) {
-		t.Errorf("after the holder's death: %v, want ErrHeld", err)
+		t.Errorf("VIOLATION: after the holder's death: %v, want ErrHeld", err)
 	}
 }
 
 // 1. A holds. 2. B waits. 3. B's pipe is deleted. 4. A releases, and cannot call B.
 // So B is told in its next refusal to look by itself.
-func TestMissingBell(t *testing.T) {
+func TestWaiterWithoutPipePolls(t *testing.T) {
 	dir := t.TempDir()
 	a, b := open(t, dir), open(t, dir)
 	defer a.Close()
@@ -95,12 +95,12 @@ func TestMissingBell(t *testing.T) {
 	}
 }
 
-// 1. A holds. 2. Somebody deletes or replaces the folder, or its door. 3. B opens what is there now, and takes the
-// lock. A's store is gone: A must hear that it holds nothing, and must not go on in a folder that nobody else sees.
-func TestReplacedFolder(t *testing.T) {
+// 1. A holds. 2. Somebody deletes or replaces the directory, or its lock file. 3. B opens what is there now, and takes the
+// lock. A's store is gone: A must hear that it holds nothing, and must not go on in a directory that nobody else sees.
+func TestReplacedDirectory(t *testing.T) {
 	for what, replace := range map[string]func(dir string) error{
-		"folder": func(dir string) error { return os.Rename(dir, dir+"-old") },
-		"door":   func(dir string) error { return os.Remove(filepath.Join(dir, "door")) },
+		"directory": func(dir string) error { return os.Rename(dir, dir+"-old") },
+		"door":      func(dir string) error { return os.Remove(filepath.Join(dir, "door")) },
 	} {
 		dir := filepath.Join(t.TempDir(), "locks")
 		a := open(t, dir)
@@ -111,7 +111,7 @@ func TestReplacedFolder(t *testing.T) {
 		b := open(t, dir)
 		hold(t, b, "y")
 		if err := a.Renew(t.Context(), []driver.Hold{h})[0]; !errors.Is(err, driver.ErrNotHeld) {
-			t.Errorf("%s: the renewal says %v, want ErrNotHeld", what, err)
+			t.Errorf("VIOLATION: %s: the renewal says %v, want ErrNotHeld", what, err)
 		}
 		err := try(a, "z", "a:2")
 		if !errors.Is(err, driver.ErrNotDone) ||
@@ -149,7 +149,7 @@ func TestKilledWriter(t *testing.T) {
 		t.Fatal(err)
 	}
 	if err := try(a, "x", "a:2"); !errors.Is(err, driver.ErrHeld) {
-		t.Errorf("with half a text behind the old one: %v, want ErrHeld", err)
+		t.Errorf("VIOLATION: with half a text behind the old one: %v, want ErrHeld", err)
 	}
 	if err := a.Release(t.Context(), h, driver.End{}); err != nil {
 		t.Error(err)
@@ -169,11 +169,11 @@ func TestPowerLoss(t *testing.T) {
 	}
 	hold(t, a, "torn")
 	a.Die()
-	door, err := os.ReadFile(filepath.Join(dir, "door"))
+	lockFile, err := os.ReadFile(filepath.Join(dir, "door"))
 	if err != nil {
 		t.Fatal(err)
 	}
-	f := strings.Fields(string(door))
+	f := strings.Fields(string(lockFile))
 	lost := fmt.Sprintf("%020d %s %s\n", 0, f[1], "another-boot")
 	err = errors.Join(os.WriteFile(filepath.Join(dir, "door"), []byte(lost), 0o600),
 		os.WriteFile(filepath.Join(dir, "lock-torn"), make([]byte, 400), 0o600))
@@ -185,12 +185,12 @@ func TestPowerLoss(t *testing.T) {
 	defer b.Close()
 	for _, name := range []string{"x", "torn", "new"} {
 		if h := hold(t, b, name); h.Token <= last+int64(time.Minute/time.Microsecond) {
-			t.Errorf("%s: token %d after %d, want one beyond what a power loss could have forgotten", name, h.Token,
-				last)
+			t.Errorf("VIOLATION: %s: token %d after %d, want one beyond what a power loss could have lost", name,
+				h.Token, last)
 		}
 	}
 	if err := try(b, "kept", "b:9"); !errors.Is(err, driver.ErrHeld) {
-		t.Errorf("the name with a minimum hold: %v, want ErrHeld", err)
+		t.Errorf("VIOLATION: the name with a minimum hold: %v, want ErrHeld", err)
 	}
 	if pipes := files(t, dir, "pipe-*"); len(pipes) != 1 {
 		t.Errorf("pipes %q are left, want one", pipes)
@@ -226,7 +226,7 @@ func TestNothingIsLeft(t *testing.T) {
 	}
 	last.Close()
 	if left := files(t, dir, "*"); len(left) != 1 {
-		t.Errorf("%q are left, want the door", left)
+		t.Errorf("%q are left, want the lock file", left)
 	}
 }
 
@@ -245,13 +245,13 @@ func TestNamesUsedOnce(t *testing.T) {
 		d.Close()
 	}
 	if left := files(t, dir, "*"); len(left) != 1 {
-		t.Errorf("%d files are left of %d names, want the door: %q", len(left), processes*names,
+		t.Errorf("%d files are left of %d names, want the lock file: %q", len(left), processes*names,
 			left[:min(5, len(left))])
 	}
 }
 
-// Anybody who shares the folder can write to a pipe.
-func TestNonsenseInPipe(t *testing.T) {
+// Anybody who shares the directory can write to a pipe.
+func TestMalformedNotifications(t *testing.T) {
 	dir := t.TempDir()
 	a, b := open(t, dir), open(t, dir)
 	defer a.Close()
@@ -345,18 +345,18 @@ func TestCrowdCountsSteps(t *testing.T) {
 	}
 }
 
-// 1. A crowd, or a process that is stopped in its step, keeps the door for longer than a TTL. 2. It opens. Who waits
+// 1. A crowd, or a process that is stopped in its step, keeps the lock file for longer than a TTL. 2. It opens. Who waits
 // for a lock has waited for others, and not for a store that has failed.
-func TestLongQueueAtTheDoor(t *testing.T) {
+func TestLongQueueForTheLockFile(t *testing.T) {
 	dir := t.TempDir()
 	c := pawl.New(open(t, dir)).With(pawl.Options{TTL: time.Second})
 	defer c.Close()
-	door, err := os.Open(filepath.Join(dir, "door"))
+	lockFile, err := os.Open(filepath.Join(dir, "door"))
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer door.Close()
-	fd := int(door.Fd())
+	defer lockFile.Close()
+	fd := int(lockFile.Fd())
 	if err := syscall.Flock(fd, syscall.LOCK_EX); err != nil {
 		t.Fatal(err)
 	}

@@ -18,26 +18,31 @@ import (
 	"github.com/pawl-lock/pawl/internal/state"
 )
 
-// step is one change of one record, at the door. So steps of all processes come one after another.
+// step is one change of one record, made while holding the lock file. So the steps of all processes are serialized.
 type step struct {
 	state.Step
-	common
-	d     *Driver
-	sent  driver.Instant  // before its clocks were read
-	lives map[string]bool // processes, as found in this step
+	header
+	d       *Driver
+	sent    driver.Instant  // before its clocks were read
+	isAlive map[string]bool // by process, cached for this step
 }
 
-// step has f change the record of a name. An error of f is an answer; whatever else fails has changed nothing.
+// step calls f to change the record of a name, and returns f's error. Any other failure has changed nothing, unless it
+// says so.
 func (d *Driver) step(ctx context.Context, what, name string, f func(*step, *state.Record) error) error {
 	return d.stepOn(ctx, what, fileOf(d.prefix+name), d.prefix+name, f)
 }
 
 func (d *Driver) stepOn(ctx context.Context, what, file, name string, f func(*step, *state.Record) error) error {
-	var answer error
-	var calls []state.Notification
+	var result error
+	var notifications []state.Notification
 	var flush bool
 	err := context.Cause(ctx)
+	if d.readOnly {
+		err = fmt.Errorf("%w: the directory was opened with Options.ReadOnly", driver.ErrDenied)
+	}
 	if err == nil {
+		defer d.sweepIfDue()
 		err = d.locked(ctx, func() error {
 			s, err := d.begin()
 			if err != nil {
@@ -49,11 +54,11 @@ func (d *Driver) stepOn(ctx context.Context, what, file, name string, f func(*st
 			}
 			defer t.close()
 			before := r.Contents.Clone()
-			if answer = f(s, r); !r.Changed {
+			if result = f(s, r); !r.Changed {
 				return nil
 			}
-			s.settle(r, before)
-			calls = r.Notifications
+			s.updateNotifications(r, before)
+			notifications = r.Notifications
 			flush, err = s.save(t, r)
 			return err
 		})
@@ -64,59 +69,66 @@ func (d *Driver) stepOn(ctx context.Context, what, file, name string, f func(*st
 	if err != nil {
 		return fmt.Errorf("filelock: %s: %w: %w", what, driver.ErrNotDone, err)
 	}
-	if flush { // outside of the door, and before anybody hears of the change
+	if flush { // after unlocking, and before anybody is notified
 		err = d.flush(file)
 	}
-	for _, c := range calls {
-		d.call(c)
+	for _, c := range notifications {
+		d.send(c)
 	}
 	if err != nil {
-		return fmt.Errorf("filelock: %s: it is done, but a power loss may undo it: %w", what, err)
+		return fmt.Errorf("filelock: %s: applied, but a power loss may undo it: %w", what, err)
 	}
-	return answer
+	return result
 }
 
-// begin reads what a step has to know besides the record.
+// begin reads what a step needs besides the record.
 func (d *Driver) begin() (*step, error) {
-	s := &step{d: d, sent: driver.Now(), lives: map[string]bool{d.process: true}}
+	s := &step{d: d, sent: driver.Now(), isAlive: map[string]bool{d.process: true}}
 	var err error
 	if s.Moment, err = now(); err != nil {
 		return nil, err
 	}
 	s.Boot = cmp.Or(d.bootID, s.Boot)
-	if s.common, err = d.readCommon(); err != nil {
+	if s.header, err = readHeader(d.lockFile); err != nil {
 		return nil, err
 	}
 	if !d.joined { // later steps need no check: this process has not lived through a reboot
 		if err := s.recoverIfRebooted(); err != nil {
 			return nil, err
 		}
-		markInUse(d.door)
+		markInUse(d.lockFile)
 		d.joined = true
 	}
 	s.Floor, s.Process, s.Alive, s.HoldsEndWithProcess = s.floor, d.process, s.alive, true
 	return s, d.makePipe()
 }
 
+// rebooted reports whether the machine may have rebooted since the header was written. A different boot ID does not
+// prove that, because LXC and systemd-nspawn give each container its own. Any running user of the directory disproves it.
+func (d *Driver) rebooted(lockFile *os.File, h header, bootID string) (bool, error) {
+	if h.boot == bootID || inUse(lockFile) {
+		return false, nil
+	}
+	files, err := os.ReadDir(d.dir)
+	for _, f := range files {
+		if process, ok := strings.CutPrefix(f.Name(), pipePrefix); ok {
+			if fd, err := d.openPipe(process); err == nil { // it has a reader
+				return false, syscall.Close(fd)
+			}
+		}
+	}
+	return err == nil, err
+}
+
 // recoverIfRebooted repairs the directory after a reboot: all processes have ended, and unsynced writes may be torn.
-//
-// A different boot ID does not prove a reboot, because LXC and systemd-nspawn give each container its own. Any running
-// user of the directory disproves it. If there is none, recovery is harmless even without a reboot: it keeps the holds
-// that do not depend on a process.
+// It is harmless without a reboot as long as no process uses the directory: it keeps the holds that depend on none.
 func (s *step) recoverIfRebooted() error {
-	if s.boot == s.Boot || inUse(s.d.door) {
-		return nil
+	if rebooted, err := s.d.rebooted(s.d.lockFile, s.header, s.Boot); !rebooted {
+		return err
 	}
 	files, err := os.ReadDir(s.d.dir)
 	if err != nil {
 		return err
-	}
-	for _, f := range files {
-		if process, ok := strings.CutPrefix(f.Name(), pipePrefix); ok {
-			if fd, err := s.d.openPipe(process); err == nil { // it has a reader
-				return syscall.Close(fd)
-			}
-		}
 	}
 	s.floor = max(s.floor, s.reserved)
 	for _, f := range files {
@@ -139,29 +151,31 @@ func (s *step) recoverIfRebooted() error {
 			}
 		}
 	}
-	s.boot = s.Boot // last: who is killed before has done nothing that cannot be done again
-	return s.d.writeCommon(&s.common, s.floor)
+	s.boot = s.Boot // last, so that an interrupted recovery is repeated
+	return s.d.writeHeader(&s.header, s.floor)
 }
 
-// alive reports whether a process lives, as far as is known: a cleaner of temporary files may have taken its pipe.
+// alive reports whether a process may be running. A missing FIFO does not prove that it has exited.
 func (s *step) alive(process string) bool {
-	lives, known := s.lives[process]
+	isAlive, known := s.isAlive[process]
 	if !known {
-		lives = !s.d.dead(process)
-		s.lives[process] = lives
+		isAlive = !s.d.dead(process)
+		s.isAlive[process] = isAlive
 	}
-	return lives
+	return isAlive
 }
 
-// settle passes over the dead among those who are called, and calls those who wait for another process from now on.
-func (s *step) settle(r *state.Record, before state.Contents) {
+// updateNotifications skips dead waiters, and notifies those that must watch another process from now on.
+func (s *step) updateNotifications(r *state.Record, before state.Contents) {
 	if slices.ContainsFunc(r.Notifications, func(c state.Notification) bool { return !s.alive(c.Process) }) {
 		r.RemoveDeadHolds(s.alive)
 		r.RemoveDeadWaiters(s.alive)
 		r.Advance(s.Now)
 	}
-	if len(r.Holds) == 1 && r.Holds[0].Span() == 1 { // who has one token does not linger
-		r.Notifications = slices.DeleteFunc(r.Notifications, func(c state.Notification) bool { return c.Signal == driver.Wanted })
+	if len(r.Holds) == 1 && r.Holds[0].Span() == 1 { // a hold with one token does not linger
+		r.Notifications = slices.DeleteFunc(r.Notifications, func(n state.Notification) bool {
+			return n.Signal == driver.Wanted
+		})
 	}
 	old := &state.Record{Contents: before}
 	i := 0
@@ -170,17 +184,17 @@ func (s *step) settle(r *state.Record, before state.Contents) {
 			i++
 		}
 		if i == len(old.Queue) {
-			return // they came in this step, and will look themselves
+			return // the rest joined in this step, and set up their own watch
 		}
 		known := waitsFor(old, i)
 		if slices.ContainsFunc(waitsFor(r, j), func(p string) bool { return !slices.Contains(known, p) }) {
-			r.Notifications = append(r.Notifications, state.Notification{Process: w.Process, ID: w.ID, Signal: driver.Changed, At: s.Now})
+			r.Notifications = append(r.Notifications,
+				state.Notification{Process: w.Process, ID: w.ID, Signal: driver.Changed, At: s.Now})
 		}
 	}
 }
 
-// waitsFor returns the processes whose end lets the place number i of a line come: that of the one before it, or those
-// that hold.
+// waitsFor returns the processes whose exit may admit the waiter at position i: the one ahead of it, or the holders.
 func waitsFor(r *state.Record, i int) (processes []string) {
 	switch {
 	case i > 0:
@@ -195,16 +209,16 @@ func waitsFor(r *state.Record, i int) (processes []string) {
 	return processes
 }
 
-// save writes a record, or deletes its file if nobody uses the name. It reports whether the file is to be flushed.
+// save writes a record, or deletes its file if the name is unused. It reports whether the file must be synced.
 func (s *step) save(t *recordFile, r *state.Record) (flush bool, err error) {
-	// Somebody has raised the tokens of this name: its file remembers them, and not the door. All names would follow.
+	// Keep the record of a name whose token was raised: deleting it would lift the floor of every name.
 	raised := r.Last > s.Wall+tokensAhead
 	gone := r.Free() && !raised
 	if gone && r.Last > s.floor || !raised && r.Last > s.reserved {
 		if gone {
 			s.floor = r.Last
 		}
-		if err := s.d.writeCommon(&s.common, r.Last); err != nil {
+		if err := s.d.writeHeader(&s.header, r.Last); err != nil {
 			return false, err
 		}
 	}
@@ -214,7 +228,7 @@ func (s *step) save(t *recordFile, r *state.Record) (flush bool, err error) {
 		}
 		return false, os.Remove(t.Name())
 	}
-	// A power loss must not forget a minimum hold, which was flushed when it began.
+	// A minimum hold was synced when it began, and a rewrite must not expose it to a power loss.
 	kept := func(h state.Hold) bool { return h.IsKept() && s.Left(h.Until) > time.Second }
 	return r.Durable || raised || slices.ContainsFunc(r.Holds, kept), t.write(r)
 }

@@ -10,8 +10,8 @@ import (
 	"github.com/pawl-lock/pawl/internal/state"
 )
 
-// now reads the wall clock: there is no clock here that all processes share and that never steps. A step ahead ends
-// holds early, a step back late.
+// now reads the wall clock, since no monotonic clock is shared by all processes here. A step forward ends holds early,
+// and a step back late.
 func now() (state.Moment, error) {
 	wall := time.Now().UnixMicro()
 	m := state.Moment{Now: wall, Wall: wall, Boot: "-"}
@@ -23,8 +23,8 @@ func now() (state.Moment, error) {
 	return m, nil
 }
 
-// network says that a folder is on a file system that is not of this machine, else "".
-func network(dir string) string {
+// networkFileSystem returns a description if a directory is not on a local file system, and "" otherwise.
+func networkFileSystem(dir string) string {
 	const local = 0x1000 // MNT_LOCAL
 	var st syscall.Statfs_t
 	if syscall.Statfs(dir, &st) == nil && st.Flags&local == 0 {

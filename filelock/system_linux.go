@@ -13,19 +13,19 @@ import (
 	"github.com/pawl-lock/pawl/internal/state"
 )
 
-// now reads CLOCK_BOOTTIME, which all processes of one machine share: it never steps, goes on while the machine is
-// suspended, and begins anew at every boot, which is why the boot's id goes with it.
+// now reads CLOCK_BOOTTIME, which all processes of a machine share. It never steps and counts suspend, but restarts at
+// every boot, so the boot ID goes with it.
 func now() (state.Moment, error) {
-	b, err := thisBoot()
+	b, err := currentBoot()
 	return state.Moment{Now: (int64(driver.Now()) - b.offset) / 1000, Wall: time.Now().UnixMicro(), Boot: b.id}, err
 }
 
 type boot struct {
 	id     string
-	offset int64 // of this process's time namespace, in ns: containers may see a clock that is set ahead or back
+	offset int64 // of this process's time namespace, in ns
 }
 
-var thisBoot = sync.OnceValues(func() (boot, error) {
+var currentBoot = sync.OnceValues(func() (boot, error) {
 	id, err := os.ReadFile("/proc/sys/kernel/random/boot_id")
 	if err != nil {
 		return boot{}, fmt.Errorf("holds would outlive a reboot, whose id cannot be read: mount /proc: %w", err)
@@ -52,8 +52,8 @@ func boottimeOffset(offsets string) (int64, error) {
 	return 0, nil
 }
 
-// shared are the file systems of a network, of a virtual machine's host, and those of which one cannot tell (FUSE).
-// The numbers are from statfs(2) and the kernel's linux/magic.h.
+// shared lists network file systems, those of a virtual machine's host, and FUSE, which could be either. The numbers
+// are from statfs(2) and linux/magic.h.
 var shared = map[uint32]string{
 	0x6969: "NFS", 0x517B: "SMB", 0xFF534D42: "CIFS", 0xFE534D42: "SMB2", 0x01021997: "9p",
 	0x65735546: "FUSE, virtiofs", 0x786F4256: "VirtualBox", 0xBACBACBC: "VMware", 0x00C36400: "Ceph",
@@ -61,8 +61,8 @@ var shared = map[uint32]string{
 	0x6B414653: "AFS", 0x73757245: "Coda", 0x19830326: "BeeGFS", 0x564C: "NCP", 0xAAD7AAEA: "PanFS",
 }
 
-// network says what kind of file system a folder is on if several machines can share it, else "".
-func network(dir string) string {
+// networkFileSystem names the file system of a directory if several machines can share it, and returns "" otherwise.
+func networkFileSystem(dir string) string {
 	var st syscall.Statfs_t
 	if syscall.Statfs(dir, &st) != nil {
 		return ""
@@ -70,7 +70,7 @@ func network(dir string) string {
 	return shared[uint32(st.Type)]
 }
 
-// reserve finds space for a file of that size now, where the file system can.
+// reserve allocates space for a file of that size, if the file system supports it.
 func reserve(f *os.File, size int64) error {
 	const keepSize = 1 // FALLOC_FL_KEEP_SIZE
 	if err := syscall.Fallocate(int(f.Fd()), keepSize, 0, size); err == syscall.ENOSPC {

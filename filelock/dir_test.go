@@ -6,6 +6,7 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"syscall"
 	"testing"
@@ -14,8 +15,8 @@ import (
 	"github.com/pawl-lock/pawl/filelock"
 )
 
-// A folder is for those who may write to it, and is refused if they are more than one user, unless root wants it so.
-func TestWhoseFolder(t *testing.T) {
+// A directory is for those who may write to it, and is refused if they are more than one user, unless root wants it so.
+func TestWhoseDirectory(t *testing.T) {
 	me, root := os.Geteuid(), os.Geteuid() == 0
 	for _, c := range []struct {
 		mode  uint32
@@ -35,7 +36,7 @@ func TestWhoseFolder(t *testing.T) {
 		{0o2777, 0, driver.ErrDenied, "anybody may write", 0},
 	} {
 		if c.owner != me && !root {
-			continue // only root can give a folder away
+			continue // only root can give a directory away
 		}
 		dir := t.TempDir()
 		if err := errors.Join(os.Chown(dir, c.owner, -1), syscall.Chmod(dir, c.mode)); err != nil {
@@ -58,15 +59,15 @@ func TestWhoseFolder(t *testing.T) {
 	}
 }
 
-// Nobody else can put another folder in the place of the one that is meant.
-func TestWayToTheFolder(t *testing.T) {
+// Nobody else can put another directory in the place of the one that is meant.
+func TestPathToTheDirectory(t *testing.T) {
 	base := t.TempDir()
 	open, precious := filepath.Join(base, "open"), filepath.Join(base, "precious")
 	if err := errors.Join(os.Mkdir(open, 0o700), os.Mkdir(precious, 0o700), syscall.Chmod(open, 0o777)); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := filelock.Open(filepath.Join(open, "locks"), nil); !errors.Is(err, driver.ErrDenied) {
-		t.Errorf("below a folder that is open to all: %v", err)
+		t.Errorf("below a directory that is open to all: %v", err)
 	}
 	link := filepath.Join(open, "link")
 	if err := errors.Join(syscall.Chmod(open, 0o1777), os.Symlink(precious, link)); err != nil {
@@ -88,7 +89,7 @@ func TestWayToTheFolder(t *testing.T) {
 	}
 }
 
-// What somebody has put into the folder is neither followed nor changed.
+// What somebody has put into the directory is neither followed nor changed.
 func TestPlantedFiles(t *testing.T) {
 	dir := t.TempDir()
 	outside := filepath.Join(t.TempDir(), "precious")
@@ -98,10 +99,10 @@ func TestPlantedFiles(t *testing.T) {
 	d := open(t, dir)
 	defer d.Close()
 	for name, plant := range map[string]error{
-		"link":     os.Symlink(outside, filepath.Join(dir, "lock-link")),
-		"hardlink": os.Link(outside, filepath.Join(dir, "lock-hardlink")),
-		"folder":   os.Mkdir(filepath.Join(dir, "lock-folder"), 0o700),
-		"dangling": os.Symlink(outside+"2", filepath.Join(dir, "lock-dangling")),
+		"link":      os.Symlink(outside, filepath.Join(dir, "lock-link")),
+		"hardlink":  os.Link(outside, filepath.Join(dir, "lock-hardlink")),
+		"directory": os.Mkdir(filepath.Join(dir, "lock-directory"), 0o700),
+		"dangling":  os.Symlink(outside+"2", filepath.Join(dir, "lock-dangling")),
 	} {
 		if plant != nil {
 			t.Fatal(plant)
@@ -111,7 +112,7 @@ func TestPlantedFiles(t *testing.T) {
 		}
 	}
 	if b, err := os.ReadFile(outside); err != nil || len(b) > 0 {
-		t.Errorf("the file outside has %q now, %v", b, err)
+		t.Errorf("VIOLATION: the file outside has %q now, %v", b, err)
 	}
 	if _, err := os.Lstat(outside + "2"); err == nil {
 		t.Error("a file was made outside")
@@ -196,5 +197,44 @@ func TestParentWritableByAnotherUser(t *testing.T) {
 		if _, err := os.Stat(parent + "/locks"); err == nil && c.refused {
 			t.Errorf("%s: the refused directory was created", c.name)
 		}
+	}
+}
+
+func TestReadOnly(t *testing.T) {
+	dir := filepath.Join(t.TempDir(), "missing", "locks")
+	reader, err := filelock.Open(dir, &filelock.Options{ReadOnly: true})
+	if err != nil {
+		t.Fatal(err)
+	}
+	names := func() (names []string) {
+		for r, err := range reader.List(t.Context(), "") {
+			if err != nil {
+				t.Fatal(err)
+			}
+			names = append(names, r.Name)
+		}
+		return names
+	}
+	if r, err := reader.Inspect(t.Context(), "x"); err != nil || len(r.Holds) > 0 || len(names()) > 0 {
+		t.Errorf("in a missing directory: %+v, %v", r, err)
+	}
+	if err := os.Mkdir(filepath.Dir(dir), 0o700); err != nil { // fails if the reader created it
+		t.Fatal(err)
+	}
+	live, dead := open(t, dir), open(t, dir)
+	defer live.Close()
+	hold(t, live, "x")
+	hold(t, dead, "y")
+	dead.Die()
+	before := files(t, dir, "*")
+	if got := names(); !slices.Equal(got, []string{"x"}) {
+		t.Errorf("listed %q, want x", got)
+	}
+	if err := try(reader, "z", "r:1"); !errors.Is(err, driver.ErrDenied) {
+		t.Errorf("Try: %v, want ErrDenied", err)
+	}
+	reader.Close()
+	if after := files(t, dir, "*"); !slices.Equal(before, after) {
+		t.Errorf("the files changed from %q to %q", before, after)
 	}
 }

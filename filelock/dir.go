@@ -1,0 +1,170 @@
+//go:build linux || darwin || freebsd
+
+package filelock
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"os/user"
+	"path/filepath"
+	"strconv"
+	"syscall"
+
+	"github.com/pawl-lock/pawl/driver"
+)
+
+// directory is a lock directory whose permissions have been checked.
+type directory struct {
+	dir  string // without symbolic links
+	mode uint32 // of the files in it
+	user int    // the effective user ID
+}
+
+func openDirectory(dir string, create bool) (f directory, err error) {
+	if dir, err = filepath.Abs(dir); err != nil {
+		return f, err
+	}
+	f.dir = dir
+	if dir, err = resolveTrusted(dir); err != nil {
+		return f, err
+	}
+	if create {
+		if err := os.Mkdir(dir, 0o700); err != nil && !errors.Is(err, fs.ErrExist) {
+			return f, err
+		}
+	}
+	info, err := os.Lstat(dir)
+	if err != nil {
+		return f, err
+	}
+	f = directory{dir: dir, mode: 0o600, user: os.Geteuid()}
+	mode, owner := info.Mode(), ownerOf(info)
+	shared := isShared(info)
+	if shared {
+		f.mode = 0o660
+	}
+	const toShare = "To share locks, root creates a directory for a group: install -d -o root -g GROUP -m 2770 DIR"
+	switch kind := networkFileSystem(dir); {
+	case kind != "":
+		return f, fmt.Errorf("%w directory: several machines can share %s (%s), and a lock would hold on one of them "+
+			"only: choose a directory on a local disk, or a server that all machines reach", driver.ErrInvalid, dir, kind)
+	case !info.IsDir():
+		return f, fmt.Errorf("%w: %s is not a directory", driver.ErrInvalid, dir)
+	case mode&worldWritable != 0:
+		return f, fmt.Errorf("%w: anybody may write to %s, and so acquire and release its locks: chmod o-w it, "+
+			"or choose another directory", driver.ErrDenied, dir)
+	case !shared && owner != f.user:
+		return f, fmt.Errorf("%w: %s belongs to user %d, and this is user %d: "+
+			"each user needs a directory of their own. %s", driver.ErrDenied, dir, owner, f.user, toShare)
+	case !shared && mode&groupWritable != 0:
+		return f, fmt.Errorf("%w: the group of %s may write to it, and so acquire and release your locks: chmod g-w it. %s",
+			driver.ErrDenied, dir, toShare)
+	}
+	return f, nil
+}
+
+func (f directory) path(name string) string { return f.dir + "/" + name }
+
+// open opens a file in the directory. It must be one that a driver created: not a link, and not another user's.
+func (f directory) open(name string, flags int) (*os.File, error) {
+	path := f.path(name)
+	fd, err := syscall.Open(path, flags|syscall.O_NOFOLLOW|syscall.O_CLOEXEC, f.mode)
+	if err != nil {
+		return nil, &fs.PathError{Op: "open", Path: path, Err: err}
+	}
+	var st syscall.Stat_t
+	if err = syscall.Fstat(fd, &st); err == nil {
+		kind := uint32(st.Mode) & syscall.S_IFMT
+		shared, mine := f.mode == 0o660, int(st.Uid) == f.user
+		switch {
+		case kind != syscall.S_IFREG && kind != syscall.S_IFIFO || st.Nlink > 1 || !shared && !mine:
+			err = errors.New("it is not a file that pawl created: delete it")
+		case shared && mine && flags&syscall.O_RDWR != 0 && uint32(st.Mode)&0o777 != f.mode: // whatever the umask is
+			err = syscall.Fchmod(fd, f.mode)
+		}
+	}
+	if err != nil {
+		syscall.Close(fd)
+		return nil, &fs.PathError{Op: "open", Path: path, Err: err}
+	}
+	return os.NewFile(uintptr(fd), path), nil
+}
+
+// Default returns the lock directory of this user on this machine, which pawl run uses: pawl/locks in $XDG_STATE_HOME
+// or ~/.local/state. If that is on a network file system, or there is no home, it is /var/tmp/pawl-UID. Default creates
+// the parent directories.
+//
+// The result does not depend on whether the home is writable: otherwise two processes of one user could use different
+// directories and hold the same lock. Default returns ErrInvalid while an older pawl run, which keeps its locks in
+// pawl/locks.db, is running.
+func Default() (string, error) {
+	base := os.Getenv("XDG_STATE_HOME")
+	if !filepath.IsAbs(base) || ownedByOtherUser(base) { // the specification wants relative ones ignored
+		if base = home(); base != "" {
+			base = filepath.Join(base, ".local", "state")
+		}
+	}
+	if base == "" || networkFileSystem(existingAncestor(base)) != "" {
+		return "/var/tmp/pawl-" + strconv.Itoa(os.Geteuid()), nil
+	}
+	if err := os.MkdirAll(filepath.Join(base, "pawl"), 0o700); err != nil {
+		return "", fmt.Errorf("filelock: no directory for the locks of this machine: %w", err)
+	}
+	if err := excludeSQLiteDefault(filepath.Join(base, "pawl", "locks.db")); err != nil {
+		return "", err
+	}
+	return filepath.Join(base, "pawl", "locks"), nil
+}
+
+// excludeSQLiteDefault deals with versions of pawl run that keep their default locks in the SQLite database at path, and
+// so do not exclude this one. A directory of that name makes them fail. If the database exists, it is an error while
+// one of them has it open, which SQLite shows by a lock on the file.
+func excludeSQLiteDefault(path string) error {
+	if os.Mkdir(path, 0o700) == nil {
+		return nil
+	}
+	f, err := os.OpenFile(path, os.O_RDONLY|syscall.O_NONBLOCK, 0)
+	if err != nil {
+		return nil
+	}
+	defer f.Close()
+	l := syscall.Flock_t{Type: syscall.F_WRLCK}
+	if syscall.FcntlFlock(f.Fd(), syscall.F_GETLK, &l) != nil || l.Type == syscall.F_UNLCK {
+		return nil
+	}
+	return fmt.Errorf("filelock: %w: an older pawl (pid %d) keeps its locks in %s, and the two do not exclude each "+
+		"other: let it finish, upgrade it, and delete that file", driver.ErrInvalid, l.Pid, path)
+}
+
+// home returns $HOME, or else the home in the user database. A system service has no $HOME, but must find the same
+// directory as the user's cron jobs.
+func home() string {
+	if dir := os.Getenv("HOME"); filepath.IsAbs(dir) && !ownedByOtherUser(dir) {
+		return dir
+	}
+	if u, err := user.Current(); err == nil && filepath.IsAbs(u.HomeDir) {
+		if _, err := os.Stat(u.HomeDir); err == nil {
+			return u.HomeDir
+		}
+	}
+	return ""
+}
+
+// ownedByOtherUser reports whether root was given another user's home, as sudo does on some systems. That user could
+// redirect root anywhere.
+func ownedByOtherUser(dir string) bool {
+	info, err := os.Stat(existingAncestor(dir))
+	return os.Geteuid() == 0 && err == nil && ownerOf(info) != 0
+}
+
+// existingAncestor returns the longest prefix of a path that exists.
+func existingAncestor(dir string) string {
+	for {
+		if _, err := os.Stat(dir); err == nil || dir == filepath.Dir(dir) {
+			return dir
+		}
+		dir = filepath.Dir(dir)
+	}
+}

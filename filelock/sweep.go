@@ -1,0 +1,100 @@
+//go:build linux || darwin || freebsd
+
+package filelock
+
+import (
+	"context"
+	"math/rand/v2"
+	"os"
+	"strings"
+	"time"
+
+	"github.com/pawl-lock/pawl/driver"
+)
+
+const (
+	sweepSample      = 16               // a sweep ends after this many live files in a row
+	minSweepInterval = time.Second      // between the sweeps of a driver in use
+	sweepDelayByFile = time.Millisecond // added for each file, since a sweep reads the whole directory
+)
+
+// sweepIfDue starts a sweep in the background now and then. Close sweeps too, which covers short-lived processes.
+func (d *Driver) sweepIfDue() {
+	now, due := driver.Now(), d.nextSweep.Load()
+	if int64(now) < due || !d.nextSweep.CompareAndSwap(due, int64(now.Add(backgroundTimeout))) {
+		return
+	}
+	d.life.Go(func() {
+		files := d.sweep(d.life)
+		d.nextSweep.Store(int64(driver.Now().Add(minSweepInterval + time.Duration(files)*sweepDelayByFile)))
+	})
+}
+
+// sweep deletes expired records and what killed processes have left. It samples files at random for as long as it finds
+// garbage, so that stays a small share of them. It returns the number of files in the directory.
+func (d *Driver) sweep(ctx context.Context) int {
+	ctx, cancel := context.WithTimeout(ctx, backgroundTimeout)
+	defer cancel()
+	dir, err := os.Open(d.dir)
+	if err != nil {
+		return 0
+	}
+	names, _ := dir.Readdirnames(-1)
+	dir.Close()
+	rand.Shuffle(len(names), func(i, j int) { names[i], names[j] = names[j], names[i] })
+	d.sweepPipes(ctx, names)
+	d.sweepRecords(ctx, names)
+	return len(names)
+}
+
+func (d *Driver) sweepRecords(ctx context.Context, names []string) {
+	live := 0
+	for _, name := range names {
+		if live == sweepSample || ctx.Err() != nil {
+			return
+		}
+		if !strings.HasPrefix(name, recordPrefix) {
+			continue
+		}
+		live++
+		r, err1 := d.peekRecord(name) // without the lock file, so that live records delay nobody
+		m, err2 := now()
+		if err1 == nil && err2 == nil && len(r.Holds) > 0 && r.End() <= m.Now {
+			d.inspect(ctx, name, "")
+			live = 0
+		}
+	}
+}
+
+// sweepPipes cleans every record if it finds the FIFO of a dead process. The FIFO is deleted last: it is the proof of
+// death for the records that refer to it.
+func (d *Driver) sweepPipes(ctx context.Context, names []string) {
+	var dead []string
+	live := 0
+	for _, name := range names {
+		process, isPipe := strings.CutPrefix(name, pipePrefix)
+		switch {
+		case !isPipe || live == sweepSample:
+		case d.dead(process):
+			dead = append(dead, process)
+		default:
+			live++
+		}
+	}
+	if len(dead) == 0 {
+		return
+	}
+	for range d.List(ctx, "") {
+	}
+	if ctx.Err() != nil {
+		return
+	}
+	d.locked(ctx, func() error {
+		for _, process := range dead {
+			if d.dead(process) { // it may have been between creating and opening its FIFO
+				os.Remove(d.path(pipePrefix + process))
+			}
+		}
+		return nil
+	})
+}

@@ -1,0 +1,89 @@
+//go:build linux || darwin || freebsd
+
+package filelock_test
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"testing"
+	"time"
+
+	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/filelock"
+	"github.com/pawl-lock/pawl/internal/testkit"
+)
+
+// keep leaves a name taken for a while, as the result of a Once or the tick of a Schedule does.
+func keep(t *testing.T, d *filelock.Driver, name string, window time.Duration) {
+	t.Helper()
+	if err := d.Release(t.Context(), hold(t, d, name), driver.End{Keep: window}); err != nil {
+		t.Fatal(err)
+	}
+}
+
+// Nobody uses the name of an expired result again, so something else must delete its file.
+func TestExpiredRecordsAreDeleted(t *testing.T) {
+	t.Parallel()
+	for _, when := range []string{"while the driver is used", "at Close"} {
+		t.Run(when, func(t *testing.T) {
+			dir := t.TempDir()
+			d := open(t, dir)
+			defer d.Close()
+			keep(t, d, "live", time.Hour)
+			for i := range 300 {
+				keep(t, d, fmt.Sprint("order-", i), time.Millisecond)
+			}
+			testkit.Eventually(t, "only the live record is left", func() bool {
+				if when == "at Close" {
+					open(t, dir).Close()
+				} else {
+					keep(t, d, "other", 0)
+				}
+				return len(files(t, dir, "lock-*")) == 1
+			})
+			if err := try(d, "live", "b:1"); !errors.Is(err, driver.ErrHeld) {
+				t.Errorf("VIOLATION: the record that has not expired: %v, want ErrHeld", err)
+			}
+		})
+	}
+}
+
+func TestUnknownRecordIsNeverFree(t *testing.T) {
+	dir := t.TempDir()
+	d := open(t, dir)
+	defer d.Close()
+	hold(t, d, "first")
+	for i, text := range []string{"v3\n", "000000000000032 000000000000013\n" + `{"version":3}`} {
+		name := fmt.Sprint("x", i)
+		if err := os.WriteFile(filepath.Join(dir, "lock-"+name), []byte(text), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		if err := try(d, name, "a:1"); err == nil {
+			t.Errorf("VIOLATION: a name with the record %q was granted", text)
+		}
+	}
+}
+
+// A record that could not be read again is not written.
+func TestOversizedResult(t *testing.T) {
+	d := open(t, t.TempDir())
+	defer d.Close()
+	r := request("x", "a:1")
+	r.Kind = driver.Once
+	p, err := d.Enter(t.Context(), r)
+	if err == nil {
+		_, err = p.Try(t.Context(), 1)
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	err = d.Release(t.Context(), r.Hold, driver.End{Keep: time.Minute, Value: make([]byte, 49<<20)})
+	if !errors.Is(err, driver.ErrInvalid) {
+		t.Errorf("Release: %v, want ErrInvalid", err)
+	}
+	if err := d.Release(t.Context(), r.Hold, driver.End{}); err != nil {
+		t.Errorf("the hold should be unchanged: %v", err)
+	}
+}
