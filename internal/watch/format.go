@@ -55,12 +55,6 @@ func Plain(s string) string {
 
 func unprintable(r rune) bool { return !unicode.IsPrint(r) || r == unicode.ReplacementChar }
 
-// Kept reports whether h is no holder, but the minimum hold (Options.MinHold) that keeps a name taken after a release.
-// Each backend marks that in the ID.
-func Kept(h pawl.Holder) bool {
-	return strings.HasPrefix(h.ID, "kept/") || strings.Contains(h.ID, ":kept") || strings.HasSuffix(h.ID, ".kept")
-}
-
 // Who names a holder or waiter by its label, else by its ID.
 func Who(h pawl.Holder) string {
 	if Kept(h) {
