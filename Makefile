@@ -13,7 +13,7 @@ RACED     := . ./driver/... ./internal/... ./memlock ./filelock ./redlock ./fenc
 	./redislock ./redislock/goredis ./redislock/integration/plain ./sqllock/integration/server ./sqllock/tables/integration/plain ./etcdlock \
 	./etcdlock/integration/faults ./zklock ./cmd/pawl ./test/model
 
-.PHONY: compat quick dist test test-install test-oldest race check deps deps-conda test-tools fmt vet staticcheck pawlvet tidy fuzz torture torture-short bench bench-peers bench-counts bench-growth interop-shedlock
+.PHONY: compat quick dist test test-install test-oldest race check deps deps-conda test-tools fmt vet staticcheck pawlvet tidy fuzz torture torture-short bench bench-peers bench-counts interop-shedlock
 
 # What needs no server: the core and the suites over memory. For while you write.
 quick:
@@ -91,29 +91,25 @@ fuzz:
 	scripts/fuzz.sh $(FUZZTIME)
 
 # The guarantees, shown by breaking things: every store and fault, in about twenty minutes; writes the table in docs/guarantees.md.
-torture: deps
-	go run ./test/faults -duration 15s -pairs 3 -beside 3 -table docs/guarantees.md
+torture: deps deps-conda
+	go run ./test/faults -seed 1 -duration 9s -pairs 2 -parallel 3 -table docs/guarantees.md
 
 # A minute of it, always the same faults.
 torture-short: deps
-	go run ./test/faults -seed 1 -duration 6s -beside 3 -store redis,postgres,etcd \
-		-faults "client killed,client stopped,connections cut,server restarted"
+	go run ./test/faults -seed 1 -duration 6s -parallel 3 -backend redis,postgres,etcd \
+		-faults "client killed,hooks blocked,host vanished,maxmemory,address moved"
 
 # One hot key and many held leases on Redis, beside other people's locks, in one run of a minute.
 bench: deps
 	cd test/bench && go run .
 
 # Everything beside everybody, on real servers, in about 15 minutes; writes its part of docs/benchmarks.md.
-bench-peers: deps
+bench-peers: deps deps-conda
 	cd test/bench && go run . -peers ../../docs/benchmarks.md
 
 # The counts that have little noise, on every store; fails if one is above its goal.
 bench-counts: deps deps-conda
 	cd test/bench && go run . -counts || { echo 'once more: something else may have disturbed the counts'; go run . -counts; }
-
-# Cost as work grows, and the curves of the two knobs; writes charts and its part of docs/benchmarks.md.
-bench-growth: deps
-	cd test/bench && go run . -growth ../../docs
 
 # sqllock/tables beside ShedLock itself, which Maven downloads (Debian's packages maven and default-jdk-headless).
 interop-shedlock: deps

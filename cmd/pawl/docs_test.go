@@ -17,7 +17,7 @@ import (
 
 // This file holds every page of the repository to what it says: its Go code compiles, its commands run or name what
 // there is, its links lead somewhere, and a Chinese page shows the same code as the English one. What the programs of
-// docs/pitfalls.md do is tested in internal/patterns.
+// docs/pitfalls.md do is tested in test/pitfalls.
 
 const root = "../.."
 
@@ -47,7 +47,28 @@ func blocks(page, language string) (code []string) {
 	return code
 }
 
-// A snippet is compiled as the body of a function. What it uses and does not define is declared here, or in a comment
+// excerpt matches a block that is copied from a file of the repository, where it is compiled and tested.
+var excerpt = regexp.MustCompile("(?sm)^<!-- from: (\\S+) -->\n```go\n(.*?)^```$")
+
+func TestExcerptsMatchTheirSource(t *testing.T) {
+	t.Parallel()
+	n := 0
+	for name, page := range pages(t) {
+		for _, m := range excerpt.FindAllStringSubmatch(page, -1) {
+			n++
+			if source, err := os.ReadFile(filepath.Join(root, m[1])); err != nil {
+				t.Errorf("%s: %v", name, err)
+			} else if !strings.Contains(string(source), m[2]) {
+				t.Errorf("%s shows code that is not in %s:\n%s", name, m[1], m[2])
+			}
+		}
+	}
+	if n < 10 {
+		t.Errorf("only %d excerpts found: has the form of the pages changed?", n)
+	}
+}
+
+// Any other snippet is compiled as the body of a function. What it uses and does not define is declared here, or in a comment
 // of its page, which may also say which package a name means:
 //
 //	<!-- code:
@@ -65,6 +86,7 @@ var report, work func(context.Context) error
 // packages are the imports of snippets. Those that begin with a dot are pawl's.
 var packages = map[string]string{
 	"context": "context", "errors": "errors", "fmt": "fmt", "http": "net/http", "os": "os", "slog": "log/slog",
+	"signal": "os/signal", "syscall": "syscall", "log": "log", "sync": "sync", "memlock": "./memlock",
 	"sql": "database/sql", "time": "time", "cron": "github.com/robfig/cron/v3",
 	"gocron": "github.com/go-co-op/gocron/v2", "redis": "github.com/redis/go-redis/v9",
 	"redsync": "github.com/go-redsync/redsync/v4", "redsyncredis": "github.com/go-redsync/redsync/v4/redis/goredis/v9",
@@ -133,7 +155,7 @@ func TestPagesCompile(t *testing.T) {
 		if strings.HasPrefix(name, "docs/pitfalls") || strings.HasSuffix(name, ".zh-CN.md") {
 			continue
 		}
-		for i, snippet := range blocks(page, "go") {
+		for i, snippet := range blocks(excerpt.ReplaceAllString(page, ""), "go") {
 			n++
 			write(fmt.Sprintf("pages/p%d/page.go", n), program(page, snippet, fmt.Sprintf("%s, snippet %d", name, i+1)))
 		}
@@ -374,11 +396,11 @@ func promises(page string) (letters string) {
 // The program that the README begins with can be run in the repository, too.
 func TestReadmeProgram(t *testing.T) {
 	t.Parallel()
-	program, err := os.ReadFile(filepath.Join(root, "examples", "sale", "main.go"))
+	program, err := os.ReadFile(filepath.Join(root, "examples", "quickstart", "main.go"))
 	if err != nil {
 		t.Fatal(err)
 	}
 	if shown := blocks(pages(t)["README.md"], "go"); len(shown) == 0 || shown[0] != string(program) {
-		t.Error("README.md does not begin with examples/sale/main.go")
+		t.Error("README.md does not begin with examples/quickstart/main.go")
 	}
 }
