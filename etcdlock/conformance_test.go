@@ -8,7 +8,7 @@ import (
 	"github.com/pawl-lock/pawl/etcdlock/etcdtest/suite"
 )
 
-// The suite on three members and on etcd 3.4 is in the folder tests.
+// The suite on three members and on etcd 3.4 is in the directory integration.
 func TestConformance(t *testing.T) {
 	drivertest.Run(t, suite.Harness(etcdtest.Start(t, etcdtest.Options{}), nil))
 }

@@ -29,7 +29,7 @@ func enter(t *testing.T, d *Driver, name, id string, wait bool) *contender {
 	return p.(*contender)
 }
 
-// TestLateRequest lets a copy of an acquisition arrive after it was given up: before and after the next hold, which
+// TestLateRequest lets a copy of an acquisition arrive after it was abandoned: before and after the next hold, which
 // gets an idle lease if there is one.
 func TestLateRequest(t *testing.T) {
 	d := startDriver(t)

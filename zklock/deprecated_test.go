@@ -20,7 +20,7 @@ func TestNewOverTheCallersConnection(t *testing.T) {
 	d := zklock.New(conn, &zklock.Options{Root: root, Logger: discard,
 		OnStranger: func(s zklock.Stranger) { reported <- s }})
 	other := open(t, "zk://"+server.Addr, &zklock.Options{Root: root, Logger: discard})
-	first, _ := take(t, other, request(driver.Exclusive, name, time.Minute))
+	first, _ := acquire(t, other, request(driver.Exclusive, name, time.Minute))
 
 	signals := make(chan driver.Signal, 10)
 	await := func(want driver.Signal) {
@@ -30,7 +30,7 @@ func TestNewOverTheCallersConnection(t *testing.T) {
 			if got != want {
 				t.Fatalf("got the signal %v, want %v", got, want)
 			}
-		case <-time.After(patience):
+		case <-time.After(testTimeout):
 			t.Fatalf("no signal %v", want)
 		}
 	}
@@ -74,14 +74,14 @@ func TestTokensContinueAboveFormat1(t *testing.T) {
 	format1 := open(t, url(server.Addr), &zklock.Options{PeerToken: true})
 	var last int64
 	for range 10 {
-		h, g := take(t, format1, request(driver.Exclusive, name, time.Minute))
+		h, g := acquire(t, format1, request(driver.Exclusive, name, time.Minute))
 		last = g.Token<<8 + 255
 		release(t, format1, h)
 	}
 	if err := conn.Delete("/locks/"+name, -1); err != nil { // unlike deleteall, this cannot remove a holder
 		t.Fatal(err)
 	}
-	if _, g := take(t, open(t, url(server.Addr), nil), request(driver.Exclusive, name, time.Minute)); g.Token <= last {
+	if _, g := acquire(t, open(t, url(server.Addr), nil), request(driver.Exclusive, name, time.Minute)); g.Token <= last {
 		t.Errorf("VIOLATION: token %d follows %d of format 1", g.Token, last)
 	}
 }

@@ -19,14 +19,14 @@ import (
 	"github.com/pawl-lock/pawl/zklock/zktest"
 )
 
-// TestGrantIsTrustedForTwoThirds of the negotiated session timeout, not of the one asked for.
+// TestGrantIsTrustedForTwoThirds of the negotiated session timeout, not of the one requested.
 func TestGrantIsTrustedForTwoThirds(t *testing.T) {
 	t.Parallel()
 	d := open(t, url(server.Addr), &zklock.Options{SessionTimeout: time.Hour}) // the server allows a minute
 	for ttl, want := range map[time.Duration]time.Duration{time.Hour: 40 * time.Second,
 		10 * time.Second: 10 * time.Second} {
 		for _, kind := range everyKind {
-			h, g := take(t, d, request(kind, fresh(), ttl))
+			h, g := acquire(t, d, request(kind, fresh(), ttl))
 			if g.TTL != want {
 				t.Errorf("%s: a TTL of %v is granted for %v, want %v", kind, ttl, g.TTL, want)
 			}
@@ -37,8 +37,8 @@ func TestGrantIsTrustedForTwoThirds(t *testing.T) {
 	}
 }
 
-// TestUnrenewedHoldRunsOut: the session of a living process does not end, so the driver ends what nobody renews.
-func TestUnrenewedHoldRunsOut(t *testing.T) {
+// TestUnrenewedHoldExpires: the session of a living process does not end, so the driver ends what nobody renews.
+func TestUnrenewedHoldExpires(t *testing.T) {
 	t.Parallel()
 	for _, kind := range everyKind {
 		t.Run(kind.String(), func(t *testing.T) {
@@ -51,23 +51,23 @@ func TestUnrenewedHoldRunsOut(t *testing.T) {
 					lost.Store(int64(driver.Now()))
 				}
 			}
-			h, g := take(t, d, r)
-			testkit.Eventually(t, "the hold runs out", func() bool { return lost.Load() != 0 })
+			h, g := acquire(t, d, r)
+			testkit.Eventually(t, "the hold expires", func() bool { return lost.Load() != 0 })
 			if early := g.Sent.Add(g.TTL).Sub(driver.Instant(lost.Load())); early > 0 {
-				t.Errorf("it ran out %v before its TTL", early)
+				t.Errorf("VIOLATION: it expired %v before its TTL", early)
 			}
-			wantIs(t, "Renew of a hold that ran out", d.Renew(t.Context(), []driver.Hold{h})[0], driver.ErrNotHeld)
-			wantIs(t, "Release of a hold that ran out", d.Release(t.Context(), h, driver.End{}), driver.ErrNotHeld)
+			wantIs(t, "Renew of a hold that expired", d.Renew(t.Context(), []driver.Hold{h})[0], driver.ErrNotHeld)
+			wantIs(t, "Release of a hold that expired", d.Release(t.Context(), h, driver.End{}), driver.ErrNotHeld)
 			rival := request(kind, r.Name, time.Minute)
 			if kind == driver.Read {
 				rival.Kind = driver.Write
 			}
-			take(t, d, rival)
+			acquire(t, d, rival)
 		})
 	}
 }
 
-// TestRenewalsGoTogether: a thousand holds cost four requests, and each has an answer of its own.
+// TestRenewalsGoTogether: a thousand holds cost four requests, and each has a result of its own.
 func TestRenewalsGoTogether(t *testing.T) {
 	t.Parallel()
 	p := proxied(t)
@@ -79,10 +79,10 @@ func TestRenewalsGoTogether(t *testing.T) {
 	for i := range n {
 		go func() {
 			r := request(driver.Exclusive, prefix+string(rune('a'+i%26))+newID(), time.Minute)
-			place, err := d.Enter(t.Context(), r)
+			contender, err := d.Enter(t.Context(), r)
 			if err == nil {
 				var g driver.Grant
-				g, err = place.Try(t.Context(), 1)
+				g, err = contender.Try(t.Context(), 1)
 				r.Hold.Token = g.Token
 			}
 			holds[i] = r.Hold
@@ -105,7 +105,7 @@ func TestRenewalsGoTogether(t *testing.T) {
 	if total := counts[zktest.Multi]; len(counts) != 1 || total > 4 {
 		t.Errorf("the renewal of %d holds took these requests: %v, want at most 4 transactions", n, counts)
 	}
-	// A stranger deletes some: only those are lost.
+	// Another client deletes some: only those are lost.
 	conn := connect(t, server.Addr, 20*time.Second)
 	for _, i := range []int{0, 300, 301, 999} {
 		if !deleteAll(t, conn, "/locks/"+strings.ReplaceAll(holds[i].Name, "/", "%2F")) {
@@ -126,12 +126,12 @@ func TestCloseFreesNothing(t *testing.T) {
 	conn := connect(t, server.Addr, 20*time.Second)
 	d := open(t, url(server.Addr), nil)
 	held, kept := request(driver.Exclusive, fresh(), 2*time.Second), request(driver.Exclusive, fresh(), time.Minute)
-	h, _ := take(t, d, kept)
+	h, _ := acquire(t, d, kept)
 	keptUntil := driver.Now().Add(2 * time.Second)
 	if err := d.Release(t.Context(), h, driver.End{Keep: 2 * time.Second}); err != nil {
 		t.Fatal(err)
 	}
-	_, g := take(t, d, held)
+	_, g := acquire(t, d, held)
 	begin := time.Now()
 	if err := d.Close(); err != nil {
 		t.Fatal(err)
@@ -146,14 +146,14 @@ func TestCloseFreesNothing(t *testing.T) {
 			t.Fatal(err)
 		}
 		if _, err = p.Try(t.Context(), 1); err == nil && driver.Now() < until {
-			t.Error("a name that a closed driver has was granted")
+			t.Error("VIOLATION: a name that a closed driver has was granted")
 		}
-		if err := p.Leave(ctxFor(t, patience)); err != nil { // on a slow machine it got in, or does not know
+		if err := p.Leave(ctxFor(t, testTimeout)); err != nil { // on a slow machine it acquired the lock, or does not know
 			t.Error(err)
 		}
 	}
 	testkit.Eventually(t, "what the closed driver had is free", func() bool {
-		return len(kids(t, conn, "/locks/"+held.Name))+len(kids(t, conn, "/locks/"+kept.Name)) == 0
+		return len(childrenOf(t, conn, "/locks/"+held.Name))+len(childrenOf(t, conn, "/locks/"+kept.Name)) == 0
 	})
 	if took := time.Since(begin); took > 25*time.Second { // the session would last for 30 s
 		t.Errorf("that took %v", took)
@@ -170,7 +170,7 @@ func TestCloseEndsTheSession(t *testing.T) {
 		return n
 	}
 	d := open(t, url(s.Addr), nil)
-	h, _ := take(t, d, request(driver.Exclusive, "a", time.Minute))
+	h, _ := acquire(t, d, request(driver.Exclusive, "a", time.Minute))
 	if n := sessions(); n != "1" {
 		t.Fatalf("%q sessions while the driver is open, want 1", n)
 	}
@@ -182,19 +182,19 @@ func TestCloseEndsTheSession(t *testing.T) {
 		t.Errorf("%q sessions after Close, want none", n)
 	}
 	d = open(t, url(s.Addr), nil)
-	take(t, d, request(driver.Exclusive, "a", time.Minute))
+	acquire(t, d, request(driver.Exclusive, "a", time.Minute))
 	d.Close()
 	conn := connect(t, s.Addr, 10*time.Second)
-	if n := len(kids(t, conn, "/locks/a")); n != 1 {
+	if n := len(childrenOf(t, conn, "/locks/a")); n != 1 {
 		t.Errorf("Close of a driver with a hold left %d nodes, want the hold's", n)
 	}
 }
 
-// TestKeptNameShowsNobody whom the old hold's ID could end, and yields to an operator.
-func TestKeptNameShowsNobody(t *testing.T) {
+// TestMinimumHoldShowsNobody whom the old hold's ID could end, and yields to an operator.
+func TestMinimumHoldShowsNobody(t *testing.T) {
 	t.Parallel()
 	d := open(t, url(server.Addr), nil)
-	h, _ := take(t, d, request(driver.Exclusive, fresh(), time.Minute))
+	h, _ := acquire(t, d, request(driver.Exclusive, fresh(), time.Minute))
 	if err := d.Release(t.Context(), h, driver.End{Keep: time.Hour}); err != nil {
 		t.Fatal(err)
 	}
@@ -206,7 +206,7 @@ func TestKeptNameShowsNobody(t *testing.T) {
 	if err := other.Release(t.Context(), r.Holds[0].Hold, driver.End{}); err != nil {
 		t.Errorf("an operator frees a kept name: %v", err)
 	}
-	take(t, other, request(driver.Exclusive, h.Name, time.Minute))
+	acquire(t, other, request(driver.Exclusive, h.Name, time.Minute))
 }
 
 // TestTokens: PeerToken is the czxid of the hold's node. pawl's own is when the directory was made, plus the node's
@@ -232,7 +232,7 @@ func TestTokens(t *testing.T) {
 			if kind == driver.Permits {
 				dir += "/leases"
 			}
-			children := kids(t, conn, dir)
+			children := childrenOf(t, conn, dir)
 			if len(children) != 1 {
 				t.Fatalf("%s: %q are in %s", kind, children, dir)
 			}
@@ -264,17 +264,17 @@ func TestTokens(t *testing.T) {
 	}
 }
 
-// TestTokensOverLivesOfADirectory: servers remove the directory of a name that nobody uses, and its numbers begin anew.
-func TestTokensOverLivesOfADirectory(t *testing.T) {
+// TestTokensRiseWithANewDirectory: servers remove the directory of a name that nobody uses, and its numbers restart at 0.
+func TestTokensRiseWithANewDirectory(t *testing.T) {
 	t.Parallel()
 	conn := connect(t, server.Addr, 20*time.Second)
 	d := open(t, url(server.Addr), nil)
 	name, last := fresh(), int64(0)
 	for range 5 {
 		for range 20 {
-			h, g := take(t, d, request(driver.Exclusive, name, time.Minute))
+			h, g := acquire(t, d, request(driver.Exclusive, name, time.Minute))
 			if g.Token <= last {
-				t.Fatalf("token %d follows %d", g.Token, last)
+				t.Fatalf("VIOLATION: token %d follows %d", g.Token, last)
 			}
 			last = g.Token + int64(g.Span) - 1
 			if err := d.Release(t.Context(), h, driver.End{}); err != nil {
@@ -301,7 +301,7 @@ func TestRequestsPerCycle(t *testing.T) {
 		t.Helper()
 		r := request(driver.Exclusive, name, time.Minute)
 		r.Wait = true
-		h, _ := take(t, d, r)
+		h, _ := acquire(t, d, r)
 		if err := d.Release(t.Context(), h, driver.End{}); err != nil {
 			t.Fatal(err)
 		}
@@ -355,7 +355,7 @@ func TestRequestsOfASemaphore(t *testing.T) {
 	}
 }
 
-// TestRefusalWritesNothing: who will not wait reads, after a sync, since the member that it asks may lag behind a
+// TestRefusalWritesNothing: who will not wait reads, after a sync, since the member that it reads from may lag behind a
 // release.
 func TestRefusalWritesNothing(t *testing.T) {
 	t.Parallel()
@@ -367,7 +367,7 @@ func TestRefusalWritesNothing(t *testing.T) {
 			rival = driver.Write
 		}
 		name := fresh()
-		take(t, a, request(kind, name, time.Minute))
+		acquire(t, a, request(kind, name, time.Minute))
 		p.Counts()
 		_, err := try(t, b, request(rival, name, time.Minute))
 		wantIs(t, kind.String(), err, driver.ErrHeld)
@@ -383,32 +383,32 @@ func TestRefusalWritesNothing(t *testing.T) {
 	}
 }
 
-// TestHandOverTakesTwoRoundTrips: the deletion by the one, and one look by the other.
-func TestHandOverTakesTwoRoundTrips(t *testing.T) {
+// TestHandoverTakesTwoRoundTrips: the deletion by the one, and one listing by the other.
+func TestHandoverTakesTwoRoundTrips(t *testing.T) {
 	t.Parallel()
 	p := proxied(t)
 	a, b := open(t, url(server.Addr), nil), open(t, url(p.Addr), nil)
 	name := fresh()
-	first, _ := take(t, a, request(driver.Exclusive, name, time.Minute))
+	first, _ := acquire(t, a, request(driver.Exclusive, name, time.Minute))
 	r := request(driver.Exclusive, name, time.Minute)
 	r.Wait = true
-	news := make(chan driver.Signal, 10)
-	r.Notify = func(s driver.Signal) { news <- s }
-	place, err := b.Enter(t.Context(), r)
+	signals := make(chan driver.Signal, 10)
+	r.Notify = func(s driver.Signal) { signals <- s }
+	contender, err := b.Enter(t.Context(), r)
 	if err != nil {
 		t.Fatal(err)
 	}
-	_, err = place.Try(t.Context(), 1)
-	wantIs(t, "Try for a taken name", err, driver.ErrHeld)
+	_, err = contender.Try(t.Context(), 1)
+	wantIs(t, "Try for a held name", err, driver.ErrHeld)
 	for range 10 {
 		p.Counts()
 		if err := a.Release(t.Context(), first, driver.End{}); err != nil {
 			t.Fatal(err)
 		}
-		if s := <-news; s != driver.Changed {
-			t.Fatalf("told %v", s)
+		if s := <-signals; s != driver.Changed {
+			t.Fatalf("got the signal %v", s)
 		}
-		g, err := place.Try(t.Context(), 1)
+		g, err := contender.Try(t.Context(), 1)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -423,13 +423,13 @@ func TestHandOverTakesTwoRoundTrips(t *testing.T) {
 		if err := b.Release(t.Context(), second, driver.End{}); err != nil {
 			t.Fatal(err)
 		}
-		first, _ = take(t, a, request(driver.Exclusive, name, time.Minute))
+		first, _ = acquire(t, a, request(driver.Exclusive, name, time.Minute))
 		r = again
-		if place, err = b.Enter(t.Context(), r); err != nil {
+		if contender, err = b.Enter(t.Context(), r); err != nil {
 			t.Fatal(err)
 		}
-		_, err = place.Try(t.Context(), 1)
-		wantIs(t, "Try for a taken name", err, driver.ErrHeld)
+		_, err = contender.Try(t.Context(), 1)
+		wantIs(t, "Try for a held name", err, driver.ErrHeld)
 	}
 }
 
@@ -449,7 +449,7 @@ func TestWaitersCostOneNode(t *testing.T) {
 		go func() { done <- locks.Mutex(name).Do(t.Context(), func(context.Context) error { return nil }) }()
 	}
 	time.Sleep(500 * time.Millisecond)
-	if got := len(kids(t, conn, "/locks/"+name)); got > 2 {
+	if got := len(childrenOf(t, conn, "/locks/"+name)); got > 2 {
 		t.Errorf("%d waiting goroutines have %d nodes, want 1", n, got-1)
 	}
 	if err := lease.Unlock(); err != nil {
@@ -460,12 +460,12 @@ func TestWaitersCostOneNode(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if got := kids(t, conn, "/locks/"+name); len(got) != 0 {
+	if got := childrenOf(t, conn, "/locks/"+name); len(got) != 0 {
 		t.Errorf("these nodes are left: %q", got)
 	}
 }
 
-// TestMinimumHold keeps the name taken after Unlock, in the place of the hold.
+// TestMinimumHold keeps the name held after Unlock, in the place of the hold.
 func TestMinimumHold(t *testing.T) {
 	t.Parallel()
 	locks, other := client(t, server.Addr, 20*time.Second), client(t, server.Addr, 20*time.Second)
@@ -478,15 +478,15 @@ func TestMinimumHold(t *testing.T) {
 	if err := lease.Unlock(); err != nil {
 		t.Fatal(err)
 	}
-	next, err := other.Mutex(name).Lock(ctxFor(t, patience))
+	next, err := other.Mutex(name).Lock(ctxFor(t, testTimeout))
 	if err != nil {
 		t.Fatal(err)
 	}
 	if took := time.Since(begin); took < 990*time.Millisecond {
-		t.Errorf("the name was free after %v, want a second", took)
+		t.Errorf("VIOLATION: the name was free after %v, want a second", took)
 	}
 	if next.Token() <= lease.Token() {
-		t.Errorf("token %d follows %d", next.Token(), lease.Token())
+		t.Errorf("VIOLATION: token %d follows %d", next.Token(), lease.Token())
 	}
 	next.Unlock()
 }
@@ -513,7 +513,7 @@ func TestNamesLeaveNothing(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	testkit.Eventually(t, "all directories are gone", func() bool { return len(kids(t, conn, "/locks")) == 0 })
+	testkit.Eventually(t, "all directories are gone", func() bool { return len(childrenOf(t, conn, "/locks")) == 0 })
 }
 
 // TestNestedNames do not disturb each other, nor a Curator client that counts every child.
@@ -524,10 +524,10 @@ func TestNestedNames(t *testing.T) {
 	base := fresh()
 	var holds []driver.Hold
 	for _, name := range []string{base, base + "/0", base + "/0/1", base + "/locks", base + "/leases"} {
-		h, _ := take(t, d, request(driver.Exclusive, name, time.Minute))
+		h, _ := acquire(t, d, request(driver.Exclusive, name, time.Minute))
 		holds = append(holds, h)
 	}
-	if got := kids(t, conn, "/locks/"+base); len(got) != 1 {
+	if got := childrenOf(t, conn, "/locks/"+base); len(got) != 1 {
 		t.Errorf("the lock %q has the children %q", base, got)
 	}
 	for _, h := range holds {
@@ -545,8 +545,8 @@ func (l lines) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// TestStrangers are passed over where that is safe, honoured where it is not, and reported.
-func TestStrangers(t *testing.T) {
+// TestUnrelatedNodes are ignored where that is safe, honoured where it is not, and reported.
+func TestUnrelatedNodes(t *testing.T) {
 	t.Parallel()
 	conn := connect(t, server.Addr, 20*time.Second)
 	name := fresh()
@@ -557,7 +557,7 @@ func TestStrangers(t *testing.T) {
 	}
 	logged := make(lines, 10)
 	d := open(t, url(server.Addr), &zklock.Options{Logger: slog.New(slog.NewTextHandler(logged, nil))})
-	h, _ := take(t, d, request(driver.Exclusive, name, time.Minute))
+	h, _ := acquire(t, d, request(driver.Exclusive, name, time.Minute))
 	if s := <-logged; !strings.Contains(s, " path=/locks/"+name+" node=0 ") {
 		t.Errorf("logged was %q", s)
 	}
@@ -572,7 +572,7 @@ func TestStrangers(t *testing.T) {
 	_, err = try(t, d, request(driver.Exclusive, name, time.Minute))
 	var held *driver.HeldError
 	if !errors.As(err, &held) || held.By.Who.Label != "me" {
-		t.Errorf("beside a kazoo holder: %v", err)
+		t.Errorf("%sbeside a kazoo holder: %v", violationIfNil(err), err)
 	}
 	if s := <-logged; !strings.Contains(s, "kazoo") {
 		t.Errorf("logged was %q", s)
@@ -587,5 +587,13 @@ func TestStrangers(t *testing.T) {
 	if err := d.Release(t.Context(), r.Holds[0].Hold, driver.End{}); err != nil {
 		t.Errorf("an operator ends a foreign hold: %v", err)
 	}
-	take(t, d, request(driver.Exclusive, name, time.Minute))
+	acquire(t, d, request(driver.Exclusive, name, time.Minute))
+}
+
+// violationIfNil marks the failure of an acquisition that had to be refused, if it was granted.
+func violationIfNil(err error) string {
+	if err == nil {
+		return "VIOLATION: "
+	}
+	return ""
 }

@@ -17,9 +17,9 @@ import (
 	"github.com/pawl-lock/pawl/zklock/zktest"
 )
 
-// TestLostReplies cuts the connection between what the server did and its answer, for each step of each kind. Whatever
+// TestLostResponses cuts the connection between what the server did and its response, for each step of each kind. Whatever
 // the client says then, it says the truth, and nothing is left behind.
-func TestLostReplies(t *testing.T) {
+func TestLostResponses(t *testing.T) {
 	t.Parallel()
 	for _, kind := range everyKind {
 		for what, op := range map[string]int32{"create": zktest.Create, "list": zktest.GetChildren,
@@ -29,7 +29,7 @@ func TestLostReplies(t *testing.T) {
 				conn := connect(t, server.Addr, 20*time.Second)
 				p := proxied(t)
 				d := open(t, url(p.Addr), &zklock.Options{SessionTimeout: 20 * time.Second})
-				warm, _ := take(t, d, request(kind, fresh(), time.Minute))
+				warm, _ := acquire(t, d, request(kind, fresh(), time.Minute))
 				if err := d.Release(t.Context(), warm, driver.End{}); err != nil {
 					t.Fatal(err)
 				}
@@ -37,15 +37,15 @@ func TestLostReplies(t *testing.T) {
 				r.Wait = true
 				dir := "/locks/" + r.Name
 				nodes := func() int {
-					return len(kids(t, conn, dir+"/locks")) + len(kids(t, conn, dir+"/leases")) + countLocks(
-						kids(t, conn, dir))
+					return len(childrenOf(t, conn, dir+"/locks")) + len(childrenOf(t, conn, dir+"/leases")) + countLocks(
+						childrenOf(t, conn, dir))
 				}
 				p.CutReply(op)
-				place, err := d.Enter(t.Context(), r)
+				contender, err := d.Enter(t.Context(), r)
 				if err != nil {
 					t.Fatal(err)
 				}
-				g, err := place.Try(ctxFor(t, patience), 1)
+				g, err := contender.Try(ctxFor(t, testTimeout), 1)
 				switch {
 				case err == nil:
 					r.Hold.Token = g.Token
@@ -57,11 +57,11 @@ func TestLostReplies(t *testing.T) {
 						rival.Kind = driver.Write
 					}
 					_, err := try(t, open(t, url(server.Addr), nil), rival)
-					wantIs(t, "a rival beside a hold whose reply was lost", err, driver.ErrHeld)
-					err = d.Release(ctxFor(t, patience), r.Hold, driver.End{})
+					wantIs(t, "a rival beside a hold whose response was lost", err, driver.ErrHeld)
+					err = d.Release(ctxFor(t, testTimeout), r.Hold, driver.End{})
 					for i := 0; err != nil && !errors.Is(err, driver.ErrNotHeld) && i < 100; i++ {
 						time.Sleep(50 * time.Millisecond)
-						err = d.Release(ctxFor(t, patience), r.Hold, driver.End{})
+						err = d.Release(ctxFor(t, testTimeout), r.Hold, driver.End{})
 					}
 					if err != nil && !errors.Is(err, driver.ErrNotHeld) {
 						t.Errorf("Release: %v", err)
@@ -69,7 +69,7 @@ func TestLostReplies(t *testing.T) {
 				case errors.Is(err, driver.ErrHeld):
 					t.Errorf("nobody holds the name, but Try says: %v", err)
 				default:
-					testkit.Eventually(t, "Leave succeeds", func() bool { return place.Leave(t.Context()) == nil })
+					testkit.Eventually(t, "Leave succeeds", func() bool { return contender.Leave(t.Context()) == nil })
 				}
 				if n := nodes(); n != 0 {
 					t.Errorf("%d nodes are left", n)
@@ -89,8 +89,8 @@ func countLocks(children []string) int {
 	return n
 }
 
-// TestLostReplyOfACreateIsRecovered: the node is found again by its name, and the acquire goes on.
-func TestLostReplyOfACreateIsRecovered(t *testing.T) {
+// TestLostResponseOfACreateIsRecovered: the node is found again by its name, and the acquire goes on.
+func TestLostResponseOfACreateIsRecovered(t *testing.T) {
 	t.Parallel()
 	p := proxied(t)
 	locks := client(t, p.Addr, 20*time.Second)
@@ -102,19 +102,19 @@ func TestLostReplyOfACreateIsRecovered(t *testing.T) {
 		}
 		lease.Unlock()
 		p.CutReply(zktest.Create)
-		lease, err = m.Lock(ctxFor(t, patience))
+		lease, err = m.Lock(ctxFor(t, testTimeout))
 		if err != nil || p.Pending() {
-			t.Fatalf("Lock with a lost reply: %v (still to come: %v)", err, p.Pending())
+			t.Fatalf("Lock with a lost response: %v (still to come: %v)", err, p.Pending())
 		}
 		p.CutReply(zktest.Delete)
 		if err := lease.Unlock(); err != nil && !errors.Is(err, pawl.ErrUnknown) {
-			t.Errorf("Unlock with a lost reply: %v", err)
+			t.Errorf("Unlock with a lost response: %v", err)
 		}
 	}
 }
 
 // TestReleaseDuringAnOutage: the node is deleted as soon as the connection is back, well within the session, and the
-// same process can take the name again.
+// same process can acquire the name again.
 func TestReleaseDuringAnOutage(t *testing.T) {
 	t.Parallel()
 	p := proxied(t)
@@ -140,23 +140,23 @@ func TestReleaseDuringAnOutage(t *testing.T) {
 	}
 }
 
-// TestReleaseIsCarriedOut when the hold's time is over, even when nobody asks again: the session lives on.
+// TestReleaseIsCarriedOut when the hold's time is over, even when nobody calls again: the session lives on.
 func TestReleaseIsCarriedOut(t *testing.T) {
 	t.Parallel()
 	conn := connect(t, server.Addr, 20*time.Second)
 	p := proxied(t)
 	d := open(t, url(p.Addr), &zklock.Options{SessionTimeout: 40 * time.Second})
-	h, _ := take(t, d, request(driver.Exclusive, fresh(), 3*time.Second))
+	h, _ := acquire(t, d, request(driver.Exclusive, fresh(), 3*time.Second))
 	p.Refuse(true)
 	p.Cut()
 	if d.Release(ctxFor(t, 100*time.Millisecond), h, driver.End{}) == nil {
 		t.Error("Release without a connection succeeds")
 	}
 	p.Refuse(false)
-	testkit.Eventually(t, "the node is gone", func() bool { return len(kids(t, conn, "/locks/"+h.Name)) == 0 })
+	testkit.Eventually(t, "the node is gone", func() bool { return len(childrenOf(t, conn, "/locks/"+h.Name)) == 0 })
 }
 
-// TestLeaveFindsALostCreate: the reply to the create was lost, and the caller gave up before the connection was back.
+// TestLeaveFindsALostCreate: the response to the create was lost, and the caller cancelled before the connection was back.
 func TestLeaveFindsALostCreate(t *testing.T) {
 	t.Parallel()
 	conn := connect(t, server.Addr, 20*time.Second)
@@ -165,34 +165,34 @@ func TestLeaveFindsALostCreate(t *testing.T) {
 			p := proxied(t)
 			d := open(t, url(p.Addr), &zklock.Options{SessionTimeout: 40 * time.Second})
 			warm := request(kind, fresh(), time.Minute)
-			h, _ := take(t, d, warm)
+			h, _ := acquire(t, d, warm)
 			if err := d.Release(t.Context(), h, driver.End{}); err != nil {
 				t.Fatal(err)
 			}
 			r := request(kind, warm.Name, time.Minute)
 			r.Wait = true
-			place, err := d.Enter(t.Context(), r)
+			contender, err := d.Enter(t.Context(), r)
 			if err != nil {
 				t.Fatal(err)
 			}
 			p.Refuse(true)
 			p.CutReply(op)
-			_, err = place.Try(ctxFor(t, 300*time.Millisecond), 1)
+			_, err = contender.Try(ctxFor(t, 300*time.Millisecond), 1)
 			if err == nil && kind == driver.Permits || err != nil && errors.Is(err, driver.ErrNotDone) {
-				t.Errorf("%s: the reply to a create was lost, but Try says: %v", kind, err)
+				t.Errorf("%s: the response to a create was lost, but Try says: %v", kind, err)
 			}
 			p.Refuse(false)
-			testkit.Eventually(t, "Leave succeeds", func() bool { return place.Leave(t.Context()) == nil })
+			testkit.Eventually(t, "Leave succeeds", func() bool { return contender.Leave(t.Context()) == nil })
 			dir := "/locks/" + r.Name
-			if left := countLocks(kids(t, conn, dir)) + len(kids(t, conn, dir+"/locks")) + len(
-				kids(t, conn, dir+"/leases")); left != 0 {
+			if left := countLocks(childrenOf(t, conn, dir)) + len(childrenOf(t, conn, dir+"/locks")) + len(
+				childrenOf(t, conn, dir+"/leases")); left != 0 {
 				t.Errorf("%s: %d nodes are left", kind, left)
 			}
 		}
 	}
 }
 
-// TestLeaveDuringAnOutage: the driver undoes a waiter by itself, even when nobody asks it again.
+// TestLeaveDuringAnOutage: the driver undoes a waiter by itself, even when nobody calls it again.
 func TestLeaveDuringAnOutage(t *testing.T) {
 	t.Parallel()
 	conn := connect(t, server.Addr, 20*time.Second)
@@ -200,18 +200,18 @@ func TestLeaveDuringAnOutage(t *testing.T) {
 		p := proxied(t)
 		a, b := open(t, url(server.Addr), nil), open(t, url(p.Addr), &zklock.Options{SessionTimeout: 30 * time.Second})
 		r := request(kind, fresh(), time.Minute)
-		h, _ := take(t, a, r)
+		h, _ := acquire(t, a, r)
 		w := request(kind, r.Name, time.Minute)
 		w.Wait = true
-		place, err := b.Enter(t.Context(), w)
+		contender, err := b.Enter(t.Context(), w)
 		if err != nil {
 			t.Fatal(err)
 		}
-		_, err = place.Try(t.Context(), 1)
-		wantIs(t, "Try for a taken name", err, driver.ErrHeld)
+		_, err = contender.Try(t.Context(), 1)
+		wantIs(t, "Try for a held name", err, driver.ErrHeld)
 		p.Refuse(true)
 		p.Cut()
-		if place.Leave(ctxFor(t, 100*time.Millisecond)) == nil {
+		if contender.Leave(ctxFor(t, 100*time.Millisecond)) == nil {
 			t.Errorf("%s: Leave without a connection says that nothing is left", kind)
 		}
 		p.Refuse(false)
@@ -219,7 +219,7 @@ func TestLeaveDuringAnOutage(t *testing.T) {
 			t.Fatal(err)
 		}
 		testkit.Eventually(t, "the waiter's node is gone", func() bool {
-			return countLocks(kids(t, conn, "/locks/"+r.Name))+len(kids(t, conn, "/locks/"+r.Name+"/locks")) == 0
+			return countLocks(childrenOf(t, conn, "/locks/"+r.Name))+len(childrenOf(t, conn, "/locks/"+r.Name+"/locks")) == 0
 		})
 	}
 }
@@ -278,7 +278,7 @@ func TestTrustEndsFirst(t *testing.T) {
 				p.Refuse(true)
 				p.Cut()
 			}
-			next, err := rival.Mutex(name).Lock(ctxFor(t, session+patience))
+			next, err := rival.Mutex(name).Lock(ctxFor(t, session+testTimeout))
 			got := driver.Now()
 			if err != nil {
 				t.Fatalf("nobody got the name of a dead holder: %v", err)
@@ -286,13 +286,13 @@ func TestTrustEndsFirst(t *testing.T) {
 			select {
 			case at := <-lost:
 				if at >= got {
-					t.Errorf("the holder was told %v after the next one got in", at.Sub(got))
+					t.Errorf("VIOLATION: the holder was notified %v after the next one acquired the lock", at.Sub(got))
 				}
 			default:
-				t.Error("the holder did not know of its loss when the next one got in")
+				t.Error("VIOLATION: the holder did not know of its loss when the next one acquired the lock")
 			}
 			if next.Token() <= lease.Token() {
-				t.Errorf("token %d follows %d", next.Token(), lease.Token())
+				t.Errorf("VIOLATION: token %d follows %d", next.Token(), lease.Token())
 			}
 			next.Unlock()
 		})
@@ -310,7 +310,7 @@ func TestSessionEndedFromOutside(t *testing.T) {
 		var names []string
 		for range n {
 			name := fresh()
-			lease, err := locks.Mutex(name).Lock(ctxFor(t, patience))
+			lease, err := locks.Mutex(name).Lock(ctxFor(t, testTimeout))
 			if err != nil {
 				t.Fatalf("round %d: %v", round, err)
 			}
@@ -333,12 +333,12 @@ func TestSessionEndedFromOutside(t *testing.T) {
 			t.Errorf("round %d: it took %v until all were lost", round, took)
 		}
 		for i, name := range names[:5] {
-			next, err := rival.Mutex(name).TryLock(ctxFor(t, patience))
+			next, err := rival.Mutex(name).TryLock(ctxFor(t, testTimeout))
 			if err != nil {
 				t.Fatalf("round %d: the name of a session that was ended: %v", round, err)
 			}
 			if next.Token() <= leases[i].Token() {
-				t.Errorf("token %d follows %d", next.Token(), leases[i].Token())
+				t.Errorf("VIOLATION: token %d follows %d", next.Token(), leases[i].Token())
 			}
 			next.Unlock()
 			wantIs(t, "Unlock of a lost lease", leases[i].Unlock(), pawl.ErrLost)
@@ -365,20 +365,20 @@ func TestWaiterWhoseSessionEnded(t *testing.T) {
 		}
 		got <- err
 	}()
-	testkit.Eventually(t, "the waiter is in line", func() bool { return len(kids(t, conn, "/locks/"+name)) == 2 })
+	testkit.Eventually(t, "the waiter is in the queue", func() bool { return len(childrenOf(t, conn, "/locks/"+name)) == 2 })
 	if err := p.EndSession(); err != nil {
 		t.Fatal(err)
 	}
 	p.Cut()
-	testkit.Eventually(t, "the waiter is in line again", func() bool { return len(kids(t, conn, "/locks/"+name)) == 2 })
+	testkit.Eventually(t, "the waiter is in the queue again", func() bool { return len(childrenOf(t, conn, "/locks/"+name)) == 2 })
 	lease.Unlock()
 	if err := <-got; err != nil {
 		t.Errorf("the waiter got: %v", err)
 	}
 }
 
-// A request that waits for a connection may be carried out in the next session. Its node is the place's own all the
-// same: a second one beside it would keep the name taken for as long as the session lives.
+// A request that waits for a connection may be carried out in the next session. Its node is the contender's own all the
+// same: a second one beside it would keep the name held for as long as the session lives.
 func TestRequestInTheNextSession(t *testing.T) {
 	t.Parallel()
 	conn := connect(t, server.Addr, 20*time.Second)
@@ -388,22 +388,22 @@ func TestRequestInTheNextSession(t *testing.T) {
 			p := proxied(t)
 			d, rival := open(t, url(p.Addr), &zklock.Options{SessionTimeout: session}), open(t, url(server.Addr), nil)
 			name := fresh()
-			first := request(kind, name, patience)
+			first := request(kind, name, testTimeout)
 			if kind == driver.Read {
 				first.Kind = driver.Write
 			}
-			held, g := take(t, rival, first)
-			place, err := d.Enter(t.Context(), waiting(request(kind, name, patience)))
+			held, g := acquire(t, rival, first)
+			contender, err := d.Enter(t.Context(), waiting(request(kind, name, testTimeout)))
 			if err != nil {
 				t.Fatal(err)
 			}
-			take(t, d, request(driver.Exclusive, fresh(), patience)) // the connection works
+			acquire(t, d, request(driver.Exclusive, fresh(), testTimeout)) // the connection works
 			p.Block(testkit.Up, true)
 			p.Cut()
-			time.Sleep(200 * time.Millisecond) // the client knows it, and waits for a word on a new connection
+			time.Sleep(200 * time.Millisecond) // the client knows it, and waits for the handshake on a new connection
 			tried := make(chan error, 1)
 			go func() {
-				_, err := place.Try(t.Context(), 1)
+				_, err := contender.Try(t.Context(), 1)
 				tried <- err
 			}()
 			time.Sleep(50 * time.Millisecond) // the request waits for a connection
@@ -411,7 +411,7 @@ func TestRequestInTheNextSession(t *testing.T) {
 				t.Fatal(err)
 			}
 			p.Block(testkit.Up, false)
-			for err := <-tried; !errors.Is(err, driver.ErrHeld); _, err = place.Try(t.Context(), 1) {
+			for err := <-tried; !errors.Is(err, driver.ErrHeld); _, err = contender.Try(t.Context(), 1) {
 				if !errors.Is(err, driver.ErrNotDone) {
 					t.Fatalf("Try: %v", err)
 				}
@@ -419,15 +419,15 @@ func TestRequestInTheNextSession(t *testing.T) {
 			if err := rival.Release(t.Context(), held, driver.End{Last: g.Token}); err != nil {
 				t.Fatal(err)
 			}
-			testkit.Eventually(t, "the place gets in", func() bool {
-				_, err = place.Try(t.Context(), 1)
+			testkit.Eventually(t, "the waiter acquires the lock", func() bool {
+				_, err = contender.Try(t.Context(), 1)
 				return err == nil
 			})
-			if err := place.Leave(t.Context()); err != nil { // nobody heard of the grant
+			if err := contender.Leave(t.Context()); err != nil { // the grant never reached the caller
 				t.Fatal(err)
 			}
 			for _, dir := range []string{"", "/leases", "/locks"} {
-				for _, n := range kids(t, conn, "/locks/"+name+dir) {
+				for _, n := range childrenOf(t, conn, "/locks/"+name+dir) {
 					if n != "leases" && n != "locks" {
 						t.Errorf("%s is left behind in %q", n, dir)
 					}
@@ -489,7 +489,7 @@ func TestBouncingConnections(t *testing.T) {
 					continue // a connection was cut at a bad moment
 				}
 				if n := inside[k].Add(1); n > 1 && lease.Err() == nil {
-					t.Errorf("%d are inside %s", n, names[k])
+					t.Errorf("VIOLATION: %d are inside %s", n, names[k])
 				}
 				time.Sleep(rand.N(5 * time.Millisecond))
 				cycles[k].Add(1)
@@ -498,7 +498,7 @@ func TestBouncingConnections(t *testing.T) {
 					cancel() // enough was seen
 				}
 				inside[k].Add(-1)
-				for end := time.Now().Add(patience); ; time.Sleep(10 * time.Millisecond) {
+				for end := time.Now().Add(testTimeout); ; time.Sleep(10 * time.Millisecond) {
 					if err := lease.Unlock(); err == nil || !errors.Is(err, pawl.ErrUnknown) || time.Now().After(end) {
 						break
 					}
@@ -511,8 +511,8 @@ func TestBouncingConnections(t *testing.T) {
 	bouncers.Wait()
 	left := func() (n int) {
 		for _, name := range names {
-			n += countLocks(kids(t, conn, "/locks/"+name)) + len(kids(t, conn, "/locks/"+name+"/locks")) + len(
-				kids(t, conn, "/locks/"+name+"/leases"))
+			n += countLocks(childrenOf(t, conn, "/locks/"+name)) + len(childrenOf(t, conn, "/locks/"+name+"/locks")) + len(
+				childrenOf(t, conn, "/locks/"+name+"/leases"))
 		}
 		return n
 	}
@@ -557,8 +557,8 @@ func TestCancelledWaits(t *testing.T) {
 		}
 		wg.Wait()
 		testkit.Eventually(t, "no child is left", func() bool {
-			return countLocks(kids(t, conn, "/locks/"+l.name))+len(kids(t, conn, "/locks/"+l.name+"/locks"))+len(
-				kids(t, conn, "/locks/"+l.name+"/leases")) == 0
+			return countLocks(childrenOf(t, conn, "/locks/"+l.name))+len(childrenOf(t, conn, "/locks/"+l.name+"/locks"))+len(
+				childrenOf(t, conn, "/locks/"+l.name+"/leases")) == 0
 		})
 	}
 }
@@ -605,7 +605,7 @@ func TestParentsVanish(t *testing.T) {
 					return
 				}
 				if inside.Add(1) > 1 {
-					done <- errors.New("two are inside")
+					done <- errors.New("VIOLATION: two are inside")
 					return
 				}
 				cycles.Add(1)
@@ -635,9 +635,9 @@ func TestNodesDeletedByHand(t *testing.T) {
 	conn := connect(t, server.Addr, 20*time.Second)
 	name := fresh()
 	stop := make(chan struct{})
-	var vandal, wg sync.WaitGroup
+	var deleter, wg sync.WaitGroup
 	deleted := 0
-	vandal.Go(func() {
+	deleter.Go(func() {
 		for {
 			select {
 			case <-stop:
@@ -655,7 +655,7 @@ func TestNodesDeletedByHand(t *testing.T) {
 		m := client(t, server.Addr, 20*time.Second).FairMutex(name)
 		wg.Go(func() {
 			for range 60 {
-				lease, err := m.Lock(ctxFor(t, patience))
+				lease, err := m.Lock(ctxFor(t, testTimeout))
 				if err != nil {
 					t.Errorf("Lock: %v", err)
 					return
@@ -667,15 +667,15 @@ func TestNodesDeletedByHand(t *testing.T) {
 	}
 	wg.Wait()
 	close(stop)
-	vandal.Wait()
+	deleter.Wait()
 	if deleted < 10 {
 		t.Errorf("only %d nodes were deleted: nothing was tested", deleted)
 	}
-	testkit.Eventually(t, "no child is left", func() bool { return len(kids(t, conn, "/locks/"+name)) == 0 })
+	testkit.Eventually(t, "no child is left", func() bool { return len(childrenOf(t, conn, "/locks/"+name)) == 0 })
 }
 
-// Callers who give up faster than the server answers do not pile up requests without end.
-func TestImpatientCallersDoNotPileUp(t *testing.T) {
+// Callers who cancel faster than the server responds do not pile up requests without end.
+func TestCancellingCallersDoNotPileUp(t *testing.T) {
 	t.Parallel()
 	proxy := testkit.StartProxy(t, server.Addr)
 	locks := pawl.New(open(t, "zookeeper://"+proxy.Addr+"/locks", &zklock.Options{SessionTimeout: time.Minute}))
@@ -693,7 +693,7 @@ func TestImpatientCallersDoNotPileUp(t *testing.T) {
 		m.Lock(ctx)
 		stop()
 	}
-	if n := len(kids(t, connect(t, server.Addr, time.Minute), "/locks/impatient")); n > 150 {
-		t.Errorf("%d of 300 who gave up are in line", n)
+	if n := len(childrenOf(t, connect(t, server.Addr, time.Minute), "/locks/impatient")); n > 150 {
+		t.Errorf("%d of 300 who cancelled are in the queue", n)
 	}
 }

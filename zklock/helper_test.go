@@ -17,8 +17,8 @@ import (
 	"github.com/pawl-lock/pawl/zklock/zktest"
 )
 
-// patience is how long something may take that is due at once.
-const patience = 20 * time.Second
+// testTimeout bounds what should happen at once.
+const testTimeout = 20 * time.Second
 
 var ids atomic.Int64
 
@@ -42,8 +42,8 @@ func request(kind driver.Kind, name string, ttl time.Duration) driver.Request {
 
 func waiting(r driver.Request) driver.Request { r.Wait = true; return r }
 
-// take gets a hold or fails.
-func take(t testing.TB, d *zklock.Driver, r driver.Request) (driver.Hold, driver.Grant) {
+// acquire acquires a hold or fails.
+func acquire(t testing.TB, d *zklock.Driver, r driver.Request) (driver.Hold, driver.Grant) {
 	t.Helper()
 	g, err := try(t, d, r)
 	if err != nil {
@@ -62,8 +62,8 @@ func try(t testing.TB, d *zklock.Driver, r driver.Request) (driver.Grant, error)
 	return p.Try(t.Context(), 1)
 }
 
-// kids are the children of a lock's directory.
-func kids(t testing.TB, conn *zk.Conn, path string) []string {
+// childrenOf returns the children of a lock's directory.
+func childrenOf(t testing.TB, conn *zk.Conn, path string) []string {
 	t.Helper()
 	children, _, err := conn.Children(path)
 	if err != nil && err != zk.ErrNoNode {
@@ -93,7 +93,9 @@ func ctxFor(t testing.TB, d time.Duration) context.Context {
 func wantIs(t testing.TB, what string, err error, targets ...error) {
 	t.Helper()
 	for _, x := range targets {
-		if !errors.Is(err, x) {
+		if err == nil && (x == driver.ErrHeld || x == driver.ErrDone) {
+			t.Errorf("VIOLATION: %s: granted, want %v", what, x)
+		} else if !errors.Is(err, x) {
 			t.Errorf("%s: got %v, want it to match %v", what, err, x)
 		}
 	}

@@ -31,7 +31,7 @@ func TestCloseEndsAllGoroutines(t *testing.T) {
 	for _, releases := range []bool{true, false} {
 		d, other := open(t, url(server.Addr), nil), open(t, url(server.Addr), nil)
 		name := fresh()
-		h, _ := take(t, other, request(driver.Exclusive, name, time.Minute))
+		h, _ := acquire(t, other, request(driver.Exclusive, name, time.Minute))
 		r := request(driver.Exclusive, name, time.Minute)
 		r.Wait = true
 		p, err := d.Enter(t.Context(), r)
@@ -39,14 +39,14 @@ func TestCloseEndsAllGoroutines(t *testing.T) {
 			t.Fatal(err)
 		}
 		_, err = p.Try(t.Context(), 1)
-		wantIs(t, "Try for a taken name", err, driver.ErrHeld)
+		wantIs(t, "Try for a held name", err, driver.ErrHeld)
 		if _, err := d.Watch(t.Context(), name); err != nil {
 			t.Fatal(err)
 		}
 		if err := p.Leave(t.Context()); err != nil {
 			t.Fatal(err)
 		}
-		short, _ := take(t, d, request(driver.Exclusive, fresh(), time.Second))
+		short, _ := acquire(t, d, request(driver.Exclusive, fresh(), time.Second))
 		if releases {
 			if err := d.Release(t.Context(), short, driver.End{}); err != nil {
 				t.Fatal(err)
@@ -75,13 +75,13 @@ func TestGoZK(t *testing.T) {
 		testkit.Eventually(t, "TryLock beside zk.Lock says that it is held", func() bool { // a busy server is only late
 			_, err := m.TryLock(t.Context())
 			if err == nil {
-				t.Fatal("pawl does not wait for zk.Lock")
+				t.Fatal("VIOLATION: pawl does not wait for zk.Lock")
 			}
 			return errors.Is(err, pawl.ErrHeld)
 		})
 		got := make(chan *pawl.Lease, 1)
 		go func() {
-			lease, err := m.Lock(ctxFor(t, patience))
+			lease, err := m.Lock(ctxFor(t, testTimeout))
 			if err != nil {
 				t.Error(err)
 			}
@@ -96,7 +96,7 @@ func TestGoZK(t *testing.T) {
 		go func() { next <- theirs.Lock() }()
 		select {
 		case err := <-next:
-			t.Fatalf("zk.Lock does not wait for pawl: %v", err)
+			t.Fatalf("VIOLATION: zk.Lock does not wait for pawl: %v", err)
 		case <-time.After(50 * time.Millisecond):
 		}
 		if err := lease.Unlock(); err != nil {
@@ -117,7 +117,7 @@ func TestLongNamesInABatch(t *testing.T) {
 	d := open(t, url(server.Addr), nil)
 	var holds []driver.Hold
 	for range 120 {
-		h, _ := take(t, d, request(driver.Exclusive, fresh()+strings.Repeat("\x00", 4000), time.Minute))
+		h, _ := acquire(t, d, request(driver.Exclusive, fresh()+strings.Repeat("\x00", 4000), time.Minute))
 		holds = append(holds, h)
 	}
 	for i, err := range d.Renew(t.Context(), holds) {

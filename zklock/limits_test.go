@@ -96,7 +96,7 @@ func testCounterEnd(t *testing.T, s *zktest.Server) {
 		d := open(t, url(s.Addr), &zklock.Options{PeerToken: name == "peer"})
 		var last int64
 		for range 8 {
-			h, g := take(t, d, waiting(request(kind, name, time.Minute)))
+			h, g := acquire(t, d, waiting(request(kind, name, time.Minute)))
 			if g.Token <= last {
 				t.Fatalf("VIOLATION: %s: token %d follows %d", name, g.Token, last)
 			}
@@ -147,7 +147,7 @@ func testFullSession(t *testing.T, s *zktest.Server) {
 			t.Fatalf("a waiter: %v", err)
 		}
 	}
-	take(t, d, request(driver.Exclusive, name(0), time.Hour))
+	acquire(t, d, request(driver.Exclusive, name(0), time.Hour))
 	if err := p.EndSession(); err != nil {
 		t.Fatal(err)
 	}
@@ -164,7 +164,7 @@ func TestManyPermitsWithALongDescription(t *testing.T) {
 	d := open(t, url(server.Addr), nil)
 	r := request(driver.Permits, fresh(), time.Minute)
 	r.Permits, r.Limit, r.Who.Note = 1000, 1000, strings.Repeat("n", 2000)
-	h, _ := take(t, d, r)
+	h, _ := acquire(t, d, r)
 	got, err := d.Inspect(t.Context(), r.Name)
 	if err != nil || len(got.Holds) != 1 || got.Holds[0].Permits != 1000 || got.Holds[0].Who.Note != r.Who.Note {
 		t.Errorf("Inspect: %d holds, %v", len(got.Holds), err)
@@ -182,7 +182,7 @@ func TestWeightedTokensRiseWithANewDirectory(t *testing.T) {
 	for i := range 4 {
 		r := request(driver.Permits, name, time.Minute)
 		r.Permits, r.Limit = 500, 500
-		h, g := take(t, d, r)
+		h, g := acquire(t, d, r)
 		if g.Token <= last {
 			t.Fatalf("VIOLATION: token %d follows %d", g.Token, last)
 		}
@@ -200,7 +200,7 @@ func TestGrantNeedsTheLeader(t *testing.T) {
 	p := proxied(t)
 	holder, d := open(t, url(server.Addr), nil), open(t, url(p.Addr), &zklock.Options{SessionTimeout: 9 * time.Second})
 	for _, wait := range []time.Duration{0, time.Second} {
-		h, _ := take(t, holder, request(driver.Exclusive, fresh(), time.Minute))
+		h, _ := acquire(t, holder, request(driver.Exclusive, fresh(), time.Minute))
 		waiter, err := d.Enter(t.Context(), waiting(request(driver.Exclusive, h.Name, time.Minute)))
 		if err != nil {
 			t.Fatal(err)

@@ -40,7 +40,7 @@ func TestTicksOfFormat2(t *testing.T) {
 	t.Parallel()
 	conn, d := connect(t, server.Addr, time.Minute), open(t, url(server.Addr), nil)
 	name := fresh() + "@2026-01-02T03:04:05Z"
-	old, _ := take(t, d, request(driver.Exclusive, name, time.Minute))
+	old, _ := acquire(t, d, request(driver.Exclusive, name, time.Minute))
 	waiter, err := d.Enter(t.Context(), waiting(request(driver.Once, name, time.Minute)))
 	if err != nil {
 		t.Fatal(err)
@@ -58,11 +58,11 @@ func TestTicksOfFormat2(t *testing.T) {
 	}
 
 	// It must in turn see a mutex node in a result.
-	h, _ := take(t, d, request(driver.Once, fresh(), time.Minute))
+	h, _ := acquire(t, d, request(driver.Once, fresh(), time.Minute))
 	if err := d.Release(t.Context(), h, driver.End{Keep: time.Minute}); err != nil {
 		t.Fatal(err)
 	}
-	if nodes := kids(t, conn, "/locks/"+h.Name); len(nodes) != 1 || !strings.HasSuffix(nodes[0], "-lock-0000000000") {
+	if nodes := childrenOf(t, conn, "/locks/"+h.Name); len(nodes) != 1 || !strings.HasSuffix(nodes[0], "-lock-0000000000") {
 		t.Errorf("VIOLATION: format 2 does not count the result %q", nodes)
 	}
 }
@@ -74,7 +74,7 @@ func TestExpiredResultsAreDeleted(t *testing.T) {
 	conn, writer := connect(t, server.Addr, time.Minute), open(t, "zk://"+server.Addr+root, nil)
 	makePersistent(t, conn, root)
 	for i := range 21 {
-		h, _ := take(t, writer, request(driver.Once, fmt.Sprint("r", i), time.Minute))
+		h, _ := acquire(t, writer, request(driver.Once, fmt.Sprint("r", i), time.Minute))
 		end := driver.End{Keep: time.Second, Value: []byte("result")}
 		if i == 0 {
 			end.Keep = time.Hour
@@ -88,7 +88,7 @@ func TestExpiredResultsAreDeleted(t *testing.T) {
 	_, err := try(t, d, request(driver.Once, "r0", time.Minute))
 	wantIs(t, "a recorded name", err, driver.ErrDone)
 	testkit.Eventually(t, "only the live result and its index entry are left", func() bool {
-		return len(kids(t, conn, root)) == 2 && len(kids(t, conn, root+"/%expiry")) == 1
+		return len(childrenOf(t, conn, root)) == 2 && len(childrenOf(t, conn, root+"/%expiry")) == 1
 	})
 	if _, err := try(t, d, request(driver.Once, "r0", time.Minute)); !errors.Is(err, driver.ErrDone) {
 		t.Errorf("VIOLATION: a live result after the cleanup: %v", err)
@@ -100,7 +100,7 @@ func TestResultLimit(t *testing.T) {
 	p := proxied(t)
 	d := open(t, url(p.Addr), nil)
 	limit := driver.LimitsOf(d).Result
-	h, _ := take(t, d, request(driver.Once, fresh()+strings.Repeat("\x00", 4000), time.Minute))
+	h, _ := acquire(t, d, request(driver.Once, fresh()+strings.Repeat("\x00", 4000), time.Minute))
 	err := d.Release(t.Context(), h, driver.End{Keep: time.Minute, Value: make([]byte, limit+1)})
 	wantIs(t, "a result beyond the limit", err, driver.ErrInvalid)
 

@@ -133,8 +133,8 @@ func TestUnreachable(t *testing.T) {
 	}
 }
 
-// TestRights: a user needs rights below the root and nowhere else, and is told what is missing.
-func TestRights(t *testing.T) {
+// TestPrivileges: a user needs privileges below the root and nowhere else, and learns what is missing.
+func TestPrivileges(t *testing.T) {
 	t.Parallel()
 	conn := connect(t, server.Addr, 20*time.Second)
 	base := "/app-" + fresh()
@@ -156,7 +156,7 @@ func TestRights(t *testing.T) {
 
 	good := open(t, "zk://me:secret@"+server.Addr+base+"/locks", nil)
 	for _, kind := range everyKind {
-		h, _ := take(t, good, request(kind, "a", time.Minute))
+		h, _ := acquire(t, good, request(kind, "a", time.Minute))
 		if err := good.Renew(t.Context(), []driver.Hold{h})[0]; err != nil {
 			t.Error(err)
 		}
@@ -165,35 +165,35 @@ func TestRights(t *testing.T) {
 		}
 	}
 	_, err := zklock.Open(t.Context(), "zk://"+server.Addr+base+"/locks", nil)
-	wantIs(t, "a stranger's Open", err, zk.ErrNoAuth)
+	wantIs(t, "another user's Open", err, zk.ErrNoAuth)
 
 	shared := open(t, "zk://me:secret@"+server.Addr+base+"/shared", nil)
-	take(t, shared, request(driver.Exclusive, "b", time.Minute))
-	stranger := open(t, "zk://"+server.Addr+base+"/shared", nil)
-	_, err = try(t, stranger, request(driver.Exclusive, "b", time.Minute))
-	wantIs(t, "a stranger's Try", err, zk.ErrNoAuth, driver.ErrNotDone)
-	_, err = stranger.Inspect(t.Context(), "b")
-	wantIs(t, "a stranger's Inspect", err, zk.ErrNoAuth)
+	acquire(t, shared, request(driver.Exclusive, "b", time.Minute))
+	otherUser := open(t, "zk://"+server.Addr+base+"/shared", nil)
+	_, err = try(t, otherUser, request(driver.Exclusive, "b", time.Minute))
+	wantIs(t, "another user's Try", err, zk.ErrNoAuth, driver.ErrNotDone)
+	_, err = otherUser.Inspect(t.Context(), "b")
+	wantIs(t, "another user's Inspect", err, zk.ErrNoAuth)
 	if err == nil || !strings.Contains(err.Error(), base+"/shared/b") || !strings.Contains(err.Error(), "no privilege") {
 		t.Errorf("the error should say which privilege is missing: %v", err)
 	}
 
 	if err := conn.Delete(base+"/shared/b", -1); !errors.Is(err, zk.ErrNotEmpty) && !errors.Is(err, zk.ErrNoAuth) {
-		t.Errorf("a stranger deletes a lock: %v", err)
+		t.Errorf("another user deletes a lock: %v", err)
 	}
 	for _, c := range []struct {
 		url  string
 		opts *zklock.Options
 	}{{"?acl=open", nil}, {"", &zklock.Options{ACL: zk.WorldACL(zk.PermAll)}}} {
 		name := fresh()
-		take(t, open(t, "zk://me:secret@"+server.Addr+base+"/shared"+c.url, c.opts),
+		acquire(t, open(t, "zk://me:secret@"+server.Addr+base+"/shared"+c.url, c.opts),
 			request(driver.Exclusive, name, time.Minute))
-		_, err = try(t, stranger, request(driver.Exclusive, name, time.Minute))
-		wantIs(t, "a stranger's Try of a lock that is open to the world", err, driver.ErrHeld)
+		_, err = try(t, otherUser, request(driver.Exclusive, name, time.Minute))
+		wantIs(t, "another user's Try of a lock that is open to the world", err, driver.ErrHeld)
 	}
 
 	_, err = zklock.Open(t.Context(), "zk://me:secret@"+server.Addr+base+"/closed", nil)
-	wantIs(t, "Open where there is no right", err, zk.ErrNoAuth)
+	wantIs(t, "Open where the privilege is missing", err, zk.ErrNoAuth)
 	if err != nil && strings.Contains(err.Error(), "secret") {
 		t.Errorf("the error shows the password: %v", err)
 	}
@@ -218,9 +218,9 @@ func TestFreshRoot(t *testing.T) {
 	for range d.List(t.Context(), "") {
 		t.Error("List under a root that does not exist yields something")
 	}
-	take(t, d, request(driver.Exclusive, "a", time.Minute))
+	acquire(t, d, request(driver.Exclusive, "a", time.Minute))
 	conn := connect(t, server.Addr, 20*time.Second)
-	if got := kids(t, conn, root+"/a"); len(got) != 1 {
+	if got := childrenOf(t, conn, root+"/a"); len(got) != 1 {
 		t.Errorf("the children of %s/a are %q", root, got)
 	}
 }
@@ -231,7 +231,7 @@ func TestAuthSurvivesReconnect(t *testing.T) {
 	p := proxied(t)
 	d := open(t, "zk://me:secret@"+p.Addr+"/"+fresh(),
 		&zklock.Options{ACL: zk.AuthACL(zk.PermAll), SessionTimeout: 20 * time.Second})
-	h, _ := take(t, d, request(driver.Exclusive, "a", time.Minute))
+	h, _ := acquire(t, d, request(driver.Exclusive, "a", time.Minute))
 	if err := d.Release(t.Context(), h, driver.End{}); err != nil {
 		t.Fatal(err)
 	}
@@ -262,11 +262,11 @@ func TestTLS(t *testing.T) {
 		"ssl.trustStore.type=PEM",
 		"ssl.clientAuth=none",
 	}})
-	d, err := zklock.Open(ctxFor(t, patience), "zk://"+addr+"/locks", &zklock.Options{TLS: &tls.Config{RootCAs: roots}})
+	d, err := zklock.Open(ctxFor(t, testTimeout), "zk://"+addr+"/locks", &zklock.Options{TLS: &tls.Config{RootCAs: roots}})
 	if err != nil {
 		t.Fatal(err)
 	}
-	byURL, err := zklock.Open(ctxFor(t, patience), "zookeepers://"+addr+"/locks?ca="+filepath.Join(dir, "server.pem"),
+	byURL, err := zklock.Open(ctxFor(t, testTimeout), "zookeepers://"+addr+"/locks?ca="+filepath.Join(dir, "server.pem"),
 		nil)
 	if err != nil {
 		t.Fatal(err)
@@ -287,7 +287,7 @@ func TestTLS(t *testing.T) {
 				&zklock.Options{TLS: &tls.Config{RootCAs: x509.NewCertPool()}})
 		},
 	} {
-		testkit.Eventually(t, what+" is told by its certificate", func() bool { // a busy one is only late
+		testkit.Eventually(t, what+" is refused for its certificate", func() bool { // a busy one is only late
 			_, err := open()
 			if err == nil {
 				t.Fatalf("%s is trusted", what)
@@ -297,7 +297,7 @@ func TestTLS(t *testing.T) {
 	}
 }
 
-// certificate writes a key and a certificate for 127.0.0.1 to a file, and answers who vouches for it.
+// certificate writes a key and a certificate for 127.0.0.1 to a file, and returns a pool that trusts it.
 func certificate(t *testing.T, file string) *x509.CertPool {
 	t.Helper()
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
@@ -335,6 +335,6 @@ func TestStore(t *testing.T) {
 	b := open(t, "zookeeper://"+p.Addr+","+server.Addr+"/locks/", nil)
 	c := open(t, "zk://"+server.Addr+","+p.Addr, nil)
 	if a.Store() != b.Store() || a.Store() == c.Store() || strings.Contains(a.Store(), "geheim") {
-		t.Errorf("two drivers of one store call it %q and %q, one of another root %q", a.Store(), b.Store(), c.Store())
+		t.Errorf("two drivers of one ensemble call it %q and %q, one of another root %q", a.Store(), b.Store(), c.Store())
 	}
 }

@@ -11,7 +11,7 @@ import (
 	"sync"
 )
 
-// built returns the path of an etcd server that was built from its own Go module, which the module in the folder server
+// built returns the path of an etcd server that was built from its own Go module, which the module in the directory server
 // requires. The first call on a machine takes a minute or two; the go command keeps the program in its build cache.
 var built = sync.OnceValues(func() (string, error) {
 	if bin := os.Getenv("ETCD_SERVER"); bin != "" {
@@ -34,7 +34,7 @@ var built = sync.OnceValues(func() (string, error) {
 	return strings.TrimSpace(string(out)), nil
 })
 
-// source returns the folder of this package.
+// source returns the directory of this package.
 func source() (string, error) {
 	if _, file, _, ok := runtime.Caller(0); ok && filepath.IsAbs(file) {
 		if dir := filepath.Dir(file); exists(filepath.Join(dir, "server", "go.mod")) {

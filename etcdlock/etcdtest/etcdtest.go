@@ -1,5 +1,5 @@
 // Package etcdtest starts real etcd clusters for tests: private ones, on free ports of the loopback interface and in
-// temporary directories. The server is built from its own Go module (see the folder server), or is Debian's.
+// temporary directories. The server is built from its own Go module (see the directory server), or is Debian's.
 package etcdtest
 
 import (
@@ -182,7 +182,7 @@ func (m *Member) Cut() { m.cuts.set(m.id, true) }
 // Heal ends a Cut.
 func (m *Member) Heal() { m.cuts.set(m.id, false) }
 
-// disk returns where a cluster keeps its data: in memory where there is such a place, since etcd waits for each write.
+// disk returns where a cluster keeps its data: in memory where there is such a directory, since etcd waits for each write.
 func disk(o Options) string {
 	if st, err := os.Stat("/dev/shm"); err == nil && st.IsDir() && !o.Durable {
 		return "/dev/shm"
@@ -200,7 +200,7 @@ func (m *Member) launch() error {
 	return err
 }
 
-// ready waits until every member answers a read that needs the quorum.
+// ready waits until every member serves a read that needs the quorum.
 func (c *Cluster) ready() error {
 	for _, m := range c.Members {
 		if err := m.ready(); err != nil {
@@ -310,7 +310,7 @@ func (m *Member) Restart() {
 	}
 }
 
-// Stop freezes the member: it takes connections and requests, and answers none until Cont.
+// Stop freezes the member: it takes connections and requests, and responds to none until Cont.
 func (m *Member) Stop() {
 	m.t.Helper()
 	m.running()

@@ -30,7 +30,7 @@ const (
 )
 
 // Proxy stands between clients and a server. It understands the frames of the protocol, so that it can count requests
-// and break a connection at an exact place.
+// and break a connection at an exact point.
 type Proxy struct {
 	*testkit.Proxy
 
@@ -38,7 +38,7 @@ type Proxy struct {
 
 	mu      sync.Mutex
 	counts  map[int32]int
-	cut     map[int32]bool // the next reply to this operation is kept back and the connection cut
+	cut     map[int32]bool // the next response to this operation is kept back and the connection cut
 	hole    bool
 	session int64
 	passwd  []byte
@@ -47,8 +47,8 @@ type Proxy struct {
 
 // exchange is what the proxy knows of one connection.
 type exchange struct {
-	greeted [2]bool         // the first frame of each way has passed
-	ops     map[int32]int32 // of requests without an answer, by xid
+	handshaken [2]bool         // the first frame of each way has passed
+	ops        map[int32]int32 // of requests without a response, by xid
 }
 
 // StartProxy starts a proxy to an address. It ends with t.
@@ -60,7 +60,7 @@ func StartProxy(t TB, target string) *Proxy {
 	}
 	t.Cleanup(inner.Close)
 	p := &Proxy{Proxy: inner, target: target, counts: map[int32]int{}, cut: map[int32]bool{}}
-	inner.Watch(readFrame, p.look)
+	inner.Watch(readFrame, p.inspect)
 	return p
 }
 
@@ -79,15 +79,15 @@ func readFrame(from io.Reader) ([]byte, error) {
 	return frame, err
 }
 
-func (p *Proxy) look(l *testkit.Link, w testkit.Way, data []byte) testkit.Fate {
+func (p *Proxy) inspect(l *testkit.Link, w testkit.Way, data []byte) testkit.Fate {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if l.Note == nil {
 		l.Note = &exchange{ops: map[int32]int32{}}
 	}
 	x := l.Note.(*exchange)
-	first := !x.greeted[w]
-	x.greeted[w] = true
+	first := !x.handshaken[w]
+	x.handshaken[w] = true
 	if w == testkit.Up {
 		p.request(x, first, data[4:])
 	} else if !p.reply(x, first, data[4:]) {
@@ -140,7 +140,7 @@ func (p *Proxy) reply(x *exchange, first bool, frame []byte) bool {
 	return true
 }
 
-// CutReply keeps back the next reply to an operation and cuts its connection instead: the server did it, the client
+// CutReply keeps back the next response to an operation and cuts its connection instead: the server did it, the client
 // does not know.
 func (p *Proxy) CutReply(op int32) {
 	p.mu.Lock()
@@ -193,27 +193,27 @@ func (p *Proxy) EndSession() error {
 		return err
 	}
 	defer conn.Close()
-	hello := make([]byte, 0, 64)
-	hello = binary.BigEndian.AppendUint32(hello, 0)      // protocol version
-	hello = binary.BigEndian.AppendUint64(hello, 0)      // last zxid seen
-	hello = binary.BigEndian.AppendUint32(hello, 10_000) // timeout
-	hello = binary.BigEndian.AppendUint64(hello, uint64(session))
-	hello = binary.BigEndian.AppendUint32(hello, uint32(len(passwd)))
-	hello = append(hello, passwd...)
-	if err := send(conn, hello); err != nil {
+	connect := make([]byte, 0, 64)
+	connect = binary.BigEndian.AppendUint32(connect, 0)      // protocol version
+	connect = binary.BigEndian.AppendUint64(connect, 0)      // last zxid seen
+	connect = binary.BigEndian.AppendUint32(connect, 10_000) // timeout
+	connect = binary.BigEndian.AppendUint64(connect, uint64(session))
+	connect = binary.BigEndian.AppendUint32(connect, uint32(len(passwd)))
+	connect = append(connect, passwd...)
+	if err := send(conn, connect); err != nil {
 		return err
 	}
 	answer, err := readFrame(conn)
 	if err != nil {
-		return fmt.Errorf("the server does not welcome the second client: %w", err)
+		return fmt.Errorf("the server does not accept the second client: %w", err)
 	}
 	if len(answer) < 20 || int64(binary.BigEndian.Uint64(answer[12:])) != session {
 		return errors.New("the session is over already")
 	}
-	bye := binary.BigEndian.AppendUint32(nil, 1)
+	closeRequest := binary.BigEndian.AppendUint32(nil, 1)
 	end := int32(CloseReq)
-	bye = binary.BigEndian.AppendUint32(bye, uint32(end))
-	if err := send(conn, bye); err != nil {
+	closeRequest = binary.BigEndian.AppendUint32(closeRequest, uint32(end))
+	if err := send(conn, closeRequest); err != nil {
 		return err
 	}
 	if _, err = readFrame(conn); err != nil {

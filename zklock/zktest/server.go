@@ -24,7 +24,7 @@ type Config struct {
 	Sync  bool                  // write through to the disk, as in production; else the tests are faster
 	Lines []string              // further lines of the configuration file
 	Java  []string              // further arguments for Java, in front of the class
-	Ready func(s *Server) error // nil: the server answers "srvr" with a mode other than read-only
+	Ready func(s *Server) error // nil: the server responds to "srvr" with a mode other than read-only
 }
 
 // Server is one server. Its methods are for one goroutine.
@@ -58,7 +58,7 @@ type TB interface {
 	Cleanup(func())
 }
 
-// Start starts a server of its own for t and waits until it answers.
+// Start starts a server of its own for t and waits until it responds.
 func Start(t TB, config Config) *Server {
 	t.Helper()
 	s, err := New(config)
@@ -190,7 +190,7 @@ func (s *Server) Restart() error {
 	return s.wait()
 }
 
-// Stop freezes the server: it takes connections and requests, and answers none until Cont. It returns when no thread of
+// Stop freezes the server: it takes connections and requests, and responds to none until Cont. It returns when no thread of
 // the server runs any more, and panics if there is none to stop.
 func (s *Server) Stop() {
 	if err := s.run.Stop(); err != nil {

@@ -16,8 +16,8 @@ import (
 	"github.com/pawl-lock/pawl/etcdlock/etcdtest"
 )
 
-// patience is generous: the machine may be busy.
-const patience = 30 * time.Second
+// testTimeout is generous: the machine may be busy.
+const testTimeout = 30 * time.Second
 
 // client is one process's pawl, connected to some members of a cluster.
 func client(t *testing.T, c *etcdtest.Cluster, ttl time.Duration, members ...*etcdtest.Member) *pawl.Client {
@@ -41,10 +41,10 @@ func client(t *testing.T, c *etcdtest.Cluster, ttl time.Duration, members ...*et
 	return locks.With(pawl.Options{TTL: ttl})
 }
 
-// lock takes a lock. A Lock that finds the cluster without a leader fails after a while; it is then repeated.
+// lock acquires a lock. A Lock that finds the cluster without a leader fails after a while; it is then repeated.
 func lock(t *testing.T, l pawl.Locker) *pawl.Lease {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	ctx, cancel := context.WithTimeout(context.Background(), testTimeout)
 	defer cancel()
 	for {
 		lease, err := l.Lock(ctx)
@@ -81,7 +81,7 @@ func hundred(t *testing.T, locks *pawl.Client) []*pawl.Lease {
 func mustOutlive(t *testing.T, leases []*pawl.Lease, ttl time.Duration, since time.Time) {
 	t.Helper()
 	want := since.Add(ttl - time.Second) // a deadline later than this comes from a renewal later than since
-	for end := time.Now().Add(ttl + patience); ; time.Sleep(100 * time.Millisecond) {
+	for end := time.Now().Add(ttl + testTimeout); ; time.Sleep(100 * time.Millisecond) {
 		renewed := 0
 		for i, l := range leases {
 			if err := l.Err(); err != nil {
@@ -121,7 +121,7 @@ func TestLeaderKilled(t *testing.T) {
 	mustOutlive(t, leases, ttl, killed)
 	select {
 	case <-waits:
-		t.Fatal("the waiter got in while the name was held")
+		t.Fatal("VIOLATION: the waiter acquired the lock while the name was held")
 	default:
 	}
 	token := leases[7].Token()
@@ -133,11 +133,11 @@ func TestLeaderKilled(t *testing.T) {
 	select {
 	case l := <-waits:
 		if l.Token() <= token {
-			t.Errorf("token %d follows %d", l.Token(), token)
+			t.Errorf("VIOLATION: token %d follows %d", l.Token(), token)
 		}
 		l.Unlock()
-	case <-time.After(patience):
-		t.Fatal("the waiter was not let in")
+	case <-time.After(testTimeout):
+		t.Fatal("the waiter did not acquire the lock")
 	}
 	leader.Restart()
 	lock(t, other.Mutex("hundred/8")).Unlock()
@@ -147,7 +147,7 @@ func waitContenders(t *testing.T, c *etcdtest.Cluster, name string, n int64) {
 	t.Helper()
 	cli := c.Client()
 	defer cli.Close()
-	for end := time.Now().Add(patience); ; time.Sleep(20 * time.Millisecond) {
+	for end := time.Now().Add(testTimeout); ; time.Sleep(20 * time.Millisecond) {
 		ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
 		r, err := cli.Get(ctx, name+"/", clientv3.WithPrefix(), clientv3.WithCountOnly())
 		cancel()
@@ -160,7 +160,7 @@ func waitContenders(t *testing.T, c *etcdtest.Cluster, name string, n int64) {
 	}
 }
 
-// A member that stands still, leader or not, costs neither a lease nor, for long, a lock. It stands still for less than
+// A member that is paused, leader or not, costs neither a lease nor, for long, a lock. It is paused for less than
 // the TTL: see docs/etcd.md for what etcd's old leader may do otherwise.
 func TestPausedMember(t *testing.T) {
 	t.Parallel()
@@ -192,18 +192,18 @@ func TestPausedMember(t *testing.T) {
 			}()
 			time.Sleep(10 * time.Millisecond)
 			if err := l.Unlock(); err != nil {
-				t.Fatalf("while the %s stands still: %v", what, err)
+				t.Fatalf("while the %s is paused: %v", what, err)
 			}
 			select {
 			case err := <-got:
 				if err != nil {
 					t.Fatal(err)
 				}
-			case <-time.After(patience):
-				t.Fatalf("while the %s stands still, nobody wakes the waiter", what)
+			case <-time.After(testTimeout):
+				t.Fatalf("while the %s is paused, nobody wakes the waiter", what)
 			}
 		}
-		t.Logf("4 cycles beside a %s that stood still took %v", what, time.Since(begun))
+		t.Logf("4 cycles beside a %s that was paused took %v", what, time.Since(begun))
 		m.Cont()
 	}
 	mustOutlive(t, leases, ttl, begun)
@@ -214,7 +214,7 @@ func TestPausedMember(t *testing.T) {
 	}
 }
 
-// A member that stood still and has not heard of a lock yet makes nobody believe that it is gone.
+// A member that was paused and has not seen a lock yet makes nobody believe that it is gone.
 func TestMemberBehind(t *testing.T) {
 	t.Parallel()
 	c := etcdtest.Start(t, etcdtest.Options{Members: 3})
@@ -246,7 +246,7 @@ func TestMemberBehind(t *testing.T) {
 }
 
 // A process that reaches only a member without the quorum loses its leases by its own clock, before the others get the
-// names; and is told what is wrong.
+// names; and learns what is wrong.
 func TestMinority(t *testing.T) {
 	t.Parallel()
 	const ttl = 6 * time.Second
@@ -275,7 +275,7 @@ func TestMinority(t *testing.T) {
 		got[i] = time.Now()
 		defer l.Unlock()
 		if l.Token() <= leases[i].Token() {
-			t.Errorf("token %d follows %d", l.Token(), leases[i].Token())
+			t.Errorf("VIOLATION: token %d follows %d", l.Token(), leases[i].Token())
 		}
 	}
 	wg.Wait()
@@ -294,14 +294,14 @@ func TestMinority(t *testing.T) {
 	begun := time.Now()
 	_, err := minority.Mutex("new").TryLock(ctx)
 	if err == nil {
-		t.Fatal("a lock was granted without a quorum")
+		t.Fatal("VIOLATION: a lock was granted without a quorum")
 	}
-	if took := time.Since(begun); took > 2*time.Second+patience/2 {
+	if took := time.Since(begun); took > 2*time.Second+testTimeout/2 {
 		t.Errorf("TryLock with a ctx of 2 s took %v", took)
 	}
 	t.Logf("without a quorum: %v", err)
 	old.Heal()
-	for end := time.Now().Add(patience); ; time.Sleep(100 * time.Millisecond) {
+	for end := time.Now().Add(testTimeout); ; time.Sleep(100 * time.Millisecond) {
 		l, err := minority.Mutex("new").TryLock(context.Background())
 		if err == nil {
 			l.Unlock()
@@ -336,7 +336,7 @@ func TestCompaction(t *testing.T) {
 		}
 		select {
 		case err := <-got:
-			t.Fatalf("the waiter got in while the name was held: %v", err)
+			t.Fatalf("VIOLATION: the waiter acquired the lock while the name was held: %v", err)
 		case <-time.After(200 * time.Millisecond):
 		}
 		if err := l.Unlock(); err != nil {
@@ -349,7 +349,7 @@ func TestCompaction(t *testing.T) {
 				t.Fatal(err)
 			}
 			t.Logf("restart=%v: the waiter was in after %v", restart, time.Since(released))
-		case <-time.After(patience):
+		case <-time.After(testTimeout):
 			t.Fatal("the waiter was not woken")
 		}
 	}
@@ -370,8 +370,8 @@ func compact(t *testing.T, raw *clientv3.Client) {
 	}
 }
 
-// A lease that is revoked from outside: the holder is told at once, and so is a waiter, which goes on at the end of the
-// line with a new lease.
+// A lease that is revoked from outside: the holder is notified at once, and so is a waiter, which goes on at the end of the
+// queue with a new lease.
 func TestRevoked(t *testing.T) {
 	t.Parallel()
 	const ttl = time.Minute
@@ -387,12 +387,12 @@ func TestRevoked(t *testing.T) {
 		if !errors.Is(l.Err(), pawl.ErrLost) {
 			t.Errorf("the lease ended with %v", l.Err())
 		}
-		t.Logf("the holder was told after %v", time.Since(begun))
+		t.Logf("the holder was notified after %v", time.Since(begun))
 	case <-time.After(ttl / 6): // a third of the TTL would be the next renewal
-		t.Fatal("the holder was not told")
+		t.Fatal("the holder was not notified")
 	}
 	if err := l.Unlock(); err == nil {
-		t.Error("Unlock of a lost lease answers nil")
+		t.Error("Unlock of a lost lease returns nil")
 	}
 
 	l = lock(t, a.Mutex("revoked"))
@@ -412,7 +412,7 @@ func TestRevoked(t *testing.T) {
 	waitContenders(t, c, "revoked", 3)
 	select {
 	case who := <-order:
-		t.Fatalf("%s got in while the name is held", who)
+		t.Fatalf("VIOLATION: %s acquired the lock while the name is held", who)
 	default:
 	}
 	l.Unlock()
@@ -420,10 +420,10 @@ func TestRevoked(t *testing.T) {
 		select {
 		case who := <-order:
 			if who != want {
-				t.Errorf("%s got in, right would be %s", who, want)
+				t.Errorf("VIOLATION: %s acquired the lock, want %s", who, want)
 			}
-		case <-time.After(patience):
-			t.Fatalf("%s did not get in", want)
+		case <-time.After(testTimeout):
+			t.Fatalf("%s did not acquire the lock", want)
 		}
 	}
 }
@@ -460,10 +460,10 @@ func TestCancelWhileDown(t *testing.T) {
 	select {
 	case err := <-got:
 		if !errors.Is(err, context.Canceled) {
-			t.Errorf("Lock answers %v", err)
+			t.Errorf("Lock returns %v", err)
 		}
 		t.Logf("Lock was back after %v", time.Since(begun))
-	case <-time.After(patience / 2):
+	case <-time.After(testTimeout / 2):
 		t.Fatal("Lock does not come back")
 	}
 	c.Members[0].Cont()

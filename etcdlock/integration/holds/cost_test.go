@@ -42,7 +42,7 @@ func TestCostOfAWaiter(t *testing.T) {
 	perWaiter := func(n int) int64 {
 		name := fmt.Sprint("queue", n)
 		bytes()
-		_, holder := take(t, d, name, time.Hour)
+		_, holder := acquire(t, d, name, time.Hour)
 		waiters, holds := make([]driver.Place, n), make([]driver.Hold, n)
 		mustWait := func(i int) *driver.HeldError {
 			t.Helper()
@@ -94,7 +94,7 @@ func TestCostBesideNestedNames(t *testing.T) {
 	d, bytes := metered(t, c)
 	cycle := func() int64 {
 		bytes()
-		_, h := take(t, d, "orders", time.Hour)
+		_, h := acquire(t, d, "orders", time.Hour)
 		release(t, d, h, driver.End{})
 		return bytes()
 	}
@@ -109,7 +109,7 @@ func TestCostBesideNestedNames(t *testing.T) {
 			t.Error(err)
 		}
 	})
-	_, nested := take(t, other, "orders/1000", time.Hour)
+	_, nested := acquire(t, other, "orders/1000", time.Hour)
 	first, second := cycle(), cycle()
 	release(t, other, nested, driver.End{})
 	third := cycle()
@@ -122,7 +122,7 @@ func TestCostBesideNestedNames(t *testing.T) {
 	for _, kind := range []driver.Kind{driver.Exclusive, driver.Read, driver.Permits} {
 		putContender(t, raw, "orders", "", "")
 		for i := range 20 {
-			take(t, other, fmt.Sprint("orders/", int(kind), "-", i), time.Hour)
+			acquire(t, other, fmt.Sprint("orders/", int(kind), "-", i), time.Hour)
 		}
 		for _, d := range []driver.Driver{d, d, suite.Open(t, c.URL, nil)} {
 			if _, err := try(t, d, newRequest(kind, "orders", time.Hour)); !errors.Is(err, driver.ErrHeld) {

@@ -123,6 +123,6 @@ func TestStoredFormats(t *testing.T) {
 		if _, err := raw.Put(t.Context(), "orders/17/status", "paid"); err != nil {
 			t.Fatal(err)
 		}
-		take(t, d, "orders", time.Minute)
+		acquire(t, d, "orders", time.Minute)
 	})
 }

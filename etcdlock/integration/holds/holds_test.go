@@ -25,7 +25,7 @@ import (
 	"github.com/pawl-lock/pawl/etcdlock/etcdtest/suite"
 )
 
-const patience = 20 * time.Second
+const testTimeout = 20 * time.Second
 
 // A hold without keepalive ends at its TTL, and not before, although another hold of the same process is renewed.
 func TestNoKeepalive(t *testing.T) {
@@ -49,14 +49,14 @@ func TestNoKeepalive(t *testing.T) {
 			t.Fatal(err)
 		}
 		trust := b.Deadline()
-		ctx, cancel := context.WithTimeout(t.Context(), patience)
+		ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 		next, err := other.Mutex("fixed").Lock(ctx)
 		cancel()
 		if err != nil {
 			t.Fatalf("the name of a hold that nobody renews is not free: %v", err)
 		}
 		if now := time.Now(); now.Before(trust) {
-			t.Errorf("the name was free %v before the trust in it ended", trust.Sub(now))
+			t.Errorf("VIOLATION: the name was free %v before the trust in it ended", trust.Sub(now))
 		}
 		if !errors.Is(b.Err(), pawl.ErrLost) {
 			t.Errorf("the old lease: %v", b.Err())
@@ -82,16 +82,16 @@ func TestGrantedTTL(t *testing.T) {
 		time.Millisecond: 2 * time.Second, 300 * time.Millisecond: 2 * time.Second, 2 * time.Second: 2 * time.Second,
 		2001 * time.Millisecond: 3 * time.Second, 30 * time.Second: 30 * time.Second,
 	} {
-		g, _ := take(t, d, fmt.Sprint("ttl ", i), i)
+		g, _ := acquire(t, d, fmt.Sprint("ttl ", i), i)
 		if g.TTL != want {
-			t.Errorf("asked for %v, granted are %v, right would be %v", i, g.TTL, want)
+			t.Errorf("requested %v, granted are %v, want %v", i, g.TTL, want)
 		}
 	}
 }
 
 var ids atomic.Int64
 
-func take(t *testing.T, d driver.Driver, name string, ttl time.Duration) (driver.Grant, driver.Hold) {
+func acquire(t *testing.T, d driver.Driver, name string, ttl time.Duration) (driver.Grant, driver.Hold) {
 	t.Helper()
 	p, r := enter(t, d, name, ttl)
 	g, err := p.Try(t.Context(), 1)
@@ -122,10 +122,10 @@ func TestNothingLeft(t *testing.T) {
 	keys(t, raw, "") // its connection has goroutines too
 	goroutines := runtime.NumGoroutine()
 	holder, d := suite.Open(t, c.URL, nil), suite.Open(t, c.URL, nil)
-	_, h := take(t, holder, "taken", 30*time.Second)
+	_, h := acquire(t, holder, "taken", 30*time.Second)
 	before := leases(t, raw)
 	if before != 1 {
-		t.Fatalf("%d leases, right would be 1", before)
+		t.Fatalf("%d leases, want 1", before)
 	}
 	for i := range 1000 {
 		p, _ := enter(t, d, "taken", 30*time.Second)
@@ -134,7 +134,7 @@ func TestNothingLeft(t *testing.T) {
 			ctx, cancel = context.WithTimeout(ctx, time.Duration(i)*time.Microsecond)
 		}
 		if _, err := p.Try(ctx, 1); err == nil {
-			t.Fatal("granted")
+			t.Fatal("VIOLATION: granted")
 		} else if !errors.Is(err, driver.ErrHeld) {
 			if err := p.Leave(t.Context()); err != nil {
 				t.Fatal(err)
@@ -159,7 +159,7 @@ func TestNothingLeft(t *testing.T) {
 	if n := keys(t, raw, ""); n != 0 {
 		t.Errorf("%d keys are left", n)
 	}
-	for end := time.Now().Add(patience); runtime.NumGoroutine() > goroutines; time.Sleep(10 * time.Millisecond) {
+	for end := time.Now().Add(testTimeout); runtime.NumGoroutine() > goroutines; time.Sleep(10 * time.Millisecond) {
 		if time.Now().After(end) {
 			buf := make([]byte, 1<<20)
 			t.Fatalf("%d goroutines, before there were %d:\n%s", runtime.NumGoroutine(), goroutines,
@@ -194,7 +194,7 @@ func TestManyHolds(t *testing.T) {
 	const n = 1000
 	hs := make([]driver.Hold, n)
 	for i := range hs {
-		_, hs[i] = take(t, d, fmt.Sprintf("many/%d", i), 10*time.Minute)
+		_, hs[i] = acquire(t, d, fmt.Sprintf("many/%d", i), 10*time.Minute)
 	}
 	time.Sleep(time.Second) // until they have a watch
 	if g := runtime.NumGoroutine(); g > 100 {
@@ -214,7 +214,7 @@ func TestManyHolds(t *testing.T) {
 		few[kv.Lease] = true
 	}
 	if len(r.Kvs) != n || len(few) > n/100 {
-		t.Errorf("after a renewal %d keys live by %d leases", len(r.Kvs), len(few))
+		t.Errorf("after a renewal %d keys are attached to %d leases", len(r.Kvs), len(few))
 	}
 	if _, err := raw.Delete(t.Context(), "many/7/", clientv3.WithPrefix()); err != nil {
 		t.Fatal(err)
@@ -249,7 +249,7 @@ func TestContendersOfOneProcess(t *testing.T) {
 			l.Unlock()
 		})
 	}
-	for end := time.Now().Add(patience); keys(t, raw, "locks/seats/") < 4; time.Sleep(5 * time.Millisecond) {
+	for end := time.Now().Add(testTimeout); keys(t, raw, "locks/seats/") < 4; time.Sleep(5 * time.Millisecond) {
 		if time.Now().After(end) {
 			t.Fatalf("%d keys", keys(t, raw, "locks/seats/"))
 		}
@@ -274,10 +274,10 @@ func TestTokensDoNotMix(t *testing.T) {
 	c := etcdtest.Start(t, etcdtest.Options{})
 	own, peer := suite.Open(t, c.URL, nil), suite.Open(t, c.URL, &etcdlock.Options{PeerToken: true})
 	for _, two := range [][2]*etcdlock.Driver{{own, peer}, {peer, own}} {
-		_, h := take(t, two[0], "mixed", 10*time.Second)
+		_, h := acquire(t, two[0], "mixed", 10*time.Second)
 		p, _ := enter(t, two[1], "mixed", 10*time.Second)
 		if _, err := p.Try(t.Context(), 1); !errors.Is(err, driver.ErrMismatch) {
-			t.Errorf("the other numbering: %v", err)
+			t.Errorf("%sthe other numbering: %v", violationIfNil(err), err)
 		}
 		if err := two[0].Release(t.Context(), h, driver.End{}); err != nil {
 			t.Fatal(err)
@@ -285,14 +285,14 @@ func TestTokensDoNotMix(t *testing.T) {
 	}
 }
 
-// A place whose Leave failed does not stay in line for as long as the process lives.
+// A waiter whose Leave failed does not stay in the queue for as long as the process lives.
 func TestLeaveThatFailed(t *testing.T) {
 	t.Parallel()
 	c := etcdtest.Start(t, etcdtest.Options{})
 	raw := c.Client()
 	holder, d := suite.Open(t, c.URL, nil), suite.Open(t, c.URL, nil)
-	_, h := take(t, holder, "left", 30*time.Second)
-	_, other := take(t, d, "other", 30*time.Second)
+	_, h := acquire(t, holder, "left", 30*time.Second)
+	_, other := acquire(t, d, "other", 30*time.Second)
 	r := driver.Request{Hold: driver.Hold{Kind: driver.Exclusive, Name: "left",
 		ID: fmt.Sprintf("aaaaaaaa-bbbb-4ccc-8ddd-%012d:1", ids.Add(1)), Permits: 1, TTL: 30 * time.Second},
 		Wait: true, Notify: func(driver.Signal) {}}
@@ -301,7 +301,7 @@ func TestLeaveThatFailed(t *testing.T) {
 		t.Fatal(err)
 	}
 	if _, err := p.Try(t.Context(), 1); !errors.Is(err, driver.ErrHeld) {
-		t.Fatalf("Try answers %v", err)
+		t.Fatalf("%sTry answers %v", violationIfNil(err), err)
 	}
 	c.Members[0].Stop()
 	ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
@@ -309,14 +309,14 @@ func TestLeaveThatFailed(t *testing.T) {
 	cancel()
 	c.Members[0].Cont()
 	if err == nil {
-		t.Fatal("Leave answers nil although nobody answered it")
+		t.Fatal("Leave returns nil although the server did not respond")
 	}
 	if err := holder.Release(t.Context(), h, driver.End{}); err != nil {
 		t.Fatal(err)
 	}
-	for end := time.Now().Add(patience); keys(t, raw, "left/") > 0; time.Sleep(20 * time.Millisecond) {
+	for end := time.Now().Add(testTimeout); keys(t, raw, "left/") > 0; time.Sleep(20 * time.Millisecond) {
 		if time.Now().After(end) {
-			t.Fatal("the place is still in line")
+			t.Fatal("the waiter is still in the queue")
 		}
 	}
 	if err := d.Renew(t.Context(), []driver.Hold{other})[0]; err != nil {
@@ -351,8 +351,8 @@ func counting(t *testing.T, c *etcdtest.Cluster) (*clientv3.Client, func() map[s
 	}
 }
 
-// What the store is asked: a free name costs two messages a cycle, a refused TryLock one, and a thousand goroutines at
-// a name that somebody else has cost one place in line.
+// Requests to the cluster: a free name costs two messages a cycle, a refused TryLock one, and a thousand goroutines at
+// a name that somebody else has cost one position in the queue.
 func TestMessages(t *testing.T) {
 	c := etcdtest.Start(t, etcdtest.Options{})
 	raw := c.Client()
@@ -382,7 +382,7 @@ func TestMessages(t *testing.T) {
 		t.Errorf("%d cycles took %v", rounds, n)
 	}
 
-	_, h := take(t, suite.Open(t, c.URL, nil), name, 30*time.Second)
+	_, h := acquire(t, suite.Open(t, c.URL, nil), name, 30*time.Second)
 	other := suite.Open(t, c.URL, nil)
 	defer func() {
 		if err := other.Release(context.Background(), h, driver.End{}); err != nil {
@@ -407,7 +407,7 @@ func TestMessages(t *testing.T) {
 			}
 		})
 	}
-	for end := time.Now().Add(patience); keys(t, raw, name+"/") < 2; time.Sleep(5 * time.Millisecond) {
+	for end := time.Now().Add(testTimeout); keys(t, raw, name+"/") < 2; time.Sleep(5 * time.Millisecond) {
 		if time.Now().After(end) {
 			t.Fatal("nobody waits")
 		}
@@ -429,19 +429,19 @@ func TestWaiterDeleted(t *testing.T) {
 	c := etcdtest.Start(t, etcdtest.Options{})
 	raw := c.Client()
 	holder, d := suite.Open(t, c.URL, nil), suite.Open(t, c.URL, nil)
-	_, h := take(t, holder, "front", 30*time.Second)
-	told := make(chan struct{}, 16)
+	_, h := acquire(t, holder, "front", 30*time.Second)
+	notified := make(chan struct{}, 16)
 	r := driver.Request{Hold: driver.Hold{Kind: driver.Exclusive, Name: "front",
 		ID: fmt.Sprintf("aaaaaaaa-bbbb-4ccc-8ddd-%012d:1", ids.Add(1)), Permits: 1, TTL: 30 * time.Second},
-		Wait: true, Notify: func(driver.Signal) { told <- struct{}{} }}
+		Wait: true, Notify: func(driver.Signal) { notified <- struct{}{} }}
 	p, err := d.Enter(t.Context(), r)
 	if err != nil {
 		t.Fatal(err)
 	}
 	if _, err := p.Try(t.Context(), 1); !errors.Is(err, driver.ErrHeld) {
-		t.Fatalf("Try answers %v", err)
+		t.Fatalf("%sTry answers %v", violationIfNil(err), err)
 	}
-	line := func() []*mvccpb.KeyValue {
+	queue := func() []*mvccpb.KeyValue {
 		r, err := raw.Get(t.Context(), "front/", clientv3.WithPrefix(),
 			clientv3.WithSort(clientv3.SortByCreateRevision, clientv3.SortAscend))
 		if err != nil {
@@ -449,7 +449,7 @@ func TestWaiterDeleted(t *testing.T) {
 		}
 		return r.Kvs
 	}
-	was := line()
+	was := queue()
 	if len(was) != 2 {
 		t.Fatalf("%d keys", len(was))
 	}
@@ -460,16 +460,24 @@ func TestWaiterDeleted(t *testing.T) {
 		t.Fatal(err)
 	}
 	select {
-	case <-told:
-	case <-time.After(patience):
-		t.Fatal("the waiter was not told")
+	case <-notified:
+	case <-time.After(testTimeout):
+		t.Fatal("the waiter was not notified")
 	}
 	g, err := p.Try(t.Context(), 1)
 	if err != nil {
 		t.Fatal(err)
 	}
-	now := line()
+	now := queue()
 	if len(now) != 1 || now[0].CreateRevision <= was[1].CreateRevision || g.Token != now[0].CreateRevision<<8 {
-		t.Errorf("token %d with the keys %v; the deleted one was %v", g.Token, now, was[1])
+		t.Errorf("VIOLATION: token %d with the keys %v; the deleted one was %v", g.Token, now, was[1])
 	}
+}
+
+// violationIfNil marks the failure of an acquisition that had to be refused, if it was granted.
+func violationIfNil(err error) string {
+	if err == nil {
+		return "VIOLATION: "
+	}
+	return ""
 }

@@ -50,7 +50,7 @@ func isMove(txn *pb.TxnRequest) bool {
 func acquireMany(t *testing.T, d driver.Driver, prefix string) []driver.Hold {
 	holds := make([]driver.Hold, 8)
 	for i := range holds {
-		_, holds[i] = take(t, d, fmt.Sprint(prefix, i), time.Minute)
+		_, holds[i] = acquire(t, d, fmt.Sprint(prefix, i), time.Minute)
 	}
 	return holds
 }

@@ -31,9 +31,9 @@ import (
 	"github.com/pawl-lock/pawl/internal/testkit"
 )
 
-const patience = 20 * time.Second
+const testTimeout = 20 * time.Second
 
-func place(t *testing.T, d driver.Driver, name string) (driver.Place, driver.Request) {
+func enter(t *testing.T, d driver.Driver, name string) (driver.Place, driver.Request) {
 	t.Helper()
 	r := driver.Request{Hold: driver.Hold{Kind: driver.Exclusive, Name: name,
 		ID: "11111111-2222-4333-8444-555555555555:" + fmt.Sprint(time.Now().UnixNano()), Permits: 1,
@@ -75,11 +75,11 @@ func TestURLs(t *testing.T) {
 		"etcd://h:1,i:":                  "port",
 		"etcd://:secret@h":               "user",
 		"etcd://user@h":                  "user",
-		"etcd://h?x=secret":              "parameters",
+		"etcd://h?x=secret":              "unknown parameter",
 		"etcd://h?ca=/x":                 "etcds",
 		"etcds://h?cert=/x":              "cert and key",
 		"etcds://h?ca=/does/not/exist":   "/does/not/exist",
-		"etcd://user:secret@h?tls=false": "parameters",
+		"etcd://user:secret@h?tls=false": "unknown parameter",
 	} {
 		_, err := etcdlock.Open(t.Context(), url, nil)
 		if !errors.Is(err, driver.ErrInvalid) {
@@ -92,7 +92,7 @@ func TestURLs(t *testing.T) {
 	}
 }
 
-// Nobody, a web server, and somebody who never says a word.
+// Nobody, a web server, and somebody who never responds.
 func TestNoEtcd(t *testing.T) {
 	t.Parallel()
 	open := func(addr string) error {
@@ -100,7 +100,7 @@ func TestNoEtcd(t *testing.T) {
 		defer cancel()
 		begun := time.Now()
 		_, err := etcdlock.Open(ctx, "etcd://user:secret@"+addr, nil)
-		if took := time.Since(begun); took > 3*time.Second+patience/2 {
+		if took := time.Since(begun); took > 3*time.Second+testTimeout/2 {
 			t.Errorf("Open took %v", took)
 		}
 		if err2 := func() error { _, err := etcdlock.Open(ctx, "etcd://"+addr, nil); return err }(); err2 == nil {
@@ -122,12 +122,12 @@ func TestNoEtcd(t *testing.T) {
 	go http.Serve(web, http.NotFoundHandler())
 	says(t, open(web.Addr().String()), web.Addr().String())
 
-	mute, err := net.Listen("tcp", "127.0.0.1:0")
+	silent, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer mute.Close()
-	says(t, open(mute.Addr().String()), mute.Addr().String())
+	defer silent.Close()
+	says(t, open(silent.Addr().String()), silent.Addr().String())
 }
 
 // Without a quorum every call ends with ctx, and says what is wrong.
@@ -135,7 +135,7 @@ func TestNoQuorum(t *testing.T) {
 	t.Parallel()
 	c := etcdtest.Start(t, etcdtest.Options{Members: 3})
 	d := suite.Open(t, c.URL, nil)
-	p, r := place(t, d, "quorum")
+	p, r := enter(t, d, "quorum")
 	if _, err := p.Try(t.Context(), 1); err != nil {
 		t.Fatal(err)
 	}
@@ -147,12 +147,12 @@ func TestNoQuorum(t *testing.T) {
 		defer cancel()
 		begun := time.Now()
 		err := f(ctx)
-		if took := time.Since(begun); took > patience/2 {
+		if took := time.Since(begun); took > testTimeout/2 {
 			t.Errorf("%s took %v", what, took)
 		}
 		says(t, err)
 	}
-	fresh, _ := place(t, d, "another")
+	fresh, _ := enter(t, d, "another")
 	bounded("Try", func(ctx context.Context) error { _, err := fresh.Try(ctx, 1); return err })
 	bounded("Renew", func(ctx context.Context) error { return d.Renew(ctx, []driver.Hold{r.Hold})[0] })
 	bounded("Release", func(ctx context.Context) error { return d.Release(ctx, r.Hold, driver.End{}) })
@@ -160,7 +160,7 @@ func TestNoQuorum(t *testing.T) {
 	bounded("Open", func(ctx context.Context) error { _, err := etcdlock.Open(ctx, c.URL, nil); return err })
 	begun := time.Now()
 	d.Close()
-	if took := time.Since(begun); took > patience/2 {
+	if took := time.Since(begun); took > testTimeout/2 {
 		t.Errorf("Close took %v", took)
 	}
 }
@@ -179,7 +179,7 @@ func authCluster(t *testing.T, args ...string) *etcdtest.Cluster {
 		second(raw.RoleGrantPermission(ctx, "reader", "locks/", clientv3.GetPrefixRangeEnd("locks/"),
 			clientv3.PermissionType(clientv3.PermRead))),
 		second(raw.UserAdd(ctx, "user", "usersecret")), second(raw.UserGrantRole(ctx, "user", "locker")),
-		second(raw.UserAdd(ctx, "looker", "lookersecret")), second(raw.UserGrantRole(ctx, "looker", "reader")),
+		second(raw.UserAdd(ctx, "reader", "readersecret")), second(raw.UserGrantRole(ctx, "reader", "reader")),
 		second(raw.AuthEnable(ctx)),
 	} {
 		if err != nil && !strings.Contains(err.Error(), "already exist") {
@@ -207,8 +207,8 @@ func TestAuth(t *testing.T) {
 	says(t, open(at("", "/locks")), "user name and password")
 	says(t, open(at("user:usersecret@", "/other")), "lacks a permission")
 
-	looker := suite.Open(t, at("looker:lookersecret@", "/locks"), nil)
-	p, _ := place(t, looker, "x")
+	reader := suite.Open(t, at("reader:readersecret@", "/locks"), nil)
+	p, _ := enter(t, reader, "x")
 	_, err := p.Try(t.Context(), 1)
 	says(t, err, "lacks a permission")
 	if !errors.Is(err, driver.ErrNotDone) || !errors.Is(err, driver.ErrDenied) {
@@ -242,19 +242,19 @@ func TestAuth(t *testing.T) {
 		if err != nil {
 			t.Errorf("a wait for longer than the login: %v", err)
 		}
-	case <-time.After(patience):
+	case <-time.After(testTimeout):
 		t.Error("a waiter whose login was over was not woken")
 	}
 }
 
-// With the NOSPACE alarm nothing new is to be had, what is held is kept and can be given back, and afterwards all is
+// With the NOSPACE alarm nothing new can be acquired, what is held is kept and can be released, and afterwards all is
 // well.
 func TestNoSpace(t *testing.T) {
 	t.Parallel()
 	c := etcdtest.Start(t, etcdtest.Options{Args: []string{"--quota-backend-bytes=4194304"}})
 	raw := c.Client()
 	d := suite.Open(t, c.URL, nil)
-	p, r := place(t, d, "held")
+	p, r := enter(t, d, "held")
 	g, err := p.Try(t.Context(), 1)
 	if err != nil {
 		t.Fatal(err)
@@ -268,7 +268,7 @@ func TestNoSpace(t *testing.T) {
 	if !full {
 		t.Fatal("the cluster does not get full")
 	}
-	q, _ := place(t, d, "new")
+	q, _ := enter(t, d, "new")
 	_, err = q.Try(t.Context(), 1)
 	says(t, err, "NOSPACE")
 	if !errors.Is(err, driver.ErrNotDone) {
@@ -313,7 +313,7 @@ func TestTwoClusters(t *testing.T) {
 	defer cli.Close()
 	d := etcdlock.New(cli, nil)
 	defer d.Close()
-	for end := time.Now().Add(patience); ; {
+	for end := time.Now().Add(testTimeout); ; {
 		_, err := d.Inspect(t.Context(), "x")
 		if err != nil {
 			says(t, err, "different clusters")
@@ -331,7 +331,7 @@ func TestTLS(t *testing.T) {
 	cert, key := certificate(t, dir)
 	c := etcdtest.Start(t, etcdtest.Options{TLS: &etcdtest.TLS{Cert: cert, Key: key}})
 	d := suite.Open(t, "etcds://"+c.Members[0].Addr+"/locks?ca="+cert, nil)
-	p, r := place(t, d, "x")
+	p, r := enter(t, d, "x")
 	if _, err := p.Try(t.Context(), 1); err != nil {
 		t.Fatal(err)
 	}
@@ -375,8 +375,8 @@ func certificate(t *testing.T, dir string) (cert, key string) {
 	return write("cert.pem", "CERTIFICATE", der), write("key.pem", "EC PRIVATE KEY", keyDER)
 }
 
-// A cluster that was made anew behind the same address is no place where a lock could be found lost or free: its
-// answers are refused, the waiter does not get in, and the holder is told when its trust is over.
+// A cluster that was recreated behind the same address is not one where a lock could be found lost or free: its
+// responses are refused, the waiter does not acquire the lock, and the holder is notified when its trust is over.
 func TestAnotherCluster(t *testing.T) {
 	t.Parallel()
 	a, b := etcdtest.Start(t, etcdtest.Options{}), etcdtest.Start(t, etcdtest.Options{})
@@ -389,13 +389,13 @@ func TestAnotherCluster(t *testing.T) {
 		t.Fatal(err)
 	}
 	s.Redirect(b.Members[0].Addr)
-	for end := time.Now().Add(patience); ; time.Sleep(50 * time.Millisecond) {
-		p, _ := place(t, d, "new")
-		ctx, cancel := context.WithTimeout(t.Context(), patience)
+	for end := time.Now().Add(testTimeout); ; time.Sleep(50 * time.Millisecond) {
+		p, _ := enter(t, d, "new")
+		ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 		_, err := p.Try(ctx, 1)
 		cancel()
 		if err == nil {
-			t.Fatal("a lock was granted by another cluster")
+			t.Fatal("VIOLATION: a lock was granted by another cluster")
 		}
 		if strings.Contains(err.Error(), "different clusters") {
 			says(t, err, "different clusters", "recreated")
@@ -407,7 +407,7 @@ func TestAnotherCluster(t *testing.T) {
 	}
 	r, err := d.Inspect(t.Context(), "held")
 	if err == nil {
-		t.Errorf("the other cluster's answer is believed: %+v", r)
+		t.Errorf("VIOLATION: the other cluster's response is believed: %+v", r)
 	}
 	if err := l.Err(); err != nil {
 		t.Errorf("long before the deadline: %v", err)
@@ -418,12 +418,12 @@ func TestAnotherCluster(t *testing.T) {
 		if !ok || lost.Reason != pawl.Expired {
 			t.Errorf("the lease ended with %v", l.Err())
 		}
-	case <-time.After(patience):
-		t.Fatal("the holder was not told")
+	case <-time.After(testTimeout):
+		t.Fatal("the holder was not notified")
 	}
 	l.Unlock()
 	s.Redirect(a.Members[0].Addr)
-	for end := time.Now().Add(patience); ; time.Sleep(50 * time.Millisecond) {
+	for end := time.Now().Add(testTimeout); ; time.Sleep(50 * time.Millisecond) {
 		l, err := locks.Mutex("new").TryLock(t.Context())
 		if err == nil {
 			l.Unlock()
@@ -435,7 +435,7 @@ func TestAnotherCluster(t *testing.T) {
 	}
 }
 
-// A waiter whose permission is taken away, and with it its watch, is told so.
+// A waiter whose permission is taken away, and with it its watch, learns of it.
 func TestPermissionTaken(t *testing.T) {
 	t.Parallel()
 	c := authCluster(t)
@@ -461,7 +461,7 @@ func TestPermissionTaken(t *testing.T) {
 		got <- err
 		w.Unlock()
 	}()
-	for end := time.Now().Add(patience); ; time.Sleep(10 * time.Millisecond) {
+	for end := time.Now().Add(testTimeout); ; time.Sleep(10 * time.Millisecond) {
 		r, err := root.Get(t.Context(), "locks/taken/", clientv3.WithPrefix(), clientv3.WithCountOnly())
 		if err != nil {
 			t.Fatal(err)
@@ -483,8 +483,8 @@ func TestPermissionTaken(t *testing.T) {
 		if !errors.Is(err, pawl.ErrDenied) {
 			t.Errorf("the waiter got: %v", err)
 		}
-	case <-time.After(patience):
-		t.Error("the waiter was not told")
+	case <-time.After(testTimeout):
+		t.Error("the waiter was not notified")
 	}
 	if _, err := root.UserGrantRole(t.Context(), "user", "locker"); err != nil {
 		t.Fatal(err)

@@ -28,8 +28,8 @@ import (
 )
 
 const (
-	short    = 150 * time.Millisecond // long enough to show that somebody is blocked
-	patience = 20 * time.Second       // generous: the machine may be busy
+	short       = 150 * time.Millisecond // long enough to show that somebody is blocked
+	testTimeout = 20 * time.Second       // generous: the machine may be busy
 )
 
 // locker is a client of any kind at one name.
@@ -95,7 +95,7 @@ func ctlLocker(t testing.TB, c *etcdtest.Cluster, name string) *locker {
 	var cmd *exec.Cmd
 	return &locker{"etcdctl lock",
 		func(t testing.TB) int64 {
-			ctx, cancel := context.WithTimeout(context.Background(), 4*patience)
+			ctx, cancel := context.WithTimeout(context.Background(), 4*testTimeout)
 			t.Cleanup(cancel)
 			cmd = exec.CommandContext(ctx, bin, "--endpoints", c.Members[0].Addr, "lock", name, "--", "sh", "-c",
 				`echo "$ETCD_LOCK_REV"; read line <"$END"`)
@@ -120,7 +120,7 @@ func ctlLocker(t testing.TB, c *etcdtest.Cluster, name string) *locker {
 			}
 			defer f.Close()
 			fmt.Fprintln(f)
-			cmd.Wait() // etcdctl 3.4 answers the child's status in its own way
+			cmd.Wait() // etcdctl 3.4 returns the child's status in its own way
 		}}
 }
 
@@ -143,19 +143,19 @@ func TestBlockAndWake(t *testing.T) {
 			}()
 			select {
 			case <-got:
-				t.Fatalf("%s got the name that %s holds", b.what, a.what)
+				t.Fatalf("VIOLATION: %s got the name that %s holds", b.what, a.what)
 			case <-time.After(short):
 			}
 			waitQueued(t, c, name, 2)
 			select {
 			case <-got:
-				t.Fatalf("%s got the name that %s holds", b.what, a.what)
+				t.Fatalf("VIOLATION: %s got the name that %s holds", b.what, a.what)
 			case <-time.After(short):
 			}
 			a.unlock(t)
 			select {
 			case <-got:
-			case <-time.After(patience):
+			case <-time.After(testTimeout):
 				t.Fatalf("%s was not woken by the release of %s", b.what, a.what)
 			}
 			b.unlock(t)
@@ -168,7 +168,7 @@ func waitQueued(t testing.TB, c *etcdtest.Cluster, name string, n int) {
 	t.Helper()
 	cli := c.Client()
 	defer cli.Close()
-	for end := time.Now().Add(patience); ; time.Sleep(10 * time.Millisecond) {
+	for end := time.Now().Add(testTimeout); ; time.Sleep(10 * time.Millisecond) {
 		r, err := cli.Get(context.Background(), name+"/", clientv3.WithPrefix(), clientv3.WithCountOnly())
 		if err != nil {
 			t.Fatal(err)
@@ -182,26 +182,26 @@ func waitQueued(t testing.TB, c *etcdtest.Cluster, name string, n int) {
 	}
 }
 
-// A mixed line is served by age, one at a time, and with PeerToken all tokens rise.
-func TestLineAndTokens(t *testing.T) {
+// A mixed queue is served by age, one at a time, and with PeerToken all tokens rise.
+func TestQueueAndTokens(t *testing.T) {
 	c := etcdtest.Start(t, etcdtest.Options{})
 	noise := c.Client()
 	peer := &etcdlock.Options{PeerToken: true}
 	for _, opts := range []*etcdlock.Options{nil, peer} {
-		name := "line"
+		name := "queue"
 		if opts != nil {
-			name = "line with PeerToken"
+			name = "queue with PeerToken"
 		}
 		t.Run(name, func(t *testing.T) {
-			line := []*locker{mutexLocker(t, c, name), pawlLocker(t, c, name, opts), ctlLocker(t, c, name),
+			queue := []*locker{mutexLocker(t, c, name), pawlLocker(t, c, name, opts), ctlLocker(t, c, name),
 				pawlLocker(t, c, name, opts), mutexLocker(t, c, name), ctlLocker(t, c, name),
 				pawlLocker(t, c, name, opts), mutexLocker(t, c, name)}
 			type turn struct {
 				i     int
 				token int64
 			}
-			turns := make(chan turn, len(line))
-			for i, l := range line {
+			turns := make(chan turn, len(queue))
+			for i, l := range queue {
 				go func() { turns <- turn{i, l.lock(t)} }()
 				waitQueued(t, c, name, i+1)
 				for range 3 { // revisions that have nothing to do with the lock
@@ -211,31 +211,31 @@ func TestLineAndTokens(t *testing.T) {
 				}
 			}
 			last := map[string]int64{}
-			for i := range line {
+			for i := range queue {
 				var got turn
 				select {
 				case got = <-turns:
-				case <-time.After(patience):
-					t.Fatalf("number %d of the line got no turn", i)
+				case <-time.After(testTimeout):
+					t.Fatalf("number %d of the queue never acquired the lock", i)
 				}
 				if got.i != i {
-					t.Fatalf("number %d of the line (%s) got its turn before number %d", got.i, line[got.i].what, i)
+					t.Fatalf("VIOLATION: number %d of the queue (%s) acquired the lock before number %d", got.i, queue[got.i].what, i)
 				}
 				select {
 				case other := <-turns:
-					t.Fatalf("number %d holds the name beside number %d", other.i, i)
+					t.Fatalf("VIOLATION: number %d holds the name beside number %d", other.i, i)
 				case <-time.After(short / 3):
 				}
 				// pawl's own tokens are a numbering of their own.
 				numbering := "peers"
-				if opts == nil && line[i].what == "pawl" {
+				if opts == nil && queue[i].what == "pawl" {
 					numbering = "pawl"
 				}
 				if got.token <= last[numbering] {
-					t.Errorf("the token of number %d (%s) is %d, after %d", i, line[i].what, got.token, last[numbering])
+					t.Errorf("VIOLATION: the token of number %d (%s) is %d, after %d", i, queue[i].what, got.token, last[numbering])
 				}
 				last[numbering] = got.token
-				line[i].unlock(t)
+				queue[i].unlock(t)
 			}
 		})
 	}
@@ -253,7 +253,7 @@ func TestKey(t *testing.T) {
 	}
 	kv := r.Kvs[0]
 	if want := fmt.Sprintf("orders/4711/%x", kv.Lease); string(kv.Key) != want || kv.Lease == 0 {
-		t.Errorf("the key is %q with lease %x, right would be %q", kv.Key, kv.Lease, want)
+		t.Errorf("the key is %q with lease %x, want %q", kv.Key, kv.Lease, want)
 	}
 	if token != kv.CreateRevision<<8 {
 		t.Errorf("the token is %d, the create revision %d", token, kv.CreateRevision)
@@ -284,13 +284,13 @@ func within(t testing.TB, what string, f func()) {
 	}()
 	select {
 	case <-done:
-	case <-time.After(patience):
+	case <-time.After(testTimeout):
 		t.Fatalf("%s is blocked", what)
 	}
 }
 
 // A foreign contender is shown, and can be ended from what is shown.
-func TestInspectAndSteal(t *testing.T) {
+func TestInspectAndForceRelease(t *testing.T) {
 	c := etcdtest.Start(t, etcdtest.Options{})
 	d := suite.Open(t, c.URL, nil)
 	m := mutexLocker(t, c, "shown")
@@ -312,8 +312,8 @@ func TestInspectAndSteal(t *testing.T) {
 	}
 	select {
 	case <-got:
-	case <-time.After(patience):
-		t.Fatal("the next one was not let in")
+	case <-time.After(testTimeout):
+		t.Fatal("the next one did not acquire the lock")
 	}
 	if err := d.Release(t.Context(), h.Hold, driver.End{}); err != driver.ErrNotHeld {
 		t.Errorf("ending it again: %v", err)
@@ -347,7 +347,7 @@ func TestOtherKinds(t *testing.T) {
 			m := mutexLocker(t, c, name)
 			m.lock(t)
 			if _, err := of(name).TryLock(t.Context()); err == nil {
-				t.Fatal("taken beside a foreign mutex")
+				t.Fatal("VIOLATION: acquired beside a foreign mutex")
 			}
 			m.unlock(t)
 			l, err := of(name).Lock(t.Context())
@@ -359,13 +359,13 @@ func TestOtherKinds(t *testing.T) {
 			waitQueued(t, c, name, 2)
 			select {
 			case <-got:
-				t.Fatal("a foreign mutex was taken beside it")
+				t.Fatal("VIOLATION: a foreign mutex was acquired beside it")
 			case <-time.After(short):
 			}
 			l.Unlock()
 			select {
 			case <-got:
-			case <-time.After(patience):
+			case <-time.After(testTimeout):
 				t.Fatal("the foreign mutex was not woken")
 			}
 			m.unlock(t)
@@ -373,7 +373,7 @@ func TestOtherKinds(t *testing.T) {
 	}
 }
 
-// Elections: pawl and concurrency.Election lead by turns, and each sees the other's leader and value.
+// Elections: pawl and concurrency.Election lead alternately, and each sees the other's leader and value.
 func TestElection(t *testing.T) {
 	c := etcdtest.Start(t, etcdtest.Options{})
 	d := etcdlock.New(c.Client(), &etcdlock.Options{PeerToken: true})
@@ -384,12 +384,12 @@ func TestElection(t *testing.T) {
 	}
 	t.Cleanup(func() { s.Close() })
 	e := concurrency.NewElection(s, "leader")
-	told := make(chan struct{}, 16)
+	notified := make(chan struct{}, 16)
 	r := driver.Request{Hold: driver.Hold{Kind: driver.Leader, Name: "leader",
 		ID: "11111111-2222-4333-8444-555555555555:1", Permits: 1, TTL: 10 * time.Second},
 		Wait: true, Value: []byte("pawl leads"), Notify: func(driver.Signal) {
 			select {
-			case told <- struct{}{}:
+			case notified <- struct{}{}:
 			default:
 			}
 		}}
@@ -401,7 +401,7 @@ func TestElection(t *testing.T) {
 		t.Fatal(err)
 	}
 	if _, err := p.Try(t.Context(), 1); err == nil {
-		t.Fatal("pawl leads beside the peer")
+		t.Fatal("VIOLATION: pawl leads beside the peer")
 	}
 	rec, err := d.Inspect(t.Context(), "leader")
 	if err != nil || len(rec.Holds) != 1 {
@@ -412,7 +412,7 @@ func TestElection(t *testing.T) {
 		t.Fatal(err)
 	}
 	var g driver.Grant
-	for end := time.Now().Add(patience); ; {
+	for end := time.Now().Add(testTimeout); ; {
 		if g, err = p.Try(t.Context(), 1); err == nil {
 			break
 		}
@@ -420,12 +420,12 @@ func TestElection(t *testing.T) {
 			t.Fatalf("pawl does not lead: %v", err)
 		}
 		select {
-		case <-told:
+		case <-notified:
 		case <-time.After(time.Second):
 		}
 	}
 	if g.Token <= first {
-		t.Errorf("pawl's term is %d, the one before was %d", g.Token, first)
+		t.Errorf("VIOLATION: pawl's term is %d, the one before was %d", g.Token, first)
 	}
 	resp, err := e.Leader(t.Context())
 	if err != nil || string(resp.Kvs[0].Value) != "pawl leads" || resp.Kvs[0].CreateRevision != g.Token {
@@ -441,14 +441,14 @@ func TestElection(t *testing.T) {
 	select {
 	case err := <-led:
 		if err != nil || e.Rev() <= g.Token {
-			t.Errorf("the peer's term is %d after %d, %v", e.Rev(), g.Token, err)
+			t.Errorf("VIOLATION: the peer's term is %d after %d, %v", e.Rev(), g.Token, err)
 		}
-	case <-time.After(patience):
+	case <-time.After(testTimeout):
 		t.Fatal("the peer does not lead")
 	}
 }
 
-// Processes of all kinds that take turns never meet.
+// Processes of all kinds that alternate never meet.
 func TestNeverBoth(t *testing.T) {
 	c := etcdtest.Start(t, etcdtest.Options{})
 	const name = "mixed"
@@ -468,7 +468,7 @@ func TestNeverBoth(t *testing.T) {
 				l.lock(t)
 				mu.Lock()
 				if inside != "" {
-					t.Errorf("%s %d is inside beside %s", l.what, i, inside)
+					t.Errorf("VIOLATION: %s %d is inside beside %s", l.what, i, inside)
 				}
 				inside = fmt.Sprint(l.what, " ", i)
 				order = append(order, l.what)
@@ -483,11 +483,11 @@ func TestNeverBoth(t *testing.T) {
 	}
 	wg.Wait()
 	if slices.Index(order, "concurrency.Mutex") < 0 || slices.Index(order, "etcdctl lock") < 0 {
-		t.Error("some got no turn")
+		t.Error("some never acquired the lock")
 	}
 }
 
-// A waiting etcdctl that is interrupted leaves the line, and pawl behind it gets in.
+// A waiting etcdctl that is interrupted leaves the queue, and pawl behind it acquires the lock.
 func TestInterrupted(t *testing.T) {
 	c := etcdtest.Start(t, etcdtest.Options{})
 	bin, err := etcdtest.Etcdctl()
@@ -515,8 +515,8 @@ func TestInterrupted(t *testing.T) {
 	a.unlock(t)
 	select {
 	case <-got:
-	case <-time.After(patience):
-		t.Fatal("the one behind was not let in")
+	case <-time.After(testTimeout):
+		t.Fatal("the one behind did not acquire the lock")
 	}
 	b.unlock(t)
 }

@@ -23,7 +23,7 @@ import (
 	"github.com/pawl-lock/pawl/etcdlock/etcdtest"
 )
 
-// A cycler takes a name and gives it back, once.
+// A cycler acquires and releases a name, once.
 type cycler func(name string) error
 
 // pawlClient is one process's pawl.
@@ -63,7 +63,7 @@ func mutexCycle(b *testing.B, cli *clientv3.Client) cycler {
 // turn is how many cycles each goroutine of BenchmarkUncontended makes before all change over.
 const turn = 20
 
-// BenchmarkUncontended takes free names, each goroutine its own. All goroutines use the one, then all the other, again
+// BenchmarkUncontended acquires free names, each goroutine its own. All goroutines use the one, then all the other, again
 // and again, so that both meet the same machine. The ratios are those of two neighbouring turns; reported is the
 // median.
 func BenchmarkUncontended(b *testing.B) {
@@ -130,7 +130,7 @@ func median(xs []float64) float64 {
 	return xs[len(xs)/2]
 }
 
-// BenchmarkHot takes one name with 1,000 goroutines of one process.
+// BenchmarkHot acquires one name with 1,000 goroutines of one process.
 func BenchmarkHot(b *testing.B) {
 	c := etcdtest.Start(b, etcdtest.Options{Durable: true})
 	for _, what := range []string{"mutex", "pawl"} {
@@ -206,12 +206,12 @@ func report(b *testing.B, all []time.Duration) {
 	b.ReportMetric(float64(all[len(all)*99/100].Microseconds()), "p99-µs")
 }
 
-// BenchmarkHandOver measures the time from the start of a release in one process to the grant in another that waits.
-func BenchmarkHandOver(b *testing.B) {
+// BenchmarkHandover measures the time from the start of a release in one process to the grant in another that waits.
+func BenchmarkHandover(b *testing.B) {
 	c := etcdtest.Start(b, etcdtest.Options{Durable: true})
 	trip := roundTrip(b, c)
 	for _, what := range []string{"mutex", "pawl"} {
-		for _, busy := range []bool{false, true} { // others write to the store meanwhile
+		for _, busy := range []bool{false, true} { // others write to the cluster meanwhile
 			b.Run(fmt.Sprintf("%s/busy=%v", what, busy), func(b *testing.B) {
 				if busy {
 					defer traffic(b, c)()
@@ -274,7 +274,7 @@ func BenchmarkHandOver(b *testing.B) {
 	}
 }
 
-// roundTrip is what one committed write takes: the unit of the store.
+// roundTrip is what one committed write takes: the unit of the backend.
 func roundTrip(b *testing.B, c *etcdtest.Cluster) time.Duration {
 	cli := c.Client()
 	var all []time.Duration
@@ -290,7 +290,7 @@ func roundTrip(b *testing.B, c *etcdtest.Cluster) time.Duration {
 	return all[len(all)/2]
 }
 
-// traffic writes to the store until the answer is called.
+// traffic writes to the cluster until the returned function is called.
 func traffic(b *testing.B, c *etcdtest.Cluster) func() {
 	cli := c.Client()
 	ctx, cancel := context.WithCancel(context.Background())

@@ -43,13 +43,13 @@ func TestMain(m *testing.M) {
 	}())
 }
 
-const patience = 30 * time.Second
+const testTimeout = 30 * time.Second
 
 func fresh() string { return "t-" + rand.Text()[:12] }
 
 func open(t testing.TB, addrs string, session time.Duration) *zklock.Driver {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 	defer cancel()
 	d, err := zklock.Open(ctx, "zookeeper://"+addrs+"/locks", &zklock.Options{SessionTimeout: session})
 	if err != nil {
@@ -109,7 +109,7 @@ func TestLeaderKilled(t *testing.T) {
 			lease.Unlock()
 			break
 		}
-		if time.Since(killed) > patience {
+		if time.Since(killed) > testTimeout {
 			t.Fatalf("no lock %v after the leader's death: %v", time.Since(killed), err)
 		}
 		time.Sleep(50 * time.Millisecond)
@@ -130,7 +130,7 @@ func TestLeaderKilled(t *testing.T) {
 			t.Errorf("Unlock of holder %d: %v", i, err)
 		}
 	}
-	t.Logf("the first new lock was had %v after the leader's death", back.Round(time.Millisecond))
+	t.Logf("the first new lock was acquired %v after the leader's death", back.Round(time.Millisecond))
 }
 
 // TestRollingRestart: one server after the other restarts, and no lease is lost.
@@ -205,7 +205,7 @@ func TestMemberHangs(t *testing.T) {
 	}
 }
 
-// TestMinority: servers without a quorum are told apart from those that are down.
+// TestMinority: servers without a quorum are distinguished from those that are down.
 func TestMinority(t *testing.T) {
 	t.Parallel()
 	for mode, want := range map[string]string{"false": "not part of a quorum", "true": "read-only"} {
@@ -219,7 +219,7 @@ func TestMinority(t *testing.T) {
 			}
 			e[0].Kill()
 			e[1].Kill()
-			for end := time.Now().Add(patience); mode == "true" &&
+			for end := time.Now().Add(testTimeout); mode == "true" &&
 				e[2].Mode() != "read-only"; time.Sleep(50 * time.Millisecond) {
 				if time.Now().After(end) {
 					t.Fatal("the server does not become read-only")
@@ -238,14 +238,14 @@ func TestMinority(t *testing.T) {
 			}
 			select {
 			case <-lease.Done():
-			case <-time.After(patience):
-				t.Error("a holder on the side of a minority is not told of its loss")
+			case <-time.After(testTimeout):
+				t.Error("a holder on the side of a minority is not notified of its loss")
 			}
 		})
 	}
 }
 
-// TestReleaseIsSeenEverywhere: members lag behind, but who asks after a release is never told of the old holder.
+// TestReleaseIsSeenEverywhere: members lag behind, but who reads after a release is never shown the old holder.
 func TestReleaseIsSeenEverywhere(t *testing.T) {
 	t.Parallel()
 	var clients []*pawl.Client
@@ -287,10 +287,10 @@ func TestExclusionOnThree(t *testing.T) {
 					return
 				}
 				if n := inside.Add(1); n != 1 {
-					t.Errorf("%d are inside", n)
+					t.Errorf("VIOLATION: %d are inside", n)
 				}
 				if old := last.Swap(lease.Token()); old >= lease.Token() {
-					t.Errorf("token %d follows %d", lease.Token(), old)
+					t.Errorf("VIOLATION: token %d follows %d", lease.Token(), old)
 				}
 				inside.Add(-1)
 				if err := lease.Unlock(); err != nil {

@@ -52,8 +52,8 @@ func child() int {
 			}
 		case "unlock":
 			fmt.Println("unlocked", lease.Unlock())
-		case "stop": // it is stopped from outside, and looks at its lease the instant it runs again
-			at := driver.Now() // before the stop, which may come as soon as the word is out
+		case "stop": // it is stopped from outside, and checks its lease the instant it runs again
+			at := driver.Now() // before the stop, which may come as soon as the output is written
 			fmt.Println("stopping")
 			for {
 				now := driver.Now()
@@ -107,16 +107,16 @@ func start(t *testing.T, addrs, lock string, session time.Duration) *process {
 	return p
 }
 
-func (p *process) say(command string) { fmt.Fprintln(p.in, command) }
+func (p *process) send(command string) { fmt.Fprintln(p.in, command) }
 
 // want reads the next answer, which must begin like that.
 func (p *process) want(prefix string) string {
 	p.t.Helper()
-	silent := time.AfterFunc(patience, func() { p.cmd.Process.Kill() })
+	silent := time.AfterFunc(testTimeout, func() { p.cmd.Process.Kill() })
 	defer silent.Stop()
 	line, err := p.out.ReadString('\n')
 	if err != nil || !strings.HasPrefix(line, prefix) {
-		p.t.Fatalf("a process says %q (%v), want %q within %v", line, err, prefix, patience)
+		p.t.Fatalf("a process says %q (%v), want %q within %v", line, err, prefix, testTimeout)
 	}
 	return strings.TrimSpace(strings.TrimPrefix(line, prefix))
 }
@@ -132,7 +132,7 @@ func TestFIFOOverProcesses(t *testing.T) {
 	}
 	waiters := func(n int) {
 		t.Helper()
-		for end := time.Now().Add(patience); ; time.Sleep(2 * time.Millisecond) {
+		for end := time.Now().Add(testTimeout); ; time.Sleep(2 * time.Millisecond) {
 			conn.Sync("/locks/" + name)
 			children, _, err := conn.Children("/locks/" + name)
 			if err == nil && len(children) == n {
@@ -143,7 +143,7 @@ func TestFIFOOverProcesses(t *testing.T) {
 			}
 		}
 	}
-	ps[0].say("lock")
+	ps[0].send("lock")
 	last, _ := strconv.ParseInt(ps[0].want("locked "), 10, 64)
 	for round := range 10 {
 		order := []int{1, 2, 3}
@@ -151,19 +151,19 @@ func TestFIFOOverProcesses(t *testing.T) {
 			order = []int{3, 1, 2}
 		}
 		for i, k := range order {
-			ps[k].say("lock")
+			ps[k].send("lock")
 			waiters(i + 2)
 		}
 		holder := 0
 		for _, k := range append(order, 0) {
-			ps[holder].say("unlock")
+			ps[holder].send("unlock")
 			ps[holder].want("unlocked <nil>")
 			if k == 0 {
-				ps[0].say("lock")
+				ps[0].send("lock")
 			}
 			token, _ := strconv.ParseInt(ps[k].want("locked "), 10, 64)
 			if token <= last {
-				t.Errorf("token %d follows %d", token, last)
+				t.Errorf("VIOLATION: token %d follows %d", token, last)
 			}
 			last, holder = token, k
 			if k != 0 {
@@ -182,37 +182,37 @@ func indexOf(list []int, x int) int {
 	return -1
 }
 
-// TestStoppedHolder: a process that was stopped for longer than its session is told of the loss by the first look at
+// TestStoppedHolder: a process that was stopped for longer than its session is aware of the loss at its first check of
 // its lease after it goes on, before anything else could tell it; and somebody else had the lock meanwhile.
 func TestStoppedHolder(t *testing.T) {
 	t.Parallel()
 	const session = 3 * time.Second
 	name := fresh()
 	p := start(t, three.Addrs(), name, session)
-	p.say("lock")
+	p.send("lock")
 	token, _ := strconv.ParseInt(p.want("locked "), 10, 64)
-	p.say("stop")
+	p.send("stop")
 	p.want("stopping")
 	p.cmd.Process.Signal(syscall.SIGSTOP)
 	stopped := time.Now()
 	rival := client(t, three.Addrs(), session)
-	ctx, cancel := context.WithTimeout(t.Context(), session+patience)
+	ctx, cancel := context.WithTimeout(t.Context(), session+testTimeout)
 	defer cancel()
 	lease, err := rival.FairMutex(name).Lock(ctx)
 	if err != nil {
 		t.Fatalf("nobody gets the name of a stopped holder: %v", err)
 	}
 	if lease.Token() <= token {
-		t.Errorf("token %d follows %d", lease.Token(), token)
+		t.Errorf("VIOLATION: token %d follows %d", lease.Token(), token)
 	}
-	// The servers count from the session's last word, which came before the stop; the process must see a gap of its
+	// The servers count from the session's last request, which came before the stop; the process must see a gap of its
 	// own.
 	time.Sleep(time.Until(stopped.Add(session)))
 	p.cmd.Process.Signal(syscall.SIGCONT)
 	if got := p.want("resumed "); !strings.HasPrefix(got, "false") {
-		t.Errorf("a holder that was stopped for longer than its session still trusts its lease: %q", got)
+		t.Errorf("VIOLATION: a holder that was stopped for longer than its session still trusts its lease: %q", got)
 	}
 	lease.Unlock()
-	p.say("lock") // it is usable as before
+	p.send("lock") // it is usable as before
 	p.want("locked ")
 }

@@ -98,11 +98,11 @@ public class Peer {
                         lock.unlock();
                         System.out.println("unlocked");
                         break;
-                    case "lockAt": // for benchmarks: when it was had
+                    case "lockAt": // for benchmarks: when it was acquired
                         lock.lock(-1);
                         System.out.println(System.nanoTime());
                         break;
-                    case "unlockAt": { // and when it was let go
+                    case "unlockAt": { // and when it was released
                         long at = System.nanoTime();
                         lock.unlock();
                         System.out.println(at);

@@ -16,10 +16,10 @@ import (
 )
 
 // BenchmarkBeside measures pawl beside Curator and the Lock of go-zookeeper, in turns on one server that writes through
-// to the disk: an uncontended cycle, and a hand-over from one client to another that waits. It reports medians, also of
+// to the disk: an uncontended cycle, and a handover from one client to another that waits. It reports medians, also of
 // the quotients within each turn, which tell more on a busy machine, and quartiles.
 //
-//	go test -run - -bench . -benchtime 1x ./interop
+//	go test -run - -bench . -benchtime 1x ./integration/interop
 func BenchmarkBeside(b *testing.B) {
 	s := zktest.Start(b, zktest.Config{Sync: true, Java: []string{"-XX:TieredStopAtLevel=4"}})
 	clients := []struct {
@@ -40,7 +40,7 @@ func BenchmarkBeside(b *testing.B) {
 		measure func(a, b contender) time.Duration
 	}{
 		{"cycle", func(a, b contender) time.Duration { return a.cycles(cycles) }},
-		{"hand-over", func(a, b contender) time.Duration { return handovers(a, b, cycles) }},
+		{"handover", func(a, b contender) time.Duration { return handovers(a, b, cycles) }},
 	} {
 		took, times := make([][]float64, len(clients)), make([][]float64, len(clients))
 		for range rounds * b.N {
@@ -63,8 +63,8 @@ func BenchmarkBeside(b *testing.B) {
 
 // contender is one client of one lock. Its instants are those of the machine's clock since it started.
 type contender struct {
-	lock   func() time.Duration // returns when it was had
-	unlock func() time.Duration // returns when it was let go
+	lock   func() time.Duration // returns when it was acquired
+	unlock func() time.Duration // returns when it was released
 	cycles func(n int) time.Duration
 }
 
@@ -75,7 +75,7 @@ func handovers(a, b contender, n int) time.Duration {
 	for range n {
 		got := make(chan time.Duration, 1)
 		go func() { got <- b.lock() }()
-		time.Sleep(10 * time.Millisecond) // it is in line
+		time.Sleep(10 * time.Millisecond) // it is in the queue
 		gone := a.unlock()
 		took = append(took, <-got-gone)
 		a, b = b, a
@@ -144,8 +144,8 @@ func newGoZK(b *testing.B, s *zktest.Server) contender {
 func newCurator(b *testing.B, s *zktest.Server) contender {
 	p := curatorOn(b, s, "curator", "mutex")
 	ask := func(command string) time.Duration {
-		p.say(command)
-		text := p.hear()
+		p.send(command)
+		text := p.receive()
 		n, err := strconv.ParseInt(text, 10, 64)
 		if err != nil {
 			panic(fmt.Sprintf("Curator says %q", text))

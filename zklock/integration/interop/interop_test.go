@@ -60,7 +60,7 @@ func TestMain(m *testing.M) {
 	}())
 }
 
-const patience = 2 * time.Minute // a Java machine starts slowly where others are at work
+const testTimeout = 2 * time.Minute // a Java machine starts slowly where others are at work
 
 func fresh() string { return "t-" + rand.Text()[:12] }
 
@@ -120,39 +120,39 @@ func start(t testing.TB, cmd *exec.Cmd) *peer {
 	return p
 }
 
-func (p *peer) say(command string) { fmt.Fprintln(p.in, command) }
+func (p *peer) send(command string) { fmt.Fprintln(p.in, command) }
 
 func (p *peer) want(answer string) {
 	p.t.Helper()
-	if got := p.hear(); got != answer {
+	if got := p.receive(); got != answer {
 		p.t.Fatalf("the peer says %q, want %q", got, answer)
 	}
 }
 
-func (p *peer) hear() string {
+func (p *peer) receive() string {
 	p.t.Helper()
 	select {
 	case got := <-p.out:
 		return got
-	case <-time.After(patience):
+	case <-time.After(testTimeout):
 		p.t.Fatal("the peer says nothing")
 		return ""
 	}
 }
 
-// mustBlock wants no answer for a while.
+// mustBlock wants no response for a while.
 func (p *peer) mustBlock() {
 	p.t.Helper()
 	select {
 	case got := <-p.out:
-		p.t.Fatalf("the peer should wait, but says %q", got)
+		p.t.Fatalf("VIOLATION: the peer should wait, but says %q", got)
 	case <-time.After(400 * time.Millisecond):
 	}
 }
 
 func client(t *testing.T, opts *zklock.Options) *pawl.Client {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 	defer cancel()
 	d, err := zklock.Open(ctx, "zookeeper://"+server.Addr+"/locks", opts)
 	if err != nil {
@@ -167,14 +167,14 @@ func client(t *testing.T, opts *zklock.Options) *pawl.Client {
 func bothWays(t *testing.T, ours pawl.Locker, p *peer) {
 	t.Helper()
 	for range 3 {
-		p.say("lock")
+		p.send("lock")
 		p.want("locked")
 		if _, err := ours.TryLock(t.Context()); !errors.Is(err, pawl.ErrHeld) {
-			t.Fatalf("TryLock beside the peer's hold: %v", err)
+			t.Fatalf("%sTryLock beside the peer's hold: %v", violationIfNil(err), err)
 		}
 		got := make(chan *pawl.Lease, 1)
 		go func() {
-			ctx, cancel := context.WithTimeout(t.Context(), patience)
+			ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 			defer cancel()
 			lease, err := ours.Lock(ctx)
 			if err != nil {
@@ -184,22 +184,22 @@ func bothWays(t *testing.T, ours pawl.Locker, p *peer) {
 		}()
 		select {
 		case <-got:
-			t.Fatal("Lock should wait for the peer")
+			t.Fatal("VIOLATION: Lock should wait for the peer")
 		case <-time.After(300 * time.Millisecond):
 		}
-		p.say("unlock")
+		p.send("unlock")
 		p.want("unlocked")
 		released := time.Now()
 		lease := <-got
 		if took := time.Since(released); took > 5*time.Second {
-			t.Errorf("pawl got in %v after the peer's release: it was not woken, but looked by itself", took)
+			t.Errorf("pawl acquired the lock %v after the peer's release: it was not woken, but polled", took)
 		}
 		if lease == nil {
 			return
 		}
-		p.say("try 300")
+		p.send("try 300")
 		p.want("busy")
-		p.say("lock")
+		p.send("lock")
 		p.mustBlock()
 		if err := lease.Unlock(); err != nil {
 			t.Fatalf("Unlock: %v", err)
@@ -207,9 +207,9 @@ func bothWays(t *testing.T, ours pawl.Locker, p *peer) {
 		released = time.Now()
 		p.want("locked")
 		if took := time.Since(released); took > 5*time.Second {
-			t.Errorf("the peer got in %v after pawl's release", took)
+			t.Errorf("the peer acquired the lock %v after pawl's release", took)
 		}
-		p.say("unlock")
+		p.send("unlock")
 		p.want("unlocked")
 	}
 }
@@ -254,15 +254,15 @@ func TestCuratorReadersShare(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		p.say("try 5000")
+		p.send("try 5000")
 		p.want("locked")
 		if err := lease.Unlock(); err != nil {
 			t.Fatal(err)
 		}
 		if lease, err = ours.TryLock(t.Context()); err != nil {
-			t.Fatalf("TryLock beside Curator's reader: %v", err)
+			t.Fatalf("%sTryLock beside Curator's reader: %v", violationIfNil(err), err)
 		}
-		p.say("unlock")
+		p.send("unlock")
 		p.want("unlocked")
 		lease.Unlock()
 	}
@@ -278,20 +278,20 @@ func TestCuratorSemaphore(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	p.say("lock")
+	p.send("lock")
 	p.want("locked")
 	if _, err := sem.TryLock(t.Context()); !errors.Is(err, pawl.ErrHeld) {
 		t.Errorf("the fourth of three permits: %v", err)
 	}
-	p.say("unlock")
+	p.send("unlock")
 	p.want("unlocked")
 	third, err := sem.TryLock(t.Context())
 	if err != nil {
 		t.Fatalf("the third permit: %v", err)
 	}
-	p.say("try 300")
+	p.send("try 300")
 	p.want("busy")
-	p.say("lock")
+	p.send("lock")
 	p.mustBlock()
 	if err := two.Unlock(); err != nil {
 		t.Fatal(err)
@@ -310,43 +310,43 @@ func TestCuratorLatch(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer d.Close()
-	news := make(chan driver.Signal, 10)
+	signals := make(chan driver.Signal, 10)
 	ask := func(n int) driver.Place {
 		t.Helper()
 		r := driver.Request{Hold: driver.Hold{Kind: driver.Leader, Name: name,
 			ID: fmt.Sprintf("0f1e2d3c-4b5a-4678-9abc-def012345678:%d", n), Permits: 1, TTL: time.Minute},
-			Value: []byte("pawl-peer"), Wait: true, Notify: func(s driver.Signal) { news <- s }}
-		place, err := d.Enter(t.Context(), r)
+			Value: []byte("pawl-peer"), Wait: true, Notify: func(s driver.Signal) { signals <- s }}
+		contender, err := d.Enter(t.Context(), r)
 		if err != nil {
 			t.Fatal(err)
 		}
-		return place
+		return contender
 	}
 	ours := ask(1)
 	if _, err := ours.Try(t.Context(), 1); err != nil {
 		t.Fatal(err)
 	}
-	p.say("lock")
+	p.send("lock")
 	p.mustBlock()
-	watcher.say("leader")
+	watcher.send("leader")
 	watcher.want("participants pawl-peer* curator-peer")
 	if err := ours.Leave(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	p.want("locked")
-	watcher.say("leader")
+	watcher.send("leader")
 	watcher.want("participants curator-peer*")
 	next := ask(2)
 	var held *driver.HeldError
 	if _, err := next.Try(t.Context(), 1); !errors.As(err, &held) || string(held.By.Value) != "curator-peer" {
-		t.Fatalf("beside Curator's leader: %v", err)
+		t.Fatalf("%sbeside Curator's leader: %v", violationIfNil(err), err)
 	}
-	p.say("unlock")
+	p.send("unlock")
 	p.want("unlocked")
 	select {
-	case <-news:
-	case <-time.After(patience):
-		t.Fatal("not told that Curator's leader resigned")
+	case <-signals:
+	case <-time.After(testTimeout):
+		t.Fatal("not notified that Curator's leader resigned")
 	}
 	if _, err := next.Try(t.Context(), 1); err != nil {
 		t.Fatal(err)
@@ -385,7 +385,7 @@ func TestCuratorCrowd(t *testing.T) {
 func crowd(t *testing.T, peers []*peer, file string, ours func() pawl.Locker, rounds int) {
 	t.Helper()
 	for _, p := range peers {
-		p.say(fmt.Sprintf("hammer %d %s", rounds, file))
+		p.send(fmt.Sprintf("hammer %d %s", rounds, file))
 	}
 	var wg sync.WaitGroup
 	for range 2 {
@@ -412,7 +412,7 @@ func crowd(t *testing.T, peers []*peer, file string, ours func() pawl.Locker, ro
 	}
 }
 
-// TestCuratorHonoursAMinimumHold: what keeps the name taken after a release stands in the hold's place in line.
+// TestCuratorHonoursAMinimumHold: what keeps the name held after a release stands in the hold's position in the queue.
 func TestCuratorHonoursAMinimumHold(t *testing.T) {
 	t.Parallel()
 	for _, kind := range []string{"mutex", "write", "semaphore"} {
@@ -433,14 +433,14 @@ func TestCuratorHonoursAMinimumHold(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			p.say("lock")
+			p.send("lock")
 			p.mustBlock()
 			if err := lease.Unlock(); err != nil {
 				t.Fatal(err)
 			}
 			p.want("locked")
 			if took := time.Since(begin); took < 2900*time.Millisecond {
-				t.Errorf("Curator got in after %v of a minimum of 3s", took)
+				t.Errorf("VIOLATION: Curator acquired the lock after %v of a minimum of 3s", took)
 			}
 		})
 	}
@@ -451,13 +451,13 @@ func TestCuratorMismatch(t *testing.T) {
 	t.Parallel()
 	name := fresh()
 	p := curator(t, name, "semaphore", "1")
-	p.say("lock")
+	p.send("lock")
 	p.want("locked")
 	c := client(t, nil)
 	if _, err := c.Mutex(name).TryLock(t.Context()); !errors.Is(err, pawl.ErrMismatch) {
 		t.Errorf("a mutex on Curator's semaphore: %v", err)
 	}
-	p.say("unlock")
+	p.send("unlock")
 	p.want("unlocked")
 	lease, err := c.Mutex(name).TryLock(t.Context())
 	if err != nil {
@@ -466,12 +466,12 @@ func TestCuratorMismatch(t *testing.T) {
 	lease.Unlock()
 }
 
-// TestStealFromCurator shows Curator's holder by its node's name, and ends it.
-func TestStealFromCurator(t *testing.T) {
+// TestForceReleaseOfCurator shows Curator's holder by its node's name, and ends it.
+func TestForceReleaseOfCurator(t *testing.T) {
 	t.Parallel()
 	name := fresh()
 	p := curator(t, name, "mutex")
-	p.say("lock")
+	p.send("lock")
 	p.want("locked")
 	d, err := zklock.Open(t.Context(), "zookeeper://"+server.Addr+"/locks", nil)
 	if err != nil {
@@ -519,29 +519,37 @@ func TestUntaughtKazoo(t *testing.T) {
 	logged := make(lines, 10)
 	m := client(t, &zklock.Options{Logger: slog.New(slog.NewTextHandler(logged, nil))}).Mutex(name)
 	p := kazoo(t, name, "default")
-	p.say("lock")
+	p.send("lock")
 	p.want("locked")
 	_, err := m.TryLock(t.Context())
 	var held *pawl.HeldError
 	if !errors.As(err, &held) || held.Holder.Label != "kazoo-peer" {
-		t.Errorf("TryLock beside an untaught kazoo: %v", err)
+		t.Errorf("%sTryLock beside an untaught kazoo: %v", violationIfNil(err), err)
 	}
 	select {
 	case s := <-logged:
 		if !strings.Contains(s, "kazoo") {
 			t.Errorf("logged was %q", s)
 		}
-	case <-time.After(patience):
+	case <-time.After(testTimeout):
 		t.Error("the untaught kazoo was not logged")
 	}
-	p.say("unlock")
+	p.send("unlock")
 	p.want("unlocked")
 	lease, err := m.TryLock(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}
 	// What nobody can help: it does not see pawl.
-	p.say("lock")
+	p.send("lock")
 	p.want("locked")
 	lease.Unlock()
+}
+
+// violationIfNil marks the failure of an acquisition that had to be refused, if it was granted.
+func violationIfNil(err error) string {
+	if err == nil {
+		return "VIOLATION: "
+	}
+	return ""
 }
