@@ -2,7 +2,7 @@
 # Installs the Debian packages that the tests start servers from. Does nothing if they are there.
 set -eu
 packages='redis-server mariadb-server postgresql pgbouncer faketime etcd-server etcd-client zookeeper
-	nutcracker python3-kazoo python3-redis default-jdk-headless maven prometheus chromium'
+	nutcracker python3-kazoo python3-redis default-jdk-headless maven prometheus chromium cron systemd'
 missing=
 for p in $packages; do
 	[ "$(dpkg-query -W -f '${db:Status-Status}' "$p" 2>/dev/null)" = installed ] || missing="$missing $p"
