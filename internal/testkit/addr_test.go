@@ -8,8 +8,8 @@ import (
 	"testing"
 )
 
-// No address is given twice, in one process or in two, though nobody listens there yet. Among so many, chance alone
-// would repeat some.
+// FreeAddr never returns an address twice, in one process or in two, even while it is unused. The test takes so many
+// that random choice alone would repeat some.
 func TestFreeAddrIsReserved(t *testing.T) {
 	const each = 400
 	var addrs []string

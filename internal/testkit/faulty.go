@@ -26,7 +26,7 @@ type Call struct {
 }
 
 // WithFault returns a Faulty.
-func WithFault(store driver.Driver, f Fault) Faulty { return Faulty{store, f} }
+func WithFault(d driver.Driver, f Fault) Faulty { return Faulty{d, f} }
 
 // Enter sends no request, so it bypasses the Fault.
 func (f Faulty) Enter(ctx context.Context, r driver.Request) (driver.Place, error) {

@@ -11,7 +11,7 @@ import (
 	"testing"
 )
 
-// A program is frozen and killed with what it started, and tells why it is not ready.
+// A program is paused and killed together with its children, and Await reports why it is not ready.
 func TestProcess(t *testing.T) {
 	beat := filepath.Join(t.TempDir(), "beat")
 	size := func() int64 {
@@ -51,7 +51,7 @@ func TestProcess(t *testing.T) {
 	}
 }
 
-// A Stage ends what was started on it, and tells what failed.
+// A Stage runs its cleanups, and reports failures.
 func TestStage(t *testing.T) {
 	s := &Stage{}
 	var ended []int

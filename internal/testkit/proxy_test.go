@@ -35,14 +35,14 @@ func echo(t *testing.T) (addr string, lines *atomic.Int32) {
 	return l.Addr().String(), lines
 }
 
-// caller says a line and hears the answer, over one connection or a new one.
+// A caller sends a line and reads the response. It reconnects if its connection was closed.
 type caller struct {
 	t    *testing.T
 	addr string
 	conn net.Conn
 }
 
-func (c *caller) say(line string) error {
+func (c *caller) echo(line string) error {
 	if c.conn == nil {
 		conn, err := net.Dial("tcp", c.addr)
 		if err != nil {
@@ -67,31 +67,31 @@ func TestProxy(t *testing.T) {
 	for _, c := range []struct {
 		name    string
 		fault   func(p *Proxy)
-		arrives int32 // of one line said meanwhile
-		mend    func(p *Proxy)
+		arrives int32 // 1 if a line sent during the fault reaches the server
+		heal    func(p *Proxy)
 	}{
 		{"cut before the request", func(p *Proxy) { p.CutAt(BeforeRequest) }, 0, nil},
 		{"cut after the request", func(p *Proxy) { p.CutAt(AfterRequest) }, 1, nil},
-		{"cut before the answer", func(p *Proxy) { p.CutAt(BeforeAnswer) }, 1, nil},
-		{"all cut, none let in", func(p *Proxy) { p.Refuse(true); p.Cut() }, 0, func(p *Proxy) { p.Refuse(false) }},
-		{"no way up", func(p *Proxy) { p.Block(Up, true) }, 0, func(p *Proxy) { p.Cut(); p.Block(Up, false) }},
-		{"no way down", func(p *Proxy) { p.Block(Down, true) }, 1, func(p *Proxy) { p.Cut(); p.Block(Down, false) }},
-		{"far away", func(p *Proxy) { p.Delay(300 * time.Millisecond) }, 1, func(p *Proxy) { p.Cut(); p.Delay(0) }},
+		{"cut before the response", func(p *Proxy) { p.CutAt(BeforeAnswer) }, 1, nil},
+		{"cut and refuse", func(p *Proxy) { p.Refuse(true); p.Cut() }, 0, func(p *Proxy) { p.Refuse(false) }},
+		{"requests blocked", func(p *Proxy) { p.Block(Up, true) }, 0, func(p *Proxy) { p.Cut(); p.Block(Up, false) }},
+		{"responses blocked", func(p *Proxy) { p.Block(Down, true) }, 1, func(p *Proxy) { p.Cut(); p.Block(Down, false) }},
+		{"high latency", func(p *Proxy) { p.Delay(300 * time.Millisecond) }, 1, func(p *Proxy) { p.Cut(); p.Delay(0) }},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
 			addr, lines := echo(t)
 			p := StartProxy(t, addr)
-			me := &caller{t: t, addr: p.Addr}
-			Eventually(t, "it works", func() bool { return me.say("one") == nil })
+			client := &caller{t: t, addr: p.Addr}
+			Eventually(t, "it works", func() bool { return client.echo("one") == nil })
 			lines.Store(1)
 			c.fault(p)
-			if err := me.say("two"); err == nil {
-				t.Error("an answer came")
+			if err := client.echo("two"); err == nil {
+				t.Error("got a response")
 			}
-			if c.mend == nil {
-				Eventually(t, "who was cut off hears it", func() bool {
-					return me.conn == nil || me.say("more") != nil && me.conn == nil
+			if c.heal == nil {
+				Eventually(t, "the client sees the closed connection", func() bool {
+					return client.conn == nil || client.echo("more") != nil && client.conn == nil
 				})
 			}
 			if c.arrives > 0 {
@@ -99,16 +99,16 @@ func TestProxy(t *testing.T) {
 			} else if n := lines.Load(); n != 1 {
 				t.Errorf("%d lines arrived", n)
 			}
-			if c.mend != nil {
-				c.mend(p)
+			if c.heal != nil {
+				c.heal(p)
 			}
-			me.conn = nil
-			Eventually(t, "a new connection works", func() bool { return me.say("three") == nil })
+			client.conn = nil
+			Eventually(t, "a new connection works", func() bool { return client.echo("three") == nil })
 		})
 	}
 }
 
-// What a Looker says happens, and a new target is where the next connection goes.
+// A Looker decides the fate of each chunk, and Redirect changes the target of new connections.
 func TestWatch(t *testing.T) {
 	addr, lines := echo(t)
 	other, others := echo(t)
@@ -123,14 +123,32 @@ func TestWatch(t *testing.T) {
 		}
 		return Pass
 	})
-	me := &caller{t: t, addr: p.Addr}
-	if me.say("lose") == nil || lines.Load() != 0 {
+	client := &caller{t: t, addr: p.Addr}
+	if client.echo("lose") == nil || lines.Load() != 0 {
 		t.Errorf("%d lines arrived", lines.Load())
 	}
-	Eventually(t, "the rest passes", func() bool { return me.say("pass") == nil })
+	Eventually(t, "the rest passes", func() bool { return client.echo("pass") == nil })
 	p.Redirect(other)
-	me.conn = nil
+	client.conn = nil
 	Eventually(t, "a new connection goes to the new target", func() bool {
-		return me.say("there") == nil && others.Load() > 0
+		return client.echo("there") == nil && others.Load() > 0
+	})
+}
+
+func TestRetargetKeepsConnections(t *testing.T) {
+	oldAddr, oldLines := echo(t)
+	newAddr, newLines := echo(t)
+	p := StartProxy(t, oldAddr)
+	established := &caller{t: t, addr: p.Addr}
+	Eventually(t, "a connection works", func() bool { return established.echo("one") == nil })
+	p.Retarget(newAddr)
+	before := oldLines.Load()
+	Eventually(t, "the connection still works", func() bool { return established.echo("one") == nil })
+	if oldLines.Load() == before || newLines.Load() != 0 {
+		t.Error("an established connection left the old target")
+	}
+	fresh := &caller{t: t, addr: p.Addr}
+	Eventually(t, "a new connection reaches the new target", func() bool {
+		return fresh.echo("two") == nil && newLines.Load() > 0
 	})
 }

@@ -99,7 +99,8 @@ func growth(ctx context.Context, p *bench.Plan, dir string, quick bool, say func
 		p.Rounds, p.For = 1, 300*time.Millisecond
 	}
 	var text bytes.Buffer
-	fmt.Fprintf(&text, "# Cost against load\n\n%s; Redis without persistence; rounds: %d.\n", describeMachine(), p.Rounds)
+	fmt.Fprintf(&text, "# Cost against load\n\n%s; Redis without persistence; rounds: %d.\n",
+		describeMachine(), p.Rounds)
 	var all []bench.Result
 	for _, sw := range sweeps(quick) {
 		q := *p

@@ -59,7 +59,8 @@ func main() {
 	flag.StringVar(&o.json, "json", "", "write the results of the loopback cases to this file as JSON")
 	flag.StringVar(&o.peers, "peers", "", "measure everything and write the page to this file; - prints it")
 	flag.BoolVar(&o.counts, "counts", false, "count requests and round trips, and fail if one misses its target")
-	flag.StringVar(&o.growth, "growth", "", "measure cost against load, and write charts and growth.md to this directory")
+	flag.StringVar(&o.growth, "growth", "",
+		"measure cost against load, and write charts and growth.md to this directory")
 	flag.BoolVar(&o.quick, "quick", false, "with -peers and -growth: one round only")
 	worker := flag.Bool(workerFlag, false, "run as a worker process (internal)")
 	flag.Parse()

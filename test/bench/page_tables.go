@@ -73,7 +73,8 @@ func (r *report) transactionTable() string {
 	t := newTable("database", "plain", "`fence.Do`", "`fence.Do`, new name", "`record.OnceInTx`")
 	for _, row := range r.rows {
 		if row.client == transactionClient {
-			t.add(row.backend.title, row.cell(casePlain), row.cell(caseFence), row.cell(caseFenceNew), row.cell(caseOnce))
+			t.add(row.backend.title, row.cell(casePlain), row.cell(caseFence), row.cell(caseFenceNew),
+				row.cell(caseOnce))
 		}
 	}
 	return t.String()

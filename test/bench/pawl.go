@@ -62,7 +62,8 @@ func openPgx(ctx context.Context, url string, c bench.Case) (*bench.Session, err
 }
 
 // openPawl returns a session over d whose Close also closes the client library.
-func openPawl(ctx context.Context, url string, c bench.Case, d driver.Driver, closeClient func()) (*bench.Session, error) {
+func openPawl(ctx context.Context, url string, c bench.Case, d driver.Driver,
+	closeClient func()) (*bench.Session, error) {
 	s, err := bench.Pawl(func(context.Context, string) (driver.Driver, error) { return d, nil })(ctx, url, c)
 	if err != nil {
 		d.Close()

@@ -25,7 +25,8 @@ func describeClients() string {
 		{"concurrency.Mutex", "go.etcd.io/etcd/client/v3", "one session per waiter, opened beforehand"},
 		{"go-zookeeper Lock", "github.com/go-zookeeper/zk", "one connection per process"},
 	} {
-		lines = append(lines, fmt.Sprintf("- %s: %s.", strings.TrimSpace(c.name+" "+moduleVersion(c.module)), c.settings))
+		name := strings.TrimSpace(c.name + " " + moduleVersion(c.module))
+		lines = append(lines, fmt.Sprintf("- %s: %s.", name, c.settings))
 	}
 	return strings.Join(lines, "\n")
 }

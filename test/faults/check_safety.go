@@ -57,8 +57,9 @@ func liveContexts(h *history) (found []finding) {
 			if latest != nil && latest.release.LiveUntil > x.release.From {
 				found = append(found, finding{severity: lockBroken, name: name, from: x.release.From,
 					at: latest.release.LiveUntil,
-					text: fmt.Sprintf("the context of %s was live %v after %s acquired the lock", h.describe(latest.record),
-						latest.release.LiveUntil.sub(x.release.From).Round(time.Millisecond), h.describe(x.record))})
+					text: fmt.Sprintf("the context of %s was live %v after %s acquired the lock",
+						h.describe(latest.record), latest.release.LiveUntil.sub(x.release.From).Round(time.Millisecond),
+						h.describe(x.record))})
 			}
 			if latest == nil || x.release.LiveUntil > latest.release.LiveUntil {
 				latest = x
@@ -117,7 +118,8 @@ func losses(h *history) (found []finding) {
 			}
 			// On a busy machine, the deadline is only known to within this tolerance.
 			if d := a.release.To.sub(a.release.Deadline); d > 100*time.Millisecond {
-				found = append(found, finding{severity: lockBroken, name: name, from: a.release.Deadline, at: a.release.To,
+				found = append(found, finding{severity: lockBroken, name: name,
+					from: a.release.Deadline, at: a.release.To,
 					text: fmt.Sprintf("client %s trusted its lease %v past the deadline", a.Who,
 						d.Round(time.Millisecond))})
 			}
@@ -144,7 +146,8 @@ func losses(h *history) (found []finding) {
 // have been running a blocked hook.
 func (h *history) stalled(x *hold) bool {
 	return slices.ContainsFunc(h.injected, func(f record) bool {
-		return (f.Name == clientPaused || f.Name == hooksBlocked) && f.Who == x.process() && f.Start < x.over() && f.End > x.Start
+		return (f.Name == clientPaused || f.Name == hooksBlocked) && f.Who == x.process() &&
+			f.Start < x.over() && f.End > x.Start
 	})
 }
 

@@ -28,12 +28,13 @@ const (
 
 // lockKinds are all kinds. A lock's name begins with the name of its kind.
 var lockKinds = []lockKind{
-	{name: "mutex", capacity: 1, ordered: true, pick: func(c *pawl.Client, name string, r *rand.Rand) (acquireFunc, int) {
-		if r.IntN(4) == 0 {
-			return c.Mutex(name).TryLock, 1
-		}
-		return c.Mutex(name).Lock, 1
-	}},
+	{name: "mutex", capacity: 1, ordered: true,
+		pick: func(c *pawl.Client, name string, r *rand.Rand) (acquireFunc, int) {
+			if r.IntN(4) == 0 {
+				return c.Mutex(name).TryLock, 1
+			}
+			return c.Mutex(name).Lock, 1
+		}},
 	{name: "hot", capacity: 1, ordered: true, burst: 100,
 		pick: func(c *pawl.Client, name string, _ *rand.Rand) (acquireFunc, int) {
 			return c.Mutex(name).Lock, 1

@@ -55,8 +55,8 @@ func TestMutants(t *testing.T) {
 			}
 			if m.rule == "" && len(seen) > 0 {
 				prefix := ""
-				if slices.ContainsFunc(seen, func(f finding) bool { return f.severity == lockBroken || f.severity == tokenBroken }) {
-					prefix = "VIOLATION: "
+				if slices.ContainsFunc(seen, func(f finding) bool { return V.admits(f.severity) }) {
+					prefix = "VIOLATION: " // two holders, or tokens out of order
 				}
 				t.Errorf("%sfindings without a mutant: %v", prefix, seen)
 			}

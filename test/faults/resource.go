@@ -12,7 +12,7 @@ import (
 )
 
 // Resource is what the locks protect: two counters for each lock, which every exclusive holder reads and increments.
-// The moments at which some faults are most likely to cause a violation.
+// The plain counter accepts every write; the fenced one refuses stale tokens. Clients call it by RPC.
 type Resource struct {
 	journal *journal
 	gate    fence.Gate
@@ -51,7 +51,7 @@ type Counters struct {
 	Slow          bool // the client is to delay and announce its write
 }
 
-// The moments at which some faults hurt most.
+// The moments at which some faults are most likely to cause a violation.
 const (
 	longHold    = "long hold"      // a worker begins a long hold
 	slowWriteBy = "slow write by " // followed by a process: its delayed write is in flight
@@ -126,8 +126,8 @@ func (r *Resource) check(which string, a Access, n *counters, next, have int64) 
 	if other.FencingToken < stale.FencingToken {
 		stale, other = other, stale
 	}
-	r.journal.write(record{Op: opLostUpdate, Name: a.Lock, Who: stale.Who, Start: now(), End: now(), Token: stale.FencingToken,
-		N: int64(stale.SincePoll), Result: which})
+	r.journal.write(record{Op: opLostUpdate, Name: a.Lock, Who: stale.Who, Start: now(), End: now(),
+		Token: stale.FencingToken, N: int64(stale.SincePoll), Result: which})
 }
 
 // serveResource starts the resource at a Unix socket.

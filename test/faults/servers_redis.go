@@ -105,7 +105,8 @@ func startRedisPair(t testing.TB) *servers {
 		testkit.Eventually(t, "an online replica", func() bool {
 			return strings.Contains(old.Do("INFO", "replication"), "state=online")
 		})
-		// Rejecting writes lets the replica catch up. FAILOVER would pause them, and then close the connections that wait.
+		// Rejecting writes lets the replica catch up. FAILOVER would pause them, and could then close the
+		// clients' connections.
 		old.Do("CONFIG", "SET", "min-replicas-to-write", "2")
 		old.InStep()
 		next.Do("REPLICAOF", "NO", "ONE")

@@ -112,7 +112,8 @@ func (t *timeline) hold(i int, x *hold) {
 }
 
 func (t *timeline) axis(height int) {
-	fmt.Fprintf(&t.b, `<path d="M%.1f 45V%d" stroke="#c00" stroke-dasharray="4"/>`+"\n", t.x(t.f.at), height-rowHeight-10)
+	fmt.Fprintf(&t.b, `<path d="M%.1f 45V%d" stroke="#c00" stroke-dasharray="4"/>`+"\n",
+		t.x(t.f.at), height-rowHeight-10)
 	for i := range 6 {
 		at := t.from + (t.to-t.from)*instant(i)/5
 		fmt.Fprintf(&t.b, `<text x="%.1f" y="%d" fill="#666" text-anchor="%s">%+.1f ms</text>`+"\n", t.x(at), height-22,
