@@ -76,7 +76,7 @@ func parse(location string) (string, *storeurl.URL, error) {
 func invalidParameter(u *storeurl.URL, check func(query string) error) error {
 	for _, name := range slices.Sorted(maps.Keys(u.Params)) {
 		if check(url.Values{name: u.Params[name]}.Encode()) != nil {
-			return bad(fmt.Errorf("the parameter %.40q has an invalid value, or names a file that cannot be read", name))
+			return bad(fmt.Errorf("the parameter %.40q has an invalid value, or names an unreadable file", name))
 		}
 	}
 	return bad(errors.New("its parameters are invalid in this combination"))

@@ -18,11 +18,12 @@ type alias struct {
 }
 
 var postgresAliases = map[string]alias{
-	"ssl":              {name: "sslmode", values: map[string]string{"true": "require", "false": "disable"}},
-	"currentSchema":    {name: "search_path"},
-	"ApplicationName":  {name: "application_name"},
-	"connectTimeout":   {name: "connect_timeout"},
-	"targetServerType": {name: "target_session_attrs", values: map[string]string{"primary": "read-write", "any": "any"}},
+	"ssl":             {name: "sslmode", values: map[string]string{"true": "require", "false": "disable"}},
+	"currentSchema":   {name: "search_path"},
+	"ApplicationName": {name: "application_name"},
+	"connectTimeout":  {name: "connect_timeout"},
+	"targetServerType": {name: "target_session_attrs",
+		values: map[string]string{"primary": "read-write", "any": "any"}},
 
 	"loginTimeout": {}, "socketTimeout": {}, "tcpKeepAlive": {}, "prepareThreshold": {}, "stringtype": {},
 	"reWriteBatchedInserts": {}, "pool_max_conns": {}, "pool_min_conns": {}, "pool_max_conn_lifetime": {},

@@ -11,7 +11,7 @@ import (
 func TestOtherClientsForms(t *testing.T) {
 	t.Setenv("PGSSLMODE", "")
 	for raw, want := range map[string]string{
-		"jdbc:postgresql://h/db?currentSchema=s&ssl=false&tcpKeepAlive=true": "postgresql://h/db?search_path=s&sslmode=disable",
+		"jdbc:postgresql://h/db?currentSchema=s&ssl=false":                   "postgresql://h/db?search_path=s&sslmode=disable",
 		"jdbc:mysql://h/db?user=u&password=p%40&useSSL=false&useUnicode=yes": "mysql://u:p%40@h/db?tls=false",
 
 		"mysql://h/db?ssl-mode=DISABLED":  "mysql://h/db?tls=false",

@@ -42,8 +42,9 @@ func Bars(unit string, labels []string, stacked bool, series ...Series) ([]byte,
 	}
 	font := charts.FontStyle{FontSize: 10.5}
 	opt.CategoryAxis = charts.CategoryAxisOption{Labels: labels, LabelCount: len(labels), LabelFontStyle: font}
-	opt.ValueAxis = []charts.ValueAxisOption{{Title: unit, Min: charts.Ptr(0.0), ValueFormatter: number,
-		LabelFontStyle: font, TitleFontStyle: font, PreferNiceIntervals: charts.Ptr(true)}}
+	step, steps := scale(longestBar(rows, stacked))
+	opt.ValueAxis = []charts.ValueAxisOption{{Title: unit, Min: charts.Ptr(0.0), Max: charts.Ptr(step * float64(steps)),
+		LabelCount: steps + 1, ValueFormatter: number, LabelFontStyle: font, TitleFontStyle: font}}
 	opt.Legend = legend(series)
 	opt.Legend.FontStyle = font
 	p := charts.NewPainter(charts.PainterOptions{OutputFormat: charts.ChartOutputSVG, Width: 900,
@@ -52,6 +53,36 @@ func Bars(unit string, labels []string, stacked bool, series ...Series) ([]byte,
 		return nil, err
 	}
 	return p.Bytes()
+}
+
+func longestBar(rows [][]float64, stacked bool) (longest float64) {
+	sums := map[int]float64{}
+	for _, row := range rows {
+		for i, v := range row {
+			if sums[i] += v; stacked {
+				v = sums[i]
+			}
+			longest = max(longest, v)
+		}
+	}
+	return longest
+}
+
+// scale divides an axis that reaches high into at most six steps of 1, 2 or 5 times a power of ten.
+func scale(high float64) (step float64, steps int) {
+	if !(high > 0) || math.IsInf(high, 0) {
+		return 1, 1
+	}
+	power := math.Pow(10, math.Floor(math.Log10(high))-1)
+	for _, factor := range []float64{2, 5, 10, 20} {
+		if step = factor * power; high <= 6*step {
+			break
+		}
+	}
+	if high >= 1 {
+		step = max(step, 1) // most values are counts
+	}
+	return step, int(math.Ceil(high / step))
 }
 
 // Curves draws how the series grow with the numbers below them. Both axes are logarithmic if those numbers are powers.
@@ -86,7 +117,8 @@ func Curves(title, axis string, at []int, series ...Series) ([]byte, error) {
 	return p.Bytes()
 }
 
-func number(v float64) string { return strconv.FormatFloat(v, 'f', -1, 64) }
+// number formats a label, without the rounding errors of computing it.
+func number(v float64) string { return strconv.FormatFloat(math.Round(v*1e6)/1e6, 'f', -1, 64) }
 
 func values(series []Series) [][]float64 {
 	var all [][]float64

@@ -40,3 +40,12 @@ func TestPictures(t *testing.T) {
 		}
 	}
 }
+
+func TestScale(t *testing.T) {
+	for high, want := range map[float64][2]float64{0: {1, 1}, 1: {1, 1}, 4: {1, 4}, 740: {200, 4}, 2191: {500, 5},
+		100: {20, 5}, 99_999: {20_000, 5}} {
+		if step, steps := scale(high); step != want[0] || float64(steps) != want[1] {
+			t.Errorf("scale(%v) = %v, %v, want %v", high, step, steps, want)
+		}
+	}
+}

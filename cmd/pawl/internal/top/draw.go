@@ -82,6 +82,8 @@ func (t *top) draw(width, height int) []string {
 	case lead != nil:
 		t.summary(s, lead)
 	case failed == len(t.board.Stores): // nothing is known
+	case len(t.view.Rows) == 0 && slices.ContainsFunc(t.board.Stores, t.connecting):
+		s.add(bold, "Connecting…")
 	case t.open:
 		s.add(bold, "%s is free in %s", t.name, t.store.Name)
 	case len(t.view.Rows) == 0:
@@ -102,6 +104,11 @@ func (t *top) draw(width, height int) []string {
 		s.add("", "")
 	}
 	return append(s.lines[:height], footer.lines...)
+}
+
+// connecting reports whether a backend has neither been listed nor failed yet.
+func (t *top) connecting(b *watch.Store) bool {
+	return !t.view.States[b].Listed && t.view.States[b].Err == nil
 }
 
 func (t *top) firstStuck() *watch.Row {

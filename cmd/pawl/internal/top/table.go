@@ -113,6 +113,9 @@ func line(r *watch.Row, now time.Time, width int) string {
 		if w == 0 {
 			w = max(rest/flex, 8)
 		}
+		if r != nil && c.title == "HOLDER" && console.Width(text) > w && len(r.Holds) == 1 {
+			text = watch.Who(r.Holds[0].Holder) // the program matters more than its host and note
+		}
 		text = console.Fit(text, w)
 		fill := strings.Repeat(" ", w-console.Width(text))
 		if c.right {
