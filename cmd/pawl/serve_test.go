@@ -4,10 +4,12 @@ package main
 
 import (
 	"fmt"
+	"html"
 	"io"
 	"net/http"
 	"net/url"
 	"os"
+	"os/exec"
 	"regexp"
 	"strings"
 	"syscall"
@@ -184,4 +186,29 @@ func TestListWatches(t *testing.T) {
 		ls.Process.Signal(syscall.SIGINT)
 		ls.wantCode(0)
 	})
+}
+
+// The command on a lock's page reaches that lock, whatever the layout and the prefix, and has no password.
+func TestServeCommandReachesLock(t *testing.T) {
+	t.Parallel()
+	server := redistest.Start(t, "--requirepass", "hunter2")
+	s := &sandbox{t: t, dir: t.TempDir(), env: []string{"PAWL_PASSWORD=hunter2"}}
+	flags := []string{"--prefix", "app:", "--backend", server.URL + "/3?layout=redisson"}
+	holder, _ := s.hold(holds, append(flags, "--ttl", "12")...)
+	_, at := s.serve("--prefix", "app:", "main=redis://:hunter2@"+server.Addr+"/3?layout=redisson")
+	var command string
+	testkit.Eventually(t, "the page offers a command", func() bool {
+		_, page := request(t, at+"lock?store=main&name=x", "", "", nil)
+		command = html.UnescapeString(regexp.MustCompile(`pawl unlock [^<"]+`).FindString(page))
+		if strings.Contains(page, "hunter2") {
+			t.Fatal("the page shows the password")
+		}
+		return command != ""
+	})
+	c := exec.Command("sh", "-c", command)
+	c.Env = append(os.Environ(), s.env...)
+	if out, err := c.CombinedOutput(); err != nil {
+		t.Fatalf("%s: %v: %s", command, err, out)
+	}
+	holder.wantCode(75)
 }

@@ -62,7 +62,7 @@ func (g *globals) stores(args []string) ([]admin.Store, error) {
 	}
 	var all []admin.Store
 	for i, t := range targets {
-		all = append(all, admin.Store{Name: names[i], URL: backend.Public(t.url),
+		all = append(all, admin.Store{Name: names[i], URL: backend.Public(t.url), Prefix: t.prefix,
 			Client: pawl.New(g.newReader(t))})
 	}
 	return all, nil

@@ -1,7 +1,6 @@
 package top
 
 import (
-	"errors"
 	"fmt"
 	"os"
 	"slices"
@@ -66,12 +65,9 @@ func (t *top) draw(width, height int) []string {
 	s.add(dim, "%s", t.header())
 	failed := 0
 	for _, b := range t.board.Stores {
-		if err := t.view.States[b].Err; err != nil {
-			what := "is unavailable"
-			if failed++; errors.Is(err, pawl.ErrDenied) {
-				what = "denies access"
-			}
-			s.wrap(red, "", fmt.Sprintf("%s %s: %v", b.Name, what, err))
+		if st := t.view.States[b]; st.Err != nil {
+			failed++
+			s.wrap(red, "", fmt.Sprintf("%s: %s: %v", b.Name, st.Summary(), st.Err))
 		}
 	}
 	lead := t.row()
@@ -148,11 +144,6 @@ func (t *top) summary(s *screen, r *watch.Row) {
 	if h == nil {
 		return
 	}
-	if watch.Kept(h.Holder) {
-		s.wrap("", "  ", "This is a minimum hold: its holder has finished, and the lock is free in "+
-			watch.Short(h.Until.Sub(t.view.At)))
-		return
-	}
 	age := watch.Short(t.view.At.Sub(h.Since)) + ", since " + h.Since.Format("2 Jan 15:04:05")
 	if h.About {
 		age = "at least " + age
@@ -177,9 +168,6 @@ func (t *top) summary(s *screen, r *watch.Row) {
 func (t *top) detail(s *screen, r *watch.Row) {
 	entry := func(style, role string, h pawl.Holder, d time.Duration, rest string) {
 		who := watch.Who(h) + " " + watch.Where(h)
-		if watch.Kept(h) {
-			who = "(minimum hold)"
-		}
 		width := max(16, min(48, s.width-46))
 		s.add(style, "%-10s %s %7s  %s", role, console.Pad(console.Fit(who, width), width), watch.Short(d), rest)
 	}

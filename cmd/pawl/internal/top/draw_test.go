@@ -55,7 +55,7 @@ func TestDeniedIsNotUnavailable(t *testing.T) {
 	top := &top{board: &watch.Board{Stores: []*watch.Store{store}}, view: &watch.View{
 		States: map[*watch.Store]watch.State{store: {Err: fmt.Errorf("\x1b[2J: %w", pawl.ErrDenied)}}}}
 	text := frame(t, top, 80, 24)
-	if !strings.Contains(text, "main denies access") || strings.Contains(text, "No locks") {
+	if !strings.Contains(text, "main: access denied") || strings.Contains(text, "No locks") {
 		t.Errorf("the screen shows:\n%s", text)
 	}
 }

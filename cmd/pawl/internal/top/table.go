@@ -64,8 +64,6 @@ func holders(r watch.Row, _ time.Time) string {
 	switch h := r.Oldest(); {
 	case h == nil:
 		return "none"
-	case watch.Kept(h.Holder):
-		return "(minimum hold)"
 	case len(r.Holds) > 1:
 		return fmt.Sprintf("%s ×%d", watch.Who(h.Holder), len(r.Holds))
 	case h.Note != "":
