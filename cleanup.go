@@ -69,10 +69,6 @@ func (c *core) trackCleanupLocked(h *hold) *cleanup {
 // startCleanupLocked passes cu to the workers. A hold that is still in its local queue blocks the waiters there until
 // the cleanup is done, at most for one TTL.
 func (c *core) startCleanupLocked(cu *cleanup) {
-	if c.base.Err() != nil {
-		c.finishCleanupLocked(cu)
-		return
-	}
 	cu.started = true
 	c.tasks.Add(1) // Close waits for it
 	if cu.h.q != nil {
@@ -105,13 +101,13 @@ func (c *core) boundCleanupsLocked(cu *cleanup) {
 
 // readyCleanupLocked queues cu for a worker, and starts one if the limits allow.
 func (c *core) readyCleanupLocked(cu *cleanup) {
-	q, limit := &c.cleanups, maxCleanupWorkers
+	q := &c.cleanups
 	if cu.attempts == 0 {
 		cu.ready = q.first.PushBack(cu)
 	} else {
 		cu.ready = q.retry.PushBack(cu)
 	}
-	if q.workers < limit && (cu.attempts == 0 || q.retrying < limit/2) {
+	if q.workers < maxCleanupWorkers && (cu.attempts == 0 || q.retrying < maxCleanupWorkers/2) {
 		q.workers++
 		c.tasks.Go(c.runCleanups)
 	}

@@ -505,7 +505,7 @@ func Test17Shutdown(t *testing.T) {
 		synctest.Wait()
 		go other.Mutex("w").Do(t.Context(), func(context.Context) error {
 			if writing.Load() {
-				t.Error("two writers")
+				t.Error("VIOLATION: two writers")
 			}
 			return nil
 		})

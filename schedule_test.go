@@ -117,7 +117,7 @@ func TestScheduleJitter(t *testing.T) {
 		want(t, "ticks", len(ticks), 60)
 		for tick, n := range ticks {
 			if n != 1 {
-				t.Errorf("the tick %v was run %d times", tick, n)
+				t.Errorf("VIOLATION: the tick %v was run %d times", tick, n)
 			}
 		}
 		want(t, "nodes", len(nodes), 3)

@@ -68,7 +68,7 @@ func TestRobfig(t *testing.T) {
 	defer mu.Unlock()
 	for tick, n := range ticks {
 		if n != 1 {
-			t.Errorf("the tick %s was taken %d times", tick, n)
+			t.Errorf("VIOLATION: the tick %s was taken %d times", tick, n)
 		}
 	}
 	if ran > len(ticks) {

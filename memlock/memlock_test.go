@@ -121,7 +121,7 @@ func TestExpire(t *testing.T) {
 			t.Fatalf("Renew: got %v, want ErrNotHeld", err)
 		}
 		if b.get(t); b.Token <= a.Token {
-			t.Fatalf("token %d follows %d", b.Token, a.Token)
+			t.Fatalf("VIOLATION: token %d follows %d", b.Token, a.Token)
 		}
 		d.Expire("n")
 		d.Expire("never used")
@@ -287,7 +287,7 @@ func TestForgottenTokensRise(t *testing.T) {
 			a := ask(t, d, driver.Exclusive, "n")
 			g, err := a.place.Try(t.Context(), 1_000_000)
 			if err != nil || g.Token <= last || g.Span != 1_000_000 {
-				t.Fatalf("grant %+v, %v follows token %d", g, err, last)
+				t.Fatalf("VIOLATION: grant %+v, %v follows token %d", g, err, last)
 			}
 			last = g.Token + int64(g.Span) - 1
 			d.Release(t.Context(), a.Hold, driver.End{Last: last})
@@ -297,7 +297,7 @@ func TestForgottenTokensRise(t *testing.T) {
 		a := ask(t, d, driver.Exclusive, "n").get(t)
 		d.Release(t.Context(), a.Hold, driver.End{Last: a.Token + 1_000_000_000})
 		if b := ask(t, d, driver.Exclusive, "n").get(t); b.Token != a.Token+1 {
-			t.Fatalf("token %d follows %d", b.Token, a.Token)
+			t.Fatalf("VIOLATION: token %d follows %d", b.Token, a.Token)
 		}
 	})
 }

@@ -104,7 +104,7 @@ func TestLocker(t *testing.T) {
 			defer c.mu.Unlock()
 			for tick, n := range c.ticks {
 				if n != 1 {
-					t.Errorf("the tick %s was taken %d times", tick, n)
+					t.Errorf("VIOLATION: the tick %s was taken %d times", tick, n)
 				}
 			}
 			runs := 0

@@ -56,7 +56,7 @@ func (l *ledger) lease(a *ask, pl *pawl.Lease) *lease {
 	l.log("%v: lease %d token %d of %s", a, x.n, x.token, pl.ID())
 	if h := x.hold; h == nil || h.Name != a.name || pl.Name() != a.name || x.token < h.Token ||
 		x.token >= h.Token+int64(h.span) {
-		l.complain("lease %d has the token %d of %s %q, which the store never granted", x.n, x.token, pl.ID(),
+		l.complain("VIOLATION: lease %d has the token %d of %s %q, which the store never granted", x.n, x.token, pl.ID(),
 			pl.Name())
 		return nil
 	}
@@ -65,7 +65,7 @@ func (l *ledger) lease(a *ask, pl *pawl.Lease) *lease {
 		l.complain("lease %d (%v) lives on %d permits, used as %s", x.n, a, x.hold.Permits, x.hold.Kind)
 	}
 	if at := l.undone[x.hold.ID]; !at.IsZero() {
-		l.complain("lease %d lives on %s, which was given back", x.n, x.hold.ID)
+		l.complain("VIOLATION: lease %d lives on %s, which was given back", x.n, x.hold.ID)
 	}
 	if a.in != nil && a.in.token == x.token {
 		// A lease that has just ended is passed over for the one that it re-entered, if any.
@@ -73,6 +73,7 @@ func (l *ledger) lease(a *ask, pl *pawl.Lease) *lease {
 			x.parent = x.parent.parent
 		}
 	}
+	x.hold.used = true
 	x.ctx = pl.Context(a.base())
 	l.leases = append(l.leases, x)
 	return x
@@ -99,20 +100,20 @@ func (l *ledger) order(x *lease) {
 	case x.a.kind == driver.Permits:
 		for _, y := range l.leases {
 			if y != x && y.a.name == x.a.name && y.token == x.token {
-				l.complain("leases %d and %d have the same permit %d", x.n, y.n, x.token)
+				l.complain("VIOLATION: leases %d and %d have the same permit %d", x.n, y.n, x.token)
 			}
 		}
 	case alone(x.a.kind):
 		if x.token <= x.a.floor.any {
-			l.complain("lease %d has token %d, not above %d of before", x.n, x.token, x.a.floor.any)
+			l.complain("VIOLATION: lease %d has token %d, not above %d of before", x.n, x.token, x.a.floor.any)
 		}
 		if x.token <= t.any {
-			l.complain("lease %d has token %d, not above %d of earlier ones", x.n, x.token, t.any)
+			l.complain("VIOLATION: lease %d has token %d, not above %d of earlier ones", x.n, x.token, t.any)
 		}
 		t.alone = max(t.alone, x.token)
 	default:
 		if x.token <= x.a.floor.alone || x.token <= t.alone {
-			l.complain("reader %d has token %d, not above %d of the last writer", x.n, x.token, t.alone)
+			l.complain("VIOLATION: reader %d has token %d, not above %d of the last writer", x.n, x.token, t.alone)
 		}
 	}
 	t.any = max(t.any, x.token)
@@ -138,11 +139,11 @@ func (l *ledger) alone(x *lease) {
 			continue
 		}
 		if y.l.Err() == nil && x.l.Err() == nil {
-			l.complain("leases %d (%v) and %d (%v) are live at once", x.n, x.a, y.n, y.a)
+			l.complain("VIOLATION: leases %d (%v) and %d (%v) are live at once", x.n, x.a, y.n, y.a)
 		}
 	}
 	if x.a.kind == driver.Permits && sum > permits {
-		l.complain("%d of %d permits of %q are taken", sum, permits, x.a.name)
+		l.complain("VIOLATION: %d of %d permits of %q are taken", sum, permits, x.a.name)
 	}
 }
 
@@ -160,6 +161,12 @@ func (l *ledger) refused(a *ask, err error) {
 	since, calm := a.p.wire.calm()
 	clean := since.IsZero() && calm && !a.p.cut()
 	cause := context.Cause(a.ctx)
+	switch unavailable := isAny(err, pawl.ErrUnavailable); {
+	case unavailable && isAny(err, pawl.ErrHeld):
+		l.complain("%v: %v matches ErrHeld and ErrUnavailable", a, err)
+	case !unavailable && !isAny(err, pawl.ErrLost) && isAny(err, pawl.ErrUnknown, errBroken, errCertain):
+		l.complain("%v: %v does not match ErrUnavailable", a, err)
+	}
 	switch {
 	case isAny(err, pawl.ErrHeld):
 		he, ok := errors.AsType[*pawl.HeldError](err)

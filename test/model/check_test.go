@@ -63,12 +63,12 @@ func (l *ledger) checkLease(x *lease, stored map[string]bool) {
 		}
 	default:
 		if err != nil {
-			l.complain("lease %d is %v and not Done", x.n, err)
+			l.complain("VIOLATION: lease %d is %v and not Done", x.n, err)
 		}
 	}
 	switch {
 	case err != nil && context.Cause(x.ctx) == nil:
-		l.complain("lease %d is %v and its context goes on", x.n, err)
+		l.complain("VIOLATION: lease %d is %v and its context goes on", x.n, err)
 	case err == nil && x.ctx.Err() != nil && x.a.base().Err() == nil:
 		l.complain("lease %d is live and its context has ended: %v", x.n, context.Cause(x.ctx))
 	case err != nil && !isAny(context.Cause(x.ctx), pawl.ErrLost, pawl.ErrNotHeld):
@@ -97,9 +97,9 @@ func (l *ledger) checkLease(x *lease, stored map[string]bool) {
 	case x.parent != nil && x.parent.l.Err() != nil:
 		l.complain("lease %d is live, but %d, which it re-entered, is %v", x.n, x.parent.n, x.parent.l.Err())
 	case !x.l.Deadline().After(now):
-		l.complain("lease %d is live after its deadline", x.n)
+		l.complain("VIOLATION: lease %d is live after its deadline", x.n)
 	case x.hold.robbed.IsZero() && !stored[x.hold.ID]:
-		l.complain("lease %d is live, but the store does not have %s", x.n, x.hold.ID)
+		l.complain("VIOLATION: lease %d is live, but the store does not have %s", x.n, x.hold.ID)
 	case !x.hold.robbed.IsZero() && now.Sub(x.hold.robbed) >= x.hold.TTL:
 		l.complain("lease %d was not told in a TTL that it was robbed", x.n)
 	case x.parent == nil && x.a.pol.MaxHold > 0 && now.Sub(x.at) > x.a.pol.MaxHold:

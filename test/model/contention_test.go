@@ -48,7 +48,7 @@ func TestContention(t *testing.T) {
 			return c.RWMutex("x").RLocker(), func() {
 				_ = count
 				if writers.Load() != 0 {
-					t.Error("a writer beside a reader")
+					t.Error("VIOLATION: a writer beside a reader")
 				}
 			}
 		},
@@ -79,7 +79,7 @@ func TestContention(t *testing.T) {
 			}
 			wg.Wait()
 			if most.Load() > 3 {
-				t.Errorf("%d of 3 permits at once", most.Load())
+				t.Errorf("VIOLATION: %d of 3 permits at once", most.Load())
 			}
 			for _, c := range clients {
 				if err := c.Close(); err != nil {

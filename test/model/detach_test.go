@@ -99,7 +99,7 @@ func TestDetachAfterHandOff(t *testing.T) {
 		l2.Unlock()
 		l3 := t.must(b.Mutex("x"))
 		if l3.Token() <= l.Token() {
-			t.Errorf("token %d after %d", l3.Token(), l.Token())
+			t.Errorf("VIOLATION: token %d after %d", l3.Token(), l.Token())
 		}
 		l3.Unlock()
 	})

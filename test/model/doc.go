@@ -6,8 +6,9 @@
 //
 // # The state machine
 //
-// TestMachine lets several clients of one store lock, re-enter, unlock, cancel, detach and close in a random order and
-// at random instants, while answers get lost or come late, stores break, holds expire and are stolen. A ledger that
+// TestMachine lets several clients of one store lock, re-enter, unlock, cancel, detach, close and call All and Once in
+// a random order and at random instants, with options such as MinHold. Meanwhile responses get lost or come late, stores
+// break, holds expire or are force-released, and loggers and hooks block or panic. A ledger that
 // sees both the callers' side and every call to the store checks after each step what package pawl promises: exclusion,
 // order of tokens, no release under a live lease, nothing left behind, no wake-up lost.
 //

@@ -63,7 +63,7 @@ func TestHandOff(t *testing.T) {
 					mu.Lock()
 					defer mu.Unlock()
 					if l.Token() <= last || byHold[l.ID()] > 0 && l.Token() != last+1 {
-						t.Errorf("token %d after %d", l.Token(), last)
+						t.Errorf("VIOLATION: token %d after %d", l.Token(), last)
 					}
 					last = l.Token()
 					byHold[l.ID()]++
@@ -122,7 +122,7 @@ func TestHandOffOnlyToEquals(t *testing.T) {
 				want(t, "handed over", l1.ID() == l2.ID(), c.equal)
 				want(t, "without asking the store", wire.Calls("Try") == tries, c.equal)
 				if l2.Token() <= l1.Token() {
-					t.Errorf("token %d after %d", l2.Token(), l1.Token())
+					t.Errorf("VIOLATION: token %d after %d", l2.Token(), l1.Token())
 				}
 				l2.Unlock()
 			})

@@ -18,6 +18,9 @@ import (
 type ledger struct {
 	god   *memlock.Driver // sees the store as it is
 	start time.Time
+
+	seesAllLeases bool // every lease is entered by got
+
 	store sync.Mutex // over a change of the store and its entry in the books
 
 	mu       sync.Mutex
@@ -34,6 +37,7 @@ type ledger struct {
 	grants   map[string]int        // by name: how many there were
 	keptTill map[string]time.Time  // by name: MinHold
 	free     map[string]*freeSince // by name
+	onces    map[string]*onceState // by key
 	bad      []string
 	trace    []string
 	n        int
@@ -49,6 +53,7 @@ type hold struct {
 	at       time.Time
 	w        *wire
 	robbed   time.Time // Expire or Steal; zero: no
+	used     bool      // a caller has had a lease on it
 	detached bool
 	attached bool
 }
@@ -110,7 +115,11 @@ type freeSince struct {
 }
 
 func newLedger(store *memlock.Driver) *ledger {
-	return &ledger{god: store.Share(), start: time.Now(), ids: map[string]bool{}, undone: map[string]time.Time{},
+	onces := map[string]*onceState{}
+	for _, key := range onceKeys {
+		onces[key] = &onceState{running: map[int]*pawl.Lease{}, succeeded: map[int]bool{}}
+	}
+	return &ledger{onces: onces, god: store.Share(), start: time.Now(), ids: map[string]bool{}, undone: map[string]time.Time{},
 		byID: map[string]*hold{}, asks: map[*ask]bool{}, inLine: map[*place]bool{}, owed: map[*place]bool{},
 		unsure: map[string]*place{}, tops: map[string]*top{}, grants: map[string]int{},
 		keptTill: map[string]time.Time{}, free: map[string]*freeSince{}}
@@ -182,7 +191,7 @@ func (l *ledger) granted(w *wire, r driver.Request, g driver.Grant) {
 	l.byID[r.ID] = h
 	l.grants[r.Name]++
 	if till := l.keptTill[r.Name]; time.Until(till) > time.Microsecond { // to which memlock keeps time
-		l.complain("%s is granted %v before MinHold is over", r.ID, time.Until(till))
+		l.complain("VIOLATION: %s is granted %v before MinHold is over", r.ID, time.Until(till))
 	}
 	l.log("%s store grants %s %q token %d span %d", w.name, r.ID, r.Name, g.Token, g.Span)
 }
@@ -219,16 +228,19 @@ func (l *ledger) end(id string) {
 	}
 }
 
-func (l *ledger) releasing(w *wire, h driver.Hold, steal bool) {
+func (l *ledger) releasing(w *wire, h driver.Hold, end driver.End, steal bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if steal {
 		return
 	}
 	l.end(h.ID)
+	if x := l.byID[h.ID]; l.seesAllLeases && end.Keep > 0 && h.Kind != driver.Once && x != nil && !x.used {
+		l.complain("%s keeps %s for %v, although no caller has had it", w.name, h.ID, end.Keep)
+	}
 	for _, x := range l.leases {
 		if x.hold.ID == h.ID && !x.ending {
-			l.complain("%s releases %s under lease %d", w.name, h.ID, x.n)
+			l.complain("VIOLATION: %s releases %s under lease %d", w.name, h.ID, x.n)
 		}
 	}
 }

@@ -19,7 +19,7 @@ func TestLingerCostsNothing(t *testing.T) {
 		for range 100 {
 			l := t.must(a.Mutex("x"))
 			if l.Token() <= last || id != "" && l.ID() != id {
-				t.Errorf("token %d of %s after %d of %s", l.Token(), l.ID(), last, id)
+				t.Errorf("VIOLATION: token %d of %s after %d of %s", l.Token(), l.ID(), last, id)
 			}
 			last, id = l.Token(), l.ID()
 			time.Sleep(time.Millisecond)
@@ -122,7 +122,7 @@ func TestLingerLost(t *testing.T) {
 		t.store.Expire("x")
 		l2 := t.must(a.Mutex("x"))
 		if l2.Token() <= l1.Token() || l2.ID() == l1.ID() {
-			t.Errorf("token %d of %s after %d of %s", l2.Token(), l2.ID(), l1.Token(), l1.ID())
+			t.Errorf("VIOLATION: token %d of %s after %d of %s", l2.Token(), l2.ID(), l1.Token(), l1.ID())
 		}
 		l2.Unlock()
 		synctest.Wait()

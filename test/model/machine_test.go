@@ -3,6 +3,7 @@ package model_test
 import (
 	"context"
 	"fmt"
+	"slices"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -64,6 +65,7 @@ func (m *machine) run(f func()) { m.running.Go(f) }
 func (m *machine) finish() {
 	for _, p := range m.procs {
 		m.repair(p)
+		p.setBlocked(false)
 		p.wire.heal()
 	}
 	m.ledger.mu.Lock()
@@ -91,7 +93,7 @@ func (m *machine) finish() {
 	}
 	time.Sleep(2*pawl.DefaultTTL + wakeBound)
 	synctest.Wait()
-	for _, n := range names {
+	for _, n := range slices.Concat(names, onceKeys) {
 		r, err := m.ledger.god.Inspect(context.Background(), n)
 		if err != nil || len(r.Holds) > 0 || r.Waiters != 0 {
 			m.ledger.badf("%q has holds %v and %d waiters left, %v", n, r.Holds, r.Waiters, err)
@@ -113,6 +115,7 @@ func (m *machine) finish() {
 func play(t *rapid.T, n int) {
 	store := memlock.New()
 	m := &machine{store: store, ledger: newLedger(store)}
+	m.ledger.seesAllLeases = true
 	for range n {
 		m.spawn()
 	}
@@ -133,7 +136,8 @@ func play(t *rapid.T, n int) {
 		}
 	}
 	calls := []func(*rapid.T) func(){
-		m.lock, m.lock, m.lock, m.lock, m.unlock, m.unlock, m.cancel, m.traffic, m.reenter, m.expire, m.all, m.crowd}
+		m.lock, m.lock, m.lock, m.lock, m.unlock, m.unlock, m.cancel, m.traffic, m.reenter, m.expire, m.all, m.crowd,
+		m.once}
 	t.Repeat(map[string]func(*rapid.T){
 		"":        func(*rapid.T) { synctest.Wait(); m.ledger.check(names, m.procs); m.stop(t) },
 		"lock":    one(m.lock),
@@ -158,6 +162,9 @@ func play(t *rapid.T, n int) {
 		"close":   one(m.close),
 		"traffic": one(m.traffic),
 		"all":     one(m.all),
+		"all2":    one(m.all),
+		"once":    one(m.once),
+		"block":   one(m.block),
 		"crowd":   one(m.crowd),
 		"edge":    m.edge,
 		"lapse":   m.lateLapse,

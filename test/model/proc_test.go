@@ -36,7 +36,7 @@ var (
 	minHold  = &policy{"min", pawl.Options{TTL: 3 * time.Second, MinHold: time.Second}}
 	patience = &policy{"wait", pawl.Options{Wait: 700 * time.Millisecond}}
 
-	policies = []*policy{plain, plain, plain, short, linger, fixed, maxHold, minHold, patience}
+	policies = []*policy{plain, plain, plain, short, linger, fixed, maxHold, minHold, minHold, patience}
 )
 
 const permits = 3
@@ -61,10 +61,11 @@ type proc struct {
 	with   map[*policy]*pawl.Client
 	ctx    context.Context
 
-	mu     sync.Mutex
-	held   int // by the events
-	broken bool
-	ends   bool
+	mu      sync.Mutex
+	held    int           // by the events
+	blocked chan struct{} // background callbacks wait until it is closed; nil: they do not
+	broken  bool
+	ends    bool
 }
 
 func (p *proc) closing() bool {
@@ -90,6 +91,9 @@ func (p *proc) setBroken(b bool) (was bool) {
 
 // event counts the leases that are held.
 func (p *proc) event(e pawl.Event) {
+	if e.Op == pawl.Renewed {
+		p.waitIfBlocked()
+	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	switch e.Op {
@@ -98,11 +102,48 @@ func (p *proc) event(e pawl.Event) {
 	case pawl.Released, pawl.Lost:
 		p.held--
 	}
+	if e.Op == pawl.Lost && p.blocked != nil { // Unlock may emit it, and would then block too
+		panic("a bug in the hook")
+	}
+}
+
+// setBlocked makes the logger and the hook for renewals block, or lets them continue.
+func (p *proc) setBlocked(blocked bool) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if blocked && p.blocked == nil {
+		p.blocked = make(chan struct{})
+	} else if !blocked && p.blocked != nil {
+		close(p.blocked)
+		p.blocked = nil
+	}
+}
+
+func (p *proc) waitIfBlocked() {
+	p.mu.Lock()
+	blocked := p.blocked
+	p.mu.Unlock()
+	if blocked != nil {
+		<-blocked
+	}
+}
+
+// blockingHandler is the log handler of a process.
+type blockingHandler struct {
+	slog.Handler
+	p *proc
+}
+
+func (blockingHandler) Enabled(context.Context, slog.Level) bool { return true }
+
+func (h blockingHandler) Handle(context.Context, slog.Record) error {
+	h.p.waitIfBlocked()
+	return nil
 }
 
 func newProc(ctx context.Context, name string, store *memlock.Driver, l *ledger) *proc {
 	p := &proc{name: name, wire: newWire(name, store.Share(), l), ctx: ctx}
-	p.client = pawl.New(p.wire).With(pawl.Options{Holder: name, Logger: slog.New(slog.DiscardHandler),
+	p.client = pawl.New(p.wire).With(pawl.Options{Holder: name, Logger: slog.New(blockingHandler{slog.DiscardHandler, p}),
 		OnEvent: p.event})
 	p.with = map[*policy]*pawl.Client{}
 	for _, pol := range policies {

@@ -28,7 +28,7 @@ func TestStealKeepsTokensRising(t *testing.T) {
 		t.steal(b, "x")
 		l := t.must(b.Mutex("x"))
 		if l.Token() <= last {
-			t.Errorf("token %d after %d", l.Token(), last)
+			t.Errorf("VIOLATION: token %d after %d", l.Token(), last)
 		}
 		l.Unlock()
 	})

@@ -75,13 +75,13 @@ func TestWriterFirst(t *testing.T) {
 				early.Unlock()
 				w := t.got(writer)
 				if w.Token() <= early.Token() {
-					t.Errorf("writer %d after reader %d", w.Token(), early.Token())
+					t.Errorf("VIOLATION: writer %d after reader %d", w.Token(), early.Token())
 				}
 				t.waits(reader)
 				w.Unlock()
 				r := t.got(reader)
 				if r.Token() <= w.Token() {
-					t.Errorf("reader %d after writer %d", r.Token(), w.Token())
+					t.Errorf("VIOLATION: reader %d after writer %d", r.Token(), w.Token())
 				}
 				r.Unlock()
 			})

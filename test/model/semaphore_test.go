@@ -98,7 +98,7 @@ func TestPermitHandOff(t *testing.T) {
 		l2 := t.got(second)
 		want(t, "the same hold", l1.ID() == l2.ID(), true)
 		if l1.Token() == l2.Token() {
-			t.Errorf("two permits with the token %d", l1.Token())
+			t.Errorf("VIOLATION: two permits with the token %d", l1.Token())
 		}
 		want(t, "releases", wire.Calls("Release"), releases)
 		l2.Unlock()

@@ -386,6 +386,15 @@ func (m *machine) fault(t *rapid.T) func() {
 	}
 }
 
+// block makes the callbacks of a process block, or continue.
+func (m *machine) block(t *rapid.T) func() {
+	p, blocked := m.open(t), rapid.IntRange(0, 3).Draw(t, "blocked") > 0
+	return func() {
+		m.ledger.logf("%s has blocked callbacks: %v", p.name, blocked)
+		p.setBlocked(blocked)
+	}
+}
+
 func (m *machine) mute(t *rapid.T) func() {
 	p := m.open(t)
 	s := rapid.SampledFrom([]driver.Signal{driver.Changed, driver.Lost, driver.Wanted}).Draw(t, "signal")

@@ -362,7 +362,7 @@ func (w *wire) Renew(ctx context.Context, hs []driver.Hold) []error {
 
 func (w *wire) Release(ctx context.Context, h driver.Hold, end driver.End) error {
 	steal := ctx.Value(stealing{}) != nil
-	w.ledger.releasing(w, h, steal)
+	w.ledger.releasing(w, h, end, steal)
 	_, err := send(w, ctx, h.TTL, "Release", func(ctx context.Context) (_ struct{}, err error) {
 		if steal {
 			w.ledger.rob(h.Name, h.ID, func() { err = w.Driver.Release(ctx, h, end) })

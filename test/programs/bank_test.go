@@ -119,7 +119,7 @@ func bank(t *testing.T, b *backend) {
 	}
 	for account, want := range want {
 		if got, err := balance(dir, account); err != nil || got != want {
-			t.Errorf("account %s: got %d, %v, want %d", account, got, err, want)
+			t.Errorf("VIOLATION: account %s: got %d, %v, want %d", account, got, err, want)
 		}
 	}
 	t.Logf("%d transfers in %v", transfers, time.Since(begin))

@@ -132,7 +132,7 @@ func cron(t *testing.T, b *backend) {
 	}
 	for tick, ls := range ended {
 		if sure := slices.DeleteFunc(slices.Clone(ls), doubtful); len(sure) > 1 {
-			t.Errorf("the tick %v was run %d times: %v", time.Unix(0, tick), len(sure), ls)
+			t.Errorf("VIOLATION: the tick %v was run %d times: %v", time.Unix(0, tick), len(sure), ls)
 		}
 	}
 	for _, k := range kills {
@@ -189,7 +189,7 @@ func someTicks(t *testing.T, b *backend) {
 	}
 	for tick, n := range ticks {
 		if n != 1 {
-			t.Errorf("%v was run %d times", tick, n)
+			t.Errorf("VIOLATION: %v was run %d times", tick, n)
 		}
 	}
 }

@@ -108,16 +108,16 @@ func election(t *testing.T, b *backend) {
 		case "start":
 			term := l.number(1)
 			if term <= newest {
-				t.Errorf("the term %d is followed by %d", newest, term)
+				t.Errorf("VIOLATION: the term %d is followed by %d", newest, term)
 			}
 			newest = term
 			if last[l.id] != 0 {
-				t.Errorf("process %d starts %d and has not stopped %d", l.id, term, last[l.id])
+				t.Errorf("VIOLATION: process %d starts %d and has not stopped %d", l.id, term, last[l.id])
 			}
 			for id, other := range last {
 				if other != 0 && !lost[id] && (dead == nil || id != dead.id) &&
 					!(paused != nil && id == paused.id && other == pausedTerm) {
-					t.Errorf("the term %d begins while %d of process %d is not over", term, other, id)
+					t.Errorf("VIOLATION: the term %d begins while %d of process %d is not over", term, other, id)
 				}
 			}
 			last[l.id], lost[l.id] = term, false
@@ -131,7 +131,7 @@ func election(t *testing.T, b *backend) {
 				late[term]++
 			}
 			if term := l.number(1); late[term] > 1 {
-				t.Errorf("process %d acts in the term %d after %d has begun", l.id, term, newest)
+				t.Errorf("VIOLATION: process %d acts in the term %d after %d has begun", l.id, term, newest)
 			}
 		case "stop":
 			if l.number(1) != last[l.id] {

@@ -258,7 +258,7 @@ func guards(t *testing.T, b *backend) {
 	slow.stop()
 	quick.tell("lock")
 	if next := quick.await(0, "read").number(1); next <= token {
-		t.Errorf("the token %d is followed by %d", token, next)
+		t.Errorf("VIOLATION: the token %d is followed by %d", token, next)
 	}
 	slow.cont()
 	slow.tell("1")

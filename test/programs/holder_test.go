@@ -49,7 +49,7 @@ func holder(t *testing.T, b *backend) {
 		ps[1].tell("lock")
 		l := ps[1].await(0, "held")
 		if l.number(1) <= token {
-			t.Errorf("the token %d is followed by %d", token, l.number(1))
+			t.Errorf("VIOLATION: the token %d is followed by %d", token, l.number(1))
 		}
 		token = l.number(1)
 		t.Logf("killed: the next held after %v", l.at.Sub(killed))
@@ -59,7 +59,7 @@ func holder(t *testing.T, b *backend) {
 		ps[2].tell("lock")
 		l = ps[2].await(0, "held")
 		if l.number(1) <= token {
-			t.Errorf("the token %d is followed by %d", token, l.number(1))
+			t.Errorf("VIOLATION: the token %d is followed by %d", token, l.number(1))
 		}
 		t.Logf("stopped: the next held after %v", l.at.Sub(stopped))
 		ps[1].cont()
@@ -82,12 +82,12 @@ func holder(t *testing.T, b *backend) {
 	ps[3].tell("lock")
 	l := ps[3].await(0, "held")
 	if l.number(1) <= token {
-		t.Errorf("after a restart, the token %d is followed by %d", token, l.number(1))
+		t.Errorf("VIOLATION: after a restart, the token %d is followed by %d", token, l.number(1))
 	}
 	ps[2].await(n, "released")
 	for _, gives := range ps[2].said()[n:] {
 		if gives.is("gives") && !gives.at.Before(l.at) {
-			t.Errorf("the next one held %v before the lease was given back", gives.at.Sub(l.at))
+			t.Errorf("VIOLATION: the next one held %v before the lease was given back", gives.at.Sub(l.at))
 		}
 	}
 	ps[3].tell("unlock")

@@ -122,7 +122,7 @@ func once(t *testing.T, b *backend) {
 		key := fmt.Sprint("order", k)
 		ask(key, ps)
 		if rs := runs(key); len(rs) != 1 && !lost(key) {
-			t.Errorf("%s was made %d times: %v", key, len(rs), rs)
+			t.Errorf("VIOLATION: %s was made %d times: %v", key, len(rs), rs)
 		}
 	}
 

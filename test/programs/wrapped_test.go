@@ -63,7 +63,7 @@ func wrapped(t *testing.T, b *backend) {
 	}
 	for tick, n := range count() {
 		if n != 1 {
-			t.Errorf("the tick %v was run %d times: %v", time.Unix(0, tick), n, all(ps))
+			t.Errorf("VIOLATION: the tick %v was run %d times: %v", time.Unix(0, tick), n, all(ps))
 		}
 	}
 }
