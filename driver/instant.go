@@ -2,10 +2,10 @@ package driver
 
 import "time"
 
-// An Instant is a reading of the clock on which pawl counts trust: it never steps, and unlike Go's monotonic clock it
-// goes on while the machine is suspended (CLOCK_BOOTTIME on Linux; elsewhere the monotonic clock plus every jump of the
-// wall clock ahead of it, so that a wall clock set forward ends leases early, never late). Instants mean something only
-// inside the process that read them. The zero Instant is "not known".
+// An Instant is a reading of the clock on which pawl measures lease deadlines. That clock never steps, and unlike Go's
+// monotonic clock it keeps running while the machine is suspended. On Linux it is CLOCK_BOOTTIME. Elsewhere it is the
+// monotonic clock plus every jump of the wall clock ahead of it, so a wall clock that is set forward ends leases early,
+// never late. An Instant has meaning only in the process that read it. The zero Instant means "unknown".
 type Instant int64
 
 // Now reads the clock. Inside a testing/synctest bubble it reads the bubble's fake time.

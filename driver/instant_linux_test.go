@@ -35,7 +35,7 @@ func TestNowIsBoottime(t *testing.T) {
 	wg.Wait()
 }
 
-// A suspend, which stops the monotonic clock alone, is seen within lookAgain of running time.
+// A suspend, which stops the monotonic clock alone, is seen within maxOffsetAge of running time.
 func TestSuspendIsSeen(t *testing.T) {
 	up, slept := time.Hour, int64(5)
 	boot := func() int64 { return int64(up) + slept }
@@ -47,16 +47,16 @@ func TestSuspendIsSeen(t *testing.T) {
 		t.Fatalf("got %d, want %d", got, want)
 	}
 	slept += int64(time.Minute)
-	up += lookAgain - 1
+	up += maxOffsetAge - 1
 	if got, want := read(), Instant(int64(up)+5); got != want {
-		t.Fatalf("within lookAgain: got %d, want %d", got, want)
+		t.Fatalf("within maxOffsetAge: got %d, want %d", got, want)
 	}
 	up++
 	if got, want := read(), Instant(boot()); got != want {
-		t.Fatalf("after lookAgain: got %d, want %d: the suspend was not seen", got, want)
+		t.Fatalf("after maxOffsetAge: got %d, want %d: the suspend was not seen", got, want)
 	}
 	slept -= 3 // as if this goroutine had been preempted between two readings
-	up += lookAgain
+	up += maxOffsetAge
 	if got, want := read(), Instant(boot()+3); got != want {
 		t.Fatalf("a blunt reading counts: got %d, want %d", got, want)
 	}

@@ -6,52 +6,54 @@ import (
 	"time"
 )
 
-// Inspector is optional: who holds, who waits. Stealing is Inspect, then Release of the Hold that it showed.
+// Inspector is an optional interface that shows holders and waiters. A force-release is Inspect followed by the Release
+// of a Hold that it returned.
 type Inspector interface {
-	// Inspect says what the store knows of a name. A free name is a Record without Holds, and no error.
+	// Inspect returns what the backend knows about a name. A free name is a Record without Holds, and no error.
 	Inspect(ctx context.Context, name string) (Record, error)
-	// List yields the names in use that begin with prefix, in no order; a free name may be yielded, without Holds.
+	// List yields the names in use that begin with prefix, in no particular order. It may yield a free name, without
+	// Holds.
 	List(ctx context.Context, prefix string) iter.Seq2[Record, error]
 }
 
-// Watcher is optional: "it may have changed". The subscription is live when Watch returns; ticks may coalesce. Without
-// it, observers poll Inspect.
+// Watcher is an optional interface that reports when a name may have changed. The subscription is active when Watch
+// returns, and notifications may coalesce. Without it, observers poll Inspect.
 type Watcher interface {
 	Watch(ctx context.Context, name string) (<-chan struct{}, error) // closed when ctx ends or the watch is lost
 }
 
-// Attacher is optional: the store's holds live by TTL alone, so another process can take one over.
+// Attacher is an optional interface for a backend whose holds depend only on their TTL, so that another process can
+// take one over.
 type Attacher interface {
-	// Attach confirms r.Hold, which some client got before, renews it, and reports Lost of it to r.Notify from now on.
-	// ErrNotHeld if it is over.
+	// Attach confirms r.Hold, which some client acquired earlier, renews it, and from now on reports its loss to
+	// r.Notify. It returns ErrNotHeld if the hold has ended.
 	Attach(ctx context.Context, r Request) (Grant, error)
 }
 
-// Detacher is needed beside Attacher by a store whose holds end with their process, and not only with their TTL.
+// Detacher complements Attacher on a backend whose holds also end with their process.
 type Detacher interface {
-	// Detach lets h live by its TTL alone from now on, whatever becomes of this process. ErrNotHeld if it is over.
+	// Detach makes h depend only on its TTL from now on. It returns ErrNotHeld if the hold has ended.
 	Detach(ctx context.Context, h Hold) error
 }
 
-// Resizer is optional: the capacity of a semaphore can be changed while it is in use.
+// Resizer is an optional interface that changes the limit of a semaphore in use.
 type Resizer interface {
-	// Resize makes limit the capacity of the semaphore for everybody, until nobody has or waits for a permit. More
-	// permits let waiters in at once; fewer take nothing from holders: nobody gets in until enough came back.
-	// ErrNotHeld if nobody uses the name, ErrMismatch if it is in use as another kind.
+	// Resize sets the limit for everybody, until the semaphore has no holders or waiters. A higher limit admits waiters
+	// at once. A lower one revokes no permit, but admits nobody until enough are released. It returns ErrNotHeld if the
+	// name is not in use, and ErrMismatch if it is in use as another kind.
 	Resize(ctx context.Context, name string, limit int) error
 }
 
-// Raiser is optional: a quorum over several stores writes back the largest token that its members proposed, and an
-// operator raises the tokens of a name above a wrong mark of package fence.
+// Raiser is an optional interface that advances a name's fencing tokens. A quorum uses it to write back the largest
+// token that its members proposed, and an operator to get above a wrong high-water mark of package fence.
 type Raiser interface {
-	// Raise makes token the largest one that the store has given out for h.Name, if h still holds it (else ErrNotHeld):
-	// every later grant is larger. A token that is not larger than the present one changes nothing. One that is more
-	// than RaiseLimit ahead of the store's clock, in microseconds since 1970, is ErrInvalid. Other names keep their
-	// tokens.
+	// Raise makes every later grant of h.Name larger than token, if h still holds the name; otherwise it returns
+	// ErrNotHeld. A token that is not larger than the current one changes nothing. One that is more than RaiseLimit
+	// ahead of the backend's clock, in microseconds since 1970, is ErrInvalid. Other names keep their tokens.
 	Raise(ctx context.Context, h Hold, token int64) error
 }
 
-// RaiseLimit bounds Raiser, so that no mistake uses up the numbers of a name: ten years.
+// RaiseLimit bounds Raiser, so that no mistake can use up the tokens of a name.
 const RaiseLimit = 10 * 365 * 24 * time.Hour
 
 // Limiter is an optional interface for a backend that cannot store values of every size. The client checks the limits
@@ -80,65 +82,64 @@ func LimitsOf(d Driver) Limits {
 	return Limits{}
 }
 
-// Named is optional: which store this is.
+// Named is an optional interface that identifies the backend.
 type Named interface {
-	// Store names the store and the namespace in it, the same in every process that uses them and without secrets, such
-	// as "redis 10.0.0.4:6379/0 app:". It orders the locks of several stores; it does no I/O.
+	// Store names the backend and the namespace in it, without secrets and in the same way in every process, such as
+	// "redis 10.0.0.4:6379/0 app:". The client orders the locks of several backends by it. It does no I/O.
 	Store() string
 }
 
-// Record is what a store knows about a name.
+// Record is what a backend knows about a name.
 type Record struct {
 	Name    string
 	Holds   []HeldBy
 	Limit   int      // Permits
-	Waiters int      // -1: not known
-	Line    []Waiter // who waits, the next one first, at most the first MaxLine; nil: the store does not tell
+	Waiters int      // -1: unknown
+	Line    []Waiter // the first MaxLine waiters, in order; nil: the backend does not list them
 }
 
-// MaxLine is how many waiters a Record names.
+// MaxLine is how many waiters a Record lists at most.
 const MaxLine = 100
 
-// Waiter is a place in line seen from outside.
+// Waiter describes a position in the queue.
 type Waiter struct {
-	ID    string    // of the Hold that is asked for
-	Who   Holder    // zero: not known
-	Since time.Time // by the store's clock; zero: not known
+	ID    string    // of the Hold that is requested
+	Who   Holder    // zero: unknown
+	Since time.Time // by the backend's clock; zero: unknown
 }
 
-// HeldBy is one hold seen from outside.
+// HeldBy describes a hold.
 type HeldBy struct {
-	Hold                    // what Release needs to end it; a Token of 0 is not known
-	Who       Holder        // zero: not known
-	Since     time.Time     // zero: not known
-	Remaining time.Duration // by the store's clock; 0: not known; negative: it never expires
+	Hold                    // what Release needs to end it; a Token of 0 is unknown
+	Who       Holder        // zero: unknown
+	Since     time.Time     // zero: unknown
+	Remaining time.Duration // by the backend's clock; 0: unknown; negative: it never expires
 	Value     []byte        // Leader
 }
 
-// Incarnated is optional: a store that can tell a restart. A quorum over several stores needs it, because a store that
-// came back empty has forgotten for whom it voted: it must not vote again before everything that it may have forgotten
-// is over.
+// Incarnated is an optional interface that detects restarts. A quorum needs it: a member that restarted empty has
+// forgotten its votes, and must not vote again before every hold that it may have forgotten has expired.
 type Incarnated interface {
-	// Incarnation names the present life of the store, in which it has forgotten nothing that it confirmed, and says
-	// how long that life has lasted at least. A store that surely kept all its data over a restart may go on with its
-	// old life; one that restarted and cannot be sure begins a new one. Two stores never have the same id, and one
-	// store has the same id through every driver. A store that cannot tell returns errors.ErrUnsupported.
+	// Incarnation identifies the current period in which the backend has lost nothing that it confirmed, and returns a
+	// lower bound for its age. A backend that certainly kept all its data over a restart may keep its id; otherwise a
+	// restart changes it. Two backends never have the same id, and one backend has the same id through every driver. A
+	// backend that cannot tell returns errors.ErrUnsupported.
 	Incarnation(ctx context.Context) (id string, age time.Duration, err error)
 }
 
-// Surveyed is optional: what an operator should know about a store and no lock shows. Nothing is decided by it.
+// Surveyed is an optional interface that describes the backend for operators. No locking decision depends on it.
 type Surveyed interface {
 	Survey(ctx context.Context) (Survey, error)
 }
 
-// Survey is what a store tells of itself. The zero value knows nothing.
+// Survey is what a backend reports about itself. The zero value means that nothing is known.
 type Survey struct {
-	Host     string // the host by which it was addressed, without port; "": not known
-	Replicas int    // servers that copy it and may take its place; -1: not known
+	Host     string // the host by which it was addressed, without port; "": unknown
+	Replicas int    // servers that can replace it in a failover; -1: unknown
 	Keeps    Keeps
 }
 
-// Keeps says what of that which a store confirmed is still there after it crashed.
+// Keeps says which confirmed writes survive a crash of the backend.
 type Keeps uint8
 
 const (
@@ -148,22 +149,22 @@ const (
 	KeepsAll           // every write is synced before it is confirmed
 )
 
-// Examiner is optional: what would make the locks of this very store unsafe or slow.
+// Examiner is an optional interface that finds settings which make this backend's locks unsafe or slow.
 type Examiner interface {
-	// Examine looks at the store as it is now, and changes nothing in it. ttl is that of the locks it is for; ctx
-	// bounds it. What could not be looked at is a Finding too. None of its texts carries a password or a full URL.
+	// Examine checks the backend and changes nothing in it. ttl is that of the intended locks, and ctx bounds the call.
+	// A check that cannot be made is a Finding too. No text contains a password or a full URL.
 	Examine(ctx context.Context, ttl time.Duration) []Finding
 }
 
-// Finding is what a look at one thing has shown, for people.
+// Finding is the result of one check, for people.
 type Finding struct {
-	Check  string // what was looked at, in a word or two: "persistence"
+	Check  string // what was checked, in a word or two: "persistence"
 	Level  Level
-	Why    string // what was seen, and what follows from it
+	Why    string // what was found, and what follows from it
 	Remedy string // what to do about it; empty if it is Fine
 }
 
-// Level says how bad a Finding is.
+// Level is the severity of a Finding.
 type Level uint8
 
 const (

@@ -17,8 +17,8 @@ import (
 	"github.com/pawl-lock/pawl/internal/task"
 )
 
-// Inspect shows the holds of a name in the order of their tokens. A hold that was released and keeps its name taken is
-// shown too; nobody can release it.
+// Inspect returns the holds of a name in the order of their tokens. That includes a hold that was released and remains
+// for its minimum hold; it cannot be released again.
 func (d *Driver) Inspect(ctx context.Context, name string) (driver.Record, error) {
 	if err := d.begin(ctx, "Inspect"); err != nil {
 		return driver.Record{}, err
@@ -37,7 +37,7 @@ func (d *Driver) List(ctx context.Context, prefix string) iter.Seq2[driver.Recor
 	}, d.s.inspect)
 }
 
-func (s *store) inspect(name string) (out driver.Record, err error) {
+func (s *backend) inspect(name string) (out driver.Record, err error) {
 	err = s.step("", name, func(now state.Step, r *state.Record) error {
 		out = s.show(now.Moment, r)
 		return nil
@@ -45,7 +45,7 @@ func (s *store) inspect(name string) (out driver.Record, err error) {
 	return out, err
 }
 
-func (s *store) show(m state.Moment, r *state.Record) driver.Record {
+func (s *backend) show(m state.Moment, r *state.Record) driver.Record {
 	out := r.Describe(m, r.Name)
 	for i := range out.Holds {
 		h := &out.Holds[i]
@@ -62,20 +62,19 @@ func (s *store) show(m state.Moment, r *state.Record) driver.Record {
 	return out
 }
 
-// Watch ticks at every change of who holds name and who waits for it. The channel is closed when ctx ends or d is
-// closed.
+// Watch signals every change of name's holders and waiters. The channel is closed when ctx ends or d is closed.
 func (d *Driver) Watch(ctx context.Context, name string) (<-chan struct{}, error) {
 	if err := d.begin(ctx, "Watch"); err != nil {
 		return nil, err
 	}
-	s, news := d.s, make(chan struct{}, 1)
+	s, changes := d.s, make(chan struct{}, 1)
 	s.mu.Lock()
-	s.watches[news] = name
+	s.watches[changes] = name
 	s.mu.Unlock()
-	return d.life.Relay(ctx, news, func() {
+	return d.life.Relay(ctx, changes, func() {
 		s.mu.Lock()
 		defer s.mu.Unlock()
-		delete(s.watches, news)
+		delete(s.watches, changes)
 	})
 }
 
@@ -84,33 +83,32 @@ var _ driver.Examiner = (*Driver)(nil)
 // Examine is driver.Examiner.
 func (d *Driver) Examine(context.Context, time.Duration) []driver.Finding {
 	var l checkup.List
-	l.Warn("reach", "name a store that all processes share",
+	l.Warn("reach", "use a backend that all processes share",
 		"these locks are in the memory of one process, and nobody else sees them")
 	return l
 }
 
-// life is what changes when a store loses its data.
-type life struct {
-	id   string
-	born driver.Instant // 0: it has always been there
+// incarnation changes when a backend loses its data.
+type incarnation struct {
+	id    string
+	since driver.Instant // 0: infinitely old
 }
 
-// Incarnation names the store's present life. A new store counts as one that has always been there; Wipe begins a new
-// life.
+// Incarnation identifies the period since the last Wipe. A new backend counts as infinitely old.
 func (d *Driver) Incarnation(ctx context.Context) (id string, age time.Duration, err error) {
 	if err := d.begin(ctx, "Incarnation"); err != nil {
 		return "", 0, err
 	}
 	d.s.mu.Lock()
 	defer d.s.mu.Unlock()
-	if d.s.life.born == 0 {
-		return d.s.life.id, math.MaxInt64, nil
+	if d.s.incarnation.since == 0 {
+		return d.s.incarnation.id, math.MaxInt64, nil
 	}
-	return d.s.life.id, driver.Now().Sub(d.s.life.born), nil
+	return d.s.incarnation.id, driver.Now().Sub(d.s.incarnation.since), nil
 }
 
-// Wipe makes the store lose all its data, as a server that restarted without persistence: holds, places in line,
-// results and tokens are gone, and nobody is told. Unlike the other methods it works on a broken or closed driver too.
+// Wipe deletes all data, as a restart without persistence would: holds, queues, results and tokens. Nobody is notified.
+// It also works on a broken or closed driver.
 func (d *Driver) Wipe() {
 	s := d.s
 	s.mu.Lock()
@@ -120,5 +118,5 @@ func (d *Driver) Wipe() {
 		delete(s.names, name)
 	}
 	s.floor = 0
-	s.life = life{rand.Text(), driver.Now()}
+	s.incarnation = incarnation{rand.Text(), driver.Now()}
 }

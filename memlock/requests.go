@@ -18,7 +18,7 @@ type place struct {
 	left bool
 }
 
-// Enter makes a place. It reaches no store: it fails for a bad request or a closed driver only.
+// Enter returns a place. It sends no request, so it fails only for an invalid request or a closed driver.
 func (d *Driver) Enter(_ context.Context, r driver.Request) (driver.Place, error) {
 	d.s.mu.Lock()
 	d.calls["Enter"]++
@@ -55,12 +55,12 @@ func (p *place) Try(ctx context.Context, span int) (g driver.Grant, err error) {
 		return nil
 	})
 	if wanted {
-		p.tell(driver.Wanted)
+		p.notify(driver.Wanted)
 	}
 	return g, err
 }
 
-// Leave takes the place out of the line and ends what it may have got.
+// Leave removes the place from the queue and releases what it may have acquired.
 func (p *place) Leave(ctx context.Context) error {
 	if err := p.d.begin(ctx, "Leave"); err != nil {
 		return err
@@ -74,8 +74,8 @@ func (p *place) Leave(ctx context.Context) error {
 	return nil
 }
 
-// on is a step of d that begin lets through.
-func (d *Driver) on(ctx context.Context, method, name string, f func(state.Step, *state.Record) error) error {
+// update runs f on the record of name, if the request reaches the backend.
+func (d *Driver) update(ctx context.Context, method, name string, f func(state.Step, *state.Record) error) error {
 	if err := d.begin(ctx, method); err != nil {
 		return err
 	}
@@ -96,11 +96,11 @@ func (d *Driver) Renew(ctx context.Context, hs []driver.Hold) []error {
 	return errs
 }
 
-// Release ends a hold. If another driver of the store got it, that one reports Lost: this is a steal.
+// Release ends a hold. If another driver acquired it, this is a force-release, and that driver reports Lost.
 func (d *Driver) Release(ctx context.Context, h driver.Hold, end driver.End) error {
 	var own *requester
 	end.Value = bytes.Clone(end.Value)
-	err := d.on(ctx, "Release", h.Name, func(now state.Step, r *state.Record) error {
+	err := d.update(ctx, "Release", h.Name, func(now state.Step, r *state.Record) error {
 		if a := d.s.requests[h.ID]; a != nil && a.d == d {
 			own = a
 		}
@@ -110,13 +110,13 @@ func (d *Driver) Release(ctx context.Context, h driver.Hold, end driver.End) err
 	return err
 }
 
-// Attach takes over a hold that was got through any driver of the store. From now on its signals go to r.Notify only.
+// Attach takes over a hold that any driver of the backend acquired. From now on its notifications go only to r.Notify.
 func (d *Driver) Attach(ctx context.Context, r driver.Request) (g driver.Grant, err error) {
 	if r.Notify == nil {
 		return g, fmt.Errorf("memlock: %w: a request needs a Notify", driver.ErrInvalid)
 	}
 	var old *requester
-	err = d.on(ctx, "Attach", r.Name, func(now state.Step, rec *state.Record) error {
+	err = d.update(ctx, "Attach", r.Name, func(now state.Step, rec *state.Record) error {
 		err := rec.Attach(now, r.Hold, &g)
 		if err == nil {
 			g.Sent, old, d.s.requests[r.ID] = driver.Now(), d.s.requests[r.ID], d.requester(r)
@@ -127,12 +127,12 @@ func (d *Driver) Attach(ctx context.Context, r driver.Request) (g driver.Grant, 
 	return g, err
 }
 
-// Resize changes the capacity of a semaphore in use.
+// Resize changes the limit of a semaphore in use.
 func (d *Driver) Resize(ctx context.Context, name string, limit int) error {
-	return d.on(ctx, "Resize", name, func(now state.Step, r *state.Record) error { return r.Resize(now, limit) })
+	return d.update(ctx, "Resize", name, func(now state.Step, r *state.Record) error { return r.Resize(now, limit) })
 }
 
 // Raise lets later tokens begin above token.
 func (d *Driver) Raise(ctx context.Context, h driver.Hold, token int64) error {
-	return d.on(ctx, "Raise", h.Name, func(now state.Step, r *state.Record) error { return r.Raise(now, h, token) })
+	return d.update(ctx, "Raise", h.Name, func(now state.Step, r *state.Record) error { return r.Raise(now, h, token) })
 }

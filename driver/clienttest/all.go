@@ -67,16 +67,16 @@ var allCases = []Case{
 		check: func(c *run) {
 			a, b := c.node(pawl.Options{}), c.node(pawl.Options{})
 			x, y, z := c.name+"-x", c.name+"-y", c.name+"-z"
-			busy := c.take(c.lock(b, y), 0)
+			busy := c.acquire(c.lock(b, y), 0)
 			ls, err := pawl.All(c.lock(a, z), c.lock(a, y), c.lock(a, x)).TryLock(c.ctx)
 			if err == nil {
 				ls.Unlock()
 			}
 			c.mustBe("All of three, one of them held", err, pawl.ErrHeld)
 			for _, name := range []string{x, z} {
-				c.free(c.take(c.lock(b, name), 0))
+				c.release(c.acquire(c.lock(b, name), 0))
 			}
-			c.free(busy)
+			c.release(busy)
 			ls, err = pawl.All(c.lock(a, z), c.lock(a, y), c.lock(a, x)).TryLock(c.ctx)
 			if err != nil {
 				c.failf("All of three free ones: %v", err)
@@ -84,9 +84,9 @@ var allCases = []Case{
 			for _, name := range []string{x, y, z} {
 				c.mustBeHeld(c.lock(b, name))
 			}
-			c.free(ls)
+			c.release(ls)
 			for _, name := range []string{x, y, z} {
-				c.free(c.take(c.lock(b, name), 0))
+				c.release(c.acquire(c.lock(b, name), 0))
 			}
 		},
 	},
@@ -111,9 +111,9 @@ var allCases = []Case{
 				c.mustBe("its cause", context.Cause(ctx), pawl.ErrLost)
 				c.mustBe("Err", ls.Err(), pawl.ErrLost)
 				c.mustBeHeld(c.lock(b, y))
-				c.free(c.take(c.lock(b, x), 2*c.short()))
+				c.release(c.acquire(c.lock(b, x), 2*c.short()))
 				c.mustBe("Unlock", ls.Unlock(), pawl.ErrLost)
-				c.free(c.take(c.lock(b, y), 0))
+				c.release(c.acquire(c.lock(b, y), 0))
 				return true
 			})
 		},
@@ -137,7 +137,7 @@ var allCases = []Case{
 			if err := c.lock(a, y).Do(ctx, both); err != nil {
 				c.failf("under another lock: %v", err)
 			}
-			if !c.h.carries(driver.Exclusive) {
+			if !c.h.supports(driver.Exclusive) {
 				return
 			}
 			turn, err := a.Schedule(y+"-job", time.Hour).Try(ctx, time.Now())
@@ -147,7 +147,7 @@ var allCases = []Case{
 			if err := both(turn.Context(ctx)); err != nil {
 				c.failf("in a job: %v", err)
 			}
-			c.free(turnEnd{turn})
+			c.release(turnEnd{turn})
 		},
 	},
 	{
@@ -166,12 +166,12 @@ var allCases = []Case{
 			c.mustBeHeld(b.Mutex(m))
 			c.mustBeHeld(b.RWMutex(rw).RLocker()) // taken to write
 			c.mustBeHeld(b.Semaphore(s, 3).Weight(2))
-			c.free(c.take(b.Semaphore(s, 3), 0)) // two of three are taken
+			c.release(c.acquire(b.Semaphore(s, 3), 0)) // two of three are taken
 			if ls[1] != ls[3] || ls[0] != ls[4] {
 				c.failf("a name that was given twice has two leases")
 			}
-			c.free(ls)
-			c.free(c.take(b.RWMutex(rw), 0))
+			c.release(ls)
+			c.release(c.acquire(b.RWMutex(rw), 0))
 		},
 	},
 }

@@ -101,7 +101,7 @@ func (d *bad) Release(ctx context.Context, h driver.Hold, end driver.End) error 
 	return d.Driver.Release(ctx, h, end)
 }
 
-// own gives each driver names of its own, as a store does that is not shared, or a lock that is kept in the process.
+// own gives each driver names of its own, as a backend does that is not shared, or a lock that is kept in the process.
 func own(h driver.Hold, d *bad) driver.Hold {
 	h.Name = d.id + h.Name
 	return h
@@ -207,7 +207,7 @@ var (
 		return true
 	}}
 	cannotResize = hooks{rigid: true}
-	silentThief  = hooks{mute: true}
+	hidesLoss    = hooks{mute: true}
 )
 
 func byID(d *bad, h driver.Hold, end *driver.End) bool {
@@ -244,14 +244,14 @@ var mutants = map[string]map[string]hooks{
 	"schedule/one run for each tick":        {"records nothing": recordsNothing},
 	"schedule/an error counts as a run":     {"records nothing": recordsNothing},
 	"fault/busy means busy":                 {"says held when it does not know": saysHeld},
-	"fault/an end without an answer":        {"goes on when the context has ended": deafToContexts},
+	"fault/an end without a response":       {"goes on when the context has ended": deafToContexts},
 	"fault/a dead connection":               {"leaves no place": leavesNothing},
 	"fault/after a restart":                 {"never releases": neverReleases},
 	"fault/one for many":                    {"leaves no place": leavesNothing},
 	"fault/in line":                         {"tells nobody": tellsNobody},
 	"fault/the turn in a fair line":         {"forgets a request": forgetful},
 	"fault/the turn of a candidate":         {"forgets a request": forgetful},
-	"fault/a wait without an answer":        {"leaves no place": leavesNothing},
+	"fault/a wait without a response":       {"leaves no place": leavesNothing},
 	"fault/an old refusal":                  {"tells nobody": tellsNobody},
 	"fault/later than the TTL":              {"keeps what nobody has": keepsAll},
 	"waiting/busy while others give up":     {"takes a refusal for a failure": fails},
@@ -271,8 +271,8 @@ var mutants = map[string]map[string]hooks{
 	"limit/two at once":                     {"hides the limit": hidesLimit},
 	"limit/changed on purpose":              {"resizes nothing": cannotResize},
 	"all/inside another lock":               {"never releases": neverReleases},
-	"schedule/by another clockwork":         {"records nothing": recordsNothing},
-	"inspect/a thief is heard":              {"tells nobody of a loss": silentThief},
+	"schedule/by another scheduler":         {"records nothing": recordsNothing},
+	"inspect/a thief is heard":              {"tells nobody of a loss": hidesLoss},
 	"inspect/steal":                         {"never releases": neverReleases, "releases whoever holds": releasesAnybody},
 }
 
@@ -285,7 +285,7 @@ var alone = map[string]bool{
 	"once/a crash before the record":      true,
 	"waiting/what is free is had at once": true,
 	"fault/busy means busy":               true,
-	"fault/an end without an answer":      true,
+	"fault/an end without a response":     true,
 	"fault/a dead connection":             true,
 	"fault/after a restart":               true,
 	"fault/one for many":                  true,
@@ -317,7 +317,7 @@ func harness(h hooks) clienttest.Harness {
 	}
 }
 
-// A store that has nothing but mutexes keeps all promises that need no more.
+// A backend that has nothing but mutexes keeps all promises that need no more.
 func TestMutexesOnly(t *testing.T) {
 	h := harness(hooks{enter: func(d *bad, r *driver.Request) {
 		if r.Kind != driver.Exclusive {
@@ -329,7 +329,7 @@ func TestMutexesOnly(t *testing.T) {
 	clienttest.Run(t, h)
 }
 
-// Every case fails for a store that the clients do not share, and for what else is listed for it, and prints the
+// Every case fails for a backend that the clients do not share, and for what else is listed for it, and prints the
 // promise.
 func TestEveryCaseCanFail(t *testing.T) {
 	known := map[string]bool{}
@@ -356,7 +356,7 @@ func TestEveryCaseCanFail(t *testing.T) {
 				}
 				rec := check(t, cs, hs)
 				if !rec.failed {
-					t.Fatalf("a store that %s passes: %s", fault, cs.Sentence)
+					t.Fatalf("a backend that %s passes: %s", fault, cs.Sentence)
 				}
 				if said := strings.Join(rec.said, "\n"); !strings.Contains(said, cs.Sentence) {
 					t.Errorf("the failure does not print the promise:\n%s", said)

@@ -11,9 +11,9 @@ import (
 type Case struct {
 	Area, Name, Sentence string
 
-	flavours []flavour     // run once for each of these that the store carries; nil: once
+	flavours []flavour     // run once for each of these that the backend carries; nil: once
 	with     []driver.Kind // runs only if all of these are carried
-	needs    powers
+	needs    capabilities
 	lacks    bool // is about what is missing
 	check    func(c *run)
 }
@@ -36,7 +36,7 @@ func Cases() []Case {
 		{"exclusion", exclusionCases},
 		{"waiting", waitingCases},
 		{"fault", faultCases},
-		{"told", toldCases},
+		{"told", eventCases},
 		{"option", optionCases},
 		{"limit", limitCases},
 		{"all", allCases},
@@ -92,19 +92,21 @@ var (
 // permits is how many the semaphore of a permit has.
 const permits = 10
 
-// Applies reports whether the case applies to the store of h, of which d is a driver.
-func (cs Case) Applies(h Harness, d driver.Driver) bool { return len(cs.leaves(h, powersOf(d))) > 0 }
+// Applies reports whether the case applies to the backend of h, of which d is a driver.
+func (cs Case) Applies(h Harness, d driver.Driver) bool {
+	return len(cs.leaves(h, capabilitiesOf(d))) > 0
+}
 
 // Check runs this one case in the caller's goroutine (and bubble, whatever h.Bubble says: give the Slack that goes with
 // it). It fails t when the promise is broken, and when the case does not apply to the store.
 func (cs Case) Check(t testing.TB, h Harness) {
 	h = h.withDefaults()
 	d := h.Open(t)
-	can := powersOf(d)
+	can := capabilitiesOf(d)
 	d.Close()
 	leaves := cs.leaves(h, can)
 	if len(leaves) == 0 {
-		t.Fatalf("%s does not apply to this store", cs)
+		t.Fatalf("%s does not apply to this backend", cs)
 	}
 	for _, l := range leaves {
 		l.check(t, h)
@@ -117,14 +119,14 @@ type leaf struct {
 	flavour
 }
 
-func (cs Case) leaves(h Harness, can powers) []leaf {
+func (cs Case) leaves(h Harness, can capabilities) []leaf {
 	if cs.lacks {
-		if can&(inspects|attaches) == inspects|attaches && h.carries(everyKind...) {
+		if can&(inspects|attaches) == inspects|attaches && h.supports(everyKind...) {
 			return nil
 		}
 		return []leaf{{cs, mutex}}
 	}
-	if can |= h.powers(); cs.needs&^can != 0 || !h.carries(cs.with...) {
+	if can |= h.capabilities(); cs.needs&^can != 0 || !h.supports(cs.with...) {
 		return nil
 	}
 	if cs.flavours == nil {
@@ -132,7 +134,7 @@ func (cs Case) leaves(h Harness, can powers) []leaf {
 	}
 	var out []leaf
 	for _, f := range cs.flavours {
-		if h.carries(f.with...) {
+		if h.supports(f.with...) {
 			out = append(out, leaf{cs, f})
 		}
 	}

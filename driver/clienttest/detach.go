@@ -19,7 +19,7 @@ var detachCases = []Case{
 			c.inTime(func() bool {
 				o := pawl.Options{TTL: c.short()}
 				a, b, other := c.node(o), c.node(o), c.node(pawl.Options{})
-				l := c.take(c.lock(a, c.name), 0)
+				l := c.acquire(c.lock(a, c.name), 0)
 				token := l.Token()
 				ticket, err := l.Detach()
 				if errors.Is(err, pawl.ErrLost) {
@@ -56,11 +56,11 @@ var detachCases = []Case{
 				} else if err != nil {
 					c.failf("Unlock: %v", err)
 				}
-				next := c.take(c.lock(other, c.name), 0)
+				next := c.acquire(c.lock(other, c.name), 0)
 				if t := c.ordered(next.Token()); t <= token && t != 0 {
 					c.failf("VIOLATION: the token %d is followed by %d", token, t)
 				}
-				c.free(next)
+				c.release(next)
 				_, err = b.Attach(c.ctx, ticket)
 				c.mustBe("Attach of what is over", err, pawl.ErrNotHeld)
 				return true
@@ -74,7 +74,7 @@ var detachCases = []Case{
 		needs:    attaches,
 		check: func(c *run) {
 			a := c.node(pawl.Options{})
-			ticket, err := c.take(a.Mutex(c.name), 0).Detach()
+			ticket, err := c.acquire(a.Mutex(c.name), 0).Detach()
 			if err != nil {
 				c.failf("Detach: %v", err)
 			}
@@ -88,8 +88,8 @@ var detachCases = []Case{
 				c.failf("Attach: %v", err)
 			}
 			c.mustBeHeld(b.Mutex(c.name))
-			c.free(l)
-			c.free(c.take(b.Mutex(c.name), 0))
+			c.release(l)
+			c.release(c.acquire(b.Mutex(c.name), 0))
 		},
 	},
 }

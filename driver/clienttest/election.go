@@ -112,11 +112,11 @@ var electionCases = []Case{
 					return reason
 				})
 			}()
-			c.within(0, "the second is in line", func() bool { return b.waiting() > 0 })
+			c.within(0, "the second is queued", func() bool { return b.waiting() > 0 })
 			if !a.Election(c.name).IsLeader() || b.Election(c.name).IsLeader() {
 				c.failf("IsLeader is wrong")
 			}
-			c.free(first)
+			c.release(first)
 			c.within(0, "the second leads", func() bool { return term.Load() != 0 })
 			if term.Load() <= first.Token() {
 				c.failf("VIOLATION: the term %d is followed by %d", first.Token(), term.Load())
@@ -129,10 +129,10 @@ var electionCases = []Case{
 				}
 				waiting <- l
 			}()
-			c.within(0, "the first is in line again", func() bool { return a.waiting() > 0 })
+			c.within(0, "the first is queued again", func() bool { return a.waiting() > 0 })
 			close(resign)
 			c.within(0, "the first leads again", func() bool { return len(waiting) > 0 })
-			c.free(<-waiting)
+			c.release(<-waiting)
 			c.within(0, "Run returns", func() bool { return len(ran) > 0 })
 			c.mustBe("Run", <-ran, reason)
 		},
@@ -179,7 +179,7 @@ var electionCases = []Case{
 				if l.Token() <= d.term {
 					c.failf("VIOLATION: the term %d is followed by %d", d.term, l.Token())
 				}
-				c.free(l)
+				c.release(l)
 				return true
 			})
 		},
@@ -210,7 +210,7 @@ var electionCases = []Case{
 				if err := l.Err(); err != nil {
 					c.failf("the next term: %v", err)
 				}
-				c.free(l)
+				c.release(l)
 				return true
 			})
 		},
@@ -269,12 +269,12 @@ var electionCases = []Case{
 				}
 				next <- l
 			}()
-			c.within(0, "the second is in line", func() bool { return b.waiting() > 0 })
-			c.free(first)
+			c.within(0, "the second is queued", func() bool { return b.waiting() > 0 })
+			c.release(first)
 			c.within(0, "the second leads", func() bool { return len(next) > 0 })
 			second := <-next
 			c.within(0, "the second is seen", saw("10.0.0.2:80", second.Token()))
-			c.free(second)
+			c.release(second)
 			c.within(0, "nobody is seen to lead again", saw("", 0))
 		},
 	},
@@ -289,7 +289,7 @@ type drained struct {
 	end   func()           // lets it stop
 }
 
-// drain makes one. Its context has ended, and the other is in line.
+// drain makes one. Its context has ended, and the other is queued.
 func (c *run) drain(a, b *node, limit time.Duration) *drained {
 	c.tb.Helper()
 	d := &drained{ran: make(chan error, 1), next: make(chan *pawl.Lease, 1)}
@@ -322,7 +322,7 @@ func (c *run) drain(a, b *node, limit time.Duration) *drained {
 		}
 		d.next <- l
 	}()
-	c.within(0, "the second is in line", func() bool { return b.waiting() > before || len(d.next) > 0 })
+	c.within(0, "the second is queued", func() bool { return b.waiting() > before || len(d.next) > 0 })
 	if len(d.next) > 0 && d.lease.Err() == nil {
 		d.end()
 		c.failf("VIOLATION: two lead")

@@ -66,7 +66,7 @@ var exclusionCases = []Case{
 					return nil
 				})
 				c.mustBe("TryDo of what another client holds", err, pawl.ErrHeld)
-				c.free(l)
+				c.release(l)
 				a, b = b, a
 			}
 		},
@@ -79,17 +79,17 @@ var exclusionCases = []Case{
 			nodes := c.several(3, pawl.Options{})
 			var readers []*pawl.Lease
 			for _, n := range nodes {
-				readers = append(readers, c.take(n.RWMutex(c.name).RLocker(), 0)) // each while those before it hold
+				readers = append(readers, c.acquire(n.RWMutex(c.name).RLocker(), 0)) // each while those before it hold
 			}
 			c.mustBeHeld(nodes[1].RWMutex(c.name))
 			for _, l := range readers {
-				c.free(l)
+				c.release(l)
 			}
-			w := c.take(nodes[1].RWMutex(c.name), 0)
+			w := c.acquire(nodes[1].RWMutex(c.name), 0)
 			for _, n := range nodes {
 				c.mustBeHeld(n.RWMutex(c.name).RLocker())
 			}
-			c.free(w)
+			c.release(w)
 
 			const rounds = 5
 			var reading atomic.Int64
@@ -144,21 +144,21 @@ var exclusionCases = []Case{
 			nodes := c.several(3, pawl.Options{})
 			var ls []*pawl.Lease
 			for _, n := range nodes {
-				ls = append(ls, c.take(n.Semaphore(c.name, limit), 0))
+				ls = append(ls, c.acquire(n.Semaphore(c.name, limit), 0))
 			}
 			for _, n := range nodes {
 				c.mustBeHeld(n.Semaphore(c.name, limit))
 			}
-			c.free(ls[0])
+			c.release(ls[0])
 			c.mustBeHeld(nodes[1].Semaphore(c.name, limit).Weight(2))
-			c.free(ls[1])
-			two := c.take(nodes[1].Semaphore(c.name, limit).Weight(2), 0)
+			c.release(ls[1])
+			two := c.acquire(nodes[1].Semaphore(c.name, limit).Weight(2), 0)
 			c.mustBeHeld(nodes[0].Semaphore(c.name, limit))
-			c.mustBeHeld(nodes[0].Semaphore(c.name, limit+1)) // the limit in the store counts
+			c.mustBeHeld(nodes[0].Semaphore(c.name, limit+1)) // the limit in the backend counts
 			_, err := nodes[0].Semaphore(c.name, limit+1).Weight(limit + 1).TryLock(c.ctx)
 			c.mustBe("more than the limit", err, pawl.ErrMismatch)
-			c.free(two)
-			c.free(ls[2])
+			c.release(two)
+			c.release(ls[2])
 
 			var in, served atomic.Int64
 			var wg sync.WaitGroup

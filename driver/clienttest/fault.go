@@ -11,7 +11,7 @@ import (
 	"github.com/pawl-lock/pawl/driver"
 )
 
-// What a store or a network does wrong must reach nobody whom it does not concern.
+// What a backend or a network does wrong must reach nobody whom it does not concern.
 var faultCases = []Case{
 	{
 		Name: "unavailable",
@@ -26,19 +26,19 @@ var faultCases = []Case{
 				c.mustBe("Lock while the backend is down", err, pawl.ErrUnavailable, context.DeadlineExceeded)
 				a.heal()
 			}
-			l := c.take(c.lock(b, c.name), 0)
+			l := c.acquire(c.lock(b, c.name), 0)
 			c.mustBeHeld(c.lock(a, c.name))
-			c.free(l)
+			c.release(l)
 		},
 	},
 	{
 		Name:     "busy means busy",
-		Sentence: "While no answer comes, no TryLock of what is free says ErrHeld, however many try at once.",
+		Sentence: "While no response comes, no TryLock of what is free says ErrHeld, however many try at once.",
 		flavours: []flavour{mutex, fair, write, reader, permit},
 		check: func(c *run) {
 			a, b := c.node(pawl.Options{}), c.node(pawl.Options{})
 			if c.leaf.flavour.shared() {
-				defer c.take(c.lock(a, c.name), 0).Unlock() // there is room beside it
+				defer c.acquire(c.lock(a, c.name), 0).Unlock() // there is room beside it
 			}
 			b.silence()
 			ctx, stop := context.WithTimeout(c.ctx, 200*time.Millisecond)
@@ -47,18 +47,18 @@ var faultCases = []Case{
 			for range 10 {
 				wg.Go(func() {
 					if _, err := c.lock(b, c.name).TryLock(ctx); err == nil || errors.Is(err, pawl.ErrHeld) {
-						c.errorf("TryLock without an answer: got %v", err)
+						c.errorf("TryLock without a response: got %v", err)
 					}
 				})
 			}
 			wg.Wait()
 			b.heal()
-			c.free(c.take(c.lock(b, c.name), 0))
+			c.release(c.acquire(c.lock(b, c.name), 0))
 		},
 	},
 	{
-		Name: "an end without an answer",
-		Sentence: "On a store that never answers a TryLock ends within two seconds, " +
+		Name: "an end without a response",
+		Sentence: "On a backend that never responds a TryLock ends within two seconds, " +
 			"also behind others of its process, and a Lock within a TTL.",
 		flavours: exclusive,
 		check: func(c *run) {
@@ -67,7 +67,7 @@ var faultCases = []Case{
 			ctx, stop := context.WithCancel(c.ctx)
 			defer stop()
 			go c.lock(a, c.name).Lock(ctx)
-			c.within(0, "a Lock waits for its answer", func() bool { return a.waitsForAnswer() > 0 })
+			c.within(0, "a Lock waits for its response", func() bool { return a.blockedRequests() > 0 })
 			brief := &node{Client: a.With(pawl.Options{TTL: c.short()})}
 			for _, call := range []struct {
 				name string
@@ -97,15 +97,15 @@ var faultCases = []Case{
 		flavours: []flavour{mutex, fair, write, reader, permit},
 		check: func(c *run) {
 			a, b := c.node(pawl.Options{}), c.node(pawl.Options{})
-			for _, f := range []fault{deadConnection, lostAnswer} {
+			for _, f := range []fault{deadConnection, lostResponse} {
 				for _, lock := range []func(context.Context) (*pawl.Lease, error){
 					c.lock(a, c.name).Lock, c.lock(a, c.name).TryLock} {
-					c.free(c.despite(func() (*pawl.Lease, error) {
+					c.release(c.despite(func() (*pawl.Lease, error) {
 						a.fail(3, f)
 						return lock(c.ctx)
 					}))
 					a.heal()
-					c.free(c.take(c.alone(b), 0))
+					c.release(c.acquire(c.alone(b), 0))
 				}
 			}
 		},
@@ -117,12 +117,12 @@ var faultCases = []Case{
 		needs:    kills,
 		check: func(c *run) {
 			a, b := c.node(pawl.Options{}), c.node(pawl.Options{})
-			c.free(c.take(c.lock(a, c.name), 0)) // it is connected
-			c.free(c.take(c.lock(b, c.name), 0))
-			time.Sleep(time.Second) // a store may write releases to its disk a little later
+			c.release(c.acquire(c.lock(a, c.name), 0)) // it is connected
+			c.release(c.acquire(c.lock(b, c.name), 0))
+			time.Sleep(time.Second) // a backend may write releases to its disk a little later
 			c.h.Kill(c.tb)()
-			c.free(c.despite(func() (*pawl.Lease, error) { return c.lock(a, c.name).TryLock(c.ctx) }))
-			c.free(c.despite(func() (*pawl.Lease, error) { return c.lock(b, c.name).Lock(c.ctx) }))
+			c.release(c.despite(func() (*pawl.Lease, error) { return c.lock(a, c.name).TryLock(c.ctx) }))
+			c.release(c.despite(func() (*pawl.Lease, error) { return c.lock(b, c.name).Lock(c.ctx) }))
 		},
 	},
 	{
@@ -131,7 +131,7 @@ var faultCases = []Case{
 		flavours: exclusive,
 		check: func(c *run) {
 			a := c.node(pawl.Options{Span: 1})
-			l := c.take(c.lock(a, c.name), 0)
+			l := c.acquire(c.lock(a, c.name), 0)
 			ctx, stop := context.WithTimeout(c.ctx, 2*c.soon())
 			defer stop()
 			var wg sync.WaitGroup
@@ -143,8 +143,8 @@ var faultCases = []Case{
 				})
 			}
 			c.pause()
-			a.fail(3, lostAnswer)
-			c.free(l)
+			a.fail(3, lostResponse)
+			c.release(l)
 			wg.Wait()
 		},
 	},
@@ -154,18 +154,18 @@ var faultCases = []Case{
 		flavours: exclusive,
 		check: func(c *run) {
 			a, b := c.node(pawl.Options{}), c.node(pawl.Options{})
-			l := c.take(c.lock(a, c.name), 0)
+			l := c.acquire(c.lock(a, c.name), 0)
 			got := c.waits(func() (*pawl.Lease, error) { return c.lock(b, c.name).Lock(c.ctx) })
-			c.within(0, "the waiter is in line", func() bool { return b.waiting() > 0 })
+			c.within(0, "the waiter is queued", func() bool { return b.waiting() > 0 })
 			b.fail(3, deadConnection)
-			c.free(l)
+			c.release(l)
 			c.within(0, "the waiter gets in", func() bool { return len(got) > 0 })
-			c.free(<-got)
+			c.release(<-got)
 		},
 	},
 	{
 		Name:     "the turn in a fair line",
-		Sentence: "A waiter of a fair lock keeps its turn when an answer is lost.",
+		Sentence: "A waiter of a fair lock keeps its turn when a response is lost.",
 		flavours: []flavour{fair},
 		check: func(c *run) {
 			c.keepsTurn(func(n *node) (*pawl.Lease, error) { return n.FairMutex(c.name).Lock(c.ctx) })
@@ -173,35 +173,35 @@ var faultCases = []Case{
 	},
 	{
 		Name:     "the turn of a candidate",
-		Sentence: "A candidate keeps its turn when an answer is lost.",
+		Sentence: "A candidate keeps its turn when a response is lost.",
 		with:     []driver.Kind{driver.Leader},
 		check: func(c *run) {
 			c.keepsTurn(func(n *node) (*pawl.Lease, error) { return n.Election(c.name).Campaign(c.ctx, "v") })
 		},
 	},
 	{
-		Name: "a wait without an answer",
-		Sentence: "A wait that is given up while the store is silent leaves nobody in line, " +
+		Name: "a wait without a response",
+		Sentence: "A wait that is given up while the backend is silent leaves nobody in line, " +
 			"and does not make a free name look held.",
 		flavours: exclusive,
 		check: func(c *run) {
 			a, b := c.node(pawl.Options{}), c.node(pawl.Options{})
-			l := c.take(c.lock(a, c.name), 0)
+			l := c.acquire(c.lock(a, c.name), 0)
 			ctx, stop := context.WithCancel(c.ctx)
 			ended := make(chan error, 1)
 			go func() {
 				_, err := c.lock(b, c.name).Lock(ctx)
 				ended <- err
 			}()
-			c.within(0, "the waiter is in line", func() bool { return b.waiting() > 0 })
+			c.within(0, "the waiter is queued", func() bool { return b.waiting() > 0 })
 			b.silence()
 			stop()
 			c.within(0, "the wait ends", func() bool { return len(ended) > 0 })
 			c.mustBe("the wait", <-ended, context.Canceled)
-			c.free(l)
+			c.release(l)
 			b.heal()
-			c.free(c.despite(func() (*pawl.Lease, error) { return c.lock(b, c.name).TryLock(c.ctx) }))
-			c.within(0, "nobody is in line", func() bool {
+			c.release(c.despite(func() (*pawl.Lease, error) { return c.lock(b, c.name).TryLock(c.ctx) }))
+			c.within(0, "nobody is queued", func() bool {
 				i, err := a.Inspect(c.ctx, c.name)
 				return err != nil || i.Waiters <= 0
 			})
@@ -209,20 +209,20 @@ var faultCases = []Case{
 	},
 	{
 		Name: "an old refusal",
-		Sentence: "A Lock that ends while the store fails tells the store's error, " +
+		Sentence: "A Lock that ends while the backend fails tells the backend's error, " +
 			"and not who was in the way before that.",
 		flavours: exclusive,
 		check: func(c *run) {
 			a, b := c.node(pawl.Options{}), c.node(pawl.Options{})
-			l := c.take(c.lock(a, c.name), 0)
+			l := c.acquire(c.lock(a, c.name), 0)
 			ctx, stop := context.WithCancel(c.ctx)
 			ended := make(chan error, 1)
 			go func() { _, err := c.lock(b, c.name).Lock(ctx); ended <- err }()
-			c.within(0, "the waiter is in line", func() bool { return b.waiting() > 0 })
+			c.within(0, "the waiter is queued", func() bool { return b.waiting() > 0 })
 			const many = 1000
 			b.fail(many, deadConnection)
 			c.pause() // a request that is under way would get the lock
-			c.free(l)
+			c.release(l)
 			c.within(0, "the waiter asks in vain", func() bool { return b.faultsLeft() <= many-5 })
 			stop()
 			err := <-ended
@@ -234,11 +234,11 @@ var faultCases = []Case{
 	},
 	{
 		Name:     "later than the TTL",
-		Sentence: "Do runs nothing when the answer comes too late for the TTL, and does not say ErrLost then.",
+		Sentence: "Do runs nothing when the response comes too late for the TTL, and does not say ErrLost then.",
 		flavours: exclusive,
 		check: func(c *run) {
 			a := c.node(pawl.Options{TTL: c.short()})
-			a.tellLate()
+			a.delayGrants()
 			for _, do := range []func(context.Context, func(context.Context) error) error{c.lock(a, c.name).TryDo,
 				c.lock(a, c.name).Do} {
 				err := do(c.ctx, func(context.Context) error { c.errorf("it ran"); return nil })
@@ -247,7 +247,7 @@ var faultCases = []Case{
 				}
 			}
 			a.heal()
-			c.free(c.take(c.lock(c.node(pawl.Options{}), c.name), c.short()))
+			c.release(c.acquire(c.lock(c.node(pawl.Options{}), c.name), c.short()))
 		},
 	},
 	{
@@ -257,12 +257,12 @@ var faultCases = []Case{
 		flavours: exclusive,
 		check: func(c *run) {
 			a, b := c.node(pawl.Options{}), c.node(pawl.Options{})
-			l := c.take(c.lock(a, c.name), 0)
+			l := c.acquire(c.lock(a, c.name), 0)
 			b.fail(1, denied)
 			_, err := c.lock(b, c.name).Lock(c.ctx)
 			c.mustBe("Lock of who is denied", err, pawl.ErrDenied)
 			c.mustBeHeld(c.lock(b, c.name))
-			c.free(l)
+			c.release(l)
 		},
 	},
 }
@@ -307,7 +307,7 @@ func (c *run) waits(lock func() (*pawl.Lease, error)) <-chan *pawl.Lease {
 	return got
 }
 
-// keepsTurn lets two clients wait in line, of which the first loses the answer when its turn has come.
+// keepsTurn lets two clients wait in line, of which the first loses the response when its turn has come.
 func (c *run) keepsTurn(lock func(n *node) (*pawl.Lease, error)) {
 	c.tb.Helper()
 	nodes := c.several(3, pawl.Options{})
@@ -322,17 +322,17 @@ func (c *run) keepsTurn(lock func(n *node) (*pawl.Lease, error)) {
 				served <- k
 				l.Unlock()
 			})
-			c.within(0, fmt.Sprintf("waiter %d is in line", k), func() bool { return nodes[k].waiting() > before })
+			c.within(0, fmt.Sprintf("waiter %d is queued", k), func() bool { return nodes[k].waiting() > before })
 		}
-		nodes[1].fail(1, lostAnswer)
-		c.free(held)
+		nodes[1].fail(1, lostResponse)
+		c.release(held)
 		c.within(0, "both are served", func() bool { return len(served) == 2 })
 		wg.Wait()
 		if <-served == 1 {
 			return
 		}
 		if try == 3 {
-			c.failf("the second was served before the first, whose answer was lost")
+			c.failf("the second was served before the first, whose response was lost")
 		}
 	}
 }

@@ -16,11 +16,11 @@ var fenceCases = []Case{
 		check: func(c *run) {
 			c.inTime(func() bool {
 				a, b := c.node(pawl.Options{TTL: c.short(), NoKeepalive: true}), c.node(pawl.Options{})
-				slow := c.take(c.lock(a, c.name), 0)
+				slow := c.acquire(c.lock(a, c.name), 0)
 				var gate fence.Gate
 				if slow.Token() == 0 {
 					c.mustBe("a claim without a token", gate.Claim(c.name, slow), fence.ErrNoToken)
-					c.free(slow)
+					c.release(slow)
 					return true
 				}
 				asleep := guardtest.Freeze(slow) // its last look at the lease
@@ -32,7 +32,7 @@ var fenceCases = []Case{
 				if err := gate.Claim(c.name, asleep); err != nil {
 					c.failf("the same hold once more: %v", err)
 				}
-				quick := c.take(c.lock(b, c.name), 2*c.short())
+				quick := c.acquire(c.lock(b, c.name), 2*c.short())
 				if err := gate.Claim(c.name, asleep); err != nil {
 					c.failf("a late write that nobody can know of yet: %v", err)
 				}
@@ -44,13 +44,13 @@ var fenceCases = []Case{
 				if err := gate.Claim(c.name, quick); err != nil {
 					c.failf("the next holder's write: %v", err)
 				}
-				c.free(quick)
+				c.release(quick)
 				c.mustBe("a claim with a lease that was unlocked", gate.Claim(c.name, quick), fence.ErrStale)
-				third := c.take(c.lock(c.node(pawl.Options{}), c.name), 0)
+				third := c.acquire(c.lock(c.node(pawl.Options{}), c.name), 0)
 				if err := gate.Claim(c.name, third); err != nil {
 					c.failf("the third holder: %v", err)
 				}
-				c.free(third)
+				c.release(third)
 				return true
 			})
 		},
@@ -62,10 +62,10 @@ var fenceCases = []Case{
 		check: func(c *run) {
 			c.inTime(func() bool {
 				a, b := c.node(pawl.Options{TTL: c.short(), NoKeepalive: true}), c.node(pawl.Options{})
-				slow := c.take(a.RWMutex(c.name), 0)
+				slow := c.acquire(a.RWMutex(c.name), 0)
 				var gate fence.Gate
 				if slow.Token() == 0 {
-					c.free(slow)
+					c.release(slow)
 					return true
 				}
 				if err := gate.Claim(c.name, slow); slow.Err() != nil {
@@ -77,7 +77,7 @@ var fenceCases = []Case{
 				var readers []*pawl.Lease
 				due := 2 * c.short()
 				for _, n := range []*node{b, c.node(pawl.Options{}), b} {
-					readers = append(readers, c.take(n.RWMutex(c.name).RLocker(), due))
+					readers = append(readers, c.acquire(n.RWMutex(c.name).RLocker(), due))
 					due = 0
 				}
 				for k := range readers {
@@ -89,13 +89,13 @@ var fenceCases = []Case{
 				}
 				c.mustBe("the late writer", gate.Claim(c.name, asleep), fence.ErrStale)
 				for _, r := range readers {
-					c.free(r)
+					c.release(r)
 				}
-				next := c.take(c.node(pawl.Options{}).RWMutex(c.name), 0)
+				next := c.acquire(c.node(pawl.Options{}).RWMutex(c.name), 0)
 				if err := gate.Claim(c.name, next); err != nil {
 					c.failf("the next writer: %v", err)
 				}
-				c.free(next)
+				c.release(next)
 				return true
 			})
 		},

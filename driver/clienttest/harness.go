@@ -1,6 +1,6 @@
-// Package clienttest is the conformance suite of pawl over a store: what a user is promised, each promise a named case,
-// run through package pawl by several clients that share nothing but the store, as processes would. Package drivertest
-// asks whether a driver keeps the rules of the seam; this one asks whether that is enough.
+// Package clienttest is the conformance suite of pawl over a backend: what a user is promised, each promise a named case,
+// run through package pawl by several clients that share nothing but the backend, as processes would. Package drivertest
+// asks whether a driver keeps the rules of the driver interface; this one asks whether that is enough.
 //
 //	func TestClient(t *testing.T) {
 //		server := start(t)
@@ -24,20 +24,20 @@ import (
 	"github.com/pawl-lock/pawl/driver"
 )
 
-// Harness tells the suite how to reach a store and what to expect of it.
+// Harness tells the suite how to reach a backend and what to expect of it.
 type Harness struct {
-	// Open makes a new driver over the store under test, as another process would have it. It is called several times
-	// in one case, always with that case's t: drivers opened with the same t must share one store, and those of all
+	// Open makes a new driver over the backend under test, as another process would have it. It is called several times
+	// in one case, always with that case's t: drivers opened with the same t must share one backend, and those of all
 	// cases may. It may be called by several cases at once. The suite closes what it opened.
 	Open func(t testing.TB) driver.Driver
 
-	// Kinds are the kinds that the store carries. What needs another one must answer errors.ErrUnsupported.
+	// Kinds are the kinds that the backend carries. What needs another one must answer errors.ErrUnsupported.
 	Kinds []driver.Kind
 
 	// Bubble runs f in fake time: synctest.Test for a driver without sockets. Open is called inside. nil: real time.
 	Bubble func(t *testing.T, f func(t *testing.T))
 
-	// MinTTL is the shortest TTL that the store carries well. 0: a second.
+	// MinTTL is the shortest TTL that the backend carries well. 0: a second.
 	MinTTL time.Duration
 
 	// Slack is how late, at most, an expiry or a wake-up may be noticed. 0: a second in fake time, ten in real time,
@@ -74,7 +74,7 @@ func (h Harness) withDefaults() Harness {
 	return h
 }
 
-func (h Harness) carries(kinds ...driver.Kind) bool {
+func (h Harness) supports(kinds ...driver.Kind) bool {
 	for _, k := range kinds {
 		if !slices.Contains(h.Kinds, k) {
 			return false
@@ -83,15 +83,15 @@ func (h Harness) carries(kinds ...driver.Kind) bool {
 	return true
 }
 
-// Run runs every case that applies to the store as a subtest. In real time they run several at once, since most of them
+// Run runs every case that applies to the backend as a subtest. In real time they run several at once, since most of them
 // only wait.
 func Run(t *testing.T, h Harness) {
 	h = h.withDefaults()
-	var can powers
+	var can capabilities
 	opens := t.Run("open", func(t *testing.T) {
 		h.bubble(t, func(t *testing.T) {
 			d := h.Open(t)
-			can = powersOf(d)
+			can = capabilitiesOf(d)
 			if err := d.Close(); err != nil {
 				t.Fatalf("Close of a driver that did nothing: %v", err)
 			}
@@ -101,7 +101,7 @@ func Run(t *testing.T, h Harness) {
 		return
 	}
 	var wg sync.WaitGroup
-	seats := make(chan struct{}, h.Together)
+	slots := make(chan struct{}, h.Together)
 	var last []leaf
 	for _, cs := range Cases() {
 		for _, l := range cs.leaves(h, can) {
@@ -112,8 +112,8 @@ func Run(t *testing.T, h Harness) {
 				l.run(t, h)
 			default: // not t.Parallel: it runs no more tests at once than there are processors
 				wg.Go(func() {
-					seats <- struct{}{}
-					defer func() { <-seats }()
+					slots <- struct{}{}
+					defer func() { <-slots }()
 					l.run(t, h)
 				})
 			}
@@ -133,21 +133,21 @@ func (h Harness) bubble(t *testing.T, f func(t *testing.T)) {
 	f(t)
 }
 
-// powers are the optional interfaces of a driver and the abilities of a Harness.
-type powers uint
+// capabilities are the optional interfaces of a driver and the abilities of a Harness.
+type capabilities uint
 
 const (
-	inspects powers = 1 << iota
+	inspects capabilities = 1 << iota
 	attaches
 	watches
 	named
 	resizes
-	tellsLoss
+	notifiesLoss
 	freezes
 	kills
 )
 
-func powersOf(d driver.Driver) (p powers) {
+func capabilitiesOf(d driver.Driver) (p capabilities) {
 	if _, ok := d.(driver.Inspector); ok {
 		p |= inspects
 	}
@@ -166,9 +166,9 @@ func powersOf(d driver.Driver) (p powers) {
 	return p
 }
 
-func (h Harness) powers() (p powers) {
+func (h Harness) capabilities() (p capabilities) {
 	if h.Lost {
-		p |= tellsLoss
+		p |= notifiesLoss
 	}
 	if h.Freeze != nil {
 		p |= freezes

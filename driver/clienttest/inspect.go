@@ -20,9 +20,9 @@ var inspectCases = []Case{
 			names := []string{c.name + "-1", c.name + "-2", c.name + "-3"}
 			var ls []*pawl.Lease
 			for _, name := range names {
-				ls = append(ls, c.take(c.lock(a, name), 0))
+				ls = append(ls, c.acquire(c.lock(a, name), 0))
 			}
-			c.free(ls[1])
+			c.release(ls[1])
 			var listed []string
 			for i, err := range b.List(c.ctx, c.name) {
 				if err != nil {
@@ -48,8 +48,8 @@ var inspectCases = []Case{
 						ls[k].Token())
 				}
 			}
-			c.free(ls[0])
-			c.free(ls[2])
+			c.release(ls[0])
+			c.release(ls[2])
 		},
 	},
 	{
@@ -61,7 +61,7 @@ var inspectCases = []Case{
 		check: func(c *run) {
 			c.inTime(func() bool {
 				a, b := c.node(pawl.Options{TTL: c.short()}), c.node(pawl.Options{})
-				l := c.take(c.lock(a, c.name), 0)
+				l := c.acquire(c.lock(a, c.name), 0)
 				i, err := b.Inspect(c.ctx, c.name)
 				if l.Err() != nil {
 					return false
@@ -76,7 +76,7 @@ var inspectCases = []Case{
 				if err != nil {
 					c.failf("Steal: %v", err)
 				}
-				next := c.take(c.lock(b, c.name), 0)
+				next := c.acquire(c.lock(b, c.name), 0)
 				if t := c.ordered(next.Token()); t <= l.Token() && t != 0 {
 					c.failf("VIOLATION: the token %d is followed by %d", l.Token(), t)
 				}
@@ -87,7 +87,7 @@ var inspectCases = []Case{
 					c.failf("the next holder: %v", err)
 				}
 				c.mustBeHeld(c.lock(c.node(pawl.Options{}), c.name))
-				c.free(next)
+				c.release(next)
 				return true
 			})
 		},
@@ -96,10 +96,10 @@ var inspectCases = []Case{
 		Name:     "a thief is heard",
 		Sentence: "The holder of a stolen lock hears of it at once, and not at the next renewal.",
 		flavours: exclusive,
-		needs:    inspects | tellsLoss,
+		needs:    inspects | notifiesLoss,
 		check: func(c *run) {
 			a, b := c.node(pawl.Options{TTL: 10 * c.long()}), c.node(pawl.Options{})
-			l := c.take(c.lock(a, c.name), 0)
+			l := c.acquire(c.lock(a, c.name), 0)
 			i, err := b.Inspect(c.ctx, c.name)
 			if err != nil || len(i.Holders) != 1 {
 				c.failf("Inspect: got %+v, %v", i, err)
@@ -117,19 +117,19 @@ var inspectCases = []Case{
 		needs:    inspects,
 		check: func(c *run) {
 			a, b := c.node(pawl.Options{}), c.node(pawl.Options{})
-			r1, r2 := c.take(a.RWMutex(c.name).RLocker(), 0), c.take(b.RWMutex(c.name).RLocker(), 0)
+			r1, r2 := c.acquire(a.RWMutex(c.name).RLocker(), 0), c.acquire(b.RWMutex(c.name).RLocker(), 0)
 			i, err := a.Inspect(c.ctx, c.name)
 			if err != nil || len(i.Holders) != 2 {
 				c.failf("Inspect: got %+v, %v, want two readers", i, err)
 			}
 			s := c.name + "-s"
-			p1, p2 := c.take(a.Semaphore(s, 5).Weight(2), 0), c.take(b.Semaphore(s, 5), 0)
+			p1, p2 := c.acquire(a.Semaphore(s, 5).Weight(2), 0), c.acquire(b.Semaphore(s, 5), 0)
 			i, err = b.Inspect(c.ctx, s)
 			if err != nil || len(i.Holders) != 2 || i.Limit != 5 || i.Holders[0].Permits+i.Holders[1].Permits != 3 {
 				c.failf("Inspect: got %+v, %v, want two holders with 3 of 5 permits", i, err)
 			}
 			for _, l := range []*pawl.Lease{r1, r2, p1, p2} {
-				c.free(l)
+				c.release(l)
 			}
 		},
 	},

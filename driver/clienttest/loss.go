@@ -20,10 +20,10 @@ var lossCases = []Case{
 		flavours: exclusive,
 		check: func(c *run) {
 			a, b := c.node(pawl.Options{TTL: c.short()}), c.node(pawl.Options{})
-			l := c.take(c.lock(a, c.name), 0)
+			l := c.acquire(c.lock(a, c.name), 0)
 			ctx := l.Context(c.ctx)
 			a.crash()
-			next := c.take(c.lock(b, c.name), 2*c.short())
+			next := c.acquire(c.lock(b, c.name), 2*c.short())
 			c.mustBe("a lease when another holds the name", l.Err(), pawl.ErrLost)
 			c.mustEnd("the context of a lost lease", ctx.Done(), 0)
 			c.mustBe("its cause", context.Cause(ctx), pawl.ErrLost)
@@ -31,7 +31,7 @@ var lossCases = []Case{
 				c.failf("VIOLATION: the token %d is followed by %d", l.Token(), t)
 			}
 			c.mustBe("Unlock of a lost lease", l.Unlock(), pawl.ErrLost)
-			c.free(next)
+			c.release(next)
 		},
 	},
 	{
@@ -47,14 +47,14 @@ var lossCases = []Case{
 				}})
 			var contexts []context.Context
 			for k := range 5 {
-				contexts = append(contexts, c.take(a.Mutex(fmt.Sprint(c.name, k)), 0).Context(c.ctx))
+				contexts = append(contexts, c.acquire(a.Mutex(fmt.Sprint(c.name, k)), 0).Context(c.ctx))
 			}
 			a.crash()
 			b := c.node(pawl.Options{})
 			for k, ctx := range contexts {
-				next := c.take(b.Mutex(fmt.Sprint(c.name, k)), 2*c.short())
+				next := c.acquire(b.Mutex(fmt.Sprint(c.name, k)), 2*c.short())
 				c.mustEnd("VIOLATION: the context of a lease whose lock has another holder", ctx.Done(), 0)
-				c.free(next)
+				c.release(next)
 			}
 		},
 	},
@@ -64,12 +64,12 @@ var lossCases = []Case{
 		with:     []driver.Kind{driver.Read, driver.Write},
 		check: func(c *run) {
 			a, b := c.node(pawl.Options{TTL: c.short()}), c.node(pawl.Options{})
-			l := c.take(a.RWMutex(c.name).RLocker(), 0)
+			l := c.acquire(a.RWMutex(c.name).RLocker(), 0)
 			a.crash()
-			next := c.take(b.RWMutex(c.name), 2*c.short())
+			next := c.acquire(b.RWMutex(c.name), 2*c.short())
 			c.mustBe("a read lease when another writes", l.Err(), pawl.ErrLost)
 			c.mustBe("Unlock of it", l.Unlock(), pawl.ErrLost)
-			c.free(next)
+			c.release(next)
 		},
 	},
 	{
@@ -79,7 +79,7 @@ var lossCases = []Case{
 		check: func(c *run) {
 			c.inTime(func() bool {
 				a, b := c.node(pawl.Options{TTL: c.short()}), c.node(pawl.Options{})
-				l := c.take(c.lock(a, c.name), 0)
+				l := c.acquire(c.lock(a, c.name), 0)
 				defer l.Unlock()
 				a.cut()
 				c.within(c.short(), "a renewal does not pass", func() bool {
@@ -108,7 +108,7 @@ var lossCases = []Case{
 	},
 	{
 		Name:     "told by Do",
-		Sentence: "Do returns ErrLost when the lease was lost before fn returned, even if fn answered nil.",
+		Sentence: "Do returns ErrLost when the lease was lost before fn returned, even if fn returned nil.",
 		flavours: exclusive,
 		check: func(c *run) {
 			c.inTime(func() bool {
@@ -185,15 +185,15 @@ var closeCases = []Case{
 		check: func(c *run) {
 			a, b := c.node(pawl.Options{}), c.node(pawl.Options{})
 			other := c.name + "-other"
-			l := c.take(c.lock(a, c.name), 0)
+			l := c.acquire(c.lock(a, c.name), 0)
 			ctx := l.Context(c.ctx)
-			blocker := c.take(c.lock(b, other), 0)
+			blocker := c.acquire(c.lock(b, other), 0)
 			waited := make(chan error, 1)
 			go func() {
 				_, err := c.lock(a, other).Lock(c.ctx)
 				waited <- err
 			}()
-			c.within(0, "the waiter is in line", func() bool { return a.waiting() > 0 })
+			c.within(0, "the waiter is queued", func() bool { return a.waiting() > 0 })
 			closed := make(chan error, 1)
 			go func() { closed <- a.Close() }()
 			c.mustEnd("the context of a lease of a closed client", ctx.Done(), 0)
@@ -210,8 +210,8 @@ var closeCases = []Case{
 			if err := <-closed; err != nil {
 				c.failf("Close: %v", err)
 			}
-			c.free(c.take(c.lock(b, c.name), 0))
-			c.free(blocker)
+			c.release(c.acquire(c.lock(b, c.name), 0))
+			c.release(blocker)
 			_, err := c.lock(a, c.name).Lock(c.ctx)
 			c.mustBe("Lock of a closed client", err, pawl.ErrClosed)
 		},
@@ -223,7 +223,7 @@ var closeCases = []Case{
 		check: func(c *run) {
 			c.inTime(func() bool {
 				a, b := c.node(pawl.Options{TTL: c.short()}), c.node(pawl.Options{})
-				l := c.take(c.lock(a, c.name), 0)
+				l := c.acquire(c.lock(a, c.name), 0)
 				err := a.Close()
 				c.mustBe("the lease", l.Err(), pawl.ErrLost)
 				if why, ok := errors.AsType[*pawl.LostError](l.Err()); !ok || why.Reason != pawl.Closing {
@@ -232,7 +232,7 @@ var closeCases = []Case{
 				if err == nil || !strings.Contains(err.Error(), c.name) {
 					c.failf("Close with a lease that was not unlocked: got %v, want its name", err)
 				}
-				c.free(c.take(c.lock(b, c.name), 2*c.short()))
+				c.release(c.acquire(c.lock(b, c.name), 2*c.short()))
 				c.mustBe("a late Unlock", l.Unlock(), pawl.ErrLost)
 				return true
 			})

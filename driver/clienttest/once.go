@@ -50,7 +50,7 @@ var onceCases = []Case{
 	},
 	{
 		Name:     "an error is not recorded",
-		Sentence: "After a run that answered an error, or panicked, the next caller runs the function again.",
+		Sentence: "After a run that returned an error, or panicked, the next caller runs the function again.",
 		with:     recordsOnce,
 		check: func(c *run) {
 			a, b := c.node(pawl.Options{}), c.node(pawl.Options{})

@@ -17,12 +17,12 @@ var optionCases = []Case{
 		check: func(c *run) {
 			margin := c.short() / 2
 			a, b := c.node(pawl.Options{TTL: c.short(), Margin: margin, NoKeepalive: true}), c.node(pawl.Options{})
-			end := c.take(c.lock(a, c.name), 0).Deadline()
-			next := c.take(c.lock(b, c.name), 2*c.short())
+			end := c.acquire(c.lock(a, c.name), 0).Deadline()
+			next := c.acquire(c.lock(b, c.name), 2*c.short())
 			if had := time.Since(end); had < margin*9/10 {
 				c.failf("VIOLATION: the next one got in %v after the end, want %v", had, margin)
 			}
-			c.free(next)
+			c.release(next)
 		},
 	},
 	{
@@ -32,12 +32,12 @@ var optionCases = []Case{
 		check: func(c *run) {
 			a, b := c.node(pawl.Options{MinHold: time.Second}), c.node(pawl.Options{})
 			begin := time.Now()
-			c.free(c.take(c.lock(a, c.name), 0))
-			next := c.take(c.lock(b, c.name), time.Second)
+			c.release(c.acquire(c.lock(a, c.name), 0))
+			next := c.acquire(c.lock(b, c.name), time.Second)
 			if kept := time.Since(begin); kept < time.Second {
 				c.failf("it was kept for %v", kept)
 			}
-			c.free(next)
+			c.release(next)
 		},
 	},
 	{
@@ -47,15 +47,15 @@ var optionCases = []Case{
 		check: func(c *run) {
 			a, b := c.node(pawl.Options{MinHold: time.Hour}), c.node(pawl.Options{})
 			first, second := c.name+"-a", c.name+"-b"
-			busy := c.take(b.Mutex(second), 0)
+			busy := c.acquire(b.Mutex(second), 0)
 			_, err := pawl.All(a.Mutex(first), a.Mutex(second)).TryLock(c.ctx)
 			c.mustBe("All of two, one of them held", err, pawl.ErrHeld)
-			c.free(c.take(b.Mutex(first), 0))
+			c.release(c.acquire(b.Mutex(first), 0))
 
 			tick := time.Now()
 			_, err = a.Schedule(second, time.Hour).Try(c.ctx, tick)
 			c.mustBe("Try while the job's mutex is held", err, pawl.ErrHeld)
-			c.free(busy)
+			c.release(busy)
 			c.within(0, "another client gets the tick that was not run", func() bool {
 				turn, err := b.Schedule(second, time.Hour).Try(c.ctx, tick)
 				if err == nil {
@@ -88,26 +88,26 @@ var limitCases = []Case{
 	{
 		Name: "two at once",
 		Sentence: "While some clients name another limit than the one that counts, all get in by that one, " +
-			"and it is told once.",
+			"and it is reported once.",
 		with:  []driver.Kind{driver.Permits},
 		needs: resizes,
 		check: func(c *run) {
 			old, new := c.node(pawl.Options{}), c.node(pawl.Options{})
-			l := c.take(old.Semaphore(c.name, 2), 0)
+			l := c.acquire(old.Semaphore(c.name, 2), 0)
 			for range 2 {
-				c.free(c.take(new.Semaphore(c.name, 4), 0))
+				c.release(c.acquire(new.Semaphore(c.name, 4), 0))
 			}
-			l2 := c.take(new.Semaphore(c.name, 4), 0)
+			l2 := c.acquire(new.Semaphore(c.name, 4), 0)
 			c.mustBeHeld(new.Semaphore(c.name, 4))
-			c.within(0, "it is told", func() bool { return len(new.told(pawl.OtherLimit)) > 0 })
-			if es := new.told(pawl.OtherLimit); len(es) != 1 || len(old.told(pawl.OtherLimit)) > 0 {
+			c.within(0, "it is told", func() bool { return len(new.eventsOf(pawl.OtherLimit)) > 0 })
+			if es := new.eventsOf(pawl.OtherLimit); len(es) != 1 || len(old.eventsOf(pawl.OtherLimit)) > 0 {
 				c.failf("told %d times to who names another limit, %d times to who names the one that counts", len(es),
-					len(old.told(pawl.OtherLimit)))
+					len(old.eventsOf(pawl.OtherLimit)))
 			} else {
 				c.mustBe("the event", es[0].Err, pawl.ErrLimit)
 			}
-			c.free(l)
-			c.free(l2)
+			c.release(l)
+			c.release(l2)
 		},
 	},
 	{
@@ -119,9 +119,9 @@ var limitCases = []Case{
 		check: func(c *run) {
 			a, b := c.node(pawl.Options{}), c.node(pawl.Options{})
 			c.mustBe("Resize of what nobody uses", a.Semaphore(c.name, 2).Resize(c.ctx), pawl.ErrNotHeld)
-			l := c.take(a.Semaphore(c.name, 1), 0)
+			l := c.acquire(a.Semaphore(c.name, 1), 0)
 			got := c.waits(func() (*pawl.Lease, error) { return b.Semaphore(c.name, 1).Lock(c.ctx) })
-			c.within(0, "the waiter is in line", func() bool { return b.waiting() > 0 })
+			c.within(0, "the waiter is queued", func() bool { return b.waiting() > 0 })
 			if err := a.Semaphore(c.name, 2).Resize(c.ctx); err != nil {
 				c.failf("Resize to more: %v", err)
 			}
@@ -133,10 +133,10 @@ var limitCases = []Case{
 			if l.Err() != nil || l2.Err() != nil {
 				c.failf("a holder has lost its permit: %v, %v", l.Err(), l2.Err())
 			}
-			c.free(l)
+			c.release(l)
 			c.mustBeHeld(a.Semaphore(c.name, 1))
-			c.free(l2)
-			c.free(c.take(a.Semaphore(c.name, 1), 0))
+			c.release(l2)
+			c.release(c.acquire(a.Semaphore(c.name, 1), 0))
 		},
 	},
 }

@@ -42,8 +42,8 @@ type node struct {
 	logged bytes.Buffer
 }
 
-// told returns the events of one kind so far.
-func (n *node) told(op pawl.Op) (es []pawl.Event) {
+// eventsOf returns the events of one kind so far.
+func (n *node) eventsOf(op pawl.Op) (es []pawl.Event) {
 	n.seen.Lock()
 	defer n.seen.Unlock()
 	for _, e := range n.events {
@@ -168,8 +168,8 @@ func (c *run) within(due time.Duration, what string, ok func() bool) {
 	}
 }
 
-// take locks; it must get in when due, or soon after.
-func (c *run) take(l pawl.Locker, due time.Duration) *pawl.Lease {
+// acquire locks; it must get in when due, or soon after.
+func (c *run) acquire(l pawl.Locker, due time.Duration) *pawl.Lease {
 	c.tb.Helper()
 	ctx, stop := context.WithTimeout(c.ctx, due+c.soon())
 	defer stop()
@@ -185,13 +185,13 @@ func (c *run) take(l pawl.Locker, due time.Duration) *pawl.Lease {
 	}
 }
 
-// slow reports whether err may come from a store that took longer than the TTL.
+// slow reports whether err may come from a backend that took longer than the TTL.
 func slow(err error) bool {
 	return errors.Is(err, pawl.ErrUnknown) || errors.Is(err, pawl.ErrLost) || errors.Is(err, driver.ErrNotDone)
 }
 
-// free gives back what is held. Whether a busy store has confirmed it in time is seen by who comes next.
-func (c *run) free(l interface{ Unlock() error }) {
+// release unlocks l. Whether a busy backend has confirmed it in time is seen by who comes next.
+func (c *run) release(l interface{ Unlock() error }) {
 	c.tb.Helper()
 	if err := l.Unlock(); err != nil && !errors.Is(err, pawl.ErrUnknown) {
 		c.failf("Unlock: %v", err)

@@ -21,7 +21,7 @@ var scheduleCases = []Case{
 	},
 	{
 		Name:     "an error counts as a run",
-		Sentence: "A tick whose function answered an error is not run again.",
+		Sentence: "A tick whose function returned an error is not run again.",
 		with:     []driver.Kind{driver.Exclusive},
 		check: func(c *run) {
 			ctx, stop := context.WithCancel(c.ctx)
@@ -88,7 +88,7 @@ var scheduleCases = []Case{
 				turn, _ = first.ScheduleOn(c.name, daily).Try(c.ctx, missed.Add(-48*time.Hour))
 				return turn != nil
 			})
-			c.free(turnEnd{turn})
+			c.release(turnEnd{turn})
 			first.Close()
 			if ticks := start(true); len(ticks) != 1 || !ticks[0].Equal(missed) {
 				c.failf("after a downtime: got the runs %v, want %v", ticks, missed)
@@ -104,13 +104,13 @@ var scheduleCases = []Case{
 		with:     []driver.Kind{driver.Exclusive},
 		check: func(c *run) {
 			old, tick := c.node(pawl.Options{MinHold: time.Minute}), time.Now().UTC()
-			c.free(c.take(old.Mutex(c.name+"@"+tick.Format(time.RFC3339Nano)), 0))
+			c.release(c.acquire(old.Mutex(c.name+"@"+tick.Format(time.RFC3339Nano)), 0))
 			_, err := c.node(pawl.Options{}).Schedule(c.name, time.Hour).Try(c.ctx, tick)
 			c.mustBe("Try", err, pawl.ErrHeld)
 		},
 	},
 	{
-		Name:     "by another clockwork",
+		Name:     "by another scheduler",
 		Sentence: "Try gives a tick to one client, and to another one only if the first did not run it.",
 		with:     []driver.Kind{driver.Exclusive},
 		check: func(c *run) {
@@ -170,7 +170,7 @@ func (c *run) ticks() bool {
 	victim, slowVictim := -1, false
 	slow := func(n *node) bool { // it has lost a lease, or could not record a run
 		unconfirmed := func(e pawl.Event) bool { return e.Err != nil }
-		return len(n.told(pawl.Lost)) > 0 || slices.ContainsFunc(n.told(pawl.Released), unconfirmed)
+		return len(n.eventsOf(pawl.Lost)) > 0 || slices.ContainsFunc(n.eventsOf(pawl.Released), unconfirmed)
 	}
 	var killed time.Time
 	var wg sync.WaitGroup

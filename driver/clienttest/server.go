@@ -14,15 +14,15 @@ import (
 var serverCases = []Case{
 	{
 		Name: "frozen",
-		Sentence: "When the server does not answer, a lock call ends with its context and is not ErrHeld, " +
+		Sentence: "When the server does not respond, a lock call ends with its context and is not ErrHeld, " +
 			"a lease is lost in time, and when it goes on all is well again.",
 		flavours: []flavour{mutex},
 		needs:    freezes,
 		check: func(c *run) {
 			o := pawl.Options{TTL: c.short()}
 			a, b := c.node(o), c.node(o)
-			l := c.take(c.lock(a, c.name), 0)
-			c.free(c.take(c.lock(b, c.name+"-other"), 0)) // it is connected
+			l := c.acquire(c.lock(a, c.name), 0)
+			c.release(c.acquire(c.lock(b, c.name+"-other"), 0)) // it is connected
 			resume := c.h.Freeze(c.tb)
 			defer resume()
 			ctx, stop := context.WithTimeout(c.ctx, 300*time.Millisecond)
@@ -33,7 +33,7 @@ var serverCases = []Case{
 				c.failf("TryLock with 300 ms returned after %v", d)
 			}
 			if err == nil || errors.Is(err, pawl.ErrHeld) {
-				c.failf("TryLock without an answer: got %v", err)
+				c.failf("TryLock without a response: got %v", err)
 			}
 			c.mustEnd("a lease that cannot be renewed", l.Done(), c.short())
 			c.mustBe("the lease", l.Err(), pawl.ErrLost)
@@ -51,8 +51,8 @@ var serverCases = []Case{
 		check: func(c *run) {
 			o := pawl.Options{TTL: c.short()}
 			a, b := c.node(o), c.node(o)
-			l := c.take(c.lock(a, c.name), 0)
-			c.free(c.take(c.lock(b, c.name+"-other"), 0))
+			l := c.acquire(c.lock(a, c.name), 0)
+			c.release(c.acquire(c.lock(b, c.name+"-other"), 0))
 			restart := c.h.Kill(c.tb)
 			defer restart()
 			ctx, stop := context.WithTimeout(c.ctx, 300*time.Millisecond)
@@ -116,7 +116,7 @@ var serverCases = []Case{
 		check: func(c *run) {
 			o := pawl.Options{TTL: c.short()}
 			a, b := c.node(o), c.node(o)
-			c.free(c.take(c.leaf.lock(b.Client, c.name+"-other"), 0)) // it is connected
+			c.release(c.acquire(c.leaf.lock(b.Client, c.name+"-other"), 0)) // it is connected
 			_, first := pawl.Once(c.ctx, a.Client, c.name, c.long(), func(ctx context.Context) (order, error) {
 				restart := c.h.Kill(c.tb)
 				defer restart()
@@ -205,7 +205,7 @@ func (c *run) recovers(n *node, after int64) {
 			if t := l.Token(); t <= after && t != 0 {
 				c.failf("VIOLATION: the token %d is followed by %d", after, t)
 			}
-			c.free(l)
+			c.release(l)
 			return
 		case time.Now().After(end):
 			c.failf("the server is back, but the lock answers %v", err)

@@ -67,7 +67,7 @@ var stripedCases = []Case{
 		check: func(c *run) {
 			a, b := c.node(pawl.Options{}), c.node(pawl.Options{})
 			const parts = 4
-			l := c.take(b.Striped(c.name, parts).Segment(2), 0)
+			l := c.acquire(b.Striped(c.name, parts).Segment(2), 0)
 			var seen []int
 			found, err := a.Striped(c.name, parts).TryAny(c.ctx, 1, func(_ context.Context, i int) (bool, error) {
 				seen = append(seen, i)
@@ -77,7 +77,7 @@ var stripedCases = []Case{
 			if found || fmt.Sprint(seen) != "[1 3 0]" {
 				c.failf("TryAny: found %v in %v, want nothing in [1 3 0]", found, seen)
 			}
-			c.free(l)
+			c.release(l)
 			seen = nil
 			err = a.Striped(c.name, parts).Each(c.ctx, func(_ context.Context, i int) error {
 				seen = append(seen, i)

@@ -22,7 +22,7 @@ var waitingCases = []Case{
 			o := pawl.Options{TTL: 4 * c.long()}
 			a, b := c.node(o), c.node(o)
 			for range 3 {
-				l := c.take(c.lock(a, c.name), 0)
+				l := c.acquire(c.lock(a, c.name), 0)
 				before := b.waiting()
 				got := make(chan *pawl.Lease, 1)
 				go func() {
@@ -33,13 +33,13 @@ var waitingCases = []Case{
 					}
 					got <- next
 				}()
-				c.within(0, "the waiter is in line", func() bool { return b.waiting() > before })
+				c.within(0, "the waiter is queued", func() bool { return b.waiting() > before })
 				select {
 				case <-got:
 					c.failf("VIOLATION: got in beside the holder")
 				case <-time.After(100 * time.Millisecond):
 				}
-				c.free(l)
+				c.release(l)
 				var next *pawl.Lease
 				c.within(0, "the waiter gets in", func() bool {
 					select {
@@ -49,7 +49,7 @@ var waitingCases = []Case{
 						return false
 					}
 				})
-				c.free(next)
+				c.release(next)
 				a, b = b, a
 			}
 		},
@@ -102,9 +102,9 @@ var waitingCases = []Case{
 			for range 5 {
 				before := mine.Load()
 				c.within(0, "the other client works too", func() bool { return mine.Load() > before })
-				l := c.take(c.lock(b, c.name), c.soon())
+				l := c.acquire(c.lock(b, c.name), c.soon())
 				r.visit(l.Token())
-				c.free(l)
+				c.release(l)
 			}
 		},
 	},
@@ -114,23 +114,23 @@ var waitingCases = []Case{
 		flavours: exclusive,
 		check: func(c *run) {
 			a, b := c.node(pawl.Options{}), c.node(pawl.Options{})
-			l := c.take(c.lock(a, c.name), 0)
+			l := c.acquire(c.lock(a, c.name), 0)
 			ctx, stop := context.WithCancel(c.ctx)
 			ended := make(chan error, 1)
 			go func() {
 				_, err := c.lock(b, c.name).Lock(ctx)
 				ended <- err
 			}()
-			c.within(0, "the waiter is in line", func() bool { return b.waiting() > 0 })
+			c.within(0, "the waiter is queued", func() bool { return b.waiting() > 0 })
 			stop()
 			c.within(0, "the wait ends", func() bool { return len(ended) > 0 })
 			err := <-ended
 			c.mustBe("a cancelled wait", err, context.Canceled, pawl.ErrHeld)
 			_, err = c.lock(&node{Client: b.With(pawl.Options{Wait: 50 * time.Millisecond})}, c.name).Lock(c.ctx)
 			c.mustBe("a wait of 50 ms", err, context.DeadlineExceeded)
-			c.free(l)
-			c.free(c.take(c.lock(a, c.name), 0)) // nobody in line is waited for
-			c.free(c.take(c.lock(b, c.name), 0))
+			c.release(l)
+			c.release(c.acquire(c.lock(a, c.name), 0)) // nobody in line is waited for
+			c.release(c.acquire(c.lock(b, c.name), 0))
 		},
 	},
 	{
@@ -140,7 +140,7 @@ var waitingCases = []Case{
 		flavours: exclusive,
 		check: func(c *run) {
 			a, b := c.node(pawl.Options{}), c.node(pawl.Options{})
-			l := c.take(c.lock(a, c.name), 0)
+			l := c.acquire(c.lock(a, c.name), 0)
 			ctx, stop := context.WithCancel(c.ctx)
 			var wg sync.WaitGroup
 			for k := range 20 {
@@ -168,7 +168,7 @@ var waitingCases = []Case{
 			}
 			stop()
 			wg.Wait()
-			c.free(l)
+			c.release(l)
 		},
 	},
 	{
@@ -189,16 +189,16 @@ var waitingCases = []Case{
 					got <- l
 				}()
 			}
-			c.within(0, "one asks", func() bool { return a.waitsForAnswer() > 0 })
+			c.within(0, "one asks", func() bool { return a.blockedRequests() > 0 })
 			a.heal()
 			a.silence()
 			c.within(0, "all others ask as well, or have it", func() bool {
-				return len(got)+a.waitsForAnswer() == cap(got)
+				return len(got)+a.blockedRequests() == cap(got)
 			})
 			a.heal()
 			c.within(0, "all have it", func() bool { return len(got) == cap(got) })
 			for range cap(got) {
-				c.free(<-got)
+				c.release(<-got)
 			}
 		},
 	},
@@ -207,7 +207,7 @@ var waitingCases = []Case{
 // served lets six waiters of three clients come one after another, and returns the order in which they were served.
 func (c *run) served(nodes []*node) []int {
 	c.tb.Helper()
-	holder := c.take(c.lock(nodes[0], c.name), 0)
+	holder := c.acquire(c.lock(nodes[0], c.name), 0)
 	var mu sync.Mutex
 	var got []int
 	var wg sync.WaitGroup
@@ -225,24 +225,24 @@ func (c *run) served(nodes []*node) []int {
 				c.errorf("Do: %v", err)
 			}
 		})
-		c.within(0, fmt.Sprintf("waiter %d is in line", k), func() bool { return n.waiting() > before })
+		c.within(0, fmt.Sprintf("waiter %d is queued", k), func() bool { return n.waiting() > before })
 	}
-	c.free(holder)
+	c.release(holder)
 	wg.Wait()
 	return got
 }
 
 var unsupportedCases = []Case{
 	{
-		Name:     "what the store lacks",
-		Sentence: "What needs a power that the store lacks answers errors.ErrUnsupported.",
+		Name:     "what the backend lacks",
+		Sentence: "What needs a power that the backend lacks answers errors.ErrUnsupported.",
 		lacks:    true,
 		check: func(c *run) {
 			n := c.node(pawl.Options{})
-			can := powersOf(n.wire.Store)
+			can := capabilitiesOf(n.wire.Store)
 			no := func(what string, err error) { c.tb.Helper(); c.mustBe(what, err, errors.ErrUnsupported) }
 			for _, f := range exclusive {
-				if !c.h.carries(f.with...) {
+				if !c.h.supports(f.with...) {
 					_, err := f.lock(n.Client, freshName()).TryLock(c.ctx)
 					no(f.name, err)
 					_, err = f.lock(n.Client, freshName()).Lock(c.ctx)
@@ -252,18 +252,18 @@ var unsupportedCases = []Case{
 				}
 			}
 			work := func(context.Context) error { c.errorf("work was run"); return nil }
-			if !c.h.carries(driver.Leader) {
+			if !c.h.supports(driver.Leader) {
 				_, err := n.Election(c.name).Campaign(c.ctx, "v")
 				no("Campaign", err)
 				no("Election.Run", n.Election(c.name).Run(c.ctx, "v", work))
 			}
-			if !c.h.carries(driver.Once) {
+			if !c.h.supports(driver.Once) {
 				_, err := pawl.Once(c.ctx, n.Client, c.name, time.Hour, func(ctx context.Context) (int, error) {
 					return 0, work(ctx)
 				})
 				no("Once", err)
 			}
-			if !c.h.carries(driver.Exclusive) {
+			if !c.h.supports(driver.Exclusive) {
 				no("Schedule.Run", n.Schedule(c.name, time.Second).Run(c.ctx, work))
 			}
 			if can&inspects == 0 {
@@ -275,15 +275,15 @@ var unsupportedCases = []Case{
 				_, err = n.Election(c.name).Leader(c.ctx)
 				no("Leader", err)
 			}
-			if can&attaches == 0 && c.h.carries(driver.Exclusive) {
-				l := c.take(n.Mutex(c.name), 0)
+			if can&attaches == 0 && c.h.supports(driver.Exclusive) {
+				l := c.acquire(n.Mutex(c.name), 0)
 				_, err := l.Detach()
 				no("Detach", err)
 				if err := l.Err(); err != nil {
 					c.failf("after a refused Detach the lease is %v", err)
 				}
 				c.mustBeHeld(c.node(pawl.Options{}).Mutex(c.name))
-				c.free(l)
+				c.release(l)
 				_, err = n.Attach(c.ctx, "{}")
 				no("Attach", err)
 			}

@@ -12,8 +12,8 @@ import (
 	"github.com/pawl-lock/pawl/internal/testkit"
 )
 
-// wire is one client's way to the store, on which a case breaks things: all of it (cut, silence), or a request or two
-// (fail), or what they say (tellLate). What asks without holding anything (inspecting, watching) goes past it.
+// wire is one client's way to the backend, on which a case breaks things: all of it (cut, silence), or a request or two
+// (fail), or what they say (delayGrants). What asks without holding anything (inspecting, watching) goes past it.
 type wire struct {
 	testkit.Faulty
 	maxResult atomic.Int64 // overrides Limits.Result unless it is 0
@@ -24,7 +24,7 @@ type wire struct {
 	stuck   int             // requests that wait for that
 	faults  []fault         // what the next requests meet
 	late    bool            // every grant is told when its TTL is over
-	inLine  map[string]bool // by hold: places that wait and were refused
+	queued  map[string]bool // by hold: places that wait and were refused
 	renewed int             // renewals that were confirmed
 	missed  int             // renewals that did not pass
 }
@@ -34,25 +34,25 @@ type fault int
 
 const (
 	deadConnection fault = iota + 1 // it never arrives, which nobody can know
-	lostAnswer                      // it is carried out, and its answer is lost
-	denied                          // the store knows its sender and refuses him
+	lostResponse                    // it is carried out, and its response is lost
+	denied                          // the backend knows its sender and refuses him
 )
 
-var errCut = errors.New("clienttest: the wire to the store is cut")
+var errCut = errors.New("clienttest: the wire to the backend is cut")
 
 func newWire(d driver.Driver) *wire {
-	w := &wire{inLine: map[string]bool{}}
+	w := &wire{queued: map[string]bool{}}
 	w.Faulty = testkit.WithFault(d, w.carry)
 	return w
 }
 
-// driver returns the wire as a driver that can do what the store can, and no more.
+// driver returns the wire as a driver that can do what the backend can, and no more.
 func (w *wire) driver() driver.Driver {
 	i, _ := w.Store.(driver.Inspector)
 	o, _ := w.Store.(driver.Watcher)
 	a, _ := w.Store.(driver.Attacher)
 	n, _ := w.Store.(driver.Named)
-	switch powersOf(w.Store) &^ resizes {
+	switch capabilitiesOf(w.Store) &^ resizes {
 	case inspects:
 		return struct {
 			*wire
@@ -149,14 +149,14 @@ func (w *wire) driver() driver.Driver {
 	return w
 }
 
-// cut ends all connections: every request fails at once, no answer passes, nor anything that the store tells by itself.
+// cut ends all connections: every request fails at once, no response passes, nor anything that the backend tells by itself.
 func (w *wire) cut() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.down = true
 }
 
-// silence lets every request wait for an answer until its ctx ends, or until heal lets it go on.
+// silence lets every request wait for a response until its ctx ends, or until heal lets it go on.
 func (w *wire) silence() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -179,8 +179,8 @@ func (w *wire) faultsLeft() int {
 	return len(w.faults)
 }
 
-// tellLate lets every grant be told when its TTL is over.
-func (w *wire) tellLate() {
+// delayGrants lets every grant be told when its TTL is over.
+func (w *wire) delayGrants() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.late = true
@@ -197,8 +197,8 @@ func (w *wire) heal() {
 	}
 }
 
-// waitsForAnswer returns how many requests the silence keeps.
-func (w *wire) waitsForAnswer() int {
+// blockedRequests returns how many requests the silence keeps.
+func (w *wire) blockedRequests() int {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return w.stuck
@@ -214,17 +214,17 @@ func (w *wire) err() error {
 	return nil
 }
 
-// crash is the end of the process that this wire belongs to, as the store sees it.
+// crash is the end of the process that this wire belongs to, as the backend sees it.
 func (w *wire) crash() {
 	w.cut()
 	w.Store.Close()
 }
 
-// waiting returns how many places were seen to be in line so far.
+// waiting returns how many places were seen to be queued so far.
 func (w *wire) waiting() int {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	return len(w.inLine)
+	return len(w.queued)
 }
 
 // renewals returns how many were confirmed and how many did not pass.
@@ -234,7 +234,7 @@ func (w *wire) renewals() (confirmed, missed int) {
 	return w.renewed, w.missed
 }
 
-// pass makes a request and brings its answer back, unless something on the way prevents it.
+// pass makes a request and brings its response back, unless something on the way prevents it.
 func (w *wire) pass(ctx context.Context, request func() error) error {
 	f := w.meet(ctx)
 	if err := w.err(); err != nil {
@@ -247,7 +247,7 @@ func (w *wire) pass(ctx context.Context, request func() error) error {
 		return driver.ErrDenied
 	}
 	err := request()
-	if cut := w.err(); cut != nil || f == lostAnswer {
+	if cut := w.err(); cut != nil || f == lostResponse {
 		return errCut
 	}
 	return err
@@ -307,7 +307,7 @@ func (w *wire) Limits() driver.Limits {
 	return l
 }
 
-// Resize is there for every store: one without it gives the same error as a driver without it.
+// Resize is there for every backend: one without it gives the same error as a driver without it.
 func (w *wire) Resize(ctx context.Context, name string, limit int) error {
 	r, ok := w.Store.(driver.Resizer)
 	if !ok {
@@ -325,7 +325,7 @@ func (w *wire) carry(ctx context.Context, c testkit.Call) error {
 	w.mu.Lock()
 	late := w.late
 	if c.Request.Wait && errors.Is(err, driver.ErrHeld) {
-		w.inLine[c.Request.ID] = true
+		w.queued[c.Request.ID] = true
 	}
 	w.mu.Unlock()
 	if late && err == nil && !task.Sleep(ctx, c.Grant.Sent.Add(c.Grant.TTL).Until()) {

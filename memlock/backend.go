@@ -10,60 +10,61 @@ import (
 	"github.com/pawl-lock/pawl/internal/task"
 )
 
-// store is what a server would keep. All of it is guarded by mu.
-type store struct {
+// backend is the state that a server would keep. mu guards all of it.
+type backend struct {
 	epoch driver.Instant // at which its clock began
 
-	mu       sync.Mutex
-	names    map[string]*record       // only names in use: somebody holds or waits, or a result is remembered
-	floor    int64                    // the largest token of any forgotten name
-	raised   map[string]int64         // the largest tokens of those that were raised far above
-	requests map[string]*requester    // by the ID of the hold that they have or ask for
-	closed   map[string]bool          // drivers, by ID
-	watches  map[chan struct{}]string // their names
-	life     life
+	mu          sync.Mutex
+	names       map[string]*record       // only names in use: somebody holds or waits, or a result is stored
+	floor       int64                    // the largest token of any forgotten name
+	raised      map[string]int64         // the largest tokens of those that were raised far above
+	requests    map[string]*requester    // by the ID of the hold that they have or request
+	closed      map[string]bool          // drivers, by ID
+	watches     map[chan struct{}]string // their names
+	incarnation incarnation
 }
 
 // record is one name in use.
 type record struct {
 	state.Record
-	due   int64 // when something is over, which timer looks at
+	due   int64 // the next expiry, when timer fires
 	timer *time.Timer
 }
 
-// requester is who is told what becomes of a request and of its hold.
+// requester receives the notifications about a request and its hold.
 type requester struct {
-	d     *Driver
-	r     driver.Request
-	since time.Time
-	news  task.Notifier
+	d        *Driver
+	r        driver.Request
+	since    time.Time
+	notifier task.Notifier
 }
 
 func (d *Driver) requester(r driver.Request) *requester {
-	return &requester{d: d, r: r, since: time.Now(), news: task.Notifier{Notify: r.Notify}}
+	return &requester{d: d, r: r, since: time.Now(), notifier: task.Notifier{Notify: r.Notify}}
 }
 
-func (a *requester) tell(s driver.Signal) {
+func (a *requester) notify(s driver.Signal) {
 	if a.d.life.Err() == nil {
-		a.news.Tell(s)
+		a.notifier.Tell(s)
 	}
 }
 
-// grace is how long a name is kept for a place that was told to come.
+// grace is how long a name is reserved for a waiter that was notified.
 const grace = time.Second
 
-// moment reads the clocks. What begins now lasts for whole microseconds.
-func (s *store) moment() state.Moment {
+// moment reads the clocks. Durations that start now last for whole microseconds.
+func (s *backend) moment() state.Moment {
 	return state.Moment{Now: driver.Now().Sub(s.epoch).Microseconds(), Wall: time.Now().UnixMicro(), Slack: -1}
 }
 
 // until returns the time that is left until an instant of a record.
-func (s *store) until(at int64) time.Duration {
+func (s *backend) until(at int64) time.Duration {
 	return s.epoch.Add(time.Duration(at) * time.Microsecond).Until()
 }
 
-// step has f change the record of a name, and then tells whom it concerns: a Notify may take locks of its own.
-func (s *store) step(process, name string, f func(state.Step, *state.Record) error) error {
+// step lets f change the record of a name, and then sends notifications, without the mutex: a Notify may use mutexes of
+// its own.
+func (s *backend) step(process, name string, f func(state.Step, *state.Record) error) error {
 	s.mu.Lock()
 	r := s.names[name]
 	if r == nil {
@@ -77,40 +78,40 @@ func (s *store) step(process, name string, f func(state.Step, *state.Record) err
 	err := f(now, &r.Record)
 	calls := r.Notifications
 	if r.Changed {
-		for news, watched := range s.watches {
+		for changes, watched := range s.watches {
 			if watched == name {
-				task.Wake(news)
+				task.Wake(changes)
 			}
 		}
 	}
 	r.Notifications, r.Changed = nil, false
-	s.settle(r, now.Moment)
+	s.scheduleExpiry(r, now.Moment)
 	s.mu.Unlock()
 	for _, c := range calls {
 		if c.At > now.Now {
-			time.AfterFunc(s.until(c.At), func() { s.tell(c) })
+			time.AfterFunc(s.until(c.At), func() { s.notify(c) })
 		} else {
-			s.tell(c)
+			s.notify(c)
 		}
 	}
 	return err
 }
 
-func (s *store) tell(c state.Notification) {
+func (s *backend) notify(c state.Notification) {
 	s.mu.Lock()
 	a := s.requests[c.ID]
 	s.mu.Unlock()
 	if a == nil {
 		return
 	}
-	a.tell(c.Signal)
-	if c.Signal == driver.Lost { // only now, so that a Release can wait until it is told
+	a.notify(c.Signal)
+	if c.Signal == driver.Lost { // only now, so that a Release can wait until it is delivered
 		s.forget(a)
 	}
 }
 
-// forget tells a nothing more, from when it has returned.
-func (s *store) forget(a *requester) {
+// forget stops the notifications of a. None is delivered after it returns.
+func (s *backend) forget(a *requester) {
 	if a == nil {
 		return
 	}
@@ -119,10 +120,10 @@ func (s *store) forget(a *requester) {
 		delete(s.requests, a.r.ID)
 	}
 	s.mu.Unlock()
-	a.news.Stop()
+	a.notifier.Stop()
 }
 
-// sweep ends what is over.
+// sweep removes expired holds and late waiters.
 func (r *record) sweep(s state.Step) {
 	for _, h := range r.Holds {
 		if h.Until <= s.Now && h.Process != "" {
@@ -136,8 +137,8 @@ func (r *record) sweep(s state.Step) {
 	}
 }
 
-// settle forgets a name that is free, or sees to it that somebody looks when the next thing is over.
-func (s *store) settle(r *record, m state.Moment) {
+// scheduleExpiry deletes a name that is free, or sets its timer to the next expiry.
+func (s *backend) scheduleExpiry(r *record, m state.Moment) {
 	if r.Free() {
 		if r.timer != nil {
 			r.timer.Stop()
@@ -166,7 +167,7 @@ func (s *store) settle(r *record, m state.Moment) {
 	default:
 		r.timer = time.AfterFunc(s.until(next), func() {
 			s.step("", r.Name, func(state.Step, *state.Record) error {
-				r.due = 0 // look again if it came early: timers do not run on quite the same clock
+				r.due = 0 // set the timer again if it fired early: timers do not run on quite the same clock
 				return nil
 			})
 		})

@@ -11,10 +11,10 @@ import (
 )
 
 // What the log and the events tell has to be true, and worth a look.
-var toldCases = []Case{
+var eventCases = []Case{
 	{
 		Name:     "a result that was found",
-		Sentence: "A Once that finds its result is told as Done and not as Failed.",
+		Sentence: "A Once that finds its result is reported as Done and not as Failed.",
 		with:     recordsOnce,
 		check: func(c *run) {
 			a, b := c.node(pawl.Options{}), c.node(pawl.Options{})
@@ -25,8 +25,8 @@ var toldCases = []Case{
 					c.failf("Once: %v", err)
 				}
 			}
-			c.within(0, "both that found the result are told", func() bool { return len(b.told(pawl.Done)) == 2 })
-			if es := b.told(pawl.Failed); len(es) > 0 {
+			c.within(0, "both that found the result are told", func() bool { return len(b.eventsOf(pawl.Done)) == 2 })
+			if es := b.eventsOf(pawl.Failed); len(es) > 0 {
 				c.failf("Failed: %v", es[0].Err)
 			}
 		},
@@ -39,7 +39,7 @@ var toldCases = []Case{
 		check: func(c *run) {
 			a := c.node(pawl.Options{NoReentry: true})
 			other := c.name + "-other"
-			l, contended := c.take(c.lock(a, c.name), 0), c.take(c.lock(a, other), 0)
+			l, contended := c.acquire(c.lock(a, c.name), 0), c.acquire(c.lock(a, other), 0)
 			c.mustBeHeld(c.lock(c.node(pawl.Options{}), c.name))
 			ctx, stop := context.WithCancel(c.ctx)
 			ended := make(chan error, 3)
@@ -56,8 +56,8 @@ var toldCases = []Case{
 			if n := a.warned("own lease"); n != 1 || a.warned(other) > 0 {
 				c.failf("%d warnings in all, %d about ordinary contention", n, a.warned(other))
 			}
-			c.free(l)
-			c.free(contended)
+			c.release(l)
+			c.release(contended)
 		},
 	},
 	{
@@ -67,36 +67,36 @@ var toldCases = []Case{
 		flavours: []flavour{mutex, fair, write},
 		check: func(c *run) {
 			a, b := c.node(pawl.Options{}), c.node(pawl.Options{})
-			outer := c.take(c.lock(a, c.name), 0)
+			outer := c.acquire(c.lock(a, c.name), 0)
 			inner, err := c.lock(a, c.name).Lock(outer.Context(c.ctx))
 			if err != nil {
 				c.failf("re-entry: %v", err)
 			}
-			c.free(outer)
+			c.release(outer)
 			c.within(time.Second, "the log tells it", func() bool { return a.warned("unlock that one too") == 1 })
 			c.mustBeHeld(c.lock(b, c.name))
-			c.free(inner)
-			c.free(c.take(c.lock(b, c.name), 0))
+			c.release(inner)
+			c.release(c.acquire(c.lock(b, c.name), 0))
 		},
 	},
 	{
 		Name: "perhaps a deadlock",
-		Sentence: "A wait against the order of locks is told once, with both names, " +
+		Sentence: "A wait against the order of locks is reported once, with both names, " +
 			"when it lasts for longer than a second.",
 		flavours: exclusive,
 		check: func(c *run) {
 			a, b := c.node(pawl.Options{}), c.node(pawl.Options{})
 			first, second := c.name+"-a", c.name+"-b"
-			outer := c.take(c.lock(a, second), 0)
+			outer := c.acquire(c.lock(a, second), 0)
 			for range 2 {
-				busy := c.take(c.lock(b, first), 0)
+				busy := c.acquire(c.lock(b, first), 0)
 				got := c.waits(func() (*pawl.Lease, error) { return c.lock(a, first).Lock(outer.Context(c.ctx)) })
-				c.within(time.Second, "it is told", func() bool { return len(a.told(pawl.OutOfOrder)) > 0 })
+				c.within(time.Second, "it is told", func() bool { return len(a.eventsOf(pawl.OutOfOrder)) > 0 })
 				time.Sleep(1100 * time.Millisecond)
-				c.free(busy)
-				c.free(<-got)
+				c.release(busy)
+				c.release(<-got)
 			}
-			es := a.told(pawl.OutOfOrder)
+			es := a.eventsOf(pawl.OutOfOrder)
 			if len(es) != 1 {
 				c.failf("told %d times", len(es))
 			}
@@ -104,7 +104,7 @@ var toldCases = []Case{
 			if said := es[0].Err.Error(); !strings.Contains(said, first) || !strings.Contains(said, second) {
 				c.failf("it does not name both locks: %s", said)
 			}
-			c.free(outer)
+			c.release(outer)
 		},
 	},
 	{
@@ -125,10 +125,10 @@ var toldCases = []Case{
 				}()
 			}
 			c.within(5*time.Second, "a node is told that a tick was run", func() bool {
-				return len(nodes[0].told(pawl.Done))+len(nodes[1].told(pawl.Done)) > 0
+				return len(nodes[0].eventsOf(pawl.Done))+len(nodes[1].eventsOf(pawl.Done)) > 0
 			})
 			for _, n := range nodes {
-				for _, e := range append(n.told(pawl.Failed), n.told(pawl.OutOfOrder)...) {
+				for _, e := range append(n.eventsOf(pawl.Failed), n.eventsOf(pawl.OutOfOrder)...) {
 					if !slow(e.Err) {
 						c.failf("%s: %v", e.Op, e.Err)
 					}
@@ -152,9 +152,9 @@ var toldCases = []Case{
 					c.failf("got %v, want a HeldError with Here: %v", err, want)
 				}
 			}
-			l := c.take(c.lock(a, c.name), 0)
+			l := c.acquire(c.lock(a, c.name), 0)
 			here(true)
-			c.free(l)
+			c.release(l)
 			here(false) // the name is taken until the minute is over, by nobody
 		},
 	},
