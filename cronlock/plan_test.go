@@ -51,7 +51,8 @@ func TestBadExpressions(t *testing.T) {
 
 // Whatever Parse accepts has a next tick.
 func FuzzParse(f *testing.F) {
-	for _, spec := range []string{"30 2 * * *", "CRON_TZ=Europe/Berlin 0 0 29 2 *", "TZ=UTC @every 1h", "*/5 1-3 ? * MON"} {
+	for _, spec := range []string{"30 2 * * *", "CRON_TZ=Europe/Berlin 0 0 29 2 *", "TZ=UTC @every 1h",
+		"*/5 1-3 ? * MON"} {
 		f.Add(spec)
 	}
 	f.Fuzz(func(t *testing.T, spec string) {

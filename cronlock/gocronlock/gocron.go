@@ -37,8 +37,8 @@ var _ gocron.Locker = (*Locker)(nil)
 
 const defaultMinHold = 500 * time.Millisecond
 
-// Lock acquires the job's tick, or returns an error that matches pawl.ErrHeld: another scheduler has it, or an earlier run
-// is under way.
+// Lock acquires the job's tick, or returns an error that matches pawl.ErrHeld: another scheduler has it, or an earlier
+// run is under way.
 func (l *Locker) Lock(ctx context.Context, job string) (gocron.Lock, error) {
 	if l.Locks == nil {
 		return nil, fmt.Errorf("gocronlock: Locker.Locks is nil (%w)", pawl.ErrInvalid)

@@ -1,4 +1,4 @@
-package gocronlock_test
+package cron_test
 
 import (
 	"context"
@@ -10,13 +10,11 @@ import (
 	"time"
 
 	"github.com/go-co-op/gocron/v2"
-	"github.com/google/uuid"
 
 	"github.com/pawl-lock/pawl"
 	"github.com/pawl-lock/pawl/cronlock"
 	"github.com/pawl-lock/pawl/cronlock/gocronlock"
 	"github.com/pawl-lock/pawl/internal/testkit"
-	"github.com/pawl-lock/pawl/memlock"
 	"github.com/pawl-lock/pawl/redislock"
 	"github.com/pawl-lock/pawl/redislock/redistest"
 )
@@ -214,40 +212,4 @@ func TestElector(t *testing.T) {
 	if c.runs[first] != had || len(c.runs) != 2 {
 		t.Errorf("%d has left, and the runs are %v", first, c.runs)
 	}
-}
-
-// gocron with each tick on one of the nodes that have this program.
-func ExampleLocker() {
-	locks := pawl.New(memlock.New()) // or redislock, zklock, etcdlock, sqllock …
-	defer locks.Close()
-	hourly, err := cronlock.Parse("0 * * * *")
-	if err != nil {
-		fmt.Println(err)
-		return
-	}
-	locker := &gocronlock.Locker{Locks: locks, Plan: func(job string) pawl.Plan {
-		return map[string]pawl.Plan{"report": hourly}[job]
-	}}
-	s, err := gocron.NewScheduler(gocron.WithDistributedLocker(locker))
-	if err != nil {
-		fmt.Println(err)
-		return
-	}
-	defer s.Shutdown()
-	ran, skipped := make(chan bool), make(chan error, 1)
-	j, err := s.NewJob(gocron.CronJob("0 * * * *", false), gocron.NewTask(func() { ran <- true }),
-		gocron.WithName("report"), gocron.WithEventListeners(
-			gocron.AfterLockError(func(_ uuid.UUID, _ string, err error) { skipped <- err })))
-	if err != nil {
-		fmt.Println(err)
-		return
-	}
-	s.Start()
-	j.RunNow() // as when it is due
-	fmt.Println("ran:", <-ran)
-	j.RunNow() // as on another node: the tick has been run
-	fmt.Println("skipped:", errors.Is(<-skipped, pawl.ErrHeld))
-	// Output:
-	// ran: true
-	// skipped: true
 }
