@@ -226,6 +226,24 @@ func TestPlanThatCountsFromEachStart(t *testing.T) {
 	})
 }
 
+// A one-shot plan that returns its tick only from the first call of Next is run once, even if the tick has passed.
+func TestOneShotPlan(t *testing.T) {
+	for _, offset := range []time.Duration{time.Hour, -time.Hour} {
+		bubble(t, func(t *testing.T, _ *memlock.Driver, locks *pawl.Client) {
+			at, runs := time.Now().Add(offset), 0
+			for range 2 {
+				remaining := at
+				oneShot := planFunc(func(time.Time) (tick time.Time) { tick, remaining = remaining, tick; return })
+				wantIs(t, locks.ScheduleOn("job", oneShot).Run(t.Context(), func(context.Context) error {
+					runs++
+					return nil
+				}), nil)
+			}
+			want(t, "runs", runs, 1)
+		})
+	}
+}
+
 func TestBadPlans(t *testing.T) {
 	bubble(t, func(t *testing.T, _ *memlock.Driver, locks *pawl.Client) {
 		for _, p := range []pawl.Plan{
@@ -266,7 +284,9 @@ func TestPlanInEachNodesZone(t *testing.T) {
 
 func TestRunLogsWhileTheBackendFails(t *testing.T) {
 	for name, run := range map[string]func(context.Context, *pawl.Client) error{
-		"Schedule": func(ctx context.Context, c *pawl.Client) error { return c.Schedule("x", time.Second).Run(ctx, nothing) },
+		"Schedule": func(ctx context.Context, c *pawl.Client) error {
+			return c.Schedule("x", time.Second).Run(ctx, nothing)
+		},
 		"ScheduleOn": func(ctx context.Context, c *pawl.Client) error {
 			return c.ScheduleOn("x", dailyAt(3)).Run(ctx, nothing)
 		},

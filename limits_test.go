@@ -88,7 +88,10 @@ func TestLongestDurations(t *testing.T) {
 			runs := 0
 			for range 2 {
 				time.Sleep(24 * time.Hour)
-				_, err := pawl.Once(t.Context(), locks, "o", d, func(context.Context) (int, error) { runs++; return 0, nil })
+				_, err := pawl.Once(t.Context(), locks, "o", d, func(context.Context) (int, error) {
+					runs++
+					return 0, nil
+				})
 				wantIs(t, err, nil)
 			}
 			if err := other.Mutex("x").TryDo(t.Context(), nothing); runs != 1 || !errors.Is(err, pawl.ErrHeld) {

@@ -78,8 +78,9 @@ func TestInspectCountsLocalWaiters(t *testing.T) {
 	bubble(t, func(t *testing.T, backend *memlock.Driver, locks *pawl.Client) {
 		other := pawl.New(backend.Share())
 		defer other.Close()
+		mutexes := []func(*pawl.Client, string) *pawl.Mutex{(*pawl.Client).Mutex, (*pawl.Client).FairMutex}
 		for _, holder := range []*pawl.Client{locks, other} {
-			for _, mutex := range []func(*pawl.Client, string) *pawl.Mutex{(*pawl.Client).Mutex, (*pawl.Client).FairMutex} {
+			for _, mutex := range mutexes {
 				l, _ := mutex(holder, "x").Lock(t.Context())
 				var wg sync.WaitGroup
 				for range 3 {

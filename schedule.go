@@ -113,6 +113,9 @@ func sleepUntil(ctx context.Context, t time.Time) bool {
 
 // firstTick returns the tick at which a node starts, which may have passed.
 func (s *Schedule) firstTick(ctx context.Context) (time.Time, error) {
+	if tick, ok := s.plan.(plan.Single); ok {
+		return time.Time(tick), nil
+	}
 	now := time.Now()
 	latest, next := plan.Last(s.plan, now), s.plan.Next(now)
 	if latest.IsZero() && next.IsZero() {

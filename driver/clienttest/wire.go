@@ -149,7 +149,7 @@ func (w *wire) driver() driver.Driver {
 	return w
 }
 
-// cut ends all connections: every request fails at once, no response passes, nor anything that the backend tells by itself.
+// cut ends all connections: every request fails at once, and no response or notification passes.
 func (w *wire) cut() {
 	w.mu.Lock()
 	defer w.mu.Unlock()

@@ -24,6 +24,17 @@ func (e Every) Next(t time.Time) time.Time {
 	return t.UTC().Truncate(time.Duration(e)).Add(time.Duration(e))
 }
 
+// Single is the plan of one tick.
+type Single time.Time
+
+// Next returns the tick if it is after t.
+func (s Single) Next(t time.Time) time.Time {
+	if tick := time.Time(s); tick.After(t) {
+		return tick
+	}
+	return time.Time{}
+}
+
 // ErrStuck is the error of a plan that would repeat one tick for ever.
 var ErrStuck = errors.New("the plan's Next does not return a time after its argument")
 
@@ -43,6 +54,8 @@ func Resolve(p Plan, now time.Time) (Plan, error) {
 	switch {
 	case first.IsZero():
 		return p, nil
+	case p.Next(now).IsZero(): // it returns its only tick from the first call
+		return Single(first), nil
 	case !first.After(now):
 		return nil, ErrStuck
 	case p.Next(now.Add(first.Sub(now) / 2)).Equal(first):

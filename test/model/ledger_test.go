@@ -119,8 +119,9 @@ func newLedger(store *memlock.Driver) *ledger {
 	for _, key := range onceKeys {
 		onces[key] = &onceState{running: map[int]*pawl.Lease{}, succeeded: map[int]bool{}}
 	}
-	return &ledger{onces: onces, god: store.Share(), start: time.Now(), ids: map[string]bool{}, undone: map[string]time.Time{},
-		byID: map[string]*hold{}, asks: map[*ask]bool{}, inLine: map[*place]bool{}, owed: map[*place]bool{},
+	return &ledger{onces: onces, god: store.Share(), start: time.Now(), ids: map[string]bool{},
+		undone: map[string]time.Time{},
+		byID:   map[string]*hold{}, asks: map[*ask]bool{}, inLine: map[*place]bool{}, owed: map[*place]bool{},
 		unsure: map[string]*place{}, tops: map[string]*top{}, grants: map[string]int{},
 		keptTill: map[string]time.Time{}, free: map[string]*freeSince{}}
 }
