@@ -65,14 +65,14 @@ var doctorCases = []doctorCase{
 		want: map[string]string{"scripts": "failure", "round trip": "failure"}},
 	{name: "redis without messages", start: func(t *testing.T) string { return limited(t, "resetchannels") },
 		want: map[string]string{"messages": "warning"}},
-	{name: "redis that says little", start: func(t *testing.T) string { return limited(t, "allchannels", "-info") },
+	{name: "redis without INFO", start: func(t *testing.T) string { return limited(t, "allchannels", "-info") },
 		want: map[string]string{"role, persistence and eviction": "warning"}},
 	{name: "redis with a leftover", start: func(t *testing.T) string {
 		s := redistest.Start(t, onDisk...)
 		s.Do("HSET", "job", "8743c9c0-0795-4907-87fd-6c719a6b4586:1", "1")
 		return s.URL + "?layout=redisson"
 	}, want: map[string]string{"leftovers": "warning"}},
-	{name: "redis far away", start: func(t *testing.T) string {
+	{name: "redis with high latency", start: func(t *testing.T) string {
 		p := testkit.StartProxy(t, redistest.Start(t, onDisk...).Addr)
 		p.Delay(60 * time.Millisecond)
 		return "redis://" + p.Addr
@@ -92,32 +92,34 @@ var doctorCases = []doctorCase{
 		return "redlock://" + strings.Join(hosts, ",")
 	}, want: map[string]string{"quorum": "warning"}},
 
-	{name: "postgres", start: func(t *testing.T) string { return sqltest.StartPostgres(t, "-c", "fsync=on").URL }},
-	{name: "postgres that forgets, an hour ahead", start: func(t *testing.T) string {
+	{name: "postgres", start: func(t *testing.T) string {
+		return withTables(t, sqltest.StartPostgres(t, "-c", "fsync=on").URL)
+	}},
+	{name: "postgres that is not durable, an hour ahead", start: func(t *testing.T) string {
 		s := sqltest.StartPostgresAhead(t, time.Hour, "-c", "fsync=on", "-c", "synchronous_commit=off")
-		withLocks(t, s.URL)
+		withTables(t, s.URL)
 		if _, err := s.DB().Exec("ALTER TABLE pawl_lock SET UNLOGGED"); err != nil {
 			t.Fatal(err)
 		}
 		return s.URL
 	}, want: map[string]string{"persistence": "warning", "tables": "failure", "clock": "warning"}},
 	{name: "postgres behind a pooler", start: func(t *testing.T) string {
-		return sqltest.StartPgBouncer(t, sqltest.StartPostgres(t, "-c", "fsync=on")).URL
+		return withTables(t, sqltest.StartPgBouncer(t, sqltest.StartPostgres(t, "-c", "fsync=on")).URL)
 	}, want: map[string]string{"pooler": "warning"}},
 
-	{name: "postgres that is copied", start: func(t *testing.T) string {
+	{name: "postgres with a replica", start: func(t *testing.T) string {
 		s := sqltest.StartPostgres(t, "-c", "fsync=on")
 		found, _ := filepath.Glob("/usr/lib/postgresql/*/bin/pg_receivewal")
-		copies(t, s, "pg_stat_replication", append(found, "pg_receivewal")[0], "-D", t.TempDir(), "-d", s.URL)
-		return s.URL
+		startReplica(t, s, "pg_stat_replication", append(found, "pg_receivewal")[0], "-D", t.TempDir(), "-d", s.URL)
+		return withTables(t, s.URL)
 	}, want: map[string]string{"replicas": "warning"}},
 
 	{name: "mariadb", start: func(t *testing.T) string {
-		return sqltest.StartMariaDB(t, "--innodb-flush-log-at-trx-commit=1").URL
+		return withTables(t, sqltest.StartMariaDB(t, "--innodb-flush-log-at-trx-commit=1").URL)
 	}},
-	{name: "mariadb that forgets and is read-only", start: func(t *testing.T) string {
+	{name: "mariadb that is not durable and is read-only", start: func(t *testing.T) string {
 		s := sqltest.StartMariaDB(t)
-		withLocks(t, s.URL)
+		withTables(t, s.URL)
 		for _, q := range []string{"ALTER TABLE pawl_lock ENGINE=Aria", "SET GLOBAL read_only=1"} {
 			if _, err := s.DB().Exec(q); err != nil {
 				t.Fatal(err)
@@ -126,14 +128,14 @@ var doctorCases = []doctorCase{
 		return s.URL
 	}, want: map[string]string{"persistence": "warning", "tables": "failure", "role": "failure"}},
 
-	{name: "mariadb that is copied", start: func(t *testing.T) string {
+	{name: "mariadb with a replica", start: func(t *testing.T) string {
 		s := sqltest.StartMariaDB(t, "--innodb-flush-log-at-trx-commit=1", "--log-bin=log", "--server-id=1")
 		u, _ := url.Parse(s.URL)
 		password, _ := u.User.Password()
-		copies(t, s, "information_schema.processlist WHERE command LIKE 'Binlog Dump%'", "mariadb-binlog",
+		startReplica(t, s, "information_schema.processlist WHERE command LIKE 'Binlog Dump%'", "mariadb-binlog",
 			"--read-from-remote-server", "--stop-never", "--raw", "--result-file="+t.TempDir()+"/",
 			"--host="+u.Hostname(), "--port="+u.Port(), "--user=pawl", "--password="+password, "log.000001")
-		return s.URL
+		return withTables(t, s.URL)
 	}, want: map[string]string{"replicas": "warning"}},
 
 	{name: "etcd", start: func(t *testing.T) string { return etcdtest.Start(t, etcdtest.Options{}).URL }},
@@ -173,9 +175,9 @@ func replicated(t *testing.T) (primary, replica *redistest.Server) {
 	return primary, replica
 }
 
-// copies starts a program that gets all that is written to a database, as a replica does, and waits until the server
-// shows it there.
-func copies(t *testing.T, s *sqltest.Server, there, program string, args ...string) {
+// startReplica starts a program that gets all that is written to a database, as a replica does, and waits until the
+// server shows it there.
+func startReplica(t *testing.T, s *sqltest.Server, there, program string, args ...string) {
 	p, err := testkit.Start(exec.Command(program, args...), filepath.Join(t.TempDir(), "log"))
 	if err != nil {
 		t.Fatal(err)
@@ -199,13 +201,14 @@ func limited(t *testing.T, rules ...string) string {
 	return "redis://ann:hidden@" + s.Addr
 }
 
-// withLocks makes pawl's tables.
-func withLocks(t *testing.T, url string) {
+// withTables creates pawl's tables, and returns url.
+func withTables(t *testing.T, url string) string {
 	d, err := backend.Open(context.Background(), url, "")
 	if err != nil {
 		t.Fatal(err)
 	}
 	d.Close()
+	return url
 }
 
 func TestDoctor(t *testing.T) {

@@ -1,4 +1,4 @@
-// Command pawl takes distributed locks from the command line.
+// Command pawl runs commands under distributed locks, and shows and manages those locks.
 package main
 
 import (

@@ -25,7 +25,7 @@ type Session struct {
 	Permit func(ctx context.Context, key string, limit int) (Unlocker, error)
 	// Batch locks and unlocks all keys in one go: the backend's limit, not a client. If it is there, nothing else is.
 	Batch func(ctx context.Context, keys []string) error
-	// Calls is how often the backend was asked so far, for a backend that does not count. nil: not known.
+	// Calls is the number of requests so far, for a backend that does not count. nil: not known.
 	Calls func() int64
 	// Close need not wait for those who still wait for a lock.
 	Close func() error
@@ -34,7 +34,7 @@ type Session struct {
 // Opener connects a client to the backend at url, for the case c. ctx bounds the connecting.
 type Opener func(ctx context.Context, url string, c Case) (*Session, error)
 
-// ErrNone is what an Opener answers for a case that its client cannot do at all: it is left out, and not a failure.
+// ErrNone is what an Opener returns for a case that its client cannot do at all: it is left out, and not a failure.
 var ErrNone = errors.New("this client has no such lock")
 
 // Kind says what is measured.
@@ -42,7 +42,7 @@ type Kind string
 
 const (
 	Cycles   Kind = "cycles"   // goroutines lock and unlock as fast as they can
-	Handover Kind = "handover" // one process unlocks, another one that waits has it
+	Handover Kind = "handover" // one process unlocks, a waiting one acquires
 	Idle     Kind = "idle"     // waiters for a lock that stays held
 	Held     Kind = "held"     // leases that are held
 )
@@ -57,7 +57,7 @@ type Case struct {
 	Own        bool          // each goroutine has a key of its own
 	Keys       int           // Own: so many keys, taken in turn. 0: one a goroutine
 	Reads      float64       // the share of cycles that only read, of an RWMutex; 0: a mutex
-	Permits    int           // a semaphore of so many permits; 0: a mutex
+	Permits    int           // the size of a semaphore; 0: a mutex
 	Linger     time.Duration // pawl's option Linger
 	Span       int           // pawl's option Span
 	Slice      time.Duration // pawl's option Slice
@@ -75,7 +75,7 @@ func (c Case) ttl() time.Duration {
 	return DefaultTTL
 }
 
-// Cases returns those that have a name.
+// Cases returns the built-in cases.
 func Cases() []Case {
 	return []Case{
 		{Name: "uncontended-1", About: "one goroutine, a key of its own", Kind: Cycles, Goroutines: 1, Processes: 1,
@@ -89,7 +89,7 @@ func Cases() []Case {
 		{Name: "hot-1", About: "1,000 goroutines of one process, one key", Kind: Cycles, Goroutines: 1000,
 			Processes: 1},
 		{Name: "hot-4", About: "4 processes of 250 goroutines, one key", Kind: Cycles, Goroutines: 1000, Processes: 4},
-		{Name: "handover", About: "one process unlocks, another one that waits has it", Kind: Handover, Goroutines: 2,
+		{Name: "handover", About: "one process unlocks, a waiting one acquires", Kind: Handover, Goroutines: 2,
 			Processes: 2},
 		{Name: "idle", About: "1,000 goroutines wait for a lock that another process holds", Kind: Idle,
 			Goroutines: 1000, Processes: 1},
@@ -109,7 +109,7 @@ type Target struct {
 	Client  string   // the name of its Opener
 	Backend string   // the kind of backend, for people
 	URL     string   // for the Opener
-	Count   []string // URLs of the servers whose counters tell the commands. nil: URL
+	Count   []string // URLs of the servers whose command counters are read. nil: URL
 	Sends   []string // names of Redis commands that the client sends by itself, and not only from scripts: "set"
 	Skip    []string // names of cases that are not for this client
 }
@@ -122,10 +122,10 @@ type Plan struct {
 	Rounds  int
 	For     time.Duration // each round
 	Warmup  time.Duration // before it
-	Timeout time.Duration // to connect, and to answer questions
+	Timeout time.Duration // for connecting, and for each request
 	Worker  []string      // the command that makes the calling program call Worker
 	Profile string        // a directory for profiles, each made in a round that does not count. "": none
 
-	Progress func(text string) // what is being done now. nil: nobody asks
-	Note     func(text string) // what somebody should know. nil: nobody asks
+	Progress func(text string) // reports the current step; may be nil
+	Note     func(text string) // reports a warning; may be nil
 }

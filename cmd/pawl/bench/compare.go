@@ -6,7 +6,7 @@ import (
 	"text/tabwriter"
 )
 
-// measures are what Compare looks at, with how much of a difference is noise whatever the tolerance.
+// measures are what Compare compares, with how much of a difference is noise whatever the tolerance.
 var measures = []struct {
 	kind   Kind
 	field  string

@@ -152,7 +152,7 @@ func user(rest string) string {
 	return a[:strings.LastIndexByte(a, '@')+1]
 }
 
-// redisCounter connects for each look: a connection that stays sends PINGs, which would count.
+// redisCounter connects for each read: a connection that stays sends PINGs, which would count.
 type redisCounter struct {
 	option rueidis.ClientOption
 	sends  []string
@@ -250,7 +250,7 @@ func (e etcdCounter) read(ctx context.Context) (counts, error) {
 	return c, nil
 }
 
-// zooCounter is the client address of a server, which must answer the four-letter word mntr or srvr.
+// zooCounter is the client address of a server, which must allow the four-letter word mntr or srvr.
 type zooCounter string
 
 func (zooCounter) close() {}
@@ -258,7 +258,7 @@ func (zooCounter) close() {}
 func (z zooCounter) read(ctx context.Context) (counts, error) {
 	c := unknown
 	for _, word := range []string{"mntr", "srvr"} {
-		text, err := z.ask(ctx, word)
+		text, err := z.call(ctx, word)
 		if err != nil {
 			return c, err
 		}
@@ -283,7 +283,7 @@ func (z zooCounter) read(ctx context.Context) (counts, error) {
 	return c, nil
 }
 
-func (z zooCounter) ask(ctx context.Context, word string) (string, error) {
+func (z zooCounter) call(ctx context.Context, word string) (string, error) {
 	var d net.Dialer
 	conn, err := d.DialContext(ctx, "tcp", string(z))
 	if err != nil {
@@ -300,17 +300,17 @@ func (z zooCounter) ask(ctx context.Context, word string) (string, error) {
 	return string(text), err
 }
 
-// sqlCounter asks a database. Its own questions are taken off.
+// sqlCounter reads the counters of a database, without its own queries.
 type sqlCounter struct {
 	db    *sql.DB
-	ask   func(ctx context.Context, db *sql.DB) (counts, error)
+	query func(ctx context.Context, db *sql.DB) (counts, error)
 	asked int64
 }
 
 func (s *sqlCounter) close() { s.db.Close() }
 
 func (s *sqlCounter) read(ctx context.Context) (counts, error) {
-	c, err := s.ask(ctx, s.db)
+	c, err := s.query(ctx, s.db)
 	if err != nil {
 		return unknown, err
 	}
@@ -327,7 +327,7 @@ func openMySQLCounter(ctx context.Context, raw string) (counter, error) {
 		return nil, err
 	}
 	db.SetMaxOpenConns(1)
-	return &sqlCounter{db: db, ask: func(ctx context.Context, db *sql.DB) (counts, error) {
+	return &sqlCounter{db: db, query: func(ctx context.Context, db *sql.DB) (counts, error) {
 		rows, err := db.QueryContext(ctx,
 			"SHOW GLOBAL STATUS WHERE Variable_name IN ('Questions', 'Bytes_received', 'Bytes_sent')")
 		if err != nil {
@@ -352,7 +352,7 @@ func openMySQLCounter(ctx context.Context, raw string) (counter, error) {
 }
 
 // openPostgresCounter counts statements if the extension pg_stat_statements is there; what else PostgreSQL counts it
-// tells only now and then.
+// reports only now and then.
 func openPostgresCounter(ctx context.Context, raw string) (counter, error) {
 	db, err := sqllock.OpenDB(raw)
 	if err != nil {
@@ -368,7 +368,7 @@ func openPostgresCounter(ctx context.Context, raw string) (counter, error) {
 		}
 		return uncounted{}, nil
 	}
-	return &sqlCounter{db: db, ask: func(ctx context.Context, db *sql.DB) (counts, error) {
+	return &sqlCounter{db: db, query: func(ctx context.Context, db *sql.DB) (counts, error) {
 		c := unknown
 		err := db.QueryRowContext(ctx, statements).Scan(&c.commands)
 		return c, err

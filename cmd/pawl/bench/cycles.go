@@ -33,7 +33,7 @@ func (t *timing) add(ns []int64) {
 }
 
 // run lets goroutines lock and unlock from At on. What ends within For after the Warmup counts.
-func (w *client) run(o order) (*cycles, error) {
+func (w *client) run(o request) (*cycles, error) {
 	n := o.N
 	step := w.step(o)
 	if w.session.Batch != nil {
@@ -113,14 +113,14 @@ func (w *client) run(o order) (*cycles, error) {
 		}
 	}
 	a.Seconds = o.For.Seconds()
-	w.conn.Send(answer{Ended: true})
+	w.conn.Send(response{Ended: true})
 	stop()
 	all := make(chan struct{})
 	go func() { wg.Wait(); close(all) }()
 	select {
 	case <-all:
 	case <-time.After(time.Second):
-		w.session.Close() // wakes those that know no context
+		w.session.Close() // wakes clients that take no context
 		select {
 		case <-all:
 		case <-time.After(o.Timeout):
@@ -143,7 +143,7 @@ func (w *client) run(o order) (*cycles, error) {
 }
 
 // step is one cycle of goroutine i, or of all keys at once; it returns how many that were.
-func (w *client) step(o order) func(ctx context.Context, i, round int) (int, error) {
+func (w *client) step(o request) func(ctx context.Context, i, round int) (int, error) {
 	s, c := w.session, w.c
 	key := func(i, round int) string {
 		if c.Keys > 0 {
@@ -191,7 +191,7 @@ func (w *client) step(o order) func(ctx context.Context, i, round int) (int, err
 }
 
 // profile begins profiles, if they are wanted, and returns how to end and write them.
-func (w *client) profile(o order) (end func() error) {
+func (w *client) profile(o request) (end func() error) {
 	if o.Profile == "" {
 		return func() error { return nil }
 	}

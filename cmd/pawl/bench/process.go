@@ -12,9 +12,9 @@ import (
 // process is a worker as its parent sees it. It is for one goroutine.
 type process struct {
 	*loadworker.Process
-	answers chan answer // closed when the process has ended, because of err
-	err     error
-	timeout time.Duration
+	responses chan response // closed when the process has ended, because of err
+	err       error
+	timeout   time.Duration
 }
 
 // start runs a worker and connects its client.
@@ -23,36 +23,36 @@ func (p *Plan) start(ctx context.Context, t Target, c Case, key string) (*proces
 	if err != nil {
 		return nil, err
 	}
-	w := &process{Process: started, answers: make(chan answer, 2), timeout: p.Timeout}
+	w := &process{Process: started, responses: make(chan response, 2), timeout: p.Timeout}
 	go func() {
-		defer close(w.answers)
+		defer close(w.responses)
 		for {
-			var a answer
+			var a response
 			if w.err = w.Receive(&a); w.err != nil {
 				return
 			}
-			w.answers <- a
+			w.responses <- a
 		}
 	}()
-	if _, err := w.ask(ctx, order{Op: "open", Client: t.Client, URL: t.URL, Case: c, Key: key}); err != nil {
+	if _, err := w.call(ctx, request{Op: "open", Client: t.Client, URL: t.URL, Case: c, Key: key}); err != nil {
 		w.end()
 		return nil, err
 	}
 	return w, nil
 }
 
-// tell sends an order; its answer is to be read.
-func (w *process) tell(o order) {
+// send sends a request; the caller reads its response.
+func (w *process) send(o request) {
 	o.Timeout = w.timeout
 	w.Send(o) // if the worker has ended, read says why
 }
 
-// read waits for an answer, for d more than the timeout at most.
-func (w *process) read(ctx context.Context, d time.Duration) (answer, error) {
+// read waits for a response, for at most d plus the timeout.
+func (w *process) read(ctx context.Context, d time.Duration) (response, error) {
 	limit := time.NewTimer(w.timeout + d + 2*time.Second)
 	defer limit.Stop()
 	select {
-	case a, ok := <-w.answers:
+	case a, ok := <-w.responses:
 		switch {
 		case !ok:
 			return a, fmt.Errorf("a worker: %w", w.err)
@@ -63,20 +63,20 @@ func (w *process) read(ctx context.Context, d time.Duration) (answer, error) {
 		}
 		return a, nil
 	case <-limit.C:
-		return answer{}, errors.New("no answer in time")
+		return response{}, errors.New("no response in time")
 	case <-ctx.Done():
-		return answer{}, context.Cause(ctx)
+		return response{}, context.Cause(ctx)
 	}
 }
 
-func (w *process) ask(ctx context.Context, o order) (answer, error) {
-	w.tell(o)
+func (w *process) call(ctx context.Context, o request) (response, error) {
+	w.send(o)
 	return w.read(ctx, o.For)
 }
 
-// end stops the worker. What it holds is its TTL's.
+// end stops the worker. What it still holds expires.
 func (w *process) end() {
 	w.End(100 * time.Millisecond)
-	for range w.answers { // nobody reads them any more
+	for range w.responses { // nobody reads them any more
 	}
 }

@@ -13,7 +13,7 @@ type Result struct {
 	Processes  int    `json:"processes"`
 
 	CyclesPerS          *float64 `json:"cycles_per_s"`
-	P50                 *float64 `json:"p50_us"` // of a cycle; of handover: of a hand-over
+	P50                 *float64 `json:"p50_us"` // of a cycle; of handover: of a handover
 	P99                 *float64 `json:"p99_us"`
 	Max                 *float64 `json:"max_us"`
 	CommandsPerCycle    *float64 `json:"commands_per_cycle"`

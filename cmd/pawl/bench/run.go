@@ -41,15 +41,14 @@ func (p *Plan) Run(ctx context.Context) ([]Result, error) {
 			}
 		}
 		for round := range p.Rounds {
-			// Who is first changes: what one leaves behind in the backend is not always the same one's burden.
+			// Rotate the clients, so that one's leftovers do not always slow down the same other one.
 			for i := range es {
 				e := es[(i+round)%len(es)]
 				if e.err != nil || ctx.Err() != nil {
 					continue
 				}
 				p.progress("%s, round %d of %d: %s, %s", c.Name, round+1, p.Rounds, e.t.Backend, e.t.Client)
-				// A key of its own for each round: what a client won with a request that was cut off it may never give
-				// back.
+				// A key of its own for each round: a client may never release what a canceled request acquired.
 				e.key = fmt.Sprintf("bench:%s:%s:%d:%d", id, c.Name, (i+round)%len(es), round)
 				s, err := e.measure(ctx)
 				switch {
@@ -104,7 +103,7 @@ func fileName(text string) string {
 	}, text)
 }
 
-// reach connects once for each target, and tells which cannot be used.
+// reach connects once for each target, and reports which cannot be used.
 func (p *Plan) reach(ctx context.Context) map[[2]string]error {
 	lost := map[[2]string]error{}
 	for _, t := range p.Targets {

@@ -80,20 +80,20 @@ func (r *runner) cycles(ctx context.Context, profile string, block bool) (sample
 		}
 		return r.key
 	}
-	if r.c.Own && r.c.Keys == 0 { // what the first use of a name costs is another question
+	if r.c.Own && r.c.Keys == 0 { // what the first use of a name costs is not measured here
 		for i, w := range ws {
-			if _, err := w.ask(ctx, order{Op: "prime", Key: key(i), N: n}); err != nil {
+			if _, err := w.call(ctx, request{Op: "prime", Key: key(i), N: n}); err != nil {
 				return nil, err
 			}
 		}
 	}
 	at := now() + int64(50*time.Millisecond)
 	for i, w := range ws {
-		o := order{Op: "run", Key: key(i), N: n, At: at, Warmup: r.Warmup, For: r.length(), Block: block}
+		o := request{Op: "run", Key: key(i), N: n, At: at, Warmup: r.Warmup, For: r.length(), Block: block}
 		if profile != "" && i == 0 {
 			o.Profile = profile
 		}
-		w.tell(o)
+		w.send(o)
 	}
 	if err := sleepUntil(ctx, at+int64(r.Warmup)); err != nil {
 		return nil, err
@@ -207,17 +207,17 @@ func (r *runner) counted(s sample, before, after counts, cycles float64) {
 	}
 }
 
-// handover lets a lock go to and fro between two processes. Each time one of them waits, the other unlocks: from then
-// until the first one has it is a hand-over.
+// handover passes a lock back and forth between two processes. Each time one of them waits, the other unlocks: from
+// then until the first one has it is a handover.
 func (r *runner) handover(ctx context.Context) (sample, error) {
 	ws, end, err := r.open(ctx, 2)
 	if err != nil {
 		return nil, err
 	}
 	defer end()
-	lock := order{Op: "lock", Key: r.key}
+	lock := request{Op: "lock", Key: r.key}
 	has, waits := ws[0], ws[1]
-	if _, err := has.ask(ctx, lock); err != nil {
+	if _, err := has.call(ctx, lock); err != nil {
 		return nil, err
 	}
 	before, err := r.count.read(ctx)
@@ -226,12 +226,12 @@ func (r *runner) handover(ctx context.Context) (sample, error) {
 	}
 	times := newTimes()
 	for end := time.Now().Add(r.length()); time.Now().Before(end) || times.TotalCount() < 3; {
-		waits.tell(lock)
-		// Long enough to be in the queue; never in step with somebody's polls.
+		waits.send(lock)
+		// Long enough to be in the queue; never synchronized with a client's polling.
 		if err := pause(ctx, 15*time.Millisecond+rand.N(20*time.Millisecond)); err != nil {
 			return nil, err
 		}
-		gone, err := has.ask(ctx, order{Op: "unlock"})
+		gone, err := has.call(ctx, request{Op: "unlock"})
 		if err != nil {
 			return nil, err
 		}
@@ -246,7 +246,7 @@ func (r *runner) handover(ctx context.Context) (sample, error) {
 	if err != nil {
 		return nil, err
 	}
-	if _, err := has.ask(ctx, order{Op: "unlock"}); err != nil {
+	if _, err := has.call(ctx, request{Op: "unlock"}); err != nil {
 		return nil, err
 	}
 	s := sample{
@@ -258,29 +258,29 @@ func (r *runner) handover(ctx context.Context) (sample, error) {
 	return s, nil
 }
 
-// settled is how long a process gets to come to rest before it is looked at.
+// settled is how long a process gets to become idle before it is measured.
 const settled = time.Second
 
 // rest returns what a process that does nothing costs over d.
-func (r *runner) rest(ctx context.Context, w *process, s sample, d time.Duration) (standing, error) {
+func (r *runner) rest(ctx context.Context, w *process, s sample, d time.Duration) (idleUsage, error) {
 	before, err := r.count.read(ctx)
 	if err != nil {
-		return standing{}, err
+		return idleUsage{}, err
 	}
 	from := time.Now()
-	// Standing collects garbage at its beginning: the CPU is that between two of them.
-	a, err := w.ask(ctx, order{Op: "stand", For: d})
+	// Each sample begins with a garbage collection: the CPU is that between two of them.
+	a, err := w.call(ctx, request{Op: "usage", For: d})
 	if err != nil {
-		return standing{}, err
+		return idleUsage{}, err
 	}
 	after, err := r.count.read(ctx)
 	took := time.Since(from).Seconds()
 	if err != nil {
-		return standing{}, err
+		return idleUsage{}, err
 	}
-	b, err := w.ask(ctx, order{Op: "stand"})
+	b, err := w.call(ctx, request{Op: "usage"})
 	if err != nil {
-		return standing{}, err
+		return idleUsage{}, err
 	}
 	if after.commands >= 0 {
 		s["commands_per_s"] = float64(after.commands-before.commands) / took
@@ -304,14 +304,14 @@ func (r *runner) idle(ctx context.Context) (sample, error) {
 	}
 	defer end()
 	holder, w := ws[0], ws[1]
-	if _, err := holder.ask(ctx, order{Op: "lock", Key: r.key}); err != nil {
+	if _, err := holder.call(ctx, request{Op: "lock", Key: r.key}); err != nil {
 		return nil, err
 	}
-	base, err := w.ask(ctx, order{Op: "stand", For: 200 * time.Millisecond})
+	base, err := w.call(ctx, request{Op: "usage", For: 200 * time.Millisecond})
 	if err != nil {
 		return nil, err
 	}
-	if _, err := w.ask(ctx, order{Op: "wait", Key: r.key, N: r.c.Goroutines, For: settled}); err != nil {
+	if _, err := w.call(ctx, request{Op: "wait", Key: r.key, N: r.c.Goroutines, For: settled}); err != nil {
 		return nil, err
 	}
 	s := sample{}
@@ -323,10 +323,10 @@ func (r *runner) idle(ctx context.Context) (sample, error) {
 	s["goroutines_per_item"] = float64(stat.Goroutines-base.Stat.Goroutines)/n - 1 // besides the caller's
 	s["heap_bytes_per_item"] = float64(stat.Heap-base.Stat.Heap) / n
 	s["stack_bytes_per_item"] = float64(stat.Stack-base.Stat.Stack) / n
-	if _, err := w.ask(ctx, order{Op: "leave"}); err != nil {
+	if _, err := w.call(ctx, request{Op: "leave"}); err != nil {
 		return nil, err
 	}
-	_, err = holder.ask(ctx, order{Op: "unlock"})
+	_, err = holder.call(ctx, request{Op: "unlock"})
 	return s, err
 }
 
@@ -339,17 +339,17 @@ func (r *runner) held(ctx context.Context) (sample, error) {
 	defer end()
 	w := ws[0]
 	// The first lease starts what all share.
-	for _, op := range []order{{Op: "keys", Key: r.key + ":one", N: 1}, {Op: "hold"},
+	for _, op := range []request{{Op: "keys", Key: r.key + ":one", N: 1}, {Op: "hold"},
 		{Op: "keys", Key: r.key, N: r.c.Goroutines}} {
-		if _, err := w.ask(ctx, op); err != nil {
+		if _, err := w.call(ctx, op); err != nil {
 			return nil, err
 		}
 	}
-	base, err := w.ask(ctx, order{Op: "stand", For: 200 * time.Millisecond})
+	base, err := w.call(ctx, request{Op: "usage", For: 200 * time.Millisecond})
 	if err != nil {
 		return nil, err
 	}
-	if _, err := w.ask(ctx, order{Op: "hold"}); err != nil {
+	if _, err := w.call(ctx, request{Op: "hold"}); err != nil {
 		return nil, err
 	}
 	if err := pause(ctx, settled); err != nil {
@@ -363,7 +363,7 @@ func (r *runner) held(ctx context.Context) (sample, error) {
 	n := float64(r.c.Goroutines)
 	s["goroutines_per_item"] = float64(stat.Goroutines-base.Stat.Goroutines) / n
 	s["heap_bytes_per_item"] = float64(stat.Heap-base.Stat.Heap) / n
-	_, err = w.ask(ctx, order{Op: "leave"})
+	_, err = w.call(ctx, request{Op: "leave"})
 	return s, err
 }
 

@@ -6,8 +6,8 @@ import (
 	"github.com/HdrHistogram/hdrhistogram-go"
 )
 
-// order is what a worker is told to do: one JSON value a line on its standard input.
-type order struct {
+// request is a command for a worker: one JSON value per line on its standard input.
+type request struct {
 	Op      string // see client.do
 	Client  string `json:",omitempty"`
 	URL     string `json:",omitempty"`
@@ -22,14 +22,14 @@ type order struct {
 	Block   bool          `json:",omitempty"` // profile what goroutines wait for, else CPU and allocations
 }
 
-// answer is what a worker says, likewise.
-type answer struct {
-	Err   string    `json:",omitempty"`
-	None  bool      `json:",omitempty"` // ErrNone
-	Ended bool      `json:",omitempty"` // the time of a run is over; its answer follows
-	At    int64     `json:",omitempty"`
-	Cycle *cycles   `json:",omitempty"`
-	Stat  *standing `json:",omitempty"`
+// response is a worker's reply, on its standard output.
+type response struct {
+	Err   string     `json:",omitempty"`
+	None  bool       `json:",omitempty"` // ErrNone
+	Ended bool       `json:",omitempty"` // the time of a run is over; its response follows
+	At    int64      `json:",omitempty"`
+	Cycle *cycles    `json:",omitempty"`
+	Stat  *idleUsage `json:",omitempty"`
 }
 
 // cycles is what one process did in one run.
@@ -42,8 +42,8 @@ type cycles struct {
 	Calls   int64                  // of the backend; -1: not counted here
 }
 
-// standing is how a process stands while it does nothing.
-type standing struct {
+// idleUsage is the resource usage of an idle process.
+type idleUsage struct {
 	Goroutines  int // the median of samples
 	Heap, Stack int64
 	CPU         int64 // in nanoseconds so far; -1: not known

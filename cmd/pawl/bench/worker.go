@@ -24,17 +24,17 @@ type client struct {
 
 	held    []Unlocker
 	keys    []string           // of what is held next
-	room    []Unlocker         // for it
+	spare   []Unlocker         // preallocated for those leases
 	cancel  context.CancelFunc // of those who wait
 	waiting sync.WaitGroup
 }
 
-// Worker makes this process one that a Plan's Worker command starts: it does what it is told on in, until in ends. It
+// Worker makes this process one that a Plan's Worker command starts: it serves the requests on in, until in ends. It
 // returns when the process should exit.
 func Worker(in io.Reader, out io.Writer, openers map[string]Opener) {
 	w := &client{openers: openers, conn: loadworker.NewConn(in, out)}
 	for {
-		var o order
+		var o request
 		if w.conn.Receive(&o) != nil {
 			return
 		}
@@ -46,8 +46,8 @@ func Worker(in io.Reader, out io.Writer, openers map[string]Opener) {
 	}
 }
 
-func (w *client) do(o order) (a answer, err error) {
-	// Some clients give a lock back when the context of its acquisition ends: it ends only when the time is over.
+func (w *client) do(o request) (a response, err error) {
+	// Some clients release a lock when the context of its acquisition ends: it ends only when the time is over.
 	ctx, stop := context.WithCancel(context.Background())
 	limit := time.AfterFunc(o.Timeout+o.For, stop)
 	defer limit.Stop()
@@ -69,8 +69,8 @@ func (w *client) do(o order) (a answer, err error) {
 		w.held = w.held[:len(w.held)-1]
 		a.At = now()
 		err = u.Unlock()
-	case "keys": // for many: what the caller keeps himself is no cost of a lease
-		w.keys, w.room = make([]string, o.N), make([]Unlocker, o.N)
+	case "keys": // for many: the caller's own memory must not count as the cost of a lease
+		w.keys, w.spare = make([]string, o.N), make([]Unlocker, o.N)
 		for i := range w.keys {
 			w.keys[i] = o.Key + ":" + strconv.Itoa(i)
 		}
@@ -78,19 +78,19 @@ func (w *client) do(o order) (a answer, err error) {
 		err = w.hold(ctx, o)
 	case "wait":
 		err = w.wait(ctx, o)
-	case "stand":
-		s := w.stand(o.For)
+	case "usage":
+		s := w.sampleIdle(o.For)
 		a.Stat = &s
 	case "leave": // the waiters, and what is held
 		w.leave()
 	default:
-		err = fmt.Errorf("unknown order %q", o.Op)
+		err = fmt.Errorf("unknown request %q", o.Op)
 	}
 	return a, err
 }
 
-// open connects, and takes one lock to have everything set up.
-func (w *client) open(ctx context.Context, o order) error {
+// open connects, and acquires one lock to complete lazy initialization.
+func (w *client) open(ctx context.Context, o request) error {
 	open := w.openers[o.Client]
 	if open == nil {
 		return fmt.Errorf("no client is called %q", o.Client)
@@ -114,7 +114,7 @@ func (w *client) open(ctx context.Context, o order) error {
 }
 
 // prime uses all keys of a run once.
-func (w *client) prime(ctx context.Context, o order) error {
+func (w *client) prime(ctx context.Context, o request) error {
 	step := w.step(o)
 	if w.session.Batch != nil {
 		_, err := step(ctx, 0, 0)
@@ -136,9 +136,9 @@ func (w *client) prime(ctx context.Context, o order) error {
 	return nil
 }
 
-// hold takes N leases, from 64 goroutines.
-func (w *client) hold(ctx context.Context, o order) error {
-	keys, got := w.keys, w.room // which stay, as they were when the heap was looked at
+// hold acquires N leases, from 64 goroutines.
+func (w *client) hold(ctx context.Context, o request) error {
+	keys, got := w.keys, w.spare // which stay, as they were when the heap was measured
 	var failed atomic.Pointer[error]
 	var wg sync.WaitGroup
 	for g := range 64 {
@@ -162,7 +162,7 @@ func (w *client) hold(ctx context.Context, o order) error {
 }
 
 // wait starts N goroutines that wait for a key that somebody else holds.
-func (w *client) wait(limit context.Context, o order) error {
+func (w *client) wait(limit context.Context, o request) error {
 	ctx, cancel := context.WithCancel(context.Background())
 	w.cancel = cancel
 	failed := make(chan error, o.N)
@@ -203,9 +203,9 @@ func (w *client) leave() {
 	w.held = nil
 }
 
-// stand samples for d.
-func (w *client) stand(d time.Duration) standing {
-	s := standing{CPU: cpu(), Calls: w.calls()}
+// sampleIdle samples the resource usage for d.
+func (w *client) sampleIdle(d time.Duration) idleUsage {
+	s := idleUsage{CPU: cpu(), Calls: w.calls()}
 	runtime.GC()
 	runtime.GC()
 	var m runtime.MemStats

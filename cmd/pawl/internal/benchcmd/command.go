@@ -119,7 +119,7 @@ func caseList() string {
 	return b.String()
 }
 
-// plan checks the flags. Paths and URLs that cannot work are told before anything is measured.
+// plan checks the flags. Paths and URLs that cannot work are reported before anything is measured.
 func (o *options) plan(cmd *cobra.Command) (*bench.Plan, error) {
 	if o.rounds < 1 || o.length < time.Millisecond || o.warmup < 0 || o.tolerance < 0 {
 		return nil,

@@ -7,5 +7,5 @@ import (
 	"syscall"
 )
 
-// cont lets a stopped command take the signal that was sent to it.
+// cont lets a stopped command receive the signal that was sent to it.
 var cont os.Signal = syscall.SIGCONT

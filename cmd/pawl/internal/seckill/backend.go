@@ -103,7 +103,7 @@ func (r *run) openServer(ctx context.Context, stderr io.Writer) (leave func(), e
 }
 
 // tryBackend acquires and releases a lock, so that a backend that cannot be used is an error before anything starts,
-// and tells whether it has tokens.
+// and reports whether it has tokens.
 func (r *run) tryBackend(ctx context.Context) (tokens bool, err error) {
 	ctx, stop := context.WithTimeout(ctx, r.Timeout)
 	defer stop()

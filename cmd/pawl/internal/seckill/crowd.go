@@ -19,15 +19,15 @@ const (
 	lastRetry  = 500 * time.Millisecond
 )
 
-// stall is how long nobody may be served before the sale is given up as stuck.
+// stall is how long nobody may be served before the sale is aborted as stuck.
 const stall = 60 * time.Second
 
-// crowd is all buyers of one sale. They come to the door, where the first free slot of any server takes them in. So a
+// crowd is all buyers of one sale. They enter one queue, from which any free slot of any server takes them. So a
 // server that does not keep up, or is paused, is passed over.
 type crowd struct {
 	servers []*process
-	fresh   chan visit // who comes for the first time
-	again   chan visit // who was told to try again
+	fresh   chan visit // first attempts
+	again   chan visit // retries
 	stop    context.CancelCauseFunc
 	running sync.WaitGroup
 
@@ -58,7 +58,7 @@ func newCrowd(levels []int) *crowd {
 }
 
 // buy runs the sale until everybody has a final answer. A buyer who is told "busy" presses again until there is one: so
-// a strategy that turns people away still finds a buyer forevery item. progress is told how it goes.
+// a strategy that turns people away still finds a buyer for every item. It calls progress periodically.
 func (c *crowd) buy(ctx context.Context, clicks []click, progress func(done, sold int)) error {
 	ctx, c.stop = context.WithCancelCause(ctx)
 	defer c.stop(nil)
@@ -66,7 +66,7 @@ func (c *crowd) buy(ctx context.Context, clicks []click, progress func(done, sol
 	for _, p := range c.servers {
 		go p.listen(func(left int) { c.pause(ctx, p, left) })
 	}
-	for slot := range slots { // of all servers in turn, so that who presses twice comes to two of them
+	for slot := range slots { // of all servers in turn, so that a double click reaches two servers
 		for _, p := range c.servers {
 			c.running.Go(func() { c.serve(ctx, p, slot) })
 		}
@@ -95,8 +95,8 @@ func (c *crowd) buy(ctx context.Context, clicks []click, progress func(done, sol
 	}
 }
 
-// quitLimit is how long a server may take to release its locks and end.
-const quitLimit = 20 * time.Second
+// quitTimeout is how long a server may take to release its locks and end.
+const quitTimeout = 20 * time.Second
 
 // quit lets the servers end, all at once.
 func (c *crowd) quit() error {
@@ -104,7 +104,7 @@ func (c *crowd) quit() error {
 	var wg sync.WaitGroup
 	for i, p := range c.servers {
 		wg.Go(func() {
-			if err := p.End(quitLimit); err != nil {
+			if err := p.End(quitTimeout); err != nil {
 				errs[i] = fmt.Errorf("server %d did not quit: %w", p.number, err)
 			}
 		})
@@ -122,12 +122,12 @@ func (c *crowd) kill() {
 	c.running.Wait()
 }
 
-// come sends the buyers to the door, in order, each at its time.
+// come enqueues the buyers, in order, each at its time.
 func (c *crowd) come(ctx context.Context, clicks []click) {
 	began := time.Now()
 	for _, k := range clicks {
 		v := visit{buyer: k.buyer}
-		if k.at > 0 { // then the wait at the door counts
+		if k.at > 0 { // then the wait in the queue counts
 			v.came = began.Add(k.at)
 			select {
 			case <-time.After(time.Until(v.came)):
@@ -190,7 +190,7 @@ func (c *crowd) enter(p *process, v *visit) {
 	c.came++
 }
 
-// leave notes what the buyer was told, and reports whether that is final.
+// leave records the outcome for a buyer, and reports whether that is final.
 func (c *crowd) leave(p *process, v visit, r reply) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()

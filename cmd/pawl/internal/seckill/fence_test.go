@@ -162,7 +162,7 @@ func TestClaimBeforeTheRead(t *testing.T) {
 						return err
 					}
 				}
-				left, _, err = l.look(ctx, tx, whole, 1)
+				left, _, err = l.readStock(ctx, tx, whole, 1)
 				return err
 			}); err != nil {
 				t.Fatal(err)
@@ -187,7 +187,7 @@ func TestClaimBeforeTheRead(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		left, _, err := l.look(ctx, l.read, whole, 1)
+		left, _, err := l.readStock(ctx, l.read, whole, 1)
 		if err != nil {
 			t.Fatal(err)
 		}

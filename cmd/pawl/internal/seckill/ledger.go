@@ -90,7 +90,7 @@ func openLedger(p place) (*ledger, error) {
 
 // statements, with {} where the names of tables begin.
 var statements = map[string]string{
-	"look":   "SELECT n, EXISTS (SELECT 1 FROM {}orders WHERE buyer = ?) FROM {}stock WHERE item = ? AND part = ?",
+	"read":   "SELECT n, EXISTS (SELECT 1 FROM {}orders WHERE buyer = ?) FROM {}stock WHERE item = ? AND part = ?",
 	"take":   "UPDATE {}stock SET n = n - 1 WHERE item = ? AND part = ? AND n > 0",
 	"set":    "UPDATE {}stock SET n = ? WHERE item = ? AND part = ?",
 	"order":  "INSERT INTO {}orders (buyer, server) VALUES (?, ?)",
@@ -216,13 +216,13 @@ type querier interface {
 	QueryRowContext(ctx context.Context, query string, args ...any) *sql.Row
 }
 
-// look reads how many are left of a part, and whether the buyer has an order.
-func (l *ledger) look(ctx context.Context, q querier, part int, buyer uint32) (left int, has bool, err error) {
-	err = q.QueryRowContext(ctx, l.text["look"], buyer, item, part).Scan(&left, &has)
+// readStock reads how many are left of a part, and whether the buyer has an order.
+func (l *ledger) readStock(ctx context.Context, q querier, part int, buyer uint32) (left int, has bool, err error) {
+	err = q.QueryRowContext(ctx, l.text["read"], buyer, item, part).Scan(&left, &has)
 	return left, has, err
 }
 
-// inTx runs f in a write transaction, which is rolled back when f answers an error.
+// inTx runs f in a write transaction, which is rolled back when f returns an error.
 func (l *ledger) inTx(ctx context.Context, f func(tx *sql.Tx) error) error {
 	tx, err := l.write.BeginTx(ctx, nil)
 	if err != nil {

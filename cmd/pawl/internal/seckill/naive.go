@@ -16,7 +16,7 @@ import (
 // naiveLock is the lock of the first blog post: set a key unless it is there, with an expiry; delete it when done.
 type naiveLock interface {
 	setNX(ctx context.Context, ttl time.Duration) (bool, error)
-	del(ctx context.Context) error // of anybody's key: nobody looks whose it is
+	del(ctx context.Context) error // without checking the owner
 	close()
 }
 

@@ -24,7 +24,7 @@ type reply struct {
 	Left   int    `json:",omitempty"`
 }
 
-// answer is what a buyer is told.
+// answer is the outcome of one attempt to buy.
 type answer int
 
 const (

@@ -41,7 +41,8 @@ func serve(in io.Reader, out io.Writer) error {
 	var serving sync.WaitGroup
 	defer func() { stop(); serving.Wait() }()
 
-	d := &desk{shop: shop, sell: sell, conn: conn, room: make(chan struct{}, workers), resumed: make(chan struct{}, 1)}
+	d := &handler{shop: shop, sell: sell, conn: conn, room: make(chan struct{}, workers),
+		resumed: make(chan struct{}, 1)}
 	shop.pause = d.pause
 	conn.Send(reply{}) // it is ready
 	for {
@@ -97,17 +98,17 @@ func openShop(ctx context.Context, cfg config) (_ *shop, _ sellFunc, closeShop f
 	return s, st.sell(s), func() { closeLocks(); s.db.close() }, nil
 }
 
-// desk is where the buyers of one server are served, a few at a time.
-type desk struct {
+// handler serves the buyers of one server, a few at a time.
+type handler struct {
 	shop    *shop
 	sell    sellFunc
 	conn    *loadworker.Conn
-	room    chan struct{} // full: as many are being served as there is room for
-	pausing sync.RWMutex  // locked to read by all who are being served, and to write by one who is paused
+	room    chan struct{} // limits concurrent requests
+	pausing sync.RWMutex  // read-locked by each request, write-locked by the one that is paused
 	resumed chan struct{}
 }
 
-func (d *desk) serve(ctx context.Context, r request) {
+func (d *handler) serve(ctx context.Context, r request) {
 	d.room <- struct{}{}
 	defer func() { <-d.room }()
 	d.pausing.RLock()
@@ -122,9 +123,9 @@ func (d *desk) serve(ctx context.Context, r request) {
 	d.conn.Send(a)
 }
 
-// pause asks the parent to pause this process if it is time for that, and returns after it went on. The others at the
-// desk finish first: a process that is paused inside a SQLite write would hold up everybody else's writes too.
-func (d *desk) pause(ctx context.Context, left int) {
+// pause asks the parent to pause this process if it is time for that, and returns after it went on. The other
+// requests finish first: a process that is paused inside a SQLite write would hold up everybody else's writes too.
+func (d *handler) pause(ctx context.Context, left int) {
 	if !slices.Contains(d.shop.cfg.Pauses, left) {
 		return
 	}

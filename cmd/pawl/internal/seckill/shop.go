@@ -34,7 +34,7 @@ type shop struct {
 	pause func(ctx context.Context, left int)
 
 	mutex  sync.Mutex  // of process-mutex
-	closed atomic.Bool // this server has seen that nothing is left, and turns buyers away without asking anybody
+	closed atomic.Bool // this server has seen that nothing is left, and turns buyers away without a query
 }
 
 // outcome closes the shop when nothing is left.
@@ -52,7 +52,7 @@ func (s *shop) outcome(left int, has bool) (answer, bool) {
 // readThenWrite is the sale as it is written without a thought of others: read, check, think, write what was
 // computed.
 func (s *shop) readThenWrite(ctx context.Context, buyer uint32) (answer, error) {
-	left, has, err := s.db.look(ctx, s.db.read, whole, buyer)
+	left, has, err := s.db.readStock(ctx, s.db.read, whole, buyer)
 	if err != nil {
 		return failed, err
 	}
@@ -125,7 +125,7 @@ func (s *shop) rowUpdate() sellFunc {
 			if err != nil {
 				return err
 			}
-			left, has, err := s.db.look(ctx, tx, whole, buyer)
+			left, has, err := s.db.readStock(ctx, tx, whole, buyer)
 			switch {
 			case err != nil:
 				return err
@@ -198,7 +198,7 @@ func (s *shop) striped() sellFunc {
 				return nil
 			}
 			found, err := stock.Any(ctx, stock.Of(who), func(ctx context.Context, part int) (bool, error) {
-				left, has, err := s.db.look(ctx, s.db.read, part, buyer)
+				left, has, err := s.db.readStock(ctx, s.db.read, part, buyer)
 				switch {
 				case err != nil:
 					return false, err
@@ -224,11 +224,11 @@ func (s *shop) striped() sellFunc {
 	}
 }
 
-// lockPaused looks at its lease a last time, is paused, and writes. The look cannot help: the pause may always fall
+// lockPaused checks its lease a last time, is paused, and writes. The check cannot help: the pause may always fall
 // after it. So the write does not use the lease's context, as if it were on its way already.
 func (s *shop) lockPaused() sellFunc {
 	return s.underPauses(func(ctx context.Context, buyer uint32, lease *pawl.Lease) (answer, error) {
-		left, has, err := s.db.look(ctx, s.db.read, whole, buyer)
+		left, has, err := s.db.readStock(ctx, s.db.read, whole, buyer)
 		if err != nil {
 			return failed, err
 		}
@@ -253,7 +253,7 @@ func (s *shop) lockToken() sellFunc {
 			if err := s.db.marks.Claim(ctx, tx, resource, lease); err != nil {
 				return err
 			}
-			left, has, err = s.db.look(ctx, tx, whole, buyer)
+			left, has, err = s.db.readStock(ctx, tx, whole, buyer)
 			return err
 		})
 		if errors.Is(err, fence.ErrStale) {
@@ -269,7 +269,7 @@ func (s *shop) lockToken() sellFunc {
 		if lease.Err() != nil {
 			return busy, nil
 		}
-		sent := shown(lease) // on its way from here on: nobody looks at the lease any more
+		sent := shown(lease) // in flight from here on: the lease is not checked again
 		s.pause(ctx, left)
 		err = s.db.inTx(ctx, func(tx *sql.Tx) error {
 			if err := s.db.marks.Claim(ctx, tx, resource, sent); err != nil {

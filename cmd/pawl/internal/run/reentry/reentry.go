@@ -54,7 +54,7 @@ var (
 
 const prefix = "pawl-run-"
 
-// key names a lock of a backend, in the file's name, so that it can be told even when the file is gone.
+// key names a lock of a backend, in the file's name, so that it is recognized even when the file is gone.
 func key(backend, name string) string {
 	sum := sha256.Sum256([]byte(backend + "\x00" + name))
 	return hex.EncodeToString(sum[:12])
@@ -150,8 +150,8 @@ type Joiner struct {
 	pipe int // descriptor of the holder's pipe; -1: none
 }
 
-// Find looks for an offer of a lock around this process, which has inherited the descriptors fds. Without one the
-// answer is nil. An offer that is over is ErrEnded, one that none of fds proves is ErrUnproven.
+// Find looks for an offer of a lock around this process, which has inherited the descriptors fds. Without one it
+// returns nil. An offer that is over is ErrEnded, one that none of fds proves is ErrUnproven.
 func Find(backend, name string, fds []int) (*Joiner, error) {
 	k := prefix + key(backend, name) + "-"
 	for _, path := range filepath.SplitList(os.Getenv(Variable)) {
