@@ -145,7 +145,10 @@ func (c *claim) heldErrorLocked(refusals []*driver.HeldError, votes int) *driver
 	}
 	// The name can become free when the hold has expired at as many members as are missing.
 	if k := c.need - votes - 1; k >= 0 && k < len(refusals) {
-		slices.SortFunc(refusals, func(x, y *driver.HeldError) int { return compareRemaining(x.Remaining, y.Remaining) })
+		slices.SortFunc(refusals, func(x, y *driver.HeldError) int {
+			return compareRemaining(x.Remaining,
+				y.Remaining)
+		})
 		if refusals[0].Remaining != 0 {
 			e.Remaining = refusals[k].Remaining
 		}

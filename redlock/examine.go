@@ -45,9 +45,9 @@ func (d *Driver) Examine(ctx context.Context, ttl time.Duration) []driver.Findin
 // surveyTimeout is how long Warnings waits for the members.
 const surveyTimeout = 3 * time.Second
 
-// Warnings queries the members, for three seconds at most, and lists what makes the quorum weaker than it looks, as whole
-// sentences for an operator: members that share a host, that have replicas, that keep too little on disk, or that do
-// not respond. Members that cannot tell (driver.Surveyed) are not judged. nil: nothing was found, or the driver was
+// Warnings queries the members, for three seconds at most, and lists what makes the quorum weaker than it looks, as
+// whole sentences for an operator: members that share a host, that have replicas, that keep too little on disk, or that
+// do not respond. Members that cannot tell (driver.Surveyed) are not judged. nil: nothing was found, or the driver was
 // closed.
 func (d *Driver) Warnings(ctx context.Context) []string {
 	if err := d.Check(); err != nil {
@@ -93,7 +93,8 @@ func (d *Driver) Warnings(ctx context.Context) []string {
 			}
 		}
 		if a.Replicas > 0 {
-			warn("member %d has replicas (%d): a failover to one that lags loses votes, so two clients can hold one name; "+
+			warn("member %d has replicas (%d): a failover to one that lags loses votes, so two clients can hold one "+
+				"name; "+
 				"use servers without replicas", n, a.Replicas)
 		}
 		switch {

@@ -3,6 +3,7 @@ package redlock_test
 import (
 	"context"
 	"fmt"
+	"runtime"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -11,6 +12,7 @@ import (
 
 	"github.com/pawl-lock/pawl"
 	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/memlock"
 	"github.com/pawl-lock/pawl/redlock"
 )
 
@@ -82,7 +84,8 @@ func TestNobodyStarves(t *testing.T) {
 					var inside atomic.Int32
 					var wg sync.WaitGroup
 					for i := range clients {
-						c, wires := q.client(t, func(m int) time.Duration { return time.Duration((i+m)%3) * time.Millisecond })
+						c, wires := q.client(t,
+							func(m int) time.Duration { return time.Duration((i+m)%3) * time.Millisecond })
 						if down >= 0 {
 							wires[down].set(refusing)
 						}
@@ -154,7 +157,9 @@ func TestRequestsPerWaiter(t *testing.T) {
 			first.Unlock()
 			wg.Wait()
 			for _, w := range all {
-				requests += float64(w.Calls("Try")+w.Calls("Raise")+w.Calls("Release")+w.Calls("Leave")) / float64(waiters)
+				for _, method := range []string{"Try", "Raise", "Release", "Leave"} {
+					requests += float64(w.Calls(method)) / float64(waiters)
+				}
 			}
 		})
 		return requests
@@ -164,4 +169,63 @@ func TestRequestsPerWaiter(t *testing.T) {
 	} else {
 		t.Logf("%.1f and %.1f requests per waiter", few, many)
 	}
+}
+
+// Holding a lease costs no goroutine, and no more memory or requests among many leases than among few.
+func TestCostPerLease(t *testing.T) {
+	perLease := func(leases int) (bytes, renewals float64) {
+		bubble(t, func(t *testing.T) {
+			c, wires := stores(3).client(t, func(int) time.Duration { return -roundTrip })
+			var before, after runtime.MemStats
+			runtime.ReadMemStats(&before)
+			goroutines := runtime.NumGoroutine()
+			for i := range leases {
+				l, err := c.Mutex(fmt.Sprint(i)).Lock(t.Context())
+				if err != nil {
+					t.Fatal(err)
+				}
+				defer l.Unlock()
+			}
+			time.Sleep(ttl)
+			runtime.ReadMemStats(&after)
+			if n := runtime.NumGoroutine() - goroutines; n > 100 {
+				t.Errorf("%d leases have %d goroutines", leases, n)
+			}
+			bytes = float64(after.TotalAlloc-before.TotalAlloc) / float64(leases)
+			renewals = float64(wires[0].Calls("Renew")) / float64(leases)
+		})
+		return bytes, renewals
+	}
+	fewBytes, fewRenewals := perLease(1000)
+	manyBytes, manyRenewals := perLease(10_000)
+	if manyBytes > 2*fewBytes || manyRenewals > 2*fewRenewals {
+		t.Errorf("a lease allocates %.0f bytes and causes %.4f requests among 1,000, but %.0f and %.4f among 10,000",
+			fewBytes, fewRenewals, manyBytes, manyRenewals)
+	}
+}
+
+// Members that refuse a result as too large keep the hold, and the release is repeated with a shorter one.
+func TestResultTooLargeForTheMembers(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		d := redlock.New([]driver.Driver{smallResults{memlock.New()}, smallResults{memlock.New()}, memlock.New()}, nil)
+		defer d.Close()
+		once := func(r *driver.Request) { r.Kind = driver.Once }
+		h, _ := get(t, d, once)
+		err := d.Release(t.Context(), h, driver.End{Keep: time.Minute, Value: []byte("too large")})
+		wantIs(t, "Release", err, driver.ErrInvalid)
+		if err := d.Release(t.Context(), h, driver.End{Keep: time.Minute, Value: []byte("x")}); err != nil {
+			t.Error(err)
+		}
+		_, _, _, err = try(t, d, request(once))
+		wantIs(t, "Try", err, driver.ErrDone)
+	})
+}
+
+type smallResults struct{ *memlock.Driver }
+
+func (s smallResults) Release(ctx context.Context, h driver.Hold, end driver.End) error {
+	if len(end.Value) > 1 {
+		return driver.ErrInvalid
+	}
+	return s.Driver.Release(ctx, h, end)
 }

@@ -58,8 +58,8 @@ func (d *Driver) record(name string, v *view, missing int) driver.Record {
 }
 
 // Inspect reads all members and returns the holds that a majority has, or may have if some do not respond. Fewer
-// responses than a majority are an error. Waiters are not reported. The token of another process's hold is reported only
-// if all members proposed the same one: only the holder knows which proposal won.
+// responses than a majority are an error. Waiters are not reported. The token of another process's hold is reported
+// only if all members proposed the same one: only the holder knows which proposal won.
 func (d *Driver) Inspect(ctx context.Context, name string) (driver.Record, error) {
 	views, missing, err := d.readAll(ctx, "inspect", func(ctx context.Context, in driver.Inspector) (records, error) {
 		r, err := in.Inspect(ctx, name)

@@ -93,7 +93,8 @@ func (p *place) Try(ctx context.Context, span int) (g driver.Grant, err error) {
 var errTTLUsedUp = errors.New("the members took longer than the TTL to respond")
 
 // Leave removes from every member whatever the place has or may still get there. It returns nil once enough members for
-// a grant have confirmed that, and no responsive member is missing. The cleanup of the rest continues in the background.
+// a grant have confirmed that, and no responsive member is missing. The cleanup of the rest continues in the
+// background.
 func (p *place) Leave(ctx context.Context) error {
 	p.left = true
 	d := p.c.d

@@ -137,7 +137,8 @@ func (d *Driver) Limits() (l driver.Limits) {
 	smaller := func(a, b int) int { return cmp.Or(min(a, b), a, b) } // 0 is no limit
 	for _, m := range d.members {
 		x := driver.LimitsOf(m.d)
-		l.Result, l.Value, l.Holder = smaller(l.Result, x.Result), smaller(l.Value, x.Value), smaller(l.Holder, x.Holder)
+		l.Result, l.Value, l.Holder = smaller(l.Result, x.Result), smaller(l.Value, x.Value), smaller(l.Holder,
+			x.Holder)
 	}
 	return l
 }

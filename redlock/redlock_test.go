@@ -242,6 +242,7 @@ func TestRefill(t *testing.T) {
 		wires[4].set(refusing)
 		h, g := get(t, d)
 		last := g.Token + int64(g.Span) - 1
+		synctest.Wait() // the grant does not wait for the requests to the last two
 		wires[3].Break(nil)
 		wires[4].Break(nil)
 		if n := q.holds("n"); n != 3 {
@@ -627,7 +628,8 @@ func TestPermitsAreNotOverdrawn(t *testing.T) {
 			if _, _, _, err := try(t, d, request(func(r *driver.Request) {
 				r.Kind, r.Limit = driver.Permits, c.limit
 			})); err == nil {
-				t.Errorf("VIOLATION: %d members, limit %d: a permit was granted by fewer than %d", c.members, c.limit, c.need)
+				t.Errorf("VIOLATION: %d members, limit %d: a permit was granted by fewer than %d", c.members,
+					c.limit, c.need)
 			}
 		}
 	})

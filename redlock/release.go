@@ -3,7 +3,9 @@ package redlock
 import (
 	"cmp"
 	"context"
+	"errors"
 	"math"
+	"slices"
 	"time"
 
 	"github.com/pawl-lock/pawl/driver"
@@ -62,6 +64,9 @@ func (c *claim) release(ctx context.Context, end driver.End) error {
 	// The name is free if a majority does not have it. A result or a minimum hold must reach the members that have it.
 	clean := e.OK + e.notHeld
 	if clean < c.d.majority || end.Keep > 0 && e.OK < c.d.majority && !e.isNotHeld() && clean < len(c.voters) {
+		if i := slices.IndexFunc(e.Members, func(err error) bool { return errors.Is(err, driver.ErrInvalid) }); i >= 0 {
+			return c.voters[i].wrap(e.Members[i]) // the result is too large: the client will send a shorter one
+		}
 		return e.result(cause)
 	}
 	c.d.removeClaim(c)

@@ -36,12 +36,15 @@ func (c *claim) keepVoteUntilLocked(v *voter) driver.Instant {
 // hasPriorityLocked reports whether the first member that voted or refused has voted.
 func (c *claim) hasPriorityLocked() bool {
 	for i := range c.voters {
-		if v := &c.voters[i]; v.hasVote() || v.state == queued {
+		if v := &c.voters[i]; v.hasVote() || v.state == queued && !v.failed() {
 			return v.hasVote()
 		}
 	}
 	return false
 }
+
+// failed reports whether the member's last response was neither a vote nor a refusal.
+func (v *voter) failed() bool { return v.err != nil && !errors.Is(v.err, driver.ErrHeld) }
 
 // rejoinLocked schedules another attempt after a waiter has released a vote, and with it lost its position at that
 // member. Behind a holder that is not needed: the other members will notify it, and the holder needs the free member.
