@@ -5,7 +5,8 @@
 //	defer page.Close()
 //	mux.Handle("/admin/locks/", page)
 //
-// It has no authentication: whoever can reach it can read all lock names and notes. The command pawl serve adds a login.
+// It has no authentication: whoever can reach it can read all lock names and notes. The command pawl serve adds a
+// login.
 package admin
 
 import (
@@ -54,7 +55,7 @@ type Page struct {
 }
 
 // New starts polling the backends. It does not block: a backend that fails shows its error on the page.
-func New(o *Options, stores ...Store) *Page {
+func New(o *Options, backends ...Store) *Page {
 	p := &Page{done: make(chan struct{})}
 	if o != nil {
 		p.opts = *o
@@ -62,9 +63,9 @@ func New(o *Options, stores ...Store) *Page {
 	if p.opts.Logger == nil {
 		p.opts.Logger = slog.Default()
 	}
-	var all []*watch.Store
-	for _, s := range stores {
-		all = append(all, &watch.Store{Name: s.Name, URL: withoutPassword(s.URL), KeyPrefix: s.Prefix,
+	var all []*watch.Backend
+	for _, s := range backends {
+		all = append(all, &watch.Backend{Name: s.Name, URL: withoutPassword(s.URL), KeyPrefix: s.Prefix,
 			Client: s.Client})
 	}
 	p.board = watch.New(all...)
@@ -116,8 +117,8 @@ func (p *Page) route(w http.ResponseWriter, r *http.Request) {
 
 // ready reports whether any backend responds. One that fails must not take down the page that reports its failure.
 func (p *Page) ready(w http.ResponseWriter) {
-	for _, s := range p.board.Stores {
-		if st := s.State(); st.Err == nil && !st.Good.IsZero() {
+	for _, s := range p.board.Backends {
+		if st := s.State(); st.Err == nil && !st.LastSuccess.IsZero() {
 			w.Write([]byte("ok\n"))
 			return
 		}

@@ -68,19 +68,19 @@ func (s *pageData) queue() g.Node {
 		if n == 1 {
 			holds = "1 hold"
 		}
-		if s.Row.Usual > 0 {
-			usual = s.Span(s.Row.Usual)
+		if s.Row.UsualHold > 0 {
+			usual = s.Span(s.Row.UsualHold)
 		}
 		body = append(body, line("", "earlier", bold(holds), usual, p.past(7, 14)))
 	}
 	kind := ""
-	if s.Row.Trouble == watch.Stuck {
+	if s.Row.Severity == watch.Stuck {
 		kind = "stuck"
 	}
 	for _, b := range p.Current[:min(len(p.Current), 20)] {
 		body = append(body, line(kind, "holder", who(b.Who), s.Ago(b.Who.Since), rect(b, 5, 20, class("has"))))
 	}
-	for i, w := range s.Row.Line {
+	for i, w := range s.Row.Queue {
 		body = append(body, line("", fmt.Sprint(i+1), who(w), s.Ago(w.Since),
 			el("g", class("waits"), waits(p.bar(w, w.Since, p.to), 13))))
 	}
@@ -111,20 +111,23 @@ func (s *pageData) more() g.Node {
 	if s.Row != nil && s.Row.Oldest() != nil {
 		out = append(out, el("section", el("h2", text("Force-release from a terminal")),
 			el("pre", text(s.UnlockCommand(s.Row.Lock, s.Row.Oldest()))),
-			when(s.Store.URL == "", func() g.Node { return el("p", text("Add --backend with the URL of "+s.Store.Name)) })))
+			when(s.Backend.URL == "", func() g.Node {
+				return el("p",
+					text("Add --backend with the URL of "+s.Backend.Name))
+			})))
 	}
 	return el("div", out...)
 }
 
 // dialog asks for the confirmation of a force-release.
 func (s *pageData) dialog() g.Node {
-	h, sign := s.Hold, s.Sign()
+	h, sign := s.Hold, s.Identifier()
 	label, what := "Hold ID", "hold ID"
 	if h.Token != 0 {
 		label, what = "Token", "token"
 	}
 	renewed := nodes{text("not seen yet")}
-	switch h.Life(s.At) {
+	switch h.Liveness(s.At) {
 	case watch.Alive:
 		renewed = nodes{el("b", s.Ago(h.Renewed), text(" ago")), text(": it is alive")}
 	case watch.Session:
@@ -133,7 +136,7 @@ func (s *pageData) dialog() g.Node {
 		renewed = nodes{text("no: its holder has finished, and this is its minimum hold")}
 	case watch.Never:
 		renewed = nodes{text("never: it does not expire")}
-	case watch.Fading:
+	case watch.Overdue:
 		renewed = nodes{bold("not in time"), text(": it expires in "), s.Left(h.Until), text(" anyway")}
 	}
 	warning := nodes{text(watch.Who(h.Holder) + " is not stopped. It finds out by its next renewal, and until then "),

@@ -18,31 +18,31 @@ import (
 // The schema of locks.json. Unknown times are omitted. Bytes of a name that are not valid UTF-8 become U+FFFD.
 type (
 	listJSON struct {
-		At      time.Time   `json:"at"`
-		Stuck   int         `json:"stuck"`
-		Waiting int         `json:"waiting"`
-		Stores  []storeJSON `json:"stores"`
-		Total   int         `json:"total"` // locks that match the query
-		From    int         `json:"from"`
-		Locks   []lockJSON  `json:"locks"`
+		At       time.Time     `json:"at"`
+		Stuck    int           `json:"stuck"`
+		Waiting  int           `json:"waiting"`
+		Backends []backendJSON `json:"stores"`
+		Total    int           `json:"total"` // locks that match the query
+		From     int           `json:"from"`
+		Locks    []lockJSON    `json:"locks"`
 	}
-	storeJSON struct {
+	backendJSON struct {
 		Name  string    `json:"name"`
 		Held  int       `json:"held"`
 		Seen  time.Time `json:"seen,omitzero"`
 		Error string    `json:"error,omitempty"`
 	}
 	lockJSON struct {
-		Store   string       `json:"store"`
-		Name    string       `json:"name"`
-		Kind    string       `json:"kind"`
-		State   string       `json:"state,omitempty"` // stuck, odd
-		Remark  string       `json:"remark,omitempty"`
-		Limit   int          `json:"limit,omitempty"`
-		Usual   float64      `json:"usual_seconds,omitempty"`
-		Waiters int          `json:"waiters"` // -1: not known
-		Holders []holderJSON `json:"holders"`
-		Line    []holderJSON `json:"line,omitempty"`
+		Backend   string       `json:"store"`
+		Name      string       `json:"name"`
+		Kind      string       `json:"kind"`
+		State     string       `json:"state,omitempty"` // stuck, odd
+		Remark    string       `json:"remark,omitempty"`
+		Limit     int          `json:"limit,omitempty"`
+		UsualHold float64      `json:"usual_seconds,omitempty"`
+		Waiters   int          `json:"waiters"` // -1: not known
+		Holders   []holderJSON `json:"holders"`
+		Queue     []holderJSON `json:"line,omitempty"`
 	}
 	holderJSON struct {
 		ID      string    `json:"id"`
@@ -67,25 +67,25 @@ func holder(h pawl.Holder) holderJSON {
 func (p *Page) json(w http.ResponseWriter, r *http.Request) {
 	s := p.pageData(r, false)
 	a := listJSON{At: s.At, Stuck: s.Stuck, Waiting: s.Waiting, Total: len(s.Found), From: s.From, Locks: []lockJSON{}}
-	for _, x := range s.Stores {
+	for _, x := range s.Backends {
 		st := s.States[x]
-		one := storeJSON{Name: x.Name, Held: s.Counts[x], Seen: st.Good}
+		one := backendJSON{Name: x.Name, Held: s.Counts[x], Seen: st.LastSuccess}
 		if st.Err != nil {
 			one.Error = st.Err.Error()
 		}
-		a.Stores = append(a.Stores, one)
+		a.Backends = append(a.Backends, one)
 	}
 	for _, row := range s.Shown {
-		l := lockJSON{Store: row.Store.Name, Name: row.Name, Kind: row.Kind, State: row.Trouble.String(),
-			Limit: row.Limit, Remark: row.Remark.At(s.At), Usual: row.Usual.Seconds(), Waiters: row.Waiters,
+		l := lockJSON{Backend: row.Backend.Name, Name: row.Name, Kind: row.Kind, State: row.Severity.String(),
+			Limit: row.Limit, Remark: row.Remark.At(s.At), UsualHold: row.UsualHold.Seconds(), Waiters: row.Waiters,
 			Holders: []holderJSON{}}
 		for _, h := range row.Holds {
 			one := holder(h.Holder)
 			one.Until, one.Renewed = h.Until, h.Renewed
 			l.Holders = append(l.Holders, one)
 		}
-		for _, h := range row.Line {
-			l.Line = append(l.Line, holder(h))
+		for _, h := range row.Queue {
+			l.Queue = append(l.Queue, holder(h))
 		}
 		a.Locks = append(a.Locks, l)
 	}
@@ -121,45 +121,46 @@ func (p *Page) metrics(w http.ResponseWriter) {
 		waiting, stuck, late int
 		first                float64
 	}
-	all := map[*watch.Store]*sums{}
-	for _, s := range p.board.Stores {
+	all := map[*watch.Backend]*sums{}
+	for _, s := range p.board.Backends {
 		all[s] = &sums{}
 	}
 	for _, r := range v.Rows {
-		sum := all[r.Store]
+		sum := all[r.Backend]
 		if r.Kind != "leader" && r.Waiters > 0 {
 			sum.waiting += r.Waiters
 			sum.first = max(sum.first, v.At.Sub(r.Queued).Seconds())
 		}
-		if r.Trouble == watch.Stuck {
+		if r.Severity == watch.Stuck {
 			sum.stuck++
 		}
-		if slices.ContainsFunc(r.Holds, func(h watch.Hold) bool { return h.Life(v.At) == watch.Fading }) {
+		if slices.ContainsFunc(r.Holds, func(h watch.Hold) bool { return h.Liveness(v.At) == watch.Overdue }) {
 			sum.late++
 		}
 	}
 	w.Header().Set("Content-Type", "text/plain; version=0.0.4; charset=utf-8")
 	for _, m := range []struct {
 		name, help string
-		of         func(*watch.Store) any
+		of         func(*watch.Backend) any
 	}{
-		{"pawl_store_up", "Whether the backend responds.", func(s *watch.Store) any {
-			if st := v.States[s]; st.Err != nil || st.Good.IsZero() {
+		{"pawl_store_up", "Whether the backend responds.", func(s *watch.Backend) any {
+			if st := v.States[s]; st.Err != nil || st.LastSuccess.IsZero() {
 				return 0
 			}
 			return 1
 		}},
-		{"pawl_store_locks", "Locks that are held.", func(s *watch.Store) any { return v.Counts[s] }},
-		{"pawl_store_waiting", "Waiters, not counting election candidates.", func(s *watch.Store) any { return all[s].waiting }},
+		{"pawl_store_locks", "Locks that are held.", func(s *watch.Backend) any { return v.Counts[s] }},
+		{"pawl_store_waiting", "Waiters, not counting election candidates.",
+			func(s *watch.Backend) any { return all[s].waiting }},
 		{"pawl_store_stuck", "Locks that have waiters and are held far longer than usual.",
-			func(s *watch.Store) any { return all[s].stuck }},
+			func(s *watch.Backend) any { return all[s].stuck }},
 		{"pawl_store_unrenewed", "Locks whose holder did not renew in time.",
-			func(s *watch.Store) any { return all[s].late }},
+			func(s *watch.Backend) any { return all[s].late }},
 		{"pawl_store_first_wait_seconds", "Age of the oldest waiter.",
-			func(s *watch.Store) any { return all[s].first }},
+			func(s *watch.Backend) any { return all[s].first }},
 	} {
 		fmt.Fprintf(w, "# HELP %s %s\n# TYPE %s gauge\n", m.name, m.help, m.name)
-		for _, s := range p.board.Stores {
+		for _, s := range p.board.Backends {
 			name := strings.NewReplacer(`\`, `\\`, `"`, `\"`, "\n", `\n`).Replace(s.Name)
 			fmt.Fprintf(w, "%s{store=\"%s\"} %v\n", m.name, name, m.of(s))
 		}

@@ -50,17 +50,17 @@ func (s *pageData) Featured() *watch.Row {
 }
 
 // Failed returns the failing backends that concern this page.
-func (s *pageData) Failed() []*watch.Store {
-	return slices.DeleteFunc(slices.Clone(s.Stores), func(x *watch.Store) bool {
-		return s.States[x].Err == nil || s.Lock && x != s.Store
+func (s *pageData) Failed() []*watch.Backend {
+	return slices.DeleteFunc(slices.Clone(s.Backends), func(x *watch.Backend) bool {
+		return s.States[x].Err == nil || s.Lock && x != s.Backend
 	})
 }
 
 // Available returns the names of the backends that respond, as an English list.
 func (s *pageData) Available() string {
 	var names []string
-	for _, x := range s.Stores {
-		if st := s.States[x]; st.Err == nil && !st.Good.IsZero() {
+	for _, x := range s.Backends {
+		if st := s.States[x]; st.Err == nil && !st.LastSuccess.IsZero() {
 			names = append(names, x.Name)
 		}
 	}
@@ -69,7 +69,7 @@ func (s *pageData) Available() string {
 
 // Listed reports whether every available backend has been listed.
 func (s *pageData) Listed() bool {
-	return !slices.ContainsFunc(s.Stores, func(x *watch.Store) bool {
+	return !slices.ContainsFunc(s.Backends, func(x *watch.Backend) bool {
 		return s.States[x].Err == nil && !s.States[x].Listed
 	})
 }
@@ -82,8 +82,8 @@ func and(words []string) string {
 }
 
 // WaiterGroups returns the largest groups of known waiters.
-func (s *pageData) WaiterGroups(l *watch.Lock) []watch.Crowd {
-	all := watch.Crowds(l.Line)
+func (s *pageData) WaiterGroups(l *watch.Lock) []watch.Group {
+	all := watch.Groups(l.Queue)
 	return all[:min(len(all), 5)]
 }
 
@@ -103,12 +103,12 @@ func (s *pageData) Hosts(l *watch.Lock) string {
 }
 
 // Holders returns the holders of a lock, grouped by label.
-func (s *pageData) Holders(l *watch.Lock) []watch.Crowd {
+func (s *pageData) Holders(l *watch.Lock) []watch.Group {
 	var all []pawl.Holder
 	for _, h := range l.Holds {
 		all = append(all, h.Holder)
 	}
-	return watch.Crowds(all)
+	return watch.Groups(all)
 }
 
 // Kind returns what a lock is used as.
@@ -145,20 +145,20 @@ func (s *pageData) UnlockCommand(l *watch.Lock, h *watch.Hold) string {
 	if strings.HasPrefix(l.Name, "-") {
 		name = "-- " + name
 	}
-	return "pawl unlock" + backendFlags(l.Store) + " --token " + watch.Quote(h.Sign()) + " " + name
+	return "pawl unlock" + backendFlags(l.Backend) + " --token " + watch.Quote(h.Identifier()) + " " + name
 }
 
 // ExampleCommand returns a command whose lock appears on this page.
 func (s *pageData) ExampleCommand() string {
 	flags := ""
-	if i := slices.IndexFunc(s.Stores, func(x *watch.Store) bool { return x.URL != "" }); i >= 0 {
-		flags = backendFlags(s.Stores[i])
+	if i := slices.IndexFunc(s.Backends, func(x *watch.Backend) bool { return x.URL != "" }); i >= 0 {
+		flags = backendFlags(s.Backends[i])
 	}
 	return "pawl run" + flags + " hello -- sleep 60"
 }
 
 // backendFlags returns the flags that make a pawl command use the backend, each after a space.
-func backendFlags(x *watch.Store) (flags string) {
+func backendFlags(x *watch.Backend) (flags string) {
 	if x.URL != "" {
 		flags += " --backend " + watch.Quote(x.URL)
 	}
@@ -219,16 +219,17 @@ func (s *pageData) Took(p watch.Past) g.Node {
 	return s.Span(p.Till.Sub(p.From))
 }
 
-// Sign returns the token of the hold to force-release, else its ID, in two parts. The second must be typed to confirm.
-func (s *pageData) Sign() [2]string {
-	text, end := watch.Plain(s.Hold.Sign()), watch.Plain(s.Hold.Last())
+// Identifier returns the token of the hold to force-release, else its ID, in two parts. The second must be typed to
+// confirm.
+func (s *pageData) Identifier() [2]string {
+	text, end := watch.Plain(s.Hold.Identifier()), watch.Plain(s.Hold.Suffix())
 	return [2]string{strings.TrimSuffix(text, end), end}
 }
 
 // NextIn returns the waiter that gets the lock after a force-release, or nil if that is not known.
 func (s *pageData) NextIn() *pawl.Holder {
-	if len(s.Row.Line) == 0 || len(s.Row.Holds) > 1 {
+	if len(s.Row.Queue) == 0 || len(s.Row.Holds) > 1 {
 		return nil
 	}
-	return &s.Row.Line[0]
+	return &s.Row.Queue[0]
 }

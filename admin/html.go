@@ -77,7 +77,7 @@ func (s *pageData) document() g.Node {
 			el("noscript", el("meta", attr("http-equiv", "refresh"), attr("content", "5"))),
 		),
 		el("body",
-			el("header", anchor(".", class("home"), text("pawl")), s.stores(), s.fresh(),
+			el("header", anchor(".", class("home"), text("pawl")), s.backends(), s.fresh(),
 				el("button", id("pause"), attr("aria-pressed", "false"), attr("hidden"), text("Pause "),
 					el("kbd", text("p")))),
 			el("main", main...),
@@ -88,14 +88,14 @@ func (s *pageData) document() g.Node {
 
 func (s *pageData) title() g.Node { return el("title", id("title"), text(s.Title())) }
 
-func (s *pageData) stores() g.Node {
+func (s *pageData) backends() g.Node {
 	return el("nav", id("stores"), class("stores"), attr("aria-label", "Backends"),
-		g.Map(s.Stores, func(x *watch.Store) g.Node {
+		g.Map(s.Backends, func(x *watch.Backend) g.Node {
 			down, state := s.States[x].Err != nil, fmt.Sprint(" ", s.Counts[x], " held")
 			if down {
 				state = " " + s.States[x].Summary()
 			}
-			return nodes{text(" "), anchor(s.With("store", x.Name), flag(s.Store == x, "aria-current", "true"),
+			return nodes{text(" "), anchor(s.With("store", x.Name), flag(s.Backend == x, "aria-current", "true"),
 				flag(down, "class", "down"), bold(x.Name), text(state))}
 		}))
 }
@@ -106,11 +106,11 @@ func (s *pageData) fresh() g.Node {
 }
 
 func (s *pageData) failures() g.Node {
-	return el("div", id("failures"), g.Map(s.Failed(), func(x *watch.Store) g.Node {
+	return el("div", id("failures"), g.Map(s.Failed(), func(x *watch.Backend) g.Node {
 		st := s.States[x]
 		title, advice := x.Name+": "+st.Summary(), "Check that it is running and reachable from here."
-		if !st.Good.IsZero() {
-			title += " since " + s.Clock(st.Good)
+		if !st.LastSuccess.IsZero() {
+			title += " since " + s.Clock(st.LastSuccess)
 		}
 		if errors.Is(st.Err, pawl.ErrDenied) {
 			advice = "Check the user name, password, certificate and privileges that this page uses."
@@ -179,8 +179,8 @@ func (s *pageData) head() g.Node {
 
 // row is one lock in the table.
 func (s *pageData) row(r watch.Row) g.Node {
-	name, state := s.Split(r.Name), r.Trouble.String()
-	if s.States[r.Store].Err != nil {
+	name, state := s.Split(r.Name), r.Severity.String()
+	if s.States[r.Backend].Err != nil {
 		state += " stale"
 	}
 	cell := func(kind string, inside ...g.Node) g.Node {
@@ -197,7 +197,7 @@ func (s *pageData) row(r watch.Row) g.Node {
 			who = nodes{bold(fmt.Sprint(watch.Who(c.Who), " ×", c.N)), text(" " + s.Hosts(r.Lock))}
 		}
 		if h.Token != 0 {
-			token = "…" + h.Last()
+			token = "…" + h.Suffix()
 		}
 		if h.Remaining < 0 {
 			lease = text("never")
@@ -223,7 +223,7 @@ func (s *pageData) row(r watch.Row) g.Node {
 		cell("lock", anchor(s.To("lock", r.Lock, ""), el("span", text(name[0])), bold(name[1]))),
 		cell("kind", text(s.Kind(r.Lock))), cell("who", who...), cell("age", age),
 		cell("waiting", text(waiting)), cell("lease", lease),
-		cell("token", text(token)), cell("store", text(r.Store.Name)), cell("remark", remark...))
+		cell("token", text(token)), cell("store", text(r.Backend.Name)), cell("remark", remark...))
 }
 
 func (s *pageData) foot() g.Node {
@@ -260,7 +260,7 @@ func person(h pawl.Holder) g.Node {
 }
 
 // groups lists labels with their counts.
-func groups(all []watch.Crowd) g.Node {
+func groups(all []watch.Group) g.Node {
 	out := nodes{}
 	for i, c := range all {
 		if i > 0 {

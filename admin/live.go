@@ -20,7 +20,7 @@ func (p *Page) live(w http.ResponseWriter, r *http.Request) {
 	for {
 		s := p.pageData(r, r.URL.Query().Get("lock") != "")
 		s.Live = true
-		if s.Lock && s.Store == nil {
+		if s.Lock && s.Backend == nil {
 			return
 		}
 		var b bytes.Buffer

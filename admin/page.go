@@ -30,13 +30,13 @@ type pageData struct {
 	Breaker string
 	Query   url.Values
 
-	Store  *watch.Store // nil: all
-	Stores []*watch.Store
-	In     string // a name prefix
-	Search string
-	Found  []watch.Row // all rows that match
-	Shown  []watch.Row
-	From   int
+	Backend  *watch.Backend // nil: all
+	Backends []*watch.Backend
+	In       string // a name prefix
+	Search   string
+	Found    []watch.Row // all rows that match
+	Shown    []watch.Row
+	From     int
 
 	Name      string // of one lock
 	Row       *watch.Row
@@ -47,21 +47,21 @@ type pageData struct {
 
 func (p *Page) pageData(r *http.Request, lock bool) *pageData {
 	q := r.URL.Query()
-	s := &pageData{View: p.board.View(), Lock: lock, Query: q, Stores: p.board.Stores, In: q.Get("in"),
+	s := &pageData{View: p.board.View(), Lock: lock, Query: q, Backends: p.board.Backends, In: q.Get("in"),
 		Search: strings.TrimSpace(q.Get("q"))}
 	if p.opts.Breaker != nil {
 		s.Breaker = p.opts.Breaker(r)
 	}
-	if at := slices.IndexFunc(s.Stores, func(x *watch.Store) bool { return x.Name == q.Get("store") }); at >= 0 {
-		s.Store = s.Stores[at]
+	if at := slices.IndexFunc(s.Backends, func(x *watch.Backend) bool { return x.Name == q.Get("store") }); at >= 0 {
+		s.Backend = s.Backends[at]
 	}
 	if !lock {
 		s.selectRows()
 		return s
 	}
-	if s.Name = q.Get("name"); s.Store != nil && s.Name != "" {
-		s.Store.Want(s.Name)
-		s.Row, s.Past = s.Find(s.Store, s.Name), s.Store.Past(s.Name)
+	if s.Name = q.Get("name"); s.Backend != nil && s.Name != "" {
+		s.Backend.Want(s.Name)
+		s.Row, s.Past = s.Find(s.Backend, s.Name), s.Backend.Past(s.Name)
 	}
 	return s
 }
@@ -69,11 +69,11 @@ func (p *Page) pageData(r *http.Request, lock bool) *pageData {
 // selectRows picks the rows of one page.
 func (s *pageData) selectRows() {
 	s.Found = s.Rows
-	if s.Store != nil || s.In != "" || s.Search != "" {
+	if s.Backend != nil || s.In != "" || s.Search != "" {
 		s.Found = nil
 		want := strings.ToLower(s.Search)
 		for _, r := range s.Rows {
-			if (s.Store == nil || r.Store == s.Store) && strings.HasPrefix(r.Name, s.In) &&
+			if (s.Backend == nil || r.Backend == s.Backend) && strings.HasPrefix(r.Name, s.In) &&
 				(want == "" || matches(r, want)) {
 				s.Found = append(s.Found, r)
 			}
@@ -85,7 +85,7 @@ func (s *pageData) selectRows() {
 	}
 	s.Shown = s.Found[s.From:min(s.From+rows, len(s.Found))]
 	for _, r := range s.Shown {
-		r.Store.Want(r.Name)
+		r.Backend.Want(r.Name)
 	}
 }
 
@@ -93,13 +93,13 @@ func matches(r watch.Row, want string) bool {
 	has := func(s string) bool { return strings.Contains(strings.ToLower(s), want) }
 	who := func(h pawl.Holder) bool { return has(h.Label) || has(h.Host) || has(h.Note) }
 	return has(r.Name) || slices.ContainsFunc(r.Holds, func(h watch.Hold) bool { return who(h.Holder) }) ||
-		slices.ContainsFunc(r.Line, who)
+		slices.ContainsFunc(r.Queue, who)
 }
 
 // page serves a whole HTML page.
 func (p *Page) page(w http.ResponseWriter, r *http.Request, view string) {
 	s := p.pageData(r, view == "lock")
-	if s.Lock && (s.Store == nil || s.Name == "") {
+	if s.Lock && (s.Backend == nil || s.Name == "") {
 		http.Error(w, "Unknown backend, or no lock name.", http.StatusNotFound)
 		return
 	}
@@ -122,7 +122,7 @@ type part struct {
 
 // parts returns the parts of the page.
 func (s *pageData) parts() []part {
-	out := []part{{id: "title", node: s.title()}, {id: "stores", node: s.stores()},
+	out := []part{{id: "title", node: s.title()}, {id: "stores", node: s.backends()},
 		{id: "failures", node: s.failures()}, {id: "answer", node: s.summary()}}
 	if s.Lock {
 		return append(out, part{id: "queue", node: s.queue()}, part{id: "more", node: s.more()})
@@ -154,7 +154,7 @@ func (s *pageData) Troubled() []watch.Row { return s.Shown[:s.split()] }
 func (s *pageData) Healthy() []watch.Row  { return s.Shown[s.split():] }
 
 func (s *pageData) split() int {
-	at := slices.IndexFunc(s.Shown, func(r watch.Row) bool { return r.Trouble == watch.Quiet })
+	at := slices.IndexFunc(s.Shown, func(r watch.Row) bool { return r.Severity == watch.Normal })
 	if at < 0 {
 		return len(s.Shown)
 	}
@@ -191,7 +191,7 @@ func (s *pageData) With(key, value string) string {
 
 // To returns the URL of a lock's page, or of the force-release of one of its holds.
 func (s *pageData) To(view string, l *watch.Lock, hold string) string {
-	q := url.Values{"store": {l.Store.Name}, "name": {l.Name}}
+	q := url.Values{"store": {l.Backend.Name}, "name": {l.Name}}
 	if hold != "" {
 		q.Set("hold", hold)
 	}
@@ -214,6 +214,6 @@ func (s *pageData) Stream() string {
 
 // elementID returns an HTML id that is unique to a lock, whatever bytes its name has.
 func elementID(l *watch.Lock) string {
-	sum := sha256.Sum256([]byte(l.Store.Name + "\x00" + l.Name))
+	sum := sha256.Sum256([]byte(l.Backend.Name + "\x00" + l.Name))
 	return "l" + hex.EncodeToString(sum[:10])
 }

@@ -31,7 +31,7 @@ func (p *Page) serveForceRelease(w http.ResponseWriter, r *http.Request) {
 		http.Error(w, "This page is read-only: force-release is disabled, or not allowed for this user.",
 			http.StatusForbidden)
 		return
-	case s.Store == nil || s.Name == "":
+	case s.Backend == nil || s.Name == "":
 		http.Error(w, "Unknown backend, or no lock name.", http.StatusNotFound)
 		return
 	}
@@ -40,13 +40,13 @@ func (p *Page) serveForceRelease(w http.ResponseWriter, r *http.Request) {
 			s.Hold = &s.Row.Holds[at]
 		}
 	}
-	back := s.To("lock", &watch.Lock{Store: s.Store, Name: s.Name}, "")
+	back := s.To("lock", &watch.Lock{Backend: s.Backend, Name: s.Name}, "")
 	switch {
 	case s.Hold == nil: // it has ended
 		http.Redirect(w, r, back, http.StatusSeeOther)
 	case r.Method != http.MethodPost:
 		s.write(w, http.StatusOK)
-	case subtle.ConstantTimeCompare([]byte(r.PostForm.Get("digits")), []byte(s.Hold.Last())) == 0:
+	case subtle.ConstantTimeCompare([]byte(r.PostForm.Get("digits")), []byte(s.Hold.Suffix())) == 0:
 		s.FormError = "These are not the last four characters. Nothing was released."
 		s.write(w, http.StatusUnprocessableEntity)
 	default:
@@ -64,14 +64,15 @@ func (p *Page) forceRelease(ctx context.Context, s *pageData, reason string) err
 	ctx, stop := context.WithTimeout(ctx, 10*time.Second)
 	defer stop()
 	h := s.Hold
-	err := s.Store.Client.Steal(ctx, s.Name, h.Holder)
-	p.opts.Logger.Warn("pawl: lock force-released", "store", s.Store.Name, "name", s.Name, "holder", h.Holder.String(),
+	err := s.Backend.Client.Steal(ctx, s.Name, h.Holder)
+	p.opts.Logger.Warn("pawl: lock force-released", "store", s.Backend.Name, "name", s.Name, "holder",
+		h.Holder.String(),
 		"hold", h.ID, "token", h.Token, "by", s.Breaker, "reason", reason, "err", err)
 	if errors.Is(err, pawl.ErrNotHeld) {
 		return nil // it ended by itself meanwhile
 	}
 	if err == nil {
-		s.Store.Broke(h.ID, s.Breaker)
+		s.Backend.RecordForceRelease(h.ID, s.Breaker)
 	}
 	return err
 }

@@ -13,7 +13,8 @@ import (
 
 // contentSecurityPolicy allows only the page's own resources, and no framing. Names, notes and labels are untrusted:
 // even if one were ever parsed as HTML, it could not run or load anything.
-const contentSecurityPolicy = "default-src 'none'; style-src 'self'; script-src 'self'; img-src 'self'; connect-src 'self'; " +
+const contentSecurityPolicy = "default-src 'none'; style-src 'self'; script-src 'self'; img-src 'self'; connect-src " +
+	"'self'; " +
 	"form-action 'self'; base-uri 'none'; frame-ancestors 'none'"
 
 // secure sets the security headers, and refuses cross-origin, misdirected and oversized requests.

@@ -21,7 +21,7 @@ func (s *pageData) summary() g.Node {
 	case r == nil:
 		out = append(out, s.idleSummary()...)
 	default:
-		if r.Trouble == watch.Stuck {
+		if r.Severity == watch.Stuck {
 			kind += " hurts"
 		}
 		actions := nodes{class("actions")}
@@ -31,7 +31,8 @@ func (s *pageData) summary() g.Node {
 		if h := r.Oldest(); h != nil && s.Breaker != "" {
 			actions = append(actions, text(" "), button(s.To("break", r.Lock, h.ID), "Force-release…"))
 		}
-		out = append(out, el("div", el("h1", code(s.Abbreviate(r.Name)), text(" "), headline(r)), el("dl", s.facts(r)...),
+		out = append(out, el("div", el("h1", code(s.Abbreviate(r.Name)), text(" "), headline(r)), el("dl",
+			s.facts(r)...),
 			el("p", actions...)))
 		if s.Lock {
 			out = append(out, s.details(r))
@@ -64,11 +65,11 @@ func (s *pageData) idleSummary() nodes {
 		in = " in " + s.Available()
 	}
 	switch {
-	case s.Lock && !s.Store.Knows(s.Name):
+	case s.Lock && !s.Backend.Knows(s.Name):
 		return nodes{el("div", el("h1", text("Reading "), code(s.Abbreviate(s.Name))))}
 	case s.Lock:
 		return nodes{el("div", el("h1", code(s.Abbreviate(s.Name)), text(" is free")),
-			el("p", text("Nobody holds it in "+s.Store.Name+", and nobody waits for it")))}
+			el("p", text("Nobody holds it in "+s.Backend.Name+", and nobody waits for it")))}
 	case s.Available() == "" && in != "":
 		return say("No backend is available", "")
 	case s.Available() == "":
@@ -106,7 +107,7 @@ func headline(r *watch.Row) g.Node {
 		wait = fmt.Sprintf(", and %d wait for it", r.Waiters)
 	}
 	switch {
-	case r.Trouble == watch.Stuck:
+	case r.Severity == watch.Stuck:
 		return el("em", text("is stuck"+wait))
 	case len(r.Holds) == 0:
 		return text("is free" + wait)
@@ -135,8 +136,8 @@ func (s *pageData) facts(r *watch.Row) nodes {
 		if h.About {
 			since = nodes{text("at least "), el("b", s.Ago(h.Since)), text(", first seen at " + s.Clock(h.Since))}
 		}
-		if r.Usual > 0 {
-			since = append(since, text(". Usually held for "+watch.Short(r.Usual)))
+		if r.UsualHold > 0 {
+			since = append(since, text(". Usually held for "+watch.Short(r.UsualHold)))
 		}
 		out = append(out, fact("Held by", who...), fact("Since", since...))
 	}
@@ -146,7 +147,7 @@ func (s *pageData) facts(r *watch.Row) nodes {
 		if r.Kind == "leader" {
 			name = "Candidates"
 		}
-		if len(r.Line) == 0 {
+		if len(r.Queue) == 0 {
 			who = bold(fmt.Sprint(r.Waiters))
 		}
 		out = append(out, fact(name, who, text(". Longest wait: "), s.Ago(r.Queued)))
@@ -161,29 +162,30 @@ func (s *pageData) facts(r *watch.Row) nodes {
 
 // advice is [watch.Hold.Advice] with times that the browser keeps counting.
 func (s *pageData) advice(r *watch.Row, h *watch.Hold) nodes {
-	if s.States[r.Store].Err != nil {
+	if s.States[r.Backend].Err != nil {
 		return nodes{bold("Not possible."), text(" The backend cannot be read")}
 	}
 	var out nodes
-	switch h.Life(s.At) {
+	switch h.Liveness(s.At) {
 	case watch.Minimum:
-		out = nodes{bold("No need."), text(" Its holder has finished. The minimum hold keeps others from starting too soon")}
+		out = nodes{bold("No need."),
+			text(" Its holder has finished. The minimum hold keeps others from starting too soon")}
 		if !h.Until.IsZero() {
 			out = append(out, text(", and ends in "), s.Left(h.Until))
 		}
 		return out
-	case watch.Fading:
+	case watch.Overdue:
 		return nodes{bold("No need."), text(" It is no longer renewed, and expires in "), s.Left(h.Until)}
 	case watch.Never:
 		return nodes{bold("Only if its process is gone."), text(" It never expires")}
 	case watch.Unknown:
-		return nodes{bold("Not yet."), text(" Its next renewal is due within "), s.Left(h.Sure())}
+		return nodes{bold("Not yet."), text(" Its next renewal is due within "), s.Left(h.RenewalDue())}
 	case watch.Session:
 		out = nodes{text(" Its session is alive")}
 	default:
 		out = nodes{text(" It is alive, renewed "), s.Ago(h.Renewed), text(" ago")}
 	}
-	if r.Trouble != watch.Stuck {
+	if r.Severity != watch.Stuck {
 		return append(nodes{bold("No.")}, out...)
 	}
 	stop := ": stop its process first"
@@ -199,7 +201,7 @@ func (s *pageData) details(r *watch.Row) g.Node {
 	if s.Abbreviate(r.Name) != watch.Plain(r.Name) {
 		out = append(out, el("dt", text("Name")), el("dd", class("whole"), code(watch.Plain(r.Name))))
 	}
-	out = append(out, fact("Kind", text(s.Kind(r.Lock)+", in "+r.Store.Name)))
+	out = append(out, fact("Kind", text(s.Kind(r.Lock)+", in "+r.Backend.Name)))
 	for _, h := range r.Holds[:min(len(r.Holds), 4)] {
 		if h.Token != 0 {
 			out = append(out, fact("Token", code(fmt.Sprint(h.Token))))

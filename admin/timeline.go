@@ -69,7 +69,7 @@ func (s *pageData) Timeline(l *watch.Lock) *timeline {
 	for t := p.from.Add(shift).Truncate(step).Add(step - shift); t.Before(p.to.Add(-span / 16)); t = t.Add(step) {
 		p.Ticks = append(p.Ticks, tick{p.x(t), t.Format(format), len(p.Ticks)%2 == 1 || p.to.Sub(t) < span/5})
 	}
-	for _, h := range l.Store.Past(l.Name) {
+	for _, h := range l.Backend.Past(l.Name) {
 		if h.Till.After(p.from) {
 			p.Past = append(p.Past, p.bar(h.Who, h.From, h.Till))
 		}
@@ -77,7 +77,7 @@ func (s *pageData) Timeline(l *watch.Lock) *timeline {
 	for _, h := range l.Holds {
 		p.Current = append(p.Current, p.bar(h.Holder, h.Since, p.to))
 	}
-	for i, w := range l.Line {
+	for i, w := range l.Queue {
 		if i < maxDrawnWaiters {
 			b := p.bar(w, w.Since, p.to)
 			b.Y = 50 + 13*i

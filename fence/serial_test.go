@@ -52,7 +52,8 @@ func TestHangingRequestsDoNotAddUp(t *testing.T) {
 				for range 2 {
 					began := time.Now()
 					if status := send(newer, c.nextMode); status != http.StatusOK || time.Since(began) > turn {
-						t.Errorf("the newer holder got %d after %v, want 200 within %v", status, time.Since(began), turn)
+						t.Errorf("the newer holder got %d after %v, want 200 within %v", status, time.Since(began),
+							turn)
 					}
 					synctest.Wait()
 				}

@@ -49,7 +49,8 @@ func openDirectory(dir string, create bool) (f directory, err error) {
 	switch kind := networkFileSystem(dir); {
 	case kind != "":
 		return f, fmt.Errorf("%w directory: several machines can share %s (%s), and a lock would hold on one of them "+
-			"only: choose a directory on a local disk, or a server that all machines reach", driver.ErrInvalid, dir, kind)
+			"only: choose a directory on a local disk, or a server that all machines reach", driver.ErrInvalid, dir,
+			kind)
 	case !info.IsDir():
 		return f, fmt.Errorf("%w: %s is not a directory", driver.ErrInvalid, dir)
 	case mode&worldWritable != 0:
@@ -59,8 +60,9 @@ func openDirectory(dir string, create bool) (f directory, err error) {
 		return f, fmt.Errorf("%w: %s belongs to user %d, and this is user %d: "+
 			"each user needs a directory of their own. %s", driver.ErrDenied, dir, owner, f.user, toShare)
 	case !shared && mode&groupWritable != 0:
-		return f, fmt.Errorf("%w: the group of %s may write to it, and so acquire and release your locks: chmod g-w it. %s",
-			driver.ErrDenied, dir, toShare)
+		return f,
+			fmt.Errorf("%w: the group of %s may write to it, and so acquire and release your locks: chmod g-w it. %s",
+				driver.ErrDenied, dir, toShare)
 	}
 	return f, nil
 }
@@ -118,9 +120,9 @@ func Default() (string, error) {
 	return filepath.Join(base, "pawl", "locks"), nil
 }
 
-// excludeSQLiteDefault deals with versions of pawl run that keep their default locks in the SQLite database at path, and
-// so do not exclude this one. A directory of that name makes them fail. If the database exists, it is an error while
-// one of them has it open, which SQLite shows by a lock on the file.
+// excludeSQLiteDefault deals with versions of pawl run that keep their default locks in the SQLite database at path,
+// and so do not exclude this one. A directory of that name makes them fail. If the database exists, it is an error
+// while one of them has it open, which SQLite shows by a lock on the file.
 func excludeSQLiteDefault(path string) error {
 	if os.Mkdir(path, 0o700) == nil {
 		return nil

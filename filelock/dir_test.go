@@ -187,7 +187,8 @@ func TestParentWritableByAnotherUser(t *testing.T) {
 			switch {
 			case err == nil && c.refused:
 				t.Errorf("VIOLATION: %s: %s was accepted, although another user can replace it", c.name, dir)
-			case err != nil && (!c.refused || !errors.Is(err, driver.ErrDenied) || !strings.Contains(err.Error(), parent)):
+			case err != nil && (!c.refused || !errors.Is(err, driver.ErrDenied) || !strings.Contains(err.Error(),
+				parent)):
 				t.Errorf("%s: %s: %v", c.name, dir, err)
 			}
 			if err == nil {

@@ -1,5 +1,5 @@
-// Package filelock keeps locks in a directory, for the processes of one machine. It needs no server and only the standard
-// library, and supports every kind of lock, with fencing tokens. It is the default backend of pawl run.
+// Package filelock keeps locks in a directory, for the processes of one machine. It needs no server and only the
+// standard library, and supports every kind of lock, with fencing tokens. It is the default backend of pawl run.
 //
 //	dir, err := filelock.Default() // what pawl run uses; or a directory of your own
 //	backend, err := filelock.Open(dir, nil)
@@ -16,8 +16,8 @@
 //
 // # Limits
 //
-//   - One kernel only. Containers may share a directory, also if each has its own boot ID. Machines and virtual machines
-//     may not: [Open] refuses network file systems and a host's shared directories.
+//   - One kernel only. Containers may share a directory, also if each has its own boot ID. Machines and virtual
+//     machines may not: [Open] refuses network file systems and a host's shared directories.
 //   - A process that is stopped (SIGSTOP, a frozen container) in the middle of an update blocks all others until it
 //     continues or is killed. Their calls end with their context.
 //   - Whoever can write to the directory can acquire, release and block every lock in it: see [Open].
@@ -36,8 +36,8 @@
 // unlocks. The kernel queues the contenders, and unlocks for a process that dies. The FIFOs only speed things up:
 //
 //   - They carry notifications. A step that makes room for a waiter writes that waiter's ID to its FIFO.
-//   - They show liveness. The kernel refuses to open a FIFO without a reader for writing, and wakes its writers when the
-//     last reader exits. Each waiter watches the process ahead of it, and the first one watches the holders.
+//   - They show liveness. The kernel refuses to open a FIFO without a reader for writing, and wakes its writers when
+//     the last reader exits. Each waiter watches the process ahead of it, and the first one watches the holders.
 //   - A missing FIFO proves nothing, since a cleaner of temporary files may have deleted it. The TTL decides then.
 package filelock
 
@@ -46,7 +46,7 @@ type Options struct {
 	// Prefix is put before every name, so that several applications can share a directory.
 	Prefix string
 
-	// ReadOnly makes a driver for Inspect, List and Examine that creates and changes nothing. A missing directory has no
-	// locks. Every other call returns ErrDenied.
+	// ReadOnly makes a driver for Inspect, List and Examine that creates and changes nothing. A missing directory has
+	// no locks. Every other call returns ErrDenied.
 	ReadOnly bool
 }

@@ -21,7 +21,8 @@ import (
 
 var _ driver.Examiner = (*Driver)(nil)
 
-// Inspect reads a record. Unless the driver is read-only, it also removes what has expired or belongs to dead processes.
+// Inspect reads a record. Unless the driver is read-only, it also removes what has expired or belongs to dead
+// processes.
 func (d *Driver) Inspect(ctx context.Context, name string) (driver.Record, error) {
 	r, err := d.inspect(ctx, fileOf(d.prefix+name), d.prefix+name)
 	r.Name = name

@@ -34,7 +34,8 @@ const (
 	maxRecordSize = 1 << 26 // bytes, and the largest offset: readers must not trust the pointer
 )
 
-var errUnreadable = errors.New("not a record that this version can read: upgrade, or delete it while nobody uses the name")
+var errUnreadable = errors.New("not a record that this version can read: upgrade, or delete it while nobody uses the " +
+	"name")
 
 // recordJSON is a record as JSON.
 type recordJSON struct {

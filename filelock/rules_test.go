@@ -95,8 +95,9 @@ func TestWaiterWithoutPipePolls(t *testing.T) {
 	}
 }
 
-// 1. A holds. 2. Somebody deletes or replaces the directory, or its lock file. 3. B opens what is there now, and takes the
-// lock. A's store is gone: A must hear that it holds nothing, and must not go on in a directory that nobody else sees.
+// 1. A holds. 2. Somebody deletes or replaces the directory, or its lock file. 3. B opens what is there now, and takes
+// the lock. A's store is gone: A must hear that it holds nothing, and must not go on in a directory that nobody else
+// sees.
 func TestReplacedDirectory(t *testing.T) {
 	for what, replace := range map[string]func(dir string) error{
 		"directory": func(dir string) error { return os.Rename(dir, dir+"-old") },
@@ -345,8 +346,8 @@ func TestCrowdCountsSteps(t *testing.T) {
 	}
 }
 
-// 1. A crowd, or a process that is stopped in its step, keeps the lock file for longer than a TTL. 2. It opens. Who waits
-// for a lock has waited for others, and not for a store that has failed.
+// 1. A crowd, or a process that is stopped in its step, keeps the lock file for longer than a TTL. 2. It opens. Who
+// waits for a lock has waited for others, and not for a store that has failed.
 func TestLongQueueForTheLockFile(t *testing.T) {
 	dir := t.TempDir()
 	c := pawl.New(open(t, dir)).With(pawl.Options{TTL: time.Second})

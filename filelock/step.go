@@ -104,7 +104,8 @@ func (d *Driver) begin() (*step, error) {
 }
 
 // rebooted reports whether the machine may have rebooted since the header was written. A different boot ID does not
-// prove that, because LXC and systemd-nspawn give each container its own. Any running user of the directory disproves it.
+// prove that, because LXC and systemd-nspawn give each container its own. Any running user of the directory disproves
+// it.
 func (d *Driver) rebooted(lockFile *os.File, h header, bootID string) (bool, error) {
 	if h.boot == bootID || inUse(lockFile) {
 		return false, nil

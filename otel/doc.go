@@ -25,8 +25,8 @@
 //
 // The outcomes of a wait are acquired, re-entered, done (a Once found its result), held (a TryLock found it taken),
 // timeout, canceled, error, and unknown (the backend may or may not have granted it). Those of a hold are released,
-// lost, and unknown (the backend did not confirm the release). The outcomes error, unknown and lost also set error.type,
-// to _OTHER, unknown and lost.
+// lost, and unknown (the backend did not confirm the release). The outcomes error, unknown and lost also set
+// error.type, to _OTHER, unknown and lost.
 //
 // The attributes outcome, reason, request and notice, and the metric pawl.lock.waiter.count, are deprecated names with
 // the same values. docs/operations.md has a Grafana dashboard and alert rules.

@@ -113,38 +113,38 @@ func (r Remark) At(now time.Time) string {
 	return r.Text
 }
 
-// Crowd is the number of holders or waiters with one label.
-type Crowd struct {
+// Group is the number of holders or waiters with one label.
+type Group struct {
 	Who pawl.Holder // one of them
 	N   int
 }
 
-// Crowds groups holders or waiters by label, the largest group first.
-func Crowds(all []pawl.Holder) []Crowd {
-	var out []Crowd
+// Groups groups holders or waiters by label, the largest group first.
+func Groups(all []pawl.Holder) []Group {
+	var out []Group
 	for _, h := range all {
-		at := slices.IndexFunc(out, func(c Crowd) bool { return Who(c.Who) == Who(h) })
+		at := slices.IndexFunc(out, func(c Group) bool { return Who(c.Who) == Who(h) })
 		if at < 0 {
 			at = len(out)
-			out = append(out, Crowd{Who: h})
+			out = append(out, Group{Who: h})
 		}
 		out[at].N++
 	}
-	slices.SortStableFunc(out, func(a, b Crowd) int { return -cmp.Compare(a.N, b.N) })
+	slices.SortStableFunc(out, func(a, b Group) int { return -cmp.Compare(a.N, b.N) })
 	return out
 }
 
-// Sign returns what identifies a hold to an operator: its token, else its ID.
-func (h *Hold) Sign() string {
+// Identifier returns what identifies a hold to an operator: its token, else its ID.
+func (h *Hold) Identifier() string {
 	if h.Token != 0 {
 		return fmt.Sprint(h.Token)
 	}
 	return h.ID
 }
 
-// Last returns the last characters of Sign, which an operator types to confirm a force-release.
-func (h *Hold) Last() string {
-	s := h.Sign()
+// Suffix returns the last characters of Identifier, which an operator types to confirm a force-release.
+func (h *Hold) Suffix() string {
+	s := h.Identifier()
 	return s[max(0, len(s)-4):]
 }
 
@@ -154,20 +154,20 @@ func (h *Hold) Advice(now time.Time) string {
 	if h.PID != 0 {
 		pid = fmt.Sprint("pid ", h.PID)
 	}
-	switch h.Life(now) {
+	switch h.Liveness(now) {
 	case Minimum:
 		return "No need: its holder has finished, and the minimum hold ends by itself"
-	case Fading:
+	case Overdue:
 		return "No need: it is no longer renewed, and expires in " + Short(h.Until.Sub(now))
 	case Never:
 		return "Only if its process is gone: it never expires"
 	case Unknown:
-		return "Not yet: its next renewal is due within " + Short(h.Sure().Sub(now))
+		return "Not yet: its next renewal is due within " + Short(h.RenewalDue().Sub(now))
 	case Session:
 		return "Not yet: its session is alive. Stop " + pid + " first"
 	}
 	return "Not yet: it is alive, renewed " + Short(now.Sub(h.Renewed)) + " ago. Stop " + pid + " first"
 }
 
-// Sure returns when it will be known whether the holder renews.
-func (h *Hold) Sure() time.Time { return h.Until.Add(-h.overdueBelow()) }
+// RenewalDue returns when it will be known whether the holder renews.
+func (h *Hold) RenewalDue() time.Time { return h.Until.Add(-h.overdueBelow()) }

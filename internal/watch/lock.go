@@ -11,17 +11,17 @@ import (
 
 // Lock is a snapshot of a name in use. It is immutable once published.
 type Lock struct {
-	Store   *Store
-	Name    string
-	Kind    string
-	Limit   int
-	Holds   []Hold
-	Waiters int           // -1: not known
-	Line    []pawl.Holder // the waiters that are known, the next one first
-	Queued  time.Time     // when the oldest waiter arrived; zero: nobody waits
-	Moved   time.Time     // when a hold last began or ended
-	Usual   time.Duration // the median hold time; 0: not known
-	Seen    time.Time     // when it was read
+	Backend   *Backend
+	Name      string
+	Kind      string
+	Limit     int
+	Holds     []Hold
+	Waiters   int           // -1: not known
+	Queue     []pawl.Holder // the waiters that are known, the next one first
+	Queued    time.Time     // when the oldest waiter arrived; zero: nobody waits
+	Moved     time.Time     // when a hold last began or ended
+	UsualHold time.Duration // the median hold time; 0: not known
+	Seen      time.Time     // when it was read
 }
 
 // Hold is one hold of a name.
@@ -68,7 +68,7 @@ func (l *Lock) Oldest() *Hold {
 }
 
 // record updates a name with what the backend reported.
-func (s *Store) record(i pawl.Info, now time.Time) {
+func (s *Backend) record(i pawl.Info, now time.Time) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if w, ok := s.wanted[i.Name]; ok {
@@ -82,13 +82,13 @@ func (s *Store) record(i pawl.Info, now time.Time) {
 		delete(s.locks, i.Name)
 		return
 	}
-	l := &Lock{Store: s, Name: i.Name, Kind: i.Kind, Limit: i.Limit, Waiters: i.Waiters, Seen: now}
+	l := &Lock{Backend: s, Name: i.Name, Kind: i.Kind, Limit: i.Limit, Waiters: i.Waiters, Seen: now}
 	for _, h := range i.Holders {
 		l.Holds = append(l.Holds, s.hold(old, h, now))
 	}
 	slices.SortStableFunc(l.Holds, func(a, b Hold) int { return a.Since.Compare(b.Since) })
 	s.queue(l, old, i.Line)
-	if l.Usual = s.usual(i.Name); l.Kind == "" && old != nil {
+	if l.UsualHold = s.usual(i.Name); l.Kind == "" && old != nil {
 		l.Kind, l.Limit = old.Kind, old.Limit
 	}
 	l.Moved = now
@@ -109,7 +109,7 @@ func (s *Store) record(i pawl.Info, now time.Time) {
 }
 
 // hold merges a hold as reported now with what is known of it from earlier reads.
-func (s *Store) hold(old *Lock, h pawl.Holder, now time.Time) Hold {
+func (s *Backend) hold(old *Lock, h pawl.Holder, now time.Time) Hold {
 	client, _, _ := strings.Cut(h.ID, ":")
 	if h.Label != "" {
 		if len(s.clients) > maxRemembered {
@@ -150,14 +150,14 @@ func (s *Store) hold(old *Lock, h pawl.Holder, now time.Time) Hold {
 }
 
 // queue records who waits, and since when.
-func (s *Store) queue(l, old *Lock, queue []pawl.Holder) {
+func (s *Backend) queue(l, old *Lock, queue []pawl.Holder) {
 	if l.Waiters == 0 {
 		return
 	}
 	for _, w := range queue {
 		if old != nil && w.Since.IsZero() {
-			if at := slices.IndexFunc(old.Line, func(x pawl.Holder) bool { return x.ID == w.ID }); at >= 0 {
-				w.Since = old.Line[at].Since
+			if at := slices.IndexFunc(old.Queue, func(x pawl.Holder) bool { return x.ID == w.ID }); at >= 0 {
+				w.Since = old.Queue[at].Since
 			}
 		}
 		if w.Since.IsZero() || w.Since.After(l.Seen) {
@@ -168,12 +168,12 @@ func (s *Store) queue(l, old *Lock, queue []pawl.Holder) {
 			p := s.clients[client]
 			w.Label, w.Host, w.PID = p.Label, p.Host, p.PID
 		}
-		l.Line = append(l.Line, w)
+		l.Queue = append(l.Queue, w)
 	}
 	switch {
 	case l.Waiters < 0:
-	case len(l.Line) > 0:
-		l.Queued = slices.MinFunc(l.Line, func(a, b pawl.Holder) int { return a.Since.Compare(b.Since) }).Since
+	case len(l.Queue) > 0:
+		l.Queued = slices.MinFunc(l.Queue, func(a, b pawl.Holder) int { return a.Since.Compare(b.Since) }).Since
 	case old != nil && !old.Queued.IsZero():
 		l.Queued = old.Queued
 	default:
@@ -182,7 +182,7 @@ func (s *Store) queue(l, old *Lock, queue []pawl.Holder) {
 }
 
 // recordEnded adds the holds that have ended to the history.
-func (s *Store) recordEnded(old *Lock, now []pawl.Holder, at time.Time) {
+func (s *Backend) recordEnded(old *Lock, now []pawl.Holder, at time.Time) {
 	for _, h := range old.Holds {
 		if Kept(h.Holder) || slices.ContainsFunc(now, func(x pawl.Holder) bool { return x.ID == h.ID }) {
 			continue
@@ -199,7 +199,7 @@ func (s *Store) recordEnded(old *Lock, now []pawl.Holder, at time.Time) {
 			delete(s.forced, h.ID)
 		} else if !h.Until.IsZero() && !at.Before(h.Until) {
 			p.End, p.released = "ended", false // it may have been renewed and released since the last read
-			if h.Life(at) == Fading || at.Sub(old.Seen) <= 3*pollInterval {
+			if h.Liveness(at) == Overdue || at.Sub(old.Seen) <= 3*pollInterval {
 				p.End = "expired"
 			}
 		}
@@ -216,7 +216,7 @@ func (s *Store) recordEnded(old *Lock, now []pawl.Holder, at time.Time) {
 }
 
 // usual returns the median duration of the released holds, or 0 if there are too few.
-func (s *Store) usual(name string) time.Duration {
+func (s *Backend) usual(name string) time.Duration {
 	var took []time.Duration
 	for _, p := range s.past[name] {
 		if p.released && !p.About {
@@ -231,14 +231,14 @@ func (s *Store) usual(name string) time.Duration {
 }
 
 // Past returns the ended holds of a name, the latest last.
-func (s *Store) Past(name string) []Past {
+func (s *Backend) Past(name string) []Past {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.past[name]
 }
 
-// Broke records who force-released a hold here.
-func (s *Store) Broke(id, by string) {
+// RecordForceRelease records who force-released a hold here.
+func (s *Backend) RecordForceRelease(id, by string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if len(s.forced) > maxRemembered {

@@ -13,29 +13,29 @@ type View struct {
 	At      time.Time
 	Rows    []Row
 	Stuck   int // how many rows are stuck
-	Odd     int // how many have a warning
+	Warning int // how many have a warning
 	Waiting int // waiters, not counting election candidates
 	Queued  time.Time
 	Last    *Past // the latest end of a hold
-	Counts  map[*Store]int
-	States  map[*Store]State
+	Counts  map[*Backend]int
+	States  map[*Backend]State
 }
 
-// Trouble is the severity of a lock's state.
-type Trouble uint8
+// Severity is the severity of a lock's state.
+type Severity uint8
 
 const (
-	Quiet Trouble = iota
-	Odd           // a warning
-	Stuck         // it has waiters, and is held for far longer than usual
+	Normal  Severity = iota
+	Warning          // a warning
+	Stuck            // it has waiters, and is held for far longer than usual
 )
 
-func (t Trouble) String() string { return [...]string{"", "odd", "stuck"}[t] }
+func (t Severity) String() string { return [...]string{"", "odd", "stuck"}[t] }
 
 // Row is a lock with its assessment.
 type Row struct {
 	*Lock
-	Trouble
+	Severity
 	Remark Remark
 	impact time.Duration
 }
@@ -58,8 +58,8 @@ func (b *Board) View() *View {
 }
 
 func (b *Board) snapshot(now time.Time) *View {
-	v := &View{At: now, Counts: map[*Store]int{}, States: map[*Store]State{}}
-	for _, s := range b.Stores {
+	v := &View{At: now, Counts: map[*Backend]int{}, States: map[*Backend]State{}}
+	for _, s := range b.Backends {
 		s.mu.Lock()
 		v.Counts[s], v.States[s] = len(s.locks), s.state
 		for _, l := range s.locks {
@@ -70,11 +70,11 @@ func (b *Board) snapshot(now time.Time) *View {
 					v.Queued = r.Queued
 				}
 			}
-			switch r.Trouble {
+			switch r.Severity {
 			case Stuck:
 				v.Stuck++
-			case Odd:
-				v.Odd++
+			case Warning:
+				v.Warning++
 			}
 		}
 		if s.last != nil && (v.Last == nil || s.last.Till.After(v.Last.Till)) {
@@ -83,14 +83,14 @@ func (b *Board) snapshot(now time.Time) *View {
 		s.mu.Unlock()
 	}
 	slices.SortFunc(v.Rows, func(a, b Row) int {
-		return cmp.Or(-cmp.Compare(a.Trouble, b.Trouble), -cmp.Compare(a.impact, b.impact),
-			strings.Compare(a.Name, b.Name), strings.Compare(a.Store.Name, b.Store.Name))
+		return cmp.Or(-cmp.Compare(a.Severity, b.Severity), -cmp.Compare(a.impact, b.impact),
+			strings.Compare(a.Name, b.Name), strings.Compare(a.Backend.Name, b.Backend.Name))
 	})
 	return v
 }
 
 // Find returns the row of a name, or nil.
-func (v *View) Find(s *Store, name string) *Row {
+func (v *View) Find(s *Backend, name string) *Row {
 	s.mu.Lock()
 	l := s.locks[name]
 	s.mu.Unlock()
@@ -127,10 +127,10 @@ func (l *Lock) Judge(now time.Time) Row {
 	full := l.Limit > 0 && l.Used() >= l.Limit
 	var never, fading, minimum *Hold
 	for i := range l.Holds {
-		switch h := &l.Holds[i]; h.Life(now) {
+		switch h := &l.Holds[i]; h.Liveness(now) {
 		case Never:
 			never = h
-		case Fading: // not renewed in time: it will expire
+		case Overdue: // not renewed in time: it will expire
 			fading = h
 		case Minimum:
 			minimum = h
@@ -141,42 +141,43 @@ func (l *Lock) Judge(now time.Time) Row {
 		r.Remark.Text = "minimum hold"
 	case minimum != nil && len(l.Holds) == 1:
 		r.Remark = Remark{Text: "minimum hold, free in", Until: minimum.Until}
-	case waited > 0 && l.Usual > 0 && unchanged > max(stuckFactor*l.Usual, minStuckTime):
-		r.Trouble, r.Remark.Text = Stuck, "usually held "+Short(l.Usual)
-	case l.Usual == 0 && min(waited, unchanged) > max(stuckFirstWait, stuckTotalWait/time.Duration(max(l.Waiters, 1))):
-		r.Trouble, r.Remark = Stuck, Remark{Text: "longest wait", Since: l.Queued}
+	case waited > 0 && l.UsualHold > 0 && unchanged > max(stuckFactor*l.UsualHold, minStuckTime):
+		r.Severity, r.Remark.Text = Stuck, "usually held "+Short(l.UsualHold)
+	case l.UsualHold == 0 && min(waited, unchanged) > max(stuckFirstWait, stuckTotalWait/time.Duration(max(l.Waiters,
+		1))):
+		r.Severity, r.Remark = Stuck, Remark{Text: "longest wait", Since: l.Queued}
 	case fading != nil:
-		r.Trouble, r.Remark = Odd, Remark{Text: "not renewed, free in", Until: fading.Until}
+		r.Severity, r.Remark = Warning, Remark{Text: "not renewed, free in", Until: fading.Until}
 	case never != nil:
-		r.Trouble, r.Remark.Text = Odd, "never expires"
+		r.Severity, r.Remark.Text = Warning, "never expires"
 	case waited > longWait && full:
-		r.Trouble, r.Remark = Odd, Remark{Text: "full, longest wait", Since: l.Queued}
+		r.Severity, r.Remark = Warning, Remark{Text: "full, longest wait", Since: l.Queued}
 	case waited > longWait:
-		r.Trouble, r.Remark = Odd, Remark{Text: "longest wait", Since: l.Queued}
+		r.Severity, r.Remark = Warning, Remark{Text: "longest wait", Since: l.Queued}
 	case len(l.Holds) == 0:
 		r.Remark.Text = "handover in progress"
 	}
-	if r.Trouble != Quiet {
+	if r.Severity != Normal {
 		r.impact = time.Duration(max(l.Waiters, 0)) * unchanged.Round(time.Second)
 	}
 	return r
 }
 
-// Life is whether a hold is still being renewed.
-type Life uint8
+// Liveness is whether a hold is still being renewed.
+type Liveness uint8
 
 const (
-	Unknown Life = iota // it has not been watched for long enough
-	Alive               // renewed as it should be
-	Fading              // not renewed in time: it will expire
-	Never               // it never expires
-	Session             // it ends with its holder's session
-	Minimum             // it was released, and its minimum hold keeps the name taken
+	Unknown Liveness = iota // it has not been watched for long enough
+	Alive                   // renewed as it should be
+	Overdue                 // not renewed in time: it will expire
+	Never                   // it never expires
+	Session                 // it ends with its holder's session
+	Minimum                 // it was released, and its minimum hold keeps the name taken
 )
 
-// Life assesses a hold as of its last read, which may be long ago. A holder renews after a third of its TTL, so a
+// Liveness assesses a hold as of its last read, which may be long ago. A holder renews after a third of its TTL, so a
 // healthy hold always has more than renewedShare of it left.
-func (h *Hold) Life(time.Time) Life {
+func (h *Hold) Liveness(time.Time) Liveness {
 	left := h.Remaining
 	if left%time.Second == 0 && h.maxRemaining%time.Second == 0 { // the backend may round down to seconds
 		left += time.Second
@@ -189,7 +190,7 @@ func (h *Hold) Life(time.Time) Life {
 	case h.Until.IsZero():
 		return Session
 	case left < h.overdueBelow():
-		return Fading
+		return Overdue
 	case h.Renewed.IsZero():
 		return Unknown
 	}

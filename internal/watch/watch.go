@@ -27,7 +27,7 @@ const (
 
 // Board watches some backends until Close.
 type Board struct {
-	Stores []*Store
+	Backends []*Backend
 
 	end func()
 	wg  sync.WaitGroup
@@ -37,10 +37,10 @@ type Board struct {
 }
 
 // New starts watching. The clients remain the caller's, and must be closed after the Board.
-func New(stores ...*Store) *Board {
+func New(backends ...*Backend) *Board {
 	ctx, end := context.WithCancel(context.Background())
-	b := &Board{Stores: stores, end: end}
-	for _, s := range stores {
+	b := &Board{Backends: backends, end: end}
+	for _, s := range backends {
 		s.locks, s.past, s.clients = map[string]*Lock{}, map[string][]Past{}, map[string]pawl.Holder{}
 		s.wanted, s.forced = map[string]interest{}, map[string]string{}
 		b.wg.Go(func() { s.pollLoop(ctx) })
@@ -55,8 +55,8 @@ func (b *Board) Close() {
 	b.wg.Wait()
 }
 
-// Store is one watched backend.
-type Store struct {
+// Backend is one watched backend.
+type Backend struct {
 	Name      string
 	URL       string // without secrets; "": not known
 	KeyPrefix string // the driver's prefix, for commands that name the backend
@@ -81,9 +81,9 @@ type interest struct {
 
 // State is the health of a backend.
 type State struct {
-	Listed bool      // all its names are known
-	Good   time.Time // its latest successful response; zero: none yet
-	Err    error     // the latest error since then
+	Listed      bool      // all its names are known
+	LastSuccess time.Time // its latest successful response; zero: none yet
+	Err         error     // the latest error since then
 }
 
 // Summary says in a few words what is wrong with the backend; "" if nothing is.
@@ -98,7 +98,7 @@ func (st State) Summary() string {
 }
 
 // pollLoop polls the known names.
-func (s *Store) pollLoop(ctx context.Context) {
+func (s *Backend) pollLoop(ctx context.Context) {
 	for {
 		began := time.Now()
 		s.poll(ctx, s.selectNames(began))
@@ -109,7 +109,7 @@ func (s *Store) pollLoop(ctx context.Context) {
 }
 
 // selectNames picks the names for one poll: those that are viewed or waited for, then the least recently read.
-func (s *Store) selectNames(now time.Time) []string {
+func (s *Backend) selectNames(now time.Time) []string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	type candidate struct {
@@ -146,7 +146,7 @@ func (s *Store) selectNames(now time.Time) []string {
 }
 
 // poll reads names concurrently, so that a backend can batch the requests.
-func (s *Store) poll(ctx context.Context, names []string) {
+func (s *Backend) poll(ctx context.Context, names []string) {
 	ctx, stop := context.WithTimeout(ctx, pollTimeout)
 	defer stop()
 	var wg sync.WaitGroup
@@ -172,11 +172,12 @@ func (s *Store) poll(ctx context.Context, names []string) {
 }
 
 // listLoop lists all names.
-func (s *Store) listLoop(ctx context.Context) {
+func (s *Backend) listLoop(ctx context.Context) {
 	for {
 		began := time.Now()
 		n, err := s.list(ctx)
-		pause := min(max(listCostFactor*time.Since(began), time.Duration(n)*maxListInterval/5000, minListInterval), maxListInterval)
+		pause := min(max(listCostFactor*time.Since(began), time.Duration(n)*maxListInterval/5000, minListInterval),
+			maxListInterval)
 		if err != nil {
 			pause = pollTimeout
 		}
@@ -186,7 +187,7 @@ func (s *Store) listLoop(ctx context.Context) {
 	}
 }
 
-func (s *Store) list(ctx context.Context) (n int, err error) {
+func (s *Backend) list(ctx context.Context) (n int, err error) {
 	ctx, stop := context.WithTimeout(ctx, maxListInterval)
 	defer stop()
 	began := time.Now()
@@ -211,28 +212,29 @@ func (s *Store) list(ctx context.Context) (n int, err error) {
 	return len(found), nil
 }
 
-func (s *Store) recordResult(err error) {
+func (s *Backend) recordResult(err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if err == nil {
-		s.state.Good = time.Now()
+		s.state.LastSuccess = time.Now()
 	} else if errors.Is(err, context.DeadlineExceeded) {
 		err = fmt.Errorf("no response within %s", Short(pollTimeout))
-	} else if cause := errors.Unwrap(err); cause != nil && errors.Is(cause, pawl.ErrDenied) == errors.Is(err, pawl.ErrDenied) { // drop the lock name
+	} else if cause := errors.Unwrap(err); cause != nil && errors.Is(cause, pawl.ErrDenied) == errors.Is(err,
+		pawl.ErrDenied) { // drop the lock name
 		err = cause
 	}
 	s.state.Err = err
 }
 
 // State returns the current health of the backend.
-func (s *Store) State() State {
+func (s *Backend) State() State {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.state
 }
 
 // Want marks names as being viewed, so that they are polled first.
-func (s *Store) Want(names ...string) {
+func (s *Backend) Want(names ...string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, name := range names {
@@ -243,7 +245,7 @@ func (s *Store) Want(names ...string) {
 }
 
 // Knows reports whether a wanted name has been read. If it is not shown then, it is free.
-func (s *Store) Knows(name string) bool {
+func (s *Backend) Knows(name string) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.wanted[name].known

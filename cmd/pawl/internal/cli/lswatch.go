@@ -25,7 +25,7 @@ func (g *globals) lsWatch(ctx context.Context, out io.Writer, prefix string, asJ
 		return err
 	}
 	defer locks.Close()
-	board := watch.New(&watch.Store{Name: r.target.source, Client: locks, Prefix: prefix})
+	board := watch.New(&watch.Backend{Name: r.target.source, Client: locks, Prefix: prefix})
 	defer board.Close()
 	if err := g.awaitListing(ctx, board); err != nil {
 		return err
@@ -38,7 +38,7 @@ func (g *globals) lsWatch(ctx context.Context, out io.Writer, prefix string, asJ
 	}
 	var holders map[string]string
 	for failing := false; ; {
-		err := board.Stores[0].State().Err
+		err := board.Backends[0].State().Err
 		if err != nil && !failing {
 			g.log.note("%v; retrying", err)
 		}

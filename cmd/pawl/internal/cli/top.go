@@ -34,7 +34,7 @@ Each URL names a backend, as for --backend. The default is the backend of
 			defer end()
 			if once || !term.IsTerminal(int(os.Stdin.Fd())) || !term.IsTerminal(int(os.Stdout.Fd())) {
 				failed := g.awaitListing(ctx, board)
-				for _, s := range board.Stores {
+				for _, s := range board.Backends {
 					if v := board.View(); s.State().Listed && v.Counts[s] == 0 {
 						g.log.note("no locks in %s", s.URL)
 					}
@@ -57,9 +57,9 @@ func (g *globals) board(args []string) (b *watch.Board, end func(), err error) {
 	if err != nil {
 		return nil, nil, err
 	}
-	var all []*watch.Store
+	var all []*watch.Backend
 	for _, s := range stores {
-		all = append(all, &watch.Store{Name: s.Name, URL: s.URL, Client: s.Client})
+		all = append(all, &watch.Backend{Name: s.Name, URL: s.URL, Client: s.Client})
 	}
 	b = watch.New(all...)
 	return b, func() {

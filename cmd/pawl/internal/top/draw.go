@@ -64,7 +64,7 @@ func (t *top) draw(width, height int) []string {
 	height = max(0, height-len(footer.lines))
 	s.add(dim, "%s", t.header())
 	failed := 0
-	for _, b := range t.board.Stores {
+	for _, b := range t.board.Backends {
 		if st := t.view.States[b]; st.Err != nil {
 			failed++
 			s.wrap(red, "", fmt.Sprintf("%s: %s: %v", b.Name, st.Summary(), st.Err))
@@ -77,8 +77,8 @@ func (t *top) draw(width, height int) []string {
 	switch {
 	case lead != nil:
 		t.summary(s, lead)
-	case failed == len(t.board.Stores): // nothing is known
-	case len(t.view.Rows) == 0 && slices.ContainsFunc(t.board.Stores, t.connecting):
+	case failed == len(t.board.Backends): // nothing is known
+	case len(t.view.Rows) == 0 && slices.ContainsFunc(t.board.Backends, t.connecting):
 		s.add(bold, "Connecting…")
 	case t.open:
 		s.add(bold, "%s is free in %s", t.name, t.store.Name)
@@ -103,13 +103,13 @@ func (t *top) draw(width, height int) []string {
 }
 
 // connecting reports whether a backend has neither been listed nor failed yet.
-func (t *top) connecting(b *watch.Store) bool {
+func (t *top) connecting(b *watch.Backend) bool {
 	return !t.view.States[b].Listed && t.view.States[b].Err == nil
 }
 
 func (t *top) firstStuck() *watch.Row {
 	for i := range t.view.Rows {
-		if t.view.Rows[i].Trouble == watch.Stuck {
+		if t.view.Rows[i].Severity == watch.Stuck {
 			return &t.view.Rows[i]
 		}
 	}
@@ -122,7 +122,7 @@ func (t *top) header() string {
 	if t.frozen {
 		parts[0] += " FROZEN"
 	}
-	for _, b := range t.board.Stores {
+	for _, b := range t.board.Backends {
 		if t.view.States[b].Err == nil {
 			parts = append(parts, fmt.Sprintf("%s %d held", b.Name, t.view.Counts[b]))
 		}
@@ -133,7 +133,7 @@ func (t *top) header() string {
 // summary says who holds a lock since when, who waits, and whether to force-release it.
 func (t *top) summary(s *screen, r *watch.Row) {
 	style, state := bold, "is held"
-	if r.Trouble == watch.Stuck {
+	if r.Severity == watch.Stuck {
 		style, state = red, "is stuck"
 	}
 	if r.Waiters > 0 {
@@ -148,14 +148,14 @@ func (t *top) summary(s *screen, r *watch.Row) {
 	if h.About {
 		age = "at least " + age
 	}
-	if r.Usual > 0 {
-		age += " (usually " + watch.Short(r.Usual) + ")"
+	if r.UsualHold > 0 {
+		age += " (usually " + watch.Short(r.UsualHold) + ")"
 	}
 	s.add("", "  Holder          %s", holders(*r, t.view.At))
 	s.add("", "  Held for        %s", age)
-	if len(r.Line) > 0 {
+	if len(r.Queue) > 0 {
 		var programs []string
-		for _, c := range watch.Crowds(r.Line) {
+		for _, c := range watch.Groups(r.Queue) {
 			programs = append(programs, fmt.Sprintf("%d × %s", c.N, watch.Who(c.Who)))
 		}
 		s.wrap("", "  Waiting         ", fmt.Sprintf("%s; the longest for %s", strings.Join(programs, ", "),
@@ -173,9 +173,9 @@ func (t *top) detail(s *screen, r *watch.Row) {
 	}
 	if r != nil {
 		for _, h := range r.Holds {
-			entry("", "holder", h.Holder, t.view.At.Sub(h.Since), identifier(&h)+" "+h.Sign())
+			entry("", "holder", h.Holder, t.view.At.Sub(h.Since), identifier(&h)+" "+h.Identifier())
 		}
-		for i, w := range r.Line {
+		for i, w := range r.Queue {
 			entry("", fmt.Sprint("waiter ", i+1), w, t.view.At.Sub(w.Since), "")
 		}
 	}
@@ -198,8 +198,8 @@ func (t *top) table(s *screen, height int) {
 	from := max(0, t.at-height+1)
 	for i := from; i < min(from+height, len(t.view.Rows)); i++ {
 		r := &t.view.Rows[i]
-		r.Store.Want(r.Name)
-		style := [...]string{"", yellow, red}[r.Trouble]
+		r.Backend.Want(r.Name)
+		style := [...]string{"", yellow, red}[r.Severity]
 		if i == t.at {
 			style += reverse
 		}
@@ -216,7 +216,7 @@ func (t *top) footer(s *screen) {
 		s.add("", "Held by %s for %s", console.Fit(watch.Who(h.Holder)+" "+watch.Where(h.Holder), max(1, s.width-20)),
 			watch.Short(t.view.At.Sub(h.Since)))
 		s.wrap(yellow, "", "If the holder is alive, the next one will work beside it.")
-		s.add("", "Its %s is %s", identifier(h), h.Sign())
+		s.add("", "Its %s is %s", identifier(h), h.Identifier())
 		s.wrap(bold, "", fmt.Sprintf("Type %s and Enter to confirm, or Esc to cancel: %s_",
 			map[string]string{"token": "its last 4 digits", "ID": "its last 4 characters"}[identifier(h)], t.typed))
 	case t.message != "":

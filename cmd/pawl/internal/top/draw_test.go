@@ -29,11 +29,11 @@ func frame(t *testing.T, top *top, width, height int) string {
 
 func TestConfirmationFits(t *testing.T) {
 	hostile := strings.Repeat("订单\x1b]0;title\x07\u202e", 20)
-	store := &watch.Store{Name: "main"}
+	store := &watch.Backend{Name: "main"}
 	for _, h := range []pawl.Holder{{Label: hostile, Host: hostile, Token: 1798225340305223}, {ID: hostile}} {
-		lock := &watch.Lock{Store: store, Name: hostile, Holds: []watch.Hold{{Holder: h}}, Line: []pawl.Holder{h}}
-		top := &top{board: &watch.Board{Stores: []*watch.Store{store}}, store: store, name: hostile,
-			view:       &watch.View{At: time.Now(), Rows: []watch.Row{{Lock: lock, Trouble: watch.Stuck}}},
+		lock := &watch.Lock{Backend: store, Name: hostile, Holds: []watch.Hold{{Holder: h}}, Queue: []pawl.Holder{h}}
+		top := &top{board: &watch.Board{Backends: []*watch.Backend{store}}, store: store, name: hostile,
+			view:       &watch.View{At: time.Now(), Rows: []watch.Row{{Lock: lock, Severity: watch.Stuck}}},
 			confirming: &lock.Holds[0]}
 		top.open = true
 		frame(t, top, 20, 5)
@@ -51,9 +51,9 @@ func TestConfirmationFits(t *testing.T) {
 }
 
 func TestDeniedIsNotUnavailable(t *testing.T) {
-	store := &watch.Store{Name: "main"}
-	top := &top{board: &watch.Board{Stores: []*watch.Store{store}}, view: &watch.View{
-		States: map[*watch.Store]watch.State{store: {Err: fmt.Errorf("\x1b[2J: %w", pawl.ErrDenied)}}}}
+	store := &watch.Backend{Name: "main"}
+	top := &top{board: &watch.Board{Backends: []*watch.Backend{store}}, view: &watch.View{
+		States: map[*watch.Backend]watch.State{store: {Err: fmt.Errorf("\x1b[2J: %w", pawl.ErrDenied)}}}}
 	text := frame(t, top, 80, 24)
 	if !strings.Contains(text, "main: access denied") || strings.Contains(text, "No locks") {
 		t.Errorf("the screen shows:\n%s", text)

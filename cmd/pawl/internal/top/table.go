@@ -52,11 +52,11 @@ var columns = []column{
 	}},
 	{"TOKEN", false, 5, 120, func(r watch.Row, _ time.Time) string {
 		if h := r.Oldest(); h != nil && h.Token != 0 {
-			return "…" + h.Last()
+			return "…" + h.Suffix()
 		}
 		return ""
 	}},
-	{"BACKEND", false, 12, 130, func(r watch.Row, _ time.Time) string { return r.Store.Name }},
+	{"BACKEND", false, 12, 130, func(r watch.Row, _ time.Time) string { return r.Backend.Name }},
 	{"STATUS", false, 22, 80, func(r watch.Row, now time.Time) string { return r.Remark.At(now) }},
 }
 

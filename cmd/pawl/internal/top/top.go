@@ -45,7 +45,7 @@ type top struct {
 	order      int
 	at         int    // the selected row
 	name       string // its lock, so that it stays selected when others come and go
-	store      *watch.Store
+	store      *watch.Backend
 	open       bool // that lock alone is shown
 	confirming *watch.Hold
 	typed      string
@@ -125,7 +125,7 @@ func (t *top) refresh() {
 		slices.SortStableFunc(v.Rows, by)
 	}
 	t.view = &v
-	at := slices.IndexFunc(v.Rows, func(r watch.Row) bool { return r.Name == t.name && r.Store == t.store })
+	at := slices.IndexFunc(v.Rows, func(r watch.Row) bool { return r.Name == t.name && r.Backend == t.store })
 	if at >= 0 {
 		t.at = at
 	}
@@ -136,7 +136,7 @@ func (t *top) refresh() {
 
 func (t *top) selectRow(at int) {
 	if t.at = min(max(at, 0), len(t.view.Rows)-1); t.at >= 0 {
-		t.name, t.store = t.view.Rows[t.at].Name, t.view.Rows[t.at].Store
+		t.name, t.store = t.view.Rows[t.at].Name, t.view.Rows[t.at].Backend
 	}
 	t.at = max(t.at, 0)
 }
@@ -190,8 +190,8 @@ func (t *top) confirm(ctx context.Context, key string) {
 		t.typed = t.typed[:max(0, len(t.typed)-1)]
 	case "\r", "\n":
 		h := t.confirming
-		if t.confirming = nil; t.typed != h.Last() {
-			t.message = "That is not the end of " + h.Sign() + ": nothing was released"
+		if t.confirming = nil; t.typed != h.Suffix() {
+			t.message = "That is not the end of " + h.Identifier() + ": nothing was released"
 			return
 		}
 		ctx, stop := context.WithTimeout(ctx, 10*time.Second)
@@ -202,7 +202,7 @@ func (t *top) confirm(ctx context.Context, key string) {
 		case err != nil:
 			t.message = "Cannot force-release: " + err.Error()
 		default:
-			t.store.Broke(h.ID, "you")
+			t.store.RecordForceRelease(h.ID, "you")
 			t.message = "Force-released " + t.name
 		}
 	default:
