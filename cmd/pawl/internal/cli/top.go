@@ -72,7 +72,7 @@ func (g *globals) board(args []string) (b *watch.Board, end func(), err error) {
 
 // awaitListing waits until every backend has been listed once, or has failed.
 func (g *globals) awaitListing(ctx context.Context, b *watch.Board) (failed error) {
-	for _, s := range b.Stores {
+	for _, s := range b.Backends {
 		for {
 			st := s.State()
 			if st.Listed {
@@ -82,7 +82,7 @@ func (g *globals) awaitListing(ctx context.Context, b *watch.Board) (failed erro
 				f := backendFailure(s.Name, st.Err)
 				g.log.fail(f) // now, since the other backends are still shown
 				failed = &failure{code: f.code}
-				if len(b.Stores) > 1 {
+				if len(b.Backends) > 1 {
 					failed = &failure{code: exitUnavailable}
 				}
 				break
