@@ -102,6 +102,26 @@ func (f directory) open(name string, flags int) (*os.File, error) {
 // directories and hold the same lock. Default returns ErrInvalid while an older pawl run, which keeps its locks in
 // pawl/locks.db, is running.
 func Default() (string, error) {
+	dir, inHome := defaultPath()
+	if !inHome {
+		return dir, nil
+	}
+	if err := os.MkdirAll(filepath.Dir(dir), 0o700); err != nil {
+		return "", fmt.Errorf("filelock: no directory for the locks of this machine: %w", err)
+	}
+	if err := excludeSQLiteDefault(dir + ".db"); err != nil {
+		return "", err
+	}
+	return dir, nil
+}
+
+// DefaultPath returns the same directory as Default, but creates and checks nothing.
+func DefaultPath() (string, error) {
+	dir, _ := defaultPath()
+	return dir, nil
+}
+
+func defaultPath() (dir string, inHome bool) {
 	base := os.Getenv("XDG_STATE_HOME")
 	if !filepath.IsAbs(base) || ownedByOtherUser(base) { // the specification wants relative ones ignored
 		if base = home(); base != "" {
@@ -109,15 +129,9 @@ func Default() (string, error) {
 		}
 	}
 	if base == "" || networkFileSystem(existingAncestor(base)) != "" {
-		return "/var/tmp/pawl-" + strconv.Itoa(os.Geteuid()), nil
+		return "/var/tmp/pawl-" + strconv.Itoa(os.Geteuid()), false
 	}
-	if err := os.MkdirAll(filepath.Join(base, "pawl"), 0o700); err != nil {
-		return "", fmt.Errorf("filelock: no directory for the locks of this machine: %w", err)
-	}
-	if err := excludeSQLiteDefault(filepath.Join(base, "pawl", "locks.db")); err != nil {
-		return "", err
-	}
-	return filepath.Join(base, "pawl", "locks"), nil
+	return filepath.Join(base, "pawl", "locks"), true
 }
 
 // excludeSQLiteDefault deals with versions of pawl run that keep their default locks in the SQLite database at path,

@@ -123,6 +123,9 @@ func TestDefault(t *testing.T) {
 	home := t.TempDir()
 	t.Setenv("HOME", home)
 	t.Setenv("XDG_STATE_HOME", "relative")
+	if got, _ := filelock.DefaultPath(); got != home+"/.local/state/pawl/locks" || len(files(t, home, "*")) > 0 {
+		t.Errorf("DefaultPath returned %q, and created %q", got, files(t, home, "*"))
+	}
 	if got, err := filelock.Default(); got != home+"/.local/state/pawl/locks" || err != nil {
 		t.Errorf("%q, %v", got, err)
 	}

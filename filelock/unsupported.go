@@ -20,6 +20,9 @@ func Open(string, *Options) (*Driver, error) { return nil, unsupported() }
 // Default returns errors.ErrUnsupported on this system.
 func Default() (string, error) { return "", unsupported() }
 
+// DefaultPath returns errors.ErrUnsupported on this system.
+func DefaultPath() (string, error) { return "", unsupported() }
+
 // Lifeline returns errors.ErrUnsupported on this system.
 func (*Driver) Lifeline() (*os.File, error) { return nil, unsupported() }
 
