@@ -11,7 +11,7 @@ import (
 	"github.com/pawl-lock/pawl/memlock"
 )
 
-// BenchmarkCycle is a Lock and an Unlock over a store that costs next to nothing: what the client itself costs.
+// BenchmarkCycle is a Lock and an Unlock over a backend that costs next to nothing: what the client itself costs.
 func BenchmarkCycle(b *testing.B) {
 	for _, goroutines := range []int{1, 1000} {
 		b.Run(fmt.Sprintf("one key, %d goroutines", goroutines), func(b *testing.B) {

@@ -48,12 +48,12 @@ func (f flaky) pass(ctx context.Context, c testkit.Call) error {
 	switch f.n(5) {
 	case 0: // it does not arrive
 		return io.EOF
-	case 1: // its answer is lost
+	case 1: // its response is lost
 		c.Send(ctx)
 		return io.EOF
 	case 2: // it was surely not sent
 		return driver.ErrNotDone
-	case 3: // there is no answer
+	case 3: // there is no response
 		c.Send(ctx)
 		<-ctx.Done()
 	case 4: // it comes late
@@ -65,40 +65,40 @@ func (f flaky) pass(ctx context.Context, c testkit.Call) error {
 	return c.Send(ctx)
 }
 
-// count compares what the lines count with what there is.
+// count compares what the queues count with what there is.
 func (c *core) count(t *testing.T) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	grants, permits := map[*localQueue]int32{}, map[*localQueue]int{}
+	holds, permits := map[*localQueue]int32{}, map[*localQueue]int{}
 	for _, g := range c.timers.holds {
-		grants[g.q]++
+		holds[g.q]++
 		permits[g.q] += g.Permits
 	}
-	for k, ln := range c.queues {
+	for k, lq := range c.queues {
 		var requests int32
-		for _, q := range []*waitList{&ln.locks, &ln.tries, &ln.ordered} {
+		for _, q := range []*waitList{&lq.locks, &lq.tries, &lq.ordered} {
 			for w := q.head; w != nil; w = w.next {
 				if w.state == requesting {
 					requests++
-					permits[ln] += w.t.permits
+					permits[lq] += w.t.permits
 				}
 				if w.state == finished {
-					t.Errorf("%v: one who was served is still in line", k)
+					t.Errorf("%v: a finished waiter is still queued", k)
 				}
 			}
 		}
-		leaving := ln.holds - grants[ln] // they count too
-		if requests != ln.inFlight || leaving < 0 || permits[ln] > ln.permits || leaving == 0 &&
-			permits[ln] != ln.permits {
-			t.Errorf("%v: %d requests, %d grants, %d permits, but it counts %d, %d, %d",
-				k, requests, grants[ln], permits[ln], ln.inFlight, ln.holds, ln.permits)
+		leaving := lq.holds - holds[lq] // they count too
+		if requests != lq.inFlight || leaving < 0 || permits[lq] > lq.permits || leaving == 0 &&
+			permits[lq] != lq.permits {
+			t.Errorf("%v: %d requests, %d holds, %d permits, but it counts %d, %d, %d",
+				k, requests, holds[lq], permits[lq], lq.inFlight, lq.holds, lq.permits)
 		}
-		if ln.contender == nil && ln.exclusive == nil && ln.locks.firstQueued() != nil {
-			t.Errorf("%v: somebody waits for his turn, and nobody is before him", k)
+		if lq.contender == nil && lq.exclusive == nil && lq.locks.firstQueued() != nil {
+			t.Errorf("%v: somebody waits with nobody ahead", k)
 		}
 	}
-	if grants[nil] > 0 {
-		t.Errorf("%d live grants are in no line", grants[nil])
+	if holds[nil] > 0 {
+		t.Errorf("%d live holds are in no queue", holds[nil])
 	}
 }
 
@@ -107,7 +107,7 @@ func (c *core) empty(t *testing.T) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if len(c.queues)+len(c.timers.holds) > 0 {
-		t.Errorf("%d lines and %d grants are left", len(c.queues), len(c.timers.holds))
+		t.Errorf("%d queues and %d holds are left", len(c.queues), len(c.timers.holds))
 	}
 	q := &c.cleanups
 	if n := len(q.byID) + len(q.byName) + q.inDoubt.Len() + q.first.Len() + q.retry.Len() + q.workers; n > 0 {
@@ -132,8 +132,8 @@ func (d *dice) anyLock(c *Client) Locker {
 	return []Locker{c.Mutex(name), c.FairMutex(name)}[d.n(2)]
 }
 
-// use locks and unlocks something, in one of the ways in which people do that. A healthy store keeps nobody waiting for
-// longer than all others need, which is far less than the time after which a lost wake-up is made good.
+// use locks and unlocks something, in one of the ways in which people do that. A healthy backend keeps nobody waiting
+// for longer than all others need, which is far less than the time after which a lost wake-up is made good.
 func (d *dice) use(t *testing.T, c *Client, healthy bool) {
 	limit := time.Minute
 	if d.n(2) == 0 {
@@ -160,13 +160,13 @@ func (d *dice) use(t *testing.T, c *Client, healthy bool) {
 }
 
 // Whatever happens, the client's counts are right, nobody is forgotten, and when all is over neither the client nor the
-// store has anything left.
+// backend has anything left.
 func TestCounts(t *testing.T) {
 	for seed := range uint64(60) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				d := &dice{r: rand.New(rand.NewPCG(seed, 0))}
-				store := memlock.New()
+				backend := memlock.New()
 				percent := int(seed % 4 * 10)
 				o := Options{TTL: 2 * time.Second, Logger: slog.New(slog.DiscardHandler),
 					Linger: time.Duration(seed%3) * 30 * time.Millisecond}
@@ -175,7 +175,7 @@ func TestCounts(t *testing.T) {
 				}
 				var clients []*Client
 				for range 2 {
-					clients = append(clients, New(testkit.WithFault(store.Share(), flaky{d, percent}.pass)).With(o))
+					clients = append(clients, New(testkit.WithFault(backend.Share(), flaky{d, percent}.pass)).With(o))
 				}
 				var users sync.WaitGroup
 				for k := range 40 {
@@ -205,7 +205,7 @@ func TestCounts(t *testing.T) {
 					c.Close()
 				}
 				for _, name := range countedNames {
-					if r, _ := store.Inspect(t.Context(), name); len(r.Holds) > 0 || r.Waiters > 0 {
+					if r, _ := backend.Inspect(t.Context(), name); len(r.Holds) > 0 || r.Waiters > 0 {
 						t.Errorf("left in the store: %+v", r)
 					}
 				}

@@ -12,7 +12,7 @@ import (
 	"github.com/pawl-lock/pawl/driver"
 )
 
-// table is a driver that somebody writes over an odd store in an afternoon: one kind, one map, no optional power.
+// table is a driver that somebody writes over an odd backend in an afternoon: one kind, one map, no optional power.
 type table struct {
 	mu   sync.Mutex
 	rows map[string]driver.Hold
@@ -79,7 +79,7 @@ func (d *table) Release(_ context.Context, h driver.Hold, _ driver.End) error {
 
 func (d *table) Close() error { return nil }
 
-// 25. A custom driver: what it lacks is ErrUnsupported, and an answer that got lost leaves nothing behind.
+// 25. A custom driver: what it lacks is ErrUnsupported, and a response that got lost leaves nothing behind.
 func Test25CustomDriver(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d := &table{rows: map[string]driver.Hold{}}

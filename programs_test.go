@@ -20,12 +20,12 @@ import (
 	"github.com/pawl-lock/pawl/memlock"
 )
 
-// bubble runs a program in fake time over a fresh store; clients made from the store contend like processes.
-func bubble(t *testing.T, f func(t *testing.T, store *memlock.Driver, locks *pawl.Client)) {
+// bubble runs a program in fake time over a fresh backend; clients made from the backend contend like processes.
+func bubble(t *testing.T, f func(t *testing.T, backend *memlock.Driver, locks *pawl.Client)) {
 	synctest.Test(t, func(t *testing.T) {
-		store := memlock.New()
-		locks := pawl.New(store)
-		f(t, store, locks)
+		backend := memlock.New()
+		locks := pawl.New(backend)
+		f(t, backend, locks)
 		if err := locks.Close(); err != nil {
 			t.Errorf("close: %v", err)
 		}
@@ -48,12 +48,12 @@ func wantIs(t *testing.T, err error, targets ...error) {
 	}
 }
 
-// 01. Flash sale: who does not get the lock leaves at once.
-// design: locks.Mutex("stock:"+id, nil).TryLock(ctx): the nil says nothing.
-// Mistake made easy: `if err != nil { soldOut() }` turns a dead store into "sold out". No signature cures it without a
-// bool; the doc snippet must show both branches, and vet must flag an err that is not told apart after TryLock.
+// 01. Flash sale: who does not get the lock leaves at once. design: locks.Mutex("stock:"+id, nil).TryLock(ctx): the nil
+// says nothing. Mistake made easy: `if err != nil { soldOut() }` turns a dead backend into "sold out". No signature
+// cures it without a bool; the doc snippet must show both branches, and vet must flag an err that is not told apart
+// after TryLock.
 func Test01FlashSale(t *testing.T) {
-	bubble(t, func(t *testing.T, store *memlock.Driver, locks *pawl.Client) {
+	bubble(t, func(t *testing.T, backend *memlock.Driver, locks *pawl.Client) {
 		stock, sold, busy := 10, 0, 0
 		buy := func(ctx context.Context) (int, error) {
 			lease, err := locks.Mutex("stock:1001").TryLock(ctx)
@@ -96,10 +96,10 @@ func Test01FlashSale(t *testing.T) {
 		if busy == 0 {
 			t.Error("nobody was turned away")
 		}
-		store.Break(errors.New("connection refused"))
+		backend.Break(errors.New("connection refused"))
 		code, _ := buy(t.Context())
 		want(t, "store down", code, http.StatusServiceUnavailable)
-		store.Break(nil)
+		backend.Break(nil)
 	})
 }
 
@@ -108,14 +108,14 @@ func Test01FlashSale(t *testing.T) {
 // other nodes' clocks tick: MinHold. The name is only found by reading; hence Schedule, whose period is a required
 // argument.
 func Test02CronOneNode(t *testing.T) {
-	bubble(t, func(t *testing.T, store *memlock.Driver, _ *pawl.Client) {
+	bubble(t, func(t *testing.T, backend *memlock.Driver, _ *pawl.Client) {
 		var runs atomic.Int32
 		sendInvoices := func(ctx context.Context) error { runs.Add(1); return nil }
 		cron := pawl.Options{MinHold: 30 * time.Second, MaxHold: 10 * time.Minute}
 		var wg sync.WaitGroup
 		for node := range 3 {
 			wg.Go(func() {
-				locks := pawl.New(store.Share()).With(cron)
+				locks := pawl.New(backend.Share()).With(cron)
 				defer locks.Close()
 				time.Sleep(time.Duration(node) * 200 * time.Millisecond) // clocks differ
 				for range 4 {
@@ -136,13 +136,13 @@ func Test02CronOneNode(t *testing.T) {
 // mistake is to keep passing the old ctx: it waits for itself. pawl cannot see goroutines, but it sees that the holder
 // is a lease of this client and says so in the error.
 func Test03Reentry(t *testing.T) {
-	bubble(t, func(t *testing.T, store *memlock.Driver, locks *pawl.Client) {
+	bubble(t, func(t *testing.T, backend *memlock.Driver, locks *pawl.Client) {
 		acct := func() *pawl.Mutex { return locks.Mutex("acct:7") }
 		audit := func(ctx context.Context) error { return acct().Do(ctx, func(context.Context) error { return nil }) }
 		if err := acct().Do(t.Context(), audit); err != nil {
 			t.Fatal(err)
 		}
-		want(t, "store round trips", store.Calls("Try"), 1)
+		want(t, "store round trips", backend.Calls("Try"), 1)
 
 		ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second)
 		defer cancel()
@@ -167,7 +167,7 @@ func Test03Reentry(t *testing.T) {
 
 // 04. Work with a deadline. Do(ctx) means: wait and work end with ctx. That is what everybody expects of it.
 func Test04Deadline(t *testing.T) {
-	bubble(t, func(t *testing.T, store *memlock.Driver, locks *pawl.Client) {
+	bubble(t, func(t *testing.T, backend *memlock.Driver, locks *pawl.Client) {
 		ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
 		defer cancel()
 		start := time.Now()
@@ -181,7 +181,7 @@ func Test04Deadline(t *testing.T) {
 		})
 		wantIs(t, err, context.DeadlineExceeded)
 		want(t, "took", time.Since(start), 5*time.Second)
-		l, err := locks.Mutex("report").TryLock(t.Context()) // given back although ctx has ended
+		l, err := locks.Mutex("report").TryLock(t.Context()) // released although ctx has ended
 		want(t, "free", err, error(nil))
 		l.Unlock()
 	})
@@ -191,7 +191,7 @@ func Test04Deadline(t *testing.T) {
 // work (21). Not a child: the client's disconnect, the request's deadline and its trace are gone and, with renewal on,
 // a hung call holds the lock for ever. Context(parent) makes the reader see which; `lease.Context()` does not compile.
 func Test05HTTPHandler(t *testing.T) {
-	bubble(t, func(t *testing.T, store *memlock.Driver, locks *pawl.Client) {
+	bubble(t, func(t *testing.T, backend *memlock.Driver, locks *pawl.Client) {
 		charged := make(chan error, 1)
 		h := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			lease, err := locks.Mutex("cart:" + r.PathValue("id")).Lock(r.Context())
@@ -222,7 +222,7 @@ func Test05HTTPHandler(t *testing.T) {
 // 06. A long job that must not hold for ever. MaxHold ends the context, stops renewing, frees nothing by itself while
 // fn may still write; others get in after MaxHold + TTL at most, or as soon as fn returns.
 func Test06MaxHold(t *testing.T) {
-	bubble(t, func(t *testing.T, store *memlock.Driver, locks *pawl.Client) {
+	bubble(t, func(t *testing.T, backend *memlock.Driver, locks *pawl.Client) {
 		long := locks.With(pawl.Options{MaxHold: time.Hour})
 		start := time.Now()
 		err := long.Mutex("rebuild").Do(t.Context(), func(ctx context.Context) error {
@@ -238,7 +238,7 @@ func Test06MaxHold(t *testing.T) {
 		go long.Mutex("stuck").Do(t.Context(), func(context.Context) error { time.Sleep(3 * time.Hour); return nil })
 		synctest.Wait()
 		start = time.Now()
-		other := pawl.New(store.Share())
+		other := pawl.New(backend.Share())
 		lease, err := other.Mutex("stuck").Lock(t.Context())
 		if err != nil {
 			t.Fatal(err)
@@ -255,7 +255,7 @@ func Test06MaxHold(t *testing.T) {
 // 10. At most five renders at once, in the whole fleet. Same four verbs as Mutex; Weight for heavy ones. With
 // Acquire(ctx, n) the n would be the first thing to get wrong (limit and weight side by side in two calls).
 func Test10Semaphore(t *testing.T) {
-	bubble(t, func(t *testing.T, store *memlock.Driver, locks *pawl.Client) {
+	bubble(t, func(t *testing.T, backend *memlock.Driver, locks *pawl.Client) {
 		slots := locks.Semaphore("render", 5)
 		var now, most atomic.Int32
 		var wg sync.WaitGroup
@@ -280,7 +280,7 @@ func Test10Semaphore(t *testing.T) {
 		}
 		_, err = slots.Weight(2).TryLock(t.Context())
 		wantIs(t, err, pawl.ErrHeld)
-		// the limit in the store counts for everybody
+		// the limit in the backend counts for everybody
 		_, err = locks.Semaphore("render", 6).Weight(2).TryLock(t.Context())
 		wantIs(t, err, pawl.ErrHeld)
 		big.Unlock()
@@ -292,7 +292,7 @@ func Test10Semaphore(t *testing.T) {
 // 11. Read-mostly configuration: sync's names (RLock, TryRLock, RLocker), guessed right the first time.
 // Mistake: upgrading. Refused at once, not a self-deadlock.
 func Test11ReadMostly(t *testing.T) {
-	bubble(t, func(t *testing.T, store *memlock.Driver, locks *pawl.Client) {
+	bubble(t, func(t *testing.T, backend *memlock.Driver, locks *pawl.Client) {
 		cfg := locks.RWMutex("config")
 		a, err := cfg.RLock(t.Context())
 		b, err2 := cfg.RLock(t.Context())
@@ -314,7 +314,7 @@ func Test11ReadMostly(t *testing.T) {
 
 // 12. Lock here, unlock in another goroutine. A hold is a value: nothing to think about.
 func Test12UnlockElsewhere(t *testing.T) {
-	bubble(t, func(t *testing.T, store *memlock.Driver, locks *pawl.Client) {
+	bubble(t, func(t *testing.T, backend *memlock.Driver, locks *pawl.Client) {
 		jobs := make(chan *pawl.Lease)
 		done := make(chan struct{})
 		go func() {
@@ -341,9 +341,9 @@ func Test12UnlockElsewhere(t *testing.T) {
 // 13. The lease is lost in the middle. Do says so even if fn noticed nothing and answered nil. With Lock, `defer
 // lease.Unlock()` throws the news away: hence the second pattern, as with sql.Tx and os.File.
 func Test13Lost(t *testing.T) {
-	bubble(t, func(t *testing.T, store *memlock.Driver, locks *pawl.Client) {
+	bubble(t, func(t *testing.T, backend *memlock.Driver, locks *pawl.Client) {
 		err := locks.Mutex("x").Do(t.Context(), func(ctx context.Context) error {
-			store.Expire("x")
+			backend.Expire("x")
 			return nil // deaf
 		})
 		wantIs(t, err, pawl.ErrLost)
@@ -354,7 +354,7 @@ func Test13Lost(t *testing.T) {
 				return err
 			}
 			defer lease.Unlock()
-			time.AfterFunc(time.Second, func() { store.Expire("x") })
+			time.AfterFunc(time.Second, func() { backend.Expire("x") })
 			for {
 				select {
 				case <-lease.Done():
@@ -371,32 +371,32 @@ func Test13Lost(t *testing.T) {
 				return err
 			}
 			defer lease.Unlock()
-			store.Expire("x")
+			backend.Expire("x")
 			return lease.Unlock()
 		}
 		wantIs(t, tail(), pawl.ErrLost)
 
-		// the store is gone for good: lost before the TTL is over, by our own clock
+		// the backend is gone for good: lost before the TTL is over, by our own clock
 		lease, err := locks.Mutex("y").Lock(t.Context())
 		if err != nil {
 			t.Fatal(err)
 		}
 		start := time.Now()
-		store.Break(io.ErrUnexpectedEOF)
+		backend.Break(io.ErrUnexpectedEOF)
 		<-lease.Done()
 		if d := time.Since(start); d >= 30*time.Second {
 			t.Errorf("told after %v", d)
 		}
 		wantIs(t, lease.Err(), pawl.ErrLost, io.ErrUnexpectedEOF)
-		store.Break(nil)
+		backend.Break(nil)
 		lease.Unlock()
 	})
 }
 
 // 14. Who holds it? From the error, from Inspect, as a list; and taking it from the dead.
 func Test14WhoHolds(t *testing.T) {
-	bubble(t, func(t *testing.T, store *memlock.Driver, locks *pawl.Client) {
-		ci := pawl.New(store.Share()).With(pawl.Options{Holder: "ci-3", Note: "deploy #812"})
+	bubble(t, func(t *testing.T, backend *memlock.Driver, locks *pawl.Client) {
+		ci := pawl.New(backend.Share()).With(pawl.Options{Holder: "ci-3", Note: "deploy #812"})
 		lease, _ := ci.Mutex("deploy:prod").Lock(t.Context())
 		_, err := locks.Mutex("deploy:prod").TryLock(t.Context())
 		if held, ok := errors.AsType[*pawl.HeldError](err); !ok || held.Holder.Label != "ci-3" {
@@ -465,7 +465,7 @@ func Test15UserTest(t *testing.T) {
 // 16. Passing a lease to a goroutine: pass lease.Context. It ends with the lease, so the goroutine cannot go on guarded
 // after Unlock. Surprise to document: rows, bodies and calls made with it die at Unlock (as with errgroup after Wait).
 func Test16PassToGoroutine(t *testing.T) {
-	bubble(t, func(t *testing.T, store *memlock.Driver, locks *pawl.Client) {
+	bubble(t, func(t *testing.T, backend *memlock.Driver, locks *pawl.Client) {
 		lease, _ := locks.Mutex("feed").Lock(t.Context())
 		got := make(chan error)
 		go func(ctx context.Context) { <-ctx.Done(); got <- context.Cause(ctx) }(lease.Context(t.Context()))
@@ -489,8 +489,8 @@ func Test16PassToGoroutine(t *testing.T) {
 // holder made by ourselves. Close must end contexts and wait for Unlock (sql.DB.Close waits too).
 func Test17Shutdown(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		store := memlock.New()
-		locks, other := pawl.New(store.Share()), pawl.New(store.Share())
+		backend := memlock.New()
+		locks, other := pawl.New(backend.Share()), pawl.New(backend.Share())
 		var writing atomic.Bool
 		worker := make(chan error, 1)
 		go func() {
@@ -521,8 +521,8 @@ func Test17Shutdown(t *testing.T) {
 		_, err = locks.Mutex("w").TryLock(t.Context())
 		wantIs(t, err, pawl.ErrClosed)
 		other.Close()
-		// a leaked lease: Close says so after the trust deadline, and frees nothing
-		leaky := pawl.New(store.Share())
+		// a leaked lease: Close says so after the deadline, and frees nothing
+		leaky := pawl.New(backend.Share())
 		leaky.Mutex("leak").Lock(t.Context())
 		err = leaky.Close()
 		if err == nil || !strings.Contains(err.Error(), `"leak"`) {
@@ -536,7 +536,7 @@ func Test17Shutdown(t *testing.T) {
 // function which locks "to be safe" run at once: exclusion lost in silence. With one nested hold at a time (Moss 1981:
 // all other holders must be ancestors) siblings exclude each other and nested calls still pass.
 func Test18Errgroup(t *testing.T) {
-	bubble(t, func(t *testing.T, store *memlock.Driver, locks *pawl.Client) {
+	bubble(t, func(t *testing.T, backend *memlock.Driver, locks *pawl.Client) {
 		var in, most atomic.Int32
 		addLine := func(ctx context.Context) error {
 			return locks.Mutex("doc:1").Do(ctx, func(ctx context.Context) error {
@@ -562,7 +562,7 @@ func Test18Errgroup(t *testing.T) {
 
 // 19. Middleware: one request per user at a time. r.WithContext carries the lease; handlers re-enter.
 func Test19Middleware(t *testing.T) {
-	bubble(t, func(t *testing.T, store *memlock.Driver, locks *pawl.Client) {
+	bubble(t, func(t *testing.T, backend *memlock.Driver, locks *pawl.Client) {
 		exclusive := func(next http.Handler) http.Handler {
 			locks := locks.With(pawl.Options{Wait: 500 * time.Millisecond, Group: "user:{id}"})
 			return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -601,7 +601,7 @@ func Test19Middleware(t *testing.T) {
 // 21. Wait at most 2 s, TTL 30 s. With Lock, a ctx with timeout does it, and must not shorten the work. With Do, the
 // same idiom limits the work too: that is why Wait exists. design has no Wait.
 func Test21Wait2s(t *testing.T) {
-	bubble(t, func(t *testing.T, store *memlock.Driver, locks *pawl.Client) {
+	bubble(t, func(t *testing.T, backend *memlock.Driver, locks *pawl.Client) {
 		wait, cancel := context.WithTimeout(t.Context(), 2*time.Second)
 		lease, err := locks.Mutex("x").Lock(wait)
 		if err != nil {
@@ -629,7 +629,7 @@ func Test21Wait2s(t *testing.T) {
 
 // 22. Panic inside Do: released, and the panic goes on. Also t.FailNow (Goexit).
 func Test22Panic(t *testing.T) {
-	bubble(t, func(t *testing.T, store *memlock.Driver, locks *pawl.Client) {
+	bubble(t, func(t *testing.T, backend *memlock.Driver, locks *pawl.Client) {
 		func() {
 			defer func() { want(t, "panic", recover(), any("boom")) }()
 			locks.Mutex("p").Do(t.Context(), func(context.Context) error { panic("boom") })
@@ -652,7 +652,7 @@ func Test22Panic(t *testing.T) {
 // What they type by habit and what happens: lease.Unlock(ctx), lease.Release(ctx), m.Unlock(): do not compile. TTL as
 // "how long my work takes": harmless, since it is renewed.
 func Test23Migrate(t *testing.T) {
-	bubble(t, func(t *testing.T, store *memlock.Driver, locks *pawl.Client) {
+	bubble(t, func(t *testing.T, backend *memlock.Driver, locks *pawl.Client) {
 		ctx := t.Context()
 		// redsync, bsm: a fixed term and no renewal, if that is really wanted
 		fixed := locks.With(pawl.Options{TTL: 8 * time.Second, NoKeepalive: true})
@@ -692,7 +692,7 @@ func Test27NilAndZero(t *testing.T) {
 
 // 28. Locked by the web process, worked on and unlocked by a queue worker (asked for by redis-py, redsync, bsm users).
 func Test28Detach(t *testing.T) {
-	bubble(t, func(t *testing.T, store *memlock.Driver, web *pawl.Client) {
+	bubble(t, func(t *testing.T, backend *memlock.Driver, web *pawl.Client) {
 		lease, err := web.Mutex("upload:5").TryLock(t.Context())
 		if err != nil {
 			t.Fatal(err)
@@ -701,7 +701,7 @@ func Test28Detach(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		worker := pawl.New(store.Share())
+		worker := pawl.New(backend.Share())
 		defer worker.Close()
 		time.Sleep(20 * time.Second) // in the queue
 		l, err := worker.Attach(t.Context(), ticket)
@@ -721,7 +721,7 @@ func Test28Detach(t *testing.T) {
 // 29. TryDo, and a lock inside fn that is busy: errors.Is(err, ErrHeld) alone reads "skipped" where the job failed half
 // way. HeldError.Name tells them apart; the doc of TryDo has to say so.
 func Test29WhoseHeld(t *testing.T) {
-	bubble(t, func(t *testing.T, store *memlock.Driver, locks *pawl.Client) {
+	bubble(t, func(t *testing.T, backend *memlock.Driver, locks *pawl.Client) {
 		l, _ := locks.Mutex("inner").Lock(t.Context())
 		err := locks.Mutex("job").TryDo(t.Context(), func(ctx context.Context) error {
 			_, err := locks.Mutex("inner").TryLock(ctx)

@@ -56,7 +56,7 @@ func (l *Lease) end(reason endReason, rec *record) error {
 	}
 	c.expireLocked(h, now, &after)
 	l.markUnlockedLocked(&after)
-	h.minHold = h.minHold || reason == byUnlock
+	h.minHold = h.minHold || reason == byUnlock && h.Kind != driver.Once
 	heldFor := now.Sub(l.acquired)
 	var trace *leaseTrace // set while the Released event is still to be emitted
 	if h.loss == nil {

@@ -31,8 +31,8 @@ func (r *ran) String() string {
 	return strings.Join(r.runs, ", ")
 }
 
-// When the store is away, a tick is tried until the next one is due. Those that are over then are never made up; the
-// period that a node is started in is, unless SkipMissed says otherwise.
+// When the backend is away, a tick is tried until the next one is due. Those that are over then are never caught up;
+// the period that a node is started in is, unless SkipMissed says otherwise.
 func TestScheduleMissed(t *testing.T) {
 	for _, c := range []struct {
 		opts pawl.ScheduleOptions
@@ -41,14 +41,14 @@ func TestScheduleMissed(t *testing.T) {
 		{pawl.ScheduleOptions{}, "00:00 at 00:00:00, 00:01 at 00:01:00, 00:04 at 00:04:30, 00:05 at 00:05:00"},
 		{pawl.ScheduleOptions{SkipMissed: true}, "00:01 at 00:01:00, 00:04 at 00:04:30, 00:05 at 00:05:00"},
 	} {
-		bubble(t, func(t *testing.T, store *memlock.Driver, locks *pawl.Client) {
+		bubble(t, func(t *testing.T, backend *memlock.Driver, locks *pawl.Client) {
 			ctx, stop := context.WithTimeout(t.Context(), 5*time.Minute+30*time.Second)
 			defer stop()
 			go func() {
 				time.Sleep(90 * time.Second)
-				store.Break(errors.New("connection refused"))
+				backend.Break(errors.New("connection refused"))
 				time.Sleep(3 * time.Minute)
-				store.Break(nil)
+				backend.Break(nil)
 			}()
 			var r ran
 			err := locks.Schedule("job", time.Minute).With(c.opts).Run(ctx, func(ctx context.Context) error {
@@ -73,7 +73,7 @@ func TestScheduleLongJob(t *testing.T) {
 		{pawl.ScheduleOptions{}, "00:00 at 00:00:00, 00:02 at 00:02:30, 00:05 at 00:05:00, 00:07 at 00:07:30"},
 		{pawl.ScheduleOptions{SkipMissed: true}, "00:01 at 00:01:00, 00:04 at 00:04:00, 00:07 at 00:07:00"},
 	} {
-		bubble(t, func(t *testing.T, store *memlock.Driver, locks *pawl.Client) {
+		bubble(t, func(t *testing.T, backend *memlock.Driver, locks *pawl.Client) {
 			ctx, stop := context.WithTimeout(t.Context(), 9*time.Minute)
 			defer stop()
 			var r ran
@@ -90,7 +90,7 @@ func TestScheduleLongJob(t *testing.T) {
 
 // With Jitter each tick is run once, within the jitter after it, and not always by the same node.
 func TestScheduleJitter(t *testing.T) {
-	bubble(t, func(t *testing.T, store *memlock.Driver, _ *pawl.Client) {
+	bubble(t, func(t *testing.T, backend *memlock.Driver, _ *pawl.Client) {
 		ctx, stop := context.WithTimeout(t.Context(), time.Hour-time.Second)
 		defer stop()
 		var mu sync.Mutex
@@ -98,7 +98,7 @@ func TestScheduleJitter(t *testing.T) {
 		var wg sync.WaitGroup
 		for k := range 3 {
 			wg.Go(func() {
-				locks := pawl.New(store.Share())
+				locks := pawl.New(backend.Share())
 				defer locks.Close()
 				locks.Schedule("job", time.Minute).With(pawl.ScheduleOptions{Jitter: 10 * time.Second}).Run(ctx,
 					func(ctx context.Context) error {
@@ -128,14 +128,14 @@ func TestScheduleJitter(t *testing.T) {
 // A run that exceeds MaxHold is told by its context, and counts as the run of its tick: it would be no better on
 // another node.
 func TestScheduleMaxHold(t *testing.T) {
-	bubble(t, func(t *testing.T, store *memlock.Driver, _ *pawl.Client) {
+	bubble(t, func(t *testing.T, backend *memlock.Driver, _ *pawl.Client) {
 		ctx, stop := context.WithTimeout(t.Context(), 95*time.Minute)
 		defer stop()
 		var r ran
 		var wg sync.WaitGroup
 		for range 3 {
 			wg.Go(func() {
-				locks := pawl.New(store.Share()).With(pawl.Options{MaxHold: 10 * time.Minute})
+				locks := pawl.New(backend.Share()).With(pawl.Options{MaxHold: 10 * time.Minute})
 				defer locks.Close()
 				locks.Schedule("job", time.Hour).Run(ctx, func(ctx context.Context) error {
 					r.note(ctx, "")

@@ -67,9 +67,9 @@ func ExampleStriped_Any() {
 
 // Two processes sell from the same parts: nothing is sold twice, and many parts are worked on at once.
 func TestStripedSale(t *testing.T) {
-	bubble(t, func(t *testing.T, store *memlock.Driver, locks *pawl.Client) {
+	bubble(t, func(t *testing.T, backend *memlock.Driver, locks *pawl.Client) {
 		const parts, items, buyers = 8, 100, 300
-		other := pawl.New(store.Share())
+		other := pawl.New(backend.Share())
 		defer other.Close()
 		var mu sync.Mutex
 		var stock [parts]int
@@ -121,9 +121,9 @@ func TestStripedSale(t *testing.T) {
 }
 
 func TestStriped(t *testing.T) {
-	bubble(t, func(t *testing.T, store *memlock.Driver, locks *pawl.Client) {
+	bubble(t, func(t *testing.T, backend *memlock.Driver, locks *pawl.Client) {
 		ctx := t.Context()
-		other := pawl.New(store.Share())
+		other := pawl.New(backend.Share())
 		defer other.Close()
 		s := locks.Striped("s", 4)
 		want(t, "segments", s.Len(), 4)
@@ -165,7 +165,7 @@ func TestStriped(t *testing.T) {
 		want(t, "Any after all", <-ended, error(nil))
 		want(t, "then the others", visits(), "[1 2]")
 
-		// What ends it: the error of fn, a lost lease, a wait, a broken store.
+		// What ends it: the error of fn, a lost lease, a wait, a broken backend.
 		bad := errors.New("bad")
 		_, err = s.Any(ctx, 0, func(ctx context.Context, i int) (bool, error) { no(ctx, i); return false, bad })
 		want(t, "fn's error", err, bad)
@@ -174,7 +174,7 @@ func TestStriped(t *testing.T) {
 			bad)
 		visits()
 		found, err = s.Any(ctx, 3, func(ctx context.Context, i int) (bool, error) {
-			store.Expire(pawl.FromContext(ctx, "s#003").Name())
+			backend.Expire(pawl.FromContext(ctx, "s#003").Name())
 			<-ctx.Done()
 			return true, nil
 		})
@@ -192,10 +192,10 @@ func TestStriped(t *testing.T) {
 		wantIs(t, err, pawl.ErrHeld, context.DeadlineExceeded)
 		l1.Unlock()
 		visits()
-		store.Break(errors.New("connection refused"))
+		backend.Break(errors.New("connection refused"))
 		_, err = s.TryAny(ctx, 0, no)
 		want(t, "a broken store is not busy", err != nil && !errors.Is(err, pawl.ErrHeld), true)
-		store.Break(nil)
+		backend.Break(nil)
 		want(t, "and fn did not run", visits(), "[]")
 
 		// Several segments at once, in the order of everybody.

@@ -52,8 +52,8 @@ func TestPlans(t *testing.T) {
 	}
 }
 
-// nodes runs a job of the given length on nodes whose clocks are skewed, and answers how often each tick was run.
-func nodes(t *testing.T, store *memlock.Driver, skews []time.Duration, ticks int,
+// nodes runs a job of the given length on nodes whose clocks are skewed, and returns how often each tick was run.
+func nodes(t *testing.T, backend *memlock.Driver, skews []time.Duration, ticks int,
 	work func(ctx context.Context, node int)) map[time.Time]int {
 	t.Helper()
 	const period = time.Minute
@@ -63,7 +63,7 @@ func nodes(t *testing.T, store *memlock.Driver, skews []time.Duration, ticks int
 	var wg sync.WaitGroup
 	start := time.Now() // a whole minute
 	for k, skew := range skews {
-		locks := pawl.New(store.Share())
+		locks := pawl.New(backend.Share())
 		j := Job{Locks: locks, Name: "report", Plan: Every(period), now: func() time.Time {
 			return time.Now().Add(skew)
 		}}
@@ -138,8 +138,8 @@ func TestOverlap(t *testing.T) {
 // tick, and what cannot work is refused.
 func TestLossAndLimits(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		store := memlock.New()
-		locks := pawl.New(store)
+		backend := memlock.New()
+		locks := pawl.New(backend)
 		defer locks.Close()
 		j := Job{Locks: locks.With(pawl.Options{MaxHold: 10 * time.Second}), Name: "j", Plan: Every(time.Hour)}
 		err := j.Do(t.Context(), func(ctx context.Context) error {
@@ -163,7 +163,7 @@ func TestLossAndLimits(t *testing.T) {
 		} else if err := r.End(true); err != nil {
 			t.Error(err)
 		}
-		store.Break(errors.New("down"))
+		backend.Break(errors.New("down"))
 		var told error
 		j.OnError = func(err error) { told = err }
 		j.Name = "other"
@@ -172,7 +172,7 @@ func TestLossAndLimits(t *testing.T) {
 		if told == nil || errors.Is(told, pawl.ErrHeld) || ran {
 			t.Errorf("a store that is down: told %v, ran %v", told, ran)
 		}
-		store.Break(nil)
+		backend.Break(nil)
 		time.Sleep(time.Hour)
 		func() {
 			defer func() {

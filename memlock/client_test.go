@@ -13,7 +13,7 @@ import (
 
 func TestClient(t *testing.T) {
 	var mu sync.Mutex
-	opened := map[testing.TB][]*memlock.Driver{} // by case: a store does not cross bubbles
+	opened := map[testing.TB][]*memlock.Driver{} // by case: a backend does not cross bubbles
 	clienttest.Run(t, clienttest.Harness{
 		Open: func(t testing.TB) driver.Driver {
 			mu.Lock()

@@ -16,14 +16,14 @@ var everyKind = []driver.Kind{
 }
 
 func TestConformance(t *testing.T) {
-	var stores sync.Map // by case: a store does not cross bubbles
+	var stores sync.Map // by case: a backend does not cross bubbles
 	drivertest.Run(t, drivertest.Harness{
 		Open: func(t testing.TB) driver.Driver {
-			store, had := stores.LoadOrStore(t, memlock.New())
+			backend, had := stores.LoadOrStore(t, memlock.New())
 			if !had {
 				t.Cleanup(func() { stores.Delete(t) })
 			}
-			return store.(*memlock.Driver).Share()
+			return backend.(*memlock.Driver).Share()
 		},
 		Kinds:       everyKind,
 		Bubble:      synctest.Test,
@@ -31,22 +31,22 @@ func TestConformance(t *testing.T) {
 		Lost:        true,
 		Wanted:      true,
 		Delete: func(t testing.TB, name string) {
-			store, _ := stores.Load(t)
-			store.(*memlock.Driver).Expire(name)
+			backend, _ := stores.Load(t)
+			backend.(*memlock.Driver).Expire(name)
 		},
 	})
 }
 
-// One store for all cases at once, by the real clock.
+// One backend for all cases at once, by the real clock.
 func TestConformanceInRealTime(t *testing.T) {
-	store := memlock.New()
+	backend := memlock.New()
 	drivertest.Run(t, drivertest.Harness{
-		Open:        func(t testing.TB) driver.Driver { return store.Share() },
+		Open:        func(t testing.TB) driver.Driver { return backend.Share() },
 		Kinds:       everyKind,
 		MinTTL:      300 * time.Millisecond,
 		WriterFirst: true,
 		Lost:        true,
 		Wanted:      true,
-		Delete:      func(t testing.TB, name string) { store.Expire(name) },
+		Delete:      func(t testing.TB, name string) { backend.Expire(name) },
 	})
 }

@@ -97,7 +97,7 @@ func release(t *testing.T, d *Driver, a *asker) {
 	}
 }
 
-// empty wants a store in which nothing is left.
+// empty wants a backend in which nothing is left.
 func empty(t *testing.T, d *Driver) {
 	t.Helper()
 	d.s.mu.Lock()
@@ -225,7 +225,7 @@ func TestBadRequests(t *testing.T) {
 	}
 }
 
-// A bubble ends without Close, whatever is left in the store, and a name that got free leaves nothing.
+// A bubble ends without Close, whatever is left in the backend, and a name that got free leaves nothing.
 func TestNothingIsLeft(t *testing.T) {
 	var d *Driver
 	synctest.Test(t, func(t *testing.T) {
@@ -302,7 +302,7 @@ func TestForgottenTokensRise(t *testing.T) {
 	})
 }
 
-// The head of the line is told alone; if it does not come, the next is told a moment later.
+// The head of the queue is told alone; if it does not come, the next is told a moment later.
 func TestTheNextIsToldWhenTheHeadDoesNotCome(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d := New()

@@ -374,7 +374,7 @@ func TestEveryCaseCanFail(t *testing.T) {
 }
 
 // On a busy machine two clients may hear that the first tick was run when the second one is over. A tick whose client
-// dies is then lost to them, which is no fault of the store.
+// dies is then lost to them, which is no fault of the backend.
 func TestLateForTheTick(t *testing.T) {
 	begun := time.Date(2000, 1, 1, 0, 0, 0, 0, time.UTC) // as in every bubble
 	h := harness(hooks{try: func(_ context.Context, _ *badPlace, err error) error {

@@ -98,7 +98,7 @@ func (cs Case) Applies(h Harness, d driver.Driver) bool {
 }
 
 // Check runs this one case in the caller's goroutine (and bubble, whatever h.Bubble says: give the Slack that goes with
-// it). It fails t when the promise is broken, and when the case does not apply to the store.
+// it). It fails t when the promise is broken, and when the case does not apply to the backend.
 func (cs Case) Check(t testing.TB, h Harness) {
 	h = h.withDefaults()
 	d := h.Open(t)

@@ -87,7 +87,7 @@ func (a *ask) base() context.Context {
 	return a.p.ctx
 }
 
-// order checks the token of a lease that asked the store or was handed one.
+// order checks the token of a lease that asked the backend or was handed one.
 func (l *ledger) order(x *lease) {
 	t := l.tops[x.a.name]
 	if t == nil {

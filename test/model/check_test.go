@@ -9,7 +9,7 @@ import (
 	"github.com/pawl-lock/pawl/driver"
 )
 
-// wakeBound is how long a free name may stay free while somebody waits for it, even if the store's message got lost:
+// wakeBound is how long a free name may stay free while somebody waits for it, even if the backend's message got lost:
 // the client's longest sleep.
 const wakeBound = 10 * time.Second
 
@@ -109,7 +109,7 @@ func (l *ledger) checkLease(x *lease, stored map[string]bool) {
 	}
 }
 
-// checkLines checks that each client has one contender in each line of the store (of fair locks: one a waiter).
+// checkLines checks that each client has one contender in each line of the backend (of fair locks: one a waiter).
 func (l *ledger) checkLines() {
 	type key struct {
 		w    *wire
@@ -130,7 +130,7 @@ func (l *ledger) checkLines() {
 	}
 }
 
-// checkOwner checks that somebody uses what the store shows as held. h is nil for what a minimum hold keeps.
+// checkOwner checks that somebody uses what the backend shows as held. h is nil for what a minimum hold keeps.
 func (l *ledger) checkOwner(h *hold, procs []*proc) {
 	if h == nil || h.detached || h.TTL == linger.TTL || len(l.on(h)) > 0 {
 		return
@@ -154,7 +154,7 @@ func (l *ledger) checkWake(r driver.Record, procs []*proc) {
 	now := time.Now()
 	waits, calm := false, true
 	for _, p := range procs {
-		// A place in line that its owner can neither use nor leave stays there for its TTL, in front of others.
+		// A queue position that its owner can neither use nor leave stays there for its TTL, in front of others.
 		bound := wakeBound
 		if p.closing() {
 			bound = pawl.DefaultTTL + time.Second

@@ -11,7 +11,7 @@ import (
 	"github.com/pawl-lock/pawl"
 )
 
-// Close ends every kind of wait with ErrClosed, at once, and nothing of them is left in the store.
+// Close ends every kind of wait with ErrClosed, at once, and nothing of them is left in the backend.
 func TestCloseEndsWaits(t *testing.T) {
 	bubble(t, func(t *world) {
 		a, wire := t.process()
@@ -148,7 +148,7 @@ func TestCloseNamesWhatIsLeft(t *testing.T) {
 	})
 }
 
-// Close on a store that does not answer ends too.
+// Close on a backend that does not respond ends too.
 func TestCloseOfABrokenStore(t *testing.T) {
 	for _, f := range []fault{{Never: true, Err: errBroken}, {Never: true, Hang: true}} {
 		t.Run(map[bool]string{false: "refused", true: "silent"}[f.Hang], func(t *testing.T) {

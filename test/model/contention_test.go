@@ -13,7 +13,7 @@ import (
 
 // TestContention lets goroutines of two processes fight for one name in real time, where the windows between two steps
 // of the client are hit that fake time passes over. It found a semaphore's leader that was handed a lease after it had
-// looked and before it asked the store: it got a permit twice, and one was never given back.
+// looked and before it asked the backend: it got a permit twice, and one was never released.
 func TestContention(t *testing.T) {
 	const rounds = 4000
 	var in, most, writers atomic.Int32

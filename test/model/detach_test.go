@@ -41,7 +41,7 @@ func TestDetachAndAttach(t *testing.T) {
 				wantIs(t, context.Cause(work), pawl.ErrNotHeld)
 				_, err = l.Detach()
 				wantIs(t, err, pawl.ErrNotHeld)
-				waiting := t.lock(t.Context(), other(a)) // a knows nothing of it any more and asks the store
+				waiting := t.lock(t.Context(), other(a)) // a knows nothing of it any more and asks the backend
 				time.Sleep(9 * time.Second)
 				want(t, "renewals meanwhile", wire.Calls("Renew"), 0)
 				l2, err := b.Attach(t.Context(), ticket)

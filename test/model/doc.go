@@ -6,11 +6,11 @@
 //
 // # The state machine
 //
-// TestMachine lets several clients of one store lock, re-enter, unlock, cancel, detach, close and call All and Once in
-// a random order and at random instants, with options such as MinHold. Meanwhile responses get lost or come late, stores
-// break, holds expire or are force-released, and loggers and hooks block or panic. A ledger that
-// sees both the callers' side and every call to the store checks after each step what package pawl promises: exclusion,
-// order of tokens, no release under a live lease, nothing left behind, no wake-up lost.
+// TestMachine lets several clients of one backend lock, re-enter, unlock, cancel, detach, close and call All and Once
+// in a random order and at random instants, with options such as MinHold. Meanwhile responses get lost or come late,
+// backends break, holds expire or are force-released, and loggers and hooks block or panic. A ledger that sees both the
+// callers' side and every call to the backend checks after each step what package pawl promises: exclusion, order of
+// tokens, no release under a live lease, nothing left behind, no wake-up lost.
 //
 // A plain go test runs it for a few seconds. For longer runs use rapid's own flags or environment:
 //
@@ -26,5 +26,5 @@
 // # What cannot be simulated here
 //
 // A suspended machine: in a synctest bubble the clock that goes on during suspend and the one that stands still are the
-// same. A stopped process is tested as a store that does not answer.
+// same. A stopped process is tested as a backend that does not respond.
 package model

@@ -32,7 +32,7 @@ func (t *world) crowd(n int, k pawl.Locker, d time.Duration, in func(*pawl.Lease
 	return &wg
 }
 
-// What one process hands on before it asks the store again.
+// What one process hands on before it asks the backend again.
 func TestHandOff(t *testing.T) {
 	const n = 1200
 	for _, c := range []struct {
@@ -155,7 +155,7 @@ func TestFairAcrossProcesses(t *testing.T) {
 	})
 }
 
-// A grant that may be lost soon goes back to the store.
+// A grant that may be lost soon goes back to the backend.
 func TestNoHandOffWithLittleTrust(t *testing.T) {
 	bubble(t, func(t *world) {
 		a, wire := t.process(pawl.Options{TTL: 3 * time.Second, Linger: time.Second})

@@ -13,25 +13,25 @@ import (
 	"github.com/pawl-lock/pawl/memlock"
 )
 
-// ledger keeps the books of both sides: what callers were told, and what was asked of the store. Whatever contradicts a
-// promise is noted in bad.
+// ledger keeps the books of both sides: what callers were told, and what was asked of the backend. Whatever contradicts
+// a promise is noted in bad.
 type ledger struct {
-	god   *memlock.Driver // sees the store as it is
+	god   *memlock.Driver // sees the backend as it is
 	start time.Time
 
 	seesAllLeases bool // every lease is entered by got
 
-	store sync.Mutex // over a change of the store and its entry in the books
+	store sync.Mutex // over a change of the backend and its entry in the books
 
 	mu       sync.Mutex
 	ids      map[string]bool       // holds that were ever asked for
 	undone   map[string]time.Time  // a Release or a Leave was sent for them; when
-	byID     map[string]*hold      // what the store granted
+	byID     map[string]*hold      // what the backend granted
 	leases   []*lease              // that were not unlocked, or whose Unlock has not returned
 	over     []*lease              // the others
 	asks     map[*ask]bool         // calls of Lock and TryLock under way
-	inLine   map[*place]bool       // places that the client has in a line of the store
-	owed     map[*place]bool       // places whose Try had no answer: they must be left
+	inLine   map[*place]bool       // places that the client has in a line of the backend
+	owed     map[*place]bool       // places whose Try had no response: they must be left
 	unsure   map[string]*place     // by ID: those that kept their turn and got in: they must be left after the release
 	tops     map[string]*top       // by name
 	grants   map[string]int        // by name: how many there were
@@ -46,7 +46,7 @@ type ledger struct {
 // top are the largest tokens seen of a name.
 type top struct{ any, alone int64 }
 
-// hold is what the store granted.
+// hold is what the backend granted.
 type hold struct {
 	driver.Hold
 	span     int
@@ -173,7 +173,7 @@ func isAny(err error, targets ...error) bool {
 // alone reports whether a kind excludes all others.
 func alone(k driver.Kind) bool { return !k.Shared() }
 
-// The side of the store.
+// The side of the backend.
 
 func (l *ledger) entered(w *wire, r driver.Request) {
 	l.mu.Lock()
@@ -246,7 +246,7 @@ func (l *ledger) releasing(w *wire, h driver.Hold, end driver.End, steal bool) {
 	}
 }
 
-// released is told of a release that the store confirmed.
+// released is told of a release that the backend confirmed.
 func (l *ledger) released(h driver.Hold) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -280,7 +280,7 @@ func (l *ledger) renewing(w *wire, hs []driver.Hold) {
 	}
 }
 
-// rob notes that the store's holds of a name, or one of them, end without their holders, and lets them end.
+// rob notes that the backend's holds of a name, or one of them, end without their holders, and lets them end.
 func (l *ledger) rob(name, id string, how func()) {
 	l.store.Lock()
 	defer l.store.Unlock()

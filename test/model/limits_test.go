@@ -11,7 +11,7 @@ import (
 	"github.com/pawl-lock/pawl"
 )
 
-// MaxHold ends the lease, frees nothing under running work, and lets the store's hold run out.
+// MaxHold ends the lease, frees nothing under running work, and lets the backend's hold run out.
 func TestMaxHold(t *testing.T) {
 	bubble(t, func(t *world) {
 		a, wire := t.process(pawl.Options{MaxHold: 45 * time.Second})
@@ -60,7 +60,7 @@ func TestMaxHoldOfEachHolder(t *testing.T) {
 		begin := time.Now()
 		<-l2.Done()
 		want(t, "second had", time.Since(begin), time.Second)
-		time.Sleep(3 * time.Second) // the store's hold runs out, though l2 is never unlocked
+		time.Sleep(3 * time.Second) // the backend's hold runs out, though l2 is never unlocked
 		l3 := t.got(third)
 		l3.Unlock()
 		l2.Unlock()

@@ -11,7 +11,7 @@ import (
 
 var lingering = pawl.Options{Linger: 100 * time.Millisecond}
 
-// The next local caller takes over what lingers without a call to the store, again and again.
+// The next local caller takes over what lingers without a call to the backend, again and again.
 func TestLingerCostsNothing(t *testing.T) {
 	bubble(t, func(t *world) {
 		a, wire := t.process(lingering)
@@ -50,7 +50,7 @@ func TestLingerEnds(t *testing.T) {
 	})
 }
 
-// What lingers is given back at once when another process queues for it, and does not linger while one does.
+// What lingers is released at once when another process queues for it, and does not linger while one does.
 func TestLingerGivesWay(t *testing.T) {
 	bubble(t, func(t *world) {
 		a, wire := t.process(pawl.Options{Linger: 10 * time.Second})
@@ -92,7 +92,7 @@ func TestLingerKeepsTheSlice(t *testing.T) {
 	}
 }
 
-// What lingers is no use to a caller with another policy, or another kind of lock: it is given back for them.
+// What lingers is no use to a caller with another policy, or another kind of lock: it is released for them.
 func TestLingerForEqualsOnly(t *testing.T) {
 	bubble(t, func(t *world) {
 		a, wire := t.process(pawl.Options{Linger: 10 * time.Second})
@@ -108,7 +108,7 @@ func TestLingerForEqualsOnly(t *testing.T) {
 	})
 }
 
-// A lingering hold that is lost is no event and nobody's problem: the next caller asks the store.
+// A lingering hold that is lost is no event and nobody's problem: the next caller asks the backend.
 func TestLingerLost(t *testing.T) {
 	bubble(t, func(t *world) {
 		var lost atomic.Int32
@@ -131,7 +131,7 @@ func TestLingerLost(t *testing.T) {
 	})
 }
 
-// While it lingers it is renewed, and given back when the client closes.
+// While it lingers it is renewed, and released when the client closes.
 func TestLingerUntilClose(t *testing.T) {
 	bubble(t, func(t *world) {
 		a, wire := t.process(pawl.Options{Linger: time.Hour, TTL: time.Second})

@@ -14,7 +14,7 @@ import (
 	"github.com/pawl-lock/pawl/memlock"
 )
 
-// world is a store in fake time and the processes that use it.
+// world is a backend in fake time and the processes that use it.
 type world struct {
 	*testing.T
 	store  *memlock.Driver
@@ -22,7 +22,8 @@ type world struct {
 	procs  []*proc
 }
 
-// bubble runs f in fake time over a fresh store. The ledger watches that the clients keep to the rules of the seam.
+// bubble runs f in fake time over a fresh backend. The ledger watches that the clients keep to the rules of the driver
+// interface.
 func bubble(t *testing.T, f func(t *world)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
@@ -114,7 +115,7 @@ func (t *world) got(ch <-chan answer) *pawl.Lease {
 	return a.l
 }
 
-// ended is the answer of a call that has to be over by now.
+// ended is the response of a call that has to be over by now.
 func (t *world) ended(ch <-chan answer) answer {
 	t.Helper()
 	synctest.Wait()

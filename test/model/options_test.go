@@ -8,7 +8,7 @@ import (
 	"github.com/pawl-lock/pawl"
 )
 
-// Options that cannot work are told by every acquire, before the store is asked; the others are taken as they are.
+// Options that cannot work are told by every acquire, before the backend is asked; the others are taken as they are.
 func TestOptions(t *testing.T) {
 	const day = 24 * time.Hour
 	for _, c := range []struct {

@@ -74,7 +74,7 @@ func (p *proc) closing() bool {
 	return p.ends
 }
 
-// cut says whether the process is cut off from the store.
+// cut says whether the process is cut off from the backend.
 func (p *proc) cut() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -40,7 +40,7 @@ func waiters(t *world) int {
 	return r.Waiters
 }
 
-// A thousand waiting goroutines are one contender in the store, and asking for a taken name costs it nothing more.
+// A thousand waiting goroutines are one contender in the backend, and asking for a taken name costs it nothing more.
 func TestOneContenderAName(t *testing.T) {
 	for kind := range lockers(nil) {
 		t.Run(kind, func(t *testing.T) {
@@ -71,7 +71,7 @@ func TestOneContenderAName(t *testing.T) {
 	}
 }
 
-// The queue is served in the order of arrival, whether the lock is handed on or comes from the store.
+// The queue is served in the order of arrival, whether the lock is handed on or comes from the backend.
 func TestQueueOrder(t *testing.T) {
 	for kind := range lockers(nil) {
 		for _, hold := range []time.Duration{0, 2 * time.Millisecond, time.Second} {
@@ -103,7 +103,7 @@ func TestQueueOrder(t *testing.T) {
 	}
 }
 
-// When the waiter that stands in the store's line gives up, its place passes to the next one here, and is not lost to
+// When the waiter that stands in the backend's line gives up, its place passes to the next one here, and is not lost to
 // other processes that came later.
 func TestCancelledLeaderLeavesItsPlace(t *testing.T) {
 	for kind := range lockers(nil) {
@@ -152,7 +152,7 @@ func TestCancelledLeaderOfAnotherWeight(t *testing.T) {
 	})
 }
 
-// A wait that is over in the local queue costs the store nothing, and says who is in the way.
+// A wait that is over in the local queue costs the backend nothing, and says who is in the way.
 func TestCancelledInTheQueue(t *testing.T) {
 	bubble(t, func(t *world) {
 		a, wire := t.process()

@@ -80,7 +80,7 @@ func TestReadersInsideAWriter(t *testing.T) {
 	})
 }
 
-// Ending the outer lease ends the inner ones and those who wait for one; the store's hold ends with the last of them.
+// Ending the outer lease ends the inner ones and those who wait for one; the backend's hold ends with the last of them.
 func TestOuterEndsInner(t *testing.T) {
 	bubble(t, func(t *world) {
 		a, wire := t.process()
@@ -127,7 +127,7 @@ func TestInnerIsLostWithOuter(t *testing.T) {
 	})
 }
 
-// Re-entry needs a lease of the same name, client and family; another client over the same store is a stranger.
+// Re-entry needs a lease of the same name, client and family; another client over the same backend is a stranger.
 func TestNoReentry(t *testing.T) {
 	bubble(t, func(t *world) {
 		a, _ := t.process()

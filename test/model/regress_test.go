@@ -20,7 +20,7 @@ func TestStealKeepsTokensRising(t *testing.T) {
 		a, _ := t.process(pawl.Options{Linger: time.Second})
 		b, _ := t.process()
 		var last int64
-		for range 5 { // one grant of the store, five tokens
+		for range 5 { // one grant of the backend, five tokens
 			l := t.must(a.Mutex("x"))
 			last = l.Token()
 			l.Unlock()
@@ -34,7 +34,7 @@ func TestStealKeepsTokensRising(t *testing.T) {
 	})
 }
 
-// A reader shared a grant that was being given back: it held nothing, for ever, and nothing told it.
+// A reader shared a grant that was being released: it held nothing, for ever, and nothing told it.
 func TestNoReaderJoinsADrainingGrant(t *testing.T) {
 	bubble(t, func(t *world) {
 		a, wire := t.process()
@@ -106,7 +106,7 @@ func TestAllSaysWhatEndedTheWait(t *testing.T) {
 	})
 }
 
-// Of two signals that came before the answer to the request, only one was kept: Wanted hid Lost.
+// Of two signals that came before the response to the request, only one was kept: Wanted hid Lost.
 func TestLostBeforeTheAnswer(t *testing.T) {
 	bubble(t, func(t *world) {
 		a, wire := t.process()
@@ -123,8 +123,8 @@ func TestLostBeforeTheAnswer(t *testing.T) {
 	})
 }
 
-// An Unlock whose first request did its work without an answer was called lost when a later request was refused and one
-// after that found nothing.
+// An Unlock whose first request did its work without a response was called lost when a later request was refused and
+// one after that found nothing.
 func TestUnlockAnsweredAtTheThirdAttempt(t *testing.T) {
 	bubble(t, func(t *world) {
 		a, wire := t.process()
@@ -175,7 +175,7 @@ func TestNoEventsOfALeaseThatNobodyGot(t *testing.T) {
 	})
 }
 
-// Unlock of a closed client went on asking the closed driver for as long as a store may take to answer.
+// Unlock of a closed client went on asking the closed driver for as long as a backend may take to answer.
 func TestUnlockAfterCloseIsQuick(t *testing.T) {
 	bubble(t, func(t *world) {
 		a, _ := t.process()
@@ -189,8 +189,8 @@ func TestUnlockAfterCloseIsQuick(t *testing.T) {
 	})
 }
 
-// A renewal that was under way could reach the store after an Unlock that had given up, and prolong what was to be free
-// by then.
+// A renewal that was under way could reach the backend after an Unlock that had given up, and prolong what was to be
+// free by then.
 func TestUnlockOutlivesARenewal(t *testing.T) {
 	bubble(t, func(t *world) {
 		a, wire := t.process()
@@ -220,7 +220,7 @@ func TestUnlockOutlivesARenewal(t *testing.T) {
 	})
 }
 
-// An Unlock that reached the store late kept the name for MinHold from then.
+// An Unlock that reached the backend late kept the name for MinHold from then.
 func TestMinHoldCountsFromTheStart(t *testing.T) {
 	bubble(t, func(t *world) {
 		a, wire := t.process(pawl.Options{MinHold: 10 * time.Second})
@@ -367,7 +367,7 @@ type stubborn struct {
 func (s stubborn) Err() error { return s.ended.Err() }
 
 // A waiter that rode out an outage began a new request every second and left each of them in parallel, again and again:
-// forty requests a second to a store that was down.
+// forty requests a second to a backend that was down.
 func TestOutageIsNoStorm(t *testing.T) {
 	bubble(t, func(t *world) {
 		a, wire := t.process()

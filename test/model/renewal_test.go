@@ -46,7 +46,7 @@ func TestRenewalsAreBatched(t *testing.T) {
 	})
 }
 
-// An outage that is shorter than the trust costs nothing; a longer one ends the lease before the store can give the
+// An outage that is shorter than the trust costs nothing; a longer one ends the lease before the backend can give the
 // name away, and says why.
 func TestOutage(t *testing.T) {
 	for _, ttl := range []time.Duration{100 * time.Millisecond, 3 * time.Second, 30 * time.Second} {
@@ -103,11 +103,11 @@ func TestOutage(t *testing.T) {
 	}
 }
 
-// A lease is trusted for less than the store keeps it, however late the answers are.
+// A lease is trusted for less than the backend keeps it, however late the responses are.
 func TestTrustEndsBeforeTheStoresHold(t *testing.T) {
 	for _, ttl := range []time.Duration{6 * time.Millisecond, 100 * time.Millisecond, 3 * time.Second, 30 * time.Second,
 		time.Hour} {
-		for _, share := range []time.Duration{0, 20, 5, 3, 2} { // an answer comes after ttl/share
+		for _, share := range []time.Duration{0, 20, 5, 3, 2} { // a response comes after ttl/share
 			t.Run(fmt.Sprint(ttl, share), func(t *testing.T) {
 				bubble(t, func(t *world) {
 					a, wire := t.process(pawl.Options{TTL: ttl})
@@ -119,9 +119,9 @@ func TestTrustEndsBeforeTheStoresHold(t *testing.T) {
 					wire.all("Try", fault{After: late})
 					wire.all("Renew", fault{Before: late / 2, After: late / 2})
 					ch := t.lock(t.Context(), a.Mutex("x"))
-					got := <-ch // perhaps at the second try: the first one waits for an answer for less than a TTL
+					got := <-ch // perhaps at the second try: the first one waits for a response for less than a TTL
 					if share == 2 && isAny(got.err, pawl.ErrUnknown) {
-						return // a store that takes half a TTL may be too slow
+						return // a backend that takes half a TTL may be too slow
 					}
 					l := got.l
 					for end := time.Now().Add(3 * ttl); time.Now().Before(end) && l.Err() == nil; time.Sleep(ttl / 50) {
@@ -153,7 +153,7 @@ func TestTrustEndsBeforeTheStoresHold(t *testing.T) {
 	}
 }
 
-// An answer that comes when the trust is over is no lease, and what it took is given back.
+// A response that comes when the trust is over is no lease, and what it took is released.
 func TestAnswerAfterTheTrust(t *testing.T) {
 	bubble(t, func(t *world) {
 		a, wire := t.process(pawl.Options{TTL: time.Second})
@@ -168,7 +168,7 @@ func TestAnswerAfterTheTrust(t *testing.T) {
 	})
 }
 
-// A store that answers with a shorter TTL than was asked for is believed.
+// A backend that answers with a shorter TTL than was asked for is believed.
 func TestShorterGrant(t *testing.T) {
 	bubble(t, func(t *world) {
 		_, wire := t.process()
@@ -211,7 +211,7 @@ func TestNoKeepalive(t *testing.T) {
 	})
 }
 
-// The store's word that a hold is gone ends the lease at the next renewal, also when no message came.
+// The backend's word that a hold is gone ends the lease at the next renewal, also when no message came.
 func TestRevokedAtTheNextRenewal(t *testing.T) {
 	bubble(t, func(t *world) {
 		a, wire := t.process()

@@ -21,7 +21,7 @@ func TestReadersShareAGrant(t *testing.T) {
 			time.Sleep(400 * time.Microsecond)
 		}
 		want(t, "tries", wire.Calls("Try"), 1)
-		time.Sleep(2 * time.Millisecond) // over: a new reader stands behind whoever queues in the store
+		time.Sleep(2 * time.Millisecond) // over: a new reader stands behind whoever queues in the backend
 		late := t.must(a.RWMutex("x").RLocker())
 		want(t, "tries", wire.Calls("Try"), 2)
 		if late.ID() == rs[0].ID() || late.Token() <= rs[0].Token() {
@@ -37,7 +37,7 @@ func TestReadersShareAGrant(t *testing.T) {
 	})
 }
 
-// Readers of other policies do not share, since the store keeps a TTL and a note a hold.
+// Readers of other policies do not share, since the backend keeps a TTL and a note a hold.
 func TestReadersOfOtherPoliciesDoNotShare(t *testing.T) {
 	bubble(t, func(t *world) {
 		a, wire := t.process()

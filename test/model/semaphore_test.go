@@ -7,7 +7,7 @@ import (
 	"github.com/pawl-lock/pawl"
 )
 
-// As many waiters get in as there are permits given back, in one instant, those of other processes too.
+// As many waiters get in as there are permits released, in one instant, those of other processes too.
 func TestPermitsWakeAsManyAsFit(t *testing.T) {
 	bubble(t, func(t *world) {
 		a, _ := t.process()
@@ -83,11 +83,11 @@ func TestHeavyIsNotStarved(t *testing.T) {
 	}
 }
 
-// A permit passes to the next waiter of this process without the store, if that one asks for as many.
+// A permit passes to the next waiter of this process without the backend, if that one asks for as many.
 func TestPermitHandOff(t *testing.T) {
 	bubble(t, func(t *world) {
 		a, wire := t.process()
-		held := t.must(a.Semaphore("x", 1)) // nobody waits: one token, and back to the store
+		held := t.must(a.Semaphore("x", 1)) // nobody waits: one token, and back to the backend
 		first := t.lock(t.Context(), a.Semaphore("x", 1))
 		second := t.lock(t.Context(), a.Semaphore("x", 1))
 		third := t.lock(t.Context(), a.Semaphore("x", 1))
@@ -129,7 +129,7 @@ func TestPermitHandOffToEqualsOnly(t *testing.T) {
 	})
 }
 
-// The limit in the store counts for everybody, and permits that can never be had are refused at once.
+// The limit in the backend counts for everybody, and permits that can never be had are refused at once.
 func TestPermitLimits(t *testing.T) {
 	bubble(t, func(t *world) {
 		a, wire := t.process()

@@ -9,7 +9,7 @@ import (
 	"pgregory.net/rapid"
 )
 
-// The steps of the machine. Each draws what it needs and answers what to do; nil: there is nothing to do it with.
+// The steps of the machine. Each draws what it needs and returns what to do; nil: there is nothing to do it with.
 
 // some draws one of xs; false: there is none.
 func some[T any](t *rapid.T, what string, xs []T) (x T, ok bool) {
@@ -321,7 +321,7 @@ func (m *machine) breakStore(t *rapid.T) func() {
 	}
 }
 
-// slow makes the answers to a process late, by more than the margin of its trust and less than a renewal waits.
+// slow makes the responses to a process late, by more than the margin of its trust and less than a renewal waits.
 func (m *machine) slow(t *rapid.T) func() {
 	return m.slowdown(t, m.open(t))
 }

@@ -43,8 +43,8 @@ func TestUnlockManyTimes(t *testing.T) {
 	})
 }
 
-// An Unlock that the store does not confirm ends all the same, within its bound, says so, and goes on in the
-// background: the name is free as soon as the store answers, and by FreeBy if it never does.
+// An Unlock that the backend does not confirm ends all the same, within its bound, says so, and goes on in the
+// background: the name is free as soon as the backend answers, and by FreeBy if it never does.
 func TestUnlockUnknown(t *testing.T) {
 	for _, c := range []struct {
 		name string
@@ -93,7 +93,7 @@ func TestUnlockUnknown(t *testing.T) {
 	}
 }
 
-// A lost answer to an Unlock is made good within the call.
+// A lost response to an Unlock is made good within the call.
 func TestUnlockAnswerLost(t *testing.T) {
 	bubble(t, func(t *world) {
 		a, wire := t.process()
@@ -122,7 +122,7 @@ func TestUnlockIsBoundByTheTrust(t *testing.T) {
 	})
 }
 
-// An Unlock after the loss says so, frees at once what the store still has, and touches nothing of the next holder.
+// An Unlock after the loss says so, frees at once what the backend still has, and touches nothing of the next holder.
 func TestUnlockAfterTheLoss(t *testing.T) {
 	bubble(t, func(t *world) {
 		a, wire := t.process(pawl.Options{TTL: 3 * time.Second})
@@ -131,7 +131,7 @@ func TestUnlockAfterTheLoss(t *testing.T) {
 		wire.cut(errBroken)
 		<-l.Done()
 		wire.mend()
-		wantIs(t, l.Unlock(), pawl.ErrLost) // the store would keep it for another 300 ms
+		wantIs(t, l.Unlock(), pawl.ErrLost) // the backend would keep it for another 300 ms
 		synctest.Wait()
 		next := t.must(b.Mutex("x"))
 		wantIs(t, l.Unlock(), pawl.ErrNotHeld)
@@ -142,8 +142,8 @@ func TestUnlockAfterTheLoss(t *testing.T) {
 	})
 }
 
-// A Lock whose answer does not come takes nothing: what it may have got is given back in the background, now, when the
-// store can be reached again, or when its late request arrives.
+// A Lock whose response does not come takes nothing: what it may have got is released in the background, now, when the
+// backend can be reached again, or when its late request arrives.
 func TestLockUnknown(t *testing.T) {
 	for _, c := range []struct {
 		name string
@@ -220,7 +220,7 @@ func TestStoreFailsWhileTheQueueForms(t *testing.T) {
 	})
 }
 
-// A store that fails for longer than a TTL ends the waits of all who have waited that long, at once.
+// A backend that fails for longer than a TTL ends the waits of all who have waited that long, at once.
 func TestStoreIsDown(t *testing.T) {
 	bubble(t, func(t *world) {
 		a, wire := t.process()
@@ -252,7 +252,7 @@ func TestStoreIsDown(t *testing.T) {
 	})
 }
 
-// A Lock that is in line rides out a failing store for one TTL, and takes the lock when it is back.
+// A Lock that is queued rides out a failing backend for one TTL, and takes the lock when it is back.
 func TestWaitOverAnOutage(t *testing.T) {
 	for _, err := range []error{errBroken, errCertain} {
 		t.Run(err.Error(), func(t *testing.T) {

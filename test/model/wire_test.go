@@ -12,7 +12,7 @@ import (
 	"github.com/pawl-lock/pawl/memlock"
 )
 
-// wire is one process's connection to the store, on which requests and answers get late or lost. It embeds memlock's
+// wire is one process's connection to the backend, on which requests and returns get late or lost. It embeds memlock's
 // driver by its type, so that the optional interfaces stay.
 type wire struct {
 	*memlock.Driver
@@ -41,8 +41,8 @@ type fault struct {
 	Before time.Duration // the request takes this long; it arrives even if the caller has given up
 	Recall bool          // with Before: it does not arrive any more once the caller has given up
 	Never  bool          // the request does not arrive at all
-	After  time.Duration // the answer takes this long
-	Lost   bool          // the answer does not come: Err at once
+	After  time.Duration // the response takes this long
+	Lost   bool          // the response does not come: Err at once
 	Hang   bool          // with Never or Lost: nothing comes, not even an error, until the caller gives up
 	Err    error         // default: io.ErrUnexpectedEOF
 }
@@ -85,7 +85,7 @@ func (w *wire) drop(s driver.Signal, n int) {
 	w.mute[s] += n
 }
 
-// cut ends the connection until mend: calls fail with err, and nothing is heard from the store.
+// cut ends the connection until mend: calls fail with err, and nothing is heard from the backend.
 func (w *wire) cut(err error) {
 	w.mu.Lock()
 	w.dead, w.faulty = true, time.Now()
@@ -172,8 +172,8 @@ const forever = 1000 * time.Hour
 
 var errSlow = errors.New("no answer within the TTL")
 
-// send carries one call. do is what the store does; it is called at most once, perhaps after send has returned. Nobody
-// waits longer than ttl for an answer.
+// send carries one call. do is what the backend does; it is called at most once, perhaps after send has returned.
+// Nobody waits longer than ttl for a response.
 func send[T any](w *wire, ctx context.Context, ttl time.Duration, method string,
 	do func(context.Context) (T, error)) (T, error) {
 	ctx, stop := context.WithTimeoutCause(ctx, ttl, errSlow)
@@ -262,8 +262,8 @@ type place struct {
 	busy   bool
 	state  string // "", "in line", "granted", "unknown", "left"
 	leaves int
-	lined  bool // it is in line, and may try again after a lost reply
-	unsure bool // a Try had no answer
+	lined  bool // it is queued, and may try again after a lost reply
+	unsure bool // a Try had no response
 }
 
 func (p *place) begin(call string) {

@@ -34,7 +34,7 @@ const (
 	longTTL = time.Minute
 )
 
-// backend is one store that the programs run over.
+// backend is one backend that the programs run over.
 type backend struct {
 	name    string
 	url     string

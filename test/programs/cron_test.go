@@ -161,7 +161,7 @@ func cron(t *testing.T, b *backend) {
 		len(excused))
 }
 
-// noOnce and noSchedule: what a store cannot carry is refused in words, at the first call.
+// noOnce and noSchedule: what a backend cannot carry is refused in words, at the first call.
 func noOnce(t *testing.T, b *backend) {
 	refused(t, b, func(locks *pawl.Client) error {
 		_, err := pawl.Once(t.Context(), locks, "k", time.Hour, func(context.Context) (int, error) { return 1, nil })
@@ -169,7 +169,7 @@ func noOnce(t *testing.T, b *backend) {
 	})
 }
 
-// someTicks: a store that keeps no record of what was done runs ticks too, and only loses those whose node dies.
+// someTicks: a backend that keeps no record of what was done runs ticks too, and only loses those whose node dies.
 func someTicks(t *testing.T, b *backend) {
 	locks, err := open(b.url, b.memory, pawl.Options{})
 	if err != nil {

@@ -315,7 +315,7 @@ func gateGuards(t *testing.T, b *backend) {
 	ctx, stop := context.WithTimeout(t.Context(), patience)
 	defer stop()
 	var slow *pawl.Lease
-	for slow == nil || slow.Err() != nil { // a store may take longer than a TTL once
+	for slow == nil || slow.Err() != nil { // a backend may take longer than a TTL once
 		l, err := two[0].Mutex("gate").Lock(ctx)
 		if err != nil && ctx.Err() != nil {
 			t.Fatal(err)

@@ -90,7 +90,7 @@ func (w *worker) open(ttl time.Duration) (*pawl.Client, error) {
 	}})
 }
 
-// lock takes a lock, also from a store that answers errors for a while: it may be down, or the machine busy.
+// lock takes a lock, also from a backend that answers errors for a while: it may be down, or the machine busy.
 func (w *worker) lock(l interface {
 	Lock(context.Context) (*pawl.Lease, error)
 }) (*pawl.Lease, error) {
@@ -279,8 +279,8 @@ func (p *process) kill() {
 	<-p.ended
 }
 
-// stop freezes the process, and answers when it stands still: outside of a write, where a file is the store. Whoever is
-// stopped inside of one keeps the whole file locked, and nobody can help that.
+// stop freezes the process, and returns when it stands still: outside of a write, where a file is the backend. Whoever
+// is stopped inside of one keeps the whole file locked, and nobody can help that.
 func (p *process) stop() {
 	p.t.Helper()
 	for begin := time.Now(); time.Since(begin) < patience; time.Sleep(50 * time.Millisecond) {

@@ -1,4 +1,4 @@
-// Package traces sees to it that what a store's client traces belongs to the caller whose request it is.
+// Package traces sees to it that what a backend's client traces belongs to the caller whose request it is.
 package traces
 
 import (
@@ -71,8 +71,8 @@ func (c traced) Do(ctx context.Context, cmd rueidis.Completed) rueidis.RedisResu
 	return c.Client.Do(ctx, cmd)
 }
 
-// A tracer of the store's client finds the caller of a Lock in the context of its request, and that of the lease in the
-// Unlock's.
+// A tracer of the backend's client finds the caller of a Lock in the context of its request, and that of the lease in
+// the Unlock's.
 func TestRequestsKnowTheirCaller(t *testing.T) {
 	for name, open := range map[string]func(t *testing.T, c *callers) driver.Driver{
 		"postgres": func(t *testing.T, c *callers) driver.Driver {
