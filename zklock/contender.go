@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/go-zookeeper/zk"
@@ -31,7 +32,8 @@ type contender struct {
 	lastWrite driver.Instant  // before the request that created its node or its leases
 	reserved  int             // bytes of the budget
 	watched   []target
-	queued    bool // a Try has reported that it waits in the queue
+	blocked   *blockedState // nil unless it waits far back in the queue
+	queued    bool          // a Try has reported that it waits in the queue
 	leaving   bool
 	left      chan struct{} // closed when it has no nodes any more
 }
@@ -135,6 +137,9 @@ func (c *contender) attempt(ctx context.Context, span int) (driver.Grant, error)
 			return driver.Grant{}, err
 		}
 	}
+	if err := c.pollBlocker(ctx); err != nil {
+		return driver.Grant{}, err
+	}
 	l, own, err := c.readQueue(ctx)
 	if err == nil {
 		err = c.checkResults(ctx, l)
@@ -163,7 +168,36 @@ func (c *contender) attempt(ctx context.Context, span int) (driver.Grant, error)
 	if err != nil {
 		return driver.Grant{}, err
 	}
-	return driver.Grant{}, c.heldError(l, dec, holder)
+	held := c.heldError(l, dec, holder)
+	if dec.ahead >= longQueue {
+		c.blocked = &blockedState{holder: dec.holder.name, by: held.By}
+	}
+	return driver.Grant{}, held
+}
+
+// longQueue is the number of earlier waiters from which three reads are cheaper than a listing.
+const longQueue = 16
+
+// blockedState is what the last listing showed a waiter.
+type blockedState struct {
+	holder string // its node
+	by     driver.HeldBy
+}
+
+// pollBlocker returns a *driver.HeldError without a listing if a waiter in a long queue, its blocker and the holder all
+// still exist. It returns nil if the queue has to be listed.
+func (c *contender) pollBlocker(ctx context.Context) error {
+	b := c.blocked
+	c.blocked = nil
+	if b == nil || !c.d.watches.isSubscribed(c.watched[0], c.notify) {
+		return nil
+	}
+	got, err := c.d.getAll(ctx, c.watched[0].path, c.dir+"/"+b.holder, c.dir+"/"+c.node)
+	if err != nil || slices.ContainsFunc(got, func(n content) bool { return n.stat == nil }) {
+		return err
+	}
+	c.blocked = b
+	return &driver.HeldError{By: b.by, Ahead: -1}
 }
 
 // precheck refuses a request without Wait for a held lock, and writes nothing that others would see. The server may lag
@@ -196,7 +230,7 @@ func (c *contender) precheck(ctx context.Context) error {
 	return c.heldError(l, dec, holder)
 }
 
-func (c *contender) heldError(l listing, dec decision, holder content) error {
+func (c *contender) heldError(l listing, dec decision, holder content) *driver.HeldError {
 	e := &driver.HeldError{Ahead: dec.ahead}
 	if holder.stat != nil {
 		e.By = c.d.heldBy(c.r.Name, l.czxid, dec.holder, holder)

@@ -223,3 +223,50 @@ func TestGrantNeedsTheLeader(t *testing.T) {
 		}
 	}
 }
+
+// An idle waiter far back in the queue does not list it, and still learns of a new holder and acquires the lock.
+func TestPollOfALongQueue(t *testing.T) {
+	t.Parallel()
+	p := proxied(t)
+	others, d := open(t, url(server.Addr), nil), open(t, url(p.Addr), nil)
+	holder, _ := acquire(t, others, request(driver.Fair, fresh(), time.Hour))
+	join := func(d *zklock.Driver) (driver.Place, driver.Hold) {
+		r := waiting(request(driver.Fair, holder.Name, time.Hour))
+		waiter, err := d.Enter(t.Context(), r)
+		if err != nil {
+			t.Fatal(err)
+		}
+		_, err = waiter.Try(t.Context(), 1)
+		wantIs(t, "Try of a held name", err, driver.ErrHeld)
+		return waiter, r.Hold
+	}
+	var earlier [20]driver.Place
+	var holds [20]driver.Hold
+	for i := range earlier {
+		earlier[i], holds[i] = join(others)
+	}
+	last, _ := join(d)
+	poll := func(want driver.Hold) {
+		t.Helper()
+		_, err := last.Try(t.Context(), 1)
+		if held := new(driver.HeldError); !errors.As(err, &held) || held.By.ID != want.ID {
+			t.Fatalf("%sthe last waiter: %v, held by %q, want %q", violationIfNil(err), err, held.By.ID, want.ID)
+		}
+	}
+	p.Counts()
+	poll(holder)
+	poll(holder)
+	if n := p.Counts()[zktest.GetChildren]; n != 0 {
+		t.Errorf("two polls took %d listings", n)
+	}
+	release(t, others, holder)
+	poll(holds[0])
+	for _, waiter := range earlier {
+		if err := waiter.Leave(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if _, err := last.Try(t.Context(), 1); err != nil {
+		t.Errorf("the only waiter: %v", err)
+	}
+}

@@ -98,6 +98,16 @@ func (ws *watches) forward(events <-chan zk.Event) {
 	})
 }
 
+// isSubscribed reports whether n has a subscription to t that has not fired yet.
+func (ws *watches) isSubscribed(t target, n *task.Notifier) (ok bool) {
+	ws.mu.Lock()
+	defer ws.mu.Unlock()
+	if w := ws.set[t]; w != nil {
+		_, ok = w.subscribers[n]
+	}
+	return ok
+}
+
 func (ws *watches) unsubscribe(t target, n *task.Notifier) {
 	ws.mu.Lock()
 	defer ws.mu.Unlock()
