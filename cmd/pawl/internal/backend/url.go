@@ -148,9 +148,9 @@ func Identity(raw, prefix string) string {
 	return strings.Join([]string{Kind(raw), where, u.Params.Encode(), prefix}, "\x00")
 }
 
-// Local returns the URL of the default backend: this user's lock directory on this machine.
+// Local returns the URL of the default backend: this user's lock directory on this machine. It creates nothing.
 func Local() (string, error) {
-	dir, err := filelock.Default()
+	dir, err := filelock.DefaultPath()
 	if err != nil {
 		return "", fmt.Errorf("%w; choose a backend with --backend or PAWL_BACKEND", err)
 	}
