@@ -1,5 +1,5 @@
-// Package guardtest is the suite that every guard of package fence passes: a register that only the newest holder may
-// write. Those who write a guard of their own can run it too.
+// Package guardtest is the conformance suite for the guards of package fence, and for guards of your own. It tests a
+// register that only the newest holder may write.
 package guardtest
 
 import (
@@ -29,7 +29,7 @@ type Register interface {
 	Write(ctx context.Context, l fence.Lease, v int) error
 }
 
-// Case is one rule. It returns how a guard breaks it.
+// Case is one rule. Check reports how a guard violates it.
 type Case struct {
 	Name string // what the rule says, for go test -run
 	Why  string
@@ -37,7 +37,7 @@ type Case struct {
 }
 
 // Check runs the case against a guard. Registers of different resources are independent and begin with 0; one that is
-// opened again is the same one. A guard that answers no claim for a minute fails.
+// opened again is the same one. A guard that does not respond for a minute fails.
 func (c Case) Check(ctx context.Context, open func(resource string) Register) error {
 	ctx, stop := context.WithTimeout(ctx, time.Minute)
 	defer stop()
@@ -63,21 +63,21 @@ func Run(t *testing.T, open func(resource string) Register) {
 // Cases returns the rules.
 func Cases() []Case {
 	return []Case{
-		{"order", "a smaller token is refused, and so is an equal one of another hold; the same hold may repeat itself",
+		{"order", "a smaller token is rejected, and so is an equal one of another hold; the same hold may repeat itself",
 			order},
 		{"numbers", "tokens are numbers of 63 bits: neither text nor floating point", numbers},
-		{"ended", "an ended lease, no lease and a lease without token are refused, and change nothing", ended},
+		{"ended", "an ended lease, no lease and a lease without token are rejected, and change nothing", ended},
 		{"shared", "a shared claim is not older than the newest exclusive one, an exclusive claim not older than any",
 			shared},
-		{"names", "each resource has a mark of its own, whatever the bytes of its name", names},
+		{"names", "each resource has a high-water mark of its own, whatever the bytes of its name", names},
 		{"holds", "holds are told apart whatever their names are", holds},
-		{"pause", "a holder that was paused between its read and its write is refused once a newer one has read",
+		{"pause", "a holder that was paused between its read and its write is rejected once a newer one has read",
 			pause},
 		{"torture", "no update is lost while holders are paused past their lease at random", torture},
 	}
 }
 
-// Shown is a lease of a process that does not know yet that it may have ended: just what it would send.
+// Shown is a lease with fixed values, as a process presents it that has not noticed its expiry.
 type Shown struct {
 	Lock, Hold string
 	Number     int64
@@ -89,13 +89,12 @@ func (s Shown) ID() string   { return s.Hold }
 func (s Shown) Token() int64 { return s.Number }
 func (s Shown) Err() error   { return s.Ended }
 
-// Freeze returns what l shows, from now on whatever happens to l: a process that is paused after it has looked at its
-// lease.
+// Freeze returns a copy of l that never ends. It simulates a process that is paused just after checking its lease.
 func Freeze(l *pawl.Lease) Shown { return Shown{Lock: l.Name(), Hold: l.ID(), Number: l.Token()} }
 
 func by(hold string, token int64) Shown { return Shown{Lock: "lock", Hold: hold, Number: token} }
 
-// step is one claim and what must come of it.
+// step is one claim and its expected result.
 type step struct {
 	do   string // read, shared, or write
 	l    fence.Lease
@@ -121,6 +120,9 @@ func play(ctx context.Context, r Register, steps []step) error {
 				return fmt.Errorf("%s: got %d, %v", what, got, err)
 			}
 			continue
+		}
+		if err == nil {
+			return fmt.Errorf("VIOLATION: %s: a stale token was accepted", what)
 		}
 		stale, ok := errors.AsType[*fence.StaleError](err)
 		if !ok || !errors.Is(err, fence.ErrStale) || stale.Token != s.l.Token() || stale.Seen != s.seen {
@@ -205,12 +207,12 @@ func shared(ctx context.Context, open func(string) Register) error {
 		"among writers": {
 			{"write", by("w1", 5), 1, 0},
 			{"shared", by("r1", 4), 0, 5},
-			{"shared", by("r1", 5), 0, 5}, // the same number of another hold
+			{"shared", by("r1", 5), 0, 5}, // the same token of another hold
 			{"shared", by("w1", 5), 1, 0}, // a reader inside the writer
 			{"write", by("w1", 5), 2, 0},
 			{"shared", by("r2", 8), 2, 0},
 			{"shared", by("r3", 7), 2, 0},
-			{"shared", by("r4", 8), 2, 0}, // readers of one grant share a number
+			{"shared", by("r4", 8), 2, 0}, // readers of one grant share a token
 			{"write", by("w1", 5), 3, 8},
 			{"write", by("w2", 7), 3, 8},
 			{"write", by("w3", 9), 3, 0},
@@ -262,7 +264,7 @@ func holds(ctx context.Context, open func(string) Register) error {
 		for j, o := range all {
 			if err := r.Write(ctx, by(o, token), i); (err == nil) != (i == j) || err != nil &&
 				!errors.Is(err, fence.ErrStale) {
-				return fmt.Errorf("the token of %.20q, shown by %.20q: got %v", h, o, err)
+				return fmt.Errorf("VIOLATION: the token of %.20q, presented by %.20q: got %v", h, o, err)
 			}
 		}
 	}
@@ -297,13 +299,13 @@ func pause(ctx context.Context, open func(string) Register) error {
 			return fmt.Errorf("the new holder reads %d, %w, want 10", now, err)
 		}
 		if err := r.Write(ctx, asleep, old-2); !errors.Is(err, fence.ErrStale) {
-			return fmt.Errorf("the late write, after the new holder's read: got %v, want ErrStale", err)
+			return fmt.Errorf("VIOLATION: the late write, after the new holder's read: got %v, want ErrStale", err)
 		}
 		if err := r.Write(ctx, b, now-1); err != nil {
 			return fmt.Errorf("the new holder's write: %w", err)
 		}
 		if err := r.Write(ctx, asleep, old-2); !errors.Is(err, fence.ErrStale) {
-			return fmt.Errorf("the late write, after the new holder's: got %v, want ErrStale", err)
+			return fmt.Errorf("VIOLATION: the late write, after the new holder's: got %v, want ErrStale", err)
 		}
 		if v, err := r.ReadShared(ctx, b); err != nil || v != 9 {
 			return fmt.Errorf("at the end: got %d, %w, want 9", v, err)
@@ -323,22 +325,22 @@ func withLock(ctx context.Context, f func(*memlock.Driver, [2]*pawl.Client) erro
 	return f(store, locks)
 }
 
-// torture lets workers of two clients add to a register under a lock that keeps breaking: now and then a holder's lease
-// ends between its read and its write, without its knowledge, and it goes on when others have worked, or at once. It
-// runs until enough was refused, so it needs a guard that refuses.
+// torture lets workers of two clients add to a register under a lock that keeps expiring: now and then a holder's lease
+// ends between its read and its write, without its knowledge, and it resumes when others have worked, or at once. It
+// runs until enough was rejected, so it needs a guard that rejects.
 func torture(ctx context.Context, open func(string) Register) error {
 	return withLock(ctx, func(store *memlock.Driver, locks [2]*pawl.Client) error {
 		const workers, rounds = 6, 25
 		r := open("r")
 		var mu sync.Mutex
-		written, refused := 0, 0
+		written, rejected := 0, 0
 		count := func(err error) {
 			mu.Lock()
 			defer mu.Unlock()
 			if err == nil {
 				written++
 			} else {
-				refused++
+				rejected++
 			}
 		}
 		work := func(n int, rng *rand.Rand) error {
@@ -355,7 +357,7 @@ func torture(ctx context.Context, open func(string) Register) error {
 				case 0: // wakes up while a newer holder works
 					store.Expire("lock")
 					think *= 3
-				case 1: // goes on while the newer holder comes
+				case 1: // resumes while the newer holder acquires
 					store.Expire("lock")
 					think = 0
 				}
@@ -396,11 +398,11 @@ func torture(ctx context.Context, open func(string) Register) error {
 		defer l.Unlock()
 		got, err := r.Read(ctx, l)
 		if err != nil || got != written {
-			return fmt.Errorf("seed %d: the register has %d, %w, after %d accepted additions (%d were refused)", seed,
-				got, err, written, refused)
+			return fmt.Errorf("VIOLATION: seed %d: the register has %d, %w, after %d accepted additions (%d were rejected)", seed,
+				got, err, written, rejected)
 		}
-		if refused == 0 {
-			return fmt.Errorf("seed %d: %d additions, and none was refused", seed, written)
+		if rejected == 0 {
+			return fmt.Errorf("seed %d: %d additions, and none was rejected", seed, written)
 		}
 		return nil
 	})
