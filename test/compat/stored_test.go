@@ -3,6 +3,8 @@ package compat
 import (
 	"os"
 	"path/filepath"
+	"strconv"
+	"strings"
 	"time"
 
 	"github.com/pawl-lock/pawl/internal/testkit"
@@ -19,7 +21,12 @@ func holderIsVisible(p pair) {
 		if len(want.Holders) == 0 || len(got.Holders) != len(want.Holders) || got.Kind != want.Kind || got.Limit != want.Limit {
 			p.Fatalf("%s: the %s process reads %+v, want %+v", kind, p.second.label, got, want)
 		}
-		if g, w := got.Holders[0], want.Holders[0]; g.ID != w.ID || g.Token != w.Token || g.Permits != w.Permits ||
+		g, w := got.Holders[0], want.Holders[0]
+		if p.layout.driver == "etcd" && kind == "semaphore" && p.second.commit == "97822b1" {
+			// The only key form that both releases count has the permits twice. This one shows the second as part of the ID.
+			g.ID = strings.TrimPrefix(g.ID, strconv.Itoa(g.Permits)+".")
+		}
+		if g.ID != w.ID || g.Token != w.Token || g.Permits != w.Permits ||
 			g.Label != w.Label || g.Host != w.Host || g.PID != w.PID || g.Note != w.Note {
 			p.Errorf("%s: the %s process reads the holder %#v, want %#v", kind, p.second.label, g, w)
 		}

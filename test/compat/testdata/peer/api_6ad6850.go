@@ -4,6 +4,7 @@ import (
 	"context"
 	"database/sql"
 	"errors"
+	"time"
 
 	"github.com/pawl-lock/pawl/driver"
 	"github.com/pawl-lock/pawl/redislock"
@@ -13,7 +14,7 @@ import (
 )
 
 func openRedisPlain(ctx context.Context, url string, fenced bool) (driver.Driver, error) {
-	return redislock.OpenPlain(ctx, url, &redislock.PlainOptions{Fenced: fenced})
+	return redislock.OpenPlain(ctx, url+"?layout=string", &redislock.PlainOptions{Fenced: fenced})
 }
 
 func newTable(db *sql.DB, mysql, shedLock bool) tableDriver {
@@ -30,3 +31,26 @@ func newTable(db *sql.DB, mysql, shedLock bool) tableDriver {
 func openFiles(string) (driver.Driver, error) { return nil, errors.ErrUnsupported }
 
 func fenced(context.Context, request) (response, error) { return response{}, errors.ErrUnsupported }
+
+// tick runs the tick of a schedule at the Unix time q.Token. This release has no Schedule.Try, so it runs a plan whose
+// only tick is due at once.
+func tick(ctx context.Context, q request) (r response, err error) {
+	err = locks.ScheduleOn(q.Name, &singleTick{at: time.Unix(q.Token, 0)}).Run(ctx, func(context.Context) error {
+		r.Ran = true
+		return nil
+	})
+	return r, err
+}
+
+type singleTick struct {
+	at   time.Time
+	used bool
+}
+
+func (p *singleTick) Next(time.Time) time.Time {
+	if p.used {
+		return time.Time{}
+	}
+	p.used = true
+	return p.at
+}

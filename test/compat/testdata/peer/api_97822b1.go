@@ -3,7 +3,10 @@ package main
 import (
 	"context"
 	"database/sql"
+	"errors"
+	"time"
 
+	"github.com/pawl-lock/pawl"
 	"github.com/pawl-lock/pawl/driver"
 	"github.com/pawl-lock/pawl/fence"
 	"github.com/pawl-lock/pawl/filelock"
@@ -35,4 +38,16 @@ func fenced(ctx context.Context, q request) (r response, err error) {
 		return nil
 	})
 	return r, err
+}
+
+// tick runs the tick of a schedule at the Unix time q.Token, unless it has been run.
+func tick(ctx context.Context, q request) (response, error) {
+	at := time.Unix(q.Token, 0)
+	turn, err := locks.ScheduleOn(q.Name, hourly(at)).Try(ctx, at)
+	if errors.Is(err, pawl.ErrHeld) {
+		return response{}, nil
+	} else if err != nil {
+		return response{}, err
+	}
+	return response{Ran: true}, turn.End(true)
 }

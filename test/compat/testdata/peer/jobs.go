@@ -30,29 +30,6 @@ func once(ctx context.Context, q request) (r response, err error) {
 	return r, err
 }
 
-// singleTick is a plan with one tick, which may be in the past.
-type singleTick struct {
-	at   time.Time
-	used bool
-}
-
-func (p *singleTick) Next(time.Time) time.Time {
-	if p.used {
-		return time.Time{}
-	}
-	p.used = true
-	return p.at
-}
-
-// tick runs the tick of a schedule at the Unix time q.Token.
-func tick(ctx context.Context, q request) (r response, err error) {
-	err = locks.ScheduleOn(q.Name, &singleTick{at: time.Unix(q.Token, 0)}).Run(ctx, func(context.Context) error {
-		r.Ran = true
-		return nil
-	})
-	return r, err
-}
-
 // hourly is a plan with a tick each hour, from its value on.
 type hourly time.Time
 
