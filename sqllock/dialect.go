@@ -2,87 +2,89 @@ package sqllock
 
 import (
 	"context"
-	"database/sql"
 	"fmt"
 	"strings"
 	"time"
 
 	"github.com/pawl-lock/pawl/driver"
 	"github.com/pawl-lock/pawl/fence/sqltx"
+	"github.com/pawl-lock/pawl/internal/checkup"
 )
 
 // Dialect is the kind of database behind a *sql.DB.
 type Dialect = sqltx.Dialect
 
 const (
-	// PostgreSQL is version 10 or later, through pgx's package stdlib. Other drivers work, without notifications.
+	// PostgreSQL is version 10 or later. With pgx's package stdlib waiters are notified; with other drivers they poll.
 	PostgreSQL = sqltx.PostgreSQL
 
 	// MySQL is MySQL 8.0.1 or later, or MariaDB 10.6 or later, through github.com/go-sql-driver/mysql.
 	MySQL = sqltx.MySQL
 )
 
-// statements are what a driver asks of a database. Those of PostgreSQL and of MySQL do the same.
-type statements interface {
-	load(ctx context.Context, keys [][]byte) (*sql.Rows, error)
-	page(ctx context.Context, from, end, cursor []byte, n int) (*sql.Rows, error)
+// dialect is the code that differs between databases. Everything else is a named statement in the dialect's SQL file.
+// A dialect value belongs to one driver, and is safe for concurrent use.
+type dialect interface {
+	// placeholders returns pairs of a word in braces and its SQL text, besides the table names.
+	placeholders(t tableNames) []string
 
-	// save writes each row that still has the version that it was made for, if the server's clock is within guess, and
-	// says which. found is what is there instead, if the statement can tell.
-	save(ctx context.Context, ws []write, guess window) (written map[string]bool, found *sight, err error)
+	// bind returns a statement and its arguments as the database driver takes them.
+	bind(text string, args []any) (string, []any, error)
 
-	// grab gives a name that is free, and that nobody waits for, to the hold in w, whatever the row's version is. It
-	// returns the first of span tokens; 0: the name is not free, or has no row.
-	grab(ctx context.Context, w write, span int, ttl time.Duration) (token int64, err error)
+	// acquire runs the statement of that name. It returns the server's time if the name was granted, and otherwise 0
+	// and, if the statement can return it, the current row.
+	acquire(ctx context.Context, c *conn, a acquisition) (now int64, current *snapshot, err error)
 
-	living(ctx context.Context, processes []string) (*sql.Rows, error)
-	beat(ctx context.Context, process string, life time.Duration) error
-	bury(ctx context.Context, floor int64, dead []*record) error // deletes rows that are dead for long
-	fields(ctx context.Context, table string) (*sql.Rows, error)
+	// swap writes each row that has not changed since it was read, if the server's clock is within w, and sets the
+	// result of each write. It never waits for a locked row. After a conflict it may return the current rows.
+	swap(ctx context.Context, c *conn, writes []*write, w window) (current *snapshot)
+
+	// examine checks the configuration of the server.
+	examine(ctx context.Context, c *conn, l *checkup.List)
 }
 
-func (d *Driver) speak() error {
-	switch d.kind {
+// product is what is known about a kind of database without a connection.
+type product struct {
+	source   string        // the SQL file
+	notifies bool          // the server can notify other processes
+	grace    time.Duration // for how long a name is reserved for a notified waiter
+	limits   driver.Limits
+
+	// handshake checks the server's version, and returns its dialect and its time.
+	handshake func(ctx context.Context, c *conn, statement string) (d dialect, now int64, err error)
+}
+
+func productOf(d Dialect) (product, error) {
+	switch d {
 	case PostgreSQL:
-		d.sql, d.grace = postgres{d}, 100*time.Millisecond
+		return product{source: postgresSource, notifies: true, grace: 100 * time.Millisecond,
+			handshake: postgresHandshake}, nil
 	case MySQL:
-		// whoever is called may be told by its next look only
-		d.sql, d.grace = &mysqlStatements{d: d}, 2*pollMost+100*time.Millisecond
+		// A waiter learns of its notification at its next poll.
+		return product{source: mysqlSource, grace: 2*maxPollInterval + 100*time.Millisecond,
+			limits: driver.Limits{Result: mysqlMaxValue, Value: mysqlMaxValue}, handshake: mysqlHandshake}, nil
 	case sqltx.SQLite:
-		return fmt.Errorf("sqllock: locks are not kept in SQLite: "+
+		return product{}, fmt.Errorf("sqllock: locks are not kept in SQLite: "+
 			"use package filelock for the processes of one machine: %w", driver.ErrInvalid)
-	default:
-		return fmt.Errorf("sqllock: %v is not supported: use sqllock.PostgreSQL or sqllock.MySQL: %w", d.kind,
-			driver.ErrInvalid)
 	}
-	d.sections = sections(d.kind, d.opts)
-	return nil
+	return product{}, fmt.Errorf("sqllock: %v is not supported: use sqllock.PostgreSQL or sqllock.MySQL: %w", d,
+		driver.ErrInvalid)
 }
 
-// tables returns the names of the tables, by the word that stands for them in SQL text.
-func tables(o Options) map[string]string {
-	return map[string]string{
-		"lock":    o.Table,
-		"process": o.Table + "_process",
-		"state":   o.Table + "_state",
+// parseStatements splits a SQL file at its lines "-- name: word", drops lines that are comments, and replaces the
+// placeholders and the names of earlier sections.
+func parseStatements(source string, placeholders []string) map[string]string {
+	statements := make(map[string]string)
+	for _, section := range strings.Split(source, "\n-- name: ")[1:] {
+		name, rest, _ := strings.Cut(section, "\n")
+		var body strings.Builder
+		for line := range strings.Lines(rest) {
+			if !strings.HasPrefix(line, "--") {
+				body.WriteString(line)
+			}
+		}
+		statements[name] = strings.TrimSpace(strings.NewReplacer(placeholders...).Replace(body.String()))
+		placeholders = append(placeholders, "{"+name+"}", statements[name])
 	}
-}
-
-// sections splits a dialect's SQL text at its lines "-- name: word", and fills in table names and earlier sections.
-func sections(d Dialect, o Options) map[string]string {
-	var pairs []string
-	for word, table := range tables(o) {
-		pairs = append(pairs, "{"+word+"}", d.Quote(table))
-	}
-	text := postgresText
-	if d == MySQL {
-		text = mysqlText
-	}
-	out := make(map[string]string)
-	for _, part := range strings.Split(text, "\n-- name: ")[1:] {
-		name, body, _ := strings.Cut(part, "\n")
-		out[name] = strings.NewReplacer(pairs...).Replace(strings.TrimSpace(body))
-		pairs = append(pairs, "{"+name+"}", out[name]+"\n") // it may end with a comment
-	}
-	return out
+	return statements
 }

@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -19,31 +18,32 @@ import (
 )
 
 // Driver keeps locks in a database. It is safe for concurrent use. Besides [driver.Driver] it is a [driver.Inspector],
-// a [driver.Watcher], a [driver.Attacher], a [driver.Raiser], a [driver.Resizer] and [driver.Named].
+// a [driver.Watcher], a [driver.Attacher], a [driver.Raiser], a [driver.Resizer], a [driver.Limiter], a
+// [driver.Examiner] and [driver.Named].
 type Driver struct {
-	db       *sql.DB
-	owned    bool          // db was not the caller's
-	pool     *pgxpool.Pool // where db has its connections from; nil: it makes them
-	where    string        // the server that Open was told of
-	kind     Dialect
-	opts     Options
-	sql      statements
-	sections map[string]string // the text of the statements
-	process  string            // names this driver in the line
-	grace    time.Duration     // how long a name is kept for a waiter that was called
-	life     *task.Life
+	db      *sql.DB
+	ownsDB  bool
+	pool    *pgxpool.Pool // where db gets its connections, or nil
+	address string        // of the server, if Open was used
+	kind    Dialect
+	product product
+	opts    Options
+	process string // identifies this driver in queues and notifications
+	life    *task.Life
 
-	queue   queue
-	known   known
-	waker   waker
-	sweeper sweeper
+	server    atomic.Pointer[server] // nil before the handshake
+	pooler    atomic.Bool            // a pooler shares PostgreSQL sessions among its clients
+	acquiring atomic.Int32           // statements of the fast path in flight
 
-	mu      sync.Mutex
-	beaten  time.Time     // the last sign of life
-	beatFor time.Duration // for how long that counts
-
-	sessions atomic.Int32 // on PostgreSQL: whose they are
-	execMode atomic.Bool  // statements accept a pgx.QueryExecMode
+	clock       serverClock
+	cache       rowCache
+	scheduler   scheduler
+	subscribers subscribers
+	poller      poller
+	heartbeat   heartbeat
+	holdMonitor holdMonitor
+	listener    listener
+	cleanup     cleanup
 }
 
 var (
@@ -53,134 +53,117 @@ var (
 	_ driver.Attacher  = (*Driver)(nil)
 	_ driver.Raiser    = (*Driver)(nil)
 	_ driver.Resizer   = (*Driver)(nil)
+	_ driver.Limiter   = (*Driver)(nil)
+	_ driver.Examiner  = (*Driver)(nil)
 	_ driver.Named     = (*Driver)(nil)
 )
 
-// New makes a driver on the caller's own pool, which stays the caller's: it is not configured, and not closed. New does
-// no I/O; what is wrong with its arguments is reported by the first call. opts may be nil. The tables must exist: see
-// [Driver.CreateSchema].
+// New returns a driver on the caller's pool, which stays the caller's: it is neither configured nor closed. New does no
+// I/O, and the first call reports invalid arguments. opts may be nil. The tables must exist: see [Driver.CreateSchema].
 //
-// The driver uses at most four connections at a time for requests and one to look after those who wait, each only for
-// the length of one statement or short transaction, and on PostgreSQL one that listens; a pool with one connection is
-// enough.
+// One connection is enough. If the pool allows, 16 requests for different names run at the same time, each on a
+// connection that it keeps for a few statements; further requests are merged. Polling, heartbeats and cleanup each
+// borrow one more for a moment, and on PostgreSQL one connection listens while there are waiters or long holds.
 func New(db *sql.DB, dialect Dialect, opts *Options) *Driver {
 	d := &Driver{db: db, kind: dialect, process: rand.Text(), life: task.NewLife(context.Background())}
-	d.queue = queue{d: d, taken: make(map[string]bool)}
-	d.known.rows = make(map[string]row)
-	d.waker = waker{d: d, kick: make(chan struct{}, 1), places: make(map[string]*notifier),
-		holds: make(map[string]*held), watches: make(map[*watch]struct{})}
-	d.waker.listener.d, d.waker.listener.news = d, make(chan struct{}, 1)
-	d.sweeper.d = d
-	if d.opts, d.life.Bad = opts.filled(); d.life.Bad != nil {
+	d.scheduler = scheduler{d: d, inFlight: make(map[string]bool)}
+	d.subscribers = subscribers{waiters: make(map[string]*subscriber), holds: make(map[string]*subscriber),
+		watches: make(map[*watch]struct{})}
+	d.poller = poller{d: d, worker: worker{life: d.life, round: d.poller.round, exit: d.poller.exit}}
+	d.heartbeat = heartbeat{d: d, worker: worker{life: d.life, round: d.heartbeat.round}}
+	d.holdMonitor = holdMonitor{d: d, worker: worker{life: d.life, round: d.holdMonitor.round, exit: d.holdMonitor.exit}}
+	d.listener.d, d.cleanup.d = d, d
+	if d.opts, d.life.Bad = opts.withDefaults(); d.life.Bad != nil {
 		return d
 	}
 	if db == nil {
 		d.life.Bad = fmt.Errorf("sqllock: New was called with a nil *sql.DB: %w", driver.ErrInvalid)
 		return d
 	}
-	d.life.Bad = d.speak()
+	d.product, d.life.Bad = productOf(dialect)
 	return d
 }
 
-// connect makes a connection to a server that may be far, if the next statement needs one. What fails will fail again,
-// for those who need it. A pool of pgx makes its connections beside the requests anyway.
-func (d *Driver) connect() {
-	s, trip := d.db.Stats(), d.known.trip()
-	if d.pool != nil || trip > 0 && trip <= farAway || s.Idle > 0 || s.MaxOpenConnections > 0 &&
-		s.OpenConnections >= s.MaxOpenConnections {
-		return
-	}
-	ctx, cancel := context.WithTimeout(d.life, longestStatement)
-	defer cancel()
-	if c, err := d.db.Conn(ctx); err == nil {
-		c.Close()
-	}
-}
-
-// Store names the database, the table and the prefix. The server of a pool of the caller's is not known without
-// asking, and left out.
+// Store names the database, the table and the prefix. The server's address is included only after [Open].
 func (d *Driver) Store() string {
-	return fmt.Sprintf("%s %s %q %q", strings.ToLower(d.kind.String()), d.where, d.opts.Table, d.opts.Prefix)
+	return fmt.Sprintf("%s %s %q %q", strings.ToLower(d.kind.String()), d.address, d.opts.Table, d.opts.Prefix)
 }
 
-// Close ends what is under way, with an error that matches [driver.ErrClosed], and waits for the goroutines of the
-// driver. It releases no hold. It closes the database if [Open] opened it. It may be called twice.
+// Limits returns the largest values that fit into a statement with MySQL's default max_allowed_packet. A server with a
+// lower setting, such as MariaDB by default, refuses larger values with [driver.ErrInvalid].
+func (d *Driver) Limits() driver.Limits { return d.product.limits }
+
+// Close ends calls in progress with an error that matches [driver.ErrClosed], and waits for the driver's goroutines. It
+// releases no hold. It closes the pool if [Open] made it. It may be called twice.
 func (d *Driver) Close() error {
 	first := d.life.End()
-	if d.life.Wait(); first && d.owned {
+	if d.life.Wait(); first && d.ownsDB {
 		return d.db.Close()
 	}
 	return nil
 }
 
-// Enter makes a place without any I/O.
+// Enter returns a place without any I/O.
 func (d *Driver) Enter(ctx context.Context, r driver.Request) (driver.Place, error) {
 	if err := cmp.Or(d.life.Ready(ctx), r.Check()); err != nil {
 		return nil, err
 	}
-	return &place{d: d, r: r, notifier: d.notifier(&r)}, nil
+	return &place{d: d, r: r, subscriber: d.newSubscriber(&r)}, nil
 }
 
-func (d *Driver) notifier(r *driver.Request) *notifier {
-	return &notifier{id: r.ID, name: d.stored(r.Name), ttl: r.TTL, Notifier: task.Notifier{Notify: r.Notify}}
-}
+func (d *Driver) storedName(name string) string { return d.opts.Prefix + name }
 
-// stored returns the name as the database has it.
-func (d *Driver) stored(name string) string { return d.opts.Prefix + name }
-
-// Renew extends holds by their TTL, many of them in one transaction.
+// Renew extends holds by their TTL, many in one statement. A row that somebody else has locked delays no other.
 func (d *Driver) Renew(ctx context.Context, hs []driver.Hold) []error {
-	errs := make([]error, len(hs))
-	ops := make([]*op, len(hs))
-	for i, h := range hs {
-		ops[i] = d.op(h.Name, func(s *step, r *record) error {
-			return r.Renew(s.Step, h)
-		})
-	}
-	sent := driver.Now()
 	if err := d.life.Ready(ctx); err != nil {
 		return slices.Repeat([]error{err}, len(hs))
 	}
+	sent := driver.Now()
+	requests := make([]*request, len(hs))
+	for i, h := range hs {
+		requests[i] = d.newRequest(h.Name, func(s *step, r *record) error { return r.Renew(s.Step, h) })
+	}
 	ctx, cancel := d.life.Bound(ctx, task.Longest(hs, time.Second))
 	defer cancel()
-	d.queue.post(ctx, ops...) // together: one by one, the first would be alone in a transaction
-	for i, o := range ops {
-		if errs[i] = d.await(ctx, "renew", o); errs[i] == nil {
-			d.waker.renewed(hs[i], sent)
+	d.scheduler.submit(ctx, requests...)
+	errs := make([]error, len(hs))
+	for i, r := range requests {
+		if errs[i] = d.await(ctx, "renew", r); errs[i] == nil {
+			d.subscribers.renewed(hs[i], sent)
 		}
 	}
 	return errs
 }
 
-// Release ends h and calls whoever may get in.
+// Release ends h and notifies the waiters that may acquire now.
 func (d *Driver) Release(ctx context.Context, h driver.Hold, end driver.End) error {
-	d.waker.released(h.ID)
-	o := d.op(h.Name, func(s *step, r *record) error { return r.Release(s.Step, h, end) })
-	o.once = true
-	return d.do(ctx, "release", h.TTL, o)
+	d.subscribers.released(h.ID)
+	r := d.newRequest(h.Name, func(s *step, r *record) error { return r.Release(s.Step, h, end) })
+	r.isRelease = true
+	return d.do(ctx, "release", h.TTL, r)
 }
 
-// Attach confirms and renews a hold that another process may have taken.
+// Attach confirms and renews a hold that another process may have acquired.
 func (d *Driver) Attach(ctx context.Context, r driver.Request) (driver.Grant, error) {
 	g := driver.Grant{Sent: driver.Now()}
-	o := d.op(r.Name, func(s *step, rec *record) error { return rec.Attach(s.Step, r.Hold, &g) })
-	if err := d.do(ctx, "attach", r.TTL, o); err != nil {
+	attach := d.newRequest(r.Name, func(s *step, rec *record) error { return rec.Attach(s.Step, r.Hold, &g) })
+	if err := d.do(ctx, "attach", r.TTL, attach); err != nil {
 		return driver.Grant{}, err
 	}
-	d.waker.hold(d.notifier(&r), g)
+	d.granted(d.newSubscriber(&r), g)
 	return g, nil
 }
 
 // Resize changes the capacity of a semaphore that is in use.
 func (d *Driver) Resize(ctx context.Context, name string, limit int) error {
-	return d.do(ctx, "resize", 0, d.op(name, func(s *step, r *record) error {
+	return d.do(ctx, "resize", 0, d.newRequest(name, func(s *step, r *record) error {
 		return r.Resize(s.Step, limit)
 	}))
 }
 
-// Raise makes token the largest one given out for a name.
+// Raise makes token the largest one granted for a name.
 func (d *Driver) Raise(ctx context.Context, h driver.Hold, token int64) error {
-	return d.do(ctx, "raise", h.TTL, d.op(h.Name, func(s *step, r *record) error {
+	return d.do(ctx, "raise", h.TTL, d.newRequest(h.Name, func(s *step, r *record) error {
 		return r.Raise(s.Step, h, token)
 	}))
 }

@@ -6,169 +6,225 @@ import (
 	"strings"
 	"time"
 
-	"github.com/jackc/pgx/v5/stdlib"
+	"github.com/jackc/pgx/v5"
 
 	"github.com/pawl-lock/pawl/driver"
 	"github.com/pawl-lock/pawl/internal/checkup"
 )
 
-var _ driver.Examiner = (*Driver)(nil)
-
-// Examine is driver.Examiner.
+// Examine checks the server's role, durability, replication and clock, the tables, and how waiters are notified. It
+// changes nothing and needs only the SELECT privilege. What it cannot check is a warning that says "cannot tell".
 func (d *Driver) Examine(ctx context.Context, _ time.Duration) []driver.Finding {
 	var l checkup.List
 	if d.life.Bad != nil {
 		l.Fail("options", "correct them", "%v", d.life.Bad)
 		return l
 	}
-	examine := d.examinePostgres
-	if d.kind == MySQL {
-		examine = d.examineMySQL
-	}
-	if err := examine(ctx, &l); err != nil {
-		l.Fail("role", "see the error", "the server cannot be asked: %v", d.wrap("examine", err))
+	err := d.withConn(ctx, "examine", time.Minute, func(ctx context.Context, c *conn) error {
+		c.dialect.examine(ctx, c, &l)
+		c.examineTables(ctx, &l)
+		c.examineClock(ctx, &l)
+		return nil
+	})
+	if err != nil {
+		l.Fail("role", "see the error", "the server cannot be asked: %v", err)
 		return l
 	}
-	var server int64
-	before := time.Now()
-	if err := d.row(ctx, "SELECT "+d.sections["now"], &server); err != nil {
-		l.Blind("clock", err)
-	} else {
-		l.Clock(time.UnixMicro(server), before, time.Now())
-	}
+	d.examineWaiting(ctx, &l)
 	return l
-}
-
-// row reads one row.
-func (d *Driver) row(ctx context.Context, query string, to ...any) error {
-	rows, err := d.ask(ctx, query)
-	return scanAll(rows, err, func(scan func(...any) error) error { return scan(to...) })
 }
 
 const lostLocks = "a crash of the server gives away locks that it had granted, while their holders still work"
 
-func (d *Driver) examinePostgres(ctx context.Context, l *checkup.List) error {
-	var standby bool
-	var fsync, commit string
-	if err := d.row(ctx, "SELECT pg_is_in_recovery(), current_setting('fsync'), current_setting('synchronous_commit')",
-		&standby, &fsync, &commit); err != nil {
+func cannotTell(l *checkup.List, check, remedy string, why any) {
+	l.Warn(check, remedy, "cannot tell: %v", why)
+}
+
+const morePrivileges = "run pawl doctor as a user with more privileges"
+
+// settings returns the result of a statement that lists names and values.
+func (c *conn) settings(ctx context.Context, statement string) (map[string]string, error) {
+	settings := make(map[string]string)
+	err := c.query(ctx, statement, func(scan scanner) error {
+		var name, value string
+		err := scan(&name, &value)
+		settings[name] = value
 		return err
+	})
+	return settings, err
+}
+
+func (c *conn) examineClock(ctx context.Context, l *checkup.List) {
+	var now int64
+	before := time.Now()
+	if err := c.query(ctx, "clock", into(&now)); err != nil {
+		cannotTell(l, "clock", morePrivileges, err)
+		return
 	}
-	if standby {
+	l.Clock(time.UnixMicro(now), before, time.Now())
+}
+
+func (c *conn) examineTables(ctx context.Context, l *checkup.List) {
+	missing, err := c.checkTables(ctx)
+	if err == nil && len(missing) == 0 {
+		_, err = c.load(ctx, []string{"?"}) // Checks the layout, autocommit and the SELECT privilege.
+	}
+	if err != nil {
+		l.Fail("tables", "see the error", "%v", c.d.wrap("read the tables", err))
+		return
+	}
+	if len(missing) > 0 {
+		l.Warn("tables", "let sqllock.Open, CreateSchema or pawl run create them, or run the output of pawl schema",
+			"missing, or not visible to this user: %s", strings.Join(missing, ", "))
+		return
+	}
+	var unsafe []string
+	for _, table := range c.tables.all() {
+		var why string
+		if err := c.query(ctx, "unsafe_table", into(&why), c.tables.schema, table); err != nil {
+			cannotTell(l, "tables", morePrivileges, err)
+			return
+		}
+		if why != "" {
+			unsafe = append(unsafe, table+" is "+why)
+		}
+	}
+	if len(unsafe) == 0 {
+		l.Fine("tables", "the tables exist, fit, and survive a crash")
+		return
+	}
+	remedy := map[Dialect]string{PostgreSQL: "ALTER TABLE … SET LOGGED", MySQL: "ALTER TABLE … ENGINE=InnoDB"}
+	l.Fail("tables", remedy[c.d.kind], "%s: after a crash or a failover locks may be free and tokens may repeat",
+		strings.Join(unsafe, ", "))
+}
+
+// examineWaiting tries to receive a notification.
+func (d *Driver) examineWaiting(ctx context.Context, l *checkup.List) {
+	if !d.product.notifies {
+		l.Fine("waiting", "waiters poll, at least every %v: this database has no notifications", maxPollInterval)
+		return
+	}
+	if d.pooler.Load() {
+		return // The finding about the pooler says it.
+	}
+	var err error
+	if !d.listener.isLive() {
+		err = d.listener.subscribe(ctx, func(*pgx.Conn) error { return nil })
+	}
+	if err != nil {
+		l.Warn("waiting", fmt.Sprintf("give the locks a pgx pool of at least %d connections to the primary, "+
+			"without an OnNotification handler", connsPerListener),
+			"waiters poll, and acquire up to %v late: %v", maxPollInterval, err)
+		return
+	}
+	l.Fine("waiting", "waiters are notified")
+}
+
+func warnOfLag(l *checkup.List, replicas int, setting string) {
+	l.Warn("replicas", "have the server wait for a replica ("+setting+
+		"), or protect what matters with fencing tokens (package fence)",
+		"%d replicas get each lock a little later: a failover gives away those that it did not get, "+
+			"while their holders still work", replicas)
+}
+
+func (p *postgres) examine(ctx context.Context, c *conn, l *checkup.List) {
+	switch {
+	case p.d.pooler.Load():
+		l.Warn("pooler", "connect to the server itself",
+			"a pooler is between pawl and the server: waiters poll, and acquire up to %v late", maxPollInterval)
+	case p.seesPgx:
+		l.Fine("pooler", "each connection has a session of its own")
+	default:
+		cannotTell(l, "pooler", "examine a pool of pgx without a wrapper", errNoPgx)
+	}
+	s, err := c.settings(ctx, "settings")
+	if err != nil {
+		cannotTell(l, "role", morePrivileges, err)
+		cannotTell(l, "persistence", morePrivileges, err)
+		return
+	}
+	switch {
+	case s["standby"] == "true":
 		l.Fail("role", "name the primary (with several hosts in the URL: target_session_attrs=read-write)",
-			"this server is a standby: it takes no locks")
-	} else {
+			"this server is a standby: it grants no locks")
+	case s["transaction_read_only"] == "on":
+		l.Fail("role", "name the primary, or turn default_transaction_read_only off",
+			"this session is read-only: it can acquire no locks")
+	default:
 		l.Fine("role", "the server is a primary")
 	}
 	const durable = "set fsync and synchronous_commit to on, if only for pawl's user"
 	switch {
-	case fsync != "on":
+	case s["fsync"] != "on":
 		l.Warn("persistence", durable, "fsync is off: %s, and may lose the whole database", lostLocks)
-	case commit == "off":
+	case s["synchronous_commit"] == "off":
 		l.Warn("persistence", durable, "synchronous_commit is off: %s", lostLocks)
 	default:
-		l.Fine("persistence", "each lock is on disk before it is given")
+		l.Fine("persistence", "each lock is on disk before it is granted")
 	}
-	var copies int
-	var wait string
-	if err := d.row(ctx, "SELECT count(*), current_setting('synchronous_standby_names') FROM pg_stat_replication",
-		&copies, &wait); err != nil {
-		l.Blind("replicas", err)
-	} else if copies > 0 && wait == "" {
-		lagging(l, copies, "synchronous_standby_names")
+	var replicas int
+	switch err := c.query(ctx, "replicas", into(&replicas)); {
+	case err != nil:
+		cannotTell(l, "replicas", morePrivileges, err)
+	case replicas == 0:
+	case s["synchronous_standby_names"] == "":
+		warnOfLag(l, replicas, "synchronous_standby_names")
+	case s["synchronous_commit"] == "local" || s["synchronous_commit"] == "off":
+		warnOfLag(l, replicas, "synchronous_commit = on")
 	}
-	d.examineTables(ctx, l, `SELECT coalesce(string_agg(oid::regclass::text, ', '), '') FROM pg_class
-		WHERE relpersistence <> 'p' AND oid IN (SELECT to_regclass(t) FROM unnest(ARRAY[%s]) AS t)`,
-		"not logged: %s. A crash empties them, and a standby has nothing in them: "+
-			"all locks are free then, and tokens begin anew",
-		"ALTER TABLE … SET LOGGED")
-	if _, is := d.db.Driver().(*stdlib.Driver); is && d.sessions.Load() == unknownSessions {
-		if err := d.findPooler(ctx); err != nil {
-			l.Blind("pooler", err)
-			return nil
+}
+
+func (m mysql) examine(ctx context.Context, c *conn, l *checkup.List) {
+	s, err := c.settings(ctx, "settings")
+	if err != nil {
+		for _, check := range []string{"role", "persistence", "cluster"} {
+			cannotTell(l, check, morePrivileges, err)
 		}
+		return
 	}
-	if d.sessions.Load() == othersSessions {
-		l.Warn("pooler",
-			"connect to the server itself, or let the pooler give pawl's user sessions of its own (pool_mode=session)",
-			"a pooler shares sessions among its clients: waiters are not notified, "+
-				"and get a lock later than they could")
+	on := func(name string) bool { return s[name] != "" && s[name] != "OFF" && s[name] != "0" }
+	if on("read_only") || on("innodb_read_only") || on("transaction_read_only") || on("tx_read_only") {
+		l.Fail("role", "name the primary", "this server or session is read-only, as replicas are: it grants no locks")
 	} else {
-		l.Fine("pooler", "each connection has a session of its own")
+		l.Fine("role", "the server accepts writes")
 	}
-	return nil
+	switch flush := s["innodb_flush_log_at_trx_commit"]; {
+	case flush == "":
+		cannotTell(l, "persistence", "check how this server flushes commits",
+			"it has no innodb_flush_log_at_trx_commit")
+	case flush != "1" && flush != "3": // MariaDB's 3 flushes even more often.
+		l.Warn("persistence", "set innodb_flush_log_at_trx_commit to 1", "innodb_flush_log_at_trx_commit is %s: %s",
+			flush, lostLocks)
+	case on("log_bin") && s["sync_binlog"] != "1":
+		l.Warn("persistence", "set sync_binlog to 1", "there is a binary log, and sync_binlog is %s: %s",
+			s["sync_binlog"], lostLocks)
+	default:
+		l.Fine("persistence", "each lock is on disk before it is granted")
+	}
+	if on("wsrep_on") {
+		l.Warn("cluster", "let all processes use one node, or protect what matters with fencing tokens",
+			"this is a node of a Galera cluster: writes on two nodes conflict only when they commit, "+
+				"and reads may be stale")
+	}
+	if on("log_bin") { // Without a binary log there are no replicas.
+		m.examineReplicas(ctx, c, l)
+	}
 }
 
-func lagging(l *checkup.List, copies int, setting string) {
-	l.Warn("replicas", "have the server wait for a replica ("+setting+
-		"), or protect what matters with fencing tokens (package fence)",
-		"%d replicas get each lock a little later: a fail-over gives away those that it did not get, "+
-			"while their holders still work", copies)
-}
-
-// examineTables finds tables that lose locks. query returns them, why says what is wrong with them.
-func (d *Driver) examineTables(ctx context.Context, l *checkup.List, query, why, remedy string) {
-	var names []string
-	for _, t := range tables(d.opts) {
-		if d.kind == PostgreSQL {
-			t = d.kind.Quote(t)
-		}
-		names = append(names, "'"+strings.ReplaceAll(t, "'", "''")+"'")
+func (mysql) examineReplicas(ctx context.Context, c *conn, l *checkup.List) {
+	var replicas int
+	var visible bool
+	semiSync, err := c.settings(ctx, "semi_sync")
+	if err == nil {
+		err = c.query(ctx, "replicas", into(&replicas, &visible))
 	}
-	var bad string
-	err := d.row(ctx, fmt.Sprintf(query, strings.Join(names, ", ")), &bad)
 	switch {
 	case err != nil:
-		l.Blind("tables", err)
-	case bad != "":
-		l.Fail("tables", remedy, why, bad)
-	default:
-		l.Fine("tables", "the tables outlive a crash")
+		cannotTell(l, "replicas", morePrivileges, err)
+	case len(semiSync) > 0:
+	case replicas > 0:
+		warnOfLag(l, replicas, "semi-synchronous replication")
+	case !visible:
+		cannotTell(l, "replicas", morePrivileges, "only a user with the PROCESS privilege sees the replicas")
 	}
-}
-
-func (d *Driver) examineMySQL(ctx context.Context, l *checkup.List) error {
-	var readOnly, flush, galera int
-	if err := d.row(ctx, "SELECT @@global.read_only, @@global.innodb_flush_log_at_trx_commit", &readOnly,
-		&flush); err != nil {
-		return err
-	}
-	if readOnly != 0 {
-		l.Fail("role", "name the primary", "this server is read-only, as replicas are: it takes no locks")
-	} else {
-		l.Fine("role", "the server takes writes")
-	}
-	if flush != 1 {
-		l.Warn("persistence", "set innodb_flush_log_at_trx_commit to 1", "innodb_flush_log_at_trx_commit is %d: %s",
-			flush, lostLocks)
-	} else {
-		l.Fine("persistence", "each lock is on disk before it is given")
-	}
-	var copies int
-	var name, semi string
-	err := d.row(ctx, "SELECT count(*) FROM information_schema.processlist WHERE command LIKE 'Binlog Dump%'", &copies)
-	if err == nil {
-		err = d.row(ctx,
-			"SHOW GLOBAL STATUS WHERE variable_name IN ('Rpl_semi_sync_master_status', "+
-				"'Rpl_semi_sync_source_status') AND value = 'ON'", &name, &semi)
-	}
-	if err != nil {
-		l.Blind("replicas", err)
-	} else if copies > 0 && semi == "" {
-		lagging(l, copies, "semi-synchronous replication")
-	}
-	d.examineTables(ctx, l, `SELECT coalesce(group_concat(table_name, ' is ', engine SEPARATOR ', '), '')
-		FROM information_schema.tables
-		WHERE table_schema = database() AND engine <> 'InnoDB' AND table_name IN (%s)`,
-		"%s: locks need transactions and rows that outlive a crash, which only InnoDB has",
-		"ALTER TABLE … ENGINE=InnoDB")
-	err = d.row(ctx,
-		"SELECT count(*) FROM information_schema.processlist WHERE user = 'system user' AND state LIKE 'wsrep%'",
-		&galera)
-	if err == nil && galera > 0 {
-		l.Warn("cluster", "let all processes use one node, or protect what matters with fencing tokens",
-			"this is a node of a Galera cluster: two nodes can give away one name, "+
-				"and one of them fails when it commits")
-	}
-	return nil
 }

@@ -23,7 +23,7 @@ func FuzzRow(f *testing.F) {
 		for _, k := range []driver.Kind{driver.Exclusive, driver.Write, driver.Permits, driver.Once} {
 			r := &record{}
 			r.Name, r.Kind, r.Limit, r.Last = "x", driver.Kind(kind), int(limit), last
-			if r.read(contents) != nil {
+			if r.decode(contents) != nil {
 				return
 			}
 			s := state.Step{Moment: state.Moment{Now: 50, Wall: 50}, Process: "me", Alive: func(string) bool {
@@ -40,7 +40,7 @@ func FuzzRow(f *testing.F) {
 			for _, h := range shown.Holds {
 				_ = h.Kind.String()
 			}
-			if r.text() == "" {
+			if encode(r.Contents) == "" {
 				t.Error("a record that cannot be written")
 			}
 		}

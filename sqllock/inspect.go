@@ -11,119 +11,153 @@ import (
 	"github.com/pawl-lock/pawl/internal/task"
 )
 
-// Inspect reads a name's row. A minimum hold is shown as a hold of nobody, whose ID begins with "kept/"; a result that
-// is remembered is not a hold, and not shown.
+// Inspect reads a name's row. A minimum hold is shown as a hold whose ID begins with "kept/". A recorded result is not
+// a hold, and is not shown.
 func (d *Driver) Inspect(ctx context.Context, name string) (driver.Record, error) {
 	var out driver.Record
-	// As a request, so that those who look at a hundred names share one statement.
-	o := d.op(name, func(s *step, r *record) error {
-		if len(r.Queue) > 0 && s.Alive == nil {
+	// It is a request so that many concurrent calls share a statement.
+	r := d.newRequest(name, func(s *step, rec *record) error {
+		if len(rec.Queue) > 0 && s.Alive == nil {
 			return state.ErrLivenessUnknown
 		}
-		out = show(r.Record, s.Moment, s.Alive, name)
+		out = describe(rec, s.Moment, s.Alive, name)
 		return nil
 	})
-	o.reads = true
-	if err := d.do(ctx, "inspect", longestStatement, o); err != nil {
-		return driver.Record{Name: name}, err // the queue may still write to out
+	r.readOnly = true
+	if err := d.do(ctx, "inspect", statementTimeout, r); err != nil {
+		return driver.Record{Name: name}, err // The step may still write to out.
 	}
 	return out, nil
 }
 
-// show returns a record for people. Who is dead does not wait.
-func show(r state.Record, m state.Moment, lives func(string) bool, name string) driver.Record {
-	r.Contents = r.Contents.Clone()
+// describe returns a record without its expired holds and dead waiters.
+func describe(r *record, m state.Moment, alive func(string) bool, name string) driver.Record {
+	r = r.clone()
 	r.Purge(m.Now)
-	r.RemoveDeadWaiters(lives)
+	r.RemoveDeadWaiters(alive)
 	return r.Describe(m, name)
 }
 
-const listPage = 256
+const (
+	listPage = 256
 
-// List reads the table in pages. No connection is used while the caller looks at a page.
+	// maxScan limits the rows that the server reads for one page, however few of them match.
+	maxScan = 4000
+)
+
+// maxKey is larger than every key.
+var maxKey = bytes.Repeat([]byte{0xff}, maxPlainKey+33)
+
+// List reads the names that are in use, in pages. It uses no connection while the caller handles a record, and does not
+// transfer recorded results.
 func (d *Driver) List(ctx context.Context, prefix string) iter.Seq2[driver.Record, error] {
 	return func(yield func(driver.Record, error) bool) {
-		from := []byte(d.opts.Prefix + prefix)
-		end := after(from)
-		var page *sight
-		for {
-			var err error
-			page, err = d.page(ctx, from, end, page, listPage)
+		prefix := d.storedName(prefix)
+		from := []byte(prefix[:min(len(prefix), maxPlainKey)]) // Long names are ordered only by their beginning.
+		for end := prefixEnd(from); from != nil; {
+			var page *snapshot
+			var next []byte
+			err := d.withConn(ctx, "list", statementTimeout, func(ctx context.Context, c *conn) (err error) {
+				page, next, err = c.page(ctx, "list", from, end, listPage)
+				return err
+			})
 			if err != nil {
 				yield(driver.Record{}, err)
 				return
 			}
 			for _, r := range page.order {
-				rec := show(r.Record, page.Moment, page.lives, strings.TrimPrefix(r.Name, d.opts.Prefix))
-				if !strings.HasPrefix(r.Name, string(from)) || len(rec.Holds) == 0 && rec.Waiters == 0 {
+				if !strings.HasPrefix(r.Name, prefix) {
 					continue
 				}
-				if !yield(rec, nil) {
+				if r.err != nil {
+					yield(driver.Record{}, d.wrap("list", r.err))
+					return
+				}
+				out := describe(r, page.Moment, page.isAlive, strings.TrimPrefix(r.Name, d.opts.Prefix))
+				if (len(out.Holds) > 0 || out.Waiters > 0) && !yield(out, nil) {
 					return
 				}
 			}
-			if len(page.order) < listPage {
-				return
-			}
+			from = next
 		}
 	}
 }
 
-// after returns the smallest string of bytes that is larger than all that begin with prefix; nil: there is none.
-func after(prefix []byte) []byte {
-	end := bytes.TrimRight(prefix, "\xff")
-	if len(end) == 0 {
-		return nil
+// page runs a statement that returns up to n rows with keys in [from, end), and reads the heartbeats of their waiters.
+// next is where the following page begins, or nil after the last one.
+func (c *conn) page(ctx context.Context, statement string, from, end []byte, n int64, args ...any) (s *snapshot,
+	next []byte, err error) {
+	from = append([]byte{}, from...) // nil would be NULL.
+	if err := c.query(ctx, "boundary", into(&next), from, end, int64(maxScan)); err != nil {
+		return nil, nil, err
 	}
-	end = bytes.Clone(end)
-	end[len(end)-1]++
-	return end
+	if next != nil {
+		end = next
+	}
+	s = newSnapshot()
+	if err := c.query(ctx, statement, s.scan, append([]any{from, end, n}, args...)...); err != nil {
+		return nil, nil, err
+	}
+	if err := s.check(); err != nil {
+		return nil, nil, err
+	}
+	if int64(len(s.order)) == n {
+		next = append(s.order[n-1].key(), 0)
+	}
+	return s, next, c.loadHeartbeats(ctx, s)
+}
+
+// prefixEnd returns the smallest key that is larger than all keys with a prefix.
+func prefixEnd(prefix []byte) []byte {
+	for i := len(prefix) - 1; i >= 0; i-- {
+		if prefix[i] != 0xff {
+			return append(bytes.Clone(prefix[:i]), prefix[i]+1)
+		}
+	}
+	return maxKey
 }
 
 // watch is one observer of a name.
 type watch struct {
-	name  string // as stored
-	ticks chan struct{}
-	saw   string // the IDs of the holds, "" while the name is free
+	name    string // as stored
+	ticks   chan struct{}
+	holdIDs string // at the last poll
 }
 
-// Watch reports when the hold of a name begins or ends; renewals and waiters are not reported. The end of a hold whose
-// process died is noticed within about a second.
+// Watch reports when a hold of a name begins or ends. Renewals and waiters are not reported. It polls.
 func (d *Driver) Watch(ctx context.Context, name string) (<-chan struct{}, error) {
-	t := &watch{name: d.stored(name), ticks: make(chan struct{}, 1)}
-	seen, err := d.see(ctx, "watch", []string{t.name}, false)
+	w := &watch{name: d.storedName(name), ticks: make(chan struct{}, 1)}
+	snap, err := d.read(ctx, "watch", []string{w.name}, false)
 	if err != nil {
 		return nil, err
 	}
-	t.saw = seen.of(t.name).ids()
-	w := &d.waker
-	w.mu.Lock()
-	w.watches[t] = struct{}{}
-	w.start()
-	w.mu.Unlock()
-	w.look()
-	return d.life.Relay(ctx, t.ticks, func() {
-		w.mu.Lock()
-		defer w.mu.Unlock()
-		delete(w.watches, t)
+	r := snap.record(w.name)
+	r.Purge(snap.Now)
+	w.holdIDs = r.holdIDs()
+	all := &d.subscribers
+	all.mu.Lock()
+	all.watches[w] = struct{}{}
+	all.mu.Unlock()
+	d.poller.pollNow()
+	return d.life.Relay(ctx, w.ticks, func() {
+		all.mu.Lock()
+		defer all.mu.Unlock()
+		delete(all.watches, w)
 	})
 }
 
-// ids returns those of all holds, as one text.
-func (r *record) ids() string {
-	var all strings.Builder
-	for _, h := range r.Holds {
-		all.WriteString(h.ID + " ")
+// update ticks if the holds have changed since the last poll.
+func (w *watch) update(r *record) {
+	if ids := r.holdIDs(); ids != w.holdIDs {
+		w.holdIDs = ids
+		task.Wake(w.ticks)
 	}
-	return all.String()
 }
 
-// tick tells the observers of a name whose holds are others than at the last look.
-func tick(watches []*watch, r *record) {
-	for _, t := range watches {
-		if t.name == r.Name && t.saw != r.ids() {
-			t.saw = r.ids()
-			task.Wake(t.ticks)
-		}
+func (r *record) holdIDs() string {
+	var ids strings.Builder
+	for _, h := range r.Holds {
+		ids.WriteString(h.ID + " ")
 	}
+	return ids.String()
 }

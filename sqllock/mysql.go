@@ -1,194 +1,278 @@
 package sqllock
 
 import (
+	"bytes"
 	"context"
 	"database/sql"
 	_ "embed"
 	"encoding/hex"
+	"errors"
 	"fmt"
+	"math/bits"
+	"slices"
 	"strconv"
 	"strings"
-	"sync/atomic"
-	"time"
 
 	"github.com/pawl-lock/pawl/driver"
-	"github.com/pawl-lock/pawl/internal/task"
-	"github.com/pawl-lock/pawl/sqllock/internal/fault"
 	"github.com/pawl-lock/pawl/sqllock/internal/mysqlserver"
 )
 
 //go:embed mysql.sql
-var mysqlText string
+var mysqlSource string
 
-type mysqlStatements struct {
-	d       *Driver
-	product atomic.Uint32 // a mysqlserver.Product; 0: not known yet
+const (
+	// mysqlMaxPacket is the default limit of both MySQL and its Go driver for one statement.
+	mysqlMaxPacket = 64 << 20
+
+	// mysqlMaxValue is the largest value that fits into that, encoded as base64 and then as hexadecimal digits.
+	mysqlMaxValue = mysqlMaxPacket * 3 / 8
+
+	// mysqlMaxRows limits the rows of one statement to the bits of a positive int64.
+	mysqlMaxRows = 63
+)
+
+// mysql is the dialect of MySQL and MariaDB.
+type mysql struct {
+	product   mysqlserver.Product
+	maxPacket int
 }
 
-// detect asks once.
-func (m *mysqlStatements) detect(ctx context.Context) (mysqlserver.Product, error) {
-	if m.product.Load() == 0 {
-		p, err := mysqlserver.Detect(ctx, m.d.db)
-		if err != nil {
-			return 0, fmt.Errorf("%w: %w", driver.ErrNotDone, err)
+func mysqlHandshake(ctx context.Context, c *conn, statement string) (dialect, int64, error) {
+	var m mysql
+	var version, comment string
+	var now int64
+	err := c.sql.QueryRowContext(ctx, statement).Scan(&version, &comment, &m.maxPacket, &now)
+	if err == nil {
+		m.product, err = mysqlserver.Parse(version, comment)
+	}
+	m.maxPacket = min(m.maxPacket, mysqlMaxPacket)
+	return m, now, err
+}
+
+// argumentMark replaces the $ of an argument before table names are filled in, which may contain a $ but no NUL.
+const argumentMark = "\x00"
+
+func markArguments(d Dialect, source string) string {
+	if d != MySQL {
+		return source
+	}
+	return strings.ReplaceAll(source, "$", argumentMark)
+}
+
+func (m mysql) placeholders(t tableNames) []string {
+	unlocked, selected := m.product.Unlocked(t.quote(t.lock), "PRIMARY", "k", argumentMark+"1")
+	// A MySQL INSERT cannot be kept from waiting for its own row, but it need not wait for the state row.
+	noWait, skipLocked := "", "FOR SHARE SKIP LOCKED"
+	if m.product == mysqlserver.MariaDB {
+		noWait, skipLocked = "SET STATEMENT innodb_lock_wait_timeout = 0 FOR", ""
+	}
+	return []string{"{unlocked}", unlocked, "{selected}", selected, "{nowait}", noWait, "{skip_locked}", skipLocked,
+		"{update}", m.product.Write("UPDATE", ""), "{delete}", m.product.Write("DELETE", "")}
+}
+
+// bind writes the arguments into the text.
+func (m mysql) bind(text string, args []any) (string, []any, error) {
+	out := make([]byte, 0, 2*len(text))
+	for {
+		before, after, found := strings.Cut(text, argumentMark)
+		if out = append(out, before...); !found {
+			break
 		}
-		m.product.Store(uint32(p))
+		text = strings.TrimLeft(after, "0123456789")
+		n, _ := strconv.Atoi(after[:len(after)-len(text)])
+		out = appendLiteral(out, args[n-1])
 	}
-	return mysqlserver.Product(m.product.Load()), nil
-}
-
-// literals are what stands for the words in angle brackets.
-type literals map[string]string
-
-func (d *Driver) fill(statement string, l literals) string {
-	text := d.sections[statement]
-	for word, value := range l {
-		text = strings.ReplaceAll(text, "<"+word+">", value)
+	if len(out) >= m.maxPacket-1 { // The server would close the connection, and the outcome would be unknown.
+		return "", nil, fmt.Errorf("the statement has %d bytes, and max_allowed_packet is %d: store a smaller value: %w",
+			len(out), m.maxPacket, driver.ErrInvalid)
 	}
-	return text
+	return string(out), nil, nil
 }
 
-func blob(b []byte) string { return "X'" + hex.EncodeToString(b) + "'" }
-func num(n int64) string   { return strconv.FormatInt(n, 10) }
-
-func blobs[T string | []byte](list []T) string {
-	all := make([]string, len(list))
-	for i, b := range list {
-		all[i] = blob([]byte(b))
+func appendLiteral(out []byte, value any) []byte {
+	switch v := value.(type) {
+	case int64:
+		return strconv.AppendInt(out, v, 10)
+	case string:
+		return appendLiteral(out, []byte(v))
+	case []byte:
+		return append(hex.AppendEncode(append(out, "X'"...), v), '\'')
+	case []int64:
+		return appendList(out, v)
+	case []string:
+		return appendList(out, v)
+	case [][]byte:
+		return appendList(out, v)
+	case []*write:
+		return appendRows(out, v)
 	}
-	return strings.Join(all, ", ")
+	panic(fmt.Sprintf("sqllock: no SQL literal for %T", value)) // The types of all arguments are fixed in this package.
 }
 
-func (m *mysqlStatements) query(ctx context.Context, statement string, l literals) (*sql.Rows, error) {
-	return m.d.db.QueryContext(ctx, m.d.fill(statement, l))
+func appendList[T any](out []byte, list []T) []byte {
+	for i, v := range list {
+		if i > 0 {
+			out = append(out, ", "...)
+		}
+		out = appendLiteral(out, v)
+	}
+	return out
 }
 
-func (m *mysqlStatements) exec(ctx context.Context, e fault.Conn, statement string, l literals) (int64, error) {
-	r, err := e.ExecContext(ctx, m.d.fill(statement, l))
+// appendRows writes a derived table. MySQL and MariaDB have no VALUES syntax for one in common.
+func appendRows(out []byte, writes []*write) []byte {
+	columns := []string{"k", "name", "was", "rev", "kind", "lim", "last", "until", "changed", "state"}
+	for i, r := range writes {
+		name := ""
+		if r.previous == 0 {
+			name = r.Name
+		}
+		separator := " UNION ALL SELECT "
+		if i == 0 {
+			separator = "SELECT "
+		}
+		for j, v := range []any{r.key(), name, r.previous, r.rev, int64(r.Kind), int64(r.Limit), r.Last, r.End(),
+			r.changedAt, r.state} {
+			out, separator = appendLiteral(append(out, separator...), v), ", "
+			if i == 0 {
+				out = append(append(out, " AS "...), columns[j]...)
+			}
+		}
+		if i == 0 { // The derived table is evaluated first, and so resets the mask.
+			out = append(out, ", LAST_INSERT_ID(0) + 1 AS mask"...)
+		} else {
+			out = appendLiteral(append(out, ", "...), int64(1)<<i)
+		}
+	}
+	return out
+}
+
+func (mysql) acquire(ctx context.Context, c *conn, a acquisition) (int64, *snapshot, error) {
+	r, err := c.exec(ctx, "acquire", a.args()...)
+	if n, err := rowsAffected(r, err); n == 0 || err != nil {
+		return 0, nil, err
+	}
+	now, err := r.LastInsertId()
+	return now, nil, err
+}
+
+func rowsAffected(r sql.Result, err error) (int64, error) {
 	if err != nil {
 		return 0, err
 	}
 	return r.RowsAffected()
 }
 
-func (m *mysqlStatements) load(ctx context.Context, keys [][]byte) (*sql.Rows, error) {
-	return m.query(ctx, "load", literals{"keys": blobs(keys)})
+func (m mysql) swap(ctx context.Context, c *conn, writes []*write, w window) *snapshot {
+	if r := writes[0]; r.released != nil {
+		prefix := strings.TrimSuffix(encodeHolds(*r.released), "}")
+		n, err := rowsAffected(c.exec(ctx, "release", r.key(), prefix, r.rev, r.Last, r.released.Top,
+			int64(len(prefix))))
+		r.result, r.inexact = writeResult(n > 0, err), true
+		return nil
+	}
+	// Inserts lock their rows in the order of the keys, so that they cannot deadlock.
+	writes = slices.SortedFunc(slices.Values(writes), func(a, b *write) int { return bytes.Compare(a.key(), b.key()) })
+	for _, insert := range []bool{false, true} {
+		var batch []*write
+		size := 0
+		for _, r := range writes {
+			if insert != (r.previous == 0) {
+				continue
+			}
+			rowSize := 2*(len(r.state)+3*len(r.Name)) + 256
+			if size += rowSize; size > m.maxPacket/2 || len(batch) == mysqlMaxRows {
+				m.swapBatch(ctx, c, batch, w)
+				batch, size = nil, rowSize
+			}
+			batch = append(batch, r)
+		}
+		m.swapBatch(ctx, c, batch, w)
+	}
+	return nil
 }
 
-func (m *mysqlStatements) page(ctx context.Context, from, end, cursor []byte, n int) (*sql.Rows, error) {
-	below := "TRUE"
-	if end != nil {
-		below = "k < " + blob(end)
+// swapBatch writes rows that are either all new or all existing.
+func (m mysql) swapBatch(ctx context.Context, c *conn, batch []*write, w window) {
+	if len(batch) == 0 || !m.write(ctx, c, batch, w) || len(batch) == 1 || batch[0].previous == 0 {
+		return
 	}
-	return m.query(ctx, "page", literals{"from": blob(from), "cursor": blob(cursor), "below": below,
-		"n": num(int64(n))})
+	// One locked row has failed the whole statement, as it does on MariaDB. It must not delay the others.
+	revisions, err := m.revisions(ctx, c, "unlocked_revisions", batch)
+	batch = slices.DeleteFunc(batch, func(r *write) bool { return revisions[string(r.key())] != r.previous })
+	if err == nil && len(batch) > 0 {
+		m.write(ctx, c, batch, w)
+	}
 }
 
-// save writes each row with an autocommit statement of its own, so that no row lock spans a round trip.
-func (m *mysqlStatements) save(ctx context.Context, ws []write, guess window) (map[string]bool, *sight, error) {
-	product, err := m.detect(ctx)
-	if err != nil {
-		return nil, nil, err
+// write sends one statement and sets the results. It reports whether a conflict has failed the whole statement.
+func (m mysql) write(ctx context.Context, c *conn, batch []*write, w window) (rejected bool) {
+	statement, args := "swap", []any{keysOf(batch), batch, w.from, w.to}
+	if batch[0].previous == 0 {
+		statement = "insert"
+	} else if len(batch) == 1 {
+		statement, args = "swap_one", batch[0].args(w)
 	}
-	applied, errs := make([]bool, len(ws)), make([]error, len(ws))
-	task.Each(ws, lanes, func(i int, w write) { applied[i], errs[i] = m.saveOne(ctx, product, w, guess) })
-	written := make(map[string]bool)
-	for i, w := range ws {
-		written[string(w.key())] = applied[i]
-		switch err := errs[i]; {
-		case err == nil, fault.Of(err).Busy:
-		case len(ws) > 1: // Other rows may have been written.
-			return nil, nil, fmt.Errorf("%w: %v", fault.ErrUnknown, err)
+	response, err := c.exec(ctx, statement, args...)
+	n, err := rowsAffected(response, err) // rev always changes, so changed rows are matched rows.
+	for _, r := range batch {
+		r.result = writeResult(n > 0, err)
+	}
+	if n > 0 && n < int64(len(batch)) {
+		if mask, _ := response.LastInsertId(); statement == "swap" && int64(bits.OnesCount64(uint64(mask))) == n {
+			for i, r := range batch {
+				r.result = writeResult(mask>>i&1 == 1, nil)
+			}
+		} else {
+			m.attribute(ctx, c, batch, int(n))
+		}
+	}
+	return err != nil && batch[0].result.outcome == conflict
+}
+
+var errOverwritten = errors.New("another process has written the row at the same time")
+
+// attribute finds out which n rows of a batch were written, if the server has reported only their number.
+func (m mysql) attribute(ctx context.Context, c *conn, batch []*write, n int) {
+	revisions, err := m.revisions(ctx, c, "revisions", batch)
+	var overwritten []*write // by another process, before or after our statement
+	for _, r := range batch {
+		switch rev := revisions[string(r.key())]; {
+		case err != nil:
+			r.result = result{outcome: unknown, err: fmt.Errorf("check which rows were written: %v", err)}
+		case rev == r.rev:
+			n--
+		case rev == r.previous:
+			r.result = writeResult(false, nil)
 		default:
-			return nil, nil, err
+			overwritten = append(overwritten, r)
 		}
 	}
-	return written, nil, nil
-}
-
-func (m *mysqlStatements) saveOne(ctx context.Context, p mysqlserver.Product, w write, guess window) (bool, error) {
-	text := m.d.fill("insert", literals{"rows": w.values()})
-	if w.was != 0 {
-		table, where := p.Unlocked(MySQL.Quote(m.d.opts.Table), "PRIMARY", "k", blob(w.key()))
-		text = p.Write("UPDATE", table+" "+m.d.fill("update", literals{
-			"where": where, "rev": num(w.rev), "kind": num(int64(w.Kind)), "lim": num(int64(w.Limit)),
-			"last": num(w.Last), "until": num(w.End()), "changed": num(w.written), "state": blob([]byte(w.text())),
-			"was": num(w.was), "when": when(guess),
-		}))
-	}
-	r, err := m.d.db.ExecContext(ctx, text)
-	if err != nil {
-		return false, err
-	}
-	n, err := r.RowsAffected()
-	return n > 0, err // rev always changes, so changed rows are matched rows
-}
-
-// when returns the condition that the server's clock is within a window.
-func when(w window) string {
-	if w == (window{}) {
-		return "TRUE"
-	}
-	return "TIMESTAMPDIFF(MICROSECOND, '1970-01-01', UTC_TIMESTAMP(6)) BETWEEN " + num(w.from) + " AND " + num(w.to)
-}
-
-// values returns what INSERT takes.
-func (w write) values() string {
-	return "(" + strings.Join([]string{
-		blob(w.key()), blob([]byte(w.Name)), num(w.rev), num(int64(w.Kind)), num(int64(w.Limit)), num(w.Last),
-		num(w.End()), num(w.written), blob([]byte(w.text())),
-	}, ", ") + ")"
-}
-
-func (m *mysqlStatements) grab(ctx context.Context, w write, span int, ttl time.Duration) (int64, error) {
-	product, err := m.detect(ctx)
-	if err != nil {
-		return 0, err
-	}
-	text := m.d.fill("grab", literals{
-		"k": blob(w.key()), "rev": num(w.rev), "kind": num(int64(w.Kind)), "span": num(int64(span)),
-		"ttl": num(ttl.Microseconds() + 1), "state": blob([]byte(w.text())),
-	})
-	// the row may be locked for as long as the release before takes to reach the disk: less than another round trip
-	if product == mysqlserver.MariaDB {
-		text = "SET STATEMENT innodb_lock_wait_timeout = 1 FOR " + text
-	}
-	r, err := m.d.db.ExecContext(ctx, text)
-	if err != nil {
-		return 0, err
-	}
-	if n, err := r.RowsAffected(); n == 0 || err != nil {
-		return 0, err
-	}
-	return r.LastInsertId()
-}
-
-func (m *mysqlStatements) living(ctx context.Context, processes []string) (*sql.Rows, error) {
-	return m.query(ctx, "living", literals{"keys": blobs(processes)})
-}
-
-func (m *mysqlStatements) beat(ctx context.Context, process string, life time.Duration) error {
-	_, err := m.exec(ctx, m.d.db, "beat", literals{"k": blob([]byte(process)), "n": num(life.Microseconds())})
-	return err
-}
-
-func (m *mysqlStatements) bury(ctx context.Context, floor int64, dead []*record) error {
-	if len(dead) > 0 {
-		var pairs []string
-		for _, r := range dead {
-			pairs = append(pairs, "("+blob(r.key())+", "+num(r.rev)+")")
-		}
-		if _, err := m.exec(ctx, m.d.db, "floor", literals{"n": num(floor)}); err != nil {
-			return err
-		}
-		if _, err := m.exec(ctx, m.d.db, "sweep", literals{"pairs": strings.Join(pairs, ", ")}); err != nil {
-			return err
+	for _, r := range overwritten {
+		if n == 0 {
+			r.result = writeResult(false, nil)
+		} else if n != len(overwritten) {
+			r.result = result{outcome: unknown, err: errOverwritten, transient: true}
 		}
 	}
-	_, err := m.exec(ctx, m.d.db, "sweep_process", literals{"n": num(restsFor.Microseconds())})
-	return err
 }
 
-func (m *mysqlStatements) fields(ctx context.Context, table string) (*sql.Rows, error) {
-	return m.query(ctx, "fields", literals{"table": "CONVERT(" + blob([]byte(table)) + " USING utf8mb4)"})
+func (mysql) revisions(ctx context.Context, c *conn, statement string, batch []*write) (map[string]int64, error) {
+	revisions := make(map[string]int64, len(batch))
+	err := c.query(ctx, statement, func(scan scanner) error {
+		var key []byte
+		var rev int64
+		err := scan(&key, &rev)
+		revisions[string(key)] = rev
+		return err
+	}, keysOf(batch))
+	return revisions, err
+}
+
+func keysOf(batch []*write) [][]byte {
+	keys := make([][]byte, len(batch))
+	for i, r := range batch {
+		keys[i] = r.key()
+	}
+	return keys
 }

@@ -1,10 +1,12 @@
--- Every statement that pawl sends to MySQL and MariaDB. {lock}, {process} and {state} stand for the quoted table names,
--- and {now} for the section of that name.
+-- The statements for MySQL and MariaDB. Each is a transaction of its own.
 --
--- All times are microseconds since 1970 on the server's clock: UTC_TIMESTAMP knows no session's time zone. Values are
--- written into the text by mysql.go, at the words in angle brackets, as numbers and as hexadecimal literals: so each
--- statement is one round trip whatever the pool's settings are, nothing is prepared in a session, and no SQL mode,
--- character set or collation can change what a value means.
+-- {lock}, {process} and {state} stand for the quoted table names. {update}, {delete}, {unlocked}, {selected}, {nowait}
+-- and {skip_locked} keep a statement from waiting for locked rows, and differ between the two products: see mysql.go.
+-- Any other word in braces stands for an earlier section.
+--
+-- Times are microseconds since 1970 on the server's clock, whatever the session's time zone. Arguments are written into
+-- the text as numbers and hexadecimal literals. So each statement is one round trip with any pool settings, and no SQL
+-- mode, character set or collation changes the meaning of a value.
 
 -- name: now
 TIMESTAMPDIFF(MICROSECOND, '1970-01-01', UTC_TIMESTAMP(6))
@@ -13,18 +15,18 @@ TIMESTAMPDIFF(MICROSECOND, '1970-01-01', UTC_TIMESTAMP(6))
 CREATE TABLE IF NOT EXISTS {lock} (
 	k       VARBINARY(232) NOT NULL PRIMARY KEY, -- the name, or its first 200 bytes and its SHA-256
 	name    LONGBLOB       NOT NULL,             -- exact bytes
-	rev     BIGINT         NOT NULL,             -- another number after every change
-	kind    INT            NOT NULL,             -- what the name is in use as: driver.Kind
-	lim     BIGINT         NOT NULL,             -- of a semaphore
+	rev     BIGINT         NOT NULL,             -- a new random number after every change
+	kind    INT            NOT NULL,             -- the kind of lock: driver.Kind
+	lim     BIGINT         NOT NULL,             -- the capacity of a semaphore
 	last    BIGINT         NOT NULL,             -- the largest token reserved
-	until   BIGINT         NOT NULL,             -- the last of the holds is over from then on
-	changed BIGINT         NOT NULL,             -- when
+	until   BIGINT         NOT NULL,             -- when the last hold expires
+	changed BIGINT         NOT NULL,             -- when the row was written
 	state   LONGTEXT CHARACTER SET ascii COLLATE ascii_bin NOT NULL -- the holds and the waiters, as JSON
 ) ENGINE = InnoDB;
 
 CREATE TABLE IF NOT EXISTS {process} (
-	id    VARBINARY(64) NOT NULL PRIMARY KEY,    -- of a driver that waits
-	until BIGINT        NOT NULL                 -- from then on it counts as dead, and its waiters with it
+	id    VARBINARY(64) NOT NULL PRIMARY KEY,    -- of a driver that has waiters
+	until BIGINT        NOT NULL                 -- when its heartbeat expires
 ) ENGINE = InnoDB;
 
 CREATE TABLE IF NOT EXISTS {state} (
@@ -33,60 +35,142 @@ CREATE TABLE IF NOT EXISTS {state} (
 	floor   BIGINT NOT NULL                      -- the largest token of all deleted rows
 ) ENGINE = InnoDB;
 
+-- name: initialize
 INSERT IGNORE INTO {state} (one, version, floor) VALUES (1, 2, 0);
 
--- name: load
-SELECT IF(@@autocommit, s.version, 0), s.floor, {now}, l.name, l.rev, l.kind, l.lim, l.last, l.changed, l.state
-FROM {state} AS s LEFT JOIN {lock} AS l ON l.k IN (<keys>) WHERE s.one = 1;
+-- name: handshake
+SELECT VERSION(), @@version_comment, @@max_allowed_packet, {now};
 
--- name: page
-SELECT IF(@@autocommit, s.version, 0), s.floor, {now}, l.name, l.rev, l.kind, l.lim, l.last, l.changed, l.state
-FROM {state} AS s LEFT JOIN (
-	SELECT * FROM {lock} WHERE k >= <from> AND k > <cursor> AND <below> ORDER BY k LIMIT <n>
-) AS l ON TRUE
-WHERE s.one = 1 ORDER BY l.k;
+-- name: is_table
+-- Whether a row of information_schema is about the table (schema, name). An empty schema is the default one.
+table_schema = IF(LENGTH($1) = 0, DATABASE(), CONVERT($1 USING utf8)) AND table_name = CONVERT($2 USING utf8)
 
--- name: update
-SET rev = <rev>, kind = <kind>, lim = <lim>, last = <last>, until = <until>, changed = <changed>, state = <state>
-WHERE <where> AND rev = <was> AND <when>;
+-- name: exists
+-- Whether a table exists, and whether a schema does.
+SELECT EXISTS (SELECT 1 FROM information_schema.tables WHERE {is_table}),
+	EXISTS (SELECT 1 FROM information_schema.schemata WHERE schema_name = CONVERT($3 USING utf8));
 
--- A name that is free, and that nobody waits for, whatever its version is. The numbers of the new hold are made here,
--- and stand in its text for those that only the server knows. Each assignment may see those before it, so that of
--- "last" is the last.
-
--- name: grab
-UPDATE {lock} SET
-	state = REPLACE(REPLACE(REPLACE(REPLACE(<state>,
-		'-9000000000000000001', GREATEST(last + 1, {now})),
-		'-9000000000000000002', GREATEST(last + 1, {now}) + <span> - 1),
-		'-9000000000000000003', {now} + <ttl>),
-		'-9000000000000000004', {now}),
-	rev = <rev>, kind = <kind>, lim = 0,
-	changed = {now},
-	until = {now} + <ttl>,
-	last = LAST_INSERT_ID(GREATEST(last + 1, {now})) + <span> - 1
-WHERE k = <k> AND until <= {now} AND LOCATE('"line":[', state) = 0;
-
--- name: insert
-INSERT IGNORE INTO {lock} (k, name, rev, kind, lim, last, until, changed, state) VALUES <rows>;
-
--- name: living
-SELECT id FROM {process} WHERE until > {now} AND id IN (<keys>);
-
--- name: beat
-INSERT INTO {process} (id, until) VALUES (<k>, {now} + <n>)
-ON DUPLICATE KEY UPDATE until = VALUES(until);
-
--- name: floor
-UPDATE {state} SET floor = GREATEST(floor, <n>) WHERE one = 1;
-
--- name: sweep
-DELETE FROM {lock} WHERE (k, rev) IN (<pairs>);
-
--- name: sweep_process
-DELETE FROM {process} WHERE until < {now} - <n>;
-
--- name: fields
+-- name: columns
 SELECT column_name,
 	CONCAT(data_type, IF(is_nullable = 'NO', ' not null', ''), IF(column_key = 'PRI', ' primary key', ''))
-FROM information_schema.columns WHERE table_schema = DATABASE() AND table_name = <table>;
+FROM information_schema.columns WHERE {is_table};
+
+-- name: read_only
+-- Writes check it too, because the server lets administrators write to a replica.
+(@@global.read_only <> 0)
+
+-- name: fields
+{read_only}, IF(@@autocommit, s.version, 0), s.floor, {now},
+	l.name, l.rev, l.kind, l.lim, l.last, l.until, l.changed
+
+-- name: header
+-- One row, even if the state table is empty.
+(SELECT 1 AS one) AS c LEFT JOIN {state} AS s ON s.one = 1
+
+-- name: load
+SELECT {fields}, l.state FROM {header} LEFT JOIN {lock} AS l ON l.k IN ($1);
+
+-- name: acquire
+-- Grants a free name ($1 key, $2 name, $3 rev, $4 kind, $5 limit, $6 further tokens, $7 TTL, $8 deadline, $9 to $11 the
+-- constant parts of the state). The token is the current time, which LAST_INSERT_ID reports; 0 means not granted. The
+-- first assignment decides, and the others see its result, except in one SQL mode of MariaDB.
+{nowait} INSERT INTO {lock} (k, name, rev, kind, lim, last, until, changed, state)
+SELECT $1, $2, $3, $4, $5, c.now + $6, c.now + $7, LAST_INSERT_ID(c.now),
+	CONCAT($9, c.now, ',"top":', c.now + $6, $10, c.now + $7, ',"since":', c.now, $11)
+FROM (SELECT {now} AS now) AS c, {state} AS s
+WHERE s.one = 1 AND s.version = 2 AND s.floor < c.now AND c.now <= $8 AND @@autocommit AND NOT {read_only}
+	AND LOCATE('SIMULTANEOUS', @@sql_mode) = 0 {skip_locked}
+ON DUPLICATE KEY UPDATE
+	rev = IF(LAST_INSERT_ID(IF(until <= VALUES(changed) AND last < VALUES(changed)
+		AND (state = '{}' OR LEFT(state, 10) = '{"holds":[' AND LOCATE('"line":[', state) = 0),
+		VALUES(changed), 0)) > 0, $3, rev),
+	kind = IF(rev = $3, $4, kind), lim = IF(rev = $3, $5, lim), last = IF(rev = $3, VALUES(last), last),
+	until = IF(rev = $3, VALUES(until), until), changed = IF(rev = $3, VALUES(changed), changed),
+	state = IF(rev = $3, VALUES(state), state);
+
+-- name: release
+-- Removes the only hold of the row $1, whose state begins with $2, and leaves the queue as it is. So it succeeds
+-- although waiters have joined since the row was cached.
+{update} {unlocked} SET rev = $3, last = $4, until = 0, changed = {now},
+	state = IF(LENGTH(state) = $6 + 1, '{}', CONCAT('{', SUBSTRING(state, $6 + 2)))
+WHERE {selected} AND last = $5 AND until > {now} AND LEFT(state, $6) = $2 AND NOT {read_only};
+
+-- name: swap_one
+-- Writes the row $1 if its revision is $2 and the clock is between $10 and $11.
+{update} {unlocked} SET rev = $3, kind = $4, lim = $5, last = $6, until = $7, changed = $8, state = $9
+WHERE {selected} AND rev = $2 AND {now} BETWEEN $10 AND $11 AND NOT {read_only};
+
+-- name: swap
+-- The same for the rows $1, with the new values in the derived table $2. LAST_INSERT_ID reports the rows that were
+-- written, as a bit mask.
+{update} {unlocked} STRAIGHT_JOIN ($2) AS v ON v.k = l.k
+SET l.rev = IF(LAST_INSERT_ID(LAST_INSERT_ID() | v.mask) > 0, v.rev, v.rev), l.kind = v.kind, l.lim = v.lim,
+	l.last = v.last, l.until = v.until, l.changed = v.changed, l.state = v.state
+WHERE {selected} AND l.rev = v.was AND {now} BETWEEN $3 AND $4 AND NOT {read_only};
+
+-- name: insert
+{nowait} INSERT IGNORE INTO {lock} (k, name, rev, kind, lim, last, until, changed, state)
+SELECT k, name, rev, kind, lim, last, until, changed, state FROM ($2) AS v WHERE {now} BETWEEN $3 AND $4;
+
+-- name: revisions
+SELECT k, rev FROM {lock} WHERE k IN ($1);
+
+-- name: unlocked_revisions
+SELECT k, rev FROM {lock} FORCE INDEX (PRIMARY) WHERE k IN ($1) FOR UPDATE SKIP LOCKED;
+
+-- name: alive
+SELECT id FROM {process} WHERE until > {now} AND id IN ($1);
+
+-- name: heartbeat
+INSERT INTO {process} (id, until) VALUES ($1, {now} + $2) ON DUPLICATE KEY UPDATE until = {now} + $2;
+
+-- name: boundary
+-- The key that is $3 rows into the range from $1 to $2.
+SELECT k FROM {lock} WHERE k >= $1 AND k < $2 ORDER BY k LIMIT 1 OFFSET $3;
+
+-- name: is_result
+(kind = 7 AND LEFT(state, 31) = '{"holds":[{"kind":7,"id":"kept/')
+
+-- name: list
+-- Up to $3 rows of a range that may have holds or waiters.
+SELECT {fields}, l.state FROM {header} LEFT JOIN (
+	SELECT k FROM {lock} WHERE k >= $1 AND k < $2 AND state <> '{}' AND NOT {is_result} ORDER BY k LIMIT $3
+) AS p ON TRUE LEFT JOIN {lock} AS l ON l.k = p.k ORDER BY p.k;
+
+-- name: unused
+-- Up to $3 rows of a range that have not been used for $4. Expired results are left on the server.
+SELECT {fields}, IF({is_result}, '{}', l.state) FROM {header} LEFT JOIN (
+	SELECT k FROM {lock} WHERE k >= $1 AND k < $2 AND GREATEST(until, changed) < {now} - $4 AND last < {now}
+	ORDER BY k LIMIT $3
+) AS p ON TRUE LEFT JOIN {lock} AS l ON l.k = p.k ORDER BY p.k;
+
+-- name: raise_floor
+UPDATE {state} SET floor = GREATEST(floor, $1) WHERE one = 1;
+
+-- name: delete
+-- Deletes the rows $1 that still have one of the revisions $2.
+{delete} l FROM {unlocked} WHERE {selected} AND l.rev IN ($2);
+
+-- name: delete_heartbeats
+{delete} FROM {process} WHERE until < {now} - $1;
+
+-- name: unsafe_table
+-- Why a table does not survive a crash, if it does not.
+SELECT engine FROM information_schema.tables WHERE {is_table} AND engine <> 'InnoDB';
+
+-- name: settings
+SHOW VARIABLES WHERE variable_name IN ('read_only', 'innodb_read_only', 'transaction_read_only', 'tx_read_only',
+	'innodb_flush_log_at_trx_commit', 'log_bin', 'sync_binlog', 'wsrep_on');
+
+-- name: semi_sync
+SHOW GLOBAL STATUS WHERE variable_name IN ('Rpl_semi_sync_master_status', 'Rpl_semi_sync_source_status')
+	AND value = 'ON';
+
+-- name: replicas
+-- The number of replicas, and whether this user can see the sessions of others.
+SELECT (SELECT count(*) FROM information_schema.processlist WHERE command LIKE 'Binlog Dump%'),
+	EXISTS (SELECT 1 FROM information_schema.user_privileges WHERE privilege_type = 'PROCESS'
+		AND CAST(REPLACE(grantee, '''', '') AS BINARY) = CAST(CURRENT_USER() AS BINARY));
+
+-- name: clock
+SELECT {now};

@@ -5,9 +5,8 @@ import (
 	"context"
 	"database/sql"
 	"fmt"
-	"strings"
+	"time"
 
-	"github.com/pawl-lock/pawl/driver"
 	"github.com/pawl-lock/pawl/sqllock/internal/location"
 )
 
@@ -40,7 +39,7 @@ func Open(ctx context.Context, url string, opts *Options) (*Driver, error) {
 // [Driver.List], [Driver.Watch] and [Driver.Examine] need only the SELECT privilege. If the tables are missing, Examine
 // reports that as a finding, and other calls return an error that matches [ErrNoTables].
 func OpenExisting(url string, opts *Options) (*Driver, error) {
-	if _, err := opts.filled(); err != nil {
+	if _, err := opts.withDefaults(); err != nil {
 		return nil, err
 	}
 	db, kind, where, err := location.Open(url)
@@ -48,7 +47,10 @@ func OpenExisting(url string, opts *Options) (*Driver, error) {
 		return nil, fmt.Errorf("sqllock: %w", err)
 	}
 	d := New(db, kind, opts)
-	d.owned, d.where = true, where
+	d.ownsDB, d.address = true, where
+	db.SetMaxOpenConns(ownPoolSize)
+	db.SetMaxIdleConns(ownPoolSize)
+	db.SetConnMaxIdleTime(time.Minute)
 	return d, nil
 }
 
@@ -62,7 +64,8 @@ func OpenDB(url string) (*sql.DB, error) {
 // locks if all their options are equal.
 type Options struct {
 	// Table is the name of the table that holds the locks. Its companions are called Table_process and Table_state.
-	// Default: pawl_lock.
+	// "schema.table" names a schema (on MySQL, a database) if that schema exists and no table has the whole name, dot
+	// included. Default: pawl_lock.
 	Table string
 
 	// Prefix is put before every name in the database, so that several applications can use one table.
@@ -70,17 +73,11 @@ type Options struct {
 	Prefix string
 }
 
-const longestTable = 48 // leaves room for "_process" in every database's limit for identifiers
+// ownPoolSize leaves room for the listener, the poller and the heartbeat. Connections are opened on demand.
+const ownPoolSize = maxInFlight + 3
 
-func (o *Options) filled() (Options, error) {
+func (o *Options) withDefaults() (Options, error) {
 	f := *cmp.Or(o, &Options{})
 	f.Table = cmp.Or(f.Table, "pawl_lock")
-	switch {
-	case len(f.Table) > longestTable:
-		return f, fmt.Errorf("sqllock: Options.Table has %d bytes: at most %d are allowed: %w", len(f.Table),
-			longestTable, driver.ErrInvalid)
-	case strings.ContainsRune(f.Table, 0):
-		return f, fmt.Errorf("sqllock: Options.Table has a NUL byte: choose another name: %w", driver.ErrInvalid)
-	}
-	return f, nil
+	return f, splitTable(0, f.Table).check()
 }

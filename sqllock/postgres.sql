@@ -1,9 +1,8 @@
--- Every statement that pawl sends to PostgreSQL. {lock}, {process} and {state} stand for the quoted table names, and
--- {now} and {update} for the sections of those names.
+-- The statements for PostgreSQL. Each is a transaction of its own.
 --
--- Each is a transaction of its own. All times are microseconds since 1970 on the server's clock, which has no time zone
--- and which no session can change. Several rows are passed as one text of JSON, so that the statements need no array
--- types of a certain Go driver and their text never changes.
+-- {lock}, {process} and {state} stand for the quoted table names, and any other word in braces for an earlier section.
+-- Times are microseconds since 1970 on the server's clock. Lists are passed as JSON, so that the statements need no
+-- array types of a particular Go driver and their text never changes.
 
 -- name: now
 (EXTRACT(EPOCH FROM clock_timestamp()) * 1000000)::bigint
@@ -12,18 +11,18 @@
 CREATE TABLE IF NOT EXISTS {lock} (
 	k       BYTEA   NOT NULL PRIMARY KEY, -- the name, or its first 200 bytes and its SHA-256
 	name    BYTEA   NOT NULL,             -- exact bytes
-	rev     BIGINT  NOT NULL,             -- another number after every change
-	kind    INTEGER NOT NULL,             -- what the name is in use as: driver.Kind
-	lim     BIGINT  NOT NULL,             -- of a semaphore
+	rev     BIGINT  NOT NULL,             -- a new random number after every change
+	kind    INTEGER NOT NULL,             -- the kind of lock: driver.Kind
+	lim     BIGINT  NOT NULL,             -- the capacity of a semaphore
 	last    BIGINT  NOT NULL,             -- the largest token reserved
-	until   BIGINT  NOT NULL,             -- the last of the holds is over from then on
-	changed BIGINT  NOT NULL,             -- when
+	until   BIGINT  NOT NULL,             -- when the last hold expires
+	changed BIGINT  NOT NULL,             -- when the row was written
 	state   TEXT    NOT NULL              -- the holds and the waiters, as JSON
 );
 
 CREATE TABLE IF NOT EXISTS {process} (
-	id    TEXT   NOT NULL PRIMARY KEY,    -- of a driver that waits
-	until BIGINT NOT NULL                 -- it is dead from then on, and its waiters with it, unless it says otherwise
+	id    TEXT   NOT NULL PRIMARY KEY,    -- of a driver that has waiters
+	until BIGINT NOT NULL                 -- when its heartbeat expires
 );
 
 CREATE TABLE IF NOT EXISTS {state} (
@@ -32,112 +31,171 @@ CREATE TABLE IF NOT EXISTS {state} (
 	floor   BIGINT  NOT NULL              -- the largest token of all deleted rows
 );
 
+-- name: initialize
 INSERT INTO {state} (one, version, floor) VALUES (1, 2, 0) ON CONFLICT (one) DO NOTHING;
 
+-- name: handshake
+SELECT current_setting('server_version_num')::int, pg_backend_pid(), {now};
+
+-- name: exists
+-- Whether a table (schema, name) exists, and whether a schema does. An empty schema is the default one.
+SELECT to_regclass(CASE WHEN $1::text = '' THEN '' ELSE quote_ident($1::text) || '.' END || quote_ident($2::text))
+	IS NOT NULL, EXISTS (SELECT FROM pg_namespace WHERE nspname::text = $3::text);
+
+-- name: columns
+SELECT a.attname, format_type(a.atttypid, NULL) || CASE WHEN a.attnotnull THEN ' not null' ELSE '' END ||
+	CASE WHEN a.attnum = ANY (i.indkey::int2[]) THEN ' primary key' ELSE '' END
+FROM pg_attribute AS a LEFT JOIN pg_index AS i ON i.indrelid = a.attrelid AND i.indisprimary
+WHERE a.attnum > 0 AND NOT a.attisdropped AND a.attrelid =
+	to_regclass(CASE WHEN $1::text = '' THEN '' ELSE quote_ident($1::text) || '.' END || quote_ident($2::text));
+
+-- name: read_only
+current_setting('transaction_read_only') = 'on'
+
+-- name: fields
+{read_only}, s.version, s.floor, c.now, l.name, l.rev, l.kind, l.lim, l.last, l.until, l.changed
+
+-- name: header
+-- One row, even if the state table is empty.
+(SELECT {now} AS now) AS c LEFT JOIN {state} AS s ON s.one = 1
+
+-- name: keys
+ANY (ARRAY(SELECT decode(x, 'hex') FROM json_array_elements_text($1::json) AS x))
+
 -- name: load
-SELECT s.version, s.floor, {now}, l.name, l.rev, l.kind, l.lim, l.last, l.changed, l.state
-FROM {state} AS s LEFT JOIN {lock} AS l
-	ON l.k = ANY (ARRAY(SELECT decode(x, 'hex') FROM json_array_elements_text($1::json) AS x))
-WHERE s.one = 1;
+SELECT {fields}, l.state FROM {header} LEFT JOIN {lock} AS l ON l.k = {keys};
 
--- name: load_one
-SELECT s.version, s.floor, {now}, l.name, l.rev, l.kind, l.lim, l.last, l.changed, l.state
-FROM {state} AS s LEFT JOIN {lock} AS l ON l.k = $1::bytea WHERE s.one = 1;
-
--- name: page
-SELECT s.version, s.floor, {now}, l.name, l.rev, l.kind, l.lim, l.last, l.changed, l.state
-FROM {state} AS s LEFT JOIN (
-	SELECT * FROM {lock} WHERE k >= decode($1, 'hex') AND k > decode($2, 'hex') AND ($3 = '' OR k < decode($3, 'hex'))
-		ORDER BY k LIMIT $4
-) AS l ON TRUE
-WHERE s.one = 1 ORDER BY l.k;
-
--- One row, if the server's clock is within $10 and $11 (0: whenever). $12 is what synchronous_commit is to be for it,
--- '': as it is.
-
--- name: update
-UPDATE {lock} SET rev = $3::bigint, kind = $4::bigint, lim = $5::bigint, last = $6::bigint, until = $7::bigint,
-	changed = $8::bigint, state = $9::text
-WHERE k = (
-	SELECT k FROM {lock} WHERE k = $1::bytea AND rev = $2::bigint
-		AND ($11::bigint = 0 OR {now} BETWEEN $10::bigint AND $11::bigint)
-		AND ($12::text = '' OR set_config('synchronous_commit', $12::text, true) <> '')
-	FOR UPDATE SKIP LOCKED
+-- name: acquire
+-- Grants a free name ($1 key, $2 name, $3 rev, $4 kind, $5 limit, $6 further tokens, $7 TTL, $8 deadline, $9 to $11 the
+-- constant parts of the state). The token is the current time. It returns the new row without its state, or else the
+-- current row.
+WITH c AS (
+	SELECT {now} AS now
+), n AS (
+	SELECT c.now, c.now + $6::bigint AS last, c.now + $7::bigint AS until,
+		$9::text || c.now || ',"top":' || (c.now + $6::bigint) || $10::text || (c.now + $7::bigint) ||
+		',"since":' || c.now || $11::text AS state
+	FROM c, {state} AS s WHERE s.one = 1 AND s.version = 2 AND s.floor < c.now AND c.now <= $8::bigint
+), updated AS (
+	UPDATE {lock} AS l SET rev = $3::bigint, kind = $4::bigint, lim = $5::bigint, last = n.last, until = n.until,
+		changed = n.now, state = n.state
+	FROM n WHERE l.k = (
+		SELECT f.k FROM {lock} AS f
+		WHERE f.k = $1::bytea AND f.until <= (SELECT now FROM c) AND f.last < (SELECT now FROM c)
+			AND (f.state = '{}' OR substr(f.state, 1, 10) = '{"holds":[' AND strpos(f.state, '"line":[') = 0)
+		FOR UPDATE SKIP LOCKED
+	) RETURNING l.rev
+), inserted AS (
+	INSERT INTO {lock} (k, name, rev, kind, lim, last, until, changed, state)
+	SELECT $1::bytea, $2::bytea, $3::bigint, $4::bigint, $5::bigint, n.last, n.until, n.now, n.state FROM n
+	WHERE NOT EXISTS (SELECT FROM {lock} WHERE k = $1::bytea)
+	ON CONFLICT (k) DO NOTHING RETURNING rev
+), w AS (
+	SELECT COALESCE((SELECT rev FROM updated), (SELECT rev FROM inserted)) AS rev
 )
+SELECT FALSE, s.version, s.floor, c.now, l.name, COALESCE(w.rev, l.rev), l.kind, l.lim, l.last, l.until, l.changed,
+	CASE WHEN w.rev IS NULL THEN l.state ELSE '{}' END
+FROM c CROSS JOIN w LEFT JOIN {state} AS s ON s.one = 1 LEFT JOIN {lock} AS l ON l.k = $1::bytea;
 
--- The same, and a notification with it. If the row cannot be written, what is there instead is answered, and else
--- nothing.
+-- name: swap_one
+-- Writes the row $1 if its revision is $2 and the clock is between $10 and $11, and sends the notification $14 on the
+-- channel $13, if any. $12 is synchronous_commit for this transaction, or ''. It returns nothing, or else the current
+-- row.
+WITH w AS (
+	UPDATE {lock} SET rev = $3::bigint, kind = $4::bigint, lim = $5::bigint, last = $6::bigint, until = $7::bigint,
+		changed = $8::bigint, state = $9::text
+	WHERE k = (
+		SELECT k FROM {lock} WHERE k = $1::bytea AND rev = $2::bigint AND {now} BETWEEN $10::bigint AND $11::bigint
+			AND ($12::text = '' OR set_config('synchronous_commit', $12::text, true) <> '')
+		FOR UPDATE SKIP LOCKED
+	) RETURNING CASE WHEN $13::text <> '' THEN pg_notify($13::text, $14::text) END
+)
+SELECT {fields}, l.state FROM {header} LEFT JOIN {lock} AS l ON l.k = $1::bytea WHERE NOT EXISTS (SELECT FROM w);
 
--- name: write
-WITH w AS ({update} RETURNING CASE WHEN $13::text <> '' THEN pg_notify($13::text, $14::text) END)
-SELECT s.version, s.floor, {now}, l.name, l.rev, l.kind, l.lim, l.last, l.changed, l.state
-FROM {state} AS s LEFT JOIN {lock} AS l ON l.k = $1::bytea WHERE s.one = 1 AND NOT EXISTS (SELECT FROM w);
-
--- A name that is free, and that nobody waits for, whatever its version is. The numbers of the new hold are made here,
--- and stand in its text for those that only the server knows.
-
--- name: grab
-UPDATE {lock} AS l SET rev = $2::bigint, kind = $3::bigint, lim = 0, last = n.token + $4::bigint - 1,
-	until = n.now + $5::bigint, changed = n.now,
-	state = REPLACE(REPLACE(REPLACE(REPLACE($6::text,
-		'-9000000000000000001', n.token::text),
-		'-9000000000000000002', (n.token + $4::bigint - 1)::text),
-		'-9000000000000000003', (n.now + $5::bigint)::text),
-		'-9000000000000000004', n.now::text)
-FROM (
-	SELECT f.k, c.now, GREATEST(f.last + 1, c.now) AS token
-	FROM {lock} AS f, (SELECT {now} AS now) AS c
-	WHERE f.k = $1::bytea AND f.until <= c.now AND POSITION('"line":[' IN f.state) = 0
-	FOR UPDATE OF f SKIP LOCKED
-) AS n WHERE l.k = n.k RETURNING n.token;
-
--- name: save
+-- name: swap
+-- The same for many rows ($1) and notifications ($2). A row whose previous revision is 0 is inserted. It returns the
+-- keys that it has written.
 WITH v AS (
 	SELECT decode(x.k, 'hex') AS k, decode(x.name, 'hex') AS name, x.was, x.rev, x.kind, x.lim,
 		x.last, x.until, x.changed, x.state
 	FROM json_to_recordset($1::json) AS x(k text, name text, was bigint, rev bigint, kind int, lim bigint,
 		last bigint, until bigint, changed bigint, state text)
-	WHERE $4::bigint = 0 OR {now} BETWEEN $3::bigint AND $4::bigint
-), u AS (
-	SELECT l.k FROM {lock} AS l JOIN v ON v.k = l.k WHERE l.rev = v.was AND v.was <> 0
-		ORDER BY l.k FOR UPDATE OF l SKIP LOCKED
-), w AS (
-	UPDATE {lock} AS l SET rev = v.rev, kind = v.kind, lim = v.lim, last = v.last, until = v.until,
-		changed = v.changed, state = v.state
-	FROM u JOIN v ON v.k = u.k WHERE l.k = u.k AND l.rev = v.was RETURNING l.k
-), i AS (
+	WHERE {now} BETWEEN $3::bigint AND $4::bigint
+), unlocked AS (
+	SELECT v.*, l.k AS locked FROM v, LATERAL (
+		SELECT k FROM {lock} WHERE k = v.k AND rev = v.was FOR UPDATE SKIP LOCKED
+	) AS l WHERE v.was <> 0
+), updated AS (
+	UPDATE {lock} AS l SET rev = u.rev, kind = u.kind, lim = u.lim, last = u.last, until = u.until,
+		changed = u.changed, state = u.state
+	FROM unlocked AS u WHERE l.k = ANY (ARRAY(SELECT locked FROM unlocked)) AND l.k = u.k AND l.rev = u.was
+	RETURNING l.k
+), inserted AS (
 	INSERT INTO {lock} (k, name, rev, kind, lim, last, until, changed, state)
-	SELECT k, name, rev, kind, lim, last, until, changed, state FROM v WHERE was = 0
+	SELECT k, name, rev, kind, lim, last, until, changed, state FROM v WHERE was = 0 ORDER BY k
 	ON CONFLICT (k) DO NOTHING RETURNING k
 )
 SELECT d.k, (
 	SELECT COUNT(pg_notify(x.c, x.p)) FROM json_to_recordset($2::json) AS x(k text, c text, p text)
 		WHERE decode(x.k, 'hex') = d.k
-) FROM (SELECT k FROM w UNION ALL SELECT k FROM i) AS d;
+) FROM (SELECT k FROM updated UNION ALL SELECT k FROM inserted) AS d;
 
--- name: living
-SELECT id FROM {process}
-WHERE until > {now} AND id = ANY (ARRAY(SELECT json_array_elements_text($1::json)));
+-- name: notify
+SELECT pg_notify($1, $2);
 
--- name: beat
-INSERT INTO {process} (id, until) VALUES ($1, {now} + $2)
-ON CONFLICT (id) DO UPDATE SET until = excluded.until;
+-- name: alive
+SELECT id FROM {process} WHERE until > {now} AND id = ANY (ARRAY(SELECT json_array_elements_text($1::json)));
 
--- name: floor
+-- name: heartbeat
+INSERT INTO {process} (id, until) VALUES ($1, {now} + $2) ON CONFLICT (id) DO UPDATE SET until = excluded.until;
+
+-- name: boundary
+-- The key that is $3 rows into the range from $1 to $2.
+SELECT k FROM {lock} WHERE k >= $1::bytea AND k < $2::bytea ORDER BY k LIMIT 1 OFFSET $3::bigint;
+
+-- name: is_result
+(kind = 7 AND substr(state, 1, 31) = '{"holds":[{"kind":7,"id":"kept/')
+
+-- name: list
+-- Up to $3 rows of a range that may have holds or waiters.
+SELECT {fields}, l.state FROM {header} LEFT JOIN (
+	SELECT * FROM {lock} WHERE k >= $1::bytea AND k < $2::bytea AND state <> '{}' AND NOT {is_result}
+	ORDER BY k LIMIT $3::bigint
+) AS l ON TRUE ORDER BY l.k;
+
+-- name: unused
+-- Up to $3 rows of a range that have not been used for $4. Expired results are left on the server.
+SELECT {fields}, CASE WHEN {is_result} THEN '{}' ELSE l.state END FROM {header} LEFT JOIN (
+	SELECT * FROM {lock} WHERE k >= $1::bytea AND k < $2::bytea
+		AND GREATEST(until, changed) < (SELECT {now}) - $4::bigint AND last < (SELECT {now})
+	ORDER BY k LIMIT $3::bigint
+) AS l ON TRUE ORDER BY l.k;
+
+-- name: raise_floor
 UPDATE {state} SET floor = GREATEST(floor, $1) WHERE one = 1;
 
--- name: sweep
-DELETE FROM {lock} AS l USING (
-	SELECT l.k FROM json_to_recordset($1::json) AS x(k text, rev bigint)
-		JOIN {lock} AS l ON l.k = decode(x.k, 'hex') AND l.rev = x.rev
-	FOR UPDATE OF l SKIP LOCKED
-) AS d WHERE l.k = d.k;
+-- name: delete
+-- Deletes the rows $1 that still have one of the revisions $2.
+DELETE FROM {lock} WHERE k = ANY (ARRAY(
+	SELECT k FROM {lock} WHERE k = {keys} AND rev = ANY (ARRAY(SELECT json_array_elements_text($2::json)::bigint))
+	FOR UPDATE SKIP LOCKED
+));
 
--- name: sweep_process
+-- name: delete_heartbeats
 DELETE FROM {process} WHERE until < {now} - $1;
 
--- name: fields
-SELECT a.attname, format_type(a.atttypid, NULL) || CASE WHEN a.attnotnull THEN ' not null' ELSE '' END ||
-	CASE WHEN a.attnum = ANY (i.indkey::int2[]) THEN ' primary key' ELSE '' END
-FROM pg_attribute AS a LEFT JOIN pg_index AS i ON i.indrelid = a.attrelid AND i.indisprimary
-WHERE a.attrelid = to_regclass($1) AND a.attnum > 0 AND NOT a.attisdropped;
+-- name: unsafe_table
+-- Why a table (schema, name) does not survive a crash, if it does not.
+SELECT 'not logged' FROM pg_class WHERE relpersistence <> 'p' AND oid =
+	to_regclass(CASE WHEN $1::text = '' THEN '' ELSE quote_ident($1::text) || '.' END || quote_ident($2::text));
+
+-- name: settings
+SELECT name, setting FROM pg_settings
+WHERE name IN ('fsync', 'synchronous_commit', 'synchronous_standby_names', 'transaction_read_only')
+UNION ALL SELECT 'standby', pg_is_in_recovery()::text;
+
+-- name: replicas
+SELECT count(*) FROM pg_stat_replication;
+
+-- name: clock
+SELECT {now};

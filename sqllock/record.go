@@ -13,23 +13,45 @@ import (
 
 	"github.com/pawl-lock/pawl/driver"
 	"github.com/pawl-lock/pawl/internal/state"
-	"github.com/pawl-lock/pawl/sqllock/internal/fault"
 )
 
-// record is a name's row.
+// record is the row of a name.
 type record struct {
 	state.Record
-	rev     int64 // another number after every change; 0: there is no row
-	written int64 // when, by the server's clock
+	rev       int64 // a new random number after every change; 0: there is no row
+	changedAt int64 // on the server's clock
+	err       error // why the row cannot be understood; it must not be written then
 }
 
-// key returns what the row is found by.
+// maxPlainKey is how much of a long name is part of its key.
+const maxPlainKey = 200
+
+// keyOf returns the primary key of a name: the name itself, or the beginning of a long one and its SHA-256. The two
+// forms differ in length.
+func keyOf(name string) []byte {
+	if len(name) <= maxPlainKey {
+		return []byte(name)
+	}
+	sum := sha256.Sum256([]byte(name))
+	return append([]byte(name[:maxPlainKey]), sum[:]...)
+}
+
 func (r *record) key() []byte { return keyOf(r.Name) }
 
-// text returns the contents as JSON that is ASCII, so that no character set of a database matters.
-func (r *record) text() string {
+// clone returns a copy of the stored part of r that can be modified.
+func (r *record) clone() *record {
+	return &record{rev: r.rev, changedAt: r.changedAt, err: r.err,
+		Record: state.Record{Name: r.Name, Kind: r.Kind, Limit: r.Limit, Last: r.Last, Contents: r.Contents.Clone()}}
+}
+
+// encode returns the column state: JSON in ASCII, so that the database's character set does not matter.
+func encode(c state.Contents) string {
+	text := marshal(c)
+	if !strings.ContainsFunc(text, func(r rune) bool { return r >= utf8.RuneSelf }) {
+		return text
+	}
 	var out strings.Builder
-	for _, unit := range utf16.Encode([]rune(asJSON(r.Contents))) {
+	for _, unit := range utf16.Encode([]rune(text)) {
 		if unit < utf8.RuneSelf {
 			out.WriteByte(byte(unit))
 		} else {
@@ -39,185 +61,134 @@ func (r *record) text() string {
 	return out.String()
 }
 
-// read parses what text made.
-func (r *record) read(text string) error {
+func encodeHolds(holds ...state.Hold) string { return encode(state.Contents{Holds: holds}) }
+
+// decode parses the column state.
+func (r *record) decode(text string) error {
 	if err := json.Unmarshal([]byte(text), &r.Contents); err != nil {
-		return fmt.Errorf("the row of a name cannot be read, somebody else has written it: "+
-			"delete it while nobody uses the name: %w", err)
+		return r.unreadable(err.Error())
+	}
+	if len(r.Holds) == 0 && len(r.Queue) > 0 && r.Queue[0].At == 0 {
+		// MySQL's release statement leaves the queue as it is. The grace periods count from that release.
+		r.Advance(r.changedAt)
+		r.Changed, r.Notifications = false, nil
 	}
 	return nil
 }
 
-// sight is what was read of some names, without any lock, or what is guessed to be there.
-type sight struct {
+func (r *record) unreadable(why string) error {
+	return fmt.Errorf("the row of %.80q cannot be read (%s): another program or a later version of pawl has "+
+		"written it: delete it while nobody uses the name", r.Name, why)
+}
+
+// snapshot is the state row and the rows of some names, read without locks.
+type snapshot struct {
 	state.Moment
-	sent    time.Time // when it was asked for
-	floor   int64     // the largest token of all deleted rows
-	records map[string]*record
-	order   []*record       // as read
-	living  map[string]bool // whether the waiting processes live
+	sent     time.Time // when the statement was sent
+	readOnly bool      // the server may be a replica, so the rows may be stale
+	version  sql.NullInt64
+	floor    int64 // the largest token of all deleted rows
+	records  map[string]*record
+	order    []*record       // as read
+	alive    map[string]bool // for the processes whose heartbeat was read
 }
 
-// rev returns the version of a name's row; 0: there is none.
-func (s *sight) rev(name string) int64 {
-	if r := s.records[name]; r != nil {
-		return r.rev
-	}
-	return 0
+func newSnapshot() *snapshot {
+	return &snapshot{sent: time.Now(), records: make(map[string]*record)}
 }
 
-// of returns the record of a name, empty if there is none. What is over is taken out.
-func (s *sight) of(name string) *record {
-	r := s.records[name]
-	if r == nil {
-		r = &record{Record: state.Record{Name: name}}
-	}
-	r.Purge(s.Now)
-	return r
-}
-
-// lives reports whether a process lives, as far as is known: it may have come later.
-func (s *sight) lives(process string) bool {
-	lives, asked := s.living[process]
-	return lives || !asked
-}
-
-func (s *sight) add(r *record) {
-	if s.records == nil {
-		s.records = make(map[string]*record)
-	}
+func (s *snapshot) add(r *record) {
 	s.records[r.Name] = r
 	s.order = append(s.order, r)
 }
 
-// keyPart is how much of a long name is in its key.
-const keyPart = 200
-
-// keyOf returns what a name is found by: itself, or if it is too long for a key its beginning and its SHA-256. No key
-// of the second kind is as short as one of the first. The whole name is stored and compared as well.
-func keyOf(name string) []byte {
-	if len(name) <= keyPart {
-		return []byte(name)
-	}
-	sum := sha256.Sum256([]byte(name))
-	return append([]byte(name[:keyPart]), sum[:]...)
-}
-
-// load reads names.
-func (d *Driver) load(ctx context.Context, names []string) (*sight, error) {
-	keys := make([][]byte, len(names))
-	want := make(map[string]bool, len(names))
-	for i, name := range names {
-		keys[i], want[name] = keyOf(name), true
-	}
-	out := &sight{sent: time.Now()}
-	rows, err := d.sql.load(ctx, keys)
-	if err := d.scan(out, rows, err); err != nil {
-		return nil, err
-	}
-	for name := range out.records {
-		if !want[name] {
-			return nil, failure{fmt.Errorf("the name %q is stored under the key of another one: "+
-				"somebody else has written its row: delete it", name)}
-		}
-	}
-	d.known.saw(out, out.sent)
-	return out, nil
-}
-
-// scan reads the state row and the rows beside it.
-func (d *Driver) scan(out *sight, rows *sql.Rows, err error) error {
-	if err = scanAll(rows, err, out.each); err == nil && out.Now == 0 {
-		return failure{fmt.Errorf("the table %s_state is empty: call CreateSchema once: %w", d.opts.Table,
-			driver.ErrInvalid)}
-	}
-	return err
-}
-
-// each reads one row of the state and of a name.
-func (s *sight) each(scan func(...any) error) error {
-	var version int
+// scan reads one row of a result.
+func (s *snapshot) scan(scan scanner) error {
 	var name []byte
-	var rev, kind, limit, last, changed sql.NullInt64
+	var floor, rev, kind, limit, last, until, changed sql.NullInt64
 	var text sql.NullString
-	if err := scan(&version, &s.floor, &s.Now, &name, &rev, &kind, &limit, &last, &changed, &text); err != nil {
+	err := scan(&s.readOnly, &s.version, &floor, &s.Now, &name, &rev, &kind, &limit, &last, &until, &changed, &text)
+	if err != nil {
 		return err
 	}
-	s.Wall = s.Now
-	if version == 0 {
+	if s.Wall, s.floor = s.Now, floor.Int64; !rev.Valid {
+		return nil
+	}
+	r := &record{rev: rev.Int64, changedAt: changed.Int64}
+	r.Name, r.Kind, r.Limit, r.Last = string(name), driver.Kind(kind.Int64), int(limit.Int64), last.Int64
+	if r.err = r.decode(text.String); r.err == nil && until.Int64 > max(s.Now, r.End()) {
+		r.err = r.unreadable("it is held in an unknown way")
+	}
+	s.add(r)
+	return nil
+}
+
+// check refuses tables of another layout, and sessions that do not commit. An empty state table is accepted.
+func (s *snapshot) check() error {
+	switch {
+	case !s.version.Valid || s.version.Int64 == layout:
+		return nil
+	case s.version.Int64 == 0:
 		return fmt.Errorf("the pool's sessions have autocommit off, so that nothing is committed: leave it on: %w",
 			driver.ErrInvalid)
 	}
-	if version != layout {
-		return fmt.Errorf("the tables have layout %d and this program knows layout %d: "+
-			"use one version of pawl everywhere, or another Options.Table: %w", version, layout, driver.ErrInvalid)
-	}
-	if !rev.Valid {
-		return nil
-	}
-	r := &record{rev: rev.Int64, written: changed.Int64}
-	r.Name, r.Kind, r.Limit, r.Last = string(name), driver.Kind(kind.Int64), int(limit.Int64), last.Int64
-	s.add(r)
-	return r.read(text.String)
+	return fmt.Errorf("the tables have layout %d and this program knows layout %d: "+
+		"use one version of pawl everywhere, or another Options.Table: %w", s.version.Int64, layout, driver.ErrInvalid)
 }
 
-// see reads names outside of the line of requests; whole: and who lives.
-func (d *Driver) see(ctx context.Context, what string, names []string, whole bool) (out *sight, err error) {
-	err = d.reading(ctx, what, func(ctx context.Context) error {
-		if out, err = d.load(ctx, names); err == nil && whole {
-			out.living, err = d.living(ctx, out.records)
-		}
-		return err
-	})
-	return out, err
+// record returns the record of a name, which is empty if it has no row.
+func (s *snapshot) record(name string) *record {
+	if s.records[name] == nil {
+		// No token of a deleted row is larger than the floor.
+		s.records[name] = &record{Record: state.Record{Name: name, Last: s.floor}}
+	}
+	return s.records[name]
 }
 
-// page reads the next n records of a range of names, in the order of their keys, after the last one of the page before.
-func (d *Driver) page(ctx context.Context, from, end []byte, before *sight, n int) (out *sight, err error) {
-	// Of a long name only the beginning is in order.
-	from = from[:min(len(from), keyPart)]
-	if len(end) > keyPart {
-		end = after(from)
-	}
-	cursor := []byte{}
-	if before != nil && len(before.order) > 0 {
-		cursor = keyOf(before.order[len(before.order)-1].Name)
-	}
-	err = d.reading(ctx, "list", func(ctx context.Context) error {
-		out = &sight{}
-		rows, err := d.sql.page(ctx, from, end, cursor, n)
-		if err := d.scan(out, rows, err); err != nil {
-			return err
-		}
-		out.living, err = d.living(ctx, out.records)
-		return err
-	})
-	return out, err
+// isAlive reports whether a process is alive. One whose heartbeat was not read is: it may have joined later.
+func (s *snapshot) isAlive(process string) bool {
+	alive, known := s.alive[process]
+	return alive || !known
 }
 
-// reading runs f, which only reads, again after a conflict, and gives up a connection that is silent for long.
-func (d *Driver) reading(ctx context.Context, what string, f func(context.Context) error) error {
-	if err := d.life.Ready(ctx); err != nil {
-		return err
+// load reads the rows of names.
+func (c *conn) load(ctx context.Context, names []string) (*snapshot, error) {
+	keys := make([][]byte, len(names))
+	wanted := make(map[string]bool, len(names))
+	for i, name := range names {
+		keys[i], wanted[name] = keyOf(name), true
 	}
-	ctx, cancel := d.life.Bound(ctx, longestStatement)
-	defer cancel()
-	return d.wrap(what, fault.Retry(ctx, func() error { return f(ctx) }))
-}
-
-// scanAll calls each with every row's scanner.
-func scanAll(rows *sql.Rows, err error, each func(scan func(...any) error) error) error {
-	if err != nil {
-		return failure{err}
+	s := newSnapshot()
+	if err := c.query(ctx, "load", s.scan, keys); err != nil {
+		return nil, err
 	}
-	defer rows.Close()
-	for rows.Next() {
-		if err := each(rows.Scan); err != nil {
-			return failure{err}
+	for _, r := range s.order {
+		if !wanted[r.Name] {
+			return nil, r.unreadable("it has the key of another name")
 		}
 	}
-	if err := rows.Err(); err != nil {
-		return failure{err}
+	return s, c.d.accept(s)
+}
+
+// accept checks a snapshot, and updates the clock and the cache from it.
+func (d *Driver) accept(s *snapshot) error {
+	if err := s.check(); err != nil {
+		return err
+	}
+	if !s.readOnly {
+		d.clock.observe(s.Now)
+		d.cache.putRead(s)
 	}
 	return nil
+}
+
+// read loads names outside the scheduler, and with heartbeats also which of their waiters are alive.
+func (d *Driver) read(ctx context.Context, what string, names []string, heartbeats bool) (s *snapshot, err error) {
+	err = d.withConn(ctx, what, statementTimeout, func(ctx context.Context, c *conn) error {
+		if s, err = c.load(ctx, names); err != nil || !heartbeats {
+			return err
+		}
+		return c.loadHeartbeats(ctx, s)
+	})
+	return s, err
 }

@@ -6,15 +6,15 @@ import (
 	"github.com/pawl-lock/pawl/internal/state"
 )
 
-// Who comes to wait after a look stays in line when that look's dead are taken out.
-func TestNobodyIsBuriedUnseen(t *testing.T) {
-	seen := sight{living: map[string]bool{"lives": true, "is dead": false}}
+// A waiter that joins after the heartbeats were read is not removed with the dead ones.
+func TestUnknownProcessIsAlive(t *testing.T) {
+	snap := snapshot{alive: map[string]bool{"alive": true, "dead": false}}
 	var r record
-	for _, p := range []string{"lives", "is dead", "came later"} {
+	for _, p := range []string{"alive", "dead", "joined later"} {
 		r.Queue = append(r.Queue, state.Waiter{ID: p, Process: p})
 	}
-	r.RemoveDeadWaiters(seen.lives)
-	if len(r.Queue) != 2 || r.Position("is dead") >= 0 {
-		t.Errorf("in line: %+v", r.Queue)
+	r.RemoveDeadWaiters(snap.isAlive)
+	if len(r.Queue) != 2 || r.Position("dead") >= 0 {
+		t.Errorf("queue: %+v", r.Queue)
 	}
 }

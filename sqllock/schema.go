@@ -8,89 +8,81 @@ import (
 	"strings"
 
 	"github.com/pawl-lock/pawl/driver"
-	"github.com/pawl-lock/pawl/sqllock/internal/fault"
 )
 
 // layout is the version of the tables. A database with another one is refused.
 const layout = 2
 
-// CreateSchema creates the tables that do not exist yet. It needs the right to create tables only if one is missing,
-// may be called at any time and by several processes at once, and waits, until ctx ends, for whoever keeps the database
-// locked. A table of the same name with other columns is an error that shows the difference. [Open] calls it.
+// CreateSchema creates the tables that do not exist yet. It needs the CREATE privilege only if one is missing, may be
+// called at any time and by several processes at once, and waits for locks in the database until ctx ends. A table of
+// the same name with other columns is an error that lists the differences. [Open] calls it.
 func (d *Driver) CreateSchema(ctx context.Context) error {
-	if err := d.life.Ready(ctx); err != nil {
-		return err
-	}
-	ctx, cancel := d.life.Bound(ctx, never)
-	defer cancel()
-	if err := fault.Retry(ctx, func() error { return d.db.PingContext(ctx) }); err != nil {
-		return d.wrap("connect", err)
-	}
-	return d.wrap("create the tables", fault.Retry(ctx, func() error {
-		if missing, err := d.checkTables(ctx); err != nil || !missing {
+	return d.withConn(ctx, "create the tables", never, func(ctx context.Context, c *conn) error {
+		missing, err := c.checkTables(ctx)
+		if err != nil {
 			return err
 		}
-		for statement := range strings.SplitSeq(d.sections["schema"], ";\n") {
-			if _, err := d.db.ExecContext(ctx, statement); err != nil {
-				return err
+		for statement := range strings.SplitSeq(c.statements["schema"], ";\n") {
+			if len(missing) > 0 && err == nil {
+				_, err = c.execText(ctx, statement)
 			}
 		}
-		_, err := d.checkTables(ctx)
+		if len(missing) > 0 && err == nil {
+			_, err = c.checkTables(ctx) // Another program may have created one first.
+		}
+		if err != nil {
+			return err
+		}
+		s := newSnapshot()
+		if err := c.query(ctx, "load", s.scan, [][]byte{{}}); err != nil || s.version.Valid {
+			return err
+		}
+		_, err = c.exec(ctx, "initialize")
 		return err
-	}))
+	})
 }
 
-// checkTables compares the tables that exist with what schema wants.
-func (d *Driver) checkTables(ctx context.Context) (missing bool, err error) {
-	for _, word := range []string{"lock", "process", "state"} {
-		table := tables(d.opts)[word]
-		have := make(map[string]string) // what each column is
-		rows, err := d.sql.fields(ctx, table)
-		err = scanAll(rows, err, func(scan func(...any) error) error {
-			var name, is string
-			err := scan(&name, &is)
-			have[strings.ToLower(name)] = strings.ToLower(is)
+// checkTables compares the tables that exist with the schema, and returns those that do not exist.
+func (c *conn) checkTables(ctx context.Context) (missing []string, err error) {
+	for _, table := range c.tables.all() {
+		have := make(map[string]string) // the definition of each column
+		if err := c.query(ctx, "columns", func(scan scanner) error {
+			var name, definition string
+			err := scan(&name, &definition)
+			have[strings.ToLower(name)] = strings.ToLower(definition)
 			return err
-		})
-		if err != nil {
-			return false, err
+		}, c.tables.schema, table); err != nil {
+			return nil, err
 		}
 		if len(have) == 0 {
-			missing = true
-			continue
-		}
-		want := wanted(d.sections["schema"], d.kind.Quote(table))
-		if diff := difference(have, want); diff != "" {
-			return false, fmt.Errorf("the table %s does not fit (%s): set Options.Table to another name, "+
+			missing = append(missing, table)
+		} else if diff := difference(have, wantedColumns(c.statements["schema"], c.tables.quote(table))); diff != "" {
+			return nil, fmt.Errorf("the table %s does not fit (%s): set Options.Table to another name, "+
 				"or drop this table while no program uses it: %w", table, diff, driver.ErrInvalid)
 		}
 	}
-	if missing {
-		return true, nil
-	}
-	rows, err := d.ask(ctx, "SELECT one FROM "+d.kind.Quote(tables(d.opts)["state"]))
-	missing = true
-	err = scanAll(rows, err, func(func(...any) error) error { missing = false; return nil })
-	return missing, err
+	return missing, nil
 }
 
-// Schema returns the DDL that CreateSchema runs, for those who create tables by themselves. opts may be nil.
+// Schema returns the statements that CreateSchema runs, for use in a migration. opts may be nil. A dot in Options.Table
+// always separates a schema here, and that schema must exist.
 func Schema(dialect Dialect, opts *Options) (string, error) {
-	o, err := opts.filled()
+	o, err := opts.withDefaults()
 	if err != nil {
 		return "", err
 	}
-	d := &Driver{kind: dialect, opts: o}
-	if err := d.speak(); err != nil {
+	p, err := productOf(dialect)
+	if err != nil {
 		return "", err
 	}
-	return d.sections["schema"] + "\n", nil
+	statements := parseStatements(p.source, splitTable(dialect, o.Table).placeholders())
+	return statements["schema"] + "\n\n" + statements["initialize"] + "\n", nil
 }
 
 var column = regexp.MustCompile(`(?m)^\t(\w+) +(\w+)([^,\n-]*)`)
 
-// wanted reads the columns of a table out of the schema's text, so that they are written down once.
-func wanted(schema, quoted string) map[string]string {
+// wantedColumns reads the columns of a table from the schema's text, so that they are defined in one place.
+func wantedColumns(schema, quoted string) map[string]string {
 	_, rest, _ := strings.Cut(schema, "CREATE TABLE IF NOT EXISTS "+quoted+" (")
 	body, _, _ := strings.Cut(rest, "\n)")
 	out := make(map[string]string)

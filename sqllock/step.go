@@ -3,213 +3,284 @@ package sqllock
 import (
 	"context"
 	"errors"
-	"maps"
+	"math"
 	"math/rand/v2"
 	"slices"
 	"time"
 
 	"github.com/pawl-lock/pawl/internal/state"
+	"github.com/pawl-lock/pawl/sqllock/internal/fault"
 )
 
-// A step reads records without any lock, has requests change them in memory, and writes those back whose row is still
-// the same version (optimistic locking, Kung and Robinson 1981). So it is a read and a write of one statement, nothing
-// is locked between them, and no isolation level or pooler matters. Where the driver knows the row already, it does not
-// read it: see [known]. A row that somebody else has locked is left alone and tried again, so that it delays no other.
+// step is one attempt at a batch of requests: read the rows without locks, apply the requests in memory, and write each
+// changed row with a compare-and-swap on its revision. No lock is held between the statements, so isolation levels and
+// poolers do not matter.
 //
-// Every version has a random number of its own. A request that arrives late finds another version than it was made for,
-// and does nothing: that is why Leave writes a new version after an unknown outcome, even if nothing else is to be
-// changed.
+// Two shortcuts save the read: the rows may come from the cache, and a free name is acquired by a statement that needs
+// no knowledge of its row.
 type step struct {
-	state.Step
-	d       *Driver
-	ctx     context.Context
-	records map[string]*record // by stored name
-	living  map[string]bool    // the waiting processes that live; nil: not known
+	state.Step // the time and the context for package state
+
+	d        *Driver
+	c        *conn
+	requests []*request
+	names    []string
+	queued   bool // a request has joined a queue, or stays in one
 }
 
 // write is a new version of a row.
 type write struct {
-	record
-	was int64 // the version before; 0: there was no row
+	*record
+	previous int64  // the revision that it replaces; 0: there was no row
+	state    string // the encoded contents
+
+	// released is set if the write only ends this hold, the row's only one. A dialect may then apply it to a row whose
+	// queue has changed, and sets inexact because the row differs from the record.
+	released *state.Hold
+	inexact  bool
+
+	result result
 }
 
-// longestStatement is how long a statement may take. A connection that is silent for longer is given up.
-const longestStatement = 5 * time.Second
+// args returns the arguments of the statement swap_one.
+func (r *write) args(w window) []any {
+	return []any{r.key(), r.previous, r.rev, int64(r.Kind), int64(r.Limit), r.Last, r.End(), r.changedAt, r.state,
+		w.from, w.to}
+}
 
-// try runs requests, and returns those whose record was changed by others in the meantime. An error counts for all of
-// them.
-func (d *Driver) try(ctx context.Context, ops []*op) (again []*op, err error) {
-	var names []string
-	for _, o := range ops {
-		names = append(names, o.name)
+func newRevision() int64 { return 1 + rand.Int64N(1<<62) }
+
+// window is the range of the server's clock, in microseconds, in which a write is valid.
+type window struct{ from, to int64 }
+
+const (
+	// maxWriteDelay limits how long after its read a write is valid. It is shorter than retention, so that a delayed
+	// insert cannot succeed because the row was created, used and deleted in the meantime.
+	maxWriteDelay = retention / 2
+
+	// minSlack is how late a write from the cache may arrive, besides two round trips and the drift.
+	minSlack = 20 * time.Millisecond
+
+	// maxDrift is the uncertainty of the clock estimate beyond which the cache is not used.
+	maxDrift = 50 * time.Millisecond
+)
+
+// runStep sets the result of each request.
+func runStep(ctx context.Context, c *conn, batch []*request) {
+	s := &step{d: c.d, c: c}
+	for _, r := range batch {
+		if r.readOnly { // It must not see changes that are not committed yet.
+			s.requests = slices.Insert(s.requests, 0, r)
+		} else {
+			s.requests = append(s.requests, r)
+		}
+		s.names = append(s.names, r.name)
 	}
-	slices.Sort(names)
-	names = slices.Compact(names)
-	guess := d.known.guess(names)
-	seen := guess
-	if len(ops) == 1 && ops[0].grab != nil {
-		var done bool
-		if done, seen, err = ops[0].grab(ctx); done || err != nil {
+	slices.Sort(s.names)
+	s.names = slices.Compact(s.names)
+
+	current, tried := s.fromCache(ctx)
+	if r := batch[0]; !tried && len(batch) == 1 && r.barrier != nil && r.attempts == 0 {
+		current = s.acquire(ctx, r)
+	}
+	// After a conflict the rows are read. If that conflicts too, the statement may have returned the current row.
+	for round := 0; round < 3 && s.unfinished(); round++ {
+		var err error
+		switch {
+		case round > 0 && (current == nil || s.requests[0].yields):
+			return
+		case current == nil:
+			current, err = c.load(ctx, s.names)
+		default:
+			err = s.d.accept(current)
+		}
+		if err == nil {
+			current, err = s.fromSnapshot(ctx, current)
+		}
+		if err != nil {
+			setResults(s.requests, readResult(err))
+			return
+		}
+	}
+}
+
+// unfinished drops the requests that need no further attempt in this step, and reports whether any remain.
+func (s *step) unfinished() bool {
+	s.requests = slices.DeleteFunc(s.requests, func(r *request) bool {
+		return r.result.outcome != pending && r.result.outcome != conflict
+	})
+	return len(s.requests) > 0
+}
+
+func setResults(requests []*request, res result) {
+	for _, r := range requests {
+		r.result = res
+	}
+}
+
+// fromSnapshot applies the requests to rows that were just read. After a conflict it may return the current rows.
+func (s *step) fromSnapshot(ctx context.Context, snap *snapshot) (*snapshot, error) {
+	s.begin(snap)
+	for _, r := range s.requests {
+		rec := snap.record(r.name)
+		if snap.readOnly && !r.readOnly { // Even an answer without a write, such as "not held", may be wrong.
+			s.c.readOnly, r.result = true, readResult(fault.ErrReadOnly)
+			continue
+		}
+		if rec.err != nil {
+			r.result = result{outcome: notApplied, err: rec.err}
+			continue
+		}
+		if s.apply(r, rec); errors.Is(r.answer, state.ErrLivenessUnknown) {
+			if err := s.c.loadHeartbeats(ctx, snap); err != nil {
+				return nil, err
+			}
+			s.Alive = func(process string) bool { return process == s.d.process || snap.isAlive(process) }
+			s.apply(r, rec)
+		}
+		r.result = result{outcome: applied} // Unless the write of its row fails.
+	}
+	writes := s.writes(snap)
+	if len(writes) > 0 && !snap.version.Valid { // The tables were emptied.
+		if _, err := s.c.exec(ctx, "initialize"); err != nil {
 			return nil, err
 		}
-		guess = nil
 	}
-	for {
-		if seen == nil {
-			if seen, err = d.load(ctx, names); err != nil {
-				return nil, notDone(err)
-			}
-			if guess != nil && seen.rev(names[0]) != guess.rev(names[0]) {
-				d.known.shun(names[0], time.Now().Add(shyFor)) // others use it as well
-			}
-		}
-		var sure bool
-		if again, seen, sure, err = d.on(ctx, ops, names, seen); sure || err != nil {
-			return again, err
-		}
-	}
+	return s.commit(ctx, writes, window{0, snap.Now + maxWriteDelay.Microseconds()})
 }
 
-// on runs requests on what was read of their names, or is guessed. If a guess was wrong, nothing was done, and sure is
-// false; found is then what is there instead, if the server has said so.
-func (d *Driver) on(ctx context.Context, ops []*op, names []string, seen *sight) (again []*op, found *sight, sure bool,
-	err error) {
-	s := &step{d: d, ctx: ctx, records: make(map[string]*record)}
-	s.Step = state.Step{Moment: seen.Moment, Floor: seen.floor, Process: d.process, NoHoldNotifications: d.kind != PostgreSQL}
-	for _, name := range names {
-		if s.records[name] = seen.records[name]; s.records[name] == nil {
-			// No number that a deleted row of the name had is larger than the floor, and the new row remembers it.
-			s.records[name] = &record{Record: state.Record{Name: name, Last: seen.floor}}
+// fromCache applies the requests to cached rows, at the estimated time. The write checks both the rows and the time. It
+// reports whether it has tried: only a write proves the cache right, so it does not if a row would stay unchanged.
+func (s *step) fromCache(ctx context.Context) (current *snapshot, tried bool) {
+	snap, nextEvent := s.cachedSnapshot()
+	if snap == nil {
+		return nil, false
+	}
+	first := s.requests[0]
+	holds := slices.Clone(snap.record(first.name).Holds)
+	s.begin(snap)
+	for _, r := range s.requests {
+		if s.apply(r, snap.record(r.name)); errors.Is(r.answer, state.ErrLivenessUnknown) {
+			return nil, false
 		}
 	}
-	guess := seen.window()
-	for _, o := range ops {
-		if err := s.run(o); errors.Is(err, state.ErrLivenessUnknown) {
-			return nil, nil, false, nil
-		} else if err != nil {
-			return nil, nil, true, notDone(err)
+	writes := s.writes(snap)
+	if len(writes) < len(s.names) {
+		return nil, false
+	}
+	if len(s.requests) == 1 && first.isRelease && first.answer == nil && len(holds) == 1 && len(writes[0].Holds) == 0 {
+		writes[0].released = &holds[0]
+	}
+	valid := window{snap.Now, snap.Now + snap.Slack}
+	if !slices.ContainsFunc(writes, func(w *write) bool { return !w.Free() }) {
+		valid.to = nextEvent - 1 // The rows contain no times, so any delay is harmless while the holds last.
+	}
+	current, err := s.commit(ctx, writes, valid)
+	if err != nil {
+		setResults(s.requests, readResult(err))
+	}
+	return current, true
+}
+
+// cachedSnapshot returns the cached rows and the next time at which one of them changes by itself. It returns nil if a
+// row is missing, or if that time is so near that the moment at which the write arrives would matter.
+func (s *step) cachedSnapshot() (snap *snapshot, nextEvent int64) {
+	now, drift := s.d.clock.estimate()
+	if first := s.requests[0]; drift > maxDrift || first.readOnly || first.attempts > 0 {
+		return nil, 0
+	}
+	snap = newSnapshot()
+	for _, name := range s.names {
+		r := s.d.cache.get(name)
+		if r == nil {
+			return nil, 0
+		}
+		snap.add(r)
+		now = max(now, r.changedAt)
+	}
+	if r := snap.order[0]; s.requests[0].barrier != nil && len(r.Queue) == 0 && !r.Kind.Shared() {
+		return nil, 0 // The name may well be free by now, and then the fast path is quicker.
+	}
+	slack := minSlack + 2*s.d.clock.roundTrip() + 2*drift
+	snap.Moment = state.Moment{Now: now, Wall: now, Slack: slack.Microseconds()}
+	nextEvent = math.MaxInt64
+	for _, r := range snap.order {
+		nextEvent = min(nextEvent, r.nextEvent(now))
+	}
+	if nextEvent <= now+snap.Slack+1 {
+		return nil, 0
+	}
+	return snap, nextEvent
+}
+
+// nextEvent returns the first time after now at which a hold expires or a grace period begins or ends.
+func (r *record) nextEvent(now int64) int64 {
+	next := int64(math.MaxInt64)
+	consider := func(t int64) {
+		if t > now {
+			next = min(next, t)
 		}
 	}
-	var writes []write
-	for _, name := range names {
-		if r := s.records[name]; r.Changed {
-			writes = append(writes, r.write(s.Now))
+	for _, h := range r.Holds {
+		consider(h.Until)
+	}
+	for _, w := range r.Queue {
+		consider(w.At)
+		consider(w.At + w.Grace)
+	}
+	return next
+}
+
+func (s *step) begin(snap *snapshot) {
+	s.queued = false
+	s.Step = state.Step{Moment: snap.Moment, Floor: snap.floor, Process: s.d.process,
+		NoHoldNotifications: !s.d.product.notifies}
+}
+
+func (s *step) apply(r *request, rec *record) {
+	rec.SkipFlush = false // Unless this request allows it again.
+	r.answer = r.apply(s, rec)
+}
+
+// writes returns the new versions of the rows that have changed.
+func (s *step) writes(snap *snapshot) (writes []*write) {
+	for _, name := range s.names {
+		if r := snap.records[name]; r != nil && r.Changed {
+			writes = append(writes, &write{record: r, previous: r.rev, state: encode(r.Contents)})
+			r.rev, r.changedAt = newRevision(), s.Now
+		}
+	}
+	return writes
+}
+
+// commit sends the writes and passes their results on to the requests. An error means that nothing was written.
+func (s *step) commit(ctx context.Context, writes []*write, valid window) (current *snapshot, err error) {
+	if s.queued { // Others remove a waiter whose process has no heartbeat.
+		if err := s.d.heartbeat.ensure(ctx, s.c); err != nil {
+			return nil, err
 		}
 	}
 	if len(writes) == 0 {
-		return nil, nil, guess == (window{}), nil // only a write shows that a guess was right
+		return nil, nil
 	}
-	stale, found, err := d.save(ctx, writes, guess)
-	if err != nil || guess != (window{}) && len(stale) > 0 {
-		return nil, found, err != nil, err
-	}
-	for _, o := range ops {
-		if stale[o.name] {
-			again = append(again, o)
-		}
-	}
-	return again, nil, true, nil
-}
-
-// run runs one request. An error of the database, as opposed to an answer to the request, ends the step.
-func (s *step) run(o *op) error {
-	r := s.records[o.name]
-	r.SkipFlush = false // unless this request says so again
-	err := o.run(s, r)
-	if errors.Is(err, state.ErrLivenessUnknown) {
-		if s.Slack != 0 {
-			return err // a guess is not worth a question
-		}
-		if s.living, err = s.d.living(s.ctx, s.records); err != nil {
-			return err
-		}
-		s.Alive = func(process string) bool { return process == s.d.process || s.living[process] }
-		err = o.run(s, r)
-	}
-	if failed(err) {
-		return err
-	}
-	o.err, o.read = err, o.reads && s.Slack == 0
-	return nil
-}
-
-// save writes rows, and says which of the names had another version by then. found is what is there instead, if the
-// server has said so.
-func (d *Driver) save(ctx context.Context, writes []write, guess window) (stale map[string]bool, found *sight,
-	err error) {
-	sent := time.Now()
-	written, found, err := d.sql.save(ctx, writes, guess)
-	if err != nil {
-		d.known.forget(writes)
-		return nil, nil, notWritten(err)
-	}
-	took := time.Since(sent)
-	d.known.saw(found, sent)
-	d.sweeper.start() // not by those who only read
-	stale = make(map[string]bool)
+	current = s.c.dialect.swap(ctx, s.c, writes, valid)
+	results := make(map[string]result, len(writes))
 	for _, w := range writes {
-		if written[string(w.key())] {
-			d.known.wrote(w, took)
-			d.waker.hear(w.Notifications)
+		results[w.Name] = w.result
+		if w.result.outcome != applied || w.inexact {
+			s.d.cache.remove(w.Name)
 		} else {
-			stale[w.Name] = true
+			s.d.cache.putWritten(w.record)
+		}
+		if w.result.outcome == applied {
+			s.d.deliverOwn(w)
 		}
 	}
-	return stale, found, nil
-}
-
-// write returns what a record is to be in the database.
-func (r *record) write(now int64) write {
-	w := write{*r, r.rev}
-	w.rev, w.written = 1+rand.Int64N(1<<62), now
-	return w
-}
-
-// A driver with places in line says again and again that it is alive. Without a word for its life it is dead to the
-// others, and its places with it. A life is as long as the shortest hold that the driver waits for, within these
-// bounds: so a line of the dead keeps a name from others for no longer than one dead holder does.
-const shortestLife, longestLife = 2 * time.Second, 10 * time.Second
-
-// beat says that this driver is alive, if that is due.
-func (d *Driver) beat(ctx context.Context) error {
-	life := d.waker.life() + 4*d.known.trip()
-	d.mu.Lock()
-	due := time.Since(d.beaten) >= life/8 || life < d.beatFor
-	d.mu.Unlock()
-	if !due {
-		return nil
-	}
-	now := time.Now()
-	if err := d.sql.beat(ctx, d.process, life); err != nil {
-		return failure{err}
-	}
-	d.mu.Lock()
-	d.beaten, d.beatFor = now, life
-	d.mu.Unlock()
-	return nil
-}
-
-// living returns which of the waiting processes live. This one is not asked about if it has said so lately.
-func (d *Driver) living(ctx context.Context, records map[string]*record) (map[string]bool, error) {
-	d.mu.Lock()
-	lately := time.Since(d.beaten) < d.beatFor/2
-	d.mu.Unlock()
-	out := make(map[string]bool)
-	for _, r := range records {
-		for _, w := range r.Queue {
-			out[w.Process] = w.Process == d.process && lately
+	for _, r := range s.requests {
+		if res, written := results[r.name]; written && !r.readOnly {
+			r.result = res
 		}
 	}
-	list := slices.DeleteFunc(slices.Collect(maps.Keys(out)), func(p string) bool { return out[p] })
-	if len(list) == 0 {
-		return out, nil
-	}
-	rows, err := d.sql.living(ctx, list)
-	err = scanAll(rows, err, func(scan func(...any) error) error {
-		var id string
-		err := scan(&id)
-		out[id] = true
-		return err
-	})
-	return out, err
+	s.d.cleanup.startIfDue()
+	return current, nil
 }

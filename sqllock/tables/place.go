@@ -102,7 +102,7 @@ func (p *place) once(ctx context.Context, t *table, span int) (driver.Grant, err
 		}
 		return one(s.exec(ctx, tx))
 	})
-	if fault.Of(err).Exists { // somebody else was first, or has a name that is the same to the table
+	if fault.Of(err).Duplicate { // somebody else was first, or has a name that is the same to the table
 		err = fault.ErrConflict
 	}
 	return g, err
@@ -129,7 +129,7 @@ func (p *place) Leave(ctx context.Context) error {
 			switch n, err := s.exec(ctx, tx); {
 			case err == nil && n > 0:
 				return errNothing // there was no row, and there is to be none
-			case err != nil && !fault.Of(err).Exists:
+			case err != nil && !fault.Of(err).Duplicate:
 				return err
 			}
 			seen, err := d.readIn(ctx, tx, t, forUpdate, key)

@@ -66,7 +66,7 @@ func quote(kind sqltx.Dialect, identifier string) string {
 	return strings.Join(parts, ".")
 }
 
-// insert adds a row. If there is one, it does nothing, or fails with fault.Exists.
+// insert adds a row. If there is one, it does nothing, or fails with a duplicate key.
 func (d *Driver) insert(s *statement, t *table, l line) {
 	w := d.wire
 	s.add("INSERT INTO %s (%s, %s, %s", d.quoted.table, d.quoted.key, d.quoted.by,

@@ -143,7 +143,7 @@ func testCrowd(t *testing.T, s product) {
 		}
 		want := visits[n].Load()
 		if got != want || want == 0 {
-			t.Errorf("name %d: %d visits were made and %d counted", n, want, got)
+			t.Errorf("VIOLATION: name %d: %d visits were made and %d counted", n, want, got)
 		}
 		total += want
 	}

@@ -15,6 +15,7 @@ import (
 	"github.com/pawl-lock/pawl"
 	"github.com/pawl-lock/pawl/driver"
 	"github.com/pawl-lock/pawl/sqllock"
+	"github.com/pawl-lock/pawl/sqllock/sqltest"
 )
 
 // A server that is killed and comes back has forgotten nothing: the holder holds, its tokens rise, waiters get in.
@@ -33,14 +34,14 @@ func testRestart(t *testing.T, s product) {
 	s.Restart()
 	settle(t, "renewed after the restart", func() bool { return renew(t, d1, a) == nil })
 	if _, err := pawl.New(d2).Mutex("x").TryLock(within(t, soon)); !errors.Is(err, driver.ErrHeld) {
-		t.Errorf("TryLock of what is held since before the restart: %v", err)
+		t.Errorf("VIOLATION: TryLock of what is held since before the restart: %v", err)
 	}
 	mustRelease(t, d1, a)
 	if err := b.get(within(t, soon)); err != nil {
 		t.Fatalf("who waited during the restart: %v", err)
 	}
 	if b.Token <= a.Token {
-		t.Errorf("token %d follows %d", b.Token, a.Token)
+		t.Errorf("VIOLATION: token %d follows %d", b.Token, a.Token)
 	}
 }
 
@@ -58,7 +59,7 @@ func testForgottenRelease(t *testing.T, s product) {
 	s.Restart()
 	d = s.open(t)
 	if err := try(t, d, "kept"); !errors.Is(err, driver.ErrHeld) {
-		t.Errorf("Try for a name with a minimum hold of an hour: %v", err)
+		t.Errorf("VIOLATION: Try for a name with a minimum hold of an hour: %v", err)
 	}
 	var next *contender
 	settle(t, "the name is free", func() bool {
@@ -73,7 +74,7 @@ func testForgottenRelease(t *testing.T, s product) {
 		return err == nil
 	})
 	if next.Token <= short.Token {
-		t.Errorf("token %d follows %d", next.Token, short.Token)
+		t.Errorf("VIOLATION: token %d follows %d", next.Token, short.Token)
 	}
 }
 
@@ -201,7 +202,7 @@ func testKilledConnections(t *testing.T, s product) {
 					continue
 				}
 				if n := inside.Add(1); n != 1 {
-					t.Errorf("%d holders at once", n)
+					t.Errorf("VIOLATION: %d holders at once", n)
 				}
 				time.Sleep(time.Millisecond)
 				inside.Add(-1)
@@ -264,7 +265,27 @@ func testLockedRow(t *testing.T, s product) {
 	if err := got[0]; err == nil || errors.Is(err, driver.ErrNotHeld) || !strings.Contains(err.Error(), "locked") {
 		t.Errorf("Renew of a locked row: %v", err)
 	}
-	if err := try(t, other, "slow"); !errors.Is(err, driver.ErrHeld) {
+	if s.dialect == sqllock.MySQL && sqltest.UsesMySQL() {
+		// MySQL's INSERT cannot be kept from waiting for the row. Even many such calls must not delay a renewal.
+		var wg sync.WaitGroup
+		ctx, cancel := context.WithCancel(t.Context())
+		for range 20 {
+			c, err := ask(ctx, other, "slow", time.Minute, false)
+			if err != nil {
+				t.Fatal(err)
+			}
+			wg.Go(func() {
+				if _, err := c.place.Try(ctx, 1); err == nil {
+					t.Error("VIOLATION: a held name whose row is locked was granted")
+				}
+			})
+		}
+		if err := renew(t, other, quick); err != nil {
+			t.Errorf("Renew beside calls that wait for a locked row: %v", err)
+		}
+		cancel()
+		wg.Wait()
+	} else if err := try(t, other, "slow"); !errors.Is(err, driver.ErrHeld) {
 		t.Errorf("Try for a held name whose row is locked: %v", err)
 	}
 	if err := tx.Rollback(); err != nil {
@@ -288,7 +309,7 @@ func testLateGuess(t *testing.T, s product) {
 	time.Sleep(1200 * time.Millisecond)
 	s.Cont()
 	if err := <-late; !errors.Is(err, driver.ErrNotHeld) {
-		t.Errorf("Renew that arrived late: %v", err)
+		t.Errorf("VIOLATION: Renew that arrived late: %v", err)
 	}
 	mustRelease(t, s.open(t), mustTake(t, s.open(t), "late", time.Minute))
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/pawl-lock/pawl/driver"
 	"github.com/pawl-lock/pawl/fence/sqltx"
 	"github.com/pawl-lock/pawl/sqllock"
+	"github.com/pawl-lock/pawl/sqllock/sqltest"
 )
 
 // pool is a caller's own pool. Its settings are words of the DSN's query.
@@ -63,10 +64,10 @@ func exchange(t testing.TB, d1, d2 *sqllock.Driver) {
 		t.Fatalf("the next in line: %v", err)
 	}
 	if b.Token <= a.Token {
-		t.Errorf("token %d follows %d", b.Token, a.Token)
+		t.Errorf("VIOLATION: token %d follows %d", b.Token, a.Token)
 	}
 	if err := try(t, d1, "x"); !errors.Is(err, driver.ErrHeld) {
-		t.Errorf("Try for what another holds: %v", err)
+		t.Errorf("VIOLATION: Try for what another holds: %v", err)
 	}
 	mustRelease(t, d2, b)
 	var dead *contender
@@ -77,7 +78,7 @@ func exchange(t testing.TB, d1, d2 *sqllock.Driver) {
 	})
 	c := mustTake(t, d2, "dead", time.Minute)
 	if c.Token <= dead.Token {
-		t.Errorf("token %d follows %d", c.Token, dead.Token)
+		t.Errorf("VIOLATION: token %d follows %d", c.Token, dead.Token)
 	}
 	mustRelease(t, d2, c)
 	var wg sync.WaitGroup
@@ -98,6 +99,10 @@ func exchange(t testing.TB, d1, d2 *sqllock.Driver) {
 
 // Whatever a caller's pool is set to, and whatever its sessions believe of time, locks work between it and others.
 func testPools(t *testing.T, s product) {
+	isolation := "tx_isolation"
+	if sqltest.UsesMySQL() {
+		isolation = "transaction_isolation"
+	}
 	settings := map[sqllock.Dialect]map[string]string{
 		sqllock.PostgreSQL: {
 			"serializable":    "default_transaction_isolation=serializable",
@@ -108,13 +113,17 @@ func testPools(t *testing.T, s product) {
 			"timeouts":        "statement_timeout=2000&lock_timeout=1000&idle_in_transaction_session_timeout=1000",
 		},
 		sqllock.MySQL: {
-			"serializable":   "tx_isolation=%27SERIALIZABLE%27",
-			"read committed": "tx_isolation=%27READ-COMMITTED%27",
+			"serializable":   isolation + "=%27SERIALIZABLE%27",
+			"read committed": isolation + "=%27READ-COMMITTED%27",
 			"time zone":      "time_zone=%27%2B13:00%27&loc=Asia%2FTokyo&parseTime=true",
+			"safe updates":   "sql_safe_updates=1",
 			"found rows":     "clientFoundRows=true&interpolateParams=true",
 			"odd SQL":        "sql_mode=%27ANSI_QUOTES,NO_BACKSLASH_ESCAPES,PIPES_AS_CONCAT%27&charset=latin1",
 			"timeouts":       "wait_timeout=2&innodb_lock_wait_timeout=1&lock_wait_timeout=1",
 		},
+	}
+	if !sqltest.UsesMySQL() {
+		settings[sqllock.MySQL]["simultaneous assignment"] = "sql_mode=%27SIMULTANEOUS_ASSIGNMENT%27"
 	}
 	plain := s.open(t)
 	for name, setting := range settings[s.dialect] {
@@ -236,12 +245,12 @@ func testRights(t *testing.T, s product) {
 			s.exec(t, "GRANT SELECT, INSERT, UPDATE, DELETE ON pawl."+table+" TO runs@'%'")
 			s.exec(t, "GRANT SELECT ON pawl."+table+" TO reader@'%'")
 		}
-		s.exec(t, "CREATE DATABASE empty")
-		s.exec(t, "GRANT CREATE TEMPORARY TABLES ON empty.* TO nobody1@'%'")
+		s.exec(t, "CREATE DATABASE vacant")
+		s.exec(t, "GRANT CREATE TEMPORARY TABLES ON vacant.* TO nobody1@'%'")
 		as = func(user string) *sql.DB {
 			database := "pawl"
 			if user == "nobody1" {
-				database = "empty"
+				database = "vacant"
 			}
 			db, err := sql.Open("mysql", user+":pw@tcp("+s.Addr+")/"+database)
 			if err != nil {
@@ -255,18 +264,37 @@ func testRights(t *testing.T, s product) {
 	exchange(t, d, s.on(t, as("runs"), nil))
 	settle(t, "a row", func() bool { _, err := d.Inspect(within(t, soon), "x"); return err == nil })
 
+	// Emptied tables need no DDL, neither in a running driver nor in CreateSchema.
+	for _, reopen := range []bool{false, true} {
+		for _, table := range []string{s.table, s.table + "_process", s.table + "_state"} {
+			s.exec(t, "DELETE FROM "+table)
+		}
+		if reopen {
+			d = s.on(t, as("runs"), nil)
+		}
+		mustRelease(t, d, mustTake(t, d, "after emptying", time.Minute))
+		if n := s.count(t, "SELECT COUNT(*) FROM "+s.table+"_state WHERE version = 2"); n != 1 {
+			t.Errorf("the state table has %d rows", n)
+		}
+	}
+
 	reads := sqllock.New(as("reader"), s.dialect, &sqllock.Options{Table: s.table})
 	defer reads.Close()
 	if _, err := reads.Inspect(within(t, soon), "x"); err != nil {
 		t.Errorf("who may read cannot inspect: %v", err)
 	}
-	mustSay(t, "Try of who may only read", try(t, reads, "y"), "lacks a right", "UPDATE")
+	for _, f := range reads.Examine(within(t, soon), time.Minute) {
+		if f.Check != "persistence" && f.Level != driver.Fine {
+			t.Errorf("Examine by a read-only user: %+v", f)
+		}
+	}
+	mustSay(t, "Try of who may only read", try(t, reads, "y"), "lacks a privilege", "UPDATE")
 	nobody := sqllock.New(as("nobody1"), s.dialect, &sqllock.Options{Table: s.table})
 	defer nobody.Close()
 	if s.dialect == sqllock.PostgreSQL {
-		mustSay(t, "Try of who may do nothing", try(t, nobody, "y"), "lacks a right")
+		mustSay(t, "Try of who may do nothing", try(t, nobody, "y"), "lacks a privilege")
 	} else {
-		mustSay(t, "CreateSchema of who may not", nobody.CreateSchema(context.Background()), "lacks a right", "CREATE")
+		mustSay(t, "CreateSchema of who may not", nobody.CreateSchema(context.Background()), "lacks a privilege", "CREATE")
 	}
 }
 
@@ -323,14 +351,6 @@ func testRefuses(t *testing.T, s product) {
 	mustRelease(t, d, mustTake(t, d, "x", time.Minute))
 	if text, err := sqllock.Schema(s.dialect, odd); err != nil || strings.Count(text, "CREATE TABLE") != 3 {
 		t.Errorf("Schema is %q, %v", text, err)
-	}
-	s.exec(t, "DELETE FROM "+s.table+"_state")
-	mustSay(t, "no state", try(t, drive(s.DB(), s.dialect, ""), "x"), "call CreateSchema once")
-	if err := drive(s.DB(), s.dialect, "").CreateSchema(within(t, soon)); err != nil {
-		t.Error(err)
-	}
-	if err := try(t, drive(s.DB(), s.dialect, ""), "x"); err != nil {
-		t.Errorf("after CreateSchema: %v", err)
 	}
 	s.exec(t, "UPDATE "+s.table+"_state SET version = 99")
 	mustSay(t, "another layout", try(t, drive(s.DB(), s.dialect, ""), "x"), "layout 99")

@@ -63,7 +63,7 @@ func testFar(t *testing.T, s product) {
 						return
 					}
 					if inside.Add(1) > 1 {
-						t.Errorf("fair %v: two are inside at once", fair)
+						t.Errorf("VIOLATION: fair %v: two are inside at once", fair)
 					}
 					visits.Add(1)
 					inside.Add(-1)

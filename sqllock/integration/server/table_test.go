@@ -78,25 +78,29 @@ func testSweep(t *testing.T, s product) {
 		t.Errorf("who waited all the time: %v", err)
 	}
 	if c := mustTake(t, d2, "name 7", time.Minute); c.Token <= last {
-		t.Errorf("token %d follows %d", c.Token, last)
+		t.Errorf("VIOLATION: token %d follows %d", c.Token, last)
 	}
 }
 
-// statements asks how many statements the server has run.
-func (s product) statements() string {
+// statements returns how many statements the server has run.
+func (s product) statements(t testing.TB) (n int) {
 	if s.dialect == sqllock.PostgreSQL {
-		return "SELECT xact_commit FROM pg_stat_database WHERE datname = current_database()"
+		return s.count(t, "SELECT xact_commit FROM pg_stat_database WHERE datname = current_database()")
 	}
-	return "SELECT SUM(variable_value) FROM information_schema.global_status WHERE variable_name IN ('COM_SELECT', " +
-		"'COM_INSERT', 'COM_UPDATE')"
+	db := s.pool(t, "")
+	defer db.Close()
+	if err := db.QueryRow("SHOW GLOBAL STATUS LIKE 'Questions'").Scan(new(string), &n); err != nil {
+		t.Fatal(err)
+	}
+	return n
 }
 
-// rate is how many statements a second the server runs over some time.
+// rate returns how many statements per second the server runs over some time.
 func (s product) rate(t testing.TB, over time.Duration) float64 {
 	t.Helper()
-	from, begun := s.count(t, s.statements()), time.Now()
+	from, begun := s.statements(t), time.Now()
 	time.Sleep(over)
-	return float64(s.count(t, s.statements())-from) / time.Since(begun).Seconds()
+	return float64(s.statements(t)-from) / time.Since(begun).Seconds()
 }
 
 // What waiting costs the server: a few statements a second for a whole process, however many wait.

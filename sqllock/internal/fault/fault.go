@@ -1,11 +1,11 @@
-// Package fault says what an error of a database means for the request that met it, repeats what may be repeated, and
-// runs transactions such that what became of them is known as often as can be.
+// Package fault classifies the errors of database drivers, explains them, and retries what is safe to retry.
 package fault
 
 import (
 	"context"
 	"crypto/tls"
 	"database/sql"
+	sqldriver "database/sql/driver"
 	"errors"
 	"fmt"
 	"io"
@@ -24,23 +24,38 @@ import (
 	"github.com/pawl-lock/pawl/internal/task"
 )
 
-// Fault is what an error means.
+var (
+	// ErrConflict means that a write was not applied because of another writer. A retry may succeed.
+	ErrConflict = errors.New("others change the same row, or keep it locked")
+
+	// ErrUnknown marks the error of a write that may have been applied. [Retry] does not retry it.
+	ErrUnknown = errors.New("the outcome is unknown")
+
+	// ErrReadOnly means that a read has shown the server to be read-only.
+	ErrReadOnly = errors.New("its rows may be stale")
+
+	// ErrNoTable marks the error of a statement whose table does not exist.
+	ErrNoTable = errors.New("a table is missing")
+)
+
+// Fault is the classification of an error.
 type Fault struct {
-	Busy    bool   // another writer was in the way: the same may succeed now
-	Ended   bool   // the connection is dead, perhaps since it lay in the pool: another one will do
-	Over    bool   // the server has ended the connection, so the statement cannot take effect later
-	Undone  bool   // the server says so: the statement had no effect
-	Exists  bool   // there is such a row
-	NoTable bool   // a table does not exist
-	Denied  bool   // no second try can mend it
-	Hint    string // what the user can do; "": unknown
+	Conflict       bool   // another writer interfered; a retry may succeed
+	ConnLost       bool   // the connection is dead, perhaps since it was idle; another one may work
+	ClosedByServer bool   // the server closed the connection, so the statement cannot take effect later
+	NotApplied     bool   // the statement certainly had no effect
+	ReadOnly       bool   // the server or the session refuses writes
+	Duplicate      bool   // a row with that key exists
+	NoTable        bool   // a table does not exist
+	Denied         bool   // no retry can succeed
+	Hint           string // what the user can do; "" if unknown
 }
 
-// Again reports whether the same request may succeed now.
-func (f Fault) Again() bool { return f.Busy || f.Ended }
+// Retryable reports whether the same request may succeed at once.
+func (f Fault) Retryable() bool { return f.Conflict || f.ConnLost }
 
-// faults tells errors apart by PostgreSQL's SQLSTATE, which has five characters, and by MySQL's error number, which has
-// four. https://www.postgresql.org/docs/current/errcodes-appendix.html
+// faults classifies by PostgreSQL's SQLSTATE, which has five characters, and by MySQL's error number, which has four.
+// https://www.postgresql.org/docs/current/errcodes-appendix.html
 // https://dev.mysql.com/doc/mysql-errors/8.0/en/server-error-reference.html
 var faults = []struct {
 	codes string
@@ -48,115 +63,154 @@ var faults = []struct {
 	hint  string
 }{
 	// Serialization, deadlock, lock not available; lock wait timeout, deadlock, NOWAIT, row changed, table changed.
-	{"40001 40P01 55P03 1205 1213 3572 1020 1412", Fault{Busy: true},
+	{"40001 40P01 55P03 1205 1213 3572 1020 1412", Fault{Conflict: true},
 		"others change the same rows all the time, or keep them locked"},
-	{noStatement + " " + twoStatements, Fault{Busy: true},
-		"a pooler is between that knows no prepared statements: set default_query_exec_mode=exec in the pool"},
-	{"57P01 57P02 57P03 57P05 1053 1927 4031", Fault{Ended: true},
-		"the server has ended the connection, or is starting"},
-	{"42P07 42710", Fault{Busy: true}, ""}, // somebody creates the tables at the same moment
-	{"23505 1062", Fault{Exists: true}, ""},
+	{noStatement + " " + duplicateStatement, Fault{Conflict: true},
+		"a pooler does not support prepared statements: set default_query_exec_mode=exec in the pool"},
+	{"57P01 57P02 57P03 57P05 25P03 1053 1927 4031", Fault{ConnLost: true},
+		"the server has closed the connection, or is starting"},
+	{"42P07 42710", Fault{Conflict: true}, ""}, // Another process creates the tables at the same time.
+	{"23505 1062", Fault{Duplicate: true}, ""},
 	{"42P01 3F000 1146", Fault{NoTable: true}, "call CreateSchema once to create it, or name the right one"},
 	{"42703 42804 42P10 22P02 1054 1366 1265 1292 1406", Fault{}, "its tables do not fit: CreateSchema says how"},
-	{"42501 1142 1143 1044 1227 1370", Fault{Denied: true},
-		"this user lacks a right: it needs SELECT, INSERT, UPDATE and DELETE on the tables, and to create them CREATE"},
-	{"25006 1290 1792 1836 3100", Fault{}, "the server or the session is read-only: connect to the primary"},
+	{"42501 1142 1143 1044 1227 1370", Fault{Denied: true}, "this user lacks a privilege: " +
+		"it needs SELECT, INSERT, UPDATE and DELETE on the tables, and CREATE to create them"},
+	{readOnly + " 1290 1792 1836", Fault{ReadOnly: true},
+		"the server or the session is read-only: connect to the primary"},
 	{"53300 1040 1203 1226", Fault{}, "the server has no connection left: raise max_connections, or shrink pools"},
 	{"53100 53200 1021 1114 1041", Fault{}, "the server is out of disk space or memory"},
 	{"28P01 28000 1045 1698", Fault{Denied: true}, "the server refuses user or password"},
 	{"3D000 1046 1049", Fault{}, "there is no such database: create it first, and name it in the URL"},
-	{"42601 1064", Fault{},
-		"the server does not understand the statement: PostgreSQL 10, MySQL 8.0.1 or MariaDB 10.6 is needed, or later"},
-	{"57014 1317 3024 1969", Fault{}, "the statement was interrupted: somebody killed it, or a time limit did"},
+	{"42601 1064 1193", Fault{}, "the server does not understand a statement: " +
+		"check the parameters of the URL or DSN, since drivers send unknown ones to the server as settings"},
+	{"57014 1317 3024 1969", Fault{}, "the statement was killed or has exceeded a timeout of the server"},
 }
 
-// SQLSTATEs about prepared statements: there is none of that name, there already is one.
-const noStatement, twoStatements = "26000", "42P05"
+// The SQLSTATEs for a prepared statement that does not exist, one that exists already, and a read-only transaction.
+const noStatement, duplicateStatement, readOnly = "26000", "42P05", "25006"
 
-// codeOf returns the code of an error that a database has answered, and what kind of database it is; "": none has.
+// unknownOutcomes are the codes, or their prefixes, after which a statement may have been applied: failures of the
+// connection (also between a proxy and the server), of the commit and of the server itself.
+var unknownOutcomes = map[sqltx.Dialect][]string{
+	sqltx.PostgreSQL: {"40003", "08", "57P", "58", "XX"},
+	sqltx.MySQL:      {"1053", "1105", "1152", "1158", "1159", "1160", "1161", "1180", "1317", "1927", "20", "3100"},
+}
+
+// codeOf returns the code of an error that a server has sent, and the server's dialect. The code is "" for others.
 func codeOf(err error) (string, sqltx.Dialect) {
-	if e, is := errors.AsType[*mysql.MySQLError](err); is {
+	if e, ok := errors.AsType[*mysql.MySQLError](err); ok {
 		return strconv.Itoa(int(e.Number)), sqltx.MySQL
 	}
-	if e, is := errors.AsType[interface { // pgx and lib/pq
+	if e, ok := errors.AsType[interface { // pgx and lib/pq
 		error
 		SQLState() string
-	}](err); is {
+	}](err); ok && isSQLState(e.SQLState()) {
 		return e.SQLState(), sqltx.PostgreSQL
+	}
+	if e, ok := errors.AsType[interface { // bun's pgdriver
+		error
+		Field(byte) string
+	}](err); ok && isSQLState(e.Field('C')) {
+		return e.Field('C'), sqltx.PostgreSQL
 	}
 	return "", 0
 }
 
-// unclear are the codes, or how they begin, after which a statement may have had its effect: the connection, a
-// shutdown, the system, the server itself; shutting down, while committing, connection killed.
-var unclear = []string{"40003", "08", "57P", "58", "XX", "1053", "1180", "1927"}
+func isSQLState(s string) bool {
+	return len(s) == 5 && strings.Trim(s, "0123456789ABCDEFGHIJKLMNOPQRSTUVWXYZ") == ""
+}
 
-// Of says what an error means. What is marked as [ErrUnknown] is never to be repeated.
+// Of classifies an error. One that matches [ErrUnknown] is never retryable.
 func Of(err error) (f Fault) {
 	if err == nil {
 		return Fault{}
 	}
-	code, kind := codeOf(err)
+	code, dialect := codeOf(err)
+	switch {
+	case code != "":
+		f = ofCode(code, dialect, err.Error())
+	case errors.Is(err, ErrReadOnly):
+		f = ofCode(readOnly, sqltx.PostgreSQL, "")
+	case unverified(err):
+		f = Fault{Denied: true,
+			Hint: "servers on other machines must prove who they are: SSL_CERT_FILE names who vouches for this one, " +
+				"if the system does not know; where nobody else can listen or answer, sslmode=disable (MySQL: " +
+				"tls=false) in the URL does without"}
+	default:
+		// ErrBadConn does not prove that nothing was sent: lib/pq returns it for a connection that ends at any time.
+		f.Conflict = errors.Is(err, ErrConflict)
+		f.ConnLost = !dialFailed(err) && task.IsAny(err, io.EOF, io.ErrUnexpectedEOF, syscall.ECONNRESET,
+			syscall.EPIPE, mysql.ErrInvalidConn, sqldriver.ErrBadConn)
+	}
+	f.NotApplied = f.NotApplied || dialFailed(err)
+	if errors.Is(err, ErrUnknown) {
+		f.Conflict, f.ConnLost = false, false
+	}
+	return f
+}
+
+func ofCode(code string, dialect sqltx.Dialect, text string) (f Fault) {
 	for _, known := range faults {
 		if slices.Contains(strings.Fields(known.codes), code) {
 			f = known.is
 			f.Hint = known.hint
 		}
 	}
-	text := err.Error()
-	f.Undone = code != "" && !slices.ContainsFunc(unclear, func(u string) bool { return strings.HasPrefix(code, u) })
-	switch {
-	case code == "" && unverified(err):
-		f = Fault{Denied: true,
-			Hint: "servers on other machines must prove who they are: SSL_CERT_FILE names who vouches for this one, " +
-				"if the system does not know; where nobody else can listen or answer, sslmode=disable (MySQL: " +
-				"tls=false) in the URL does without"}
-	case code == "": // not an answer
-		f.Busy, f.Ended = errors.Is(err, ErrConflict), ended(err)
-	case kind == sqltx.PostgreSQL:
-		f.Busy = f.Busy || code == "0A000" && strings.Contains(text, "cached plan") || // the table was made anew
-			code == "23505" && strings.Contains(text, "pg_") // somebody creates the tables at the same moment
-	}
-	f.Undone = f.Undone || unconnected(err)
-	f.Over = f.Ended && code != ""
-	if errors.Is(err, ErrUnknown) {
-		f.Busy, f.Ended = false, false
-	}
+	f.NotApplied = !slices.ContainsFunc(unknownOutcomes[dialect], func(prefix string) bool {
+		return strings.HasPrefix(code, prefix)
+	})
+	f.ClosedByServer = f.ConnLost
+	f.Conflict = f.Conflict || code == "0A000" && strings.Contains(text, "cached plan") || // The table was recreated.
+		code == "23505" && strings.Contains(text, "pg_") // Another process creates the tables at the same time.
 	return f
 }
 
-// ended reports that a connection has ended without a word.
-func ended(err error) bool {
-	return !unconnected(err) &&
-		task.IsAny(err, io.EOF, io.ErrUnexpectedEOF, syscall.ECONNRESET, syscall.EPIPE, mysql.ErrInvalidConn)
-}
-
-// unconnected reports that no connection could be made.
-func unconnected(err error) bool {
+// dialFailed reports whether no connection could be made.
+func dialFailed(err error) bool {
 	_, pgx := errors.AsType[*pgconn.ConnectError](err)
 	e, network := errors.AsType[*net.OpError](err)
 	return pgx || network && e.Op == "dial"
 }
 
-// unverified reports that a server speaks no TLS, or has no certificate for its name.
+const tlsRefused = "server refused TLS connection" // pgx has no error value for it.
+
+// unverified reports whether a server offers no TLS, or has no valid certificate for its name.
 func unverified(err error) bool {
 	_, bad := errors.AsType[*tls.CertificateVerificationError](err)
-	return bad || errors.Is(err, mysql.ErrNoTLS) || strings.Contains(err.Error(), "server refused TLS connection")
+	return bad || errors.Is(err, mysql.ErrNoTLS) || strings.Contains(oneLine{err}.Error(), tlsRefused)
 }
 
-// Pooler reports that a statement has failed since a pooler hands out another session each time.
+// Pooler reports whether a statement failed because a pooler uses another session for each transaction.
 func Pooler(err error) bool {
 	code, _ := codeOf(err)
-	return code == noStatement || code == twoStatements
+	return code == noStatement || code == duplicateStatement
 }
 
-// Explain puts before an error what the user can do about it, and marks it as [driver.ErrDenied] if no second try can
-// mend it. kind is the database that was asked.
-func Explain(err error, kind sqltx.Dialect) error {
-	f := Of(err)
-	if _, is := codeOf(err); is != 0 && is != kind {
-		f.Hint = fmt.Sprintf("this is not a database of that kind: New wants sqllock.%v as its Dialect", is)
+// oneLine prints an error on one line. pgx lists each connection attempt on a line of its own, also the attempt with
+// TLS that sslmode=prefer makes first, which is not the cause if another attempt follows.
+type oneLine struct{ error }
+
+func (e oneLine) Unwrap() error { return e.error }
+
+func (e oneLine) Error() string {
+	lines := strings.Split(e.error.Error(), "\n\t")
+	var kept []string
+	for i, line := range lines {
+		if i == 0 || i == len(lines)-1 || !strings.Contains(line, tlsRefused) {
+			kept = append(kept, line)
+		}
 	}
+	return strings.Join(slices.Compact(kept), " ")
+}
+
+// Explain adds to an error what the user can do about it, and marks it with [driver.ErrDenied] or [ErrNoTable] where
+// they apply. dialect is the one that the user has configured.
+func Explain(err error, dialect sqltx.Dialect) error {
+	f := Of(err)
+	if _, actual := codeOf(err); actual != 0 && actual != dialect {
+		f.Hint = fmt.Sprintf("this is not a database of that kind: New wants sqllock.%v as its Dialect", actual)
+	}
+	err = oneLine{err}
 	if f.Denied {
 		err = fmt.Errorf("%w: %w", driver.ErrDenied, err)
 	}
@@ -169,56 +223,41 @@ func Explain(err error, kind sqltx.Dialect) error {
 	return err
 }
 
-// ErrNoTable marks the error of a statement whose table does not exist.
-var ErrNoTable = errors.New("a table is missing")
-
-// ErrConflict says that a step was made in vain. The same step may succeed now.
-var ErrConflict = errors.New("others change the same row, or keep it locked")
-
-// ErrUnknown marks what is never to be repeated, since it may have had its effect.
-var ErrUnknown = errors.New("it may or may not have been done")
-
-// Unknown marks the error of a statement that writes as [ErrUnknown], unless the server says that nothing was done.
+// Unknown marks the error of a write with [ErrUnknown], unless the write was certainly not applied.
 func Unknown(err error) error {
-	if err == nil || Of(err).Undone || errors.Is(err, driver.ErrNotDone) || errors.Is(err, ErrUnknown) {
+	if err == nil || Of(err).NotApplied || errors.Is(err, driver.ErrNotDone) || errors.Is(err, ErrUnknown) {
 		return err
 	}
 	return fmt.Errorf("%w: %w", ErrUnknown, err)
 }
 
-// Conn is a pool, or the connection of a transaction.
+// Conn is a pool or a connection.
 type Conn interface {
 	ExecContext(ctx context.Context, query string, args ...any) (sql.Result, error)
 	QueryContext(ctx context.Context, query string, args ...any) (*sql.Rows, error)
 }
 
-// Retry repeats f while its error says that it may be repeated, until ctx ends.
+// Retry calls f until it succeeds, its error is not retryable, or ctx ends.
 func Retry(ctx context.Context, f func() error) error {
-	var p Pause
-	for {
+	for attempt := 1; ; attempt++ {
 		err := f()
-		if err == nil || !Of(err).Again() {
+		if err == nil || !Of(err).Retryable() {
 			return err
 		}
-		if !p.Wait(ctx) {
+		if !task.Sleep(ctx, Backoff(attempt)) {
 			return fmt.Errorf("%w: %w", context.Cause(ctx), err)
 		}
 	}
 }
 
-// Pause is the time between two attempts: the same for all, so that nobody who has tried for long is put off for longer
-// than a newcomer. Only a row that stays locked is asked for less often.
-type Pause struct{ begun time.Time }
-
-// Wait waits for the next attempt. It returns false if ctx ends first.
-func (p *Pause) Wait(ctx context.Context) bool {
-	d := 5 * time.Millisecond
-	switch now := time.Now(); {
-	case p.begun.IsZero():
-		p.begun = now
-		d = 200 * time.Microsecond
-	case now.Sub(p.begun) < 3*time.Second:
-		d = time.Millisecond
+// Backoff returns the delay after a number of failed attempts. It hardly grows at first, so that a writer that has lost
+// several races is not at a disadvantage against new ones. Only a row that stays locked is tried less often.
+func Backoff(attempts int) time.Duration {
+	switch {
+	case attempts <= 1:
+		return task.Jitter(200 * time.Microsecond)
+	case attempts <= 200:
+		return task.Jitter(time.Millisecond)
 	}
-	return task.Sleep(ctx, task.Jitter(d))
+	return task.Jitter(20 * time.Millisecond)
 }

@@ -31,10 +31,11 @@ func Detect(ctx context.Context, q Querier) (Product, error) {
 	if err := q.QueryRowContext(ctx, "SELECT VERSION(), @@version_comment").Scan(&version, &comment); err != nil {
 		return 0, err
 	}
-	return parse(version, comment)
+	return Parse(version, comment)
 }
 
-func parse(version, comment string) (Product, error) {
+// Parse is [Detect] for the values of VERSION() and @@version_comment.
+func Parse(version, comment string) (Product, error) {
 	product, oldest := MySQL, []int{8, 0, 1} // The first versions with SKIP LOCKED.
 	if strings.Contains(strings.ToLower(version+comment), "mariadb") {
 		product, oldest = MariaDB, []int{10, 6, 0}

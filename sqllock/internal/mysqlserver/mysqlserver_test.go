@@ -12,7 +12,7 @@ func TestParse(t *testing.T) {
 		"5.7.20-log": 0, "8.0.0-dmr": 0, "8.0.1": MySQL, "8.4.2": MySQL, "9.6.0": MySQL, "8.0.mysql_aurora.3.04.0": MySQL,
 		"10.5.27-MariaDB": 0, "5.5.5-10.4.1-MariaDB": 0, "5.5.5-10.6.0-MariaDB": MariaDB, "11.4.2-MariaDB-log": MariaDB,
 	} {
-		got, err := parse(version, "")
+		got, err := Parse(version, "")
 		if got != want || errors.Is(err, driver.ErrInvalid) != (want == 0) {
 			t.Errorf("%s: got %v, %v, want %v", version, got, err, want)
 		}

@@ -1,0 +1,93 @@
+package sqllock
+
+import (
+	"sync"
+	"time"
+)
+
+const (
+	maxCachedRows = 2000
+	maxCachedSize = 16 << 10 // bytes of values in one row
+)
+
+// rowCache holds the last known version of rows that are in use, so that a step can skip its read. An entry may be
+// stale: the compare-and-swap then fails, and the step reads the row.
+type rowCache struct {
+	mu   sync.Mutex
+	rows map[string]cachedRow
+}
+
+type cachedRow struct {
+	*record           // never modified
+	written time.Time // when this driver wrote it; zero if it was read
+}
+
+// get returns a copy of a row, or nil.
+func (c *rowCache) get(name string) *record {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if row, ok := c.rows[name]; ok {
+		return row.clone()
+	}
+	return nil
+}
+
+// putRead stores the rows of a snapshot, except those that this driver has written since it was requested.
+func (c *rowCache) putRead(s *snapshot) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for _, r := range s.order {
+		if !c.rows[r.Name].written.After(s.sent) {
+			c.putLocked(r, time.Time{})
+		}
+	}
+}
+
+// putWritten stores a row that this driver has written.
+func (c *rowCache) putWritten(r *record) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.putLocked(r, time.Now())
+}
+
+// putNotified stores a row that came with a notification, unless a later version is cached.
+func (c *rowCache) putNotified(r *record) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if row, ok := c.rows[r.Name]; !ok || row.changedAt <= r.changedAt {
+		c.putLocked(r, time.Now())
+	}
+}
+
+func (c *rowCache) putLocked(r *record, written time.Time) {
+	if delete(c.rows, r.Name); !cacheable(r) {
+		return
+	}
+	if c.rows == nil {
+		c.rows = make(map[string]cachedRow)
+	}
+	if len(c.rows) >= maxCachedRows {
+		for name := range c.rows { // Evict an arbitrary row.
+			delete(c.rows, name)
+			break
+		}
+	}
+	c.rows[r.Name] = cachedRow{r.clone(), written}
+}
+
+// cacheable leaves out free rows, which the fast path acquires without reading them, and large values.
+func cacheable(r *record) bool {
+	size := 0
+	for _, h := range r.Holds {
+		if size += len(h.Value); h.IsKept() && len(r.Queue) == 0 && len(r.Holds) == 1 {
+			return false // Nobody renews or releases it.
+		}
+	}
+	return r.err == nil && !r.Free() && size <= maxCachedSize
+}
+
+func (c *rowCache) remove(name string) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	delete(c.rows, name)
+}

@@ -1,0 +1,53 @@
+package sqllock
+
+import (
+	"sync"
+	"time"
+)
+
+// serverClock estimates the server's time from its last reading and the monotonic clock. Safety never depends on the
+// estimate: a statement that is based on it checks the server's clock, and does nothing if the estimate was wrong.
+type serverClock struct {
+	mu       sync.Mutex
+	reading  int64     // microseconds
+	received time.Time // when the reading arrived
+
+	fastest   time.Duration // the shortest recent round trip
+	fastestAt time.Time
+}
+
+// observe records a time that the server has just reported.
+func (c *serverClock) observe(now int64) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	// A response that was delayed makes a worse estimate than the previous one.
+	if age := time.Since(c.received); age > time.Second || now > c.reading+age.Microseconds() {
+		c.reading, c.received = now, time.Now()
+	}
+}
+
+// estimate returns a time that the server's clock has probably passed, in microseconds, and how far the two clocks may
+// have drifted apart since the last reading.
+func (c *serverClock) estimate() (now int64, drift time.Duration) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	age := time.Since(c.received)
+	drift = time.Millisecond + age/5000
+	return c.reading + (age - drift).Microseconds(), drift
+}
+
+// observeRoundTrip records how long a statement took. The shortest of a minute is the network's share.
+func (c *serverClock) observeRoundTrip(d time.Duration) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if now := time.Now(); d < c.fastest || now.Sub(c.fastestAt) > time.Minute {
+		c.fastest, c.fastestAt = d, now
+	}
+}
+
+// roundTrip returns the network's round-trip time, or 0 before the first statement.
+func (c *serverClock) roundTrip() time.Duration {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.fastest
+}

@@ -1,0 +1,185 @@
+package sqllock
+
+import (
+	"context"
+	"database/sql"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/pawl-lock/pawl/sqllock/internal/dbconn"
+	"github.com/pawl-lock/pawl/sqllock/internal/fault"
+)
+
+// statementTimeout bounds the wait for a connection, and each use of one. A connection that is silent for longer is
+// closed.
+const statementTimeout = 5 * time.Second
+
+// server is what the driver learns from its first connection.
+type server struct {
+	dialect    dialect
+	tables     tableNames
+	statements map[string]string
+}
+
+// conn is a connection that is taken from the pool for a few statements. It never has an open transaction.
+type conn struct {
+	*server
+	d        *Driver
+	sql      *sql.Conn
+	readOnly bool // the server has refused a write
+}
+
+// connect takes a connection from the pool. The caller must close it.
+func (d *Driver) connect(ctx context.Context) (*conn, error) {
+	sqlConn, err := d.db.Conn(ctx)
+	if err != nil {
+		if full := d.poolExhausted(); full != nil && ctx.Err() != nil {
+			return nil, fmt.Errorf("%w: %w", full, err)
+		}
+		return nil, err
+	}
+	c := &conn{server: d.server.Load(), d: d, sql: sqlConn}
+	if c.server == nil {
+		if err := c.handshake(ctx); err != nil {
+			c.close()
+			return nil, err
+		}
+	}
+	return c, nil
+}
+
+// handshake refuses a server that is too old, and prepares the text of the statements for it.
+func (c *conn) handshake(ctx context.Context) error {
+	d, sent := c.d, time.Now()
+	dialect, now, err := d.product.handshake(ctx, c, parseStatements(d.product.source, nil)["handshake"])
+	if err != nil {
+		return err
+	}
+	d.clock.observeRoundTrip(time.Since(sent))
+	d.clock.observe(now)
+	use := func(t tableNames) {
+		source := markArguments(d.kind, d.product.source)
+		c.server = &server{dialect, t, parseStatements(source, append(t.placeholders(), dialect.placeholders(t)...))}
+	}
+	use(splitTable(d.kind, d.opts.Table))
+	resolved, final, err := c.resolveTables(ctx)
+	if err != nil {
+		return err
+	}
+	if resolved != c.tables {
+		use(resolved)
+	}
+	if final {
+		d.server.Store(c.server)
+	}
+	return nil
+}
+
+// close returns the connection to the pool. One that is read-only is discarded: after a failover the old primary may
+// stay up, and only a new connection reaches the new one.
+func (c *conn) close() {
+	if c.readOnly {
+		dbconn.Discard(c.sql)
+		c.d.listener.reconnect()
+	}
+	c.sql.Close()
+}
+
+// withConn calls f with a connection, again after a conflict or a lost connection. f must be idempotent. what names the
+// operation in errors.
+func (d *Driver) withConn(ctx context.Context, what string, timeout time.Duration,
+	f func(context.Context, *conn) error) error {
+	if err := d.life.Ready(ctx); err != nil {
+		return err
+	}
+	ctx, cancel := d.life.Bound(ctx, timeout)
+	defer cancel()
+	connected := false
+	err := fault.Retry(ctx, func() error {
+		c, err := d.connect(ctx)
+		if connected = err == nil; !connected {
+			return err
+		}
+		defer c.close()
+		return f(ctx, c)
+	})
+	if !connected {
+		what = "connect"
+	}
+	return d.wrap(what, err)
+}
+
+// scanner copies the columns of a row, as [sql.Rows.Scan] does.
+type scanner func(dest ...any) error
+
+// into returns a row callback that scans into dest.
+func into(dest ...any) func(scanner) error {
+	return func(scan scanner) error { return scan(dest...) }
+}
+
+// query runs a named statement, and calls each for every row.
+func (c *conn) query(ctx context.Context, statement string, each func(scanner) error, args ...any) (err error) {
+	text, args, err := c.dialect.bind(c.statements[statement], args)
+	if err != nil {
+		return err
+	}
+	defer c.observe(time.Now(), &err)
+	rows, err := c.sql.QueryContext(ctx, text, args...)
+	if err != nil {
+		return err
+	}
+	defer rows.Close()
+	for rows.Next() {
+		if err := each(rows.Scan); err != nil {
+			return err
+		}
+	}
+	return rows.Err()
+}
+
+// exec runs a named statement that returns no rows.
+func (c *conn) exec(ctx context.Context, statement string, args ...any) (sql.Result, error) {
+	return c.execText(ctx, c.statements[statement], args...)
+}
+
+func (c *conn) execText(ctx context.Context, text string, args ...any) (r sql.Result, err error) {
+	if text, args, err = c.dialect.bind(text, args); err != nil {
+		return nil, err
+	}
+	defer c.observe(time.Now(), &err)
+	return c.sql.ExecContext(ctx, text, args...)
+}
+
+// observe learns from a statement that has ended.
+func (c *conn) observe(sent time.Time, err *error) {
+	switch {
+	case *err == nil:
+		c.d.clock.observeRoundTrip(time.Since(sent))
+	case fault.Of(*err).ReadOnly:
+		c.readOnly = true
+	case fault.Pooler(*err):
+		c.d.pooler.Store(true)
+	}
+}
+
+// poolStats returns the limit of the pool (0: none), and how many of its connections are in use and idle.
+func (d *Driver) poolStats() (limit, inUse, idle int) {
+	if d.pool != nil {
+		s := d.pool.Stat()
+		return int(s.MaxConns()), int(s.AcquiredConns()), int(s.IdleConns())
+	}
+	s := d.db.Stats()
+	return s.MaxOpenConnections, s.InUse, s.Idle
+}
+
+var errPoolExhausted = errors.New("the connection pool is exhausted")
+
+// poolExhausted returns an error that matches errPoolExhausted if all connections of the pool are in use.
+func (d *Driver) poolExhausted() error {
+	if limit, inUse, _ := d.poolStats(); limit > 0 && inUse >= limit {
+		return fmt.Errorf("%w (all %d are in use): allow more connections than there are concurrent transactions, "+
+			"or give the locks a pool of their own", errPoolExhausted, limit)
+	}
+	return nil
+}

@@ -1,0 +1,113 @@
+package sqllock
+
+import (
+	"context"
+	"sync"
+	"time"
+)
+
+// The TTL of a heartbeat is that of the shortest hold that the driver waits for, within these bounds. So dead waiters
+// block a name for no longer than one dead holder does.
+const minHeartbeatTTL, maxHeartbeatTTL = 2 * time.Second, 10 * time.Second
+
+// heartbeat keeps this driver's row in the process table fresh while it has waiters. Waiters of a process whose
+// heartbeat has expired are removed by the others.
+type heartbeat struct {
+	d      *Driver
+	worker worker
+
+	mu      sync.Mutex
+	sent    time.Time
+	sentTTL time.Duration
+}
+
+func (h *heartbeat) ttl() time.Duration {
+	all := &h.d.subscribers
+	all.mu.Lock()
+	defer all.mu.Unlock()
+	ttl := maxHeartbeatTTL
+	for _, s := range all.waiters {
+		ttl = min(ttl, max(s.ttl, minHeartbeatTTL))
+	}
+	return ttl
+}
+
+// until returns the time until a fraction 1/n of the last heartbeat's TTL has passed. It is 0 if a shorter TTL is
+// needed now.
+func (h *heartbeat) until(n time.Duration) time.Duration {
+	ttl := h.ttl()
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if ttl < h.sentTTL {
+		return 0
+	}
+	return max(time.Until(h.sent.Add(h.sentTTL/n)), 0)
+}
+
+// fresh reports whether at least half of the last heartbeat's TTL is left.
+func (h *heartbeat) fresh() bool { return h.until(2) > 0 }
+
+// ensure sends a heartbeat unless the last one is fresh.
+func (h *heartbeat) ensure(ctx context.Context, c *conn) error {
+	if h.fresh() {
+		return nil
+	}
+	return h.send(ctx, c)
+}
+
+func (h *heartbeat) send(ctx context.Context, c *conn) error {
+	now, ttl := time.Now(), h.ttl()
+	if _, err := c.exec(ctx, "heartbeat", h.d.process, (ttl + 4*h.d.clock.roundTrip()).Microseconds()); err != nil {
+		return err
+	}
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.sent, h.sentTTL = now, ttl
+	return nil
+}
+
+// round sends a heartbeat if a quarter of the last one's TTL has passed.
+func (h *heartbeat) round() time.Duration {
+	if waiters, _ := h.d.subscribers.polled(); len(waiters) == 0 {
+		return never
+	}
+	if h.until(4) == 0 {
+		h.d.withConn(h.d.life, "heartbeat", statementTimeout, h.send) // The next round retries.
+	}
+	return max(h.until(4), maxPollInterval)
+}
+
+// loadHeartbeats reads which processes with waiters in a snapshot are alive.
+func (c *conn) loadHeartbeats(ctx context.Context, s *snapshot) error {
+	alive := make(map[string]bool)
+	var processes []string
+	for _, r := range s.order {
+		for _, w := range r.Queue {
+			if _, seen := alive[w.Process]; !seen {
+				if alive[w.Process] = w.Process == c.d.process && c.d.heartbeat.fresh(); !alive[w.Process] {
+					processes = append(processes, w.Process)
+				}
+			}
+		}
+	}
+	if s.alive = alive; len(processes) == 0 {
+		return nil
+	}
+	return c.query(ctx, "alive", func(scan scanner) error {
+		var process string
+		err := scan(&process)
+		alive[process] = true
+		return err
+	}, processes)
+}
+
+// removeDeadWaiters removes, in the background, the waiters of a name that a snapshot shows as dead.
+func (d *Driver) removeDeadWaiters(storedName string, snap *snapshot) {
+	r := &request{name: storedName, done: make(chan struct{}), apply: func(s *step, rec *record) error {
+		if rec.RemoveDeadWaiters(func(p string) bool { return p == d.process || snap.isAlive(p) }) {
+			rec.Advance(s.Now)
+		}
+		return nil
+	}}
+	d.life.Go(func() { d.do(d.life, "remove dead waiters", statementTimeout, r) }) // A later poll retries.
+}

@@ -1,0 +1,83 @@
+package sqllock
+
+import (
+	"maps"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"github.com/pawl-lock/pawl/driver"
+)
+
+// longHold is the age from which a hold is worth a listening connection.
+const longHold = 50 * time.Millisecond
+
+// holdMonitor keeps the listener running while the driver has long holds, so that a holder learns at once that its hold
+// is lost or wanted. It also signals holds that have expired. It runs only if the server can notify.
+type holdMonitor struct {
+	d      *Driver
+	worker worker
+	stale  atomic.Bool // notifications may have been missed
+
+	listening bool // used only by the worker
+}
+
+func (m *holdMonitor) exit() { m.d.listener.use(&m.listening, false) }
+
+// recheck reads the rows of all holds, for what happened before the listener was ready.
+func (m *holdMonitor) recheck() {
+	m.stale.Store(true)
+	m.worker.runWithin(0)
+}
+
+func (m *holdMonitor) round() time.Duration {
+	if m.stale.Swap(false) {
+		m.readHolds()
+	}
+	var expired []string
+	next, long := never, false
+	all := &m.d.subscribers
+	all.mu.Lock()
+	for id, s := range all.holds {
+		switch left, young := s.expires.Until(), longHold-time.Since(s.granted); {
+		case left <= 0:
+			expired = append(expired, id)
+		case young > 0:
+			next = min(next, young)
+		default:
+			long, next = true, min(next, left, workerLinger)
+		}
+	}
+	all.mu.Unlock()
+	for _, id := range expired {
+		m.d.deliver(id, driver.Lost)
+	}
+	if long {
+		m.d.listener.use(&m.listening, true)
+	}
+	return max(next, minExpiryDelay)
+}
+
+func (m *holdMonitor) readHolds() {
+	m.d.subscribers.mu.Lock()
+	holds := slices.Collect(maps.Values(m.d.subscribers.holds))
+	m.d.subscribers.mu.Unlock()
+	for batch := range slices.Chunk(holds, 1000) {
+		names := make([]string, len(batch))
+		for i, s := range batch {
+			names[i] = s.name
+		}
+		snap, err := m.d.read(m.d.life, "read holds", names, false)
+		if err != nil || snap.readOnly {
+			return // Renewals find what is lost.
+		}
+		for _, s := range batch {
+			r := snap.record(s.name)
+			if r.Purge(snap.Now); r.Find(driver.Hold{ID: s.id}) == nil {
+				m.d.deliver(s.id, driver.Lost)
+			} else if len(r.Queue) > 0 {
+				m.d.deliver(s.id, driver.Wanted)
+			}
+		}
+	}
+}

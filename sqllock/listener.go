@@ -1,0 +1,224 @@
+package sqllock
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/pawl-lock/pawl/internal/task"
+	"github.com/pawl-lock/pawl/sqllock/internal/dbconn"
+)
+
+const (
+	listenRetry            = time.Second // after a lost connection
+	listenRetryUnsupported = time.Minute
+	probeTimeout           = 2 * time.Second // for a notification that the driver sends to itself
+	connsPerListener       = 3               // that a pool must allow for each connection that listens
+
+	statusLive = "notifications"
+)
+
+// The reasons why notifications cannot work with a pool.
+var (
+	errNoPgx     = errors.New("the pool's driver is not pgx, or a wrapper hides it")
+	errSmallPool = fmt.Errorf("the pool allows less than %d connections for each driver on it", connsPerListener)
+	errHandler   = errors.New("the pool's own OnNotification handler receives all notifications")
+	errPooler    = errors.New("notifications do not arrive: the connection leads to a pooler or a replica")
+)
+
+// listener owns the connection on which PostgreSQL notifies this driver (LISTEN/NOTIFY). Where that does not work the
+// driver polls, and [Driver.Waiting] says why.
+type listener struct {
+	d      *Driver
+	status atomic.Value // string
+
+	mu     sync.Mutex
+	users  int
+	cancel context.CancelFunc
+	drop   context.CancelFunc // ends the current connection
+	done   chan struct{}      // closed when the last goroutine has ended
+}
+
+// Waiting reports how waiters learn that they may acquire: "notifications", or "polling" followed by the reason, if
+// there is one. It is meant for people, and is meaningful only while there are waiters.
+func (d *Driver) Waiting() string {
+	status, _ := d.listener.status.Load().(string)
+	return cmp.Or(status, "polling")
+}
+
+func (l *listener) isLive() bool { return l.status.Load() == statusLive }
+
+// use sets whether one user needs the listener, which runs while anybody does. using is that user's current state. It
+// does not block.
+func (l *listener) use(using *bool, want bool) {
+	if *using == want || !l.d.product.notifies {
+		return
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if *using = want; !want {
+		if l.users--; l.users == 0 {
+			l.cancel()
+		}
+		return
+	}
+	if l.users++; l.users > 1 {
+		return
+	}
+	ctx, cancel := context.WithCancel(l.d.life)
+	previous, done := l.done, make(chan struct{})
+	l.cancel, l.done = cancel, done
+	l.d.life.Go(func() {
+		defer close(done)
+		if previous != nil {
+			<-previous
+		}
+		l.run(ctx)
+	})
+}
+
+// reconnect makes the listener replace its connection, which may lead to a former primary.
+func (l *listener) reconnect() {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.drop != nil {
+		l.drop()
+	}
+}
+
+func (l *listener) run(ctx context.Context) {
+	defer l.status.Store("polling: nobody waits")
+	for ctx.Err() == nil {
+		connCtx, drop := context.WithCancel(ctx)
+		l.mu.Lock()
+		l.drop = drop
+		l.mu.Unlock()
+		err := l.subscribe(ctx, func(conn *pgx.Conn) error { return l.receive(connCtx, conn) })
+		drop()
+		if ctx.Err() != nil {
+			return
+		}
+		l.status.Store("polling: " + l.d.wrap("listen", err).Error())
+		l.d.poller.pollNow()
+		if task.IsAny(err, errNoPgx, errSmallPool, errHandler, errPooler) {
+			task.Sleep(ctx, listenRetryUnsupported)
+		} else {
+			task.Sleep(ctx, listenRetry)
+		}
+	}
+}
+
+// receive handles notifications until the connection is lost or ctx ends.
+func (l *listener) receive(ctx context.Context, conn *pgx.Conn) error {
+	l.status.Store(statusLive)
+	l.d.poller.pollNow() // Find what happened before now.
+	l.d.holdMonitor.recheck()
+	for {
+		payload, err := nextPayload(ctx, conn)
+		if err != nil {
+			return err
+		}
+		l.d.receive(payload)
+	}
+}
+
+func nextPayload(ctx context.Context, conn *pgx.Conn) (string, error) {
+	n, err := conn.WaitForNotification(ctx)
+	if n == nil {
+		return "", cmp.Or(err, errHandler)
+	}
+	return n.Payload, err
+}
+
+// subscribe takes a connection, listens on it, checks that notifications arrive, and calls f. It then closes the
+// connection, so that no session of the caller's pool goes on listening.
+func (l *listener) subscribe(ctx context.Context, f func(*pgx.Conn) error) error {
+	release, ok := l.reserve()
+	if !ok {
+		return errSmallPool
+	}
+	defer release()
+	setup, cancel := context.WithTimeout(ctx, statementTimeout)
+	defer cancel()
+	c, err := l.d.connect(setup)
+	if err != nil {
+		return err
+	}
+	defer c.close()
+	if l.d.pooler.Load() {
+		return errPooler
+	}
+	err = errNoPgx
+	c.sql.Raw(func(outer any) error {
+		if conn := dbconn.Pgx(outer); conn != nil {
+			if err = l.listen(setup, conn); err == nil {
+				err = f(conn)
+			}
+		}
+		return nil
+	})
+	if !errors.Is(err, errNoPgx) {
+		dbconn.Discard(c.sql)
+	}
+	return err
+}
+
+// listen subscribes, and waits for a probe that it sends through another connection.
+func (l *listener) listen(ctx context.Context, pgxConn *pgx.Conn) error {
+	channel := channelOf(l.d.process)
+	if _, err := pgxConn.Exec(ctx, `LISTEN "`+channel+`"`, pgx.QueryExecModeSimpleProtocol); err != nil {
+		return err
+	}
+	probe := pollPayload + rand.Text() // An earlier probe may still be buffered in this connection.
+	err := l.d.withConn(ctx, "notify", statementTimeout, func(ctx context.Context, c *conn) error {
+		_, err := c.exec(ctx, "notify", channel, probe)
+		return err
+	})
+	bounded, cancel := context.WithTimeout(ctx, probeTimeout)
+	defer cancel()
+	for payload := ""; err == nil && payload != probe; {
+		payload, err = nextPayload(bounded, pgxConn)
+	}
+	if err != nil && ctx.Err() == nil && bounded.Err() != nil {
+		// If it reaches the same session of the pooler, that one stops listening.
+		pgxConn.Exec(ctx, `UNLISTEN "`+channel+`"`, pgx.QueryExecModeSimpleProtocol)
+		return errPooler
+	}
+	return err
+}
+
+// listenersByPool counts the listening connections of each pool, because several drivers may share one.
+var listenersByPool = struct {
+	sync.Mutex
+	count map[any]int
+}{count: make(map[any]int)}
+
+// reserve counts one more listening connection, if the pool has room for it.
+func (l *listener) reserve() (release func(), ok bool) {
+	var pool any = l.d.db
+	if l.d.pool != nil {
+		pool = l.d.pool
+	}
+	limit, _, _ := l.d.poolStats()
+	all := &listenersByPool
+	all.Lock()
+	defer all.Unlock()
+	if limit > 0 && (all.count[pool]+1)*connsPerListener > limit {
+		return nil, false
+	}
+	all.count[pool]++
+	return func() {
+		all.Lock()
+		defer all.Unlock()
+		if all.count[pool]--; all.count[pool] == 0 {
+			delete(all.count, pool)
+		}
+	}, true
+}

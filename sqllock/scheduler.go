@@ -1,0 +1,221 @@
+package sqllock
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/pawl-lock/pawl/sqllock/internal/fault"
+)
+
+const (
+	// maxInFlight limits the connections that run requests: 16, and one that [step.acquire] never occupies.
+	maxInFlight = 17
+
+	maxBatch = 256
+)
+
+// scheduler runs requests. Requests for one name run one batch at a time, in order. Requests for different names each
+// get a goroutine and a connection of their own. Only when those are used up do waiting requests merge into batches
+// that share their statements.
+type scheduler struct {
+	d *Driver
+
+	mu       sync.Mutex
+	pending  []*request
+	inFlight map[string]bool // names
+	workers  int
+	starting int // workers that are about to take a batch
+}
+
+// submit queues requests. They do not run once the driver is closed.
+func (s *scheduler) submit(ctx context.Context, requests ...*request) {
+	for _, r := range requests {
+		r.ctx = ctx
+	}
+	limit := s.limit()
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.pending = append(s.pending, requests...)
+	if slices.ContainsFunc(requests, func(r *request) bool { return !s.inFlight[r.name] }) {
+		s.startLocked(limit)
+	}
+}
+
+// limit returns how many workers the pool has room for.
+func (s *scheduler) limit() int {
+	size, _, _ := s.d.poolStats()
+	if size == 0 {
+		return maxInFlight
+	}
+	if s.d.listener.isLive() {
+		size--
+	}
+	return min(max(size, 1), maxInFlight)
+}
+
+func (s *scheduler) startLocked(limit int) {
+	if s.workers < limit && s.d.life.Go(s.work) {
+		s.workers++
+		s.starting++
+	}
+}
+
+// resume starts a worker for a request whose backoff has ended.
+func (s *scheduler) resume() {
+	limit := s.limit()
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.runnableLocked(1) > 0 {
+		s.startLocked(limit)
+	}
+}
+
+// runnableLocked counts the requests that could run now, up to most.
+func (s *scheduler) runnableLocked(most int) (n int) {
+	now := time.Now()
+	for _, r := range s.pending {
+		if !s.inFlight[r.name] && !r.notBefore.After(now) {
+			if n++; n == most {
+				break
+			}
+		}
+	}
+	return n
+}
+
+// abandon gives up a request whose caller has stopped waiting. Unless it has finished, res is what to report.
+func (s *scheduler) abandon(r *request, cause error) (finished bool, res result) {
+	poolErr := s.d.poolExhausted()
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	select {
+	case <-r.done:
+		return true, result{}
+	default:
+	}
+	r.abandoned = true
+	res = result{outcome: unknown, err: cause}
+	if r.lastErr != nil {
+		res.err = fmt.Errorf("%w: %v", cause, fault.Explain(r.lastErr, s.d.kind))
+	}
+	if i := slices.Index(s.pending, r); i >= 0 {
+		s.pending = slices.Delete(s.pending, i, i+1)
+		if !r.wasUnknown {
+			res.outcome = notApplied
+		}
+		if poolErr != nil {
+			res.err = fmt.Errorf("%w: %w", poolErr, res.err)
+		}
+	}
+	return false, res
+}
+
+// work runs batches for as long as there are any. It connects before it takes one, so that requests can be abandoned
+// with a certain outcome while it waits for the pool.
+func (s *scheduler) work() {
+	for more := true; more; {
+		ctx, cancel := context.WithTimeout(s.d.life, statementTimeout)
+		c, err := s.d.connect(ctx)
+		cancel()
+		batch := s.take()
+		if err != nil {
+			setResults(batch, readResult(err))
+		} else {
+			s.run(c, batch)
+		}
+		more = s.finish(batch)
+	}
+}
+
+// take removes a batch from pending. It leaves one request for each other worker that is starting.
+func (s *scheduler) take() (batch []*request) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.starting--
+	if s.d.life.Err() != nil {
+		return nil
+	}
+	share := max(s.runnableLocked(maxBatch+s.starting)-s.starting, 1)
+	now, names := time.Now(), make(map[string]bool)
+	s.pending = slices.DeleteFunc(s.pending, func(r *request) bool {
+		if s.inFlight[r.name] || r.notBefore.After(now) || len(batch) == maxBatch ||
+			len(batch) >= share && !names[r.name] {
+			return false
+		}
+		batch, names[r.name], r.result = append(batch, r), true, result{}
+		return true
+	})
+	for name := range names {
+		s.inFlight[name] = true
+	}
+	return batch
+}
+
+// run makes one attempt at a batch, and closes the connection.
+func (s *scheduler) run(c *conn, batch []*request) {
+	defer c.close()
+	if len(batch) == 0 {
+		return
+	}
+	parent := context.Background()
+	if len(batch) == 1 {
+		parent = context.WithoutCancel(batch[0].ctx)
+	}
+	ctx, cancel := s.d.life.Bound(parent, statementTimeout+8*s.d.clock.roundTrip())
+	defer cancel()
+	runStep(ctx, c, batch)
+	if c.readOnly {
+		// This connection is discarded. Retry until the request has had a new one, which may reach a new primary.
+		_, _, idle := s.d.poolStats()
+		for _, r := range batch {
+			if r.result.outcome == notApplied {
+				r.result.transient = idle > 0 || !r.lastChance
+				r.lastChance = idle == 0
+			}
+		}
+	}
+}
+
+// finish answers the requests of a batch or queues them again, and reports whether the worker should continue.
+func (s *scheduler) finish(batch []*request) (more bool) {
+	roundTrip, limit := s.d.clock.roundTrip(), s.limit()
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	var retries []*request
+	var longest time.Duration
+	for _, r := range batch {
+		delete(s.inFlight, r.name)
+		if r.abandoned || !r.shouldRetry() {
+			close(r.done)
+			continue
+		}
+		r.attempts++
+		r.lastErr, r.wasUnknown = r.result.err, r.wasUnknown || r.result.outcome == unknown
+		retries = append(retries, r)
+		if delay := r.backoff(roundTrip); r.yields {
+			r.notBefore = time.Now().Add(delay)
+			time.AfterFunc(delay, s.resume)
+		} else {
+			longest = max(longest, delay)
+		}
+	}
+	if longest > 0 { // Those that do not yield stay in one batch.
+		at := time.Now().Add(longest)
+		for _, r := range retries {
+			if !r.yields {
+				r.notBefore = at
+			}
+		}
+		time.AfterFunc(longest, s.resume)
+	}
+	s.pending = slices.Insert(s.pending, 0, retries...)
+	if s.d.life.Err() != nil || s.workers > limit || s.runnableLocked(s.starting+1) <= s.starting {
+		s.workers--
+		return false
+	}
+	s.starting++
+	return true
+}
