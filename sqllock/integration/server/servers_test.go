@@ -80,6 +80,10 @@ func TestServer(t *testing.T) {
 			{"dead_pool", testDeadPool}, {"wrappers", testWrappers}, {"on_notification", testOnNotification},
 			{"pooler", testPooler}, {"pooler_again", testPoolerAgain}, {"pgx", testPgx}, {"statements", testStatements},
 			{"light", testLight}, {"far", testFar}, {"dead_line", testDeadLine}, {"read_only", testReadOnly},
+			{"late_acquisition", testLateAcquisition}, {"busy", testBusyMeansBusy}, {"parallel", testParallelNames},
+			{"exhausted_pool", testExhaustedPool}, {"unreadable", testUnreadableRow}, {"demoted", testDemotedConnections},
+			{"schema_name", testSchemaInTableName}, {"missing_tables", testMissingTables},
+			{"connect_error", testConnectError}, {"growth", testGrowth}, {"large_result", testLargeResult},
 		} {
 			s.table = c.name
 			t.Run(c.name, func(t *testing.T) { c.test(t, s) })

@@ -2,6 +2,7 @@ package server_test
 
 import (
 	"context"
+	"crypto/rand"
 	"database/sql"
 	sqldriver "database/sql/driver"
 	"fmt"
@@ -167,15 +168,18 @@ func testLight(t *testing.T, s product) {
 // to take it.
 func testStatements(t *testing.T, s product) {
 	d, sent := s.tapped(t)
-	mustRelease(t, d, mustTake(t, d, "cycle", time.Minute)) // now it knows the row
-	// a busy machine guesses wrong now and then
-	settle(t, "ten times taken and given back with twenty statements", func() bool {
-		sent.take()
-		for range 10 {
-			mustRelease(t, d, mustTake(t, d, "cycle", time.Minute))
-		}
-		return sent.about("cycle") == 20
-	})
+	distant, sentFar := s.far(t, 60*time.Millisecond).tapped(t)
+	for d, sent := range map[*sqllock.Driver]*tap{d: sent, distant: sentFar} {
+		name := ""
+		settle(t, "a new name and a used one take two statements each", func() bool {
+			name = "cycle " + rand.Text()
+			sent.take()
+			for range 2 {
+				mustRelease(t, d, mustTake(t, d, name, time.Minute))
+			}
+			return sent.about(name) == 4
+		})
+	}
 	held := mustTake(t, d, "renewed", time.Minute)
 	settle(t, "ten renewals with ten statements", func() bool {
 		sent.take()
