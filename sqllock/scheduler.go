@@ -212,7 +212,7 @@ func (s *scheduler) finish(batch []*request) (more bool) {
 		time.AfterFunc(longest, s.resume)
 	}
 	s.pending = slices.Insert(s.pending, 0, retries...)
-	if s.d.life.Err() != nil || s.workers > limit || s.runnableLocked(s.starting+1) <= s.starting {
+	if s.d.life.Err() != nil || s.workers > limit || s.runnableLocked(1) == 0 {
 		s.workers--
 		return false
 	}

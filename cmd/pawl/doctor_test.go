@@ -136,7 +136,7 @@ var doctorCases = []doctorCase{
 			"--read-from-remote-server", "--stop-never", "--raw", "--result-file="+t.TempDir()+"/",
 			"--host="+u.Hostname(), "--port="+u.Port(), "--user=pawl", "--password="+password, "log.000001")
 		return withTables(t, s.URL)
-	}, want: map[string]string{"replicas": "warning"}},
+	}, want: map[string]string{"replicas": "warning", "persistence": "warning"}},
 
 	{name: "etcd", start: func(t *testing.T) string { return etcdtest.Start(t, etcdtest.Options{}).URL }},
 	{name: "etcd with two members, full", start: func(t *testing.T) string {

@@ -434,7 +434,7 @@ func testRights(t *testing.T, db rowtest.Database) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := l.Unlock(); err == nil || !strings.Contains(err.Error(), "lacks a right") ||
+	if err := l.Unlock(); err == nil || !strings.Contains(err.Error(), "lacks a privilege") ||
 		!strings.Contains(err.Error(), "DELETE") {
 		t.Errorf("without DELETE: %v", err)
 	}

@@ -178,9 +178,9 @@ func testRights(t *testing.T, db rowtest.Database) {
 	}
 	opts := tables.ShedLock{Table: "jobs", Tokens: "job_tokens"}
 	_, err := tables.Open(t.Context(), other, opts)
-	says(t, "no right", err, "lacks a right")
+	says(t, "no right", err, "lacks a privilege")
 	grant("SELECT", "jobs")
-	says(t, "SELECT alone", lock(t, open(t, other, opts), "x"), "lacks a right")
+	says(t, "SELECT alone", lock(t, open(t, other, opts), "x"), "lacks a privilege")
 	if r, err := open(t, other, opts).Inspect(t.Context(), "x"); err != nil || len(r.Holds) > 0 {
 		t.Errorf("to look needs SELECT alone: %+v, %v", r, err)
 	}
