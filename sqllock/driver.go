@@ -138,7 +138,11 @@ func (d *Driver) Renew(ctx context.Context, hs []driver.Hold) []error {
 // Release ends h and notifies the waiters that may acquire now.
 func (d *Driver) Release(ctx context.Context, h driver.Hold, end driver.End) error {
 	d.subscribers.released(h.ID)
-	r := d.newRequest(h.Name, func(s *step, r *record) error { return r.Release(s.Step, h, end) })
+	r := d.newRequest(h.Name, func(s *step, r *record) error {
+		err := r.Release(s.Step, h, end)
+		s.handover = err == nil
+		return err
+	})
 	r.isRelease = true
 	return d.do(ctx, "release", h.TTL, r)
 }

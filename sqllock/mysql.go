@@ -211,7 +211,7 @@ func (m mysql) write(ctx context.Context, c *conn, batch []*write, w window) (re
 	if batch[0].previous == 0 {
 		statement = "insert"
 	} else if len(batch) == 1 {
-		statement, args = "swap_one", batch[0].args(w)
+		statement, args = "swap_one", append(batch[0].args(w), int64(len(batch[0].base.prefix)))
 	}
 	response, err := c.exec(ctx, statement, args...)
 	n, err := rowsAffected(response, err) // rev always changes, so changed rows are matched rows.

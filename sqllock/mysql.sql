@@ -96,13 +96,17 @@ ON DUPLICATE KEY UPDATE
 WHERE {selected} AND last = $5 AND until > {now} AND LEFT(state, $6) = $2 AND NOT {read_only};
 
 -- name: swap_one
--- Writes the row $1 if its revision is $2 and the clock is between $10 and $11.
-{update} {unlocked} SET rev = $3, kind = $4, lim = $5, last = $6, until = $7, changed = $8, state = $9
-WHERE {selected} AND rev = $2 AND {now} BETWEEN $10 AND $11 AND NOT {read_only};
+-- Writes the row $1 if the clock is between $10 and $11, and either its revision is $2 or it differs from its base ($12
+-- to $14) only by further waiters. With a base, of length $15, the state $9 lacks its closing brackets.
+{update} {unlocked} SET
+	state = CONCAT($9, IF($15 = 0, '', SUBSTRING(state, $15 + 1))),
+	rev = $3 + (rev <> $2), kind = $4, lim = $5, last = $6, until = $7, changed = $8
+WHERE {selected} AND {now} BETWEEN $10 AND $11 AND NOT {read_only}
+	AND (rev = $2 OR $15 > 0 AND LEFT(state, $15) = $12 AND last = $13 AND lim = $14);
 
 -- name: swap
--- The same for the rows $1, with the new values in the derived table $2. LAST_INSERT_ID reports the rows that were
--- written, as a bit mask.
+-- The same by revision only, for the rows $1 with the new values in the derived table $2. LAST_INSERT_ID reports the
+-- rows that were written, as a bit mask.
 {update} {unlocked} STRAIGHT_JOIN ($2) AS v ON v.k = l.k
 SET l.rev = IF(LAST_INSERT_ID(LAST_INSERT_ID() | v.mask) > 0, v.rev, v.rev), l.kind = v.kind, l.lim = v.lim,
 	l.last = v.last, l.until = v.until, l.changed = v.changed, l.state = v.state

@@ -50,7 +50,9 @@ func (p *place) Try(ctx context.Context, span int) (driver.Grant, error) {
 		if p.r.Wait && rec.Kind == p.r.Kind.Family() && s.Now-rec.changedAt < recentlyActive.Microseconds() {
 			current.Alive = func(string) bool { return true } // Saves a read. The poller removes dead waiters.
 		}
+		wasQueued := rec.Position(p.r.ID) >= 0
 		hold, err = rec.Try(current, p.r, span, p.d.gracePeriod(p.r.Hold))
+		s.handover = wasQueued && err == nil
 		limit, contended = rec.Limit, len(rec.Queue) > 0
 		s.queued = s.queued || rec.Position(p.r.ID) >= 0
 		return err

@@ -98,22 +98,26 @@ SELECT FALSE, s.version, s.floor, c.now, l.name, COALESCE(w.rev, l.rev), l.kind,
 FROM c CROSS JOIN w LEFT JOIN {state} AS s ON s.one = 1 LEFT JOIN {lock} AS l ON l.k = $1::bytea;
 
 -- name: swap_one
--- Writes the row $1 if its revision is $2 and the clock is between $10 and $11, and sends the notification $14 on the
--- channel $13, if any. $12 is synchronous_commit for this transaction, or ''. It returns nothing, or else the current
--- row.
+-- Writes the row $1 if the clock is between $10 and $11, and either its revision is $2 or it differs from its base ($12
+-- to $14) only by further waiters. $15 is synchronous_commit for this transaction, or ''. It sends the notification $17
+-- on the channel $16, if any. It returns nothing, or else the current row.
 WITH w AS (
-	UPDATE {lock} SET rev = $3::bigint, kind = $4::bigint, lim = $5::bigint, last = $6::bigint, until = $7::bigint,
-		changed = $8::bigint, state = $9::text
+	UPDATE {lock} SET kind = $4::bigint, lim = $5::bigint, last = $6::bigint, until = $7::bigint, changed = $8::bigint,
+		rev = $3::bigint + (rev <> $2::bigint)::int,
+		state = $9::text || CASE WHEN $12::text = '' THEN '' ELSE substr(state, length($12::text) + 1) END
 	WHERE k = (
-		SELECT k FROM {lock} WHERE k = $1::bytea AND rev = $2::bigint AND {now} BETWEEN $10::bigint AND $11::bigint
-			AND ($12::text = '' OR set_config('synchronous_commit', $12::text, true) <> '')
+		SELECT k FROM {lock} WHERE k = $1::bytea AND {now} BETWEEN $10::bigint AND $11::bigint
+			AND (rev = $2::bigint OR $12::text <> '' AND left(state, length($12::text)) = $12::text
+				AND last = $13::bigint AND lim = $14::bigint)
+			AND ($15::text = '' OR set_config('synchronous_commit', $15::text, true) <> '')
 		FOR UPDATE SKIP LOCKED
-	) RETURNING CASE WHEN $13::text <> '' THEN pg_notify($13::text, $14::text) END
+	) RETURNING CASE WHEN $16::text <> '' THEN pg_notify($16::text, $17::text) END
 )
 SELECT {fields}, l.state FROM {header} LEFT JOIN {lock} AS l ON l.k = $1::bytea WHERE NOT EXISTS (SELECT FROM w);
 
 -- name: swap
--- The same for many rows ($1) and notifications ($2). A row whose previous revision is 0 is inserted. It returns the
+-- The same by revision only, for many rows ($1) and notifications ($2).
+-- A row whose previous revision is 0 is inserted. It returns the
 -- keys that it has written.
 WITH v AS (
 	SELECT decode(x.k, 'hex') AS k, decode(x.name, 'hex') AS name, x.was, x.rev, x.kind, x.lim,

@@ -18,9 +18,10 @@ import (
 // record is the row of a name.
 type record struct {
 	state.Record
-	rev       int64 // a new random number after every change; 0: there is no row
-	changedAt int64 // on the server's clock
-	err       error // why the row cannot be understood; it must not be written then
+	rev       int64  // a new random number after every change; 0: there is no row
+	changedAt int64  // on the server's clock
+	queued    string // the column state, if the row has waiters
+	err       error  // why the row cannot be understood; it must not be written then
 }
 
 // maxPlainKey is how much of a long name is part of its key.
@@ -40,7 +41,7 @@ func (r *record) key() []byte { return keyOf(r.Name) }
 
 // clone returns a copy of the stored part of r that can be modified.
 func (r *record) clone() *record {
-	return &record{rev: r.rev, changedAt: r.changedAt, err: r.err,
+	return &record{rev: r.rev, changedAt: r.changedAt, queued: r.queued, err: r.err,
 		Record: state.Record{Name: r.Name, Kind: r.Kind, Limit: r.Limit, Last: r.Last, Contents: r.Contents.Clone()}}
 }
 
@@ -68,12 +69,20 @@ func (r *record) decode(text string) error {
 	if err := json.Unmarshal([]byte(text), &r.Contents); err != nil {
 		return r.unreadable(err.Error())
 	}
+	r.setStored(text)
 	if len(r.Holds) == 0 && len(r.Queue) > 0 && r.Queue[0].At == 0 {
 		// MySQL's release statement leaves the queue as it is. The grace periods count from that release.
 		r.Advance(r.changedAt)
 		r.Changed, r.Notifications = false, nil
 	}
 	return nil
+}
+
+// setStored remembers the text of a row that ends with its queue, and not with a list that a later version has added.
+func (r *record) setStored(text string) {
+	if r.queued = ""; len(r.Queue) > 0 && strings.LastIndex(text, `":[`) == strings.Index(text, `"line":[`)+5 {
+		r.queued = text
+	}
 }
 
 func (r *record) unreadable(why string) error {

@@ -6,6 +6,7 @@ import (
 	"math"
 	"math/rand/v2"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/pawl-lock/pawl/internal/state"
@@ -25,6 +26,8 @@ type step struct {
 	c        *conn
 	requests []*request
 	names    []string
+	base     base // of the first request's row, before any change
+	handover bool // a request has released a hold, or turned a queued waiter into one
 	queued   bool // a request has joined a queue, or stays in one
 }
 
@@ -39,13 +42,35 @@ type write struct {
 	released *state.Hold
 	inexact  bool
 
+	// base is set if the write also applies to a row that differs only by new waiters at the end of its queue. They
+	// are kept, and the row gets another revision than the record. So joining waiters do not delay a handover.
+	base base
+
 	result result
+}
+
+// base identifies a version of a row up to the end of its queue.
+type base struct {
+	prefix string // of the column state
+	last   int64
+	limit  int
+}
+
+func (r *record) base() base {
+	if prefix, ok := strings.CutSuffix(r.queued, "]}"); ok {
+		return base{prefix, r.Last, r.Limit}
+	}
+	return base{}
 }
 
 // args returns the arguments of the statement swap_one.
 func (r *write) args(w window) []any {
-	return []any{r.key(), r.previous, r.rev, int64(r.Kind), int64(r.Limit), r.Last, r.End(), r.changedAt, r.state,
-		w.from, w.to}
+	text := r.state
+	if r.base.prefix != "" { // The statement appends the rest of the stored queue.
+		text = strings.TrimSuffix(text, "]}")
+	}
+	return []any{r.key(), r.previous, r.rev, int64(r.Kind), int64(r.Limit), r.Last, r.End(), r.changedAt, text,
+		w.from, w.to, r.base.prefix, r.base.last, int64(r.base.limit)}
 }
 
 func newRevision() int64 { return 1 + rand.Int64N(1<<62) }
@@ -232,7 +257,7 @@ func (r *record) nextEvent(now int64) int64 {
 }
 
 func (s *step) begin(snap *snapshot) {
-	s.queued = false
+	s.queued, s.handover, s.base = false, false, snap.record(s.requests[0].name).base()
 	s.Step = state.Step{Moment: snap.Moment, Floor: snap.floor, Process: s.d.process,
 		NoHoldNotifications: !s.d.product.notifies}
 }
@@ -246,8 +271,14 @@ func (s *step) apply(r *request, rec *record) {
 func (s *step) writes(snap *snapshot) (writes []*write) {
 	for _, name := range s.names {
 		if r := snap.records[name]; r != nil && r.Changed {
-			writes = append(writes, &write{record: r, previous: r.rev, state: encode(r.Contents)})
+			w := &write{record: r, previous: r.rev, state: encode(r.Contents)}
+			// If the last waiter is not notified, one behind it would not be either.
+			if n := len(r.Queue); len(s.requests) == 1 && s.handover && n > 0 && r.Queue[n-1].At == 0 {
+				w.base = s.base
+			}
 			r.rev, r.changedAt = newRevision(), s.Now
+			r.setStored(w.state)
+			writes = append(writes, w)
 		}
 	}
 	return writes

@@ -120,3 +120,40 @@ func testUnreadableRow(t *testing.T, s product) {
 		}
 	}
 }
+
+// A release and a waiter's acquisition keep the waiters that have joined since their process last read the row.
+func testJoinDuringHandover(t *testing.T, s product) {
+	join := func(d driver.Driver) *contender {
+		c, err := askAs(within(t, soon), d, driver.Fair, "x", time.Minute, true)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if _, err := c.place.Try(within(t, soon), 1); err != nil && !errors.Is(err, driver.ErrHeld) {
+			t.Fatal(err)
+		}
+		return c
+	}
+	drivers := []driver.Driver{s.open(t), s.open(t), s.open(t)}
+	var queue []*contender
+	for i := range 6 {
+		queue = append(queue, join(drivers[i%3]))
+	}
+	for i := range 12 {
+		queue = append(queue, join(drivers[len(queue)%3]))
+		mustRelease(t, drivers[i%3], queue[i])
+		queue = append(queue, join(drivers[len(queue)%3]))
+		if err := queue[i+1].get(within(t, soon)); err != nil {
+			t.Fatal(err)
+		}
+		r, err := drivers[0].(driver.Inspector).Inspect(within(t, soon), "x")
+		if err != nil {
+			t.Fatal(err)
+		}
+		if len(r.Holds) != 1 || r.Holds[0].ID != queue[i+1].ID || queue[i+1].Token <= queue[i].Token {
+			t.Fatalf("VIOLATION: after handover %d the holds are %+v", i, r.Holds)
+		}
+		if want := len(queue) - i - 2; r.Waiters != want || r.Line[0].ID != queue[i+2].ID {
+			t.Fatalf("after handover %d there are %d waiters, want %d", i, r.Waiters, want)
+		}
+	}
+}

@@ -84,6 +84,7 @@ func TestServer(t *testing.T) {
 			{"exhausted_pool", testExhaustedPool}, {"unreadable", testUnreadableRow}, {"demoted", testDemotedConnections},
 			{"schema_name", testSchemaInTableName}, {"missing_tables", testMissingTables},
 			{"connect_error", testConnectError}, {"growth", testGrowth}, {"large_result", testLargeResult},
+			{"join", testJoinDuringHandover},
 		} {
 			s.table = c.name
 			t.Run(c.name, func(t *testing.T) { c.test(t, s) })
