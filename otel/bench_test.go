@@ -18,7 +18,7 @@ import (
 	pawlotel "github.com/pawl-lock/pawl/otel"
 )
 
-// BenchmarkListeners is a Lock and an Unlock over a store that costs next to nothing, with nobody listening, with a
+// BenchmarkListeners is a Lock and an Unlock over a backend that costs next to nothing, with nobody listening, with a
 // listener that does nothing, with metrics, and with spans that are all sampled. They take turns, and what counts is
 // the processor time, the garbage collector's included: so what else the machine does falls on all alike.
 func BenchmarkListeners(b *testing.B) {

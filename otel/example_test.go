@@ -2,34 +2,21 @@ package pawlotel_test
 
 import (
 	"context"
-	"log"
-	"net/http"
-
-	"github.com/prometheus/client_golang/prometheus/promhttp"
-	"go.opentelemetry.io/otel"
-	"go.opentelemetry.io/otel/exporters/prometheus"
-	"go.opentelemetry.io/otel/sdk/metric"
+	"fmt"
 
 	"github.com/pawl-lock/pawl"
 	"github.com/pawl-lock/pawl/memlock"
 	pawlotel "github.com/pawl-lock/pawl/otel"
 )
 
-// A service that shows its locks to Prometheus.
+// Metrics and spans go to the global providers, which the program sets up once with otel.SetMeterProvider and
+// otel.SetTracerProvider. docs/operations.md shows that for Prometheus.
 func ExampleObserve() {
-	exporter, err := prometheus.New()
-	if err != nil {
-		log.Fatal(err)
-	}
-	otel.SetMeterProvider(metric.NewMeterProvider(metric.WithReader(exporter)))
-	http.Handle("/metrics", promhttp.Handler())
-
 	locks := pawlotel.Observe(pawl.New(memlock.New()), nil)
 	defer locks.Close()
-	stock := locks.With(pawl.Options{Group: "stock:{id}"})
-	err = stock.Mutex("stock:1001").Do(context.Background(), func(context.Context) error { return nil })
-	if err != nil {
-		log.Fatal(err)
-	}
-	// Output:
+
+	stock := locks.With(pawl.Options{Group: "stock:{id}"}) // the attribute; lock names never are one
+	err := stock.Mutex("stock:1001").Do(context.Background(), func(context.Context) error { return nil })
+	fmt.Println(err)
+	// Output: <nil>
 }

@@ -187,7 +187,7 @@ func TestMetricsOfNow(t *testing.T) {
 	})
 }
 
-// What goes wrong is told with its reason, and so is a late write that a guard has stopped.
+// What goes wrong is notified with its reason, and so is a late write that a guard has stopped.
 func TestMetricsOfTrouble(t *testing.T) {
 	store := memlock.New()
 	c, r := observed(store)
@@ -237,7 +237,7 @@ func same(t *testing.T, got, want map[string]float64) {
 	}
 }
 
-// traced returns a store whose client traces its requests, as those of Redis and databases do.
+// traced returns a backend whose client traces its requests, as those of Redis and databases do.
 func traced(tracer trace.Tracer) driver.Driver {
 	return testkit.WithFault(memlock.New(), func(ctx context.Context, c testkit.Call) error {
 		ctx, s := tracer.Start(ctx, strings.ToLower(c.Method))
@@ -246,7 +246,7 @@ func traced(tracer trace.Tracer) driver.Driver {
 	})
 }
 
-// The spans of a lock are the caller's children, and the requests to the store are theirs.
+// The spans of a lock are the caller's children, and the requests to the backend are theirs.
 func TestSpans(t *testing.T) {
 	out := tracetest.NewInMemoryExporter()
 	provider := sdktrace.NewTracerProvider(sdktrace.WithSyncer(out))
