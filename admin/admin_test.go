@@ -22,34 +22,34 @@ import (
 	"github.com/pawl-lock/pawl/memlock"
 )
 
-// shop is a page over one store in memory, in fake time.
+// shop is a page over one backend in memory, in fake time.
 type shop struct {
-	t     *testing.T
-	store *memlock.Driver // as the page has it
-	locks *pawl.Client    // takes them
-	page  *Page
-	log   bytes.Buffer
+	t       *testing.T
+	backend *memlock.Driver // as the page has it
+	locks   *pawl.Client    // takes them
+	page    *Page
+	log     bytes.Buffer
 }
 
 func inShop(t *testing.T, f func(*shop)) {
 	synctest.Test(t, func(t *testing.T) {
-		s := &shop{t: t, store: memlock.New()}
-		s.locks = pawl.New(s.store.Share())
-		looks := pawl.New(s.store)
+		s := &shop{t: t, backend: memlock.New()}
+		s.locks = pawl.New(s.backend.Share())
+		reader := pawl.New(s.backend)
 		s.page = New(&Options{
 			Breaker: func(r *http.Request) string { return r.Header.Get("User") },
 			Hosts:   []string{"locks.example.com"},
 			Logger:  slog.New(slog.NewTextHandler(&s.log, nil)),
-		}, Store{Name: "main", Client: looks})
+		}, Store{Name: "main", Client: reader})
 		time.Sleep(300 * time.Millisecond) // what happens in the instant of a look may be seen by it or by the next one
 		f(s)
 		s.page.Close()
-		looks.Close()
+		reader.Close()
 		s.locks.Close()
 	})
 }
 
-func (s *shop) ask(method, target string, change func(*http.Request)) *httptest.ResponseRecorder {
+func (s *shop) request(method, target string, change func(*http.Request)) *httptest.ResponseRecorder {
 	r := httptest.NewRequest(method, target, nil)
 	r.Host = "localhost:7295"
 	if change != nil {
@@ -62,7 +62,7 @@ func (s *shop) ask(method, target string, change func(*http.Request)) *httptest.
 
 func (s *shop) get(target string) string {
 	s.t.Helper()
-	w := s.ask("GET", target, nil)
+	w := s.request("GET", target, nil)
 	if w.Code != http.StatusOK {
 		s.t.Fatalf("%s: %d %s", target, w.Code, w.Body)
 	}
@@ -89,7 +89,7 @@ func (s *shop) wants(target string, all ...string) {
 	}
 }
 
-// wantsFree opens the page of a lock that is free, which takes a look at the store.
+// wantsFree opens the page of a lock that is free, which takes a read of the backend.
 func (s *shop) wantsFree(name string, all ...string) {
 	s.t.Helper()
 	s.get("/lock?store=main&name=" + name)
@@ -119,7 +119,7 @@ func TestSaysWhatIsStuck(t *testing.T) {
 		l := s.lock("settle:eu")
 		time.Sleep(3 * time.Minute)
 		s.wants("/", "Nothing is stuck", "1 held, nobody waits") // merely old
-		other := pawl.New(s.store.Share())
+		other := pawl.New(s.backend.Share())
 		go other.Mutex("settle:eu").Lock(context.Background())
 		time.Sleep(5 * time.Second)
 		s.wants("/", "settle:eu is stuck, and 1 waits for it", "Since3 min, from", "Usually held for 12 s",
@@ -154,7 +154,7 @@ func TestSeesAHolderThatMissesARenewal(t *testing.T) {
 	})
 }
 
-func TestAsksTheStoreLittle(t *testing.T) {
+func TestPollingIsBounded(t *testing.T) {
 	inShop(t, func(s *shop) {
 		const n = 10_000
 		many := s.locks.With(pawl.Options{TTL: time.Hour})
@@ -165,7 +165,7 @@ func TestAsksTheStoreLittle(t *testing.T) {
 		}
 		time.Sleep(time.Minute)
 		s.wants("/?from=50", "Nothing is stuck", fmt.Sprint(n, " held"), "51 to 100 of 10000")
-		lists, looks := s.store.Calls("List"), s.store.Calls("Inspect")
+		lists, reader := s.backend.Calls("List"), s.backend.Calls("Inspect")
 		const minutes = 3
 		for range minutes {
 			for i := range 10 {
@@ -176,10 +176,10 @@ func TestAsksTheStoreLittle(t *testing.T) {
 			}
 			time.Sleep(50 * time.Second)
 		}
-		if got := s.store.Calls("List") - lists; got > minutes {
+		if got := s.backend.Calls("List") - lists; got > minutes {
 			t.Errorf("all names were listed %d times in %d minutes", got, minutes)
 		}
-		if got := s.store.Calls("Inspect") - looks; got > minutes*60*101 {
+		if got := s.backend.Calls("Inspect") - reader; got > minutes*60*101 {
 			t.Errorf("%d names were looked at in %d minutes: more than a hundred a second", got, minutes)
 		}
 		if size := len(s.get("/")); size > 100<<10 {
@@ -195,12 +195,12 @@ func TestRefusesOtherSites(t *testing.T) {
 			"locks.example.com": 200, "Locks.Example.com:443": 200, "evil.example": 421, "evil.example:7295": 421,
 			"127.0.0.1.evil.example": 421, "": 421, "localhost.evil.example": 421,
 		} {
-			w := s.ask("GET", "/locks.json", func(r *http.Request) { r.Host = host })
+			w := s.request("GET", "/locks.json", func(r *http.Request) { r.Host = host })
 			if w.Code != want {
 				t.Errorf("called %q the page answers %d, want %d", host, w.Code, want)
 			}
 		}
-		h := s.ask("GET", "/", nil).Header()
+		h := s.request("GET", "/", nil).Header()
 		for _, want := range []string{"default-src 'none'", "frame-ancestors 'none'", "base-uri 'none'",
 			"form-action 'self'"} {
 			if !strings.Contains(h.Get("Content-Security-Policy"), want) ||
@@ -209,7 +209,7 @@ func TestRefusesOtherSites(t *testing.T) {
 			}
 		}
 		for name, value := range map[string]string{"Sec-Fetch-Site": "cross-site", "Origin": "https://evil.example"} {
-			w := s.ask("POST", "/break", func(r *http.Request) {
+			w := s.request("POST", "/break", func(r *http.Request) {
 				r.Header.Set(name, value)
 				r.Header.Set("User", "ann")
 			})
@@ -220,7 +220,7 @@ func TestRefusesOtherSites(t *testing.T) {
 	})
 }
 
-func TestBreaksExactlyOneHold(t *testing.T) {
+func TestForceReleasesExactlyOneHold(t *testing.T) {
 	inShop(t, func(s *shop) {
 		pool := s.locks.Semaphore("pool", 3)
 		var leases []*pawl.Lease
@@ -256,19 +256,19 @@ func TestBreaksExactlyOneHold(t *testing.T) {
 			}
 		}
 		if w := send("", right); w.Code != http.StatusForbidden {
-			t.Errorf("without a login the answer is %d", w.Code)
+			t.Errorf("without a login the status is %d", w.Code)
 		}
 		for _, wrong := range []string{"", "0", right[1:], "x" + right, strings.Repeat("9", 5000)} {
 			if w := send("ann", wrong); w.Code != http.StatusUnprocessableEntity ||
 				!strings.Contains(w.Body.String(), "Nothing was released") {
-				t.Errorf("digits %.9q: the answer is %d", wrong, w.Code)
+				t.Errorf("digits %.9q: the status is %d", wrong, w.Code)
 			}
 		}
 		if held(2); s.log.Len() > 0 {
 			t.Errorf("logged: %s", &s.log)
 		}
 		if w := send("ann", right); w.Code != http.StatusSeeOther {
-			t.Errorf("the answer is %d %s", w.Code, w.Body)
+			t.Errorf("the status is %d %s", w.Code, w.Body)
 		}
 		held(1)
 		for _, want := range []string{"name=pool", "by=ann", `reason="stuck\nsince noon"`, "token=" + token} {
@@ -326,14 +326,14 @@ func TestTrustsNoName(t *testing.T) {
 	})
 }
 
-// stream reads some seconds of news.
+// stream reads some seconds of updates.
 func stream(s *shop, target string) string {
 	ctx, stop := context.WithTimeout(context.Background(), 3500*time.Millisecond)
 	defer stop()
-	return s.ask("GET", target, func(r *http.Request) { *r = *r.WithContext(ctx) }).Body.String()
+	return s.request("GET", target, func(r *http.Request) { *r = *r.WithContext(ctx) }).Body.String()
 }
 
-func TestTellsOnlyNews(t *testing.T) {
+func TestStreamSendsOnlyChanges(t *testing.T) {
 	inShop(t, func(s *shop) {
 		l := s.lock("a")
 		s.lock("b")
@@ -355,7 +355,7 @@ func TestTellsOnlyNews(t *testing.T) {
 	})
 }
 
-func TestStoreFails(t *testing.T) {
+func TestBackendFails(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		good, bad := memlock.New(), memlock.New()
 		a, b := pawl.New(good), pawl.New(bad)
@@ -381,16 +381,16 @@ func TestStoreFails(t *testing.T) {
 		s.get("/readyz")
 		good.Break(errors.New("gone"))
 		time.Sleep(3 * time.Second)
-		if w := s.ask("GET", "/readyz", nil); w.Code != http.StatusServiceUnavailable {
-			t.Errorf("with no store that answers: %d", w.Code)
+		if w := s.request("GET", "/readyz", nil); w.Code != http.StatusServiceUnavailable {
+			t.Errorf("with no backend that answers: %d", w.Code)
 		}
 		s.get("/healthz")
 		good.Break(nil)
 		bad.Break(nil)
 		time.Sleep(6 * time.Second)
 		s.wants("/", "Nothing is stuck", "2 held")
-		if w := s.ask("GET", "/break?store=good&name=here&hold=x", nil); w.Code != http.StatusForbidden {
-			t.Errorf("a page that only reads answers %d to a wish to break", w.Code)
+		if w := s.request("GET", "/break?store=good&name=here&hold=x", nil); w.Code != http.StatusForbidden {
+			t.Errorf("a page that only reads answers %d to a force-release request", w.Code)
 		}
 		s.page.Close()
 		for _, c := range append(clients, a, b) {
@@ -399,7 +399,7 @@ func TestStoreFails(t *testing.T) {
 	})
 }
 
-// hung is a store that takes every question and answers none.
+// hung is a backend that takes every question and answers none.
 type hung struct{ *memlock.Driver }
 
 func (hung) Inspect(ctx context.Context, _ string) (driver.Record, error) {
@@ -411,11 +411,11 @@ func (h hung) List(ctx context.Context, _ string) iter.Seq2[driver.Record, error
 	return func(yield func(driver.Record, error) bool) { yield(h.Inspect(ctx, "")) }
 }
 
-func TestStoreHangs(t *testing.T) {
+func TestBackendHangs(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		good, bad := pawl.New(memlock.New()), pawl.New(hung{memlock.New()})
 		s := &shop{t: t, page: New(nil, Store{Name: "bad", Client: bad})}
-		s.wants("/", "Connecting to the backends") // at once, whatever the stores do
+		s.wants("/", "Connecting to the backends") // at once, whatever the backends do
 		s.page.Close()
 		s.page = New(nil, Store{Name: "good", Client: good}, Store{Name: "bad", Client: bad})
 		l, err := good.Mutex("here").Lock(context.Background())

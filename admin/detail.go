@@ -57,8 +57,8 @@ func (s *pageData) queue() g.Node {
 		return el("div", out...)
 	}
 	hidden := attr("aria-hidden", "true")
-	line := func(kind, place string, who, age g.Node, shapes ...g.Node) g.Node {
-		return el("tr", flag(kind != "", "class", kind), el("td", class("place"), text(place)),
+	row := func(kind, position string, who, age g.Node, shapes ...g.Node) g.Node {
+		return el("tr", flag(kind != "", "class", kind), el("td", class("place"), text(position)),
 			el("td", class("who"), who), el("td", class("age"), age),
 			el("td", class("time"), svg(30, append(nodes{hidden}, shapes...)...)))
 	}
@@ -71,17 +71,17 @@ func (s *pageData) queue() g.Node {
 		if s.Row.UsualHold > 0 {
 			usual = s.Span(s.Row.UsualHold)
 		}
-		body = append(body, line("", "earlier", bold(holds), usual, p.past(7, 14)))
+		body = append(body, row("", "earlier", bold(holds), usual, p.past(7, 14)))
 	}
 	kind := ""
 	if s.Row.Severity == watch.Stuck {
 		kind = "stuck"
 	}
 	for _, b := range p.Current[:min(len(p.Current), 20)] {
-		body = append(body, line(kind, "holder", who(b.Who), s.Ago(b.Who.Since), rect(b, 5, 20, class("has"))))
+		body = append(body, row(kind, "holder", who(b.Who), s.Ago(b.Who.Since), rect(b, 5, 20, class("has"))))
 	}
 	for i, w := range s.Row.Queue {
-		body = append(body, line("", fmt.Sprint(i+1), who(w), s.Ago(w.Since),
+		body = append(body, row("", fmt.Sprint(i+1), who(w), s.Ago(w.Since),
 			el("g", class("waits"), waits(p.bar(w, w.Since, p.to), 13))))
 	}
 	return el("div", append(out, el("table", class("queue"), attr("aria-label", "Queue"),

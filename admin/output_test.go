@@ -54,7 +54,7 @@ func TestControlCharactersAreEscapedEverywhere(t *testing.T) {
 		q := url.Values{"store": {"main"}, "name": {name}, "hold": {info.Holders[0].ID}}.Encode()
 		echo := url.Values{"q": {name}, "in": {name}, "store": {name}}.Encode()
 		check := func(target string) string {
-			body := s.ask("GET", target, asAnn).Body.String()
+			body := s.request("GET", target, asAnn).Body.String()
 			if i := strings.IndexFunc(body, func(r rune) bool { return r != '\n' && !unicode.IsPrint(r) }); i >= 0 {
 				t.Errorf("%s has a raw control character: %q", target, body[max(0, i-40):i+4])
 			}
@@ -70,14 +70,14 @@ func TestControlCharactersAreEscapedEverywhere(t *testing.T) {
 		// The form still addresses that very lock.
 		action := regexp.MustCompile(`action="(break[^"]*)"`).FindStringSubmatch(check("/break?" + q))[1]
 		token := fmt.Sprint(l.Token())
-		s.ask("POST", "/"+html.UnescapeString(action), func(r *http.Request) {
+		s.request("POST", "/"+html.UnescapeString(action), func(r *http.Request) {
 			asAnn(r)
 			r.PostForm = url.Values{"digits": {token[len(token)-4:]}}
 		})
 		if info, _ := s.locks.Inspect(s.t.Context(), name); len(info.Holders) != 0 {
 			t.Error("the form did not release the lock")
 		}
-		s.store.Break(fmt.Errorf("ERR %s", name))
+		s.backend.Break(fmt.Errorf("ERR %s", name))
 		time.Sleep(3 * time.Second)
 		check("/")
 		check("/locks.json")
@@ -91,14 +91,14 @@ func TestOversizedRequestsAreRefusedBriefly(t *testing.T) {
 			for _, query := range []string{"q=" + long, "in=" + long, "store=main&name=" + long, "store=" + long,
 				strings.Repeat("a=b&", 20_000)} {
 				ctx, cancel := context.WithTimeout(s.t.Context(), time.Second)
-				w := s.ask("GET", route+"?"+query, func(r *http.Request) { *r = *r.WithContext(ctx); asAnn(r) })
+				w := s.request("GET", route+"?"+query, func(r *http.Request) { *r = *r.WithContext(ctx); asAnn(r) })
 				cancel()
 				if w.Code != http.StatusRequestURITooLong || w.Body.Len() > 200 {
 					t.Errorf("%s?%.20s: status %d with %d bytes", route, query, w.Code, w.Body.Len())
 				}
 			}
 		}
-		if w := s.ask("GET", "/", func(r *http.Request) { r.Host = long }); w.Body.Len() > 400 {
+		if w := s.request("GET", "/", func(r *http.Request) { r.Host = long }); w.Body.Len() > 400 {
 			t.Errorf("a long host name gets %d bytes", w.Body.Len())
 		}
 		s.get("/lock?store=main&name=" + strings.Repeat("%ff", driver.MaxName))
@@ -107,7 +107,7 @@ func TestOversizedRequestsAreRefusedBriefly(t *testing.T) {
 
 func TestAccessDenied(t *testing.T) {
 	inShop(t, func(s *shop) {
-		s.store.Break(fmt.Errorf("WRONGPASS: %w", pawl.ErrDenied))
+		s.backend.Break(fmt.Errorf("WRONGPASS: %w", pawl.ErrDenied))
 		time.Sleep(3 * time.Second)
 		s.wants("/", "main: access denied", "WRONGPASS", "Check the user name, password")
 	})

@@ -64,7 +64,7 @@ func TestGate(t *testing.T) {
 	guardtest.Run(t, func(resource string) guardtest.Register { return open(resource) })
 }
 
-// nameless has no ID: it is told apart by its name.
+// nameless has no ID: it is notified apart by its name.
 type nameless struct {
 	name  string
 	token int64
@@ -82,7 +82,7 @@ func TestLeaseWithoutID(t *testing.T) {
 	}{{nameless{"a", 7}, true}, {nameless{"a", 7}, true}, {nameless{"b", 7}, false}, {nameless{"b", 8}, true},
 		{nameless{"a", 7}, false}} {
 		if err := g.Claim("r", c.l); (err == nil) != c.ok || err != nil && !errors.Is(err, fence.ErrStale) {
-			t.Errorf("claim %d: got %v", i, err)
+			t.Errorf("VIOLATION: claim %d: got %v", i, err)
 		}
 	}
 }
@@ -102,7 +102,7 @@ func TestGateConcurrently(t *testing.T) {
 		t.Errorf("the largest token: got %v, want nil", err)
 	}
 	if err := g.Claim("r", nameless{"k", 7999}); !errors.Is(err, fence.ErrStale) {
-		t.Errorf("a smaller token: got %v, want ErrStale", err)
+		t.Errorf("VIOLATION: a smaller token: got %v, want ErrStale", err)
 	}
 }
 
@@ -134,7 +134,7 @@ func TestHandOff(t *testing.T) {
 		t.Errorf("the next holder: got %v, want nil", err)
 	}
 	if err := g.Claim("r", late); !errors.Is(err, fence.ErrStale) {
-		t.Errorf("the one before: got %v, want ErrStale", err)
+		t.Errorf("VIOLATION: the one before: got %v, want ErrStale", err)
 	}
 }
 

@@ -131,7 +131,10 @@ func (brokenGuard) Check(context.Context, string, fence.Lease) error { return fe
 func TestHandlerRefusals(t *testing.T) {
 	t.Parallel()
 	var reported []error
-	next := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { t.Error("it was let through:", r.Header) })
+	next := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		t.Error("VIOLATION: it was let through:",
+			r.Header)
+	})
 	gate := new(fence.Gate)
 	if err := gate.Claim("r", guardtest.Shown{Hold: "h", Number: 9007199254740993}); err != nil {
 		t.Fatal(err)
@@ -270,7 +273,7 @@ func (c *closed) Close() error { c.n++; return nil }
 func TestTransportSendsNothingUnguarded(t *testing.T) {
 	t.Parallel()
 	base := roundTrip(func(r *http.Request) (*http.Response, error) {
-		t.Error("it was sent:", r.Header)
+		t.Error("VIOLATION: it was sent:", r.Header)
 		return nil, io.EOF
 	})
 	over := guardtest.Shown{Hold: "h", Number: 3, Ended: pawl.ErrLost}

@@ -47,7 +47,7 @@ func TestConformance(t *testing.T) {
 	})
 }
 
-// Where the kernel does not tell of news on pipes, the same holds, a little later.
+// Where the kernel does not tell of updates on pipes, the same holds, a little later.
 func TestPolling(t *testing.T) {
 	open := opener()
 	h := drivertest.Harness{

@@ -34,8 +34,8 @@ func FuzzRecord(f *testing.F) {
 		r.Try(state.Step{HoldsEndWithProcess: true, Alive: func(string) bool { return true }},
 			driver.Request{Hold: driver.Hold{Kind: driver.Permits, Name: "x", ID: "b:1", Permits: 1}, Limit: 3,
 				Wait: true}, 1, grace)
-		if line, ok := parseQueue(formatQueue(r.Queue)); !ok || len(line) != len(r.Queue) {
-			t.Errorf("a line of %d is read as one of %d", len(r.Queue), len(line))
+		if queue, ok := parseQueue(formatQueue(r.Queue)); !ok || len(queue) != len(r.Queue) {
+			t.Errorf("a line of %d is read as one of %d", len(r.Queue), len(queue))
 		}
 	})
 }

@@ -45,7 +45,7 @@ type recordJSON struct {
 	Last  int64        `json:"last"`
 	Holds []state.Hold `json:"holds,omitempty"`
 	// The queue, as five words per waiter: half the size of JSON, and ten times as fast to parse.
-	Line string `json:"line,omitempty"`
+	Queue string `json:"line,omitempty"`
 }
 
 // openRecord reads a record, or returns an empty one with that name if there is none.
@@ -105,11 +105,11 @@ func (t *recordFile) read(r *state.Record) error {
 	}
 	var s recordJSON
 	err := json.Unmarshal(b, &s)
-	line, ok := parseQueue(s.Line)
+	queue, ok := parseQueue(s.Queue)
 	if err != nil || !ok || len(s.Name) == 0 {
 		return bad
 	}
-	r.Name, r.Kind, r.Limit, r.Last, r.Holds, r.Queue = string(s.Name), s.Kind, s.Limit, s.Last, s.Holds, line
+	r.Name, r.Kind, r.Limit, r.Last, r.Holds, r.Queue = string(s.Name), s.Kind, s.Limit, s.Last, s.Holds, queue
 	return nil
 }
 
@@ -165,9 +165,9 @@ func (f directory) flush(name string) error {
 	return errors.Join(file.Sync(), dir.Sync())
 }
 
-func formatQueue(line []state.Waiter) string {
+func formatQueue(queue []state.Waiter) string {
 	var b []byte
-	for _, w := range line {
+	for _, w := range queue {
 		b = append(append(append(b, w.ID...), ' '), w.Process...)
 		b = strconv.AppendInt(append(b, ' '), int64(w.Kind), 10)
 		b = strconv.AppendInt(append(b, ' '), int64(w.Permits), 10)
@@ -176,17 +176,17 @@ func formatQueue(line []state.Waiter) string {
 	return string(b)
 }
 
-func parseQueue(text string) (line []state.Waiter, ok bool) {
+func parseQueue(text string) (queue []state.Waiter, ok bool) {
 	words := strings.Fields(text)
 	for ; len(words) >= 5; words = words[5:] {
 		kind, permits, at := number(words[2]), number(words[3]), number(words[4])
 		if min(kind, permits, at) < 0 {
 			return nil, false
 		}
-		line = append(line, state.Waiter{ID: words[0], Process: words[1], Kind: driver.Kind(kind),
+		queue = append(queue, state.Waiter{ID: words[0], Process: words[1], Kind: driver.Kind(kind),
 			Permits: int(permits), Grace: grace.Microseconds(), At: at})
 	}
-	return line, len(words) == 0
+	return queue, len(words) == 0
 }
 
 // number parses a decimal. It returns -1 if that fails.

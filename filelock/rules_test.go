@@ -28,7 +28,7 @@ func request(name, id string) driver.Request {
 	}
 }
 
-// try asks once for a name.
+// try tries once for a name.
 func try(d *filelock.Driver, name, id string) error {
 	p, err := d.Enter(context.Background(), request(name, id))
 	if err == nil {
@@ -37,7 +37,7 @@ func try(d *filelock.Driver, name, id string) error {
 	return err
 }
 
-// hold takes a name that must be free.
+// hold acquires a name that must be free.
 func hold(t *testing.T, d *filelock.Driver, name string) driver.Hold {
 	t.Helper()
 	r := request(name, fmt.Sprintf("%p:1", d))
@@ -73,7 +73,7 @@ func TestMissingPipeIsNoDeath(t *testing.T) {
 }
 
 // 1. A holds. 2. B waits. 3. B's pipe is deleted. 4. A releases, and cannot call B.
-// So B is told in its next refusal to look by itself.
+// So B is notified in its next refusal to look by itself.
 func TestWaiterWithoutPipePolls(t *testing.T) {
 	dir := t.TempDir()
 	a, b := open(t, dir), open(t, dir)
@@ -96,7 +96,7 @@ func TestWaiterWithoutPipePolls(t *testing.T) {
 }
 
 // 1. A holds. 2. Somebody deletes or replaces the directory, or its lock file. 3. B opens what is there now, and takes
-// the lock. A's store is gone: A must hear that it holds nothing, and must not go on in a directory that nobody else
+// the lock. A's backend is gone: A must hear that it holds nothing, and must not go on in a directory that nobody else
 // sees.
 func TestReplacedDirectory(t *testing.T) {
 	for what, replace := range map[string]func(dir string) error{
@@ -340,14 +340,14 @@ func TestCrowdCountsSteps(t *testing.T) {
 	first.Die()
 	wg.Wait()
 	if n := steps.Load(); n > 5*crowd {
-		t.Errorf("%d steps for %d in line", n, crowd)
+		t.Errorf("%d steps for %d in the queue", n, crowd)
 	} else {
 		t.Logf("%d steps for %d in line", n, crowd)
 	}
 }
 
 // 1. A crowd, or a process that is stopped in its step, keeps the lock file for longer than a TTL. 2. It opens. Who
-// waits for a lock has waited for others, and not for a store that has failed.
+// waits for a lock has waited for others, and not for a backend that has failed.
 func TestLongQueueForTheLockFile(t *testing.T) {
 	dir := t.TempDir()
 	c := pawl.New(open(t, dir)).With(pawl.Options{TTL: time.Second})

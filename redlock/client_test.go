@@ -16,7 +16,7 @@ import (
 )
 
 func Example() {
-	// Five stores that fail independently: in production redislock drivers to five Redis servers on five machines.
+	// Five backends that fail independently: in production redislock drivers to five Redis servers on five machines.
 	var members []driver.Driver
 	for range 5 {
 		members = append(members, memlock.New())
@@ -37,7 +37,7 @@ func Example() {
 // The client over a quorum whose minority fails: nobody notices, tokens rise, nothing is lost.
 func TestClientOverAFailingMinority(t *testing.T) {
 	bubble(t, func(t *testing.T) {
-		q := stores(5)
+		q := backends(5)
 		var clients []*pawl.Client
 		var all [][]*wire
 		for range 3 {
@@ -109,7 +109,7 @@ func TestClientOverAFailingMinority(t *testing.T) {
 // When a majority is gone the lease is lost in time, and the error says so.
 func TestClientLosesItsMajority(t *testing.T) {
 	bubble(t, func(t *testing.T) {
-		q := stores(3)
+		q := backends(3)
 		d, wires := q.process(t, nil)
 		c := pawl.New(d)
 		defer c.Close()
@@ -136,7 +136,7 @@ func TestClientLosesItsMajority(t *testing.T) {
 // A hold that moves to another process: it is renewed, filled and released there.
 func TestAttach(t *testing.T) {
 	bubble(t, func(t *testing.T) {
-		q := stores(5)
+		q := backends(5)
 		d1, wires := q.process(t, nil)
 		d2, _ := q.process(t, nil)
 		wires[4].set(refusing)
@@ -203,7 +203,7 @@ func TestMembersThatGrantLess(t *testing.T) {
 // What members say gets into errors, so they must not say secrets; what the quorum adds is their number.
 func TestErrorsNameMembersByNumber(t *testing.T) {
 	bubble(t, func(t *testing.T) {
-		d, wires := stores(3).process(t, nil)
+		d, wires := backends(3).process(t, nil)
 		for _, w := range wires {
 			w.Break(errors.New("dial: refused"))
 		}

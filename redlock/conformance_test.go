@@ -15,24 +15,24 @@ import (
 
 var kinds = []driver.Kind{driver.Exclusive, driver.Read, driver.Write, driver.Permits, driver.Once}
 
-// harness is a quorum of n stores in memory for each case.
+// harness is a quorum of n backends in memory for each case.
 func harness(n int, opts *redlock.Options) drivertest.Harness {
 	var mu sync.Mutex
-	stores := map[testing.TB][]*memlock.Driver{}
+	backends := map[testing.TB][]*memlock.Driver{}
 	of := func(t testing.TB) []*memlock.Driver {
 		mu.Lock()
 		defer mu.Unlock()
-		if stores[t] == nil {
+		if backends[t] == nil {
 			for range n {
-				stores[t] = append(stores[t], memlock.New())
+				backends[t] = append(backends[t], memlock.New())
 			}
 			t.Cleanup(func() {
 				mu.Lock()
 				defer mu.Unlock()
-				delete(stores, t)
+				delete(backends, t)
 			})
 		}
-		return stores[t]
+		return backends[t]
 	}
 	return drivertest.Harness{
 		Open: func(t testing.TB) driver.Driver {

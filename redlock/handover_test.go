@@ -52,7 +52,7 @@ func mustLock(t *testing.T, c *pawl.Client) *pawl.Lease {
 
 func TestRoundTrips(t *testing.T) {
 	bubble(t, func(t *testing.T) {
-		q := stores(3)
+		q := backends(3)
 		a, _ := q.client(t, equidistant)
 		b, _ := q.client(t, equidistant)
 		began := time.Now()
@@ -77,7 +77,7 @@ func TestNobodyStarves(t *testing.T) {
 		for down := -1; down < 3; down++ {
 			t.Run(fmt.Sprintf("%d members, number %d down", members, down+1), func(t *testing.T) {
 				bubble(t, func(t *testing.T) {
-					q := stores(members)
+					q := backends(members)
 					ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
 					defer cancel()
 					turns := make([]int, clients)
@@ -120,7 +120,7 @@ func TestNobodyStarves(t *testing.T) {
 // One member stays unreachable, and a second one is unreachable for a moment.
 func TestLockSucceedsOnceAMajorityIsBack(t *testing.T) {
 	bubble(t, func(t *testing.T) {
-		c, wires := stores(3).client(t, equidistant)
+		c, wires := backends(3).client(t, equidistant)
 		wires[1].set(silent)
 		wires[2].set(silent)
 		time.AfterFunc(time.Second, func() { wires[1].set(healthy) })
@@ -136,7 +136,7 @@ func TestLockSucceedsOnceAMajorityIsBack(t *testing.T) {
 func TestRequestsPerWaiter(t *testing.T) {
 	perWaiter := func(waiters int) (requests float64) {
 		bubble(t, func(t *testing.T) {
-			q := stores(3)
+			q := backends(3)
 			holder, _ := q.client(t, equidistant)
 			first := mustLock(t, holder)
 			var all []*wire
@@ -175,7 +175,7 @@ func TestRequestsPerWaiter(t *testing.T) {
 func TestCostPerLease(t *testing.T) {
 	perLease := func(leases int) (bytes, renewals float64) {
 		bubble(t, func(t *testing.T) {
-			c, wires := stores(3).client(t, func(int) time.Duration { return -roundTrip })
+			c, wires := backends(3).client(t, func(int) time.Duration { return -roundTrip })
 			var before, after runtime.MemStats
 			runtime.ReadMemStats(&before)
 			goroutines := runtime.NumGoroutine()

@@ -63,8 +63,9 @@ func TestMembersThatCannotWork(t *testing.T) {
 	wantSays(t, err, "MaxTTL")
 }
 
-// Two drivers over one store are found out by what the store says of itself, at the latest right after the first grant.
-func TestOneStoreTwice(t *testing.T) {
+// Two drivers over one backend are found out by what the backend says of itself, at the latest right after the first
+// grant.
+func TestOneServerTwice(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		a, b := memlock.New(), memlock.New()
 		d := redlock.New([]driver.Driver{a, b, a.Share()}, nil)
@@ -84,7 +85,7 @@ func TestOneStoreTwice(t *testing.T) {
 // Nothing waits for a dead member: neither an acquisition nor a renewal nor, but for a moment, a release.
 func TestDeadMembersCostNoTime(t *testing.T) {
 	bubble(t, func(t *testing.T) {
-		q := stores(5)
+		q := backends(5)
 		d, wires := q.process(t, nil)
 		wires[1].set(silent)
 		wires[4].set(silent)
@@ -111,7 +112,7 @@ func TestDeadMembersCostNoTime(t *testing.T) {
 // Too few members: the error says which and how many, in the time of one request, and is certain only if it is.
 func TestNoQuorum(t *testing.T) {
 	bubble(t, func(t *testing.T) {
-		q := stores(3)
+		q := backends(3)
 		d, wires := q.process(t, nil)
 		wires[1].set(silent)
 		wires[2].set(refusing)
@@ -137,7 +138,7 @@ func TestNoQuorum(t *testing.T) {
 		}
 	})
 	bubble(t, func(t *testing.T) {
-		d, wires := stores(3).process(t, nil)
+		d, wires := backends(3).process(t, nil)
 		for _, w := range wires {
 			w.set(refusing)
 		}
@@ -147,13 +148,13 @@ func TestNoQuorum(t *testing.T) {
 	})
 }
 
-// What no quorum came of is undone everywhere, also at members that took the request and never answered.
+// What no quorum came of is undone everywhere, also at members that took the request and never responded.
 func TestPartialGrantsAreUndone(t *testing.T) {
 	bubble(t, func(t *testing.T) {
-		q := stores(5)
+		q := backends(5)
 		d, wires := q.process(t, nil)
 		for _, w := range wires[1:4] {
-			w.set(deaf)
+			w.set(mute)
 		}
 		if _, _, _, err := try(t, d, request()); err == nil {
 			t.Fatal("VIOLATION: granted by two of five")
@@ -165,11 +166,11 @@ func TestPartialGrantsAreUndone(t *testing.T) {
 		}
 	})
 	bubble(t, func(t *testing.T) {
-		q := stores(5)
+		q := backends(5)
 		d, wires := q.process(t, nil)
 		a, _ := get(t, d, func(r *driver.Request) { r.Name = "other" })
 		for _, w := range wires[1:4] {
-			w.set(deaf)
+			w.set(mute)
 		}
 		time.AfterFunc(100*time.Millisecond, func() {
 			for _, w := range wires[1:4] {
@@ -197,7 +198,7 @@ func TestPartialGrantsAreUndone(t *testing.T) {
 // A vote that comes after the quorum is kept, and knows the token; one that comes after the release is undone.
 func TestLateVote(t *testing.T) {
 	bubble(t, func(t *testing.T) {
-		q := stores(3)
+		q := backends(3)
 		d, wires := q.process(t, nil)
 		wires[2].set(slow(100 * time.Millisecond))
 		h, g := get(t, d)
@@ -219,7 +220,7 @@ func TestLateVote(t *testing.T) {
 		}
 	})
 	bubble(t, func(t *testing.T) {
-		q := stores(3)
+		q := backends(3)
 		d, wires := q.process(t, nil)
 		wires[2].set(slow(100 * time.Millisecond))
 		h, _ := get(t, d)
@@ -233,10 +234,10 @@ func TestLateVote(t *testing.T) {
 	})
 }
 
-// A renewal fills the members that lost the hold or never had it, and tells them the token.
-func TestRefill(t *testing.T) {
+// A renewal restores the hold at the members that lost the hold or never had it, and tells them the token.
+func TestRestore(t *testing.T) {
 	bubble(t, func(t *testing.T) {
-		q := stores(5)
+		q := backends(5)
 		d, wires := q.process(t, nil)
 		wires[3].set(refusing)
 		wires[4].set(refusing)
@@ -278,9 +279,9 @@ func TestRefill(t *testing.T) {
 }
 
 // A release that runs while a refill is under way leaves nothing.
-func TestReleaseJoinsRefills(t *testing.T) {
+func TestReleaseDuringRestore(t *testing.T) {
 	bubble(t, func(t *testing.T) {
-		q := stores(3)
+		q := backends(3)
 		d, wires := q.process(t, nil)
 		h, _ := get(t, d)
 		synctest.Wait()
@@ -289,7 +290,7 @@ func TestReleaseJoinsRefills(t *testing.T) {
 		if err := renew(t, d, h); err != nil {
 			t.Fatal(err)
 		}
-		time.Sleep(250 * time.Millisecond) // the refill is at the member, its answer on the way
+		time.Sleep(250 * time.Millisecond) // the refill is at the member, its response on the way
 		if n := q.holds("n"); n != 3 {
 			t.Fatalf("%d members have it", n)
 		}
@@ -303,18 +304,18 @@ func TestReleaseJoinsRefills(t *testing.T) {
 	})
 }
 
-// A hold that was stolen at a majority does not come back by being filled again.
-func TestStolenIsNotRefilled(t *testing.T) {
+// A hold that was force-released at a majority does not come back by being restored.
+func TestForceReleasedHoldIsNotRestored(t *testing.T) {
 	bubble(t, func(t *testing.T) {
-		q := stores(5)
+		q := backends(5)
 		d, wires := q.process(t, nil)
-		thief, theirs := q.process(t, nil)
+		operator, theirs := q.process(t, nil)
 		h, _ := get(t, d)
 		synctest.Wait()
 		theirs[3].set(silent)
 		theirs[4].set(silent)
 		wires[0].set(refusing)
-		if err := thief.Release(t.Context(), h, driver.End{}); err != nil {
+		if err := operator.Release(t.Context(), h, driver.End{}); err != nil {
 			t.Fatal(err)
 		}
 		for range 3 {
@@ -332,7 +333,7 @@ func TestStolenIsNotRefilled(t *testing.T) {
 // never saw it.
 func TestRestartedMembersDoNotVote(t *testing.T) {
 	bubble(t, func(t *testing.T) {
-		q := stores(3)
+		q := backends(3)
 		d, _ := q.process(t, nil)
 		h, _ := get(t, d)
 		if err := d.Release(t.Context(), h, driver.End{}); err != nil {
@@ -370,7 +371,7 @@ func TestRestartedMembersDoNotVote(t *testing.T) {
 // A release of a hold that ran out a moment ago says so at once, also when a member is dead.
 func TestReleaseAfterTheEnd(t *testing.T) {
 	bubble(t, func(t *testing.T) {
-		d, wires := stores(3).process(t, nil)
+		d, wires := backends(3).process(t, nil)
 		h, g := get(t, d)
 		time.Sleep(g.Sent.Add(ttl).Until() + 10*time.Millisecond)
 		wires[0].set(silent)
@@ -387,12 +388,12 @@ func TestReleaseAfterTheEnd(t *testing.T) {
 // An unanswered release is repeated in the background, and says at the second call what became of it.
 func TestReleaseWithoutQuorum(t *testing.T) {
 	bubble(t, func(t *testing.T) {
-		q := stores(3)
+		q := backends(3)
 		d, wires := q.process(t, nil)
 		h, _ := get(t, d)
 		synctest.Wait()
 		wires[0].set(silent)
-		wires[1].set(deaf)
+		wires[1].set(mute)
 		err := d.Release(t.Context(), h, driver.End{})
 		if err == nil || errors.Is(err, driver.ErrNotHeld) {
 			t.Fatalf("got %v from one of three members", err)
@@ -414,7 +415,7 @@ func TestReleaseWithoutQuorum(t *testing.T) {
 // Members that answer late: a sane limit for each, and an error with nothing left behind when the TTL is used up.
 func TestSlowMembers(t *testing.T) {
 	bubble(t, func(t *testing.T) {
-		q := stores(5)
+		q := backends(5)
 		d, wires := q.process(t, nil)
 		for _, w := range wires {
 			w.set(slow(100 * time.Millisecond))
@@ -444,7 +445,7 @@ func TestSlowMembers(t *testing.T) {
 func TestContendersDoNotLiveLock(t *testing.T) {
 	for _, n := range []int{2, 10} {
 		bubble(t, func(t *testing.T) {
-			q := stores(5)
+			q := backends(5)
 			var wg sync.WaitGroup
 			var mu sync.Mutex
 			var worst time.Duration
@@ -457,11 +458,11 @@ func TestContendersDoNotLiveLock(t *testing.T) {
 				wg.Go(func() {
 					for range 10 {
 						began := time.Now()
-						told := make(chan struct{}, 1)
+						notified := make(chan struct{}, 1)
 						p, err := d.Enter(t.Context(), request(waits, func(r *driver.Request) {
 							r.Notify = func(driver.Signal) {
 								select {
-								case told <- struct{}{}:
+								case notified <- struct{}{}:
 								default:
 								}
 							}
@@ -485,7 +486,7 @@ func TestContendersDoNotLiveLock(t *testing.T) {
 								again = 10 * time.Second // as the client does
 							}
 							select {
-							case <-told:
+							case <-notified:
 							case <-time.After(again):
 							}
 						}
@@ -517,7 +518,7 @@ func TestContendersDoNotLiveLock(t *testing.T) {
 // A waiter has one position in each member's queue, however often it tries. A request without Wait has none.
 func TestQueuePositions(t *testing.T) {
 	bubble(t, func(t *testing.T) {
-		q := stores(3)
+		q := backends(3)
 		holder, _ := q.process(t, nil)
 		d, _ := q.process(t, nil)
 		waiters := func(want int) {
@@ -546,12 +547,12 @@ func TestQueuePositions(t *testing.T) {
 	})
 }
 
-// bare is a member with no optional power.
+// bare is a member with no optional interface.
 type bare struct{ driver.Driver }
 
-func TestMembersWithoutPowers(t *testing.T) {
+func TestMembersWithoutOptionalInterfaces(t *testing.T) {
 	bubble(t, func(t *testing.T) {
-		q := stores(3)
+		q := backends(3)
 		process := func() *redlock.Driver {
 			d := redlock.New([]driver.Driver{q[0].Share(), bare{q[1].Share()}, bare{q[2].Share()}}, nil)
 			t.Cleanup(func() { d.Close() })
@@ -574,10 +575,10 @@ func TestMembersWithoutPowers(t *testing.T) {
 	})
 }
 
-// Members that keep everything and whose life is known are asked once.
+// Members that keep everything and whose run ID is known are asked once.
 func TestWithoutToken(t *testing.T) {
 	bubble(t, func(t *testing.T) {
-		d, wires := stores(3).process(t, &redlock.Options{WithoutToken: true, Durable: true})
+		d, wires := backends(3).process(t, &redlock.Options{WithoutToken: true, Durable: true})
 		get(t, d, func(r *driver.Request) { r.Name = "first" })
 		for _, w := range wires {
 			w.set(slow(10 * time.Millisecond))
@@ -601,7 +602,7 @@ func TestPermitsAreNotOverdrawn(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		for _, c := range []struct{ members, limit, need int }{{3, 1, 2}, {3, 2, 3}, {3, 9, 3}, {5, 1, 3}, {5, 2, 4},
 			{5, 3, 4}, {5, 4, 5}} {
-			q := stores(c.members)
+			q := backends(c.members)
 			// Every process reaches other members, just as many as are needed.
 			got := 0
 			for i := range 4 * c.members * c.limit {
@@ -621,7 +622,7 @@ func TestPermitsAreNotOverdrawn(t *testing.T) {
 			} else if got > c.limit {
 				t.Errorf("VIOLATION: %d members, limit %d: %d permits are out", c.members, c.limit, got)
 			}
-			d, wires := stores(c.members).process(t, nil)
+			d, wires := backends(c.members).process(t, nil)
 			for _, w := range wires[c.need-1:] {
 				w.set(refusing)
 			}
@@ -640,7 +641,7 @@ func TestOnceWithAMemberDown(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		once := func(r *driver.Request) { r.Kind = driver.Once }
 		for down := range 3 {
-			q := stores(3)
+			q := backends(3)
 			d, _ := q.process(t, nil)
 			h, _ := get(t, d, once)
 			if err := d.Release(t.Context(), h, driver.End{Keep: time.Minute, Value: []byte("v")}); err != nil {
@@ -660,7 +661,7 @@ func TestOnceWithAMemberDown(t *testing.T) {
 // Close ends what is under way and waits for it; the bubble would not end with a goroutine left.
 func TestClose(t *testing.T) {
 	bubble(t, func(t *testing.T) {
-		q := stores(3)
+		q := backends(3)
 		holder, _ := q.process(t, nil)
 		get(t, holder)
 		d, wires := q.process(t, nil)
@@ -695,10 +696,10 @@ func TestClose(t *testing.T) {
 	})
 }
 
-// A member that does not answer is not asked by everybody again and again.
-func TestSilentMembersRest(t *testing.T) {
+// A member that does not respond is not asked by everybody again and again.
+func TestSilentMembersBackOff(t *testing.T) {
 	bubble(t, func(t *testing.T) {
-		q := stores(3)
+		q := backends(3)
 		d, wires := q.process(t, nil)
 		wires[2].set(silent)
 		h, _ := get(t, d)

@@ -104,7 +104,7 @@ func (c *claim) endLocked(end driver.End) {
 	}
 }
 
-// responded reports whether the member has responded since the claim was last told to end.
+// responded reports whether the member has responded since the claim last ended.
 func (v *voter) responded() bool { return v.state == retired || v.inCleanup() && v.err != nil }
 
 // allRespondedLocked reports whether every member has responded that is worth waiting for.

@@ -137,7 +137,7 @@ func (c *claim) snapshot(m *member) voterSnapshot {
 }
 
 // renewed applies a member's response to a renewal, and returns what it counts as. A member that does not know the last
-// token is told now or does not count, so every majority that confirms the hold knows it.
+// token gets it now or does not count, so every majority that confirms the hold knows it.
 func (c *claim) renewed(ctx context.Context, m *member, before voterSnapshot, err error) error {
 	if err == nil && before.inCleanup { // a cleanup request may still delete what was just renewed
 		return errCleanupPending

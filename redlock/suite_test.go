@@ -18,16 +18,16 @@ func TestClient(t *testing.T) {
 		"without": {MaxTTL: time.Hour, WithoutToken: true}} {
 		t.Run(name, func(t *testing.T) {
 			var mu sync.Mutex
-			stores := map[testing.TB][]*memlock.Driver{} // by case: a store does not cross bubbles
+			backends := map[testing.TB][]*memlock.Driver{} // by case: a backend does not cross bubbles
 			h := clienttest.Harness{
 				Open: func(t testing.TB) driver.Driver {
 					mu.Lock()
 					defer mu.Unlock()
-					for len(stores[t]) < 3 {
-						stores[t] = append(stores[t], memlock.New())
+					for len(backends[t]) < 3 {
+						backends[t] = append(backends[t], memlock.New())
 					}
 					var members []driver.Driver
-					for _, s := range stores[t] {
+					for _, s := range backends[t] {
 						members = append(members, s.Share())
 					}
 					return redlock.New(members, opts)

@@ -22,9 +22,9 @@ type wire struct {
 	testkit.Faulty
 	member
 	mu     sync.Mutex
-	delay  time.Duration // of every answer
+	delay  time.Duration // of every response
 	lost   bool          // requests do not arrive
-	deaf   bool          // requests arrive, answers do not come back
+	mute   bool          // requests arrive, responses do not come back
 	raises atomic.Int32
 }
 
@@ -36,12 +36,12 @@ var errCut = errors.New("connection reset")
 // pass carries one request.
 func (w *wire) pass(ctx context.Context, do func()) error {
 	w.mu.Lock()
-	delay, lost, deaf := w.delay, w.lost, w.deaf
+	delay, lost, mute := w.delay, w.lost, w.mute
 	w.mu.Unlock()
 	if !lost {
 		do()
 	}
-	if lost || deaf {
+	if lost || mute {
 		<-ctx.Done()
 		return errCut
 	}
@@ -63,8 +63,8 @@ func (w *wire) set(f func(w *wire)) {
 }
 
 func silent(w *wire)                     { w.lost = true }
-func deaf(w *wire)                       { w.deaf = true }
-func healthy(w *wire)                    { w.lost, w.deaf, w.delay = false, false, 0 }
+func mute(w *wire)                       { w.mute = true }
+func healthy(w *wire)                    { w.lost, w.mute, w.delay = false, false, 0 }
 func slow(d time.Duration) func(w *wire) { return func(w *wire) { w.delay = d } }
 func refusing(w *wire)                   { w.Break(fmt.Errorf("connection refused: %w", driver.ErrNotDone)) }
 func background() context.Context        { return context.Background() }
@@ -96,10 +96,10 @@ func (w *wire) Inspect(ctx context.Context, name string) (r driver.Record, err e
 	return r, err
 }
 
-// quorum is n stores.
+// quorum is n backends.
 type quorum []*memlock.Driver
 
-func stores(n int) (q quorum) {
+func backends(n int) (q quorum) {
 	for range n {
 		q = append(q, memlock.New())
 	}
@@ -116,7 +116,7 @@ func (q quorum) wires() (wires []*wire) {
 	return wires
 }
 
-// process is another process's driver over the stores, and its wires.
+// process is another process's driver over the backends, and its wires.
 func (q quorum) process(t *testing.T, opts *redlock.Options) (*redlock.Driver, []*wire) {
 	var members []driver.Driver
 	wires := q.wires()
@@ -128,7 +128,7 @@ func (q quorum) process(t *testing.T, opts *redlock.Options) (*redlock.Driver, [
 	return d, wires
 }
 
-// holds counts the stores that have a hold of the name.
+// holds counts the backends that have a hold of the name.
 func (q quorum) holds(name string) (n int) {
 	for _, s := range q {
 		if r, _ := s.Share().Inspect(background(), name); len(r.Holds) > 0 {

@@ -62,8 +62,8 @@ type qwhat int
 const (
 	qAcquire qwhat = iota
 	qCut           // nothing passes between a process and a member
-	qMute          // requests pass, answers do not
-	qStop          // a member does not answer
+	qMute          // requests pass, responses do not
+	qStop          // a member does not respond
 	qWipe          // a member restarts empty
 	qSkew          // a member's clock steps
 	qCrash         // a process dies
@@ -111,7 +111,7 @@ var qplans = rapid.Custom(func(t *rapid.T) qplan {
 	return p
 })
 
-// inside is a hold as the store behind knows it, whose own tokens nobody sees.
+// inside is a hold as the backend behind knows it, whose own tokens nobody sees.
 func (n *qnode) inside(h driver.Hold) driver.Hold {
 	if h.Token != 0 && h.Token != n.given[h.ID] {
 		h.ID = "nobody:0"
@@ -182,16 +182,16 @@ func (w *qworld) delay() time.Duration {
 	return time.Duration(w.rng.Int64N(int64(3 * time.Second)))
 }
 
-// qnode is a member: a store in memory with a token counter of its own, so that its clock can be skewed.
+// qnode is a member: a backend in memory with a token counter of its own, so that its clock can be skewed.
 type qnode struct {
-	w     *qworld
-	no    int
-	store *memlock.Driver
+	w       *qworld
+	no      int
+	backend *memlock.Driver
 
 	mu    sync.Mutex // one request at a time
 	last  int64
 	skew  time.Duration
-	stops time.Time        // it does not answer before
+	stops time.Time        // it does not respond before
 	wiped []int            // by seq
 	left  map[string]bool  // IDs that were undone without knowing their token: refused from then on
 	given map[string]int64 // the token of each ID
@@ -243,7 +243,7 @@ func (w *qworld) newProc(no int) *qproc {
 		dead: make(chan struct{})}
 	var members []driver.Driver
 	for _, n := range w.nodes {
-		members = append(members, &qlink{p: p, n: n, d: n.store.Share()})
+		members = append(members, &qlink{p: p, n: n, d: n.backend.Share()})
 	}
 	p.d = redlock.New(members, &redlock.Options{MaxTTL: qMaxTTL})
 	return p
@@ -256,9 +256,9 @@ type qlink struct {
 	d *memlock.Driver
 }
 
-var errNoAnswer = errors.New("no answer")
+var errNoResponse = errors.New("no answer")
 
-// call carries a request to a member and its answer back, either of which may get lost or come late: also when nobody
+// call carries a request to a member and its response back, either of which may get lost or come late: also when nobody
 // waits any more.
 func call[T any](ctx context.Context, l *qlink, do func() T, arrived func(*T)) (out T, err error) {
 	w, p := l.p.w, l.p
@@ -293,7 +293,7 @@ func call[T any](ctx context.Context, l *qlink, do func() T, arrived func(*T)) (
 		}
 		return out, nil
 	case <-ctx.Done():
-		return out, errNoAnswer
+		return out, errNoResponse
 	}
 }
 
@@ -336,7 +336,7 @@ type qplace struct {
 	place driver.Place
 }
 
-type qanswer struct {
+type qresponse struct {
 	g   driver.Grant
 	err error
 	at  int // index of the vote
@@ -345,9 +345,9 @@ type qanswer struct {
 func (p *qplace) Try(ctx context.Context, span int) (driver.Grant, error) {
 	l, n, w := p.l, p.l.n, p.l.p.w
 	sent := driver.Now()
-	a, err := call(ctx, l, func() (a qanswer) {
+	a, err := call(ctx, l, func() (a qresponse) {
 		if n.left[p.r.ID] { // an undo was here first
-			return qanswer{err: driver.ErrNotDone}
+			return qresponse{err: driver.ErrNotDone}
 		}
 		if a.g, a.err = p.place.Try(context.Background(), span); a.err != nil {
 			return a
@@ -361,11 +361,11 @@ func (p *qplace) Try(ctx context.Context, span int) (driver.Grant, error) {
 		n.votes = append(n.votes, qvote{given: w.next(), id: p.r.ID, token: n.last})
 		w.logf("member %d votes for %s with %d, vanishes: %v", n.no, p.r.ID, n.last, vanish)
 		if vanish {
-			n.store.Release(context.Background(), p.r.Hold, driver.End{})
+			n.backend.Release(context.Background(), p.r.Hold, driver.End{})
 			delete(n.given, p.r.ID)
 		}
 		return a
-	}, func(a *qanswer) {
+	}, func(a *qresponse) {
 		if a.err == nil {
 			n.mu.Lock()
 			defer n.mu.Unlock()
@@ -386,7 +386,7 @@ func (p *qplace) Leave(ctx context.Context) error {
 		p.l.n.left[p.r.ID] = true
 		h := p.r.Hold
 		h.Token = 0
-		if err := p.l.n.store.Release(context.Background(), h, driver.End{}); !errors.Is(err, driver.ErrNotHeld) {
+		if err := p.l.n.backend.Release(context.Background(), h, driver.End{}); !errors.Is(err, driver.ErrNotHeld) {
 			return err
 		}
 		return p.place.Leave(context.Background())
@@ -400,7 +400,7 @@ func (l *qlink) Renew(ctx context.Context, hs []driver.Hold) []error {
 		for i, h := range hs {
 			hs[i] = l.n.inside(h)
 		}
-		return l.n.store.Renew(context.Background(), hs)
+		return l.n.backend.Renew(context.Background(), hs)
 	}, nil)
 	if err != nil {
 		return slices.Repeat([]error{err}, len(hs))
@@ -411,7 +411,7 @@ func (l *qlink) Renew(ctx context.Context, hs []driver.Hold) []error {
 func (l *qlink) Release(ctx context.Context, h driver.Hold, end driver.End) error {
 	err, lost := call(ctx, l, func() error {
 		l.n.left[h.ID] = l.n.left[h.ID] || h.Token == 0
-		return l.n.store.Release(context.Background(), l.n.inside(h), end)
+		return l.n.backend.Release(context.Background(), l.n.inside(h), end)
 	}, nil)
 	if lost != nil {
 		return lost
@@ -422,7 +422,7 @@ func (l *qlink) Release(ctx context.Context, h driver.Hold, end driver.End) erro
 func (l *qlink) Raise(ctx context.Context, h driver.Hold, token int64) error {
 	n, w := l.n, l.p.w
 	err, lost := call(ctx, l, func() error {
-		if err := n.store.Raise(context.Background(), n.inside(h), 0); err != nil && !w.mutant.ownerless {
+		if err := n.backend.Raise(context.Background(), n.inside(h), 0); err != nil && !w.mutant.ownerless {
 			return err
 		}
 		if !w.mutant.forgetful {
@@ -440,7 +440,7 @@ func (l *qlink) Raise(ctx context.Context, h driver.Hold, token int64) error {
 	return err
 }
 
-type qlife struct {
+type qincarnation struct {
 	id  string
 	age time.Duration
 	err error
@@ -450,8 +450,8 @@ func (l *qlink) Incarnation(ctx context.Context) (string, time.Duration, error) 
 	if l.p.w.mutant.ageless {
 		return fmt.Sprint("node ", l.n.no), time.Hour, nil
 	}
-	v, err := call(ctx, l, func() (v qlife) {
-		v.id, v.age, v.err = l.n.store.Incarnation(context.Background())
+	v, err := call(ctx, l, func() (v qincarnation) {
+		v.id, v.age, v.err = l.n.backend.Incarnation(context.Background())
 		// Redis subtracts two clock readings that are truncated to seconds, which is up to a second too much. Its
 		// driver takes that second off.
 		now := time.Now()
@@ -470,7 +470,7 @@ func (l *qlink) Close() error { return l.d.Close() }
 func (p qplan) run(m qmutant) (violations, log []string, count map[string]int) {
 	w := &qworld{plan: p, mutant: m, rng: rand.New(rand.NewPCG(p.Seed, 1)), count: map[string]int{}}
 	for i := range p.Members {
-		w.nodes = append(w.nodes, &qnode{w: w, no: i, store: memlock.New(), left: map[string]bool{},
+		w.nodes = append(w.nodes, &qnode{w: w, no: i, backend: memlock.New(), left: map[string]bool{},
 			given: map[string]int64{}, skew: time.Duration(w.rng.Int64N(int64(4*time.Second))) - 2*time.Second})
 	}
 	for i := range p.Procs {
@@ -507,7 +507,7 @@ func (p qplan) run(m qmutant) (violations, log []string, count map[string]int) {
 			case qSkew:
 				n.skew = op.Skew
 			case qWipe:
-				n.store.Wipe()
+				n.backend.Wipe()
 				n.last, n.left, n.given = 0, map[string]bool{}, map[string]int64{}
 				n.wiped = append(n.wiped, w.next())
 				w.logf("member %d restarts empty", op.Member)
@@ -534,7 +534,7 @@ func (p qplan) run(m qmutant) (violations, log []string, count map[string]int) {
 	}
 	time.Sleep(2*qMaxTTL + time.Second)
 	for _, n := range w.nodes {
-		if r, err := n.store.Inspect(context.Background(), "n"); err != nil || len(r.Holds) > 0 {
+		if r, err := n.backend.Inspect(context.Background(), "n"); err != nil || len(r.Holds) > 0 {
 			w.violatef("left at member %d: %v %v", n.no, r.Holds, err)
 		}
 	}

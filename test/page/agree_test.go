@@ -172,7 +172,7 @@ func TestAllAgree(t *testing.T) {
 	defer load.Wait()
 	defer calm.Store(true)
 
-	queue := locks.FairMutex("queue") // of other locks only one of all who wait in a process waits in the store
+	queue := locks.FairMutex("queue") // of other locks only one of all who wait in a process waits in the backend
 	first, err := queue.Lock(ctx)
 	if err != nil {
 		t.Fatal(err)

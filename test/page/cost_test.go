@@ -63,7 +63,7 @@ func TestAsksTheStoreLittle(t *testing.T) {
 	})
 }
 
-// watched looks at a store for ten seconds, and wants few requests by the server's own count.
+// watched looks at a backend for ten seconds, and wants few requests by the server's own count.
 func watched(t *testing.T, d driver.Driver, count func() int) {
 	const locked, seconds = 300, 10
 	locks := pawl.New(d)

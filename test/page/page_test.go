@@ -22,7 +22,7 @@ import (
 	"github.com/pawl-lock/pawl/internal/testkit"
 )
 
-// quiet puts the locks of a shop on two stores. None of them is stuck.
+// quiet puts the locks of a shop on two backends. None of them is stuck.
 func quiet(main, orders *stage) {
 	for i, name := range []string{"cart:merge:88213", "cart:merge:90417", "cart:merge:90552", "catalog:prices",
 		"coupon:winter-50", "invoice:71020", "order:4711", "order:4712", "search:reindex", "stock:20991", "stock:20993",
@@ -156,7 +156,8 @@ func TestStates(t *testing.T) {
 	h := stuck(main)
 	until(t, url+"metrics", `pawl_store_stuck{store="redis-main"} 1`)
 	see(t, ctx, "overview", url, "checkout:settle:eu is stuck, and 9 wait for it", "Usually held for 1 s",
-		"payments-api ×6, refunds ×2, pawl-run ×1", "Not yet. It is alive, renewed", "full, longest wait", "never expires",
+		"payments-api ×6, refunds ×2, pawl-run ×1", "Not yet. It is alive, renewed", "full, longest wait",
+		"never expires",
 		"not renewed, free in")
 	lock := url + "lock?store=redis-main&name=checkout%3Asettle%3Aeu"
 	see(t, ctx, "lock", lock, "is stuck, and 9 wait for it", "holder", "Previous holders", "released",

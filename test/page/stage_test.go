@@ -23,7 +23,7 @@ import (
 
 var shots = flag.String("shots", "", "keep the screenshots in this folder")
 
-// stage is a store in memory whose holds can be older than the test.
+// stage is a backend in memory whose holds can be older than the test.
 type stage struct {
 	*memlock.Driver
 	t testing.TB

@@ -143,7 +143,7 @@ func TestMembersFail(t *testing.T) {
 	lock(t, two, "warm").Unlock()
 	lease := lock(t, one, "orders")
 	if waited := time.Since(began); waited < maxTTL/2 {
-		t.Errorf("servers that have just started voted after %v", waited)
+		t.Errorf("VIOLATION: servers that have just started voted after %v", waited)
 	}
 	time.Sleep(maxTTL) // all vote, and the lease is renewed at all
 	s[0].Kill()
@@ -154,7 +154,7 @@ func TestMembersFail(t *testing.T) {
 	excluded := func(when string) {
 		t.Helper()
 		if l, err := two.Mutex("orders").TryLock(t.Context()); err == nil {
-			t.Errorf("%s it was granted twice, with tokens %d and %d", when, lease.Token(), l.Token())
+			t.Errorf("VIOLATION: %s it was granted twice, with tokens %d and %d", when, lease.Token(), l.Token())
 		}
 	}
 	excluded("with two of five killed")
@@ -178,7 +178,7 @@ func TestMembersFail(t *testing.T) {
 	s[0].Restart()
 	after := lock(t, two, "orders")
 	if after.Token() <= lease.Token() {
-		t.Errorf("token %d follows %d", after.Token(), lease.Token())
+		t.Errorf("VIOLATION: token %d follows %d", after.Token(), lease.Token())
 	}
 	if err := after.Unlock(); err != nil {
 		t.Errorf("Unlock: %v", err)
@@ -202,12 +202,12 @@ func TestRestartedEmpty(t *testing.T) {
 	for who, c := range map[string]*pawl.Client{"the holder's client": one, "a client that knew them": other,
 		"a new client": fresh} {
 		if _, err := c.With(keep).Mutex("orders").TryLock(t.Context()); err == nil {
-			t.Errorf("two of three restarted empty, and %s got the name beside its holder", who)
+			t.Errorf("VIOLATION: two of three restarted empty, and %s got the name beside its holder", who)
 		}
 		for end := time.Now().Add(maxTTL / 2); ; time.Sleep(50 * time.Millisecond) { // connections are made again
 			l, err := c.With(keep).Mutex("invoices").TryLock(t.Context())
 			if err == nil {
-				t.Errorf("%s: two of three restarted empty and voted, for token %d", who, l.Token())
+				t.Errorf("VIOLATION: %s: two of three restarted empty and voted, for token %d", who, l.Token())
 				break
 			}
 			if strings.Contains(err.Error(), "restarted") {
@@ -223,14 +223,14 @@ func TestRestartedEmpty(t *testing.T) {
 	later := lock(t, other.With(keep), "orders")
 	defer later.Unlock()
 	if later.Token() <= lease.Token() {
-		t.Errorf("token %d follows %d", later.Token(), lease.Token())
+		t.Errorf("VIOLATION: token %d follows %d", later.Token(), lease.Token())
 	}
 }
 
 func TestIncarnation(t *testing.T) {
 	t.Parallel()
 	s := servers(t, 2)
-	life := func(s *redistest.Server) (string, time.Duration) {
+	incarnation := func(s *redistest.Server) (string, time.Duration) {
 		t.Helper()
 		d, err := redislock.Open(t.Context(), s.URL, nil)
 		if err != nil {
@@ -243,18 +243,18 @@ func TestIncarnation(t *testing.T) {
 		}
 		return id, age
 	}
-	first, young := life(s[0])
+	first, young := incarnation(s[0])
 	time.Sleep(2500 * time.Millisecond)
-	same, old := life(s[0])
+	same, old := incarnation(s[0])
 	if first != same || old <= young || old > time.Minute {
-		t.Errorf("one life: %q of %v, then %q of %v", first, young, same, old)
+		t.Errorf("one run: %q of %v, then %q of %v", first, young, same, old)
 	}
-	other, _ := life(s[1])
+	other, _ := incarnation(s[1])
 	s[0].Restart()
-	again, age := life(s[0])
+	again, age := incarnation(s[0])
 	if ids := []string{first, other, again}; len(slices.Compact(slices.Sorted(slices.Values(ids)))) != 3 ||
 		age > time.Minute {
-		t.Errorf("three lives: %q, the last of %v", ids, age)
+		t.Errorf("three runs: %q, the last of %v", ids, age)
 	}
 
 	// A promoted replica runs for long, but is the primary only now.
@@ -279,7 +279,7 @@ func TestIncarnation(t *testing.T) {
 			}
 		}
 	}
-	if promoted, age := life(s[1]); promoted == other || age != 0 {
+	if promoted, age := incarnation(s[1]); promoted == other || age != 0 {
 		t.Errorf("before the promotion %q, after it %q of %v", other, promoted, age)
 	}
 }
