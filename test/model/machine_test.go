@@ -95,6 +95,14 @@ func (m *machine) finish() {
 	synctest.Wait()
 	for _, n := range slices.Concat(names, onceKeys) {
 		r, err := m.ledger.god.Inspect(context.Background(), n)
+		for _, w := range r.Line {
+			// Behind a recorded result, the position of a process that closed without reaching the backend blocks
+			// nobody, and memlock keeps it until the result expires.
+			closed := func(p *proc) bool { return p.name == w.Who.Label && p.closing() }
+			if slices.Contains(onceKeys, n) && slices.ContainsFunc(m.procs, closed) {
+				r.Waiters--
+			}
+		}
 		if err != nil || len(r.Holds) > 0 || r.Waiters != 0 {
 			m.ledger.badf("%q has holds %v and %d waiters left, %v", n, r.Holds, r.Waiters, err)
 		}
