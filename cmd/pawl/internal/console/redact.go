@@ -49,17 +49,10 @@ func NewRedactor(inputs ...string) *Redactor {
 func replacer(inputs []string) *strings.Replacer {
 	var pairs [][2]string
 	for _, input := range inputs {
-		for i, pattern := range typedPasswords {
-			if i == 0 && portAndPath.MatchString(input) {
-				continue
-			}
-			for _, m := range pattern.FindAllStringSubmatch(input, -1) {
-				if i > 0 && m[1] == ":" && strings.HasPrefix(m[2], "//") { // the colon of a scheme
-					continue
-				}
-				for _, encode := range encodings {
-					pairs = append(pairs, [2]string{encode(m[1] + m[2] + m[3]), encode(m[1] + mask + m[3])})
-				}
+		for _, s := range findPasswords(input) {
+			text, masked := input[s.before:s.after], input[s.before:s.start]+mask+input[s.end:s.after]
+			for _, encode := range encodings {
+				pairs = append(pairs, [2]string{encode(text), encode(masked)})
 			}
 		}
 	}
@@ -71,11 +64,43 @@ func replacer(inputs []string) *strings.Replacer {
 	return strings.NewReplacer(flat...)
 }
 
+// span locates a password, input[start:end], and the password with its delimiters, input[before:after].
+type span struct{ before, start, end, after int }
+
+// findPasswords returns the passwords in input. Overlapping ones are merged: an input may be read in several ways, and
+// masking one reading must not expose a part of another.
+func findPasswords(input string) (merged []span) {
+	var all []span
+	for i, pattern := range typedPasswords {
+		for _, m := range pattern.FindAllStringSubmatchIndex(input, -1) {
+			isPort := i == 0 && portAndPath.MatchString(input)
+			isScheme := i > 0 && strings.HasPrefix(input[m[2]:], "://")
+			if !isPort && !isScheme {
+				all = append(all, span{m[2], m[4], m[5], m[7]})
+			}
+		}
+	}
+	slices.SortFunc(all, func(a, b span) int { return cmp.Compare(a.before, b.before) })
+	for _, s := range all {
+		if n := len(merged) - 1; n >= 0 && s.before < merged[n].after {
+			last := &merged[n]
+			last.start, last.end, last.after = min(last.start, s.start), max(last.end, s.end), max(last.after, s.after)
+		} else {
+			merged = append(merged, s)
+		}
+	}
+	return merged
+}
+
 // encodings are the ways in which pawl repeats an argument: as it is, or quoted for Go, JSON or a shell.
 var encodings = []func(string) string{
 	func(s string) string { return s },
 	func(s string) string { q := strconv.Quote(s); return q[1 : len(q)-1] },
-	func(s string) string { q, _ := json.Marshal(s); return string(q[1 : len(q)-1]) },
+	func(s string) string {
+		var q strings.Builder
+		json.NewEncoder(JSONWriter{&q}).Encode(s)
+		return strings.TrimSuffix(q.String()[1:], "\"\n")
+	},
 	func(s string) string { return strings.ReplaceAll(s, "'", `'\''`) },
 }
 
