@@ -23,7 +23,7 @@ import (
 	"github.com/pawl-lock/pawl/sqllock/sqltest"
 )
 
-// database is a real one, with a table of marks and a table "stock" that they guard.
+// database is a real one, with a table of high-water marks and a table "stock" that they guard.
 type database struct {
 	*sql.DB
 	fence.Table
@@ -206,12 +206,12 @@ func (d *database) suite(t *testing.T, level sql.IsolationLevel) {
 	})
 }
 
-// hold is a lease of a process that has not looked at its clock yet.
+// hold is a lease of a process that has not noticed its expiry.
 func hold(id string, token int64) fence.Lease {
 	return guardtest.Shown{Lock: "lock", Hold: id, Number: token}
 }
 
-// blocked makes sure that f does not return for a moment, and answers how to wait for it.
+// blocked makes sure that f does not return for a moment, and returns a function that waits for it.
 func blocked(t *testing.T, f func() error) (wait func() error) {
 	t.Helper()
 	done := make(chan error, 1)

@@ -56,7 +56,7 @@ func pgxSelling(pool *pgxpool.Pool) selling {
 
 func atOnce(context.Context) error { return nil }
 
-// Do works without any preparation: it finds the dialect and makes its table.
+// Do works without any preparation: it finds the dialect and creates its table.
 func TestDo(t *testing.T) {
 	t.Parallel()
 	for name, open := range map[string]func(testing.TB) *database{
@@ -90,12 +90,12 @@ func TestDo(t *testing.T) {
 	}
 }
 
-// do: what a crowd sells adds up, a lost lease leaves nothing behind, and a late holder is refused.
+// do: concurrent sales add up, a lost lease leaves nothing behind, and a late holder is refused.
 func (d *database) do(t *testing.T, sell selling) {
-	store := memlock.New()
+	backend := memlock.New()
 	var locks []*pawl.Client
 	for range 3 {
-		c := pawl.New(store.Share())
+		c := pawl.New(backend.Share())
 		defer c.Close()
 		locks = append(locks, c)
 	}
@@ -116,9 +116,9 @@ func (d *database) do(t *testing.T, sell selling) {
 
 	d.exec(t, "INSERT INTO stock VALUES ('lost', 5)")
 	err := sell(t.Context(), locks[0].Mutex("lost"), "lost", func(ctx context.Context) error {
-		store.Expire("lost")
+		backend.Expire("lost")
 		<-ctx.Done()
-		return nil // and tries to go on
+		return nil // and tries to continue
 	})
 	if !errors.Is(err, pawl.ErrLost) {
 		t.Errorf("the lease was lost: got %v", err)
@@ -139,7 +139,7 @@ func (d *database) do(t *testing.T, sell selling) {
 		t.Errorf("VIOLATION: %d are left of 5 after one was sold", n)
 	}
 
-	old := pawl.New(memlock.New()) // a store that went back: its tokens are not newer
+	old := pawl.New(memlock.New()) // a backend that lost its data: its tokens are not newer
 	defer old.Close()
 	d.exec(t, d.q("UPDATE pawl_fence SET token = token + 1000000000000 WHERE resource = 'lost'"))
 	if err := sell(t.Context(), old.Mutex("lost"), "lost", atOnce); !errors.Is(err, fence.ErrStale) {
@@ -147,7 +147,7 @@ func (d *database) do(t *testing.T, sell selling) {
 	}
 }
 
-// misuse is told, and does not wait for itself.
+// misuse returns an error and does not deadlock.
 func (d *database) misuse(t *testing.T) {
 	locks := pawl.New(memlock.New())
 	defer locks.Close()
@@ -195,11 +195,11 @@ func (d *database) misuse(t *testing.T) {
 	defer db.Close()
 	err = fence.Table{Name: "forbidden"}.Do(ctx, db, locks.Mutex("a"), nothing)
 	if err == nil || !strings.Contains(err.Error(), "CREATE TABLE IF NOT EXISTS") {
-		t.Errorf("who may not make the table should hear how it is made, got: %v", err)
+		t.Errorf("a user who may not create the table should get the statement, got: %v", err)
 	}
 }
 
-// A transaction that is begun again after a conflict does its work once.
+// A transaction that is retried after a conflict does its work once.
 func TestDoAfterConflict(t *testing.T) {
 	t.Parallel()
 	d := openPostgres(t)

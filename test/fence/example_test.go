@@ -18,8 +18,8 @@ import (
 // transactions until its lease has run out and another has sold.
 func Example() {
 	ctx := context.Background()
-	store := memlock.New() // or redislock, zklock, etcdlock, sqllock …
-	locks := pawl.New(store)
+	backend := memlock.New() // or redislock, zklock, etcdlock, sqllock …
+	locks := pawl.New(backend)
 	defer locks.Close()
 
 	dir, _ := os.MkdirTemp("", "shop")
@@ -74,8 +74,8 @@ func Example() {
 	defer slow.Unlock()
 	n, err := read(slow)
 	fmt.Println("slow reads", n, err)
-	asleep := guardtest.Freeze(slow) // it has looked at its lease, and is paused here
-	store.Expire("stock:phone")      // meanwhile its lease runs out
+	asleep := guardtest.Freeze(slow) // it has checked its lease, and is paused here
+	backend.Expire("stock:phone")      // meanwhile its lease expires
 
 	err = locks.Mutex("stock:phone").Do(ctx, func(ctx context.Context) error {
 		quick := pawl.FromContext(ctx, "stock:phone")

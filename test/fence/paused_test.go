@@ -44,11 +44,11 @@ func shop(driver, dsn, url string) error {
 	if err != nil {
 		return err
 	}
-	store, err := sqllock.Open(context.Background(), url, nil)
+	backend, err := sqllock.Open(context.Background(), url, nil)
 	if err != nil {
 		return err
 	}
-	locks := pawl.New(store).With(pawl.Options{TTL: pausedTTL})
+	locks := pawl.New(backend).With(pawl.Options{TTL: pausedTTL})
 	d := &database{DB: db}
 	if d.Dialect = fence.MySQL; driver != "mysql" {
 		d.Dialect = fence.PostgreSQL
@@ -103,7 +103,7 @@ func TestPausedHolders(t *testing.T) {
 func (d *database) paused(t *testing.T) {
 	const stock, shops, pauses = 1_000_000, 3, 4
 	d.exec(t, "INSERT INTO stock VALUES ('phone', "+strconv.Itoa(stock)+")")
-	locks, err := sqllock.Open(t.Context(), d.server.URL, nil) // makes the tables
+	locks, err := sqllock.Open(t.Context(), d.server.URL, nil) // creates the tables
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -160,7 +160,7 @@ func (d *database) paused(t *testing.T) {
 		for len(lines) > 0 {
 			next()
 		}
-		for goal := sold + 5; sold < goal; { // the others go on
+		for goal := sold + 5; sold < goal; { // the others continue
 			next()
 		}
 		victim.Signal(syscall.SIGCONT)

@@ -14,23 +14,23 @@ import (
 )
 
 // renewals: a transaction that takes longer than a TTL, with a claim in it, costs neither its own lease nor another.
-// The locks are in the same database, through the same pool; on SQLite, which is no store of locks, in a folder.
+// The locks are in the same database, through the same pool; on SQLite, which is not a lock backend, in a directory.
 func (d *database) renewals(t *testing.T) {
-	var store driver.Driver
+	var backend driver.Driver
 	if d.Dialect == fence.SQLite {
 		files, err := filelock.Open(t.TempDir(), nil)
 		if err != nil {
 			t.Fatal(err)
 		}
-		store = files
+		backend = files
 	} else {
 		db := sqllock.New(d.DB, d.Dialect, nil)
 		if err := db.CreateSchema(t.Context()); err != nil {
 			t.Fatal(err)
 		}
-		store = db
+		backend = db
 	}
-	client := pawl.New(store)
+	client := pawl.New(backend)
 	defer client.Close()
 	const ttl = 2 * time.Second
 	d.exec(t, "INSERT INTO stock VALUES ('slow', 100)")

@@ -171,8 +171,8 @@ func (d *database) snapshot(t *testing.T) {
 	}
 }
 
-// overtaken: a transaction that has read before it claimed, and was overtaken, is refused: it would go on with the
-// past.
+// overtaken: a transaction that has read before it claimed, and was overtaken, is refused: it would work on outdated
+// data.
 func overtaken(t *testing.T, d *database, level sql.IsolationLevel) {
 	refused := func(err error) bool {
 		if d.Dialect == fence.PostgreSQL {
@@ -264,7 +264,7 @@ func (d *database) crash(t *testing.T) {
 	}
 }
 
-// errors: what is wrong with the database is said, and is not taken for a stale token.
+// errors: a database error is reported, and is not mistaken for a stale token.
 func (d *database) errors(t *testing.T) {
 	claim := func(tb fence.Table, opts *sql.TxOptions, before func(*sql.Tx)) error {
 		tx, err := d.BeginTx(t.Context(), opts)
@@ -297,7 +297,7 @@ func (d *database) errors(t *testing.T) {
 	}
 }
 
-// privileges: SELECT, INSERT and UPDATE on a table with a name of its own are enough, and less is told.
+// privileges: SELECT, INSERT and UPDATE on a table with a name of its own are enough, and a missing one is reported.
 func (d *database) privileges(t *testing.T, table, user, dsn string) {
 	tb := fence.Table{Dialect: d.Dialect, Name: table}
 	create, err := tb.CreateTable()
@@ -330,7 +330,7 @@ func (d *database) privileges(t *testing.T, table, user, dsn string) {
 	}
 }
 
-// frozen: a claim on a server that answers nothing ends with its context.
+// frozen: a claim on a server that does not respond ends with its context.
 func (d *database) frozen(t *testing.T) {
 	if err := d.PingContext(t.Context()); err != nil {
 		t.Fatal(err)

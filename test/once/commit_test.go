@@ -95,7 +95,7 @@ func (d *database) unknownCommit(t *testing.T) {
 			t.Errorf("VIOLATION: got %v for an order that is committed later, want ErrUnknown", err)
 		}
 	})
-	t.Run("the window is over", func(t *testing.T) {
+	t.Run("the window has ended", func(t *testing.T) {
 		pool := &lossyPool{DB: sqltx.Std(d.DB), onCommit: func(commit func() error) {
 			commit()
 			time.Sleep(10 * time.Millisecond)

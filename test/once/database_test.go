@@ -105,7 +105,7 @@ func (d *database) orders(t testing.TB, item string) int {
 	return d.number(t, "SELECT COUNT(*) FROM orders WHERE item = ?", item)
 }
 
-// order is what a run answers.
+// order is the result of a run.
 type order struct {
 	Item, Who string
 }

@@ -93,16 +93,16 @@ func (d *database) serverRules(t *testing.T) {
 	t.Run("restart", d.restart)
 }
 
-// clients are several over one store of locks, as processes have them.
+// clients are several clients of one backend, as separate processes would have.
 func clients(t *testing.T, n int, o pawl.Options) (*memlock.Driver, []*pawl.Client) {
-	store := memlock.New()
+	backend := memlock.New()
 	var all []*pawl.Client
 	for range n {
-		c := pawl.New(store.Share())
+		c := pawl.New(backend.Share())
 		t.Cleanup(func() { c.Close() })
 		all = append(all, c.With(o))
 	}
-	return store, all
+	return backend, all
 }
 
 // duplicates: of a hundred requests one makes an order, and all get it.
@@ -138,28 +138,28 @@ func (d *database) lockless(t *testing.T) {
 	for round := range 5 {
 		key := fmt.Sprint(t.Name(), round)
 		var wg sync.WaitGroup
-		answers := make([]order, n)
+		results := make([]order, n)
 		for k := range n {
 			wg.Go(func() {
 				o, err := record.OnceInTx(t.Context(), nil, d.DB, d.Table, key, day, d.making(key, fmt.Sprint(k)))
 				if err != nil {
 					t.Error(err)
 				}
-				answers[k] = o
+				results[k] = o
 			})
 		}
 		wg.Wait()
-		for _, o := range answers {
-			if o != answers[0] || o.Item != key {
-				t.Errorf("VIOLATION: results differ: %v", answers)
+		for _, o := range results {
+			if o != results[0] || o.Item != key {
+				t.Errorf("VIOLATION: results differ: %v", results)
 				break
 			}
 		}
 		if n := d.orders(t, key); n != 1 {
 			t.Errorf("VIOLATION: %d orders, want one", n)
 		}
-		if n := d.number(t, "SELECT COUNT(*) FROM orders WHERE item = ? AND who = ?", key, answers[0].Who); n != 1 {
-			t.Errorf("VIOLATION: the order is not the one that was answered, %+v", answers[0])
+		if n := d.number(t, "SELECT COUNT(*) FROM orders WHERE item = ? AND who = ?", key, results[0].Who); n != 1 {
+			t.Errorf("VIOLATION: the order is not the one that was returned, %+v", results[0])
 		}
 	}
 }
@@ -276,13 +276,13 @@ func (d *database) largeResult(t *testing.T) {
 					t.Fatalf("got %.20q (%d bytes), %v, want %.20q (%d bytes)", got, len(got), err, want, size)
 				}
 			}
-			d.over(t, key, time.Minute)
+			d.expire(t, key, time.Minute)
 		}
 	}
 }
 
-// over makes the record of a key end at some time before now.
-func (d *database) over(t *testing.T, key string, by time.Duration) {
+// expire makes the record of a key expire at some time before now.
+func (d *database) expire(t *testing.T, key string, by time.Duration) {
 	t.Helper()
 	d.exec(t, "UPDATE pawl_once SET ends = ? WHERE name = ?", time.Now().Add(-by).UnixMilli(), []byte(key))
 }
@@ -316,7 +316,7 @@ func (d *database) windows(t *testing.T) {
 	if left := time.Until(time.UnixMilli(ends)); left < day-time.Minute || left > day+time.Minute {
 		t.Errorf("the record ends in %v, want a day", left)
 	}
-	d.over(t, key, 0)
+	d.expire(t, key, 0)
 	if v := call(50 * time.Millisecond); v != 2 {
 		t.Errorf("after the window: got %d, want 2", v)
 	}
@@ -327,7 +327,7 @@ func (d *database) windows(t *testing.T) {
 	}
 }
 
-// sweep: what has been over for an hour goes, in batches.
+// sweep: records that expired an hour ago are deleted, in batches.
 func (d *database) sweep(t *testing.T) {
 	insert := func(n int, ends time.Time) {
 		for k := range n {
@@ -427,7 +427,7 @@ func (d *database) cancelled(t *testing.T) {
 				return o, err
 			})
 		if !errors.Is(err, context.Canceled) || errors.Is(err, pawl.ErrUnknown) {
-			t.Errorf("got %v, want its cause, and no doubt", err)
+			t.Errorf("got %v, want its cause, and not ErrUnknown", err)
 		}
 		if n := d.orders(t, key); n != 0 {
 			t.Errorf("%d orders", n)
@@ -439,17 +439,17 @@ func (d *database) cancelled(t *testing.T) {
 	}
 }
 
-// lost: when the lease is lost, the work is rolled back and the call begins again; not when it was lost because it took
+// lost: when the lease is lost, the work is rolled back and the call retries; not when it was lost because it took
 // too long.
 func (d *database) lost(t *testing.T) {
-	store, locks := clients(t, 1, pawl.Options{})
+	backend, locks := clients(t, 1, pawl.Options{})
 	key, runs := t.Name(), 0
 	o, err := record.OnceInTx(t.Context(), locks[0], d.DB, d.Table, key, day,
 		func(ctx context.Context, tx *sql.Tx) (order, error) {
 			runs++
 			o, err := d.insert(ctx, tx, key, fmt.Sprint(runs))
 			if runs == 1 {
-				store.Expire(key)
+				backend.Expire(key)
 				<-ctx.Done()
 			}
 			return o, err
@@ -557,7 +557,7 @@ func (d *database) paused(t *testing.T) {
 	}
 }
 
-// late: a run that is paused for so long that the other's record is over by now is not committed either: it begins
+// late: a run that is paused for so long that the other's record has expired is not committed either: it begins
 // anew, as any call does in a new window.
 func (d *database) late(t *testing.T) {
 	key := t.Name()
@@ -573,7 +573,7 @@ func (d *database) late(t *testing.T) {
 			}
 			end := time.Now()
 			time.Sleep(20 * time.Millisecond)
-			// over, but after this run began
+			// expired, but after this run began
 			d.exec(t, "UPDATE pawl_once SET ends = ? WHERE name = ?", end.Add(10*time.Millisecond).UnixMilli(),
 				[]byte(key))
 			return d.insert(ctx, tx, key, "late")
@@ -589,20 +589,20 @@ func (d *database) late(t *testing.T) {
 	}
 }
 
-// slowCommit: a commit that was sent is not cut by ctx for three seconds. One that takes longer is an unknown outcome,
-// and the next call tells.
+// slowCommit: a commit that was sent is not cancelled by ctx for three seconds. One that takes longer is an unknown outcome,
+// and the next call resolves it.
 func (d *database) slowCommit(t *testing.T) {
-	d.exec(t, "CREATE TABLE naps (s FLOAT)")
+	d.exec(t, "CREATE TABLE delays (s FLOAT)")
 	d.exec(t,
-		"CREATE FUNCTION nap() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN PERFORM pg_sleep(NEW.s); RETURN NEW; END'")
+		"CREATE FUNCTION delay() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN PERFORM pg_sleep(NEW.s); RETURN NEW; END'")
 	d.exec(t,
-		"CREATE CONSTRAINT TRIGGER nap AFTER INSERT ON naps DEFERRABLE INITIALLY DEFERRED FOR EACH ROW EXECUTE "+
-			"FUNCTION nap()")
-	call := func(key, who string, nap float64, cancel time.Duration) (order, error) {
+		"CREATE CONSTRAINT TRIGGER delay AFTER INSERT ON delays DEFERRABLE INITIALLY DEFERRED FOR EACH ROW EXECUTE "+
+			"FUNCTION delay()")
+	call := func(key, who string, delay float64, cancel time.Duration) (order, error) {
 		ctx, stop := context.WithCancel(t.Context())
 		defer stop()
 		return record.OnceInTx(ctx, nil, d.DB, d.Table, key, day, func(ctx context.Context, tx *sql.Tx) (order, error) {
-			if _, err := tx.ExecContext(ctx, "INSERT INTO naps VALUES ($1)", nap); err != nil {
+			if _, err := tx.ExecContext(ctx, "INSERT INTO delays VALUES ($1)", delay); err != nil {
 				return order{}, err
 			}
 			o, err := d.insert(ctx, tx, key, who)
@@ -632,7 +632,7 @@ func (d *database) slowCommit(t *testing.T) {
 			t.Errorf("VIOLATION: it returns %+v, which was not committed", o)
 		}
 	})
-	t.Run("refused", func(t *testing.T) { // by what the database looks at in the end
+	t.Run("refused", func(t *testing.T) { // by a deferred constraint
 		d.exec(t, "CREATE TABLE parent (n INT PRIMARY KEY)")
 		d.exec(t, "CREATE TABLE child (n INT REFERENCES parent DEFERRABLE INITIALLY DEFERRED)")
 		key, runs := t.Name(), 0
@@ -650,13 +650,13 @@ func (d *database) slowCommit(t *testing.T) {
 	})
 }
 
-// restart: the server is killed under the calls, again and again; in the end every key has one order, and everybody was
-// told of that one.
+// restart: the server is killed under the calls, again and again; in the end every key has one order, and every caller
+// got that one.
 func (d *database) restart(t *testing.T) {
 	const keys, callers = 12, 3
 	prefix := t.Name()
 	var mu sync.Mutex
-	told := map[string]map[order]bool{}
+	returned := map[string]map[order]bool{}
 	var wg sync.WaitGroup
 	for c := range callers {
 		_, locks := clients(t, 1, pawl.Options{})
@@ -672,10 +672,10 @@ func (d *database) restart(t *testing.T) {
 						})
 					if err == nil {
 						mu.Lock()
-						if told[key] == nil {
-							told[key] = map[order]bool{}
+						if returned[key] == nil {
+							returned[key] = map[order]bool{}
 						}
-						told[key][o] = true
+						returned[key][o] = true
 						mu.Unlock()
 						break
 					}
@@ -695,8 +695,8 @@ func (d *database) restart(t *testing.T) {
 	wg.Wait()
 	for k := range keys {
 		key := fmt.Sprint(prefix, k)
-		if n := d.orders(t, key); n != 1 || len(told[key]) != 1 {
-			t.Errorf("VIOLATION: %s: %d orders, and results %v", key, n, told[key])
+		if n := d.orders(t, key); n != 1 || len(returned[key]) != 1 {
+			t.Errorf("VIOLATION: %s: %d orders, and results %v", key, n, returned[key])
 		}
 	}
 }

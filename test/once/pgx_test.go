@@ -38,7 +38,7 @@ func TestPgx(t *testing.T) {
 		}
 		wg.Wait()
 		if n := d.orders(t, key); n != 1 {
-			t.Errorf("%s: %d orders, want one", key, n)
+			t.Errorf("VIOLATION: %s: %d orders, want one", key, n)
 		}
 	}
 }

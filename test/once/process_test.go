@@ -25,7 +25,7 @@ import (
 )
 
 // shop is one process of a shop: it takes the requests 0 to n-1 in an order of its own, makes an order for each unless
-// it has been made, and prints what was answered.
+// it has been made, and prints the results.
 func shop() {
 	fail := func(err error) {
 		if err != nil {
@@ -38,9 +38,9 @@ func shop() {
 	d := &database{Table: record.Table{Dialect: fence.Dialect(dialect)}}
 	d.DB, err = sql.Open(os.Args[3], os.Args[4])
 	fail(err)
-	store, err := openLocks(os.Args[5])
+	backend, err := openLocks(os.Args[5])
 	fail(err)
-	locks := pawl.New(store).With(pawl.Options{TTL: time.Second})
+	locks := pawl.New(backend).With(pawl.Options{TTL: time.Second})
 	n, err := strconv.Atoi(os.Args[7])
 	fail(err)
 	for _, k := range rand.Perm(n) {
@@ -59,7 +59,7 @@ func shop() {
 	fail(locks.Close())
 }
 
-// openLocks opens a folder, or the database with that URL.
+// openLocks opens a directory, or the database with that URL.
 func openLocks(where string) (driver.Driver, error) {
 	if filepath.IsAbs(where) {
 		return filelock.Open(where, nil)
@@ -68,29 +68,29 @@ func openLocks(where string) (driver.Driver, error) {
 }
 
 // processes: four processes take the same hundred requests; every now and then one of them is killed, in the middle of
-// what it does, and replaced. In the end there is one order for each request, and whoever was answered was told of that
+// what it does, and replaced. In the end there is one order for each request, and every caller that finished got that
 // one.
 func (d *database) processes(t *testing.T) {
 	const requests, seats, kills = 100, 4, 3
 	locks := t.TempDir()
 	if d.server != nil {
 		locks = d.server.URL
-		store, err := sqllock.Open(t.Context(), locks, nil)
+		backend, err := sqllock.Open(t.Context(), locks, nil)
 		if err != nil {
 			t.Fatal(err)
 		}
-		if err := store.CreateSchema(t.Context()); err != nil {
+		if err := backend.CreateSchema(t.Context()); err != nil {
 			t.Fatal(err)
 		}
-		store.Close()
+		backend.Close()
 	}
 	var mu sync.Mutex
-	told := map[string]map[order]bool{}
-	answers := 0
+	returned := map[string]map[order]bool{}
+	results := 0
 	progress := func() int {
 		mu.Lock()
 		defer mu.Unlock()
-		return answers
+		return results
 	}
 	start := func() (*exec.Cmd, chan struct{}) {
 		cmd := exec.Command(os.Args[0], "shop", strconv.Itoa(int(d.Dialect)), d.driver, d.dsn, locks, t.Name(),
@@ -114,11 +114,11 @@ func (d *database) processes(t *testing.T) {
 					continue // cut in the middle of a line
 				}
 				mu.Lock()
-				if told[o.Item] == nil {
-					told[o.Item] = map[order]bool{}
+				if returned[o.Item] == nil {
+					returned[o.Item] = map[order]bool{}
 				}
-				told[o.Item][o] = true
-				answers++
+				returned[o.Item][o] = true
+				results++
 				mu.Unlock()
 			}
 			io.Copy(io.Discard, out)
@@ -154,14 +154,14 @@ func (d *database) processes(t *testing.T) {
 	}
 	for k := range requests {
 		key := t.Name() + strconv.Itoa(k)
-		if n := d.orders(t, key); n != 1 || len(told[key]) != 1 {
-			t.Errorf("request %d: %d orders, and the answers %v", k, n, told[key])
+		if n := d.orders(t, key); n != 1 || len(returned[key]) != 1 {
+			t.Errorf("VIOLATION: request %d: %d orders, and the results %v", k, n, returned[key])
 		}
-		for o := range told[key] {
+		for o := range returned[key] {
 			if d.number(t, "SELECT COUNT(*) FROM orders WHERE item = ? AND who = ?", key, o.Who) != 1 {
-				t.Errorf("request %d: the answer %+v is not the order", k, o)
+				t.Errorf("VIOLATION: request %d: the result %+v is not the order", k, o)
 			}
 		}
 	}
-	t.Logf("%d answers", answers)
+	t.Logf("%d results", results)
 }
