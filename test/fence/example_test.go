@@ -75,7 +75,7 @@ func Example() {
 	n, err := read(slow)
 	fmt.Println("slow reads", n, err)
 	asleep := guardtest.Freeze(slow) // it has checked its lease, and is paused here
-	backend.Expire("stock:phone")      // meanwhile its lease expires
+	backend.Expire("stock:phone")    // meanwhile its lease expires
 
 	err = locks.Mutex("stock:phone").Do(ctx, func(ctx context.Context) error {
 		quick := pawl.FromContext(ctx, "stock:phone")
