@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/task"
 	"github.com/pawl-lock/pawl/memlock"
 	"github.com/pawl-lock/pawl/redlock"
 	"pgregory.net/rapid"
@@ -549,16 +550,15 @@ func (p *qproc) acquires(op qop) {
 	w.ids++
 	id := fmt.Sprintf("p%d:%d", p.no, w.ids)
 	w.mu.Unlock()
-	lost := make(chan struct{}, 1)
+	lost, changed := make(chan struct{}, 1), make(chan struct{}, 1)
 	place, err := p.d.Enter(context.Background(), driver.Request{
 		Hold: driver.Hold{Kind: op.Kind, Name: "n", ID: id, Permits: 1, TTL: op.TTL},
 		Wait: op.Tries > 5,
 		Notify: func(s driver.Signal) {
 			if s == driver.Lost {
-				select {
-				case lost <- struct{}{}:
-				default:
-				}
+				task.Wake(lost)
+			} else {
+				task.Wake(changed)
 			}
 		},
 	})
@@ -605,7 +605,10 @@ func (p *qproc) acquires(op qop) {
 		if errors.As(err, &he) && he.Again > 0 {
 			again = he.Again
 		}
-		time.Sleep(again)
+		select {
+		case <-changed:
+		case <-time.After(again):
+		}
 	}
 	if !w.granted(g, grant) {
 		return
