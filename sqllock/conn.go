@@ -3,7 +3,6 @@ package sqllock
 import (
 	"context"
 	"database/sql"
-	"errors"
 	"fmt"
 	"time"
 
@@ -173,13 +172,10 @@ func (d *Driver) poolStats() (limit, inUse, idle int) {
 	return s.MaxOpenConnections, s.InUse, s.Idle
 }
 
-var errPoolExhausted = errors.New("the connection pool is exhausted")
-
-// poolExhausted returns an error that matches errPoolExhausted if all connections of the pool are in use.
+// poolExhausted returns an error if all connections of the pool are in use.
 func (d *Driver) poolExhausted() error {
 	if limit, inUse, _ := d.poolStats(); limit > 0 && inUse >= limit {
-		return fmt.Errorf("%w (all %d are in use): allow more connections than there are concurrent transactions, "+
-			"or give the locks a pool of their own", errPoolExhausted, limit)
+		return fault.PoolExhausted(limit)
 	}
 	return nil
 }

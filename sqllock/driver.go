@@ -71,7 +71,8 @@ func New(db *sql.DB, dialect Dialect, opts *Options) *Driver {
 		watches: make(map[*watch]struct{})}
 	d.poller = poller{d: d, worker: worker{life: d.life, round: d.poller.round, exit: d.poller.exit}}
 	d.heartbeat = heartbeat{d: d, worker: worker{life: d.life, round: d.heartbeat.round}}
-	d.holdMonitor = holdMonitor{d: d, worker: worker{life: d.life, round: d.holdMonitor.round, exit: d.holdMonitor.exit}}
+	d.holdMonitor = holdMonitor{d: d,
+		worker: worker{life: d.life, round: d.holdMonitor.round, exit: d.holdMonitor.exit}}
 	d.listener.d, d.cleanup.d = d, d
 	if d.opts, d.life.Bad = opts.withDefaults(); d.life.Bad != nil {
 		return d

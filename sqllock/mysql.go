@@ -83,8 +83,8 @@ func (m mysql) bind(text string, args []any) (string, []any, error) {
 		out = appendLiteral(out, args[n-1])
 	}
 	if len(out) >= m.maxPacket-1 { // The server would close the connection, and the outcome would be unknown.
-		return "", nil, fmt.Errorf("the statement has %d bytes, and max_allowed_packet is %d: store a smaller value: %w",
-			len(out), m.maxPacket, driver.ErrInvalid)
+		return "", nil, fmt.Errorf("the statement has %d bytes, and max_allowed_packet is %d: "+
+			"store a smaller value: %w", len(out), m.maxPacket, driver.ErrInvalid)
 	}
 	return string(out), nil, nil
 }

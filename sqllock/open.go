@@ -10,7 +10,7 @@ import (
 	"github.com/pawl-lock/pawl/sqllock/internal/location"
 )
 
-// Open makes a driver with a pool of its own, which Close closes, and creates the tables that do not exist yet. opts
+// Open returns a driver with a pool of its own, which Close closes, and creates the tables that do not exist yet. opts
 // may be nil. ctx bounds the opening only.
 //
 //	postgres://user:password@host:5432/database   parameters as pgx knows them, such as ?sslmode=verify-full
@@ -54,7 +54,7 @@ func OpenExisting(url string, opts *Options) (*Driver, error) {
 	return d, nil
 }
 
-// OpenDB makes only the pool of [Open], for work beside the locks. It does no I/O.
+// OpenDB returns a pool for a URL of [Open], for work beside the locks. It does no I/O.
 func OpenDB(url string) (*sql.DB, error) {
 	db, _, _, err := location.Open(url)
 	return db, err

@@ -39,7 +39,7 @@ func readResult(err error) result {
 	if f.Conflict {
 		return result{outcome: conflict, err: err}
 	}
-	return result{outcome: notApplied, err: err, transient: f.ConnLost || errors.Is(err, errPoolExhausted)}
+	return result{outcome: notApplied, err: err, transient: f.ConnLost || errors.Is(err, fault.ErrPoolExhausted)}
 }
 
 // writeResult classifies the response to a conditional write.

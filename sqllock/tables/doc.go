@@ -2,44 +2,29 @@
 // another: the table of [ShedLock], with which Spring and other Java services run a job on one node, and the [Plain]
 // table distributed_lock. [Open] and [New] work on PostgreSQL, MySQL and MariaDB.
 //
-//	store := tables.New(db, sqltx.PostgreSQL, tables.ShedLock{}) // your *sql.DB; the Java side says usingDbTime()
-//	locks := pawl.New(store).With(pawl.Options{MinHold: time.Minute})
+//	backend := tables.New(db, sqltx.PostgreSQL, tables.ShedLock{}) // your *sql.DB; the Java side says usingDbTime()
+//	locks := pawl.New(backend).With(pawl.Options{MinHold: time.Minute})
 //	err := locks.Mutex("nightly-report").TryDo(ctx, report)
 //
-// What such tables lack, pawl adds for its own holds: they are renewed, told as lost, waited for, and freed with an
-// owner check.
+// pawl's own holds are renewed, report their loss, can be waited for, and are released with an owner check.
 //
-// # What it promises
+// # Guarantees
 //
-//   - Exclusion among all clients of the table, by the clock that they have agreed on. With the database's clock, no
-//     client's clock and no session's time zone decides anything.
-//   - Only the holder renews, frees or keeps a row. The holder column is new for each hold: pawl's ID of it, then who
-//     has it, for people. A hold that somebody else took over or deleted is told as lost at the next renewal.
-//   - Times are rounded up to what the column can store, so that no hold ends early.
-//   - Certain outcomes. A request without an answer is settled, see [driver.Place].Leave: it cannot come into force
-//     later.
-//   - Renewals are one transaction for all holds of a client. A row that somebody else has locked delays no other's.
+//   - Mutual exclusion among all clients of the table, by the clock that they have agreed on. With [Plain]'s default,
+//     NOW(), all sessions must use the same time zone.
+//   - Only the holder renews or releases a row. A hold that another program has taken over or deleted is reported as
+//     lost at its next renewal.
+//   - Times are rounded up to the precision of the column, so that no hold ends early.
+//   - After [driver.Place].Leave an acquisition of unknown outcome cannot take effect any more.
+//   - A row that somebody else has locked delays the renewal of no other.
+//   - A host that vanishes blocks no row for long: only acquiring uses a transaction, and the server ends it after it
+//     has been idle for the TTL, or ten seconds at most.
 //
-// # What it does not promise
+// # Not guaranteed
 //
-//   - Tokens, unless the layout names a table for them, since the row has no number that every client raises. With it
-//     each hold of pawl's gets a larger token than every one of pawl's before, raised in the transaction that takes the
-//     row. The others' holds have none: they are outside of the order, and a guard at the resource does not see them.
-//   - Once, Schedule, Election, fair locks, read-write locks and semaphores: the row has no room for them, and they are
-//     [errors.ErrUnsupported]. A periodic job is TryDo at each tick, with a MinHold; docs/sql.md says what that
-//     trusts.
-//   - Order. Nobody queues: whoever asks first when the row is free gets it. Waiters look, all names of a client with
-//     one statement, every 2 ms after a change and up to every 100 ms.
-//   - Every name. The column takes a number of characters, all of them text; two names that its collation takes for the
-//     same, such as Job and job in the usual tables of MySQL, are refused as [driver.ErrInvalid], whichever comes
-//     second.
-//
-// # How it works
-//
-// Every step reads the row first, without any lock, and then changes it on condition that it is still the same. All
-// times that are written come from that reading, so a request that arrives late cannot hold for longer than it was
-// asked to.
-//
-// A row is taken in a transaction of several statements, so of an attempt without an answer only the COMMIT can be
-// under way, and while it is, the server keeps the row locked. Leave waits for that lock, and then knows.
+//   - Fencing tokens, unless the layout names a table for them. The holds of other programs never have one.
+//   - Once, Schedule, Election, fair locks, read-write locks and semaphores, which are [errors.ErrUnsupported].
+//   - Order. Waiters poll, and the first to find the row free acquires it.
+//   - Arbitrary names. A name must be text that fits the column. Of two names that the column's collation equates, such
+//     as Job and job by MySQL's default, the second is [driver.ErrInvalid].
 package tables

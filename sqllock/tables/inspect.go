@@ -9,20 +9,20 @@ import (
 	"github.com/pawl-lock/pawl/driver"
 )
 
-// Inspect reads a name's row. Another client's hold is shown with what it wrote as its ID, which Release takes. A name
-// that is only kept is shown as a hold whose ID begins with "kept/".
+// Inspect reads a name's row. Another client's hold is shown with what it wrote as its ID, which Release takes. A
+// minimum hold is shown as a hold whose ID begins with "kept/".
 func (d *Driver) Inspect(ctx context.Context, name string) (driver.Record, error) {
 	out := driver.Record{Name: name, Waiters: -1}
 	err := d.do(ctx, "inspect", 10*time.Second, func(ctx context.Context, t *table) error {
-		if t.fits(d.stored(name)) != nil {
+		if t.fits(d.storedName(name)) != nil {
 			return nil // nobody can hold it
 		}
-		seen, err := d.read(ctx, t, d.stored(name))
+		snap, err := d.read(ctx, t, d.storedName(name))
 		if err != nil {
 			return err
 		}
-		if l := seen.rows[d.stored(name)]; l.heldAt(seen.now) {
-			out.Holds = []driver.HeldBy{l.shown(name, seen.now)}
+		if l := snap.rows[d.storedName(name)]; l.heldAt(snap.now) {
+			out.Holds = []driver.HeldBy{l.describe(name, snap.now)}
 		}
 		return nil
 	})
@@ -34,25 +34,25 @@ const listPage = 256
 // List reads the rows that are held, in pages.
 func (d *Driver) List(ctx context.Context, prefix string) iter.Seq2[driver.Record, error] {
 	return func(yield func(driver.Record, error) bool) {
-		last, from := "", d.stored(prefix)
+		last, from := "", d.storedName(prefix)
 		for first := true; ; first = false {
-			seen, err := d.page(ctx, last, first)
+			snap, err := d.page(ctx, last, first)
 			if err != nil {
 				yield(driver.Record{}, err)
 				return
 			}
-			for _, key := range seen.order {
+			for _, key := range snap.order {
 				last = key
-				name, l := strings.TrimPrefix(key, d.lay.prefix), seen.rows[key]
-				if !strings.HasPrefix(key, from) || name == "" || !l.heldAt(seen.now) {
+				name, l := strings.TrimPrefix(key, d.layout.prefix), snap.rows[key]
+				if !strings.HasPrefix(key, from) || name == "" || !l.heldAt(snap.now) {
 					continue
 				}
-				if !yield(driver.Record{Name: name, Waiters: -1, Holds: []driver.HeldBy{l.shown(name, seen.now)}},
+				if !yield(driver.Record{Name: name, Waiters: -1, Holds: []driver.HeldBy{l.describe(name, snap.now)}},
 					nil) {
 					return
 				}
 			}
-			if len(seen.order) < listPage {
+			if len(snap.order) < listPage {
 				return
 			}
 		}
@@ -60,7 +60,7 @@ func (d *Driver) List(ctx context.Context, prefix string) iter.Seq2[driver.Recor
 }
 
 // page reads rows that are held, in the order of the table's keys.
-func (d *Driver) page(ctx context.Context, last string, first bool) (seen *sight, err error) {
+func (d *Driver) page(ctx context.Context, last string, first bool) (snap *snapshot, err error) {
 	err = d.do(ctx, "list", 10*time.Second, func(ctx context.Context, t *table) error {
 		now, err := d.read(ctx, t, "")
 		if err != nil {
@@ -69,13 +69,13 @@ func (d *Driver) page(ctx context.Context, last string, first bool) (seen *sight
 		s, key := d.statement(), "t."+d.quoted.key
 		until := "t." + d.quoted.until
 		s.add("SELECT %s FROM %s AS t WHERE (%s > %s OR %s IS NULL)", d.fields(t), d.quoted.table, until,
-			t.time(s, t.floor(now.now)), d.wire.micros(until))
+			t.time(s, t.floor(now.now)), d.syntax.micros(until))
 		if !first {
-			s.add(" AND %s > %s", key, d.wire.text(s, last))
+			s.add(" AND %s > %s", key, d.syntax.text(s, last))
 		}
 		s.add(" ORDER BY %s LIMIT %d", key, listPage)
-		seen, err = d.scan(ctx, d.db, s, nil)
+		snap, err = d.scan(ctx, d.db, s, nil)
 		return err
 	})
-	return seen, err
+	return snap, err
 }

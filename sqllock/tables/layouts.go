@@ -9,16 +9,16 @@ import (
 	"github.com/pawl-lock/pawl/fence/sqltx"
 )
 
-// Plain is the table of many teaching texts, in which INSERT takes a lock and DELETE by key and value frees it:
+// Plain is the common hand-written lock table, in which INSERT acquires and a DELETE by key and value releases:
 //
 //	distributed_lock(lock_key, lock_value, expire_time)
 //
-// Others may also take over a row whose expire_time has passed, on condition that it still has. Who deletes a row by
-// its key alone, or takes over one that has not expired, ends pawl's hold, which learns it at its next renewal.
+// Other programs may also take over a row whose expire_time has passed, on condition that it still has. One that
+// deletes by the key alone, or takes over a row that has not expired, ends pawl's hold, which learns of it at its next
+// renewal.
 //
-// Rows that dead holders of pawl's left are deleted ten minutes after their end; those of others stay until somebody
-// takes the lock or they clean up by themselves. In a column of whole seconds a hold of pawl's ends up to a second
-// late, and the others need a second of margin.
+// Expired rows of pawl's own holders are deleted after ten minutes. In a column of whole seconds pawl's holds end up to
+// a second late, and the other programs need a margin of one second.
 type Plain struct {
 	// Table is the name of the table, as the database has it; "schema.table" names a schema too. Default:
 	// distributed_lock.
@@ -46,14 +46,14 @@ func (o Plain) layout(dialect sqltx.Dialect) layout {
 		until: cmp.Or(o.ExpireTime, "expire_time"), clock: clock{local: !o.UTC},
 	}
 	q := func(name string) string { return quote(dialect, name) }
-	exact, moment, index := "", "TIMESTAMP", ""
+	exact, timeType, index := "", "TIMESTAMP", ""
 	if dialect == sqltx.MySQL {
-		exact, moment = " CHARACTER SET utf8mb4 COLLATE utf8mb4_bin", "DATETIME(6)"
+		exact, timeType = " CHARACTER SET utf8mb4 COLLATE utf8mb4_bin", "DATETIME(6)"
 		index = fmt.Sprintf(",\n\tINDEX (%s)", q(l.until))
 	}
 	l.schema = []string{fmt.Sprintf("CREATE TABLE IF NOT EXISTS %s (\n\t%s VARCHAR(100)%s NOT NULL PRIMARY KEY,\n"+
 		"\t%s VARCHAR(100) NOT NULL,\n\t%s %s NOT NULL%s\n)",
-		q(l.table), q(l.key), exact, q(l.by), q(l.until), moment, index)}
+		q(l.table), q(l.key), exact, q(l.by), q(l.until), timeType, index)}
 	if index == "" {
 		name := l.table[strings.LastIndexByte(l.table, '.')+1:]
 		l.schema = append(l.schema, fmt.Sprintf("CREATE INDEX IF NOT EXISTS %s ON %s (%s)", q(name+"_expires"),
@@ -98,15 +98,15 @@ func (o ShedLock) layout(dialect sqltx.Dialect) layout {
 	l := layout{
 		table: cmp.Or(o.Table, "shedlock"), prefix: o.Prefix, tokens: o.Tokens,
 		key: cmp.Or(o.Name, "name"), by: cmp.Or(o.LockedBy, "locked_by"), until: cmp.Or(o.LockUntil, "lock_until"),
-		at: cmp.Or(o.LockedAt, "locked_at"), stays: true, clock: clock{zone: o.ClientClock},
+		at: cmp.Or(o.LockedAt, "locked_at"), keepsFreeRows: true, clock: clock{zone: o.ClientClock},
 	}
-	exact, moment := "", "TIMESTAMP"
+	exact, timeType := "", "TIMESTAMP"
 	if dialect == sqltx.MySQL {
-		exact, moment = " CHARACTER SET utf8mb4 COLLATE utf8mb4_bin", "TIMESTAMP(3)"
+		exact, timeType = " CHARACTER SET utf8mb4 COLLATE utf8mb4_bin", "TIMESTAMP(3)"
 	}
 	q := func(name string) string { return quote(dialect, name) }
 	l.schema = []string{fmt.Sprintf("CREATE TABLE IF NOT EXISTS %s (\n\t%s VARCHAR(64)%s NOT NULL PRIMARY KEY,\n"+
 		"\t%s %s NOT NULL,\n\t%s %s NOT NULL,\n\t%s VARCHAR(255) NOT NULL\n)",
-		q(l.table), q(l.key), exact, q(l.until), moment, q(l.at), moment, q(l.by))}
+		q(l.table), q(l.key), exact, q(l.until), timeType, q(l.at), timeType, q(l.by))}
 	return l
 }

@@ -10,18 +10,18 @@ import (
 	"time"
 )
 
-// mariadb is MySQL as well. It writes values into the text, as numbers and as hexadecimal literals, so that each
-// statement is one round trip and no SQL mode or character set of the session changes what a value means. A literal
-// takes the collation of the column that it is compared with.
-type mariadb struct{}
+// mysql is the syntax of MySQL and MariaDB. It writes values into the text as numbers and hexadecimal literals, so that
+// each statement is one round trip and no SQL mode or character set changes the meaning of a value. A literal takes the
+// collation of the column that it is compared with.
+type mysql struct{}
 
-func (mariadb) text(_ *statement, v string) string {
+func (mysql) text(_ *statement, v string) string {
 	return "_utf8mb4 X'" + hex.EncodeToString([]byte(v)) + "'"
 }
 
-func (mariadb) num(_ *statement, n int64) string { return strconv.FormatInt(n, 10) }
+func (mysql) num(_ *statement, n int64) string { return strconv.FormatInt(n, 10) }
 
-func (m mariadb) list(s *statement, vs []string) string {
+func (m mysql) list(s *statement, vs []string) string {
 	all := make([]string, len(vs))
 	for i, v := range vs {
 		all[i] = m.text(s, v)
@@ -29,19 +29,19 @@ func (m mariadb) list(s *statement, vs []string) string {
 	return "(" + strings.Join(all, ", ") + ")"
 }
 
-func (mariadb) time(_ *statement, _ *table, us int64) string {
+func (mysql) time(_ *statement, _ *table, us int64) string {
 	return "TIMESTAMP'" + time.UnixMicro(us).UTC().Format("2006-01-02 15:04:05.000000") + "'"
 }
 
-func (mariadb) micros(column string) string {
+func (mysql) micros(column string) string {
 	return "TIMESTAMPDIFF(MICROSECOND, '1970-01-01', " + column + ")"
 }
 
-func (mariadb) bytes(column string) string {
+func (mysql) bytes(column string) string {
 	return "CAST(CONVERT(" + column + " USING utf8mb4) AS BINARY)"
 }
 
-func (m mariadb) now(c clock, _ *table) string {
+func (m mysql) now(c clock, _ *table) string {
 	switch {
 	case c.zone != nil:
 		return ""
@@ -51,29 +51,42 @@ func (m mariadb) now(c clock, _ *table) string {
 	return m.micros("UTC_TIMESTAMP(6)")
 }
 
-// by has the server find rows by their key, since a scan, which it likes better in small tables, would lock all others.
-func (m mariadb) by(t *table) string { return " FORCE INDEX (" + t.d.kind.Quote(t.index) + ")" }
+func (mysql) readOnly() string { return "@@global.read_only <> 0" }
 
-func (m mariadb) extend(s *statement, t *table, rows []*line, until int64) {
+// indexHint prevents a scan, which the server prefers for small tables and which would lock every row.
+func (mysql) indexHint(t *table) string { return " FORCE INDEX (" + t.d.kind.Quote(t.index) + ")" }
+
+func (m mysql) unlocked(s *statement, t *table, keys []string) (reference, condition string) {
+	list := m.list(s, keys)
+	return t.product.Unlocked(s.d.quoted.table, s.d.kind.Quote(t.index), s.d.quoted.key, list[1:len(list)-1])
+}
+
+func (m mysql) deleteExpired(s *statement, t *table, keys []string, before int64) {
+	unlocked, where := m.unlocked(s, t, keys)
+	s.add("%s", t.product.Write("DELETE", fmt.Sprintf("l FROM %s WHERE %s AND l.%s < %s", unlocked, where,
+		s.d.quoted.until, t.time(s, before))))
+}
+
+func (m mysql) extend(s *statement, t *table, rows []*row, until int64) {
 	keys := make([]string, len(rows))
 	for i, r := range rows {
-		keys[i] = m.text(s, r.key)
+		keys[i] = r.key
 	}
 	q := s.d.quoted
-	unlocked, where := t.product.Unlocked(q.table, s.d.kind.Quote(t.index), q.key, strings.Join(keys, ", "))
+	unlocked, where := m.unlocked(s, t, keys)
 	s.add("%s", t.product.Write("UPDATE", fmt.Sprintf("%s SET l.%s = %s WHERE %s AND %s", unlocked, q.until,
 		t.time(s, until), where, s.d.renewable(s, t, m.bytes(q.key), rows))))
 }
 
 // begin uses wait_timeout, the only limit on idle transactions that both MySQL and MariaDB have.
-func (mariadb) begin(timeout time.Duration) (start []string, restore string) {
+func (mysql) begin(timeout time.Duration) (start []string, restore string) {
 	set := fmt.Sprint("SET @pawl_wait_timeout = @@session.wait_timeout, SESSION wait_timeout = ",
 		int64((timeout+time.Second-1)/time.Second))
 	return []string{set, "START TRANSACTION"}, "SET SESSION wait_timeout = @pawl_wait_timeout"
 }
 
-func (m mariadb) columns(s *statement) {
-	schema, name := "DATABASE()", s.d.lay.table
+func (m mysql) columns(s *statement) {
+	schema, name := "DATABASE()", s.d.layout.table
 	if before, after, ok := strings.Cut(name, "."); ok {
 		schema, name = m.text(s, before), after
 	}
@@ -94,7 +107,7 @@ FROM information_schema.COLUMNS AS c WHERE TABLE_SCHEMA = %[2]s AND TABLE_NAME =
 		noLimit, schema, m.text(s, name))
 }
 
-func (m mariadb) number(ctx context.Context, d *Driver, tx *sql.Conn, key string, now int64, span int) (last int64,
+func (m mysql) reserveTokens(ctx context.Context, d *Driver, tx *sql.Conn, key string, now int64, span int) (last int64,
 	err error) {
 	table, name := d.quoted.tokens, "X'"+hex.EncodeToString([]byte(key))+"'"
 	if _, err := tx.ExecContext(ctx, fmt.Sprintf("INSERT INTO %s (name, last) VALUES (%s, %d) ON DUPLICATE KEY "+

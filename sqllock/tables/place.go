@@ -13,143 +13,143 @@ import (
 	"github.com/pawl-lock/pawl/sqllock/internal/fault"
 )
 
-// place is a contender's place. This table has no line: whoever asks first when the row is free gets it.
+// place is one acquisition. The table has no queue: the first request that finds the row free acquires it.
 type place struct {
-	d    *Driver
-	r    driver.Request
-	news task.Notifier
+	d        *Driver
+	r        driver.Request
+	notifier task.Notifier
 
 	// Calls on one place never overlap, so these need no lock.
-	open bool // a COMMIT may be under way, or has won something
-	over bool
+	mayHold bool // a COMMIT may be in flight, or has acquired the name
+	hasLeft bool
 }
 
 // Try makes one attempt.
 func (p *place) Try(ctx context.Context, span int) (driver.Grant, error) {
 	switch {
-	case p.over, p.open:
+	case p.hasLeft, p.mayHold:
 		return driver.Grant{}, task.ErrLeft
 	case span < 1 || int64(span) > state.WidestSpan:
 		return driver.Grant{}, invalid("%d tokens at once: at least 1 and at most %d", span, int64(state.WidestSpan))
 	}
 	var g driver.Grant
-	err := p.d.do(ctx, "try", p.r.TTL, func(ctx context.Context, t *table) (err error) {
-		g, err = p.once(ctx, t, span)
+	err := p.d.do(ctx, "acquire in", p.r.TTL, func(ctx context.Context, t *table) (err error) {
+		g, err = p.attempt(ctx, t, span)
 		return err
 	})
 	switch {
 	case err == nil:
-		p.open = true
+		p.mayHold = true
 		p.d.poll.remove(p)
-		p.d.clean()
+		p.d.cleanupIfDue()
 	case p.r.Wait && errors.Is(err, driver.ErrHeld):
 		p.d.poll.add(p)
 	case errors.Is(err, fault.ErrUnknown):
-		p.open = true
-	case !answered(err) && !errors.Is(err, driver.ErrNotDone):
+		p.mayHold = true
+	case !isAnswer(err) && !errors.Is(err, driver.ErrNotDone):
 		err = fmt.Errorf("%w: %w", driver.ErrNotDone, err)
 	}
 	return g, err
 }
 
-func (p *place) once(ctx context.Context, t *table, span int) (driver.Grant, error) {
-	d, key := p.d, p.d.stored(p.r.Name)
+func (p *place) attempt(ctx context.Context, t *table, span int) (driver.Grant, error) {
+	d, key := p.d, p.d.storedName(p.r.Name)
 	if err := t.fits(key); err != nil {
 		return driver.Grant{}, invalid("the name %.80q: %v", key, err)
 	}
 	g := driver.Grant{Sent: driver.Now(), TTL: p.r.TTL, Span: 1}
-	seen, err := d.read(ctx, t, key)
+	snap, err := d.readPrimary(ctx, t, key)
 	if err != nil {
 		return driver.Grant{}, err
 	}
-	if seen.like != nil {
+	if snap.collision != nil {
 		return driver.Grant{}, invalid("the name %.80q cannot be told from %.80q, which is in the table %s: its "+
 			"column %s compares by the collation %s; choose another name, or give the column a binary collation", key,
-			seen.like.key, d.lay.table, d.lay.key, t.collation)
+			snap.collision.key, d.layout.table, d.layout.key, t.collation)
 	}
-	l := seen.rows[key]
+	l := snap.rows[key]
 	switch {
-	case l.heldAt(seen.now) && l.is(driver.Hold{ID: p.r.ID}): // asked twice: still one hold
+	case l.heldAt(snap.now) && l.is(driver.Hold{ID: p.r.ID}): // A repeated request is the same hold.
 		if err := d.Renew(ctx, []driver.Hold{p.r.Hold})[0]; err != nil {
 			return driver.Grant{}, err
 		}
 		_, g.Token, _, _ = parse(l.by)
 		return g, nil
-	case l.heldAt(seen.now):
-		by := l.shown(p.r.Name, seen.now)
+	case l.heldAt(snap.now):
+		by := l.describe(p.r.Name, snap.now)
 		return driver.Grant{}, &driver.HeldError{By: by, Remaining: by.Remaining, Ahead: -1}
 	}
 	err = d.transact(ctx, p.r.TTL, func(tx *sql.Conn) error {
-		if d.lay.tokens != "" {
+		if d.layout.tokens != "" {
 			g.Span = span
-			if g.Token, err = d.wire.number(ctx, d, tx, key, seen.now, span); err != nil {
+			if g.Token, err = d.syntax.reserveTokens(ctx, d, tx, key, snap.now, span); err != nil {
 				return err
 			}
 			if g.Token < 1 || g.Token > state.LargestToken {
-				return invalid("the tokens of %q are used up: somebody changed the table %s", p.r.Name, d.lay.tokens)
+				return invalid("the tokens of %q are used up: somebody changed the table %s", p.r.Name, d.layout.tokens)
 			}
 		}
 		by, err := compose(p.r.ID, g.Token, p.r.Who, t.byChars)
 		if err != nil {
-			return invalid("%s: %v", d.lay.table, err)
+			return invalid("%s: %v", d.layout.table, err)
 		}
-		next := line{key: key, by: by, at: t.floor(seen.now), until: t.ceil(seen.now + p.r.TTL.Microseconds())}
+		next := row{key: key, by: by, at: t.floor(snap.now), until: t.ceil(snap.now + p.r.TTL.Microseconds())}
 		s := d.statement()
 		if l == nil {
 			d.insert(s, t, next)
 		} else {
 			d.update(s, t, l, next, true)
 		}
-		return one(s.exec(ctx, tx))
+		return expectOneRow(s.exec(ctx, tx))
 	})
-	if fault.Of(err).Duplicate { // somebody else was first, or has a name that is the same to the table
+	if fault.Of(err).Duplicate { // Another request was first, perhaps with a name that the collation equates.
 		err = fault.ErrConflict
 	}
 	return g, err
 }
 
-// Leave gives back what an unanswered Try may have won. A COMMIT that is still under way keeps its row locked, whether
-// it inserts or updates it, so an attempt to insert the same row waits for its end. Then the row tells.
+// Leave releases what a Try of unknown outcome has acquired. A COMMIT that is still in flight keeps its row locked,
+// whether it inserts or updates it. So Leave inserts the same row, which waits for that COMMIT, and then reads it.
 func (p *place) Leave(ctx context.Context) error {
 	d := p.d
-	p.over = true
+	p.hasLeft = true
 	d.poll.remove(p)
-	if !p.open {
+	if !p.mayHold {
 		return nil
 	}
-	key := d.stored(p.r.Name)
-	err := d.do(ctx, "leave", max(p.r.TTL, 5*time.Second), func(ctx context.Context, t *table) error {
-		seen, err := d.read(ctx, t, key)
+	key := d.storedName(p.r.Name)
+	err := d.do(ctx, "undo an acquisition in", max(p.r.TTL, 5*time.Second), func(ctx context.Context, t *table) error {
+		snap, err := d.readPrimary(ctx, t, key)
 		if err != nil {
 			return err
 		}
 		return d.transact(ctx, p.r.TTL, func(tx *sql.Conn) error {
 			s := d.statement()
-			d.insert(s, t, line{key: key, by: p.r.ID, at: t.floor(seen.now), until: t.floor(seen.now)})
+			d.insert(s, t, row{key: key, by: p.r.ID, at: t.floor(snap.now), until: t.floor(snap.now)})
 			switch n, err := s.exec(ctx, tx); {
 			case err == nil && n > 0:
-				return errNothing // there was no row, and there is to be none
+				return errNothingToUndo // There was no row. Roll the insert back.
 			case err != nil && !fault.Of(err).Duplicate:
 				return err
 			}
-			seen, err := d.readIn(ctx, tx, t, forUpdate, key)
+			snap, err := d.readIn(ctx, tx, t, forUpdate, key)
 			if err != nil {
 				return err
 			}
-			l := seen.rows[key]
-			if !l.heldAt(seen.now) || !l.is(driver.Hold{ID: p.r.ID}) {
-				return errNothing
+			l := snap.rows[key]
+			if !l.heldAt(snap.now) || !l.is(driver.Hold{ID: p.r.ID}) {
+				return errNothingToUndo
 			}
 			s = d.statement()
-			d.free(s, t, l, seen.now)
-			return one(s.exec(ctx, tx))
+			d.free(s, t, l, snap.now)
+			return expectOneRow(s.exec(ctx, tx))
 		})
 	})
-	if errors.Is(err, errNothing) {
+	if errors.Is(err, errNothingToUndo) {
 		err = nil
 	}
-	p.open = err != nil
+	p.mayHold = err != nil
 	return err
 }
 
-var errNothing = errors.New("there is nothing to undo")
+var errNothingToUndo = errors.New("there is nothing to undo")

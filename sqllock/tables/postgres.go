@@ -20,7 +20,7 @@ func (postgres) text(s *statement, v string) string { return s.dollar(v) + "::te
 func (postgres) num(s *statement, n int64) string   { return s.dollar(n) + "::bigint" }
 
 func (postgres) list(s *statement, vs []string) string {
-	text, _ := json.Marshal(vs) // strings always can be marshalled
+	text, _ := json.Marshal(vs) // Marshalling strings cannot fail.
 	return "(SELECT json_array_elements_text(" + s.dollar(string(text)) + "::text::json))"
 }
 
@@ -36,7 +36,7 @@ func (postgres) micros(column string) string {
 	return "CASE WHEN isfinite(" + column + ") THEN " + epoch(column) + " END"
 }
 
-func epoch(moment string) string { return "(EXTRACT(EPOCH FROM " + moment + ") * 1000000)::bigint" }
+func epoch(expr string) string { return "(EXTRACT(EPOCH FROM " + expr + ") * 1000000)::bigint" }
 
 func (postgres) bytes(column string) string { return column + ` COLLATE "C"` }
 
@@ -52,9 +52,17 @@ func (postgres) now(c clock, t *table) string {
 	return epoch("(clock_timestamp() AT TIME ZONE 'UTC')")
 }
 
-func (postgres) by(*table) string { return "" }
+func (postgres) readOnly() string { return "current_setting('transaction_read_only') = 'on'" }
 
-func (postgres) extend(s *statement, t *table, rows []*line, until int64) {
+func (postgres) indexHint(*table) string { return "" }
+
+func (p postgres) deleteExpired(s *statement, t *table, keys []string, before int64) {
+	q := s.d.quoted
+	s.add("DELETE FROM %[1]s WHERE %[2]s IN (SELECT %[2]s FROM %[1]s WHERE %[2]s IN %[3]s AND %[4]s < %[5]s%[6]s)",
+		q.table, q.key, p.list(s, keys), q.until, t.time(s, before), skipLocked)
+}
+
+func (postgres) extend(s *statement, t *table, rows []*row, until int64) {
 	q := s.d.quoted
 	s.add("UPDATE %[1]s SET %[2]s = %[3]s WHERE %[4]s IN (SELECT %[4]s FROM %[1]s WHERE %[5]s FOR UPDATE SKIP LOCKED)",
 		q.table, q.until, t.time(s, until), q.key, s.d.renewable(s, t, q.key, rows))
@@ -82,10 +90,10 @@ LEFT JOIN pg_collation AS c ON c.oid = a.attcollation
 WHERE a.attrelid = to_regclass(%s) AND a.attnum > 0 AND NOT a.attisdropped`, s.dollar(s.d.quoted.table))
 }
 
-// number reserves span numbers above all that were given out for a name.
-func (postgres) number(ctx context.Context, d *Driver, tx *sql.Conn, key string, now int64, span int) (token int64,
-	err error) {
-	s, w := d.statement(), d.wire
+// reserveTokens reserves span tokens above all earlier ones of a name, and returns the first.
+func (postgres) reserveTokens(ctx context.Context, d *Driver, tx *sql.Conn, key string, now int64,
+	span int) (token int64, err error) {
+	s, w := d.statement(), d.syntax
 	s.add("INSERT INTO %s AS t (name, last) VALUES (%s, %s) ON CONFLICT (name) DO UPDATE SET last = ",
 		d.quoted.tokens, w.text(s, key), w.num(s, now+int64(span)-1))
 	s.add("CASE WHEN t.last < %s THEN %s ELSE t.last END + %s RETURNING last", w.num(s, now-1), w.num(s, now-1),

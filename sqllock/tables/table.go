@@ -30,17 +30,17 @@ type table struct {
 
 // column is a column of it, as the database describes it.
 type column struct {
-	name      string
-	kind      string // in words of the database
-	class     class
-	chars     int    // of a text; 0: no limit
-	digits    int    // of a time, behind the seconds
-	optional  bool   // it may be left out
-	index     string // that lets no two rows have the same; "": none
-	widest    int    // bytes of a character that it can store
-	collation string
-	zoned     bool // its times depend on the session's zone
-	commits   bool // the session commits each statement by itself
+	name       string
+	kind       string // the database's name of the type
+	class      class
+	chars      int    // of a text; 0: no limit
+	digits     int    // of a time, after the decimal point
+	optional   bool   // it may be left out
+	index      string // a unique index on it alone; "": none
+	widest     int    // bytes of a character that it can store
+	collation  string
+	zoned      bool // its times depend on the session's zone
+	autocommit bool // the session commits each statement by itself
 }
 
 type class string // or "": another one
@@ -53,8 +53,8 @@ const (
 // noLimit is for texts of any length.
 const noLimit = 1 << 20
 
-// look looks at the table, once.
-func (d *Driver) look(ctx context.Context) (*table, error) {
+// loadTable reads the table's definition, once.
+func (d *Driver) loadTable(ctx context.Context) (*table, error) {
 	if t := d.table.Load(); t != nil {
 		return t, nil
 	}
@@ -62,9 +62,9 @@ func (d *Driver) look(ctx context.Context) (*table, error) {
 	if err != nil {
 		return nil, err
 	}
-	if len(columns) == 0 { // it is missing, or hidden: the server knows which
+	if len(columns) == 0 { // It is missing or hidden. The server says which.
 		_, err := d.db.ExecContext(ctx, "SELECT 1 FROM "+d.quoted.table+" WHERE 1 = 0")
-		return nil, cmp.Or(err, errors.New("its columns cannot be seen: this user lacks the right to SELECT from it"))
+		return nil, cmp.Or(err, errors.New("its columns cannot be seen: this user lacks the SELECT privilege"))
 	}
 	t, err := d.describe(columns)
 	if err == nil && d.kind == sqltx.MySQL {
@@ -95,12 +95,12 @@ func (d *Driver) describe(columns []column) (*table, error) {
 		columns[i].optional = true // we fill it in
 		return &columns[i]
 	}
-	key, by, until := find(d.lay.key, text), find(d.lay.by, text), find(d.lay.until, instant)
-	if d.lay.at != "" {
-		find(d.lay.at, instant)
+	key, by, until := find(d.layout.key, text), find(d.layout.by, text), find(d.layout.until, instant)
+	if d.layout.at != "" {
+		find(d.layout.at, instant)
 	}
 	if len(wrong) == 0 && key.index == "" {
-		wrong = append(wrong, "column "+d.lay.key+
+		wrong = append(wrong, "column "+d.layout.key+
 			" is neither the primary key nor unique, so that two could hold one name")
 	}
 	for _, c := range columns {
@@ -109,18 +109,18 @@ func (d *Driver) describe(columns []column) (*table, error) {
 		}
 	}
 	if len(wrong) > 0 {
-		return nil, invalid("the table %s in %v does not fit: %s", d.lay.table, d.kind, strings.Join(wrong, "; "))
+		return nil, invalid("the table %s in %v does not fit: %s", d.layout.table, d.kind, strings.Join(wrong, "; "))
 	}
-	if !key.commits {
+	if !key.autocommit {
 		return nil, invalid("the pool's sessions have autocommit off, so that nothing is committed: leave it on")
 	}
-	if until.zoned && !d.lay.clock.local {
+	if until.zoned && !d.layout.clock.local {
 		remedy := "make it timestamp without time zone, as the others write it"
 		if d.kind == sqltx.MySQL {
 			remedy = "leave time_zone out of the DSN"
 		}
 		return nil, invalid("the column %s of the table %s is %s, whose values would depend on each session's time "+
-			"zone: %s", until.name, d.lay.table, until.kind, remedy)
+			"zone: %s", until.name, d.layout.table, until.kind, remedy)
 	}
 	t := &table{
 		d: d, keyChars: cmp.Or(key.chars, noLimit), byChars: cmp.Or(by.chars, 255), step: 1, zoned: until.zoned,
@@ -134,7 +134,7 @@ func (d *Driver) describe(columns []column) (*table, error) {
 
 func (d *Driver) columns(ctx context.Context) (all []column, err error) {
 	s := d.statement()
-	d.wire.columns(s)
+	d.syntax.columns(s)
 	rows, err := d.db.QueryContext(ctx, s.sql.String(), s.args...)
 	if err != nil {
 		return nil, err
@@ -143,7 +143,7 @@ func (d *Driver) columns(ctx context.Context) (all []column, err error) {
 	for rows.Next() {
 		var c column
 		if err := rows.Scan(&c.name, &c.kind, &c.class, &c.chars, &c.digits, &c.optional, &c.index, &c.widest,
-			&c.collation, &c.zoned, &c.commits); err != nil {
+			&c.collation, &c.zoned, &c.autocommit); err != nil {
 			return nil, err
 		}
 		all = append(all, c)
@@ -151,9 +151,9 @@ func (d *Driver) columns(ctx context.Context) (all []column, err error) {
 	return all, rows.Err()
 }
 
-// Check looks whether the table is there, fits, and may be read. It writes nothing.
+// Check verifies that the table exists, fits, and may be read. It writes nothing.
 func (d *Driver) Check(ctx context.Context) error {
-	return d.do(ctx, "look at", time.Minute, func(ctx context.Context, t *table) error {
+	return d.do(ctx, "check", time.Minute, func(ctx context.Context, t *table) error {
 		_, err := d.read(ctx, t, "")
 		return err
 	})
@@ -166,7 +166,7 @@ func (d *Driver) CreateSchema(ctx context.Context) error {
 	}
 	ctx, cancel := d.life.Bound(ctx, driver.MaxTTL)
 	defer cancel()
-	for _, statement := range d.lay.schema {
+	for _, statement := range d.layout.schema {
 		err := fault.Retry(ctx, func() error {
 			_, err := d.db.ExecContext(ctx, statement)
 			return err
@@ -180,11 +180,11 @@ func (d *Driver) CreateSchema(ctx context.Context) error {
 
 // Schema is DDL for the table, and for the table of tokens if l names one. Names are compared byte by byte in it.
 func Schema(dialect sqltx.Dialect, l Layout) (string, error) {
-	lay, err := laidOut(dialect, l)
+	lay, err := resolveLayout(dialect, l)
 	return strings.Join(lay.schema, ";\n\n") + ";\n", err
 }
 
-// tokens returns the statement that creates the table of the numbers.
+// tokens returns the statement that creates the table of fencing tokens.
 func tokens(dialect sqltx.Dialect, table string) string {
 	name := "TEXT"
 	if dialect == sqltx.MySQL {
@@ -194,7 +194,7 @@ func tokens(dialect sqltx.Dialect, table string) string {
 		quote(dialect, table), name)
 }
 
-// fits says why a name cannot be stored in the key column such that it is found again and is like no other.
+// fits says why a name cannot be stored in the key column without loss.
 func (t *table) fits(name string) error {
 	switch n := utf8.RuneCountInString(name); {
 	case !utf8.ValidString(name):
@@ -202,11 +202,11 @@ func (t *table) fits(name string) error {
 	case strings.ContainsRune(name, 0):
 		return errors.New("it has a NUL byte, and the table holds texts")
 	case n > t.keyChars:
-		return fmt.Errorf("it has %d characters, and the column %s takes %d", n, t.d.lay.key, t.keyChars)
+		return fmt.Errorf("it has %d characters, and the column %s takes %d", n, t.d.layout.key, t.keyChars)
 	}
 	for _, r := range name {
 		if utf8.RuneLen(r) > t.widest {
-			return fmt.Errorf("the column %s cannot store %q: its character set is too small", t.d.lay.key, r)
+			return fmt.Errorf("the column %s cannot store %q: its character set is too small", t.d.layout.key, r)
 		}
 	}
 	return nil
@@ -217,5 +217,5 @@ func (t *table) ceil(us int64) int64  { return (us + t.step - 1) / t.step * t.st
 func (t *table) floor(us int64) int64 { return us / t.step * t.step }
 
 func (t *table) time(s *statement, us int64) string {
-	return t.d.wire.time(s, t, us)
+	return t.d.syntax.time(s, t, us)
 }

@@ -26,7 +26,7 @@ func (d *Driver) transact(ctx context.Context, ttl time.Duration, f func(tx *sql
 		_, err := c.ExecContext(ctx, statement)
 		return err
 	}
-	start, restore := d.wire.begin(min(max(ttl, minIdleTimeout), maxIdleTimeout))
+	start, restore := d.syntax.begin(min(max(ttl, minIdleTimeout), maxIdleTimeout))
 	for _, statement := range start {
 		if err == nil {
 			err = exec(statement)

@@ -9,8 +9,9 @@ import (
 
 func TestParse(t *testing.T) {
 	for version, want := range map[string]Product{
-		"5.7.20-log": 0, "8.0.0-dmr": 0, "8.0.1": MySQL, "8.4.2": MySQL, "9.6.0": MySQL, "8.0.mysql_aurora.3.04.0": MySQL,
-		"10.5.27-MariaDB": 0, "5.5.5-10.4.1-MariaDB": 0, "5.5.5-10.6.0-MariaDB": MariaDB, "11.4.2-MariaDB-log": MariaDB,
+		"5.7.20-log": 0, "8.0.0-dmr": 0, "8.0.1": MySQL, "8.4.2": MySQL, "9.6.0": MySQL,
+		"8.0.mysql_aurora.3.04.0": MySQL,
+		"10.5.27-MariaDB":         0, "5.5.5-10.4.1-MariaDB": 0, "5.5.5-10.6.0-MariaDB": MariaDB, "11.4.2-MariaDB-log": MariaDB,
 	} {
 		got, err := Parse(version, "")
 		if got != want || errors.Is(err, driver.ErrInvalid) != (want == 0) {

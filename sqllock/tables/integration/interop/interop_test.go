@@ -167,7 +167,7 @@ func share(t *testing.T, db rowtest.Database, p *peer, d *tables.Driver, prefix 
 	var held *pawl.HeldError
 	if _, err := locks.Mutex(second).TryLock(ctx); !errors.As(err, &held) || held.Holder.Label != "vm" ||
 		held.Remaining < 20*time.Second || held.Remaining > time.Minute+time.Second {
-		t.Errorf("what ShedLock holds: %v, %+v", err, held)
+		t.Errorf("VIOLATION: what ShedLock holds: %v, %+v", err, held)
 	}
 	if err := lease.Unlock(); err != nil {
 		t.Fatal(err)
@@ -259,7 +259,7 @@ func share(t *testing.T, db rowtest.Database, p *peer, d *tables.Driver, prefix 
 		}
 		switch us := <-ran; {
 		case us && mine:
-			t.Fatalf("tick %d ran twice", tick)
+			t.Fatalf("VIOLATION: tick %d ran twice", tick)
 		case us:
 			ours++
 		case mine:

@@ -15,6 +15,7 @@ import (
 	"github.com/pawl-lock/pawl/driver"
 	"github.com/pawl-lock/pawl/fence/sqltx"
 	"github.com/pawl-lock/pawl/sqllock/internal/vanishtest"
+	"github.com/pawl-lock/pawl/sqllock/sqltest"
 	"github.com/pawl-lock/pawl/sqllock/tables"
 	"github.com/pawl-lock/pawl/sqllock/tables/internal/rowtest"
 )
@@ -34,6 +35,7 @@ func TestServer(t *testing.T) {
 			t.Run("vanished host", func(t *testing.T) {
 				vanishtest.Run(t, db.Server, func(url string) driver.Driver { return open(t, url, opts) })
 			})
+			t.Run("demoted", func(t *testing.T) { testDemotedConnections(t, db, opts) })
 			t.Run("locked_rows", func(t *testing.T) {
 				rowtest.LockedRows(t, db, open(t, db.URL, opts), "locks", "lock_key")
 			})
@@ -117,7 +119,11 @@ func zoned(t *testing.T, db rowtest.Database, serializable bool) *sql.DB {
 	}
 	switch {
 	case serializable && db.Dialect == sqltx.MySQL:
-		dsn += "&tx_isolation=%27SERIALIZABLE%27"
+		variable := "tx_isolation"
+		if sqltest.UsesMySQL() {
+			variable = "transaction_isolation"
+		}
+		dsn += "&" + variable + "=%27SERIALIZABLE%27"
 	case serializable:
 		// as behind a pooler
 		dsn += "&default_transaction_isolation=serializable&default_query_exec_mode=simple_protocol"
@@ -164,7 +170,7 @@ func testStrangers(t *testing.T, db rowtest.Database, utc bool) {
 	var held *pawl.HeldError
 	if _, err := locks.Mutex("job").TryLock(ctx); !errors.As(err, &held) || held.Holder.Label != "worker" ||
 		held.Remaining < 20*time.Second || held.Remaining > time.Minute {
-		t.Errorf("what a stranger holds: %v, %+v", err, held)
+		t.Errorf("VIOLATION: what a stranger holds: %v, %+v", err, held)
 	}
 	got := make(chan error, 1)
 	go func() {
@@ -268,7 +274,7 @@ func testStrangers(t *testing.T, db rowtest.Database, utc bool) {
 	close(done)
 	wg.Wait()
 	if met.Load() > 0 {
-		t.Errorf("two met %d times", met.Load())
+		t.Errorf("VIOLATION: two holders overlapped %d times", met.Load())
 	}
 	t.Logf("pawl had the lock %d times, the strangers %d", pawls.Load(), others.Load())
 }
@@ -441,5 +447,40 @@ func testRights(t *testing.T, db rowtest.Database) {
 	db.Exec(t, "GRANT DELETE ON locks TO clerk")
 	if err := locks.Mutex("clerk's too").TryDo(t.Context(), func(context.Context) error { return nil }); err != nil {
 		t.Errorf("with the rights that the documentation names: %v", err)
+	}
+}
+
+// After a failover the pooled connections are read-only and new ones are not. No call fails because of that.
+func testDemotedConnections(t *testing.T, db rowtest.Database, opts tables.Plain) {
+	demote := "SET SESSION TRANSACTION READ ONLY"
+	if db.Name == "PostgreSQL" {
+		demote = "SET default_transaction_read_only = on"
+	}
+	pool := db.Server.DB()
+	failOver := func() {
+		for range 2 {
+			c, err := pool.Conn(t.Context())
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer c.Close()
+			if _, err := c.ExecContext(t.Context(), demote); err != nil {
+				t.Fatal(err)
+			}
+		}
+	}
+	d := tables.New(pool, db.Dialect, opts)
+	defer d.Close()
+	h := driver.Hold{Kind: driver.Exclusive, Name: "demoted", ID: "00000000-0000-4000-8000-000000000000:7", Permits: 1,
+		TTL: time.Minute}
+	for i, call := range []func() error{
+		func() error { return rowtest.Try(t.Context(), d, h) },
+		func() error { return d.Renew(t.Context(), []driver.Hold{h})[0] },
+		func() error { return d.Release(t.Context(), h, driver.End{}) },
+	} {
+		failOver()
+		if err := call(); err != nil {
+			t.Errorf("call %d: %v", i, err)
+		}
 	}
 }

@@ -137,7 +137,7 @@ func testPeer(t *testing.T, db rowtest.Database, p *peer, d *tables.Driver, pref
 	var held *pawl.HeldError
 	if _, err := locks.Mutex(job).TryLock(ctx); !errors.As(err, &held) || held.Holder.Label != "vm" ||
 		held.Remaining <= 30*time.Second || held.Remaining > time.Minute {
-		t.Errorf("what the peer holds: %v, %+v", err, held)
+		t.Errorf("VIOLATION: what the peer holds: %v, %+v", err, held)
 	}
 	waiting := make(chan error, 1)
 	go func() {
@@ -240,7 +240,7 @@ func testPeer(t *testing.T, db rowtest.Database, p *peer, d *tables.Driver, pref
 		}
 		switch us := <-ran; {
 		case us && mine:
-			t.Fatalf("tick %d ran twice", tick)
+			t.Fatalf("VIOLATION: tick %d ran twice", tick)
 		case us:
 			ours++
 		case mine:

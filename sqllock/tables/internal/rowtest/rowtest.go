@@ -146,7 +146,7 @@ func names(t *testing.T, d1, d2 driver.Driver) {
 		held[h.Name] = h
 		h.ID += "0"
 		if err := Try(ctx, d2, h); !errors.Is(err, driver.ErrHeld) {
-			t.Errorf("%q is held, another request for it got: %v", h.Name, err)
+			t.Errorf("VIOLATION: %q is held, another request for it got: %v", h.Name, err)
 		}
 	}
 	if len(held) < 40 {

@@ -11,32 +11,37 @@ import (
 
 	"github.com/pawl-lock/pawl/driver"
 	"github.com/pawl-lock/pawl/fence/sqltx"
+	"github.com/pawl-lock/pawl/sqllock/internal/dbconn"
 	"github.com/pawl-lock/pawl/sqllock/internal/fault"
 )
 
-// wire is what a database does differently.
-type wire interface {
+// syntax is the SQL that differs between databases.
+type syntax interface {
 	text(s *statement, v string) string           // a text value
 	num(s *statement, n int64) string             // a number
-	list(s *statement, vs []string) string        // what stands behind IN
+	list(s *statement, vs []string) string        // the right side of IN
 	time(s *statement, t *table, us int64) string // a value of a time column
 	micros(column string) string                  // a time column as microseconds, or NULL
 	bytes(column string) string                   // a text column as its exact bytes
 	now(c clock, t *table) string                 // microseconds; "": the client's clock
-	by(t *table) string                           // how rows that are to be locked are found
-	columns(s *statement)                         // asks for the fields of each column, in their order
+	readOnly() string                             // whether the server or the session is read-only
+	indexHint(t *table) string                    // the index hint for a locking read
+	columns(s *statement)                         // selects the fields of [column], in their order
 
 	// extend moves the expiry of rows that are unchanged. It does not wait for a row that is locked.
-	extend(s *statement, t *table, rows []*line, until int64)
+	extend(s *statement, t *table, rows []*row, until int64)
+
+	// deleteExpired deletes those of some rows that expired before a time. It does not wait for a row that is locked.
+	deleteExpired(s *statement, t *table, keys []string, before int64)
 
 	// begin returns the statements that start a transaction which the server ends if it is idle for longer than
 	// timeout, and the statement, if any, that restores the session afterwards.
 	begin(timeout time.Duration) (start []string, restore string)
 
-	number(ctx context.Context, d *Driver, tx *sql.Conn, key string, now int64, span int) (int64, error)
+	reserveTokens(ctx context.Context, d *Driver, tx *sql.Conn, key string, now int64, span int) (int64, error)
 }
 
-var wires = map[sqltx.Dialect]wire{sqltx.PostgreSQL: postgres{}, sqltx.MySQL: mariadb{}}
+var syntaxes = map[sqltx.Dialect]syntax{sqltx.PostgreSQL: postgres{}, sqltx.MySQL: mysql{}}
 
 // statement is SQL text with its arguments.
 type statement struct {
@@ -67,15 +72,15 @@ func quote(kind sqltx.Dialect, identifier string) string {
 }
 
 // insert adds a row. If there is one, it does nothing, or fails with a duplicate key.
-func (d *Driver) insert(s *statement, t *table, l line) {
-	w := d.wire
+func (d *Driver) insert(s *statement, t *table, l row) {
+	w := d.syntax
 	s.add("INSERT INTO %s (%s, %s, %s", d.quoted.table, d.quoted.key, d.quoted.by,
 		d.quoted.until)
-	if d.lay.at != "" {
+	if d.layout.at != "" {
 		s.add(", %s", d.quoted.at)
 	}
 	s.add(") VALUES (%s, %s, %s", w.text(s, l.key), w.text(s, l.by), t.time(s, l.until))
-	if d.lay.at != "" {
+	if d.layout.at != "" {
 		s.add(", %s", t.time(s, l.at))
 	}
 	s.add(")")
@@ -84,12 +89,12 @@ func (d *Driver) insert(s *statement, t *table, l line) {
 	}
 }
 
-// update makes next of a row that is still old; takes says that it is taken anew.
-func (d *Driver) update(s *statement, t *table, old *line, next line, takes bool) {
-	w := d.wire
+// update changes a row from old to next, if it is unchanged. acquires means that a new hold begins.
+func (d *Driver) update(s *statement, t *table, old *row, next row, acquires bool) {
+	w := d.syntax
 	s.add("UPDATE %s SET %s = %s, %s = %s", d.quoted.table, d.quoted.by, w.text(s, next.by),
 		d.quoted.until, t.time(s, next.until))
-	if takes && d.lay.at != "" {
+	if acquires && d.layout.at != "" {
 		s.add(", %s = %s", d.quoted.at, t.time(s, next.at))
 	}
 	s.add(" WHERE %s", d.unchanged(s, d.quoted.key, old))
@@ -97,8 +102,8 @@ func (d *Driver) update(s *statement, t *table, old *line, next line, takes bool
 
 // unchanged returns the condition that a row is what it was when it was read, byte by byte. key is the
 // expression for its key.
-func (d *Driver) unchanged(s *statement, key string, old *line) string {
-	w := d.wire
+func (d *Driver) unchanged(s *statement, key string, old *row) string {
+	w := d.syntax
 	until := " IS NULL"
 	if old.until != never {
 		until = " = " + w.num(s, old.until)
@@ -108,53 +113,63 @@ func (d *Driver) unchanged(s *statement, key string, old *line) string {
 }
 
 // renewable returns the condition that a row is one of rows, is unchanged, and has not expired.
-func (d *Driver) renewable(s *statement, t *table, key string, rows []*line) string {
+func (d *Driver) renewable(s *statement, t *table, key string, rows []*row) string {
 	each := make([]string, len(rows))
 	for i, r := range rows {
 		each[i] = d.unchanged(s, key, r)
 	}
 	condition := "(" + strings.Join(each, " OR ") + ")"
-	if now := d.wire.now(d.lay.clock, t); now != "" {
-		condition += " AND " + d.wire.micros(d.quoted.until) + " > " + now
+	if now := d.syntax.now(d.layout.clock, t); now != "" {
+		condition += " AND " + d.syntax.micros(d.quoted.until) + " > " + now
 	}
 	return condition
 }
 
 // fields returns the columns that scan reads.
 func (d *Driver) fields(t *table) string {
-	w := d.wire
+	w := d.syntax
 	at := "NULL"
-	if d.lay.at != "" {
+	if d.layout.at != "" {
 		at = w.micros("t." + d.quoted.at)
 	}
-	return fmt.Sprintf("%s, %s, %s, %s, %s", cmp.Or(w.now(d.lay.clock, t), "NULL"),
+	return fmt.Sprintf("%s, %s, %s, %s, %s, %s", w.readOnly(), cmp.Or(w.now(d.layout.clock, t), "NULL"),
 		w.bytes("t."+d.quoted.key), w.bytes("t."+d.quoted.by), w.micros("t."+d.quoted.until), at)
 }
 
 // read reads rows without any lock, and the time even if there are none.
-func (d *Driver) read(ctx context.Context, t *table, keys ...string) (*sight, error) {
+func (d *Driver) read(ctx context.Context, t *table, keys ...string) (*snapshot, error) {
 	s := d.statement()
 	s.add("SELECT %s FROM (SELECT 1 AS one) AS o LEFT JOIN %s AS t ON t.%s IN %s", d.fields(t), d.quoted.table,
-		d.quoted.key, d.wire.list(s, keys))
+		d.quoted.key, d.syntax.list(s, keys))
 	return d.scan(ctx, d.db, s, keys)
 }
 
-// What becomes of rows that others have locked: they are waited for, or left out.
+// readPrimary is read for a request whose answer must not come from a replica.
+func (d *Driver) readPrimary(ctx context.Context, t *table, keys ...string) (*snapshot, error) {
+	snap, err := d.read(ctx, t, keys...)
+	if err == nil && snap.readOnly {
+		return nil, fault.ErrReadOnly
+	}
+	return snap, err
+}
+
+// These clauses wait for rows that others have locked, or skip them.
 const forUpdate, skipLocked = " FOR UPDATE", " FOR UPDATE SKIP LOCKED"
 
 // readIn reads rows and locks them.
-func (d *Driver) readIn(ctx context.Context, tx fault.Conn, t *table, locks string, keys ...string) (*sight, error) {
+func (d *Driver) readIn(ctx context.Context, tx fault.Conn, t *table, locks string,
+	keys ...string) (*snapshot, error) {
 	s, key := d.statement(), d.quoted.key
-	s.add("SELECT %s FROM %s AS t%s WHERE t.%s IN %s ORDER BY t.%s%s", d.fields(t), d.quoted.table, d.wire.by(t),
-		key, d.wire.list(s, keys), key, locks)
+	s.add("SELECT %s FROM %s AS t%s WHERE t.%s IN %s ORDER BY t.%s%s", d.fields(t), d.quoted.table, d.syntax.indexHint(t),
+		key, d.syntax.list(s, keys), key, locks)
 	return d.scan(ctx, tx, s, keys)
 }
 
-func (d *Driver) scan(ctx context.Context, r fault.Conn, s *statement, keys []string) (*sight, error) {
-	out := &sight{now: d.lay.clock.wall(time.Now()), rows: make(map[string]*line)}
-	asked := make(map[string]bool, len(keys))
+func (d *Driver) scan(ctx context.Context, r fault.Conn, s *statement, keys []string) (*snapshot, error) {
+	out := &snapshot{now: d.layout.clock.wall(time.Now()), rows: make(map[string]*row)}
+	requested := make(map[string]bool, len(keys))
 	for _, k := range keys {
-		asked[k] = true
+		requested[k] = true
 	}
 	rows, err := r.QueryContext(ctx, s.sql.String(), s.args...)
 	if err != nil {
@@ -164,7 +179,7 @@ func (d *Driver) scan(ctx context.Context, r fault.Conn, s *statement, keys []st
 	for rows.Next() {
 		var now, until, at sql.NullInt64
 		var key, by []byte
-		if err := rows.Scan(&now, &key, &by, &until, &at); err != nil {
+		if err := rows.Scan(&out.readOnly, &now, &key, &by, &until, &at); err != nil {
 			return nil, err
 		}
 		if now.Valid {
@@ -173,12 +188,12 @@ func (d *Driver) scan(ctx context.Context, r fault.Conn, s *statement, keys []st
 		if key == nil {
 			continue
 		}
-		l := &line{key: string(key), by: string(by), until: until.Int64, at: at.Int64}
+		l := &row{key: string(key), by: string(by), until: until.Int64, at: at.Int64}
 		if !until.Valid {
-			l.until = never // NULL, or no time at all: nobody may take it
+			l.until = never // NULL or infinity: the row never expires.
 		}
-		if keys != nil && !asked[l.key] {
-			out.like = l
+		if keys != nil && !requested[l.key] {
+			out.collision = l
 			continue
 		}
 		out.rows[l.key] = l
@@ -193,8 +208,7 @@ func (c clock) wall(t time.Time) int64 {
 	return t.UnixMicro() + int64(offset)*1e6
 }
 
-// do runs f, again while the database answers that another writer is in the way, and says what failed. An answer that
-// takes a TTL is worth nothing.
+// do runs f, again after a conflict or a lost connection, for at most ttl.
 func (d *Driver) do(ctx context.Context, what string, ttl time.Duration,
 	f func(ctx context.Context, t *table) error) error {
 	if err := d.life.Ready(ctx); err != nil {
@@ -202,28 +216,37 @@ func (d *Driver) do(ctx context.Context, what string, ttl time.Duration,
 	}
 	ctx, cancel := d.life.Bound(ctx, max(ttl, time.Second))
 	defer cancel()
-	return d.wrap(what, fault.Retry(ctx, func() error {
-		t, err := d.look(ctx)
+	attempt := func() error {
+		t, err := d.loadTable(ctx)
 		if err == nil {
 			err = f(ctx, t)
 		}
 		return err
-	}))
+	}
+	err := fault.Retry(ctx, attempt)
+	if fault.Of(err).ReadOnly { // After a failover only new connections reach the new primary.
+		dbconn.DiscardIdle(ctx, d.db)
+		err = fault.Retry(ctx, attempt)
+	}
+	if s := d.db.Stats(); err != nil && ctx.Err() != nil && s.MaxOpenConnections > 0 &&
+		s.InUse >= s.MaxOpenConnections {
+		err = fmt.Errorf("%w: %w", fault.PoolExhausted(s.InUse), err)
+	}
+	return d.wrap(what, err)
 }
 
-// wrap says what was tried, where, what the user can do, and what the database said. Answers to a request stay as they
-// are.
+// wrap adds to a failure what was attempted, and what the user can do.
 func (d *Driver) wrap(what string, err error) error {
-	if err == nil || answered(err) {
+	if err == nil || isAnswer(err) {
 		return err
 	}
 	if d.life.Err() != nil && !errors.Is(err, driver.ErrClosed) {
 		err = fmt.Errorf("%w: %w", driver.ErrClosed, err)
 	}
-	return fmt.Errorf("tables: %s the table %s in %v: %w", what, d.lay.table, d.kind, fault.Explain(err, d.kind))
+	return fmt.Errorf("tables: %s the table %s in %v: %w", what, d.layout.table, d.kind, fault.Explain(err, d.kind))
 }
 
-// answered reports whether err is an answer to the request, and not a failure.
-func answered(err error) bool {
+// isAnswer reports whether err is an answer to the request, and not a failure.
+func isAnswer(err error) bool {
 	return errors.Is(err, driver.ErrHeld) || errors.Is(err, driver.ErrNotHeld) || errors.Is(err, driver.ErrInvalid)
 }
