@@ -110,8 +110,8 @@ func (*postgres) acquire(ctx context.Context, c *conn, a acquisition) (int64, *s
 
 func (p *postgres) swap(ctx context.Context, c *conn, writes []*write, w window) *snapshot {
 	messages := p.d.messages(writes)
-	if len(writes) == 1 && writes[0].previous != 0 && len(messages) <= 1 {
-		return p.swapOne(ctx, c, writes[0], append(messages, message{})[0], w)
+	if len(writes) == 1 && writes[0].previous != 0 {
+		return p.swapOne(ctx, c, writes[0], messages, w)
 	}
 	type row struct {
 		Key     string `json:"k"`
@@ -147,13 +147,13 @@ func (p *postgres) swap(ctx context.Context, c *conn, writes []*write, w window)
 	return nil
 }
 
-func (*postgres) swapOne(ctx context.Context, c *conn, r *write, m message, w window) *snapshot {
+func (*postgres) swapOne(ctx context.Context, c *conn, r *write, messages []message, w window) *snapshot {
 	synchronousCommit := ""
 	if r.SkipFlush {
 		synchronousCommit = "off"
 	}
 	current := newSnapshot()
-	err := c.query(ctx, "swap_one", current.scan, append(r.args(w), synchronousCommit, m.Channel, m.Payload)...)
+	err := c.query(ctx, "swap_one", current.scan, append(r.args(w), synchronousCommit, marshal(messages))...)
 	if r.result = writeResult(current.Now == 0, err); err != nil || current.Now == 0 {
 		return nil
 	}

@@ -99,8 +99,8 @@ FROM c CROSS JOIN w LEFT JOIN {state} AS s ON s.one = 1 LEFT JOIN {lock} AS l ON
 
 -- name: swap_one
 -- Writes the row $1 if the clock is between $10 and $11, and either its revision is $2 or it differs from its base ($12
--- to $14) only by further waiters. $15 is synchronous_commit for this transaction, or ''. It sends the notification $17
--- on the channel $16, if any. It returns nothing, or else the current row.
+-- to $14) only by further waiters. $15 is synchronous_commit for this transaction, or ''. With the write it sends the
+-- notifications $16. It returns nothing, or else the current row.
 WITH w AS (
 	UPDATE {lock} SET kind = $4::bigint, lim = $5::bigint, last = $6::bigint, until = $7::bigint, changed = $8::bigint,
 		rev = $3::bigint + (rev <> $2::bigint)::int,
@@ -111,7 +111,7 @@ WITH w AS (
 				AND last = $13::bigint AND lim = $14::bigint)
 			AND ($15::text = '' OR set_config('synchronous_commit', $15::text, true) <> '')
 		FOR UPDATE SKIP LOCKED
-	) RETURNING CASE WHEN $16::text <> '' THEN pg_notify($16::text, $17::text) END
+	) RETURNING (SELECT COUNT(pg_notify(x.c, x.p)) FROM json_to_recordset($16::json) AS x(c text, p text))
 )
 SELECT {fields}, l.state FROM {header} LEFT JOIN {lock} AS l ON l.k = $1::bytea WHERE NOT EXISTS (SELECT FROM w);
 
