@@ -95,6 +95,24 @@ func TestExpiredResultsAreDeleted(t *testing.T) {
 	}
 }
 
+// Another process may delete a bucket of the expiry index at any time.
+func TestResultWithoutItsBucket(t *testing.T) {
+	t.Parallel()
+	root := "/" + fresh()
+	conn, d := connect(t, server.Addr, time.Minute), open(t, "zk://"+server.Addr+root, nil)
+	for range 3 {
+		h, _ := acquire(t, d, request(driver.Once, fresh(), time.Minute))
+		if err := d.Release(t.Context(), h, driver.End{Keep: 24 * time.Hour}); err != nil {
+			t.Fatal(err)
+		}
+		_, err := try(t, d, request(driver.Once, h.Name, time.Minute))
+		wantIs(t, "a recorded name", err, driver.ErrDone)
+		if !deleteAll(t, conn, root+"/%expiry") {
+			t.Fatal("there is no index")
+		}
+	}
+}
+
 func TestResultLimit(t *testing.T) {
 	t.Parallel()
 	p := proxied(t)

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strconv"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/go-zookeeper/zk"
@@ -44,7 +45,7 @@ type sweeper struct {
 	d       *Driver
 	first   sync.Once
 	running task.Group
-	serial  sync.Mutex // held during a sweep
+	busy    atomic.Bool // a sweep is in progress
 
 	mu     sync.Mutex
 	timer  *time.Timer
@@ -64,7 +65,7 @@ func (s *sweeper) runAt(t time.Time) {
 	if s.timer != nil {
 		s.timer.Stop()
 	}
-	// The jitter lets one process do the work before the others look.
+	// The jitter lets one process do the work before the others read the index.
 	s.next, s.timer = t, time.AfterFunc(time.Until(t)+task.Jitter(time.Second), s.run)
 }
 
@@ -77,11 +78,11 @@ func (s *sweeper) run() {
 	s.running.Add(1)
 	s.d.tasks.Go(func() {
 		defer s.running.Add(-1)
-		if !s.serial.TryLock() {
+		if s.busy.Swap(true) {
 			s.runAt(time.Now().Add(time.Second))
 			return
 		}
-		defer s.serial.Unlock()
+		defer s.busy.Store(false)
 		ctx, cancel := context.WithTimeout(s.d.tasks, sweepTimeout)
 		defer cancel()
 		if err := s.sweep(ctx); err != nil {
