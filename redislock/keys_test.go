@@ -12,20 +12,20 @@ func TestNames(t *testing.T) {
 	t.Parallel()
 	const owner = "U:7"
 	for _, c := range []struct{ what, got, want string }{
-		{"lock channel", javaChannel(javaName("orders"), driver.Exclusive, ""), "redisson_lock__channel:{orders}"},
-		{"fair channel", javaChannel(javaName("orders"), driver.Fair, owner), "redisson_lock__channel:{orders}:U:7"},
-		{"read/write channel", javaChannel(javaName("orders"), driver.Write, ""), "redisson_rwlock:{orders}"},
-		{"semaphore channel", javaChannel(javaName("orders"), driver.Permits, ""), "redisson_sc:{orders}"},
-		{"fair queue", java(javaName("orders"), "")[5], "redisson_lock_queue:{orders}"},
-		{"fair deadlines", java(javaName("orders"), "")[6], "redisson_lock_timeout:{orders}"},
-		{"read hold", javaRW(javaName("orders"), owner)[6], "{orders}:U:7:rwlock_timeout:1"},
-		{"permit set", java(javaName("orders"), "")[4], "{orders}:timeout"},
-		{"lock channel", javaChannel(javaName("{t1}:orders"), driver.Exclusive, ""),
+		{"lock channel", redissonChannel(redissonName("orders"), driver.Exclusive, ""), "redisson_lock__channel:{orders}"},
+		{"fair channel", redissonChannel(redissonName("orders"), driver.Fair, owner), "redisson_lock__channel:{orders}:U:7"},
+		{"read/write channel", redissonChannel(redissonName("orders"), driver.Write, ""), "redisson_rwlock:{orders}"},
+		{"semaphore channel", redissonChannel(redissonName("orders"), driver.Permits, ""), "redisson_sc:{orders}"},
+		{"fair queue", redissonMutexKeys(redissonName("orders"), "")[7], "redisson_lock_queue:{orders}"},
+		{"fair deadlines", redissonMutexKeys(redissonName("orders"), "")[8], "redisson_lock_timeout:{orders}"},
+		{"read hold", redissonRWKeys(redissonName("orders"), owner)[8], "{orders}:U:7:rwlock_timeout:1"},
+		{"permit set", redissonMutexKeys(redissonName("orders"), "")[5], "{orders}:timeout"},
+		{"lock channel", redissonChannel(redissonName("{t1}:orders"), driver.Exclusive, ""),
 			"redisson_lock__channel:{t1}:orders"},
-		{"read hold", javaRW(javaName("{t1}:orders"), owner)[6], "{t1}:orders:U:7:rwlock_timeout:1"},
-		{"permit set", java(javaName("{t1}:orders"), "")[4], "{t1}:orders:timeout"},
-		{"line", java(javaName("orders"), "")[3], "pawl:java:{orders}:line"},
-		{"line", java(javaName("{t1}:orders"), "")[3], "pawl:java::{t1}:orders::line"},
+		{"read hold", redissonRWKeys(redissonName("{t1}:orders"), owner)[8], "{t1}:orders:U:7:rwlock_timeout:1"},
+		{"permit set", redissonMutexKeys(redissonName("{t1}:orders"), "")[5], "{t1}:orders:timeout"},
+		{"line", redissonMutexKeys(redissonName("orders"), "")[3], "pawl:java:{orders}:line"},
+		{"line", redissonMutexKeys(redissonName("{t1}:orders"), "")[3], "pawl:java::{t1}:orders::line"},
 		{"pawl's lock", ownName("pawl:", "stock:1001").keys()[0], "pawl:{stock:1001}"},
 		{"pawl's line", ownName("pawl:", "stock:1001").keys()[3], "pawl:{stock:1001}:line"},
 	} {
@@ -46,8 +46,8 @@ func FuzzNamesNeverMeet(f *testing.F) {
 		f.Add(n, n+":timeout")
 	}
 	all := func(name, id string) []string { // no hold has the ID of another
-		n := javaName(name)
-		keys := slices.Concat(java(n, ""), javaRW(n, id), javaForms[driver.Permits].keys(n, ""))
+		n := redissonName(name)
+		keys := slices.Concat(redissonMutexKeys(n, ""), redissonRWKeys(n, id), redissonForms[driver.Permits].keys(n, ""))
 		slices.Sort(keys)
 		return append(slices.Compact(keys), ownForms[driver.Permits].keys(ownName(ownPrefix, name), "")...)
 	}

@@ -3,171 +3,123 @@ package redislock
 import (
 	"cmp"
 	"embed"
-	"strconv"
 	"time"
 
 	"github.com/pawl-lock/pawl/driver"
-	"github.com/pawl-lock/pawl/redislock/internal/holds"
 	"github.com/pawl-lock/pawl/redislock/internal/server"
 )
 
-//go:embed lua/*.lua
+//go:embed lua
 var files embed.FS
 
 var (
-	lock      = server.Load(files, "lock").Clocked().Many(1)
-	unlock    = server.Load(files, "unlock").Many(2)
-	share     = server.Load(files, "share").Clocked()
-	unshare   = server.Load(files, "unshare")
-	fair      = server.Load(files, "fair").Clocked()
-	rw        = server.Load(files, "rw").Clocked()
-	unrw      = server.Load(files, "unrw")
-	permits   = server.Load(files, "permits").Clocked()
-	unpermits = server.Load(files, "unpermits")
+	acquireMutex   = server.Load(files, "acquire_mutex").WithClock().Mergeable(1)
+	releaseMutex   = server.Load(files, "release_mutex").WithReceipt().Mergeable(2)
+	acquireShared  = server.Load(files, "acquire_shared").WithClock()
+	releaseShared  = server.Load(files, "release_shared").WithReceipt()
+	acquireFair    = server.Load(files, "acquire_fair").WithClock()
+	acquireRW      = server.Load(files, "acquire_rw").WithClock()
+	releaseRW      = server.Load(files, "release_rw").WithReceipt()
+	acquirePermits = server.Load(files, "acquire_permits").WithClock()
+	releasePermits = server.Load(files, "release_permits").WithReceipt()
 
-	resize      = server.Load(files, "resize")
-	resizeJava  = server.Load(files, "resizejava")
-	renew       = server.Load(files, "renew")
-	raise       = server.Load(files, "raise")
-	inspect     = server.Load(files, "inspect")
-	inspectJava = server.Load(files, "inspectjava")
+	resizeShared    = server.Load(files, "resize_shared")
+	resizePermits   = server.Load(files, "resize_permits")
+	renew           = server.Load(files, "renew")
+	raise           = server.Load(files, "raise")
+	inspect         = server.Load(files, "inspect")
+	inspectRedisson = server.Load(files, "inspect_redisson")
 )
 
 var invalid, millis, number = server.Invalid, server.Millis, server.Number
 
-// form says what a kind of lock is made of: scripts, keys, and what the scripts want to know besides. Places, releases
-// and renewals read it. What all scripts want to know is in layout.Take and layout.End.
+// form says how a kind of lock is stored: its scripts, its keys, and the arguments that lua/lib/request.lua decodes.
 type form struct {
-	take, end *server.Script
-	keys      func(n name, id string) []string // of both
+	acquire, release *server.Script
+	keys             func(n name, id string) []string // of both
 
-	taking func(r *driver.Request, span int) []string // more arguments of take
-	ending func(e holds.Ending) []string              // more arguments of end
-	order  string                                     // "~": places keep their order in line
-	beat   time.Duration                              // for how long they count as alive at most
+	kind    string        // as the scripts call it
+	weight  int           // of a hold in a shared lock; 0: its permits
+	limit   int           // of a shared lock; 0: that of the request
+	ordered bool          // waiters keep their order in the queue
+	alive   time.Duration // for how long a waiter counts as alive at most; 0: 30 s
+	maxTTL  time.Duration // that is granted; 0: any
 
-	// For renew.lua and raise.lua: what they call such a hold, what its field has behind the ID, and which of the keys
-	// they want.
-	word    string
-	field   string
-	renewed []int
-	raised  int // besides the lock and its token; 0: none
+	// For renew.lua and raise.lua: what they call the form, what follows the ID in the hold's field, and the indexes of
+	// the keys that they need.
+	renewAs   string
+	suffix    string
+	renewKeys []int
+	raiseKey  int // besides the lock and its token; 0: none
 }
 
-// ending returns the arguments that all scripts which end a hold take behind its ID and its token, and then more.
-func ending(e holds.Ending, more ...string) []string {
-	flag := map[bool]string{true: "1"}
-	return append([]string{number(e.Last), millis(e.Keep), flag[e.Leave], millis(e.Refuse), flag[e.Robbed]}, more...)
+// all is the limit of a read-write lock. A writer has this weight.
+const all = 1_000_000_000
+
+// redissonWatchdog is the default of Redisson's lockWatchdogTimeout. When Redisson renews a read lock, it sets the TTL
+// of the whole lock to that, even if this shortens it. So no reader may rely on more.
+const redissonWatchdog = 30 * time.Second
+
+func mutexForm(kind string, ordered bool, keys func(name, string) []string) *form {
+	return &form{acquire: acquireMutex, release: releaseMutex, keys: keys, kind: kind, ordered: ordered,
+		renewAs: "hash", renewKeys: []int{0}}
 }
 
-// everything is the limit of a read-write lock in pawl's own layout: a writer takes all of it.
-const everything = 1_000_000_000
-
-// mutex is a form in which one holds the name: its keys are those of lock.lua.
-func mutex(kind string, keys func(name, string) []string) *form {
-	f := &form{take: lock, end: unlock, keys: keys, word: "hash", renewed: []int{0}}
-	f.taking = func(r *driver.Request, span int) []string {
-		if span == 1 && kind == "" {
-			return nil
-		}
-		return []string{strconv.Itoa(span), kind, string(r.Value)}
-	}
-	f.ending = func(e holds.Ending) []string {
-		if kind == "" && e.Token != 0 && e.Last == e.Token && e.Keep <= 0 && e.Refuse == 0 && !e.Leave && !e.Robbed {
-			return nil
-		}
-		return ending(e, kind, string(e.Value))
-	}
-	return f
+func sharedForm(kind string, weight, limit int) *form {
+	return &form{acquire: acquireShared, release: releaseShared, keys: sharedKeys, kind: kind, weight: weight,
+		limit: limit, renewAs: "shared", renewKeys: []int{0, 5}, raiseKey: 5}
 }
-
-// ordered is f with places that keep their order.
-func ordered(f *form) *form {
-	f.order = "~"
-	return f
-}
-
-// shared is a form of share.lua. A limit of 0 is that of the request.
-func shared(kind string, weight func(h *driver.Hold) int, limit int) *form {
-	return &form{
-		take: share, end: unshare,
-		keys: func(n name, _ string) []string { return n.keys(n.own + ":holds") },
-		taking: func(r *driver.Request, span int) []string {
-			return []string{strconv.Itoa(span), kind, strconv.Itoa(weight(&r.Hold)),
-				strconv.Itoa(cmp.Or(limit, r.Limit))}
-		},
-		ending: func(e holds.Ending) []string { return ending(e, strconv.Itoa(weight(&e.Hold))) },
-		word:   "share", renewed: []int{0, 4}, raised: 4,
-	}
-}
-
-func held(h *driver.Hold) int { return max(h.Permits, 1) }
-
-func alone(n name, _ string) []string { return n.keys() }
 
 // ownForms are those of pawl's own layout.
 var ownForms = [1 << 8]*form{
-	driver.Exclusive: mutex("", alone),
-	driver.Fair:      ordered(mutex("", alone)),
-	driver.Leader:    ordered(mutex("leader", alone)),
-	driver.Once:      mutex("once", alone),
-	driver.Read:      shared("read", held, everything),
-	driver.Write:     shared("read", func(*driver.Hold) int { return everything }, everything),
-	driver.Permits:   shared("permits", held, 0),
+	driver.Exclusive: mutexForm("", false, mutexKeys),
+	driver.Fair:      mutexForm("", true, mutexKeys),
+	driver.Leader:    mutexForm("leader", true, mutexKeys),
+	driver.Once:      mutexForm("once", false, mutexKeys),
+	driver.Read:      sharedForm("read", 1, all),
+	driver.Write:     sharedForm("read", all, all),
+	driver.Permits:   sharedForm("permits", 0, 0),
 }
 
-// javaForms are those of Redisson's layout. Elections and onces are as in pawl's own.
-var javaForms = [1 << 8]*form{
-	driver.Exclusive: mutex("", java),
-	driver.Fair: {
-		take: fair, end: unlock, keys: java, word: "hash", renewed: []int{0},
-		taking: func(_ *driver.Request, span int) []string { return []string{strconv.Itoa(span)} },
-		ending: func(e holds.Ending) []string { return ending(e, "fair", "") },
-		beat:   15 * time.Second, // the others do not know a dead one
-	},
-	driver.Read: {
-		take: rw, end: unrw, keys: javaRW, word: "read", renewed: []int{0, 6, 5}, raised: 6,
-		taking: func(_ *driver.Request, span int) []string { return []string{strconv.Itoa(span), ""} },
-		ending: func(e holds.Ending) []string { return ending(e, "") },
-	},
-	driver.Write: {
-		take: rw, end: unrw, keys: javaRW, word: "hash", renewed: []int{0},
-		field:  ":write",
-		taking: func(_ *driver.Request, span int) []string { return []string{strconv.Itoa(span), "1"} },
-		ending: func(e holds.Ending) []string { return ending(e, "1") },
-	},
-	driver.Permits: {
-		take: permits, end: unpermits, word: "permits", renewed: []int{0, 4, 5, 6}, raised: 4,
-		keys: func(n name, _ string) []string {
-			return n.keys(n.theirs("", ":timeout"), n.own+":tokens", n.own+":permits")
-		},
-		taking: func(r *driver.Request, span int) []string {
-			return append([]string{strconv.Itoa(span), strconv.Itoa(r.Permits), strconv.Itoa(r.Limit)},
-				permitNames(r.ID, r.Permits)...)
-		},
-		ending: func(e holds.Ending) []string {
-			names := permitNames(e.ID, held(&e.Hold))
-			args := append(ending(e, strconv.Itoa(len(names))), names...)
-			if e.Keep > 0 {
-				args = append(args, permitNames(e.ID+":kept", len(names))...)
-			}
-			return args
-		},
-	},
+// redissonForms are those of Redisson's layout. Elections and onces are as in pawl's own.
+var redissonForms = [1 << 8]*form{
+	driver.Exclusive: mutexForm("", false, redissonMutexKeys),
+	driver.Fair: {acquire: acquireFair, release: releaseMutex, keys: redissonMutexKeys,
+		alive:   15 * time.Second, // Redisson cannot tell that a waiter is dead
+		renewAs: "hash", renewKeys: []int{0}},
+	driver.Read: {acquire: acquireRW, release: releaseRW, keys: redissonRWKeys, kind: "read", weight: 1,
+		maxTTL: redissonWatchdog, renewAs: "read", renewKeys: []int{0, 8, 7}, raiseKey: 8},
+	driver.Write: {acquire: acquireRW, release: releaseRW, keys: redissonRWKeys, kind: "write", weight: all,
+		renewAs: "hash", suffix: ":write", renewKeys: []int{0}},
+	driver.Permits: {acquire: acquirePermits, release: releasePermits, keys: redissonSemaphoreKeys, kind: "permits",
+		renewAs: "permits", renewKeys: []int{0, 5, 7, 8}, raiseKey: 5},
 }
 
-// java returns the keys of an RLock and an RFairLock.
-func java(n name, _ string) []string {
-	return n.keys(n.theirs("", ":timeout"), n.theirs("redisson_lock_queue:", ""),
-		n.theirs("redisson_lock_timeout:", ""))
+// The keys of each form, in the order of request.keys in lua/lib/request.lua.
+
+func mutexKeys(n name, _ string) []string  { return n.keys() }
+func sharedKeys(n name, _ string) []string { return n.keys(n.own + ":holds") }
+
+func redissonKeys(n name, more ...string) []string {
+	return append(n.keys(n.theirs("", ":timeout"), n.own+":created"), more...)
 }
 
-func javaRW(n name, id string) []string {
-	return n.keys(n.theirs("", ":timeout"), n.own+":tokens", n.tag()+":"+id+":rwlock_timeout:1")
+func redissonMutexKeys(n name, _ string) []string { return redissonKeys(n, fairQueueKeys(n)...) }
+
+func redissonRWKeys(n name, id string) []string {
+	return redissonKeys(n, n.own+":tokens", n.tag()+":"+id+":rwlock_timeout:1")
 }
 
-// javaChannel returns where Redisson's clients publish that the name got free.
-func javaChannel(n name, kind driver.Kind, id string) string {
+func redissonSemaphoreKeys(n name, _ string) []string {
+	return redissonKeys(n, n.own+":tokens", n.own+":permits")
+}
+
+func fairQueueKeys(n name) []string {
+	return []string{n.theirs("redisson_lock_queue:", ""), n.theirs("redisson_lock_timeout:", "")}
+}
+
+// redissonChannel returns where Redisson's clients publish that the name is free.
+func redissonChannel(n name, kind driver.Kind, id string) string {
 	switch kind {
 	case driver.Exclusive:
 		return "redisson_lock__channel:" + n.tag()
@@ -179,7 +131,9 @@ func javaChannel(n name, kind driver.Kind, id string) string {
 	return "redisson_sc:" + n.tag()
 }
 
-// alive returns for how long a place in line counts as alive. It tries again after a third of it.
-func (f *form) alive(ttl time.Duration) time.Duration {
-	return min(max(ttl, 3*time.Second), cmp.Or(f.beat, 30*time.Second))
+// aliveFor returns for how long a waiter counts as alive. It tries again after a third of that.
+func (f *form) aliveFor(ttl time.Duration) time.Duration {
+	return min(max(ttl, 3*time.Second), cmp.Or(f.alive, 30*time.Second))
 }
+
+func (f *form) weightOf(h *driver.Hold) int { return cmp.Or(f.weight, max(h.Permits, 1)) }

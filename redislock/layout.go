@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/pawl-lock/pawl/driver"
 	"github.com/pawl-lock/pawl/redislock/internal/holds"
@@ -15,15 +16,15 @@ import (
 
 // layout is pawl's own or Redisson's, as a holds.Layout. It makes requests of what the table in kinds.go says.
 type layout struct {
-	java    bool // it is Redisson's
-	cluster bool
-	opts    Options
-	people  *people
+	redisson bool
+	s        *server.Server
+	opts     Options
+	clients  *clientRegistry
 }
 
 // form returns what a kind is made of here.
 func (l *layout) form(k driver.Kind) *form {
-	if f := javaForms[k]; l.java && f != nil {
+	if f := redissonForms[k]; l.redisson && f != nil {
 		return f
 	}
 	return ownForms[k]
@@ -31,12 +32,12 @@ func (l *layout) form(k driver.Kind) *form {
 
 func (l *layout) name(k driver.Kind, n string) name {
 	switch {
-	case !l.java:
+	case !l.redisson:
 		return ownName(l.opts.Prefix, n)
-	case javaForms[k] == nil: // where New has it, too
+	case redissonForms[k] == nil: // where New has it, too
 		return ownName(ownPrefix, l.opts.Prefix+n)
 	}
-	return javaName(l.opts.Prefix + n)
+	return redissonName(l.opts.Prefix + n)
 }
 
 // keys returns those of a hold's scripts.
@@ -54,12 +55,12 @@ func (l *layout) fenced(k driver.Kind) bool { return l.opts.Fenced && k.Family()
 // maxPermits is how many permits of Redisson's a hold may have: its layout keeps an entry for each.
 const maxPermits = 256
 
-// Check refuses what cannot be in this store.
+// Check refuses what cannot be in this layout.
 func (l *layout) Check(h driver.Hold) error {
 	switch {
 	case l.form(h.Kind) == nil:
 		return fmt.Errorf("redislock: kind %d: %w", h.Kind, errors.ErrUnsupported)
-	case !l.java && !l.cluster: // any name will do
+	case !l.redisson && !l.s.Sharded(): // any name will do
 		return nil
 	}
 	switch n := l.name(h.Kind, h.Name); {
@@ -69,50 +70,83 @@ func (l *layout) Check(h driver.Hold) error {
 	case derived(n.main):
 		return invalid("key %q is how Redisson or pawl name what belongs to another lock; "+
 			"choose another name or a Prefix", n.main)
-	case l.cluster && !server.OneSlot(cmp.Or(n.main, n.own)):
+	case l.s.Sharded() && !server.OneSlot(cmp.Or(n.main, n.own)):
 		return invalid("the keys of %q would be on different nodes of a Redis Cluster, because of its braces", h.Name)
 	}
 	return nil
 }
 
-func (l *layout) Span(r *driver.Request, want int) (span int, line string) {
+func (l *layout) TTL(h *driver.Hold) time.Duration {
+	return min(h.TTL, cmp.Or(l.form(h.Kind).maxTTL, h.TTL))
+}
+
+func (l *layout) Span(r *driver.Request, want int) (span int, queue string) {
 	switch {
-	case l.fenced(r.Kind) || r.Kind.Shared(): // Redisson counts one by one, and nobody hands on a share
+	case l.fenced(r.Kind) || r.Kind.Shared(): // Redisson counts one by one, and a share is never handed off
 		return 1, ""
 	case want > 1 && r.Kind == driver.Exclusive:
-		line = l.name(r.Kind, r.Name).own + ":line"
+		queue = l.name(r.Kind, r.Name).own + ":line"
 	}
-	return want, line
+	return want, queue
 }
 
-func (l *layout) Take(r *driver.Request, span int) server.Request {
-	l.people.here(r.ID, &r.Who)
+// Acquire encodes the arguments of request.acquire in lua/lib/request.lua.
+func (l *layout) Acquire(r *driver.Request, a holds.Attempt) server.Request {
 	f, wait := l.form(r.Kind), ""
 	if r.Wait {
-		wait = millis(f.alive(r.TTL)) + f.order
+		wait = millis(f.aliveFor(r.TTL)) + " " + cmp.Or(millis(a.Grace), "0") + " " + flag(f.ordered, "~") +
+			flag(a.Polls, "p")
 	}
-	args := append([]string{r.ID, millis(r.TTL), wait}, f.taking(r, span)...)
-	return server.Request{Script: f.take, Keys: l.keys(r.Hold), Args: args}
+	args := []string{r.ID, millis(r.TTL), wait, l.clients.register(r.ID, &r.Who)}
+	if a.Span > 1 || f.kind != "" {
+		args = append(args, strconv.Itoa(a.Span), f.kind, strconv.Itoa(f.weightOf(&r.Hold)),
+			strconv.Itoa(cmp.Or(f.limit, r.Limit)), string(r.Value))
+	}
+	if f.acquire == acquirePermits {
+		args = append(args, permitNames(r.ID, r.Permits)...)
+	}
+	return server.Request{Script: f.acquire, Keys: l.keys(r.Hold), Args: args}
 }
 
-func (l *layout) End(e holds.Ending) server.Request {
-	if e.Last == 0 || l.fenced(e.Kind) { // the counter is Redisson's
-		e.Last = e.Token
+// Release encodes the arguments of request.release in lua/lib/request.lua.
+func (l *layout) Release(r holds.Release) server.Request {
+	if r.Last == 0 || l.fenced(r.Kind) { // the counter is Redisson's
+		r.Last = r.Token
 	}
-	f := l.form(e.Kind)
-	args := append([]string{e.ID, number(e.Token)}, f.ending(e)...)
-	return server.Request{Script: f.end, Keys: l.keys(e.Hold), Args: args}
+	f := l.form(r.Kind)
+	args, kind, weight := []string{r.ID, number(r.Token)}, f.kind, f.weightOf(&r.Hold)
+	if f.acquire == acquireFair {
+		kind = "fair"
+	}
+	if kind != "" || r.Token == 0 || r.Last != r.Token || r.Keep > 0 || r.Bar > 0 || r.Leave || r.NotifyHolder {
+		args = append(args, number(r.Last), millis(r.Keep), flag(r.Leave, "1"), millis(r.Bar),
+			flag(r.NotifyHolder, "1"), kind, strconv.Itoa(weight), string(r.Value))
+	}
+	if f.release == releasePermits {
+		if args = append(args, permitNames(r.ID, weight)...); r.Keep > 0 {
+			args = append(args, permitNames(r.ID+":kept", weight)...)
+		}
+	}
+	keys := l.keys(r.Hold)
+	return server.Request{Script: f.release, Keys: keys, Args: args, Slot: strings.TrimSuffix(keys[1], ":due")}
+}
+
+func flag(set bool, text string) string {
+	if set {
+		return text
+	}
+	return ""
 }
 
 func (l *layout) Renew(h *driver.Hold) server.Request {
-	l.people.here(h.ID, nil)
-	f, all := l.form(h.Kind), l.keys(*h)
-	r := server.Request{Script: renew, Args: []string{f.word, h.ID + f.field, millis(max(h.TTL, 1))}}
-	for _, k := range f.renewed {
-		r.Keys = append(r.Keys, all[k])
+	l.clients.register(h.ID, nil)
+	f, keys := l.form(h.Kind), l.keys(*h)
+	r := server.Request{Script: renew, Args: []string{f.renewAs, h.ID + f.suffix, millis(max(h.TTL, 1))}}
+	for _, i := range f.renewKeys {
+		r.Keys = append(r.Keys, keys[i])
 	}
-	if f.word == "permits" {
-		names := permitNames(h.ID, held(h))
+	if f.renewAs == "permits" {
+		names := permitNames(h.ID, f.weightOf(h))
 		r.Args = append(append(r.Args, strconv.Itoa(len(names))), names...)
 	}
 	return r
@@ -122,35 +156,35 @@ func (l *layout) Raise(h driver.Hold) (server.Request, error) {
 	if err := l.Check(h); err != nil {
 		return server.Request{}, err
 	}
-	f, all := l.form(h.Kind), l.keys(h)
-	keys, field, word := []string{all[0], all[2]}, h.ID+f.field, f.word
-	if f.raised > 0 {
-		keys = append(keys, all[f.raised])
+	f, held := l.form(h.Kind), l.keys(h)
+	keys, field, form := []string{held[0], held[2]}, h.ID+f.suffix, f.renewAs
+	if f.raiseKey > 0 {
+		keys = append(keys, held[f.raiseKey])
 	}
 	switch {
-	case word == "permits":
+	case form == "permits":
 		field = permitNames(h.ID, 1)[0]
 	case l.fenced(h.Kind):
-		keys, word = append(keys, all[len(all)-1]), "fenced"
+		keys, form = append(keys, held[len(held)-1]), "fenced"
 	}
-	return server.Request{Script: raise, Keys: keys, Args: []string{field, word}}, nil
+	return server.Request{Script: raise, Keys: keys, Args: []string{field, form}}, nil
 }
 
 func (l *layout) Waiting(r *driver.Request) holds.Waiting {
-	w := holds.Waiting{Alive: l.form(r.Kind).alive(r.TTL), Sharded: true}
-	if n := l.name(r.Kind, r.Name); n.main != "" { // Redisson's clients know nothing of pawl's line
-		w.Channels = []string{javaChannel(n, r.Kind, r.ID), watchChannel(n.main)}
+	w := holds.Waiting{Alive: l.form(r.Kind).aliveFor(r.TTL), Sharded: true}
+	if n := l.name(r.Kind, r.Name); n.main != "" { // Redisson's clients know nothing of pawl's queue
+		w.Channels = []string{redissonChannel(n, r.Kind, r.ID), watchChannel(n.main)}
 	}
 	return w
 }
 
-// watchChannel returns where news of a lock is told to those who watch. Scripts know pawl's listeners by it.
+// watchChannel returns where changes of a lock are published for watchers. Scripts know pawl's listeners by it.
 func watchChannel(lock string) string { return ownPrefix + "watch:" + lock }
 
-func (l *layout) Holder(ctx context.Context, r *driver.Request, owner string) driver.HeldBy {
+func (l *layout) Holder(ctx context.Context, r *driver.Request, owner, who string) driver.HeldBy {
 	h := driver.Hold{Kind: r.Kind.Family(), Name: r.Name, ID: owner, Permits: 1}
 	if id, ok := strings.CutSuffix(owner, ":write"); ok && h.Kind == driver.Read {
 		h.Kind, h.ID = driver.Write, id
 	}
-	return driver.HeldBy{Hold: h, Who: l.people.who(ctx, h.ID)}
+	return driver.HeldBy{Hold: h, Who: l.clients.describe(ctx, h.ID, who)}
 }

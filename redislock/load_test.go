@@ -38,7 +38,7 @@ func commands(t testing.TB, info string) map[string]int64 {
 func TestTwoCommandsACycle(t *testing.T) {
 	t.Parallel()
 	s, raw := start(t)
-	d := open(t, s.URL, nil)
+	d := open(t, s.URL, &redislock.Options{NoMessages: true}) // without heartbeats
 	for _, kind := range everyKind {
 		name := kind.String()
 		ask(t, d, kind, name).get().release() // the first one of a client also says who it is
@@ -97,11 +97,12 @@ func TestThousandWaiters(t *testing.T) {
 		if n := strings.Count(clients, "\n"); n != 2 {
 			t.Errorf("%d names: %d connections listen, 1 for each process should do:\n%s", names, n, clients)
 		}
-		before := commands(t, text(t, raw, "INFO", "commandstats"))
+		began, before := time.Now(), commands(t, text(t, raw, "INFO", "commandstats"))
 		time.Sleep(500 * time.Millisecond)
 		after := commands(t, text(t, raw, "INFO", "commandstats"))
+		heartbeats := 2 * int64(1+time.Since(began)/time.Second) // of two processes
 		for c, n := range after {
-			if n != before[c] && c != "subscribe" { // which is the heartbeat
+			if n != before[c] && (!strings.Contains("subscribe evalsha del publish", c) || n-before[c] > heartbeats) {
 				t.Errorf("%d names: while all wait, %d × %s were sent", names, n-before[c], c)
 			}
 		}

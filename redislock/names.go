@@ -8,7 +8,7 @@ import (
 	"strings"
 )
 
-// name is a lock's name as the store has it.
+// name is a lock's name as Redis has it.
 type name struct {
 	main string // Redisson's key; "" in pawl's own layout
 	own  string // what pawl's own keys begin with; without main, the lock itself
@@ -21,8 +21,8 @@ const ownPrefix = "pawl:"
 // one of them, since a lock ends in "}" and the others do not.
 func ownName(prefix, n string) name { return name{own: prefix + "{" + n + "}"} }
 
-// javaName derives pawl's own keys from Redisson's, in its slot: that of the braces in the name, if it has some.
-func javaName(key string) name {
+// redissonName derives pawl's own keys from Redisson's, in its slot: that of the braces in the name, if it has some.
+func redissonName(key string) name {
 	if strings.Contains(key, "{") {
 		return name{key, ownPrefix + "java::" + key + ":"}
 	}
@@ -53,10 +53,12 @@ func (n name) theirs(before, behind string) string {
 
 // keys returns those of a script: the lock, which is main or own, and what belongs to it.
 func (n name) keys(more ...string) []string {
-	all := n.own + ":due" + n.own + ":token" + n.own + ":line" // one allocation
+	text := n.own + ":due" + n.own + ":token" + n.own + ":line" + n.own + ":who" // one allocation
 	token := len(n.own) + len(":due")
-	line := token + len(n.own) + len(":token")
-	return append([]string{cmp.Or(n.main, n.own), all[:token], all[token:line], all[line:]}, more...)
+	queue := token + len(n.own) + len(":token")
+	details := queue + len(n.own) + len(":line")
+	return append([]string{cmp.Or(n.main, n.own), text[:token], text[token:queue], text[queue:details], text[details:]},
+		more...)
 }
 
 // derived reports whether a key looks like one that Redisson derives from the name of another lock, or is pawl's own.

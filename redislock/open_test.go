@@ -34,6 +34,7 @@ func TestOpen(t *testing.T) {
 	t.Parallel()
 	s, raw := start(t)
 	do(t, raw, "ACL", "SETUSER", "worker", "on", ">"+secret, "~*", "&*", "+@all")
+	do(t, raw, "ACL", "SETUSER", "trusted", "on", "nopass", "~*", "&*", "+@all")
 	do(t, raw, "CONFIG", "SET", "requirepass", secret)
 	do(t, raw, "AUTH", secret)
 	user := url.UserPassword("worker", secret).String()
@@ -43,6 +44,9 @@ func TestOpen(t *testing.T) {
 		"redis://" + pass + "@" + s.Addr + "/3",
 		"unix://" + user + "@" + s.Socket + "?db=3",
 		"redis+unix://" + pass + "@" + s.Socket,
+		"valkey://" + user + "@" + s.Addr + "?db=3&protocol=2&client_name=app&pool_size=10&read_timeout=-1&dial_timeout=3s",
+		"redis://" + s.Addr + "?password=" + url.QueryEscape(secret) + "&socket_timeout=0.5&decode_responses=True",
+		"redis://trusted@" + s.Addr,
 	} {
 		d, err := redislock.Open(t.Context(), u, nil)
 		if err != nil {
@@ -92,24 +96,6 @@ func TestOpenRefuses(t *testing.T) {
 			}
 		}
 	})
-	older := listener(t, func(c net.Conn) { // what Redis 6.0 answers to HELLO
-		r := bufio.NewReader(c)
-		for {
-			line, err := r.ReadString('\n')
-			if err != nil {
-				return
-			}
-			switch line = strings.ToUpper(strings.TrimSpace(line)); line {
-			case "HELLO":
-				c.Write([]byte("%7\r\n$6\r\nserver\r\n$5\r\nredis\r\n$7\r\nversion\r\n$6\r\n6.0.16\r\n" +
-					"$5\r\nproto\r\n:3\r\n$2\r\nid\r\n:4\r\n$4\r\nmode\r\n$10\r\nstandalone\r\n" +
-					"$4\r\nrole\r\n$6\r\nmaster\r\n$7\r\nmodules\r\n*0\r\n"))
-			case "CLIENT":
-				c.Write(
-					[]byte("-ERR Unknown subcommand or wrong number of arguments for 'SETINFO'. Try CLIENT HELP.\r\n"))
-			}
-		}
-	})
 	secretURL := url.QueryEscape(secret)
 	for _, c := range []struct{ url, want string }{
 		{"redis://:wrong" + secretURL + "@" + s.Addr, "wrong user name or password"},
@@ -119,21 +105,26 @@ func TestOpenRefuses(t *testing.T) {
 		{"redis://:" + secretURL + "@" + web, "no Redis"},
 		{"redis://:" + secretURL + "@" + mute, "deadline exceeded"},
 		{"redis://" + old, "too old"},
-		{"redis://" + older, "version 6.0.16 is too old: locks need Redis 6.2 or Valkey"},
 		{"redis://" + replica.Addr, "read-only replica"},
 		{"redis://" + cluster.Addr, "redis+cluster://"},
 		{"redis://:" + secretURL + "@" + s.Addr + "/99", "out of range"},
 		{"redis://:" + secretURL + "@" + s.Addr + "/orders", "should be a number"},
-		{"redis://:" + secretURL + "@" + s.Addr + "?timeout=3", "parameters"},
+		{"redis://:" + secretURL + "@" + s.Addr + "?timeout=3", `"timeout"`},
 		{"redis://:" + secretURL + "@", "no host"},
 		{"redis://:" + secret + "%zz@" + s.Addr, "special character"},
-		{"redis://worker@" + s.Addr, "no password"},
+		{"redis://worker@" + s.Addr, "wrong user name or password"},
+		{"redis://:" + secretURL + "@" + s.Addr + "?pool_size=many", "pool_size"},
+		{"redis://:" + secretURL + "@" + s.Addr + "?dial_timeout=soon", "dial_timeout"},
+		{"redis://:" + secretURL + "@" + s.Addr + "?protocol=4", "protocol"},
+		{"redis://:" + secretURL + "@" + s.Addr + "?skip_verify=true", "rediss://"},
+		{"redis://:" + secretURL + "@" + s.Addr + "/1?db=2", "two databases"},
+		{"redis+cluster://" + s.Addr + "?db=2", "one database"},
 		{"rediss://:" + secretURL + "@" + mute, "does it speak TLS"},
 		{"unix://:" + secretURL + "@/no/such/socket", "no such file"},
 		{"unix://:" + secretURL + "@", "no absolute path"},
 		{"mysql://root:" + secretURL + "@" + s.Addr, "this scheme"},
-		{"", "no URL"},
-		{":" + secret, "no URL"},
+		{"", "empty"},
+		{":" + secret, "not a URL"},
 	} {
 		ctx, cancel := context.WithTimeout(t.Context(), 500*time.Millisecond)
 		if c.want != "deadline exceeded" {
@@ -210,8 +201,11 @@ func TestOpenOverTLS(t *testing.T) {
 	redistest.Start(t, "--tls-port", port, "--tls-cert-file", certFile, "--tls-key-file", keyFile, "--tls-ca-cert-file",
 		certFile, "--tls-auth-clients", "no")
 	_, err = redislock.Open(t.Context(), "rediss://127.0.0.1:"+port, nil)
-	if err == nil || !strings.Contains(err.Error(), "certificate") {
+	if !errors.Is(err, driver.ErrDenied) || !strings.Contains(err.Error(), "certificate") {
 		t.Errorf("Open of a server with an unknown certificate: %v", err)
+	}
+	for _, query := range []string{"ca=" + certFile, "ssl_ca_certs=" + certFile, "skip_verify=true", "ssl_cert_reqs=none"} {
+		ask(t, open(t, "valkeys://127.0.0.1:"+port+"?"+query, nil), driver.Exclusive, "orders").get().release()
 	}
 }
 

@@ -510,8 +510,8 @@ func TestPermitsMadeByPawl(t *testing.T) {
 	d := openRedisson(t, s.URL, nil)
 	java := newPeer(t, raw)
 	a := ask(t, d, driver.Permits, "pool", permits(2, 2)).get()
-	if ttl := number(t, raw, "PTTL", "pool"); ttl < 86_400_000 || ttl > 86_500_000 {
-		t.Errorf("the semaphore lives for %d ms, right is a day and the TTL", ttl)
+	if ttl := number(t, raw, "PTTL", "pool"); ttl != -1 {
+		t.Errorf("the semaphore expires in %d ms, and Redisson would not extend that", ttl)
 	}
 	if java.initPermits("pool", 5) {
 		t.Error("the semaphore should exist")

@@ -135,7 +135,7 @@ func (prefixHook) rewrite(cmd redis.Cmder) {
 
 func TestExclusionWithAHookThatPrefixesKeys(t *testing.T) {
 	t.Parallel()
-	for _, hook := range []prefixHook{{pipelines: true}} {
+	for _, hook := range []prefixHook{{pipelines: true}, {pipelines: false}} {
 		s := redistest.Start(t)
 		process := func() *pawl.Client {
 			c := clientAt(t, s.Addr)

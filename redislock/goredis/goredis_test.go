@@ -195,7 +195,7 @@ func TestSameLayout(t *testing.T) {
 		keys, _ := raw.Keys(t.Context(), "*").Result()
 		slices.Sort(keys)
 		for _, k := range keys {
-			if strings.HasPrefix(k, "pawl:client:") { // posted, so that it may come later
+			if strings.HasPrefix(k, "pawl:client:") { // written in the background
 				continue
 			}
 			what := raw.Type(t.Context(), k).Val()

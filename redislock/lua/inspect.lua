@@ -1,27 +1,29 @@
 -- Reads all that is known of a name in pawl's own layout.
--- KEYS 1 lock, 2 due, 3 token, 4 line, 5 holds by expiry
--- Replies {limit of a semaphore or 0, waiters, {{place, µs of its arrival}, …},
---   {{kind, id, ms left, token or false, permits, value}, …}, the recorded token or false}.
-local lock, due, token, line, holds = unpack(KEYS)
-local set, time = nil, redis.call('TIME')
---@ token
---@ line
---@ family
---@ places
+-- KEYS request.shared
+-- Replies {limit of a semaphore or 0, number of waiters, the list of queue.list,
+--   {{kind, ID, ms left, token, permits, description, value}, …}, the recorded token}.
+local now, request, tokens, holders = import('now'), import('request'), import('tokens'), import('holders')
+local k = request.keys(request.shared)
+local kind, holds = import('keys').family(k), {}
+local function get(field) return redis.call('HGET', k.lock, field) end
 
-local all, kind = {}, family(lock)
-local fields = string.find(kind, ':', 1, true) and {} or redis.call('HGETALL', lock)
-local function get(field) return redis.call('HGET', lock, field) end
+local fields = string.find(kind, ':', 1, true) and {} or redis.call('HGETALL', k.lock)
 for i = 1, #fields, 2 do
   local id, value = fields[i], fields[i + 1]
-  local till = tonumber(redis.call('ZSCORE', holds, id) or nil)
-  if till and till > ms then
+  local expiry = tonumber(redis.call('ZSCORE', k.expiries, id) or '')
+  if expiry and expiry > now.ms then
     local weight, first = string.match(value, '^(%d+) (%d+)$')
     local writes = kind == 'read' and weight == get('limit')
-    all[#all + 1] = {writes and 'write' or kind, id, till - ms, first, writes and 1 or weight}
-  elseif not till and string.find(id, ':', 1, true) then
-    all[#all + 1] = {kind, id, redis.call('PTTL', lock), stamped(value) or false, 1, get('value')}
+    holds[#holds + 1] = {writes and 'write' or kind, id, expiry - now.ms, first or false, not writes and weight or 1,
+      holders.get(k, id, true)}
+  elseif not expiry and string.find(id, ':', 1, true) then
+    holds[#holds + 1] = {kind, id, redis.call('PTTL', k.lock), tokens.stamped(value) or false, 1, holders.get(k, id),
+      get('value')}
   end
 end
-local waiters, places = living({}, 0)
-return {kind == 'permits' and get('limit') or 0, waiters, places, all, select(3, recorded()) or false}
+local known = {['type:none'] = true, exclusive = true, read = true, permits = true, leader = true, once = true}
+if #holds == 0 and not known[kind] then -- what cannot be read counts as held
+  holds[1] = {kind, 'unknown', redis.call('PTTL', k.lock), false, 1}
+end
+local waiters, count = import('queue').list(k, {}, 0)
+return {kind == 'permits' and get('limit') or 0, count, waiters, holds, tokens.first(k) or false}

@@ -3,10 +3,10 @@
 // RedisLockRegistry, ShedLock and the like: whoever computes the same key on the same server is excluded.
 // docs/redis.md says what each of them shares.
 //
-// Nobody queues in this layout, and hardly anybody but pawl tells of a release. pawl's waiters are told by pawl's
-// holders, and look every 10 to 250 ms for the others'.
+// Nobody queues in this layout, and hardly anybody but pawl publishes a release. pawl's waiters are notified by pawl's
+// holders, and poll every 10 to 250 ms for the others'.
 //
-// Some clients (ShedLock unless told otherwise) delete or overwrite a lock that they lost long ago; the holder is told
+// Some clients (ShedLock unless told otherwise) delete or overwrite a lock that they lost long ago; the holder is notified
 // at its next renewal. A key without expiry counts as held.
 package plain
 
@@ -20,6 +20,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/redis/rueidis"
 
@@ -34,23 +35,23 @@ import (
 var files embed.FS
 
 var (
-	take  = server.Load(files, "take")
-	end   = server.Load(files, "end")
-	renew = server.Load(files, "renew")
-	raise = server.Load(files, "raise")
-	show  = server.Load(files, "show")
+	acquire = server.Load(files, "acquire")
+	release = server.Load(files, "release").WithReceipt()
+	renew   = server.Load(files, "renew")
+	raise   = server.Load(files, "raise")
+	inspect = server.Load(files, "inspect")
 )
 
 var invalid, millis, number = server.Invalid, server.Millis, server.Number
 
-// Options change how a Driver uses its store. The zero value, like nil, is the default.
+// Options change how a Driver uses Redis. The zero value, like nil, is the default.
 type Options struct {
 	// Prefix is put before every name, such as "mutex:" for redis-semaphore, or "job-lock:default:" for ShedLock. The
 	// default is none: the name is the key.
 	Prefix string
 
 	// SpringRegistry is the registry key of a Spring RedisLockRegistry (without Prefix, if that is set too). It is put
-	// before every name with a colon, and each release is told to Spring's waiters, in the way of all its versions.
+	// before every name with a colon, and each release is published for Spring's waiters, in the way of all its versions.
 	SpringRegistry string
 
 	// Fenced gives each hold a token, counted in a key beside the lock. Only pawl's clients count there: a hold of any
@@ -59,7 +60,10 @@ type Options struct {
 	// By default tokens are 0.
 	Fenced bool
 
-	// Logger is told once when the server allows no messages. Default slog.Default().
+	// NoMessages and NoMerging are as in redislock.Options.
+	NoMessages, NoMerging bool
+
+	// Logger gets one warning when the server allows no messages. Default slog.Default().
 	Logger *slog.Logger
 }
 
@@ -75,8 +79,9 @@ type common = holds.Driver
 
 // layout is the holds.Layout of plain strings.
 type layout struct {
-	prefix, spring  string
-	fenced, cluster bool
+	prefix, spring string
+	fenced         bool
+	s              *server.Server
 }
 
 // New makes a driver over a client, which stays the caller's: Close leaves it as it is. It does no I/O.
@@ -97,28 +102,33 @@ func Open(ctx context.Context, rawURL string, opts *Options) (*Driver, error) {
 	if t.Layout != "" && t.Layout != "plain" {
 		return nil, invalid("the URL names another layout than plain, which package redislock opens")
 	}
-	client, err := t.Open(ctx)
+	o := cmp.Or(opts, &Options{})
+	s, err := t.Open(ctx, o.forServer(nil))
 	if err != nil {
 		return nil, err
 	}
-	return build(client, nil, true, opts), nil
+	return newDriver(s, o), nil
 }
 
 // Over is New for another library than rueidis; bad, if not nil, is what is wrong with the client. It is for modules of
 // this tree, such as goredis, since the interface is internal.
 func Over(client wire.Client, bad error, opts *Options) *Driver {
-	return build(client, bad, false, opts)
+	o := cmp.Or(opts, &Options{})
+	return newDriver(server.New(client, o.forServer(bad)), o)
 }
 
-func build(client wire.Client, bad error, own bool, opts *Options) *Driver {
-	o := cmp.Or(opts, &Options{})
-	s := server.New(client, server.Options{Bad: bad, Own: own, Logger: o.Logger})
-	d := &Driver{s: s, layout: layout{prefix: o.Prefix, fenced: o.Fenced, cluster: s.Cluster}}
+func (o *Options) forServer(bad error) server.Options {
+	return server.Options{Bad: bad, Prefix: "pawl:", AnyVersion: true, NoMerging: o.NoMerging, NoMessages: o.NoMessages,
+		Logger: o.Logger}
+}
+
+func newDriver(s *server.Server, o *Options) *Driver {
+	d := &Driver{s: s, layout: layout{prefix: o.Prefix, fenced: o.Fenced, s: s}}
 	if o.SpringRegistry != "" {
 		d.layout.spring = o.Prefix + o.SpringRegistry
 		d.layout.prefix = d.layout.spring + ":"
 	}
-	d.common = holds.New(s, &d.layout, 0)
+	d.common = holds.New(s, &d.layout)
 	return d
 }
 
@@ -140,7 +150,7 @@ func (l *layout) Check(h driver.Hold) error {
 		return fmt.Errorf("redislock: kind %s in the layout of plain strings: %w", h.Kind, errors.ErrUnsupported)
 	case strings.HasPrefix(l.prefix+h.Name, "pawl:"):
 		return invalid("keys that begin with pawl: are pawl's own; choose another name or a Prefix")
-	case l.cluster && !server.OneSlot(l.prefix+h.Name):
+	case l.s.Sharded() && !server.OneSlot(l.prefix+h.Name):
 		return invalid("the keys of %q would be on different nodes of a Redis Cluster, because of its braces", h.Name)
 	}
 	return driver.CheckName(h.Name)
@@ -154,7 +164,7 @@ func own(what, key string) string {
 	return "pawl:" + what + ":{" + key + "}"
 }
 
-// keys returns the lock, the mark that refuses a late request of this hold, and with Fenced the tokens.
+// keys returns the lock, the key that bars a late request of this hold, and with Fenced the tokens.
 func (l *layout) keys(h *driver.Hold) []string {
 	key := l.prefix + h.Name
 	keys := []string{key, own("gone", key) + ":" + value(h.ID)}
@@ -164,13 +174,15 @@ func (l *layout) keys(h *driver.Hold) []string {
 	return keys
 }
 
-// channels returns where a release is told to Spring's waiters, and where pawl's listen: the last one.
+// channels returns where a release is published for Spring's waiters, and where pawl's listen: the last one.
 func (l *layout) channels(key string) []string {
 	if l.spring != "" {
 		return []string{l.spring + "-channel", l.spring + "-channel:" + key}
 	}
 	return []string{"pawl:free:" + key}
 }
+
+func (l *layout) TTL(h *driver.Hold) time.Duration { return h.TTL }
 
 func (l *layout) Span(_ *driver.Request, want int) (int, string) {
 	if !l.fenced {
@@ -179,19 +191,20 @@ func (l *layout) Span(_ *driver.Request, want int) (int, string) {
 	return want, ""
 }
 
-func (l *layout) Take(r *driver.Request, span int) server.Request {
-	args := []string{value(r.ID), millis(r.TTL), strconv.Itoa(span)}
-	return server.Request{Script: take, Keys: l.keys(&r.Hold), Args: args}
+func (l *layout) Acquire(r *driver.Request, a holds.Attempt) server.Request {
+	args := []string{value(r.ID), millis(r.TTL), strconv.Itoa(a.Span)}
+	return server.Request{Script: acquire, Keys: l.keys(&r.Hold), Args: args}
 }
 
-func (l *layout) End(e holds.Ending) server.Request {
-	keys, news := l.keys(&e.Hold), ""
-	if e.Robbed {
-		news = "-" + e.ID
+func (l *layout) Release(e holds.Release) server.Request {
+	keys, message := l.keys(&e.Hold), ""
+	if e.NotifyHolder {
+		message = "-" + e.ID
 	}
-	args := []string{value(e.ID), number(e.Token), millis(e.Keep), kept(e.ID), millis(e.Refuse),
-		holds.Channels + holds.Client(e.ID), news}
-	return server.Request{Script: end, Keys: keys, Args: append(args, l.channels(keys[0])...)}
+	args := []string{value(e.ID), number(e.Token), millis(e.Keep), kept(e.ID), millis(e.Bar),
+		holds.Channel(e.ID), message}
+	return server.Request{Script: release, Keys: keys, Args: append(args, l.channels(keys[0])...),
+		Slot: own("gone", keys[0])}
 }
 
 func (l *layout) Renew(h *driver.Hold) server.Request {
@@ -210,6 +223,6 @@ func (l *layout) Waiting(r *driver.Request) holds.Waiting {
 	return holds.Waiting{Channels: all[len(all)-1:]}
 }
 
-func (l *layout) Holder(_ context.Context, r *driver.Request, value string) driver.HeldBy {
+func (l *layout) Holder(_ context.Context, r *driver.Request, value, _ string) driver.HeldBy {
 	return driver.HeldBy{Hold: driver.Hold{Kind: driver.Exclusive, Name: r.Name, ID: owner(value), Permits: 1}}
 }

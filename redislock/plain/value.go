@@ -17,8 +17,8 @@ import (
 )
 
 // What a key holds is new for each hold, of fixed length, so that it is never the beginning of another one, and made of
-// letters and digits: "p", the client's UUID and the number of the hold, both in hex. So a look at the key shows whose
-// it is. Clients of other makes take it for the random text that they use themselves.
+// letters and digits: "p", the client's UUID and the number of the hold, both in hex. So the key shows whose
+// it is. Other clients take it for the random text that they use themselves.
 const (
 	valueOurs = "p"
 	valueKept = "k" // nobody's: the name stays taken for a while
@@ -72,7 +72,7 @@ func (d *Driver) Inspect(ctx context.Context, name string) (driver.Record, error
 		return out, err
 	}
 	keys := slices.Delete(d.layout.keys(&h), 1, 2)
-	msg, err := d.s.Do(ctx, server.Request{Script: show, Keys: keys})
+	msg, err := d.s.Do(ctx, server.Request{Script: inspect, Keys: keys})
 	if err != nil || msg.Value == nil {
 		return out, err
 	}

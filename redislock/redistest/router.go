@@ -7,6 +7,7 @@ import (
 	"io"
 	"net"
 	"strings"
+	"sync/atomic"
 	"testing"
 )
 
@@ -17,6 +18,12 @@ type Route func(args []string) (addr, reply string)
 // StartRouter starts a proxy that reads commands and passes each to the server that route names. It speaks RESP2 and,
 // like most such proxies, refuses HELLO, CLIENT and pub/sub. It returns its address, and ends with the test.
 func StartRouter(t testing.TB, route Route) string {
+	t.Helper()
+	return serve(t, func(conn net.Conn) { serveRoutes(conn, route) })
+}
+
+// serve listens on loopback until the test ends, and calls handle for each connection.
+func serve(t testing.TB, handle func(net.Conn)) string {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -29,7 +36,7 @@ func StartRouter(t testing.TB, route Route) string {
 			if err != nil {
 				return
 			}
-			go serveRoutes(conn, route)
+			go handle(conn)
 		}
 	}()
 	return l.Addr().String()
@@ -108,3 +115,34 @@ func readValue(r *bufio.Reader) (raw string, texts []string, err error) {
 	}
 	return raw, texts, err
 }
+
+// Address stands for a DNS name or a load balancer: new connections go to its present server, and open ones stay where
+// they are.
+type Address struct {
+	Addr   string
+	target atomic.Pointer[Server]
+}
+
+// StartAddress returns an Address that leads to s. It ends with the test.
+func StartAddress(t testing.TB, s *Server) *Address {
+	t.Helper()
+	a := &Address{}
+	a.MoveTo(s)
+	a.Addr = serve(t, func(client net.Conn) {
+		defer client.Close()
+		server, err := net.Dial("tcp", a.target.Load().Addr)
+		if err != nil {
+			return
+		}
+		defer server.Close()
+		go func() {
+			io.Copy(client, server)
+			client.Close()
+		}()
+		io.Copy(server, client)
+	})
+	return a
+}
+
+// MoveTo sends new connections to s.
+func (a *Address) MoveTo(s *Server) { a.target.Store(s) }

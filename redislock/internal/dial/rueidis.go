@@ -1,99 +1,193 @@
-// Package dial connects pawl to Redis by rueidis: a client of the caller's, or one of its own for a URL.
+// Package dial connects pawl to Redis through rueidis: over the caller's client, or over one of its own for a URL.
 package dial
 
 import (
 	"context"
 	"errors"
+	"fmt"
 	"maps"
 	"net"
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/redis/rueidis"
 
 	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/task"
 	"github.com/pawl-lock/pawl/redislock/internal/wire"
 )
 
-// client speaks to Redis by rueidis.
+const (
+	avoidSharedFor = 15 * time.Second // longer than rueidis takes to notice a dead connection by its own PING
+	purgeTimeout   = 2 * time.Second
+)
+
+// client is a wire.Client over rueidis.
+//
+// Commands use rueidis's shared connection. rueidis keeps that when it is silent or leads to a replica, and it is the
+// caller's. Then commands are marked as blocking for a while, so that each takes a connection of rueidis's pool.
+//
+// A dedicated connection is only ever closed, never given back: rueidis would send UNSUBSCRIBE on it, and it panics if
+// the server refuses that.
 type client struct {
 	rueidis.Client
-	busy    atomic.Bool  // the connection that a client has in any case
-	shunned atomic.Int64 // until which driver.Instant it is not used
-	idle    atomic.Int32 // about so many were given back to the pool; rueidis does not tell
+	avoidSharedUntil atomic.Int64 // a driver.Instant
+	pooled           atomic.Int32 // pool connections that Do uses now
+	inUse, peak      atomic.Int32 // pool connections in use, and the most since the last Purge
+	owners           slotOwners
 }
 
-// Over makes a client of rueidis fit for a driver. It stays the caller's.
+// Over returns a wire.Client over c, which stays the caller's.
 func Over(c rueidis.Client) wire.Client { return &client{Client: c} }
 
-func (c *client) Cluster() bool { return c.Mode() == rueidis.ClientModeCluster }
+func (c *client) Cluster() bool        { return c.Mode() == rueidis.ClientModeCluster }
+func (c *client) HonorsDeadline() bool { return true }
 
-// Send takes the connection that the client has in any case, or while that is busy one of its pool. So each is used by
-// one at a time, and rueidis writes and reads in this goroutine; it would need others from the first overlap on.
-func (c *client) Send(ctx context.Context, until time.Time, cmds []wire.Command) {
-	free := int64(driver.Now()) >= c.shunned.Load() && c.busy.CompareAndSwap(false, true)
-	if free {
-		defer c.busy.Store(false)
-	} else {
-		defer c.borrow()(cmds)
+func (c *client) Pool(_ context.Context, key string, pipeline bool) string {
+	switch {
+	case !pipeline:
+		return ""
+	case c.Cluster():
+		return "node " + c.owners.guess(c.slot(key))
 	}
-	send(c.Client, !free, bound{ctx, until}, cmds)
+	return "server"
 }
 
-// borrow counts a connection of the pool as taken, and then as given back if it has brought an answer.
-func (c *client) borrow() (done func([]wire.Command)) {
-	if c.idle.Add(-1) < 0 {
-		c.idle.Add(1)
+func (c *client) avoidsShared() bool {
+	until := c.avoidSharedUntil.Load()
+	return until != 0 && int64(driver.Now()) < until
+}
+
+// usePool counts a connection of the pool as in use, until done is called.
+func (c *client) usePool() (done func()) {
+	if n := c.inUse.Add(1); n > c.peak.Load() {
+		c.peak.Store(n)
 	}
-	return func(cmds []wire.Command) {
-		if _, refused := cmds[0].Err.(wire.Refusal); refused || cmds[0].Err == nil {
-			c.idle.Add(1)
+	return func() { c.inUse.Add(-1) }
+}
+
+func (c *client) Do(ctx context.Context, cmd wire.Command) wire.Result {
+	pooled := c.avoidsShared()
+	if pooled {
+		defer c.pooled.Add(-1)
+		if pooled = c.pooled.Add(1) <= wire.MaxInFlight; pooled {
+			defer c.usePool()()
 		}
 	}
+	built, err := c.build(cmd, pooled)
+	if err != nil {
+		return wire.Result{Err: err}
+	}
+	result := c.result(c.Client.Do(ctx, built))
+	if pooled {
+		c.evictReplica(ctx, result.Err)
+	}
+	return result
 }
 
-// Suspect keeps to the pool for a while. A shared connection that is silent ends only when rueidis's own PING fails.
-func (c *client) Suspect() (int, int) {
-	c.shunned.Store(int64(driver.Now().Add(15 * time.Second)))
-	return int(c.idle.Load()), 0
-}
-
-func send(c rueidis.CoreClient, pool bool, ctx bound, cmds []wire.Command) {
-	if len(cmds) == 1 {
-		cmds[0].Reply, cmds[0].Err = result(c.Do(ctx, build(c.B(), &cmds[0], pool)))
+// evictReplica closes the pool connection that was last given back, if err says that it leads to a replica.
+func (c *client) evictReplica(ctx context.Context, err error) {
+	if refusal, ok := err.(wire.Refusal); !ok || !strings.Contains(string(refusal), "READONLY") || c.Cluster() {
 		return
+	}
+	taken := make(chan struct{})
+	go func() { // Dedicate dials if the pool is empty by now, and takes no context
+		conn, _ := c.Dedicate()
+		close(taken)
+		conn.Close()
+	}()
+	select {
+	case <-taken:
+	case <-ctx.Done():
+	}
+}
+
+func (c *client) Pipeline(ctx context.Context, addr string, cmds []wire.Command) []wire.Result {
+	// WAIT would block the shared connection. A single command checks the connection that the next WAIT will take.
+	pooled := len(cmds) == 1 || cmds[len(cmds)-1].Name == "WAIT" || c.avoidsShared()
+	if pooled {
+		defer c.usePool()()
 	}
 	built := make([]rueidis.Completed, len(cmds))
-	for i := range cmds {
-		built[i] = build(c.B(), &cmds[i], pool)
+	for i, cmd := range cmds {
+		var err error
+		if built[i], err = c.build(cmd, pooled); err != nil {
+			return []wire.Result{{Err: err}}
+		}
 	}
-	for i, r := range c.DoMulti(ctx, built...) {
-		cmds[i].Reply, cmds[i].Err = result(r)
+	node, keyed := c.Client, slices.IndexFunc(cmds, func(cmd wire.Command) bool { return len(cmd.Keys) > 0 })
+	if c.Cluster() { // its DoMulti would redirect the script, and leave WAIT behind
+		var err error
+		if node, addr, err = c.node(ctx, addr, cmds[keyed].Keys[0]); err != nil {
+			return []wire.Result{{Err: wire.Unsent{Why: err}}}
+		}
 	}
+	results := make([]wire.Result, len(cmds))
+	for i, r := range node.DoMulti(ctx, built...) {
+		results[i] = c.result(r)
+	}
+	if c.Cluster() && keyed == 0 {
+		c.owners.learn(c.slot(cmds[0].Keys[0]), addr, results[0].Err)
+	} else if pooled {
+		c.evictReplica(ctx, results[keyed].Err)
+	}
+	return results
 }
 
-// Do relies on rueidis for MOVED and ASK. rueidis gives a request up when a context is cancelled, but closes the
-// connection when its deadline passes, so the deadline becomes a cancellation.
-func (c *client) Do(ctx context.Context, until time.Time, cmd wire.Command) (wire.Reply, error) {
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
-	defer time.AfterFunc(time.Until(until), cancel).Stop()
-	return result(c.Client.Do(ctx, build(c.B(), &cmd, false)))
+// node returns the node at addr, or with "" one that may have key.
+func (c *client) node(ctx context.Context, addr, key string) (rueidis.Client, string, error) {
+	nodes := c.Client.Nodes()
+	if addr == "" {
+		if addr = c.owners.guess(c.slot(key)); nodes[addr] == nil {
+			for addr = range nodes { // any node redirects to the right one
+				break
+			}
+		}
+	}
+	if nodes[addr] == nil { // rueidis learns of a node by following a redirect itself
+		c.Client.Do(ctx, c.B().Arbitrary("EXISTS").Keys(key).Build())
+		nodes = c.Client.Nodes()
+	}
+	for known, node := range nodes {
+		if known == addr || strings.HasPrefix(addr, ":") && strings.HasSuffix(known, addr) { // no host: the same one
+			return node, known, nil
+		}
+	}
+	return nil, "", fmt.Errorf("the client does not know the node %s", addr)
 }
 
-func (c *client) Apart(_ string, until time.Time, cmds []wire.Command) {
-	defer c.borrow()(cmds)
-	conn, back := c.Dedicate()
-	send(conn, false, bound{context.Background(), until}, cmds)
-	if cmds[0].Err != nil || cmds[len(cmds)-1].Err != nil { // perhaps the server is the primary no more
-		go conn.Close() // which takes a second if the server is silent
-		return
-	}
-	back()
+func (c *client) slot(key string) uint16 {
+	cmd := c.B().Get().Key(key).Build()
+	return cmd.Slot()
 }
+
+func (c *client) Purge(ctx context.Context, probe wire.Command, stuck bool) {
+	n := int(c.peak.Swap(0))
+	if stuck {
+		c.avoidSharedUntil.Store(int64(driver.Now().Add(avoidSharedFor)))
+	}
+	if stuck || c.Cluster() {
+		n = max(n, 1)
+	}
+	task.Each(make([]struct{}, n), wire.MaxInFlight, func(int, struct{}) {
+		defer c.usePool()()
+		cmd, _ := c.build(probe, true) // it has one key
+		c.evictReplica(ctx, c.result(c.Client.Do(ioDeadline{ctx, time.Now().Add(purgeTimeout)}, cmd)).Err)
+	})
+}
+
+// ioDeadline is a context whose deadline applies to the connection only. rueidis reads the slot table again after a
+// timeout, but not if the context has ended.
+type ioDeadline struct {
+	context.Context
+	at time.Time
+}
+
+func (d ioDeadline) Deadline() (time.Time, bool) { return d.at, true }
 
 // Addr returns the address of the one server, or of the primary that the client knows and the replica that it reads.
 func (c *client) Addr() string { return strings.Join(slices.Sorted(maps.Keys(c.Client.Nodes())), ",") }
@@ -101,124 +195,102 @@ func (c *client) Addr() string { return strings.Join(slices.Sorted(maps.Keys(c.C
 func (c *client) Nodes(context.Context) ([]wire.Node, error) {
 	var out []wire.Node
 	for _, node := range c.Client.Nodes() {
-		out = append(out, func(ctx context.Context, cmd wire.Command) (wire.Reply, error) {
-			return result(node.Do(ctx, build(node.B(), &cmd, false)))
+		out = append(out, func(ctx context.Context, cmd wire.Command) wire.Result {
+			built, _ := c.build(cmd, false) // it has no keys
+			return c.result(node.Do(ctx, built))
 		})
 	}
 	return out, nil
 }
 
-// build makes a command. What rueidis calls blocking takes a connection of its pool.
-func build(b rueidis.Builder, cmd *wire.Command, pool bool) rueidis.Completed {
-	c := b.Arbitrary(cmd.Name)
+// build builds a command. One that rueidis calls blocking takes a connection of its pool.
+func (c *client) build(cmd wire.Command, pooled bool) (_ rueidis.Completed, err error) {
+	defer func() {
+		if p := recover(); p != nil { // the builder of a cluster client panics at keys of different slots
+			err = wire.Refusal(fmt.Sprint("CROSSSLOT ", p))
+		}
+	}()
+	b := c.B().Arbitrary(cmd.Name)
 	if cmd.Script != "" {
-		c = c.Args(cmd.Script, strconv.Itoa(len(cmd.Keys)))
+		b = b.Args(cmd.Script, strconv.Itoa(len(cmd.Keys)))
 	}
-	if c = c.Keys(cmd.Keys...).Args(cmd.Args...); pool {
-		return c.Blocking()
+	if b = b.Keys(cmd.Keys...).Args(cmd.Args...); pooled {
+		return b.Blocking(), nil
 	}
-	return c.Build()
+	return b.Build(), nil
 }
 
-func result(r rueidis.RedisResult) (wire.Reply, error) {
+func (c *client) result(r rueidis.RedisResult) wire.Result {
 	value, err := r.ToAny()
-	return wire.Reply{Value: value}, problem(err)
+	if errors.Is(err, rueidis.ErrClosing) && c.closed() {
+		return wire.Result{Err: fmt.Errorf("the rueidis client was closed (%w): %w", err, driver.ErrInvalid)}
+	}
+	return wire.Result{Reply: wire.Reply{Value: value}, Err: classify(err)}
 }
 
-func problem(err error) error {
-	var op *net.OpError
-	switch refusal, ok := rueidis.IsRedisErr(err); {
-	case err == nil || rueidis.IsRedisNil(err):
+// closed reports whether ErrClosing means that the client was closed, and not only the connections to one server.
+func (c *client) closed() bool {
+	ctx, cancel := context.WithTimeout(context.Background(), 100*time.Millisecond)
+	defer cancel()
+	if c.Mode() == rueidis.ClientModeSentinel { // it also closes those to a demoted primary before it knows the next
+		return false
+	}
+	for _, node := range c.Client.Nodes() {
+		if !errors.Is(node.Do(ctx, node.B().Ping().Build()).Error(), rueidis.ErrClosing) {
+			return false
+		}
+	}
+	return true
+}
+
+// classify returns err as wire.Result describes it.
+func classify(err error) error {
+	if err == nil || rueidis.IsRedisNil(err) {
 		return nil
-	case ok:
+	}
+	if refusal, ok := rueidis.IsRedisErr(err); ok {
 		return wire.Refusal(refusal.Error())
-	case errors.Is(err, rueidis.ErrNoSlot) || errors.As(err, &op) && op.Op == "dial":
+	}
+	if op, ok := errors.AsType[*net.OpError](err); ok && op.Op == "dial" || errors.Is(err, rueidis.ErrNoSlot) {
 		return wire.Unsent{Why: err}
 	}
 	return err
 }
 
-// bound is a context with a deadline that costs no timer unless somebody waits for it. rueidis does so only when its
-// connection is not on the synchronous path.
-type bound struct {
-	context.Context
-	at time.Time
+// slotOwners remembers which node has answered for which slot, since rueidis does not expose its slot table.
+type slotOwners struct {
+	mu    sync.Mutex
+	slots []uint16 // sorted
+	addrs []string
 }
 
-func (b bound) Deadline() (time.Time, bool) { return b.at, true }
-
-func (b bound) Err() error {
-	if time.Now().Before(b.at) {
-		return nil
+// guess returns the owner of the nearest slot that is known, or "". Nodes own ranges of slots.
+func (o *slotOwners) guess(slot uint16) string {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	i, _ := slices.BinarySearch(o.slots, slot)
+	if i == len(o.slots) || i > 0 && slot-o.slots[i-1] < o.slots[i]-slot {
+		i--
 	}
-	return context.DeadlineExceeded
-}
-
-func (b bound) Done() <-chan struct{} {
-	done := make(chan struct{})
-	time.AfterFunc(time.Until(b.at), func() { close(done) })
-	return done
-}
-
-// subscription is a connection that subscribes.
-type subscription struct {
-	rueidis.DedicatedClient
-	stale func() bool // the Sentinels have named another primary since it was made
-	lost  <-chan error
-}
-
-func (c *client) Listen(l wire.Listener) wire.Subscription {
-	at := c.Addr()
-	conn, _ := c.Dedicate()
-	e := &subscription{DedicatedClient: conn}
-	e.stale = func() bool { return c.Mode() == rueidis.ClientModeSentinel && c.Addr() != at }
-	e.lost = e.SetPubSubHooks(rueidis.PubSubHooks{
-		OnMessage: func(m rueidis.PubSubMessage) { l.Message(m.Channel, m.Message) },
-		OnSubscription: func(s rueidis.PubSubSubscription) {
-			if s.Kind == "subscribe" {
-				l.On(s.Channel)
-			}
-		},
-	})
-	return e
-}
-
-func (e *subscription) Subscribe(ctx context.Context, channels ...string) error {
-	if e.stale() {
-		return net.ErrClosed
+	if i < 0 {
+		return ""
 	}
-	return problem(e.Do(ctx, e.B().Subscribe().Channel(channels...).Build()).Error())
+	return o.addrs[i]
 }
 
-func (e *subscription) Unsubscribe(ctx context.Context, channels ...string) error {
-	return unsubscribe(ctx, e, e.B().Unsubscribe().Channel(channels...).Build())
-}
-
-// unsubscribe asks first whether the server serves: rueidis 1.0.79 panics if it says BUSY or MISCONF to this command.
-func unsubscribe(ctx context.Context, c rueidis.CommandClient, cmd rueidis.Completed) error {
-	if err := c.Do(ctx, c.B().Ping().Build()).Error(); err != nil {
-		return problem(err)
+// learn records what the node at addr has answered for a slot.
+func (o *slotOwners) learn(slot uint16, addr string, err error) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	refusal, refused := err.(wire.Refusal)
+	i, found := slices.BinarySearch(o.slots, slot)
+	switch {
+	case err != nil && (!refused || strings.Contains(string(refusal), "READONLY")): // it may have failed over
+		o.slots, o.addrs = nil, nil
+	case err != nil:
+	case found:
+		o.addrs[i] = addr
+	default:
+		o.slots, o.addrs = slices.Insert(o.slots, i, slot), slices.Insert(o.addrs, i, addr)
 	}
-	return problem(c.Do(ctx, cmd).Error())
-}
-
-func (e *subscription) Lost() <-chan error { return e.lost }
-
-func (c *client) ListenShard(ctx context.Context, channel string, l wire.Listener) error {
-	hook := rueidis.WithOnSubscriptionHook(ctx, func(s rueidis.PubSubSubscription) {
-		if s.Kind == "ssubscribe" {
-			l.On(s.Channel)
-		}
-	})
-	hook = rueidis.WithOnReceiveReturnHook(hook, func(err error, c rueidis.CommandClient) error {
-		if ctx.Err() != nil {
-			limit, cancel := context.WithTimeout(context.Background(), time.Second)
-			defer cancel()
-			unsubscribe(limit, c, c.B().Sunsubscribe().Channel(channel).Build()) // or else the connection has gone
-		}
-		return err
-	})
-	return problem(c.Receive(hook, c.B().Ssubscribe().Channel(channel).Build(), func(m rueidis.PubSubMessage) {
-		l.Message(m.Channel, m.Message)
-	}))
 }

@@ -17,16 +17,25 @@ import (
 	"github.com/pawl-lock/pawl/redislock/internal/wire"
 )
 
-// place is one contender. Calls on it never overlap.
-type place struct {
+const (
+	maxPoll = 500 * time.Millisecond // between the attempts of a waiter in a queue that receives no messages
+
+	// A waiter that polls keeps the lock idle until its next attempt. Unless it keeps its order, others may overtake it
+	// until it has waited for this long.
+	starving = time.Second
+)
+
+// waiter is a driver.Place. Calls on it never overlap.
+type waiter struct {
 	d *Driver
 	r driver.Request
 
-	inLine   bool // may be in line
-	open     bool // a request may be under way, or have won something
-	over     bool // left
-	polls    int
-	unlisten func() // ends listening to the channels of the name; nil: it has not begun
+	since   driver.Instant // of its first refusal
+	queued  bool           // it may be in the queue
+	pending bool           // a request may be in flight, or may have been granted
+	left    bool
+	polls   int
+	stop    func() // stops listening to the channels of the name; nil: it does not listen
 }
 
 // Enter makes a place. It does no I/O.
@@ -34,197 +43,237 @@ func (d *Driver) Enter(ctx context.Context, r driver.Request) (driver.Place, err
 	if err := cmp.Or(d.s.Life.Ready(ctx), r.Check(), d.layout.Check(r.Hold)); err != nil {
 		return nil, err
 	}
-	r.Value = bytes.Clone(r.Value)
-	return &place{d: d, r: r}, nil
+	r.Value, r.TTL = bytes.Clone(r.Value), d.layout.TTL(&r.Hold)
+	return &waiter{d: d, r: r}, nil
 }
 
-// Try makes one attempt. A place that waits is in line before it listens, and asks once more after it listens, so that
-// no release falls between.
-func (p *place) Try(ctx context.Context, span int) (driver.Grant, error) {
+// Try makes one attempt. A waiter is in the queue before it listens, and tries once more when it listens, so that no
+// release falls between.
+func (w *waiter) Try(ctx context.Context, span int) (driver.Grant, error) {
 	switch {
-	case p.over:
+	case w.left:
 		return driver.Grant{}, task.ErrLeft
 	case span < 1:
 		return driver.Grant{}, server.Invalid("a grant has at least one token, not %d", span)
 	}
-	d, id := p.d, p.r.ID
-	channel := d.news.channel(id)
-	if p.r.Wait {
-		d.news.wait(id, p.r.Notify)
+	d, id, live := w.d, w.r.ID, true
+	if w.r.Wait {
+		live = d.dispatcher.addWaiter(id, w.r.Notify)
 	}
-	live := !p.r.Wait || d.s.Live(channel)
-	g, err := p.attempt(ctx, span)
-	if p.r.Wait && errors.Is(err, driver.ErrHeld) {
-		w := d.layout.Waiting(&p.r)
-		if p.inLine = w.Alive > 0; p.unlisten == nil && w.Channels != nil {
-			p.unlisten, live = d.s.Listen(func(message string) {
-				if message != "" {
-					d.news.later(id, 0)
-				}
-			}, w.Sharded, w.Channels...), false
+	g, err := w.attempt(ctx, span, live)
+	if w.r.Wait && errors.Is(err, driver.ErrHeld) {
+		how := d.layout.Waiting(&w.r)
+		if w.queued = how.Alive > 0; w.since == 0 {
+			w.since = driver.Now()
+			d.s.AddWaiters(1)
 		}
-		if !live && d.s.Await(ctx, append(w.Channels, channel)...) {
+		d.dispatcher.subscribe(id)
+		if w.stop == nil && how.Channels != nil {
+			live = false
+			w.stop = d.s.Listen(func(message string) {
+				if message != "" {
+					d.dispatcher.notifyLater(id, 0)
+				}
+			}, how.Sharded, how.Channels...)
+		}
+		if live = live && d.s.Live(how.Channels...); !live && d.s.Await(ctx, append(how.Channels, Channel(id))...) {
 			live = true
-			g, err = p.attempt(ctx, span)
+			g, err = w.attempt(ctx, span, live)
 		}
 		if held, ok := errors.AsType[*driver.HeldError](err); ok {
-			p.rest(held, w.Alive, live && d.s.Deaf() == nil)
+			w.scheduleRetry(held, how.Alive, live && d.s.PubSubErr() == nil)
 			return g, err
 		}
 	}
-	if err == nil || !p.inLine && !p.open { // there will be no Leave
-		p.silence()
+	if err == nil || !w.queued && !w.pending { // there will be no Leave
+		w.stopListening()
 	}
 	return g, err
 }
 
-// rest says when a waiting place is to look again, though nobody calls it.
-func (p *place) rest(e *driver.HeldError, alive time.Duration, hears bool) {
-	again, first, last := alive/3, 100*time.Millisecond, 500*time.Millisecond
-	if alive == 0 { // other clients of such a layout tell nobody
-		hears, first, last = false, 10*time.Millisecond, 250*time.Millisecond
+// scheduleRetry sets when the waiter tries again without being notified.
+func (w *waiter) scheduleRetry(e *driver.HeldError, alive time.Duration, notified bool) {
+	again, first, last := alive/3, 100*time.Millisecond, maxPoll
+	if alive == 0 { // other clients of such a layout publish nothing
+		notified, first, last = false, 10*time.Millisecond, 250*time.Millisecond
 	}
-	if !hears {
-		most := min(first<<min(p.polls, 5), last)
+	if !notified {
+		most := min(first<<min(w.polls, 5), last)
 		again = most/2 + rand.N(most/2)
-		p.polls++
+		w.polls++
 	}
 	if e.Again = min(cmp.Or(e.Again, again), again); e.Remaining > 0 && e.Remaining < e.Again {
 		e.Again = e.Remaining + time.Millisecond
 	}
 }
 
-// attempt asks the store once.
-func (p *place) attempt(ctx context.Context, span int) (driver.Grant, error) {
-	d, r := p.d, &p.r
-	span, line := d.layout.Span(r, span)
-	if line != "" { // others may want it before its grant is heard of
-		d.news.hold(r, hold{line: line, asked: true})
+// describe returns what the queue must know of the waiter. live says that its subscription is.
+func (w *waiter) describe(span int, live bool) Attempt {
+	const step = 20 * time.Millisecond // only requests with equal arguments are merged
+	a := Attempt{Span: span}
+	if !w.r.Wait {
+		return a
 	}
-	req := d.layout.Take(r, span)
-	req.Limit, req.Replicas = r.TTL, d.replicas
-	before := p.open
-	p.open = true
+	a.Grace = min((2 * w.d.s.RTT()).Round(step), 2*time.Second)
+	if w.d.s.PubSubErr() != nil {
+		ordered := w.r.Kind == driver.Fair || w.r.Kind == driver.Leader
+		a.Polls = ordered || w.since != 0 && driver.Now().Sub(w.since) > starving
+	} else {
+		a.Polls = !live
+	}
+	if a.Polls {
+		a.Grace += maxPoll + 100*time.Millisecond
+	}
+	return a
+}
+
+// attempt sends one request.
+func (w *waiter) attempt(ctx context.Context, span int, live bool) (driver.Grant, error) {
+	d, r := w.d, &w.r
+	span, queue := d.layout.Span(r, span)
+	if queue != "" { // others may want it before its grant has arrived
+		d.dispatcher.addHold(r, hold{queue: queue, unconfirmed: true})
+	}
+	request := d.layout.Acquire(r, w.describe(span, live))
+	request.Timeout, request.Replicate = r.TTL, true
+	wasPending := w.pending
+	w.pending = true
 	g := driver.Grant{Sent: driver.Now(), TTL: r.TTL, Span: span}
-	a, err := d.s.Do(ctx, req)
-	if few, _ := errors.AsType[*server.FewError](err); err == nil || few != nil {
-		err = p.read(ctx, req.Keys[0], a.Reply, &g)
-		if err == nil && few != nil {
-			err = p.giveBack(ctx, g.Token, few)
+	response, err := d.s.Do(ctx, request)
+	// A script that fails for good, at a missing privilege for one, may have been stopped halfway.
+	halfway := isFinal(err) && !errors.Is(err, driver.ErrNotDone)
+	if unconfirmed, _ := errors.AsType[*server.ReplicationError](err); err == nil || unconfirmed != nil {
+		err = w.decode(ctx, request.Keys[0], response.Reply, &g)
+		if err == nil && unconfirmed != nil {
+			err = w.rollBack(ctx, g.Token, unconfirmed)
 		}
 	}
 	switch {
 	case err == nil:
-		d.news.hold(r, hold{line: line, twice: a.Twice || before})
+		d.dispatcher.addHold(r, hold{queue: queue, resent: response.Resent || wasPending})
 		return g, nil
-	case line != "":
-		d.news.release(r.ID)
+	case queue != "":
+		d.dispatcher.removeHold(r.ID)
 	}
-	if driver.Certain(err) && !errors.Is(err, driver.ErrDenied) { // an ACL may stop a script halfway
-		p.open = before || a.Twice
+	if driver.Certain(err) {
+		w.pending = wasPending || response.Resent || halfway
 	}
-	if waits := r.Wait && errors.Is(err, driver.ErrHeld); a.Twice && !waits { // nobody will leave this place
-		if failed := p.undo(ctx); failed != nil {
+	switch waits := r.Wait && errors.Is(err, driver.ErrHeld); { // otherwise the client may never call Leave
+	case isFinal(err) && w.pending:
+		w.cleanUp(ctx)
+		w.stopListening()
+	case driver.Certain(err) && response.Resent && !waits:
+		if failed := w.cleanUp(ctx); failed != nil {
 			err = fmt.Errorf("redis: a request that was sent twice may still arrive: %v", failed)
 		}
 	}
 	return driver.Grant{}, err
 }
 
-// giveBack ends a hold that too few replicas have got.
-func (p *place) giveBack(ctx context.Context, token int64, why error) error {
-	h := p.r.Hold
+// rollBack releases a hold that too few replicas have confirmed.
+func (w *waiter) rollBack(ctx context.Context, token int64, why *server.ReplicationError) error {
+	h := w.r.Hold
 	h.Token = token
-	if _, err := p.d.finish(ctx, Ending{Hold: h, Leave: true}); err != nil {
-		return fmt.Errorf("%w; it could not be given back: %w", why, err)
+	if _, _, err := w.d.release(ctx, Release{Hold: h, Leave: true}); err != nil {
+		return fmt.Errorf("%w; it could not be released: %v", why, err) // not wrapped: the outcome is unknown
 	}
-	p.inLine = false
+	w.queued = false
+	for _, final := range []error{driver.ErrDenied, driver.ErrInvalid} {
+		if errors.Is(why.Refusal, final) {
+			return fmt.Errorf("%w (%w)", why, final)
+		}
+	}
 	return fmt.Errorf("%w: %w", why, driver.ErrNotDone)
 }
 
-// read reads the answer of a script that takes: a token, or an array that begins with a word.
-func (p *place) read(ctx context.Context, key string, a wire.Reply, g *driver.Grant) error {
-	token := a.String()
-	switch what := a.At(0).String(); what {
+// decode decodes the reply to an acquisition: a token, or an array that begins with a word.
+func (w *waiter) decode(ctx context.Context, key string, reply wire.Reply, g *driver.Grant) error {
+	token := reply.String()
+	switch what := reply.At(0).String(); what {
 	case "again", "new":
 		if what == "again" {
-			g.Span = 1 // what it had at first is not known
+			g.Span = 1 // how many it reserved at first is not known
 		}
-		if token = a.At(1).String(); p.r.Kind == driver.Permits {
-			g.Limit = int(a.At(2).Int())
+		if token = reply.At(1).String(); w.r.Kind == driver.Permits {
+			g.Limit = int(reply.At(2).Int())
 		}
 	case "held":
-		e := &driver.HeldError{Ahead: int(a.At(3).Int()), Again: time.Duration(a.At(2).Int()) * time.Millisecond,
-			Remaining: Remaining(a.At(1).Int())}
-		if owners := a.At(4); owners.Len() > 0 {
-			e.By = p.d.layout.Holder(ctx, &p.r, owners.At(0).String())
+		e := &driver.HeldError{Remaining: Remaining(reply.At(1).Int()), Ahead: int(reply.At(3).Int()),
+			Again: time.Duration(reply.At(2).Int()) * time.Millisecond}
+		if owner, ok := reply.At(4).Value.(string); ok {
+			e.By = w.d.layout.Holder(ctx, &w.r, owner, reply.At(5).String())
 			e.By.Remaining = e.Remaining
-			if v := a.At(5).String(); v != "" {
-				e.By.Value = []byte(v)
+			if value := reply.At(6).String(); value != "" {
+				e.By.Value = []byte(value)
 			}
 		}
 		return e
 	case "done":
-		p.inLine = false
-		return &driver.DoneError{Value: []byte(a.At(2).String()),
-			Remaining: time.Duration(a.At(1).Int()) * time.Millisecond}
+		w.queued = false
+		return &driver.DoneError{Value: []byte(reply.At(2).String()),
+			Remaining: time.Duration(reply.At(1).Int()) * time.Millisecond}
 	case "mismatch":
-		e := &driver.MismatchError{Have: driver.KindOf(a.At(1).String()), Want: p.r.Kind, HaveLimit: int(a.At(2).Int())}
-		if other, ok := strings.CutPrefix(a.At(1).String(), "type:"); ok {
+		have := reply.At(1).String()
+		e := &driver.MismatchError{Have: driver.KindOf(have), Want: w.r.Kind, HaveLimit: int(reply.At(2).Int())}
+		if other, ok := strings.CutPrefix(have, "type:"); ok {
 			return fmt.Errorf("redis key %q belongs to something else (a %s that is no lock of this layout): %w",
 				key, other, e)
 		}
 		return e
-	case "gone": // no ErrNotDone: the same request would fail again, so the client is to ask under a new ID
-		return errors.New("redis: this hold was given up before its request arrived")
+	case "barred": // not ErrNotDone: the same request would fail again, so the client must use a new ID
+		return errors.New("redis: this hold was abandoned before its request arrived")
 	}
 	var err error
 	if g.Token, err = strconv.ParseInt(token, 10, 64); err != nil {
-		return fmt.Errorf("redis: an unknown answer %q", token)
+		return fmt.Errorf("redis: an unknown reply %q", token)
 	}
 	return nil
 }
 
-// Remaining returns what PTTL says. In its last millisecond a key has 0 left, which would mean that it is not known.
+// Remaining converts a reply of PTTL. In its last millisecond a key has 0 left, which would mean that it is not known.
 func Remaining(left int64) time.Duration {
 	switch left {
 	case -2: // there is no key
 		return 0
-	case -1: // for ever
+	case -1: // it never expires
 		return -1
 	}
 	return time.Duration(max(left, 1)) * time.Millisecond
 }
 
-// Leave gives the place up.
-func (p *place) Leave(ctx context.Context) error {
-	p.silence()
-	p.over = true
-	return p.undo(ctx)
+// Leave leaves the queue, and releases whatever a request without a response has acquired.
+func (w *waiter) Leave(ctx context.Context) error {
+	w.stopListening()
+	w.left = true
+	return w.cleanUp(ctx)
 }
 
-// undo takes out of the store whatever the place has there, and bars a request of it that is still on its way.
-func (p *place) undo(ctx context.Context) error {
-	e := Ending{Hold: p.r.Hold, Leave: true}
-	if e.Token = 0; p.open {
-		e.Refuse = p.r.TTL + server.Late
-	} else if !p.inLine {
+// cleanUp removes whatever the waiter has in Redis, and bars a request of it that is still in flight.
+func (w *waiter) cleanUp(ctx context.Context) error {
+	r := Release{Hold: w.r.Hold, Leave: true}
+	if r.Token = 0; w.pending {
+		r.Bar = w.r.TTL + server.Late
+	} else if !w.queued {
 		return nil
 	}
-	_, err := p.d.finish(ctx, e)
+	_, _, err := w.d.release(ctx, r)
 	if err == nil {
-		p.inLine, p.open = false, false
+		w.queued, w.pending = false, false
 	}
 	return err
 }
 
-// silence ends all news for the place.
-func (p *place) silence() {
-	if p.r.Wait {
-		p.d.news.wait(p.r.ID, nil)
+// stopListening ends all notifications of the waiter.
+func (w *waiter) stopListening() {
+	if w.r.Wait {
+		w.d.dispatcher.removeWaiter(w.r.ID)
 	}
-	if p.unlisten != nil {
-		p.unlisten()
-		p.unlisten = nil
+	if w.since != 0 {
+		w.since = 0
+		w.d.s.AddWaiters(-1)
+	}
+	if w.stop != nil {
+		w.stop()
+		w.stop = nil
 	}
 }

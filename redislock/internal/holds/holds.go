@@ -1,10 +1,11 @@
-// Package holds takes, renews and releases holds on Redis, in the same way for every [Layout]. acquire.go takes them,
-// and news.go passes on what other processes tell.
+// Package holds acquires, renews and releases holds on Redis, in the same way for every [Layout]. acquire.go acquires
+// them, and dispatcher.go passes on the messages of other processes.
 package holds
 
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"time"
 
@@ -13,64 +14,73 @@ import (
 	"github.com/pawl-lock/pawl/redislock/internal/server"
 )
 
-// Layout says how holds are written in Redis. Of its requests only script, keys and arguments count.
+// Layout says how holds are written in Redis. Of its requests only script, keys, arguments and slot count.
 type Layout interface {
 	// Check returns why h cannot be in this layout, or nil.
 	Check(h driver.Hold) error
 
-	// Span returns how many of the wanted tokens a hold gets. If its process may keep it for others of its own, line is
-	// the key where other processes wait.
-	Span(r *driver.Request, want int) (span int, line string)
+	// TTL returns the TTL that h is granted, which may be less than it asks for.
+	TTL(h *driver.Hold) time.Duration
 
-	Take(r *driver.Request, span int) server.Request // replies as lock.lua does for one request
-	End(e Ending) server.Request                     // replies 1 if the hold was there
-	Renew(h *driver.Hold) server.Request             // may share a command; replies "1" or "0" for each
-	Raise(h driver.Hold) (server.Request, error)     // gets the token as its last argument; replies as raise.lua does
+	// Span returns how many of the wanted tokens a hold gets. If its process may keep it for hand-offs, queue is the key
+	// where other processes wait.
+	Span(r *driver.Request, want int) (span int, queue string)
 
-	// Waiting returns how a place that was refused waits.
+	Acquire(r *driver.Request, a Attempt) server.Request // replies as acquire_mutex.lua does for one request
+	Release(r Release) server.Request                    // replies 1 or {1} if the hold was there
+	Renew(h *driver.Hold) server.Request                 // may share a command; replies "1" or "0" for each
+	Raise(h driver.Hold) (server.Request, error)         // gets the token as its last argument; replies as raise.lua does
+
+	// Waiting returns how a request that was refused waits.
 	Waiting(r *driver.Request) Waiting
 
-	// Holder returns who stands behind the owner that a refusal names.
-	Holder(ctx context.Context, r *driver.Request, owner string) driver.HeldBy
+	// Holder returns who is behind the owner that a refusal names. who is the description stored with the hold, or "".
+	Holder(ctx context.Context, r *driver.Request, owner, who string) driver.HeldBy
 }
 
-// Waiting is how a place waits.
+// Attempt is what a layout needs to know about one attempt, besides its request.
+type Attempt struct {
+	Span  int
+	Grace time.Duration // how much longer than usual the waiter needs to respond when it is admitted
+	Polls bool          // it receives no messages, so it is not gone although nobody listens for it
+}
+
+// Waiting is how a request waits.
 type Waiting struct {
-	Alive    time.Duration // for how long it counts as alive in the line; 0: there is no line, and it polls
-	Channels []string      // where it hears of releases, besides the channel of its client
+	Alive    time.Duration // for how long it counts as alive in the queue; 0: there is no queue, and it polls
+	Channels []string      // where releases are published, besides the channel of its client
 	Sharded  bool          // in a cluster, by sharded messages too
 }
 
-// Ending is the end of a hold or of a place.
-type Ending struct {
+// Release is the end of a hold or of a wait.
+type Release struct {
 	driver.Hold
 	driver.End
-	Leave  bool          // also leave the line
-	Refuse time.Duration // for how long to refuse requests of this ID that come later
-	Robbed bool          // this driver did not get it, so its holder is to be told
+	Leave        bool          // also leave the queue
+	Bar          time.Duration // for how long to refuse requests of this ID that arrive later
+	NotifyHolder bool          // this driver did not acquire it
 }
 
 // Driver is what the drivers of all layouts have in common.
 type Driver struct {
-	s        *server.Server
-	layout   Layout
-	replicas int // that must confirm a hold
-	news     *news
+	s          *server.Server
+	layout     Layout
+	dispatcher *dispatcher
 }
 
-// New makes a Driver. It does no I/O.
-func New(s *server.Server, l Layout, replicas int) *Driver {
-	d := &Driver{s: s, layout: l, replicas: replicas}
-	d.news = newNews(s, d.Renew)
+// New returns a Driver. It does no I/O.
+func New(s *server.Server, l Layout) *Driver {
+	d := &Driver{s: s, layout: l}
+	d.dispatcher = newDispatcher(s, d.Renew)
 	return d
 }
 
-// finish carries out an Ending. It returns whether there was a hold.
-func (d *Driver) finish(ctx context.Context, e Ending) (bool, error) {
-	r := d.layout.End(e)
-	r.Limit, r.Ends = max(e.TTL, time.Second), true
-	a, err := d.s.Do(ctx, r)
-	return a.Int() == 1 || a.Twice, err // the first request may have done it
+// release sends r, and reports whether the hold was there.
+func (d *Driver) release(ctx context.Context, r Release) (found bool, receipt *server.Receipt, err error) {
+	request := d.layout.Release(r)
+	request.Timeout = max(r.TTL, time.Second)
+	response, err := d.s.Do(ctx, request)
+	return response.Int() == 1 || response.At(0).Int() == 1, response.Receipt, err
 }
 
 // Release ends a hold.
@@ -78,84 +88,122 @@ func (d *Driver) Release(ctx context.Context, h driver.Hold, end driver.End) err
 	if err := d.layout.Check(h); err != nil {
 		return err
 	}
-	mine, known := d.news.release(h.ID)
-	e := Ending{Hold: h, End: end, Robbed: !known}
-	if !known && h.Token == 0 || mine.twice {
-		e.Refuse = h.TTL + server.Late // its request may still be on the way
+	mine, known := d.dispatcher.removeHold(h.ID)
+	r := Release{Hold: h, End: end, NotifyHolder: !known}
+	if !known && h.Token == 0 || mine.resent {
+		r.Bar = h.TTL + server.Late // its request may still be in flight
 	}
-	there, err := d.finish(ctx, e)
-	if err == nil && !there {
-		err = driver.ErrNotHeld
-	} else if err != nil && mine.twice { // the next Release must know that, too
-		d.news.hold(&driver.Request{Hold: h, Notify: func(driver.Signal) {}}, hold{twice: true})
+	found, receipt, err := d.release(ctx, r)
+	switch {
+	case err != nil && known: // the next Release must know all this too
+		if receipt != nil || !driver.Certain(err) {
+			mine.unknown = &unknownRelease{receipt, mine.unknown}
+		}
+		d.dispatcher.addHold(&driver.Request{Hold: h, Notify: func(driver.Signal) {}},
+			hold{resent: mine.resent, unknown: mine.unknown, unconfirmed: true})
+	case err == nil && !found:
+		err = d.settle(ctx, mine.unknown)
 	}
 	return err
 }
 
-// together is how many holds one script renews. It keeps the server busy for about a fifth of a millisecond.
-const together = 128
+// unknownRelease is a list of releases of one hold whose outcome is unknown.
+type unknownRelease struct {
+	receipt *server.Receipt // nil: there is none to read
+	earlier *unknownRelease
+}
+
+// settle returns the result of a release that found no hold. An earlier one may have ended it.
+func (d *Driver) settle(ctx context.Context, last *unknownRelease) error {
+	if last == nil {
+		return driver.ErrNotHeld
+	}
+	err := driver.ErrRevoked
+	for r := last; r != nil; r = r.earlier {
+		applied, known := false, false
+		if r.receipt != nil {
+			applied, known = d.s.Applied(ctx, r.receipt)
+		}
+		if applied {
+			return nil
+		} else if !known {
+			err = driver.ErrNotHeld
+		}
+	}
+	return err
+}
+
+const (
+	maxRenewed  = 128 // holds in one script, which then keeps the server busy for a fraction of a millisecond
+	maxRenewals = 256 // scripts in flight
+)
 
 // renewal is one request for several holds.
 type renewal struct {
 	server.Request
-	of []int
+	indexes []int
 }
 
-// Renew extends holds, many with one request. What is gone is not made again.
+// Renew extends holds, on a single server many with one request. What is gone is not created again.
 func (d *Driver) Renew(ctx context.Context, hs []driver.Hold) []error {
 	errs := make([]error, len(hs))
+	perScript := 1
+	if len(hs) > 1 && d.s.Single(ctx) {
+		perScript = maxRenewed
+	}
 	var all []*renewal
-	merge := len(hs) > 1 && d.s.Merges(ctx)
-	for i := range hs {
-		if errs[i] = d.layout.Check(hs[i]); errs[i] != nil {
+	for i, h := range hs {
+		if errs[i] = d.layout.Check(h); errs[i] != nil {
 			continue
 		}
-		one := d.layout.Renew(&hs[i])
-		if len(all) == 0 || len(all[len(all)-1].of) == together || !merge {
-			all = append(all, &renewal{Request: server.Request{Script: one.Script, Replicas: d.replicas}})
+		one := d.layout.Renew(&h)
+		if len(all) == 0 || all[len(all)-1].Names == perScript {
+			all = append(all, &renewal{Request: server.Request{Script: one.Script, Replicate: true}})
 		}
 		r := all[len(all)-1]
-		r.Limit = max(r.Limit, hs[i].TTL, time.Second)
-		r.Keys, r.Args, r.of = append(r.Keys, one.Keys...), append(r.Args, one.Args...), append(r.of, i)
+		r.Timeout = max(r.Timeout, h.TTL, time.Second)
+		r.Keys, r.Args, r.indexes = append(r.Keys, one.Keys...), append(r.Args, one.Args...), append(r.indexes, i)
+		r.Names++
 	}
-	task.Each(all, len(all), func(_ int, r *renewal) {
-		a, err := d.s.Do(ctx, r.Request) // too few replicas are an error beside an answer
-		there := a.String()
-		for n, i := range r.of {
+	task.Each(all, maxRenewals, func(_ int, r *renewal) {
+		response, err := d.s.Do(ctx, r.Request) // too few replicas are an error beside a response
+		found := response.String()
+		for n, i := range r.indexes {
 			switch errs[i] = err; {
-			case len(there) != len(r.of):
-				errs[i] = cmp.Or(err, fmt.Errorf("redis: %d answers to %d renewals", len(there), len(r.of)))
-			case there[n] != '1':
+			case len(found) != r.Names:
+				errs[i] = cmp.Or(err, fmt.Errorf("redis: %d results for %d renewals", len(found), r.Names))
+			case found[n] != '1':
 				errs[i] = driver.ErrNotHeld
 			case err == nil:
-				d.news.renewed(hs[i].ID, hs[i].TTL)
+				d.dispatcher.renewed(hs[i].ID, hs[i].TTL)
 			}
 		}
 	})
 	return errs
 }
 
-// Attach takes over a hold that another process got.
+// Attach takes over a hold that another process acquired.
 func (d *Driver) Attach(ctx context.Context, r driver.Request) (driver.Grant, error) {
 	if err := cmp.Or(d.s.Life.Bad, d.layout.Check(r.Hold), r.Check()); err != nil {
 		return driver.Grant{}, err
 	}
-	channel := Channels + Client(r.ID)
-	end := d.s.Listen(func(message string) {
+	r.TTL = d.layout.TTL(&r.Hold)
+	channel := Channel(r.ID)
+	stop := d.s.Listen(func(message string) {
 		if message == "-"+r.ID {
-			d.news.hear(message)
+			d.dispatcher.receive(message)
 		} else if h := r.Hold; message == "" { // that message may have been missed
-			h.TTL = looking
-			d.news.check([]driver.Hold{h}, false)
+			h.TTL = checkOnly
+			d.dispatcher.check([]driver.Hold{h}, false)
 		}
 	}, false, channel)
-	d.s.Await(ctx, channel) // so that no end of the hold is missed
+	d.s.Await(ctx, channel) // so that no release of the hold is missed
 	sent := driver.Now()
 	if err := d.Renew(ctx, []driver.Hold{r.Hold})[0]; err != nil {
-		end()
+		stop()
 		return driver.Grant{}, err
 	}
-	d.news.hold(&r, hold{end: end})
+	d.dispatcher.addHold(&r, hold{stop: stop})
 	return driver.Grant{Sent: sent, TTL: r.TTL, Token: r.Token, Span: 1}, nil
 }
 
@@ -168,23 +216,23 @@ func (d *Driver) Raise(ctx context.Context, h driver.Hold, token int64) error {
 	if err != nil {
 		return err
 	}
-	r.Limit, r.Args = max(h.TTL, time.Second), append(r.Args, server.Number(token))
-	a, err := d.s.Do(ctx, r)
+	r.Timeout, r.Args = max(h.TTL, time.Second), append(r.Args, server.Number(token))
+	response, err := d.s.Do(ctx, r)
 	switch {
 	case err != nil:
 		return err
-	case a.Int() == -1:
+	case response.Int() == -1:
 		return server.Invalid("the token %d is more than ten years ahead of the server's clock", token)
-	case a.Int() != 1:
+	case response.Int() != 1:
 		return driver.ErrNotHeld
 	}
 	return nil
 }
 
-// Deaf returns why waiters are not called by messages, or nil if they are.
-func (d *Driver) Deaf() error { return d.s.Deaf() }
+// Deaf returns why waiters poll instead of being notified through pub/sub, or nil if they are notified.
+func (d *Driver) Deaf() error { return d.s.PubSubErr() }
 
-// Incarnation returns the server's run id, and for how long it has run. A cluster is errors.ErrUnsupported.
+// Incarnation returns the server's run ID, and for how long it has run. A cluster is errors.ErrUnsupported.
 func (d *Driver) Incarnation(ctx context.Context) (string, time.Duration, error) {
 	return d.s.Incarnation(ctx)
 }
@@ -192,7 +240,16 @@ func (d *Driver) Incarnation(ctx context.Context) (string, time.Duration, error)
 // Survey returns what an operator should know of the server. A cluster is errors.ErrUnsupported.
 func (d *Driver) Survey(ctx context.Context) (driver.Survey, error) { return d.s.Survey(ctx) }
 
-// Examine is driver.Examiner. It needs the rights to INFO, TIME and CONFIG GET, which locks do not need.
+// Examine is driver.Examiner. It needs the privileges for INFO, TIME and CONFIG GET.
 func (d *Driver) Examine(ctx context.Context, _ time.Duration) []driver.Finding {
-	return d.s.Examine(ctx, d.replicas)
+	return d.s.Examine(ctx)
+}
+
+// Limits is driver.Limiter. Redis's default limit for a string is the only one.
+func (d *Driver) Limits() driver.Limits {
+	return driver.Limits{Result: 512 << 20, Value: 512 << 20, Holder: 512 << 20}
+}
+
+func isFinal(err error) bool {
+	return errors.Is(err, driver.ErrDenied) || errors.Is(err, driver.ErrInvalid)
 }

@@ -1,117 +1,200 @@
 package server
 
 import (
+	"context"
+	"crypto/tls"
 	"errors"
 	"fmt"
+	"net"
 	"strings"
 
 	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/task"
 	"github.com/pawl-lock/pawl/redislock/internal/wire"
 )
 
-// refusals are the server's answers to a request that it did not begin to carry out. A script has no effect either when
-// its first write is refused with one of them.
-var refusals = map[string]string{
+var (
+	errTimeout  = fmt.Errorf("no response in time: %w", context.DeadlineExceeded)
+	errMismatch = errors.New("the reply belongs to another request")
+)
+
+// transients are the refusals that waiting may cure, by their first word. The server has not begun to apply the
+// request. A script has no effect either when its first write is refused with one of them.
+var transients = map[string]string{
 	"BUSY":        "a script keeps the server busy",
 	"LOADING":     "the server is still loading its data",
 	"READONLY":    "the server is a read-only replica; locks need the primary",
+	"REDIRECT":    "the server is a replica; locks need the primary",
 	"OOM":         "the server is out of memory (maxmemory)",
 	"MISCONF":     "the server refuses writes since it cannot save its data",
-	"NOREPLICAS":  "the server refuses writes since too few replicas are in reach",
+	"NOREPLICAS":  "the server refuses writes since too few replicas are connected",
 	"MASTERDOWN":  "the server is a replica that lost its primary",
 	"CLUSTERDOWN": "the cluster is down",
-	"TRYAGAIN":    "the slot is being moved",
+	"TRYAGAIN":    "the slot is migrating",
+	"ASK":         "the slot is migrating",
 	"MOVED":       "the slot is on another node",
-	"ASK":         "the slot is being moved",
-	"CROSSSLOT":   "the keys of this name are on different nodes",
 	"NOSCRIPT":    "the server keeps losing its scripts",
-	"NOAUTH":      "the server wants a password",
-	"WRONGPASS":   "wrong user name or password",
-	"NOPERM":      "the server's user lacks a permission that locks need; package redislock documents an ACL",
 	"UNBLOCKED":   "the request was cancelled on the server",
-	"WRONGTYPE":   "a key of this lock holds something else",
+	"MAXCLIENTS":  "the server has too many connections (maxclients)",
 }
 
-// Refused says in words why a server refuses, by the first word of its answer; nil if that is not known.
-func Refused(text string) error {
-	what, ok := refusals[code(text)]
-	if !ok {
-		return nil
-	}
-	return fmt.Errorf("%s (%s): %w", what, code(text), certain(text))
+const (
+	needsPassword = "the server wants a password"
+	needsACL      = "the server's user lacks a privilege that locks need; ACL LOG at the server says which, " +
+		"and package redislock documents an ACL"
+	needsCluster = "the server is a node of a Redis Cluster; write redis+cluster://host[:port],host[:port], " +
+		"or use a cluster client"
+	oneSlot = "the server refuses keys of different slots in one script; " +
+		"avoid braces in names, or put all locks in one slot with a prefix such as \"{locks}:\""
+)
+
+// finals are the refusals that waiting cannot cure, by a part of their text in lower case. The first match counts.
+var finals = []struct {
+	text, why string
+	is        error
+}{
+	{"noauth", needsPassword, driver.ErrDenied},
+	{"unauthenticated", needsPassword, driver.ErrDenied},
+	{"wrongpass", "wrong user name or password", driver.ErrDenied},
+	{"invalid password", "wrong user name or password", driver.ErrDenied},
+	{"without any password configured", "the server has no password; remove it from the client", driver.ErrDenied},
+	{"no password is set", "the server has no password; remove it from the client", driver.ErrDenied},
+	{"protected mode", "the server is in protected mode; give it a password", driver.ErrDenied},
+	{"noperm", needsACL, driver.ErrDenied},
+	{"user executing the script can't", needsACL, driver.ErrDenied},
+	{"acl failure in script", needsACL, driver.ErrDenied},
+	{"bad lua script", "the service checks the text of scripts; on Alibaba Cloud (Tair) set its parameter " +
+		"script_check_enable to 0", driver.ErrInvalid},
+	{"undeclared key", "the server refuses keys that a script derives; on Dragonfly set " +
+		"--default_lua_flags=allow-undeclared-keys", driver.ErrInvalid},
+	{"crossslot", oneSlot, driver.ErrInvalid},
+	{"same slot", oneSlot, driver.ErrInvalid},
+	{"unknown redis command", "the server lacks a command that the scripts need; it must be Redis 6.2 or later, " +
+		"or Valkey", driver.ErrInvalid},
+	{"unknown command", "the server lacks a command that locks need: it is too old, restricted, or a Sentinel " +
+		"(for which write redis+sentinel://host[:port],host[:port]/primary)", driver.ErrInvalid},
+	{"db index is out of range", "the server has no such database", driver.ErrInvalid},
+	{"wrongtype", "a key of this lock holds something else", driver.ErrInvalid},
+	{"pawl: ", "the lock cannot be granted", driver.ErrInvalid},
+	{"syntax error", "the server does not understand a command", driver.ErrInvalid},
+	{"wrong number of arguments", "the server does not understand a command", driver.ErrInvalid},
+	{"not allowed", "the server does not allow a command", driver.ErrInvalid},
+	{"not support", "the server does not support a command", driver.ErrInvalid},
+	{"unsupported", "the server does not support a command", driver.ErrInvalid},
+	{"disabled", "the server does not support a command", driver.ErrInvalid},
 }
 
-// Invalid is an error for what can never be asked.
+// Invalid returns an error for a request that can never work.
 func Invalid(format string, args ...any) error {
 	return fmt.Errorf("redislock: %w: %s", driver.ErrInvalid, fmt.Sprintf(format, args...))
 }
 
-// translate puts the error of a request in words. One that matches driver.ErrNotDone had no effect.
-func translate(err error) error {
+// Explain returns err with its cause and its class, such as driver.ErrDenied, or nil if it has no known class.
+func Explain(err error) error {
+	if refusal, ok := errors.AsType[wire.Refusal](err); ok {
+		if why, ok := transients[code(string(refusal))]; ok {
+			return fmt.Errorf("%s (%w): %w", why, err, driver.ErrNotDone)
+		}
+		for _, f := range finals {
+			if strings.Contains(strings.ToLower(string(refusal)), f.text) {
+				return fmt.Errorf("%s (%w): %w", f.why, err, f.is)
+			}
+		}
+	}
+	_, unverified := errors.AsType[*tls.CertificateVerificationError](err)
+	_, plaintext := errors.AsType[tls.RecordHeaderError](err)
+	op, _ := errors.AsType[*net.OpError](err)
+	switch {
+	case unverified, op != nil && op.Op == "remote error" && strings.Contains(op.Error(), "certificate"):
+		return fmt.Errorf("a TLS certificate was refused (%w): %w", err, driver.ErrDenied)
+	case plaintext:
+		return fmt.Errorf("the server does not speak TLS on this port (%w): %w", err, driver.ErrInvalid)
+	case isFinal(err):
+		return err
+	}
+	return nil
+}
+
+// translate classifies the error of an attempt. One that matches driver.ErrNotDone was not applied.
+func (s *Server) translate(err error) error {
 	if err == nil {
 		return nil
 	}
-	if refusal, ok := errors.AsType[wire.Refusal](err); ok {
-		text := string(refusal)
-		if strings.Contains(text, "user executing the script can't") ||
-			strings.Contains(text, "ACL failure in script") {
-			// The server does not say which command, and the script may have been stopped halfway.
-			return fmt.Errorf("redis: the server's user may not run a command that the scripts need, or touch a key; "+
-				"ACL LOG at the server says which, and package redislock documents an ACL (%w): %w", err,
-				driver.ErrDenied)
-		}
-		if strings.Contains(text, "Unknown Redis command called from") {
-			return fmt.Errorf("redis: the server lacks a command that the scripts need; "+
-				"it must be Redis 6.2 or later, or Valkey: %w", err)
-		}
-		if what, ok := refusals[code(text)]; ok {
-			return fmt.Errorf("redis: %s (%w): %w", what, err, certain(text))
-		}
-		return fmt.Errorf("redis: %w", err)
+	refusal, refused := errors.AsType[wire.Refusal](err)
+	switch code := code(string(refusal)); {
+	case s.Cluster:
+	case code == "MOVED":
+		return fmt.Errorf("redis: %s (%w): %w", needsCluster, err, driver.ErrInvalid)
+	case code == "CLUSTERDOWN":
+		return fmt.Errorf("redis: the cluster is down (%w), or %s: %w", err, needsCluster, driver.ErrNotDone)
 	}
-	if _, ok := errors.AsType[wire.Unsent](err); ok {
+	_, unsent := errors.AsType[wire.Unsent](err)
+	switch explained := Explain(err); {
+	case unsent && explained != nil:
+		return fmt.Errorf("redis: %w: %w", explained, driver.ErrNotDone)
+	case explained != nil:
+		return fmt.Errorf("redis: %w", explained)
+	case unsent:
 		return fmt.Errorf("redis: the request was not sent: %w: %w", driver.ErrNotDone, err)
+	case refused:
+		return fmt.Errorf("redis: %w", err)
 	}
 	return &lostError{err}
 }
 
-// certain says what is sure about a refusal: nothing was done, and for some that asking again is of no use.
-func certain(text string) error {
-	switch code(text) {
-	case "NOAUTH", "WRONGPASS", "NOPERM":
-		return driver.ErrDenied
+// afterLoss returns the error of a request that failed with err after an attempt had been lost. That attempt may have
+// been applied, so the error no longer matches driver.ErrNotDone.
+func afterLoss(lost, err error) error {
+	for _, final := range []error{driver.ErrDenied, driver.ErrInvalid} {
+		if errors.Is(err, final) {
+			return fmt.Errorf("%v (%w, after: %v)", err, final, lost)
+		}
 	}
-	return driver.ErrNotDone
+	if errors.Is(err, driver.ErrNotDone) {
+		return fmt.Errorf("%w, and when it was sent again: %v", lost, err)
+	}
+	return err
 }
 
-// lostError says that a request was lost with its connection, or its answer.
+// lostError says that a request or its response was lost.
 type lostError struct{ error }
 
 func (e *lostError) Error() string { return "redis: " + e.error.Error() }
 func (e *lostError) Unwrap() error { return e.error }
 
-func lost(err error) bool {
+func isLost(err error) bool {
 	_, ok := errors.AsType[*lostError](err)
 	return ok
 }
 
-func noScript(err error) bool {
-	refusal, ok := errors.AsType[wire.Refusal](err)
-	return ok && code(string(refusal)) == "NOSCRIPT"
+func isFinal(err error) bool { return task.IsAny(err, driver.ErrDenied, driver.ErrInvalid) }
+
+func isTimeout(err error) bool {
+	timeout, ok := errors.AsType[net.Error](err)
+	return ok && timeout.Timeout() || errors.Is(err, context.DeadlineExceeded)
 }
 
-// denied reports whether a command is not there or not allowed.
-func denied(err error) bool {
-	refusal, ok := errors.AsType[wire.Refusal](err)
-	text := strings.ToLower(string(refusal))
-	return ok && (strings.HasPrefix(text, "noperm") || strings.Contains(text, "unknown command"))
+// misrouted reports whether a cluster's refusal says that another node has the slot, or soon will.
+func misrouted(code string) bool {
+	return code == "MOVED" || code == "ASK" || code == "TRYAGAIN" || code == "READONLY"
 }
 
-// code returns the first word of an error, also of one that Redis 6 wrapped because it came up inside a script.
+// forbidden reports whether a command is missing or not allowed.
+func forbidden(err error) bool {
+	refusal, ok := errors.AsType[wire.Refusal](err)
+	return ok && isFinal(Explain(refusal))
+}
+
+// code returns the first word of a refusal, also of one that the server wrapped because it came up inside a script.
 func code(text string) string {
-	first, _, _ := strings.Cut(text, " ")
-	if first != "ERR" {
+	first, rest, _ := strings.Cut(text, " ")
+	switch {
+	case first != "ERR":
 		return first
+	case strings.Contains(rest, "non local key"), strings.Contains(rest, "while the cluster is down"):
+		return "TRYAGAIN"
+	case strings.HasPrefix(rest, "max number of clients"):
+		return "MAXCLIENTS"
 	}
 	if _, inner, ok := strings.Cut(text, ": -"); ok {
 		first, _, _ = strings.Cut(inner, " ")

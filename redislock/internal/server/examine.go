@@ -12,27 +12,30 @@ import (
 	"github.com/pawl-lock/pawl/internal/checkup"
 )
 
-// Examine is driver.Examiner for locks that this many replicas must confirm.
-func (s *Server) Examine(ctx context.Context, confirm int) []driver.Finding {
+// Examine is driver.Examiner.
+func (s *Server) Examine(ctx context.Context) []driver.Finding {
 	var l checkup.List
 	if s.Life.Bad != nil {
 		l.Fail("options", "correct them", "%v", s.Life.Bad)
 		return l
 	}
-	nodes, err := s.nodes(ctx)
+	nodes, err := s.primaries(ctx)
 	if err != nil {
 		l.Fail("cluster", "see CLUSTER INFO and CLUSTER NODES", "the nodes of the cluster cannot be found: %v", err)
 		return l
 	}
 	for _, node := range nodes {
-		examine(&l, confirm, node)
+		examine(&l, s.opts.Replicas, node)
+	}
+	if err := s.awaitProbe(ctx, s.probeKey()); isFinal(err) {
+		l.Fail("scripts", "see the message", "the server cannot keep locks: %v", err)
 	}
 	l = worst(l)
 	s.examineMessages(ctx, &l)
 	return l
 }
 
-// worst is of each check what is worst, since one node of a cluster is enough to lose a lock.
+// worst keeps the worst finding of each check, since one node of a cluster is enough to lose a lock.
 func worst(all []driver.Finding) (l checkup.List) {
 	for _, f := range all {
 		i := slices.IndexFunc(l, func(o driver.Finding) bool { return o.Check == f.Check })
@@ -45,7 +48,7 @@ func worst(all []driver.Finding) (l checkup.List) {
 	return l
 }
 
-func examine(l *checkup.List, confirm int, do ask) {
+func examine(l *checkup.List, confirm int, do node) {
 	if _, err := do("EVAL", "return 1", "0"); err != nil {
 		l.Fail("scripts", "let the user run EVAL and EVALSHA (the package documentation of redislock has the ACL)",
 			"scripts are refused, and every lock is one: %v", err)
@@ -73,7 +76,7 @@ func examine(l *checkup.List, confirm int, do ask) {
 func examineRole(l *checkup.List, confirm int, info map[string]string) {
 	if role := info["role"]; role != "master" {
 		l.Fail("role", "name the primary, or its Sentinels (redis+sentinel://)",
-			"this server is a %s: it takes no locks", role)
+			"this server is a %s: it grants no locks", role)
 		return
 	}
 	l.Fine("role", "the server is a primary")
@@ -81,11 +84,11 @@ func examineRole(l *checkup.List, confirm int, info map[string]string) {
 		l.Warn("replicas",
 			"protect what matters with fencing tokens (package fence), or have all replicas confirm each lock "+
 				"(Options.Replicas)", "%d replicas get each lock a little later: "+
-				"a fail-over gives away those that it did not get, while their holders still work", n)
+				"a failover loses those that they did not get, while their holders still work", n)
 	}
 }
 
-func examineDisk(l *checkup.List, info map[string]string, do ask) {
+func examineDisk(l *checkup.List, info map[string]string, do node) {
 	const remedy = "set appendonly yes (and appendfsync always, if not even the last second may be lost)"
 	switch fsync := do.config("appendfsync"); {
 	case info["aof_enabled"] == "1" && info["aof_last_write_status"] == "err":
@@ -95,7 +98,7 @@ func examineDisk(l *checkup.List, info map[string]string, do ask) {
 			"the append-only file is written when the system likes: "+
 				"a crash of the machine forgets the locks of half a minute")
 	case info["aof_enabled"] == "1" && fsync == "always":
-		l.Fine("persistence", "each lock is on disk before it is given")
+		l.Fine("persistence", "each lock is on disk before it is granted")
 	case info["aof_enabled"] == "1":
 		l.Fine("persistence",
 			"an append-only file: only a crash of the whole machine forgets locks, those of the last second")
@@ -128,15 +131,15 @@ func examineMemory(l *checkup.List, info map[string]string) {
 func (s *Server) examineMessages(ctx context.Context, l *checkup.List) {
 	const channel = "pawl:doctor"
 	defer s.Listen(func(string) {}, false, channel)()
-	for n := maxLimit / subscribing; n > 0 && !s.Await(ctx, channel); n-- { // a far server may take that long
+	for n := maxTimeout / awaitTimeout; n > 0 && !s.Await(ctx, channel); n-- { // latency may be high
 	}
-	if err := s.Deaf(); err != nil || !s.Live(channel) {
-		err = cmp.Or(err, errSlow)
+	if err := s.PubSubErr(); err != nil || !s.Live(channel) {
+		err = cmp.Or(err, errTimeout)
 		l.Warn("messages",
 			"let the user SUBSCRIBE and PUBLISH on the channels pawl:*, and use a proxy that passes them",
-			"the server sends no messages: waiters look for themselves, and get a lock up to half a second late (%v)",
+			"the server sends no messages: waiters poll, and get a lock up to half a second late (%v)",
 			err)
 		return
 	}
-	l.Fine("messages", "waiters are called by messages")
+	l.Fine("messages", "waiters are notified by messages")
 }

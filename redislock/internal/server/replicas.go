@@ -1,58 +1,92 @@
 package server
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/pawl-lock/pawl/driver"
 	"github.com/pawl-lock/pawl/redislock/internal/wire"
 )
 
-// FewError says that a request was carried out, but that too few replicas have got it. It comes with the answer.
-type FewError struct{ Have, Want int }
+// ReplicationError says that a request was applied, but that too few replicas confirmed it. It comes with the response.
+type ReplicationError struct {
+	Have, Want int
+	Refusal    error // of WAIT itself, or nil. It is not wrapped: the request before it was applied.
+}
 
-func (e *FewError) Error() string {
+func (e *ReplicationError) Error() string {
+	if e.Refusal != nil {
+		return fmt.Sprintf("redis: WAIT failed (Options.Replicas): %v", e.Refusal)
+	}
 	return fmt.Sprintf("redis: only %d of %d replicas confirmed it in time (Options.Replicas)", e.Have, e.Want)
 }
 
-// confirmed sends a request that counts only when replicas have got what it changed: WAIT, on the connection that
-// asked. They have a tenth of the limit for it, at least 50 ms and at most a second, and half of the time until ctx
-// ends.
-func (s *Server) confirmed(ctx context.Context, r Request) (Answer, error) {
-	if now := driver.Now(); !s.Cluster && now.Sub(driver.Instant(s.waited.Swap(int64(now)))) > time.Second {
-		s.Do(ctx, Request{Limit: r.Limit, Args: []string{"PING"}}) // a WAIT would hide that connections died meanwhile
+// waitTimeout returns how long replicas have to confirm a request: a tenth of its timeout, at least 50 ms and at most a
+// second, and at most half of the time until ctx ends.
+func waitTimeout(ctx context.Context, timeout time.Duration) time.Duration {
+	wait := min(max(timeout/10, 50*time.Millisecond), time.Second)
+	if deadline, ok := ctx.Deadline(); ok {
+		wait = min(wait, max(time.Until(deadline)/2, time.Millisecond))
 	}
-	var few *FewError
-	c := &call{Request: r, done: make(chan struct{}, 1)}
-	end := time.Now().Add(min(r.Limit, maxLimit))
-	s.Life.Go(func() {
-		patience := min(max(r.Limit/10, 50*time.Millisecond), time.Second)
-		if d, ok := ctx.Deadline(); ok { // so that the answer is heard
-			patience = min(patience, max(time.Until(d)/2, time.Millisecond))
-		}
-		wait := wire.Command{Name: "WAIT", Args: []string{strconv.Itoa(r.Replicas), Millis(patience)}}
-		var cmds []wire.Command
-		for _, whole := range []bool{false, true} {
-			cmds = []wire.Command{s.command(whole, c), wait}
-			s.redis.Apart(r.Keys[0], end.Add(patience), cmds)
-			if !noScript(cmds[0].Err) {
-				break
-			}
-		}
-		err := cmp.Or(cmds[0].Err, cmds[1].Err) // without an answer to WAIT nobody knows
-		if have := int(cmds[1].Reply.Int()); err == nil && have < r.Replicas {
-			few = &FewError{have, r.Replicas}
-		} else if lost(translate(err)) { // the client asks again: a WAIT counts only on the connection that wrote
-			s.sweep()
-		}
-		hand([]*call{c}, cmds[0].Reply, err)
+	return wait
+}
+
+// checkIdlePipeline sends a read on the pipeline path after a second without WAIT. A dead connection is noticed sooner
+// that way than by a request which may block.
+func (s *Server) checkIdlePipeline(ctx context.Context, r *Request, deadline time.Time) {
+	if now := driver.Now(); now.Sub(driver.Instant(s.lastWait.Swap(int64(now)))) > time.Second {
+		s.send(ctx, &Request{Keys: r.Keys[:1], Args: []string{"EXISTS"}, pipeline: true}, deadline)
+	}
+}
+
+// redirect is where a cluster has sent a request on the pipeline path.
+type redirect struct {
+	addr   string
+	asking bool
+	hops   int
+}
+
+// follow notes a refusal, and reports whether it is a redirect to be followed at once.
+func (r *redirect) follow(refusal wire.Refusal) bool {
+	f := strings.Fields(string(refusal))
+	if r.addr, r.asking = "", false; len(f) != 3 || f[0] != "MOVED" && f[0] != "ASK" {
+		return false
+	}
+	r.addr, r.asking = f[2], f[0] == "ASK"
+	r.hops++
+	return r.hops <= 2
+}
+
+// pipelineWithWait sends cmd and its WAIT, which counts only the writes of its own connection.
+func (s *Server) pipelineWithWait(ctx context.Context, x *exchange, cmd wire.Command,
+	limit timeLimit) (_ wire.Result, unconfirmed error) {
+	cmds, at, addr := []wire.Command{cmd}, 0, x.redirect.addr
+	if x.redirect.asking {
+		cmds, at = []wire.Command{{Name: "ASKING"}, cmd}, 1
+	}
+	if x.wait > 0 {
+		cmds = append(cmds, wire.Command{Name: "WAIT", Args: []string{strconv.Itoa(s.opts.Replicas), Millis(x.wait)}})
+	}
+	results := s.call(ctx, cmd.Keys[0], true, limit, func(ctx context.Context) []wire.Result {
+		return s.client.Pipeline(ctx, addr, cmds)
 	})
-	msg, err := s.wait(ctx, c, end.Add(time.Second))
-	if err == nil && few != nil {
-		err = few
+	x.redirect.addr, x.redirect.asking = "", false
+	if len(results) < len(cmds) {
+		return results[0], nil
 	}
-	return Answer{Reply: msg}, err
+	result, wait := results[at], results[len(results)-1]
+	_, refused := wait.Err.(wire.Refusal)
+	switch {
+	case result.Err != nil || x.wait == 0:
+	case refused:
+		unconfirmed = &ReplicationError{Want: s.opts.Replicas, Refusal: s.translate(wait.Err)}
+	case wait.Err != nil:
+		result.Err = fmt.Errorf("no response to WAIT: %v", wait.Err)
+	case int(wait.Int()) < s.opts.Replicas:
+		unconfirmed = &ReplicationError{Have: int(wait.Int()), Want: s.opts.Replicas}
+	}
+	return result, unconfirmed
 }

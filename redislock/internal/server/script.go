@@ -1,68 +1,62 @@
 package server
 
 import (
+	"context"
 	"crypto/sha1"
 	"embed"
 	"fmt"
 	"io/fs"
 	"regexp"
+	"slices"
 	"strconv"
+	"strings"
 	"sync"
 	"time"
 
 	"github.com/pawl-lock/pawl/redislock/internal/wire"
 )
 
-// Script is one atomic step.
+// Script is one atomic step. Its reply is {the ID of the request, what its body returns}.
 type Script struct {
-	single, clustered func() text // as it runs on one server, and on a node of a cluster; made when it is first needed
-	clocked           bool
-	own               int // see Many; 0: it takes one request
+	source     func() (text, sha string) // assembled at its first use
+	clock      bool
+	receipt    bool
+	perRequest int // see Mergeable; 0: it takes one request
 }
 
-type text struct{ body, sha string }
-
-// token.lua numbers holds: all layouts share it.
+// common holds the prelude, and the modules that all layouts share.
 //
-//go:embed lua/token.lua
+//go:embed lua
 var common embed.FS
 
 var (
-	include = regexp.MustCompile(`(?m)^--@ ([a-z]+)$`)
-	comment = regexp.MustCompile(`(?m)^\s*--[^@\n].*\n`)
+	imports  = regexp.MustCompile(`import\('(\w+)'\)`)
+	comments = regexp.MustCompile(`(?m)^\s*--.*\n`)
 )
 
-// Load reads the script lua/name.lua, with a line "--@ other" replaced by lua/other.lua, and without comments. It
-// panics if there is none: then the program was built without its scripts.
+// Load returns the script whose body is lua/name.lua. lua/prelude.lua describes what a body can use; import('x') is
+// the module lua/lib/x.lua. A missing file is a fault of the build, and panics.
 func Load(files fs.FS, name string) *Script {
-	s, raw := &Script{}, file(files, name)
-	made := func(cluster bool) func() text {
-		return sync.OnceValue(func() text {
-			body := include.ReplaceAllStringFunc(raw, func(l string) string { return file(files, l[len("--@ "):]) })
-			body = fmt.Sprintf("local cluster, clock = %t, %t and table.remove(KEYS)\n%s", cluster,
-				s.clocked && !cluster, comment.ReplaceAllString(body, ""))
-			return text{body, fmt.Sprintf("%x", sha1.Sum([]byte(body)))}
-		})
-	}
-	s.single, s.clustered = made(false), made(true)
-	return s
+	body := read(files, name)
+	return &Script{source: sync.OnceValues(func() (string, string) {
+		var text strings.Builder
+		text.WriteString(read(files, "prelude"))
+		for sources, seen := []string{body}, []string(nil); len(sources) > 0; sources = sources[1:] {
+			for _, m := range imports.FindAllStringSubmatch(sources[0], -1) {
+				if !slices.Contains(seen, m[1]) {
+					module := read(files, "lib/"+m[1])
+					seen, sources = append(seen, m[1]), append(sources, module)
+					fmt.Fprintf(&text, "function modules.%s()\n%send\n", m[1], module)
+				}
+			}
+		}
+		fmt.Fprintf(&text, "local function main()\n%send\nreturn {script.id, main() or false}\n", body)
+		return text.String(), fmt.Sprintf("%x", sha1.Sum([]byte(text.String())))
+	})}
 }
 
-// Many says that the script takes many requests, if they differ only in their keys and their first own arguments. It
-// gets their number, those arguments of each, and the others once. It replies with an array of their answers, or with
-// one text or number that stands for all.
-func (s *Script) Many(own int) *Script {
-	s.own = own
-	return s
-}
-
-// Clocked gives the script the key Options.Clock, but not in a cluster, where that would be on another node.
-func (s *Script) Clocked() *Script {
-	s.clocked = true
-	return s
-}
-
-func file(files fs.FS, name string) string {
+// read returns a Lua file without its comment lines.
+func read(files fs.FS, name string) string {
 	b, err := common.ReadFile("lua/" + name + ".lua")
 	if err != nil {
 		b, err = fs.ReadFile(files, "lua/"+name+".lua")
@@ -70,33 +64,83 @@ func file(files fs.FS, name string) string {
 	if err != nil {
 		panic("pawl: " + err.Error())
 	}
-	return string(b)
+	return comments.ReplaceAllString(string(b), "")
 }
 
-// command makes the command of calls, with the whole script if the server did not know it by its hash.
-func (s *Server) command(whole bool, cs ...*call) wire.Command {
-	x, keys, args := cs[0].Script, cs[0].Keys, cs[0].Args
-	if x == nil {
-		return wire.Command{Name: args[0], Keys: keys, Args: args[1:]}
+// Mergeable says that the script takes several requests, if they differ only in their keys and their first perRequest
+// arguments. It gets their number, those arguments of each, and the others once. It replies with an array of their
+// results, or with one text or number that stands for all.
+func (s *Script) Mergeable(perRequest int) *Script {
+	s.perRequest = perRequest
+	return s
+}
+
+// WithClock gives the script the key script.clock on a single server.
+func (s *Script) WithClock() *Script {
+	s.clock = true
+	return s
+}
+
+// WithReceipt gives the script the key script.receipt. Its requests need a Slot.
+func (s *Script) WithReceipt() *Script {
+	s.receipt = true
+	return s
+}
+
+// command returns the command of an attempt.
+func (s *Server) command(x *exchange, m mode) wire.Command {
+	if x.Script == nil {
+		return wire.Command{Name: x.Args[0], Keys: x.Keys, Args: x.Args[1:]}
 	}
-	if x.own > 0 {
-		keys = make([]string, 0, len(cs)*len(keys)+1)
-		args = append(make([]string, 0, len(cs)*x.own+len(args)), strconv.Itoa(len(cs)))
-		for _, c := range cs {
-			keys, args = append(keys, c.Keys...), append(args, c.Args[:x.own]...)
+	keys, flags := slices.Clip(x.Keys), "-"
+	switch {
+	case x.Script.clock && m == single:
+		keys, flags = append(keys, s.opts.Prefix+"clock"), "c"
+	case x.Script.receipt:
+		slot := x.Slot
+		if m == single {
+			slot = ""
 		}
-		args = append(args, cs[0].Args[x.own:]...)
+		x.receipt = s.receiptKey(slot, x.lane)
+		keys, flags = append(keys, x.receipt), "r"
 	}
-	t := x.clustered
-	if !s.Cluster {
-		if t = x.single; x.clocked {
-			keys = append(keys, s.clock)
-		}
+	if m == sharded {
+		flags += "s"
 	}
-	if whole {
-		return wire.Command{Name: "EVAL", Script: t().body, Keys: keys, Args: args}
+	text, sha := x.Script.source()
+	cmd := wire.Command{Name: "EVALSHA", Script: sha, Keys: keys, Args: append(slices.Clip(x.Args), flags, x.id)}
+	if x.eval {
+		cmd.Name, cmd.Script = "EVAL", text
 	}
-	return wire.Command{Name: "EVALSHA", Script: t().sha, Keys: keys, Args: args}
+	return cmd
+}
+
+// loadScript follows NOSCRIPT. One request sends the script's text, and the others wait for it before they send its
+// hash once more: a thousand copies of the text would keep the server busy.
+func (s *Server) loadScript(ctx context.Context, x *exchange) {
+	if x.eval = x.waited; x.eval { // another node of a cluster has got the text
+		return
+	}
+	done := make(chan struct{})
+	other, busy := s.loading.LoadOrStore(x.Script, done)
+	if !busy {
+		x.eval, x.loading = true, func() { s.loading.Delete(x.Script); close(done) }
+		return
+	}
+	x.waited = true
+	select {
+	case <-other.(chan struct{}):
+	case <-ctx.Done():
+	case <-time.After(firstTimeout):
+	}
+}
+
+// loaded lets the requests go on that wait for x to load its script.
+func (x *exchange) loaded() {
+	if x.loading != nil {
+		x.loading()
+		x.loading = nil
+	}
 }
 
 // Millis is a duration as an argument, in milliseconds and rounded up; "" is none.

@@ -2,42 +2,257 @@ package server
 
 import (
 	"context"
+	"errors"
+	"fmt"
 	"strconv"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
 
+	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/task"
 	"github.com/pawl-lock/pawl/redislock/internal/wire"
 )
 
-// topology is the evidence that one server holds all keys. Only then may several names share a script: a proxy sends
-// a script to the server of its first key.
-type topology struct {
-	mu      sync.Mutex // held during a probe
-	single  atomic.Bool
-	checked atomic.Int64 // in Unix seconds
+// mode says which keys a script may use together.
+type mode uint8
+
+const (
+	unverified mode = iota // there may be shards: one name per script, and its keys in one slot
+	single                 // one server holds all keys
+	sharded                // as unverified; and subscribers at other servers cannot be counted
+)
+
+const (
+	probeTags     = 32               // hash tags that must all lead to the same server
+	probeInterval = 20 * time.Second // after this, the evidence is renewed in the background
+	probeMaxAge   = 30 * time.Second // after this, names are not merged until it is
+)
+
+var probeScript = Load(common, "probe")
+
+// identify replies with the server that runs it. It is short, since one probe sends it probeTags times.
+const identify = `local info = redis.pcall('INFO', 'server')
+return type(info) == 'string' and string.match(info, 'run_id:(%w+)') or ''`
+
+// findings are the result of a probe.
+type findings struct {
+	mode    mode
+	replica bool
+	at      driver.Instant // when the probe began
 }
 
-// Merges reports whether several names may share a script. It blocks while it probes the server.
-func (s *Server) Merges(ctx context.Context) bool {
+// topology is what is known about the servers behind the client. A proxy sends a script to the server of its first
+// key, so names may share a script only with evidence that there is one server.
+type topology struct {
+	found       atomic.Pointer[findings]
+	invalidated atomic.Int64 // the driver.Instant when a connection last failed
+	crossSlot   atomic.Bool  // the server has refused keys of different slots
+
+	mu      sync.Mutex
+	running *probeRun
+}
+
+// probeRun is a probe in flight, which its callers share.
+type probeRun struct {
+	done chan struct{}
+	err  error
+}
+
+func (t *topology) mode() mode {
+	switch f := t.found.Load(); {
+	case t.crossSlot.Load():
+		return sharded
+	case f != nil:
+		return f.mode
+	}
+	return unverified
+}
+
+func (t *topology) markSharded() { t.crossSlot.Store(true) }
+func (t *topology) invalidate()  { t.invalidated.Store(int64(driver.Now())) }
+
+// age returns how old the findings are. A reconnect makes them too old.
+func (t *topology) age() time.Duration {
+	f := t.found.Load()
+	if f == nil || int64(f.at) < t.invalidated.Load() {
+		return probeMaxAge
+	}
+	return driver.Now().Sub(f.at)
+}
+
+// probeKey returns a key that never exists.
+func (s *Server) probeKey() string { return s.opts.Prefix + "probe" }
+
+// prepare probes the server before the first script.
+func (s *Server) prepare(ctx context.Context, r *Request, deadline time.Time) error {
+	if s.topology.found.Load() != nil {
+		return nil
+	}
+	key := s.probeKey()
+	if s.Cluster { // the node of any other key may be down
+		key = r.Keys[0]
+	}
+	ctx, cancel := context.WithDeadline(ctx, deadline)
+	defer cancel()
+	return s.awaitProbe(ctx, key)
+}
+
+// Verify probes the server now, and returns an error if it cannot keep locks. A cluster may have nodes that are down.
+func (s *Server) Verify(ctx context.Context) error {
+	switch err := s.awaitProbe(ctx, s.probeKey()); {
+	case err != nil && (!s.Cluster || isFinal(err) || ctx.Err() != nil):
+		return err
+	case err == nil && s.topology.found.Load().replica && !s.Cluster:
+		return Invalid("the server is a read-only replica; locks need the primary")
+	}
+	return nil
+}
+
+// knownSingle reports whether names may share a script now. It does not block, and renews evidence that is getting old.
+func (s *Server) knownSingle() bool {
+	if s.Cluster || s.opts.NoMerging || s.topology.crossSlot.Load() {
+		return false
+	}
+	age := s.topology.age()
+	if age >= probeInterval {
+		s.startProbe(s.probeKey())
+	}
+	return age < probeMaxAge && s.topology.mode() == single
+}
+
+// Single reports whether names may share a script, as Request.Names does. It probes the server if the evidence is too
+// old. If that fails, it goes by the last findings: such a request is not sent without fresh ones.
+func (s *Server) Single(ctx context.Context) bool {
+	if s.Life.Ready(ctx) == nil && !s.Cluster && !s.opts.NoMerging && s.topology.found.Load() == nil {
+		s.awaitProbe(ctx, s.probeKey())
+	}
+	return s.knownSingle() || s.topology.mode() == single
+}
+
+// requireSingle returns nil if names may share a script. It blocks while the evidence is renewed.
+func (s *Server) requireSingle(ctx context.Context) error {
+	if s.knownSingle() {
+		return nil
+	}
+	if s.topology.mode() == single {
+		if err := s.awaitProbe(ctx, s.probeKey()); err != nil || s.topology.mode() == single {
+			return err
+		}
+	}
+	return fmt.Errorf("redis: the request has several names, and the server turned out to have shards: %w",
+		driver.ErrNotDone)
+}
+
+// startProbe starts a probe unless one is in flight.
+func (s *Server) startProbe(key string) *probeRun {
 	t := &s.topology
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if s.Cluster || s.Life.Bad != nil || time.Now().Unix()-t.checked.Load() < 30 {
-		return t.single.Load()
+	if t.running == nil {
+		run := &probeRun{done: make(chan struct{})}
+		t.running = run
+		s.calls.Go(func() {
+			var f *findings
+			if f, run.err = s.probe(key); run.err == nil {
+				t.found.Store(f)
+			}
+			t.mu.Lock()
+			defer t.mu.Unlock()
+			t.running = nil
+			close(run.done)
+		})
 	}
-	const identify = `local info = redis.call('INFO', 'server')
-return string.find(info, '_mode:standalone') and string.match(info, 'run_id:(%w+)') or ''`
-	cmds := make([]wire.Command, 32)
+	return t.running
+}
+
+// awaitProbe waits for a probe. Its errors say that the caller's own request was not applied.
+func (s *Server) awaitProbe(ctx context.Context, key string) error {
+	var err error
+	run := s.startProbe(key)
+	select {
+	case <-run.done:
+		err = run.err
+	case <-ctx.Done():
+		err = fmt.Errorf("redis: no response: %w", context.Cause(ctx))
+	case <-s.Life.Done():
+		err = task.ErrClosed
+	}
+	if err == nil || errors.Is(err, driver.ErrNotDone) {
+		return err
+	}
+	return fmt.Errorf("%w (%w)", err, driver.ErrNotDone)
+}
+
+// probe finds out what the server can do, and whether it holds all keys.
+func (s *Server) probe(key string) (*findings, error) {
+	r := Request{Script: probeScript, Keys: []string{key}, Args: []string{"check version"}, eval: true}
+	if s.opts.AnyVersion {
+		r.Args = nil
+	}
+	deadline := time.Now().Add(maxTimeout)
+	reply, err := s.send(s.Life, &r, deadline)
+	f := &findings{at: driver.Now()}
+	if s.Cluster {
+		f.mode = sharded
+	}
+	refusal, _ := errors.AsType[wire.Refusal](err)
+	if code(string(refusal)) == "NOPERM" && strings.Contains(string(refusal), "key") {
+		return f, nil // the user may still have the keys of some names
+	} else if err != nil {
+		return nil, err
+	}
+	info := parseInfo(reply.At(2).String() + reply.At(3).String())
+	if reply.At(1).Int() != 1 {
+		return nil, Invalid("the server's version %s is too old: locks need Redis 6.2 or Valkey", info["redis_version"])
+	}
+	f.replica = info["role"] == "slave"
+	if s.opts.Replicas > 0 {
+		r.pipeline = true
+		if other, err := s.send(s.Life, &r, deadline); err != nil {
+			return nil, err
+		} else if other.At(0).String() != reply.At(0).String() {
+			return nil, Invalid("a hook of the client rewrites the keys of commands, but not of the pipelines that " +
+				"Options.Replicas needs; let it rewrite pipelines too, and in a cluster add it to each node's client")
+		}
+	}
+	if s.Cluster {
+		return f, nil
+	}
+	f.mode, err = s.probeShards(info, deadline)
+	return f, err
+}
+
+// probeShards checks whether keys under many hash tags all reach the server of info, and may be used together.
+func (s *Server) probeShards(info map[string]string, deadline time.Time) (mode, error) {
+	serverMode := info["redis_mode"] + info["server_mode"] // Valkey renamed it
+	if info["run_id"] == "" || serverMode == "" {
+		return unverified, nil
+	}
+	cmds := make([]wire.Command, probeTags+1)
 	for i := range cmds {
-		cmds[i] = wire.Command{Name: "EVAL", Script: identify, Keys: []string{"pawl:probe:{" + strconv.Itoa(i) + "}"}}
+		cmds[i] = wire.Command{Name: "EVAL", Script: identify, Keys: []string{s.probeKey() + ":{" + strconv.Itoa(i) + "}"}}
 	}
-	s.redis.Send(ctx, time.Now().Add(pipelineLimit), cmds)
-	single := true
-	for _, cmd := range cmds {
-		single = single && cmd.Err == nil && cmd.Reply.String() != "" && cmd.Reply.String() == cmds[0].Reply.String()
+	cmds[probeTags].Keys = append(cmds[probeTags].Keys, cmds[0].Keys[0]) // two slots
+	results := s.call(s.Life, "", false, timeLimit{deadline: deadline}, func(ctx context.Context) []wire.Result {
+		return s.client.Pipeline(ctx, "", cmds)
+	})
+	m := single
+	for i, result := range results {
+		refusal, refused := errors.AsType[wire.Refusal](result.Err)
+		_, transient := transients[code(string(refusal))]
+		switch {
+		case code(string(refusal)) == "MOVED", result.Err != nil && i < probeTags && (!refused || transient):
+			return unverified, s.translate(result.Err)
+		case code(string(refusal)) == "NOPERM":
+			return unverified, nil
+		case result.String() != info["run_id"] || serverMode != "standalone":
+			m = sharded
+		}
 	}
-	t.single.Store(single)
-	t.checked.Store(time.Now().Unix())
-	return single
+	if m == single && s.opts.NoMerging {
+		m = unverified
+	}
+	return m, nil
 }

@@ -1,0 +1,250 @@
+package goredis
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+
+	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/task"
+	"github.com/pawl-lock/pawl/redislock/internal/wire"
+)
+
+const purgeTimeout = 2 * time.Second
+
+// client is a wire.Client over go-redis. Either single or cluster is set.
+type client struct {
+	redis.UniversalClient
+	single    *redis.Client
+	cluster   *redis.ClusterClient
+	connected atomic.Bool // a command of the cluster client has had a response
+	rewritten atomic.Bool // a hook has changed a key in a pipeline
+}
+
+func (c *client) Cluster() bool { return c.cluster != nil }
+func (c *client) Close()        {}
+
+func (c *client) HonorsDeadline() bool {
+	return c.single != nil && c.single.Options().ContextTimeoutEnabled && c.single.Options().ReadTimeout >= 0
+}
+
+// Pool tells the nodes of a cluster apart by the slot table. The client loads that at its first command and may block
+// for it, so it is not read before a command has had a response.
+func (c *client) Pool(ctx context.Context, key string, _ bool) string {
+	if c.cluster != nil && c.connected.Load() {
+		if node, err := c.cluster.MasterForKey(ctx, key); err == nil {
+			return node.Options().Addr
+		}
+	}
+	return "server"
+}
+
+func (c *client) Do(ctx context.Context, cmd wire.Command) wire.Result {
+	sent := newCommand(ctx, cmd)
+	result := sent.result(c.Process(ctx, sent.cmder()))
+	c.observe(result.Err)
+	return result
+}
+
+// observe has a cluster client reload its slot table after a failure. By itself it does so only after a redirect.
+func (c *client) observe(err error) {
+	switch refusal, _ := err.(wire.Refusal); {
+	case c.cluster == nil:
+	case err == nil:
+		c.connected.Store(true)
+	case !strings.HasPrefix(string(refusal), "NOSCRIPT"):
+		c.cluster.ReloadState(context.Background())
+	}
+}
+
+func (c *client) Pipeline(ctx context.Context, addr string, cmds []wire.Command) []wire.Result {
+	keyed := 0
+	for len(cmds[keyed].Keys) == 0 {
+		keyed++
+	}
+	node, done, err := c.node(ctx, addr, cmds[keyed].Keys[0])
+	if err != nil {
+		c.observe(err)
+		return []wire.Result{{Err: wire.Unsent{Why: classify(err)}}}
+	}
+	defer done()
+	conn := node.Conn() // from the pool of commands; newer versions have another one for pipelines
+	defer conn.Close()
+	pipe, sent := conn.Pipeline(), make([]*command, len(cmds))
+	for i, cmd := range cmds {
+		sent[i] = newCommand(ctx, cmd)
+		pipe.Process(ctx, sent[i].cmder()) // which only queues it
+	}
+	_, err = pipe.Exec(ctx)
+	results := make([]wire.Result, len(cmds))
+	for i := range sent {
+		results[i] = sent[i].result(err)
+	}
+	if cmd := cmds[keyed]; cmd.Script != "" && sent[keyed].Args()[3] != any(cmd.Keys[0]) {
+		c.rewritten.Store(true)
+	}
+	c.observe(results[keyed].Err)
+	return results
+}
+
+// node returns the client of the server at addr, or with "" of the one that has key. done must be called after its use.
+func (c *client) node(ctx context.Context, addr, key string) (node *redis.Client, done func(), err error) {
+	done = func() {}
+	if c.cluster == nil {
+		return c.single, done, nil
+	}
+	owner, err := c.cluster.MasterForKey(ctx, key)
+	if err != nil || addr == "" {
+		return owner, done, err
+	}
+	if strings.HasPrefix(addr, ":") { // no host: the same one
+		host, _, _ := net.SplitHostPort(owner.Options().Addr)
+		addr = net.JoinHostPort(host, addr[1:])
+	}
+	var found atomic.Pointer[redis.Client]
+	err = c.cluster.ForEachShard(ctx, func(_ context.Context, shard *redis.Client) error {
+		if shard.Options().Addr == addr {
+			found.Store(shard)
+		}
+		return nil
+	})
+	if node = found.Load(); node != nil || err != nil {
+		return node, done, err
+	}
+	// go-redis lists no node that is still importing its first slot. A client for it lacks the caller's hooks.
+	if c.rewritten.Load() {
+		return nil, done, fmt.Errorf("the client does not know the node %s yet", addr)
+	}
+	o := owner.Options()
+	node = redis.NewClient(&redis.Options{Addr: addr, Dialer: o.Dialer, OnConnect: o.OnConnect, Protocol: o.Protocol,
+		Username: o.Username, Password: o.Password, CredentialsProvider: o.CredentialsProvider,
+		CredentialsProviderContext: o.CredentialsProviderContext, TLSConfig: o.TLSConfig,
+		StreamingCredentialsProvider: o.StreamingCredentialsProvider, MaxRetries: -1, ContextTimeoutEnabled: true})
+	return node, func() { node.Close() }, nil
+}
+
+func (c *client) Purge(ctx context.Context, probe wire.Command, _ bool) {
+	ctx, cancel := context.WithTimeout(ctx, purgeTimeout)
+	defer cancel()
+	if c.cluster != nil {
+		c.cluster.ReloadState(context.Background())
+	}
+	node, _, err := c.node(ctx, "", probe.Keys[0])
+	if err != nil {
+		return
+	}
+	node = node.WithTimeout(purgeTimeout)
+	idle := int(node.PoolStats().IdleConns)
+	task.Each(make([]struct{}, idle), idle, func(int, struct{}) { node.Process(ctx, newCommand(ctx, probe).cmder()) })
+}
+
+func (c *client) Nodes(ctx context.Context) ([]wire.Node, error) {
+	var mu sync.Mutex
+	var out []wire.Node
+	err := c.cluster.ForEachMaster(ctx, func(_ context.Context, node *redis.Client) error {
+		mu.Lock()
+		defer mu.Unlock()
+		out = append(out, func(ctx context.Context, cmd wire.Command) wire.Result {
+			sent := newCommand(ctx, cmd)
+			return sent.result(node.Process(ctx, sent.cmder()))
+		})
+		return nil
+	})
+	return out, classify(err)
+}
+
+// command is a command that go-redis does not resend unnoticed. The driver must know when a request may have been
+// applied twice. Newer versions ask NoRetry. For older ones, the last argument counts how often it is written.
+type command struct {
+	*redis.Cmd
+	last *countedArg // nil: go-redis asks NoRetry
+}
+
+// asksNoRetry says whether this version of go-redis has NoRetry.
+var _, asksNoRetry = any(new(redis.Cmd)).(interface{ NoRetry() bool })
+
+func (*command) NoRetry() bool { return true }
+
+// cmder returns what to pass to go-redis.
+func (c *command) cmder() redis.Cmder {
+	if c.last != nil {
+		return c.Cmd
+	}
+	return c
+}
+
+type countedArg struct {
+	text   string
+	writes atomic.Int32
+}
+
+func (a *countedArg) String() string { return a.text }
+
+func (a *countedArg) MarshalBinary() ([]byte, error) {
+	a.writes.Add(1)
+	return []byte(a.text), nil
+}
+
+func newCommand(ctx context.Context, cmd wire.Command) *command {
+	args := make([]any, 0, 3+len(cmd.Keys)+len(cmd.Args))
+	args = append(args, cmd.Name)
+	if cmd.Script != "" {
+		args = append(args, cmd.Script, len(cmd.Keys))
+	}
+	for _, key := range cmd.Keys {
+		args = append(args, key)
+	}
+	for _, arg := range cmd.Args {
+		args = append(args, arg)
+	}
+	c := &command{}
+	if !asksNoRetry && cmd.Script != "" && len(cmd.Args) > 0 {
+		c.last = &countedArg{text: cmd.Args[len(cmd.Args)-1]}
+		args[len(args)-1] = c.last
+	}
+	c.Cmd = redis.NewCmd(ctx, args...)
+	return c
+}
+
+// result returns the outcome of c. err is that of the call that sent it.
+func (c *command) result(err error) wire.Result {
+	value, own := c.Result()
+	if own == nil && value == nil { // a null is an error to go-redis, so there was no reply at all
+		own = cmp.Or(err, errors.New("go-redis returned no reply"))
+	}
+	result := wire.Result{Reply: wire.Reply{Value: value}, Err: classify(own)}
+	if c.last != nil {
+		_, unsent := result.Err.(wire.Unsent)
+		writes := c.last.writes.Load()
+		result.Resent = writes > 1 || writes == 1 && unsent
+	}
+	return result
+}
+
+// classify returns err as wire.Result describes it.
+func classify(err error) error {
+	switch {
+	case err == nil || errors.Is(err, redis.Nil):
+		return nil
+	case err == context.DeadlineExceeded || errors.Is(err, redis.ErrPoolTimeout): // a slow read has another error
+		return wire.Unsent{Why: fmt.Errorf("the go-redis client got no connection in time; "+
+			"if the server is reachable, raise its PoolSize: %w", err)}
+	case errors.Is(err, redis.ErrClosed):
+		return wire.Unsent{Why: fmt.Errorf("the go-redis client was closed (%w): %w", err, driver.ErrInvalid)}
+	}
+	if op, ok := errors.AsType[*net.OpError](err); ok && op.Op == "dial" {
+		return wire.Unsent{Why: err}
+	}
+	if refusal, ok := errors.AsType[redis.Error](err); ok {
+		return wire.Refusal(refusal.Error())
+	}
+	return err
+}

@@ -1,0 +1,183 @@
+package server
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"iter"
+	"net"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/task"
+	"github.com/pawl-lock/pawl/redislock/internal/wire"
+)
+
+// node sends one command to one server.
+type node func(name string, args ...string) (wire.Reply, error)
+
+// primaries returns the one server, or the primaries of a cluster. A node whose role cannot be read counts as one.
+func (s *Server) primaries(ctx context.Context) ([]node, error) {
+	if err := s.Life.Ready(ctx); err != nil {
+		return nil, err
+	}
+	if !s.Cluster {
+		return []node{func(name string, args ...string) (wire.Reply, error) {
+			response, err := s.Do(ctx, Request{Args: append([]string{name}, args...)})
+			return response.Reply, err
+		}}, nil
+	}
+	nodes, err := s.client.Nodes(ctx)
+	var all []node
+	for _, send := range nodes {
+		do := node(func(name string, args ...string) (wire.Reply, error) {
+			limit := timeLimit{deadline: time.Now().Add(maxTimeout)}
+			result := s.call(ctx, "", false, limit, func(ctx context.Context) []wire.Result {
+				return []wire.Result{send(ctx, wire.Command{Name: name, Args: args})}
+			})[0]
+			return result.Reply, s.translate(result.Err)
+		})
+		if info, _ := do.info("replication"); info["role"] != "slave" {
+			all = append(all, do)
+		}
+	}
+	return all, s.translate(err)
+}
+
+// only returns the one server; a cluster has none.
+func (s *Server) only(ctx context.Context) (node, error) {
+	if s.Cluster {
+		return nil, fmt.Errorf("redislock: a cluster is not one server: %w", errors.ErrUnsupported)
+	}
+	nodes, err := s.primaries(ctx)
+	if err != nil {
+		return nil, err
+	}
+	return nodes[0], nil
+}
+
+// info reads INFO, or a section of it.
+func (do node) info(section ...string) (map[string]string, error) {
+	r, err := do("INFO", section...)
+	return parseInfo(r.String()), err
+}
+
+func parseInfo(text string) map[string]string {
+	fields := map[string]string{}
+	for line := range strings.Lines(text) {
+		if name, value, ok := strings.Cut(strings.TrimSpace(line), ":"); ok {
+			fields[name] = value
+		}
+	}
+	return fields
+}
+
+// config reads a setting; "?" if the user may not.
+func (do node) config(name string) string {
+	r, _ := do("CONFIG", "GET", name)
+	value := r.At(1).Value // RESP2
+	switch m := r.Value.(type) {
+	case map[string]any:
+		value = m[name]
+	case map[any]any:
+		value = m[name]
+	}
+	return fmt.Sprint(cmp.Or(value, "?"))
+}
+
+// Incarnation is driver.Incarnated: the server's run id, and how long it runs. The server is not believed to keep
+// anything over a restart, nor over a promotion: a replica that became the primary is a new incarnation, and does
+// not know since when, so that its age is 0. The server counts by its wall clock: one that is set forward after a
+// restart makes it look older than it is.
+func (s *Server) Incarnation(ctx context.Context) (id string, age time.Duration, err error) {
+	do, err := s.only(ctx)
+	if err != nil {
+		return "", 0, err
+	}
+	info, err := do.info()
+	if err != nil {
+		return "", 0, err
+	}
+	run := info["run_id"]
+	if run == "" {
+		return "", 0, fmt.Errorf("redis: INFO has no run_id: %w", errors.ErrUnsupported)
+	}
+	if strings.Trim(info["master_replid2"], "0") != "" { // it was a replica
+		return run + " " + info["master_replid"], 0, nil
+	}
+	seconds, err := strconv.ParseInt(info["uptime_in_seconds"], 10, 64)
+	if err != nil || seconds < 0 {
+		return "", 0, fmt.Errorf("redis: INFO reports an uptime of %q", info["uptime_in_seconds"])
+	}
+	// Redis subtracts two clock readings that are cut to whole seconds, so it reports up to a second too much.
+	return run, time.Duration(max(seconds-1, 0)) * time.Second, nil
+}
+
+// Survey is driver.Surveyed. It sends INFO, and CONFIG GET if the user may: without it only an append-only file is known
+// about.
+func (s *Server) Survey(ctx context.Context) (driver.Survey, error) {
+	out := driver.Survey{Replicas: -1}
+	do, err := s.only(ctx)
+	if err != nil {
+		return out, err
+	}
+	if c, ok := s.client.(interface{ Addr() string }); ok {
+		out.Host, _, _ = net.SplitHostPort(c.Addr())
+	}
+	info, err := do.info()
+	if err != nil {
+		return out, err
+	}
+	if n, err := strconv.Atoi(info["connected_slaves"]); err == nil {
+		out.Replicas = n
+	}
+	switch aof, save := info["aof_enabled"] == "1", do.config("save"); {
+	case aof && do.config("appendfsync") == "always":
+		out.Keeps = driver.KeepsAll
+	case aof || save != "" && save != "?":
+		out.Keeps = driver.KeepsMost
+	case save == "":
+		out.Keeps = driver.KeepsNothing
+	}
+	return out, nil
+}
+
+// List is driver.Inspector's. It scans all nodes for keys with these prefixes, and inspects some names at once. nameOf
+// returns the lock that a key may be, or "".
+func (s *Server) List(ctx context.Context, d driver.Inspector, nameOf func(key string) string,
+	prefixes ...string) iter.Seq2[driver.Record, error] {
+	return task.List(func() ([]string, error) { return s.scan(ctx, nameOf, prefixes) },
+		func(name string) (driver.Record, error) { return d.Inspect(ctx, name) })
+}
+
+func (s *Server) scan(ctx context.Context, nameOf func(string) string, prefixes []string) (names []string, err error) {
+	nodes, err := s.primaries(ctx)
+	if err != nil {
+		return nil, err
+	}
+	for _, do := range nodes {
+		for _, prefix := range prefixes {
+			for cursor := ""; cursor != "0"; {
+				r, err := do("SCAN", cmp.Or(cursor, "0"), "MATCH", globs.Replace(prefix)+"*", "COUNT", "1000")
+				if err != nil {
+					return nil, err
+				}
+				for key := range r.At(1).All {
+					if name := nameOf(key.String()); name != "" && len(name) <= driver.MaxName {
+						names = append(names, name)
+					}
+				}
+				cursor = cmp.Or(r.At(0).String(), "0")
+			}
+		}
+	}
+	slices.Sort(names)
+	return slices.Compact(names), nil // a scan may show a key twice
+}
+
+// globs quotes what SCAN's patterns give a meaning to.
+var globs = strings.NewReplacer(`*`, `\*`, `?`, `\?`, `[`, `\[`, `]`, `\]`, `\`, `\\`)

@@ -1,0 +1,101 @@
+-- Fencing tokens. They are decimal text of at most 19 digits, since Lua's numbers are exact up to 2^53 only.
+--
+-- On a single server, script.clock holds the highest token that was stamped on any name. A stamped hold has its token
+-- in its own field, and nothing is kept for its name. Otherwise the key k.token holds the last token reserved and,
+-- unless that is the same, the first one of the present hold: "<last> <first>", or "<last>+<first>" after a raise.
+local tokens = {}
+
+local function above(a, b) return #a > #b or #a == #b and a > b end
+
+local function plus(a, n)
+  local low = tonumber(string.sub(a, -15)) + n
+  local high = (#a > 15 and tonumber(string.sub(a, 1, -16)) or 0) + math.floor(low / 1e15)
+  if high == 0 then return string.format('%.0f', low) end
+  return string.format('%.0f%015.0f', high, low % 1e15)
+end
+
+-- store keeps text until the server's clock has passed the token last by a day.
+local function store(key, last, text)
+  local ahead = math.max(0, tonumber(last) - import('now').us)
+  redis.call('SET', key, text, 'PX', string.format('%.0f', 86400001 + math.ceil(ahead / 1000)))
+end
+
+local function record(k, last, sign, first) store(k.token, last, last == first and last or last .. sign .. first) end
+
+-- recorded returns the last token, the sign after it, the first token of the present hold, and the key's text.
+local function recorded(k)
+  local text = redis.call('GET', k.token)
+  local last, sign, first = string.match(text or '', '^(%d+)([ +]?)(%d*)$')
+  return last, sign, first == '' and last or first, text
+end
+
+-- highest returns the last token recorded for the name, or nil. It fails if that cannot be read.
+local function highest(k)
+  local last, _, _, text = recorded(k)
+  if text and not last then error('pawl: the token key of this name has an unknown format') end
+  return last
+end
+
+-- upcoming returns a token that is not below the server's clock in microseconds, and above all that were stamped.
+local function upcoming()
+  local now = string.format('%.0f', import('now').us)
+  local last = script.clock and redis.pcall('GET', script.clock)
+  if type(last) == 'string' and #last < 18 and string.find(last, '^%d+$') and not above(now, last) then
+    return plus(last, 1)
+  end
+  return now
+end
+
+-- first returns the first token of the present hold unless that is stamped, and the last one reserved.
+function tokens.first(k)
+  local last, _, first = recorded(k)
+  return first, last
+end
+
+-- stamp takes one token above all earlier ones of the name. It returns nil if reserve must be used instead.
+function tokens.stamp(k)
+  if not script.clock or k.counter then return nil end
+  local first, last = upcoming(), highest(k)
+  if #first > 17 or last and not above(first, last) then return nil end
+  store(script.clock, first, first)
+  if last then redis.call('DEL', k.token) end
+  return first
+end
+
+-- stamped returns the token in the field of a hold, or nil if it is recorded for the name.
+function tokens.stamped(value) return type(value) == 'string' and #value > 9 and value or nil end
+
+-- reserve takes span tokens above all earlier ones of the name, and returns the first.
+function tokens.reserve(k, span)
+  local first, last
+  if k.counter then
+    first = string.format('%.0f', redis.call('INCR', k.counter))
+    last = first
+  else
+    first, last = upcoming(), highest(k)
+    if last and not above(first, last) then first = plus(last, 1) end
+    last = plus(first, span - 1)
+    if above(last, '9223372036854775807') then error('pawl: the tokens of this name are used up') end
+  end
+  record(k, last, ' ', first)
+  return first
+end
+
+-- trim lets the next tokens begin after the last one that the hold used, unless they were raised since.
+function tokens.trim(k, used)
+  redis.call('HDEL', k.lock, '') -- a full server lets a script go on writing once it has begun
+  local last, sign, first = recorded(k)
+  if first and sign == ' ' and not above(first, used) and above(last, used) then record(k, used, ' ', first) end
+end
+
+-- raise lets later tokens begin above to. stamp is the present hold's token if that is stamped. It returns 1, or -1 if
+-- to is beyond driver.RaiseLimit.
+function tokens.raise(k, to, stamp)
+  if above(to, string.format('%.0f', (import('now').s + 315360000) * 1000000)) then return -1 end
+  local last, _, first = recorded(k)
+  if not last or above(to, last) then record(k, to, '+', stamp or first or '0') end
+  if k.counter and above(to, redis.call('GET', k.counter) or '0') then redis.call('SET', k.counter, to) end
+  return 1
+end
+
+return tokens

@@ -1,0 +1,23 @@
+-- Every script begins with this file; script.go appends the modules that it imports, and then its body. A module or a
+-- body sees KEYS, ARGV, script and import, and nothing else.
+
+-- script describes this run. Its two arguments and its optional key are removed from the end of ARGV and KEYS.
+--   id       names the request; the reply begins with it
+--   sharded  subscribers may be connected to another server, where they cannot be counted
+--   clock    the key with the highest token of all names, if the script may use it
+--   receipt  the key that records what a release did
+local script = {id = table.remove(ARGV)}
+do
+  local flags = table.remove(ARGV)
+  local key = string.sub(flags, 1, 1)
+  script.sharded = string.sub(flags, -1) == 's'
+  script.clock = key == 'c' and table.remove(KEYS)
+  script.receipt = key == 'r' and table.remove(KEYS)
+end
+
+-- import runs a module at its first use. Defining functions costs time in every run, so fast paths import little.
+local modules = {}
+local function import(name)
+  if type(modules[name]) == 'function' then modules[name] = modules[name]() end
+  return modules[name]
+end

@@ -1,0 +1,76 @@
+package server
+
+import (
+	"context"
+	"strconv"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/pawl-lock/pawl/driver"
+)
+
+// receiptTTL is for how long lua/lib/receipt.lua keeps a receipt.
+const receiptTTL = 10 * time.Second
+
+// receipts hands out lanes. A lane is the key of a receipt, and belongs to one request across all its attempts. So a
+// driver has only as many such keys as it has releases in flight.
+type receipts struct {
+	mu    sync.Mutex
+	free  []int
+	lanes int
+}
+
+func (r *receipts) acquireLane() (lane int) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if n := len(r.free); n > 0 {
+		lane, r.free = r.free[n-1], r.free[:n-1]
+		return lane
+	}
+	r.lanes++
+	return r.lanes
+}
+
+func (r *receipts) releaseLane(lane int) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.free = append(r.free, lane)
+}
+
+// receiptKey returns the key of a lane. slot is where it must be, or "".
+func (s *Server) receiptKey(slot string, lane int) string {
+	if slot == "" {
+		return s.opts.Prefix + "released:" + s.id + strconv.Itoa(lane)
+	}
+	return slot + ":released:" + s.id + strconv.Itoa(lane)
+}
+
+// deleteReceipts deletes the receipts on a single server. They would expire soon in any case.
+func (s *Server) deleteReceipts() {
+	s.receipts.mu.Lock()
+	var keys []string
+	for _, lane := range s.receipts.free {
+		keys = append(keys, s.receiptKey("", lane))
+	}
+	s.receipts.mu.Unlock()
+	if len(keys) > 0 && s.topology.mode() == single {
+		s.Do(context.Background(), Request{Timeout: 250 * time.Millisecond, Keys: keys, Args: []string{"DEL"}})
+	}
+}
+
+// Receipt says where a release with an unknown outcome has recorded what it did.
+type Receipt struct {
+	key, id string
+	index   int // among the releases of its script
+	sent    driver.Instant
+}
+
+// Applied reads a receipt, and reports whether the release found its hold. known is false if the receipt cannot be
+// read, or may have expired.
+func (s *Server) Applied(ctx context.Context, r *Receipt) (applied, known bool) {
+	reply, err := s.Do(ctx, Request{Timeout: time.Second, Keys: []string{r.key}, Args: []string{"GET"}})
+	id, digits, _ := strings.Cut(reply.String(), " ")
+	applied = id == r.id && (digits == "" || r.index < len(digits) && digits[r.index] == '1')
+	return applied, applied || err == nil && driver.Now().Sub(r.sent) < receiptTTL
+}

@@ -1,0 +1,28 @@
+-- The description of each holder, written in the same step as its hold.
+--
+-- In pawl's own layout it is a field of the lock, without a colon, which would make it an owner. Redisson counts the
+-- fields of its locks, so there it is in k.details, which lives for a day longer than the last hold that was granted.
+local holders = {}
+
+-- field returns where the description is. A lock with one holder has one field, so that expired holds leave nothing.
+local function field(k, id, shared)
+  return k.permits and k.details or k.lock, shared and 'who ' .. string.gsub(id, ':', '.') or 'who'
+end
+
+function holders.set(k, r, shared)
+  local key, name = field(k, r.id, shared)
+  redis.call('HSET', key, name, k.permits and r.id .. ' ' .. r.who or r.who)
+  if k.permits then import('keys').extend(key, r.ttl + 86400000) end
+end
+
+-- get returns the description, or false: the hold is of an older version of pawl, or of another client.
+function holders.get(k, id, shared)
+  id = string.gsub(id, ':kept$', '')
+  local text = redis.call('HGET', field(k, id, shared))
+  if not text or not k.permits then return text end
+  return string.sub(text, 1, #id + 1) == id .. ' ' and string.sub(text, #id + 2)
+end
+
+function holders.delete(k, id, shared) redis.call('HDEL', field(k, id, shared)) end
+
+return holders

@@ -1,0 +1,42 @@
+-- What a lock's key is used as, and how long it lives.
+local keys = {}
+
+-- extend lets a key live for at least ttl ms.
+function keys.extend(key, ttl)
+  if redis.call('PTTL', key) < ttl then redis.call('PEXPIRE', key, string.format('%.0f', ttl)) end
+end
+
+-- family returns the kind that the lock is in use as, or "type:<Redis type>" if it is no lock.
+function keys.family(k)
+  local t = redis.call('TYPE', k.lock).ok
+  if t == 'hash' then
+    if redis.call('HEXISTS', k.lock, 'mode') == 1 then return 'read' end
+    local kind = redis.call('HGET', k.lock, 'kind')
+    if kind then return kind end
+    for _, field in ipairs(redis.call('HLEN', k.lock) <= 1000 and redis.call('HKEYS', k.lock) or {}) do
+      if string.find(field, ':', 1, true) then return 'exclusive' end
+    end
+  elseif t == 'string' and k.permits and string.find(redis.call('GET', k.lock), '^%-?%d+$') then
+    return 'permits'
+  end
+  return 'type:' .. t
+end
+
+-- deleteIdle deletes a semaphore or read-write lock that nobody uses any more, and reports whether it did. In
+-- Redisson's layout the key may be the application's: it must have pawl's marker, and the value that the marker gives.
+function keys.deleteIdle(k)
+  if redis.call('EXISTS', k.queue) == 1 then return false end
+  if not k.permits then
+    local state = redis.pcall('HMGET', k.lock, 'kind', 'used')
+    return (state[1] == 'read' or state[1] == 'permits') and state[2] == '0' and redis.call('DEL', k.lock) == 1
+  end
+  local free, limit = redis.pcall('GET', k.lock), tonumber(redis.call('GET', k.marker) or '')
+  if not limit or type(free) ~= 'string' or redis.call('PTTL', k.lock) ~= -1 or
+    tonumber(free) ~= limit - redis.call('ZCARD', k.permits) or
+    redis.call('ZCOUNT', k.permits, '(' .. import('now').ms, '+inf') > 0 then
+    return false
+  end
+  return redis.call('DEL', k.lock, k.permits, k.marker) > 0
+end
+
+return keys

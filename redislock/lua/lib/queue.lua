@@ -1,0 +1,127 @@
+-- pawl's queue of waiters. A member is the ID of a request, followed by "~" if it keeps its order (fair mutexes and
+-- elections), or by "*" and its weight (shared locks). A waiter that is admitted has a grace period in which to
+-- acquire the lock, and then loses its position.
+local now, keys = import('now'), import('keys')
+local queue = {}
+
+-- The most grace. A living waiter always has more than this left until its deadline.
+local maxGrace = 1900
+
+-- How many waiters behind the admitted one are told to check later. Where subscribers cannot be counted, several may
+-- be dead.
+queue.backups = script.sharded and 8 or 1
+
+function queue.client(m) return string.match(m, '^[^:]*') end
+
+function queue.deadline(k, m) return tonumber(redis.call('ZSCORE', k.deadlines, m) or '0') end
+
+function queue.head(k) return redis.call('ZRANGE', k.queue, 0, 0)[1] end
+
+function queue.position(k, m) return redis.call('ZRANK', k.queue, m) or redis.call('ZCARD', k.queue) end
+
+-- grace returns the grace period of m in ms, and whether m polls instead of listening.
+function queue.grace(k, m)
+  local extra, polls = string.match(redis.call('HGET', k.details, 'grace ' .. m) or '0', '^(%d+)(p?)')
+  return math.min((string.sub(m, -1) == '~' and 1000 or 30) + (extra or 0), maxGrace), polls == 'p'
+end
+
+function queue.polls(k, m) return select(2, queue.grace(k, m)) end
+
+-- admitted reports whether the grace period of m, which has this deadline, is running.
+function queue.admitted(k, m, deadline)
+  return deadline <= now.ms + maxGrace and deadline <= now.ms + queue.grace(k, m)
+end
+
+-- describe stores who m is, and how long it needs to respond.
+function queue.describe(k, m, r)
+  redis.call('HSET', k.details, 'waiter ' .. m, r.who, 'grace ' .. m, r.grace .. (r.polls and 'p' or ''))
+  keys.extend(k.details, r.alive + 1000)
+end
+
+function queue.who(k, m) return redis.call('HGET', k.details, 'waiter ' .. m) end
+
+function queue.forget(k, m) redis.call('HDEL', k.details, 'waiter ' .. m, 'grace ' .. m) end
+
+-- add puts m in the queue or extends its deadline, and reports whether it is new. The keys expire with the last waiter.
+function queue.add(k, m, r)
+  local new = redis.call('ZADD', k.queue, 'NX', now.us, m)
+  redis.call('ZADD', k.deadlines, now.ms + r.alive, m)
+  keys.extend(k.queue, r.alive + 1000)
+  keys.extend(k.deadlines, r.alive + 1000)
+  queue.describe(k, m, r)
+  return new == 1
+end
+
+function queue.remove(k, m)
+  if redis.call('ZREM', k.queue, m) == 0 then return end
+  redis.call('ZREM', k.deadlines, m)
+  queue.forget(k, m)
+end
+
+-- publish returns the number of subscribers, or nil if the user may not publish. The script goes on without it.
+function queue.publish(channel, payload)
+  local n = redis.pcall('PUBLISH', channel, payload)
+  return type(n) == 'number' and n or nil
+end
+
+-- send publishes on the channel of the client that m belongs to. dispatcher.go lists the messages.
+function queue.send(m, payload) return queue.publish('pawl:client:' .. queue.client(m), payload) end
+
+-- notify tells m to try, now or after some ms. It returns false if m's client is known to be gone.
+function queue.notify(k, m, later)
+  return queue.send(m, later and m .. ' ' .. later or m) ~= 0 or script.sharded or queue.polls(k, m)
+end
+
+function queue.notifyHead(k)
+  local m = queue.head(k)
+  if m then queue.notify(k, m) end
+end
+
+-- present returns false if m's client is known to be gone: it neither polls nor listens on its channel, or on this one.
+function queue.present(k, m, channel)
+  local n = not script.sharded and redis.pcall('PUBSUB', 'NUMSUB', channel or 'pawl:client:' .. queue.client(m))
+  return not n or n.err or n[2] > 0 or queue.polls(k, m)
+end
+
+-- admit notifies m and starts its grace period, which it returns. If m is gone, it removes m and returns nil.
+function queue.admit(k, m)
+  if not queue.notify(k, m) then return queue.remove(k, m) end
+  local grace = queue.grace(k, m)
+  redis.call('ZADD', k.deadlines, 'LT', now.ms + grace, m) -- a second admission gives no more time
+  return grace
+end
+
+-- bar keeps a request of id that is still in flight from having any effect, for ms.
+function queue.bar(k, id, ms)
+  redis.call('ZREMRANGEBYSCORE', k.deadlines, '-inf', now.ms)
+  redis.call('ZADD', k.deadlines, now.ms + ms, '!' .. id)
+  keys.extend(k.deadlines, ms)
+end
+
+function queue.barred(k, id) return redis.call('ZSCORE', k.deadlines, '!' .. id) end
+
+-- yielded returns until when (ms) Redisson's clients go first, or nil: see redisson.yield.
+function queue.yielded(k)
+  local deadline = queue.deadline(k, '*')
+  return deadline > now.ms and deadline or nil
+end
+
+-- held makes the reply to an acquisition that is refused. retryAt (ms) is when another waiter's grace period ends.
+function queue.held(remaining, retryAt, position, owner, who, value)
+  local retry = retryAt and retryAt > now.ms and retryAt - now.ms + 1 or 0
+  return {'held', remaining, retry, position, owner or false, who or '', value or ''}
+end
+
+-- list adds the living waiters to a count, and the first hundred to a list, as {member, µs of arrival, description}.
+function queue.list(k, waiters, count)
+  local all = redis.call('ZRANGE', k.queue, 0, -1, 'WITHSCORES')
+  for i = 1, #all, 2 do
+    if queue.deadline(k, all[i]) > now.ms and queue.present(k, all[i]) then
+      count = count + 1
+      if count <= 100 then waiters[count] = {all[i], tonumber(all[i + 1]), queue.who(k, all[i])} end
+    end
+  end
+  return waiters, count
+end
+
+return queue

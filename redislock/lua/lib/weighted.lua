@@ -1,0 +1,53 @@
+-- The queue of a lock that several hold at once. Each waiter has a weight: its permits, 1 for a reader, and all for a
+-- writer.
+local now, queue = import('now'), import('queue')
+local weighted = {all = 1000000000}
+
+local function weight(m) return tonumber(string.match(m, '%*(%d+)$')) end
+
+function weighted.member(r) return r.id .. '*' .. r.weight end
+
+-- blocked returns nil if r fits into what is free after those ahead of it. Otherwise it returns when (ms) the grace
+-- period of one of those ends, or 0. It admits those ahead that fit, and removes those that are gone.
+function weighted.blocked(k, r, free)
+  local me, ahead, retryAt = weighted.member(r), 0, 0
+  for _, m in ipairs(redis.call('ZRANGE', k.queue, 0, -1)) do
+    if m == me then break end
+    local deadline, w, graceEnds = queue.deadline(k, m), weight(m), nil
+    if deadline <= now.ms then
+      queue.remove(k, m)
+    elseif queue.admitted(k, m, deadline) then
+      graceEnds = deadline
+    elseif ahead + w > free then
+      if queue.present(k, m) then ahead = ahead + w else queue.remove(k, m) end
+    else
+      local grace = queue.admit(k, m)
+      graceEnds = grace and now.ms + grace
+    end
+    if graceEnds then ahead, retryAt = ahead + w, retryAt == 0 and graceEnds or math.min(retryAt, graceEnds) end
+  end
+  if ahead + r.weight > free then return r.weight > free and 0 or retryAt end
+end
+
+-- admit admits the waiters at the head that fit together, and tells the next to check when their grace has ended. It
+-- reports whether anybody is admitted.
+function weighted.admit(k, free)
+  local needed, longest, all = 0, 0, redis.call('ZRANGE', k.queue, 0, -1)
+  for i, m in ipairs(all) do
+    local deadline = queue.deadline(k, m)
+    if deadline <= now.ms then
+      queue.remove(k, m)
+    elseif needed + weight(m) > free then
+      for j = i, needed > 0 and math.min(i + queue.backups - 1, #all) or 0 do
+        queue.notify(k, all[j], (j - i + 1) * longest)
+      end
+      break
+    else
+      local grace = queue.admitted(k, m, deadline) and deadline - now.ms or queue.admit(k, m)
+      if grace then needed, longest = needed + weight(m), math.max(longest, grace) end
+    end
+  end
+  return needed > 0
+end
+
+return weighted

@@ -1,0 +1,121 @@
+-- Releases mutexes, elections and onces, or leaves their queues, and admits the next waiter. Each request is treated
+-- as if it had come alone.
+-- KEYS request.mutex for each; ARGV the number of requests, the ID and token of each, and request.release for all
+-- Replies one 1 for all, or for each 1 if the hold was there, else 0.
+local n = tonumber(ARGV[1])
+local results = {}
+
+-- The fast path: plain releases of stamped mutexes in pawl's own layout that nobody waits for.
+if #ARGV == 2 * n + 1 and #KEYS == 5 * n then
+  local call, left = redis.pcall, n
+  for i = 1, n do
+    local lock, deadlines = KEYS[5 * i - 4], KEYS[5 * i - 3]
+    if call('HGET', lock, ARGV[2 * i]) == ARGV[2 * i + 1] and call('EXISTS', deadlines) == 0 and
+      call('DEL', lock) == 1 then
+      results[i], left = 1, left - 1
+    end
+  end
+  if left == 0 then
+    call('SET', script.receipt, script.id, 'PX', '10000') -- see receipt.lua; without digits it stands for all
+    return 1
+  end
+end
+
+local now, request, tokens = import('now'), import('request'), import('tokens')
+local queue, holders = import('queue'), import('holders')
+
+-- admitQueue admits the head of pawl's queue, and tells those behind it to check when its grace has ended. It reports
+-- whether anybody waits.
+local function admitQueue(k)
+  local redisson = k.fairQueue and import('redisson')
+  while true do
+    local first = redis.call('ZRANGE', k.queue, 0, queue.backups)
+    local m = first[1]
+    if not m then return false end
+    if queue.deadline(k, m) <= now.ms then
+      queue.remove(k, m)
+    elseif redisson and redisson.yieldBefore(k, redisson.lockChannel(k), '0', m) then
+      return true
+    else
+      local grace = queue.admit(k, m)
+      if grace then
+        for i = 2, #first do queue.notify(k, first[i], (i - 1) * grace) end
+        return true
+      end
+    end
+  end
+end
+
+local function admitFairQueue(k)
+  local m = k.fairQueue and import('fairqueue').head(k)
+  if m then import('fairqueue').admit(k, m) end
+  return m
+end
+
+-- announceFree tells watchers and the next waiter that the lock is free.
+local function announceFree(k, r)
+  if r.kind == 'leader' or r.kind == 'once' then queue.publish('pawl:watch:' .. k.lock, '0') end
+  if r.kind == 'fair' and admitFairQueue(k) or admitQueue(k) or admitFairQueue(k) or not k.fairQueue then return end
+  local redisson = import('redisson')
+  redisson.publish(redisson.lockChannel(k), '0')
+  redisson.yield(k, redisson.lockChannel(k))
+end
+
+-- finishOnce records the result, and sends all waiters to read it.
+local function finishOnce(k, r)
+  redis.call('DEL', k.lock)
+  redis.call('HSET', k.lock, 'kind', 'once', 'done', r.result)
+  redis.call('PEXPIRE', k.lock, r.keep)
+  for _, m in ipairs(redis.call('ZRANGE', k.queue, 0, -1)) do
+    queue.notify(k, m)
+    queue.remove(k, m)
+  end
+  queue.publish('pawl:watch:' .. k.lock, '0')
+end
+
+-- keep leaves the name taken by an owner that nobody can renew or release. Waiters are told to read its new TTL.
+local function keep(k, r)
+  redis.call('HDEL', k.lock, r.id)
+  redis.call('HSET', k.lock, r.id .. ':kept', 1)
+  redis.call('PEXPIRE', k.lock, r.keep)
+  queue.notifyHead(k)
+  if not k.fairQueue then return end
+  local redisson, fairqueue = import('redisson'), import('fairqueue')
+  local m = fairqueue.head(k)
+  if m and (queue.send(m, m) == 0 or script.sharded) then redisson.publish(fairqueue.channel(k, m), '0') end
+  redisson.publish(redisson.lockChannel(k), '0')
+end
+
+return import('receipt').settle(request.each(results, n, function(i)
+  local k, r = request.keys(request.mutex, i, n), request.release(ARGV[2 * i], ARGV[2 * i + 1], 2 * n + 2)
+  local field = redis.pcall('HGET', k.lock, r.id)
+  local held = type(field) == 'string'
+  if held and r.token then
+    local first = tokens.stamped(field) or tokens.first(k)
+    if first and first ~= r.token then return 0 end
+    if not tokens.stamped(field) then tokens.trim(k, r.last or r.token) end
+  end
+  if r.leave then
+    queue.remove(k, r.id)
+    queue.remove(k, r.id .. '~')
+    if k.fairQueue then import('fairqueue').remove(k, r.id) end
+  end
+  if r.bar then queue.bar(k, r.id, r.bar) end
+  if not held then
+    if r.leave and redis.call('EXISTS', k.lock) == 0 and redis.call('EXISTS', k.queue, k.fairQueue or k.queue) > 0 then
+      announceFree(k, r)
+    end
+    return 0
+  end
+  if r.notify then queue.send(r.id, '-' .. r.id) end
+  if not r.keep then
+    redis.call('DEL', k.lock)
+    if k.fairQueue then holders.delete(k, r.id) end
+    announceFree(k, r)
+  elseif r.kind == 'once' then
+    finishOnce(k, r)
+  else
+    keep(k, r)
+  end
+  return 1
+end))

@@ -1,0 +1,87 @@
+-- Releases Redisson's read or write lock, or leaves its queue, and admits the next waiters.
+-- KEYS request.rw; ARGV the ID, the token, and request.release with the kind "read" or "write"
+-- Replies {1} if the hold was there, else {0}.
+local now, request, tokens, holders = import('now'), import('request'), import('tokens'), import('holders')
+local queue, weighted, redisson = import('queue'), import('weighted'), import('redisson')
+local k, r = request.keys(request.rw), request.release(ARGV[1], ARGV[2], 3)
+local channel = 'redisson_rwlock:' .. redisson.tag(k)
+
+-- announceFree admits a writer, or all readers ahead of the first writer.
+local function announceFree(payload)
+  local m = queue.head(k)
+  if m and queue.deadline(k, m) > now.ms and redisson.yieldBefore(k, channel, payload, m) or
+    weighted.admit(k, weighted.all) then
+    return
+  end
+  redisson.publish(channel, payload)
+  redisson.yield(k, channel)
+end
+
+local function releaseWrite()
+  if r.last then tokens.trim(k, r.last) end
+  redis.call('HDEL', k.lock, r.id .. ':write')
+  if r.keep then
+    redis.call('HSET', k.lock, r.id .. ':kept:write', '1')
+    redis.call('PEXPIRE', k.lock, r.keep)
+    queue.notifyHead(k)
+    redisson.publish(channel, '1')
+    return 1
+  end
+  if redis.call('HLEN', k.lock) > 1 then redis.call('HSET', k.lock, 'mode', 'read') else redis.call('DEL', k.lock) end
+  holders.delete(k, r.id)
+  announceFree('1')
+  return 1
+end
+
+local function releaseRead(count)
+  local live = 0
+  for i = 1, math.min(tonumber(count) or 1, 1000) do
+    live = live + redis.call('DEL', i == 1 and k.readHold or redisson.readHold(k, r.id, i))
+  end
+  redis.call('HDEL', k.lock, r.id)
+  redis.call('HDEL', k.tokens, r.id)
+  holders.delete(k, r.id, true)
+  if r.keep and live > 0 then
+    redis.call('HSET', k.lock, r.id .. ':kept', '1')
+    redis.call('SET', redisson.readHold(k, r.id .. ':kept', 1), '1', 'PX', r.keep)
+  end
+  -- The lock lives as long as the longest of the other read holds.
+  local longest, all = 0, redis.call('HGETALL', k.lock)
+  for i = 1, #all, 2 do
+    for j = 1, math.min(tonumber(all[i + 1]) or 0, 1000) do
+      longest = math.max(longest, redis.call('PTTL', redisson.readHold(k, all[i], j)))
+    end
+  end
+  if longest > 0 then
+    redis.call('PEXPIRE', k.lock, longest)
+    queue.notifyHead(k)
+  elseif redis.call('HGET', k.lock, 'mode') ~= 'write' then
+    redis.call('DEL', k.lock, k.tokens)
+    announceFree('0')
+  end
+  return live > 0 and 1 or 0
+end
+
+local function release()
+  local writes = r.kind == 'write'
+  local count = redis.pcall('HGET', k.lock, writes and r.id .. ':write' or r.id)
+  if type(count) == 'table' then count = false end
+  if count and r.token then
+    local first
+    if writes then first = tokens.first(k) else first = redis.call('HGET', k.tokens, r.id) end
+    if first and first ~= r.token then return 0 end
+  end
+  if r.leave then queue.remove(k, weighted.member(r)) end
+  if r.bar then queue.bar(k, r.id, r.bar) end
+  if count then
+    if r.notify then queue.send(r.id, '-' .. r.id) end
+    return writes and releaseWrite() or releaseRead(count)
+  end
+  if r.leave and redis.call('EXISTS', k.queue) == 1 then
+    local mode = redis.pcall('HGET', k.lock, 'mode')
+    if not mode then announceFree('0') elseif mode == 'read' then queue.notifyHead(k) end
+  end
+  return 0
+end
+
+return import('receipt').settle({release()})

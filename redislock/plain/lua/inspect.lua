@@ -1,0 +1,7 @@
+-- Reads a lock that is one string key.
+-- KEYS 1 lock, 2 token (fenced only)
+-- Replies {value, ms left, first token or ""}, or nothing if there is none.
+local k = {lock = KEYS[1], token = KEYS[2]}
+local value = redis.pcall('GET', k.lock)
+if type(value) ~= 'string' then return false end
+return {value, redis.call('PTTL', k.lock), k.token and import('tokens').first(k) or ''}
