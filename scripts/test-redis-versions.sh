@@ -1,0 +1,25 @@
+#!/bin/sh
+# Runs the tests whose outcome depends on the server's version on Redis 6.2, Redis 8 and Valkey, which scripts/conda.sh
+# installs in $PAWL_SERVERS. make test covers the Redis of the distribution. Arguments name some of the servers.
+set -eu
+top=$(cd "$(dirname "$0")/.." && pwd)
+servers=${PAWL_SERVERS:-$HOME/.cache/pawl/servers}
+[ $# -gt 0 ] || set -- redis-6.2 redis-8 valkey
+
+# The scripts, and the wording of errors.
+tests='Conformance|ConformanceRedisson|Denied.*|DocumentedACL|OutOfMemory|ScriptFlush|BusyScript|ForeignKeysSurvive'
+tests="$tests|UnknownEntriesAreNotFree|DescriptionBelongsToItsLock|RenewalsAreBatched|Open|NotNow|Exclusion.*"
+tests="$tests|FinalErrors|ServiceWithoutAdminCommands|AddressMoves|RefusedWaitLeavesNoHold|ReleaseThatIsSentTwice"
+# Redis 6.2 has no setting for the port of the cluster bus, which the test clusters need.
+cluster='SlotsBehindOneAddress|ClusterChanges'
+
+cd "$top/redislock"
+for name; do
+	REDIS_SERVER=$servers/$name/bin/redis-server
+	[ "$name" != valkey ] || REDIS_SERVER=$servers/$name/bin/valkey-server
+	export REDIS_SERVER
+	"$REDIS_SERVER" --version
+	run="$tests|$cluster"
+	[ "$name" != redis-6.2 ] || run=$tests
+	"$top/scripts/test.sh" '. ./goredis' -count=1 -run "^Test($run)\$"
+done
