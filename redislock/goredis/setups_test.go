@@ -492,3 +492,40 @@ func (h *inFlightHook) ProcessPipelineHook(next redis.ProcessPipelineHook) redis
 		return next(ctx, cmds)
 	}
 }
+
+// The documented ACL is enough for Redisson's layout in a cluster, where its clients use sharded messages.
+func TestDocumentedACLWithShards(t *testing.T) {
+	t.Parallel()
+	c := redistest.NewCluster(t, 1, false, 60_000)
+	s := c.Primaries[0]
+	acl := redistest.DocumentedACL(t, "../doc.go", "in a cluster", "for NewRedisson", "NewRedisson with shards")
+	s.Do(append([]string{"ACL", "SETUSER", "pawl", "on", ">made-up"}, acl...)...)
+	client := redis.NewClusterClient(&redis.ClusterOptions{Addrs: []string{s.Addr}, Username: "pawl",
+		Password: "made-up", DisableIdentity: true})
+	defer client.Close()
+	const channel = "redisson_lock__channel:{stock}"
+	for _, d := range []*redislock.Driver{goredis.NewRedisson(client, nil),
+		openURL(t, "redis+cluster://pawl:made-up@"+s.Addr+"?layout=redisson", nil)} {
+		held, java := grab(t, d, "stock").Hold, clientAt(t, s.Addr).SSubscribe(t.Context(), channel)
+		if _, err := java.Receive(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		waiter, told := waitsFor(t, d, "stock")
+		testkit.Eventually(t, "a sharded message reaches the waiter", func() bool {
+			s.Do("SPUBLISH", channel, "x")
+			return told.Load()
+		})
+		if err := errors.Join(waiter.Leave(t.Context()), d.Release(t.Context(), held, driver.End{})); err != nil {
+			t.Fatal(err)
+		}
+		for released := false; !released; {
+			msg, err := java.ReceiveTimeout(t.Context(), testkit.Patience)
+			if err != nil {
+				t.Fatalf("the release was not published: %v; %s", err, s.Do("ACL", "LOG"))
+			}
+			released = msg.(*redis.Message).Payload == "0"
+		}
+		java.Close()
+		d.Close()
+	}
+}

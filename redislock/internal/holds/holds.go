@@ -133,10 +133,8 @@ func (d *Driver) settle(ctx context.Context, last *unknownRelease) error {
 	return err
 }
 
-const (
-	maxRenewed  = 128 // holds in one script, which then keeps the server busy for a fraction of a millisecond
-	maxRenewals = 256 // scripts in flight
-)
+// maxRenewed limits the holds in one script, which then keeps the server busy for a fraction of a millisecond.
+const maxRenewed = 128
 
 // renewal is one request for several holds.
 type renewal struct {
@@ -165,7 +163,7 @@ func (d *Driver) Renew(ctx context.Context, hs []driver.Hold) []error {
 		r.Keys, r.Args, r.indexes = append(r.Keys, one.Keys...), append(r.Args, one.Args...), append(r.indexes, i)
 		r.Names++
 	}
-	task.Each(all, maxRenewals, func(_ int, r *renewal) {
+	task.Each(all, len(all), func(_ int, r *renewal) { // all at once, so that a silent node delays no other
 		response, err := d.s.Do(ctx, r.Request) // too few replicas are an error beside a response
 		found := response.String()
 		for n, i := range r.indexes {

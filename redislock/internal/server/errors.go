@@ -187,17 +187,16 @@ func forbidden(err error) bool {
 
 // code returns the first word of a refusal, also of one that the server wrapped because it came up inside a script.
 func code(text string) string {
-	first, rest, _ := strings.Cut(text, " ")
+	if _, inner, wrapped := strings.Cut(text, ": -"); wrapped && strings.Contains(text, "user_script") {
+		text = inner
+	}
+	text = strings.TrimPrefix(text, "ERR ")
 	switch {
-	case first != "ERR":
-		return first
-	case strings.Contains(rest, "non local key"), strings.Contains(rest, "while the cluster is down"):
+	case strings.Contains(text, "non local key"), strings.Contains(text, "while the cluster is down"):
 		return "TRYAGAIN"
-	case strings.HasPrefix(rest, "max number of clients"):
+	case strings.HasPrefix(text, "max number of clients"):
 		return "MAXCLIENTS"
 	}
-	if _, inner, ok := strings.Cut(text, ": -"); ok {
-		first, _, _ = strings.Cut(inner, " ")
-	}
+	first, _, _ := strings.Cut(text, " ")
 	return first
 }
