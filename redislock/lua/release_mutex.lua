@@ -6,7 +6,7 @@ local n = tonumber(ARGV[1])
 local results = {}
 
 -- The fast path: plain releases of stamped mutexes in pawl's own layout that nobody waits for.
-if #ARGV == 2 * n + 1 and #KEYS == 5 * n then
+if script.single and #ARGV == 2 * n + 1 and #KEYS == 5 * n then
   local call, left = redis.pcall, n
   for i = 1, n do
     local lock, deadlines = KEYS[5 * i - 4], KEYS[5 * i - 3]
@@ -16,7 +16,7 @@ if #ARGV == 2 * n + 1 and #KEYS == 5 * n then
     end
   end
   if left == 0 then
-    call('SET', script.receipt, script.id, 'PX', '10000') -- see receipt.lua; without digits it stands for all
+    call('SET', script.receipt, script.id .. ' ;', 'PX', '10000') -- see receipt.lua
     return 1
   end
 end

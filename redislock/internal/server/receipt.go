@@ -10,11 +10,11 @@ import (
 	"github.com/pawl-lock/pawl/driver"
 )
 
-// receiptTTL is for how long lua/lib/receipt.lua keeps a receipt.
-const receiptTTL = 10 * time.Second
+// For how long lua/lib/receipt.lua keeps a receipt, and how many bytes of those of one name.
+const receiptTTL, maxReceipts = 10 * time.Second, 4000
 
-// receipts hands out lanes. A lane is the key of a receipt, and belongs to one request across all its attempts. So a
-// driver has only as many such keys as it has releases in flight.
+// receipts hands out lanes. A lane is the key of a receipt on a single server, and belongs to one request
+// across all its attempts. So a driver has only as many such keys as it has releases in flight.
 type receipts struct {
 	mu    sync.Mutex
 	free  []int
@@ -38,12 +38,8 @@ func (r *receipts) releaseLane(lane int) {
 	r.free = append(r.free, lane)
 }
 
-// receiptKey returns the key of a lane. slot is where it must be, or "".
-func (s *Server) receiptKey(slot string, lane int) string {
-	if slot == "" {
-		return s.opts.Prefix + "released:" + s.id + strconv.Itoa(lane)
-	}
-	return slot + ":released:" + s.id + strconv.Itoa(lane)
+func (s *Server) laneKey(lane int) string {
+	return s.opts.Prefix + "released:" + s.id + strconv.Itoa(lane)
 }
 
 // deleteReceipts deletes the receipts on a single server. They would expire soon in any case.
@@ -51,7 +47,7 @@ func (s *Server) deleteReceipts() {
 	s.receipts.mu.Lock()
 	var keys []string
 	for _, lane := range s.receipts.free {
-		keys = append(keys, s.receiptKey("", lane))
+		keys = append(keys, s.laneKey(lane))
 	}
 	s.receipts.mu.Unlock()
 	if len(keys) > 0 && s.topology.mode() == single {
@@ -70,7 +66,9 @@ type Receipt struct {
 // read, or may have expired.
 func (s *Server) Applied(ctx context.Context, r *Receipt) (applied, known bool) {
 	reply, err := s.Do(ctx, Request{Timeout: time.Second, Keys: []string{r.key}, Args: []string{"GET"}})
-	id, digits, _ := strings.Cut(reply.String(), " ")
-	applied = id == r.id && (digits == "" || r.index < len(digits) && digits[r.index] == '1')
-	return applied, applied || err == nil && driver.Now().Sub(r.sent) < receiptTTL
+	_, rest, found := strings.Cut(reply.String(), r.id+" ")
+	digits, _, _ := strings.Cut(rest, ";")
+	applied = found && (digits == "" || r.index < len(digits) && digits[r.index] == '1')
+	complete := len(reply.String()) < maxReceipts && driver.Now().Sub(r.sent) < receiptTTL
+	return applied, found || err == nil && complete
 }

@@ -97,14 +97,15 @@ func (s *Server) command(x *exchange, m mode) wire.Command {
 	case x.Script.clock && m == single:
 		keys, flags = append(keys, s.opts.Prefix+"clock"), "c"
 	case x.Script.receipt:
-		slot := x.Slot
-		if m == single {
-			slot = ""
+		if x.receipt = s.laneKey(x.lane); m != single {
+			x.receipt = x.Slot + ":released"
 		}
-		x.receipt = s.receiptKey(slot, x.lane)
 		keys, flags = append(keys, x.receipt), "r"
 	}
-	if m == sharded {
+	switch m {
+	case single:
+		flags += "1"
+	case sharded:
 		flags += "s"
 	}
 	text, sha := x.Script.source()

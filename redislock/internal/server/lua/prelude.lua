@@ -3,14 +3,15 @@
 
 -- script describes this run. Its two arguments and its optional key are removed from the end of ARGV and KEYS.
 --   id       names the request; the reply begins with it
+--   single   one server holds all keys
 --   sharded  subscribers may be connected to another server, where they cannot be counted
 --   clock    the key with the highest token of all names, if the script may use it
 --   receipt  the key that records what a release did
 local script = {id = table.remove(ARGV)}
 do
   local flags = table.remove(ARGV)
-  local key = string.sub(flags, 1, 1)
-  script.sharded = string.sub(flags, -1) == 's'
+  local key, mode = string.sub(flags, 1, 1), string.sub(flags, 2)
+  script.single, script.sharded = mode == '1', mode == 's'
   script.clock = key == 'c' and table.remove(KEYS)
   script.receipt = key == 'r' and table.remove(KEYS)
 end
