@@ -41,7 +41,7 @@ func TestDocumentedACL(t *testing.T) {
 		}
 		d.Close()
 		// All of them are used; some only when something has expired, nobody waits any more, or now and then.
-		rare := []string{"unsubscribe", "zremrangebyscore", "pubsub|numsub", "info"} // commands leaves INFO out
+		rare := []string{"zremrangebyscore", "pubsub|numsub", "info"} // commands leaves INFO out
 		stats := commands(t, text(t, raw, "INFO", "commandstats"))
 		for _, rule := range needed {
 			if c, ok := strings.CutPrefix(rule, "+"); ok && stats[c] == 0 && !slices.Contains(rare, c) {

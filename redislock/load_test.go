@@ -54,7 +54,7 @@ func TestTwoCommandsACycle(t *testing.T) {
 			if n := after["evalsha"] - before["evalsha"]; n != 2*cycles {
 				wrong = fmt.Sprintf("%d scripts for %d cycles", n, cycles)
 			}
-			for _, c := range []string{"eval", "get|set", "subscribe"} {
+			for _, c := range []string{"eval", "get|set", "ping", "subscribe"} {
 				if n := after[c] - before[c]; n != 0 {
 					wrong += fmt.Sprintf(" %d × %s", n, c)
 				}

@@ -116,7 +116,7 @@ func TestRefusals(t *testing.T) {
 		"?layout=plain":            "",
 		"?layout=redisson":         "another layout",
 		"?layout=strings":          "another layout",
-		"?layout=plain&tokens=yes": "parameters that are not known",
+		"?layout=plain&tokens=yes": `unknown parameter in the URL: "tokens"`,
 	} {
 		p, err := plain.Open(t.Context(), s.URL+query, nil)
 		if err == nil {
@@ -212,7 +212,9 @@ func TestDocumentedACL(t *testing.T) {
 	if why := p.Deaf(); why != nil {
 		t.Errorf("no messages: %v", why)
 	}
-	testkit.Eventually(t, "the subscription ends", func() bool { return calls(s, "unsubscribe") > 0 })
+	testkit.Eventually(t, "the subscription ends", func() bool {
+		return strings.TrimSpace(strings.TrimPrefix(s.Do("CLIENT", "LIST", "TYPE", "pubsub"), "txt:")) == ""
+	})
 	// All of them are used.
 	for _, rule := range acl {
 		c, ok := strings.CutPrefix(rule, "+")
