@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/pawl-lock/pawl/internal/state"
+	"github.com/pawl-lock/pawl/internal/task"
 	"github.com/pawl-lock/pawl/sqllock/internal/fault"
 )
 
@@ -182,6 +183,14 @@ func (s *step) fromCache(ctx context.Context) (current *snapshot, tried bool) {
 		return nil, false
 	}
 	first := s.requests[0]
+	switch r := snap.record(first.name); {
+	case first.barrier == nil:
+	case len(r.Queue) == 0 && !r.Kind.Shared():
+		return nil, false // The name may well be free by now, and then the fast path is quicker.
+	case len(r.Holds) == 0: // A notified waiter is writing the row at this moment. Let it finish.
+		task.Sleep(ctx, s.d.clock.roundTrip()/4)
+		return nil, false
+	}
 	holds := slices.Clone(snap.record(first.name).Holds)
 	s.begin(snap)
 	for _, r := range s.requests {
@@ -222,9 +231,6 @@ func (s *step) cachedSnapshot() (snap *snapshot, nextEvent int64) {
 		}
 		snap.add(r)
 		now = max(now, r.changedAt)
-	}
-	if r := snap.order[0]; s.requests[0].barrier != nil && len(r.Queue) == 0 && !r.Kind.Shared() {
-		return nil, 0 // The name may well be free by now, and then the fast path is quicker.
 	}
 	slack := minSlack + 2*s.d.clock.roundTrip() + 2*drift
 	snap.Moment = state.Moment{Now: now, Wall: now, Slack: slack.Microseconds()}
