@@ -37,7 +37,7 @@ func TestDocumentedACL(t *testing.T) {
 		}
 		if redisson {
 			fenced := open(t, url, &redislock.Options{Fenced: true})
-			ask(t, fenced, driver.Fair, "fenced").get().release()
+			newContender(t, fenced, driver.Fair, "fenced").get().release()
 		}
 		d.Close()
 		// All of them are used; some only when something has expired, nobody waits any more, or now and then.
@@ -66,11 +66,11 @@ func use(t *testing.T, d, other *redislock.Driver, kind driver.Kind) {
 		holder = driver.Write
 	}
 	n := "used as " + kind.String()
-	a := ask(t, d, holder, n).get()
-	w, l := ask(t, other, kind, n), ask(t, d, kind, n)
+	a := newContender(t, d, holder, n).get()
+	w, l := newContender(t, other, kind, n), newContender(t, d, kind, n)
 	w.refused()
 	l.refused()
-	ask(t, d, kind, n, noWait).refused()
+	newContender(t, d, kind, n, noWait).refused()
 	if err := a.renew(); err != nil {
 		t.Errorf("Renew of %s: %v", kind, err)
 	}
@@ -87,5 +87,5 @@ func use(t *testing.T, d, other *redislock.Driver, kind driver.Kind) {
 		}
 	}
 	a.release()
-	w.rung().getSoon().release()
+	w.notified().acquireEventually().release()
 }

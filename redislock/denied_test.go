@@ -9,7 +9,7 @@ import (
 	"github.com/pawl-lock/pawl/driver"
 )
 
-// Without a right that it needs every kind says so, and what to do, and never that a hold is lost or a name taken.
+// Without a privilege that it needs every kind says so, and what to do, and never that a hold is lost or a name taken.
 func TestDeniedCommands(t *testing.T) {
 	t.Parallel()
 	for _, command := range []string{"hset", "pexpire", "time", "del", "exists", "set", "zadd", "get", "hdel"} {
@@ -19,7 +19,7 @@ func TestDeniedCommands(t *testing.T) {
 			d := open(t, url, quiet(nil))
 			failed := false
 			for _, kind := range everyKind {
-				a := ask(t, d, kind, kind.String(), noWait, lasting(time.Second))
+				a := newContender(t, d, kind, kind.String(), noWait, lasting(time.Second))
 				err := a.try()
 				if err == nil {
 					err = d.Release(t.Context(), a.r.Hold, driver.End{})
@@ -46,7 +46,7 @@ func TestDeniedKeys(t *testing.T) {
 	_, url := limited(t, "resetkeys", "~app:*")
 	d := open(t, url, quiet(nil))
 	for _, kind := range everyKind[:5] {
-		err := ask(t, d, kind, "other", noWait).try()
+		err := newContender(t, d, kind, "other", noWait).try()
 		if !errors.Is(err, driver.ErrDenied) || !strings.Contains(err.Error(), "ACL") {
 			t.Errorf("%s: %v; it should match ErrDenied and say what to do", kind, err)
 		}

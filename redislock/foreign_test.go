@@ -22,12 +22,12 @@ func TestForeignKeysSurvive(t *testing.T) {
 			for _, kind := range everyKind[:5] {
 				do(t, raw, "FLUSHALL")
 				if createdBefore { // pawl's marker is left from a semaphore of that name
-					ask(t, d, driver.Permits, "k").get().release()
+					newContender(t, d, driver.Permits, "k").get().release()
 					do(t, raw, "DEL", "k")
 				}
 				do(t, raw, write...)
 				before := text(t, raw, "DUMP", "k")
-				a := ask(t, d, kind, "k", noWait)
+				a := newContender(t, d, kind, "k", noWait)
 				if err := a.try(); err == nil && kind == driver.Permits { // any integer may be Redisson's semaphore
 					a.release()
 				} else if !errors.Is(err, driver.ErrMismatch) {

@@ -46,7 +46,7 @@ func FuzzKeys(f *testing.F) {
 		for _, d := range drivers {
 			d.Inspect(ctx, "x")
 			for _, kind := range everyKind {
-				a := ask(t, d, kind, "x", noWait)
+				a := newContender(t, d, kind, "x", noWait)
 				if err := a.try(); err == nil {
 					d.Release(ctx, a.r.Hold, driver.End{})
 				}

@@ -41,13 +41,13 @@ func TestTwoCommandsACycle(t *testing.T) {
 	d := open(t, s.URL, &redislock.Options{NoMessages: true}) // without heartbeats
 	for _, kind := range everyKind {
 		name := kind.String()
-		ask(t, d, kind, name).get().release() // the first one of a client also says who it is
+		newContender(t, d, kind, name).get().release() // the first one of a client also says who it is
 		var wrong string
 		for range 5 {
 			before := commands(t, text(t, raw, "INFO", "commandstats"))
 			const cycles = 50
 			for range cycles {
-				ask(t, d, kind, name).get().release()
+				newContender(t, d, kind, name).get().release()
 			}
 			after := commands(t, text(t, raw, "INFO", "commandstats"))
 			wrong = ""
@@ -77,17 +77,17 @@ func TestThousandWaiters(t *testing.T) {
 	s, raw := start(t)
 	d, holder := open(t, s.URL, nil), open(t, s.URL, nil)
 	for _, names := range []int{1, 1000} {
-		holds := make([]*asker, names)
+		holds := make([]*contender, names)
 		for i := range holds {
-			holds[i] = ask(t, holder, driver.Exclusive, fmt.Sprintf("n%d-%d", names, i)).get()
+			holds[i] = newContender(t, holder, driver.Exclusive, fmt.Sprintf("n%d-%d", names, i)).get()
 		}
-		waiters := make([]*asker, 1000)
+		waiters := make([]*contender, 1000)
 		var wg sync.WaitGroup
 		for i := range waiters {
 			wg.Go(func() {
-				w := ask(t, d, driver.Exclusive, holds[i%names].r.Name)
+				w := newContender(t, d, driver.Exclusive, holds[i%names].r.Name)
 				if _, err := w.p.Try(context.Background(), 1); err == nil {
-					t.Error("a waiter got in")
+					t.Error("VIOLATION: a waiter got in")
 				}
 				waiters[i] = w
 			})
@@ -111,14 +111,14 @@ func TestThousandWaiters(t *testing.T) {
 		}
 		if names > 1 {
 			for _, w := range waiters {
-				w.rung()
+				w.notified()
 			}
 		}
 		for _, w := range waiters {
 			w.leave()
 		}
 		for _, h := range holds {
-			ask(t, holder, driver.Exclusive, h.r.Name).get().release()
+			newContender(t, holder, driver.Exclusive, h.r.Name).get().release()
 		}
 	}
 }
@@ -133,7 +133,7 @@ func TestRenewalsAreBatched(t *testing.T) {
 	for i := range holds {
 		wg.Go(func() {
 			kind := everyKind[i%len(everyKind)]
-			holds[i] = ask(t, d, kind, fmt.Sprintf("held %d", i)).get().r.Hold
+			holds[i] = newContender(t, d, kind, fmt.Sprintf("held %d", i)).get().r.Hold
 		})
 	}
 	wg.Wait()
@@ -155,14 +155,14 @@ func TestRenewalsAreBatched(t *testing.T) {
 	}
 }
 
-// A list looks at many names in one request: one after another would take minutes on a far server.
+// A list looks at many names in one request: one after another would take minutes on a server with high latency.
 func TestListsManyNamesAtOnce(t *testing.T) {
 	t.Parallel()
 	s, raw := start(t)
 	d := open(t, s.URL, nil)
 	const n = 500
 	for i := range n {
-		ask(t, d, driver.Exclusive, fmt.Sprintf("held %d", i)).get()
+		newContender(t, d, driver.Exclusive, fmt.Sprintf("held %d", i)).get()
 	}
 	requests := func() (n int) {
 		_, rest, _ := strings.Cut(text(t, raw, "INFO", "stats"), "total_reads_processed:")
@@ -196,13 +196,13 @@ func TestHotKey(t *testing.T) {
 		for i := range each * len(ds) {
 			wg.Go(func() {
 				for range rounds {
-					a := ask(t, ds[i%len(ds)], kind, "hot "+kind.String()).getSoon()
+					a := newContender(t, ds[i%len(ds)], kind, "hot "+kind.String()).acquireEventually()
 					if !mu.TryLock() {
-						t.Error("two holders at once")
+						t.Error("VIOLATION: two holders at once")
 						return
 					}
 					if a.grant.Token <= last {
-						t.Errorf("token %d follows %d", a.grant.Token, last)
+						t.Errorf("VIOLATION: token %d follows %d", a.grant.Token, last)
 					}
 					last = a.grant.Token
 					mu.Unlock()
@@ -223,14 +223,14 @@ func TestWatch(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	ask(t, d1, driver.Leader, "orders").get().release()
+	newContender(t, d1, driver.Leader, "orders").get().release()
 	select {
 	case _, ok := <-ch:
 		if !ok {
 			t.Error("the watch ended")
 		}
 	case <-time.After(10 * time.Second):
-		t.Error("a change was not told")
+		t.Error("a change was not notified")
 	}
 	cancel()
 	for end := time.After(10 * time.Second); ; {

@@ -23,7 +23,7 @@ func limited(t testing.TB, rules ...string) (*redistest.Server, string) {
 	return s, "redis://worker:s3same@" + s.Addr
 }
 
-// A user who may neither publish nor subscribe has everything; waiters look now and then.
+// A user who may neither publish nor subscribe has everything; waiters poll.
 func TestConformanceWithoutMessages(t *testing.T) {
 	t.Parallel()
 	_, url := limited(t, "-@pubsub", "resetchannels")
@@ -65,11 +65,11 @@ func TestDeaf(t *testing.T) {
 			c.opts.Logger = slog.New(slog.NewTextHandler(&log, nil))
 			d := open(t, url, &c.opts)
 			for range 2 {
-				a := ask(t, d, driver.Exclusive, "orders").get()
-				w := ask(t, d, driver.Exclusive, "orders")
+				a := newContender(t, d, driver.Exclusive, "orders").get()
+				w := newContender(t, d, driver.Exclusive, "orders")
 				w.refused()
 				a.release()
-				w.getSoon().release()
+				w.acquireEventually().release()
 			}
 			want := 0
 			if c.why == "" {

@@ -53,11 +53,11 @@ func TestOpen(t *testing.T) {
 			t.Errorf("%s: %v", strings.ReplaceAll(u, url.QueryEscape(secret), "…"), err)
 			continue
 		}
-		if a := ask(t, d, driver.Once, "orders", noWait); a.try() == nil {
+		if a := newContender(t, d, driver.Once, "orders", noWait); a.try() == nil {
 			a.release()
-			a = ask(t, d, driver.Exclusive, "orders").get()
+			a = newContender(t, d, driver.Exclusive, "orders").get()
 			a.release()
-			ask(t, d, driver.Once, "orders").get()
+			newContender(t, d, driver.Once, "orders").get()
 		}
 		d.Close()
 	}
@@ -205,7 +205,7 @@ func TestOpenOverTLS(t *testing.T) {
 		t.Errorf("Open of a server with an unknown certificate: %v", err)
 	}
 	for _, query := range []string{"ca=" + certFile, "ssl_ca_certs=" + certFile, "skip_verify=true", "ssl_cert_reqs=none"} {
-		ask(t, open(t, "valkeys://127.0.0.1:"+port+"?"+query, nil), driver.Exclusive, "orders").get().release()
+		newContender(t, open(t, "valkeys://127.0.0.1:"+port+"?"+query, nil), driver.Exclusive, "orders").get().release()
 	}
 }
 
@@ -214,8 +214,8 @@ func TestNewLeavesTheClientAlone(t *testing.T) {
 	s := redistest.Start(t)
 	c := connect(t, s)
 	d := redislock.New(c, nil)
-	a := ask(t, d, driver.Exclusive, "orders").get()
-	ask(t, d, driver.Exclusive, "orders").refused()
+	a := newContender(t, d, driver.Exclusive, "orders").get()
+	newContender(t, d, driver.Exclusive, "orders").refused()
 	a.release()
 	d.Close()
 	if got := text(t, c, "PING"); got != "PONG" {
@@ -223,7 +223,7 @@ func TestNewLeavesTheClientAlone(t *testing.T) {
 	}
 	d = redislock.New(c, nil)
 	defer d.Close()
-	ask(t, d, driver.Exclusive, "orders").getSoon().release()
+	newContender(t, d, driver.Exclusive, "orders").acquireEventually().release()
 }
 
 func TestBadOptions(t *testing.T) {
@@ -319,13 +319,13 @@ func TestPrefix(t *testing.T) {
 			url, key = url+"?layout=redisson", "app:*{1}:orders"
 		}
 		d, plain := open(t, url, &redislock.Options{Prefix: "app:*{1}:"}), open(t, url, nil)
-		a := ask(t, d, driver.Exclusive, "orders").get()
+		a := newContender(t, d, driver.Exclusive, "orders").get()
 		if n := number(t, raw, "EXISTS", key); n != 1 {
 			t.Errorf("the lock is not at %q", key)
 		}
-		ask(t, plain, driver.Exclusive, "orders").get().release()
+		newContender(t, plain, driver.Exclusive, "orders").get().release()
 		if redisson {
-			ask(t, plain, driver.Exclusive, key).refused()
+			newContender(t, plain, driver.Exclusive, key).refused()
 		}
 		var names []string
 		for r, err := range d.List(t.Context(), "or") {

@@ -84,10 +84,10 @@ func (p *peer) mustNotLock(name string) {
 	p.t.Helper()
 	left, ok := p.lock(name, 30*time.Second)
 	if ok {
-		p.t.Fatal("the peer got a lock that is held")
+		p.t.Fatal("VIOLATION: the peer got a lock that is held")
 	}
 	if left <= 0 {
-		p.t.Fatalf("the peer is told to wait %v: it would spin, or sleep for ever", left)
+		p.t.Fatalf("the peer is notified to wait %v: it would spin, or sleep for ever", left)
 	}
 }
 
@@ -366,26 +366,26 @@ func hearsNothing(t testing.TB, ch <-chan string) {
 
 func ms(d time.Duration) string { return strconv.FormatInt(d.Milliseconds(), 10) }
 
-// asker is one request to a driver.
-type asker struct {
-	t     testing.TB
-	d     *redislock.Driver
-	r     driver.Request
-	p     driver.Place
-	bell  chan struct{}
-	grant driver.Grant
+// contender is one request to a driver.
+type contender struct {
+	t       testing.TB
+	d       *redislock.Driver
+	r       driver.Request
+	p       driver.Place
+	signals chan struct{}
+	grant   driver.Grant
 }
 
-func ask(t testing.TB, d *redislock.Driver, kind driver.Kind, name string, change ...func(*driver.Request)) *asker {
+func newContender(t testing.TB, d *redislock.Driver, kind driver.Kind, name string, change ...func(*driver.Request)) *contender {
 	t.Helper()
-	a := &asker{t: t, d: d, bell: make(chan struct{}, 1)}
+	a := &contender{t: t, d: d, signals: make(chan struct{}, 1)}
 	a.r = driver.Request{
 		Hold: driver.Hold{Kind: kind, Name: name, ID: idOf(d), Permits: 1, TTL: 30 * time.Second},
 		Who:  driver.Holder{Label: "label", Host: "host", PID: 7, Note: "note"},
 		Wait: true,
 		Notify: func(s driver.Signal) {
 			select {
-			case a.bell <- struct{}{}:
+			case a.signals <- struct{}{}:
 			default:
 			}
 		},
@@ -421,7 +421,7 @@ func permits(n, limit int) func(*driver.Request) {
 	return func(r *driver.Request) { r.Permits, r.Limit = n, limit }
 }
 
-func (a *asker) try() error {
+func (a *contender) try() error {
 	a.t.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), 20*time.Second)
 	defer cancel()
@@ -433,7 +433,7 @@ func (a *asker) try() error {
 	return err
 }
 
-func (a *asker) get() *asker {
+func (a *contender) get() *contender {
 	a.t.Helper()
 	if err := a.try(); err != nil {
 		a.t.Fatalf("%s of %q: %s", a.r.Kind, a.r.Name, say(err))
@@ -441,7 +441,7 @@ func (a *asker) get() *asker {
 	return a
 }
 
-func (a *asker) refused() *driver.HeldError {
+func (a *contender) refused() *driver.HeldError {
 	a.t.Helper()
 	err := a.try()
 	held, ok := err.(*driver.HeldError)
@@ -451,19 +451,19 @@ func (a *asker) refused() *driver.HeldError {
 	return held
 }
 
-// rung waits for Changed.
-func (a *asker) rung() *asker {
+// notified waits for Changed.
+func (a *contender) notified() *contender {
 	a.t.Helper()
 	select {
-	case <-a.bell:
+	case <-a.signals:
 	case <-time.After(10 * time.Second):
-		a.t.Fatalf("%s of %q was not told Changed", a.r.Kind, a.r.Name)
+		a.t.Fatalf("%s of %q was not notified Changed", a.r.Kind, a.r.Name)
 	}
 	return a
 }
 
-// getSoon does what a client does until it is granted.
-func (a *asker) getSoon() *asker {
+// acquireEventually does what a client does until it is granted.
+func (a *contender) acquireEventually() *contender {
 	a.t.Helper()
 	end := time.Now().Add(20 * time.Second)
 	for {
@@ -475,35 +475,35 @@ func (a *asker) getSoon() *asker {
 		if !ok || time.Now().After(end) {
 			a.t.Fatalf("%s of %q: %s", a.r.Kind, a.r.Name, say(err))
 		}
-		nap := 2 * time.Second
+		backoff := 2 * time.Second
 		if held.Remaining > 0 {
-			nap = min(nap, held.Remaining+time.Millisecond)
+			backoff = min(backoff, held.Remaining+time.Millisecond)
 		}
 		if held.Again > 0 {
-			nap = min(nap, held.Again)
+			backoff = min(backoff, held.Again)
 		}
 		select {
-		case <-a.bell:
-		case <-time.After(nap):
+		case <-a.signals:
+		case <-time.After(backoff):
 		}
 	}
 }
 
-func (a *asker) release() {
+func (a *contender) release() {
 	a.t.Helper()
 	if err := a.d.Release(context.Background(), a.r.Hold, driver.End{}); err != nil {
 		a.t.Fatalf("Release of %q: %v", a.r.Name, err)
 	}
 }
 
-func (a *asker) leave() {
+func (a *contender) leave() {
 	a.t.Helper()
 	if err := a.p.Leave(context.Background()); err != nil {
 		a.t.Fatalf("Leave of %q: %v", a.r.Name, err)
 	}
 }
 
-func (a *asker) renew() error {
+func (a *contender) renew() error {
 	return a.d.Renew(context.Background(), []driver.Hold{a.r.Hold})[0]
 }
 

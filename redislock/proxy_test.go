@@ -61,7 +61,7 @@ func (p *proxy) look(_ *testkit.Link, w testkit.Way, data []byte) testkit.Fate {
 // keep keeps those requests back that contain a text, until release.
 func (p *proxy) keep(text string) { b := []byte(text); p.keeps.Store(&b) }
 
-// lose loses answers until release.
+// lose loses responses until release.
 func (p *proxy) lose() { p.loses.Store(true) }
 
 // release lets go on what was kept, also by Block.

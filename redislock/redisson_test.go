@@ -80,8 +80,8 @@ func foreignKeys(t testing.TB, c rueidis.Client) []string {
 	return keys
 }
 
-// noneImmortal wants a TTL on every key of pawl's own.
-func noneImmortal(t testing.TB, c rueidis.Client) {
+// allKeysExpire wants a TTL on every key of pawl's own.
+func allKeysExpire(t testing.TB, c rueidis.Client) {
 	t.Helper()
 	for _, k := range list(t, c, "KEYS", "pawl:*") {
 		if ttl := number(t, c, "PTTL", k); ttl == -1 {
@@ -100,9 +100,9 @@ func TestLockOnTheWire(t *testing.T) {
 	s, raw := start(t)
 	d := openRedisson(t, s.URL, nil)
 	java := newPeer(t, raw)
-	news := java.listen("redisson_lock__channel:{orders}")
+	messages := java.listen("redisson_lock__channel:{orders}")
 
-	a := ask(t, d, driver.Exclusive, "orders").get()
+	a := newContender(t, d, driver.Exclusive, "orders").get()
 	if got, want := hash(t, raw, "orders"), map[string]string{a.r.ID: strconv.FormatInt(a.grant.Token,
 		10)}; !maps.Equal(got, want) {
 		t.Errorf("the lock is %v, Redisson has %v", got, want)
@@ -115,27 +115,27 @@ func TestLockOnTheWire(t *testing.T) {
 	}
 	java.mustNotLock("orders")
 	if java.unlock("orders") {
-		t.Error("a stranger could release the lock")
+		t.Error("somebody else could release the lock")
 	}
-	hearsNothing(t, news)
+	hearsNothing(t, messages)
 	a.release()
-	hears(t, news, "0")
+	hears(t, messages, "0")
 	if keys := foreignKeys(t, raw); len(keys) > 0 {
 		t.Errorf("keys %q are left", keys)
 	}
 
 	// A field that somebody added goes with the lock.
-	a = ask(t, d, driver.Exclusive, "orders").getSoon()
+	a = newContender(t, d, driver.Exclusive, "orders").acquireEventually()
 	do(t, raw, "HSET", "orders", "extra", "1")
 	a.release()
-	hears(t, news, "0")
+	hears(t, messages, "0")
 	if keys := foreignKeys(t, raw); len(keys) > 0 {
 		t.Errorf("keys %q are left", keys)
 	}
 
 	java.mustLock("orders")
 	java.mustLock("orders") // twice
-	b := ask(t, d, driver.Exclusive, "orders")
+	b := newContender(t, d, driver.Exclusive, "orders")
 	held := b.refused()
 	if held.By.ID != java.owner() || held.Remaining < 29*time.Second || held.Remaining > 30*time.Second {
 		t.Errorf("the holder is %q for %v", held.By.ID, held.Remaining)
@@ -146,12 +146,12 @@ func TestLockOnTheWire(t *testing.T) {
 	java.unlock("orders")
 	b.refused()
 	java.unlock("orders")
-	b.rung().getSoon()
+	b.notified().acquireEventually()
 	b.release()
-	noneImmortal(t, raw)
+	allKeysExpire(t, raw)
 }
 
-func TestStealFromJava(t *testing.T) {
+func TestForceReleaseOfJava(t *testing.T) {
 	s, raw := start(t)
 	d := openRedisson(t, s.URL, nil)
 	java := newPeer(t, raw)
@@ -166,23 +166,23 @@ func TestStealFromJava(t *testing.T) {
 		t.Fatal(err)
 	}
 	if java.unlock("orders") {
-		t.Error("the peer still has the lock that was stolen")
+		t.Error("the peer still has the lock that was force-released")
 	}
-	ask(t, d, driver.Exclusive, "orders").get().release()
+	newContender(t, d, driver.Exclusive, "orders").get().release()
 }
 
-// A Java client waits beside pawl's line: it is not in it, and must get its turn.
+// A Java client waits beside pawl's queue: it is not in it, and must get its turn.
 func TestForeignWaiterGetsATurn(t *testing.T) {
 	s, raw := start(t)
 	d1, d2 := openRedisson(t, s.URL, nil), openRedisson(t, s.URL, nil)
 	java := newPeer(t, raw)
-	news := java.listen("redisson_lock__channel:{orders}")
+	messages := java.listen("redisson_lock__channel:{orders}")
 	got := make(chan struct{})
-	holder := ask(t, d1, driver.Exclusive, "orders").get()
+	holder := newContender(t, d1, driver.Exclusive, "orders").get()
 	java.mustNotLock("orders")
 	go func() {
 		defer close(got)
-		for range news {
+		for range messages {
 			if _, ok := java.lock("orders", 30*time.Second); ok {
 				return
 			}
@@ -190,7 +190,7 @@ func TestForeignWaiterGetsATurn(t *testing.T) {
 	}()
 	ds := []*redislock.Driver{d2, d1}
 	for i := 0; ; i++ {
-		next := ask(t, ds[i%2], driver.Exclusive, "orders")
+		next := newContender(t, ds[i%2], driver.Exclusive, "orders")
 		next.refused()
 		holder.release()
 		end := time.Now().Add(10 * time.Second)
@@ -200,12 +200,12 @@ func TestForeignWaiterGetsATurn(t *testing.T) {
 				if i > 200 {
 					t.Errorf("the Java client got its turn after %d releases", i)
 				}
-				// And pawl's waiter is told when it is done.
+				// And pawl's waiter is notified when it is done.
 				next.refused()
 				java.unlock("orders")
-				next.rung().getSoon().release()
+				next.notified().acquireEventually().release()
 				return
-			case <-next.bell:
+			case <-next.signals:
 			case <-time.After(20 * time.Millisecond):
 			}
 			if time.Now().After(end) {
@@ -227,22 +227,22 @@ func TestFairOnTheWire(t *testing.T) {
 	queue := func() []string { return list(t, raw, "LRANGE", "redisson_lock_queue:{orders}", "0", "-1") }
 	wait := 300 * time.Second
 
-	a := ask(t, d, driver.Fair, "orders").get()
+	a := newContender(t, d, driver.Fair, "orders").get()
 	if got, want := hash(t, raw, "orders"), map[string]string{a.r.ID: strconv.FormatInt(a.grant.Token,
 		10)}; !maps.Equal(got, want) {
 		t.Errorf("the lock is %v, Redisson has %v", got, want)
 	}
-	news := java.listen("redisson_lock__channel:{orders}:" + java.owner())
+	messages := java.listen("redisson_lock__channel:{orders}:" + java.owner())
 	if left, ok := java.fairLock("orders", wait, 30*time.Second); ok || left <= 0 {
 		t.Fatalf("the peer got %v, %v", left, ok)
 	}
-	b := ask(t, d, driver.Fair, "orders")
+	b := newContender(t, d, driver.Fair, "orders")
 	held := b.refused()
 	if held.Ahead != 1 {
 		t.Errorf("%d are ahead, right is 1", held.Ahead)
 	}
 	if held.Again <= 0 || held.Again > 10*time.Second {
-		t.Errorf("a place in the queue should be renewed after %v", held.Again)
+		t.Errorf("a waiter in the queue should be renewed after %v", held.Again)
 	}
 	if left, ok := second.fairLock("orders", wait, 30*time.Second); ok || left <= 0 {
 		t.Fatalf("the peer's second thread got %v, %v", left, ok)
@@ -253,11 +253,11 @@ func TestFairOnTheWire(t *testing.T) {
 	if n := number(t, raw, "ZCARD", "redisson_lock_timeout:{orders}"); n != 3 {
 		t.Errorf("%d have a deadline, right is 3", n)
 	}
-	hearsNothing(t, news)
+	hearsNothing(t, messages)
 
 	// pawl releases: the Java head is called, and nobody else gets in.
 	a.release()
-	hears(t, news, "0")
+	hears(t, messages, "0")
 	b.refused()
 	if _, ok := java.fairLock("orders", wait, 30*time.Second); !ok {
 		t.Fatal("the head of the queue does not get the lock")
@@ -274,12 +274,12 @@ func TestFairOnTheWire(t *testing.T) {
 	// Java releases: pawl's head is called on its own channel.
 	drain(b)
 	java.fairUnlock("orders")
-	b.rung().getSoon()
+	b.notified().acquireEventually()
 	if got := queue(); !slices.Equal(got, []string{second.owner()}) {
 		t.Errorf("the queue is %q", got)
 	}
-	// A place that leaves is in neither list.
-	c := ask(t, d, driver.Fair, "orders")
+	// A waiter that leaves is in neither list.
+	c := newContender(t, d, driver.Fair, "orders")
 	c.refused()
 	c.leave()
 	if got := queue(); !slices.Equal(got, []string{second.owner()}) {
@@ -288,22 +288,22 @@ func TestFairOnTheWire(t *testing.T) {
 	if n := number(t, raw, "ZCARD", "redisson_lock_timeout:{orders}"); n != 1 {
 		t.Errorf("%d have a deadline, right is 1", n)
 	}
-	news = java.listen("redisson_lock__channel:{orders}:" + second.owner())
+	messages = java.listen("redisson_lock__channel:{orders}:" + second.owner())
 	b.release()
-	hears(t, news, "0")
+	hears(t, messages, "0")
 	if _, ok := second.fairLock("orders", wait, 30*time.Second); !ok {
 		t.Fatal("the last in the queue does not get the lock")
 	}
 	second.fairUnlock("orders")
-	noneImmortal(t, raw)
+	allKeysExpire(t, raw)
 	if keys := foreignKeys(t, raw); len(keys) > 0 {
 		t.Errorf("keys %q are left", keys)
 	}
 }
 
-func drain(a *asker) {
+func drain(a *contender) {
 	select {
-	case <-a.bell:
+	case <-a.signals:
 	default:
 	}
 }
@@ -313,18 +313,18 @@ func TestFairDeadHead(t *testing.T) {
 	s, raw := start(t)
 	d := openRedisson(t, s.URL, nil)
 	java := newPeer(t, raw)
-	a := ask(t, d, driver.Fair, "orders").get()
+	a := newContender(t, d, driver.Fair, "orders").get()
 	java.fairLock("orders", 300*time.Second, 30*time.Second) // and it never listens
 	dead := openRedisson(t, s.URL, nil)
 	for range 50 { // who died at once
-		ask(t, dead, driver.Fair, "orders").refused()
+		newContender(t, dead, driver.Fair, "orders").refused()
 	}
 	dead.Close()
-	b := ask(t, d, driver.Fair, "orders")
+	b := newContender(t, d, driver.Fair, "orders")
 	b.refused()
 	a.release()
 	begin := time.Now()
-	b.getSoon().release()
+	b.acquireEventually().release()
 	if took := time.Since(begin); took > 10*time.Second {
 		t.Errorf("a dead thread and a dead process took %v", took)
 	}
@@ -334,10 +334,10 @@ func TestReadWriteOnTheWire(t *testing.T) {
 	s, raw := start(t)
 	d := openRedisson(t, s.URL, nil)
 	java := newPeer(t, raw)
-	news := java.listen("redisson_rwlock:{orders}")
+	messages := java.listen("redisson_rwlock:{orders}")
 	holdKey := func(owner string, i int) string { return fmt.Sprintf("{orders}:%s:rwlock_timeout:%d", owner, i) }
 
-	r := ask(t, d, driver.Read, "orders").get()
+	r := newContender(t, d, driver.Read, "orders").get()
 	if _, ok := java.readLock("orders", 60*time.Second); !ok {
 		t.Fatal("readers should share")
 	}
@@ -361,29 +361,29 @@ func TestReadWriteOnTheWire(t *testing.T) {
 		t.Errorf("the lock lives for %d ms, the longest hold for 60 s", ttl)
 	}
 	if _, ok := java.other(9).writeLock("orders", 30*time.Second); ok {
-		t.Fatal("a writer got in beside readers")
+		t.Fatal("VIOLATION: a writer got in beside readers")
 	}
-	w := ask(t, d, driver.Write, "orders")
+	w := newContender(t, d, driver.Write, "orders")
 	w.refused()
 	r.release()
 	java.readUnlock("orders")
-	hearsNothing(t, news)
+	hearsNothing(t, messages)
 	w.refused()
 	drain(w)
 	java.readUnlock("orders")
-	hears(t, news, "0")
-	w.rung().getSoon()
+	hears(t, messages, "0")
+	w.notified().acquireEventually()
 
 	if got, want := hash(t, raw, "orders"), map[string]string{"mode": "write", w.r.ID + ":write": "1"}; !maps.Equal(got,
 		want) {
 		t.Errorf("the lock is %v, Redisson has %v", got, want)
 	}
 	if _, ok := java.readLock("orders", 30*time.Second); ok {
-		t.Fatal("a reader got in beside a writer")
+		t.Fatal("VIOLATION: a reader got in beside a writer")
 	}
 	w.release()
-	hears(t, news, "1")
-	hears(t, news, "0")
+	hears(t, messages, "1")
+	hears(t, messages, "0")
 	if keys := foreignKeys(t, raw); len(keys) > 0 {
 		t.Errorf("keys %q are left", keys)
 	}
@@ -391,61 +391,61 @@ func TestReadWriteOnTheWire(t *testing.T) {
 	if _, ok := java.writeLock("orders", 30*time.Second); !ok {
 		t.Fatal("the lock should be free")
 	}
-	r = ask(t, d, driver.Read, "orders")
+	r = newContender(t, d, driver.Read, "orders")
 	if held := r.refused(); held.By.ID != java.owner() || held.By.Kind != driver.Write {
 		t.Errorf("the holder is %+v", held.By)
 	}
 	drain(r)
 	java.writeUnlock("orders")
-	hears(t, news, "1")
-	r.rung().getSoon()
+	hears(t, messages, "1")
+	r.notified().acquireEventually()
 	java.readLock("orders", 30*time.Second)
 	r.release()
-	hearsNothing(t, news)
+	hearsNothing(t, messages)
 	java.readUnlock("orders")
-	hears(t, news, "0")
+	hears(t, messages, "0")
 
 	// The last reader of pawl's wakes a Java writer.
-	r = ask(t, d, driver.Read, "orders").getSoon()
+	r = newContender(t, d, driver.Read, "orders").acquireEventually()
 	java.writeLock("orders", 30*time.Second)
 	r.release()
-	hears(t, news, "0")
+	hears(t, messages, "0")
 	if _, ok := java.writeLock("orders", 30*time.Second); !ok {
 		t.Fatal("the lock should be free")
 	}
 	java.writeUnlock("orders")
-	noneImmortal(t, raw)
+	allKeysExpire(t, raw)
 }
 
 // A Java reader that reads beside pawl's readers while a pawl writer waits must wake that writer.
-func TestReaderOfAnotherMakeWakesTheWriter(t *testing.T) {
+func TestRedissonReaderWakesTheWriter(t *testing.T) {
 	s, raw := start(t)
 	d := openRedisson(t, s.URL, nil)
 	java := newPeer(t, raw)
-	r := ask(t, d, driver.Read, "orders").get()
-	w := ask(t, d, driver.Write, "orders")
+	r := newContender(t, d, driver.Read, "orders").get()
+	w := newContender(t, d, driver.Write, "orders")
 	w.refused()
 	java.readLock("orders", 30*time.Second)
 	drain(w)
 	r.release()
-	w.rung().refused()
+	w.notified().refused()
 	drain(w)
 	java.readUnlock("orders")
-	w.rung().getSoon().release()
+	w.notified().acquireEventually().release()
 }
 
 func TestPermitsOnTheWire(t *testing.T) {
 	s, raw := start(t)
 	d := openRedisson(t, s.URL, nil)
 	java := newPeer(t, raw)
-	news := java.listen("redisson_sc:{pool}")
+	messages := java.listen("redisson_sc:{pool}")
 	const set = "{pool}:timeout"
 
 	if !java.initPermits("pool", 3) {
 		t.Fatal("the semaphore should not exist yet")
 	}
-	hears(t, news, "3")
-	a := ask(t, d, driver.Permits, "pool", permits(2, 3)).get()
+	hears(t, messages, "3")
+	a := newContender(t, d, driver.Permits, "pool", permits(2, 3)).get()
 	if got := text(t, raw, "GET", "pool"); got != "1" {
 		t.Errorf("%s permits are free, right is 1", got)
 	}
@@ -468,19 +468,19 @@ func TestPermitsOnTheWire(t *testing.T) {
 	if id == "" || java.takePermit("pool", 30*time.Second) != "" {
 		t.Fatal("the peer should get exactly one permit")
 	}
-	b := ask(t, d, driver.Permits, "pool", permits(1, 3))
+	b := newContender(t, d, driver.Permits, "pool", permits(1, 3))
 	b.refused()
 	java.returnPermit("pool", id)
-	hears(t, news, "1")
-	b.rung().getSoon()
+	hears(t, messages, "1")
+	b.notified().acquireEventually()
 	a.release()
-	hears(t, news, "2")
+	hears(t, messages, "2")
 	b.release()
-	hears(t, news, "3")
+	hears(t, messages, "3")
 	if ttl := number(t, raw, "PTTL", "pool"); ttl != -1 {
 		t.Errorf("a semaphore that another client made got a TTL of %d ms", ttl)
 	}
-	err := ask(t, d, driver.Permits, "pool", permits(4, 4)).try()
+	err := newContender(t, d, driver.Permits, "pool", permits(4, 4)).try()
 	if m, ok := err.(*driver.MismatchError); !ok || m.HaveLimit != 3 {
 		t.Errorf("another limit: %v", err)
 	}
@@ -494,14 +494,14 @@ func TestPermitsOnTheWire(t *testing.T) {
 	if err := d.Release(t.Context(), in.Holds[0].Hold, driver.End{}); err != nil {
 		t.Fatal(err)
 	}
-	hears(t, news, "3")
+	hears(t, messages, "3")
 	if java.returnPermit("pool", id) {
-		t.Error("the peer still has the permit that was stolen")
+		t.Error("the peer still has the permit that was force-released")
 	}
 	java.takePermit("pool", 100*time.Millisecond)
-	c := ask(t, d, driver.Permits, "pool", permits(3, 3))
-	c.getSoon().release()
-	noneImmortal(t, raw)
+	c := newContender(t, d, driver.Permits, "pool", permits(3, 3))
+	c.acquireEventually().release()
+	allKeysExpire(t, raw)
 }
 
 // A semaphore of pawl's own is there for Java too, for a day after its last use.
@@ -509,7 +509,7 @@ func TestPermitsMadeByPawl(t *testing.T) {
 	s, raw := start(t)
 	d := openRedisson(t, s.URL, nil)
 	java := newPeer(t, raw)
-	a := ask(t, d, driver.Permits, "pool", permits(2, 2)).get()
+	a := newContender(t, d, driver.Permits, "pool", permits(2, 2)).get()
 	if ttl := number(t, raw, "PTTL", "pool"); ttl != -1 {
 		t.Errorf("the semaphore expires in %d ms, and Redisson would not extend that", ttl)
 	}
@@ -517,16 +517,16 @@ func TestPermitsMadeByPawl(t *testing.T) {
 		t.Error("the semaphore should exist")
 	}
 	if java.takePermit("pool", time.Second) != "" {
-		t.Error("the peer got a third permit of two")
+		t.Error("VIOLATION: the peer got a third permit of two")
 	}
 	a.release()
 	id := java.takePermit("pool", 30*time.Second)
 	if id == "" {
 		t.Fatal("the peer should get a permit")
 	}
-	ask(t, d, driver.Permits, "pool", permits(2, 2), noWait).refused()
-	ask(t, d, driver.Permits, "pool", permits(1, 2)).get().release()
-	if err := ask(t, d, driver.Exclusive, "pool").try(); err == nil ||
+	newContender(t, d, driver.Permits, "pool", permits(2, 2), noWait).refused()
+	newContender(t, d, driver.Permits, "pool", permits(1, 2)).get().release()
+	if err := newContender(t, d, driver.Exclusive, "pool").try(); err == nil ||
 		err.Error() != "name is in use as a semaphore, not a mutex" {
 		t.Errorf("a mutex of that name: %v", err)
 	}
@@ -552,11 +552,11 @@ func TestFencedTokensAreShared(t *testing.T) {
 	last := int64(0)
 	for range 3 {
 		if n := fencedLock(); n != last+1 {
-			t.Fatalf("token %d follows %d", n, last)
+			t.Fatalf("VIOLATION: token %d follows %d", n, last)
 		}
 		java.unlock("orders")
 		for _, kind := range []driver.Kind{driver.Exclusive, driver.Fair} {
-			a := ask(t, d, kind, "orders")
+			a := newContender(t, d, kind, "orders")
 			g, err := a.p.Try(t.Context(), 10)
 			if err != nil {
 				t.Fatal(say(err))
@@ -566,7 +566,7 @@ func TestFencedTokensAreShared(t *testing.T) {
 			}
 			last++
 			if g.Token != last+1 {
-				t.Fatalf("token %d follows %d", g.Token, last)
+				t.Fatalf("VIOLATION: token %d follows %d", g.Token, last)
 			}
 			a.r.Hold.Token = g.Token
 			a.release()
@@ -577,13 +577,13 @@ func TestFencedTokensAreShared(t *testing.T) {
 		t.Errorf("Redisson's counter got a TTL of %d ms", ttl)
 	}
 	// Raised, it counts on from there.
-	a := ask(t, d, driver.Exclusive, "orders").get()
+	a := newContender(t, d, driver.Exclusive, "orders").get()
 	if err := d.Raise(t.Context(), a.r.Hold, 1000); err != nil {
 		t.Fatal(err)
 	}
 	a.release()
 	if n := fencedLock(); n != 1001 {
-		t.Errorf("token %d follows 1000", n)
+		t.Errorf("VIOLATION: token %d follows 1000", n)
 	}
 }
 
@@ -594,13 +594,13 @@ func TestForeignThreadsGetTheirTurn(t *testing.T) {
 	s, raw := start(t)
 	java := newPeer(t, raw)
 	wake := make(chan struct{}, 1000) // Redisson wakes one thread for a message
-	news := java.listen("redisson_lock__channel:{orders}")
+	messages := java.listen("redisson_lock__channel:{orders}")
 	stop := make(chan struct{})
 	var wg sync.WaitGroup
 	wg.Go(func() {
 		for {
 			select {
-			case <-news:
+			case <-messages:
 				wake <- struct{}{}
 			case <-stop:
 				close(wake)
@@ -644,18 +644,18 @@ func TestForeignThreadsGetTheirTurn(t *testing.T) {
 	}
 }
 
-// Redisson's forceUnlock, or a deletion that is told, wakes pawl's waiters at once, whoever held the lock.
+// Redisson's forceUnlock, or a deletion that is notified, wakes pawl's waiters at once, whoever held the lock.
 func TestForceUnlockWakes(t *testing.T) {
 	t.Parallel()
 	s, raw := start(t)
 	d, other := openRedisson(t, s.URL, nil), openRedisson(t, s.URL, nil)
-	ask(t, d, driver.Exclusive, "orders").get()
-	w := ask(t, other, driver.Exclusive, "orders")
+	newContender(t, d, driver.Exclusive, "orders").get()
+	w := newContender(t, other, driver.Exclusive, "orders")
 	w.refused()
 	drain(w)
 	newPeer(t, raw).eval(`redis.call('del', KEYS[1]) return redis.call('publish', ARGV[1], '0')`, []string{"orders"},
 		[]string{"redisson_lock__channel:{orders}"})
-	w.rung().get().release()
+	w.notified().get().release()
 }
 
 // Any number of permits costs the server the same commands.
@@ -664,18 +664,18 @@ func TestPermitsCostTheSame(t *testing.T) {
 	s, raw := start(t)
 	d := open(t, s.URL, nil)
 	for _, n := range []int{1, 100_000, 2_000_000_000} {
-		a := ask(t, d, driver.Permits, fmt.Sprint("pool", n), permits(n, n)).get()
-		w := ask(t, d, driver.Permits, a.r.Name, permits(n, n))
+		a := newContender(t, d, driver.Permits, fmt.Sprint("pool", n), permits(n, n)).get()
+		w := newContender(t, d, driver.Permits, a.r.Name, permits(n, n))
 		w.refused()
 		if err := a.renew(); err != nil {
 			t.Error(err)
 		}
 		a.release()
-		w.getSoon().release()
+		w.acquireEventually().release()
 	}
 	cost := func(weight int) (sum int64) {
 		do(t, raw, "CONFIG", "RESETSTAT")
-		ask(t, d, driver.Permits, fmt.Sprint("cost", weight), permits(weight, 100_000)).get().release()
+		newContender(t, d, driver.Permits, fmt.Sprint("cost", weight), permits(weight, 100_000)).get().release()
 		for _, n := range commands(t, text(t, raw, "INFO", "commandstats")) {
 			sum += n
 		}
@@ -684,7 +684,7 @@ func TestPermitsCostTheSame(t *testing.T) {
 	if one, all := cost(1), cost(100_000); all > 2*one { // a heartbeat may fall in between
 		t.Errorf("one permit cost %d commands, and 100,000 cost %d", one, all)
 	}
-	r := ask(t, d, driver.Permits, "huge").r
+	r := newContender(t, d, driver.Permits, "huge").r
 	r.Limit = math.MaxInt
 	if _, err := d.Enter(t.Context(), r); !errors.Is(err, driver.ErrInvalid) {
 		t.Errorf("a limit that Lua cannot count: %v", err)

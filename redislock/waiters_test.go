@@ -58,15 +58,15 @@ func TestFairMutexKeepsItsOrderWithoutMessages(t *testing.T) {
 	s, _ := start(t)
 	for _, url := range []string{s.URL, s.URL + "?layout=redisson"} {
 		process := func() *redislock.Driver { return open(t, url, &redislock.Options{NoMessages: true}) }
-		first := ask(t, process(), driver.Fair, "orders").get()
+		first := newContender(t, process(), driver.Fair, "orders").get()
 		var mu sync.Mutex
 		var order []int
 		var wg sync.WaitGroup
 		for i := range 6 {
-			a := ask(t, process(), driver.Fair, "orders")
+			a := newContender(t, process(), driver.Fair, "orders")
 			a.refused()
 			wg.Go(func() {
-				a.getSoon()
+				a.acquireEventually()
 				mu.Lock()
 				order = append(order, i)
 				mu.Unlock()
@@ -88,8 +88,8 @@ func TestQueueEndsWithItsLastWaiter(t *testing.T) {
 	for _, kind := range []driver.Kind{driver.Exclusive, driver.Fair, driver.Write, driver.Permits} {
 		key := "pawl:{" + kind.String() + "}"
 		keys := []string{key + ":line", key + ":due", key + ":who"}
-		ask(t, d, kind, kind.String()).get()
-		w := ask(t, d, kind, kind.String(), lasting(20*time.Second))
+		newContender(t, d, kind, kind.String()).get()
+		w := newContender(t, d, kind, kind.String(), lasting(20*time.Second))
 		w.refused()
 		for _, key := range keys {
 			if ttl := number(t, raw, "PTTL", key); ttl < 0 || ttl > 21_000 {
@@ -117,8 +117,8 @@ func TestDescriptionBelongsToItsLock(t *testing.T) {
 			as := func(role string) func(*driver.Request) {
 				return func(r *driver.Request) { r.Who.Label, r.Who.Note = role, role+" of "+name }
 			}
-			holder, waiter := ask(t, d, kind, name, as("holder")).get(), ask(t, d, rival, name, as("waiter"))
-			if by := ask(t, other, rival, name, noWait).refused().By; by.Who != holder.r.Who {
+			holder, waiter := newContender(t, d, kind, name, as("holder")).get(), newContender(t, d, rival, name, as("waiter"))
+			if by := newContender(t, other, rival, name, noWait).refused().By; by.Who != holder.r.Who {
 				t.Errorf("%s: held by %+v", name, by.Who)
 			}
 			waiter.refused()
@@ -145,7 +145,7 @@ func TestUnknownEntriesAreNotFree(t *testing.T) {
 		do(t, raw, "FLUSHALL")
 		do(t, raw, write...)
 		for _, kind := range everyKind {
-			if err := ask(t, d, kind, "k", noWait).try(); !errors.Is(err, driver.ErrMismatch) &&
+			if err := newContender(t, d, kind, "k", noWait).try(); !errors.Is(err, driver.ErrMismatch) &&
 				!errors.Is(err, driver.ErrInvalid) {
 				t.Errorf("VIOLATION: %s after %q: %v", kind, write, err)
 			}

@@ -11,7 +11,7 @@ import (
 	"github.com/pawl-lock/pawl/redislock"
 )
 
-// keeper asks for a mutex with so many tokens, and hears what its holder is told.
+// keeper asks for a mutex with so many tokens, and hears what its holder is notified.
 func keeper(t testing.TB, d *redislock.Driver, name string, span int) (driver.Request, chan driver.Signal) {
 	t.Helper()
 	told := make(chan driver.Signal, 100)
@@ -50,12 +50,12 @@ func isWanted(t testing.TB, told chan driver.Signal) {
 				return
 			}
 		case <-end:
-			t.Fatal("the holder was not told that others wait")
+			t.Fatal("the holder was not notified that others wait")
 		}
 	}
 }
 
-// A holder that took several tokens may keep the mutex for others of its process. It is told when another process
+// A holder that took several tokens may keep the mutex for others of its process. It is notified when another process
 // waits, now or already, and no more once it has released. One that took a single token is not.
 func TestWanted(t *testing.T) {
 	t.Parallel()
@@ -71,13 +71,13 @@ func TestWanted(t *testing.T) {
 		listening, _ := n[1].ToInt64()
 		return listening == 1
 	})
-	w := ask(t, d2, driver.Exclusive, "orders")
+	w := newContender(t, d2, driver.Exclusive, "orders")
 	w.refused()
 	isWanted(t, told)
 	if err := d1.Release(t.Context(), r.Hold, driver.End{Last: r.Token}); err != nil {
 		t.Fatal(err)
 	}
-	w.rung().getSoon()
+	w.notified().acquireEventually()
 
 	// Others wait already when it gets the name.
 	told = make(chan driver.Signal, 100)
@@ -91,7 +91,7 @@ func TestWanted(t *testing.T) {
 		rec, err := d2.Inspect(t.Context(), "orders")
 		return err == nil && rec.Waiters == 1
 	})
-	behind := ask(t, d2, driver.Exclusive, "orders")
+	behind := newContender(t, d2, driver.Exclusive, "orders")
 	behind.refused()
 	w.release()
 	if err := <-first; err != nil {
@@ -102,21 +102,21 @@ func TestWanted(t *testing.T) {
 	// Nothing for a single token.
 	do(t, raw, "FLUSHALL")
 	r, told = keeper(t, d1, "invoices", 1)
-	w = ask(t, d2, driver.Exclusive, "invoices")
+	w = newContender(t, d2, driver.Exclusive, "invoices")
 	w.refused()
 	time.Sleep(200 * time.Millisecond)
 	for len(told) > 0 {
 		if s := <-told; s == driver.Wanted {
-			t.Error("the holder of a single token was told that others wait")
+			t.Error("the holder of a single token was notified that others wait")
 		}
 	}
 	if err := d1.Release(t.Context(), r.Hold, driver.End{Last: r.Token}); err != nil {
 		t.Fatal(err)
 	}
-	w.rung().getSoon().release()
+	w.notified().acquireEventually().release()
 }
 
-// A holder is told of those who came before the server let it listen, too.
+// A holder is notified of those who came before the server let it listen, too.
 func TestWantedBeforeTheHolderListens(t *testing.T) {
 	t.Parallel()
 	s, _ := start(t)
@@ -124,7 +124,7 @@ func TestWantedBeforeTheHolderListens(t *testing.T) {
 	d1, d2 := open(t, "redis://"+p.Addr, nil), open(t, s.URL, nil)
 	p.keep("SUBSCRIBE")
 	_, told := keeper(t, d1, "orders", 8)
-	ask(t, d2, driver.Exclusive, "orders").refused()
+	newContender(t, d2, driver.Exclusive, "orders").refused()
 	p.release()
 	isWanted(t, told)
 }

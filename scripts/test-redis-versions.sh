@@ -8,7 +8,7 @@ servers=${PAWL_SERVERS:-$HOME/.cache/pawl/servers}
 
 # The scripts, and the wording of errors.
 tests='Conformance|ConformanceRedisson|Denied.*|DocumentedACL|OutOfMemory|ScriptFlush|BusyScript|ForeignKeysSurvive'
-tests="$tests|UnknownEntriesAreNotFree|DescriptionBelongsToItsLock|RenewalsAreBatched|Open|NotNow|Exclusion.*"
+tests="$tests|UnknownEntriesAreNotFree|DescriptionBelongsToItsLock|RenewalsAreBatched|Open|TransientRefusals|Exclusion.*"
 tests="$tests|FinalErrors|ServiceWithoutAdminCommands|AddressMoves|RefusedWaitLeavesNoHold|ReleaseThatIsSentTwice"
 # Redis 6.2 has no setting for the port of the cluster bus, which the test clusters need.
 cluster='SlotsBehindOneAddress|ClusterChanges'

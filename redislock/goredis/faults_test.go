@@ -20,7 +20,7 @@ import (
 	"github.com/pawl-lock/pawl/redislock/redistest"
 )
 
-// lock gets the lock, over the errors of a fail-over.
+// lock gets the lock, over the errors of a failover.
 func lock(t testing.TB, c *pawl.Client, name string) *pawl.Lease {
 	t.Helper()
 	for end := time.Now().Add(time.Minute); ; time.Sleep(50 * time.Millisecond) {
@@ -34,7 +34,7 @@ func lock(t testing.TB, c *pawl.Client, name string) *pawl.Lease {
 	}
 }
 
-const ttl = time.Minute // longer than a fail-over on a busy machine
+const ttl = time.Minute // longer than a failover on a busy machine
 
 // underWaiters lets processes wait behind a holder, has something happen, and wants all to get through, one at a time,
 // with rising tokens, and woken.
@@ -52,7 +52,7 @@ func underWaiters(t *testing.T, n int, open func() redis.UniversalClient, happen
 			l := lock(t, c, "orders")
 			most.Store(max(most.Load(), inside.Add(1)))
 			if before := last.Swap(l.Token()); before >= l.Token() {
-				t.Errorf("token %d follows %d", l.Token(), before)
+				t.Errorf("VIOLATION: token %d follows %d", l.Token(), before)
 			}
 			inside.Add(-1)
 			if err := l.Unlock(); err != nil {
@@ -68,7 +68,7 @@ func underWaiters(t *testing.T, n int, open func() redis.UniversalClient, happen
 	testkit.Eventually(t, "an answer", func() bool {
 		l, err := watcher.Mutex("orders").TryLock(t.Context())
 		if err == nil {
-			t.Fatalf("granted beside the holder, with token %d after %d", l.Token(), lease.Token())
+			t.Fatalf("VIOLATION: granted beside the holder, with token %d after %d", l.Token(), lease.Token())
 		}
 		return errors.Is(err, pawl.ErrHeld)
 	})
@@ -83,10 +83,10 @@ func underWaiters(t *testing.T, n int, open func() redis.UniversalClient, happen
 	if took := time.Since(began); took > ttl/2 {
 		t.Errorf("%d waiters took %v: they were not woken", n, took)
 	} else {
-		t.Logf("%d waiters had their turn in %v", n, took.Round(time.Millisecond))
+		t.Logf("%d waiters were served in %v", n, took.Round(time.Millisecond))
 	}
 	if most.Load() != 1 {
-		t.Errorf("%d were inside at once", most.Load())
+		t.Errorf("VIOLATION: %d were inside at once", most.Load())
 	}
 }
 
@@ -107,7 +107,7 @@ func TestFailoverOverSentinels(t *testing.T) {
 					old.Stop()
 				}
 				if s.Primary() == old {
-					t.Error("there was no fail-over")
+					t.Error("there was no failover")
 				}
 				if how == "frozen and back" {
 					old.Cont()
@@ -161,7 +161,7 @@ func TestSlotMigration(t *testing.T) {
 	}
 }
 
-// A node that does not answer delays nobody whose names are at the others.
+// A node that does not respond delays nobody whose names are at the others.
 func TestFrozenNode(t *testing.T) {
 	t.Parallel()
 	c := redistest.NewCluster(t, 3, false, 60_000)

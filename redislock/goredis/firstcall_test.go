@@ -22,7 +22,7 @@ import (
 	"github.com/pawl-lock/pawl/redislock/redistest"
 )
 
-// fillPool has a crowd make the library open all the connections that it will.
+// fillPool has concurrent requests make the library open all the connections that it will.
 func fillPool(t *testing.T, locks *pawl.Client, network *testkit.Proxy) {
 	network.Delay(10 * time.Millisecond)
 	defer network.Delay(0)
@@ -36,7 +36,7 @@ func fillPool(t *testing.T, locks *pawl.Client, network *testkit.Proxy) {
 	})
 }
 
-// firstCalls wants TryLock, which has the least patience, to work at once and from then on.
+// firstCalls wants TryLock, which has the shortest timeout, to work at once and from then on.
 func firstCalls(t *testing.T, locks *pawl.Client) {
 	t.Helper()
 	began := time.Now()
@@ -105,7 +105,7 @@ func TestFirstCallAfterAFailover(t *testing.T) {
 	old.InStep()
 	old.Kill()
 	if s.Primary() == old {
-		t.Fatal("there was no fail-over")
+		t.Fatal("there was no failover")
 	}
 	time.Sleep(3 * time.Second) // the Sentinel that leads it tells its clients last
 	for name, locks := range all {
@@ -113,7 +113,7 @@ func TestFirstCallAfterAFailover(t *testing.T) {
 	}
 }
 
-// waitsFor puts a place in line. told is set when its driver has news for it; it never looks by itself.
+// waitsFor puts a waiter in the queue. told is set when its driver notifies it; it never retries by itself.
 func waitsFor(t *testing.T, d driver.Driver, name string) (place driver.Place, told *atomic.Bool) {
 	t.Helper()
 	told = new(atomic.Bool)
@@ -127,13 +127,13 @@ func waitsFor(t *testing.T, d driver.Driver, name string) (place driver.Place, t
 	if _, err := place.Try(t.Context(), 1); !errors.Is(err, driver.ErrHeld) {
 		t.Fatal(err)
 	}
-	time.Sleep(time.Second) // for the news that follows the first subscription
+	time.Sleep(time.Second) // for the notification that follows the first subscription
 	told.Store(false)
 	return place, told
 }
 
 // A firewall forgets the connection that listens, and tells neither end. The driver finds that out without a request
-// of its caller's, and tells a place what it missed.
+// of its caller's, and tells a waiter what it missed.
 func TestForgottenSubscription(t *testing.T) {
 	t.Parallel()
 	for name, open := range ways {
@@ -154,7 +154,7 @@ func TestForgottenSubscription(t *testing.T) {
 				t.Fatal(err)
 			}
 			testkit.Eventually(t, "the place is told", told.Load)
-			t.Logf("the place was told after %v", time.Since(began).Round(time.Millisecond))
+			t.Logf("the waiter was notified after %v", time.Since(began).Round(time.Millisecond))
 			if time.Since(began) > 20*time.Second { // 9 s, and a busy machine
 				t.Error("that is too late")
 			}

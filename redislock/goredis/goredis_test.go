@@ -153,7 +153,7 @@ func TestConformanceOverACluster(t *testing.T) {
 	})
 }
 
-// What both libraries leave in the store is the same, key by key, and each sees the other's holders and waiters.
+// What both libraries leave in Redis is the same, key by key, and each sees the other's holders and waiters.
 func TestSameLayout(t *testing.T) {
 	t.Parallel()
 	s := redistest.Start(t)
@@ -224,7 +224,7 @@ func TestSameLayout(t *testing.T) {
 		t.Fatal(err)
 	}
 	if _, err := pawl.New(theirs).Mutex("orders").TryLock(t.Context()); !errors.Is(err, pawl.ErrHeld) {
-		t.Errorf("over rueidis beside a holder over go-redis: %v", err)
+		t.Errorf("VIOLATION: over rueidis beside a holder over go-redis: %v", err)
 	}
 	got := make(chan error, 1)
 	go func() {

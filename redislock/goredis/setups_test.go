@@ -63,7 +63,7 @@ func replicaOf(t *testing.T, primary *redistest.Server) *redistest.Server {
 func renewsAll(t *testing.T, d *redislock.Driver, n int) {
 	t.Helper()
 	holds := make([]driver.Hold, n)
-	task.Each(holds, n, func(i int, _ driver.Hold) { holds[i] = grab(t, d, fmt.Sprint("many:", i)).Hold })
+	task.Each(holds, n, func(i int, _ driver.Hold) { holds[i] = acquire(t, d, fmt.Sprint("many:", i)).Hold })
 	for i, err := range d.Renew(t.Context(), holds) {
 		if err = errors.Join(err, d.Release(t.Context(), holds[i], driver.End{})); err != nil {
 			t.Fatalf("%s: %v", holds[i].Name, err)
@@ -208,7 +208,7 @@ func TestAddressMoves(t *testing.T) {
 		holder, confirmed := open(t, address.Addr, nil), open(t, address.Addr, &redislock.Options{Replicas: 1})
 		renewsAll(t, holder, 40)
 		renewsAll(t, confirmed, 40)
-		held := grab(t, holder, "orders").Hold
+		held := acquire(t, holder, "orders").Hold
 		waitsFor(t, open(t, address.Addr, nil), "orders")
 		old.InStep()
 		promoted.Do("REPLICAOF", "NO", "ONE")
@@ -264,7 +264,7 @@ func TestClusterChanges(t *testing.T) {
 			}
 		}
 		testkit.Eventually(t, "replicas that confirm", func() bool { return try(d, t.Context(), "orders}"+name) == nil })
-		holds[name] = grab(t, d, "orders}:"+name).Hold // in the slot of "orders"
+		holds[name] = acquire(t, d, "orders}:"+name).Hold // in the slot of "orders"
 	}
 	renew := func() {
 		for name, d := range all {
@@ -355,7 +355,7 @@ func TestReleaseThatIsSentTwice(t *testing.T) {
 		for _, o := range []*redislock.Options{{NoMessages: true}, {NoMessages: true, NoMerging: true}} {
 			d := open(t, network.Addr, o)
 			renewsAll(t, d, 1)
-			h := grab(t, d, "orders").Hold
+			h := acquire(t, d, "orders").Hold
 			network.CutAt(testkit.BeforeAnswer)
 			if err := d.Release(t.Context(), h, driver.End{}); err != nil {
 				t.Error(err)
@@ -385,7 +385,7 @@ func TestNoUnsubscribe(t *testing.T) {
 	defer client.Close()
 	d := redislock.New(client, &redislock.Options{Replicas: 1})
 	defer d.Close()
-	grab(t, openURL(t, s.URL+"?protocol=2", &redislock.Options{NoMessages: true}), "held")
+	acquire(t, openURL(t, s.URL+"?protocol=2", &redislock.Options{NoMessages: true}), "held")
 	if _, err := d.Watch(t.Context(), "stays"); err != nil {
 		t.Fatal(err)
 	}
@@ -441,7 +441,7 @@ func TestConnections(t *testing.T) {
 			if n := inFlight.most.Load(); n > 16 || n < 2 {
 				t.Errorf("%d scripts were in flight at once", n)
 			}
-			h := grab(t, d, "orders").Hold
+			h := acquire(t, d, "orders").Hold
 			subscribed := func() bool { return strings.Contains(s.Do("PUBSUB", "CHANNELS"), "pawl:") }
 			testkit.Eventually(t, "a holder subscribes", subscribed)
 			d.Release(t.Context(), h, driver.End{})
@@ -506,7 +506,7 @@ func TestDocumentedACLWithShards(t *testing.T) {
 	const channel = "redisson_lock__channel:{stock}"
 	for _, d := range []*redislock.Driver{goredis.NewRedisson(client, nil),
 		openURL(t, "redis+cluster://pawl:made-up@"+s.Addr+"?layout=redisson", nil)} {
-		held, java := grab(t, d, "stock").Hold, clientAt(t, s.Addr).SSubscribe(t.Context(), channel)
+		held, java := acquire(t, d, "stock").Hold, clientAt(t, s.Addr).SSubscribe(t.Context(), channel)
 		if _, err := java.Receive(t.Context()); err != nil {
 			t.Fatal(err)
 		}

@@ -3,7 +3,7 @@
 //
 // # What it guards
 //
-// [Guard.Claim] is a script that raises the mark of a resource. It answers for its instant only, so it is for what
+// [Guard.Claim] is a script that raises the high-water mark of a resource. It holds for its instant only, so it is for what
 // comes before the first read. What writes is a [Script]: claim and work in one step, nothing between them. Together
 // they protect data in this Redis (the server, or the slot) as package fence promises.
 //
@@ -55,7 +55,7 @@ type Guard struct {
 
 var _ fence.Guard = (*Guard)(nil)
 
-// New makes a guard on the caller's client, which stays the caller's. It does no I/O; wrong options are told by the
+// New makes a guard on the caller's client, which stays the caller's. It does no I/O; wrong options are notified by the
 // first claim.
 func New(client rueidis.Client, opts *Options) *Guard {
 	o := cmp.Or(opts, &Options{})
@@ -73,11 +73,11 @@ var claimLua string
 
 var claimOnly = &Script{lua: rueidis.NewLuaScriptRetryable(claimLua + "return 1\n")} // a claim may be repeated
 
-// Claim raises the mark of resource to the lease's token. It blocks until Redis has answered, or ctx ends.
+// Claim raises the mark of resource to the lease's token. It blocks until Redis has responded, or ctx ends.
 //
 // It returns fence.ErrStale when a newer hold has claimed (*fence.StaleError) or the lease has ended or is nil, and
 // fence.ErrNoToken; then the mark stays as it was. Any other error is Redis's, and the mark may have been raised. A
-// hold may claim as often as it likes, so ask again.
+// hold may claim as often as it likes, so retry.
 func (g *Guard) Claim(ctx context.Context, resource string, l fence.Lease) error {
 	return g.run(ctx, claimOnly, resource, l, "", nil, nil).Error()
 }

@@ -146,7 +146,7 @@ func TestScript(t *testing.T) {
 		t.Errorf("stale: got %v", err)
 	}
 	if n, _ := c.Do(ctx, c.B().Exists().Key("target").Build()).AsInt64(); n != 0 {
-		t.Error("the stale script ran")
+		t.Error("VIOLATION: the stale script ran")
 	}
 	// The server forgets its scripts.
 	if err := c.Do(ctx, c.B().ScriptFlush().Build()).Error(); err != nil {

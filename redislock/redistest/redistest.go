@@ -186,7 +186,7 @@ func (s *Server) Command(args ...string) (rueidis.RedisMessage, error) {
 	return c.Do(ctx, c.B().Arbitrary(args...).Build()).ToMessage()
 }
 
-// Do is Command for one that must work. It returns the text of the answer.
+// Do is Command for one that must work. It returns the text of the response.
 func (s *Server) Do(args ...string) string {
 	s.t.Helper()
 	msg, err := s.Command(args...)
@@ -223,7 +223,7 @@ func (s *Server) InStep() {
 	})
 }
 
-// Is reports whether the server says that it is a "master" or a "slave". One that does not answer is neither.
+// Is reports whether the server says that it is a "master" or a "slave". One that does not respond is neither.
 func (s *Server) Is(role string) bool {
 	msg, err := s.Command("INFO", "replication")
 	text, err2 := msg.ToString()

@@ -84,7 +84,7 @@ func (s *Sentinel) Primary() *Server {
 	return found
 }
 
-// Whole waits until each Sentinel has finished the last fail-over, and sees a primary with two replicas again. Before
+// Whole waits until each Sentinel has finished the last failover, and sees a primary with two replicas again. Before
 // that, they may find no replica that is fit for the next one.
 func (s *Sentinel) Whole() {
 	s.t.Helper()

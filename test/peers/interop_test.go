@@ -423,7 +423,7 @@ func TestQuorum(t *testing.T) {
 		}
 		next := <-got
 		if next.Token() <= lease.Token() {
-			t.Errorf("%s: token %d follows %d", round, next.Token(), lease.Token())
+			t.Errorf("VIOLATION: %s: token %d follows %d", round, next.Token(), lease.Token())
 		}
 		if err := next.Unlock(); err != nil {
 			t.Errorf("%s: Unlock: %v", round, err)

@@ -61,7 +61,7 @@ func client(t testing.TB, c *redistest.Cluster, ttl time.Duration) *pawl.Client 
 	return pawl.New(open(t, c.URL, nil)).With(pawl.Options{TTL: ttl})
 }
 
-// lock gets the lock, over the errors of a fail-over.
+// lock gets the lock, over the errors of a failover.
 func lock(t testing.TB, c *pawl.Client, name string) *pawl.Lease {
 	t.Helper()
 	for end := time.Now().Add(time.Minute); ; time.Sleep(50 * time.Millisecond) {
@@ -93,7 +93,7 @@ func gather(t testing.TB, c *redistest.Cluster, n int, name string, lease *pawl.
 			l := lock(t, d, name)
 			w.most.Store(max(w.most.Load(), w.inside.Add(1)))
 			if before := w.last.Swap(l.Token()); before >= l.Token() {
-				t.Errorf("token %d follows %d", l.Token(), before)
+				t.Errorf("VIOLATION: token %d follows %d", l.Token(), before)
 			}
 			w.inside.Add(-1)
 			w.got.Add(1)
@@ -105,7 +105,7 @@ func gather(t testing.TB, c *redistest.Cluster, n int, name string, lease *pawl.
 	return w
 }
 
-// passes waits until all had their turn, which is to take less than limit.
+// passes waits until all were served, which is to take less than limit.
 func (w *crowd) passes(limit time.Duration) {
 	w.t.Helper()
 	began := time.Now()
@@ -113,10 +113,10 @@ func (w *crowd) passes(limit time.Duration) {
 	if took := time.Since(began); took > limit {
 		w.t.Errorf("the waiters took %v: they were not woken", took)
 	} else {
-		w.t.Logf("%d waiters had their turn in %v", w.got.Load(), took.Round(time.Millisecond))
+		w.t.Logf("%d waiters were served in %v", w.got.Load(), took.Round(time.Millisecond))
 	}
 	if w.most.Load() != 1 {
-		w.t.Errorf("%d were inside at once", w.most.Load())
+		w.t.Errorf("VIOLATION: %d were inside at once", w.most.Load())
 	}
 }
 
@@ -146,7 +146,7 @@ func TestSlotMigration(t *testing.T) {
 		t.Errorf("the lease after the move: %v", err)
 	}
 	if l, err := other.Mutex("orders").TryLock(t.Context()); err == nil {
-		t.Errorf("granted beside the holder, with token %d after %d", l.Token(), lease.Token())
+		t.Errorf("VIOLATION: granted beside the holder, with token %d after %d", l.Token(), lease.Token())
 	}
 	if n := waiting(); n != 50 {
 		t.Errorf("%d waiters are there after the move, want 50", n)
@@ -156,7 +156,7 @@ func TestSlotMigration(t *testing.T) {
 	}
 	w.passes(ttl)
 
-	// A move that takes long: whoever asks meanwhile waits for its end, or is told that nothing was done.
+	// A move that takes long: whoever asks meanwhile waits for its end, or is notified that nothing was done.
 	lease = lock(t, other, "orders")
 	var unlock, grab error
 	var wg sync.WaitGroup
@@ -179,7 +179,7 @@ func TestSlotMigration(t *testing.T) {
 func TestFailover(t *testing.T) {
 	t.Parallel()
 	c := redistest.NewCluster(t, 3, true, 2000)
-	const ttl = 30 * time.Second // longer than a fail-over on a busy machine
+	const ttl = 30 * time.Second // longer than a failover on a busy machine
 	lease := lock(t, client(t, c, ttl), "orders")
 	w := gather(t, c, 5, "orders", lease, ttl)
 	other := client(t, c, ttl)
@@ -194,21 +194,21 @@ func TestFailover(t *testing.T) {
 	testkit.Eventually(t, "an answer by the replica", func() bool {
 		l, err := other.Mutex("orders").TryLock(t.Context())
 		if err == nil {
-			t.Fatalf("granted beside the holder, with token %d after %d", l.Token(), lease.Token())
+			t.Fatalf("VIOLATION: granted beside the holder, with token %d after %d", l.Token(), lease.Token())
 		}
 		return errors.Is(err, pawl.ErrHeld)
 	})
 	t.Logf("the replica answered after %v", time.Since(began).Round(10*time.Millisecond))
 	if err := lease.Err(); err != nil {
-		t.Errorf("the lease after the fail-over: %v", err)
+		t.Errorf("the lease after the failover: %v", err)
 	}
 	if err := lease.Unlock(); err != nil {
-		t.Errorf("Unlock after the fail-over: %v", err)
+		t.Errorf("Unlock after the failover: %v", err)
 	}
 	w.passes(ttl)
 }
 
-// A node that does not answer delays nobody whose names are at the others.
+// A node that does not respond delays nobody whose names are at the others.
 func TestFrozenNode(t *testing.T) {
 	t.Parallel()
 	c := redistest.NewCluster(t, 3, false, 60_000)
@@ -256,7 +256,7 @@ func TestFrozenNode(t *testing.T) {
 	}
 }
 
-// Clients of another make are woken whether they listen to plain messages, at any node, or to sharded ones; and they
+// Clients of another library are woken whether they listen to plain messages, at any node, or to sharded ones; and they
 // wake pawl's waiters by either.
 func TestPeers(t *testing.T) {
 	t.Parallel()

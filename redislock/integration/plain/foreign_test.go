@@ -73,7 +73,7 @@ func TestForeignHolds(t *testing.T) {
 	}
 }
 
-// A client that was told to go on with tokens never gives one twice, also when others held the name in between, the key
+// A client that was notified to go on with tokens never gives one twice, also when others held the name in between, the key
 // was deleted, or the tokens were.
 func TestFencedBesideOthers(t *testing.T) {
 	t.Parallel()
@@ -87,7 +87,7 @@ func TestFencedBesideOthers(t *testing.T) {
 			t.Fatal(err)
 		}
 		if l.Token() <= last {
-			t.Errorf("token %d follows %d", l.Token(), last)
+			t.Errorf("VIOLATION: token %d follows %d", l.Token(), last)
 		}
 		last = l.Token()
 		if err := l.Unlock(); err != nil {
@@ -207,7 +207,7 @@ func TestDocumentedACL(t *testing.T) {
 	if err := p.Release(t.Context(), a.Hold, driver.End{}); err != nil {
 		t.Error(err)
 	}
-	w.mustHear("it was released")
+	w.mustBeNotified("it was released")
 	w.leave()
 	if why := p.Deaf(); why != nil {
 		t.Errorf("no messages: %v", why)

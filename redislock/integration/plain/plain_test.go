@@ -95,8 +95,8 @@ func TestClient(t *testing.T) {
 	})
 }
 
-// Spring's waiters sleep until they are told the key, on one channel or another.
-func TestSpringIsTold(t *testing.T) {
+// Spring's waiters sleep until they are notified the key, on one channel or another.
+func TestSpringIsNotified(t *testing.T) {
 	t.Parallel()
 	s := redistest.Start(t)
 	locks := pawl.New(open(t, s.URL, &plain.Options{SpringRegistry: "registry"}))
@@ -145,7 +145,7 @@ func TestForeignClient(t *testing.T) {
 		t.Fatal(err)
 	}
 	if got := s.Do("SET", "mutex:orders", "theirs", "NX", "PX", "60000"); got == "OK" {
-		t.Error("another client took what pawl holds")
+		t.Error("VIOLATION: another client took what pawl holds")
 	}
 	if n := len(s.Do("GET", "mutex:orders")); n != 49 {
 		t.Errorf("the value has %d characters", n)
@@ -157,7 +157,7 @@ func TestForeignClient(t *testing.T) {
 		t.Errorf("a free lock: %q", got)
 	}
 	if _, err := locks.Mutex("orders").TryLock(t.Context()); err == nil {
-		t.Error("pawl took what another client holds")
+		t.Error("VIOLATION: pawl took what another client holds")
 	}
 	got := make(chan error, 1)
 	go func() {
@@ -177,7 +177,7 @@ func TestForeignClient(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	// A client that deletes and takes what is not its own, as ShedLock may: the holder is told at its next renewal.
+	// A client that deletes and takes what is not its own, as ShedLock may: the holder is notified at its next renewal.
 	s.Do("SET", "mutex:orders", "thief", "PX", "60000")
 	select {
 	case <-lease.Done():

@@ -24,7 +24,7 @@ func (d mutexes) Enter(ctx context.Context, r driver.Request) (driver.Place, err
 	return d.Driver.Enter(ctx, r)
 }
 
-// A quorum over servers with plain strings keeps the rules of any other, and is told of releases by its members.
+// A quorum over servers with plain strings keeps the rules of any other, and is notified of releases by its members.
 func TestConformanceOfQuorum(t *testing.T) {
 	t.Parallel()
 	var servers []*redistest.Server

@@ -15,7 +15,7 @@ import (
 	"github.com/pawl-lock/pawl/redislock/redistest"
 )
 
-// waiter is a place that was refused, and what it was told.
+// waiter is a waiter that was refused, and what it was notified.
 type waiter struct {
 	t     testing.TB
 	p     *plain.Driver
@@ -61,20 +61,20 @@ func wait(t testing.TB, p *plain.Driver, name string) *waiter {
 
 func (w *waiter) leave() { w.place.Leave(w.t.Context()) }
 
-func (w *waiter) mustHear(why string) {
+func (w *waiter) mustBeNotified(why string) {
 	w.t.Helper()
 	select {
 	case <-w.told:
 	case <-time.After(time.Minute):
-		w.t.Fatalf("the waiter was not told: %s", why)
+		w.t.Fatalf("the waiter was not notified: %s", why)
 	}
 }
 
-// mustGet lets the waiter try each time it is told, until it gets the name, and release it. As a client does, it tries
-// again by itself when the store fails.
+// mustGet lets the waiter try each time it is notified, until it gets the name, and release it. As a client does, it tries
+// again by itself when Redis fails.
 func (w *waiter) mustGet(why string) {
 	w.t.Helper()
-	w.mustHear(why)
+	w.mustBeNotified(why)
 	for end := time.Now().Add(time.Minute); ; {
 		g, err := w.place.Try(w.t.Context(), 1)
 		switch {
@@ -85,7 +85,7 @@ func (w *waiter) mustGet(why string) {
 			}
 			return
 		case errors.Is(err, driver.ErrHeld):
-			w.mustHear(why)
+			w.mustBeNotified(why)
 		case time.Now().After(end):
 			w.t.Fatalf("%s, and the waiter does not get in: %v", why, err)
 		default:

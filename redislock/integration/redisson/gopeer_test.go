@@ -83,7 +83,7 @@ func (c *pawls) take(ctx context.Context, kind, name string, try bool) (hold, er
 	return l.Lock(ctx)
 }
 
-// A goThread is what a thread is in Peer.java: a lock that it holds, it re-enters. It gives back what it took last.
+// A goThread is what a thread is in Peer.java: a lock that it holds, it re-enters. It releases what it took last.
 type goThread struct {
 	*pawls
 	holds []hold

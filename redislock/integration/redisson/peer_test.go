@@ -15,7 +15,7 @@ import (
 	"github.com/pawl-lock/pawl/redislock/redistest"
 )
 
-// A peer is a process that takes locks as it is told: Peer.java, or bePeer with pawl's.
+// A peer is a process that takes locks as it is notified: Peer.java, or bePeer with pawl's.
 type peer struct {
 	side string // "Java" or "Go"
 	cmd  *exec.Cmd
@@ -25,7 +25,7 @@ type peer struct {
 	threads []*thread
 }
 
-// A thread of a peer does what it is told in order, and holds what it took.
+// A thread of a peer does what it is notified in order, and holds what it took.
 type thread struct {
 	t     *testing.T
 	p     *peer
@@ -89,7 +89,7 @@ func (p *peer) kill() { p.cmd.Process.Kill() }
 // listen hands out what the process says: the time on its monotonic clock, the thread, the outcome. The first line says
 // that it is ready.
 func (p *peer) listen(out io.Reader) {
-	var zero time.Time // of that clock, by the line that was the quickest to come
+	var zero time.Time // of that clock, by the queue that was the quickest to come
 	for s := bufio.NewScanner(out); s.Scan(); {
 		word := strings.SplitN(s.Text(), " ", 3)
 		nanos, err := strconv.ParseInt(word[0], 10, 64)

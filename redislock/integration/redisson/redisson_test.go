@@ -29,7 +29,7 @@ var kinds = []struct{ held, wanted string }{
 
 const (
 	long = 30 * time.Second // a TTL that no test waits for
-	soon = 4 * time.Second  // much less than that, and than the time after which a waiter looks by itself
+	soon = 4 * time.Second  // much less than that, and than the time after which a waiter retries by itself
 	some = 200 * time.Millisecond
 )
 
@@ -91,7 +91,7 @@ func testDirections(t *testing.T, java, golang *peer) {
 					took[p.waiter.p.side] = append(took[p.waiter.p.side], got.at.Sub(back))
 				}
 				if p.held.kind == "fenced" && got.n <= last.n {
-					t.Errorf("token %d follows %d", got.n, last.n)
+					t.Errorf("VIOLATION: token %d follows %d", got.n, last.n)
 				}
 				last = got
 				p.holder.refused(p.held)

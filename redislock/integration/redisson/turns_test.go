@@ -60,7 +60,7 @@ func takeTurns(t *testing.T, s *redistest.Server, l lock, by []*peer, threads ..
 		sum += share[i]
 	}
 	if n := s.Do("GET", "counter:"+l.name); n != fmt.Sprint(sum) {
-		t.Errorf("%s: %v turns, and the counter says %s: two had the lock at a time", l.name, sum, n)
+		t.Errorf("VIOLATION: %s: %v turns, and the counter says %s: two had the lock at a time", l.name, sum, n)
 	}
 	for i, p := range by {
 		share[i] /= sum

@@ -80,7 +80,7 @@ func TestConformanceWithReplicas(t *testing.T) {
 	})
 }
 
-// A hold that too few replicas have got is given back, and a renewal of that sort is none.
+// A hold that too few replicas have got is released, and a renewal of that sort is none.
 func TestReplicas(t *testing.T) {
 	t.Parallel()
 	s := redistest.NewSentinel(t)
@@ -128,16 +128,16 @@ func TestReplicasOverFailovers(t *testing.T) {
 				if err == nil {
 					lost++
 					if second.Token() <= lease.Token() {
-						t.Errorf("token %d follows %d", second.Token(), lease.Token())
+						t.Errorf("VIOLATION: token %d follows %d", second.Token(), lease.Token())
 					}
 				} else if !errors.Is(err, pawl.ErrHeld) {
 					t.Fatal(err)
 				}
 				replica.Kill()
 			}
-			t.Logf("%d of %d fail-overs lost the lock", lost, rounds)
+			t.Logf("%d of %d failovers lost the lock", lost, rounds)
 			if n > 0 && lost > 0 {
-				t.Errorf("a hold that %d replica has confirmed was lost", n)
+				t.Errorf("VIOLATION: a hold that %d replica has confirmed was lost", n)
 			}
 		})
 	}

@@ -1,4 +1,4 @@
-// Package sentinel_test tests package redislock over Sentinels: fail-overs that keep a lock, and those that lose it.
+// Package sentinel_test tests package redislock over Sentinels: failovers that keep a lock, and those that lose it.
 package sentinel_test
 
 import (
@@ -35,7 +35,7 @@ func client(t testing.TB, s *redistest.Sentinel, ttl time.Duration) *pawl.Client
 	return pawl.New(open(t, s.URL, nil)).With(pawl.Options{TTL: ttl})
 }
 
-// lock gets the lock, over the errors of a fail-over.
+// lock gets the lock, over the errors of a failover.
 func lock(t testing.TB, c *pawl.Client, name string) *pawl.Lease {
 	t.Helper()
 	for end := time.Now().Add(time.Minute); ; time.Sleep(50 * time.Millisecond) {
@@ -69,7 +69,7 @@ func TestFailover(t *testing.T) {
 		t.Run(how, func(t *testing.T) {
 			t.Parallel()
 			s := redistest.NewSentinel(t)
-			const ttl = time.Minute // longer than a fail-over on a busy machine
+			const ttl = time.Minute // longer than a failover on a busy machine
 			holder := client(t, s, ttl)
 			lease := lock(t, holder, "orders")
 			elsewhere := client(t, s, ttl)
@@ -83,7 +83,7 @@ func TestFailover(t *testing.T) {
 						l := lock(t, c, "orders")
 						most.Store(max(most.Load(), inside.Add(1)))
 						if before := last.Swap(l.Token()); before >= l.Token() {
-							t.Errorf("token %d follows %d", l.Token(), before)
+							t.Errorf("VIOLATION: token %d follows %d", l.Token(), before)
 						}
 						inside.Add(-1)
 						if err := l.Unlock(); err != nil {
@@ -94,7 +94,7 @@ func TestFailover(t *testing.T) {
 			}
 			testkit.Eventually(t, "all wait", func() bool {
 				r, err := elsewhere.Inspect(t.Context(), "orders")
-				return err == nil && r.Waiters == 3 // one of each process is in line
+				return err == nil && r.Waiters == 3 // one of each process is in the queue
 			})
 			old := s.Primary()
 			old.InStep()
@@ -107,7 +107,7 @@ func TestFailover(t *testing.T) {
 			lock(t, elsewhere, "invoices").Unlock()
 			t.Logf("%s: another name was granted after %v", how, time.Since(began).Round(10*time.Millisecond))
 			if s.Primary() == old {
-				t.Error("there was no fail-over")
+				t.Error("there was no failover")
 			}
 			if how == "frozen" {
 				old.Cont()
@@ -115,28 +115,28 @@ func TestFailover(t *testing.T) {
 				testkit.Eventually(t, "a replica of the new primary", func() bool { return old.Is("slave") })
 			}
 			if l, err := elsewhere.Mutex("orders").TryLock(t.Context()); err == nil {
-				t.Errorf("the name was granted beside its holder, with token %d after %d", l.Token(), lease.Token())
+				t.Errorf("VIOLATION: the name was granted beside its holder, with token %d after %d", l.Token(), lease.Token())
 				l.Unlock()
 			}
 			if err := lease.Err(); err != nil {
-				t.Errorf("the lease did not outlive the fail-over: %v", err)
+				t.Errorf("the lease did not outlive the failover: %v", err)
 			}
 			began = time.Now()
 			if err := lease.Unlock(); err != nil {
-				t.Errorf("Unlock after the fail-over: %v", err)
+				t.Errorf("Unlock after the failover: %v", err)
 			}
 			wg.Wait()
 			if took := time.Since(began); took > ttl/2 {
 				t.Errorf("six waiters took %v: they were not woken", took)
 			}
 			if most.Load() != 1 {
-				t.Errorf("%d were inside at once", most.Load())
+				t.Errorf("VIOLATION: %d were inside at once", most.Load())
 			}
 		})
 	}
 }
 
-// A fail-over to a replica that has not got the lock loses it: two hold the name at once, and neither knows. No lock
+// A failover to a replica that has not got the lock loses it: two hold the name at once, and neither knows. No lock
 // can prevent that. But the second token is larger, and whoever asks the resource with the first one is refused.
 func TestFailoverThatLosesTheLock(t *testing.T) {
 	t.Parallel()
@@ -154,7 +154,7 @@ func TestFailoverThatLosesTheLock(t *testing.T) {
 		t.Fatalf("the first holder should still trust its lease, or nothing is seen: %v", err)
 	}
 	if b.Token() <= a.Token() {
-		t.Errorf("token %d follows %d", b.Token(), a.Token())
+		t.Errorf("VIOLATION: token %d follows %d", b.Token(), a.Token())
 	}
 	var guard fence.Gate
 	if err := guard.Claim("stock", b); err != nil {

@@ -23,7 +23,7 @@ import (
 
 // A server that refuses requests for a while says "not now": nothing was done, and no hold is lost. It is so over both
 // libraries.
-func TestNotNow(t *testing.T) {
+func TestTransientRefusals(t *testing.T) {
 	t.Parallel()
 	nobody, err := testkit.FreeAddr()
 	if err != nil {
@@ -78,7 +78,7 @@ func TestNotNow(t *testing.T) {
 					t.Error(err)
 				}
 			}
-			notNow(t, c.code, ds, func() {
+			expectTransient(t, c.code, ds, func() {
 				c.on(s)
 				stop()
 				time.Sleep(5 * time.Second) // heartbeats and the end of a subscription meet the refusal, too
@@ -87,12 +87,12 @@ func TestNotNow(t *testing.T) {
 	}
 }
 
-// notNow wants requests to be refused with code after on, and to work again after off.
-func notNow(t *testing.T, code string, ds map[string]*redislock.Driver, on, off func()) {
+// expectTransient wants requests to be refused with code after on, and to work again after off.
+func expectTransient(t *testing.T, code string, ds map[string]*redislock.Driver, on, off func()) {
 	t.Helper()
 	held := map[string]driver.Hold{}
 	for what, d := range ds {
-		held[what] = grab(t, d, "{orders}"+what).Hold
+		held[what] = acquire(t, d, "{orders}"+what).Hold
 	}
 	on()
 	for what, d := range ds {
@@ -113,7 +113,7 @@ func notNow(t *testing.T, code string, ds map[string]*redislock.Driver, on, off 
 		testkit.Eventually(t, what+": a renewal", func() bool {
 			err := d.Renew(t.Context(), []driver.Hold{held[what]})[0]
 			if errors.Is(err, driver.ErrNotHeld) {
-				t.Fatalf("%s: the hold was lost", what)
+				t.Fatalf("VIOLATION: %s: the hold was lost", what)
 			}
 			return err == nil
 		})
@@ -125,7 +125,7 @@ func notNow(t *testing.T, code string, ds map[string]*redislock.Driver, on, off 
 
 var ids atomic.Int64
 
-func grab(t testing.TB, d *redislock.Driver, name string) driver.Request {
+func acquire(t testing.TB, d *redislock.Driver, name string) driver.Request {
 	t.Helper()
 	r := request(name)
 	r.ID, r.TTL = fmt.Sprintf("11111111-2222-4333-8444-555555555555:%d", 1000+ids.Add(1)), 5*time.Minute
@@ -146,7 +146,7 @@ func TestOutOfMemory(t *testing.T) {
 	t.Parallel()
 	s := redistest.Start(t)
 	d := over(t, single(t, s, redis.Options{}), nil)
-	h := grab(t, d, "orders").Hold
+	h := acquire(t, d, "orders").Hold
 	s.Do("CONFIG", "SET", "maxmemory", "1")
 	if err := try(d, t.Context(), "invoices"); !errors.Is(err, driver.ErrNotDone) ||
 		!strings.Contains(err.Error(), "OOM") {
@@ -175,7 +175,7 @@ func TestLoading(t *testing.T) {
 		raw.Set(t.Context(), fmt.Sprint("filler", i), fmt.Sprint(time.Now(), strings.Repeat(fmt.Sprint(i), 500)), 0)
 	}
 	loaded := make(chan struct{})
-	notNow(t, "LOADING", ds, func() {
+	expectTransient(t, "LOADING", ds, func() {
 		s.Do("SAVE")
 		s.Kill()
 		go func() {
@@ -205,7 +205,7 @@ func TestClusterDown(t *testing.T) {
 	t.Cleanup(func() { theirs.Close() })
 	ds := map[string]*redislock.Driver{"rueidis": theirs, "go-redis": over(t, nodes(t, c), nil)}
 	slot, owner := c.Slot("orders")
-	notNow(t, "CLUSTERDOWN", ds, func() { owner.Do("CLUSTER", "DELSLOTS", fmt.Sprint(slot)) }, func() {
+	expectTransient(t, "CLUSTERDOWN", ds, func() { owner.Do("CLUSTER", "DELSLOTS", fmt.Sprint(slot)) }, func() {
 		owner.Do("CLUSTER", "ADDSLOTS", fmt.Sprint(slot))
 	})
 }

@@ -21,9 +21,9 @@ import (
 )
 
 var (
-	crowdFor = flag.Duration("crowd", 0,
-		"for how long TestCrowd has the server fail again and again, under each client; 0: each fault once")
-	crowdSeed = flag.Uint64("seed", 1, "of TestCrowd's faults")
+	stressFor = flag.Duration("stress", 0,
+		"for how long TestStress has the server fail again and again, under each client; 0: each fault once")
+	stressSeed = flag.Uint64("seed", 1, "of TestStress's faults")
 )
 
 // ways are those to get a driver for the server at an address.
@@ -52,13 +52,13 @@ var ways = map[string]func(t *testing.T, addr string, o *redislock.Options) *red
 
 // A server is killed, restarted, stopped, flushed and left alone until it closes what is idle, under a hundred holders
 // and a hundred who wait for them.
-func TestCrowd(t *testing.T) {
+func TestStress(t *testing.T) {
 	t.Parallel()
 	for name, open := range ways {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			s := redistest.Start(t, "--timeout", "3", "--appendonly", "yes", "--appendfsync", "always")
-			c := &crowd{t: t, s: s}
+			c := &stress{t: t, s: s}
 			for range 2 {
 				locks := pawl.New(open(t, s.Addr, nil))
 				t.Cleanup(func() { locks.Close() })
@@ -69,12 +69,12 @@ func TestCrowd(t *testing.T) {
 	}
 }
 
-// crowd is two clients that both want each of a hundred names all the time.
-type crowd struct {
+// stress is two clients that both want each of a hundred names all the time.
+type stress struct {
 	t       *testing.T
 	s       *redistest.Server
 	clients []*pawl.Client
-	names   [100]crowdName
+	names   [100]stressName
 
 	rest    sync.RWMutex // locked while nobody is to do anything
 	flushed atomic.Int64 // tokens below are of holds that the server was made to forget
@@ -83,17 +83,17 @@ type crowd struct {
 	worst   atomic.Int64 // wait for a free name, in microseconds
 }
 
-type crowdName struct {
+type stressName struct {
 	mu    sync.Mutex
 	lease *pawl.Lease // of who is inside
 	token int64       // the highest
 	free  int64       // since when, in microseconds; 0: it is not, or that is not known
 }
 
-// dozing is longer than a machine is busy, and shorter than the 10 s after which a waiter looks by itself.
-const dozing = 5 * time.Second
+// maxDelay is longer than a machine is busy, and shorter than the 10 s after which a waiter retries by itself.
+const maxDelay = 5 * time.Second
 
-func (c *crowd) run() {
+func (c *stress) run() {
 	var wg sync.WaitGroup
 	ctx, stop := context.WithCancel(c.t.Context())
 	for _, locks := range c.clients {
@@ -107,7 +107,7 @@ func (c *crowd) run() {
 			})
 		}
 	}
-	random := rand.New(rand.NewPCG(*crowdSeed, 0))
+	random := rand.New(rand.NewPCG(*stressSeed, 0))
 	faults := []func(){
 		func() { c.s.Kill(); time.Sleep(time.Duration(random.IntN(1000)) * time.Millisecond); c.s.Restart() },
 		func() { c.s.Restart() },
@@ -115,7 +115,7 @@ func (c *crowd) run() {
 		func() { c.flushed.Store(math.MaxInt64); c.s.Do("FLUSHALL"); c.flushed.Store(time.Now().UnixMicro()) },
 		func() { c.rest.Lock(); time.Sleep(4500 * time.Millisecond); c.rest.Unlock() },
 	}
-	for n, began := 0, time.Now(); n == 0 || time.Since(began) < *crowdFor; n++ {
+	for n, began := 0, time.Now(); n == 0 || time.Since(began) < *stressFor; n++ {
 		for _, i := range random.Perm(len(faults)) {
 			time.Sleep(time.Duration(random.IntN(1000)) * time.Millisecond)
 			faults[i]()
@@ -137,9 +137,9 @@ func (c *crowd) run() {
 }
 
 // turn locks a name, works, and unlocks it.
-func (c *crowd) turn(locks *pawl.Client, i int) {
+func (c *stress) turn(locks *pawl.Client, i int) {
 	n, began := &c.names[i], time.Now().UnixMicro()
-	l, err := locks.Mutex(fmt.Sprint("crowd", i)).Lock(context.Background())
+	l, err := locks.Mutex(fmt.Sprint("stress", i)).Lock(context.Background())
 	if err != nil {
 		c.t.Errorf("Lock: %v", err)
 		return
@@ -147,16 +147,16 @@ func (c *crowd) turn(locks *pawl.Client, i int) {
 	forgotten := func(l *pawl.Lease) bool { return l.Token() < c.flushed.Load() }
 	n.mu.Lock()
 	if l.Token() <= n.token && !forgotten(l) {
-		c.t.Errorf("token %d follows %d", l.Token(), n.token)
+		c.t.Errorf("VIOLATION: token %d follows %d", l.Token(), n.token)
 	}
 	if n.lease != nil && n.lease.Err() == nil && !forgotten(n.lease) && !forgotten(l) {
-		c.t.Errorf("tokens %d and %d trust their leases at once", n.lease.Token(), l.Token())
+		c.t.Errorf("VIOLATION: tokens %d and %d trust their leases at once", n.lease.Token(), l.Token())
 	}
 	if n.free > 0 {
 		late := time.Now().UnixMicro() - max(n.free, began, c.fault.Load())
 		c.worst.Store(max(c.worst.Load(), late))
 		// a flush forgets who waits
-		if late > dozing.Microseconds() && time.Now().UnixMicro()-c.flushed.Load() > 3*dozing.Microseconds() {
+		if late > maxDelay.Microseconds() && time.Now().UnixMicro()-c.flushed.Load() > 3*maxDelay.Microseconds() {
 			c.t.Errorf("a free name was taken %v late", time.Duration(late)*time.Microsecond)
 		}
 	}

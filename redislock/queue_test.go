@@ -13,15 +13,15 @@ import (
 	"github.com/pawl-lock/pawl/redislock/redistest"
 )
 
-// A waiter that was called and does not come holds up the next one for its grace, and not until that looks by itself.
-func TestCalledAndStopped(t *testing.T) {
+// A waiter that was admitted and does not come holds up the next one for its grace, and not until that retries by itself.
+func TestAdmittedWaiterThatIsPaused(t *testing.T) {
 	t.Parallel()
 	d := open(t, redistest.Start(t).URL, nil)
 	for _, kind := range []driver.Kind{driver.Exclusive, driver.Write} {
-		holder := ask(t, d, kind, kind.String()).get()
-		ask(t, d, kind, kind.String()).refused()
+		holder := newContender(t, d, kind, kind.String()).get()
+		newContender(t, d, kind, kind.String()).refused()
 		told := make(chan driver.Signal, 100)
-		ask(t, d, kind, kind.String(),
+		newContender(t, d, kind, kind.String(),
 			func(r *driver.Request) { r.Notify = func(s driver.Signal) { told <- s } }).refused()
 		time.Sleep(300 * time.Millisecond) // all look once when the subscription begins
 		before := len(told)
@@ -30,30 +30,30 @@ func TestCalledAndStopped(t *testing.T) {
 	}
 }
 
-// The grace of the first in line ends although others come and go behind it all the time.
+// The grace of the first in the queue ends although others come and go behind it all the time.
 func TestGraceIsNotRenewed(t *testing.T) {
 	t.Parallel()
 	d := open(t, redistest.Start(t).URL, nil)
-	holder := ask(t, d, driver.Fair, "a").get()
-	ask(t, d, driver.Fair, "a").refused()
+	holder := newContender(t, d, driver.Fair, "a").get()
+	newContender(t, d, driver.Fair, "a").refused()
 	holder.release()
 	testkit.Eventually(t, "an impatient one gets in", func() bool {
-		a := ask(t, d, driver.Fair, "a")
+		a := newContender(t, d, driver.Fair, "a")
 		defer a.p.Leave(t.Context())
 		return a.try() == nil
 	})
 }
 
-// A waiter with a short TTL does not let the line expire under those who ask less often.
-func TestLineOutlivesItsWaiters(t *testing.T) {
+// A waiter with a short TTL does not let the queue expire under those who ask less often.
+func TestQueueLivesAsLongAsItsWaiters(t *testing.T) {
 	t.Parallel()
 	s := redistest.Start(t)
 	d := open(t, s.URL, nil)
-	ask(t, d, driver.Fair, "a").get()
-	ask(t, d, driver.Fair, "a").refused()
-	ask(t, d, driver.Fair, "a", func(r *driver.Request) { r.TTL = 3 * time.Second }).refused()
+	newContender(t, d, driver.Fair, "a").get()
+	newContender(t, d, driver.Fair, "a").refused()
+	newContender(t, d, driver.Fair, "a", func(r *driver.Request) { r.TTL = 3 * time.Second }).refused()
 	if ms, _ := strconv.Atoi(text(t, connect(t, s), "PTTL", "pawl:{a}:line")); ms < 30_000 {
-		t.Errorf("the line expires in %d ms, and its first waiter counts as alive for 30 s", ms)
+		t.Errorf("the queue expires in %d ms, and its first waiter counts as alive for 30 s", ms)
 	}
 }
 
@@ -62,7 +62,7 @@ func TestAttachStopsListening(t *testing.T) {
 	t.Parallel()
 	s := redistest.Start(t)
 	first, second, raw := open(t, s.URL, nil), open(t, s.URL, nil), connect(t, s)
-	a := ask(t, first, driver.Exclusive, "a").get()
+	a := newContender(t, first, driver.Exclusive, "a").get()
 	first.Close()
 	if _, err := second.Attach(t.Context(), a.r); err != nil {
 		t.Fatal(err)
@@ -81,10 +81,10 @@ func TestAttachStopsListening(t *testing.T) {
 }
 
 // Who has attached a hold learns after a reconnection that it ended meanwhile.
-func TestAttachLooksAfterAReconnection(t *testing.T) {
+func TestAttachChecksAfterAReconnect(t *testing.T) {
 	t.Parallel()
 	s := redistest.Start(t)
-	r, raw := ask(t, open(t, s.URL, nil), driver.Exclusive, "a").get().r, connect(t, s)
+	r, raw := newContender(t, open(t, s.URL, nil), driver.Exclusive, "a").get().r, connect(t, s)
 	var lost atomic.Bool
 	r.TTL, r.Notify = time.Hour, func(s driver.Signal) { lost.Store(s == driver.Lost) }
 	if _, err := open(t, s.URL, nil).Attach(t.Context(), r); err != nil {
@@ -95,15 +95,15 @@ func TestAttachLooksAfterAReconnection(t *testing.T) {
 	testkit.Eventually(t, "the loss is told", lost.Load)
 }
 
-// Inspect does not count a waiter whose process has gone, in pawl's line or in Redisson's queue.
+// Inspect does not count a waiter whose process has gone, in pawl's queue or in Redisson's queue.
 func TestGoneWaitersAreNotCounted(t *testing.T) {
 	t.Parallel()
 	s, _ := start(t)
 	for _, url := range []string{s.URL, s.URL + "?layout=redisson"} {
 		for _, kind := range []driver.Kind{driver.Exclusive, driver.Fair} {
 			d, other := open(t, url, nil), open(t, url, nil)
-			a := ask(t, d, kind, fmt.Sprint(kind, len(url))).get()
-			ask(t, other, kind, a.r.Name).refused()
+			a := newContender(t, d, kind, fmt.Sprint(kind, len(url))).get()
+			newContender(t, other, kind, a.r.Name).refused()
 			for _, want := range []int{1, 0} {
 				testkit.Eventually(t, fmt.Sprint(url, " ", kind, ": waiters ", want), func() bool {
 					r, err := d.Inspect(t.Context(), a.r.Name)
