@@ -18,7 +18,8 @@ import (
 	"github.com/pawl-lock/pawl/redislock/internal/wire"
 )
 
-const purgeTimeout = 2 * time.Second
+// The timeouts of the probes of Purge. Most are patient, so that a short stall does not cost the application its pool.
+const purgeTimeout, hastyTimeout = 2 * time.Second, 100 * time.Millisecond
 
 // client is a wire.Client over go-redis. Either single or cluster is set.
 type client struct {
@@ -141,9 +142,15 @@ func (c *client) Purge(ctx context.Context, probe wire.Command, _ bool) {
 	if err != nil {
 		return
 	}
-	node = node.WithTimeout(purgeTimeout)
-	idle := int(node.PoolStats().IdleConns)
-	task.Each(make([]struct{}, idle), idle, func(int, struct{}) { node.Process(ctx, newCommand(ctx, probe).cmder()) })
+	stats := node.PoolStats()
+	idle, full := int(stats.IdleConns), int(stats.TotalConns) >= node.Options().PoolSize-1
+	task.Each(make([]struct{}, idle), idle, func(i int, _ struct{}) {
+		timeout := purgeTimeout
+		if full && i < 4 { // or the probes would leave no room for a new connection
+			timeout = hastyTimeout
+		}
+		node.WithTimeout(timeout).Process(ctx, newCommand(ctx, probe).cmder())
+	})
 }
 
 func (c *client) Nodes(ctx context.Context) ([]wire.Node, error) {

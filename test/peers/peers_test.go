@@ -150,17 +150,17 @@ func newRedisPy(t testing.TB, s *redistest.Server) peer {
 }
 
 func (p pyPeer) take(key string, ttl time.Duration) (lock, error) {
-	return pyLock{p, key}, p.newContender("take", key, ttl.Milliseconds())
+	return pyLock{p, key}, p.ask("take", key, ttl.Milliseconds())
 }
 
 func (p pyPeer) wait(_ context.Context, key string, ttl time.Duration) (lock, error) {
-	return pyLock{p, key}, p.newContender("wait", key, ttl.Milliseconds())
+	return pyLock{p, key}, p.ask("wait", key, ttl.Milliseconds())
 }
 
 func (l pyLock) extend(ttl time.Duration) error {
-	return l.p.newContender("extend", l.key, ttl.Milliseconds())
+	return l.p.ask("extend", l.key, ttl.Milliseconds())
 }
-func (l pyLock) release() error { return l.p.newContender("release", l.key) }
+func (l pyLock) release() error { return l.p.ask("release", l.key) }
 
 // cliPeer sends what a client of that kind sends, by redis-cli. K, V and T stand for the key, the value and the TTL.
 type cliPeer struct {

@@ -71,8 +71,8 @@ var finals = []struct {
 	{"same slot", oneSlot, driver.ErrInvalid},
 	{"unknown redis command", "the server lacks a command that the scripts need; it must be Redis 6.2 or later, " +
 		"or Valkey", driver.ErrInvalid},
-	{"unknown command", "the server lacks a command that locks need: it is too old, restricted, or a Sentinel " +
-		"(for which write redis+sentinel://host[:port],host[:port]/primary)", driver.ErrInvalid},
+	{"unknown command", "the server lacks a command that locks need: it is too old or restricted, or it is a Sentinel; " +
+		"for that write redis+sentinel://host[:port],host[:port]/primary", driver.ErrInvalid},
 	{"db index is out of range", "the server has no such database", driver.ErrInvalid},
 	{"wrongtype", "a key of this lock holds something else", driver.ErrInvalid},
 	{"pawl: ", "the lock cannot be granted", driver.ErrInvalid},
@@ -95,9 +95,10 @@ func Explain(err error) error {
 		if why, ok := transients[code(string(refusal))]; ok {
 			return fmt.Errorf("%s (%w): %w", why, err, driver.ErrNotDone)
 		}
+		text, _, _ := strings.Cut(string(refusal), ", with args beginning with") // which would quote the script
 		for _, f := range finals {
-			if strings.Contains(strings.ToLower(string(refusal)), f.text) {
-				return fmt.Errorf("%s (%w): %w", f.why, err, f.is)
+			if strings.Contains(strings.ToLower(text), f.text) {
+				return fmt.Errorf("%s (%w): %w", f.why, wire.Refusal(text), f.is)
 			}
 		}
 	}
