@@ -162,6 +162,11 @@ func exitCodesRemain(t *testing.T, old, now shell) {
 			{0, "inspect HELD"},
 			{1, "inspect FREE"},
 			{0, "top --once"},
+			{1, "unlock --fence 1 HELD"},
+			{1, "unlock FREE"},
+			{1, "resize FREE 2"},
+			{64, "resize FREE many"},
+			{1, "doctor --strict"}, // the server has no persistence
 			{0, "raise FREE 5"},
 			{64, "raise FREE none"},
 			{0, "schema --dialect postgres"},

@@ -4,8 +4,10 @@ import (
 	"io"
 	"net/http"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/pawl-lock/pawl/internal/testkit"
 )
@@ -28,7 +30,13 @@ func routesRemain(t *testing.T, old, now shell) {
 			t.Errorf("%s: got %s, want %s", route, status, wantStatus)
 		}
 	}
-	remain(t, "/locks.json: the key", jsonKeys(t, was.body("/locks.json")), jsonKeys(t, is.body("/locks.json")))
+	// Some keys appear only after a while, such as the time of a renewal that the page has observed.
+	missing := jsonKeys(t, was.body("/locks.json"))
+	for deadline := time.Now().Add(timeout); len(missing) > 0 && time.Now().Before(deadline); time.Sleep(moment) {
+		keys := jsonKeys(t, is.body("/locks.json"))
+		missing = slices.DeleteFunc(missing, func(key string) bool { return slices.Contains(keys, key) })
+	}
+	remain(t, "/locks.json: the key", missing, nil)
 	series := regexp.MustCompile(`(?m)^pawl_\w+\{\w+`)
 	remain(t, "the metric", series.FindAllString(was.body("/metrics"), -1), series.FindAllString(is.body("/metrics"), -1))
 }
