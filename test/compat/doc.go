@@ -10,7 +10,8 @@
 // The releases are listed in releases_test.go. Each is taken from the git history, which must be complete, and is built
 // once in the user's cache directory.
 //
-//   - TestAPI runs apidiff over all modules.
+//   - TestAPI runs apidiff over all modules. testdata/exceptions lists the changes that are accepted, with reasons.
+//   - TestOldProgram builds and runs a program of an earlier release with the working tree.
 //   - TestCommand covers commands, flags, URL schemes, exit codes, JSON keys, environment variables and HTTP routes.
 //   - TestProcesses/BACKEND/LAYOUT runs an old and a new process on one backend, in both directions.
 //   - TestGuards/RESOURCE does the same for fence marks and OnceInTx records.
