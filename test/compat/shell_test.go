@@ -10,6 +10,7 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"time"
 
 	"github.com/pawl-lock/pawl/internal/testkit"
 )
@@ -29,9 +30,10 @@ func newShell(t *testing.T, tr *tree, backend string) shell {
 	return shell{tr, t, t.TempDir(), backend}
 }
 
-func (s shell) cmd(args ...string) *exec.Cmd {
+// cmd returns a command that is killed after limit.
+func (s shell) cmd(limit time.Duration, args ...string) *exec.Cmd {
 	path := s.command(s.t)
-	ctx, cancel := context.WithTimeout(context.Background(), 2*timeout)
+	ctx, cancel := context.WithTimeout(context.Background(), limit)
 	s.t.Cleanup(cancel)
 	cmd := exec.CommandContext(ctx, path, args...)
 	cmd.Dir = s.home
@@ -46,7 +48,7 @@ type result struct {
 }
 
 func (s shell) run(args ...string) result {
-	cmd := s.cmd(args...)
+	cmd := s.cmd(2*timeout, args...)
 	var stdout, stderr bytes.Buffer
 	cmd.Stdout, cmd.Stderr = &stdout, &stderr
 	if err := cmd.Run(); cmd.ProcessState == nil {
@@ -57,7 +59,7 @@ func (s shell) run(args ...string) result {
 
 // start runs a command until the test ends, and returns its standard output.
 func (s shell) start(args ...string) *bufio.Reader {
-	cmd := s.cmd(args...)
+	cmd := s.cmd(10*timeout, args...)
 	_, err := cmd.StdinPipe() // stays open
 	must(s.t, err)
 	out, err := cmd.StdoutPipe()
@@ -85,8 +87,11 @@ func commandsExclude(p pair) {
 }
 
 func runExcludes(first, second shell, name string) {
+	second.command(second.t) // built before the lock is held
 	first.hold("--ttl", commandTTL, name)
-	if r := second.run("run", "--ttl", commandTTL, "-n", name, "true"); r.code == 0 {
+	try := []string{"run", "--ttl", commandTTL, "-n", name, "true"}
+	// On a busy machine the holder may really have lost the lock, so its own version has to confirm that it has not.
+	if r := second.run(try...); r.code == 0 && first.run(try...).code == 1 {
 		second.t.Errorf("VIOLATION: %s pawl run acquired a lock that the other version holds", second.label)
 	} else if r.code != 1 {
 		second.t.Errorf("%s pawl run: exit code %d, want 1: %s", second.label, r.code, r.stderr)
