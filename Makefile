@@ -2,6 +2,8 @@
 # runs them all; `make check` is what CI runs.
 
 MODULES    = $(shell go list -m -f '{{.Dir}}')
+# The modules with code that are not in the workspace.
+OUTSIDE    = tools test/orm
 export PAWL_SERVERS ?= $(HOME)/.cache/pawl/servers
 FUZZTIME  ?= 10000x
 # Four packages at a time, since most tests wait more than they work.
@@ -13,7 +15,7 @@ RACED     := . ./driver/... ./internal/... ./memlock ./filelock ./redlock ./fenc
 	./redislock ./redislock/goredis ./redislock/integration/plain ./sqllock/integration/server ./sqllock/tables/integration/plain ./etcdlock \
 	./etcdlock/integration/faults ./zklock ./cmd/pawl ./test/model
 
-.PHONY: compat quick dist test test-install test-oldest race check deps deps-conda test-tools fmt vet staticcheck pawlvet tidy fuzz torture torture-short bench bench-peers bench-counts interop-shedlock
+.PHONY: compat test-conda test-orm quick dist test test-install test-oldest race check deps deps-conda test-tools fmt vet staticcheck pawlvet tidy fuzz torture torture-short bench bench-peers bench-counts interop-shedlock
 
 # What needs no server: the core and the suites over memory. For while you write.
 quick:
@@ -35,6 +37,15 @@ test-install:
 compat: deps
 	go test -count=1 -timeout 20m ./test/compat
 
+# The servers that Debian lacks: MySQL, and other versions of Redis and Valkey.
+test-conda: deps deps-conda
+	scripts/test-mysql.sh
+	scripts/test-redis-versions.sh
+
+# The examples for GORM, sqlx, ent, bun and sqlc: a module outside the workspace, so that make test need not compile them.
+test-orm: deps
+	cd test/orm && GOWORK=off ../../scripts/test.sh ./...
+
 # The workspace has the newest go-redis. This is the oldest that pawl asks for, under faults.
 test-oldest: deps
 	cd redislock/goredis && GOWORK=off ../../scripts/test.sh . -skip 'Conformance|Client'
@@ -43,7 +54,7 @@ test-oldest: deps
 race: deps
 	scripts/test.sh '$(RACED)' -race
 
-check: fmt vet staticcheck pawlvet tidy test-tools test race compat test-install test-oldest torture-short bench-counts fuzz
+check: fmt vet staticcheck pawlvet tidy test-tools test race compat test-conda test-orm test-install test-oldest torture-short bench-counts fuzz
 
 # For people without Go: binaries, Debian packages, checksums. VERSION=vX.Y.Z names a tag of scripts/release; without it, the last commit.
 dist:
@@ -71,13 +82,13 @@ fmt:
 
 vet:
 	go vet work
-	GOWORK=off go -C tools vet ./...
+	for m in $(OUTSIDE); do GOWORK=off go -C $$m vet ./... || exit; done
 	GOOS=darwin go vet . ./driver ./memlock ./filelock ./fence ./record
 	GOOS=windows go vet . ./driver ./memlock ./filelock ./fence ./record
 
 staticcheck: bin/staticcheck
 	@bad=0; for m in $(MODULES); do echo "staticcheck $$m"; (cd $$m && $(CURDIR)/bin/staticcheck ./...) || bad=1; done; exit $$bad
-	cd tools && GOWORK=off ../bin/staticcheck ./...
+	for m in $(OUTSIDE); do (cd $$m && GOWORK=off $(CURDIR)/bin/staticcheck ./...) || exit; done
 
 # pawl's own code and examples have none of the mistakes that its linter knows.
 pawlvet:
@@ -85,7 +96,7 @@ pawlvet:
 
 # Every go.mod is tidy, so that what the repository says is what is built.
 tidy:
-	@bad=0; for m in $(MODULES) tools tools/dist; do echo "tidy $$m"; (cd $$m && GOWORK=off go mod tidy -diff) || bad=1; done; exit $$bad
+	@bad=0; for m in $(MODULES) $(OUTSIDE) tools/dist; do echo "tidy $$m"; (cd $$m && GOWORK=off go mod tidy -diff) || bad=1; done; exit $$bad
 
 fuzz:
 	scripts/fuzz.sh $(FUZZTIME)
