@@ -50,6 +50,8 @@ type product struct {
 	grace    time.Duration // for how long a name is reserved for a notified waiter
 	limits   driver.Limits
 
+	acquireWaits bool // the statement acquire may wait for a locked row
+
 	// handshake checks the server's version, and returns its dialect and its time.
 	handshake func(ctx context.Context, c *conn, statement string) (d dialect, now int64, err error)
 }
@@ -62,7 +64,8 @@ func productOf(d Dialect) (product, error) {
 	case MySQL:
 		// A waiter learns of its notification at its next poll.
 		return product{source: mysqlSource, grace: 2*maxPollInterval + 100*time.Millisecond,
-			limits: driver.Limits{Result: mysqlMaxValue, Value: mysqlMaxValue}, handshake: mysqlHandshake}, nil
+			limits: driver.Limits{Result: mysqlMaxValue, Value: mysqlMaxValue}, acquireWaits: true,
+			handshake: mysqlHandshake}, nil
 	case sqltx.SQLite:
 		return product{}, fmt.Errorf("sqllock: locks are not kept in SQLite: "+
 			"use package filelock for the processes of one machine: %w", driver.ErrInvalid)

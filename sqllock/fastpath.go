@@ -31,9 +31,9 @@ func (a acquisition) args() []any {
 // the deadline, and the condition can never hold again: no version of pawl lowers last below a token that was granted
 // later, and cleanup moves it to the floor, which the statement checks too.
 func (s *step) acquire(ctx context.Context, r *request) (current *snapshot) {
-	// On MySQL the statement waits for a locked row. Keep a connection free for renewals.
+	// If the statement may wait for a locked row, keep a connection free for renewals.
 	defer s.d.acquiring.Add(-1)
-	if n := int(s.d.acquiring.Add(1)); n > 1 && n >= s.d.scheduler.limit() {
+	if n := int(s.d.acquiring.Add(1)); s.d.product.acquireWaits && n > 1 && n >= s.d.scheduler.limit() {
 		return nil
 	}
 	template := s.grantAt(1, r)

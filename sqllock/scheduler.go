@@ -11,7 +11,8 @@ import (
 )
 
 const (
-	// maxInFlight limits the connections that run requests: 16, and one that [step.acquire] never occupies.
+	// maxInFlight limits the connections that run requests: 16, and one that stays free if those wait for locked
+	// rows.
 	maxInFlight = 17
 
 	maxBatch = 256
@@ -106,7 +107,7 @@ func (s *scheduler) abandon(r *request, cause error) (finished bool, res result)
 		if !r.wasUnknown {
 			res.outcome = notApplied
 		}
-		if poolErr != nil {
+		if poolErr != nil && s.starting > 0 { // Otherwise the driver's own statements fill the pool.
 			res.err = fmt.Errorf("%w: %w", poolErr, res.err)
 		}
 	}
@@ -132,6 +133,7 @@ func (s *scheduler) work() {
 
 // take removes a batch from pending. It leaves one request for each other worker that is starting.
 func (s *scheduler) take() (batch []*request) {
+	limit := s.limit()
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.starting--
@@ -150,6 +152,9 @@ func (s *scheduler) take() (batch []*request) {
 	})
 	for name := range names {
 		s.inFlight[name] = true
+	}
+	if len(batch) == maxBatch && s.starting == 0 && s.runnableLocked(1) > 0 {
+		s.startLocked(limit)
 	}
 	return batch
 }
