@@ -32,7 +32,7 @@ func pgbouncer(behind *Server) kind {
 			if err != nil {
 				return nil, err
 			}
-			return cmd, give(cmd, s.Dir, users)
+			return cmd, chown(cmd, s.Dir, users)
 		},
 		run: func(s *Server) (*exec.Cmd, error) {
 			s.Socket = filepath.Join(s.Dir, ".s.PGSQL."+s.port())
@@ -57,7 +57,7 @@ max_client_conn = 1000
 			if err != nil {
 				return nil, err
 			}
-			return cmd, give(cmd, file)
+			return cmd, chown(cmd, file)
 		},
 		where:  postgres.where,
 		finish: syscall.SIGKILL,

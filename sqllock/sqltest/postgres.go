@@ -38,7 +38,7 @@ var postgres = kind{
 		if err := os.WriteFile(file, []byte(password), 0o600); err != nil {
 			return nil, err
 		}
-		return cmd, give(cmd, s.Dir, file)
+		return cmd, chown(cmd, s.Dir, file)
 	},
 	run: func(s *Server) (*exec.Cmd, error) {
 		s.Socket = filepath.Join(s.Dir, ".s.PGSQL."+s.port())
@@ -68,8 +68,8 @@ func postgresCommand(program string, args ...string) (*exec.Cmd, error) {
 	return cmd, asPostgres(cmd)
 }
 
-// give makes files the property of whom a command runs as.
-func give(cmd *exec.Cmd, files ...string) error {
+// chown makes the user of a command the owner of files.
+func chown(cmd *exec.Cmd, files ...string) error {
 	if cmd.SysProcAttr == nil {
 		return nil
 	}

@@ -49,7 +49,7 @@ type kind struct {
 	ahead   time.Duration   // its wall clock is off by that
 }
 
-// StartMariaDBAhead is StartMariaDB with a wall clock that is ahead of the machine's. It takes Debian's package
+// StartMariaDBAhead is StartMariaDB with a wall clock that is ahead of the machine's. It needs Debian's package
 // faketime.
 func StartMariaDBAhead(t testing.TB, ahead time.Duration, args ...string) *Server {
 	t.Helper()
@@ -58,7 +58,7 @@ func StartMariaDBAhead(t testing.TB, ahead time.Duration, args ...string) *Serve
 	return start(t, k, args)
 }
 
-// StartPostgresAhead is StartPostgres with a wall clock that is ahead of the machine's. It takes Debian's package
+// StartPostgresAhead is StartPostgres with a wall clock that is ahead of the machine's. It needs Debian's package
 // faketime.
 func StartPostgresAhead(t testing.TB, ahead time.Duration, args ...string) *Server {
 	t.Helper()
@@ -141,7 +141,7 @@ func (s *Server) launch() error {
 		if err := s.spawn(); err != nil {
 			return err
 		}
-		err := s.run.Await(func() error { return answers(db) })
+		err := s.run.Await(func() error { return ping(db) })
 		if err == nil {
 			return nil
 		}
@@ -174,14 +174,14 @@ func (s *Server) spawn() error {
 	return err
 }
 
-// answers returns nil when the server does what it is asked for.
-func answers(db *sql.DB) error {
+// ping returns nil when the server responds.
+func ping(db *sql.DB) error {
 	ctx, stop := context.WithTimeout(context.Background(), time.Second)
 	defer stop()
 	return db.PingContext(ctx)
 }
 
-// lingering reports whether a server that ended only had to wait for processes of its former life.
+// lingering reports whether a server that ended only had to wait for processes of its previous run.
 func lingering(output string) bool {
 	return strings.Contains(output, "still in use") || strings.Contains(output, "is another postmaster")
 }
@@ -220,7 +220,7 @@ func (s *Server) Restart() {
 	}
 }
 
-// Stop freezes the server and all its processes: it takes connections and requests, and answers none until Cont.
+// Stop freezes the server and all its processes: it accepts connections and requests, and responds to none until Cont.
 func (s *Server) Stop() {
 	s.t.Helper()
 	s.running()

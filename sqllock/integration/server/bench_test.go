@@ -164,7 +164,7 @@ func BenchmarkCycle(b *testing.B) {
 				for g := range goroutines {
 					wg.Go(func() {
 						for range b.N/goroutines + 1 {
-							c, err := take(context.Background(), d, fmt.Sprint("cycle", g), time.Minute)
+							c, err := acquire(context.Background(), d, fmt.Sprint("cycle", g), time.Minute)
 							if err == nil {
 								err = d.Release(context.Background(), c.Hold, driver.End{})
 							}

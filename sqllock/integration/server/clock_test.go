@@ -42,11 +42,11 @@ func testClock(t *testing.T, s product) {
 	if off := time.Until(time.UnixMicro(now)) - ahead; off.Abs() > time.Hour {
 		t.Fatalf("the server's clock is not where it should be, by %v", off)
 	}
-	d, sent := s.tapped(t)
+	d, sent := s.recorded(t)
 	exchange(t, d, s.open(t))
 	exchange(t, s.on(t, s.pool(t, zones[0]), nil), d)
 	exchange(t, s.on(t, s.pool(t, zones[1]), nil), s.on(t, s.pool(t, zones[0]), nil))
-	held := mustTake(t, d, "held", time.Minute)
+	held := mustAcquire(t, d, "held", time.Minute)
 	r, err := s.open(t).Inspect(within(t, soon), "held")
 	if err != nil || len(r.Holds) != 1 || r.Holds[0].Remaining < 30*time.Second ||
 		r.Holds[0].Remaining > time.Minute+time.Second {
@@ -55,7 +55,7 @@ func testClock(t *testing.T, s product) {
 	if off := time.Until(time.UnixMicro(held.Token)) - ahead; off.Abs() > time.Hour {
 		t.Errorf("the token %d is not of the server's clock", held.Token)
 	}
-	all := sent.take()
+	all := sent.drain()
 	if len(all) < 50 {
 		t.Errorf("only %d statements were seen", len(all))
 	}

@@ -23,24 +23,24 @@ func within(t testing.TB, d time.Duration) context.Context {
 // contender is one request.
 type contender struct {
 	driver.Request
-	place driver.Place
-	news  chan struct{}
+	place   driver.Place
+	signals chan struct{}
 }
 
-func ask(ctx context.Context, d driver.Driver, name string, ttl time.Duration, wait bool) (*contender, error) {
-	return askAs(ctx, d, driver.Exclusive, name, ttl, wait)
+func enter(ctx context.Context, d driver.Driver, name string, ttl time.Duration, wait bool) (*contender, error) {
+	return enterAs(ctx, d, driver.Exclusive, name, ttl, wait)
 }
 
-func askAs(ctx context.Context, d driver.Driver, kind driver.Kind, name string, ttl time.Duration,
+func enterAs(ctx context.Context, d driver.Driver, kind driver.Kind, name string, ttl time.Duration,
 	wait bool) (*contender, error) {
-	c := &contender{news: make(chan struct{}, 1)}
+	c := &contender{signals: make(chan struct{}, 1)}
 	c.Request = driver.Request{
 		Hold: driver.Hold{Kind: kind, Name: name, ID: rand.Text() + ":1", Permits: 1, TTL: ttl},
 		Wait: wait,
 		Who:  driver.Holder{Label: "tést", Host: "host", PID: 1},
 		Notify: func(driver.Signal) {
 			select {
-			case c.news <- struct{}{}:
+			case c.signals <- struct{}{}:
 			default:
 			}
 		},
@@ -50,7 +50,7 @@ func askAs(ctx context.Context, d driver.Driver, kind driver.Kind, name string, 
 	return c, err
 }
 
-// get takes the name, as a client does: it waits for news, or until the store says that it may be free.
+// get acquires the name as a client does: it waits for a signal, or until the hold may have expired.
 func (c *contender) get(ctx context.Context) error {
 	for {
 		g, err := c.place.Try(ctx, 1)
@@ -64,7 +64,7 @@ func (c *contender) get(ctx context.Context) error {
 		}
 		t := time.NewTimer(max(held.Again, held.Remaining))
 		select {
-		case <-c.news:
+		case <-c.signals:
 		case <-t.C:
 		case <-ctx.Done():
 			t.Stop()
@@ -74,27 +74,27 @@ func (c *contender) get(ctx context.Context) error {
 	}
 }
 
-func take(ctx context.Context, d driver.Driver, name string, ttl time.Duration) (*contender, error) {
-	c, err := ask(ctx, d, name, ttl, true)
+func acquire(ctx context.Context, d driver.Driver, name string, ttl time.Duration) (*contender, error) {
+	c, err := enter(ctx, d, name, ttl, true)
 	if err == nil {
 		err = c.get(ctx)
 	}
 	return c, err
 }
 
-func mustTake(t testing.TB, d driver.Driver, name string, ttl time.Duration) *contender {
+func mustAcquire(t testing.TB, d driver.Driver, name string, ttl time.Duration) *contender {
 	t.Helper()
-	c, err := take(within(t, ttl+soon), d, name, ttl)
+	c, err := acquire(within(t, ttl+soon), d, name, ttl)
 	if err != nil {
 		t.Fatalf("%q should have been granted, got: %v", name, err)
 	}
 	return c
 }
 
-// mustWait asks for a name that is held and stays in line.
+// mustWait joins the queue of a name that is held.
 func mustWait(t testing.TB, d driver.Driver, name string, ttl time.Duration) *contender {
 	t.Helper()
-	c, err := ask(within(t, soon), d, name, ttl, true)
+	c, err := enter(within(t, soon), d, name, ttl, true)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -118,15 +118,15 @@ func renew(t testing.TB, d driver.Driver, c *contender) error {
 
 func try(t testing.TB, d driver.Driver, name string) error {
 	t.Helper()
-	c, err := ask(within(t, soon), d, name, time.Minute, false)
+	c, err := enter(within(t, soon), d, name, time.Minute, false)
 	if err == nil {
 		_, err = c.place.Try(within(t, soon), 1)
 	}
 	return err
 }
 
-// settle waits until something is so.
-func settle(t testing.TB, what string, ok func() bool) {
+// eventually waits until ok returns true.
+func eventually(t testing.TB, what string, ok func() bool) {
 	t.Helper()
 	for end := time.Now().Add(soon); !ok(); time.Sleep(20 * time.Millisecond) {
 		if time.Now().After(end) {

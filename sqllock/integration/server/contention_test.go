@@ -27,7 +27,8 @@ func testBusyMeansBusy(t *testing.T, s product) {
 			defer db.Close()
 			defer d.Close()
 			for range 3 {
-				h := driver.Hold{Kind: driver.Permits, Name: "api", ID: rand.Text() + ":1", Permits: 1, TTL: time.Minute}
+				h := driver.Hold{Kind: driver.Permits, Name: "api", ID: rand.Text() + ":1", Permits: 1,
+					TTL: time.Minute}
 				p, err := d.Enter(t.Context(), driver.Request{Hold: h, Limit: 1000, Notify: func(driver.Signal) {}})
 				if err == nil {
 					_, err = p.Try(t.Context(), 1)
@@ -59,7 +60,7 @@ func testParallelNames(t *testing.T, s product) {
 	db.SetMaxIdleConns(2 * names)
 	d := s.on(t, db, nil)
 	round := 0
-	settle(t, "all names are held while no response arrives", func() bool {
+	eventually(t, "all names are held while no response arrives", func() bool {
 		round++
 		for range 2 { // pgx pings a connection that has not been reused for a second.
 			fill(t, db, names+2, func() {})
@@ -94,7 +95,7 @@ func testExhaustedPool(t *testing.T, s product) {
 		t.Fatal(err)
 	}
 	fill(t, db, 2, func() {
-		settle(t, "the lease is lost", func() bool { return l.Err() != nil })
+		eventually(t, "the lease is lost", func() bool { return l.Err() != nil })
 		mustSay(t, "the lost lease", l.Err(), "pool is exhausted", "all 2")
 	})
 }
@@ -102,12 +103,12 @@ func testExhaustedPool(t *testing.T, s product) {
 // A row that this version does not understand is an error for its name, never free, and affects no other name.
 func testUnreadableRow(t *testing.T, s product) {
 	d := s.open(t)
-	good := mustTake(t, d, "good", time.Minute)
+	good := mustAcquire(t, d, "good", time.Minute)
 	for name, change := range map[string]string{
 		"not JSON":        "state = 'x', until = 0",
 		"an unknown form": `state = '{"leases":[1]}'`,
 	} {
-		bad := mustTake(t, d, name, time.Minute)
+		bad := mustAcquire(t, d, name, time.Minute)
 		s.exec(t, "UPDATE "+s.table+" SET rev = 1, "+change+" WHERE k = "+s.blob(name))
 		err := try(t, s.open(t), name)
 		if err == nil {
@@ -124,7 +125,7 @@ func testUnreadableRow(t *testing.T, s product) {
 // A release and a waiter's acquisition keep the waiters that have joined since their process last read the row.
 func testJoinDuringHandover(t *testing.T, s product) {
 	join := func(d driver.Driver) *contender {
-		c, err := askAs(within(t, soon), d, driver.Fair, "x", time.Minute, true)
+		c, err := enterAs(within(t, soon), d, driver.Fair, "x", time.Minute, true)
 		if err != nil {
 			t.Fatal(err)
 		}

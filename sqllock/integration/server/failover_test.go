@@ -37,7 +37,7 @@ func testDemotedConnections(t *testing.T, s product) {
 	}
 	check := func(d *sqllock.Driver, failOver func()) {
 		failOver()
-		c := mustTake(t, d, "x", time.Minute)
+		c := mustAcquire(t, d, "x", time.Minute)
 		failOver()
 		if err := renew(t, d, c); err != nil {
 			t.Errorf("Renew: %v", err)

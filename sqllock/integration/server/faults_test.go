@@ -21,7 +21,7 @@ import (
 // A server that is killed and comes back has forgotten nothing: the holder holds, its tokens rise, waiters get in.
 func testRestart(t *testing.T, s product) {
 	d1, d2 := s.open(t), s.open(t)
-	a := mustTake(t, d1, "x", time.Minute)
+	a := mustAcquire(t, d1, "x", time.Minute)
 	b := mustWait(t, d2, "x", time.Minute)
 	s.Kill()
 	begun := time.Now()
@@ -32,7 +32,7 @@ func testRestart(t *testing.T, s product) {
 		t.Errorf("Renew without a server took %v", took)
 	}
 	s.Restart()
-	settle(t, "renewed after the restart", func() bool { return renew(t, d1, a) == nil })
+	eventually(t, "renewed after the restart", func() bool { return renew(t, d1, a) == nil })
 	if _, err := pawl.New(d2).Mutex("x").TryLock(within(t, soon)); !errors.Is(err, driver.ErrHeld) {
 		t.Errorf("VIOLATION: TryLock of what is held since before the restart: %v", err)
 	}
@@ -45,12 +45,12 @@ func testRestart(t *testing.T, s product) {
 	}
 }
 
-// A server that is killed right after a release may have forgotten it: the name is free when the hold would have run
-// out. A minimum hold is not forgotten, nor the largest token.
-func testForgottenRelease(t *testing.T, s product) {
+// A server that is killed right after a release may lose it: the name is then free when the hold expires. It loses
+// neither a minimum hold nor the largest token.
+func testLostRelease(t *testing.T, s product) {
 	const ttl = 2 * time.Second
 	d := s.open(t)
-	short, kept := mustTake(t, d, "short", ttl), mustTake(t, d, "kept", ttl)
+	short, kept := mustAcquire(t, d, "short", ttl), mustAcquire(t, d, "kept", ttl)
 	if err := d.Release(within(t, soon), kept.Hold, driver.End{Keep: time.Hour}); err != nil {
 		t.Fatal(err)
 	}
@@ -62,8 +62,8 @@ func testForgottenRelease(t *testing.T, s product) {
 		t.Errorf("VIOLATION: Try for a name with a minimum hold of an hour: %v", err)
 	}
 	var next *contender
-	settle(t, "the name is free", func() bool {
-		c, err := take(within(t, soon), d, "short", time.Minute)
+	eventually(t, "the name is free", func() bool {
+		c, err := acquire(within(t, soon), d, "short", time.Minute)
 		if err != nil && !errors.Is(err, driver.ErrHeld) {
 			t.Fatal(err)
 		}
@@ -102,11 +102,10 @@ func (s product) killConnections(db *sql.DB) (killed int) {
 	return len(ids)
 }
 
-// Connections that the server has ended while they lay in the pool cost nobody an error: a question is asked again on
-// another one, and a client asks for its lock again.
+// Idle connections that the server has closed cause no error: requests are retried on another connection.
 func testDeadPool(t *testing.T, s product) {
 	const many = 8
-	mustTake(t, s.open(t), "held", time.Hour)
+	mustAcquire(t, s.open(t), "held", time.Hour)
 	killer, db := s.DB(), s.pool(t, "")
 	killer.SetMaxOpenConns(1)
 	db.SetMaxIdleConns(many)
@@ -133,7 +132,7 @@ func testDeadPool(t *testing.T, s product) {
 				return err
 			}},
 		} {
-			for range 2 { // pgx asks a connection that was not used for a second whether it lives
+			for range 2 { // pgx pings a connection that has not been reused for a second.
 				var pool []*sql.Conn
 				for len(pool) < many {
 					if c, err := db.Conn(within(t, soon)); err == nil {
@@ -184,11 +183,11 @@ func testKilledConnections(t *testing.T, s product) {
 		workers.Go(func() {
 			for done := 0; done < rounds; {
 				ctx, cancel := context.WithTimeout(context.Background(), 2*soon)
-				c, err := ask(ctx, d, "hot", time.Minute, true)
+				c, err := enter(ctx, d, "hot", time.Minute, true)
 				if err == nil {
 					err = c.get(ctx)
 				}
-				if err != nil { // what it may have won is given back
+				if err != nil { // Release what it may have acquired.
 					for c.place.Leave(ctx) != nil && ctx.Err() == nil {
 						time.Sleep(time.Millisecond)
 					}
@@ -228,11 +227,10 @@ func testKilledConnections(t *testing.T, s product) {
 	}
 }
 
-// A transaction of somebody else that keeps one row locked delays no other name, and nobody who asks for that name
-// longer than he wants.
+// A row that another transaction keeps locked delays no other name, and no caller beyond its deadline.
 func testLockedRow(t *testing.T, s product) {
 	d, other := s.open(t), s.open(t)
-	slow, quick := mustTake(t, d, "slow", time.Minute), mustTake(t, d, "quick", time.Minute)
+	slow, quick := mustAcquire(t, d, "slow", time.Minute), mustAcquire(t, d, "quick", time.Minute)
 	tx, err := s.DB().Begin()
 	if err != nil {
 		t.Fatal(err)
@@ -257,7 +255,7 @@ func testLockedRow(t *testing.T, s product) {
 			t.Errorf("Renew beside a locked row took %v", took)
 		}
 	}
-	mustRelease(t, d, mustTake(t, d, "new", time.Minute))
+	mustRelease(t, d, mustAcquire(t, d, "new", time.Minute))
 	got := <-errs
 	if got[1] != nil {
 		t.Errorf("Renew of the other name in one call: %v", got[1])
@@ -270,7 +268,7 @@ func testLockedRow(t *testing.T, s product) {
 		var wg sync.WaitGroup
 		ctx, cancel := context.WithCancel(t.Context())
 		for range 20 {
-			c, err := ask(ctx, other, "slow", time.Minute, false)
+			c, err := enter(ctx, other, "slow", time.Minute, false)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -296,11 +294,10 @@ func testLockedRow(t *testing.T, s product) {
 	}
 }
 
-// A renewal that a driver sent without reading the row first, since it knew it, and that arrives when the hold has run
-// out, does not revive it.
-func testLateGuess(t *testing.T, s product) {
+// A renewal from the cache that arrives after the hold has expired does not revive it.
+func testLateRenewal(t *testing.T, s product) {
 	d := s.open(t)
-	a := mustTake(t, d, "late", time.Second)
+	a := mustAcquire(t, d, "late", time.Second)
 	s.Stop()
 	longer := a.Hold
 	longer.TTL = 10 * time.Minute
@@ -311,14 +308,14 @@ func testLateGuess(t *testing.T, s product) {
 	if err := <-late; !errors.Is(err, driver.ErrNotHeld) {
 		t.Errorf("VIOLATION: Renew that arrived late: %v", err)
 	}
-	mustRelease(t, s.open(t), mustTake(t, s.open(t), "late", time.Minute))
+	mustRelease(t, s.open(t), mustAcquire(t, s.open(t), "late", time.Minute))
 }
 
 // A frozen server bounds nothing: ctx does, and Close does not wait for it.
 func testFrozen(t *testing.T, s product) {
 	d, d2 := s.open(t), s.open(t)
-	a := mustTake(t, d, "x", time.Minute)
-	mustTake(t, d2, "y", time.Minute)
+	a := mustAcquire(t, d, "x", time.Minute)
+	mustAcquire(t, d2, "y", time.Minute)
 	s.Stop()
 	begun := time.Now()
 	ctx, cancel := context.WithTimeout(context.Background(), 100*time.Millisecond)
@@ -337,14 +334,14 @@ func testFrozen(t *testing.T, s product) {
 		t.Errorf("that took %v", took)
 	}
 	s.Cont()
-	settle(t, "renewed when the server goes on", func() bool { return renew(t, d, a) == nil })
+	eventually(t, "renewed when the server goes on", func() bool { return renew(t, d, a) == nil })
 }
 
-// A server that becomes read-only under a holder (a primary that was demoted) refuses, and says so; the hold is not
-// given up for that, and goes on when the server can write again.
+// A server that becomes read-only refuses requests and says why. The hold is not reported as lost, and can be renewed
+// when the server accepts writes again.
 func testReadOnly(t *testing.T, s product) {
 	d := s.open(t)
-	a := mustTake(t, d, "x", time.Minute)
+	a := mustAcquire(t, d, "x", time.Minute)
 	var as *sqllock.Driver
 	on, off := []string{"SET GLOBAL read_only = 1"}, []string{"SET GLOBAL read_only = 0"}
 	if s.dialect == sqllock.PostgreSQL {
@@ -373,7 +370,7 @@ func testReadOnly(t *testing.T, s product) {
 		}
 	}
 	run(on)
-	settle(t, "refused", func() bool { return renew(t, as, a) != nil })
+	eventually(t, "refused", func() bool { return renew(t, as, a) != nil })
 	err := renew(t, as, a)
 	mustSay(t, "Renew on a read-only server", err, "read-only", "primary")
 	if errors.Is(err, driver.ErrNotHeld) {
@@ -384,6 +381,6 @@ func testReadOnly(t *testing.T, s product) {
 		t.Errorf("Inspect on a read-only server: %v", err)
 	}
 	run(off)
-	settle(t, "renewed when the server writes again", func() bool { return renew(t, as, a) == nil })
+	eventually(t, "renewed when the server writes again", func() bool { return renew(t, as, a) == nil })
 	mustRelease(t, as, a)
 }

@@ -20,7 +20,7 @@ var storedRows = flag.Int("rows", 30_000, "how many recorded results TestServer/
 
 func record(t testing.TB, d driver.Driver, name string, value []byte) (*contender, error) {
 	t.Helper()
-	c, err := askAs(within(t, soon), d, driver.Once, name, time.Minute, false)
+	c, err := enterAs(within(t, soon), d, driver.Once, name, time.Minute, false)
 	if err == nil {
 		err = c.get(within(t, soon))
 	}
@@ -38,7 +38,7 @@ func testGrowth(t *testing.T, s product) {
 			t.Fatal(err)
 		}
 	}
-	mustTake(t, d, "z held", time.Hour)
+	mustAcquire(t, d, "z held", time.Hour)
 	d.Close()
 	digits := "(SELECT 0 AS n UNION ALL SELECT 1 UNION ALL SELECT 2 UNION ALL SELECT 3 UNION ALL SELECT 4 " +
 		"UNION ALL SELECT 5 UNION ALL SELECT 6 UNION ALL SELECT 7 UNION ALL SELECT 8 UNION ALL SELECT 9)"
@@ -65,9 +65,9 @@ func testGrowth(t *testing.T, s product) {
 	server.URL = strings.Replace(s.URL, s.Addr, proxy.Addr, 1)
 	d = product{&server, s.dialect, s.table}.open(t)
 	before := s.rowsRead(t)
-	settle(t, "the expired result is deleted", func() bool {
+	eventually(t, "the expired result is deleted", func() bool {
 		time.Sleep(200 * time.Millisecond)
-		mustRelease(t, d, mustTake(t, d, "cycle", time.Minute))
+		mustRelease(t, d, mustAcquire(t, d, "cycle", time.Minute))
 		return s.count(t, "SELECT COUNT(*) FROM "+s.table+" WHERE k = "+s.blob("a dead result")) == 0
 	})
 	read := s.rowsRead(t) - before

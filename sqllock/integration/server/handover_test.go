@@ -17,7 +17,7 @@ import (
 	"github.com/pawl-lock/pawl/sqllock"
 )
 
-// waiting is a process that waits for a name each time it is told to.
+// waiting is a process that waits for each name that it reads from its standard input.
 type waiting struct {
 	*exec.Cmd
 	in  io.WriteCloser
@@ -61,8 +61,8 @@ func (w *waiting) line(t testing.TB) string {
 	return strings.TrimSpace(line)
 }
 
-// waitProcess reads names. For each it says when it is in line and how it waits, then at which instant it got in, and
-// then that it has released again.
+// waitProcess reads names. For each it prints how it waits once it is queued, when it has acquired, and that it has
+// released.
 func waitProcess() error {
 	ctx := context.Background()
 	db, err := sql.Open(os.Getenv("PAWL_DRIVER"), os.Getenv("PAWL_DSN"))
@@ -83,7 +83,7 @@ func waitProcess() error {
 	d := sqllock.New(db, sqllock.Dialect(dialect), &sqllock.Options{Table: os.Getenv("PAWL_TABLE")})
 	defer d.Close()
 	for names := bufio.NewScanner(os.Stdin); names.Scan(); {
-		c, err := ask(ctx, d, names.Text(), time.Minute, true)
+		c, err := enter(ctx, d, names.Text(), time.Minute, true)
 		if err != nil {
 			return err
 		}
@@ -95,7 +95,7 @@ func waitProcess() error {
 			time.Sleep(time.Millisecond)
 		}
 		fmt.Println(d.Waiting())
-		<-c.news
+		<-c.signals
 		if err := c.get(ctx); err != nil {
 			return err
 		}
@@ -108,10 +108,9 @@ func waitProcess() error {
 	return nil
 }
 
-// BenchmarkHandover is the time from before a Release to the grant in another process that waits, for each way of
-// waiting, and what that costs while nothing happens. In the same minute, and after the same rest, since a disk that
-// has rested takes longer, it measures what one bare statement takes with its commit; and how soon somebody hears who
-// waits for the server's own lock on a connection of his own, which would be a way of waking others.
+// BenchmarkHandover measures the time from a Release to the grant in a waiting process, for each way of waiting, and
+// the cost of idle waiting. For comparison it measures one bare statement with its commit, and a handover of the
+// server's own session lock.
 func BenchmarkHandover(b *testing.B) {
 	both(b, func(b *testing.B, s product) {
 		for _, connections := range []int{10, 2} {
@@ -132,11 +131,11 @@ func (s product) handOver(b *testing.B, connections int) {
 	s.exec(b, "DELETE FROM bare")
 	s.exec(b, "INSERT INTO bare VALUES (1, 0)")
 	w := s.waits(b, connections)
-	ring := s.doorbell(b)
+	ring := s.serverLockDelay(b)
 	var bare, passed, slept, rung []time.Duration
 	way := ""
 	for i := range b.N + 10 {
-		a := mustTake(b, d, "x", time.Minute)
+		a := mustAcquire(b, d, "x", time.Minute)
 		fmt.Fprintln(w.in, "x")
 		way = w.line(b)
 		rest := 20 * time.Millisecond
@@ -166,7 +165,7 @@ func (s product) handOver(b *testing.B, connections int) {
 		w.line(b) // it has released
 		rung = append(rung, ring())
 	}
-	a := mustTake(b, d, "x", time.Minute)
+	a := mustAcquire(b, d, "x", time.Minute)
 	fmt.Fprintln(w.in, "x")
 	w.line(b)
 	time.Sleep(3 * time.Second)
@@ -181,8 +180,8 @@ func (s product) handOver(b *testing.B, connections int) {
 	b.ReportMetric(0, "ns/op")
 }
 
-// doorbell measures how long after the end of one connection's lock another has it that waits.
-func (s product) doorbell(b *testing.B) func() time.Duration {
+// serverLockDelay returns a function that measures one handover of the server's session lock.
+func (s product) serverLockDelay(b *testing.B) func() time.Duration {
 	ctx := context.Background()
 	db := s.pool(b, "") // which ends with this measurement, and the locks with it
 	var conns [2]*sql.Conn

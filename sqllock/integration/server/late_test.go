@@ -87,7 +87,7 @@ func testLateAcquisition(t *testing.T, s product) {
 
 	// late withholds an acquisition, calls meanwhile, delivers it, and reports whether it has acquired the name.
 	late := func(name string, meanwhile func(leave func())) bool {
-		c, err := ask(within(t, soon), d, name, time.Minute, false)
+		c, err := enter(within(t, soon), d, name, time.Minute, false)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -110,17 +110,17 @@ func testLateAcquisition(t *testing.T, s product) {
 		return err != nil
 	}
 	attempt := 0
-	settle(t, "without Leave the delayed statement acquires the name", func() bool {
+	eventually(t, "without Leave the delayed statement acquires the name", func() bool {
 		attempt++
 		return late(fmt.Sprint("control ", attempt), func(func()) {})
 	})
-	cycle := func(name string) { mustRelease(t, other, mustTake(t, other, name, time.Minute)) }
+	cycle := func(name string) { mustRelease(t, other, mustAcquire(t, other, name, time.Minute)) }
 	for name, meanwhile := range map[string]func(name string, leave func()){
 		"no row":          func(_ string, leave func()) { leave() },
 		"a free row":      func(name string, leave func()) { cycle(name); leave() },
 		"used after that": func(name string, leave func()) { leave(); cycle(name) },
 		"held with tokens reserved beyond the deadline": func(name string, leave func()) {
-			holder, err := ask(within(t, soon), other, name, time.Minute, false)
+			holder, err := enter(within(t, soon), other, name, time.Minute, false)
 			if err == nil {
 				_, err = holder.place.Try(within(t, soon), 1_000_000_000)
 			}

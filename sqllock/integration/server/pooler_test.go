@@ -28,9 +28,9 @@ func testPooler(t *testing.T, s product) {
 	exchange(t, d1, direct)
 	exchange(t, direct, d2)
 
-	holder := mustTake(t, direct, "waited for", time.Minute)
+	holder := mustAcquire(t, direct, "waited for", time.Minute)
 	c := mustWait(t, d1, "waited for", time.Minute)
-	settle(t, "it polls, and says why", func() bool { return knowsPooler(d1) })
+	eventually(t, "it polls, and says why", func() bool { return knowsPooler(d1) })
 	mustRelease(t, direct, holder)
 	if err := c.get(within(t, soon)); err != nil {
 		t.Errorf("who polls: %v", err)
@@ -43,21 +43,20 @@ func knowsPooler(d *sqllock.Driver) bool {
 	return strings.HasPrefix(got, "polling: ") && strings.Contains(got, "pooler")
 }
 
-// What a driver told itself once, and what came to another of its connections since there is one session for all of
-// them, does not count the next time.
+// Behind a pooler with a single session, the driver polls each time that it has waiters.
 func testPoolerAgain(t *testing.T, s product) {
 	if s.dialect != sqllock.PostgreSQL {
 		return
 	}
-	mustTake(t, s.open(t), "waited for", time.Minute)
+	mustAcquire(t, s.open(t), "waited for", time.Minute)
 	d := product{sqltest.StartPgBouncer(t, s.Server, "default_pool_size = 1"), s.dialect, s.table}.open(t)
 	for range 2 {
 		c := mustWait(t, d, "waited for", time.Minute)
-		settle(t, "it polls, and says why", func() bool { return knowsPooler(d) })
+		eventually(t, "it polls, and says why", func() bool { return knowsPooler(d) })
 		if err := c.place.Leave(within(t, soon)); err != nil {
 			t.Fatal(err)
 		}
-		settle(t, "nobody waits", func() bool { return strings.Contains(d.Waiting(), "nobody waits") })
+		eventually(t, "nobody waits", func() bool { return strings.Contains(d.Waiting(), "nobody waits") })
 	}
 }
 
@@ -90,10 +89,13 @@ func testPgx(t *testing.T, s product) {
 	exchange(t, d2, s.open(t))
 	exchange(t, s.open(t), d1)
 
-	holder := mustTake(t, s.open(t), "waited for", time.Minute)
+	holder := mustAcquire(t, s.open(t), "waited for", time.Minute)
 	a, b := mustWait(t, d1, "waited for", time.Minute), mustWait(t, d2, "waited for", time.Minute)
-	settle(t, "a pool with room listens", func() bool { return d1.Waiting() == "notifications" })
-	settle(t, "a pool of one polls", func() bool { return strings.Contains(d2.Waiting(), "pool allows less than 3") })
+	eventually(t, "a pool with room listens", func() bool { return d1.Waiting() == "notifications" })
+	eventually(t, "a pool of one polls", func() bool {
+		return strings.Contains(d2.Waiting(),
+			"pool allows less than 3")
+	})
 	for i := range 20 { // the pool is free for others all the time
 		if _, err := pool.Exec(within(t, soon), fmt.Sprint("SELECT ", i)); err != nil {
 			t.Errorf("a query of the caller: %v", err)
@@ -113,7 +115,7 @@ func testPgx(t *testing.T, s product) {
 	if err := d1.Close(); err != nil {
 		t.Errorf("Close: %v", err)
 	}
-	settle(t, "Close gives all connections back", func() bool { return pool.Stat().AcquiredConns() == 0 })
+	eventually(t, "Close gives all connections back", func() bool { return pool.Stat().AcquiredConns() == 0 })
 	var listening int
 	if err := pool.QueryRow(within(t, soon),
 		"SELECT COUNT(*) FROM pg_listening_channels()").Scan(&listening); err != nil || listening > 0 {

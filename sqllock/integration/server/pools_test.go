@@ -54,7 +54,7 @@ func (s product) on(t testing.TB, db *sql.DB, opts *sqllock.Options) *sqllock.Dr
 // exchange has two drivers pass names back and forth, with waiting, renewing, expiring and many at once.
 func exchange(t testing.TB, d1, d2 *sqllock.Driver) {
 	t.Helper()
-	a := mustTake(t, d1, "x", time.Minute)
+	a := mustAcquire(t, d1, "x", time.Minute)
 	b := mustWait(t, d2, "x", time.Minute)
 	if err := renew(t, d1, a); err != nil {
 		t.Errorf("Renew: %v", err)
@@ -71,12 +71,12 @@ func exchange(t testing.TB, d1, d2 *sqllock.Driver) {
 	}
 	mustRelease(t, d2, b)
 	var dead *contender
-	settle(t, "taken within a short TTL", func() (ok bool) {
+	eventually(t, "taken within a short TTL", func() (ok bool) {
 		var err error
-		dead, err = take(within(t, soon), d1, "dead", 300*time.Millisecond)
+		dead, err = acquire(within(t, soon), d1, "dead", 300*time.Millisecond)
 		return err == nil
 	})
-	c := mustTake(t, d2, "dead", time.Minute)
+	c := mustAcquire(t, d2, "dead", time.Minute)
 	if c.Token <= dead.Token {
 		t.Errorf("VIOLATION: token %d follows %d", c.Token, dead.Token)
 	}
@@ -85,7 +85,7 @@ func exchange(t testing.TB, d1, d2 *sqllock.Driver) {
 	for i := range 40 {
 		d := []*sqllock.Driver{d1, d2}[i%2]
 		wg.Go(func() {
-			c, err := take(within(t, soon), d, fmt.Sprint("many ", i/4), time.Minute)
+			c, err := acquire(within(t, soon), d, fmt.Sprint("many ", i/4), time.Minute)
 			if err == nil {
 				err = d.Release(within(t, soon), c.Hold, driver.End{})
 			}
@@ -138,7 +138,7 @@ func testPools(t *testing.T, s product) {
 		prefix := &sqllock.Options{Prefix: "one/"}
 		d := s.on(t, db, prefix)
 		exchange(t, d, s.on(t, s.pool(t, ""), prefix))
-		holder := mustTake(t, d, "crowded", time.Minute)
+		holder := mustAcquire(t, d, "crowded", time.Minute)
 		const crowd = 30
 		var done sync.WaitGroup
 		for range crowd {
@@ -176,7 +176,7 @@ func testPools(t *testing.T, s product) {
 		db := s.pool(t, "")
 		db.SetMaxOpenConns(4)
 		var drivers []*sqllock.Driver
-		holder := mustTake(t, plain, "shared", time.Minute)
+		holder := mustAcquire(t, plain, "shared", time.Minute)
 		for range 6 {
 			d := s.on(t, db, nil)
 			drivers = append(drivers, d)
@@ -185,7 +185,7 @@ func testPools(t *testing.T, s product) {
 		listening := 0
 		time.Sleep(200 * time.Millisecond)
 		for i, d := range drivers {
-			mustRelease(t, d, mustTake(t, d, fmt.Sprint("own ", i), time.Minute))
+			mustRelease(t, d, mustAcquire(t, d, fmt.Sprint("own ", i), time.Minute))
 			if d.Waiting() == "notifications" {
 				listening++
 			}
@@ -204,9 +204,9 @@ func testPools(t *testing.T, s product) {
 		}
 		db := s.pool(t, "")
 		d := s.on(t, db, nil)
-		holder := mustTake(t, plain, "listened", time.Minute)
+		holder := mustAcquire(t, plain, "listened", time.Minute)
 		mustWait(t, d, "listened", time.Minute)
-		settle(t, "notifications", func() bool { return d.Waiting() == "notifications" })
+		eventually(t, "notifications", func() bool { return d.Waiting() == "notifications" })
 		d.Close()
 		mustRelease(t, plain, holder)
 		for range 5 {
@@ -218,8 +218,8 @@ func testPools(t *testing.T, s product) {
 	})
 }
 
-// A user needs no more than the documented rights, and what is missing is named.
-func testRights(t *testing.T, s product) {
+// The documented privileges are enough, and the error names a missing one.
+func testPrivileges(t *testing.T, s product) {
 	s.open(t)
 	var as func(user string) *sql.DB
 	if s.dialect == sqllock.PostgreSQL {
@@ -262,7 +262,7 @@ func testRights(t *testing.T, s product) {
 	}
 	d := s.on(t, as("runs"), nil) // which creates nothing, since all is there
 	exchange(t, d, s.on(t, as("runs"), nil))
-	settle(t, "a row", func() bool { _, err := d.Inspect(within(t, soon), "x"); return err == nil })
+	eventually(t, "a row", func() bool { _, err := d.Inspect(within(t, soon), "x"); return err == nil })
 
 	// Emptied tables need no DDL, neither in a running driver nor in CreateSchema.
 	for _, reopen := range []bool{false, true} {
@@ -272,7 +272,7 @@ func testRights(t *testing.T, s product) {
 		if reopen {
 			d = s.on(t, as("runs"), nil)
 		}
-		mustRelease(t, d, mustTake(t, d, "after emptying", time.Minute))
+		mustRelease(t, d, mustAcquire(t, d, "after emptying", time.Minute))
 		if n := s.count(t, "SELECT COUNT(*) FROM "+s.table+"_state WHERE version = 2"); n != 1 {
 			t.Errorf("the state table has %d rows", n)
 		}
@@ -294,7 +294,8 @@ func testRights(t *testing.T, s product) {
 	if s.dialect == sqllock.PostgreSQL {
 		mustSay(t, "Try of who may do nothing", try(t, nobody, "y"), "lacks a privilege")
 	} else {
-		mustSay(t, "CreateSchema of who may not", nobody.CreateSchema(context.Background()), "lacks a privilege", "CREATE")
+		mustSay(t, "CreateSchema of who may not", nobody.CreateSchema(context.Background()),
+			"lacks a privilege", "CREATE")
 	}
 }
 
@@ -348,7 +349,7 @@ func testRefuses(t *testing.T, s product) {
 	}
 	odd := &sqllock.Options{Table: "odd \"`'; DROP TABLE pawl_lock; -- ü"}
 	d := s.on(t, s.DB(), odd)
-	mustRelease(t, d, mustTake(t, d, "x", time.Minute))
+	mustRelease(t, d, mustAcquire(t, d, "x", time.Minute))
 	if text, err := sqllock.Schema(s.dialect, odd); err != nil || strings.Count(text, "CREATE TABLE") != 3 {
 		t.Errorf("Schema is %q, %v", text, err)
 	}

@@ -15,13 +15,13 @@ func testSchemaInTableName(t *testing.T, s product) {
 	rows := func(table string) int { return s.count(t, "SELECT COUNT(*) FROM "+table) }
 	s.exec(t, "CREATE SCHEMA ops")
 	s.table = "ops.locks"
-	mustTake(t, s.open(t), "x", time.Minute)
+	mustAcquire(t, s.open(t), "x", time.Minute)
 	if n := rows("ops.locks"); n != 1 {
 		t.Errorf("ops.locks has %d rows", n)
 	}
 
 	s.table = "later.locks" // There is no such schema, so this is what earlier releases did.
-	mustTake(t, s.open(t), "x", time.Minute)
+	mustAcquire(t, s.open(t), "x", time.Minute)
 	if n := rows(s.dialect.Quote("later.locks")); n != 1 {
 		t.Errorf("the table with a dot has %d rows", n)
 	}

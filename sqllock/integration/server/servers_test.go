@@ -72,16 +72,18 @@ func TestServer(t *testing.T) {
 			name string
 			test func(t *testing.T, s product)
 		}{
-			{"idle", testIdle}, {"locked_row", testLockedRow}, {"pools", testPools}, {"rights", testRights},
+			{"idle", testIdle}, {"locked_row", testLockedRow}, {"pools", testPools}, {"privileges", testPrivileges},
 			{"refuses", testRefuses},
-			{"sweep", testSweep}, {"renew_many", testRenewMany}, {"crowd", testCrowd},
+			{"cleanup", testCleanup}, {"renew_many", testRenewMany}, {"crowd", testCrowd},
 			{"vanished_host", testVanishedHost},
 			{"killed_connections", testKilledConnections},
 			{"dead_pool", testDeadPool}, {"wrappers", testWrappers}, {"on_notification", testOnNotification},
 			{"pooler", testPooler}, {"pooler_again", testPoolerAgain}, {"pgx", testPgx}, {"statements", testStatements},
-			{"light", testLight}, {"far", testFar}, {"dead_line", testDeadLine}, {"read_only", testReadOnly},
+			{"unflushed", testUnflushedRelease}, {"far", testFar}, {"dead_waiters", testDeadWaiters},
+			{"read_only", testReadOnly},
 			{"late_acquisition", testLateAcquisition}, {"busy", testBusyMeansBusy}, {"parallel", testParallelNames},
-			{"exhausted_pool", testExhaustedPool}, {"unreadable", testUnreadableRow}, {"demoted", testDemotedConnections},
+			{"exhausted_pool", testExhaustedPool}, {"unreadable", testUnreadableRow},
+			{"demoted", testDemotedConnections},
 			{"schema_name", testSchemaInTableName}, {"missing_tables", testMissingTables},
 			{"connect_error", testConnectError}, {"growth", testGrowth}, {"large_result", testLargeResult},
 			{"join", testJoinDuringHandover},
@@ -98,9 +100,9 @@ func TestFaults(t *testing.T) {
 		s.table = "frozen"
 		t.Run("frozen", func(t *testing.T) { testFrozen(t, s) })
 		s.table = "late"
-		t.Run("late", func(t *testing.T) { testLateGuess(t, s) })
+		t.Run("late", func(t *testing.T) { testLateRenewal(t, s) })
 		s.table = "forgotten"
-		t.Run("forgotten_release", func(t *testing.T) { testForgottenRelease(t, s) })
+		t.Run("forgotten_release", func(t *testing.T) { testLostRelease(t, s) })
 		s.table = "restart"
 		t.Run("restart", func(t *testing.T) { testRestart(t, s) })
 	})
@@ -156,7 +158,7 @@ func TestConformance(t *testing.T) {
 		h.Lost = s.dialect == sqllock.PostgreSQL
 		h.Wanted = h.Lost
 		if h.Lost {
-			h.Delete = nil // nobody tells of a row that a stranger has deleted: the next renewal finds it
+			h.Delete = nil // A row that another program deletes causes no notification.
 		}
 		h.Denied = s.denied
 		h.Stall = func(t testing.TB) func() {
@@ -184,7 +186,7 @@ func TestConformance(t *testing.T) {
 			t.Fatal(err)
 		}
 		t.Cleanup(pool.Close)
-		h := s.harness(func() driver.Driver { return some{sqllock.NewPgx(pool, nil)} })
+		h := s.harness(func() driver.Driver { return limitedKinds{sqllock.NewPgx(pool, nil)} })
 		h.Kinds = someKinds
 		drivertest.Run(t, h)
 	})
@@ -202,10 +204,10 @@ func (s product) denied(t testing.TB) driver.Driver {
 
 var someKinds = []driver.Kind{driver.Exclusive, driver.Permits}
 
-// some carries some kinds only, so that the suite takes less time.
-type some struct{ *sqllock.Driver }
+// limitedKinds supports only some kinds, so that the suite takes less time.
+type limitedKinds struct{ *sqllock.Driver }
 
-func (d some) Enter(ctx context.Context, r driver.Request) (driver.Place, error) {
+func (d limitedKinds) Enter(ctx context.Context, r driver.Request) (driver.Place, error) {
 	if !slices.Contains(someKinds, r.Kind) {
 		return nil, errors.ErrUnsupported
 	}

@@ -26,12 +26,12 @@ func (s product) count(t testing.TB, query string) (n int) {
 
 // Rows of names that nobody uses any more are deleted by whoever works next, tokens rise all the same, and what is in
 // use stays.
-func testSweep(t *testing.T, s product) {
+func testCleanup(t *testing.T, s product) {
 	const dead = 700
 	d := s.open(t)
-	held := mustTake(t, d, "held", time.Hour)
+	held := mustAcquire(t, d, "held", time.Hour)
 	waiter := mustWait(t, d, "held", time.Hour)
-	high, err := ask(within(t, soon), d, "name 7", time.Minute, false)
+	high, err := enter(within(t, soon), d, "name 7", time.Minute, false)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -46,7 +46,7 @@ func testSweep(t *testing.T, s product) {
 	var wg sync.WaitGroup
 	for i := range dead {
 		wg.Go(func() {
-			c, err := take(within(t, 3*soon), d, fmt.Sprint("name ", i), time.Minute)
+			c, err := acquire(within(t, 3*soon), d, fmt.Sprint("name ", i), time.Minute)
 			if err == nil {
 				err = d.Release(within(t, 3*soon), c.Hold, driver.End{})
 			}
@@ -59,12 +59,12 @@ func testSweep(t *testing.T, s product) {
 	before := s.count(t, "SELECT COUNT(*) FROM "+s.table)
 	s.exec(t, "UPDATE "+s.table+" SET changed = changed - 3600000000")
 	d2 := s.open(t)
-	settle(t, "the dead rows are gone", func() bool {
-		mustRelease(t, d2, mustTake(t, d2, "now", time.Minute))
+	eventually(t, "the dead rows are gone", func() bool {
+		mustRelease(t, d2, mustAcquire(t, d2, "now", time.Minute))
 		// held, now, and the one whose tokens are ahead of the clock
 		return s.count(t, "SELECT COUNT(*) FROM "+s.table) <= 3
 	})
-	if c := mustTake(t, d2, "another", time.Minute); c.Token > last {
+	if c := mustAcquire(t, d2, "another", time.Minute); c.Token > last {
 		t.Errorf("token %d: another name follows the one that is ahead of the clock", c.Token)
 	}
 	if before < dead {
@@ -77,7 +77,7 @@ func testSweep(t *testing.T, s product) {
 	if err := waiter.get(within(t, soon)); err != nil {
 		t.Errorf("who waited all the time: %v", err)
 	}
-	if c := mustTake(t, d2, "name 7", time.Minute); c.Token <= last {
+	if c := mustAcquire(t, d2, "name 7", time.Minute); c.Token <= last {
 		t.Errorf("VIOLATION: token %d follows %d", c.Token, last)
 	}
 }
@@ -105,15 +105,15 @@ func (s product) rate(t testing.TB, over time.Duration) float64 {
 
 // What waiting costs the server: a few statements a second for a whole process, however many wait.
 func testIdle(t *testing.T, s product) {
-	limit := 25.0 // ten looks, their signs of life, and this test's own
+	limit := 25.0 // ten polls, the heartbeats, and this test's own
 	if s.dialect == sqllock.PostgreSQL {
 		limit = 12
 	}
 	holder := s.open(t)
-	d, sent := s.tapped(t)
+	d, sent := s.recorded(t)
 	for i := range 100 {
 		name := fmt.Sprint("name ", i)
-		mustTake(t, holder, name, time.Hour)
+		mustAcquire(t, holder, name, time.Hour)
 		mustWait(t, d, name, time.Hour)
 	}
 	time.Sleep(2 * time.Second)
@@ -126,10 +126,10 @@ func testIdle(t *testing.T, s product) {
 	if rate > limit {
 		t.Errorf("%.1f statements/s, at most %.0f are right", rate, limit)
 	}
-	settle(t, "looks without the question whether it lives itself", func() bool {
-		sent.take()
+	eventually(t, "the driver polls without reading its own heartbeat", func() bool {
+		sent.drain()
 		time.Sleep(2 * time.Second)
-		all := strings.Join(sent.take(), "\n")
+		all := strings.Join(sent.drain(), "\n")
 		return strings.Contains(all, ".version") && !strings.Contains(all, "SELECT id FROM")
 	})
 }
@@ -142,7 +142,7 @@ func testRenewMany(t *testing.T, s product) {
 	var wg sync.WaitGroup
 	for i := range many {
 		wg.Go(func() {
-			c, err := take(within(t, 3*soon), d, strings.Repeat("long ", i%60)+fmt.Sprint(i), time.Hour)
+			c, err := acquire(within(t, 3*soon), d, strings.Repeat("long ", i%60)+fmt.Sprint(i), time.Hour)
 			if err != nil {
 				t.Error(err)
 				return

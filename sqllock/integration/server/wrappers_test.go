@@ -97,10 +97,10 @@ func testOnNotification(t *testing.T, s product) {
 // waitsBy checks that d gets a lock that other releases, and that d.Waiting contains how.
 func waitsBy(t *testing.T, d, other *sqllock.Driver, how string) {
 	t.Helper()
-	mustRelease(t, d, mustTake(t, d, "waited for", time.Minute))
-	holder := mustTake(t, other, "waited for", time.Minute)
+	mustRelease(t, d, mustAcquire(t, d, "waited for", time.Minute))
+	holder := mustAcquire(t, other, "waited for", time.Minute)
 	c := mustWait(t, d, "waited for", time.Minute)
-	settle(t, "Waiting says "+how, func() bool { return strings.Contains(d.Waiting(), how) })
+	eventually(t, "Waiting says "+how, func() bool { return strings.Contains(d.Waiting(), how) })
 	mustRelease(t, other, holder)
 	if err := c.get(within(t, soon)); err != nil {
 		t.Fatal(err)

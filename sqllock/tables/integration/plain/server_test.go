@@ -43,7 +43,7 @@ func TestServer(t *testing.T) {
 			t.Run("strangers_in_UTC", func(t *testing.T) { testStrangers(t, db, true) })
 			t.Run("sweep", func(t *testing.T) { testSweep(t, db) })
 			t.Run("other_columns", func(t *testing.T) { testOtherColumns(t, db) })
-			t.Run("rights", func(t *testing.T) { testRights(t, db) })
+			t.Run("privileges", func(t *testing.T) { testPrivileges(t, db) })
 			if name == "MariaDB" {
 				t.Run("whole_seconds", func(t *testing.T) { testWholeSeconds(t, db) })
 			}
@@ -189,7 +189,7 @@ func testStrangers(t *testing.T, db rowtest.Database, utc bool) {
 	if err := <-got; err != nil {
 		t.Fatal(err)
 	}
-	// Who deletes by the key alone ends pawl's hold, which is told.
+	// Who deletes by the key alone ends pawl's hold, which reports the loss.
 	s.exec("DELETE FROM %s WHERE lock_key = 'job'", opts.Table)
 	select {
 	case <-lease.Done():
@@ -426,8 +426,8 @@ func testWholeSeconds(t *testing.T, db rowtest.Database) {
 	}
 }
 
-// The rights that the documentation names are enough.
-func testRights(t *testing.T, db rowtest.Database) {
+// The privileges that the documentation names are enough.
+func testPrivileges(t *testing.T, db rowtest.Database) {
 	if db.Dialect == sqltx.MySQL {
 		db.Exec(t, "CREATE USER clerk IDENTIFIED BY 'sesame-open'")
 	} else {

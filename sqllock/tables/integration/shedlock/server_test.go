@@ -30,7 +30,7 @@ func TestServer(t *testing.T) {
 				rowtest.LockedRows(t, db, open(t, db.URL, opts), "jobs", "name")
 			})
 			t.Run("bad_input", func(t *testing.T) { testBadInput(t, db) })
-			t.Run("rights", func(t *testing.T) { testRights(t, db) })
+			t.Run("privileges", func(t *testing.T) { testPrivileges(t, db) })
 			t.Run("peer", func(t *testing.T) { testPeers(t, db) })
 			if name == "MariaDB" {
 				t.Run("idle", func(t *testing.T) { rowtest.IdleWaiters(t, db, open(t, db.URL, opts)) })
@@ -167,8 +167,8 @@ func testBadInput(t *testing.T, db rowtest.Database) {
 	}
 }
 
-// The rights that the documentation names are enough, and one less is told.
-func testRights(t *testing.T, db rowtest.Database) {
+// The documented privileges are enough, and the error names a missing one.
+func testPrivileges(t *testing.T, db rowtest.Database) {
 	other := strings.Replace(db.URL, "//pawl:", "//clerk:", 1)
 	grant := func(right, table string) { db.Exec(t, "GRANT "+right+" ON "+table+" TO clerk") }
 	if db.Dialect == sqltx.MySQL {

@@ -11,9 +11,8 @@ import (
 	"github.com/pawl-lock/pawl/sqllock/sqltest"
 )
 
-// LateCommits keeps the COMMIT of a Try back until its caller has given up, and wants Leave to know what became of it:
-// while it is under way Leave waits, and then the name is free, whether the COMMIT has arrived or not. open opens a
-// driver.
+// LateCommits delays the COMMIT of a Try until its caller has stopped waiting. Leave must wait for that COMMIT, and the
+// name must be free afterwards, whether or not the COMMIT arrives. open opens a driver.
 func LateCommits(t *testing.T, db Database, open func(location string) driver.Driver) {
 	g := sqltest.NewGate(t, db.Server.Addr)
 	d1, d2 := open(g.Through(db.URL)), open(db.URL)
@@ -124,7 +123,7 @@ func LockedRows(t *testing.T, db Database, d driver.Driver, table, column string
 	}
 }
 
-// IdleWaiters has many places wait for some names, and wants one statement now and then for all of them.
+// IdleWaiters checks that many waiters for several names share one poll.
 func IdleWaiters(t *testing.T, db Database, d driver.Driver) {
 	var places []driver.Place
 	for i := range 20 {
@@ -153,7 +152,7 @@ func IdleWaiters(t *testing.T, db Database, d driver.Driver) {
 		}
 		return n
 	}
-	time.Sleep(time.Second) // the pause between two looks has grown
+	time.Sleep(time.Second) // The poll interval grows.
 	before := questions()
 	time.Sleep(2 * time.Second)
 	n := questions() - before

@@ -19,13 +19,13 @@ import (
 	"github.com/pawl-lock/pawl/sqllock"
 )
 
-// tap is all that was sent to a server, as text.
-type tap struct {
+// recorder records the statements that are sent to a server.
+type recorder struct {
 	mu  sync.Mutex
 	all []string
 }
 
-func (p *tap) note(query string, args ...any) {
+func (p *recorder) note(query string, args ...any) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for _, a := range args {
@@ -34,7 +34,7 @@ func (p *tap) note(query string, args ...any) {
 	p.all = append(p.all, query)
 }
 
-func (p *tap) take() []string {
+func (p *recorder) drain() []string {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	all := p.all
@@ -43,8 +43,8 @@ func (p *tap) take() []string {
 }
 
 // about is how many of the statements up to now name a lock.
-func (p *tap) about(name string) (n int) {
-	for _, s := range p.take() {
+func (p *recorder) about(name string) (n int) {
+	for _, s := range p.drain() {
 		if strings.Contains(s, name) || strings.Contains(s, fmt.Sprintf("%x", name)) {
 			n++
 		}
@@ -52,46 +52,48 @@ func (p *tap) about(name string) (n int) {
 	return n
 }
 
-func (p *tap) TraceQueryStart(ctx context.Context, _ *pgx.Conn, d pgx.TraceQueryStartData) context.Context {
+func (p *recorder) TraceQueryStart(ctx context.Context, _ *pgx.Conn, d pgx.TraceQueryStartData) context.Context {
 	p.note(d.SQL, d.Args...)
 	return ctx
 }
 
-func (p *tap) TraceQueryEnd(context.Context, *pgx.Conn, pgx.TraceQueryEndData) {}
+func (p *recorder) TraceQueryEnd(context.Context, *pgx.Conn, pgx.TraceQueryEndData) {}
 
-type tapConnector struct {
+type recordingConnector struct {
 	sqldriver.Connector
-	*tap
+	*recorder
 }
 
-type tapConn struct {
+type recordingConn struct {
 	sqldriver.Conn
-	*tap
+	*recorder
 }
 
-func (c tapConnector) Connect(ctx context.Context) (sqldriver.Conn, error) {
+func (c recordingConnector) Connect(ctx context.Context) (sqldriver.Conn, error) {
 	conn, err := c.Connector.Connect(ctx)
-	return tapConn{conn, c.tap}, err
+	return recordingConn{conn, c.recorder}, err
 }
 
-func (c tapConn) QueryContext(ctx context.Context, query string, args []sqldriver.NamedValue) (sqldriver.Rows, error) {
+func (c recordingConn) QueryContext(ctx context.Context, query string,
+	args []sqldriver.NamedValue) (sqldriver.Rows, error) {
 	c.note(query)
 	return c.Conn.(sqldriver.QueryerContext).QueryContext(ctx, query, args)
 }
 
-func (c tapConn) ExecContext(ctx context.Context, query string, args []sqldriver.NamedValue) (sqldriver.Result, error) {
+func (c recordingConn) ExecContext(ctx context.Context, query string,
+	args []sqldriver.NamedValue) (sqldriver.Result, error) {
 	c.note(query)
 	return c.Conn.(sqldriver.ExecerContext).ExecContext(ctx, query, args)
 }
 
-func (c tapConn) BeginTx(ctx context.Context, opts sqldriver.TxOptions) (sqldriver.Tx, error) {
+func (c recordingConn) BeginTx(ctx context.Context, opts sqldriver.TxOptions) (sqldriver.Tx, error) {
 	return c.Conn.(sqldriver.ConnBeginTx).BeginTx(ctx, opts)
 }
 
-// tapped is a driver on a pool of its own, and what it sends.
-func (s product) tapped(t testing.TB) (*sqllock.Driver, *tap) {
+// recorded returns a driver on a pool of its own, and the statements that it sends.
+func (s product) recorded(t testing.TB) (*sqllock.Driver, *recorder) {
 	t.Helper()
-	p := new(tap)
+	p := new(recorder)
 	var db *sql.DB
 	if s.dialect == sqllock.PostgreSQL {
 		config, err := pgx.ParseConfig(s.DSN)
@@ -109,7 +111,7 @@ func (s product) tapped(t testing.TB) (*sqllock.Driver, *tap) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		db = sql.OpenDB(tapConnector{c, p})
+		db = sql.OpenDB(recordingConnector{c, p})
 	}
 	t.Cleanup(func() { db.Close() })
 	return s.on(t, db, nil), p
@@ -117,15 +119,15 @@ func (s product) tapped(t testing.TB) (*sqllock.Driver, *tap) {
 
 // Which commits PostgreSQL need not flush before it answers: those of releases, unless they leave a minimum hold or a
 // hold whose time would be long.
-func testLight(t *testing.T, s product) {
+func testUnflushedRelease(t *testing.T, s product) {
 	if s.dialect != sqllock.PostgreSQL {
 		return
 	}
-	d, sent := s.tapped(t)
-	light := func() bool { return strings.Contains(strings.Join(sent.take(), "\n"), "\noff off") }
+	d, sent := s.recorded(t)
+	light := func() bool { return strings.Contains(strings.Join(sent.drain(), "\n"), "\noff off") }
 	cycle := func(name string, ttl time.Duration, end driver.End) (taken, released bool) {
-		sent.take()
-		c := mustTake(t, d, name, ttl)
+		sent.drain()
+		c := mustAcquire(t, d, name, ttl)
 		taken = light()
 		if err := d.Release(within(t, soon), c.Hold, end); err != nil {
 			t.Fatal(err)
@@ -139,7 +141,7 @@ func testLight(t *testing.T, s product) {
 		light bool
 	}{{"short", 30 * time.Second, driver.End{}, true}, {"long", 2 * time.Minute, driver.End{}, false},
 		{"kept", 30 * time.Second, driver.End{Keep: time.Minute}, false}} {
-		settle(t, c.name, func() bool { // the row must be known, and on a busy machine guesses are wrong now and then
+		eventually(t, c.name, func() bool { // A busy machine misses the cache now and then.
 			if c.end.Keep > 0 {
 				c.name += "."
 			}
@@ -150,10 +152,10 @@ func testLight(t *testing.T, s product) {
 			return released == c.light
 		})
 	}
-	// A waiter is told as usual.
-	a := mustTake(t, d, "wanted", 30*time.Second)
+	// A waiter is notified as usual.
+	a := mustAcquire(t, d, "wanted", 30*time.Second)
 	b := mustWait(t, s.open(t), "wanted", time.Minute)
-	sent.take()
+	sent.drain()
 	mustRelease(t, d, a)
 	if !light() {
 		t.Error("released with a flush, though somebody waits")
@@ -163,26 +165,24 @@ func testLight(t *testing.T, s product) {
 	}
 }
 
-// How many statements a lock takes: one to take a name that nobody else uses and one to give it back; and when a waiter
-// of another process is told by PostgreSQL, one to call it, once each knows that the other wants the name too, and one
-// to take it.
+// A free name takes one statement to acquire and one to release, at any distance. So does a handover on PostgreSQL.
 func testStatements(t *testing.T, s product) {
-	d, sent := s.tapped(t)
-	distant, sentFar := s.far(t, 60*time.Millisecond).tapped(t)
-	for d, sent := range map[*sqllock.Driver]*tap{d: sent, distant: sentFar} {
+	d, sent := s.recorded(t)
+	distant, sentFar := s.far(t, 60*time.Millisecond).recorded(t)
+	for d, sent := range map[*sqllock.Driver]*recorder{d: sent, distant: sentFar} {
 		name := ""
-		settle(t, "a new name and a used one take two statements each", func() bool {
+		eventually(t, "a new name and a used one take two statements each", func() bool {
 			name = "cycle " + rand.Text()
-			sent.take()
+			sent.drain()
 			for range 2 {
-				mustRelease(t, d, mustTake(t, d, name, time.Minute))
+				mustRelease(t, d, mustAcquire(t, d, name, time.Minute))
 			}
 			return sent.about(name) == 4
 		})
 	}
-	held := mustTake(t, d, "renewed", time.Minute)
-	settle(t, "ten renewals with ten statements", func() bool {
-		sent.take()
+	held := mustAcquire(t, d, "renewed", time.Minute)
+	eventually(t, "ten renewals with ten statements", func() bool {
+		sent.drain()
 		for range 10 {
 			if err := renew(t, d, held); err != nil {
 				t.Fatal(err)
@@ -193,20 +193,20 @@ func testStatements(t *testing.T, s product) {
 	if s.dialect != sqllock.PostgreSQL {
 		return
 	}
-	other, heard := s.tapped(t)
-	settle(t, "handed over with two statements", func() bool {
-		a := mustTake(t, d, "passed on", time.Minute)
+	other, heard := s.recorded(t)
+	eventually(t, "handed over with two statements", func() bool {
+		a := mustAcquire(t, d, "passed on", time.Minute)
 		b := mustWait(t, other, "passed on", time.Minute)
-		settle(t, "it listens", func() bool { return other.Waiting() == "notifications" })
-		sent.take()
+		eventually(t, "it listens", func() bool { return other.Waiting() == "notifications" })
+		sent.drain()
 		mustRelease(t, d, a)
 		released := sent.about("passed on")
 		select {
-		case <-b.news:
+		case <-b.signals:
 		case <-time.After(soon):
-			t.Fatal("the waiter was not told")
+			t.Fatal("the waiter was not notified")
 		}
-		heard.take()
+		heard.drain()
 		if err := b.get(within(t, soon)); err != nil {
 			t.Fatal(err)
 		}

@@ -26,8 +26,8 @@ func (s product) far(t testing.TB, round time.Duration) product {
 	return s
 }
 
-// brief is a driver whose connections do not live for long.
-func (s product) brief(t testing.TB) *sqllock.Driver {
+// shortLivedConns returns a driver whose connections are replaced every ten seconds.
+func (s product) shortLivedConns(t testing.TB) *sqllock.Driver {
 	t.Helper()
 	db, err := sql.Open(s.Driver, s.DSN)
 	if err != nil {
@@ -47,7 +47,7 @@ func testFar(t *testing.T, s product) {
 		var visits, inside atomic.Int32
 		var wg sync.WaitGroup
 		for range 10 {
-			locks := pawl.New(far.brief(t))
+			locks := pawl.New(far.shortLivedConns(t))
 			defer locks.Close()
 			wg.Go(func() {
 				for range 3 {
@@ -88,7 +88,7 @@ func BenchmarkFar(b *testing.B) {
 		far := s.far(b, 100*time.Millisecond)
 		var ours, plain []func() error
 		for range 10 {
-			locks := pawl.New(far.brief(b))
+			locks := pawl.New(far.shortLivedConns(b))
 			defer locks.Close()
 			ours = append(ours, func() error {
 				l, err := locks.Mutex("far").Lock(context.Background())

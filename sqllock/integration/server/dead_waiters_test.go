@@ -8,12 +8,11 @@ import (
 	"github.com/pawl-lock/pawl/driver"
 )
 
-// A line of dead places keeps a free name from the living for about as long as one dead holder would, and not for a
-// turn each.
-func testDeadLine(t *testing.T, s product) {
+// Dead waiters block a free name for about as long as one dead holder would, and not for a grace period each.
+func testDeadWaiters(t *testing.T, s product) {
 	const ttl, dead = 2 * time.Second, 10
-	stand := func(d driver.Driver) *contender {
-		c, err := askAs(within(t, soon), d, driver.Fair, "dead line", ttl, true)
+	join := func(d driver.Driver) *contender {
+		c, err := enterAs(within(t, soon), d, driver.Fair, "dead line", ttl, true)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -25,7 +24,7 @@ func testDeadLine(t *testing.T, s product) {
 	living := s.open(t)
 	var took time.Duration
 	for range 5 { // a busy machine may be slow now and then
-		held, err := askAs(within(t, soon), living, driver.Fair, "dead line", time.Hour, true)
+		held, err := enterAs(within(t, soon), living, driver.Fair, "dead line", time.Hour, true)
 		if err == nil {
 			err = held.get(within(t, soon))
 		}
@@ -34,10 +33,10 @@ func testDeadLine(t *testing.T, s product) {
 		}
 		for range dead {
 			d := s.open(t)
-			stand(d)
+			join(d)
 			d.Close()
 		}
-		next := stand(living)
+		next := join(living)
 		mustRelease(t, living, held)
 		free := time.Now()
 		if err := next.get(within(t, 2*soon)); err != nil {
