@@ -101,7 +101,7 @@ func checkRoundTrips(ctx context.Context, w io.Writer, kinds []string, say func(
 		if attempt == 3 {
 			return fmt.Errorf("round-trip targets missed: %s", strings.Join(missed, "; "))
 		}
-		n.setDelay(defaultDelay * 2)
+		n.setDelay(defaultDelay << attempt)
 		say(fmt.Sprintf("measuring again with a round trip of %v: %s", n.rtt, strings.Join(missed, "; ")))
 	}
 }

@@ -71,7 +71,7 @@ var backends = []backend{
 			"server restarted": none, "server paused": none, "disk full": none, "storage lost": none},
 	}, {
 		name: "cluster", setup: "three primaries without persistence", start: startCluster,
-		queueDelay: 10 * time.Second, crowd: 2 * redisCrowd, direct: true, // The names spread over three nodes.
+		queueDelay: 10 * time.Second, crowd: redisCrowd, direct: true,
 		topologies: map[string]startFunc{"cluster failover": startReplicatedCluster},
 		guarantees: map[string]guarantee{"slots moved": K, "cluster failover": K, "maxmemory": K,
 			"server restarted": F, "server paused": none, "disk full": none, "storage lost": none},

@@ -75,7 +75,7 @@ func startShim(t testing.TB, target string) string {
 	return l.Addr().String()
 }
 
-// relayCommands relays one command at a time, until either side closes.
+// relayCommands relays pipelined commands until either side closes. Its own responses keep their place in the order.
 func relayCommands(client net.Conn, target string) {
 	defer client.Close()
 	server, err := net.Dial("tcp", target)
@@ -83,26 +83,36 @@ func relayCommands(client net.Conn, target string) {
 		return
 	}
 	defer server.Close()
-	requests, responses := bufio.NewReader(client), bufio.NewReader(server)
-	for {
+	pending := make(chan []byte, 1024) // for each request, the shim's response, or nil for the server's
+	defer close(pending)
+	go func() {
+		responses := bufio.NewReader(server)
+		for response := range pending {
+			var err error
+			if response == nil {
+				response, err = readRESP(responses, nil)
+			}
+			if err == nil {
+				_, err = client.Write(response)
+			}
+			if err != nil {
+				client.Close() // This ends the loop below.
+			}
+		}
+	}()
+	for requests := bufio.NewReader(client); ; {
 		request, err := readRESP(requests, nil)
 		if err != nil {
 			return
 		}
-		var response []byte
 		switch name := commandName(request); name {
 		case "HELLO", "CLIENT", "SUBSCRIBE", "PUBLISH":
-			response = []byte("-ERR unknown command '" + name + "'\r\n")
+			pending <- []byte("-ERR unknown command '" + name + "'\r\n")
 		default:
 			if _, err := server.Write(request); err != nil {
 				return
 			}
-			if response, err = readRESP(responses, nil); err != nil {
-				return
-			}
-		}
-		if _, err := client.Write(response); err != nil {
-			return
+			pending <- nil
 		}
 	}
 }
