@@ -44,27 +44,25 @@ type backend struct {
 	shopAt  *shop
 }
 
-// backends start each one for a test that runs it. Those that are forgetful cannot keep a record beyond a session, and
-// so carry no Once.
+// backends are each started for the test that uses them.
 var backends = []struct {
-	name      string
-	forgetful bool
-	start     func(t *testing.T) *backend
+	name  string
+	start func(t *testing.T) *backend
 }{
-	{"memory", false, func(t *testing.T) *backend { return &backend{memory: memlock.New()} }},
-	{"redis", false, func(t *testing.T) *backend {
+	{"memory", func(t *testing.T) *backend { return &backend{memory: memlock.New()} }},
+	{"redis", func(t *testing.T) *backend {
 		s := redistest.Start(t, "--appendonly", "yes", "--appendfsync", "always")
 		return &backend{url: s.URL, restart: func() { s.Kill(); s.Restart() }}
 	}},
-	{"postgres", false, func(t *testing.T) *backend {
+	{"postgres", func(t *testing.T) *backend {
 		s := sqltest.StartPostgres(t)
 		return &backend{url: s.URL, restart: s.Restart}
 	}},
-	{"mariadb", false, func(t *testing.T) *backend {
+	{"mariadb", func(t *testing.T) *backend {
 		s := sqltest.StartMariaDB(t)
 		return &backend{url: s.URL, restart: s.Restart}
 	}},
-	{"files", false, func(t *testing.T) *backend {
+	{"files", func(t *testing.T) *backend {
 		dir := t.TempDir()
 		return &backend{url: "file://" + dir, free: func() bool {
 			door, err := os.OpenFile(filepath.Join(dir, "door"), os.O_RDWR|os.O_CREATE, 0o600)
@@ -75,7 +73,7 @@ var backends = []struct {
 			return syscall.Flock(int(door.Fd()), syscall.LOCK_EX|syscall.LOCK_NB) == nil
 		}}
 	}},
-	{"zookeeper", true, func(t *testing.T) *backend {
+	{"zookeeper", func(t *testing.T) *backend {
 		s := zktest.Start(t, zktest.Config{Sync: true})
 		return &backend{url: "zookeeper://" + s.Addr, restart: func() {
 			if err := s.Restart(); err != nil {
@@ -83,7 +81,7 @@ var backends = []struct {
 			}
 		}}
 	}},
-	{"etcd", false, func(t *testing.T) *backend {
+	{"etcd", func(t *testing.T) *backend {
 		m := etcdtest.Start(t, etcdtest.Options{}).Members[0]
 		return &backend{url: "etcd://" + m.Addr, restart: m.Restart}
 	}},
@@ -93,15 +91,14 @@ var backends = []struct {
 var programs = []struct {
 	name string
 	run  func(t *testing.T, b *backend)
-	not  func(t *testing.T, b *backend) // instead, over a forgetful backend; nil: run
 }{
-	{"Bank", bank, nil},
-	{"Holder", holder, nil},
-	{"Election", election, nil},
-	{"Once", once, noOnce},
-	{"Cron", cron, someTicks},
-	{"Wrapped", wrapped, nil},
-	{"Guards", guards, nil},
+	{"Bank", bank},
+	{"Holder", holder},
+	{"Election", election},
+	{"Once", once},
+	{"Cron", cron},
+	{"Wrapped", wrapped},
+	{"Guards", guards},
 }
 
 func TestUses(t *testing.T) {
@@ -121,11 +118,7 @@ func TestUses(t *testing.T) {
 					if b == nil {
 						t2.Fatal("its server did not start")
 					}
-					run := p.run
-					if x.forgetful && p.not != nil {
-						run = p.not
-					}
-					run(t2, b)
+					p.run(t2, b)
 				})
 			}
 		})
