@@ -8,7 +8,7 @@ export PAWL_SERVERS ?= $(HOME)/.cache/pawl/servers
 FUZZTIME  ?= 10000x
 # Four packages at a time, since most tests wait more than they work.
 TESTFLAGS ?= -p 4
-# In the order of their names, so that those of one store, which start many servers, do not run side by side.
+# In the order of their names, so that those of one backend, which start many servers, do not run side by side.
 TESTED     = $(shell go list -f '{{.Name}} {{.ImportPath}}' work | grep -Ev /test/install\|/test/compat | sort | cut -d' ' -f2)
 # What `make race` runs: all code with goroutines, over one server of each kind.
 RACED     := . ./driver/... ./internal/... ./memlock ./filelock ./redlock ./fence/... ./cronlock/... ./admin ./otel \
@@ -29,7 +29,7 @@ test: deps
 test-tools: bin/gotestsum bin/testguard
 	GOWORK=off go -C tools test -count=1 ./...
 
-# Releases the working tree into a repository of its own, and installs each module from there as a stranger does.
+# Releases the working tree into a repository of its own, and installs each module from there as a user would.
 test-install:
 	go test -count=1 -timeout 25m ./test/install
 
@@ -101,7 +101,7 @@ tidy:
 fuzz:
 	scripts/fuzz.sh $(FUZZTIME)
 
-# The guarantees, shown by breaking things: every store and fault, in about twenty minutes; writes the table in docs/guarantees.md.
+# The guarantees, shown by breaking things: every backend and fault, in about twenty minutes; writes the table in docs/guarantees.md.
 torture: deps deps-conda
 	go run ./test/faults -seed 1 -duration 9s -pairs 2 -parallel 3 -table docs/guarantees.md
 
@@ -110,15 +110,15 @@ torture-short: deps
 	go run ./test/faults -seed 1 -duration 6s -parallel 3 -backend redis,postgres,etcd \
 		-faults "client killed,hooks blocked,host vanished,maxmemory,address moved"
 
-# One hot key and many held leases on Redis, beside other people's locks, in one run of a minute.
+# One hot key and many held leases on Redis, beside other libraries, in one run of a minute.
 bench: deps
 	cd test/bench && go run .
 
-# Everything beside everybody, on real servers, in about 15 minutes; writes its part of docs/benchmarks.md.
+# pawl beside its peers, on real servers, in about ten minutes; writes docs/benchmarks.md.
 bench-peers: deps deps-conda
 	cd test/bench && go run . -peers ../../docs/benchmarks.md
 
-# The counts that have little noise, on every store; fails if one is above its goal.
+# The counts that have little noise, on every backend; fails if one is above its goal.
 bench-counts: deps deps-conda
 	cd test/bench && go run . -counts || { echo 'once more: something else may have disturbed the counts'; go run . -counts; }
 

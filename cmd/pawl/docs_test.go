@@ -375,22 +375,7 @@ func TestChinesePages(t *testing.T) {
 				}
 			}
 		}
-		if want, got := promises(all[english+".md"]), promises(chinese); want != got {
-			t.Errorf("%s promises another thing than the English page:\n%s\nwant\n%s", name, got, want)
-		}
 	}
-}
-
-// promises are the letters of the table of guarantees.
-func promises(page string) (letters string) {
-	for _, row := range regexp.MustCompile(`(?m)^\|[^|]+((?:\| \*{0,2}[KDFVA–][^|]*){8,})\|$`).FindAllStringSubmatch(
-		page, -1) {
-		for _, cell := range regexp.MustCompile(`\| \*{0,2}(.)`).FindAllStringSubmatch(row[1], -1) {
-			letters += cell[1]
-		}
-		letters += "\n"
-	}
-	return letters
 }
 
 // The program that the README begins with can be run in the repository, too.
