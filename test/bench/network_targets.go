@@ -29,13 +29,7 @@ var mysqlTargets = figures{caseCycle: 2.4, caseConcurrent: 2.6, caseHandover: 4.
 	caseFence: 3, caseFenceNew: 3, caseOnce: 4}
 
 // notEnforced are the targets that pawl does not reach, by backend. checkRoundTrips enforces all others.
-var notEnforced = map[string][]string{
-	"redis":     {caseConcurrent},
-	"redlock":   lockCases,
-	"postgres":  {caseCycle, caseConcurrent, caseGap, caseFence, caseFenceNew},
-	"mariadb":   {caseCycle, caseConcurrent, caseHandover, caseGap, caseShare, caseFence, caseFenceNew, caseOnce},
-	"mysql-8.4": {caseCycle, caseConcurrent, caseHandover, caseGap, caseShare, caseFence, caseFenceNew, caseOnce},
-}
+var notEnforced = map[string][]string{}
 
 // hasTargets reports whether the row measures pawl, and not a peer.
 func (r *row) hasTargets() bool { return isPawl(r.client) || r.client == transactionClient }
