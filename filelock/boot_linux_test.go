@@ -2,9 +2,11 @@ package filelock_test
 
 import (
 	"errors"
+	"fmt"
 	"os"
 	"syscall"
 	"testing"
+	"time"
 
 	"github.com/pawl-lock/pawl/driver"
 	"github.com/pawl-lock/pawl/filelock"
@@ -74,5 +76,34 @@ func TestDefaultBesideTheSQLiteDefault(t *testing.T) {
 	}
 	if _, err := filelock.Default(); !errors.Is(err, driver.ErrInvalid) {
 		t.Errorf("VIOLATION: while the database is open: %v, want ErrInvalid", err)
+	}
+}
+
+// Short-lived processes of two containers take turns, so each finds another boot ID and nobody running.
+func TestAlternatingBootIDs(t *testing.T) {
+	dir := t.TempDir()
+	future := `{"name":"eA==","holds":"version 3"}`
+	err := os.WriteFile(dir+"/lock-future", fmt.Appendf(nil, "%015d %015d\n%s", 32, len(future), future), 0o600)
+	if err != nil {
+		t.Fatal(err)
+	}
+	var last int64
+	for i := range 10 {
+		d := open(t, dir)
+		d.SetBootID(fmt.Sprint("container-", i%2))
+		h := hold(t, d, "job")
+		if h.Token <= last {
+			t.Errorf("VIOLATION: token %d after %d", h.Token, last)
+		}
+		last = h.Token
+		if err := try(d, "future", "a:1"); err == nil {
+			t.Fatal("VIOLATION: a record in an unknown format was taken for free")
+		}
+		if err := errors.Join(d.Release(t.Context(), h, driver.End{}), d.Close()); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if ahead := time.Until(time.UnixMicro(last)); ahead > 10*time.Minute || len(files(t, dir, "lock-job")) > 0 {
+		t.Errorf("tokens are %v ahead of the clock, and these files are left: %q", ahead, files(t, dir, "*"))
 	}
 }

@@ -97,8 +97,11 @@ type header struct {
 	boot     string // the boot ID at the last recovery
 }
 
-// tokensAhead is how many tokens are reserved at once. Tokens are microseconds, so that is one sync in ten minutes.
-const tokensAhead = int64(10 * time.Minute / time.Microsecond)
+// Tokens are microseconds since 1970, or a little more.
+const (
+	tokensAhead = int64(10 * time.Minute / time.Microsecond) // a token further ahead of the clock was raised
+	minReserved = 10_000                                     // tokens per sync, while they are ahead of the clock
+)
 
 const lockFileName = "door"
 
@@ -124,7 +127,8 @@ func readHeader(lockFile *os.File) (header, error) {
 func (d *Driver) writeHeader(c *header, token int64) error {
 	flush := token > c.reserved
 	if flush {
-		c.reserved = token + tokensAhead
+		// Recovery continues from here. Reserving relative to the clock keeps repeated recoveries from adding up.
+		c.reserved = max(time.Now().UnixMicro()+tokensAhead/2, token+minReserved)
 	}
 	_, err := d.lockFile.WriteAt(fmt.Appendf(nil, "%020d %020d %-40s\n", c.floor, c.reserved, c.boot), 0)
 	if err == nil && flush {

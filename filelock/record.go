@@ -37,6 +37,9 @@ const (
 var errUnreadable = errors.New("not a record that this version can read: upgrade, or delete it while nobody uses the " +
 	"name")
 
+// errTorn is errUnreadable for a record that is not even JSON, as a power loss can leave it.
+var errTorn = fmt.Errorf("%w", errUnreadable)
+
 // recordJSON is a record as JSON.
 type recordJSON struct {
 	Name  []byte       `json:"name"`
@@ -93,21 +96,23 @@ func (t *recordFile) read(r *state.Record) error {
 	} else if head == [pointerSize]byte{} {
 		return nil // its creator died before writing the pointer
 	}
-	bad := &fs.PathError{Op: "read", Path: t.Name(), Err: errUnreadable}
+	torn := &fs.PathError{Op: "read", Path: t.Name(), Err: errTorn}
 	at, size, _ := strings.Cut(strings.TrimSpace(string(head[:])), " ")
 	t.at, t.size = number(at), number(size)
 	if t.at < pointerSize || t.at > maxRecordSize || t.size < 0 || t.size > maxRecordSize {
-		return bad
+		return torn
 	}
 	b := make([]byte, t.size)
 	if _, err := t.ReadAt(b, t.at); err != nil {
-		return bad
+		return torn
 	}
 	var s recordJSON
 	err := json.Unmarshal(b, &s)
 	queue, ok := parseQueue(s.Queue)
-	if err != nil || !ok || len(s.Name) == 0 {
-		return bad
+	if err != nil && !json.Valid(b) {
+		return torn
+	} else if err != nil || !ok || len(s.Name) == 0 {
+		return &fs.PathError{Op: "read", Path: t.Name(), Err: errUnreadable}
 	}
 	r.Name, r.Kind, r.Limit, r.Last, r.Holds, r.Queue = string(s.Name), s.Kind, s.Limit, s.Last, s.Holds, queue
 	return nil

@@ -138,8 +138,10 @@ func (s *step) recoverIfRebooted() error {
 			os.Remove(s.d.path(name))
 		case strings.HasPrefix(name, recordPrefix):
 			t, r, err := s.d.openRecord(name, "")
-			if errors.Is(err, errUnreadable) {
+			if errors.Is(err, errTorn) {
 				os.Remove(s.d.path(name))
+			}
+			if errors.Is(err, errUnreadable) {
 				continue
 			} else if err != nil {
 				return err
