@@ -62,7 +62,7 @@ var doctorCases = []doctorCase{
 	{name: "redis with a replica", start: func(t *testing.T) string { primary, _ := replicated(t); return primary.URL },
 		want: map[string]string{"replicas": "warning"}},
 	{name: "redis without scripts", start: func(t *testing.T) string { return limited(t, "allchannels", "-eval") },
-		want: map[string]string{"scripts": "failure", "round trip": "failure"}},
+		want: map[string]string{"connection": "failure"}}, // Open itself runs a script
 	{name: "redis without messages", start: func(t *testing.T) string { return limited(t, "resetchannels") },
 		want: map[string]string{"messages": "warning"}},
 	{name: "redis without INFO", start: func(t *testing.T) string { return limited(t, "allchannels", "-info") },

@@ -142,6 +142,10 @@ func (j *job) attempt(st *status, started **process.Process) error {
 	}
 	j.g.log.detail("%q: acquired after %s, token %d, in %s", j.name, console.Short(driver.Now().Sub(begin)),
 		lease.Token(), j.target)
+	if backend.Kind(url) == "zk" && j.minHold > lease.TTL() {
+		j.g.log.warn("--min-hold %s may end early: on ZooKeeper it lasts only for the session timeout after pawl exits",
+			console.Short(j.minHold))
+	}
 	j.ttl = min(j.ttl, lease.TTL()) // the backend may grant less, as ZooKeeper does with a short session
 	w := lossWatch{policy: j.onLoss.policy, grace: j.capped(), lead: leadOf(j.ttl)}
 	s := &supervisor{job: j, lease: lease, signals: signals, watch: w, offer: j.offer(id, j.mode(), lease.ID(), lease)}
