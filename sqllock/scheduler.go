@@ -2,6 +2,7 @@ package sqllock
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"sync"
@@ -121,14 +122,32 @@ func (s *scheduler) work() {
 		ctx, cancel := context.WithTimeout(s.d.life, statementTimeout)
 		c, err := s.d.connect(ctx)
 		cancel()
+		if err != nil && s.leaveToOthers() {
+			return
+		}
 		batch := s.take()
 		if err != nil {
-			setResults(batch, readResult(err))
+			res := readResult(err)
+			res.transient = res.transient || errors.Is(err, context.DeadlineExceeded) // The callers' deadlines decide.
+			setResults(batch, res)
 		} else {
 			s.run(c, batch)
 		}
 		more = s.finish(batch)
 	}
+}
+
+// leaveToOthers ends a worker that got no connection, if another one has a connection and will run the pending
+// requests. So a server at its connection limit makes requests merge instead of fail.
+func (s *scheduler) leaveToOthers() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.workers == s.starting {
+		return false
+	}
+	s.workers--
+	s.starting--
+	return true
 }
 
 // take removes a batch from pending. It leaves one request for each other worker that is starting.
