@@ -78,6 +78,9 @@ func (k kind) shift(cmd *exec.Cmd) error {
 	}
 	cmd.Env = append(os.Environ(), "LD_PRELOAD="+found[0], fmt.Sprintf("FAKETIME=%+ds", int64(k.ahead.Seconds())),
 		"FAKETIME_DONT_FAKE_MONOTONIC=1", "FAKETIME_DONT_RESET=1")
+	if k.name == mysql.name { // Otherwise its timed waits return at once, and it uses all processors.
+		cmd.Env = append(cmd.Env, "FAKETIME_FORCE_MONOTONIC_FIX=0")
+	}
 	return nil
 }
 
