@@ -56,7 +56,7 @@ var allCases = []Case{
 			}
 			wg.Wait()
 			if x, y := balance[a].Load(), balance[b].Load(); x != 0 || y != 0 { // as many there as back
-				c.failf("VIOLATION: the balances are %d and %d, want 0 and 0", x, y)
+				c.failf("%sthe balances are %d and %d, want 0 and 0", violationIf(x+y != 0), x, y)
 			}
 		},
 	},

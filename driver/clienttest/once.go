@@ -44,7 +44,7 @@ var onceCases = []Case{
 			}
 			wg.Wait()
 			if n := runs.Load(); n != 1 {
-				c.failf("VIOLATION: %d runs", n)
+				c.failf("%s%d runs", violationIf(n > 1), n)
 			}
 		},
 	},
@@ -75,7 +75,7 @@ var onceCases = []Case{
 				return order{ID: 4}, nil
 			})
 			if err != nil || o.ID != 3 {
-				c.failf("VIOLATION: a caller after that: got %+v, %v, want what was recorded", o, err)
+				c.failf("%sa caller after that: got %+v, %v, want what was recorded", violationIf(err == nil), o, err)
 			}
 		},
 	},
@@ -137,7 +137,7 @@ var onceCases = []Case{
 					return order{ID: 3}, nil
 				})
 				if err != nil || got.ID != 2 {
-					c.failf("VIOLATION: later: got %+v, %v, want what the second run recorded", got, err)
+					c.failf("%slater: got %+v, %v, want the second run", violationIf(err == nil), got, err)
 				}
 			}
 		},

@@ -98,6 +98,14 @@ func (c *run) errorf(format string, args ...any) {
 	c.tb.Errorf("%s", c.say(format, args...))
 }
 
+// violationIf returns the prefix of a safety failure, or "" if the failure may come from a timeout.
+func violationIf(unsafe bool) string {
+	if unsafe {
+		return "VIOLATION: "
+	}
+	return ""
+}
+
 func (c *run) say(format string, args ...any) string {
 	return fmt.Sprintf("%s\n\tcase %s: %s", fmt.Sprintf(format, args...), c.leaf, c.leaf.Sentence)
 }
@@ -237,6 +245,8 @@ type region struct {
 	in    atomic.Int64
 	count atomic.Int64 // written as by somebody who believes to be alone
 	token atomic.Int64
+
+	visits atomic.Int64 // that were made
 }
 
 // visit is one visit of a holder who has the region for himself.
@@ -250,6 +260,7 @@ func (r *region) visit(token int64) {
 	n := r.count.Load()
 	time.Sleep(time.Millisecond)
 	r.count.Store(n + 1)
+	r.visits.Add(1)
 	r.in.Add(-1)
 }
 
@@ -257,7 +268,7 @@ func (r *region) visit(token int64) {
 func (r *region) done(n int) {
 	r.c.tb.Helper()
 	if got := r.count.Load(); got != int64(n) {
-		r.c.failf("VIOLATION: %d of %d visits are in the counter: others have overwritten some", got, n)
+		r.c.failf("%s%d of %d visits are in the counter", violationIf(got != r.visits.Load()), got, n)
 	}
 }
 

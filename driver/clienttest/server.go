@@ -138,7 +138,7 @@ var serverCases = []Case{
 				return order{ID: 3}, nil
 			})
 			if err != nil || later != got {
-				c.failf("VIOLATION: later: got %+v, %v, want %+v", later, err, got)
+				c.failf("%slater: got %+v, %v, want %+v", violationIf(err == nil), later, err, got)
 			}
 		},
 	},

@@ -56,7 +56,8 @@ var stripedCases = []Case{
 			}
 			wg.Wait()
 			if s, t := sold.Load(), turned.Load(); s != items || t != buyers-items {
-				c.failf("VIOLATION: %d sold and %d turned away, want %d and %d", s, t, items, buyers-items)
+				c.failf("%s%d sold and %d turned away, want %d and %d", violationIf(s > items),
+					s, t, items, buyers-items)
 			}
 		},
 	},
