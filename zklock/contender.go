@@ -413,7 +413,7 @@ func (c *contender) removeNodes() error {
 	ctx, cancel := context.WithTimeout(c.d.tasks, max(c.r.TTL, time.Second))
 	defer cancel()
 	if h := c.d.holds.beginRelease(c.r.Hold); h != nil { // the grant never reached the caller
-		if _, err := c.d.removeAll(ctx, h.dir, h.nodes); err != nil {
+		if _, err := h.removeNodes(ctx); err != nil {
 			return err
 		}
 		c.d.holds.drop(h)

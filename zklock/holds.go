@@ -198,12 +198,24 @@ func (h *hold) nodeDeleted() {
 	}
 }
 
+// removeNodes deletes the hold's nodes and those that may have replaced them. It returns false if there were none.
+func (h *hold) removeNodes(ctx context.Context) (existed bool, err error) {
+	h.d.holds.mu.Lock()
+	replacements := h.replacements
+	h.d.holds.mu.Unlock()
+	if existed, err = h.d.removeAll(ctx, h.dir, h.nodes); err != nil {
+		return false, err
+	}
+	replaced, err := h.d.removeAll(ctx, h.dir, replacements)
+	return existed || replaced, err
+}
+
 // expire deletes the nodes of a hold whose deadline has passed. It retries until they or the session are gone, because
 // a session survives an outage of any length. Only a closed driver gives up, which ends its session.
 func (h *hold) expire() {
 	d, t := h.d, &h.d.holds
 	t.mu.Lock()
-	remaining, registered, replacements := h.deadline.Until(), t.byID[h.ID] == h, h.replacements
+	remaining, registered := h.deadline.Until(), t.byID[h.ID] == h
 	if registered && remaining > 0 {
 		h.expiryTimer.Reset(remaining)
 	}
@@ -215,11 +227,7 @@ func (h *hold) expire() {
 	}
 	ctx, cancel := context.WithTimeout(d.tasks, requestTimeout)
 	defer cancel()
-	_, err := d.removeAll(ctx, h.dir, h.nodes)
-	if err == nil {
-		_, err = d.removeAll(ctx, h.dir, replacements)
-	}
-	if err != nil && !t.closedAndOverdue(d.session.timeout()) {
+	if _, err := h.removeNodes(ctx); err != nil && !t.closedAndOverdue(d.session.timeout()) {
 		h.expiryTimer.Reset(min(retryDelay-remaining/16, requestTimeout)) // back off as the hold gets more overdue
 		return
 	}

@@ -1,6 +1,7 @@
 package zklock_test
 
 import (
+	"errors"
 	"os"
 	"path/filepath"
 	"testing"
@@ -68,4 +69,23 @@ func TestLostHoldReturnsItsOtherPermits(t *testing.T) {
 	deleteAll(t, conn, leases+"/"+childrenOf(t, conn, leases)[0])
 	wantIs(t, "Renew", d.Renew(t.Context(), []driver.Hold{h})[0], driver.ErrNotHeld)
 	testkit.Eventually(t, "all permits are free", func() bool { return len(childrenOf(t, conn, leases)) == 0 })
+}
+
+// By the time that the client repeats such a release, the minimum hold may be over.
+func TestMinHoldEndsWithARepeatedRelease(t *testing.T) {
+	t.Parallel()
+	conn, p := connect(t, server.Addr, time.Minute), proxied(t)
+	d := open(t, url(p.Addr), nil)
+	h, _ := acquire(t, d, request(driver.Exclusive, fresh(), time.Hour))
+	p.CutReply(zktest.Multi)
+	if err := d.Release(t.Context(), h, driver.End{Keep: time.Millisecond}); err == nil {
+		t.Fatal("Release without a response succeeds")
+	}
+	testkit.Eventually(t, "the repeated release has a result", func() bool {
+		err := d.Release(t.Context(), h, driver.End{})
+		return err == nil || errors.Is(err, driver.ErrNotHeld)
+	})
+	if left := childrenOf(t, conn, "/locks/"+h.Name); len(left) > 0 {
+		t.Errorf("these nodes are left: %q", left)
+	}
 }

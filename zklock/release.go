@@ -36,7 +36,7 @@ func (d *Driver) Release(ctx context.Context, h driver.Hold, end driver.End) err
 	var existed bool
 	switch {
 	case end.Keep <= 0:
-		existed, err = d.removeAll(ctx, x.dir, x.nodes)
+		existed, err = x.removeNodes(ctx)
 	case x.nodes[0].id == "":
 		err = invalid("only pawl's own holds can keep a name held after their release")
 	case h.Kind == driver.Once:
