@@ -43,12 +43,13 @@ SELECT VERSION(), @@version_comment, @@max_allowed_packet, {now};
 
 -- name: is_table
 -- Whether a row of information_schema is about the table (schema, name). An empty schema is the default one.
-table_schema = IF(LENGTH($1) = 0, DATABASE(), CONVERT($1 USING utf8)) AND table_name = CONVERT($2 USING utf8)
+table_schema = IF(LENGTH($1) = 0, DATABASE(), CONVERT($1 USING utf8mb4))
+	AND table_name = CONVERT($2 USING utf8mb4)
 
 -- name: exists
 -- Whether a table exists, and whether a schema does.
 SELECT EXISTS (SELECT 1 FROM information_schema.tables WHERE {is_table}),
-	EXISTS (SELECT 1 FROM information_schema.schemata WHERE schema_name = CONVERT($3 USING utf8));
+	EXISTS (SELECT 1 FROM information_schema.schemata WHERE schema_name = CONVERT($3 USING utf8mb4));
 
 -- name: columns
 SELECT column_name,
