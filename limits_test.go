@@ -5,6 +5,7 @@ import (
 	"errors"
 	"math"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -71,6 +72,31 @@ func TestOnceWithoutItsResult(t *testing.T) {
 			}
 		})
 	}
+}
+
+// rejectsOnce is a backend that rejects its first release, whatever its size.
+type rejectsOnce struct {
+	*memlock.Driver
+	rejected atomic.Bool
+}
+
+func (d *rejectsOnce) Release(ctx context.Context, h driver.Hold, end driver.End) error {
+	if !d.rejected.Swap(true) {
+		return driver.ErrInvalid
+	}
+	return d.Driver.Release(ctx, h, end)
+}
+
+func TestShortResultIsNotReplaced(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		locks := pawl.New(&rejectsOnce{Driver: memlock.New()})
+		defer locks.Close()
+		for i := range 2 {
+			v, err := pawl.Once(t.Context(), locks, "x", time.Hour, func(context.Context) (int, error) { return 7 + i, nil })
+			wantIs(t, err, nil)
+			want(t, "result", v, 7)
+		}
+	})
 }
 
 func TestLongestDurations(t *testing.T) {

@@ -36,6 +36,21 @@ type record struct {
 	replaced atomic.Bool // the backend rejected the value, so a marker was stored instead
 }
 
+// replaceValue puts a marker in place of a value that the backend has rejected. It returns false if r is nil, or if the
+// marker is no shorter, so that size cannot be the reason.
+func (r *record) replaceValue() bool {
+	if r == nil || r.replaced.Load() {
+		return false
+	}
+	marker := tooLargeMarker(len(r.value))
+	if len(marker) >= len(r.value) {
+		return false
+	}
+	r.value = marker
+	r.replaced.Store(true)
+	return true
+}
+
 // releaseTimeout bounds Unlock, and a renewal, on a backend that does not respond.
 const releaseTimeout = 3 * time.Second
 
@@ -218,8 +233,7 @@ func (h *hold) sendRelease(ctx context.Context) error {
 	var err error
 	if !h.released {
 		err = h.client.d.Release(ctx, h.Hold, h.driverEnd())
-		if r := h.record; r != nil && errors.Is(err, ErrInvalid) && !r.replaced.Swap(true) {
-			r.value = tooLargeMarker(len(r.value))
+		if errors.Is(err, ErrInvalid) && h.record.replaceValue() {
 			err = h.client.d.Release(ctx, h.Hold, h.driverEnd())
 		}
 		h.released = err == nil
