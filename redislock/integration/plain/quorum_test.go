@@ -41,11 +41,11 @@ func TestConformanceOfQuorum(t *testing.T) {
 				}
 				members = append(members, p)
 			}
-			q := redlock.New(members, &redlock.Options{Durable: true})
+			q := redlock.New(members, &redlock.Options{Durable: true, NodeTimeout: time.Second})
 			t.Cleanup(func() { q.Close() })
 			return mutexes{q}
 		},
 		Kinds:  []driver.Kind{driver.Exclusive},
-		MinTTL: 2 * time.Second,
+		MinTTL: 3 * time.Second,
 	})
 }
