@@ -44,7 +44,7 @@ func (s *Server) merge(ctx context.Context, r *Request, deadline time.Time) (Res
 		m.mu.Unlock()
 		defer func() {
 			if batch := m.next(); batch != nil {
-				s.calls.Go(func() { s.sendBatches(batch) })
+				s.run(func() { s.sendBatches(batch) })
 			}
 		}()
 		return s.sendOne(ctx, r, deadline)

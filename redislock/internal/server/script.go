@@ -40,17 +40,17 @@ func Load(files fs.FS, name string) *Script {
 	body := read(files, name)
 	return &Script{source: sync.OnceValues(func() (string, string) {
 		var text strings.Builder
-		text.WriteString(read(files, "prelude"))
+		text.WriteString(read(files, "prelude") + "function run(name)\n")
 		for sources, seen := []string{body}, []string(nil); len(sources) > 0; sources = sources[1:] {
 			for _, m := range imports.FindAllStringSubmatch(sources[0], -1) {
 				if !slices.Contains(seen, m[1]) {
 					module := read(files, "lib/"+m[1])
 					seen, sources = append(seen, m[1]), append(sources, module)
-					fmt.Fprintf(&text, "function modules.%s()\n%send\n", m[1], module)
+					fmt.Fprintf(&text, "if name == '%s' then\n%send\n", m[1], module)
 				}
 			}
 		}
-		fmt.Fprintf(&text, "local function main()\n%send\nreturn {script.id, main() or false}\n", body)
+		fmt.Fprintf(&text, "end\nlocal function main()\n%send\nreturn {script.id, main() or false}\n", body)
 		return text.String(), fmt.Sprintf("%x", sha1.Sum([]byte(text.String())))
 	})}
 }

@@ -16,9 +16,10 @@ do
   script.receipt = key == 'r' and table.remove(KEYS)
 end
 
--- import runs a module at its first use. Defining functions costs time in every run, so fast paths import little.
-local modules = {}
+-- import runs a module at its first use. Defining functions costs time in every run, so fast paths import nothing, and
+-- all modules are branches of the one function run.
+local modules, run = {}, nil
 local function import(name)
-  if type(modules[name]) == 'function' then modules[name] = modules[name]() end
+  modules[name] = modules[name] or run(name)
   return modules[name]
 end
