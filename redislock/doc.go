@@ -53,7 +53,7 @@
 //
 // This ACL is enough for every kind of lock. With Options.Prefix, allow its keys instead of ~pawl:*.
 //
-//	ACL SETUSER pawl on >… ~pawl:* &pawl:* -@all +hello +ping +evalsha +eval +get +set +scan +subscribe
+//	ACL SETUSER pawl on >… ~pawl:* resetchannels &pawl:* -@all +hello +ping +evalsha +eval +get +set +scan +subscribe
 //	  +time +info +exists +type +del +pexpire +pttl +publish +pubsub|numsub +hset +hget +hmget +hdel +hlen +hkeys
 //	  +hexists +hgetall +hincrby +zadd +zrem +zscore +zrank +zrange +zcard +zrangebyscore +zremrangebyscore
 //

@@ -150,7 +150,7 @@ func TestRenewalsAreBatched(t *testing.T) {
 			t.Errorf("hold %d (%s): %v", i, holds[i].Kind, err)
 		}
 	}
-	if calls := after["evalsha"] + after["eval"] - before["evalsha"] - before["eval"]; calls > n/100 {
+	if calls := after["evalsha"] - before["evalsha"]; calls < 1 || calls > n/100 {
 		t.Errorf("%d scripts for %d holds", calls, n)
 	}
 }

@@ -9,7 +9,7 @@ servers=${PAWL_SERVERS:-$HOME/.cache/pawl/servers}
 # The scripts, and the wording of errors.
 tests='Conformance|ConformanceRedisson|Denied.*|DocumentedACL|OutOfMemory|ScriptFlush|BusyScript|ForeignKeysSurvive'
 tests="$tests|UnknownEntriesAreNotFree|DescriptionBelongsToItsLock|RenewalsAreBatched|Open|TransientRefusals|Exclusion.*"
-tests="$tests|FinalErrors|ServiceWithoutAdminCommands|AddressMoves|RefusedWaitLeavesNoHold|ReleaseThatIsSentTwice"
+tests="$tests|FinalErrors|ServiceWithoutAdminCommands|AddressMoves|Stale.*|RefusedWaitLeavesNoHold|ReleaseThatIsSentTwice"
 # Redis 6.2 has no setting for the port of the cluster bus, which the test clusters need.
 cluster='SlotsBehindOneAddress|ClusterChanges'
 
@@ -19,7 +19,8 @@ for name; do
 	[ "$name" != valkey ] || REDIS_SERVER=$servers/$name/bin/valkey-server
 	export REDIS_SERVER
 	"$REDIS_SERVER" --version
-	run="$tests|$cluster"
-	[ "$name" != redis-6.2 ] || run=$tests
-	"$top/scripts/test.sh" '. ./goredis' -count=1 -run "^Test($run)\$"
+	run="$tests|$cluster" skip='^$'
+	# Redis 6.2.6 does not apply min-replicas-to-write to scripts, so it never refuses a lock with NOREPLICAS.
+	[ "$name" != redis-6.2 ] || run=$tests skip=TestTransientRefusals/NOREPLICAS
+	"$top/scripts/test.sh" '. ./goredis' -count=1 -skip "$skip" -run "^Test($run)\$"
 done

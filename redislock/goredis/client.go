@@ -245,7 +245,8 @@ func classify(err error) error {
 		return wire.Unsent{Why: fmt.Errorf("the go-redis client got no connection in time; "+
 			"if the server is reachable, raise its PoolSize: %w", err)}
 	case errors.Is(err, redis.ErrClosed):
-		return wire.Unsent{Why: fmt.Errorf("the go-redis client was closed (%w): %w", err, driver.ErrInvalid)}
+		return wire.Unsent{Why: fmt.Errorf("the go-redis client was %w (%w): %w", driver.ErrClosed, err,
+			driver.ErrInvalid)}
 	}
 	if op, ok := errors.AsType[*net.OpError](err); ok && op.Op == "dial" {
 		return wire.Unsent{Why: err}

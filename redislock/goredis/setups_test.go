@@ -54,7 +54,7 @@ func openURL(t *testing.T, url string, o *redislock.Options) *redislock.Driver {
 
 func replicaOf(t *testing.T, primary *redistest.Server) *redistest.Server {
 	primary.Do("CONFIG", "SET", "repl-diskless-sync-delay", "0")
-	replica := redistest.Start(t, "--replicaof", fmt.Sprint("127.0.0.1 ", primary.Port()), "--repl-diskless-sync-delay", "0")
+	replica := redistest.Start(t, "--replicaof", "127.0.0.1", fmt.Sprint(primary.Port()), "--repl-diskless-sync-delay", "0")
 	primary.InStep()
 	return replica
 }
@@ -527,5 +527,39 @@ func TestDocumentedACLWithShards(t *testing.T) {
 		}
 		java.Close()
 		d.Close()
+	}
+}
+
+// A connection to an old primary reads a stale copy. Nothing that it finds there counts.
+func TestStaleReplicaIsNotBelieved(t *testing.T) {
+	t.Parallel()
+	nobody, err := testkit.FreeAddr()
+	if err != nil {
+		t.Fatal(err)
+	}
+	s := redistest.Start(t)
+	client := clientAt(t, s.Addr)
+	all := []driver.Driver{goredis.New(client, nil), goredis.NewRedisson(client, &redislock.Options{Prefix: "java:"}),
+		goredis.NewPlain(client, nil)}
+	for _, d := range all {
+		defer d.Close()
+		if err := try(d, t.Context(), "held"); err != nil {
+			t.Fatal(err)
+		}
+	}
+	s.Do("REPLICAOF", "127.0.0.1", nobody[strings.LastIndex(nobody, ":")+1:])
+	for i, d := range all {
+		rival, newer := request("held"), request("acquired at the new primary").Hold
+		rival.ID, newer.Token = "rival:1", 1
+		place, err := d.Enter(t.Context(), rival)
+		if err == nil {
+			_, err = place.Try(t.Context(), 1)
+		}
+		for what, err := range map[string]error{"Try": err, "Renew": d.Renew(t.Context(), []driver.Hold{newer})[0],
+			"Release": d.Release(t.Context(), newer, driver.End{})} {
+			if !strings.Contains(fmt.Sprint(err), "READONLY") {
+				t.Errorf("layout %d: %s at a replica: %v", i, what, err)
+			}
+		}
 	}
 }

@@ -54,7 +54,8 @@ func TestTransientRefusals(t *testing.T) {
 			s.Do("REPLICAOF", host, port)
 		},
 			func(s *redistest.Server) { s.Do("REPLICAOF", "NO", "ONE") }},
-		{"MISCONF", []string{"--save", "3600 1"}, func(s *redistest.Server) { // as on a full disk
+		{"MISCONF", nil, func(s *redistest.Server) { // as on a full disk
+			s.Do("CONFIG", "SET", "save", "3600 1")
 			os.MkdirAll(filepath.Join(s.Dir, "dump.rdb", "in the way"), 0o700)
 			s.Do("BGSAVE")
 			testkit.Eventually(t, "MISCONF", func() bool { _, err := s.Command("DEL", "x"); return err != nil })

@@ -46,4 +46,4 @@ if owner and r.kind == 'read' and tonumber(string.match(redis.call('HGET', k.loc
   owner = owner .. ':write'
 end
 local remaining = expiry and r.weight > limit - used and math.max(1, expiry - now.ms) or 0
-return queue.held(remaining, retryAt, queue.position(k, me), owner, who)
+return queue.held(k, remaining, retryAt, queue.position(k, me), owner, who)

@@ -3,6 +3,7 @@
 -- ARGV 1 field or permit, 2 form as in renew.lua or "fenced", 3 token
 -- Replies 1, 0 if the hold is not there, or -1 if the token is too large.
 local tokens = import('tokens')
+import('primary').require(KEYS[1])
 local field, form, to = unpack(ARGV)
 local k = {lock = KEYS[1], token = KEYS[2], counter = form == 'fenced' and KEYS[3]}
 if form == 'permits' or form == 'shared' then

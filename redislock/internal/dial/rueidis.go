@@ -36,7 +36,7 @@ const (
 type client struct {
 	rueidis.Client
 	avoidSharedUntil atomic.Int64 // a driver.Instant
-	pooled           atomic.Int32 // pool connections that Do uses now
+	pooled           atomic.Int32 // pool connections that Do uses now in a cluster
 	inUse, peak      atomic.Int32 // pool connections in use, and the most since the last Purge
 	owners           slotOwners
 }
@@ -49,7 +49,7 @@ func (c *client) HonorsDeadline() bool { return true }
 
 func (c *client) Pool(_ context.Context, key string, pipeline bool) string {
 	switch {
-	case !pipeline:
+	case !pipeline && (c.Cluster() || !c.avoidsShared()):
 		return ""
 	case c.Cluster():
 		return "node " + c.owners.guess(c.slot(key))
@@ -72,11 +72,12 @@ func (c *client) usePool() (done func()) {
 
 func (c *client) Do(ctx context.Context, cmd wire.Command) wire.Result {
 	pooled := c.avoidsShared()
-	if pooled {
+	if pooled && c.Cluster() { // its node is not known, and waiting for a silent one would delay the others
 		defer c.pooled.Add(-1)
-		if pooled = c.pooled.Add(1) <= wire.MaxInFlight; pooled {
-			defer c.usePool()()
-		}
+		pooled = c.pooled.Add(1) <= wire.MaxInFlight
+	}
+	if pooled {
+		defer c.usePool()()
 	}
 	built, err := c.build(cmd, pooled)
 	if err != nil {
@@ -223,7 +224,7 @@ func (c *client) build(cmd wire.Command, pooled bool) (_ rueidis.Completed, err 
 func (c *client) result(r rueidis.RedisResult) wire.Result {
 	value, err := r.ToAny()
 	if errors.Is(err, rueidis.ErrClosing) && c.closed() {
-		return wire.Result{Err: fmt.Errorf("the rueidis client was closed (%w): %w", err, driver.ErrInvalid)}
+		return wire.Result{Err: fmt.Errorf("the rueidis client was %w (%w): %w", driver.ErrClosed, err, driver.ErrInvalid)}
 	}
 	return wire.Result{Reply: wire.Reply{Value: value}, Err: classify(err)}
 }

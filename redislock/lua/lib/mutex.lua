@@ -33,7 +33,7 @@ end
 
 -- held makes the reply to a request that is refused.
 function mutex.held(k, r, retryAt, position, owner)
-  return queue.held(redis.call('PTTL', k.lock), retryAt, position, owner, owner and holders.get(k, owner),
+  return queue.held(k, redis.call('PTTL', k.lock), retryAt, position, owner, owner and holders.get(k, owner),
     r.kind == 'leader' and redis.call('HGET', k.lock, 'value'))
 end
 

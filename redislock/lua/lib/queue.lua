@@ -107,7 +107,8 @@ function queue.yielded(k)
 end
 
 -- held makes the reply to an acquisition that is refused. retryAt (ms) is when another waiter's grace period ends.
-function queue.held(remaining, retryAt, position, owner, who, value)
+function queue.held(k, remaining, retryAt, position, owner, who, value)
+  import('primary').require(k.lock)
   local retry = retryAt and retryAt > now.ms and retryAt - now.ms + 1 or 0
   return {'held', remaining, retry, position, owner or false, who or '', value or ''}
 end

@@ -17,6 +17,7 @@ function receipt.settle(results)
     if result == 1 then
       changed = true
     else
+      if not stored then import('primary').require(KEYS[1]) end
       stored = stored or read()
       local earlier = string.match(stored, script.id .. ' (%d*);')
       if earlier == '' or earlier and string.sub(earlier, i, i) == '1' then results[i] = 1 end
