@@ -563,3 +563,15 @@ func TestStaleReplicaIsNotBelieved(t *testing.T) {
 		}
 	}
 }
+
+// With Options.Replicas, the result of a Once waits for the replicas as its hold did.
+func TestKeptReleaseWaitsForReplicas(t *testing.T) {
+	t.Parallel()
+	s := redistest.Start(t)
+	held := acquire(t, openURL(t, s.URL, nil), "orders").Hold
+	held.TTL = 20 * time.Second
+	err := openURL(t, s.URL, &redislock.Options{Replicas: 1}).Release(t.Context(), held, driver.End{Keep: time.Minute})
+	if driver.Certain(err) || !strings.Contains(fmt.Sprint(err), "0 of 1 replicas") {
+		t.Errorf("Release without a replica: %v", err)
+	}
+}

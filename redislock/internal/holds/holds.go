@@ -79,6 +79,7 @@ func New(s *server.Server, l Layout) *Driver {
 func (d *Driver) release(ctx context.Context, r Release) (found bool, receipt *server.Receipt, err error) {
 	request := d.layout.Release(r)
 	request.Timeout = max(r.TTL, time.Second)
+	request.Replicate = r.Keep > 0 // a failover must not lose the result of a Once, or a minimum hold
 	response, err := d.s.Do(ctx, request)
 	return response.Int() == 1 || response.At(0).Int() == 1, response.Receipt, err
 }
@@ -94,6 +95,9 @@ func (d *Driver) Release(ctx context.Context, h driver.Hold, end driver.End) err
 		r.Bar = h.TTL + server.Late // its request may still be in flight
 	}
 	found, receipt, err := d.release(ctx, r)
+	if _, unconfirmed := errors.AsType[*server.ReplicationError](err); unconfirmed && !found {
+		err = nil // there was nothing to replicate
+	}
 	switch {
 	case err != nil && known: // the next Release must know all this too
 		if receipt != nil || !driver.Certain(err) {
