@@ -2,7 +2,6 @@ package backend
 
 import (
 	"context"
-	"fmt"
 	"net/url"
 	"slices"
 	"strings"
@@ -34,10 +33,7 @@ func openLayout(ctx context.Context, raw, prefix string) (driver.Driver, error) 
 	layout := q.Get("layout")
 	ours, ok := layoutParams[layout]
 	if !ok {
-		return nil,
-			&URLError{
-				fmt.Sprintf("layout=%.30q is unknown: write layout=shedlock or layout=plain, "+
-					"or leave it out for pawl's own tables", layout)}
+		return nil, &URLError{"unknown layout: write layout=shedlock or layout=plain, or omit it for pawl's own tables"}
 	}
 	var rest []string
 	for part := range strings.SplitSeq(query, "&") {

@@ -46,6 +46,8 @@ func (j *job) acquire(ctx context.Context, c *pawl.Client) (*pawl.Lease, error) 
 	for first := j.nonblock || j.wait > 0; ; {
 		var lease *pawl.Lease
 		var err error
+		deadline, _ := waitCtx.Deadline()
+		brief := j.wait > 0 && time.Until(deadline) < time.Second
 		if first {
 			tryCtx, stop := context.WithTimeout(ctx, j.g.timeout)
 			lease, err = lock.TryLock(tryCtx)
@@ -68,8 +70,8 @@ func (j *job) acquire(ctx context.Context, c *pawl.Client) (*pawl.Lease, error) 
 		}
 		if held, ok := errors.AsType[*pawl.HeldError](err); ok {
 			lastHeld = held
-		} else if lastHeld != nil && !first && waitCtx.Err() != nil {
-			err = lastHeld // -w ended while a request was in flight
+		} else if lastHeld != nil && waitCtx.Err() != nil && (brief || !errors.Is(err, pawl.ErrUnavailable)) {
+			err = lastHeld // -w ended while a request was in flight, which says nothing about the backend
 		}
 		if j.nonblock || waitCtx.Err() != nil || !first && !poll {
 			return nil, err

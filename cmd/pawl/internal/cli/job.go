@@ -178,8 +178,8 @@ func (j *job) runCommand(st *status, started **process.Process, s *supervisor, k
 		if r.Signal != nil {
 			st.Signal = process.SignalName(r.Signal)
 		}
-		st.Lost = s.lost != nil
 	}
+	st.Lost = s.lost != nil
 	failed := err != nil || *st.Child != 0
 
 	unlockErr := release(failed && !st.Lost, acquired)
