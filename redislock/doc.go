@@ -44,7 +44,9 @@
 //   - Redisson's renewal of a read lock sets the lock's TTL to its lockWatchdogTimeout. So a read lease is granted for
 //     at most 30 s, the default, at a time. If you have lowered that setting, use no longer TTL for pawl's readers.
 //   - Redisson expires permits by the clock of its JVM. Keep that within a third of the TTL of the server's.
-//   - A semaphore that pawl creates stays, like Redisson's. Any key with an integer counts as a semaphore.
+//   - A semaphore that pawl creates stays, like Redisson's. Any key with an integer counts as a semaphore, and
+//     keeps its limit unless it has pawl's marker. Earlier versions of pawl wrote none: to change the limit of such a
+//     semaphore, resize it while it is in use, or delete it while it is not.
 //   - Use a name as the same kind on both sides. pawl refuses another kind, and Redisson does not always.
 //   - A hold has at most 256 permits.
 //   - Fair locks and semaphores whose name is wholly in braces are not shared: Redisson cannot tell "{x}" from "x".

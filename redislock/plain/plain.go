@@ -6,8 +6,8 @@
 // Nobody queues in this layout, and hardly anybody but pawl publishes a release. pawl's waiters are notified by pawl's
 // holders, and poll every 10 to 250 ms for the others'.
 //
-// Some clients (ShedLock unless told otherwise) delete or overwrite a lock that they lost long ago; the holder is notified
-// at its next renewal. A key without expiry counts as held.
+// Some clients (ShedLock unless told otherwise) delete or overwrite a lock that they lost long ago; the holder is
+// notified at its next renewal. A key without expiry counts as held.
 package plain
 
 import (

@@ -22,7 +22,7 @@ type Cluster struct {
 const slots = 16384
 
 // NewCluster starts so many primaries, each with a replica if replicated, and waits until all know that the cluster
-// works. A node counts as dead when it did not answer for nodeTimeout milliseconds. It needs Redis 7.
+// works. A node counts as dead when it did not respond for nodeTimeout milliseconds. It needs Redis 7.
 func NewCluster(t testing.TB, primaries int, replicated bool, nodeTimeout int) *Cluster {
 	t.Helper()
 	c := &Cluster{t: t}

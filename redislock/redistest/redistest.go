@@ -36,7 +36,7 @@ type Server struct {
 	run  *testkit.Process // nil: it does not run
 }
 
-// Start starts a server and waits until it answers. args are added to its command line. The server ends with the test.
+// Start starts a server and waits until it responds. args are added to its command line. The server ends with the test.
 // A machine without redis-server fails the test: install the package redis-server (Debian), or say where it is in the
 // environment variable REDIS_SERVER.
 func Start(t testing.TB, args ...string) *Server {
@@ -111,7 +111,7 @@ func (s *Server) launch() error {
 	return nil
 }
 
-// ready returns nil when the server answers, be it that it wants a password; not while it is loading.
+// ready returns nil when the server responds, even if it wants a password; not while it is loading.
 func ready(addr string) error {
 	c, err := net.DialTimeout("tcp", addr, time.Second)
 	if err != nil {
@@ -150,7 +150,7 @@ func (s *Server) Restart() {
 	}
 }
 
-// Stop freezes the server: it takes connections and requests, and answers none until Cont.
+// Stop freezes the server: it takes connections and requests, and responds to none until Cont.
 func (s *Server) Stop() {
 	s.t.Helper()
 	s.running()
