@@ -103,7 +103,7 @@ fuzz:
 
 # The guarantees, shown by breaking things: every backend and fault, in about twenty minutes; writes the table in docs/guarantees.md.
 torture: deps deps-conda
-	go run ./test/faults -seed 1 -duration 9s -pairs 2 -parallel 3 -table docs/guarantees.md
+	go run ./test/faults -seed 1 -duration 10s -pairs 2 -parallel 3 -table docs/guarantees.md
 
 # A minute of it, always the same faults.
 torture-short: deps
