@@ -203,6 +203,7 @@ func TestAllAgree(t *testing.T) {
 		"the metrics": e.has("metrics", `pawl_store_unrenewed{store="main"} 1`),
 	})
 	frozen.Signal(syscall.SIGCONT)
+	frozen.Signal(syscall.SIGTERM) // whether it would keep its lock depends on how long it was stopped
 
 	stolen, err := locks.Mutex("stolen").Lock(ctx)
 	if err != nil {
@@ -232,7 +233,7 @@ func TestAllAgree(t *testing.T) {
 		}
 		defer l.Unlock()
 	}
-	const held = 32 // those, the queue's, and the one that was frozen
+	const held = 31 // those and the queue's
 	e.see("the same", map[string]func() bool{
 		"the store": func() bool {
 			n := 0
@@ -251,7 +252,7 @@ func TestAllAgree(t *testing.T) {
 		"pawl top":    e.topHas(fmt.Sprint("main ", held, " held")),
 		"the metrics": e.has("metrics", fmt.Sprintf("pawl_store_locks{store=\"main\"} %d\n", held)),
 		"the program's own": func() bool {
-			return e.sum("pawl.lock.active") == held-1 && e.sum("pawl.lock.waiter.count") == 50
+			return e.sum("pawl.lock.active") == held && e.sum("pawl.lock.waiter.count") == 50
 		},
 	})
 	stop()
