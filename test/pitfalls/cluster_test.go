@@ -108,7 +108,12 @@ func TestTrap10ClusterMoves(t *testing.T) {
 		t.Error("wrong: the lock was given back, which it should not have been")
 	}
 
-	if _, err := redislock.Open(ctx, m.from.URL, nil); err == nil || !strings.Contains(err.Error(), "redis+cluster:") {
+	node, err := redislock.Open(ctx, m.from.URL, nil)
+	is(t, "open one node", err, nil)
+	oneNode := pawl.New(node)
+	defer oneNode.Close()
+	err = oneNode.Mutex("lock:rotate").TryDo(ctx, nothing) // its slot is now on the other node
+	if err == nil || !strings.Contains(err.Error(), "redis+cluster:") {
 		t.Errorf("right: one node opened as if it were all: got %v, want an error that says what to do", err)
 	}
 	c, err := rueidis.NewClient(rueidis.ClientOption{InitAddress: []string{m.from.Addr, m.to.Addr}, DisableCache: true})
