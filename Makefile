@@ -46,9 +46,12 @@ test-conda: deps deps-conda
 test-orm: deps
 	cd test/orm && GOWORK=off ../../scripts/test.sh ./...
 
-# The workspace has the newest go-redis. This is the oldest that pawl asks for, under faults.
+# The workspace has new versions of the client libraries. This tests the oldest ones, which the modules require.
 test-oldest: deps
 	cd redislock/goredis && GOWORK=off ../../scripts/test.sh . -skip 'Conformance|Client'
+	cd sqllock && GOWORK=off ../scripts/test.sh ./integration/server -run '^TestConformance$$'
+	cd etcdlock && GOWORK=off ../scripts/test.sh . -run '^TestConformance$$'
+	for m in admin cronlock otel; do (cd $$m && GOWORK=off ../scripts/test.sh ./...) || exit; done
 
 # The race detector makes tests three times as slow. For all of them: make test TESTFLAGS=-race.
 race: deps

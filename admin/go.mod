@@ -4,7 +4,7 @@ go 1.26.0
 
 require (
 	github.com/pawl-lock/pawl v0.0.0
-	maragu.dev/gomponents v1.4.0
+	maragu.dev/gomponents v1.2.0
 )
 
 replace github.com/pawl-lock/pawl => ..

@@ -104,11 +104,12 @@ func (c *floorCache) raise(base string, old *floor, kvs []*mvccpb.KeyValue) {
 		if kv.CreateRevision >= oldestOwn {
 			continue
 		}
-		if kv.CreateRevision > newest.GetCreateRevision() {
+		if newest == nil || kv.CreateRevision > newest.CreateRevision {
 			newest = kv
 		}
 		last := kv.Key[bytes.LastIndexByte(kv.Key, '/')+1:]
-		if len(last) > 0 && last[0] == formResult && kv.CreateRevision > newestResult.GetCreateRevision() {
+		if len(last) > 0 && last[0] == formResult &&
+			(newestResult == nil || kv.CreateRevision > newestResult.CreateRevision) {
 			newestResult = kv
 		}
 	}

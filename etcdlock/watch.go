@@ -229,7 +229,7 @@ func (ws *watches) confirmPendingLocked(s *watchStream, id int64) {
 
 // matches filters out the events of nested names.
 func (w *watch) matches(ev *mvccpb.Event) bool {
-	return w.target.key != "" || belongsTo(w.target.base, ev.Kv.GetKey())
+	return w.target.key != "" || ev.Kv != nil && belongsTo(w.target.base, ev.Kv.Key)
 }
 
 // Watch returns a channel that ticks when a contender for the name arrives or leaves, and when a change may have been

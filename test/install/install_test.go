@@ -3,11 +3,13 @@
 package install
 
 import (
+	"encoding/json"
 	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -86,10 +88,38 @@ func (s *stranger) use(t *testing.T, module, version, next string) {
 	s.write(t, dir, text.String())
 	s.run(t, dir, "go", "get", ".")
 	s.run(t, dir, "go", "build", "-o", os.DevNull, ".")
+	s.checkRequirements(t, dir)
 	s.run(t, dir, "go", "get", module+"@"+next)
 	s.run(t, dir, "go", "build", "-o", os.DevNull, ".")
 	if list := s.run(t, dir, "go", "list", "-m", root); !strings.Contains(list, next) {
 		t.Errorf("after the upgrade of %s there is %s", module, list)
+	}
+}
+
+// checkRequirements fails if one of pawl's modules requires a module that its packages do not import: a requirement
+// of its tests would upgrade that module in every program that uses pawl. Commands are not imported, so they may.
+func (s *stranger) checkRequirements(t *testing.T, dir string) {
+	for line := range strings.Lines(s.run(t, dir, "go", "list", "-m", "-f", "{{.Path}} {{.GoMod}}", root+"...")) {
+		module, file, _ := strings.Cut(strings.TrimSpace(line), " ")
+		if module == root+"/cmd/pawl" {
+			continue
+		}
+		var mod struct {
+			Require []struct {
+				Path     string
+				Indirect bool
+			}
+		}
+		if err := json.Unmarshal([]byte(s.run(t, dir, "go", "mod", "edit", "-json", file)), &mod); err != nil {
+			t.Fatal(err)
+		}
+		imported := strings.Fields(s.run(t, dir, "go", "list", "-e", "-f", `{{join .Deps " "}}`, module+"/..."))
+		for _, r := range mod.Require {
+			provides := func(path string) bool { return path == r.Path || strings.HasPrefix(path, r.Path+"/") }
+			if !r.Indirect && !slices.ContainsFunc(imported, provides) {
+				t.Errorf("%s requires %s, which only its tests use", module, r.Path)
+			}
+		}
 	}
 }
 

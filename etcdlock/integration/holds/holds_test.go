@@ -12,7 +12,6 @@ import (
 	"testing"
 	"time"
 
-	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
@@ -377,8 +376,8 @@ func TestMessages(t *testing.T) {
 	for range rounds {
 		cycle()
 	}
-	if n := count(); len(n) != 2 || n[pb.KV_Txn_FullMethodName] != rounds ||
-		n[pb.KV_DeleteRange_FullMethodName] != rounds {
+	if n := count(); len(n) != 2 || n["/etcdserverpb.KV/Txn"] != rounds ||
+		n["/etcdserverpb.KV/DeleteRange"] != rounds {
 		t.Errorf("%d cycles took %v", rounds, n)
 	}
 
@@ -394,7 +393,7 @@ func TestMessages(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if n := count(); len(n) != 1 || n[pb.KV_Txn_FullMethodName] != rounds {
+	if n := count(); len(n) != 1 || n["/etcdserverpb.KV/Txn"] != rounds {
 		t.Errorf("%d refusals took %v", rounds, n)
 	}
 
@@ -416,7 +415,7 @@ func TestMessages(t *testing.T) {
 	if n := keys(t, raw, name+"/"); n != 2 {
 		t.Errorf("1,000 waiters and a holder have %d keys", n)
 	}
-	if n := count(); n[pb.KV_Txn_FullMethodName] > 10 {
+	if n := count(); n["/etcdserverpb.KV/Txn"] > 10 {
 		t.Errorf("1,000 waiters took %v", n)
 	}
 	cancel()

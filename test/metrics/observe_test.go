@@ -1,4 +1,4 @@
-package pawlotel_test
+package metrics_test
 
 import (
 	"context"

@@ -1,6 +1,6 @@
 //go:build unix
 
-package pawlotel_test
+package metrics_test
 
 import (
 	"context"
