@@ -41,7 +41,9 @@ func (s *scheduler) submit(ctx context.Context, requests ...*request) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.pending = append(s.pending, requests...)
-	if slices.ContainsFunc(requests, func(r *request) bool { return !s.inFlight[r.name] }) {
+	// An inspection joins the batch of a worker that is starting: a poll of many names must not open many connections.
+	needsWorker := func(r *request) bool { return !s.inFlight[r.name] && !(r.readOnly && s.starting > 0) }
+	if slices.ContainsFunc(requests, needsWorker) {
 		s.startLocked(limit)
 	}
 }
