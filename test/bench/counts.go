@@ -61,8 +61,10 @@ var countTargets = []struct {
 	// on MySQL and etcd. Renewed one by one, they would take at least 500.
 	{"held", "commands_per_s", "requests per second to renew 1,000 leases of 6 s", 20,
 		map[string]float64{"redlock": 3 * 20, "mariadb": 35, "mysql-8.4": 35, "etcd": 35}},
-	// Redlock has up to five for each member, however many leases there are.
-	{"held", "goroutines_per_item", "goroutines per lease", 0.01, map[string]float64{"redlock": 0.02}},
+	// Redlock has up to five for each member, and the MySQL driver one for each connection in the pool, however many
+	// leases there are.
+	{"held", "goroutines_per_item", "goroutines per lease", 0.01,
+		map[string]float64{"redlock": 0.02, "mariadb": 0.025, "mysql-8.4": 0.025}},
 }
 
 // checkCounts counts requests and goroutines on all backends, and fails if a count is above its target.
