@@ -91,6 +91,16 @@ func TestUnavailable(t *testing.T) {
 	}
 }
 
+// A context's error does not say what was waited for, so the text adds that.
+func TestUnavailableSaysSo(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		locks := pawl.New(testkit.WithFault(memlock.New(), silent)).With(pawl.Options{Wait: time.Second})
+		defer locks.Close()
+		want(t, "text", locks.Mutex("x").Do(t.Context(), nothing).Error(),
+			`pawl: lock "x": backend unavailable: context deadline exceeded`)
+	})
+}
+
 // What the caller itself causes is not blamed on the backend.
 func TestNotUnavailable(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
