@@ -39,11 +39,11 @@ func (a *attempt) target(v *voter) int64 {
 
 // startAttemptLocked makes every member eligible that can vote. Votes that are kept from the last attempt count.
 func (c *claim) startAttemptLocked(span int) {
-	now := driver.Now()
+	now, rejoin := driver.Now(), c.mustRejoinLocked()
 	c.phase, c.attempt, c.retryAt = phaseVoting, attempt{started: now, span: span}, 0
 	for i := range c.voters {
 		v := &c.voters[i]
-		v.err, v.stale = nil, v.busy
+		v.err, v.stale, v.unqueued = nil, v.busy, v.unqueued && !rejoin
 		switch quarantine := v.quarantine(now); {
 		case v.state >= leaving, v.state == releasing && v.retries > 0:
 			v.err = errCleanupPending

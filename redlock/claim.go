@@ -62,6 +62,7 @@ type voter struct {
 
 	queue      driver.Place // its position in the member's queue
 	unanswered driver.Place // of a request with an unknown outcome, which only Leave can cancel
+	unqueued   bool         // it lost its position along with a vote, and does not queue there for now: see split.go
 	vote       vote
 	raised     int64 // the member has confirmed that it knows this token
 

@@ -117,6 +117,47 @@ func TestNobodyStarves(t *testing.T) {
 	}
 }
 
+// A waiter has a different position in each member's queue, so it gets their votes one at a time, while the others keep
+// winning with the remaining two. It must not stay out of step for ever.
+func TestWaiterOutOfStep(t *testing.T) {
+	const others, ms = 5, time.Millisecond
+	for _, work := range []time.Duration{20 * ms, 100 * ms, 700 * ms, 5 * time.Second} {
+		bubble(t, func(t *testing.T) {
+			q := backends(3)
+			holder, _ := q.client(t, equidistant)
+			first := mustLock(t, holder)
+			time.AfterFunc(time.Second, func() { first.Unlock() })
+			ctx, cancel := context.WithCancel(t.Context())
+			var turns atomic.Int32
+			var wg sync.WaitGroup
+			for i := range others {
+				c, _ := q.client(t, equidistant)
+				wg.Go(func() {
+					for time.Sleep(time.Duration(30+60*i) * ms); ctx.Err() == nil; {
+						c.Mutex("n").Do(ctx, func(context.Context) error {
+							if turns.Add(1) > 4*others {
+								cancel()
+							}
+							time.Sleep(work)
+							return nil
+						})
+					}
+				})
+			}
+			c, wires := q.client(t, equidistant)
+			for i, w := range wires {
+				w.set(func(w *wire) { w.lag = time.Duration(120*i) * ms })
+				time.AfterFunc(ms, func() { w.set(func(w *wire) { w.lag = 0 }) })
+			}
+			if err := c.Mutex("n").Do(ctx, func(context.Context) error { return nil }); err != nil {
+				t.Errorf("with holds of %v it was passed %d times: %v", work, turns.Load(), err)
+			}
+			cancel()
+			wg.Wait()
+		})
+	}
+}
+
 // One member stays unreachable, and a second one is unreachable for a moment.
 func TestLockSucceedsOnceAMajorityIsBack(t *testing.T) {
 	bubble(t, func(t *testing.T) {

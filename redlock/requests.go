@@ -19,12 +19,13 @@ func (c *claim) memberRequest(v *voter) driver.Request {
 
 // sendVoteLocked asks a member for the hold, from the claim's position in its queue if it has one.
 func (c *claim) sendVoteLocked(v *voter) {
-	place := v.queue
+	place, r := v.queue, c.memberRequest(v)
+	r.Wait = r.Wait && (!v.unqueued || c.phase == phaseHeld)
 	c.sendLocked(v, func(ctx context.Context) reply {
 		var err error
 		sent := driver.Now()
 		if place == nil {
-			if place, err = v.d.Enter(ctx, c.memberRequest(v)); err != nil {
+			if place, err = v.d.Enter(ctx, r); err != nil {
 				return reply{op: opVote, err: err}
 			}
 		}
@@ -36,7 +37,7 @@ func (c *claim) sendVoteLocked(v *voter) {
 			return reply{op: opVote, vote: vote{token: g.Token, limit: g.Limit, sent: sent, until: until}}
 		case !driver.Certain(err):
 			return reply{op: opVote, err: c.unknownOutcome(ctx, err), place: place}
-		case c.r.Wait && errors.Is(err, driver.ErrHeld):
+		case r.Wait && errors.Is(err, driver.ErrHeld):
 			return reply{op: opVote, err: err, place: place}
 		}
 		return reply{op: opVote, err: err}
@@ -139,7 +140,7 @@ func (c *claim) cleanedLocked(v *voter, err error) {
 	case c.phase == phaseEnded:
 		v.err = driver.ErrNotHeld
 	case reusable:
-		v.state = idle
+		v.state, v.unqueued = idle, c.phase == phaseWaiting
 	default:
 		v.err = errCleanupPending
 	}

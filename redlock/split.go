@@ -10,8 +10,12 @@ import (
 
 // Waiters queue at every member. Two that arrive at about the same time can be in different orders there, so each gets
 // some votes and neither a majority. This file resolves such a split vote: the waiter that the first working member
-// voted for keeps its votes, and the others release theirs and rejoin those queues at the end. So the first member's
-// order prevails. Clients that list the members in different orders fall back on the timeout of a kept vote.
+// voted for keeps its votes, and the others release theirs. So the first member's order prevails. Clients that list the
+// members in different orders fall back on the timeout of a kept vote.
+//
+// Releasing a vote costs the position in that member's queue. A waiter that rejoined each queue right after losing it
+// could stay out of step for ever, and get one vote at a time while others win with the rest. So it stays out of those
+// queues until too few positions are left for a grant, and then rejoins them all at once.
 
 const (
 	minSplitDelay = 2 * time.Millisecond
@@ -36,20 +40,24 @@ func (c *claim) keepVoteUntilLocked(v *voter) driver.Instant {
 // hasPriorityLocked reports whether the first member that voted or refused has voted.
 func (c *claim) hasPriorityLocked() bool {
 	for i := range c.voters {
-		if v := &c.voters[i]; v.hasVote() || v.state == queued && !v.failed() {
+		if v := &c.voters[i]; v.hasPosition() || errors.Is(v.err, driver.ErrHeld) {
 			return v.hasVote()
 		}
 	}
 	return false
 }
 
-// failed reports whether the member's last response was neither a vote nor a refusal.
-func (v *voter) failed() bool { return v.err != nil && !errors.Is(v.err, driver.ErrHeld) }
+// hasPosition reports whether the member has voted, or works and has the claim in its queue.
+func (v *voter) hasPosition() bool {
+	return v.hasVote() || v.state == queued && (v.err == nil || errors.Is(v.err, driver.ErrHeld))
+}
 
-// rejoinLocked schedules another attempt after a waiter has released a vote, and with it lost its position at that
-// member. Behind a holder that is not needed: the other members will notify it, and the holder needs the free member.
+// mustRejoinLocked reports whether a waiter has too few positions left for a grant.
+func (c *claim) mustRejoinLocked() bool { return c.countLocked((*voter).hasPosition) < c.need }
+
+// rejoinLocked schedules another attempt if a waiter that has released a vote must rejoin the queues.
 func (c *claim) rejoinLocked() {
-	if c.retryAt == 0 && c.holderLocked() == nil {
+	if c.retryAt == 0 && c.mustRejoinLocked() {
 		c.retryAt = driver.Now().Add(jitter(min(max(c.attempt.took, minSplitDelay)<<min(c.splits, 10), maxSplitDelay)))
 		c.splits++
 	}

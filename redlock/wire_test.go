@@ -23,6 +23,7 @@ type wire struct {
 	member
 	mu     sync.Mutex
 	delay  time.Duration // of every response
+	lag    time.Duration // of every request
 	lost   bool          // requests do not arrive
 	mute   bool          // requests arrive, responses do not come back
 	raises atomic.Int32
@@ -37,7 +38,11 @@ var errCut = errors.New("connection reset")
 func (w *wire) pass(ctx context.Context, do func()) error {
 	w.mu.Lock()
 	delay, lost, mute := w.delay, w.lost, w.mute
+	lag := w.lag
 	w.mu.Unlock()
+	if lag > 0 {
+		time.Sleep(lag)
+	}
 	if !lost {
 		do()
 	}
