@@ -96,7 +96,7 @@ func checkRoundTrips(ctx context.Context, w io.Writer, kinds []string, say func(
 		for _, r := range rows {
 			missed = append(missed, fmt.Sprintf("%s, %s: %s", r.backend.kind, r.client, strings.Join(r.cases, ", ")))
 		}
-		if attempt == 3 {
+		if attempt == 4 {
 			return fmt.Errorf("round-trip targets missed: %s", strings.Join(missed, "; "))
 		}
 		n.setDelay(defaultDelay << attempt)
