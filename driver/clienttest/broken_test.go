@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"runtime"
 	"strings"
 	"sync"
 	"testing"
@@ -13,6 +12,7 @@ import (
 
 	"github.com/pawl-lock/pawl/driver"
 	"github.com/pawl-lock/pawl/driver/clienttest"
+	"github.com/pawl-lock/pawl/driver/internal/suite"
 	"github.com/pawl-lock/pawl/memlock"
 )
 
@@ -355,10 +355,10 @@ func TestEveryCaseCanFail(t *testing.T) {
 					hs.Kinds = nil // although the driver has all of them
 				}
 				rec := check(t, cs, hs)
-				if !rec.failed {
+				if !rec.Failed() {
 					t.Fatalf("a backend that %s passes: %s", fault, cs.Sentence)
 				}
-				if said := strings.Join(rec.said, "\n"); !strings.Contains(said, cs.Sentence) {
+				if said := rec.Text(); !strings.Contains(said, cs.Sentence) {
 					t.Errorf("the failure does not print the promise:\n%s", said)
 				} else {
 					t.Log(said)
@@ -385,44 +385,18 @@ func TestLateForTheTick(t *testing.T) {
 	}})
 	for _, cs := range clienttest.Cases() {
 		if cs.String() == "schedule/one run for each tick" {
-			if rec := check(t, cs, h); rec.failed {
-				t.Error(rec.said)
+			if rec := check(t, cs, h); rec.Failed() {
+				t.Error(rec.Text())
 			}
 		}
 	}
 }
 
 // check runs one case in a bubble of its own and records what it says instead of failing t.
-func check(t *testing.T, cs clienttest.Case, h clienttest.Harness) (rec *recorder) {
+func check(t *testing.T, cs clienttest.Case, h clienttest.Harness) (rec *suite.Recorder) {
 	synctest.Test(t, func(t *testing.T) {
-		rec = &recorder{TB: t}
-		done := make(chan struct{})
-		go func() { // Fatal ends the goroutine
-			defer close(done)
-			cs.Check(rec, h)
-		}()
-		<-done
+		rec = suite.Record(t, func(t testing.TB) { cs.Check(t, h) })
 		time.Sleep(time.Hour) // what a broken driver still does
 	})
 	return rec
-}
-
-// recorder is a testing.TB whose failures are news, not failures.
-type recorder struct {
-	testing.TB
-
-	mu     sync.Mutex
-	failed bool
-	said   []string
-}
-
-func (r *recorder) Helper() {}
-func (r *recorder) Errorf(f string, args ...any) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	r.said, r.failed = append(r.said, fmt.Sprintf(f, args...)), true
-}
-func (r *recorder) Fatalf(f string, args ...any) {
-	r.Errorf(f, args...)
-	runtime.Goexit()
 }

@@ -16,12 +16,12 @@
 package clienttest
 
 import (
-	"slices"
 	"sync"
 	"testing"
 	"time"
 
 	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/driver/internal/suite"
 )
 
 // Harness tells the suite how to reach a backend and what to expect of it.
@@ -74,29 +74,13 @@ func (h Harness) withDefaults() Harness {
 	return h
 }
 
-func (h Harness) supports(kinds ...driver.Kind) bool {
-	for _, k := range kinds {
-		if !slices.Contains(h.Kinds, k) {
-			return false
-		}
-	}
-	return true
-}
+func (h Harness) supports(kinds ...driver.Kind) bool { return suite.Supports(h.Kinds, kinds) }
 
 // Run runs every case that applies to the backend as a subtest. In real time they run several at once, since most of them
 // only wait.
 func Run(t *testing.T, h Harness) {
 	h = h.withDefaults()
-	var can capabilities
-	opens := t.Run("open", func(t *testing.T) {
-		h.bubble(t, func(t *testing.T) {
-			d := h.Open(t)
-			can = capabilitiesOf(d)
-			if err := d.Close(); err != nil {
-				t.Fatalf("Close of a driver that did nothing: %v", err)
-			}
-		})
-	})
+	can, opens := suite.Probe(t, h.Bubble, h.Open, capabilitiesOf)
 	if !opens {
 		return
 	}
@@ -125,13 +109,7 @@ func Run(t *testing.T, h Harness) {
 	}
 }
 
-func (h Harness) bubble(t *testing.T, f func(t *testing.T)) {
-	if h.Bubble != nil {
-		h.Bubble(t, f)
-		return
-	}
-	f(t)
-}
+func (h Harness) bubble(t *testing.T, f func(t *testing.T)) { suite.Bubble(h.Bubble).Run(t, f) }
 
 // capabilities are the optional interfaces of a driver and the abilities of a Harness.
 type capabilities uint

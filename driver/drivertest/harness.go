@@ -17,12 +17,12 @@
 package drivertest
 
 import (
-	"slices"
 	"sync"
 	"testing"
 	"time"
 
 	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/driver/internal/suite"
 )
 
 // Harness tells the suite how to reach a backend and what to expect of it.
@@ -93,29 +93,13 @@ func (h Harness) withDefaults() Harness {
 	return h
 }
 
-func (h Harness) carries(kinds ...driver.Kind) bool {
-	for _, k := range kinds {
-		if !slices.Contains(h.Kinds, k) {
-			return false
-		}
-	}
-	return true
-}
+func (h Harness) carries(kinds ...driver.Kind) bool { return suite.Supports(h.Kinds, kinds) }
 
 // Run runs every rule that applies to the driver as a subtest. In real time the rules that sleep run at the same
 // time, after the others, so the whole suite takes a few TTLs and not a hundred.
 func Run(t *testing.T, h Harness) {
 	h = h.withDefaults()
-	var can abilities
-	opens := t.Run("open", func(t *testing.T) {
-		h.bubble(t, func(t *testing.T) {
-			d := h.Open(t)
-			can = abilitiesOf(d)
-			if err := d.Close(); err != nil {
-				t.Fatalf("Close of a driver that did nothing: %v", err)
-			}
-		})
-	})
+	can, opens := suite.Probe(t, h.Bubble, h.Open, abilitiesOf)
 	if !opens {
 		return
 	}
@@ -143,13 +127,7 @@ func Run(t *testing.T, h Harness) {
 	wg.Wait()
 }
 
-func (h Harness) bubble(t *testing.T, f func(t *testing.T)) {
-	if h.Bubble != nil {
-		h.Bubble(t, f)
-		return
-	}
-	f(t)
-}
+func (h Harness) bubble(t *testing.T, f func(t *testing.T)) { suite.Bubble(h.Bubble).Run(t, f) }
 
 // abilities are the optional interfaces of a driver and the abilities that a Harness states.
 type abilities uint

@@ -4,19 +4,15 @@
 package redisson_test
 
 import (
-	"embed"
 	"flag"
-	"fmt"
+	"log"
 	"os"
-	"os/exec"
-	"path/filepath"
 	"testing"
+
+	"github.com/pawl-lock/pawl/internal/testkit"
 )
 
-//go:embed Peer.java pom.xml
-var sources embed.FS
-
-var classpath string // of the compiled Peer.java
+var java *testkit.JavaPeer
 
 func TestMain(m *testing.M) {
 	if os.Getenv(peerEnv) != "" {
@@ -24,43 +20,10 @@ func TestMain(m *testing.M) {
 		return
 	}
 	flag.Set("test.parallel", "16") // they wait more than they work
-	os.Exit(func() int {
-		dir, err := os.MkdirTemp("", "redisson")
-		if err != nil {
-			fmt.Fprintln(os.Stderr, err)
-			return 1
-		}
-		defer os.RemoveAll(dir)
-		if err := build(dir); err != nil {
-			fmt.Fprintln(os.Stderr, err)
-			return 1
-		}
-		return m.Run()
-	}())
-}
-
-// build compiles Peer.java in dir. The jars stay in the user's Maven repository.
-func build(dir string) error {
-	run := func(name string, args ...string) error {
-		cmd := exec.Command(name, args...)
-		cmd.Dir = dir
-		// half the work for a short run
-		cmd.Env = append(os.Environ(), "MAVEN_OPTS=-XX:TieredStopAtLevel=1 -XX:+UseSerialGC")
-		if out, err := cmd.CombinedOutput(); err != nil {
-			return fmt.Errorf("%s: %w (make deps installs Maven and a JDK)\n%s", name, err, out)
-		}
-		return nil
+	var err error
+	if java, err = testkit.BuildJavaPeer(); err != nil {
+		log.Fatal(err)
 	}
-	if err := os.CopyFS(dir, sources); err != nil {
-		return err
-	}
-	if err := run("mvn", "-q", "-B", "dependency:build-classpath", "-Dmdep.outputFile=jars"); err != nil {
-		return err
-	}
-	jars, err := os.ReadFile(filepath.Join(dir, "jars"))
-	if err != nil {
-		return err
-	}
-	classpath = dir + ":" + string(jars)
-	return run("javac", "-cp", classpath, "Peer.java")
+	defer java.Remove()
+	m.Run()
 }

@@ -51,7 +51,7 @@ func start(t *testing.T, s *redistest.Server, side string, ttl time.Duration) *p
 	t.Helper()
 	command := []string{os.Args[0]}
 	if side == "Java" {
-		command = []string{"java", "-Xmx256m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-cp", classpath, "Peer"}
+		command = java.Command().Args
 	}
 	command = append(command, "127.0.0.1", strconv.Itoa(s.Port()), strconv.FormatInt(ttl.Milliseconds(), 10))
 	p := &peer{side: side, cmd: exec.Command(command[0], command[1:]...)}

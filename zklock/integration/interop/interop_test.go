@@ -10,6 +10,7 @@ import (
 	"flag"
 	"fmt"
 	"io"
+	"log"
 	"log/slog"
 	"os"
 	"os/exec"
@@ -21,43 +22,30 @@ import (
 
 	"github.com/pawl-lock/pawl"
 	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/testkit"
 	"github.com/pawl-lock/pawl/zklock"
 	"github.com/pawl-lock/pawl/zklock/zktest"
 )
 
 var (
-	server    *zktest.Server
-	classpath string // of the compiled Peer, and Curator
+	server *zktest.Server
+	java   *testkit.JavaPeer
 )
 
 func TestMain(m *testing.M) {
 	flag.Set("test.parallel", "6") // the tests hardly compute; they wait
 	flag.Parse()
-	os.Exit(func() int {
-		var err error
-		if server, err = zktest.New(zktest.Config{}); err != nil {
-			fmt.Fprintln(os.Stderr, err)
-			return 1
-		}
-		defer server.Close()
-		dir, err := os.MkdirTemp("", "zkinterop")
-		if err != nil {
-			fmt.Fprintln(os.Stderr, err)
-			return 1
-		}
-		defer os.RemoveAll(dir)
-		classpath = filepath.Join(dir, "*") + ":" + dir
-		for _, c := range [][]string{
-			{"mvn", "-q", "-B", "dependency:copy-dependencies", "-DoutputDirectory=" + dir},
-			{"javac", "-cp", classpath, "-d", dir, "Peer.java"},
-		} {
-			if out, err := exec.Command(c[0], c[1:]...).CombinedOutput(); err != nil {
-				fmt.Fprintf(os.Stderr, "%s: %v (install a JDK and maven)\n%s", c[0], err, out)
-				return 1
-			}
-		}
-		return m.Run()
-	}())
+	var err error
+	if java, err = testkit.BuildJavaPeer(); err != nil {
+		log.Fatal(err)
+	}
+	defer java.Remove()
+	if server, err = zktest.New(zktest.Config{}); err != nil {
+		java.Remove()
+		log.Fatal(err)
+	}
+	defer server.Close()
+	m.Run()
 }
 
 const testTimeout = 2 * time.Minute // a Java machine starts slowly where others are at work
@@ -78,9 +66,7 @@ func curator(t *testing.T, name, kind string, more ...string) *peer {
 
 func curatorOn(t testing.TB, server *zktest.Server, name, kind string, more ...string) *peer {
 	t.Helper()
-	args := []string{"-Xmx128m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-cp", classpath, "Peer", server.Addr,
-		"/locks/" + name, kind}
-	return start(t, exec.Command("java", append(args, more...)...))
+	return start(t, java.Command(append([]string{server.Addr, "/locks/" + name, kind}, more...)...))
 }
 
 // kazoo is started with the Python that Debian packages are for.

@@ -11,42 +11,29 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"log"
 	"net/url"
 	"os"
-	"os/exec"
-	"path/filepath"
 	"sync"
 	"testing"
 	"time"
 
 	"github.com/pawl-lock/pawl"
 	"github.com/pawl-lock/pawl/fence/sqltx"
+	"github.com/pawl-lock/pawl/internal/testkit"
 	"github.com/pawl-lock/pawl/sqllock/tables"
 	"github.com/pawl-lock/pawl/sqllock/tables/internal/rowtest"
 )
 
-var classpath string
+var java *testkit.JavaPeer
 
 func TestMain(m *testing.M) {
-	os.Exit(func() int {
-		dir, err := os.MkdirTemp("", "shedlock")
-		if err != nil {
-			fmt.Fprintln(os.Stderr, err)
-			return 1
-		}
-		defer os.RemoveAll(dir)
-		classpath = filepath.Join(dir, "*") + ":" + dir
-		for _, c := range [][]string{
-			{"mvn", "-q", "-B", "dependency:copy-dependencies", "-DoutputDirectory=" + dir},
-			{"javac", "-cp", classpath, "-d", dir, "Peer.java"},
-		} {
-			if out, err := exec.Command(c[0], c[1:]...).CombinedOutput(); err != nil {
-				fmt.Fprintf(os.Stderr, "%s: %v (install a JDK of version 17 or later, and maven)\n%s", c[0], err, out)
-				return 1
-			}
-		}
-		return m.Run()
-	}())
+	var err error
+	if java, err = testkit.BuildJavaPeer(); err != nil {
+		log.Fatal(err)
+	}
+	defer java.Remove()
+	m.Run()
 }
 
 type peer struct {
@@ -61,8 +48,7 @@ func startPeer(t *testing.T, db rowtest.Database, clock, zone string) *peer {
 	scheme := map[sqltx.Dialect]string{sqltx.PostgreSQL: "jdbc:postgresql://", sqltx.MySQL: "jdbc:mariadb://"}
 	location, user := scheme[db.Dialect]+u.Host+u.Path, u.User.Username()
 	password, _ := u.User.Password()
-	cmd := exec.Command("java", "-Xmx128m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-cp", classpath, "Peer",
-		location, user, password, clock)
+	cmd := java.Command(location, user, password, clock)
 	cmd.Env = append(os.Environ(), "TZ="+zone)
 	cmd.Stderr = os.Stderr
 	in, err := cmd.StdinPipe()

@@ -1,0 +1,42 @@
+// Package suite has what the conformance suites drivertest and clienttest, and their own tests, have in common.
+package suite
+
+import (
+	"slices"
+	"testing"
+
+	"github.com/pawl-lock/pawl/driver"
+)
+
+// Bubble is the Bubble of a Harness: synctest.Test, or nil for real time.
+type Bubble func(t *testing.T, f func(t *testing.T))
+
+// Run calls f in fake time if there is a bubble, and directly otherwise.
+func (b Bubble) Run(t *testing.T, f func(t *testing.T)) {
+	if b == nil {
+		f(t)
+		return
+	}
+	b(t, f)
+}
+
+// Probe opens and closes a driver in the subtest "open", and returns what inspect finds out about it. ok is false if
+// the subtest failed.
+func Probe[T any](t *testing.T, b Bubble, open func(testing.TB) driver.Driver, inspect func(driver.Driver) T) (
+	found T, ok bool) {
+	ok = t.Run("open", func(t *testing.T) {
+		b.Run(t, func(t *testing.T) {
+			d := open(t)
+			found = inspect(d)
+			if err := d.Close(); err != nil {
+				t.Fatalf("Close of a driver that did nothing: %v", err)
+			}
+		})
+	})
+	return found, ok
+}
+
+// Supports reports whether supported has all of kinds.
+func Supports(supported, kinds []driver.Kind) bool {
+	return !slices.ContainsFunc(kinds, func(k driver.Kind) bool { return !slices.Contains(supported, k) })
+}
