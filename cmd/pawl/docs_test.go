@@ -178,7 +178,7 @@ func TestPagesCompile(t *testing.T) {
 	}
 }
 
-// Blocks that need neither a server nor this repository are run, in a folder of their own.
+// Blocks that need neither a server nor this repository are run, in a directory of their own.
 func TestPagesRun(t *testing.T) {
 	t.Parallel()
 	ran := 0
@@ -254,13 +254,13 @@ func TestPagesName(t *testing.T) {
 // checkGo looks for the packages and the test that a command names, from the root of the repository.
 func checkGo(t *testing.T, name, line string) {
 	var tests string
-	for _, folder := range regexp.MustCompile(` (\./[\w/.-]*)`).FindAllStringSubmatch(line, -1) {
-		if strings.Contains(folder[1], "...") {
+	for _, dir := range regexp.MustCompile(` (\./[\w/.-]*)`).FindAllStringSubmatch(line, -1) {
+		if strings.Contains(dir[1], "...") {
 			continue
 		}
-		files, _ := filepath.Glob(filepath.Join(root, folder[1], "*.go"))
+		files, _ := filepath.Glob(filepath.Join(root, dir[1], "*.go"))
 		if len(files) == 0 {
-			t.Errorf("%s: %s: there is no package %s", name, line, folder[1])
+			t.Errorf("%s: %s: there is no package %s", name, line, dir[1])
 		}
 		for _, f := range files {
 			text, _ := os.ReadFile(f)

@@ -36,8 +36,8 @@ import (
 func main() {
 	port := flag.Int("port", 8080, "port of the first replica")
 	replicas := flag.Int("replicas", 3, "how many to run in this process")
-	url := flag.String("db", "", "a PostgreSQL database; default: files in the folder -dir")
-	dir := flag.String("dir", "shop", "folder for the data and the locks, unless -db is set")
+	url := flag.String("db", "", "a PostgreSQL database; default: files in the directory -dir")
+	dir := flag.String("dir", "shop", "directory for the data and the locks, unless -db is set")
 	flag.Parse()
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
@@ -75,20 +75,20 @@ func run(ctx context.Context, addr, url, dir string) error {
 	return server.ListenAndServe()
 }
 
-// open connects to the database and to the store of the locks. Which store that is, only this function knows.
+// open connects to the database and to the lock backend. Only this function knows which backend that is.
 func open(ctx context.Context, url, dir string) (*shop, error) {
 	if url != "" {
 		db, err := sql.Open("pgx", url)
 		if err != nil {
 			return nil, err
 		}
-		store := sqllock.New(db, sqllock.PostgreSQL, nil)
-		if err := store.CreateSchema(ctx); err != nil {
+		backend := sqllock.New(db, sqllock.PostgreSQL, nil)
+		if err := backend.CreateSchema(ctx); err != nil {
 			return nil, err
 		}
-		return newShop(ctx, db, pawl.New(store), fence.PostgreSQL)
+		return newShop(ctx, db, pawl.New(backend), fence.PostgreSQL)
 	}
-	store, err := filelock.Open(dir, nil) // which makes the folder
+	backend, err := filelock.Open(dir, nil) // which creates the directory
 	if err != nil {
 		return nil, err
 	}
@@ -96,7 +96,7 @@ func open(ctx context.Context, url, dir string) (*shop, error) {
 	if err != nil {
 		return nil, err
 	}
-	return newShop(ctx, db, pawl.New(store), fence.SQLite)
+	return newShop(ctx, db, pawl.New(backend), fence.SQLite)
 }
 
 func (s *shop) routes() http.Handler {
@@ -115,7 +115,7 @@ func (s *shop) routes() http.Handler {
 	return mux
 }
 
-// reply tells "sold out" from "try again": a store that is away is not a reason to send customers home.
+// reply tells "sold out" from "try again": a backend that is down does not mean sold out.
 func reply(w http.ResponseWriter, text string, err error) {
 	switch {
 	case err == nil:

@@ -17,7 +17,7 @@ var ErrClosed = fmt.Errorf("the driver was %w: %w", driver.ErrClosed, driver.Err
 // ErrLeft is what a place returns for a Try after Leave.
 var ErrLeft = fmt.Errorf("the place was left: %w", driver.ErrNotDone)
 
-// ErrCut ends the calls that are under way at Close. Unlike ErrClosed it does not say that nothing was done.
+// ErrCut ends the calls that are in flight at Close. Unlike ErrClosed it does not say that nothing was done.
 var ErrCut = fmt.Errorf("the driver was %w meanwhile", driver.ErrClosed)
 
 // IsAny reports whether err matches one of targets.
@@ -25,7 +25,7 @@ func IsAny(err error, targets ...error) bool {
 	return slices.ContainsFunc(targets, func(t error) bool { return errors.Is(err, t) })
 }
 
-// Life is a context that ends when a driver is closed, and the goroutines that its Close waits for.
+// Life is the lifetime of a driver: a context that ends at Close, and the goroutines that Close waits for.
 type Life struct {
 	context.Context
 	Bad error // what is wrong with the arguments of the driver's New: every call returns it
@@ -41,7 +41,7 @@ func NewLife(parent context.Context) *Life {
 	return &Life{Context: ctx, end: end}
 }
 
-// Ready returns why a call with ctx need not begin, or nil.
+// Ready returns nil if a call with ctx may begin, and otherwise the reason why not.
 func (l *Life) Ready(ctx context.Context) error {
 	switch {
 	case l.Bad != nil:
@@ -54,7 +54,7 @@ func (l *Life) Ready(ctx context.Context) error {
 	return nil
 }
 
-// Bound returns the context of a call. It ends with ctx, with l, and after limit.
+// Bound returns the context of a call. It ends with ctx, with l, or after the timeout limit.
 func (l *Life) Bound(ctx context.Context, limit time.Duration) (context.Context, context.CancelFunc) {
 	ctx, end := context.WithCancelCause(ctx)
 	if l.Err() != nil {
@@ -62,7 +62,7 @@ func (l *Life) Bound(ctx context.Context, limit time.Duration) (context.Context,
 	}
 	forget, stop := context.AfterFunc(l, func() { end(ErrCut) }), func() {}
 	if at, ok := ctx.Deadline(); !ok || time.Until(at) > limit {
-		ctx, stop = context.WithTimeoutCause(ctx, limit, noAnswer(limit))
+		ctx, stop = context.WithTimeoutCause(ctx, limit, noResponse(limit))
 	}
 	return ctx, func() {
 		forget()
@@ -71,7 +71,7 @@ func (l *Life) Bound(ctx context.Context, limit time.Duration) (context.Context,
 	}
 }
 
-// Longest returns the longest TTL of hs, but at least least: the limit of a call that renews them.
+// Longest returns the longest TTL of hs, but at least least: the timeout of a call that renews them.
 func Longest(hs []driver.Hold, least time.Duration) time.Duration {
 	for _, h := range hs {
 		least = max(least, h.TTL)
@@ -79,10 +79,10 @@ func Longest(hs []driver.Hold, least time.Duration) time.Duration {
 	return least
 }
 
-type noAnswer time.Duration
+type noResponse time.Duration
 
-func (d noAnswer) Error() string { return "no answer within " + time.Duration(d).String() }
-func (noAnswer) Unwrap() error   { return context.DeadlineExceeded }
+func (d noResponse) Error() string { return "no answer within " + time.Duration(d).String() }
+func (noResponse) Unwrap() error   { return context.DeadlineExceeded }
 
 // Go runs f in a goroutine. After End it does nothing, and returns false.
 func (l *Life) Go(f func()) bool {
@@ -94,16 +94,16 @@ func (l *Life) Go(f func()) bool {
 	return l.Err() == nil
 }
 
-// Relay returns the channel of a driver.Watcher. It ticks for each message on news, until ctx or l ends. Then stop is
+// Relay returns the channel of a driver.Watcher. It ticks for each message on changes, until ctx or l ends. Then stop is
 // called, and the channel is closed.
-func (l *Life) Relay(ctx context.Context, news <-chan struct{}, stop func()) (<-chan struct{}, error) {
+func (l *Life) Relay(ctx context.Context, changes <-chan struct{}, stop func()) (<-chan struct{}, error) {
 	ticks := make(chan struct{}, 1)
 	if !l.Go(func() {
 		defer close(ticks)
 		defer stop()
 		for ctx.Err() == nil && l.Err() == nil {
 			select {
-			case <-news:
+			case <-changes:
 				Wake(ticks)
 			case <-ctx.Done():
 			case <-l.Done():

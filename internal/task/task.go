@@ -1,5 +1,5 @@
 // Package task is what the client and all drivers need to work in the background: to start goroutines and wait for
-// them, to sleep, and to wake somebody.
+// them, to sleep, and to notify.
 package task
 
 import (
@@ -47,7 +47,7 @@ func Each[X any](xs []X, n int, f func(int, X)) {
 	wg.Wait()
 }
 
-// Seen remembers texts, and forgets them all when there are ten thousand. The zero Seen is empty.
+// Seen is a set of strings that is cleared when it has ten thousand. The zero Seen is empty.
 type Seen struct {
 	mu  sync.Mutex
 	all map[string]bool
@@ -71,7 +71,7 @@ type Notifier struct {
 	Notify func(driver.Signal)
 }
 
-// Tell passes s on. It returns false if n is stopped.
+// Tell calls Notify with s. It returns false if n is stopped.
 func (n *Notifier) Tell(s driver.Signal) bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -81,7 +81,7 @@ func (n *Notifier) Tell(s driver.Signal) bool {
 	return n.Notify != nil
 }
 
-// Set replaces Notify, once no call of it is under way. It returns false if n was stopped.
+// Set replaces Notify, once no call of it is in progress. It returns false if n was stopped.
 func (n *Notifier) Set(notify func(driver.Signal)) (was bool) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -89,11 +89,11 @@ func (n *Notifier) Set(notify func(driver.Signal)) (was bool) {
 	return was
 }
 
-// Stop is Set(nil): nothing is told after it has returned.
+// Stop is Set(nil): Notify is not called after it has returned.
 func (n *Notifier) Stop() (was bool) { return n.Set(nil) }
 
-// Group counts work that is under way. Unlike a sync.WaitGroup it may grow while somebody waits, and a wait can be
-// given up.
+// Group counts work that is in progress. Unlike a sync.WaitGroup it may grow while somebody waits, and a wait can
+// time out.
 type Group struct {
 	mu   sync.Mutex
 	n    int
@@ -139,8 +139,8 @@ func (g *Group) Wait(limit time.Duration) {
 	}
 }
 
-// List is that of a driver.Inspector whose store tells the names first, and their records one by one. It inspects some
-// at once, since the store may be far.
+// List implements driver.Inspector.List for a backend that lists names but reads records one by one. It reads 64
+// concurrently, to hide the latency.
 func List(names func() ([]string, error), inspect func(string) (driver.Record, error)) iter.Seq2[driver.Record, error] {
 	return func(yield func(driver.Record, error) bool) {
 		all, err := names()

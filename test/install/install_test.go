@@ -1,4 +1,4 @@
-// Package install gets pawl as somebody does who has never seen its repository: in empty folders, by version, with
+// Package install gets pawl as somebody does who has never seen its repository: in empty directories, by version, with
 // nothing but the go command.
 package install
 
@@ -25,7 +25,7 @@ func TestInstall(t *testing.T) {
 	first, second := fmt.Sprintf("v0.0.1-install.%d", stamp), fmt.Sprintf("v0.0.2-install.%d", stamp)
 	modules := repo.release(first)
 	repo.release(second)
-	s := newStranger(t, repo, modules, first, second)
+	s := newUser(t, repo, modules, first, second)
 
 	for _, m := range modules {
 		t.Run(strings.ReplaceAll(strings.TrimPrefix(m, "github.com/pawl-lock/"), "/", "."), func(t *testing.T) {
@@ -34,7 +34,7 @@ func TestInstall(t *testing.T) {
 	}
 	t.Run("README", func(t *testing.T) {
 		for _, program := range programs(t, repo.read("README.md")) {
-			dir := s.folder(t, program)
+			dir := s.newModule(t, program)
 			for _, m := range modules {
 				if regexp.MustCompile(`"` + m + `(/[a-z]+)?"`).MatchString(program) {
 					s.run(t, dir, "go", "get", m+"@"+first)
@@ -72,8 +72,8 @@ func programs(t *testing.T, page string) []string {
 }
 
 // use imports every package of a module that is meant for programs, and moves to the next version.
-func (s *stranger) use(t *testing.T, module, version, next string) {
-	dir := s.folder(t, "package main\n\nfunc main() {}\n")
+func (s *user) use(t *testing.T, module, version, next string) {
+	dir := s.newModule(t, "package main\n\nfunc main() {}\n")
 	s.run(t, dir, "go", "get", module+"@"+version)
 	var text strings.Builder
 	text.WriteString("package main\n\nimport (\n")
@@ -98,7 +98,7 @@ func (s *stranger) use(t *testing.T, module, version, next string) {
 
 // checkRequirements fails if one of pawl's modules requires a module that its packages do not import: a requirement
 // of its tests would upgrade that module in every program that uses pawl. Commands are not imported, so they may.
-func (s *stranger) checkRequirements(t *testing.T, dir string) {
+func (s *user) checkRequirements(t *testing.T, dir string) {
 	for line := range strings.Lines(s.run(t, dir, "go", "list", "-m", "-f", "{{.Path}} {{.GoMod}}", root+"...")) {
 		module, file, _ := strings.Cut(strings.TrimSpace(line), " ")
 		if module == root+"/cmd/pawl" {

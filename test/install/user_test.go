@@ -9,12 +9,12 @@ import (
 	"testing"
 )
 
-// stranger has the go command, and a module proxy that knows the released versions.
-type stranger struct{ env []string }
+// user has the go command, and a module proxy that knows the released versions.
+type user struct{ env []string }
 
-// newStranger lets the go command fetch the modules from their tags, as a module proxy does, and serves what it got.
+// newUser lets the go command fetch the modules from their tags, as a module proxy does, and serves what it got.
 // All other modules come from this machine's cache, or from where it is configured to look.
-func newStranger(t *testing.T, repo *repository, modules []string, versions ...string) *stranger {
+func newUser(t *testing.T, repo *repository, modules []string, versions ...string) *user {
 	var have struct{ GOMODCACHE, GOPROXY string }
 	if err := json.Unmarshal([]byte(output(t, exec.Command("go", "env", "-json", "GOMODCACHE", "GOPROXY"))),
 		&have); err != nil {
@@ -35,7 +35,7 @@ func newStranger(t *testing.T, repo *repository, modules []string, versions ...s
 	served := "file://" + filepath.Join(fetched, "cache", "download")
 	cached := "file://" + filepath.Join(have.GOMODCACHE, "cache", "download")
 	t.Cleanup(func() { forget(t, have.GOMODCACHE, modules, versions) })
-	return &stranger{append(os.Environ(), "GOWORK=off", "GOFLAGS=-modcacherw", "GONOSUMDB="+root,
+	return &user{append(os.Environ(), "GOWORK=off", "GOFLAGS=-modcacherw", "GONOSUMDB="+root,
 		"GOPROXY="+strings.Join([]string{served, cached, have.GOPROXY}, ","))}
 }
 
@@ -57,21 +57,21 @@ func forget(t *testing.T, cache string, modules, versions []string) {
 	}
 }
 
-// folder is a new one, of a module with one file.
-func (s *stranger) folder(t *testing.T, program string) string {
+// newModule creates a module with one file, and returns its directory.
+func (s *user) newModule(t *testing.T, program string) string {
 	dir := t.TempDir()
 	s.write(t, dir, program)
 	s.run(t, dir, "go", "mod", "init", "example.com/mine")
 	return dir
 }
 
-func (s *stranger) write(t *testing.T, dir, program string) {
+func (s *user) write(t *testing.T, dir, program string) {
 	if err := os.WriteFile(filepath.Join(dir, "main.go"), []byte(program), 0o666); err != nil {
 		t.Fatal(err)
 	}
 }
 
-func (s *stranger) run(t *testing.T, dir, name string, args ...string) string {
+func (s *user) run(t *testing.T, dir, name string, args ...string) string {
 	t.Helper()
 	c := exec.Command(name, args...)
 	c.Dir, c.Env = dir, s.env
