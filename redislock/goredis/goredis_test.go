@@ -44,7 +44,7 @@ func TestConformance(t *testing.T) {
 	s := redistest.Start(t)
 	raw := single(t, s, redis.Options{})
 	drivertest.Run(t, drivertest.Harness{
-		Open:        func(t testing.TB) driver.Driver { return over(t, single(t, s, redis.Options{}), nil) },
+		Open:        func(t testing.TB) driver.Driver { return connected(t, over(t, single(t, s, redis.Options{}), nil)) },
 		Kinds:       everyKind,
 		MinTTL:      time.Second,
 		WriterFirst: true,
@@ -70,7 +70,7 @@ func TestConformanceWithAPoolOfOne(t *testing.T) {
 	s := redistest.Start(t)
 	drivertest.Run(t, drivertest.Harness{
 		Open: func(t testing.TB) driver.Driver {
-			return over(t, single(t, s, redis.Options{Protocol: 2, PoolSize: 1}), &redislock.Options{Prefix: "app:"})
+			return connected(t, over(t, single(t, s, redis.Options{Protocol: 2, PoolSize: 1}), &redislock.Options{Prefix: "app:"}))
 		},
 		Kinds:       everyKind,
 		MinTTL:      time.Second,
@@ -82,7 +82,7 @@ func TestClient(t *testing.T) {
 	t.Parallel()
 	s := redistest.Start(t)
 	clienttest.Run(t, clienttest.Harness{
-		Open:  func(t testing.TB) driver.Driver { return over(t, single(t, s, redis.Options{}), nil) },
+		Open:  func(t testing.TB) driver.Driver { return connected(t, over(t, single(t, s, redis.Options{}), nil)) },
 		Kinds: everyKind,
 		Freeze: func(testing.TB) func() {
 			s.Stop()
@@ -109,7 +109,7 @@ func TestConformanceOverSentinels(t *testing.T) {
 	t.Parallel()
 	s := redistest.NewSentinel(t)
 	drivertest.Run(t, drivertest.Harness{
-		Open:        func(t testing.TB) driver.Driver { return over(t, sentinels(t, s), nil) },
+		Open:        func(t testing.TB) driver.Driver { return connected(t, over(t, sentinels(t, s), nil)) },
 		Kinds:       everyKind,
 		MinTTL:      time.Second,
 		WriterFirst: true,
@@ -136,7 +136,7 @@ func TestConformanceOverACluster(t *testing.T) {
 	t.Parallel()
 	c := redistest.NewCluster(t, 3, false, 60_000)
 	drivertest.Run(t, drivertest.Harness{
-		Open:        func(t testing.TB) driver.Driver { return redistest.Slottable(over(t, nodes(t, c), nil)) },
+		Open:        func(t testing.TB) driver.Driver { return redistest.Slottable(connected(t, over(t, nodes(t, c), nil))) },
 		Kinds:       everyKind,
 		MinTTL:      time.Second,
 		WriterFirst: true,
@@ -357,4 +357,15 @@ func TestNoServer(t *testing.T) {
 	}
 	s.Restart()
 	testkit.Eventually(t, "a lock", func() bool { return try(d, t.Context(), "invoices") == nil })
+}
+
+// connected has d dial and probe its server, as Open does. When a hundred drivers do that at once on a busy machine, it
+// takes longer than the short TTLs of the suites.
+func connected[D driver.Inspector](t testing.TB, d D) D {
+	t.Helper()
+	testkit.Eventually(t, "a first response", func() bool {
+		_, err := d.Inspect(context.Background(), "first request")
+		return err == nil
+	})
+	return d
 }

@@ -20,7 +20,7 @@ func TestPlainConformance(t *testing.T) {
 		Open: func(t testing.TB) driver.Driver {
 			p := goredis.NewPlain(single(t, s, redis.Options{}), &plain.Options{Fenced: true})
 			t.Cleanup(func() { p.Close() })
-			return p
+			return connected(t, p)
 		},
 		Kinds:  []driver.Kind{driver.Exclusive},
 		MinTTL: time.Second,
