@@ -3,6 +3,7 @@ package main
 import (
 	"errors"
 	"fmt"
+	"os"
 	"path/filepath"
 	"slices"
 	"sync"
@@ -62,10 +63,24 @@ func (d *deployment) run(b backend, t trial, dir string) (records []record, err 
 	return records, errors.Join(serverErr, err)
 }
 
+// saveLogs copies the output of the servers that offer it to dir, before stop deletes it.
+func (d *deployment) saveLogs(dir string) error {
+	if d.servers == nil {
+		return nil
+	}
+	err := os.MkdirAll(dir, 0o755)
+	for i, n := range d.servers.nodes {
+		if n, ok := n.(interface{ Output() string }); ok && err == nil {
+			err = os.WriteFile(filepath.Join(dir, fmt.Sprintf("server-%d.log", i)), []byte(n.Output()), 0o644)
+		}
+	}
+	return err
+}
+
 func (d *deployment) stop() {
 	if d.stage != nil {
 		d.stage.Close()
-		d.stage = nil
+		d.stage, d.servers = nil, nil
 	}
 }
 
@@ -83,7 +98,9 @@ func runBackend(b backend, trials []trial, out string, report func(result)) {
 		if err == nil { // Otherwise the history may lack a fault that explains a finding.
 			r.judge(b, newHistory(t, b.queueDelay, records))
 		}
-		r.err = err
+		if r.err = err; !r.passed() {
+			err = errors.Join(err, d.saveLogs(dir))
+		}
 		r.err = errors.Join(err, r.save(dir))
 		r.took = time.Since(began)
 		report(r)
