@@ -62,7 +62,18 @@ func startRedlock(t testing.TB) *servers {
 }
 
 func startSentinel(t testing.TB) *servers {
-	c := redistest.NewSentinel(t)
+	// A killed primary restarts as an empty primary. This option makes it reject writes until it has been demoted.
+	// Otherwise it would grant held locks to clients that have not learned of the failover yet.
+	c := redistest.NewSentinel(t, "--min-replicas-to-write", "1")
+	allowWrites := func(s *redistest.Server) { s.Do("CONFIG", "SET", "min-replicas-to-write", "0") }
+	for _, s := range c.Servers {
+		allowWrites(s)
+	}
+	// Only the first Sentinel can reach its quorum and start a failover; the others vote. Competing Sentinels may elect
+	// nobody, or promote two replicas, which is another fault than the one under test.
+	for _, s := range c.Sentinels[1:] {
+		s.Do("SENTINEL", "SET", "mymaster", "quorum", "4")
+	}
 	s := redisServers(c.URL, func() []*redistest.Server { return []*redistest.Server{c.Primary()} })
 	s.failOver = func(lagging func()) {
 		old := c.Primary()
@@ -76,6 +87,7 @@ func startSentinel(t testing.TB) *servers {
 		next := c.Primary()
 		old.Restart()
 		replicate(old, next) // The Sentinels would do this some seconds later.
+		allowWrites(old)
 		c.Whole()
 	}
 	return s
@@ -139,18 +151,37 @@ func startReplicatedCluster(t testing.TB) *servers {
 	for _, r := range c.Replicas {
 		awaitReplica(t, r)
 	}
+	awaitAgreement(t, c)
 	return &servers{url: c.URL, libraries: []string{byURL, goRedisReplicaReads, rueidisWait, goRedisWait},
 		switchOver: func() {
 			for _, r := range c.Replicas {
-				// A failover is abandoned after 5 s, for example if a primary does not know the replica yet.
-				var requested time.Time
-				testkit.Eventually(t, "a promoted replica", func() bool {
-					if time.Since(requested) > 6*time.Second {
-						r.Command("CLUSTER", "FAILOVER")
-						requested = time.Now()
-					}
-					return r.Is("master")
-				})
+				r.Do("CLUSTER", "FAILOVER")
+				testkit.Eventually(t, "a promoted replica", func() bool { return r.Is("master") })
+				awaitAgreement(t, c)
 			}
 		}}
+}
+
+// awaitAgreement waits until all nodes have the same epoch and know every replica. Before that, the primaries refuse
+// their votes, and a planned failover pauses writes for 5 s and is abandoned.
+func awaitAgreement(t testing.TB, c *redistest.Cluster) {
+	testkit.Eventually(t, "cluster nodes that agree", func() bool {
+		views := map[string]bool{}
+		for _, s := range slices.Concat(c.Primaries, c.Replicas) {
+			_, info, _ := strings.Cut(s.Do("CLUSTER", "INFO"), "cluster_current_epoch:")
+			epoch, _, _ := strings.Cut(info, "\r\n")
+			var replicas []string
+			for line := range strings.Lines(strings.TrimPrefix(s.Do("CLUSTER", "NODES"), "txt:")) {
+				if fields := strings.Fields(line); len(fields) > 2 && strings.Contains(fields[2], "slave") {
+					replicas = append(replicas, fields[0])
+				}
+			}
+			if len(replicas) != len(c.Replicas) {
+				return false
+			}
+			slices.Sort(replicas)
+			views[epoch+" "+strings.Join(replicas, " ")] = true
+		}
+		return len(views) == 1
+	})
 }
