@@ -2,8 +2,6 @@ package redistest
 
 import (
 	"net"
-	"regexp"
-	"slices"
 	"strconv"
 	"strings"
 	"testing"
@@ -72,27 +70,6 @@ func NewCluster(t testing.TB, primaries int, replicated bool, nodeTimeout int) *
 		})
 	}
 	return c
-}
-
-// AwaitAgreement waits until all nodes have the same epoch and agree on who the replicas are. Before that, the votes
-// for a manual failover may be denied, and its primary then pauses writes for 5 s.
-func (c *Cluster) AwaitAgreement() {
-	c.t.Helper()
-	epoch, replica := regexp.MustCompile(`cluster_current_epoch:\d+`), regexp.MustCompile(`(?m)^(?:txt:)?(\w+) \S+ \S*slave`)
-	testkit.Eventually(c.t, "nodes that agree", func() bool {
-		views := map[string]bool{}
-		for _, s := range slices.Concat(c.Primaries, c.Replicas) {
-			var ids []string
-			for _, m := range replica.FindAllStringSubmatch(s.Do("CLUSTER", "NODES"), -1) {
-				ids = append(ids, m[1])
-			}
-			if slices.Sort(ids); len(ids) != len(c.Replicas) {
-				return false
-			}
-			views[epoch.FindString(s.Do("CLUSTER", "INFO"))+strings.Join(ids, " ")] = true
-		}
-		return len(views) == 1
-	})
 }
 
 // Bus returns the port that the nodes of a cluster talk to each other on.

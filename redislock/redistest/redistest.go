@@ -150,19 +150,6 @@ func (s *Server) Restart() {
 	}
 }
 
-// RestartAsReplica is Restart for a server that must not be an empty primary even for a moment.
-func (s *Server) RestartAsReplica(primary *Server) {
-	s.t.Helper()
-	args := s.args
-	defer func() { s.args = args }()
-	s.args = slices.Clone(args)
-	if i := slices.Index(s.args, "--replicaof"); i >= 0 {
-		s.args = slices.Delete(s.args, i, i+2)
-	}
-	s.args = append(s.args, "--replicaof", "127.0.0.1 "+strconv.Itoa(primary.Port()))
-	s.Restart()
-}
-
 // Stop freezes the server: it takes connections and requests, and responds to none until Cont.
 func (s *Server) Stop() {
 	s.t.Helper()
