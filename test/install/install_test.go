@@ -91,7 +91,8 @@ func (s *user) use(t *testing.T, module, version, next string) {
 	s.checkRequirements(t, dir)
 	s.run(t, dir, "go", "get", module+"@"+next)
 	s.run(t, dir, "go", "build", "-o", os.DevNull, ".")
-	if list := s.run(t, dir, "go", "list", "-m", root); !strings.Contains(list, next) {
+	if list := s.run(t, dir, "go", "list", "-m", root+"..."); !strings.Contains(list, next) ||
+		strings.Contains(list, version) {
 		t.Errorf("after the upgrade of %s there is %s", module, list)
 	}
 }
