@@ -82,7 +82,7 @@ type mysqlProduct struct {
 }
 
 var (
-	mariaDB = mysqlProduct{sqltest.StartMariaDB, "SHOW MASTER STATUS",
+	mariaDB = mysqlProduct{startMariaDB, "SHOW MASTER STATUS",
 		"CHANGE MASTER TO MASTER_HOST = '127.0.0.1', MASTER_PORT = %s, MASTER_USER = '%s', MASTER_PASSWORD = '%s', " +
 			"MASTER_LOG_FILE = '%s', MASTER_LOG_POS = %d",
 		"SELECT coalesce(MASTER_POS_WAIT(?, ?, 1), -1) >= 0"}
@@ -91,6 +91,12 @@ var (
 			"SOURCE_PASSWORD = '%s', SOURCE_LOG_FILE = '%s', SOURCE_LOG_POS = %d, GET_SOURCE_PUBLIC_KEY = 1",
 		"SELECT coalesce(SOURCE_POS_WAIT(?, ?, 1), -1) >= 0"}
 )
+
+// startMariaDB turns off InnoDB's watchdog. When the clock is set back, it can take a short wait for the doublewrite
+// buffer for one of ten minutes, and abort the server.
+func startMariaDB(t testing.TB, args ...string) *sqltest.Server {
+	return sqltest.StartMariaDB(t, append(args, "--innodb-fatal-semaphore-wait-threshold=4294967295")...)
+}
 
 func (p mysqlProduct) startOne(t testing.TB) *servers { return sqlServers(p.start(t), mysqlLibraries) }
 
