@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"strconv"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -280,8 +281,14 @@ func TestClusterChanges(t *testing.T) {
 	c.Migrate(slot, from, to, renew)
 	renew()
 	to.InStep()
-	promoted.Do("CLUSTER", "FAILOVER")
-	testkit.Eventually(t, "the failover", func() bool { return promoted.Is("master") && to.Is("slave") })
+	var requested time.Time
+	testkit.Eventually(t, "the failover", func() bool {
+		if !promoted.Is("master") && time.Since(requested) > 6*time.Second { // Redis abandons an attempt after 5 s
+			promoted.Command("CLUSTER", "FAILOVER")
+			requested = time.Now()
+		}
+		return promoted.Is("master") && to.Is("slave")
+	})
 	promoted.InStep()
 	began := time.Now()
 	renew()
@@ -503,14 +510,16 @@ func TestDocumentedACLWithShards(t *testing.T) {
 	client := redis.NewClusterClient(&redis.ClusterOptions{Addrs: []string{s.Addr}, Username: "pawl",
 		Password: "made-up", DisableIdentity: true})
 	defer client.Close()
-	const channel = "redisson_lock__channel:{stock}"
-	for _, d := range []*redislock.Driver{goredis.NewRedisson(client, nil),
+	for i, d := range []*redislock.Driver{goredis.NewRedisson(client, nil),
 		openURL(t, "redis+cluster://pawl:made-up@"+s.Addr+"?layout=redisson", nil)} {
-		held, java := acquire(t, d, "stock").Hold, clientAt(t, s.Addr).SSubscribe(t.Context(), channel)
+		// A name for each driver: a release reserves the lock for Redisson's waiters for a moment.
+		name := "stock" + strconv.Itoa(i)
+		channel := "redisson_lock__channel:{" + name + "}"
+		held, java := acquire(t, d, name).Hold, clientAt(t, s.Addr).SSubscribe(t.Context(), channel)
 		if _, err := java.Receive(t.Context()); err != nil {
 			t.Fatal(err)
 		}
-		waiter, told := waitsFor(t, d, "stock")
+		waiter, told := waitsFor(t, d, name)
 		testkit.Eventually(t, "a sharded message reaches the waiter", func() bool {
 			s.Do("SPUBLISH", channel, "x")
 			return told.Load()
