@@ -6,6 +6,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/pawl-lock/pawl/cmd/pawl/internal/console"
 	"github.com/pawl-lock/pawl/sqllock"
 )
 
@@ -27,6 +28,10 @@ the privilege.`,
 			d, ok := dialects[strings.ToLower(strings.TrimSpace(dialect))]
 			if !ok {
 				return usage("--dialect must be mysql (also for MariaDB) or postgres")
+			}
+			// The output splits and quotes the name, after which a password in it would not be recognized.
+			if console.NewRedactor(o.Table).Redact(o.Table) != o.Table {
+				return usage("--table contains a password: it takes the name of a table, such as ops.pawl_lock")
 			}
 			text, err := sqllock.Schema(d, o)
 			if err != nil {

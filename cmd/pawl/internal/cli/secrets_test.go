@@ -89,6 +89,7 @@ func FuzzPasswordInEveryPosition(f *testing.F) {
 	}
 	f.Add(uint8(0), "1/", "@#,<%")
 	f.Add(uint8(2), "@", "/")
+	f.Add(uint8(5), "", ".0")
 	f.Add(uint8(3), "\u202e", ">")
 	// The server closes every connection.
 	l, err := net.Listen("tcp", "127.0.0.1:0")
