@@ -69,6 +69,10 @@ func normalize(raw string) (string, error) {
 	isPath := slices.Contains(pathSchemes, scheme)
 	if !isPath && !strings.HasPrefix(rest, "//") {
 		if m := dsnPattern.FindStringSubmatch(trimmed); m != nil && (m[3] != "" || strings.Contains(trimmed, "@/")) {
+			// An @ after the login may be the real end of a password that contains "@/".
+			if strings.Contains(m[5]+m[6], "@") || m[3] != "unix" && strings.Contains(m[4], "@") {
+				return "", errSecret
+			}
 			return fromDSN(m), nil
 		}
 	}
@@ -142,7 +146,7 @@ func fromKeywords(s string) (string, error) {
 	u := &URL{Scheme: "postgres", Params: url.Values{}}
 	for s != "" {
 		m := pairPattern.FindStringSubmatch(s)
-		if m == nil {
+		if m == nil || m[1] != "password" && strings.Contains(m[0], "://") { // a URL, which may have a password
 			return "", errForm
 		}
 		u.Params.Set(m[1], escapePattern.ReplaceAllString(m[2]+m[3], "$1"))

@@ -76,6 +76,8 @@ func FuzzSecrets(f *testing.F) {
 		f.Add("postgres", "", "", around, "h1,h2/db?sslmode=off")
 		f.Add("mysql", around, around, around, around)
 	}
+	f.Add("\xff", "user", "@/", "", "host")
+	f.Add("dbname=", "user", "", "", "host")
 	f.Fuzz(func(t *testing.T, scheme, user, before, after, rest string) {
 		if strings.Contains(user+before+after+rest+scheme, secret) || strings.ContainsAny(scheme, ":/") {
 			return
