@@ -8,6 +8,9 @@ go list -f '{{if or .TestGoFiles .XTestGoFiles}}{{.Dir}}{{end}}' work | while re
 	grep -lqs '^func Fuzz' "$dir"/*_test.go || continue
 	for f in $(cd "$dir" && go test -list '^Fuzz' . | grep '^Fuzz'); do
 		echo "fuzz ${dir#"$PWD"/} $f"
-		(cd "$dir" && go test -run '^$' -fuzz "^$f\$" -fuzztime "$count" .)
+		n=$count
+		# One execution of this target runs every command with a password in every position: 10,000 take 15 minutes.
+		[ "$f $count" != "FuzzPasswordInEveryPosition 10000x" ] || n=300x
+		(cd "$dir" && go test -run '^$' -fuzz "^$f\$" -fuzztime "$n" .)
 	done
 done
