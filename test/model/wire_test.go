@@ -85,7 +85,7 @@ func (w *wire) drop(s driver.Signal, n int) {
 	w.mute[s] += n
 }
 
-// cut ends the connection until mend: calls fail with err, and nothing is heard from the backend.
+// cut breaks the connection until it is restored: calls fail with err, and no notification arrives.
 func (w *wire) cut(err error) {
 	w.mu.Lock()
 	w.dead, w.faulty = true, time.Now()

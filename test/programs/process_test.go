@@ -279,7 +279,7 @@ func (p *process) kill() {
 	<-p.ended
 }
 
-// stop freezes the process, and returns when it stands still: outside of a write, where a file is the backend. Whoever
+// stop freezes the process, and returns when it is paused: outside of a write, where a file is the backend. Whoever
 // is stopped inside of one keeps the whole file locked, and nobody can help that.
 func (p *process) stop() {
 	p.t.Helper()
