@@ -69,6 +69,13 @@ func NewCluster(t testing.TB, primaries int, replicated bool, nodeTimeout int) *
 			return strings.Contains(c.Primaries[i].Do("INFO", "replication"), "state=online")
 		})
 	}
+	// Roles spread by gossip. A primary refuses its vote to a node that it does not know as a replica, and the replica
+	// starts no other election for four node timeouts.
+	for _, s := range all {
+		testkit.Eventually(t, "a cluster whose nodes know the replicas", func() bool {
+			return strings.Count(s.Do("CLUSTER", "NODES"), "slave") == len(c.Replicas)
+		})
+	}
 	return c
 }
 
