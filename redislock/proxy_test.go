@@ -20,7 +20,7 @@ type proxy struct {
 // fault is what happens to a request.
 type fault struct {
 	text []byte
-	fate testkit.Fate
+	fate testkit.Action
 	late chan<- []byte // not nil: who sent it is cut off, and the request is for the test to send
 }
 
@@ -39,10 +39,10 @@ func newProxy(t testing.TB, target string) *proxy {
 	return p
 }
 
-func (p *proxy) look(_ *testkit.Link, w testkit.Way, data []byte) testkit.Fate {
+func (p *proxy) look(_ *testkit.Link, w testkit.Direction, data []byte) testkit.Action {
 	if w == testkit.Down {
 		if p.loses.Load() {
-			return testkit.Lose
+			return testkit.Drop
 		}
 		return testkit.Pass
 	}
@@ -73,7 +73,7 @@ func (p *proxy) release() {
 
 // cutAt ends the connection of the next request that contains a text: before the server gets it (testkit.Cut) or after
 // (testkit.Last).
-func (p *proxy) cutAt(fate testkit.Fate, text string) {
+func (p *proxy) cutAt(fate testkit.Action, text string) {
 	p.next.Store(&fault{text: []byte(text), fate: fate})
 }
 

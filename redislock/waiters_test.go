@@ -23,7 +23,7 @@ func TestSlowWaitersAreServed(t *testing.T) {
 	s, _ := start(t)
 	network := testkit.StartProxy(t, s.Addr)
 	network.Delay(25 * time.Millisecond)
-	ctx, stop := context.WithTimeout(t.Context(), testkit.Patience)
+	ctx, stop := context.WithTimeout(t.Context(), testkit.Timeout)
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	defer stop()

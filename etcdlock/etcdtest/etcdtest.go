@@ -157,7 +157,7 @@ func (c *Cluster) identify() error {
 	}
 	cli := c.Client()
 	defer cli.Close()
-	ctx, cancel := context.WithTimeout(context.Background(), testkit.Patience)
+	ctx, cancel := context.WithTimeout(context.Background(), testkit.Timeout)
 	defer cancel()
 	list, err := cli.MemberList(ctx)
 	if err != nil {
@@ -264,7 +264,7 @@ func (c *Cluster) Client(members ...*Member) *clientv3.Client {
 // Leader returns the member that leads, once the running ones agree on one.
 func (c *Cluster) Leader() *Member {
 	c.t.Helper()
-	for end := time.Now().Add(testkit.Patience); time.Now().Before(end); time.Sleep(20 * time.Millisecond) {
+	for end := time.Now().Add(testkit.Timeout); time.Now().Before(end); time.Sleep(20 * time.Millisecond) {
 		for _, m := range c.Members {
 			if m.run == nil || m.run.Stopped() {
 				continue

@@ -27,7 +27,7 @@ func (c *cuts) before(addr, to string) (*testkit.Proxy, error) {
 	if err != nil {
 		return nil, err
 	}
-	p.Watch(nil, func(l *testkit.Link, w testkit.Way, data []byte) testkit.Fate {
+	p.Watch(nil, func(l *testkit.Link, w testkit.Direction, data []byte) testkit.Action {
 		c.mu.Lock()
 		defer c.mu.Unlock()
 		if l.Note == nil && w == testkit.Up {

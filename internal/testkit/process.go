@@ -56,9 +56,9 @@ func (p *Process) Output() string {
 	return string(text)
 }
 
-// Await calls ready until it returns nil. It returns ready's last error if the program exits or Patience elapses.
+// Await calls ready until it returns nil. It returns ready's last error if the program exits or Timeout elapses.
 func (p *Process) Await(ready func() error) error {
-	for end := time.Now().Add(Patience); ; {
+	for end := time.Now().Add(Timeout); ; {
 		err := ready()
 		if err == nil {
 			return nil
@@ -118,7 +118,7 @@ func (p *Process) pause(pid int) error {
 		return fmt.Errorf("process %d cannot be stopped: %w", pid, err)
 	}
 	p.stopped = append(p.stopped, pid)
-	for end := time.Now().Add(Patience); !isStopped(pid); time.Sleep(time.Millisecond) {
+	for end := time.Now().Add(Timeout); !isStopped(pid); time.Sleep(time.Millisecond) {
 		if time.Now().After(end) {
 			return fmt.Errorf("process %d does not stop", pid)
 		}

@@ -51,9 +51,9 @@ func TestProcess(t *testing.T) {
 	}
 }
 
-// A Stage runs its cleanups, and reports failures.
-func TestStage(t *testing.T) {
-	s := &Stage{}
+// A Standalone runs its cleanups, and reports failures.
+func TestStandalone(t *testing.T) {
+	s := &Standalone{}
 	var ended []int
 	err := s.Try(func() {
 		s.Cleanup(func() { ended = append(ended, 1) })

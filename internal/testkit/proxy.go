@@ -8,31 +8,31 @@ import (
 	"time"
 )
 
-// Way is a direction through a proxy.
-type Way int
+// Direction is a direction through a proxy.
+type Direction int
 
 const (
-	Up   Way = iota // from the client to the server
-	Down            // from the server to the client
+	Up   Direction = iota // from the client to the server
+	Down                  // from the server to the client
 )
 
-// Moment is the point of an exchange at which CutAt closes a connection.
-type Moment int
+// CutPoint is the point of an exchange at which CutAt closes a connection.
+type CutPoint int
 
 const (
-	BeforeRequest Moment = iota // the server never sees the next request
-	AfterRequest                // the server receives the request, but cannot respond
-	BeforeAnswer                // the server has responded, but the client never receives it
+	BeforeRequest  CutPoint = iota // the server never sees the next request
+	AfterRequest                   // the server receives the request, but cannot respond
+	BeforeResponse                 // the server has responded, but the client never receives it
 )
 
-// Fate is what a proxy does with a chunk of data.
-type Fate int
+// Action is what a proxy does with a chunk of data.
+type Action int
 
 const (
-	Pass Fate = iota // forward it
-	Lose             // drop it, and keep the connection
-	Cut              // drop it, and close the connection
-	Last             // forward it, then close the connection
+	Pass Action = iota // forward it
+	Drop               // drop it, and keep the connection
+	Cut                // drop it, and close the connection
+	Last               // forward it, then close the connection
 )
 
 // Proxy relays TCP connections to one server, and breaks them as a network would. It is safe for concurrent use.
@@ -44,7 +44,7 @@ type Proxy struct {
 
 	mu      sync.Mutex
 	read    Reader
-	inspect Looker
+	inspect Inspector
 	changed *sync.Cond
 	closed  bool
 	target  string
@@ -52,18 +52,18 @@ type Proxy struct {
 	blocked [2]bool
 	refuses bool
 	delay   time.Duration
-	cut     *Moment
+	cut     *CutPoint
 }
 
-// Looker is called for every chunk that passes through a proxy. It may block, and it decides the chunk's fate.
-type Looker func(l *Link, w Way, data []byte) Fate
+// Inspector is called for every chunk that passes through a proxy, and decides what happens to it. It may block.
+type Inspector func(l *Link, w Direction, data []byte) Action
 
-// Reader reads the next chunk for a Looker from a connection.
+// Reader reads the next chunk for an Inspector from a connection.
 type Reader func(from io.Reader) ([]byte, error)
 
 // Link is a pair of connections: from a client to the proxy, and from the proxy to the server.
 type Link struct {
-	Note           any // state of the Looker, which is called for both directions concurrently
+	Note           any // state of the Inspector, which is called for both directions concurrently
 	client, server net.Conn
 	blackholed     bool // guarded by Proxy.mu
 }
@@ -102,7 +102,7 @@ func StartProxy(t testing.TB, target string) *Proxy {
 
 // Watch calls inspect for every chunk that read returns, on connections accepted from now on. A nil read returns
 // whatever has arrived.
-func (p *Proxy) Watch(read Reader, inspect Looker) {
+func (p *Proxy) Watch(read Reader, inspect Inspector) {
 	if read == nil {
 		read = readAvailable
 	}
@@ -111,7 +111,7 @@ func (p *Proxy) Watch(read Reader, inspect Looker) {
 
 // Block starts or stops buffering the traffic in one direction. Buffered data is delivered late, as after a TCP
 // retransmission.
-func (p *Proxy) Block(w Way, on bool) { p.set(func() { p.blocked[w] = on }) }
+func (p *Proxy) Block(w Direction, on bool) { p.set(func() { p.blocked[w] = on }) }
 
 // Delay sets the latency that is added in each direction.
 func (p *Proxy) Delay(d time.Duration) { p.set(func() { p.delay = d }) }
@@ -119,8 +119,8 @@ func (p *Proxy) Delay(d time.Duration) { p.set(func() { p.delay = d }) }
 // Refuse sets whether the proxy closes new connections at once.
 func (p *Proxy) Refuse(on bool) { p.set(func() { p.refuses = on }) }
 
-// CutAt closes the next connection that reaches the moment.
-func (p *Proxy) CutAt(at Moment) { p.set(func() { p.cut = &at }) }
+// CutAt closes the next connection that reaches the given point.
+func (p *Proxy) CutAt(at CutPoint) { p.set(func() { p.cut = &at }) }
 
 // Redirect sends new connections to another server, and closes the existing ones.
 func (p *Proxy) Redirect(target string) {
@@ -207,18 +207,18 @@ type chunk struct {
 }
 
 // relay copies one direction until either side closes. Data that was read is delivered even if its sender is gone.
-func (p *Proxy) relay(l *Link, w Way, from, to net.Conn, read Reader, inspect Looker) {
+func (p *Proxy) relay(l *Link, w Direction, from, to net.Conn, read Reader, inspect Inspector) {
 	inFlight := make(chan chunk, 1<<10) // buffered, so that latency does not limit throughput
 	sent := make(chan struct{})
 	go func() {
 		defer close(sent)
 		for b := range inFlight {
 			time.Sleep(time.Until(b.due))
-			fate := Pass
+			action := Pass
 			if inspect != nil {
-				fate = inspect(l, w, b.data)
+				action = inspect(l, w, b.data)
 			}
-			if !p.send(l, w, from, to, b.data, fate) {
+			if !p.send(l, w, from, to, b.data, action) {
 				break
 			}
 		}
@@ -248,33 +248,33 @@ func readAvailable(from io.Reader) ([]byte, error) {
 	return buf[:n], err
 }
 
-// send waits until the direction is not blocked, applies the fate to data, and reports whether the connection stays
+// send waits until the direction is not blocked, applies the action to data, and reports whether the connection stays
 // open.
-func (p *Proxy) send(l *Link, w Way, from, to net.Conn, data []byte, fate Fate) bool {
+func (p *Proxy) send(l *Link, w Direction, from, to net.Conn, data []byte, action Action) bool {
 	p.mu.Lock()
 	for p.blocked[w] && !p.closed {
 		p.changed.Wait()
 	}
-	if c := p.cut; c != nil && (*c == BeforeAnswer) == (w == Down) {
+	if c := p.cut; c != nil && (*c == BeforeResponse) == (w == Down) {
 		p.cut = nil
-		fate = Cut
+		action = Cut
 		if *c == AfterRequest {
-			fate = Last
+			action = Last
 		}
 	}
 	if l.blackholed {
-		fate = Lose
+		action = Drop
 	}
 	p.mu.Unlock()
-	if fate == Last {
+	if action == Last {
 		from.Close() // Close first, or the response could get through.
 	}
-	if fate == Pass || fate == Last {
+	if action == Pass || action == Last {
 		if _, err := to.Write(data); err != nil {
 			return false
 		}
 	}
-	return fate == Pass || fate == Lose
+	return action == Pass || action == Drop
 }
 
 func (p *Proxy) drop(l *Link) {

@@ -72,7 +72,7 @@ func TestProxy(t *testing.T) {
 	}{
 		{"cut before the request", func(p *Proxy) { p.CutAt(BeforeRequest) }, 0, nil},
 		{"cut after the request", func(p *Proxy) { p.CutAt(AfterRequest) }, 1, nil},
-		{"cut before the response", func(p *Proxy) { p.CutAt(BeforeAnswer) }, 1, nil},
+		{"cut before the response", func(p *Proxy) { p.CutAt(BeforeResponse) }, 1, nil},
 		{"cut and refuse", func(p *Proxy) { p.Refuse(true); p.Cut() }, 0, func(p *Proxy) { p.Refuse(false) }},
 		{"requests blocked", func(p *Proxy) { p.Block(Up, true) }, 0, func(p *Proxy) { p.Cut(); p.Block(Up, false) }},
 		{"responses blocked", func(p *Proxy) { p.Block(Down, true) }, 1, func(p *Proxy) { p.Cut(); p.Block(Down, false) }},
@@ -108,7 +108,7 @@ func TestProxy(t *testing.T) {
 	}
 }
 
-// A Looker decides the fate of each chunk, and Redirect changes the target of new connections.
+// An Inspector decides what happens to each chunk, and Redirect changes the target of new connections.
 func TestWatch(t *testing.T) {
 	addr, lines := echo(t)
 	other, others := echo(t)
@@ -117,9 +117,9 @@ func TestWatch(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer p.Close()
-	p.Watch(nil, func(_ *Link, w Way, data []byte) Fate {
+	p.Watch(nil, func(_ *Link, w Direction, data []byte) Action {
 		if w == Up && string(data) == "lose\n" {
-			return Lose
+			return Drop
 		}
 		return Pass
 	})

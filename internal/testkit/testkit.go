@@ -7,15 +7,15 @@ import (
 	"time"
 )
 
-// Patience is the timeout for something that must happen. It is long because the machine may be busy.
-const Patience = time.Minute
+// Timeout is the timeout for something that must happen. It is long because the machine may be busy.
+const Timeout = time.Minute
 
-// Eventually polls f until it returns true. After Patience it fails the test, and names what it waited for.
+// Eventually polls f until it returns true. After Timeout it fails the test, and names what it waited for.
 func Eventually(t testing.TB, what string, f func() bool) {
 	t.Helper()
-	for end := time.Now().Add(Patience); !f(); time.Sleep(5 * time.Millisecond) {
+	for end := time.Now().Add(Timeout); !f(); time.Sleep(5 * time.Millisecond) {
 		if time.Now().After(end) {
-			t.Fatalf("not within %v: %s", Patience, what)
+			t.Fatalf("not within %v: %s", Timeout, what)
 		}
 	}
 }

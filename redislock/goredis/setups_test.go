@@ -180,7 +180,7 @@ func TestFinalErrors(t *testing.T) {
 		{goredis.New(clientAt(t, old), nil), pawl.ErrInvalid, "6.0.16 is too old"},
 		{goredis.New(hooked, &redislock.Options{Replicas: 1}), pawl.ErrInvalid, "hook"},
 	} {
-		ctx, cancel := context.WithTimeout(t.Context(), testkit.Patience)
+		ctx, cancel := context.WithTimeout(t.Context(), testkit.Timeout)
 		_, err := locksOver(t, c.d).With(pawl.Options{TTL: time.Hour}).Mutex("orders").Lock(ctx)
 		if !errors.Is(err, c.is) || !strings.Contains(err.Error(), c.says) || ctx.Err() != nil {
 			t.Errorf("got %v, want %v with %q", err, c.is, c.says)
@@ -363,7 +363,7 @@ func TestReleaseThatIsSentTwice(t *testing.T) {
 			d := open(t, network.Addr, o)
 			renewsAll(t, d, 1)
 			h := acquire(t, d, "orders").Hold
-			network.CutAt(testkit.BeforeAnswer)
+			network.CutAt(testkit.BeforeResponse)
 			if err := d.Release(t.Context(), h, driver.End{}); err != nil {
 				t.Error(err)
 			}
@@ -379,7 +379,7 @@ func TestNoUnsubscribe(t *testing.T) {
 	t.Parallel()
 	s := redistest.Start(t)
 	network := testkit.StartProxy(t, s.Addr)
-	network.Watch(nil, func(_ *testkit.Link, w testkit.Way, data []byte) testkit.Fate {
+	network.Watch(nil, func(_ *testkit.Link, w testkit.Direction, data []byte) testkit.Action {
 		if w == testkit.Up && bytes.Contains(data, []byte("UNSUBSCRIBE")) {
 			t.Errorf("sent %q", data)
 		}
@@ -528,7 +528,7 @@ func TestDocumentedACLWithShards(t *testing.T) {
 			t.Fatal(err)
 		}
 		for released := false; !released; {
-			msg, err := java.ReceiveTimeout(t.Context(), testkit.Patience)
+			msg, err := java.ReceiveTimeout(t.Context(), testkit.Timeout)
 			if err != nil {
 				t.Fatalf("the release was not published: %v; %s", err, s.Do("ACL", "LOG"))
 			}

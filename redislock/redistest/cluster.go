@@ -123,7 +123,7 @@ func (c *Cluster) Migrate(slot int, from, to *Server, between func()) {
 	}
 	between()
 	host, port, _ := net.SplitHostPort(to.Addr)
-	for end := time.Now().Add(testkit.Patience); ; {
+	for end := time.Now().Add(testkit.Timeout); ; {
 		msg, err := from.Command("CLUSTER", "GETKEYSINSLOT", n, "1")
 		keys, err2 := msg.AsStrSlice()
 		if err != nil || err2 != nil {

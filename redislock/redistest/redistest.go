@@ -181,7 +181,7 @@ func (s *Server) Command(args ...string) (rueidis.RedisMessage, error) {
 		return rueidis.RedisMessage{}, err
 	}
 	defer c.Close()
-	ctx, cancel := context.WithTimeout(s.t.Context(), testkit.Patience)
+	ctx, cancel := context.WithTimeout(s.t.Context(), testkit.Timeout)
 	defer cancel()
 	return c.Do(ctx, c.B().Arbitrary(args...).Build()).ToMessage()
 }

@@ -41,7 +41,7 @@ func (g *Gate) Arm() {
 	g.armed, g.Kept, g.Open = true, make(chan struct{}), make(chan bool)
 }
 
-func (g *Gate) look(_ *testkit.Link, w testkit.Way, data []byte) testkit.Fate {
+func (g *Gate) look(_ *testkit.Link, w testkit.Direction, data []byte) testkit.Action {
 	if w == testkit.Down {
 		return testkit.Pass
 	}

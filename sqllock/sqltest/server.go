@@ -140,7 +140,7 @@ func (s *Server) launch() error {
 		return err
 	}
 	defer db.Close()
-	for end := time.Now().Add(testkit.Patience); ; time.Sleep(100 * time.Millisecond) {
+	for end := time.Now().Add(testkit.Timeout); ; time.Sleep(100 * time.Millisecond) {
 		if err := s.spawn(); err != nil {
 			return err
 		}

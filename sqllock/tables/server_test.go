@@ -10,7 +10,7 @@ import (
 
 // postgres starts a server for an example.
 func postgres() (db *sql.DB, stop func()) {
-	s := &testkit.Stage{}
+	s := &testkit.Standalone{}
 	if err := s.Try(func() { db = sqltest.StartPostgres(s).DB() }); err != nil {
 		log.Fatal(err)
 	}

@@ -32,7 +32,7 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-func mustLaunch(t *testing.T, s *testkit.Stage, kinds ...string) []*backend {
+func mustLaunch(t *testing.T, s *testkit.Standalone, kinds ...string) []*backend {
 	t.Helper()
 	backends, err := launch(s, kinds, setup{}, func(string) {})
 	if err != nil {
@@ -52,7 +52,7 @@ func testPlan(t *testing.T) *bench.Plan {
 
 // TestClientsExclude checks that every measured client is a lock, across sessions and within one.
 func TestClientsExclude(t *testing.T) {
-	s := &testkit.Stage{}
+	s := &testkit.Standalone{}
 	t.Cleanup(s.Close) // when the parallel tests have ended
 	for _, st := range mustLaunch(t, s, "redis", "etcd", "zk", "mariadb", "postgres", "file") {
 		for _, target := range targets(st, nil) {
@@ -112,7 +112,7 @@ func TestClientsExclude(t *testing.T) {
 
 // TestFailuresAreShown checks that a failing client and a missing server are reported, and do not stop the others.
 func TestFailuresAreShown(t *testing.T) {
-	s := &testkit.Stage{}
+	s := &testkit.Standalone{}
 	defer s.Close()
 	p := testPlan(t)
 	st := mustLaunch(t, s, "redis")
@@ -159,7 +159,7 @@ func TestFailuresAreShown(t *testing.T) {
 
 // TestProfiles checks that a client gets its profiles, even with a slash in its name.
 func TestProfiles(t *testing.T) {
-	s := &testkit.Stage{}
+	s := &testkit.Standalone{}
 	defer s.Close()
 	p := testPlan(t)
 	p.Profile = t.TempDir()
@@ -202,7 +202,7 @@ func TestPageShowsLossesAndFailures(t *testing.T) {
 // only add time, so there is no upper bound.
 func TestMeterCountsRoundTrips(t *testing.T) {
 	t.Parallel()
-	s := &testkit.Stage{}
+	s := &testkit.Standalone{}
 	defer s.Close()
 	n, err := startNetwork(s, []string{"redis"}, defaultDelay, func(string) {})
 	if err != nil {

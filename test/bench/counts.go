@@ -69,7 +69,7 @@ var countTargets = []struct {
 
 // checkCounts counts requests and goroutines on all backends, and fails if a count is above its target.
 func checkCounts(ctx context.Context, p *bench.Plan, kinds []string, say func(string)) ([]bench.Result, error) {
-	s := &testkit.Stage{}
+	s := &testkit.Standalone{}
 	defer s.Close()
 	backends, err := launch(s, kinds, setup{durable: true, quorum: 3, maxTTL: shortTTL}, say)
 	if err != nil {

@@ -88,7 +88,7 @@ func growth(ctx context.Context, p *bench.Plan, dir string, quick bool, say func
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return nil, err
 	}
-	s := &testkit.Stage{}
+	s := &testkit.Standalone{}
 	defer s.Close()
 	backends, err := launch(s, []string{"redis"}, setup{}, say)
 	if err != nil {

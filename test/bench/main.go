@@ -159,7 +159,7 @@ func (o *options) run(ctx context.Context) error {
 
 // printLoopback measures the loopback cases that the flags select, and prints the results.
 func (o *options) printLoopback(ctx context.Context, p *bench.Plan, say func(string)) ([]bench.Result, error) {
-	s := &testkit.Stage{}
+	s := &testkit.Standalone{}
 	defer s.Close()
 	p.Cases = casesNamed(list(cmp.Or(o.cases, "hot-1,held")))
 	backends, err := launch(s, o.kinds("redis"), setup{durable: true, delay: o.far}, say)

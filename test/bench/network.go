@@ -42,7 +42,7 @@ type row struct {
 
 // startNetwork starts the backends of those kinds that have servers. They do not sync to disk, so that only round trips
 // take time.
-func startNetwork(s *testkit.Stage, kinds []string, delay time.Duration, say func(string)) (*network, error) {
+func startNetwork(s *testkit.Standalone, kinds []string, delay time.Duration, say func(string)) (*network, error) {
 	kinds = slices.DeleteFunc(slices.Clone(kinds), func(kind string) bool { return kind == "file" || kind == "mem" })
 	backends, err := launch(s, kinds, setup{delay: delay, quorum: 3}, say)
 	return &network{backends, 2 * delay, say}, err
@@ -128,7 +128,7 @@ func printRows(w io.Writer, rows []*row) error {
 
 // printRoundTrips measures what the flags select and prints it.
 func (o *options) printRoundTrips(ctx context.Context, w io.Writer, say func(string)) error {
-	s := &testkit.Stage{}
+	s := &testkit.Standalone{}
 	defer s.Close()
 	n, err := startNetwork(s, o.kinds("all"), o.delay, say)
 	if err != nil {

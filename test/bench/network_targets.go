@@ -59,7 +59,7 @@ func (r *row) misses(name string) (target float64, missed bool) {
 // A busy machine can only add time. So a miss is measured again with a longer delay, of which the machine's part is a
 // smaller fraction. A real extra round trip shows at every delay.
 func checkRoundTrips(ctx context.Context, w io.Writer, kinds []string, say func(string)) error {
-	s := &testkit.Stage{}
+	s := &testkit.Standalone{}
 	defer s.Close()
 	n, err := startNetwork(s, kinds, defaultDelay, say)
 	if err != nil {

@@ -76,7 +76,7 @@ func writePage(ctx context.Context, plan *bench.Plan, kinds []string, path strin
 
 func (r *report) measure(ctx context.Context, plan *bench.Plan, kinds []string) error {
 	// Redlock starts first, so that its members may vote by the time that they are needed.
-	early := &testkit.Stage{}
+	early := &testkit.Standalone{}
 	defer early.Close()
 	var redlock []*backend
 	if slices.Contains(kinds, "redlock") {
@@ -89,7 +89,7 @@ func (r *report) measure(ctx context.Context, plan *bench.Plan, kinds []string) 
 		return err
 	}
 	for _, kind := range kinds { // One at a time, so that they do not compete for the machine.
-		s := &testkit.Stage{}
+		s := &testkit.Standalone{}
 		started, err := redlock, error(nil)
 		if kind != "redlock" {
 			started, err = launch(s, []string{kind}, setup{durable: true}, plan.Progress)
@@ -105,7 +105,7 @@ func (r *report) measure(ctx context.Context, plan *bench.Plan, kinds []string) 
 }
 
 func (r *report) measureRoundTrips(ctx context.Context, kinds []string, say func(string)) error {
-	s := &testkit.Stage{}
+	s := &testkit.Standalone{}
 	defer s.Close()
 	n, err := startNetwork(s, kinds, defaultDelay, say)
 	if err != nil {

@@ -41,10 +41,10 @@ type setup struct {
 // starters start a backend of each kind.
 var starters = []struct {
 	kind, title string
-	start       func(*testkit.Stage, setup) *backend
+	start       func(*testkit.Standalone, setup) *backend
 }{
-	{"redis", "Redis", func(s *testkit.Stage, _ setup) *backend { return startRedis(s, "redis", 1) }},
-	{"redlock", "Redlock", func(s *testkit.Stage, set setup) *backend {
+	{"redis", "Redis", func(s *testkit.Standalone, _ setup) *backend { return startRedis(s, "redis", 1) }},
+	{"redlock", "Redlock", func(s *testkit.Standalone, set setup) *backend {
 		b := startRedis(s, "redlock", cmp.Or(set.quorum, 5))
 		if set.maxTTL > 0 {
 			b.url += "?max_ttl=" + set.maxTTL.String()
@@ -53,7 +53,7 @@ var starters = []struct {
 		b.readyAt = time.Now().Add(cmp.Or(set.maxTTL, bench.DefaultTTL) + 3*time.Second)
 		return b
 	}},
-	{"postgres", "PostgreSQL", func(s *testkit.Stage, set setup) *backend {
+	{"postgres", "PostgreSQL", func(s *testkit.Standalone, set setup) *backend {
 		args := []string{"-c", "max_connections=1200", "-c", "shared_preload_libraries=pg_stat_statements"}
 		if set.durable {
 			args = append(args, "-c", "fsync=on")
@@ -64,17 +64,17 @@ var starters = []struct {
 		}
 		return sqlBackend(p)
 	}},
-	{"mariadb", "MariaDB", func(s *testkit.Stage, set setup) *backend {
+	{"mariadb", "MariaDB", func(s *testkit.Standalone, set setup) *backend {
 		return sqlBackend(sqltest.StartMariaDB(s, set.mysqlArgs()...))
 	}},
-	{"mysql-8.4", "MySQL", func(s *testkit.Stage, set setup) *backend {
+	{"mysql-8.4", "MySQL", func(s *testkit.Standalone, set setup) *backend {
 		return sqlBackend(sqltest.StartMySQL(s, set.mysqlArgs()...))
 	}},
-	{"etcd", "etcd", func(s *testkit.Stage, set setup) *backend {
+	{"etcd", "etcd", func(s *testkit.Standalone, set setup) *backend {
 		c := etcdtest.Start(s, etcdtest.Options{Durable: set.durable})
 		return &backend{url: c.URL, hosts: []string{c.Members[0].Addr}}
 	}},
-	{"zk", "ZooKeeper", func(s *testkit.Stage, set setup) *backend {
+	{"zk", "ZooKeeper", func(s *testkit.Standalone, set setup) *backend {
 		config := zktest.Config{Sync: set.durable}
 		if set.durable { // The defaults of zktest favour a quick start over throughput.
 			config.Java = []string{"-Xmx1g", "-XX:TieredStopAtLevel=4", "-Dzookeeper.preAllocSize=65536"}
@@ -82,7 +82,7 @@ var starters = []struct {
 		z := zktest.Start(s, config)
 		return &backend{url: "zk://" + z.Addr, hosts: []string{z.Addr}}
 	}},
-	{"file", "files", func(s *testkit.Stage, _ setup) *backend {
+	{"file", "files", func(s *testkit.Standalone, _ setup) *backend {
 		dir, err := os.MkdirTemp("", "pawl-bench-")
 		if err != nil {
 			s.Fatal(err)
@@ -90,7 +90,7 @@ var starters = []struct {
 		s.Cleanup(func() { os.RemoveAll(dir) })
 		return &backend{url: "file://" + filepath.Join(dir, "locks")}
 	}},
-	{"mem", "memory", func(*testkit.Stage, setup) *backend { return &backend{url: "mem:"} }},
+	{"mem", "memory", func(*testkit.Standalone, setup) *backend { return &backend{url: "mem:"} }},
 }
 
 func (set setup) mysqlArgs() []string {
@@ -104,7 +104,7 @@ func sqlBackend(s *sqltest.Server) *backend {
 	return &backend{url: s.URL, hosts: []string{s.Addr}, sqlDriver: s.Driver, dsn: s.DSN}
 }
 
-func startRedis(s *testkit.Stage, scheme string, n int) *backend {
+func startRedis(s *testkit.Standalone, scheme string, n int) *backend {
 	b := &backend{}
 	for range n {
 		b.hosts = append(b.hosts, redistest.Start(s).Addr)
@@ -114,7 +114,7 @@ func startRedis(s *testkit.Stage, scheme string, n int) *backend {
 }
 
 // launch starts the backends of those kinds. They end with s.
-func launch(s *testkit.Stage, kinds []string, set setup, say func(string)) ([]*backend, error) {
+func launch(s *testkit.Standalone, kinds []string, set setup, say func(string)) ([]*backend, error) {
 	var all []*backend
 	for _, st := range starters {
 		if !slices.Contains(kinds, st.kind) {
@@ -137,7 +137,7 @@ func launch(s *testkit.Stage, kinds []string, set setup, say func(string)) ([]*b
 }
 
 // addRelays makes clients reach each server through a relay.
-func (b *backend) addRelays(s *testkit.Stage, delay time.Duration) {
+func (b *backend) addRelays(s *testkit.Standalone, delay time.Duration) {
 	var replacements []string
 	for i, host := range b.hosts {
 		relay := testkit.StartProxy(s, host)

@@ -35,7 +35,7 @@ type response struct {
 const (
 	longTTL = 2 * time.Minute // no lease expires during a test
 	// timeout bounds every wait. It is below longTTL, so a waiter that misses a release fails.
-	timeout = testkit.Patience
+	timeout = testkit.Timeout
 	// moment is how long a test watches for something that must not happen.
 	moment = 100 * time.Millisecond
 )

@@ -84,7 +84,7 @@ var faults = []fault{
 		inject: func(_ *experiment, c *process, s step) {
 			for end := time.Now().Add(s.For); time.Now().Before(end); s.Pick++ {
 				for _, p := range c.proxies {
-					p.CutAt(testkit.Moment(s.Pick % 3))
+					p.CutAt(testkit.CutPoint(s.Pick % 3))
 				}
 				time.Sleep(20 * time.Millisecond)
 			}

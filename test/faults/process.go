@@ -128,7 +128,7 @@ func (c *process) freeze() {
 }
 
 // block holds back the client's traffic in the given directions for the time d.
-func (c *process) block(d time.Duration, ways ...testkit.Way) {
+func (c *process) block(d time.Duration, ways ...testkit.Direction) {
 	for _, p := range c.proxies {
 		for _, w := range ways {
 			p.Block(w, true)

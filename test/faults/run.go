@@ -46,14 +46,14 @@ func runPlan(plan []trial, out string, parallel int) (all []result, err error) {
 // A deployment is a set of servers that is started on first use.
 type deployment struct {
 	start   startFunc
-	stage   *testkit.Stage
+	stage   *testkit.Standalone
 	servers *servers
 }
 
 // run runs one trial and returns its history.
 func (d *deployment) run(b backend, t trial, dir string) (records []record, err error) {
 	if d.stage == nil {
-		d.stage = &testkit.Stage{}
+		d.stage = &testkit.Standalone{}
 		if err := d.stage.Try(func() { d.servers = d.start(d.stage) }); err != nil {
 			return nil, err
 		}

@@ -55,7 +55,7 @@ func startDirectory(t testing.TB) *servers {
 	}}
 }
 
-// tempDir stands in for t.TempDir, which testkit.Stage lacks.
+// tempDir stands in for t.TempDir, which testkit.Standalone lacks.
 func tempDir(t testing.TB) string {
 	dir, err := os.MkdirTemp("", "pawl-faults-")
 	if err != nil {

@@ -29,7 +29,7 @@ func (s *silencer) silence(seed uint64, d time.Duration) {
 	time.Sleep(d)
 }
 
-func (s *silencer) inspect(l *testkit.Link, w testkit.Way, _ []byte) testkit.Fate {
+func (s *silencer) inspect(l *testkit.Link, w testkit.Direction, _ []byte) testkit.Action {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.rand == nil {
@@ -39,7 +39,7 @@ func (s *silencer) inspect(l *testkit.Link, w testkit.Way, _ []byte) testkit.Fat
 		s.left[l] = 1 + s.rand.IntN(4)
 	}
 	if s.left[l] == 0 {
-		return testkit.Lose
+		return testkit.Drop
 	}
 	if w == testkit.Up {
 		s.left[l]--

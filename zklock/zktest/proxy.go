@@ -79,7 +79,7 @@ func readFrame(from io.Reader) ([]byte, error) {
 	return frame, err
 }
 
-func (p *Proxy) inspect(l *testkit.Link, w testkit.Way, data []byte) testkit.Fate {
+func (p *Proxy) inspect(l *testkit.Link, w testkit.Direction, data []byte) testkit.Action {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if l.Note == nil {
@@ -94,7 +94,7 @@ func (p *Proxy) inspect(l *testkit.Link, w testkit.Way, data []byte) testkit.Fat
 		return testkit.Cut
 	}
 	if p.hole {
-		return testkit.Lose
+		return testkit.Drop
 	}
 	return testkit.Pass
 }

@@ -21,7 +21,7 @@ import (
 func metered(t *testing.T, c *etcdtest.Cluster) (driver.Driver, func() int64) {
 	var n atomic.Int64
 	p := testkit.StartProxy(t, c.Members[0].Addr)
-	p.Watch(nil, func(_ *testkit.Link, _ testkit.Way, data []byte) testkit.Fate {
+	p.Watch(nil, func(_ *testkit.Link, _ testkit.Direction, data []byte) testkit.Action {
 		n.Add(int64(len(data)))
 		return testkit.Pass
 	})

@@ -55,7 +55,7 @@ func testGrowth(t *testing.T, s product) {
 
 	var received atomic.Int64
 	proxy := testkit.StartProxy(t, s.Addr)
-	proxy.Watch(nil, func(_ *testkit.Link, w testkit.Way, data []byte) testkit.Fate {
+	proxy.Watch(nil, func(_ *testkit.Link, w testkit.Direction, data []byte) testkit.Action {
 		if w == testkit.Down {
 			received.Add(int64(len(data)))
 		}

@@ -76,7 +76,7 @@ type host struct {
 func newHost(t *testing.T, server string) *host {
 	h := &host{Proxy: testkit.StartProxy(t, server)}
 	h.remaining.Store(1 << 40)
-	h.Watch(nil, func(_ *testkit.Link, w testkit.Way, _ []byte) testkit.Fate {
+	h.Watch(nil, func(_ *testkit.Link, w testkit.Direction, _ []byte) testkit.Action {
 		if w == testkit.Up && h.remaining.Add(-1) < 0 {
 			<-t.Context().Done()
 			return testkit.Cut
