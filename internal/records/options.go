@@ -1,0 +1,41 @@
+package records
+
+import (
+	"log/slog"
+	"time"
+)
+
+// The defaults of [Options].
+const (
+	DefaultSkew      = 5 * time.Second
+	DefaultPoll      = time.Second
+	DefaultRetention = 15 * time.Minute
+)
+
+// Options configure a Driver. The zero value of each field is its default.
+type Options struct {
+	// Backend begins the driver's own error messages and warnings: "kubelock".
+	Backend string
+
+	// Prefix is put before every name. A Store with a key prefix of its own does not need it.
+	Prefix string
+
+	// Skew is how far the clocks of the backend's servers may differ. If it is negative, no decision uses their
+	// timestamps: only a process that observes a dead holder for a whole TTL gets its lock, and nothing is cleaned up.
+	Skew time.Duration
+
+	// Poll is how often a waiter reads a record that it cannot watch.
+	Poll time.Duration
+
+	// Retention is how long an unused record stays before cleanup deletes it. It must exceed the time for which a
+	// request can be in flight, and is raised to at least twice Skew. If it is negative, there is no automatic cleanup.
+	Retention time.Duration
+
+	// MaxSize is the largest record that the Store accepts, in bytes. The driver derives its driver.Limits from it. The
+	// default is 1 MiB.
+	MaxSize int
+
+	// Logger receives warnings: cleanup is not permitted, or the backend's clocks contradict each other. The default is
+	// slog.Default.
+	Logger *slog.Logger
+}
