@@ -6,6 +6,7 @@
 //	go run . -round-trips -backend redis      round trips, through a relay that delays all traffic
 //	go run . -counts                          requests and round trips on every backend; fails above a target
 //	go run . -peers ../../docs/benchmarks.md  writes that page, in under ten minutes
+//	go run . -scale -backend etcd,file        cost per lease and per fair waiter, among few and among many
 //	go run . -growth DIR                      charts of cost against load
 //
 // Each loopback round runs in new processes, and the rounds of all clients are interleaved, so that a busy moment of
@@ -41,6 +42,7 @@ type options struct {
 	profile, json             string
 	peers, growth             string
 	counts, quick, roundTrips bool
+	scale                     bool
 }
 
 func main() {
@@ -59,6 +61,7 @@ func main() {
 	flag.StringVar(&o.json, "json", "", "write the results of the loopback cases to this file as JSON")
 	flag.StringVar(&o.peers, "peers", "", "measure everything and write the page to this file; - prints it")
 	flag.BoolVar(&o.counts, "counts", false, "count requests and round trips, and fail if one misses its target")
+	flag.BoolVar(&o.scale, "scale", false, "compare the cost per lease and per fair waiter among few and among many")
 	flag.StringVar(&o.growth, "growth", "",
 		"measure cost against load, and write charts and growth.md to this directory")
 	flag.BoolVar(&o.quick, "quick", false, "with -peers and -growth: one round only")
@@ -140,6 +143,8 @@ func (o *options) run(ctx context.Context) error {
 	case o.counts:
 		results, err = checkCounts(ctx, p, o.kinds("all"), say)
 		err = errors.Join(err, checkRoundTrips(ctx, os.Stdout, o.kinds("all"), say))
+	case o.scale:
+		err = printScale(ctx, os.Stdout, o.kinds("redis"), say)
 	case o.growth != "":
 		results, err = growth(ctx, p, o.growth, o.quick, say)
 	case o.peers != "":
