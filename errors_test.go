@@ -176,3 +176,29 @@ func TestOnceAfterALostResponse(t *testing.T) {
 		})
 	}
 }
+
+// A TryLock that got no response is unavailable, whatever a Lock beside it has learned meanwhile.
+func TestTimedOutTryIsNotHeld(t *testing.T) {
+	for after := 100 * time.Millisecond; after < 2*time.Second; after += 200 * time.Millisecond {
+		synctest.Test(t, func(t *testing.T) {
+			backend := memlock.New()
+			other := pawl.New(testkit.WithFault(backend, func(ctx context.Context, c testkit.Call) error { return c.Send(ctx) }))
+			defer other.Close()
+			if _, err := other.FairMutex("x").Lock(t.Context()); err != nil {
+				t.Fatal(err)
+			}
+			locks := pawl.New(testkit.WithFault(backend, func(ctx context.Context, c testkit.Call) error {
+				if !c.Request.Wait {
+					return silent(ctx, c)
+				}
+				return c.Send(ctx)
+			}))
+			defer locks.Close()
+			time.AfterFunc(after, func() { locks.FairMutex("x").Do(t.Context(), nothing) })
+			_, err := locks.FairMutex("x").TryLock(t.Context())
+			if status(err) != 503 {
+				t.Errorf("beside a Lock that began after %v: %v", after, err)
+			}
+		})
+	}
+}
