@@ -32,6 +32,43 @@ func (t *timing) add(ns []int64) {
 	}
 }
 
+// merged returns the times of all timings.
+func merged(timings []*timing) *hdrhistogram.Histogram {
+	times := newTimes()
+	for _, t := range timings {
+		times.Merge(t.times)
+	}
+	return times
+}
+
+// loop repeats step as goroutine i, and records the cycles that end between first and last, in nanoseconds after begin.
+// It returns their number, when the last of all its cycles ended, and an error that came before last.
+func (t *timing) loop(ctx context.Context, step stepFunc, i int, begin time.Time, first, last int64) (count, was int64,
+	err error) {
+	buf := make([]int64, 0, 64)
+	defer func() { t.add(buf) }()
+	was = int64(time.Since(begin))
+	for round := 0; ; round++ {
+		done, err := step(ctx, i, round)
+		is := int64(time.Since(begin))
+		if is >= last {
+			return count, was, nil
+		}
+		if err != nil {
+			return count, was, err
+		}
+		if is >= first {
+			count += int64(done)
+			buf = append(buf, is-was)
+			if len(buf) == cap(buf) {
+				t.add(buf)
+				buf = buf[:0]
+			}
+		}
+		was = is
+	}
+}
+
 // run lets goroutines lock and unlock from At on. What ends within For after the Warmup counts.
 func (w *client) run(o request) (*cycles, error) {
 	n := o.N
@@ -55,47 +92,18 @@ func (w *client) run(o request) (*cycles, error) {
 	for i := range n {
 		t := timings[i%len(timings)]
 		wg.Go(func() {
-			buf := make([]int64, 0, 64)
-			var count int64
-			was := int64(time.Since(begin))
-			for round := 0; ; round++ {
-				done, err := step(ctx, i, round)
-				is := int64(time.Since(begin))
-				if is >= last || err != nil {
-					if is < last {
-						why := err // &err would cost each cycle an allocation
-						failed.CompareAndSwap(nil, &why)
-						stop()
-					}
-					break
-				}
-				if is >= first {
-					count += int64(done)
-					buf = append(buf, is-was)
-					if len(buf) == cap(buf) {
-						t.add(buf)
-						buf = buf[:0]
-					}
-				}
-				was = is
+			count, was, err := t.loop(ctx, step, i, begin, first, last)
+			if err != nil {
+				failed.CompareAndSwap(nil, &err)
+				stop()
 			}
-			t.add(buf)
 			a.Counts[i] = count
 			for p := pending.Load(); last-was > p && !pending.CompareAndSwap(p, last-was); p = pending.Load() {
 			}
 		})
 	}
 	// The time is over by this goroutine's clock, whether or not those that cannot be cancelled return.
-	until := func(at int64) bool {
-		timer := time.NewTimer(time.Duration(at) - time.Since(begin))
-		defer timer.Stop()
-		select {
-		case <-timer.C:
-			return true
-		case <-ctx.Done(): // somebody failed
-			return false
-		}
-	}
+	until := func(at int64) bool { return pause(ctx, time.Duration(at)-time.Since(begin)) == nil }
 	var cpu0, calls0 int64
 	ok := until(first)
 	if ok {
@@ -115,6 +123,22 @@ func (w *client) run(o request) (*cycles, error) {
 	a.Seconds = o.For.Seconds()
 	w.conn.Send(response{Ended: true})
 	stop()
+	if err := w.await(&wg, o.Timeout); err != nil {
+		return nil, err
+	}
+	if e := failed.Load(); e != nil {
+		return nil, *e
+	}
+	if !ok {
+		return nil, errors.New("the run was cut short")
+	}
+	a.Times = merged(timings).Export()
+	a.Pending = pending.Load()
+	return a, nil
+}
+
+// await waits for the goroutines of a run that was stopped.
+func (w *client) await(wg *sync.WaitGroup, timeout time.Duration) error {
 	all := make(chan struct{})
 	go func() { wg.Wait(); close(all) }()
 	select {
@@ -123,27 +147,18 @@ func (w *client) run(o request) (*cycles, error) {
 		w.session.Close() // wakes clients that take no context
 		select {
 		case <-all:
-		case <-time.After(o.Timeout):
-			return nil, errors.New("goroutines still wait for the lock after its client was closed")
+		case <-time.After(timeout):
+			return errors.New("goroutines still wait for the lock after its client was closed")
 		}
 	}
-	if e := failed.Load(); e != nil {
-		return nil, *e
-	}
-	if !ok {
-		return nil, errors.New("the run was cut short")
-	}
-	times := newTimes()
-	for _, t := range timings {
-		times.Merge(t.times)
-	}
-	a.Times = times.Export()
-	a.Pending = pending.Load()
-	return a, nil
+	return nil
 }
 
-// step is one cycle of goroutine i, or of all keys at once; it returns how many that were.
-func (w *client) step(o request) func(ctx context.Context, i, round int) (int, error) {
+// stepFunc is one cycle of goroutine i, or of all keys at once; it returns how many that were.
+type stepFunc func(ctx context.Context, i, round int) (int, error)
+
+// step returns the cycle that a request measures.
+func (w *client) step(o request) stepFunc {
 	s, c := w.session, w.c
 	key := func(i, round int) string {
 		if c.Keys > 0 {

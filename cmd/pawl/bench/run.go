@@ -18,51 +18,8 @@ func (p *Plan) Run(ctx context.Context) ([]Result, error) {
 	lost := p.reach(ctx)
 	var all []Result
 	for _, c := range p.Cases {
-		type entrant struct {
-			runner
-			rounds []sample
-			err    error
-		}
-		var es []*entrant
-		for _, t := range p.Targets {
-			if !slices.Contains(t.Skip, c.Name) {
-				es = append(es, &entrant{runner: runner{Plan: p, t: t, c: c}})
-			}
-		}
-		for _, e := range es {
-			if e.err = lost[targetKey(e.t)]; e.err != nil {
-				e.count = uncounted{}
-				continue
-			}
-			var err error
-			if e.count, err = newCounter(ctx, e.t, p.Timeout); err != nil {
-				p.note("%s: its counters cannot be read, so commands are not counted: %v", e.t.Backend, err)
-				e.count = uncounted{}
-			}
-		}
-		for round := range p.Rounds {
-			// Rotate the clients, so that one's leftovers do not always slow down the same other one.
-			for i := range es {
-				e := es[(i+round)%len(es)]
-				if e.err != nil || ctx.Err() != nil {
-					continue
-				}
-				p.progress("%s, round %d of %d: %s, %s", c.Name, round+1, p.Rounds, e.t.Backend, e.t.Client)
-				// A key of its own for each round: a client may never release what a canceled request acquired.
-				e.key = fmt.Sprintf("bench:%s:%s:%d:%d", id, c.Name, (i+round)%len(es), round)
-				s, err := e.measure(ctx)
-				switch {
-				case ctx.Err() != nil:
-				case err != nil:
-					e.err = err
-					if !errors.Is(err, ErrNone) {
-						p.note("%s: %s, %s: failed: %v", c.Name, e.t.Backend, e.t.Client, err)
-					}
-				default:
-					e.rounds = append(e.rounds, s)
-				}
-			}
-		}
+		es := p.entrants(ctx, c, lost)
+		p.runRounds(ctx, id, c, es)
 		for n, e := range es {
 			if p.Profile != "" && c.Kind == Cycles && e.err == nil && ctx.Err() == nil {
 				p.progress("%s: profiles of %s, %s", c.Name, e.t.Backend, e.t.Client)
@@ -90,6 +47,62 @@ func (p *Plan) Run(ctx context.Context) ([]Result, error) {
 		}
 	}
 	return all, nil
+}
+
+// entrant is one client in one case, with its results so far.
+type entrant struct {
+	runner
+	rounds []sample
+	err    error
+}
+
+// entrants returns the clients that take part in c. lost has the errors of those that cannot connect.
+func (p *Plan) entrants(ctx context.Context, c Case, lost map[[2]string]error) []*entrant {
+	var es []*entrant
+	for _, t := range p.Targets {
+		if !slices.Contains(t.Skip, c.Name) {
+			es = append(es, &entrant{runner: runner{Plan: p, t: t, c: c}})
+		}
+	}
+	for _, e := range es {
+		if e.err = lost[targetKey(e.t)]; e.err != nil {
+			e.count = uncounted{}
+			continue
+		}
+		var err error
+		if e.count, err = newCounter(ctx, e.t, p.Timeout); err != nil {
+			p.note("%s: its counters cannot be read, so commands are not counted: %v", e.t.Backend, err)
+			e.count = uncounted{}
+		}
+	}
+	return es
+}
+
+// runRounds measures all rounds of c, with the clients interleaved. id makes the keys of this run unique.
+func (p *Plan) runRounds(ctx context.Context, id string, c Case, es []*entrant) {
+	for round := range p.Rounds {
+		// Rotate the clients, so that one's leftovers do not always slow down the same other one.
+		for i := range es {
+			e := es[(i+round)%len(es)]
+			if e.err != nil || ctx.Err() != nil {
+				continue
+			}
+			p.progress("%s, round %d of %d: %s, %s", c.Name, round+1, p.Rounds, e.t.Backend, e.t.Client)
+			// A key of its own for each round: a client may never release what a canceled request acquired.
+			e.key = fmt.Sprintf("bench:%s:%s:%d:%d", id, c.Name, (i+round)%len(es), round)
+			s, err := e.measure(ctx)
+			switch {
+			case ctx.Err() != nil:
+			case err != nil:
+				e.err = err
+				if !errors.Is(err, ErrNone) {
+					p.note("%s: %s, %s: failed: %v", c.Name, e.t.Backend, e.t.Client, err)
+				}
+			default:
+				e.rounds = append(e.rounds, s)
+			}
+		}
+	}
 }
 
 // fileName is text with a "-" for each character that some system does not allow in a file's name, or that a shell

@@ -111,11 +111,8 @@ func (r *runner) cycles(ctx context.Context, profile string, block bool) (sample
 	if err != nil {
 		return nil, err
 	}
-	times := newTimes()
-	var counts, shares []float64
-	var total, used, calls, pending float64
-	s := sample{}
-	for i, w := range ws {
+	var results []*cycles
+	for _, w := range ws {
 		a, err := w.read(ctx, r.Warmup+r.length())
 		if err == nil && a.Ended {
 			a, err = w.read(ctx, 0)
@@ -123,7 +120,18 @@ func (r *runner) cycles(ctx context.Context, profile string, block bool) (sample
 		if err != nil {
 			return nil, err
 		}
-		c := a.Cycle
+		results = append(results, a.Cycle)
+	}
+	return r.summarize(results, before, after), nil
+}
+
+// summarize combines the results of all processes with the backend's counters before and after the round.
+func (r *runner) summarize(results []*cycles, before, after counts) sample {
+	times := newTimes()
+	var counts, shares []float64
+	var total, used, calls, pending float64
+	s := sample{}
+	for i, c := range results {
 		times.Merge(hdrhistogram.Import(c.Times))
 		sum := 0.0
 		for _, n := range c.Counts {
@@ -147,13 +155,26 @@ func (r *runner) cycles(ctx context.Context, profile string, block bool) (sample
 	s["cycles_per_s"] = total / r.length().Seconds()
 	if total == 0 { // which is a result
 		s["max_us"], s["starved"] = pending/1e3, float64(len(counts))
-		return s, nil
+		return s
 	}
 	s["p50_us"] = float64(times.ValueAtQuantile(50)) / 1e3
 	s["p99_us"] = float64(times.ValueAtQuantile(99)) / 1e3
 	s["p999_us"] = float64(times.ValueAtQuantile(99.9)) / 1e3
 	s["mean_us"] = times.Mean() / 1e3
 	s["max_us"] = max(float64(times.Max()), pending) / 1e3 // a cycle that has not even ended is no shorter
+	r.fairness(s, counts, shares, total)
+	if used >= 0 {
+		s["client_cpu_us_per_cycle"] = used / 1e3 / total
+	}
+	r.counted(s, before, after, total)
+	if _, ok := s["commands_per_cycle"]; !ok && calls >= 0 {
+		s["commands_per_cycle"] = calls / total
+	}
+	return s
+}
+
+// fairness enters how evenly the cycles were spread over the goroutines (counts) and the processes (shares).
+func (r *runner) fairness(s sample, counts, shares []float64, total float64) {
 	if len(counts) > 1 && !r.c.Own {
 		s["jain"] = jain(counts)
 		s["starved"] = 0
@@ -171,14 +192,6 @@ func (r *runner) cycles(ctx context.Context, profile string, block bool) (sample
 		}
 		s["lowest_share"], s["highest_share"] = low/total, high/total
 	}
-	if used >= 0 {
-		s["client_cpu_us_per_cycle"] = used / 1e3 / total
-	}
-	r.counted(s, before, after, total)
-	if _, ok := s["commands_per_cycle"]; !ok && calls >= 0 {
-		s["commands_per_cycle"] = calls / total
-	}
-	return s, nil
 }
 
 // jain returns the fairness index of Jain, Chiu and Hawe (1984): 1 is equal, 1/n is one for all.

@@ -226,18 +226,31 @@ func (o *options) run(cmd *cobra.Command) (err error) {
 		return exit(code, "%w: what is above was done until then", cut)
 	}
 	if o.compare != "" {
-		out := cmd.OutOrStdout()
-		if o.json {
-			out = stderr
-		}
-		worse, err := bench.Compare(out, old, rs, o.tolerance)
-		if err != nil {
-			return exit(console.Internal, "%w", err)
-		}
-		if len(worse) > 0 {
-			return exit(codeWorse, "worse by more than %.0f %%: %s", 100*o.tolerance, strings.Join(worse, "; "))
+		if err := o.compareWith(cmd, old, rs); err != nil {
+			return err
 		}
 	}
+	return failures(rs)
+}
+
+// compareWith prints rs beside the old results, and fails if one is worse than the tolerance allows.
+func (o *options) compareWith(cmd *cobra.Command, old, rs []bench.Result) error {
+	out := cmd.OutOrStdout()
+	if o.json {
+		out = cmd.ErrOrStderr()
+	}
+	worse, err := bench.Compare(out, old, rs, o.tolerance)
+	if err != nil {
+		return exit(console.Internal, "%w", err)
+	}
+	if len(worse) > 0 {
+		return exit(codeWorse, "worse by more than %.0f %%: %s", 100*o.tolerance, strings.Join(worse, "; "))
+	}
+	return nil
+}
+
+// failures returns an error that names each backend that could not be measured, or nil.
+func failures(rs []bench.Result) error {
 	failed := map[string]string{}
 	for _, r := range rs {
 		if r.Error != "" {

@@ -116,7 +116,14 @@ func (j *job) attempt(st *status, started **process.Process) error {
 			offer: j.offer(id, j.mode(), t.Hold, t)}
 		return j.runCommand(st, started, s, backend.Kind(url), func(bool, driver.Instant) error { return nil })
 	}
+	return j.acquireAndRun(st, started, signals, id, begin)
+}
 
+// acquireAndRun connects to the backend, waits for the lock and runs the command. id identifies the backend to nested
+// runs, and begin is when the wait began.
+func (j *job) acquireAndRun(st *status, started **process.Process, signals chan os.Signal, id string,
+	begin driver.Instant) error {
+	url := j.target.url
 	ctx, cancel := context.WithCancelCause(context.Background())
 	defer cancel(nil)
 	stop := j.interruptible(signals, cancel)

@@ -87,7 +87,20 @@ A pawl run inside COMMAND with the same backend and NAME joins the lock.`,
 		fmt.Fprint(c.OutOrStderr(), c.Annotations[Notes])
 		return err
 	})
-	f := c.Flags()
+	o.addFlags(c.Flags())
+	c.ValidArgsFunction = func(c *cobra.Command, args []string, begun string) ([]string, cobra.ShellCompDirective) {
+		if len(args) == 0 && !o.keyFromCommand {
+			return g.completeName(c, args, begun)
+		}
+		return nil, cobra.ShellCompDirectiveDefault
+	}
+	c.RegisterFlagCompletionFunc("on-loss", cobra.FixedCompletions([]string{"term", "kill", "warn", "signal="},
+		cobra.ShellCompDirectiveNoFileComp))
+	return c
+}
+
+// addFlags defines the flags of pawl run, in the order of its help.
+func (o *runOptions) addFlags(f *pflag.FlagSet) {
 	f.SetNormalizeFunc(func(_ *pflag.FlagSet, name string) pflag.NormalizedName {
 		return pflag.NormalizedName(cmp.Or(flockFlags[name], name))
 	})
@@ -133,15 +146,6 @@ A pawl run inside COMMAND with the same backend and NAME joins the lock.`,
 	f.BoolVarP(&o.noFork, "no-fork", "F", false, "not supported: pawl must stay alive to renew the lease")
 	f.BoolVarP(&o.close, "close", "o", false, "not supported: no descriptor holds the lock")
 	f.BoolVarP(&o.unlock, "unlock", "u", false, "not supported: the lock is released when the command ends")
-	c.ValidArgsFunction = func(c *cobra.Command, args []string, begun string) ([]string, cobra.ShellCompDirective) {
-		if len(args) == 0 && !o.keyFromCommand {
-			return g.completeName(c, args, begun)
-		}
-		return nil, cobra.ShellCompDirectiveDefault
-	}
-	c.RegisterFlagCompletionFunc("on-loss", cobra.FixedCompletions([]string{"term", "kill", "warn", "signal="},
-		cobra.ShellCompDirectiveNoFileComp))
-	return c
 }
 
 // flockFlags maps flock(1)'s other names for flags to ours.

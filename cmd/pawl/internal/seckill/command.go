@@ -110,10 +110,7 @@ func asExit(code int, err error) error {
 
 func (o *options) run(cmd *cobra.Command) (err error) {
 	if cmd.Flags().Changed("backend") {
-		if o.backend, err = backend.Normalize(o.backend); err != nil {
-			return asExit(console.Usage, fmt.Errorf("--backend: %w", err))
-		}
-		if o.backend, err = backend.WithPassword(o.backend, o.PasswordFile); err != nil {
+		if err := o.resolveBackend(); err != nil {
 			return asExit(console.Usage, err)
 		}
 	}
@@ -124,13 +121,8 @@ func (o *options) run(cmd *cobra.Command) (err error) {
 	if err != nil {
 		return asExit(console.Usage, err)
 	}
-	leaveOut := func(s strategy, why string) {
-		if !o.Quiet {
-			fmt.Fprintf(cmd.ErrOrStderr(), "seckill: %s is left out: %s\n", s.name, why)
-		}
-	}
 	for _, s := range left {
-		leaveOut(s, "it cannot be shown on this kind of backend")
+		o.leaveOut(cmd.ErrOrStderr(), s, "it cannot be shown on this kind of backend")
 	}
 	var html *os.File
 	if o.html != "" {
@@ -163,19 +155,8 @@ func (o *options) run(cmd *cobra.Command) (err error) {
 		}
 		defer leave()
 	}
-	if slices.ContainsFunc(chosen, func(s strategy) bool { return s.store }) {
-		tokens, err := r.tryBackend(ctx)
-		if err != nil {
-			return o.ended(ctx, backendCode(err), fmt.Errorf("backend: %w", err))
-		}
-		if i := slices.IndexFunc(chosen, func(s strategy) bool { return s.token }); i >= 0 && !tokens {
-			const why = "this backend gives no tokens"
-			if len(o.strategies) > 0 {
-				return asExit(console.Usage, fmt.Errorf("--backend: %s: leave %s out", why, chosen[i].name))
-			}
-			leaveOut(chosen[i], why)
-			chosen = slices.Delete(slices.Clone(chosen), i, i+1)
-		}
+	if chosen, err = r.supported(ctx, chosen, cmd.ErrOrStderr()); err != nil {
+		return err
 	}
 	rep, err := r.all(ctx, chosen, cmd.ErrOrStderr())
 	if err != nil {
@@ -188,6 +169,41 @@ func (o *options) run(cmd *cobra.Command) (err error) {
 		return asExit(codeFailed, errors.New(f))
 	}
 	return nil
+}
+
+// resolveBackend normalizes the URL of --backend and adds the password to it.
+func (o *options) resolveBackend() (err error) {
+	if o.backend, err = backend.Normalize(o.backend); err != nil {
+		return fmt.Errorf("--backend: %w", err)
+	}
+	o.backend, err = backend.WithPassword(o.backend, o.PasswordFile)
+	return err
+}
+
+// leaveOut says why a strategy is not run.
+func (o *options) leaveOut(stderr io.Writer, s strategy, why string) {
+	if !o.Quiet {
+		fmt.Fprintf(stderr, "seckill: %s is left out: %s\n", s.name, why)
+	}
+}
+
+// supported tries the backend if a strategy needs it, and returns the strategies that it can run.
+func (r *run) supported(ctx context.Context, chosen []strategy, stderr io.Writer) ([]strategy, error) {
+	if slices.ContainsFunc(chosen, func(s strategy) bool { return s.store }) {
+		tokens, err := r.tryBackend(ctx)
+		if err != nil {
+			return nil, r.ended(ctx, backendCode(err), fmt.Errorf("backend: %w", err))
+		}
+		if i := slices.IndexFunc(chosen, func(s strategy) bool { return s.token }); i >= 0 && !tokens {
+			const why = "this backend gives no tokens"
+			if len(r.strategies) > 0 {
+				return nil, asExit(console.Usage, fmt.Errorf("--backend: %s: leave %s out", why, chosen[i].name))
+			}
+			r.leaveOut(stderr, chosen[i], why)
+			chosen = slices.Delete(slices.Clone(chosen), i, i+1)
+		}
+	}
+	return chosen, nil
 }
 
 // ended is the error of a run that did not come to its end.

@@ -166,6 +166,16 @@ func (p *Process) start() error {
 	if err != nil {
 		return err
 	}
+	p.register()
+	if _, err := startW.Write([]byte{1}); err != nil {
+		return err
+	}
+	statusW.Close()
+	return p.launchError(statusR)
+}
+
+// register informs the watchdog of the forked launcher, and gives it the terminal if it is to have it.
+func (p *Process) register() {
 	if !p.c.Foreground {
 		p.group = p.pid
 	}
@@ -175,11 +185,11 @@ func (p *Process) start() error {
 	if p.tty = openTerminal(); p.group != 0 && !p.c.NoStdin && p.tty.interactive() {
 		p.wants = p.tty.give(p.group)
 	}
-	if _, err := startW.Write([]byte{1}); err != nil {
-		return err
-	}
-	statusW.Close()
-	b, _ := io.ReadAll(statusR)
+}
+
+// launchError waits until the launcher has executed the command, and returns the error that it has reported, if any.
+func (p *Process) launchError(status io.Reader) error {
+	b, _ := io.ReadAll(status)
 	if len(b) == 0 {
 		return nil
 	}
