@@ -472,7 +472,7 @@ func Test16PassToGoroutine(t *testing.T) {
 		time.Sleep(time.Minute)
 		lease.Unlock()
 		wantIs(t, <-got, pawl.ErrNotHeld)
-		// detached on purpose: keeps values, loses the end; a nested Lock is then a stranger, not a ghost re-entry
+		// detached on purpose: keeps values, loses the end; a nested Lock is then an ordinary contender
 		lease, _ = locks.Mutex("feed").Lock(t.Context())
 		loose := context.WithoutCancel(lease.Context(t.Context()))
 		lease.Unlock()

@@ -16,9 +16,8 @@ import (
 	"github.com/pawl-lock/pawl/fence/guardtest"
 )
 
-// What a stranger shows to a Handler keeps the true holders out for a day at most, and a reader's number keeps nobody
-// out.
-func TestStrangers(t *testing.T) {
+// A forged token keeps the real holders out of a Handler for a day at most, and a reader's token keeps nobody out.
+func TestForgedTokens(t *testing.T) {
 	t.Parallel()
 	var told atomic.Int32
 	base, c := serve(t, &fence.Handler{Guard: new(fence.Gate).Guard(), Resource: byQuery, Next: &number{},

@@ -105,7 +105,7 @@ func TestHTTP(t *testing.T) {
 	t.Parallel()
 	base, c := serve(t, &fence.Handler{Guard: new(fence.Gate).Guard(), Resource: byQuery, Next: &number{}, Ahead: -1})
 	for _, rule := range guardtest.Cases() {
-		if rule.Name == "shared" { // over HTTP readers leave no mark: see TestStrangers
+		if rule.Name == "shared" { // over HTTP readers leave no mark: see TestForgedTokens
 			continue
 		}
 		t.Run(rule.Name, func(t *testing.T) {

@@ -85,7 +85,7 @@ func TestPathToTheDirectory(t *testing.T) {
 		t.Fatal(err)
 	}
 	if _, err := filelock.Open(link, nil); !errors.Is(err, driver.ErrDenied) {
-		t.Errorf("a stranger's link: %v", err)
+		t.Errorf("another user's link: %v", err)
 	}
 }
 

@@ -45,7 +45,7 @@ func TestCrowd(t *testing.T) {
 		t.Errorf("VIOLATION: %d commands have counted to %d", done, n)
 	}
 	s.start("run", "x", "--", "sort", "-nc", "tokens").wantCode(0)
-	testkit.Eventually(t, "nothing is left but the door", func() bool {
+	testkit.Eventually(t, "nothing is left but the lock file", func() bool {
 		left, _ := os.ReadDir(filepath.Join(s.dir, "state", "pawl", "locks"))
 		return len(left) == 1
 	})

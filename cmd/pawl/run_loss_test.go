@@ -131,17 +131,17 @@ func TestRevoked(t *testing.T) {
 }
 
 // A directory that somebody keeps locked is a backend that does not answer.
-func TestLockedFolder(t *testing.T) {
+func TestLockedDirectory(t *testing.T) {
 	t.Parallel()
 	const ttl = 6 * time.Second
 	s := onFiles(t)
 	p, pgid := s.hold(stubborn, "--ttl", ttl.String())
-	door, err := os.Open(filepath.Join(s.dir, "state", "pawl", "locks", "door"))
+	lockFile, err := os.Open(filepath.Join(s.dir, "state", "pawl", "locks", "door"))
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer door.Close()
-	if err := syscall.Flock(int(door.Fd()), syscall.LOCK_EX); err != nil {
+	defer lockFile.Close()
+	if err := syscall.Flock(int(lockFile.Fd()), syscall.LOCK_EX); err != nil {
 		t.Fatal(err)
 	}
 	goneBefore(t, pgid, time.Now(), ttl)

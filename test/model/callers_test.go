@@ -95,7 +95,7 @@ func (l *ledger) order(x *lease) {
 		l.tops[x.a.name] = t
 	}
 	switch {
-	case !x.hold.robbed.IsZero(): // its client does not know yet, and passes on what is stale
+	case !x.hold.revoked.IsZero(): // its client does not know yet, and passes on what is stale
 		return
 	case x.a.kind == driver.Permits:
 		for _, y := range l.leases {
@@ -121,12 +121,12 @@ func (l *ledger) order(x *lease) {
 
 // alone checks that x is compatible with all other live leases of its name.
 func (l *ledger) alone(x *lease) {
-	if x.ending || !x.hold.robbed.IsZero() || x.l.Err() != nil {
+	if x.ending || !x.hold.revoked.IsZero() || x.l.Err() != nil {
 		return
 	}
 	sum := x.a.weight
 	for _, y := range l.leases {
-		if y == x || y.a.name != x.a.name || y.ending || !y.hold.robbed.IsZero() {
+		if y == x || y.a.name != x.a.name || y.ending || !y.hold.revoked.IsZero() {
 			continue
 		}
 		if x.a.kind == driver.Permits {
@@ -231,13 +231,13 @@ func (l *ledger) unlock(x *lease) error {
 	case isAny(was, pawl.ErrLost) && !isAny(err, pawl.ErrLost):
 		l.complain("unlock %d of a lost lease: %v", x.n, err)
 	case err == nil:
-		if x.a.pol == minHold && alone(x.a.kind) && x.parent == nil && x.hold.robbed.IsZero() && !dirty &&
+		if x.a.pol == minHold && alone(x.a.kind) && x.parent == nil && x.hold.revoked.IsZero() && !dirty &&
 			len(l.on(x.hold)) == 1 {
 			l.keptTill[x.a.name] = x.hold.at.Add(minHold.MinHold)
 		}
 	case isAny(err, pawl.ErrLost):
 		tooLong := x.a.pol.MaxHold > 0 && begin.Sub(x.at) >= x.a.pol.MaxHold
-		if was == nil && x.hold.robbed.IsZero() && !dirty && !tooLong {
+		if was == nil && x.hold.revoked.IsZero() && !dirty && !tooLong {
 			l.complain("unlock %d: %v, but nobody took it", x.n, err)
 		}
 	case isAny(err, pawl.ErrUnknown):

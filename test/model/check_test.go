@@ -98,10 +98,10 @@ func (l *ledger) checkLease(x *lease, stored map[string]bool) {
 		l.complain("lease %d is live, but %d, which it re-entered, is %v", x.n, x.parent.n, x.parent.l.Err())
 	case !x.l.Deadline().After(now):
 		l.complain("VIOLATION: lease %d is live after its deadline", x.n)
-	case x.hold.robbed.IsZero() && !stored[x.hold.ID]:
+	case x.hold.revoked.IsZero() && !stored[x.hold.ID]:
 		l.complain("VIOLATION: lease %d is live, but the store does not have %s", x.n, x.hold.ID)
-	case !x.hold.robbed.IsZero() && now.Sub(x.hold.robbed) >= x.hold.TTL:
-		l.complain("lease %d was not told in a TTL that it was robbed", x.n)
+	case !x.hold.revoked.IsZero() && now.Sub(x.hold.revoked) >= x.hold.TTL:
+		l.complain("lease %d was not notified within a TTL that its hold was revoked", x.n)
 	case x.parent == nil && x.a.pol.MaxHold > 0 && now.Sub(x.at) > x.a.pol.MaxHold:
 		l.complain("lease %d is live for %v in spite of MaxHold", x.n, now.Sub(x.at))
 	case x.a.p.closing():

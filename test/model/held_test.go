@@ -116,7 +116,7 @@ func TestErrorsAreDistinct(t *testing.T) {
 		wire.cut(errCertain)
 		_, err = a.Mutex("x").TryLock(t.Context())
 		check("never sent", err)
-		wire.mend()
+		wire.reconnect()
 		l = t.must(a.Mutex("y"))
 		a.Close()
 		check("closing", l.Err(), "lost", "closed")

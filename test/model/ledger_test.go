@@ -52,7 +52,7 @@ type hold struct {
 	span     int
 	at       time.Time
 	w        *wire
-	robbed   time.Time // Expire or Steal; zero: no
+	revoked  time.Time // Expire or Steal; zero: no
 	used     bool      // a caller has had a lease on it
 	detached bool
 	attached bool
@@ -290,12 +290,12 @@ func (l *ledger) rob(name, id string, how func()) {
 	}
 	l.mu.Lock()
 	delete(l.keptTill, name)
-	var robbed []*hold
+	var revoked []*hold
 	for _, h := range r.Holds {
-		if x := l.byID[h.ID]; x != nil && (id == "" || id == h.ID) && x.robbed.IsZero() {
-			x.robbed = time.Now()
-			robbed = append(robbed, x)
-			l.log("robbed of %s", h.ID)
+		if x := l.byID[h.ID]; x != nil && (id == "" || id == h.ID) && x.revoked.IsZero() {
+			x.revoked = time.Now()
+			revoked = append(revoked, x)
+			l.log("revoked %s", h.ID)
 		}
 	}
 	l.mu.Unlock()
@@ -304,9 +304,9 @@ func (l *ledger) rob(name, id string, how func()) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for _, h := range left.Holds { // the thief was closed before the request arrived
-		for _, x := range robbed {
+		for _, x := range revoked {
 			if x.ID == h.ID {
-				x.robbed = time.Time{}
+				x.revoked = time.Time{}
 			}
 		}
 	}

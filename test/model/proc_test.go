@@ -28,15 +28,15 @@ type policy struct {
 }
 
 var (
-	plain    = &policy{"plain", pawl.Options{}}
-	short    = &policy{"short", pawl.Options{TTL: 1500 * time.Millisecond}}
-	linger   = &policy{"linger", pawl.Options{TTL: 3 * time.Second, Linger: 200 * time.Millisecond}}
-	fixed    = &policy{"fixed", pawl.Options{TTL: 2 * time.Second, NoKeepalive: true}}
-	maxHold  = &policy{"max", pawl.Options{TTL: 3 * time.Second, MaxHold: 4 * time.Second}}
-	minHold  = &policy{"min", pawl.Options{TTL: 3 * time.Second, MinHold: time.Second}}
-	patience = &policy{"wait", pawl.Options{Wait: 700 * time.Millisecond}}
+	plain     = &policy{"plain", pawl.Options{}}
+	short     = &policy{"short", pawl.Options{TTL: 1500 * time.Millisecond}}
+	linger    = &policy{"linger", pawl.Options{TTL: 3 * time.Second, Linger: 200 * time.Millisecond}}
+	fixed     = &policy{"fixed", pawl.Options{TTL: 2 * time.Second, NoKeepalive: true}}
+	maxHold   = &policy{"max", pawl.Options{TTL: 3 * time.Second, MaxHold: 4 * time.Second}}
+	minHold   = &policy{"min", pawl.Options{TTL: 3 * time.Second, MinHold: time.Second}}
+	waitLimit = &policy{"wait", pawl.Options{Wait: 700 * time.Millisecond}}
 
-	policies = []*policy{plain, plain, plain, short, linger, fixed, maxHold, minHold, minHold, patience}
+	policies = []*policy{plain, plain, plain, short, linger, fixed, maxHold, minHold, minHold, waitLimit}
 )
 
 const permits = 3

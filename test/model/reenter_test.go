@@ -127,7 +127,7 @@ func TestInnerIsLostWithOuter(t *testing.T) {
 	})
 }
 
-// Re-entry needs a lease of the same name, client and family; another client over the same backend is a stranger.
+// Re-entry needs a lease of the same name, client and family; another client over the same backend has to wait.
 func TestNoReentry(t *testing.T) {
 	bubble(t, func(t *world) {
 		a, _ := t.process()

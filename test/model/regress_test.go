@@ -381,7 +381,7 @@ func TestOutageIsNoStorm(t *testing.T) {
 			t.Errorf("%d requests in 25 s", n)
 		}
 		t.waits(waiting)
-		wire.mend()
+		wire.reconnect()
 		held.Unlock()
 		time.Sleep(2 * time.Second)
 		t.got(waiting).Unlock()

@@ -145,7 +145,7 @@ func TestTrustEndsBeforeTheStoresHold(t *testing.T) {
 					t.waits(theirs)
 					time.Sleep(ttl)
 					t.got(theirs).Unlock()
-					wire.mend()
+					wire.reconnect()
 					l.Unlock()
 				})
 			})

@@ -336,7 +336,7 @@ func (m *machine) slowdown(t *rapid.T, p *proc) func() {
 	}
 }
 
-func (m *machine) mend(t *rapid.T) func() {
+func (m *machine) clearFaults(t *rapid.T) func() {
 	var ps []*proc
 	for _, p := range m.procs {
 		if p.cut() || p.wire.slow() {
@@ -355,8 +355,8 @@ func (m *machine) mend(t *rapid.T) func() {
 
 func (m *machine) repair(p *proc) {
 	if p.setBroken(false) {
-		p.wire.mend()
-		m.ledger.logf("%s is mended", p.name)
+		p.wire.reconnect()
+		m.ledger.logf("%s is reconnected", p.name)
 	}
 }
 

@@ -118,7 +118,7 @@ func TestUnlockIsBoundByTheTrust(t *testing.T) {
 		if d := time.Since(begin); d > 130*time.Millisecond {
 			t.Errorf("took %v", d)
 		}
-		wire.mend()
+		wire.reconnect()
 	})
 }
 
@@ -130,7 +130,7 @@ func TestUnlockAfterTheLoss(t *testing.T) {
 		l := t.must(a.Mutex("x"))
 		wire.cut(errBroken)
 		<-l.Done()
-		wire.mend()
+		wire.reconnect()
 		wantIs(t, l.Unlock(), pawl.ErrLost) // the backend would keep it for another 300 ms
 		synctest.Wait()
 		next := t.must(b.Mutex("x"))
@@ -246,7 +246,7 @@ func TestStoreIsDown(t *testing.T) {
 		if d := time.Since(begin); d > time.Second {
 			t.Errorf("a TryLock took %v", d)
 		}
-		wire.mend()
+		wire.reconnect()
 		time.Sleep(2 * time.Second)
 		t.got(late).Unlock()
 	})
@@ -266,7 +266,7 @@ func TestWaitOverAnOutage(t *testing.T) {
 				time.Sleep(35 * time.Second) // it looks again after a third of a TTL
 				t.waits(waiting)
 				held.Unlock()
-				wire.mend()
+				wire.reconnect()
 				time.Sleep(2 * time.Second)
 				t.got(waiting).Unlock()
 				t.got(second).Unlock()
@@ -279,7 +279,7 @@ func TestWaitOverAnOutage(t *testing.T) {
 				for _, ch := range []<-chan answer{waiting, second} {
 					wantIs(t, t.ended(ch).err, err)
 				}
-				wire.mend()
+				wire.reconnect()
 				held.Unlock()
 			})
 		})

@@ -93,7 +93,7 @@ func (w *wire) cut(err error) {
 	w.Break(err)
 }
 
-func (w *wire) mend() {
+func (w *wire) reconnect() {
 	w.Break(nil)
 	w.mu.Lock()
 	w.dead, w.faulty = false, time.Now()

@@ -21,7 +21,7 @@ import (
 	"github.com/pawl-lock/pawl/memlock"
 )
 
-var shots = flag.String("shots", "", "keep the screenshots in this folder")
+var shots = flag.String("shots", "", "keep the screenshots in this directory")
 
 // stage is a backend in memory whose holds can be older than the test.
 type stage struct {

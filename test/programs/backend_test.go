@@ -65,12 +65,12 @@ var backends = []struct {
 	{"files", func(t *testing.T) *backend {
 		dir := t.TempDir()
 		return &backend{url: "file://" + dir, free: func() bool {
-			door, err := os.OpenFile(filepath.Join(dir, "door"), os.O_RDWR|os.O_CREATE, 0o600)
+			lockFile, err := os.OpenFile(filepath.Join(dir, "door"), os.O_RDWR|os.O_CREATE, 0o600)
 			if err != nil {
 				t.Fatal(err)
 			}
-			defer door.Close()
-			return syscall.Flock(int(door.Fd()), syscall.LOCK_EX|syscall.LOCK_NB) == nil
+			defer lockFile.Close()
+			return syscall.Flock(int(lockFile.Fd()), syscall.LOCK_EX|syscall.LOCK_NB) == nil
 		}}
 	}},
 	{"zookeeper", func(t *testing.T) *backend {

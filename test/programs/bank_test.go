@@ -48,7 +48,7 @@ func bankProcess(w *worker) error {
 			if leases, err = m.Lock(context.Background()); err == nil {
 				break
 			}
-			if time.Since(begin) > patience {
+			if time.Since(begin) > longTimeout {
 				return err
 			}
 		}

@@ -127,7 +127,7 @@ func cron(t *testing.T, b *backend) {
 			return true
 		}
 		return slices.ContainsFunc(lines, func(o line) bool {
-			return o.is("lost") && o.id == l.id && o.at.Sub(l.at).Abs() < patience
+			return o.is("lost") && o.id == l.id && o.at.Sub(l.at).Abs() < longTimeout
 		})
 	}
 	for tick, ls := range ended {

@@ -312,7 +312,7 @@ func gateGuards(t *testing.T, b *backend) {
 		defer c.Close()
 		two = append(two, c)
 	}
-	ctx, stop := context.WithTimeout(t.Context(), patience)
+	ctx, stop := context.WithTimeout(t.Context(), longTimeout)
 	defer stop()
 	var slow *pawl.Lease
 	for slow == nil || slow.Err() != nil { // a backend may take longer than a TTL once

@@ -53,7 +53,7 @@ func onceProcess(w *worker) error {
 			w.say("got %s %s", key, b)
 		case errors.Is(err, pawl.ErrLost), errors.Is(err, pawl.ErrUnknown):
 			w.say("doubt %s", key)
-		case time.Since(begin) < patience: // the server is down
+		case time.Since(begin) < longTimeout: // the server is down
 			time.Sleep(20 * time.Millisecond)
 			goto again
 		default:

@@ -27,8 +27,8 @@ import (
 
 var long = flag.Bool("long", false, "let the scheduled job run for 60 s, with a kill every 10 s")
 
-// patience is how long anything may take that must happen: long, since the machine may be busy.
-const patience = 2 * time.Minute
+// longTimeout bounds whatever must happen. It is long because the machine may be busy.
+const longTimeout = 2 * time.Minute
 
 // The test binary is also the program of the processes: PAWL_USES names its role, the arguments follow.
 func TestMain(m *testing.M) {
@@ -96,7 +96,7 @@ func (w *worker) lock(l interface {
 }) (*pawl.Lease, error) {
 	for begin := time.Now(); ; time.Sleep(20 * time.Millisecond) {
 		lease, err := l.Lock(context.Background())
-		if err == nil || time.Since(begin) > patience {
+		if err == nil || time.Since(begin) > longTimeout {
 			return lease, err
 		}
 	}
@@ -240,7 +240,7 @@ func (p *process) tell(what string) {
 // await waits until the process has said such a line, from its n-th line on.
 func (p *process) await(n int, words ...string) line {
 	p.t.Helper()
-	for begin := time.Now(); time.Since(begin) < patience; time.Sleep(2 * time.Millisecond) {
+	for begin := time.Now(); time.Since(begin) < longTimeout; time.Sleep(2 * time.Millisecond) {
 		lines := p.said()
 		for _, l := range lines[min(n, len(lines)):] {
 			if len(l.words) >= len(words) && slices.Equal(l.words[:len(words)], words) {
@@ -265,7 +265,7 @@ func (p *process) finish() {
 	p.in.Close()
 	select {
 	case <-p.ended:
-	case <-time.After(patience):
+	case <-time.After(longTimeout):
 		p.t.Fatalf("process %d does not end; it said %v", p.id, p.said())
 	}
 	if p.err != nil {
@@ -283,7 +283,7 @@ func (p *process) kill() {
 // is stopped inside of one keeps the whole file locked, and nobody can help that.
 func (p *process) stop() {
 	p.t.Helper()
-	for begin := time.Now(); time.Since(begin) < patience; time.Sleep(50 * time.Millisecond) {
+	for begin := time.Now(); time.Since(begin) < longTimeout; time.Sleep(50 * time.Millisecond) {
 		p.freeze()
 		if p.b.free == nil || p.b.free() {
 			return
@@ -296,7 +296,7 @@ func (p *process) stop() {
 func (p *process) freeze() {
 	p.t.Helper()
 	p.cmd.Process.Signal(syscall.SIGSTOP)
-	for begin := time.Now(); time.Since(begin) < patience; time.Sleep(time.Millisecond) {
+	for begin := time.Now(); time.Since(begin) < longTimeout; time.Sleep(time.Millisecond) {
 		text, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", p.id))
 		if errors.Is(err, os.ErrNotExist) && !exists("/proc/self/stat") {
 			return // no such thing here
