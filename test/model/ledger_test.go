@@ -280,8 +280,8 @@ func (l *ledger) renewing(w *wire, hs []driver.Hold) {
 	}
 }
 
-// rob notes that the backend's holds of a name, or one of them, end without their holders, and lets them end.
-func (l *ledger) rob(name, id string, how func()) {
+// revoke records that the holds of a name, or one of them, end without their holders, and calls how to end them.
+func (l *ledger) revoke(name, id string, how func()) {
 	l.store.Lock()
 	defer l.store.Unlock()
 	r, err := l.god.Inspect(context.Background(), name)

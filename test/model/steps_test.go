@@ -187,7 +187,7 @@ func (m *machine) crowd(t *rapid.T) func() {
 
 func (m *machine) expire(t *rapid.T) func() {
 	name := rapid.SampledFrom(names).Draw(t, "name")
-	return func() { m.ledger.rob(name, "", func() { m.store.Expire(name) }) }
+	return func() { m.ledger.revoke(name, "", func() { m.store.Expire(name) }) }
 }
 
 func (m *machine) steal(t *rapid.T) func() {

@@ -365,7 +365,7 @@ func (w *wire) Release(ctx context.Context, h driver.Hold, end driver.End) error
 	w.ledger.releasing(w, h, end, steal)
 	_, err := send(w, ctx, h.TTL, "Release", func(ctx context.Context) (_ struct{}, err error) {
 		if steal {
-			w.ledger.rob(h.Name, h.ID, func() { err = w.Driver.Release(ctx, h, end) })
+			w.ledger.revoke(h.Name, h.ID, func() { err = w.Driver.Release(ctx, h, end) })
 			return
 		}
 		return struct{}{}, w.Driver.Release(ctx, h, end)
