@@ -1,8 +1,12 @@
 package records
 
 import (
+	"cmp"
+	"fmt"
 	"log/slog"
 	"time"
+
+	"github.com/pawl-lock/pawl/driver"
 )
 
 // The defaults of [Options].
@@ -38,4 +42,20 @@ type Options struct {
 	// Logger receives warnings: cleanup is not permitted, or the backend's clocks contradict each other. The default is
 	// slog.Default.
 	Logger *slog.Logger
+}
+
+// Check returns an error that matches driver.ErrInvalid if an option is out of range.
+func (o Options) Check() error {
+	var problem string
+	switch {
+	case len(o.Prefix) > driver.MaxName:
+		problem = fmt.Sprintf("a prefix has at most %d bytes, not %d", driver.MaxName, len(o.Prefix))
+	case o.Poll < 0 || o.Poll > time.Hour:
+		problem = fmt.Sprintf("the poll interval must be positive and at most an hour, not %v", o.Poll)
+	case o.Skew > driver.MaxTTL || o.Retention > driver.MaxTTL:
+		problem = "the skew and the retention are at most ten years; a negative one switches the feature off"
+	default:
+		return nil
+	}
+	return fmt.Errorf("%s: %w: %s", cmp.Or(o.Backend, "pawl"), driver.ErrInvalid, problem)
 }

@@ -1,0 +1,171 @@
+package records
+
+import (
+	"context"
+	"errors"
+	"math/rand/v2"
+	"sync"
+	"time"
+
+	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/task"
+)
+
+const (
+	// earlySweepOdds: creating a record starts the driver's first sweep with a chance of one in this many. So processes
+	// that never live for a whole Retention clean up too, without a listing for each of them.
+	earlySweepOdds = 16
+
+	// closeDelay is how long Close lets that sweep go on.
+	closeDelay = time.Second
+
+	maxDeletes = 4 // in flight
+)
+
+// cleanup is the state of the automatic cleanup.
+type cleanup struct {
+	periodic, early sync.Once
+	earlySweep      task.Group
+	running         chan struct{} // a semaphore: one sweep at a time
+
+	// abandoned has the records whose holds have expired by their timestamps, by key. It is guarded by running.
+	abandoned map[string]firstSeen
+}
+
+// firstSeen says since when a version has been the current one, at the least.
+type firstSeen struct {
+	version string
+	at      int64
+}
+
+// retention returns how long an unused record stays.
+func (d *Driver) retention() time.Duration {
+	if d.opts.Retention < 0 {
+		return max(DefaultRetention, 2*d.opts.Skew)
+	}
+	return max(d.opts.Retention, 2*d.opts.Skew)
+}
+
+// scheduleCleanup follows every write, so a driver that only reads deletes nothing.
+func (d *Driver) scheduleCleanup(created bool) {
+	if d.opts.Retention < 0 || d.opts.Skew < 0 {
+		return
+	}
+	d.cleanup.periodic.Do(func() {
+		d.life.Go(func() {
+			for task.Sleep(d.life, task.Jitter(d.retention())) && d.sweepInBackground() {
+			}
+		})
+	})
+	if created && rand.N(earlySweepOdds) == 0 {
+		d.cleanup.early.Do(func() {
+			d.cleanup.earlySweep.Add(1)
+			if !d.life.Go(func() { d.sweepInBackground(); d.cleanup.earlySweep.Add(-1) }) {
+				d.cleanup.earlySweep.Add(-1)
+			}
+		})
+	}
+}
+
+// sweepInBackground reports whether the backend supports cleanup. The next sweep repeats one that failed.
+func (d *Driver) sweepInBackground() bool {
+	_, err := d.Sweep(d.life)
+	if errors.Is(err, driver.ErrDenied) {
+		d.warnOnce("cleanup is not permitted, so the records of unused names accumulate", err)
+	}
+	return !errors.Is(err, errors.ErrUnsupported)
+}
+
+// Sweep deletes the records under the driver's prefix that have been unused for the retention period, and returns how
+// many. The driver calls it periodically. It deletes nothing while timestamps are switched off.
+//
+// A record with a hold that was never released is deleted only by a later Sweep of the same driver, once that has
+// observed the hold expire.
+func (d *Driver) Sweep(ctx context.Context) (deleted int, err error) {
+	if err := d.life.Ready(ctx); err != nil || d.opts.Skew < 0 {
+		return 0, err
+	}
+	ctx, cancel := d.life.Bound(ctx, driver.MaxTTL)
+	defer cancel()
+	select {
+	case d.cleanup.running <- struct{}{}:
+		defer func() { <-d.cleanup.running }()
+	case <-ctx.Done():
+		return 0, d.notApplied(ctx, nil)
+	}
+	ctx, fail := context.WithCancelCause(ctx)
+	defer fail(nil)
+
+	var wg sync.WaitGroup
+	var mu sync.Mutex
+	slots, abandoned := make(chan struct{}, maxDeletes), map[string]firstSeen{}
+	for found, err := range d.scan(ctx, "", d.mayBeUnused) {
+		if err != nil || ctx.Err() != nil {
+			fail(err)
+			break
+		}
+		if !d.isUnused(found, abandoned) {
+			continue
+		}
+		slots <- struct{}{}
+		wg.Go(func() {
+			defer func() { <-slots }()
+			err := RetryThrottled(ctx, func(ctx context.Context) error { return d.store.Delete(ctx, found.key, found.Object) })
+			mu.Lock()
+			defer mu.Unlock()
+			if err == nil {
+				deleted++
+			} else if !errors.Is(err, ErrConflict) { // A conflict means that the name is in use again.
+				fail(err)
+			}
+		})
+	}
+	wg.Wait()
+	if err = context.Cause(ctx); err == nil {
+		d.cleanup.abandoned = abandoned
+	}
+	return deleted, err
+}
+
+// mayBeUnused saves the read of a record that was written recently.
+func (d *Driver) mayBeUnused(e Entry) bool {
+	t := d.clock.read()
+	return e.Modified.IsZero() || !t.known || e.Modified.UnixMicro() < t.hi-d.retention().Microseconds()
+}
+
+// isUnused reports whether a record may be deleted: its last write, its tokens and its timers all lie a retention
+// period in the past. The token of a new record starts at the backend's clock, and so above every earlier one.
+func (d *Driver) isUnused(found scanned, abandoned map[string]firstSeen) bool {
+	if found.Foreign != nil || found.Shared {
+		return false
+	}
+	t, now := d.clock.read(), found.Now.UnixMicro()
+	if t.known {
+		if !t.trusted {
+			return false
+		}
+		now = min(now, t.hi) // A listing is not checked for contradictions, so it must not be ahead.
+	}
+	latest := max(found.doc.Written, found.doc.Last)
+	found.doc.eachTimer(func(_ timerKey, t timer) { latest = max(latest, t.Expires) })
+	if latest > now-d.retention().Microseconds() {
+		return false
+	}
+
+	// No timestamp, however wrong, makes cleanup delete the record of a live holder.
+	var remaining int64
+	for _, h := range found.doc.Holds {
+		if !h.isKept() || h.Kind == driver.Leader || h.Timer.Expires == 0 {
+			remaining = max(remaining, h.Timer.Remaining)
+		}
+	}
+	if remaining == 0 {
+		return true
+	}
+	seen := d.cleanup.abandoned[found.key]
+	if seen.version != found.Version {
+		seen = firstSeen{found.Version, t.now}
+	}
+	abandoned[found.key] = seen
+	return t.now-seen.at > remaining
+}

@@ -1,0 +1,86 @@
+package records
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/state"
+	"github.com/pawl-lock/pawl/internal/task"
+)
+
+const (
+	defaultTimeout = 10 * time.Second // of a request that has no TTL
+	maxRenewals    = 16               // in flight for one call of Renew
+)
+
+// isForeign reports whether h stands for another kind of client. Such a hold can only be force-released.
+func isForeign(h driver.Hold) bool { return strings.HasPrefix(h.ID, foreignPrefix) }
+
+// Renew implements [driver.Driver]. It sends one write for each hold.
+func (d *Driver) Renew(ctx context.Context, hs []driver.Hold) []error {
+	errs := make([]error, len(hs))
+	task.Each(hs, maxRenewals, func(i int, h driver.Hold) {
+		errs[i] = d.do(ctx, h.Name, &request{timeout: cmp.Or(h.TTL, defaultTimeout), id: h.ID,
+			apply: func(v *view, r *state.Record) error {
+				if isForeign(h) {
+					return driver.ErrNotHeld
+				}
+				return r.Renew(v.step(), h)
+			}})
+	})
+	return errs
+}
+
+// Release implements [driver.Driver]. The record stays, with the last token, until cleanup deletes it.
+func (d *Driver) Release(ctx context.Context, h driver.Hold, end driver.End) error {
+	d.unlisten(h.Name, h.ID, h.Token)
+	if isForeign(h) {
+		end = driver.End{}
+	}
+	return d.do(ctx, h.Name, &request{timeout: cmp.Or(h.TTL, defaultTimeout),
+		apply: func(v *view, r *state.Record) error { return r.Release(v.step(), h, end) }})
+}
+
+// Attach implements [driver.Attacher].
+func (d *Driver) Attach(ctx context.Context, want driver.Request) (g driver.Grant, err error) {
+	if want.Notify == nil || want.TTL <= 0 {
+		return g, fmt.Errorf("%s: %w: a request needs a Notify and a TTL", d.opts.Backend, driver.ErrInvalid)
+	}
+	err = d.do(ctx, want.Name, &request{timeout: want.TTL, id: want.ID, writeOnSuccess: true,
+		// A process that has not observed the hold can only tell by timestamps that it has expired.
+		prepare: func(v *view) { v.useTimestamps = func(h *storedHold) bool { return h.ID == want.ID } },
+		apply: func(v *view, r *state.Record) error {
+			if isForeign(want.Hold) {
+				return driver.ErrNotHeld
+			}
+			g = driver.Grant{Sent: driver.Instant(duration(v.now))}
+			return r.Attach(v.step(), want.Hold, &g)
+		},
+		done: func(e *entry, _ *snapshot, err error) {
+			if err == nil {
+				d.listenAsHolder(e, want, g)
+			}
+		}})
+	return g, err
+}
+
+// Resize implements [driver.Resizer].
+func (d *Driver) Resize(ctx context.Context, name string, limit int) error {
+	return d.do(ctx, name, &request{timeout: defaultTimeout, writeOnSuccess: true,
+		apply: func(v *view, r *state.Record) error { return r.Resize(v.step(), limit) }})
+}
+
+// Raise implements [driver.Raiser]. Cleanup keeps the record until the backend's clock has passed the token.
+func (d *Driver) Raise(ctx context.Context, h driver.Hold, token int64) error {
+	return d.do(ctx, h.Name, &request{timeout: cmp.Or(h.TTL, defaultTimeout), writeOnSuccess: true,
+		apply: func(v *view, r *state.Record) error {
+			if isForeign(h) {
+				return driver.ErrNotHeld
+			}
+			return r.Raise(v.step(), h, token)
+		}})
+}

@@ -1,0 +1,156 @@
+package records
+
+import (
+	"context"
+	"errors"
+	"iter"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/state"
+	"github.com/pawl-lock/pawl/internal/task"
+)
+
+const (
+	listBatch    = 16 // records that are read concurrently
+	maxThrottles = 5  // retries of one read or delete of a listing
+)
+
+// anyHold lets timestamps end every hold, for a view that decides nothing.
+func anyHold(*storedHold) bool { return true }
+
+// Inspect implements [driver.Inspector].
+func (d *Driver) Inspect(ctx context.Context, name string) (out driver.Record, err error) {
+	err = d.do(ctx, name, &request{timeout: defaultTimeout, readOnly: true,
+		prepare: func(v *view) { v.useTimestamps = anyHold },
+		apply: func(v *view, r *state.Record) error {
+			out = describeAll(v, r, name)
+			return nil
+		}})
+	return out, err
+}
+
+func describeAll(v *view, r *state.Record, name string) driver.Record {
+	out := r.Describe(v.step().Moment, name)
+	if f := foreignHolder(r); f != nil {
+		out.Holds[0] = describe(v, f, name)
+	}
+	for i := range out.Holds {
+		out.Holds[i].Value = slices.Clone(out.Holds[i].Value)
+	}
+	return out
+}
+
+// describe returns a foreign hold, whose start is unknown.
+func describe(v *view, h *state.Hold, name string) driver.HeldBy {
+	by := h.Describe(v.step().Moment, name)
+	by.Since = time.Time{}
+	return by
+}
+
+// List implements [driver.Inspector]. It leaves out records that it does not understand: Inspect reports those.
+func (d *Driver) List(ctx context.Context, prefix string) iter.Seq2[driver.Record, error] {
+	return func(yield func(driver.Record, error) bool) {
+		for found, err := range d.scan(ctx, prefix, func(Entry) bool { return true }) {
+			if err != nil {
+				yield(driver.Record{}, err)
+				return
+			}
+			var previous *snapshot
+			d.mu.Lock()
+			if e := d.entries[found.doc.name()]; e != nil {
+				previous = e.snapshot
+			}
+			d.mu.Unlock()
+			v := d.view(newSnapshot(found.Object, found.doc, previous), "")
+			v.lo, v.trusted, v.useTimestamps = found.Now.UnixMicro(), v.trusted || !v.known && v.skew >= 0, anyHold
+			out := describeAll(v, v.record(), strings.TrimPrefix(found.doc.name(), d.opts.Prefix))
+			if (len(out.Holds) > 0 || out.Waiters > 0) && !yield(out, nil) {
+				return
+			}
+		}
+	}
+}
+
+// scanned is a record that scan found.
+type scanned struct {
+	Object
+	key string
+	doc document
+}
+
+// scan yields the readable records of the names that begin with prefix, among the entries that are wanted.
+func (d *Driver) scan(ctx context.Context, prefix string, wanted func(Entry) bool) iter.Seq2[scanned, error] {
+	prefix = d.opts.Prefix + prefix
+	return func(yield func(scanned, error) bool) {
+		if err := d.life.Ready(ctx); err != nil {
+			yield(scanned{}, err)
+			return
+		}
+		ctx, cancel := d.life.Bound(ctx, driver.MaxTTL)
+		defer cancel()
+		var batch []Entry
+		flush := func() bool {
+			errs := d.fill(ctx, batch)
+			for i, entry := range batch {
+				if errs[i] != nil {
+					yield(scanned{}, d.notApplied(ctx, errs[i]))
+					return false
+				}
+				doc, err := decode(entry.Object)
+				name := doc.name()
+				if err == nil && len(name) > len(d.opts.Prefix) && strings.HasPrefix(name, prefix) && Key(name) == entry.Key &&
+					!yield(scanned{entry.Object, entry.Key, doc}, nil) {
+					return false
+				}
+			}
+			batch = batch[:0]
+			return true
+		}
+		seen, keys := map[string]bool{}, keyPrefix(prefix)
+		for entry, err := range d.store.List(ctx, keys) {
+			if err != nil {
+				yield(scanned{}, d.notApplied(ctx, err))
+				return
+			}
+			if seen[entry.Key] || !strings.HasPrefix(entry.Key, keys) || !wanted(entry) {
+				continue
+			}
+			seen[entry.Key] = true
+			if batch = append(batch, entry); len(batch) == listBatch && !flush() {
+				return
+			}
+		}
+		flush()
+	}
+}
+
+// fill reads the records that the listing did not contain.
+func (d *Driver) fill(ctx context.Context, batch []Entry) []error {
+	errs := make([]error, len(batch))
+	task.Each(batch, listBatch, func(i int, entry Entry) {
+		if entry.Object.Version == "" || entry.Object.Now.IsZero() {
+			errs[i] = RetryThrottled(ctx, func(ctx context.Context) (err error) {
+				batch[i].Object, err = d.get(ctx, entry.Key)
+				return err
+			})
+		}
+	})
+	return errs
+}
+
+// RetryThrottled calls f, which sends one request that may be repeated, with a timeout. It retries a few times while
+// the backend throttles. A Store can use it for the pages of a listing.
+func RetryThrottled(ctx context.Context, f func(context.Context) error) error {
+	for retries := 0; ; retries++ {
+		limited, cancel := context.WithTimeout(ctx, 3*defaultTimeout)
+		err := f(limited)
+		cancel()
+		t, ok := errors.AsType[*ThrottledError](err)
+		if !ok || retries == maxThrottles || !task.Sleep(ctx, t.pause()) {
+			return err
+		}
+	}
+}

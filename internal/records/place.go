@@ -1,0 +1,157 @@
+package records
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"time"
+
+	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/state"
+	"github.com/pawl-lock/pawl/internal/task"
+)
+
+// idleLifetime is how long a waiter stays queued without a heartbeat, if it delays nobody before its grace period.
+const idleLifetime = 150 * time.Second
+
+// place is one request for a hold.
+type place struct {
+	d *Driver
+	r driver.Request
+
+	tried    bool
+	observes bool     // it ends holds by observation only
+	stored   bool     // the record may contain its waiter or its hold
+	unknown  []string // see request.unknown
+	left     bool
+}
+
+// Enter implements [driver.Driver]. It sends no request.
+func (d *Driver) Enter(_ context.Context, r driver.Request) (driver.Place, error) {
+	if err := cmp.Or(d.life.Ready(context.Background()), r.Check()); err != nil {
+		return nil, err
+	}
+	r.Value = bytes.Clone(r.Value)
+	return &place{d: d, r: r}, nil
+}
+
+// grace returns how long the name is reserved for the waiter once it can be granted.
+func (p *place) grace() time.Duration {
+	grace := time.Second
+	if p.r.Kind == driver.Fair || p.r.Kind == driver.Leader {
+		grace = max(grace, min(p.r.TTL, 3*time.Second))
+	}
+	if p.d.watcher == nil {
+		grace += 2 * p.d.opts.Poll
+	}
+	return grace
+}
+
+// lifetime returns how long the waiter stays queued without a heartbeat. A waiting writer blocks new readers, and a
+// large request for permits blocks small ones, so those must be found dead as soon as a holder would.
+func (p *place) lifetime() time.Duration {
+	if p.r.Kind == driver.Write || p.r.Kind == driver.Permits {
+		return max(p.r.TTL, p.grace())
+	}
+	return max(idleLifetime, p.grace())
+}
+
+// canOutwait reports whether the caller waits long enough to see the holds of v expire.
+func (p *place) canOutwait(v *view) bool {
+	if p.r.Deadline == 0 {
+		return p.r.Wait
+	}
+	return p.r.Deadline.Until() > duration(max(v.lastObservedEnd()-v.now, 0))+p.grace()
+}
+
+// prepare decides, at the first read, how the request judges expiry.
+func (p *place) prepare(v *view) {
+	if !p.tried {
+		p.observes = p.r.Kind == driver.Leader || p.canOutwait(v)
+	}
+	v.useTimestamps = p.timestampRule()
+}
+
+func (p *place) timestampRule() func(*storedHold) bool {
+	if p.observes {
+		return nil
+	}
+	// A request of another kind must not end the term of a pawl leader by the clock.
+	return func(h *storedHold) bool { return h.Kind != driver.Leader || h.Token == 0 }
+}
+
+func (p *place) Try(ctx context.Context, span int) (driver.Grant, error) {
+	if p.left {
+		return driver.Grant{}, task.ErrLeft
+	}
+	var g driver.Grant
+	req := &request{timeout: p.r.TTL, id: p.r.ID, lifetime: p.lifetime().Microseconds(), writeOnSuccess: !p.r.Wait,
+		prepare: p.prepare}
+	req.apply = func(v *view, r *state.Record) error {
+		if f := foreignHolder(r); f != nil {
+			by := describe(v, f, p.r.Name)
+			return p.withPoll(v, r, &driver.HeldError{By: by, Remaining: by.Remaining, Ahead: -1})
+		}
+		h, err := r.Try(v.step(), p.r, span, p.grace())
+		if held, ok := errors.AsType[*driver.HeldError](err); ok {
+			return p.withPoll(v, r, held)
+		}
+		g = driver.Grant{Sent: driver.Instant(duration(v.now)), TTL: state.Millis(p.r.TTL), Token: h.Token,
+			Span: min(h.Span(), span)}
+		if p.r.Kind == driver.Permits {
+			g.Limit = r.Limit
+		}
+		return err
+	}
+	req.done = func(e *entry, s *snapshot, err error) {
+		p.tried = true
+		switch {
+		case err == nil:
+			p.stored = true
+			p.d.listenAsHolder(e, p.r, g)
+		case p.r.Wait && errors.Is(err, driver.ErrHeld):
+			p.stored = true
+			p.d.listen(e, &listener{role: waiting, id: p.r.ID, version: s.Version, useTimestamps: p.timestampRule(),
+				notifier: task.Notifier{Notify: p.r.Notify}})
+		}
+	}
+	err := p.d.do(ctx, p.r.Name, req)
+	p.unknown = append(p.unknown, req.unknown...)
+	if err != nil {
+		return driver.Grant{}, err
+	}
+	return g, nil
+}
+
+// withPoll tells a waiter when to try again without a notification: for its heartbeat, or to poll.
+func (p *place) withPoll(v *view, r *state.Record, held *driver.HeldError) error {
+	if !p.r.Wait {
+		return held
+	}
+	held.Again = p.lifetime() * 2 / 5
+	if p.d.watcher == nil {
+		held.Again = min(held.Again, task.Jitter(p.d.opts.Poll))
+		if next := v.nextChange(r); next != never {
+			held.Again = min(held.Again, duration(next-v.now)+time.Millisecond)
+		}
+	}
+	return held
+}
+
+func (p *place) Leave(ctx context.Context) error {
+	p.left = true
+	p.d.unlisten(p.r.Name, p.r.ID, 0)
+	if !p.stored && len(p.unknown) == 0 {
+		return nil
+	}
+	err := p.d.do(ctx, p.r.Name, &request{timeout: max(p.r.TTL, time.Second), unknown: p.unknown, barrier: true,
+		apply: func(v *view, r *state.Record) error {
+			r.Leave(v.step(), p.r.ID)
+			return nil
+		}})
+	if err == nil {
+		p.stored, p.unknown = false, nil
+	}
+	return err
+}

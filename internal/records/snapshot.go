@@ -1,0 +1,201 @@
+package records
+
+import (
+	"math"
+	"time"
+
+	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/state"
+)
+
+const never = math.MaxInt64
+
+// foreignPrefix begins the ID of the hold that stands for another kind of client. No request has a slash in its ID.
+const foreignPrefix = "foreign/"
+
+// snapshot is one version of a record, with its timers translated to the local clock. It is immutable.
+type snapshot struct {
+	Object
+	doc      document
+	received int64
+	expiries map[timerKey]expiry
+}
+
+// timerKey identifies one run of a timer across the versions of a record.
+type timerKey struct {
+	role      timerRole
+	id, nonce string
+}
+
+type timerRole uint8
+
+const (
+	holdTimer timerRole = iota
+	graceTimer
+	heartbeatTimer
+)
+
+// expiry is when a timer ends on the local clock.
+type expiry struct {
+	observed int64 // by elapsed time since this process first saw it, which needs no clock's absolute time
+	earliest int64 // timestamps do not end it before this: it was not there at the previous read
+}
+
+// newSnapshot translates a version that has just arrived. Timers that previous had keep running.
+func newSnapshot(o Object, doc document, previous *snapshot) *snapshot {
+	s := &snapshot{Object: o, doc: doc, received: localNow(), expiries: map[timerKey]expiry{}}
+	if f := o.Foreign; f != nil { // The other client took the lock after pawl's holds had ended.
+		s.doc.Holds, s.doc.Queue = nil, nil
+		if f.Holder != "" {
+			s.doc.Kind, s.doc.Limit, s.doc.Holds = driver.Leader, 0, []storedHold{foreignHold(f)}
+		}
+	}
+	s.doc.eachTimer(func(key timerKey, t timer) {
+		e := expiry{observed: s.received + t.Remaining + 1, earliest: math.MinInt64}
+		if previous != nil {
+			if known, ok := previous.expiries[key]; ok {
+				e = expiry{min(known.observed, e.observed), known.earliest}
+			} else {
+				e.earliest = previous.received + t.Remaining
+			}
+		}
+		s.expiries[key] = e
+	})
+	return s
+}
+
+func foreignHold(f *Foreign) storedHold {
+	h := storedHold{Kind: driver.Leader, ID: foreignPrefix + f.Holder, Permits: 1, Value: []byte(f.Holder),
+		Who:   driver.Holder{Label: f.Holder},
+		Timer: timer{Nonce: f.Renewal, Remaining: min(max(f.TTL, time.Second), driver.MaxTTL).Microseconds()}}
+	if !f.Expires.IsZero() {
+		h.Timer.Expires = f.Expires.UnixMicro()
+	}
+	return h
+}
+
+func (doc *document) eachTimer(f func(timerKey, timer)) {
+	for _, h := range doc.Holds {
+		f(timerKey{holdTimer, h.ID, h.Timer.Nonce}, h.Timer)
+	}
+	for _, w := range doc.Queue {
+		f(timerKey{heartbeatTimer, w.ID, w.Heartbeat.Nonce}, w.Heartbeat)
+		if w.Reserved.Nonce != "" {
+			f(timerKey{graceTimer, w.ID, w.Reserved.Nonce}, w.Reserved)
+		}
+	}
+}
+
+// observedEnd returns when a timer has certainly ended, whatever any clock shows.
+func (s *snapshot) observedEnd(role timerRole, id string, t timer) int64 {
+	return s.expiries[timerKey{role, id, t.Nonce}].observed
+}
+
+// lastObservedEnd returns when every hold that has a holder has certainly ended, or 0.
+func (s *snapshot) lastObservedEnd() (end int64) {
+	for _, h := range s.doc.Holds {
+		if !h.isKept() {
+			end = max(end, s.observedEnd(holdTimer, h.ID, h.Timer))
+		}
+	}
+	return end
+}
+
+// view is a snapshot at one instant, as one request judges it.
+type view struct {
+	*snapshot
+	backendTime
+	skew int64
+	self string // the ID of the request: its own heartbeat has not expired
+
+	// useTimestamps reports whether the backend's clock may end a hold that has a holder. nil: it ends none.
+	useTimestamps func(*storedHold) bool
+}
+
+// end returns when a timer ends by observation or by the backend's timestamps, whichever is first.
+func (v *view) end(role timerRole, id string, t timer) int64 {
+	e := v.expiries[timerKey{role, id, t.Nonce}]
+	if !v.trusted || t.Expires == 0 {
+		return e.observed
+	}
+	return min(e.observed, max(e.earliest, v.now+t.Expires+v.skew-v.lo))
+}
+
+func (v *view) holdEnd(h *storedHold) int64 {
+	if h.isKept() && h.Kind != driver.Leader || v.useTimestamps != nil && v.useTimestamps(h) {
+		return v.end(holdTimer, h.ID, h.Timer)
+	}
+	return v.observedEnd(holdTimer, h.ID, h.Timer)
+}
+
+// record returns the state of the name now. It replays the expiries that nobody has written down, so a queue of dead
+// waiters does not delay a request that comes late enough.
+func (v *view) record() *state.Record {
+	r := &state.Record{Kind: v.doc.Kind, Limit: v.doc.Limit, Last: v.doc.Last}
+	for i := range v.doc.Holds {
+		h := &v.doc.Holds[i]
+		r.Holds = append(r.Holds, h.state(v.holdEnd(h)))
+	}
+	for _, q := range v.doc.Queue {
+		if q.ID != v.self && v.end(heartbeatTimer, q.ID, q.Heartbeat) <= v.now {
+			continue
+		}
+		w := state.Waiter{ID: q.ID, Kind: q.Kind, Permits: q.Permits, Grace: q.Grace}
+		if q.Reserved.Nonce != "" {
+			w.At = min(v.end(graceTimer, q.ID, q.Reserved)-q.Grace, v.now)
+		}
+		r.Queue = append(r.Queue, w)
+	}
+	for t := nextExpiry(r, math.MinInt64); t <= v.now; t = nextExpiry(r, t) {
+		r.Purge(t)
+		r.RemoveLateWaiters(t)
+		r.Advance(t)
+	}
+	r.Advance(v.now)
+	return r
+}
+
+// nextExpiry returns when the first hold or grace period ends after t, or never.
+func nextExpiry(r *state.Record, t int64) int64 {
+	first := int64(never)
+	for _, h := range r.Holds {
+		if h.Until > t {
+			first = min(first, h.Until)
+		}
+	}
+	for _, w := range r.Queue {
+		if w.At != 0 && w.At+w.Grace > t {
+			first = min(first, w.At+w.Grace)
+		}
+	}
+	return first
+}
+
+// nextChange returns when r, which is v.record(), changes without a write, or never.
+func (v *view) nextChange(r *state.Record) int64 {
+	first := nextExpiry(r, v.now)
+	for _, q := range v.doc.Queue {
+		if end := v.end(heartbeatTimer, q.ID, q.Heartbeat); q.ID != v.self && end > v.now {
+			first = min(first, end)
+		}
+	}
+	return first
+}
+
+// foreignHolder returns the unexpired hold of another kind of client, or nil. Only such a hold has no token.
+func foreignHolder(r *state.Record) *state.Hold {
+	if len(r.Holds) == 1 && r.Holds[0].Token == 0 {
+		return &r.Holds[0]
+	}
+	return nil
+}
+
+// step returns the context in which package state applies a request.
+func (v *view) step() state.Step {
+	s := state.Step{Moment: state.Moment{Now: v.now, Wall: v.lo}, NoHoldNotifications: true,
+		Alive: func(string) bool { return true }}
+	if v.doc.Last == 0 { // The record may have been deleted a moment ago.
+		s.Floor = v.hi
+	}
+	return s
+}
