@@ -44,9 +44,11 @@ func (c *cleanup) startIfDue() {
 // run continues for as long as it finds many unused rows. The next run retries what fails.
 func (c *cleanup) run() {
 	for deleted := cleanupBatch; deleted >= cleanupBatch/2; {
-		if c.d.withConn(c.d.life, "clean up", statementTimeout, func(ctx context.Context, conn *conn) (err error) {
-			deleted, err = c.deleteUnused(ctx, conn)
-			return err
+		if c.d.withConn(c.d.life, "clean up", statementTimeout, func(ctx context.Context, conn *conn) error {
+			return conn.dialect.transact(ctx, conn, func() (err error) {
+				deleted, err = c.deleteUnused(ctx, conn)
+				return err
+			})
 		}) != nil {
 			break
 		}
@@ -68,7 +70,8 @@ func (c *cleanup) deleteUnused(ctx context.Context, conn *conn) (int, error) {
 	var floor int64
 	for _, r := range page.order {
 		if r.RemoveDeadWaiters(page.isAlive); r.err == nil && len(r.Queue) == 0 && r.End() <= page.Now {
-			keys, revisions, floor = append(keys, r.key()), append(revisions, r.rev), max(floor, r.Last)
+			keys = append(keys, c.d.product.key(r.Name))
+			revisions, floor = append(revisions, r.rev), max(floor, r.Last)
 		}
 	}
 	if len(keys) > 0 {

@@ -21,12 +21,14 @@ type server struct {
 	statements map[string]string
 }
 
-// conn is a connection that is taken from the pool for a few statements. It never has an open transaction.
+// conn is a connection that is taken from the pool for a few statements.
 type conn struct {
 	*server
 	d        *Driver
 	sql      *sql.Conn
 	readOnly bool // the server has refused a write
+
+	tx *sqliteTx // the open transaction; always nil on a server
 }
 
 // connect takes a connection from the pool. The caller must close it.
@@ -36,7 +38,7 @@ func (d *Driver) connect(ctx context.Context) (*conn, error) {
 		if full := d.poolExhausted(); full != nil && ctx.Err() != nil {
 			return nil, fmt.Errorf("%w: %w", full, err)
 		}
-		return nil, err
+		return nil, d.explainMissingFile(err)
 	}
 	c := &conn{server: d.server.Load(), d: d, sql: sqlConn}
 	if c.server == nil {

@@ -3,6 +3,7 @@ package sqllock
 import (
 	"context"
 	"fmt"
+	"strconv"
 	"strings"
 	"time"
 
@@ -20,6 +21,10 @@ const (
 
 	// MySQL is MySQL 8.0.1 or later, or MariaDB 10.6 or later, through github.com/go-sql-driver/mysql.
 	MySQL = sqltx.MySQL
+
+	// SQLite is a file of version 3.37 or later that the processes of one machine share. This package imports no driver
+	// for it: the program imports its own, such as modernc.org/sqlite.
+	SQLite = sqltx.SQLite
 )
 
 // dialect is the code that differs between databases. Everything else is a named statement in the dialect's SQL file.
@@ -30,6 +35,12 @@ type dialect interface {
 
 	// bind returns a statement and its arguments as the database driver takes them.
 	bind(text string, args []any) (string, []any, error)
+
+	// read runs a statement that returns a snapshot.
+	read(ctx context.Context, c *conn, statement string, args ...any) (*snapshot, error)
+
+	// transact calls f, which reads rows and then changes them. Only SQLite makes that a transaction.
+	transact(ctx context.Context, c *conn, f func() error) error
 
 	// acquire runs the statement of that name. It returns the server's time if the name was granted, and otherwise 0
 	// and, if the statement can return it, the current row.
@@ -43,6 +54,16 @@ type dialect interface {
 	examine(ctx context.Context, c *conn, l *checkup.List)
 }
 
+// remote is what the dialects of database servers have in common.
+type remote struct{}
+
+func (remote) read(ctx context.Context, c *conn, statement string, args ...any) (*snapshot, error) {
+	s := newSnapshot()
+	return s, c.query(ctx, statement, s.scan, args...)
+}
+
+func (remote) transact(_ context.Context, _ *conn, f func() error) error { return f() }
+
 // product is what is known about a kind of database without a connection.
 type product struct {
 	source   string        // the SQL file
@@ -51,6 +72,10 @@ type product struct {
 	limits   driver.Limits
 
 	acquireWaits bool // the statement acquire may wait for a locked row
+
+	// embedded means that the database runs in this process and has one write lock. A step is then a transaction, and
+	// uses neither the cache nor the fast path.
+	embedded bool
 
 	// handshake checks the server's version, and returns its dialect and its time.
 	handshake func(ctx context.Context, c *conn, statement string) (d dialect, now int64, err error)
@@ -62,16 +87,25 @@ func productOf(d Dialect) (product, error) {
 		return product{source: postgresSource, notifies: true, grace: 100 * time.Millisecond,
 			handshake: postgresHandshake}, nil
 	case MySQL:
-		// A waiter learns of its notification at its next poll.
-		return product{source: mysqlSource, grace: 2*maxPollInterval + 100*time.Millisecond,
+		return product{source: mysqlSource, grace: pollingGrace,
 			limits: driver.Limits{Result: mysqlMaxValue, Value: mysqlMaxValue}, acquireWaits: true,
 			handshake: mysqlHandshake}, nil
-	case sqltx.SQLite:
-		return product{}, fmt.Errorf("sqllock: locks are not kept in SQLite: "+
-			"use package filelock for the processes of one machine: %w", driver.ErrInvalid)
+	case SQLite:
+		return product{source: sqliteSource, grace: pollingGrace, embedded: true, handshake: sqliteHandshake}, nil
 	}
-	return product{}, fmt.Errorf("sqllock: %v is not supported: use sqllock.PostgreSQL or sqllock.MySQL: %w", d,
-		driver.ErrInvalid)
+	return product{}, fmt.Errorf("sqllock: %v is not supported: use sqllock.PostgreSQL, sqllock.MySQL or "+
+		"sqllock.SQLite: %w", d, driver.ErrInvalid)
+}
+
+// pollingGrace is the grace period of a waiter that learns of its notification at its next poll.
+const pollingGrace = 2*maxPollInterval + 100*time.Millisecond
+
+// key returns the primary key of a name's row.
+func (p *product) key(name string) []byte {
+	if p.embedded {
+		return []byte(name)
+	}
+	return keyOf(name)
 }
 
 // parseStatements splits a SQL file at its lines "-- name: word", drops lines that are comments, and replaces the
@@ -90,4 +124,28 @@ func parseStatements(source string, placeholders []string) map[string]string {
 		placeholders = append(placeholders, "{"+name+"}", statements[name])
 	}
 	return statements
+}
+
+// argumentMark replaces the $ of an argument before table names are filled in, which may contain a $ but no NUL.
+const argumentMark = "\x00"
+
+func markArguments(d Dialect, source string) string {
+	if d == PostgreSQL {
+		return source
+	}
+	return strings.ReplaceAll(source, "$", argumentMark)
+}
+
+// expandArguments replaces each marked argument of a statement with what appendArgument writes for it.
+func expandArguments(text string, args []any, appendArgument func(out []byte, value any) []byte) []byte {
+	out := make([]byte, 0, 2*len(text))
+	for {
+		before, after, found := strings.Cut(text, argumentMark)
+		if out = append(out, before...); !found {
+			return out
+		}
+		text = strings.TrimLeft(after, "0123456789")
+		n, _ := strconv.Atoi(after[:len(after)-len(text)])
+		out = appendArgument(out, args[n-1])
+	}
 }

@@ -1,6 +1,6 @@
-// Package sqllock keeps pawl's locks in PostgreSQL, MySQL or MariaDB. [New] returns a [Driver] on the caller's *sql.DB,
-// [NewPgx] on a pool of pgx, and [Open] on a pool of its own. [Options] name the tables. Package sqllock/tables shares
-// the lock tables of other programs.
+// Package sqllock keeps pawl's locks in PostgreSQL, MySQL, MariaDB or SQLite. [New] returns a [Driver] on the caller's
+// *sql.DB, [NewPgx] on a pool of pgx, and [Open] on a pool of its own. [Options] name the tables. Package
+// sqllock/tables shares the lock tables of other programs.
 //
 // # Guarantees
 //
@@ -29,4 +29,10 @@
 // of at least three connections, and no pooler. Otherwise, and on MySQL, the driver polls all names that it waits for
 // with one statement, every 2 to 100 ms, and a holder learns of a force-release at its next renewal. See
 // [Driver.Waiting].
+//
+// # SQLite
+//
+// SQLite is for a few processes of one machine. Each step is a transaction with the database's one write lock, so a
+// long transaction, or a process that is paused in one, delays all locks and renewals. The machine's boot-time clock
+// decides expiry on Linux, and the wall clock elsewhere. Waiters poll.
 package sqllock

@@ -24,12 +24,14 @@ type Driver struct {
 	db      *sql.DB
 	ownsDB  bool
 	pool    *pgxpool.Pool // where db gets its connections, or nil
-	address string        // of the server, if Open was used
+	address string        // of the server, or the SQLite file, if Open was used
 	kind    Dialect
 	product product
 	opts    Options
 	process string // identifies this driver in queues and notifications
 	life    *task.Life
+
+	createsFile bool // Open was used, so a missing SQLite file is created
 
 	server    atomic.Pointer[server] // nil before the handshake
 	pooler    atomic.Bool            // a pooler shares PostgreSQL sessions among its clients

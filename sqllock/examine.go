@@ -2,7 +2,10 @@ package sqllock
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"path/filepath"
+	"runtime"
 	"strings"
 	"time"
 
@@ -10,6 +13,8 @@ import (
 
 	"github.com/pawl-lock/pawl/driver"
 	"github.com/pawl-lock/pawl/internal/checkup"
+	"github.com/pawl-lock/pawl/internal/machine"
+	"github.com/pawl-lock/pawl/sqllock/internal/fault"
 )
 
 // Examine checks the server's role, durability, replication and clock, the tables, and how waiters are notified. It
@@ -23,9 +28,15 @@ func (d *Driver) Examine(ctx context.Context, _ time.Duration) []driver.Finding 
 	err := d.withConn(ctx, "examine", time.Minute, func(ctx context.Context, c *conn) error {
 		c.dialect.examine(ctx, c, &l)
 		c.examineTables(ctx, &l)
-		c.examineClock(ctx, &l)
+		if !d.product.embedded {
+			c.examineClock(ctx, &l)
+		}
 		return nil
 	})
+	if errors.Is(err, ErrNoTables) { // A SQLite file that does not exist.
+		l.Warn("tables", createTables, "%v", err)
+		return l
+	}
 	if err != nil {
 		l.Fail("role", "see the error", "the server cannot be asked: %v", err)
 		return l
@@ -40,7 +51,10 @@ func cannotTell(l *checkup.List, check, remedy string, why any) {
 	l.Warn(check, remedy, "cannot tell: %v", why)
 }
 
-const morePrivileges = "run pawl doctor as a user with more privileges"
+const (
+	morePrivileges = "run pawl doctor as a user with more privileges"
+	createTables   = "let sqllock.Open, CreateSchema or pawl run create them, or run the output of pawl schema"
+)
 
 // settings returns the result of a statement that lists names and values.
 func (c *conn) settings(ctx context.Context, statement string) (map[string]string, error) {
@@ -74,8 +88,7 @@ func (c *conn) examineTables(ctx context.Context, l *checkup.List) {
 		return
 	}
 	if len(missing) > 0 {
-		l.Warn("tables", "let sqllock.Open, CreateSchema or pawl run create them, or run the output of pawl schema",
-			"missing, or not visible to this user: %s", strings.Join(missing, ", "))
+		l.Warn("tables", createTables, "missing, or not visible to this user: %s", strings.Join(missing, ", "))
 		return
 	}
 	var unsafe []string
@@ -226,5 +239,35 @@ func (mysql) examineReplicas(ctx context.Context, c *conn, l *checkup.List) {
 		warnOfLag(l, replicas, "semi-synchronous replication")
 	case !visible:
 		cannotTell(l, "replicas", morePrivileges, "only a user with the PROCESS privilege sees the replicas")
+	}
+}
+
+func (q *sqlite) examine(ctx context.Context, c *conn, l *checkup.List) {
+	switch err := q.tryWriteLock(ctx, c); {
+	case err == nil:
+		l.Fine("role", "the database accepts writes")
+	case fault.Of(err).Conflict, fault.Of(err).NoTable:
+		cannotTell(l, "role", "run pawl doctor again when the tables exist and nobody writes", err)
+	default:
+		l.Fail("role", "see the error", "%v", fault.Explain(err, SQLite))
+	}
+	switch s, err := c.settings(ctx, "settings"); {
+	case err != nil:
+		cannotTell(l, "persistence", "see the error", err)
+	case s["synchronous"] == "0", s["journal_mode"] == "off", s["journal_mode"] == "memory":
+		l.Warn("persistence", "set journal_mode to WAL and synchronous to NORMAL or FULL",
+			"journal_mode is %s and synchronous is %s: a crash may corrupt the database", s["journal_mode"],
+			s["synchronous"])
+	default:
+		l.Fine("persistence", "fencing tokens, minimum holds and results survive a power loss")
+	}
+	switch shared := machine.NetworkFileSystem(filepath.Dir(q.path)); {
+	case shared != "":
+		l.Warn("file system", "move the database to a local disk",
+			"the database is on %s: processes of different machines do not exclude each other", shared)
+	case runtime.GOOS != "linux":
+		cannotTell(l, "file system", "make sure that the database is on a local disk", "pawl checks it only on Linux")
+	default:
+		l.Fine("file system", "the database is on a local file system")
 	}
 }

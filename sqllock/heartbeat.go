@@ -47,6 +47,13 @@ func (h *heartbeat) until(n time.Duration) time.Duration {
 // fresh reports whether at least half of the last heartbeat's TTL is left.
 func (h *heartbeat) fresh() bool { return h.until(2) > 0 }
 
+// invalidate makes the next heartbeat due, because the last one may have been rolled back.
+func (h *heartbeat) invalidate() {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.sentTTL = 0
+}
+
 // ensure sends a heartbeat unless the last one is fresh.
 func (h *heartbeat) ensure(ctx context.Context, c *conn) error {
 	if h.fresh() {

@@ -94,15 +94,14 @@ func (c *conn) page(ctx context.Context, statement string, from, end []byte, n i
 	if next != nil {
 		end = next
 	}
-	s = newSnapshot()
-	if err := c.query(ctx, statement, s.scan, append([]any{from, end, n}, args...)...); err != nil {
+	if s, err = c.dialect.read(ctx, c, statement, append([]any{from, end, n}, args...)...); err != nil {
 		return nil, nil, err
 	}
 	if err := s.check(); err != nil {
 		return nil, nil, err
 	}
 	if int64(len(s.order)) == n {
-		next = append(s.order[n-1].key(), 0)
+		next = append(c.d.product.key(s.order[n-1].Name), 0)
 	}
 	return s, next, c.loadHeartbeats(ctx, s)
 }

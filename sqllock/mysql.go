@@ -33,6 +33,7 @@ const (
 
 // mysql is the dialect of MySQL and MariaDB.
 type mysql struct {
+	remote
 	product   mysqlserver.Product
 	maxPacket int
 }
@@ -49,16 +50,6 @@ func mysqlHandshake(ctx context.Context, c *conn, statement string) (dialect, in
 	return m, now, err
 }
 
-// argumentMark replaces the $ of an argument before table names are filled in, which may contain a $ but no NUL.
-const argumentMark = "\x00"
-
-func markArguments(d Dialect, source string) string {
-	if d != MySQL {
-		return source
-	}
-	return strings.ReplaceAll(source, "$", argumentMark)
-}
-
 func (m mysql) placeholders(t tableNames) []string {
 	unlocked, selected := m.product.Unlocked(t.quote(t.lock), "PRIMARY", "k", argumentMark+"1")
 	// A MySQL INSERT cannot be kept from waiting for its own row, but it need not wait for the state row.
@@ -72,16 +63,7 @@ func (m mysql) placeholders(t tableNames) []string {
 
 // bind writes the arguments into the text.
 func (m mysql) bind(text string, args []any) (string, []any, error) {
-	out := make([]byte, 0, 2*len(text))
-	for {
-		before, after, found := strings.Cut(text, argumentMark)
-		if out = append(out, before...); !found {
-			break
-		}
-		text = strings.TrimLeft(after, "0123456789")
-		n, _ := strconv.Atoi(after[:len(after)-len(text)])
-		out = appendLiteral(out, args[n-1])
-	}
+	out := expandArguments(text, args, appendLiteral)
 	if len(out) >= m.maxPacket-1 { // The server would close the connection, and the outcome would be unknown.
 		return "", nil, fmt.Errorf("the statement has %d bytes, and max_allowed_packet is %d: "+
 			"store a smaller value: %w", len(out), m.maxPacket, driver.ErrInvalid)

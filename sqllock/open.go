@@ -16,19 +16,28 @@ import (
 //	postgres://user:password@host:5432/database   parameters as pgx knows them, such as ?sslmode=verify-full
 //	mysql://user:password@host:3306/database      also MariaDB; parameters as go-sql-driver/mysql knows them, such as
 //	                                              ?tls=true, and ?socket=/run/mysqld/mysqld.sock
+//	sqlite:///var/lib/app/app.db                  a file by its absolute path; sqlite:app.db is a relative one
 //
 // A server on another machine must prove who it is, unless sslmode or tls says otherwise: a URL without them means
 // sslmode=verify-full or tls=true. Whom to trust is the system's choice, or that of the environment variable
 // SSL_CERT_FILE.
 //
-// Bytes that have a meaning in URLs are written as %XX. The database must exist. Errors never show the URL, since it
-// carries a password.
+// For SQLite the program must import a driver that registers as "sqlite" or "sqlite3", such as modernc.org/sqlite. Open
+// creates the file, but not its directory, and switches it to WAL mode.
+//
+// Bytes that have a meaning in URLs are written as %XX. A server's database must exist. Errors never show the URL,
+// since it carries a password.
 func Open(ctx context.Context, url string, opts *Options) (*Driver, error) {
-	d, err := OpenExisting(url, opts)
+	d, err := open(url, opts, location.File{Create: true})
 	if err != nil {
 		return nil, err
 	}
-	if err := d.CreateSchema(ctx); err != nil {
+	if d.kind == SQLite {
+		err = d.prepareFile(ctx)
+	} else {
+		err = d.CreateSchema(ctx)
+	}
+	if err != nil {
 		d.Close()
 		return nil, err
 	}
@@ -39,15 +48,19 @@ func Open(ctx context.Context, url string, opts *Options) (*Driver, error) {
 // [Driver.List], [Driver.Watch] and [Driver.Examine] need only the SELECT privilege. If the tables are missing, Examine
 // reports that as a finding, and other calls return an error that matches [ErrNoTables].
 func OpenExisting(url string, opts *Options) (*Driver, error) {
+	return open(url, opts, location.File{})
+}
+
+func open(url string, opts *Options, file location.File) (*Driver, error) {
 	if _, err := opts.withDefaults(); err != nil {
 		return nil, err
 	}
-	db, kind, where, err := location.Open(url)
+	db, kind, where, err := location.Open(url, file)
 	if err != nil {
 		return nil, fmt.Errorf("sqllock: %w", err)
 	}
 	d := New(db, kind, opts)
-	d.ownsDB, d.address = true, where
+	d.ownsDB, d.address, d.createsFile = true, where, file.Create
 	db.SetMaxOpenConns(ownPoolSize)
 	db.SetMaxIdleConns(ownPoolSize)
 	db.SetConnMaxIdleTime(time.Minute)
@@ -56,7 +69,7 @@ func OpenExisting(url string, opts *Options) (*Driver, error) {
 
 // OpenDB returns a pool for a URL of [Open], for work beside the locks. It does no I/O.
 func OpenDB(url string) (*sql.DB, error) {
-	db, _, _, err := location.Open(url)
+	db, _, _, err := location.Open(url, location.File{Create: true, BusyTimeout: statementTimeout})
 	return db, err
 }
 
@@ -65,7 +78,7 @@ func OpenDB(url string) (*sql.DB, error) {
 type Options struct {
 	// Table is the name of the table that holds the locks. Its companions are called Table_process and Table_state.
 	// "schema.table" names a schema (on MySQL, a database) if that schema exists and no table has the whole name, dot
-	// included. Default: pawl_lock.
+	// included. In SQLite a dot is always part of the name. Default: pawl_lock.
 	Table string
 
 	// Prefix is put before every name in the database, so that several applications can use one table.

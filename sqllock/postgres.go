@@ -33,6 +33,7 @@ func NewPgx(pool *pgxpool.Pool, opts *Options) *Driver {
 
 // postgres is the dialect of PostgreSQL.
 type postgres struct {
+	remote
 	d        *Driver
 	execMode bool // statements accept a pgx.QueryExecMode
 	seesPgx  bool // pgx's connections are accessible, so the handshake has looked for a pooler

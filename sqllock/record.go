@@ -19,7 +19,7 @@ import (
 type record struct {
 	state.Record
 	rev       int64  // a new random number after every change; 0: there is no row
-	changedAt int64  // on the server's clock
+	changedAt int64  // on the server's clock; 0: SQLite does not store it
 	queued    string // the column state, if the row has waiters
 	err       error  // why the row cannot be understood; it must not be written then
 }
@@ -70,7 +70,7 @@ func (r *record) decode(text string) error {
 		return r.unreadable(err.Error())
 	}
 	r.setStored(text)
-	if len(r.Holds) == 0 && len(r.Queue) > 0 && r.Queue[0].At == 0 {
+	if len(r.Holds) == 0 && len(r.Queue) > 0 && r.Queue[0].At == 0 && r.changedAt != 0 {
 		// MySQL's release statement leaves the queue as it is. The grace periods count from that release.
 		r.Advance(r.changedAt)
 		r.Changed, r.Notifications = false, nil
@@ -165,10 +165,10 @@ func (c *conn) load(ctx context.Context, names []string) (*snapshot, error) {
 	keys := make([][]byte, len(names))
 	wanted := make(map[string]bool, len(names))
 	for i, name := range names {
-		keys[i], wanted[name] = keyOf(name), true
+		keys[i], wanted[name] = c.d.product.key(name), true
 	}
-	s := newSnapshot()
-	if err := c.query(ctx, "load", s.scan, keys); err != nil {
+	s, err := c.dialect.read(ctx, c, "load", keys)
+	if err != nil {
 		return nil, err
 	}
 	for _, r := range s.order {
@@ -184,7 +184,7 @@ func (d *Driver) accept(s *snapshot) error {
 	if err := s.check(); err != nil {
 		return err
 	}
-	if !s.readOnly {
+	if !s.readOnly && !d.product.embedded {
 		d.clock.observe(s.Now)
 		d.cache.putRead(s)
 	}

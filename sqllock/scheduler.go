@@ -50,6 +50,9 @@ func (s *scheduler) submit(ctx context.Context, requests ...*request) {
 
 // limit returns how many workers the pool has room for.
 func (s *scheduler) limit() int {
+	if s.d.product.embedded {
+		return 1 // There is one write lock. Requests that wait for it share a transaction.
+	}
 	size, _, _ := s.d.poolStats()
 	if size == 0 {
 		return maxInFlight

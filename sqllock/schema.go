@@ -33,8 +33,8 @@ func (d *Driver) CreateSchema(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		s := newSnapshot()
-		if err := c.query(ctx, "load", s.scan, [][]byte{{}}); err != nil || s.version.Valid {
+		if s, err := c.dialect.read(ctx, c, "load", [][]byte{{}}); err != nil || s.version.Valid ||
+			d.product.embedded { // SQLite's state row is written by the first transaction.
 			return err
 		}
 		_, err = c.exec(ctx, "initialize")
@@ -76,7 +76,7 @@ func Schema(dialect Dialect, opts *Options) (string, error) {
 		return "", err
 	}
 	statements := parseStatements(p.source, splitTable(dialect, o.Table).placeholders())
-	return statements["schema"] + "\n\n" + statements["initialize"] + "\n", nil
+	return strings.TrimSpace(statements["schema"]+"\n\n"+statements["initialize"]) + "\n", nil
 }
 
 var column = regexp.MustCompile(`(?m)^\t(\w+) +(\w+)([^,\n-]*)`)

@@ -103,7 +103,10 @@ func runStep(ctx context.Context, c *conn, batch []*request) {
 		s.names = append(s.names, r.name)
 	}
 	slices.Sort(s.names)
-	s.names = slices.Compact(s.names)
+	if s.names = slices.Compact(s.names); s.d.product.embedded {
+		s.runInTransaction(ctx)
+		return
+	}
 
 	current, tried := s.fromCache(ctx)
 	if r := batch[0]; !tried && len(batch) == 1 && r.barrier != nil && r.attempts == 0 {
@@ -126,6 +129,35 @@ func runStep(ctx context.Context, c *conn, batch []*request) {
 		if err != nil {
 			setResults(s.requests, readResult(err))
 			return
+		}
+	}
+}
+
+// runInTransaction runs the step under the write lock of an embedded database. Inspections do not need that lock.
+func (s *step) runInTransaction(ctx context.Context) {
+	run := func() error {
+		snap, err := s.c.load(ctx, s.names)
+		if err == nil {
+			_, err = s.fromSnapshot(ctx, snap)
+		}
+		return err
+	}
+	n := len(s.requests)
+	if i := slices.IndexFunc(s.requests, func(r *request) bool { return !r.readOnly }); i >= 0 {
+		n = i
+	}
+	inspections, changes := s.requests[:n], s.requests[n:]
+	if s.requests = inspections; len(inspections) > 0 {
+		if err := run(); err != nil {
+			setResults(inspections, readResult(err))
+		}
+	}
+	if s.requests = changes; len(changes) > 0 {
+		switch err := s.c.dialect.transact(ctx, s.c, run); {
+		case errors.Is(err, fault.ErrUnknown):
+			setResults(changes, result{outcome: unknown, err: err})
+		case err != nil:
+			setResults(changes, readResult(err))
 		}
 	}
 }
@@ -304,7 +336,7 @@ func (s *step) commit(ctx context.Context, writes []*write, valid window) (curre
 	results := make(map[string]result, len(writes))
 	for _, w := range writes {
 		results[w.Name] = w.result
-		if w.result.outcome != applied || w.inexact {
+		if w.result.outcome != applied || w.inexact || s.d.product.embedded {
 			s.d.cache.remove(w.Name)
 		} else {
 			s.d.cache.putWritten(w.record)

@@ -22,7 +22,7 @@ type tableNames struct {
 
 // splitTable interprets Options.Table: "table" or "schema.table".
 func splitTable(d Dialect, option string) tableNames {
-	if schema, table, ok := strings.Cut(option, "."); ok && schema != "" && table != "" {
+	if schema, table, ok := strings.Cut(option, "."); ok && schema != "" && table != "" && d != SQLite {
 		return tableNames{d, schema, table}
 	}
 	return tableNames{d, "", option}

@@ -105,7 +105,7 @@ func resolveLayout(dialect sqltx.Dialect, l Layout) (layout, error) {
 // Open returns a driver with a pool of its own, which Close closes, and checks that the table exists and fits. The URL
 // is that of sqllock.Open. No table is created: see [Driver.CreateSchema].
 func Open(ctx context.Context, url string, l Layout) (*Driver, error) {
-	db, dialect, where, err := location.Open(url)
+	db, dialect, where, err := location.Open(url, location.File{})
 	if err != nil {
 		return nil, fmt.Errorf("tables: %w", err)
 	}

@@ -30,7 +30,7 @@ func Pawl(open func(ctx context.Context, url string) (driver.Driver, error)) Ope
 			return nil, err
 		}
 		var calls func() int64
-		if kind == "mem" || kind == "file" { // no server counts
+		if kind == "mem" || kind == "file" || kind == "sqlite" { // no server counts
 			n := &counting{Driver: d}
 			d, calls = n, n.n.Load
 		}

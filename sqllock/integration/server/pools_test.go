@@ -332,7 +332,7 @@ func testRefuses(t *testing.T, s product) {
 		"column state is missing", "column kind is", "Options.Table")
 	mustSay(t, "a closed pool", try(t, drive(closed, s.dialect, ""), "x"), "closed")
 	mustSay(t, "another dialect", try(t, drive(s.DB(), wrong, ""), "x"), "Dialect", "sqllock."+s.dialect.String())
-	mustSay(t, "SQLite's dialect", try(t, drive(s.DB(), sqltx.SQLite, ""), "x"), "filelock")
+	mustSay(t, "SQLite's dialect", try(t, drive(s.DB(), sqltx.SQLite, ""), "x"), "not a database of that kind")
 	mustSay(t, "another dialect", drive(s.DB(), wrong, "").CreateSchema(within(t, soon)), "Dialect")
 	if s.dialect == sqllock.MySQL {
 		mustSay(t, "autocommit off", try(t, drive(s.pool(t, "autocommit=0"), s.dialect, ""), "x"), "autocommit off")

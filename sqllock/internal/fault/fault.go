@@ -21,6 +21,7 @@ import (
 
 	"github.com/pawl-lock/pawl/driver"
 	"github.com/pawl-lock/pawl/fence/sqltx"
+	"github.com/pawl-lock/pawl/internal/sqlerr"
 	"github.com/pawl-lock/pawl/internal/task"
 )
 
@@ -64,6 +65,8 @@ type Fault struct {
 func (f Fault) Retryable() bool { return f.Conflict || f.ConnLost }
 
 // faults classifies by PostgreSQL's SQLSTATE, which has five characters, and by MySQL's error number, which has four.
+// SQLite's primary result codes have one or two.
+// https://www.sqlite.org/rescode.html
 // https://www.postgresql.org/docs/current/errcodes-appendix.html
 // https://dev.mysql.com/doc/mysql-errors/8.0/en/server-error-reference.html
 var faults = []struct {
@@ -80,7 +83,7 @@ var faults = []struct {
 		"the server has closed the connection, or is starting"},
 	{"42P07 42710", Fault{Conflict: true}, ""}, // Another process creates the tables at the same time.
 	{"23505 1062", Fault{Duplicate: true}, ""},
-	{"42P01 3F000 1146", Fault{NoTable: true}, "call CreateSchema once to create it, or name the right one"},
+	{noTable + " 3F000 1146", Fault{NoTable: true}, "call CreateSchema once to create it, or name the right one"},
 	{"42703 42804 42P10 22P02 1054 1366 1265 1292 1406", Fault{}, "its tables do not fit: CreateSchema says how"},
 	{"42501 1142 1143 1044 1227 1370", Fault{Denied: true}, "this user lacks a privilege: " +
 		"it needs SELECT, INSERT, UPDATE and DELETE on the tables, and CREATE to create them"},
@@ -93,16 +96,25 @@ var faults = []struct {
 	{"42601 1064 1193", Fault{}, "the server does not understand a statement: " +
 		"check the parameters of the URL or DSN, since drivers send unknown ones to the server as settings"},
 	{"57014 1317 3024 1969", Fault{}, "the statement was killed or has exceeded a timeout of the server"},
+
+	{"5 6 15 17", Fault{Conflict: true}, "another connection keeps the database locked: end its transaction"},
+	{"3 8", Fault{Denied: true}, "the database is read-only: let this user write to the file and to its directory"},
+	{"14", Fault{}, "the file cannot be opened: check that it and its directory exist, and their permissions"},
+	{"26", Fault{}, "the file is not a SQLite database: choose another file"},
+	{"11", Fault{}, "the database is corrupt: stop all programs that use it, and restore it"},
+	{"10 13", Fault{}, "the file cannot be read or written: check the disk, and whether it is full"},
 }
 
-// The SQLSTATEs for a prepared statement that does not exist, one that exists already, and a read-only transaction.
-const noStatement, duplicateStatement, readOnly = "26000", "42P05", "25006"
+// The SQLSTATEs for a prepared statement that does not exist, one that exists already, a read-only transaction, and a
+// table that does not exist.
+const noStatement, duplicateStatement, readOnly, noTable = "26000", "42P05", "25006", "42P01"
 
 // unknownOutcomes are the codes, or their prefixes, after which a statement may have been applied: failures of the
 // connection (also between a proxy and the server), of the commit and of the server itself.
 var unknownOutcomes = map[sqltx.Dialect][]string{
 	sqltx.PostgreSQL: {"40003", "08", "57P", "58", "XX"},
 	sqltx.MySQL:      {"1053", "1105", "1152", "1158", "1159", "1160", "1161", "1180", "1317", "1927", "20", "3100"},
+	sqltx.SQLite:     {"9", "10", "13"},
 }
 
 // codeOf returns the code of an error that a server has sent, and the server's dialect. The code is "" for others.
@@ -121,6 +133,9 @@ func codeOf(err error) (string, sqltx.Dialect) {
 		Field(byte) string
 	}](err); ok && isSQLState(e.Field('C')) {
 		return e.Field('C'), sqltx.PostgreSQL
+	}
+	if code := sqlerr.Of(err).SQLite; code != 0 {
+		return strconv.Itoa(code & 0xff), sqltx.SQLite
 	}
 	return "", 0
 }
@@ -159,6 +174,9 @@ func Of(err error) (f Fault) {
 }
 
 func ofCode(code string, dialect sqltx.Dialect, text string) (f Fault) {
+	if dialect == sqltx.SQLite && strings.Contains(text, "no such table") { // It has no code of its own.
+		return ofCode(noTable, sqltx.PostgreSQL, "")
+	}
 	for _, known := range faults {
 		if slices.Contains(strings.Fields(known.codes), code) {
 			f = known.is

@@ -22,10 +22,16 @@ import (
 	"github.com/pawl-lock/pawl/internal/storeurl"
 )
 
-const forms = "write postgres://user:password@host:5432/database, or mysql://user:password@host:3306/database"
+const forms = "write postgres://user:password@host:5432/database, mysql://user:password@host:3306/database, or " +
+	"sqlite:///path/to/file.db"
 
-// Open makes a pool, without any I/O. where names the server. Errors never show the location, since it has a password.
-func Open(location string) (db *sql.DB, kind sqltx.Dialect, where string, err error) {
+// Open makes a pool, without any I/O. where names the server or the file. Errors never show the location, since it has
+// a password.
+func Open(location string, file File) (db *sql.DB, kind sqltx.Dialect, where string, err error) {
+	if path, ok := sqlitePath(location); ok {
+		db, where, err = openSQLite(path, file)
+		return db, sqltx.SQLite, where, err
+	}
 	location, u, err := parse(location)
 	if err != nil {
 		return nil, 0, "", bad(err)

@@ -24,7 +24,7 @@ func TestOpen(t *testing.T) {
 		"MariaDB://me:s3cret@[::1]:2/x":               {sqltx.MySQL, "[::1]:2/x"},
 		"mysql://me:s3cret@/x?socket=/run/m&tls=true": {sqltx.MySQL, "/run/m/x"},
 	} {
-		db, kind, where, err := Open(location)
+		db, kind, where, err := Open(location, File{})
 		if err != nil || kind != want.kind || where != want.where {
 			t.Errorf("%s: %v, %q, %v", location, kind, where, err)
 			continue
@@ -39,7 +39,7 @@ func TestOpen(t *testing.T) {
 		"mysql://user:p%s3cret@h:5/db", "postgres://user:p%s3cret@h:5/db", "postgres://u@h/db?password=s3cret&port=x",
 		"host=h password=s3cret port=x", "sqlite:///x.db",
 	} {
-		_, _, _, err := Open(location)
+		_, _, _, err := Open(location, File{})
 		if err == nil || !errors.Is(err, driver.ErrInvalid) || strings.Contains(err.Error(), "s3cret") {
 			t.Errorf("%q: %v", location, err)
 		}
@@ -104,7 +104,7 @@ func overheard(t *testing.T, url string, man func(net.Conn)) string {
 		}
 	}()
 	_, port, _ := net.SplitHostPort(l.Addr().String())
-	db, _, _, err := Open(strings.Replace(url, "PORT", port, 1))
+	db, _, _, err := Open(strings.Replace(url, "PORT", port, 1), File{})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -23,7 +23,7 @@ func TestOtherClientsForms(t *testing.T) {
 		if got, _, err := parse(raw); err != nil || got != want {
 			t.Errorf("%q is read as %q, %v, want %q", raw, got, err, want)
 		}
-		db, _, _, err := Open(raw)
+		db, _, _, err := Open(raw, File{})
 		if err != nil {
 			t.Errorf("%q: %v", raw, err)
 			continue
@@ -42,7 +42,7 @@ func TestInvalidParameterIsNamed(t *testing.T) {
 		"mysql://h/db?ssl-ca=s3cret":                  "ssl-ca",
 		"mysql://h/db?verifyServerCertificate=s3cret": "verifyServerCertificate",
 	} {
-		_, _, _, err := Open(raw)
+		_, _, _, err := Open(raw, File{})
 		if !errors.Is(err, driver.ErrInvalid) || !strings.Contains(err.Error(), `"`+name+`"`) ||
 			strings.Contains(err.Error(), "s3cret") {
 			t.Errorf("%s: %v", raw, err)

@@ -22,7 +22,7 @@ func TestScheme(t *testing.T) {
 		"etdc://me:s3cret@h/":          "did you mean etcd://?",
 		"mem://127.0.0.1:6379":         "takes no address",
 		"fiel:///x":                    "did you mean file://?",
-		"sqlite3:x":                    "name a directory instead",
+		"sqlite3:///x":                 "did you mean sqlite://?",
 		"ftp://me:s3cret@h/?p=s3cret":  `unknown backend "ftp"`,
 		"completely://me:s3cret@other": `unknown backend "completely"`,
 	} {

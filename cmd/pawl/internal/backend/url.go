@@ -35,9 +35,7 @@ func Normalize(raw string) (string, error) {
 	case kind == "mem" && strings.Trim(rest, "/") != "":
 		return "", &URLError{"mem: takes no address: its locks exist inside one process and exclude nobody else. " +
 			"For a server write its scheme, such as redis://host:6379"}
-	case strings.HasPrefix(scheme, "sqlite"):
-		return "", &URLError{"locks are not kept in SQLite: name a directory instead, as file:///path/to/directory"}
-	case kind != "mem" && kind != "file" && !strings.HasPrefix(rest, "//"):
+	case kind != "mem" && kind != "file" && kind != "sqlite" && !strings.HasPrefix(rest, "//"):
 		return "", &URLError{"not a URL: it must begin with a scheme and ://, as in redis://host:6379 or " +
 			"file:///directory"}
 	case kind == "":
@@ -59,7 +57,7 @@ func Scheme(raw string) (string, error) {
 }
 
 // Kind returns the kind of backend that raw names: redis (also Valkey, Sentinel and Cluster), redlock, etcd, zk,
-// postgres, mysql, file or mem; or "".
+// postgres, mysql, sqlite, file or mem; or "".
 func Kind(raw string) string {
 	scheme, _ := Scheme(raw)
 	return kinds[scheme]
@@ -72,7 +70,9 @@ func Schemes() []string { return slices.Sorted(maps.Keys(kinds)) }
 func IsURL(s string) bool { return strings.Contains(s, "://") && Kind(s) != "" }
 
 // IsServer reports whether raw names a backend that can have a password.
-func IsServer(raw string) bool { return !slices.Contains([]string{"", "mem", "file"}, Kind(raw)) }
+func IsServer(raw string) bool {
+	return !slices.Contains([]string{"", "mem", "file", "sqlite"}, Kind(raw))
+}
 
 // directory returns the directory of a URL file:///full/path or file:relative.
 func directory(raw string) (string, error) {
@@ -108,6 +108,9 @@ func Public(raw string) string {
 			return (&url.URL{Scheme: "file", Path: dir}).String()
 		}
 	}
+	if Kind(clean) == "sqlite" {
+		clean = absSQLite(clean)
+	}
 	u, err := storeurl.Parse(clean)
 	if err != nil {
 		return Redact(raw)
@@ -127,6 +130,16 @@ func absDirectory(raw string) (string, error) {
 	return filepath.Abs(dir)
 }
 
+// absSQLite returns the URL of a SQLite file with an absolute path.
+func absSQLite(raw string) string {
+	location, query, _ := strings.Cut(raw, "?")
+	file, err := absDirectory(location)
+	if err != nil {
+		return raw
+	}
+	return (&url.URL{Scheme: "sqlite", Path: file, RawQuery: query}).String()
+}
+
 // Identity is equal for two URLs that spell the same backend in the same way, whoever logs in. It contains no password,
 // and is empty for a backend that no other process can share. Nested runs of different versions compare it, so its
 // format must not change.
@@ -140,8 +153,9 @@ func Identity(raw, prefix string) string {
 		return strings.Contains(name, "user") || strings.Contains(name, "pass")
 	})
 	where := u.String()
-	if u.Scheme == "file" {
-		if dir, err := absDirectory(raw); err == nil {
+	if u.Scheme == "file" || u.Scheme == "sqlite" {
+		location, _, _ := strings.Cut(raw, "?")
+		if dir, err := absDirectory(location); err == nil {
 			where = dir
 		}
 	}

@@ -1,0 +1,187 @@
+package sqllock
+
+import (
+	"context"
+	_ "embed"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync/atomic"
+
+	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/machine"
+	"github.com/pawl-lock/pawl/internal/state"
+	"github.com/pawl-lock/pawl/sqllock/internal/fault"
+)
+
+//go:embed sqlite.sql
+var sqliteSource string
+
+// sqlite is the dialect of SQLite. The database has no clock, so times are those of [machine.Now].
+type sqlite struct {
+	path   string
+	file   fs.FileInfo // to notice that another file has taken its path
+	joined atomic.Bool // a transaction has committed, so the database has known this boot
+}
+
+func sqliteHandshake(ctx context.Context, c *conn, statement string) (dialect, int64, error) {
+	q := new(sqlite)
+	var version string
+	err := c.sql.QueryRowContext(ctx, statement).Scan(&version, &q.path)
+	have := make([]int, 2)
+	fmt.Sscanf(version, "%d.%d", &have[0], &have[1])
+	switch {
+	case err != nil:
+		return nil, 0, err
+	case slices.Compare(have, []int{3, 37}) < 0: // The first version with STRICT tables.
+		return nil, 0, fmt.Errorf("the driver has SQLite %s: upgrade it to 3.37 or later: %w", version,
+			driver.ErrInvalid)
+	case q.path == "":
+		return nil, 0, fmt.Errorf("a database in memory is not shared with other processes: use a file, or memlock: %w",
+			driver.ErrInvalid)
+	}
+	q.file, err = os.Stat(q.path)
+	return q, 0, err
+}
+
+// The marks that bind replaces with the time.
+const nowMark, wallMark = argumentMark + "now", argumentMark + "wall"
+
+func (*sqlite) placeholders(tableNames) []string {
+	return []string{"{now}", nowMark, "{wall}", wallMark}
+}
+
+// bind passes strings as arguments, and writes all other values into the text. Drivers agree only on plain question
+// marks, and some turn an empty blob into NULL.
+func (*sqlite) bind(text string, args []any) (string, []any, error) {
+	m, err := machine.Now()
+	if err != nil {
+		return "", nil, err
+	}
+	text = strings.ReplaceAll(strings.ReplaceAll(text, nowMark, fmt.Sprint(m.Now)), wallMark, fmt.Sprint(m.Wall))
+	var bound []any
+	out := expandArguments(text, args, func(out []byte, value any) []byte {
+		switch v := value.(type) {
+		case string:
+			bound = append(bound, v)
+			return append(out, '?')
+		case []string:
+			for _, s := range v {
+				bound = append(bound, s)
+			}
+			return append(out, strings.Join(slices.Repeat([]string{"?"}, len(v)), ", ")...)
+		}
+		return appendLiteral(out, value)
+	})
+	return string(out), bound, nil
+}
+
+// read converts the rows of an earlier boot, as the next transaction will.
+func (q *sqlite) read(ctx context.Context, c *conn, statement string, args ...any) (*snapshot, error) {
+	m, err := machine.Now()
+	if err == nil {
+		err = q.checkFile()
+	}
+	if err != nil {
+		return nil, err
+	}
+	s := newSnapshot()
+	var boot string
+	var lastWrite int64
+	err = c.query(ctx, statement, func(scan scanner) error {
+		return s.scan(func(dest ...any) error { return scan(append([]any{&boot, &lastWrite}, dest...)...) })
+	}, args...)
+	if s.Wall = m.Wall + s.Now - m.Now; boot != m.Boot {
+		for _, r := range s.order {
+			r.reboot(s.Moment, lastWrite)
+		}
+	}
+	return s, err
+}
+
+// reboot converts a record that was written under another boot ID, last at lastWrite on that boot's clock.
+//
+// The ID does not prove a reboot, because LXC and systemd-nspawn give each container its own. So a hold that was
+// granted since this kernel started stays. If that is an error of the wall clock, it stays for the rest of its TTL.
+func (r *record) reboot(m state.Moment, lastWrite int64) {
+	recent := slices.DeleteFunc(slices.Clone(r.Holds), func(h state.Hold) bool {
+		return h.IsKept() || h.Since < m.Wall-m.Now
+	})
+	r.Reboot(m)
+	r.Changed = false // An inspection has no transaction to write in.
+	for _, h := range recent {
+		h.Until -= max(lastWrite-m.Now, 0)
+		r.Holds = append(r.Holds, h)
+	}
+}
+
+// acquire grants nothing: without round trips there is no use for a fast path.
+func (*sqlite) acquire(context.Context, *conn, acquisition) (int64, *snapshot, error) {
+	return 0, nil, nil
+}
+
+// swap needs no comparison, because the rows were read in the same transaction. That may still fail to commit.
+func (*sqlite) swap(ctx context.Context, c *conn, writes []*write, _ window) *snapshot {
+	for _, w := range writes {
+		w.result = writeResult(true, c.tx.put(ctx, w.record, w.state))
+	}
+	return nil
+}
+
+// checkFile refuses a file that no longer has its path. Its users would not exclude those who open the new one.
+func (q *sqlite) checkFile() error {
+	if now, err := os.Stat(q.path); err != nil || !os.SameFile(now, q.file) {
+		return fmt.Errorf("%s was deleted or replaced while it was in use: restart all programs that use it", q.path)
+	}
+	return nil
+}
+
+// prepareFile switches the database to WAL mode, creates the tables, and checks that this user may write.
+func (d *Driver) prepareFile(ctx context.Context) error {
+	if info, err := os.Stat(d.address); err == nil && !info.Mode().IsRegular() {
+		return fmt.Errorf("sqllock: %s is not a regular file: choose another name: %w", d.address, driver.ErrInvalid)
+	}
+	err := d.withConn(ctx, "enable WAL mode", never, func(ctx context.Context, c *conn) error {
+		var mode string
+		if err := c.sql.QueryRowContext(ctx, "PRAGMA journal_mode = WAL").Scan(&mode); err != nil || mode == "wal" {
+			return err
+		}
+		return fmt.Errorf("the journal mode stays %s: choose a file on a local disk", mode)
+	})
+	if err == nil {
+		err = d.CreateSchema(ctx)
+	}
+	if err != nil {
+		return err
+	}
+	return d.withConn(ctx, "write", never, func(ctx context.Context, c *conn) error {
+		if err := c.dialect.(*sqlite).tryWriteLock(ctx, c); !fault.Of(err).Conflict {
+			return err
+		}
+		return nil
+	})
+}
+
+// tryWriteLock runs a statement that needs the write lock and changes nothing.
+func (*sqlite) tryWriteLock(ctx context.Context, c *conn) error {
+	_, err := c.exec(ctx, "write_nothing")
+	return err
+}
+
+// explainMissingFile improves the error of a connection to a file that [Open] or [OpenExisting] was given.
+func (d *Driver) explainMissingFile(err error) error {
+	if d.kind != SQLite || d.address == "" {
+		return err
+	}
+	if _, missing := os.Stat(filepath.Dir(d.address)); missing != nil {
+		return fmt.Errorf("create the directory of the database first: %w", missing)
+	}
+	if _, missing := os.Stat(d.address); errors.Is(missing, fs.ErrNotExist) && !d.createsFile {
+		return fmt.Errorf("%w: %w", ErrNoTables, missing)
+	}
+	return err
+}

@@ -1,0 +1,112 @@
+-- The statements for SQLite. Those that change locks run in a transaction that has the write lock.
+--
+-- {lock}, {process} and {state} stand for the quoted table names, and {now} and {wall} for the machine's boot-time clock
+-- and its wall clock, in microseconds. Any other word in braces stands for an earlier section.
+
+-- name: schema
+CREATE TABLE IF NOT EXISTS {lock} (
+	name  BLOB    NOT NULL PRIMARY KEY, -- exact bytes
+	kind  INTEGER NOT NULL,             -- the kind of lock: driver.Kind
+	lim   INTEGER NOT NULL,             -- the capacity of a semaphore
+	last  INTEGER NOT NULL,             -- the largest token reserved
+	until INTEGER NOT NULL,             -- when the last hold expires
+	state TEXT    NOT NULL              -- the holds and the waiters, as JSON
+) STRICT, WITHOUT ROWID;
+
+CREATE TABLE IF NOT EXISTS {process} (
+	id    TEXT    NOT NULL PRIMARY KEY, -- of a driver that has waiters
+	until INTEGER NOT NULL              -- when its heartbeat expires
+) STRICT, WITHOUT ROWID;
+
+CREATE TABLE IF NOT EXISTS {state} (
+	one     INTEGER NOT NULL PRIMARY KEY CHECK (one = 1),
+	version INTEGER NOT NULL,           -- of this layout
+	boot    TEXT    NOT NULL,           -- the boot of the machine that all times belong to
+	floor   INTEGER NOT NULL,           -- the largest token of all deleted rows
+	horizon INTEGER NOT NULL,           -- a bound on all tokens that survives a power loss
+	swept   INTEGER NOT NULL,           -- the time of the last write, to within a second
+	cursor  BLOB    NOT NULL            -- where the cleanup of an earlier release continues
+) STRICT;
+
+-- name: handshake
+SELECT sqlite_version(), file FROM pragma_database_list WHERE name = 'main';
+
+-- name: columns
+SELECT name, type || IIF("notnull", ' not null', '') || IIF(pk, ' primary key', '') FROM pragma_table_info($2);
+
+-- name: state
+SELECT version, boot, floor, horizon, swept FROM {state} WHERE one = 1;
+
+-- name: put_state
+INSERT INTO {state} (one, version, boot, floor, horizon, swept, cursor) VALUES (1, 2, $1, $2, $3, $4, X'')
+ON CONFLICT (one) DO UPDATE SET boot = excluded.boot, floor = MAX(floor, excluded.floor), horizon = excluded.horizon,
+	swept = excluded.swept;
+
+-- name: fields
+-- The columns of a snapshot but the last, after the boot. Rows have no revision and no time of their last change.
+COALESCE(s.boot, ''), COALESCE(s.swept, 0), 0, s.version, s.floor, {now},
+	l.name, IIF(l.name IS NULL, NULL, 1), l.kind, l.lim, l.last, l.until, 0
+
+-- name: header
+-- One row, even if the state table is empty.
+(SELECT 1 AS one) AS c LEFT JOIN {state} AS s ON s.one = 1
+
+-- name: load
+SELECT {fields}, l.state FROM {header} LEFT JOIN {lock} AS l ON l.name IN ($1);
+
+-- name: load_after
+-- Up to $2 rows that are in use, from the name $1 on.
+SELECT {fields}, l.state FROM {header} LEFT JOIN {lock} AS l ON l.name IN (
+	SELECT name FROM {lock} WHERE name >= $1 AND state <> '{}' ORDER BY name LIMIT $2
+) ORDER BY l.name;
+
+-- name: put
+INSERT OR REPLACE INTO {lock} (name, kind, lim, last, until, state) VALUES ($1, $2, $3, $4, $5, $6);
+
+-- name: alive
+SELECT id FROM {process} WHERE until > {now} AND id IN ($1);
+
+-- name: heartbeat
+INSERT OR REPLACE INTO {process} (id, until) VALUES ($1, {now} + $2);
+
+-- name: boundary
+-- The name that is $3 rows into the range from $1 to $2.
+SELECT name FROM {lock} WHERE name >= $1 AND name < $2 ORDER BY name LIMIT 1 OFFSET $3;
+
+-- name: is_result
+(kind = 7 AND substr(state, 1, 31) = '{"holds":[{"kind":7,"id":"kept/')
+
+-- name: list
+-- Up to $3 rows of a range that may have holds or waiters.
+SELECT {fields}, l.state FROM {header} LEFT JOIN {lock} AS l ON l.name IN (
+	SELECT name FROM {lock} WHERE name >= $1 AND name < $2 AND state <> '{}' AND NOT {is_result} ORDER BY name LIMIT $3
+) ORDER BY l.name;
+
+-- name: unused
+-- Up to $3 rows of a range whose holds ended more than $4 ago. Expired results are not returned.
+SELECT {fields}, IIF({is_result}, '{}', l.state) FROM {header} LEFT JOIN {lock} AS l ON l.name IN (
+	SELECT name FROM {lock} WHERE name >= $1 AND name < $2 AND until <= MAX({now} - $4, 0) AND last < {wall}
+	ORDER BY name LIMIT $3
+) ORDER BY l.name;
+
+-- name: raise_floor
+UPDATE {state} SET floor = MAX(floor, $1) WHERE one = 1;
+
+-- name: delete
+DELETE FROM {lock} WHERE name IN ($1);
+
+-- name: delete_heartbeats
+DELETE FROM {process} WHERE until < {now} - $1;
+
+-- name: delete_all_heartbeats
+DELETE FROM {process};
+
+-- name: write_nothing
+DELETE FROM {process} WHERE 0;
+
+-- name: unsafe_table
+SELECT '' WHERE 0;
+
+-- name: settings
+SELECT 'journal_mode', journal_mode FROM pragma_journal_mode
+UNION ALL SELECT 'synchronous', synchronous FROM pragma_synchronous;

@@ -1,0 +1,192 @@
+package sqllock
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strings"
+	"time"
+
+	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/machine"
+	"github.com/pawl-lock/pawl/internal/state"
+	"github.com/pawl-lock/pawl/sqllock/internal/dbconn"
+	"github.com/pawl-lock/pawl/sqllock/internal/fault"
+)
+
+// horizonLead is how far the horizon is set ahead of the tokens. It is set again when half of that is used up.
+//
+// In WAL mode a power loss may undo the latest commits. It ends their holders too, but their tokens must not be granted
+// again. So the horizon is flushed long before a token reaches it, and the tokens of the next boot begin above it.
+const horizonLead = 10 * time.Minute
+
+// sqliteTx is a transaction that has the write lock.
+type sqliteTx struct {
+	c     *conn
+	began state.Moment
+	state sqliteState
+
+	durable  bool     // the commit must be flushed before it is acknowledged
+	notified []string // processes
+	err      error    // of the first write that failed
+}
+
+// sqliteState is the row of the state table.
+type sqliteState struct {
+	boot                      string
+	floor, horizon, lastWrite int64
+}
+
+// transact runs f with the write lock. An error without [fault.ErrUnknown] means that nothing was applied.
+//
+// It does not use sql.Tx, which begins without that lock unless the caller's DSN says otherwise.
+func (q *sqlite) transact(ctx context.Context, c *conn, f func() error) error {
+	if _, err := c.execText(ctx, "BEGIN IMMEDIATE"); err != nil {
+		if !fault.Of(err).Conflict {
+			dbconn.Discard(c.sql) // An interrupted BEGIN may have succeeded.
+		}
+		return err
+	}
+	tx := &sqliteTx{c: c}
+	c.tx = tx
+	err := tx.run(ctx, q.joined.Load(), f)
+	if c.tx = nil; err == nil {
+		_, err = c.execText(context.WithoutCancel(ctx), "COMMIT")
+		err = fault.Unknown(err)
+	}
+	if err != nil {
+		c.d.heartbeat.invalidate()
+		if _, err := c.execText(context.WithoutCancel(ctx), "ROLLBACK"); err != nil {
+			dbconn.Discard(c.sql)
+		}
+		return err
+	}
+	q.joined.Store(true)
+	for _, process := range tx.notified {
+		q.wakeEarlierRelease(process)
+	}
+	if tx.durable {
+		return fault.Unknown(q.flush())
+	}
+	return nil
+}
+
+// run calls f between reading and writing the state row.
+func (tx *sqliteTx) run(ctx context.Context, joined bool, f func() error) (err error) {
+	if tx.began, err = machine.Now(); err != nil {
+		return err
+	}
+	var header snapshot
+	s := &tx.state
+	err = tx.c.query(ctx, "state", into(&header.version, &s.boot, &s.floor, &s.horizon, &s.lastWrite))
+	if err == nil {
+		err = header.check()
+	}
+	stored := *s
+	switch {
+	case err != nil:
+		return err
+	case s.boot == tx.began.Boot:
+	case joined && header.version.Valid: // This process has not lived through a reboot.
+		return fmt.Errorf("another machine, or a container with a boot ID of its own, uses the same file: "+
+			"SQLite locks are for the processes of one machine: %w", driver.ErrInvalid)
+	default:
+		if err := tx.reboot(ctx); err != nil {
+			return err
+		}
+		stored = *s
+	}
+	if err := f(); err != nil {
+		return err
+	}
+	if age := tx.began.Now - s.lastWrite; age < 0 || age >= time.Second.Microseconds() {
+		s.lastWrite = tx.began.Now
+	}
+	if tx.err != nil || *s == stored {
+		return tx.err
+	}
+	return tx.putState(ctx)
+}
+
+// reboot converts all rows to the clock of this boot.
+func (tx *sqliteTx) reboot(ctx context.Context) error {
+	horizon := tx.state.horizon
+	for from, more := []byte{}, true; more; {
+		page, err := tx.c.dialect.read(ctx, tx.c, "load_after", from, int64(listPage))
+		if err != nil {
+			return err
+		}
+		for _, r := range page.order {
+			if from = append([]byte(r.Name), 0); r.err == nil {
+				tx.put(ctx, r, encode(r.Contents))
+			}
+		}
+		if more = len(page.order) == listPage; tx.err != nil {
+			return tx.err
+		}
+	}
+	if _, err := tx.c.exec(ctx, "delete_all_heartbeats"); err != nil {
+		return err
+	}
+	s := &tx.state
+	s.boot, s.floor, s.lastWrite = tx.began.Boot, max(s.floor, horizon), tx.began.Now
+	return tx.putState(ctx)
+}
+
+func (tx *sqliteTx) putState(ctx context.Context) error {
+	s := tx.state
+	_, err := tx.c.exec(ctx, "put_state", s.boot, s.floor, s.horizon, s.lastWrite)
+	return err
+}
+
+// put writes a row. After an error it writes nothing more, because SQLite may have ended the transaction.
+func (tx *sqliteTx) put(ctx context.Context, r *record, contents string) error {
+	if tx.err == nil {
+		_, tx.err = tx.c.exec(ctx, "put", []byte(r.Name), int64(r.Kind), int64(r.Limit), r.Last, r.End(), contents)
+	}
+	if lead := horizonLead.Microseconds(); r.Last > tx.state.horizon-lead/2 {
+		tx.state.horizon, tx.durable = max(r.Last, tx.began.Wall)+lead, true
+	}
+	tx.durable = tx.durable || r.Durable
+	for _, n := range r.Notifications {
+		tx.notified = append(tx.notified, n.Process)
+	}
+	return tx.err
+}
+
+// flush makes the last commit survive a power loss. In WAL mode it is in the -wal file, and in the other modes SQLite
+// has flushed all but the directory. The database file itself must not be opened here: closing it would drop this
+// process's POSIX locks on it.
+func (q *sqlite) flush() error {
+	if dir, err := os.Open(filepath.Dir(q.path)); err == nil {
+		dir.Sync() // Not every system can.
+		dir.Close()
+	}
+	wal, err := os.OpenFile(q.path+"-wal", os.O_WRONLY, 0)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	} else if err != nil {
+		return err
+	}
+	defer wal.Close()
+	return wal.Sync()
+}
+
+// wakeEarlierRelease notifies a waiting process of an earlier release, which watches a file beside the database instead
+// of polling. Otherwise it would miss its grace period. For other processes there is no such file.
+func (q *sqlite) wakeEarlierRelease(process string) {
+	if strings.ContainsAny(process, `/\`) {
+		return
+	}
+	path := q.path + "-bell-" + process
+	if info, err := os.Lstat(path); err != nil || !info.Mode().IsRegular() {
+		return
+	}
+	if f, err := os.OpenFile(path, os.O_WRONLY, 0); err == nil {
+		f.WriteString(".")
+		f.Close()
+	}
+}
