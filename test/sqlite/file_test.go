@@ -23,7 +23,7 @@ import (
 // acquire makes one attempt.
 func acquire(ctx context.Context, d driver.Driver, kind driver.Kind, name string) (driver.Hold, error) {
 	id := fmt.Sprintf("00000000-0000-4000-8000-%012x:1", rand.Text()[:6])
-	h := driver.Hold{Kind: kind, Name: name, ID: id, TTL: time.Hour}
+	h := driver.Hold{Kind: kind, Name: name, ID: id, Permits: 1, TTL: time.Hour}
 	p, err := d.Enter(ctx, driver.Request{Hold: h, Notify: func(driver.Signal) {}})
 	if err != nil {
 		return h, err
