@@ -45,7 +45,7 @@ type Store interface {
 // Watcher is an optional interface of a Store. Without it waiters poll, and a holder learns of a force-release at its
 // next renewal.
 type Watcher interface {
-	// Watch calls observe with the current version of a record, also if it is missing, and then with later versions in
+	// Watch calls observe with a recent version of a record, also if it is missing, and then with later versions in
 	// order. The Objects need no Now. Watch blocks until ctx ends or the watch fails.
 	Watch(ctx context.Context, key string, observe func(Object)) error
 }
