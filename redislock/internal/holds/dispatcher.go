@@ -303,8 +303,7 @@ func (d *dispatcher) catchUpLocked() {
 		}
 		if h.queue != "" {
 			d.s.Life.Go(func() {
-				count := server.Request{Timeout: time.Second, Keys: []string{h.queue}, Args: []string{"ZCARD"}}
-				if waiters, _ := d.s.Do(d.s.Life, count); waiters.Int() > 0 {
+				if waiters, _ := d.s.Read(d.s.Life, "ZCARD", h.queue); waiters.Int() > 0 {
 					d.receive("!" + id)
 				}
 			})

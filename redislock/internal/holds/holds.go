@@ -95,13 +95,14 @@ func (d *Driver) Release(ctx context.Context, h driver.Hold, end driver.End) err
 		r.Bar = h.TTL + server.Late // its request may still be in flight
 	}
 	found, receipt, err := d.release(ctx, r)
-	if _, unconfirmed := errors.AsType[*server.ReplicationError](err); unconfirmed && !found {
+	_, unconfirmed := errors.AsType[*server.ReplicationError](err)
+	if unconfirmed && !found && mine.unknown == nil {
 		err = nil // there was nothing to replicate
 	}
 	switch {
 	case err != nil && known: // the next Release must know all this too
 		if receipt != nil || !driver.Certain(err) {
-			mine.unknown = &unknownRelease{receipt, mine.unknown}
+			mine.unknown = &unknownRelease{receipt, unconfirmed, unconfirmed && found, mine.unknown}
 		}
 		d.dispatcher.addHold(&driver.Request{Hold: h, Notify: func(driver.Signal) {}},
 			hold{resent: mine.resent, unknown: mine.unknown, unconfirmed: true})
@@ -111,10 +112,12 @@ func (d *Driver) Release(ctx context.Context, h driver.Hold, end driver.End) err
 	return err
 }
 
-// unknownRelease is a list of releases of one hold whose outcome is unknown.
+// unknownRelease is a list of releases of one hold whose outcome is unknown, or that too few replicas confirmed.
 type unknownRelease struct {
-	receipt *server.Receipt // nil: there is none to read
-	earlier *unknownRelease
+	receipt   *server.Receipt // nil: there is none to read
+	responded bool            // the primary has said whether it found the hold
+	found     bool
+	earlier   *unknownRelease
 }
 
 // settle returns the result of a release that found no hold. An earlier one may have ended it.
@@ -124,7 +127,7 @@ func (d *Driver) settle(ctx context.Context, last *unknownRelease) error {
 	}
 	err := driver.ErrRevoked
 	for r := last; r != nil; r = r.earlier {
-		applied, known := false, false
+		applied, known := r.found, r.responded
 		if r.receipt != nil {
 			applied, known = d.s.Applied(ctx, r.receipt)
 		}
@@ -219,6 +222,7 @@ func (d *Driver) Raise(ctx context.Context, h driver.Hold, token int64) error {
 		return err
 	}
 	r.Timeout, r.Args = max(h.TTL, time.Second), append(r.Args, server.Number(token))
+	r.Replicate = true
 	response, err := d.s.Do(ctx, r)
 	switch {
 	case err != nil:

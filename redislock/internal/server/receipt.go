@@ -65,7 +65,7 @@ type Receipt struct {
 // Applied reads a receipt, and reports whether the release found its hold. known is false if the receipt cannot be
 // read, or may have expired.
 func (s *Server) Applied(ctx context.Context, r *Receipt) (applied, known bool) {
-	reply, err := s.Do(ctx, Request{Timeout: time.Second, Keys: []string{r.key}, Args: []string{"GET"}})
+	reply, err := s.Read(ctx, "GET", r.key)
 	_, rest, found := strings.Cut(reply.String(), r.id+" ")
 	digits, _, _ := strings.Cut(rest, ";")
 	applied = found && (digits == "" || r.index < len(digits) && digits[r.index] == '1')

@@ -37,11 +37,11 @@ var (
 // Load returns the script whose body is lua/name.lua. lua/prelude.lua describes what a body can use; import('x') is
 // the module lua/lib/x.lua. A missing file is a fault of the build, and panics.
 func Load(files fs.FS, name string) *Script {
-	body := read(files, name)
+	body, epilogue := read(files, name), read(files, "epilogue")
 	return &Script{source: sync.OnceValues(func() (string, string) {
 		var text strings.Builder
 		text.WriteString(read(files, "prelude") + "function run(name)\n")
-		for sources, seen := []string{body}, []string(nil); len(sources) > 0; sources = sources[1:] {
+		for sources, seen := []string{body, epilogue}, []string(nil); len(sources) > 0; sources = sources[1:] {
 			for _, m := range imports.FindAllStringSubmatch(sources[0], -1) {
 				if !slices.Contains(seen, m[1]) {
 					module := read(files, "lib/"+m[1])
@@ -50,7 +50,7 @@ func Load(files fs.FS, name string) *Script {
 				}
 			}
 		}
-		fmt.Fprintf(&text, "end\nlocal function main()\n%send\nreturn {script.id, main() or false}\n", body)
+		fmt.Fprintf(&text, "end\nlocal function main()\n%send\n%s", body, epilogue)
 		return text.String(), fmt.Sprintf("%x", sha1.Sum([]byte(text.String())))
 	})}
 }
@@ -107,6 +107,9 @@ func (s *Server) command(x *exchange, m mode) wire.Command {
 		flags += "1"
 	case sharded:
 		flags += "s"
+	}
+	if x.wait > 0 {
+		flags += "w"
 	}
 	text, sha := x.Script.source()
 	cmd := wire.Command{Name: "EVALSHA", Script: sha, Keys: keys, Args: append(slices.Clip(x.Args), flags, x.id)}

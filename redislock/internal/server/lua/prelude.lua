@@ -2,18 +2,18 @@
 -- body sees KEYS, ARGV, script and import, and nothing else.
 
 -- script describes this run. Its two arguments and its optional key are removed from the end of ARGV and KEYS.
---   id       names the request; the reply begins with it
---   single   one server holds all keys
---   sharded  subscribers may be connected to another server, where they cannot be counted
---   clock    the key with the highest token of all names, if the script may use it
---   receipt  the key that records what a release did
-local script = {id = table.remove(ARGV)}
+--   id          names the request; the reply begins with it
+--   single      one server holds all keys
+--   sharded     subscribers may be connected to another server, where they cannot be counted
+--   clock       the key with the highest token of all names, if the script may use it
+--   receipt     the key that records what a release did
+--   replicated  a WAIT follows
+local script
 do
-  local flags = table.remove(ARGV)
-  local key, mode = string.sub(flags, 1, 1), string.sub(flags, 2)
-  script.single, script.sharded = mode == '1', mode == 's'
-  script.clock = key == 'c' and table.remove(KEYS)
-  script.receipt = key == 'r' and table.remove(KEYS)
+  local id = table.remove(ARGV)
+  local key, mode, wait = string.match(table.remove(ARGV), '^(.)([1s]?)(w?)$')
+  script = {id = id, single = mode == '1', sharded = mode == 's', replicated = wait == 'w',
+    clock = key == 'c' and table.remove(KEYS), receipt = key == 'r' and table.remove(KEYS)}
 end
 
 -- import runs a module at its first use. Defining functions costs time in every run, so fast paths import nothing, and

@@ -1,0 +1,156 @@
+package goredis_test
+
+import (
+	"context"
+	"errors"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+
+	"github.com/pawl-lock/pawl"
+	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/testkit"
+	"github.com/pawl-lock/pawl/redislock"
+	"github.com/pawl-lock/pawl/redislock/redistest"
+)
+
+// A failover would lose a result or a minimum hold that no replica has, so its caller must not be told that it is recorded.
+func TestUnconfirmedRecordIsReported(t *testing.T) {
+	t.Parallel()
+	for name, run := range map[string]func(*pawl.Client, func(context.Context) error) error{
+		"once": func(c *pawl.Client, f func(context.Context) error) error {
+			_, err := pawl.Once(t.Context(), c, "job", time.Hour,
+				func(ctx context.Context) (int, error) { return 1, f(ctx) })
+			return err
+		},
+		"minimum hold": func(c *pawl.Client, f func(context.Context) error) error {
+			lease, err := c.With(pawl.Options{MinHold: time.Hour}).Mutex("job").Lock(t.Context())
+			if err != nil {
+				return err
+			}
+			return errors.Join(f(t.Context()), lease.Unlock())
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			s := redistest.Start(t)
+			replica := replicaOf(t, s)
+			defer replica.Cont()
+			locks := locksOver(t, openURL(t, s.URL, &redislock.Options{Replicas: 1}))
+			err := run(locks, func(context.Context) error { replica.Stop(); return nil })
+			if !errors.Is(err, pawl.ErrUnknown) {
+				t.Errorf("VIOLATION: a record that no replica has confirmed: %v", err)
+			}
+		})
+	}
+}
+
+// A release that is repeated succeeds once the replicas have what the first one wrote.
+func TestLateConfirmationOfARecord(t *testing.T) {
+	eachWay(t, func(t *testing.T, open opener) {
+		s := redistest.Start(t)
+		replica, d := replicaOf(t, s), open(t, s.Addr, &redislock.Options{Replicas: 1})
+		r := request("job")
+		r.Kind, r.TTL = driver.Once, time.Minute
+		testkit.Eventually(t, "a confirmed hold", func() bool { return tryRequest(t, d, r) == nil })
+		release := func() error { return d.Release(t.Context(), r.Hold, driver.End{Keep: time.Hour}) }
+		replica.Stop()
+		for range 2 {
+			if err := release(); driver.Certain(err) || errors.Is(err, driver.ErrNotHeld) {
+				t.Errorf("VIOLATION: Release while the replica is paused: %v", err)
+			}
+			s.Do("CLIENT", "KILL", "TYPE", "normal")
+		}
+		replica.Cont()
+		testkit.Eventually(t, "a confirmed release", func() bool { return release() == nil })
+	})
+}
+
+func tryRequest(t *testing.T, d driver.Driver, r driver.Request) error {
+	place, err := d.Enter(t.Context(), r)
+	if err == nil {
+		_, err = place.Try(t.Context(), 1)
+	}
+	return err
+}
+
+// WAIT counts only the writes of its own connection. A request that finds its work done by an earlier one must still
+// wait for the replicas.
+func TestRequestWithoutAWriteWaitsForReplicas(t *testing.T) {
+	t.Parallel()
+	s := redistest.Start(t)
+	replica := replicaOf(t, s)
+	replica.Stop()
+	defer replica.Cont()
+	r := request("orders")
+	r.TTL = time.Hour
+	if err := tryRequest(t, openURL(t, s.URL, nil), r); err != nil {
+		t.Fatal(err)
+	}
+	r.TTL = 5 * time.Second
+	confirming := func() *redislock.Driver { return openURL(t, s.URL, &redislock.Options{Replicas: 1}) }
+	check := func(what string, err error) {
+		if err == nil {
+			t.Errorf("VIOLATION: %s succeeded although no replica has the hold", what)
+		}
+	}
+	check("Renew", confirming().Renew(t.Context(), []driver.Hold{r.Hold})[0])
+	check("Raise", confirming().Raise(t.Context(), r.Hold, 1))
+	check("Try", tryRequest(t, confirming(), r))
+}
+
+// A cluster client with ReadOnly sends reads to replicas. One that lags lacks the receipt of a release, which must not
+// make the hold count as lost.
+func TestReceiptIsReadAtThePrimary(t *testing.T) {
+	t.Parallel()
+	c := redistest.NewCluster(t, 1, true, 60_000)
+	client := redis.NewClusterClient(&redis.ClusterOptions{Addrs: []string{c.Primaries[0].Addr}, ReadOnly: true})
+	defer client.Close()
+	var hook lostResponseHook
+	client.AddHook(&hook)
+	d := over(t, client, &redislock.Options{NoMessages: true})
+	renewsAll(t, d, 1)
+	testkit.Eventually(t, "reads from the replica", func() bool {
+		client.ReloadState(t.Context())
+		node, err := client.SlaveForKey(t.Context(), "orders")
+		return err == nil && node.Options().Addr == c.Replicas[0].Addr
+	})
+	h := acquire(t, d, "orders").Hold
+	c.Replicas[0].Do("CLIENT", "PAUSE", "600000", "WRITE")
+	ctx, cancel := context.WithCancel(t.Context())
+	hook.giveUp.Store(&cancel)
+	if err := d.Release(ctx, h, driver.End{}); driver.Certain(err) {
+		t.Fatalf("Release without a response: %v", err)
+	}
+	hook.giveUp.Store(nil)
+	// ErrNotHeld alone says that the receipt may have expired, which it does on a very slow machine.
+	if err := d.Release(t.Context(), h, driver.End{}); errors.Is(err, driver.ErrRevoked) {
+		t.Errorf("a hold that its own release has ended is reported as lost: %v", err)
+	}
+}
+
+// lostResponseHook drops the responses to releases, and cancels their caller.
+type lostResponseHook struct {
+	giveUp atomic.Pointer[context.CancelFunc] // nil: responses pass
+}
+
+func (*lostResponseHook) DialHook(next redis.DialHook) redis.DialHook { return next }
+
+func (*lostResponseHook) ProcessPipelineHook(next redis.ProcessPipelineHook) redis.ProcessPipelineHook {
+	return next
+}
+
+func (h *lostResponseHook) ProcessHook(next redis.ProcessHook) redis.ProcessHook {
+	return func(ctx context.Context, cmd redis.Cmder) error {
+		cancel, err := h.giveUp.Load(), next(ctx, cmd)
+		if cancel != nil && err == nil && strings.Contains(cmd.String(), ":released") {
+			(*cancel)()
+			err = errors.New("the response was lost")
+			cmd.SetErr(err)
+		}
+		return err
+	}
+}
