@@ -39,8 +39,8 @@ func TestServer(t *testing.T) {
 			t.Run("locked_rows", func(t *testing.T) {
 				rowtest.LockedRows(t, db, open(t, db.URL, opts), "locks", "lock_key")
 			})
-			t.Run("strangers", func(t *testing.T) { testStrangers(t, db, false) })
-			t.Run("strangers_in_UTC", func(t *testing.T) { testStrangers(t, db, true) })
+			t.Run("peers", func(t *testing.T) { testPeers(t, db, false) })
+			t.Run("peers_in_UTC", func(t *testing.T) { testPeers(t, db, true) })
 			t.Run("sweep", func(t *testing.T) { testSweep(t, db) })
 			t.Run("other_columns", func(t *testing.T) { testOtherColumns(t, db) })
 			t.Run("privileges", func(t *testing.T) { testPrivileges(t, db) })
@@ -61,16 +61,16 @@ func open(t testing.TB, url string, opts tables.Plain) *tables.Driver {
 	return d
 }
 
-// stranger is a program that locks as the pattern has it: by its own statements and value.
-type stranger struct {
+// peer is a program that locks as the pattern has it: by its own statements and value.
+type peer struct {
 	db         *sql.DB
 	table, now string
 	later      func(ms int) string
 	value      string
 }
 
-func newStranger(db rowtest.Database, pool *sql.DB, table string, utc bool) stranger {
-	s := stranger{db: pool, table: table, value: "worker"}
+func newPeer(db rowtest.Database, pool *sql.DB, table string, utc bool) peer {
+	s := peer{db: pool, table: table, value: "worker"}
 	switch {
 	case db.Dialect == sqltx.MySQL && utc:
 		s.now = "UTC_TIMESTAMP(6)"
@@ -90,7 +90,7 @@ func newStranger(db rowtest.Database, pool *sql.DB, table string, utc bool) stra
 	return s
 }
 
-func (s stranger) exec(format string, args ...any) bool {
+func (s peer) exec(format string, args ...any) bool {
 	r, err := s.db.Exec(fmt.Sprintf(format, args...))
 	if err != nil {
 		return false // a duplicate key
@@ -99,14 +99,14 @@ func (s stranger) exec(format string, args ...any) bool {
 	return n > 0
 }
 
-func (s stranger) lock(key string, ms int) bool {
+func (s peer) lock(key string, ms int) bool {
 	return s.exec("INSERT INTO %s (lock_key, lock_value, expire_time) VALUES ('%s', '%s', %s)", s.table, key, s.value,
 		s.later(ms)) ||
 		s.exec("UPDATE %s SET lock_value = '%s', expire_time = %s WHERE lock_key = '%s' AND expire_time < %s", s.table,
 			s.value, s.later(ms), key, s.now)
 }
 
-func (s stranger) unlock(key string) bool {
+func (s peer) unlock(key string) bool {
 	return s.exec("DELETE FROM %s WHERE lock_key = '%s' AND lock_value = '%s'", s.table, key, s.value)
 }
 
@@ -136,8 +136,8 @@ func zoned(t *testing.T, db rowtest.Database, serializable bool) *sql.DB {
 	return pool
 }
 
-func testStrangers(t *testing.T, db rowtest.Database, utc bool) {
-	opts := tables.Plain{Table: fmt.Sprintf("strangers_%v", utc), UTC: utc}
+func testPeers(t *testing.T, db rowtest.Database, utc bool) {
+	opts := tables.Plain{Table: fmt.Sprintf("peers_%v", utc), UTC: utc}
 	create(t, db, opts)
 	theirs, pool := zoned(t, db, false), zoned(t, db, true)
 	if utc {
@@ -147,7 +147,7 @@ func testStrangers(t *testing.T, db rowtest.Database, utc bool) {
 	defer d.Close()
 	locks := pawl.New(d)
 	defer locks.Close()
-	s := newStranger(db, theirs, opts.Table, utc)
+	s := newPeer(db, theirs, opts.Table, utc)
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	defer cancel()
 
@@ -156,7 +156,7 @@ func testStrangers(t *testing.T, db rowtest.Database, utc bool) {
 		t.Fatal(err)
 	}
 	if s.lock("job", 60_000) || s.unlock("job") {
-		t.Error("a stranger took, or freed, what pawl holds")
+		t.Error("a peer took, or freed, what pawl holds")
 	}
 	if err := lease.Unlock(); err != nil {
 		t.Fatal(err)
@@ -165,12 +165,12 @@ func testStrangers(t *testing.T, db rowtest.Database, utc bool) {
 		t.Errorf("%d rows are left", n)
 	}
 	if !s.lock("job", 60_000) {
-		t.Error("a stranger could not take what is free")
+		t.Error("a peer could not take what is free")
 	}
 	var held *pawl.HeldError
 	if _, err := locks.Mutex("job").TryLock(ctx); !errors.As(err, &held) || held.Holder.Label != "worker" ||
 		held.Remaining < 20*time.Second || held.Remaining > time.Minute {
-		t.Errorf("VIOLATION: what a stranger holds: %v, %+v", err, held)
+		t.Errorf("VIOLATION: what a peer holds: %v, %+v", err, held)
 	}
 	got := make(chan error, 1)
 	go func() {
@@ -184,7 +184,7 @@ func testStrangers(t *testing.T, db rowtest.Database, utc bool) {
 	case <-time.After(300 * time.Millisecond):
 	}
 	if !s.unlock("job") {
-		t.Error("the stranger lost what it held")
+		t.Error("the peer lost what it held")
 	}
 	if err := <-got; err != nil {
 		t.Fatal(err)
@@ -198,15 +198,15 @@ func testStrangers(t *testing.T, db rowtest.Database, utc bool) {
 	}
 	lease.Unlock()
 
-	// Each takes over what has run out, and a minimum hold keeps strangers out.
+	// Each takes over what has run out, and a minimum hold keeps peers out.
 	if !s.lock("short", 50) {
-		t.Error("a stranger could not take what is free")
+		t.Error("a peer could not take what is free")
 	}
 	if lease, err = locks.Mutex("short").Lock(ctx); err != nil {
 		t.Fatal(err)
 	}
 	if s.unlock("short") {
-		t.Error("a stranger freed what it lost")
+		t.Error("a peer freed what it lost")
 	}
 	if err := lease.Unlock(); err != nil {
 		t.Error(err)
@@ -217,12 +217,12 @@ func testStrangers(t *testing.T, db rowtest.Database, utc bool) {
 		t.Fatal(err)
 	}
 	if s.lock("kept", 60_000) {
-		t.Error("a stranger took what pawl keeps")
+		t.Error("a peer took what pawl keeps")
 	}
 	db.Exec(t, strings.ReplaceAll("UPDATE "+opts.Table+" SET expire_time = NOW WHERE lock_key = 'kept'", "NOW",
 		"'2001-01-01 00:00:00'"))
 	if !s.lock("kept", 60_000) {
-		t.Error("a stranger could not take over what has run out")
+		t.Error("a peer could not take over what has run out")
 	}
 
 	// Everybody at once: nobody meets anybody.
@@ -261,7 +261,7 @@ func testStrangers(t *testing.T, db rowtest.Database, utc bool) {
 					work()
 					others.Add(1)
 					if !s.unlock("crowd") {
-						t.Error("a stranger's row was taken from it")
+						t.Error("a peer's row was taken from it")
 					}
 				}
 				time.Sleep(2 * time.Millisecond)
@@ -276,7 +276,7 @@ func testStrangers(t *testing.T, db rowtest.Database, utc bool) {
 	if met.Load() > 0 {
 		t.Errorf("VIOLATION: two holders overlapped %d times", met.Load())
 	}
-	t.Logf("pawl had the lock %d times, the strangers %d", pawls.Load(), others.Load())
+	t.Logf("pawl had the lock %d times, the peers %d", pawls.Load(), others.Load())
 }
 
 // What dead holders of pawl's left is deleted, and what belongs to others is not.
@@ -310,7 +310,7 @@ func testSweep(t *testing.T, db rowtest.Database) {
 		t.Error(err)
 	}
 	if n := db.Count(t, "SELECT COUNT(*) FROM swept WHERE lock_key = 'theirs'"); n != 1 {
-		t.Error("a stranger's row is gone")
+		t.Error("a peer's row is gone")
 	}
 }
 
@@ -376,14 +376,14 @@ func testOtherColumns(t *testing.T, db rowtest.Database) {
 				continue
 			}
 			if err := d.Release(t.Context(), r.Holds[0].Hold, driver.End{}); err != nil {
-				t.Errorf("steal: %v", err)
+				t.Errorf("force-release: %v", err)
 			}
 		}
 		if listed != 1 {
 			t.Errorf("a row whose end is %s is listed %d times", end, listed)
 		}
 		if err := rowtest.Try(t.Context(), d, h); err != nil {
-			t.Errorf("after a steal: %v", err)
+			t.Errorf("after a force-release: %v", err)
 		}
 	}
 }
