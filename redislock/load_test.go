@@ -13,7 +13,7 @@ import (
 	"github.com/pawl-lock/pawl/redislock"
 )
 
-// commands counts what was sent to the server, the answers to INFO itself left out.
+// commands counts what was sent to the server, the responses to INFO itself left out.
 func commands(t testing.TB, info string) map[string]int64 {
 	t.Helper()
 	out := map[string]int64{}

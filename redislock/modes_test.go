@@ -15,7 +15,7 @@ import (
 	"github.com/pawl-lock/pawl/redislock/redistest"
 )
 
-// limited starts a server with a user who may do all but that, and answers its URL for that user.
+// limited starts a server with a user who may do all but that, and returns its URL for that user.
 func limited(t testing.TB, rules ...string) (*redistest.Server, string) {
 	t.Helper()
 	s := redistest.Start(t)

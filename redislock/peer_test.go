@@ -343,7 +343,7 @@ func (p *peer) listen(channel string) <-chan string {
 	return out
 }
 
-func hears(t testing.TB, ch <-chan string, want string) {
+func expectMessage(t testing.TB, ch <-chan string, want string) {
 	t.Helper()
 	select {
 	case got := <-ch:

@@ -44,7 +44,7 @@ func TestGraceIsNotRenewed(t *testing.T) {
 	})
 }
 
-// A waiter with a short TTL does not let the queue expire under those who ask less often.
+// A waiter with a short TTL does not let the queue expire under those who poll less often.
 func TestQueueLivesAsLongAsItsWaiters(t *testing.T) {
 	t.Parallel()
 	s := redistest.Start(t)

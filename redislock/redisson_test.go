@@ -108,7 +108,7 @@ func TestLockOnTheWire(t *testing.T) {
 		t.Errorf("the lock is %v, Redisson has %v", got, want)
 	}
 	if ttl := number(t, raw, "PTTL", "orders"); ttl <= 29_000 || ttl > 30_000 {
-		t.Errorf("the lock lives for %d ms, asked for were 30 s", ttl)
+		t.Errorf("the lock lives for %d ms, want 30 s", ttl)
 	}
 	if keys := foreignKeys(t, raw); !slices.Equal(keys, []string{"orders"}) {
 		t.Errorf("keys %q, a lock has one", keys)
@@ -119,7 +119,7 @@ func TestLockOnTheWire(t *testing.T) {
 	}
 	hearsNothing(t, messages)
 	a.release()
-	hears(t, messages, "0")
+	expectMessage(t, messages, "0")
 	if keys := foreignKeys(t, raw); len(keys) > 0 {
 		t.Errorf("keys %q are left", keys)
 	}
@@ -128,7 +128,7 @@ func TestLockOnTheWire(t *testing.T) {
 	a = newContender(t, d, driver.Exclusive, "orders").acquireEventually()
 	do(t, raw, "HSET", "orders", "extra", "1")
 	a.release()
-	hears(t, messages, "0")
+	expectMessage(t, messages, "0")
 	if keys := foreignKeys(t, raw); len(keys) > 0 {
 		t.Errorf("keys %q are left", keys)
 	}
@@ -257,7 +257,7 @@ func TestFairOnTheWire(t *testing.T) {
 
 	// pawl releases: the Java head is called, and nobody else gets in.
 	a.release()
-	hears(t, messages, "0")
+	expectMessage(t, messages, "0")
 	b.refused()
 	if _, ok := java.fairLock("orders", wait, 30*time.Second); !ok {
 		t.Fatal("the head of the queue does not get the lock")
@@ -290,7 +290,7 @@ func TestFairOnTheWire(t *testing.T) {
 	}
 	messages = java.listen("redisson_lock__channel:{orders}:" + second.owner())
 	b.release()
-	hears(t, messages, "0")
+	expectMessage(t, messages, "0")
 	if _, ok := second.fairLock("orders", wait, 30*time.Second); !ok {
 		t.Fatal("the last in the queue does not get the lock")
 	}
@@ -371,7 +371,7 @@ func TestReadWriteOnTheWire(t *testing.T) {
 	w.refused()
 	drain(w)
 	java.readUnlock("orders")
-	hears(t, messages, "0")
+	expectMessage(t, messages, "0")
 	w.notified().acquireEventually()
 
 	if got, want := hash(t, raw, "orders"), map[string]string{"mode": "write", w.r.ID + ":write": "1"}; !maps.Equal(got,
@@ -382,8 +382,8 @@ func TestReadWriteOnTheWire(t *testing.T) {
 		t.Fatal("VIOLATION: a reader got in beside a writer")
 	}
 	w.release()
-	hears(t, messages, "1")
-	hears(t, messages, "0")
+	expectMessage(t, messages, "1")
+	expectMessage(t, messages, "0")
 	if keys := foreignKeys(t, raw); len(keys) > 0 {
 		t.Errorf("keys %q are left", keys)
 	}
@@ -397,19 +397,19 @@ func TestReadWriteOnTheWire(t *testing.T) {
 	}
 	drain(r)
 	java.writeUnlock("orders")
-	hears(t, messages, "1")
+	expectMessage(t, messages, "1")
 	r.notified().acquireEventually()
 	java.readLock("orders", 30*time.Second)
 	r.release()
 	hearsNothing(t, messages)
 	java.readUnlock("orders")
-	hears(t, messages, "0")
+	expectMessage(t, messages, "0")
 
 	// The last reader of pawl's wakes a Java writer.
 	r = newContender(t, d, driver.Read, "orders").acquireEventually()
 	java.writeLock("orders", 30*time.Second)
 	r.release()
-	hears(t, messages, "0")
+	expectMessage(t, messages, "0")
 	if _, ok := java.writeLock("orders", 30*time.Second); !ok {
 		t.Fatal("the lock should be free")
 	}
@@ -444,7 +444,7 @@ func TestPermitsOnTheWire(t *testing.T) {
 	if !java.initPermits("pool", 3) {
 		t.Fatal("the semaphore should not exist yet")
 	}
-	hears(t, messages, "3")
+	expectMessage(t, messages, "3")
 	a := newContender(t, d, driver.Permits, "pool", permits(2, 3)).get()
 	if got := text(t, raw, "GET", "pool"); got != "1" {
 		t.Errorf("%s permits are free, right is 1", got)
@@ -471,12 +471,12 @@ func TestPermitsOnTheWire(t *testing.T) {
 	b := newContender(t, d, driver.Permits, "pool", permits(1, 3))
 	b.refused()
 	java.returnPermit("pool", id)
-	hears(t, messages, "1")
+	expectMessage(t, messages, "1")
 	b.notified().acquireEventually()
 	a.release()
-	hears(t, messages, "2")
+	expectMessage(t, messages, "2")
 	b.release()
-	hears(t, messages, "3")
+	expectMessage(t, messages, "3")
 	if ttl := number(t, raw, "PTTL", "pool"); ttl != -1 {
 		t.Errorf("a semaphore that another client made got a TTL of %d ms", ttl)
 	}
@@ -485,7 +485,7 @@ func TestPermitsOnTheWire(t *testing.T) {
 		t.Errorf("another limit: %v", err)
 	}
 
-	// What Java took is shown, can be stolen, and comes back when it expires.
+	// What Java took is shown, can be force-released, and comes back when it expires.
 	id = java.takePermit("pool", 30*time.Second)
 	in, err := d.Inspect(t.Context(), "pool")
 	if err != nil || len(in.Holds) != 1 || in.Holds[0].ID != fmt.Sprintf("%x", id) || in.Limit != 3 {
@@ -494,7 +494,7 @@ func TestPermitsOnTheWire(t *testing.T) {
 	if err := d.Release(t.Context(), in.Holds[0].Hold, driver.End{}); err != nil {
 		t.Fatal(err)
 	}
-	hears(t, messages, "3")
+	expectMessage(t, messages, "3")
 	if java.returnPermit("pool", id) {
 		t.Error("the peer still has the permit that was force-released")
 	}

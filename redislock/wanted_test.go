@@ -11,7 +11,7 @@ import (
 	"github.com/pawl-lock/pawl/redislock"
 )
 
-// keeper asks for a mutex with so many tokens, and hears what its holder is notified.
+// keeper requests a mutex with so many tokens, and records the signals to its holder.
 func keeper(t testing.TB, d *redislock.Driver, name string, span int) (driver.Request, chan driver.Signal) {
 	t.Helper()
 	told := make(chan driver.Signal, 100)
@@ -63,8 +63,8 @@ func TestWanted(t *testing.T) {
 	d1, d2 := open(t, s.URL, nil), open(t, s.URL, nil)
 	r, told := keeper(t, d1, "orders", 8)
 	testkit.Eventually(t, "the holder listens", func() bool {
-		answer := do(t, raw, "PUBSUB", "NUMSUB", "pawl:client:"+uuid(r.ID))
-		n, err := answer.ToArray()
+		reply := do(t, raw, "PUBSUB", "NUMSUB", "pawl:client:"+uuid(r.ID))
+		n, err := reply.ToArray()
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -173,12 +173,12 @@ func TestAttach(t *testing.T) {
 	})
 }
 
-// stingy is a member that grants less than it was asked for, counted from an earlier instant.
-type stingy struct{ *memlock.Driver }
+// shortGranter is a member that grants less than was requested, counted from an earlier instant.
+type shortGranter struct{ *memlock.Driver }
 
 type stingyPlace struct{ driver.Place }
 
-func (s stingy) Enter(ctx context.Context, r driver.Request) (driver.Place, error) {
+func (s shortGranter) Enter(ctx context.Context, r driver.Request) (driver.Place, error) {
 	p, err := s.Driver.Enter(ctx, r)
 	return stingyPlace{p}, err
 }
@@ -191,7 +191,7 @@ func (p stingyPlace) Try(ctx context.Context, span int) (driver.Grant, error) {
 
 func TestMembersThatGrantLess(t *testing.T) {
 	bubble(t, func(t *testing.T) {
-		d := redlock.New([]driver.Driver{memlock.New(), stingy{memlock.New()}, stingy{memlock.New()}}, nil)
+		d := redlock.New([]driver.Driver{memlock.New(), shortGranter{memlock.New()}, shortGranter{memlock.New()}}, nil)
 		defer d.Close()
 		_, g := get(t, d)
 		if left := g.Sent.Add(g.TTL).Until(); left > 3*time.Second-100*time.Millisecond {

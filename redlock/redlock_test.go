@@ -351,7 +351,7 @@ func TestRestartedMembersDoNotVote(t *testing.T) {
 			wantSays(t, err, "restarted", "votes again in 25")
 			p.Leave(t.Context())
 			_, _, _, err = try(t, d, request())
-			wantIs(t, "an attempt that need not ask them", err, driver.ErrNotDone)
+			wantIs(t, "an attempt that skips them", err, driver.ErrNotDone)
 		}
 		durable, _ := q.process(t, &redlock.Options{Durable: true})
 		h, _ = get(t, durable)
@@ -412,7 +412,7 @@ func TestReleaseWithoutQuorum(t *testing.T) {
 	})
 }
 
-// Members that answer late: a sane limit for each, and an error with nothing left behind when the TTL is used up.
+// Members that respond late: a sane limit for each, and an error with nothing left behind when the TTL is used up.
 func TestSlowMembers(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		q := backends(5)
@@ -575,7 +575,7 @@ func TestMembersWithoutOptionalInterfaces(t *testing.T) {
 	})
 }
 
-// Members that keep everything and whose run ID is known are asked once.
+// Members that keep everything and whose run ID is known are checked once.
 func TestWithoutToken(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		d, wires := backends(3).process(t, &redlock.Options{WithoutToken: true, Durable: true})
@@ -696,7 +696,7 @@ func TestClose(t *testing.T) {
 	})
 }
 
-// A member that does not respond is not asked by everybody again and again.
+// A member that does not respond is skipped by most attempts.
 func TestSilentMembersBackOff(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		q := backends(3)
@@ -711,9 +711,9 @@ func TestSilentMembersBackOff(t *testing.T) {
 			time.Sleep(time.Millisecond)
 		}
 		if n := wires[2].Calls("Enter") - before; n > 10 {
-			t.Errorf("the silent member was asked %d times in 0.1 s", n)
+			t.Errorf("the silent member got %d requests in 0.1 s", n)
 		}
-		// But it is asked when the others do not suffice.
+		// But it gets a request when the others do not suffice.
 		if err := d.Release(t.Context(), h, driver.End{}); err != nil {
 			t.Fatal(err)
 		}

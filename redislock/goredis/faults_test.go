@@ -37,7 +37,7 @@ func lock(t testing.TB, c *pawl.Client, name string) *pawl.Lease {
 const ttl = time.Minute // longer than a failover on a busy machine
 
 // underWaiters lets processes wait behind a holder, has something happen, and wants all to get through, one at a time,
-// with rising tokens, and woken.
+// with rising tokens, and notified.
 func underWaiters(t *testing.T, n int, open func() redis.UniversalClient, happens func()) {
 	t.Helper()
 	with := func() *pawl.Client { return pawl.New(over(t, open(), nil)).With(pawl.Options{TTL: ttl}) }
@@ -65,7 +65,7 @@ func underWaiters(t *testing.T, n int, open func() redis.UniversalClient, happen
 		return err == nil && r.Waiters == n
 	})
 	happens()
-	testkit.Eventually(t, "an answer", func() bool {
+	testkit.Eventually(t, "a response", func() bool {
 		l, err := watcher.Mutex("orders").TryLock(t.Context())
 		if err == nil {
 			t.Fatalf("VIOLATION: granted beside the holder, with token %d after %d", l.Token(), lease.Token())
@@ -81,7 +81,7 @@ func underWaiters(t *testing.T, n int, open func() redis.UniversalClient, happen
 	}
 	wg.Wait()
 	if took := time.Since(began); took > ttl/2 {
-		t.Errorf("%d waiters took %v: they were not woken", n, took)
+		t.Errorf("%d waiters took %v: they were not notified", n, took)
 	} else {
 		t.Logf("%d waiters were served in %v", n, took.Round(time.Millisecond))
 	}
@@ -141,7 +141,7 @@ func TestSlotMigration(t *testing.T) {
 	underWaiters(t, 10, func() redis.UniversalClient { return nodes(t, c) }, func() {
 		c.Migrate(slot, from, to, func() { time.Sleep(100 * time.Millisecond) })
 	})
-	// Whoever asks during a move waits for its end.
+	// A request during a move waits for its end.
 	d := over(t, nodes(t, c), nil)
 	locks := pawl.New(d)
 	lease := lock(t, locks, "orders")
@@ -206,7 +206,7 @@ func TestFrozenNode(t *testing.T) {
 	}
 }
 
-// Options.Replicas: WAIT goes by the connection that asked, also with a pool of one.
+// Options.Replicas: WAIT goes by the connection that wrote, also with a pool of one.
 func TestReplicas(t *testing.T) {
 	t.Parallel()
 	primary := redistest.Start(t)

@@ -341,7 +341,7 @@ func TestNoFreeConnection(t *testing.T) {
 	})
 }
 
-// A server that is not there was not asked.
+// A server that cannot be reached has applied nothing.
 func TestNoServer(t *testing.T) {
 	t.Parallel()
 	s := redistest.Start(t)

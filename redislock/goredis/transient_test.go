@@ -188,7 +188,7 @@ func TestLoading(t *testing.T) {
 			return err != nil && strings.HasPrefix(err.Error(), "LOADING")
 		})
 		for _, d := range ds { // connections that died are made again
-			testkit.Eventually(t, "an answer", func() bool {
+			testkit.Eventually(t, "a response", func() bool {
 				return strings.Contains(fmt.Sprint(try(d, t.Context(), "{orders}new")), "LOADING")
 			})
 		}

@@ -110,7 +110,7 @@ func TestKeep(t *testing.T) {
 	}
 }
 
-// A script finds the keys and arguments that it was given, its answer comes back as it is, and its errors are its own.
+// A script finds the keys and arguments that it was given, its reply comes back as it is, and its errors are its own.
 func TestScript(t *testing.T) {
 	t.Parallel()
 	c, ctx := dial(t, redistest.Start(t)), t.Context()

@@ -75,8 +75,8 @@ func lock(t testing.TB, c *pawl.Client, name string) *pawl.Lease {
 	}
 }
 
-// crowd are waiters in processes of their own. Each holds the name for a moment when it gets it.
-type crowd struct {
+// waiterGroup is waiters in processes of their own. Each holds the name for a moment when it gets it.
+type waiterGroup struct {
 	t            testing.TB
 	wg           sync.WaitGroup
 	inside, most atomic.Int64
@@ -84,8 +84,8 @@ type crowd struct {
 	got          atomic.Int64
 }
 
-func gather(t testing.TB, c *redistest.Cluster, n int, name string, lease *pawl.Lease, ttl time.Duration) *crowd {
-	w := &crowd{t: t}
+func startWaiters(t testing.TB, c *redistest.Cluster, n int, name string, lease *pawl.Lease, ttl time.Duration) *waiterGroup {
+	w := &waiterGroup{t: t}
 	w.last.Store(lease.Token())
 	for range n {
 		d := client(t, c, ttl)
@@ -105,13 +105,13 @@ func gather(t testing.TB, c *redistest.Cluster, n int, name string, lease *pawl.
 	return w
 }
 
-// passes waits until all were served, which is to take less than limit.
-func (w *crowd) passes(limit time.Duration) {
+// awaitAll waits until all were served, which is to take less than limit.
+func (w *waiterGroup) awaitAll(limit time.Duration) {
 	w.t.Helper()
 	began := time.Now()
 	w.wg.Wait()
 	if took := time.Since(began); took > limit {
-		w.t.Errorf("the waiters took %v: they were not woken", took)
+		w.t.Errorf("the waiters took %v: they were not notified", took)
 	} else {
 		w.t.Logf("%d waiters were served in %v", w.got.Load(), took.Round(time.Millisecond))
 	}
@@ -126,7 +126,7 @@ func TestSlotMigration(t *testing.T) {
 	c := redistest.NewCluster(t, 3, false, 60_000)
 	const ttl = 20 * time.Second
 	lease := lock(t, client(t, c, ttl), "orders")
-	w := gather(t, c, 50, "orders", lease, ttl)
+	w := startWaiters(t, c, 50, "orders", lease, ttl)
 	other := client(t, c, ttl)
 	waiting := func() int {
 		r, err := other.Inspect(t.Context(), "orders")
@@ -154,9 +154,9 @@ func TestSlotMigration(t *testing.T) {
 	if err := lease.Unlock(); err != nil {
 		t.Errorf("Unlock after the move: %v", err)
 	}
-	w.passes(ttl)
+	w.awaitAll(ttl)
 
-	// A move that takes long: whoever asks meanwhile waits for its end, or is notified that nothing was done.
+	// A move that takes long: a request meanwhile waits for its end, or is notified that nothing was done.
 	lease = lock(t, other, "orders")
 	var unlock, grab error
 	var wg sync.WaitGroup
@@ -181,7 +181,7 @@ func TestFailover(t *testing.T) {
 	c := redistest.NewCluster(t, 3, true, 2000)
 	const ttl = 30 * time.Second // longer than a failover on a busy machine
 	lease := lock(t, client(t, c, ttl), "orders")
-	w := gather(t, c, 5, "orders", lease, ttl)
+	w := startWaiters(t, c, 5, "orders", lease, ttl)
 	other := client(t, c, ttl)
 	testkit.Eventually(t, "five waiters", func() bool {
 		r, err := other.Inspect(t.Context(), "orders")
@@ -191,21 +191,21 @@ func TestFailover(t *testing.T) {
 	owner.InStep()
 	owner.Kill()
 	began := time.Now()
-	testkit.Eventually(t, "an answer by the replica", func() bool {
+	testkit.Eventually(t, "a response from the replica", func() bool {
 		l, err := other.Mutex("orders").TryLock(t.Context())
 		if err == nil {
 			t.Fatalf("VIOLATION: granted beside the holder, with token %d after %d", l.Token(), lease.Token())
 		}
 		return errors.Is(err, pawl.ErrHeld)
 	})
-	t.Logf("the replica answered after %v", time.Since(began).Round(10*time.Millisecond))
+	t.Logf("the replica responded after %v", time.Since(began).Round(10*time.Millisecond))
 	if err := lease.Err(); err != nil {
 		t.Errorf("the lease after the failover: %v", err)
 	}
 	if err := lease.Unlock(); err != nil {
 		t.Errorf("Unlock after the failover: %v", err)
 	}
-	w.passes(ttl)
+	w.awaitAll(ttl)
 }
 
 // A node that does not respond delays nobody whose names are at the others.
@@ -256,7 +256,7 @@ func TestFrozenNode(t *testing.T) {
 	}
 }
 
-// Clients of another library are woken whether they listen to plain messages, at any node, or to sharded ones; and they
+// Clients of another library are notified whether they listen to plain messages, at any node, or to sharded ones; and they
 // wake pawl's waiters by either.
 func TestPeers(t *testing.T) {
 	t.Parallel()
@@ -278,13 +278,13 @@ func TestPeers(t *testing.T) {
 	d := client(t, &java, 30*time.Second)
 	const channel = "redisson_lock__channel:{orders}"
 
-	heard := map[string]chan string{}
+	received := map[string]chan string{}
 	ctx, stop := context.WithCancel(t.Context())
 	var wg sync.WaitGroup
 	listen := func(what string, c rueidis.Client, sharded bool) {
 		t.Helper()
 		ch, on := make(chan string, 10), make(chan struct{}, 10)
-		heard[what] = ch
+		received[what] = ch
 		cmd := c.B().Subscribe().Channel(channel).Build()
 		if sharded {
 			cmd = c.B().Ssubscribe().Channel(channel).Build()
@@ -304,14 +304,14 @@ func TestPeers(t *testing.T) {
 	}
 	listen("sharded", raw, true)
 	lock(t, d, "orders").Unlock()
-	for what, ch := range heard {
+	for what, ch := range received {
 		select {
 		case m := <-ch:
 			if m != "0" {
-				t.Errorf("%s heard %q, want 0", what, m)
+				t.Errorf("%s received %q, want 0", what, m)
 			}
 		case <-time.After(20 * time.Second):
-			t.Errorf("%s did not hear of a release", what)
+			t.Errorf("%s was not notified of a release", what)
 		}
 	}
 	stop()

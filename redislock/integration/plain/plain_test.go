@@ -106,10 +106,10 @@ func TestSpringIsNotified(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer c.Close()
-	heard, on := make(chan rueidis.PubSubMessage, 10), make(chan struct{}, 10)
+	received, on := make(chan rueidis.PubSubMessage, 10), make(chan struct{}, 10)
 	hook := rueidis.WithOnSubscriptionHook(t.Context(), func(rueidis.PubSubSubscription) { on <- struct{}{} })
 	go c.Receive(hook, c.B().Psubscribe().Pattern("registry-channel*").Build(), func(m rueidis.PubSubMessage) {
-		heard <- m
+		received <- m
 	})
 	<-on
 	if err := locks.Mutex("orders").Do(t.Context(), func(context.Context) error {
@@ -122,7 +122,7 @@ func TestSpringIsNotified(t *testing.T) {
 	}
 	for _, channel := range []string{"registry-channel", "registry-channel:registry:orders"} {
 		select {
-		case m := <-heard:
+		case m := <-received:
 			if m.Channel != channel || m.Message != "registry:orders" {
 				t.Errorf("%q on %q, want registry:orders on %q", m.Message, m.Channel, channel)
 			}

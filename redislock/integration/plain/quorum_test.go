@@ -13,7 +13,7 @@ import (
 	"github.com/pawl-lock/pawl/redlock"
 )
 
-// mutexes refuses other kinds at Enter, as the suite wants it. A quorum hears of what its members do not carry at the
+// mutexes refuses other kinds at Enter, as the suite wants it. A quorum learns what its members do not carry at the
 // first Try.
 type mutexes struct{ *redlock.Driver }
 

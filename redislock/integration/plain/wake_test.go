@@ -102,7 +102,7 @@ func calls(s *redistest.Server, command string) int {
 	return n
 }
 
-// pawl's waiters hear of pawl's releases at once, and soon of those of others: a release, an expiry, a deletion.
+// pawl's waiters learn of pawl's releases at once, and soon of those of others: a release, an expiry, a deletion.
 func TestWake(t *testing.T) {
 	t.Parallel()
 	s := redistest.Start(t)

@@ -27,10 +27,10 @@ type peer struct {
 
 // A thread of a peer does what it is notified in order, and holds what it took.
 type thread struct {
-	t     *testing.T
-	p     *peer
-	id    int
-	heard chan outcome
+	t        *testing.T
+	p        *peer
+	id       int
+	received chan outcome
 }
 
 // A lock is a kind and a name; those of a multi-lock are joined by +.
@@ -112,7 +112,7 @@ func (p *peer) listen(out io.Reader) {
 		p.mu.Lock()
 		th := p.threads[id]
 		p.mu.Unlock()
-		th.heard <- o
+		th.received <- o
 	}
 }
 
@@ -135,11 +135,11 @@ func (th *thread) tell(verb string, l lock) time.Time {
 	return at
 }
 
-// hear waits for the outcome of the oldest command that has none yet.
-func (th *thread) hear(want string) outcome {
+// expect waits for the outcome of the oldest command that has none yet.
+func (th *thread) expect(want string) outcome {
 	th.t.Helper()
 	select {
-	case o := <-th.heard:
+	case o := <-th.received:
 		if o.what != want {
 			th.t.Fatalf("%s says %q, want %q", th.p.side, o.what, want)
 		}
@@ -154,21 +154,21 @@ func (th *thread) hear(want string) outcome {
 func (th *thread) do(verb string, l lock) outcome {
 	th.t.Helper()
 	th.tell(verb, l)
-	return th.hear("ok")
+	return th.expect("ok")
 }
 
 // refused wants the lock to be another's.
 func (th *thread) refused(l lock) {
 	th.t.Helper()
 	th.tell("try", l)
-	th.hear("refused")
+	th.expect("refused")
 }
 
 // waits wants no outcome for a while.
 func (th *thread) waits(d time.Duration) {
 	th.t.Helper()
 	select {
-	case o := <-th.heard:
+	case o := <-th.received:
 		th.t.Fatalf("%s says %q, and should wait", th.p.side, o.what)
 	case <-time.After(d):
 	}

@@ -64,10 +64,10 @@ func TestRedisson(t *testing.T) {
 	t.Run("pool", func(t *testing.T) { testPool(t, java, golang) })
 	golang2 := start(t, s, "Go", long)
 	t.Run("forceUnlock", func(t *testing.T) { testForceUnlock(t, java, golang, golang2) })
-	t.Run("killed in line", func(t *testing.T) { testKilledInLine(t, s, java, golang, golang2) })
+	t.Run("killed in the queue", func(t *testing.T) { testKilledInQueue(t, s, java, golang, golang2) })
 }
 
-// Each side excludes the other, waits for it, and is woken by its release.
+// Each side excludes the other, waits for it, and is notified by its release.
 func testDirections(t *testing.T, java, golang *peer) {
 	for _, p := range append(pairs(t, "", java, golang), pairs(t, "", golang, java)...) {
 		t.Run(p.name, func(t *testing.T) {
@@ -85,8 +85,8 @@ func testDirections(t *testing.T, java, golang *peer) {
 			took := map[string][]time.Duration{}
 			for i := range 20 {
 				back := p.holder.tell("unlock", p.held)
-				p.holder.hear("ok")
-				got := p.waiter.hear("ok")
+				p.holder.expect("ok")
+				got := p.waiter.expect("ok")
 				if i > 0 { // the first time, Java loads classes
 					took[p.waiter.p.side] = append(took[p.waiter.p.side], got.at.Sub(back))
 				}
@@ -100,13 +100,13 @@ func testDirections(t *testing.T, java, golang *peer) {
 				p.holder, p.waiter, p.held, p.wanted = p.waiter, p.holder, p.wanted, p.held
 			}
 			p.holder.do("unlock", p.held)
-			p.waiter.hear("ok")
+			p.waiter.expect("ok")
 			p.waiter.do("unlock", p.wanted)
 			for side, all := range took {
 				slices.Sort(all)
-				t.Logf("%s was woken after %v, at most %v", side, all[len(all)/2], all[len(all)-1])
+				t.Logf("%s was notified after %v, at most %v", side, all[len(all)/2], all[len(all)-1])
 				if all[len(all)-1] > soon {
-					t.Errorf("%s was not woken", side)
+					t.Errorf("%s was not notified", side)
 				}
 			}
 		})
@@ -151,24 +151,24 @@ func testForceUnlock(t *testing.T, java, golang, golang2 *peer) {
 			p.waiter.tell("lock", p.wanted)
 			p.waiter.waits(some)
 			forced := java.thread(t).tell("force", p.held)
-			took := p.waiter.hear("ok").at.Sub(forced)
-			t.Logf("%s was woken after %v", p.waiter.p.side, took)
+			took := p.waiter.expect("ok").at.Sub(forced)
+			t.Logf("%s was notified after %v", p.waiter.p.side, took)
 			if took > soon {
-				t.Errorf("%s was not woken", p.waiter.p.side)
+				t.Errorf("%s was not notified", p.waiter.p.side)
 			}
 		})
 	}
 }
 
 // A process of Go's that is killed in a fair queue does not hold up a thread of Java's behind it.
-func testKilledInLine(t *testing.T, s *redistest.Server, java, golang, killed *peer) {
+func testKilledInQueue(t *testing.T, s *redistest.Server, java, golang, killed *peer) {
 	l := lock{"fair", "line"}
 	holder, dead, waiter := golang.thread(t), killed.thread(t), java.thread(t)
 	holder.do("lock", l)
 	dead.tell("lock", l)
 	dead.waits(some)
 	waiter.tell("lock", l)
-	testkit.Eventually(t, "both are in line", func() bool {
+	testkit.Eventually(t, "both are queued", func() bool {
 		msg, err := s.Command("LLEN", "redisson_lock_queue:{line}")
 		n, _ := msg.AsInt64()
 		return err == nil && n == 2
@@ -177,8 +177,8 @@ func testKilledInLine(t *testing.T, s *redistest.Server, java, golang, killed *p
 	killed.kill()
 	waiter.waits(time.Second)
 	freed := holder.tell("unlock", l)
-	holder.hear("ok")
-	took := waiter.hear("ok").at.Sub(freed)
+	holder.expect("ok")
+	took := waiter.expect("ok").at.Sub(freed)
 	t.Logf("Java had its turn after %v", took)
 	if took > soon {
 		t.Error("Java slept")
@@ -217,6 +217,6 @@ func TestKilled(t *testing.T) {
 	golang.kill()
 	queued.holder.do("unlock", l)
 	for _, p := range all {
-		t.Logf("%s: after %v", p.name, p.waiter.hear("ok").at.Sub(killed))
+		t.Logf("%s: after %v", p.name, p.waiter.expect("ok").at.Sub(killed))
 	}
 }

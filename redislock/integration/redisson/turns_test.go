@@ -15,7 +15,7 @@ func TestTurns(t *testing.T) {
 	java, java2 := start(t, s, "Java", long), start(t, s, "Java", long)
 	golang, golang2 := start(t, s, "Go", long), start(t, s, "Go", long)
 	for _, kind := range []string{"lock", "fair", "fenced", "write", "permits:1", "multi", "spring"} {
-		share := takeTurns(t, s, lock{kind, "crowd:" + kind}, []*peer{java, golang, java2, golang2}, 4, 4, 4, 4)
+		share := takeTurns(t, s, lock{kind, "contended:" + kind}, []*peer{java, golang, java2, golang2}, 4, 4, 4, 4)
 		for side, have := range map[string]float64{"Java": share[0] + share[2], "Go": share[1] + share[3]} {
 			// little, since a busy machine lets Java come late to its turn; plain strings promise no turns at all
 			if have < 0.02 && kind != "spring" {
@@ -47,7 +47,7 @@ func takeTurns(t *testing.T, s *redistest.Server, l lock, by []*peer, threads ..
 		}
 	}
 	for _, th := range slices.Concat(all...) {
-		th.hear("ok") // so that all begin at the same time
+		th.expect("ok") // so that all begin at the same time
 	}
 	for _, th := range slices.Concat(all...) {
 		th.tell("2000", l)
@@ -55,7 +55,7 @@ func takeTurns(t *testing.T, s *redistest.Server, l lock, by []*peer, threads ..
 	share, sum := make([]float64, len(by)), 0.0
 	for i, own := range all {
 		for _, th := range own {
-			share[i] += float64(th.hear("ok").n)
+			share[i] += float64(th.expect("ok").n)
 		}
 		sum += share[i]
 	}

@@ -127,7 +127,7 @@ func TestFailover(t *testing.T) {
 			}
 			wg.Wait()
 			if took := time.Since(began); took > ttl/2 {
-				t.Errorf("six waiters took %v: they were not woken", took)
+				t.Errorf("six waiters took %v: they were not notified", took)
 			}
 			if most.Load() != 1 {
 				t.Errorf("VIOLATION: %d were inside at once", most.Load())
@@ -137,11 +137,11 @@ func TestFailover(t *testing.T) {
 }
 
 // A failover to a replica that has not got the lock loses it: two hold the name at once, and neither knows. No lock
-// can prevent that. But the second token is larger, and whoever asks the resource with the first one is refused.
+// can prevent that. But the second token is larger, and a write with the first one is refused.
 func TestFailoverThatLosesTheLock(t *testing.T) {
 	t.Parallel()
 	s := redistest.NewSentinel(t)
-	// or it hears of the loss as soon as it listens at the new primary
+	// or it learns of the loss as soon as it listens at the new primary
 	deaf := open(t, s.URL, &redislock.Options{NoMessages: true})
 	first, second := pawl.New(deaf), client(t, s, 30*time.Second)
 	lock(t, first, "warm").Unlock()
