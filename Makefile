@@ -9,7 +9,7 @@ FUZZTIME  ?= 10000x
 # Four packages at a time, since most tests wait more than they work.
 TESTFLAGS ?= -p 4
 # In the order of their names, so that those of one backend, which start many servers, do not run side by side.
-TESTED     = $(shell go list -f '{{.Name}} {{.ImportPath}}' work | grep -Ev /test/install\|/test/compat | sort | cut -d' ' -f2)
+TESTED     = $(shell go list -f '{{.Name}} {{.ImportPath}}' work | grep -Ev /test/install\|/test/compat\|/conda | sort | cut -d' ' -f2)
 # What `make race` runs: all code with goroutines, over one server of each kind.
 RACED     := . ./driver/... ./internal/... ./memlock ./filelock ./redlock ./fence/... ./cronlock/... ./admin ./otel \
 	./redislock ./redislock/goredis ./redislock/integration/plain ./sqllock/integration/server ./sqllock/tables/integration/plain ./etcdlock \
@@ -37,10 +37,12 @@ test-install:
 compat: deps
 	go test -count=1 -timeout 20m ./test/compat
 
-# The servers that Debian lacks: MySQL, and other versions of Redis and Valkey.
+# The servers that Debian lacks: MySQL, other versions of Redis and Valkey, and SeaweedFS. make test leaves out the
+# packages named conda.
 test-conda: deps deps-conda
 	scripts/test-mysql.sh
 	scripts/test-redis-versions.sh
+	scripts/test.sh '$(shell go list work | grep /conda)' -count=1 -p 1
 
 # The examples for GORM, sqlx, ent, bun and sqlc: a module outside the workspace, so that make test need not compile them.
 test-orm: deps

@@ -1,0 +1,65 @@
+package s3lock
+
+import (
+	"cmp"
+	"log/slog"
+	"time"
+
+	"github.com/aws/aws-sdk-go-v2/service/s3"
+
+	"github.com/pawl-lock/pawl/internal/records"
+)
+
+// Options configure a Driver. The zero value of each field is its default.
+type Options struct {
+	// Path is the key prefix of the objects, at most 800 bytes: with "ci/locks", the lock "deploy" is the object
+	// "ci/locks/deploy.pawl". The default is "pawl".
+	Path string
+
+	// Prefix is put before every name.
+	Prefix string
+
+	// Skew is how far the clocks of the servers, and of proxies that set the Date header, may differ. The default is
+	// 5 s. If it is negative, no decision uses their timestamps: only a process that observes a dead holder for a whole
+	// TTL gets its lock, and nothing is cleaned up.
+	Skew time.Duration
+
+	// Poll is how often a waiter reads the lock. The default is 1 s.
+	Poll time.Duration
+
+	// Retention is how long the object of an unused name stays before it is deleted. It must exceed the time for which
+	// a request can be in flight. The default is 15 minutes. If it is negative, there is no automatic cleanup.
+	Retention time.Duration
+
+	// Logger receives warnings, such as a missing permission to clean up. The default is slog.Default.
+	Logger *slog.Logger
+}
+
+// core is embedded under this name so that the field is not exported.
+type core = records.Driver
+
+// Driver keeps locks in a bucket. It implements driver.Driver, Inspector, Attacher, Resizer, Raiser, Limiter, Named and
+// Examiner, and is safe for concurrent use.
+type Driver struct {
+	*core
+	store *store
+	name  string
+
+	closeIdle func() // of a client that Open made
+}
+
+// New returns a driver for a bucket, which must exist. opts may be nil. It does no I/O: a nil client, an empty bucket
+// or an invalid Path make every call fail with driver.ErrInvalid.
+//
+// The client stays the caller's. The driver switches off retries for its own requests only. If the server reports
+// expired credentials, the driver makes the client's aws.CredentialsCache fetch new ones.
+func New(client *s3.Client, bucket string, opts *Options) *Driver {
+	o := *cmp.Or(opts, &Options{})
+	s := newStore(client, bucket, o.Path)
+	return &Driver{store: s, core: records.New(s, records.Options{
+		Backend: "s3lock", Prefix: o.Prefix, Skew: o.Skew, Poll: o.Poll, Retention: o.Retention, Logger: o.Logger,
+	}), name: s.location() + " " + o.Prefix}
+}
+
+// Store implements driver.Named. It leaves out the endpoint, by which one bucket can be reached in several ways.
+func (d *Driver) Store() string { return d.name }

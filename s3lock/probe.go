@@ -1,0 +1,140 @@
+package s3lock
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"sync/atomic"
+	"time"
+
+	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/records"
+	"github.com/pawl-lock/pawl/internal/task"
+)
+
+const (
+	// writeProbe is the object that all drivers under a path use to probe writes. It stays, so that the probe takes two
+	// requests and needs no permission to delete.
+	writeProbe = "_probe"
+	// deleteProbe is the object for probing deletes. It is another one because a faulty server deletes it.
+	deleteProbe = "_probe-delete"
+	// staleETag is well-formed, and belongs to no object.
+	staleETag = `"00000000000000000000000000000000"`
+)
+
+var probeData = []byte(`"pawl checks with this object that the server enforces conditional requests"`)
+
+// A probe checks one property of the server before the first request that depends on it.
+type probe struct {
+	check   func(context.Context) error
+	running chan struct{} // a mutex that a context can stop waiting for
+	passed  atomic.Bool
+}
+
+func (p *probe) init(check func(context.Context) error) {
+	p.check, p.running = check, make(chan struct{}, 1)
+}
+
+// require runs the check unless it has passed before. Its error says that the caller's request was not applied.
+func (p *probe) require(ctx context.Context) error {
+	if p.passed.Load() {
+		return nil
+	}
+	select {
+	case p.running <- struct{}{}:
+		defer func() { <-p.running }()
+	case <-ctx.Done():
+		return fmt.Errorf("s3lock: %w: probing the server: %w", driver.ErrNotDone, context.Cause(ctx))
+	}
+	if p.passed.Load() {
+		return nil
+	}
+	err := p.check(ctx)
+	p.passed.Store(err == nil)
+	if throttled, ok := errors.AsType[*records.ThrottledError](err); ok {
+		return &records.ThrottledError{RetryAfter: throttled.RetryAfter, Err: fmt.Errorf("%w: %w", driver.ErrNotDone, throttled.Err)}
+	}
+	if err != nil && !driver.Certain(err) {
+		return fmt.Errorf("%w: probing the server: %w", driver.ErrNotDone, err)
+	}
+	return err
+}
+
+// rejected sends a request whose condition may be false, and reports whether the server rejected it for that. It
+// repeats the request while it collides with those of other processes.
+func rejected(ctx context.Context, request func() error) (bool, error) {
+	for delay := 10 * time.Millisecond; ; delay = min(2*delay, time.Second) {
+		switch err := request(); {
+		case errors.Is(err, errConcurrent):
+			if !task.Sleep(ctx, delay) {
+				return false, context.Cause(ctx)
+			}
+		case errors.Is(err, records.ErrConflict):
+			return true, nil
+		default:
+			return false, err
+		}
+	}
+}
+
+// putRejected writes a probe object on a condition; see put.
+func (s *store) putRejected(ctx context.Context, name, etag string) (bool, error) {
+	return rejected(ctx, func() error {
+		_, _, err := s.put(ctx, name, etag, probeData)
+		return err
+	})
+}
+
+// probeWrites checks the two conditions that exclusion depends on.
+func (s *store) probeWrites(ctx context.Context) error {
+	// The first create may succeed because the object is new, and the second because somebody just deleted it.
+	var ok bool
+	var err error
+	for i := 0; i < 3 && !ok && err == nil; i++ {
+		ok, err = s.putRejected(ctx, writeProbe, "")
+	}
+	header := "If-None-Match"
+	if ok {
+		header = "If-Match"
+		ok, err = s.putRejected(ctx, writeProbe, staleETag)
+	}
+	if err == nil && !ok {
+		return invalid("the server of %s ignores %s on writes, so it would grant a lock to everybody: upgrade it, "+
+			"check for a proxy that drops the header, or use another backend", s.location(), header)
+	}
+	return err
+}
+
+// probeDeletes checks the two conditions that cleanup depends on. Without the first, it could delete a record that was
+// just acquired. Without the second, a late write could bring a deleted record back.
+func (s *store) probeDeletes(ctx context.Context) error {
+	if _, err := s.putRejected(ctx, deleteProbe, ""); err != nil {
+		return err
+	}
+	var status error
+	ok, err := rejected(ctx, func() error {
+		status = s.delete(ctx, deleteProbe, staleETag)
+		return status
+	})
+	switch {
+	case errors.Is(err, errNotImplemented), err == nil && !ok, errors.Is(status, errNoSuchKey):
+		// The object is missing only if the server has deleted it for another process's probe.
+		return s.noCleanup("deletes")
+	case err != nil:
+		return err
+	}
+	missing := writeProbe + "-" + rand.Text()
+	if ok, err = s.putRejected(ctx, missing, staleETag); err != nil || ok {
+		return err
+	}
+	if o, err := s.get(ctx, missing); err == nil {
+		s.delete(ctx, missing, o.Version) // If this fails, a small object stays.
+	}
+	return s.noCleanup("writes to missing objects")
+}
+
+func (s *store) noCleanup(requests string) error {
+	return fmt.Errorf("s3lock: %w: the server of %s does not enforce If-Match on %s, so unused records are not deleted",
+		errors.ErrUnsupported, s.location(), requests)
+}

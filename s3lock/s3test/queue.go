@@ -1,0 +1,42 @@
+//go:build unix
+
+package s3test
+
+import (
+	"context"
+	"net/http"
+	"net/http/httptest"
+	"net/http/httputil"
+	"net/url"
+	"sync"
+)
+
+// StartQueue starts a proxy that passes the writes of each object to the server one at a time, and returns its address.
+//
+// SeaweedFS makes a write that meets another one sleep for a second or more, which exceeds the timeouts of tests with
+// contention. Behind the proxy the server still evaluates every condition, but a test does not show that it does so
+// atomically.
+func (s *Server) StartQueue() (addr string) {
+	transport := &http.Transport{MaxIdleConnsPerHost: 64, DisableCompression: true}
+	forward := httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "http", Host: s.Addr})
+	forward.Transport = transport
+	forward.ErrorHandler = func(w http.ResponseWriter, _ *http.Request, _ error) { w.WriteHeader(http.StatusBadGateway) }
+	var objects sync.Map
+	p := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.Method != http.MethodGet {
+			mu, _ := objects.LoadOrStore(r.URL.Path, new(sync.Mutex))
+			mu.(*sync.Mutex).Lock()
+			defer mu.(*sync.Mutex).Unlock()
+			// The write goes on when its client is gone, as it would without the proxy.
+			ctx, cancel := context.WithCancel(context.WithoutCancel(r.Context()))
+			defer cancel()
+			r = r.WithContext(ctx)
+		}
+		forward.ServeHTTP(w, r)
+	}))
+	s.t.Cleanup(func() {
+		p.Close()
+		transport.CloseIdleConnections()
+	})
+	return p.Listener.Addr().String()
+}
