@@ -29,6 +29,7 @@ func TestMain(m *testing.M) {
 	if filepath.Base(os.Args[0]) != "pawl" {
 		flag.Parse()
 		os.Unsetenv("PAWL_BACKEND")
+		testkit.IsolateFromClouds()
 		flag.Set("test.parallel", "12") // these tests wait for other processes and for time to pass
 		os.Setenv("GORACE", "atexit_sleep_ms=0 "+os.Getenv("GORACE"))
 		signal.Notify(make(chan os.Signal, 1), syscall.SIGHUP) // under nohup, what is started here would ignore it too

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"maps"
 	"net/url"
+	"os"
 	"path/filepath"
 	"regexp"
 	"slices"
@@ -57,7 +58,7 @@ func Scheme(raw string) (string, error) {
 }
 
 // Kind returns the kind of backend that raw names: redis (also Valkey, Sentinel and Cluster), redlock, etcd, zk,
-// postgres, mysql, sqlite, file or mem; or "".
+// postgres, mysql, sqlite, s3, file or mem; or "".
 func Kind(raw string) string {
 	scheme, _ := Scheme(raw)
 	return kinds[scheme]
@@ -140,6 +141,9 @@ func absSQLite(raw string) string {
 	return (&url.URL{Scheme: "sqlite", Path: file, RawQuery: query}).String()
 }
 
+// serverVariables are the environment variables that can select another server for the same URL.
+var serverVariables = map[string][]string{"s3": {"AWS_ENDPOINT_URL", "AWS_ENDPOINT_URL_S3"}}
+
 // Identity is equal for two URLs that spell the same backend in the same way, whoever logs in. It contains no password,
 // and is empty for a backend that no other process can share. Nested runs of different versions compare it, so its
 // format must not change.
@@ -158,6 +162,9 @@ func Identity(raw, prefix string) string {
 		if dir, err := absDirectory(location); err == nil {
 			where = dir
 		}
+	}
+	for _, name := range serverVariables[Kind(raw)] {
+		where += "\x00" + os.Getenv(name)
 	}
 	return strings.Join([]string{Kind(raw), where, u.Params.Encode(), prefix}, "\x00")
 }

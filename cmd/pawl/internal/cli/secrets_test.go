@@ -10,6 +10,8 @@ import (
 	"testing"
 
 	"github.com/spf13/pflag"
+
+	"github.com/pawl-lock/pawl/internal/testkit"
 )
 
 // TestMain keeps the test binary from running its tests when bench or seckill start it as a worker.
@@ -17,6 +19,7 @@ func TestMain(m *testing.M) {
 	if slices.Contains(os.Args, "--as-worker") || slices.Contains(os.Args, "--as-server") {
 		os.Exit(1)
 	}
+	testkit.IsolateFromClouds()
 	os.Exit(m.Run())
 }
 

@@ -1,0 +1,59 @@
+//go:build linux
+
+// Package conda tests the command line on the servers of "make test-conda".
+package conda
+
+import (
+	"os"
+	"os/exec"
+	"strings"
+	"testing"
+
+	"github.com/rogpeppe/go-internal/testscript"
+
+	"github.com/pawl-lock/pawl/cmd/pawl/internal/cli"
+	"github.com/pawl-lock/pawl/internal/testkit"
+	"github.com/pawl-lock/pawl/s3lock/s3test"
+)
+
+// TestMain lets the test binary be the program "pawl".
+func TestMain(m *testing.M) {
+	testkit.IsolateFromClouds()
+	testscript.Main(m, map[string]func(){"pawl": func() { os.Exit(cli.Main(os.Args[1:])) }})
+}
+
+// A step is a shell command, with its exit code and a part of its output.
+type step struct {
+	command string
+	code    int
+	output  string
+}
+
+// everywhere are the steps for every backend.
+var everywhere = []step{
+	{"pawl run deploy -- pawl ls", 0, "deploy"},
+	{`pawl run deploy -- env -i "PATH=$PATH" pawl run --backend "$PAWL_BACKEND" -n deploy -- true`, 1, ""},
+	{"pawl run -n deploy -- echo free", 0, "free"},
+	{"pawl doctor", 0, "round trip"},
+}
+
+func run(t *testing.T, url, secret string, steps ...step) {
+	t.Helper()
+	for _, s := range steps {
+		cmd := exec.Command("sh", "-c", s.command)
+		cmd.Env = append(os.Environ(), "PAWL_BACKEND="+url, "HOME="+t.TempDir())
+		out, _ := cmd.CombinedOutput()
+		if code := cmd.ProcessState.ExitCode(); code != s.code || !strings.Contains(string(out), s.output) ||
+			strings.Contains(string(out), secret) {
+			t.Errorf("%s: exit code %d and %q, want %d and %q, without the secret", s.command, code, out, s.code, s.output)
+		}
+	}
+}
+
+func TestS3(t *testing.T) {
+	t.Parallel()
+	url := s3test.Start(t, s3test.Options{}).URL("locks")
+	run(t, url, s3test.Secret, everywhere...)
+	run(t, strings.Replace(url, "admin:", "nobody:", 1), s3test.Secret, step{"pawl run a true", 77, "access key ID"})
+	run(t, strings.Replace(url, "@deploy", "@missing", 1), s3test.Secret, step{"pawl run a true", 64, "create it"})
+}
