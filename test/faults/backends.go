@@ -100,5 +100,8 @@ var backends = []backend{
 		name: "zookeeper", setup: "three members", start: startZooKeeper, crowd: 8,
 		queueDelay: 2 * time.Second, // Sessions last longer than the TTL.
 		guarantees: map[string]guarantee{"majority lost": D, "disk full": none},
+	}, {
+		name: "s3", setup: "one SeaweedFS server, behind a proxy that queues the writes of each object", start: startS3, queueDelay: 10 * time.Second, crowd: 2,
+		guarantees: map[string]guarantee{"disk full": none, "storage lost": none},
 	},
 }

@@ -20,6 +20,7 @@ import (
 	"github.com/pawl-lock/pawl/redislock"
 	"github.com/pawl-lock/pawl/redislock/goredis"
 	"github.com/pawl-lock/pawl/redlock"
+	"github.com/pawl-lock/pawl/s3lock"
 	"github.com/pawl-lock/pawl/sqllock"
 	"github.com/pawl-lock/pawl/zklock"
 )
@@ -52,6 +53,8 @@ func open(ctx context.Context, rawURL, library string, ttl time.Duration) (drive
 		return openSQL(ctx, rawURL, library)
 	case "etcd":
 		return etcdlock.Open(ctx, rawURL, nil)
+	case "s3":
+		return s3lock.Open(ctx, rawURL, &s3lock.Options{Logger: discard})
 	case "file":
 		return filelock.Open(rest, nil)
 	case "zookeeper":

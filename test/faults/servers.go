@@ -3,10 +3,12 @@ package main
 import (
 	"os"
 	"path/filepath"
+	"strings"
 	"sync"
 	"testing"
 
 	"github.com/pawl-lock/pawl/etcdlock/etcdtest"
+	"github.com/pawl-lock/pawl/s3lock/s3test"
 	"github.com/pawl-lock/pawl/zklock/zktest"
 )
 
@@ -43,6 +45,14 @@ func (z zooKeeperNode) Restart() {
 	if err := z.Server.Restart(); err != nil {
 		z.t.Fatal(err)
 	}
+}
+
+func startS3(t testing.TB) *servers {
+	s := s3test.Start(t, s3test.Options{})
+	addr := s.StartQueue()
+	url := strings.Replace(s.URL("locks"), s.Addr, addr, 1) + "&poll=100ms"
+	return &servers{url: url, addrs: []string{addr}, nodes: []node{s},
+		deleteAll: func() { s.Delete(t, "locks/") }}
 }
 
 func startDirectory(t testing.TB) *servers {
