@@ -34,6 +34,10 @@ import (
 var kinds = []driver.Kind{driver.Exclusive, driver.Fair, driver.Read, driver.Write, driver.Permits, driver.Leader,
 	driver.Once}
 
+// minTTL is also the timeout of a request. The first one of each driver includes the probe, for which all drivers of a
+// suite queue at one object.
+const minTTL = 3 * time.Second
+
 // policy is that of docs/s3.md. SeaweedFS checks s3:ListBucket against the listed prefix, not against the bucket.
 func policy(actions string) string {
 	return `{"Version": "2012-10-17", "Statement": [
@@ -79,8 +83,8 @@ func testConformance(t *testing.T, s *s3test.Server) {
 	t.Parallel()
 	open, stall := suite(t, s, "driver")
 	drivertest.Run(t, drivertest.Harness{Open: open, Kinds: kinds, Polls: true, WriterFirst: true, Stall: stall,
-		Secrets: []string{s3test.Secret},
-		Delete:  func(t testing.TB, name string) { s.Delete(t, "driver/"+records.Key(name)) },
+		MinTTL: minTTL, Secrets: []string{s3test.Secret},
+		Delete: func(t testing.TB, name string) { s.Delete(t, "driver/"+records.Key(name)) },
 		Denied: func(t testing.TB) driver.Driver {
 			return newDriver(t, s.Addr, s3test.Admin, s3test.Secret+"x", s3lock.Options{})
 		}})
@@ -89,7 +93,7 @@ func testConformance(t *testing.T, s *s3test.Server) {
 func testClient(t *testing.T, s *s3test.Server) {
 	t.Parallel()
 	open, stall := suite(t, s, "client")
-	clienttest.Run(t, clienttest.Harness{Open: open, Kinds: kinds, Freeze: stall})
+	clienttest.Run(t, clienttest.Harness{Open: open, Kinds: kinds, MinTTL: minTTL, Freeze: stall})
 }
 
 // behind starts a proxy, and returns its address. intercept may change a request, or respond to it and return true.
