@@ -3,7 +3,7 @@
 
 MODULES    = $(shell go list -m -f '{{.Dir}}')
 # The modules with code that are not in the workspace.
-OUTSIDE    = tools test/orm
+OUTSIDE    = tools test/orm test/clientgo
 export PAWL_SERVERS ?= $(HOME)/.cache/pawl/servers
 FUZZTIME  ?= 10000x
 # Four packages at a time, since most tests wait more than they work.
@@ -43,6 +43,7 @@ test-conda: deps deps-conda
 	scripts/test-mysql.sh
 	scripts/test-redis-versions.sh
 	scripts/test.sh '$(shell go list work | grep /conda)' -count=1 -p 1
+	cd test/clientgo && GOWORK=off ../../scripts/test.sh ./... -count=1
 
 # The examples for GORM, sqlx, ent, bun and sqlc: a module outside the workspace, so that make test need not compile them.
 test-orm: deps
