@@ -11,6 +11,7 @@ require (
 	github.com/pawl-lock/pawl/etcdlock v0.0.0
 	github.com/pawl-lock/pawl/s3lock v0.0.0
 	github.com/pawl-lock/pawl/zklock v0.0.0
+	go.yaml.in/yaml/v3 v3.0.5
 	golang.org/x/crypto v0.61.0
 	golang.org/x/text v0.45.0
 	maragu.dev/gomponents v1.4.0
@@ -54,7 +55,6 @@ require (
 	go.etcd.io/etcd/client/v3 v3.7.3 // indirect
 	go.uber.org/multierr v1.11.0 // indirect
 	go.uber.org/zap v1.27.1 // indirect
-	go.yaml.in/yaml/v3 v3.0.5 // indirect
 	golang.org/x/image v0.45.0 // indirect
 	golang.org/x/net v0.64.0 // indirect
 	golang.org/x/sync v0.25.0 // indirect

@@ -103,5 +103,9 @@ var backends = []backend{
 	}, {
 		name: "s3", setup: "one SeaweedFS server, behind a proxy that queues the writes of each object", start: startS3, queueDelay: 10 * time.Second, crowd: 2,
 		guarantees: map[string]guarantee{"disk full": none, "storage lost": none},
+	}, {
+		name: "kubernetes", setup: "one API server over one etcd; faults hit the API server", start: startKubernetes,
+		queueDelay: 10 * time.Second, crowd: 2,
+		guarantees: map[string]guarantee{"disk full": none, "storage lost": none},
 	},
 }

@@ -53,6 +53,8 @@ func open(ctx context.Context, rawURL, library string, ttl time.Duration) (drive
 		return openSQL(ctx, rawURL, library)
 	case "etcd":
 		return etcdlock.Open(ctx, rawURL, nil)
+	case "kubernetes":
+		return openKubernetes(rawURL)
 	case "s3":
 		return s3lock.Open(ctx, rawURL, &s3lock.Options{Logger: discard})
 	case "file":

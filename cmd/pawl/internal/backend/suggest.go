@@ -4,7 +4,7 @@ package backend
 var aliases = map[string]string{
 	"pg": "postgres", "sentinel": "redis+sentinel", "redis-sentinel": "redis+sentinel",
 	"cluster": "redis+cluster", "redis-cluster": "redis+cluster", "memory": "mem",
-	"psql": "postgres", "pgx": "postgres", "etcd3": "etcd",
+	"psql": "postgres", "pgx": "postgres", "etcd3": "etcd", "k8s": "kubernetes", "kube": "kubernetes",
 }
 
 // closest returns the known scheme that a mistyped one is probably meant to be, or "".

@@ -58,7 +58,7 @@ func Scheme(raw string) (string, error) {
 }
 
 // Kind returns the kind of backend that raw names: redis (also Valkey, Sentinel and Cluster), redlock, etcd, zk,
-// postgres, mysql, sqlite, s3, file or mem; or "".
+// postgres, mysql, sqlite, s3, kubernetes, file or mem; or "".
 func Kind(raw string) string {
 	scheme, _ := Scheme(raw)
 	return kinds[scheme]
@@ -72,7 +72,7 @@ func IsURL(s string) bool { return strings.Contains(s, "://") && Kind(s) != "" }
 
 // IsServer reports whether raw names a backend that can have a password.
 func IsServer(raw string) bool {
-	return !slices.Contains([]string{"", "mem", "file", "sqlite"}, Kind(raw))
+	return !slices.Contains([]string{"", "mem", "kubernetes", "file", "sqlite"}, Kind(raw))
 }
 
 // directory returns the directory of a URL file:///full/path or file:relative.
@@ -142,7 +142,7 @@ func absSQLite(raw string) string {
 }
 
 // serverVariables are the environment variables that can select another server for the same URL.
-var serverVariables = map[string][]string{"s3": {"AWS_ENDPOINT_URL", "AWS_ENDPOINT_URL_S3"}}
+var serverVariables = map[string][]string{"s3": {"AWS_ENDPOINT_URL", "AWS_ENDPOINT_URL_S3"}, "kubernetes": {"KUBECONFIG"}}
 
 // Identity is equal for two URLs that spell the same backend in the same way, whoever logs in. It contains no password,
 // and is empty for a backend that no other process can share. Nested runs of different versions compare it, so its

@@ -1,0 +1,31 @@
+//go:build linux
+
+package conda
+
+import (
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/pawl-lock/pawl/kubelock/kubetest"
+)
+
+func TestKubernetes(t *testing.T) {
+	t.Parallel()
+	s := kubetest.Start(t)
+	file := filepath.Join(t.TempDir(), "config")
+	if err := os.WriteFile(file, []byte(`current-context: admin
+clusters: [{name: test, cluster: {server: "`+s.URL+`", certificate-authority: "`+s.CAFile+`"}}]
+users: [{name: admin, user: {token: "`+s.Token+`"}}, {name: wrong, user: {token: "`+s.Token+`x"}}]
+contexts: [{name: admin, context: {cluster: test, user: admin}}, {name: wrong, context: {cluster: test, user: wrong}}]
+`), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	url := "kubernetes://?kubeconfig=" + file
+	run(t, url, s.Token, everywhere...)
+	run(t, url+"&context=wrong", s.Token, step{"pawl run a true", 77, "denied"})
+	run(t, strings.Replace(url, "//", "//missing", 1), s.Token, step{"pawl run a true", 64, "namespace"})
+	run(t, "kubernetes://", s.Token, step{"KUBECONFIG=" + file + " pawl run a echo locked", 0, "locked"},
+		step{"KUBECONFIG=" + file + ".missing pawl run a true", 64, "no kubeconfig"})
+}

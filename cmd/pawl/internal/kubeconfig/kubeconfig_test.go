@@ -1,0 +1,182 @@
+//go:build unix
+
+package kubeconfig
+
+import (
+	"crypto/tls"
+	"crypto/x509"
+	"encoding/base64"
+	"encoding/pem"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/pawl-lock/pawl/driver"
+)
+
+// fixture is a directory with a configuration, and a server that echoes a request's credentials and body. It rejects
+// the token "old".
+type fixture struct {
+	t      *testing.T
+	dir    string
+	server *httptest.Server
+}
+
+func newFixture(t *testing.T) *fixture {
+	f := &fixture{t: t, dir: t.TempDir()}
+	f.server = httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.Header.Get("Authorization") == "Bearer old" {
+			w.WriteHeader(http.StatusUnauthorized)
+		}
+		body, _ := io.ReadAll(r.Body)
+		fmt.Fprintf(w, "%s/%d/%s", r.Header.Get("Authorization"), len(r.TLS.PeerCertificates), body)
+	}))
+	f.server.TLS = &tls.Config{ClientAuth: tls.RequestClientCert}
+	f.server.StartTLS()
+	t.Cleanup(f.server.Close)
+	key, err := x509.MarshalPKCS8PrivateKey(f.server.TLS.Certificates[0].PrivateKey)
+	if err != nil {
+		t.Fatal(err)
+	}
+	f.write("cert.pem", string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: f.server.Certificate().Raw})))
+	f.write("key.pem", string(pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: key})))
+	return f
+}
+
+func (f *fixture) write(name, text string) string {
+	path := filepath.Join(f.dir, name)
+	if err := os.WriteFile(path, []byte(text), 0o700); err != nil {
+		f.t.Fatal(err)
+	}
+	return path
+}
+
+func (f *fixture) read(name string) []byte {
+	text, _ := os.ReadFile(filepath.Join(f.dir, name))
+	return text
+}
+
+func (f *fixture) client(user string) (*http.Client, error) {
+	c, err := Load([]string{f.write("config", `current-context: c
+contexts: [{name: c, context: {cluster: k, user: u}}]
+clusters: [{name: k, cluster: {server: "`+f.server.URL+`", certificate-authority: cert.pem}}]
+users: [{name: u, user: `+user+`}]`)}, "")
+	if err != nil {
+		return nil, err
+	}
+	return c.Client()
+}
+
+func (f *fixture) post(c *http.Client) (string, error) {
+	res, err := c.Post(f.server.URL, "text/plain", strings.NewReader("body"))
+	if err != nil {
+		return "", err
+	}
+	defer res.Body.Close()
+	text, err := io.ReadAll(res.Body)
+	return string(text), err
+}
+
+func TestUsers(t *testing.T) {
+	f := newFixture(t)
+	f.write("token", "from-file\n")
+	f.write("plugin", `#!/bin/sh
+case $KUBERNETES_EXEC_INFO in *'"server":"https'*'"interactive":false'*) echo "{\"status\":{\"token\":\"$1$B\"}}"; esac`)
+	inline := func(name string) string { return base64.StdEncoding.EncodeToString(f.read(name)) }
+	for _, c := range []struct{ user, want string }{
+		{`{token: abc}`, "Bearer abc/0/body"},
+		{`{token: abc, tokenFile: token}`, "Bearer from-file/0/body"},
+		{`{client-certificate: cert.pem, client-key: key.pem}`, "/1/body"},
+		{`{client-certificate-data: ` + inline("cert.pem") + `, client-key-data: ` + inline("key.pem") + `}`, "/1/body"},
+		{`{exec: {command: ./plugin, args: [a], env: [{name: B, value: b}], provideClusterInfo: true}}`, "Bearer ab/0/body"},
+	} {
+		client, err := f.client(c.user)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if got, err := f.post(client); got != c.want {
+			t.Errorf("%.60s: the server got %q (%v), want %q", c.user, got, err, c.want)
+		}
+	}
+}
+
+func TestPluginRunsWhenNeeded(t *testing.T) {
+	f := newFixture(t)
+	// The first token is rejected, the second has expired at the next request, and the third lasts.
+	f.write("plugin", `#!/bin/sh
+cd "$(dirname "$0")"; printf x >>runs
+case $(cat runs) in
+x) echo '{"status":{"token":"old"}}';;
+xx) echo '{"status":{"token":"short","expirationTimestamp":"2000-01-01T00:00:00Z"}}';;
+xxx) exit 1;;
+*) echo '{"status":{"token":"long"}}';;
+esac`)
+	client, err := f.client(`{exec: {command: ./plugin}}`)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, want := range []string{"Bearer short/0/body", "", "Bearer long/0/body", "Bearer long/0/body"} {
+		got, err := f.post(client)
+		if got != want || want == "" && (!errors.Is(err, driver.ErrNotDone) || errors.Is(err, driver.ErrDenied)) {
+			t.Errorf("got %q (%v), want %q", got, err, want)
+		}
+	}
+	if runs := len(f.read("runs")); runs != 4 {
+		t.Errorf("the plugin ran %d times, want 4", runs)
+	}
+}
+
+func TestErrors(t *testing.T) {
+	f := newFixture(t)
+	f.write("garbage", "#!/bin/sh\necho hunter2")
+	f.write("fails", "#!/bin/sh\nexit 3")
+	for user, want := range map[string]string{
+		`hunter2`:                                                  "malformed at line 4",
+		`{username: ann, password: hunter2}`:                       "does not support",
+		`{token: hunter2, as: root}`:                               "does not support",
+		`{tokenFile: missing}`:                                     "tokenFile",
+		`{client-key-data: "hunter2!"}`:                            "client-key",
+		`{client-certificate: cert.pem}`:                           "its key",
+		`{exec: {command: ./missing, installHint: "Get it here"}}`: "not installed. Get it here",
+		`{exec: {command: ./garbage}}`:                             "no ExecCredential",
+		`{exec: {command: ./fails}}`:                               "log in again",
+		`{exec: {command: ./fails, interactiveMode: Always}}`:      "needs a terminal",
+	} {
+		client, err := f.client(user)
+		if err == nil {
+			_, err = f.post(client)
+		}
+		if !errors.Is(err, driver.ErrInvalid) && !errors.Is(err, driver.ErrDenied) ||
+			!strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "hunter2") {
+			t.Errorf("%s: %v, want a permanent error with %q and without the secret", user, err, want)
+		}
+	}
+}
+
+func TestFirstFileWins(t *testing.T) {
+	f := newFixture(t)
+	first := f.write("first", `current-context: b
+clusters: [{name: k, cluster: {server: "127.0.0.1:1"}}]`)
+	second := f.write("second", `{"current-context": "a", "clusters": [{"name": "k", "cluster": {"server": "127.0.0.1:2"}}],
+ "contexts": [{"name": "a", "context": {"cluster": "k"}}, {"name": "b", "context": {"cluster": "k", "namespace": "jobs"}}]}`)
+	t.Setenv(Variable, first+":"+filepath.Join(f.dir, "missing")+"::"+second)
+	files := DefaultFiles()
+	if !slices.Equal(files, []string{first, second}) {
+		t.Fatalf("DefaultFiles() = %q", files)
+	}
+	for name, namespace := range map[string]string{"": "jobs", "a": "default"} {
+		if c, err := Load(files, name); err != nil || c.Namespace != namespace || c.Server != "https://127.0.0.1:1" {
+			t.Errorf("context %q: %+v, %v", name, c, err)
+		}
+	}
+	if _, err := Load(files, "c"); err == nil || !strings.Contains(err.Error(), "get-contexts") {
+		t.Errorf("an unknown context: %v", err)
+	}
+}

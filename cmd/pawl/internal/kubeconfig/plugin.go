@@ -1,0 +1,83 @@
+package kubeconfig
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"strings"
+	"syscall"
+	"time"
+
+	"github.com/pawl-lock/pawl/driver"
+)
+
+// plugin is a program that prints credentials, as those of EKS, GKE and AKS do.
+type plugin struct {
+	APIVersion         string `yaml:"apiVersion"`
+	Command            string
+	Args               []string
+	Env                []struct{ Name, Value string }
+	InstallHint        string `yaml:"installHint"`
+	InteractiveMode    string `yaml:"interactiveMode"`
+	ProvideClusterInfo bool   `yaml:"provideClusterInfo"`
+}
+
+// run runs the plugin. It gets no standard input, which belongs to the command of pawl run.
+func (p *plugin) run(ctx context.Context, c *Context, ca []byte) (*credentials, error) {
+	if p.InteractiveMode == "Always" {
+		return nil, invalid("the credential plugin %s needs a terminal, which pawl does not give it: "+
+			"log in with kubectl, and set interactiveMode to IfAvailable", p.Command)
+	}
+	cmd := exec.CommandContext(ctx, p.Command, p.Args...)
+	cmd.Env = os.Environ()
+	for _, v := range p.Env {
+		cmd.Env = append(cmd.Env, v.Name+"="+v.Value)
+	}
+	info, err := p.execInfo(c, ca)
+	if err != nil {
+		return nil, invalid("the cluster's extension for the credential plugin is not JSON")
+	}
+	cmd.Env = append(cmd.Env, "KUBERNETES_EXEC_INFO="+string(info))
+	cmd.Stderr, cmd.WaitDelay = os.Stderr, time.Second
+	out, err := cmd.Output()
+	switch {
+	case errors.Is(err, exec.ErrNotFound), errors.Is(err, os.ErrNotExist):
+		return nil, invalid("the credential plugin %s is not installed. %s", p.Command,
+			strings.Join(strings.Fields(p.InstallHint), " "))
+	case err != nil && !errors.Is(err, syscall.ECHILD): // pawl run may have reaped it first.
+		return nil, fmt.Errorf("kubeconfig: %w: the credential plugin %s failed (%v): log in again", driver.ErrDenied,
+			p.Command, err)
+	}
+	var response struct {
+		Status struct {
+			Token, ClientCertificateData, ClientKeyData string
+			ExpirationTimestamp                         time.Time
+		}
+	}
+	s := &response.Status
+	if json.Unmarshal(out, &response) != nil || s.Token+s.ClientCertificateData == "" {
+		return nil, invalid("the credential plugin %s printed no ExecCredential: check it with kubectl", p.Command)
+	}
+	return &credentials{token: s.Token, cert: s.ClientCertificateData, key: s.ClientKeyData,
+		expires: s.ExpirationTimestamp}, nil
+}
+
+// execInfo returns the plugin's input.
+func (p *plugin) execInfo(c *Context, ca []byte) ([]byte, error) {
+	type object = map[string]any
+	spec := object{"interactive": false}
+	if p.ProvideClusterInfo {
+		cluster := object{"server": c.Server, "certificate-authority-data": ca, "tls-server-name": c.cluster.ServerName,
+			"insecure-skip-tls-verify": c.cluster.Insecure, "proxy-url": c.cluster.Proxy}
+		for _, e := range c.cluster.Extensions {
+			if e.Name == "client.authentication.k8s.io/exec" {
+				cluster["config"] = e.Extension
+			}
+		}
+		spec["cluster"] = cluster
+	}
+	return json.Marshal(object{"apiVersion": p.APIVersion, "kind": "ExecCredential", "spec": spec})
+}

@@ -1,0 +1,66 @@
+package main
+
+import (
+	"net/http"
+	"net/url"
+	"strings"
+	"testing"
+
+	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/storeurl"
+	"github.com/pawl-lock/pawl/kubelock"
+	"github.com/pawl-lock/pawl/kubelock/kubetest"
+)
+
+// startKubernetes returns a URL that only openKubernetes understands: it has the API server's address, which clients
+// replace with their proxies.
+func startKubernetes(t testing.TB) *servers {
+	s := kubetest.Start(t)
+	addr := strings.TrimPrefix(s.URL, "https://")
+	return &servers{
+		url:   "kubernetes://" + addr + "?" + url.Values{"ca": {s.CAFile}, "token": {s.Token}}.Encode(),
+		addrs: []string{addr}, nodes: []node{&apiServerNode{Server: s, t: t}},
+		deleteAll: func() {
+			path := "/apis/coordination.k8s.io/v1/namespaces/" + kubetest.Namespace + "/leases"
+			if _, err := s.Do(http.MethodDelete, path, ""); err != nil {
+				t.Errorf("deleting the Leases: %v", err)
+			}
+		},
+	}
+}
+
+// apiServerNode adapts an API server to node.
+type apiServerNode struct {
+	*kubetest.Server
+	t      testing.TB
+	resume func()
+}
+
+func (n *apiServerNode) Restart() { n.Server.Restart(n.t) }
+func (n *apiServerNode) Stop()    { n.resume = n.Freeze(n.t) }
+func (n *apiServerNode) Cont()    { n.resume() }
+
+func openKubernetes(rawURL string) (driver.Driver, error) {
+	u, err := storeurl.Parse(rawURL)
+	if err != nil {
+		return nil, err
+	}
+	config, err := storeurl.TakeTLS(u.Params)
+	if err != nil {
+		return nil, err
+	}
+	client := &http.Client{Transport: bearer{u.Take("token"), &http.Transport{TLSClientConfig: config, ForceAttemptHTTP2: true}}}
+	return kubelock.New(client, u.Hosts[0], kubelock.Options{Namespace: kubetest.Namespace, Logger: discard})
+}
+
+// bearer adds a token to requests.
+type bearer struct {
+	token string
+	next  http.RoundTripper
+}
+
+func (b bearer) RoundTrip(req *http.Request) (*http.Response, error) {
+	req = req.Clone(req.Context())
+	req.Header.Set("Authorization", "Bearer "+b.token)
+	return b.next.RoundTrip(req)
+}
