@@ -6,6 +6,7 @@ package conda
 import (
 	"os"
 	"os/exec"
+	"path/filepath"
 	"strings"
 	"testing"
 
@@ -18,7 +19,9 @@ import (
 
 // TestMain lets the test binary be the program "pawl".
 func TestMain(m *testing.M) {
-	testkit.IsolateFromClouds()
+	if filepath.Base(os.Args[0]) != "pawl" { // The program inherits the environment, with the changes of a step.
+		testkit.IsolateFromClouds()
+	}
 	testscript.Main(m, map[string]func(){"pawl": func() { os.Exit(cli.Main(os.Args[1:])) }})
 }
 
