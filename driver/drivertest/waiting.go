@@ -119,6 +119,30 @@ var waitingRules = []Rule{
 		},
 	},
 	{
+		Name: "one try gets a long-dead holder's name",
+		Sentence: "A process that has never read the name gets it with one Try, without Wait, " +
+			"once its holder has been dead for long enough.",
+		with: []driver.Kind{driver.Exclusive},
+		slow: true,
+		check: func(c *run) {
+			const clockAllowance = 10 * time.Second // for a backend that allows for skew between its servers
+			a := c.die()
+			c.sleepOver(a)
+			for end := time.Now().Add(c.soon() + clockAllowance); ; time.Sleep(time.Second) {
+				last := time.Now().After(end)
+				b := c.enter(c.driver())
+				err := b.try(1)
+				if err == nil {
+					return
+				}
+				if last {
+					c.failf("a new process was refused long after the holder's TTL: %s", describe(err))
+				}
+				b.vanish()
+			}
+		},
+	},
+	{
 		Name: "a long wait does not wear out",
 		Sentence: "A waiter that retries when HeldError.Again says so may wait for longer than its TTL, " +
 			"and is notified, is granted and holds as any other.",

@@ -57,6 +57,18 @@ var waitingMutants = []Mutant{
 	},
 	{Rule: "waiting/a dead holder's name is taken", Fault: "keeps holds for much longer than it says", hooks: longTTL},
 	{
+		Rule: "waiting/one try gets a long-dead holder's name", Fault: "only lets a waiter find that a hold has expired",
+		hooks: func() hooks {
+			var used atomic.Bool
+			return hooks{try: func(p *place, ctx context.Context, span int) (driver.Grant, error) {
+				if used.Swap(true) && !p.r.Wait {
+					return driver.Grant{}, &driver.HeldError{}
+				}
+				return p.Place.Try(ctx, span)
+			}}
+		},
+	},
+	{
 		Rule: "waiting/a long wait does not wear out", Fault: "drops a waiter that has waited for its TTL",
 		hooks: func() hooks {
 			return hooks{filterSignal: func(p *place, s driver.Signal) bool {
