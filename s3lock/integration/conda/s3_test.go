@@ -34,8 +34,7 @@ import (
 var kinds = []driver.Kind{driver.Exclusive, driver.Fair, driver.Read, driver.Write, driver.Permits, driver.Leader,
 	driver.Once}
 
-// minTTL is also the timeout of a request. The first one of each driver includes the probe, for which all drivers of a
-// suite queue at one object.
+// minTTL is also the timeout of a request. The first one of each driver includes the probe.
 const minTTL = 3 * time.Second
 
 // policy is that of docs/s3.md. SeaweedFS checks s3:ListBucket against the listed prefix, not against the bucket.
@@ -67,11 +66,14 @@ func newDriver(t testing.TB, addr, user, secret string, o s3lock.Options) *s3loc
 	return d
 }
 
-// suite returns the functions of a harness whose drivers share a path.
-func suite(t *testing.T, s *s3test.Server, path string) (open func(testing.TB) driver.Driver, stall func(testing.TB) func()) {
+// pathOf returns a path for one case. With a shared path, the drivers of all cases would queue at one probe object.
+func pathOf(t testing.TB) string { return records.Key(t.Name()) }
+
+// suite returns the functions of a harness.
+func suite(t *testing.T, s *s3test.Server) (open func(testing.TB) driver.Driver, stall func(testing.TB) func()) {
 	p := testkit.StartProxy(t, s.StartQueue())
 	open = func(t testing.TB) driver.Driver {
-		return newDriver(t, p.Addr, s3test.Admin, s3test.Secret, s3lock.Options{Path: path})
+		return newDriver(t, p.Addr, s3test.Admin, s3test.Secret, s3lock.Options{Path: pathOf(t)})
 	}
 	return open, func(testing.TB) func() {
 		p.Block(testkit.Up, true)
@@ -81,10 +83,10 @@ func suite(t *testing.T, s *s3test.Server, path string) (open func(testing.TB) d
 
 func testConformance(t *testing.T, s *s3test.Server) {
 	t.Parallel()
-	open, stall := suite(t, s, "driver")
+	open, stall := suite(t, s)
 	drivertest.Run(t, drivertest.Harness{Open: open, Kinds: kinds, Polls: true, WriterFirst: true, Stall: stall,
 		MinTTL: minTTL, Secrets: []string{s3test.Secret},
-		Delete: func(t testing.TB, name string) { s.Delete(t, "driver/"+records.Key(name)) },
+		Delete: func(t testing.TB, name string) { s.Delete(t, pathOf(t)+"/"+records.Key(name)) },
 		Denied: func(t testing.TB) driver.Driver {
 			return newDriver(t, s.Addr, s3test.Admin, s3test.Secret+"x", s3lock.Options{})
 		}})
@@ -92,7 +94,7 @@ func testConformance(t *testing.T, s *s3test.Server) {
 
 func testClient(t *testing.T, s *s3test.Server) {
 	t.Parallel()
-	open, stall := suite(t, s, "client")
+	open, stall := suite(t, s)
 	clienttest.Run(t, clienttest.Harness{Open: open, Kinds: kinds, MinTTL: minTTL, Freeze: stall})
 }
 
