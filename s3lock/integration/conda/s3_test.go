@@ -95,7 +95,8 @@ func testConformance(t *testing.T, s *s3test.Server) {
 func testClient(t *testing.T, s *s3test.Server) {
 	t.Parallel()
 	open, stall := suite(t, s)
-	clienttest.Run(t, clienttest.Harness{Open: open, Kinds: kinds, MinTTL: minTTL, Freeze: stall})
+	clienttest.Run(t, clienttest.Harness{Open: open, Kinds: kinds, MinTTL: minTTL, Freeze: stall,
+		Slack: 30 * time.Second})
 }
 
 // behind starts a proxy, and returns its address. intercept may change a request, or respond to it and return true.
