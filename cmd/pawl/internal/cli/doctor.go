@@ -97,6 +97,7 @@ func (g *globals) examine(ctx context.Context, t target, ttl time.Duration) []dr
 	if e, ok := d.(driver.Examiner); ok {
 		check(func(ctx context.Context) { l = append(l, e.Examine(ctx, ttl)...) })
 	}
+	check(func(ctx context.Context) { g.examineOldVersions(ctx, &l, t) })
 	if inspector != nil && !backend.Unused(probeErr) { // Examine reports missing tables
 		check(func(ctx context.Context) { examineLatency(ctx, &l, inspector, ttl) })
 		if probeErr == nil {

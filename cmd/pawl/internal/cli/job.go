@@ -137,6 +137,7 @@ func (j *job) acquireAndRun(st *status, started **process.Process, signals chan 
 	if err != nil {
 		return err
 	}
+	j.g.warnOldVersions(ctx, d, j.name)
 	go j.g.warnQuorum(d) // while waiting for the lock
 	base := pawl.New(d)
 	defer closeSoon(base)

@@ -1,0 +1,106 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/pawl-lock/pawl/cmd/pawl/internal/backend"
+	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/checkup"
+	"github.com/pawl-lock/pawl/internal/migration"
+)
+
+const (
+	oldVersions = "processes of commit 6ad6850 have used this backend, and do not exclude current ones"
+	oldRemedy   = "stop or upgrade them, and then run pawl migrate with the same backend and prefix"
+)
+
+func newMigrate(g *globals) *cobra.Command {
+	var dryRun bool
+	c := &cobra.Command{
+		Use:   "migrate",
+		Short: "Copy what commit 6ad6850 stored in Redis to the current format",
+		Long: `Copy the Once results, ticks, minimum holds and token floors that commit 6ad6850
+stored in Redis, or on each member of a quorum. Stop its processes first. Nothing
+is deleted, and an interrupted migration can be repeated.
+
+Exit code 0: done; 1: an entry was left, because it is in use or unreadable.`,
+		Example: "  pawl migrate --dry-run --backend redis://localhost:6379",
+		Args:    cobra.NoArgs,
+		RunE: func(c *cobra.Command, _ []string) error {
+			t, err := g.target()
+			if err != nil {
+				return err
+			}
+			counts := map[migration.State]int{}
+			err = g.migrate(c.Context(), t, dryRun, func(i migration.Item) {
+				if counts[i.State]++; i.State == migration.Copied || i.State == migration.Present {
+					g.log.detail("%s of %q: %s", i.What, i.Name, i.State)
+				} else {
+					g.log.warn("%s of %q was not copied: %s", i.What, i.Name, i.State)
+				}
+			})
+			if errors.Is(err, errors.ErrUnsupported) {
+				return usage("migrate is for Redis and quorums only: give their URL with --backend")
+			} else if err != nil {
+				return backendFailure(t.source, err)
+			}
+			verb := "copied"
+			if dryRun {
+				verb = "to copy"
+			}
+			left := counts[migration.Held] + counts[migration.Conflict] + counts[migration.Unreadable]
+			_, err = fmt.Fprintf(c.OutOrStdout(), "%d %s, %d already present, %d left\n", counts[migration.Copied], verb,
+				counts[migration.Present], left)
+			if err == nil && left > 0 {
+				return &failure{code: exitConflict, text: "stop the processes that use these locks, and repeat"}
+			}
+			return err
+		},
+	}
+	c.Flags().BoolVar(&dryRun, "dry-run", false, "count what would be copied, and write nothing")
+	return c
+}
+
+func (g *globals) migrate(ctx context.Context, t target, dryRun bool, report func(migration.Item)) error {
+	url, err := backend.WithPassword(t.url, g.passwordFile)
+	if err != nil {
+		return usage("%v", err)
+	}
+	return backend.Migrate(ctx, url, t.prefix, g.timeout, dryRun, report)
+}
+
+// examineOldVersions fails if a dry run finds anything to migrate. Other checks report a backend that cannot be read.
+func (g *globals) examineOldVersions(ctx context.Context, l *checkup.List, t target) {
+	ctx, stop := context.WithCancel(ctx)
+	defer stop()
+	found := false
+	g.migrate(ctx, t, true, func(i migration.Item) {
+		if i.State != migration.Present {
+			found = true
+			stop()
+		}
+	})
+	if found {
+		l.Fail("older versions", oldRemedy, oldVersions)
+	}
+}
+
+// warnOldVersions warns if processes of an older version may hold name at the same time.
+func (g *globals) warnOldVersions(ctx context.Context, d driver.Driver, name string) {
+	r, ok := d.(interface {
+		NeedsMigration(context.Context, string) (bool, error)
+	})
+	if !ok {
+		return
+	}
+	ctx, stop := context.WithTimeout(ctx, time.Second)
+	defer stop()
+	if needed, _ := r.NeedsMigration(ctx, name); needed { // the acquisition reports an unreachable server
+		g.log.alert(oldVersions + ": " + oldRemedy)
+	}
+}

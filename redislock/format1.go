@@ -1,0 +1,46 @@
+package redislock
+
+import (
+	"context"
+
+	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/migration"
+	"github.com/pawl-lock/pawl/redislock/internal/format1"
+)
+
+// format1 maps the names of stored format 1 to the driver's keys.
+func (d *Driver) format1() *format1.Layout {
+	l := &d.layout
+	return &format1.Layout{
+		Server: l.s, Prefix: d.prefix, Own: l.opts.ownPrefix(l.redisson),
+		Tokens: func(name string) []string {
+			keys := []string{l.name(driver.Once, name).own + ":token"}
+			if l.redisson { // format 1 has one key for all kinds
+				keys = append(keys, l.name(driver.Exclusive, name).own+":token")
+			}
+			return keys
+		},
+		Lock: func(kind driver.Kind, name string) string {
+			if n := l.name(kind, name); n.main == "" {
+				return n.own
+			}
+			return ""
+		},
+	}
+}
+
+// Migrate implements pawl migrate, which docs/upgrading.md describes. It is for modules of this tree, since the type of
+// the items is internal.
+func (d *Driver) Migrate(ctx context.Context, dryRun bool, report func(migration.Item)) error {
+	return d.format1().Migrate(ctx, dryRun, report)
+}
+
+// NeedsMigration reports whether processes of commit 6ad6850, which do not exclude this one from the mutex name, have
+// used the server since the last pawl migrate. It sends one or two requests and writes nothing. It sees only the keys
+// that the user may read, and in a cluster only those of name.
+func (d *Driver) NeedsMigration(ctx context.Context, name string) (bool, error) {
+	if d.layout.redisson { // both formats have the same mutexes
+		return false, nil
+	}
+	return d.format1().Used(ctx, name)
+}
