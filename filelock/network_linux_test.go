@@ -10,6 +10,7 @@ import (
 
 	"github.com/pawl-lock/pawl/driver"
 	"github.com/pawl-lock/pawl/filelock"
+	"github.com/pawl-lock/pawl/internal/machine"
 )
 
 // Two machines would both get the lock.
@@ -19,7 +20,9 @@ func TestNetworkDirectory(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer os.RemoveAll(dir)
-	defer filelock.Shared(0x01021994, "NFS")() // tmpfs
+	const tmpfs = 0x01021994
+	machine.SharedFileSystems[tmpfs] = "NFS"
+	defer delete(machine.SharedFileSystems, tmpfs)
 	if _, err := filelock.Open(dir, nil); !errors.Is(err, driver.ErrInvalid) ||
 		!strings.Contains(err.Error(), "(NFS)") {
 		t.Errorf("got %v, want ErrInvalid", err)

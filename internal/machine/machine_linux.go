@@ -52,9 +52,9 @@ func boottimeOffset(offsets string) (int64, error) {
 	return 0, nil
 }
 
-// shared lists network file systems, those of a virtual machine's host, and FUSE, which could be either. The numbers
-// are from statfs(2) and linux/magic.h.
-var shared = map[uint32]string{
+// SharedFileSystems lists network file systems, those of a virtual machine's host, and FUSE, which could be either. The
+// numbers are from statfs(2) and linux/magic.h.
+var SharedFileSystems = map[uint32]string{
 	0x6969: "NFS", 0x517B: "SMB", 0xFF534D42: "CIFS", 0xFE534D42: "SMB2", 0x01021997: "9p",
 	0x65735546: "FUSE, virtiofs", 0x786F4256: "VirtualBox", 0xBACBACBC: "VMware", 0x00C36400: "Ceph",
 	0x0BD00BD0: "Lustre", 0x01161970: "GFS2", 0x7461636F: "OCFS2", 0x47504653: "GPFS", 0x5346414F: "AFS",
@@ -67,5 +67,5 @@ func NetworkFileSystem(dir string) string {
 	if syscall.Statfs(dir, &st) != nil {
 		return ""
 	}
-	return shared[uint32(st.Type)]
+	return SharedFileSystems[uint32(st.Type)]
 }

@@ -1,12 +1,6 @@
-package filelock
+package machine
 
 import "testing"
-
-// Shared has Open take a kind of file system for one of a network, until undo is called.
-func Shared(magic uint32, kind string) (undo func()) {
-	shared[magic] = kind
-	return func() { delete(shared, magic) }
-}
 
 func TestBoottimeOffset(t *testing.T) {
 	for text, want := range map[string]int64{
