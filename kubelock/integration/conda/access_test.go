@@ -3,12 +3,19 @@
 package conda_test
 
 import (
+	"context"
 	"crypto/rand"
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
+	"log/slog"
 	"net/http"
+	"os"
+	"regexp"
+	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -27,21 +34,41 @@ func post(t *testing.T, path, format string, args ...any) []byte {
 	return out
 }
 
-// account returns a driver for a new service account that may use verbs on the Leases of a new namespace.
-func account(t *testing.T, verbs string, o kubelock.Options) *kubelock.Driver {
-	o.Namespace = strings.ToLower(rand.Text())
-	core, rbac := "/api/v1/namespaces/"+o.Namespace, "/apis/rbac.authorization.k8s.io/v1/namespaces/"+o.Namespace
-	post(t, "/api/v1/namespaces", `{"metadata":{"name":%q}}`, o.Namespace)
-	post(t, core+"/serviceaccounts", `{"metadata":{"name":"app"}}`)
-	post(t, rbac+"/roles", `{"metadata":{"name":"pawl"},
-		"rules":[{"apiGroups":["coordination.k8s.io"],"resources":["leases"],"verbs":[%s]}]}`, verbs)
-	post(t, rbac+"/rolebindings", `{"metadata":{"name":"pawl"},"roleRef":{"kind":"Role","name":"pawl"},
-		"subjects":[{"kind":"ServiceAccount","name":"app"}]}`)
+func newNamespace(t *testing.T) string {
+	namespace := strings.ToLower(rand.Text())
+	post(t, "/api/v1/namespaces", `{"metadata":{"name":%q}}`, namespace)
+	return namespace
+}
+
+// clientOf returns a client with the token of a service account.
+func clientOf(t *testing.T, namespace, account string) *http.Client {
 	var request struct{ Status struct{ Token string } }
-	if err := json.Unmarshal(post(t, core+"/serviceaccounts/app/token", `{}`), &request); err != nil {
+	path := "/api/v1/namespaces/" + namespace + "/serviceaccounts/" + account + "/token"
+	if err := json.Unmarshal(post(t, path, `{}`), &request); err != nil {
 		t.Fatal(err)
 	}
-	d := openWith(t, server.Client(request.Status.Token), o)
+	return server.Client(request.Status.Token)
+}
+
+// rule returns the rule of a Role that allows verbs on Leases: on those with the names, or on all.
+func rule(verbs, names string) string {
+	return fmt.Sprintf(`{"apiGroups":["coordination.k8s.io"],"resources":["leases"],"verbs":[%s],"resourceNames":[%s]}`,
+		verbs, names)
+}
+
+// account returns a driver for a new service account that may use verbs on the Leases of a new namespace.
+func account(t *testing.T, verbs string, o kubelock.Options) *kubelock.Driver {
+	return accountWith(t, rule(verbs, ""), o)
+}
+
+func accountWith(t *testing.T, rules string, o kubelock.Options) *kubelock.Driver {
+	o.Namespace = newNamespace(t)
+	core, rbac := "/api/v1/namespaces/"+o.Namespace, "/apis/rbac.authorization.k8s.io/v1/namespaces/"+o.Namespace
+	post(t, core+"/serviceaccounts", `{"metadata":{"name":"app"}}`)
+	post(t, rbac+"/roles", `{"metadata":{"name":"pawl"},"rules":[%s]}`, rules)
+	post(t, rbac+"/rolebindings", `{"metadata":{"name":"pawl"},"roleRef":{"kind":"Role","name":"pawl"},
+		"subjects":[{"kind":"ServiceAccount","name":"app"}]}`)
+	d := openWith(t, clientOf(t, o.Namespace, "app"), o)
 	testkit.Eventually(t, "the Role applies", func() bool {
 		_, err := d.Inspect(t.Context(), "x")
 		return err == nil
@@ -78,6 +105,94 @@ func TestLeastPermissions(t *testing.T) {
 	if err := lockOnce(t, reader, "x"); !errors.Is(err, driver.ErrDenied) || !strings.Contains(err.Error(), "bind a Role") {
 		t.Errorf("without create: %v", err)
 	}
+}
+
+func TestRoleForOneName(t *testing.T) {
+	d := accountWith(t, rule(`"create"`, "")+","+rule(`"get","patch","watch"`, `"x"`), kubelock.Options{Retention: -1})
+	c := pawl.New(d).With(pawl.Options{TTL: time.Hour}) // so that only the watch can report the loss
+	defer c.Close()
+	if err := lockOnce(t, c, "y"); !errors.Is(err, driver.ErrDenied) {
+		t.Errorf("a name that the Role does not list: %v", err)
+	}
+	l, err := c.Mutex("x").Lock(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+	info, err := c.Inspect(t.Context(), "x")
+	if err != nil || len(info.Holders) != 1 {
+		t.Fatal(info, err)
+	}
+	_, namespace, _ := strings.Cut(d.Store(), "/")
+	operator := pawl.New(openWith(t, admin, kubelock.Options{Namespace: namespace}))
+	defer operator.Close()
+	if err := operator.Steal(t.Context(), "x", info.Holders[0]); err != nil {
+		t.Fatal(err)
+	}
+	testkit.Eventually(t, "the holder is notified", func() bool { return l.Err() != nil })
+}
+
+// messages is a slog.Handler that collects the messages.
+type messages struct {
+	slog.Handler
+	text sync.Map
+}
+
+func (*messages) Enabled(context.Context, slog.Level) bool { return true }
+
+func (m *messages) Handle(_ context.Context, r slog.Record) error {
+	m.text.Store(r.Message, true)
+	return nil
+}
+
+func (m *messages) contain(part string) (found bool) {
+	for text := range m.text.Range {
+		found = found || strings.Contains(text.(string), part)
+	}
+	return found
+}
+
+func TestMissingCleanupPermissionIsAWarning(t *testing.T) {
+	log := &messages{Handler: slog.DiscardHandler}
+	c := pawl.New(account(t, `"get","create","patch","watch"`,
+		kubelock.Options{Skew: time.Second, Retention: time.Second, Logger: slog.New(log)}))
+	defer c.Close()
+	if err := lockOnce(t, c, "x"); err != nil {
+		t.Fatal(err)
+	}
+	testkit.Eventually(t, "the warning", func() bool { return log.contain("cleanup is not permitted") })
+	if err := lockOnce(t, c, "x"); err != nil {
+		t.Error(err)
+	}
+}
+
+// The API server accepts the example's manifest, and its Role has every permission that pawl uses.
+func TestExampleManifest(t *testing.T) {
+	manifest, err := os.ReadFile("../../../examples/kubernetes/manifest.yaml")
+	if err != nil {
+		t.Fatal(err)
+	}
+	namespace := newNamespace(t)
+	header := regexp.MustCompile(`apiVersion: (.+)\nkind: (.+)`)
+	for object := range strings.SplitSeq(string(manifest), "---\n") {
+		m, root := header.FindStringSubmatch(object), "/apis/"
+		if m[1] == "v1" {
+			root = "/api/"
+		}
+		res, err := admin.Post(server.URL+root+m[1]+"/namespaces/"+namespace+"/"+strings.ToLower(m[2])+
+			"s?fieldValidation=Strict", "application/yaml", strings.NewReader(object))
+		if err != nil {
+			t.Fatal(err)
+		}
+		body, _ := io.ReadAll(res.Body)
+		if res.Body.Close(); res.StatusCode != http.StatusCreated {
+			t.Fatalf("%s: %s", m[2], body)
+		}
+	}
+	d := openWith(t, clientOf(t, namespace, "reports"), kubelock.Options{Namespace: namespace})
+	testkit.Eventually(t, "Examine finds nothing missing", func() bool {
+		return !slices.ContainsFunc(d.Examine(t.Context(), time.Minute),
+			func(f driver.Finding) bool { return f.Level != driver.Fine })
+	})
 }
 
 func TestMissingNamespace(t *testing.T) {

@@ -1,0 +1,141 @@
+//go:build unix
+
+package conda_test
+
+import (
+	"fmt"
+	"io"
+	"net/http"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/pawl-lock/pawl"
+	"github.com/pawl-lock/pawl/internal/testkit"
+	"github.com/pawl-lock/pawl/kubelock"
+)
+
+// interceptor replaces some responses of the real server by those that it gives only under load or after a compaction.
+type interceptor func(*http.Request) (*http.Response, error)
+
+func (f interceptor) RoundTrip(r *http.Request) (*http.Response, error) { return f(r) }
+
+func respond(code int, body string) *http.Response {
+	return &http.Response{StatusCode: code, Header: http.Header{}, Body: io.NopCloser(strings.NewReader(body))}
+}
+
+// intercepted returns a client whose requests pass f.
+func intercepted(t *testing.T, namespace string, f interceptor) *pawl.Client {
+	c := pawl.New(openWith(t, &http.Client{Transport: f}, kubelock.Options{Namespace: namespace, Retention: -1}))
+	t.Cleanup(func() { c.Close() })
+	return c
+}
+
+func TestRetryAfter(t *testing.T) {
+	for _, code := range []int{http.StatusTooManyRequests, http.StatusServiceUnavailable} {
+		for _, method := range []string{http.MethodGet, http.MethodPost, http.MethodPatch} {
+			t.Run(fmt.Sprint(code, "/", method), func(t *testing.T) {
+				t.Parallel()
+				var mu sync.Mutex
+				var refused time.Time
+				c := intercepted(t, newNamespace(t), func(r *http.Request) (*http.Response, error) {
+					mu.Lock()
+					refuse, watch := refused.IsZero() && r.Method == method, r.URL.Query().Has("watch")
+					if refuse {
+						refused = time.Now()
+					} else if since := time.Since(refused); !watch && since < time.Second {
+						t.Errorf("%s %v after Retry-After: 1", r.Method, since)
+					}
+					mu.Unlock()
+					if !refuse {
+						return admin.Transport.RoundTrip(r)
+					}
+					res := respond(code, `{"kind":"Status","message":"too many requests, please try again later"}`)
+					res.Header.Set("Retry-After", "1")
+					return res, nil
+				})
+				if err := lockOnce(t, c, "x"); err != nil {
+					t.Error(err)
+				}
+				testkit.Eventually(t, "the release", func() bool {
+					info, err := c.Inspect(t.Context(), "x")
+					return err == nil && len(info.Holders) == 0
+				})
+				mu.Lock()
+				defer mu.Unlock()
+				if refused.IsZero() {
+					t.Error("no request was refused")
+				}
+			})
+		}
+	}
+}
+
+// A watch that has expired ends with an ERROR event of code 410.
+func TestExpiredWatch(t *testing.T) {
+	var watches atomic.Int32
+	namespace := newNamespace(t)
+	c := intercepted(t, namespace, func(r *http.Request) (*http.Response, error) {
+		if r.URL.Query().Has("watch") && watches.Add(1) == 1 {
+			return respond(http.StatusOK, `{"type":"ERROR","object":{"kind":"Status","code":410,"reason":"Expired"}}`), nil
+		}
+		return admin.Transport.RoundTrip(r)
+	})
+	l, err := c.With(pawl.Options{TTL: time.Hour}).Mutex("x").Lock(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+	testkit.Eventually(t, "a second watch", func() bool { return watches.Load() > 1 })
+	if err := l.Err(); err != nil {
+		t.Fatalf("the expired watch ended the lease: %v", err)
+	}
+	operator := intercepted(t, namespace, admin.Transport.RoundTrip)
+	info, err := operator.Inspect(t.Context(), "x")
+	if err != nil || len(info.Holders) != 1 {
+		t.Fatal(info, err)
+	}
+	if err := operator.Steal(t.Context(), "x", info.Holders[0]); err != nil {
+		t.Fatal(err)
+	}
+	testkit.Eventually(t, "the holder is notified", func() bool { return l.Err() != nil })
+}
+
+// A continue token that has expired is refused with 410 and a token for a newer snapshot.
+func TestExpiredContinueToken(t *testing.T) {
+	const names = 3
+	var expired atomic.Int32
+	c := intercepted(t, newNamespace(t), func(r *http.Request) (*http.Response, error) {
+		query := r.URL.Query()
+		token, renewed := strings.CutPrefix(query.Get("continue"), "renewed-")
+		if token != "" && !renewed {
+			expired.Add(1)
+			return respond(http.StatusGone, `{"kind":"Status","metadata":{"continue":"renewed-`+token+`"}}`), nil
+		}
+		if query.Has("limit") {
+			query.Set("continue", token)
+			query.Set("limit", "2")
+			r = r.Clone(r.Context())
+			r.URL.RawQuery = query.Encode()
+		}
+		return admin.Transport.RoundTrip(r)
+	})
+	for i := range names {
+		l, err := c.Mutex(fmt.Sprint("x", i)).Lock(t.Context())
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer l.Unlock()
+	}
+	found := 0
+	for _, err := range c.List(t.Context(), "") {
+		if err != nil {
+			t.Fatal(err)
+		}
+		found++
+	}
+	if found != names || expired.Load() == 0 {
+		t.Errorf("listed %d of %d locks, after %d expired tokens", found, names, expired.Load())
+	}
+}
