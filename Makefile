@@ -37,8 +37,8 @@ test-install:
 compat: deps
 	go test -count=1 -timeout 20m ./test/compat
 
-# The servers that Debian lacks: MySQL, other versions of Redis and Valkey, and SeaweedFS. make test leaves out the
-# packages named conda.
+# The servers that Debian lacks: MySQL, other versions of Redis and Valkey, kube-apiserver and SeaweedFS. make test leaves
+# out the packages named conda.
 test-conda: deps deps-conda
 	scripts/test-mysql.sh
 	scripts/test-redis-versions.sh

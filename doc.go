@@ -1,5 +1,5 @@
 // Package pawl provides distributed locks, leader election and run-once jobs on a backend that you already operate:
-// Redis, PostgreSQL, MySQL, etcd, ZooKeeper or a directory.
+// Redis, PostgreSQL, MySQL, SQLite, etcd, ZooKeeper, Kubernetes, S3 or a directory.
 //
 //	locks := pawl.New(redislock.New(client, nil))
 //	defer locks.Close()
