@@ -231,11 +231,11 @@ func (c *client) result(r rueidis.RedisResult) wire.Result {
 
 // closed reports whether ErrClosing means that the client was closed, and not only the connections to one server.
 func (c *client) closed() bool {
+	if c.Mode() == rueidis.ClientModeSentinel {
+		return sentinelClosed(c.Client)
+	}
 	ctx, cancel := context.WithTimeout(context.Background(), 100*time.Millisecond)
 	defer cancel()
-	if c.Mode() == rueidis.ClientModeSentinel { // it also closes those to a demoted primary before it knows the next
-		return false
-	}
 	for _, node := range c.Client.Nodes() {
 		if !errors.Is(node.Do(ctx, node.B().Ping().Build()).Error(), rueidis.ErrClosing) {
 			return false
