@@ -157,3 +157,42 @@ func TestUnknownEntriesAreNotFree(t *testing.T) {
 		}
 	}
 }
+
+// Redisson's fair queue ends at the release if all its waiters are pawl's and gone. A waiter of Redisson's that joins
+// behind a dead one does not extend the keys, so they must last until its deadline.
+func TestRedissonFairQueueEndsWithItsLastWaiter(t *testing.T) {
+	t.Parallel()
+	s, raw := start(t)
+	d, java := openRedisson(t, s.URL, nil), newPeer(t, raw)
+	for _, name := range []string{"alone", "mixed"} {
+		keys := []string{"redisson_lock_queue:{" + name + "}", "redisson_lock_timeout:{" + name + "}"}
+		holder := newContender(t, d, driver.Fair, name).get()
+		dead := openRedisson(t, s.URL, nil)
+		for range 2 {
+			newContender(t, dead, driver.Fair, name).refused()
+		}
+		dead.Close()
+		testkit.Eventually(t, "the dead waiters do not listen", func() bool {
+			r, err := d.Inspect(t.Context(), name)
+			return err == nil && r.Waiters == 0
+		})
+		if name == "mixed" {
+			java.fairLock(name, 5*time.Minute, 30*time.Second) // it has not subscribed yet
+		}
+		holder.release()
+		if name == "alone" {
+			if n := number(t, raw, "EXISTS", keys[0], keys[1]); n != 0 {
+				t.Errorf("%d keys outlive the last waiter", n)
+			}
+			continue
+		}
+		if queue := list(t, raw, "LRANGE", keys[0], "0", "-1"); !slices.Contains(queue, java.owner()) {
+			t.Errorf("Redisson's waiter has lost its position: %q", queue)
+		}
+		for _, key := range keys {
+			if ttl := number(t, raw, "PTTL", key); ttl < 330_000 {
+				t.Errorf("%s expires in %d ms, before the deadline of Redisson's waiter", key, ttl)
+			}
+		}
+	}
+}

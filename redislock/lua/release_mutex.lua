@@ -47,8 +47,11 @@ local function admitQueue(k)
 end
 
 local function admitFairQueue(k)
-  local m = k.fairQueue and import('fairqueue').head(k)
-  if m then import('fairqueue').admit(k, m) end
+  if not k.fairQueue or redis.call('EXISTS', k.fairQueue) == 0 then return nil end
+  local fairqueue = import('fairqueue')
+  fairqueue.dropAbandoned(k)
+  local m = fairqueue.head(k)
+  if m then fairqueue.admit(k, m) end
   return m
 end
 

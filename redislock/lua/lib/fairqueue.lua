@@ -41,6 +41,21 @@ function fairqueue.head(k)
   end
 end
 
+-- dropAbandoned deletes the queue if all its waiters are pawl's and known to be gone. One of Redisson's that does not
+-- listen may be about to.
+function fairqueue.dropAbandoned(k)
+  local function gone(m)
+    return m and queue.who(k, m) and not queue.present(k, m) and not queue.present(k, m, fairqueue.channel(k, m))
+  end
+  if not gone(redis.call('LINDEX', k.fairQueue, 0)) then return end
+  local all = redis.call('LRANGE', k.fairQueue, 0, -1)
+  for _, m in ipairs(all) do
+    if not gone(m) then return end
+  end
+  for _, m in ipairs(all) do queue.forget(k, m) end
+  redis.call('DEL', k.fairQueue, k.fairDeadlines)
+end
+
 -- add puts r in the queue or extends its deadline, and returns its position.
 function fairqueue.add(k, r, position)
   -- When Redisson acquires the lock, it subtracts its own waiting time from all behind it. They need that time on top.
