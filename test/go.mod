@@ -86,7 +86,7 @@ require (
 	github.com/mattn/go-isatty v0.0.24 // indirect
 	github.com/ncruces/go-strftime v1.1.0 // indirect
 	github.com/pawl-lock/pawl/redislock/goredis v0.0.0
-	github.com/pawl-lock/pawl/sqllock/tables v0.0.0 // indirect
+	github.com/pawl-lock/pawl/sqllock/tables v0.0.0
 	github.com/remyoudompheng/bigfft v0.0.0-20230129092748-24d4a6f8daec // indirect
 	github.com/robfig/cron/v3 v3.0.1
 	go.etcd.io/etcd/api/v3 v3.7.3 // indirect

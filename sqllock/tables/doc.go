@@ -1,6 +1,7 @@
 // Package tables keeps mutexes in a table that other programs lock in, so that a Go program and the others exclude one
 // another: the table of [ShedLock], with which Spring and other Java services run a job on one node, and the [Plain]
-// table distributed_lock. [Open] and [New] work on PostgreSQL, MySQL and MariaDB.
+// table distributed_lock. [Open] and [New] work on PostgreSQL, MySQL, MariaDB and SQLite. For SQLite the program
+// imports a driver, such as modernc.org/sqlite.
 //
 //	backend := tables.New(db, sqltx.PostgreSQL, tables.ShedLock{}) // your *sql.DB; the Java side says usingDbTime()
 //	locks := pawl.New(backend).With(pawl.Options{MinHold: time.Minute})
@@ -24,6 +25,7 @@
 //
 //   - Fencing tokens, unless the layout names a table for them. The holds of other programs never have one.
 //   - Once, Schedule, Election, fair locks, read-write locks and semaphores, which are [errors.ErrUnsupported].
+//   - On SQLite, progress while another connection keeps a write transaction open, or while its process is paused.
 //   - Order. Waiters poll, and the first to find the row free acquires it.
 //   - Arbitrary names. A name must be text that fits the column. Of two names that the column's collation equates, such
 //     as Job and job by MySQL's default, the second is [driver.ErrInvalid].

@@ -32,6 +32,7 @@ type layout struct {
 	at             string // when it was acquired; "": there is no such column
 
 	keepsFreeRows bool   // a free row stays, with a time that has passed; else it is deleted
+	unixMillis    bool   // SQLite stores times as milliseconds since 1970; else as texts
 	prefix        string // of every name
 	tokens        string // the table of fencing tokens; "": no tokens
 	clock         clock
@@ -87,7 +88,7 @@ func New(db *sql.DB, dialect sqltx.Dialect, l Layout) *Driver {
 // resolveLayout validates a Layout and fills in its defaults.
 func resolveLayout(dialect sqltx.Dialect, l Layout) (layout, error) {
 	if syntaxes[dialect] == nil {
-		return layout{}, invalid("%v is not supported: use sqltx.PostgreSQL or sqltx.MySQL", dialect)
+		return layout{}, invalid("%v is not supported: use sqltx.PostgreSQL, sqltx.MySQL or sqltx.SQLite", dialect)
 	}
 	lay := l.layout(dialect)
 	for what, name := range map[string]string{"table": lay.table, "key": lay.key, "holder": lay.by, "time": lay.until,

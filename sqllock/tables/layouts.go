@@ -28,7 +28,8 @@ type Plain struct {
 	LockKey, LockValue, ExpireTime string
 
 	// UTC says that the others write times in UTC, such as UTC_TIMESTAMP(). Default: in the zone of the database's
-	// session, such as NOW(). Either way it is the database's clock.
+	// session, such as NOW(). Either way it is the database's clock. In SQLite the clock and the default zone are the
+	// machine's, and times are texts such as 2026-11-30 19:30:00.000.
 	UTC bool
 
 	// Tokens is the name of a table of pawl's own that holds the last fencing token of each name. All pawl clients that
@@ -47,17 +48,26 @@ func (o Plain) layout(dialect sqltx.Dialect) layout {
 	}
 	q := func(name string) string { return quote(dialect, name) }
 	exact, timeType, index := "", "TIMESTAMP", ""
-	if dialect == sqltx.MySQL {
+	switch dialect {
+	case sqltx.MySQL:
 		exact, timeType = " CHARACTER SET utf8mb4 COLLATE utf8mb4_bin", "DATETIME(6)"
 		index = fmt.Sprintf(",\n\tINDEX (%s)", q(l.until))
+	case sqltx.SQLite:
+		timeType, l.clock = "DATETIME", clock{zone: time.Local}
+		if o.UTC {
+			l.clock.zone = time.UTC
+		}
 	}
 	l.schema = []string{fmt.Sprintf("CREATE TABLE IF NOT EXISTS %s (\n\t%s VARCHAR(100)%s NOT NULL PRIMARY KEY,\n"+
 		"\t%s VARCHAR(100) NOT NULL,\n\t%s %s NOT NULL%s\n)",
 		q(l.table), q(l.key), exact, q(l.by), q(l.until), timeType, index)}
 	if index == "" {
 		name := l.table[strings.LastIndexByte(l.table, '.')+1:]
-		l.schema = append(l.schema, fmt.Sprintf("CREATE INDEX IF NOT EXISTS %s ON %s (%s)", q(name+"_expires"),
-			q(l.table), q(l.until)))
+		index, on := name+"_expires", l.table
+		if dialect == sqltx.SQLite { // The schema goes before the name of the index.
+			index, on = l.table+"_expires", name
+		}
+		l.schema = append(l.schema, fmt.Sprintf("CREATE INDEX IF NOT EXISTS %s ON %s (%s)", q(index), q(on), q(l.until)))
 	}
 	return l
 }
@@ -84,6 +94,7 @@ type ShedLock struct {
 	// and written as the wall clock of this zone: time.UTC for forceUtcTimeZone(), else the default zone of their JVMs.
 	// Whatever the clocks differ by is missing from, or added to, every hold; a zone with summer time ends or prolongs
 	// holds by an hour twice a year. Default: nil, which is the database's clock in UTC, as usingDbTime() has it.
+	// SQLite ignores it: times are milliseconds since 1970 on the machine's clock, as sqlite-jdbc writes them.
 	ClientClock *time.Location
 
 	// Tokens is the name of a table of pawl's own that holds the last fencing token of each name. All pawl clients that
@@ -101,8 +112,11 @@ func (o ShedLock) layout(dialect sqltx.Dialect) layout {
 		at: cmp.Or(o.LockedAt, "locked_at"), keepsFreeRows: true, clock: clock{zone: o.ClientClock},
 	}
 	exact, timeType := "", "TIMESTAMP"
-	if dialect == sqltx.MySQL {
+	switch dialect {
+	case sqltx.MySQL:
 		exact, timeType = " CHARACTER SET utf8mb4 COLLATE utf8mb4_bin", "TIMESTAMP(3)"
+	case sqltx.SQLite:
+		l.unixMillis, l.clock = true, clock{zone: time.UTC}
 	}
 	q := func(name string) string { return quote(dialect, name) }
 	l.schema = []string{fmt.Sprintf("CREATE TABLE IF NOT EXISTS %s (\n\t%s VARCHAR(64)%s NOT NULL PRIMARY KEY,\n"+

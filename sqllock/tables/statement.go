@@ -41,7 +41,7 @@ type syntax interface {
 	reserveTokens(ctx context.Context, d *Driver, tx *sql.Conn, key string, now int64, span int) (int64, error)
 }
 
-var syntaxes = map[sqltx.Dialect]syntax{sqltx.PostgreSQL: postgres{}, sqltx.MySQL: mysql{}}
+var syntaxes = map[sqltx.Dialect]syntax{sqltx.PostgreSQL: postgres{}, sqltx.MySQL: mysql{}, sqltx.SQLite: sqlite{}}
 
 // statement is SQL text with its arguments.
 type statement struct {
@@ -159,6 +159,9 @@ const forUpdate, skipLocked = " FOR UPDATE", " FOR UPDATE SKIP LOCKED"
 // readIn reads rows and locks them.
 func (d *Driver) readIn(ctx context.Context, tx fault.Conn, t *table, locks string,
 	keys ...string) (*snapshot, error) {
+	if d.kind == sqltx.SQLite {
+		locks = "" // It has no row locks, and a transaction has the write lock from its start.
+	}
 	s, key := d.statement(), d.quoted.key
 	s.add("SELECT %s FROM %s AS t%s WHERE t.%s IN %s ORDER BY t.%s%s", d.fields(t), d.quoted.table, d.syntax.indexHint(t),
 		key, d.syntax.list(s, keys), key, locks)

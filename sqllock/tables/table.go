@@ -25,7 +25,7 @@ type table struct {
 	widest            int                 // bytes of a character that the key can store
 	collation         string              // of the key
 	index             string              // of the key
-	product           mysqlserver.Product // zero on PostgreSQL
+	product           mysqlserver.Product // MySQL only
 }
 
 // column is a column of it, as the database describes it.
@@ -82,7 +82,7 @@ func (d *Driver) describe(columns []column) (*table, error) {
 	var wrong []string
 	find := func(name string, want class) *column {
 		i := slices.IndexFunc(columns, func(c column) bool {
-			return c.name == name || d.kind == sqltx.MySQL && strings.EqualFold(c.name, name)
+			return c.name == name || d.kind != sqltx.PostgreSQL && strings.EqualFold(c.name, name)
 		})
 		switch {
 		case i < 0:

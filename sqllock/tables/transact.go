@@ -32,6 +32,9 @@ func (d *Driver) transact(ctx context.Context, ttl time.Duration, f func(tx *sql
 			err = exec(statement)
 		}
 	}
+	if fault.Of(err).Conflict { // SQLite's write lock is taken. No transaction has begun.
+		return err
+	}
 	if err == nil {
 		err = f(c)
 	}

@@ -126,7 +126,7 @@ func testBadInput(t *testing.T, db rowtest.Database) {
 				"New wants sqllock."+db.Dialect.String())
 		}
 	}
-	says(t, "an unknown dialect", lock(t, tables.New(db.DB, sqltx.SQLite, good), "x"), "is not supported")
+	says(t, "an unknown dialect", lock(t, tables.New(db.DB, sqltx.Dialect(99), good), "x"), "is not supported")
 	says(t, "no pool", lock(t, tables.New(nil, db.Dialect, good), "x"), "nil *sql.DB")
 	says(t, "no tokens", lock(t, tables.New(db.DB, db.Dialect, tables.ShedLock{Table: "jobs", Tokens: "nowhere"}), "x"),
 		"nowhere", "create it")

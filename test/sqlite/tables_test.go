@@ -1,0 +1,156 @@
+package sqlite_test
+
+import (
+	"errors"
+	"os"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/pawl-lock/pawl"
+	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/driver/drivertest"
+	"github.com/pawl-lock/pawl/sqllock"
+	"github.com/pawl-lock/pawl/sqllock/tables"
+)
+
+// openTable creates a shared table if it is missing, and returns a driver with a pool of its own.
+func openTable(t testing.TB, layout tables.Layout) *tables.Driver {
+	t.Helper()
+	creator := tables.New(pool(t, waitForLock), sqllock.SQLite, layout)
+	defer creator.Close()
+	if err := creator.CreateSchema(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	d, err := tables.Open(t.Context(), "sqlite://"+fileOf(t), layout)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { d.Close() })
+	return d
+}
+
+func TestTablesConformance(t *testing.T) {
+	t.Parallel()
+	for _, c := range []struct {
+		name, remove string
+		layout       tables.Layout
+	}{
+		{"ShedLock", "DELETE FROM shedlock WHERE name = ?", tables.ShedLock{Tokens: "tokens"}},
+		{"Plain", "DELETE FROM distributed_lock WHERE lock_key = ?", tables.Plain{Tokens: "tokens"}},
+	} {
+		h := drivertest.Harness{
+			Open:   func(t testing.TB) driver.Driver { return openTable(t, c.layout) },
+			Kinds:  []driver.Kind{driver.Exclusive},
+			MinTTL: 3 * time.Second,
+			Delete: func(t testing.TB, name string) { exec(t, c.remove, name) },
+		}
+		t.Run(c.name, func(t *testing.T) {
+			t.Parallel()
+			d := h.Open(t)
+			for _, r := range drivertest.Rules() {
+				// These two rules need names that a text column cannot store.
+				if n := r.String(); n != "names/never meet" && n != "inspect/lists the names in use" && r.Applies(h, d) {
+					t.Run(n, func(t *testing.T) {
+						t.Parallel()
+						r.Check(t, h)
+					})
+				}
+			}
+		})
+	}
+}
+
+// The tables and rows are those of commit 6ad6850, which are also those of sqlite-jdbc and of SQLite's datetime().
+func TestTablesStoredFormat(t *testing.T) {
+	t.Parallel()
+	const holder = "1f0c2b9e-7c1d-4f6a-9a57-0d2f8d3c1b11:7#1764531000000000 orders@web-3"
+	const plain = `CREATE TABLE "distributed_lock" ("lock_key" VARCHAR(100) NOT NULL PRIMARY KEY,
+		"lock_value" VARCHAR(100) NOT NULL, "expire_time" DATETIME NOT NULL)`
+	const plainInsert = "INSERT INTO distributed_lock VALUES (?1, ?2, ?3)"
+	const plainCount = "SELECT count(*) FROM distributed_lock WHERE expire_time BETWEEN ? AND ? AND lock_key = 'expired'"
+	const text = "2006-01-02 15:04:05.000"
+	for _, c := range []struct {
+		name, create, insert, count string
+		layout                      tables.Layout
+		stored                      func(time.Time) any
+	}{
+		{"ShedLock", `CREATE TABLE "shedlock" ("name" VARCHAR(64) NOT NULL PRIMARY KEY, "lock_until" TIMESTAMP NOT NULL,
+			"locked_at" TIMESTAMP NOT NULL, "locked_by" VARCHAR(255) NOT NULL)`,
+			"INSERT INTO shedlock VALUES (?1, ?3, 1764531000000, ?2)",
+			"SELECT count(*) FROM shedlock WHERE lock_until BETWEEN ? AND ? AND name = 'expired'",
+			tables.ShedLock{Tokens: "tokens", ClientClock: time.FixedZone("ignored", 5*3600)},
+			func(at time.Time) any { return at.UnixMilli() }},
+		{"Plain", plain, plainInsert, plainCount, tables.Plain{Tokens: "tokens"},
+			func(at time.Time) any { return at.Local().Format(text) }},
+		{"PlainUTC", plain, plainInsert, plainCount, tables.Plain{Tokens: "tokens", UTC: true},
+			func(at time.Time) any { return at.UTC().Format(time.DateTime) }},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			t.Parallel()
+			now := time.Now()
+			last := now.Add(time.Hour).UnixMicro()
+			exec(t, c.create)
+			exec(t, `CREATE TABLE "tokens" (name TEXT NOT NULL PRIMARY KEY, last BIGINT NOT NULL)`)
+			exec(t, "INSERT INTO tokens VALUES ('expired', ?)", last)
+			exec(t, c.insert, "held", holder, c.stored(now.Add(30*time.Minute)))
+			exec(t, c.insert, "unreadable", holder, "soon")
+			exec(t, c.insert, "expired", holder, c.stored(now.Add(-time.Minute)))
+			d := openTable(t, c.layout)
+			locks := pawl.New(d).With(pawl.Options{TTL: 10 * time.Minute})
+			defer locks.Close()
+
+			for _, name := range []string{"held", "unreadable"} {
+				_, err := locks.Mutex(name).TryLock(t.Context())
+				if held, ok := errors.AsType[*pawl.HeldError](err); !ok || held.Holder.Label != "orders@web-3" {
+					t.Errorf("VIOLATION: TryLock of the row %q: %v", name, err)
+				}
+			}
+			lease, err := locks.Mutex("expired").TryLock(t.Context())
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer lease.Unlock()
+			if int64(lease.Token()) <= last {
+				t.Errorf("VIOLATION: token %d after %d", lease.Token(), last)
+			}
+			var n int
+			if err := pool(t, waitForLock).QueryRow(c.count, c.stored(now.Add(9*time.Minute)),
+				c.stored(now.Add(20*time.Minute))).Scan(&n); err != nil || n != 1 {
+				t.Errorf("VIOLATION: other programs do not see the hold's expiry: %d rows, %v", n, err)
+			}
+			var listed []string
+			for r, err := range d.List(t.Context(), "") {
+				if err != nil {
+					t.Fatal(err)
+				}
+				listed = append(listed, r.Name)
+			}
+			if got := strings.Join(listed, " "); got != "expired held unreadable" {
+				t.Errorf("List: %s", got)
+			}
+		})
+	}
+}
+
+func TestTablesRefused(t *testing.T) {
+	t.Parallel()
+	refused := func(table, want string) {
+		t.Helper()
+		_, err := tables.Open(t.Context(), "sqlite://"+fileOf(t), tables.Plain{Table: table})
+		if err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%s: got %v, want %q", table, err, want)
+		}
+	}
+	refused("no_file", "cannot be opened")
+	if _, err := os.Stat(fileOf(t)); err == nil {
+		t.Error("Open has created the file")
+	}
+	exec(t, `CREATE TABLE pair (lock_key TEXT, lock_value TEXT, expire_time TEXT, PRIMARY KEY (lock_key, lock_value));
+		CREATE TABLE extra (lock_key TEXT UNIQUE, lock_value TEXT, expire_time TEXT, owner TEXT NOT NULL);
+		CREATE TABLE fits (id INTEGER NOT NULL PRIMARY KEY, LOCK_KEY TEXT UNIQUE, lock_value TEXT, expire_time TEXT)`)
+	refused("missing", "a table is missing")
+	refused("pair", "neither the primary key nor unique")
+	refused("extra", "column owner has no default")
+	openTable(t, tables.Plain{Table: "main.fits"})
+}
