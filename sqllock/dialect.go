@@ -71,8 +71,6 @@ type product struct {
 	grace    time.Duration // for how long a name is reserved for a notified waiter
 	limits   driver.Limits
 
-	acquireWaits bool // the statement acquire may wait for a locked row
-
 	// embedded means that the database runs in this process and has one write lock. A step is then a transaction, and
 	// uses neither the cache nor the fast path.
 	embedded bool
@@ -88,7 +86,7 @@ func productOf(d Dialect) (product, error) {
 			handshake: postgresHandshake}, nil
 	case MySQL:
 		return product{source: mysqlSource, grace: pollingGrace,
-			limits: driver.Limits{Result: mysqlMaxValue, Value: mysqlMaxValue}, acquireWaits: true,
+			limits:    driver.Limits{Result: mysqlMaxValue, Value: mysqlMaxValue},
 			handshake: mysqlHandshake}, nil
 	case SQLite:
 		return product{source: sqliteSource, grace: pollingGrace, embedded: true, handshake: sqliteHandshake}, nil

@@ -33,9 +33,8 @@ type Driver struct {
 
 	createsFile bool // Open was used, so a missing SQLite file is created
 
-	server    atomic.Pointer[server] // nil before the handshake
-	pooler    atomic.Bool            // a pooler shares PostgreSQL sessions among its clients
-	acquiring atomic.Int32           // statements of the fast path in flight
+	server atomic.Pointer[server] // nil before the handshake
+	pooler atomic.Bool            // a pooler shares PostgreSQL sessions among its clients
 
 	clock       serverClock
 	cache       rowCache
@@ -116,7 +115,8 @@ func (d *Driver) Enter(ctx context.Context, r driver.Request) (driver.Place, err
 
 func (d *Driver) storedName(name string) string { return d.opts.Prefix + name }
 
-// Renew extends holds by their TTL, many in one statement. A row that somebody else has locked delays no other.
+// Renew extends holds by their TTL, many in one statement. A row that somebody else has locked delays no other:
+// it soon gets an error that is worth a retry, so that the caller learns of the other results.
 func (d *Driver) Renew(ctx context.Context, hs []driver.Hold) []error {
 	if err := d.life.Ready(ctx); err != nil {
 		return slices.Repeat([]error{err}, len(hs))
@@ -125,10 +125,19 @@ func (d *Driver) Renew(ctx context.Context, hs []driver.Hold) []error {
 	requests := make([]*request, len(hs))
 	for i, h := range hs {
 		requests[i] = d.newRequest(h.Name, func(s *step, r *record) error { return r.Renew(s.Step, h) })
+		requests[i].ofHolder = true
 	}
 	ctx, cancel := d.life.Bound(ctx, task.Longest(hs, time.Second))
 	defer cancel()
 	d.scheduler.submit(ctx, requests...)
+	if len(hs) > 1 {
+		shortest := slices.MinFunc(hs, func(a, b driver.Hold) int { return cmp.Compare(a.TTL, b.TTL) }).TTL
+		if d.awaitUnblocked(ctx, requests, min(shortest/20, maxRenewalDelay)+8*d.clock.roundTrip()) {
+			var stop context.CancelCauseFunc
+			ctx, stop = context.WithCancelCause(ctx)
+			stop(errBlocked)
+		}
+	}
 	errs := make([]error, len(hs))
 	for i, r := range requests {
 		if errs[i] = d.await(ctx, "renew", r); errs[i] == nil {
@@ -138,6 +147,9 @@ func (d *Driver) Renew(ctx context.Context, hs []driver.Hold) []error {
 	return errs
 }
 
+// maxRenewalDelay limits how long Renew retries some rows while it has the results of the others.
+const maxRenewalDelay = 500 * time.Millisecond
+
 // Release ends h and notifies the waiters that may acquire now.
 func (d *Driver) Release(ctx context.Context, h driver.Hold, end driver.End) error {
 	d.subscribers.released(h.ID)
@@ -146,7 +158,7 @@ func (d *Driver) Release(ctx context.Context, h driver.Hold, end driver.End) err
 		s.handover = err == nil
 		return err
 	})
-	r.isRelease = true
+	r.isRelease, r.ofHolder = true, true
 	return d.do(ctx, "release", h.TTL, r)
 }
 

@@ -31,11 +31,6 @@ func (a acquisition) args() []any {
 // the deadline, and the condition can never hold again: no version of pawl lowers last below a token that was granted
 // later, and cleanup moves it to the floor, which the statement checks too.
 func (s *step) acquire(ctx context.Context, r *request) (current *snapshot) {
-	// If the statement may wait for a locked row, keep a connection free for renewals.
-	defer s.d.acquiring.Add(-1)
-	if n := int(s.d.acquiring.Add(1)); s.d.product.acquireWaits && n > 1 && n >= s.d.scheduler.limit() {
-		return nil
-	}
 	template := s.grantAt(1, r)
 	if r.answer != nil {
 		return nil

@@ -129,7 +129,10 @@ func appendRows(out []byte, writes []*write) []byte {
 	return out
 }
 
-func (mysql) acquire(ctx context.Context, c *conn, a acquisition) (int64, *snapshot, error) {
+func (m mysql) acquire(ctx context.Context, c *conn, a acquisition) (int64, *snapshot, error) {
+	if m.product != mysqlserver.MariaDB && c.d.scheduler.limit() == 1 {
+		return 0, nil, nil // The statement waits for a locked row, and renewals need the only connection.
+	}
 	r, err := c.exec(ctx, "acquire", a.args()...)
 	if n, err := rowsAffected(r, err); n == 0 || err != nil {
 		return 0, nil, err

@@ -64,6 +64,7 @@ type request struct {
 	apply func(*step, *record) error
 
 	isRelease bool // a second application would give another answer
+	ofHolder  bool // a renewal or release: it inserts no row, so it never waits for a locked one
 	readOnly  bool // it changes nothing, so its answer does not wait for the writes of its batch
 	yields    bool // it backs off after a conflict, in favor of holders and queued waiters
 
@@ -140,6 +141,28 @@ func (d *Driver) await(ctx context.Context, what string, r *request) error {
 		return d.failure(what, result{outcome: unknown, err: fmt.Errorf("%v", r.result.err)})
 	}
 	return d.failure(what, r.result)
+}
+
+var errBlocked = errors.New("the row is locked or in use")
+
+// awaitUnblocked waits until all requests have finished or ctx has ended. It returns true instead if, at a multiple of
+// interval, some have finished and all others are blocked.
+func (d *Driver) awaitUnblocked(ctx context.Context, requests []*request, interval time.Duration) (blocked bool) {
+	ticker := time.NewTicker(max(interval, time.Millisecond))
+	defer ticker.Stop()
+	for rest := requests; len(rest) > 0; {
+		select {
+		case <-rest[0].done:
+			rest = rest[1:]
+		case <-ctx.Done():
+			return false
+		case <-ticker.C:
+			if d.scheduler.onlyBlockedRemain(requests) {
+				return true
+			}
+		}
+	}
+	return false
 }
 
 // failure returns the error for a request that has no answer. A conflict is never reported as [driver.ErrHeld].

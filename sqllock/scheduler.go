@@ -22,6 +22,9 @@ const (
 // scheduler runs requests. Requests for one name run one batch at a time, in order. Requests for different names each
 // get a goroutine and a connection of their own. Only when those are used up do waiting requests merge into batches
 // that share their statements.
+//
+// An INSERT may wait for a row that somebody else has locked. So on a server renewals and releases, which never insert,
+// share no batch with other requests, and those leave them one connection.
 type scheduler struct {
 	d *Driver
 
@@ -30,7 +33,14 @@ type scheduler struct {
 	inFlight map[string]bool // names
 	workers  int
 	starting int // workers that are about to take a batch
+	mayBlock int // batches in flight that may wait for a locked row
 }
+
+// canBlock reports whether a request may wait for a locked row. SQLite has no row locks.
+func (s *scheduler) canBlock(r *request) bool { return !r.ofHolder && !s.d.product.embedded }
+
+// blockingLimit returns how many of limit workers may run requests that can block.
+func blockingLimit(limit int) int { return max(limit-1, 1) }
 
 // submit queues requests. They do not run once the driver is closed.
 func (s *scheduler) submit(ctx context.Context, requests ...*request) {
@@ -44,6 +54,9 @@ func (s *scheduler) submit(ctx context.Context, requests ...*request) {
 	// An inspection joins the batch of a worker that is starting: a poll of many names must not open many connections.
 	needsWorker := func(r *request) bool { return !s.inFlight[r.name] && !(r.readOnly && s.starting > 0) }
 	if slices.ContainsFunc(requests, needsWorker) {
+		if s.canBlock(requests[0]) {
+			limit = blockingLimit(limit)
+		}
 		s.startLocked(limit)
 	}
 }
@@ -75,22 +88,50 @@ func (s *scheduler) resume() {
 	limit := s.limit()
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.runnableLocked(1) > 0 {
+	if s.runnableLocked(1, limit) > 0 {
 		s.startLocked(limit)
 	}
 }
 
+// canRunLocked reports whether a pending request could run now.
+func (s *scheduler) canRunLocked(r *request, now time.Time, limit int) bool {
+	return (s.mayBlock < blockingLimit(limit) || !s.canBlock(r)) && !s.inFlight[r.name] && !r.notBefore.After(now)
+}
+
 // runnableLocked counts the requests that could run now, up to most.
-func (s *scheduler) runnableLocked(most int) (n int) {
+func (s *scheduler) runnableLocked(most, limit int) (n int) {
 	now := time.Now()
 	for _, r := range s.pending {
-		if !s.inFlight[r.name] && !r.notBefore.After(now) {
+		if s.canRunLocked(r, now, limit) {
 			if n++; n == most {
 				break
 			}
 		}
 	}
 	return n
+}
+
+// onlyBlockedRemain reports whether some of the requests have finished, and each of the others has had a conflict or
+// waits for an earlier request for its name.
+func (s *scheduler) onlyBlockedRemain(requests []*request) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	behind := make(map[*request]bool)
+	for _, r := range s.pending {
+		behind[r] = s.inFlight[r.name]
+	}
+	finished := false
+	for _, r := range requests {
+		select {
+		case <-r.done:
+			finished = true
+		default:
+			if !behind[r] && !fault.Of(r.lastErr).Conflict {
+				return false
+			}
+		}
+	}
+	return finished
 }
 
 // abandon gives up a request whose caller has stopped waiting. Unless it has finished, res is what to report.
@@ -164,11 +205,11 @@ func (s *scheduler) take() (batch []*request) {
 	if s.d.life.Err() != nil {
 		return nil
 	}
-	share := max(s.runnableLocked(maxBatch+s.starting)-s.starting, 1)
+	share := max(s.runnableLocked(maxBatch+s.starting, limit)-s.starting, 1)
 	now, names := time.Now(), make(map[string]bool)
 	s.pending = slices.DeleteFunc(s.pending, func(r *request) bool {
-		if s.inFlight[r.name] || r.notBefore.After(now) || len(batch) == maxBatch ||
-			len(batch) >= share && !names[r.name] {
+		if len(batch) == maxBatch || len(batch) >= share && !names[r.name] || !s.canRunLocked(r, now, limit) ||
+			len(batch) > 0 && s.canBlock(r) != s.canBlock(batch[0]) {
 			return false
 		}
 		batch, names[r.name], r.result = append(batch, r), true, result{}
@@ -177,7 +218,10 @@ func (s *scheduler) take() (batch []*request) {
 	for name := range names {
 		s.inFlight[name] = true
 	}
-	if len(batch) == maxBatch && s.starting == 0 && s.runnableLocked(1) > 0 {
+	if len(batch) > 0 && s.canBlock(batch[0]) {
+		s.mayBlock++
+	}
+	if s.starting == 0 && s.runnableLocked(1, limit) > 0 {
 		s.startLocked(limit)
 	}
 	return batch
@@ -213,6 +257,9 @@ func (s *scheduler) finish(batch []*request) (more bool) {
 	roundTrip, limit := s.d.clock.roundTrip(), s.limit()
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	if len(batch) > 0 && s.canBlock(batch[0]) {
+		s.mayBlock--
+	}
 	var retries []*request
 	var longest time.Duration
 	for _, r := range batch {
@@ -241,7 +288,7 @@ func (s *scheduler) finish(batch []*request) (more bool) {
 		time.AfterFunc(longest, s.resume)
 	}
 	s.pending = slices.Insert(s.pending, 0, retries...)
-	if s.d.life.Err() != nil || s.workers > limit || s.runnableLocked(1) == 0 {
+	if s.d.life.Err() != nil || s.workers > limit || s.runnableLocked(1, limit) == 0 {
 		s.workers--
 		return false
 	}

@@ -73,7 +73,8 @@ func TestServer(t *testing.T) {
 			test func(t *testing.T, s product)
 		}{
 			{"idle", testIdle}, {"locked_row", testLockedRow}, {"pools", testPools}, {"privileges", testPrivileges},
-			{"refuses", testRefuses},
+			{"refuses", testRefuses}, {"renew_returns", testRenewReturnsBesideLockedRow},
+			{"renew_blocked", testRenewBesideBlockedAcquisitions},
 			{"cleanup", testCleanup}, {"renew_many", testRenewMany}, {"crowd", testCrowd},
 			{"vanished_host", testVanishedHost},
 			{"killed_connections", testKilledConnections},
