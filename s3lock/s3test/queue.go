@@ -3,7 +3,9 @@
 package s3test
 
 import (
+	"bytes"
 	"context"
+	"io"
 	"net/http"
 	"net/http/httptest"
 	"net/http/httputil"
@@ -24,6 +26,13 @@ func (s *Server) StartQueue() (addr string) {
 	var objects sync.Map
 	p := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.Method != http.MethodGet {
+			// A client that vanishes in the middle of its body must not block the object.
+			body, err := io.ReadAll(r.Body)
+			if err != nil {
+				w.WriteHeader(http.StatusBadGateway)
+				return
+			}
+			r.Body = io.NopCloser(bytes.NewReader(body))
 			mu, _ := objects.LoadOrStore(r.URL.Path, new(sync.Mutex))
 			mu.(*sync.Mutex).Lock()
 			defer mu.(*sync.Mutex).Unlock()
