@@ -152,8 +152,9 @@ func (p *postgres) examine(ctx context.Context, c *conn, l *checkup.List) {
 	}
 	s, err := c.settings(ctx, "settings")
 	if err != nil {
-		cannotTell(l, "role", morePrivileges, err)
-		cannotTell(l, "persistence", morePrivileges, err)
+		for _, check := range []string{"role", "persistence", "replicas"} {
+			cannotTell(l, check, morePrivileges, err)
+		}
 		return
 	}
 	switch {
@@ -190,15 +191,25 @@ func (p *postgres) examine(ctx context.Context, c *conn, l *checkup.List) {
 func (m mysql) examine(ctx context.Context, c *conn, l *checkup.List) {
 	s, err := c.settings(ctx, "settings")
 	if err != nil {
-		for _, check := range []string{"role", "persistence", "cluster"} {
+		for _, check := range []string{"role", "persistence", "cluster", "replicas"} {
 			cannotTell(l, check, morePrivileges, err)
 		}
 		return
 	}
 	on := func(name string) bool { return s[name] != "" && s[name] != "OFF" && s[name] != "0" }
-	if on("read_only") || on("innodb_read_only") || on("transaction_read_only") || on("tx_read_only") {
+	var galera map[string]string
+	if on("wsrep_on") {
+		galera, err = c.settings(ctx, "galera_ready")
+	}
+	switch {
+	case on("read_only") || on("innodb_read_only") || on("transaction_read_only") || on("tx_read_only"):
 		l.Fail("role", "name the primary", "this server or session is read-only, as replicas are: it grants no locks")
-	} else {
+	case err != nil:
+		cannotTell(l, "role", morePrivileges, err)
+	case galera["wsrep_ready"] == "OFF", strings.HasPrefix(s["wsrep_reject_queries"], "ALL"):
+		l.Fail("role", "name a node of the cluster's primary component",
+			"this Galera node is not ready or rejects queries: it grants no locks")
+	default:
 		l.Fine("role", "the server accepts writes")
 	}
 	switch flush := s["innodb_flush_log_at_trx_commit"]; {

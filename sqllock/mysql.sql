@@ -165,7 +165,10 @@ SELECT engine FROM information_schema.tables WHERE {is_table} AND engine <> 'Inn
 
 -- name: settings
 SHOW VARIABLES WHERE variable_name IN ('read_only', 'innodb_read_only', 'transaction_read_only', 'tx_read_only',
-	'innodb_flush_log_at_trx_commit', 'log_bin', 'sync_binlog', 'wsrep_on');
+	'innodb_flush_log_at_trx_commit', 'log_bin', 'sync_binlog', 'wsrep_on', 'wsrep_reject_queries');
+
+-- name: galera_ready
+SHOW GLOBAL STATUS WHERE variable_name = 'wsrep_ready';
 
 -- name: semi_sync
 SHOW GLOBAL STATUS WHERE variable_name IN ('Rpl_semi_sync_master_status', 'Rpl_semi_sync_source_status')

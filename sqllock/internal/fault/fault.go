@@ -89,6 +89,7 @@ var faults = []struct {
 		"it needs SELECT, INSERT, UPDATE and DELETE on the tables, and CREATE to create them"},
 	{readOnly + " 1290 1792 1836", Fault{ReadOnly: true},
 		"the server or the session is read-only: connect to the primary"},
+	{"1047", Fault{}, "a Galera node that is not ready says this: connect to a node of the primary component"},
 	{"53300 1040 1203 1226", Fault{}, "the server has no connection left: raise max_connections, or shrink pools"},
 	{"53100 53200 1021 1114 1041", Fault{}, "the server is out of disk space or memory"},
 	{"28P01 28000 1045 1698", Fault{Denied: true}, "the server refuses user or password"},
