@@ -1,6 +1,7 @@
 package compat
 
 import (
+	"path/filepath"
 	"strings"
 	"testing"
 
@@ -50,6 +51,10 @@ var backends = []struct {
 	}},
 	{"postgres", func(t *testing.T) []layout { return sqlLayouts(sqltest.StartPostgres(t)) }},
 	{"mariadb", func(t *testing.T) []layout { return sqlLayouts(sqltest.StartMariaDB(t)) }},
+	{"sqlite", func(t *testing.T) []layout {
+		url := "sqlite://" + filepath.Join(t.TempDir(), "locks.db")
+		return []layout{{"default", "sql", url, url}, {"prefix", "sql-prefix", url, ""}}
+	}},
 	{"etcd", func(t *testing.T) []layout {
 		url := etcdtest.Start(t, etcdtest.Options{}).URL
 		return []layout{{"default", "etcd", url, url}}

@@ -13,6 +13,8 @@
 //   - TestAPI runs apidiff over all modules. testdata/exceptions lists the changes that are accepted, with reasons.
 //   - TestOldProgram builds and runs a program of an earlier release with the working tree.
 //   - TestCommand covers commands, flags, URL schemes, exit codes, JSON keys, environment variables and HTTP routes.
-//   - TestProcesses/BACKEND/LAYOUT runs an old and a new process on one backend, in both directions.
+//   - TestProcesses/BACKEND/LAYOUT runs an old and a new process on one backend, in both directions. For 6ad6850
+//     it also reads stored data after the migration step; testdata/exceptions lists what cannot work, with reasons.
+//   - TestMigrate covers pawl migrate, and the warnings before it.
 //   - TestGuards/RESOURCE does the same for fence marks and OnceInTx records.
 package compat

@@ -15,7 +15,9 @@ func TestProcesses(t *testing.T) {
 			for _, l := range b.start(t) {
 				t.Run(l.name, func(t *testing.T) {
 					t.Parallel()
-					eachBase(t, func(t *testing.T, old *tree) { runScenarios(t, l, old) })
+					for _, r := range bases() {
+						t.Run(r.commit, func(t *testing.T) { runScenarios(t, l, r) })
+					}
 				})
 			}
 		})
@@ -30,6 +32,7 @@ type pair struct {
 	first, second *peer
 	kinds         []string // what the release supports in this layout
 	name          string   // of a lock that nobody has used
+	unordered     bool     // the tokens of the two versions cannot be compared
 }
 
 // scenario is one check on a pair. It applies where the release supports all that it needs.
@@ -50,6 +53,7 @@ var scenarios = []scenario{
 	{"leader", []string{"leader"}, excludes("leader", "leader")},
 	{"read-read", []string{"write"}, readersShare},
 	{"permits", []string{"semaphore"}, permitsAddUp},
+	{"permits-limit", []string{"semaphore"}, permitsStayWithinLimit},
 	{"fair-order", []string{"fair"}, queueIsShared},
 	{"other-kind", []string{"write"}, otherKindsAreRefused},
 	{"contended-mutex", nil, contended("mutex")},
@@ -66,10 +70,12 @@ var scenarios = []scenario{
 	{"once", []string{"once"}, onceResult},
 	{"tick", []string{"tick"}, tickIsDone("tick")},
 	{"cron", []string{"cron"}, tickIsDone("cron")},
+	{"cron-not-repeated", []string{"cron"}, cronIsNotRepeated},
 	{"command", []string{"command"}, commandsExclude},
 }
 
-func runScenarios(t *testing.T, l layout, old *tree) {
+func runScenarios(t *testing.T, l layout, r *release) {
+	old := r.tree(t)
 	probe := startPeer(t, old)
 	switch r := probe.send(l.open(old, longTTL)); r.Status {
 	case "ok":
@@ -86,8 +92,12 @@ func runScenarios(t *testing.T, l layout, old *tree) {
 			kinds = append(kinds, kind)
 		}
 	}
+	if r.format1 {
+		t.Run("upgrade", func(t *testing.T) { upgrade(t, l, old, supported) })
+	}
 	eachDirection(t, old, func(t *testing.T, first, second *tree) {
 		var a, b *peer
+		unordered := excepted(t, old, "token-order")
 	next:
 		for _, s := range scenarios {
 			for _, feature := range s.needs {
@@ -95,10 +105,14 @@ func runScenarios(t *testing.T, l layout, old *tree) {
 					continue next
 				}
 			}
+			if excepted(t, old, s.name) {
+				continue
+			}
 			if a == nil {
 				a, b = l.connect(t, first, longTTL), l.connect(t, second, longTTL)
 			}
-			if !t.Run(s.name, func(t *testing.T) { s.run(pair{t, l, old, a.within(t), b.within(t), kinds, newName()}) }) {
+			run := func(t *testing.T) { s.run(pair{t, l, old, a.within(t), b.within(t), kinds, newName(), unordered}) }
+			if !t.Run(s.name, run) {
 				a, b = nil, nil // they may still have requests in the background
 			}
 		}

@@ -11,14 +11,14 @@ import (
 // releases are the commits that count as released, oldest first. A new one needs a line here and, if the calls of the
 // peer program differ, a file in testdata/peer.
 var releases = []*release{
-	{commit: "6ad6850", peerAPI: "api_6ad6850.go", apiOnly: true},
+	{commit: "6ad6850", peerAPI: "api_6ad6850.go", format1: true},
 	{commit: "97822b1", peerAPI: "api_97822b1.go"},
 }
 
 type release struct {
 	commit  string
 	peerAPI string // the file of testdata/peer that is written for it
-	apiOnly bool   // its stored formats and command line differ, so only TestAPI checks it unless -base names it
+	format1 bool   // its data needs a migration; TestCommand and TestGuards check it only if -base names it
 }
 
 var base = flag.String("base", "", "run every check against this released `commit` only")
@@ -28,10 +28,10 @@ func bases() []*release {
 	return slices.DeleteFunc(slices.Clone(releases), func(r *release) bool { return *base != "" && r.commit != *base })
 }
 
-// eachBase runs f in a subtest for each release whose processes must work together with today's.
+// eachBase runs f in a subtest for each release of the current stored format, or for the one that -base names.
 func eachBase(t *testing.T, f func(t *testing.T, old *tree)) {
 	for _, r := range bases() {
-		if !r.apiOnly || *base != "" {
+		if !r.format1 || *base != "" {
 			t.Run(r.commit, func(t *testing.T) { f(t, r.tree(t)) })
 		}
 	}

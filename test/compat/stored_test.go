@@ -55,7 +55,7 @@ func raisedToken(p pair) {
 	raised := p.second.lock("mutex", p.name)
 	p.ordered(response{Token: floor}, raised)
 	p.second.unlock(raised)
-	if next := p.first.lock("mutex", p.name); next.Token <= raised.Token {
+	if next := p.first.lock("mutex", p.name); !p.unordered && next.Token <= raised.Token {
 		p.Errorf("VIOLATION: token %d of the %s process follows token %d", next.Token, p.first.label, raised.Token)
 	}
 }
@@ -108,5 +108,18 @@ func tickIsDone(op string) func(pair) {
 		if p.second.do(q).Ran {
 			p.Errorf("VIOLATION: the %s process ran the tick again", p.second.label)
 		}
+	}
+}
+
+// cronIsNotRepeated accepts ErrMismatch, and so also applies where tickIsDone has an exception.
+func cronIsNotRepeated(p pair) {
+	q := request{Op: "cron", Name: p.name, Token: time.Now().Unix() - 1}
+	if !p.first.do(q).Ran {
+		p.Fatalf("the %s process did not run the tick", p.first.label)
+	}
+	if r := p.second.send(q); r.Ran {
+		p.Errorf("VIOLATION: the %s process ran the tick again", p.second.label)
+	} else if r.Status != "ok" && r.Status != "mismatch" {
+		p.Error(r.Error)
 	}
 }
