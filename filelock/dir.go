@@ -151,7 +151,7 @@ func excludeSQLiteDefault(path string) error {
 		return nil
 	}
 	return fmt.Errorf("filelock: %w: an older pawl (pid %d) keeps its locks in %s, and the two do not exclude each "+
-		"other: let it finish, upgrade it, and delete that file", driver.ErrInvalid, l.Pid, path)
+		"other: let it finish, upgrade it, run pawl migrate, and delete that file", driver.ErrInvalid, l.Pid, path)
 }
 
 // home returns $HOME, or else the home in the user database. A system service has no $HOME, but must find the same

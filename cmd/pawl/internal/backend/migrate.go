@@ -6,10 +6,12 @@ import (
 	"time"
 
 	"github.com/pawl-lock/pawl/internal/migration"
+	"github.com/pawl-lock/pawl/redislock"
 )
 
-// Migrate copies what commit 6ad6850 stored on the Redis at raw, or on each member of a quorum. timeout bounds
-// connecting to a server. For other backends it returns errors.ErrUnsupported.
+// Migrate copies what commit 6ad6850 stored on the Redis at raw, on each member of a quorum, or in its default
+// database if raw is the default directory. timeout bounds connecting to a server. For other backends it returns
+// errors.ErrUnsupported.
 func Migrate(ctx context.Context, raw, prefix string, timeout time.Duration, dryRun bool,
 	report func(migration.Item)) (err error) {
 	urls := []string{raw}
@@ -17,6 +19,8 @@ func Migrate(ctx context.Context, raw, prefix string, timeout time.Duration, dry
 		if urls, _, err = members(raw); err != nil {
 			return err
 		}
+	} else if kind == "file" {
+		return migrateDefault(ctx, raw, dryRun, report)
 	} else if kind != "redis" {
 		return errors.ErrUnsupported
 	}
@@ -38,4 +42,35 @@ func Migrate(ctx context.Context, raw, prefix string, timeout time.Duration, dry
 		}
 	}
 	return err
+}
+
+// NeedsMigration is that of redislock for a majority of the members, which overlaps that of any old hold.
+func (q quorum) NeedsMigration(ctx context.Context, name string) (bool, error) {
+	type result struct {
+		needed bool
+		err    error
+	}
+	results := make(chan result, len(q.members))
+	for _, m := range q.members {
+		go func() {
+			var r result
+			var d *redislock.Driver
+			if d, r.err = m.(*member).get(ctx); r.err == nil {
+				r.needed, r.err = d.NeedsMigration(ctx, name)
+			}
+			results <- r
+		}()
+	}
+	var err error
+	missing := len(q.members)/2 + 1
+	for range q.members {
+		if r := <-results; r.needed {
+			return true, nil
+		} else if r.err != nil {
+			err = r.err
+		} else if missing--; missing == 0 {
+			return false, nil
+		}
+	}
+	return false, err
 }

@@ -19,6 +19,12 @@ import (
 const quorumForm = "write redlock://[user:password@]host[:port],host[:port],host[:port][/db][?tls=true&max_ttl=30s], " +
 	"an odd number of independent Redis servers"
 
+// quorum is a quorum whose members are of type *member.
+type quorum struct {
+	*redlock.Driver
+	members []driver.Driver
+}
+
 // memberTimeout bounds connecting to one member.
 const memberTimeout = 3 * time.Second
 
@@ -58,7 +64,7 @@ func openQuorum(ctx context.Context, raw, prefix string) (driver.Driver, error) 
 		return nil, fmt.Errorf("%d of %d servers can be used, %d are needed: %w", up, len(ms), len(ms)/2+1,
 			errors.Join(down...))
 	}
-	return q, nil
+	return quorum{q, ms}, nil
 }
 
 // members returns the URLs of a quorum's servers. Errors do not repeat raw.

@@ -79,6 +79,7 @@ func (g *globals) examine(ctx context.Context, t target, ttl time.Duration) []dr
 	if backend.Unused(err) {
 		l.Warn("directory", "nothing, if this is the right path: the first pawl run creates it",
 			"%s does not exist", t)
+		check(func(ctx context.Context) { g.examineOldVersions(ctx, &l, t) })
 		return l
 	}
 	if err == nil {

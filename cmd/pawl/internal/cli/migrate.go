@@ -23,10 +23,11 @@ func newMigrate(g *globals) *cobra.Command {
 	var dryRun bool
 	c := &cobra.Command{
 		Use:   "migrate",
-		Short: "Copy what commit 6ad6850 stored in Redis to the current format",
+		Short: "Copy what commit 6ad6850 stored to the current format",
 		Long: `Copy the Once results, ticks, minimum holds and token floors that commit 6ad6850
-stored in Redis, or on each member of a quorum. Stop its processes first. Nothing
-is deleted, and an interrupted migration can be repeated.
+stored in Redis or on each member of a quorum, or without a backend, from its
+default database to the default directory. Stop its processes first. Nothing is
+deleted, and an interrupted migration can be repeated.
 
 Exit code 0: done; 1: an entry was left, because it is in use or unreadable.`,
 		Example: "  pawl migrate --dry-run --backend redis://localhost:6379",
@@ -45,7 +46,7 @@ Exit code 0: done; 1: an entry was left, because it is in use or unreadable.`,
 				}
 			})
 			if errors.Is(err, errors.ErrUnsupported) {
-				return usage("migrate is for Redis and quorums only: give their URL with --backend")
+				return usage("migrate is for Redis, quorums and the default directory: this backend needs none")
 			} else if err != nil {
 				return backendFailure(t.source, err)
 			}
@@ -79,7 +80,7 @@ func (g *globals) examineOldVersions(ctx context.Context, l *checkup.List, t tar
 	ctx, stop := context.WithCancel(ctx)
 	defer stop()
 	found := false
-	g.migrate(ctx, t, true, func(i migration.Item) {
+	err := g.migrate(ctx, t, true, func(i migration.Item) {
 		if i.State != migration.Present {
 			found = true
 			stop()
@@ -87,6 +88,8 @@ func (g *globals) examineOldVersions(ctx context.Context, l *checkup.List, t tar
 	})
 	if found {
 		l.Fail("older versions", oldRemedy, oldVersions)
+	} else if errors.Is(err, backend.ErrOldDatabase) {
+		l.Fail("older versions", "repair the file and run pawl migrate, or delete it", "%s", oneLine.Replace(err.Error()))
 	}
 }
 
