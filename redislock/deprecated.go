@@ -9,6 +9,7 @@ import (
 	"github.com/redis/rueidis"
 
 	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/redislock/internal/wire"
 	"github.com/pawl-lock/pawl/redislock/plain"
 )
 
@@ -20,6 +21,11 @@ type PlainOptions = plain.Options
 
 // Deprecated: Use [plain.New].
 func NewPlain(client rueidis.Client, opts *PlainOptions) *Plain { return plain.New(client, opts) }
+
+// Deprecated: Use [plain.Over].
+func OverPlain(client wire.Client, bad error, opts *PlainOptions) *Plain {
+	return plain.Over(client, bad, opts)
+}
 
 // OpenPlain is plain.Open, and also accepts the URL parameter layout=string.
 //
