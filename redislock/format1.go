@@ -8,11 +8,10 @@ import (
 	"github.com/pawl-lock/pawl/redislock/internal/format1"
 )
 
-// format1 maps the names of stored format 1 to the driver's keys.
-func (d *Driver) format1() *format1.Layout {
-	l := &d.layout
-	return &format1.Layout{
-		Server: l.s, Prefix: d.prefix, Own: l.opts.ownPrefix(l.redisson),
+// newDetector maps the names of stored format 1 to the keys of l. prefix is Options.Prefix without its default.
+func newDetector(l *layout, prefix string) *format1.Detector {
+	return &format1.Detector{Logger: l.opts.Logger, Layout: format1.Layout{
+		Server: l.s, Prefix: prefix, Own: l.opts.ownPrefix(l.redisson),
 		Tokens: func(name string) []string {
 			keys := []string{l.name(driver.Once, name).own + ":token"}
 			if l.redisson { // format 1 has one key for all kinds
@@ -26,21 +25,31 @@ func (d *Driver) format1() *format1.Layout {
 			}
 			return ""
 		},
+	}}
+}
+
+// Enter makes a place. It does no I/O. The driver's first attempt is followed by the check of [Driver.NeedsMigration],
+// and Options.Logger gets a warning if that finds anything.
+func (d *Driver) Enter(ctx context.Context, r driver.Request) (driver.Place, error) {
+	p, err := d.common.Enter(ctx, r)
+	if err != nil {
+		return nil, err
 	}
+	return d.format1.Wrap(p, &r.Hold), nil
 }
 
 // Migrate implements pawl migrate, which docs/upgrading.md describes. It is for modules of this tree, since the type of
 // the items is internal.
 func (d *Driver) Migrate(ctx context.Context, dryRun bool, report func(migration.Item)) error {
-	return d.format1().Migrate(ctx, dryRun, report)
+	return d.format1.Migrate(ctx, dryRun, report)
 }
 
 // NeedsMigration reports whether processes of commit 6ad6850, which do not exclude this one from the mutex name, have
 // used the server since the last pawl migrate. It sends one or two requests and writes nothing. It sees only the keys
-// that the user may read, and in a cluster only those of name.
+// that the user may read, and in a cluster only those of name. It replaces the driver's automatic check.
 func (d *Driver) NeedsMigration(ctx context.Context, name string) (bool, error) {
 	if d.layout.redisson { // both formats have the same mutexes
 		return false, nil
 	}
-	return d.format1().Used(ctx, name)
+	return d.format1.Check(ctx, name)
 }

@@ -1,10 +1,15 @@
 package compat
 
 import (
+	"bytes"
+	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/pawl-lock/pawl/internal/testkit"
 )
 
 // TestMigrate has commit 6ad6850 write to Redis, and checks what the working tree reports before pawl migrate and reads
@@ -22,6 +27,7 @@ func TestMigrate(t *testing.T) {
 			sh.command(t) // built before anything can expire
 			kinds := []string{"mutex", "write", "semaphore"}
 			floor, at := time.Now().Add(24*time.Hour).UnixMicro(), time.Now().Unix()-1
+			old.unlock(old.lock("mutex", "used"))
 			old.do(request{Op: "once", Name: "once", Value: "first run"})
 			old.do(request{Op: "cron", Name: "job", Token: at})
 			raised := old.send(request{Op: "raise", Name: "raised", Token: floor}).Status == "ok"
@@ -36,12 +42,29 @@ func TestMigrate(t *testing.T) {
 				if r := sh.run("doctor"); strings.Contains(r.stdout, "failure  older versions") != want {
 					t.Errorf("doctor should report the old version: %v, got %s", want, r.stdout)
 				}
-				if b.name == "redlock" {
-					return
+				// The checks have a timeout, so on a busy machine one may miss.
+				warns := func(who string, most int, stderr func() string) {
+					t.Helper()
+					testkit.Eventually(t, who+" warns of the old version", func() bool {
+						text := stderr()
+						n := strings.Count(text, "pawl migrate")
+						if n > most || n > 0 && !want {
+							t.Fatalf("%s logged %q", who, text)
+						}
+						return n > 0 || !want
+					})
 				}
-				if r := sh.run("run", "-n", "raised", "true"); strings.Contains(r.stderr, "pawl migrate") != want {
-					t.Errorf("run should report the old version: %v, got %q", want, r.stderr)
-				}
+				warns("run", 1, func() string { return sh.run("run", "-n", "used", "true").stderr })
+				warns("a program", len(strings.Fields(l.address)), func() string { // once for each server
+					p := l.connect(t, workingTree(t), longTTL)
+					defer p.kill()
+					for range 3 {
+						p.unlock(p.lock("mutex", "used"))
+					}
+					text, err := os.ReadFile(p.log)
+					must(t, err)
+					return string(text)
+				})
 			}
 			migrate := func(args ...string) string {
 				t.Helper()
@@ -74,4 +97,92 @@ func TestMigrate(t *testing.T) {
 			}
 		})
 	}
+}
+
+// TestMigrateDefault has the command and a program of commit 6ad6850 write to its default database, and checks what the
+// default directory has after pawl migrate.
+func TestMigrateDefault(t *testing.T) {
+	t.Parallel()
+	release, sh := releases[0].tree(t), newShell(t, workingTree(t), "")
+	oldShell, dir := sh, filepath.Join(sh.home, "pawl", "locks")
+	oldShell.tree = release
+	workingTree(t).peer(t) // built before anything can expire
+	expect := func(sh shell, code int, text string, args ...string) {
+		t.Helper()
+		if r := sh.run(args...); r.code != code || !strings.Contains(r.stdout+r.stderr, text) {
+			t.Fatalf("%s pawl %q: got %+v, want exit code %d and %q", sh.label, args, r, code, text)
+		}
+	}
+	sh.command(t)
+	expect(oldShell, 0, "", "run", "--prefix", "app:", "--min-hold", "1h", "daily", "true")
+
+	old := layout{driver: "sql", address: "sqlite://" + dir + ".db"}.connect(t, release, longTTL)
+	kinds, ticks := []string{"mutex", "write", "semaphore"}, []string{"tick", "cron"}
+	floor, at := time.Now().Add(24*time.Hour).UnixMicro(), time.Now().Unix()-1
+	old.do(request{Op: "once", Name: "once", Value: "first run"})
+	old.do(request{Op: "raise", Name: "raised", Token: floor})
+	for _, op := range ticks {
+		old.do(request{Op: op, Name: op, Token: at})
+	}
+	for _, kind := range kinds {
+		old.unlock(old.do(request{Op: "lock", Kind: kind, Name: kind, Wait: timeout, MinHold: time.Hour}))
+	}
+	other := old.lock("mutex", "other") // in this release, a raised token lifts those of all names
+	old.unlock(other)
+	if r := sh.run("migrate"); r.code == 0 || !strings.Contains(r.stderr, "an older pawl") {
+		t.Fatalf("migrate beside an old process: %+v", r)
+	}
+	old.kill() // its last commits stay in the write-ahead log
+	stored := func() []byte {
+		db, err := os.ReadFile(dir + ".db")
+		must(t, err)
+		wal, err := os.ReadFile(dir + ".db-wal")
+		must(t, err)
+		return append(db, wal...)
+	}
+	before := stored()
+
+	if r := sh.run("migrate", "--dry-run"); !strings.Contains(r.stdout, " to copy, 0 already present") {
+		t.Fatalf("a dry run: %+v", r)
+	}
+	expect(sh, 2, "failure  older versions", "doctor")
+	if _, err := os.Stat(dir); err == nil {
+		t.Error("a dry run or doctor created the directory")
+	}
+	expect(sh, 0, " copied, 0 already present, 0 left", "migrate")
+	if r := sh.run("migrate"); r.code != 0 || !strings.HasPrefix(r.stdout, "0 copied") {
+		t.Errorf("a second migration: %+v", r)
+	}
+	if r := sh.run("doctor"); strings.Contains(r.stdout, "older versions") {
+		t.Errorf("doctor after the migration: %s", r.stdout)
+	}
+	if !bytes.Equal(stored(), before) {
+		t.Error("VIOLATION: the migration changed the database")
+	}
+
+	if r := sh.run("run", "--prefix", "app:", "-n", "daily", "true"); r.code != 1 {
+		t.Errorf("VIOLATION: pawl run during a minimum hold: %+v", r)
+	}
+	now := layout{driver: "file", address: dir}.connect(t, workingTree(t), longTTL)
+	if r := now.do(request{Op: "once", Name: "once", Value: "second run"}); r.Ran || r.Value != "first run" {
+		t.Errorf("VIOLATION: Once returned %q (ran: %v)", r.Value, r.Ran)
+	}
+	for _, op := range ticks {
+		if now.do(request{Op: op, Name: op, Token: at}).Ran && time.Now().Unix() < at+60 { // it lasts a minute
+			t.Errorf("VIOLATION: the %s ran again", op)
+		}
+	}
+	for _, kind := range kinds {
+		now.refused(kind, kind)
+	}
+	if token := now.lock("mutex", "raised").Token; token <= floor {
+		t.Errorf("VIOLATION: token %d is not above the floor %d", token, floor)
+	}
+	if token := now.lock("mutex", "other").Token; token <= other.Token {
+		t.Errorf("VIOLATION: token %d follows token %d", token, other.Token)
+	}
+
+	must(t, os.Remove(dir+".db-wal"))
+	must(t, os.WriteFile(dir+".db", bytes.Repeat([]byte("damaged "), 512), 0o600))
+	expect(sh, 2, "cannot read the old database", "doctor")
 }

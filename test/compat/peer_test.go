@@ -45,6 +45,7 @@ type peer struct {
 	*tree
 	t    *testing.T
 	kill func()
+	log  string // the file of its standard error
 	in   *json.Encoder
 	out  *json.Decoder
 }
@@ -61,7 +62,7 @@ func startPeer(t *testing.T, tr *tree) *peer {
 	must(t, err)
 	testkit.DieWithParent(cmd)
 	must(t, cmd.Start())
-	p := &peer{tree: tr, t: t, in: json.NewEncoder(in), out: json.NewDecoder(out)}
+	p := &peer{tree: tr, t: t, log: log.Name(), in: json.NewEncoder(in), out: json.NewDecoder(out)}
 	p.kill = func() {
 		cmd.Process.Kill()
 		cmd.Wait()
