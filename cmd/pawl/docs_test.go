@@ -303,8 +303,8 @@ func checkFlags(t *testing.T, name string, words []string, help map[string]strin
 // The flags that docs/cli.md explains are there.
 func TestRunPage(t *testing.T) {
 	t.Parallel()
-	help, err := exec.Command("sh", "-ec", "for c in run ls top serve doctor unlock seckill; do pawl $c --help; done").
-		Output()
+	help, err := exec.Command("sh", "-ec",
+		"for c in run ls top serve doctor unlock migrate seckill; do pawl $c --help; done").Output()
 	if err != nil {
 		t.Fatal(err)
 	}
