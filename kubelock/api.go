@@ -16,6 +16,7 @@ import (
 
 	"github.com/pawl-lock/pawl/driver"
 	"github.com/pawl-lock/pawl/internal/records"
+	"github.com/pawl-lock/pawl/internal/task"
 )
 
 // api sends requests to the API server and translates its errors.
@@ -74,12 +75,13 @@ func (a *api) call(ctx context.Context, method, path string, body object, out an
 
 // open returns a successful response, whose body the caller closes.
 //
-// An API server that is starting refuses requests until it has loaded its roles and service accounts. That must not end
-// an election, so a refusal is final only if the server is ready and then refuses again.
+// An API server that is starting refuses requests until it has loaded its routes, roles and service accounts, and one
+// that is killed may send a 404 without the body that explains it. Neither must end an election, so a refusal is final
+// only if the server is ready and then refuses again.
 func (a *api) open(ctx context.Context, method, path string, body object) (*http.Response, error) {
 	res, err := a.send(ctx, method, path, body)
 	refusal, _ := errors.AsType[*statusError](err)
-	if refusal == nil || !errors.Is(err, driver.ErrDenied) {
+	if refusal == nil || !task.IsAny(err, driver.ErrDenied, driver.ErrInvalid) {
 		return res, err
 	}
 	ready, err := a.send(ctx, http.MethodGet, "/readyz", nil)

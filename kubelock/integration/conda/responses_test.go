@@ -73,6 +73,20 @@ func TestRetryAfter(t *testing.T) {
 	}
 }
 
+// A 404 without its body, from a server that was killed while it sent it, does not mean that the URL is wrong.
+func TestTruncatedNotFound(t *testing.T) {
+	var truncated atomic.Bool
+	c := intercepted(t, newNamespace(t), func(r *http.Request) (*http.Response, error) {
+		if !truncated.Swap(true) {
+			return respond(http.StatusNotFound, `{"kind":"Sta`), nil
+		}
+		return admin.Transport.RoundTrip(r)
+	})
+	if err := lockOnce(t, c, "x"); err != nil {
+		t.Error(err)
+	}
+}
+
 // A watch that has expired ends with an ERROR event of code 410.
 func TestExpiredWatch(t *testing.T) {
 	var watches atomic.Int32
