@@ -63,6 +63,7 @@ func (p *poller) round() time.Duration {
 		byName[s.name] = append(byName[s.name], s)
 	}
 	heartbeats := time.Since(p.heartbeatsAt) >= idlePollInterval
+	sent := time.Now()
 	snap, err := p.d.read(p.d.life, "poll", slices.Collect(maps.Keys(byName)), heartbeats)
 	if err != nil {
 		return task.Jitter(maxPollInterval)
@@ -88,7 +89,9 @@ func (p *poller) round() time.Duration {
 		p.previous, p.changedAt = summaries, time.Now()
 	}
 	if len(watches) > 0 || !p.d.listener.isLive() {
-		next = min(next, max(time.Since(p.changedAt)/8, minPollInterval)+rand.N(minPollInterval), maxPollInterval)
+		// The interval counts from request to request. Otherwise latency would lengthen it, and with it each handover.
+		interval := min(time.Since(p.changedAt)/8, maxPollInterval-minPollInterval) - time.Since(sent)
+		next = min(next, max(interval, minPollInterval)+rand.N(minPollInterval))
 	}
 	return next
 }
