@@ -52,8 +52,17 @@ var backends = []struct {
 	{"postgres", func(t *testing.T) []layout { return sqlLayouts(sqltest.StartPostgres(t)) }},
 	{"mariadb", func(t *testing.T) []layout { return sqlLayouts(sqltest.StartMariaDB(t)) }},
 	{"sqlite", func(t *testing.T) []layout {
-		url := "sqlite://" + filepath.Join(t.TempDir(), "locks.db")
-		return []layout{{"default", "sql", url, url}, {"prefix", "sql-prefix", url, ""}}
+		dir := t.TempDir()
+		url := "sqlite://" + filepath.Join(dir, "locks.db")
+		dsn := func(name string) string {
+			return "sqlite file:" + filepath.Join(dir, name) + "?_pragma=busy_timeout(20000)&_pragma=journal_mode(WAL)"
+		}
+		return []layout{
+			{"default", "sql", url, url},
+			{"prefix", "sql-prefix", "sqlite://" + filepath.Join(dir, "prefix.db"), ""},
+			{"shedlock", "shedlock", dsn("shedlock.db"), ""},
+			{"plain", "plain-table", dsn("plain.db"), ""},
+		}
 	}},
 	{"etcd", func(t *testing.T) []layout {
 		url := etcdtest.Start(t, etcdtest.Options{}).URL

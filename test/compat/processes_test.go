@@ -16,6 +16,9 @@ func TestProcesses(t *testing.T) {
 				t.Run(l.name, func(t *testing.T) {
 					t.Parallel()
 					for _, r := range bases() {
+						if b.name == "sqlite" && r.commit == "97822b1" { // it has no locks in SQLite
+							continue
+						}
 						t.Run(r.commit, func(t *testing.T) { runScenarios(t, l, r) })
 					}
 				})

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/fence"
 	"github.com/pawl-lock/pawl/redislock"
 	"github.com/pawl-lock/pawl/sqllock"
 	"github.com/pawl-lock/pawl/sqllock/plaintable"
@@ -17,10 +18,13 @@ func openRedisPlain(ctx context.Context, url string, fenced bool) (driver.Driver
 	return redislock.OpenPlain(ctx, url+"?layout=string", &redislock.PlainOptions{Fenced: fenced})
 }
 
-func newTable(db *sql.DB, mysql, shedLock bool) tableDriver {
+func newTable(db *sql.DB, of fence.Dialect, shedLock bool) tableDriver {
 	dialect := sqllock.PostgreSQL
-	if mysql {
+	switch of {
+	case fence.MySQL:
 		dialect = sqllock.MySQL
+	case fence.SQLite:
+		dialect = sqllock.SQLite
 	}
 	if shedLock {
 		return shedlock.New(db, dialect, &shedlock.Options{Tokens: "shedlock_tokens"})

@@ -18,11 +18,7 @@ func openRedisPlain(ctx context.Context, url string, fenced bool) (driver.Driver
 	return plain.Open(ctx, url, &plain.Options{Fenced: fenced})
 }
 
-func newTable(db *sql.DB, mysql, shedLock bool) tableDriver {
-	dialect := fence.PostgreSQL
-	if mysql {
-		dialect = fence.MySQL
-	}
+func newTable(db *sql.DB, dialect fence.Dialect, shedLock bool) tableDriver {
 	if shedLock {
 		return tables.New(db, dialect, tables.ShedLock{Tokens: "shedlock_tokens"})
 	}

@@ -23,6 +23,9 @@ var (
 	guard   func(ctx context.Context, resource string, l fence.Lease, shared bool) error
 )
 
+// dialects are those of the database/sql drivers.
+var dialects = map[string]fence.Dialect{"pgx": fence.PostgreSQL, "mysql": fence.MySQL, "sqlite": fence.SQLite}
+
 // openGuard connects to the resource at q.Value: a Redis, an HTTP server, or the database of the driver q.Kind.
 func openGuard(ctx context.Context, q request) (_ response, err error) {
 	switch q.Kind {
@@ -32,7 +35,7 @@ func openGuard(ctx context.Context, q request) (_ response, err error) {
 		guard = httpGuard(q.Value)
 		return response{}, nil
 	}
-	dialect = map[string]fence.Dialect{"pgx": fence.PostgreSQL, "mysql": fence.MySQL, "sqlite": fence.SQLite}[q.Kind]
+	dialect = dialects[q.Kind]
 	guard = tableGuard
 	if db, err = sql.Open(q.Kind, q.Value); err != nil {
 		return response{}, err

@@ -72,7 +72,7 @@ func openDriver(ctx context.Context, kind, url string, ttl time.Duration) (drive
 		if err != nil {
 			return nil, err
 		}
-		d := newTable(db, name == "mysql", kind == "shedlock")
+		d := newTable(db, dialects[name], kind == "shedlock")
 		return d, d.CreateSchema(ctx)
 	case "etcd":
 		return etcdlock.Open(ctx, url, nil)
