@@ -37,7 +37,7 @@ type client struct {
 	rueidis.Client
 	avoidSharedUntil atomic.Int64 // a driver.Instant
 	pooled           atomic.Int32 // pool connections that Do uses now in a cluster
-	inUse, peak      atomic.Int32 // pool connections in use, and the most since the last Purge
+	inUse, peak      atomic.Int32 // pool connections in use, and how many the pool may have because of this client
 	owners           slotOwners
 }
 
@@ -64,10 +64,14 @@ func (c *client) avoidsShared() bool {
 
 // usePool counts a connection of the pool as in use, until done is called.
 func (c *client) usePool() (done func()) {
-	if n := c.inUse.Add(1); n > c.peak.Load() {
-		c.peak.Store(n)
-	}
+	c.raisePeak(c.inUse.Add(1))
 	return func() { c.inUse.Add(-1) }
+}
+
+func (c *client) raisePeak(n int32) {
+	for old := c.peak.Load(); n > old && !c.peak.CompareAndSwap(old, n); {
+		old = c.peak.Load()
+	}
 }
 
 func (c *client) Do(ctx context.Context, cmd wire.Command) wire.Result {
@@ -174,10 +178,17 @@ func (c *client) Purge(ctx context.Context, probe wire.Command, stuck bool) {
 	if stuck || c.Cluster() {
 		n = max(n, 1)
 	}
+	var alive atomic.Int32 // probes may share a connection that works, so each may stand for another one in the pool
 	task.Each(make([]struct{}, n), wire.MaxInFlight, func(int, struct{}) {
 		defer c.usePool()()
+		// A connection that rueidis has switched to pipelining ignores the deadline, and waits for the context only.
+		ctx, cancel := context.WithTimeout(ctx, purgeTimeout+time.Second)
+		defer cancel()
 		cmd, _ := c.build(probe, true) // it has one key
-		c.evictReplica(ctx, c.result(c.Client.Do(ioDeadline{ctx, time.Now().Add(purgeTimeout)}, cmd)).Err)
+		err := c.result(c.Client.Do(ioDeadline{ctx, time.Now().Add(purgeTimeout)}, cmd)).Err
+		if c.evictReplica(ctx, err); err == nil {
+			c.raisePeak(alive.Add(1))
+		}
 	})
 }
 

@@ -1,0 +1,51 @@
+package dial
+
+import (
+	"context"
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/redis/rueidis"
+
+	"github.com/pawl-lock/pawl/internal/task"
+	"github.com/pawl-lock/pawl/internal/testkit"
+	"github.com/pawl-lock/pawl/redislock/internal/wire"
+	"github.com/pawl-lock/pawl/redislock/redistest"
+)
+
+// A timeout on a slow server causes a purge that leaves the pool as it is. The next purge must still reach all its
+// connections, and end although they are silent.
+func TestPurgeAfterAHarmlessOne(t *testing.T) {
+	s := redistest.Start(t)
+	network := testkit.StartProxy(t, s.Addr)
+	raw, err := rueidis.NewClient(rueidis.ClientOption{InitAddress: []string{network.Addr}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer raw.Close()
+	c, probe := Over(raw), wire.Command{Name: "EXISTS", Keys: []string{"probe"}}
+	filled := make(chan struct{})
+	go func() {
+		defer close(filled)
+		task.Each(make([]struct{}, wire.MaxInFlight), wire.MaxInFlight, func(int, struct{}) {
+			c.Pipeline(t.Context(), "", []wire.Command{{Name: "BLPOP", Keys: []string{"go"}, Args: []string{"0"}}})
+		})
+	}()
+	testkit.Eventually(t, "a full pool", func() bool {
+		return strings.Contains(s.Do("INFO", "clients"), fmt.Sprintf("blocked_clients:%d\r", wire.MaxInFlight))
+	})
+	s.Do(append([]string{"RPUSH", "go"}, make([]string, wire.MaxInFlight)...)...)
+	<-filled
+	for range 200 {
+		c.Purge(t.Context(), probe, true)
+	}
+	network.Forget()
+	c.Purge(t.Context(), probe, true)
+	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
+	defer cancel()
+	if err := c.Pipeline(ctx, "", []wire.Command{probe})[0].Err; err != nil {
+		t.Errorf("a dead connection is left in the pool: %v", err)
+	}
+}
