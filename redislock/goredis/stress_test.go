@@ -7,6 +7,9 @@ import (
 	"fmt"
 	"math"
 	"math/rand/v2"
+	"net"
+	"regexp"
+	"strconv"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -16,6 +19,7 @@ import (
 	"github.com/redis/rueidis"
 
 	"github.com/pawl-lock/pawl"
+	"github.com/pawl-lock/pawl/internal/testkit"
 	"github.com/pawl-lock/pawl/redislock"
 	"github.com/pawl-lock/pawl/redislock/redistest"
 )
@@ -44,10 +48,37 @@ var ways = map[string]func(t *testing.T, addr string, o *redislock.Options) *red
 		return redislock.New(c, o)
 	},
 	"go-redis": func(t *testing.T, addr string, o *redislock.Options) *redislock.Driver {
-		c := redis.NewClient(&redis.Options{Addr: addr, MinIdleConns: 10})
+		c := redis.NewClient(&redis.Options{Addr: addr, MinIdleConns: 10, Dialer: dialWithTime})
 		t.Cleanup(func() { c.Close() })
 		return over(t, c, o)
 	},
+}
+
+// dialWithTime adds to the text of an error when the dial began, in microseconds.
+func dialWithTime(ctx context.Context, network, addr string) (net.Conn, error) {
+	began := time.Now()
+	conn, err := new(net.Dialer).DialContext(ctx, network, addr)
+	if op, ok := errors.AsType[*net.OpError](err); ok {
+		op.Err = fmt.Errorf("%w (dialed at %d)", op.Err, began.UnixMicro())
+	}
+	return conn, err
+}
+
+var dialedAt = regexp.MustCompile(`\(dialed at (\d+)\)`)
+
+// firstCall is TryLock. After PoolSize failed dials, go-redis returns the last error without dialing, until a dial of
+// its own succeeds; it makes one every second. Only an error of a dial from before the fault's end is passed over.
+func (c *stress) firstCall(locks *pawl.Client, name string) (l *pawl.Lease, err error) {
+	testkit.Eventually(c.t, "go-redis dials again", func() bool {
+		l, err = locks.Mutex(name).TryLock(c.t.Context())
+		m := dialedAt.FindStringSubmatch(fmt.Sprint(err))
+		if m == nil {
+			return true
+		}
+		at, _ := strconv.ParseInt(m[1], 10, 64)
+		return at >= c.fault.Load()
+	})
+	return l, err
 }
 
 // A server is killed, restarted, stopped, flushed and left alone until it closes what is idle, under a hundred holders
@@ -121,7 +152,7 @@ func (c *stress) run() {
 			faults[i]()
 			c.fault.Store(time.Now().UnixMicro())
 			for j, locks := range c.clients { // the first call works
-				if l, err := locks.Mutex(fmt.Sprint("first ", n, i, j)).TryLock(ctx); err != nil {
+				if l, err := c.firstCall(locks, fmt.Sprint("first ", n, i, j)); err != nil {
 					c.t.Errorf("TryLock after fault %d: %v, %v after its end", i, err,
 						time.Since(time.UnixMicro(c.fault.Load())))
 				} else if err := l.Unlock(); err != nil {
