@@ -16,6 +16,7 @@ type member struct {
 	d          driver.Driver
 	raiser     driver.Raiser     // nil: not supported
 	incarnated driver.Incarnated // nil: not supported
+	confirmer  confirmer         // nil: not supported
 
 	mu               sync.Mutex
 	runID            string         // its incarnation at the last check
@@ -24,10 +25,18 @@ type member struct {
 	backoffUntil     driver.Instant // its last request timed out, and it is skipped until this; 0: it responds
 }
 
+// confirmer is a member that can do Raise and Incarnation in one request, and so on one connection.
+type confirmer interface {
+	// RaiseAndIncarnation also returns the incarnation with driver.ErrNotHeld. After errors.ErrUnsupported, the two
+	// methods are called instead.
+	RaiseAndIncarnation(ctx context.Context, h driver.Hold, token int64) (id string, age time.Duration, err error)
+}
+
 func newMember(index int, d driver.Driver) *member {
 	m := &member{index: index, d: d}
 	m.raiser, _ = d.(driver.Raiser)
 	m.incarnated, _ = d.(driver.Incarnated)
+	m.confirmer, _ = d.(confirmer)
 	return m
 }
 
@@ -81,9 +90,34 @@ func (m *member) quarantine(now driver.Instant) error {
 	return nil
 }
 
+// confirm writes the token last to a member, unless it is 0, and checks the member for a restart. unsafe is the result
+// of that check.
+func (d *Driver) confirm(ctx context.Context, m *member, h driver.Hold, last int64) (unsafe, err error) {
+	if last != 0 && m.confirmer != nil && d.needsRestartCheck(m) {
+		sent := driver.Now()
+		switch id, uptime, err := m.confirmer.RaiseAndIncarnation(ctx, h, last); {
+		case err == nil, errors.Is(err, driver.ErrNotHeld):
+			return d.checkRun(m, sent, id, uptime), err
+		case !errors.Is(err, errors.ErrUnsupported):
+			return nil, err
+		}
+	}
+	restart := make(chan error, 1)
+	go func() { restart <- d.checkRestart(ctx, m) }()
+	if last != 0 {
+		err = m.raiser.Raise(ctx, h, last)
+	}
+	return <-restart, err
+}
+
+// needsRestartCheck reports whether a member's incarnation is read. A durable member is checked once, for duplicates.
+func (d *Driver) needsRestartCheck(m *member) bool {
+	return m.incarnated != nil && (!d.opts.Durable || m.hasRunID(""))
+}
+
 // checkRestart fetches the member's run ID and uptime. nil means that a vote which it gave before the call counts.
 func (d *Driver) checkRestart(ctx context.Context, m *member) error {
-	if m.incarnated == nil || d.opts.Durable && !m.hasRunID("") { // a durable member is checked once, for duplicates
+	if !d.needsRestartCheck(m) {
 		return nil
 	}
 	sent := driver.Now()
@@ -94,6 +128,11 @@ func (d *Driver) checkRestart(ctx context.Context, m *member) error {
 	case err != nil:
 		return fmt.Errorf("reading its uptime: %w", err)
 	}
+	return d.checkRun(m, sent, id, uptime)
+}
+
+// checkRun records the run ID and uptime that a member has reported, and returns why its vote must not count, or nil.
+func (d *Driver) checkRun(m *member, sent driver.Instant, id string, uptime time.Duration) error {
 	m.recordRun(sent, id, uptime, d.opts)
 	for _, other := range d.members {
 		if other != m && other.hasRunID(id) {

@@ -50,13 +50,8 @@ func (c *claim) sendVoteLocked(v *voter) {
 func (c *claim) sendConfirmLocked(v *voter, last int64) {
 	h := c.holdLocked(v)
 	c.sendLocked(v, func(ctx context.Context) reply {
-		restart := make(chan error, 1)
-		go func() { restart <- c.d.checkRestart(ctx, v.member) }()
 		r := reply{op: opConfirm, raised: last}
-		if last != 0 {
-			r.err = v.raiser.Raise(ctx, h, last)
-		}
-		if r.unsafe = <-restart; r.err == nil && r.unsafe != nil && ctx.Err() != nil {
+		if r.unsafe, r.err = c.d.confirm(ctx, v.member, h, last); r.err == nil && r.unsafe != nil && ctx.Err() != nil {
 			r.err = r.unsafe
 		}
 		if r.err != nil && !errors.Is(r.err, driver.ErrNotHeld) {

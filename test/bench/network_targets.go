@@ -28,12 +28,6 @@ var roundTripTargets = map[string]figures{
 var mysqlTargets = figures{caseCycle: 2.4, caseConcurrent: 2.6, caseHandover: 4.5, caseGap: 5, caseShare: 0.7,
 	caseFence: 3, caseFenceNew: 3, caseOnce: 4}
 
-// notEnforced are the targets that pawl does not reach reliably, by backend and client. checkRoundTrips enforces
-// all others.
-var notEnforced = map[[2]string][]string{
-	{"redlock", pawlGoRedis}: {caseCycle, caseConcurrent},
-}
-
 // hasTargets reports whether the row measures pawl, and not a peer.
 func (r *row) hasTargets() bool { return isPawl(r.client) || r.client == transactionClient }
 
@@ -54,7 +48,7 @@ func (r *row) misses(name string) (target float64, missed bool) {
 	return target, x > target
 }
 
-// checkRoundTrips measures pawl and fails if it misses an enforced target.
+// checkRoundTrips measures pawl and fails if it misses a target.
 //
 // A busy machine can only add time. So a miss is measured again with a longer delay, of which the machine's part is a
 // smaller fraction. A real extra round trip shows at every delay.
@@ -72,10 +66,7 @@ func checkRoundTrips(ctx context.Context, w io.Writer, kinds []string, say func(
 		}
 		rows = slices.DeleteFunc(rows, func(r *row) bool { return len(r.cases) == 0 })
 	}
-	keep(func(r *row, name string) bool {
-		exempt := notEnforced[[2]string{r.backend.kind, r.client}]
-		return r.hasTargets() && name != casePlain && !slices.Contains(exempt, name)
-	})
+	keep(func(r *row, name string) bool { return r.hasTargets() && name != casePlain })
 	for attempt := 1; ; attempt++ {
 		if err := n.measure(ctx, rows); err != nil {
 			return err

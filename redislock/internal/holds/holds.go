@@ -29,7 +29,7 @@ type Layout interface {
 	Acquire(r *driver.Request, a Attempt) server.Request // replies as acquire_mutex.lua does for one request
 	Release(r Release) server.Request                    // replies 1 or {1} if the hold was there
 	Renew(h *driver.Hold) server.Request                 // may share a command; replies "1" or "0" for each
-	Raise(h driver.Hold) (server.Request, error)         // gets the token as its last argument; replies as raise.lua does
+	Raise(h driver.Hold) (server.Request, error)         // gets the token as its next argument; replies as raise.lua does
 
 	// Waiting returns how a request that was refused waits.
 	Waiting(r *driver.Request) Waiting
@@ -214,25 +214,43 @@ func (d *Driver) Attach(ctx context.Context, r driver.Request) (driver.Grant, er
 
 // Raise lets later tokens begin above token, if the hold is there.
 func (d *Driver) Raise(ctx context.Context, h driver.Hold, token int64) error {
-	if token < 1 {
-		return server.Invalid("a token is above 0, not %d", token)
-	}
-	r, err := d.layout.Raise(h)
+	reply, err := d.sendRaise(ctx, h, token)
 	if err != nil {
 		return err
 	}
-	r.Timeout, r.Args = max(h.TTL, time.Second), append(r.Args, server.Number(token))
-	r.Replicate = true
-	response, err := d.s.Do(ctx, r)
-	switch {
-	case err != nil:
-		return err
-	case response.Int() == -1:
-		return server.Invalid("the token %d is more than ten years ahead of the server's clock", token)
-	case response.Int() != 1:
-		return driver.ErrNotHeld
+	return raiseError(reply.Int(), token)
+}
+
+// RaiseWithInfo is Raise for a layout whose script can also reply with INFO, as raise.lua of package redislock does.
+func RaiseWithInfo(ctx context.Context, d *Driver, h driver.Hold, token int64) (info string, err error) {
+	reply, err := d.sendRaise(ctx, h, token, "info")
+	if err != nil {
+		return "", err
 	}
-	return nil
+	return reply.At(1).String(), raiseError(reply.At(0).Int(), token)
+}
+
+func (d *Driver) sendRaise(ctx context.Context, h driver.Hold, token int64, more ...string) (server.Response, error) {
+	if token < 1 {
+		return server.Response{}, server.Invalid("a token is above 0, not %d", token)
+	}
+	r, err := d.layout.Raise(h)
+	if err != nil {
+		return server.Response{}, err
+	}
+	r.Timeout, r.Args = max(h.TTL, time.Second), append(append(r.Args, server.Number(token)), more...)
+	r.Replicate = true
+	return d.s.Do(ctx, r)
+}
+
+func raiseError(result, token int64) error {
+	switch result {
+	case 1:
+		return nil
+	case -1:
+		return server.Invalid("the token %d is more than ten years ahead of the server's clock", token)
+	}
+	return driver.ErrNotHeld
 }
 
 // Deaf returns why waiters poll instead of being notified through pub/sub, or nil if they are notified.

@@ -98,10 +98,16 @@ func (s *Server) Incarnation(ctx context.Context) (id string, age time.Duration,
 	if err != nil {
 		return "", 0, err
 	}
-	info, err := do.info()
+	r, err := do("INFO")
 	if err != nil {
 		return "", 0, err
 	}
+	return ParseIncarnation(r.String())
+}
+
+// ParseIncarnation is Incarnation for a reply of INFO with the sections server and replication.
+func ParseIncarnation(text string) (id string, age time.Duration, err error) {
+	info := parseInfo(text)
 	run := info["run_id"]
 	if run == "" {
 		return "", 0, fmt.Errorf("redis: INFO has no run_id: %w", errors.ErrUnsupported)
