@@ -4,6 +4,7 @@ import (
 	"errors"
 	"os"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -48,12 +49,16 @@ func TestTablesConformance(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
 			d := h.Open(t)
+			var wg sync.WaitGroup
+			defer wg.Wait()
+			slots := make(chan struct{}, 16) // Most rules wait for a TTL, so t.Parallel would run too few at once.
 			for _, r := range drivertest.Rules() {
 				// These two rules need names that a text column cannot store.
 				if n := r.String(); n != "names/never meet" && n != "inspect/lists the names in use" && r.Applies(h, d) {
-					t.Run(n, func(t *testing.T) {
-						t.Parallel()
-						r.Check(t, h)
+					slots <- struct{}{}
+					wg.Go(func() {
+						defer func() { <-slots }()
+						t.Run(n, func(t *testing.T) { r.Check(t, h) })
 					})
 				}
 			}
