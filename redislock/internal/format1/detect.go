@@ -7,14 +7,15 @@ import (
 )
 
 // Used reports whether format 1 has been used since the last migration, as far as the keys of one name show that.
-func (l *Layout) Used(ctx context.Context, name string) (bool, error) {
+// With quiet, it reports false on a server that cannot check a privilege without recording a violation in its ACL log.
+func (l *Layout) Used(ctx context.Context, name string, quiet bool) (bool, error) {
 	main, clock := l.Prefix+name, clockKey
 	if l.Server.Cluster {
 		clock = ""
 	}
 	r, err := l.Server.Do(ctx, server.Request{Script: detect, Keys: []string{l.Own + "probe:" + tag(main)},
 		Args: []string{clock, l.markerKey(), keyOf(tokenPrefix, main), keyOf(lockPrefix, main),
-			keyOf(permitsPrefix, main), main}})
+			keyOf(permitsPrefix, main), main, flag(quiet)}})
 	switch reply := r.String(); {
 	case err != nil || reply == "" || reply == "denied":
 		return false, err

@@ -23,7 +23,7 @@ type Detector struct {
 // Check is [Layout.Used] for a caller that reports the result. No automatic check follows it.
 func (d *Detector) Check(ctx context.Context, name string) (bool, error) {
 	d.checked.Store(true)
-	return d.Used(ctx, name)
+	return d.Used(ctx, name, false)
 }
 
 // Wrap returns the place of h, with the check after its attempt if that is still due.
@@ -57,7 +57,7 @@ func (p *checkedPlace) warn(ctx context.Context) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	if used, _ := p.d.Used(ctx, p.name); used { // a failed check must not fail the acquisition
+	if used, _ := p.d.Used(ctx, p.name, true); used { // a failed check must not fail the acquisition
 		cmp.Or(p.d.Logger, slog.Default()).Warn("redislock: processes of commit 6ad6850 have used this server, " +
 			"and do not exclude this one: stop or upgrade them, and then run pawl migrate with the same URL and prefix")
 	}
