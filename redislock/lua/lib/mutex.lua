@@ -10,6 +10,8 @@ function mutex.grant(k, r)
   redis.call('PEXPIRE', k.lock, r.ttl)
   if r.kind ~= '' then redis.call('HSET', k.lock, 'kind', r.kind, 'value', r.value) end
   holders.set(k, r)
+  -- If the clock was set back during this script, the key has expired, and those writes created it without a TTL.
+  redis.call('PEXPIRE', k.lock, r.ttl)
   return first
 end
 
