@@ -7,10 +7,9 @@ function mutex.grant(k, r)
   local stamp = r.span == 1 and tokens.stamp(k)
   local first = stamp or tokens.reserve(k, r.span)
   redis.call('HSET', k.lock, r.id, stamp or '1')
-  redis.call('PEXPIRE', k.lock, r.ttl)
   if r.kind ~= '' then redis.call('HSET', k.lock, 'kind', r.kind, 'value', r.value) end
   holders.set(k, r)
-  -- If the clock was set back during this script, the key has expired, and those writes created it without a TTL.
+  -- The TTL comes last. If the clock is set back during this script, a later write would find the key expired.
   redis.call('PEXPIRE', k.lock, r.ttl)
   return first
 end
