@@ -13,6 +13,7 @@ import (
 var releases = []*release{
 	{commit: "6ad6850", peerAPI: "api_6ad6850.go", format1: true},
 	{commit: "97822b1", peerAPI: "api_97822b1.go"},
+	{commit: "b907bf7", peerAPI: "api_97822b1.go"},
 }
 
 type release struct {
