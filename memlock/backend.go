@@ -123,7 +123,7 @@ func (s *backend) forget(a *requester) {
 	a.notifier.Stop()
 }
 
-// sweep removes expired holds and late waiters.
+// sweep removes expired holds, late waiters and the waiters of closed drivers.
 func (r *record) sweep(s state.Step) {
 	for _, h := range r.Holds {
 		if h.Until <= s.Now && h.Process != "" {
@@ -132,6 +132,7 @@ func (r *record) sweep(s state.Step) {
 	}
 	r.Purge(s.Now)
 	r.RemoveLateWaiters(s.Now)
+	r.RemoveDeadWaiters(s.Alive)
 	if r.Changed {
 		r.Advance(s.Now)
 	}

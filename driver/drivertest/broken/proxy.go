@@ -114,8 +114,13 @@ func (d *proxy) kill() {
 	d.mu.Lock()
 	places := slices.Clone(d.places)
 	d.mu.Unlock()
+	noticed := true
 	for _, p := range places {
-		if d.detached[p.r.ID] || d.hooks.dead != nil && !d.hooks.dead(p) {
+		if d.detached[p.r.ID] {
+			continue
+		}
+		if d.hooks.dead != nil && !d.hooks.dead(p) {
+			noticed = false
 			continue
 		}
 		if p.granted {
@@ -124,6 +129,10 @@ func (d *proxy) kill() {
 		} else {
 			p.Place.Leave(context.Background())
 		}
+	}
+	if !noticed { // memlock would skip the waiters of a closed driver.
+		d.Break(driver.ErrClosed)
+		return
 	}
 	d.Close()
 }
