@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -28,6 +29,8 @@ type hooks struct {
 	rigid   bool                                                    // it resizes nothing
 	renew   func(d *bad, hs []driver.Hold) []error
 	release func(d *bad, h driver.Hold, end *driver.End) bool // false: it does nothing and says that all is well
+	inspect func(r *driver.Record)
+	close   func()
 }
 
 // bad is a memlock with something broken.
@@ -35,6 +38,8 @@ type bad struct {
 	*memlock.Driver
 	hooks
 	id string
+
+	lostConnections atomic.Int64 // idle connections that a Proxy has made useless
 }
 
 type badPlace struct {
@@ -96,6 +101,21 @@ func (d *bad) Release(ctx context.Context, h driver.Hold, end driver.End) error 
 		return nil
 	}
 	return d.Driver.Release(ctx, h, end)
+}
+
+func (d *bad) Inspect(ctx context.Context, name string) (driver.Record, error) {
+	r, err := d.Driver.Inspect(ctx, name)
+	if d.inspect != nil {
+		d.inspect(&r)
+	}
+	return r, err
+}
+
+func (d *bad) Close() error {
+	if d.close != nil {
+		d.close()
+	}
+	return d.Driver.Close()
 }
 
 // own gives each driver names of its own, as a backend does that is not shared, or a lock that is kept in the process.
@@ -323,7 +343,7 @@ func TestMutexesOnly(t *testing.T) {
 	}})
 	h.Kinds = []driver.Kind{driver.Exclusive}
 	h.Freeze, h.Kill = nil, nil
-	clienttest.Run(t, h)
+	clienttest.Run(t, withProxy(h))
 }
 
 // Every case fails for a backend that the clients do not share, and for what else is listed for it, and prints the
@@ -348,8 +368,13 @@ func TestEveryCaseCanFail(t *testing.T) {
 		for fault, h := range broken {
 			t.Run(cs.String()+"/"+fault, func(t *testing.T) {
 				hs := harness(h)
-				if cs.Area == "unsupported" {
+				switch cs.Area {
+				case "unsupported":
 					hs.Kinds = nil // although the driver has all of them
+				case "outage":
+					hs.Freeze = nil // the case then stalls the link
+				case "renewal":
+					hs = withProxy(hs)
 				}
 				rec := check(t, cs, hs)
 				if !rec.Failed() {

@@ -15,6 +15,7 @@ type Case struct {
 	with     []driver.Kind // runs only if all of these are supported
 	needs    capabilities
 	lacks    bool // tests the capabilities that the backend lacks
+	last     bool // runs alone, at the end, even if it needs neither Freeze nor Kill
 	check    func(c *run)
 }
 
@@ -28,12 +29,15 @@ func Cases() []Case {
 		name  string
 		cases []Case
 	}{
-		{"schedule", scheduleCases}, // the longest first
+		{"renewal", renewalCases}, // the longest first
+		{"expiry", expiryCases},
+		{"schedule", scheduleCases},
 		{"loss", lossCases},
 		{"close", closeCases},
 		{"election", electionCases},
 		{"once", onceCases},
 		{"exclusion", exclusionCases},
+		{"winner", winnerCases},
 		{"waiting", waitingCases},
 		{"fault", faultCases},
 		{"told", eventCases},
@@ -46,6 +50,7 @@ func Cases() []Case {
 		{"inspect", inspectCases},
 		{"unsupported", unsupportedCases},
 		{"server", serverCases},
+		{"outage", outageCases}, // last, since it leaves the server a backlog of requests
 	} {
 		for _, cs := range area.cases {
 			cs.Area = area.name

@@ -46,7 +46,7 @@ type Harness struct {
 	// Lost says that a holder is notified at once, and not at its next renewal, when another client ends its hold.
 	Lost bool
 
-	// Together is how many cases run at once in real time, each with up to four drivers. 0: 8.
+	// Together is how many cases run at once in real time, most with up to four drivers. 0: 8.
 	Together int
 
 	// Freeze, if not nil, makes the server accept requests without responding until resume is called. Kill, if not nil,
@@ -54,6 +54,19 @@ type Harness struct {
 	// and a second call must do nothing. The cases that use them run alone, at the end.
 	Freeze func(t testing.TB) (resume func())
 	Kill   func(t testing.TB) (restart func())
+
+	// OpenProxied, if not nil, is Open for a driver whose connections all pass through a new Proxy.
+	OpenProxied func(t testing.TB) (driver.Driver, Proxy)
+}
+
+// Proxy injects network faults between one driver and its server.
+type Proxy interface {
+	// Delay sets the latency that is added in each direction.
+	Delay(d time.Duration)
+	// Forget silently drops all further traffic on the existing connections. New connections work.
+	Forget()
+	// Partition holds back all traffic, on new connections too, until heal is called. It closes no connection.
+	Partition() (heal func())
 }
 
 func (h Harness) withDefaults() Harness {
@@ -87,7 +100,7 @@ func Run(t *testing.T, h Harness) {
 	for _, cs := range Cases() {
 		for _, l := range cs.subtests(h, can) {
 			switch {
-			case cs.needs&(freezes|kills) != 0:
+			case cs.last || cs.needs&(freezes|kills) != 0:
 				last = append(last, l)
 			case h.Bubble != nil:
 				l.run(t, h)
@@ -116,6 +129,7 @@ const (
 	notifiesLoss
 	freezes
 	kills
+	proxies
 )
 
 func capabilitiesOf(d driver.Driver) (p capabilities) {
@@ -146,6 +160,9 @@ func (h Harness) capabilities() (p capabilities) {
 	}
 	if h.Kill != nil {
 		p |= kills
+	}
+	if h.OpenProxied != nil {
+		p |= proxies
 	}
 	return p
 }

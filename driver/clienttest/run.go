@@ -106,7 +106,21 @@ func (c *run) message(format string, args ...any) string {
 // node creates another client. Its TTL is long unless o sets one.
 func (c *run) node(o pawl.Options) *node {
 	c.tb.Helper()
-	n := &node{link: newLink(c.h.Open(c.tb))}
+	return c.nodeOver(c.h.Open(c.tb), o)
+}
+
+// proxiedNode is node for a client behind a Proxy. The Proxy is nil if the harness has none.
+func (c *run) proxiedNode(o pawl.Options) (*node, Proxy) {
+	c.tb.Helper()
+	if c.h.OpenProxied == nil {
+		return c.node(o), nil
+	}
+	d, proxy := c.h.OpenProxied(c.tb)
+	return c.nodeOver(d, o), proxy
+}
+
+func (c *run) nodeOver(d driver.Driver, o pawl.Options) *node {
+	n := &node{link: newLink(d)}
 	base := pawl.Options{TTL: c.longTTL(), Logger: slog.New(slog.NewTextHandler(n, nil)), OnEvent: func(e pawl.Event) {
 		n.recordMu.Lock()
 		defer n.recordMu.Unlock()

@@ -1,0 +1,134 @@
+package clienttest
+
+import (
+	"context"
+	"sync"
+	"time"
+
+	"github.com/pawl-lock/pawl"
+)
+
+var renewalCases = []Case{
+	{
+		Name: "after connections were dropped",
+		Sentence: "A lease with the default TTL survives when the network silently drops all existing connections, " +
+			"however many were idle, and new ones work.",
+		with:  mutex.with,
+		needs: proxies,
+		check: func(c *run) {
+			n, proxy := c.proxiedNode(pawl.Options{TTL: max(pawl.DefaultTTL, c.shortTTL())})
+			c.connected(n)
+			proxy.Delay(10 * time.Millisecond) // The requests overlap, so each needs a connection of a pool.
+			c.burst(n, 32)
+			proxy.Delay(0)
+			l := c.acquire(n.Mutex(c.name), 0)
+			defer l.Unlock()
+			c.pause()
+			proxy.Forget()
+			c.pause() // A response may have passed just before.
+			before, _ := n.renewals()
+			for confirmed := before; confirmed == before; confirmed, _ = n.renewals() {
+				if err := l.Err(); err != nil {
+					c.failf("the server was reachable all the time: %v", err)
+				}
+				c.pause()
+			}
+		},
+	},
+	{
+		Name:     "under load on other names",
+		Sentence: "A client keeps its lease while many of its goroutines acquire and release other locks.",
+		with:     mutex.with,
+		check: func(c *run) {
+			c.keepsLeases(func(ttl time.Duration) (leases []*pawl.Lease, load []pawl.Locker) {
+				n, proxy := c.proxiedNode(pawl.Options{})
+				c.connected(n)
+				leases = append(leases, c.acquire(n.With(pawl.Options{TTL: ttl}).Mutex(c.name), 0))
+				if proxy != nil { // Requests then queue in the client, and the server has little to do.
+					proxy.Delay(50 * time.Millisecond)
+				}
+				for k := range 200 {
+					load = append(load, c.crowd(n.Client, k))
+				}
+				return leases, load
+			})
+		},
+	},
+	{
+		Name:     "among other holders",
+		Sentence: "The holders of a semaphore keep their permits while others renew, acquire and release theirs.",
+		with:     permit.with,
+		check: func(c *run) {
+			c.keepsLeases(func(ttl time.Duration) (leases []*pawl.Lease, load []pawl.Locker) {
+				for _, n := range c.newNodes(4, pawl.Options{TTL: ttl}) {
+					semaphore := c.connected(n).Semaphore(c.name, 100)
+					for range 5 {
+						leases = append(leases, c.acquire(semaphore, 0))
+					}
+					load = append(load, semaphore, semaphore)
+				}
+				return leases, load
+			})
+		},
+	},
+}
+
+// keepsLeases fails the case unless the leases that setUp acquires outlast their TTL, while a goroutine for each lock
+// of load acquires and releases it.
+//
+// A longer TTL would hide renewals that queue behind other requests. So the TTL is doubled only if an idle client
+// misses a renewal as well, which shows that the machine or the server is slow.
+func (c *run) keepsLeases(setUp func(ttl time.Duration) (leases []*pawl.Lease, load []pawl.Locker)) {
+	c.tb.Helper()
+	const attempts = 3
+	ttl := max(c.shortTTL(), 2*time.Second)
+	for losses := 0; ; c.name = freshName() {
+		idle := c.connected(c.node(pawl.Options{TTL: ttl}))
+		control := c.acquire(idle.Mutex(c.name+"-idle"), 0)
+		leases, load := setUp(ttl)
+		lost := c.lossUnderLoad(leases, load, ttl)
+		_, missed := idle.renewals()
+		controlLost := control.Unlock() != nil
+		switch {
+		case lost == nil:
+			return
+		case (missed > 0 || controlLost) && ttl < c.longTTL()/2:
+			ttl *= 2
+		default:
+			losses++
+		}
+		if losses == attempts {
+			c.failf("a lease was lost in each of %d attempts, the last time with a TTL of %v: %v", attempts, ttl, lost)
+		}
+	}
+}
+
+// lossUnderLoad runs the load for d, unlocks the leases, and returns why one of them was lost, or nil.
+func (c *run) lossUnderLoad(leases []*pawl.Lease, load []pawl.Locker, d time.Duration) (lost error) {
+	ctx, stop := context.WithTimeout(c.ctx, d)
+	defer stop()
+	work := max(time.Duration(len(load))*time.Second/400, 100*time.Millisecond) // This bounds the processor time.
+	var wg sync.WaitGroup
+	for _, l := range load {
+		wg.Go(func() {
+			for ctx.Err() == nil {
+				lease, err := l.Lock(ctx)
+				time.Sleep(work)
+				if err == nil {
+					lease.Unlock()
+				}
+			}
+		})
+	}
+	time.Sleep(d)
+	for _, l := range leases {
+		if err := l.Err(); err != nil {
+			lost = err
+		}
+	}
+	for _, l := range leases {
+		wg.Go(func() { l.Unlock() })
+	}
+	wg.Wait()
+	return lost
+}
