@@ -64,7 +64,7 @@ func (c *core) attempt(ctx context.Context, w *waiter) (outcome, error) {
 	if w.pending == nil {
 		h := c.newHold(w)
 		r := h.request(w.t, w.keepsPosition)
-		r.Deadline = w.deadline(ctx)
+		r.Deadline = w.requestDeadline()
 		place, err := c.d.Enter(ctx, r)
 		if result := outcomeOf(err); result.failed() { // Enter never acquires anything
 			return notSent, fmt.Errorf("%w (%w)", err, driver.ErrNotDone)
@@ -146,13 +146,10 @@ func (w *waiter) requestTimeout(now driver.Instant) time.Duration {
 	return min(d<<min(w.failures, 16), max(deadline.Sub(now), 50*time.Millisecond))
 }
 
-// deadline returns the driver.Request.Deadline of w, whose Lock or TryLock has the context ctx.
-func (w *waiter) deadline(ctx context.Context) driver.Instant {
+// requestDeadline returns the driver.Request.Deadline of w.
+func (w *waiter) requestDeadline() driver.Instant {
 	if w.try {
 		return 0
 	}
-	if at, ok := ctx.Deadline(); ok {
-		return w.sent.Add(min(time.Until(at), forever))
-	}
-	return w.sent.Add(forever)
+	return cmp.Or(w.deadline, w.sent.Add(forever))
 }

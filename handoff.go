@@ -33,11 +33,11 @@ func (h *hold) suits(t *target) bool {
 }
 
 // successor returns the waiter that a hand-off would go to, or nil.
-func (q *localQueue) successor() *waiter {
+func (q *localQueue) successor(now driver.Instant) *waiter {
 	if q.contender != nil { // for a semaphore; it is ahead of the queued waiters
 		return q.contender
 	}
-	return q.locks.firstQueued()
+	return q.nextLock(now)
 }
 
 // handOffLocked gives w a lease on h.

@@ -17,6 +17,9 @@ type localQueue struct {
 	exclusive *hold          // keeps all other local waiters from sending requests until it is removed
 	shared    *hold          // a read hold that new readers may join
 	outage    *outage        // nil while the backend responds
+	overload  *overload      // nil unless a Lock has run out of time since locks was last empty
+	watched   *lateLease     // may be nil
+	vacated   position       // of a contender that has just finished; it lasts until the end of dispatchLocked
 	lastHeld  driver.Instant // when the lock was last known to have a holder that excludes the waiters
 	permits   int            // held or requested
 	limit     int            // of a semaphore, as the backend last reported it; 0: unknown
@@ -24,6 +27,12 @@ type localQueue struct {
 	inFlight  int32 // requests
 	round     int32 // requests sent so far
 	full      bool  // the backend refused the last new request, so concurrent ones would be refused too
+}
+
+// position is a request that is queued in the backend, with the last response to it.
+type position struct {
+	hold *hold
+	held *driver.HeldError
 }
 
 // outage is a period in which the requests for a name fail.
@@ -78,6 +87,34 @@ func (q *localQueue) listOf(w *waiter) *waitList {
 	return &q.locks
 }
 
+// push appends w to its list.
+func (q *localQueue) push(w *waiter) {
+	list := q.listOf(w)
+	list.push(w)
+	if o := q.overload; o != nil && o.cursor == nil && list == &q.locks {
+		o.cursor = w
+	}
+}
+
+// unlink removes w from its list.
+func (q *localQueue) unlink(w *waiter) {
+	if o := q.overload; o != nil && o.cursor == w {
+		o.cursor = w.next
+	}
+	q.listOf(w).remove(w)
+	if q.locks.head == nil {
+		q.overload = nil
+	}
+}
+
+// next returns the waiter of list, which is locks or tries, that is served next among those in the state queued.
+func (q *localQueue) next(list *waitList) *waiter {
+	if list == &q.locks && q.overload != nil {
+		return q.nextLock(driver.Now())
+	}
+	return list.firstQueued()
+}
+
 // enqueue adds w to the queue of its name and returns its state.
 func (c *core) enqueue(w *waiter) waiterState {
 	c.mu.Lock()
@@ -88,12 +125,11 @@ func (c *core) enqueue(w *waiter) waiterState {
 	}
 	q := c.queueLocked(w.t.key())
 	w.q, w.since, w.round = q, driver.Now(), q.round
-	list := q.listOf(w)
-	list.push(w)
+	q.push(w)
 	switch {
 	case w.ordered:
 		c.startRequestLocked(w)
-	case list.firstQueued() == w:
+	case q.next(q.listOf(w)) == w:
 		c.advanceLocked(w)
 	}
 	if o := q.contender; w.try && w.state == queued && o != nil && o.state == sleeping && o.delay > tryRetryPeriod/4 {
@@ -113,7 +149,7 @@ func (c *core) wait(ctx context.Context, w *waiter) waiterState {
 	case c.closed:
 		c.finishLocked(w, nil, wrap("lock", w.t.name, ErrClosed))
 	case ctx.Err() != nil:
-		c.finishLocked(w, nil, c.waitErrorLocked(ctx, w))
+		c.endWaitLocked(ctx, w)
 	case w.state == sleeping:
 		c.startRequestLocked(w)
 		return requesting
@@ -127,16 +163,20 @@ func (c *core) wait(ctx context.Context, w *waiter) waiterState {
 // dispatchLocked wakes the waiters that can proceed, and deletes q if it is empty. It follows every change of q.
 func (c *core) dispatchLocked(q *localQueue) {
 	for _, list := range [...]*waitList{&q.locks, &q.tries} {
-		for w := list.firstQueued(); w != nil && c.advanceLocked(w); w = list.firstQueued() {
+		for w := q.next(list); w != nil && c.advanceLocked(w); w = q.next(list) {
 			w.wake()
 		}
+	}
+	if h := q.vacated.hold; h != nil { // the next contender wants something else, or there is none
+		q.vacated = position{}
+		c.cleanUpLocked(h)
 	}
 	if q.locks.head == nil && q.tries.head == nil && q.ordered.head == nil && q.holds == 0 {
 		delete(c.queues, q.key)
 	}
 }
 
-// advanceLocked moves on w, the first queued waiter of its list: it gets a lease on a hold of this client, fails as a
+// advanceLocked moves on w, the next waiter of its list: it gets a lease on a hold of this client, fails as a
 // TryLock of a held lock, or starts a request. advanceLocked returns false if w has to wait.
 func (c *core) advanceLocked(w *waiter) bool {
 	switch {
@@ -195,6 +235,12 @@ func (c *core) startRequestLocked(w *waiter) {
 		q.contender = w
 	}
 	w.keepsPosition = !w.try && (w.ordered || q.contender == w)
+	if h := q.vacated.hold; h != nil && w.keepsPosition && h.suits(w.t) {
+		h.waiter = w
+		w.pending = h
+		w.held = q.vacated.held
+		q.vacated = position{}
+	}
 	w.span = q.span(w)
 	// Check before sending: the cleanup may finish while the request is in flight.
 	w.behindCleanup = w.try && c.cleanups.pendingBefore(w.t.name, w.since)
@@ -217,21 +263,23 @@ func (q *localQueue) span(w *waiter) int {
 }
 
 // finishLocked ends the wait of w with a lease or an error. Its position in the backend's queue passes to the next
-// waiter if that wants the same, and is cleaned up otherwise.
+// contender if that wants the same, and is cleaned up otherwise.
 func (c *core) finishLocked(w *waiter, l *Lease, err error) {
 	q := w.q
 	w.lease, w.err = l, err
-	q.listOf(w).remove(w)
+	q.unlink(w)
+	if l != nil {
+		q.watchIfLate(w, l)
+	}
 	if w.cleanup != nil {
 		w.cleanup.h.waiter = nil
 		c.startCleanupLocked(w.cleanup)
 	}
 	if h := w.pending; h != nil {
-		next := q.locks.firstQueued()
-		if q.contender == w && h.place != nil && next != nil && h.suits(next.t) && !c.closed {
-			h.waiter, next.pending, next.held = next, h, w.held
+		h.waiter = nil
+		if q.contender == w && h.place != nil {
+			q.vacated = position{h, w.held}
 		} else {
-			h.waiter = nil
 			c.cleanUpLocked(h)
 		}
 	}
@@ -257,6 +305,7 @@ func (c *core) shareErrorLocked(list *waitList, w *waiter, err error) {
 // setStateLocked changes the state of w and the counters of its queue.
 func (c *core) setStateLocked(w *waiter, s waiterState) {
 	q := w.q
+	q.overload.onStateChange(w, s)
 	if w.state == requesting {
 		q.inFlight--
 		q.permits -= w.t.permits

@@ -87,6 +87,7 @@ func (l *Lease) end(reason endReason, rec *record) error {
 		c.expireLocked(h, now, &after)
 	}
 	l.leaveHoldLocked()
+	h.q.onLeaseEnd(l, now)
 	loss := h.loss
 	if loss != nil {
 		reason = byLoss
@@ -128,7 +129,7 @@ func (c *core) decideLocked(h *hold, reason endReason, now driver.Instant) holdA
 	case reason == byLoss, c.closed, h.record != nil, !h.mayHandOff(now):
 		return doRelease
 	}
-	switch w := h.q.successor(); {
+	switch w := h.q.successor(now); {
 	case w == nil && h.mayLinger():
 		return doLinger
 	case w != nil && w.state != requesting && h.suits(w.t):
@@ -144,7 +145,7 @@ func (c *core) applyLocked(h *hold, action holdAction, now driver.Instant) {
 	}
 	switch action {
 	case doHandOff:
-		q, w := h.q, h.q.successor()
+		q, w := h.q, h.q.successor(now)
 		c.handOffLocked(h, w, now)
 		w.wake()
 		c.dispatchLocked(q)

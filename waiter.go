@@ -25,12 +25,17 @@ type waiter struct {
 	ordered bool // has its own position in the backend's queue: it waits for a fair lock or an election
 	ch      chan struct{}
 
+	deadline driver.Instant // of a Lock; 0 if it has none, and for a TryLock
+	waitOnly bool           // the deadline is that of Options.Wait, so it does not cover the caller's work
+
 	// Guarded by core.mu.
 	q          *localQueue
 	next, prev *waiter
 	state      waiterState
 	round      int32          // q.round when it arrived or last sent a request
 	since      driver.Instant // when it arrived
+	passed     bool           // it was passed over in an overload
+	index      int            // in overload.passed
 	lease      *Lease
 	err        error
 	held       *driver.HeldError // the backend's last response, if that was "held"
@@ -54,6 +59,13 @@ func (c *core) newWaiter(t *target, try bool) *waiter {
 	}
 	w.t, w.try, w.ordered = t, try, !try && strictlyOrdered(t.kind)
 	return w
+}
+
+// setDeadline records when ctx ends the wait of w.
+func (w *waiter) setDeadline(ctx context.Context) {
+	if at, ok := ctx.Deadline(); ok && !w.try {
+		w.deadline = driver.Now().Add(min(time.Until(at), forever))
+	}
 }
 
 // freeWaiter recycles w. It is in no queue any more, so nobody wakes it.
@@ -103,8 +115,10 @@ func (w *waiter) detachPendingLocked() *hold {
 type waitList struct{ head, tail *waiter }
 
 // firstQueued returns the first waiter in the state queued. At most maxInFlight waiters are ahead of it.
-func (l *waitList) firstQueued() *waiter {
-	w := l.head
+func (l *waitList) firstQueued() *waiter { return l.head.firstQueued() }
+
+// firstQueued returns the first waiter in the state queued from w on. w may be nil.
+func (w *waiter) firstQueued() *waiter {
 	for w != nil && w.state != queued {
 		w = w.next
 	}
