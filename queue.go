@@ -306,6 +306,9 @@ func (c *core) shareErrorLocked(list *waitList, w *waiter, err error) {
 func (c *core) setStateLocked(w *waiter, s waiterState) {
 	q := w.q
 	q.overload.onStateChange(w, s)
+	if w.state == sleeping && w.held != nil && q.outage == nil {
+		q.lastHeld = driver.Now() // it would have been notified of a release
+	}
 	if w.state == requesting {
 		q.inFlight--
 		q.permits -= w.t.permits

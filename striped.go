@@ -98,16 +98,13 @@ func (s *Striped) any(ctx context.Context, from int, try bool, fn func(context.C
 	if try {
 		return false, held
 	}
-	wait := ctx
-	if d := s.c.opts.Wait; d > 0 {
-		var cancel context.CancelFunc
-		wait, cancel = context.WithTimeout(ctx, d)
-		defer cancel()
-	}
+	wait, cancel := s.c.opts.limitWait(ctx)
+	defer cancel()
+	var sequence lockSequence
 	for _, i := range later {
-		l, err := s.Segment(i).Lock(wait)
+		l, err := sequence.lock(wait, s.Segment(i).self())
 		if err != nil {
-			return false, err
+			return false, sequence.blame(wait, err)
 		}
 		if found, err := visit(ctx, l, i, fn); found || err != nil {
 			return found, err

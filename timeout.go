@@ -55,6 +55,20 @@ func (c *core) withTimeout(ctx context.Context, d time.Duration) (context.Contex
 	return &mergedContext{c.sharedTimeoutLocked(d), ctx}, func() {}
 }
 
+// waitOnlyKey marks a context whose deadline is that of Options.Wait, and not the caller's.
+type waitOnlyKey struct{}
+
+// limitWait returns a context that ends with ctx or after o.Wait.
+func (o *Options) limitWait(ctx context.Context) (context.Context, context.CancelFunc) {
+	if o.Wait == 0 {
+		return ctx, func() {}
+	}
+	if at, ok := ctx.Deadline(); ok && time.Until(at) <= o.Wait {
+		return ctx, func() {}
+	}
+	return context.WithTimeout(context.WithValue(ctx, waitOnlyKey{}, true), o.Wait)
+}
+
 // mergedContext ends with one context and also has the values of another.
 type mergedContext struct {
 	context.Context

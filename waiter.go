@@ -65,6 +65,7 @@ func (c *core) newWaiter(t *target, try bool) *waiter {
 func (w *waiter) setDeadline(ctx context.Context) {
 	if at, ok := ctx.Deadline(); ok && !w.try {
 		w.deadline = driver.Now().Add(min(time.Until(at), forever))
+		w.waitOnly = ctx.Value(waitOnlyKey{}) != nil
 	}
 }
 
