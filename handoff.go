@@ -17,7 +17,11 @@ const (
 // of its time slice. A hold that may linger can exceed the slice.
 func (h *hold) mayHandOff(now driver.Instant) bool {
 	o := &h.client.opts
-	return h.handOffs > 0 && 2*h.deadline.Sub(now) > o.validity(h.TTL) && (now.Sub(h.start) < o.Slice || h.mayLinger())
+	return h.handOffs > 0 && h.hasHalfItsValidity(now) && (now.Sub(h.start) < o.Slice || h.mayLinger())
+}
+
+func (h *hold) hasHalfItsValidity(now driver.Instant) bool {
+	return 2*h.deadline.Sub(now) > h.client.opts.validity(h.TTL)
 }
 
 func (h *hold) mayLinger() bool { return h.client.opts.Linger > 0 && !h.wanted && !h.Kind.Shared() }

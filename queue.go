@@ -241,6 +241,7 @@ func (c *core) startRequestLocked(w *waiter) {
 		w.held = q.vacated.held
 		q.vacated = position{}
 	}
+	w.servesQueue = !w.try && !w.ordered && q.hasOtherLock(w)
 	w.span = q.span(w)
 	// Check before sending: the cleanup may finish while the request is in flight.
 	w.behindCleanup = w.try && c.cleanups.pendingBefore(w.t.name, w.since)
@@ -249,14 +250,18 @@ func (c *core) startRequestLocked(w *waiter) {
 	c.setStateLocked(w, requesting)
 }
 
+// hasOtherLock reports whether q.locks has another waiter than w.
+func (q *localQueue) hasOtherLock(w *waiter) bool {
+	return q.locks.head != nil && (q.locks.head != w || w.next != nil)
+}
+
 // span returns how many fencing tokens w reserves: more than one only if a hand-off may follow.
 func (q *localQueue) span(w *waiter) int {
 	o, k := &w.t.c.opts, w.t.kind
-	others := q.locks.head != nil && (q.locks.head != w || w.next != nil)
 	switch {
 	case o.NoKeepalive, o.MinHold > 0, k == driver.Read, k == driver.Once, strictlyOrdered(k):
 		return 1
-	case others, o.Linger > 0 && !k.Shared():
+	case q.hasOtherLock(w), o.Linger > 0 && !k.Shared():
 		return o.Span
 	}
 	return 1

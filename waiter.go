@@ -13,7 +13,7 @@ type waiterState uint8
 
 const (
 	queued     waiterState = iota // sleeps behind other local waiters
-	requesting                    // sends a request; only its own goroutine ends this state
+	requesting                    // sends a request; only the response ends this state
 	sleeping                      // sleeps until the next request is due; a hand-off may end that
 	finished                      // has its lease or its error, and is in no queue
 )
@@ -34,6 +34,7 @@ type waiter struct {
 	state      waiterState
 	round      int32          // q.round when it arrived or last sent a request
 	since      driver.Instant // when it arrived
+	abandoned  bool           // its caller has left while its request is in flight
 	passed     bool           // it was passed over in an overload
 	index      int            // in overload.passed
 	lease      *Lease
@@ -48,6 +49,7 @@ type waiter struct {
 	retryDeadline driver.Instant // when it stops retrying; 0 while the backend works
 	span          int            // how many fencing tokens to reserve
 	keepsPosition bool           // if the lock is held, its request stays in the backend's queue
+	servesQueue   bool           // other Lock calls wait for the response to its request
 	behindCleanup bool           // a cleanup of its name, older than itself, was pending when it sent the request
 	delay         time.Duration  // how long to sleep; 0: until it is woken
 }
@@ -69,8 +71,11 @@ func (w *waiter) setDeadline(ctx context.Context) {
 	}
 }
 
-// freeWaiter recycles w. It is in no queue any more, so nobody wakes it.
+// freeWaiter recycles w. It is in no queue any more, so nobody wakes it. An abandoned waiter is still in use.
 func (c *core) freeWaiter(w *waiter) {
+	if w.abandoned {
+		return
+	}
 	select {
 	case <-w.ch:
 	default:

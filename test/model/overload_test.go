@@ -139,6 +139,12 @@ func TestOverloadedLockKeepsServing(t *testing.T) {
 	requests := map[string]request{
 		"a deadline for the wait": withDeadline(finishWork),
 		"a deadline for the work": withDeadline(workFor(roundTrip)),
+		"cancelled without a deadline": func(k doer) error {
+			ctx, cancel := context.WithCancel(context.Background())
+			defer time.AfterFunc(time.Second, cancel).Stop()
+			defer cancel()
+			return k.Do(ctx, finishWork)
+		},
 	}
 	for name, lock := range hotLocks {
 		for how, request := range requests {

@@ -1,0 +1,105 @@
+package model_test
+
+import (
+	"context"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/pawl-lock/pawl"
+)
+
+// abandonRequest makes a Lock of k leave while its request is in flight and another Lock waits, and returns that one.
+// The response comes a second later.
+func (t *world) abandonRequest(wire *wire, k pawl.Locker, response fault) <-chan answer {
+	t.Helper()
+	wire.next("Try", fault{Never: true, Err: errCertain}, response)
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	first, second := t.lock(ctx, k), t.lock(t.Context(), k)
+	time.Sleep(100 * time.Millisecond) // the first has sent its request again
+	cancel()
+	wantIs(t, t.ended(first).err, context.Canceled)
+	return second
+}
+
+func TestGrantPassesToTheNextWaiter(t *testing.T) {
+	for name, c := range map[string]struct {
+		lock   func(*pawl.Client) pawl.Locker
+		grants int
+	}{
+		"mutex":      {func(c *pawl.Client) pawl.Locker { return c.Mutex("x") }, 1},
+		"write lock": {func(c *pawl.Client) pawl.Locker { return c.RWMutex("x") }, 1},
+		"read lock":  {func(c *pawl.Client) pawl.Locker { return c.RWMutex("x").RLocker() }, 1},
+		"semaphore":  {func(c *pawl.Client) pawl.Locker { return c.Semaphore("x", 1) }, 1},
+		"minimum hold": {func(c *pawl.Client) pawl.Locker {
+			return c.With(pawl.Options{MinHold: time.Minute}).Mutex("x")
+		}, 2},
+		"less than half of its validity": {func(c *pawl.Client) pawl.Locker {
+			return c.With(pawl.Options{TTL: time.Second}).Mutex("x")
+		}, 2},
+	} {
+		t.Run(name, func(t *testing.T) {
+			bubble(t, func(t *world) {
+				client, wire := t.process()
+				second := t.abandonRequest(wire, c.lock(client), fault{After: 500 * time.Millisecond})
+				time.Sleep(time.Second)
+				l := t.got(second)
+				want(t, "the lease's error", l.Err(), nil)
+				want(t, "grants", t.ledger.grants["x"], c.grants)
+				want(t, "Unlock", l.Unlock(), nil)
+			})
+		})
+	}
+}
+
+func TestRevokedGrantDoesNotPass(t *testing.T) {
+	bubble(t, func(t *world) {
+		client, wire := t.process()
+		second := t.abandonRequest(wire, client.Mutex("x"), fault{After: 500 * time.Millisecond})
+		t.store.Expire("x")
+		time.Sleep(time.Second)
+		l := t.got(second)
+		want(t, "the lease's error", l.Err(), nil)
+		l.Unlock()
+	})
+}
+
+func TestAbandonedRequestOnADeadConnection(t *testing.T) {
+	bubble(t, func(t *world) {
+		client, wire := t.process()
+		second := t.abandonRequest(wire, client.Mutex("x"), fault{Lost: true, Hang: true})
+		time.Sleep(time.Second)
+		t.got(second).Unlock()
+	})
+}
+
+func TestCloseDuringAnAbandonedRequest(t *testing.T) {
+	bubble(t, func(t *world) {
+		client, wire := t.process()
+		other, _ := t.process()
+		second := t.abandonRequest(wire, client.Mutex("x"), fault{After: 500 * time.Millisecond})
+		want(t, "Close", client.Close(), nil)
+		wantIs(t, t.ended(second).err, pawl.ErrClosed)
+		t.must(other.Mutex("x")).Unlock()
+	})
+}
+
+// The callers of a Once whose run took longer than they wait still learn its result.
+func TestOverloadedOnceReturnsItsResult(t *testing.T) {
+	bubble(t, func(t *world) {
+		client := t.distant(1)[0]
+		var run sync.Once
+		result := rush(5*time.Millisecond, func(int) error {
+			ctx, cancel := context.WithCancel(context.Background())
+			defer time.AfterFunc(time.Second, cancel).Stop()
+			defer cancel()
+			_, err := pawl.Once(ctx, client, "x", time.Hour, func(context.Context) (int, error) {
+				run.Do(func() { time.Sleep(1500 * time.Millisecond) })
+				return 1, nil
+			})
+			return err
+		})
+		t.wantServed(result, 190)
+	})
+}
