@@ -46,6 +46,8 @@ type store struct {
 	life            *task.Lifetime // of the probes
 }
 
+var _ records.TwoStepDeleter = (*store)(nil)
+
 func newStore(client *s3.Client, bucket, path string) *store {
 	path = cmp.Or(strings.Trim(path, "/"), defaultPath)
 	s := &store{client: client, bucket: bucket, dir: path + "/", life: task.NewLifetime(context.Background())}
@@ -98,6 +100,10 @@ func (s *store) Put(ctx context.Context, key string, old records.Object, data []
 	o, _, err := s.put(ctx, key+suffix, old.Version, data)
 	return o, err
 }
+
+// PrepareDelete implements records.TwoStepDeleter. versitygw, for one, checks the condition and then removes a file
+// without excluding writes. That window is too short for a probe to find.
+func (s *store) PrepareDelete(ctx context.Context) error { return s.deletes.require(ctx) }
 
 func (s *store) Delete(ctx context.Context, key string, old records.Object) error {
 	if err := s.deletes.require(ctx); err != nil {

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"math/rand/v2"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/pawl-lock/pawl/driver"
@@ -16,8 +17,9 @@ const (
 	// that never live for a whole Retention clean up too, without a listing for each of them.
 	earlySweepOdds = 16
 
-	// closeDelay is how long Close lets that sweep go on.
-	closeDelay = time.Second
+	// Close lets that sweep go on for closeDelay, and then waits for deleteDelay for the deletes that hold a name.
+	closeDelay  = 700 * time.Millisecond
+	deleteDelay = 300 * time.Millisecond
 
 	maxDeletes = 4 // in flight
 )
@@ -26,6 +28,8 @@ const (
 type cleanup struct {
 	periodic, early sync.Once
 	earlySweep      task.Group
+	closing         atomic.Bool   // no further name may be held for a delete
+	holding         task.Group    // the deletes that hold a name
 	running         chan struct{} // a semaphore: one sweep at a time
 
 	// abandoned has the records whose holds have expired by their timestamps, by key. It is guarded by running.
@@ -110,7 +114,7 @@ func (d *Driver) Sweep(ctx context.Context) (deleted int, err error) {
 		slots <- struct{}{}
 		wg.Go(func() {
 			defer func() { <-slots }()
-			err := RetryThrottled(ctx, func(ctx context.Context) error { return d.store.Delete(ctx, found.key, found.Object) })
+			err := d.delete(ctx, found)
 			mu.Lock()
 			defer mu.Unlock()
 			if err == nil {

@@ -65,6 +65,8 @@ func New(s Store, o Options) *Driver {
 func (d *Driver) Close() error {
 	if d.life.Err() == nil {
 		d.cleanup.earlySweep.Wait(closeDelay)
+		d.cleanup.closing.Store(true)
+		d.cleanup.holding.Wait(deleteDelay)
 	}
 	d.life.End()
 	d.life.Wait()

@@ -8,13 +8,15 @@ import (
 	"github.com/pawl-lock/pawl/internal/state"
 )
 
+func newNonce() string { return rand.Text()[:16] }
+
 // next returns the document that follows v's, for the state r.
 //
 // The hold with the ID renewed gets a new timer even if its end has not moved, because other processes may have seen
 // more of the old one pass. The waiter v.self gets a heartbeat that lasts for lifetime, if its old one is running out.
 // All other timers keep their nonce, so that writes by others do not prolong a dead holder's hold.
 func (v *view) next(name string, r *state.Record, renewed string, lifetime int64) document {
-	doc := document{Format: format, Name: url.PathEscape(name), Nonce: rand.Text()[:16], Seq: v.doc.Seq + 1,
+	doc := document{Format: format, Name: url.PathEscape(name), Nonce: newNonce(), Seq: v.doc.Seq + 1,
 		Written: max(v.lo, 0), Kind: r.Kind, Limit: r.Limit, Last: r.Last}
 	if v.doc.Seq == 0 {
 		doc.Seq = v.hi // above that of a deleted predecessor

@@ -1,16 +1,19 @@
 package records_test
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"fmt"
 	"iter"
 	"maps"
+	"math/rand/v2"
 	"slices"
 	"sync"
 	"time"
 
 	"github.com/pawl-lock/pawl/internal/records"
+	"github.com/pawl-lock/pawl/internal/task"
 )
 
 // memory is a backend whose versions are hashes of the contents, as ETags are.
@@ -69,6 +72,22 @@ type server struct {
 
 	// intercept, if not nil, handles each request: "get", "put", "delete", "list" or "watch". send applies it.
 	intercept func(ctx context.Context, verb string, send func() error) error
+}
+
+// distant returns a server whose reads take about a round trip, and whose writes two and a half.
+func distant(m *memory, roundTrip time.Duration) *server {
+	return &server{memory: m, intercept: func(ctx context.Context, verb string, send func() error) error {
+		half := roundTrip*3/8 + rand.N(roundTrip/4)
+		if verb == "put" {
+			half = half * 5 / 2
+		}
+		if !task.Sleep(ctx, half) {
+			return ctx.Err()
+		}
+		err := send()
+		task.Sleep(ctx, half)
+		return cmp.Or(ctx.Err(), err)
+	}}
 }
 
 func (s *server) now() time.Time {

@@ -89,7 +89,7 @@ func (p *place) Try(ctx context.Context, span int) (driver.Grant, error) {
 	}
 	var g driver.Grant
 	req := &request{timeout: p.r.TTL, id: p.r.ID, lifetime: p.lifetime().Microseconds(), writeOnSuccess: !p.r.Wait,
-		prepare: p.prepare}
+		acquires: true, prepare: p.prepare}
 	req.apply = func(v *view, r *state.Record) error {
 		if f := foreignHolder(r); f != nil {
 			by := describe(v, f, p.r.Name)

@@ -32,6 +32,7 @@ type request struct {
 	// apply changes the record. It runs again after each conflict, and its last error is the request's.
 	apply func(*view, *state.Record) error
 
+	acquires       bool // it is a Try
 	readOnly       bool
 	writeOnSuccess bool // nothing is written if apply fails
 
@@ -80,6 +81,10 @@ func (d *Driver) do(ctx context.Context, name string, req *request) error {
 		}
 		if last != nil && s.doc.Nonce == last.doc.Nonce && last.view.Version != "" {
 			return req.finish(e, s, last.result) // A proxy repeated the write, and reported the second copy's conflict.
+		}
+		if req.acquires && d.view(s, "").isBeingDeleted() {
+			task.Sleep(ctx, task.Jitter(deletePoll))
+			continue
 		}
 		c, err := d.plan(e, s, req)
 		switch {

@@ -14,7 +14,7 @@ import (
 	"github.com/pawl-lock/pawl/internal/records"
 )
 
-func open(t *testing.T, s *server, o records.Options) (*pawl.Client, *records.Driver) {
+func open(t *testing.T, s records.Store, o records.Options) (*pawl.Client, *records.Driver) {
 	o.Logger = slog.New(slog.DiscardHandler)
 	d := records.New(s, o)
 	c := pawl.New(d)

@@ -50,6 +50,13 @@ type Watcher interface {
 	Watch(ctx context.Context, key string, observe func(Object)) error
 }
 
+// TwoStepDeleter is an optional interface of a Store whose Delete may check its condition and remove the record in two
+// steps, and so remove a version that was written in between. The driver holds a name while it deletes its record.
+type TwoStepDeleter interface {
+	// PrepareDelete returns an error if no Delete can succeed, as Delete would. It changes no record.
+	PrepareDelete(ctx context.Context) error
+}
+
 // ErrConflict means that the record is not the version that a write or a delete was based on.
 var ErrConflict = errors.New("the record has changed")
 

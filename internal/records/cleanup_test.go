@@ -1,0 +1,106 @@
+package records_test
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"log/slog"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/pawl-lock/pawl"
+	"github.com/pawl-lock/pawl/internal/records"
+)
+
+// twoStepServer checks the condition of a delete, calls between, and then removes whatever version is there.
+type twoStepServer struct {
+	*server
+	between func() error
+}
+
+func (twoStepServer) PrepareDelete(context.Context) error { return nil }
+
+func (s twoStepServer) Delete(ctx context.Context, key string, old records.Object) error {
+	if o, err := s.Get(ctx, key); err != nil || o.Version != old.Version {
+		return cmp.Or(err, records.ErrConflict)
+	}
+	if err := s.between(); err != nil {
+		return err
+	}
+	s.set(key, nil)
+	return nil
+}
+
+// sweepUnused uses the name x, and sweeps it an hour later on a twoStepServer.
+func sweepUnused(t *testing.T, c *pawl.Client, m *memory, between func() error) (deleted int, err error) {
+	must(c.Mutex("x").Lock(t.Context())).Unlock()
+	time.Sleep(time.Hour)
+	d := records.New(twoStepServer{ahead(m, 0), between}, records.Options{Retention: -1, Logger: slog.New(slog.DiscardHandler)})
+	defer d.Close()
+	return d.Sweep(t.Context())
+}
+
+func TestSweepSparesALockThatIsAcquiredDuringTheDelete(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m, ctx := newMemory(), t.Context()
+		c, _ := open(t, ahead(m, 0), records.Options{Retention: -1})
+		acquired := make(chan *pawl.Lease, 1)
+		deleted, err := sweepUnused(t, c, m, func() error {
+			go func() {
+				l, err := c.Semaphore("x", 1).TryLock(ctx)
+				if err != nil {
+					t.Errorf("a TryLock of another kind during the delete: %v", err)
+				}
+				acquired <- l
+			}()
+			time.Sleep(100 * time.Millisecond)
+			return nil
+		})
+		if deleted != 1 || err != nil {
+			t.Errorf("Sweep: %d, %v", deleted, err)
+		}
+		l := <-acquired
+		defer l.Unlock()
+		other, _ := open(t, ahead(m, 0), records.Options{Retention: -1})
+		if second, err := other.Semaphore("x", 1).TryLock(ctx); err == nil {
+			second.Unlock()
+			t.Error("VIOLATION: two holders after a sweep")
+		}
+	})
+}
+
+func TestFailedDeleteLeavesTheNameUsable(t *testing.T) {
+	for failure, blocked := range map[error]time.Duration{records.ErrConflict: 0, errors.New("no response"): 20 * time.Second} {
+		synctest.Test(t, func(t *testing.T) {
+			m := newMemory()
+			c, _ := open(t, ahead(m, 0), records.Options{Retention: -1})
+			sweepUnused(t, c, m, func() error { return failure })
+			time.Sleep(blocked)
+			began := time.Now()
+			next, _ := open(t, ahead(m, 0), records.Options{Retention: -1})
+			must(next.Election("x").Campaign(t.Context(), "")).Unlock()
+			if took := time.Since(began); took > 0 {
+				t.Errorf("%v after %q, a campaign took %v", blocked, failure, took)
+			}
+		})
+	}
+}
+
+func TestCloseFinishesADelete(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m := newMemory()
+		c, _ := open(t, ahead(m, 0), records.Options{Retention: -1})
+		must(c.Mutex("x").Lock(t.Context())).Unlock()
+		time.Sleep(time.Hour)
+		_, d := open(t, twoStepServer{distant(m, 40*time.Millisecond), func() error { return nil }}, records.Options{Retention: -1})
+		go d.Sweep(t.Context())
+		for unused := string(m.get("x")); string(m.get("x")) == unused; {
+			time.Sleep(time.Millisecond)
+		}
+		d.Close()
+		if left := m.get("x"); left != nil {
+			t.Errorf("Close has left %s", left)
+		}
+	})
+}
