@@ -18,13 +18,19 @@ const (
 	maxThrottles = 5  // retries of one read or delete of a listing
 )
 
-// anyHold lets timestamps end every hold, for a view that decides nothing.
-func anyHold(*storedHold) bool { return true }
+// pawlHold lets timestamps end every hold but a foreign one, for a view that decides nothing. A candidate that observes a
+// foreign hold leaves no trace in the record, so that hold is shown until it has been observed to expire.
+func pawlHold(h *storedHold) bool { return h.Token != 0 }
+
+// forDisplay makes v show the holds that have not expired, and those that a waiter still observes.
+func (v *view) forDisplay() {
+	v.useTimestamps = pawlHold
+	v.showsObserved = true
+}
 
 // Inspect implements [driver.Inspector].
 func (d *Driver) Inspect(ctx context.Context, name string) (out driver.Record, err error) {
-	err = d.do(ctx, name, &request{timeout: defaultTimeout, readOnly: true,
-		prepare: func(v *view) { v.useTimestamps = anyHold },
+	err = d.do(ctx, name, &request{timeout: defaultTimeout, readOnly: true, prepare: (*view).forDisplay,
 		apply: func(v *view, r *state.Record) error {
 			out = describeAll(v, r, name)
 			return nil
@@ -65,7 +71,10 @@ func (d *Driver) List(ctx context.Context, prefix string) iter.Seq2[driver.Recor
 			}
 			d.mu.Unlock()
 			v := d.view(newSnapshot(found.Object, found.doc, previous), "")
-			v.lo, v.trusted, v.useTimestamps = found.Now.UnixMicro(), v.trusted || !v.known && v.skew >= 0, anyHold
+			v.lo = found.Now.UnixMicro()
+			v.hi = v.lo + second
+			v.trusted = v.trusted || !v.known && v.skew >= 0
+			v.forDisplay()
 			out := describeAll(v, v.record(), strings.TrimPrefix(found.doc.name(), d.opts.Prefix))
 			if (len(out.Holds) > 0 || out.Waiters > 0) && !yield(out, nil) {
 				return

@@ -96,7 +96,7 @@ func (p *place) Try(ctx context.Context, span int) (driver.Grant, error) {
 			return p.withPoll(v, r, &driver.HeldError{By: by, Remaining: by.Remaining, Ahead: -1})
 		}
 		p.replaceOldTokens(v, r)
-		h, err := r.Try(v.step(), p.r, span, p.grace())
+		h, err := p.try(v, r, span)
 		if held, ok := errors.AsType[*driver.HeldError](err); ok {
 			return p.withPoll(v, r, held)
 		}

@@ -110,6 +110,8 @@ type view struct {
 
 	// useTimestamps reports whether the backend's clock may end a hold that has a holder. nil: it ends none.
 	useTimestamps func(*storedHold) bool
+	// showsObserved keeps a hold for as long as a waiter in the queue may still wait for its expiry.
+	showsObserved bool
 }
 
 // end returns when a timer ends by observation or by the backend's timestamps, whichever is first.
@@ -128,13 +130,23 @@ func (v *view) holdEnd(h *storedHold) int64 {
 	return v.observedEnd(holdTimer, h.ID, h.Timer)
 }
 
+// writersEnd returns the earliest time at which the process that wrote this version observes the end of a timer. That
+// is later than the timestamps say if it began to observe late.
+func (v *view) writersEnd(t timer) int64 {
+	return v.now + t.Remaining - max(v.hi-v.doc.Written, 0)
+}
+
 // record returns the state of the name now. It replays the expiries that nobody has written down, so a queue of dead
 // waiters does not delay a request that comes late enough.
 func (v *view) record() *state.Record {
 	r := &state.Record{Kind: v.doc.Kind, Limit: v.doc.Limit, Last: v.doc.Last}
 	for i := range v.doc.Holds {
 		h := &v.doc.Holds[i]
-		r.Holds = append(r.Holds, h.state(v.holdEnd(h)))
+		end := v.holdEnd(h)
+		if v.showsObserved && len(v.doc.Queue) > 0 {
+			end = max(end, v.writersEnd(h.Timer))
+		}
+		r.Holds = append(r.Holds, h.state(end))
 	}
 	for _, q := range v.doc.Queue {
 		if q.ID != v.self && v.end(heartbeatTimer, q.ID, q.Heartbeat) <= v.now {

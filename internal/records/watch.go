@@ -108,10 +108,10 @@ func (d *Driver) onEvent(ctx context.Context, e *entry, o Object) {
 // without a watch can embed the Driver.
 func Subscribe(ctx context.Context, d *Driver, name string) (<-chan struct{}, error) {
 	changes := make(chan struct{}, 1)
-	l := &listener{role: subscribing, id: "subscriber/" + rand.Text(), useTimestamps: anyHold,
+	l := &listener{role: subscribing, id: "subscriber/" + rand.Text(), useTimestamps: pawlHold,
 		notifier: task.Notifier{Notify: func(driver.Signal) { task.Wake(changes) }}}
 	err := d.do(ctx, name, &request{timeout: defaultTimeout, readOnly: true,
-		prepare: func(v *view) { v.useTimestamps = anyHold },
+		prepare: func(v *view) { v.useTimestamps = pawlHold },
 		apply: func(_ *view, r *state.Record) error {
 			l.seen = fingerprint(r)
 			return nil
