@@ -32,8 +32,9 @@ type Options struct {
 	// Prefix is put before every name. If the result is a lowercase DNS name of at most 200 bytes, it is the Lease's name.
 	Prefix string
 
-	// Skew is how far the clocks of the API servers may differ. Default: 5 s. If it is negative, their timestamps are
-	// not used: only a process that waits for a whole TTL gets a dead holder's lock, and no Lease is cleaned up.
+	// Skew is how far the clocks of the API servers may differ. Default: 5 s. If it is negative, no decision relies on
+	// their timestamps: only a process that waits for a whole TTL gets a dead holder's lock, no Lease is cleaned up, and
+	// a minimum hold or the window of a Once ends only when this machine's clock agrees.
 	Skew time.Duration
 
 	// Retention is how long an unused Lease stays at least. It must exceed the time for which a request can be in

@@ -21,8 +21,9 @@ type Options struct {
 	Prefix string
 
 	// Skew is how far the clocks of the servers, and of proxies that set the Date header, may differ. The default is
-	// 5 s. If it is negative, no decision uses their timestamps: only a process that observes a dead holder for a whole
-	// TTL gets its lock, and nothing is cleaned up.
+	// 5 s. If it is negative, no decision relies on their timestamps: only a process that observes a dead holder for a
+	// whole TTL gets its lock, nothing is cleaned up, and a minimum hold or the window of a Once ends only when this
+	// machine's clock agrees.
 	Skew time.Duration
 
 	// Poll is how often a waiter reads the lock. The default is 1 s.

@@ -37,13 +37,16 @@ type clock struct {
 	mu            sync.Mutex
 	latest        reading
 	distrustUntil int64
+	largestGap    int64 // of the contradictions since timestamps were last switched off
 }
 
 // backendTime is what is known about the backend's clock at one instant.
 type backendTime struct {
 	now     int64 // local
 	lo, hi  int64 // the backend's
+	wall    int64 // this machine's, since 1970
 	age     int64 // of the reading
+	gap     int64 // how far the backend's clocks were seen to differ, if that is why they are not trusted
 	known   bool  // there is a reading
 	trusted bool  // timestamps may decide that something has expired
 }
@@ -51,10 +54,13 @@ type backendTime struct {
 func (c *clock) read() backendTime {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	t := backendTime{now: localNow(), known: c.latest != reading{}}
+	t := backendTime{now: localNow(), wall: time.Now().UnixMicro(), known: c.latest != reading{}}
 	t.lo, t.hi = c.latest.bounds(t.now)
 	t.age = t.now - c.latest.received
 	t.trusted = t.known && c.skew >= 0 && (c.distrustUntil == 0 || t.now >= c.distrustUntil)
+	if !t.trusted {
+		t.gap = c.largestGap
+	}
 	return t
 }
 
@@ -83,6 +89,9 @@ func (c *clock) check(gap int64) {
 	now := localNow()
 	first := c.distrustUntil == 0 || now >= c.distrustUntil
 	c.distrustUntil = now + distrustPeriod.Microseconds()
+	if first || gap > c.largestGap {
+		c.largestGap = gap
+	}
 	c.mu.Unlock()
 	if first {
 		c.contradicted(duration(gap))

@@ -42,8 +42,8 @@ func (v *view) next(name string, r *state.Record, renewed string, lifetime int64
 		default:
 			stored.Timer = start(h.Until)
 		}
-		if stored.Timer.Nonce == doc.Nonce && !v.trusted && !h.IsKept() {
-			stored.Timer.Expires = 0 // Other processes must not use timestamps against this holder either.
+		if stored.Timer.Nonce == doc.Nonce && !v.trusted {
+			stored.Timer.Expires = v.distrustedExpiry(&stored)
 		}
 		doc.Holds = append(doc.Holds, stored)
 	}
@@ -68,6 +68,18 @@ func (v *view) next(name string, r *state.Record, renewed string, lifetime int64
 		doc.Queue = append(doc.Queue, q)
 	}
 	return doc
+}
+
+// distrustedExpiry returns the timer.Expires of a hold that is written while timestamps are switched off.
+func (v *view) distrustedExpiry(h *storedHold) int64 {
+	switch {
+	case h.isKept(): // See view.keptEnd.
+		return max(v.hi, v.wall) + h.Timer.Remaining
+	case v.skew < 0:
+		return 0 // Other processes must not use timestamps against this holder either.
+	}
+	// No clock that this process has seen ends the hold early, and a dead holder does not block short waits forever.
+	return min(h.Timer.Expires+v.gap+distrustPeriod.Microseconds(), state.LargestToken)
 }
 
 // summary returns what other kinds of clients are to see once doc replaces v's document, or nil to leave that as it is.

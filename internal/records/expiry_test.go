@@ -136,6 +136,63 @@ func TestLiveHoldOfAnotherKindIsAMismatch(t *testing.T) {
 	}
 }
 
+// Short-lived processes cannot observe the end of a minimum hold or of a result.
+func TestMinimumHoldAndResultEndWithoutTimestamps(t *testing.T) {
+	const window = 10 * time.Minute
+	for name, run := range map[string]func(*pawl.Client, context.Context) (ran bool){
+		"minimum hold": func(c *pawl.Client, ctx context.Context) bool {
+			return c.With(pawl.Options{MinHold: window}).Mutex("x").TryDo(ctx, func(context.Context) error { return nil }) == nil
+		},
+		"result": func(c *pawl.Client, ctx context.Context) (ran bool) {
+			return must(pawl.Once(ctx, c, "x", window, func(context.Context) (bool, error) {
+				ran = true
+				return true, nil
+			})) && ran
+		},
+	} {
+		for _, writerAhead := range []time.Duration{0, -time.Hour} {
+			synctest.Test(t, func(t *testing.T) {
+				m := newMemory()
+				runs := func(by time.Duration) bool {
+					return run(process(t, ahead(m, by), records.Options{Skew: -1}), t.Context())
+				}
+				if !runs(writerAhead) {
+					t.Fatalf("%s: the first run was refused", name)
+				}
+				time.Sleep(window - time.Second)
+				if runs(0) || runs(24*time.Hour) {
+					t.Errorf("VIOLATION: the %s ended early", name)
+				}
+				time.Sleep(10 * time.Second)
+				if !runs(0) {
+					t.Errorf("the %s has not ended", name)
+				}
+			})
+		}
+	}
+}
+
+func TestHoldOfAProcessThatSawClocksDisagreeExpires(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const gap = 3 * time.Hour
+		m, ctx := newMemory(), t.Context()
+		s := ahead(m, gap)
+		d := newDriver(t, s)
+		must(d.Inspect(ctx, "x"))
+		s.ahead = nil
+		abandon(t, d, driver.Exclusive, "dead:1", time.Minute)
+		if _, err := process(t, ahead(m, gap), records.Options{}).Mutex("x").TryLock(ctx); err == nil {
+			t.Fatal("VIOLATION: the clock that the holder distrusts ended its hold")
+		}
+		time.Sleep(gap + time.Hour + 2*time.Minute)
+		l, err := process(t, s, records.Options{}).Mutex("x").TryLock(ctx)
+		if err != nil {
+			t.Fatal(err)
+		}
+		l.Unlock()
+	})
+}
+
 // foreignServer has a lock that another kind of client acquired and did not renew.
 type foreignServer struct {
 	*server

@@ -24,8 +24,9 @@ type Options struct {
 	// Prefix is put before every name. A Store with a key prefix of its own does not need it.
 	Prefix string
 
-	// Skew is how far the clocks of the backend's servers may differ. If it is negative, no decision uses their
-	// timestamps: only a process that observes a dead holder for a whole TTL gets its lock, and nothing is cleaned up.
+	// Skew is how far the clocks of the backend's servers may differ. If it is negative, no decision relies on
+	// their timestamps: only a process that observes a dead holder for a whole TTL gets its lock, nothing is cleaned up,
+	// and a minimum hold or a result ends only when this machine's clock agrees.
 	Skew time.Duration
 
 	// Poll is how often a waiter reads a record that it cannot watch.

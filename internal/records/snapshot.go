@@ -124,10 +124,24 @@ func (v *view) end(role timerRole, id string, t timer) int64 {
 }
 
 func (v *view) holdEnd(h *storedHold) int64 {
-	if h.isKept() && h.Kind != driver.Leader || v.useTimestamps != nil && v.useTimestamps(h) {
+	switch {
+	case h.isKept() && h.Kind != driver.Leader:
+		return v.keptEnd(h)
+	case v.useTimestamps != nil && v.useTimestamps(h):
 		return v.end(holdTimer, h.ID, h.Timer)
 	}
 	return v.observedEnd(holdTimer, h.ID, h.Timer)
+}
+
+// keptEnd returns when a minimum hold or a result ends. Short-lived processes never observe that, so it also ends while
+// timestamps are switched off: when both the backend's clock and this machine's have passed its expiry.
+func (v *view) keptEnd(h *storedHold) int64 {
+	if v.trusted || h.Timer.Expires == 0 {
+		return v.end(holdTimer, h.ID, h.Timer)
+	}
+	e := v.expiries[timerKey{holdTimer, h.ID, h.Timer.Nonce}]
+	byBothClocks := v.now + h.Timer.Expires + max(v.skew, DefaultSkew.Microseconds()) - min(v.lo, v.wall)
+	return min(e.observed, max(e.earliest, byBothClocks))
 }
 
 // writersEnd returns the earliest time at which the process that wrote this version observes the end of a timer. That
