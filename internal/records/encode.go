@@ -52,6 +52,7 @@ func (v *view) next(name string, r *state.Record, renewed string, lifetime int64
 	for _, q := range v.doc.Queue {
 		queued[q.ID] = q
 	}
+	called := v.rollCall(r, lifetime)
 	for _, w := range r.Queue {
 		old, q := queued[w.ID], queuedEntry{Kind: w.Kind, ID: w.ID, Permits: w.Permits, Grace: w.Grace}
 		switch {
@@ -64,6 +65,8 @@ func (v *view) next(name string, r *state.Record, renewed string, lifetime int64
 		q.Heartbeat = carry(heartbeatTimer, w.ID, old.Heartbeat)
 		if old.ID == "" || w.ID == v.self && q.Heartbeat.Remaining < lifetime*2/3 {
 			q.Heartbeat = start(v.now + lifetime)
+		} else if remaining, ok := called[w.ID]; ok {
+			q.Heartbeat = start(v.now + remaining)
 		}
 		doc.Queue = append(doc.Queue, q)
 	}

@@ -179,7 +179,9 @@ func (d *Driver) reviewLocked(e *entry, l *listener, due bool, out *notification
 		}
 	case waiting:
 		r := v.record()
-		if next = v.nextChange(r); mayAcquire(r, l.id, v.now) && (due || l.version != v.Version) {
+		next = v.nextChange(r)
+		shouldTry := mayAcquire(r, l.id, v.now) || v.mustRespond() || v.rollCallTime(r) <= v.now
+		if shouldTry && (due || l.version != v.Version) {
 			l.version = v.Version
 			out.add(l, driver.Changed)
 		}

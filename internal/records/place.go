@@ -16,6 +16,9 @@ import (
 // heartbeats.
 const minLifetime, maxLifetime = 10 * time.Second, 150 * time.Second
 
+// maxOrderedGrace is the longest grace period of a fair waiter or a candidate, apart from the time for its polls.
+const maxOrderedGrace = 3 * time.Second
+
 // place is one request for a hold.
 type place struct {
 	d *Driver
@@ -40,8 +43,8 @@ func (d *Driver) Enter(_ context.Context, r driver.Request) (driver.Place, error
 // grace returns how long the name is reserved for the waiter once it can be granted.
 func (p *place) grace() time.Duration {
 	grace := time.Second
-	if p.r.Kind == driver.Fair || p.r.Kind == driver.Leader {
-		grace = max(grace, min(p.r.TTL, 3*time.Second))
+	if keepsOrder(p.r.Kind) {
+		grace = max(grace, min(p.r.TTL, maxOrderedGrace))
 	}
 	if p.d.watcher == nil {
 		grace += 2 * p.d.opts.Poll

@@ -2,6 +2,7 @@ package records
 
 import (
 	"math"
+	"slices"
 	"time"
 
 	"github.com/pawl-lock/pawl/driver"
@@ -162,23 +163,48 @@ func (v *view) record() *state.Record {
 		}
 		r.Holds = append(r.Holds, h.state(end))
 	}
+	dead := map[string]int64{} // when their heartbeats ended
+	lastReserved := int64(math.MinInt64)
 	for _, q := range v.doc.Queue {
-		if q.ID != v.self && v.end(heartbeatTimer, q.ID, q.Heartbeat) <= v.now {
-			continue
-		}
 		w := state.Waiter{ID: q.ID, Kind: q.Kind, Permits: q.Permits, Grace: q.Grace}
 		if q.Reserved.Nonce != "" {
 			w.At = min(v.end(graceTimer, q.ID, q.Reserved)-q.Grace, v.now)
+			lastReserved = max(lastReserved, w.At)
 		}
 		r.Queue = append(r.Queue, w)
+		if end := v.end(heartbeatTimer, q.ID, q.Heartbeat); q.ID != v.self && end <= v.now {
+			dead[q.ID] = end
+		}
 	}
-	for t := nextExpiry(r, math.MinInt64); t <= v.now; t = nextExpiry(r, t) {
+	for id, end := range dead {
+		dead[id] = max(end, lastReserved) // An earlier time would move a stored grace period back.
+	}
+	replay(r, dead, v.now)
+	return r
+}
+
+// replay applies the expiries until now in their order, so that each grace period begins when it would have with a write
+// after each of them. dead has the times at which waiters are removed.
+func replay(r *state.Record, dead map[string]int64, now int64) {
+	next := func(after int64) int64 {
+		first := nextExpiry(r, after)
+		for _, end := range dead {
+			if end > after {
+				first = min(first, end)
+			}
+		}
+		return first
+	}
+	for t := next(math.MinInt64); t <= now; t = next(t) {
 		r.Purge(t)
+		r.Queue = slices.DeleteFunc(r.Queue, func(w state.Waiter) bool {
+			end, isDead := dead[w.ID]
+			return isDead && end <= t
+		})
 		r.RemoveLateWaiters(t)
 		r.Advance(t)
 	}
-	r.Advance(v.now)
-	return r
+	r.Advance(now)
 }
 
 // nextExpiry returns when the first hold or grace period ends after t, or never.
@@ -197,9 +223,12 @@ func nextExpiry(r *state.Record, t int64) int64 {
 	return first
 }
 
-// nextChange returns when r, which is v.record(), changes without a write, or never.
+// nextChange returns when r, which is v.record(), changes without a write or a roll call is due, or never.
 func (v *view) nextChange(r *state.Record) int64 {
 	first := nextExpiry(r, v.now)
+	if at := v.rollCallTime(r); at > v.now {
+		first = min(first, at)
+	}
 	for _, q := range v.doc.Queue {
 		if end := v.end(heartbeatTimer, q.ID, q.Heartbeat); q.ID != v.self && end > v.now {
 			first = min(first, end)

@@ -1,0 +1,57 @@
+package records_test
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/records"
+)
+
+// Each queue has dead (-) and live (+) candidates. A run of dead ones delays the election by one wait, however long it
+// is, and the live ones lead in the order of their arrival.
+func TestDeadCandidatesDelayAnElectionOnce(t *testing.T) {
+	eachStore(t, func(t *testing.T, watch bool) {
+		wait := 10 * time.Second // It includes the poll that finds the release.
+		if watch {
+			wait = 4500 * time.Millisecond
+		}
+		for _, queue := range []string{"--------+", strings.Repeat("-", 40) + "++++++", "---+----++-+---+"} {
+			synctest.Test(t, func(t *testing.T) {
+				s, ctx := storeOf(distant(newMemory(), 5*time.Millisecond), watch), t.Context()
+				leader := must(campaign(process(t, s, records.Options{}), ctx))
+				led := make(chan int)
+				for i, c := range queue {
+					if c == '-' {
+						abandon(t, newDriver(t, s), driver.Leader, fmt.Sprint("dead", i, ":1"), 30*time.Second)
+						continue
+					}
+					go func() {
+						defer must(campaign(process(t, s, records.Options{}), ctx)).Unlock()
+						led <- i
+						time.Sleep(10 * time.Second)
+					}()
+					time.Sleep(100 * time.Millisecond)
+				}
+				leader.Unlock()
+				for i, c := range queue {
+					if c == '-' {
+						continue
+					}
+					began := time.Now()
+					if got := <-led; got != i {
+						t.Errorf("%s: candidate %d leads in place of %d", queue, got, i)
+					}
+					if took := time.Since(began); took > wait {
+						t.Errorf("%s: candidate %d waited for %v", queue, i, took)
+					}
+					time.Sleep(10 * time.Second)
+				}
+				time.Sleep(time.Second)
+			})
+		}
+	})
+}
