@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"time"
 
 	"github.com/pawl-lock/pawl/driver"
@@ -19,6 +20,9 @@ const minLifetime, maxLifetime = 10 * time.Second, 150 * time.Second
 // maxOrderedGrace is the longest grace period of a fair waiter or a candidate, apart from the time for its polls.
 const maxOrderedGrace = 3 * time.Second
 
+// maxDenial is how long a waiter retries while the backend denies it, at most.
+const maxDenial = 15 * time.Second
+
 // place is one request for a hold.
 type place struct {
 	d *Driver
@@ -29,6 +33,8 @@ type place struct {
 	stored   bool     // the record may contain its waiter or its hold
 	unknown  []string // see request.unknown
 	left     bool
+
+	deniedSince driver.Instant // when the backend began to deny its requests; 0: the last one was not denied
 }
 
 // Enter implements [driver.Driver]. It sends no request.
@@ -124,10 +130,25 @@ func (p *place) Try(ctx context.Context, span int) (driver.Grant, error) {
 	}
 	err := p.d.do(ctx, p.r.Name, req)
 	p.unknown = append(p.unknown, req.unknown...)
+	err = p.tolerateDenial(err)
 	if err != nil {
 		return driver.Grant{}, err
 	}
 	return g, nil
+}
+
+// tolerateDenial returns the error of a Try, with a recent denial of a waiter turned into a failure that is retried. The
+// waiter was admitted before, so its role or its credentials are probably being replaced.
+func (p *place) tolerateDenial(err error) error {
+	if !p.stored || !errors.Is(err, driver.ErrDenied) {
+		p.deniedSince = 0
+		return err
+	}
+	p.deniedSince = cmp.Or(p.deniedSince, driver.Now())
+	if driver.Now().Sub(p.deniedSince) >= min(p.r.TTL/2, maxDenial) {
+		return err
+	}
+	return fmt.Errorf("%v (%w)", err, driver.ErrNotDone)
 }
 
 // replaceOldTokens gives new tokens to the hold of an earlier attempt, if that was long ago. The attempt may have created
