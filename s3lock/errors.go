@@ -57,7 +57,8 @@ func (s *store) translate(ctx context.Context, op operation, x *exchange, err er
 
 	case x.status == http.StatusTooManyRequests:
 		return &records.ThrottledError{RetryAfter: x.retryAfter(), Err: fail(driver.ErrNotDone, "too many requests")}
-	case x.status == http.StatusServiceUnavailable && op.writes: // It may come from a proxy that gave up waiting.
+	case op.writes && (x.status == http.StatusServiceUnavailable || x.status == http.StatusInternalServerError):
+		// S3 asks for a retry with backoff. The write may be applied: a 503 may come from a proxy that gave up waiting.
 		return &records.ThrottledError{RetryAfter: x.retryAfter(), Unknown: true, Err: errors.New("s3lock: " + response)}
 	case x.status == http.StatusServiceUnavailable:
 		return &records.ThrottledError{RetryAfter: x.retryAfter(), Err: fail(driver.ErrNotDone, "the server is busy")}

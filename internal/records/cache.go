@@ -16,6 +16,7 @@ type entry struct {
 
 	// Guarded by busy.
 	throttled *ThrottledError
+	throttles int // in quick succession
 	notBefore int64
 
 	// Guarded by Driver.mu.

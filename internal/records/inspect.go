@@ -158,7 +158,7 @@ func RetryThrottled(ctx context.Context, f func(context.Context) error) error {
 		err := f(limited)
 		cancel()
 		t, ok := errors.AsType[*ThrottledError](err)
-		if !ok || retries == maxThrottles || !task.Sleep(ctx, t.pause()) {
+		if !ok || retries == maxThrottles || !task.Sleep(ctx, t.pause(retries)) {
 			return err
 		}
 	}

@@ -13,13 +13,8 @@ import (
 	"github.com/pawl-lock/pawl/internal/task"
 )
 
-const (
-	// maxReadingAge is the age of a clock reading from which a write is preceded by a read, to get a new one.
-	maxReadingAge = 60 * second
-
-	// throttleBackoff is the mean pause after a ThrottledError without RetryAfter.
-	throttleBackoff = 500 * time.Millisecond
-)
+// maxReadingAge is the age of a clock reading from which a write is preceded by a read, to get a new one.
+const maxReadingAge = 60 * second
 
 // request is one atomic change of a record, or one read.
 type request struct {
@@ -249,34 +244,6 @@ func (d *Driver) write(ctx context.Context, e *entry, c *change, began int64) (*
 	d.install(e, before, s, true)
 	d.scheduleCleanup(creates)
 	return s, nil
-}
-
-// noteThrottle reports whether err asks for a pause, and starts that pause.
-func (e *entry) noteThrottle(err error) bool {
-	t, ok := errors.AsType[*ThrottledError](err)
-	if ok {
-		e.throttled, e.notBefore = t, localNow()+t.pause().Microseconds()
-	}
-	return ok
-}
-
-// pause returns how long to wait. It is never shorter than the backend asked for, up to a minute.
-func (t *ThrottledError) pause() time.Duration {
-	if t.RetryAfter <= 0 {
-		return task.Jitter(throttleBackoff)
-	}
-	return min(t.RetryAfter, time.Minute) + task.Jitter(throttleBackoff/10)
-}
-
-// awaitThrottle returns nil when a request for e may be sent. It fails at once if ctx would end before that.
-func (d *Driver) awaitThrottle(ctx context.Context, e *entry) error {
-	if wait := duration(e.notBefore - localNow()); e.throttled != nil && wait > 0 {
-		if deadline, ok := ctx.Deadline(); ok && time.Until(deadline) <= wait {
-			return e.throttled
-		}
-		task.Sleep(ctx, wait)
-	}
-	return ctx.Err()
 }
 
 // notApplied returns the error of a request that failed before any write could be applied.

@@ -49,7 +49,7 @@ func (d *Driver) watch(ctx context.Context, e *entry) {
 		}
 		pause := task.Jitter(backoff)
 		if t, ok := errors.AsType[*ThrottledError](err); ok {
-			pause = max(pause, t.pause())
+			pause = max(pause, t.pause(maxThrottles))
 		} else if errors.Is(err, driver.ErrDenied) {
 			pause = time.Minute
 			d.warnOnce("watching is not permitted, so waiters poll and holders learn of a force-release late", err)
