@@ -55,6 +55,8 @@ func (h *storedHold) state(until int64) state.Hold {
 // isKept reports whether h is a minimum hold or the result of a Once.
 func (h *storedHold) isKept() bool { return (&state.Hold{ID: h.ID}).IsKept() }
 
+func (h *storedHold) isPawlLeader() bool { return h.Kind == driver.Leader && h.Token != 0 }
+
 type queuedEntry struct {
 	Kind      driver.Kind `json:"kind"`
 	ID        string      `json:"id"`

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"iter"
+	"math"
 	"slices"
 	"strings"
 	"time"
@@ -22,10 +23,22 @@ const (
 // foreign hold leaves no trace in the record, so that hold is shown until it has been observed to expire.
 func pawlHold(h *storedHold) bool { return h.Token != 0 }
 
-// forDisplay makes v show the holds that have not expired, and those that a waiter still observes.
+// forDisplay makes v show the holds that have not expired, and those that may still block another process.
 func (v *view) forDisplay() {
 	v.useTimestamps = pawlHold
-	v.showsObserved = true
+	v.displays = true
+}
+
+// othersEnd returns until when h may block a new process or a waiter, whatever this process has observed.
+func (v *view) othersEnd(h *storedHold) int64 {
+	end := int64(math.MinInt64)
+	if v.trusted && h.Timer.Expires != 0 && pawlHold(h) {
+		end = v.now + h.Timer.Expires + v.skew + second - v.lo // Its reading of the clock may be a second lower.
+	}
+	if len(v.doc.Queue) > 0 { // The last writer may have begun to observe late, and has stored what it has left.
+		end = max(end, v.now+h.Timer.Remaining-max(v.hi-v.doc.Written, 0))
+	}
+	return end
 }
 
 // Inspect implements [driver.Inspector].

@@ -88,8 +88,7 @@ func (p *place) timestampRule() func(*storedHold) bool {
 	if p.observes {
 		return nil
 	}
-	// A request of another kind must not end the term of a pawl leader by the clock.
-	return func(h *storedHold) bool { return h.Kind != driver.Leader || h.Token == 0 }
+	return func(*storedHold) bool { return true }
 }
 
 func (p *place) Try(ctx context.Context, span int) (driver.Grant, error) {

@@ -53,6 +53,7 @@ func TestClockAhead(t *testing.T) {
 		refused("a TryLock without timestamps", time.Minute, other(time.Hour, -1).Mutex("m").TryLock)
 		refused("a TryLock within the skew", time.Minute, other(4*time.Second, 0).Mutex("m").TryLock)
 		refused("a long Lock", 2*time.Minute, other(time.Hour, 0).Mutex("m").Lock)
+		refused("a TryLock of another kind", time.Minute, other(time.Hour, 0).Mutex("e").TryLock)
 		refused("a short campaign", time.Second, func(ctx context.Context) (*pawl.Lease, error) {
 			return other(time.Hour, 0).Election("e").Campaign(ctx, "")
 		})

@@ -111,8 +111,8 @@ type view struct {
 
 	// useTimestamps reports whether the backend's clock may end a hold that has a holder. nil: it ends none.
 	useTimestamps func(*storedHold) bool
-	// showsObserved keeps a hold for as long as a waiter in the queue may still wait for its expiry.
-	showsObserved bool
+	// displays keeps a hold that has ended for as long as it may block other processes.
+	displays bool
 }
 
 // end returns when a timer ends by observation or by the backend's timestamps, whichever is first.
@@ -128,27 +128,34 @@ func (v *view) holdEnd(h *storedHold) int64 {
 	switch {
 	case h.isKept() && h.Kind != driver.Leader:
 		return v.keptEnd(h)
-	case v.useTimestamps != nil && v.useTimestamps(h):
-		return v.end(holdTimer, h.ID, h.Timer)
+	case v.useTimestamps == nil || !v.useTimestamps(h):
+		return v.observedEnd(holdTimer, h.ID, h.Timer)
+	case h.isPawlLeader() && h.ID != v.self && v.trusted: // One clock that is ahead must not end a term.
+		return v.endByBothClocks(h)
 	}
-	return v.observedEnd(holdTimer, h.ID, h.Timer)
+	return v.end(holdTimer, h.ID, h.Timer)
 }
 
 // keptEnd returns when a minimum hold or a result ends. Short-lived processes never observe that, so it also ends while
-// timestamps are switched off: when both the backend's clock and this machine's have passed its expiry.
+// timestamps are switched off.
 func (v *view) keptEnd(h *storedHold) int64 {
-	if v.trusted || h.Timer.Expires == 0 {
+	if v.trusted {
 		return v.end(holdTimer, h.ID, h.Timer)
 	}
-	e := v.expiries[timerKey{holdTimer, h.ID, h.Timer.Nonce}]
-	byBothClocks := v.now + h.Timer.Expires + max(v.skew, DefaultSkew.Microseconds()) - min(v.lo, v.wall)
-	return min(e.observed, max(e.earliest, byBothClocks))
+	return v.endByBothClocks(h)
 }
 
-// writersEnd returns the earliest time at which the process that wrote this version observes the end of a timer. That
-// is later than the timestamps say if it began to observe late.
-func (v *view) writersEnd(t timer) int64 {
-	return v.now + t.Remaining - max(v.hi-v.doc.Written, 0)
+// endByBothClocks returns when h ends by observation, or by both the backend's clock and this machine's.
+func (v *view) endByBothClocks(h *storedHold) int64 {
+	e := v.expiries[timerKey{holdTimer, h.ID, h.Timer.Nonce}]
+	if h.Timer.Expires == 0 {
+		return e.observed
+	}
+	skew := v.skew
+	if skew < 0 {
+		skew = DefaultSkew.Microseconds()
+	}
+	return min(e.observed, max(e.earliest, v.now+h.Timer.Expires+skew-min(v.lo, v.wall)))
 }
 
 // record returns the state of the name now. It replays the expiries that nobody has written down, so a queue of dead
@@ -158,8 +165,8 @@ func (v *view) record() *state.Record {
 	for i := range v.doc.Holds {
 		h := &v.doc.Holds[i]
 		end := v.holdEnd(h)
-		if v.showsObserved && len(v.doc.Queue) > 0 {
-			end = max(end, v.writersEnd(h.Timer))
+		if v.displays && end <= v.now {
+			end = max(end, v.othersEnd(h))
 		}
 		r.Holds = append(r.Holds, h.state(end))
 	}
