@@ -85,12 +85,12 @@ func (q *localQueue) heir(h *hold, now driver.Instant) *waiter {
 	case h.revokedEarly, !h.hasHalfItsValidity(now):
 		return nil
 	}
-	next := q.successor(now)
-	if next != nil && next.state == requesting && h.suits(next.t) { // it will have a response of its own
-		next = q.nextLock(now)
+	if w := q.contender; w == nil || w.state != requesting {
+		return q.successor(h, now)
 	}
-	if next == nil || !h.suits(next.t) {
-		return nil
+	// Requests for a shared lock are sent side by side, and the contender will have a response of its own.
+	if w := q.nextLock(now); w != nil && h.suits(w.t) && h.suits(q.contender.t) {
+		return w
 	}
-	return next
+	return nil
 }

@@ -40,6 +40,7 @@ type core struct {
 	tasks   task.Group // background work and requests that Close waits for
 	closing task.Group // holds that had leases when Close began, and still have
 	waiters sync.Pool
+	latency latency
 
 	reported     task.Seen // notices that are reported only once
 	events, logs callbackQueue

@@ -1,23 +1,30 @@
 package pawl
 
 import (
-	"time"
+	"cmp"
 
 	"github.com/pawl-lock/pawl/driver"
 )
 
 // A hold passes from one local waiter to the next until its fencing tokens or its time slice are used up. Then it is
 // released, so that other processes can acquire the lock (lock cohorting: Dice, Marathe and Shavit, PPoPP 2012).
-const (
-	maxSpan      = 1024
-	defaultSlice = 5 * time.Millisecond
-)
+const maxSpan = 1024
 
 // mayHandOff reports whether h can serve one more lease. It needs a token, more than half of its validity, and the rest
 // of its time slice. A hold that may linger can exceed the slice.
 func (h *hold) mayHandOff(now driver.Instant) bool {
-	o := &h.client.opts
-	return h.handOffs > 0 && h.hasHalfItsValidity(now) && (now.Sub(h.start) < o.Slice || h.mayLinger())
+	return h.handOffs > 0 && h.hasHalfItsValidity(now) && (h.withinSlice(now) || h.mayLinger())
+}
+
+func (h *hold) withinSlice(now driver.Instant) bool {
+	return h.q != nil && now.Sub(h.start) < cmp.Or(h.client.opts.Slice, h.q.slice)
+}
+
+// startSliceLocked sets the default time slice of q at a grant.
+func (c *core) startSliceLocked(q *localQueue, now driver.Instant) {
+	waited := now.Sub(cmp.Or(q.refusedSince, now))
+	q.slice = defaultSlice(c.latency.roundTrip(), waited)
+	q.refusedSince = 0
 }
 
 func (h *hold) hasHalfItsValidity(now driver.Instant) bool {
@@ -36,13 +43,20 @@ func (h *hold) suits(t *target) bool {
 	return t.equivalent(&target{c: h.client, kind: h.Kind, permits: h.Permits})
 }
 
-// successor returns the waiter that a hand-off would go to, or nil.
-func (q *localQueue) successor(now driver.Instant) *waiter {
-	if q.contender != nil { // for a semaphore; it is ahead of the queued waiters
-		return q.contender
+// successor returns the waiter that a hand-off of h would go to, or nil.
+func (q *localQueue) successor(h *hold, now driver.Instant) *waiter {
+	w := q.contender // of a shared lock; it is ahead of the queued waiters
+	if w == nil {
+		w = q.nextLock(now)
 	}
-	return q.nextLock(now)
+	if w == nil || w.state == requesting || !h.suits(w.t) {
+		return nil
+	}
+	return w
 }
+
+// hasLockWaiter reports whether a Lock waits, or a request is in flight.
+func (q *localQueue) hasLockWaiter() bool { return q.contender != nil || q.locks.head != nil }
 
 // handOffLocked gives w a lease on h.
 func (c *core) handOffLocked(h *hold, w *waiter, now driver.Instant) {

@@ -103,6 +103,7 @@ func (h *hold) accept(g driver.Grant) bool {
 func (c *core) activateLocked(h *hold, q *localQueue) *Lease {
 	h.waiter, h.state = nil, active
 	q.add(h)
+	c.startSliceLocked(q, h.start)
 	if d := h.client.opts.MaxHold; d > 0 {
 		h.endAt = h.start.Add(d)
 	}
@@ -152,6 +153,7 @@ func (h *hold) notify(s driver.Signal) {
 	switch {
 	case s == driver.Changed:
 		if h.waiter != nil {
+			h.waiter.notified = true
 			h.waiter.wake()
 		}
 	case s == driver.Wanted:

@@ -3,36 +3,33 @@ package pawl
 import (
 	"cmp"
 	"context"
+	"time"
 
 	"github.com/pawl-lock/pawl/driver"
 )
 
 // localQueue has the waiters and the holds that one client has for one name. It exists while there are any.
 type localQueue struct {
-	key       queueKey
-	locks     waitList       // Lock calls that share one position in the backend's queue
-	tries     waitList       // TryLock calls: they wait only for a response that is outstanding
-	ordered   waitList       // Lock calls that each have their own position
-	contender *waiter        // sends requests on behalf of locks and tries
-	exclusive *hold          // keeps all other local waiters from sending requests until it is removed
-	shared    *hold          // a read hold that new readers may join
-	outage    *outage        // nil while the backend responds
-	overload  *overload      // nil unless a Lock has run out of time since locks was last empty
-	watched   *lateLease     // may be nil
-	vacated   position       // of a contender that has just finished; it lasts until the end of dispatchLocked
-	lastHeld  driver.Instant // when the lock was last known to have a holder that excludes the waiters
-	permits   int            // held or requested
-	limit     int            // of a semaphore, as the backend last reported it; 0: unknown
-	holds     int32
-	inFlight  int32 // requests
-	round     int32 // requests sent so far
-	full      bool  // the backend refused the last new request, so concurrent ones would be refused too
-}
-
-// position is a request that is queued in the backend, with the last response to it.
-type position struct {
-	hold *hold
-	held *driver.HeldError
+	key          queueKey
+	locks        waitList       // Lock calls that share one position in the backend's queue
+	tries        waitList       // TryLock calls: they wait only for a response that is outstanding
+	ordered      waitList       // Lock calls that each have their own position
+	contender    *waiter        // sends requests on behalf of locks and tries
+	exclusive    *hold          // keeps all other local waiters from sending requests until it is removed
+	shared       *hold          // a read hold that new readers may join
+	outage       *outage        // nil while the backend responds
+	overload     *overload      // nil unless a Lock has run out of time since locks was last empty
+	watched      *lateLease     // may be nil
+	vacated      position       // of a contender that has just finished; it lasts until the end of dispatchLocked
+	lastHeld     driver.Instant // when the lock was last known to have a holder that excludes the waiters
+	refusedSince driver.Instant // the first refusal of a Lock since the last grant; 0: none
+	slice        time.Duration  // the default time slice, as of the last grant
+	permits      int            // held or requested
+	limit        int            // of a semaphore, as the backend last reported it; 0: unknown
+	holds        int32
+	inFlight     int32 // requests
+	round        int32 // requests sent so far
+	full         bool  // the backend refused the last new request, so concurrent ones would be refused too
 }
 
 // outage is a period in which the requests for a name fail.
@@ -143,6 +140,8 @@ func (c *core) wait(ctx context.Context, w *waiter) waiterState {
 	w.sleep(ctx)
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	inherited := w.inherited
+	w.inherited = false
 	switch {
 	case w.state == finished:
 		return finished
@@ -150,6 +149,9 @@ func (c *core) wait(ctx context.Context, w *waiter) waiterState {
 		c.finishLocked(w, nil, wrap("lock", w.t.name, ErrClosed))
 	case ctx.Err() != nil:
 		c.endWaitLocked(ctx, w)
+	case inherited && !w.notified: // it was woken to set its timer
+		w.delay = max(w.pollAt.Until(), 1)
+		return sleeping
 	case w.state == sleeping:
 		c.startRequestLocked(w)
 		return requesting
@@ -167,10 +169,7 @@ func (c *core) dispatchLocked(q *localQueue) {
 			w.wake()
 		}
 	}
-	if h := q.vacated.hold; h != nil { // the next contender wants something else, or there is none
-		q.vacated = position{}
-		c.cleanUpLocked(h)
-	}
+	c.dropVacatedLocked(q)
 	if q.locks.head == nil && q.tries.head == nil && q.ordered.head == nil && q.holds == 0 {
 		delete(c.queues, q.key)
 	}
@@ -186,6 +185,8 @@ func (c *core) advanceLocked(w *waiter) bool {
 		return true
 	case !w.q.mayRequest(w.t):
 		return false
+	case c.inheritLocked(w):
+		return true
 	}
 	c.startRequestLocked(w)
 	return true
@@ -235,12 +236,7 @@ func (c *core) startRequestLocked(w *waiter) {
 		q.contender = w
 	}
 	w.keepsPosition = !w.try && (w.ordered || q.contender == w)
-	if h := q.vacated.hold; h != nil && w.keepsPosition && h.suits(w.t) {
-		h.waiter = w
-		w.pending = h
-		w.held = q.vacated.held
-		q.vacated = position{}
-	}
+	w.notified = false
 	w.servesQueue = !w.try && !w.ordered && q.hasOtherLock(w)
 	w.span = q.span(w)
 	// Check before sending: the cleanup may finish while the request is in flight.
@@ -283,7 +279,7 @@ func (c *core) finishLocked(w *waiter, l *Lease, err error) {
 	if h := w.pending; h != nil {
 		h.waiter = nil
 		if q.contender == w && h.place != nil {
-			q.vacated = position{h, w.held}
+			q.vacate(w)
 		} else {
 			c.cleanUpLocked(h)
 		}

@@ -109,6 +109,9 @@ func (l *Lease) end(reason endReason, rec *record) error {
 		}
 		err = c.release(ctx, h)
 		cancel()
+		if err == nil {
+			c.latency.observe(driver.Now().Sub(now))
+		}
 		trace.emitReleased(l, heldFor, err)
 		c.releaseDone(h)
 	}
@@ -129,11 +132,11 @@ func (c *core) decideLocked(h *hold, reason endReason, now driver.Instant) holdA
 	case reason == byLoss, c.closed, h.record != nil, !h.mayHandOff(now):
 		return doRelease
 	}
-	switch w := h.q.successor(now); {
-	case w == nil && h.mayLinger():
-		return doLinger
-	case w != nil && w.state != requesting && h.suits(w.t):
+	switch {
+	case h.q.successor(h, now) != nil:
 		return doHandOff
+	case h.mayLinger() && !h.q.hasLockWaiter():
+		return doLinger
 	}
 	return doRelease
 }
@@ -145,7 +148,7 @@ func (c *core) applyLocked(h *hold, action holdAction, now driver.Instant) {
 	}
 	switch action {
 	case doHandOff:
-		q, w := h.q, h.q.successor(now)
+		q, w := h.q, h.q.successor(h, now)
 		c.handOffLocked(h, w, now)
 		w.wake()
 		c.dispatchLocked(q)

@@ -35,6 +35,9 @@ type waiter struct {
 	round      int32          // q.round when it arrived or last sent a request
 	since      driver.Instant // when it arrived
 	abandoned  bool           // its caller has left while its request is in flight
+	notified   bool           // the backend has reported a change since its last request was sent
+	inherited  bool           // it has inherited a position, and has not woken since
+	pollAt     driver.Instant // when its sleep after a refusal ends
 	passed     bool           // it was passed over in an overload
 	index      int            // in overload.passed
 	lease      *Lease

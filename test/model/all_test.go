@@ -105,7 +105,7 @@ func TestOverloadedAllKeepsServing(t *testing.T) {
 			t.Run(fmt.Sprint(name, "/", n), func(t *testing.T) {
 				bubble(t, func(t *world) {
 					clients, request := t.distant(n), withDeadline(workFor(roundTrip))
-					t.wantServed(rush(5*time.Millisecond, func(i int) error { return request(locks(clients[i%n], i)) }), 5)
+					t.wantServed(rush(5*time.Millisecond, func(i int) error { return request(locks(clients[i%n], i)) }), 12)
 				})
 			})
 		}

@@ -134,7 +134,7 @@ var hotLocks = map[string]func(c *pawl.Client, i int) doer{
 	},
 }
 
-// 200 callers a second want a lock that can serve 12 to 50.
+// 200 callers a second want a lock that can serve 50 with each permit.
 func TestOverloadedLockKeepsServing(t *testing.T) {
 	requests := map[string]request{
 		"a deadline for the wait": withDeadline(finishWork),
@@ -152,7 +152,12 @@ func TestOverloadedLockKeepsServing(t *testing.T) {
 				t.Run(fmt.Sprintf("%s/%s/%d", name, how, n), func(t *testing.T) {
 					bubble(t, func(t *world) {
 						clients := t.distant(n)
-						t.wantServed(rush(5*time.Millisecond, func(i int) error { return request(lock(clients[i%n], i)) }), 10)
+						result := rush(5*time.Millisecond, func(i int) error { return request(lock(clients[i%n], i)) })
+						if name == "weights" { // a hand-off needs equal weights, so each change costs two round trips
+							t.wantServed(result, 15)
+						} else {
+							t.wantServed(result, 35)
+						}
 					})
 				})
 			}
