@@ -1,10 +1,11 @@
 #!/bin/sh
-# Runs the tests whose outcome depends on the server's version on Redis 6.2, Redis 8 and Valkey, which scripts/conda.sh
-# installs in $PAWL_SERVERS. make test covers the Redis of the distribution. Arguments name some of the servers.
+# Runs the tests whose outcome depends on the server's version on Redis 6.2, 7.2.4 and 8, and on Valkey, which
+# scripts/conda.sh installs in $PAWL_SERVERS. make test covers the Redis of the distribution. Arguments name some of the
+# servers.
 set -eu
 top=$(cd "$(dirname "$0")/.." && pwd)
 servers=${PAWL_SERVERS:-$HOME/.cache/pawl/servers}
-[ $# -gt 0 ] || set -- redis-6.2 redis-8 valkey
+[ $# -gt 0 ] || set -- redis-6.2 redis-7.2 redis-8 valkey
 
 # The scripts, and the wording of errors.
 tests='Conformance|ConformanceRedisson|Denied.*|DocumentedACL|OutOfMemory|ScriptFlush|BusyScript|ForeignKeysSurvive'
@@ -20,8 +21,10 @@ for name; do
 	[ "$name" != valkey ] || REDIS_SERVER=$servers/$name/bin/valkey-server
 	export REDIS_SERVER
 	"$REDIS_SERVER" --version
-	run="$tests|$cluster" skip='^$'
+	run="$tests|$cluster" skip='^$' packages='. ./goredis'
 	# Redis 6.2.6 does not apply min-replicas-to-write to scripts, so it never refuses a lock with NOREPLICAS.
 	[ "$name" != redis-6.2 ] || run=$tests skip=TestTransientRefusals/NOREPLICAS
-	"$top/scripts/test.sh" '. ./goredis' -count=1 -skip "$skip" -run "^Test($run)\$"
+	# Redis 7.2.4 is there for how it formats the numbers of scripts, which a few short tests cover.
+	[ "$name" != redis-7.2 ] || run='RoundNumbers|DamagedCounter.*|DocumentedACL|.*OnTheWire' packages=.
+	"$top/scripts/test.sh" "$packages" -count=1 -skip "$skip" -run "^Test($run)\$"
 done

@@ -4,12 +4,12 @@
 local now, request, tokens, keys = import('now'), import('request'), import('tokens'), import('keys')
 local queue, weighted, redisson, holders = import('queue'), import('weighted'), import('redisson'), import('holders')
 local k, r = request.keys(request.semaphore), request.acquire(ARGV[1], 2)
-local me, expiry, day = weighted.member(r), now.ms + r.ttl + 1, 86400000
+local me, expiry, day = weighted.member(r), decimal(now.ms + r.ttl + 1), 86400000
 
 -- create creates the semaphore, and returns its free permits.
 local function create()
   local free = r.limit - redis.call('ZCARD', k.permits)
-  redis.call('SET', k.lock, free)
+  redis.call('SET', k.lock, decimal(free))
   redisson.mark(k, r.limit)
   if free > 0 then redisson.publish(redisson.semaphoreChannel(k), free) end
   return free
@@ -17,14 +17,14 @@ end
 
 -- expire removes expired permits, and returns their number.
 local function expire()
-  for _, m in ipairs(redis.call('ZRANGEBYSCORE', k.ownPermits, 0, now.ms)) do
+  for _, m in ipairs(redis.call('ZRANGEBYSCORE', k.ownPermits, '0', decimal(now.ms))) do
     local id = string.match(m, '^(.*)/')
     redis.call('HDEL', k.tokens, id)
     holders.delete(k, id, true)
     redis.call('ZREM', k.ownPermits, m)
   end
-  local count = redis.call('ZCOUNT', k.permits, 0, now.ms)
-  if count > 0 then redis.call('ZREMRANGEBYSCORE', k.permits, 0, now.ms) end
+  local count = redis.call('ZCOUNT', k.permits, '0', decimal(now.ms))
+  if count > 0 then redis.call('ZREMRANGEBYSCORE', k.permits, '0', decimal(now.ms)) end
   return count
 end
 
@@ -36,7 +36,7 @@ local expired = expire()
 if not free then
   free = create()
 elseif expired > 0 then
-  free = redis.call('INCRBY', k.lock, expired)
+  free = redis.call('INCRBY', k.lock, decimal(expired))
   if free > 0 then redisson.publish(redisson.semaphoreChannel(k), free) end
 end
 free = tonumber(free)
@@ -55,7 +55,7 @@ end
 local retryAt = queue.yielded(k) or weighted.blocked(k, r, free)
 if not retryAt then
   local first = tokens.reserve(k, 1)
-  redis.call('DECRBY', k.lock, r.weight)
+  redis.call('DECRBY', k.lock, decimal(r.weight))
   for i, name in ipairs(r.names) do
     redis.call('ZADD', k.permits, expiry, name)
     redis.call('ZADD', k.ownPermits, expiry, r.id .. '/' .. i)
@@ -76,7 +76,7 @@ if not retryAt then
 end
 
 if r.alive then queue.add(k, me, r) end
-local next = redis.call('ZRANGE', k.permits, 0, 0, 'WITHSCORES')[2]
-local owner = string.match(redis.call('ZRANGE', k.ownPermits, 0, 0)[1] or '', '^(.*)/')
-local remaining = next and free < r.weight and math.max(1, next - now.ms) or 0
+local next = redis.call('ZRANGE', k.permits, '0', '0', 'WITHSCORES')[2]
+local owner = string.match(redis.call('ZRANGE', k.ownPermits, '0', '0')[1] or '', '^(.*)/')
+local remaining = next and free < r.weight and math.max(1, tonumber(next) - now.ms) or 0
 return queue.held(k, remaining, retryAt, queue.position(k, me), owner, owner and holders.get(k, owner, true))

@@ -15,7 +15,7 @@ end
 local used, limit = shares.expire(k)
 if kind ~= r.kind or used == 0 and redis.call('EXISTS', k.queue) == 0 then
   used, limit = 0, r.limit
-  redis.call('HSET', k.lock, 'kind', r.kind, 'limit', limit, 'used', used)
+  redis.call('HSET', k.lock, 'kind', r.kind, 'limit', decimal(limit), 'used', '0')
 end
 if not used or not limit then return {'mismatch', 'type:hash'} end
 if r.weight > limit then return {'mismatch', 'permits', limit} end
@@ -23,7 +23,7 @@ if r.weight > limit then return {'mismatch', 'permits', limit} end
 local mine = redis.call('HGET', k.lock, r.id)
 if mine then
   shares.extend(k, r.ttl)
-  redis.call('ZADD', k.expiries, 'GT', now.ms + r.ttl, r.id)
+  redis.call('ZADD', k.expiries, 'GT', decimal(now.ms + r.ttl), r.id)
   return {'again', string.match(mine, '%d+$'), limit}
 end
 
@@ -42,9 +42,9 @@ if r.alive then
 elseif kind ~= r.kind then
   redis.call('DEL', k.lock) -- this request created it, and it has no TTL
 end
-local owner, expiry = unpack(redis.call('ZRANGE', k.expiries, 0, 0, 'WITHSCORES'))
+local owner, expiry = unpack(redis.call('ZRANGE', k.expiries, '0', '0', 'WITHSCORES'))
 local who = owner and holders.get(k, owner, true)
 local share = owner and r.kind == 'read' and redis.call('HGET', k.lock, owner)
 if share and tonumber(string.match(share, '^%d+')) == weighted.all then owner = owner .. ':write' end
-local remaining = expiry and r.weight > limit - used and math.max(1, expiry - now.ms) or 0
+local remaining = expiry and r.weight > limit - used and math.max(1, tonumber(expiry) - now.ms) or 0
 return queue.held(k, remaining, retryAt, queue.position(k, me), owner, who)

@@ -6,6 +6,7 @@ local now, request, tokens, holders = import('now'), import('request'), import('
 local k = request.keys(request.shared)
 local kind, holds = import('keys').family(k), {}
 local function get(field) return redis.call('HGET', k.lock, field) end
+local limit = (kind == 'read' or kind == 'permits') and tonumber(get('limit') or '')
 
 local fields = string.find(kind, ':', 1, true) and {} or redis.call('HGETALL', k.lock)
 for i = 1, #fields, 2 do
@@ -13,7 +14,7 @@ for i = 1, #fields, 2 do
   local expiry = tonumber(redis.call('ZSCORE', k.expiries, id) or '')
   if expiry and expiry > now.ms then
     local weight, first = string.match(value, '^(%d+) (%d+)$')
-    local writes = kind == 'read' and weight == get('limit')
+    local writes = kind == 'read' and tonumber(weight or '') == limit
     holds[#holds + 1] = {writes and 'write' or kind, id, expiry - now.ms, first or false, not writes and weight or 1,
       holders.get(k, id, true)}
   elseif not expiry and string.find(id, ':', 1, true) then
@@ -26,4 +27,4 @@ if #holds == 0 and not known[kind] then -- what cannot be read counts as held
   holds[1] = {kind, 'unknown', redis.call('PTTL', k.lock), false, 1}
 end
 local waiters, count = import('queue').list(k, {}, 0)
-return {kind == 'permits' and get('limit') or 0, count, waiters, holds, tokens.first(k) or false}
+return {kind == 'permits' and limit or 0, count, waiters, holds, tokens.first(k) or false}

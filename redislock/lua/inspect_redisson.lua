@@ -12,17 +12,17 @@ local function add(as, id, left, first)
 end
 
 local function readSemaphore()
-  local all, byID, never = redis.pcall('ZRANGE', k.permits, 0, -1, 'WITHSCORES'), {}, 922337203685477
-  limit = redis.call('GET', k.lock) + #all / 2
+  local all, byID, never = redis.pcall('ZRANGE', k.permits, '0', '-1', 'WITHSCORES'), {}, 922337203685477
+  limit = tonumber(redis.call('GET', k.lock)) + #all / 2
   for i = 1, #all, 2 do
     local expiry = tonumber(all[i + 1])
     if expiry > now.ms then permits[#permits + 1] = {all[i], expiry >= never and -1 or expiry - now.ms} end
   end
-  all = redis.call('ZRANGE', k.ownPermits, 0, -1, 'WITHSCORES')
+  all = redis.call('ZRANGE', k.ownPermits, '0', '-1', 'WITHSCORES')
   for i = 1, #all, 2 do
     local id, n = string.match(all[i], '^(.*)/(%d+)$')
-    byID[id] = byID[id] or add(kind, id, all[i + 1] - now.ms, redis.call('HGET', k.tokens, id))
-    byID[id][5] = math.max(byID[id][5], n)
+    byID[id] = byID[id] or add(kind, id, tonumber(all[i + 1]) - now.ms, redis.call('HGET', k.tokens, id))
+    byID[id][5] = math.max(byID[id][5], tonumber(n))
   end
 end
 
@@ -51,7 +51,7 @@ elseif (kind == 'exclusive' or kind == 'read') and redis.call('HLEN', k.lock) <=
 end
 
 local waiters, count = {}, 0
-for _, m in ipairs(redis.pcall('LRANGE', k.fairQueue, 0, -1)) do -- their time of arrival is not known
+for _, m in ipairs(redis.pcall('LRANGE', k.fairQueue, '0', '-1')) do -- their time of arrival is not known
   local present = queue.present(k, m) or queue.present(k, m, fairqueue.channel(k, m))
   if present and (tonumber(redis.pcall('ZSCORE', k.fairDeadlines, m)) or 0) > now.ms then
     count = count + 1

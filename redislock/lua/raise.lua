@@ -11,8 +11,8 @@ local function raise()
   local k = {lock = KEYS[1], token = KEYS[2], counter = form == 'fenced' and KEYS[3]}
   if form == 'shared' and redis.pcall('HEXISTS', k.lock, field) ~= 1 then return 0 end
   if form == 'permits' or form == 'shared' then
-    local expiry = redis.pcall('ZSCORE', KEYS[3], field)
-    return type(expiry) == 'string' and tonumber(expiry) > import('now').ms and tokens.raise(k, to) or 0
+    local expiry = import('keys').expiry(KEYS[3], field)
+    return expiry and expiry > import('now').ms and tokens.raise(k, to) or 0
   end
   local value = redis.pcall('HGET', k.lock, field)
   if type(value) ~= 'string' or form == 'read' and redis.call('EXISTS', KEYS[3]) == 0 then return 0 end

@@ -29,7 +29,7 @@ local queue, holders = import('queue'), import('holders')
 local function admitQueue(k)
   local redisson = k.fairQueue and import('redisson')
   while true do
-    local first = redis.call('ZRANGE', k.queue, 0, queue.backups)
+    local first = redis.call('ZRANGE', k.queue, '0', decimal(queue.backups))
     local m = first[1]
     if not m then return false end
     if queue.deadline(k, m) <= now.ms then
@@ -69,7 +69,7 @@ local function finishOnce(k, r)
   redis.call('DEL', k.lock)
   redis.call('HSET', k.lock, 'kind', 'once', 'done', r.result)
   import('keys').expire(k.lock, r.keep)
-  for _, m in ipairs(redis.call('ZRANGE', k.queue, 0, -1)) do
+  for _, m in ipairs(redis.call('ZRANGE', k.queue, '0', '-1')) do
     queue.notify(k, m)
     queue.remove(k, m)
   end
@@ -79,7 +79,7 @@ end
 -- keep leaves the name taken by an owner that nobody can renew or release. Waiters are told to read its new TTL.
 local function keep(k, r)
   redis.call('HDEL', k.lock, r.id)
-  redis.call('HSET', k.lock, r.id .. ':kept', 1)
+  redis.call('HSET', k.lock, r.id .. ':kept', '1')
   import('keys').expire(k.lock, r.keep)
   queue.notifyHead(k)
   if not k.fairQueue then return end

@@ -12,10 +12,10 @@ local function release(k, r)
 
   local returned, live = 0, false
   for i = 1, r.weight do
-    local expiry = redis.pcall('ZSCORE', k.permits, r.names[i])
-    if type(expiry) == 'string' then
+    local expiry = import('keys').expiry(k.permits, r.names[i])
+    if expiry then
       returned = returned + redis.call('ZREM', k.permits, r.names[i])
-      live = live or tonumber(expiry) > now.ms
+      live = live or expiry > now.ms
     end
     redis.call('ZREM', k.ownPermits, r.id .. '/' .. i)
   end
@@ -24,8 +24,8 @@ local function release(k, r)
   if live and r.notify then queue.send(r.id, '-' .. r.id) end
   if live and r.keep then
     for i = 1, r.weight do
-      redis.call('ZADD', k.permits, now.ms + r.keep, r.names[r.weight + i])
-      redis.call('ZADD', k.ownPermits, now.ms + r.keep, r.id .. ':kept/' .. i)
+      redis.call('ZADD', k.permits, decimal(now.ms + r.keep), r.names[r.weight + i])
+      redis.call('ZADD', k.ownPermits, decimal(now.ms + r.keep), r.id .. ':kept/' .. i)
     end
     import('keys').extend(k.ownPermits, r.keep + 86400000)
     returned = 0
@@ -36,7 +36,7 @@ local function release(k, r)
   free = type(free) == 'string' and tonumber(free)
   if free and returned > 0 then
     local channel = redisson.semaphoreChannel(k)
-    free = redis.call('INCRBY', k.lock, returned)
+    free = redis.call('INCRBY', k.lock, decimal(returned))
     redisson.publish(channel, free)
     if free <= returned then redisson.yield(k, channel) end -- all were taken
   end

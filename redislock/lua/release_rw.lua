@@ -50,7 +50,7 @@ local function releaseRead(count)
   end
   if r.keep and live > 0 then
     redis.call('HSET', k.lock, r.id .. ':kept', '1')
-    redis.call('SET', redisson.readHold(k, r.id .. ':kept', 1), '1', 'PX', r.keep)
+    redis.call('SET', redisson.readHold(k, r.id .. ':kept', 1), '1', 'PX', decimal(r.keep))
     longest = math.max(longest, r.keep)
   end
   if longest > 0 then

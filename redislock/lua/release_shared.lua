@@ -17,7 +17,7 @@ local function release(k, r)
     local weight = shares.remove(k, r.id)
     if live and r.notify then queue.send(r.id, '-' .. r.id) end
     if live and r.keep then -- taken by an owner that nobody can renew or release
-      shares.add(k, r.id .. ':kept', weight, 0, r.keep)
+      shares.add(k, r.id .. ':kept', weight, '0', r.keep)
       queue.notifyHead(k)
     end
   end

@@ -6,7 +6,7 @@ function fairqueue.channel(k, m) return redisson.lockChannel(k) .. ':' .. m end
 
 function fairqueue.remove(k, m)
   redis.call('ZREM', k.fairDeadlines, m)
-  redis.call('LREM', k.fairQueue, 1, m)
+  redis.call('LREM', k.fairQueue, '1', m)
   queue.forget(k, m)
 end
 
@@ -18,7 +18,7 @@ end
 
 -- removeDead removes a waiter whose deadline has passed, and all others of its process that are known to be gone.
 local function removeDead(k, dead)
-  for _, m in ipairs(redis.call('LRANGE', k.fairQueue, 0, -1)) do
+  for _, m in ipairs(redis.call('LRANGE', k.fairQueue, '0', '-1')) do
     if m == dead or queue.client(m) == queue.client(dead) and not queue.present(k, m) and
       not queue.present(k, m, fairqueue.channel(k, m)) then
       fairqueue.remove(k, m)
@@ -29,12 +29,12 @@ end
 -- head returns the first living waiter and its deadline.
 function fairqueue.head(k)
   while true do
-    local m = redis.call('LINDEX', k.fairQueue, 0)
+    local m = redis.call('LINDEX', k.fairQueue, '0')
     if not m then return nil end
     local deadline = tonumber(redis.call('ZSCORE', k.fairDeadlines, m) or '')
     if not deadline then -- Redisson would wait for it forever
       deadline = now.ms + 15000
-      redis.call('ZADD', k.fairDeadlines, deadline, m)
+      redis.call('ZADD', k.fairDeadlines, decimal(deadline), m)
     end
     if deadline > now.ms then return m, deadline end
     removeDead(k, m)
@@ -47,8 +47,8 @@ function fairqueue.dropAbandoned(k)
   local function gone(m)
     return m and queue.who(k, m) and not queue.present(k, m) and not queue.present(k, m, fairqueue.channel(k, m))
   end
-  if not gone(redis.call('LINDEX', k.fairQueue, 0)) then return end
-  local all = redis.call('LRANGE', k.fairQueue, 0, -1)
+  if not gone(redis.call('LINDEX', k.fairQueue, '0')) then return end
+  local all = redis.call('LRANGE', k.fairQueue, '0', '-1')
   for _, m in ipairs(all) do
     if not gone(m) then return end
   end
@@ -59,14 +59,15 @@ end
 -- add puts r in the queue or extends its deadline, and returns its position.
 function fairqueue.add(k, r, position)
   -- When Redisson acquires the lock, it subtracts its own waiting time from all behind it. They need that time on top.
-  local ahead = position ~= 0 and redis.call('LINDEX', k.fairQueue, position and position - 1 or -1)
+  local ahead = position ~= 0 and redis.call('LINDEX', k.fairQueue, decimal((position or 0) - 1))
   local deadline = now.ms + r.alive
   local before = ahead and tonumber(redis.call('ZSCORE', k.fairDeadlines, ahead) or '0') or 0
   if before > deadline then deadline = before + r.alive end
-  redis.call('ZADD', k.fairDeadlines, deadline, r.id)
+  redis.call('ZADD', k.fairDeadlines, decimal(deadline), r.id)
   position = position or redis.call('RPUSH', k.fairQueue, r.id) - 1
   -- Redisson's waiters that come later do not extend these keys, and their default deadline is five minutes away.
-  local ttl = math.ceil(redis.call('ZRANGE', k.fairDeadlines, -1, -1, 'WITHSCORES')[2] - now.ms) + 600000
+  local latest = tonumber(redis.call('ZRANGE', k.fairDeadlines, '-1', '-1', 'WITHSCORES')[2])
+  local ttl = decimal(math.ceil(latest - now.ms) + 600000)
   redis.call('PEXPIRE', k.fairQueue, ttl)
   redis.call('PEXPIRE', k.fairDeadlines, ttl)
   queue.describe(k, r.id, r)
@@ -81,10 +82,10 @@ function fairqueue.admit(k, m)
     if redisson.publish(fairqueue.channel(k, m), '0') > 0 then return now.ms + 250 end
     if not script.sharded then grace = 500 end
   end
-  redis.call('ZADD', k.fairDeadlines, 'XX', 'LT', now.ms + grace, m)
+  redis.call('ZADD', k.fairDeadlines, 'XX', 'LT', decimal(now.ms + grace), m)
   -- The next living waiter checks then. Redisson cannot be told when: it retries until the first has come or expired.
-  for _, next in ipairs(redis.call('LRANGE', k.fairQueue, 1, -1)) do
-    if queue.client(next) ~= queue.client(m) and (queue.send(next, next .. ' ' .. grace) ~= 0 or
+  for _, next in ipairs(redis.call('LRANGE', k.fairQueue, '1', '-1')) do
+    if queue.client(next) ~= queue.client(m) and (queue.send(next, next .. ' ' .. decimal(grace)) ~= 0 or
       redisson.publish(fairqueue.channel(k, next), '0') > 0 or script.sharded) then
       break
     end

@@ -4,7 +4,7 @@ local keys = {}
 -- expire sets a key's TTL in ms. Unless that only lengthens a TTL, it must be the script's last use of the key: if the
 -- clock is set back during the script, Redis 7.0 and earlier find the key expired at the next command.
 function keys.expire(key, ttl)
-  redis.call('PEXPIRE', key, string.format('%.0f', ttl))
+  redis.call('PEXPIRE', key, decimal(ttl))
   script.replicated = false
 end
 
@@ -12,6 +12,9 @@ end
 function keys.extend(key, ttl)
   if redis.call('PTTL', key) < ttl then keys.expire(key, ttl) end
 end
+
+-- expiry returns the score of a member of a sorted set, or nil if it has none or the key is of another type.
+function keys.expiry(set, member) return tonumber(redis.pcall('ZSCORE', set, member) or '') end
 
 -- family returns the kind that the lock is in use as, or "type:<Redis type>" if it is no lock.
 function keys.family(k)
@@ -40,7 +43,7 @@ function keys.deleteIdle(k)
   local free, limit = redis.pcall('GET', k.lock), tonumber(redis.call('GET', k.marker) or '')
   if not limit or type(free) ~= 'string' or redis.call('PTTL', k.lock) ~= -1 or
     tonumber(free) ~= limit - redis.call('ZCARD', k.permits) or
-    redis.call('ZCOUNT', k.permits, '(' .. import('now').ms, '+inf') > 0 then
+    redis.call('ZCOUNT', k.permits, '(' .. decimal(import('now').ms), '+inf') > 0 then
     return false
   end
   return redis.call('DEL', k.lock, k.permits, k.marker) > 0

@@ -15,7 +15,7 @@ function queue.client(m) return string.match(m, '^[^:]*') end
 
 function queue.deadline(k, m) return tonumber(redis.call('ZSCORE', k.deadlines, m) or '0') end
 
-function queue.head(k) return redis.call('ZRANGE', k.queue, 0, 0)[1] end
+function queue.head(k) return redis.call('ZRANGE', k.queue, '0', '0')[1] end
 
 function queue.position(k, m) return redis.call('ZRANK', k.queue, m) or redis.call('ZCARD', k.queue) end
 
@@ -44,8 +44,8 @@ function queue.forget(k, m) redis.call('HDEL', k.details, 'waiter ' .. m, 'grace
 
 -- add puts m in the queue or extends its deadline, and reports whether it is new. The keys expire with the last waiter.
 function queue.add(k, m, r)
-  local new = redis.call('ZADD', k.queue, 'NX', now.us, m)
-  redis.call('ZADD', k.deadlines, now.ms + r.alive, m)
+  local new = redis.call('ZADD', k.queue, 'NX', decimal(now.us), m)
+  redis.call('ZADD', k.deadlines, decimal(now.ms + r.alive), m)
   keys.extend(k.queue, r.alive + 1000)
   keys.extend(k.deadlines, r.alive + 1000)
   queue.describe(k, m, r)
@@ -69,7 +69,7 @@ function queue.send(m, payload) return queue.publish('pawl:client:' .. queue.cli
 
 -- notify tells m to try, now or after some ms. It returns false if m's client is known to be gone.
 function queue.notify(k, m, later)
-  return queue.send(m, later and m .. ' ' .. later or m) ~= 0 or script.sharded or queue.polls(k, m)
+  return queue.send(m, later and m .. ' ' .. decimal(later) or m) ~= 0 or script.sharded or queue.polls(k, m)
 end
 
 function queue.notifyHead(k)
@@ -87,14 +87,14 @@ end
 function queue.admit(k, m)
   if not queue.notify(k, m) then return queue.remove(k, m) end
   local grace = queue.grace(k, m)
-  redis.call('ZADD', k.deadlines, 'LT', now.ms + grace, m) -- a second admission gives no more time
+  redis.call('ZADD', k.deadlines, 'LT', decimal(now.ms + grace), m) -- a second admission gives no more time
   return grace
 end
 
 -- bar keeps a request of id that is still in flight from having any effect, for ms.
 function queue.bar(k, id, ms)
-  redis.call('ZREMRANGEBYSCORE', k.deadlines, '-inf', now.ms)
-  redis.call('ZADD', k.deadlines, now.ms + ms, '!' .. id)
+  redis.call('ZREMRANGEBYSCORE', k.deadlines, '-inf', decimal(now.ms))
+  redis.call('ZADD', k.deadlines, decimal(now.ms + ms), '!' .. id)
   keys.extend(k.deadlines, ms)
 end
 
@@ -116,7 +116,7 @@ end
 
 -- list adds the living waiters to a count, and the first hundred to a list, as {member, µs of arrival, description}.
 function queue.list(k, waiters, count)
-  local all = redis.call('ZRANGE', k.queue, 0, -1, 'WITHSCORES')
+  local all = redis.call('ZRANGE', k.queue, '0', '-1', 'WITHSCORES')
   for i = 1, #all, 2 do
     if queue.deadline(k, all[i]) > now.ms and queue.present(k, all[i]) then
       count = count + 1

@@ -23,6 +23,8 @@ function redisson.publish(channel, payload)
   if payload == '1' then
     redisson.publish(channel, 1)
     payload = '0'
+  elseif type(payload) == 'number' then
+    payload = decimal(payload)
   end
   local n = queue.publish(channel, payload) or 0
   local more = script.sharded and redis.pcall('SPUBLISH', channel, payload)
@@ -39,7 +41,7 @@ end
 -- yield lets Redisson's clients go first if any wait, and reports whether they do. The member "*" marks that.
 function redisson.yield(k, channel)
   if not waiting(k, channel) then return false end
-  redis.call('ZADD', k.deadlines, now.ms + pause, '*')
+  redis.call('ZADD', k.deadlines, decimal(now.ms + pause), '*')
   keys.extend(k.deadlines, pause)
   return true
 end
@@ -56,7 +58,7 @@ end
 -- extend it. The marker does, a year after its last use: the application may have deleted the semaphore.
 function redisson.mark(k, limit, onlyIfMarked)
   if onlyIfMarked and redis.call('EXISTS', k.marker) == 0 then return end
-  redis.call('SET', k.marker, limit, 'EX', 365 * 86400)
+  redis.call('SET', k.marker, decimal(limit), 'EX', decimal(365 * 86400))
 end
 
 return redisson

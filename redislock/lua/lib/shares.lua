@@ -10,9 +10,9 @@ function shares.extend(k, ttl)
 end
 
 function shares.add(k, id, weight, token, ttl)
-  redis.call('HSET', k.lock, id, weight .. ' ' .. token)
-  redis.call('HINCRBY', k.lock, 'used', weight)
-  redis.call('ZADD', k.expiries, now.ms + ttl, id)
+  redis.call('HSET', k.lock, id, decimal(weight) .. ' ' .. token)
+  redis.call('HINCRBY', k.lock, 'used', decimal(weight))
+  redis.call('ZADD', k.expiries, decimal(now.ms + ttl), id)
   shares.extend(k, ttl)
 end
 
@@ -24,7 +24,7 @@ function shares.remove(k, id)
   redis.call('HDEL', k.lock, id)
   holders.delete(k, id, true)
   redis.call('HINCRBY', k.lock, 'used', '-' .. weight)
-  return weight
+  return tonumber(weight)
 end
 
 -- restoreExpiries lets all holds end with the lock, if k.expiries has gone before it. They would otherwise stay for as
@@ -33,14 +33,14 @@ local function restoreExpiries(k)
   local left = redis.call('PTTL', k.lock)
   if left < 0 then return end
   for _, id in ipairs(redis.call('HKEYS', k.lock)) do
-    if string.find(id, ':', 1, true) then redis.call('ZADD', k.expiries, now.ms + left + 1, id) end
+    if string.find(id, ':', 1, true) then redis.call('ZADD', k.expiries, decimal(now.ms + left + 1), id) end
   end
   keys.extend(k.expiries, left + 1000)
 end
 
 -- expire removes expired holds. It returns how much is used and the limit, or nil if the lock does not exist.
 function shares.expire(k)
-  for _, id in ipairs(redis.call('ZRANGEBYSCORE', k.expiries, '-inf', now.ms)) do shares.remove(k, id) end
+  for _, id in ipairs(redis.call('ZRANGEBYSCORE', k.expiries, '-inf', decimal(now.ms))) do shares.remove(k, id) end
   local state = redis.call('HMGET', k.lock, 'used', 'limit')
   local used = tonumber(state[1] or '')
   if used and used > 0 and redis.call('EXISTS', k.expiries) == 0 then restoreExpiries(k) end

@@ -6,13 +6,13 @@ local weighted = {all = 1000000000}
 -- A member without a weight waits for a mutex of the same name.
 local function weight(m) return tonumber(string.match(m, '%*(%d+)$') or '1') end
 
-function weighted.member(r) return r.id .. '*' .. r.weight end
+function weighted.member(r) return r.id .. '*' .. decimal(r.weight) end
 
 -- blocked returns nil if r fits into what is free after those ahead of it. Otherwise it returns when (ms) the grace
 -- period of one of those ends, or 0. It admits those ahead that fit, and removes those that are gone.
 function weighted.blocked(k, r, free)
   local me, ahead, retryAt = weighted.member(r), 0, 0
-  for _, m in ipairs(redis.call('ZRANGE', k.queue, 0, -1)) do
+  for _, m in ipairs(redis.call('ZRANGE', k.queue, '0', '-1')) do
     if m == me then break end
     local deadline, w, graceEnds = queue.deadline(k, m), weight(m), nil
     if deadline <= now.ms then
@@ -33,7 +33,7 @@ end
 -- admit admits the waiters at the head that fit together, and tells the next to check when their grace has ended. It
 -- reports whether anybody is admitted.
 function weighted.admit(k, free)
-  local needed, longest, all = 0, 0, redis.call('ZRANGE', k.queue, 0, -1)
+  local needed, longest, all = 0, 0, redis.call('ZRANGE', k.queue, '0', '-1')
   for i, m in ipairs(all) do
     local deadline = queue.deadline(k, m)
     if deadline <= now.ms then

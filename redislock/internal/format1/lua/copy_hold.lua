@@ -21,14 +21,14 @@ if dry == '1' then return 'copied' end
 if kind == 'once' then
   redis.call('HSET', lock, 'kind', kind, field, result)
 elseif not shared then
-  redis.call('HSET', lock, field, 1)
+  redis.call('HSET', lock, field, '1')
 else
   if keyType == 'none' then redis.call('HSET', lock, 'kind', kind, 'limit', limit) end
   redis.call('HSET', lock, field, weight .. ' 0')
   redis.call('HINCRBY', lock, 'used', weight)
-  redis.call('ZADD', expiries, string.format('%.0f', import('now').ms + left), field)
+  redis.call('ZADD', expiries, decimal(import('now').ms + left), field)
 end
-local ttl = string.format('%.0f', math.max(tonumber(left), redis.call('PTTL', lock)))
+local ttl = decimal(math.max(tonumber(left), redis.call('PTTL', lock)))
 redis.call('PEXPIRE', lock, ttl)
 if shared then redis.call('PEXPIRE', expiries, ttl) end
 return 'copied'

@@ -1,5 +1,5 @@
 -- Every script begins with this file; script.go appends the modules that it imports, and then its body. A module or a
--- body sees KEYS, ARGV, script and import, and nothing else.
+-- body sees KEYS, ARGV, script, decimal and import, and nothing else.
 
 -- script describes this run. Its two arguments and its optional keys are removed from the end of ARGV and KEYS.
 --   id          names the request; the reply begins with it
@@ -16,6 +16,10 @@ do
   script = {id = id, single = mode == '1', sharded = mode == 's', replicated = wait == 'w',
     clock = key == 'c' and table.remove(KEYS), receipt = key == 'r' and table.remove(KEYS)}
 end
+
+-- decimal returns an integer as text. No command gets a Lua number: servers format those differently, and Redis 7.2.0
+-- to 7.2.4 write 10^9 as "1e+9". Likewise a score is read with tonumber, since it may arrive as text or as a number.
+local function decimal(n) return string.format('%.0f', n) end
 
 -- import runs a module at its first use. Defining functions costs time in every run, so fast paths import nothing, and
 -- all modules are branches of the one function run.

@@ -8,7 +8,7 @@ end
 
 local recent = true
 if ARGV[1] == 'check version' then
-  local reply = redis.pcall('ZRANGE', KEYS[1], 0, 0, 'BYSCORE')
+  local reply = redis.pcall('ZRANGE', KEYS[1], '0', '0', 'BYSCORE')
   recent = not (type(reply) == 'table' and reply.err and string.find(reply.err, 'syntax', 1, true))
 end
 return {KEYS[1], recent and 1 or 0, info('server'), info('replication')}

@@ -19,12 +19,12 @@ end
 -- permits reads the permits of a semaphore that have not expired.
 function oldholds.permits(key)
   local now, holds, byID = import('now').ms, {}, {}
-  local members = redis.call('ZRANGEBYSCORE', key, '(' .. now, '+inf', 'WITHSCORES')
+  local members = redis.call('ZRANGEBYSCORE', key, '(' .. decimal(now), '+inf', 'WITHSCORES')
   for i = 1, #members, 2 do
     local owner = string.match(members[i], '^(.*)/%d+$') or members[i]
     if not byID[owner] then
       local id, kept = string.gsub(owner, ':kept$', '')
-      byID[owner] = {kept == 1 and 'kept' or 'held', 'permits', id, members[i + 1] - now, 0}
+      byID[owner] = {kept == 1 and 'kept' or 'held', 'permits', id, tonumber(members[i + 1]) - now, 0}
       holds[#holds + 1] = byID[owner]
     end
     byID[owner][5] = byID[owner][5] + 1

@@ -6,7 +6,7 @@ local replicas = {}
 function replicas.touch()
   for _, key in ipairs(KEYS) do
     local left = redis.call('PTTL', key)
-    if left > 0 then return redis.call('PEXPIRE', key, string.format('%.0f', left)) end
+    if left > 0 then return redis.call('PEXPIRE', key, decimal(left)) end
   end
 end
 

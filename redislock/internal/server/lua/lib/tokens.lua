@@ -10,14 +10,14 @@ local function above(a, b) return #a > #b or #a == #b and a > b end
 local function plus(a, n)
   local low = tonumber(string.sub(a, -15)) + n
   local high = (#a > 15 and tonumber(string.sub(a, 1, -16)) or 0) + math.floor(low / 1e15)
-  if high == 0 then return string.format('%.0f', low) end
+  if high == 0 then return decimal(low) end
   return string.format('%.0f%015.0f', high, low % 1e15)
 end
 
 -- store keeps text until the server's clock has passed the token last by a day.
 local function store(key, last, text)
   local ahead = math.max(0, tonumber(last) - import('now').us)
-  redis.call('SET', key, text, 'PX', string.format('%.0f', 86400001 + math.ceil(ahead / 1000)))
+  redis.call('SET', key, text, 'PX', decimal(86400001 + math.ceil(ahead / 1000)))
 end
 
 local function record(k, last, sign, first) store(k.token, last, last == first and last or last .. sign .. first) end
@@ -38,7 +38,7 @@ end
 
 -- upcoming returns a token that is not below the server's clock in microseconds, and above all that were stamped.
 local function upcoming()
-  local now = string.format('%.0f', import('now').us)
+  local now = decimal(import('now').us)
   local last = script.clock and redis.pcall('GET', script.clock)
   if type(last) == 'string' and #last < 18 and string.find(last, '^%d+$') and not above(now, last) then
     return plus(last, 1)
@@ -69,7 +69,7 @@ function tokens.stamped(value) return type(value) == 'string' and #value > 9 and
 function tokens.reserve(k, span)
   local first, last
   if k.counter then
-    first = string.format('%.0f', redis.call('INCR', k.counter))
+    first = decimal(redis.call('INCR', k.counter))
     last = first
   else
     first, last = upcoming(), highest(k)
@@ -91,7 +91,7 @@ end
 -- raise lets later tokens begin above to. stamp is the present hold's token if that is stamped. It returns 1, or -1 if
 -- to is beyond driver.RaiseLimit.
 function tokens.raise(k, to, stamp)
-  if above(to, string.format('%.0f', (import('now').s + 315360000) * 1000000)) then return -1 end
+  if above(to, decimal((import('now').s + 315360000) * 1000000)) then return -1 end
   local last, _, first = recorded(k)
   if not last or above(to, last) then record(k, to, '+', stamp or first or '0') end
   if k.counter and above(to, redis.call('GET', k.counter) or '0') then redis.call('SET', k.counter, to) end

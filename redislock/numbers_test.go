@@ -1,0 +1,111 @@
+package redislock_test
+
+import (
+	"context"
+	"testing"
+	"time"
+
+	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/testkit"
+	"github.com/pawl-lock/pawl/redislock"
+	"github.com/pawl-lock/pawl/redislock/internal/dial"
+	"github.com/pawl-lock/pawl/redislock/internal/locktest"
+	"github.com/pawl-lock/pawl/redislock/internal/wire"
+	"github.com/pawl-lock/pawl/redislock/plain"
+)
+
+// Redis 7.2.0 to 7.2.4 pass a Lua number that ends in eight zeros to a command as "1e+8".
+func TestRoundNumbers(t *testing.T) {
+	t.Parallel()
+	const round = 100_000_000
+	s, raw := start(t)
+	for _, d := range []*redislock.Driver{locktest.Open(t, s.URL, nil), openRedisson(t, s.URL, nil)} {
+		for _, kind := range testkit.AllKinds {
+			do(t, raw, "FLUSHALL")
+			a := newContender(t, d, kind, "n", lasting(round*time.Millisecond)).get()
+			if err := a.renew(); err != nil {
+				t.Errorf("Renew of %s: %v", kind, err)
+			}
+			if err := d.Release(t.Context(), a.r.Hold, driver.End{Keep: round * time.Millisecond}); err != nil {
+				t.Errorf("Release of %s: %v", kind, err)
+			}
+		}
+		newContender(t, d, driver.Permits, "pool", permits(1, round)).get()
+		if err := d.Resize(t.Context(), "pool", 2*round); err != nil {
+			t.Errorf("Resize: %v", err)
+		}
+		if r, err := d.Inspect(t.Context(), "pool"); err != nil || r.Limit != 2*round {
+			t.Errorf("Inspect: %+v, %v", r, err)
+		}
+	}
+	newContender(t, locktest.Open(t, s.URL, nil), driver.Permits, "bytes", permits(round, 2*round)).get().release()
+	d := plain.New(raw, nil)
+	defer d.Close()
+	if _, err := tryOnce(t, d, driver.Hold{Kind: driver.Exclusive, Name: "p", TTL: round * time.Millisecond}); err != nil {
+		t.Errorf("plain: %v", err)
+	}
+}
+
+// tryOnce makes one attempt for h, under a new ID and with one permit of one. It returns the hold with its token.
+func tryOnce(t testing.TB, d driver.Driver, h driver.Hold) (driver.Hold, error) {
+	h.ID, h.Permits = newUUID()+":1", 1
+	r := driver.Request{Hold: h, Notify: func(driver.Signal) {}}
+	if h.Kind == driver.Permits {
+		r.Limit = 1
+	}
+	p, err := d.Enter(t.Context(), r)
+	if err != nil {
+		return h, err
+	}
+	g, err := p.Try(t.Context(), 1)
+	h.Token = g.Token
+	return h, err
+}
+
+// typedNumbers is a model of two rules of servers, in front of each script. A script gets scores as numbers, as on
+// Dragonfly. And a command to which it passes a number, which the server would format, is listed in the key "numbers".
+type typedNumbers struct{ wire.Client }
+
+func (c typedNumbers) Do(ctx context.Context, cmd wire.Command) wire.Result {
+	const model = `local real = redis
+local function typed(f)
+  return function(...)
+    local args = {...}
+    for _, arg in ipairs(args) do
+      if type(arg) == 'number' then real.call('SADD', 'numbers', args[1] .. ' ' .. args[2]) end
+    end
+    local reply = f(...)
+    if args[1] == 'ZSCORE' and type(reply) == 'string' then return tonumber(reply) end
+    for i = 2, args[#args] == 'WITHSCORES' and #reply or 0, 2 do reply[i] = tonumber(reply[i]) end
+    return reply
+  end
+end
+local redis = {call = typed(real.call), pcall = typed(real.pcall), sha1hex = real.sha1hex}
+`
+	if cmd.Name == "EVAL" { // EVALSHA then never finds a script
+		cmd.Script = model + cmd.Script
+	}
+	return c.Client.Do(ctx, cmd)
+}
+
+func TestScriptsDoNotDependOnTheTypesOfNumbers(t *testing.T) {
+	t.Parallel()
+	for _, redisson := range []bool{false, true} {
+		_, raw := start(t)
+		d := redislock.Over(typedNumbers{dial.Over(raw)}, nil, redisson, nil)
+		defer d.Close()
+		other := redislock.Over(typedNumbers{dial.Over(raw)}, nil, redisson, nil)
+		defer other.Close()
+		for _, kind := range testkit.AllKinds {
+			use(t, d, other, kind)
+			a := newContender(t, d, kind, "kept "+kind.String()).get()
+			a.get() // as a request that was sent twice
+			if err := other.Release(t.Context(), a.r.Hold, driver.End{Keep: time.Minute}); err != nil {
+				t.Errorf("Release of %s: %v", kind, err)
+			}
+		}
+		if commands := list(t, raw, "SMEMBERS", "numbers"); len(commands) > 0 {
+			t.Errorf("redisson %v: scripts passed numbers to %q", redisson, commands)
+		}
+	}
+}
