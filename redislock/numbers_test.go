@@ -2,6 +2,8 @@ package redislock_test
 
 import (
 	"context"
+	"errors"
+	"strconv"
 	"testing"
 	"time"
 
@@ -107,5 +109,52 @@ func TestScriptsDoNotDependOnTheTypesOfNumbers(t *testing.T) {
 		if commands := list(t, raw, "SMEMBERS", "numbers"); len(commands) > 0 {
 			t.Errorf("redisson %v: scripts passed numbers to %q", redisson, commands)
 		}
+	}
+}
+
+// On Redis 7.2.0 to 7.2.4, earlier versions of pawl subtracted round weights that they had not added.
+func TestDamagedCounterAdmitsNoSecondHolder(t *testing.T) {
+	t.Parallel()
+	const writer, limit = 1_000_000_000, 300_000_000
+	s, raw := start(t)
+	d := locktest.Open(t, s.URL, nil)
+	refuses := func(name string, kind driver.Kind, change ...func(*driver.Request)) {
+		t.Helper()
+		err := newContender(t, d, kind, name, append(change, noWait)...).try()
+		if !errors.Is(err, driver.ErrHeld) && !errors.Is(err, driver.ErrMismatch) {
+			t.Errorf("VIOLATION: %s: %s beside a holder: %v", name, kind, err)
+		}
+	}
+	subtract := func(name string, n int) { do(t, raw, "HINCRBY", "pawl:{"+name+"}", "used", strconv.Itoa(-n)) }
+
+	do(t, raw, "HSET", "pawl:{free}", "kind", "read", "limit", "1e+9", "used", "-3000000000")
+	a := newContender(t, d, driver.Write, "free").get()
+	refuses("free", driver.Write)
+	if r, err := d.Inspect(t.Context(), "free"); err != nil || len(r.Holds) != 1 || r.Holds[0].Kind != driver.Write {
+		t.Errorf("Inspect: %+v, %v", r, err)
+	}
+	a.release()
+	allKeysExpire(t, raw)
+
+	for _, held := range []driver.Kind{driver.Write, driver.Read} {
+		for _, wanted := range []driver.Kind{driver.Write, driver.Exclusive} {
+			name := held.String() + " then " + wanted.String()
+			a := newContender(t, d, held, name).get()
+			subtract(name, writer)
+			refuses(name, wanted)
+			a.release()
+			newContender(t, d, wanted, name).get().release()
+		}
+	}
+
+	newContender(t, d, driver.Permits, "bytes", permits(limit-1, limit)).get()
+	subtract("bytes", 100_000_000)
+	refuses("bytes", driver.Permits, permits(2, limit))
+
+	// The failed request of such a version has left its field, and its cleanup comes after the next grant.
+	do(t, raw, "HSET", "pawl:{late}", "kind", "read", "limit", "1e+9", "used", "0", "old:1", "1000000000 1")
+	newContender(t, d, driver.Write, "late").get()
+	if number(t, raw, "HEXISTS", "pawl:{late}", "old:1") == 1 {
+		t.Error("VIOLATION: a field that is not counted has stayed, and its cleanup would subtract it")
 	}
 }

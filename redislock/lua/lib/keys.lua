@@ -38,7 +38,11 @@ function keys.deleteIdle(k)
   if redis.call('EXISTS', k.queue) == 1 then return false end
   if not k.permits then
     local state = redis.pcall('HMGET', k.lock, 'kind', 'used')
-    return (state[1] == 'read' or state[1] == 'permits') and state[2] == '0' and redis.call('DEL', k.lock) == 1
+    if state[1] ~= 'read' and state[1] ~= 'permits' or (tonumber(state[2] or '') or 1) > 0 then return false end
+    for _, field in ipairs(redis.call('HKEYS', k.lock)) do -- used may be too low: see shares.lua
+      if string.find(field, ':', 1, true) then return false end
+    end
+    return redis.call('DEL', k.lock) == 1
   end
   local free, limit = redis.pcall('GET', k.lock), tonumber(redis.call('GET', k.marker) or '')
   if not limit or type(free) ~= 'string' or redis.call('PTTL', k.lock) ~= -1 or

@@ -38,13 +38,49 @@ local function restoreExpiries(k)
   keys.extend(k.expiries, left + 1000)
 end
 
+-- On Redis 7.2.0 to 7.2.4, earlier versions of pawl failed to add a weight that is a multiple of this. They left its
+-- field without an expiry, and their cleanup subtracted it.
+local round = 100000000
+
+-- suspect reports whether used may be too low. For a read-write lock the number of holds shows that. In a large
+-- semaphore only counting does, which takes too long beyond a thousand holds.
+local function suspect(k, kind, used, limit)
+  if used == 0 then return redis.call('HLEN', k.lock) > 3 end
+  local holds = redis.call('ZCARD', k.expiries)
+  return used < holds or kind == 'permits' and limit >= round and holds <= 1000
+end
+
+-- recount sets used to the sum of the holds, and returns that.
+local function recount(k, used)
+  local all, left, sum = redis.call('HGETALL', k.lock), redis.call('PTTL', k.lock), 0
+  for i = 1, #all, 2 do
+    local id = all[i]
+    local weight = string.find(id, ':', 1, true) and tonumber(string.match(all[i + 1], '^%d+') or '')
+    if weight and not keys.expiry(k.expiries, id) then
+      if left < 0 then -- it was never granted, since a grant sets a TTL
+        redis.call('HDEL', k.lock, id)
+        holders.delete(k, id, true)
+        weight = 0
+      else
+        redis.call('ZADD', k.expiries, decimal(now.ms + left + 1), id)
+        keys.extend(k.expiries, left + 1000)
+      end
+    end
+    sum = sum + (weight or 0)
+  end
+  if sum ~= used then redis.call('HSET', k.lock, 'used', decimal(sum)) end
+  return sum
+end
+
 -- expire removes expired holds. It returns how much is used and the limit, or nil if the lock does not exist.
 function shares.expire(k)
   for _, id in ipairs(redis.call('ZRANGEBYSCORE', k.expiries, '-inf', decimal(now.ms))) do shares.remove(k, id) end
-  local state = redis.call('HMGET', k.lock, 'used', 'limit')
-  local used = tonumber(state[1] or '')
-  if used and used > 0 and redis.call('EXISTS', k.expiries) == 0 then restoreExpiries(k) end
-  return used, tonumber(state[2] or '')
+  local state = redis.call('HMGET', k.lock, 'used', 'limit', 'kind')
+  local used, limit = tonumber(state[1] or ''), tonumber(state[2] or '')
+  if not used or not limit or state[3] ~= 'read' and state[3] ~= 'permits' then return nil end
+  if suspect(k, state[3], used, limit) then used = recount(k, used) end
+  if used > 0 and redis.call('EXISTS', k.expiries) == 0 then restoreExpiries(k) end
+  return used, limit
 end
 
 -- admit admits the next waiters. It deletes the lock when nobody holds it or waits for it.
