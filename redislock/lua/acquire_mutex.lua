@@ -27,7 +27,8 @@ if script.clock and #ARGV == n + 4 and #KEYS == 5 * n then
       stamp = stamp or stampAll()
       if not stamp then break end
       if call('HSET', lock, ARGV[i + 1], stamp, 'who', who) == 2 and call('PEXPIRE', lock, ttl) == 1 then
-        results[i], left, script.replicated = stamp, left - 1, false
+        results[i], left = stamp, left - 1
+        script.replicated, script.primary = false, true
       else
         call('DEL', lock)
       end

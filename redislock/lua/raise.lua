@@ -4,7 +4,6 @@
 -- Replies 1, 0 if the hold is not there, or -1 if the token is too large. With "info" it replies {that, the sections
 -- server and replication of INFO}, where the text is empty if INFO is refused.
 local tokens = import('tokens')
-import('primary').require(KEYS[1])
 local field, form, to, withInfo = unpack(ARGV)
 
 local function raise()

@@ -17,6 +17,7 @@ if script.single and #ARGV == 2 * n + 1 and #KEYS == 5 * n then
   end
   if left == 0 then
     call('SET', script.receipt, script.id .. ' ;', 'PX', '10000') -- see receipt.lua
+    script.primary = true
     return 1
   end
 end

@@ -25,4 +25,5 @@ do
   elseif how ~= 'check' then
     redis.pcall('PERSIST', mark) -- an earlier claim may have set a TTL; a user without this privilege can still claim
   end
+  if how ~= '' then import('primary').require(mark) end -- an exclusive claim has written
 end

@@ -16,6 +16,9 @@
 // the guard has forgotten what it had seen, together with the data beside it. Keep the marks on the server that has the
 // data, and not where keys are evicted.
 //
+// A read-only replica, such as a primary that was demoted, refuses every call with READONLY. For Check and shared
+// claims that needs the privileges +exists, +set and +del, with which the script tries a write that changes nothing.
+//
 // It needs Redis 6.2 or Valkey. In a cluster all keys of a Script and the resource must share a hash tag, as in the
 // resource "{stock:7}" and the key "{stock:7}:left".
 package redisfence
@@ -34,6 +37,7 @@ import (
 	"github.com/redis/rueidis"
 
 	"github.com/pawl-lock/pawl/fence"
+	"github.com/pawl-lock/pawl/redislock/internal/server"
 )
 
 // Options are for New. The zero Options are the defaults.
@@ -69,7 +73,10 @@ func New(client rueidis.Client, opts *Options) *Guard {
 }
 
 //go:embed claim.lua
-var claimLua string
+var claimSource string
+
+// claimLua begins every script of a guard.
+var claimLua = strings.Replace(claimSource, "import('primary')", server.Module("primary"), 1)
 
 var claimOnly = &Script{lua: rueidis.NewLuaScriptRetryable(claimLua + "return 1\n")} // a claim may be repeated
 

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net"
 	"strconv"
 	"strings"
 	"testing"
@@ -266,5 +267,34 @@ func TestCheck(t *testing.T) {
 	}
 	if err := g.Check(ctx, "r", hold("late", 6)); !errors.Is(err, fence.ErrStale) {
 		t.Errorf("an older reader: %v, want ErrStale", err)
+	}
+}
+
+// A demoted primary does not know the marks of its successor.
+func TestDemotedPrimaryAcceptsNoToken(t *testing.T) {
+	t.Parallel()
+	nobody, err := testkit.FreeAddr()
+	if err != nil {
+		t.Fatal(err)
+	}
+	s := redistest.Start(t)
+	g, ctx, l := redisfence.New(dial(t, s), nil), t.Context(), hold("a", 5)
+	if err := g.ClaimShared(ctx, "claimed", l); err != nil {
+		t.Fatal(err)
+	}
+	host, port, _ := net.SplitHostPort(nobody)
+	s.Do("REPLICAOF", host, port)
+	read := redisfence.NewScript("return 1")
+	for _, resource := range []string{"claimed", "new"} {
+		for call, err := range map[string]error{
+			"Claim":       g.Claim(ctx, resource, l),
+			"ClaimShared": g.ClaimShared(ctx, resource, l),
+			"Check":       g.Check(ctx, resource, l),
+			"ExecShared":  read.ExecShared(ctx, g, resource, l, nil, nil).Error(),
+		} {
+			if err == nil || !strings.Contains(err.Error(), "READONLY") {
+				t.Errorf("%s%s of %q at a replica: %v", testkit.ViolationIf(err == nil), call, resource, err)
+			}
+		}
 	}
 }

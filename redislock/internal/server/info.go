@@ -165,6 +165,11 @@ func (s *Server) scan(ctx context.Context, nameOf func(string) string, prefixes 
 	if err != nil {
 		return nil, err
 	}
+	if !s.Cluster { // a replica would respond to SCAN; a user who is denied this key may still scan
+		if _, err := s.Read(ctx, "EXISTS", s.probeKey()); err != nil && !isFinal(err) {
+			return nil, err
+		}
+	}
 	for _, do := range nodes {
 		for _, prefix := range prefixes {
 			for cursor := ""; cursor != "0"; {

@@ -55,6 +55,9 @@ func Load(files fs.FS, name string) *Script {
 	})}
 }
 
+// Module returns a Lua expression whose value is the module lua/lib/name.lua, for a script without the prelude.
+func Module(name string) string { return "(function()\n" + read(common, "lib/"+name) + "end)()" }
+
 // read returns a Lua file without its comment lines.
 func read(files fs.FS, name string) string {
 	b, err := common.ReadFile("lua/" + name + ".lua")

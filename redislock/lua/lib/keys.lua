@@ -6,6 +6,7 @@ local keys = {}
 function keys.expire(key, ttl)
   redis.call('PEXPIRE', key, decimal(ttl))
   script.replicated = false
+  script.primary = true
 end
 
 -- extend lets a key live for at least ttl ms. See expire.

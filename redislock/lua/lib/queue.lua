@@ -108,7 +108,6 @@ end
 
 -- held makes the reply to an acquisition that is refused. retryAt (ms) is when another waiter's grace period ends.
 function queue.held(k, remaining, retryAt, position, owner, who, value)
-  import('primary').require(k.lock)
   script.replicated = false -- replicas need not confirm a refusal, and a server that refuses writes can still give it
   local retry = retryAt and retryAt > now.ms and retryAt - now.ms + 1 or 0
   return {'held', remaining, retry, position, owner or false, who or '', value or ''}

@@ -7,10 +7,16 @@ local value, ttl, span = ARGV[1], ARGV[2], tonumber(ARGV[3])
 local function reserve(n) return k.token and import('tokens').reserve(k, n) or '0' end
 
 if redis.call('EXISTS', k.bar) == 1 then return {'barred'} end
-if redis.call('SET', k.lock, value, 'NX', 'PX', ttl) then return reserve(span) end
+if redis.call('SET', k.lock, value, 'NX', 'PX', ttl) then
+  script.primary = true
+  return reserve(span)
+end
 local kind = redis.call('TYPE', k.lock).ok
 if kind ~= 'string' then return {'mismatch', 'type:' .. kind} end
 local owner, left = redis.call('GET', k.lock), redis.call('PTTL', k.lock)
 if owner ~= value then return {'held', left, 0, -1, owner} end
-if left < tonumber(ttl) then redis.call('PEXPIRE', k.lock, ttl) end
+if left < tonumber(ttl) then
+  redis.call('PEXPIRE', k.lock, ttl)
+  script.primary = true
+end
 return {'again', k.token and import('tokens').first(k) or reserve(1)}

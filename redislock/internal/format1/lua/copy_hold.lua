@@ -30,5 +30,6 @@ else
 end
 local ttl = decimal(math.max(tonumber(left), redis.call('PTTL', lock)))
 redis.call('PEXPIRE', lock, ttl)
+script.primary = true
 if shared then redis.call('PEXPIRE', expiries, ttl) end
 return 'copied'

@@ -8,6 +8,7 @@
 --   clock       the key with the highest token of all names, if the script may use it
 --   receipt     the key that records what a release did
 --   replicated  a WAIT follows; a body clears it if it has set a TTL, or if its result needs no confirmation
+--   primary     the server is known to be a primary; a body may set it after a write, which saves the epilogue's check
 local script
 do
   local id = table.remove(ARGV)

@@ -6,6 +6,7 @@ local function info(section)
   return type(text) == 'string' and text or ''
 end
 
+script.primary = true -- a replica is described too
 local recent = true
 if ARGV[1] == 'check version' then
   local reply = redis.pcall('ZRANGE', KEYS[1], '0', '0', 'BYSCORE')

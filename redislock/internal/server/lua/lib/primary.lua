@@ -1,10 +1,14 @@
 -- A replica runs a script that only reads, on a copy that may be stale. After a failover, connections may still lead to
--- one. So a script must not report a result without a write.
+-- one. So no script reports a result without a write: see epilogue.lua. Package redisfence uses this module too.
 local primary = {}
 
--- require fails the script with READONLY on a replica, by a write that changes nothing.
+-- require fails the script with READONLY on a replica, by a write that changes nothing. It cannot recognize a replica
+-- for a user who may only read.
 function primary.require(key)
-  local write = redis.call('EXISTS', key) == 0 and {'DEL', key} or {'SET', key, '', 'NX'}
+  local exists = redis.pcall('EXISTS', key)
+  if type(exists) ~= 'number' then return end
+  local write = exists == 0 and {'DEL', key} or {'SET', key, '', 'NX'}
+  if redis.acl_check_cmd and not redis.acl_check_cmd(unpack(write)) then return end -- which records no violation
   local reply = redis.pcall(unpack(write))
   if type(reply) == 'table' and reply.err and string.find(reply.err, 'READONLY', 1, true) then
     redis.call(unpack(write))

@@ -17,7 +17,6 @@ function receipt.settle(results)
     if result == 1 then
       changed = true
     else
-      if not stored then import('primary').require(KEYS[1]) end
       stored = stored or read()
       local earlier = string.match(stored, script.id .. ' (%d*);')
       if earlier == '' or earlier and string.sub(earlier, i, i) == '1' then results[i] = 1 end
@@ -25,6 +24,7 @@ function receipt.settle(results)
     digits[i] = results[i] == 1 and '1' or '0'
   end
   if changed then
+    script.primary = true
     local others = script.single and '' or string.sub(stored or read(), 1, 4000)
     redis.pcall('SET', script.receipt, script.id .. ' ' .. table.concat(digits) .. ';' .. others, 'PX', '10000')
   end

@@ -18,6 +18,7 @@ end
 local function store(key, last, text)
   local ahead = math.max(0, tonumber(last) - import('now').us)
   redis.call('SET', key, text, 'PX', decimal(86400001 + math.ceil(ahead / 1000)))
+  script.primary = true
 end
 
 local function record(k, last, sign, first) store(k.token, last, last == first and last or last .. sign .. first) end
