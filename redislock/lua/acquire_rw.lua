@@ -16,7 +16,7 @@ local function grant(mode)
   redis.call('HSET', k.lock, 'mode', r.kind, field, '1')
   keys.extend(k.lock, r.ttl)
   if not writes then
-    redis.call('SET', k.readHold, '1', 'PX', decimal(r.ttl))
+    import('readers').set(k, r.id, r.ttl)
     redis.call('HSET', k.tokens, r.id, first)
     keys.extend(k.tokens, r.ttl)
   end
@@ -34,7 +34,7 @@ if type(mode) == 'table' or not mode and redis.call('EXISTS', k.lock) == 1 then 
 if mode and redis.call('HEXISTS', k.lock, field) == 1 then
   keys.extend(k.lock, r.ttl)
   if writes then return {'again', tokens.first(k) or tokens.reserve(k, 1)} end
-  redis.call('SET', k.readHold, '1', 'PX', decimal(r.ttl))
+  import('readers').set(k, r.id, r.ttl)
   return {'again', redis.call('HGET', k.tokens, r.id) or tokens.reserve(k, 1)}
 end
 

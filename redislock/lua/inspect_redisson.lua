@@ -2,7 +2,7 @@
 -- KEYS request.semaphore
 -- Replies as inspect.lua does, and last all permits, pawl's too: {{name, ms left or -1}, …}.
 local now, request, tokens, holders = import('now'), import('request'), import('tokens'), import('holders')
-local queue, redisson, fairqueue = import('queue'), import('redisson'), import('fairqueue')
+local queue, readers, fairqueue = import('queue'), import('readers'), import('fairqueue')
 local k = request.keys(request.semaphore)
 local kind, limit, holds, permits = import('keys').family(k), 0, {}, {}
 
@@ -37,7 +37,7 @@ local function readLock()
     elseif count then
       local longest = -2
       for j = 1, math.min(count, 1000) do
-        longest = math.max(longest, redis.call('PTTL', redisson.readHold(k, field, j)))
+        longest = math.max(longest, redis.call('PTTL', readers.key(k, field, j)))
       end
       if longest ~= -2 then add(kind, field, longest, redis.call('HGET', k.tokens, field)) end
     end

@@ -33,24 +33,31 @@ local function releaseWrite()
   return 1
 end
 
+-- readHolds returns the keys of an owner who has count read holds.
+local function readHolds(owner, count)
+  local readers = import('readers')
+  local all = readers.keys(k, r.id, owner)
+  for i = 2, math.min(count, 1000) do all[#all + 1] = readers.key(k, owner, i) end
+  return all
+end
+
 local function releaseRead(count)
   local live = 0
-  for i = 1, math.min(tonumber(count) or 1, 1000) do
-    live = live + redis.call('DEL', i == 1 and k.readHold or redisson.readHold(k, r.id, i))
-  end
+  for _, key in ipairs(readHolds(r.id, tonumber(count) or 1)) do live = live + redis.call('DEL', key) end
   redis.call('HDEL', k.lock, r.id)
   redis.call('HDEL', k.tokens, r.id)
   holders.delete(k, r.id, true)
   -- The lock lives as long as the longest of the other read holds.
   local longest, all = 0, redis.call('HGETALL', k.lock)
   for i = 1, #all, 2 do
-    for j = 1, math.min(tonumber(all[i + 1]) or 0, 1000) do
-      longest = math.max(longest, redis.call('PTTL', redisson.readHold(k, all[i], j)))
+    local holds = tonumber(all[i + 1]) or 0
+    for _, key in ipairs(holds > 0 and readHolds(all[i], holds) or {}) do
+      longest = math.max(longest, redis.call('PTTL', key))
     end
   end
   if r.keep and live > 0 then
     redis.call('HSET', k.lock, r.id .. ':kept', '1')
-    redis.call('SET', redisson.readHold(k, r.id .. ':kept', 1), '1', 'PX', decimal(r.keep))
+    redis.call('SET', import('readers').key(k, r.id .. ':kept', 1), '1', 'PX', decimal(r.keep))
     longest = math.max(longest, r.keep)
   end
   if longest > 0 then

@@ -14,9 +14,6 @@ function redisson.lockChannel(k) return 'redisson_lock__channel:' .. redisson.ta
 
 function redisson.semaphoreChannel(k) return 'redisson_sc:' .. redisson.tag(k) end
 
--- readHold returns the key of an owner's i-th read hold.
-function redisson.readHold(k, owner, i) return redisson.tag(k) .. ':' .. owner .. ':rwlock_timeout:' .. i end
-
 -- publish returns the number of subscribers at this server. A writer's '1' wakes all threads of a process that sleep,
 -- but not one that is about to, so a '0' follows, which is kept for that one. (Permits are passed as numbers.)
 function redisson.publish(channel, payload)
