@@ -2,7 +2,9 @@ package redislock_test
 
 import (
 	"errors"
+	"slices"
 	"testing"
+	"time"
 
 	"github.com/pawl-lock/pawl/driver"
 	"github.com/pawl-lock/pawl/redislock/internal/locktest"
@@ -30,5 +32,49 @@ func TestSharedHoldEndsWithItsLock(t *testing.T) {
 			newContender(t, d, c[1], name, noWait).refused()
 			second.release()
 		})
+	}
+}
+
+// Whichever single key is deleted or evicted, a hold is not renewed beside one that was granted afterwards.
+func TestNoKeyIsDeletedUnnoticed(t *testing.T) {
+	t.Parallel()
+	s, raw := start(t)
+	for _, l := range layouts(t, s) {
+		acquire := func(kind driver.Kind) (driver.Hold, error) {
+			return tryOnce(t, l.d, driver.Hold{Kind: kind, Name: "stock", TTL: time.Hour})
+		}
+		afresh := func(kind driver.Kind) driver.Hold {
+			do(t, raw, "FLUSHALL")
+			h, err := acquire(kind)
+			if err != nil {
+				t.Fatal(err)
+			}
+			return h
+		}
+		keys := func() []string { return slices.Sorted(slices.Values(list(t, raw, "KEYS", "*stock*"))) }
+		for _, held := range l.kinds {
+			afresh(held)
+			for i := range keys() {
+				for _, wanted := range l.kinds {
+					first := afresh(held)
+					key := keys()[i]
+					do(t, raw, "DEL", key)
+					second, err := acquire(wanted)
+					if err != nil || held == driver.Read && wanted == driver.Read {
+						continue
+					}
+					renewErr := l.d.Renew(t.Context(), []driver.Hold{first})[0]
+					raiseErr := l.d.Raise(t.Context(), first, second.Token)
+					if !errors.Is(renewErr, driver.ErrNotHeld) || !errors.Is(raiseErr, driver.ErrNotHeld) {
+						t.Errorf("VIOLATION: %s, without %q: %s beside %s: Renew %v, Raise %v", l.name, key, held, wanted,
+							renewErr, raiseErr)
+					}
+					l.d.Release(t.Context(), first, driver.End{})
+					if err := l.d.Renew(t.Context(), []driver.Hold{second})[0]; err != nil {
+						t.Errorf("VIOLATION: %s, without %q: the release of %s ended %s: %v", l.name, key, held, wanted, err)
+					}
+				}
+			}
+		}
 	}
 }

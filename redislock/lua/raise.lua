@@ -9,6 +9,7 @@ local field, form, to, withInfo = unpack(ARGV)
 local function raise()
   local k = {lock = KEYS[1], token = KEYS[2], counter = form == 'fenced' and KEYS[3]}
   if form == 'shared' and redis.pcall('HEXISTS', k.lock, field) ~= 1 then return 0 end
+  if form == 'permits' and not import('keys').free(k.lock) then return 0 end
   if form == 'permits' or form == 'shared' then
     local expiry = import('keys').expiry(KEYS[3], field)
     return expiry and expiry > import('now').ms and tokens.raise(k, to) or 0

@@ -32,8 +32,7 @@ local function release(k, r)
     queue.notifyHead(k)
   end
 
-  local free = redis.pcall('GET', k.lock)
-  free = type(free) == 'string' and tonumber(free)
+  local free = import('keys').free(k.lock)
   if free and returned > 0 then
     local channel = redisson.semaphoreChannel(k)
     free = redis.call('INCRBY', k.lock, decimal(returned))
@@ -41,7 +40,7 @@ local function release(k, r)
     if free <= returned then redisson.yield(k, channel) end -- all were taken
   end
   if free then weighted.admit(k, free) end
-  return live and 1 or 0
+  return live and free and 1 or 0
 end
 
 return import('receipt').settle({release(request.keys(request.semaphore), request.release(ARGV[1], ARGV[2], 3))})

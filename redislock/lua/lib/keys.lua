@@ -17,6 +17,12 @@ end
 -- expiry returns the score of a member of a sorted set, or nil if it has none or the key is of another type.
 function keys.expiry(set, member) return tonumber(redis.pcall('ZSCORE', set, member) or '') end
 
+-- free returns the free permits of Redisson's semaphore, or nil if the key is missing or is something else.
+function keys.free(lock)
+  local text = redis.pcall('GET', lock)
+  return type(text) == 'string' and string.find(text, '^%-?%d+$') and tonumber(text) or nil
+end
+
 -- family returns the kind that the lock is in use as, or "type:<Redis type>" if it is no lock.
 function keys.family(k)
   local t = redis.call('TYPE', k.lock).ok
@@ -27,7 +33,7 @@ function keys.family(k)
     for _, field in ipairs(redis.call('HLEN', k.lock) <= 1000 and redis.call('HKEYS', k.lock) or {}) do
       if string.find(field, ':', 1, true) then return 'exclusive' end
     end
-  elseif t == 'string' and k.permits and string.find(redis.call('GET', k.lock), '^%-?%d+$') then
+  elseif t == 'string' and k.permits and keys.free(k.lock) then
     return 'permits'
   end
   return 'type:' .. t
