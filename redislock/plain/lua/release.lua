@@ -8,8 +8,12 @@ local k = {lock = KEYS[1], bar = KEYS[2], token = KEYS[3]}
 local value, token, keep, keptValue, bar, holderChannel, message = unpack(ARGV)
 local channels = {unpack(ARGV, 8)}
 
+-- A full server refuses SET as the first write of a script, but not after a DEL.
 local function release()
-  if bar ~= '' then redis.call('SET', k.bar, '', 'PX', bar) end
+  if bar ~= '' then
+    redis.call('DEL', k.bar)
+    redis.call('SET', k.bar, '', 'PX', bar)
+  end
   local owner = redis.pcall('GET', k.lock)
   if type(owner) ~= 'string' then return 0 end
   if string.sub(value, 1, 5) == 'sha1:' then owner = 'sha1:' .. redis.sha1hex(owner) end
@@ -17,11 +21,11 @@ local function release()
   local first = k.token and token ~= '' and import('tokens').first(k)
   if first and first ~= token then return 0 end
   if message ~= '' then redis.pcall('PUBLISH', holderChannel, message) end
+  redis.call('DEL', k.lock)
   if keep ~= '' then
     redis.call('SET', k.lock, keptValue, 'PX', keep)
     return 1
   end
-  redis.call('DEL', k.lock)
   for _, channel in ipairs(channels) do redis.pcall('PUBLISH', channel, k.lock) end
   return 1
 end
