@@ -2,10 +2,16 @@ package redislock_test
 
 import (
 	"errors"
+	"slices"
+	"strconv"
 	"testing"
+	"time"
 
 	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/migration"
 	"github.com/pawl-lock/pawl/internal/testkit"
+	"github.com/pawl-lock/pawl/redislock"
+	"github.com/pawl-lock/pawl/redislock/internal/locktest"
 )
 
 // In Redisson's layout the name is the key, so it may be the application's. No request deletes or resets it.
@@ -39,6 +45,60 @@ func TestForeignKeysSurvive(t *testing.T) {
 					t.Errorf("VIOLATION: %s deleted or changed the key of %q", kind, write)
 				}
 			}
+		}
+	}
+}
+
+// Options.Prefix may be that of the application, which may have keys with the names of those that belong to no lock.
+func TestPrefixSparesTheApplicationsKeys(t *testing.T) {
+	t.Parallel()
+	s, raw := start(t)
+	d := locktest.Open(t, s.URL, &redislock.Options{Prefix: "shop:"})
+	micros := strconv.FormatInt(time.Now().Add(-time.Hour).UnixMicro(), 10)
+	for _, write := range [][]string{{"SET", "mine"}, {"SET", "mine", "EX", "3600"}, {"SET", "42", "EX", "3600"},
+		{"SET", micros}, {"HSET", "f", "v"}} {
+		do(t, raw, "FLUSHALL")
+		keys := []string{"shop:probe", "shop:clock"}
+		for _, key := range keys {
+			do(t, raw, append([]string{write[0], key}, write[1:]...)...)
+		}
+		value, expires := text(t, raw, "DUMP", keys[0]), slices.Contains(write, "EX")
+		for _, kind := range testkit.AllKinds {
+			first := newContender(t, d, kind, kind.String(), noWait).get()
+			first.release()
+			second := newContender(t, d, kind, kind.String()).get()
+			second.release()
+			if second.grant.Token <= first.grant.Token {
+				t.Errorf("VIOLATION: %q: token %d follows %d", write, second.grant.Token, first.grant.Token)
+			}
+		}
+		warned := slices.ContainsFunc(d.Examine(t.Context(), time.Minute), func(f driver.Finding) bool {
+			return f.Check == "keys"
+		})
+		if !warned {
+			t.Errorf("%q: Examine does not report the clock key", write)
+		}
+		for _, key := range keys {
+			left := number(t, raw, "TTL", key)
+			if left == -2 || left > 3600 || expires != (left > 0) || text(t, raw, "DUMP", key) != value {
+				t.Errorf("VIOLATION: %s, made by %q, was deleted or changed; its TTL is %d", key, write, left)
+			}
+		}
+	}
+}
+
+func TestMigrationSparesTheApplicationsKeys(t *testing.T) {
+	t.Parallel()
+	s, raw := start(t)
+	d := locktest.Open(t, s.URL, &redislock.Options{Prefix: "shop:"})
+	for _, key := range []string{"shop:clock", "shop:migrated"} {
+		do(t, raw, "FLUSHALL")
+		do(t, raw, "SET", "pawl_clock:", strconv.FormatInt(time.Now().UnixMicro(), 10), "EX", "3600")
+		do(t, raw, "SET", key, "1")
+		var states []migration.State
+		d.Migrate(t.Context(), false, func(item migration.Item) { states = append(states, item.State) })
+		if got := text(t, raw, "GET", key); got != "1" || !slices.Equal(states, []migration.State{migration.Conflict}) {
+			t.Errorf("%s%s is now %q, and the migration reports %v", testkit.ViolationIf(got != "1"), key, got, states)
 		}
 	}
 }

@@ -7,14 +7,18 @@
 local n = tonumber(ARGV[1])
 local results = {}
 
--- stampAll returns a token above all that were stamped, or nil if the server's clock was set back. One token serves
--- all requests, since their names differ.
+-- stampAll returns a token above all that were stamped, or nil if the server's clock was set back or the clock key is
+-- the application's. One token serves all requests, since their names differ.
 local function stampAll()
+  local left = redis.pcall('PTTL', script.clock)
+  if type(left) ~= 'number' or left == -1 then return nil end
   local time = redis.call('TIME')
   local stamp = time[1] .. string.sub('00000' .. time[2], -6)
   local last = redis.pcall('SET', script.clock, stamp, 'PX', '86400001', 'GET')
-  if not last or type(last) == 'string' and #last == #stamp and last < stamp then return stamp end
-  if type(last) == 'string' then redis.pcall('SET', script.clock, last, 'PX', '86400001') end
+  if not last then return stamp end
+  if type(last) ~= 'string' then return nil end
+  if #last == #stamp and last < stamp and string.find(last, '^%d+$') then return stamp end
+  redis.pcall('SET', script.clock, last, 'PX', decimal(math.max(left, 1))) -- as it was
 end
 
 -- The fast path: mutexes of one token in pawl's own layout that nobody holds or waits for. It leaves errors to the

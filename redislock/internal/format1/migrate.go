@@ -192,6 +192,9 @@ func isCronTick(name string) bool {
 
 var tokenText = regexp.MustCompile(`^([1-9]\d*)(?:[ +]\d*)?$`)
 
+// markerText matches a token of the server's clock, in microseconds.
+var markerText = regexp.MustCompile(`^\d{16,19}$`)
+
 // floor copies the last token in key to the keys to, and then marks it. name is "" for the clock key.
 func (m *migrator) floor(ctx context.Context, key, name string, to []string) ([]migration.Item, error) {
 	r, err := m.Server.Do(ctx, server.Request{Script: readFloor, Keys: []string{key}})
@@ -214,6 +217,9 @@ func (m *migrator) floor(ctx context.Context, key, name string, to []string) ([]
 			return nil, err
 		}
 		marked = r.String() == text
+		if r.Value != nil && !marked && !markerText.MatchString(r.String()) { // the key is the application's
+			return is(migration.Conflict)
+		}
 	}
 	// The current format deletes a floor once the clock has passed it. One that is ahead is checked even if it is
 	// marked: the mark may be from a migration with another prefix, or a crash may have undone the copy.

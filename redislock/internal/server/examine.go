@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -32,6 +33,7 @@ func (s *Server) Examine(ctx context.Context) []driver.Finding {
 		l.Fail("scripts", "see the message", "the server cannot keep locks: %v", err)
 	}
 	l = worst(l)
+	s.examineClockKey(ctx, &l)
 	s.examineMessages(ctx, &l)
 	return l
 }
@@ -146,6 +148,28 @@ func examineMemory(l *checkup.List, info map[string]string) {
 			"%d%% of the memory are in use: a full server refuses locks", used*100/limit)
 	default:
 		l.Fine("eviction", "locks are not evicted")
+	}
+}
+
+// clockText matches what pawl stores in the clock key.
+var clockText = regexp.MustCompile(`^\d{16,17}$`)
+
+// examineClockKey reports a key of the application that has the name of the clock key.
+func (s *Server) examineClockKey(ctx context.Context, l *checkup.List) {
+	if s.topology.mode() != single {
+		return
+	}
+	key := s.clockKey()
+	left, err := s.Read(ctx, "PTTL", key)
+	if err != nil || left.Int() == -2 {
+		return
+	}
+	text, err := s.Read(ctx, "GET", key)
+	wrongType := strings.Contains(fmt.Sprint(err), "WRONGTYPE")
+	if left.Int() == -1 || wrongType || text.Value != nil && !clockText.MatchString(text.String()) {
+		l.Warn("keys", "choose a prefix that the application does not use, for all processes at once",
+			"the key %q is not pawl's: each name keeps its last token in a key of its own for a day, "+
+				"and earlier versions of pawl overwrite %[1]q", key)
 	}
 }
 

@@ -90,6 +90,9 @@ func (s *Script) WithReceipt() *Script {
 	return s
 }
 
+// clockKey returns the key with the highest token of all names: see lua/lib/tokens.lua.
+func (s *Server) clockKey() string { return s.opts.Prefix + "clock" }
+
 // command returns the command of an attempt.
 func (s *Server) command(x *exchange, m mode) wire.Command {
 	if x.Script == nil {
@@ -98,7 +101,7 @@ func (s *Server) command(x *exchange, m mode) wire.Command {
 	keys, flags := slices.Clip(x.Keys), "-"
 	switch {
 	case x.Script.clock && m == single:
-		keys, flags = append(keys, s.opts.Prefix+"clock"), "c"
+		keys, flags = append(keys, s.clockKey()), "c"
 	case x.Script.receipt:
 		if x.receipt = s.laneKey(x.lane); m != single {
 			x.receipt = x.Slot + ":released"

@@ -82,8 +82,8 @@ func (t *topology) age() time.Duration {
 	return driver.Now().Sub(f.at)
 }
 
-// probeKey returns a key that never exists.
-func (s *Server) probeKey() string { return s.opts.Prefix + "probe" }
+// probeKey returns a key that does not exist. It has the Server's ID, since the prefix may be the application's too.
+func (s *Server) probeKey() string { return s.opts.Prefix + "probe:" + s.id }
 
 // prepare probes the server before the first script.
 func (s *Server) prepare(ctx context.Context, r *Request, deadline time.Time) error {

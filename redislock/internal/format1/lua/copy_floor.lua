@@ -5,6 +5,8 @@ local key, floor = KEYS[1], ARGV[2]
 local text = redis.pcall('GET', key)
 local last, first = string.match(type(text) == 'string' and text or '', '^(%d+)[ +]?(%d*)$')
 if text and not last then return 'conflict' end
+local foreign = ARGV[4] == '1' and text and (#text < 16 or redis.call('PTTL', key) == -1) -- see tokens.lua
+if foreign then return 'conflict' end
 if last and (#last > #floor or #last == #floor and last >= floor) then return 'present' end
 if ARGV[1] ~= '1' then
   -- The first token of the present hold stays, since its release is checked against it.

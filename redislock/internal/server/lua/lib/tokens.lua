@@ -47,6 +47,14 @@ local function upcoming()
   return now
 end
 
+-- foreignClock reports whether the clock key is the application's. pawl's has a TTL, and 16 or 17 digits.
+local function foreignClock()
+  local left = redis.call('PTTL', script.clock)
+  if left < 0 then return left == -1 end
+  local text = redis.pcall('GET', script.clock)
+  return type(text) ~= 'string' or #text < 16 or #text > 17 or not string.find(text, '^%d+$')
+end
+
 -- first returns the first token of the present hold unless that is stamped, and the last one reserved.
 function tokens.first(k)
   local last, _, first = recorded(k)
@@ -55,7 +63,7 @@ end
 
 -- stamp takes one token above all earlier ones of the name. It returns nil if reserve must be used instead.
 function tokens.stamp(k)
-  if not script.clock or k.counter then return nil end
+  if not script.clock or k.counter or foreignClock() then return nil end
   local first, last = upcoming(), highest(k)
   if #first > 17 or last and not above(first, last) then return nil end
   store(script.clock, first, first)
