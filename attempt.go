@@ -142,7 +142,7 @@ func (w *waiter) requestTimeout(now driver.Instant) time.Duration {
 	if w.try {
 		return min(d, tryTimeout/2) // leave time for the cleanup
 	}
-	deadline := cmp.Or(w.retryDeadline, w.sent.Add(w.retryPeriod()))
+	deadline := cmp.Or(w.retryDeadline, w.sent.Add(w.t.c.opts.TTL))
 	return min(d<<min(w.failures, 16), max(deadline.Sub(now), 50*time.Millisecond))
 }
 

@@ -34,8 +34,9 @@ type localQueue struct {
 
 // outage is a period in which the requests for a name fail.
 type outage struct {
-	since driver.Instant
-	err   error // the most recent one
+	since     driver.Instant
+	err       error // the most recent one
+	throttled bool  // the backend has asked for a pause, so a TryLock retries for all of its time
 }
 
 // maxInFlight limits concurrent requests for one semaphore or read lock.
