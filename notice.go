@@ -105,24 +105,3 @@ func (l *logLimiter) allow() bool {
 	now, next := driver.Now(), l.next.Load()
 	return int64(now) >= next && l.next.CompareAndSwap(next, int64(now.Add(logInterval)))
 }
-
-// failureLog logs the backend errors of a loop that retries for ever and so has no caller to return them to.
-type failureLog struct {
-	logLimiter
-	c         *Client
-	msg, name string
-}
-
-// withFailureLog returns a copy of c that logs msg while the backend keeps failing its requests.
-func (c *Client) withFailureLog(msg, name string) *Client {
-	logging := *c
-	logging.failures = &failureLog{c: c, msg: msg, name: name}
-	return &logging
-}
-
-// report logs err unless it has logged recently. f may be nil. It may be called with core.mu held.
-func (f *failureLog) report(err error) {
-	if f != nil && f.allow() {
-		f.c.warn(f.msg, "lock", f.name, "err", err)
-	}
-}

@@ -70,7 +70,7 @@ func (s *Schedule) With(o ScheduleOptions) *Schedule {
 // If fn returns an error or exceeds Options.MaxHold, the notice JobFailed reports it and the tick counts as run. If a
 // node dies or loses its lease during fn, another node takes the tick over after the TTL, unless the tick is then older
 // than a record lasts. While the backend fails, Run retries until the next tick is due, and logs a warning once a
-// minute.
+// minute. ErrDenied ends Run as it ends Election.Run.
 func (s *Schedule) Run(ctx context.Context, fn func(context.Context) error) error {
 	if err := s.c.Mutex(s.name).check(); err != nil {
 		return err
@@ -181,7 +181,7 @@ func (s *Schedule) retry(ctx context.Context, tick time.Time, f func() error) er
 			return nil
 		case ctx.Err() != nil:
 			return context.Cause(ctx)
-		case task.Permanent(err):
+		case s.c.failures.final(err):
 			return err
 		case !errors.Is(err, ErrHeld):
 			s.c.failures.report(err)

@@ -1,10 +1,15 @@
 package model_test
 
 import (
+	"context"
+	"errors"
+	"fmt"
+	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/pawl-lock/pawl"
+	"github.com/pawl-lock/pawl/driver"
 )
 
 type throttled struct{ error }
@@ -26,6 +31,64 @@ func TestTryLockOutlastsThrottling(t *testing.T) {
 			_, err := c.Mutex("x").TryLock(t.Context())
 			wantIs(t, err, pawl.ErrUnavailable, cause)
 			want(t, "a TryLock that stays throttled returns after", time.Since(start), 2*time.Second)
+		})
+	}
+}
+
+var denial = fault{Never: true, Err: fmt.Errorf("forbidden: %w", driver.ErrDenied)}
+
+// loops are the calls that use the backend until their context ends. Each calls ran about once a second.
+var loops = map[string]func(ctx context.Context, t *world, c *pawl.Client, ran func()) error{
+	"election": func(ctx context.Context, t *world, c *pawl.Client, ran func()) error {
+		return c.Election("x").Run(ctx, "", func(ctx context.Context) error {
+			ran()
+			time.Sleep(time.Second)
+			t.ledger.revoke("x", pawl.FromContext(ctx, "x").ID(), func() { t.store.Expire("x") })
+			<-ctx.Done()
+			return nil
+		})
+	},
+	"schedule": func(ctx context.Context, _ *world, c *pawl.Client, ran func()) error {
+		return c.Schedule("x", time.Second).Run(ctx, func(context.Context) error { ran(); return nil })
+	},
+}
+
+func TestShortDenialEndsNoLoopThatHasWorked(t *testing.T) {
+	for name, loop := range loops {
+		t.Run(name, func(t *testing.T) {
+			bubble(t, func(t *world) {
+				c, wire := t.process()
+				var runs atomic.Int64
+				ended := make(chan answer, 1)
+				go func() { ended <- answer{err: loop(t.Context(), t, c, func() { runs.Add(1) })} }()
+				for range 4 { // together they last longer than one denial may
+					time.Sleep(3 * time.Second)
+					want(t, "it runs", runs.Swap(0) > 0, true)
+					wire.all("Try", denial)
+					time.Sleep(10 * time.Second)
+					runs.Store(0)
+					wire.heal()
+				}
+				t.waits(ended)
+				wire.all("Try", denial)
+				time.Sleep(35 * time.Second)
+				wantIs(t, t.ended(ended).err, pawl.ErrDenied)
+			})
+		})
+	}
+}
+
+func TestDenialEndsALoopThatHasNeverWorked(t *testing.T) {
+	for name, loop := range loops {
+		t.Run(name, func(t *testing.T) {
+			bubble(t, func(t *world) {
+				c, wire := t.process()
+				wire.all("Try", denial)
+				start := time.Now()
+				err := loop(t.Context(), t, c, func() {})
+				want(t, "ErrDenied", errors.Is(err, pawl.ErrDenied), true)
+				want(t, "after", time.Since(start), time.Duration(0))
+			})
 		})
 	}
 }
