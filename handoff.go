@@ -16,9 +16,9 @@ func (h *hold) mayHandOff(now driver.Instant) bool {
 	return h.handOffs > 0 && h.hasHalfItsValidity(now) && (h.withinSlice(now) || h.mayLinger())
 }
 
-func (h *hold) withinSlice(now driver.Instant) bool {
-	return h.q != nil && now.Sub(h.start) < cmp.Or(h.client.opts.Slice, h.q.slice)
-}
+func (h *hold) withinSlice(now driver.Instant) bool { return h.q != nil && now < h.sliceEnd() }
+
+func (h *hold) sliceEnd() driver.Instant { return h.start.Add(cmp.Or(h.client.opts.Slice, h.q.slice)) }
 
 // startSliceLocked sets the default time slice of q at a grant.
 func (c *core) startSliceLocked(q *localQueue, now driver.Instant) {
@@ -71,6 +71,41 @@ func (c *core) handOffLocked(h *hold, w *waiter, now driver.Instant) {
 		c.setEndLocked(h, endAt)
 	}
 	c.finishLocked(w, h.newLease(nil, h.lastToken, now), nil)
+}
+
+// contenderInFlightWants reports whether h, the permits of a semaphore, could go to the contender if its request were
+// not in flight. With work that is shorter than a round trip it always is, so h must wait for the response.
+func (q *localQueue) contenderInFlightWants(h *hold) bool {
+	w := q.contender
+	return h.Kind == driver.Permits && w != nil && !w.try && w.state == requesting && h.suits(w.t)
+}
+
+// setAsideLocked lets h linger until handOffSparesLocked, at most for the rest of its slice.
+func (c *core) setAsideLocked(h *hold) {
+	h.state = lingering
+	h.q.spares = append(h.q.spares, h)
+	c.setEndLocked(h, h.sliceEnd())
+}
+
+// handOffSparesLocked hands off or releases the holds that were set aside, unless a request is still in flight for them.
+func (c *core) handOffSparesLocked(q *localQueue) {
+	if len(q.spares) == 0 || q.contender != nil && q.contender.state == requesting {
+		return
+	}
+	now := driver.Now()
+	for _, h := range q.spares {
+		if h.state != lingering { // its slice has ended, or it was lost
+			continue
+		}
+		w := q.successor(h, now)
+		if w == nil || c.closed || !h.mayHandOff(now) {
+			c.stopLingeringLocked(h)
+			continue
+		}
+		c.handOffLocked(h, w, now)
+		w.wake()
+	}
+	q.spares = nil
 }
 
 // stopLingeringLocked releases a lingering hold in the background.

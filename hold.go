@@ -48,7 +48,7 @@ type holdState uint8
 const (
 	requested holdState = iota // a request, or a position in the backend's queue
 	active                     // leases use it
-	lingering                  // it waits for the next lease; see Options.Linger
+	lingering                  // it waits for the next lease; see Options.Linger and setAsideLocked
 	releasing                  // it is being released
 	lost                       // its leases ended without a release
 )
@@ -157,7 +157,8 @@ func (h *hold) notify(s driver.Signal) {
 			h.waiter.wake()
 		}
 	case s == driver.Wanted:
-		if h.wanted = true; h.state == lingering {
+		h.wanted = true
+		if h.state == lingering && !h.Kind.Shared() { // permits that are set aside are wanted by this client
 			c.stopLingeringLocked(h)
 		}
 	case h.state == requested:

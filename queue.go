@@ -17,6 +17,7 @@ type localQueue struct {
 	contender    *waiter        // sends requests on behalf of locks and tries
 	exclusive    *hold          // keeps all other local waiters from sending requests until it is removed
 	shared       *hold          // a read hold that new readers may join
+	spares       []*hold        // permits that wait for the contender's response; see contenderInFlightWants
 	outage       *outage        // nil while the backend responds
 	overload     *overload      // nil unless a Lock has run out of time since locks was last empty
 	watched      *lateLease     // may be nil
@@ -165,6 +166,7 @@ func (c *core) wait(ctx context.Context, w *waiter) waiterState {
 
 // dispatchLocked wakes the waiters that can proceed, and deletes q if it is empty. It follows every change of q.
 func (c *core) dispatchLocked(q *localQueue) {
+	c.handOffSparesLocked(q)
 	for _, list := range [...]*waitList{&q.locks, &q.tries} {
 		for w := q.next(list); w != nil && c.advanceLocked(w); w = q.next(list) {
 			w.wake()

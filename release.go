@@ -23,10 +23,11 @@ const (
 type holdAction uint8
 
 const (
-	doNothing holdAction = iota // other leases use it, or the backend no longer has it
-	doHandOff                   // it passes to the next local waiter
-	doLinger                    // it waits for the next local caller
-	doRelease                   // it is removed from the backend
+	doNothing  holdAction = iota // other leases use it, or the backend no longer has it
+	doHandOff                    // it passes to the next local waiter
+	doLinger                     // it waits for the next local caller
+	doSetAside                   // it waits for the response to the contender's request, and then passes to a waiter
+	doRelease                    // it is removed from the backend
 )
 
 // record is what the release of a Once or of a tick stores.
@@ -135,6 +136,8 @@ func (c *core) decideLocked(h *hold, reason endReason, now driver.Instant) holdA
 	switch {
 	case h.q.successor(h, now) != nil:
 		return doHandOff
+	case h.q.contenderInFlightWants(h):
+		return doSetAside
 	case h.mayLinger() && !h.q.hasLockWaiter():
 		return doLinger
 	}
@@ -155,6 +158,8 @@ func (c *core) applyLocked(h *hold, action holdAction, now driver.Instant) {
 	case doLinger:
 		h.state = lingering
 		c.setEndLocked(h, now.Add(h.client.opts.Linger))
+	case doSetAside:
+		c.setAsideLocked(h)
 	case doRelease:
 		if h.live() {
 			c.deactivateLocked(h, releasing)

@@ -74,6 +74,18 @@ func TestSliceThatIsSetIsKeptAtHighLatency(t *testing.T) {
 	})
 }
 
+// The work ends while the next waiter's first request is in flight.
+func TestPermitsAreHandedOffAfterShortWork(t *testing.T) {
+	for _, processes := range []int{1, 3} {
+		bubble(t, func(t *world) {
+			clients := t.distant(processes, pawl.Options{Wait: time.Second})
+			t.wantServed(rush(5*time.Millisecond, func(i int) error {
+				return clients[i%processes].Semaphore("x", 1).Do(t.Context(), workFor(roundTrip/2))
+			}), 70)
+		})
+	}
+}
+
 // The wait is shorter than a handover, so some callers see neither a holder nor a response.
 func TestCallersWithShortDeadlinesGetErrHeld(t *testing.T) {
 	bubble(t, func(t *world) {
