@@ -223,8 +223,9 @@ var (
 		end.Keep = max(end.Keep, time.Hour)
 		return true
 	}}
-	cannotResize = hooks{rigid: true}
-	hidesLoss    = hooks{mute: true}
+	reservesOneToken = hooks{grant: func(r driver.Request, g *driver.Grant) { g.Span = 1 }}
+	cannotResize     = hooks{rigid: true}
+	hidesLoss        = hooks{mute: true}
 )
 
 func byID(d *bad, h driver.Hold, end *driver.End) bool {
@@ -238,6 +239,12 @@ var mutants = map[string]map[string]hooks{
 	"exclusion/one at a time":          {"gives every holder the token 1": forgetsToken},
 	"exclusion/try":                    {"never releases": neverReleases},
 	"waiting/an unlock wakes":          {"tells nobody": tellsNobody},
+	"overload/with deadlines":          {"never releases": neverReleases},
+	"overload/with cancellations":      {"never releases": neverReleases},
+	"overload/of segments":             {"never releases": neverReleases},
+	"overload/of All":                  {"never releases": neverReleases},
+	"overload/All after a busy lock":   {"never releases": neverReleases},
+	"overload/at a high latency":       {"reserves one token": reservesOneToken},
 	"loss/in time":                     {"never expires": neverExpires, "trusts too long": promisesTooMuch},
 	"loss/of a reader":                 {"trusts too long": promisesTooMuch},
 	"loss/told by Do":                  {"trusts too long": promisesTooMuch},
@@ -295,6 +302,12 @@ var mutants = map[string]map[string]hooks{
 
 // alone are the cases that say nothing about other clients.
 var alone = map[string]bool{
+	"overload/All after a busy lock":      true,
+	"overload/with deadlines":             true,
+	"overload/with cancellations":         true,
+	"overload/of segments":                true,
+	"overload/of All":                     true,
+	"overload/at a high latency":          true,
 	"loss/with blocked callbacks":         true,
 	"option/no minimum for a failed Once": true,
 	"loss/told by Do":                     true,

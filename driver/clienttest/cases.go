@@ -32,6 +32,7 @@ func Cases() []Case {
 		{"renewal", renewalCases}, // the longest first
 		{"expiry", expiryCases},
 		{"schedule", scheduleCases},
+		{"overload", overloadCases},
 		{"loss", lossCases},
 		{"close", closeCases},
 		{"election", electionCases},
