@@ -16,7 +16,7 @@ import (
 type serverConn struct {
 	net.Conn
 	t           *transport
-	addr        string
+	server      string        // its address in the URL
 	in          *bufio.Reader // the library reads the length and the body of each response separately
 	stopClosing func() bool   // cancels the closing at the end of the transport
 	reconnected bool          // the library had a session before, and sets its watches again
@@ -30,9 +30,9 @@ type serverConn struct {
 	responseDue     bool          // something was sent, and nothing has been received since
 }
 
-func newServerConn(t *transport, addr string, conn net.Conn) *serverConn {
+func newServerConn(t *transport, server string, conn net.Conn) *serverConn {
 	conn.SetReadDeadline(time.Now().Add(t.handshakeTimeout))
-	return &serverConn{Conn: conn, t: t, addr: addr, in: bufio.NewReader(conn), reconnected: t.timeout() > 0,
+	return &serverConn{Conn: conn, t: t, server: server, in: bufio.NewReader(conn), reconnected: t.timeout() > 0,
 		stopClosing: context.AfterFunc(t.ctx, func() { conn.Close() })}
 }
 
@@ -73,7 +73,7 @@ func (c *serverConn) Read(p []byte) (int, error) {
 		c.reconnected = false
 	}
 	n, err := c.in.Read(p)
-	if n == 0 && c.handshakeRefused(err) && c.t.ensembleWasRestored(c.addr, c.lastZxid) {
+	if n == 0 && c.handshakeRefused(err) && c.t.ensembleWasRestored(c.server, c.RemoteAddr().String(), c.lastZxid) {
 		// The library forgets its last zxid only when its session expires.
 		c.in.Reset(bytes.NewReader(sessionExpiredResponse[:]))
 		n, err = c.in.Read(p)

@@ -27,7 +27,9 @@ import (
 type transport struct {
 	tls              *tls.Config
 	handshakeTimeout time.Duration
-	negotiated       atomic.Int64 // the session timeout that was granted last, as a time.Duration
+	lookup           lookupFunc
+	hosts            map[string]*host // by the addresses in servers
+	negotiated       atomic.Int64     // the session timeout that was granted last, as a time.Duration
 	ctx              context.Context
 	cancel           context.CancelFunc
 
@@ -45,7 +47,10 @@ type transport struct {
 
 func newTransport(servers []string, config *tls.Config, sessionTimeout time.Duration) *transport {
 	t := &transport{tls: config, handshakeTimeout: max(sessionTimeout/6, 500*time.Millisecond),
-		servers: slices.Clone(servers)}
+		lookup: net.DefaultResolver.LookupHost, hosts: map[string]*host{}, servers: slices.Clone(servers)}
+	for _, addr := range servers {
+		t.hosts[addr] = newHost(addr)
+	}
 	t.ctx, t.cancel = context.WithCancel(context.Background())
 	rand.Shuffle(len(t.servers), func(i, j int) { t.servers[i], t.servers[j] = t.servers[j], t.servers[i] })
 	return t
@@ -63,7 +68,16 @@ func (t *transport) Next() (server string, newRound bool) {
 	t.next = (t.next + 1) % len(t.servers)
 	t.attempts++
 	// The library waits for a second before a new round.
-	return server, t.attempts > len(t.servers) && (t.attempts-1)%len(t.servers) == 0
+	round := t.roundLength()
+	return server, t.attempts > round && (t.attempts-1)%round == 0
+}
+
+// roundLength returns how many addresses the servers are known to have.
+func (t *transport) roundLength() (n int) {
+	for _, addr := range t.servers {
+		n += max(len(t.hosts[addr].ips), 1)
+	}
+	return n
 }
 
 func (t *transport) Connected() {
@@ -78,12 +92,12 @@ func (t *transport) Printf(format string, args ...any) {
 }
 
 // dial is the library's zk.Dialer.
-func (t *transport) dial(_, addr string, timeout time.Duration) (net.Conn, error) {
-	conn, err := t.connect(addr, timeout)
+func (t *transport) dial(_, server string, timeout time.Duration) (net.Conn, error) {
+	conn, err := t.connectToNext(t.hosts[server], timeout)
 	if err != nil {
 		return nil, err
 	}
-	c := newServerConn(t, addr, conn)
+	c := newServerConn(t, server, conn)
 	t.mu.Lock()
 	previous := t.current
 	t.current = c
@@ -94,13 +108,39 @@ func (t *transport) dial(_, addr string, timeout time.Duration) (net.Conn, error
 	return c, nil
 }
 
-func (t *transport) connect(addr string, timeout time.Duration) (net.Conn, error) {
+// connectToNext connects to the next address of h that accepts a connection. timeout applies to each.
+func (t *transport) connectToNext(h *host, timeout time.Duration) (conn net.Conn, err error) {
+	t.mu.Lock()
+	firstRound := t.attempts <= t.roundLength()
+	t.mu.Unlock()
+	resolveTimeout := lookupTimeout
+	if firstRound && len(h.ips) > 0 { // Leases may be running out, and the known addresses probably work.
+		resolveTimeout = timeout / 2
+	}
+	if err := h.resolve(t.ctx, t.lookup, resolveTimeout); err != nil {
+		return nil, err
+	}
+	for range h.ips {
+		conn, err = t.connect(h.addr, h.nextAddress(), timeout)
+		if err == nil {
+			break
+		}
+	}
+	return conn, err
+}
+
+// connect connects to addr. server is the address in the URL, whose name the certificate must have.
+func (t *transport) connect(server, addr string, timeout time.Duration) (net.Conn, error) {
 	ctx, cancel := context.WithTimeout(t.ctx, timeout)
 	defer cancel()
-	if t.tls != nil {
-		return (&tls.Dialer{Config: t.tls}).DialContext(ctx, "tcp", addr)
+	if t.tls == nil {
+		return (&net.Dialer{}).DialContext(ctx, "tcp", addr)
 	}
-	return (&net.Dialer{}).DialContext(ctx, "tcp", addr)
+	config := t.tls.Clone()
+	if config.ServerName == "" {
+		config.ServerName, _, _ = net.SplitHostPort(server)
+	}
+	return (&tls.Dialer{Config: config}).DialContext(ctx, "tcp", addr)
 }
 
 func (t *transport) timeout() time.Duration { return time.Duration(t.negotiated.Load()) }
@@ -119,8 +159,8 @@ func (t *transport) close() {
 // ensembleWasRestored is called when a server has refused the handshake of a client that has seen zxid. It reports
 // whether servers have been serving with an older zxid for a session timeout, without any accepting the client. A
 // lagging follower catches up long before that, so the ensemble has lost data and will go on refusing.
-func (t *transport) ensembleWasRestored(addr string, zxid int64) bool {
-	status, _ := t.status(addr)
+func (t *transport) ensembleWasRestored(server, addr string, zxid int64) bool {
+	status, _ := t.status(server, addr)
 	_, hex, _ := strings.Cut(status, "\nZxid: 0x")
 	hex, _, _ = strings.Cut(hex, "\n")
 	theirs, err := strconv.ParseInt(hex, 16, 64)
@@ -136,9 +176,9 @@ func (t *transport) ensembleWasRestored(addr string, zxid int64) bool {
 }
 
 // status returns a server's response to "srvr", the one command that servers accept by default without a session.
-func (t *transport) status(addr string) (string, error) {
+func (t *transport) status(server, addr string) (string, error) {
 	const timeout = 300 * time.Millisecond
-	conn, err := t.connect(addr, timeout)
+	conn, err := t.connect(server, addr, timeout)
 	if err != nil {
 		return "", err
 	}
@@ -155,7 +195,7 @@ func (t *transport) status(addr string) (string, error) {
 func (t *transport) diagnose() error {
 	errs := make([]error, len(t.servers))
 	task.Each(t.servers, maxInFlight, func(i int, addr string) {
-		status, err := t.status(addr)
+		status, err := t.status(addr, addr)
 		switch {
 		case err != nil:
 		case strings.Contains(status, "Mode: read-only"):
