@@ -1,6 +1,7 @@
 package zklock_test
 
 import (
+	"strings"
 	"testing"
 	"time"
 
@@ -14,12 +15,21 @@ import (
 func TestClient(t *testing.T) {
 	t.Parallel()
 	s := zktest.Start(t, zktest.Config{})
+	openAt := func(t testing.TB, addr string) driver.Driver {
+		opts := &zklock.Options{SessionTimeout: session}
+		if strings.Contains(t.Name(), "/renewal/") { // A short session would cut the TTL that these cases choose.
+			opts = nil
+		}
+		return open(t, "zookeeper://"+addr+"/clients", opts)
+	}
 	clienttest.Run(t, clienttest.Harness{
-		Open: func(t testing.TB) driver.Driver {
-			return open(t, "zookeeper://"+s.Addr+"/clients", &zklock.Options{SessionTimeout: session})
-		},
+		Open:   func(t testing.TB) driver.Driver { return openAt(t, s.Addr) },
 		Kinds:  testkit.AllKinds,
 		MinTTL: time.Second,
+		OpenProxied: func(t testing.TB) (driver.Driver, clienttest.Proxy) {
+			p := testkit.StartProxy(t, s.Addr)
+			return openAt(t, p.Addr), p
+		},
 		Freeze: func(testing.TB) func() {
 			s.Stop()
 			return s.Cont

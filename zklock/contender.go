@@ -66,8 +66,8 @@ func (c *contender) Try(ctx context.Context, span int) (driver.Grant, error) {
 	if g, ok := c.d.holds.grantOf(c.r.Hold); ok { // a duplicate of a request that was granted
 		return g, nil
 	}
-	// Backpressure: callers who cancel faster than the ensemble responds would fill the queue.
-	for c.hasNoNodes() && c.d.leaving.Load() >= maxInFlight {
+	// Backpressure: callers who cancel faster than the ensemble responds would fill the queue. And renewals go first.
+	for c.hasNoNodes() && (c.d.leaving.Load() >= maxInFlight || c.d.renewals.acquisitionsWait()) {
 		if !task.Sleep(ctx, task.Jitter(10*time.Millisecond)) {
 			return driver.Grant{}, fmt.Errorf("%w: %w", driver.ErrNotDone, context.Cause(ctx))
 		}

@@ -33,6 +33,10 @@ type Options struct {
 
 	// PeerToken makes a hold's fencing token the czxid of its node, which is what Curator and kazoo clients use. It costs
 	// one more request per acquisition and turns off hand-offs inside the process.
+	//
+	// These tokens are about 256 times smaller than the default ones, and pawl cannot detect which numbering a name had
+	// before. All clients of a name must agree. If its tokens were already used for fencing, set PeerToken only together
+	// with a new name for the lock and for its resource.
 	PeerToken bool
 
 	// MaxSessionBytes bounds the total length of the paths of this driver's holds and waiters. Each takes about 70 bytes
@@ -67,11 +71,12 @@ type Driver struct {
 	life    *task.Lifetime // ends with Close
 	tasks   *task.Lifetime // ends with the connection, which may be later
 
-	watches watches
-	holds   holdTable
-	budget  budget
-	sweeper sweeper
-	leaving atomic.Int32 // contenders that were abandoned and may still have a node
+	watches  watches
+	holds    holdTable
+	budget   budget
+	sweeper  sweeper
+	renewals renewalPriority
+	leaving  atomic.Int32 // contenders that were abandoned and may still have a node
 
 	recentDirs task.Seen // directories that probably exist
 	warned     task.Seen
@@ -153,7 +158,7 @@ func (d *Driver) Limits() driver.Limits { return driver.Limits{Result: maxResult
 func (d *Driver) onEvent(ev zk.Event) {
 	switch {
 	case ev.Type != zk.EventSession:
-		d.watches.fire(ev.Path)
+		d.watches.onEvent(ev)
 	case ev.State == zk.StateExpired:
 		lost := d.holds.sessionExpired()
 		d.watches.fireAll()

@@ -1,6 +1,9 @@
 package zklock_test
 
 import (
+	"bytes"
+	"encoding/binary"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -41,4 +44,50 @@ func TestTryBehindAnotherContender(t *testing.T) {
 		_, err := try(t, open(t, url(addr), nil), r)
 		return err
 	})
+}
+
+// The library keeps a channel for every watch that is set, until it fires. The limit's watch rarely does.
+func TestWaitersWatchTheLimitOnce(t *testing.T) {
+	t.Parallel()
+	name, holder := fresh(), open(t, url(server.Addr), nil)
+	var watches atomic.Int32
+	p := testkit.StartProxy(t, server.Addr)
+	p.Watch(nil, func(_ *testkit.Link, w testkit.Direction, data []byte) testkit.Action {
+		const getData = "\x00\x00\x00\x04"
+		path := "/locks/" + name + "/leases"
+		withWatch := append(binary.BigEndian.AppendUint32([]byte(getData), uint32(len(path))), path+"\x01"...)
+		if w == testkit.Up {
+			watches.Add(int32(bytes.Count(data, withWatch)))
+		}
+		return testkit.Pass
+	})
+	waiter := open(t, url(p.Addr), nil)
+	permit := func() driver.Request {
+		r := request(driver.Permits, name, time.Minute)
+		r.Limit = 2
+		return r
+	}
+	acquire(t, holder, permit()) // The semaphore is never idle.
+	for range 5 {
+		h, _ := acquire(t, holder, permit())
+		r := waiting(permit())
+		var changed atomic.Bool
+		r.Notify = func(driver.Signal) { changed.Store(true) }
+		place, err := waiter.Enter(t.Context(), r)
+		if err != nil {
+			t.Fatal(err)
+		}
+		_, err = place.Try(t.Context(), 1)
+		wantIs(t, "the third permit", err, driver.ErrHeld)
+		if err := holder.Release(t.Context(), h, driver.End{}); err != nil {
+			t.Fatal(err)
+		}
+		testkit.Eventually(t, "the waiter is notified", changed.Load)
+		if err := place.Leave(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if n := watches.Load(); n != 1 {
+		t.Errorf("the watch on the limit was set %d times, want once", n)
+	}
 }

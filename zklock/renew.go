@@ -25,6 +25,8 @@ type renewal struct {
 func (d *Driver) Renew(ctx context.Context, hs []driver.Hold) []error {
 	ctx, cancel := d.life.WithTimeout(ctx, task.LongestTTL(hs, requestTimeout))
 	defer cancel()
+	done := d.renewals.track(ctx, task.LongestTTL(hs, 0))
+	defer done()
 	errs := make([]error, len(hs))
 	var batches [][]renewal
 	size := maxBatchBytes

@@ -92,7 +92,7 @@ func (ws *watches) forward(events <-chan zk.Event) {
 	ws.d.tasks.Go(func() {
 		select {
 		case ev := <-events:
-			ws.fire(ev.Path)
+			ws.onEvent(ev)
 		case <-ws.d.tasks.Done():
 		}
 	})
@@ -116,11 +116,25 @@ func (ws *watches) unsubscribe(t target, n *task.Notifier) {
 	}
 }
 
-// fire removes the watches of a path and notifies their subscribers, including those whose request is in flight.
-func (ws *watches) fire(path string) {
+// onEvent fires the watches that an event has ended. The server and the library keep the others, so setting those again
+// would add a channel in the library each time.
+func (ws *watches) onEvent(ev zk.Event) {
+	data, children := target{ev.Path, false}, target{ev.Path, true}
+	switch ev.Type {
+	case zk.EventNodeChildrenChanged:
+		ws.fire(children)
+	case zk.EventNodeDataChanged:
+		ws.fire(data)
+	default:
+		ws.fire(data, children)
+	}
+}
+
+// fire removes watches and notifies their subscribers, including those whose request is in flight.
+func (ws *watches) fire(targets ...target) {
 	var fired []*watch
 	ws.mu.Lock()
-	for _, t := range []target{{path, false}, {path, true}} {
+	for _, t := range targets {
 		if w := ws.set[t]; w != nil {
 			delete(ws.set, t)
 			fired = append(fired, w)
@@ -140,7 +154,7 @@ func (ws *watches) fireAll() {
 	all := maps.Clone(ws.set)
 	ws.mu.Unlock()
 	for t := range all {
-		ws.fire(t.path)
+		ws.fire(t)
 	}
 }
 
