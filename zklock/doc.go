@@ -27,5 +27,5 @@
 // Curator and kazoo holders have no deadline and may go on working after their session has expired; only fencing helps.
 // A semaphore's limit binds pawl's clients; each Curator client has its own. pawl waits for kazoo's Lock, but that does
 // not see pawl or Curator unless it is configured to. A minimum hold ends early if its session does. Restoring an
-// ensemble from a backup lowers the fencing tokens.
+// ensemble from a backup lowers the fencing tokens, and so does turning on Options.PeerToken.
 package zklock

@@ -354,3 +354,11 @@ func TestDeniedWaiterLeavesNoNode(t *testing.T) {
 		t.Errorf("%q blocks the name", left)
 	}
 }
+
+func TestServerThatRequiresSASL(t *testing.T) {
+	t.Parallel()
+	s := zktest.Start(t, zktest.Config{Java: []string{"-Dzookeeper.sessionRequireClientSASLAuth=true"},
+		Lines: []string{"authProvider.1=org.apache.zookeeper.server.auth.SASLAuthenticationProvider"}})
+	_, err := zklock.Open(ctxFor(t, testTimeout), url(s.Addr), nil)
+	wantIs(t, "Open", err, driver.ErrDenied)
+}

@@ -119,6 +119,9 @@ func (p *permits) effectiveLimit(s *semaphore) (int, error) {
 	switch {
 	case s.otherKind() != 0:
 		return 0, &driver.MismatchError{Have: s.otherKind(), Want: driver.Permits}
+	case s.foreign:
+		return 0, invalid("the node %s has data of another program, which the semaphore's limit would overwrite: "+
+			"use another name or root", p.dir)
 	case r.Permits > limit:
 		return 0, &driver.MismatchError{Have: driver.Permits, Want: driver.Permits, HaveLimit: limit,
 			WantPermits: r.Permits}

@@ -22,6 +22,7 @@ type semaphore struct {
 	parent  listing // the name's directory, where other kinds have their nodes
 	limit   int     // 0: none was written
 	version int32   // of the limit; -1: leasesDir does not exist
+	foreign bool    // leasesDir has data that is not a limit
 }
 
 // otherKind returns the kind that the name is in use as, if it is not a semaphore; else 0.
@@ -46,7 +47,8 @@ func (d *Driver) readSemaphore(ctx context.Context, dir string,
 	}
 	s := &semaphore{leases: d.listing(path, leases.value), parent: parent, version: -1}
 	if stat := limit.value.stat; stat != nil {
-		s.limit, _ = strconv.Atoi(string(limit.value.data))
+		s.limit, err = strconv.Atoi(string(limit.value.data))
+		s.foreign = err != nil && len(limit.value.data) > 0
 		s.version = stat.Version
 	}
 	return s, nil
