@@ -42,6 +42,8 @@ type leasePool struct {
 	client  pb.LeaseClient
 	streams chan keepAliveStream // idle ones
 
+	abandoned atomic.Int32 // requests for leases whose callers have left
+
 	mu   sync.Mutex
 	idle map[int64][]*lease // by requested seconds, the most recently used last
 }
@@ -70,13 +72,27 @@ func (p *leasePool) get(ctx context.Context, ttl time.Duration) (*lease, error) 
 	}
 }
 
-// grant returns a new lease. If ctx ends first, the request goes on and its lease goes to the pool.
+// maxAbandonedGrants limits the requests for leases that go on without a caller, and so their goroutines in an outage.
+const maxAbandonedGrants = 64
+
+// grant returns a new lease. If ctx ends first, the request goes on and its lease goes to the pool. Beyond
+// maxAbandonedGrants it is cancelled, and a lease that it may have created expires.
 func (p *leasePool) grant(ctx context.Context, ttl time.Duration) (*lease, error) {
 	d, l := p.d, &lease{seconds: seconds(ttl)}
 	done := make(chan error)
 	if !d.life.Go(func() {
 		background, cancel := d.withTimeout(context.Background(), ttl)
 		defer cancel()
+		stop := context.AfterFunc(ctx, func() {
+			if p.abandoned.Add(1) > maxAbandonedGrants {
+				cancel()
+			}
+		})
+		defer func() {
+			if !stop() {
+				p.abandoned.Add(-1)
+			}
+		}()
 		l.refreshed.Store(int64(driver.Now()))
 		r, _, err := send(background, d, func(ctx context.Context) (*pb.LeaseGrantResponse, error) {
 			return p.client.LeaseGrant(ctx, &pb.LeaseGrantRequest{TTL: l.seconds})

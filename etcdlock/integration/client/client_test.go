@@ -10,6 +10,7 @@ import (
 	"github.com/pawl-lock/pawl/driver/clienttest"
 	"github.com/pawl-lock/pawl/etcdlock/etcdtest"
 	"github.com/pawl-lock/pawl/etcdlock/etcdtest/suite"
+	"github.com/pawl-lock/pawl/internal/testkit"
 )
 
 func TestClient(t *testing.T) {
@@ -19,6 +20,10 @@ func TestClient(t *testing.T) {
 		Open:   func(t testing.TB) driver.Driver { return suite.Open(t, c.URL, nil) },
 		Kinds:  suite.Kinds,
 		MinTTL: 2 * time.Second,
+		OpenProxied: func(t testing.TB) (driver.Driver, clienttest.Proxy) {
+			p := testkit.StartProxy(t, m.Addr)
+			return suite.Open(t, "etcd://"+p.Addr, nil), p
+		},
 		Freeze: func(testing.TB) func() {
 			m.Stop()
 			return m.Cont
