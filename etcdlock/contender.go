@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"sync"
 	"time"
 
 	"github.com/pawl-lock/pawl/driver"
@@ -42,6 +43,8 @@ type contender struct {
 	renewed   driver.Instant // when its last renewal began
 	moves     []move         // of its key: the last one that was applied, and those that may be
 	keepLease *lease         // of a release with End.Keep whose outcome is unknown
+
+	minHoldRenewal sync.Once
 }
 
 type state uint8

@@ -17,5 +17,5 @@
 //
 // A holder that goes on after its deadline, such as a process that was paused for longer than the TTL, overlaps with the
 // next one; only fencing helps. An etcd leader that was paused for longer than a TTL may revoke live leases. Restoring a
-// cluster from a backup lowers the fencing tokens, unless the revision is bumped.
+// cluster from a backup lowers the fencing tokens, unless the revision is bumped. So does turning on Options.PeerToken.
 package etcdlock

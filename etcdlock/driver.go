@@ -26,6 +26,9 @@ type Options struct {
 	// concurrency.Mutex has in its header, and that of a leader concurrency.Election's Rev. It turns off hand-offs inside
 	// the process. By default the token is the create revision of the hold's key, times 256. The two have no common
 	// order, so all clients of a name must agree; a name that is in use the other way is ErrMismatch.
+	//
+	// A free name has no record of its numbering, so turning PeerToken on lowers its tokens without an error. If they
+	// were already used for fencing, set it only together with a new name for the lock and for its resource.
 	PeerToken bool
 
 	// MaxRequestBytes is the servers' --max-request-bytes. It limits the result of a Once, a leader's value, and a

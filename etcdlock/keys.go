@@ -189,6 +189,16 @@ func validID(id string) bool {
 	return id != "" && len(id) <= 256 && !strings.ContainsFunc(id, forbidden)
 }
 
+// checkIsLock returns an error for a key that has the shape of a mutex, but is probably an application's, such as
+// "orders/17". It blocks the name, as it does for etcd's own clients, but must not be deleted.
+func (e *entry) checkIsLock() error {
+	if e.form == formPlain && e.leaseID == 0 && e.meta == nil && len(e.value) > 0 {
+		return invalid("the key %q has data and no lease, so it is not a lock: use another name or prefix, "+
+			"or delete the key with etcdctl del", e.key)
+	}
+	return nil
+}
+
 // family returns what the name is in use as, or 0 if the key does not say: another client's mutex and election look
 // the same.
 func (e *entry) family() driver.Kind {

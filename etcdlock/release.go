@@ -8,6 +8,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/task"
 )
 
 // Release ends exactly h, whichever driver acquired it. A result that the cluster refuses for its size is ErrInvalid,
@@ -31,6 +32,9 @@ func (d *Driver) Release(ctx context.Context, h driver.Hold, end driver.End) err
 	default:
 		existed, err = d.deleteIfSame(ctx, x)
 	}
+	if errors.Is(err, errNoSpace) && end.Keep > 0 && h.Kind != driver.Once && x.c != nil {
+		d.renewForMinHold(x, end.Keep)
+	}
 	if err != nil {
 		return err
 	}
@@ -41,6 +45,30 @@ func (d *Driver) Release(ctx context.Context, h driver.Hold, end driver.End) err
 		return driver.ErrNotHeld
 	}
 	return nil
+}
+
+// renewForMinHold renews a hold in the background for keep, or until a repeated Release succeeds. A full cluster grants
+// no lease for a minimum hold, but keeps the existing ones alive.
+func (d *Driver) renewForMinHold(h hold, keep time.Duration) {
+	end := driver.Now().Add(min(keep, driver.MaxTTL))
+	isHeld := func() bool {
+		d.mu.Lock()
+		defer d.mu.Unlock()
+		return h.c.state == stateHeld && h.c.rev == h.rev
+	}
+	h.c.minHoldRenewal.Do(func() {
+		d.life.Go(func() {
+			for isHeld() && end.Until() > 0 {
+				delay := min(h.TTL/3, end.Until()-h.TTL) // The last renewal lasts until the end.
+				if d.Renew(d.life, []driver.Hold{h.Hold})[0] != nil {
+					delay = retryDelay
+				}
+				if delay <= 0 || !task.Sleep(d.life, delay) {
+					return
+				}
+			}
+		})
+	})
 }
 
 // released disposes of the lease of a released hold. keyRemains says that a key with the lease in its name may exist.

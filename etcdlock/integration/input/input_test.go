@@ -261,6 +261,14 @@ func TestNoSpace(t *testing.T) {
 		t.Fatal(err)
 	}
 	r.Hold.Token = g.Token
+	// The TTL of this hold is shorter than its minimum hold.
+	const ttl = 4 * time.Second
+	locks := pawl.New(suite.Open(t, c.URL, nil))
+	defer locks.Close()
+	job, err := locks.With(pawl.Options{TTL: ttl, MinHold: time.Hour}).Mutex("job").Lock(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
 	full := false
 	for i := 0; i < 100 && !full; i++ {
 		_, err := raw.Put(t.Context(), fmt.Sprint("fill/", i), strings.Repeat("x", 500_000))
@@ -281,6 +289,11 @@ func TestNoSpace(t *testing.T) {
 	if err := d.Release(t.Context(), r.Hold, driver.End{}); err != nil {
 		t.Errorf("Release: %v", err)
 	}
+	unlocked := time.Now()
+	if err := job.Unlock(); !errors.Is(err, pawl.ErrUnknown) {
+		t.Errorf("Unlock with a minimum hold: got %v, want ErrUnknown", err)
+	}
+	time.Sleep(time.Until(unlocked.Add(ttl + time.Second)))
 	if _, err := raw.Delete(t.Context(), "fill/", clientv3.WithPrefix()); err != nil {
 		t.Fatal(err)
 	}
@@ -299,6 +312,38 @@ func TestNoSpace(t *testing.T) {
 	}
 	if _, err := q.Try(t.Context(), 1); err != nil {
 		t.Errorf("after the alarm: %v", err)
+	}
+	again, _ := enter(t, d, "job")
+	if _, err := again.Try(t.Context(), 1); !errors.Is(err, driver.ErrHeld) {
+		t.Errorf("%sduring the minimum hold: got %v, want ErrHeld", testkit.ViolationIf(err == nil), err)
+	}
+}
+
+// The key "orders/17" of an application looks like that of a mutex "orders" with the lease 0x17.
+func TestKeyOfAnApplicationIsKept(t *testing.T) {
+	t.Parallel()
+	c := etcdtest.Start(t, etcdtest.Options{})
+	raw, d := c.Client(), suite.Open(t, "etcd://"+c.Members[0].Addr, nil)
+	for key, value := range map[string]string{"orders/17": "precious", "stuck/17": ""} {
+		if _, err := raw.Put(t.Context(), key, value); err != nil {
+			t.Fatal(err)
+		}
+	}
+	forceRelease := func(name string, end driver.End) error {
+		r, err := d.Inspect(t.Context(), name)
+		if err != nil || len(r.Holds) != 1 {
+			t.Fatalf("Inspect: got %+v, %v, want one holder", r, err)
+		}
+		return d.Release(t.Context(), r.Holds[0].Hold, end)
+	}
+	says(t, forceRelease("orders", driver.End{}), "orders/17", "etcdctl del")
+	says(t, forceRelease("orders", driver.End{Keep: time.Second}), "orders/17", "etcdctl del")
+	got, err := raw.Get(t.Context(), "orders/17")
+	if err != nil || len(got.Kvs) != 1 || string(got.Kvs[0].Value) != "precious" || got.Kvs[0].Lease != 0 {
+		t.Errorf("VIOLATION: the application's key is now %v, %v", got, err)
+	}
+	if err := forceRelease("stuck", driver.End{}); err != nil {
+		t.Errorf("a key without a lease and without data: %v", err)
 	}
 }
 
