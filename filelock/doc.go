@@ -21,6 +21,8 @@
 //   - A process that is stopped (SIGSTOP, a frozen container) in the middle of an update blocks all others until it
 //     continues or is killed. Their calls end with their context.
 //   - Whoever can write to the directory can acquire, release and block every lock in it: see [Open].
+//   - Give the locks a directory of their own. Files of other programs are left alone, except that an empty one named
+//     door or lock-NAME, or one that begins with zero bytes, is taken over when pawl needs that name.
 //   - Each update rewrites the name's whole record, so its cost grows with the number of waiters for that name.
 //   - On macOS and FreeBSD, processes poll every 20 to 50 ms for notifications and deaths, and expiry follows the wall
 //     clock: setting it forward ends the holds of stopped processes early.

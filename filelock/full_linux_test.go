@@ -9,6 +9,7 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"time"
 
 	"github.com/pawl-lock/pawl/driver"
 )
@@ -40,6 +41,32 @@ func TestRenewalNeedsNoSpace(t *testing.T) {
 	}
 	if after := allocated(t, dir); after > before {
 		t.Errorf("renewals have allocated %d bytes", after-before)
+	}
+}
+
+// A minimum hold makes a record longer, and is stored on a full disk all the same.
+func TestMinimumHoldNeedsNoSpace(t *testing.T) {
+	t.Parallel()
+	dir := filepath.Join(t.TempDir(), "locks")
+	d := open(t, dir)
+	defer d.Close()
+	for size := 500; size < 6000; size += 50 {
+		r := request(fmt.Sprint("note-", size), "a:1")
+		r.Who.Note = strings.Repeat("x", size)
+		p, err := d.Enter(t.Context(), r)
+		if err == nil {
+			_, err = p.Try(t.Context(), 1)
+		}
+		for range size / 50 % 2 { // A renewal moves the record within its file.
+			err = errors.Join(err, d.Renew(t.Context(), []driver.Hold{r.Hold})[0])
+		}
+		before := allocated(t, filepath.Join(dir, "lock-"+r.Name))
+		if err := errors.Join(err, d.Release(t.Context(), r.Hold, driver.End{Keep: 3 * time.Second})); err != nil {
+			t.Fatal(err)
+		}
+		if after := allocated(t, filepath.Join(dir, "lock-"+r.Name)); after > before {
+			t.Fatalf("the minimum hold with a note of %d bytes has allocated %d bytes", size, after-before)
+		}
 	}
 }
 

@@ -107,6 +107,23 @@ const lockFileName = "door"
 
 const headerSize = 83 // bytes
 
+// openLockFile opens or creates the lock file. It refuses a file of another program, which the header would overwrite.
+func (f directory) openLockFile() (*os.File, error) {
+	file, err := f.open(lockFileName, syscall.O_RDWR|syscall.O_CREAT)
+	if err != nil {
+		return nil, err
+	}
+	var floor [20]byte
+	file.ReadAt(floor[:], 0) // The first step reports an error.
+	// A power loss can leave zeros in place of the header.
+	if floor != [20]byte{} && strings.Trim(string(floor[:]), "0123456789") != "" {
+		file.Close()
+		return nil, fmt.Errorf("%w: %s is not pawl's lock file: give the locks a directory of their own",
+			driver.ErrInvalid, file.Name())
+	}
+	return file, nil
+}
+
 func readHeader(lockFile *os.File) (header, error) {
 	var b [headerSize]byte
 	n, err := lockFile.ReadAt(b[:], 0)

@@ -20,6 +20,14 @@ import (
 // processes write notifications to it.
 const pipePrefix = "pipe-"
 
+// processOf returns the ID in the name of a driver's FIFO. It returns false for other names, such as an application's
+// "pipe-jobs". An ID comes from rand.Text.
+func processOf(file string) (process string, ok bool) {
+	const base32 = "ABCDEFGHIJKLMNOPQRSTUVWXYZ234567"
+	process, ok = strings.CutPrefix(file, pipePrefix)
+	return process, ok && len(process) >= 26 && strings.Trim(process, base32) == ""
+}
+
 // Poll intervals, if Driver.polls is set.
 const (
 	pollNotifications = 20 * time.Millisecond

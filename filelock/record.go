@@ -37,7 +37,7 @@ const (
 var errUnreadable = errors.New("not a record that this version can read: upgrade, or delete it while nobody uses the " +
 	"name")
 
-// errTorn is errUnreadable for a record that is not even JSON, as a power loss can leave it.
+// errTorn is errUnreadable for a record whose pointer leads to no JSON, as a power loss can leave it.
 var errTorn = fmt.Errorf("%w", errUnreadable)
 
 // recordJSON is a record as JSON.
@@ -99,6 +99,9 @@ func (t *recordFile) read(r *state.Record) error {
 	torn := &fs.PathError{Op: "read", Path: t.Name(), Err: errTorn}
 	at, size, _ := strings.Cut(strings.TrimSpace(string(head[:])), " ")
 	t.at, t.size = number(at), number(size)
+	if string(head[:]) != formatPointer(t.at, t.size) { // It may be a file of another program.
+		return &fs.PathError{Op: "read", Path: t.Name(), Err: errUnreadable}
+	}
 	if t.at < pointerSize || t.at > maxRecordSize || t.size < 0 || t.size > maxRecordSize {
 		return torn
 	}
@@ -117,6 +120,8 @@ func (t *recordFile) read(r *state.Record) error {
 	r.Name, r.Kind, r.Limit, r.Last, r.Holds, r.Queue = string(s.Name), s.Kind, s.Limit, s.Last, s.Holds, queue
 	return nil
 }
+
+func formatPointer(at, size int64) string { return fmt.Sprintf("%015d %015d\n", at, size) }
 
 // write writes a record that is not free.
 func (t *recordFile) write(r *state.Record) error {
@@ -146,7 +151,7 @@ func (t *recordFile) write(r *state.Record) error {
 		_, err = t.WriteAt(b, at)
 	}
 	if err == nil {
-		_, err = t.WriteAt(fmt.Appendf(nil, "%015d %015d\n", at, len(b)), 0)
+		_, err = t.WriteAt([]byte(formatPointer(at, n)), 0)
 	}
 	if err != nil && isNew {
 		os.Remove(t.Name())

@@ -114,7 +114,7 @@ func (d *Driver) rebooted(lockFile *os.File, h header, bootID string) (bool, err
 	}
 	files, err := os.ReadDir(d.dir)
 	for _, f := range files {
-		if process, ok := strings.CutPrefix(f.Name(), pipePrefix); ok {
+		if process, ok := processOf(f.Name()); ok {
 			if fd, err := d.openPipe(process); err == nil { // it has a reader
 				return false, syscall.Close(fd)
 			}
@@ -135,8 +135,10 @@ func (s *step) recoverIfRebooted() error {
 	}
 	s.floor = max(s.floor, s.reserved)
 	for _, f := range files {
-		switch name := f.Name(); {
-		case strings.HasPrefix(name, pipePrefix):
+		name := f.Name()
+		_, isPipe := processOf(name)
+		switch {
+		case isPipe && f.Type() == fs.ModeNamedPipe:
 			os.Remove(s.d.path(name))
 		case strings.HasPrefix(name, recordPrefix):
 			t, r, err := s.d.openRecord(name, "")
@@ -148,8 +150,10 @@ func (s *step) recoverIfRebooted() error {
 			} else if err != nil {
 				return err
 			}
-			r.Reboot(s.Moment)
-			_, err = s.save(t, r)
+			if t.size > 0 { // Without a pointer, nothing shows that the file is pawl's.
+				r.Reboot(s.Moment)
+				_, err = s.save(t, r)
+			}
 			t.close()
 			if err != nil {
 				return err

@@ -72,7 +72,7 @@ func (d *Driver) sweepPipes(ctx context.Context, names []string) {
 	var dead []string
 	live := 0
 	for _, name := range names {
-		process, isPipe := strings.CutPrefix(name, pipePrefix)
+		process, isPipe := processOf(name)
 		switch {
 		case !isPipe || live == sweepSample:
 		case d.dead(process):
