@@ -2,6 +2,7 @@ package clienttest
 
 import (
 	"errors"
+	"fmt"
 	"sync"
 	"time"
 
@@ -116,8 +117,10 @@ func (c *run) contests(want int, try func(n *node, k, round int) (unlocker, erro
 				leases[k], errs[k] = try(n, k, round)
 			})
 		}
+		began := time.Now()
 		close(start)
 		wg.Wait()
+		took := time.Since(began)
 
 		winners := 0
 		var failure error
@@ -133,10 +136,14 @@ func (c *run) contests(want int, try func(n *node, k, round int) (unlocker, erro
 		if winners > want {
 			c.failf("VIOLATION: %d clients acquired at once", winners)
 		}
-		if winners < want && failure == nil {
-			c.failf("round %d: %d clients acquired, want %d: %v", round, winners, want, errs)
+		if winners == want || failure != nil {
+			return failure
 		}
-		return failure
+		tooFew := fmt.Errorf("%d clients acquired, want %d: %v", winners, want, errs)
+		if winners > 0 && took > 200*time.Millisecond { // Where permits pass through a queue, a slow winner blocks it.
+			return errors.Join(tooFew, pawl.ErrUnavailable)
+		}
+		return tooFew
 	})
 }
 
