@@ -61,7 +61,6 @@ type proxy struct{ d *bad }
 
 func (p proxy) Delay(time.Duration) {}
 func (p proxy) Forget()             { p.d.lostConnections.Store(16) }
-func (p proxy) Partition() func()   { p.d.Close(); return func() {} }
 
 var (
 	releasesLate = hooks{release: func(d *bad, h driver.Hold, end *driver.End) bool {

@@ -15,7 +15,7 @@ import (
 var expiryCases = []Case{
 	{
 		Name:     "dead candidates",
-		Sentence: "Many dead candidates delay an election by about as much as one does, and not by one wait each.",
+		Sentence: "Many crashed candidates delay an election by about as much as one does, and not by one wait each.",
 		with:     elects,
 		check: func(c *run) {
 			const many = 8
@@ -204,16 +204,15 @@ func (c *run) electionDelays(many int) (one, all time.Duration) {
 
 	// A backend with sessions waits for this TTL. It is above the time for which others reserve a name for a waiter.
 	ttl := max(c.shortTTL(), 5*time.Second)
-	doomed, proxies := make([]*node, many), make([]Proxy, many)
-	for k := range doomed {
-		doomed[k], proxies[k] = c.proxiedNode(pawl.Options{TTL: ttl})
-		enqueue(doomed[k], names[1])
+	doomed := c.newNodes(many, pawl.Options{TTL: ttl})
+	for _, n := range doomed {
+		enqueue(n, names[1])
 	}
 	enqueue(doomed[many-1], names[0])
 	leads := []<-chan time.Time{enqueue(survivor, names[0]), enqueue(survivor, names[1])}
-	for k, n := range doomed {
-		cleanUp := n.die(proxies[k])
-		defer cleanUp()
+	for _, n := range doomed {
+		n.crash()
+		defer n.heal() // The closed driver ends the cleanups, so that Close need not wait.
 	}
 
 	resigned := time.Now()
@@ -224,19 +223,4 @@ func (c *run) electionDelays(many int) (one, all time.Duration) {
 		return len(leads[0]) > 0 && len(leads[1]) > 0
 	})
 	return (<-leads[0]).Sub(resigned).Round(time.Millisecond), (<-leads[1]).Sub(resigned).Round(time.Millisecond)
-}
-
-// die ends n as a failure of its host does, which leaves its connections open, or without a proxy as a crash does.
-// cleanUp frees what that leaves behind.
-func (n *node) die(proxy Proxy) (cleanUp func()) {
-	if proxy == nil {
-		n.crash()
-		return n.heal
-	}
-	n.cut()
-	heal := proxy.Partition()
-	return func() {
-		heal()
-		n.heal()
-	}
 }

@@ -65,8 +65,6 @@ type Proxy interface {
 	Delay(d time.Duration)
 	// Forget silently drops all further traffic on the existing connections. New connections work.
 	Forget()
-	// Partition holds back all traffic, on new connections too, until heal is called. It closes no connection.
-	Partition() (heal func())
 }
 
 func (h Harness) withDefaults() Harness {

@@ -113,12 +113,6 @@ func (p *Proxy) Watch(read Reader, inspect Inspector) {
 // retransmission.
 func (p *Proxy) Block(w Direction, on bool) { p.set(func() { p.blocked[w] = on }) }
 
-// Partition blocks both directions until heal is called.
-func (p *Proxy) Partition() (heal func()) {
-	p.set(func() { p.blocked = [2]bool{true, true} })
-	return func() { p.set(func() { p.blocked = [2]bool{} }) }
-}
-
 // Delay sets the latency that is added in each direction.
 func (p *Proxy) Delay(d time.Duration) { p.set(func() { p.delay = d }) }
 
