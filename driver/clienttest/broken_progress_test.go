@@ -48,7 +48,7 @@ func init() {
 	}
 }
 
-// withProxy adds a proxy to h. It only tells the driver that its idle connections are lost.
+// withProxy adds a proxy to h. It only tells the driver its latency, and that its idle connections are lost.
 func withProxy(h clienttest.Harness) clienttest.Harness {
 	h.OpenProxied = func(t testing.TB) (driver.Driver, clienttest.Proxy) {
 		d := h.Open(t).(*bad)
@@ -59,8 +59,8 @@ func withProxy(h clienttest.Harness) clienttest.Harness {
 
 type proxy struct{ d *bad }
 
-func (p proxy) Delay(time.Duration) {}
-func (p proxy) Forget()             { p.d.lostConnections.Store(16) }
+func (p proxy) Delay(d time.Duration) { p.d.latency.Store(int64(d)) }
+func (p proxy) Forget()               { p.d.lostConnections.Store(16) }
 
 var (
 	releasesLate = hooks{release: func(d *bad, h driver.Hold, end *driver.End) bool {
@@ -133,12 +133,12 @@ func splitsVotes() hooks {
 	}}
 }
 
-// oneConnection serves the acquisitions and renewals of a driver in order of arrival, 20 ms each.
+// oneConnection serves the acquisitions and renewals of a driver in order of arrival, five per round trip.
 func oneConnection() hooks {
 	var busyUntil memory[*bad, time.Time]
 	wait := func(d *bad) {
 		time.Sleep(time.Until(busyUntil.update(d, func(t time.Time) time.Time {
-			return time.Now().Add(max(time.Until(t), 0) + 20*time.Millisecond)
+			return time.Now().Add(max(time.Until(t), 0) + time.Duration(2*d.latency.Load()/5))
 		})))
 	}
 	return hooks{

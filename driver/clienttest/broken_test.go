@@ -40,6 +40,7 @@ type bad struct {
 	id string
 
 	lostConnections atomic.Int64 // idle connections that a Proxy has made useless
+	latency         atomic.Int64 // the time.Duration that a Proxy adds in each direction
 }
 
 type badPlace struct {

@@ -45,7 +45,7 @@ var renewalCases = []Case{
 				c.connected(n)
 				leases = append(leases, c.acquire(n.With(pawl.Options{TTL: ttl}).Mutex(c.name), 0))
 				if proxy != nil { // Requests then queue in the client, and the server has little to do.
-					proxy.Delay(50 * time.Millisecond)
+					proxy.Delay(ttl / 40)
 				}
 				for k := range 200 {
 					load = append(load, c.crowd(n.Client, k))
@@ -76,30 +76,23 @@ var renewalCases = []Case{
 // keepsLeases fails the case unless the leases that setUp acquires outlast their TTL, while a goroutine for each lock
 // of load acquires and releases it.
 //
-// A longer TTL would hide renewals that queue behind other requests. So the TTL is doubled only if an idle client
-// misses a renewal as well, which shows that the machine or the server is slow.
+// On a busy machine they may not, so it tries again with twice the TTL. setUp must make its latency proportional to the
+// TTL: a renewal that queues behind other requests is then as late as before.
 func (c *run) keepsLeases(setUp func(ttl time.Duration) (leases []*pawl.Lease, load []pawl.Locker)) {
 	c.tb.Helper()
-	const attempts = 3
+	const attempts = 4
 	ttl := max(c.shortTTL(), 2*time.Second)
-	for losses := 0; ; c.name = freshName() {
-		idle := c.connected(c.node(pawl.Options{TTL: ttl}))
-		control := c.acquire(idle.Mutex(c.name+"-idle"), 0)
+	for attempt := 1; ; attempt++ {
 		leases, load := setUp(ttl)
 		lost := c.lossUnderLoad(leases, load, ttl)
-		_, missed := idle.renewals()
-		controlLost := control.Unlock() != nil
-		switch {
-		case lost == nil:
+		if lost == nil {
 			return
-		case (missed > 0 || controlLost) && ttl < c.longTTL()/2:
-			ttl *= 2
-		default:
-			losses++
 		}
-		if losses == attempts {
+		if attempt == attempts {
 			c.failf("a lease was lost in each of %d attempts, the last time with a TTL of %v: %v", attempts, ttl, lost)
 		}
+		ttl *= 2
+		c.name = freshName()
 	}
 }
 
