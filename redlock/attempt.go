@@ -1,6 +1,7 @@
 package redlock
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"slices"
@@ -19,6 +20,7 @@ type attempt struct {
 	chosen  bool  // enough members have voted, and the second round has begun
 	token   int64 // the largest proposal by then; 0: the grant has no token
 	err     error // why it failed
+	contest contest
 }
 
 // last returns the end of the interval that begins with token.
@@ -38,12 +40,13 @@ func (a *attempt) target(v *voter) int64 {
 }
 
 // startAttemptLocked makes every member eligible that can vote. Votes that are kept from the last attempt count.
-func (c *claim) startAttemptLocked(span int) {
+func (c *claim) startAttemptLocked(ctx context.Context, span int) {
 	now, rejoin := driver.Now(), c.mustRejoinLocked()
-	c.phase, c.attempt, c.retryAt = phaseVoting, attempt{started: now, span: span}, 0
+	c.phase, c.attempt, c.retryAt = phaseVoting, attempt{started: now, span: span, contest: newContest(ctx)}, 0
 	for i := range c.voters {
 		v := &c.voters[i]
 		v.err, v.stale, v.unqueued = nil, v.busy, v.unqueued && !rejoin
+		v.refusals = 0
 		switch quarantine := v.quarantine(now); {
 		case v.state >= leaving, v.state == releasing && v.retries > 0:
 			v.err = errCleanupPending
@@ -60,15 +63,16 @@ func (c *claim) startAttemptLocked(span int) {
 }
 
 // tallyLocked ends the attempt if its result is certain, and begins the second round when enough members have voted.
-func (c *claim) tallyLocked() {
-	var possible, votes, confirmations, pending, skipped int
-	var refused, final bool
+func (c *claim) tallyLocked(due func(driver.Instant) bool) {
+	var possible, votes, confirmations, pending, skipped, refusals int
+	var final bool
 	for i := range c.voters {
 		switch v := &c.voters[i]; {
 		case v.err == errBackoff:
 			skipped++
+		case v.refused():
+			refusals++
 		case v.err != nil:
-			refused = refused || errors.Is(v.err, driver.ErrHeld)
 			final = final || task.IsAny(v.err, driver.ErrDone, driver.ErrInvalid, errors.ErrUnsupported)
 		case v.state == confirmed:
 			confirmations++
@@ -84,7 +88,13 @@ func (c *claim) tallyLocked() {
 		}
 	}
 	switch {
-	case final, possible < c.need && refused:
+	case final:
+		c.failLocked(nil)
+	case !c.r.Wait && refusals > 0 && votes < c.need && possible+refusals >= c.need:
+		if votes+refusals >= c.d.majority {
+			c.contestLocked(due)
+		}
+	case possible < c.need && refusals > 0:
 		c.failLocked(nil)
 	case possible < c.need && possible+skipped >= c.need: // the responsive members do not suffice: ask the others too
 		for i := range c.voters {

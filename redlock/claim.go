@@ -66,6 +66,9 @@ type voter struct {
 	vote       vote
 	raised     int64 // the member has confirmed that it knows this token
 
+	refusals  int            // in this attempt
+	refusedAt driver.Instant // when the last one arrived
+
 	retries int            // failed cleanup requests
 	retryAt driver.Instant // of the next one
 	expires driver.Instant // the member drops the hold by itself then, which ends the cleanup

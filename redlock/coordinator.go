@@ -76,6 +76,10 @@ func (c *claim) applyLocked(r reply) {
 		case r.place != nil:
 			v.state, v.queue = queued, r.place
 		}
+		if v.refused() {
+			v.refusals++
+			v.refusedAt = driver.Now()
+		}
 		if stale && errors.Is(r.err, driver.ErrHeld) && c.phase != phaseWaiting {
 			v.err = nil // ask again
 		}
@@ -112,7 +116,7 @@ func (c *claim) advanceLocked() {
 	}
 	switch {
 	case c.phase == phaseVoting:
-		c.tallyLocked()
+		c.tallyLocked(due)
 	case c.phase == phaseWaiting && c.retryAt != 0 && due(c.retryAt):
 		c.retryAt, c.signal = 0, driver.Changed
 	case c.phase == phaseHeld && c.lostAt != 0 && due(c.lostAt.Add(c.timeout())):

@@ -64,7 +64,7 @@ func (p *place) Try(ctx context.Context, span int) (g driver.Grant, err error) {
 			err = fmt.Errorf("redlock: the hold of this request has ended: %w", driver.ErrNotDone)
 			return
 		}
-		c.startAttemptLocked(min(span, maxSpan))
+		c.startAttemptLocked(ctx, min(span, maxSpan))
 	})
 	if err != nil {
 		return g, err

@@ -612,6 +612,7 @@ func TestPermitsAreNotOverdrawn(t *testing.T) {
 				}
 				if _, _, _, err := try(t, d, request(func(r *driver.Request) {
 					r.Kind, r.Limit = driver.Permits, c.limit
+					r.TTL = redlock.DefaultMaxTTL // refusals take time here, and no permit may expire meanwhile
 				})); err == nil {
 					got++
 				}
