@@ -69,9 +69,10 @@ type voter struct {
 	refusals  int            // in this attempt
 	refusedAt driver.Instant // when the last one arrived
 
-	retries int            // failed cleanup requests
-	retryAt driver.Instant // of the next one
-	expires driver.Instant // the member drops the hold by itself then, which ends the cleanup
+	leftover bool           // the member has the claim among its leftovers
+	retries  int            // failed cleanup requests
+	retryAt  driver.Instant // of the next one
+	expires  driver.Instant // the member drops the hold by itself then, which ends the cleanup
 }
 
 // voterState is the state of a claim at one member.

@@ -43,7 +43,7 @@ func newContest(ctx context.Context) contest {
 }
 
 // refused reports whether the member's last response was that another request has its vote.
-func (v *voter) refused() bool { return errors.Is(v.err, driver.ErrHeld) }
+func (v *voter) refused() bool { return errors.Is(v.err, driver.ErrHeld) || v.err == errLeftover }
 
 // mayVote reports whether the member's first response is outstanding and worth waiting for.
 func (v *voter) mayVote() bool { return v.err == nil && !v.hasVote() && !v.unresponsive() }
@@ -77,7 +77,7 @@ func (c *claim) contestLocked(due func(driver.Instant) bool) {
 	}
 	for i := range c.voters {
 		v := &c.voters[i]
-		if s.votes == 0 || !v.refused() || v.busy || c.concedesLocked(v) {
+		if !v.refused() || v.busy || c.concedesLocked(v) || s.votes == 0 && v.err != errLeftover {
 			continue
 		}
 		backoff := min(t.roundTrip<<min(v.refusals, 10)/8, length/16)
@@ -92,6 +92,7 @@ type standing struct {
 	votes      int
 	pending    int // their first response is outstanding
 	polls      int // they have refused, and another request is in flight
+	leftovers  int // they have refused because of a leftover of this driver
 	rank       int // they have voted for a rival that ranks before the claim
 	obtainable int // they have voted for the claim, or may yet
 }
@@ -109,7 +110,10 @@ func (c *claim) standingLocked() (s standing) {
 		case v.busy:
 			s.polls++
 		}
-		if v.refused() && c.outrankedAtLocked(v) {
+		if v.err == errLeftover {
+			s.leftovers++
+		}
+		if c.outrankedAtLocked(v) {
 			s.rank++
 		}
 		if v.busy || !c.concedesLocked(v) {
@@ -122,10 +126,10 @@ func (c *claim) standingLocked() (s standing) {
 // isRefusedLocked reports whether the responses so far show that another request has the name or will get it.
 func (c *claim) isRefusedLocked(s standing) bool {
 	switch {
-	case s.votes+s.pending == 0:
+	case s.votes+s.pending+s.leftovers == 0:
 		return true
 	case c.r.Kind == driver.Permits: // a refusal names any one of the holders, who need not be the reason for it
-		return s.votes == 0 && c.voters[0].refused()
+		return s.votes == 0 && errors.Is(c.voters[0].err, driver.ErrHeld)
 	}
 	return c.holderLocked() != nil
 }
@@ -133,12 +137,15 @@ func (c *claim) isRefusedLocked(s standing) bool {
 // concedesLocked reports whether the claim leaves a member's vote to the rival that has it. One refusal is not enough,
 // since that rival may have ended, with its release on the way.
 func (c *claim) concedesLocked(v *voter) bool {
-	return v.refused() && v.refusals > 1 && c.outrankedAtLocked(v)
+	return v.refusals > 1 && c.outrankedAtLocked(v)
 }
 
-// outrankedAtLocked reports whether the rival that has a member's vote ranks before this claim. The smaller ID ranks
+// outrankedAtLocked reports whether a member has voted for a rival that ranks before this claim. The smaller ID ranks
 // first. Where refusals do not identify the rival, it is the one with the vote of the earlier member.
 func (c *claim) outrankedAtLocked(v *voter) bool {
+	if !errors.Is(v.err, driver.ErrHeld) {
+		return false
+	}
 	if id := v.rival(); id != "" && c.r.Kind != driver.Permits {
 		return id < c.r.ID
 	}

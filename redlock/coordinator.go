@@ -124,9 +124,11 @@ func (c *claim) advanceLocked() {
 		c.endLocked(driver.End{Last: c.lastToken})
 	}
 	for i := range c.voters {
-		if v := &c.voters[i]; !v.busy && c.d.base.Err() == nil {
+		v := &c.voters[i]
+		if !v.busy && c.d.base.Err() == nil {
 			c.stepLocked(v, now, due)
 		}
+		c.trackLeftoverLocked(v)
 	}
 	switch {
 	case next != 0 && c.timer == nil:

@@ -18,6 +18,7 @@ var (
 	errUnknown        = errors.New("unknown outcome") // the member may have applied the request
 	errCleanupPending = fmt.Errorf("%w of an earlier request", errUnknown)
 	errBackoff        = fmt.Errorf("%w: its last request timed out", driver.ErrNotDone)
+	errLeftover       = errors.New("it has not yet released an earlier request of this process")
 	errVoteGone       = errors.New("its vote was gone before it was confirmed")
 	errNoResponse     = errors.New("no response yet")
 )
@@ -96,7 +97,7 @@ func (c *claim) attemptErrorLocked(cause error) error {
 	e.notApplied = true
 	var refusals []*driver.HeldError
 	var mismatch, done error
-	mismatches, working := 0, 0 // working members would vote if the name were free
+	var mismatches, leftovers, working int // working members would vote if the name were free
 	for i := range c.voters {
 		v := &c.voters[i]
 		e.Members[i] = v.err
@@ -111,6 +112,9 @@ func (c *claim) attemptErrorLocked(cause error) error {
 		case errors.Is(v.err, driver.ErrInvalid), errors.Is(v.err, errors.ErrUnsupported):
 			return v.wrap(v.err)
 		case errors.Is(v.err, errUnknown):
+		case v.err == errLeftover:
+			leftovers++
+			working++
 		case errors.Is(v.err, driver.ErrHeld):
 			held := &driver.HeldError{}
 			errors.As(v.err, &held)
@@ -131,6 +135,8 @@ func (c *claim) attemptErrorLocked(cause error) error {
 		return fmt.Errorf("redlock: %w (%s)", cause, e)
 	case mismatches > len(c.voters)-c.need:
 		return mismatch
+	case leftovers > 0 && len(refusals)+mismatches <= len(c.voters)-c.need: // the name may be free without them
+		return e
 	case len(refusals)+mismatches > 0 && working >= c.need:
 		return c.heldErrorLocked(refusals, e.OK)
 	}

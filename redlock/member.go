@@ -23,6 +23,8 @@ type member struct {
 	checkedAt        driver.Instant // when that check was sent
 	quarantinedUntil driver.Instant // it restarted, and does not vote before this
 	backoffUntil     driver.Instant // its last request timed out, and it is skipped until this; 0: it responds
+
+	leftovers map[string][]string // the IDs by name: see leftover.go
 }
 
 // confirmer is a member that can do Raise and Incarnation in one request, and so on one connection.
@@ -33,7 +35,7 @@ type confirmer interface {
 }
 
 func newMember(index int, d driver.Driver) *member {
-	m := &member{index: index, d: d}
+	m := &member{index: index, d: d, leftovers: map[string][]string{}}
 	m.raiser, _ = d.(driver.Raiser)
 	m.incarnated, _ = d.(driver.Incarnated)
 	m.confirmer, _ = d.(confirmer)

@@ -21,6 +21,7 @@ func (c *claim) memberRequest(v *voter) driver.Request {
 func (c *claim) sendVoteLocked(v *voter) {
 	place, r := v.queue, c.memberRequest(v)
 	r.Wait = r.Wait && (!v.unqueued || c.phase == phaseHeld)
+	leftovers := v.leftoversOf(r.Name)
 	c.sendLocked(v, func(ctx context.Context) reply {
 		var err error
 		sent := driver.Now()
@@ -37,6 +38,8 @@ func (c *claim) sendVoteLocked(v *voter) {
 			return reply{op: opVote, vote: vote{token: g.Token, limit: g.Limit, sent: sent, until: until}}
 		case !driver.Certain(err):
 			return reply{op: opVote, err: c.unknownOutcome(ctx, err), place: place}
+		case !c.r.Wait && refusedByLeftover(err, r.Kind, leftovers):
+			return reply{op: opVote, err: errLeftover}
 		case r.Wait && errors.Is(err, driver.ErrHeld):
 			return reply{op: opVote, err: err, place: place}
 		}

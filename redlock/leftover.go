@@ -1,0 +1,61 @@
+package redlock
+
+import (
+	"errors"
+	"slices"
+
+	"github.com/pawl-lock/pawl/driver"
+)
+
+// A call returns when a majority has responded, so a slow member may still have a vote that nobody wants, or may yet
+// give one. Such a leftover is recorded at the member until its cleanup ends.
+
+// trackLeftoverLocked records whether the claim is a leftover at a member.
+func (c *claim) trackLeftoverLocked(v *voter) {
+	unwanted := c.phase == phaseIdle || c.phase == phaseEnded
+	leftover := unwanted && (v.busy || v.state != idle && v.state != retired)
+	switch {
+	case leftover && !v.leftover:
+		v.addLeftover(c.r.Name, c.r.ID)
+	case !leftover && v.leftover:
+		v.removeLeftover(c.r.Name, c.r.ID)
+	}
+	v.leftover = leftover
+}
+
+func (m *member) addLeftover(name, id string) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.leftovers[name] = append(m.leftovers[name], id)
+}
+
+func (m *member) removeLeftover(name, id string) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	ids := m.leftovers[name]
+	if len(ids) == 1 {
+		delete(m.leftovers, name)
+		return
+	}
+	i := slices.Index(ids, id)
+	m.leftovers[name] = slices.Concat(ids[:i], ids[i+1:]) // a copy, since requests in flight read the old slice
+}
+
+// leftoversOf returns the IDs of the leftovers of a name. The caller must not modify them.
+func (m *member) leftoversOf(name string) []string {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.leftovers[name]
+}
+
+// refusedByLeftover reports whether err may be a refusal of a request of the given kind because of one of the
+// leftovers that the member had when the request was sent.
+func refusedByLeftover(err error, kind driver.Kind, leftovers []string) bool {
+	if len(leftovers) == 0 {
+		return false
+	}
+	if held, ok := errors.AsType[*driver.HeldError](err); ok && held.By.ID != "" && kind != driver.Permits {
+		return slices.Contains(leftovers, held.By.ID)
+	}
+	return errors.Is(err, driver.ErrHeld) || errors.Is(err, driver.ErrMismatch)
+}

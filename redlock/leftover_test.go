@@ -1,0 +1,77 @@
+package redlock_test
+
+import (
+	"context"
+	"errors"
+	"math/rand/v2"
+	"testing"
+	"time"
+
+	"github.com/pawl-lock/pawl"
+	"github.com/pawl-lock/pawl/driver"
+)
+
+func nothing(context.Context) error { return nil }
+
+// Unlock does not wait for a slow member, so the next request can overtake the release there.
+func TestOnlyUserOfANameIsNeverRefused(t *testing.T) {
+	for name, layout := range map[string]func(*wire) driver.Driver{"own": ownLayout, "plain": plainLayout} {
+		for _, slowest := range []time.Duration{60 * time.Millisecond, 400 * time.Millisecond} {
+			bubble(t, func(t *testing.T) {
+				c, wires := backends(3).node(t, layout)
+				random := rand.New(rand.NewPCG(1, 0))
+				refused := 0
+				for range 400 {
+					for _, w := range wires {
+						latency := time.Duration(random.Int64N(int64(5 * time.Millisecond)))
+						if random.IntN(4) == 0 {
+							latency = slowest
+						}
+						w.set(distant(latency/4, latency*3/4))
+					}
+					switch err := c.Mutex("n").TryDo(t.Context(), nothing); {
+					case errors.Is(err, pawl.ErrHeld):
+						refused++
+					case err != nil && slowest < 100*time.Millisecond:
+						t.Errorf("%s layout: %v", name, err)
+					}
+				}
+				if refused > 0 {
+					t.Errorf("%s layout, up to %v: ErrHeld in %d of 400 tries", name, slowest, refused)
+				}
+				time.Sleep(time.Second) // for the requests in flight
+			})
+		}
+	}
+}
+
+// The members have voted for a request that has ended, and their responses are still on the way.
+func TestVotesOfAnEndedRequestAreNoHolder(t *testing.T) {
+	permit := func(r *driver.Request) { r.Kind, r.Limit = driver.Permits, 1 }
+	mutex := func(*driver.Request) {}
+	for _, c := range []struct {
+		name        string
+		first, next func(*driver.Request)
+	}{{"mutex", mutex, mutex}, {"semaphore", permit, permit}, {"another kind", mutex, permit}} {
+		bubble(t, func(t *testing.T) {
+			d, wires := backends(3).process(t, nil)
+			for _, w := range wires {
+				w.set(slow(100 * time.Millisecond))
+			}
+			p, err := d.Enter(t.Context(), request(c.first))
+			if err != nil {
+				t.Fatal(err)
+			}
+			ctx, cancel := context.WithTimeout(t.Context(), roundTrip)
+			defer cancel()
+			_, err = p.Try(ctx, 1)
+			wantIs(t, "the first request", err, context.DeadlineExceeded)
+			for _, w := range wires {
+				w.set(healthy)
+			}
+			if _, _, _, err := try(t, d, request(c.next)); err != nil {
+				t.Errorf("%s: %v", c.name, err)
+			}
+		})
+	}
+}
