@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/pawl-lock/pawl/driver"
-	"github.com/pawl-lock/pawl/internal/task"
 )
 
 // attempt is one try for a majority. It has two rounds: the members vote and propose tokens, then they confirm the
@@ -65,7 +64,7 @@ func (c *claim) startAttemptLocked(ctx context.Context, span int) {
 // tallyLocked ends the attempt if its result is certain, and begins the second round when enough members have voted.
 func (c *claim) tallyLocked(due func(driver.Instant) bool) {
 	var possible, votes, confirmations, pending, skipped, refusals int
-	var final bool
+	var done bool
 	for i := range c.voters {
 		switch v := &c.voters[i]; {
 		case v.err == errBackoff:
@@ -73,7 +72,7 @@ func (c *claim) tallyLocked(due func(driver.Instant) bool) {
 		case v.refused():
 			refusals++
 		case v.err != nil:
-			final = final || task.IsAny(v.err, driver.ErrDone, driver.ErrInvalid, errors.ErrUnsupported)
+			done = done || errors.Is(v.err, driver.ErrDone)
 		case v.state == confirmed:
 			confirmations++
 			fallthrough
@@ -88,7 +87,7 @@ func (c *claim) tallyLocked(due func(driver.Instant) bool) {
 		}
 	}
 	switch {
-	case final:
+	case done, c.rejectionLocked() != nil:
 		c.failLocked(nil)
 	case !c.r.Wait && refusals > 0 && votes < c.need && possible+refusals >= c.need:
 		if votes+refusals >= c.d.majority {

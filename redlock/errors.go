@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/task"
 )
 
 // Why a member's vote does not count.
@@ -91,8 +92,35 @@ func (e *QuorumError) Is(target error) bool {
 	return target == driver.ErrNotDone && e.notApplied || target == driver.ErrDenied && len(rest) < e.Need
 }
 
+// rejectionLocked returns why the request can never be granted, or nil. Members that reject it as invalid or unsupported
+// may be misconfigured, so they count as failed while the others can still form a quorum.
+func (c *claim) rejectionLocked() error {
+	if err := c.d.Check(); err != nil {
+		return err
+	}
+	var first *voter
+	usable := len(c.voters)
+	for i := range c.voters {
+		switch v := &c.voters[i]; {
+		case v.err == nil:
+		case task.IsAny(v.err, driver.ErrInvalid, errors.ErrUnsupported):
+			first = cmp.Or(first, v)
+			usable--
+		case errors.Is(v.err, driver.ErrDenied):
+			usable--
+		}
+	}
+	if first == nil || usable >= c.need {
+		return nil
+	}
+	return first.wrap(first.err)
+}
+
 // attemptErrorLocked says why an attempt failed. cause, if not nil, ended it early.
 func (c *claim) attemptErrorLocked(cause error) error {
+	if err := c.rejectionLocked(); err != nil {
+		return err
+	}
 	e := c.d.newTally("lock", c.need)
 	e.notApplied = true
 	var refusals []*driver.HeldError
@@ -109,8 +137,6 @@ func (c *claim) attemptErrorLocked(cause error) error {
 		case v.err == nil:
 			e.Members[i] = errNoResponse
 			working++
-		case errors.Is(v.err, driver.ErrInvalid), errors.Is(v.err, errors.ErrUnsupported):
-			return v.wrap(v.err)
 		case errors.Is(v.err, errUnknown):
 		case v.err == errLeftover:
 			leftovers++
