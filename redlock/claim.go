@@ -36,8 +36,9 @@ type claim struct {
 	adopted   bool           // another process acquired it, so any member may have it
 	lostAt    driver.Instant // when members reported that no majority has it any more; 0: they did not
 
-	end     driver.End
-	endedAt driver.Instant
+	end           driver.End
+	endedAt       driver.Instant
+	doubtReported bool // a Release has returned errReleaseInDoubt
 }
 
 // phase is what a claim wants from the members.
@@ -69,6 +70,7 @@ type voter struct {
 	refusals  int            // in this attempt
 	refusedAt driver.Instant // when the last one arrived
 
+	inDoubt  bool           // a release has failed, but may have been applied
 	leftover bool           // the member has the claim among its leftovers
 	retries  int            // failed cleanup requests
 	retryAt  driver.Instant // of the next one

@@ -24,6 +24,8 @@ var (
 	errNoResponse     = errors.New("no response yet")
 )
 
+var errReleaseInDoubt = errors.New("redlock: release: the hold is gone, but the response of a member was lost")
+
 func invalid(format string, args ...any) error {
 	return fmt.Errorf("redlock: %w: %s", driver.ErrInvalid, fmt.Sprintf(format, args...))
 }

@@ -69,11 +69,27 @@ func (c *claim) release(ctx context.Context, end driver.End) error {
 		}
 		return e.result(cause)
 	}
+	if e.isNotHeld() && c.reportDoubt() {
+		return errReleaseInDoubt
+	}
 	c.d.removeClaim(c)
 	if e.isNotHeld() {
 		return driver.ErrNotHeld
 	}
 	return nil
+}
+
+// reportDoubt reports, once, whether the majority that does not have the hold includes members that may have applied an
+// earlier copy of the release. The caller must then see an unknown outcome before ErrNotHeld, which alone means a loss.
+func (c *claim) reportDoubt() bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	certain := c.countLocked(func(v *voter) bool { return errors.Is(v.err, driver.ErrNotHeld) && !v.inDoubt })
+	if certain >= c.d.majority || c.doubtReported {
+		return false
+	}
+	c.doubtReported = true
+	return true
 }
 
 // endLocked moves the claim to phaseEnded. If it is there already, the failed cleanup requests are retried at once.

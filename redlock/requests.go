@@ -120,6 +120,12 @@ const minCleanupBackoff, maxCleanupBackoff = 10 * time.Millisecond, time.Second
 func (c *claim) cleanedLocked(v *voter, err error) {
 	now := driver.Now()
 	backoff := min(minCleanupBackoff<<min(v.retries, 10), maxCleanupBackoff)
+	switch {
+	case errors.Is(err, driver.ErrRevoked):
+		v.inDoubt = false
+	case c.phase == phaseEnded && v.state == releasing && !isGone(err) && !driver.Certain(err):
+		v.inDoubt = true
+	}
 	// A queue position has no TTL on backends with sessions, and would block that member.
 	if !isGone(err) && (now.Add(backoff) < v.expires || v.queue != nil) {
 		v.retries++

@@ -1,0 +1,46 @@
+package redlock_test
+
+import (
+	"context"
+	"errors"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/pawl-lock/pawl"
+	"github.com/pawl-lock/pawl/internal/testkit"
+)
+
+// loseFirstRelease loses the response to the first release that a member applies.
+func loseFirstRelease(w *wire) {
+	var lost atomic.Bool
+	w.Faulty = testkit.WithFault(w.Driver, func(ctx context.Context, c testkit.Call) error {
+		err := w.fault(ctx, c)
+		if c.Method == "Release" && !lost.Swap(true) {
+			return errCut
+		}
+		return err
+	})
+}
+
+// One member never had the hold. Another no longer has it when its release is repeated, which shows no loss.
+func TestRepeatedReleaseShowsNoLoss(t *testing.T) {
+	start := func(t *testing.T) *pawl.Client {
+		c, wires := backends(3).node(t, ownLayout)
+		wires[0].set(refusing)
+		wires[1].set(loseFirstRelease)
+		wires[2].set(slow(30 * time.Millisecond))
+		return c
+	}
+	bubble(t, func(t *testing.T) {
+		if err := start(t).Mutex("n").Do(t.Context(), nothing); err != nil {
+			t.Error(err)
+		}
+	})
+	bubble(t, func(t *testing.T) { // whether a majority has stored the result is not known
+		_, err := pawl.Once(t.Context(), start(t), "n", time.Minute, func(context.Context) (int, error) { return 1, nil })
+		if !errors.Is(err, pawl.ErrUnknown) || errors.Is(err, pawl.ErrLost) {
+			t.Errorf("Once: got %v, want ErrUnknown", err)
+		}
+	})
+}
