@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/pawl-lock/pawl"
+	"github.com/pawl-lock/pawl/driver"
 	"github.com/pawl-lock/pawl/internal/testkit"
 )
 
@@ -41,6 +42,28 @@ func TestRepeatedReleaseShowsNoLoss(t *testing.T) {
 		_, err := pawl.Once(t.Context(), start(t), "n", time.Minute, func(context.Context) (int, error) { return 1, nil })
 		if !errors.Is(err, pawl.ErrUnknown) || errors.Is(err, pawl.ErrLost) {
 			t.Errorf("Once: got %v, want ErrUnknown", err)
+		}
+	})
+}
+
+// A member's driver keeps a waiter in memory until Leave is called, whether or not that reaches the server.
+func TestUnansweredVoteIsLeftAlthoughItsReleaseFails(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		d, wires := backends(3).process(t, nil)
+		var left atomic.Bool
+		wires[2].Faulty = testkit.WithFault(wires[2].Driver, func(_ context.Context, c testkit.Call) error {
+			if c.Method == "Leave" {
+				left.Store(true)
+			}
+			return errCut
+		})
+		h, _ := get(t, d, waits, func(r *driver.Request) { r.Kind = driver.Once })
+		if err := d.Release(t.Context(), h, driver.End{Keep: time.Minute}); err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(2 * ttl)
+		if !left.Load() {
+			t.Error("Leave was never called")
 		}
 	})
 }

@@ -127,7 +127,12 @@ func (c *claim) cleanedLocked(v *voter, err error) {
 		v.inDoubt = true
 	}
 	// A queue position has no TTL on backends with sessions, and would block that member.
-	if !isGone(err) && (now.Add(backoff) < v.expires || v.queue != nil) {
+	retry := now.Add(backoff) < v.expires || v.queue != nil
+	if !isGone(err) && !retry && v.state == releasing && v.unanswered != nil {
+		v.state = leaving // the member's driver keeps the request in memory until Leave, even one that fails
+		retry = true
+	}
+	if !isGone(err) && retry {
 		v.retries++
 		v.retryAt, v.err = now.Add(backoff), err
 		if c.phase != phaseEnded {
