@@ -57,6 +57,9 @@ func (c *claim) startAttemptLocked(ctx context.Context, span int) {
 			v.state = granted // to be confirmed again
 		case v.inBackoff(now, c.timeout()):
 			v.err = errBackoff
+			if v.hasFullBacklog() {
+				v.err = errBacklog
+			}
 		}
 	}
 }

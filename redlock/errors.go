@@ -19,6 +19,7 @@ var (
 	errUnknown        = errors.New("unknown outcome") // the member may have applied the request
 	errCleanupPending = fmt.Errorf("%w of an earlier request", errUnknown)
 	errBackoff        = fmt.Errorf("%w: its last request timed out", driver.ErrNotDone)
+	errBacklog        = fmt.Errorf("%w: it has not responded to many earlier requests", driver.ErrNotDone)
 	errLeftover       = errors.New("it has not yet released an earlier request of this process")
 	errVoteGone       = errors.New("its vote was gone before it was confirmed")
 	errNoResponse     = errors.New("no response yet")

@@ -10,6 +10,10 @@ import (
 // A call returns when a majority has responded, so a slow member may still have a vote that nobody wants, or may yet
 // give one. Such a leftover is recorded at the member until its cleanup ends.
 
+// maxBacklog is the number of leftovers from which a failing member is skipped, even if no quorum remains without it.
+// Each request with an unknown outcome would add another for a TTL. Their cleanups show when the member is back.
+const maxBacklog = 64
+
 // trackLeftoverLocked records whether the claim is a leftover at a member.
 func (c *claim) trackLeftoverLocked(v *voter) {
 	unwanted := c.phase == phaseIdle || c.phase == phaseEnded
@@ -27,11 +31,13 @@ func (m *member) addLeftover(name, id string) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.leftovers[name] = append(m.leftovers[name], id)
+	m.backlog++
 }
 
 func (m *member) removeLeftover(name, id string) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
+	m.backlog--
 	ids := m.leftovers[name]
 	if len(ids) == 1 {
 		delete(m.leftovers, name)
@@ -39,6 +45,12 @@ func (m *member) removeLeftover(name, id string) {
 	}
 	i := slices.Index(ids, id)
 	m.leftovers[name] = slices.Concat(ids[:i], ids[i+1:]) // a copy, since requests in flight read the old slice
+}
+
+func (m *member) hasFullBacklog() bool {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.backlog >= maxBacklog
 }
 
 // leftoversOf returns the IDs of the leftovers of a name. The caller must not modify them.

@@ -25,6 +25,7 @@ type member struct {
 	backoffUntil     driver.Instant // its last request timed out, and it is skipped until this; 0: it responds
 
 	leftovers map[string][]string // the IDs by name: see leftover.go
+	backlog   int                 // their number
 }
 
 // confirmer is a member that can do Raise and Incarnation in one request, and so on one connection.
@@ -51,12 +52,15 @@ func (m *member) wrap(err error) error {
 }
 
 // observe records whether a request that was made with ctx timed out. The member is then skipped for as long again, so
-// that requests to a dead member do not pile up.
+// that requests to a dead member do not pile up. With a full backlog, any unknown outcome counts as a timeout.
 func (m *member) observe(ctx context.Context, err error, timeout time.Duration) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.backoffUntil = 0
-	if err != nil && errors.Is(ctx.Err(), context.DeadlineExceeded) {
+	if isGone(err) {
+		return
+	}
+	if errors.Is(ctx.Err(), context.DeadlineExceeded) || m.backlog >= maxBacklog && !driver.Certain(err) {
 		m.backoffUntil = driver.Now().Add(timeout)
 	}
 }

@@ -179,11 +179,11 @@ func (d *Driver) Close() error {
 	d.cancel()
 	d.tasks.Wait(4 * closeGrace) // for members that are slow to notice the cancellation
 	errs := make([]error, len(d.members))
-	for i, m := range d.members {
+	task.Each(d.members, len(errs), func(i int, m *member) {
 		if m.d != nil {
 			errs[i] = m.wrap(m.d.Close())
 		}
-	}
+	})
 	return errors.Join(errs...)
 }
 

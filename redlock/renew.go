@@ -76,7 +76,7 @@ func (d *Driver) renewable(ctx context.Context, h driver.Hold) (c *claim, need i
 	case !ok:
 		return nil, 0, driver.ErrNotHeld
 	case left <= 0: // the members keep a hold a moment longer than it is trusted
-		c.release(ctx, driver.End{Last: c.lastToken})
+		c.update(func() { c.endLocked(driver.End{Last: c.lastToken}) })
 		return nil, 0, driver.ErrNotHeld
 	}
 	return c, c.need, nil // neither need nor lastToken changes after the grant
