@@ -14,7 +14,9 @@
 //   - Tokens. A later conflicting hold has a larger token, whatever the members' clocks say, provided that its majority
 //     and that of the previous hold share a member that kept its data.
 //   - Latency. An acquisition takes two round trips to the slowest member that it needs; a refusal, a renewal and a
-//     release take one. No request to a member takes longer than [Options.NodeTimeout].
+//     release take one, unless the vote is split. No request to a member takes longer than [Options.NodeTimeout].
+//   - Progress. Of simultaneous requests for a free name, one is granted while enough members respond, provided that
+//     no client is paused or much slower than the others. See "Split votes".
 //   - Cleanup. Whatever a failed or cancelled request may have acquired is released in the background, until the
 //     member confirms that or the TTL is over.
 //
@@ -51,4 +53,11 @@
 // A waiter joins the queue of every member that refuses it, and is notified by them. A released lock therefore passes
 // to the next waiter in three round trips. If the queues disagree about who is next, the order of the first working
 // member prevails.
+//
+// # Split votes
+//
+// A request that does not wait, and has some votes but too few, keeps them and polls the other members. Rivals with a
+// larger ID give way to it; for a semaphore, those with the votes of later members do. It is driver.ErrHeld if the votes
+// that it lacks are not released within 200 ms, or ten round trips if that is longer. That time is at most
+// [Options.NodeTimeout], and two thirds of what the request's context allows.
 package redlock

@@ -2,7 +2,6 @@ package redlock_test
 
 import (
 	"context"
-	"errors"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -38,10 +37,10 @@ func TestRepeatedReleaseShowsNoLoss(t *testing.T) {
 			t.Error(err)
 		}
 	})
-	bubble(t, func(t *testing.T) { // whether a majority has stored the result is not known
+	bubble(t, func(t *testing.T) { // Once reads its result back
 		_, err := pawl.Once(t.Context(), start(t), "n", time.Minute, func(context.Context) (int, error) { return 1, nil })
-		if !errors.Is(err, pawl.ErrUnknown) || errors.Is(err, pawl.ErrLost) {
-			t.Errorf("Once: got %v, want ErrUnknown", err)
+		if err != nil {
+			t.Errorf("Once: %v", err)
 		}
 	})
 }

@@ -2,6 +2,7 @@ package redlock_test
 
 import (
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -51,6 +52,33 @@ func TestClient(t *testing.T) {
 			if ran < 20 {
 				t.Errorf("only %d cases were run", ran)
 			}
+		})
+	}
+}
+
+// The cases in which somebody must win, with clients in three zones. Each is near another member.
+func TestClientInZones(t *testing.T) {
+	for _, cs := range clienttest.Cases() {
+		if cs.Area != "winner" {
+			continue
+		}
+		t.Run(cs.String(), func(t *testing.T) {
+			bubble(t, func(t *testing.T) {
+				q := backends(3)
+				var clients atomic.Int32
+				open := func(testing.TB) driver.Driver {
+					zone := int(clients.Add(1)) % len(q)
+					var members []driver.Driver
+					for i, w := range q.wires() {
+						if i != zone {
+							w.set(distant(time.Duration(1+i)*time.Millisecond, time.Millisecond))
+						}
+						members = append(members, w)
+					}
+					return redlock.New(members, &redlock.Options{MaxTTL: time.Hour})
+				}
+				cs.Check(t, clienttest.Harness{Open: open, Kinds: kinds, Slack: 2 * time.Second})
+			})
 		})
 	}
 }
