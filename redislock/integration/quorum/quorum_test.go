@@ -121,15 +121,15 @@ func TestWarnings(t *testing.T) {
 func TestMembersFail(t *testing.T) {
 	t.Parallel()
 	const maxTTL = 4 * time.Second
+	began := time.Now()
 	s := servers(t, 5)
 	opts := redlock.Options{MaxTTL: maxTTL, NodeTimeout: time.Second}
 	options := pawl.Options{TTL: maxTTL}
 	one, two := pawl.New(quorum(t, s, opts)).With(options), pawl.New(quorum(t, s, opts)).With(options)
 
-	began := time.Now()
 	locktest.Lock(t, two, "warm").Unlock()
 	lease := locktest.Lock(t, one, "orders")
-	if waited := time.Since(began); waited < maxTTL/2 {
+	if waited := time.Since(began); waited < maxTTL {
 		t.Errorf("VIOLATION: servers that have just started voted after %v", waited)
 	}
 	time.Sleep(maxTTL) // all vote, and the lease is renewed at all
