@@ -34,11 +34,17 @@ func (s *Schedule) Try(ctx context.Context, tick time.Time) (*Turn, error) {
 	if err != nil {
 		return nil, err
 	}
-	if t.job, err = s.jobMutex().acquire(t.tick.Context(ctx), true); err != nil {
-		t.tick.abort()
-		return nil, err
+	t.job, err = s.jobMutex().acquire(t.tick.Context(ctx), true)
+	if err == nil {
+		return t, nil
 	}
-	return t, nil
+	lost := t.tick.Err()
+	t.tick.abort()
+	if lost != nil && ctx.Err() == nil && !errors.Is(lost, ErrClosed) {
+		// The caller never had the tick, so the error must not match ErrLost.
+		return nil, fmt.Errorf("pawl: %q: the tick was lost before its run began (%w): %v", s.name, ErrUnavailable, lost)
+	}
+	return nil, err
 }
 
 // Context returns a child of parent that is cancelled at End, and when the tick or the job's mutex is lost. It carries

@@ -92,3 +92,14 @@ func TestDenialEndsALoopThatHasNeverWorked(t *testing.T) {
 		})
 	}
 }
+
+func TestTickThatIsLostDuringTryIsUnavailable(t *testing.T) {
+	bubble(t, func(t *world) {
+		c, wire := t.process(pawl.Options{TTL: time.Second})
+		wire.all("Renew", fault{Never: true})
+		wire.next("Try", fault{After: 500 * time.Millisecond}, fault{After: 800 * time.Millisecond})
+		_, err := c.Schedule("x", time.Hour).Try(t.Context(), time.Now())
+		wantIs(t, err, pawl.ErrUnavailable)
+		want(t, "it matches ErrLost", errors.Is(err, pawl.ErrLost), false)
+	})
+}
