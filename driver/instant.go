@@ -14,12 +14,10 @@ func Now() Instant {
 	// has no way to ask, and no real monotonic clock runs backwards.
 	up := time.Since(start)
 	if up < 0 {
-		return Instant(up + century)
+		return Instant(time.Now().UnixNano()) // independent of start, so that a test in fake time repeats
 	}
 	return realNow(up)
 }
-
-const century = 100 * 365 * 24 * time.Hour
 
 var start = time.Now()
 
