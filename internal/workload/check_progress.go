@@ -1,0 +1,156 @@
+package workload
+
+import (
+	"slices"
+	"time"
+)
+
+// The documented time limits of calls.
+const (
+	tryLockLimit = 2 * time.Second
+	unlockLimit  = 3 * time.Second
+	closeLimit   = 6 * time.Second // and one TTL. It includes two seconds for closing the driver
+)
+
+// checkTimeLimits: TryLock, Lock with a deadline, Unlock and Close return in time, whatever the backend does.
+func checkTimeLimits(a *analysis) {
+	limit := func(who any, what string, took, limit time.Duration) {
+		if took > limit+a.Traits.Slack {
+			a.failf("%v: %s took %v, and may take %v", who, what, took, limit)
+		}
+	}
+	for _, c := range a.Calls {
+		if c.Step.Do != "lock" || c.Attaches != nil {
+			continue
+		}
+		if c.tries() {
+			limit(c, "TryLock", c.Answered-c.Began, tryLockLimit)
+		} else if c.Step.Wait > 0 {
+			limit(c, "Lock with Options.Wait", c.Answered-c.Began, c.Step.Wait.Std())
+		}
+		if c.Cancelled != 0 {
+			limit(c, "returning after the end of the context", c.Answered-c.Cancelled, 0)
+		}
+	}
+	for _, l := range a.Leases {
+		limit(l, "Unlock", l.Unlocked-l.Unlocking, unlockLimit)
+	}
+	for _, p := range a.Processes {
+		limit(p, "Close", p.Exited-p.Exiting, a.maxTTL+closeLimit)
+	}
+}
+
+// idleLimit is how long a lock may stay unused while callers wait for it.
+func (a *analysis) idleLimit() time.Duration {
+	return 300*time.Millisecond + a.roundTrips(12) + a.Traits.Poll + a.Traits.Slack
+}
+
+// patience is how long a caller must be willing to wait before it can expect anything.
+func (a *analysis) patience() time.Duration { return a.roundTrips(9) + a.Traits.Poll }
+
+// waiting returns when c wanted its locks.
+func (c *Call) waiting() span {
+	s := span{c.Began, c.Ended}
+	for _, end := range []Moment{c.Cancelled, c.Process.Exiting} {
+		if end != 0 {
+			s.to = min(s.to, end)
+		}
+	}
+	return s
+}
+
+// checkIdle: a lock that is wanted is used, however many callers want it and give up. Calls for several locks need only
+// that some lock is used.
+func checkIdle(a *analysis) {
+	var allWanted, allUsed spans
+	for _, name := range a.names {
+		var wanted, several spans
+		used := slices.Concat(a.excuses[name], a.use(name))
+		for _, c := range a.calls[name] {
+			switch {
+			case c.tries() || c.Attaches != nil:
+			case c.Step.Do == "schedule": // it waits for its ticks, which checkTickMissed covers
+			case a.mayWaste(c):
+				used = append(used, span{c.Began, c.Ended + a.roundTrips(4)})
+			case len(c.Step.Locks) > 1:
+				several = append(several, c.waiting())
+			default:
+				wanted = append(wanted, c.waiting())
+			}
+		}
+		a.checkUsed(name, wanted, slices.Concat(used, several))
+		allWanted = slices.Concat(allWanted, wanted, several)
+		allUsed = append(allUsed, used...)
+	}
+	a.checkUsed("every lock", allWanted, allUsed)
+}
+
+func (a *analysis) checkUsed(what string, wanted, used spans) {
+	for _, s := range wanted.without(used) {
+		if s.length() > a.idleLimit() {
+			a.failf("%s is unused from %v to %v, although callers wait", what, s.from, s.to)
+		}
+	}
+}
+
+// use returns when callers worked under name. It leaves out short work that the caller's own deadline interrupted: such
+// a lease came too late to be of use.
+func (a *analysis) use(name string) spans {
+	var used spans
+	for _, l := range a.leases[name] {
+		c := l.Call
+		if l.Finished || !c.Deadline || c.Step.Work > c.Step.Timeout/8 || l.Kind.ordered() {
+			used = append(used, span{l.Granted, l.Done})
+		}
+	}
+	return used
+}
+
+// mayWaste reports whether c gave up, and the guarantees allow its request to leave the lock unused for a while: it had
+// too little time, or its grant cannot pass to another caller.
+func (a *analysis) mayWaste(c *Call) bool {
+	if len(c.Leases) > 0 || c.Err == nil {
+		return false
+	}
+	strict := slices.ContainsFunc(c.Step.Locks, func(l Lock) bool { return l.Kind.ordered() || l.Kind == Once })
+	return strict || c.Step.MinHold > 0 || c.waiting().length() < a.patience()
+}
+
+// checkSharedWaiters: a reader, or a request for permits that fits, does not wait for other holders.
+func checkSharedWaiters(a *analysis) {
+	for _, c := range a.Calls {
+		if c.Step.Do != "lock" || !c.Step.Locks[0].Kind.shared() || c.Attaches != nil || len(c.Outer) > 0 {
+			continue
+		}
+		end := min(c.Answered, c.waiting().to)
+		for from := c.Began; from+2*a.idleLimit() < end; from += a.idleLimit() {
+			s := span{from, from + 2*a.idleLimit()}
+			if a.calm(c, s) && !a.obstructed(c, s) {
+				a.failf("%v waits from %v to %v, although nobody is in its way", c, s.from, s.to)
+			}
+		}
+	}
+}
+
+// checkFairness: a fair lock and an election serve their callers in order of arrival.
+func checkFairness(a *analysis) {
+	queues := func(c *Call) bool {
+		return c.Step.Do == "lock" && c.Step.Locks[0].Kind.ordered() && !c.tries() && c.Attaches == nil && len(c.Outer) == 0
+	}
+	for _, name := range a.names {
+		if !a.undisturbed(name) || a.mixed(name) {
+			continue
+		}
+		for _, l := range a.leases[name] {
+			if !queues(l.Call) {
+				continue
+			}
+			for _, c := range a.calls[name] {
+				lead := l.Call.Began - c.Began
+				if queues(c) && lead > a.idleLimit() && min(c.Answered, c.waiting().to) > l.Granted+a.Traits.Slack {
+					a.failf("%v overtakes %v, which came %v earlier", l, c, lead)
+				}
+			}
+		}
+	}
+}

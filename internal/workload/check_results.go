@@ -1,0 +1,184 @@
+package workload
+
+import (
+	"context"
+	"errors"
+	"slices"
+
+	"github.com/pawl-lock/pawl"
+	"github.com/pawl-lock/pawl/internal/task"
+)
+
+// checkErrors: each error matches a documented one, whose reason has occurred.
+func checkErrors(a *analysis) {
+	for _, c := range a.Calls {
+		if c.Err == nil || c.Process.Exit == Crashed || !operationNamed(c.Step.Do).acquires {
+			continue
+		}
+		if problem := a.judge(c); problem != "" {
+			a.failf("%v: %q, but %s", c, c.Err, problem)
+		}
+	}
+	for _, l := range a.Leases {
+		if l.Lost != "" && l.Unlocked != 0 && !l.Detached && !errors.Is(l.UnlockErr, pawl.ErrLost) {
+			a.failf("%v was lost, but Unlock returned %v", l, l.UnlockErr)
+		}
+	}
+}
+
+// judge returns what is wrong with the error of c, or "".
+func (a *analysis) judge(c *Call) string {
+	err, during := c.Err, span{c.Began, c.Ended}
+	mixed := slices.ContainsFunc(c.Step.Locks, func(l Lock) bool { return a.mixed(l.Name) })
+	switch {
+	case c.Cancelled != 0: // the error may match any cause
+		if errors.Is(err, pawl.ErrUnavailable) && c.Deadline && a.turnedAway(c) {
+			return "the backend responds"
+		}
+	case errors.Is(err, errWork), len(c.Leases) > 0 && task.IsAny(err, pawl.ErrLost, pawl.ErrNotHeld):
+	case errors.Is(err, pawl.ErrHeld):
+		if errors.Is(err, pawl.ErrUnavailable) {
+			return "no error may match both ErrHeld and ErrUnavailable"
+		}
+	case errors.Is(err, pawl.ErrClosed):
+		if c.Process.Exit == "" || c.Process.Exiting > c.Ended {
+			return "the client is open"
+		}
+	case errors.Is(err, pawl.ErrMismatch):
+		if !mixed && len(c.Outer) == 0 && len(a.damages) == 0 {
+			return "all callers use the same kind and limit"
+		}
+	case errors.Is(err, pawl.ErrInvalid):
+		if len(c.Outer) == 0 && c.Step.Do != "all" {
+			return "the call is valid"
+		}
+	case errors.Is(err, pawl.ErrNotHeld) && c.Attaches != nil:
+		if c.Ended-c.Attaches.Done < c.Attaches.TimeLeft && a.undisturbed(c.Attaches.Name) {
+			return "the hold has not expired"
+		}
+	case errors.Is(err, pawl.ErrLost) && c.Step.Do == "all": // a lock was lost before the last one was acquired
+	case errors.Is(err, context.DeadlineExceeded) && c.Step.Wait > 0:
+	case task.IsAny(err, pawl.ErrUnavailable, pawl.ErrUnknown):
+		if a.calm(c, during) && c.Process.Exit == "" {
+			return "nothing is wrong"
+		}
+		if a.survivable() && c.Step.Do == "lock" && c.Step.Locks[0].Kind != Permits && !mixed && c.Attaches == nil {
+			return "only one server has faults"
+		}
+	default:
+		return "it matches no documented error"
+	}
+	return ""
+}
+
+// turnedAway reports whether c has waited long enough for one lock of a healthy backend to learn that it is busy.
+func (a *analysis) turnedAway(c *Call) bool {
+	wait := span{c.Began, c.Ended}
+	return c.Step.Do == "lock" && len(c.Leases) == 0 && wait.length() >= a.patience() && a.calm(c, wait) &&
+		!c.Step.Locks[0].Kind.ordered()
+}
+
+// undisturbed reports whether the program had no outage, and nothing that could end a hold of name.
+func (a *analysis) undisturbed(name string) bool {
+	return len(a.outages) == 0 && !a.damaged(name, span{0, forever})
+}
+
+// checkLosses: a lease is lost only for a reason that has occurred.
+func checkLosses(a *analysis) {
+	for _, l := range a.Leases {
+		reason := l.Lost
+		if reason == "" && reasonOf(l.UnlockErr) == pawl.Revoked && l.Unlocked-l.Done < l.TimeLeft {
+			reason = pawl.Revoked
+		}
+		if reason != pawl.Revoked && reason != pawl.Expired || l.Call.Process.Exit == Crashed {
+			continue
+		}
+		root := l.Root.Call
+		held := span{a.requested(l), max(l.Done, l.Unlocked)}
+		switch {
+		case a.damaged(l.Name, held), root.Attaches != nil:
+		case reason == pawl.Expired && root.Step.NoKeepalive:
+		case a.survivable() && l.Kind != Permits:
+			a.failf("%v is lost (%s), but at most one server has faults", l, reason)
+		case reason == pawl.Revoked && !(a.Traits.Quorum && a.outages.overlaps(held)):
+			a.failf("%v is revoked, but nothing has ended its hold", l)
+		case !a.outages.overlaps(span{held.from - recoveryTime, held.to}):
+			a.failf("%v is lost (%s), but nothing is wrong", l, reason)
+		}
+	}
+}
+
+// checkBusy: ErrHeld needs another caller that had the lock, or could have had it. Of simultaneous TryLock calls for a
+// free name, one therefore succeeds.
+func checkBusy(a *analysis) {
+	for _, c := range a.Calls {
+		if !errors.Is(c.Err, pawl.ErrHeld) || c.Cancelled != 0 || len(c.Outer) > 0 || c.Process.Exit == Crashed {
+			continue
+		}
+		during := span{c.Began - a.roundTrips(10) - a.Traits.Poll, c.Ended + a.roundTrips(10)}
+		if c.Step.Do == "turn" { // the tick may have been run at any time since it was due
+			during.from -= a.Program.Period.Std()
+		}
+		if a.calm(c, during) && !a.obstructed(c, during) {
+			a.failf("%v: %q, but nobody else had the lock", c, c.Err)
+		}
+	}
+}
+
+// obstructed reports whether other calls can have been in the way of c during s.
+func (a *analysis) obstructed(c *Call, s span) bool {
+	for _, lock := range merge(c.Step.Locks) {
+		permits := lock.Weight
+		for _, other := range a.calls[lock.Name] {
+			if other == c || !s.overlaps(span{other.Began, other.Ended}) {
+				continue
+			}
+			theirs := other.Step.Locks[0]
+			switch {
+			case a.mixed(lock.Name), other.Step.Do != "lock", len(other.Outer) > 0:
+				return true
+			case other.tries() && other.Cancelled == 0 && errors.Is(other.Err, pawl.ErrHeld): // it has left nothing
+			case lock.Kind == Permits:
+				permits += theirs.Weight
+			case lock.Kind != Read || theirs.Kind != Read:
+				return true
+			}
+		}
+		if permits > lock.Limit {
+			return true
+		}
+	}
+	return false
+}
+
+// checkStriped: a call that returns no error has visited the segment that it looks for last, or each segment once.
+func checkStriped(a *analysis) {
+	for _, c := range a.Calls {
+		if c.Step.Do != "striped" || c.Err != nil {
+			continue
+		}
+		visits := len(c.Leases)
+		complete := visits == 2 && c.Leases[0].Name != c.Leases[1].Name
+		if c.Step.Pick < len(segments) {
+			complete = (complete || visits == 1) && c.Leases[visits-1].Name == segments[c.Step.Pick].Name
+		}
+		if !complete {
+			a.failf("%v returned no error after the visits %v", c, c.Leases)
+		}
+	}
+}
+
+// checkInspect: Inspect shows a holder if a lease was valid throughout the call.
+func checkInspect(a *analysis) {
+	for _, c := range a.Calls {
+		if c.Step.Do != "inspect" || c.Err != nil || c.Result > 0 || a.Traits.Quorum && len(a.outages) > 0 {
+			continue
+		}
+		name := c.Step.Locks[0].Name
+		for _, l := range a.leases[name] {
+			if l.Granted < c.Began && l.Valid > c.Answered && !a.mixed(name) && !a.damaged(name, span{0, c.Answered}) {
+				a.failf("%v does not see %v", c, l)
+			}
+		}
+	}
+}

@@ -1,0 +1,95 @@
+package workload
+
+import (
+	"errors"
+	"slices"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/pawl-lock/pawl"
+	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/memlock"
+)
+
+// memory is an environment without faults.
+type memory struct{ backend *memlock.Driver }
+
+func (m memory) Open(*Process) driver.Driver { return m.backend.Share() }
+func (m memory) Inject(*Fault)               {}
+
+// record returns the history of steps, which begin 10 ms apart in processes of their own.
+func record(t *testing.T, steps ...Step) (h *History) {
+	p := &Program{Processes: len(steps), Servers: 1, Period: second, Hooks: true}
+	for i, s := range steps {
+		s.Process = i
+		s.At += Duration(i) * 10 * millisecond
+		p.Steps = append(p.Steps, &s)
+	}
+	synctest.Test(t, func(*testing.T) {
+		r := NewRunner(p, Traits{Slack: time.Millisecond}, memory{memlock.New()}, nil)
+		r.Run()
+		h = r.Close()
+	})
+	return h
+}
+
+// Each check accepts a true history, and rejects it after one change.
+func TestChecksRejectFalsifiedHistories(t *testing.T) {
+	on := func(do string, l Lock) Step { return Step{Do: do, Locks: []Lock{l}, Work: second} }
+	mutex := on("lock", Lock{Kind: Exclusive, Name: mutexName})
+	fair := on("lock", Lock{Kind: Fair, Name: mutexName})
+	reader := on("lock", Lock{Kind: Read, Name: mutexName})
+	permit := on("lock", Lock{Kind: Permits, Name: semaphoreName, Weight: 1, Limit: 1})
+	once := on("once", Lock{Kind: Once, Name: mutexName})
+	schedule := Step{Do: "schedule", Locks: []Lock{jobMutex}, Timeout: 5 * second}
+	lateFair, lateOnce := fair, once
+	lateFair.At = 500 * millisecond
+	lateOnce.At = 3 * second
+
+	cases := map[string]struct {
+		steps   []Step
+		falsify func(*History)
+	}{
+		"exclusion":      {[]Step{mutex, mutex}, func(h *History) { h.Leases[0].Live = h.Leases[1].Valid }},
+		"permits":        {[]Step{permit, permit}, func(h *History) { h.Leases[0].Valid = h.Leases[1].Valid }},
+		"silent-overlap": {[]Step{mutex, mutex}, func(h *History) { h.Leases[0].Done = h.Leases[1].Done }},
+		"token-order":    {[]Step{mutex, mutex}, func(h *History) { h.Leases[1].Token = h.Leases[0].Token }},
+		"once":           {[]Step{once, lateOnce}, func(h *History) { h.Calls[0].Step.Window = 10 * second }},
+		"tick-twice":     {[]Step{schedule}, func(h *History) { h.Runs[1].Due = h.Runs[0].Due }},
+		"min-hold":       {[]Step{mutex, mutex}, func(h *History) { h.Calls[0].Step.MinHold = 2 * second }},
+		"max-hold":       {[]Step{mutex}, func(h *History) { h.Calls[0].Step.MaxHold = millisecond }},
+		"force-release": {[]Step{mutex, on("inspect", mutex.Locks[0])},
+			func(h *History) { h.Calls[1].ForceReleased = h.Leases[0].Hold }},
+		"false-loss":  {[]Step{mutex}, func(h *History) { h.Leases[0].Lost = pawl.Expired }},
+		"error-class": {[]Step{mutex}, func(h *History) { h.Calls[0].Err = errors.New("strange") }},
+		"false-busy":  {[]Step{mutex}, func(h *History) { h.Calls[0].Err = pawl.ErrHeld }},
+		"striped": {[]Step{{Do: "striped", Locks: segments, Pick: inNoSegment}},
+			func(h *History) { h.Calls[0].Leases = h.Calls[0].Leases[:1] }},
+		"inspect":     {[]Step{mutex, on("inspect", mutex.Locks[0])}, func(h *History) { h.Calls[1].Result = 0 }},
+		"time-limit":  {[]Step{mutex}, func(h *History) { h.Leases[0].Unlocked += 4 * time.Second }},
+		"idle":        {[]Step{mutex, mutex}, func(h *History) { h.Leases[0].Done = h.Leases[0].Granted }},
+		"idle-shared": {[]Step{reader, reader}, func(h *History) { h.Calls[1].Answered = h.Calls[1].Ended }},
+		"fairness":    {[]Step{fair, fair, lateFair}, func(h *History) { h.Calls[1].Began = h.Calls[2].Began + 400*time.Millisecond }},
+		"tick-missed": {[]Step{schedule}, func(h *History) { h.Runs = h.Runs[:1] }},
+		"events":      {[]Step{mutex}, func(h *History) { h.Processes[0].OpenEvents++ }},
+		"leftover":    {[]Step{mutex}, func(h *History) { h.Leftovers = []string{"M1 is held"} }},
+	}
+	for _, check := range checks {
+		t.Run(check.name, func(t *testing.T) {
+			c, ok := cases[check.name]
+			if !ok {
+				t.Fatal("the check has no case")
+			}
+			h := record(t, c.steps...)
+			if found := Check(h); len(found) > 0 {
+				t.Fatalf("VIOLATION: %v", found)
+			}
+			c.falsify(h)
+			found := Check(h)
+			if !slices.ContainsFunc(found, func(v Violation) bool { return v.Check == check.name }) {
+				t.Errorf("the check has found nothing; the others: %v", found)
+			}
+		})
+	}
+}

@@ -1,0 +1,56 @@
+package workload
+
+import (
+	"time"
+
+	"github.com/pawl-lock/pawl/driver"
+)
+
+// Target says what the programs for one backend may use.
+type Target struct {
+	Backend string
+	Kinds   []Kind
+	Servers []int    // the possible numbers of servers
+	Options []string // settings of the backend, which only the environment understands
+	Faults  []FaultKind
+}
+
+// FaultKind describes a fault to the generator.
+type FaultKind struct {
+	Name    string
+	Lasting bool // it is a condition that lasts for Fault.For, and not a single event
+}
+
+// Environment is a backend, and the faults that it can suffer.
+type Environment interface {
+	// Open returns the driver of a new process. The environment calls p.NoteRequest for each request of that driver.
+	Open(p *Process) driver.Driver
+
+	// Inject applies f and returns when it is over. It reports the effects to [Runner.Disturb] or [Runner.Crash].
+	Inject(f *Fault)
+}
+
+// Traits are the documented limits of a backend, for which the checks make allowance.
+type Traits struct {
+	// Quorum says that the backend needs only a majority of its servers.
+	Quorum bool
+	// NoTokens says that all fencing tokens are 0.
+	NoTokens bool
+	// CountedTokens says that tokens do not follow a clock, so that they begin anew after a loss of data.
+	CountedTokens bool
+	// TokensNeedClock says that tokens can fall after a clock step, even without a loss of data.
+	TokensNeedClock bool
+	// ExpiryNeedsClock says that after a clock step, a hold may expire only for a caller that waits a whole TTL.
+	ExpiryNeedsClock bool
+	// SeparateJobs says that an election or a Once does not exclude a lock of the same name.
+	SeparateJobs bool
+	// NoTakeover says that no node runs a tick that another has left unfinished.
+	NoTakeover bool
+
+	// Poll is how long a waiter may take to notice that a lock is free, apart from round trips.
+	Poll time.Duration
+	// Skew is how long an expired hold may still block others.
+	Skew time.Duration
+	// Slack is by how much a call may exceed a time limit.
+	Slack time.Duration
+}

@@ -1,0 +1,111 @@
+package workload
+
+import (
+	"slices"
+	"time"
+)
+
+const (
+	// recoveryTime is how long an outage may still be felt: a waiter that has missed a notification polls after ten
+	// seconds, and a cleanup is retried with a backoff.
+	recoveryTime = 15 * time.Second
+	// deadWaiterTTLs is for how many TTLs the waiters of a process that has gone may delay a queue.
+	deadWaiterTTLs = 3
+	// forever is later than any run ends.
+	forever Moment = 1000 * time.Hour
+)
+
+// excuse returns when the guarantees allow name to be unavailable, although no caller works under it.
+func (a *analysis) excuse(name string) spans {
+	var excused spans
+	add := func(from, to Moment) { excused = append(excused, span{from, to + a.stepped}) }
+	expiry := a.maxTTL + a.Traits.Skew
+
+	for _, s := range a.outages {
+		add(s.from, s.to+recoveryTime+a.Traits.Skew)
+	}
+	for _, d := range a.of(Restarted, MemberEmptied) { // a member of a quorum does not vote for a TTL
+		add(d.From, d.To+expiry+recoveryTime)
+	}
+	for _, d := range a.damages {
+		if d.Name == "" || d.Name == name {
+			add(d.From, d.To+expiry+recoveryTime)
+		}
+	}
+	for _, d := range a.of(ClockStepped) {
+		if a.Traits.ExpiryNeedsClock {
+			add(d.From, forever)
+		}
+	}
+	for _, p := range a.Processes {
+		if p.Exit != "" && !a.exitedCleanly(p) {
+			add(p.Exiting, a.lastArrival(p.Exited)+a.abandonedFor(p, name))
+		}
+	}
+	for _, c := range a.calls[name] {
+		if c.Step.Linger > 0 { // also a hold that the caller never got may linger
+			add(c.Began, c.Ended+c.Step.Linger.Std())
+		}
+	}
+	for _, l := range a.leases[name] {
+		if kept := a.keptFor(l); kept > 0 {
+			add(l.Done, a.lastArrival(l.Call.Ended)+kept+a.Traits.Skew)
+		}
+	}
+	return excused
+}
+
+// keptFor returns how long the hold of l may remain after its call.
+func (a *analysis) keptFor(l *Lease) time.Duration {
+	step := l.Root.Call.Step
+	kept := step.MinHold.Std()
+	if l.Kind == Once && l.Finished && !step.Fails {
+		kept = step.window()
+	}
+	if l.Detached || l.Lost != "" || l.UnlockErr != nil {
+		kept = max(kept, step.ttl())
+	}
+	if l.Root != l {
+		kept = max(kept, step.Linger.Std())
+	}
+	return kept
+}
+
+// exitedCleanly reports whether p had every chance to remove its holds and positions from the backend.
+func (a *analysis) exitedCleanly(p *Process) bool {
+	working := slices.ContainsFunc(a.Leases, func(l *Lease) bool { return l.Call.Process == p && l.Done > p.Exited })
+	return p.Exit == Closed && p.CloseErr == nil && !working && !a.cutOff(p, span{0, p.Exited}) && len(a.damages) == 0
+}
+
+// abandonedFor returns how long what p has left behind may block name.
+func (a *analysis) abandonedFor(p *Process, name string) time.Duration {
+	ttls := 1
+	for _, c := range a.calls[name] {
+		if c.Process == p && (c.Step.Do != "lock" || c.Answered+recoveryTime > p.Exiting) {
+			ttls = deadWaiterTTLs
+		}
+	}
+	return time.Duration(ttls)*a.maxTTL + a.Traits.Skew + recoveryTime
+}
+
+// calm reports whether nothing excuses any lock of c during s.
+func (a *analysis) calm(c *Call, s span) bool {
+	s.from -= a.roundTrips(4) + a.Traits.Poll
+	return !slices.ContainsFunc(c.Step.Locks, func(l Lock) bool { return a.excuses[l.Name].overlaps(s) })
+}
+
+// settled returns when all calls have ended, and all excuses that end at all, and cleanups have had time to finish.
+func (a *analysis) settled() Moment {
+	var last Moment
+	for _, c := range a.Calls {
+		last = max(last, c.Ended)
+	}
+	for _, excused := range a.excuses {
+		for _, s := range excused {
+			if s.to < forever {
+				last = max(last, s.to)
+			}
+		}
+	}
+	return last + a.idleLimit()
+}

@@ -1,0 +1,162 @@
+package workload
+
+import (
+	"maps"
+	"slices"
+)
+
+const maxDepth = 3 // of nested steps
+
+// step draws a call of op. ancestors are the steps that it is nested in, the outermost first.
+func (g *generator) step(op *operation, ancestors []*Step) *Step {
+	s := &Step{
+		Do:          op.name,
+		At:          g.upTo(g.horizon),
+		Process:     g.IntN(g.program.Processes),
+		Try:         g.use("try"),
+		Callback:    g.use("callback"),
+		Work:        pick(g, g.works...),
+		IgnoresLoss: g.use("ignore loss"),
+		Fails:       g.use("fail"),
+	}
+	g.drawOptions(s)
+	g.drawContext(s)
+	if len(ancestors) == 0 && s.Work < second {
+		g.drawRepetition(s)
+	}
+	op.generate(g, s)
+	if len(ancestors) > 0 {
+		g.placeInside(s, ancestors[len(ancestors)-1])
+	}
+	if op.nests && len(ancestors) < maxDepth {
+		g.addNested(s, append(slices.Clip(ancestors), s))
+	}
+	return s
+}
+
+func (g *generator) drawOptions(s *Step) {
+	s.TTL = pick(g, g.ttls...)
+	s.NoKeepalive = g.use("no keepalive") && g.oneIn(2)
+	s.NoReentry = g.use("no re-entry") && g.oneIn(2)
+	if g.use("wait") {
+		s.Wait = pick(g, 5*millisecond, 700*millisecond, 5*second)
+	}
+	if g.use("minimum hold") {
+		s.MinHold = pick(g, 100*millisecond, 2*second)
+	}
+	if g.use("maximum hold") {
+		s.MaxHold = s.MinHold + pick(g, 30*millisecond, 2*second)
+	}
+	if g.use("linger") {
+		s.Linger = pick(g, 20*millisecond, second)
+	}
+	if g.use("span") {
+		s.Span = pick(g, 1, 2, 3)
+	}
+}
+
+func (g *generator) drawContext(s *Step) {
+	if g.use("timeout") {
+		s.Timeout = grain + g.upTo(pick(g, 4*g.program.Latency, 300*millisecond, 5*second))
+	}
+	if g.use("cancel during a request") {
+		s.AfterRequests = 1 + g.IntN(pick(g, 3, 12))
+	}
+	if g.use("cause") {
+		s.Cause = pick(g, slices.Sorted(maps.Keys(causes))...)
+	}
+}
+
+func (g *generator) drawRepetition(s *Step) {
+	if g.use("callers") {
+		s.MoreCallers = 1 + g.IntN(3)
+	}
+	if g.use("rounds") {
+		s.MoreRounds = 1 + g.IntN(3)
+	}
+}
+
+// lock draws a lock of one of the program's kinds.
+func (g *generator) lock() Lock { return g.lockOf(pick(g, g.kinds...)) }
+
+func (g *generator) lockOf(kind Kind) Lock {
+	l := Lock{Kind: kind, Name: usualName[kind]}
+	if g.use("mixed kinds") {
+		l.Name = mutexName
+	}
+	if kind == Permits {
+		l.Limit = 2
+		if g.use("other limits") {
+			l.Limit = pick(g, 1, 3, 4)
+		}
+		l.Weight = min(pick(g, 1, 1, 1, 2, 3), l.Limit)
+	}
+	return l
+}
+
+func (g *generator) addNested(s *Step, ancestors []*Step) {
+	for len(s.Nested) < 3 && g.nestable > 0 && g.use("nesting") && !g.oneIn(4) {
+		g.nestable--
+		op := operationNamed("lock")
+		if other := pick(g, operations...); other.nests && g.supports(other) && g.use("nest anything") {
+			op = other
+		}
+		s.Nested = append(s.Nested, g.step(op, ancestors))
+	}
+	if len(s.Nested) > 0 {
+		s.UnlockEarly = g.use("unlock early")
+		s.MoreCallers = min(s.MoreCallers, 1)
+		s.MoreRounds = min(s.MoreRounds, 1)
+		s.Detach = false
+	}
+}
+
+// placeInside adapts s to the step that it is nested in. It usually makes s re-enter a lock of that step.
+func (g *generator) placeInside(s, parent *Step) {
+	s.At = g.upTo(pick(g, 0, parent.Work))
+	s.Process = 0 // it runs in the process of its parent
+	s.WithoutCancel = g.use("without cancel")
+	s.Detach = false
+	outer := pick(g, parent.Locks...)
+	if s.Do != "lock" || outer.Kind == Once || g.use("nest anything") {
+		return
+	}
+	if outer.Kind == Write && g.oneIn(2) {
+		outer.Kind = Read
+	}
+	s.Locks = []Lock{outer}
+}
+
+// addArrivals adds callers that arrive at a fixed rate, often a higher one than a lock can serve, and give up after
+// many round trips. It scales all times with the latency.
+func (g *generator) addArrivals() {
+	op := pick(g, g.operations...)
+	if !op.nests || op.endless {
+		op = operationNamed("lock")
+	}
+	g.program.Latency = pick(g, 5*millisecond, 20*millisecond, 20*millisecond)
+	latency := g.program.Latency
+	model := Step{
+		Do:          op.name,
+		At:          g.upTo(g.horizon),
+		Callback:    g.oneIn(2),
+		TTL:         pick(g, 10*second, 30*second),
+		Timeout:     latency * pick[Duration](g, 30, 60),
+		Cause:       pick(g, "", "", "canceled"),
+		Work:        pick(g, 0, millisecond, latency),
+		Span:        pick(g, 0, 0, 1),
+		MoreCallers: pick(g, 15, 100, 300),
+		Interval:    latency * pick[Duration](g, 0, 1, 1, 2, 8) / 2,
+	}
+	if model.Interval == 0 { // a burst, which needs more time
+		model.MoreCallers = pick(g, 3, 7, 15)
+		model.Timeout = 0
+	}
+	for process := range 1 + g.IntN(g.program.Processes) {
+		s := model
+		s.Process = process
+		op.generate(g, &s)
+		s.Detach = false
+		g.program.Steps = append(g.program.Steps, &s)
+	}
+}

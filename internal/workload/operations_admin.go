@@ -1,0 +1,89 @@
+package workload
+
+import "time"
+
+// adminTimeout bounds the operations that would otherwise wait for a silent server without a limit.
+const adminTimeout = 5 * second
+
+func generateInspect(_ *generator, s *Step) { s.Timeout = adminTimeout }
+
+func runInspect(c *caller) error {
+	info, err := c.client.Inspect(c.ctx, c.Step.Locks[0].Name)
+	if err != nil {
+		return err
+	}
+	c.runner.update(func() {
+		c.Answered = c.runner.eventLocked("%v sees %d holders", c.Call, len(info.Holders))
+		c.Result = len(info.Holders)
+	})
+	c.runner.observe(c.Step.Locks[0].Name)
+	for _, err := range c.client.List(c.ctx, "") {
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func generateObserve(g *generator, s *Step) {
+	s.Locks = []Lock{g.lockOf(Leader)}
+	s.Timeout = grain + g.upTo(2*g.horizon)
+}
+
+func runObserve(c *caller) error {
+	for leader, err := range c.client.Election(c.Step.Locks[0].Name).Observe(c.ctx) {
+		if err != nil {
+			return err
+		}
+		if leader.Term != 0 {
+			c.runner.update(func() { c.Terms = append(c.Terms, leader.Term) })
+		}
+	}
+	return nil
+}
+
+func generateForceRelease(g *generator, s *Step) {
+	s.Timeout = adminTimeout
+	s.Process = g.IntN(g.program.Processes)
+	s.Pick = g.IntN(12)
+}
+
+func runForceRelease(c *caller) error {
+	name := c.Step.Locks[0].Name
+	info, err := c.client.Inspect(c.ctx, name)
+	if len(info.Holders) == 0 {
+		return err
+	}
+	end := c.runner.Disturb(Disturbance{Effect: ForceReleased, Name: name})
+	defer end()
+	holder := info.Holders[c.Step.Pick%len(info.Holders)]
+	err = c.client.Steal(c.ctx, name, holder)
+	if err == nil {
+		c.runner.update(func() { c.ForceReleased = holder.ID })
+	}
+	return err
+}
+
+func generateResize(g *generator, s *Step) {
+	s.Timeout = adminTimeout
+	s.Locks = []Lock{{Kind: Permits, Name: semaphoreName, Weight: 1, Limit: pick(g, 1, 2, 3, 4)}}
+}
+
+func runResize(c *caller) error {
+	lock := c.Step.Locks[0]
+	return c.client.Semaphore(lock.Name, lock.Limit).Resize(c.ctx)
+}
+
+func generateClose(g *generator, s *Step) {
+	s.Locks = nil
+	s.AfterRequests = pick(g, 0, 0, 1, 2, 3)
+}
+
+// maxRequestWait is how long Close or a fault waits for the request during which it is to happen.
+const maxRequestWait = 3 * time.Second
+
+func runClose(c *caller) error {
+	c.Process.awaitRequests(c.Step.AfterRequests)
+	c.runner.replace(c.Process, Closed)
+	return nil
+}

@@ -1,0 +1,102 @@
+package workload
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"time"
+
+	"github.com/pawl-lock/pawl"
+)
+
+func generateOnce(g *generator, s *Step) {
+	s.Locks = []Lock{g.lockOf(Once)}
+	s.Window = pick(g, 50*millisecond, 2*second, 25*second)
+}
+
+// window returns the window of a Once.
+func (s *Step) window() time.Duration { return cmp.Or(s.Window, second).Std() }
+
+// runOnce stores the ID of the call that ran the function.
+func runOnce(c *caller) error {
+	lock := c.Step.Locks[0]
+	result, err := pawl.Once(c.ctx, c.client, lock.Name, c.Step.window(), func(ctx context.Context) (int, error) {
+		return c.ID, c.callback(ctx, lock)
+	})
+	c.runner.update(func() { c.Result = result })
+	return err
+}
+
+func generateElect(g *generator, s *Step) {
+	s.Locks = []Lock{g.lockOf(Leader)}
+	s.Timeout = grain + g.upTo(g.horizon+2*s.Work)
+	if g.use("drain") {
+		s.Drain = pick(g, 20*millisecond, second)
+	}
+}
+
+func runElect(c *caller) error {
+	lock := c.Step.Locks[0]
+	election := c.client.Election(lock.Name).Drain(c.Step.Drain.Std())
+	return election.Run(c.ctx, c.Process.String(), func(ctx context.Context) error { return c.callback(ctx, lock) })
+}
+
+func generateSchedule(g *generator, s *Step) {
+	period := g.program.Period
+	s.Locks = []Lock{jobMutex}
+	s.Timeout = grain + g.upTo(min(8*max(period, 100*millisecond)+g.program.Jitter, 15*second))
+	s.Work = max(s.Work, 50*millisecond)
+	s.Wait = 0
+	s.MoreCallers = 0
+	s.MoreRounds = 0
+	if period < 100*millisecond { // keep the number of runs small
+		s.Work = max(s.Work, 700*millisecond)
+		s.MaxHold = 0
+		s.Timeout = min(s.Timeout, 4*s.Work+g.program.Jitter)
+	}
+}
+
+// every is a pawl.Plan with the same ticks as Client.Schedule.
+type every time.Duration
+
+func (e every) Next(t time.Time) time.Time { return t.Truncate(time.Duration(e)).Add(time.Duration(e)) }
+
+func (c *caller) schedule() *pawl.Schedule {
+	p := c.runner.history.Program
+	s := c.client.Schedule(scheduleName, p.Period.Std())
+	if p.OnPlan {
+		s = c.client.ScheduleOn(scheduleName, every(p.Period))
+	}
+	return s.With(pawl.ScheduleOptions{Jitter: p.Jitter.Std(), SkipMissed: p.SkipMissed})
+}
+
+func runSchedule(c *caller) error { return c.schedule().Run(c.ctx, c.runTick) }
+
+func generateTurn(_ *generator, s *Step) { s.Locks = []Lock{jobMutex} }
+
+func runTurn(c *caller) error {
+	turn, err := c.schedule().Try(c.ctx, time.Now().Truncate(c.runner.history.Program.Period.Std()))
+	if err != nil {
+		return err
+	}
+	err = c.runTick(turn.Context(c.parent))
+	return turn.End(err == nil || err == errWork)
+}
+
+// runTick is the job of the schedule.
+func (c *caller) runTick(ctx context.Context) error {
+	due := pawl.Tick(ctx)
+	job := c.grantedIn(ctx, []Lock{jobMutex})[0]
+	err := c.work(ctx, job)
+
+	claim := pawl.FromContext(ctx, scheduleName+"@"+due.UTC().Format(time.RFC3339Nano))
+	claimed := claim.Err() == nil || errors.Is(claim.Err(), pawl.ErrClosed)
+	left := time.Until(claim.Deadline())
+	run := &Run{Due: due.Sub(c.runner.history.Start), Job: job, Counts: err == nil || err == errWork && ctx.Err() == nil}
+	run.Recordable = claimed && left > c.runner.history.roundTrips(4)
+	c.runner.update(func() {
+		c.runner.history.Runs = append(c.runner.history.Runs, run)
+		c.runner.eventLocked("%v has run the tick %v: %v", c.Call, run.Due, err)
+	})
+	return err
+}
