@@ -3,9 +3,10 @@
 
 MODULES    = $(shell go list -m -f '{{.Dir}}')
 # The modules with code that are not in the workspace.
-OUTSIDE    = tools test/orm test/clientgo
+OUTSIDE    = tools test/orm test/clientgo test/sim
 export PAWL_SERVERS ?= $(HOME)/.cache/pawl/servers
 FUZZTIME  ?= 10000x
+SIMTIME   ?= 10m
 # Four packages at a time, since most tests wait more than they work.
 TESTFLAGS ?= -p 4
 # In the order of their names, so that those of one backend, which start many servers, do not run side by side.
@@ -15,7 +16,7 @@ RACED     := . ./driver/... ./internal/... ./memlock ./filelock ./redlock ./fenc
 	./redislock ./redislock/goredis ./redislock/integration/plain ./sqllock/integration/server ./sqllock/tables/integration/plain ./etcdlock \
 	./etcdlock/integration/faults ./zklock ./cmd/pawl ./test/model
 
-.PHONY: compat test-conda test-orm quick dist test test-install test-oldest race check deps deps-conda test-tools fmt vet staticcheck pawlvet tidy fuzz torture torture-short bench bench-peers bench-counts interop-shedlock
+.PHONY: test-sim simulate replay compat test-conda test-orm quick dist test test-install test-oldest race check deps deps-conda test-tools fmt vet staticcheck pawlvet tidy fuzz torture torture-short bench bench-peers bench-counts interop-shedlock
 
 # What needs no server: the core and the suites over memory. For while you write.
 quick:
@@ -58,6 +59,23 @@ test-oldest: deps deps-conda
 	cd s3lock && GOWORK=off ../scripts/test.sh ./integration/conda -run 'TestSeaweedFS/^(Probe|Errors|Responses|Cleanup|Pages|Rotation|Race)$$'
 	for m in admin cronlock otel; do (cd $$m && GOWORK=off ../scripts/test.sh ./...) || exit; done
 
+# The simulator: docs/internals/simulator.md. Only these targets build with the overlay of the Go runtime.
+SIM = GOWORK=off go -C test/sim test -vet=off -count=1 $$(bin/simoverlay .cache/simoverlay)
+
+# Fixed seeds on every simulated backend, and the conformance of the model of Redis.
+test-sim: bin/simoverlay
+	$(SIM) . $(SIMFLAGS)
+
+# New seeds, for SIMTIME. Failing programs are shrunk, and saved in .cache/sim.
+simulate: bin/simoverlay
+	@mkdir -p .cache/sim
+	$(SIM) -v -timeout 0 -run '^TestSearch$$' . -for $(SIMTIME) -out $(CURDIR)/.cache/sim $(SIMFLAGS)
+
+# Runs the saved program PROGRAM, and prints its calls and messages.
+replay: bin/simoverlay
+	@test -f '$(PROGRAM)' || { echo 'name a saved program: make replay PROGRAM=FILE'; exit 1; }
+	$(SIM) -v -run '^TestReplay$$' . -program $(abspath $(PROGRAM)) $(SIMFLAGS)
+
 # The race detector makes tests three times as slow. For all of them: make test TESTFLAGS=-race.
 race: deps
 	scripts/test.sh '$(RACED)' -count=1 -race
@@ -80,6 +98,9 @@ deps-conda:
 
 bin/testguard: tools/testguard/main.go
 	GOWORK=off go -C tools build -o ../$@ ./testguard
+
+bin/simoverlay: $(wildcard tools/simoverlay/*)
+	GOWORK=off go -C tools build -o ../$@ ./simoverlay
 
 bin/gotestsum bin/staticcheck: tools/go.mod tools/go.sum
 	GOWORK=off go -C tools build -o ../$@ $$(GOWORK=off go -C tools list tool | grep /$(@F))

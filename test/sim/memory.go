@@ -1,0 +1,147 @@
+package sim
+
+import (
+	"context"
+	"iter"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/memlock"
+)
+
+// memoryServer is memlock behind the network: each method of its driver is one request.
+type memoryServer struct{ backend *memlock.Driver }
+
+func (s memoryServer) connect(l *link) driver.Driver { return &memoryClient{l, s.backend.Share()} }
+func (s memoryServer) restartEmpty()                 { s.backend.Wipe() }
+func (s memoryServer) evict(name string, _ int)      { s.backend.Expire(name) }
+
+// atServer is the context of a request that has arrived. Its caller can no longer cancel it.
+var atServer = context.Background()
+
+type memoryClient struct {
+	link   *link
+	remote *memlock.Driver
+}
+
+// withLossyNotify lets the faults of the link drop the notifications of r.
+func (c *memoryClient) withLossyNotify(r driver.Request) driver.Request {
+	notify := r.Notify
+	r.Notify = func(s driver.Signal) {
+		f := c.link.drawFate()
+		if f.lost() {
+			c.link.disturb(f)()
+			return
+		}
+		notify(s)
+	}
+	return r
+}
+
+// within bounds a request as the contract of a driver requires.
+func within(ctx context.Context, ttl time.Duration) (context.Context, context.CancelFunc) {
+	return context.WithTimeout(ctx, max(ttl, time.Second))
+}
+
+// grant sends a request that starts a TTL.
+func (c *memoryClient) grant(ctx context.Context, method string, h driver.Hold,
+	f func() (driver.Grant, error)) (driver.Grant, error) {
+	ctx, cancel := within(ctx, h.TTL)
+	defer cancel()
+	sent := driver.Now()
+	g, err := invoke(ctx, c.link, method, h, f)
+	g.Sent = sent
+	return g, err
+}
+
+// change sends a request that changes h.
+func (c *memoryClient) change(ctx context.Context, method string, h driver.Hold, f func() error) error {
+	ctx, cancel := within(ctx, h.TTL)
+	defer cancel()
+	return command(ctx, c.link, method, h, f)
+}
+
+func (c *memoryClient) Enter(ctx context.Context, r driver.Request) (driver.Place, error) {
+	remote, err := c.remote.Enter(ctx, c.withLossyNotify(r))
+	if err != nil {
+		return nil, err
+	}
+	return &memoryPlace{client: c, hold: r.Hold, remote: remote}, nil
+}
+
+func (c *memoryClient) Renew(ctx context.Context, holds []driver.Hold) []error {
+	holds = slices.Clone(holds)
+	errs, err := invoke(ctx, c.link, "Renew", holds, func() ([]error, error) { return c.remote.Renew(atServer, holds), nil })
+	if err != nil {
+		return slices.Repeat([]error{err}, len(holds))
+	}
+	return errs
+}
+
+func (c *memoryClient) Release(ctx context.Context, h driver.Hold, end driver.End) error {
+	return c.change(ctx, "Release", h, func() error { return c.remote.Release(atServer, h, end) })
+}
+
+func (c *memoryClient) Raise(ctx context.Context, h driver.Hold, token int64) error {
+	return c.change(ctx, "Raise", h, func() error { return c.remote.Raise(atServer, h, token) })
+}
+
+func (c *memoryClient) Attach(ctx context.Context, r driver.Request) (driver.Grant, error) {
+	return c.grant(ctx, "Attach", r.Hold, func() (driver.Grant, error) {
+		return c.remote.Attach(atServer, c.withLossyNotify(r))
+	})
+}
+
+func (c *memoryClient) Resize(ctx context.Context, name string, limit int) error {
+	return command(ctx, c.link, "Resize", name, func() error { return c.remote.Resize(atServer, name, limit) })
+}
+
+func (c *memoryClient) Inspect(ctx context.Context, name string) (driver.Record, error) {
+	return invoke(ctx, c.link, "Inspect", name, func() (driver.Record, error) { return c.remote.Inspect(atServer, name) })
+}
+
+// List bypasses the network.
+func (c *memoryClient) List(ctx context.Context, prefix string) iter.Seq2[driver.Record, error] {
+	return c.remote.List(ctx, prefix)
+}
+
+func (c *memoryClient) Incarnation(ctx context.Context) (string, time.Duration, error) {
+	type incarnation struct {
+		id  string
+		age time.Duration
+	}
+	i, err := invoke(ctx, c.link, "Incarnation", "", func() (incarnation, error) {
+		id, age, err := c.remote.Incarnation(atServer)
+		return incarnation{id, age}, err
+	})
+	return i.id, i.age, err
+}
+
+// Close leaves the server's side open, because requests may still be on their way to it.
+func (c *memoryClient) Close() error { return nil }
+
+type memoryPlace struct {
+	client *memoryClient
+	hold   driver.Hold
+
+	mu     sync.Mutex // a late request can arrive together with the next one
+	remote driver.Place
+}
+
+func (p *memoryPlace) Try(ctx context.Context, span int) (driver.Grant, error) {
+	return p.client.grant(ctx, "Try", p.hold, func() (driver.Grant, error) {
+		p.mu.Lock()
+		defer p.mu.Unlock()
+		return p.remote.Try(atServer, span)
+	})
+}
+
+func (p *memoryPlace) Leave(ctx context.Context) error {
+	return p.client.change(ctx, "Leave", p.hold, func() error {
+		p.mu.Lock()
+		defer p.mu.Unlock()
+		return p.remote.Leave(atServer)
+	})
+}

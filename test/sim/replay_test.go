@@ -1,0 +1,64 @@
+package sim
+
+import (
+	"flag"
+	"fmt"
+	"os"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/pawl-lock/pawl/internal/workload"
+)
+
+var (
+	programFlag = flag.String("program", "", "the file that TestReplay runs")
+	logFlag     = flag.Int("log", int(logMessages), "what TestReplay prints: 1: calls; 2: also messages; 3: also Redis's keys")
+)
+
+// uuid matches a client's ID, of which the log shows only the beginning.
+var uuid = regexp.MustCompile(`([0-9a-f]{4})[0-9a-f]{4}-[0-9a-f-]{27}`)
+
+func TestReplay(t *testing.T) {
+	if *programFlag == "" {
+		t.Skip("it needs the flag -program: use make replay")
+	}
+	text, err := os.ReadFile(*programFlag)
+	if err != nil {
+		t.Fatal(err)
+	}
+	p, err := workload.Parse(text)
+	if err != nil {
+		t.Fatalf("%s: %v", *programFlag, err)
+	}
+	b, err := backendNamed(p.Backend)
+	if err != nil {
+		t.Fatal(err)
+	}
+	r := runAndCollect(t, b, p, detail(*logFlag))
+	fmt.Println(uuid.ReplaceAllString(strings.Join(r.log, "\n"), "$1"))
+	for _, v := range r.violations {
+		t.Errorf("VIOLATION: %v", v)
+	}
+}
+
+// A replay is of use only if a program runs the same way each time, whether or not it is logged.
+func TestSeedsRepeat(t *testing.T) {
+	if !repeatable {
+		t.Skip("it needs the overlay: use make test-sim")
+	}
+	for _, b := range chosenBackends(t) {
+		target := b.target()
+		for seed := range uint64(15) {
+			p := workload.Generate(target, seed)
+			silent := runAndCollect(t, b, p, logNothing)
+			first := runAndCollect(t, b, p, logMessages)
+			second := runAndCollect(t, b, p, logMessages)
+			if silent.requests != first.requests || !slices.Equal(first.log, second.log) {
+				t.Errorf("%s: the seed %d ran in different ways, with %d, %d and %d requests", b.name, seed, silent.requests,
+					first.requests, second.requests)
+			}
+		}
+	}
+}

@@ -1,0 +1,178 @@
+package sim
+
+import (
+	"context"
+	"flag"
+	"fmt"
+	"os"
+	"path/filepath"
+	"runtime"
+	"runtime/debug"
+	"runtime/metrics"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/pawl-lock/pawl/internal/workload"
+)
+
+var (
+	backendsFlag = flag.String("backends", "", "the backends to use, separated by commas (default: all)")
+	fromFlag     = flag.Uint64("from", 0, "the first seed of TestSearch (default: from the clock)")
+	forFlag      = flag.Duration("for", 0, "how long TestSearch runs")
+	outFlag      = flag.String("out", "", "the directory for failing programs (default: the temporary directory)")
+	shrinkFlag   = flag.Duration("shrink", 30*time.Second, "how long a failing program is shrunk")
+	reportsFlag  = flag.Int("reports", 1, "how many failures of each check and backend are shrunk and printed")
+)
+
+func TestMain(m *testing.M) {
+	if repeatable { // a second processor or a garbage collection would reorder goroutines
+		runtime.GOMAXPROCS(1)
+		debug.SetGCPercent(-1)
+	}
+	os.Exit(m.Run())
+}
+
+// fixedSeeds is how many seeds TestFixedSeeds runs on each backend. Together they take about a minute.
+var fixedSeeds = map[string]uint64{
+	"memory": 2000, "records-polling": 1000, "records-watching": 1000, "redis": 500, "redisson": 400, "plain": 300,
+	"redlock-memory": 800, "redlock-redis": 150,
+}
+
+func TestFixedSeeds(t *testing.T) {
+	for _, b := range chosenBackends(t) {
+		t.Run(b.name, func(t *testing.T) {
+			s := newSearch(b)
+			for seed := range fixedSeeds[b.name] {
+				s.try(t, seed+1)
+			}
+			t.Log(s)
+		})
+	}
+}
+
+// TestSearch gives each backend the same share of its time.
+func TestSearch(t *testing.T) {
+	if *forFlag <= 0 {
+		t.Skip("it needs the flag -for: use make simulate")
+	}
+	from := *fromFlag
+	if from == 0 {
+		from = uint64(time.Now().UnixMicro())
+	}
+	fmt.Println("searching from the seed", from)
+	var searches []*search
+	for _, b := range chosenBackends(t) {
+		searches = append(searches, newSearch(b))
+	}
+	for end := time.Now().Add(*forFlag); time.Now().Before(end); {
+		s := slices.MinFunc(searches, func(a, b *search) int { return int(a.took - b.took) })
+		s.try(t, from+s.seeds)
+	}
+	for _, s := range searches {
+		fmt.Println(s)
+	}
+}
+
+func chosenBackends(t *testing.T) []*backend {
+	if *backendsFlag == "" {
+		return backends
+	}
+	var chosen []*backend
+	for name := range strings.SplitSeq(*backendsFlag, ",") {
+		b, err := backendNamed(name)
+		if err != nil {
+			t.Fatal(err)
+		}
+		chosen = append(chosen, b)
+	}
+	return chosen
+}
+
+// search is the progress of trying seeds on one backend.
+type search struct {
+	backend         *backend
+	target          workload.Target
+	seeds           uint64
+	calls, requests int
+	took            time.Duration  // without shrinking
+	failures        map[string]int // by check
+}
+
+func newSearch(b *backend) *search {
+	return &search{backend: b, target: b.target(), failures: map[string]int{}}
+}
+
+func (s *search) String() string {
+	return fmt.Sprintf("%s: %d seeds, %d calls and %d requests in %v; failures: %v", s.backend.name, s.seeds, s.calls,
+		s.requests, s.took.Round(time.Millisecond), s.failures)
+}
+
+// try runs the program of a seed, and reports it if it fails.
+func (s *search) try(t *testing.T, seed uint64) {
+	began := time.Now()
+	p := workload.Generate(s.target, seed)
+	r := runAndCollect(t, s.backend, p, logNothing)
+	s.seeds++
+	s.calls += r.calls
+	s.requests += r.requests
+	s.took += time.Since(began)
+	if len(r.violations) == 0 {
+		return
+	}
+	v := r.violations[0]
+	s.failures[v.Check]++
+	if s.failures[v.Check] <= *reportsFlag {
+		s.report(t, p, v)
+	}
+}
+
+// report shrinks and saves a program that has the violation v.
+func (s *search) report(t *testing.T, p *workload.Program, v workload.Violation) {
+	seed := p.Seed
+	ctx, cancel := context.WithTimeout(t.Context(), *shrinkFlag)
+	defer cancel()
+	p = workload.Shrink(ctx, p, func(smaller *workload.Program) bool {
+		found := runAndCollect(t, s.backend, smaller, logNothing).violations
+		if len(found) == 0 || found[0].Check != v.Check {
+			return false
+		}
+		v = found[0]
+		return true
+	})
+	dir := *outFlag
+	if dir == "" {
+		dir = os.TempDir()
+	}
+	path := filepath.Join(dir, fmt.Sprintf("%s-%s-%d.json", s.backend.name, v.Check, seed))
+	if err := os.WriteFile(path, []byte(p.String()+"\n"), 0o666); err != nil {
+		t.Error(err)
+	}
+	t.Errorf("VIOLATION: %s, seed %d: %v\n%v\nmake replay PROGRAM=%s", s.backend.name, seed, v, p, path)
+}
+
+// collectEvery is how many bytes the runs may allocate between two garbage collections.
+const collectEvery = 64 << 20
+
+var allocatedAtCollection uint64
+
+// runAndCollect is run, after a garbage collection if one is due. Between runs, that reorders nothing.
+func runAndCollect(t *testing.T, b *backend, p *workload.Program, level detail) result {
+	allocated := []metrics.Sample{{Name: "/gc/heap/allocs:bytes"}}
+	metrics.Read(allocated)
+	if total := allocated[0].Value.Uint64(); total-allocatedAtCollection > collectEvery {
+		allocatedAtCollection = total
+		runtime.GC()
+	}
+	return run(t, b, p, level)
+}
+
+// collectInBackground turns the garbage collector on for a test that need not repeat.
+func collectInBackground() (restore func()) {
+	percent := debug.SetGCPercent(200)
+	return func() {
+		debug.SetGCPercent(percent)
+		runtime.GC()
+	}
+}

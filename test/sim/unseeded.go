@@ -1,0 +1,7 @@
+//go:build !seeded
+
+package sim
+
+const repeatable = false
+
+func seedRuntime(uint64) (stop func()) { return func() {} }
