@@ -36,7 +36,7 @@ test-install:
 	go test -count=1 -timeout 25m ./test/install
 
 # Builds the released commits from git history: their programs, commands and stored data must still work.
-compat: deps
+compat: deps deps-conda
 	go test -count=1 -timeout 20m ./test/compat
 
 # The servers that Debian lacks: MySQL, other versions of Redis and Valkey, kube-apiserver and SeaweedFS. make test leaves

@@ -4,6 +4,7 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 )
@@ -54,7 +55,7 @@ func TestOldProgram(t *testing.T) {
 	t.Parallel()
 	now := workingTree(t)
 	for _, r := range bases() {
-		if r.peerAPI == now.peerAPI {
+		if slices.Contains(now.peerAPI, r.peerAPI[0]) { // the current peer makes the same calls
 			continue
 		}
 		rebuilt := *now

@@ -1,12 +1,15 @@
 package compat
 
 import (
+	"os"
 	"path/filepath"
 	"strings"
 	"testing"
 
 	"github.com/pawl-lock/pawl/etcdlock/etcdtest"
+	"github.com/pawl-lock/pawl/kubelock/kubetest"
 	"github.com/pawl-lock/pawl/redislock/redistest"
+	"github.com/pawl-lock/pawl/s3lock/s3test"
 	"github.com/pawl-lock/pawl/sqllock/sqltest"
 	"github.com/pawl-lock/pawl/zklock/zktest"
 )
@@ -72,6 +75,17 @@ var backends = []struct {
 		url := "zk://" + zktest.Start(t, zktest.Config{}).Addr
 		return []layout{{"default", "zookeeper", url, url}}
 	}},
+	{"kubernetes", func(t *testing.T) []layout {
+		s := kubetest.Start(t)
+		address := strings.Join([]string{s.URL, s.CAFile, s.Token, kubetest.Namespace}, " ")
+		file := kubeconfig(t, "server: '"+s.URL+"', certificate-authority: '"+s.CAFile+"'", s.Token)
+		return []layout{{"default", "kubernetes", address, "kubernetes://?kubeconfig=" + file}}
+	}},
+	{"s3", func(t *testing.T) []layout {
+		s := s3test.Start(t, s3test.Options{})
+		url := strings.Replace(s.URL("locks"), s.Addr, s.StartQueue(), 1) + "&poll=100ms"
+		return []layout{{"default", "s3", url, url}}
+	}},
 	{"file", func(t *testing.T) []layout {
 		dir := t.TempDir()
 		return []layout{{"default", "file", dir, "file://" + dir}}
@@ -90,4 +104,13 @@ func sqlLayouts(s *sqltest.Server) []layout {
 		{"shedlock", "shedlock", dsn, with + "layout=shedlock&tokens=shedlock_tokens"},
 		{"plain", "plain-table", dsn, with + "layout=plain&tokens=lock_tokens"},
 	}
+}
+
+// kubeconfig writes a configuration with the given fields of a cluster, and returns its path.
+func kubeconfig(t *testing.T, cluster, token string) string {
+	file := filepath.Join(t.TempDir(), "kubeconfig")
+	text := "current-context: c\ncontexts: [{name: c, context: {cluster: c, user: u}}]\n" +
+		"clusters: [{name: c, cluster: {" + cluster + "}}]\nusers: [{name: u, user: {token: '" + token + "'}}]\n"
+	must(t, os.WriteFile(file, []byte(text), 0o600))
+	return file
 }

@@ -25,7 +25,7 @@ func TestCommand(t *testing.T) {
 		{"json-tags", jsonTagsRemain},
 		{"routes", routesRemain},
 		{"default-backend", defaultBackendIsShared},
-		{"nested", nestedRunJoins},
+		{"default-backend-nested", nestedRunJoinsByDefault},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
@@ -116,6 +116,10 @@ func schemesRemain(t *testing.T, old, now shell) {
 			url = "mem:"
 		case scheme == "file", scheme == "sqlite", strings.HasSuffix(scheme, "unix"):
 			url = scheme + "://" + old.home + "/" + scheme
+		case scheme == "s3":
+			url = "s3://key:secret@bucket?endpoint=http://" + addrs[0]
+		case scheme == "kubernetes":
+			url = "kubernetes://?kubeconfig=" + kubeconfig(t, "server: 'https://"+addrs[0]+"'", "token")
 		case scheme == "redlock":
 			url = scheme + "://" + strings.Join(addrs, ",")
 		case strings.HasSuffix(scheme, "sentinel"):
@@ -169,6 +173,7 @@ func exitCodesRemain(t *testing.T, old, now shell) {
 			{1, "doctor --strict"}, // the server has no persistence
 			{0, "raise FREE 5"},
 			{64, "raise FREE none"},
+			{0, "migrate --prefix unused:"},
 			{0, "schema --dialect postgres"},
 			{64, "schema --dialect unknown"},
 			{73, "serve --listen " + protected.Addr},
@@ -203,12 +208,6 @@ func defaultBackendIsShared(t *testing.T, old, _ shell) {
 	})
 }
 
-// nestedRunJoins checks that pawl run joins the lock of a pawl run of the other version around it.
-func nestedRunJoins(t *testing.T, old, _ shell) {
-	eachDirection(t, old.tree, func(t *testing.T, outer, inner *tree) {
-		name := newName()
-		if r := newShell(t, outer, old.backend).run("run", name, inner.command(t), "run", "-n", name, "true"); r.code != 0 {
-			t.Errorf("exit code %d: %s", r.code, r.stderr)
-		}
-	})
+func nestedRunJoinsByDefault(t *testing.T, old, _ shell) {
+	eachDirection(t, old.tree, func(t *testing.T, outer, inner *tree) { runJoins(newShell(t, outer, ""), inner, "job") })
 }

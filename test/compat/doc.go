@@ -5,6 +5,8 @@
 //	go test -count=1 ./test/compat -run 'TestProcesses/postgres'  # one backend
 //	go test -count=1 ./test/compat -base 6ad6850                  # every check against one release
 //
+// Kubernetes and S3 need the servers of "make deps-conda".
+//
 // Always pass -count=1: the tests build the working tree themselves, so the test cache does not see it change.
 //
 // The releases are listed in releases_test.go. Each is taken from the git history, which must be complete, and is built

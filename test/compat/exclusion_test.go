@@ -29,6 +29,15 @@ func excludes(held, wanted string) func(pair) {
 	}
 }
 
+// spellingsAgree checks names that Kubernetes and S3 store as they are, and names that they must escape or shorten.
+func spellingsAgree(p pair) {
+	name := strings.ToLower(p.name)
+	for _, name := range []string{name, name + "/a b:é%", "_" + name + "/../.", name + strings.Repeat("x", 300)} {
+		p.first.lock("mutex", name)
+		p.second.refused("mutex", name)
+	}
+}
+
 // ordered checks the tokens of two consecutive holds. A layout without tokens has none in either version.
 func (p pair) ordered(before, after response) {
 	p.Helper()

@@ -2,6 +2,7 @@ package compat
 
 import (
 	"crypto/rand"
+	"slices"
 	"testing"
 	"time"
 )
@@ -16,7 +17,7 @@ func TestProcesses(t *testing.T) {
 				t.Run(l.name, func(t *testing.T) {
 					t.Parallel()
 					for _, r := range bases() {
-						if b.name == "sqlite" && r.commit == "97822b1" { // it has no locks in SQLite
+						if slices.Contains(r.lacks, b.name) {
 							continue
 						}
 						t.Run(r.commit, func(t *testing.T) { runScenarios(t, l, r) })
@@ -47,6 +48,7 @@ type scenario struct {
 
 var scenarios = []scenario{
 	{"mutex", nil, excludes("mutex", "mutex")},
+	{"spellings", []string{"records"}, spellingsAgree},
 	{"stripe", nil, excludes("stripe", "stripe")},
 	{"fair", []string{"fair"}, excludes("fair", "fair")},
 	{"write-write", []string{"write"}, excludes("write", "write")},
@@ -75,20 +77,15 @@ var scenarios = []scenario{
 	{"cron", []string{"cron"}, tickIsDone("cron")},
 	{"cron-not-repeated", []string{"cron"}, cronIsNotRepeated},
 	{"command", []string{"command"}, commandsExclude},
+	{"nested", []string{"nested"}, nestedRunJoins},
 }
 
 func runScenarios(t *testing.T, l layout, r *release) {
 	old := r.tree(t)
-	probe := startPeer(t, old)
-	switch r := probe.send(l.open(old, longTTL)); r.Status {
-	case "ok":
-	case "unsupported":
-		t.Skip("the release does not have this backend")
-	default:
-		t.Fatal(r.Error)
-	}
-	supported := features(probe)
+	supported := features(l.connect(t, old, longTTL))
 	supported["command"] = l.url != ""
+	supported["records"] = l.driver == "kubernetes" || l.driver == "s3"
+	supported["nested"] = l.url != "" && !r.format1
 	var kinds []string
 	for _, kind := range []string{"mutex", "fair", "write", "semaphore"} {
 		if supported[kind] {

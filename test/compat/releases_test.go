@@ -6,20 +6,23 @@ import (
 	"os"
 	"slices"
 	"testing"
+
+	"github.com/pawl-lock/pawl/internal/testkit"
 )
 
 // releases are the commits that count as released, oldest first. A new one needs a line here and, if the calls of the
 // peer program differ, a file in testdata/peer.
 var releases = []*release{
-	{commit: "6ad6850", peerAPI: "api_6ad6850.go", format1: true},
-	{commit: "97822b1", peerAPI: "api_97822b1.go"},
-	{commit: "b907bf7", peerAPI: "api_97822b1.go"},
+	{commit: "6ad6850", peerAPI: []string{"api_6ad6850.go"}, lacks: []string{"file", "kubernetes", "s3"}, format1: true},
+	{commit: "97822b1", peerAPI: []string{"api_97822b1.go"}, lacks: []string{"sqlite", "kubernetes", "s3"}},
+	{commit: "b907bf7", peerAPI: []string{"api_97822b1.go", "api_b907bf7.go"}},
 }
 
 type release struct {
 	commit  string
-	peerAPI string // the file of testdata/peer that is written for it
-	format1 bool   // its data needs a migration; TestCommand and TestGuards check it only if -base names it
+	peerAPI []string // the files api_COMMIT.go of testdata/peer that it needs
+	lacks   []string // the backends in which it has no locks
+	format1 bool     // its data needs a migration; TestCommand and TestGuards check it only if -base names it
 }
 
 var base = flag.String("base", "", "run every check against this released `commit` only")
@@ -41,6 +44,7 @@ func eachBase(t *testing.T, f func(t *testing.T, old *tree)) {
 func TestMain(m *testing.M) {
 	flag.Set("test.parallel", "6") // the tests mostly wait; the command line overrides this
 	flag.Parse()
+	testkit.IsolateFromClouds()
 	if len(bases()) == 0 {
 		fmt.Fprintf(os.Stderr, "-base %s is not listed in releases_test.go\n", *base)
 		os.Exit(2)

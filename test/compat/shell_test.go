@@ -37,7 +37,8 @@ func (s shell) cmd(limit time.Duration, args ...string) *exec.Cmd {
 	s.t.Cleanup(cancel)
 	cmd := exec.CommandContext(ctx, path, args...)
 	cmd.Dir = s.home
-	cmd.Env = []string{"PATH=" + os.Getenv("PATH"), "HOME=" + s.home, "XDG_STATE_HOME=" + s.home, "PAWL_BACKEND=" + s.backend}
+	cmd.Env = []string{"PATH=" + os.Getenv("PATH"), "HOME=" + s.home, "XDG_STATE_HOME=" + s.home, "PAWL_BACKEND=" + s.backend,
+		"AWS_EC2_METADATA_DISABLED=true"}
 	testkit.DieWithParent(cmd)
 	return cmd
 }
@@ -99,5 +100,17 @@ func runExcludes(first, second shell, name string) {
 		second.t.Errorf("VIOLATION: %s pawl run acquired a lock that the other version holds", second.label)
 	} else if r.code != 1 {
 		second.t.Errorf("%s pawl run: exit code %d, want 1: %s", second.label, r.code, r.stderr)
+	}
+}
+
+// nestedRunJoins checks that pawl run joins the lock of a pawl run of the other version around it.
+func nestedRunJoins(p pair) {
+	runJoins(newShell(p.T, p.first.tree, p.layout.url), p.second.tree, p.name)
+}
+
+func runJoins(outer shell, inner *tree, name string) {
+	r := outer.run("run", "--ttl", commandTTL, name, inner.command(outer.t), "run", "-n", name, "true")
+	if r.code != 0 {
+		outer.t.Errorf("%s pawl run inside the other version's: exit code %d: %s", inner.label, r.code, r.stderr)
 	}
 }

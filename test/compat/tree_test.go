@@ -23,7 +23,7 @@ type tree struct {
 	commit  string // "" for the working tree
 	dir     string
 	out     string // the directory of its build products
-	peerAPI string
+	peerAPI []string
 }
 
 // workingTree returns the version under test. Its peer is the program that was written for the latest release.
@@ -68,7 +68,7 @@ func (tr *tree) command(t *testing.T) string {
 func (tr *tree) peer(t *testing.T) string {
 	files, _ := filepath.Glob(filepath.Join(workingTree(t).dir, "test/compat/testdata/peer/*.go"))
 	files = slices.DeleteFunc(files, func(f string) bool {
-		return strings.HasPrefix(filepath.Base(f), "api_") && filepath.Base(f) != tr.peerAPI
+		return strings.HasPrefix(filepath.Base(f), "api_") && !slices.Contains(tr.peerAPI, filepath.Base(f))
 	})
 	return produce(t, filepath.Join(tr.out, "peer-"+digest(t, files...)), func(path string) error {
 		_, err := output(tr.dir, "go", append([]string{"build", "-ldflags=-s", "-o", path}, files...)...)

@@ -1,7 +1,7 @@
 // Peer is a user's program that the compatibility check builds against each release and against the working tree. It
 // uses the public API only. It reads one JSON request per line from standard input and writes one response for each.
 //
-// The files api_COMMIT.go hold the calls that differ between releases; each build includes exactly one of them.
+// The files api_COMMIT.go hold the calls that differ between releases; releases_test.go says which of them a build includes.
 package main
 
 import (

@@ -81,8 +81,14 @@ func openDriver(ctx context.Context, kind, url string, ttl time.Duration) (drive
 	case "file":
 		return openFiles(url)
 	}
+	if open := laterDrivers[kind]; open != nil {
+		return open(ctx, url)
+	}
 	return nil, fmt.Errorf("unknown driver %q", kind)
 }
+
+// laterDrivers are the backends that the files api_COMMIT.go add.
+var laterDrivers = map[string]func(ctx context.Context, address string) (driver.Driver, error){}
 
 // tableDriver keeps locks in ShedLock's table or the plain one.
 type tableDriver interface {
