@@ -27,13 +27,16 @@ import (
 // fn must do its work through tx, must not end tx, and must return the database's errors. It may run up to ten times:
 // OnceInTx retries after a deadlock or a serialization failure, when another run was recorded first, when a commit got
 // no response, and when the lease was lost (except by MaxHold or Close). fn's context ends with ctx and with the lease,
-// and tx is then rolled back. An error or a panic of fn rolls back and is not recorded; the error is returned
-// unchanged.
+// and tx is then rolled back. An error or a panic of fn rolls back and is not recorded. After an error OnceInTx reads
+// the record again, because fn may have failed on the work of a duplicate: it returns the recorded result if there is
+// one, and otherwise the error unchanged.
 //
-// If OnceInTx returns an error, it has committed nothing, unless the error matches pawl.ErrUnknown. Then either a
-// commit got no response, and the next call finds the record or does the work; or fn ended the transaction
-// (sqltx.ErrEnded). To keep unknown outcomes rare, a commit that was sent may continue for three seconds after ctx has
-// ended. MySQL's driver cannot cancel a commit at all: set readTimeout in its DSN.
+// If OnceInTx returns an error, it has committed nothing, unless the error matches pawl.ErrUnknown. Test for that
+// before fn's own errors, which it may wrap. Then either a commit was not confirmed or the record could not be read,
+// and the next call finds the record or does the work; or fn ended the transaction (sqltx.ErrEnded).
+//
+// To keep unknown outcomes rare, a commit that was sent may continue for three seconds after ctx has ended, and so
+// may the read that follows. MySQL's driver cannot cancel a commit at all: set readTimeout in its DSN.
 //
 // On MySQL the key and a result of up to 16 KiB are sent as hexadecimal literals, which saves round trips. They are
 // therefore visible to whatever logs or traces statements. On SQLite, begin transactions as writers (with modernc's
@@ -89,6 +92,7 @@ type call[Tx any] struct {
 	db    sqltx.DB[Tx]
 	work  func(ctx context.Context, tx Tx) ([]byte, error)
 
+	ran         bool     // the function has been called
 	unconfirmed []string // the IDs of runs whose commit has an unknown outcome
 	commitErr   error    // the error of the last such commit
 }
@@ -134,6 +138,9 @@ func (c *call[Tx]) do(ctx context.Context) (out outcome, err error) {
 		}
 		return out, fmt.Errorf("pawl: once %q: a commit was not confirmed (%w), call again to find out: %w",
 			c.key, pawl.ErrUnknown, errors.Join(c.commitErr, err))
+	}
+	if err != nil && c.ran {
+		return c.resolveFailure(ctx, err)
 	}
 	if out.committed && mathrand.N(sweepOneIn) == 0 {
 		ctx, cancel := context.WithTimeout(ctx, sweepTimeout)
@@ -195,6 +202,7 @@ func (c *call[Tx]) run(ctx context.Context, l *pawl.Lease) (outcome, error) {
 	var worked, recorded bool
 	err = sqltx.Run(ctx, c.db, c.Isolation, func(user Tx, tx sqltx.Tx) error {
 		err := sqltx.Whole(ctx, c.Dialect, tx, func() (err error) {
+			c.ran = true
 			r.result, err = c.work(ctx, user)
 			worked = err == nil
 			return err
@@ -246,6 +254,27 @@ func (c *call[Tx]) resolveCommit(ctx context.Context, run string, commitErr erro
 	}
 	// A retry is safe: if this commit is still applied, the primary key rejects the retry's record.
 	return outcome{}, retryable{errors.New("the record has not appeared")}
+}
+
+// resolveFailure returns the result that another call has recorded while this one ran its function and failed with err.
+func (c *call[Tx]) resolveFailure(ctx context.Context, err error) (outcome, error) {
+	cancelled := ctx.Err() != nil && (errors.Is(err, ctx.Err()) || errors.Is(err, context.Cause(ctx)))
+	if cancelled || errors.Is(err, sqltx.ErrEnded) { // A result would hide work that the function has committed itself.
+		return outcome{}, err
+	}
+	readCtx, cancel := context.WithCancel(context.WithoutCancel(ctx))
+	defer cancel()
+	stop := context.AfterFunc(ctx, func() { time.AfterFunc(sqltx.CommitLimit, cancel) })
+	defer stop()
+	r, readErr := c.read(readCtx, c.db)
+	switch {
+	case readErr != nil:
+		return outcome{}, fmt.Errorf("pawl: once %q: another call may have done the work (%w), call again to find out: %w",
+			c.key, pawl.ErrUnknown, errors.Join(err, readErr))
+	case c.isDone(r):
+		return outcome{result: r.result}, nil
+	}
+	return outcome{}, err
 }
 
 // reread reads the record to resolve a commit, even if ctx has ended.

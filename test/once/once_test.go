@@ -28,6 +28,7 @@ func TestSQLite(t *testing.T) {
 		t.Run("paused", d.paused)
 		t.Run("paused for longer than the window", d.late)
 		t.Run("without locks", d.lockless)
+		t.Run("fails behind a duplicate", d.failsBehindDuplicate)
 	})
 }
 
@@ -90,6 +91,7 @@ func (d *database) serverRules(t *testing.T) {
 		})
 	}
 	t.Run("unknown commit", d.unknownCommit)
+	t.Run("fails behind a duplicate", d.failsBehindDuplicate)
 	t.Run("restart", d.restart)
 }
 
