@@ -28,6 +28,7 @@ type row struct {
 
 	// Set by read.
 	exists, live bool
+	hasStandby   bool // commits on the server wait for a synchronous standby
 }
 
 // maxLiteral is the size of the largest result that is sent to MySQL as a literal. The driver needs a second round trip
@@ -39,16 +40,34 @@ func (e entry) read(ctx context.Context, db sqltx.Conn) (r row, err error) {
 	if e.Dialect == fence.MySQL {
 		key, args = fmt.Sprintf("X'%x'", e.key), nil
 	}
-	q := "SELECT n.ms, r.ends, r.run, r.result FROM (SELECT " + e.now() + " AS ms) n LEFT JOIN " + e.table +
-		" r ON r.name = " + key
+	hasStandby := "0"
+	if e.Dialect == fence.PostgreSQL {
+		hasStandby = "COALESCE(current_setting('synchronous_standby_names', true), '') <> ''"
+	}
+	q := "SELECT n.ms, r.ends, r.run, r.result, " + hasStandby +
+		" FROM (SELECT " + e.now() + " AS ms) n LEFT JOIN " + e.table + " r ON r.name = " + key
 	var now int64
 	var ends sql.NullInt64
 	var run sql.NullString
-	if err := db.Row(ctx, q, args, &now, &ends, &run, &r.result); err != nil {
+	if err := db.Row(ctx, q, args, &now, &ends, &run, &r.result, &r.hasStandby); err != nil {
 		return row{}, err
 	}
 	r.run, r.exists, r.live = run.String, ends.Valid, ends.Valid && ends.Int64 > now
 	return r, nil
+}
+
+// awaitStandby blocks until PostgreSQL's synchronous standbys have the record r. It returns false if r is no longer the
+// record of the key.
+//
+// A commit whose wait for the standbys was interrupted is visible, although a failover would lose it. Locking the row
+// writes to the log behind that commit, so this statement's own commit waits for both. The weakest lock does not make
+// concurrent callers wait for each other, and fires no trigger.
+func (e entry) awaitStandby(ctx context.Context, db sqltx.Conn, r row) (bool, error) {
+	n, err := db.Exec(ctx, "SELECT 1 FROM "+e.table+" WHERE name = $1 AND run = $2 FOR KEY SHARE", []byte(e.key), r.run)
+	if err == nil {
+		err = ctx.Err() // A cancel request ends the wait with success.
+	}
+	return err == nil && n > 0, err
 }
 
 // write stores r in tx and reports whether it did. It does not if another run was recorded after before was read. It

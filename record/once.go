@@ -38,6 +38,9 @@ import (
 // To keep unknown outcomes rare, a commit that was sent may continue for three seconds after ctx has ended, and so
 // may the read that follows. MySQL's driver cannot cancel a commit at all: set readTimeout in its DSN.
 //
+// If PostgreSQL has synchronous standbys, a recorded result is returned only once they have it. That costs a round
+// trip, and blocks as a commit does.
+//
 // On MySQL the key and a result of up to 16 KiB are sent as hexadecimal literals, which saves round trips. They are
 // therefore visible to whatever logs or traces statements. On SQLite, begin transactions as writers (with modernc's
 // driver: _txlock=immediate).
@@ -93,6 +96,7 @@ type call[Tx any] struct {
 	work  func(ctx context.Context, tx Tx) ([]byte, error)
 
 	ran         bool     // the function has been called
+	lastCommit  string   // the ID of the last run whose commit returned an error
 	unconfirmed []string // the IDs of runs whose commit has an unknown outcome
 	commitErr   error    // the error of the last such commit
 }
@@ -190,7 +194,7 @@ func (c *call[Tx]) attempt(ctx context.Context) (outcome, error) {
 // run does the work in a transaction, unless it is recorded as done.
 func (c *call[Tx]) run(ctx context.Context, l *pawl.Lease) (outcome, error) {
 	// Read outside the transaction, so that the work's own read or claim is its first statement.
-	before, err := c.read(ctx, c.db)
+	before, err := c.find(ctx)
 	if err != nil {
 		return outcome{}, retryConflict(c.wrap("read the record", err))
 	}
@@ -239,6 +243,7 @@ func (c *call[Tx]) resolveCommit(ctx context.Context, run string, commitErr erro
 	if sqltx.Conflict(commitErr) {
 		return outcome{}, retryable{commitErr}
 	}
+	c.lastCommit = run
 	after, err := c.reread(ctx)
 	switch {
 	case err == nil && after.run == run:
@@ -266,7 +271,7 @@ func (c *call[Tx]) resolveFailure(ctx context.Context, err error) (outcome, erro
 	defer cancel()
 	stop := context.AfterFunc(ctx, func() { time.AfterFunc(sqltx.CommitLimit, cancel) })
 	defer stop()
-	r, readErr := c.read(readCtx, c.db)
+	r, readErr := c.find(readCtx)
 	switch {
 	case readErr != nil:
 		return outcome{}, fmt.Errorf("pawl: once %q: another call may have done the work (%w), call again to find out: %w",
@@ -281,11 +286,31 @@ func (c *call[Tx]) resolveFailure(ctx context.Context, err error) (outcome, erro
 func (c *call[Tx]) reread(ctx context.Context) (row, error) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), sqltx.CommitLimit)
 	defer cancel()
-	return c.read(ctx, c.db)
+	return c.find(ctx)
+}
+
+// find reads the record. If that is the call's result, find makes sure that it survives a failover.
+func (c *call[Tx]) find(ctx context.Context) (row, error) {
+	for range maxAttempts {
+		r, err := c.read(ctx, c.db)
+		if err != nil || !r.hasStandby || !c.isDone(r) {
+			return r, err
+		}
+		confirmed, err := c.awaitStandby(ctx, c.db, r)
+		if err != nil {
+			return row{}, fmt.Errorf("the synchronous standby has not confirmed it (%w): %w", pawl.ErrUnknown, err)
+		}
+		if confirmed {
+			return r, nil
+		}
+	}
+	return row{}, fmt.Errorf("it was replaced each time before the synchronous standby confirmed it (%w)", pawl.ErrUnknown)
 }
 
 // isDone reports whether r is the call's result: it is within its window, or the call itself has committed it.
-func (c *call[Tx]) isDone(r row) bool { return r.live || slices.Contains(c.unconfirmed, r.run) }
+func (c *call[Tx]) isDone(r row) bool {
+	return r.live || c.lastCommit != "" && r.run == c.lastCommit || slices.Contains(c.unconfirmed, r.run)
+}
 
 // retryConflict marks err as retryable if the transaction collided with another one.
 func retryConflict(err error) error {

@@ -47,7 +47,7 @@ const CommitLimit = 3 * time.Second
 
 // Run runs work in a transaction and commits it. If work returns an error or panics, or ctx ends before the commit is
 // sent, the transaction is rolled back. The error of a commit that was sent is a [*CommitError]. The end of ctx cancels
-// such a commit only after [CommitLimit].
+// such a commit only after [CommitLimit], and its outcome is then unknown whatever the database responds.
 func Run[T any](ctx context.Context, db DB[T], level sql.IsolationLevel, work func(T, Tx) error) error {
 	txCtx, cancel := context.WithCancelCause(context.WithoutCancel(ctx))
 	defer cancel(nil)
@@ -68,6 +68,10 @@ func Run[T any](ctx context.Context, db DB[T], level sql.IsolationLevel, work fu
 	defer stop()
 	if err := tx.Commit(); err != nil {
 		return &CommitError{err}
+	}
+	if txCtx.Err() != nil {
+		// If a cancel request ends its wait for a synchronous standby, PostgreSQL reports success with a warning.
+		return &CommitError{txCtx.Err()}
 	}
 	return nil
 }
