@@ -26,8 +26,8 @@ import (
 // run up to ten times, because Do retries after a deadlock or a serialization failure.
 //
 // If Do returns an error, nothing was committed, unless the error matches [pawl.ErrUnknown]: then the commit got no
-// response, or f ended the transaction. (record.OnceInTx can resolve a commit without a response.) An error of f is
-// returned unchanged, joined with a [*pawl.LostError] if the lease was lost.
+// response, or f ended the transaction. (record.OnceInTx can resolve a commit without a response.) Otherwise an
+// error of f is returned unchanged, joined with a [*pawl.LostError] if the lease was lost.
 //
 // The high-water marks are in the table pawl_fence of the same database, which Do creates if it is missing. Use a
 // [Table] for another name, or to create it in a migration. The transaction locks the resource's row until it ends, so
@@ -96,16 +96,18 @@ func DoIn[T any](ctx context.Context, db sqltx.DB[T], t Table, lock *pawl.Mutex,
 func runFenced[T any](ctx context.Context, db sqltx.DB[T], t Table, l *pawl.Lease,
 	f func(context.Context, T) error) (unknown bool, err error) {
 	worked := false // errors before this is set are not about our commit, even if f returns one of another transaction
+	var workErr error
 	err = sqltx.Run(ctx, db, sql.LevelDefault, func(user T, tx sqltx.Tx) error {
 		if err := t.claim(ctx, tableClaim{tx: tx, resource: l.Name(), first: true}, l); err != nil {
 			return err
 		}
 		return sqltx.Whole(ctx, t.Dialect, tx, func() error {
-			err := f(ctx, user)
-			worked = err == nil
-			return err
+			workErr = f(ctx, user)
+			worked = workErr == nil
+			return workErr
 		})
 	})
 	_, committing := errors.AsType[*sqltx.CommitError](err)
-	return worked && (committing && !sqltx.Answered(err) || errors.Is(err, sqltx.ErrEnded)), err
+	ended := errors.Is(err, sqltx.ErrEnded) && !errors.Is(workErr, sqltx.ErrEnded)
+	return ended || worked && committing && !sqltx.Answered(err), err
 }

@@ -203,13 +203,13 @@ func (c *call[Tx]) run(ctx context.Context, l *pawl.Lease) (outcome, error) {
 	}
 
 	r := row{run: rand.Text(), hold: l.ID(), token: l.Token()}
-	var worked, recorded bool
+	var recorded bool
+	var workErr error
 	err = sqltx.Run(ctx, c.db, c.Isolation, func(user Tx, tx sqltx.Tx) error {
-		err := sqltx.Whole(ctx, c.Dialect, tx, func() (err error) {
+		err := sqltx.Whole(ctx, c.Dialect, tx, func() error {
 			c.ran = true
-			r.result, err = c.work(ctx, user)
-			worked = err == nil
-			return err
+			r.result, workErr = c.work(ctx, user)
+			return workErr
 		})
 		if err != nil {
 			return err
@@ -231,7 +231,7 @@ func (c *call[Tx]) run(ctx context.Context, l *pawl.Lease) (outcome, error) {
 		return outcome{committed: true}, nil
 	case recorded && committing:
 		return c.resolveCommit(ctx, r.run, err)
-	case worked && errors.Is(err, sqltx.ErrEnded):
+	case errors.Is(err, sqltx.ErrEnded) && !errors.Is(workErr, sqltx.ErrEnded):
 		return outcome{}, fmt.Errorf("pawl: once %q: the work is not recorded (%w): %w", c.key, pawl.ErrUnknown, err)
 	}
 	return outcome{}, retryConflict(err)

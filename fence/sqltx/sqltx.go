@@ -10,6 +10,8 @@ import (
 	"database/sql"
 	"errors"
 	"time"
+
+	"github.com/pawl-lock/pawl/internal/sqlerr"
 )
 
 // Conn runs statements. It is a pool or a transaction.
@@ -21,7 +23,7 @@ type Conn interface {
 	Row(ctx context.Context, query string, args []any, into ...any) error
 }
 
-// Tx is a transaction. Rollback after Commit does nothing. A statement after either returns sql.ErrTxDone.
+// Tx is a transaction. After Commit or Rollback, a statement or a Rollback does nothing and returns sql.ErrTxDone.
 type Tx interface {
 	Conn
 	Commit() error
@@ -47,7 +49,8 @@ const CommitLimit = 3 * time.Second
 
 // Run runs work in a transaction and commits it. If work returns an error or panics, or ctx ends before the commit is
 // sent, the transaction is rolled back. The error of a commit that was sent is a [*CommitError]. The end of ctx cancels
-// such a commit only after [CommitLimit], and its outcome is then unknown whatever the database responds.
+// such a commit only after [CommitLimit], and its outcome is then unknown whatever the database responds. If work
+// ends the transaction itself and then fails, its error is joined with [ErrEnded].
 func Run[T any](ctx context.Context, db DB[T], level sql.IsolationLevel, work func(T, Tx) error) error {
 	txCtx, cancel := context.WithCancelCause(context.WithoutCancel(ctx))
 	defer cancel(nil)
@@ -59,6 +62,10 @@ func Run[T any](ctx context.Context, db DB[T], level sql.IsolationLevel, work fu
 	}
 	defer tx.Rollback()
 	if err := work(user, tx); err != nil {
+		rollbackErr := tx.Rollback()
+		if errors.Is(rollbackErr, sql.ErrTxDone) && ctx.Err() == nil && !errors.Is(err, ErrEnded) {
+			return errors.Join(err, ErrEnded)
+		}
 		return err
 	}
 	if !detach() {
@@ -79,6 +86,8 @@ func Run[T any](ctx context.Context, db DB[T], level sql.IsolationLevel, work fu
 // Whole runs work and returns [ErrEnded] if tx ended meanwhile. MySQL and SQLite roll a transaction back after some
 // errors, and MySQL commits it before a DDL statement; the statements that follow are then committed one by one. A
 // savepoint detects that. PostgreSQL needs none, because a failed transaction rejects all further statements.
+//
+// An error of work is joined with ErrEnded if tx has ended, unless it is an error after which the database rolls back.
 func Whole(ctx context.Context, d Dialect, tx Conn, work func() error) error {
 	if d == PostgreSQL {
 		return work()
@@ -87,6 +96,9 @@ func Whole(ctx context.Context, d Dialect, tx Conn, work func() error) error {
 		return err
 	}
 	if err := work(); err != nil {
+		if mayHaveCommitted(ctx, d, tx, err) {
+			return errors.Join(err, ErrEnded)
+		}
 		return err
 	}
 	_, err := tx.Exec(ctx, "RELEASE SAVEPOINT pawl_work")
@@ -94,4 +106,28 @@ func Whole(ctx context.Context, d Dialect, tx Conn, work func() error) error {
 		return errors.Join(ErrEnded, err)
 	}
 	return err // a transaction whose context or connection ended is rolled back as a whole
+}
+
+// mayHaveCommitted reports whether the savepoint of Whole is gone, and no rollback after workErr explains that.
+func mayHaveCommitted(ctx context.Context, d Dialect, tx Conn, workErr error) bool {
+	const deadlock, changedSinceRead, lockTableFull, lockWaitTimeout = 1213, 1020, 1206, 1205
+	cause := sqlerr.Of(workErr)
+	switch {
+	case cause.MySQL == deadlock, cause.MySQL == changedSinceRead, cause.MySQL == lockTableFull:
+		return false
+	case d == SQLite && cause.SQLite != 0: // Many errors can roll back there, and no statement commits implicitly.
+		return false
+	}
+	const noSavepoint, sqliteError = 1305, 1
+	_, err := tx.Exec(ctx, "RELEASE SAVEPOINT pawl_work")
+	if c := sqlerr.Of(err); c.MySQL != noSavepoint && c.SQLite != sqliteError {
+		return false
+	}
+	if cause.MySQL != lockWaitTimeout {
+		return true
+	}
+	// By default this timeout undoes only its statement. That may be a DDL statement, which has committed first.
+	var rollsBack bool
+	err = tx.Row(ctx, "SELECT @@innodb_rollback_on_timeout", nil, &rollsBack)
+	return err != nil || !rollsBack
 }

@@ -68,10 +68,15 @@ type conn struct {
 
 func (c conn) Exec(ctx context.Context, query string, args ...any) (int64, error) {
 	tag, err := c.c.Exec(ctx, query, args...)
+	return tag.RowsAffected(), translate(err)
+}
+
+// translate makes the error of a transaction that has ended match sql.ErrTxDone.
+func translate(err error) error {
 	if errors.Is(err, pgx.ErrTxClosed) {
-		err = errors.Join(err, sql.ErrTxDone)
+		return errors.Join(err, sql.ErrTxDone)
 	}
-	return tag.RowsAffected(), err
+	return err
 }
 
 func (c conn) Row(ctx context.Context, query string, args []any, into ...any) error {
@@ -117,5 +122,5 @@ func (t transaction) Rollback() error {
 	// pgx closes a connection that does not respond in time.
 	ctx, stop := context.WithTimeout(context.WithoutCancel(t.ctx), time.Second)
 	defer stop()
-	return t.tx.Rollback(ctx)
+	return translate(t.tx.Rollback(ctx))
 }

@@ -72,6 +72,7 @@ func TestDo(t *testing.T) {
 			t.Run("misuse", d.misuse)
 			t.Run("claims", d.doClaims)
 			t.Run("outcomes", d.doOutcomes)
+			t.Run("ends and fails", d.endsAndFails)
 			if d.Dialect == fence.MySQL {
 				t.Run("session settings", d.doWithSettings)
 			}

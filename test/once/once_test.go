@@ -70,6 +70,7 @@ func (d *database) rules(t *testing.T) {
 	t.Run("sweep", d.sweep)
 	t.Run("sweep uses an index", d.sweepUsesIndex)
 	t.Run("commits itself", d.commitsItself)
+	t.Run("commits and fails", d.commitsAndFails)
 	t.Run("conflicts", d.conflicts)
 	t.Run("cancelled", d.cancelled)
 	t.Run("lost", d.lost)
