@@ -20,6 +20,7 @@ type tableClaim struct {
 	Proof
 	shared bool
 	first  bool // an exclusive claim by Do, and so the first statement of its transaction
+	single bool // on MySQL, mysqlUpsert is enough for it
 }
 
 // upsert claims with one statement on PostgreSQL and SQLite. It locks the row even if the claim is rejected.
@@ -45,7 +46,7 @@ func (c tableClaim) upsert(ctx context.Context, t Table) error {
 	case err != nil || n > 0:
 		return err
 	}
-	return c.rejection(ctx, t.Dialect)
+	return c.rejection(ctx, t.Dialect, errNotAccepted)
 }
 
 // setIdleTimeout returns a PostgreSQL expression that limits how long the current transaction may be idle, unless the
@@ -74,47 +75,53 @@ func (c tableClaim) mysqlUpsert(ctx context.Context) error {
 		c.table, c.resource, c.Token, c.Hold, accepted))
 	const outOfRange = 1690
 	if sqlerr.Of(err).MySQL == outOfRange || err == nil && n == 0 {
-		return c.rejection(ctx, MySQL)
+		return c.rejection(ctx, MySQL, errNotAccepted)
 	}
 	return err
 }
 
-// rejection reads the high-water mark and returns why it rejects the claim.
-func (c tableClaim) rejection(ctx context.Context, d Dialect) error {
+var errNotAccepted = errors.New("the table did not accept a valid claim: check it for triggers and rules")
+
+// rejection reads the current high-water mark and returns why it rejects the claim. If it does not, the result is otherwise.
+func (c tableClaim) rejection(ctx context.Context, d Dialect, otherwise error) error {
 	var m mark
 	q := d.Place("SELECT token, hold, shared FROM " + c.table + " WHERE resource = $1")
+	if d == MySQL {
+		q += " FOR UPDATE" // not from the snapshot
+	}
 	if err := c.tx.Row(ctx, q, []any{c.resource}, &m.Token, &m.Hold, &m.shared); err != nil {
 		return fmt.Errorf("read the high-water mark: %w", err)
 	}
 	_, err := m.raise(c.resource, c.Proof, c.shared)
-	return cmp.Or(err, errors.New("the table did not accept a valid claim: check it for triggers and rules"))
+	return cmp.Or(err, otherwise)
 }
 
-// mysqlCheckingSnapshot claims in a transaction that may have read already. It locks the row without changing it, and
-// compares it with the transaction's snapshot. The comparison comes first because a transaction sees its own changes.
+// mysqlCheckingSnapshot claims in a transaction that may have a snapshot already. It locks the row without changing it,
+// reads it from the snapshot, and updates it if it is still the same.
+//
+// The read is a statement of its own, because on TiDB no part of a locking statement reads the snapshot.
 func (c tableClaim) mysqlCheckingSnapshot(ctx context.Context) error {
-	if _, err := c.tx.Exec(ctx, "INSERT INTO "+c.table+" (resource, token, hold, shared, claims) "+
-		"VALUES (?, 0, '', 0, 0) ON DUPLICATE KEY UPDATE resource = resource", c.resource); err != nil {
+	if _, err := c.tx.Exec(ctx, fmt.Sprintf("INSERT INTO %s (resource, token, hold, shared, claims) "+
+		"VALUES (X'%x', 0, '', 0, 0) ON DUPLICATE KEY UPDATE resource = resource", c.table, c.resource)); err != nil {
 		return err
 	}
-	// The subquery takes no lock and so reads the snapshot; the outer query reads the current row.
-	q := "SELECT token, hold, shared, claims, (SELECT claims FROM " + c.table + " WHERE resource = ?) FROM " + c.table +
-		" WHERE resource = ? FOR UPDATE"
+	where := fmt.Sprintf(" WHERE resource = X'%x'", c.resource)
 	var m mark
 	var claims int64
-	var inSnapshot sql.NullInt64
-	if err := c.tx.Row(ctx, q, []any{c.resource, c.resource}, &m.Token, &m.Hold, &m.shared, &claims,
-		&inSnapshot); err != nil {
+	err := c.tx.Row(ctx, "SELECT token, hold, shared, claims FROM "+c.table+where, nil, &m.Token, &m.Hold, &m.shared, &claims)
+	if errors.Is(err, sql.ErrNoRows) {
+		return c.rejection(ctx, MySQL, ErrReadFirst)
+	} else if err != nil {
 		return fmt.Errorf("read the high-water mark: %w", err)
 	}
-	m, err := m.raise(c.resource, c.Proof, c.shared)
+	m, err = m.raise(c.resource, c.Proof, c.shared)
 	if err != nil {
+		return c.rejection(ctx, MySQL, err) // The current mark may be higher still.
+	}
+	n, err := c.tx.Exec(ctx, fmt.Sprintf("UPDATE %s SET token = %d, hold = X'%x', shared = %d, claims = claims + 1%s AND claims = %d",
+		c.table, m.Token, m.Hold, m.shared, where, claims))
+	if err != nil || n > 0 {
 		return err
 	}
-	if !inSnapshot.Valid || inSnapshot.Int64 != claims {
-		return ErrReadFirst
-	}
-	_, err = c.tx.Exec(ctx, "UPDATE "+c.table+" SET token = ?, hold = ?, shared = ?, claims = claims + 1 WHERE resource = ?",
-		m.Token, m.Hold, m.shared, c.resource)
-	return err
+	return c.rejection(ctx, MySQL, ErrReadFirst)
 }

@@ -60,7 +60,7 @@ func DoIn[T any](ctx context.Context, db sqltx.DB[T], t Table, lock *pawl.Mutex,
 	if db == nil || lock == nil || f == nil {
 		return fmt.Errorf("fence: Do needs a database, a lock and a function: %w", pawl.ErrInvalid)
 	}
-	t, err := ensureTable(ctx, db, t)
+	table, err := ensureTable(ctx, db, t)
 	if err != nil {
 		return err
 	}
@@ -79,10 +79,10 @@ func DoIn[T any](ctx context.Context, db sqltx.DB[T], t Table, lock *pawl.Mutex,
 	}
 	ctx = l.Context(context.WithValue(ctx, active, true))
 	for attempt := 1; ; attempt++ {
-		unknown, err := runFenced(ctx, db, t, l, f)
+		unknown, err := runFenced(ctx, db, table, l, f)
 		if unknown {
 			err = fmt.Errorf("fence: %q: check whether the work was committed: %w: %w", l.Name(), pawl.ErrUnknown, err)
-		} else if sqltx.Conflict(err) && attempt < maxAttempts && task.Sleep(ctx, task.Jitter(time.Millisecond<<attempt)) {
+		} else if isConflict(err) && attempt < maxAttempts && task.Sleep(ctx, task.Jitter(time.Millisecond<<attempt)) {
 			continue
 		}
 		if lost, ok := errors.AsType[*pawl.LostError](l.Err()); ok && err != nil && !errors.Is(err, pawl.ErrLost) {
@@ -92,13 +92,16 @@ func DoIn[T any](ctx context.Context, db sqltx.DB[T], t Table, lock *pawl.Mutex,
 	}
 }
 
+// isConflict reports whether a transaction collided with another one, so that a retry can succeed.
+func isConflict(err error) bool { return errors.Is(err, ErrReadFirst) || sqltx.Conflict(err) }
+
 // runFenced runs one transaction, and reports whether its work may have been committed despite an error.
-func runFenced[T any](ctx context.Context, db sqltx.DB[T], t Table, l *pawl.Lease,
+func runFenced[T any](ctx context.Context, db sqltx.DB[T], t knownTable, l *pawl.Lease,
 	f func(context.Context, T) error) (unknown bool, err error) {
 	worked := false // errors before this is set are not about our commit, even if f returns one of another transaction
 	var workErr error
 	err = sqltx.Run(ctx, db, sql.LevelDefault, func(user T, tx sqltx.Tx) error {
-		if err := t.claim(ctx, tableClaim{tx: tx, resource: l.Name(), first: true}, l); err != nil {
+		if err := t.claim(ctx, tableClaim{tx: tx, resource: l.Name(), first: true, single: t.singleClaim}, l); err != nil {
 			return err
 		}
 		return sqltx.Whole(ctx, t.Dialect, tx, func() error {

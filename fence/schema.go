@@ -2,10 +2,14 @@ package fence
 
 import (
 	"context"
+	"database/sql"
+	"errors"
 	"fmt"
+	"strings"
 	"sync"
 
 	"github.com/pawl-lock/pawl/fence/sqltx"
+	"github.com/pawl-lock/pawl/internal/sqlerr"
 )
 
 // CreateTable returns the statement that creates the table if it does not exist, for use in a migration.
@@ -28,8 +32,14 @@ func (t Table) CreateTable() (string, error) {
 		"hold %s NOT NULL, shared %[3]s NOT NULL%[5]s)%[6]s", name, resource, integer, hold, claims, options), nil
 }
 
-// knownTables caches the dialect of each table that is known to exist, for as long as its pool is in memory.
-var knownTables sync.Map // tableKey → Dialect
+// knownTable is a table that exists, with its dialect.
+type knownTable struct {
+	Table
+	singleClaim bool // see allowsSingleClaim
+}
+
+// knownTables caches what ensureTable has found out, for as long as the pool is in memory.
+var knownTables sync.Map // tableKey → knownTable
 
 type tableKey struct {
 	pool any
@@ -37,12 +47,48 @@ type tableKey struct {
 }
 
 // ensureTable returns t with its dialect, and creates the table if it is missing. It queries each pool once.
-func ensureTable[T any](ctx context.Context, db sqltx.DB[T], t Table) (Table, error) {
+func ensureTable[T any](ctx context.Context, db sqltx.DB[T], t Table) (knownTable, error) {
 	key := tableKey{db.Pool(), t.Name}
-	if d, ok := knownTables.Load(key); ok {
-		t.Dialect = d.(Dialect)
-		return t, nil
+	if cached, ok := knownTables.Load(key); ok {
+		known := cached.(knownTable)
+		known.Idle = t.Idle
+		return known, nil
 	}
+	t, err := t.createIfMissing(ctx, db)
+	if err != nil {
+		return knownTable{}, err
+	}
+	known := knownTable{Table: t}
+	if t.Dialect == MySQL {
+		if known.singleClaim, err = allowsSingleClaim(ctx, db); err != nil {
+			return knownTable{}, fmt.Errorf("fence: examine the server: %w", err)
+		}
+	}
+	if _, found := knownTables.Swap(key, known); !found {
+		db.AfterPool(func() { knownTables.Delete(key) })
+	}
+	return known, nil
+}
+
+// allowsSingleClaim reports whether a server of the MySQL dialect runs InnoDB, which takes a transaction's snapshot at
+// its first read, and so after the claim. TiDB takes it at BEGIN, and any other server might.
+//
+// It looks for a counter of InnoDB, since compatible servers imitate MySQL's version and its system variables.
+func allowsSingleClaim(ctx context.Context, db sqltx.Conn) (bool, error) {
+	var version string
+	var pages int64
+	err := db.Row(ctx, "SELECT version()", nil, &version)
+	if err == nil {
+		err = db.Row(ctx, "SHOW GLOBAL STATUS LIKE 'Innodb_buffer_pool_pages_total'", nil, new(string), &pages)
+	}
+	if errors.Is(err, sql.ErrNoRows) || sqlerr.Of(err).MySQL != 0 {
+		return false, nil
+	}
+	return pages > 0 && !strings.Contains(version, "TiDB"), err
+}
+
+// createIfMissing returns t with its dialect, and creates the table if it is missing.
+func (t Table) createIfMissing(ctx context.Context, db sqltx.Conn) (Table, error) {
 	if t.Dialect == 0 {
 		var err error
 		if t.Dialect, err = sqltx.Find(ctx, db); err != nil {
@@ -62,9 +108,6 @@ func ensureTable[T any](ctx context.Context, db sqltx.DB[T], t Table) (Table, er
 			return t, fmt.Errorf("fence: this user can neither read nor create the table of high-water marks (%w): "+
 				"run this in a migration: %s", err, create)
 		}
-	}
-	if _, found := knownTables.Swap(key, t.Dialect); !found {
-		db.AfterPool(func() { knownTables.Delete(key) })
 	}
 	return t, nil
 }

@@ -65,6 +65,8 @@ const maxResource = 1024
 // On PostgreSQL above READ COMMITTED it gets the serialization failure 40001, as does a claim that had to wait. On
 // SQLite, use BEGIN IMMEDIATE.
 //
+// On a server that takes the snapshot at BEGIN, such as TiDB, even a claim that comes first can get ErrReadFirst.
+//
 // A holder that runs several transactions must claim in each.
 func (t Table) Claim(ctx context.Context, tx *sql.Tx, resource string, l Lease) error {
 	return t.claimStd(ctx, tx, resource, l, false)
@@ -106,7 +108,7 @@ func (t Table) claim(ctx context.Context, c tableClaim, l Lease) (err error) {
 	switch {
 	case t.Dialect != MySQL:
 		err = c.upsert(ctx, t)
-	case c.first:
+	case c.single:
 		err = c.mysqlUpsert(ctx)
 	default:
 		err = c.mysqlCheckingSnapshot(ctx)

@@ -75,6 +75,8 @@ func TestDo(t *testing.T) {
 			t.Run("ends and fails", d.endsAndFails)
 			if d.Dialect == fence.MySQL {
 				t.Run("session settings", d.doWithSettings)
+				t.Run("snapshot at BEGIN", d.snapshotAtBegin)
+				t.Run("statements", d.statements)
 			}
 			if d.Dialect != fence.PostgreSQL {
 				return
