@@ -11,6 +11,7 @@ import (
 
 	"github.com/pawl-lock/pawl/fence/sqltx"
 	"github.com/pawl-lock/pawl/internal/sqlerr"
+	"github.com/pawl-lock/pawl/internal/sqlrole"
 )
 
 // tableClaim is one claim in a SQL transaction.
@@ -64,17 +65,21 @@ func setIdleTimeout(idle time.Duration) string {
 //
 // The values are literals, because the driver needs a second round trip for a statement with parameters. A rejected
 // claim raises an arithmetic overflow, which is an error in every SQL mode. The count of affected rows cannot report
-// it: with clientFoundRows, an unchanged row counts the same as an inserted one.
+// it: with clientFoundRows, an unchanged row counts the same as an inserted one. A read-only server raises the same
+// overflow in the list of values, which it evaluates for a known resource too.
 func (c tableClaim) mysqlUpsert(ctx context.Context) error {
 	// MySQL's assignments see the earlier ones. In this order, none of them changes the value of the condition.
 	accepted := fmt.Sprintf("shared <= %d AND (token < %[1]d OR token = %[1]d AND hold = X'%x')", c.Token, c.Hold)
 	n, err := c.tx.Exec(ctx, fmt.Sprintf("INSERT INTO %[1]s (resource, token, hold, shared, claims) "+
-		"VALUES (X'%[2]x', %[3]d, X'%[4]x', 0, 1) ON DUPLICATE KEY UPDATE "+
+		"VALUES (X'%[2]x', %[3]d, X'%[4]x', 0, LEAST(1, ~0 + %[6]s)) ON DUPLICATE KEY UPDATE "+
 		"claims = IF(%[5]s, claims + 1, LEAST(claims, ~0 + (claims + 1))), "+
 		"hold = IF(%[5]s, X'%[4]x', hold), token = IF(%[5]s, %[3]d, token)",
-		c.table, c.resource, c.Token, c.Hold, accepted))
+		c.table, c.resource, c.Token, c.Hold, accepted, sqlrole.MySQLReadOnly))
 	const outOfRange = 1690
 	if sqlerr.Of(err).MySQL == outOfRange || err == nil && n == 0 {
+		if err := sqlrole.CheckMySQL(ctx, c.tx); err != nil {
+			return err
+		}
 		return c.rejection(ctx, MySQL, errNotAccepted)
 	}
 	return err
@@ -108,11 +113,16 @@ func (c tableClaim) mysqlCheckingSnapshot(ctx context.Context) error {
 	where := fmt.Sprintf(" WHERE resource = X'%x'", c.resource)
 	var m mark
 	var claims int64
-	err := c.tx.Row(ctx, "SELECT token, hold, shared, claims FROM "+c.table+where, nil, &m.Token, &m.Hold, &m.shared, &claims)
-	if errors.Is(err, sql.ErrNoRows) {
+	var readOnly bool
+	err := c.tx.Row(ctx, "SELECT token, hold, shared, claims, "+sqlrole.MySQLReadOnly+" FROM "+c.table+where, nil,
+		&m.Token, &m.Hold, &m.shared, &claims, &readOnly)
+	switch {
+	case errors.Is(err, sql.ErrNoRows):
 		return c.rejection(ctx, MySQL, ErrReadFirst)
-	} else if err != nil {
+	case err != nil:
 		return fmt.Errorf("read the high-water mark: %w", err)
+	case readOnly:
+		return sqlrole.ErrReadOnly
 	}
 	m, err = m.raise(c.resource, c.Proof, c.shared)
 	if err != nil {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/pawl-lock/pawl/fence/sqltx"
 	"github.com/pawl-lock/pawl/internal/sqlerr"
+	"github.com/pawl-lock/pawl/internal/sqlrole"
 )
 
 // CreateTable returns the statement that creates the table if it does not exist, for use in a migration.
@@ -74,17 +75,20 @@ func ensureTable[T any](ctx context.Context, db sqltx.DB[T], t Table) (knownTabl
 // its first read, and so after the claim. TiDB takes it at BEGIN, and any other server might.
 //
 // It looks for a counter of InnoDB, since compatible servers imitate MySQL's version and its system variables.
+//
+// A binary log of statements rules the single claim out too: a replica would repeat its check for a read-only server,
+// and fail.
 func allowsSingleClaim(ctx context.Context, db sqltx.Conn) (bool, error) {
-	var version string
+	var version, logFormat string
 	var pages int64
-	err := db.Row(ctx, "SELECT version()", nil, &version)
+	err := db.Row(ctx, "SELECT version(), @@binlog_format", nil, &version, &logFormat)
 	if err == nil {
 		err = db.Row(ctx, "SHOW GLOBAL STATUS LIKE 'Innodb_buffer_pool_pages_total'", nil, new(string), &pages)
 	}
 	if errors.Is(err, sql.ErrNoRows) || sqlerr.Of(err).MySQL != 0 {
 		return false, nil
 	}
-	return pages > 0 && !strings.Contains(version, "TiDB"), err
+	return pages > 0 && !strings.Contains(version, "TiDB") && logFormat != "STATEMENT", err
 }
 
 // createIfMissing returns t with its dialect, and creates the table if it is missing.
@@ -99,17 +103,24 @@ func (t Table) createIfMissing(ctx context.Context, db sqltx.Conn) (Table, error
 	if err != nil {
 		return t, err
 	}
-	if t.probe(ctx, db) != nil {
-		// If the statement fails, another process may have just created the table.
-		if _, err := db.Exec(ctx, create); err != nil && t.probe(ctx, db) != nil {
-			if !sqltx.Answered(err) {
-				return t, fmt.Errorf("fence: find or create the table of high-water marks: %w", err)
-			}
-			return t, fmt.Errorf("fence: this user can neither read nor create the table of high-water marks (%w): "+
-				"run this in a migration: %s", err, create)
-		}
+	if t.probe(ctx, db) == nil {
+		return t, nil
 	}
-	return t, nil
+	if t.Dialect == MySQL {
+		err = sqlrole.CheckMySQL(ctx, db)
+	}
+	if err == nil {
+		_, err = db.Exec(ctx, create)
+	}
+	const readOnlyTransaction = "25006"
+	switch {
+	case err == nil || t.probe(ctx, db) == nil: // Another process may have just created the table.
+		return t, nil
+	case !sqltx.Answered(err) || sqlerr.Of(err).SQLState == readOnlyTransaction:
+		return t, fmt.Errorf("fence: find or create the table of high-water marks: %w", err)
+	}
+	return t, fmt.Errorf("fence: this user can neither read nor create the table of high-water marks (%w): "+
+		"run this in a migration: %s", err, create)
 }
 
 // probe returns an error if the table cannot be read.

@@ -56,8 +56,9 @@ const maxResource = 1024
 // the row, until ctx ends.
 //
 // It returns ErrStale if a newer hold has claimed (*StaleError) or the lease has ended or is nil, and ErrNoToken for a
-// lease without a token. The high-water mark is then unchanged, and the caller must roll back. Any other error is the
-// database's; retry the transaction after a deadlock or a serialization failure.
+// lease without a token. The high-water mark is then unchanged, and the caller must roll back. A read-only server is an error, also
+// for an administrator of MySQL. Any other error is the database's; retry the transaction after a deadlock or a
+// serialization failure.
 //
 // Claim must be the first statement of tx. Under READ COMMITTED it only has to precede the reads that the work depends
 // on. At higher isolation levels, which include MySQL's default, an earlier snapshot would hide the previous holder's

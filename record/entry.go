@@ -9,6 +9,7 @@ import (
 	"github.com/pawl-lock/pawl/fence"
 	"github.com/pawl-lock/pawl/fence/sqltx"
 	"github.com/pawl-lock/pawl/internal/sqlerr"
+	"github.com/pawl-lock/pawl/internal/sqlrole"
 )
 
 // entry reads and writes the record of one key.
@@ -35,6 +36,7 @@ type row struct {
 // for a statement with parameters, but a literal is twice as long and counts against max_allowed_packet.
 const maxLiteral = 16 << 10
 
+// read returns the record, or sqlrole.ErrReadOnly if the server's data may be outdated.
 func (e entry) read(ctx context.Context, db sqltx.Conn) (r row, err error) {
 	key, args := e.Dialect.Place("$1"), []any{[]byte(e.key)}
 	if e.Dialect == fence.MySQL {
@@ -44,13 +46,17 @@ func (e entry) read(ctx context.Context, db sqltx.Conn) (r row, err error) {
 	if e.Dialect == fence.PostgreSQL {
 		hasStandby = "COALESCE(current_setting('synchronous_standby_names', true), '') <> ''"
 	}
-	q := "SELECT n.ms, r.ends, r.run, r.result, " + hasStandby +
+	q := "SELECT n.ms, r.ends, r.run, r.result, " + hasStandby + ", " + sqlrole.ReadOnly(e.Dialect) +
 		" FROM (SELECT " + e.now() + " AS ms) n LEFT JOIN " + e.table + " r ON r.name = " + key
 	var now int64
 	var ends sql.NullInt64
 	var run sql.NullString
-	if err := db.Row(ctx, q, args, &now, &ends, &run, &r.result, &r.hasStandby); err != nil {
+	var readOnly bool
+	if err := db.Row(ctx, q, args, &now, &ends, &run, &r.result, &r.hasStandby, &readOnly); err != nil {
 		return row{}, err
+	}
+	if readOnly {
+		return row{}, sqlrole.ErrReadOnly
 	}
 	r.run, r.exists, r.live = run.String, ends.Valid, ends.Valid && ends.Int64 > now
 	return r, nil

@@ -14,6 +14,7 @@ import (
 	"github.com/pawl-lock/pawl"
 	"github.com/pawl-lock/pawl/fence"
 	"github.com/pawl-lock/pawl/fence/sqltx"
+	"github.com/pawl-lock/pawl/internal/sqlrole"
 	"github.com/pawl-lock/pawl/internal/task"
 )
 
@@ -37,6 +38,8 @@ import (
 //
 // To keep unknown outcomes rare, a commit that was sent may continue for three seconds after ctx has ended, and so
 // may the read that follows. MySQL's driver cannot cancel a commit at all: set readTimeout in its DSN.
+//
+// A read-only server is an error even if it has the record, because its data may be outdated.
 //
 // If PostgreSQL has synchronous standbys, a recorded result is returned only once they have it. That costs a round
 // trip, and blocks as a commit does.
@@ -149,7 +152,7 @@ func (c *call[Tx]) do(ctx context.Context) (out outcome, err error) {
 	if out.committed && mathrand.N(sweepOneIn) == 0 {
 		ctx, cancel := context.WithTimeout(ctx, sweepTimeout)
 		defer cancel()
-		c.SweepIn(ctx, c.db) // if it fails, a later sweep catches up
+		c.sweep(ctx, c.db, c.table) // if it fails, a later sweep catches up
 	}
 	return out, err
 }
@@ -292,7 +295,7 @@ func (c *call[Tx]) reread(ctx context.Context) (row, error) {
 // find reads the record. If that is the call's result, find makes sure that it survives a failover.
 func (c *call[Tx]) find(ctx context.Context) (row, error) {
 	for range maxAttempts {
-		r, err := c.read(ctx, c.db)
+		r, err := c.readPrimary(ctx)
 		if err != nil || !r.hasStandby || !c.isDone(r) {
 			return r, err
 		}
@@ -305,6 +308,21 @@ func (c *call[Tx]) find(ctx context.Context) (row, error) {
 		}
 	}
 	return row{}, fmt.Errorf("it was replaced each time before the synchronous standby confirmed it (%w)", pawl.ErrUnknown)
+}
+
+// readPrimary reads the record from a server that is not read-only. A proxy may send a single read to a replica, but it
+// sends a transaction to the primary.
+func (c *call[Tx]) readPrimary(ctx context.Context) (row, error) {
+	r, err := c.read(ctx, c.db)
+	if !errors.Is(err, sqlrole.ErrReadOnly) {
+		return r, err
+	}
+	_, tx, err := c.db.Begin(ctx, sql.LevelDefault)
+	if err != nil {
+		return row{}, err
+	}
+	defer tx.Rollback()
+	return c.read(ctx, tx)
 }
 
 // isDone reports whether r is the call's result: it is within its window, or the call itself has committed it.

@@ -9,6 +9,7 @@ import (
 
 	"github.com/pawl-lock/pawl/fence"
 	"github.com/pawl-lock/pawl/fence/sqltx"
+	"github.com/pawl-lock/pawl/internal/sqlrole"
 )
 
 // Table stores the records in the database that the work changes. It is plain data and safe for concurrent use. It
@@ -64,6 +65,16 @@ func (t Table) SweepIn(ctx context.Context, db sqltx.Conn) (int64, error) {
 	if err != nil {
 		return 0, err
 	}
+	if t.Dialect == fence.MySQL {
+		if err := sqlrole.CheckMySQL(ctx, db); err != nil {
+			return 0, fmt.Errorf("record: sweep: %w", err)
+		}
+	}
+	return t.sweep(ctx, db, name)
+}
+
+// sweep is Sweep on a server that is known to be the primary. name is the quoted name of the table.
+func (t Table) sweep(ctx context.Context, db sqltx.Conn, name string) (int64, error) {
 	expired := fmt.Sprintf("ends <= %s - %d", t.now(), retention.Milliseconds())
 	q := fmt.Sprintf("DELETE FROM %s WHERE %s ORDER BY ends LIMIT %d", name, expired, sweepBatch)
 	if t.Dialect != fence.MySQL {

@@ -73,6 +73,9 @@ func TestDo(t *testing.T) {
 			t.Run("claims", d.doClaims)
 			t.Run("outcomes", d.doOutcomes)
 			t.Run("ends and fails", d.endsAndFails)
+			if d.server != nil {
+				t.Run("read-only", d.readOnly)
+			}
 			if d.Dialect == fence.MySQL {
 				t.Run("session settings", d.doWithSettings)
 				t.Run("snapshot at BEGIN", d.snapshotAtBegin)

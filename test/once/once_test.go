@@ -92,6 +92,7 @@ func (d *database) serverRules(t *testing.T) {
 		})
 	}
 	t.Run("unknown commit", d.unknownCommit)
+	t.Run("read-only", d.readOnly)
 	t.Run("fails behind a duplicate", d.failsBehindDuplicate)
 	t.Run("restart", d.restart)
 }
