@@ -30,9 +30,12 @@ import (
 // error of f is returned unchanged, joined with a [*pawl.LostError] if the lease was lost.
 //
 // The high-water marks are in the table pawl_fence of the same database, which Do creates if it is missing. Use a
-// [Table] for another name, or to create it in a migration. The transaction locks the resource's row until it ends, so
-// the next holder waits for it even after the lease has expired; see Table.Idle. If the locks use the same pool, it
-// needs more connections than there are concurrent transactions, or leases cannot be renewed.
+// [Table] for another name, or to create it in a migration. A backend's Prefix is not part of the resource's name, so
+// applications that share a database and keep their locks apart by a Prefix need a Table each.
+//
+// The transaction locks the resource's row until it ends, so the next holder waits for it even after the lease has
+// expired; see Table.Idle. If the locks use the same pool, it needs more connections than there are concurrent
+// transactions, or leases cannot be renewed.
 func Do(ctx context.Context, db *sql.DB, lock *pawl.Mutex, f func(ctx context.Context, tx *sql.Tx) error) error {
 	return Table{}.Do(ctx, db, lock, f)
 }
@@ -102,7 +105,7 @@ func runFenced[T any](ctx context.Context, db sqltx.DB[T], t knownTable, l *pawl
 	var workErr error
 	err = sqltx.Run(ctx, db, sql.LevelDefault, func(user T, tx sqltx.Tx) error {
 		if err := t.claim(ctx, tableClaim{tx: tx, resource: l.Name(), first: true, single: t.singleClaim}, l); err != nil {
-			return err
+			return explainStale(err, l)
 		}
 		return sqltx.Whole(ctx, t.Dialect, tx, func() error {
 			workErr = f(ctx, user)
@@ -113,4 +116,14 @@ func runFenced[T any](ctx context.Context, db sqltx.DB[T], t knownTable, l *pawl
 	_, committing := errors.AsType[*sqltx.CommitError](err)
 	ended := errors.Is(err, sqltx.ErrEnded) && !errors.Is(workErr, sqltx.ErrEnded)
 	return ended || worked && committing && !sqltx.Answered(err), err
+}
+
+// explainStale adds the possible causes to the rejection of a lease that is still valid.
+func explainStale(err error, l *pawl.Lease) error {
+	if _, stale := errors.AsType[*StaleError](err); !stale || l.Err() != nil {
+		return err
+	}
+	return fmt.Errorf("%w, although the lease has not expired. If a lock of this name with another Prefix or backend "+
+		"uses the same table, give each application its own fence.Table.Name. Otherwise the lock was force-released, "+
+		"or its backend has lost data: see pawl raise", err)
 }
