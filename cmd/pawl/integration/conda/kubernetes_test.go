@@ -28,7 +28,28 @@ contexts: [{name: admin, context: {cluster: test, user: admin}}, {name: wrong, c
 	run(t, strings.Replace(url, "//", "//missing", 1), s.Token, step{"pawl run a true", 64, "namespace"},
 		step{"pawl ls", 64, "create the namespace"})
 	run(t, "kubernetes://", s.Token, step{"KUBECONFIG=" + file + " pawl run a echo locked", 0, "locked"},
+		step{"cat " + file + " | KUBECONFIG=/dev/stdin pawl run a echo locked", 0, "locked"},
 		step{"KUBECONFIG=" + file + ".missing pawl run a true", 64, "no kubeconfig"})
+	checkContextSwitch(t, s)
 	s.Kill()
 	run(t, url, s.Token, step{"timeout 60 pawl run a true", 69, "connection refused"})
+}
+
+// checkContextSwitch checks that a nested run joins a lock only in the same namespace.
+func checkContextSwitch(t *testing.T, s *kubetest.Server) {
+	if _, err := s.Do("POST", "/api/v1/namespaces", `{"metadata":{"name":"production"}}`); err != nil {
+		t.Fatal(err)
+	}
+	file := write(t, `current-context: staging
+clusters: [{name: test, cluster: {server: "`+s.URL+`", certificate-authority: "`+s.CAFile+`"}}]
+users: [{name: a, user: {token: "`+s.Token+`"}}, {name: b, user: {token: "`+s.Token+`"}}]
+contexts:
+- {name: staging, context: {cluster: test, user: a}}
+- {name: colleague, context: {cluster: test, user: b}}
+- {name: production, context: {cluster: test, user: a, namespace: production}}
+`)
+	use := func(context string) string {
+		return `sed -i "s/^current-context.*/current-context: ` + context + `/" ` + file
+	}
+	run(t, "kubernetes://?kubeconfig="+file, s.Token, nested(use("colleague"), joins), nested(use("production"), acquires))
 }

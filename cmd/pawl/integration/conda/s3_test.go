@@ -53,10 +53,50 @@ func run(t *testing.T, url, secret string, steps ...step) {
 	}
 }
 
+// What --status-fd reports for a nested run.
+const joins, acquires = `"acquired":true,"joined":true`, `"acquired":true,"lost"`
+
+// nested returns a step with a nested run that follows the shell command change.
+func nested(change, status string) step {
+	return step{"pawl run nested sh -c '" + change + " && pawl run -n --status-fd 1 nested true'", 0, status}
+}
+
+// write returns the path of a new file.
+func write(t *testing.T, text string) string {
+	file := filepath.Join(t.TempDir(), "file")
+	if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	return file
+}
+
 func TestS3(t *testing.T) {
 	t.Parallel()
-	url := s3test.Start(t, s3test.Options{}).URL("locks")
+	s := s3test.Start(t, s3test.Options{})
+	url := s.URL("locks")
 	run(t, url, s3test.Secret, everywhere...)
 	run(t, strings.Replace(url, "admin:", "nobody:", 1), s3test.Secret, step{"pawl run a true", 77, "access key ID"})
 	run(t, strings.Replace(url, "@deploy", "@missing", 1), s3test.Secret, step{"pawl run a true", 64, "create it"})
+	checkProfiles(t, s, s3test.Start(t, s3test.Options{}))
+}
+
+// checkProfiles checks that a nested run joins a lock only on the same server, and that a credential process does not
+// read the command's input.
+func checkProfiles(t *testing.T, staging, production *s3test.Server) {
+	process := write(t, `cat >/dev/null; echo '{"Version": 1, "AccessKeyId": "`+s3test.Admin+`", "SecretAccessKey": "`+
+		s3test.Secret+`"}'`)
+	var config string
+	for name, s := range map[string]*s3test.Server{"staging": staging, "colleague": staging, "production": production} {
+		config += "[profile " + name + "]\nendpoint_url = http://" + s.Addr + "\ncredential_process = sh " + process + "\n"
+	}
+	// Every profile has an endpoint on the loopback, and AWS_EC2_METADATA_DISABLED stays set.
+	setup := "unset AWS_ENDPOINT_URL AWS_ACCESS_KEY_ID AWS_SECRET_ACCESS_KEY; export AWS_PROFILE=staging AWS_CONFIG_FILE=" +
+		write(t, config) + "; "
+	for _, s := range []step{
+		nested("export AWS_PROFILE=colleague", joins),
+		nested("export AWS_PROFILE=production", acquires),
+	} {
+		s.command = setup + s.command
+		run(t, "s3://"+s3test.Bucket+"/locks", s3test.Secret, s)
+	}
 }

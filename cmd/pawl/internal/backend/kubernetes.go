@@ -37,21 +37,12 @@ func newKubernetes(raw, prefix string) (*kubelock.Driver, error) {
 		return nil, err
 	}
 	o.Prefix += prefix
-	files := []string{file}
-	if file == "" {
-		files = kubeconfig.DefaultFiles()
-	}
-	if len(files) == 0 {
-		// A KUBECONFIG or a context that cannot be found must not select the pod's cluster instead.
-		if name != "" || os.Getenv(kubeconfig.Variable) != "" || os.Getenv("KUBERNETES_SERVICE_HOST") == "" {
-			return nil, &URLError{"no kubeconfig was found: set KUBECONFIG to the path of a file, or add ?kubeconfig=FILE " +
-				"to the URL. In a pod, omit both to use its service account"}
-		}
-		return kubelock.InCluster(o)
-	}
-	c, err := kubeconfig.Load(files, name)
+	c, err := loadKubeconfig(file, name)
 	if err != nil {
 		return nil, err
+	}
+	if c == nil {
+		return kubelock.InCluster(o)
 	}
 	client, err := c.Client()
 	if err != nil {
@@ -59,4 +50,22 @@ func newKubernetes(raw, prefix string) (*kubelock.Driver, error) {
 	}
 	o.Namespace = cmp.Or(o.Namespace, c.Namespace)
 	return kubelock.New(client, c.Server, o)
+}
+
+// loadKubeconfig returns the context that the parameters kubeconfig and context select, or nil for the pod's service
+// account.
+func loadKubeconfig(file, name string) (*kubeconfig.Context, error) {
+	files := []string{file}
+	if file == "" {
+		files = kubeconfig.DefaultFiles()
+	}
+	if len(files) > 0 {
+		return kubeconfig.Load(files, name)
+	}
+	// A KUBECONFIG or a context that cannot be found must not select the pod's cluster instead.
+	if name != "" || os.Getenv(kubeconfig.Variable) != "" || os.Getenv("KUBERNETES_SERVICE_HOST") == "" {
+		return nil, &URLError{"no kubeconfig was found: set KUBECONFIG to the path of a file, or add ?kubeconfig=FILE " +
+			"to the URL. In a pod, omit both to use its service account"}
+	}
+	return nil, nil
 }

@@ -147,7 +147,7 @@ var serverVariables = map[string][]string{"s3": {"AWS_ENDPOINT_URL", "AWS_ENDPOI
 
 // Identity is equal for two URLs that spell the same backend in the same way, whoever logs in. It contains no password,
 // and is empty for a backend that no other process can share. Nested runs of different versions compare it, so its
-// format must not change.
+// format must not change: see [Fingerprint].
 func Identity(raw, prefix string) string {
 	raw, _ = Normalize(raw)
 	u, err := storeurl.Parse(raw)

@@ -2,6 +2,7 @@ package cli
 
 import (
 	"context"
+	"crypto/rand"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -31,6 +32,8 @@ type job struct {
 	name   string
 	path   string // of the command
 	argv   []string
+
+	fingerprint string // of the backend; see backend.Fingerprint
 
 	files map[int]*os.File // of --print-lock and --status-fd; a File that is garbage closes its descriptor
 }
@@ -100,6 +103,7 @@ func (j *job) attempt(st *status, started **process.Process) error {
 			"and flock(1) on that file is not excluded", j.name)
 	}
 	id := backend.Identity(url, j.g.prefix)
+	j.fingerprint = j.currentFingerprint()
 	if t, err := j.join(id, signals); t != nil || err != nil {
 		st.WaitedMS = driver.Now().Sub(begin).Milliseconds()
 		if err != nil {
@@ -136,6 +140,9 @@ func (j *job) acquireAndRun(st *status, started **process.Process, signals chan 
 	}
 	if err != nil {
 		return err
+	}
+	if j.currentFingerprint() != j.fingerprint {
+		j.fingerprint = rand.Text() // It is unknown which configuration was used, so nested runs must ask the backend.
 	}
 	j.g.warnOldVersions(ctx, d, j.name)
 	go j.g.warnQuorum(d) // while waiting for the lock

@@ -39,8 +39,15 @@ type Context struct {
 	Server    string // the URL of the API server
 	Namespace string // "default" if the context has none
 
-	cluster cluster
-	user    user
+	cluster  cluster
+	user     user
+	userName string
+}
+
+// Route returns what decides which cluster and namespace a request reaches, without any credential. The user counts,
+// because a gateway for several clusters may choose by the credentials.
+func (c *Context) Route() []string {
+	return []string{c.Server, c.Namespace, c.cluster.Proxy, c.cluster.ServerName, c.cluster.CAFile, c.cluster.CAData, c.userName}
 }
 
 type file struct {
@@ -124,7 +131,7 @@ func Load(files []string, name string) (*Context, error) {
 	if e, err = find(all.Users, "user", context.Context.User); err != nil {
 		return nil, err
 	}
-	c.user = e.User
+	c.user, c.userName = e.User, e.Name
 	if c.user.Username != "" || c.user.AuthProvider != nil || c.user.As != "" {
 		return nil, invalid("user %q has a username, an auth-provider or impersonation, which pawl does not support: "+
 			"use a token, a client certificate or an exec plugin", e.Name)

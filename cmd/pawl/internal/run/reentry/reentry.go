@@ -10,7 +10,7 @@
 // both can join. The pipe also reports the holder's death. This protects against accidents and other users, not against
 // the holder's own user, who could run the command without any lock.
 //
-// Joiners send no request to the backend. The holder renews the lease and writes the new deadline; if it stops, the
+// Joiners need not send requests to the backend. The holder renews the lease and writes the new deadline; if it stops, the
 // last deadline passes before the backend can grant the lock to another. So this works with every backend, and the file
 // contains no secret.
 package reentry
@@ -39,6 +39,9 @@ type Info struct {
 	Hold  string `json:"hold"`  // the hold's ID
 	Token int64  `json:"token"` // 0: none
 	TTL   int64  `json:"ttl_ms"`
+
+	// Fingerprint tells apart backends that are spelled in the same way. It is empty in offers of older versions.
+	Fingerprint string `json:"fingerprint,omitempty"`
 
 	// The inode numbers of the offer file and of the holder's pipe. Both are 0 in offers of older versions.
 	Inode uint64 `json:"inode,omitempty"`
@@ -150,14 +153,19 @@ type Joiner struct {
 	pipe int // descriptor of the holder's pipe; -1: none
 }
 
-// Find returns an outer run's offer of a lock, or nil if there is none. fds are the inherited descriptors. It returns
-// ErrEnded if the offer has ended, and ErrUnproven if none of fds is the offer's file.
-func Find(backend, name string, fds []int) (*Joiner, error) {
+// Find returns the innermost offer of a lock for which accept returns true, or nil if there is none. fds are the
+// inherited descriptors. It returns ErrEnded if an offer has ended, and ErrUnproven if none of fds is its file.
+func Find(backend, name string, fds []int, accept func(Info) bool) (*Joiner, error) {
 	k := prefix + key(backend, name) + "-"
 	for _, path := range filepath.SplitList(os.Getenv(Variable)) {
-		if strings.HasPrefix(filepath.Base(path), k) {
-			return open(path, fds)
+		if !strings.HasPrefix(filepath.Base(path), k) {
+			continue
 		}
+		t, err := open(path, fds)
+		if err != nil || accept(t.Info) {
+			return t, err
+		}
+		t.f.Close()
 	}
 	return nil, nil
 }

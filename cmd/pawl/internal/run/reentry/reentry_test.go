@@ -42,7 +42,7 @@ func offer(t *testing.T, backend, name string, until int64) *Offer {
 
 func find(t *testing.T, backend, name string) *Joiner {
 	t.Helper()
-	joiner, err := Find(backend, name, inherited(t))
+	joiner, err := Find(backend, name, inherited(t), anyOffer)
 	if err != nil || joiner == nil {
 		t.Fatalf("Find: %v, %v", joiner, err)
 	}
@@ -65,7 +65,7 @@ func TestOffersOfSeveralLocks(t *testing.T) {
 		t.Errorf("y: until %d", y.Until())
 	}
 	for _, other := range [][2]string{{"redis", "z"}, {"etcd", "x"}, {"redis", "y"}, {"redi", "sx"}} {
-		if joiner, err := Find(other[0], other[1], inherited(t)); joiner != nil || err != nil {
+		if joiner, err := Find(other[0], other[1], inherited(t), anyOffer); joiner != nil || err != nil {
 			t.Errorf("%q: got %v, %v, want none", other, joiner, err)
 		}
 	}
@@ -78,7 +78,7 @@ func TestOffersOfSeveralLocks(t *testing.T) {
 		}
 	}
 	outer.Close()
-	if _, err := Find("redis", "x", inherited(t)); !errors.Is(err, ErrEnded) {
+	if _, err := Find("redis", "x", inherited(t), anyOffer); !errors.Is(err, ErrEnded) {
 		t.Errorf("after Close: %v, want ErrEnded", err)
 	}
 	if left, _ := filepath.Glob(filepath.Join(os.TempDir(), "*")); len(left) != 1 {
@@ -152,7 +152,7 @@ func TestNoOffer(t *testing.T) {
 		t.Fatal(err)
 	}
 	t.Setenv(Variable, file)
-	if joiner, err := Find("s", "x", inherited(t)); joiner != nil || err == nil || errors.Is(err, ErrEnded) {
+	if joiner, err := Find("s", "x", inherited(t), anyOffer); joiner != nil || err == nil || errors.Is(err, ErrEnded) {
 		t.Errorf("%v, %v, want an error", joiner, err)
 	}
 	t.Setenv("TMPDIR", dir+":"+dir)
@@ -178,7 +178,7 @@ func TestForgedOffer(t *testing.T) {
 		t.Fatal(err)
 	}
 	fds := []int{int(proof.Fd()), int(o.Pipe().Fd())}
-	if joiner, err := Find("s", "x", fds); err != nil {
+	if joiner, err := Find("s", "x", fds, anyOffer); err != nil {
 		t.Fatal(err)
 	} else {
 		joiner.Close()
@@ -188,7 +188,7 @@ func TestForgedOffer(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, fds := range [][]int{fds, nil} {
-		if joiner, err := Find("s", "x", fds); !errors.Is(err, ErrUnproven) {
+		if joiner, err := Find("s", "x", fds, anyOffer); !errors.Is(err, ErrUnproven) {
 			t.Errorf("a forged offer: %v, %v, want ErrUnproven", joiner, err)
 		}
 	}
@@ -217,7 +217,7 @@ func FuzzOffer(f *testing.F) {
 			return
 		}
 		defer os.Unsetenv(Variable)
-		joiner, err := Find("s", "x", []int{int(file.Fd())})
+		joiner, err := Find("s", "x", []int{int(file.Fd())}, anyOffer)
 		if err != nil || joiner == nil {
 			return
 		}
@@ -227,3 +227,5 @@ func FuzzOffer(f *testing.F) {
 		}
 	})
 }
+
+func anyOffer(Info) bool { return true }
