@@ -31,6 +31,7 @@ contexts: [{name: admin, context: {cluster: test, user: admin}}, {name: wrong, c
 		step{"cat " + file + " | KUBECONFIG=/dev/stdin pawl run a echo locked", 0, "locked"},
 		step{"KUBECONFIG=" + file + ".missing pawl run a true", 64, "no kubeconfig"})
 	checkContextSwitch(t, s)
+	checkPluginInput(t, s)
 	s.Kill()
 	run(t, url, s.Token, step{"timeout 60 pawl run a true", 69, "connection refused"})
 }
@@ -52,4 +53,15 @@ contexts:
 		return `sed -i "s/^current-context.*/current-context: ` + context + `/" ` + file
 	}
 	run(t, "kubernetes://?kubeconfig="+file, s.Token, nested(use("colleague"), joins), nested(use("production"), acquires))
+}
+
+// checkPluginInput checks that a credential plugin does not read the command's input.
+func checkPluginInput(t *testing.T, s *kubetest.Server) {
+	plugin := write(t, `cat >/dev/null; echo '{"status": {"token": "`+s.Token+`"}}'`)
+	file := write(t, `current-context: c
+clusters: [{name: c, cluster: {server: "`+s.URL+`", certificate-authority: "`+s.CAFile+`"}}]
+users: [{name: u, user: {exec: {command: sh, args: ["`+plugin+`"], interactiveMode: IfAvailable}}}]
+contexts: [{name: c, context: {cluster: c, user: u}}]
+`)
+	run(t, "kubernetes://?kubeconfig="+file, s.Token, step{"echo the dump | pawl run restore cat", 0, "the dump"})
 }

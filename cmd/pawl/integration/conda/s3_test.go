@@ -95,6 +95,7 @@ func checkProfiles(t *testing.T, staging, production *s3test.Server) {
 	for _, s := range []step{
 		nested("export AWS_PROFILE=colleague", joins),
 		nested("export AWS_PROFILE=production", acquires),
+		{"echo the dump | pawl run restore cat", 0, "the dump"},
 	} {
 		s.command = setup + s.command
 		run(t, "s3://"+s3test.Bucket+"/locks", s3test.Secret, s)

@@ -102,6 +102,11 @@ func (j *job) attempt(st *status, started **process.Process) error {
 		j.g.log.warn("%q is a name, not a file: another spelling of the same path is another lock, "+
 			"and flock(1) on that file is not excluded", j.name)
 	}
+	if backend.Kind(url) == "s3" {
+		if err := process.ReserveStdin(); err != nil {
+			return fmt.Errorf("keep the standard input from a credential process: %w", err)
+		}
+	}
 	id := backend.Identity(url, j.g.prefix)
 	j.fingerprint = j.currentFingerprint()
 	if t, err := j.join(id, signals); t != nil || err != nil {

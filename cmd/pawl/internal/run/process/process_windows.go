@@ -51,7 +51,7 @@ func SignalName(s os.Signal) string { return s.String() }
 
 // Start runs c. Windows ignores killAt, Foreground and LostFD.
 func Start(c Command, killAt int64) (*Process, error) {
-	stdin := os.Stdin
+	stdin := commandInput
 	if c.NoStdin {
 		null, err := os.Open(os.DevNull)
 		if err != nil {
