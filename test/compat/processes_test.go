@@ -10,6 +10,15 @@ import (
 // TestProcesses runs every scenario between an old and a new process, in both directions, on every backend and layout.
 func TestProcesses(t *testing.T) {
 	t.Parallel()
+	// Build first: beside the compiler, the larger servers may not start in time.
+	trees := []*tree{workingTree(t)}
+	for _, r := range bases() {
+		trees = append(trees, r.tree(t))
+	}
+	for _, tr := range trees {
+		tr.peer(t)
+		tr.command(t)
+	}
 	for _, b := range backends {
 		t.Run(b.name, func(t *testing.T) {
 			t.Parallel()
