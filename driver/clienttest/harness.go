@@ -16,6 +16,7 @@
 package clienttest
 
 import (
+	"slices"
 	"testing"
 	"time"
 
@@ -94,12 +95,14 @@ func Run(t *testing.T, h Harness) {
 	if !opens {
 		return
 	}
-	var concurrent, last []subtest
+	var concurrent, faults, last []subtest
 	for _, cs := range Cases() {
 		for _, l := range cs.subtests(h, can) {
 			switch {
-			case cs.last || cs.needs&(freezes|kills) != 0:
+			case cs.last:
 				last = append(last, l)
+			case cs.needs&(freezes|kills) != 0:
+				faults = append(faults, l)
 			case h.Bubble != nil:
 				l.run(t, h)
 			default:
@@ -108,7 +111,7 @@ func Run(t *testing.T, h Harness) {
 		}
 	}
 	suite.Concurrently(concurrent, h.Together, 0, func(l subtest) { l.run(t, h) })
-	for _, l := range last {
+	for _, l := range slices.Concat(faults, last) {
 		l.run(t, h)
 	}
 }

@@ -39,6 +39,7 @@ var renewalCases = []Case{
 		Name:     "under load on other names",
 		Sentence: "A client keeps its lease while many of its goroutines acquire and release other locks.",
 		with:     mutex.with,
+		last:     true, // It can saturate a slow server.
 		check: func(c *run) {
 			c.keepsLeases(func(ttl time.Duration) (leases []*pawl.Lease, load []pawl.Locker) {
 				n, proxy := c.proxiedNode(pawl.Options{})
