@@ -78,7 +78,7 @@ func New(s *server.Server, l Layout) *Driver {
 // release sends r, and reports whether the hold was there.
 func (d *Driver) release(ctx context.Context, r Release) (found bool, receipt *server.Receipt, err error) {
 	request := d.layout.Release(r)
-	request.Timeout = max(r.TTL, time.Second)
+	request.Timeout, request.Priority = max(r.TTL, time.Second), server.Finishing
 	request.Replicate = r.Keep > 0 // a failover must not lose the result of a Once, or a minimum hold
 	response, err := d.s.Do(ctx, request)
 	return response.Int() == 1 || response.At(0).Int() == 1, response.Receipt, err
@@ -163,7 +163,8 @@ func (d *Driver) Renew(ctx context.Context, hs []driver.Hold) []error {
 		}
 		one := d.layout.Renew(&h)
 		if len(all) == 0 || all[len(all)-1].Names == perScript {
-			all = append(all, &renewal{Request: server.Request{Script: one.Script, Replicate: true}})
+			all = append(all, &renewal{Request: server.Request{Script: one.Script, Priority: server.Renewal,
+				Replicate: true}})
 		}
 		r := all[len(all)-1]
 		r.Timeout = max(r.Timeout, h.TTL, time.Second)
@@ -239,7 +240,7 @@ func (d *Driver) sendRaise(ctx context.Context, h driver.Hold, token int64, more
 		return server.Response{}, err
 	}
 	r.Timeout, r.Args = max(h.TTL, time.Second), append(append(r.Args, server.Number(token)), more...)
-	r.Replicate = true
+	r.Priority, r.Replicate = server.Finishing, true
 	return d.s.Do(ctx, r)
 }
 

@@ -36,7 +36,7 @@ func (s *Server) primaries(ctx context.Context) ([]node, error) {
 	for _, send := range nodes {
 		do := node(func(name string, args ...string) (wire.Reply, error) {
 			limit := timeLimit{deadline: time.Now().Add(maxTimeout)}
-			result := s.call(ctx, "", false, limit, func(ctx context.Context) []wire.Result {
+			result := s.call(ctx, route{}, limit, func(ctx context.Context) []wire.Result {
 				return []wire.Result{send(ctx, wire.Command{Name: name, Args: args})}
 			})[0]
 			return result.Reply, s.translate(result.Err)

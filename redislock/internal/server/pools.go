@@ -17,7 +17,7 @@ const (
 type pools struct{ byName sync.Map }
 
 type pool struct {
-	slots chan struct{} // one element for each request in flight
+	gate gate
 
 	mu      sync.Mutex
 	purged  time.Time
@@ -28,42 +28,32 @@ type pool struct {
 func (ps *pools) get(name string) *pool {
 	p, ok := ps.byName.Load(name)
 	if !ok {
-		p, _ = ps.byName.LoadOrStore(name, &pool{slots: make(chan struct{}, wire.MaxInFlight)})
+		p, _ = ps.byName.LoadOrStore(name, &pool{gate: gate{limit: wire.MaxInFlight}})
 	}
 	return p.(*pool)
 }
 
-// enter waits until fewer than wire.MaxInFlight requests are in flight. leave must follow if it returns nil.
-func (p *pool) enter(ctx, life context.Context, deadline time.Time) error {
-	select {
-	case p.slots <- struct{}{}:
-		return nil
-	default:
-	}
-	select {
-	case p.slots <- struct{}{}:
-		return nil
-	case <-ctx.Done():
-		return context.Cause(ctx)
-	case <-life.Done():
-		return context.Cause(life)
-	case <-time.After(time.Until(deadline)):
-		return errTimeout
-	}
-}
+// failure is what an attempt has found out about its connection.
+type failure uint8
 
-func (p *pool) leave() { <-p.slots }
+const (
+	closed       failure = iota // the library has noticed that, and dropped it
+	unresponsive                // it is silent, or its replies belong to other requests
+	atReplica
+)
 
-// reset follows an attempt that was lost or reached a replica. The other connections to that server are probably in
-// the same state, so it has them purged. The address may lead to another server now, so that is probed again.
-func (s *Server) reset(ctx context.Context, x *exchange, readOnly, stuck bool) {
+// reset follows an attempt for key that was lost or reached a replica. The other connections to that server are
+// probably in the same state, so it has them purged. The address may lead to another server now, so that is probed
+// again.
+func (s *Server) reset(ctx context.Context, key string, why failure) {
+	stuck := why != closed
 	s.topology.invalidate()
 	s.subscriber.suspect()
 	probe := wire.Command{Name: "EXISTS", Keys: []string{s.probeKey()}}
-	if readOnly {
+	if why == atReplica {
 		probe.Name = "DEL"
-	} else if s.Cluster && len(x.Keys) > 0 {
-		probe.Keys = x.Keys[:1]
+	} else if s.Cluster && key != "" {
+		probe.Keys = []string{key}
 	}
 	bounded, cancel := context.WithTimeout(ctx, purgeWait)
 	p := s.pools.get(s.client.Pool(bounded, probe.Keys[0], true))

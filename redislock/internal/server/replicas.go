@@ -38,7 +38,7 @@ func waitTimeout(ctx context.Context, timeout time.Duration) time.Duration {
 // that way than by a request which may block.
 func (s *Server) checkIdlePipeline(ctx context.Context, r *Request, deadline time.Time) {
 	if now := driver.Now(); now.Sub(driver.Instant(s.lastWait.Swap(int64(now)))) > time.Second {
-		s.send(ctx, &Request{Keys: r.Keys[:1], Args: []string{"EXISTS"}, pipeline: true}, deadline)
+		s.send(ctx, &Request{Keys: r.Keys[:1], Args: []string{"EXISTS"}, Priority: r.Priority, pipeline: true}, deadline)
 	}
 }
 
@@ -70,7 +70,8 @@ func (s *Server) pipelineWithWait(ctx context.Context, x *exchange, cmd wire.Com
 	if x.wait > 0 {
 		cmds = append(cmds, wire.Command{Name: "WAIT", Args: []string{strconv.Itoa(s.opts.Replicas), Millis(x.wait)}})
 	}
-	results := s.call(ctx, cmd.Keys[0], true, limit, func(ctx context.Context) []wire.Result {
+	via := route{key: cmd.Keys[0], pipeline: true, priority: x.Priority}
+	results := s.call(ctx, via, limit, func(ctx context.Context) []wire.Result {
 		return s.client.Pipeline(ctx, addr, cmds)
 	})
 	x.redirect.addr, x.redirect.asking = "", false

@@ -286,7 +286,7 @@ func (n *subscriber) serve() error {
 		}
 		if err != nil {
 			if isTimeout(err) { // the next connection may come from the library's pool
-				n.s.reset(ctx, &exchange{Request: &Request{}}, false, true)
+				n.s.reset(ctx, "", unresponsive)
 			}
 			return cmp.Or(context.Cause(ctx), err)
 		}

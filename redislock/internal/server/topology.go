@@ -187,7 +187,7 @@ func (s *Server) awaitProbe(ctx context.Context, key string) error {
 
 // probe finds out what the server can do, and whether it holds all keys.
 func (s *Server) probe(key string) (*findings, error) {
-	r := Request{Script: probeScript, Keys: []string{key}, Args: []string{"check version"}, eval: true}
+	r := Request{Script: probeScript, Keys: []string{key}, Args: []string{"check version"}, Priority: Renewal, eval: true}
 	if s.opts.AnyVersion {
 		r.Args = nil
 	}
@@ -235,7 +235,8 @@ func (s *Server) probeShards(info map[string]string, deadline time.Time) (mode, 
 		cmds[i] = wire.Command{Name: "EVAL", Script: identify, Keys: []string{s.probeKey() + ":{" + strconv.Itoa(i) + "}"}}
 	}
 	cmds[probeTags].Keys = append(cmds[probeTags].Keys, cmds[0].Keys[0]) // two slots
-	results := s.call(s.Life, "", false, timeLimit{deadline: deadline}, func(ctx context.Context) []wire.Result {
+	via, limit := route{priority: Renewal}, timeLimit{deadline: deadline}
+	results := s.call(s.Life, via, limit, func(ctx context.Context) []wire.Result {
 		return s.client.Pipeline(ctx, "", cmds)
 	})
 	m := single
