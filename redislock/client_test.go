@@ -17,6 +17,11 @@ func TestClient(t *testing.T) {
 	clienttest.Run(t, clienttest.Harness{
 		Open:  func(t testing.TB) driver.Driver { return locktest.Open(t, s.URL, nil) },
 		Kinds: testkit.AllKinds,
+
+		OpenProxied: func(t testing.TB) (driver.Driver, clienttest.Proxy) {
+			p := testkit.StartProxy(t, s.Addr)
+			return locktest.Open(t, "redis://"+p.Addr, nil), p
+		},
 		Freeze: func(testing.TB) func() {
 			s.Stop()
 			return s.Cont

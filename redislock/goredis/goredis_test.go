@@ -81,6 +81,13 @@ func TestClient(t *testing.T) {
 	clienttest.Run(t, clienttest.Harness{
 		Open:  func(t testing.TB) driver.Driver { return connected(t, over(t, single(t, s, redis.Options{}), nil)) },
 		Kinds: testkit.AllKinds,
+
+		OpenProxied: func(t testing.TB) (driver.Driver, clienttest.Proxy) {
+			p := testkit.StartProxy(t, s.Addr)
+			c := redis.NewClient(&redis.Options{Addr: p.Addr})
+			t.Cleanup(func() { c.Close() })
+			return connected(t, over(t, c, nil)), p
+		},
 		Freeze: func(testing.TB) func() {
 			s.Stop()
 			return s.Cont

@@ -85,6 +85,11 @@ func TestClient(t *testing.T) {
 	clienttest.Run(t, clienttest.Harness{
 		Open:  func(t testing.TB) driver.Driver { return open(t, s.URL, &plain.Options{Fenced: true}) },
 		Kinds: []driver.Kind{driver.Exclusive},
+
+		OpenProxied: func(t testing.TB) (driver.Driver, clienttest.Proxy) {
+			p := testkit.StartProxy(t, s.Addr)
+			return open(t, "redis://"+p.Addr, &plain.Options{Fenced: true}), p
+		},
 		Freeze: func(testing.TB) func() {
 			s.Stop()
 			return s.Cont

@@ -31,10 +31,16 @@ const (
 // Commands use rueidis's shared connection. rueidis keeps that when it is silent or leads to a replica, and it is the
 // caller's. Then commands are marked as blocking for a while, so that each takes a connection of rueidis's pool.
 //
+// On the shared connection, rueidis ignores a context while its buffer is full or another command dials. And when a
+// deadline passes, it may close the connection under the caller's own commands. So those of pawl get no deadline there,
+// unless the client is pawl's own.
+//
 // A dedicated connection is only ever closed, never given back: rueidis would send UNSUBSCRIBE on it, and it panics if
 // the server refuses that.
 type client struct {
 	rueidis.Client
+	own              bool         // nobody else uses the client
+	sent, answered   atomic.Int64 // numbers of the last command on the shared connection, and of the last one that left it
 	avoidSharedUntil atomic.Int64 // a driver.Instant
 	pooled           atomic.Int32 // pool connections that Do uses now in a cluster
 	inUse, peak      atomic.Int32 // pool connections in use, and how many the pool may have because of this client
@@ -44,8 +50,37 @@ type client struct {
 // Over returns a wire.Client over c, which stays the caller's.
 func Over(c rueidis.Client) wire.Client { return &client{Client: c} }
 
-func (c *client) Cluster() bool        { return c.Mode() == rueidis.ClientModeCluster }
-func (c *client) HonorsDeadline() bool { return true }
+func (c *client) Cluster() bool { return c.Mode() == rueidis.ClientModeCluster }
+
+// HonorsDeadline is true if the buffer of the shared connection surely has room.
+func (c *client) HonorsDeadline() bool {
+	return c.own && !c.Cluster() && c.sent.Load()-c.answered.Load() < ownBuffer/4
+}
+
+// uninterrupted is a context that rueidis checks before it sends a command, and that does not interrupt it later.
+type uninterrupted struct{ context.Context }
+
+func (uninterrupted) Deadline() (time.Time, bool) { return time.Time{}, false }
+func (uninterrupted) Done() <-chan struct{}       { return nil }
+
+// sharedContext returns the context for a command on the shared connection.
+func (c *client) sharedContext(ctx context.Context) context.Context {
+	if c.own {
+		return ctx
+	}
+	return uninterrupted{ctx}
+}
+
+// doShared sends a command on the shared connection. One that is abandoned stays in the buffer until a later one has
+// returned, since responses come in order.
+func (c *client) doShared(ctx context.Context, cmd rueidis.Completed) wire.Result {
+	n := c.sent.Add(1)
+	result := c.result(c.Client.Do(c.sharedContext(ctx), cmd))
+	if ctx.Err() == nil && n > c.answered.Load() { // a race can only lower the number, which is safe
+		c.answered.Store(n)
+	}
+	return result
+}
 
 func (c *client) Pool(_ context.Context, key string, pipeline bool) string {
 	switch {
@@ -87,10 +122,11 @@ func (c *client) Do(ctx context.Context, cmd wire.Command) wire.Result {
 	if err != nil {
 		return wire.Result{Err: err}
 	}
-	result := c.result(c.Client.Do(ctx, built))
-	if pooled {
-		c.evictReplica(ctx, result.Err)
+	if !pooled {
+		return c.doShared(ctx, built)
 	}
+	result := c.result(c.Client.Do(ctx, built))
+	c.evictReplica(ctx, result.Err)
 	return result
 }
 
@@ -131,6 +167,9 @@ func (c *client) Pipeline(ctx context.Context, addr string, cmds []wire.Command)
 			return []wire.Result{{Err: wire.Unsent{Why: err}}}
 		}
 	}
+	if !pooled {
+		ctx = c.sharedContext(ctx)
+	}
 	results := make([]wire.Result, len(cmds))
 	for i, r := range node.DoMulti(ctx, built...) {
 		results[i] = c.result(r)
@@ -154,7 +193,7 @@ func (c *client) node(ctx context.Context, addr, key string) (rueidis.Client, st
 		}
 	}
 	if nodes[addr] == nil { // rueidis learns of a node by following a redirect itself
-		c.Client.Do(ctx, c.B().Arbitrary("EXISTS").Keys(key).Build())
+		c.Client.Do(c.sharedContext(ctx), c.B().Arbitrary("EXISTS").Keys(key).Build())
 		nodes = c.Client.Nodes()
 	}
 	for known, node := range nodes {
@@ -209,7 +248,7 @@ func (c *client) Nodes(context.Context) ([]wire.Node, error) {
 	for _, node := range c.Client.Nodes() {
 		out = append(out, func(ctx context.Context, cmd wire.Command) wire.Result {
 			built, _ := c.build(cmd, false) // it has no keys
-			return c.result(node.Do(ctx, built))
+			return c.result(node.Do(c.sharedContext(ctx), built))
 		})
 	}
 	return out, nil
