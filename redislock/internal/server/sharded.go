@@ -34,7 +34,7 @@ func (n *subscriber) startShardedLocked(c *channel) {
 	ctx, cancel := context.WithCancel(n.s.Life)
 	confirmed := make(chan struct{})
 	c.shardConfirmed, c.stopSharded = confirmed, cancel
-	n.s.Life.Go(func() { n.keepSharded(ctx, c.name, confirmed) })
+	n.s.calls.Go(func() { n.keepSharded(ctx, c.name, confirmed) })
 }
 
 func (n *subscriber) stopShardedLocked(c *channel) {

@@ -109,7 +109,10 @@ func (s *Server) Listen(receive func(message string), sharded bool, names ...str
 		}
 		c.listeners[l] = struct{}{}
 	}
-	n.running = n.running || s.Life.Go(n.run)
+	if !n.running {
+		n.running = true
+		s.calls.Go(n.run) // the library may connect without a time limit
+	}
 	return func() {
 		n.mu.Lock()
 		defer n.mu.Unlock()
