@@ -23,6 +23,9 @@ const (
 
 	// checkOnly is a TTL so short that a renewal changes nothing.
 	checkOnly = time.Millisecond
+
+	// checkPause is between two checks of expired holds that would have overlapped.
+	checkPause = 10 * time.Millisecond
 )
 
 // dispatcher passes messages on to the waiters and holders of this process. Each pawl client has one channel, with
@@ -41,6 +44,8 @@ type dispatcher struct {
 	waiters    map[string]func(driver.Signal)
 	holds      map[string]hold
 	nextExpiry driver.Instant // when the first hold may expire; 0: no timer is set
+	checking   bool           // expired holds are being checked
+	checkAgain bool           // the timer has fired meanwhile
 }
 
 // client is a pawl client that uses this driver.
@@ -209,6 +214,10 @@ func (d *dispatcher) checkAtLocked(t driver.Instant) {
 		if d.nextExpiry != t || d.s.Life.Err() != nil {
 			return
 		}
+		if d.checking { // one check at a time, since each may take until its timeout
+			d.nextExpiry, d.checkAgain = 0, true
+			return
+		}
 		now, next := driver.Now(), driver.Instant(0)
 		var expired []driver.Hold
 		for id, h := range d.holds {
@@ -221,8 +230,31 @@ func (d *dispatcher) checkAtLocked(t driver.Instant) {
 		if d.nextExpiry = 0; next != 0 {
 			d.checkAtLocked(next)
 		}
-		d.check(expired, true)
+		if len(expired) > 0 {
+			d.checking = d.s.Life.Go(func() { d.checkExpired(expired) })
+		}
 	})
+}
+
+// checkExpired is check for holds that have expired here. One that the server still has was attached by another
+// process, and is forgotten.
+func (d *dispatcher) checkExpired(holds []driver.Hold) {
+	errs := d.notifyLost(holds)
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	for i, err := range errs {
+		switch {
+		case errors.Is(err, driver.ErrNotHeld):
+		case err != nil && !isFinal(err):
+			d.checkAtLocked(driver.Now().Add(time.Second))
+		case d.holds[holds[i].ID].expiry < driver.Now(): // and it was not renewed here meanwhile
+			d.forgetLocked(holds[i].ID)
+		}
+	}
+	if d.checkAgain {
+		d.checkAtLocked(driver.Now().Add(checkPause))
+	}
+	d.checking, d.checkAgain = false, false
 }
 
 // toCheck returns the Hold for a renewal that only checks whether h is there.
@@ -230,28 +262,22 @@ func (h *hold) toCheck(id string) driver.Hold {
 	return driver.Hold{Kind: h.kind, Name: h.name, ID: id, Permits: int(h.permits), TTL: checkOnly}
 }
 
-// check notifies the holders of those holds that the server no longer has. One that has expired here and is still
-// there has been attached by another process. It does not block.
-func (d *dispatcher) check(holds []driver.Hold, expired bool) {
-	if len(holds) == 0 {
-		return
+// check notifies the holders of those holds that the server no longer has. It does not block.
+func (d *dispatcher) check(holds []driver.Hold) {
+	if len(holds) > 0 {
+		d.s.Life.Go(func() { d.notifyLost(holds) })
 	}
-	d.s.Life.Go(func() {
-		for i, err := range d.renew(d.s.Life, holds) {
-			switch {
-			case errors.Is(err, driver.ErrNotHeld):
-				d.receive("-" + holds[i].ID)
-			case expired:
-				d.mu.Lock()
-				if err != nil && !isFinal(err) {
-					d.checkAtLocked(driver.Now().Add(time.Second))
-				} else if d.holds[holds[i].ID].expiry < driver.Now() { // and it was not renewed here meanwhile
-					d.forgetLocked(holds[i].ID)
-				}
-				d.mu.Unlock()
-			}
+}
+
+// notifyLost is a check that blocks. It returns the result for each hold.
+func (d *dispatcher) notifyLost(holds []driver.Hold) []error {
+	errs := d.renew(d.s.Life, holds)
+	for i, err := range errs {
+		if errors.Is(err, driver.ErrNotHeld) {
+			d.receive("-" + holds[i].ID)
 		}
-	})
+	}
+	return errs
 }
 
 // receive handles a message on the channel of a client. "" says that the channel has become live.
@@ -309,7 +335,7 @@ func (d *dispatcher) catchUpLocked() {
 			})
 		}
 	}
-	d.check(holds, false)
+	d.check(holds)
 }
 
 // Idle reports whether nothing that was acquired through d is still held.

@@ -200,7 +200,7 @@ func (d *Driver) Attach(ctx context.Context, r driver.Request) (driver.Grant, er
 			d.dispatcher.receive(message)
 		} else if h := r.Hold; message == "" { // that message may have been missed
 			h.TTL = checkOnly
-			d.dispatcher.check([]driver.Hold{h}, false)
+			d.dispatcher.check([]driver.Hold{h})
 		}
 	}, false, channel)
 	d.s.Await(ctx, channel) // so that no release of the hold is missed
