@@ -3,8 +3,11 @@ package redislock_test
 import (
 	"bytes"
 	"errors"
+	"fmt"
+	"sync"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/pawl-lock/pawl/driver"
 	"github.com/pawl-lock/pawl/internal/testkit"
@@ -38,4 +41,36 @@ func TestServerFillsUpWhileAWaiterSubscribes(t *testing.T) {
 	do(t, raw, "CONFIG", "SET", "maxmemory", "0")
 	holder.release()
 	waiter.acquireEventually().release()
+}
+
+// The first request of a waiter is sent twice, and its second one finds the result of the Once. No Leave follows that.
+func TestOnceEndsWhileAWaiterSubscribes(t *testing.T) {
+	t.Parallel()
+	s, raw := start(t)
+	runner := newContender(t, locktest.Open(t, s.URL, nil), driver.Once, "report").get()
+	network := testkit.StartProxy(t, s.Addr)
+	var cut atomic.Bool
+	finish := sync.OnceFunc(func() {
+		for queued := false; !queued && t.Context().Err() == nil; {
+			queued, _ = raw.Do(t.Context(), raw.B().Exists().Key("pawl:{report}:line").Build()).AsBool()
+		}
+		runner.d.Release(t.Context(), runner.r.Hold, driver.End{Keep: time.Hour})
+	})
+	network.Watch(nil, func(_ *testkit.Link, w testkit.Direction, data []byte) testkit.Action {
+		if w == testkit.Up && bytes.Contains(data, []byte("\nSUBSCRIBE\r")) {
+			finish()
+		}
+		if w == testkit.Up && bytes.Contains(data, []byte("{report}")) && !cut.Swap(true) {
+			return testkit.Cut
+		}
+		return testkit.Pass
+	})
+	waiter := newContender(t, locktest.Open(t, "redis://"+network.Addr, nil), driver.Once, "report")
+	testkit.Eventually(t, "the result", func() bool { return errors.Is(waiter.try(), driver.ErrDone) })
+	testkit.Retry(t, 20*time.Second, "the end of the subscription", func() error {
+		if channels := list(t, raw, "PUBSUB", "CHANNELS", "pawl:client:*"); len(channels) > 0 {
+			return fmt.Errorf("the driver listens on %q", channels)
+		}
+		return nil
+	})
 }

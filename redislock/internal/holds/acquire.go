@@ -166,7 +166,7 @@ func (w *waiter) attempt(ctx context.Context, span int, live bool) (driver.Grant
 	case isFinal(err) && w.pending:
 		w.cleanUp(ctx)
 		w.stopListening()
-	case driver.Certain(err) && response.Resent && !waits:
+	case driver.Certain(err) && !waits && (response.Resent || r.Wait && w.pending && !w.queued):
 		if failed := w.cleanUp(ctx); failed != nil {
 			err = fmt.Errorf("redis: a request that was sent twice may still arrive: %v", failed)
 		}
