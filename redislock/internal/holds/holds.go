@@ -91,8 +91,8 @@ func (d *Driver) Release(ctx context.Context, h driver.Hold, end driver.End) err
 	}
 	mine, known := d.dispatcher.removeHold(h.ID)
 	r := Release{Hold: h, End: end, NotifyHolder: !known}
-	if !known && h.Token == 0 || mine.resent {
-		r.Bar = h.TTL + server.Late // its request may still be in flight
+	if !known || mine.resent {
+		r.Bar = h.TTL + server.Late // a copy of its request may still be in flight
 	}
 	found, receipt, err := d.release(ctx, r)
 	_, unconfirmed := errors.AsType[*server.ReplicationError](err)
@@ -209,7 +209,7 @@ func (d *Driver) Attach(ctx context.Context, r driver.Request) (driver.Grant, er
 		stop()
 		return driver.Grant{}, err
 	}
-	d.dispatcher.addHold(&r, hold{stop: stop})
+	d.dispatcher.addHold(&r, hold{stop: stop, resent: true}) // only the process that acquired it knows
 	return driver.Grant{Sent: sent, TTL: r.TTL, Token: r.Token, Span: 1}, nil
 }
 
