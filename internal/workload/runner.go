@@ -12,7 +12,7 @@ import (
 
 const (
 	observeInterval = 250 * time.Millisecond
-	maxSilence      = 5 * time.Minute // without any event
+	maxSilence      = 3 * time.Minute // without any event
 	maxRunTime      = 2 * time.Hour
 )
 

@@ -125,7 +125,9 @@ func (s *search) try(t *testing.T, seed uint64) {
 	s.failures[v.Check]++
 	if s.failures[v.Check] <= *reportsFlag {
 		s.report(t, p, v)
+		return
 	}
+	t.Errorf("VIOLATION: %s, seed %d: %v", s.backend.name, seed, v)
 }
 
 // report shrinks and saves a program that has the violation v.
