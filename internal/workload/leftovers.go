@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"time"
 
 	"github.com/pawl-lock/pawl"
 	"github.com/pawl-lock/pawl/internal/task"
@@ -35,14 +34,18 @@ func (r *Runner) settle() *analysis {
 		r.mu.Lock()
 		a := analyze(r.history)
 		wait := a.settled() - r.nowLocked()
-		if r.disturbing > 0 {
-			wait = max(wait, time.Second)
-		}
+		pending := r.disturbing
 		r.mu.Unlock()
-		if wait <= 0 {
+		switch {
+		case wait > 0:
+			task.Sleep(r.ctx, wait)
+		case pending == 0:
 			return a
+		case wait < -maxSilence:
+			r.Abort("stuck", "%d requests that got no response have not timed out", pending)
+		default:
+			task.Sleep(r.ctx, recoveryTime)
 		}
-		task.Sleep(r.ctx, wait)
 	}
 	return nil
 }

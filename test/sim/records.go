@@ -150,11 +150,16 @@ func (s *recordStore) List(ctx context.Context, _ string) iter.Seq2[records.Entr
 	}
 }
 
+// watchTimeout bounds the opening of a watch. The driver leaves that to the store.
+const watchTimeout = 10 * time.Second
+
 // watchingStore also implements records.Watcher.
 type watchingStore struct{ *recordStore }
 
 func (s watchingStore) Watch(ctx context.Context, key string, observe func(records.Object)) error {
-	if err := command(ctx, s.link, "Watch", key, func() error { return nil }); err != nil {
+	opening, cancel := context.WithTimeout(ctx, watchTimeout)
+	defer cancel()
+	if err := command(opening, s.link, "Watch", key, func() error { return nil }); err != nil {
 		return err
 	}
 	server, watch := s.server, &recordWatch{key: key}

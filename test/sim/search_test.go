@@ -30,6 +30,7 @@ func TestMain(m *testing.M) {
 	if repeatable { // a second processor or a garbage collection would reorder goroutines
 		runtime.GOMAXPROCS(1)
 		debug.SetGCPercent(-1)
+		debug.SetMemoryLimit(2 << 30) // except in a run that would exhaust the memory
 	}
 	os.Exit(m.Run())
 }
