@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/testkit"
 	"github.com/pawl-lock/pawl/redislock/internal/locktest"
 )
 
@@ -36,5 +37,27 @@ func TestSharedHoldsEndWithoutTheirExpiries(t *testing.T) {
 			do(t, raw, "DEL", lock+":holds")
 			newContender(t, d, kind, name).acquireEventually().release()
 		})
+	}
+}
+
+// A released hold has given the lock its long TTL. The name must be free for another kind once the others have expired.
+func TestSharedLockEndsWithItsLastHold(t *testing.T) {
+	t.Parallel()
+	s, _ := start(t)
+	d := locktest.Open(t, s.URL, nil)
+	kept := newContender(t, d, driver.Permits, "kept", lasting(time.Hour)).get()
+	if err := d.Release(t.Context(), kept.r.Hold, driver.End{Keep: 100 * time.Millisecond}); err != nil {
+		t.Fatal(err)
+	}
+	for name, ttl := range map[string]time.Duration{"dead": 2 * time.Second, "alive": time.Hour} {
+		long := newContender(t, d, driver.Read, name, lasting(2*time.Hour)).get()
+		newContender(t, d, driver.Read, name, lasting(ttl)).get()
+		long.release()
+	}
+	for _, name := range []string{"kept", "dead"} {
+		testkit.Retry(t, 20*time.Second, "a mutex "+name, newContender(t, d, driver.Exclusive, name, noWait).try)
+	}
+	if err := newContender(t, d, driver.Write, "alive", noWait).try(); !errors.Is(err, driver.ErrHeld) {
+		t.Errorf("VIOLATION: a writer beside a reader: %v", err)
 	}
 }

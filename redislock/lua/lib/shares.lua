@@ -83,11 +83,23 @@ function shares.expire(k)
   return used, limit
 end
 
--- admit admits the next waiters. It deletes the lock when nobody holds it or waits for it.
+-- shorten lets both keys end with the last hold, if a released one has given them a longer TTL. The name would
+-- otherwise keep its kind for that long.
+local function shorten(k)
+  local last = tonumber(redis.call('ZRANGE', k.expiries, '-1', '-1', 'WITHSCORES')[2] or '')
+  local ttl = last and last - now.ms + 1
+  if not ttl or redis.call('PTTL', k.lock) <= ttl then return end
+  keys.expire(k.lock, ttl)
+  keys.expire(k.expiries, ttl)
+end
+
+-- admit admits the next waiters. If nobody waits, the lock ends with its last hold.
 function shares.admit(k)
   local used, limit = shares.expire(k)
-  if used then weighted.admit(k, limit - used) end
-  if used == 0 and redis.call('EXISTS', k.queue) == 0 then redis.call('DEL', k.lock, k.expiries) end
+  if not used then return end
+  weighted.admit(k, limit - used)
+  if redis.call('EXISTS', k.queue) == 1 then return end
+  if used == 0 then redis.call('DEL', k.lock, k.expiries) else shorten(k) end
 end
 
 return shares
