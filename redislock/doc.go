@@ -14,7 +14,8 @@
 //     deadline.
 //   - Fencing tokens rise. The first of a grant is above the last one of the name, and not below the server's clock in
 //     microseconds. So they rise across release, expiry, force-release and FLUSHALL, and for a day across a clock that
-//     is set back.
+//     is set back. Options.Fenced is the exception: its tokens are Redisson's counter, which starts again at 1 if the
+//     server loses it.
 //   - A release that returned nil has freed the name and notified the next waiter, in one step.
 //   - A request whose connection was closed is sent again at once. A request that is applied twice is one hold, and a
 //     copy that arrives late gets nothing.
@@ -22,6 +23,9 @@
 //     fair locks and elections) plus twice its round-trip time; one whose process is gone is skipped. A waiting writer
 //     stops later readers, and a request for many permits is not starved by those for few.
 //   - A holder is notified when another process releases its hold.
+//   - A read-only replica, such as a primary that was demoted, gives no result, not even for Inspect or List. For a user
+//     who may only read, it cannot be recognized.
+//   - Requests that wait for a connection are sent in this order: renewals, releases, acquisitions.
 //   - What no retry can fix, such as a wrong password or a closed client, is driver.ErrDenied or driver.ErrInvalid at
 //     once.
 //
@@ -41,6 +45,8 @@
 //
 //   - Redisson does not know pawl's queue. When its clients wait, pawl's let them go first for 5 ms at each release.
 //   - Redisson's holds have no pawl token, unless both sides use its counter (Options.Fenced).
+//   - For the prefix of a NameMapper use Options.Prefix, and not a hook of the client. Behind a hook, the sides exclude
+//     each other, but share neither the fair queue, nor the set of permits, nor that counter.
 //   - Redisson's renewal of a read lock sets the lock's TTL to its lockWatchdogTimeout. So a read lease is granted for
 //     at most 30 s, the default, at a time. If you have lowered that setting, use no longer TTL for pawl's readers.
 //   - Redisson expires permits by the clock of its JVM. Keep that within a third of the TTL of the server's.
