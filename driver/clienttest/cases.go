@@ -15,7 +15,7 @@ type Case struct {
 	with     []driver.Kind // runs only if all of these are supported
 	needs    capabilities
 	lacks    bool // tests the capabilities that the backend lacks
-	last     bool // it loads the server, so it runs alone, after those that need Freeze or Kill
+	last     bool // it runs alone, after those that need Freeze or Kill
 	check    func(c *run)
 }
 

@@ -9,11 +9,13 @@ import (
 	"github.com/pawl-lock/pawl"
 )
 
+// These cases run alone: they need responses within the timeout of a TryLock, also from a slow server.
 var winnerCases = []Case{
 	{
 		Name:     "among simultaneous tries",
 		Sentence: "Of simultaneous TryLocks for a free name, one succeeds and the others return ErrHeld.",
 		variants: exclusive,
+		last:     true,
 		check: func(c *run) {
 			c.contests(1, func(n *node, _, _ int) (unlocker, error) { return c.lock(n, c.name).TryLock(c.ctx) })
 		},
@@ -22,6 +24,7 @@ var winnerCases = []Case{
 		Name:     "a reader or a writer",
 		Sentence: "Of a TryRLock and simultaneous TryLocks for a free name, one succeeds and the others return ErrHeld.",
 		with:     reader.with,
+		last:     true,
 		check: func(c *run) {
 			c.contests(1, func(n *node, k, round int) (unlocker, error) {
 				if k == round%contestants {
@@ -35,6 +38,7 @@ var winnerCases = []Case{
 		Name:     "for the last permits",
 		Sentence: "Of simultaneous TryLocks that each want most of a semaphore's permits, one succeeds.",
 		with:     permit.with,
+		last:     true,
 		check: func(c *run) {
 			c.contests(1, func(n *node, _, _ int) (unlocker, error) {
 				return n.Semaphore(c.name, 3).Weight(2).TryLock(c.ctx)
@@ -45,6 +49,7 @@ var winnerCases = []Case{
 		Name:     "all who fit",
 		Sentence: "Simultaneous TryLocks that do not exclude each other all succeed.",
 		variants: []variant{reader, permit},
+		last:     true,
 		check: func(c *run) {
 			c.contests(contestants, func(n *node, _, _ int) (unlocker, error) {
 				return c.lock(n, c.name).TryLock(c.ctx)
@@ -55,6 +60,7 @@ var winnerCases = []Case{
 		Name:     "of several names",
 		Sentence: "Of simultaneous TryLocks for the same free names, listed in any order, one acquires all of them.",
 		with:     mutex.with,
+		last:     true,
 		check: func(c *run) {
 			c.contests(1, func(n *node, k, _ int) (unlocker, error) {
 				locks := []pawl.Locker{n.Mutex(c.name + "-a"), n.Mutex(c.name + "-b")}
@@ -66,6 +72,7 @@ var winnerCases = []Case{
 		Name:     "of a tick",
 		Sentence: "Of clients that try a tick simultaneously, one runs it and the others get ErrHeld.",
 		with:     mutex.with,
+		last:     true,
 		check: func(c *run) {
 			first := time.Now().Truncate(time.Hour)
 			c.contests(1, func(n *node, _, round int) (unlocker, error) {
@@ -78,6 +85,7 @@ var winnerCases = []Case{
 		Name:     "after its own Unlock",
 		Sentence: "The only user of a name never gets ErrHeld, not even right after its own Unlock.",
 		variants: exclusive,
+		last:     true,
 		check: func(c *run) {
 			n := c.connected(c.node(pawl.Options{}))
 			c.rounds(12, func(int) error {
