@@ -24,7 +24,7 @@ func (d *Driver) Examine(ctx context.Context, _ time.Duration) []driver.Finding 
 		l.Fail("conditional writes", "locks do not work until this is corrected", "%v", err)
 		return l
 	}
-	l.Fine("conditional writes", "the server enforces If-None-Match and If-Match, and rejects one of two concurrent writes")
+	l.Fine("conditional writes", "the server enforces If-None-Match and If-Match, and with each rejects one of two concurrent writes")
 	s.examineVersioning(ctx, &l)
 	switch err := s.probeDeletes(ctx); {
 	case errors.Is(err, errors.ErrUnsupported):
@@ -46,7 +46,7 @@ func (s *store) examineVersioning(ctx context.Context, l *checkup.List) {
 	for i := 0; i < 3 && errors.Is(err, records.ErrConflict); i++ { // Another process may write the same object.
 		var o records.Object
 		name := anyWriteProbe()
-		if o, err = s.get(ctx, name); err == nil {
+		if o, err = s.getProbe(ctx, name); err == nil {
 			_, versioned, err = s.put(ctx, name, o.Version, probeData())
 		}
 	}

@@ -1,6 +1,8 @@
 package s3lock
 
 import (
+	"bytes"
+	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
@@ -20,17 +22,30 @@ const (
 	// each other. The objects stay, so that the probe needs no permission to delete.
 	writeProbe  = "_probe-"
 	writeProbes = 64
+	// createProbe begins the names of the objects on which two creates are raced.
+	createProbe = "_probe-create-"
 	// deleteProbe is the object for probing deletes. It is another one because a faulty server deletes it.
 	deleteProbe = "_probe-delete"
 	// staleETag is well-formed, and belongs to no object.
 	staleETag = `"00000000000000000000000000000000"`
 
+	// probeText begins the content of every probe object.
+	probeText = `"pawl checks with this object that the server enforces conditional requests: `
+
 	probeTimeout = 15 * time.Second
 )
 
 // probeData returns content for a probe object. It is never the same, because an ETag may be a hash of the content.
-func probeData() []byte {
-	return []byte(`"pawl checks with this object that the server enforces conditional requests: ` + rand.Text() + `"`)
+func probeData() []byte { return []byte(probeText + rand.Text() + `"`) }
+
+// getProbe reads a probe object. It fails if another program's object has that name, which a probe would overwrite.
+func (s *store) getProbe(ctx context.Context, name string) (records.Object, error) {
+	o, err := s.get(ctx, name)
+	if err == nil && o.Version != "" && !bytes.HasPrefix(o.Data, []byte(probeText)) {
+		return records.Object{}, invalid("%s%s is not pawl's, which needs that name to probe the server: move it, or "+
+			"choose another path", s.location(), name)
+	}
+	return o, err
 }
 
 func anyWriteProbe() string { return writeProbe + strconv.Itoa(mathrand.N(writeProbes)) }
@@ -118,21 +133,33 @@ func (s *store) putRejected(ctx context.Context, name, etag string) (bool, error
 	})
 }
 
-// probeWrites checks what exclusion depends on: that the server enforces both conditions, and applies only one of two
-// concurrent writes.
+// probeWrites checks what exclusion depends on: that the server enforces both conditions, and with each of them applies
+// only one of two concurrent writes.
 func (s *store) probeWrites(ctx context.Context) error {
+	creates := make(chan error, 1)
+	go func() { creates <- s.probeConcurrentCreates(ctx) }()
+	err := s.probeConditions(ctx)
+	return cmp.Or(err, <-creates)
+}
+
+// probeConditions checks that the server enforces both conditions, and If-Match atomically.
+func (s *store) probeConditions(ctx context.Context) error {
 	// A faulty server may pass another race by chance, so one failure is final.
 	for unchanged := 0; !s.notAtomic.Load(); {
-		name := anyWriteProbe()
-		if err := s.probeCreates(ctx, name); err != nil {
-			return err
-		}
-		began := time.Now()
-		before, err := s.get(ctx, name)
+		name, began := anyWriteProbe(), time.Now()
+		before, err := s.getProbe(ctx, name)
 		if err != nil {
 			return err
 		}
-		applied, err := s.race(ctx, name, before.Version, time.Since(began))
+		roundTrip := time.Since(began)
+		before.Version, err = s.probeCreates(ctx, name, before.Version)
+		if err != nil {
+			return err
+		}
+		if before.Version == "" { // Another process has just created it.
+			continue
+		}
+		applied, err := s.race(ctx, name, before.Version, roundTrip)
 		switch {
 		case err != nil && !errors.Is(err, errConcurrent):
 			return err
@@ -163,15 +190,57 @@ func (s *store) probeWrites(ctx context.Context) error {
 		"upgrade it, or use another backend", s.location())
 }
 
-// probeCreates checks that an object cannot be created twice. Afterwards it exists.
-func (s *store) probeCreates(ctx context.Context, name string) error {
+// probeCreates checks that an object cannot be created twice. Afterwards it exists. It returns the ETag of the last
+// version that it wrote, or etag if it wrote none.
+func (s *store) probeCreates(ctx context.Context, name, etag string) (string, error) {
 	// The first create may succeed because the object is new, and the second because somebody just deleted it.
 	for range 3 {
-		if ok, err := s.putRejected(ctx, name, ""); ok || err != nil {
+		ok, err := rejected(ctx, func() error {
+			o, _, err := s.put(ctx, name, "", probeData())
+			etag = cmp.Or(o.Version, etag)
 			return err
+		})
+		if ok || err != nil {
+			return etag, err
 		}
 	}
-	return s.ignores("If-None-Match")
+	return "", s.ignores("If-None-Match")
+}
+
+// probeConcurrentCreates checks that the server applies only one of two concurrent creates.
+//
+// That needs a missing object, so it uses a random name and deletes the object. A client that may not delete would leave
+// one object per process. It uses a bounded set of names, and checks nothing if the one that it chooses exists.
+func (s *store) probeConcurrentCreates(ctx context.Context) error {
+	for !s.createsNotAtomic.Load() {
+		name, began := createProbe+rand.Text(), time.Now()
+		err := s.deleteIf(ctx, name, nil)
+		roundTrip := time.Since(began)
+		mayDelete := err == nil || errors.Is(err, errNoSuchKey)
+		if _, throttled := errors.AsType[*records.ThrottledError](err); throttled {
+			return err
+		}
+		if !mayDelete {
+			name = createProbe + strconv.Itoa(mathrand.N(writeProbes))
+			if o, err := s.get(ctx, name); err != nil || o.Version != "" {
+				return err
+			}
+		}
+		applied, err := s.race(ctx, name, "", roundTrip)
+		if mayDelete {
+			s.deleteIf(ctx, name, nil) // If this fails, a small object stays.
+		}
+		switch {
+		case applied == 2:
+			s.createsNotAtomic.Store(true)
+		case err != nil && !errors.Is(err, errConcurrent):
+			return err
+		case applied == 1 || err == nil: // If both were refused, another process has created it.
+			return nil
+		}
+	}
+	return invalid("the server of %s applied two concurrent creates of one object, so it would grant a lock twice: "+
+		"upgrade it, or use another backend", s.location())
 }
 
 func (s *store) ignores(header string) error {
@@ -180,8 +249,12 @@ func (s *store) ignores(header string) error {
 }
 
 // probeDeletes checks the two conditions that cleanup depends on. Without the first, it could delete a record that was
-// just acquired. Without the second, a late write could bring a deleted record back.
+// just acquired. Without the second, a late write could bring a deleted record back. A delete need not be atomic: see
+// PrepareDelete.
 func (s *store) probeDeletes(ctx context.Context) error {
+	if _, err := s.getProbe(ctx, deleteProbe); err != nil {
+		return err
+	}
 	if _, err := s.putRejected(ctx, deleteProbe, ""); err != nil {
 		return err
 	}

@@ -25,7 +25,7 @@ const (
 	raceDelay = 100 * time.Millisecond
 )
 
-// race sends two writes of a probe object on the same ETag, and returns how many were applied. The body of the first
+// race sends two writes of a probe object on one condition, and returns how many were applied. The body of the first
 // is held back until the second has finished, so a server that evaluates the condition before it reads the body, and
 // not again when it stores the object, applies both. A false condition is not an error, but errConcurrent is.
 func (s *store) race(ctx context.Context, name, etag string, roundTrip time.Duration) (applied int, err error) {

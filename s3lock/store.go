@@ -40,10 +40,11 @@ type store struct {
 	dir    string // the key prefix, with its final slash
 	bad    error  // why the arguments can never work
 
-	hadCredentials  atomic.Bool // the client has signed a request
-	notAtomic       atomic.Bool // the server has applied two concurrent writes of a probe
-	writes, deletes probe
-	life            *task.Lifetime // of the probes
+	hadCredentials   atomic.Bool // the client has signed a request
+	notAtomic        atomic.Bool // the server has applied two concurrent writes of a probe
+	createsNotAtomic atomic.Bool // it has applied two concurrent creates
+	writes, deletes  probe
+	life             *task.Lifetime // of the probes
 }
 
 var _ records.TwoStepDeleter = (*store)(nil)
@@ -205,8 +206,13 @@ func (s *store) delete(ctx context.Context, name, etag string) error {
 	if etag == "" { // The request would have no condition.
 		return records.ErrConflict
 	}
+	return s.deleteIf(ctx, name, &etag)
+}
+
+// deleteIf is delete, without a condition if etag is nil.
+func (s *store) deleteIf(ctx context.Context, name string, etag *string) error {
 	_, err := s.send(ctx, opDelete, func(option func(*s3.Options)) error {
-		in := &s3.DeleteObjectInput{Bucket: &s.bucket, Key: new(s.dir + name), IfMatch: &etag}
+		in := &s3.DeleteObjectInput{Bucket: &s.bucket, Key: new(s.dir + name), IfMatch: etag}
 		_, err := s.client.DeleteObject(ctx, in, option)
 		return err
 	})

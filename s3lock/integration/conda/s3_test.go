@@ -57,6 +57,7 @@ func TestSeaweedFS(t *testing.T) {
 		"Race": testRace, "NotAtomic": testNotAtomic, "CurrentETagRejected": testCurrentETagRejected,
 		"Redirects": testRedirects, "OpenRetries": testOpenRetries, "Conflicts": testConflicts,
 		"LostResponse": testLostResponse, "Versioned": testVersioned, "ProbeOutlastsRequest": testProbeOutlastsRequest,
+		"CreatesNotAtomic": testCreatesNotAtomic, "ProbeObjects": testProbeObjects, "TwoStepDelete": testTwoStepDelete,
 	} {
 		t.Run(name, func(t *testing.T) { test(t, s) })
 	}
