@@ -13,11 +13,14 @@ const maxIdleBytes = 16 << 20
 type entry struct {
 	name, key string        // name includes the prefix
 	busy      chan struct{} // a semaphore: one request at a time
+	queue     chan struct{} // a semaphore that all requests but renewals acquire before busy
 
 	// Guarded by busy.
 	throttled *ThrottledError
 	throttles int // in quick succession
 	notBefore int64
+
+	renewalInDoubt bool // the last write of a renewal had an unknown outcome; guarded by busy
 
 	// Guarded by Driver.mu.
 	refs      int // requests and listeners
@@ -36,7 +39,7 @@ func (d *Driver) ref(name string) *entry {
 	defer d.mu.Unlock()
 	e := d.entries[name]
 	if e == nil {
-		e = &entry{name: name, key: Key(name), busy: make(chan struct{}, 1)}
+		e = &entry{name: name, key: Key(name), busy: make(chan struct{}, 1), queue: make(chan struct{}, 1)}
 		d.entries[name] = e
 	}
 	if e.idle != nil {

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"crypto/rand"
 	"net/url"
+	"slices"
 
 	"github.com/pawl-lock/pawl/internal/state"
 )
@@ -12,10 +13,10 @@ func newNonce() string { return rand.Text()[:16] }
 
 // next returns the document that follows v's, for the state r.
 //
-// The hold with the ID renewed gets a new timer even if its end has not moved, because other processes may have seen
+// A hold whose ID is in renewed gets a new timer even if its end has not moved, because other processes may have seen
 // more of the old one pass. The waiter v.self gets a heartbeat that lasts for lifetime, if its old one is running out.
 // All other timers keep their nonce, so that writes by others do not prolong a dead holder's hold.
-func (v *view) next(name string, r *state.Record, renewed string, lifetime int64) document {
+func (v *view) next(name string, r *state.Record, renewed []string, lifetime int64) document {
 	doc := document{Format: format, Name: url.PathEscape(name), Nonce: newNonce(), Seq: v.doc.Seq + 1,
 		Written: max(v.lo, 0), Kind: r.Kind, Limit: r.Limit, Last: r.Last}
 	if v.doc.Seq == 0 {
@@ -35,7 +36,7 @@ func (v *view) next(name string, r *state.Record, renewed string, lifetime int64
 		stored := storedHold{Kind: h.Kind, ID: h.ID, Token: h.Token, Top: h.Top, Permits: h.Permits, Since: h.Since,
 			Value: h.Value, Who: h.Holder}
 		switch old := v.doc.hold(h.ID); {
-		case old != nil && h.ID != renewed:
+		case old != nil && !slices.Contains(renewed, h.ID):
 			stored.Timer = carry(holdTimer, h.ID, old.Timer)
 		case old != nil: // The process that set the old timer may still rely on all of it.
 			stored.Timer = start(max(h.Until, v.observedEnd(holdTimer, h.ID, old.Timer)))

@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"maps"
+	"slices"
 	"strings"
 	"time"
 
@@ -20,17 +22,35 @@ const (
 // isForeign reports whether h stands for another kind of client. Such a hold can only be force-released.
 func isForeign(h driver.Hold) bool { return strings.HasPrefix(h.ID, foreignPrefix) }
 
-// Renew implements [driver.Driver]. It sends one write for each hold.
+// Renew implements [driver.Driver]. It sends one write for each name.
 func (d *Driver) Renew(ctx context.Context, hs []driver.Hold) []error {
+	byName := map[string][]int{}
+	for i, h := range hs {
+		byName[h.Name] = append(byName[h.Name], i)
+	}
 	errs := make([]error, len(hs))
-	task.Each(hs, maxRenewals, func(i int, h driver.Hold) {
-		errs[i] = d.do(ctx, h.Name, &request{timeout: cmp.Or(h.TTL, defaultTimeout), id: h.ID,
-			apply: func(v *view, r *state.Record) error {
-				if isForeign(h) {
-					return driver.ErrNotHeld
+	task.Each(slices.Collect(maps.Values(byName)), maxRenewals, func(_ int, indexes []int) {
+		req := &request{}
+		for _, i := range indexes {
+			req.timeout = max(req.timeout, cmp.Or(hs[i].TTL, defaultTimeout))
+			req.renews = append(req.renews, hs[i].ID)
+		}
+		req.apply = func(v *view, r *state.Record) error {
+			req.renewed = nil
+			for _, i := range indexes {
+				errs[i] = driver.ErrNotHeld
+				if !isForeign(hs[i]) && r.Renew(v.step(), hs[i]) == nil {
+					errs[i] = nil
+					req.renewed = append(req.renewed, hs[i].ID)
 				}
-				return r.Renew(v.step(), h)
-			}})
+			}
+			return nil
+		}
+		if err := d.do(ctx, hs[indexes[0]].Name, req); err != nil {
+			for _, i := range indexes {
+				errs[i] = err
+			}
+		}
 	})
 	return errs
 }

@@ -130,6 +130,9 @@ func (p *place) Try(ctx context.Context, span int) (driver.Grant, error) {
 	err := p.d.do(ctx, p.r.Name, req)
 	p.unknown = append(p.unknown, req.unknown...)
 	err = p.tolerateDenial(err)
+	if p.r.Wait && errors.Is(err, errCongested) { // The backend works, and the name is busy.
+		err = &driver.HeldError{Ahead: -1, Again: task.Jitter(p.d.opts.Poll)}
+	}
 	if err != nil {
 		return driver.Grant{}, err
 	}

@@ -27,7 +27,10 @@ type request struct {
 	// apply changes the record. It runs again after each conflict, and its last error is the request's.
 	apply func(*view, *state.Record) error
 
-	acquires       bool // it is a Try
+	renews         []string // the IDs of the holds, if it is a renewal
+	renewed        []string // those of them that apply has found and renewed
+	inDoubt        bool     // an earlier renewal may have been applied, so its holder may have less time than the record shows
+	acquires       bool     // it is a Try
 	readOnly       bool
 	writeOnSuccess bool // nothing is written if apply fails
 
@@ -51,18 +54,19 @@ func (d *Driver) do(ctx context.Context, name string, req *request) error {
 	defer cancel()
 	e := d.ref(name)
 	defer d.unref(e)
-	select {
-	case e.busy <- struct{}{}:
-		defer func() { <-e.busy }()
-	case <-ctx.Done():
+	access := access{e: e}
+	defer access.end()
+	if !access.begin(ctx, req) {
 		return d.notApplied(ctx, nil)
 	}
 
+	req.inDoubt = e.renewalInDoubt
 	s, current := d.cached(e)
 	if !current || req.readOnly || s.Version == "" || d.clock.read().age > maxReadingAge {
 		s = nil
 	}
 	var last *change
+	var previous *snapshot // the last read on which it would have written
 	for conflicts := 0; ; s = nil {
 		fresh, began := s == nil, localNow()
 		var err error
@@ -78,7 +82,9 @@ func (d *Driver) do(ctx context.Context, name string, req *request) error {
 			return req.finish(e, s, last.result) // A proxy repeated the write, and reported the second copy's conflict.
 		}
 		if req.acquires && d.view(s, "").isBeingDeleted() {
-			task.Sleep(ctx, task.Jitter(deletePoll))
+			if !access.pause(ctx, task.Jitter(deletePoll)) {
+				return d.notApplied(ctx, nil)
+			}
 			continue
 		}
 		c, err := d.plan(e, s, req)
@@ -91,23 +97,47 @@ func (d *Driver) do(ctx context.Context, name string, req *request) error {
 			return req.finish(e, s, c.result)
 		}
 
+		if fresh {
+			pause, err := c.view.yield(req, previous, duration(localNow()-began))
+			previous = s
+			switch {
+			case err != nil:
+				return req.finish(e, s, fmt.Errorf("%s: %s: %w", d.opts.Backend, e.key, err))
+			case pause > 0 && !access.pause(ctx, pause):
+				return d.notApplied(ctx, nil)
+			case pause > 0:
+				continue
+			}
+		} else if c.view.backlog(req) >= minBacklog {
+			continue
+		}
+
 		last = c
 		written, err := d.write(ctx, e, c, began)
 		throttled, _ := errors.AsType[*ThrottledError](err)
 		switch {
 		case err == nil:
+			e.renewalInDoubt = e.renewalInDoubt && req.renews == nil
 			return req.finish(e, written, c.result)
 		case throttled != nil && !throttled.Unknown:
 		case errors.Is(err, ErrConflict):
-			if fresh { // Wait for a few round trips, so that the contenders spread out.
-				backoff := duration(localNow()-began) << min(conflicts, 5) / 2
-				task.Sleep(ctx, task.Jitter(min(backoff, d.opts.Poll)))
-				conflicts++
+			if !fresh {
+				continue
+			}
+			// Wait for a few round trips, so that the contenders spread out.
+			backoff := duration(localNow()-began) << min(conflicts, 5) / 2
+			conflicts++
+			if c.view.isUrgent(req) {
+				backoff = duration(localNow()-began) / 8
+			}
+			if !access.pause(ctx, task.Jitter(min(backoff, d.opts.Poll))) {
+				return d.notApplied(ctx, nil)
 			}
 		case task.IsAny(err, driver.ErrNotDone, driver.ErrDenied, driver.ErrInvalid):
 			return err
 		default:
 			req.unknown = append(req.unknown, s.Version)
+			e.renewalInDoubt = e.renewalInDoubt || req.renews != nil
 			return fmt.Errorf("%s: the outcome of a write is unknown: %w", d.opts.Backend, causeOr(ctx, err))
 		}
 	}
@@ -145,9 +175,9 @@ func (d *Driver) plan(e *entry, s *snapshot, req *request) (*change, error) {
 	if req.readOnly || req.writeOnSuccess && c.result != nil {
 		return c, nil
 	}
-	renewed := ""
-	if c.result == nil {
-		renewed = req.id
+	renewed := req.renewed
+	if c.result == nil && req.id != "" {
+		renewed = []string{req.id}
 	}
 	c.doc = v.next(e.name, r, renewed, req.lifetime)
 	// A write would make the next renewal of a foreign holder conflict.

@@ -20,6 +20,8 @@ type snapshot struct {
 	doc      document
 	received int64
 	expiries map[timerKey]expiry
+
+	congestedUntil int64 // see congestionPeriod
 }
 
 // timerKey identifies one run of a timer across the versions of a record.
@@ -62,6 +64,12 @@ func newSnapshot(o Object, doc document, previous *snapshot) *snapshot {
 		}
 		s.expiries[key] = e
 	})
+	if previous != nil {
+		s.congestedUntil = previous.congestedUntil
+		if s.renewedLate(previous) {
+			s.congestedUntil = previous.received + congestionPeriod
+		}
+	}
 	return s
 }
 

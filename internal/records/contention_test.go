@@ -1,0 +1,135 @@
+package records_test
+
+import (
+	"context"
+	"fmt"
+	"runtime"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/pawl-lock/pawl"
+	"github.com/pawl-lock/pawl/internal/records"
+	"github.com/pawl-lock/pawl/internal/task"
+)
+
+// crowd starts n holders, each after an interval, and keeps them for a while after the last. It returns how many
+// acquired the lock, and how many of those lost it.
+func crowd(t *testing.T, n int, interval, hold time.Duration, lock func(context.Context) (*pawl.Lease, error)) (got, lost int64) {
+	ctx, cancel := context.WithTimeout(t.Context(), time.Duration(n)*interval+hold)
+	defer cancel()
+	var acquired, ended atomic.Int64
+	var wg sync.WaitGroup
+	for range n {
+		wg.Go(func() {
+			l, err := lock(ctx)
+			if err != nil {
+				return
+			}
+			acquired.Add(1)
+			select {
+			case <-l.Done():
+				ended.Add(1)
+			case <-ctx.Done():
+			}
+		})
+		time.Sleep(interval)
+	}
+	<-ctx.Done()
+	wg.Wait()
+	return acquired.Load(), ended.Load()
+}
+
+// holdPermits lets n processes hold a permit each, with the default TTL.
+func holdPermits(t *testing.T, n int, roundTrip time.Duration) (got, lost int64) {
+	synctest.Test(t, func(t *testing.T) {
+		s := distant(newMemory(), roundTrip)
+		got, lost = crowd(t, n, 25*roundTrip, 90*time.Second, func(ctx context.Context) (*pawl.Lease, error) {
+			return process(t, s, records.Options{}).Semaphore("x", n).Lock(ctx)
+		})
+	})
+	return got, lost
+}
+
+// The holders ask for three writes a second, and the record allows about two.
+func TestHoldersOfOneRecordKeepTheirPermits(t *testing.T) {
+	if got, lost := holdPermits(t, 30, 160*time.Millisecond); got != 30 || lost > 0 {
+		t.Errorf("%d of 30 processes acquired a permit, and %d lost it", got, lost)
+	}
+}
+
+func TestHoldersOfOneProcessKeepTheirPermits(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := process(t, distant(newMemory(), 40*time.Millisecond), records.Options{}).With(pawl.Options{TTL: 10 * time.Second})
+		if got, lost := crowd(t, 120, 0, 40*time.Second, c.Semaphore("x", 120).Lock); got != 120 || lost > 0 {
+			t.Errorf("%d of 120 callers acquired a permit, and %d lost it", got, lost)
+		}
+	})
+}
+
+func TestRenewalOvertakesRequestsOfItsProcess(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := process(t, distant(newMemory(), 40*time.Millisecond), records.Options{})
+		l := must(c.Mutex("x").Lock(t.Context()))
+		defer l.Unlock()
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		var wg sync.WaitGroup
+		for range 150 {
+			wg.Go(func() {
+				for ctx.Err() == nil {
+					c.Inspect(ctx, "x")
+				}
+			})
+		}
+		wg.Wait()
+		if err := l.Err(); err != nil {
+			t.Error(err)
+		}
+	})
+}
+
+func TestSilentServer(t *testing.T) {
+	eachStore(t, func(t *testing.T, watch bool) {
+		synctest.Test(t, func(t *testing.T) {
+			var silent atomic.Bool
+			s := &server{memory: newMemory(), intercept: func(ctx context.Context, verb string, send func() error) error {
+				if silent.Load() && verb != "get" { // Reads work, so that each attempt leaves a write to clean up.
+					<-ctx.Done()
+					return ctx.Err()
+				}
+				return send()
+			}}
+			c, d := open(t, storeOf(s, watch), records.Options{})
+			held := must(c.With(pawl.Options{TTL: time.Hour}).Mutex("held").Lock(t.Context()))
+			silent.Store(true)
+			within := func(limit time.Duration, what string, f func()) {
+				began := time.Now()
+				f()
+				if took := time.Since(began); took > limit {
+					t.Errorf("%s took %v", what, took)
+				}
+			}
+			before := runtime.NumGoroutine()
+			var wg sync.WaitGroup
+			for i := range 600 {
+				wg.Go(func() { within(2*time.Second, "TryLock", func() { c.Mutex(fmt.Sprint(i % 200)).TryLock(t.Context()) }) })
+				wg.Go(func() {
+					ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+					defer cancel()
+					within(time.Second, "Lock", func() { c.FairMutex("fair").Lock(ctx) })
+				})
+				time.Sleep(100 * time.Millisecond)
+			}
+			wg.Wait()
+			if added := runtime.NumGoroutine() - before; added > 100 {
+				t.Errorf("1,200 calls have left %d goroutines", added)
+			}
+			within(3100*time.Millisecond, "Unlock", func() { held.Unlock() })
+			within(10*time.Second, "Close", func() { c.Close() })
+			within(time.Second, "the driver's Close", func() { d.Close() })
+		})
+	})
+}

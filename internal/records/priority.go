@@ -1,0 +1,144 @@
+package records
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/task"
+)
+
+// A record allows one write per round trip, and its holders may need all of them. So the renewals that are most urgent
+// go first, and no holder is admitted while renewals fall behind.
+
+const (
+	// minBacklog is the number of more urgent renewals from which a request yields.
+	minBacklog = 3
+
+	// congestionPeriod is how long a record counts as congested after a live holder was seen to renew late.
+	congestionPeriod = 3 * second
+
+	// maxYield is the mean of the longest pause of a renewal, and maxRecheck the pause of a request that finds out
+	// whether a backlog is of live holders.
+	maxYield   = 700 * time.Millisecond
+	maxRecheck = 400 * time.Millisecond
+)
+
+var errCongested = fmt.Errorf("its holders need all writes of its record for their renewals: use a longer TTL or more "+
+	"names (%w)", driver.ErrNotDone)
+
+// access is one request's exclusive use of an entry.
+type access struct {
+	e            *entry
+	queued, busy bool // it holds these semaphores of e
+}
+
+// begin waits for the entry. Other requests wait for each other first, so a renewal waits for one of them at most.
+func (a *access) begin(ctx context.Context, req *request) bool {
+	if req.renews == nil {
+		a.queued = acquire(ctx, a.e.queue)
+		if !a.queued {
+			return false
+		}
+	}
+	a.busy = acquire(ctx, a.e.busy)
+	return a.busy
+}
+
+// pause lets renewals use the entry for d. It reports false if ctx has ended.
+func (a *access) pause(ctx context.Context, d time.Duration) bool {
+	<-a.e.busy
+	a.busy = task.Sleep(ctx, d) && acquire(ctx, a.e.busy)
+	return a.busy
+}
+
+func (a *access) end() {
+	if a.busy {
+		<-a.e.busy
+	}
+	if a.queued {
+		<-a.e.queue
+	}
+}
+
+func acquire(ctx context.Context, semaphore chan<- struct{}) bool {
+	select {
+	case semaphore <- struct{}{}:
+		return true
+	case <-ctx.Done():
+		return false
+	}
+}
+
+// renewedLate reports whether s renews a hold that had less than half of its TTL left in previous. A renewal is due at two
+// thirds. Unlike the time that a hold has left, this does not mistake dead holders or short TTLs for a backlog.
+func (s *snapshot) renewedLate(previous *snapshot) bool {
+	if len(previous.doc.Holds) <= minBacklog {
+		return false
+	}
+	for _, old := range previous.doc.Holds {
+		if _, unchanged := s.expiries[timerKey{holdTimer, old.ID, old.Timer.Nonce}]; unchanged {
+			continue
+		}
+		left := previous.observedEnd(holdTimer, old.ID, old.Timer) - previous.received
+		if h := s.doc.hold(old.ID); h != nil && left < h.Timer.Remaining/2 {
+			return true
+		}
+	}
+	return false
+}
+
+// timeLeft returns how long the most urgent hold of a renewal lasts, or never for another request.
+func (v *view) timeLeft(req *request) int64 {
+	left := int64(never)
+	for _, id := range req.renews {
+		if h := v.doc.hold(id); h != nil {
+			left = min(left, v.holdEnd(h)-v.now)
+		}
+	}
+	return left
+}
+
+// isUrgent reports whether req is a renewal that is late.
+func (v *view) isUrgent(req *request) bool {
+	return req.renews != nil && (req.inDoubt || v.timeLeft(req) < req.timeout.Microseconds()/2)
+}
+
+// backlog returns how many holds need a renewal more urgently than req needs its write.
+func (v *view) backlog(req *request) (n int) {
+	ttl, left := req.timeout.Microseconds(), v.timeLeft(req)
+	var before int64
+	switch {
+	case req.acquires:
+		before = v.now + ttl/3
+	case req.renews == nil, req.inDoubt, left < ttl/6: // Holders with even less time are probably dead.
+		return 0
+	default:
+		before = v.now + min(left, ttl/2)
+	}
+	for i := range v.doc.Holds {
+		h := &v.doc.Holds[i]
+		if end := v.holdEnd(h); !h.isKept() && v.now < end && end < before {
+			n++
+		}
+	}
+	return n
+}
+
+// yield returns how long req pauses before it reads again, 0 if it may write now, or errCongested. previous is the
+// request's previous read, or nil.
+func (v *view) yield(req *request, previous *snapshot, roundTrip time.Duration) (time.Duration, error) {
+	backlog := v.backlog(req)
+	switch congested := v.now < v.congestedUntil; {
+	case backlog < minBacklog:
+		return 0, nil
+	case congested && req.acquires:
+		return 0, errCongested
+	case previous == nil:
+		return min(8*roundTrip, maxRecheck), nil
+	case congested && previous.Version != v.Version:
+		return task.Jitter(min(time.Duration(backlog)*2*roundTrip, maxYield)), nil
+	}
+	return 0, nil
+}
