@@ -2,6 +2,7 @@ package records_test
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"runtime"
 	"sync"
@@ -132,4 +133,42 @@ func TestSilentServer(t *testing.T) {
 			within(time.Second, "the driver's Close", func() { d.Close() })
 		})
 	})
+}
+
+func TestOneOfSimultaneousTriesWins(t *testing.T) {
+	for name, conflictTakes := range map[string]time.Duration{"prompt conflicts": 0, "late conflicts": 3 * time.Second} {
+		synctest.Test(t, func(t *testing.T) {
+			s := distant(newMemory(), 40*time.Millisecond)
+			next := s.intercept
+			s.intercept = func(ctx context.Context, verb string, send func() error) error {
+				err := next(ctx, verb, send)
+				if errors.Is(err, records.ErrConflict) && !task.Sleep(ctx, conflictTakes) {
+					return ctx.Err()
+				}
+				return err
+			}
+			var clients []*pawl.Client
+			for range 10 {
+				clients = append(clients, process(t, s, records.Options{}))
+			}
+			for round := range 6 { // A name is new, and then used.
+				won := make(chan *pawl.Lease, len(clients))
+				var wg sync.WaitGroup
+				for _, c := range clients {
+					wg.Go(func() {
+						if l, err := c.Mutex(fmt.Sprint(round / 2)).TryLock(t.Context()); err == nil {
+							won <- l
+						} else if !errors.Is(err, pawl.ErrHeld) {
+							t.Errorf("%s: %v", name, err)
+						}
+					})
+				}
+				wg.Wait()
+				if len(won) != 1 {
+					t.Fatalf("VIOLATION: %s: %d winners", name, len(won))
+				}
+				(<-won).Unlock()
+			}
+		})
+	}
 }

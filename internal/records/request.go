@@ -113,7 +113,7 @@ func (d *Driver) do(ctx context.Context, name string, req *request) error {
 		}
 
 		last = c
-		written, err := d.write(ctx, e, c, began)
+		written, err := d.write(ctx, e, req, c, began)
 		throttled, _ := errors.AsType[*ThrottledError](err)
 		switch {
 		case err == nil:
@@ -255,10 +255,16 @@ func (d *Driver) decodeFor(e *entry, o Object) (document, error) {
 var errLateCreate = errors.New("the record was created too long after it was found missing")
 
 // write sends c. The caller holds e.busy, and began to read at the local time began.
-func (d *Driver) write(ctx context.Context, e *entry, c *change, began int64) (*snapshot, error) {
+func (d *Driver) write(ctx context.Context, e *entry, req *request, c *change, began int64) (*snapshot, error) {
 	before, _ := d.cached(e)
 	sent, creates := localNow(), c.view.Version == ""
-	o, err := d.store.Put(ctx, e.key, c.view.Object, c.data, c.summary)
+	var o Object
+	var err error
+	if req.acquires && req.writeOnSuccess {
+		o, err = d.putUnlessOvertaken(ctx, e, c, req.id)
+	} else {
+		o, err = d.store.Put(ctx, e.key, c.view.Object, c.data, c.summary)
+	}
 	if err == nil && o.Version == "" {
 		err = errors.New("the response has no version")
 	} else if err == nil && creates && duration(localNow()-began) > d.retention()/2 {
