@@ -41,3 +41,9 @@ func TestTryLockRetriesAThrottledRequest(t *testing.T) {
 	tryAfterThrottle(t, "put", records.ThrottledError{})
 	tryAfterThrottle(t, "put", records.ThrottledError{Unknown: true})
 }
+
+func TestTryLockWaitsForRetryAfter(t *testing.T) {
+	tryAfterThrottle(t, "get", records.ThrottledError{RetryAfter: time.Second})
+	tryAfterThrottle(t, "put", records.ThrottledError{RetryAfter: time.Second})
+	tryAfterThrottle(t, "put", records.ThrottledError{RetryAfter: time.Second, Unknown: true})
+}
