@@ -164,8 +164,8 @@ func (s *store) get(ctx context.Context, name string) (records.Object, error) {
 			return records.Object{}, fmt.Errorf("s3lock: %w: reading an object: %w", driver.ErrNotDone, err)
 		}
 		if len(o.Data) > maxObject {
-			return records.Object{}, invalid("%s%s is too large to be a lock: move it, or choose another path",
-				s.location(), name)
+			return records.Object{}, fmt.Errorf("s3lock: %w: %s%s is too large: move it, or choose another path",
+				records.ErrNotARecord, s.location(), name)
 		}
 		if o.Version = aws.ToString(out.ETag); o.Version == "" {
 			return records.Object{}, invalid("the server sends no ETag: check whether a proxy removes that header")

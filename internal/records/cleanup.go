@@ -1,6 +1,7 @@
 package records
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"math/rand/v2"
@@ -103,9 +104,10 @@ func (d *Driver) Sweep(ctx context.Context) (deleted int, err error) {
 	var wg sync.WaitGroup
 	var mu sync.Mutex
 	slots, abandoned := make(chan struct{}, maxDeletes), map[string]firstSeen{}
+	var scanErr error
 	for found, err := range d.scan(ctx, "", d.mayBeUnused) {
 		if err != nil || ctx.Err() != nil {
-			fail(err)
+			scanErr = err
 			break
 		}
 		if !d.isUnused(found, abandoned) {
@@ -125,10 +127,10 @@ func (d *Driver) Sweep(ctx context.Context) (deleted int, err error) {
 		})
 	}
 	wg.Wait()
-	if err = context.Cause(ctx); err == nil {
+	if ctx.Err() == nil && (scanErr == nil || errors.Is(scanErr, driver.ErrDenied)) { // It has seen all that it can.
 		d.cleanup.abandoned = abandoned
 	}
-	return deleted, err
+	return deleted, cmp.Or(context.Cause(ctx), scanErr)
 }
 
 // mayBeUnused saves the read of a record that was written recently.

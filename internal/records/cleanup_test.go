@@ -5,11 +5,13 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"slices"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/pawl-lock/pawl"
+	"github.com/pawl-lock/pawl/driver"
 	"github.com/pawl-lock/pawl/internal/records"
 )
 
@@ -103,4 +105,48 @@ func TestCloseFinishesADelete(t *testing.T) {
 			t.Errorf("Close has left %s", left)
 		}
 	})
+}
+
+// unreadableServer fails every read of the key "a".
+type unreadableServer struct {
+	*server
+	err error
+}
+
+func (s unreadableServer) Get(ctx context.Context, key string) (records.Object, error) {
+	if key == "a" {
+		return records.Object{}, s.err
+	}
+	return s.server.Get(ctx, key)
+}
+
+func TestUnreadableObjectEndsNoSweepOrListing(t *testing.T) {
+	for failure, want := range map[error]error{records.ErrNotARecord: nil, driver.ErrDenied: driver.ErrDenied} {
+		synctest.Test(t, func(t *testing.T) {
+			m, ctx := newMemory(), t.Context()
+			m.set("a", []byte("the application's"))
+			c, d := open(t, unreadableServer{ahead(m, 0), failure}, records.Options{Retention: -1})
+			abandon(t, newDriver(t, ahead(m, 0)), driver.Exclusive, "dead:1", time.Minute)
+			must(c.Mutex("unused").Lock(ctx)).Unlock()
+			defer must(c.Mutex("held").Lock(ctx)).Unlock()
+			for range 2 {
+				time.Sleep(20 * time.Minute)
+				if _, err := d.Sweep(ctx); !errors.Is(err, want) {
+					t.Errorf("Sweep: %v, want %v", err, want)
+				}
+			}
+			if keys := m.keys(); !slices.Equal(keys, []string{"a", "held"}) {
+				t.Errorf("left after cleanup: %v", keys)
+			}
+			var names []string
+			var last error
+			for r, err := range d.List(ctx, "") {
+				names = append(names, r.Name)
+				last = err
+			}
+			if names[0] != "held" || !errors.Is(last, want) {
+				t.Errorf("List: %q and %v, want the held lock and %v", names, last, want)
+			}
+		})
+	}
 }

@@ -1,6 +1,7 @@
 package records
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"iter"
@@ -103,7 +104,8 @@ type scanned struct {
 	doc document
 }
 
-// scan yields the readable records of the names that begin with prefix, among the entries that are wanted.
+// scan yields the readable records of the names that begin with prefix, among the entries that are wanted. If it
+// may not read some, it yields that error last.
 func (d *Driver) scan(ctx context.Context, prefix string, wanted func(Entry) bool) iter.Seq2[scanned, error] {
 	prefix = d.opts.Prefix + prefix
 	return func(yield func(scanned, error) bool) {
@@ -114,10 +116,17 @@ func (d *Driver) scan(ctx context.Context, prefix string, wanted func(Entry) boo
 		ctx, cancel := d.life.WithTimeout(ctx, driver.MaxTTL)
 		defer cancel()
 		var batch []Entry
+		var denied error
 		flush := func() bool {
 			errs := d.fill(ctx, batch)
 			for i, entry := range batch {
-				if errs[i] != nil {
+				switch {
+				case errors.Is(errs[i], ErrNotARecord):
+					continue
+				case errors.Is(errs[i], driver.ErrDenied):
+					denied = cmp.Or(denied, errs[i])
+					continue
+				case errs[i] != nil:
 					yield(scanned{}, d.notApplied(ctx, errs[i]))
 					return false
 				}
@@ -145,7 +154,9 @@ func (d *Driver) scan(ctx context.Context, prefix string, wanted func(Entry) boo
 				return
 			}
 		}
-		flush()
+		if flush() && denied != nil {
+			yield(scanned{}, denied)
+		}
 	}
 }
 

@@ -8,8 +8,11 @@ package records
 import (
 	"context"
 	"errors"
+	"fmt"
 	"iter"
 	"time"
+
+	"github.com/pawl-lock/pawl/driver"
 )
 
 // Store reads and conditionally writes records. Keys come from [Key]. Its methods are called concurrently, and return
@@ -59,6 +62,9 @@ type TwoStepDeleter interface {
 
 // ErrConflict means that the record is not the version that a write or a delete was based on.
 var ErrConflict = errors.New("the record has changed")
+
+// ErrNotARecord means that Get has found an object that cannot be a record. Listings and cleanup skip it.
+var ErrNotARecord = fmt.Errorf("%w: the object is not a lock", driver.ErrInvalid)
 
 // ThrottledError means that the backend asks its clients to slow down. The driver sends no further request for the name
 // until RetryAfter has passed.
