@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net/http"
 	"os"
+	"strings"
 	"testing"
 
 	"github.com/pawl-lock/pawl/driver"
@@ -69,6 +70,15 @@ func TestConformance(t *testing.T) {
 
 func TestClient(t *testing.T) {
 	clienttest.Run(t, clienttest.Harness{Open: open, Kinds: kinds, Lost: true, Freeze: server.Freeze,
+
+		OpenProxied: func(t testing.TB) (driver.Driver, clienttest.Proxy) {
+			p := testkit.StartProxy(t, strings.TrimPrefix(server.URL, "https://"))
+			d, err := kubelock.New(server.Client(server.Token), "https://"+p.Addr, kubelock.Options{Namespace: kubetest.Namespace})
+			if err != nil {
+				t.Fatal(err)
+			}
+			return d, p
+		},
 		Kill: func(t testing.TB) func() {
 			server.Kill()
 			return func() { server.Restart(t) }

@@ -74,8 +74,8 @@ func newDriver(t testing.TB, addr, user, secret string, o s3lock.Options) *s3loc
 func pathOf(t testing.TB) string { return records.Key(t.Name()) }
 
 // suite returns the functions of a harness.
-func suite(t *testing.T, s *s3test.Server) (open func(testing.TB) driver.Driver, stall func(testing.TB) func()) {
-	p := testkit.StartProxy(t, s.StartQueue())
+func suite(t *testing.T, queue string) (open func(testing.TB) driver.Driver, stall func(testing.TB) func()) {
+	p := testkit.StartProxy(t, queue)
 	open = func(t testing.TB) driver.Driver {
 		return newDriver(t, p.Addr, s3test.Admin, s3test.Secret, s3lock.Options{Path: pathOf(t)})
 	}
@@ -87,7 +87,7 @@ func suite(t *testing.T, s *s3test.Server) (open func(testing.TB) driver.Driver,
 
 func testConformance(t *testing.T, s *s3test.Server) {
 	t.Parallel()
-	open, stall := suite(t, s)
+	open, stall := suite(t, s.StartQueue())
 	drivertest.Run(t, drivertest.Harness{Open: open, Kinds: kinds, Polls: true, WriterFirst: true, Stall: stall,
 		MinTTL: minTTL, Secrets: []string{s3test.Secret},
 		Delete: func(t testing.TB, name string) { s.Delete(t, pathOf(t)+"/"+records.Key(name)) },
@@ -98,9 +98,14 @@ func testConformance(t *testing.T, s *s3test.Server) {
 
 func testClient(t *testing.T, s *s3test.Server) {
 	t.Parallel()
-	open, stall := suite(t, s)
+	queue := s.StartQueue()
+	open, stall := suite(t, queue)
 	clienttest.Run(t, clienttest.Harness{Open: open, Kinds: kinds, MinTTL: minTTL, Freeze: stall,
-		Slack: 30 * time.Second})
+		Slack: 30 * time.Second,
+		OpenProxied: func(t testing.TB) (driver.Driver, clienttest.Proxy) {
+			p := testkit.StartProxy(t, queue)
+			return newDriver(t, p.Addr, s3test.Admin, s3test.Secret, s3lock.Options{Path: pathOf(t)}), p
+		}})
 }
 
 // behind starts a proxy, and returns its address. intercept may change a request, or respond to it and return true.
