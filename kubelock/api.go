@@ -14,6 +14,7 @@ import (
 	"net/url"
 	"strconv"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/pawl-lock/pawl/driver"
@@ -25,7 +26,8 @@ import (
 type api struct {
 	client            http.Client
 	server, namespace string
-	leases            string // the path of the collection
+	leases            string      // the path of the collection
+	mayPatch          atomic.Bool // see store.checkPatch
 }
 
 func newAPI(client *http.Client, server, namespace string) *api {

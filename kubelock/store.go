@@ -10,6 +10,7 @@ import (
 	"net/url"
 	"time"
 
+	"github.com/pawl-lock/pawl/driver"
 	"github.com/pawl-lock/pawl/internal/records"
 	"github.com/pawl-lock/pawl/internal/task"
 )
@@ -55,11 +56,34 @@ func (s store) Put(ctx context.Context, key string, old records.Object, data []b
 		body["spec"] = nextSpec(spec, summary, annotations)
 	}
 	if old.Version == "" {
+		if err := s.checkPatch(ctx, key); err != nil {
+			return records.Object{}, err
+		}
 		metadata["name"], labels[managedByLabel] = key, "pawl"
 		return s.lease(ctx, http.MethodPost, "", body)
 	}
 	metadata["resourceVersion"] = old.Version
 	return s.lease(ctx, http.MethodPatch, "/"+key, body)
+}
+
+// checkPatch fails if the client could create a Lease but not renew or release it, as with the Role of client-go. The
+// server authorizes a request before it looks for the Lease. One success is enough for a driver.
+func (s store) checkPatch(ctx context.Context, key string) error {
+	if s.mayPatch.Load() {
+		return nil
+	}
+	_, err := s.call(ctx, http.MethodPatch, s.leases+"/"+key+"?dryRun=All", object{}, &struct{}{})
+	throttled, _ := errors.AsType[*records.ThrottledError](err)
+	switch {
+	case err == nil, errors.Is(err, records.ErrConflict):
+		s.mayPatch.Store(true)
+		return nil
+	case throttled != nil:
+		return &records.ThrottledError{RetryAfter: throttled.RetryAfter, Err: throttled.Err}
+	case driver.Certain(err):
+		return err
+	}
+	return fmt.Errorf("%w (%w)", err, driver.ErrNotDone)
 }
 
 func (s store) Delete(ctx context.Context, key string, old records.Object) error {

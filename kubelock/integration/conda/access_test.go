@@ -306,3 +306,13 @@ func TestWatchAfterAnUnrelatedWrite(t *testing.T) {
 	post(t, "/api/v1/namespaces/"+namespace+"/configmaps", `{"metadata":{"name":"unrelated"}}`)
 	testkit.Eventually(t, "the holder is notified", func() bool { return len(lost) > 0 })
 }
+
+// client-go's Role allows creating a Lease, but not pawl's renewal. The lock would be granted and lost after one TTL.
+func TestRoleWithoutPatch(t *testing.T) {
+	c := pawl.New(account(t, `"get","create","update"`, kubelock.Options{}))
+	defer c.Close()
+	if l, err := c.Mutex("x").Lock(t.Context()); !errors.Is(err, driver.ErrDenied) || !strings.Contains(err.Error(), "patch") {
+		t.Errorf("got %v, want a denial that names patch", err)
+		l.Unlock()
+	}
+}

@@ -33,6 +33,8 @@ func respond(code int, body string) *http.Response {
 	return &http.Response{StatusCode: code, Header: http.Header{}, Body: io.NopCloser(strings.NewReader(body))}
 }
 
+func isDryRun(r *http.Request) bool { return r.URL.Query().Has("dryRun") }
+
 // intercepted returns a client whose requests pass f.
 func intercepted(t *testing.T, namespace string, f interceptor) *pawl.Client {
 	c := pawl.New(openWith(t, &http.Client{Transport: f}, kubelock.Options{Namespace: namespace, Retention: -1}))
@@ -49,7 +51,7 @@ func TestRetryAfter(t *testing.T) {
 				var refused time.Time
 				c := intercepted(t, newNamespace(t), func(r *http.Request) (*http.Response, error) {
 					mu.Lock()
-					refuse, watch := refused.IsZero() && r.Method == method, r.URL.Query().Has("watch")
+					refuse, watch := refused.IsZero() && r.Method == method && !isDryRun(r), r.URL.Query().Has("watch")
 					if refuse {
 						refused = time.Now()
 					} else if since := time.Since(refused); !watch && since < time.Second {
@@ -87,7 +89,7 @@ func TestAppliedWriteFails(t *testing.T) {
 			var failed atomic.Bool
 			c := intercepted(t, newNamespace(t), func(r *http.Request) (*http.Response, error) {
 				res, err := admin.Transport.RoundTrip(r)
-				if err != nil || r.Method != method || failed.Swap(true) {
+				if err != nil || r.Method != method || isDryRun(r) || failed.Swap(true) {
 					return res, err
 				}
 				res.Body.Close()
