@@ -100,6 +100,7 @@ func (p *place) Try(ctx context.Context, span int) (driver.Grant, error) {
 		acquires: true, prepare: p.prepare}
 	req.apply = func(v *view, r *state.Record) error {
 		if f := foreignHolder(r); f != nil {
+			p.checkTTL(v.Foreign)
 			by := describe(v, f, p.r.Name)
 			return p.withPoll(v, r, &driver.HeldError{By: by, Remaining: by.Remaining, Ahead: -1})
 		}
@@ -151,6 +152,14 @@ func (p *place) tolerateDenial(err error) error {
 		return err
 	}
 	return fmt.Errorf("%v (%w)", err, driver.ErrNotDone)
+}
+
+// checkTTL warns if the foreign holder's library may consider this request's hold expired while it is valid.
+func (p *place) checkTTL(f *Foreign) {
+	if f != nil && p.r.TTL > f.TTL {
+		p.d.warnOnce("client-go before 0.27 waits only for its own LeaseDuration, and may lead beside pawl: set a TTL of "+
+			"at most that", fmt.Errorf("%q has a TTL of %v and a holder with a duration of %v", p.r.Name, p.r.TTL, f.TTL))
+	}
 }
 
 // replaceOldTokens gives new tokens to the hold of an earlier attempt, if that was long ago. The attempt may have created

@@ -316,3 +316,24 @@ func TestRoleWithoutPatch(t *testing.T) {
 		l.Unlock()
 	}
 }
+
+// client-go before 0.27 waits for its own lease duration, whatever the Lease says.
+func TestTTLAboveThatOfClientGoIsAWarning(t *testing.T) {
+	for ttl, want := range map[time.Duration]bool{15 * time.Second: false, 30 * time.Second: true} {
+		namespace, log := newNamespace(t), &messages{Handler: slog.DiscardHandler}
+		post(t, "/apis/coordination.k8s.io/v1/namespaces/"+namespace+"/leases",
+			`{"metadata":{"name":"x"},"spec":{"holderIdentity":"pod","leaseDurationSeconds":15}}`)
+		d := openWith(t, admin, kubelock.Options{Namespace: namespace, Logger: slog.New(log)})
+		p, err := d.Enter(t.Context(), driver.Request{Notify: func(driver.Signal) {},
+			Hold: driver.Hold{Kind: driver.Leader, Name: "x", ID: "a:1", Permits: 1, TTL: ttl}})
+		if err == nil {
+			_, err = p.Try(t.Context(), 1)
+		}
+		if !errors.Is(err, driver.ErrHeld) {
+			t.Fatalf("VIOLATION: a campaign beside a client-go leader gave %v", err)
+		}
+		if warned := log.contain("client-go before 0.27"); warned != want {
+			t.Errorf("with a TTL of %v, a warning: %v", ttl, warned)
+		}
+	}
+}
