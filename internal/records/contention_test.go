@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/pawl-lock/pawl"
+	"github.com/pawl-lock/pawl/driver"
 	"github.com/pawl-lock/pawl/internal/records"
 	"github.com/pawl-lock/pawl/internal/task"
 )
@@ -168,6 +169,35 @@ func TestOneOfSimultaneousTriesWins(t *testing.T) {
 					t.Fatalf("VIOLATION: %s: %d winners", name, len(won))
 				}
 				(<-won).Unlock()
+			}
+		})
+	}
+}
+
+// Five holders have not renewed for most of their TTL. That is a backlog only if some of them live.
+func TestAcquisitionYieldsToLateRenewals(t *testing.T) {
+	const ttl = 30 * time.Second
+	for _, alive := range []bool{false, true} {
+		synctest.Test(t, func(t *testing.T) {
+			s, ctx := distant(newMemory(), 40*time.Millisecond), t.Context()
+			d := newDriver(t, s)
+			var holds []driver.Hold
+			for i := range 6 {
+				h := driver.Hold{Kind: driver.Permits, Name: "x", ID: fmt.Sprint("a:", i), Permits: 1, TTL: ttl}
+				must(must(d.Enter(ctx, driver.Request{Hold: h, Limit: 10, Notify: func(driver.Signal) {}})).Try(ctx, 1))
+				holds = append(holds, h)
+			}
+			time.Sleep(ttl * 3 / 4)
+			d.Renew(ctx, holds[5:]) // The record now says how little time the others have left.
+			var renewed atomic.Bool
+			if alive {
+				time.AfterFunc(50*time.Millisecond, func() { d.Renew(ctx, holds[:1]) })
+				time.AfterFunc(2*time.Second, func() { renewed.Store(errors.Join(d.Renew(ctx, holds)...) == nil) })
+			}
+			began := time.Now()
+			must(process(t, s, records.Options{}).Semaphore("x", 10).Lock(ctx)).Unlock()
+			if took := time.Since(began); alive && !renewed.Load() || !alive && took > time.Second {
+				t.Errorf("beside live holders: %v; a permit was granted after %v", alive, took)
 			}
 		})
 	}

@@ -110,7 +110,7 @@ func (v *view) backlog(req *request) (n int) {
 	ttl, left := req.timeout.Microseconds(), v.timeLeft(req)
 	var before int64
 	switch {
-	case req.acquires:
+	case req.acquires && v.doc.hold(req.id) == nil:
 		before = v.now + ttl/3
 	case req.renews == nil, req.inDoubt, left < ttl/6: // Holders with even less time are probably dead.
 		return 0
