@@ -15,7 +15,9 @@ const tableLock = "table, every 10 ms"
 
 // openers are all clients, by their names in the results.
 var openers = map[string]bench.Opener{
-	"pawl":                   bench.Pawl(bench.OpenStore),
+	"pawl":                   bench.Pawl(openDriver),
+	pawlFair:                 openWith(lockFair),
+	pawlElection:             openWith(campaign),
 	pawlGoRedis:              openGoRedis,
 	pawlPgx:                  openPgx,
 	"SET NX PX, every 10 ms": openPolling,

@@ -4,8 +4,10 @@
 //	go run . -case all -backend etcd,zk       all loopback cases on those backends
 //	go run . -case uncontended-16 -far 500us  with a round-trip time of 1 ms
 //	go run . -round-trips -backend redis      round trips, through a relay that delays all traffic
-//	go run . -counts                          requests and round trips on every backend; fails above a target
-//	go run . -peers ../../docs/benchmarks.md  writes that page, in under ten minutes
+//	go run . -counts                          requests, round trips and load on every backend; fails on a miss
+//	go run . -load - -backend redis           overload and the use of a contended lock, through the relay
+//	go run . -load ../../docs/benchmarks.md   rewrites those sections of that page, in under five minutes
+//	go run . -peers ../../docs/benchmarks.md  writes that page, in about a quarter of an hour
 //	go run . -scale -backend etcd,file        cost per lease and per fair waiter, among few and among many
 //	go run . -growth DIR                      charts of cost against load
 //
@@ -40,7 +42,7 @@ type options struct {
 	length, delay, far        time.Duration
 	cases, backends, clients  string
 	profile, json             string
-	peers, growth             string
+	peers, growth, load       string
 	counts, quick, roundTrips bool
 	scale                     bool
 }
@@ -49,9 +51,9 @@ func main() {
 	var o options
 	flag.IntVar(&o.rounds, "rounds", 3, "interleaved rounds of each client")
 	flag.DurationVar(&o.length, "for", 1200*time.Millisecond, "duration of a round")
-	flag.StringVar(&o.cases, "case", "", "comma-separated cases, or all (default hot-1,held; with -round-trips all)")
+	flag.StringVar(&o.cases, "case", "", "comma-separated cases, or all (default hot-1,held; with -round-trips and -load all)")
 	flag.StringVar(&o.backends, "backend", "",
-		"comma-separated backends, or all (default redis; with -round-trips, -counts and -peers all)")
+		"comma-separated backends, or all (default redis; with -round-trips, -counts, -load and -peers all)")
 	flag.StringVar(&o.clients, "client", "", `comma-separated clients; "table" for "table, every 10 ms" (default all)`)
 	flag.BoolVar(&o.roundTrips, "round-trips", false, "count round trips through a relay that delays all traffic")
 	flag.DurationVar(&o.delay, "delay", defaultDelay,
@@ -60,7 +62,10 @@ func main() {
 	flag.StringVar(&o.profile, "profile", "", "write CPU, allocation, block and mutex profiles to this directory")
 	flag.StringVar(&o.json, "json", "", "write the results of the loopback cases to this file as JSON")
 	flag.StringVar(&o.peers, "peers", "", "measure everything and write the page to this file; - prints it")
-	flag.BoolVar(&o.counts, "counts", false, "count requests and round trips, and fail if one misses its target")
+	flag.StringVar(&o.load, "load", "",
+		"measure overload and the use of a contended lock, and replace their sections in this page; - prints them")
+	flag.BoolVar(&o.counts, "counts", false,
+		"count requests, round trips and callers served under load, and fail if one misses its target")
 	flag.BoolVar(&o.scale, "scale", false, "compare the cost per lease and per fair waiter among few and among many")
 	flag.StringVar(&o.growth, "growth", "",
 		"measure cost against load, and write charts and growth.md to this directory")
@@ -88,7 +93,15 @@ func (o *options) validate(args []string) error {
 	if len(args) > 0 || o.rounds < 1 || o.length <= 0 || o.delay <= 0 {
 		return errors.New("all numbers must be positive, and there are no arguments")
 	}
-	for _, kind := range o.kinds("all") {
+	if o.load != "" && o.load != "-" && o.backends+o.clients+o.cases != "" {
+		return errors.New("-backend, -client and -case would leave rows out of the page: use them with -load -")
+	}
+	for _, kind := range list(o.backends) {
+		if slices.Contains(loadOnlyKinds, kind) && o.load == "" && o.peers == "" && !o.counts {
+			return fmt.Errorf("%s is measured only by -load, -peers and -counts", kind)
+		}
+	}
+	for _, kind := range o.loadKinds() {
 		if !slices.Contains(allKinds(), kind) {
 			return fmt.Errorf("no backend %q; the backends are %s", kind, strings.Join(allKinds(), ", "))
 		}
@@ -103,8 +116,18 @@ func list(s string) []string {
 	return strings.Split(s, ",")
 }
 
-// kinds returns the backends that -backend selects. The name mysql stands for MariaDB, which needs only Debian.
+// kinds returns the backends that -backend selects, without loadOnlyKinds.
 func (o *options) kinds(byDefault string) []string {
+	return slices.DeleteFunc(o.selectedKinds(byDefault), func(kind string) bool {
+		return slices.Contains(loadOnlyKinds, kind)
+	})
+}
+
+// loadKinds returns the backends that are measured under load.
+func (o *options) loadKinds() []string { return o.selectedKinds("all") }
+
+// selectedKinds returns the backends that -backend selects. The name mysql stands for MariaDB, which needs only Debian.
+func (o *options) selectedKinds(byDefault string) []string {
 	kinds := list(cmp.Or(o.backends, byDefault))
 	if slices.Contains(kinds, "all") {
 		return allKinds()
@@ -142,13 +165,15 @@ func (o *options) run(ctx context.Context) error {
 		err = o.printRoundTrips(ctx, os.Stdout, say)
 	case o.counts:
 		results, err = checkCounts(ctx, p, o.kinds("all"), say)
-		err = errors.Join(err, checkRoundTrips(ctx, os.Stdout, o.kinds("all"), say))
+		err = errors.Join(err, checkNetwork(ctx, os.Stdout, o.loadKinds(), say))
+	case o.load != "":
+		err = o.writeLoad(ctx, say)
 	case o.scale:
 		err = printScale(ctx, os.Stdout, o.kinds("redis"), say)
 	case o.growth != "":
 		results, err = growth(ctx, p, o.growth, o.quick, say)
 	case o.peers != "":
-		results, err = writePage(ctx, p, o.kinds("all"), o.peers, o.quick)
+		results, err = writePage(ctx, p, o.loadKinds(), o.peers, o.quick)
 	default:
 		results, err = o.printLoopback(ctx, p, say)
 	}

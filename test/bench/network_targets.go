@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"maps"
@@ -48,17 +49,23 @@ func (r *row) misses(name string) (target float64, missed bool) {
 	return target, x > target
 }
 
-// checkRoundTrips measures pawl and fails if it misses a target.
-//
-// A busy machine can only add time. So a miss is measured again with a longer delay, of which the machine's part is a
-// smaller fraction. A real extra round trip shows at every delay.
-func checkRoundTrips(ctx context.Context, w io.Writer, kinds []string, say func(string)) error {
+// checkNetwork checks the targets that are measured through the relay.
+func checkNetwork(ctx context.Context, w io.Writer, kinds []string, say func(string)) error {
 	s := &testkit.Standalone{}
 	defer s.Close()
 	n, err := startNetwork(s, kinds, defaultDelay, say)
 	if err != nil {
 		return err
 	}
+	return errors.Join(n.checkRoundTrips(ctx, w), n.checkLoad(ctx, w))
+}
+
+// checkRoundTrips measures pawl and fails if it misses a target.
+//
+// A busy machine can only add time. So a miss is measured again with a longer delay, of which the machine's part is a
+// smaller fraction. A real extra round trip shows at every delay.
+func (n *network) checkRoundTrips(ctx context.Context, w io.Writer) error {
+	defer n.setDelay(defaultDelay)
 	rows := n.rows(nil, nil)
 	keep := func(wanted func(r *row, name string) bool) {
 		for _, r := range rows {
@@ -91,6 +98,6 @@ func checkRoundTrips(ctx context.Context, w io.Writer, kinds []string, say func(
 			return fmt.Errorf("round-trip targets missed: %s", strings.Join(missed, "; "))
 		}
 		n.setDelay(defaultDelay << attempt)
-		say(fmt.Sprintf("measuring again with a round trip of %v: %s", n.rtt, strings.Join(missed, "; ")))
+		n.say(fmt.Sprintf("measuring again with a round trip of %v: %s", n.rtt, strings.Join(missed, "; ")))
 	}
 }

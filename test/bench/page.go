@@ -29,7 +29,7 @@ var pageClients = map[string][]string{
 	"zk":        {"pawl", "go-zookeeper Lock"},
 }
 
-// pageParts are the loopback measurements of the page. They are sized so that the whole run takes under ten minutes.
+// pageParts are the loopback measurements of the page. They are sized so that together they take under ten minutes.
 var pageParts = []struct {
 	cases  []string
 	rounds int
@@ -45,6 +45,7 @@ const pageRounds = 3
 // A report has the results of one run for the page.
 type report struct {
 	rows     []*row
+	load     loadReport
 	backends []*backend
 	results  []bench.Result
 	takeover map[string]float64
@@ -59,7 +60,6 @@ func writePage(ctx context.Context, plan *bench.Plan, kinds []string, path strin
 	if quick {
 		r.rounds = 1
 	}
-	kinds = slices.DeleteFunc(kinds, func(kind string) bool { return pageClients[kind] == nil })
 	if err := r.measure(ctx, plan, kinds); err != nil {
 		return r.results, err
 	}
@@ -92,10 +92,13 @@ func (r *report) measure(ctx context.Context, plan *bench.Plan, kinds []string) 
 			return err
 		}
 	}
-	if err := r.measureRoundTrips(ctx, kinds, plan.Progress); err != nil {
+	if err := r.measureNetwork(ctx, kinds, plan.Progress); err != nil {
 		return err
 	}
 	for _, kind := range kinds { // One at a time, so that they do not compete for the machine.
+		if pageClients[kind] == nil {
+			continue
+		}
 		s := &testkit.Standalone{}
 		started, err := redlock, error(nil)
 		if kind != "redlock" {
@@ -111,7 +114,7 @@ func (r *report) measure(ctx context.Context, plan *bench.Plan, kinds []string) 
 	return nil
 }
 
-func (r *report) measureRoundTrips(ctx context.Context, kinds []string, say func(string)) error {
+func (r *report) measureNetwork(ctx context.Context, kinds []string, say func(string)) error {
 	s := &testkit.Standalone{}
 	defer s.Close()
 	n, err := startNetwork(s, kinds, defaultDelay, say)
@@ -119,7 +122,15 @@ func (r *report) measureRoundTrips(ctx context.Context, kinds []string, say func
 		return err
 	}
 	r.rows = n.rows(nil, nil)
-	return n.measure(ctx, r.rows)
+	if err := n.measure(ctx, r.rows); err != nil {
+		return err
+	}
+	load, err := n.measureLoad(ctx, nil, nil)
+	if err != nil {
+		return err
+	}
+	r.load = *load
+	return nil
 }
 
 func (r *report) measureLoopback(ctx context.Context, plan bench.Plan, b *backend) error {
@@ -146,14 +157,19 @@ func (r *report) render() ([]byte, error) {
 		}
 	}
 	const rate, mean = "cycles_per_s", "mean_us"
+	load, err := r.load.render()
+	if err != nil {
+		return nil, err
+	}
 	var page bytes.Buffer
-	err := template.Must(template.New("page").Option("missingkey=error").Parse(pageTemplate)).Execute(&page,
+	err = template.Must(template.New("page").Option("missingkey=error").Parse(pageTemplate)).Execute(&page,
 		map[string]any{
 			"Took": r.took.Round(time.Second), "Machine": describeMachine(), "Delay": milliseconds(defaultDelay),
 			"Work": milliseconds(workTime), "WorkLimit": int(time.Second / workTime), "Rounds": r.rounds,
 			"Servers": strings.Join(servers, ", "), "Clients": describeClients(),
 			"RoundTrips":   r.roundTripTable(),
 			"Transactions": r.transactionTable(),
+			"Load":         load,
 			"Takeover":     r.takeoverTable(),
 			"Contended": r.loopbackTable(column{"cycles/s", workCase.Name, rate},
 				column{"p99 of a cycle", workCase.Name, "p99_us"},

@@ -2,11 +2,13 @@ package main
 
 import (
 	"context"
+	"slices"
 	"strings"
 
 	"github.com/jackc/pgx/v5/pgxpool"
 	"github.com/redis/go-redis/v9"
 
+	"github.com/pawl-lock/pawl"
 	"github.com/pawl-lock/pawl/cmd/pawl/bench"
 	"github.com/pawl-lock/pawl/driver"
 	"github.com/pawl-lock/pawl/redislock/goredis"
@@ -21,6 +23,45 @@ const (
 )
 
 func isPawl(client string) bool { return client == "pawl" || strings.HasPrefix(client, "pawl/") }
+
+// These are pawl's locks that serve strictly in order of arrival. They are opened by their URL, and have no targets.
+const (
+	pawlFair     = "FairMutex"
+	pawlElection = "Election"
+)
+
+var strictClients = []string{pawlFair, pawlElection}
+
+func usesPawl(client string) bool { return isPawl(client) || slices.Contains(strictClients, client) }
+
+func lockFair(ctx context.Context, locks *pawl.Client, name string) (*pawl.Lease, error) {
+	return locks.FairMutex(name).Lock(ctx)
+}
+
+func campaign(ctx context.Context, locks *pawl.Client, name string) (*pawl.Lease, error) {
+	return locks.Election(name).Campaign(ctx, "")
+}
+
+// openWith returns an opener of pawl whose sessions lock with acquire.
+func openWith(acquire func(context.Context, *pawl.Client, string) (*pawl.Lease, error)) bench.Opener {
+	return func(ctx context.Context, url string, _ bench.Case) (*bench.Session, error) {
+		d, err := openDriver(ctx, url)
+		if err != nil {
+			return nil, err
+		}
+		locks := pawl.New(d)
+		return &bench.Session{
+			Lock: func(ctx context.Context, name string) (bench.Unlocker, error) {
+				lease, err := acquire(ctx, locks, name)
+				if err != nil {
+					return nil, err
+				}
+				return lease, nil
+			},
+			Close: locks.Close,
+		}, nil
+	}
+}
 
 // openGoRedis is pawl over go-redis: on one server, or with Redlock on several.
 func openGoRedis(ctx context.Context, url string, c bench.Case) (*bench.Session, error) {

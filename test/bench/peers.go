@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"database/sql"
+	sqldriver "database/sql/driver"
 	"errors"
 	"fmt"
 	"net/url"
@@ -32,41 +33,41 @@ func openConcurrency(ctx context.Context, url string, c bench.Case) (*bench.Sess
 	session := func() (*concurrency.Session, error) {
 		return concurrency.NewSession(client, concurrency.WithTTL(int(ttl.Seconds())))
 	}
+	shared := c.Own || c.Kind == bench.Held
 	var mu sync.Mutex
 	var pool []*concurrency.Session
 	get := func() (*concurrency.Session, error) {
 		mu.Lock()
+		if len(pool) == 0 {
+			mu.Unlock()
+			return session()
+		}
 		defer mu.Unlock()
-		if n := len(pool); n > 0 {
-			s := pool[n-1]
-			if !c.Own && c.Kind != bench.Held {
-				pool = pool[:n-1]
-			}
-			return s, nil
+		s := pool[len(pool)-1]
+		if !shared {
+			pool = pool[:len(pool)-1]
 		}
-		s, err := session()
-		if err == nil && (c.Own || c.Kind == bench.Held) {
-			pool = append(pool, s)
-		}
-		return s, err
+		return s, nil
 	}
 	put := func(s *concurrency.Session) {
-		if c.Own || c.Kind == bench.Held {
+		if shared {
 			return
 		}
 		mu.Lock()
 		defer mu.Unlock()
 		pool = append(pool, s)
 	}
-	// Create all sessions beforehand, so that they are not measured.
-	if !c.Own && c.Kind != bench.Held {
-		for range max(c.Goroutines/max(c.Processes, 1), 1) {
-			s, err := session()
-			if err != nil {
-				return nil, err
-			}
-			pool = append(pool, s)
+	// Create the sessions beforehand, so that they are not measured.
+	sessions := max(c.Goroutines/max(c.Processes, 1), 1)
+	if shared {
+		sessions = 1
+	}
+	for range sessions {
+		s, err := session()
+		if err != nil {
+			return nil, err
 		}
+		pool = append(pool, s)
 	}
 	return &bench.Session{
 		Lock: func(ctx context.Context, key string) (bench.Unlocker, error) {
@@ -255,6 +256,8 @@ func openSessionLock(ctx context.Context, url string, c bench.Case, lock, unlock
 			}
 			var got int
 			if err := conn.QueryRowContext(ctx, lock, key).Scan(&got); err != nil || got != 1 {
+				// The server may have granted the lock, so the connection must not return to the pool.
+				conn.Raw(func(any) error { return sqldriver.ErrBadConn })
 				conn.Close()
 				return nil, errors.Join(err, ctx.Err())
 			}

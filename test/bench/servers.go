@@ -82,6 +82,8 @@ var starters = []struct {
 		z := zktest.Start(s, config)
 		return &backend{url: "zk://" + z.Addr, hosts: []string{z.Addr}}
 	}},
+	{"kubernetes", "Kubernetes", startKubernetes},
+	{"s3", "S3", startS3},
 	{"file", "files", func(s *testkit.Standalone, _ setup) *backend {
 		dir, err := os.MkdirTemp("", "pawl-bench-")
 		if err != nil {
@@ -167,7 +169,7 @@ func (b *backend) isRedis() bool { return b.kind == "redis" || b.kind == "redloc
 
 // urlFor returns the URL for a client's opener. Only pawl knows the scheme and the parameters of Redlock.
 func (b *backend) urlFor(client string) string {
-	if b.isRedis() && client != "pawl" {
+	if b.isRedis() && client != "pawl" && !slices.Contains(strictClients, client) {
 		return "redis://" + strings.Join(b.hosts, ",")
 	}
 	return b.url
