@@ -41,7 +41,7 @@ func (n *network) measureLoad(ctx context.Context, clients, scenarios []string) 
 			strings.Join(names, ", "))
 	}
 	n.say(fmt.Sprintf("running %d cases under load", len(r.cells)))
-	if err := n.measureCells(ctx, r.cells); err != nil {
+	if err := n.measureCells(ctx, r.cells, sideBySide); err != nil {
 		return nil, err
 	}
 	for _, miss := range missesOf(r.cells) {

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"slices"
 	"sync"
+	"time"
 )
 
 // withoutContext is the client whose Lock takes no context, so that its callers cannot leave.
@@ -19,6 +20,7 @@ type cell struct {
 	scenario scenario
 	found    figures // nil if the backend has no such lock
 	failure  error   // the first of the errors that found counts
+	err      error   // why the measurement failed
 }
 
 func (c *cell) String() string {
@@ -60,9 +62,12 @@ func (n *network) cells(clients, scenarios []string) []*cell {
 	return cells
 }
 
-// measureCells fills in the cells. pawl's mostly sleep, so many run at once. Clients that send a request for each
-// caller, or poll, keep the machine busier, so they run afterwards and fewer at a time.
-func (n *network) measureCells(ctx context.Context, cells []*cell) error {
+// sideBySide is how many of pawl's cells run at once. They mostly sleep: each needs about a twentieth of a core.
+const sideBySide = 12
+
+// measureCells fills in the cells, at most limit at a time. Clients that poll, or send a request for each caller, keep
+// the machine busier, so they run after pawl and half as many at a time.
+func (n *network) measureCells(ctx context.Context, cells []*cell, limit int) error {
 	var light, heavy []*cell
 	for _, c := range cells {
 		if isPawl(c.client) {
@@ -71,30 +76,46 @@ func (n *network) measureCells(ctx context.Context, cells []*cell) error {
 			heavy = append(heavy, c)
 		}
 	}
-	if err := n.measureSideBySide(ctx, light, 16); err != nil {
-		return err
+	n.measureSideBySide(ctx, light, limit)
+	n.measureSideBySide(ctx, heavy, max(limit/2, 1))
+
+	// Many clients connect at once, which can time out on a busy machine.
+	var again []*cell
+	for _, c := range cells {
+		if c.err != nil && c.err != errTwoHolders && ctx.Err() == nil {
+			n.say(fmt.Sprintf("starting again: %v: %v", c, c.err))
+			again = append(again, c)
+		}
 	}
-	return n.measureSideBySide(ctx, heavy, 6)
+	n.measureSideBySide(ctx, again, 2)
+
+	var errs []error
+	for _, c := range cells {
+		if c.err != nil {
+			errs = append(errs, fmt.Errorf("%v: %w", c, c.err))
+		}
+	}
+	return cmp.Or(ctx.Err(), errors.Join(errs...))
 }
 
 // measureSideBySide measures at most limit cells at a time, the long ones first.
-func (n *network) measureSideBySide(ctx context.Context, cells []*cell, limit int) error {
+func (n *network) measureSideBySide(ctx context.Context, cells []*cell, limit int) {
 	slices.SortStableFunc(cells, func(a, b *cell) int { return cmp.Compare(b.scenario.length, a.scenario.length) })
 	slots := make(chan struct{}, limit)
-	errs := make([]error, len(cells))
 	var running sync.WaitGroup
-	for i, c := range cells {
+	defer running.Wait()
+	for _, c := range cells {
 		c.backend.awaitReady(ctx, n.say)
 		slots <- struct{}{}
+		if ctx.Err() != nil {
+			return
+		}
 		running.Go(func() {
-			defer func() { <-slots }()
-			if err := n.measureCell(ctx, c); err != nil {
-				errs[i] = fmt.Errorf("%v: %w", c, err)
-			}
+			c.err = n.measureCell(ctx, c)
+			<-slots
 		})
+		time.Sleep(200 * time.Millisecond) // so that the clients of two cells do not connect at once
 	}
-	running.Wait()
-	return cmp.Or(ctx.Err(), errors.Join(errs...))
 }
 
 func (n *network) measureCell(ctx context.Context, c *cell) error {
@@ -102,10 +123,6 @@ func (n *network) measureCell(ctx context.Context, c *cell) error {
 	log, err := m.runScenario(ctx, c.scenario)
 	if errors.Is(err, errors.ErrUnsupported) && slices.Contains(strictClients, c.client) {
 		return nil
-	}
-	if err != nil && ctx.Err() == nil { // Many clients connect at once, which can time out on a busy machine.
-		n.say(fmt.Sprintf("starting again: %v: %v", c, err))
-		log, err = m.runScenario(ctx, c.scenario)
 	}
 	if err != nil {
 		return err

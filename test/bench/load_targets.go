@@ -77,7 +77,7 @@ func missesOf(cells []*cell) []string {
 // checkLoad measures pawl under load and fails if it misses a target.
 //
 // The figures are relative to the round trip of the same run, so a machine that is evenly busy hardly changes them. A
-// pause of the machine does, so a cell that misses a target is measured again, up to twice.
+// pause of the machine does, so a cell that misses a target is measured again, up to twice and beside fewer others.
 func (n *network) checkLoad(ctx context.Context, w io.Writer) error {
 	all := slices.DeleteFunc(n.cells([]string{"pawl"}, nil), func(c *cell) bool { return c.targets() == nil })
 	cells := slices.Clone(all)
@@ -85,7 +85,7 @@ func (n *network) checkLoad(ctx context.Context, w io.Writer) error {
 		if attempt > 1 {
 			n.say("measuring again:\n" + strings.Join(missesOf(cells), "\n"))
 		}
-		if err := n.measureCells(ctx, cells); err != nil {
+		if err := n.measureCells(ctx, cells, sideBySide/attempt); err != nil {
 			return err
 		}
 		cells = slices.DeleteFunc(cells, func(c *cell) bool { return c.misses() == nil })
