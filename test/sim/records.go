@@ -86,6 +86,12 @@ func (s *recordServer) storeLocked(key string, data []byte) {
 	}
 }
 
+func (s *recordServer) keys() ([]string, error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return slices.Sorted(maps.Keys(s.objects)), nil
+}
+
 func (s *recordServer) readLocked(key string) object {
 	o := s.objects[key]
 	o.Now = time.Now().Add(s.offset).Truncate(time.Second)
@@ -133,10 +139,10 @@ func (s *recordStore) Delete(ctx context.Context, key string, old records.Object
 
 func (s *recordStore) List(ctx context.Context, _ string) iter.Seq2[records.Entry, error] {
 	return func(yield func(records.Entry, error) bool) {
-		keys, err := invoke(ctx, s.link, "List", "", func() ([]string, error) {
-			s.server.mu.Lock()
-			defer s.server.mu.Unlock()
-			return slices.Sorted(maps.Keys(s.server.objects)), nil
+		var keys []string
+		err := records.RetryThrottled(ctx, func(ctx context.Context) (err error) {
+			keys, err = invoke(ctx, s.link, "List", "", s.server.keys)
+			return err
 		})
 		if err != nil {
 			yield(records.Entry{}, err)
