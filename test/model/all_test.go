@@ -112,14 +112,17 @@ func TestOverloadedAllKeepsServing(t *testing.T) {
 	}
 }
 
-func TestAllTryLockReturnsIfItsFirstLeaseAlwaysEndsEarly(t *testing.T) {
+func TestAllReturnsIfItsFirstLeaseAlwaysEndsEarly(t *testing.T) {
 	bubble(t, func(t *world) {
 		c := t.distant(1, pawl.Options{MaxHold: roundTrip})[0]
 		ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second)
 		defer cancel()
-		_, err := pawl.All(c.Mutex("a"), c.Mutex("b"), c.Mutex("c")).TryLock(ctx)
-		wantIs(t, err, pawl.ErrUnavailable)
-		want(t, "it matches ErrLost", errors.Is(err, pawl.ErrLost), false)
+		all := pawl.All(c.Mutex("a"), c.Mutex("b"), c.Mutex("c"))
+		for _, acquire := range []func(context.Context) (pawl.Leases, error){all.TryLock, all.Lock} {
+			_, err := acquire(ctx)
+			wantIs(t, err, pawl.ErrUnavailable)
+			want(t, "it matches ErrLost", errors.Is(err, pawl.ErrLost), false)
+		}
 		want(t, "the context's error", ctx.Err(), nil)
 	})
 }
