@@ -89,7 +89,7 @@ func (h *hold) accept(g driver.Grant) bool {
 		if g.Token != 0 { // a hand-off needs a new token
 			h.handOffs = int16(min(max(g.Span, 1), maxSpan) - 1)
 		}
-	case o.MaxHold == 0 && o.MinHold == 0 && !o.NoKeepalive:
+	case o.readersShare():
 		h.handOffs = math.MaxInt16
 	}
 	if !o.NoKeepalive {

@@ -27,6 +27,7 @@ type localQueue struct {
 	slice        time.Duration  // the default time slice, as of the last grant
 	permits      int            // held or requested
 	limit        int            // of a semaphore, as the backend last reported it; 0: unknown
+	window       window
 	holds        int32
 	inFlight     int32 // requests
 	round        int32 // requests sent so far
@@ -39,9 +40,6 @@ type outage struct {
 	err       error // the most recent one
 	throttled bool  // the backend has asked for a pause, so a TryLock retries for all of its time
 }
-
-// maxInFlight limits concurrent requests for one semaphore or read lock.
-const maxInFlight = 32
 
 type queueKey struct {
 	name string
@@ -226,10 +224,12 @@ func (q *localQueue) mayRequest(t *target) bool {
 		return false
 	case q.contender == nil:
 		return true
-	case !t.kind.Shared() || q.contender.t.kind != t.kind || q.full || q.outage != nil || q.inFlight >= maxInFlight:
+	case !t.kind.Shared() || q.contender.t.kind != t.kind || q.full || q.outage != nil || q.inFlight >= q.window.size():
 		return false
+	case t.kind == driver.Read: // a reader that can join the contender's hold waits for it
+		return q.shared != nil && !(t.c.opts.readersShare() && t.equivalent(q.contender.t))
 	}
-	return q.shared != nil || t.permits <= cmp.Or(q.limit, t.limit)-q.permits
+	return t.permits <= cmp.Or(q.limit, t.limit)-q.permits
 }
 
 // startRequestLocked makes w send a request.

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/pawl-lock/pawl"
+	"github.com/pawl-lock/pawl/internal/testkit"
 )
 
 // roundTrip is the latency of a distant process, and the time that its callers work under a lock.
@@ -162,6 +163,36 @@ func TestOverloadedLockKeepsServing(t *testing.T) {
 				})
 			}
 		}
+	}
+}
+
+// Kubernetes and S3 apply the requests for a name one after another, so the backend is overloaded and not the lock.
+func TestSharedLockKeepsServingOverASerialBackend(t *testing.T) {
+	for name, test := range map[string]struct {
+		lock      func(*pawl.Client) pawl.Locker
+		perSecond int
+	}{
+		"readers":   {func(c *pawl.Client) pawl.Locker { return c.RWMutex("x").RLocker() }, 95}, // they share holds
+		"semaphore": {func(c *pawl.Client) pawl.Locker { return c.Semaphore("x", 100) }, 12},    // two requests each
+	} {
+		t.Run(name, func(t *testing.T) {
+			bubble(t, func(t *world) {
+				busy := make(chan struct{}, 1)
+				c := pawl.New(testkit.WithFault(t.store.Share(), func(ctx context.Context, call testkit.Call) error {
+					select {
+					case busy <- struct{}{}:
+					case <-ctx.Done():
+						return ctx.Err()
+					}
+					defer func() { <-busy }()
+					time.Sleep(2 * roundTrip)
+					return call.Send(ctx)
+				}))
+				defer c.Close()
+				request := withDeadline(workFor(time.Millisecond))
+				t.wantServed(rush(10*time.Millisecond, func(int) error { return request(test.lock(c)) }), test.perSecond)
+			})
+		})
 	}
 }
 
