@@ -224,9 +224,9 @@ var (
 		end.Keep = max(end.Keep, time.Hour)
 		return true
 	}}
-	reservesOneToken = hooks{grant: func(r driver.Request, g *driver.Grant) { g.Span = 1 }}
-	cannotResize     = hooks{rigid: true}
-	hidesLoss        = hooks{mute: true}
+	halfUsed     = hooks{grant: func(r driver.Request, g *driver.Grant) { g.Sent = g.Sent.Add(-r.TTL / 2) }}
+	cannotResize = hooks{rigid: true}
+	hidesLoss    = hooks{mute: true}
 )
 
 func byID(d *bad, h driver.Hold, end *driver.End) bool {
@@ -245,7 +245,7 @@ var mutants = map[string]map[string]hooks{
 	"overload/of segments":             {"never releases": neverReleases},
 	"overload/of All":                  {"never releases": neverReleases},
 	"overload/All after a busy lock":   {"never releases": neverReleases},
-	"overload/at a high latency":       {"reserves one token": reservesOneToken},
+	"overload/at a high latency":       {"grants half of the TTL as used": halfUsed},
 	"loss/in time":                     {"never expires": neverExpires, "trusts too long": promisesTooMuch},
 	"loss/of a reader":                 {"trusts too long": promisesTooMuch},
 	"loss/told by Do":                  {"trusts too long": promisesTooMuch},

@@ -106,21 +106,21 @@ var overloadCases = []Case{
 	{
 		Name: "at a high latency",
 		Sentence: "Over a slow network, a contended lock serves several callers of a process with each request, if " +
-			"the backend has fencing tokens.",
+			"a grant can have several fencing tokens.",
 		variants: []variant{mutex, write, one},
 		check: func(c *run) {
 			const callers, rounds, roundTrip = 8, 5, 25 * time.Millisecond
 			var releases atomic.Int64
+			var severalTokens atomic.Bool
 			n := c.distantNode(roundTrip, func(call testkit.Call) {
-				if call.Method == "Release" {
+				switch {
+				case call.Method == "Release":
 					releases.Add(1)
+				case call.Method == "Try" && call.Grant.Token != 0 && call.Grant.Span > 1:
+					severalTokens.Store(true)
 				}
 			})
-			first := c.acquire(c.lock(n, c.name), 0)
-			c.release(first)
-			if first.Token() == 0 { // A hand-off needs a token.
-				return
-			}
+			c.release(c.acquire(c.lock(n, c.name), 0))
 			c.retryIfSlow(func() bool {
 				releases.Store(0)
 				var wg sync.WaitGroup
@@ -135,7 +135,7 @@ var overloadCases = []Case{
 					})
 				}
 				wg.Wait()
-				ok := releases.Load() <= callers*rounds/2
+				ok := releases.Load() <= callers*rounds/2 || !severalTokens.Load()
 				if !ok && c.doublings == maxOverloadDoublings {
 					c.failf("%d callers needed %d releases", callers*rounds, releases.Load())
 				}
@@ -148,11 +148,11 @@ var overloadCases = []Case{
 // maxOverloadDoublings is how often a case of this file runs again because the machine may have been too slow.
 const maxOverloadDoublings = 3
 
-// distantNode creates a client whose requests take roundTrip longer. It reports each of them to observe.
+// distantNode creates a client whose requests take roundTrip longer. It passes each to observe when it has ended.
 func (c *run) distantNode(roundTrip time.Duration, observe func(testkit.Call)) *node {
 	c.tb.Helper()
 	d := testkit.WithFault(c.h.Open(c.tb), func(ctx context.Context, call testkit.Call) error {
-		observe(call)
+		defer observe(call)
 		if !task.Sleep(ctx, roundTrip) {
 			return ctx.Err()
 		}
