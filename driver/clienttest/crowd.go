@@ -36,7 +36,7 @@ func (c *run) crowd(locks *pawl.Client, k int) pawl.Locker {
 func (c *run) burst(n *node, callers int) {
 	var wg sync.WaitGroup
 	for k := range callers {
-		wg.Go(func() { c.crowd(n.Client, k).TryDo(c.ctx, func(context.Context) error { return nil }) })
+		wg.Go(func() { c.crowd(n.Client, k).Do(c.ctx, func(context.Context) error { return nil }) })
 	}
 	wg.Wait()
 }
