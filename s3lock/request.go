@@ -34,7 +34,7 @@ func (s *store) send(ctx context.Context, op operation, call func(option func(*s
 		return nil, s.bad
 	}
 	for repeated := false; ; repeated = true {
-		x := &exchange{}
+		x := &exchange{idle: &s.idle}
 		err := call(x.configure)
 		if x.sent {
 			s.hadCredentials.Store(true)
@@ -65,6 +65,7 @@ func (s *store) prepareRetry(code string) bool {
 // exchange is the HTTP client of one call of the SDK. It records what the SDK's results and errors leave out.
 type exchange struct {
 	next   s3.HTTPClient
+	idle   *idleGuard
 	sent   bool // the request was passed to the HTTP client
 	status int  // 0: there was no response
 	header http.Header
@@ -82,7 +83,7 @@ func (x *exchange) configure(o *s3.Options) {
 
 func (x *exchange) Do(req *http.Request) (*http.Response, error) {
 	x.sent = true
-	res, err := x.next.Do(req)
+	res, err := x.idle.do(req, x.next.Do)
 	if err != nil {
 		return res, err
 	}

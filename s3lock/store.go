@@ -44,6 +44,7 @@ type store struct {
 	notAtomic        atomic.Bool // the server has applied two concurrent writes of a probe
 	createsNotAtomic atomic.Bool // it has applied two concurrent creates
 	writes, deletes  probe
+	idle             idleGuard
 	life             *task.Lifetime // of the probes
 }
 
