@@ -23,6 +23,10 @@ const (
 	afterLoadHeading = "## One contended name, with work\n"
 )
 
+// slowRoundTrip is the measured round trip above which figures are not comparable: deadlines and the longest time slice
+// do not grow with it.
+const slowRoundTrip = 30 * time.Millisecond
+
 // A loadReport has the results for the sections of the page on load.
 type loadReport struct {
 	backends []*backend
@@ -43,6 +47,11 @@ func (n *network) measureLoad(ctx context.Context, clients, scenarios []string) 
 	n.say(fmt.Sprintf("running %d cases under load", len(r.cells)))
 	if err := n.measureCells(ctx, r.cells, sideBySide); err != nil {
 		return nil, err
+	}
+	for _, c := range r.cells {
+		if ms := c.found[figureRTT]; ms > float64(slowRoundTrip.Milliseconds()) {
+			n.say(fmt.Sprintf("the machine was busy: %v: a round trip took %.0f ms", c, ms))
+		}
 	}
 	for _, miss := range missesOf(r.cells) {
 		n.say("missed: " + miss)

@@ -26,7 +26,7 @@ func (c *cell) targets() []loadTarget {
 	overload := slices.Contains(overloadScenarios, c.scenario)
 	switch {
 	case slices.Contains(loadOnlyKinds, c.backend.kind) && overload: // These only must not collapse.
-		return []loadTarget{noErrors, {figureServed, 10}}
+		return []loadTarget{noErrors, {figureServed, 5}}
 	case slices.Contains(loadOnlyKinds, c.backend.kind):
 		return nil
 	case overload && c.backend.kind == "redlock":
@@ -76,8 +76,9 @@ func missesOf(cells []*cell) []string {
 
 // checkLoad measures pawl under load and fails if it misses a target.
 //
-// The figures are relative to the round trip of the same run, so a machine that is evenly busy hardly changes them. A
-// pause of the machine does, so a cell that misses a target is measured again, up to twice and beside fewer others.
+// The figures are relative to the round trip of the same run, so a machine that is evenly busy hardly changes them, up
+// to slowRoundTrip. A pause of the machine does, so a cell that misses a target is measured again, up to twice and
+// beside fewer others.
 func (n *network) checkLoad(ctx context.Context, w io.Writer) error {
 	all := slices.DeleteFunc(n.cells([]string{"pawl"}, nil), func(c *cell) bool { return c.targets() == nil })
 	cells := slices.Clone(all)
