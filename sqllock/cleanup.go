@@ -61,7 +61,7 @@ func (c *cleanup) run() {
 func (c *cleanup) deleteUnused(ctx context.Context, conn *conn) (int, error) {
 	// The statement leaves out rows whose token is ahead of the clock: deleting one would lift the floor of every name.
 	page, next, err := conn.page(ctx, "unused", c.cursor, maxKey, cleanupBatch, retention.Microseconds())
-	if err != nil || !page.version.Valid { // Without the state row there is no floor to raise.
+	if err != nil || page.readOnly || !page.version.Valid { // Without the state row there is no floor to raise.
 		return 0, err
 	}
 	c.cursor = next
@@ -74,10 +74,14 @@ func (c *cleanup) deleteUnused(ctx context.Context, conn *conn) (int, error) {
 			revisions, floor = append(revisions, r.rev), max(floor, r.Last)
 		}
 	}
-	if len(keys) > 0 {
-		if _, err := conn.exec(ctx, "raise_floor", floor); err != nil {
+	if floor > page.floor {
+		// No row changes if the server has become read-only, or if another process cleans up the same rows.
+		n, err := rowsAffected(conn.exec(ctx, "raise_floor", floor))
+		if n == 0 {
 			return 0, err
 		}
+	}
+	if len(keys) > 0 {
 		// Rows that others keep locked are not counted, or run would never end.
 		n, err := rowsAffected(conn.exec(ctx, "delete", keys, revisions))
 		if err != nil {

@@ -8,6 +8,7 @@ import (
 
 	"github.com/pawl-lock/pawl/sqllock/internal/dbconn"
 	"github.com/pawl-lock/pawl/sqllock/internal/fault"
+	"github.com/pawl-lock/pawl/sqllock/internal/role"
 )
 
 // statementTimeout bounds the wait for a connection, and each use of one. A connection that is silent for longer is
@@ -26,7 +27,7 @@ type conn struct {
 	*server
 	d        *Driver
 	sql      *sql.Conn
-	readOnly bool // the server has refused a write
+	readOnly bool // the server is read-only, so the connection must be discarded
 
 	tx *sqliteTx // the open transaction; always nil on a server
 }
@@ -139,6 +140,34 @@ func (c *conn) query(ctx context.Context, statement string, each func(scanner) e
 	return rows.Err()
 }
 
+// read runs a statement that returns a snapshot. One from a read-only server is returned only after the pool has made
+// new connections, which would reach a new primary.
+func (c *conn) read(ctx context.Context, statement string, args ...any) (*snapshot, error) {
+	s, err := c.dialect.read(ctx, c, statement, args...)
+	if err != nil {
+		return nil, err
+	}
+	switch c.d.role.Observe(s.readOnly, s.sent) {
+	case role.Replace:
+		c.readOnly = true
+	case role.ReplaceAll:
+		c.readOnly = true
+		c.d.discardIdle()
+		c.d.role.Replaced()
+		return nil, fault.ErrReconnected
+	}
+	return s, nil
+}
+
+// requirePrimary returns an error if the server is read-only. It is for statements that cannot check that themselves.
+func (c *conn) requirePrimary(ctx context.Context) error {
+	err := c.query(ctx, "is_read_only", into(&c.readOnly))
+	if err == nil && c.readOnly {
+		return fault.ErrReadOnly
+	}
+	return err
+}
+
 // exec runs a named statement that returns no rows.
 func (c *conn) exec(ctx context.Context, statement string, args ...any) (sql.Result, error) {
 	return c.execText(ctx, c.statements[statement], args...)
@@ -172,6 +201,12 @@ func (d *Driver) poolStats() (limit, inUse, idle int) {
 	}
 	s := d.db.Stats()
 	return s.MaxOpenConnections, s.InUse, s.Idle
+}
+
+// discardIdle closes the idle connections of the pool.
+func (d *Driver) discardIdle() {
+	_, _, idle := d.poolStats()
+	dbconn.DiscardIdle(d.life, d.db, idle)
 }
 
 // poolExhausted returns an error if all connections of the pool are in use.

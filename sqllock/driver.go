@@ -15,6 +15,7 @@ import (
 
 	"github.com/pawl-lock/pawl/driver"
 	"github.com/pawl-lock/pawl/internal/task"
+	"github.com/pawl-lock/pawl/sqllock/internal/role"
 )
 
 // Driver keeps locks in a database. It is safe for concurrent use. Besides [driver.Driver] it is a [driver.Inspector],
@@ -36,6 +37,7 @@ type Driver struct {
 	server atomic.Pointer[server] // nil before the handshake
 	pooler atomic.Bool            // a pooler shares PostgreSQL sessions among its clients
 
+	role        role.Tracker
 	clock       serverClock
 	cache       rowCache
 	scheduler   scheduler

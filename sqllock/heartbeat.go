@@ -64,7 +64,11 @@ func (h *heartbeat) ensure(ctx context.Context, c *conn) error {
 
 func (h *heartbeat) send(ctx context.Context, c *conn) error {
 	now, ttl := time.Now(), h.ttl()
-	if _, err := c.exec(ctx, "heartbeat", h.d.process, (ttl + 4*h.d.clock.roundTrip()).Microseconds()); err != nil {
+	n, err := rowsAffected(c.exec(ctx, "heartbeat", h.d.process, (ttl + 4*h.d.clock.roundTrip()).Microseconds()))
+	if err == nil && n == 0 {
+		err = c.requirePrimary(ctx)
+	}
+	if err != nil {
 		return err
 	}
 	h.mu.Lock()

@@ -94,7 +94,7 @@ func (c *conn) page(ctx context.Context, statement string, from, end []byte, n i
 	if next != nil {
 		end = next
 	}
-	if s, err = c.dialect.read(ctx, c, statement, append([]any{from, end, n}, args...)...); err != nil {
+	if s, err = c.read(ctx, statement, append([]any{from, end, n}, args...)...); err != nil {
 		return nil, nil, err
 	}
 	if err := s.check(); err != nil {

@@ -15,6 +15,7 @@ import (
 
 	"github.com/pawl-lock/pawl/driver"
 	"github.com/pawl-lock/pawl/sqllock/internal/mysqlserver"
+	"github.com/pawl-lock/pawl/sqllock/internal/role"
 )
 
 //go:embed mysql.sql
@@ -58,7 +59,8 @@ func (m mysql) placeholders(t tableNames) []string {
 		noWait, skipLocked = "SET STATEMENT innodb_lock_wait_timeout = 0 FOR", ""
 	}
 	return []string{"{unlocked}", unlocked, "{selected}", selected, "{nowait}", noWait, "{skip_locked}", skipLocked,
-		"{update}", m.product.Write("UPDATE", ""), "{delete}", m.product.Write("DELETE", "")}
+		"{update}", m.product.Write("UPDATE", ""), "{delete}", m.product.Write("DELETE", ""),
+		"{read_only}", role.MySQLReadOnly}
 }
 
 // bind writes the arguments into the text.

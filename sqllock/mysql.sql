@@ -2,7 +2,8 @@
 --
 -- {lock}, {process} and {state} stand for the quoted table names. {update}, {delete}, {unlocked}, {selected}, {nowait}
 -- and {skip_locked} keep a statement from waiting for locked rows, and differ between the two products: see mysql.go.
--- Any other word in braces stands for an earlier section.
+-- {read_only} is the condition of package role. Every write checks it, because the server lets administrators write to
+-- a replica. Any other word in braces stands for an earlier section.
 --
 -- Times are microseconds since 1970 on the server's clock, whatever the session's time zone. Arguments are written into
 -- the text as numbers and hexadecimal literals. So each statement is one round trip with any pool settings, and no SQL
@@ -35,8 +36,11 @@ CREATE TABLE IF NOT EXISTS {state} (
 	floor   BIGINT NOT NULL                      -- the largest token of all deleted rows
 ) ENGINE = InnoDB;
 
--- name: initialize
+-- name: initial_state
 INSERT IGNORE INTO {state} (one, version, floor) VALUES (1, 2, 0);
+
+-- name: initialize
+INSERT IGNORE INTO {state} (one, version, floor) SELECT 1, 2, 0 FROM DUAL WHERE NOT {read_only};
 
 -- name: handshake
 SELECT VERSION(), @@version_comment, @@max_allowed_packet, {now};
@@ -56,9 +60,8 @@ SELECT column_name,
 	CONCAT(data_type, IF(is_nullable = 'NO', ' not null', ''), IF(column_key = 'PRI', ' primary key', ''))
 FROM information_schema.columns WHERE {is_table};
 
--- name: read_only
--- Writes check it too, because the server lets administrators write to a replica.
-(@@global.read_only <> 0)
+-- name: is_read_only
+SELECT {read_only};
 
 -- name: writable
 -- The condition of a write that may come from the cache, without a read that has checked the session.
@@ -119,7 +122,8 @@ WHERE {selected} AND l.rev = v.was AND {now} BETWEEN $3 AND $4 AND {writable};
 
 -- name: insert
 {nowait} INSERT IGNORE INTO {lock} (k, name, rev, kind, lim, last, until, changed, state)
-SELECT k, name, rev, kind, lim, last, until, changed, state FROM ($2) AS v WHERE {now} BETWEEN $3 AND $4;
+SELECT k, name, rev, kind, lim, last, until, changed, state FROM ($2) AS v
+WHERE {now} BETWEEN $3 AND $4 AND NOT {read_only};
 
 -- name: revisions
 SELECT k, rev FROM {lock} WHERE k IN ($1);
@@ -131,7 +135,8 @@ SELECT k, rev FROM {lock} FORCE INDEX (PRIMARY) WHERE k IN ($1) FOR UPDATE SKIP 
 SELECT id FROM {process} WHERE until > {now} AND id IN ($1);
 
 -- name: heartbeat
-INSERT INTO {process} (id, until) VALUES ($1, {now} + $2) ON DUPLICATE KEY UPDATE until = {now} + $2;
+INSERT INTO {process} (id, until) SELECT $1, {now} + $2 FROM DUAL WHERE NOT {read_only}
+ON DUPLICATE KEY UPDATE until = {now} + $2;
 
 -- name: boundary
 -- The key that is $3 rows into the range from $1 to $2.
@@ -154,14 +159,14 @@ SELECT {fields}, IF({is_result}, '{}', l.state) FROM {header} LEFT JOIN (
 ) AS p ON TRUE LEFT JOIN {lock} AS l ON l.k = p.k ORDER BY p.k;
 
 -- name: raise_floor
-UPDATE {state} SET floor = GREATEST(floor, $1) WHERE one = 1;
+UPDATE {state} SET floor = GREATEST(floor, $1) WHERE one = 1 AND NOT {read_only};
 
 -- name: delete
 -- Deletes the rows $1 that still have one of the revisions $2.
-{delete} l FROM {unlocked} WHERE {selected} AND l.rev IN ($2);
+{delete} l FROM {unlocked} WHERE {selected} AND l.rev IN ($2) AND NOT {read_only};
 
 -- name: delete_heartbeats
-{delete} FROM {process} WHERE until < {now} - $1;
+{delete} FROM {process} WHERE until < {now} - $1 AND NOT {read_only};
 
 -- name: unsafe_table
 -- Why a table does not survive a crash, if it does not.

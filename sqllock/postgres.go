@@ -14,6 +14,7 @@ import (
 
 	"github.com/pawl-lock/pawl/driver"
 	"github.com/pawl-lock/pawl/sqllock/internal/dbconn"
+	"github.com/pawl-lock/pawl/sqllock/internal/role"
 )
 
 //go:embed postgres.sql
@@ -65,7 +66,9 @@ func postgresHandshake(ctx context.Context, c *conn, statement string) (dialect,
 	return p, now, err
 }
 
-func (*postgres) placeholders(tableNames) []string { return nil }
+func (*postgres) placeholders(tableNames) []string {
+	return []string{"{read_only}", role.PostgresReadOnly}
+}
 
 // maxPreparedRoundTrip is the round trip up to which statements are prepared. Preparing saves the server the planning,
 // but costs a round trip for each statement on each new connection.

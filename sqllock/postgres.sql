@@ -1,6 +1,7 @@
 -- The statements for PostgreSQL. Each is a transaction of its own.
 --
--- {lock}, {process} and {state} stand for the quoted table names, and any other word in braces for an earlier section.
+-- {lock}, {process} and {state} stand for the quoted table names, {read_only} for the condition of package role, and any
+-- other word in braces for an earlier section.
 -- Times are microseconds since 1970 on the server's clock. Lists are passed as JSON, so that the statements need no
 -- array types of a particular Go driver and their text never changes.
 
@@ -49,8 +50,8 @@ FROM pg_attribute AS a LEFT JOIN pg_index AS i ON i.indrelid = a.attrelid AND i.
 WHERE a.attnum > 0 AND NOT a.attisdropped AND a.attrelid =
 	to_regclass(CASE WHEN $1::text = '' THEN '' ELSE quote_ident($1::text) || '.' END || quote_ident($2::text));
 
--- name: read_only
-current_setting('transaction_read_only') = 'on'
+-- name: is_read_only
+SELECT {read_only};
 
 -- name: fields
 {read_only}, s.version, s.floor, c.now, l.name, l.rev, l.kind, l.lim, l.last, l.until, l.changed

@@ -167,7 +167,7 @@ func (c *conn) load(ctx context.Context, names []string) (*snapshot, error) {
 	for i, name := range names {
 		keys[i], wanted[name] = c.d.product.key(name), true
 	}
-	s, err := c.dialect.read(ctx, c, "load", keys)
+	s, err := c.read(ctx, "load", keys)
 	if err != nil {
 		return nil, err
 	}

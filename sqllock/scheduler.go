@@ -244,7 +244,7 @@ func (s *scheduler) run(c *conn, batch []*request) {
 		// This connection is discarded. Retry until the request has had a new one, which may reach a new primary.
 		_, _, idle := s.d.poolStats()
 		for _, r := range batch {
-			if r.result.outcome == notApplied {
+			if r.result.outcome == notApplied && fault.Of(r.result.err).ReadOnly {
 				r.result.transient = idle > 0 || !r.lastChance
 				r.lastChance = idle == 0
 			}

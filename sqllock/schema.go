@@ -1,6 +1,7 @@
 package sqllock
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"regexp"
@@ -19,6 +20,9 @@ const layout = 2
 func (d *Driver) CreateSchema(ctx context.Context) error {
 	return d.withConn(ctx, "create the tables", never, func(ctx context.Context, c *conn) error {
 		missing, err := c.checkTables(ctx)
+		if err == nil && len(missing) > 0 {
+			err = c.requirePrimary(ctx)
+		}
 		if err != nil {
 			return err
 		}
@@ -33,8 +37,8 @@ func (d *Driver) CreateSchema(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		if s, err := c.dialect.read(ctx, c, "load", [][]byte{{}}); err != nil || s.version.Valid ||
-			d.product.embedded { // SQLite's state row is written by the first transaction.
+		s, err := c.dialect.read(ctx, c, "load", [][]byte{{}})
+		if err != nil || s.version.Valid || d.product.embedded { // SQLite's state row is written by the first transaction.
 			return err
 		}
 		_, err = c.exec(ctx, "initialize")
@@ -76,7 +80,8 @@ func Schema(dialect Dialect, opts *Options) (string, error) {
 		return "", err
 	}
 	statements := parseStatements(p.source, splitTable(dialect, o.Table).placeholders())
-	return strings.TrimSpace(statements["schema"]+"\n\n"+statements["initialize"]) + "\n", nil
+	insert := cmp.Or(statements["initial_state"], statements["initialize"])
+	return strings.TrimSpace(statements["schema"]+"\n\n"+insert) + "\n", nil
 }
 
 var column = regexp.MustCompile(`(?m)^\t(\w+) +(\w+)([^,\n-]*)`)

@@ -31,6 +31,10 @@ CREATE TABLE IF NOT EXISTS {state} (
 -- name: handshake
 SELECT sqlite_version(), file FROM pragma_database_list WHERE name = 'main';
 
+-- name: is_read_only
+-- There are no replicas, and a file that cannot be written refuses writes by itself.
+SELECT 0;
+
 -- name: columns
 SELECT name, type || IIF("notnull", ' not null', '') || IIF(pk, ' primary key', '') FROM pragma_table_info($2);
 

@@ -24,7 +24,7 @@ func (d *Driver) cleanupIfDue() {
 }
 
 func (d *Driver) deleteExpired(ctx context.Context, t *table) error {
-	now, err := d.read(ctx, t, "")
+	now, err := d.readPrimary(ctx, t, "")
 	if err != nil {
 		return err
 	}

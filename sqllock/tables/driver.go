@@ -17,6 +17,7 @@ import (
 	"github.com/pawl-lock/pawl/internal/task"
 	"github.com/pawl-lock/pawl/sqllock/internal/fault"
 	"github.com/pawl-lock/pawl/sqllock/internal/location"
+	"github.com/pawl-lock/pawl/sqllock/internal/role"
 )
 
 // Layout describes a shared table: a [ShedLock] or a [Plain].
@@ -57,6 +58,7 @@ type Driver struct {
 	syntax syntax
 	life   *task.Lifetime
 	poll   poller
+	role   role.Tracker
 
 	table       atomic.Pointer[table] // nil: not read yet
 	nextCleanup atomic.Int64          // a driver.Instant: when to delete expired rows again
@@ -194,7 +196,7 @@ func (d *Driver) free(s *statement, t *table, l *row, now int64) {
 		d.update(s, t, l, row{by: l.by, until: t.floor(now)}, false)
 	} else {
 		s.add("DELETE FROM %s", d.quoted.table)
-		s.add(" WHERE %s", d.unchanged(s, d.quoted.key, l))
+		s.add(" WHERE %s%s", d.unchanged(s, d.quoted.key, l), d.syntax.writable())
 	}
 }
 
@@ -234,9 +236,6 @@ func (d *Driver) renew(ctx context.Context, t *table, hs []driver.Hold, errs []e
 	before, err := d.readIn(ctx, d.db, t, skipLocked, keys...)
 	if err != nil {
 		return err
-	}
-	if before.readOnly {
-		return fault.ErrReadOnly
 	}
 	wanted := make([]int64, len(hs))
 	byExpiry := make(map[int64][]*row)

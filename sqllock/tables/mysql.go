@@ -8,6 +8,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/pawl-lock/pawl/sqllock/internal/role"
 )
 
 // mysql is the syntax of MySQL and MariaDB. It writes values into the text as numbers and hexadecimal literals, so that
@@ -51,7 +53,8 @@ func (m mysql) now(c clock, _ *table) string {
 	return m.micros("UTC_TIMESTAMP(6)")
 }
 
-func (mysql) readOnly() string { return "@@global.read_only <> 0" }
+func (mysql) readOnly() string { return role.MySQLReadOnly }
+func (mysql) writable() string { return " AND NOT " + role.MySQLReadOnly }
 
 // indexHint prevents a scan, which the server prefers for small tables and which would lock every row.
 func (mysql) indexHint(t *table) string { return " FORCE INDEX (" + t.d.kind.Quote(t.index) + ")" }
@@ -63,8 +66,8 @@ func (m mysql) unlocked(s *statement, t *table, keys []string) (reference, condi
 
 func (m mysql) deleteExpired(s *statement, t *table, keys []string, before int64) {
 	unlocked, where := m.unlocked(s, t, keys)
-	s.add("%s", t.product.Write("DELETE", fmt.Sprintf("l FROM %s WHERE %s AND l.%s < %s", unlocked, where,
-		s.d.quoted.until, t.time(s, before))))
+	s.add("%s", t.product.Write("DELETE", fmt.Sprintf("l FROM %s WHERE %s AND l.%s < %s%s", unlocked, where,
+		s.d.quoted.until, t.time(s, before), m.writable())))
 }
 
 // extend changes nothing in a session whose autocommit was turned off after the table was checked.
@@ -75,15 +78,20 @@ func (m mysql) extend(s *statement, t *table, rows []*row, until int64) {
 	}
 	q := s.d.quoted
 	unlocked, where := m.unlocked(s, t, keys)
-	s.add("%s", t.product.Write("UPDATE", fmt.Sprintf("%s SET l.%s = %s WHERE %s AND %s AND @@autocommit", unlocked,
-		q.until, t.time(s, until), where, s.d.renewable(s, t, m.bytes(q.key), rows))))
+	s.add("%s", t.product.Write("UPDATE", fmt.Sprintf("%s SET l.%s = %s WHERE %s AND %s AND @@autocommit%s", unlocked,
+		q.until, t.time(s, until), where, s.d.renewable(s, t, m.bytes(q.key), rows), m.writable())))
 }
 
 // begin uses wait_timeout, the only limit on idle transactions that both MySQL and MariaDB have.
+//
+// COMMIT has no condition, and succeeds for an administrator after a demotion. So the statement that restores the
+// session also assigns a boolean variable: its own value on a primary, and 2, which is an error, on a read-only server.
 func (mysql) begin(timeout time.Duration) (start []string, restore string) {
 	set := fmt.Sprint("SET @pawl_wait_timeout = @@session.wait_timeout, SESSION wait_timeout = ",
 		int64((timeout+time.Second-1)/time.Second))
-	return []string{set, "START TRANSACTION"}, "SET SESSION wait_timeout = @pawl_wait_timeout"
+	return []string{set, "START TRANSACTION"},
+		"SET SESSION wait_timeout = @pawl_wait_timeout, " +
+			"SESSION sql_notes = IF(" + role.MySQLReadOnly + ", 2, @@session.sql_notes + 0)"
 }
 
 func (m mysql) columns(s *statement) {

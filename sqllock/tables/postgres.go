@@ -6,6 +6,8 @@ import (
 	"encoding/json"
 	"fmt"
 	"time"
+
+	"github.com/pawl-lock/pawl/sqllock/internal/role"
 )
 
 // postgres sends every value as an argument.
@@ -52,7 +54,8 @@ func (postgres) now(c clock, t *table) string {
 	return epoch("(clock_timestamp() AT TIME ZONE 'UTC')")
 }
 
-func (postgres) readOnly() string { return "current_setting('transaction_read_only') = 'on'" }
+func (postgres) readOnly() string { return role.PostgresReadOnly }
+func (postgres) writable() string { return "" }
 
 func (postgres) indexHint(*table) string { return "" }
 

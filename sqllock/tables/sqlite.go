@@ -44,6 +44,7 @@ func (sqlite) micros(column string) string {
 func (sqlite) bytes(column string) string { return "CAST(" + column + " AS BLOB)" }
 func (sqlite) now(clock, *table) string   { return "" }
 func (sqlite) readOnly() string           { return "FALSE" } // There are no replicas, so no read is stale.
+func (sqlite) writable() string           { return "" }
 func (sqlite) indexHint(*table) string    { return "" }
 
 func (q sqlite) deleteExpired(s *statement, t *table, keys []string, before int64) {

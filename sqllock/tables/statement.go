@@ -13,6 +13,7 @@ import (
 	"github.com/pawl-lock/pawl/fence/sqltx"
 	"github.com/pawl-lock/pawl/sqllock/internal/dbconn"
 	"github.com/pawl-lock/pawl/sqllock/internal/fault"
+	"github.com/pawl-lock/pawl/sqllock/internal/role"
 )
 
 // syntax is the SQL that differs between databases.
@@ -25,6 +26,7 @@ type syntax interface {
 	bytes(column string) string                   // a text column as its exact bytes
 	now(c clock, t *table) string                 // microseconds; "": the client's clock
 	readOnly() string                             // whether the server or the session is read-only
+	writable() string                             // ends the condition of a write, if the server lets some users write while it is read-only
 	indexHint(t *table) string                    // the index hint for a locking read
 	columns(s *statement)                         // selects the fields of [column], in their order
 
@@ -79,13 +81,14 @@ func (d *Driver) insert(s *statement, t *table, l row) {
 	if d.layout.at != "" {
 		s.add(", %s", d.quoted.at)
 	}
-	s.add(") VALUES (%s, %s, %s", w.text(s, l.key), w.text(s, l.by), t.time(s, l.until))
+	values := []string{w.text(s, l.key), w.text(s, l.by), t.time(s, l.until)}
 	if d.layout.at != "" {
-		s.add(", %s", t.time(s, l.at))
+		values = append(values, t.time(s, l.at))
 	}
-	s.add(")")
-	if d.kind != sqltx.MySQL {
-		s.add(" ON CONFLICT DO NOTHING")
+	if d.kind == sqltx.MySQL {
+		s.add(") SELECT %s FROM DUAL WHERE TRUE%s", strings.Join(values, ", "), w.writable())
+	} else {
+		s.add(") VALUES (%s) ON CONFLICT DO NOTHING", strings.Join(values, ", "))
 	}
 }
 
@@ -97,7 +100,7 @@ func (d *Driver) update(s *statement, t *table, old *row, next row, acquires boo
 	if acquires && d.layout.at != "" {
 		s.add(", %s = %s", d.quoted.at, t.time(s, next.at))
 	}
-	s.add(" WHERE %s", d.unchanged(s, d.quoted.key, old))
+	s.add(" WHERE %s%s", d.unchanged(s, d.quoted.key, old), w.writable())
 }
 
 // unchanged returns the condition that a row is what it was when it was read, byte by byte. key is the
@@ -136,13 +139,30 @@ func (d *Driver) fields(t *table) string {
 		w.bytes("t."+d.quoted.key), w.bytes("t."+d.quoted.by), w.micros("t."+d.quoted.until), at)
 }
 
-// read reads rows without any lock, and the time even if there are none.
+// read reads rows without any lock, and the time even if there are none. Rows of a read-only server are returned only
+// after the pool has made new connections, which would reach a new primary.
 func (d *Driver) read(ctx context.Context, t *table, keys ...string) (*snapshot, error) {
 	s := d.statement()
 	s.add("SELECT %s FROM (SELECT 1 AS one) AS o LEFT JOIN %s AS t ON t.%s IN %s", d.fields(t), d.quoted.table,
 		d.quoted.key, d.syntax.list(s, keys))
-	return d.scan(ctx, d.db, s, keys)
+	sent := time.Now()
+	snap, err := d.scan(ctx, d.db, s, keys)
+	if err != nil {
+		return nil, err
+	}
+	switch d.role.Observe(snap.readOnly, sent) {
+	case role.Replace:
+		dbconn.DiscardIdle(ctx, d.db, 1)
+	case role.ReplaceAll:
+		d.discardIdle()
+		d.role.Replaced()
+		return nil, fault.ErrReconnected
+	}
+	return snap, nil
 }
+
+// discardIdle closes the idle connections of the pool, and at least one: a pool on top of a pgxpool.Pool reports none.
+func (d *Driver) discardIdle() { dbconn.DiscardIdle(d.life, d.db, max(d.db.Stats().Idle, 1)) }
 
 // readPrimary is read for a request whose answer must not come from a replica.
 func (d *Driver) readPrimary(ctx context.Context, t *table, keys ...string) (*snapshot, error) {
@@ -156,7 +176,7 @@ func (d *Driver) readPrimary(ctx context.Context, t *table, keys ...string) (*sn
 // These clauses wait for rows that others have locked, or skip them.
 const forUpdate, skipLocked = " FOR UPDATE", " FOR UPDATE SKIP LOCKED"
 
-// readIn reads rows and locks them.
+// readIn reads rows on the primary and locks them.
 func (d *Driver) readIn(ctx context.Context, tx fault.Conn, t *table, locks string,
 	keys ...string) (*snapshot, error) {
 	if d.kind == sqltx.SQLite {
@@ -165,7 +185,11 @@ func (d *Driver) readIn(ctx context.Context, tx fault.Conn, t *table, locks stri
 	s, key := d.statement(), d.quoted.key
 	s.add("SELECT %s FROM %s AS t%s WHERE t.%s IN %s ORDER BY t.%s%s", d.fields(t), d.quoted.table, d.syntax.indexHint(t),
 		key, d.syntax.list(s, keys), key, locks)
-	return d.scan(ctx, tx, s, keys)
+	snap, err := d.scan(ctx, tx, s, keys)
+	if err == nil && snap.readOnly {
+		return nil, fault.ErrReadOnly
+	}
+	return snap, err
 }
 
 func (d *Driver) scan(ctx context.Context, r fault.Conn, s *statement, keys []string) (*snapshot, error) {
@@ -228,8 +252,10 @@ func (d *Driver) do(ctx context.Context, what string, ttl time.Duration,
 	}
 	err := fault.Retry(ctx, attempt)
 	if fault.Of(err).ReadOnly { // After a failover only new connections reach the new primary.
-		dbconn.DiscardIdle(ctx, d.db)
-		err = fault.Retry(ctx, attempt)
+		d.discardIdle()
+		if !errors.Is(err, fault.ErrUnknown) {
+			err = fault.Retry(ctx, attempt)
+		}
 	}
 	if s := d.db.Stats(); err != nil && ctx.Err() != nil && s.MaxOpenConnections > 0 &&
 		s.InUse >= s.MaxOpenConnections {

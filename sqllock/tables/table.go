@@ -168,14 +168,28 @@ func (d *Driver) CreateSchema(ctx context.Context) error {
 	defer cancel()
 	for _, statement := range d.layout.schema {
 		err := fault.Retry(ctx, func() error {
-			_, err := d.db.ExecContext(ctx, statement)
-			return err
+			return d.create(ctx, statement)
 		})
 		if err != nil {
 			return d.wrap("create", err)
 		}
 	}
 	return d.Check(ctx)
+}
+
+// create runs a statement of the schema, unless the server is read-only.
+func (d *Driver) create(ctx context.Context, statement string) error {
+	if d.syntax.writable() != "" { // The server would let an administrator create the table.
+		var readOnly bool
+		if err := d.db.QueryRowContext(ctx, "SELECT "+d.syntax.readOnly()).Scan(&readOnly); err != nil {
+			return err
+		}
+		if readOnly {
+			return fault.ErrReadOnly
+		}
+	}
+	_, err := d.db.ExecContext(ctx, statement)
+	return err
 }
 
 // Schema is DDL for the table, and for the table of tokens if l names one. Names are compared byte by byte in it.

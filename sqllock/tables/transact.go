@@ -3,9 +3,10 @@ package tables
 import (
 	"context"
 	"database/sql"
-	sqldriver "database/sql/driver"
+	"fmt"
 	"time"
 
+	"github.com/pawl-lock/pawl/sqllock/internal/dbconn"
 	"github.com/pawl-lock/pawl/sqllock/internal/fault"
 )
 
@@ -41,8 +42,18 @@ func (d *Driver) transact(ctx context.Context, ttl time.Duration, f func(tx *sql
 	if err == nil {
 		err = fault.Unknown(exec("COMMIT"))
 	}
-	if err != nil && exec("ROLLBACK") != nil || restore != "" && exec(restore) != nil {
-		c.Raw(func(any) error { return sqldriver.ErrBadConn }) // Closing the connection rolls back.
+	var endErr error
+	if err != nil {
+		endErr = exec("ROLLBACK")
+	}
+	if endErr == nil && restore != "" {
+		endErr = exec(restore)
+	}
+	if endErr != nil {
+		dbconn.Discard(c) // Closing the connection rolls back.
+	}
+	if err == nil && fault.Of(endErr).BadSetting { // The server was demoted, perhaps before the commit.
+		return fmt.Errorf("%w: %w", fault.ErrUnknown, fault.ErrReadOnly)
 	}
 	return err
 }

@@ -5,6 +5,7 @@ import (
 	"context"
 	"database/sql"
 	sqldriver "database/sql/driver"
+	"sync"
 	"time"
 
 	"github.com/jackc/pgx/v5"
@@ -57,11 +58,21 @@ func Discard(conn *sql.Conn) {
 	})
 }
 
-// DiscardIdle closes the idle connections of a pool, and at least one.
-func DiscardIdle(ctx context.Context, db *sql.DB) {
-	for range max(db.Stats().Idle, 1) {
-		if conn, err := db.Conn(ctx); err == nil {
-			Discard(conn)
-		}
+// checkoutTimeout limits the wait for an idle connection. pgx pings one before it hands it out, and closes it if the
+// ping times out.
+const checkoutTimeout = 100 * time.Millisecond
+
+// DiscardIdle closes n idle connections of a pool. It does not wait for those that are dead.
+func DiscardIdle(ctx context.Context, db *sql.DB, n int) {
+	var wg sync.WaitGroup
+	defer wg.Wait()
+	for range n {
+		wg.Go(func() {
+			ctx, cancel := context.WithTimeout(ctx, checkoutTimeout)
+			defer cancel()
+			if conn, err := db.Conn(ctx); err == nil {
+				Discard(conn)
+			}
+		})
 	}
 }

@@ -35,6 +35,10 @@ var (
 	// ErrReadOnly means that a read has shown the server to be read-only.
 	ErrReadOnly = errors.New("its rows may be stale")
 
+	// ErrReconnected means that a read has reached a read-only server, and that its connection was closed. A retry may
+	// reach a new primary.
+	ErrReconnected = errors.New("the connection was closed because its server is read-only")
+
 	// ErrNoTable marks the error of a statement whose table does not exist.
 	ErrNoTable = errors.New("a table is missing")
 )
@@ -56,6 +60,7 @@ type Fault struct {
 	NotApplied     bool   // the statement certainly had no effect
 	ReadOnly       bool   // the server or the session refuses writes
 	Duplicate      bool   // a row with that key exists
+	BadSetting     bool   // MySQL has refused the value of a variable
 	NoTable        bool   // a table does not exist
 	Denied         bool   // no retry can succeed
 	Hint           string // what the user can do; "" if unknown
@@ -82,12 +87,13 @@ var faults = []struct {
 	{"57P01 57P02 57P03 57P05 25P03 1053 1927 4031", Fault{ConnLost: true},
 		"the server has closed the connection, or is starting"},
 	{"42P07 42710", Fault{Conflict: true}, ""}, // Another process creates the tables at the same time.
+	{"1231 1232", Fault{BadSetting: true}, ""},
 	{"23505 1062", Fault{Duplicate: true}, ""},
 	{noTable + " 3F000 1146", Fault{NoTable: true}, "call CreateSchema once to create it, or name the right one"},
 	{"42703 42804 42P10 22P02 1054 1366 1265 1292 1406", Fault{}, "its tables do not fit: CreateSchema says how"},
 	{"42501 1142 1143 1044 1227 1370", Fault{Denied: true}, "this user lacks a privilege: " +
 		"it needs SELECT, INSERT, UPDATE and DELETE on the tables, and CREATE to create them"},
-	{readOnly + " 1290 1792 1836", Fault{ReadOnly: true},
+	{readOnly + " 1036 1290 1792 1836 1874", Fault{ReadOnly: true},
 		"the server or the session is read-only: connect to the primary"},
 	{"1047", Fault{}, "a Galera node that is not ready says this: connect to a node of the primary component"},
 	{"53300 1040 1203 1226", Fault{}, "the server has no connection left: raise max_connections, or shrink pools"},
@@ -165,7 +171,7 @@ func Of(err error) (f Fault) {
 		// ErrBadConn does not prove that nothing was sent: lib/pq returns it for a connection that ends at any time.
 		f.Conflict = errors.Is(err, ErrConflict)
 		f.ConnLost = !dialFailed(err) && task.IsAny(err, io.EOF, io.ErrUnexpectedEOF, syscall.ECONNRESET,
-			syscall.EPIPE, mysql.ErrInvalidConn, sqldriver.ErrBadConn)
+			syscall.EPIPE, mysql.ErrInvalidConn, sqldriver.ErrBadConn, ErrReconnected)
 	}
 	f.NotApplied = f.NotApplied || dialFailed(err)
 	if errors.Is(err, ErrUnknown) {
@@ -177,6 +183,9 @@ func Of(err error) (f Fault) {
 func ofCode(code string, dialect sqltx.Dialect, text string) (f Fault) {
 	if dialect == sqltx.SQLite && strings.Contains(text, "no such table") { // It has no code of its own.
 		return ofCode(noTable, sqltx.PostgreSQL, "")
+	}
+	if code == "1015" && strings.Contains(text, "errno: 165") { // A table cannot be locked with innodb_read_only.
+		return ofCode(readOnly, sqltx.PostgreSQL, "")
 	}
 	for _, known := range faults {
 		if slices.Contains(strings.Fields(known.codes), code) {

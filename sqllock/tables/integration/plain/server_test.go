@@ -38,6 +38,7 @@ func TestServer(t *testing.T) {
 				vanishtest.Run(t, db.Server, func(url string) driver.Driver { return open(t, url, opts) })
 			})
 			t.Run("demoted", func(t *testing.T) { testDemotedConnections(t, db, opts) })
+			t.Run("demoted_observer", func(t *testing.T) { testObserverLeavesDemotedPrimary(t, db) })
 			t.Run("locked_rows", func(t *testing.T) {
 				rowtest.LockedRows(t, db, open(t, db.URL, opts), "locks", "lock_key")
 			})
@@ -49,6 +50,7 @@ func TestServer(t *testing.T) {
 			t.Run("lost_response", func(t *testing.T) { testLostResponseToRelease(t, db) })
 			if name == "MariaDB" {
 				t.Run("autocommit", func(t *testing.T) { testAutocommitTurnedOff(t, db) })
+				t.Run("demoted_administrator", func(t *testing.T) { testAdministratorWritesNothing(t, db) })
 				t.Run("whole_seconds", func(t *testing.T) { testWholeSeconds(t, db) })
 			}
 		})
