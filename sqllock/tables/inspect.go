@@ -67,9 +67,9 @@ func (d *Driver) page(ctx context.Context, last string, first bool) (snap *snaps
 			return err
 		}
 		s, key := d.statement(), "t."+d.quoted.key
-		until := "t." + d.quoted.until
+		until := d.micros("t." + d.quoted.until) // SQLite would compare the column itself as a text.
 		s.add("SELECT %s FROM %s AS t WHERE (%s > %s OR %s IS NULL)", d.fields(t), d.quoted.table, until,
-			t.time(s, t.floor(now.now)), d.syntax.micros(until))
+			d.syntax.num(s, now.now), until)
 		if !first {
 			s.add(" AND %s > %s", key, d.syntax.text(s, last))
 		}

@@ -29,7 +29,7 @@ type Plain struct {
 
 	// UTC says that the others write times in UTC, such as UTC_TIMESTAMP(). Default: in the zone of the database's
 	// session, such as NOW(). Either way it is the database's clock. In SQLite the clock and the default zone are the
-	// machine's, and times are texts such as 2026-11-30 19:30:00.000.
+	// machine's, and times are texts such as 2026-11-30 19:30:00.000. A time that names its zone is read in that zone.
 	UTC bool
 
 	// Tokens is the name of a table of pawl's own that holds the last fencing token of each name. All pawl clients that

@@ -35,7 +35,7 @@ func (mysql) time(_ *statement, _ *table, us int64) string {
 	return "TIMESTAMP'" + time.UnixMicro(us).UTC().Format("2006-01-02 15:04:05.000000") + "'"
 }
 
-func (mysql) micros(column string) string {
+func (mysql) micros(_ clock, column string) string {
 	return "TIMESTAMPDIFF(MICROSECOND, '1970-01-01', " + column + ")"
 }
 
@@ -48,9 +48,9 @@ func (m mysql) now(c clock, _ *table) string {
 	case c.zone != nil:
 		return ""
 	case c.local:
-		return m.micros("NOW(6)")
+		return m.micros(c, "NOW(6)")
 	}
-	return m.micros("UTC_TIMESTAMP(6)")
+	return m.micros(c, "UTC_TIMESTAMP(6)")
 }
 
 func (mysql) readOnly() string { return role.MySQLReadOnly }

@@ -34,7 +34,7 @@ func (p postgres) time(s *statement, t *table, us int64) string {
 	return "(timestamp" + zone + " 'epoch' + " + p.num(s, us) + " * interval '1 microsecond')"
 }
 
-func (postgres) micros(column string) string {
+func (postgres) micros(_ clock, column string) string {
 	return "CASE WHEN isfinite(" + column + ") THEN " + epoch(column) + " END"
 }
 

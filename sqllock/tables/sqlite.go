@@ -4,6 +4,7 @@ import (
 	"context"
 	"database/sql"
 	"encoding/json"
+	"fmt"
 	"strconv"
 	"strings"
 	"time"
@@ -35,10 +36,14 @@ func (q sqlite) time(s *statement, t *table, us int64) string {
 
 // micros reads both forms of a time. Any other value is NULL, so its row counts as held. That includes seconds since
 // 1970, which as milliseconds would have expired before 1974.
-func (sqlite) micros(column string) string {
-	millis := "CASE WHEN " + column + " NOT BETWEEN 1e9 AND 1e11 THEN " + column + " END"
-	return "(CASE typeof(" + column + ") WHEN 'integer' THEN " + millis + " WHEN 'text' THEN " +
-		"CAST(ROUND((julianday(" + column + ") - julianday('1970-01-01')) * 86400000) AS INTEGER) END * 1000)"
+//
+// A number, and a text that has a zone after its date, are instants. SQLite gives those in UTC, so they are moved to the
+// wall clock of the table.
+func (sqlite) micros(c clock, column string) string {
+	return fmt.Sprintf("(CASE typeof(%[1]s) "+
+		"WHEN 'integer' THEN CASE WHEN %[1]s NOT BETWEEN 1e9 AND 1e11 THEN %[1]s + %[2]d END "+
+		"WHEN 'text' THEN CAST(ROUND((julianday(%[1]s) - julianday('1970-01-01')) * 86400000) AS INTEGER) + "+
+		"iif(substr(%[1]s, 11) GLOB '*[-+Zz]*', %[2]d, 0) END * 1000)", column, c.offset(time.Now()).Milliseconds())
 }
 
 func (sqlite) bytes(column string) string { return "CAST(" + column + " AS BLOB)" }
@@ -49,7 +54,7 @@ func (sqlite) indexHint(*table) string    { return "" }
 
 func (q sqlite) deleteExpired(s *statement, t *table, keys []string, before int64) {
 	n := s.d.quoted
-	s.add("DELETE FROM %s WHERE %s IN %s AND %s < %d", n.table, n.key, q.list(s, keys), q.micros(n.until), before)
+	s.add("DELETE FROM %s WHERE %s IN %s AND %s < %d", n.table, n.key, q.list(s, keys), q.micros(s.d.layout.clock, n.until), before)
 }
 
 func (sqlite) extend(s *statement, t *table, rows []*row, until int64) {

@@ -22,7 +22,7 @@ type syntax interface {
 	num(s *statement, n int64) string             // a number
 	list(s *statement, vs []string) string        // the right side of IN
 	time(s *statement, t *table, us int64) string // a value of a time column
-	micros(column string) string                  // a time column as microseconds, or NULL
+	micros(c clock, column string) string         // a time column as microseconds on the clock c, or NULL
 	bytes(column string) string                   // a text column as its exact bytes
 	now(c clock, t *table) string                 // microseconds; "": the client's clock
 	readOnly() string                             // whether the server or the session is read-only
@@ -73,6 +73,8 @@ func quote(kind sqltx.Dialect, identifier string) string {
 	return strings.Join(parts, ".")
 }
 
+func (d *Driver) micros(column string) string { return d.syntax.micros(d.layout.clock, column) }
+
 // insert adds a row. If there is one, it does nothing, or fails with a duplicate key.
 func (d *Driver) insert(s *statement, t *table, l row) {
 	w := d.syntax
@@ -112,7 +114,7 @@ func (d *Driver) unchanged(s *statement, key string, old *row) string {
 		until = " = " + w.num(s, old.until)
 	}
 	return fmt.Sprintf("%s = %s AND %s = %s AND %s%s", key, w.text(s, old.key), w.bytes(d.quoted.by),
-		w.bytes(w.text(s, old.by)), w.micros(d.quoted.until), until)
+		w.bytes(w.text(s, old.by)), d.micros(d.quoted.until), until)
 }
 
 // renewable returns the condition that a row is one of rows, is unchanged, and has not expired.
@@ -123,7 +125,7 @@ func (d *Driver) renewable(s *statement, t *table, key string, rows []*row) stri
 	}
 	condition := "(" + strings.Join(each, " OR ") + ")"
 	if now := d.syntax.now(d.layout.clock, t); now != "" {
-		condition += " AND " + d.syntax.micros(d.quoted.until) + " > " + now
+		condition += " AND " + d.micros(d.quoted.until) + " > " + now
 	}
 	return condition
 }
@@ -133,10 +135,10 @@ func (d *Driver) fields(t *table) string {
 	w := d.syntax
 	at := "NULL"
 	if d.layout.at != "" {
-		at = w.micros("t." + d.quoted.at)
+		at = d.micros("t." + d.quoted.at)
 	}
 	return fmt.Sprintf("%s, %s, %s, %s, %s, %s", w.readOnly(), cmp.Or(w.now(d.layout.clock, t), "NULL"),
-		w.bytes("t."+d.quoted.key), w.bytes("t."+d.quoted.by), w.micros("t."+d.quoted.until), at)
+		w.bytes("t."+d.quoted.key), w.bytes("t."+d.quoted.by), d.micros("t."+d.quoted.until), at)
 }
 
 // read reads rows without any lock, and the time even if there are none. Rows of a read-only server are returned only
@@ -230,9 +232,12 @@ func (d *Driver) scan(ctx context.Context, r fault.Conn, s *statement, keys []st
 }
 
 // wall returns the client's clock, in microseconds of its zone's wall clock.
-func (c clock) wall(t time.Time) int64 {
-	_, offset := t.In(cmp.Or(c.zone, time.UTC)).Zone()
-	return t.UnixMicro() + int64(offset)*1e6
+func (c clock) wall(t time.Time) int64 { return t.UnixMicro() + c.offset(t).Microseconds() }
+
+// offset returns how far the wall clock of the client's zone is ahead of UTC.
+func (c clock) offset(t time.Time) time.Duration {
+	_, seconds := t.In(cmp.Or(c.zone, time.UTC)).Zone()
+	return time.Duration(seconds) * time.Second
 }
 
 // do runs f, again after a conflict or a lost connection, for at most ttl.

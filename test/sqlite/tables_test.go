@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"os"
+	osexec "os/exec"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -160,4 +162,59 @@ func TestTablesRefused(t *testing.T) {
 	refused("pair", "neither the primary key nor unique")
 	refused("extra", "column owner has no default")
 	openTable(t, tables.Plain{Table: "main.fits"})
+}
+
+// Other programs write instants in many forms. The machine's zone must not change their meaning.
+func TestTablesReadTimesInAnyZone(t *testing.T) {
+	t.Parallel()
+	if os.Getenv("PAWL_TEST_ZONE") == "" { // The zone is a property of the process.
+		for _, zone := range []string{"Etc/GMT-8", "Etc/GMT+8"} {
+			cmd := osexec.CommandContext(t.Context(), os.Args[0], "-test.run=^"+t.Name()+"$")
+			cmd.Env = append(os.Environ(), "PAWL_TEST_ZONE=1", "TZ="+zone)
+			if out, err := cmd.CombinedOutput(); err != nil {
+				t.Errorf("%s: %v\n%s", zone, err, out)
+			}
+		}
+		return
+	}
+	if _, offset := time.Now().Zone(); offset == 0 {
+		t.Fatal("the zone is unknown: install tzdata")
+	}
+	const withZone = "2006-01-02 15:04:05.999999999-07:00"
+	forms := map[string]func(time.Time) any{
+		"local":  func(at time.Time) any { return at.Format(withZone) },
+		"west":   func(at time.Time) any { return at.In(time.FixedZone("", -11*3600)).Format(withZone) },
+		"Z":      func(at time.Time) any { return at.UTC().Format("2006-01-02T15:04:05.000Z") },
+		"millis": func(at time.Time) any { return at.UnixMilli() },
+	}
+	for insert, layout := range map[string]tables.Layout{
+		"INSERT INTO distributed_lock VALUES (?, 'other', ?)": tables.Plain{},
+		"INSERT INTO in_utc VALUES (?, 'other', ?)":           tables.Plain{Table: "in_utc", UTC: true},
+		"INSERT INTO shedlock VALUES (?, ?, 0, 'other')":      tables.ShedLock{},
+	} {
+		d := openTable(t, layout)
+		var want, listed []string
+		for name, form := range forms {
+			exec(t, insert, "held "+name, form(time.Now().Add(time.Hour)))
+			exec(t, insert, "expired "+name, form(time.Now().Add(-time.Hour)))
+			want = append(want, "held "+name)
+		}
+		for r, err := range d.List(t.Context(), "") {
+			if err != nil {
+				t.Fatal(err)
+			}
+			listed = append(listed, r.Name)
+		}
+		if slices.Sort(want); !slices.Equal(listed, want) {
+			t.Errorf("%+v: List returned %q", layout, listed)
+		}
+		for name := range forms {
+			if err := try(t, d, "held "+name); !errors.Is(err, driver.ErrHeld) {
+				t.Errorf("VIOLATION: %+v: a row in the form %q that lasts another hour: %v", layout, name, err)
+			}
+			if err := try(t, d, "expired "+name); err != nil {
+				t.Errorf("%+v: an expired row in the form %q: %v", layout, name, err)
+			}
+		}
+	}
 }
