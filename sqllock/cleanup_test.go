@@ -1,18 +1,83 @@
 package sqllock
 
 import (
+	"bytes"
 	"context"
+	"errors"
+	"strings"
+	"sync"
 	"testing"
 	"time"
 
+	"github.com/pawl-lock/pawl"
+	"github.com/pawl-lock/pawl/internal/testkit"
 	"github.com/pawl-lock/pawl/sqllock/internal/roletest"
 	"github.com/pawl-lock/pawl/sqllock/sqltest"
 )
 
-// The server is demoted just before each statement of a cleanup. An administrator could still write to it.
-func TestCleanupLeavesADemotedPrimaryAlone(t *testing.T) {
+func TestCleanup(t *testing.T) {
 	t.Parallel()
-	s := sqltest.StartMariaDB(t)
+	t.Run("MariaDB", func(t *testing.T) {
+		s := sqltest.StartMariaDB(t)
+		t.Run("demoted", func(t *testing.T) { testCleanupOfDemotedPrimary(t, s) })
+		t.Run("acquired", func(t *testing.T) { testCleanupBesideAcquisition(t, s) })
+	})
+	t.Run("PostgreSQL", func(t *testing.T) {
+		s := sqltest.StartPostgres(t)
+		t.Run("acquired", func(t *testing.T) { testCleanupBesideAcquisition(t, s) })
+	})
+}
+
+func cleanUp(ctx context.Context, d *Driver) error {
+	return d.withConn(ctx, "clean up", time.Minute, func(ctx context.Context, c *conn) error {
+		_, err := d.cleanup.deleteUnused(ctx, c)
+		return err
+	})
+}
+
+func openTable(t *testing.T, url, table string) *Driver {
+	t.Helper()
+	d, err := Open(t.Context(), url, &Options{Table: table})
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { d.Close() })
+	return d
+}
+
+// A name is acquired after cleanup has found its row unused, and before it deletes the row.
+func testCleanupBesideAcquisition(t *testing.T, s *sqltest.Server) {
+	other := pawl.New(openTable(t, s.URL, "raced"))
+	_, err := s.DB().Exec("INSERT INTO raced VALUES ('x', 'x', 1, 1, 0, 7, 0, 0, '{}')")
+	if err != nil {
+		t.Fatal(err)
+	}
+	acquire := sync.OnceFunc(func() {
+		lease, err := other.Mutex("x").Lock(t.Context())
+		if err != nil {
+			t.Error(err)
+			return
+		}
+		t.Cleanup(func() { lease.Unlock() })
+	})
+	proxy := testkit.StartProxy(t, s.Addr)
+	proxy.Watch(nil, func(_ *testkit.Link, w testkit.Direction, data []byte) testkit.Action {
+		if w == testkit.Up && bytes.Contains(data, []byte("DELETE")) {
+			acquire()
+		}
+		return testkit.Pass
+	})
+	d := openTable(t, strings.Replace(s.URL, s.Addr, proxy.Addr, 1), "raced")
+	if err := cleanUp(t.Context(), d); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := pawl.New(d).Mutex("x").TryLock(t.Context()); !errors.Is(err, pawl.ErrHeld) {
+		t.Errorf("VIOLATION: after the cleanup TryLock returned %v", err)
+	}
+}
+
+// The server is demoted just before each statement of a cleanup. An administrator could still write to it.
+func testCleanupOfDemotedPrimary(t *testing.T, s *sqltest.Server) {
 	admin := s.DB()
 	checksum := func() string { return roletest.Checksum(t, admin, "pawl_lock", "pawl_lock_process", "pawl_lock_state") }
 	var before string
@@ -33,10 +98,7 @@ func TestCleanupLeavesADemotedPrimaryAlone(t *testing.T) {
 			}
 		}
 		demoted := arm(word)
-		err := d.withConn(t.Context(), "clean up", time.Minute, func(ctx context.Context, c *conn) error {
-			_, err := d.cleanup.deleteUnused(ctx, c)
-			return err
-		})
+		err := cleanUp(t.Context(), d)
 		select {
 		case <-demoted:
 		default:

@@ -3,7 +3,9 @@ package tables
 import (
 	"context"
 	"slices"
+	"strings"
 	"time"
+	"unicode/utf8"
 
 	"github.com/pawl-lock/pawl/driver"
 )
@@ -14,7 +16,8 @@ const (
 )
 
 // cleanupIfDue deletes expired rows of pawl's own holders in the background, in tables that do not keep free rows. It
-// leaves the rows of other programs alone.
+// leaves alone the rows of other programs, and those outside its prefix, whose users may have agreed on another clock.
+// An ID with neither a label nor a token may be another program's: many write a UUID and the number of a thread.
 func (d *Driver) cleanupIfDue() {
 	due, now := d.nextCleanup.Load(), driver.Now()
 	if !d.layout.keepsFreeRows && int64(now) > due && d.nextCleanup.CompareAndSwap(due, int64(now.Add(cleanupInterval))) {
@@ -23,28 +26,34 @@ func (d *Driver) cleanupIfDue() {
 	}
 }
 
+// deleteExpired deletes a row only if it is still what was read, so never one that somebody has acquired since.
 func (d *Driver) deleteExpired(ctx context.Context, t *table) error {
 	now, err := d.readPrimary(ctx, t, "")
 	if err != nil {
 		return err
 	}
-	s, until := d.statement(), "t."+d.quoted.until
+	s, until, by := d.statement(), "t."+d.quoted.until, "t."+d.quoted.by
 	old := t.floor(now.now - retention.Microseconds())
 	s.add("SELECT %s FROM %s AS t WHERE %s < %s", d.fields(t), d.quoted.table, until, t.time(s, old))
-	by := "t." + d.quoted.by
-	s.add(" AND (%s LIKE '________-____-____-____-____________:%%' OR %s LIKE 'kept/%%') ORDER BY %s LIMIT %d", by, by,
-		until, 4*maxBatch)
+	const id = "________-____-____-____-____________:%"
+	s.add(" AND (%[1]s LIKE '%[2]s %%' OR %[1]s LIKE '%[2]s#%%' OR %[1]s LIKE '%[3]s%[2]s')", by, id, kept)
+	s.add(" AND SUBSTR(t.%s, 1, %d) = %s", d.quoted.key, utf8.RuneCountInString(d.layout.prefix),
+		d.syntax.text(s, d.layout.prefix))
+	s.add(" ORDER BY %s LIMIT %d", until, 4*maxBatch)
 	expired, err := d.scan(ctx, d.db, s, nil)
 	if err != nil {
 		return err
 	}
-	keys := slices.DeleteFunc(expired.order, func(key string) bool {
-		_, _, _, own := parse(expired.rows[key].by)
-		return !own
-	})
-	for batch := range slices.Chunk(keys, maxBatch) {
+	var rows []*row
+	for _, l := range expired.rows {
+		_, _, _, own := parse(l.by)
+		if own && l.until < old && strings.HasPrefix(l.key, d.layout.prefix) {
+			rows = append(rows, l)
+		}
+	}
+	for batch := range slices.Chunk(rows, maxBatch) {
 		s := d.statement()
-		d.syntax.deleteExpired(s, t, batch, old)
+		d.syntax.deleteUnchanged(s, t, batch)
 		if _, err := s.exec(ctx, d.db); err != nil {
 			return err
 		}

@@ -17,8 +17,9 @@ import (
 // deletes by the key alone, or takes over a row that has not expired, ends pawl's hold, which learns of it at its next
 // renewal.
 //
-// Expired rows of pawl's own holders are deleted after ten minutes. In a column of whole seconds pawl's holds end up to
-// a second late, and the other programs need a margin of one second.
+// A release deletes the whole row, so the table must hold nothing but locks. Expired rows of pawl's own holders are
+// deleted after ten minutes. In a column of whole seconds pawl's holds end up to a second late, and the other programs
+// need a margin of one second.
 type Plain struct {
 	// Table is the name of the table, as the database has it; "schema.table" names a schema too. Default:
 	// distributed_lock.

@@ -59,25 +59,25 @@ func (mysql) writable() string { return " AND NOT " + role.MySQLReadOnly }
 // indexHint prevents a scan, which the server prefers for small tables and which would lock every row.
 func (mysql) indexHint(t *table) string { return " FORCE INDEX (" + t.d.kind.Quote(t.index) + ")" }
 
-func (m mysql) unlocked(s *statement, t *table, keys []string) (reference, condition string) {
-	list := m.list(s, keys)
-	return t.product.Unlocked(s.d.quoted.table, s.d.kind.Quote(t.index), s.d.quoted.key, list[1:len(list)-1])
-}
-
-func (m mysql) deleteExpired(s *statement, t *table, keys []string, before int64) {
-	unlocked, where := m.unlocked(s, t, keys)
-	s.add("%s", t.product.Write("DELETE", fmt.Sprintf("l FROM %s WHERE %s AND l.%s < %s%s", unlocked, where,
-		s.d.quoted.until, t.time(s, before), m.writable())))
-}
-
-// extend changes nothing in a session whose autocommit was turned off after the table was checked.
-func (m mysql) extend(s *statement, t *table, rows []*row, until int64) {
+func (m mysql) unlocked(s *statement, t *table, rows []*row) (reference, condition string) {
 	keys := make([]string, len(rows))
 	for i, r := range rows {
 		keys[i] = r.key
 	}
+	list := m.list(s, keys)
+	return t.product.Unlocked(s.d.quoted.table, s.d.kind.Quote(t.index), s.d.quoted.key, list[1:len(list)-1])
+}
+
+func (m mysql) deleteUnchanged(s *statement, t *table, rows []*row) {
+	unlocked, where := m.unlocked(s, t, rows)
+	s.add("%s", t.product.Write("DELETE", fmt.Sprintf("l FROM %s WHERE %s AND %s%s", unlocked, where,
+		s.d.anyUnchanged(s, m.bytes(s.d.quoted.key), rows), m.writable())))
+}
+
+// extend changes nothing in a session whose autocommit was turned off after the table was checked.
+func (m mysql) extend(s *statement, t *table, rows []*row, until int64) {
 	q := s.d.quoted
-	unlocked, where := m.unlocked(s, t, keys)
+	unlocked, where := m.unlocked(s, t, rows)
 	s.add("%s", t.product.Write("UPDATE", fmt.Sprintf("%s SET l.%s = %s WHERE %s AND %s AND @@autocommit%s", unlocked,
 		q.until, t.time(s, until), where, s.d.renewable(s, t, m.bytes(q.key), rows), m.writable())))
 }

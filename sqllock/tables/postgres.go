@@ -59,10 +59,10 @@ func (postgres) writable() string { return "" }
 
 func (postgres) indexHint(*table) string { return "" }
 
-func (p postgres) deleteExpired(s *statement, t *table, keys []string, before int64) {
+func (postgres) deleteUnchanged(s *statement, _ *table, rows []*row) {
 	q := s.d.quoted
-	s.add("DELETE FROM %[1]s WHERE %[2]s IN (SELECT %[2]s FROM %[1]s WHERE %[2]s IN %[3]s AND %[4]s < %[5]s%[6]s)",
-		q.table, q.key, p.list(s, keys), q.until, t.time(s, before), skipLocked)
+	s.add("DELETE FROM %[1]s WHERE %[2]s IN (SELECT %[2]s FROM %[1]s WHERE %[3]s%[4]s)", q.table, q.key,
+		s.d.anyUnchanged(s, q.key, rows), skipLocked)
 }
 
 func (postgres) extend(s *statement, t *table, rows []*row, until int64) {

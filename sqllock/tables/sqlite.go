@@ -52,9 +52,8 @@ func (sqlite) readOnly() string           { return "FALSE" } // There are no rep
 func (sqlite) writable() string           { return "" }
 func (sqlite) indexHint(*table) string    { return "" }
 
-func (q sqlite) deleteExpired(s *statement, t *table, keys []string, before int64) {
-	n := s.d.quoted
-	s.add("DELETE FROM %s WHERE %s IN %s AND %s < %d", n.table, n.key, q.list(s, keys), q.micros(s.d.layout.clock, n.until), before)
+func (sqlite) deleteUnchanged(s *statement, _ *table, rows []*row) {
+	s.add("DELETE FROM %s WHERE %s", s.d.quoted.table, s.d.anyUnchanged(s, s.d.quoted.key, rows))
 }
 
 func (sqlite) extend(s *statement, t *table, rows []*row, until int64) {

@@ -33,8 +33,8 @@ type syntax interface {
 	// extend moves the expiry of rows that are unchanged. It does not wait for a row that is locked.
 	extend(s *statement, t *table, rows []*row, until int64)
 
-	// deleteExpired deletes those of some rows that expired before a time. It does not wait for a row that is locked.
-	deleteExpired(s *statement, t *table, keys []string, before int64)
+	// deleteUnchanged deletes those of some rows that are unchanged. It does not wait for a row that is locked.
+	deleteUnchanged(s *statement, t *table, rows []*row)
 
 	// begin returns the statements that start a transaction which the server ends if it is idle for longer than
 	// timeout, and the statement, if any, that restores the session afterwards.
@@ -117,13 +117,18 @@ func (d *Driver) unchanged(s *statement, key string, old *row) string {
 		w.bytes(w.text(s, old.by)), d.micros(d.quoted.until), until)
 }
 
-// renewable returns the condition that a row is one of rows, is unchanged, and has not expired.
-func (d *Driver) renewable(s *statement, t *table, key string, rows []*row) string {
+// anyUnchanged returns the condition that a row is one of rows, and is unchanged.
+func (d *Driver) anyUnchanged(s *statement, key string, rows []*row) string {
 	each := make([]string, len(rows))
 	for i, r := range rows {
 		each[i] = d.unchanged(s, key, r)
 	}
-	condition := "(" + strings.Join(each, " OR ") + ")"
+	return "(" + strings.Join(each, " OR ") + ")"
+}
+
+// renewable returns the condition that a row is one of rows, is unchanged, and has not expired.
+func (d *Driver) renewable(s *statement, t *table, key string, rows []*row) string {
+	condition := d.anyUnchanged(s, key, rows)
 	if now := d.syntax.now(d.layout.clock, t); now != "" {
 		condition += " AND " + d.micros(d.quoted.until) + " > " + now
 	}

@@ -46,6 +46,7 @@ func TestServer(t *testing.T) {
 			t.Run("peers_in_UTC", func(t *testing.T) { testPeers(t, db, true) })
 			t.Run("zones", func(t *testing.T) { testZones(t, db) })
 			t.Run("sweep", func(t *testing.T) { testSweep(t, db) })
+			t.Run("sweep_others", func(t *testing.T) { testSweepLeavesOtherRows(t, db) })
 			t.Run("other_columns", func(t *testing.T) { testOtherColumns(t, db) })
 			t.Run("privileges", func(t *testing.T) { testPrivileges(t, db) })
 			t.Run("lost_response", func(t *testing.T) { testLostResponseToRelease(t, db) })

@@ -1,0 +1,55 @@
+package plain_test
+
+import (
+	"bytes"
+	"fmt"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/pawl-lock/pawl/internal/testkit"
+	"github.com/pawl-lock/pawl/sqllock/tables"
+	"github.com/pawl-lock/pawl/sqllock/tables/internal/rowtest"
+)
+
+// Cleanup deletes no row of another program or prefix, and none that has changed since it was read.
+func testSweepLeavesOtherRows(t *testing.T, db rowtest.Database) {
+	opts := tables.Plain{Table: "shared", Prefix: "a/"}
+	create(t, db, opts)
+	const id = "00000000-0000-4000-8000-000000000000:1"
+	rows := map[string]string{
+		"a/dead": id + " who", "a/thread": id, "b/prefix": id + " who", "a/acquired": id + " who", "a/reused": id + " who",
+	}
+	for key, by := range rows {
+		db.Exec(t, fmt.Sprintf("INSERT INTO shared VALUES ('%s', '%s', '2001-01-01 00:00:00')", key, by))
+	}
+	race := sync.OnceFunc(func() {
+		db.Exec(t, "UPDATE shared SET expire_time = '2999-01-01 00:00:00' WHERE lock_key = 'a/acquired'")
+		db.Exec(t, "UPDATE shared SET lock_value = 'worker' WHERE lock_key = 'a/reused'")
+	})
+	proxy := testkit.StartProxy(t, db.Server.Addr)
+	proxy.Watch(nil, func(_ *testkit.Link, w testkit.Direction, data []byte) testkit.Action {
+		if w == testkit.Up && bytes.Contains(data, []byte("DELETE")) {
+			race()
+		}
+		return testkit.Pass
+	})
+	d := open(t, strings.Replace(db.URL, db.Server.Addr, proxy.Addr, 1), opts)
+	if err := rowtest.Try(t.Context(), d, holdOf("live")); err != nil {
+		t.Fatal(err)
+	}
+	exists := func(key string) bool {
+		return db.Count(t, "SELECT COUNT(*) FROM shared WHERE lock_key = "+mark(db), key) > 0
+	}
+	for end := time.Now().Add(20 * time.Second); exists("a/dead"); time.Sleep(20 * time.Millisecond) {
+		if time.Now().After(end) {
+			t.Fatal("the expired row is still there")
+		}
+	}
+	for key := range rows {
+		if key != "a/dead" && !exists(key) {
+			t.Errorf("VIOLATION: cleanup has deleted %s", key)
+		}
+	}
+}
