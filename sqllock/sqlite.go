@@ -14,7 +14,6 @@ import (
 
 	"github.com/pawl-lock/pawl/driver"
 	"github.com/pawl-lock/pawl/internal/machine"
-	"github.com/pawl-lock/pawl/internal/state"
 	"github.com/pawl-lock/pawl/sqllock/internal/fault"
 )
 
@@ -91,32 +90,19 @@ func (q *sqlite) read(ctx context.Context, c *conn, statement string, args ...an
 	}
 	s := newSnapshot()
 	var boot string
-	var lastWrite int64
+	var lastWrite, deferred int64
 	err = c.query(ctx, statement, func(scan scanner) error {
-		return s.scan(func(dest ...any) error { return scan(append([]any{&boot, &lastWrite}, dest...)...) })
+		return s.scan(func(dest ...any) error { return scan(append([]any{&boot, &lastWrite, &deferred}, dest...)...) })
 	}, args...)
-	if s.Wall = m.Wall + s.Now - m.Now; boot != m.Boot {
-		for _, r := range s.order {
+	s.Wall = m.Wall + s.Now - m.Now
+	for _, r := range s.order {
+		if boot != m.Boot {
 			r.reboot(s.Moment, lastWrite)
+		} else if r.Last <= deferred {
+			r.correctResult(s.Moment)
 		}
 	}
 	return s, err
-}
-
-// reboot converts a record that was written under another boot ID, last at lastWrite on that boot's clock.
-//
-// The ID does not prove a reboot, because LXC and systemd-nspawn give each container its own. So a hold that was
-// granted since this kernel started stays. If that is an error of the wall clock, it stays for the rest of its TTL.
-func (r *record) reboot(m state.Moment, lastWrite int64) {
-	recent := slices.DeleteFunc(slices.Clone(r.Holds), func(h state.Hold) bool {
-		return h.IsKept() || h.Since < m.Wall-m.Now
-	})
-	r.Reboot(m)
-	r.Changed = false // An inspection has no transaction to write in.
-	for _, h := range recent {
-		h.Until -= max(lastWrite-m.Now, 0)
-		r.Holds = append(r.Holds, h)
-	}
 }
 
 // acquire grants nothing: without round trips there is no use for a fast path.

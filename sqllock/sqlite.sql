@@ -46,10 +46,22 @@ INSERT INTO {state} (one, version, boot, floor, horizon, swept, cursor) VALUES (
 ON CONFLICT (one) DO UPDATE SET boot = excluded.boot, floor = MAX(floor, excluded.floor), horizon = excluded.horizon,
 	swept = excluded.swept;
 
+-- name: deferred
+-- Recorded results with tokens up to this one may have times of an earlier boot. The number is in the table of
+-- heartbeats, where it never expires and where every release deletes it at the next reboot.
+COALESCE((SELECT until FROM {process} WHERE id = 'earlier-boots'), 0)
+
+-- name: defer_results
+INSERT OR REPLACE INTO {process} (id, until) VALUES ('earlier-boots', $1);
+
+-- name: first_fields
+-- The columns of a snapshot up to the last token, after those about the boot. Rows have no revision.
+COALESCE(s.boot, ''), COALESCE(s.swept, 0), {deferred}, 0, s.version, s.floor, {now},
+	l.name, IIF(l.name IS NULL, NULL, 1), l.kind, l.lim, l.last
+
 -- name: fields
--- The columns of a snapshot but the last, after the boot. Rows have no revision and no time of their last change.
-COALESCE(s.boot, ''), COALESCE(s.swept, 0), 0, s.version, s.floor, {now},
-	l.name, IIF(l.name IS NULL, NULL, 1), l.kind, l.lim, l.last, l.until, 0
+-- The columns of a snapshot but the last. Rows have no time of their last change.
+{first_fields}, l.until, 0
 
 -- name: header
 -- One row, even if the state table is empty.
@@ -80,6 +92,19 @@ SELECT name FROM {lock} WHERE name >= $1 AND name < $2 ORDER BY name LIMIT 1 OFF
 -- name: is_result
 (kind = 7 AND substr(state, 1, 31) = '{"holds":[{"kind":7,"id":"kept/')
 
+-- name: kept
+-- When a recorded result expires, on the wall clock.
+CAST(substr(state, instr(state, '"kept":') + 7, 20) AS INTEGER)
+
+-- name: result_expires_early
+-- Whether the first result from the name $1 on would expire more than a second early on the clock of this boot.
+SELECT until + 1000000 < {now} + {kept} - {wall} FROM {lock} WHERE name >= $1 AND {is_result} ORDER BY name LIMIT 1;
+
+-- name: load_after_but_results
+SELECT {fields}, l.state FROM {header} LEFT JOIN {lock} AS l ON l.name IN (
+	SELECT name FROM {lock} WHERE name >= $1 AND NOT {is_result} AND state <> '{}' ORDER BY name LIMIT $2
+) ORDER BY l.name;
+
 -- name: list
 -- Up to $3 rows of a range that may have holds or waiters.
 SELECT {fields}, l.state FROM {header} LEFT JOIN {lock} AS l ON l.name IN (
@@ -88,8 +113,10 @@ SELECT {fields}, l.state FROM {header} LEFT JOIN {lock} AS l ON l.name IN (
 
 -- name: unused
 -- Up to $3 rows of a range whose holds ended more than $4 ago. Expired results are not returned.
-SELECT {fields}, IIF({is_result}, '{}', l.state) FROM {header} LEFT JOIN {lock} AS l ON l.name IN (
-	SELECT name FROM {lock} WHERE name >= $1 AND name < $2 AND until <= MAX({now} - $4, 0) AND last < {wall}
+SELECT {first_fields}, IIF({is_result}, 0, l.until), 0, IIF({is_result}, '{}', l.state)
+FROM {header} LEFT JOIN {lock} AS l ON l.name IN (
+	SELECT name FROM {lock} WHERE name >= $1 AND name < $2 AND last < {wall}
+		AND (until <= MAX({now} - $4, 0) OR last <= {deferred} AND {is_result} AND {kept} <= {wall} - $4)
 	ORDER BY name LIMIT $3
 ) ORDER BY l.name;
 

@@ -29,6 +29,7 @@ type sqliteTx struct {
 	began state.Moment
 	state sqliteState
 
+	rebooted bool     // it has converted the rows of an earlier boot, and done nothing else
 	durable  bool     // the commit must be flushed before it is acknowledged
 	notified []string // processes
 	err      error    // of the first write that failed
@@ -44,13 +45,23 @@ type sqliteState struct {
 //
 // It does not use sql.Tx, which begins without that lock unless the caller's DSN says otherwise.
 func (q *sqlite) transact(ctx context.Context, c *conn, f func() error) error {
+	for {
+		tx := &sqliteTx{c: c}
+		if err := q.commit(ctx, tx, f); err != nil || !tx.rebooted {
+			return err
+		}
+	}
+}
+
+// commit runs one transaction.
+func (q *sqlite) commit(ctx context.Context, tx *sqliteTx, f func() error) error {
+	c := tx.c
 	if _, err := c.execText(ctx, "BEGIN IMMEDIATE"); err != nil {
 		if !fault.Of(err).Conflict {
 			dbconn.Discard(c.sql) // An interrupted BEGIN may have succeeded.
 		}
 		return err
 	}
-	tx := &sqliteTx{c: c}
 	c.tx = tx
 	err := tx.run(ctx, q.joined.Load(), f)
 	if c.tx = nil; err == nil {
@@ -74,7 +85,7 @@ func (q *sqlite) transact(ctx context.Context, c *conn, f func() error) error {
 	return nil
 }
 
-// run calls f between reading and writing the state row.
+// run calls f between reading and writing the state row. After a reboot it converts the rows instead.
 func (tx *sqliteTx) run(ctx context.Context, joined bool, f func() error) (err error) {
 	if tx.began, err = machine.Now(); err != nil {
 		return err
@@ -94,10 +105,8 @@ func (tx *sqliteTx) run(ctx context.Context, joined bool, f func() error) (err e
 		return fmt.Errorf("another machine, or a container with a boot ID of its own, uses the same file: "+
 			"SQLite locks are for the processes of one machine: %w", driver.ErrInvalid)
 	default:
-		if err := tx.reboot(ctx); err != nil {
-			return err
-		}
-		stored = *s
+		tx.rebooted = true
+		return tx.reboot(tx.c.d.life) // Without the timeout of ctx, or a large file would never be converted.
 	}
 	if err := f(); err != nil {
 		return err
@@ -108,31 +117,6 @@ func (tx *sqliteTx) run(ctx context.Context, joined bool, f func() error) (err e
 	if tx.err != nil || *s == stored {
 		return tx.err
 	}
-	return tx.putState(ctx)
-}
-
-// reboot converts all rows to the clock of this boot.
-func (tx *sqliteTx) reboot(ctx context.Context) error {
-	horizon := tx.state.horizon
-	for from, more := []byte{}, true; more; {
-		page, err := tx.c.dialect.read(ctx, tx.c, "load_after", from, int64(listPage))
-		if err != nil {
-			return err
-		}
-		for _, r := range page.order {
-			if from = append([]byte(r.Name), 0); r.err == nil {
-				tx.put(ctx, r, encode(r.Contents))
-			}
-		}
-		if more = len(page.order) == listPage; tx.err != nil {
-			return tx.err
-		}
-	}
-	if _, err := tx.c.exec(ctx, "delete_all_heartbeats"); err != nil {
-		return err
-	}
-	s := &tx.state
-	s.boot, s.floor, s.lastWrite = tx.began.Boot, max(s.floor, horizon), tx.began.Now
 	return tx.putState(ctx)
 }
 
