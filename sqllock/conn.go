@@ -29,7 +29,9 @@ type conn struct {
 	sql      *sql.Conn
 	readOnly bool // the server is read-only, so the connection must be discarded
 
-	tx *sqliteTx // the open transaction; always nil on a server
+	// Only for SQLite.
+	tx   *sqliteTx     // the open transaction
+	spin time.Duration // for how long a transaction retries for the write lock
 }
 
 // connect takes a connection from the pool. The caller must close it.

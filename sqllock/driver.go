@@ -127,7 +127,7 @@ func (d *Driver) Renew(ctx context.Context, hs []driver.Hold) []error {
 	requests := make([]*request, len(hs))
 	for i, h := range hs {
 		requests[i] = d.newRequest(h.Name, func(s *step, r *record) error { return r.Renew(s.Step, h) })
-		requests[i].ofHolder = true
+		requests[i].isRenewal, requests[i].ofHolder = true, true
 	}
 	ctx, cancel := d.life.WithTimeout(ctx, task.LongestTTL(hs, time.Second))
 	defer cancel()

@@ -83,7 +83,10 @@ func (h *heartbeat) round() time.Duration {
 		return never
 	}
 	if h.until(4) == 0 {
-		h.d.withConn(h.d.life, "heartbeat", statementTimeout, h.send) // The next round retries.
+		// The next round retries after an error.
+		h.d.withConn(h.d.life, "heartbeat", statementTimeout, func(ctx context.Context, c *conn) error {
+			return c.dialect.transact(ctx, c, func() error { return h.send(ctx, c) })
+		})
 	}
 	return max(h.until(4), maxPollInterval)
 }

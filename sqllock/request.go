@@ -64,6 +64,7 @@ type request struct {
 	apply func(*step, *record) error
 
 	isRelease bool // a second application would give another answer
+	isRenewal bool // it goes before all other requests
 	ofHolder  bool // a renewal or release: it inserts no row, so it never waits for a locked one
 	readOnly  bool // it changes nothing, so its answer does not wait for the writes of its batch
 	yields    bool // it backs off after a conflict, in favor of holders and queued waiters

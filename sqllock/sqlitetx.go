@@ -56,10 +56,7 @@ func (q *sqlite) transact(ctx context.Context, c *conn, f func() error) error {
 // commit runs one transaction.
 func (q *sqlite) commit(ctx context.Context, tx *sqliteTx, f func() error) error {
 	c := tx.c
-	if _, err := c.execText(ctx, "BEGIN IMMEDIATE"); err != nil {
-		if !fault.Of(err).Conflict {
-			dbconn.Discard(c.sql) // An interrupted BEGIN may have succeeded.
-		}
+	if err := tx.begin(ctx); err != nil {
 		return err
 	}
 	c.tx = tx
@@ -83,6 +80,15 @@ func (q *sqlite) commit(ctx context.Context, tx *sqliteTx, f func() error) error
 		return fault.Unknown(q.flush())
 	}
 	return nil
+}
+
+// begin acquires the write lock, or returns a conflict.
+func (tx *sqliteTx) begin(ctx context.Context) error {
+	begin := func() error { return dbconn.BeginImmediate(ctx, tx.c.sql, tx.c.spin) }
+	if tx.c.d.ownsDB { // Its connections have no busy timeout.
+		return begin()
+	}
+	return dbconn.WithoutBusyTimeout(ctx, tx.c.sql, begin)
 }
 
 // run calls f between reading and writing the state row. After a reboot it converts the rows instead.

@@ -11,6 +11,7 @@ import (
 
 	"github.com/pawl-lock/pawl/internal/state"
 	"github.com/pawl-lock/pawl/internal/task"
+	"github.com/pawl-lock/pawl/sqllock/internal/dbconn"
 	"github.com/pawl-lock/pawl/sqllock/internal/fault"
 )
 
@@ -153,6 +154,9 @@ func (s *step) runInTransaction(ctx context.Context) {
 		}
 	}
 	if s.requests = changes; len(changes) > 0 {
+		if slices.ContainsFunc(changes, func(r *request) bool { return r.isRenewal }) {
+			s.c.spin = dbconn.RenewalSpin
+		}
 		switch err := s.c.dialect.transact(ctx, s.c, run); {
 		case errors.Is(err, fault.ErrUnknown):
 			setResults(changes, result{outcome: unknown, err: err})

@@ -54,7 +54,7 @@ func (d *Driver) deleteExpired(ctx context.Context, t *table) error {
 	for batch := range slices.Chunk(rows, maxBatch) {
 		s := d.statement()
 		d.syntax.deleteUnchanged(s, t, batch)
-		if _, err := s.exec(ctx, d.db); err != nil {
+		if _, err := d.write(ctx, s, txOptions{}); err != nil {
 			return err
 		}
 	}

@@ -15,6 +15,7 @@ import (
 	"github.com/pawl-lock/pawl/driver"
 	"github.com/pawl-lock/pawl/fence/sqltx"
 	"github.com/pawl-lock/pawl/internal/task"
+	"github.com/pawl-lock/pawl/sqllock/internal/dbconn"
 	"github.com/pawl-lock/pawl/sqllock/internal/fault"
 	"github.com/pawl-lock/pawl/sqllock/internal/location"
 	"github.com/pawl-lock/pawl/sqllock/internal/role"
@@ -185,7 +186,7 @@ func (d *Driver) Release(ctx context.Context, h driver.Hold, end driver.End) err
 		} else {
 			d.free(s, t, l, now)
 		}
-		n, err := s.exec(ctx, d.db)
+		n, err := d.write(ctx, s, txOptions{})
 		return expectOneRow(n, fault.Unknown(err)) // A retry would report a hold that it has released as lost.
 	})
 }
@@ -252,7 +253,7 @@ func (d *Driver) renew(ctx context.Context, t *table, hs []driver.Hold, errs []e
 	for until, rows := range byExpiry {
 		s := d.statement()
 		d.syntax.extend(s, t, rows, until)
-		n, err := s.exec(ctx, d.db)
+		n, err := d.write(ctx, s, txOptions{spin: dbconn.RenewalSpin})
 		if err != nil {
 			return err
 		}

@@ -86,12 +86,14 @@ func (m mysql) extend(s *statement, t *table, rows []*row, until int64) {
 //
 // COMMIT has no condition, and succeeds for an administrator after a demotion. So the statement that restores the
 // session also assigns a boolean variable: its own value on a primary, and 2, which is an error, on a read-only server.
-func (mysql) begin(timeout time.Duration) (start []string, restore string) {
-	set := fmt.Sprint("SET @pawl_wait_timeout = @@session.wait_timeout, SESSION wait_timeout = ",
-		int64((timeout+time.Second-1)/time.Second))
-	return []string{set, "START TRANSACTION"},
-		"SET SESSION wait_timeout = @pawl_wait_timeout, " +
-			"SESSION sql_notes = IF(" + role.MySQLReadOnly + ", 2, @@session.sql_notes + 0)"
+func (mysql) begin(ctx context.Context, c *sql.Conn, o txOptions) (restore string, err error) {
+	_, err = c.ExecContext(ctx, fmt.Sprint("SET @pawl_wait_timeout = @@session.wait_timeout, SESSION wait_timeout = ",
+		int64((o.idleTimeout()+time.Second-1)/time.Second)))
+	if err == nil {
+		_, err = c.ExecContext(ctx, "START TRANSACTION")
+	}
+	return "SET SESSION wait_timeout = @pawl_wait_timeout, " +
+		"SESSION sql_notes = IF(" + role.MySQLReadOnly + ", 2, @@session.sql_notes + 0)", err
 }
 
 func (m mysql) columns(s *statement) {

@@ -5,7 +5,6 @@ import (
 	"database/sql"
 	"encoding/json"
 	"fmt"
-	"time"
 
 	"github.com/pawl-lock/pawl/sqllock/internal/role"
 )
@@ -71,9 +70,10 @@ func (postgres) extend(s *statement, t *table, rows []*row, until int64) {
 		q.table, q.until, t.time(s, until), q.key, s.d.renewable(s, t, q.key, rows))
 }
 
-func (postgres) begin(timeout time.Duration) (start []string, restore string) {
-	return []string{fmt.Sprint("START TRANSACTION; SET LOCAL idle_in_transaction_session_timeout = ",
-		timeout.Milliseconds())}, ""
+func (postgres) begin(ctx context.Context, c *sql.Conn, o txOptions) (restore string, err error) {
+	_, err = c.ExecContext(ctx, fmt.Sprint("START TRANSACTION; SET LOCAL idle_in_transaction_session_timeout = ",
+		o.idleTimeout().Milliseconds()))
+	return "", err
 }
 
 func (postgres) columns(s *statement) {

@@ -8,6 +8,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/pawl-lock/pawl/sqllock/internal/dbconn"
 )
 
 // sqlite is the syntax of SQLite, which has no clock, no type for times and no row locks. The time is the machine's,
@@ -62,8 +64,8 @@ func (sqlite) extend(s *statement, t *table, rows []*row, until int64) {
 }
 
 // begin needs no timeout: the kernel releases the write lock of a process that ends.
-func (sqlite) begin(time.Duration) (start []string, restore string) {
-	return []string{"BEGIN IMMEDIATE"}, ""
+func (sqlite) begin(ctx context.Context, c *sql.Conn, o txOptions) (restore string, err error) {
+	return "", dbconn.WithoutBusyTimeout(ctx, c, func() error { return dbconn.BeginImmediate(ctx, c, o.spin) })
 }
 
 // columns classifies by the declared type. A plain table may declare its time as a text.

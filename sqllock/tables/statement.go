@@ -36,9 +36,9 @@ type syntax interface {
 	// deleteUnchanged deletes those of some rows that are unchanged. It does not wait for a row that is locked.
 	deleteUnchanged(s *statement, t *table, rows []*row)
 
-	// begin returns the statements that start a transaction which the server ends if it is idle for longer than
-	// timeout, and the statement, if any, that restores the session afterwards.
-	begin(timeout time.Duration) (start []string, restore string)
+	// begin starts a transaction which the server ends if it is idle for too long. It returns the statement, if any,
+	// that restores the session afterwards, also after an error.
+	begin(ctx context.Context, c *sql.Conn, o txOptions) (restore string, err error)
 
 	reserveTokens(ctx context.Context, d *Driver, tx *sql.Conn, key string, now int64, span int) (int64, error)
 }

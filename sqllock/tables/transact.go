@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/pawl-lock/pawl/fence/sqltx"
 	"github.com/pawl-lock/pawl/sqllock/internal/dbconn"
 	"github.com/pawl-lock/pawl/sqllock/internal/fault"
 )
@@ -14,10 +15,33 @@ import (
 // would keep the row locked until TCP keepalive notices, which takes hours by default.
 const minIdleTimeout, maxIdleTimeout = time.Second, 10 * time.Second
 
+// txOptions say how a transaction begins.
+type txOptions struct {
+	ttl  time.Duration // of the hold
+	spin time.Duration // for how long to retry for SQLite's write lock
+}
+
+func (o txOptions) idleTimeout() time.Duration {
+	return min(max(o.ttl, minIdleTimeout), maxIdleTimeout)
+}
+
+// write runs a statement that commits by itself, and returns how many rows it has changed. In SQLite it first acquires
+// the write lock, because the statement would wait for that as long as the pool's busy timeout says.
+func (d *Driver) write(ctx context.Context, s *statement, o txOptions) (n int64, err error) {
+	if d.kind != sqltx.SQLite {
+		return s.exec(ctx, d.db)
+	}
+	err = d.transact(ctx, o, func(tx *sql.Conn) error {
+		n, err = s.exec(ctx, tx)
+		return err
+	})
+	return n, err
+}
+
 // transact runs f in a transaction. An error without [fault.ErrUnknown] means that nothing was applied.
 //
 // It does not use sql.Tx, whose Commit has no context: MySQL's driver would wait for a silent server without limit.
-func (d *Driver) transact(ctx context.Context, ttl time.Duration, f func(tx *sql.Conn) error) error {
+func (d *Driver) transact(ctx context.Context, o txOptions, f func(tx *sql.Conn) error) error {
 	c, err := d.db.Conn(ctx)
 	if err != nil {
 		return err
@@ -27,12 +51,7 @@ func (d *Driver) transact(ctx context.Context, ttl time.Duration, f func(tx *sql
 		_, err := c.ExecContext(ctx, statement)
 		return err
 	}
-	start, restore := d.syntax.begin(min(max(ttl, minIdleTimeout), maxIdleTimeout))
-	for _, statement := range start {
-		if err == nil {
-			err = exec(statement)
-		}
-	}
+	restore, err := d.syntax.begin(ctx, c, o)
 	if fault.Of(err).Conflict { // SQLite's write lock is taken. No transaction has begun.
 		return err
 	}
