@@ -3,6 +3,7 @@ package sqllock
 import (
 	"context"
 	"errors"
+	"fmt"
 	"time"
 
 	"github.com/pawl-lock/pawl/driver"
@@ -31,6 +32,10 @@ const (
 
 	// recentlyActive is for how long after a write the waiters of a row are assumed to be alive by a new waiter.
 	recentlyActive = time.Second
+
+	// queueTimeout is for how long a waiter tries to get SQLite's write lock before it is refused without a position.
+	// It retries after unqueuedRetry.
+	queueTimeout, unqueuedRetry = 500 * time.Millisecond, 10 * time.Millisecond
 )
 
 // Try makes one attempt. It retries lost races until ctx ends or the TTL has passed.
@@ -60,7 +65,11 @@ func (p *place) Try(ctx context.Context, span int) (driver.Grant, error) {
 	if r.yields = !p.queued; !p.queued && !p.unknown {
 		r.barrier = &p.barrier
 	}
+	r.refuseFrom = p.refuseFrom()
 	err := p.d.do(ctx, "acquire", p.r.TTL, r)
+	if refusal, ok := errors.AsType[unwrittenRefusal](err); ok {
+		return driver.Grant{}, p.refusedUnwritten(ctx, refusal.error)
+	}
 	held, refused := errors.AsType[*driver.HeldError](err)
 	switch {
 	case err == nil:
@@ -83,6 +92,36 @@ func (p *place) Try(ctx context.Context, span int) (driver.Grant, error) {
 	}
 	return driver.Grant{}, err
 }
+
+// refuseFrom returns from when on a refusal is acceptable that has not queued the place.
+func (p *place) refuseFrom() time.Time {
+	switch {
+	case !p.r.Wait:
+		return time.Now()
+	case ordered(p.r.Kind):
+		return time.Now().Add(never)
+	}
+	return time.Now().Add(queueTimeout)
+}
+
+// refusedUnwritten returns the error for a refusal that has left the row as it was.
+func (p *place) refusedUnwritten(ctx context.Context, refusal error) error {
+	if !p.queued {
+		p.d.subscribers.removeWaiter(p.subscriber) // Until the next Try.
+	}
+	held, ok := errors.AsType[*driver.HeldError](refusal)
+	if !ok || !p.r.Wait {
+		return refusal
+	}
+	callerLeaves := errors.Is(ctx.Err(), context.Canceled) || p.r.Deadline != 0 && p.r.Deadline.Until() <= 0
+	if ordered(p.r.Kind) && !callerLeaves { // The client would take the refusal for a position in the queue.
+		return p.d.failure("acquire", result{outcome: notApplied, err: errWriteLocked})
+	}
+	held.Again = unqueuedRetry
+	return held
+}
+
+var errWriteLocked = fmt.Errorf("another connection keeps the database locked: %w", context.DeadlineExceeded)
 
 // Leave removes the place from the queue, and releases what a Try of unknown outcome has acquired. A Try that is still
 // in flight ends first, because the scheduler keeps the order of a name's requests.

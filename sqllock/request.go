@@ -26,7 +26,7 @@ const (
 // result is an outcome with its cause.
 type result struct {
 	outcome outcome
-	err     error // nil if applied
+	err     error // nil if applied, except that [scheduler.abandon] returns the answer here
 
 	// transient means that another attempt may succeed at once. With an unknown outcome it also means that the
 	// statement has ended, so that it cannot take effect later.
@@ -72,6 +72,9 @@ type request struct {
 	// barrier allows the fast path, which stores its deadline there after an unknown outcome. See [step.acquire].
 	barrier *int64
 
+	// refuseFrom is set for a Try. From then on it accepts an [unwrittenRefusal]; before, only if its context ends.
+	refuseFrom time.Time
+
 	ctx    context.Context // the caller's, for tracers
 	done   chan struct{}
 	answer error  // of apply
@@ -80,7 +83,9 @@ type request struct {
 	lastChance bool // the next attempt gets a new connection, so a read-only error is final
 
 	// Guarded by scheduler.mu.
-	abandoned  bool // the caller has stopped waiting
+	abandoned  bool  // the caller has stopped waiting
+	writing    bool  // SQLite: the current attempt has the write lock
+	refusal    error // SQLite: the last [unwrittenRefusal]
 	attempts   int
 	notBefore  time.Time
 	lastErr    error // why the last attempt was retried
@@ -131,7 +136,11 @@ func (d *Driver) await(ctx context.Context, what string, r *request) error {
 	select {
 	case <-r.done:
 	case <-ctx.Done():
-		if finished, res := d.scheduler.abandon(r, context.Cause(ctx)); !finished {
+		finished, res := d.scheduler.abandon(r, context.Cause(ctx))
+		if !finished && res.outcome == applied {
+			return res.err
+		}
+		if !finished {
 			return d.failure(what, res)
 		}
 	}

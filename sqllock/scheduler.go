@@ -149,16 +149,40 @@ func (s *scheduler) abandon(r *request, cause error) (finished bool, res result)
 	if r.lastErr != nil {
 		res.err = fmt.Errorf("%w: %v", cause, fault.Explain(r.lastErr, s.d.kind))
 	}
+	mayWrite := !s.d.product.embedded || r.writing
 	if i := slices.Index(s.pending, r); i >= 0 {
-		s.pending = slices.Delete(s.pending, i, i+1)
-		if !r.wasUnknown {
-			res.outcome = notApplied
-		}
+		s.pending, mayWrite = slices.Delete(s.pending, i, i+1), false
 		if poolErr != nil && s.starting > 0 { // Otherwise the driver's own statements fill the pool.
 			res.err = fmt.Errorf("%w: %w", poolErr, res.err)
 		}
 	}
+	switch {
+	case mayWrite || r.wasUnknown:
+	case r.refusal != nil && s.d.life.Err() == nil:
+		res = result{outcome: applied, err: r.refusal}
+	default:
+		res.outcome = notApplied
+	}
 	return false, res
+}
+
+// beginWrite is called once SQLite's write lock is held, and returns the requests that were not abandoned before.
+func (s *scheduler) beginWrite(requests []*request) (wanted []*request) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, r := range requests {
+		if !r.abandoned {
+			r.writing = true
+			wanted = append(wanted, r)
+		}
+	}
+	return wanted
+}
+
+func (s *scheduler) setRefusal(r *request, refusal error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	r.refusal = refusal
 }
 
 // work runs batches for as long as there are any. It connects before it takes one, so that requests can be abandoned
@@ -269,6 +293,7 @@ func (s *scheduler) finish(batch []*request) (more bool) {
 			continue
 		}
 		r.attempts++
+		r.writing = false
 		r.lastErr, r.wasUnknown = r.result.err, r.wasUnknown || r.result.outcome == unknown
 		retries = append(retries, r)
 		if delay := r.backoff(roundTrip); r.yields {

@@ -11,7 +11,6 @@ import (
 
 	"github.com/pawl-lock/pawl/internal/state"
 	"github.com/pawl-lock/pawl/internal/task"
-	"github.com/pawl-lock/pawl/sqllock/internal/dbconn"
 	"github.com/pawl-lock/pawl/sqllock/internal/fault"
 )
 
@@ -130,38 +129,6 @@ func runStep(ctx context.Context, c *conn, batch []*request) {
 		if err != nil {
 			setResults(s.requests, readResult(err))
 			return
-		}
-	}
-}
-
-// runInTransaction runs the step under the write lock of an embedded database. Inspections do not need that lock.
-func (s *step) runInTransaction(ctx context.Context) {
-	run := func() error {
-		snap, err := s.c.load(ctx, s.names)
-		if err == nil {
-			_, err = s.fromSnapshot(ctx, snap)
-		}
-		return err
-	}
-	n := len(s.requests)
-	if i := slices.IndexFunc(s.requests, func(r *request) bool { return !r.readOnly }); i >= 0 {
-		n = i
-	}
-	inspections, changes := s.requests[:n], s.requests[n:]
-	if s.requests = inspections; len(inspections) > 0 {
-		if err := run(); err != nil {
-			setResults(inspections, readResult(err))
-		}
-	}
-	if s.requests = changes; len(changes) > 0 {
-		if slices.ContainsFunc(changes, func(r *request) bool { return r.isRenewal }) {
-			s.c.spin = dbconn.RenewalSpin
-		}
-		switch err := s.c.dialect.transact(ctx, s.c, run); {
-		case errors.Is(err, fault.ErrUnknown):
-			setResults(changes, result{outcome: unknown, err: err})
-		case err != nil:
-			setResults(changes, readResult(err))
 		}
 	}
 }

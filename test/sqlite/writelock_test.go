@@ -4,9 +4,11 @@ import (
 	"context"
 	"database/sql"
 	sqldriver "database/sql/driver"
+	"errors"
 	"testing"
 	"time"
 
+	"github.com/pawl-lock/pawl"
 	"github.com/pawl-lock/pawl/driver"
 	"github.com/pawl-lock/pawl/sqllock"
 	"github.com/pawl-lock/pawl/sqllock/tables"
@@ -109,5 +111,64 @@ func TestRenewalFindsAShortGapBetweenTransactions(t *testing.T) {
 				t.Errorf("the pool's busy timeout is now %d, %v", millis, err)
 			}
 		})
+	}
+}
+
+// The holder has the write lock, as it does in fence.Do. A read shows that the name is held.
+func TestHeldWhileTheDatabaseIsLocked(t *testing.T) {
+	t.Parallel()
+	holder := open(t)
+	h := hold(t, holder, driver.Exclusive, "report")
+	hold(t, holder, driver.Fair, "fair")
+	clients := map[string]*pawl.Client{
+		"Open": pawl.New(open(t)),
+		"New":  pawl.New(sqllock.New(pool(t, waitForLock), sqllock.SQLite, nil)),
+	}
+	tx := lockDatabase(t)
+	for name, locks := range clients {
+		defer locks.Close()
+		if _, err := locks.Mutex("report").TryLock(t.Context()); !errors.Is(err, pawl.ErrHeld) {
+			t.Errorf("%s: TryLock: %v", name, err)
+		}
+		briefly := locks.With(pawl.Options{Wait: time.Second})
+		if _, err := briefly.Mutex("report").Lock(t.Context()); !errors.Is(err, pawl.ErrHeld) {
+			t.Errorf("%s: Lock: %v", name, err)
+		}
+		if _, err := briefly.FairMutex("fair").Lock(t.Context()); !errors.Is(err, pawl.ErrHeld) {
+			t.Errorf("%s: Lock of a FairMutex: %v", name, err)
+		}
+	}
+
+	// A waiter that was refused without a position still acquires.
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+	acquired := make(chan error, 1)
+	go func() { acquired <- clients["New"].Mutex("report").Do(ctx, func(context.Context) error { return nil }) }()
+	time.Sleep(time.Second)
+	if err := errors.Join(tx.Rollback(), holder.Release(ctx, h, driver.End{}), <-acquired); err != nil {
+		t.Error(err)
+	}
+}
+
+// An acquisition that never got the write lock has certainly failed, and leaves nothing to clean up.
+func TestTimeoutAtTheWriteLockIsCertain(t *testing.T) {
+	t.Parallel()
+	open(t)
+	ctx, cancel := context.WithCancel(t.Context())
+	returned := make(chan struct{})
+	d := sqllock.New(observedPool(t, func(statement string) {
+		if statement == "BEGIN IMMEDIATE" {
+			cancel()
+			<-returned
+		}
+	}), sqllock.SQLite, nil)
+	defer d.Close()
+	_, err := acquire(ctx, d, driver.Exclusive, "x")
+	close(returned)
+	if !errors.Is(err, driver.ErrNotDone) {
+		t.Fatalf("got %v, want ErrNotDone", err)
+	}
+	if err := try(t, d, "x"); err != nil {
+		t.Errorf("VIOLATION: an acquisition that was reported as not applied has taken effect: %v", err)
 	}
 }

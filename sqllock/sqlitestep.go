@@ -1,0 +1,88 @@
+package sqllock
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/pawl-lock/pawl/sqllock/internal/dbconn"
+	"github.com/pawl-lock/pawl/sqllock/internal/fault"
+)
+
+// runInTransaction runs the step under the write lock of an embedded database. Inspections do not need that lock.
+func (s *step) runInTransaction(ctx context.Context) {
+	n := len(s.requests)
+	if i := slices.IndexFunc(s.requests, func(r *request) bool { return !r.readOnly }); i >= 0 {
+		n = i
+	}
+	inspections, changes := s.requests[:n], s.requests[n:]
+	if err := s.loadAndApply(ctx, inspections); err != nil {
+		setResults(inspections, readResult(err))
+	}
+	if len(changes) == 0 {
+		return
+	}
+	if slices.ContainsFunc(changes, func(r *request) bool { return r.isRenewal }) {
+		s.c.spin = dbconn.RenewalSpin
+	}
+	err := s.c.dialect.transact(ctx, s.c, func() error { return s.loadAndApply(ctx, s.d.scheduler.beginWrite(changes)) })
+	switch {
+	case errors.Is(err, fault.ErrUnknown):
+		setResults(changes, result{outcome: unknown, err: err})
+	case err != nil:
+		setResults(changes, readResult(err))
+	}
+	if fault.Of(err).Conflict {
+		s.refuseWithoutWriting(ctx, changes)
+	}
+}
+
+func (s *step) loadAndApply(ctx context.Context, requests []*request) error {
+	if len(requests) == 0 {
+		return nil
+	}
+	s.requests = requests
+	snap, err := s.c.load(ctx, s.names)
+	if err == nil {
+		_, err = s.fromSnapshot(ctx, snap)
+	}
+	return err
+}
+
+// unwrittenRefusal is the answer to a Try that a read has given. The request has not joined the queue.
+type unwrittenRefusal struct{ error }
+
+// refusalInterval is after how many attempts at the write lock the row of a Try is read again.
+const refusalInterval = 16
+
+// refuseWithoutWriting finds out which acquisitions would be refused, while another connection has the write lock. That
+// is often the holder itself, for all of its work.
+func (s *step) refuseWithoutWriting(ctx context.Context, requests []*request) {
+	s.requests = slices.DeleteFunc(slices.Clone(requests), func(r *request) bool {
+		return r.refuseFrom.IsZero() || r.attempts%refusalInterval != 0
+	})
+	if len(s.requests) == 0 {
+		return
+	}
+	snap, err := s.c.load(ctx, s.names)
+	if err != nil || s.c.loadHeartbeats(ctx, snap) != nil {
+		return // The requests are retried.
+	}
+	s.begin(snap)
+	s.Alive = func(process string) bool { return process == s.d.process || snap.isAlive(process) }
+	for _, r := range s.requests {
+		rec := snap.record(r.name)
+		if rec.err != nil {
+			continue
+		}
+		refusal := r.apply(s, rec.clone())
+		if refusal != nil {
+			refusal = unwrittenRefusal{refusal}
+		}
+		s.d.scheduler.setRefusal(r, refusal)
+		if refusal != nil && !time.Now().Before(r.refuseFrom) {
+			r.answer, r.result = refusal, result{outcome: applied}
+		}
+	}
+}
