@@ -24,12 +24,13 @@ const (
 // that share their statements.
 //
 // An INSERT may wait for a row that somebody else has locked. So on a server renewals and releases, which never insert,
-// share no batch with other requests, and those leave them one connection.
+// share no batch with other requests, and those leave them one connection. Renewals go before all other requests, also
+// before earlier ones for their name.
 type scheduler struct {
 	d *Driver
 
 	mu       sync.Mutex
-	pending  []*request
+	pending  []*request      // renewals first
 	inFlight map[string]bool // names
 	workers  int
 	starting int // workers that are about to take a batch
@@ -50,7 +51,11 @@ func (s *scheduler) submit(ctx context.Context, requests ...*request) {
 	limit := s.limit()
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.pending = append(s.pending, requests...)
+	if len(requests) > 0 && requests[0].isRenewal {
+		s.prependLocked(requests)
+	} else {
+		s.pending = append(s.pending, requests...)
+	}
 	// An inspection joins the batch of a worker that is starting: a poll of many names must not open many connections.
 	needsWorker := func(r *request) bool { return !s.inFlight[r.name] && !(r.readOnly && s.starting > 0) }
 	if slices.ContainsFunc(requests, needsWorker) {
@@ -59,6 +64,23 @@ func (s *scheduler) submit(ctx context.Context, requests ...*request) {
 		}
 		s.startLocked(limit)
 	}
+}
+
+// prependLocked queues requests behind the pending renewals, and before all others.
+func (s *scheduler) prependLocked(requests []*request) {
+	var renewals, others []*request
+	for _, r := range requests {
+		if r.isRenewal {
+			renewals = append(renewals, r)
+		} else {
+			others = append(others, r)
+		}
+	}
+	i := 0
+	for i < len(s.pending) && s.pending[i].isRenewal {
+		i++
+	}
+	s.pending = slices.Insert(s.pending, i, append(renewals, others...)...)
 }
 
 // limit returns how many workers the pool has room for.
@@ -312,7 +334,9 @@ func (s *scheduler) finish(batch []*request) (more bool) {
 		}
 		time.AfterFunc(longest, s.resume)
 	}
-	s.pending = slices.Insert(s.pending, 0, retries...)
+	if len(retries) > 0 {
+		s.prependLocked(retries)
+	}
 	if s.d.life.Err() != nil || s.workers > limit || s.runnableLocked(1, limit) == 0 {
 		s.workers--
 		return false
