@@ -211,6 +211,16 @@ func (d *Driver) discardIdle() {
 	dbconn.DiscardIdle(d.life, d.db, idle)
 }
 
+// discardIdleSoon closes the idle connections in the background, after one has been silent.
+func (d *Driver) discardIdleSoon() {
+	if !d.product.embedded && d.discarding.CompareAndSwap(false, true) {
+		d.life.Go(func() {
+			defer d.discarding.Store(false)
+			d.discardIdle()
+		})
+	}
+}
+
 // poolExhausted returns an error if all connections of the pool are in use.
 func (d *Driver) poolExhausted() error {
 	if limit, inUse, _ := d.poolStats(); limit > 0 && inUse >= limit {

@@ -15,6 +15,7 @@ import (
 
 	"github.com/pawl-lock/pawl/driver"
 	"github.com/pawl-lock/pawl/internal/task"
+	"github.com/pawl-lock/pawl/sqllock/internal/dbconn"
 	"github.com/pawl-lock/pawl/sqllock/internal/role"
 )
 
@@ -34,8 +35,9 @@ type Driver struct {
 
 	createsFile bool // Open was used, so a missing SQLite file is created
 
-	server atomic.Pointer[server] // nil before the handshake
-	pooler atomic.Bool            // a pooler shares PostgreSQL sessions among its clients
+	server     atomic.Pointer[server] // nil before the handshake
+	discarding atomic.Bool            // idle connections are being closed in the background
+	pooler     atomic.Bool            // a pooler shares PostgreSQL sessions among its clients
 
 	role        role.Tracker
 	clock       serverClock
@@ -69,7 +71,7 @@ var (
 // borrow one more for a moment, and on PostgreSQL one connection listens while there are waiters or long holds.
 func New(db *sql.DB, dialect Dialect, opts *Options) *Driver {
 	d := &Driver{db: db, kind: dialect, process: rand.Text(), life: task.NewLifetime(context.Background())}
-	d.scheduler = scheduler{d: d, inFlight: make(map[string]bool)}
+	d.scheduler = scheduler{d: d, inFlight: make(map[string]*attempt)}
 	d.subscribers = subscribers{waiters: make(map[string]*subscriber), holds: make(map[string]*subscriber),
 		watches: make(map[*watch]struct{})}
 	d.poller = poller{d: d, worker: worker{life: d.life, round: d.poller.round, exit: d.poller.exit}}
@@ -146,7 +148,18 @@ func (d *Driver) Renew(ctx context.Context, hs []driver.Hold) []error {
 			d.subscribers.renewed(hs[i], sent)
 		}
 	}
+	d.afterRenewal(ctx, requests, sent)
 	return errs
+}
+
+// afterRenewal makes sure that the retry of a renewal that has timed out waits for no dead connection.
+func (d *Driver) afterRenewal(ctx context.Context, requests []*request, sent driver.Instant) {
+	waited := driver.Now().Sub(sent)
+	silence := dbconn.MinSilence + 8*d.clock.roundTrip()
+	if !d.product.embedded && ctx.Err() == context.DeadlineExceeded && waited >= silence {
+		d.discardIdleSoon()
+		d.scheduler.interrupt(requests, max(silence, waited/2))
+	}
 }
 
 // maxRenewalDelay limits how long Renew retries some rows while it has the results of the others.

@@ -30,11 +30,17 @@ type scheduler struct {
 	d *Driver
 
 	mu       sync.Mutex
-	pending  []*request      // renewals first
-	inFlight map[string]bool // names
+	pending  []*request          // renewals first
+	inFlight map[string]*attempt // by name
 	workers  int
 	starting int // workers that are about to take a batch
 	mayBlock int // batches in flight that may wait for a locked row
+}
+
+// attempt is a batch in flight.
+type attempt struct {
+	began  time.Time
+	cancel context.CancelFunc // nil until it runs
 }
 
 // canBlock reports whether a request may wait for a locked row. SQLite has no row locks.
@@ -57,7 +63,7 @@ func (s *scheduler) submit(ctx context.Context, requests ...*request) {
 		s.pending = append(s.pending, requests...)
 	}
 	// An inspection joins the batch of a worker that is starting: a poll of many names must not open many connections.
-	needsWorker := func(r *request) bool { return !s.inFlight[r.name] && !(r.readOnly && s.starting > 0) }
+	needsWorker := func(r *request) bool { return s.inFlight[r.name] == nil && !(r.readOnly && s.starting > 0) }
 	if slices.ContainsFunc(requests, needsWorker) {
 		if s.canBlock(requests[0]) {
 			limit = blockingLimit(limit)
@@ -117,7 +123,7 @@ func (s *scheduler) resume() {
 
 // canRunLocked reports whether a pending request could run now.
 func (s *scheduler) canRunLocked(r *request, now time.Time, limit int) bool {
-	return (s.mayBlock < blockingLimit(limit) || !s.canBlock(r)) && !s.inFlight[r.name] && !r.notBefore.After(now)
+	return (s.mayBlock < blockingLimit(limit) || !s.canBlock(r)) && s.inFlight[r.name] == nil && !r.notBefore.After(now)
 }
 
 // runnableLocked counts the requests that could run now, up to most.
@@ -140,7 +146,7 @@ func (s *scheduler) onlyBlockedRemain(requests []*request) bool {
 	defer s.mu.Unlock()
 	behind := make(map[*request]bool)
 	for _, r := range s.pending {
-		behind[r] = s.inFlight[r.name]
+		behind[r] = s.inFlight[r.name] != nil
 	}
 	finished := false
 	for _, r := range requests {
@@ -188,6 +194,18 @@ func (s *scheduler) abandon(r *request, cause error) (finished bool, res result)
 	return false, res
 }
 
+// interrupt ends the batches that have kept the names of some requests busy for at least the given time. For their
+// requests that is the same as a timeout.
+func (s *scheduler) interrupt(requests []*request, age time.Duration) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, r := range requests {
+		if a := s.inFlight[r.name]; a != nil && a.cancel != nil && time.Since(a.began) >= age {
+			a.cancel()
+		}
+	}
+}
+
 // beginWrite is called once SQLite's write lock is held, and returns the requests that were not abandoned before.
 func (s *scheduler) beginWrite(requests []*request) (wanted []*request) {
 	s.mu.Lock()
@@ -214,6 +232,9 @@ func (s *scheduler) work() {
 		ctx, cancel := context.WithTimeout(s.d.life, statementTimeout)
 		c, err := s.d.connect(ctx)
 		cancel()
+		if errors.Is(err, context.DeadlineExceeded) {
+			s.d.discardIdleSoon()
+		}
 		if err != nil && s.leaveToOthers() {
 			return
 		}
@@ -261,8 +282,9 @@ func (s *scheduler) take() (batch []*request) {
 		batch, names[r.name], r.result = append(batch, r), true, result{}
 		return true
 	})
+	a := &attempt{began: now}
 	for name := range names {
-		s.inFlight[name] = true
+		s.inFlight[name] = a
 	}
 	if len(batch) > 0 && s.canBlock(batch[0]) {
 		s.mayBlock++
@@ -285,7 +307,13 @@ func (s *scheduler) run(c *conn, batch []*request) {
 	}
 	ctx, cancel := s.d.life.WithTimeout(parent, statementTimeout+8*s.d.clock.roundTrip())
 	defer cancel()
+	s.mu.Lock()
+	s.inFlight[batch[0].name].cancel = cancel
+	s.mu.Unlock()
 	runStep(ctx, c, batch)
+	if ctx.Err() == context.DeadlineExceeded {
+		s.d.discardIdleSoon()
+	}
 	if c.readOnly {
 		// This connection is discarded. Retry until the request has had a new one, which may reach a new primary.
 		_, _, idle := s.d.poolStats()

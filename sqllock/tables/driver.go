@@ -61,6 +61,7 @@ type Driver struct {
 	poll   poller
 	role   role.Tracker
 
+	discarding  atomic.Bool           // idle connections are being closed in the background
 	table       atomic.Pointer[table] // nil: not read yet
 	nextCleanup atomic.Int64          // a driver.Instant: when to delete expired rows again
 }
@@ -215,9 +216,13 @@ func (d *Driver) Renew(ctx context.Context, hs []driver.Hold) []error {
 	var all []error
 	for batch := range slices.Chunk(hs, maxBatch) {
 		errs := make([]error, len(batch))
+		sent := time.Now()
 		failed := d.do(ctx, "renew", task.LongestTTL(batch, 0), func(ctx context.Context, t *table) error {
 			return d.renew(ctx, t, batch, errs)
 		})
+		if failed != nil && time.Since(sent) >= dbconn.MinSilence && d.kind != sqltx.SQLite {
+			d.discardIdleSoon()
+		}
 		for _, err := range errs {
 			all = append(all, cmp.Or(failed, err))
 		}

@@ -171,6 +171,16 @@ func (d *Driver) read(ctx context.Context, t *table, keys ...string) (*snapshot,
 // discardIdle closes the idle connections of the pool, and at least one: a pool on top of a pgxpool.Pool reports none.
 func (d *Driver) discardIdle() { dbconn.DiscardIdle(d.life, d.db, max(d.db.Stats().Idle, 1)) }
 
+// discardIdleSoon closes the idle connections in the background, after one has been silent.
+func (d *Driver) discardIdleSoon() {
+	if d.discarding.CompareAndSwap(false, true) {
+		d.life.Go(func() {
+			defer d.discarding.Store(false)
+			d.discardIdle()
+		})
+	}
+}
+
 // readPrimary is read for a request whose answer must not come from a replica.
 func (d *Driver) readPrimary(ctx context.Context, t *table, keys ...string) (*snapshot, error) {
 	snap, err := d.read(ctx, t, keys...)

@@ -74,7 +74,7 @@ func TestServer(t *testing.T) {
 			{"refuses", testRefuses}, {"renew_returns", testRenewReturnsBesideLockedRow},
 			{"renew_blocked", testRenewBesideBlockedAcquisitions},
 			{"cleanup", testCleanup}, {"renew_many", testRenewMany}, {"crowd", testCrowd},
-			{"vanished_host", testVanishedHost},
+			{"vanished_host", testVanishedHost}, {"forgotten_connections", testForgottenConnections},
 			{"killed_connections", testKilledConnections},
 			{"dead_pool", testDeadPool}, {"wrappers", testWrappers}, {"on_notification", testOnNotification},
 			{"pooler", testPooler}, {"pooler_again", testPoolerAgain}, {"pgx", testPgx}, {"statements", testStatements},

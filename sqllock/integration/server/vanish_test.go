@@ -1,6 +1,7 @@
 package server_test
 
 import (
+	"database/sql"
 	"testing"
 
 	"github.com/pawl-lock/pawl/driver"
@@ -13,4 +14,8 @@ func testVanishedHost(t *testing.T, s product) {
 		server.URL = url
 		return product{&server, s.dialect, s.table}.open(t)
 	})
+}
+
+func testForgottenConnections(t *testing.T, s product) {
+	vanishtest.ForgottenConnections(t, s.Server, func(db *sql.DB) driver.Driver { return s.on(t, db, nil) })
 }

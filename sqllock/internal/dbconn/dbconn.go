@@ -58,6 +58,10 @@ func Discard(conn *sql.Conn) {
 	})
 }
 
+// MinSilence is the shortest wait for a renewal after which the connections of the pool are suspected to be dead. A
+// firewall that has forgotten them drops their packets, so each would cost a timeout of its own.
+const MinSilence = 500 * time.Millisecond
+
 // checkoutTimeout limits the wait for an idle connection. pgx pings one before it hands it out, and closes it if the
 // ping times out.
 const checkoutTimeout = 100 * time.Millisecond

@@ -37,6 +37,9 @@ func TestServer(t *testing.T) {
 			t.Run("vanished host", func(t *testing.T) {
 				vanishtest.Run(t, db.Server, func(url string) driver.Driver { return open(t, url, opts) })
 			})
+			t.Run("forgotten_connections", func(t *testing.T) {
+				vanishtest.ForgottenConnections(t, db.Server, func(pool *sql.DB) driver.Driver { return onPool(t, db, pool, opts) })
+			})
 			t.Run("demoted", func(t *testing.T) { testDemotedConnections(t, db, opts) })
 			t.Run("demoted_observer", func(t *testing.T) { testObserverLeavesDemotedPrimary(t, db) })
 			t.Run("locked_rows", func(t *testing.T) {

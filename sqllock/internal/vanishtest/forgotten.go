@@ -1,0 +1,55 @@
+package vanishtest
+
+import (
+	"context"
+	"database/sql"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/testkit"
+	"github.com/pawl-lock/pawl/sqllock/sqltest"
+)
+
+// ForgottenConnections lets a firewall drop the packets of all connections of a pool. New connections work, so a
+// renewal must not try the old ones one by one.
+func ForgottenConnections(t *testing.T, s *sqltest.Server, open func(*sql.DB) driver.Driver) {
+	const idle, mostAttempts = 12, 4
+	proxy := testkit.StartProxy(t, s.Addr)
+	db, err := sql.Open(s.Driver, strings.Replace(s.DSN, s.Addr, proxy.Addr, 1))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer db.Close()
+	db.SetMaxIdleConns(idle)
+	d := open(db)
+	defer d.Close()
+	h := newHold("forgotten")
+	h.TTL = time.Minute
+	if err := acquire(t.Context(), d, h); err != nil {
+		t.Fatal(err)
+	}
+	var conns []*sql.Conn
+	for range idle {
+		c, err := db.Conn(t.Context())
+		if err != nil {
+			t.Fatal(err)
+		}
+		conns = append(conns, c)
+	}
+	for _, c := range conns {
+		c.Close()
+	}
+	proxy.Forget()
+	for range mostAttempts {
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+		err = d.Renew(ctx, []driver.Hold{h})[0]
+		cancel()
+		if err == nil {
+			return
+		}
+		time.Sleep(200 * time.Millisecond) // As a client backs off.
+	}
+	t.Errorf("%d renewals have failed, the last with: %v", mostAttempts, err)
+}
