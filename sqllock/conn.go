@@ -4,6 +4,7 @@ import (
 	"context"
 	"database/sql"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/pawl-lock/pawl/sqllock/internal/dbconn"
@@ -64,7 +65,8 @@ func (c *conn) handshake(ctx context.Context) error {
 	d.clock.observe(now)
 	use := func(t tableNames) {
 		source := markArguments(d.kind, d.product.source)
-		c.server = &server{dialect, t, parseStatements(source, append(t.placeholders(), dialect.placeholders(t)...))}
+		marks := []string{"{extended}", extendedMark, "{unchanged}", unchangedMark}
+		c.server = &server{dialect, t, parseStatements(source, slices.Concat(t.placeholders(), dialect.placeholders(t), marks))}
 	}
 	use(splitTable(d.kind, d.opts.Table))
 	resolved, final, err := c.resolveTables(ctx)

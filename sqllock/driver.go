@@ -128,7 +128,10 @@ func (d *Driver) Renew(ctx context.Context, hs []driver.Hold) []error {
 	sent := driver.Now()
 	requests := make([]*request, len(hs))
 	for i, h := range hs {
-		requests[i] = d.newRequest(h.Name, func(s *step, r *record) error { return r.Renew(s.Step, h) })
+		requests[i] = d.newRequest(h.Name, func(s *step, r *record) (err error) {
+			requests[i].extension, err = r.renew(s, h)
+			return err
+		})
 		requests[i].isRenewal, requests[i].ofHolder = true, true
 	}
 	ctx, cancel := d.life.WithTimeout(ctx, task.LongestTTL(hs, time.Second))

@@ -120,6 +120,12 @@ SET l.rev = IF(LAST_INSERT_ID(LAST_INSERT_ID() | v.mask) > 0, v.rev, v.rev), l.k
 	l.last = v.last, l.until = v.until, l.changed = v.changed, l.state = v.state
 WHERE {selected} AND l.rev = v.was AND {now} BETWEEN $3 AND $4 AND {writable};
 
+-- name: extend
+-- Renews holds in the row $1 and gives it the revision $2, if they are unchanged and the first has not expired at $3. The
+-- last one then expires at $4. See extension.go.
+{update} {unlocked} SET rev = $2, until = GREATEST(until, $4), changed = {now}, state = {extended}
+WHERE {selected} AND {now} < $3 AND {unchanged} AND {writable};
+
 -- name: insert
 {nowait} INSERT IGNORE INTO {lock} (k, name, rev, kind, lim, last, until, changed, state)
 SELECT k, name, rev, kind, lim, last, until, changed, state FROM ($2) AS v

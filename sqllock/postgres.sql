@@ -145,6 +145,12 @@ SELECT d.k, (
 		WHERE decode(x.k, 'hex') = d.k
 ) FROM (SELECT k FROM updated UNION ALL SELECT k FROM inserted) AS d;
 
+-- name: extend
+-- Renews holds in the row $1 and gives it the revision $2, if they are unchanged and the first has not expired at $3. The
+-- last one then expires at $4. See extension.go.
+UPDATE {lock} SET rev = $2::bigint, until = GREATEST(until, $4::bigint), changed = {now}, state = {extended}
+WHERE k = (SELECT k FROM {lock} WHERE k = $1::bytea AND {now} < $3::bigint AND {unchanged} FOR UPDATE SKIP LOCKED);
+
 -- name: notify
 SELECT pg_notify($1, $2);
 

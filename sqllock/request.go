@@ -75,6 +75,8 @@ type request struct {
 	// refuseFrom is set for a Try. From then on it accepts an [unwrittenRefusal]; before, only if its context ends.
 	refuseFrom time.Time
 
+	extension *extension // of a renewal, from its last application
+
 	ctx    context.Context // the caller's, for tracers
 	done   chan struct{}
 	answer error  // of apply

@@ -130,6 +130,7 @@ func runStep(ctx context.Context, c *conn, batch []*request) {
 			setResults(s.requests, readResult(err))
 			return
 		}
+		s.extendConflicting(ctx)
 	}
 }
 

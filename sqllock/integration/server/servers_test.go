@@ -86,6 +86,7 @@ func TestServer(t *testing.T) {
 			{"demoted_administrator", testAdministratorWritesNothing},
 			{"schema_name", testSchemaInTableName}, {"missing_tables", testMissingTables},
 			{"connect_error", testConnectError}, {"growth", testGrowth}, {"large_result", testLargeResult},
+			{"renew_busy_row", testRenewalOfABusyRow},
 			{"join", testJoinDuringHandover}, {"autocommit", testAutocommitTurnedOff},
 		} {
 			s.table = c.name
