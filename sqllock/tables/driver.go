@@ -59,6 +59,7 @@ type Driver struct {
 	syntax syntax
 	life   *task.Lifetime
 	poll   poller
+	budget budget
 	role   role.Tracker
 
 	discarding  atomic.Bool           // idle connections are being closed in the background
@@ -171,7 +172,7 @@ func (d *Driver) held(ctx context.Context, t *table, h driver.Hold) (l *row, now
 // Release ends a hold: its row is marked as free or deleted, as the other users of the table do it. With end.Keep the
 // name stays held for that long.
 func (d *Driver) Release(ctx context.Context, h driver.Hold, end driver.End) error {
-	return d.do(ctx, "release", max(h.TTL, 5*time.Second), func(ctx context.Context, t *table) error {
+	return d.doAs(ctx, ofRelease, "release", max(h.TTL, 5*time.Second), func(ctx context.Context, t *table) error {
 		l, now, err := d.held(ctx, t, h)
 		if err != nil {
 			return err
@@ -217,7 +218,7 @@ func (d *Driver) Renew(ctx context.Context, hs []driver.Hold) []error {
 	for batch := range slices.Chunk(hs, maxBatch) {
 		errs := make([]error, len(batch))
 		sent := time.Now()
-		failed := d.do(ctx, "renew", task.LongestTTL(batch, 0), func(ctx context.Context, t *table) error {
+		failed := d.doAs(ctx, ofRenewal, "renew", task.LongestTTL(batch, 0), func(ctx context.Context, t *table) error {
 			return d.renew(ctx, t, batch, errs)
 		})
 		if failed != nil && time.Since(sent) >= dbconn.MinSilence && d.kind != sqltx.SQLite {

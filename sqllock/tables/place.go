@@ -118,7 +118,8 @@ func (p *place) Leave(ctx context.Context) error {
 		return nil
 	}
 	key := d.storedName(p.r.Name)
-	err := d.do(ctx, "undo an acquisition in", max(p.r.TTL, 5*time.Second), func(ctx context.Context, t *table) error {
+	timeout := max(p.r.TTL, 5*time.Second)
+	err := d.doAs(ctx, ofRelease, "undo an acquisition in", timeout, func(ctx context.Context, t *table) error {
 		snap, err := d.readPrimary(ctx, t, key)
 		if err != nil {
 			return err

@@ -258,17 +258,25 @@ func (c clock) offset(t time.Time) time.Duration {
 // do runs f, again after a conflict or a lost connection, for at most ttl.
 func (d *Driver) do(ctx context.Context, what string, ttl time.Duration,
 	f func(ctx context.Context, t *table) error) error {
+	return d.doAs(ctx, ordinary, what, ttl, f)
+}
+
+// doAs is do with a priority.
+func (d *Driver) doAs(ctx context.Context, p priority, what string, ttl time.Duration,
+	f func(ctx context.Context, t *table) error) error {
 	if err := d.life.Ready(ctx); err != nil {
 		return err
 	}
 	ctx, cancel := d.life.WithTimeout(ctx, max(ttl, time.Second))
 	defer cancel()
 	attempt := func() error {
-		t, err := d.loadTable(ctx)
-		if err == nil {
-			err = f(ctx, t)
-		}
-		return err
+		return d.slots(p).run(ctx, func() error {
+			t, err := d.loadTable(ctx)
+			if err == nil {
+				err = f(ctx, t)
+			}
+			return err
+		})
 	}
 	err := fault.Retry(ctx, attempt)
 	if fault.Of(err).ReadOnly { // After a failover only new connections reach the new primary.

@@ -45,6 +45,8 @@ func TestServer(t *testing.T) {
 			t.Run("locked_rows", func(t *testing.T) {
 				rowtest.LockedRows(t, db, open(t, db.URL, opts), "locks", "lock_key")
 			})
+			t.Run("load", func(t *testing.T) { testRenewalBesideAcquisitions(t, db) })
+			t.Run("simultaneous", func(t *testing.T) { testOneOfSimultaneousTriesWins(t, db) })
 			t.Run("peers", func(t *testing.T) { testPeers(t, db, false) })
 			t.Run("peers_in_UTC", func(t *testing.T) { testPeers(t, db, true) })
 			t.Run("zones", func(t *testing.T) { testZones(t, db) })

@@ -1,0 +1,66 @@
+package tables
+
+import (
+	"context"
+	"fmt"
+	"sync"
+
+	"github.com/pawl-lock/pawl/driver"
+)
+
+// defaultConns is how many connections of a pool without a limit the driver uses, besides those of renewals.
+const defaultConns = 24
+
+// slots limits the calls that use the database at the same time. A nil value has no limit.
+type slots chan struct{}
+
+// budget divides the pool, so that any number of acquisitions leaves connections to releases, and both leave one to
+// renewals. It also bounds the connections that an outage opens.
+type budget struct {
+	once             sync.Once
+	releases, others slots
+}
+
+// priority says which part of the budget a call uses.
+type priority uint8
+
+const (
+	ordinary priority = iota
+	ofRelease
+	ofRenewal
+)
+
+// slots returns the slots for a priority. The size of the pool is read at the first call, because [New] may precede its
+// settings.
+func (d *Driver) slots(p priority) slots {
+	b := &d.budget
+	b.once.Do(func() {
+		n := defaultConns
+		if limit := d.db.Stats().MaxOpenConnections; limit > 0 {
+			n = limit - 1
+		}
+		b.releases = make(slots, max(n/3, 1))
+		b.others = make(slots, max(n-cap(b.releases), 1))
+	})
+	switch p {
+	case ofRenewal:
+		return nil
+	case ofRelease:
+		return b.releases
+	}
+	return b.others
+}
+
+// run calls f when a slot is free, unless ctx ends first.
+func (s slots) run(ctx context.Context, f func() error) error {
+	if s == nil {
+		return f()
+	}
+	select {
+	case s <- struct{}{}:
+	case <-ctx.Done():
+		return fmt.Errorf("%w: %d earlier calls are still running: %w", driver.ErrNotDone, cap(s), context.Cause(ctx))
+	}
+	defer func() { <-s }()
+	return f()
+}
