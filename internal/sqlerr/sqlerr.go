@@ -68,7 +68,14 @@ var sqliteDrivers = []string{
 }
 
 func sqliteCode(err error, v reflect.Value) int {
-	if v.Kind() != reflect.Struct || !slices.Contains(sqliteDrivers, v.Type().PkgPath()) {
+	switch {
+	case !slices.Contains(sqliteDrivers, v.Type().PkgPath()):
+		return 0
+	case v.CanUint(): // ncruces returns the bare code if the error has no message of its own
+		return int(v.Uint())
+	case v.CanInt(): // mattn's ErrNo
+		return int(v.Int())
+	case v.Kind() != reflect.Struct:
 		return 0
 	}
 	if e, ok := err.(interface{ Code() int }); ok { // modernc and glebarez
