@@ -63,6 +63,7 @@ type Driver struct {
 	role   role.Tracker
 
 	discarding  atomic.Bool           // idle connections are being closed in the background
+	unprepared  atomic.Bool           // a pooler shares PostgreSQL sessions, so pgx must not prepare statements
 	table       atomic.Pointer[table] // nil: not read yet
 	nextCleanup atomic.Int64          // a driver.Instant: when to delete expired rows again
 }

@@ -101,6 +101,6 @@ func (postgres) reserveTokens(ctx context.Context, d *Driver, tx *sql.Conn, key 
 		d.quoted.tokens, w.text(s, key), w.num(s, now+int64(span)-1))
 	s.add("CASE WHEN t.last < %s THEN %s ELSE t.last END + %s RETURNING last", w.num(s, now-1), w.num(s, now-1),
 		w.num(s, int64(span)))
-	err = tx.QueryRowContext(ctx, s.sql.String(), s.args...).Scan(&token)
+	err = tx.QueryRowContext(ctx, s.sql.String(), s.arguments()...).Scan(&token)
 	return token - int64(span) + 1, err
 }

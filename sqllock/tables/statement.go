@@ -9,6 +9,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/jackc/pgx/v5"
+
 	"github.com/pawl-lock/pawl/driver"
 	"github.com/pawl-lock/pawl/fence/sqltx"
 	"github.com/pawl-lock/pawl/sqllock/internal/dbconn"
@@ -56,8 +58,26 @@ func (d *Driver) statement() *statement { return &statement{d: d} }
 
 func (s *statement) add(format string, args ...any) { fmt.Fprintf(&s.sql, format, args...) }
 
+// arguments returns the arguments as the database driver takes them.
+func (s *statement) arguments() []any {
+	if s.d.unprepared.Load() {
+		return append([]any{pgx.QueryExecModeExec}, s.args...)
+	}
+	return s.args
+}
+
+// adaptToPooler stops pgx from preparing statements, if the pool lets it know.
+func (d *Driver) adaptToPooler(ctx context.Context) {
+	c, err := d.db.Conn(ctx)
+	if err != nil {
+		return // The retry reports it.
+	}
+	defer c.Close()
+	d.unprepared.Store(dbconn.PassesExecMode(d.db, c))
+}
+
 func (s *statement) exec(ctx context.Context, e fault.Conn) (int64, error) {
-	r, err := e.ExecContext(ctx, s.sql.String(), s.args...)
+	r, err := e.ExecContext(ctx, s.sql.String(), s.arguments()...)
 	if err != nil {
 		return 0, err
 	}
@@ -215,7 +235,7 @@ func (d *Driver) scan(ctx context.Context, r fault.Conn, s *statement, keys []st
 	for _, k := range keys {
 		requested[k] = true
 	}
-	rows, err := r.QueryContext(ctx, s.sql.String(), s.args...)
+	rows, err := r.QueryContext(ctx, s.sql.String(), s.arguments()...)
 	if err != nil {
 		return nil, err
 	}
@@ -274,6 +294,9 @@ func (d *Driver) doAs(ctx context.Context, p priority, what string, ttl time.Dur
 			t, err := d.loadTable(ctx)
 			if err == nil {
 				err = f(ctx, t)
+			}
+			if fault.Pooler(err) && !d.unprepared.Load() {
+				d.adaptToPooler(ctx)
 			}
 			return err
 		})

@@ -135,7 +135,7 @@ func (d *Driver) describe(columns []column) (*table, error) {
 func (d *Driver) columns(ctx context.Context) (all []column, err error) {
 	s := d.statement()
 	d.syntax.columns(s)
-	rows, err := d.db.QueryContext(ctx, s.sql.String(), s.args...)
+	rows, err := d.db.QueryContext(ctx, s.sql.String(), s.arguments()...)
 	if err != nil {
 		return nil, err
 	}

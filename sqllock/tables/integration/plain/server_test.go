@@ -55,6 +55,9 @@ func TestServer(t *testing.T) {
 			t.Run("other_columns", func(t *testing.T) { testOtherColumns(t, db) })
 			t.Run("privileges", func(t *testing.T) { testPrivileges(t, db) })
 			t.Run("lost_response", func(t *testing.T) { testLostResponseToRelease(t, db) })
+			if name == "PostgreSQL" {
+				t.Run("pooler", func(t *testing.T) { testPooler(t, db, opts) })
+			}
 			if name == "MariaDB" {
 				t.Run("autocommit", func(t *testing.T) { testAutocommitTurnedOff(t, db) })
 				t.Run("demoted_administrator", func(t *testing.T) { testAdministratorWritesNothing(t, db) })
