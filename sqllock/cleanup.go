@@ -13,6 +13,10 @@ const (
 	retention       = time.Minute // for how long the row of an unused name stays
 	cleanupInterval = 5 * time.Second
 	cleanupBatch    = 500
+
+	// One of finalCleanupOdds drivers that are closed before their first run cleans up then, for a limited time.
+	finalCleanupOdds    = 16
+	finalCleanupTimeout = 250 * time.Millisecond
 )
 
 // cleanup deletes the rows of unused names and dead processes in the background. Each run scans a bounded range of the
@@ -23,39 +27,75 @@ type cleanup struct {
 	mu      sync.Mutex
 	running bool
 	next    time.Time
+	written string // the last name that was written
+	started bool   // a run has started
 
 	cursor []byte // used only by the goroutine that runs
 }
 
 // startIfDue is called after writes, so a driver that only reads never deletes. The first run is delayed, so that a
-// short-lived process rarely scans the table.
-func (c *cleanup) startIfDue() {
+// short-lived process does not scan the table each time. See [cleanup.beforeClose].
+func (c *cleanup) startIfDue(written string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	now := time.Now()
+	c.written = written
 	if c.next.IsZero() {
 		c.next = now.Add(rand.N(cleanupInterval))
 	}
 	if !c.running && now.After(c.next) {
 		c.next, c.running = now.Add(task.Jitter(cleanupInterval)), c.d.life.Go(c.run)
+		c.started = true
+	}
+}
+
+// beforeClose sometimes cleans up for a driver that has written but never cleaned up. Otherwise a table that only
+// short-lived processes use would grow forever.
+//
+// Such a process has no cursor. It scans from near the name that it wrote, and then from the first name, so that many
+// rows in use at the beginning of the table do not hide the rest.
+func (c *cleanup) beforeClose() {
+	c.mu.Lock()
+	written := c.written
+	due := !c.started && written != "" && rand.N(finalCleanupOdds) == 0
+	c.started, c.running = true, true // No other run starts.
+	c.mu.Unlock()
+	if !due {
+		return
+	}
+	ctx, cancel := context.WithTimeout(c.d.life, finalCleanupTimeout)
+	defer cancel()
+	for _, from := range []string{written[:rand.N(min(len(written), maxPlainKey))+1], ""} {
+		c.cursor = []byte(from)
+		if _, err := c.scanOnce(ctx); err != nil {
+			return // Another process retries.
+		}
 	}
 }
 
 // run continues for as long as it finds many unused rows. The next run retries what fails.
 func (c *cleanup) run() {
 	for deleted := cleanupBatch; deleted >= cleanupBatch/2; {
-		if c.d.withConn(c.d.life, "clean up", statementTimeout, func(ctx context.Context, conn *conn) error {
-			return conn.dialect.transact(ctx, conn, func() (err error) {
-				deleted, err = c.deleteUnused(ctx, conn)
-				return err
-			})
-		}) != nil {
+		var err error
+		deleted, err = c.scanOnce(c.d.life)
+		if err != nil {
 			break
 		}
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.running = false
+}
+
+// scanOnce deletes the unused rows of one range.
+func (c *cleanup) scanOnce(ctx context.Context) (deleted int, err error) {
+	err = c.d.withConn(ctx, "clean up", statementTimeout, func(ctx context.Context, conn *conn) error {
+		return conn.dialect.transact(ctx, conn, func() (err error) {
+			deleted, err = c.deleteUnused(ctx, conn)
+			return err
+		})
+	})
+	return deleted, err
 }
 
 func (c *cleanup) deleteUnused(ctx context.Context, conn *conn) (int, error) {

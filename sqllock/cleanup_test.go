@@ -24,6 +24,7 @@ func TestCleanup(t *testing.T) {
 	})
 	t.Run("PostgreSQL", func(t *testing.T) {
 		s := sqltest.StartPostgres(t)
+		t.Run("short_lived", func(t *testing.T) { testCleanupByShortLivedDrivers(t, s) })
 		t.Run("acquired", func(t *testing.T) { testCleanupBesideAcquisition(t, s) })
 	})
 }
@@ -33,6 +34,30 @@ func cleanUp(ctx context.Context, d *Driver) error {
 		_, err := d.cleanup.deleteUnused(ctx, c)
 		return err
 	})
+}
+
+// Each driver uses one lock for a moment and is closed, as in a script.
+func testCleanupByShortLivedDrivers(t *testing.T, s *sqltest.Server) {
+	openTable(t, s.URL, "brief")
+	db := s.DB()
+	if _, err := db.Exec("INSERT INTO brief VALUES ('a', 'a', 1, 1, 0, 7, 0, 0, '{}')"); err != nil {
+		t.Fatal(err)
+	}
+	for range 40 * 16 {
+		d := New(db, PostgreSQL, &Options{Table: "brief"})
+		d.cleanup.next = time.Now().Add(time.Hour) // However slow the machine is, it does not live until its first run.
+		locks := pawl.New(d)
+		err := locks.Mutex("job").Do(t.Context(), func(context.Context) error { return nil })
+		var rows int
+		err = errors.Join(err, locks.Close(), db.QueryRow("SELECT count(*) FROM brief WHERE last = 7").Scan(&rows))
+		if err != nil {
+			t.Fatal(err)
+		}
+		if rows == 0 {
+			return
+		}
+	}
+	t.Error("the unused row is still there")
 }
 
 func openTable(t *testing.T, url, table string) *Driver {

@@ -100,8 +100,10 @@ func (d *Driver) Store() string {
 func (d *Driver) Limits() driver.Limits { return d.product.limits }
 
 // Close ends calls in progress with an error that matches [driver.ErrClosed], and waits for the driver's goroutines. It
-// releases no hold. It closes the pool if [Open] made it. It may be called twice.
+// releases no hold. It closes the pool if [Open] made it. It may be called twice. Now and then it first deletes unused
+// rows, for at most 250 ms.
 func (d *Driver) Close() error {
+	d.cleanup.beforeClose()
 	first := d.life.End()
 	if d.life.Wait(); first && d.ownsDB {
 		return d.db.Close()

@@ -45,7 +45,7 @@ func (s *step) acquire(ctx context.Context, r *request) (current *snapshot) {
 		granted.rev, granted.changedAt = a.rev, now
 		s.d.clock.observe(now)
 		s.d.cache.putWritten(granted)
-		s.d.cleanup.startIfDue()
+		s.d.cleanup.startIfDue(r.name)
 	case unknown:
 		*r.barrier = max(*r.barrier, a.deadline)
 	}

@@ -322,6 +322,6 @@ func (s *step) commit(ctx context.Context, writes []*write, valid window) (curre
 			r.result = res
 		}
 	}
-	s.d.cleanup.startIfDue()
+	s.d.cleanup.startIfDue(writes[0].Name)
 	return current, nil
 }
