@@ -34,8 +34,7 @@ const (
 	recentlyActive = time.Second
 
 	// queueTimeout is for how long a waiter tries to get SQLite's write lock before it is refused without a position.
-	// It retries after unqueuedRetry.
-	queueTimeout, unqueuedRetry = 500 * time.Millisecond, 10 * time.Millisecond
+	queueTimeout = 500 * time.Millisecond
 )
 
 // Try makes one attempt. It retries lost races until ctx ends or the TTL has passed.
@@ -117,7 +116,7 @@ func (p *place) refusedUnwritten(ctx context.Context, refusal error) error {
 	if ordered(p.r.Kind) && !callerLeaves { // The client would take the refusal for a position in the queue.
 		return p.d.failure("acquire", result{outcome: notApplied, err: errWriteLocked})
 	}
-	held.Again = unqueuedRetry
+	p.subscriber.Send(driver.Changed) // Nobody else will notify it. The next Try waits for the write lock again.
 	return held
 }
 

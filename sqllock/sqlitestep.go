@@ -23,7 +23,8 @@ func (s *step) runInTransaction(ctx context.Context) {
 	if len(changes) == 0 {
 		return
 	}
-	if slices.ContainsFunc(changes, func(r *request) bool { return r.isRenewal }) {
+	delayedRenewal := func(r *request) bool { return r.isRenewal && r.attempts >= dbconn.BriefAttempts }
+	if slices.ContainsFunc(changes, delayedRenewal) {
 		s.c.spin = dbconn.RenewalSpin
 	}
 	err := s.c.dialect.transact(ctx, s.c, func() error { return s.loadAndApply(ctx, s.d.scheduler.beginWrite(changes)) })
@@ -53,14 +54,14 @@ func (s *step) loadAndApply(ctx context.Context, requests []*request) error {
 // unwrittenRefusal is the answer to a Try that a read has given. The request has not joined the queue.
 type unwrittenRefusal struct{ error }
 
-// refusalInterval is after how many attempts at the write lock the row of a Try is read again.
-const refusalInterval = 16
+// refusalInterval is how often the row of a Try is read while the write lock is taken.
+const refusalInterval = 200 * time.Millisecond
 
 // refuseWithoutWriting finds out which acquisitions would be refused, while another connection has the write lock. That
 // is often the holder itself, for all of its work.
 func (s *step) refuseWithoutWriting(ctx context.Context, requests []*request) {
 	s.requests = slices.DeleteFunc(slices.Clone(requests), func(r *request) bool {
-		return r.refuseFrom.IsZero() || r.attempts%refusalInterval != 0
+		return r.refuseFrom.IsZero() || r.attempts < dbconn.BriefAttempts || time.Since(r.readAt) < refusalInterval
 	})
 	if len(s.requests) == 0 {
 		return
@@ -72,6 +73,7 @@ func (s *step) refuseWithoutWriting(ctx context.Context, requests []*request) {
 	s.begin(snap)
 	s.Alive = func(process string) bool { return process == s.d.process || snap.isAlive(process) }
 	for _, r := range s.requests {
+		r.readAt = time.Now()
 		rec := snap.record(r.name)
 		if rec.err != nil {
 			continue

@@ -218,9 +218,14 @@ func (d *Driver) Renew(ctx context.Context, hs []driver.Hold) []error {
 	var all []error
 	for batch := range slices.Chunk(hs, maxBatch) {
 		errs := make([]error, len(batch))
-		sent := time.Now()
+		sent, attempts := time.Now(), 0
 		failed := d.doAs(ctx, ofRenewal, "renew", task.LongestTTL(batch, 0), func(ctx context.Context, t *table) error {
-			return d.renew(ctx, t, batch, errs)
+			var o txOptions
+			attempts++
+			if attempts > dbconn.BriefAttempts {
+				o.spin = dbconn.RenewalSpin
+			}
+			return d.renew(ctx, t, batch, errs, o)
 		})
 		if failed != nil && time.Since(sent) >= dbconn.MinSilence && d.kind != sqltx.SQLite {
 			d.discardIdleSoon()
@@ -236,7 +241,7 @@ const maxBatch = 250
 
 // renew reads the rows, extends those that nobody has locked, and reads again only if it could not extend them all.
 // Each statement commits by itself, so a host that vanishes leaves no row locked.
-func (d *Driver) renew(ctx context.Context, t *table, hs []driver.Hold, errs []error) error {
+func (d *Driver) renew(ctx context.Context, t *table, hs []driver.Hold, errs []error, o txOptions) error {
 	keys := make([]string, len(hs))
 	for i := range hs {
 		keys[i] = d.storedName(hs[i].Name)
@@ -260,7 +265,7 @@ func (d *Driver) renew(ctx context.Context, t *table, hs []driver.Hold, errs []e
 	for until, rows := range byExpiry {
 		s := d.statement()
 		d.syntax.extend(s, t, rows, until)
-		n, err := d.write(ctx, s, txOptions{spin: dbconn.RenewalSpin})
+		n, err := d.write(ctx, s, o)
 		if err != nil {
 			return err
 		}

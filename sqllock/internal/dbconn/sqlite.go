@@ -16,6 +16,10 @@ import (
 // only a caller that retries without a pause can find. That occupies a processor, so only renewals do it.
 const RenewalSpin = 20 * time.Millisecond
 
+// BriefAttempts is how many attempts at the write lock, about a millisecond apart, outlast the transactions of other lock
+// clients. Until then a caller does nothing that would compete with those for the processor.
+const BriefAttempts = 10
+
 const sqliteBusy = 5
 
 // BeginImmediate begins a transaction that has SQLite's write lock. While the lock is taken it retries without a pause,
