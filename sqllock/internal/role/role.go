@@ -4,17 +4,15 @@ package role
 import (
 	"sync"
 	"time"
+
+	"github.com/pawl-lock/pawl/internal/sqlrole"
 )
 
 // The SQL conditions that hold on a read-only server. Every read returns one. PostgreSQL refuses writes by itself, but
 // MySQL and MariaDB let administrators write, so there every write checks the condition too.
 const (
-	PostgresReadOnly = "current_setting('transaction_read_only') = 'on'"
-
-	// read_only is a number, except in MariaDB 12 and later, where it is a word and every word equals 0. A reader on
-	// shared storage, as in Aurora, has only innodb_read_only.
-	MySQLReadOnly = "(CAST(@@global.read_only AS CHAR) NOT IN ('0', 'OFF') OR " +
-		"CAST(@@global.innodb_read_only AS CHAR) NOT IN ('0', 'OFF'))"
+	PostgresReadOnly = sqlrole.PostgresReadOnly
+	MySQLReadOnly    = sqlrole.MySQLReadOnly
 )
 
 // Action is what to do after a read.
