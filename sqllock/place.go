@@ -64,7 +64,9 @@ func (p *place) Try(ctx context.Context, span int) (driver.Grant, error) {
 	if r.yields = !p.queued; !p.queued && !p.unknown {
 		r.barrier = &p.barrier
 	}
-	r.refuseFrom = p.refuseFrom()
+	if p.d.product.embedded {
+		r.refuseFrom, r.nextRead = p.refuseFrom(), time.Now().Add(refusalDelay)
+	}
 	err := p.d.do(ctx, "acquire", p.r.TTL, r)
 	if refusal, ok := errors.AsType[unwrittenRefusal](err); ok {
 		return driver.Grant{}, p.refusedUnwritten(ctx, refusal.error)

@@ -74,7 +74,7 @@ type request struct {
 
 	// refuseFrom is set for a Try. From then on it accepts an [unwrittenRefusal]; before, only if its context ends.
 	refuseFrom time.Time
-	readAt     time.Time // when its row was last read for that
+	nextRead   time.Time // when to read its row for that
 
 	extension *extension // of a renewal, from its last application
 

@@ -54,14 +54,15 @@ func (s *step) loadAndApply(ctx context.Context, requests []*request) error {
 // unwrittenRefusal is the answer to a Try that a read has given. The request has not joined the queue.
 type unwrittenRefusal struct{ error }
 
-// refusalInterval is how often the row of a Try is read while the write lock is taken.
-const refusalInterval = 200 * time.Millisecond
+// When the row of a Try is first read while the write lock is taken, and how often after that. Brief contention among
+// lock clients causes no read.
+const refusalDelay, refusalInterval = 20 * time.Millisecond, 200 * time.Millisecond
 
 // refuseWithoutWriting finds out which acquisitions would be refused, while another connection has the write lock. That
 // is often the holder itself, for all of its work.
 func (s *step) refuseWithoutWriting(ctx context.Context, requests []*request) {
 	s.requests = slices.DeleteFunc(slices.Clone(requests), func(r *request) bool {
-		return r.refuseFrom.IsZero() || r.attempts < dbconn.BriefAttempts || time.Since(r.readAt) < refusalInterval
+		return r.refuseFrom.IsZero() || time.Now().Before(r.nextRead)
 	})
 	if len(s.requests) == 0 {
 		return
@@ -73,7 +74,7 @@ func (s *step) refuseWithoutWriting(ctx context.Context, requests []*request) {
 	s.begin(snap)
 	s.Alive = func(process string) bool { return process == s.d.process || snap.isAlive(process) }
 	for _, r := range s.requests {
-		r.readAt = time.Now()
+		r.nextRead = time.Now().Add(refusalInterval)
 		rec := snap.record(r.name)
 		if rec.err != nil {
 			continue

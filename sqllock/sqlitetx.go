@@ -50,6 +50,9 @@ func (q *sqlite) transact(ctx context.Context, c *conn, f func() error) error {
 		if err := q.commit(ctx, tx, f); err != nil || !tx.rebooted {
 			return err
 		}
+		if ctx.Err() != nil { // The conversion has used up the time of this attempt.
+			return fault.ErrConflict
+		}
 	}
 }
 

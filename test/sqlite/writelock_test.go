@@ -116,7 +116,6 @@ func TestRenewalFindsAShortGapBetweenTransactions(t *testing.T) {
 
 // The holder has the write lock, as it does in fence.Do. A read shows that the name is held.
 func TestHeldWhileTheDatabaseIsLocked(t *testing.T) {
-	t.Parallel()
 	holder := open(t)
 	h := hold(t, holder, driver.Exclusive, "report")
 	hold(t, holder, driver.Fair, "fair")
