@@ -9,8 +9,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/jackc/pgx/v5"
-
 	"github.com/pawl-lock/pawl/driver"
 	"github.com/pawl-lock/pawl/fence/sqltx"
 	"github.com/pawl-lock/pawl/sqllock/internal/dbconn"
@@ -61,7 +59,7 @@ func (s *statement) add(format string, args ...any) { fmt.Fprintf(&s.sql, format
 // arguments returns the arguments as the database driver takes them.
 func (s *statement) arguments() []any {
 	if s.d.unprepared.Load() {
-		return append([]any{pgx.QueryExecModeExec}, s.args...)
+		return dbconn.Unprepared(s.args)
 	}
 	return s.args
 }

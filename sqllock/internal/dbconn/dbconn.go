@@ -46,6 +46,9 @@ func PassesExecMode(db *sql.DB, conn *sql.Conn) (passes bool) {
 	return passes
 }
 
+// Unprepared returns arguments that keep pgx from preparing their statement. See [PassesExecMode].
+func Unprepared(args []any) []any { return append([]any{pgx.QueryExecModeExec}, args...) }
+
 // Discard closes a connection instead of returning it to its pool.
 func Discard(conn *sql.Conn) {
 	conn.Raw(func(outer any) error {
