@@ -13,7 +13,7 @@ const (
 	maxSlice        = 250 * time.Millisecond
 
 	// A process that has waited for longer than this many slices takes a shorter one: many processes want the lock.
-	fullSliceWait = 4
+	fullSliceWait = 6
 )
 
 // defaultSlice returns the time slice of a hold for which its process has waited in the backend's queue.
