@@ -44,11 +44,17 @@ func Generate(target Target, seed uint64) *Program {
 			s.At = pick(g, g.program.Steps...).At
 		}
 		g.program.Steps = append(g.program.Steps, s)
+		if g.use("in every process") && len(g.program.Steps) < maxCopiedSteps {
+			g.copyToOtherProcesses(s)
+		}
 	}
+	// A fault excuses a lack of progress for a long time, so most programs with a high load have none.
+	disturbed := !g.oneIn(4)
 	if g.oneIn(25) {
 		g.addArrivals()
+		disturbed = g.oneIn(4)
 	}
-	if !g.oneIn(4) {
+	if disturbed {
 		g.addDisturbances()
 	}
 

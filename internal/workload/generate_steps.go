@@ -5,7 +5,10 @@ import (
 	"slices"
 )
 
-const maxDepth = 3 // of nested steps
+const (
+	maxDepth       = 3  // of nested steps
+	maxCopiedSteps = 12 // a program with more steps gets no further copies
+)
 
 // step draws a call of op. ancestors are the steps that it is nested in, the outermost first.
 func (g *generator) step(op *operation, ancestors []*Step) *Step {
@@ -73,6 +76,17 @@ func (g *generator) drawRepetition(s *Step) {
 	}
 	if g.use("rounds") {
 		s.MoreRounds = 1 + g.IntN(3)
+	}
+}
+
+// copyToOtherProcesses makes all processes make the call of s at the same instant, like the replicas of a service.
+func (g *generator) copyToOtherProcesses(s *Step) {
+	for process := range g.program.Processes {
+		if process != s.Process {
+			same := *s
+			same.Process = process
+			g.program.Steps = append(g.program.Steps, &same)
+		}
 	}
 }
 
@@ -150,6 +164,7 @@ func (g *generator) addArrivals() {
 	}
 	if model.Interval == 0 { // a burst, which needs more time
 		model.MoreCallers = pick(g, 3, 7, 15)
+		model.MoreRounds = pick(g, 0, 3)
 		model.Timeout = 0
 	}
 	for process := range 1 + g.IntN(g.program.Processes) {

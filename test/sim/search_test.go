@@ -37,8 +37,8 @@ func TestMain(m *testing.M) {
 
 // fixedSeeds is how many seeds TestFixedSeeds runs on each backend. Together they take about a minute.
 var fixedSeeds = map[string]uint64{
-	"memory": 2000, "records-polling": 1000, "records-watching": 1000, "redis": 500, "redisson": 400, "plain": 300,
-	"redlock-memory": 800, "redlock-redis": 150,
+	"memory": 1000, "records-polling": 300, "records-watching": 300, "redis": 150, "redisson": 120, "plain": 150,
+	"redlock-memory": 200, "redlock-redis": 40,
 }
 
 func TestFixedSeeds(t *testing.T) {
@@ -128,7 +128,7 @@ func (s *search) try(t *testing.T, seed uint64) {
 		s.report(t, p, v)
 		return
 	}
-	t.Errorf("VIOLATION: %s, seed %d: %v", s.backend.name, seed, v)
+	t.Errorf("VIOLATION: %s, seed %d: %v", s.backend.name, seed, r.violations)
 }
 
 // report shrinks and saves a program that has the violation v.
