@@ -56,7 +56,8 @@ func (a *analysis) judge(c *Call) string {
 		if c.Ended-c.Attaches.Done < c.Attaches.TimeLeft && a.undisturbed(c.Attaches.Name) {
 			return "the hold has not expired"
 		}
-	case errors.Is(err, pawl.ErrLost) && c.Step.Do == "all": // a lock was lost before the last one was acquired
+	case errors.Is(err, pawl.ErrUnavailable) && c.Step.Do == "all" && (c.Step.MaxHold > 0 || c.Step.NoKeepalive):
+		// Its first lease has ended before it had the last one.
 	case errors.Is(err, context.DeadlineExceeded) && c.Step.Wait > 0:
 	case task.IsAny(err, pawl.ErrUnavailable, pawl.ErrUnknown):
 		if a.calm(c, during) && c.Process.Exit == "" {

@@ -49,6 +49,8 @@ type Traits struct {
 
 	// Poll is how long a waiter may take to notice that a lock is free, apart from round trips.
 	Poll time.Duration
+	// DeadWaiter is by how much each waiter of a process that has gone can delay a queue, if nothing bounds the sum.
+	DeadWaiter time.Duration
 	// Skew is how long an expired hold may still block others.
 	Skew time.Duration
 	// Slack is by how much a call may exceed a time limit.

@@ -79,13 +79,18 @@ func (a *analysis) exitedCleanly(p *Process) bool {
 
 // abandonedFor returns how long what p has left behind may block name.
 func (a *analysis) abandonedFor(p *Process, name string) time.Duration {
-	ttls := 1
+	ttls, waiters := 1, 0
 	for _, c := range a.calls[name] {
-		if c.Process == p && (c.Step.Do != "lock" || c.Answered+recoveryTime > p.Exiting) {
+		exit := c.Process.Exiting
+		if exit == 0 || c.Step.Do == "lock" && c.Answered+recoveryTime < exit {
+			continue
+		}
+		waiters++ // those of other processes may be in the same queue
+		if c.Process == p {
 			ttls = deadWaiterTTLs
 		}
 	}
-	return time.Duration(ttls)*a.maxTTL + a.Traits.Skew + recoveryTime
+	return time.Duration(ttls)*a.maxTTL + time.Duration(waiters)*a.Traits.DeadWaiter + a.Traits.Skew + recoveryTime
 }
 
 // calm reports whether nothing excuses any lock of c during s.

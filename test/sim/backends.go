@@ -102,12 +102,15 @@ func (b *backend) target() workload.Target {
 
 func newMemoryServer(*world, int) server { return memoryServer{memlock.New()} }
 
-func memoryTraits(*workload.Program) workload.Traits { return workload.Traits{} }
+func memoryTraits(*workload.Program) workload.Traits { return workload.Traits{DeadWaiter: time.Second} }
 
 func recordsTraits(p *workload.Program) workload.Traits {
-	// Timestamps have a resolution of one second, at the write and at the read.
-	return workload.Traits{Skew: records.DefaultSkew + 3*time.Second, ExpiryNeedsClock: true,
-		TokensNeedClock: p.Has(shortRetention)}
+	return workload.Traits{
+		Poll:             records.DefaultPoll * 3 / 2,         // the longest backoff after a conflict
+		Skew:             records.DefaultSkew + 3*time.Second, // timestamps are rounded to seconds
+		ExpiryNeedsClock: true,
+		TokensNeedClock:  p.Has(shortRetention),
+	}
 }
 
 func polledRecordsTraits(p *workload.Program) workload.Traits {
