@@ -37,7 +37,9 @@ type world struct {
 	links    []*link
 	active   []*workload.Fault // that affect messages now
 	requests int
-	log      []string
+
+	logMu sync.RWMutex // the overlay switches goroutines only at a Mutex, and logging must not change a run
+	log   []string
 }
 
 // detail says how much a run logs.
@@ -141,7 +143,11 @@ func (w *world) update(f func()) {
 	f()
 }
 
-func (w *world) addLog(line string) { w.update(func() { w.log = append(w.log, line) }) }
+func (w *world) addLog(line string) {
+	w.logMu.Lock()
+	defer w.logMu.Unlock()
+	w.log = append(w.log, line)
+}
 
 func allStacks() string {
 	buffer := make([]byte, 1<<18)

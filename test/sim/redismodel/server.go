@@ -25,7 +25,7 @@ type Server struct {
 	// Proxy makes INFO describe a proxy in front of shards.
 	Proxy bool
 
-	mu            sync.Mutex
+	mu            sync.RWMutex // with a Mutex, at which the simulator switches goroutines, String would change a run
 	name          string
 	keys          map[string]*value
 	scripts       map[string]bool // by hash
@@ -100,7 +100,12 @@ func (s *Server) restartLocked() {
 }
 
 // StepClock sets the server's clock ahead, or back if d is negative.
-func (s *Server) StepClock(d time.Duration) { s.update(func() { s.offset += d }) }
+func (s *Server) StepClock(d time.Duration) {
+	s.update(func() {
+		s.liveKeys() // a key that has expired stays deleted
+		s.offset += d
+	})
+}
 
 // Fill puts the server at maxmemory, with the policy noeviction, until end is called.
 func (s *Server) Fill() (end func()) {
