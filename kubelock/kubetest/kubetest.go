@@ -124,8 +124,12 @@ func (s *Server) Client(token string) *http.Client {
 	roots := x509.NewCertPool()
 	ca, _ := os.ReadFile(s.CAFile) // Without it, requests fail.
 	roots.AppendCertsFromPEM(ca)
-	return &http.Client{Transport: bearer{token,
-		&http.Transport{TLSClientConfig: &tls.Config{RootCAs: roots}, ForceAttemptHTTP2: true}}}
+	return &http.Client{Transport: bearer{token, &http.Transport{
+		TLSClientConfig: &tls.Config{RootCAs: roots}, ForceAttemptHTTP2: true,
+		// Like the transports of InCluster and client-go, it finds dead connections and abandons silent handshakes.
+		TLSHandshakeTimeout: 10 * time.Second,
+		HTTP2:               &http.HTTP2Config{SendPingTimeout: 3 * time.Second, PingTimeout: 3 * time.Second},
+	}}}
 }
 
 type bearer struct {
