@@ -14,16 +14,21 @@ import (
 
 var expiryCases = []Case{
 	{
-		Name:     "dead candidates",
-		Sentence: "Many crashed candidates delay an election by about as much as one does, and not by one wait each.",
-		with:     elects,
+		Name: "dead candidates",
+		Sentence: "Many crashed candidates delay an election by about as much as one does, and not by one wait each, " +
+			"unless the harness says so.",
+		with: elects,
 		check: func(c *run) {
 			const many = 8
 			for attempt := 1; ; attempt++ { // The delays are measured, so a busy machine can spoil an attempt.
 				one, all := c.electionDelays(many)
 				c.tb.Logf("one dead candidate delays the election by %v, and %d by %v", one, many, all)
 				// A backend may need one wait to notice that the first is dead, and one more to check all the others.
-				if all <= 2*one+min(c.slack(), 2*time.Second) {
+				waits := time.Duration(2)
+				if c.h.DeadWaitersAddUp {
+					waits = many + 1
+				}
+				if all <= waits*one+min(c.slack(), 2*time.Second) {
 					return
 				}
 				if attempt == 3 {

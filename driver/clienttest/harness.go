@@ -47,6 +47,9 @@ type Harness struct {
 	// Lost says that a holder is notified at once, and not at its next renewal, when another client ends its hold.
 	Lost bool
 
+	// DeadWaitersAddUp says that the backend cannot tell which waiters are alive, so that each dead one delays a queue.
+	DeadWaitersAddUp bool
+
 	// Together is how many cases run at once in real time, most with up to four drivers. 0: 8.
 	Together int
 

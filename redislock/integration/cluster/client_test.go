@@ -17,5 +17,7 @@ func TestClient(t *testing.T) {
 	clienttest.Run(t, clienttest.Harness{
 		Open:  func(t testing.TB) driver.Driver { return locktest.Open(t, c.URL, nil) },
 		Kinds: testkit.AllKinds,
+
+		DeadWaitersAddUp: true, // A script cannot count the subscribers of other shards.
 	})
 }
