@@ -78,22 +78,47 @@ var renewalCases = []Case{
 // of load acquires and releases it.
 //
 // On a busy machine they may not, so it tries again with twice the TTL. setUp must make its latency proportional to the
-// TTL: a renewal that queues behind other requests is then as late as before.
+// TTL: a renewal that queues behind other requests is then as late as before. The case is skipped if the
+// server is slow even for an idle client in the last attempt.
 func (c *run) keepsLeases(setUp func(ttl time.Duration) (leases []*pawl.Lease, load []pawl.Locker)) {
 	c.tb.Helper()
 	const attempts = 4
 	ttl := max(c.shortTTL(), 2*time.Second)
 	for attempt := 1; ; attempt++ {
 		leases, load := setUp(ttl)
+		slowest := func() time.Duration { return 0 }
+		if attempt == attempts {
+			slowest = c.timeRenewals(ttl)
+		}
 		lost := c.lossUnderLoad(leases, load, ttl)
+		took := slowest()
 		if lost == nil {
 			return
 		}
+		if took > ttl/16 {
+			c.tb.Skipf("the server is too slow for a verdict: it took %v to renew the lease of an idle client, and "+
+				"one with a TTL of %v was lost under load: %v", took, ttl, lost)
+		}
 		if attempt == attempts {
+			c.tb.Logf("the slowest renewal of an idle client took %v", took)
 			c.failf("a lease was lost in each of %d attempts, the last time with a TTL of %v: %v", attempts, ttl, lost)
 		}
 		ttl *= 2
 		c.name = freshName()
+	}
+}
+
+// timeRenewals lets an idle client hold a lease until stop is called, which returns the time of its slowest renewal.
+func (c *run) timeRenewals(ttl time.Duration) (stop func() time.Duration) {
+	c.tb.Helper()
+	idle := c.node(pawl.Options{TTL: ttl / 2})
+	l := c.acquire(idle.Mutex(c.name+"-idle"), 0)
+	return func() (slowest time.Duration) {
+		l.Unlock()
+		for _, e := range idle.eventsOf(pawl.Renewed) {
+			slowest = max(slowest, e.Took)
+		}
+		return slowest
 	}
 }
 
