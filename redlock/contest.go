@@ -30,7 +30,7 @@ const (
 type contest struct {
 	began     driver.Instant // 0: not yet
 	roundTrip time.Duration  // until a majority had responded
-	deadline  driver.Instant // it ends by then, to leave the caller time for the rest of the attempt
+	deadline  driver.Instant // no poll is sent later, to leave the caller time for the rest of the attempt
 }
 
 // newContest returns the contest of an attempt that begins now, and ends with ctx at the latest.
@@ -64,7 +64,7 @@ func (c *claim) contestLocked(due func(driver.Instant) bool) {
 		t.roundTrip = max(t.began.Sub(c.attempt.started), minSplitDelay)
 	}
 	s := c.standingLocked()
-	if c.isRefusedLocked(s) || s.obtainable < c.need || due(t.deadline) {
+	if c.isRefusedLocked(s) || s.obtainable < c.need {
 		c.failLocked(nil)
 		return
 	}

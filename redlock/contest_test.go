@@ -238,3 +238,24 @@ func TestHolderOfABareMajorityIsReportedPromptly(t *testing.T) {
 		}
 	}
 }
+
+// The time for the contest ends while a poll is in flight, which gets the last vote.
+func TestPollInFlightDecidesAContest(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		q := backends(3)
+		rival := q[1].Share()
+		vote, _ := get(t, rival, withID("z:1"))
+		c, wires := q.client(t, equidistant)
+		wires[0].set(refusing)
+		time.AfterFunc(roundTrip/2, func() {
+			rival.Release(t.Context(), vote, driver.End{})
+			wires[1].set(slow(7 * roundTrip))
+		})
+		time.AfterFunc(2*roundTrip, func() { wires[1].set(healthy) })
+		ctx, cancel := context.WithTimeout(t.Context(), 10*roundTrip)
+		defer cancel()
+		if err := tryMutex(ctx, c, 0); err != nil {
+			t.Error(err)
+		}
+	})
+}
