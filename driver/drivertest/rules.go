@@ -48,6 +48,7 @@ func Rules() []Rule {
 		{"death", deathRules},
 		{"close", closeRules},
 		{"secrets", secretRules},
+		{"differential", differentialRules},
 	} {
 		for _, r := range area.rules {
 			r.Area = area.name
