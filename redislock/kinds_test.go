@@ -42,3 +42,29 @@ func TestSharedRequestBehindWaitersOfAMutex(t *testing.T) {
 		}
 	}
 }
+
+// A permit with several tokens can be handed off inside its process. Its release returns only its own unused tokens.
+func TestPermitsGetTheirSpan(t *testing.T) {
+	t.Parallel()
+	const span = 1000
+	s, raw := start(t)
+	d := locktest.Open(t, s.URL, nil)
+	do(t, raw, "SET", "pawl:{pool}:token", "9000000000000000", "EX", "3600") // so that the clock raises no token
+	acquire := func() *contender {
+		a := newContender(t, d, driver.Permits, "pool", permits(1, 3))
+		g, err := a.p.Try(t.Context(), span)
+		if err != nil || g.Span != span {
+			t.Fatalf("Try: %+v, %v", g, err)
+		}
+		a.r.Token = g.Token
+		return a
+	}
+	first, second := acquire(), acquire()
+	if err := d.Release(t.Context(), first.r.Hold, driver.End{Last: first.r.Token + 1}); err != nil {
+		t.Fatal(err)
+	}
+	third := acquire()
+	if second.r.Token < first.r.Token+span || third.r.Token < second.r.Token+span {
+		t.Errorf("VIOLATION: spans of %d tokens begin at %d, %d and %d", span, first.r.Token, second.r.Token, third.r.Token)
+	}
+}

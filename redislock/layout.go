@@ -82,7 +82,8 @@ func (l *layout) TTL(h *driver.Hold) time.Duration {
 
 func (l *layout) Span(r *driver.Request, want int) (span int, queue string) {
 	switch {
-	case l.fenced(r.Kind) || r.Kind.Shared(): // Redisson counts one by one, and a share is never handed off
+	case r.Kind == driver.Permits && !l.redisson: // a permit can be handed off
+	case l.fenced(r.Kind) || r.Kind.Shared(): // Redisson counts one by one, and readers share a token
 		return 1, ""
 	case want > 1 && r.Kind == driver.Exclusive:
 		queue = l.name(r.Kind, r.Name).own + ":line"
