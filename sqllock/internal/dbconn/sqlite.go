@@ -4,7 +4,6 @@ import (
 	"context"
 	"database/sql"
 	"fmt"
-	"runtime"
 	"time"
 
 	"github.com/pawl-lock/pawl/internal/sqlerr"
@@ -26,7 +25,9 @@ const sqliteBusy = 5
 // until spin has passed or ctx has ended. The connection must have no busy timeout: see [WithoutBusyTimeout].
 func BeginImmediate(ctx context.Context, conn *sql.Conn, spin time.Duration) error {
 	uncancelled := context.WithoutCancel(ctx) // The outcome of an interrupted BEGIN would be unknown.
-	for begun := time.Now(); ; runtime.Gosched() {
+	begun := time.Now()
+	// The loop does not yield: a writer in this process would then run instead of it, and not beside it.
+	for {
 		_, err := conn.ExecContext(uncancelled, "BEGIN IMMEDIATE")
 		if sqlerr.Of(err).SQLite&0xff != sqliteBusy || time.Since(begun) >= spin || ctx.Err() != nil {
 			return err
