@@ -64,21 +64,28 @@ func (d *database) snapshotAtBegin(t *testing.T) {
 	t.Run("claims", (&database{DB: db, Table: d.Table}).doClaims)
 }
 
-// statements checks what Do sends to MySQL or MariaDB besides BEGIN and COMMIT: the claim, and a savepoint's two.
+// statements checks what Do sends to MySQL or MariaDB besides BEGIN and COMMIT: the claim, and a savepoint's two. A
+// binary log of statements needs the claim of three, whose writes do not depend on the server's role.
 func (d *database) statements(t *testing.T) {
-	db := d.server.DB()
-	db.SetMaxOpenConns(1)
-	lock := newLocks(t).Mutex(t.Name())
-	var counts [2]int
-	for i := range counts {
-		err := fence.Do(t.Context(), db, lock, func(ctx context.Context, tx *sql.Tx) error {
-			return tx.QueryRowContext(ctx, "SHOW SESSION STATUS LIKE 'Questions'").Scan(new(string), &counts[i])
-		})
+	for logFormat, want := range map[string]int{"ROW": 6, "MIXED": 6, "STATEMENT": 8} {
+		db, err := sql.Open("mysql", d.server.DSN+"?binlog_format="+logFormat)
 		if err != nil {
 			t.Fatal(err)
 		}
-	}
-	if n := counts[1] - counts[0]; n != 6 {
-		t.Errorf("a transaction with one statement of its own has %d, want 6", n)
+		defer db.Close()
+		db.SetMaxOpenConns(1)
+		lock := newLocks(t).Mutex(t.Name() + logFormat)
+		var counts [2]int
+		for i := range counts {
+			err := fence.Do(t.Context(), db, lock, func(ctx context.Context, tx *sql.Tx) error {
+				return tx.QueryRowContext(ctx, "SHOW SESSION STATUS LIKE 'Questions'").Scan(new(string), &counts[i])
+			})
+			if err != nil {
+				t.Fatal(err)
+			}
+		}
+		if n := counts[1] - counts[0]; n != want {
+			t.Errorf("%s: a transaction with one statement of its own has %d, want %d", logFormat, n, want)
+		}
 	}
 }
