@@ -5,6 +5,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"strings"
 	"testing"
 	"time"
 
@@ -137,10 +138,15 @@ func (p *peer) unlock(held response) {
 	p.do(request{Op: "unlock", Lease: held.Lease})
 }
 
-// refused fails the test unless the lock is reported as held.
+// refused fails the test unless the lock is reported as held. It repeats a TryLock that a slow server did not respond to.
 func (p *peer) refused(kind, name string) {
 	p.t.Helper()
-	switch r := p.send(request{Op: "lock", Kind: kind, Name: name}); r.Status {
+	try := request{Op: "lock", Kind: kind, Name: name}
+	r := p.send(try)
+	for end := time.Now().Add(timeout); strings.Contains(r.Error, "does not respond") && time.Now().Before(end); {
+		r = p.send(try)
+	}
+	switch r.Status {
 	case "held":
 	case "ok":
 		p.t.Fatalf("VIOLATION: the %s process acquired %s %q, which the other version holds", p.label, kind, name)
