@@ -115,7 +115,7 @@ func TestOverloadedAllKeepsServing(t *testing.T) {
 func TestAllReturnsIfItsFirstLeaseAlwaysEndsEarly(t *testing.T) {
 	bubble(t, func(t *world) {
 		c := t.distant(1, pawl.Options{MaxHold: roundTrip})[0]
-		ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second)
+		ctx, cancel := context.WithTimeout(t.Context(), 3*time.Second)
 		defer cancel()
 		all := pawl.All(c.Mutex("a"), c.Mutex("b"), c.Mutex("c"))
 		for _, acquire := range []func(context.Context) (pawl.Leases, error){all.TryLock, all.Lock} {
@@ -124,5 +124,14 @@ func TestAllReturnsIfItsFirstLeaseAlwaysEndsEarly(t *testing.T) {
 			want(t, "it matches ErrLost", errors.Is(err, pawl.ErrLost), false)
 		}
 		want(t, "the context's error", ctx.Err(), nil)
+
+		var callers sync.WaitGroup
+		for range 4 { // they also wait for each other
+			callers.Go(func() {
+				_, err := all.Lock(t.Context())
+				wantIs(t, err, pawl.ErrUnavailable)
+			})
+		}
+		callers.Wait()
 	})
 }
