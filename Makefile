@@ -143,7 +143,7 @@ torture-short: deps
 bench: deps
 	cd test/bench && go run .
 
-# pawl beside its peers, on real servers, in about ten minutes; writes docs/benchmarks.md.
+# pawl beside its peers, on real servers, in about a quarter of an hour; writes docs/benchmarks.md.
 bench-peers: deps deps-conda
 	cd test/bench && go run . -peers ../../docs/benchmarks.md
 

@@ -32,7 +32,7 @@ func (c *Call) succeeded() bool {
 }
 
 func (a *analysis) checkUnrecorded(c *Call) {
-	if !c.succeeded() || c.Step.MaxHold > 0 || c.Process.Exit != "" {
+	if !c.succeeded() || c.Step.MaxHold > 0 || c.Process.Exit != "" || c.Step.ttl() < a.Traits.SafeTTL {
 		return
 	}
 	run := c.Leases[0]

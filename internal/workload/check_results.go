@@ -60,7 +60,7 @@ func (a *analysis) judge(c *Call) string {
 		// Its first lease has ended before it had the last one.
 	case errors.Is(err, context.DeadlineExceeded) && c.Step.Wait > 0:
 	case task.IsAny(err, pawl.ErrUnavailable, pawl.ErrUnknown):
-		if a.calm(c, during) && c.Process.Exit == "" {
+		if a.calm(c, during) && c.Process.Exit == "" && c.Step.ttl() >= a.Traits.SafeTTL {
 			return "nothing is wrong"
 		}
 		if a.survivable() && c.Step.Do == "lock" && c.Step.Locks[0].Kind != Permits && !mixed && c.Attaches == nil {
@@ -98,7 +98,7 @@ func checkLosses(a *analysis) {
 		held := span{a.requested(l), max(l.Done, l.Unlocked)}
 		switch {
 		case a.damaged(l.Name, held), root.Attaches != nil:
-		case reason == pawl.Expired && root.Step.NoKeepalive:
+		case reason == pawl.Expired && (root.Step.NoKeepalive || root.Step.ttl() < a.Traits.SafeTTL):
 		case a.survivable() && l.Kind != Permits:
 			a.failf("%v is lost (%s), but at most one server has faults", l, reason)
 		case reason == pawl.Revoked && !(a.Traits.Quorum && a.outages.overlaps(held)):

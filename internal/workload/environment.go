@@ -53,6 +53,8 @@ type Traits struct {
 	DeadWaiter time.Duration
 	// Skew is how long an expired hold may still block others.
 	Skew time.Duration
+	// SafeTTL is the TTL below which contention for a name can make a renewal or an acquisition time out.
+	SafeTTL time.Duration
 	// Slack is by how much a call may exceed a time limit.
 	Slack time.Duration
 }

@@ -108,6 +108,7 @@ func recordsTraits(p *workload.Program) workload.Traits {
 	return workload.Traits{
 		Poll:             records.DefaultPoll * 3 / 2,         // the longest backoff after a conflict
 		Skew:             records.DefaultSkew + 3*time.Second, // timestamps are rounded to seconds
+		SafeTTL:          100 * p.Latency.Std(),
 		ExpiryNeedsClock: true,
 		TokensNeedClock:  p.Has(shortRetention),
 	}
