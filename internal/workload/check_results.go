@@ -136,9 +136,11 @@ func (a *analysis) obstructed(c *Call, s span) bool {
 			}
 			theirs := other.Step.Locks[0]
 			switch {
-			case a.mixed(lock.Name), other.Step.Do != "lock", len(other.Outer) > 0:
+			case a.mixed(lock.Name), len(other.Step.Locks) > 1, len(other.Outer) > 0:
 				return true
 			case other.tries() && other.Cancelled == 0 && errors.Is(other.Err, pawl.ErrHeld): // it has left nothing
+			case other.Step.Do != "lock":
+				return true
 			case lock.Kind == Permits:
 				permits += theirs.Weight
 			case lock.Kind != Read || theirs.Kind != Read:
