@@ -100,7 +100,8 @@ func (a *analysis) survivable() bool {
 	if !a.Traits.Quorum || len(a.damages) > 0 || a.anyExit() {
 		return false
 	}
-	return !slices.ContainsFunc(a.Disturbances, func(d *Disturbance) bool { return d.Server != a.Disturbances[0].Server })
+	elsewhere := func(d *Disturbance) bool { return d.Server != a.Disturbances[0].Server }
+	return !slices.ContainsFunc(a.Disturbances, elsewhere)
 }
 
 func (a *analysis) anyExit() bool {

@@ -49,7 +49,8 @@ func (r *Runner) call(ctx context.Context, p *Process, s *Step, outer []*Lease) 
 }
 
 func (r *Runner) begin(ctx context.Context, p *Process, s *Step, outer []*Lease) *caller {
-	c := &caller{Call: &Call{Step: s, Process: p, Outer: outer}, runner: r, client: p.client.With(s.options()), parent: ctx}
+	call := &Call{Step: s, Process: p, Outer: outer}
+	c := &caller{Call: call, runner: r, client: p.client.With(s.options()), parent: ctx}
 	r.update(func() {
 		r.history.Calls = append(r.history.Calls, c.Call)
 		c.ID = len(r.history.Calls)

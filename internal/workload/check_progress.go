@@ -135,7 +135,8 @@ func checkSharedWaiters(a *analysis) {
 // checkFairness: a fair lock and an election serve their callers in order of arrival.
 func checkFairness(a *analysis) {
 	queues := func(c *Call) bool {
-		return c.Step.Do == "lock" && c.Step.Locks[0].Kind.ordered() && !c.tries() && c.Attaches == nil && len(c.Outer) == 0
+		return c.Step.Do == "lock" && c.Step.Locks[0].Kind.ordered() && !c.tries() && c.Attaches == nil &&
+			len(c.Outer) == 0
 	}
 	for _, name := range a.names {
 		if !a.undisturbed(name) || a.mixed(name) {

@@ -59,8 +59,8 @@ func checkTokenOrder(a *analysis) {
 		return
 	}
 	a.conflicts(func(x, y *Lease) {
-		comparable := x.Valid != 0 && y.Valid != 0 && x.Kind.family() == y.Kind.family()
-		if comparable && y.Root == y && y.Call.Attaches == nil && y.Token <= x.Token && !a.mayReorder(x, y) {
+		ordered := x.Valid != 0 && y.Valid != 0 && x.Kind.family() == y.Kind.family()
+		if ordered && y.Root == y && y.Call.Attaches == nil && y.Token <= x.Token && !a.mayReorder(x, y) {
 			a.failf("%v follows %v", y, x)
 		}
 	})

@@ -1,7 +1,5 @@
 package workload
 
-import "time"
-
 // adminTimeout bounds the operations that would otherwise wait for a silent server without a limit.
 const adminTimeout = 5 * second
 
@@ -78,9 +76,6 @@ func generateClose(g *generator, s *Step) {
 	s.Locks = nil
 	s.AfterRequests = pick(g, 0, 0, 1, 2, 3)
 }
-
-// maxRequestWait is how long Close or a fault waits for the request during which it is to happen.
-const maxRequestWait = 3 * time.Second
 
 func runClose(c *caller) error {
 	c.Process.awaitRequests(c.Step.AfterRequests)

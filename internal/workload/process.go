@@ -73,6 +73,9 @@ func (p *Process) duringRequest(n int, f func()) {
 	p.runner.update(func() { p.triggers = append(p.triggers, trigger{p.requests + n, f}) })
 }
 
+// maxRequestWait is how long Close or a fault waits for the request during which it is to happen.
+const maxRequestWait = 3 * time.Second
+
 // awaitRequests blocks until the n-th request from now is under way, for at most maxRequestWait.
 func (p *Process) awaitRequests(n int) {
 	if n == 0 {

@@ -3,6 +3,8 @@ package workload
 import (
 	"bytes"
 	"encoding/json"
+	"errors"
+	"fmt"
 	"slices"
 	"time"
 )
@@ -112,6 +114,17 @@ func Parse(text []byte) (*Program, error) {
 	p := &Program{}
 	if err := decoder.Decode(p); err != nil {
 		return nil, err
+	}
+	if p.Processes < 1 || p.Servers < 1 {
+		return nil, errors.New("a program needs at least one process and one server")
+	}
+	for _, s := range flatten(p.Steps) {
+		if operationNamed(s.Do) == nil {
+			return nil, fmt.Errorf("there is no operation %q", s.Do)
+		}
+		if len(s.Locks) == 0 && s.Do != "close" {
+			return nil, fmt.Errorf("a step %q has no lock", s.Do)
+		}
 	}
 	return p, nil
 }

@@ -73,7 +73,9 @@ func (c *memoryClient) Enter(ctx context.Context, r driver.Request) (driver.Plac
 
 func (c *memoryClient) Renew(ctx context.Context, holds []driver.Hold) []error {
 	holds = slices.Clone(holds)
-	errs, err := invoke(ctx, c.link, "Renew", holds, func() ([]error, error) { return c.remote.Renew(atServer, holds), nil })
+	errs, err := invoke(ctx, c.link, "Renew", holds, func() ([]error, error) {
+		return c.remote.Renew(atServer, holds), nil
+	})
 	if err != nil {
 		return slices.Repeat([]error{err}, len(holds))
 	}
@@ -99,7 +101,9 @@ func (c *memoryClient) Resize(ctx context.Context, name string, limit int) error
 }
 
 func (c *memoryClient) Inspect(ctx context.Context, name string) (driver.Record, error) {
-	return invoke(ctx, c.link, "Inspect", name, func() (driver.Record, error) { return c.remote.Inspect(atServer, name) })
+	return invoke(ctx, c.link, "Inspect", name, func() (driver.Record, error) {
+		return c.remote.Inspect(atServer, name)
+	})
 }
 
 // List bypasses the network.

@@ -77,8 +77,8 @@ func (l *link) disturb(f fate) (end func()) {
 	if !f.disturbed {
 		return func() {}
 	}
-	return l.world.runner.Disturb(workload.Disturbance{Effect: workload.Unreachable, Process: l.process, Server: l.server,
-		Amount: f.out + f.repeatAfter + f.back})
+	return l.world.runner.Disturb(workload.Disturbance{Effect: workload.Unreachable, Process: l.process,
+		Server: l.server, Amount: f.out + f.repeatAfter + f.back})
 }
 
 func (l *link) countRequest() {

@@ -14,7 +14,7 @@ import (
 
 var (
 	programFlag = flag.String("program", "", "the file that TestReplay runs")
-	logFlag     = flag.Int("log", int(logMessages), "what TestReplay prints: 1: calls; 2: also messages; 3: also Redis's keys")
+	logFlag     = flag.Int("log", int(logMessages), "1 prints calls, 2 also messages, 3 also the keys of Redis")
 )
 
 // uuid matches a client's ID, of which the log shows only the beginning.
@@ -35,6 +35,11 @@ func TestReplay(t *testing.T) {
 	b, err := backendNamed(p.Backend)
 	if err != nil {
 		t.Fatal(err)
+	}
+	for _, f := range p.Faults {
+		if !slices.ContainsFunc(b.target().Faults, func(k workload.FaultKind) bool { return k.Name == f.Do }) {
+			t.Fatalf("the backend %s has no fault %q", b.name, f.Do)
+		}
 	}
 	r := runAndCollect(t, b, p, detail(*logFlag))
 	fmt.Println(uuid.ReplaceAllString(strings.Join(r.log, "\n"), "$1"))

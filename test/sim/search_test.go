@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"cmp"
 	"context"
 	"flag"
 	"fmt"
@@ -68,7 +69,7 @@ func TestSearch(t *testing.T) {
 		searches = append(searches, newSearch(b))
 	}
 	for end := time.Now().Add(*forFlag); time.Now().Before(end); {
-		s := slices.MinFunc(searches, func(a, b *search) int { return int(a.took - b.took) })
+		s := slices.MinFunc(searches, func(a, b *search) int { return cmp.Compare(a.took, b.took) })
 		s.try(t, from+s.seeds)
 	}
 	for _, s := range searches {
@@ -144,10 +145,7 @@ func (s *search) report(t *testing.T, p *workload.Program, v workload.Violation)
 		v = found[0]
 		return true
 	})
-	dir := *outFlag
-	if dir == "" {
-		dir = os.TempDir()
-	}
+	dir := cmp.Or(*outFlag, os.TempDir())
 	path := filepath.Join(dir, fmt.Sprintf("%s-%s-%d.json", s.backend.name, v.Check, seed))
 	if err := os.WriteFile(path, []byte(p.String()+"\n"), 0o666); err != nil {
 		t.Error(err)

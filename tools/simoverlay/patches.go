@@ -18,7 +18,8 @@ var patches = []patch{
 	{"runtime/time.go", "t.rand = cheaprand()", "t.rand = simrand()"},
 
 	// Preemption depends on real time. The seed decides instead which goroutine runs next, and at which mutexes.
-	after("runtime/proc.go", "func retake(now int64) uint32 {\n", "\tif simforbidsPreemption(now) {\n\t\treturn 0\n\t}\n"),
+	after("runtime/proc.go", "func retake(now int64) uint32 {\n",
+		"\tif simforbidsPreemption(now) {\n\t\treturn 0\n\t}\n"),
 	{"runtime/proc.go", "if randomizeScheduler && next && randn(2) == 0 {", "if next && simshuffles(gp) {"},
 	after("sync/mutex.go", "\tisync \"internal/sync\"\n", "\t\"internal/runtime/sys\"\n\t\"runtime\"\n"),
 	before("sync/mutex.go", "\tm.mu.Lock()\n", "\truntime.SimYield(sys.GetCallerPC())\n"),

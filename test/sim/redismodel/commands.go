@@ -129,8 +129,8 @@ func info(s *Server, _ []string) any {
 	if s.Proxy {
 		mode = "proxy"
 	}
-	return fmt.Sprintf("run_id:%sx%d\r\nredis_version:7.0.15\r\nredis_mode:%s\r\nuptime_in_seconds:%d\r\nrole:master\r\n"+
-		"connected_slaves:0\r\n", s.name, s.restarts, mode, max(s.now.Unix()-s.started.Unix(), 0))
+	return fmt.Sprintf("run_id:%sx%d\r\nredis_version:7.0.15\r\nredis_mode:%s\r\nuptime_in_seconds:%d\r\n"+
+		"role:master\r\nconnected_slaves:0\r\n", s.name, s.restarts, mode, max(s.now.Unix()-s.started.Unix(), 0))
 }
 
 func serverTime(s *Server, _ []string) any {

@@ -38,7 +38,8 @@ func newInterpreter() *interpreter {
 	}))
 
 	library := state.GetGlobal("string").(*lua.LTable)
-	library.RawSetString("match", state.NewFunction(cachedMatch(library.RawGetString("match").(*lua.LFunction).GFunction)))
+	match := library.RawGetString("match").(*lua.LFunction).GFunction
+	library.RawSetString("match", state.NewFunction(cachedMatch(match)))
 
 	// Redis refuses scripts that use global variables.
 	undefined := func(state *lua.LState) int {

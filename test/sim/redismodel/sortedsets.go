@@ -56,7 +56,8 @@ func zadd(s *Server, args []string) any {
 	for pair := range slices.Chunk(pairs, 2) {
 		score := parseFloat(pair[0])
 		old, exists := v.scores[pair[1]]
-		if !exists && flags["XX"] || exists && (flags["NX"] || flags["GT"] && score <= old || flags["LT"] && score >= old) {
+		keepOld := flags["NX"] || flags["GT"] && score <= old || flags["LT"] && score >= old
+		if exists && keepOld || !exists && flags["XX"] {
 			continue
 		}
 		v.scores[pair[1]] = score
