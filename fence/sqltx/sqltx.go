@@ -117,6 +117,8 @@ func mayHaveCommitted(ctx context.Context, d Dialect, tx Conn, workErr error) bo
 		return false
 	case d == SQLite && cause.SQLite != 0: // Many errors can roll back there, and no statement commits implicitly.
 		return false
+	case d == SQLite && (errors.Is(workErr, context.DeadlineExceeded) || errors.Is(workErr, context.Canceled)):
+		return false // Drivers report an interrupted write in this way, and SQLite rolls back after one.
 	}
 	const noSavepoint, sqliteError = 1305, 1
 	_, err := tx.Exec(ctx, "RELEASE SAVEPOINT pawl_work")

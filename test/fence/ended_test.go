@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"testing"
+	"time"
 
 	"github.com/pawl-lock/pawl"
 	"github.com/pawl-lock/pawl/fence"
@@ -60,5 +61,22 @@ func (d *database) endsAndFails(t *testing.T) {
 		if !errors.Is(err, declined) || errors.Is(err, pawl.ErrUnknown) {
 			t.Errorf("after a rollback by the database: got %v, want the function's error", err)
 		}
+	}
+}
+
+// SQLite rolls the transaction back when it interrupts a write, and the driver returns only the context's error.
+func TestStatementTimeoutInSQLiteIsNotAnUnknownOutcome(t *testing.T) {
+	d := openSQLite(t, immediate())
+	const slow = "WITH RECURSIVE i(n) AS (SELECT 1 UNION ALL SELECT n + 1 FROM i WHERE n < 1e8) " +
+		"INSERT INTO stock SELECT n, n FROM i WHERE n < 0"
+	var timeout error
+	err := fence.Do(t.Context(), d.DB, newLocks(t).Mutex(t.Name()), func(ctx context.Context, tx *sql.Tx) error {
+		ctx, cancel := context.WithTimeout(ctx, 100*time.Millisecond)
+		defer cancel()
+		_, timeout = tx.ExecContext(ctx, slow)
+		return timeout
+	})
+	if timeout == nil || err != timeout {
+		t.Errorf("got %v, want the function's error unchanged: %v", err, timeout)
 	}
 }
