@@ -15,6 +15,13 @@ import (
 // abandonedTimeout is how long a request may outlast its caller. The others wait for it, and its connection may be dead.
 const abandonedTimeout = time.Second
 
+// endedContext stands for the context of a caller that has left. The caller may reuse its own, as some web frameworks do.
+var endedContext = func() context.Context {
+	ctx, cancel := context.WithCancel(context.Background())
+	cancel()
+	return ctx
+}()
+
 // response is the result of attempt.
 type response struct {
 	result outcome
@@ -31,10 +38,6 @@ func (c *core) attemptForQueue(ctx context.Context, w *waiter) (waiterState, err
 		result, err := c.attempt(detached, w)
 		done <- response{result, err}
 	}()
-	finish := func() waiterState {
-		r := <-done
-		return c.handleOutcome(ctx, w, r.result, r.err)
-	}
 	select {
 	case r := <-done:
 		return c.handleOutcome(ctx, w, r.result, r.err), nil
@@ -43,12 +46,14 @@ func (c *core) attemptForQueue(ctx context.Context, w *waiter) (waiterState, err
 	err := c.abandon(ctx, w)
 	if err == nil {
 		cancel()
-		return finish(), nil
+		r := <-done
+		return c.handleOutcome(ctx, w, r.result, r.err), nil
 	}
 	c.tasks.Go(func() {
 		timer := time.AfterFunc(abandonedTimeout, cancel)
 		defer timer.Stop()
-		finish()
+		r := <-done
+		c.handleOutcome(endedContext, w, r.result, r.err)
 	})
 	return finished, err
 }
@@ -61,6 +66,7 @@ func (c *core) abandon(ctx context.Context, w *waiter) error {
 		return nil
 	}
 	w.abandoned = true
+	w.signalIfOutOfTime(ctx)
 	return c.waitErrorLocked(ctx, w)
 }
 

@@ -2,6 +2,7 @@ package pawl
 
 import (
 	"container/heap"
+	"context"
 
 	"github.com/pawl-lock/pawl/driver"
 )
@@ -72,6 +73,13 @@ func (o *overload) onStateChange(w *waiter, s waiterState) {
 		heap.Remove(&o.passed, w.index)
 	case s == queued:
 		heap.Push(&o.passed, w)
+	}
+}
+
+// signalIfOutOfTime signals an overload if ctx, which has ended the wait of w, has reached its deadline.
+func (w *waiter) signalIfOutOfTime(ctx context.Context) {
+	if w.deadline != 0 && ctx.Err() == context.DeadlineExceeded {
+		w.q.signalOverload(w.since, w.deadline, driver.Now())
 	}
 }
 

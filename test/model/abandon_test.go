@@ -3,6 +3,7 @@ package model_test
 import (
 	"context"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -101,5 +102,39 @@ func TestOverloadedOnceReturnsItsResult(t *testing.T) {
 			return err
 		})
 		t.wantServed(result, 190)
+	})
+}
+
+// pooledContext follows the context of its current request, as the pooled contexts of some web frameworks do.
+type pooledContext struct {
+	request atomic.Pointer[context.Context]
+}
+
+func (p *pooledContext) Deadline() (time.Time, bool) { return (*p.request.Load()).Deadline() }
+func (p *pooledContext) Done() <-chan struct{}       { return (*p.request.Load()).Done() }
+func (p *pooledContext) Err() error                  { return (*p.request.Load()).Err() }
+func (p *pooledContext) Value(k any) any             { return (*p.request.Load()).Value(k) }
+
+func TestContextMayBeReusedAfterLockReturns(t *testing.T) {
+	bubble(t, func(t *world) {
+		client, wire := t.process()
+		wire.next("Try", fault{Never: true, Err: errCertain}, fault{After: 500 * time.Millisecond})
+		request, cancel := context.WithCancel(t.Context())
+		var pooled pooledContext
+		pooled.request.Store(&request)
+		first := t.lock(&pooled, client.Mutex("x"))
+		second := t.lock(t.Context(), client.Mutex("x"))
+		time.Sleep(100 * time.Millisecond)
+		cancel()
+		wantIs(t, t.ended(first).err, context.Canceled)
+		next := context.Background()
+		pooled.request.Store(&next) // the handler has returned
+		time.Sleep(time.Hour)
+		select {
+		case a := <-second:
+			a.l.Unlock()
+		default:
+			t.Errorf("an hour later the lock is still held for the caller that left; Close: %v", client.Close())
+		}
 	})
 }
