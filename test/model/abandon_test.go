@@ -2,12 +2,15 @@ package model_test
 
 import (
 	"context"
+	"fmt"
 	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/pawl-lock/pawl"
+	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/testkit"
 )
 
 // abandonRequest makes a Lock of k leave while its request is in flight and another Lock waits, and returns that one.
@@ -137,4 +140,56 @@ func TestContextMayBeReusedAfterLockReturns(t *testing.T) {
 			t.Errorf("an hour later the lock is still held for the caller that left; Close: %v", client.Close())
 		}
 	})
+}
+
+func TestOutageIsNotErrHeldWhileCallersKeepArriving(t *testing.T) {
+	for name, c := range map[string]struct {
+		failAfter time.Duration
+		request   request
+	}{
+		"dial hangs, deadlines": {time.Hour, withDeadline(finishWork)},
+		"refused after a round trip, cancellations": {roundTrip, func(k doer) error {
+			ctx, cancel := context.WithCancel(context.Background())
+			defer time.AfterFunc(time.Second, cancel).Stop()
+			defer cancel()
+			return k.Do(ctx, finishWork)
+		}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			bubble(t, func(t *world) {
+				other, _ := t.process()
+				l := t.must(other.Mutex("x"))
+				var down atomic.Bool
+				client := pawl.New(testkit.WithFault(t.store.Share(), func(ctx context.Context, call testkit.Call) error {
+					if !down.Load() {
+						return call.Send(ctx)
+					}
+					workFor(c.failAfter)(ctx)
+					return fmt.Errorf("cannot connect (%w)", driver.ErrNotDone)
+				}))
+				defer client.Close()
+				start := time.Now()
+				time.AfterFunc(2*time.Second, func() {
+					down.Store(true)
+					l.Unlock()
+				})
+				var result tally
+				var callers sync.WaitGroup
+				for time.Since(start) < 70*time.Second {
+					callers.Go(func() {
+						err := c.request(client.Mutex("x"))
+						if time.Since(start) > time.Minute {
+							result.add(err)
+						}
+					})
+					time.Sleep(10 * time.Millisecond)
+				}
+				callers.Wait()
+				down.Store(false)
+				if result.held > 0 {
+					t.Errorf("a minute into an outage, with a free lock: %d ErrHeld, %d other", result.held, len(result.other))
+				}
+			})
+		})
+	}
 }
