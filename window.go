@@ -11,6 +11,9 @@ const (
 	slowMargin = 10 * time.Millisecond
 )
 
+// fastestDecay is about how many lone requests replace the fastest time.
+const fastestDecay = 64
+
 // window limits the concurrent requests of a localQueue. Some backends apply the requests for one name one after
 // another. There each further request only delays the others, and its waiter cannot take a hand-off meanwhile. So the
 // window is halved after a slow grant, and grows by one after any other. The zero window is maxInFlight.
@@ -25,6 +28,9 @@ func (w *window) size() int32 { return maxInFlight - w.closed }
 func (w *window) observe(took time.Duration) {
 	if w.fastest == 0 || took < w.fastest {
 		w.fastest = took
+	}
+	if w.size() == 1 { // the backend itself may have become slower, as after a failover
+		w.fastest += (took - w.fastest) / fastestDecay
 	}
 	size := min(w.size()+1, maxInFlight)
 	if took > slowFactor*w.fastest+slowMargin {

@@ -281,3 +281,22 @@ func TestOrderInAnOverload(t *testing.T) {
 		}
 	}
 }
+
+func TestSemaphoreKeepsServingAfterLatencyRises(t *testing.T) {
+	for _, before := range []time.Duration{roundTrip, time.Millisecond} {
+		t.Run(fmt.Sprint(before), func(t *testing.T) {
+			bubble(t, func(t *world) {
+				c, wire := t.process()
+				set := func(d time.Duration) {
+					for _, method := range []string{"Try", "Leave", "Release", "Renew"} {
+						wire.all(method, fault{Before: d / 2, After: d / 2})
+					}
+				}
+				set(before)
+				time.AfterFunc(500*time.Millisecond, func() { set(roundTrip) })
+				request := withDeadline(workFor(300 * time.Millisecond))
+				t.wantServed(rush(5*time.Millisecond, func(int) error { return request(c.Semaphore("x", 100)) }), 190)
+			})
+		})
+	}
+}
