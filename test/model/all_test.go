@@ -135,3 +135,29 @@ func TestAllReturnsIfItsFirstLeaseAlwaysEndsEarly(t *testing.T) {
 		callers.Wait()
 	})
 }
+
+func TestAllWithMaxHoldWaitsBehindALongerQueue(t *testing.T) {
+	bubble(t, func(t *world) {
+		c, _ := t.process(pawl.Options{MaxHold: 500 * time.Millisecond})
+		ctx, cancel := context.WithCancel(t.Context())
+		var workers sync.WaitGroup
+		for range 8 {
+			workers.Go(func() {
+				for ctx.Err() == nil {
+					c.Mutex("b").Do(ctx, workFor(100*time.Millisecond))
+				}
+			})
+		}
+		l := t.must(c.Mutex("a"))
+		time.AfterFunc(400*time.Millisecond, func() { l.Unlock() }) // the only time that a is busy
+		wait, stop := context.WithTimeout(ctx, time.Minute)
+		defer stop()
+		start := time.Now()
+		err := pawl.All(c.Mutex("a"), c.Mutex("b")).Do(wait, finishWork)
+		if err != nil {
+			t.Errorf("after %v: %v", time.Since(start), err)
+		}
+		cancel()
+		workers.Wait()
+	})
+}
