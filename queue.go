@@ -240,6 +240,7 @@ func (c *core) startRequestLocked(w *waiter) {
 	}
 	w.keepsPosition = !w.try && (w.ordered || q.contender == w)
 	w.notified = false
+	w.pollAt = 0
 	w.servesQueue = !w.try && !w.ordered && q.hasOtherLock(w)
 	w.span = q.span(w)
 	// Check before sending: the cleanup may finish while the request is in flight.

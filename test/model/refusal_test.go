@@ -103,3 +103,22 @@ func TestTickThatIsLostDuringTryIsUnavailable(t *testing.T) {
 		want(t, "it matches ErrLost", errors.Is(err, pawl.ErrLost), false)
 	})
 }
+
+func TestTryLockDuringASilentReleaseIsNotErrHeld(t *testing.T) {
+	bubble(t, func(t *world) {
+		c, wire := t.process()
+		wire.all("Release", fault{After: 50 * time.Millisecond})
+		t.must(c.Mutex("x")).Unlock()
+		l := t.must(c.Mutex("x"))
+		wire.next("Release", fault{Lost: true, Hang: true})
+		go l.Unlock()
+		time.Sleep(time.Millisecond)
+		ctx, cancel := context.WithTimeout(t.Context(), 150*time.Millisecond)
+		defer cancel()
+		_, err := c.Mutex("x").TryLock(ctx)
+		if errors.Is(err, pawl.ErrHeld) {
+			t.Errorf("nobody holds the lock, and the backend is silent: %v", err)
+		}
+		time.Sleep(5 * time.Second)
+	})
+}
