@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"io"
+	"strings"
 	"time"
 
 	"github.com/pawl-lock/pawl"
@@ -190,6 +191,10 @@ func (l *ledger) refused(a *ask, err error) {
 		}
 	case isAny(err, pawl.ErrLost, pawl.ErrNotHeld) && a.in != nil && a.in.l.Err() != nil:
 	case a.multi && isAny(err, pawl.ErrLost): // one of them ended while another one was waited for
+	case a.multi && isAny(err, pawl.ErrUnavailable) && strings.Contains(err.Error(), "a lease ended before"):
+		if clean && !a.pol.NoKeepalive && a.pol.MaxHold == 0 {
+			l.complain("%v: %v, but its leases are renewed", a, err)
+		}
 	case isAny(err, pawl.ErrLost, pawl.ErrUnknown, io.ErrUnexpectedEOF, errSlow, errBroken, errCertain):
 		if clean {
 			l.complain("%v: %v, but nothing is wrong with the store", a, err)
