@@ -141,7 +141,7 @@ func (c *claim) holdLocked(v *voter) driver.Hold {
 func (c *claim) current(h driver.Hold) (g driver.Grant, left time.Duration, ok bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.grant, c.until.Until(), c.phase == phaseHeld && c.matchesLocked(h)
+	return c.grant, c.until.Until(), c.phase == phaseHeld && c.lostAt == 0 && c.matchesLocked(h)
 }
 
 func (c *claim) matchesLocked(h driver.Hold) bool {

@@ -119,8 +119,9 @@ func (c *claim) advanceLocked() {
 		c.tallyLocked(due)
 	case c.phase == phaseWaiting && c.retryAt != 0 && due(c.retryAt):
 		c.retryAt, c.signal = 0, driver.Changed
-	case c.phase == phaseHeld && c.lostAt != 0 && due(c.lostAt.Add(c.timeout())):
+	case c.phase == phaseHeld && c.lostAt != 0 && due(max(c.lostAt.Add(c.timeout()), c.until)):
 		// Not at once: a force-release that is still on its way must not find the hold gone at half of the members.
+		// And if a member has restarted, only the remaining votes protect a holder that is still stopping.
 		c.endLocked(driver.End{Last: c.lastToken})
 	}
 	for i := range c.voters {

@@ -39,7 +39,8 @@
 // request for the TTL, less 1 % and 2 ms for clock drift. If a member cannot raise tokens, all tokens are 0.
 //
 // A renewal that a majority confirms also restores the hold at the other members. A hold that a majority does not have
-// is lost even if it could be restored, because it may have been force-released.
+// is lost even if it could be restored, because it may have been force-released. Its remaining votes stay
+// until the hold would have expired, so that a holder which has lost a vote to a restart has time to stop.
 //
 // # Restarts
 //

@@ -53,8 +53,8 @@ func (d *Driver) Renew(ctx context.Context, hs []driver.Hold) []error {
 		r.c.update(func() {
 			if err == nil {
 				r.c.until = max(r.c.until, sent.Add(r.h.TTL))
-			} else if errors.Is(err, driver.ErrNotHeld) {
-				r.c.endLocked(driver.End{Last: r.c.lastToken})
+			} else if errors.Is(err, driver.ErrNotHeld) && r.c.lostAt == 0 {
+				r.c.lostAt = driver.Now()
 			}
 		})
 	}

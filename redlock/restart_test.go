@@ -1,0 +1,57 @@
+package redlock_test
+
+import (
+	"errors"
+	"testing"
+	"time"
+
+	"github.com/pawl-lock/pawl"
+	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/memlock"
+	"github.com/pawl-lock/pawl/redlock"
+)
+
+// A holder with a bare majority loses its lease if one of those members restarts empty. It may still be working, so its
+// remaining vote must keep others out until its deadline.
+func TestRestartLeavesLostHolderItsTimeToStop(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		const ttl = 3 * time.Second
+		members := []*memlock.Driver{memlock.New(), memlock.New(), memlock.New()}
+		mutex := func(ds ...driver.Driver) *pawl.Mutex {
+			d := ds[0]
+			if len(ds) > 1 {
+				d = redlock.New(ds, &redlock.Options{MaxTTL: ttl})
+			}
+			c := pawl.New(d).With(pawl.Options{TTL: ttl})
+			t.Cleanup(func() { c.Close() })
+			return c.Mutex("m")
+		}
+		process := func() *pawl.Mutex { return mutex(members[0].Share(), members[1].Share(), members[2].Share()) }
+
+		rivalVote, err := mutex(members[0].Share()).TryLock(t.Context())
+		if err != nil {
+			t.Fatal(err)
+		}
+		lease, err := process().TryLock(t.Context())
+		if err != nil {
+			t.Fatal(err)
+		}
+		members[1].Wipe()
+		<-lease.Done()
+		if err := rivalVote.Unlock(); err != nil {
+			t.Fatal(err)
+		}
+
+		next, err := process().Lock(t.Context())
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer next.Unlock()
+		if early := time.Until(lease.Deadline()); early > 0 {
+			t.Errorf("VIOLATION: the next holder has the lock %v before the deadline of the first", early)
+		}
+		if err := lease.Unlock(); !errors.Is(err, pawl.ErrLost) {
+			t.Errorf("Unlock returned %v, want ErrLost", err)
+		}
+	})
+}
