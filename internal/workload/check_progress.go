@@ -106,9 +106,12 @@ func (a *analysis) use(name string) spans {
 	return used
 }
 
-// mayWaste reports whether c gave up, and the guarantees allow its request to leave the lock unused for a while: it had
-// too little time, or its grant cannot pass to another caller.
+// mayWaste reports whether the guarantees allow the requests of c to leave the lock unused for a while: it had too
+// little time, or it gave up and its grant cannot pass to another caller.
 func (a *analysis) mayWaste(c *Call) bool {
+	if c.Step.Do == "all" && c.Step.MaxHold > 0 && c.Step.MaxHold.Std() < a.patience() {
+		return true // its first lease can end before it has the last
+	}
 	if len(c.Leases) > 0 || c.Err == nil {
 		return false
 	}
