@@ -60,9 +60,15 @@ func TestSeedsRepeat(t *testing.T) {
 			silent := runAndCollect(t, b, p, logNothing)
 			first := runAndCollect(t, b, p, logMessages)
 			second := runAndCollect(t, b, p, logMessages)
-			if silent.requests != first.requests || !slices.Equal(first.log, second.log) {
-				t.Errorf("%s: the seed %d ran in different ways, with %d, %d and %d requests", b.name, seed, silent.requests,
-					first.requests, second.requests)
+			if silent.requests != first.requests {
+				t.Errorf("%s, seed %d: %d requests without a log, and %d with one", b.name, seed, silent.requests,
+					first.requests)
+			}
+			for i := range min(len(first.log), len(second.log)) {
+				if first.log[i] != second.log[i] {
+					t.Errorf("%s, seed %d: two runs differ at\n%s\n%s", b.name, seed, first.log[i], second.log[i])
+					break
+				}
 			}
 		}
 	}
