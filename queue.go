@@ -282,7 +282,7 @@ func (c *core) finishLocked(w *waiter, l *Lease, err error) {
 	}
 	if h := w.pending; h != nil {
 		h.waiter = nil
-		if q.contender == w && h.place != nil {
+		if q.contender == w && h.place != nil && !c.closed { // Close must count the cleanup before w is finished
 			q.vacate(w)
 		} else {
 			c.cleanUpLocked(h)

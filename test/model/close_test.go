@@ -211,3 +211,20 @@ func TestCloseInTheMiddle(t *testing.T) {
 		}
 	})
 }
+
+// The refusal comes after Close has begun, and the request is then queued in the backend.
+func TestCloseWaitsForTheCleanupOfARequestInFlight(t *testing.T) {
+	for range 200 { // Close and the cleanup race
+		bubble(t, func(t *world) {
+			a, wire := t.process()
+			b, _ := t.process()
+			defer t.must(b.Mutex("x")).Unlock()
+			wire.next("Try", fault{After: 10 * time.Millisecond})
+			wire.next("Leave", fault{Before: 10 * time.Millisecond, Recall: true})
+			call := t.lock(t.Context(), a.Mutex("x"))
+			want(t, "Close", a.Close(), nil)
+			wantIs(t, t.ended(call).err, pawl.ErrClosed)
+			want(t, "positions that were left", wire.Calls("Leave"), 1)
+		})
+	}
+}
