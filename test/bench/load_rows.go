@@ -63,21 +63,26 @@ func (n *network) cells(clients, scenarios []string) []*cell {
 }
 
 // sideBySide is how many of pawl's cells run at once. They mostly sleep: each needs about a twentieth of a core.
-const sideBySide = 12
+const sideBySide = 8
 
 // measureCells fills in the cells, at most limit at a time. Clients that poll, or send a request for each caller, keep
-// the machine busier, so they run after pawl and half as many at a time.
+// the machine busier, so they run after pawl and half as many at a time. The cells with twenty processes run last and
+// fewer still, since their load would lengthen the round trips of the others.
 func (n *network) measureCells(ctx context.Context, cells []*cell, limit int) error {
-	var light, heavy []*cell
+	var light, heavy, crowded []*cell
 	for _, c := range cells {
-		if isPawl(c.client) {
+		switch {
+		case c.scenario == busyTwenty:
+			crowded = append(crowded, c)
+		case isPawl(c.client):
 			light = append(light, c)
-		} else {
+		default:
 			heavy = append(heavy, c)
 		}
 	}
 	n.measureSideBySide(ctx, light, limit)
 	n.measureSideBySide(ctx, heavy, max(limit/2, 1))
+	n.measureSideBySide(ctx, crowded, max(limit/3, 1))
 
 	// Many clients connect at once, which can time out on a busy machine.
 	var again []*cell

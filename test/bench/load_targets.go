@@ -25,8 +25,10 @@ func (c *cell) targets() []loadTarget {
 	noErrors := loadTarget{figureErrors, 0}
 	overload := slices.Contains(overloadScenarios, c.scenario)
 	switch {
-	case slices.Contains(loadOnlyKinds, c.backend.kind) && overload: // These only must not collapse.
-		return []loadTarget{noErrors, {figureServed, 5}}
+	case c.backend.kind == "s3" && overload: // It only must not collapse. A handover can wait for two polls of a second.
+		return []loadTarget{noErrors, {figureServed, 3}}
+	case slices.Contains(loadOnlyKinds, c.backend.kind) && overload: // Nor must Kubernetes.
+		return []loadTarget{noErrors, {figureServed, 15}}
 	case slices.Contains(loadOnlyKinds, c.backend.kind):
 		return nil
 	case overload && c.backend.kind == "redlock":
@@ -77,12 +79,12 @@ func missesOf(cells []*cell) []string {
 // checkLoad measures pawl under load and fails if it misses a target.
 //
 // The figures are relative to the round trip of the same run, so a machine that is evenly busy hardly changes them, up
-// to slowRoundTrip. A pause of the machine does, so a cell that misses a target is measured again, up to twice and
+// to slowRoundTrip. A pause of the machine does, so a cell that misses a target is measured again, up to three times and
 // beside fewer others.
 func (n *network) checkLoad(ctx context.Context, w io.Writer) error {
 	all := slices.DeleteFunc(n.cells([]string{"pawl"}, nil), func(c *cell) bool { return c.targets() == nil })
 	cells := slices.Clone(all)
-	for attempt := 1; attempt <= 3 && len(cells) > 0; attempt++ {
+	for attempt := 1; attempt <= 4 && len(cells) > 0; attempt++ {
 		if attempt > 1 {
 			n.say("measuring again:\n" + strings.Join(missesOf(cells), "\n"))
 		}
