@@ -3,6 +3,7 @@ package records
 import (
 	"container/list"
 	"context"
+	"time"
 )
 
 // maxIdleBytes bounds the memory of entries that are not in use. Evicting one costs a read and restarts the observation
@@ -21,6 +22,10 @@ type entry struct {
 	notBefore int64
 
 	renewalInDoubt bool // the last write of a renewal had an unknown outcome; guarded by busy
+
+	// Of the last successful write; guarded by busy.
+	writtenAt int64
+	writeTook time.Duration
 
 	// Guarded by Driver.mu.
 	refs      int // requests and listeners

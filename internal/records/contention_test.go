@@ -202,3 +202,48 @@ func TestAcquisitionYieldsToLateRenewals(t *testing.T) {
 		})
 	}
 }
+
+// The server checks the condition at the end of a write, as a nearby one does. A process that keeps writing needs no
+// read, and so wins every conflict with one that has to read first.
+func TestBusyProcessesLeaveTimeForARenewal(t *testing.T) {
+	const read, write = 30 * time.Millisecond, 200 * time.Millisecond
+	for _, processes := range []int{1, 4} {
+		eachStore(t, func(t *testing.T, watch bool) {
+			synctest.Test(t, func(t *testing.T) {
+				s := &server{memory: newMemory(), intercept: func(ctx context.Context, verb string, send func() error) error {
+					took := read
+					if verb == "put" {
+						took = write
+					}
+					if !task.Sleep(ctx, took+task.Jitter(took/10)) {
+						return ctx.Err()
+					}
+					return send()
+				}}
+				semaphore := func() *pawl.Semaphore {
+					c, _ := open(t, storeOf(s, watch), records.Options{})
+					return c.Semaphore("x", 100)
+				}
+				l := must(semaphore().Lock(t.Context()))
+				defer l.Unlock()
+				ctx, cancel := context.WithTimeout(t.Context(), 2*pawl.DefaultTTL)
+				defer cancel()
+				var wg sync.WaitGroup
+				for range processes {
+					busy := semaphore()
+					for range 4 {
+						wg.Go(func() {
+							for ctx.Err() == nil {
+								busy.Do(ctx, func(context.Context) error { time.Sleep(300 * time.Millisecond); return nil })
+							}
+						})
+					}
+				}
+				wg.Wait()
+				if err := l.Err(); err != nil {
+					t.Errorf("beside %d busy processes: %v", processes, err)
+				}
+			})
+		})
+	}
+}

@@ -142,3 +142,31 @@ func (v *view) yield(req *request, previous *snapshot, roundTrip time.Duration) 
 	}
 	return 0, nil
 }
+
+// gapWrites is the length of a gap for renewals, as a multiple of the time that a write takes.
+const gapWrites = 10
+
+// gapForRenewals returns how long req pauses before it makes the change c, which is 0 unless c grants a hold beside one
+// whose renewal is late. A process that writes without a gap needs no read, and so wins every conflict with that renewal.
+func (c *change) gapForRenewals(ctx context.Context, e *entry, req *request) time.Duration {
+	if !req.acquires || req.leftGap || c.result != nil || !c.view.hasLateHold(req) {
+		return 0
+	}
+	gap := min(gapWrites*e.writeTook, req.timeout/12) - duration(localNow()-e.writtenAt)
+	if deadline, ok := ctx.Deadline(); ok {
+		gap = min(gap, time.Until(deadline)/3)
+	}
+	return max(gap, 0)
+}
+
+// hasLateHold reports whether another hold has less than half of the TTL of req left.
+func (v *view) hasLateHold(req *request) bool {
+	late := v.now + req.timeout.Microseconds()/2
+	for i := range v.doc.Holds {
+		h := &v.doc.Holds[i]
+		if end := v.holdEnd(h); h.ID != req.id && !h.isKept() && v.now < end && end < late {
+			return true
+		}
+	}
+	return false
+}

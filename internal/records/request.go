@@ -31,6 +31,7 @@ type request struct {
 	renewed        []string // those of them that apply has found and renewed
 	inDoubt        bool     // an earlier renewal may have been applied, so its holder may have less time than the record shows
 	acquires       bool     // it is a Try
+	leftGap        bool     // it has paused for a late renewal: see gapForRenewals
 	readOnly       bool
 	writeOnSuccess bool // nothing is written if apply fails
 
@@ -97,6 +98,13 @@ func (d *Driver) do(ctx context.Context, name string, req *request) error {
 			return req.finish(e, s, c.result)
 		}
 
+		if gap := c.gapForRenewals(ctx, e, req); gap > 0 {
+			req.leftGap = true
+			if !access.pause(ctx, gap) {
+				return d.notApplied(ctx, nil)
+			}
+			continue
+		}
 		if fresh {
 			pause, err := c.view.yield(req, previous, duration(localNow()-began))
 			previous = s
@@ -275,6 +283,8 @@ func (d *Driver) write(ctx context.Context, e *entry, req *request, c *change, b
 		d.invalidate(e)
 		return nil, err
 	}
+	e.writtenAt = localNow()
+	e.writeTook = duration(e.writtenAt - sent)
 	d.clock.update(o.Now, sent)
 	s := c.view.written(o, c.doc)
 	d.install(e, before, s, true)
