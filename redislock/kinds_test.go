@@ -2,7 +2,9 @@ package redislock_test
 
 import (
 	"errors"
+	"strconv"
 	"testing"
+	"time"
 
 	"github.com/pawl-lock/pawl/driver"
 	"github.com/pawl-lock/pawl/redislock"
@@ -66,5 +68,34 @@ func TestPermitsGetTheirSpan(t *testing.T) {
 	third := acquire()
 	if second.r.Token < first.r.Token+span || third.r.Token < second.r.Token+span {
 		t.Errorf("VIOLATION: spans of %d tokens begin at %d, %d and %d", span, first.r.Token, second.r.Token, third.r.Token)
+	}
+}
+
+// A permit may be raised to a token that another one has reserved. The release of that one must not return the token.
+func TestRaiseIntoTheSpanOfAnotherPermit(t *testing.T) {
+	t.Parallel()
+	s, raw := start(t)
+	d := locktest.Open(t, s.URL, nil)
+	ahead := strconv.FormatInt(time.Now().Add(time.Hour).UnixMicro(), 10) // so that the clock raises no token
+	do(t, raw, "SET", "pawl:{pool}:token", ahead, "EX", "3600")
+	acquire := func() driver.Hold {
+		a := newContender(t, d, driver.Permits, "pool", permits(1, 3))
+		g, err := a.p.Try(t.Context(), 1000)
+		if err != nil {
+			t.Fatal(err)
+		}
+		a.r.Token = g.Token
+		return a.r.Hold
+	}
+	first, second := acquire(), acquire()
+	raised := second.Token + 500
+	if err := d.Raise(t.Context(), first, raised); err != nil {
+		t.Fatal(err)
+	}
+	if err := d.Release(t.Context(), second, driver.End{}); err != nil {
+		t.Fatal(err)
+	}
+	if third := acquire(); third.Token <= raised {
+		t.Errorf("VIOLATION: token %d after a raise to %d", third.Token, raised)
 	}
 }

@@ -12,7 +12,9 @@ local function raise()
   if form == 'permits' and not import('keys').free(k.lock) then return 0 end
   if form == 'permits' or form == 'shared' then
     local expiry = import('keys').expiry(KEYS[3], field)
-    return expiry and expiry > import('now').ms and tokens.raise(k, to) or 0
+    if not expiry or expiry <= import('now').ms then return 0 end
+    if form == 'shared' then tokens.protect(k, to, string.match(redis.call('HGET', k.lock, field), '%d+$')) end
+    return tokens.raise(k, to)
   end
   local value = redis.pcall('HGET', k.lock, field)
   if type(value) ~= 'string' or form == 'read' and redis.call('EXISTS', KEYS[3]) == 0 then return 0 end

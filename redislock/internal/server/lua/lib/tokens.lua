@@ -97,6 +97,12 @@ function tokens.trim(k, used)
   if first and sign == ' ' and not above(first, used) and above(last, used) then record(k, used, ' ', first) end
 end
 
+-- protect keeps trim from returning the token to, if another hold than the one with the token own has reserved it.
+function tokens.protect(k, to, own)
+  local last, sign, first = recorded(k)
+  if sign == ' ' and first ~= own and above(to, first) and not above(to, last) then record(k, last, '+', first) end
+end
+
 -- raise lets later tokens begin above to. stamp is the present hold's token if that is stamped. It returns 1, or -1 if
 -- to is beyond driver.RaiseLimit.
 function tokens.raise(k, to, stamp)
