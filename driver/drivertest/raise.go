@@ -27,6 +27,21 @@ var raiseRules = []Rule{
 		},
 	},
 	{
+		Name:     "into the tokens of another permit",
+		Sentence: "A Raise to a token that another permit has reserved outlasts the release of that permit.",
+		with:     sema,
+		needs:    raises,
+		check: func(c *run) {
+			d1, d2 := c.pair()
+			a := c.enter(d1, permits(1, 3)).mustAcquire()
+			b := c.enter(d2, permits(1, 3)).mustAcquireSpan(wideSpan)
+			high := b.lastReserved()
+			c.mustRaise(d1, a, high)
+			b.releaseWith(driver.End{})
+			c.mustRise(high, c.enter(d2, permits(1, 3)).mustAcquire())
+		},
+	},
+	{
 		Name:     "never lower",
 		Sentence: "Raise to a token that is not larger than the present one changes nothing.",
 		each:     exclusiveKinds,

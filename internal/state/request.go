@@ -2,6 +2,7 @@ package state
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -237,8 +238,17 @@ func (r *Record) Raise(s Step, want driver.Hold, token int64) error {
 		return fmt.Errorf("the token %d is more than ten years ahead of the clock: %w", token, driver.ErrInvalid)
 	case token > r.Last:
 		r.Last, r.Changed = token, true
+	case r.isReservedByOther(token, want.ID):
+		r.Last++ // so that the release of that hold returns no tokens
+		r.Changed = true
 	}
 	return nil
+}
+
+// isReservedByOther reports whether token is among the latest ones reserved, which their hold may return unused, and that
+// hold has another ID than id.
+func (r *Record) isReservedByOther(token int64, id string) bool {
+	return slices.ContainsFunc(r.Holds, func(h Hold) bool { return h.ID != id && h.Top == r.Last && h.Token < token })
 }
 
 // Resize sets the capacity of a semaphore, as [driver.Resizer] specifies. Waiters that need more than the new capacity

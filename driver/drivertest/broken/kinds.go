@@ -379,6 +379,14 @@ var raiseMutants = []Mutant{
 		},
 	},
 	{
+		Rule: "raise/into the tokens of another permit", Fault: "says done and raises nothing",
+		hooks: func() hooks {
+			return hooks{raise: func(d *proxy, ctx context.Context, h driver.Hold, token int64) error {
+				return d.Driver.Raise(ctx, h, 0)
+			}}
+		},
+	},
+	{
 		Rule: "raise/never lower", Fault: "sets the token to whatever it is given",
 		hooks: func() hooks {
 			var mu sync.Mutex
