@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 
 	"github.com/pawl-lock/pawl/internal/workload"
 )
@@ -64,12 +65,39 @@ func TestSeedsRepeat(t *testing.T) {
 				t.Errorf("%s, seed %d: %d requests without a log, and %d with one", b.name, seed, silent.requests,
 					first.requests)
 			}
+			if len(first.log) != len(second.log) {
+				t.Errorf("%s, seed %d: two runs log %d and %d lines", b.name, seed, len(first.log), len(second.log))
+			}
 			for i := range min(len(first.log), len(second.log)) {
 				if first.log[i] != second.log[i] {
 					t.Errorf("%s, seed %d: two runs differ at\n%s\n%s", b.name, seed, first.log[i], second.log[i])
 					break
 				}
 			}
+		}
+	}
+}
+
+// A burst of callers makes more goroutines runnable than the run queue of a processor holds.
+func TestManyGoroutinesRepeat(t *testing.T) {
+	if !repeatable {
+		t.Skip("it needs the overlay: use make test-sim")
+	}
+	schedule := func() (order []int) {
+		stop := seedRuntime(1)
+		defer stop()
+		synctest.Test(t, func(*testing.T) {
+			for i := range 1000 {
+				go func() { order = append(order, i) }() // the overlay allows no preemption
+			}
+			synctest.Wait()
+		})
+		return order
+	}
+	first := schedule()
+	for range 5 {
+		if !slices.Equal(first, schedule()) {
+			t.Fatal("goroutines ran in different orders with the same seed")
 		}
 	}
 }

@@ -25,6 +25,11 @@ var patches = []patch{
 	before("sync/mutex.go", "\tm.mu.Lock()\n", "\truntime.SimYield(sys.GetCallerPC())\n"),
 	after("sync/mutex.go", "\tm.mu.Unlock()\n", "\truntime.SimYield(sys.GetCallerPC())\n"),
 
+	// A processor queues 256 goroutines. Further ones go to the global queue, which it polls by a counter that earlier
+	// runs have advanced. Make the global queue a continuation of the local one.
+	{"runtime/proc.go", "if pp.schedtick%61 == 0 &&", "if !sim.on && pp.schedtick%61 == 0 &&"},
+	after("runtime/proc.go", "\t\tgp = oldnext.ptr()\n\t}\n", "\tif simoverflows(pp) {\n\t\tsimqueue(gp)\n\t\treturn\n\t}\n"),
+
 	// A mutex changes its mode when a goroutine has waited for a millisecond of real time.
 	after("runtime/sema.go", "func internal_sync_nanotime() int64 {\n", "\tif sim.on {\n\t\treturn 1\n\t}\n"),
 
