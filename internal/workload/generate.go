@@ -48,6 +48,9 @@ func Generate(target Target, seed uint64) *Program {
 			g.copyToOtherProcesses(s)
 		}
 	}
+	if g.oneIn(12) {
+		g.addLockstep()
+	}
 	// A fault excuses a lack of progress for a long time, so most programs with a high load have none.
 	disturbed := !g.oneIn(4)
 	if g.oneIn(25) {

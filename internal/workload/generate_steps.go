@@ -90,6 +90,22 @@ func (g *generator) copyToOtherProcesses(s *Step) {
 	}
 }
 
+// addLockstep makes all processes repeat one call at the same instants, with pauses in which its locks become free. A
+// race that needs three callers is rare otherwise, and any other call nearby would excuse its result.
+func (g *generator) addLockstep() {
+	g.program.Processes = max(g.program.Processes, pick(g, 2, 3, 4))
+	g.features["try"] = pick(g, never, mostly)
+	op := pick(g, g.operations...)
+	s := g.step(op, nil)
+	if !op.endless && len(s.Nested) == 0 {
+		s.MoreCallers = 7
+		s.MoreRounds = 0
+		s.Interval = s.Work + 100*g.program.Latency + pick(g, 0, second)
+	}
+	g.program.Steps = append(g.program.Steps, s)
+	g.copyToOtherProcesses(s)
+}
+
 // lock draws a lock of one of the program's kinds.
 func (g *generator) lock() Lock { return g.lockOf(pick(g, g.kinds...)) }
 
