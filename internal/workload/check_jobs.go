@@ -96,11 +96,21 @@ func checkTickMissed(a *analysis) {
 		}
 		first := every(period).Next(a.Start.Add(standby.from)).Sub(a.Start)
 		for due := first; due+period+jitter < standby.to; due += period {
-			if !slices.ContainsFunc(a.Runs, func(r *Run) bool { return a.accountsFor(r, due, c) }) {
+			accounted := slices.ContainsFunc(a.Runs, func(r *Run) bool { return a.accountsFor(r, due, c) })
+			if !accounted && !a.abandoned(due) {
 				a.failf("the tick %v was not run, although %v stood by", due, c)
 			}
 		}
 	}
+}
+
+// abandoned reports whether a node may have stopped between claiming the tick that is due and running it, on a backend
+// where no other node takes it over.
+func (a *analysis) abandoned(due Moment) bool {
+	claiming := span{due, due + a.Program.Jitter.Std() + a.roundTrips(8)}
+	return a.Traits.NoTakeover && slices.ContainsFunc(a.calls[scheduleName], func(c *Call) bool {
+		return claiming.overlaps(span{c.waiting().to, c.Ended + 1})
+	})
 }
 
 // accountsFor reports whether r has run the tick that is due, or has kept the node c from running it.

@@ -138,7 +138,7 @@ func (a *analysis) obstructed(c *Call, s span) bool {
 			switch {
 			case a.mixed(lock.Name), len(other.Step.Locks) > 1, len(other.Outer) > 0:
 				return true
-			case other.tries() && other.Cancelled == 0 && errors.Is(other.Err, pawl.ErrHeld): // it has left nothing
+			case other.foundBusy() && !a.hurried(c) && !a.hurried(other): // it has left nothing
 			case other.Step.Do != "lock":
 				return true
 			case lock.Kind == Permits:
@@ -152,6 +152,16 @@ func (a *analysis) obstructed(c *Call, s span) bool {
 		}
 	}
 	return false
+}
+
+// foundBusy reports whether c did not wait, and returned ErrHeld.
+func (c *Call) foundBusy() bool {
+	return c.tries() && c.Cancelled == 0 && errors.Is(c.Err, pawl.ErrHeld)
+}
+
+// hurried reports whether the deadline of c is too short for a quorum to resolve a split vote.
+func (a *analysis) hurried(c *Call) bool {
+	return a.Traits.Quorum && c.Step.Timeout > 0 && c.Step.Timeout.Std() < a.patience()
 }
 
 // checkStriped: a call that returns no error has visited the segment that it looks for last, or each segment once.
