@@ -93,6 +93,7 @@ type standing struct {
 	pending    int // their first response is outstanding
 	polls      int // they have refused, and another request is in flight
 	leftovers  int // they have refused because of a leftover of this driver
+	refusals   int // they have refused because of another request
 	rank       int // they have voted for a rival that ranks before the claim
 	obtainable int // they have voted for the claim, or may yet
 }
@@ -112,6 +113,8 @@ func (c *claim) standingLocked() (s standing) {
 		}
 		if v.err == errLeftover {
 			s.leftovers++
+		} else if v.refused() {
+			s.refusals++
 		}
 		if c.outrankedAtLocked(v) {
 			s.rank++
@@ -128,6 +131,8 @@ func (c *claim) isRefusedLocked(s standing) bool {
 	switch {
 	case s.votes+s.pending+s.leftovers == 0:
 		return true
+	case c.mayBeFreeWithoutLeftovers(s.leftovers, s.refusals):
+		return false
 	case c.r.Kind == driver.Permits: // a refusal names any one of the holders, who need not be the reason for it
 		return s.votes == 0 && errors.Is(c.voters[0].err, driver.ErrHeld)
 	}

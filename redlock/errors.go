@@ -164,7 +164,7 @@ func (c *claim) attemptErrorLocked(cause error) error {
 		return fmt.Errorf("redlock: %w (%s)", cause, e)
 	case mismatches > len(c.voters)-c.need:
 		return mismatch
-	case leftovers > 0 && len(refusals)+mismatches <= len(c.voters)-c.need: // the name may be free without them
+	case c.mayBeFreeWithoutLeftovers(leftovers, len(refusals)+mismatches):
 		return e
 	case len(refusals)+mismatches > 0 && working >= c.need:
 		return c.heldErrorLocked(refusals, e.OK)

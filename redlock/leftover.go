@@ -71,3 +71,9 @@ func refusedByLeftover(err error, kind driver.Kind, leftovers []string) bool {
 	}
 	return errors.Is(err, driver.ErrHeld) || errors.Is(err, driver.ErrMismatch)
 }
+
+// mayBeFreeWithoutLeftovers reports whether the members that refused because of leftovers decide an attempt, since too few
+// refused for another reason.
+func (c *claim) mayBeFreeWithoutLeftovers(leftovers, otherRefusals int) bool {
+	return leftovers > 0 && otherRefusals <= len(c.voters)-c.need
+}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/pawl-lock/pawl"
 	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/redlock"
 )
 
 func nothing(context.Context) error { return nil }
@@ -72,6 +73,32 @@ func TestVotesOfAnEndedRequestAreNoHolder(t *testing.T) {
 			if _, _, _, err := try(t, d, request(c.next)); err != nil {
 				t.Errorf("%s: %v", c.name, err)
 			}
+		})
+	}
+}
+
+// A refusal by a semaphore does not say which holder is the reason, so it may be a request that is still in flight.
+func TestHeldSemaphoreIsBusyAfterAnEarlierTry(t *testing.T) {
+	for _, members := range []int{3, 5} {
+		bubble(t, func(t *testing.T) {
+			q := backends(members)
+			permit := func(r *driver.Request) { r.Kind, r.Limit, r.TTL = driver.Permits, 1, redlock.DefaultMaxTTL }
+			holder, _ := q.process(t, nil)
+			if _, _, _, err := try(t, holder, request(permit)); err != nil {
+				t.Fatal(err)
+			}
+			d, wires := q.process(t, nil)
+			random := rand.New(rand.NewPCG(1, 0))
+			for range 200 {
+				for _, w := range wires {
+					latency := time.Duration(random.Int64N(int64(5 * time.Millisecond)))
+					w.set(distant(latency, latency))
+				}
+				if _, _, _, err := try(t, d, request(permit)); !errors.Is(err, driver.ErrHeld) {
+					t.Fatalf("%d members: got %v, want ErrHeld", members, err)
+				}
+			}
+			time.Sleep(time.Second) // for the requests in flight
 		})
 	}
 }
