@@ -107,6 +107,7 @@ var renewalRules = []Rule{
 			a := c.enter(d1, withTTL(c.shortTTL())).mustAcquire()
 			c.sleepUntilExpired(a)
 			c.mustHaveEnded(d1, a.r.Hold)
+			time.Sleep(a.at.Add(a.r.TTL + c.expiryDelay()).Until()) // A grant may be shorter than what the backend keeps.
 			b := c.rival(d2).mustAcquire()
 			c.mustHaveEnded(d1, a.r.Hold)
 			b.mustHold()
