@@ -78,8 +78,8 @@ var renewalCases = []Case{
 // of load acquires and releases it.
 //
 // On a busy machine they may not, so it tries again with twice the TTL. setUp must make its latency proportional to the
-// TTL: a renewal that queues behind other requests is then as late as before. The case is skipped if the
-// server is slow even for an idle client in the last attempt.
+// TTL: a renewal that queues behind other requests is then as late as before. The failure says whether
+// the server was slow even for an idle client.
 func (c *run) keepsLeases(setUp func(ttl time.Duration) (leases []*pawl.Lease, load []pawl.Locker)) {
 	c.tb.Helper()
 	const attempts = 4
@@ -96,7 +96,7 @@ func (c *run) keepsLeases(setUp func(ttl time.Duration) (leases []*pawl.Lease, l
 			return
 		}
 		if took > ttl/16 {
-			c.tb.Skipf("the server is too slow for a verdict: it took %v to renew the lease of an idle client, and "+
+			c.failf("the server is too slow for a verdict: it took %v to renew the lease of an idle client, and "+
 				"one with a TTL of %v was lost under load: %v", took, ttl, lost)
 		}
 		if attempt == attempts {
