@@ -97,7 +97,7 @@ func (a *analysis) cutOff(p *Process, s span) bool {
 
 // survivable reports whether the backend is a quorum, and all disturbances were outages of one server.
 func (a *analysis) survivable() bool {
-	if !a.Traits.Quorum || len(a.damages) > 0 || a.anyExit() {
+	if !a.Traits.Quorum || a.Traits.RealTime || len(a.damages) > 0 || a.anyExit() {
 		return false
 	}
 	elsewhere := func(d *Disturbance) bool { return d.Server != a.Disturbances[0].Server }
@@ -153,6 +153,9 @@ func (a *analysis) conflicts(f func(earlier, later *Lease)) {
 
 // requested returns the earliest moment at which the hold of l can have been requested, perhaps by another caller.
 func (a *analysis) requested(l *Lease) Moment {
+	if l.Requested != 0 {
+		return l.Requested
+	}
 	first := l.Call.Began
 	for _, other := range a.leases[l.Name] {
 		if other.Hold == l.Hold {

@@ -53,7 +53,7 @@ func (r *Runner) begin(ctx context.Context, p *Process, s *Step, outer []*Lease)
 	c := &caller{Call: call, runner: r, client: p.client.With(s.options()), parent: ctx}
 	r.update(func() {
 		r.history.Calls = append(r.history.Calls, c.Call)
-		c.ID = len(r.history.Calls)
+		c.ID = r.part.ID*callsPerPart + len(r.history.Calls)
 		c.Began = r.eventLocked("%v calls %s %v, try: %v, inside %v", c.Call, s.Do, s.Locks, c.tries(), outer)
 	})
 	c.bound()

@@ -1,6 +1,9 @@
 package workload
 
-import "fmt"
+import (
+	"fmt"
+	"slices"
+)
 
 // Violation is a guarantee that a run has broken.
 type Violation struct {
@@ -38,17 +41,30 @@ var checks = []struct {
 	{"leftover", checkLeftovers},
 }
 
-// Check returns the first violation that each check finds in h.
-func Check(h *History) []Violation {
+// Check returns the first violation that each check finds in h. With names, it runs only those checks.
+func Check(h *History, names ...string) []Violation {
 	if h.Aborted != nil {
 		return []Violation{*h.Aborted}
 	}
 	a := analyze(h)
 	for _, c := range checks {
+		if len(names) > 0 && !slices.Contains(names, c.name) {
+			continue
+		}
 		a.check = c.name
 		c.run(a)
 	}
 	return a.failures
+}
+
+// IsCheck reports whether there is a check of that name.
+func IsCheck(name string) bool {
+	for _, c := range checks {
+		if c.name == name {
+			return true
+		}
+	}
+	return false
 }
 
 // failf reports a violation of the running check.

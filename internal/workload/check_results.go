@@ -40,6 +40,10 @@ func (a *analysis) judge(c *Call) string {
 		if errors.Is(err, pawl.ErrUnavailable) {
 			return "no error may match both ErrHeld and ErrUnavailable"
 		}
+	case errors.Is(err, pawl.ErrDenied):
+		if !slices.ContainsFunc(a.of(Denied), func(d *Disturbance) bool { return d.From < c.Ended }) {
+			return "no privilege was missing"
+		}
 	case errors.Is(err, pawl.ErrClosed):
 		if c.Process.Exit == "" || c.Process.Exiting > c.Ended {
 			return "the client is open"

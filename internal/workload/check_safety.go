@@ -81,7 +81,8 @@ const clockLead = 2 * time.Second
 
 // mayReorder reports whether the guarantees allow y to have no larger token than the earlier x.
 func (a *analysis) mayReorder(x, y *Lease) bool {
-	if a.damaged(y.Name, span{a.requested(y), y.Granted}) { // y may use a hold that is older than that of x
+	requested := a.requested(y)
+	if requested < x.Granted && a.damaged(y.Name, span{requested, y.Granted}) { // y may use an older hold than x
 		return true
 	}
 	if a.stepped > 0 && a.Traits.TokensNeedClock {
@@ -107,7 +108,12 @@ func checkMinHold(a *analysis) {
 		if len(step.Locks) > 1 { // the call may have waited for its other locks since
 			acquired = x.Call.Began
 		}
-		if y.Granted-acquired < step.MinHold.Std()-a.Traits.Slack && !a.damaged(x.Name, span{x.Call.Began, y.Granted}) {
+		slack := a.Traits.Slack
+		if a.Traits.RealTime { // no delay can make this moment too late
+			acquired = max(x.Call.Began, x.Requested)
+			slack = step.MinHold.Std() / 10
+		}
+		if y.Granted-acquired < step.MinHold.Std()-slack && !a.damaged(x.Name, span{x.Call.Began, y.Granted}) {
 			a.failf("%v comes %v after %v, whose MinHold is %v", y, y.Granted-x.Granted, x, step.MinHold.Std())
 		}
 	})

@@ -32,6 +32,8 @@ type Environment interface {
 
 // Traits are the documented limits of a backend, for which the checks make allowance.
 type Traits struct {
+	// RealTime says that any goroutine or server may be delayed, also between a result and its record.
+	RealTime bool
 	// Quorum says that the backend needs only a majority of its servers.
 	Quorum bool
 	// NoTokens says that all fencing tokens are 0.

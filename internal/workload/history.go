@@ -74,6 +74,8 @@ type Lease struct {
 	Hold  string // the ID of its hold
 	Token int64
 
+	Requested Moment // its hold was requested from the driver; 0: unknown
+
 	Granted Moment
 	Done    Moment // its work ended
 
@@ -125,6 +127,7 @@ const (
 	MemberEmptied Effect = "member emptied" // a server of a quorum restarts without its data
 	DataLost      Effect = "data lost"      // holds, results and token counters may be gone
 	ForceReleased Effect = "force-released" // a hold may be gone
+	Denied        Effect = "denied"         // requests lack a privilege; it comes with Unreachable
 	ClockStepped  Effect = "clock stepped"  // holds and results may expire early or late
 )
 

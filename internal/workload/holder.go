@@ -19,6 +19,9 @@ var errWork = errors.New("the work failed")
 func (c *caller) granted(ctx context.Context, lock Lock, handle *pawl.Lease) *Lease {
 	l := &Lease{Lock: lock, Call: c.Call, Hold: handle.ID(), Token: handle.Token(), handle: handle, ctx: ctx}
 	l.Root = l
+	if c.runner.part.Requested != nil {
+		l.Requested = c.runner.part.Requested(l.Hold)
+	}
 	if i := slices.IndexFunc(c.Outer, l.reentered); i >= 0 {
 		l.Root = c.Outer[i].Root
 	}
@@ -54,6 +57,9 @@ func (c *caller) work(ctx context.Context, leases ...*Lease) error {
 	workCtx := ctx
 	if c.Step.IgnoresLoss {
 		workCtx = c.Process.ctx
+	}
+	if c.runner.part.Work != nil {
+		c.runner.part.Work(workCtx, leases[0].Lock, leases[0].handle)
 	}
 	finished := task.Sleep(workCtx, c.Step.Work.Std())
 	if nestedDone != nil && !c.Step.UnlockEarly {

@@ -122,7 +122,7 @@ func (r *Runner) start(slot int) *Process {
 	if r.history.Program.Hooks {
 		opts.OnEvent = p.onEvent
 	}
-	p.client = pawl.New(r.env.Open(p)).With(opts)
+	p.client = pawl.New(r.env.Open(p)).With(opts).With(r.part.Options)
 	return p
 }
 

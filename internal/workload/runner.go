@@ -20,6 +20,8 @@ const (
 type Runner struct {
 	env      Environment
 	log      func(string)
+	part     Part            // the zero value if the runner executes the whole program
+	journal  *journal        // nil in that case
 	ctx      context.Context // ends when the run is aborted or closed
 	cancel   context.CancelFunc
 	running  sync.WaitGroup // steps and faults
@@ -170,6 +172,7 @@ func (r *Runner) update(f func()) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	f()
+	r.journal.flush()
 }
 
 func (r *Runner) nowLocked() Moment {
@@ -177,9 +180,10 @@ func (r *Runner) nowLocked() Moment {
 	return r.last
 }
 
-// eventLocked logs an event and returns its moment.
+// eventLocked logs an event and returns its moment. The first argument is the call, lease or process that it changes.
 func (r *Runner) eventLocked(format string, args ...any) Moment {
 	r.Logf(format, args...)
+	r.journal.touch(args...)
 	r.lastEvent = r.nowLocked()
 	return r.lastEvent
 }
