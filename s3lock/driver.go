@@ -33,6 +33,11 @@ type Options struct {
 	// a request can be in flight. The default is 15 minutes. If it is negative, there is no automatic cleanup.
 	Retention time.Duration
 
+	// Encryption is the server-side encryption that each write requests: "AES256", "aws:kms" or "aws:kms:dsse". KMSKeyID
+	// names the key for the last two. Set them only if the bucket's policy requires these headers. By default, the
+	// bucket's own encryption applies.
+	Encryption, KMSKeyID string
+
 	// Logger receives warnings, such as a missing permission to clean up. The default is slog.Default.
 	Logger *slog.Logger
 }
@@ -51,13 +56,13 @@ type Driver struct {
 }
 
 // New returns a driver for a bucket, which must exist. opts may be nil. It does no I/O: a nil client, an empty bucket
-// or an invalid Path make every call fail with driver.ErrInvalid.
+// or invalid options make every call fail with driver.ErrInvalid.
 //
 // The client stays the caller's. The driver switches off retries for its own requests only. If the server reports
 // expired credentials, the driver makes the client's aws.CredentialsCache fetch new ones.
 func New(client *s3.Client, bucket string, opts *Options) *Driver {
 	o := *cmp.Or(opts, &Options{})
-	s := newStore(client, bucket, o.Path)
+	s := newStore(client, bucket, o)
 	return &Driver{store: s, core: records.New(s, records.Options{
 		Backend: "s3lock", Prefix: o.Prefix, Skew: o.Skew, Poll: o.Poll, Retention: o.Retention, Logger: o.Logger,
 	}), name: s.location() + " " + o.Prefix}

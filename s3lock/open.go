@@ -40,6 +40,8 @@ const (
 //	skew=5s                     Options.Skew, or "off"
 //	retention=15m               Options.Retention, or "off"
 //	poll=1s                     Options.Poll
+//	sse=aws:kms                 Options.Encryption
+//	sse_kms_key_id=alias/locks  Options.KMSKeyID
 //
 // What the URL leaves out comes from the SDK's usual sources: AWS_* variables, configuration files and roles. A URL with
 // both credentials and an endpoint uses none of these. Options.Path is appended to the URL's path, and the URL's
@@ -188,10 +190,12 @@ func parseURL(raw string, o Options) (*target, error) {
 			}
 		}
 	}
-	if err := u.CheckUnused("region, endpoint, path_style, profile, skew, retention, poll"); err != nil {
+	o.Encryption = cmp.Or(u.Take("sse"), o.Encryption)
+	o.KMSKeyID = cmp.Or(u.Take("sse_kms_key_id"), o.KMSKeyID)
+	if err := u.CheckUnused("region, endpoint, path_style, profile, skew, retention, poll, sse, sse_kms_key_id"); err != nil {
 		return nil, fmt.Errorf("s3lock: %w", err)
 	}
 	o.Path = strings.Trim(u.Path, "/") + "/" + strings.Trim(o.Path, "/")
 	t.options = o
-	return t, checkPath(strings.Trim(o.Path, "/"))
+	return t, cmp.Or(checkPath(strings.Trim(o.Path, "/")), checkEncryption(o))
 }

@@ -32,6 +32,9 @@ const (
 	// probeText begins the content of every probe object.
 	probeText = `"pawl checks with this object that the server enforces conditional requests: `
 
+	// attemptsPerForm is how often the current ETag may be rejected with its quotes, and then without them.
+	attemptsPerForm = 2
+
 	probeTimeout = 15 * time.Second
 )
 
@@ -109,12 +112,14 @@ func (p *probe) run(ctx context.Context) error {
 }
 
 // rejected sends a request whose condition may be false, and reports whether the server rejected it for that. It
-// repeats the request while it collides with those of other processes.
+// repeats the request while it collides with others, or exceeds the server's rate of writes to one object.
 func rejected(ctx context.Context, request func() error) (bool, error) {
 	for delay := 10 * time.Millisecond; ; delay = min(2*delay, time.Second) {
-		switch err := request(); {
-		case errors.Is(err, errConcurrent):
-			if !task.Sleep(ctx, delay) {
+		err := request()
+		pause, limited := rateLimited(err)
+		switch {
+		case limited, errors.Is(err, errConcurrent):
+			if !task.Sleep(ctx, max(delay, pause)) {
 				return false, context.Cause(ctx)
 			}
 		case errors.Is(err, records.ErrConflict):
@@ -123,6 +128,16 @@ func rejected(ctx context.Context, request func() error) (bool, error) {
 			return false, err
 		}
 	}
+}
+
+// rateLimited reports whether the server has throttled a request without applying it, and how long to wait then. R2
+// allows one write per second to an object, so a probe that started again each time would never finish.
+func rateLimited(err error) (pause time.Duration, limited bool) {
+	throttled, ok := errors.AsType[*records.ThrottledError](err)
+	if !ok || throttled.Unknown {
+		return 0, false
+	}
+	return cmp.Or(throttled.RetryAfter, time.Second), true
 }
 
 // putRejected writes a probe object on a condition; see put.
@@ -159,11 +174,16 @@ func (s *store) probeConditions(ctx context.Context) error {
 		if before.Version == "" { // Another process has just created it.
 			continue
 		}
-		applied, err := s.race(ctx, name, before.Version, roundTrip)
+		etag, unquoted := before.Version, unchanged >= attemptsPerForm
+		if unquoted {
+			etag = unquote(etag)
+		}
+		applied, err := s.race(ctx, name, etag, roundTrip)
 		switch {
 		case err != nil && !errors.Is(err, errConcurrent):
 			return err
 		case applied == 1:
+			s.unquotedETags.CompareAndSwap(false, unquoted) // Locks use a form only after it has passed.
 			return nil
 		case err != nil: // S3 may reject both of two concurrent writes.
 			continue
@@ -180,10 +200,11 @@ func (s *store) probeConditions(ctx context.Context) error {
 			return err
 		}
 		if after.Version == before.Version {
-			if unchanged++; unchanged == 3 {
-				return invalid("the server of %s rejects a write with the current ETag, so no lock could be renewed or "+
-					"released: upgrade it, or check for a proxy that changes the ETag or caches reads", s.location())
-			}
+			unchanged++
+		}
+		if unchanged == 2*attemptsPerForm {
+			return invalid("the server of %s rejects a write with the current ETag, so no lock could be renewed or "+
+				"released: upgrade it, or check for a proxy that changes the ETag or caches reads", s.location())
 		}
 	}
 	return invalid("the server of %s applied two concurrent writes on the same ETag, so it would grant a lock twice: "+
@@ -228,7 +249,7 @@ func (s *store) probeConcurrentCreates(ctx context.Context) error {
 		}
 		applied, err := s.race(ctx, name, "", roundTrip)
 		if mayDelete {
-			s.deleteIf(ctx, name, nil) // If this fails, a small object stays.
+			rejected(ctx, func() error { return s.deleteIf(ctx, name, nil) }) // If this fails, a small object stays.
 		}
 		switch {
 		case applied == 2:

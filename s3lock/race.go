@@ -25,10 +25,39 @@ const (
 	raceDelay = 100 * time.Millisecond
 )
 
-// race sends two writes of a probe object on one condition, and returns how many were applied. The body of the first
-// is held back until the second has finished, so a server that evaluates the condition before it reads the body, and
-// not again when it stores the object, applies both. A false condition is not an error, but errConcurrent is.
+// race sends two writes of a probe object on one condition, and returns how many were applied. A false condition is not
+// an error, but errConcurrent is. Throttling one of the two is a way to reject it; if both are throttled, race tries again.
 func (s *store) race(ctx context.Context, name, etag string, roundTrip time.Duration) (applied int, err error) {
+	first, second := s.writeTwice(ctx, name, etag, roundTrip)
+	var pause time.Duration
+	throttled := 0
+	for _, result := range []error{first, second} {
+		wait, limited := rateLimited(result)
+		switch {
+		case result == nil:
+			applied++
+		case limited:
+			throttled++
+			pause = max(pause, wait)
+			err = cmp.Or(err, errConcurrent)
+		case errors.Is(result, errConcurrent):
+			err = cmp.Or(err, result)
+		case !errors.Is(result, records.ErrConflict):
+			err = result
+		}
+	}
+	if throttled < 2 {
+		return applied, err
+	}
+	if !task.Sleep(ctx, pause) {
+		return 0, first
+	}
+	return s.race(ctx, name, etag, roundTrip)
+}
+
+// writeTwice sends two overlapping writes. The body of the first is held back until the second has finished, so a server
+// that evaluates the condition before it reads the body, and not again when it stores the object, applies both.
+func (s *store) writeTwice(ctx context.Context, name, etag string, roundTrip time.Duration) (error, error) {
 	started, start := context.WithCancel(context.Background())
 	finished := make(chan struct{})
 	holdBack := func(o *s3.Options) {
@@ -55,16 +84,7 @@ func (s *store) race(ctx context.Context, name, etag string, roundTrip time.Dura
 	task.Sleep(ctx, headStart)
 	_, _, second := s.put(ctx, name, etag, probeData())
 	close(finished)
-	for _, result := range []error{<-first, second} {
-		if result == nil {
-			applied++
-		} else if errors.Is(result, errConcurrent) {
-			err = cmp.Or(err, result)
-		} else if !errors.Is(result, records.ErrConflict) {
-			err = result
-		}
-	}
-	return applied, err
+	return <-first, second
 }
 
 // delayedBody calls wait before each read.

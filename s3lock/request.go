@@ -17,18 +17,21 @@ type operation struct {
 	writes      bool
 }
 
-const withKMS = "; with SSE-KMS, also kms:GenerateDataKey and kms:Decrypt"
+const (
+	withKMS        = "; with SSE-KMS, also kms:GenerateDataKey and kms:Decrypt"
+	withEncryption = "; if the bucket's policy requires an encryption header, set sse in the URL, or Options.Encryption"
+)
 
 var (
 	// Without s3:ListBucket, S3 reports a missing object as 403 instead of 404.
 	opGet    = operation{"GetObject", "s3:GetObject on the objects and s3:ListBucket on the bucket" + withKMS, false}
 	opList   = operation{"ListObjectsV2", "s3:ListBucket on the bucket", false}
-	opPut    = operation{"PutObject", "s3:PutObject and s3:GetObject on the objects" + withKMS, true}
+	opPut    = operation{"PutObject", "s3:PutObject and s3:GetObject on the objects" + withKMS + withEncryption, true}
 	opDelete = operation{"DeleteObject", "s3:DeleteObject and s3:GetObject on the objects", true}
 )
 
 // send calls the SDK with an option that must be passed to it, and translates its error. It repeats the call once if
-// the server rejected the signature for a reason that the client can correct; such a request was not applied.
+// the server rejected it for a reason that the client can correct; such a request was not applied.
 func (s *store) send(ctx context.Context, op operation, call func(option func(*s3.Options)) error) (*exchange, error) {
 	if s.bad != nil {
 		return nil, s.bad
@@ -42,15 +45,19 @@ func (s *store) send(ctx context.Context, op operation, call func(option func(*s
 		if err == nil {
 			return x, nil
 		}
-		if repeated || !s.prepareRetry(errorCode(err)) {
+		if repeated || !s.prepareRetry(err) {
 			return x, s.translate(ctx, op, x, err)
 		}
 	}
 }
 
-// prepareRetry reports whether a request that was rejected with code may succeed if it is signed again.
-func (s *store) prepareRetry(code string) bool {
-	switch code {
+// prepareRetry reports whether a request that was rejected with err may succeed if it is built and signed again.
+func (s *store) prepareRetry(err error) bool {
+	if asksForMD5(err) {
+		s.needsMD5.Store(true)
+		return true
+	}
+	switch errorCode(err) {
 	case "RequestTimeTooSkewed":
 		return true // The SDK has taken the server's time from the response.
 	case "ExpiredToken", "TokenRefreshRequired", "InvalidToken", "InvalidAccessKeyId":

@@ -40,6 +40,10 @@ type store struct {
 	dir    string // the key prefix, with its final slash
 	bad    error  // why the arguments can never work
 
+	encryption, kmsKeyID string // see Options
+
+	unquotedETags    atomic.Bool // the probe has shown that the server wants If-Match without quotes
+	needsMD5         atomic.Bool // the server has rejected a write for the lack of a checksum
 	hadCredentials   atomic.Bool // the client has signed a request
 	notAtomic        atomic.Bool // the server has applied two concurrent writes of a probe
 	createsNotAtomic atomic.Bool // it has applied two concurrent creates
@@ -50,9 +54,10 @@ type store struct {
 
 var _ records.TwoStepDeleter = (*store)(nil)
 
-func newStore(client *s3.Client, bucket, path string) *store {
-	path = cmp.Or(strings.Trim(path, "/"), defaultPath)
-	s := &store{client: client, bucket: bucket, dir: path + "/", life: task.NewLifetime(context.Background())}
+func newStore(client *s3.Client, bucket string, o Options) *store {
+	path := cmp.Or(strings.Trim(o.Path, "/"), defaultPath)
+	s := &store{client: client, bucket: bucket, dir: path + "/", encryption: o.Encryption, kmsKeyID: o.KMSKeyID,
+		life: task.NewLifetime(context.Background())}
 	s.writes.init(s.life, s.probeWrites)
 	s.deletes.init(s.life, s.probeDeletes)
 	switch {
@@ -63,7 +68,7 @@ func newStore(client *s3.Client, bucket, path string) *store {
 	case strings.Contains(bucket, "/") && !strings.HasPrefix(bucket, "arn:"):
 		s.bad = invalid("the name of the bucket contains a slash: pass only the name, and the rest as Options.Path")
 	default:
-		s.bad = checkPath(path)
+		s.bad = cmp.Or(checkPath(path), checkEncryption(o))
 	}
 	return s
 }
@@ -120,19 +125,24 @@ func (s *store) List(ctx context.Context, keyPrefix string) iter.Seq2[records.En
 		in := &s3.ListObjectsV2Input{Bucket: &s.bucket, Prefix: new(s.dir + keyPrefix), Delimiter: new("/")}
 		for {
 			var page *s3.ListObjectsV2Output
-			if err := records.RetryThrottled(ctx, func(ctx context.Context) error {
+			err := records.RetryThrottled(ctx, func(ctx context.Context) error {
 				_, err := s.send(ctx, opList, func(option func(*s3.Options)) (err error) {
 					page, err = s.client.ListObjectsV2(ctx, in, option)
 					return err
 				})
 				return err
-			}); err != nil {
+			})
+			if errors.Is(err, driver.ErrInvalid) && *in.Prefix != s.dir && in.ContinuationToken == nil {
+				in.Prefix = &s.dir // A directory bucket lists only prefixes that end with a slash.
+				continue
+			}
+			if err != nil {
 				yield(records.Entry{}, err)
 				return
 			}
 			for _, o := range page.Contents {
 				key, isRecord := strings.CutSuffix(strings.TrimPrefix(aws.ToString(o.Key), s.dir), suffix)
-				if isRecord && !yield(records.Entry{Key: key, Modified: aws.ToTime(o.LastModified)}, nil) {
+				if isRecord && strings.HasPrefix(key, keyPrefix) && !yield(records.Entry{Key: key, Modified: aws.ToTime(o.LastModified)}, nil) {
 					return
 				}
 			}
@@ -185,10 +195,11 @@ func (s *store) put(ctx context.Context, name, etag string, data []byte,
 	var out *s3.PutObjectOutput
 	x, err := s.send(ctx, opPut, func(option func(*s3.Options)) (err error) {
 		in := &s3.PutObjectInput{Bucket: &s.bucket, Key: new(s.dir + name), Body: bytes.NewReader(data),
-			ContentType: new("application/json"), CacheControl: new("no-store"), IfMatch: &etag}
+			ContentType: new("application/json"), CacheControl: new("no-store"), IfMatch: s.ifMatch(etag)}
 		if etag == "" {
 			in.IfMatch, in.IfNoneMatch = nil, new("*")
 		}
+		s.addRequiredHeaders(in, data)
 		out, err = s.client.PutObject(ctx, in, append(options, option)...)
 		return err
 	})
@@ -207,7 +218,7 @@ func (s *store) delete(ctx context.Context, name, etag string) error {
 	if etag == "" { // The request would have no condition.
 		return records.ErrConflict
 	}
-	return s.deleteIf(ctx, name, &etag)
+	return s.deleteIf(ctx, name, s.ifMatch(etag))
 }
 
 // deleteIf is delete, without a condition if etag is nil.

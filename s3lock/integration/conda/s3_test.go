@@ -58,6 +58,8 @@ func TestSeaweedFS(t *testing.T) {
 		"Redirects": testRedirects, "OpenRetries": testOpenRetries, "Conflicts": testConflicts,
 		"LostResponse": testLostResponse, "Versioned": testVersioned, "ProbeOutlastsRequest": testProbeOutlastsRequest,
 		"CreatesNotAtomic": testCreatesNotAtomic, "ProbeObjects": testProbeObjects, "TwoStepDelete": testTwoStepDelete,
+		"OneWritePerSecond": testOneWritePerSecond, "UnquotedETags": testUnquotedETags, "ObjectLock": testObjectLock,
+		"RequiredEncryption": testRequiredEncryption, "DirectoryBucket": testDirectoryBucket,
 	} {
 		t.Run(name, func(t *testing.T) { test(t, s) })
 	}
