@@ -22,7 +22,8 @@ const (
 	closeDelay  = 700 * time.Millisecond
 	deleteDelay = 300 * time.Millisecond
 
-	maxDeletes = 4 // in flight
+	maxDeletes       = 4 // in flight
+	maxSweepFailures = 3 // in a row, before they are logged
 )
 
 // cleanup is the state of the automatic cleanup.
@@ -30,6 +31,7 @@ type cleanup struct {
 	periodic, early sync.Once
 	earlySweep      task.Group
 	closing         atomic.Bool   // no further name may be held for a delete
+	failures        atomic.Int64  // of background sweeps, in a row
 	holding         task.Group    // the deletes that hold a name
 	running         chan struct{} // a semaphore: one sweep at a time
 
@@ -75,8 +77,15 @@ func (d *Driver) scheduleCleanup(created bool) {
 // sweepInBackground reports whether the backend supports cleanup. The next sweep repeats one that failed.
 func (d *Driver) sweepInBackground() bool {
 	_, err := d.Sweep(d.life)
-	if errors.Is(err, driver.ErrDenied) {
+	switch {
+	case err == nil, d.life.Err() != nil, d.cleanup.closing.Load():
+		d.cleanup.failures.Store(0)
+	case errors.Is(err, driver.ErrDenied):
 		d.warnOnce("cleanup is not permitted, so the records of unused names accumulate", err)
+	case task.IsAny(err, errors.ErrUnsupported, driver.ErrInvalid):
+		d.warnOnce("cleanup does not work on this server, so the records of unused names accumulate", err)
+	case d.cleanup.failures.Add(1) == maxSweepFailures:
+		d.warn("cleanup keeps failing, so the records of unused names may accumulate", "error", err)
 	}
 	return !errors.Is(err, errors.ErrUnsupported)
 }
@@ -127,7 +136,7 @@ func (d *Driver) Sweep(ctx context.Context) (deleted int, err error) {
 		})
 	}
 	wg.Wait()
-	if ctx.Err() == nil && (scanErr == nil || errors.Is(scanErr, driver.ErrDenied)) { // It has seen all that it can.
+	if ctx.Err() == nil {
 		d.cleanup.abandoned = abandoned
 	}
 	return deleted, cmp.Or(context.Cause(ctx), scanErr)

@@ -6,6 +6,8 @@ import (
 	"errors"
 	"log/slog"
 	"slices"
+	"strings"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -121,7 +123,9 @@ func (s unreadableServer) Get(ctx context.Context, key string) (records.Object, 
 }
 
 func TestUnreadableObjectEndsNoSweepOrListing(t *testing.T) {
-	for failure, want := range map[error]error{records.ErrNotARecord: nil, driver.ErrDenied: driver.ErrDenied} {
+	failures := map[error]error{records.ErrNotARecord: nil, driver.ErrDenied: driver.ErrDenied,
+		driver.ErrInvalid: driver.ErrInvalid, errors.New("internal error"): driver.ErrNotDone}
+	for failure, want := range failures {
 		synctest.Test(t, func(t *testing.T) {
 			m, ctx := newMemory(), t.Context()
 			m.set("a", []byte("the application's"))
@@ -146,6 +150,42 @@ func TestUnreadableObjectEndsNoSweepOrListing(t *testing.T) {
 			}
 			if names[0] != "held" || !errors.Is(last, want) {
 				t.Errorf("List: %q and %v, want the held lock and %v", names, last, want)
+			}
+		})
+	}
+}
+
+// undeletableServer fails every delete.
+type undeletableServer struct {
+	*server
+	err error
+}
+
+func (s undeletableServer) Delete(context.Context, string, records.Object) error { return s.err }
+
+// cleanupWarnings counts the lines of a log that are about cleanup.
+type cleanupWarnings struct{ atomic.Int64 }
+
+func (w *cleanupWarnings) Write(line []byte) (int, error) {
+	if strings.Contains(string(line), "accumulate") {
+		w.Add(1)
+	}
+	return len(line), nil
+}
+
+func TestCleanupThatKeepsFailingIsLoggedOnce(t *testing.T) {
+	for _, failure := range []error{driver.ErrDenied, driver.ErrInvalid, errors.ErrUnsupported, errors.New("internal error")} {
+		synctest.Test(t, func(t *testing.T) {
+			var warnings cleanupWarnings
+			d := records.New(undeletableServer{ahead(newMemory(), 0), failure},
+				records.Options{Logger: slog.New(slog.NewTextHandler(&warnings, nil))})
+			defer d.Close()
+			c := pawl.New(d)
+			defer c.Close()
+			must(c.Mutex("x").Lock(t.Context())).Unlock()
+			time.Sleep(4 * time.Hour)
+			if n := warnings.Load(); n != 1 {
+				t.Errorf("%v: %d warnings, want 1", failure, n)
 			}
 		})
 	}

@@ -105,7 +105,7 @@ type scanned struct {
 }
 
 // scan yields the readable records of the names that begin with prefix, among the entries that are wanted. If it
-// may not read some, it yields that error last.
+// cannot read some, it yields the first such error last. It ends early if the backend fails for a whole batch.
 func (d *Driver) scan(ctx context.Context, prefix string, wanted func(Entry) bool) iter.Seq2[scanned, error] {
 	prefix = d.opts.Prefix + prefix
 	return func(yield func(scanned, error) bool) {
@@ -116,19 +116,20 @@ func (d *Driver) scan(ctx context.Context, prefix string, wanted func(Entry) boo
 		ctx, cancel := d.life.WithTimeout(ctx, driver.MaxTTL)
 		defer cancel()
 		var batch []Entry
-		var denied error
+		var unread error
 		flush := func() bool {
 			errs := d.fill(ctx, batch)
+			if len(batch) == listBatch && !slices.ContainsFunc(errs, isAboutOneRecord) {
+				yield(scanned{}, d.notApplied(ctx, errs[0]))
+				return false
+			}
 			for i, entry := range batch {
 				switch {
 				case errors.Is(errs[i], ErrNotARecord):
 					continue
-				case errors.Is(errs[i], driver.ErrDenied):
-					denied = cmp.Or(denied, errs[i])
-					continue
 				case errs[i] != nil:
-					yield(scanned{}, d.notApplied(ctx, errs[i]))
-					return false
+					unread = cmp.Or(unread, d.notApplied(ctx, errs[i]))
+					continue
 				}
 				doc, err := decode(entry.Object)
 				name := doc.name()
@@ -154,10 +155,15 @@ func (d *Driver) scan(ctx context.Context, prefix string, wanted func(Entry) boo
 				return
 			}
 		}
-		if flush() && denied != nil {
-			yield(scanned{}, denied)
+		if flush() && unread != nil {
+			yield(scanned{}, unread)
 		}
 	}
+}
+
+// isAboutOneRecord reports whether the result of a read says nothing against reading other records.
+func isAboutOneRecord(err error) bool {
+	return err == nil || task.IsAny(err, ErrNotARecord, driver.ErrDenied, driver.ErrInvalid)
 }
 
 // fill reads the records that the listing did not contain.
