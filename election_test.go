@@ -52,3 +52,27 @@ func TestObserveSeesLeadersWithoutATerm(t *testing.T) {
 		want(t, "the leaders", seen, "first second ")
 	})
 }
+
+// A candidate that left the queue after each Options.Wait would be absent for most of the time.
+func TestRunTakesOverAtOnceInSpiteOfWait(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		backend := memlock.New()
+		first, second := pawl.New(backend.Share()), pawl.New(backend.Share())
+		defer first.Close()
+		defer second.Close()
+		term, err := first.Election("x").Campaign(t.Context(), "first")
+		if err != nil {
+			t.Fatal(err)
+		}
+		resigns := time.Now().Add(10 * time.Second)
+		time.AfterFunc(time.Until(resigns), func() { term.Unlock() })
+		impatient := second.With(pawl.Options{Wait: time.Millisecond})
+		err = impatient.Election("x").Run(t.Context(), "second", func(context.Context) error {
+			want(t, "the time without a leader", time.Since(resigns), time.Duration(0))
+			return nil
+		})
+		if err != nil {
+			t.Error(err)
+		}
+	})
+}
