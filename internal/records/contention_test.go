@@ -247,3 +247,27 @@ func TestBusyProcessesLeaveTimeForARenewal(t *testing.T) {
 		})
 	}
 }
+
+// Another process changes the record between each read and write, for longer than a TTL. The backend responds.
+func TestRunOfConflictsIsNoOutage(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const conflictsFor = 10 * time.Second
+		s := distant(newMemory(), 20*time.Millisecond)
+		send, began := s.intercept, time.Now()
+		s.intercept = func(ctx context.Context, verb string, apply func() error) error {
+			if verb == "put" && time.Since(began) < conflictsFor {
+				apply = func() error { return records.ErrConflict }
+			}
+			return send(ctx, verb, apply)
+		}
+		c := process(t, s, records.Options{}).With(pawl.Options{TTL: 3 * time.Second})
+		l, err := c.FairMutex("x").Lock(t.Context())
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer l.Unlock()
+		if late := time.Since(began) - conflictsFor; late > 2*time.Second {
+			t.Errorf("the lock was acquired %v after the last conflict", late)
+		}
+	})
+}

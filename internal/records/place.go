@@ -134,6 +134,9 @@ func (p *place) Try(ctx context.Context, span int) (driver.Grant, error) {
 	if p.r.Wait && errors.Is(err, errCongested) { // The backend works, and the name is busy.
 		err = &driver.HeldError{Ahead: -1, Again: task.Jitter(p.d.opts.Poll)}
 	}
+	if p.r.Wait && errors.Is(err, errContended) { // Its next Try begins with the shortest backoff.
+		err = &driver.HeldError{Ahead: -1, Again: task.Jitter(p.d.opts.Poll / 10)}
+	}
 	if err != nil {
 		return driver.Grant{}, err
 	}

@@ -133,12 +133,18 @@ func (d *Driver) do(ctx context.Context, name string, req *request) error {
 				continue
 			}
 			// Wait for a few round trips, so that the contenders spread out.
-			backoff := duration(localNow()-began) << min(conflicts, 5) / 2
+			round := duration(localNow() - began)
+			backoff := round << min(conflicts, 5) / 2
 			conflicts++
 			if c.view.isUrgent(req) {
-				backoff = duration(localNow()-began) / 8
+				backoff = round / 8
 			}
-			if !access.pause(ctx, task.Jitter(min(backoff, d.opts.Poll))) {
+			pause := task.Jitter(min(backoff, d.opts.Poll))
+			// A timeout during the next round would be taken for a backend that does not respond.
+			if req.acquires && conflicts > 1 && !hasTime(ctx, pause+2*round) {
+				return req.finish(e, s, fmt.Errorf("%s: %s: %w", d.opts.Backend, e.key, errContended))
+			}
+			if !access.pause(ctx, pause) {
 				return d.notApplied(ctx, nil)
 			}
 		case task.IsAny(err, driver.ErrNotDone, driver.ErrDenied, driver.ErrInvalid):
@@ -149,6 +155,16 @@ func (d *Driver) do(ctx context.Context, name string, req *request) error {
 			return fmt.Errorf("%s: the outcome of a write is unknown: %w", d.opts.Backend, causeOr(ctx, err))
 		}
 	}
+}
+
+// errContended ends a Try that has lost several conflicts, and has no time for another round.
+var errContended = fmt.Errorf("other processes keep changing its record: use more names, or a backend for high "+
+	"contention (%w)", driver.ErrNotDone)
+
+// hasTime reports whether ctx lasts for at least d.
+func hasTime(ctx context.Context, d time.Duration) bool {
+	deadline, ok := ctx.Deadline()
+	return !ok || time.Until(deadline) >= d
 }
 
 func (req *request) finish(e *entry, s *snapshot, result error) error {
