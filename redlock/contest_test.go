@@ -259,3 +259,28 @@ func TestPollInFlightDecidesAContest(t *testing.T) {
 		}
 	})
 }
+
+// Permits need all three members, so a waiter that two of them have voted for is no holder, and its rival must not
+// wait for its release.
+func TestWaiterWithOnePermitVoteYieldsSoon(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		const oneWay = 10 * time.Millisecond
+		all := func(r *driver.Request) { r.Kind, r.Permits, r.Limit, r.Wait = driver.Permits, 2, 2, true }
+		q := backends(3)
+		rival := request(all)
+		for _, member := range q[:2] {
+			try(t, member.Share(), rival)
+		}
+		d, wires := q.process(t, nil)
+		for _, w := range wires {
+			w.set(distant(oneWay, oneWay))
+		}
+		_, _, _, err := try(t, d, request(all))
+		wantIs(t, "Try", err, driver.ErrHeld)
+		time.Sleep(4 * oneWay)
+		if n := q[2:].holds("n"); n > 0 {
+			t.Error("the waiter still has its vote after two round trips")
+		}
+		time.Sleep(time.Second) // for the requests in flight
+	})
+}

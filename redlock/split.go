@@ -29,7 +29,8 @@ func (c *claim) keepVoteUntilLocked(v *voter) driver.Instant {
 	switch {
 	case v.err != nil: // it cannot count
 		return failed
-	case c.holderLocked() != nil: // its release may be on the way to the other members
+	case c.need == c.d.majority && c.holderLocked() != nil:
+		// Its release may be on the way to the other members. Where a grant needs more votes, it may be a waiter.
 		return min(failed.Add(4*roundTrip), latest)
 	case c.hasPriorityLocked():
 		return latest
