@@ -30,7 +30,8 @@ type Attacher interface {
 	Attach(ctx context.Context, r Request) (Grant, error)
 }
 
-// Detacher complements Attacher on a backend whose holds also end with their process.
+// Detacher complements Attacher on a backend whose holds also end with their process, or whose driver keeps state for
+// them until their release.
 type Detacher interface {
 	// Detach makes h depend only on its TTL from now on. It returns ErrNotHeld if the hold has ended.
 	Detach(ctx context.Context, h Hold) error

@@ -53,9 +53,54 @@ func (d *Driver) Attach(ctx context.Context, r driver.Request) (driver.Grant, er
 	if until = g.Sent.Add(g.TTL); until.Until() <= 0 {
 		return driver.Grant{}, fmt.Errorf("redlock: attach: %w", errTTLUsedUp)
 	}
-	c.update(func() { c.adopted, c.until, c.grant = true, max(c.until, until), g })
+	c.update(func() {
+		c.adopted = true
+		c.detached = false
+		c.until = max(c.until, until)
+		c.grant = g
+	})
 	d.addClaim(c)
 	return g, nil
+}
+
+// Detach makes the members' drivers forget the requests for h that got no vote, since no Release may follow in this
+// process. It sends no request and does not block. It returns ErrNotHeld if the hold has ended.
+func (d *Driver) Detach(ctx context.Context, h driver.Hold) error {
+	if err := d.life.Ready(ctx); err != nil {
+		return err
+	}
+	c := d.findClaim(h.ID)
+	if c == nil {
+		return driver.ErrNotHeld
+	}
+	if _, _, ok := c.current(h); !ok {
+		return driver.ErrNotHeld
+	}
+	c.update(func() {
+		c.adopted = true
+		c.detached = true
+	})
+	return nil
+}
+
+// forgetPlacesLocked leaves the places of a detached claim at a member, with a context that has ended. A request must
+// not be sent: it could arrive late, and delete a vote on which the next holder relies. Positions expire by themselves.
+func (c *claim) forgetPlacesLocked(v *voter) {
+	places := [...]driver.Place{v.queue, v.unanswered}
+	v.queue = nil
+	v.unanswered = nil
+	if v.state == queued {
+		v.state = idle
+	}
+	c.d.tasks.Go(func() {
+		ended, cancel := context.WithCancel(c.d.base)
+		cancel()
+		for _, p := range places {
+			if p != nil {
+				p.Leave(ended) // it fails, but the member's driver stops listening
+			}
+		}
+	})
 }
 
 // adopt returns the claim for a hold that is to be attached. A new one sends no requests until it is trusted.

@@ -33,7 +33,8 @@ type claim struct {
 	grant     driver.Grant   // as reported to the client; zero until then
 	lastToken int64          // the end of the token interval, which the members must know; 0: no tokens
 	until     driver.Instant // a majority has the hold until then
-	adopted   bool           // another process acquired it, so any member may have it
+	adopted   bool           // another process acquired it or may attach it, so any member may have it
+	detached  bool           // this process no longer renews or releases it
 	lostAt    driver.Instant // when members reported that no majority has it any more; 0: they did not
 
 	end           driver.End

@@ -164,6 +164,8 @@ func (c *claim) stepLocked(v *voter, now driver.Instant, due func(driver.Instant
 		if v.state == unknown || v.hasVote() && due(c.keepVoteUntilLocked(v)) {
 			c.startCleanupLocked(v)
 		}
+	case c.detached && (v.queue != nil || v.unanswered != nil):
+		c.forgetPlacesLocked(v)
 	case !wanted, v.err != nil:
 	case v.state == idle, v.state == queued:
 		c.sendVoteLocked(v)

@@ -79,6 +79,7 @@ var (
 	_ driver.Driver    = (*Driver)(nil)
 	_ driver.Inspector = (*Driver)(nil)
 	_ driver.Attacher  = (*Driver)(nil)
+	_ driver.Detacher  = (*Driver)(nil)
 	_ driver.Limiter   = (*Driver)(nil)
 )
 
