@@ -95,7 +95,7 @@ func (c *caller) bound() {
 }
 
 // mayDeadlock reports whether the call holds a lease, and can wait for other leases than those nested in it.
-func (c *caller) mayDeadlock() bool {
+func (c *Call) mayDeadlock() bool {
 	return slices.ContainsFunc(c.Outer, func(outer *Lease) bool {
 		lock := c.Step.Locks[0]
 		return c.Step.Do != "lock" || c.Step.NoReentry || !lock.Kind.reentrant() || lock.Name != outer.Name ||

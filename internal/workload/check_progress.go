@@ -87,10 +87,29 @@ func checkIdle(a *analysis) {
 
 func (a *analysis) checkUsed(what string, wanted, used spans) {
 	for _, s := range wanted.without(used) {
-		if s.length() > a.idleLimit() {
+		if s.length() > a.idleLimit()+a.restarts(s.from) {
 			a.failf("%s is unused from %v to %v, although callers wait", what, s.from, s.to)
 		}
 	}
+}
+
+// minAllTimeout is the shortest time for which All waits for a further lock before it starts again.
+const minAllTimeout = 25 * time.Millisecond
+
+// restarts returns how long the calls of All that wait at a moment may take to start again. Each one that has timed out
+// behind a holder may acquire that lock, find an earlier one busy, and release it.
+func (a *analysis) restarts(at Moment) time.Duration {
+	var total time.Duration
+	for _, c := range a.Calls {
+		if c.Step.Do != "all" || c.Began > at || c.Answered < at {
+			continue
+		}
+		outlasted := func(l *Lease) bool { return min(l.Done, at)-max(l.Granted, c.Began) >= minAllTimeout }
+		if slices.ContainsFunc(c.Step.Locks, func(l Lock) bool { return slices.ContainsFunc(a.leases[l.Name], outlasted) }) {
+			total += a.roundTrips(3)
+		}
+	}
+	return total
 }
 
 // use returns when callers worked under name. It leaves out short work that the caller's own deadline interrupted: such
@@ -109,11 +128,16 @@ func (a *analysis) use(name string) spans {
 // mayWaste reports whether the guarantees allow the requests of c to leave the lock unused for a while: it had too
 // little time, or it gave up and its grant cannot pass to another caller.
 func (a *analysis) mayWaste(c *Call) bool {
-	if c.Step.Do == "all" && c.Step.MaxHold > 0 && c.Step.MaxHold.Std() < a.patience() {
+	isAll := c.Step.Do == "all"
+	short := c.Step.MaxHold > 0 && c.Step.MaxHold.Std() < a.patience() || c.Step.NoKeepalive && c.Step.ttl() < a.patience()
+	if isAll && short {
 		return true // its first lease can end before it has the last
 	}
 	if len(c.Leases) > 0 || c.Err == nil {
 		return false
+	}
+	if isAll && c.Cancelled != 0 && !c.Deadline {
+		return true // it kept its position, so it may have got its first lock with no time left for the others
 	}
 	strict := slices.ContainsFunc(c.Step.Locks, func(l Lock) bool { return l.Kind.ordered() || l.Kind == Once })
 	return strict || c.Step.MinHold > 0 || c.waiting().length() < a.patience()
@@ -135,6 +159,31 @@ func checkSharedWaiters(a *analysis) {
 	}
 }
 
+// checkReentry: a call that can re-enter a valid lease waits only for the other leases that are nested in that one.
+func checkReentry(a *analysis) {
+	for _, c := range a.Calls {
+		if len(c.Outer) == 0 || c.mayDeadlock() {
+			continue
+		}
+		root := c.Outer[0]
+		if slices.ContainsFunc(c.Outer, func(l *Lease) bool { return l.Root != root }) {
+			continue
+		}
+		var used spans
+		for _, l := range a.leases[root.Name] {
+			if l.Root == root && !slices.Contains(c.Outer, l) {
+				used = append(used, span{l.Granted, l.Done})
+			}
+		}
+		wanted := spans{{c.Began, min(c.Answered, c.waiting().to, root.Valid)}}
+		for _, s := range wanted.without(used) {
+			if s.length() > a.idleLimit() {
+				a.failf("%v waits from %v to %v, although it can re-enter %v", c, s.from, s.to, root)
+			}
+		}
+	}
+}
+
 // checkFairness: a fair lock and an election serve their callers in order of arrival.
 func checkFairness(a *analysis) {
 	queues := func(c *Call) bool {
@@ -151,10 +200,22 @@ func checkFairness(a *analysis) {
 			}
 			for _, c := range a.calls[name] {
 				lead := l.Call.Began - c.Began
-				if queues(c) && lead > a.idleLimit() && min(c.Answered, c.waiting().to) > l.Granted+a.Traits.Slack {
+				overtaken := queues(c) && lead > a.idleLimit() && min(c.Answered, c.waiting().to) > l.Granted+a.Traits.Slack
+				if overtaken && lead > a.idleLimit()+a.contention(name, span{c.Began, l.Granted}) {
 					a.failf("%v overtakes %v, which came %v earlier", l, c, lead)
 				}
 			}
 		}
 	}
+}
+
+// contention returns by how much the calls for name during s can delay a request.
+func (a *analysis) contention(name string, s span) time.Duration {
+	var total time.Duration
+	for _, c := range a.calls[name] {
+		if s.overlaps(span{c.Began, c.Ended}) {
+			total += a.Traits.Contention
+		}
+	}
+	return total
 }

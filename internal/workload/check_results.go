@@ -23,6 +23,9 @@ func checkErrors(a *analysis) {
 		if l.Lost != "" && l.Unlocked != 0 && !l.Detached && !errors.Is(l.UnlockErr, pawl.ErrLost) {
 			a.failf("%v was lost, but Unlock returned %v", l, l.UnlockErr)
 		}
+		if problem := a.judgeUnlock(l); problem != "" {
+			a.failf("%v: Unlock returned %q, but %s", l, l.UnlockErr, problem)
+		}
 	}
 }
 
@@ -76,6 +79,24 @@ func (a *analysis) judge(c *Call) string {
 	return ""
 }
 
+// judgeUnlock returns what is wrong with the error of an Unlock, or "". checkLosses judges losses.
+func (a *analysis) judgeUnlock(l *Lease) string {
+	switch err := l.UnlockErr; {
+	case err == nil, errors.Is(err, pawl.ErrLost), l.Call.Process.Exit != "":
+	case errors.Is(err, pawl.ErrNotHeld):
+		if !l.Detached && len(l.Call.Outer) == 0 {
+			return "it was not unlocked before"
+		}
+	case errors.Is(err, pawl.ErrUnknown):
+		if a.undisturbed(l.Name) && l.TimeLeft > a.patience() && l.Call.Step.ttl() >= a.Traits.SafeTTL {
+			return "nothing is wrong"
+		}
+	default:
+		return "it matches no documented error"
+	}
+	return ""
+}
+
 // turnedAway reports whether c has waited long enough for one lock of a healthy backend to learn that it is busy.
 func (a *analysis) turnedAway(c *Call) bool {
 	wait := span{c.Began, c.Ended}
@@ -103,7 +124,7 @@ func checkLosses(a *analysis) {
 		switch {
 		case a.damaged(l.Name, held), root.Attaches != nil:
 		case reason == pawl.Expired && (root.Step.NoKeepalive || root.Step.ttl() < a.Traits.SafeTTL):
-		case a.survivable() && l.Kind != Permits:
+		case a.survivable() && l.Kind != Permits && !a.contested(l):
 			a.failf("%v is lost (%s), but at most one server has faults", l, reason)
 		case reason == pawl.Revoked && !(a.Traits.Quorum && a.outages.overlaps(held)):
 			a.failf("%v is revoked, but nothing has ended its hold", l)
@@ -111,6 +132,15 @@ func checkLosses(a *analysis) {
 			a.failf("%v is lost (%s), but nothing is wrong", l, reason)
 		}
 	}
+}
+
+// contested reports whether another call can have had votes of a quorum when the hold of l was requested. That hold may
+// have a bare majority, which does not survive the failure of one of its members.
+func (a *analysis) contested(l *Lease) bool {
+	request := span{a.requested(l) - a.roundTrips(4), l.Granted}
+	return slices.ContainsFunc(a.calls[l.Name], func(c *Call) bool {
+		return c != l.Call && request.overlaps(span{c.Began, c.Ended})
+	})
 }
 
 // checkBusy: ErrHeld needs another caller that had the lock, or could have had it. Of simultaneous TryLock calls for a

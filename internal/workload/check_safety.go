@@ -150,3 +150,21 @@ func checkForceRelease(a *analysis) {
 		}
 	}
 }
+
+// checkLeaseState: a lease ends for good at its deadline, at Unlock and with the lease that it re-entered. Its context
+// ends with it.
+func checkLeaseState(a *analysis) {
+	slack := a.Traits.Slack
+	for _, l := range a.Leases {
+		switch root := l.Root; {
+		case l.Overdue:
+			a.failf("%v is valid after its deadline", l)
+		case l.UnlockedTwice, l.Unlocked != 0 && l.Valid > l.Unlocked:
+			a.failf("%v is valid after Unlock", l)
+		case root.Invalid != 0 && l.Valid > root.Invalid+slack:
+			a.failf("%v is valid at %v, but %v had ended by %v", l, l.Valid, root, root.Invalid)
+		case l.Invalid != 0 && l.Live > l.Invalid+slack:
+			a.failf("the context of %v is live at %v, but the lease had ended by %v", l, l.Live, l.Invalid)
+		}
+	}
+}

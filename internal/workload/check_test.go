@@ -43,6 +43,10 @@ func TestChecksRejectFalsifiedHistories(t *testing.T) {
 	permit := on("lock", Lock{Kind: Permits, Name: semaphoreName, Weight: 1, Limit: 1})
 	once := on("once", Lock{Kind: Once, Name: mutexName})
 	schedule := Step{Do: "schedule", Locks: []Lock{jobMutex}, Timeout: 5 * second}
+	nesting := mutex
+	nesting.Nested = []*Step{&mutex}
+	repeated := mutex
+	repeated.MoreRounds = 2 * maxTurns
 	lateFair, lateOnce := fair, once
 	lateFair.At = 500 * millisecond
 	lateOnce.At = 3 * second
@@ -61,6 +65,7 @@ func TestChecksRejectFalsifiedHistories(t *testing.T) {
 		"max-hold":       {[]Step{mutex}, func(h *History) { h.Calls[0].Step.MaxHold = millisecond }},
 		"force-release": {[]Step{mutex, on("inspect", mutex.Locks[0])},
 			func(h *History) { h.Calls[1].ForceReleased = h.Leases[0].Hold }},
+		"lease-state": {[]Step{mutex}, func(h *History) { h.Leases[0].Invalid = h.Leases[0].Granted }},
 		"false-loss":  {[]Step{mutex}, func(h *History) { h.Leases[0].Lost = pawl.Expired }},
 		"error-class": {[]Step{mutex}, func(h *History) { h.Calls[0].Err = errors.New("strange") }},
 		"false-busy":  {[]Step{mutex}, func(h *History) { h.Calls[0].Err = pawl.ErrHeld }},
@@ -70,8 +75,16 @@ func TestChecksRejectFalsifiedHistories(t *testing.T) {
 		"time-limit":  {[]Step{mutex}, func(h *History) { h.Leases[0].Unlocked += 4 * time.Second }},
 		"idle":        {[]Step{mutex, mutex}, func(h *History) { h.Leases[0].Done = h.Leases[0].Granted }},
 		"idle-shared": {[]Step{reader, reader}, func(h *History) { h.Calls[1].Answered = h.Calls[1].Ended }},
+		"re-entry": {[]Step{nesting}, func(h *History) {
+			h.Leases[1].Granted = h.Leases[1].Done
+			h.Calls[1].Answered = h.Leases[1].Done
+		}},
 		"fairness": {[]Step{fair, fair, lateFair},
 			func(h *History) { h.Calls[1].Began = h.Calls[2].Began + 400*time.Millisecond }},
+		"starvation": {[]Step{repeated, mutex}, func(h *History) {
+			h.Leases = slices.Delete(h.Leases, 1, 2)
+			h.Calls[1].Ended = h.Leases[len(h.Leases)-1].Done
+		}},
 		"tick-missed": {[]Step{schedule}, func(h *History) { h.Runs = h.Runs[:1] }},
 		"events":      {[]Step{mutex}, func(h *History) { h.Processes[0].OpenEvents++ }},
 		"leftover":    {[]Step{mutex}, func(h *History) { h.Leftovers = []string{"M1 is held"} }},

@@ -48,11 +48,18 @@ type Traits struct {
 	SeparateJobs bool
 	// NoTakeover says that no node runs a tick that another has left unfinished.
 	NoTakeover bool
+	// NoQueue says that the backend does not keep waiting processes in order, so that one of them can starve.
+	NoQueue bool
+	// ForeignKinds says that each kind of lock is stored as another library does it. A waiter is then not notified by a
+	// holder of another kind, and a semaphore that has lost some of its data may stay for good.
+	ForeignKinds bool
 
 	// Poll is how long a waiter may take to notice that a lock is free, apart from round trips.
 	Poll time.Duration
 	// DeadWaiter is by how much each waiter of a process that has gone can delay a queue, if nothing bounds the sum.
 	DeadWaiter time.Duration
+	// Contention is by how much each other call for a name can delay a request on its way into the queue.
+	Contention time.Duration
 	// Skew is how long an expired hold may still block others.
 	Skew time.Duration
 	// SafeTTL is the TTL below which contention for a name can make a renewal or an acquisition time out.

@@ -42,7 +42,11 @@ func (a *analysis) excuse(name string) spans {
 			add(p.Exiting, a.lastArrival(p.Exited)+a.abandonedFor(p, name))
 		}
 	}
+	unnotified := a.Traits.ForeignKinds && a.mixed(name)
 	for _, c := range a.calls[name] {
+		if unnotified {
+			add(c.Began, c.Ended+expiry)
+		}
 		if c.Step.Linger > 0 { // also a hold that the caller never got may linger
 			add(c.Began, c.Ended+c.Step.Linger.Std())
 		}

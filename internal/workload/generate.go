@@ -53,6 +53,10 @@ func Generate(target Target, seed uint64) *Program {
 	}
 	// A fault excuses a lack of progress for a long time, so most programs with a high load have none.
 	disturbed := !g.oneIn(4)
+	if g.oneIn(12) {
+		g.addInterruptions()
+		disturbed = g.oneIn(4)
+	}
 	if g.oneIn(25) {
 		g.addArrivals()
 		disturbed = g.oneIn(4)
@@ -80,6 +84,7 @@ func (g *generator) settings(seed uint64) *Program {
 		OnPlan:     g.oneIn(4),
 	}
 	p.BlockedHooks = p.Hooks && g.oneIn(4)
+	p.PanickingHooks = p.Hooks && g.oneIn(4)
 	p.Jitter = pick(g, 0, 0, p.Period/2, 2*p.Period, 5*second)
 	for _, option := range g.target.Options {
 		if g.oneIn(4) {

@@ -66,9 +66,11 @@ func (g *generator) drawContext(s *Step) {
 		s.AfterRequests = 1 + g.IntN(pick(g, 3, 12))
 	}
 	if g.use("cause") {
-		s.Cause = pick(g, slices.Sorted(maps.Keys(causes))...)
+		s.Cause = g.cause()
 	}
 }
+
+func (g *generator) cause() string { return pick(g, slices.Sorted(maps.Keys(causes))...) }
 
 func (g *generator) drawRepetition(s *Step) {
 	if g.use("callers") {
@@ -104,6 +106,27 @@ func (g *generator) addLockstep() {
 	}
 	g.program.Steps = append(g.program.Steps, s)
 	g.copyToOtherProcesses(s)
+}
+
+// addInterruptions makes two processes repeat one call at the same instants, and cancels that of the first during each
+// of its first requests in turn. The second shows what an interrupted call leaves behind.
+func (g *generator) addInterruptions() {
+	g.program.Processes = max(g.program.Processes, 2)
+	model := g.step(pick(g, g.operations...), nil)
+	model.MoreCallers = 0
+	model.MoreRounds = 0
+	model.AfterRequests = 0
+	model.Nested = nil
+	pause := min(model.Work, second) + 100*g.program.Latency + pick(g, 0, second)
+	for i := range 8 {
+		interrupted, rival := *model, *model
+		interrupted.Process = 0
+		interrupted.AfterRequests = 1 + i%4
+		interrupted.Cause = g.cause()
+		rival.Process = 1
+		g.program.Steps = append(g.program.Steps, &interrupted, &rival)
+		model.At += pause
+	}
 }
 
 // lock draws a lock of one of the program's kinds.

@@ -84,6 +84,9 @@ type Lease struct {
 	Live      Moment // its context had not ended
 	Protected Moment // its work went on, before its deadline
 
+	Invalid Moment // the first moment at which Err was seen not to be nil
+	Overdue bool   // Err was seen to be nil after its deadline
+
 	Finished bool          // its work ran to the end
 	Lost     pawl.Reason   // when its work ended
 	TimeLeft time.Duration // until its deadline, when its work ended
@@ -92,6 +95,7 @@ type Lease struct {
 	// These are set only if the caller, and not a method such as Do, called Unlock.
 	Unlocking, Unlocked Moment
 	UnlockErr           error
+	UnlockedTwice       bool // a second Unlock has returned nil
 
 	handle *pawl.Lease
 	ctx    context.Context

@@ -76,6 +76,9 @@ func (c *caller) work(ctx context.Context, leases ...*Lease) error {
 		c.runner.update(func() {
 			l.Finished = finished
 			l.Lost = reason
+			if reason != "" && l.Invalid == 0 {
+				l.Invalid = c.runner.nowLocked()
+			}
 			l.TimeLeft = left
 			l.Done = c.runner.eventLocked("%v ends its work, finished: %v, lost: %q", l, finished, reason)
 		})
@@ -117,8 +120,10 @@ func (c *caller) unlock(l *Lease) {
 	r := c.runner
 	r.update(func() { l.Unlocking = r.nowLocked() })
 	err := l.handle.Unlock()
+	again := l.handle.Unlock()
 	r.update(func() {
 		l.UnlockErr = err
+		l.UnlockedTwice = again == nil
 		l.Unlocked = r.eventLocked("%v is unlocked: %v", l, err)
 	})
 }
@@ -150,13 +155,17 @@ func (r *Runner) observe(name string) {
 	for _, l := range leases {
 		live := l.ctx.Err() == nil // before Err, which would cancel a context that is overdue
 		valid := l.handle.Err() == nil
-		beforeDeadline := time.Until(l.handle.Deadline()) > 0
+		deadline := l.handle.Deadline()
+		beforeDeadline := time.Until(deadline) > 0
 		r.update(func() {
 			if live {
 				l.Live = max(l.Live, now)
 			}
 			if valid {
 				l.Valid = max(l.Valid, now)
+				l.Overdue = l.Overdue || now > deadline.Sub(r.history.Start)+r.history.Traits.Slack
+			} else if l.Invalid == 0 {
+				l.Invalid = r.nowLocked()
 			}
 			if beforeDeadline && l.Done == 0 {
 				l.Protected = max(l.Protected, now)

@@ -63,6 +63,10 @@ func probe(ctx context.Context, client *pawl.Client, a *analysis, name string) s
 		return fmt.Sprintf("has %d waiters", info.Waiters)
 	}
 	l, err := client.Mutex(name).TryLock(ctx)
+	if errors.Is(err, pawl.ErrMismatch) && a.Traits.ForeignKinds && len(a.limits[name]) > 0 &&
+		a.damaged(name, span{0, forever}) {
+		return ""
+	}
 	if errors.Is(err, pawl.ErrMismatch) { // a name that nobody holds can keep its kind until its entry expires
 		task.Sleep(ctx, a.maxTTL+recoveryTime)
 		l, err = client.Mutex(name).TryLock(ctx)

@@ -1,5 +1,7 @@
 package workload
 
+import "context"
+
 // adminTimeout bounds the operations that would otherwise wait for a silent server without a limit.
 const adminTimeout = 5 * second
 
@@ -55,12 +57,18 @@ func runForceRelease(c *caller) error {
 	end := c.runner.Disturb(Disturbance{Effect: ForceReleased, Name: name})
 	defer end()
 	holder := info.Holders[c.Step.Pick%len(info.Holders)]
-	err = c.client.Steal(c.ctx, name, holder)
+	err = c.client.Steal(context.WithValue(c.ctx, forceRelease{}, true), name, holder)
 	if err == nil {
 		c.runner.update(func() { c.ForceReleased = holder.ID })
 	}
 	return err
 }
+
+// forceRelease is the key that marks the context of a force-release.
+type forceRelease struct{}
+
+// IsForceRelease reports whether a driver has got ctx from a force-release, and not from the holder's own release.
+func IsForceRelease(ctx context.Context) bool { return ctx.Value(forceRelease{}) != nil }
 
 func generateResize(g *generator, s *Step) {
 	s.Timeout = adminTimeout

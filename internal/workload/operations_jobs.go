@@ -52,7 +52,10 @@ func generateSchedule(g *generator, s *Step) {
 	if period < 100*millisecond { // keep the number of runs small
 		s.Work = max(s.Work, 700*millisecond)
 		s.MaxHold = 0
-		s.Timeout = min(s.Timeout, 4*s.Work+g.program.Jitter)
+		s.Timeout = grain + g.upTo(15*second)
+		if g.program.SkipMissed { // it sends requests for every tick during another node's run
+			s.Timeout = grain + g.upTo(200*max(period, g.program.Latency)+g.program.Jitter)
+		}
 	}
 }
 

@@ -48,6 +48,9 @@ type trigger struct {
 
 func (p *Process) String() string { return fmt.Sprint("p", p.ID) }
 
+// Client returns the client of the process.
+func (p *Process) Client() *pawl.Client { return p.client }
+
 // Crashed reports whether the process has crashed. The environment must then drop all its messages.
 func (p *Process) Crashed() bool {
 	p.runner.mu.Lock()
@@ -98,6 +101,22 @@ func (p *Process) onEvent(e pawl.Event) {
 			<-p.runner.finished
 		}
 	}
+	if p.runner.history.Program.PanickingHooks {
+		panic("a bug in the hook")
+	}
+}
+
+// blockedHandler is a slog.Handler that blocks until a channel is closed.
+type blockedHandler struct {
+	slog.Handler
+	until <-chan struct{}
+}
+
+func (blockedHandler) Enabled(context.Context, slog.Level) bool { return true }
+
+func (h blockedHandler) Handle(context.Context, slog.Record) error {
+	<-h.until
+	return nil
 }
 
 // Process returns the process that has a slot now.
@@ -121,6 +140,9 @@ func (r *Runner) start(slot int) *Process {
 	opts := pawl.Options{Holder: p.String(), Logger: slog.New(slog.DiscardHandler), Slice: r.history.Program.Slice.Std()}
 	if r.history.Program.Hooks {
 		opts.OnEvent = p.onEvent
+	}
+	if r.history.Program.BlockedHooks {
+		opts.Logger = slog.New(blockedHandler{slog.DiscardHandler, r.finished})
 	}
 	p.client = pawl.New(r.env.Open(p)).With(opts).With(r.part.Options)
 	return p

@@ -19,9 +19,10 @@ type Program struct {
 	Latency   Duration // the mean time of a message on the slowest link
 	Options   []string `json:",omitzero"` // those of Target.Options that are on
 
-	Slice        Duration `json:",omitzero"` // pawl.Options.Slice
-	Hooks        bool     `json:",omitzero"` // the clients have an event hook
-	BlockedHooks bool     `json:",omitzero"` // it blocks at the first renewal, until the end of the program
+	Slice          Duration `json:",omitzero"` // pawl.Options.Slice
+	Hooks          bool     `json:",omitzero"` // the clients have an event hook
+	BlockedHooks   bool     `json:",omitzero"` // it blocks at the first renewal, and so does the logger, until the program ends
+	PanickingHooks bool     `json:",omitzero"` // it panics at each event
 
 	// All nodes of the program's one schedule must agree on these.
 	Period     Duration

@@ -160,6 +160,13 @@ func (r *Runner) Disturb(d Disturbance) (end func()) {
 	}
 }
 
+// Now returns a moment after all that have been recorded.
+func (r *Runner) Now() Moment {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.nowLocked()
+}
+
 // Logf adds a line to the log, if there is one.
 func (r *Runner) Logf(format string, args ...any) {
 	if r.log != nil {

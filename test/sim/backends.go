@@ -108,6 +108,7 @@ func recordsTraits(p *workload.Program) workload.Traits {
 	return workload.Traits{
 		Poll:             records.DefaultPoll * 3 / 2,         // the longest backoff after a conflict
 		Skew:             records.DefaultSkew + 3*time.Second, // timestamps are rounded to seconds
+		Contention:       12 * p.Latency.Std(),                // three writes, each after a read
 		SafeTTL:          100 * p.Latency.Std(),
 		ExpiryNeedsClock: true,
 		TokensNeedClock:  p.Has(shortRetention),
@@ -131,6 +132,7 @@ func redisTraits(p *workload.Program) workload.Traits {
 func redissonTraits(p *workload.Program) workload.Traits {
 	t := redisTraits(p)
 	t.SeparateJobs = true
+	t.ForeignKinds = true
 	t.CountedTokens = p.Has(fenced)
 	return t
 }
@@ -140,5 +142,6 @@ func plainTraits(p *workload.Program) workload.Traits {
 	t.NoTokens = !p.Has(fenced)
 	t.CountedTokens = true
 	t.NoTakeover = true
+	t.NoQueue = true
 	return t
 }

@@ -56,7 +56,7 @@ func opener(layout layout, options []string, kinds []driver.Kind) func(testing.T
 			w.servers[0].(*redisServer).OnProblem = func(text string) { t.Error(text) }
 			worlds[t] = w
 		}
-		d := w.Open(w.runner.NewProcess(0))
+		d := w.connect(w.runner.NewProcess(0))
 		if layout == redissonLayout {
 			return onlyKinds{d.(*redislock.Driver), kinds}
 		}

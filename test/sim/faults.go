@@ -106,6 +106,7 @@ func restartEmpty(w *world, f *workload.Fault) {
 	end := w.runner.Disturb(workload.Disturbance{Effect: effect, Server: f.Server})
 	defer end()
 	w.servers[f.Server].restartEmpty()
+	w.votes.recordEmptied(f.Server)
 }
 
 func evict(w *world, f *workload.Fault) {

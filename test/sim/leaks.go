@@ -40,6 +40,11 @@ func (w *world) findLeaks() []workload.Violation {
 		report("request-leak", "idle clients sent %d requests in %v", after-before, quietTime)
 	}
 
+	for _, l := range w.ledgers {
+		if l.process.Exit == "" && l.leak() != "" {
+			report("client-leak", "%v is idle, and has %s", l.process, l.leak())
+		}
+	}
 	for _, l := range w.links {
 		var open int
 		w.update(func() { open = len(l.streams) })

@@ -40,6 +40,13 @@ func (c *memoryClient) withLossyNotify(r driver.Request) driver.Request {
 	return r
 }
 
+// applied records a vote, unless err says that the server has refused the request.
+func (c *memoryClient) applied(err error, h driver.Hold, a action, token int64) {
+	if err == nil {
+		c.link.world.votes.record(h.ID, c.link.server, a, token)
+	}
+}
+
 // within bounds a request as the contract of a driver requires.
 func within(ctx context.Context, ttl time.Duration) (context.Context, context.CancelFunc) {
 	return context.WithTimeout(ctx, max(ttl, time.Second))
@@ -74,7 +81,11 @@ func (c *memoryClient) Enter(ctx context.Context, r driver.Request) (driver.Plac
 func (c *memoryClient) Renew(ctx context.Context, holds []driver.Hold) []error {
 	holds = slices.Clone(holds)
 	errs, err := invoke(ctx, c.link, "Renew", holds, func() ([]error, error) {
-		return c.remote.Renew(atServer, holds), nil
+		errs := c.remote.Renew(atServer, holds)
+		for i, h := range holds {
+			c.applied(errs[i], h, extended, 0)
+		}
+		return errs, nil
 	})
 	if err != nil {
 		return slices.Repeat([]error{err}, len(holds))
@@ -83,16 +94,28 @@ func (c *memoryClient) Renew(ctx context.Context, holds []driver.Hold) []error {
 }
 
 func (c *memoryClient) Release(ctx context.Context, h driver.Hold, end driver.End) error {
-	return c.change(ctx, "Release", h, func() error { return c.remote.Release(atServer, h, end) })
+	return c.change(ctx, "Release", h, func() error {
+		err := c.remote.Release(atServer, h, end)
+		if end.Keep > 0 {
+			c.applied(err, h, stored, 0)
+		}
+		return err
+	})
 }
 
 func (c *memoryClient) Raise(ctx context.Context, h driver.Hold, token int64) error {
-	return c.change(ctx, "Raise", h, func() error { return c.remote.Raise(atServer, h, token) })
+	return c.change(ctx, "Raise", h, func() error {
+		err := c.remote.Raise(atServer, h, token)
+		c.applied(err, h, raised, token)
+		return err
+	})
 }
 
 func (c *memoryClient) Attach(ctx context.Context, r driver.Request) (driver.Grant, error) {
 	return c.grant(ctx, "Attach", r.Hold, func() (driver.Grant, error) {
-		return c.remote.Attach(atServer, c.withLossyNotify(r))
+		g, err := c.remote.Attach(atServer, c.withLossyNotify(r))
+		c.applied(err, r.Hold, extended, 0)
+		return g, err
 	})
 }
 
@@ -138,7 +161,9 @@ func (p *memoryPlace) Try(ctx context.Context, span int) (driver.Grant, error) {
 	return p.client.grant(ctx, "Try", p.hold, func() (driver.Grant, error) {
 		p.mu.Lock()
 		defer p.mu.Unlock()
-		return p.remote.Try(atServer, span)
+		g, err := p.remote.Try(atServer, span)
+		p.client.applied(err, p.hold, proposed, g.Token)
+		return g, err
 	})
 }
 

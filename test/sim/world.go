@@ -32,8 +32,10 @@ type world struct {
 	detail  detail
 	runner  *workload.Runner
 	servers []server
+	votes   *votes // nil unless the members of a quorum record them
 
 	mu       sync.Mutex
+	ledgers  []*ledger
 	links    []*link
 	active   []*workload.Fault // that affect messages now
 	requests int
@@ -72,7 +74,7 @@ func run(t *testing.T, b *backend, p *workload.Program, level detail) (r result)
 		}
 		r = result{violations: leaks, requests: w.requests, log: w.log}
 		if history != nil {
-			r.violations = append(workload.Check(history), leaks...)
+			r.violations = slices.Concat(workload.Check(history), w.checkHolds(history), leaks)
 			r.calls = len(history.Calls)
 		}
 	}()
@@ -94,6 +96,9 @@ func (w *world) startServers() {
 	for i := range w.program.Servers {
 		w.servers = append(w.servers, w.backend.newServer(w, i))
 	}
+	if w.backend.quorum && is[memoryServer](w.servers[0]) {
+		w.votes = newVotes(w)
+	}
 }
 
 func (w *world) newRunner() {
@@ -109,6 +114,13 @@ func (w *world) newRunner() {
 
 // Open implements workload.Environment.
 func (w *world) Open(p *workload.Process) driver.Driver {
+	l := newLedger(w, p, w.connect(p))
+	w.update(func() { w.ledgers = append(w.ledgers, l) })
+	return l
+}
+
+// connect returns the real driver of a new process.
+func (w *world) connect(p *workload.Process) driver.Driver {
 	var members []driver.Driver
 	for i, s := range w.servers {
 		members = append(members, s.connect(w.newLink(p, i)))
