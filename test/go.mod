@@ -31,7 +31,6 @@ require (
 	golang.org/x/sys v0.51.0
 	google.golang.org/grpc v1.83.2
 	modernc.org/sqlite v1.62.0
-	pgregory.net/rapid v1.3.0
 )
 
 require (

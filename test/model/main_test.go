@@ -1,18 +1,31 @@
 package model_test
 
 import (
-	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"log/slog"
-	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
 
 	"github.com/pawl-lock/pawl"
+	"github.com/pawl-lock/pawl/driver"
 	"github.com/pawl-lock/pawl/memlock"
 )
+
+var (
+	errBroken  = errors.New("connection refused")
+	errCertain = fmt.Errorf("%w: never sent", driver.ErrNotDone)
+	errGaveUp  = errors.New("gave up")
+)
+
+// proc is one process.
+type proc struct {
+	name   string
+	wire   *wire
+	client *pawl.Client
+}
 
 // world is a backend in fake time and the processes that use it.
 type world struct {
@@ -126,10 +139,6 @@ func (t *world) ended(ch <-chan answer) answer {
 		t.Fatal("it still waits")
 		return answer{}
 	}
-}
-
-func sortBy[T any, K cmp.Ordered](xs []T, key func(T) K) {
-	slices.SortFunc(xs, func(a, b T) int { return cmp.Compare(key(a), key(b)) })
 }
 
 func want(t testing.TB, what string, got, exp any) {

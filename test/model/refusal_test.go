@@ -43,7 +43,7 @@ var loops = map[string]func(ctx context.Context, t *world, c *pawl.Client, ran f
 		return c.Election("x").Run(ctx, "", func(ctx context.Context) error {
 			ran()
 			time.Sleep(time.Second)
-			t.ledger.revoke("x", pawl.FromContext(ctx, "x").ID(), func() { t.store.Expire("x") })
+			t.store.Expire("x")
 			<-ctx.Done()
 			return nil
 		})

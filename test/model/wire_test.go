@@ -17,16 +17,15 @@ import (
 type wire struct {
 	*memlock.Driver
 	name   string
-	ledger *ledger // nil: nobody keeps the books
+	ledger *ledger
 
-	mu     sync.Mutex
-	plan   map[string][]fault // the next calls, by method
-	every  map[string]fault   // all calls, by method
-	mute   map[driver.Signal]int
-	dead   bool
-	out    int       // calls that a fault has delayed
-	faulty time.Time // when the last fault was over; zero: there was none
-	ended  chan struct{}
+	mu    sync.Mutex
+	plan  map[string][]fault // the next calls, by method
+	every map[string]fault   // all calls, by method
+	mute  map[driver.Signal]int
+	dead  bool
+	out   int // calls that a fault has delayed
+	ended chan struct{}
 }
 
 var (
@@ -70,9 +69,6 @@ func (w *wire) all(method string, f fault) {
 func (w *wire) heal() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if len(w.plan)+len(w.every)+len(w.mute) > 0 {
-		w.faulty = time.Now()
-	}
 	clear(w.plan)
 	clear(w.every)
 	clear(w.mute)
@@ -88,7 +84,7 @@ func (w *wire) drop(s driver.Signal, n int) {
 // cut breaks the connection until it is restored: calls fail with err, and no notification arrives.
 func (w *wire) cut(err error) {
 	w.mu.Lock()
-	w.dead, w.faulty = true, time.Now()
+	w.dead = true
 	w.mu.Unlock()
 	w.Break(err)
 }
@@ -96,22 +92,8 @@ func (w *wire) cut(err error) {
 func (w *wire) reconnect() {
 	w.Break(nil)
 	w.mu.Lock()
-	w.dead, w.faulty = false, time.Now()
+	w.dead = false
 	w.mu.Unlock()
-}
-
-// slow says whether there is a fault for all calls.
-func (w *wire) slow() bool {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	return len(w.every) > 0
-}
-
-// calm says since when nothing has gone wrong; false: something does right now.
-func (w *wire) calm() (time.Time, bool) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	return w.faulty, w.out == 0 && len(w.every) == 0
 }
 
 // settle returns when no request is on its way any more.
@@ -138,7 +120,6 @@ func (w *wire) take(method string) fault {
 		}
 	}
 	if f != (fault{}) {
-		w.faulty = time.Now()
 		w.out++
 	}
 	return f
@@ -150,7 +131,6 @@ func (w *wire) done(f fault) {
 	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.faulty = time.Now()
 	w.out--
 }
 
@@ -222,7 +202,7 @@ func send[T any](w *wire, ctx context.Context, ttl time.Duration, method string,
 }
 
 func (w *wire) Enter(ctx context.Context, r driver.Request) (driver.Place, error) {
-	w.ledger.entered(w, r)
+	w.ledger.entered(r)
 	r.Notify = w.lossy(r.Notify)
 	p, err := w.Driver.Enter(ctx, r)
 	if err != nil {
@@ -243,7 +223,6 @@ func (w *wire) lossy(notify func(driver.Signal)) func(driver.Signal) {
 			if w.mute[s]--; w.mute[s] == 0 {
 				delete(w.mute, s)
 			}
-			w.faulty = time.Now()
 			w.mu.Unlock()
 			return
 		}
@@ -300,11 +279,9 @@ func (p *place) Try(ctx context.Context, span int) (driver.Grant, error) {
 	sent := driver.Now()
 	p.w.ledger.logf("%s try %s %s %q span %d", p.w.name, p.r.ID, p.r.Kind, p.r.Name, span)
 	g, err := send(p.w, ctx, p.r.TTL, "Try", func(ctx context.Context) (driver.Grant, error) {
-		p.w.ledger.store.Lock()
-		defer p.w.ledger.store.Unlock()
 		g, err := p.p.Try(ctx, span)
 		if err == nil {
-			p.w.ledger.granted(p.w, p.r, g)
+			p.w.ledger.grant(p.w, p.r, g)
 		}
 		return g, err
 	})
@@ -319,14 +296,13 @@ func (p *place) Try(ctx context.Context, span int) (driver.Grant, error) {
 		state = ""
 	}
 	p.w.ledger.logf("%s try %s: token %d, %v", p.w.name, p.r.ID, g.Token, err)
-	p.w.ledger.tried(p, state)
 	p.end(state)
 	return g, err
 }
 
 func (p *place) Leave(ctx context.Context) error {
 	p.begin("Leave")
-	p.w.ledger.leaving(p)
+	p.w.ledger.end(p.r.ID)
 	_, err := send(p.w, ctx, p.r.TTL, "Leave", func(ctx context.Context) (struct{}, error) {
 		return struct{}{}, p.p.Leave(ctx)
 	})
@@ -361,19 +337,13 @@ func (w *wire) Renew(ctx context.Context, hs []driver.Hold) []error {
 }
 
 func (w *wire) Release(ctx context.Context, h driver.Hold, end driver.End) error {
-	steal := ctx.Value(stealing{}) != nil
-	w.ledger.releasing(w, h, end, steal)
-	_, err := send(w, ctx, h.TTL, "Release", func(ctx context.Context) (_ struct{}, err error) {
-		if steal {
-			w.ledger.revoke(h.Name, h.ID, func() { err = w.Driver.Release(ctx, h, end) })
-			return
-		}
+	if ctx.Value(stealing{}) == nil {
+		w.ledger.end(h.ID)
+	}
+	_, err := send(w, ctx, h.TTL, "Release", func(ctx context.Context) (struct{}, error) {
 		return struct{}{}, w.Driver.Release(ctx, h, end)
 	})
 	w.ledger.logf("%s release %s: %v", w.name, h.ID, err)
-	if err == nil && !steal {
-		w.ledger.released(h)
-	}
 	return err
 }
 
