@@ -7,6 +7,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/pawl-lock/pawl/internal/textfile"
 )
 
 var (
@@ -22,7 +24,7 @@ var (
 // units are those of time.ParseDuration and d for 24 hours, in any letter case. Surrounding whitespace and quotes are
 // ignored. A negative duration is an error. Errors do not repeat s.
 func ParseDuration(s string) (time.Duration, error) {
-	s = strings.ToLower(strings.TrimFunc(unquote(s), isBlank))
+	s = strings.ToLower(strings.TrimFunc(textfile.Unquote(s), textfile.IsBlank))
 	if strings.HasPrefix(s, "-") {
 		return 0, errNegative
 	}

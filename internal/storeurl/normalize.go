@@ -8,9 +8,9 @@ import (
 	"regexp"
 	"slices"
 	"strings"
-	"unicode"
 
 	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/textfile"
 )
 
 // maxLength bounds a URL. It leaves room for a cloud provider's access token as the password.
@@ -47,11 +47,11 @@ func normalize(raw string) (string, error) {
 	if len(raw) > maxLength {
 		return "", fmt.Errorf("the URL has %d bytes; the limit is %d", len(raw), maxLength)
 	}
-	s := strings.TrimLeftFunc(raw, isBlank)
-	if inner := unquote(s); inner != strings.TrimRightFunc(s, isBlank) {
-		s = strings.TrimLeftFunc(inner, isBlank)
+	s := strings.TrimLeftFunc(raw, textfile.IsBlank)
+	if inner := textfile.Unquote(s); inner != strings.TrimRightFunc(s, textfile.IsBlank) {
+		s = strings.TrimLeftFunc(inner, textfile.IsBlank)
 	}
-	trimmed := strings.TrimRightFunc(s, isBlank)
+	trimmed := strings.TrimRightFunc(s, textfile.IsBlank)
 	switch {
 	case trimmed == "":
 		return "", errors.New("the URL is empty")
@@ -88,7 +88,7 @@ func normalize(raw string) (string, error) {
 	authority, hasAuthority := strings.CutPrefix(rest, "//")
 	if endsInPath := !strings.Contains(rest, "?") && (!hasAuthority || strings.Contains(authority, "/")); !isPath ||
 		!endsInPath {
-		rest = strings.TrimRightFunc(rest, isBlank)
+		rest = strings.TrimRightFunc(rest, textfile.IsBlank)
 	}
 	if scheme == "mysql" { // mysql://user:password@tcp(host)/db, as golang-migrate has it
 		rest = tcpPattern.ReplaceAllString(rest, "$1$2/")
@@ -97,21 +97,6 @@ func normalize(raw string) (string, error) {
 }
 
 var tcpPattern = regexp.MustCompile(`^(//(?:[^/]*@)?)tcp\(([^()/]*)\)/`)
-
-func isBlank(r rune) bool { return unicode.IsSpace(r) || r == '\ufeff' || r == '\u200b' }
-
-// unquote returns s without surrounding whitespace and one pair of quotes.
-func unquote(s string) string {
-	s = strings.TrimFunc(s, isBlank)
-	for _, pair := range [][2]string{{`"`, `"`}, {"'", "'"}, {"“", "”"}, {"‘", "’"}} {
-		if rest, ok := strings.CutPrefix(s, pair[0]); ok {
-			if inner, ok := strings.CutSuffix(rest, pair[1]); ok {
-				return inner
-			}
-		}
-	}
-	return s
-}
 
 // fromDSN converts a match of dsnPattern.
 func fromDSN(m []string) string {

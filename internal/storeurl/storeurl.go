@@ -14,6 +14,7 @@ import (
 	"strings"
 
 	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/textfile"
 )
 
 // URL is a parsed URL. Its String contains no secret.
@@ -59,7 +60,8 @@ func parse(raw string) (*URL, error) {
 		}
 	}
 	// "redis://user:/secret@host" names the host "user:" to a careless reader, and its path is the password.
-	if at := strings.LastIndexByte(rest, '@'); at > end && (end > 0 || strings.Contains(rest[:at], ":")) {
+	at := strings.LastIndexByte(rest, '@')
+	if at > end && (end > 0 || strings.Contains(rest[:at], ":")) && !(scheme == "kubernetes" && hasNoLogin(rest)) {
 		return nil, errSecret
 	}
 	if slashes {
@@ -81,6 +83,14 @@ func parse(raw string) (*URL, error) {
 	return u, nil
 }
 
+// hasNoLogin reports whether what follows scheme:// has parameters, and neither a login nor a port before them. A
+// Kubernetes URL never has those, and the name of a context often has an @.
+func hasNoLogin(rest string) bool {
+	location, query, _ := strings.Cut(rest, "?")
+	name, _, isParam := strings.Cut(query, "=")
+	return isParam && !strings.ContainsAny(location+name, ":@")
+}
+
 // authority reads [user[:password]@]host[:port],host[:port]…
 func (u *URL) authority(text string) error {
 	at := strings.LastIndexByte(text, '@')
@@ -96,7 +106,7 @@ func (u *URL) authority(text string) error {
 	if text = text[at+1:]; text == "" {
 		return nil
 	}
-	if strings.ContainsFunc(text, isBlank) {
+	if strings.ContainsFunc(text, textfile.IsBlank) {
 		return errors.New("the host of the URL contains whitespace: remove it")
 	}
 	u.Hosts = strings.Split(text, ",")

@@ -27,6 +27,8 @@ func TestParse(t *testing.T) {
 		"sqlite:///var/lib/my%20locks.db?x=1": {path: "/var/lib/my locks.db",
 			text: "sqlite:///var/lib/my%20locks.db"},
 		"mem:": {text: "mem:"},
+		"kubernetes://jobs?context=kubernetes-admin@kubernetes": {text: "kubernetes://jobs", hosts: []string{"jobs"}},
+		"kubernetes://?context=oidc:ann@example.com":            {text: "kubernetes://"},
 		"postgres://app@db/shop?user=a%40b": {user: "app", path: "/shop", text: "postgres://db/shop",
 			hosts: []string{"db"}},
 	} {
@@ -57,6 +59,7 @@ func TestErrorsHideSecrets(t *testing.T) {
 		"redis://host#" + secret, "redis://host?a=%zz" + secret, "redis://me:" + secret + "@h1,,h2",
 		"redis://me:" + secret + "@host:99999", "redis://me:" + secret + "@[host", "redis://" + secret + ":x:y",
 		"redis://me: " + secret + "@host", "redis:me:" + secret + "@host",
+		"kubernetes://" + secret + "?x@host", "kubernetes://me:/" + secret + "?a=b@host",
 	} {
 		u, err := Parse(raw)
 		if err == nil && strings.Contains(u.String(), secret) {

@@ -2,7 +2,6 @@ package storeurl
 
 import (
 	"crypto/tls"
-	"crypto/x509"
 	"fmt"
 	"net"
 	"net/url"
@@ -11,6 +10,7 @@ import (
 	"strings"
 
 	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/textfile"
 )
 
 // TakeTLS returns the configuration of a verified connection. It removes the parameters from q that name PEM files: ca,
@@ -22,20 +22,20 @@ func TakeTLS(q url.Values) (*tls.Config, error) {
 	}
 	c := &tls.Config{MinVersion: tls.VersionTLS12}
 	if ca != "" {
-		pem, err := os.ReadFile(ca)
+		pem, err := textfile.Read(ca)
 		if err != nil {
 			return nil, fmt.Errorf("%w: ca: %w", driver.ErrInvalid, err)
 		}
-		c.RootCAs = x509.NewCertPool()
-		if !c.RootCAs.AppendCertsFromPEM(pem) {
-			return nil, fmt.Errorf("%w: ca: the file %s has no certificate in PEM form", driver.ErrInvalid, ca)
+		c.RootCAs, err = textfile.CertPool(pem)
+		if err != nil {
+			return nil, fmt.Errorf("%w: ca: the file %s has %w", driver.ErrInvalid, ca, err)
 		}
 	}
 	if (cert == "") != (key == "") {
 		return nil, fmt.Errorf("%w: the URL names only one of cert and key", driver.ErrInvalid)
 	}
 	if cert != "" {
-		pair, err := tls.LoadX509KeyPair(cert, key)
+		pair, err := textfile.ReadKeyPair(cert, key)
 		if err != nil {
 			return nil, fmt.Errorf("%w: cert and key: %w", driver.ErrInvalid, err)
 		}
