@@ -93,13 +93,6 @@ func (s *sandbox) start(args ...string) *proc {
 	}()
 	s.t.Cleanup(func() {
 		p.Process.Signal(syscall.SIGCONT)
-		if s.t.Failed() { // it tells where its goroutines are
-			p.Process.Signal(syscall.SIGABRT)
-			select {
-			case <-p.done:
-			case <-time.After(5 * time.Second):
-			}
-		}
 		p.Process.Kill()
 		<-p.done
 		if s.t.Failed() {
@@ -312,6 +305,22 @@ func TestSignalEndsCommand(t *testing.T) {
 		}
 		if n := group(pgid); n != 0 {
 			t.Errorf("%v: %d processes are left", sig, n)
+		}
+	}
+}
+
+// The Go runtime would answer these with a stack dump, and the lock would stay until it expires.
+func TestCrashSignalReleasesLock(t *testing.T) {
+	t.Parallel()
+	s := onFiles(t)
+	for _, sig := range []syscall.Signal{syscall.SIGABRT, syscall.SIGSEGV, syscall.SIGBUS, syscall.SIGFPE,
+		syscall.SIGILL, syscall.SIGTRAP, syscall.SIGSYS, syscall.SIGSTKFLT} {
+		// The signals before it end no Go program.
+		p := s.start("run", "-v", "-n", "x", "--", "sh", "-c",
+			fmt.Sprintf("ulimit -c 0; for n in PIPE XCPU XFSZ %d; do kill -$n $PPID; done; exec sleep 1000", int(sig)))
+		p.wantCode(128 + int(sig))
+		if said := p.err.String(); !strings.Contains(said, "released after") || strings.Contains(said, "goroutine") {
+			t.Errorf("%v: pawl says %.300q", sig, said)
 		}
 	}
 }

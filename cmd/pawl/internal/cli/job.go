@@ -287,7 +287,11 @@ func (j *job) notStarted(err error) error {
 	if !errors.As(err, &se) {
 		return err
 	}
-	return &failure{code: se.Code, text: fmt.Sprintf("%v (exit %d)", se, se.Code)}
+	f := &failure{code: se.Code, text: fmt.Sprintf("%v (exit %d)", se, se.Code)}
+	if j.path == "" && j.command == "" && se.Code == process.NotFound && len(strings.Fields(j.argv[0])) > 1 {
+		f.hint = "COMMAND and its arguments must be separate words. For a shell, write: pawl run -c 'COMMAND ARGUMENT' NAME"
+	}
+	return f
 }
 
 // release releases the lock, or keeps it for --lock-delay if the command failed.

@@ -12,6 +12,7 @@ import (
 
 	"github.com/pawl-lock/pawl"
 	"github.com/pawl-lock/pawl/cmd/pawl/internal/backend"
+	"github.com/pawl-lock/pawl/cmd/pawl/internal/console"
 	"github.com/pawl-lock/pawl/driver"
 )
 
@@ -48,9 +49,18 @@ Exit code 0: done; 1: the lock is held for longer than --store-timeout.`,
 	}
 }
 
+// raise is raiseToken, except that a signal lets it release the lock before the program ends.
 func (g *globals) raise(ctx context.Context, name string, token int64) error {
-	ctx, stop := context.WithTimeout(ctx, g.timeout)
+	ctx, stop := console.Interruptible(ctx)
 	defer stop()
+	err := g.raiseToken(ctx, name, token)
+	if code, cause := console.Interrupted(ctx); err != nil && cause != nil {
+		return console.Exit("raise", code, cause)
+	}
+	return err
+}
+
+func (g *globals) raiseToken(ctx context.Context, name string, token int64) error {
 	t, err := g.target()
 	if err != nil {
 		return err
@@ -61,6 +71,8 @@ func (g *globals) raise(ctx context.Context, name string, token int64) error {
 	}
 	locks := pawl.New(d)
 	defer locks.Close()
+	ctx, stop := context.WithTimeout(ctx, g.timeout)
+	defer stop()
 	raiser, ok := d.(driver.Raiser)
 	if !ok {
 		return usage("raise: the tokens of this backend cannot be advanced: " +

@@ -9,11 +9,12 @@ import (
 	"io"
 	"os"
 	"os/signal"
-	"syscall"
 	"time"
 
 	"github.com/mattn/go-isatty"
 	"github.com/spf13/cobra"
+
+	"github.com/pawl-lock/pawl/cmd/pawl/internal/run/process"
 )
 
 // Exit codes that all commands use alike.
@@ -46,11 +47,12 @@ type interrupted struct{ sig os.Signal }
 
 func (e interrupted) Error() string { return "interrupted (" + e.sig.String() + ")" }
 
-// Interruptible returns a context that ends with ctx, and at Ctrl-C or TERM. stop ends it, too.
+// Interruptible returns a context that ends with ctx, and at a signal that would end the program, such as Ctrl-C.
+// stop ends it, too.
 func Interruptible(ctx context.Context) (_ context.Context, stop func()) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	signals := make(chan os.Signal, 1)
-	signal.Notify(signals, os.Interrupt, syscall.SIGTERM)
+	signal.Notify(signals, append(process.Ending(), os.Interrupt)...) // A script's background job starts with it ignored.
 	go func() {
 		defer signal.Stop(signals)
 		select {
@@ -65,13 +67,10 @@ func Interruptible(ctx context.Context) (_ context.Context, stop func()) {
 // Interrupted returns the exit code and the error for a context of Interruptible that a signal has ended; otherwise 0.
 func Interrupted(ctx context.Context) (code int, err error) {
 	i, ok := errors.AsType[interrupted](context.Cause(ctx))
-	switch {
-	case !ok:
+	if !ok {
 		return 0, nil
-	case i.sig == syscall.SIGTERM:
-		return 143, i
 	}
-	return 130, i
+	return 128 + process.Number(i.sig), i
 }
 
 // Globals are the flags that all commands of the program have.

@@ -5,10 +5,13 @@ package process
 import (
 	"os"
 	"os/signal"
+	"slices"
 	"syscall"
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/pawl-lock/pawl/cmd/pawl/internal/run/watchdog"
 )
 
 // stopped handles a command that was stopped by a signal: by Ctrl-Z, or because it used the terminal from the
@@ -72,7 +75,7 @@ func (p *Process) HadTerminal() bool {
 // signal too: a shell script stops at Ctrl-C only if it received the signal itself and its command died of it.
 func DieOf(sig os.Signal, all bool) {
 	s, ok := sig.(syscall.Signal)
-	if !ok || s == syscall.SIGQUIT { // which makes a Go program print its stacks
+	if !ok || slices.Contains(watchdog.Crashing(), s) { // It would make this program print its stacks.
 		return
 	}
 	signal.Reset(s)

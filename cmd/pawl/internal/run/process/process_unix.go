@@ -10,6 +10,7 @@ import (
 	"os/signal"
 	"runtime"
 	"strconv"
+	"strings"
 	"sync"
 	"syscall"
 	"time"
@@ -202,10 +203,29 @@ func startError(path string, errno syscall.Errno) error {
 		if _, err := os.Stat(path); err == nil {
 			e.Err = errors.New("its interpreter does not exist")
 		}
+		if line := firstLine(path); strings.HasPrefix(line, "#!") && strings.HasSuffix(line, "\r") {
+			e.Err = errors.New("it has Windows line endings (CRLF), so the name of its interpreter ends with a " +
+				"carriage return: convert it with dos2unix")
+		}
 	case syscall.ENOEXEC:
 		e.Err = errors.New("it is neither a script nor a program for this machine")
+		if line := firstLine(path); strings.HasPrefix(line, "\xff\xfe") || strings.HasPrefix(line, "\xfe\xff") {
+			e.Err = errors.New("it is in UTF-16: save it as UTF-8")
+		}
 	}
 	return e
+}
+
+// firstLine returns the beginning of a file, up to its first line feed. It is empty if the file cannot be read.
+func firstLine(path string) string {
+	f, err := os.Open(path)
+	if err != nil {
+		return ""
+	}
+	defer f.Close()
+	head, _ := io.ReadAll(io.LimitReader(f, 256))
+	line, _, _ := strings.Cut(string(head), "\n")
+	return line
 }
 
 // informLocked sends the watchdog all that it needs.

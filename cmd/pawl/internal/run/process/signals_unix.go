@@ -8,18 +8,20 @@ import (
 	"syscall"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/pawl-lock/pawl/cmd/pawl/internal/run/watchdog"
 )
 
 // Forwarded returns the signals that a supervisor passes on. One that was ignored when this process started (nohup) is
 // left out, so that the command finds it ignored too.
 func Forwarded() []os.Signal {
-	return notIgnored(syscall.SIGHUP, syscall.SIGINT, syscall.SIGQUIT, syscall.SIGTERM, syscall.SIGUSR1,
-		syscall.SIGUSR2, syscall.SIGALRM, syscall.SIGWINCH, syscall.SIGCONT, syscall.SIGTSTP)
+	return append(Ending(), notIgnored(syscall.SIGUSR1, syscall.SIGUSR2, syscall.SIGALRM, syscall.SIGWINCH,
+		syscall.SIGCONT, syscall.SIGTSTP)...)
 }
 
-// Ending returns the forwarded signals that are conventionally sent to terminate a process.
+// Ending returns the forwarded signals that would terminate this process if it did not handle them.
 func Ending() []os.Signal {
-	return notIgnored(syscall.SIGHUP, syscall.SIGINT, syscall.SIGQUIT, syscall.SIGTERM)
+	return append(notIgnored(syscall.SIGHUP, syscall.SIGINT, syscall.SIGTERM), notIgnored(watchdog.Crashing()...)...)
 }
 
 func notIgnored(all ...syscall.Signal) []os.Signal {

@@ -7,6 +7,7 @@ import (
 	"io"
 	"os"
 	"os/signal"
+	"runtime"
 	"strconv"
 	"syscall"
 	"time"
@@ -39,12 +40,26 @@ func read(in io.Reader) <-chan message {
 	return messages
 }
 
+// Crashing returns the signals at which a Go program prints its stacks and exits. Package signal handles or ignores
+// them if another process sends them; a real fault still panics or crashes.
+func Crashing() []syscall.Signal {
+	other := syscall.Signal(7) // SIGEMT
+	if runtime.GOOS == "linux" && runtime.GOARCH[:3] != "mip" {
+		other = 16 // SIGSTKFLT
+	}
+	return []syscall.Signal{syscall.SIGQUIT, syscall.SIGABRT, syscall.SIGILL, syscall.SIGTRAP, syscall.SIGBUS,
+		syscall.SIGFPE, syscall.SIGSEGV, syscall.SIGSYS, other}
+}
+
 // run is the main function of the watchdog.
 func run(in io.Reader, out io.Writer, scratch string) int {
 	setName(Name)
 	// systemd signals every process of a service. The supervisor passes that on; the watchdog must stay.
-	signal.Ignore(syscall.SIGHUP, syscall.SIGINT, syscall.SIGQUIT, syscall.SIGTERM, syscall.SIGUSR1, syscall.SIGUSR2,
+	signal.Ignore(syscall.SIGHUP, syscall.SIGINT, syscall.SIGTERM, syscall.SIGUSR1, syscall.SIGUSR2,
 		syscall.SIGPIPE, syscall.SIGTSTP, syscall.SIGTTIN, syscall.SIGTTOU)
+	for _, sig := range Crashing() {
+		signal.Ignore(sig)
+	}
 	messages := read(in)
 	var group, pid int
 	var killAt int64
