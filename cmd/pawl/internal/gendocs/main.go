@@ -6,7 +6,6 @@ import (
 	"log"
 	"os"
 	"path/filepath"
-	"strings"
 
 	"github.com/spf13/cobra/doc"
 
@@ -47,12 +46,6 @@ func write(version, dir string) error {
 
 // manual writes a page for each command.
 func manual(version, dir string) error {
-	root := cli.Root()
-	for _, c := range root.Commands() {
-		if notes := c.Annotations[cli.Notes]; notes != "" { // a table, to be kept as it is
-			c.Long += "\n" + strings.ReplaceAll(notes, "\n", "\n    ")
-		}
-	}
-	return doc.GenManTree(root, &doc.GenManHeader{Title: "PAWL", Section: "1", Source: "pawl " + version,
+	return doc.GenManTree(cli.Manual(), &doc.GenManHeader{Title: "PAWL", Section: "1", Source: "pawl " + version,
 		Manual: "User Commands"}, dir)
 }
