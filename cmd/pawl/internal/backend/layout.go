@@ -2,12 +2,14 @@ package backend
 
 import (
 	"context"
+	"errors"
 	"net/url"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/sqllock"
 	"github.com/pawl-lock/pawl/sqllock/tables"
 )
 
@@ -57,14 +59,36 @@ func openLayout(ctx context.Context, raw, prefix string) (driver.Driver, error) 
 			}
 			o.ClientClock = zone
 		}
-		return opened(tables.Open(ctx, location, o))
+		return openTable(ctx, location, o)
 	}
 	utc := q.Get("utc")
 	if utc != "" && utc != "true" && utc != "false" {
 		return nil, &URLError{"utc is true, if the others write times in UTC, or false"}
 	}
-	return opened(tables.Open(ctx, location, tables.Plain{
+	return openTable(ctx, location, tables.Plain{
 		Table: q.Get("table"), LockKey: q.Get("key"), LockValue: q.Get("value"), ExpireTime: q.Get("expires"),
 		UTC: utc == "true", Tokens: q.Get("tokens"), Prefix: prefix,
-	}))
+	})
 }
+
+// dialects maps each kind of SQL backend to its dialect.
+var dialects = map[string]sqllock.Dialect{"postgres": sqllock.PostgreSQL, "mysql": sqllock.MySQL, "sqlite": sqllock.SQLite}
+
+// openTable opens the table of a layout. pawl does not create it, since it belongs to another library.
+func openTable(ctx context.Context, location string, l tables.Layout) (driver.Driver, error) {
+	d, err := tables.Open(ctx, location, l)
+	if errors.Is(err, sqllock.ErrNoTables) {
+		statements, _ := tables.Schema(dialects[Kind(location)], l) // Open has accepted the layout.
+		return nil, &MissingTableError{Statements: strings.TrimSpace(statements), err: err}
+	}
+	return opened(d, err)
+}
+
+// MissingTableError reports that a table of a layout does not exist.
+type MissingTableError struct {
+	Statements string // the SQL that creates the layout's tables
+	err        error
+}
+
+func (e *MissingTableError) Error() string { return e.err.Error() }
+func (e *MissingTableError) Unwrap() error { return e.err }

@@ -38,7 +38,7 @@ func Migrate(ctx context.Context, raw, prefix string, timeout time.Duration, dry
 	}
 	for _, url := range urls {
 		if failed := migrate(url); failed != nil {
-			err = errors.Join(err, &openError{url, failed})
+			err = errors.Join(err, newOpenError(url, failed))
 		}
 	}
 	return err

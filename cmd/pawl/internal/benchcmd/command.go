@@ -19,6 +19,7 @@ import (
 	"github.com/pawl-lock/pawl/cmd/pawl/internal/backend"
 	"github.com/pawl-lock/pawl/cmd/pawl/internal/console"
 	"github.com/pawl-lock/pawl/cmd/pawl/internal/loadworker"
+	"github.com/pawl-lock/pawl/internal/textfile"
 )
 
 // codeWorse is the exit code when something is worse than in --compare's file.
@@ -188,7 +189,7 @@ func (o *options) run(cmd *cobra.Command) (err error) {
 	}
 	var old []bench.Result
 	if o.compare != "" {
-		text, err := os.ReadFile(o.compare)
+		text, err := textfile.Read(o.compare)
 		if err == nil {
 			err = json.Unmarshal(text, &old)
 		}

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"strings"
+	"sync/atomic"
 	"unicode"
 
 	"github.com/pawl-lock/pawl"
@@ -20,13 +21,24 @@ type target struct {
 	prefix string
 
 	shared bool // one of several: a password from outside the URL could reach the wrong server
+
+	// cluster is set when a Kubernetes backend is opened. The copies of a target share it. It is nil for other backends.
+	cluster *atomic.Pointer[backend.Cluster]
+}
+
+// selection returns what a Kubernetes URL has selected, to follow the URL in a message. Otherwise it is empty.
+func (t target) selection() string {
+	if t.cluster == nil || t.cluster.Load() == nil {
+		return ""
+	}
+	return " [" + t.cluster.Load().Description + "]"
 }
 
 const defaultSource = "default backend"
 
 // String names the backend and its source, without any password.
 func (t target) String() string {
-	s := backend.Public(t.url)
+	s := backend.Public(t.url) + t.selection()
 	if t.prefix != "" {
 		s += fmt.Sprintf(" with prefix %q", t.prefix)
 	}
@@ -82,7 +94,11 @@ func (g *globals) newTarget(raw, source string) (target, error) {
 		g.log.warn("%s ends with whitespace (%q), which is part of the path: these are not the locks of the path "+
 			"without it", source, url[len(strings.TrimRightFunc(url, unicode.IsSpace)):])
 	}
-	return target{url: url, source: source, prefix: g.prefix}, nil
+	t := target{url: url, source: source, prefix: g.prefix}
+	if backend.Kind(url) == "kubernetes" {
+		t.cluster = new(atomic.Pointer[backend.Cluster])
+	}
+	return t, nil
 }
 
 // opener is backend.Open or backend.OpenExisting.
@@ -90,11 +106,12 @@ type opener func(ctx context.Context, url, prefix string) (driver.Driver, error)
 
 // open connects to t within --store-timeout.
 func (g *globals) open(ctx context.Context, t target, open opener) (driver.Driver, error) {
-	url, err := t.url, error(nil)
-	if !t.shared {
-		if url, err = backend.WithPassword(t.url, g.passwordFile); err != nil {
-			return nil, usage("%v", err)
-		}
+	if t.cluster != nil {
+		return g.openKubernetes(ctx, t)
+	}
+	url, err := g.withPassword(t)
+	if err != nil {
+		return nil, err
 	}
 	ctx, stop := context.WithTimeout(ctx, g.timeout)
 	defer stop()
@@ -103,6 +120,38 @@ func (g *globals) open(ctx context.Context, t target, open opener) (driver.Drive
 		return nil, backendFailure(t.source, err)
 	}
 	return d, nil
+}
+
+// openKubernetes connects to t. A credential plugin has a timeout of its own, which is --store-timeout only if that was
+// given.
+func (g *globals) openKubernetes(ctx context.Context, t target) (driver.Driver, error) {
+	limits := backend.Timeouts{Plugin: backend.PluginTimeout, Connect: g.timeout}
+	if g.timeoutSet {
+		limits.Plugin = g.timeout
+	}
+	d, cluster, err := backend.OpenKubernetes(ctx, t.url, t.prefix, limits)
+	if err != nil {
+		return nil, backendFailure(t.source, err)
+	}
+	previous := t.cluster.Swap(cluster)
+	if previous == nil {
+		for _, w := range cluster.Warnings {
+			g.log.warn("%s", w)
+		}
+	}
+	return d, nil
+}
+
+// withPassword returns the URL of t with its password.
+func (g *globals) withPassword(t target) (string, error) {
+	if t.shared {
+		return t.url, nil
+	}
+	url, err := backend.WithPassword(t.url, g.passwordFile)
+	if err != nil {
+		return "", usage("%v", err)
+	}
+	return url, nil
 }
 
 // client connects to the chosen backend, for a command that changes locks.

@@ -26,6 +26,7 @@ type globals struct {
 	passwordFile string
 	prefix       string
 	timeout      time.Duration
+	timeoutSet   bool // --store-timeout was given
 	log          printer
 }
 
@@ -64,7 +65,7 @@ func execute(ctx context.Context, args []string, stdout, stderr io.Writer) *fail
 	return f
 }
 
-// Root returns the command tree, for generating manual pages. It must not be executed.
+// Root returns the command tree, for generating completions. It must not be executed.
 func Root() *cobra.Command { return newRoot(&globals{}, io.Discard) }
 
 // Notes is the annotation with the help text that follows a command's flags.
@@ -103,6 +104,7 @@ your state directory, and exclude only your own processes on this machine.`,
 	root.MarkFlagsMutuallyExclusive("quiet", "verbose")
 	root.PersistentPreRunE = func(c *cobra.Command, _ []string) error {
 		g.backendSet = c.Flags().Changed("backend")
+		g.timeoutSet = f.Changed("store-timeout") || f.Changed("timeout")
 		switch {
 		case g.timeout <= 0:
 			return usage("--store-timeout must be above zero")

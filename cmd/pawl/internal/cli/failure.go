@@ -57,10 +57,13 @@ func backendFailure(source string, err error) *failure {
 		f.code = exitUsage
 	case errors.Is(err, pawl.ErrDenied):
 		f.code = exitPermission
-	case errors.Is(err, fs.ErrPermission) || isDenial(text):
+	case errors.Is(err, fs.ErrPermission) || backend.IsDenial(text):
 		f.code, f.err = exitPermission, errors.Join(pawl.ErrDenied, err)
 	case errors.Is(err, context.DeadlineExceeded):
 		text = "no response in time: " + text
+	}
+	if missing, ok := errors.AsType[*backend.MissingTableError](err); ok {
+		f.hint = "pawl does not create the tables of a layout. These statements do:\n" + missing.Statements
 	}
 	f.text = source + ": " + text
 	return f
@@ -68,16 +71,5 @@ func backendFailure(source string, err error) *failure {
 
 // failure classifies an error of a request to t.
 func (t target) failure(err error) *failure {
-	return backendFailure(t.source+": "+backend.Redact(t.url), err)
-}
-
-// isDenial recognizes the servers' own replies to a wrong password or a missing privilege.
-func isDenial(text string) bool {
-	for _, reply := range []string{"WRONGPASS", "NOAUTH", "NOPERM", "invalid username-password pair",
-		"permission denied", "Access denied", "authentication failed"} {
-		if strings.Contains(text, reply) {
-			return true
-		}
-	}
-	return false
+	return backendFailure(t.source+": "+backend.Redact(t.url)+t.selection(), err)
 }

@@ -28,13 +28,13 @@ Exit code 0: it is held; 1: it is free. That may change at any moment.`,
 			if err := g.checkName(args[0]); err != nil {
 				return err
 			}
-			ctx, stop := context.WithTimeout(c.Context(), g.timeout)
-			defer stop()
-			locks, r, err := g.read(ctx)
+			locks, r, err := g.read(c.Context())
 			if err != nil {
 				return err
 			}
 			defer locks.Close()
+			ctx, stop := context.WithTimeout(c.Context(), g.timeout)
+			defer stop()
 			i, err := locks.Inspect(ctx, args[0])
 			if err != nil {
 				return r.target.failure(err)

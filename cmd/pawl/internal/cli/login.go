@@ -5,24 +5,26 @@ import (
 	"crypto/sha256"
 	"fmt"
 	"net/http"
-	"os"
 	"strings"
 	"sync"
 
 	"golang.org/x/crypto/bcrypt"
+
+	"github.com/pawl-lock/pawl/internal/textfile"
 )
 
 // logins are the users of a file as htpasswd -B writes it.
 type logins map[string][]byte
 
 func readLogins(file string) (logins, error) {
-	text, err := os.ReadFile(file)
+	text, err := textfile.Read(file)
 	if err != nil {
 		return nil, err
 	}
 	out := logins{}
-	for i, line := range strings.Split(string(text), "\n") {
-		if line = strings.TrimSpace(line); line == "" || line[0] == '#' {
+	for i, line := range textfile.Lines(text) {
+		line = textfile.Unquote(line)
+		if line == "" || line[0] == '#' {
 			continue
 		}
 		user, hash, _ := strings.Cut(line, ":")

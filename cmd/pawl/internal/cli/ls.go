@@ -89,13 +89,13 @@ changed. A hold that begins and ends between two polls is not shown.`,
 }
 
 func (g *globals) ls(ctx context.Context, out io.Writer, prefix string, asJSON bool) error {
-	ctx, stop := context.WithTimeout(ctx, g.timeout)
-	defer stop()
 	locks, r, err := g.read(ctx)
 	if err != nil {
 		return err
 	}
 	defer locks.Close()
+	ctx, stop := context.WithTimeout(ctx, g.timeout)
+	defer stop()
 	var found []pawl.Info
 	for i, err := range locks.List(ctx, prefix) {
 		if err != nil {

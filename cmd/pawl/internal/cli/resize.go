@@ -32,13 +32,13 @@ Exit code 0: done; 1: it is not in use, so its next user sets the number.`,
 			if err := g.checkName(args[0]); err != nil {
 				return err
 			}
-			ctx, stop := context.WithTimeout(c.Context(), g.timeout)
-			defer stop()
-			locks, t, err := g.client(ctx)
+			locks, t, err := g.client(c.Context())
 			if err != nil {
 				return err
 			}
 			defer locks.Close()
+			ctx, stop := context.WithTimeout(c.Context(), g.timeout)
+			defer stop()
 			switch err := locks.Semaphore(args[0], n).Resize(ctx); {
 			case errors.Is(err, pawl.ErrNotHeld):
 				return &failure{code: exitConflict, text: fmt.Sprintf("%q is not in use in %s", args[0], t)}

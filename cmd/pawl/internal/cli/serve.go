@@ -2,6 +2,7 @@ package cli
 
 import (
 	"context"
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -16,6 +17,7 @@ import (
 
 	"github.com/pawl-lock/pawl/admin"
 	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/textfile"
 )
 
 const exitBusy = 73 // the address is in use
@@ -38,7 +40,8 @@ since when, and who waits.
 
 Each URL names a backend, as for --backend; NAME is what the page calls it. The
 default is the backend of --backend. If one fails, the page shows its error and
-the others keep working.
+the others keep working. With several backends, the file of --password-file has
+a line NAME=PASSWORD for each one that needs a password.
 
 By default every user of this machine can read the page, and nobody else.
 --auth-file requires a login; --allow-unlock lets logged-in users force-release.
@@ -73,6 +76,14 @@ func serve(ctx context.Context, g *globals, o *serveOptions, args []string) erro
 			return usage("--auth-file: %v", err)
 		}
 	}
+	var tlsConfig *tls.Config
+	if o.cert != "" {
+		pair, err := textfile.ReadKeyPair(o.cert, o.key)
+		if err != nil {
+			return usage("--tls-cert and --tls-key: %v", err)
+		}
+		tlsConfig = &tls.Config{Certificates: []tls.Certificate{pair}}
+	}
 	stores, err := g.stores(args)
 	if err != nil {
 		return err
@@ -98,7 +109,7 @@ func serve(ctx context.Context, g *globals, o *serveOptions, args []string) erro
 	page := admin.New(&o.page, stores...)
 	defer page.Close()
 	srv := &http.Server{Handler: limitURL(page), ReadHeaderTimeout: 10 * time.Second, IdleTimeout: time.Minute,
-		MaxHeaderBytes: 64 << 10, ErrorLog: slog.NewLogLogger(o.page.Logger.Handler(), slog.LevelWarn)}
+		MaxHeaderBytes: 64 << 10, ErrorLog: slog.NewLogLogger(o.page.Logger.Handler(), slog.LevelWarn), TLSConfig: tlsConfig}
 	if users != nil {
 		srv.Handler = users.require(srv.Handler)
 	}
@@ -106,14 +117,14 @@ func serve(ctx context.Context, g *globals, o *serveOptions, args []string) erro
 	ended := make(chan error, 1)
 	go func() {
 		if o.cert != "" {
-			ended <- srv.ServeTLS(at, o.cert, o.key)
+			ended <- srv.ServeTLS(at, "", "")
 		} else {
 			ended <- srv.Serve(at)
 		}
 	}()
 	select {
 	case err := <-ended:
-		return usage("serve: %v", err) // certificates that cannot be read
+		return usage("serve: %v", err)
 	case <-ctx.Done():
 	}
 	page.Close() // which ends the live pages

@@ -20,9 +20,6 @@ func (g *globals) targets(args []string) ([]target, error) {
 	if g.backend != "" {
 		g.log.warn("--backend is ignored, since there is a URL argument")
 	}
-	if source := backend.PasswordSource(g.passwordFile); len(args) > 1 && source != "" {
-		g.log.warn("%s is ignored for several backends: put each password in its URL", source)
-	}
 	var all []target
 	for i, arg := range args {
 		t, err := g.newTarget(arg, fmt.Sprint("argument ", i+1))
@@ -53,11 +50,17 @@ func (g *globals) stores(args []string) ([]admin.Store, error) {
 		return nil, err
 	}
 	for i, t := range targets {
-		if err := backend.Check(t.url, t.prefix); err != nil {
-			return nil, backendFailure(t.source, err)
-		}
-		if names[i] = cmp.Or(names[i], backend.Redact(t.url)); slices.Contains(names[:i], names[i]) {
+		names[i] = cmp.Or(names[i], backend.Redact(t.url))
+		if slices.Contains(names[:i], names[i]) {
 			return nil, usage("two backends are called %s: name them, as NAME=URL", names[i])
+		}
+	}
+	if len(targets) > 1 {
+		g.addNamedPasswords(names, targets)
+	}
+	for _, t := range targets {
+		if err := g.check(t); err != nil {
+			return nil, err
 		}
 	}
 	var all []admin.Store
@@ -66,6 +69,33 @@ func (g *globals) stores(args []string) ([]admin.Store, error) {
 			Client: pawl.New(g.newReader(t))})
 	}
 	return all, nil
+}
+
+// addNamedPasswords adds the password file's lines NAME=PASSWORD to the URLs of several targets.
+func (g *globals) addNamedPasswords(names []string, targets []target) {
+	var urls []string
+	for _, t := range targets {
+		urls = append(urls, t.url)
+	}
+	urls, warnings := backend.WithNamedPasswords(names, urls, g.passwordFile)
+	for i := range targets {
+		targets[i].url = urls[i]
+	}
+	for _, w := range warnings {
+		g.log.warn("%s", w)
+	}
+}
+
+// check refuses a target that can never be opened, without waiting for a server.
+func (g *globals) check(t target) error {
+	url, passwordErr := g.withPassword(t)
+	if passwordErr != nil {
+		url = t.url // The file may appear later, and every attempt to connect reports it until then.
+	}
+	if err := backend.Check(url, t.prefix); err != nil {
+		return cmp.Or[error](passwordErr, backendFailure(t.source, err))
+	}
+	return nil
 }
 
 const maxBackendName = 256

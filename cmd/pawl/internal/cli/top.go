@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 	"golang.org/x/term"
 
+	"github.com/pawl-lock/pawl/cmd/pawl/internal/backend"
 	"github.com/pawl-lock/pawl/cmd/pawl/internal/top"
 	"github.com/pawl-lock/pawl/internal/watch"
 )
@@ -23,11 +24,14 @@ func newTop(g *globals) *cobra.Command {
 first, with their holders and waiters.
 
 Each URL names a backend, as for --backend. The default is the backend of
---backend. Without a terminal, or with --once, print one plain table.`,
+--backend. Without a terminal, or with --once, print one plain table.
+
+With several backends, the file of --password-file has a line NAME=PASSWORD for
+each one that needs a password.`,
 		RunE: func(c *cobra.Command, args []string) error {
 			ctx, stop := signal.NotifyContext(c.Context(), syscall.SIGINT, syscall.SIGTERM)
 			defer stop()
-			board, end, err := g.board(args)
+			board, end, err := g.board(ctx, args)
 			if err != nil {
 				return err
 			}
@@ -52,13 +56,17 @@ Each URL names a backend, as for --backend. The default is the backend of
 }
 
 // board watches the backends that args name, until end is called.
-func (g *globals) board(args []string) (b *watch.Board, end func(), err error) {
+func (g *globals) board(ctx context.Context, args []string) (b *watch.Board, end func(), err error) {
 	stores, err := g.stores(args)
 	if err != nil {
 		return nil, nil, err
 	}
 	var all []*watch.Backend
 	for _, s := range stores {
+		if backend.Kind(s.URL) == "kubernetes" {
+			// Connect now: a credential plugin may take longer than a poll may. The board reports a failure.
+			s.Client.Inspect(ctx, "pawl")
+		}
 		all = append(all, &watch.Backend{Name: s.Name, URL: s.URL, Client: s.Client})
 	}
 	b = watch.New(all...)

@@ -1,19 +1,21 @@
 package kubeconfig
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
-	"crypto/x509"
 	"encoding/base64"
+	"errors"
 	"fmt"
+	"maps"
 	"net/http"
 	"net/url"
-	"os"
 	"strings"
 	"sync/atomic"
 	"time"
 
 	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/textfile"
 )
 
 const (
@@ -44,9 +46,9 @@ func (c *Context) Client() (*http.Client, error) {
 		if c.cluster.Insecure {
 			return nil, invalid("the cluster has both a certificate-authority and insecure-skip-tls-verify: remove one")
 		}
-		base.TLSClientConfig.RootCAs = x509.NewCertPool()
-		if !base.TLSClientConfig.RootCAs.AppendCertsFromPEM(ca) {
-			return nil, invalid("certificate-authority has no certificate in PEM form")
+		base.TLSClientConfig.RootCAs, err = textfile.CertPool(ca)
+		if err != nil {
+			return nil, invalid("certificate-authority has %v", err)
 		}
 	}
 	if c.cluster.Proxy != "" {
@@ -56,15 +58,32 @@ func (c *Context) Client() (*http.Client, error) {
 		}
 		base.Proxy = http.ProxyURL(proxy)
 	}
-	t := &transport{base: base, fetching: make(chan struct{}, 1), fetch: c.user.fromFiles}
+	t := &transport{base: base, fetching: make(chan struct{}, 1), fetch: c.user.fromFiles(), source: "getting credentials",
+		impersonation: c.user.impersonation()}
 	switch u := c.user; {
 	case server.Scheme == "http": // As in kubectl, credentials are sent only over TLS.
 		t.fetch = func(context.Context) (*credentials, error) { return &credentials{}, nil }
-	case u.Exec != nil && u.Token+u.TokenFile+u.CertFile+u.CertData == "":
+	case u.AuthProvider != nil:
+		return nil, invalid("user %q has an auth-provider, which pawl does not support: use an exec plugin (for OIDC, "+
+			"kubelogin), a token or a client certificate", c.userName)
+	case u.Username != "" && u.Token+u.TokenFile != "":
+		return nil, invalid("user %q has both a username and a token: remove one", c.userName)
+	case u.Exec != nil && u.Token+u.TokenFile+u.CertFile+u.CertData+u.Username == "":
 		t.fetch = func(ctx context.Context) (*credentials, error) { return u.Exec.run(ctx, c, ca) }
+		t.source = "waiting for the credential plugin " + u.Exec.Command
 	}
 	return &http.Client{Transport: t,
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }}, nil
+}
+
+// Authenticate gets the first credentials of a client of [Context.Client], which its first request would otherwise
+// wait for. It sends no request, and does nothing if ctx has ended.
+func Authenticate(ctx context.Context, client *http.Client) error {
+	if err := ctx.Err(); err != nil {
+		return err
+	}
+	_, err := client.Transport.(*transport).credentials(ctx)
+	return err
 }
 
 // pemOf returns the value of a setting that is either inline, in base64, or in a file; nil if it is not set.
@@ -72,10 +91,13 @@ func pemOf(setting, data, path string) (text []byte, err error) {
 	if data != "" {
 		text, err = base64.StdEncoding.DecodeString(data)
 	} else if path != "" {
-		text, err = os.ReadFile(path)
+		text, err = textfile.Read(path)
 	}
-	if err != nil { // The path may be a key or a token that was put in the wrong setting.
-		return nil, invalid("%s: %v: check it with kubectl config view", setting, withoutPath(err))
+	if e, ok := errors.AsType[*textfile.ReadError](err); ok {
+		err = e.Err // A key or a token that was put in the wrong setting has become a plausible path.
+	}
+	if err != nil {
+		return nil, invalid("%s: %v: check it with kubectl config view", setting, err)
 	}
 	return text, nil
 }
@@ -83,6 +105,7 @@ func pemOf(setting, data, path string) (text []byte, err error) {
 // credentials authenticate requests until they expire.
 type credentials struct {
 	token     string
+	basic     string    // user:password
 	cert, key string    // in PEM form
 	expires   time.Time // zero: when the server rejects them
 
@@ -94,23 +117,53 @@ func (c *credentials) usable() bool {
 	return c != nil && !c.rejected.Load() && (c.expires.IsZero() || time.Now().Before(c.expires))
 }
 
-func (u user) fromFiles(context.Context) (*credentials, error) {
-	cert, err := pemOf("client-certificate", u.CertData, u.CertFile)
-	if err != nil {
-		return nil, err
-	}
-	key, err := pemOf("client-key", u.KeyData, u.KeyFile)
-	if err != nil {
-		return nil, err
-	}
-	token := []byte(u.Token)
-	if u.TokenFile != "" {
-		if token, err = pemOf("tokenFile", "", u.TokenFile); err != nil {
+// fromFiles returns a function that reads the user's credentials. It is not safe for concurrent use. As in kubectl, a
+// token file that is missing or empty leaves the previous token in use, which at first is that of the kubeconfig.
+func (u user) fromFiles() func(context.Context) (*credentials, error) {
+	token := strings.TrimSpace(u.Token)
+	return func(context.Context) (*credentials, error) {
+		text, err := pemOf("tokenFile", "", u.TokenFile)
+		if err != nil && token == "" {
 			return nil, err
 		}
+		token = cmp.Or(strings.TrimSpace(string(text)), token)
+		c := &credentials{token: token, expires: time.Now().Add(fileLifetime)}
+		if u.Username != "" {
+			c.basic = u.Username + ":" + u.Password
+		}
+		if u.CertData+u.CertFile == "" { // kubectl ignores a key without a certificate.
+			return c, nil
+		}
+		cert, err := pemOf("client-certificate", u.CertData, u.CertFile)
+		if err != nil {
+			return nil, err
+		}
+		key, err := pemOf("client-key", u.KeyData, u.KeyFile)
+		if err != nil {
+			return nil, err
+		}
+		c.cert, c.key = string(cert), string(key)
+		return c, nil
 	}
-	return &credentials{token: strings.TrimSpace(string(token)), cert: string(cert), key: string(key),
-		expires: time.Now().Add(fileLifetime)}, nil
+}
+
+// impersonation returns the headers that make a request act as another user, or nil.
+func (u user) impersonation() http.Header {
+	if u.As == "" {
+		return nil
+	}
+	h := http.Header{"Impersonate-User": {u.As}, "Impersonate-Group": u.AsGroups}
+	if u.AsUID != "" {
+		h.Set("Impersonate-Uid", u.AsUID)
+	}
+	for key, values := range u.AsExtra {
+		// The server decodes the name as a path, in which + is not a space.
+		name := "Impersonate-Extra-" + strings.ReplaceAll(url.QueryEscape(key), "+", "%20")
+		for _, value := range values {
+			h.Add(name, value)
+		}
+	}
+	return h
 }
 
 // transport adds credentials to requests.
@@ -119,6 +172,9 @@ type transport struct {
 	fetch    func(context.Context) (*credentials, error)
 	fetching chan struct{} // a mutex that a context can stop waiting for
 	current  atomic.Pointer[credentials]
+
+	source        string // what fetch does, for errors
+	impersonation http.Header
 }
 
 // RoundTrip repeats a request once if the server rejects its credentials and there are new ones. Such a request was not
@@ -130,6 +186,10 @@ func (t *transport) RoundTrip(req *http.Request) (*http.Response, error) {
 			req.Body.Close()
 		}
 		return nil, err
+	}
+	if t.impersonation != nil {
+		req = req.Clone(req.Context())
+		maps.Copy(req.Header, t.impersonation)
 	}
 	res, err := c.send(req)
 	if err != nil || res.StatusCode != http.StatusUnauthorized || req.Body != nil && req.GetBody == nil {
@@ -152,6 +212,9 @@ func (c *credentials) send(req *http.Request) (*http.Response, error) {
 	if c.token != "" {
 		req = req.Clone(req.Context())
 		req.Header.Set("Authorization", "Bearer "+c.token)
+	} else if c.basic != "" {
+		req = req.Clone(req.Context())
+		req.Header.Set("Authorization", "Basic "+base64.StdEncoding.EncodeToString([]byte(c.basic)))
 	}
 	res, err := c.connections.RoundTrip(req)
 	if err == nil && res.StatusCode == http.StatusUnauthorized {
@@ -166,7 +229,7 @@ func (t *transport) credentials(ctx context.Context) (*credentials, error) {
 		return c, nil
 	}
 	interrupted := func() error {
-		return fmt.Errorf("%w: getting credentials: %w", driver.ErrNotDone, context.Cause(ctx))
+		return fmt.Errorf("%w: %s: %w", driver.ErrNotDone, t.source, context.Cause(ctx))
 	}
 	select {
 	case t.fetching <- struct{}{}:
@@ -228,7 +291,7 @@ func (t *transport) connect(c, old *credentials) error {
 	}
 	c.connections = t.base.Clone()
 	if c.cert != "" || c.key != "" {
-		pair, err := tls.X509KeyPair([]byte(c.cert), []byte(c.key))
+		pair, err := textfile.KeyPair([]byte(c.cert), []byte(c.key))
 		if err != nil {
 			return invalid("the client certificate and its key: %v", err)
 		}

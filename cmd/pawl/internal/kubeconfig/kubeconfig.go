@@ -1,5 +1,5 @@
 // Package kubeconfig makes an HTTP client for a Kubernetes API server from kubectl's configuration files, without
-// client-go. It supports tokens, token files, client certificates and credential plugins.
+// client-go. It supports tokens, token files, client certificates, passwords, credential plugins and impersonation.
 package kubeconfig
 
 import (
@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"net/url"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -16,18 +17,29 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/textfile"
 )
 
 // Variable names the configuration files, separated as in PATH.
 const Variable = "KUBECONFIG"
 
+// ErrNoCluster is matched by the error for a configuration whose current context is not set or names no cluster.
+var ErrNoCluster = errors.New("no cluster is selected")
+
 // DefaultFiles returns the files that kubectl would read: those of KUBECONFIG, or else ~/.kube/config. It leaves out
-// files that do not exist.
+// files that do not exist. If none does, it tries KUBECONFIG without the quotes and the whitespace around it.
 func DefaultFiles() []string {
-	files := filepath.SplitList(os.Getenv(Variable))
-	if home, err := os.UserHomeDir(); len(files) == 0 && err == nil {
-		files = []string{filepath.Join(home, ".kube", "config")}
+	list := os.Getenv(Variable)
+	if home, err := os.UserHomeDir(); list == "" && err == nil {
+		return existing([]string{filepath.Join(home, ".kube", "config")})
 	}
+	if files := existing(filepath.SplitList(list)); len(files) > 0 {
+		return files
+	}
+	return existing(filepath.SplitList(textfile.Unquote(list)))
+}
+
+func existing(files []string) []string {
 	return slices.DeleteFunc(files, func(name string) bool {
 		_, err := os.Stat(name)
 		return errors.Is(err, fs.ErrNotExist)
@@ -36,12 +48,23 @@ func DefaultFiles() []string {
 
 // Context is one context of a configuration, with its cluster and user.
 type Context struct {
-	Server    string // the URL of the API server
-	Namespace string // "default" if the context has none
+	Server       string // the URL of the API server
+	Namespace    string // "default" if the context has none
+	HasNamespace bool   // the context names its namespace
 
+	name     string
 	cluster  cluster
 	user     user
 	userName string
+}
+
+// String names the context and its server, without any credential.
+func (c *Context) String() string {
+	u, err := url.Parse(c.Server)
+	if err != nil || u.Host == "" || strings.Contains(c.Server, "@") {
+		return fmt.Sprintf("context %.200q", c.name)
+	}
+	return fmt.Sprintf("context %.200q, server %s://%s%s", c.name, u.Scheme, u.Host, u.EscapedPath())
 }
 
 // Route returns what decides which cluster and namespace a request reaches, without any credential. The user counts,
@@ -87,12 +110,18 @@ type user struct {
 	CertData  string `yaml:"client-certificate-data"`
 	KeyFile   string `yaml:"client-key"`
 	KeyData   string `yaml:"client-key-data"`
+	Username  string
+	Password  string
 	Exec      *plugin
 
-	// These are not supported. Ignoring them would send requests as somebody else.
-	Username     string
+	As       string
+	AsUID    string              `yaml:"as-uid"`
+	AsGroups []string            `yaml:"as-groups"`
+	AsExtra  map[string][]string `yaml:"as-user-extra"`
+
+	// AuthProvider is not supported: it renews its tokens by rewriting the kubeconfig. Ignoring it would send requests as
+	// somebody else.
 	AuthProvider any `yaml:"auth-provider"`
-	As           string
 }
 
 // Load returns the context with the given name, or the current one if name is empty. As in kubectl, the first file that
@@ -110,17 +139,20 @@ func Load(files []string, name string) (*Context, error) {
 		all.Users = append(all.Users, f.Users...)
 	}
 	if name == "" {
-		return nil, invalid("no current context is set: add ?context=NAME to the URL, or run kubectl config use-context")
+		return nil, noCluster("no current context is set")
 	}
 	context, err := find(all.Contexts, "context", name)
 	if err != nil {
 		return nil, err
 	}
 	e, err := find(all.Clusters, "cluster", context.Context.Cluster)
-	if err != nil {
-		return nil, err
+	if err != nil && context.Context.Cluster == "" {
+		return nil, noCluster(fmt.Sprintf("the context %.200q names none", name))
+	} else if err != nil {
+		return nil, fmt.Errorf("context %.200q: %w", name, err)
 	}
-	c := &Context{Server: e.Cluster.Server, Namespace: cmp.Or(context.Context.Namespace, "default"), cluster: e.Cluster}
+	c := &Context{Server: e.Cluster.Server, Namespace: cmp.Or(context.Context.Namespace, "default"),
+		HasNamespace: context.Context.Namespace != "", name: name, cluster: e.Cluster}
 	if c.Server != "" && !strings.Contains(c.Server, "://") {
 		c.Server = "https://" + c.Server
 	}
@@ -128,14 +160,13 @@ func Load(files []string, name string) (*Context, error) {
 	if context.Context.User == "" {
 		return c, nil
 	}
-	if e, err = find(all.Users, "user", context.Context.User); err != nil {
-		return nil, err
+	e, err = find(all.Users, "user", context.Context.User)
+	if err != nil && strings.HasPrefix(c.Server, "http://") { // such as kubectl proxy, which gets no credentials
+		return c, nil
+	} else if err != nil {
+		return nil, fmt.Errorf("context %.200q: %w", name, err)
 	}
 	c.user, c.userName = e.User, e.Name
-	if c.user.Username != "" || c.user.AuthProvider != nil || c.user.As != "" {
-		return nil, invalid("user %q has a username, an auth-provider or impersonation, which pawl does not support: "+
-			"use a token, a client certificate or an exec plugin", e.Name)
-	}
 	e.resolve(&c.user.TokenFile, &c.user.CertFile, &c.user.KeyFile)
 	if p := c.user.Exec; p != nil && filepath.Base(p.Command) != p.Command { // A bare name is looked up in PATH.
 		e.resolve(&p.Command)
@@ -146,17 +177,15 @@ func Load(files []string, name string) (*Context, error) {
 var linePattern = regexp.MustCompile(`line \d+`)
 
 func read(path string) (f file, err error) {
-	text, err := os.ReadFile(path)
-	if err != nil && (len(path) > 255 || strings.Contains(path, "\n")) { // It may be the content, with credentials.
-		return f, invalid("%v: KUBECONFIG and ?kubeconfig= take the path of a file, not its content", withoutPath(err))
-	} else if err != nil {
+	text, err := textfile.ReadCached(path)
+	if err != nil {
 		return f, invalid("%v", err)
 	}
-	if err := yaml.Unmarshal(text, &f); err != nil { // The parser's message quotes values.
+	if err := decode(text, &f); err != nil { // The parser's message quotes values.
 		return f, invalid("%s is malformed at %s: check it with kubectl config view", path,
 			cmp.Or(linePattern.FindString(err.Error()), "an unknown line"))
 	}
-	if path, err = filepath.Abs(path); err != nil {
+	if path, err = filepath.Abs(textfile.Locate(path)); err != nil {
 		return f, invalid("%v", err)
 	}
 	for _, list := range [][]entry{f.Clusters, f.Users} {
@@ -167,12 +196,38 @@ func read(path string) (f file, err error) {
 	return f, nil
 }
 
-// withoutPath returns the cause of a file's error.
-func withoutPath(err error) error {
-	if e, ok := errors.AsType[*fs.PathError](err); ok {
-		return e.Err
+// decode parses YAML as kubectl does: of a key that is repeated, the last value counts.
+func decode(text []byte, f *file) error {
+	var root yaml.Node
+	if err := yaml.Unmarshal(text, &root); err != nil {
+		return err
 	}
-	return err
+	dropRepeatedKeys(&root)
+	return root.Decode(f)
+}
+
+func dropRepeatedKeys(n *yaml.Node) {
+	for _, child := range n.Content {
+		dropRepeatedKeys(child)
+	}
+	if n.Kind != yaml.MappingNode {
+		return
+	}
+	var kept []*yaml.Node
+	position := map[string]int{} // of a key in kept
+	for pair := range slices.Chunk(n.Content, 2) {
+		key := pair[0]
+		isName := key.Kind == yaml.ScalarNode && key.Value != "<<" // A second merge key adds to the first.
+		if i, ok := position[key.Value]; ok && isName {
+			copy(kept[i:], pair)
+			continue
+		}
+		if isName {
+			position[key.Value] = len(kept)
+		}
+		kept = append(kept, pair...)
+	}
+	n.Content = kept
 }
 
 func find(list []entry, what, name string) (entry, error) {
@@ -190,6 +245,11 @@ func (e entry) resolve(paths ...*string) {
 			*p = filepath.Join(e.dir, *p)
 		}
 	}
+}
+
+func noCluster(reason string) error {
+	return fmt.Errorf("kubeconfig: %w: %w: %s: add ?context=NAME to the URL, or run kubectl config use-context",
+		driver.ErrInvalid, ErrNoCluster, reason)
 }
 
 func invalid(format string, args ...any) error {

@@ -39,6 +39,11 @@ func newFixture(t *testing.T) *fixture {
 		}
 		body, _ := io.ReadAll(r.Body)
 		fmt.Fprintf(w, "%s/%d/%s", r.Header.Get("Authorization"), len(r.TLS.PeerCertificates), body)
+		for _, name := range []string{"User", "Uid", "Group", "Extra-A.io%2fb"} {
+			for _, value := range r.Header.Values("Impersonate-" + name) {
+				fmt.Fprintf(w, " %s=%s", name, value)
+			}
+		}
 	}))
 	f.server.TLS = &tls.Config{ClientAuth: tls.RequestClientCert}
 	f.server.StartTLS()
@@ -91,11 +96,23 @@ func TestUsers(t *testing.T) {
 	f.write("token", "from-file\n")
 	f.write("plugin", `#!/bin/sh
 case $KUBERNETES_EXEC_INFO in *'"server":"https'*'"interactive":false'*) echo "{\"status\":{\"token\":\"$1$B\"}}"; esac`)
+	f.write("empty", "\n")
+	f.write("token-utf16", "\xff\xfet\x00\r\x00\n\x00")
+	f.write("cert-marked.pem", "\ufeff"+string(f.read("cert.pem")))
 	inline := func(name string) string { return base64.StdEncoding.EncodeToString(f.read(name)) }
 	for _, c := range []struct{ user, want string }{
 		{`{token: abc}`, "Bearer abc/0/body"},
 		{`{token: abc, tokenFile: token}`, "Bearer from-file/0/body"},
+		{`{token: abc, tokenFile: missing}`, "Bearer abc/0/body"},
+		{`{token: abc, tokenFile: empty}`, "Bearer abc/0/body"},
+		{`{tokenFile: token-utf16}`, "Bearer t/0/body"},
+		{`{token: first, token: last}`, "Bearer last/0/body"},
+		{`{token: abc, client-key: missing}`, "Bearer abc/0/body"},
+		{`{username: a, password: b, exec: {command: ./missing}}`, "Basic YTpi/0/body"},
+		{`{token: abc, as: ann, as-uid: "7", as-groups: [x, z], as-user-extra: {a.io/b: [c]}}`,
+			"Bearer abc/0/body User=ann Uid=7 Group=x Group=z Extra-A.io%2fb=c"},
 		{`{client-certificate: cert.pem, client-key: key.pem}`, "/1/body"},
+		{`{client-certificate: cert-marked.pem, client-key: key.pem}`, "/1/body"},
 		{`{client-certificate-data: ` + inline("cert.pem") + `, client-key-data: ` + inline("key.pem") + `}`, "/1/body"},
 		{`{exec: {command: ./plugin, args: [a], env: [{name: B, value: b}], provideClusterInfo: true}}`, "Bearer ab/0/body"},
 	} {
@@ -202,18 +219,18 @@ func TestErrors(t *testing.T) {
 	f.write("garbage", "#!/bin/sh\necho hunter2")
 	f.write("fails", "#!/bin/sh\nexit 3")
 	for user, want := range map[string]string{
-		`hunter2`:                                                  "malformed at line 4",
-		`{username: ann, password: hunter2}`:                       "does not support",
-		`{token: hunter2, as: root}`:                               "does not support",
-		`{tokenFile: missing}`:                                     "tokenFile",
-		`{tokenFile: hunter2}`:                                     "tokenFile",
-		`{client-key: hunter2}`:                                    "client-key",
-		`{client-key-data: "hunter2!"}`:                            "client-key",
-		`{client-certificate: cert.pem}`:                           "its key",
-		`{exec: {command: ./missing, installHint: "Get it here"}}`: "not installed. Get it here",
-		`{exec: {command: ./garbage}}`:                             "no ExecCredential",
-		`{exec: {command: ./fails}}`:                               "log in again",
-		`{exec: {command: ./fails, interactiveMode: Always}}`:      "needs a terminal",
+		`hunter2`: "malformed at line 4",
+		`{username: ann, password: hunter2, token: hunter2}`:         "both a username and a token",
+		`{auth-provider: {name: oidc, config: {id-token: hunter2}}}`: "use an exec plugin",
+		`{tokenFile: missing}`:                                        "tokenFile",
+		`{tokenFile: hunter2}`:                                        "tokenFile",
+		`{client-certificate: cert.pem, client-key: hunter2}`:         "client-key",
+		`{client-certificate: cert.pem, client-key-data: "hunter2!"}`: "client-key",
+		`{client-certificate: cert.pem}`:                              "its key",
+		`{exec: {command: ./missing, installHint: "Get it here"}}`:    "not installed. Get it here",
+		`{exec: {command: ./garbage}}`:                                "no ExecCredential",
+		`{exec: {command: ./fails}}`:                                  "log in again",
+		`{exec: {command: ./fails, interactiveMode: Always}}`:         "needs a terminal",
 	} {
 		client, err := f.client(user)
 		if err == nil {
@@ -222,6 +239,45 @@ func TestErrors(t *testing.T) {
 		if !errors.Is(err, driver.ErrInvalid) && !errors.Is(err, driver.ErrDenied) ||
 			!strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "hunter2") {
 			t.Errorf("%s: %v, want a permanent error with %q and without the secret", user, err, want)
+		}
+	}
+}
+
+func TestTokenOutlastsItsFile(t *testing.T) {
+	f := &fixture{t: t, dir: t.TempDir()}
+	path := f.write("token", "rotated")
+	fetch := user{Token: "stale", TokenFile: path}.fromFiles()
+	for range 2 {
+		if c, err := fetch(t.Context()); err != nil || c.token != "rotated" {
+			t.Errorf("%+v, %v, want the token of the file", c, err)
+		}
+		os.Remove(path)
+	}
+}
+
+func TestRepeatedKeyReplacesTheEarlierOne(t *testing.T) {
+	f := &fixture{t: t, dir: t.TempDir()}
+	c, err := Load([]string{f.write("config", `current-context: a
+contexts: [{name: b, context: {cluster: k, namespace: first}}]
+clusters: [{name: k, cluster: {server: "http://127.0.0.1:1"}}]
+current-context: b
+contexts: [{name: b, context: {cluster: k, user: undefined, namespace: last}}]`)}, "")
+	if err != nil || c.Namespace != "last" {
+		t.Errorf("%+v, %v", c, err)
+	}
+}
+
+func TestVariableWithQuotes(t *testing.T) {
+	f := &fixture{t: t, dir: t.TempDir()}
+	a, b, c := f.write("a", ""), f.write("b", ""), f.write("c", "")
+	for value, want := range map[string][]string{
+		a + "\r":                          {a},
+		`"` + a + ":" + b + `"`:           {a, b},
+		`"` + a + ":" + b + ":" + c + `"`: {b}, // as in kubectl; with a, another context could be selected
+	} {
+		t.Setenv(Variable, value)
+		if got := DefaultFiles(); !slices.Equal(got, want) {
+			t.Errorf("%q: %q, want %q", value, got, want)
 		}
 	}
 }
