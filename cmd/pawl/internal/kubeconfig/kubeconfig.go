@@ -182,8 +182,8 @@ func read(path string) (f file, err error) {
 		return f, invalid("%v", err)
 	}
 	if err := decode(text, &f); err != nil { // The parser's message quotes values.
-		return f, invalid("%s is malformed at %s: check it with kubectl config view", path,
-			cmp.Or(linePattern.FindString(err.Error()), "an unknown line"))
+		return f, invalid("%s is malformed at %s: %s", path,
+			cmp.Or(linePattern.FindString(err.Error()), "an unknown line"), syntaxRemedy(string(text)))
 	}
 	if path, err = filepath.Abs(textfile.Locate(path)); err != nil {
 		return f, invalid("%v", err)
@@ -194,6 +194,20 @@ func read(path string) (f file, err error) {
 		}
 	}
 	return f, nil
+}
+
+// syntaxRemedy returns the advice for a file that cannot be parsed. Text that was copied from a web page often has one
+// of these faults.
+func syntaxRemedy(text string) string {
+	switch {
+	case strings.Contains(text, "```"):
+		return "remove the lines with ```"
+	case strings.Contains(text, "\u00a0"):
+		return "replace its no-break spaces with ordinary ones"
+	case strings.Contains(text, "\n\t") && !strings.HasPrefix(text, "{"): // JSON may have tabs.
+		return "indent it with spaces, not tabs"
+	}
+	return "check it with kubectl config view"
 }
 
 // decode parses YAML as kubectl does: of a key that is repeated, the last value counts.

@@ -267,6 +267,19 @@ contexts: [{name: b, context: {cluster: k, user: undefined, namespace: last}}]`)
 	}
 }
 
+func TestSyntaxErrorNamesTheCause(t *testing.T) {
+	f := &fixture{t: t, dir: t.TempDir()}
+	for text, want := range map[string]string{
+		"```yaml\nusers: []\n```\n":      "remove the lines",
+		"users:\u00a0[]\nclusters: []\n": "no-break spaces",
+		"users:\n\t- name: u\n":          "not tabs",
+	} {
+		if _, err := Load([]string{f.write("config", text)}, ""); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%q: %v, want %q", text, err, want)
+		}
+	}
+}
+
 func TestVariableWithQuotes(t *testing.T) {
 	f := &fixture{t: t, dir: t.TempDir()}
 	a, b, c := f.write("a", ""), f.write("b", ""), f.write("c", "")
