@@ -37,7 +37,7 @@ func (a *analysis) checkUnrecorded(c *Call) {
 	}
 	run := c.Leases[0]
 	if run.Lost == "" && run.TimeLeft > a.roundTrips(8)+a.Traits.Poll && !a.outages.overlaps(span{0, c.Ended}) &&
-		!a.damaged(run.Name, span{c.Began, c.Ended}) {
+		!a.damaged(run.Name, span{c.Began, c.Ended}) && !a.crowded(run.Name, span{run.Done, c.Ended}) {
 		a.failf("%v: %v, but nothing is wrong", c, c.Err)
 	}
 }

@@ -219,3 +219,6 @@ func (a *analysis) contention(name string, s span) time.Duration {
 	}
 	return total
 }
+
+// crowded reports whether the calls for name during s can delay a request for longer than a TryLock lasts.
+func (a *analysis) crowded(name string, s span) bool { return a.contention(name, s) > tryLockLimit }

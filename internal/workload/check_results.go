@@ -67,7 +67,8 @@ func (a *analysis) judge(c *Call) string {
 		// Its first lease has ended before it had the last one.
 	case errors.Is(err, context.DeadlineExceeded) && c.Step.Wait > 0:
 	case task.IsAny(err, pawl.ErrUnavailable, pawl.ErrUnknown):
-		if a.calm(c, during) && c.Process.Exit == "" && c.Step.ttl() >= a.Traits.SafeTTL {
+		crowded := slices.ContainsFunc(c.Step.Locks, func(l Lock) bool { return a.crowded(l.Name, during) })
+		if a.calm(c, during) && !crowded && c.Process.Exit == "" && c.Step.ttl() >= a.Traits.SafeTTL {
 			return "nothing is wrong"
 		}
 		if a.survivable() && c.Step.Do == "lock" && c.Step.Locks[0].Kind != Permits && !mixed && c.Attaches == nil {
@@ -88,7 +89,8 @@ func (a *analysis) judgeUnlock(l *Lease) string {
 			return "it was not unlocked before"
 		}
 	case errors.Is(err, pawl.ErrUnknown):
-		if a.undisturbed(l.Name) && l.TimeLeft > a.patience() && l.Call.Step.ttl() >= a.Traits.SafeTTL {
+		hasTime := l.TimeLeft > a.patience() && l.Call.Step.ttl() >= a.Traits.SafeTTL
+		if hasTime && a.undisturbed(l.Name) && !a.crowded(l.Name, span{l.Done, l.Unlocked}) {
 			return "nothing is wrong"
 		}
 	default:
