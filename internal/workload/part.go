@@ -14,6 +14,8 @@ import (
 const (
 	// callsPerPart separates the IDs of the calls of different parts.
 	callsPerPart = 1_000_000
+	// deadlineSlack is how wrong Lease.Deadline can be on a busy machine, because it converts between two clocks.
+	deadlineSlack = 500 * time.Millisecond
 	// pollInterval is how often a part looks at its leases.
 	pollInterval = 25 * time.Millisecond
 )
@@ -50,7 +52,7 @@ func (e partEnvironment) Inject(*Fault)                 {}
 // has ended, and those in progress are cancelled when abort ends. A caller whose time has passed is left out, unless
 // it has further rounds. Callers pause for Step.Interval between their rounds.
 func (part Part) Run(stop, abort context.Context, program *Program) {
-	r := NewRunner(program, Traits{}, partEnvironment{part}, nil)
+	r := NewRunner(program, Traits{RealTime: true, Slack: deadlineSlack}, partEnvironment{part}, nil)
 	r.history.Start = part.Start
 	r.part = part
 	r.journal = newJournal(r)
@@ -122,4 +124,12 @@ func (r *Runner) poll() {
 		})
 		previous = now
 	}
+}
+
+// Acquire waits for l, which is not a Once, outside any program.
+func (l Lock) Acquire(ctx context.Context, c *pawl.Client) (*pawl.Lease, error) {
+	if l.Kind == Leader {
+		return c.Election(l.Name).Campaign(ctx, "")
+	}
+	return l.locker(c).Lock(ctx)
 }

@@ -1,10 +1,11 @@
 package main
 
 import (
-	"cmp"
 	"fmt"
 	"slices"
 	"time"
+
+	"github.com/pawl-lock/pawl/internal/workload"
 )
 
 // severity classifies findings. A guarantee admits some severities.
@@ -17,111 +18,96 @@ const (
 	never                       // no guarantee admits it
 )
 
-// A finding is a violation of a rule.
+// A finding is a violation of a check.
 type finding struct {
-	rule     string
+	check    string
 	severity severity
-	name     string  // of the lock
-	from     instant // when it began, if it has a duration
-	at       instant // when it was evident
+	program  string
 	text     string
 }
 
-// A hold is one lease, from its acquisition to its release.
-type hold struct {
-	record          // the acquisition
-	release record  // zero if the holder was killed
-	killed  instant // when the holder was killed; 0: never
-}
+func (f finding) String() string { return fmt.Sprintf("%s: %s: %s", f.check, f.program, f.text) }
 
-// over returns when the hold was over for its holder.
-func (h *hold) over() instant { return cmp.Or(h.release.End, h.killed) }
-
-// A history is the record of a trial.
-type history struct {
-	trial
-	queueDelay time.Duration      // of the backend
-	libraries  map[string]string  // by process
-	holds      map[string][]*hold // in the order of End
-	waits      []record           // all acquisitions, successful or not
-	injected   []record
-	others     []record // violations that were detected during the trial
-	ops        int64
-}
-
-func newHistory(t trial, queueDelay time.Duration, all []record) *history {
-	h := &history{trial: t, queueDelay: queueDelay, libraries: map[string]string{}, holds: map[string][]*hold{}}
-	killed := map[string]instant{}
-	type key struct {
-		who string
-		seq int
-	}
-	releases := map[key]record{}
-	for _, r := range all {
-		switch r.Op {
-		case opKill:
-			killed[r.Who] = r.End
-		case opRelease:
-			releases[key{r.Who, r.Seq}] = r
-		case opClient:
-			h.libraries[r.Who] = r.Result
-		case opFault:
-			h.injected = append(h.injected, r)
-		}
-	}
-	for _, r := range all {
-		switch r.Op {
-		case opAcquire:
-			x := &hold{record: r, release: releases[key{r.Who, r.Seq}], killed: killed[r.process()]}
-			h.holds[r.Name] = append(h.holds[r.Name], x)
-			h.waits = append(h.waits, r)
-			h.ops += 2
-		case opFailed:
-			h.waits = append(h.waits, r)
-			h.ops++
-		case opCount:
-			h.ops += r.N
-		case opLostUpdate, opLateRenewal, opLeftover, opStuck:
-			h.others = append(h.others, r)
-		}
-	}
-	for _, holds := range h.holds {
-		slices.SortFunc(holds, func(a, b *hold) int { return cmp.Compare(a.End, b.End) })
-	}
-	return h
-}
-
-// describe names the client of a record, with its library.
-func (h *history) describe(r record) string {
-	return fmt.Sprintf("client %s (%s)", r.Who, h.libraries[r.process()])
-}
-
-// rules are the invariants, by name.
-var rules = []struct {
-	name  string
-	check func(h *history) []finding
+// checks are those of package workload that hold in real time. Each sees the effects of the faults that may excuse what
+// it finds. The checks of exclusion see no loss of data: the table of guarantees decides whether that is an excuse.
+var checks = []struct {
+	names    []string
+	severity severity
+	effects  func(*history) []*workload.Disturbance
 }{
-	{"one holder", exclusion},
-	{"one live context", liveContexts},
-	{"tokens rise", tokens},
-	{"linearizable", linearizable},
-	{"no lost wake-up", wakeups},
-	{"first come, first served", order},
-	{"loss is reported in time", losses},
-	{"no lost update", lostUpdates},
-	{"no renewal after release", lateRenewals},
-	{"leases survive", survival},
-	{"clients recover", recovery},
-	{"nothing is left behind", leftovers},
-	{"no error without a fault", unexplainedErrors},
+	{[]string{"exclusion", "permits", "silent-overlap", "once", "tick-twice", "min-hold"}, lockBroken, (*history).outages},
+	{[]string{"token-order"}, tokenBroken, (*history).allEffects},
+	{[]string{"false-loss"}, unavailable, (*history).causesOfLoss},
+	{[]string{"idle", "idle-shared", "re-entry", "false-busy"}, unavailable, (*history).allEffects},
+	{[]string{"lease-state", "error-class", "max-hold", "force-release", "striped", "inspect", "time-limit", "fairness",
+		"leftover"}, never, (*history).allEffects},
 }
 
-func (h *history) check() (all []finding) {
-	for _, r := range rules {
-		for _, f := range r.check(h) {
-			f.rule = r.name
-			all = append(all, f)
+// The checks that only the torture run has. They are made during a trial.
+const (
+	checkLostUpdate  = "lost-update"
+	checkLateRenewal = "late-renewal"
+	checkRecovery    = "recovery"
+)
+
+// check returns the first violation of each check in each program, and all that were detected during the trial.
+func (h *history) check() []finding {
+	for _, p := range h.programs {
+		h.discountStalls(p.history.Leases)
+	}
+	var all []finding
+	for _, c := range checks {
+		effects := c.effects(h)
+		for _, p := range h.programs {
+			for _, v := range workload.Check(h.judged(p, effects), c.names...) {
+				f := finding{check: v.Check, severity: c.severity, program: p.name, text: v.Text}
+				if p.history.Aborted != nil || f.severity == lockBroken && !h.losesHolds() {
+					f.severity = never
+				}
+				all = append(all, f)
+			}
+		}
+	}
+	for _, r := range h.records {
+		who := fmt.Sprintf("client %d (%s)", r.Client, h.libraries[r.Client])
+		switch {
+		case r.Op == opLostUpdate && r.Result == fencedCounter:
+			all = append(all, lostUpdate(r, who, tokenBroken))
+		case r.Op == opLostUpdate && !h.pausedByMachine(r):
+			all = append(all, lostUpdate(r, who, lockBroken))
+		case r.Op == opLateRenewal:
+			text := fmt.Sprintf("%s renewed %s, token %d, after its release", who, r.Name, r.Token)
+			all = append(all, finding{check: checkLateRenewal, severity: never, text: text})
+		case r.Op == opStuck:
+			text := fmt.Sprintf("%s cannot acquire a free name after the faults: %s", who, r.Result)
+			all = append(all, finding{check: checkRecovery, severity: unavailable, text: text})
 		}
 	}
 	return all
+}
+
+func lostUpdate(r record, who string, s severity) finding {
+	return finding{check: checkLostUpdate, severity: s, program: steadyProgram,
+		text: fmt.Sprintf("%s, with the older token %d, wrote the %s counter of %s %v after it last checked its lease",
+			who, r.Token, r.Result, r.Name, time.Duration(r.N).Round(time.Millisecond))}
+}
+
+// pausedByMachine reports whether a slow machine has delayed a write for so long that only fencing could stop it, in a
+// trial that pauses no client on purpose.
+func (h *history) pausedByMachine(write record) bool {
+	return time.Duration(write.N) > h.outageLimit() && !slices.Contains(h.Faults, clientPaused)
+}
+
+// judged returns the history of p with the traits of the backend, the speed of the machine, and the given effects.
+func (h *history) judged(p programHistory, effects []*workload.Disturbance) *workload.History {
+	settings := *p.history.Program
+	settings.Latency = workload.Duration(h.roundTrip / 3) // A round trip takes at most three times the latency.
+
+	judged := *p.history
+	judged.Program = &settings
+	judged.Traits = h.backend().traits
+	judged.Traits.RealTime = true
+	judged.Traits.Slack = slack + h.stalled
+	judged.Disturbances = slices.Concat(judged.Disturbances, effects)
+	return &judged
 }

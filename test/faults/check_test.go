@@ -5,41 +5,78 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/pawl-lock/pawl"
+	"github.com/pawl-lock/pawl/internal/workload"
 )
 
-// TestRules covers the rules that no mutant driver can violate by itself, on hand-written histories.
-func TestRules(t *testing.T) {
-	ms := func(n int) instant { return instant(time.Duration(n) * time.Millisecond) }
+// TestJudgement covers what no mutant driver can violate by itself, on hand-written histories.
+func TestJudgement(t *testing.T) {
+	const ms = time.Millisecond
 	// lease is acquired at from, with that as its token. Only its context is polled afterwards.
-	lease := func(who string, seq, from, liveUntil int, result string) []record {
-		return []record{
-			{Op: opAcquire, Who: who, Seq: seq, Name: "mutex", Need: 1, ID: who, Token: int64(from),
-				Start: ms(from - 1), End: ms(from)},
-			{Op: opRelease, Who: who, Seq: seq, Name: "mutex", From: ms(from), To: ms(from), LiveUntil: ms(liveUntil),
-				Start: ms(liveUntil), End: ms(liveUntil + 1), Result: result},
-		}
+	lease := func(from, liveUntil time.Duration, lost pawl.Reason) *workload.Lease {
+		call := &workload.Call{Step: &workload.Step{Do: "lock", Locks: []workload.Lock{mutex}}, Process: &workload.Process{},
+			Began: from - ms, Answered: from, Ended: liveUntil}
+		l := &workload.Lease{Lock: mutex, Call: call, Hold: from.String(), Token: int64(from), Requested: call.Began,
+			Granted: from, Valid: from + 1, Live: liveUntil, Done: liveUntil, Lost: lost}
+		l.Root = l
+		call.Leases = []*workload.Lease{l}
+		return l
 	}
+	overlap := func() []*workload.Lease {
+		return []*workload.Lease{lease(10*ms, 65*ms, pawl.Expired), lease(60*ms, 70*ms, "")}
+	}
+	loss := []*workload.Lease{lease(10*ms, 50*ms, pawl.Expired), lease(60*ms, 70*ms, "")}
+	fall := []*workload.Lease{lease(10*ms, 15*ms, ""), lease(60*ms, 70*ms, "")}
+	fall[1].Token = 1
+	stall := record{Op: opStall, Start: instant(20 * ms), End: instant(5 * time.Second)}
 	for _, c := range []struct {
 		name, fault string
+		leases      []*workload.Lease
 		records     []record
-		want        []string
+		want        []string // the checks whose violations the table does not admit
+		admitted    int
 	}{
-		{"a context ends in time", "partition",
-			slices.Concat(lease("1.1", 23, 10, 50, outcomeLost), lease("1.12", 3, 60, 70, outcomeOK)), nil},
-		{"a context outlives the next grant", "partition",
-			slices.Concat(lease("1.0", 1, 10, 65, outcomeLost), lease("2.0", 1, 60, 70, outcomeOK)),
-			[]string{"one live context"}},
-		{"a lossless fault loses a lease", "address moved", lease("1.0", 1, 10, 50, outcomeLost),
-			[]string{"leases survive"}},
-		{"a client does not recover", "partition", []record{{Op: opStuck, Who: "1", Name: "mutex-of-1"}},
-			[]string{"clients recover"}},
+		{name: "a context ends in time", fault: "partition", leases: loss},
+		{name: "a context outlives the next grant", fault: "partition", leases: overlap(), want: []string{"exclusion"}},
+		{name: "a pause does not excuse that", fault: clientPaused, leases: overlap(), want: []string{"exclusion"}},
+		{name: "a stall just before it does", fault: clientPaused, leases: overlap(), records: []record{stall}},
+		{name: "so does a lost key", fault: "entry lost", leases: overlap(), admitted: 1},
+		{name: "it does not excuse a token that falls", fault: "entry lost", leases: fall, want: []string{"token-order"}},
+		{name: "a lossless fault loses a lease", fault: "address moved", leases: loss, want: []string{"false-loss"}},
+		{name: "the machine stalls meanwhile", fault: "address moved", leases: loss, records: []record{stall}},
+		{name: "a client does not recover", fault: "partition", records: []record{{Op: opStuck}},
+			want: []string{checkRecovery}},
+		{name: "a paused client overwrites the plain counter", fault: clientPaused,
+			records: []record{{Op: opLostUpdate, Result: plainCounter, N: int64(time.Minute)}}, admitted: 1},
+		{name: "it overwrites the fenced counter", fault: clientPaused,
+			records: []record{{Op: opLostUpdate, Result: fencedCounter}}, want: []string{checkLostUpdate}},
 	} {
-		var got []string
-		for _, f := range newHistory(trial{Faults: []string{c.fault}, TTL: shortTTL}, 0, c.records).check() {
-			got = append(got, f.rule)
+		r := result{trial: trial{Backend: "redis", Faults: []string{c.fault}, TTL: shortTTL}}
+		injection := record{Op: opFault, Name: c.fault, Start: instant(20 * ms), End: instant(40 * ms)}
+		h := newHistory(r.trial, append(c.records, injection))
+		seen := &workload.History{Program: &workload.Program{}, Leases: c.leases}
+		for _, l := range c.leases {
+			seen.Calls = append(seen.Calls, l.Call)
 		}
-		if !slices.Equal(got, c.want) {
-			t.Errorf("%s: violated %q, want %q", c.name, got, c.want)
+		h.programs = []programHistory{{history: seen}}
+		r.judge(r.backend(), h)
+		var got []string
+		for _, f := range r.unexpected {
+			got = append(got, f.check)
+		}
+		if !slices.Equal(got, c.want) || len(r.expected) != c.admitted {
+			t.Errorf("%s: violated %q, want %q; admitted %v, want %d", c.name, got, c.want, r.expected, c.admitted)
+		}
+	}
+}
+
+func TestChecksExist(t *testing.T) {
+	for _, c := range checks {
+		for _, name := range c.names {
+			if !workload.IsCheck(name) {
+				t.Errorf("package workload has no check %q", name)
+			}
 		}
 	}
 }

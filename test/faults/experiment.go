@@ -1,19 +1,14 @@
 package main
 
 import (
-	"context"
 	"errors"
 	"fmt"
-	"math/rand/v2"
 	"os"
 	"path/filepath"
 	"slices"
 	"sync"
 	"syscall"
 	"time"
-
-	"github.com/pawl-lock/pawl"
-	"github.com/pawl-lock/pawl/driver"
 )
 
 // timeout bounds anything that must happen. It is long because the machine may be busy.
@@ -25,16 +20,13 @@ const slots = 4
 // An experiment is a running trial.
 type experiment struct {
 	trial
-	backend
 	servers     *servers
 	dir         string // of the journals
-	workers     int    // goroutines of each client
-	mutant      string
 	socket      string // of the resource
 	resource    *Resource
 	journal     *journal
+	origin      instant       // when the load began; 0: not yet
 	clockOffset time.Duration // of the servers
-	mustRecover bool          // every name must be available again after the faults
 
 	mu      sync.Mutex
 	clients [slots]*process
@@ -44,8 +36,7 @@ type experiment struct {
 }
 
 // run runs the trial and returns its history.
-func (x *experiment) run() ([]record, error) {
-	x.mustRecover = !x.destructive() && x.mutant == ""
+func (x *experiment) run() (*history, error) {
 	if err := os.MkdirAll(x.dir, 0o755); err != nil {
 		return nil, err
 	}
@@ -61,11 +52,11 @@ func (x *experiment) run() ([]record, error) {
 	defer os.RemoveAll(dir)
 	x.socket = filepath.Join(dir, "resource")
 	var stopResource func()
-	if x.resource, stopResource, err = serveResource(x.socket, x.journal); err != nil {
+	if x.resource, stopResource, err = serveResource(x.socket, x.journal, x.longHold()); err != nil {
 		return nil, err
 	}
 	defer stopResource()
-	defer func() { // Last, so that the sockets of vanished hosts are still open during checkLeftovers.
+	defer func() { // Last, so that the sockets of vanished hosts are still open during findLeftovers.
 		for _, c := range x.all {
 			c.kill()
 		}
@@ -75,20 +66,27 @@ func (x *experiment) run() ([]record, error) {
 			return nil, err
 		}
 	}
+	x.origin = now() + instant(leadTime)
+	x.journal.write(record{Op: opBegin, Start: x.origin})
+	for _, c := range x.all {
+		c.send(fmt.Sprint(x.origin))
+	}
 	x.injectAll()
 	x.stopClients()
-	x.checkLeftovers()
-	x.journal.write(record{Op: opCount, Name: "refused", N: x.resource.refused})
 	if len(x.errs) > 0 {
 		return nil, errors.Join(x.errs...)
 	}
-	return readHistory(x.dir)
+	h, err := readHistory(x.trial, x.dir)
+	if err != nil || x.Mutant != "" {
+		return h, err
+	}
+	return h, x.findLeftovers(h)
 }
 
 // injectAll injects each step at its time, or when the previous step of the same fault is over. Steps that
 // are still pending at the end of the load are dropped, but each fault is injected at least once.
 func (x *experiment) injectAll() {
-	begin := time.Now()
+	begin := x.origin.time()
 	var wg sync.WaitGroup
 	for _, f := range x.faults() {
 		wg.Go(func() {
@@ -112,66 +110,18 @@ func (x *experiment) inject(f fault, s step) {
 	var c *process
 	if f.client {
 		c = x.client(s.Pick)
-		r.Who = c.name()
+		r.Client = c.id
 	} else {
 		x.servers.mu.Lock()
 		defer x.servers.mu.Unlock()
 	}
 	if f.moment != "" {
-		x.resource.await(f.moment + r.Who)
+		s.lock = x.resource.await(f.moment, r.Client)
 	}
 	r.Start = now()
 	f.inject(x, c, s)
 	r.End = now()
 	x.journal.write(r)
-}
-
-// checkLeftovers records the names that a new client finds held or cannot acquire, after all clients have stopped and
-// abandoned holds had time to expire.
-func (x *experiment) checkLeftovers() {
-	ctx, cancel := context.WithTimeout(context.Background(), timeout)
-	defer cancel()
-	d, err := open(ctx, x.servers.url, x.library(0), x.TTL)
-	if err != nil {
-		x.fail(fmt.Errorf("connecting after the trial: %w", err))
-		return
-	}
-	locks := pawl.New(d).With(pawl.Options{TTL: x.TTL, Logger: discard})
-	defer locks.Close()
-	deadline := time.Now().Add(x.TTL + slack + x.queueDelay)
-	available := func(name string) error {
-		r, err := d.(driver.Inspector).Inspect(ctx, name)
-		switch {
-		case err != nil:
-			return err
-		case len(r.Holds) > 0:
-			return fmt.Errorf("still held: %v", r.Holds)
-		case !x.mustRecover:
-			return nil
-		}
-		// A name without a hold can still be blocked, for example by the open transaction of a vanished host.
-		acquire, _ := kindOf(name).pick(locks, name, rand.New(rand.NewPCG(x.Seed, 0)))
-		lease, err := acquire(ctx)
-		if err == nil {
-			lease.Unlock()
-		} else if !errors.Is(err, errors.ErrUnsupported) {
-			return fmt.Errorf("cannot be acquired: %w", err)
-		}
-		return nil
-	}
-	var wg sync.WaitGroup
-	for _, name := range slices.Concat(x.locks(), x.crowdLocks()) {
-		wg.Go(func() {
-			for err := available(name); err != nil; err = available(name) {
-				if time.Now().After(deadline) {
-					x.journal.write(record{Op: opLeftover, Name: name, End: now(), Result: err.Error()})
-					return
-				}
-				time.Sleep(100 * time.Millisecond)
-			}
-		})
-	}
-	wg.Wait()
 }
 
 func (x *experiment) fail(err error) {
@@ -180,29 +130,8 @@ func (x *experiment) fail(err error) {
 	x.errs = append(x.errs, err)
 }
 
-// lockName returns a name that no other trial uses, because an earlier trial may have left holds.
-func (x *experiment) lockName(kind string) string { return fmt.Sprintf("%s-%06x", kind, x.Seed>>40) }
-
-// locks returns the names that workers use. A mutant gets no hot name, whose hand-offs would bypass its bug.
-func (x *experiment) locks() (names []string) {
-	for _, k := range lockKinds {
-		if k.burst == 0 || x.mutant == "" {
-			names = append(names, x.lockName(k.name))
-		}
-	}
-	return names
-}
-
-// crowdLocks returns the names of the crowd, which are mutexes.
-func (x *experiment) crowdLocks() (names []string) {
-	if x.mutant != "" {
-		return nil
-	}
-	for i := range x.crowd {
-		names = append(names, x.lockName(fmt.Sprint("mutex", i)))
-	}
-	return names
-}
+// steadyName returns the name that a lock of the steady program has in the backend.
+func (t trial) steadyName(lock string) string { return t.tag() + steadyProgram + "-" + lock }
 
 // library returns the client library of the clients in a slot.
 func (x *experiment) library(slot int) string {
@@ -216,17 +145,17 @@ func (x *experiment) library(slot int) string {
 func (x *experiment) startClient(slot int) error {
 	x.mu.Lock()
 	x.lastID++
-	j := job{Process: x.lastID, URL: x.servers.url, Library: x.library(slot), TTL: x.TTL, Workers: x.workers,
-		Dir: x.dir, Resource: x.socket, Locks: x.locks(), Crowd: x.crowdLocks(), Mutant: x.mutant, Seed: x.Seed}
+	j := job{trial: x.trial, Process: x.lastID, Slot: slot, URL: x.servers.url, Library: x.library(slot), Dir: x.dir,
+		Resource: x.socket}
 	x.mu.Unlock()
-	if x.mustRecover {
-		j.Private = x.lockName(fmt.Sprint("mutex-of-", j.Process))
-	}
-	c, err := startProcess(j, slot, x.servers.addrs)
+	c, err := startProcess(j, x.servers.addrs)
 	if err != nil {
 		return err
 	}
-	x.journal.write(record{Op: opClient, Who: c.name(), Result: j.Library})
+	x.journal.write(record{Op: opClient, Client: c.id, Result: j.Library})
+	if x.origin != 0 {
+		c.send(fmt.Sprint(x.origin))
+	}
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	x.clients[slot], x.all = c, append(x.all, c)
@@ -238,8 +167,8 @@ func (x *experiment) replace(c *process, end func()) {
 	if !c.retire() {
 		return // A concurrent fault is replacing it.
 	}
-	x.journal.write(record{Op: opKill, Who: c.name(), End: now()})
 	end()
+	x.journal.write(record{Op: opKill, Client: c.id, Start: now()})
 	if err := x.startClient(c.slot); err != nil {
 		x.fail(err)
 	}

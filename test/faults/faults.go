@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/pawl-lock/pawl/internal/testkit"
+	"github.com/pawl-lock/pawl/internal/workload"
 )
 
 // A fault is a row of the table of guarantees. To add one, add it to faults.
@@ -21,7 +22,10 @@ type fault struct {
 	destructive bool // the servers cannot be used for another trial, and clients need not recover
 	lossless    bool // no lease may be lost
 
-	moment   string                                // the moment to wait for before injecting; "": none
+	reachable bool            // all requests get through, so it excuses no error and no idle lock
+	effect    workload.Effect // what it does besides delaying requests and, in a weak cell, ending holds; see effects.go
+
+	moment   moment                                // the moment to wait for before injecting; "": none
 	ttl      time.Duration                         // of the leases; 0: shortTTL
 	duration func(ttl time.Duration) time.Duration // the minimum, extended by up to half; nil: instantaneous
 	pause    time.Duration                         // the minimum until the next injection
@@ -50,15 +54,21 @@ func fixed(d time.Duration) func(time.Duration) time.Duration {
 
 const (
 	clientPaused = "client paused"
-	hooksBlocked = "hooks blocked"
+	overloaded   = "overload"
+	denied       = "privileges denied"
 )
 
 var faults = []fault{
 	{name: "none", description: "no fault", guarantee: K, ttl: longTTL, lossless: true},
+	{
+		name: overloaded, description: "overload: callers with deadlines arrive at four times the rate that a lock serves",
+		guarantee: K, once: true, reachable: true, lossless: true, ttl: mediumTTL, duration: fixed(5 * time.Second),
+		inject: func(_ *experiment, _ *process, s step) { time.Sleep(s.For) }, // The clients run overloadSteps.
+	},
 
 	{
 		name: "client killed", description: "client killed (`kill -9`)", guarantee: K,
-		client: true, pause: 700 * time.Millisecond,
+		client: true, reachable: true, pause: 700 * time.Millisecond,
 		inject: func(x *experiment, c *process, _ step) { x.replace(c, c.kill) },
 	}, {
 		name: "host vanished", description: "client host vanishes mid-request, sockets left open", guarantee: K,
@@ -69,7 +79,7 @@ var faults = []fault{
 		},
 	}, {
 		name: clientPaused, alias: "client stopped", description: "client paused for longer than the TTL", guarantee: F,
-		client: true, moment: slowWriteBy, duration: twoTTLs, pause: 300 * time.Millisecond,
+		client: true, moment: slowWrite, duration: twoTTLs, pause: 300 * time.Millisecond,
 		inject: func(_ *experiment, c *process, s step) {
 			c.signal(syscall.SIGSTOP)
 			time.Sleep(s.For)
@@ -94,7 +104,7 @@ var faults = []fault{
 		client: true, network: true, duration: overTTL, pause: time.Second,
 		inject: func(_ *experiment, c *process, s step) { c.block(s.For, testkit.Up, testkit.Down) },
 	}, {
-		name: hooksBlocked, description: "the same, while its logger and event hook block", guarantee: D,
+		name: "hooks blocked", description: "the same, while its logger and event hook block", guarantee: D,
 		client: true, network: true, duration: twoTTLs, pause: time.Second,
 		inject: func(_ *experiment, c *process, s step) {
 			c.send(commandBlockHooks)
@@ -125,7 +135,7 @@ var faults = []fault{
 
 	{
 		name: "server restarted", description: "server killed and restarted", guarantee: K,
-		duration: fixed(100 * time.Millisecond), pause: 2 * time.Second,
+		effect: workload.MemberEmptied, duration: fixed(100 * time.Millisecond), pause: 2 * time.Second,
 		inject: func(x *experiment, _ *process, s step) {
 			n := x.node(s.Pick)
 			n.Kill()
@@ -165,8 +175,16 @@ var faults = []fault{
 			}
 		},
 	}, {
+		name: denied, description: "privileges denied for longer than the TTL", guarantee: D,
+		effect: workload.Denied, duration: overTTL, pause: 1500 * time.Millisecond,
+		inject: func(x *experiment, _ *process, s step) {
+			x.servers.deny()
+			time.Sleep(s.For)
+			x.servers.allow()
+		},
+	}, {
 		name: "majority lost", description: "majority of the servers killed and restarted", guarantee: none,
-		duration: overTTL, pause: 2 * time.Second,
+		effect: workload.MemberEmptied, duration: overTTL, pause: 2 * time.Second,
 		inject: func(x *experiment, _ *process, s step) {
 			lost := x.servers.nodes[:len(x.servers.nodes)/2+1]
 			for _, n := range lost {
@@ -185,7 +203,7 @@ var faults = []fault{
 		name: "lossy failover", alias: "fail-over behind", description: "primary killed, lagging replica promoted",
 		guarantee: none, ttl: longTTL, pause: 3 * time.Second,
 		inject: func(x *experiment, _ *process, _ step) {
-			x.servers.failOver(func() { x.resource.await(longHold) })
+			x.servers.failOver(func() { x.resource.await(longHold, 0) })
 		},
 	}, {
 		// Once, because a second failover would lead a client that stayed with the old primary back to the right one.
@@ -200,7 +218,7 @@ var faults = []fault{
 		name: "slots moved", description: "slots migrated to another node", guarantee: none,
 		lossless: true, ttl: longTTL, pause: 200 * time.Millisecond,
 		inject: func(x *experiment, _ *process, s step) {
-			x.servers.moveSlot(s.Pick, x.locks()[s.Pick%len(x.locks())])
+			x.servers.moveSlot(s.Pick, x.steadyName(steadyLocks[s.Pick%len(steadyLocks)].Name))
 		},
 	}, {
 		name: "proxied shards", description: "shards behind a proxy (twemproxy)", guarantee: none,
@@ -209,19 +227,23 @@ var faults = []fault{
 
 	{
 		name: "clock ahead", description: "server clock set ahead by more than the TTL", guarantee: none,
-		destructive: true, moment: longHold, pause: time.Second,
+		destructive: true, effect: workload.ClockStepped, moment: longHold, pause: time.Second,
 		inject: func(x *experiment, _ *process, _ step) { x.shiftClocks(time.Minute) },
 	}, {
 		name: "clock back", description: "server clock set back by more than the TTL", guarantee: none,
-		destructive: true, pause: time.Second,
+		destructive: true, effect: workload.ClockStepped, pause: time.Second,
 		inject: func(x *experiment, _ *process, _ step) { x.shiftClocks(-2 * x.TTL) },
 	}, {
+		name: "entry lost", description: "one key, node or row lost", guarantee: F,
+		effect: workload.DataLost, moment: longHold, pause: 300 * time.Millisecond,
+		inject: func(x *experiment, _ *process, s step) { x.deleteEntry(s.lock, s.Pick) },
+	}, {
 		name: "keys deleted", description: "operator deletes all keys, nodes or rows", guarantee: F,
-		moment: longHold, pause: 700 * time.Millisecond,
+		effect: workload.DataLost, moment: longHold, pause: 700 * time.Millisecond,
 		inject: func(x *experiment, _ *process, _ step) { x.servers.deleteAll() },
 	}, {
 		name: "storage lost", description: "all servers restarted without their data", guarantee: V,
-		destructive: true, moment: longHold, pause: 3 * time.Second,
+		destructive: true, effect: workload.DataLost, moment: longHold, pause: 3 * time.Second,
 		inject: func(x *experiment, _ *process, _ step) { x.servers.loseStorage() },
 	},
 }

@@ -18,7 +18,7 @@ import (
 // replace with their proxies.
 func startKubernetes(t testing.TB) *servers { return kubernetesServers(t, kubetest.Start(t)) }
 
-func startKubernetesWithClock(t testing.TB) *servers {
+func startKubernetesBehindProxy(t testing.TB) *servers {
 	api := kubetest.Start(t)
 	cert, err := tls.LoadX509KeyPair(api.CAFile, strings.TrimSuffix(api.CAFile, ".crt")+".key")
 	if err != nil {
@@ -27,7 +27,7 @@ func startKubernetesWithClock(t testing.TB) *servers {
 	roots := x509.NewCertPool()
 	roots.AddCert(cert.Leaf)
 	s := kubernetesServers(t, api)
-	addDateProxy(t, s, &tls.Config{Certificates: []tls.Certificate{cert}, RootCAs: roots})
+	addHTTPProxy(t, s, &tls.Config{Certificates: []tls.Certificate{cert}, RootCAs: roots})
 	return s
 }
 
@@ -36,9 +36,9 @@ func kubernetesServers(t testing.TB, s *kubetest.Server) *servers {
 	return &servers{
 		url:   "kubernetes://" + addr + "?" + url.Values{"ca": {s.CAFile}, "token": {s.Token}}.Encode(),
 		addrs: []string{addr}, nodes: []node{&apiServerNode{Server: s, t: t}},
+		entries: func() []entry { return kubernetesEntries(s) },
 		deleteAll: func() {
-			path := "/apis/coordination.k8s.io/v1/namespaces/" + kubetest.Namespace + "/leases"
-			if _, err := s.Do(http.MethodDelete, path, ""); err != nil {
+			if _, err := s.Do(http.MethodDelete, leasesPath, ""); err != nil {
 				t.Errorf("deleting the Leases: %v", err)
 			}
 		},

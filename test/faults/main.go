@@ -4,8 +4,8 @@
 //	go run ./test/faults -backend redis,etcd -faults "client killed,server restarted" -seed 7 -duration 10s
 //
 // A trial is one backend with one or two kinds of fault. Its four client processes use different client libraries,
-// take every kind of lock (worker.go), and compete for many names at once (crowd.go). Each writes a journal, and the
-// rules in check.go are applied to the merged journals.
+// and run many programs of package workload side by side (programs.go). Each writes a journal, and the checks in
+// check.go are applied to the merged journals. docs/internals/torture.md says how to extend it.
 package main
 
 import (

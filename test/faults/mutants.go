@@ -9,11 +9,12 @@ import (
 	"github.com/pawl-lock/pawl/driver"
 )
 
-// A mutant is a bug that lock libraries have had, inserted between pawl and a real backend. The rules must find each.
+// A mutant is a bug that lock libraries have had, inserted between pawl and a real backend. The checks must find each.
 type mutant struct {
-	fault string        // under which the bug shows
-	ttl   time.Duration // with which it shows quickly; 0: half a second
-	rule  string        // that it breaks
+	fault  string        // under which the bug shows
+	ttl    time.Duration // with which it shows quickly; 0: half a second
+	length time.Duration // of a trial in which it shows; 0: three seconds
+	check  string        // that it breaks
 
 	enter   func(r *driver.Request)
 	token   func(r driver.Request, real int64) int64
@@ -23,7 +24,7 @@ type mutant struct {
 }
 
 var mutants = map[string]mutant{
-	"repeats a release without checking the owner": {fault: "none", rule: "one holder",
+	"repeats a release without checking the owner": {fault: "none", check: "exclusion",
 		release: func(ctx context.Context, d *observedDriver, h driver.Hold, end driver.End) error {
 			err := d.Release(ctx, h, end)
 			time.Sleep(2 * time.Millisecond)
@@ -33,16 +34,16 @@ var mutants = map[string]mutant{
 			}
 			return err
 		}},
-	"overstates the TTL": {fault: "client killed", rule: "one holder",
+	"overstates the TTL": {fault: "client killed", check: "exclusion",
 		enter: func(r *driver.Request) { r.TTL /= 4 },
 		try: func(ctx context.Context, p driver.Place, r driver.Request, span int) (driver.Grant, error) {
 			g, err := p.Try(ctx, span)
 			g.TTL *= 4
 			return g, err
 		}},
-	"reports a renewal that it never sent": {fault: "none", rule: "one holder",
+	"reports a renewal that it never sent": {fault: "none", check: "exclusion",
 		renew: func(_ context.Context, _ *observedDriver, hs []driver.Hold) []error { return make([]error, len(hs)) }},
-	"treats a timeout as a grant": {fault: "slow network", rule: "one holder",
+	"treats a timeout as a grant": {fault: "slow network", check: "exclusion",
 		try: func(ctx context.Context, p driver.Place, r driver.Request, span int) (driver.Grant, error) {
 			ctx, stop := context.WithTimeout(ctx, 5*time.Millisecond)
 			defer stop()
@@ -52,7 +53,7 @@ var mutants = map[string]mutant{
 			}
 			return g, err
 		}},
-	"renews after the release": {fault: "none", rule: "no renewal after release",
+	"renews after the release": {fault: "none", check: checkLateRenewal,
 		release: func(ctx context.Context, d *observedDriver, h driver.Hold, end driver.End) error {
 			err := d.Release(ctx, h, end)
 			for range 3 {
@@ -60,13 +61,13 @@ var mutants = map[string]mutant{
 			}
 			return err
 		}},
-	"repeats tokens": {fault: "none", rule: "tokens rise",
+	"repeats tokens": {fault: "none", check: "token-order",
 		token: func(_ driver.Request, real int64) int64 { return real &^ (1<<20 - 1) }}, // the same for a second
-	"derives tokens from the client's clock": {fault: "none", rule: "tokens rise",
+	"derives tokens from the client's clock": {fault: "none", check: "token-order",
 		token: func(r driver.Request, _ int64) int64 { // Clocks are skewed.
 			return time.Now().Add(time.Duration(r.ID[0]%8) * time.Second).UnixMicro()
 		}},
-	"misses notifications": {fault: "none", ttl: longTTL, rule: "no lost wake-up",
+	"misses notifications": {fault: "none", ttl: longTTL, length: 5 * time.Second, check: "idle",
 		try: func(ctx context.Context, p driver.Place, r driver.Request, span int) (driver.Grant, error) {
 			g, err := p.Try(ctx, span)
 			if held, ok := errors.AsType[*driver.HeldError](err); ok {
@@ -75,9 +76,9 @@ var mutants = map[string]mutant{
 			return g, err
 		},
 		enter: func(r *driver.Request) { r.Notify = func(driver.Signal) {} }},
-	"forgets to release": {fault: "none", ttl: 5 * time.Second, rule: "no lost wake-up",
+	"forgets to release": {fault: "none", ttl: longTTL, length: 5 * time.Second, check: "idle",
 		release: func(context.Context, *observedDriver, driver.Hold, driver.End) error { return nil }},
-	"lets writers in as readers": {fault: "none", rule: "one holder", enter: func(r *driver.Request) {
+	"lets writers in as readers": {fault: "none", check: "exclusion", enter: func(r *driver.Request) {
 		if r.Kind == driver.Write {
 			r.Kind = driver.Read
 		}
@@ -86,7 +87,7 @@ var mutants = map[string]mutant{
 
 // wrap inserts the bug in front of a driver. The zero mutant has none.
 func (m mutant) wrap(d *observedDriver) driver.Driver {
-	if m.rule == "" {
+	if m.check == "" {
 		return d
 	}
 	return &mutantDriver{observedDriver: d, m: m}

@@ -18,9 +18,9 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-// Each mutant must violate the rule that it names, and the unmodified driver must violate none.
+// Each mutant must violate the check that it names, and the unmodified driver must violate none.
 func TestMutants(t *testing.T) {
-	all := map[string]mutant{"": {fault: "client killed"}}
+	all := map[string]mutant{"": {fault: "client killed", length: 5 * time.Second}}
 	for name, m := range mutants {
 		all[name] = m
 	}
@@ -35,33 +35,39 @@ func TestMutants(t *testing.T) {
 			if !ok {
 				t.Fatalf("no fault %q", m.fault)
 			}
-			if m.rule != "" {
+			if m.check != "" {
 				f.ttl = cmp.Or(m.ttl, 500*time.Millisecond)
 			}
 			servers := redis.start(t)
 			var seen []finding
 			for begin := time.Now(); time.Since(begin) < time.Minute; {
 				r := rand.New(rand.NewPCG(1, uint64(time.Since(begin))))
-				x := &experiment{trial: newTrial(r, redis.name, []fault{f}, 5*time.Second), backend: redis,
-					servers: servers, dir: t.TempDir(), workers: 3, mutant: name}
-				all, err := x.run()
+				x := &experiment{trial: newTrial(r, redis.name, []fault{f}, cmp.Or(m.length, 3*time.Second)),
+					servers: servers, dir: t.TempDir()}
+				x.Mutant = name
+				h, err := x.run()
 				if err != nil {
 					t.Fatal(err)
 				}
-				seen = append(seen, newHistory(x.trial, redis.queueDelay, all).check()...)
-				if m.rule == "" || slices.ContainsFunc(seen, func(f finding) bool { return f.rule == m.rule }) {
+				seen = append(seen, h.check()...)
+				if m.check != "" && (h.starved() || len(h.delaysOver(h.outageLimit())) > 0) {
+					// A slow machine excuses an idle lock, which must not fail this test.
+					h.delays, h.stalled, h.roundTrip = nil, 0, minDelay
+					seen = append(seen, h.check()...)
+				}
+				if m.check == "" || slices.ContainsFunc(seen, func(f finding) bool { return f.check == m.check }) {
 					break
 				}
 			}
-			if m.rule == "" && len(seen) > 0 {
+			if m.check == "" && len(seen) > 0 {
 				prefix := ""
-				if slices.ContainsFunc(seen, func(f finding) bool { return V.admits(f.severity) }) {
-					prefix = "VIOLATION: " // two holders, or tokens out of order
+				if slices.ContainsFunc(seen, func(f finding) bool { return f.severity != unavailable }) {
+					prefix = "VIOLATION: " // it is no matter of timing
 				}
 				t.Errorf("%sfindings without a mutant: %v", prefix, seen)
 			}
-			if m.rule != "" && !slices.ContainsFunc(seen, func(f finding) bool { return f.rule == m.rule }) {
-				t.Errorf("in a minute nothing broke %q; found %v", m.rule, seen)
+			if m.check != "" && !slices.ContainsFunc(seen, func(f finding) bool { return f.check == m.check }) {
+				t.Errorf("in a minute nothing broke %q; found %v", m.check, seen)
 			}
 		})
 	}

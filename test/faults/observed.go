@@ -12,6 +12,7 @@ import (
 // have been in flight.
 type observedDriver struct {
 	driver.Driver
+	client   int
 	journal  *journal
 	renewals atomic.Int64
 	released sync.Map // the number of renewals since the release, by hold ID
@@ -21,7 +22,7 @@ func (s *observedDriver) Renew(ctx context.Context, hs []driver.Hold) []error {
 	s.renewals.Add(int64(len(hs)))
 	for _, h := range hs {
 		if n, over := s.released.Load(h.ID); over && n.(*atomic.Int64).Add(1) > 1 {
-			s.journal.write(record{Op: opLateRenewal, Name: h.Name, Token: h.Token, Start: now(), End: now()})
+			s.journal.write(record{Op: opLateRenewal, Client: s.client, Name: h.Name, Token: h.Token, Start: now()})
 		}
 	}
 	return s.Driver.Renew(ctx, hs)

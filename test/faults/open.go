@@ -13,6 +13,7 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 	"github.com/redis/go-redis/v9"
 	"github.com/redis/rueidis"
+	_ "modernc.org/sqlite"
 
 	"github.com/pawl-lock/pawl/driver"
 	"github.com/pawl-lock/pawl/etcdlock"
@@ -40,6 +41,19 @@ const (
 
 var discard = slog.New(slog.DiscardHandler)
 
+// openWithRetries is open for a backend that a fault may have just hit.
+func openWithRetries(ctx context.Context, rawURL, library string, ttl time.Duration) (d driver.Driver, err error) {
+	for begin := time.Now(); time.Since(begin) < timeout; time.Sleep(100 * time.Millisecond) {
+		attempt, cancel := context.WithTimeout(ctx, 5*time.Second)
+		d, err = open(attempt, rawURL, library, ttl)
+		cancel()
+		if err == nil {
+			return d, nil
+		}
+	}
+	return nil, err
+}
+
 // open returns the driver for one client. With any library but byURL, the library's connections stay open until the
 // process exits.
 func open(ctx context.Context, rawURL, library string, ttl time.Duration) (driver.Driver, error) {
@@ -49,7 +63,7 @@ func open(ctx context.Context, rawURL, library string, ttl time.Duration) (drive
 		return openRedis(ctx, rawURL, library)
 	case "redlock":
 		return openRedlock(ctx, strings.Split(rest, ","), library)
-	case "postgres", "mysql":
+	case "postgres", "mysql", "sqlite":
 		return openSQL(ctx, rawURL, library)
 	case "etcd":
 		return etcdlock.Open(ctx, rawURL, nil)

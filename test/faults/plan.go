@@ -15,11 +15,19 @@ import (
 type trial struct {
 	Backend string `json:"Store"`
 	Faults  []string
-	Seed    uint64 // of the clients
+	Seed    uint64 // of the programs
 	TTL     time.Duration
 	Length  time.Duration // of the load
 	Steps   []step
+	Mutant  string `json:",omitzero"` // a key of mutants
 }
+
+func (t trial) backend() backend {
+	return backends[slices.IndexFunc(backends, func(b backend) bool { return b.name == t.Backend })]
+}
+
+// mustRecover reports whether every client must be able to acquire locks after the faults.
+func (t trial) mustRecover() bool { return !t.destructive() && t.Mutant == "" }
 
 func (t trial) name() string {
 	return strings.ReplaceAll(t.Backend+"-"+strings.Join(t.Faults, "+"), " ", "-")
@@ -42,6 +50,8 @@ type step struct {
 	Fault   string
 	At, For time.Duration
 	Pick    int
+
+	lock string // of the steady program, at the moment that the fault has waited for
 }
 
 // newPlan returns a trial for each backend and each fault that applies to it, and that many random pairs of faults for

@@ -9,7 +9,6 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"strconv"
 	"strings"
 	"sync"
 	"syscall"
@@ -33,8 +32,8 @@ type process struct {
 }
 
 // startProcess starts a client with a proxy in front of each of addrs, and waits until it has connected.
-func startProcess(j job, slot int, addrs []string) (_ *process, err error) {
-	c := &process{id: j.Process, slot: slot, exited: make(chan struct{})}
+func startProcess(j job, addrs []string) (_ *process, err error) {
+	c := &process{id: j.Process, slot: j.Slot, exited: make(chan struct{})}
 	defer func() {
 		if err != nil {
 			c.closeProxies()
@@ -88,8 +87,6 @@ func startProcess(j job, slot int, addrs []string) (_ *process, err error) {
 	}
 	return c, nil
 }
-
-func (c *process) name() string { return strconv.Itoa(c.id) }
 
 // retire marks the client as about to be killed or frozen. It returns false if it was marked before.
 func (c *process) retire() bool {

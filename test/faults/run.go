@@ -51,16 +51,16 @@ type deployment struct {
 }
 
 // run runs one trial and returns its history.
-func (d *deployment) run(b backend, t trial, dir string) (records []record, err error) {
+func (d *deployment) run(t trial, dir string) (h *history, err error) {
 	if d.stage == nil {
 		d.stage = &testkit.Standalone{}
 		if err := d.stage.Try(func() { d.servers = d.start(d.stage) }); err != nil {
 			return nil, err
 		}
 	}
-	x := &experiment{trial: t, backend: b, servers: d.servers, dir: dir, workers: 4}
-	serverErr := d.stage.Try(func() { records, err = x.run() })
-	return records, errors.Join(serverErr, err)
+	x := &experiment{trial: t, servers: d.servers, dir: dir}
+	serverErr := d.stage.Try(func() { h, err = x.run() })
+	return h, errors.Join(serverErr, err)
 }
 
 // saveLogs copies the output of the servers that offer it to dir, before stop deletes it.
@@ -94,9 +94,9 @@ func runBackend(b backend, trials []trial, out string, report func(result)) {
 			d = &deployment{start: start}
 		}
 		r, dir, began := result{trial: t}, filepath.Join(out, t.name()), time.Now()
-		records, err := d.run(b, t, dir)
+		h, err := d.run(t, dir)
 		if err == nil { // Otherwise the history may lack a fault that explains a finding.
-			r.judge(b, newHistory(t, b.queueDelay, records))
+			r.judge(b, h)
 		}
 		if r.err = err; !r.passed() {
 			err = errors.Join(err, d.saveLogs(dir))

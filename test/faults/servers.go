@@ -7,6 +7,9 @@ import (
 	"sync"
 	"testing"
 
+	"github.com/go-zookeeper/zk"
+	clientv3 "go.etcd.io/etcd/client/v3"
+
 	"github.com/pawl-lock/pawl/etcdlock/etcdtest"
 	"github.com/pawl-lock/pawl/s3lock/s3test"
 	"github.com/pawl-lock/pawl/zklock/zktest"
@@ -14,7 +17,8 @@ import (
 
 func startEtcd(t testing.TB) *servers {
 	c := etcdtest.Start(t, etcdtest.Options{Members: 3})
-	s := &servers{url: c.URL, deleteAll: func() { deleteEtcd(c) }}
+	s := &servers{url: c.URL, deleteAll: func() { deleteEtcd(c, "", clientv3.WithPrefix()) },
+		entries: func() []entry { return etcdEntries(c) }}
 	var dirs []string
 	for _, m := range c.Members {
 		s.addrs, s.nodes, dirs = append(s.addrs, m.Addr), append(s.nodes, m), append(dirs, filepath.Join(m.Dir, "data"))
@@ -25,7 +29,10 @@ func startEtcd(t testing.TB) *servers {
 
 func startZooKeeper(t testing.TB) *servers {
 	e := zktest.StartEnsemble(t, 3, zktest.Config{Sync: true})
-	s := &servers{url: "zookeeper://" + e.Addrs(), deleteAll: func() { deleteZooKeeper(e.Addrs()) }}
+	s := &servers{url: "zookeeper://" + e.Addrs(), deleteAll: func() { deleteZooKeeper(t, e.Addrs()) },
+		entries: func() []entry { return zooKeeperEntries(t, e.Addrs()) },
+		deny:    func() { setZooKeeperACL(t, e.Addrs(), zk.PermRead|zk.PermAdmin) },
+		allow:   func() { setZooKeeperACL(t, e.Addrs(), zk.PermAll) }}
 	var dirs []string
 	for _, z := range e {
 		s.addrs, s.nodes = append(s.addrs, z.Addr), append(s.nodes, zooKeeperNode{z, t})
@@ -53,21 +60,21 @@ func startS3(t testing.TB) *servers {
 	url := strings.Replace(s.URL("locks"), s.Addr, addr, 1) + "&poll=100ms"
 	return &servers{url: url, addrs: []string{addr}, nodes: []node{s},
 		deleteAll:   func() { s.Delete(t, "locks/") },
+		entries:     func() []entry { return s3Entries(t, s) },
 		loseStorage: func() { restartEmpty([]node{s}, s.DataDir()) }}
 }
 
-func startS3WithClock(t testing.TB) *servers {
+func startS3BehindProxy(t testing.TB) *servers {
 	s := startS3(t)
-	addDateProxy(t, s, nil)
+	addHTTPProxy(t, s, nil)
 	return s
 }
 
 func startDirectory(t testing.TB) *servers {
 	dir := tempDir(t)
-	return &servers{url: "file://" + dir, deleteAll: func() {
-		files, _ := filepath.Glob(filepath.Join(dir, "lock-*"))
-		for _, f := range files {
-			os.Remove(f)
+	return &servers{url: "file://" + dir, entries: func() []entry { return fileEntries(dir) }, deleteAll: func() {
+		for _, e := range fileEntries(dir) {
+			e.delete()
 		}
 	}}
 }

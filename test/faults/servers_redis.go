@@ -21,6 +21,9 @@ func redisServers(url string, primaries func() []*redistest.Server) *servers {
 	}
 	return &servers{url: url, libraries: []string{byURL, goRedis},
 		deleteAll: func() { doAll("FLUSHALL") },
+		entries:   func() []entry { return redisEntries(primaries()) },
+		deny:      func() { doAll("ACL", "SETUSER", "default", "-@scripting", "-@write") },
+		allow:     func() { doAll("ACL", "SETUSER", "default", "+@all") },
 		setFull: func(full bool) { // The default policy is noeviction.
 			limit := "0"
 			if full {

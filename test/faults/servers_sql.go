@@ -22,12 +22,33 @@ var (
 )
 
 func sqlServers(s *sqltest.Server, libraries []string) *servers {
-	return &servers{url: s.URL, addrs: []string{s.Addr}, libraries: libraries, nodes: []node{s},
-		setClock: clockOf(s.PID), deleteAll: func() {
-			db := s.DB()
-			defer db.Close()
-			db.Exec("DELETE FROM pawl_lock") // It may lose a deadlock; the next injection tries again.
-		}}
+	placeholder := "?"
+	if s.Driver == "pgx" {
+		placeholder = "$1"
+	}
+	db := s.DB()
+	db.SetMaxIdleConns(0) // A restart would break them.
+	all := tableServers(s.URL, db, placeholder)
+	all.addrs = []string{s.Addr}
+	all.libraries = libraries
+	all.nodes = []node{s}
+	all.setClock = clockOf(s.PID)
+	return all
+}
+
+// tableServers returns the operations that all SQL databases share.
+func tableServers(url string, db *sql.DB, placeholder string) *servers {
+	return &servers{url: url,
+		deleteAll: func() { db.Exec("DELETE FROM pawl_lock") }, // It may lose a deadlock; the next injection tries again.
+		entries:   func() []entry { return sqlEntries(db, placeholder) }}
+}
+
+func startSQLite(t testing.TB) *servers {
+	file := filepath.Join(tempDir(t), "locks.db")
+	db, err := sql.Open("sqlite", file+"?_pragma=busy_timeout(10000)")
+	check(t, err)
+	t.Cleanup(func() { db.Close() })
+	return tableServers("sqlite://"+file, db, "?")
 }
 
 func startPostgres(t testing.TB) *servers {

@@ -18,6 +18,7 @@ type result struct {
 	injected   int
 	took       time.Duration
 	ops        int64
+	starved    bool      // the machine was slow, which excuses a lack of progress
 	expected   []finding // what the table of guarantees admits
 	unexpected []finding
 	err        error  // the trial did not finish
@@ -27,6 +28,7 @@ type result struct {
 // judge sorts the findings of a history into those that a guarantee of one of its faults admits, and the others.
 func (r *result) judge(s backend, h *history) {
 	r.history, r.injected, r.ops = h, len(h.injected), h.ops
+	r.starved = h.starved() && !slices.Contains(r.Faults, clientPaused)
 	for _, f := range r.faults() {
 		r.guarantees = append(r.guarantees, s.guaranteeFor(f))
 	}
@@ -39,17 +41,23 @@ func (r *result) judge(s backend, h *history) {
 	}
 }
 
-// save draws the first finding. For a failed trial it also keeps the history and the plan.
+// save keeps the plan of a failed trial, and the timeline of each program that has a violation. It deletes the
+// journals of a trial that has passed.
 func (r *result) save(dir string) error {
 	h := r.history
 	r.history = nil
-	if found := append(r.unexpected, r.expected...); len(found) > 0 {
-		if err := draw(dir+".svg", h, found[0]); err != nil {
-			return err
-		}
-	}
 	if r.passed() {
 		return os.RemoveAll(dir)
+	}
+	if h != nil {
+		for _, p := range h.programs {
+			if !slices.ContainsFunc(r.unexpected, func(f finding) bool { return f.program == p.name }) {
+				continue
+			}
+			if err := os.WriteFile(filepath.Join(dir, p.name+".txt"), []byte(h.timeline(p)), 0o644); err != nil {
+				return err
+			}
+		}
 	}
 	r.planFile = filepath.Join(dir, "plan.json")
 	return errors.Join(os.MkdirAll(dir, 0o755), writePlan(r.planFile, []trial{r.trial}))
@@ -72,18 +80,19 @@ func (r result) String() string {
 	case slices.ContainsFunc(r.guarantees, guarantee.weak):
 		b.WriteString(", no admitted violation occurred")
 	}
+	if r.starved {
+		b.WriteString(" (slow machine)")
+	}
 	b.WriteByte('\n')
-	shown := map[string]int{} // by rule
+	shown := map[string]int{} // by check
 	for _, f := range r.unexpected {
-		if shown[f.rule]++; shown[f.rule] <= 2 {
+		if shown[f.check]++; shown[f.check] <= 2 {
 			fmt.Fprintf(&b, "    VIOLATION: %s\n", f)
 		}
 	}
 	if len(r.unexpected) > 0 {
-		fmt.Fprintf(&b, "    %d in all; to repeat: go run ./test/faults -plan %s; timeline: %s.svg\n", len(r.unexpected),
+		fmt.Fprintf(&b, "    %d in all; to repeat: go run ./test/faults -plan %s; timelines: %s/*.txt\n", len(r.unexpected),
 			r.planFile, filepath.Dir(r.planFile))
 	}
 	return b.String()
 }
-
-func (f finding) String() string { return fmt.Sprintf("%s: %s: %s", f.rule, f.name, f.text) }

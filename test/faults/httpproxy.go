@@ -14,10 +14,11 @@ import (
 	"time"
 )
 
-// addDateProxy puts a proxy before the only address of s, and lets s.setClock shift the Date header of its responses.
+// addHTTPProxy puts a proxy before the only address of s, and lets s.setClock shift the Date header of its responses.
 // That header is the only server clock that kubelock and s3lock read, and the shim has no effect on a Go program.
+// The proxy also implements s.deny.
 // config is nil for plain HTTP; otherwise it has the server's certificate, and trusts it.
-func addDateProxy(t testing.TB, s *servers, config *tls.Config) {
+func addHTTPProxy(t testing.TB, s *servers, config *tls.Config) {
 	var offset atomic.Int64
 	target := &url.URL{Scheme: "http", Host: s.addrs[0]}
 	if config != nil {
@@ -31,7 +32,7 @@ func addDateProxy(t testing.TB, s *servers, config *tls.Config) {
 		r.Header.Set("Date", date.Add(time.Duration(offset.Load())).Format(http.TimeFormat))
 		return err
 	}
-	proxy := httptest.NewUnstartedServer(forward)
+	proxy := httptest.NewUnstartedServer(withoutCredentials(s, forward))
 	proxy.Config.ErrorLog = forward.ErrorLog
 	if config != nil {
 		proxy.TLS, proxy.EnableHTTP2 = config, true

@@ -1,0 +1,111 @@
+package main
+
+import (
+	"slices"
+	"time"
+
+	"github.com/pawl-lock/pawl/internal/workload"
+)
+
+// The checks know no faults, only their effects. A slow machine has effects too, which the clients measure: a long
+// delay is an outage, and the longest of the others sets the time that the checks allow for a round trip.
+
+const (
+	// slack is what the machine may add to any time limit without being noticed.
+	slack = 2 * time.Second
+	// minDelay is the shortest delay that a client records.
+	minDelay = 40 * time.Millisecond
+)
+
+// outageLimit is the delay from which a request may time out, or a renewal come too late.
+func (t trial) outageLimit() time.Duration { return min(t.TTL/8, 600*time.Millisecond) }
+
+// losesHolds reports whether the backend may end holds early under a fault of the trial.
+func (t trial) losesHolds() bool { return slices.ContainsFunc(t.faults(), t.backend().losesHolds) }
+
+func (b backend) losesHolds(f fault) bool { return b.guaranteeFor(f).weak() && !f.client }
+
+func (h *history) disturbance(effect workload.Effect, r record) *workload.Disturbance {
+	return &workload.Disturbance{Effect: effect, From: r.Start.sub(h.origin), To: r.End.sub(h.origin)}
+}
+
+// outages returns the effects that cannot end a hold early.
+func (h *history) outages() []*workload.Disturbance {
+	var all []*workload.Disturbance
+	for _, r := range h.injected {
+		f, _ := findFault(r.Name)
+		if !f.reachable {
+			all = append(all, h.disturbance(workload.Unreachable, r))
+		}
+		if f.effect == workload.Denied || f.effect == workload.MemberEmptied && h.backend().traits.Quorum {
+			all = append(all, h.disturbance(f.effect, r))
+		}
+	}
+	return append(all, h.delaysOver(h.outageLimit())...)
+}
+
+// delaysOver returns the outages that the longer delays amount to.
+func (h *history) delaysOver(limit time.Duration) []*workload.Disturbance {
+	var all []*workload.Disturbance
+	for _, r := range h.delays {
+		if r.End.sub(r.Start) <= limit {
+			continue
+		}
+		d := h.disturbance(workload.Unreachable, r)
+		if last := len(all) - 1; last >= 0 && d.From <= all[last].To {
+			all[last].To = max(all[last].To, d.To)
+		} else {
+			all = append(all, d)
+		}
+	}
+	return all
+}
+
+// allEffects adds to the outages what can end a hold early or late.
+func (h *history) allEffects() []*workload.Disturbance {
+	all := h.outages()
+	b := h.backend()
+	for _, r := range h.injected {
+		f, _ := findFault(r.Name)
+		switch {
+		case f.effect == workload.ClockStepped:
+			d := h.disturbance(f.effect, r)
+			d.Amount = 2 * h.TTL
+			all = append(all, d)
+		case f.effect == workload.DataLost && b.coarseTokens:
+			all = append(all, h.disturbance(f.effect, r))
+		case b.losesHolds(f): // Unlike DataLost, this does not excuse a token that falls.
+			all = append(all, h.disturbance(workload.ForceReleased, r))
+		}
+	}
+	return all
+}
+
+// causesOfLoss returns what may cost a lease. If all faults of the trial are lossless, only a slow machine may. A slow
+// request is no evidence of that, because it may be the mistake that loses the lease.
+func (h *history) causesOfLoss() []*workload.Disturbance {
+	if h.starved() || slices.ContainsFunc(h.faults(), func(f fault) bool { return !f.lossless }) {
+		return h.allEffects()
+	}
+	return nil
+}
+
+// starved reports whether the stalls of some client add up to a sixth of a TTL.
+func (h *history) starved() bool { return h.stalled > h.TTL/6 }
+
+// discountStalls forgets that a context was seen live just after a stall of its process. The timer that cancels it is
+// then only one of many goroutines that are due. After a pause, the guarantees allow it a second.
+func (h *history) discountStalls(leases []*workload.Lease) {
+	for _, r := range slices.Backward(h.delays) {
+		if r.Op != opStall {
+			continue
+		}
+		from := r.Start.sub(h.origin)
+		to := r.End.sub(h.origin) + min(4*r.End.sub(r.Start), time.Second)
+		for _, l := range leases {
+			if l.Call.Process.Slot == r.Client && from < l.Live && l.Live <= to {
+				l.Live = from
+			}
+		}
+	}
+}
