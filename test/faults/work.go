@@ -28,7 +28,11 @@ func (c *client) useResource(ctx context.Context, lock workload.Lock, lease *paw
 	case rand.IntN(8) == 0:
 		duration *= 8
 	}
-	task.Sleep(ctx, duration)
+	select {
+	case <-time.After(duration):
+	case <-ctx.Done():
+	case <-c.stopping:
+	}
 
 	polled := now()
 	if !exclusive || lease.Err() != nil {
