@@ -104,7 +104,7 @@ func TestThousandWaiters(t *testing.T) {
 		after := commands(t, text(t, raw, "INFO", "commandstats"))
 		heartbeats := 2 * int64(1+time.Since(began)/time.Second) // of two processes
 		for c, n := range after {
-			if n != before[c] && (!strings.Contains("subscribe evalsha exists del publish", c) || n-before[c] > heartbeats) {
+			if n != before[c] && (!strings.Contains("subscribe evalsha type del publish", c) || n-before[c] > heartbeats) {
 				t.Errorf("%d names: while all wait, %d × %s were sent", names, n-before[c], c)
 			}
 		}

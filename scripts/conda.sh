@@ -25,5 +25,6 @@ install redis-6.2 redis-server redis-server=6.2.6
 install redis-7.2 redis-server redis-server=7.2.4
 install redis-8 redis-server redis-server=8.8
 install valkey valkey-server valkey-server=9.1
+install kvrocks kvrocks kvrocks=2.14.0
 install seaweedfs weed seaweedfs=4.18
 install kubernetes kube-apiserver kubernetes-server=1.34.3

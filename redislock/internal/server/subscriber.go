@@ -207,8 +207,12 @@ func (n *subscriber) setErr(err error) {
 	}
 	n.warned = n.warned || warn
 	n.mu.Unlock()
-	if warn {
-		cmp.Or(n.s.opts.Logger, slog.Default()).Warn("redislock: the server does not allow pub/sub, so waiters poll, "+
+	log := cmp.Or(n.s.opts.Logger, slog.Default())
+	switch {
+	case warn && err == errNoMessages:
+		log.Warn("redislock: waiters poll, which is slower. Set Options.NoMessages to accept that", "err", err)
+	case warn:
+		log.Warn("redislock: the server does not allow pub/sub, so waiters poll, "+
 			"which is slower. Allow it: ACL SETUSER … &redisson_* &pawl:* +subscribe +publish", "err", err)
 	}
 }
@@ -219,6 +223,9 @@ func (n *subscriber) run() {
 		began := time.Now()
 		switch err := n.serve(); {
 		case forbidden(err):
+			n.setErr(err)
+			backoff = deniedRetry
+		case err == errNoMessages:
 			n.setErr(err)
 			backoff = deniedRetry
 		case err == errUnused:
@@ -264,6 +271,9 @@ func (n *subscriber) disconnected() {
 
 // serve opens a connection and keeps its subscriptions up to date, until it is lost or not needed any more.
 func (n *subscriber) serve() error {
+	if err := n.s.checkMessages(); err != nil {
+		return err
+	}
 	ctx, cancel := context.WithCancelCause(n.s.Life)
 	defer cancel(nil)
 	var conn wire.Subscriber

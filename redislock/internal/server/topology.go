@@ -40,6 +40,7 @@ return type(info) == 'string' and string.match(info, 'run_id:(%w+)') or ''`
 type findings struct {
 	mode    mode
 	replica bool
+	product product
 	at      driver.Instant // when the probe began
 }
 
@@ -49,6 +50,7 @@ type topology struct {
 	found       atomic.Pointer[findings]
 	invalidated atomic.Int64 // the driver.Instant when a connection last failed
 	crossSlot   atomic.Bool  // the server has refused keys of different slots
+	notAtomic   atomic.Bool  // two scripts have run at the same time on one key
 
 	mu      sync.Mutex
 	running *probeRun
@@ -208,6 +210,12 @@ func (s *Server) probe(key string) (*findings, error) {
 		return nil, Invalid("the server's version %s is too old: locks need Redis 6.2 or Valkey", info["redis_version"])
 	}
 	f.replica = info["role"] == "slave"
+	f.product = productOf(info)
+	if f.product == garnet && !f.replica {
+		if err := s.requireAtomicScripts(deadline); err != nil {
+			return nil, err
+		}
+	}
 	if s.opts.Replicas > 0 {
 		r.pipeline = true
 		if other, err := s.send(s.Life, &r, deadline); err != nil {

@@ -5,9 +5,11 @@ local primary = {}
 -- require fails the script with READONLY on a replica, by a write that changes nothing. It cannot recognize a replica
 -- for a user who may only read.
 function primary.require(key)
-  local exists = redis.pcall('EXISTS', key)
-  if type(exists) ~= 'number' then return end
-  local write = exists == 0 and {'DEL', key} or {'SET', key, '', 'NX'}
+  local found = redis.pcall('TYPE', key)
+  if type(found) ~= 'table' or not found.ok then return end
+  local write = {'HDEL', key, 'pawl: no such field'}
+  if found.ok == 'none' then write = {'DEL', key} end
+  if found.ok == 'string' then write = {'SET', key, '', 'NX'} end -- on Kvrocks, this overwrites any other type
   if redis.acl_check_cmd and not redis.acl_check_cmd(unpack(write)) then return end -- which records no violation
   local reply = redis.pcall(unpack(write))
   if type(reply) == 'table' and reply.err and string.find(reply.err, 'READONLY', 1, true) then
