@@ -20,6 +20,7 @@ type pool struct {
 	gate gate
 
 	mu      sync.Mutex
+	running int // purges
 	purged  time.Time
 	stuck   bool            // the last purge was for connections that are stuck
 	purging context.Context // ends when requests may go on
@@ -59,12 +60,17 @@ func (s *Server) reset(ctx context.Context, key string, why failure) {
 	p := s.pools.get(s.client.Pool(bounded, probe.Keys[0], true))
 	cancel()
 	p.mu.Lock()
-	if time.Since(p.purged) >= purgeInterval || stuck && !p.stuck {
+	due := p.running == 0 && time.Since(p.purged) >= purgeInterval // Purges that overlap would slow each other down.
+	if due || stuck && !p.stuck {
 		purging, done := context.WithTimeout(s.Life, purgeWait)
 		p.purged, p.stuck, p.purging = time.Now(), stuck, purging
+		p.running++
 		s.calls.Go(func() {
 			defer done()
 			s.client.Purge(s.Life, probe, stuck)
+			p.mu.Lock()
+			defer p.mu.Unlock()
+			p.running--
 		})
 	}
 	purging := p.purging
