@@ -5,6 +5,7 @@ import (
 	"crypto/rand"
 	"fmt"
 	"strconv"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -20,6 +21,7 @@ type run struct {
 	ctx     context.Context // ends long after any case should
 	kind    driver.Kind
 	name    string
+	began   time.Time
 
 	doublings  int // how often the short TTL was doubled
 	cancel     context.CancelFunc
@@ -30,7 +32,7 @@ type run struct {
 }
 
 func newRun(t testing.TB, h Harness, l subtest) *run {
-	c := &run{h: h, subtest: l, tb: t, kind: l.kind, client: uuid()}
+	c := &run{h: h, subtest: l, tb: t, kind: l.kind, began: time.Now(), client: uuid()}
 	c.ctx, c.cancel = context.WithTimeout(context.Background(), time.Minute+20*h.MinTTL+2*h.Slack)
 	c.name = c.freshName()
 	return c
@@ -61,13 +63,22 @@ const violation = "VIOLATION: "
 // failf ends the case and prints the rule that was broken.
 func (c *run) failf(format string, args ...any) {
 	c.tb.Helper()
-	c.tb.Fatalf("%s: %s\n\trule %s: %s", c.kind, fmt.Sprintf(format, args...), c.subtest.Rule, c.subtest.Sentence)
+	c.tb.Fatalf("%s", c.report(format, args...))
 }
 
 // errorf is failf for goroutines of a case: it does not end the case.
 func (c *run) errorf(format string, args ...any) {
 	c.tb.Helper()
-	c.tb.Errorf("%s: %s\n\trule %s: %s", c.kind, fmt.Sprintf(format, args...), c.subtest.Rule, c.subtest.Sentence)
+	c.tb.Errorf("%s", c.report(format, args...))
+}
+
+// report describes a failure. It is no safety failure if the machine was so slow that a long TTL may have ended.
+func (c *run) report(format string, args ...any) string {
+	text := fmt.Sprintf(format, args...)
+	if took := time.Since(c.began); !c.fakeTime() && took > c.longTTL() {
+		text = strings.Replace(text, violation, fmt.Sprintf("after %v, which is longer than the TTL: ", took.Round(time.Second)), 1)
+	}
+	return fmt.Sprintf("%s: %s\n\trule %s: %s", c.kind, text, c.subtest.Rule, c.subtest.Sentence)
 }
 
 // driver opens one more driver over the case's backend: another process.
