@@ -27,7 +27,7 @@ var postgresAliases = map[string]alias{
 
 	"loginTimeout": {}, "socketTimeout": {}, "tcpKeepAlive": {}, "prepareThreshold": {}, "stringtype": {},
 	"reWriteBatchedInserts": {}, "pool_max_conns": {}, "pool_min_conns": {}, "pool_max_conn_lifetime": {},
-	"pool_max_conn_idle_time": {}, "pool_health_check_period": {},
+	"pool_max_conn_idle_time": {}, "pool_health_check_period": {}, "pgbouncer": {},
 }
 
 var (
