@@ -130,7 +130,8 @@ func (c *Client) Inspect(ctx context.Context, name string) (Info, error) {
 	return c.infoOf(r), wrap("inspect", name, err)
 }
 
-// List yields the held names that begin with prefix, in no particular order. It stops after an error.
+// List yields the held names that begin with prefix, in no particular order. It stops after an error. If only some
+// names cannot be read, it yields all others before that error.
 func (c *Client) List(ctx context.Context, prefix string) iter.Seq2[Info, error] {
 	return func(yield func(Info, error) bool) {
 		i, err := c.inspector("list")

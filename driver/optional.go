@@ -12,7 +12,7 @@ type Inspector interface {
 	// Inspect returns what the backend knows about a name. A free name is a Record without Holds, and no error.
 	Inspect(ctx context.Context, name string) (Record, error)
 	// List yields the names in use that begin with prefix, in no particular order. It may yield a free name, without
-	// Holds.
+	// Holds. An entry that it cannot read does not end it: it yields that error last.
 	List(ctx context.Context, prefix string) iter.Seq2[Record, error]
 }
 

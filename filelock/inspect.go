@@ -17,6 +17,7 @@ import (
 	"github.com/pawl-lock/pawl/driver"
 	"github.com/pawl-lock/pawl/internal/checkup"
 	"github.com/pawl-lock/pawl/internal/state"
+	"github.com/pawl-lock/pawl/internal/task"
 )
 
 var _ driver.Examiner = (*Driver)(nil)
@@ -98,18 +99,27 @@ func (d *Driver) List(ctx context.Context, prefix string) iter.Seq2[driver.Recor
 			yield(driver.Record{}, err)
 			return
 		}
+		var unread error
 		for _, f := range files {
 			if !strings.HasPrefix(f.Name(), recordPrefix) {
 				continue
 			}
 			r, err := d.inspect(ctx, f.Name(), "")
-			if err == nil && (!strings.HasPrefix(r.Name, d.prefix+prefix) || len(r.Holds) == 0 && r.Waiters == 0) {
+			if err != nil && (ctx.Err() != nil || d.life.Err() != nil) {
+				yield(driver.Record{}, err)
+				return
+			}
+			unread = cmp.Or(unread, err)
+			if err != nil || !strings.HasPrefix(r.Name, d.prefix+prefix) || len(r.Holds) == 0 && r.Waiters == 0 {
 				continue
 			}
 			r.Name = strings.TrimPrefix(r.Name, d.prefix)
-			if !yield(r, err) {
+			if !yield(r, nil) {
 				return
 			}
+		}
+		if unread != nil {
+			yield(driver.Record{}, task.Incomplete(unread))
 		}
 	}
 }

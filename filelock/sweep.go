@@ -3,6 +3,7 @@
 package filelock
 
 import (
+	"cmp"
 	"context"
 	"math/rand/v2"
 	"os"
@@ -25,33 +26,36 @@ func (d *Driver) sweepIfDue() {
 		return
 	}
 	d.life.Go(func() {
-		files := d.sweep(d.life)
+		files, err := d.sweep(d.life)
+		if d.life.Err() == nil {
+			d.sweepFailures.Note(nil, "filelock", err)
+		}
 		d.nextSweep.Store(int64(driver.Now().Add(minSweepInterval + time.Duration(files)*sweepDelayByFile)))
 	})
 }
 
 // sweep deletes expired records and what killed processes have left. It samples files at random for as long as it finds
 // garbage, so that stays a small share of them. It returns the number of files in the directory.
-func (d *Driver) sweep(ctx context.Context) int {
+func (d *Driver) sweep(ctx context.Context) (files int, err error) {
 	ctx, cancel := context.WithTimeout(ctx, backgroundTimeout)
 	defer cancel()
 	dir, err := os.Open(d.dir)
 	if err != nil {
-		return 0
+		return 0, err
 	}
 	names, _ := dir.Readdirnames(-1)
 	dir.Close()
 	rand.Shuffle(len(names), func(i, j int) { names[i], names[j] = names[j], names[i] })
 	d.sweepPipes(ctx, names)
-	d.sweepRecords(ctx, names)
-	return len(names)
+	return len(names), d.sweepRecords(ctx, names)
 }
 
-func (d *Driver) sweepRecords(ctx context.Context, names []string) {
+// sweepRecords returns the first error of deleting an expired record.
+func (d *Driver) sweepRecords(ctx context.Context, names []string) (failed error) {
 	live := 0
 	for _, name := range names {
 		if live == sweepSample || ctx.Err() != nil {
-			return
+			break
 		}
 		if !strings.HasPrefix(name, recordPrefix) {
 			continue
@@ -60,10 +64,13 @@ func (d *Driver) sweepRecords(ctx context.Context, names []string) {
 		r, err1 := d.peekRecord(name) // without the lock file, so that live records delay nobody
 		m, err2 := now()
 		if err1 == nil && err2 == nil && len(r.Holds) > 0 && r.End() <= m.Now {
-			d.inspect(ctx, name, "")
+			if _, err := d.inspect(ctx, name, ""); ctx.Err() == nil {
+				failed = cmp.Or(failed, err)
+			}
 			live = 0
 		}
 	}
+	return failed
 }
 
 // sweepPipes cleans every record if it finds the FIFO of a dead process. The FIFO is deleted last: it is the proof of

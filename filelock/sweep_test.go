@@ -67,6 +67,17 @@ func TestUnknownRecordIsNeverFree(t *testing.T) {
 }
 
 // A record that could not be read again is not written.
+func TestUnknownRecordEndsNoListing(t *testing.T) {
+	dir := t.TempDir()
+	d := open(t, dir)
+	defer d.Close()
+	hold(t, d, "zebra")
+	if err := os.WriteFile(filepath.Join(dir, "lock-ant"), []byte("v3\n"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	testkit.ListsBeforeError(t, d, "zebra")
+}
+
 func TestOversizedResult(t *testing.T) {
 	d := open(t, t.TempDir())
 	defer d.Close()

@@ -9,6 +9,7 @@ import (
 	"github.com/pawl-lock/pawl/driver"
 	"github.com/pawl-lock/pawl/internal/testkit"
 	"github.com/pawl-lock/pawl/redislock/internal/locktest"
+	"github.com/pawl-lock/pawl/redlock"
 )
 
 // Without a privilege that it needs every kind says so, and what to do, and never that a hold is lost or a name taken.
@@ -53,4 +54,22 @@ func TestDeniedKeys(t *testing.T) {
 			t.Errorf("%s: %v; it should match ErrDenied and say what to do", kind, err)
 		}
 	}
+}
+
+func TestDeniedNameEndsNoListing(t *testing.T) {
+	t.Parallel()
+	s, url := limited(t, "resetkeys", "~pawl:probe*", "~pawl:{z*")
+	admin := locktest.Open(t, s.URL, nil)
+	for _, name := range []string{"another team's", "zebra"} {
+		newContender(t, admin, driver.Exclusive, name).get()
+	}
+	testkit.ListsBeforeError(t, locktest.Open(t, url, quiet(nil)), "zebra")
+
+	var members []driver.Driver
+	for range 3 { // One server stands for all members.
+		members = append(members, locktest.Open(t, url, quiet(nil)))
+	}
+	quorum := redlock.New(members, nil)
+	defer quorum.Close()
+	testkit.ListsBeforeError(t, quorum, "zebra")
 }

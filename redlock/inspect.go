@@ -10,6 +10,7 @@ import (
 	"slices"
 
 	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/task"
 )
 
 type records = []driver.Record
@@ -74,9 +75,14 @@ func (d *Driver) Inspect(ctx context.Context, name string) (driver.Record, error
 // List reads all members and yields the names of which Inspect would show a hold, sorted.
 func (d *Driver) List(ctx context.Context, prefix string) iter.Seq2[driver.Record, error] {
 	return func(yield func(driver.Record, error) bool) {
+		incomplete := make(chan error, len(d.members))
 		views, missing, err := d.readAll(ctx, "list", func(ctx context.Context, in driver.Inspector) (records, error) {
 			var rs records
 			for r, err := range in.List(ctx, prefix) {
+				if errors.Is(err, task.ErrIncomplete) {
+					incomplete <- err
+					break
+				}
 				if err != nil {
 					return nil, err
 				}
@@ -92,6 +98,9 @@ func (d *Driver) List(ctx context.Context, prefix string) iter.Seq2[driver.Recor
 			if r := d.record(name, views[name], missing); len(r.Holds) > 0 && !yield(r, nil) {
 				return
 			}
+		}
+		if complete := len(d.members) - missing - len(incomplete); complete < d.majority {
+			yield(driver.Record{}, <-incomplete)
 		}
 	}
 }

@@ -30,7 +30,8 @@ type cleanup struct {
 	written string // the last name that was written
 	started bool   // a run has started
 
-	cursor []byte // used only by the goroutine that runs
+	cursor   []byte // used only by the goroutine that runs
+	failures task.CleanupFailures
 }
 
 // startIfDue is called after writes, so a driver that only reads never deletes. The first run is delayed, so that a
@@ -78,6 +79,9 @@ func (c *cleanup) run() {
 	for deleted := cleanupBatch; deleted >= cleanupBatch/2; {
 		var err error
 		deleted, err = c.scanOnce(c.d.life)
+		if c.d.life.Err() == nil {
+			c.failures.Note(nil, "sqllock", err)
+		}
 		if err != nil {
 			break
 		}

@@ -2,6 +2,7 @@ package sqllock
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"iter"
 	"strings"
@@ -54,6 +55,7 @@ func (d *Driver) List(ctx context.Context, prefix string) iter.Seq2[driver.Recor
 	return func(yield func(driver.Record, error) bool) {
 		prefix := d.storedName(prefix)
 		from := []byte(prefix[:min(len(prefix), maxPlainKey)]) // Long names are ordered only by their beginning.
+		var unread error
 		for end := prefixEnd(from); from != nil; {
 			var page *snapshot
 			var next []byte
@@ -70,8 +72,8 @@ func (d *Driver) List(ctx context.Context, prefix string) iter.Seq2[driver.Recor
 					continue
 				}
 				if r.err != nil {
-					yield(driver.Record{}, d.wrap("list", r.err))
-					return
+					unread = cmp.Or(unread, d.wrap("list", r.err))
+					continue
 				}
 				out := describe(r, page.Moment, page.isAlive, strings.TrimPrefix(r.Name, d.opts.Prefix))
 				if (len(out.Holds) > 0 || out.Waiters > 0) && !yield(out, nil) {
@@ -79,6 +81,9 @@ func (d *Driver) List(ctx context.Context, prefix string) iter.Seq2[driver.Recor
 				}
 			}
 			from = next
+		}
+		if unread != nil {
+			yield(driver.Record{}, task.Incomplete(unread))
 		}
 	}
 }

@@ -47,7 +47,7 @@ type Options struct {
 
 	// Logger receives a warning, once per directory, about a node that pawl or other clients of the lock do not honour:
 	// that of kazoo's default Lock, or one that belongs to no lock. It is also warned if the results of Once cannot be
-	// cleaned up for lack of a privilege. Default: slog.Default().
+	// cleaned up. Default: slog.Default().
 	Logger *slog.Logger
 
 	// Root is the path below which the locks are, if the URL has none. Default: "/".

@@ -355,6 +355,15 @@ func TestDeniedWaiterLeavesNoNode(t *testing.T) {
 	}
 }
 
+func TestDeniedNameEndsNoListing(t *testing.T) {
+	t.Parallel()
+	root := "/" + fresh()
+	anonymous := open(t, "zookeeper://"+server.Addr+root, nil)
+	acquire(t, anonymous, request(driver.Exclusive, "zebra", time.Minute))
+	acquire(t, open(t, "zookeeper://me:secret@"+server.Addr+root, nil), request(driver.Exclusive, "ant", time.Minute))
+	testkit.ListsBeforeError(t, anonymous, "zebra")
+}
+
 func TestServerThatRequiresSASL(t *testing.T) {
 	t.Parallel()
 	s := zktest.Start(t, zktest.Config{Java: []string{"-Dzookeeper.sessionRequireClientSASLAuth=true"},

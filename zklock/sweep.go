@@ -42,10 +42,11 @@ const (
 // sweeper deletes the expired results of all clients below the root. It runs when the driver is first used for a Once,
 // and then whenever a bucket is due.
 type sweeper struct {
-	d       *Driver
-	first   sync.Once
-	running task.Group
-	busy    atomic.Bool // a sweep is in progress
+	d        *Driver
+	first    sync.Once
+	running  task.Group
+	busy     atomic.Bool // a sweep is in progress
+	failures task.CleanupFailures
 
 	mu     sync.Mutex
 	timer  *time.Timer
@@ -85,7 +86,11 @@ func (s *sweeper) run() {
 		defer s.busy.Store(false)
 		ctx, cancel := context.WithTimeout(s.d.tasks, sweepTimeout)
 		defer cancel()
-		if err := s.sweep(ctx); err != nil {
+		err := s.sweep(ctx)
+		if s.d.tasks.Err() == nil {
+			s.failures.Note(s.d.opts.Logger, "zklock", err)
+		}
+		if err != nil {
 			s.runAt(time.Now().Add(sweepTimeout))
 		}
 	})

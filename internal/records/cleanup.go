@@ -22,16 +22,15 @@ const (
 	closeDelay  = 700 * time.Millisecond
 	deleteDelay = 300 * time.Millisecond
 
-	maxDeletes       = 4 // in flight
-	maxSweepFailures = 3 // in a row, before they are logged
+	maxDeletes = 4 // in flight
 )
 
 // cleanup is the state of the automatic cleanup.
 type cleanup struct {
 	periodic, early sync.Once
 	earlySweep      task.Group
-	closing         atomic.Bool   // no further name may be held for a delete
-	failures        atomic.Int64  // of background sweeps, in a row
+	closing         atomic.Bool // no further name may be held for a delete
+	failures        task.CleanupFailures
 	holding         task.Group    // the deletes that hold a name
 	running         chan struct{} // a semaphore: one sweep at a time
 
@@ -78,14 +77,13 @@ func (d *Driver) scheduleCleanup(created bool) {
 func (d *Driver) sweepInBackground() bool {
 	_, err := d.Sweep(d.life)
 	switch {
-	case err == nil, d.life.Err() != nil, d.cleanup.closing.Load():
-		d.cleanup.failures.Store(0)
+	case d.life.Err() != nil, d.cleanup.closing.Load():
 	case errors.Is(err, driver.ErrDenied):
 		d.warnOnce("cleanup is not permitted, so the records of unused names accumulate", err)
 	case task.IsAny(err, errors.ErrUnsupported, driver.ErrInvalid):
 		d.warnOnce("cleanup does not work on this server, so the records of unused names accumulate", err)
-	case d.cleanup.failures.Add(1) == maxSweepFailures:
-		d.warn("cleanup keeps failing, so the records of unused names may accumulate", "error", err)
+	default:
+		d.cleanup.failures.Note(d.opts.Logger, d.opts.Backend, err)
 	}
 	return !errors.Is(err, errors.ErrUnsupported)
 }

@@ -156,14 +156,14 @@ func (d *Driver) scan(ctx context.Context, prefix string, wanted func(Entry) boo
 			}
 		}
 		if flush() && unread != nil {
-			yield(scanned{}, unread)
+			yield(scanned{}, task.Incomplete(unread))
 		}
 	}
 }
 
 // isAboutOneRecord reports whether the result of a read says nothing against reading other records.
 func isAboutOneRecord(err error) bool {
-	return err == nil || task.IsAny(err, ErrNotARecord, driver.ErrDenied, driver.ErrInvalid)
+	return task.IsAboutOneEntry(err) || errors.Is(err, ErrNotARecord)
 }
 
 // fill reads the records that the listing did not contain.

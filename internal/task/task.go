@@ -4,9 +4,7 @@ package task
 
 import (
 	"context"
-	"iter"
 	"math/rand/v2"
-	"slices"
 	"sync"
 	"time"
 
@@ -136,26 +134,5 @@ func (g *Group) Wait(limit time.Duration) {
 	select {
 	case <-g.Idle():
 	case <-time.After(max(limit, 1)): // timers that are due at once crash the race detector under synctest (Go 1.26)
-	}
-}
-
-// List implements driver.Inspector.List for a backend that lists names but reads records one by one. It reads 64
-// concurrently, to hide the latency.
-func List(names func() ([]string, error), inspect func(string) (driver.Record, error)) iter.Seq2[driver.Record, error] {
-	return func(yield func(driver.Record, error) bool) {
-		all, err := names()
-		if err != nil {
-			yield(driver.Record{}, err)
-			return
-		}
-		for some := range slices.Chunk(all, 64) {
-			records, errs := make([]driver.Record, len(some)), make([]error, len(some))
-			Each(some, len(some), func(i int, name string) { records[i], errs[i] = inspect(name) })
-			for i, r := range records {
-				if (errs[i] != nil || len(r.Holds) > 0 || r.Waiters > 0) && !yield(r, errs[i]) || errs[i] != nil {
-					return
-				}
-			}
-		}
 	}
 }

@@ -195,6 +195,11 @@ func (s *Backend) list(ctx context.Context) (n int, err error) {
 	for i, err := range s.Client.List(ctx, s.Prefix) {
 		if err != nil {
 			s.recordResult(err)
+		}
+		if errors.Is(err, task.ErrIncomplete) && task.IsAboutOneEntry(err) { // The rest of the listing is complete.
+			break
+		}
+		if err != nil {
 			return 0, err
 		}
 		found[i.Name] = true

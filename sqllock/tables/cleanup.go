@@ -21,8 +21,12 @@ const (
 func (d *Driver) cleanupIfDue() {
 	due, now := d.nextCleanup.Load(), driver.Now()
 	if !d.layout.keepsFreeRows && int64(now) > due && d.nextCleanup.CompareAndSwap(due, int64(now.Add(cleanupInterval))) {
-		// The next run retries what fails.
-		d.life.Go(func() { d.do(d.life, "clean up", 10*time.Second, d.deleteExpired) })
+		d.life.Go(func() {
+			err := d.do(d.life, "clean up", 10*time.Second, d.deleteExpired) // The next run retries what fails.
+			if d.life.Err() == nil {
+				d.cleanupFailures.Note(nil, "sqllock/tables", err)
+			}
+		})
 	}
 }
 

@@ -62,10 +62,11 @@ type Driver struct {
 	budget budget
 	role   role.Tracker
 
-	discarding  atomic.Bool           // idle connections are being closed in the background
-	unprepared  atomic.Bool           // a pooler shares PostgreSQL sessions, so pgx must not prepare statements
-	table       atomic.Pointer[table] // nil: not read yet
-	nextCleanup atomic.Int64          // a driver.Instant: when to delete expired rows again
+	discarding      atomic.Bool           // idle connections are being closed in the background
+	unprepared      atomic.Bool           // a pooler shares PostgreSQL sessions, so pgx must not prepare statements
+	table           atomic.Pointer[table] // nil: not read yet
+	nextCleanup     atomic.Int64          // a driver.Instant: when to delete expired rows again
+	cleanupFailures task.CleanupFailures
 }
 
 var (

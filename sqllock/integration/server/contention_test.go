@@ -120,6 +120,8 @@ func testUnreadableRow(t *testing.T, s product) {
 			t.Errorf("%s: Renew of it and of another name: %v", name, errs)
 		}
 	}
+	mustAcquire(t, d, "zebra", time.Minute)
+	testkit.ListsBeforeError(t, d, "good", "zebra")
 }
 
 // A release and a waiter's acquisition keep the waiters that have joined since their process last read the row.

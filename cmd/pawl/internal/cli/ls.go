@@ -1,8 +1,10 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
+	"errors"
 	"io"
 	"slices"
 	"strconv"
@@ -13,6 +15,7 @@ import (
 
 	"github.com/pawl-lock/pawl"
 	"github.com/pawl-lock/pawl/cmd/pawl/internal/console"
+	"github.com/pawl-lock/pawl/internal/task"
 	"github.com/pawl-lock/pawl/internal/watch"
 )
 
@@ -97,7 +100,12 @@ func (g *globals) ls(ctx context.Context, out io.Writer, prefix string, asJSON b
 	ctx, stop := context.WithTimeout(ctx, g.timeout)
 	defer stop()
 	var found []pawl.Info
+	var incomplete error // It is reported after the names that could be read.
 	for i, err := range locks.List(ctx, prefix) {
+		if errors.Is(err, task.ErrIncomplete) && len(found) > 0 {
+			incomplete = r.target.failure(err)
+			break
+		}
 		if err != nil {
 			return r.target.failure(err)
 		}
@@ -119,9 +127,9 @@ func (g *globals) ls(ctx context.Context, out io.Writer, prefix string, asJSON b
 	}
 	switch {
 	case asJSON:
-		return json.NewEncoder(console.JSONWriter{Writer: out}).Encode(entries)
+		return cmp.Or(json.NewEncoder(console.JSONWriter{Writer: out}).Encode(entries), incomplete)
 	case len(found) > 0:
-		return console.Table(out, rows)
+		return cmp.Or(console.Table(out, rows), incomplete)
 	}
 	return nil
 }
