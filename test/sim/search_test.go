@@ -36,10 +36,11 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-// fixedSeeds is how many seeds TestFixedSeeds runs on each backend. Together they take about a minute.
+// fixedSeeds is how many seeds TestFixedSeeds runs on each backend. With the other tests, they take about
+// two minutes.
 var fixedSeeds = map[string]uint64{
-	"memory": 1000, "records-polling": 300, "records-watching": 300, "redis": 150, "redisson": 120, "plain": 150,
-	"redlock-memory": 200, "redlock-redis": 40,
+	"memory": 2500, "records-polling": 600, "records-watching": 600, "redis": 250, "redisson": 120, "plain": 200,
+	"redlock-memory": 500, "redlock-redis": 40,
 }
 
 func TestFixedSeeds(t *testing.T) {
