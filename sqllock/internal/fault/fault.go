@@ -63,6 +63,7 @@ type Fault struct {
 	BadSetting     bool   // MySQL has refused the value of a variable
 	NoTable        bool   // a table does not exist
 	Denied         bool   // no retry can succeed
+	Unsupported    bool   // the server lacks what the statement needs
 	Hint           string // what the user can do; "" if unknown
 }
 
@@ -102,6 +103,8 @@ var faults = []struct {
 	{"3D000 1046 1049", Fault{}, "there is no such database: create it first, and name it in the URL"},
 	{"42601 1064 1193", Fault{}, "the server does not understand a statement: " +
 		"check the parameters of the URL or DSN, since drivers send unknown ones to the server as settings"},
+	{"0A000 42883 1235", Fault{Unsupported: true}, "the server, or the type of a column, does not support a statement " +
+		"that locks need, as on CockroachDB and Vitess: use PostgreSQL, MySQL, MariaDB or another backend"},
 	{"57014 1317 3024 1969", Fault{}, "the statement was killed or has exceeded a timeout of the server"},
 
 	{"5 6 15 17", Fault{Conflict: true}, "another connection keeps the database locked: end its transaction"},
@@ -187,6 +190,9 @@ func ofCode(code string, dialect sqltx.Dialect, text string) (f Fault) {
 	if code == "1015" && strings.Contains(text, "errno: 165") { // A table cannot be locked with innodb_read_only.
 		return ofCode(readOnly, sqltx.PostgreSQL, "")
 	}
+	if code == "0A000" && strings.Contains(text, "cached plan") { // The table was recreated.
+		return Fault{Conflict: true, NotApplied: true}
+	}
 	for _, known := range faults {
 		if slices.Contains(strings.Fields(known.codes), code) {
 			f = known.is
@@ -197,8 +203,9 @@ func ofCode(code string, dialect sqltx.Dialect, text string) (f Fault) {
 		return strings.HasPrefix(code, prefix)
 	})
 	f.ClosedByServer = f.ConnLost
-	f.Conflict = f.Conflict || code == "0A000" && strings.Contains(text, "cached plan") || // The table was recreated.
-		code == "23505" && strings.Contains(text, "pg_") // Another process creates the tables at the same time.
+	if code == "23505" && strings.Contains(text, "pg_") { // Another process creates the tables at the same time.
+		f.Conflict = true
+	}
 	return f
 }
 
@@ -240,8 +247,8 @@ func (e oneLine) Error() string {
 	return strings.Join(slices.Compact(kept), " ")
 }
 
-// Explain adds to an error what the user can do about it, and marks it with [driver.ErrDenied] or [ErrNoTable] where
-// they apply. dialect is the one that the user has configured.
+// Explain adds to an error what the user can do about it, and marks it with [driver.ErrDenied], [driver.ErrInvalid]
+// or [ErrNoTable] where they apply. dialect is the one that the user has configured.
 func Explain(err error, dialect sqltx.Dialect) error {
 	f := Of(err)
 	if _, actual := codeOf(err); actual != 0 && actual != dialect {
@@ -250,6 +257,9 @@ func Explain(err error, dialect sqltx.Dialect) error {
 	err = oneLine{err}
 	if f.Denied {
 		err = fmt.Errorf("%w: %w", driver.ErrDenied, err)
+	}
+	if f.Unsupported {
+		err = fmt.Errorf("%w: %w", driver.ErrInvalid, err)
 	}
 	if f.Hint != "" {
 		err = fmt.Errorf("%s: %w", f.Hint, err)
