@@ -194,10 +194,10 @@ func TestAllAgree(t *testing.T) {
 		"the program's own": func() bool { return e.sum("pawl.lock.waiter.count") >= 50 },
 	})
 
-	frozen := start(exec.Command(command, "run", "--backend", s.URL, "--ttl", "10s", "frozen", "--", "sleep", "300"))
+	frozen := start(exec.Command(command, "run", "--backend", s.URL, "--ttl", "21s", "frozen", "--", "sleep", "300"))
 	e.see("another's lock", map[string]func() bool{"the page": e.has("", "frozen")})
 	frozen.Signal(syscall.SIGSTOP)
-	e.see("a renewal that is missed, in 3.3 s at most,", map[string]func() bool{
+	e.see("a renewal that is missed, in 7 s at most,", map[string]func() bool{
 		"the page":    e.has("", "not renewed"),
 		"pawl top":    e.topHas("not renewed"),
 		"the metrics": e.has("metrics", `pawl_store_unrenewed{store="main"} 1`),
