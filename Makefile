@@ -80,7 +80,7 @@ replay: bin/simoverlay
 race: deps
 	scripts/test.sh '$(RACED)' -count=1 -race
 
-check: fmt vet staticcheck pawlvet tidy test-tools test race compat test-conda test-orm test-install test-oldest torture-short bench-counts fuzz
+check: fmt vet staticcheck pawlvet tidy test-tools test test-sim race compat test-conda test-orm test-install test-oldest torture-short bench-counts fuzz
 
 # For people without Go: binaries, Debian packages, checksums. VERSION=vX.Y.Z names a tag of scripts/release; without it, the last commit.
 dist:
