@@ -110,7 +110,7 @@ func (r *run) checkGrant(q *request, g driver.Grant, span int) *Difference {
 	for _, earlier := range r.requests {
 		conflicts := earlier.Kind.Family() == q.Kind.Family() && !(earlier.Kind.Shared() && q.Kind.Shared())
 		if conflicts && earlier.lastToken != 0 && g.Token <= earlier.lastToken {
-			return violates("a token is not larger than those of an earlier conflicting hold")
+			return violates(TokenOrder)
 		}
 	}
 	q.lastToken = g.Token

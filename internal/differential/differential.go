@@ -32,9 +32,17 @@ type Backend struct {
 type Difference struct {
 	Problem   string
 	Violation bool     // it breaks exclusion or the order of tokens, or data was lost
+	Expired   bool     // the run took so long that a hold may have expired, which the model does not know
 	Program   Program  // up to the step that shows it
 	Log       []string // the requests and their responses
+
+	// If the outcomes of a driver's method and of the model differ, these are the method and the outcomes.
+	Method    string
+	Got, Want error
 }
+
+// TokenOrder is the Problem of a fencing token that does not rise.
+const TokenOrder = "a fencing token is not larger than those of an earlier conflicting hold"
 
 // String describes the difference and what led to it, in several lines.
 func (d *Difference) String() string {
@@ -99,7 +107,8 @@ func (b Backend) run(ctx context.Context, p Program, pause time.Duration) *Diffe
 		if d != nil {
 			d.Program = p[:i+1]
 			d.Log = r.log
-			d.Violation = d.Violation && r.nothingExpired()
+			d.Expired = !r.nothingExpired()
+			d.Violation = d.Violation && !d.Expired
 			return d
 		}
 		if pause > 0 {

@@ -56,11 +56,12 @@ func (q *request) String() string { return fmt.Sprint("request ", q.number) }
 func (q *request) modelHold() driver.Hold { return driver.Hold{ID: q.ID, TTL: q.TTL} }
 
 func newRun(b Backend) *run {
-	name := b.Prefix + newUUID()[:13]
-	return &run{Backend: b, name: name, clients: [2]string{newUUID(), newUUID()}, model: state.Record{Name: name}}
+	name := b.Prefix + NewUUID()[:13]
+	return &run{Backend: b, name: name, clients: [2]string{NewUUID(), NewUUID()}, model: state.Record{Name: name}}
 }
 
-func newUUID() string {
+// NewUUID returns the random part of a client's hold IDs.
+func NewUUID() string {
 	var b [16]byte
 	rand.Read(b[:])
 	return fmt.Sprintf("%x-%x-%x-%x-%x", b[:4], b[4:6], b[6:8], b[8:10], b[10:])
@@ -136,7 +137,11 @@ func compare(method string, got, want error) *Difference {
 	if class(got) == class(want) {
 		return nil
 	}
-	return differs("%s returned %s, and the model %s", method, class(got), class(want))
+	d := differs("%s returned %s, and the model %s", method, class(got), class(want))
+	d.Method = method
+	d.Got = got
+	d.Want = want
+	return d
 }
 
 // compareExclusive is compare for a method whose success lets the caller use the lock.
