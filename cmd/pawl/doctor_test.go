@@ -30,6 +30,8 @@ type doctorCase struct {
 	start func(t *testing.T) string // starts it, and returns its URL
 	args  []string
 	want  map[string]string // by check: a level; what is not here is ok
+
+	exercise bool // its locks are tried too
 }
 
 // Each backend is wrong in one way, which is found, and the first of each kind in none.
@@ -44,7 +46,7 @@ var doctorCases = []doctorCase{
 		return "file://" + dir
 	}, want: map[string]string{"connection": "failure"}},
 
-	{name: "redis", start: func(t *testing.T) string { return redistest.Start(t, onDisk...).URL }},
+	{name: "redis", start: func(t *testing.T) string { return redistest.Start(t, onDisk...).URL }, exercise: true},
 	{name: "redis without a disk", start: func(t *testing.T) string {
 		return redistest.Start(t, "--save", "", "--appendonly", "no").URL
 	},
@@ -94,7 +96,7 @@ var doctorCases = []doctorCase{
 
 	{name: "postgres", start: func(t *testing.T) string {
 		return withTables(t, sqltest.StartPostgres(t, "-c", "fsync=on").URL)
-	}},
+	}, exercise: true},
 	{name: "postgres that is not durable, an hour ahead", start: func(t *testing.T) string {
 		s := sqltest.StartPostgresAhead(t, time.Hour, "-c", "fsync=on", "-c", "synchronous_commit=off")
 		withTables(t, s.URL)
@@ -116,7 +118,7 @@ var doctorCases = []doctorCase{
 
 	{name: "mariadb", start: func(t *testing.T) string {
 		return withTables(t, sqltest.StartMariaDB(t, "--innodb-flush-log-at-trx-commit=1").URL)
-	}},
+	}, exercise: true},
 	{name: "mariadb that is not durable and is read-only", start: func(t *testing.T) string {
 		s := sqltest.StartMariaDB(t)
 		withTables(t, s.URL)
@@ -138,7 +140,7 @@ var doctorCases = []doctorCase{
 		return withTables(t, s.URL)
 	}, want: map[string]string{"replicas": "warning", "persistence": "warning"}},
 
-	{name: "etcd", start: func(t *testing.T) string { return etcdtest.Start(t, etcdtest.Options{}).URL }},
+	{name: "etcd", start: func(t *testing.T) string { return etcdtest.Start(t, etcdtest.Options{}).URL }, exercise: true},
 	{name: "etcd with two members, full", start: func(t *testing.T) string {
 		c := etcdtest.Start(t, etcdtest.Options{Members: 2, Args: []string{"--quota-backend-bytes=1000000"}})
 		client := c.Client()
@@ -249,6 +251,9 @@ func TestDoctor(t *testing.T) {
 			if all := run.out.String() + run.err.String(); strings.Contains(all, "hidden") ||
 				strings.Contains(all, "sesame-open") {
 				t.Errorf("a secret is printed: %s", all)
+			}
+			if p.exercise {
+				checkExercise(t, s)
 			}
 		})
 	}

@@ -23,6 +23,7 @@ contexts: [{name: admin, context: {cluster: test, user: admin}}, {name: wrong, c
 		t.Fatal(err)
 	}
 	url := "kubernetes://?kubeconfig=" + file
+	exercised := startExercise(t, url, s.Token)
 	run(t, url, s.Token, everywhere...)
 	run(t, url+"&context=wrong", s.Token, step{"pawl run a true", 77, "denied"})
 	run(t, strings.Replace(url, "//", "//missing", 1), s.Token, step{"pawl run a true", 64, "namespace"},
@@ -32,6 +33,7 @@ contexts: [{name: admin, context: {cluster: test, user: admin}}, {name: wrong, c
 		step{"KUBECONFIG=" + file + ".missing pawl run a true", 64, "no kubeconfig"})
 	checkContextSwitch(t, s)
 	checkPluginInput(t, s)
+	exercised()
 	s.Kill()
 	run(t, url, s.Token, step{"timeout 60 pawl run a true", 69, "connection refused"})
 }

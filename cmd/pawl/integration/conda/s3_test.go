@@ -8,6 +8,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strings"
+	"sync"
 	"testing"
 
 	"github.com/rogpeppe/go-internal/testscript"
@@ -53,6 +54,14 @@ func run(t *testing.T, url, secret string, steps ...step) {
 	}
 }
 
+// startExercise runs pawl doctor --exercise beside the other steps. On a busy machine it may skip checks, but none fails.
+func startExercise(t *testing.T, url, secret string) (wait func()) {
+	var wg sync.WaitGroup
+	wg.Go(func() { run(t, url, secret, step{"pawl doctor --exercise", 0, "ok       contention"}) })
+	t.Cleanup(wg.Wait)
+	return wg.Wait
+}
+
 // What --status-fd reports for a nested run.
 const joins, acquires = `"acquired":true,"joined":true`, `"acquired":true,"lost"`
 
@@ -74,6 +83,7 @@ func TestS3(t *testing.T) {
 	t.Parallel()
 	s := s3test.Start(t, s3test.Options{})
 	url := s.URL("locks")
+	startExercise(t, url, s3test.Secret)
 	run(t, url, s3test.Secret, everywhere...)
 	run(t, strings.Replace(url, "admin:", "nobody:", 1), s3test.Secret, step{"pawl run a true", 77, "access key ID"})
 	run(t, strings.Replace(url, "@deploy", "@missing", 1), s3test.Secret, step{"pawl run a true", 64, "create it"})
@@ -93,6 +103,7 @@ func checkProfiles(t *testing.T, staging, production *s3test.Server) {
 	setup := "unset AWS_ENDPOINT_URL AWS_ACCESS_KEY_ID AWS_SECRET_ACCESS_KEY; export AWS_PROFILE=staging AWS_CONFIG_FILE=" +
 		write(t, config) + "; "
 	for _, s := range []step{
+		{"pawl doctor", 0, "server: http://" + staging.Addr + ", with the AWS profile staging"},
 		nested("export AWS_PROFILE=colleague", joins),
 		nested("export AWS_PROFILE=production", acquires),
 		{"echo the dump | pawl run restore cat", 0, "the dump"},

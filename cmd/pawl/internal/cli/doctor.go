@@ -1,12 +1,10 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
-	"encoding/json"
 	"errors"
-	"fmt"
-	"io"
 	"slices"
 	"strings"
 	"time"
@@ -20,7 +18,7 @@ import (
 )
 
 func newDoctor(g *globals) *cobra.Command {
-	var asJSON, strict bool
+	var asJSON, strict, exercises bool
 	ttl := 30 * time.Second
 	c := &cobra.Command{
 		Use:   "doctor [URL]",
@@ -29,8 +27,13 @@ func newDoctor(g *globals) *cobra.Command {
 finding is ok, a warning (a rare event breaks locks) or a failure, with its reason
 and a fix. No lock is changed. On S3, it writes small probe objects.
 
+With --exercise, several clients then try every kind of lock, on random names that
+begin with pawl-doctor-. That takes up to about 30 seconds, needs the privileges of
+an application, and is safe beside other locks. A check that cannot be finished,
+as on a slow server, is skipped, which counts as a warning.
+
 Exit code 0: no failure; 1: a warning, with --strict; 2: a failure.`,
-		Example: "  pawl doctor redis://localhost:6379\n  pawl doctor --strict --json",
+		Example: "  pawl doctor redis://localhost:6379\n  pawl doctor --exercise\n  pawl doctor --strict --json",
 		Args:    cobra.MaximumNArgs(1),
 		RunE: func(c *cobra.Command, args []string) error {
 			targets, err := g.targets(args)
@@ -41,16 +44,20 @@ Exit code 0: no failure; 1: a warning, with --strict; 2: a failure.`,
 			if ttl < 6*time.Millisecond {
 				return usage("--ttl must be at least 6ms")
 			}
-			found := g.examine(c.Context(), t, ttl)
-			if asJSON {
-				err = reportJSON(c.OutOrStdout(), backend.Redact(t.url), found)
-			} else {
-				err = report(c.OutOrStdout(), found)
-			}
-			worst := slices.MaxFunc(found, func(a, b driver.Finding) int { return int(a.Level) - int(b.Level) }).Level
+			out := &doctorOutput{w: c.OutOrStdout(), asJSON: asJSON, store: backend.Redact(t.url)}
+			found, examined := g.examine(c.Context(), t, ttl)
+			out.add(found...)
+			var interruption error
 			switch {
-			case err != nil:
+			case exercises:
+				interruption = g.exercise(c.Context(), examined, out)
+			case examined.obstacle == "" && !asJSON:
+				g.log.note("this has checked the settings only: add --exercise to try the locks too")
+			}
+			if err := cmp.Or(out.finish(), interruption); err != nil {
 				return err
+			}
+			switch worst := out.worst(); {
 			case worst == driver.Failure:
 				return &failure{code: 2}
 			case worst == driver.Warning && strict:
@@ -60,27 +67,41 @@ Exit code 0: no failure; 1: a warning, with --strict; 2: a failure.`,
 		},
 	}
 	f := c.Flags()
+	f.BoolVar(&exercises, "exercise", false, "also acquire and release locks, to see whether they work")
 	f.BoolVar(&asJSON, "json", false, "print a JSON object")
 	f.BoolVar(&strict, "strict", false, "exit with 1 if there is a warning")
 	f.Var((*console.Duration)(&ttl), "ttl", "the `TTL` of your locks")
 	return c
 }
 
+// examined is what the exercise needs to know about a backend.
+type examined struct {
+	target          // with its password, since a pipe can be read only once
+	store    string // see driver.Named
+	obstacle string // why its locks cannot be tried; empty: they can
+}
+
 // examine checks a backend. It returns at least one finding. Each check has its own timeout, so that a slow one does
 // not hide the others.
-func (g *globals) examine(ctx context.Context, t target, ttl time.Duration) []driver.Finding {
+func (g *globals) examine(ctx context.Context, t target, ttl time.Duration) ([]driver.Finding, examined) {
 	var l checkup.List
+	e := examined{target: t}
 	check := func(f func(context.Context)) {
 		ctx, stop := context.WithTimeout(ctx, g.timeout)
 		defer stop()
 		f(ctx)
 	}
-	d, err := g.open(ctx, t, backend.OpenExisting)
+	d, err := g.open(ctx, t, func(ctx context.Context, url, prefix string) (driver.Driver, error) {
+		e.url = url
+		e.shared = true // so that no password is added again
+		return backend.OpenExisting(ctx, url, prefix)
+	})
 	if backend.Unused(err) {
 		l.Warn("directory", "nothing, if this is the right path: the first pawl run creates it",
 			"%s does not exist", t)
 		check(func(ctx context.Context) { g.examineOldVersions(ctx, &l, t) })
-		return l
+		e.obstacle = "the directory does not exist, and doctor creates none: the first pawl run does"
+		return l, e
 	}
 	if err == nil {
 		defer d.Close()
@@ -92,11 +113,18 @@ func (g *globals) examine(ctx context.Context, t target, ttl time.Duration) []dr
 	}
 	if err != nil {
 		l.Fail("connection", "check the URL, the credentials and the server", "%s", oneLine.Replace(err.Error()))
-		return l
+		e.obstacle = "there is no connection"
+		return l, e
 	}
 	l.Fine("connection", "connected to %s", t)
-	if e, ok := d.(driver.Examiner); ok {
-		check(func(ctx context.Context) { l = append(l, e.Examine(ctx, ttl)...) })
+	e.store = storeOf(d)
+	check(func(ctx context.Context) {
+		if server := backend.Server(ctx, t.url, d); server != "" {
+			l.Fine("server", "%s", server)
+		}
+	})
+	if examiner, ok := d.(driver.Examiner); ok {
+		check(func(ctx context.Context) { l = append(l, examiner.Examine(ctx, ttl)...) })
 	}
 	check(func(ctx context.Context) { g.examineOldVersions(ctx, &l, t) })
 	if inspector != nil && !backend.Unused(probeErr) { // Examine reports missing tables
@@ -105,7 +133,18 @@ func (g *globals) examine(ctx context.Context, t target, ttl time.Duration) []dr
 			check(func(ctx context.Context) { examineLeftovers(ctx, &l, inspector) })
 		}
 	}
-	return l
+	if backend.Unused(probeErr) {
+		e.obstacle = "the tables do not exist, and doctor creates none: the first pawl run does"
+	}
+	return l, e
+}
+
+// storeOf returns what d calls its backend, or "".
+func storeOf(d driver.Driver) string {
+	if named, ok := d.(driver.Named); ok {
+		return named.Store()
+	}
+	return ""
 }
 
 // probe reads a lock that does not exist.
@@ -177,33 +216,4 @@ func examineLeftovers(ctx context.Context, l *checkup.List, i driver.Inspector) 
 	}
 	l.Warn("leftovers", "find the holder with pawl inspect, and force-release a dead one with pawl unlock",
 		"%d of %d locks have no TTL, and stay held if their holder dies: %s", len(left), n, names)
-}
-
-func report(w io.Writer, found []driver.Finding) error {
-	var b strings.Builder
-	for _, f := range found {
-		fmt.Fprintf(&b, "%-8s %s: %s\n", f.Level, f.Check, console.Escape(f.Why))
-		if f.Remedy != "" {
-			fmt.Fprintf(&b, "%8s %s\n", "", "-> "+console.Escape(f.Remedy))
-		}
-	}
-	_, err := io.WriteString(w, b.String())
-	return err
-}
-
-func reportJSON(w io.Writer, url string, found []driver.Finding) error {
-	type line struct {
-		Check  string `json:"check"`
-		Level  string `json:"level"`
-		Why    string `json:"why"`
-		Remedy string `json:"remedy,omitempty"`
-	}
-	lines := make([]line, len(found))
-	for i, f := range found {
-		lines[i] = line{f.Check, f.Level.String(), f.Why, f.Remedy}
-	}
-	return json.NewEncoder(console.JSONWriter{Writer: w}).Encode(struct {
-		Store    string `json:"store"`
-		Findings []line `json:"findings"`
-	}{url, lines})
 }
