@@ -105,7 +105,8 @@ func (a *analysis) restarts(at Moment) time.Duration {
 			continue
 		}
 		outlasted := func(l *Lease) bool { return min(l.Done, at)-max(l.Granted, c.Began) >= minAllTimeout }
-		if slices.ContainsFunc(c.Step.Locks, func(l Lock) bool { return slices.ContainsFunc(a.leases[l.Name], outlasted) }) {
+		wasBusy := func(l Lock) bool { return slices.ContainsFunc(a.leases[l.Name], outlasted) }
+		if slices.ContainsFunc(c.Step.Locks, wasBusy) {
 			total += a.roundTrips(3)
 		}
 	}
@@ -129,7 +130,8 @@ func (a *analysis) use(name string) spans {
 // little time, or it gave up and its grant cannot pass to another caller.
 func (a *analysis) mayWaste(c *Call) bool {
 	isAll := c.Step.Do == "all"
-	short := c.Step.MaxHold > 0 && c.Step.MaxHold.Std() < a.patience() || c.Step.NoKeepalive && c.Step.ttl() < a.patience()
+	short := c.Step.MaxHold > 0 && c.Step.MaxHold.Std() < a.patience() ||
+		c.Step.NoKeepalive && c.Step.ttl() < a.patience()
 	if isAll && short {
 		return true // its first lease can end before it has the last
 	}
@@ -200,7 +202,8 @@ func checkFairness(a *analysis) {
 			}
 			for _, c := range a.calls[name] {
 				lead := l.Call.Began - c.Began
-				overtaken := queues(c) && lead > a.idleLimit() && min(c.Answered, c.waiting().to) > l.Granted+a.Traits.Slack
+				overtaken := queues(c) && lead > a.idleLimit() &&
+					min(c.Answered, c.waiting().to) > l.Granted+a.Traits.Slack
 				if overtaken && lead > a.idleLimit()+a.contention(name, span{c.Began, l.Granted}) {
 					a.failf("%v overtakes %v, which came %v earlier", l, c, lead)
 				}

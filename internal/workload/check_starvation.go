@@ -72,8 +72,10 @@ func (a *analysis) favored(name string, s span) *Process {
 	turns, ends := map[*Process]int{}, map[*Process]Moment{}
 	for _, l := range a.leases[name] {
 		p := l.Call.Process
-		// The waiters of a fair lock queue one by one, so that many of one process may be ahead.
-		if l.Granted < max(s.from, ends[p]) || l.Granted > s.to || l.Root != l || l.Kind == Fair || l.Call.Attaches != nil {
+		if l.Granted < max(s.from, ends[p]) || l.Granted > s.to || l.Root != l || l.Call.Attaches != nil {
+			continue
+		}
+		if l.Kind == Fair { // its waiters queue one by one, so that many of one process may be ahead
 			continue
 		}
 		turns[p]++

@@ -21,7 +21,7 @@ type Program struct {
 
 	Slice          Duration `json:",omitzero"` // pawl.Options.Slice
 	Hooks          bool     `json:",omitzero"` // the clients have an event hook
-	BlockedHooks   bool     `json:",omitzero"` // it blocks at the first renewal, and so does the logger, until the program ends
+	BlockedHooks   bool     `json:",omitzero"` // it blocks at the first renewal until the end, as does the logger
 	PanickingHooks bool     `json:",omitzero"` // it panics at each event
 
 	// All nodes of the program's one schedule must agree on these.
