@@ -72,6 +72,10 @@ func (c *core) attempt(ctx context.Context, w *waiter) (outcome, error) {
 			return result, err
 		}
 		h.place, w.pending = place, h
+	} else if w.pending.inDoubt {
+		c.mu.Lock()
+		w.pending.revokedEarly = false // that was the grant of an earlier copy, and this one may get another
+		c.mu.Unlock()
 	}
 	err := c.try(ctx, w)
 	result := outcomeOf(err)

@@ -218,3 +218,22 @@ func TestTryLockBesideAQueue(t *testing.T) {
 		})
 	}
 }
+
+// A fair waiter repeats a request that had no response. The loss of what the first copy acquired is not that of the
+// hold that a later copy acquires.
+func TestRepeatedRequestOutlivesTheLossOfItsFirstGrant(t *testing.T) {
+	bubble(t, func(t *world) {
+		a, wire := t.process()
+		b, _ := t.process()
+		first := t.must(b.FairMutex("x"))
+		mine := t.lock(t.Context(), a.FairMutex("x"))
+		wire.next("Try", fault{Lost: true})
+		first.Unlock()
+		t.waits(mine)
+		t.store.Expire("x")
+		time.Sleep(time.Second)
+		l := t.got(mine)
+		want(t, "the new lease", l.Err(), error(nil))
+		l.Unlock()
+	})
+}
