@@ -68,6 +68,7 @@ func (all Journals) Merge(name string, program *Program, start time.Time, killed
 	slices.SortFunc(h.Processes, func(a, b *Process) int { return cmp.Compare(a.ID, b.ID) })
 	slices.SortFunc(h.Calls, func(a, b *Call) int { return cmp.Compare(a.Began, b.Began) })
 	slices.SortFunc(h.Leases, func(a, b *Lease) int { return cmp.Compare(a.Granted, b.Granted) })
+	slices.SortFunc(h.Runs, func(a, b *Run) int { return cmp.Compare(a.Job.Granted, b.Job.Granted) })
 	h.renumberCalls()
 	return h, nil
 }
