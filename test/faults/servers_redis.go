@@ -77,6 +77,13 @@ func startSentinel(t testing.TB) *servers {
 	for _, s := range c.Sentinels[1:] {
 		s.Do("SENTINEL", "SET", "mymaster", "quorum", "4")
 	}
+	// Outside that fault their timeout is long, or a slow machine would cause a failover that loses locks.
+	setDownAfter := func(d time.Duration) {
+		for _, s := range c.Sentinels {
+			s.Do("SENTINEL", "SET", "mymaster", "down-after-milliseconds", strconv.FormatInt(d.Milliseconds(), 10))
+		}
+	}
+	setDownAfter(timeout)
 	s := redisServers(c.URL, func() []*redistest.Server { return []*redistest.Server{c.Primary()} })
 	s.failOver = func(lagging func()) {
 		old := c.Primary()
@@ -87,7 +94,9 @@ func startSentinel(t testing.TB) *servers {
 			c.CatchUp(old)
 		}
 		old.Kill()
+		setDownAfter(time.Second)
 		next := c.Primary()
+		setDownAfter(timeout)
 		old.Restart()
 		replicate(old, next) // The Sentinels would do this some seconds later.
 		allowWrites(old)
