@@ -180,11 +180,13 @@ func (s *Server) examineMessages(ctx context.Context, l *checkup.List) {
 	for n := maxTimeout / awaitTimeout; n > 0 && !s.Await(ctx, channel); n-- { // latency may be high
 	}
 	if err := s.PubSubErr(); err != nil || !s.Live(channel) {
-		err = cmp.Or(err, errTimeout)
-		l.Warn("messages",
-			"let the user SUBSCRIBE and PUBLISH on the channels pawl:*, and use a proxy that passes them",
+		remedy := "let the user SUBSCRIBE and PUBLISH on the channels pawl:*, and use a proxy that passes them"
+		if err == errNoMessages {
+			remedy = "use Redis or Valkey if that is too late"
+		}
+		l.Warn("messages", remedy,
 			"the server sends no messages: waiters poll, and get a lock up to half a second late (%v)",
-			err)
+			cmp.Or(err, errTimeout))
 		return
 	}
 	l.Fine("messages", "waiters are notified by messages")
