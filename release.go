@@ -59,7 +59,7 @@ const releaseTimeout = 3 * time.Second
 func (l *Lease) abort() error { return l.end(byAbort, nil) }
 
 // end is the one way in which a caller ends a lease and with it, perhaps, the hold. rec may be nil.
-func (l *Lease) end(reason endReason, rec *record) error {
+func (l *Lease) end(reason endReason, rec *record) (err error) {
 	if l == nil {
 		return ErrNotHeld
 	}
@@ -73,20 +73,33 @@ func (l *Lease) end(reason endReason, rec *record) error {
 	c.expireLocked(h, now, &after)
 	l.markUnlockedLocked(&after)
 	h.minHold = h.minHold || reason == byUnlock && h.Kind != driver.Once
-	heldFor := now.Sub(l.acquired)
 	var trace *leaseTrace // set while the Released event is still to be emitted
 	if h.loss == nil {
 		trace = l.claimFinalEventLocked()
 	}
-	if (trace != nil || len(after) > 0) && (l.sharesHold() || h.mayHandOff(now)) {
-		// Cancel the contexts and emit Released before the next local holder can have its lease.
-		c.mu.Unlock()
-		after.run()
-		trace.emitReleased(l, heldFor, nil)
-		trace, now = nil, driver.Now()
+	mayPassOn := l.sharesHold() || h.mayHandOff(now)
+	if !mayPassOn || trace == nil && len(after) == 0 {
+		return l.leaveAndUnlock(reason, rec, trace, now, after)
+	}
+
+	// Cancel the contexts and emit Released before the next local holder can have its lease.
+	c.mu.Unlock()
+	after.run()
+	defer func() { // also if a hook ends the goroutine
+		var after deferred
+		now := driver.Now()
 		c.mu.Lock()
 		c.expireLocked(h, now, &after)
-	}
+		err = l.leaveAndUnlock(reason, rec, nil, now, after)
+	}()
+	trace.emitReleased(l, now.Sub(l.acquired), nil)
+	return nil
+}
+
+// leaveAndUnlock is the rest of end. It is called with core.mu held, and unlocks it before it runs after and sends the
+// release, if one is due. trace is nil unless the Released event is still to be emitted.
+func (l *Lease) leaveAndUnlock(reason endReason, rec *record, trace *leaseTrace, now driver.Instant, after deferred) error {
+	h, c := l.h, l.h.client.core
 	l.leaveHoldLocked()
 	h.q.onLeaseEnd(l, now)
 	loss := h.loss
@@ -113,14 +126,19 @@ func (l *Lease) end(reason endReason, rec *record) error {
 		if err == nil {
 			c.latency.observe(driver.Now().Sub(now))
 		}
-		trace.emitReleased(l, heldFor, err)
-		c.releaseDone(h)
+		c.finishRelease(l, trace, now.Sub(l.acquired), err)
 	}
 	if loss != nil {
 		l.emitLost()
 		return loss.err
 	}
 	return err
+}
+
+// finishRelease emits the Released event of l, and then calls releaseDone, also if a hook ends the goroutine.
+func (c *core) finishRelease(l *Lease, trace *leaseTrace, heldFor time.Duration, err error) {
+	defer c.releaseDone(l.h)
+	trace.emitReleased(l, heldFor, err)
 }
 
 // decideLocked returns what happens to h now that one of its leases has ended. It changes nothing.

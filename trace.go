@@ -62,7 +62,7 @@ func (t *target) withEvents(ctx context.Context, obtain func(context.Context) (*
 			e.Op = Reentered
 		}
 	}
-	tr.emit(e)
+	tr.emitOrAbort(e, l)
 	if e.Op == Acquired { // from now on other goroutines may emit events about l
 		var after deferred
 		t.c.mu.Lock()
@@ -72,6 +72,19 @@ func (t *target) withEvents(ctx context.Context, obtain func(context.Context) (*
 		after.run()
 	}
 	return l, err
+}
+
+// emitOrAbort emits e. If a hook ends the goroutine, as testing.T.Fatal does, it aborts l, which its caller never gets.
+// l may be nil.
+func (tr *leaseTrace) emitOrAbort(e Event, l *Lease) {
+	returned := false
+	defer func() {
+		if !returned {
+			l.abort()
+		}
+	}()
+	tr.emit(e)
+	returned = true
 }
 
 // claimFinalEventLocked returns the trace of l to the one caller that emits Released or Lost. It returns nil to later
