@@ -174,11 +174,14 @@ func (s *store) probeConditions(ctx context.Context) error {
 		if before.Version == "" { // Another process has just created it.
 			continue
 		}
-		etag, unquoted := before.Version, unchanged >= attemptsPerForm
+		etag, stale, unquoted := before.Version, staleETag, unchanged >= attemptsPerForm
 		if unquoted {
-			etag = unquote(etag)
+			etag, stale = unquote(etag), unquote(stale)
 		}
 		applied, err := s.race(ctx, name, etag, roundTrip)
+		if applied == 1 && errors.Is(err, errConcurrent) { // The other write was rejected whatever its condition.
+			err = s.requireRejection(ctx, name, stale)
+		}
 		switch {
 		case err != nil && !errors.Is(err, errConcurrent):
 			return err
@@ -188,8 +191,8 @@ func (s *store) probeConditions(ctx context.Context) error {
 		case err != nil: // S3 may reject both of two concurrent writes.
 			continue
 		case applied == 2:
-			if ok, err := s.putRejected(ctx, name, staleETag); err == nil && !ok {
-				return s.ignores("If-Match")
+			if err := s.requireRejection(ctx, name, stale); errors.Is(err, driver.ErrInvalid) {
+				return err
 			}
 			s.notAtomic.Store(true)
 			continue
@@ -209,6 +212,15 @@ func (s *store) probeConditions(ctx context.Context) error {
 	}
 	return invalid("the server of %s applied two concurrent writes on the same ETag, so it would grant a lock twice: "+
 		"upgrade it, or use another backend", s.location())
+}
+
+// requireRejection fails unless the server rejects a write on an ETag that no object has.
+func (s *store) requireRejection(ctx context.Context, name, stale string) error {
+	ok, err := s.putRejected(ctx, name, stale)
+	if err == nil && !ok {
+		return s.ignores("If-Match")
+	}
+	return err
 }
 
 // probeCreates checks that an object cannot be created twice. Afterwards it exists. It returns the ETag of the last

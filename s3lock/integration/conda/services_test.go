@@ -26,25 +26,35 @@ import (
 // R2 allows one write per second to an object, and responds to others with 429.
 func testOneWritePerSecond(t *testing.T, s *s3test.Server) {
 	t.Parallel()
-	var mu sync.Mutex
-	written := map[string]time.Time{}
-	addr := behind(t, s, func(w http.ResponseWriter, r *http.Request) bool {
-		mu.Lock()
-		defer mu.Unlock()
-		if r.Method == http.MethodGet {
+	start := func(path string, change func(*http.Request)) *s3lock.Driver {
+		var mu sync.Mutex
+		written := map[string]time.Time{}
+		addr := behind(t, s, func(w http.ResponseWriter, r *http.Request) bool {
+			mu.Lock()
+			defer mu.Unlock()
+			if r.Method == http.MethodGet {
+				return false
+			}
+			if time.Since(written[r.URL.Path]) < time.Second {
+				return respond(w, http.StatusTooManyRequests, "TooManyRequests")
+			}
+			written[r.URL.Path] = time.Now()
+			change(r)
 			return false
-		}
-		if time.Since(written[r.URL.Path]) < time.Second {
-			return respond(w, http.StatusTooManyRequests, "TooManyRequests")
-		}
-		written[r.URL.Path] = time.Now()
-		return false
-	})
-	d := newDriver(t, addr, s3test.Admin, s3test.Secret, s3lock.Options{Path: "one-per-second", Retention: -1})
+		})
+		return newDriver(t, addr, s3test.Admin, s3test.Secret, s3lock.Options{Path: path, Retention: -1})
+	}
+	d := start("one-per-second", func(*http.Request) {})
 	for range 2 {
 		if err := cycle(t, d, "a"); err != nil {
 			t.Fatal(err)
 		}
+	}
+	d = start("one-per-second-unconditional", func(r *http.Request) { r.Header.Del("If-Match") })
+	if err := cycle(t, d, "a"); err == nil {
+		t.Error("VIOLATION: a lock was granted by a server that throttles writes, and ignores If-Match")
+	} else if !errors.Is(err, pawl.ErrInvalid) {
+		t.Error(err)
 	}
 }
 
