@@ -17,7 +17,7 @@
 // data, and not where keys are evicted.
 //
 // A read-only replica, such as a primary that was demoted, refuses every call with READONLY. For Check and shared
-// claims that needs the privileges +type and +hdel, with which the script tries a write that changes nothing.
+// claims that needs the privileges +type, +hdel and +del, with which the script tries a write that changes nothing.
 //
 // It needs Redis 6.2 or Valkey. In a cluster all keys of a Script and the resource must share a hash tag, as in the
 // resource "{stock:7}" and the key "{stock:7}:left".
