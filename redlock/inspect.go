@@ -94,8 +94,10 @@ func (d *Driver) List(ctx context.Context, prefix string) iter.Seq2[driver.Recor
 			yield(driver.Record{}, err)
 			return
 		}
+		// A member with an incomplete listing may have any hold, like one that did not respond.
+		doubtful := min(missing+len(incomplete), len(d.members)-d.majority)
 		for _, name := range slices.Sorted(maps.Keys(views)) {
-			if r := d.record(name, views[name], missing); len(r.Holds) > 0 && !yield(r, nil) {
+			if r := d.record(name, views[name], doubtful); len(r.Holds) > 0 && !yield(r, nil) {
 				return
 			}
 		}
