@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"log/slog"
 	"os"
 	"strings"
 	"time"
@@ -104,6 +105,9 @@ your state directory, and exclude only your own processes on this machine.`,
 	root.MarkFlagsMutuallyExclusive("quiet", "verbose")
 	root.PersistentPreRunE = func(c *cobra.Command, _ []string) error {
 		g.backendSet = c.Flags().Changed("backend")
+		if g.log.w.Raw == os.Stderr {
+			slog.SetDefault(g.log.driverLogger())
+		}
 		g.timeoutSet = f.Changed("store-timeout") || f.Changed("timeout")
 		switch {
 		case g.timeout <= 0:

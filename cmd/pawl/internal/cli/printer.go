@@ -100,6 +100,14 @@ func (p *printer) logger() *slog.Logger {
 	return slog.New(slog.NewTextHandler(p.w, nil))
 }
 
+// driverLogger returns the logger for the warnings of drivers, which use the default one.
+func (p *printer) driverLogger() *slog.Logger {
+	if p.quiet {
+		return slog.New(slog.DiscardHandler)
+	}
+	return p.logger()
+}
+
 // clientLogger returns the logger for the library. It is silent without --verbose, since the commands report what
 // matters themselves.
 func (p *printer) clientLogger() *slog.Logger {
