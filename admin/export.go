@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"net/http"
@@ -70,8 +71,8 @@ func (p *Page) json(w http.ResponseWriter, r *http.Request) {
 	for _, x := range s.Backends {
 		st := s.States[x]
 		one := backendJSON{Name: x.Name, Held: s.Counts[x], Seen: st.LastSuccess}
-		if st.Err != nil {
-			one.Error = st.Err.Error()
+		if err := cmp.Or(st.Err, st.Unread); err != nil {
+			one.Error = err.Error()
 		}
 		a.Backends = append(a.Backends, one)
 	}

@@ -105,8 +105,17 @@ func (s *pageData) fresh() g.Node {
 		el("time", attr("data-now", fmt.Sprint(s.At.UnixMilli())), text(s.At.Format("15:04:05 MST"))))
 }
 
+// unread says that a backend which responds has locks that the list lacks.
+func (s *pageData) unread(x *watch.Backend) g.Node {
+	st := s.States[x]
+	return when(st.Unread != nil && st.Err == nil && !s.Lock, func() g.Node {
+		return el("section", class("failure"), attr("role", "alert"),
+			el("h2", text(x.Name+": some locks cannot be read")), el("dl", fact("Error", code(st.Unread.Error()))))
+	})
+}
+
 func (s *pageData) failures() g.Node {
-	return el("div", id("failures"), g.Map(s.Failed(), func(x *watch.Backend) g.Node {
+	return el("div", id("failures"), g.Map(s.Backends, s.unread), g.Map(s.Failed(), func(x *watch.Backend) g.Node {
 		st := s.States[x]
 		title, advice := x.Name+": "+st.Summary(), "Check that it is running and reachable from here."
 		if !st.LastSuccess.IsZero() {

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"html"
+	"iter"
 	"net/http"
 	"net/url"
 	"os/exec"
@@ -16,6 +17,8 @@ import (
 
 	"github.com/pawl-lock/pawl"
 	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/task"
+	"github.com/pawl-lock/pawl/memlock"
 )
 
 func asAnn(r *http.Request) { r.Header.Set("User", "ann") }
@@ -110,6 +113,32 @@ func TestAccessDenied(t *testing.T) {
 		s.backend.Break(fmt.Errorf("WRONGPASS: %w", pawl.ErrDenied))
 		time.Sleep(3 * time.Second)
 		s.wants("/", "main: access denied", "WRONGPASS", "Check the user name, password")
+	})
+}
+
+// partlyReadable is a backend with an entry that the page may not read.
+type partlyReadable struct{ *memlock.Driver }
+
+func (d partlyReadable) List(ctx context.Context, prefix string) iter.Seq2[driver.Record, error] {
+	return func(yield func(driver.Record, error) bool) {
+		for r, err := range d.Driver.List(ctx, prefix) {
+			if !yield(r, err) {
+				return
+			}
+		}
+		yield(driver.Record{}, task.Incomplete(driver.ErrDenied))
+	}
+}
+
+func TestUnreadableLocksAreReportedBesideTheOthers(t *testing.T) {
+	inShop(t, func(s *shop) {
+		defer s.lock("orders").Unlock()
+		reader := pawl.New(partlyReadable{s.backend.Share()})
+		defer reader.Close()
+		s.page.Close()
+		s.page = New(nil, Store{Name: "main", Client: reader})
+		time.Sleep(5 * time.Second)
+		s.wants("/", "main: some locks cannot be read", "orders", "1 held")
 	})
 }
 

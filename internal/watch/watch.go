@@ -84,6 +84,7 @@ type State struct {
 	Listed      bool      // all its names are known
 	LastSuccess time.Time // its latest successful response; zero: none yet
 	Err         error     // the latest error since then
+	Unread      error     // why its latest listing has left out some names, or nil
 }
 
 // Summary says in a few words what is wrong with the backend; "" if nothing is.
@@ -192,14 +193,14 @@ func (s *Backend) list(ctx context.Context) (n int, err error) {
 	defer stop()
 	began := time.Now()
 	found := map[string]bool{}
+	var unread error
 	for i, err := range s.Client.List(ctx, s.Prefix) {
-		if err != nil {
-			s.recordResult(err)
-		}
-		if errors.Is(err, task.ErrIncomplete) && task.IsAboutOneEntry(err) { // The rest of the listing is complete.
+		if errors.Is(err, task.ErrIncomplete) && task.IsAboutOneEntry(err) { // The backend works.
+			unread = err
 			break
 		}
 		if err != nil {
+			s.recordResult(err)
 			return 0, err
 		}
 		found[i.Name] = true
@@ -208,12 +209,12 @@ func (s *Backend) list(ctx context.Context) (n int, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for name, l := range s.locks {
-		if !found[name] && l.Seen.Before(began) {
+		if unread == nil && !found[name] && l.Seen.Before(began) {
 			s.recordEnded(l, nil, time.Now())
 			delete(s.locks, name)
 		}
 	}
-	s.state.Listed = true
+	s.state.Listed, s.state.Unread = true, unread
 	return len(found), nil
 }
 

@@ -39,7 +39,10 @@ each one that needs a password.`,
 			if once || !term.IsTerminal(int(os.Stdin.Fd())) || !term.IsTerminal(int(os.Stdout.Fd())) {
 				failed := g.awaitListing(ctx, board)
 				for _, s := range board.Backends {
-					if v := board.View(); s.State().Listed && v.Counts[s] == 0 {
+					switch st := s.State(); {
+					case st.Unread != nil:
+						failed = &failure{code: backendFailure(s.Name, st.Unread).code}
+					case st.Listed && board.View().Counts[s] == 0:
 						g.log.note("no locks in %s", s.URL)
 					}
 				}
@@ -83,6 +86,9 @@ func (g *globals) awaitListing(ctx context.Context, b *watch.Board) (failed erro
 	for _, s := range b.Backends {
 		for {
 			st := s.State()
+			if st.Unread != nil {
+				g.log.fail(backendFailure(s.Name, st.Unread))
+			}
 			if st.Listed {
 				break
 			}

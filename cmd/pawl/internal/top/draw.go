@@ -68,6 +68,8 @@ func (t *top) draw(width, height int) []string {
 		if st := t.view.States[b]; st.Err != nil {
 			failed++
 			s.wrap(red, "", fmt.Sprintf("%s: %s: %v", b.Name, st.Summary(), st.Err))
+		} else if st.Unread != nil {
+			s.wrap(red, "", fmt.Sprintf("%s: %v", b.Name, st.Unread))
 		}
 	}
 	lead := t.row()
