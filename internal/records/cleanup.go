@@ -22,7 +22,8 @@ const (
 	closeDelay  = 700 * time.Millisecond
 	deleteDelay = 300 * time.Millisecond
 
-	maxDeletes = 4 // in flight
+	maxDeletes  = 4 // in flight
+	maxRefusals = 8 // of deletes in a row, after which a sweep takes all to be refused
 )
 
 // cleanup is the state of the automatic cleanup.
@@ -78,6 +79,8 @@ func (d *Driver) sweepInBackground() bool {
 	_, err := d.Sweep(d.life)
 	switch {
 	case d.life.Err() != nil, d.cleanup.closing.Load():
+	case errors.Is(err, task.ErrIncomplete):
+		d.warnOnce("cleanup cannot read some records, so they may accumulate", err)
 	case errors.Is(err, driver.ErrDenied):
 		d.warnOnce("cleanup is not permitted, so the records of unused names accumulate", err)
 	case task.IsAny(err, errors.ErrUnsupported, driver.ErrInvalid):
@@ -111,7 +114,8 @@ func (d *Driver) Sweep(ctx context.Context) (deleted int, err error) {
 	var wg sync.WaitGroup
 	var mu sync.Mutex
 	slots, abandoned := make(chan struct{}, maxDeletes), map[string]firstSeen{}
-	var scanErr error
+	var scanErr, deleteErr error
+	refusals := 0 // of deletes, in a row
 	for found, err := range d.scan(ctx, "", d.mayBeUnused) {
 		if err != nil || ctx.Err() != nil {
 			scanErr = err
@@ -126,9 +130,15 @@ func (d *Driver) Sweep(ctx context.Context) (deleted int, err error) {
 			err := d.delete(ctx, found)
 			mu.Lock()
 			defer mu.Unlock()
-			if err == nil {
+			switch {
+			case err == nil:
 				deleted++
-			} else if !errors.Is(err, ErrConflict) { // A conflict means that the name is in use again.
+				refusals = 0
+			case errors.Is(err, ErrConflict): // The name is in use again.
+			case task.IsAboutOneEntry(err) && refusals < maxRefusals:
+				deleteErr = cmp.Or(deleteErr, err)
+				refusals++
+			default:
 				fail(err)
 			}
 		})
@@ -137,7 +147,7 @@ func (d *Driver) Sweep(ctx context.Context) (deleted int, err error) {
 	if ctx.Err() == nil {
 		d.cleanup.abandoned = abandoned
 	}
-	return deleted, cmp.Or(context.Cause(ctx), scanErr)
+	return deleted, cmp.Or(context.Cause(ctx), deleteErr, scanErr)
 }
 
 // mayBeUnused saves the read of a record that was written recently.

@@ -155,6 +155,31 @@ func TestUnreadableObjectEndsNoSweepOrListing(t *testing.T) {
 	}
 }
 
+// protectingServer denies the delete of the key "a".
+type protectingServer struct{ *server }
+
+func (s protectingServer) Delete(ctx context.Context, key string, old records.Object) error {
+	if key == "a" {
+		return driver.ErrDenied
+	}
+	time.Sleep(time.Millisecond)
+	return s.server.Delete(ctx, key, old)
+}
+
+func TestRefusedDeleteEndsNoSweep(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m := newMemory()
+		c, d := open(t, protectingServer{ahead(m, 0)}, records.Options{Retention: -1})
+		for name := 'a'; name <= 'z'; name++ {
+			must(c.Mutex(string(name)).Lock(t.Context())).Unlock()
+		}
+		time.Sleep(time.Hour)
+		if n, err := d.Sweep(t.Context()); n != 25 || !errors.Is(err, driver.ErrDenied) {
+			t.Errorf("Sweep: %d, %v, want all but one and the denial", n, err)
+		}
+	})
+}
+
 // undeletableServer fails every delete.
 type undeletableServer struct {
 	*server
