@@ -119,6 +119,17 @@ func TestPlantedFiles(t *testing.T) {
 	}
 }
 
+func TestPlantedFilesBlockNoOtherName(t *testing.T) {
+	dir := t.TempDir()
+	err := errors.Join(os.Mkdir(filepath.Join(dir, "lock-directory"), 0o700), os.Symlink("x", filepath.Join(dir, "lock-link")))
+	if err != nil {
+		t.Fatal(err)
+	}
+	d := open(t, dir)
+	defer d.Close()
+	hold(t, d, "other")
+}
+
 func TestDefault(t *testing.T) {
 	home := t.TempDir()
 	t.Setenv("HOME", home)

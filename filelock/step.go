@@ -140,7 +140,7 @@ func (s *step) recoverIfRebooted() error {
 		switch {
 		case isPipe && f.Type() == fs.ModeNamedPipe:
 			os.Remove(s.d.path(name))
-		case strings.HasPrefix(name, recordPrefix):
+		case strings.HasPrefix(name, recordPrefix) && f.Type().IsRegular():
 			t, r, err := s.d.openRecord(name, "")
 			if errors.Is(err, errTorn) {
 				os.Remove(s.d.path(name))
