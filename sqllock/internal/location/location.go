@@ -101,6 +101,7 @@ func openPostgres(location string, u *storeurl.URL) (*sql.DB, string, error) {
 			return err
 		})
 	}
+	limitDials(&c.Config)
 	return stdlib.OpenDB(*c), fmt.Sprintf("%s/%s", net.JoinHostPort(c.Host, fmt.Sprint(c.Port)), c.Database), nil
 }
 

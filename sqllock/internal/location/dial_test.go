@@ -1,0 +1,41 @@
+package location
+
+import (
+	"context"
+	"errors"
+	"net"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/jackc/pgx/v5/pgconn"
+)
+
+// The lookups and dials are replaced, so nothing is sent.
+func TestSilentAddressLeavesTimeForTheNext(t *testing.T) {
+	addresses := map[string][]string{"first": {"127.0.0.1"}, "second": {"127.0.0.2"}, "both": {"127.0.0.1", "127.0.0.2"}}
+	for _, hosts := range []string{"first,second", "both"} {
+		c, err := pgconn.ParseConfig("postgres://user@" + hosts + "/db?sslmode=prefer")
+		if err != nil {
+			t.Fatal(err)
+		}
+		synctest.Test(t, func(t *testing.T) {
+			reached := false
+			c.LookupFunc = func(_ context.Context, host string) ([]string, error) { return addresses[host], nil }
+			c.DialFunc = func(ctx context.Context, _, address string) (net.Conn, error) {
+				if address == "127.0.0.1:5432" {
+					<-ctx.Done()
+				}
+				reached = reached || ctx.Err() == nil
+				return nil, errors.New("no connection")
+			}
+			limitDials(c)
+			ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
+			defer cancel()
+			pgconn.ConnectConfig(ctx, c)
+			if !reached {
+				t.Errorf("%s: the second address was not tried in time", hosts)
+			}
+		})
+	}
+}
