@@ -12,7 +12,8 @@ import (
 
 const (
 	cleanupInterval = time.Minute
-	retention       = 10 * time.Minute // for how long an expired row stays
+	cleanupGrace    = 250 * time.Millisecond // how long Close lets it go on, so that short-lived processes clean up too
+	retention       = 10 * time.Minute       // for how long an expired row stays
 )
 
 // cleanupIfDue deletes expired rows of pawl's own holders in the background, in tables that do not keep free rows. It
@@ -21,12 +22,17 @@ const (
 func (d *Driver) cleanupIfDue() {
 	due, now := d.nextCleanup.Load(), driver.Now()
 	if !d.layout.keepsFreeRows && int64(now) > due && d.nextCleanup.CompareAndSwap(due, int64(now.Add(cleanupInterval))) {
-		d.life.Go(func() {
+		d.cleaning.Add(1)
+		started := d.life.Go(func() {
+			defer d.cleaning.Add(-1)
 			err := d.do(d.life, "clean up", 10*time.Second, d.deleteExpired) // The next run retries what fails.
 			if d.life.Err() == nil {
 				d.cleanupFailures.Note(nil, "sqllock/tables", err)
 			}
 		})
+		if !started {
+			d.cleaning.Add(-1)
+		}
 	}
 }
 

@@ -66,7 +66,9 @@ type Driver struct {
 	unprepared      atomic.Bool           // a pooler shares PostgreSQL sessions, so pgx must not prepare statements
 	table           atomic.Pointer[table] // nil: not read yet
 	nextCleanup     atomic.Int64          // a driver.Instant: when to delete expired rows again
+	cleaning        task.Group            // the cleanup in progress
 	cleanupFailures task.CleanupFailures
+	connecting      atomic.Bool // a connection is being opened in the background
 }
 
 var (
@@ -135,8 +137,10 @@ func (d *Driver) Store() string {
 	return fmt.Sprintf("%s %s table %q %q", strings.ToLower(d.kind.String()), d.where, d.layout.table, d.layout.prefix)
 }
 
-// Close ends calls in progress and waits for the goroutines of the driver. It releases no hold.
+// Close ends calls in progress and waits for the goroutines of the driver, after it has given a cleanup 250 ms to finish. It
+// releases no hold.
 func (d *Driver) Close() error {
+	d.cleaning.Wait(cleanupGrace)
 	first := d.life.End()
 	if d.life.Wait(); first && d.ownsDB {
 		return d.db.Close()

@@ -310,7 +310,23 @@ func (d *Driver) doAs(ctx context.Context, p priority, what string, ttl time.Dur
 		s.InUse >= s.MaxOpenConnections {
 		err = fmt.Errorf("%w: %w", fault.PoolExhausted(s.InUse), err)
 	}
+	if err != nil && ctx.Err() != nil && d.db.Stats().OpenConnections == 0 {
+		d.connectInBackground()
+	}
 	return d.wrap(what, err)
+}
+
+// connectInBackground opens a connection for the next request. With a slow resolver, that takes longer than a TryLock waits.
+func (d *Driver) connectInBackground() {
+	if d.connecting.Swap(true) {
+		return
+	}
+	d.life.Go(func() {
+		defer d.connecting.Store(false)
+		ctx, cancel := context.WithTimeout(d.life, 10*time.Second)
+		defer cancel()
+		d.db.PingContext(ctx) // The next request reports a failure.
+	})
 }
 
 // wrap adds to a failure what was attempted, and what the user can do.

@@ -2,6 +2,8 @@ package sqlite_test
 
 import (
 	"context"
+	"database/sql"
+	sqldriver "database/sql/driver"
 	"errors"
 	"os"
 	osexec "os/exec"
@@ -14,6 +16,8 @@ import (
 	"github.com/pawl-lock/pawl"
 	"github.com/pawl-lock/pawl/driver"
 	"github.com/pawl-lock/pawl/driver/drivertest"
+	"github.com/pawl-lock/pawl/internal/task"
+	"github.com/pawl-lock/pawl/internal/testkit"
 	"github.com/pawl-lock/pawl/sqllock"
 	"github.com/pawl-lock/pawl/sqllock/tables"
 )
@@ -216,5 +220,55 @@ func TestTablesReadTimesInAnyZone(t *testing.T) {
 				t.Errorf("%+v: an expired row in the form %q: %v", layout, name, err)
 			}
 		}
+	}
+}
+
+// slowConnector takes longer to connect than a TryLock waits, as with a slow resolver.
+type slowConnector struct {
+	driver sqldriver.Driver
+	dsn    string
+}
+
+func (c slowConnector) Driver() sqldriver.Driver { return c.driver }
+
+func (c slowConnector) Connect(ctx context.Context) (sqldriver.Conn, error) {
+	if !task.Sleep(ctx, 2500*time.Millisecond) {
+		return nil, ctx.Err()
+	}
+	return c.driver.Open(c.dsn)
+}
+
+func TestTablesTryLockSucceedsAfterASlowConnect(t *testing.T) {
+	t.Parallel()
+	openTable(t, tables.Plain{})
+	db := sql.OpenDB(slowConnector{pool(t, "").Driver(), "file:" + fileOf(t)})
+	defer db.Close()
+	d := tables.New(db, sqllock.SQLite, tables.Plain{})
+	defer d.Close()
+	locks := pawl.New(d)
+	defer locks.Close()
+	testkit.Retry(t, 30*time.Second, "TryLock", func() error {
+		return locks.Mutex("job").TryDo(t.Context(), func(context.Context) error { return nil })
+	})
+}
+
+func TestTablesShortLivedClientsCleanUp(t *testing.T) {
+	t.Parallel()
+	d := openTable(t, tables.Plain{})
+	exec(t, "INSERT INTO distributed_lock (lock_key, lock_value, expire_time) VALUES ('old', ?, '2000-01-01 00:00:00')",
+		"0dfb0cd8-615f-4786-9219-657fedde15fa:1#7")
+	locks := pawl.New(d)
+	if _, err := locks.Mutex("job").Lock(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	began := time.Now()
+	d.Close()
+	took := time.Since(began)
+	var left int
+	if err := pool(t, waitForLock).QueryRow("SELECT count(*) FROM distributed_lock WHERE lock_key = 'old'").Scan(&left); err != nil {
+		t.Fatal(err)
+	}
+	if left > 0 && took < 250*time.Millisecond { // On a slow machine, that time may not suffice.
+		t.Errorf("Close returned after %v, and the expired row is still there", took)
 	}
 }
