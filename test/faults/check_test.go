@@ -45,6 +45,8 @@ func TestJudgement(t *testing.T) {
 		{name: "it does not excuse a token that falls", fault: "entry lost", leases: fall, want: []string{"token-order"}},
 		{name: "a lossless fault loses a lease", fault: "address moved", leases: loss, want: []string{"false-loss"}},
 		{name: "the machine stalls meanwhile", fault: "address moved", leases: loss, records: []record{stall}},
+		{name: "the failover takes most of a TTL", fault: "address moved", leases: loss,
+			records: []record{{Op: opFault, Name: "address moved", Start: instant(ms), End: instant(shortTTL / 2)}}},
 		{name: "a client does not recover", fault: "partition", records: []record{{Op: opStuck}},
 			want: []string{checkRecovery}},
 		{name: "a paused client overwrites the plain counter", fault: clientPaused,

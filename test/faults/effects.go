@@ -90,8 +90,17 @@ func (h *history) causesOfLoss() []*workload.Disturbance {
 	return nil
 }
 
-// starved reports whether the stalls of some client add up to a sixth of a TTL.
-func (h *history) starved() bool { return h.stalled > h.TTL/6 }
+// starved reports whether the machine was too slow to keep leases alive: clients stalled, a fault took much longer
+// than planned, or requests were slow before any fault.
+func (h *history) starved() bool {
+	overran := func(r record) bool { return r.End.sub(r.Start) > time.Duration(r.N)+h.TTL/3 }
+	lossless := !slices.ContainsFunc(h.faults(), func(f fault) bool { return !f.lossless })
+	slowAnyway := func(r record) bool {
+		return r.End.sub(r.Start) > h.outageLimit() && (len(h.injected) == 0 || r.End < h.injected[0].Start)
+	}
+	return h.stalled > h.TTL/6 || lossless && slices.ContainsFunc(h.injected, overran) ||
+		slices.ContainsFunc(h.delays, slowAnyway)
+}
 
 // discountStalls forgets that a context was seen live just after a stall of its process. The timer that cancels it is
 // then only one of many goroutines that are due. After a pause, the guarantees allow it a second.

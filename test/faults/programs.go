@@ -55,6 +55,7 @@ func (t trial) programs() []program {
 		first := r.IntN(slots)
 		for _, s := range p.Steps {
 			s.Process = (first + s.Process) % slots
+			s.At %= workload.Duration(maxDelay)
 			s.MoreCallers = min(s.MoreCallers, maxCallers)
 		}
 		add(fmt.Sprint("drawn", len(all)), begins, p)
@@ -62,8 +63,11 @@ func (t trial) programs() []program {
 	return all
 }
 
-// maxCallers limits the steps of drawn programs, so that no single one overloads the machine.
-const maxCallers = 15
+// These limit the steps of drawn programs, so that most begin within the trial, and none overloads the machine.
+const (
+	maxDelay   = 2 * time.Second
+	maxCallers = 15
+)
 
 // fit gives steps the TTL of the trial, to which its faults are matched, and shortens work that would fill the trial.
 func (t trial) fit(steps []*workload.Step) {
@@ -127,7 +131,7 @@ func steadySteps(b backend) []workload.Step {
 }
 
 // crowdPeriod is the time between two bursts of the crowd.
-const crowdPeriod = 500 * time.Millisecond
+const crowdPeriod = time.Second
 
 // crowd returns a program in which each client tries many names at the same moment, so that the driver merges their
 // requests. Half of them are held for around a TTL, so that many are renewed together and are held when a fault strikes.
@@ -135,7 +139,7 @@ func (t trial) crowd() *workload.Program {
 	r := rand.New(rand.NewPCG(t.Seed, 1))
 	var steps []*workload.Step
 	for slot := range slots {
-		at := jitter(r, crowdPeriod/16)
+		at := jitter(r, crowdPeriod/32)
 		for i := range t.backend().crowd {
 			s := &workload.Step{Do: "lock", Process: slot, Try: true, Callback: r.IntN(2) == 0,
 				Locks: []workload.Lock{{Kind: workload.Exclusive, Name: fmt.Sprint(i)}},
