@@ -130,7 +130,7 @@ tidy:
 fuzz:
 	scripts/fuzz.sh $(FUZZTIME)
 
-# The guarantees, shown by breaking things: every backend and fault, in about twenty minutes; writes the table in docs/guarantees.md.
+# The guarantees, shown by breaking things: every backend and fault, in about half an hour; writes the table in docs/guarantees.md.
 torture: deps deps-conda
 	go run ./test/faults -seed 1 -duration 10s -pairs 2 -parallel 3 -table docs/guarantees.md
 

@@ -90,16 +90,14 @@ func (h *history) causesOfLoss() []*workload.Disturbance {
 	return nil
 }
 
-// starved reports whether the machine was too slow to keep leases alive: clients stalled, a fault took much longer
-// than planned, or requests were slow before any fault.
+// starved reports whether the machine was too slow to keep leases alive: clients stalled, requests were slow before any
+// fault, or a planned failover, during which writes are refused, took long.
 func (h *history) starved() bool {
-	overran := func(r record) bool { return r.End.sub(r.Start) > time.Duration(r.N)+h.TTL/3 }
-	lossless := !slices.ContainsFunc(h.faults(), func(f fault) bool { return !f.lossless })
+	slowFailover := func(r record) bool { return r.Name == addressMoved && r.End.sub(r.Start) > h.TTL/3 }
 	slowAnyway := func(r record) bool {
 		return r.End.sub(r.Start) > h.outageLimit() && (len(h.injected) == 0 || r.End < h.injected[0].Start)
 	}
-	return h.stalled > h.TTL/6 || lossless && slices.ContainsFunc(h.injected, overran) ||
-		slices.ContainsFunc(h.delays, slowAnyway)
+	return h.stalled > h.TTL/6 || slices.ContainsFunc(h.injected, slowFailover) || slices.ContainsFunc(h.delays, slowAnyway)
 }
 
 // discountStalls forgets that a context was seen live just after a stall of its process. The timer that cancels it is

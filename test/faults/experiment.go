@@ -106,7 +106,7 @@ func (x *experiment) injectAll() {
 }
 
 func (x *experiment) inject(f fault, s step) {
-	r := record{Op: opFault, Name: f.name, N: int64(s.For)}
+	r := record{Op: opFault, Name: f.name}
 	var c *process
 	if f.client {
 		c = x.client(s.Pick)

@@ -54,6 +54,7 @@ func fixed(d time.Duration) func(time.Duration) time.Duration {
 
 const (
 	clientPaused = "client paused"
+	addressMoved = "address moved"
 	overloaded   = "overload"
 	denied       = "privileges denied"
 )
@@ -207,7 +208,7 @@ var faults = []fault{
 		},
 	}, {
 		// Once, because a second failover would lead a client that stayed with the old primary back to the right one.
-		name: "address moved", description: "planned failover behind one address, old primary stays up read-only",
+		name: addressMoved, description: "planned failover behind one address, old primary stays up read-only",
 		guarantee: none, once: true, lossless: true, ttl: mediumTTL,
 		inject: func(x *experiment, _ *process, _ step) { x.servers.switchOver() },
 	}, {

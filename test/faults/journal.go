@@ -43,7 +43,7 @@ func (i instant) time() (t time.Time) {
 // The kinds of record.
 const (
 	opBegin       = "begin"        // the load began
-	opFault       = "fault"        // an injected fault, which was to last N nanoseconds
+	opFault       = "fault"        // an injected fault
 	opClient      = "client"       // a client started; Result is its library
 	opKill        = "kill"         // a client was killed or frozen
 	opStall       = "stall"        // a client did not run
