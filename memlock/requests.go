@@ -38,6 +38,7 @@ func (p *place) Try(ctx context.Context, span int) (g driver.Grant, err error) {
 	if p.left {
 		return g, task.ErrLeft
 	}
+	p.notifier.Set(p.r.Notify) // it was stopped if the hold of an earlier Try is lost
 	wanted := false
 	err = s.step(p.d.id, p.r.Name, func(now state.Step, r *state.Record) error {
 		h, err := r.Try(now, p.r, span, grace)

@@ -237,3 +237,22 @@ func TestRepeatedRequestOutlivesTheLossOfItsFirstGrant(t *testing.T) {
 		l.Unlock()
 	})
 }
+
+// The waiter has lost a grant that it never saw, and has queued again with the same request.
+func TestRepeatedRequestIsNotified(t *testing.T) {
+	bubble(t, func(t *world) {
+		a, wire := t.process()
+		b, _ := t.process()
+		first := t.must(b.FairMutex("x"))
+		mine := t.lock(t.Context(), a.FairMutex("x"))
+		wire.next("Try", fault{Lost: true})
+		first.Unlock()
+		t.waits(mine)
+		t.store.Expire("x")
+		second := t.must(b.FairMutex("x"))
+		time.Sleep(time.Second)
+		t.waits(mine)
+		second.Unlock()
+		t.got(mine).Unlock()
+	})
+}
