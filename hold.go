@@ -187,6 +187,10 @@ func (c *core) loseLocked(h *hold, why Reason, err error, after *deferred) {
 	if h.leases == nil && (why != Revoked || h.inDoubt) { // it lingered, so no Unlock follows
 		c.cleanUpLocked(h)
 	}
+	backendFailed := why == Expired && !h.client.opts.NoKeepalive
+	if q := h.q; q != nil && q.exclusive == h && h.leases != nil && !backendFailed {
+		q.lastHeld = driver.Now()
+	}
 	c.unblockQueueLocked(h)
 	if h.leases == nil {
 		return

@@ -125,3 +125,22 @@ func TestErrorsAreDistinct(t *testing.T) {
 		check("closed", err, "closed")
 	})
 }
+
+// The caller has waited for a local lease, which is lost just before the deadline. The backend is not to blame.
+func TestWaitBehindALostLeaseIsBusy(t *testing.T) {
+	for name, opts := range map[string]pawl.Options{
+		"MaxHold":     {MaxHold: 2 * time.Second},
+		"NoKeepalive": {NoKeepalive: true, TTL: 3 * time.Second, Margin: time.Second},
+	} {
+		t.Run(name, func(t *testing.T) {
+			bubble(t, func(t *world) {
+				a, wire := t.process()
+				l := t.must(a.With(opts).Mutex("x"))
+				defer l.Unlock()
+				wire.next("Try", fault{After: 10 * time.Millisecond})
+				_, err := a.With(pawl.Options{Wait: 2*time.Second + time.Millisecond}).Mutex("x").Lock(t.Context())
+				wantIs(t, err, pawl.ErrHeld)
+			})
+		})
+	}
+}
