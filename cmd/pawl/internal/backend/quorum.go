@@ -12,6 +12,7 @@ import (
 
 	"github.com/pawl-lock/pawl/driver"
 	"github.com/pawl-lock/pawl/internal/storeurl"
+	"github.com/pawl-lock/pawl/internal/task"
 	"github.com/pawl-lock/pawl/redislock"
 	"github.com/pawl-lock/pawl/redlock"
 )
@@ -36,11 +37,16 @@ func openQuorum(ctx context.Context, raw, prefix string) (driver.Driver, error) 
 	}
 	var ms []driver.Driver
 	for _, u := range urls {
-		ms = append(ms, &member{open: func(ctx context.Context) (*redislock.Driver, error) {
+		one, err := storeurl.Parse(u)
+		if err != nil {
+			return nil, &URLError{err.Error() + "; " + quorumForm}
+		}
+		addr := strings.Join(one.Addresses("6379"), ",")
+		ms = append(ms, newMember(addr, func(ctx context.Context) (*redislock.Driver, error) {
 			ctx, cancel := context.WithTimeout(ctx, memberTimeout)
 			defer cancel()
 			return redislock.Open(ctx, u, &redislock.Options{Prefix: prefix})
-		}})
+		}))
 	}
 	q := redlock.New(ms, &redlock.Options{MaxTTL: maxTTL})
 	if err := q.Check(); err != nil {
@@ -106,7 +112,9 @@ func members(raw string) (urls []string, maxTTL time.Duration, err error) {
 
 // member is a server of a quorum, connected to when it is first needed and retried after a backoff.
 type member struct {
+	addr string
 	open func(ctx context.Context) (*redislock.Driver, error)
+	life *task.Lifetime
 
 	connecting sync.Mutex
 	mu         sync.Mutex
@@ -117,6 +125,10 @@ type member struct {
 }
 
 const memberBackoff = time.Second // after a failed connection
+
+func newMember(addr string, open func(context.Context) (*redislock.Driver, error)) *member {
+	return &member{addr: addr, open: open, life: task.NewLifetime(context.Background())}
+}
 
 func (m *member) get(ctx context.Context) (*redislock.Driver, error) {
 	current := func() (*redislock.Driver, error) {
@@ -136,11 +148,34 @@ func (m *member) get(ctx context.Context) (*redislock.Driver, error) {
 	if !m.connecting.TryLock() { // do not wait for another goroutine's attempt
 		return nil, fmt.Errorf("the server is being connected to: %w", driver.ErrNotDone)
 	}
-	defer m.connecting.Unlock()
 	if d, err := current(); d != nil || err != nil {
+		m.connecting.Unlock()
 		return d, err
 	}
-	d, err := m.open(ctx)
+	// Connecting outlives the request, whose timeout may be too short for slow DNS or a silent first address.
+	var d *redislock.Driver
+	done := make(chan error, 1)
+	started := m.life.Go(func() {
+		var err error
+		d, err = m.connect()
+		m.connecting.Unlock()
+		done <- err
+	})
+	if !started {
+		m.connecting.Unlock()
+		return nil, task.ErrClosed
+	}
+	select {
+	case err := <-done:
+		return d, err
+	case <-ctx.Done():
+		return nil, task.OpenError(ctx, fmt.Errorf("%w: redis at %s: %w", driver.ErrNotDone, m.addr, context.Cause(ctx)))
+	}
+}
+
+// connect opens the server, and records the result.
+func (m *member) connect() (*redislock.Driver, error) {
+	d, err := m.open(m.life)
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if err != nil {
@@ -160,6 +195,8 @@ func (m *member) Close() error {
 	m.closed = true
 	d := m.d
 	m.mu.Unlock()
+	m.life.End()
+	m.life.Wait()
 	if d == nil {
 		return nil
 	}

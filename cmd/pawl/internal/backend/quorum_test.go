@@ -2,12 +2,17 @@ package backend
 
 import (
 	"context"
+	"errors"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/pawl-lock/pawl"
+	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/task"
 	"github.com/pawl-lock/pawl/internal/testkit"
+	"github.com/pawl-lock/pawl/redislock"
 	"github.com/pawl-lock/pawl/redislock/redistest"
 )
 
@@ -42,4 +47,46 @@ func TestQuorumWithOneServerDown(t *testing.T) {
 	do()
 	servers[0].Kill()
 	do()
+}
+
+// Connecting to a member may take longer than any one request to it.
+func TestMemberConnectsAcrossRequests(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m := newMember("redis.invalid:6379", func(ctx context.Context) (*redislock.Driver, error) {
+			if !task.Sleep(ctx, 2500*time.Millisecond) {
+				return nil, ctx.Err()
+			}
+			return redislock.New(nil, nil), nil
+		})
+		defer m.Close()
+		ctx, cancel := context.WithTimeout(t.Context(), 250*time.Millisecond)
+		defer cancel()
+		if _, err := m.get(ctx); !errors.Is(err, driver.ErrNotDone) {
+			t.Fatalf("got %v, want ErrNotDone", err)
+		}
+		time.Sleep(3 * time.Second)
+		ctx, cancel = context.WithTimeout(t.Context(), 250*time.Millisecond)
+		defer cancel()
+		if _, err := m.get(ctx); err != nil {
+			t.Fatal(err)
+		}
+	})
+}
+
+func TestMemberCloseEndsConnecting(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ended := false
+		m := newMember("redis.invalid:6379", func(ctx context.Context) (*redislock.Driver, error) {
+			<-ctx.Done()
+			ended = true
+			return nil, ctx.Err()
+		})
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
+		m.get(ctx)
+		m.Close()
+		if _, err := m.get(t.Context()); !ended || !errors.Is(err, driver.ErrClosed) {
+			t.Fatalf("connecting has ended: %v; got %v, want ErrClosed", ended, err)
+		}
+	})
 }
