@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net"
 	"net/http"
 	"net/url"
 	"regexp"
@@ -111,6 +112,8 @@ func (t *target) newClient(cfg aws.Config) (client *s3.Client, closeIdle func(),
 	if !ok {
 		builder = awshttp.NewBuildableClient()
 	}
+	// A dialer divides its timeout among a name's addresses. With the SDK's 30 s, a silent first one would outlast Open.
+	builder = builder.WithDialerOptions(func(d *net.Dialer) { d.Timeout = min(cmp.Or(d.Timeout, openTimeout), openTimeout) })
 	// Unlike the builder's own client, this one lets Close reach its connections.
 	transport := builder.GetTransport()
 	cfg.HTTPClient = &http.Client{Transport: transport,
