@@ -156,7 +156,11 @@ func checkForceRelease(a *analysis) {
 func checkLeaseState(a *analysis) {
 	slack := a.Traits.Slack
 	for _, l := range a.Leases {
-		switch root := l.Root; {
+		root := l.Root
+		if l.Kind == Read { // it may have joined that hold as any other reader can, without re-entering
+			root = l
+		}
+		switch {
 		case l.Overdue:
 			a.failf("%v is valid after its deadline", l)
 		case l.UnlockedTwice, l.Unlocked != 0 && l.Valid > l.Unlocked:
