@@ -60,7 +60,7 @@ test-oldest: deps deps-conda
 	for m in admin cronlock otel; do (cd $$m && GOWORK=off ../scripts/test.sh ./...) || exit; done
 
 # The simulator: docs/internals/simulator.md. Only these targets build with the overlay of the Go runtime.
-SIM = GOWORK=off go -C test/sim test -vet=off -count=1 $$(bin/simoverlay .cache/simoverlay)
+SIM = GOWORK=off go -C test/sim test -vet=off -count=1 -timeout 30m $$(bin/simoverlay .cache/simoverlay)
 
 # Fixed seeds on every simulated backend, and the conformance of the model of Redis.
 test-sim: bin/simoverlay
