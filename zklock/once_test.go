@@ -12,6 +12,7 @@ import (
 
 	"github.com/pawl-lock/pawl/driver"
 	"github.com/pawl-lock/pawl/internal/testkit"
+	"github.com/pawl-lock/pawl/zklock"
 	"github.com/pawl-lock/pawl/zklock/zktest"
 )
 
@@ -92,6 +93,31 @@ func TestExpiredResultsAreDeleted(t *testing.T) {
 	})
 	if _, err := try(t, d, request(driver.Once, "r0", time.Minute)); !errors.Is(err, driver.ErrDone) {
 		t.Errorf("VIOLATION: a live result after the cleanup: %v", err)
+	}
+}
+
+// A bucket is due early if its writer's clock is behind.
+func TestLiveResultInADueBucketIsNoFailure(t *testing.T) {
+	t.Parallel()
+	root := "/" + fresh()
+	conn, d := connect(t, server.Addr, time.Minute), open(t, "zk://"+server.Addr+root, nil)
+	h, _ := acquire(t, d, request(driver.Once, "live", time.Minute))
+	if err := d.Release(t.Context(), h, driver.End{Keep: time.Hour}); err != nil {
+		t.Fatal(err)
+	}
+	result := childrenOf(t, conn, root+"/live")[0]
+	root = "/" + fresh() // without a later bucket or another sweeper
+	bucket := root + "/%expiry/1"
+	makePersistent(t, conn, root, root+"/%expiry", bucket)
+	if _, err := conn.Create(bucket+"/"+result, []byte("live"), 0, zk.WorldACL(zk.PermAll)); err != nil {
+		t.Fatal(err)
+	}
+	scheduled, err := zklock.SweepOnce(t.Context(), open(t, "zk://"+server.Addr+root, nil))
+	if err != nil || !scheduled {
+		t.Errorf("the sweep returned %v, and scheduled another: %v; want no error and a retry", err, scheduled)
+	}
+	if len(childrenOf(t, conn, bucket)) != 1 {
+		t.Error("VIOLATION: the entry of a live result was deleted")
 	}
 }
 

@@ -136,7 +136,7 @@ func (s *sweeper) sweep(ctx context.Context) error {
 	return cmp.Or(errs...)
 }
 
-// sweepBucket deletes the expired results of a bucket and then the bucket, which fails if one of them is still live.
+// sweepBucket deletes the expired results of a bucket and then the bucket. If entries remain, it schedules a retry.
 func (s *sweeper) sweepBucket(ctx context.Context, bucket string, nowMs int64) error {
 	entries, err := s.d.read(ctx, target{bucket, true})
 	if err != nil {
@@ -147,6 +147,10 @@ func (s *sweeper) sweepBucket(ctx context.Context, bucket string, nowMs int64) e
 		errs[i] = s.sweepEntry(ctx, bucket, name, nowMs)
 	})
 	_, err = s.d.remove(ctx, bucket)
+	if errors.Is(err, zk.ErrNotEmpty) { // A result that is still live is no failure.
+		s.runAt(time.Now().Add(sweepTimeout))
+		err = nil
+	}
 	return errors.Join(cmp.Or(errs...), err)
 }
 
