@@ -2,6 +2,7 @@ package zklock
 
 import (
 	"context"
+	"fmt"
 	"math/rand/v2"
 	"net"
 	"slices"
@@ -17,25 +18,65 @@ type host struct {
 	addr string   // "name:port"
 	ips  []string // of the last successful lookup, sorted
 	next int      // counts the addresses that were tried
+
+	pending chan lookupResult // of the lookup whose result has not been used yet; nil: there is none
 }
 
 func newHost(addr string) *host { return &host{addr: addr, next: rand.N(1 << 16)} }
 
 type lookupFunc func(ctx context.Context, name string) ([]string, error)
 
-// resolve updates the addresses of h. If the lookup fails, it keeps the known ones, and fails only if there are none.
+type lookupResult struct {
+	ips []string
+	err error
+}
+
+// resolve updates the addresses of h. It waits at most for timeout; a slower lookup continues, and a later call uses its
+// result. If the lookup fails or is slow, it keeps the known addresses, and fails only if there are none.
 func (h *host) resolve(ctx context.Context, lookup lookupFunc, timeout time.Duration) error {
-	ctx, cancel := context.WithTimeout(ctx, timeout)
-	defer cancel()
-	name, _, _ := net.SplitHostPort(h.addr)
-	ips, err := lookup(ctx, name)
-	if err == nil {
-		h.ips = slices.Sorted(slices.Values(ips))
+	select {
+	case r := <-h.pending: // It may be old, so another lookup follows.
+		h.finishLookup(r)
+	default:
+	}
+	if h.pending == nil {
+		h.startLookup(ctx, lookup)
+	}
+	var err error
+	select {
+	case r := <-h.pending:
+		h.finishLookup(r)
+		err = r.err
+	case <-time.After(timeout):
+		err = fmt.Errorf("the lookup of %s has not finished yet", h.addr)
+	case <-ctx.Done():
+		err = ctx.Err()
 	}
 	if len(h.ips) > 0 {
 		return nil
 	}
 	return err
+}
+
+// startLookup starts a lookup that ends with ctx. Nobody waits for that: Go's resolver notices a cancellation only when
+// its current query ends, which takes seconds.
+func (h *host) startLookup(ctx context.Context, lookup lookupFunc) {
+	name, _, _ := net.SplitHostPort(h.addr)
+	result := make(chan lookupResult, 1)
+	h.pending = result
+	go func() {
+		ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
+		defer cancel()
+		ips, err := lookup(ctx, name)
+		result <- lookupResult{ips, err}
+	}()
+}
+
+func (h *host) finishLookup(r lookupResult) {
+	h.pending = nil
+	if r.err == nil {
+		h.ips = slices.Sorted(slices.Values(r.ips))
+	}
 }
 
 // nextAddress returns the addresses of h in turn. A member without a quorum accepts connections too, so every dial must

@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"net"
+	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -67,11 +69,68 @@ func TestSlowOrFailingResolver(t *testing.T) {
 	dialNext(t, tr, dialTimeout)
 
 	tr.Connected()
-	tr.lookup = func(ctx context.Context, _ string) ([]string, error) {
-		if deadline, _ := ctx.Deadline(); time.Until(deadline) > dialTimeout {
-			t.Errorf("a client with a session and a known address waits %v for the resolver", time.Until(deadline))
-		}
-		return nil, errors.New("server misbehaving")
-	}
+	tr.lookup = func(context.Context, string) ([]string, error) { return nil, errors.New("server misbehaving") }
 	dialNext(t, tr, dialTimeout)
+
+	tr.Connected()
+	tr.lookup = func(ctx context.Context, _ string) ([]string, error) {
+		<-ctx.Done()
+		return nil, ctx.Err()
+	}
+	start := time.Now()
+	dialNext(t, tr, dialTimeout)
+	if waited := time.Since(start); waited >= lookupTimeout {
+		t.Errorf("a client with a session and a known address waits %v for the resolver", waited)
+	}
+}
+
+// One goroutine connects, so a lookup that it waits for keeps it from the other servers.
+func TestSlowLookupDoesNotDelayOtherServers(t *testing.T) {
+	t.Parallel()
+	slow := listenOn(t, "127.0.0.1")
+	tr := newTransport([]string{slow, "other.invalid:2181"}, nil, time.Minute)
+	defer tr.cancel()
+	respond := make(chan struct{})
+	var lookups atomic.Int64
+	tr.lookup = func(ctx context.Context, _ string) ([]string, error) {
+		if lookups.Add(1) > 1 {
+			return nil, errors.New("server misbehaving")
+		}
+		select {
+		case <-respond:
+			return []string{"127.0.0.1"}, nil
+		case <-ctx.Done():
+			t.Error("the lookup was waited for until its timeout, or abandoned")
+			return nil, ctx.Err()
+		}
+	}
+	for range 3 { // in later rounds too
+		tr.Next()
+		tr.Next()
+		_, err := tr.dial("tcp", slow, 10*time.Millisecond)
+		if err == nil || t.Failed() {
+			t.Fatalf("a dial without an address: %v", err)
+		}
+	}
+	close(respond)
+	conn, err := tr.dial("tcp", slow, time.Minute)
+	if err != nil {
+		t.Fatalf("the late response was not used: %v", err)
+	}
+	conn.Close()
+}
+
+// The diagnosis has too little time for a slow resolver.
+func TestDiagnosisNeedsNoLookup(t *testing.T) {
+	t.Parallel()
+	// The system's resolver rejects this name without a query.
+	server := strings.Replace(listenOn(t, "127.0.0.1"), ".", "..", 1)
+	tr := newTransport([]string{server}, nil, time.Minute)
+	defer tr.cancel()
+	tr.lookup = func(context.Context, string) ([]string, error) { return []string{"127.0.0.1"}, nil }
+	dialNext(t, tr, time.Minute)
+	err := tr.diagnose()
+	if strings.Contains(err.Error(), "lookup") {
+		t.Errorf("got %v, want the state of the server", err)
+	}
 }

@@ -1,6 +1,7 @@
 package zklock
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
@@ -43,11 +44,14 @@ type transport struct {
 	attempts    int         // since the last handshake
 	behindSince time.Time   // when a server with an older zxid was first seen since the last handshake
 	current     *serverConn // the latest connection
+
+	dialed map[string]string // by server: the address at which its latest dial ended
 }
 
 func newTransport(servers []string, config *tls.Config, sessionTimeout time.Duration) *transport {
 	t := &transport{tls: config, handshakeTimeout: max(sessionTimeout/6, 500*time.Millisecond),
-		lookup: net.DefaultResolver.LookupHost, hosts: map[string]*host{}, servers: slices.Clone(servers)}
+		lookup: net.DefaultResolver.LookupHost, hosts: map[string]*host{}, servers: slices.Clone(servers),
+		dialed: map[string]string{}}
 	for _, addr := range servers {
 		t.hosts[addr] = newHost(addr)
 	}
@@ -110,22 +114,27 @@ func (t *transport) dial(_, server string, timeout time.Duration) (net.Conn, err
 
 // connectToNext connects to the next address of h that accepts a connection. timeout applies to each.
 func (t *transport) connectToNext(h *host, timeout time.Duration) (conn net.Conn, err error) {
-	t.mu.Lock()
-	firstRound := t.attempts <= t.roundLength()
-	t.mu.Unlock()
-	resolveTimeout := lookupTimeout
-	if firstRound && len(h.ips) > 0 { // Leases may be running out, and the known addresses probably work.
+	resolveTimeout := timeout
+	switch {
+	case len(h.ips) > 0: // Leases may be running out, and the known addresses probably work.
 		resolveTimeout = timeout / 2
+	case len(t.servers) == 1: // There is nothing else to try.
+		resolveTimeout = lookupTimeout
 	}
 	if err := h.resolve(t.ctx, t.lookup, resolveTimeout); err != nil {
 		return nil, err
 	}
+	var addr string
 	for range h.ips {
-		conn, err = t.connect(h.addr, h.nextAddress(), timeout)
+		addr = h.nextAddress()
+		conn, err = t.connect(h.addr, addr, timeout)
 		if err == nil {
 			break
 		}
 	}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.dialed[h.addr] = addr
 	return conn, err
 }
 
@@ -195,7 +204,10 @@ func (t *transport) status(server, addr string) (string, error) {
 func (t *transport) diagnose() error {
 	errs := make([]error, len(t.servers))
 	task.Each(t.servers, maxInFlight, func(i int, addr string) {
-		status, err := t.status(addr, addr)
+		t.mu.Lock()
+		resolved := cmp.Or(t.dialed[addr], addr) // status has too little time for a slow resolver
+		t.mu.Unlock()
+		status, err := t.status(addr, resolved)
 		switch {
 		case err != nil:
 		case strings.Contains(status, "Mode: read-only"):
