@@ -35,7 +35,8 @@ type Options struct {
 	// holder's label and note. Default: 1.5 MiB, as in etcd.
 	MaxRequestBytes int
 
-	// Logger receives the warning of New about a client with a namespace. Default: slog.Default().
+	// Logger receives the warnings of New, about a client with a namespace, and of Open, about a name with several
+	// addresses. Default: slog.Default().
 	Logger *slog.Logger
 }
 

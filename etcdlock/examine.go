@@ -21,6 +21,9 @@ func (d *Driver) Examine(ctx context.Context, _ time.Duration) []driver.Finding 
 	if ns := d.ignoredNamespace(); ns != "" {
 		l.Warn("namespace", namespaceRemedy, "%s (the namespace is %q)", namespaceWarning, ns)
 	}
+	if name := d.nameWithSeveralAddresses(ctx); name != "" {
+		l.Warn("endpoints", addressesRemedy, "%s (the host is %s)", addressesWarning, name)
+	}
 	d.examineMembers(ctx, &l)
 	alarms, err := d.client.AlarmList(ctx)
 	switch {

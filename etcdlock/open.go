@@ -30,6 +30,9 @@ import (
 //
 // Open sends one linearizable read. It fails without a quorum, with wrong credentials, and if the user may not read the
 // keys. ctx bounds only Open, which takes 10 s at most. No error contains the password.
+//
+// List the members one by one. Of a name with several addresses only one is used; Open logs a warning if such a name is
+// the only host.
 func Open(ctx context.Context, rawURL string, opts *Options) (*Driver, error) {
 	cfg, prefix, err := parseURL(rawURL)
 	if err != nil {
@@ -41,10 +44,7 @@ func Open(ctx context.Context, rawURL string, opts *Options) (*Driver, error) {
 	life, end := context.WithCancel(context.Background())
 	cfg.Context = life
 	stop := context.AfterFunc(ctx, end)
-	var client *clientv3.Client
-	if err = probe(ctx, cfg); err == nil {
-		client, err = clientv3.New(cfg)
-	}
+	client, err := connect(ctx, cfg)
 	if err != nil {
 		end()
 		return nil, fmt.Errorf("etcd at %s: %w", endpoints, task.OpenError(ctx, openError(ctx, err)))
@@ -63,6 +63,7 @@ func Open(ctx context.Context, rawURL string, opts *Options) (*Driver, error) {
 		return nil, fmt.Errorf("etcd at %s: %w", endpoints, task.OpenError(ctx, openError(ctx, err)))
 	}
 	context.AfterFunc(d.life, end)
+	d.warnAboutAddresses(ctx)
 	return d, nil
 }
 
@@ -71,8 +72,8 @@ const openTimeout = 10 * time.Second
 func openError(ctx context.Context, err error) error {
 	switch text := err.Error(); {
 	case ctx.Err() != nil && strings.Contains(text, context.DeadlineExceeded.Error()):
-		return fmt.Errorf("no response in time: is the address correct, and does the cluster have a quorum? %w",
-			context.Cause(ctx))
+		return fmt.Errorf("no response in time: is the address correct, does its name resolve quickly, "+
+			"and does the cluster have a quorum? %w", context.Cause(ctx))
 	case ctx.Err() != nil && strings.Contains(text, context.Canceled.Error()):
 		return context.Cause(ctx)
 	case strings.HasPrefix(text, "etcd: "), strings.HasPrefix(text, "etcdlock: "):
@@ -81,14 +82,27 @@ func openError(ctx context.Context, err error) error {
 	return translate(ctx, err)
 }
 
-// probe checks that the endpoints are etcd servers. The client itself would retry until ctx ends, and not say why.
-func probe(ctx context.Context, cfg clientv3.Config) error {
-	cfg.Username, cfg.Password = "", "" // do not send them to an unknown server
-	client, err := clientv3.New(cfg)
+// connect returns a client whose endpoints have passed the probe.
+func connect(ctx context.Context, cfg clientv3.Config) (*clientv3.Client, error) {
+	anonymous := cfg
+	anonymous.Username, anonymous.Password = "", "" // do not send them to an unknown server
+	client, err := clientv3.New(anonymous)
 	if err != nil {
-		return err
+		return nil, err
 	}
-	defer client.Close()
+	err = probe(ctx, client)
+	if err == nil && cfg.Username == "" {
+		return client, nil // Another one would repeat the lookup, which may be slow.
+	}
+	client.Close()
+	if err != nil {
+		return nil, err
+	}
+	return clientv3.New(cfg)
+}
+
+// probe checks that the endpoints are etcd servers. The client itself would retry until ctx ends, and not say why.
+func probe(ctx context.Context, client *clientv3.Client) error {
 	for end := time.Now().Add(time.Second); ; {
 		_, err := pb.NewKVClient(client.ActiveConnection()).Range(ctx,
 			&pb.RangeRequest{Key: []byte("/"), Serializable: true})
@@ -109,10 +123,6 @@ func parseURL(raw string) (clientv3.Config, string, error) {
 		DialKeepAliveTime:    10 * time.Second,
 		DialKeepAliveTimeout: 3 * time.Second,
 		DialTimeout:          openTimeout,
-		// A member that comes back is used again soon.
-		DialOptions: []grpc.DialOption{grpc.WithConnectParams(grpc.ConnectParams{MinConnectTimeout: 3 * time.Second,
-			Backoff: backoff.Config{BaseDelay: 100 * time.Millisecond, Multiplier: 1.6, Jitter: 0.2,
-				MaxDelay: 2 * time.Second}})},
 	}
 	u, err := storeurl.Parse(raw)
 	if err != nil {
@@ -123,6 +133,11 @@ func parseURL(raw string) (clientv3.Config, string, error) {
 	for _, addr := range u.Addresses("2379") {
 		cfg.Endpoints = append(cfg.Endpoints, scheme+addr)
 	}
+	// A member that comes back is used again soon.
+	cfg.DialOptions = []grpc.DialOption{grpc.WithConnectParams(grpc.ConnectParams{
+		MinConnectTimeout: connectTimeout(cfg.Endpoints),
+		Backoff: backoff.Config{BaseDelay: 100 * time.Millisecond, Multiplier: 1.6, Jitter: 0.2,
+			MaxDelay: 2 * time.Second}})}
 	switch {
 	case scheme == "":
 		return cfg, "", invalid("etcdlock cannot open a URL of scheme %q; it knows etcd and etcds", u.Scheme)
