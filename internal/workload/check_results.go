@@ -56,7 +56,8 @@ func (a *analysis) judge(c *Call) string {
 			return "all callers use the same kind and limit"
 		}
 	case errors.Is(err, pawl.ErrInvalid):
-		if len(c.Outer) == 0 && c.Step.Do != "all" {
+		setupLost := a.Traits.NeedsSetup && len(a.of(DataLost)) > 0
+		if len(c.Outer) == 0 && c.Step.Do != "all" && !setupLost {
 			return "the call is valid"
 		}
 	case errors.Is(err, pawl.ErrNotHeld) && c.Attaches != nil:

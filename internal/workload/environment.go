@@ -46,6 +46,8 @@ type Traits struct {
 	ExpiryNeedsClock bool
 	// SeparateJobs says that an election or a Once does not exclude a lock of the same name.
 	SeparateJobs bool
+	// NeedsSetup says that a loss of data can include what an operator must create, such as a bucket.
+	NeedsSetup bool
 	// NoTakeover says that no node runs a tick that another has left unfinished.
 	NoTakeover bool
 	// NoQueue says that the backend does not keep waiting processes in order, so that one of them can starve.
