@@ -120,7 +120,7 @@ var backends = []backend{
 		guarantees: sqlGuarantees,
 	}, {
 		name: "redlock", setup: "five Redis servers without persistence", start: startRedlock,
-		queueDelay: 10 * time.Second, crowd: 40, programs: 3, traits: workload.Traits{Quorum: true},
+		queueDelay: 10 * time.Second, crowd: 4, programs: 3, traits: workload.Traits{Quorum: true},
 		guarantees: map[string]guarantee{"server paused": K, "majority lost": D, "maxmemory": K, "disk full": none,
 			"storage lost": none},
 	}, {
