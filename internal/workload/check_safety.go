@@ -104,6 +104,9 @@ func checkMinHold(a *analysis) {
 			len(step.Nested) > 0 || y.Valid == 0 {
 			return
 		}
+		if step.MinHold.Std() > a.maxTTL && len(a.of(MemberEmptied)) > 0 { // only a bare majority may have stored it
+			return
+		}
 		acquired := x.Granted
 		if len(step.Locks) > 1 { // the call may have waited for its other locks since
 			acquired = x.Call.Began
