@@ -60,13 +60,14 @@ func (m *member) leftoversOf(name string) []string {
 	return m.leftovers[name]
 }
 
-// refusedByLeftover reports whether err may be a refusal of a request of the given kind because of one of the
-// leftovers that the member had when the request was sent.
-func refusedByLeftover(err error, kind driver.Kind, leftovers []string) bool {
+// refusedByLeftover reports whether err may be a refusal because of one of the leftovers that the member had when the
+// request was sent. One that names another holder is not, even of a semaphore: the name is in use, and a busy process
+// always has leftovers.
+func refusedByLeftover(err error, leftovers []string) bool {
 	if len(leftovers) == 0 {
 		return false
 	}
-	if held, ok := errors.AsType[*driver.HeldError](err); ok && held.By.ID != "" && kind != driver.Permits {
+	if held, ok := errors.AsType[*driver.HeldError](err); ok && held.By.ID != "" {
 		return slices.Contains(leftovers, held.By.ID)
 	}
 	return errors.Is(err, driver.ErrHeld) || errors.Is(err, driver.ErrMismatch)

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"math/rand/v2"
+	"sync"
 	"testing"
 	"time"
 
@@ -101,4 +102,40 @@ func TestHeldSemaphoreIsBusyAfterAnEarlierTry(t *testing.T) {
 			time.Sleep(time.Second) // for the requests in flight
 		})
 	}
+}
+
+// Each call of a busy process finds requests of the others in flight.
+func TestHeldSemaphoreIsBusyForConcurrentTries(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		q := backends(3)
+		permit := func(r *driver.Request) { r.Kind, r.Limit, r.TTL = driver.Permits, 2, redlock.DefaultMaxTTL }
+		holder, _ := q.process(t, nil)
+		for range 2 {
+			if _, _, _, err := try(t, holder, request(permit)); err != nil {
+				t.Fatal(err)
+			}
+		}
+		d, wires := q.process(t, nil)
+		for _, w := range wires {
+			w.set(distant(10*time.Millisecond, 10*time.Millisecond))
+		}
+		impatient, stop := context.WithCancel(t.Context())
+		var wg sync.WaitGroup
+		wg.Go(func() {
+			for impatient.Err() == nil {
+				ctx, cancel := context.WithTimeout(impatient, 5*time.Millisecond)
+				if p, err := d.Enter(ctx, request(permit)); err == nil {
+					p.Try(ctx, 1)
+				}
+				cancel()
+			}
+		})
+		time.Sleep(50 * time.Millisecond)
+		if _, _, _, err := try(t, d, request(permit)); !errors.Is(err, driver.ErrHeld) {
+			t.Errorf("got %v, want ErrHeld", err)
+		}
+		stop()
+		wg.Wait()
+		time.Sleep(time.Second) // for the requests in flight
+	})
 }

@@ -38,7 +38,7 @@ func (c *claim) sendVoteLocked(v *voter) {
 			return reply{op: opVote, vote: vote{token: g.Token, limit: g.Limit, sent: sent, until: until}}
 		case !driver.Certain(err):
 			return reply{op: opVote, err: c.unknownOutcome(ctx, err), place: place}
-		case !c.r.Wait && refusedByLeftover(err, r.Kind, leftovers):
+		case !c.r.Wait && refusedByLeftover(err, leftovers):
 			return reply{op: opVote, err: errLeftover}
 		case r.Wait && errors.Is(err, driver.ErrHeld):
 			return reply{op: opVote, err: err, place: place}
