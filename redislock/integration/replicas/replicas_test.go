@@ -27,6 +27,9 @@ func pair(t testing.TB) (primary, replica *redistest.Server) {
 	testkit.Eventually(t, "the replica is online", func() bool {
 		return strings.Contains(primary.Do("INFO", "replication"), "state=online")
 	})
+	// After a diskless synchronization, writes are sent only once the replica has acknowledged it, up to a second later.
+	primary.Do("PUBLISH", "any", "write")
+	primary.InStep()
 	return primary, replica
 }
 
@@ -49,7 +52,7 @@ func TestConformanceWithReplicas(t *testing.T) {
 			return oneByOne(locktest.Open(t, primary.URL, &redislock.Options{Replicas: 1}))
 		},
 		Kinds:       testkit.AllKinds,
-		MinTTL:      time.Second,
+		MinTTL:      3 * time.Second, // The replica has a tenth of it to confirm.
 		WriterFirst: true,
 	})
 }
