@@ -7,16 +7,19 @@ OUTSIDE    = tools test/orm test/clientgo test/sim
 export PAWL_SERVERS ?= $(HOME)/.cache/pawl/servers
 FUZZTIME  ?= 10000x
 SIMTIME   ?= 10m
-# Four packages at a time, since most tests wait more than they work.
-TESTFLAGS ?= -p 4
+# Three packages at a time keep two processors busy. With more, tests miss their timeouts.
+TESTFLAGS ?= -p 3
 # In the order of their names, so that those of one backend, which start many servers, do not run side by side.
 TESTED     = $(shell go list -f '{{.Name}} {{.ImportPath}}' work | grep -Ev /test/install\|/test/compat\|/conda | sort | cut -d' ' -f2)
 # What `make race` runs: all code with goroutines, over one server of each kind.
 RACED     := . ./driver/... ./internal/... ./memlock ./filelock ./redlock ./fence/... ./cronlock/... ./admin ./otel \
 	./redislock ./redislock/goredis ./redislock/integration/plain ./sqllock/integration/server ./sqllock/tables/integration/plain ./etcdlock \
 	./etcdlock/integration/faults ./zklock ./cmd/pawl ./test/model
+# The packages that run the client suite.
+CLIENTS   := ./filelock ./redlock ./internal/records ./redislock ./redislock/goredis ./sqllock/integration/server \
+	./etcdlock/integration/client ./zklock
 
-.PHONY: test-sim simulate replay compat test-conda test-orm quick dist test test-install test-oldest race check deps deps-conda test-tools fmt vet staticcheck pawlvet tidy fuzz torture torture-short bench bench-peers bench-counts interop-shedlock
+.PHONY: test-sim simulate replay compat test-conda test-orm quick dist test test-install test-oldest race race-short check deps deps-conda test-tools fmt vet staticcheck pawlvet tidy fuzz torture torture-short bench bench-peers bench-counts interop-shedlock
 
 # What needs no server: the core and the suites over memory. For while you write.
 quick:
@@ -80,7 +83,12 @@ replay: bin/simoverlay
 race: deps
 	scripts/test.sh '$(RACED)' -count=1 -race
 
-check: fmt vet staticcheck pawlvet tidy test-tools test test-sim race compat test-conda test-orm test-install test-oldest torture-short bench-counts fuzz
+# The part of it that make check runs: the root package, and the client suite over each backend.
+race-short: deps
+	scripts/test.sh '. ./memlock ./fence/... ./otel ./test/model ./redislock/internal/...' -count=1 -race
+	scripts/test.sh '$(CLIENTS)' -count=1 -race -run '^TestClient$$'
+
+check: fmt vet staticcheck pawlvet tidy test-tools test test-sim race-short compat test-conda test-orm test-install test-oldest torture-short bench-counts fuzz
 
 # For people without Go: binaries, Debian packages, checksums. VERSION=vX.Y.Z names a tag of scripts/release; without it, the last commit.
 dist:
