@@ -6,11 +6,13 @@ package conda
 import (
 	"cmp"
 	"context"
+	"errors"
 	"log/slog"
 	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"strings"
 	"testing"
 	"time"
 
@@ -21,7 +23,6 @@ import (
 	"github.com/pawl-lock/pawl/driver/drivertest"
 	"github.com/pawl-lock/pawl/internal/testkit"
 	"github.com/pawl-lock/pawl/redislock"
-	"github.com/pawl-lock/pawl/redislock/internal/locktest"
 	"github.com/pawl-lock/pawl/redislock/plain"
 )
 
@@ -56,13 +57,19 @@ func start(t *testing.T) string {
 	return addr
 }
 
-func TestKvrocksConformance(t *testing.T) {
+// Its keys expire by the clock, and not by the time at which a script began.
+func TestKvrocksIsRefusedForLocksInHashes(t *testing.T) {
 	t.Parallel()
 	url := "redis://" + start(t)
-	drivertest.Run(t, drivertest.Harness{
-		Open:  func(t testing.TB) driver.Driver { return locktest.Open(t, url, &redislock.Options{Logger: discard}) },
-		Kinds: testkit.AllKinds, MinTTL: 2 * time.Second, WriterFirst: true, Polls: true,
-	})
+	for _, layout := range []string{"", "?layout=redisson"} {
+		d, err := redislock.Open(t.Context(), url+layout, nil)
+		if err == nil {
+			d.Close()
+		}
+		if !errors.Is(err, pawl.ErrInvalid) || !strings.Contains(err.Error(), "layout=plain") {
+			t.Errorf("%q: got %v, want ErrInvalid with the remedy", layout, err)
+		}
+	}
 }
 
 func TestKvrocksConformanceOfPlainKeys(t *testing.T) {
@@ -90,15 +97,17 @@ func TestKvrocksDoesNotCrashTheCallersClient(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer client.Close()
-	d := redislock.New(client, &redislock.Options{Logger: discard})
-	defer d.Close()
-	locks := pawl.New(d)
-	defer locks.Close()
-	err = locks.Mutex("m").Do(t.Context(), func(ctx context.Context) error {
-		time.Sleep(2 * time.Second) // A subscription would receive its heartbeat.
-		return ctx.Err()
-	})
-	if err != nil {
-		t.Error(err)
+	refused := redislock.New(client, &redislock.Options{Logger: discard})
+	defer refused.Close()
+	works := plain.New(client, &plain.Options{Logger: discard})
+	defer works.Close()
+	for d, want := range map[driver.Driver]error{refused: pawl.ErrInvalid, works: nil} {
+		locks := pawl.New(d)
+		defer locks.Close()
+		err := locks.Mutex("m").Do(t.Context(), func(context.Context) error { return nil })
+		if !errors.Is(err, want) {
+			t.Errorf("%T: got %v, want %v", d, err, want)
+		}
 	}
+	time.Sleep(2 * time.Second) // A subscription would receive its heartbeat.
 }
