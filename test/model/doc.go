@@ -4,6 +4,6 @@
 // against its contract. TestContention runs in real time, and hits the windows that fake time passes over. Random
 // programs are the job of the simulator in test/sim.
 //
-// A suspended machine cannot be simulated here: in a synctest bubble the clock that goes on during suspend and the one
-// that stands still are the same. A stopped process is tested as a backend that does not respond.
+// A suspended machine cannot be simulated here: in a synctest bubble the clock that counts a suspend and the one
+// that does not are the same. A paused process is tested as a backend that does not respond.
 package model
