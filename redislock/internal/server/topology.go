@@ -84,7 +84,8 @@ func (t *topology) age() time.Duration {
 	return driver.Now().Sub(f.at)
 }
 
-// probeKey returns a key that does not exist. It has the Server's ID, since the prefix may be the application's too.
+// probeKey returns a key that does not exist, except during requireAtomicScripts. It has the Server's ID, since the
+// prefix may be the application's too.
 func (s *Server) probeKey() string { return s.opts.Prefix + "probe:" + s.id }
 
 // prepare probes the server before the first script.
