@@ -2,6 +2,7 @@ package redlock_test
 
 import (
 	"context"
+	"errors"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -63,6 +64,22 @@ func TestUnansweredVoteIsLeftAlthoughItsReleaseFails(t *testing.T) {
 		time.Sleep(2 * ttl)
 		if !left.Load() {
 			t.Error("Leave was never called")
+		}
+	})
+}
+
+// Of the two members that have the hold, one never gets the release. The hold then expires there, before MinHold is over.
+func TestMinimumHoldOnAMinorityIsReported(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		c, wires := backends(3).node(t, ownLayout)
+		wires[2].set(refusing)
+		l, err := c.With(pawl.Options{TTL: time.Second, MinHold: time.Minute}).Mutex("n").Lock(t.Context())
+		if err != nil {
+			t.Fatal(err)
+		}
+		wires[0].set(refusing)
+		if err := l.Unlock(); !errors.Is(err, pawl.ErrUnknown) {
+			t.Errorf("VIOLATION: Unlock returned %v, although only one member keeps the lock", err)
 		}
 	})
 }

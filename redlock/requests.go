@@ -126,8 +126,9 @@ func (c *claim) cleanedLocked(v *voter, err error) {
 	case c.phase == phaseEnded && v.state == releasing && !isGone(err) && !driver.Certain(err):
 		v.inDoubt = true
 	}
-	// A queue position has no TTL on backends with sessions, and would block that member.
-	retry := now.Add(backoff) < v.expires || v.queue != nil
+	// To give up counts as ErrNotHeld, which is true only once the hold has expired. A queue position has no TTL on
+	// backends with sessions, and would block that member.
+	retry := now < v.expires || v.queue != nil
 	if !isGone(err) && !retry && v.state == releasing && v.unanswered != nil {
 		v.state = leaving // the member's driver keeps the request in memory until Leave, even one that fails
 		retry = true
