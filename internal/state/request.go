@@ -78,11 +78,19 @@ func (r *Record) removeDead(s Step, want driver.Request) error {
 	return nil
 }
 
-func (r *Record) grant(s Step, want driver.Request, span int) (Hold, error) {
+// nextToken returns the first token that a new hold can have.
+func (r *Record) nextToken(s Step, name string) (int64, error) {
 	token := max(r.Last+1, s.Floor+1, s.Wall)
 	if token > LargestToken {
-		return Hold{}, fmt.Errorf("the tokens of %q are used up: somebody raised them: %w", want.Name,
-			driver.ErrInvalid)
+		return 0, fmt.Errorf("the tokens of %q are used up: somebody raised them: %w", name, driver.ErrInvalid)
+	}
+	return token, nil
+}
+
+func (r *Record) grant(s Step, want driver.Request, span int) (Hold, error) {
+	token, err := r.nextToken(s, want.Name)
+	if err != nil {
+		return Hold{}, err
 	}
 	h := Request(want, s.subscriber())
 	h.Token, h.Top, h.Until, h.Since = token, token+int64(max(span, 1))-1, s.After(Millis(want.TTL)), s.Wall
