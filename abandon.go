@@ -24,7 +24,7 @@ var endedContext = func() context.Context {
 
 // response is the result of attempt.
 type response struct {
-	result outcome
+	result attemptResult
 	err    error
 }
 

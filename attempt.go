@@ -9,35 +9,42 @@ import (
 	"time"
 
 	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/outcome"
 	"github.com/pawl-lock/pawl/internal/task"
 )
 
-// outcome says what became of one attempt to acquire a lock.
-type outcome uint8
+// attemptResult says what became of one attempt to acquire a lock.
+type attemptResult uint8
 
 const (
-	granted  outcome = iota
-	held             // rejected for now: the lock has another holder
-	rejected         // rejected for good: a mismatch, an invalid request, a Once that is done
-	notSent          // the request failed and had no effect
-	unknown          // the request failed, but it may have been applied or may still be: it needs a cleanup
+	granted  attemptResult = iota
+	held                   // rejected for now: the lock has another holder
+	rejected               // rejected permanently: a mismatch, an invalid request, a Once that is done, a closed driver
+	notSent                // the request failed and had no effect
+	unknown                // the request failed, but it may have been applied or may still be: it needs a cleanup
 )
 
 // failed reports whether the attempt ended without a decision by the backend.
-func (o outcome) failed() bool { return o == notSent || o == unknown }
+func (r attemptResult) failed() bool { return r == notSent || r == unknown }
 
-func outcomeOf(err error) outcome {
-	switch {
-	case err == nil:
+// resultOf classifies the error of a driver.
+func resultOf(err error) attemptResult {
+	switch outcome.Of(err) {
+	case outcome.IsApplied:
 		return granted
+	case outcome.IsUnknown:
+		if errors.Is(err, ErrClosed) {
+			return rejected // A closed driver can neither retry nor clean up. What it has acquired expires.
+		}
+		return unknown
+	}
+	switch {
 	case errors.Is(err, ErrHeld):
 		return held
 	case errors.Is(err, driver.ErrDone), task.Permanent(err):
 		return rejected
-	case errors.Is(err, driver.ErrNotDone):
-		return notSent
 	}
-	return unknown
+	return notSent
 }
 
 var (
@@ -56,7 +63,7 @@ func (noResponseError) Is(target error) bool {
 }
 
 // attempt sends one request for w. It changes only the backend and the fields that w's goroutine owns.
-func (c *core) attempt(ctx context.Context, w *waiter) (outcome, error) {
+func (c *core) attempt(ctx context.Context, w *waiter) (attemptResult, error) {
 	ctx, w.sent = withoutCause(ctx), driver.Now()
 	if !c.finishOwnCleanup(ctx, w) {
 		return unknown, errCleanupPending
@@ -66,7 +73,7 @@ func (c *core) attempt(ctx context.Context, w *waiter) (outcome, error) {
 		r := h.request(w.t, w.keepsPosition)
 		r.Deadline = w.requestDeadline()
 		place, err := c.d.Enter(ctx, r)
-		if result := outcomeOf(err); result.failed() { // Enter never acquires anything
+		if result := resultOf(err); result.failed() { // Enter never acquires anything
 			return notSent, fmt.Errorf("%w (%w)", err, driver.ErrNotDone)
 		} else if err != nil {
 			return result, err
@@ -78,7 +85,7 @@ func (c *core) attempt(ctx context.Context, w *waiter) (outcome, error) {
 		c.mu.Unlock()
 	}
 	err := c.try(ctx, w)
-	result := outcomeOf(err)
+	result := resultOf(err)
 	switch {
 	case result == held && w.try && c.heldByCleanup(w, err):
 		return unknown, errCleanupPending

@@ -39,7 +39,7 @@ type hold struct {
 	renewing     chan struct{}  // closed when the renewal in flight ends; nil if there is none
 	renewErr     error          // of the last renewal
 	loss         *loss
-	record       *record // what its release stores
+	result       *storedResult // what its release stores
 }
 
 // holdState is the stage of a hold. Active and lingering holds are in holdTimers, which renews them.

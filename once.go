@@ -37,7 +37,7 @@ func Once[T any](ctx context.Context, c *Client, key string, window time.Duratio
 			return v, invalid("once %q: called by its own function", key)
 		}
 	}
-	l, err := t.acquire(ctx, false)
+	l, err := t.acquire(ctx, modeWait)
 	if done, ok := errors.AsType[*driver.DoneError](err); ok {
 		err := decodeResult(done.Value, &v)
 		return v, wrap("once", key, err)
@@ -64,7 +64,7 @@ func (t *target) recordResult(ctx context.Context, l *Lease, v any, window time.
 		err = fmt.Errorf("done, but its result has %d bytes and this backend stores at most %d: %w", size, limit,
 			ErrNoResult)
 	}
-	rec := &record{keep: ceilMillis(window), value: value}
+	rec := &storedResult{keep: ceilMillis(window), value: value}
 	if e := l.end(byAbort, rec); e != nil && !(errors.Is(e, errReleaseUnconfirmed) && t.hasRecord(ctx, rec.value)) {
 		return fmt.Errorf("done, but perhaps not recorded: %w", e)
 	}
@@ -76,7 +76,7 @@ func (t *target) recordResult(ctx context.Context, l *Lease, v any, window time.
 
 // hasRecord reports whether the backend shows value as the result of the Once t.
 func (t *target) hasRecord(ctx context.Context, value []byte) bool {
-	l, err := t.obtain(ctx, true)
+	l, err := t.obtain(ctx, modeTry)
 	l.abort()
 	done, ok := errors.AsType[*driver.DoneError](err)
 	return ok && bytes.Equal(done.Value, value)

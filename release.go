@@ -30,8 +30,8 @@ const (
 	doRelease                    // it is removed from the backend
 )
 
-// record is what the release of a Once or of a tick stores.
-type record struct {
+// storedResult is what the release of a Once or of a tick stores.
+type storedResult struct {
 	keep     time.Duration
 	value    []byte
 	replaced atomic.Bool // the backend rejected the value, so a marker was stored instead
@@ -39,7 +39,7 @@ type record struct {
 
 // replaceValue puts a marker in place of a value that the backend has rejected. It returns false if r is nil, or if the
 // marker is no shorter, so that size cannot be the reason.
-func (r *record) replaceValue() bool {
+func (r *storedResult) replaceValue() bool {
 	if r == nil || r.replaced.Load() {
 		return false
 	}
@@ -58,8 +58,8 @@ const releaseTimeout = 3 * time.Second
 // abort ends a lease under which no work was done.
 func (l *Lease) abort() error { return l.end(byAbort, nil) }
 
-// end is the one way in which a caller ends a lease and with it, perhaps, the hold. rec may be nil.
-func (l *Lease) end(reason endReason, rec *record) (err error) {
+// end is the one way in which a caller ends a lease and with it, perhaps, the hold. result may be nil.
+func (l *Lease) end(reason endReason, result *storedResult) (err error) {
 	if l == nil {
 		return ErrNotHeld
 	}
@@ -79,7 +79,7 @@ func (l *Lease) end(reason endReason, rec *record) (err error) {
 	}
 	mayPassOn := l.sharesHold() || h.mayHandOff(now)
 	if !mayPassOn || trace == nil && len(after) == 0 {
-		return l.leaveAndUnlock(reason, rec, trace, now, after)
+		return l.leaveAndUnlock(reason, result, trace, now, after)
 	}
 
 	// Cancel the contexts and emit Released before the next local holder can have its lease.
@@ -90,7 +90,7 @@ func (l *Lease) end(reason endReason, rec *record) (err error) {
 		now := driver.Now()
 		c.mu.Lock()
 		c.expireLocked(h, now, &after)
-		err = l.leaveAndUnlock(reason, rec, nil, now, after)
+		err = l.leaveAndUnlock(reason, result, nil, now, after)
 	}()
 	trace.emitReleased(l, now.Sub(l.acquired), nil)
 	return nil
@@ -98,7 +98,7 @@ func (l *Lease) end(reason endReason, rec *record) (err error) {
 
 // leaveAndUnlock is the rest of end. It is called with core.mu held, and unlocks it before it runs after and sends the
 // release, if one is due. trace is nil unless the Released event is still to be emitted.
-func (l *Lease) leaveAndUnlock(reason endReason, rec *record, trace *leaseTrace, now driver.Instant, after deferred) error {
+func (l *Lease) leaveAndUnlock(reason endReason, result *storedResult, trace *leaseTrace, now driver.Instant, after deferred) error {
 	h, c := l.h, l.h.client.core
 	l.leaveHoldLocked()
 	h.q.onLeaseEnd(l, now)
@@ -108,7 +108,7 @@ func (l *Lease) leaveAndUnlock(reason endReason, rec *record, trace *leaseTrace,
 	}
 	// Close cancels a lease while its hold is still exclusive, so work that has finished can be recorded.
 	if loss == nil || loss.err.Reason == Closing && now < h.deadline {
-		h.record = rec
+		h.result = result
 	}
 	action := c.decideLocked(h, reason, now)
 	c.applyLocked(h, action, now)
@@ -148,7 +148,7 @@ func (c *core) decideLocked(h *hold, reason endReason, now driver.Instant) holdA
 		return doNothing
 	case reason == byLoss && h.loss.err.Reason == Revoked && !h.inDoubt:
 		return doNothing
-	case reason == byLoss, c.closed, h.record != nil, !h.mayHandOff(now):
+	case reason == byLoss, c.closed, h.result != nil, !h.mayHandOff(now):
 		return doRelease
 	}
 	switch {
@@ -210,7 +210,7 @@ func (c *core) release(ctx context.Context, h *hold) error {
 		case err == nil:
 			return nil
 		case errors.Is(err, ErrNotHeld) && inDoubt && !errors.Is(err, driver.ErrRevoked):
-			if h.record == nil {
+			if h.result == nil {
 				return nil // the lock is free, and nothing indicates a loss
 			}
 			return &UnknownError{Op: "unlock", Name: h.Name, FreeBy: h.freeBy(0), Err: errReleaseUnconfirmed}
@@ -260,7 +260,7 @@ func (h *hold) sendRelease(ctx context.Context) error {
 	var err error
 	if !h.released {
 		err = h.client.d.Release(ctx, h.Hold, h.driverEnd())
-		if errors.Is(err, ErrInvalid) && h.record.replaceValue() {
+		if errors.Is(err, ErrInvalid) && h.result.replaceValue() {
 			err = h.client.d.Release(ctx, h.Hold, h.driverEnd())
 		}
 		h.released = err == nil
@@ -275,7 +275,7 @@ func (h *hold) sendRelease(ctx context.Context) error {
 
 // driverEnd returns the arguments for the release of h.
 func (h *hold) driverEnd() driver.End {
-	if r := h.record; r != nil {
+	if r := h.result; r != nil {
 		return driver.End{Last: h.lastToken, Keep: r.keep, Value: r.value}
 	}
 	return driver.End{Last: h.lastToken, Keep: h.minHoldLeft()}

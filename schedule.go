@@ -266,14 +266,14 @@ func (s *Schedule) await(ctx context.Context, tick time.Time, retried bool) (*Tu
 // tryThenWait is Lock, and also reports whether the lock had another holder. With failIfBusy it then returns ErrHeld.
 // It waits for a backend that fails only until giveUp.
 func (t *target) tryThenWait(ctx context.Context, failIfBusy bool, giveUp time.Time) (l *Lease, busy bool, err error) {
-	l, err = t.obtain(ctx, true)
+	l, err = t.obtain(ctx, modeTry)
 	switch busy = errors.Is(err, ErrHeld) && ctx.Err() == nil; { // the cause of ctx may match ErrHeld too
 	case busy && !failIfBusy:
-		l, err = t.obtain(ctx, false)
+		l, err = t.obtain(ctx, modeWait)
 	case errors.Is(err, ErrUnavailable): // Lock allows for a slower backend than TryLock
 		ctx, cancel := context.WithDeadline(ctx, giveUp)
 		defer cancel()
-		l, err = t.obtain(ctx, false)
+		l, err = t.obtain(ctx, modeWait)
 	}
 	return l, busy, err
 }

@@ -66,7 +66,7 @@ func (s *Schedule) claim(ctx context.Context, tick time.Time, try bool) (_ *Turn
 		return nil, false, err
 	}
 	next := s.plan.Next(tick)
-	turn := &Turn{at: tick, record: &record{keep: s.retention(tick), value: tickResult(next)}}
+	turn := &Turn{at: tick, record: &storedResult{keep: s.retention(tick), value: tickResult(next)}}
 	if next.IsZero() && !try {
 		turn.record.keep = lastTickRetention + maxClockSkew
 	}
@@ -74,7 +74,7 @@ func (s *Schedule) claim(ctx context.Context, tick time.Time, try bool) (_ *Turn
 	t := s.entry(formatTick(tick))
 	turn.tick, err = t.withEvents(ctx, func(ctx context.Context) (l *Lease, err error) {
 		if try {
-			l, err = t.obtain(ctx, true)
+			l, err = t.obtain(ctx, modeTry)
 		} else {
 			l, takeover, err = t.tryThenWait(ctx, false, s.deadline(tick))
 		}
@@ -97,7 +97,7 @@ func (s *Schedule) claim(ctx context.Context, tick time.Time, try bool) (_ *Turn
 // so the tick of a node that dies is not taken over.
 func (t *target) claimAsMutex(ctx context.Context) (*Lease, error) {
 	t.kind = driver.Exclusive
-	l, err := t.obtain(ctx, true)
+	l, err := t.obtain(ctx, modeTry)
 	switch {
 	case errors.Is(err, ErrHeld):
 		return nil, driver.ErrDone
@@ -139,7 +139,7 @@ func (s *Schedule) lookUp(ctx context.Context, tick time.Time) (result []byte, f
 	if err := t.check(); err != nil {
 		return nil, false, err
 	}
-	l, err := t.obtain(ctx, false)
+	l, err := t.obtain(ctx, modeWait)
 	l.abort()
 	if done, ok := errors.AsType[*driver.DoneError](err); ok {
 		return done.Value, true, nil
@@ -167,7 +167,7 @@ func (s *Schedule) checkZone(ctx context.Context, tick time.Time) error {
 	}
 	const remedy = "name the zone in the plan, as in CRON_TZ=Europe/Berlin"
 	own, t := plan.ZoneOf(tick.Location()), s.entry("zone")
-	l, err := t.obtain(ctx, true)
+	l, err := t.obtain(ctx, modeTry)
 	if done, ok := errors.AsType[*driver.DoneError](err); ok {
 		var other plan.Zone
 		if json.Unmarshal(done.Value, &other) != nil || !plan.SameIn(s.plan, before, own, other) {
@@ -179,7 +179,7 @@ func (s *Schedule) checkZone(ctx context.Context, tick time.Time) error {
 	switch {
 	case err == nil:
 		value, _ := json.Marshal(own)
-		l.end(byAbort, &record{keep: max(s.retention(tick)/10, maxClockSkew).Truncate(time.Second), value: value})
+		l.end(byAbort, &storedResult{keep: max(s.retention(tick)/10, maxClockSkew).Truncate(time.Second), value: value})
 	case errors.Is(err, errors.ErrUnsupported):
 		if s.c.reported.First(t.name) {
 			s.c.warn("pawl: the plan of a scheduled job uses each node's time zone, and this backend cannot check "+

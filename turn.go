@@ -13,7 +13,7 @@ import (
 type Turn struct {
 	at        time.Time
 	tick, job *Lease
-	record    *record // what marks the tick as run
+	record    *storedResult // what marks the tick as run
 }
 
 // Try acquires a tick without waiting, for callers that have their own scheduler. ErrHeld means that another node is
@@ -34,7 +34,7 @@ func (s *Schedule) Try(ctx context.Context, tick time.Time) (*Turn, error) {
 	if err != nil {
 		return nil, err
 	}
-	t.job, err = s.jobMutex().acquire(t.tick.Context(ctx), true)
+	t.job, err = s.jobMutex().acquire(t.tick.Context(ctx), modeTry)
 	if err == nil {
 		return t, nil
 	}

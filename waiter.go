@@ -57,12 +57,14 @@ type waiter struct {
 	delay         time.Duration  // how long to sleep; 0: until it is woken
 }
 
-func (c *core) newWaiter(t *target, try bool) *waiter {
+func (c *core) newWaiter(t *target, mode acquireMode) *waiter {
 	w, _ := c.waiters.Get().(*waiter)
 	if w == nil {
 		w = &waiter{ch: make(chan struct{}, 1)}
 	}
-	w.t, w.try, w.ordered = t, try, !try && strictlyOrdered(t.kind)
+	w.t = t
+	w.try = mode == modeTry
+	w.ordered = mode == modeWait && strictlyOrdered(t.kind)
 	return w
 }
 

@@ -41,20 +41,16 @@ func (p *place) Try(ctx context.Context, span int) (driver.Grant, error) {
 	}
 	p.unwatch()
 	p.d.listen(p.r)
-	g := driver.Grant{TTL: state.Millis(p.r.TTL)}
+	var g driver.Grant
 	var others bool
 	var ahead []string
 	err := p.d.step(ctx, "try", p.r.Name, func(s *step, r *state.Record) error {
-		g.Sent = s.sent // after the wait for the lock file
 		h, err := r.Try(s.Step, p.r, span, grace)
 		if err != nil {
 			ahead = waitsFor(r, r.Position(p.r.ID))
 			return err
 		}
-		g.Token, g.Span = h.Token, h.Span()
-		if r.Kind == driver.Permits {
-			g.Limit = r.Limit
-		}
+		g = r.Grant(h, p.r, span, s.sent) // s.sent is after the wait for the lock file
 		others = len(r.Queue) > 0
 		return nil
 	})

@@ -48,11 +48,8 @@ func (p *place) Try(ctx context.Context, span int) (g driver.Grant, err error) {
 		if err != nil {
 			return err
 		}
+		g = r.Grant(h, p.r, span, driver.Now())
 		wanted = len(r.Queue) > 0 && span > 1
-		g = driver.Grant{Sent: driver.Now(), TTL: state.Millis(p.r.TTL), Token: h.Token, Span: h.Span()}
-		if r.Kind == driver.Permits {
-			g.Limit = r.Limit
-		}
 		return nil
 	})
 	if wanted {

@@ -109,11 +109,7 @@ func (p *place) Try(ctx context.Context, span int) (driver.Grant, error) {
 		if held, ok := errors.AsType[*driver.HeldError](err); ok {
 			return p.withPoll(v, r, held)
 		}
-		g = driver.Grant{Sent: driver.Instant(duration(v.now)), TTL: state.Millis(p.r.TTL), Token: h.Token,
-			Span: min(h.Span(), span)}
-		if p.r.Kind == driver.Permits {
-			g.Limit = r.Limit
-		}
+		g = r.Grant(h, p.r, span, driver.Instant(duration(v.now)))
 		return err
 	}
 	req.done = func(e *entry, s *snapshot, err error) {

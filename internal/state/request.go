@@ -58,6 +58,17 @@ func (r *Record) Try(s Step, want driver.Request, span int, grace time.Duration)
 	return r.grant(s, want, span)
 }
 
+// Grant returns the response to want, for which [Record.Try] has returned h. sent is an instant before the step's time
+// was read.
+func (r *Record) Grant(h Hold, want driver.Request, span int, sent driver.Instant) driver.Grant {
+	// A repeated request gets the hold of its first copy, which may have reserved more tokens.
+	g := driver.Grant{Sent: sent, TTL: Millis(want.TTL), Token: h.Token, Span: min(h.Span(), span)}
+	if want.Kind == driver.Permits {
+		g.Limit = r.Limit
+	}
+	return g
+}
+
 // removeDead removes dead processes that block a request. It needs Step.Alive only if the request is blocked.
 func (r *Record) removeDead(s Step, want driver.Request) error {
 	other := r.Kind.Family() != want.Kind.Family()

@@ -23,6 +23,16 @@ func Sleep(ctx context.Context, d time.Duration) bool {
 // Jitter returns a time between half of d and one and a half times d.
 func Jitter(d time.Duration) time.Duration { return max(d/2+rand.N(max(d, 1)), 1) }
 
+// Backoff returns the delay before a retry: first, doubled for each earlier retry, and at most limit. It does not
+// overflow. Most callers pass the result to [Jitter].
+func Backoff(first, limit time.Duration, retries int) time.Duration {
+	retries = max(retries, 0)
+	if first > limit>>retries {
+		return limit
+	}
+	return first << retries
+}
+
 // Wake sends on a channel with a buffer of one, unless that is full. It does not block.
 func Wake(c chan<- struct{}) {
 	select {

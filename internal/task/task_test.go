@@ -63,3 +63,14 @@ func TestGroupGrowsDuringWait(t *testing.T) {
 		}
 	})
 }
+
+func TestBackoffDoublesUpToItsLimit(t *testing.T) {
+	for retries, want := range map[int]time.Duration{-1: 20, 0: 20, 1: 40, 5: 640, 6: 1000, 62: 1000, 1000: 1000} {
+		if got := Backoff(20, 1000, retries); got != want {
+			t.Errorf("after %d retries: %d, want %d", retries, got, want)
+		}
+	}
+	if got := Backoff(20, 5, 0); got != 5 {
+		t.Errorf("with a limit below the first delay: %d", got)
+	}
+}
