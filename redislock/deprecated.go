@@ -2,13 +2,10 @@ package redislock
 
 import (
 	"context"
-	"errors"
-	"fmt"
 	"regexp"
 
 	"github.com/redis/rueidis"
 
-	"github.com/pawl-lock/pawl/driver"
 	"github.com/pawl-lock/pawl/redislock/internal/wire"
 	"github.com/pawl-lock/pawl/redislock/plain"
 )
@@ -39,15 +36,3 @@ func OpenPlain(ctx context.Context, rawURL string, opts *PlainOptions) (*Plain, 
 //
 // Deprecated: Use the driver's method Deaf.
 type Mode = plain.Mode
-
-// Mode returns what the driver has found out so far.
-//
-// Deprecated: Use Deaf.
-func (d *Driver) Mode() Mode { return Mode{NoMessages: d.Deaf()} }
-
-// TryAll acquires nothing and returns errors.ErrUnsupported, which tells its caller to try each place separately.
-//
-// Deprecated: Use pawl.All.
-func (d *Driver) TryAll(context.Context, []driver.Place) ([]driver.Grant, error) {
-	return nil, fmt.Errorf("redislock: names are acquired one by one: use pawl.All: %w", errors.ErrUnsupported)
-}

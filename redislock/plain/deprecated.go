@@ -1,14 +1,8 @@
 package plain
 
+import impl "github.com/pawl-lock/pawl/redislock/internal/plain"
+
 // Mode reports the features of Redis that a driver does without.
 //
 // Deprecated: Use the driver's method Deaf.
-type Mode struct {
-	NoMessages error // why waiters poll instead of being notified; nil if they are notified
-	NoScripts  error // always nil: the drivers need scripts
-}
-
-// Mode returns what the driver has found out so far.
-//
-// Deprecated: Use Deaf.
-func (d *Driver) Mode() Mode { return Mode{NoMessages: d.Deaf()} }
+type Mode = impl.Mode

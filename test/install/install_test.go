@@ -15,7 +15,10 @@ import (
 	"time"
 )
 
-const root = "github.com/pawl-lock/pawl"
+const (
+	root    = "github.com/pawl-lock/pawl"
+	rueidis = "github.com/redis/rueidis"
+)
 
 // The working tree is released twice, in a repository of its own. Then each module is got, built and moved to the later
 // version alone, the programs of README.md are built, and `go install` makes a pawl that knows its version.
@@ -44,6 +47,17 @@ func TestInstall(t *testing.T) {
 			s.run(t, dir, "go", "build", "-o", os.DevNull, ".")
 		}
 	})
+	t.Run("go-redis without rueidis", func(t *testing.T) {
+		dir := s.newModule(t, goRedisProgram)
+		s.run(t, dir, "go", "get", root+"/redislock/goredis@"+first)
+		s.run(t, dir, "go", "mod", "tidy")
+		s.run(t, dir, "go", "build", "-o", os.DevNull, ".")
+		for path := range strings.Lines(s.run(t, dir, "go", "list", "-deps", ".")) {
+			if strings.Contains(path, "rueidis") {
+				t.Errorf("a program that uses only go-redis compiles %s", strings.TrimSpace(path))
+			}
+		}
+	})
 	t.Run("command", func(t *testing.T) {
 		dir := t.TempDir()
 		s.run(t, dir, "env", "GOBIN="+dir, "go", "install", root+"/cmd/pawl@"+first)
@@ -58,6 +72,27 @@ func TestInstall(t *testing.T) {
 		}
 	})
 }
+
+// goRedisProgram uses everything that pawl offers over go-redis.
+const goRedisProgram = `package main
+
+import (
+	"github.com/pawl-lock/pawl"
+	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/redislock/goredis"
+	"github.com/pawl-lock/pawl/redlock"
+	"github.com/redis/go-redis/v9"
+)
+
+func main() {
+	client := redis.NewClient(&redis.Options{})
+	pawl.New(redlock.New([]driver.Driver{
+		goredis.New(client, &goredis.Options{Prefix: "locks:"}),
+		goredis.NewRedisson(client, &goredis.Options{Fenced: true}),
+		goredis.NewPlain(client, &goredis.PlainOptions{Fenced: true}),
+	}, nil))
+}
+`
 
 // programs are the blocks of a page that can be pasted into a file and run.
 func programs(t *testing.T, page string) []string {
@@ -88,7 +123,7 @@ func (s *user) use(t *testing.T, module, version, next string) {
 	s.write(t, dir, text.String())
 	s.run(t, dir, "go", "get", ".")
 	s.run(t, dir, "go", "build", "-o", os.DevNull, ".")
-	s.checkRequirements(t, dir)
+	s.checkRequirements(t, dir, version)
 	s.run(t, dir, "go", "get", module+"@"+next)
 	s.run(t, dir, "go", "build", "-o", os.DevNull, ".")
 	if list := s.run(t, dir, "go", "list", "-m", root+"..."); !strings.Contains(list, next) ||
@@ -100,7 +135,10 @@ func (s *user) use(t *testing.T, module, version, next string) {
 // checkRequirements fails if one of pawl's modules requires a module that its packages do not import: a requirement
 // of its tests would upgrade that module in every program that uses pawl. Commands are not imported, so they may.
 // The root module, which includes kubelock, may require nothing at all.
-func (s *user) checkRequirements(t *testing.T, dir string) {
+//
+// The tests of goredis compare both libraries. It may require the rueidis that redislock requires, which every program
+// with goredis has in its module graph anyway.
+func (s *user) checkRequirements(t *testing.T, dir, version string) {
 	for line := range strings.Lines(s.run(t, dir, "go", "list", "-m", "-f", "{{.Path}} {{.GoMod}}", root+"...")) {
 		module, file, _ := strings.Cut(strings.TrimSpace(line), " ")
 		if module == root+"/cmd/pawl" {
@@ -109,6 +147,7 @@ func (s *user) checkRequirements(t *testing.T, dir string) {
 		var mod struct {
 			Require []struct {
 				Path     string
+				Version  string
 				Indirect bool
 			}
 		}
@@ -121,6 +160,13 @@ func (s *user) checkRequirements(t *testing.T, dir string) {
 		imported := strings.Fields(s.run(t, dir, "go", "list", "-e", "-f", `{{join .Deps " "}}`, module+"/..."))
 		for _, r := range mod.Require {
 			provides := func(path string) bool { return path == r.Path || strings.HasPrefix(path, r.Path+"/") }
+			if module == root+"/redislock/goredis" && r.Path == rueidis {
+				edge := fmt.Sprintf("%s/redislock@%s %s@%s\n", root, version, rueidis, r.Version)
+				if !strings.Contains(s.run(t, dir, "go", "mod", "graph"), edge) {
+					t.Errorf("%s requires rueidis %s, and redislock does not", module, r.Version)
+				}
+				continue
+			}
 			if !r.Indirect && !slices.ContainsFunc(imported, provides) {
 				t.Errorf("%s requires %s, which only its tests use", module, r.Path)
 			}

@@ -8,10 +8,11 @@ import (
 	"github.com/pawl-lock/pawl/redislock/internal/format1"
 )
 
-// newDetector maps the names of stored format 1 to the keys of l. prefix is Options.Prefix without its default.
-func newDetector(l *layout, prefix string) *format1.Detector {
+// newDetector maps the names of stored format 1 to the keys of l. prefix is Options.Prefix without its default, and own
+// is the prefix of the keys that belong to no name.
+func newDetector(l *layout, prefix, own string) *format1.Detector {
 	return &format1.Detector{Logger: l.opts.Logger, Layout: format1.Layout{
-		Server: l.s, Prefix: prefix, Own: l.opts.ownPrefix(l.redisson),
+		Server: l.s, Prefix: prefix, Own: own,
 		Tokens: func(name string) []string {
 			keys := []string{l.name(driver.Once, name).own + ":token"}
 			if l.redisson { // format 1 has one key for all kinds

@@ -1,0 +1,55 @@
+package redislock_test
+
+import (
+	"context"
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/migration"
+	"github.com/pawl-lock/pawl/redislock"
+	"github.com/pawl-lock/pawl/redislock/plain"
+)
+
+// The drivers and their options are aliases of internal types, into which the API check of test/compat does not look.
+// These declarations fail to compile if a released method or field is removed or changed.
+
+type releasedMethods interface {
+	driver.Driver
+	driver.Inspector
+	driver.Watcher
+	driver.Attacher
+	driver.Raiser
+	driver.Examiner
+	driver.Incarnated
+	driver.Surveyed
+	driver.Limiter
+	Deaf() error
+	//lint:ignore SA1019 Mode is released
+	Mode() plain.Mode
+	Migrate(context.Context, bool, func(migration.Item)) error
+}
+
+var (
+	_ releasedMethods = (*plain.Driver)(nil)
+	_ interface {
+		releasedMethods
+		driver.Resizer
+		NeedsMigration(context.Context, string) (bool, error)
+		RaiseAndIncarnation(context.Context, driver.Hold, int64) (string, time.Duration, error)
+		TryAll(context.Context, []driver.Place) ([]driver.Grant, error)
+	} = (*redislock.Driver)(nil)
+
+	//lint:ignore SA1019 NoScripts is released
+	_ = redislock.Options{Prefix: "", Fenced: true, Replicas: 1, NoMessages: true, NoMerging: true, NoScripts: true, Logger: nil}
+	_ = plain.Options{Prefix: "", SpringRegistry: "", Fenced: true, NoMessages: true, NoMerging: true, Logger: nil}
+)
+
+// pawl.All orders the locks of different backends by these names. If processes disagreed on them, they could deadlock.
+func TestDriverTypesKeepTheirNames(t *testing.T) {
+	got := fmt.Sprintf("%T %T", (*redislock.Driver)(nil), (*plain.Driver)(nil))
+	if want := "*redislock.Driver *plain.Driver"; got != want {
+		t.Errorf("the types are %s, want %s", got, want)
+	}
+}
