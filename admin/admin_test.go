@@ -122,9 +122,9 @@ func TestSaysWhatIsStuck(t *testing.T) {
 		other := pawl.New(s.backend.Share())
 		go other.Mutex("settle:eu").Lock(context.Background())
 		time.Sleep(5 * time.Second)
-		s.wants("/", "settle:eu is stuck, and 1 waits for it", "Since3 min, from", "Usually held for 12 s",
+		s.wants("/", "settle:eu is stuck, with 1 waiting", "Since3 min, from", "Usually held for 12 s",
 			"Not yet. It is alive, renewed", "Longest wait: 5 s", "usually held 12 s")
-		s.wants("/lock?store=main&name=settle:eu", "is stuck, and 1 waits", "earlier3 holds", "12 sreleased",
+		s.wants("/lock?store=main&name=settle:eu", "is stuck, with 1 waiting", "earlier3 holds", "12 sreleased",
 			"pawl unlock --token "+fmt.Sprint(l.Token())+" settle:eu")
 		other.Close()
 		l.Unlock()

@@ -147,8 +147,8 @@ func (s *pageData) dialog() g.Node {
 	next := none()
 	if n := s.NextIn(); n != nil {
 		next = bold(watch.Who(*n))
-		if n.Host != "" {
-			next = nodes{next, text(" on " + watch.Plain(n.Host))}
+		if host := watch.Host(*n); host != "" {
+			next = nodes{next, text(" on " + host)}
 		}
 		next = nodes{next, text(" gets the lock at once. ")}
 	}

@@ -128,7 +128,7 @@ func (p *Page) metrics(w http.ResponseWriter) {
 	}
 	for _, r := range v.Rows {
 		sum := all[r.Backend]
-		if r.Kind != "leader" && r.Waiters > 0 {
+		if !r.Standby && r.Waiters > 0 {
 			sum.waiting += r.Waiters
 			sum.first = max(sum.first, v.At.Sub(r.Queued).Seconds())
 		}
@@ -151,7 +151,7 @@ func (p *Page) metrics(w http.ResponseWriter) {
 			return 1
 		}},
 		{"pawl_store_locks", "Locks that are held.", func(s *watch.Backend) any { return v.Counts[s] }},
-		{"pawl_store_waiting", "Waiters, not counting election candidates.",
+		{"pawl_store_waiting", "Waiters, not counting election candidates and the idle nodes of schedules.",
 			func(s *watch.Backend) any { return all[s].waiting }},
 		{"pawl_store_stuck", "Locks that have waiters and are held far longer than usual.",
 			func(s *watch.Backend) any { return all[s].stuck }},

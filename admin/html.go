@@ -259,8 +259,8 @@ func (s *pageData) foot() g.Node {
 // person names a holder in a sentence.
 func person(h pawl.Holder) g.Node {
 	out := nodes{bold(watch.Who(h))}
-	if h.Host != "" {
-		out = append(out, text(" on "+watch.Plain(h.Host)))
+	if host := watch.Host(h); host != "" {
+		out = append(out, text(" on "+host))
 	}
 	if h.PID != 0 {
 		out = append(out, text(fmt.Sprint(", pid ", h.PID)))

@@ -101,10 +101,8 @@ func (s *pageData) idleSummary() nodes {
 
 func headline(r *watch.Row) g.Node {
 	wait := ""
-	if r.Waiters == 1 {
-		wait = ", and 1 waits for it"
-	} else if r.Waiters > 1 {
-		wait = fmt.Sprintf(", and %d wait for it", r.Waiters)
+	if r.Waiters > 0 {
+		wait = ", with " + r.WaiterCount()
 	}
 	switch {
 	case r.Severity == watch.Stuck:
@@ -144,8 +142,11 @@ func (s *pageData) facts(r *watch.Row) nodes {
 	switch {
 	case r.Waiters > 0:
 		name, who := "Waiting", groups(s.WaiterGroups(r.Lock))
-		if r.Kind == "leader" {
+		switch {
+		case r.Kind == "leader":
 			name = "Candidates"
+		case r.Standby:
+			name = "On standby"
 		}
 		if len(r.Queue) == 0 {
 			who = bold(fmt.Sprint(r.Waiters))

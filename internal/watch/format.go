@@ -73,13 +73,29 @@ func Who(h pawl.Holder) string {
 	return "client " + string(id)
 }
 
-// Where returns the host and the process of a holder.
+// Host returns the host of a holder, or "" if its label names that already, as the default program@host does.
+func Host(h pawl.Holder) string {
+	if !Kept(h) && strings.HasSuffix(h.Label, "@"+h.Host) {
+		return ""
+	}
+	return Plain(h.Host)
+}
+
+// Where returns the host and the process of a holder, to follow Who.
 func Where(h pawl.Holder) string {
-	s := Plain(h.Host)
+	s := Host(h)
 	if h.PID != 0 {
-		s = strings.TrimSpace(fmt.Sprint(s, " ", h.PID))
+		s = strings.TrimSpace(fmt.Sprint(s, " pid ", h.PID))
 	}
 	return s
+}
+
+// WaiterCount counts the waiters of a lock that has some, such as "2 waiting".
+func (r *Row) WaiterCount() string {
+	if r.Standby {
+		return fmt.Sprint(r.Waiters, " on standby")
+	}
+	return fmt.Sprint(r.Waiters, " waiting")
 }
 
 // Quote returns s as one literal shell word.
@@ -148,12 +164,9 @@ func (h *Hold) Suffix() string {
 	return s[max(0, len(s)-4):]
 }
 
-// Advice says whether to force-release a hold.
-func (h *Hold) Advice(now time.Time) string {
-	pid := "its process"
-	if h.PID != 0 {
-		pid = fmt.Sprint("pid ", h.PID)
-	}
+// Advice says whether to force-release the hold h of r.
+func (r *Row) Advice(h *Hold, now time.Time) string {
+	alive := "it is alive, renewed " + Short(now.Sub(h.Renewed)) + " ago"
 	switch h.Liveness(now) {
 	case Minimum:
 		return "No need: its holder has finished, and the minimum hold ends by itself"
@@ -164,9 +177,15 @@ func (h *Hold) Advice(now time.Time) string {
 	case Unknown:
 		return "Not yet: its next renewal is due within " + Short(h.RenewalDue().Sub(now))
 	case Session:
-		return "Not yet: its session is alive. Stop " + pid + " first"
+		alive = "its session is alive"
 	}
-	return "Not yet: it is alive, renewed " + Short(now.Sub(h.Renewed)) + " ago. Stop " + pid + " first"
+	switch {
+	case r.Severity != Stuck:
+		return "No: " + alive
+	case h.PID == 0:
+		return "Not yet: " + alive + ". Stop its process first"
+	}
+	return fmt.Sprintf("Not yet: %s. Stop pid %d first", alive, h.PID)
 }
 
 // RenewalDue returns when it will be known whether the holder renews.

@@ -14,11 +14,18 @@ type View struct {
 	Rows    []Row
 	Stuck   int // how many rows are stuck
 	Warning int // how many have a warning
-	Waiting int // waiters, not counting election candidates
+	Waiting int // waiters, not counting those on standby
 	Queued  time.Time
 	Last    *Past // the latest end of a hold
 	Counts  map[*Backend]int
 	States  map[*Backend]State
+
+	scheduled map[lockKey]bool // the ticks that are held, and the mutexes of their jobs
+}
+
+type lockKey struct {
+	backend *Backend
+	name    string
 }
 
 // Severity is the severity of a lock's state.
@@ -37,7 +44,10 @@ type Row struct {
 	*Lock
 	Severity
 	Remark Remark
-	impact time.Duration
+	// Standby says that the waiters are ready to take over, and wait by design: they are the candidates of an election,
+	// or the idle nodes of a schedule.
+	Standby bool
+	impact  time.Duration
 }
 
 // Remark explains an assessment. Its text may be followed by a duration that keeps changing.
@@ -58,13 +68,20 @@ func (b *Board) View() *View {
 }
 
 func (b *Board) snapshot(now time.Time) *View {
-	v := &View{At: now, Counts: map[*Backend]int{}, States: map[*Backend]State{}}
+	v := &View{At: now, Counts: map[*Backend]int{}, States: map[*Backend]State{}, scheduled: map[lockKey]bool{}}
 	for _, s := range b.Backends {
 		s.mu.Lock()
 		v.Counts[s], v.States[s] = len(s.locks), s.state
+		for name := range s.locks {
+			if job, ok := jobOfTick(name); ok {
+				v.scheduled[lockKey{s, name}] = true
+				v.scheduled[lockKey{s, job}] = true
+			}
+		}
 		for _, l := range s.locks {
-			r := l.Judge(now)
-			if v.Rows = append(v.Rows, r); r.Waiters > 0 && r.Kind != "leader" {
+			r := v.judge(l)
+			v.Rows = append(v.Rows, r)
+			if r.Waiters > 0 && !r.Standby {
 				v.Waiting += r.Waiters
 				if v.Queued.IsZero() || r.Queued.Before(v.Queued) {
 					v.Queued = r.Queued
@@ -97,8 +114,18 @@ func (v *View) Find(s *Backend, name string) *Row {
 	if l == nil {
 		return nil
 	}
-	r := l.Judge(v.At)
+	r := v.judge(l)
 	return &r
+}
+
+// jobOfTick returns NAME if name is that of a schedule's tick, NAME@tick.
+func jobOfTick(name string) (job string, ok bool) {
+	at := strings.LastIndexByte(name, '@')
+	if at < 0 {
+		return "", false
+	}
+	_, err := time.Parse(time.RFC3339Nano, name[at+1:])
+	return name[:at], err == nil
 }
 
 // A lock with waiters is stuck when no hold has begun or ended for this many times the usual hold, and this long.
@@ -111,17 +138,27 @@ const (
 const (
 	stuckTotalWait = 10 * time.Minute
 	stuckFirstWait = time.Minute
+	stuckOnceWait  = time.Hour        // the callers of a Once wait for its result, however many they are
 	longWait       = 30 * time.Second // a longer wait is a warning
 )
 
-// Judge assesses whether a lock needs attention.
-func (l *Lock) Judge(now time.Time) Row {
-	r := Row{Lock: l}
+// stuckAfter returns after how long a wait l is stuck, if its usual hold time is not known.
+func (l *Lock) stuckAfter() time.Duration {
+	if l.Kind == "once" {
+		return stuckOnceWait
+	}
+	return max(stuckFirstWait, stuckTotalWait/time.Duration(max(l.Waiters, 1)))
+}
+
+// judge assesses whether a lock needs attention.
+func (v *View) judge(l *Lock) Row {
+	r := Row{Lock: l, Standby: l.Kind == "leader" || v.scheduled[lockKey{l.Backend, l.Name}]}
+	now := v.At
 	if fresh := l.Seen.Add(3 * pollInterval); now.After(fresh) { // nothing is known about the time since the last read
 		now = fresh
 	}
 	waited, unchanged := time.Duration(0), now.Sub(l.Moved)
-	if l.Kind != "leader" && !l.Queued.IsZero() { // candidates wait indefinitely by design
+	if !r.Standby && !l.Queued.IsZero() {
 		waited = now.Sub(l.Queued)
 	}
 	full := l.Limit > 0 && l.Used() >= l.Limit
@@ -143,8 +180,7 @@ func (l *Lock) Judge(now time.Time) Row {
 		r.Remark = Remark{Text: "minimum hold, free in", Until: minimum.Until}
 	case waited > 0 && l.UsualHold > 0 && unchanged > max(stuckFactor*l.UsualHold, minStuckTime):
 		r.Severity, r.Remark.Text = Stuck, "usually held "+Short(l.UsualHold)
-	case l.UsualHold == 0 && min(waited, unchanged) > max(stuckFirstWait, stuckTotalWait/time.Duration(max(l.Waiters,
-		1))):
+	case l.UsualHold == 0 && min(waited, unchanged) > l.stuckAfter():
 		r.Severity, r.Remark = Stuck, Remark{Text: "longest wait", Since: l.Queued}
 	case fading != nil:
 		r.Severity, r.Remark = Warning, Remark{Text: "not renewed, free in", Until: fading.Until}
@@ -156,6 +192,8 @@ func (l *Lock) Judge(now time.Time) Row {
 		r.Severity, r.Remark = Warning, Remark{Text: "longest wait", Since: l.Queued}
 	case len(l.Holds) == 0:
 		r.Remark.Text = "handover in progress"
+	case r.Standby && l.Waiters > 0:
+		r.Remark.Text = r.WaiterCount()
 	}
 	if r.Severity != Normal {
 		r.impact = time.Duration(max(l.Waiters, 0)) * unchanged.Round(time.Second)

@@ -155,12 +155,12 @@ func TestStates(t *testing.T) {
 	odd(main, orders)
 	h := stuck(main)
 	until(t, url+"metrics", `pawl_store_stuck{store="redis-main"} 1`)
-	see(t, ctx, "overview", url, "checkout:settle:eu is stuck, and 9 wait for it", "Usually held for 1 s",
+	see(t, ctx, "overview", url, "checkout:settle:eu is stuck, with 9 waiting", "Usually held for 1 s",
 		"payments-api ×6, refunds ×2, pawl-run ×1", "Not yet. It is alive, renewed", "full, longest wait",
 		"never expires",
 		"not renewed, free in")
 	lock := url + "lock?store=redis-main&name=checkout%3Asettle%3Aeu"
-	see(t, ctx, "lock", lock, "is stuck, and 9 wait for it", "holder", "Previous holders", "released",
+	see(t, ctx, "lock", lock, "is stuck, with 9 waiting", "holder", "Previous holders", "released",
 		fmt.Sprintf("pawl unlock --backend redis://redis-main --token %d checkout:settle:eu", h.Token))
 	see(t, ctx, "break", strings.Replace(lock, "lock?", "break?", 1)+"&hold="+h.ID,
 		"Force-release checkout:settle:eu?", "payments-api on pay-01 gets the lock at once", "both may write")
@@ -203,7 +203,7 @@ func TestLive(t *testing.T) {
 	main.free(b)
 	is("a row that went is gone",
 		`document.querySelectorAll('.lock').length === 4 ||
-			!document.querySelector('#quiet').textContent.includes('web-01 1b')`)
+			!document.querySelector('#quiet').textContent.includes('web-01 pid 1b')`)
 	is("what was typed stays", `document.activeElement.name === 'q' && document.activeElement.value.endsWith('web')`)
 	age := `document.querySelector('.lock + * + * + .age time').textContent`
 	was := eval[string](t, ctx, age)

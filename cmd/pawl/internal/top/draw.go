@@ -139,7 +139,7 @@ func (t *top) summary(s *screen, r *watch.Row) {
 		style, state = red, "is stuck"
 	}
 	if r.Waiters > 0 {
-		state += fmt.Sprintf(", with %d waiting", r.Waiters)
+		state += ", with " + r.WaiterCount()
 	}
 	s.add(style, "%s %s", console.Fit(r.Name, max(8, s.width-len(state)-1)), state)
 	h := r.Oldest()
@@ -160,10 +160,14 @@ func (t *top) summary(s *screen, r *watch.Row) {
 		for _, c := range watch.Groups(r.Queue) {
 			programs = append(programs, fmt.Sprintf("%d × %s", c.N, watch.Who(c.Who)))
 		}
-		s.wrap("", "  Waiting         ", fmt.Sprintf("%s; the longest for %s", strings.Join(programs, ", "),
+		label := "  Waiting         "
+		if r.Standby {
+			label = "  On standby      "
+		}
+		s.wrap("", label, fmt.Sprintf("%s; the longest for %s", strings.Join(programs, ", "),
 			watch.Short(t.view.At.Sub(r.Queued))))
 	}
-	s.wrap("", "  Force-release?  ", h.Advice(t.view.At))
+	s.wrap("", "  Force-release?  ", r.Advice(h, t.view.At))
 }
 
 // detail lists the holders, the waiters and the earlier holders of one lock.
