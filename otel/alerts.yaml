@@ -1,5 +1,6 @@
-# Alert rules for Prometheus over the metrics of package pawlotel. docs/operations.md says what to do about each.
+# Alert rules for Prometheus. docs/operations.md says what to do about each.
 groups:
+  # Over the metrics of package pawlotel.
   - name: pawl
     rules:
       - alert: PawlLockLost
@@ -8,14 +9,26 @@ groups:
         annotations:
           summary: 'A lock of {{ or $labels.pawl_lock_group "no group" }} was lost ({{ $labels.pawl_lock_loss_reason }}): others may have worked at the same time.'
       - alert: PawlWaiterStuck
-        expr: max by (job, pawl_lock_group, pawl_lock_mode) (pawl_lock_waiter_age_seconds{pawl_lock_mode!="leader"}) > 60
+        # Candidates wait without a limit, and the callers of a Once for as long as its function runs.
+        expr: |
+          max by (job, pawl_lock_group, pawl_lock_mode) (pawl_lock_waiter_age_seconds{pawl_lock_mode!~"leader|once"}) > 60
+            or max by (job, pawl_lock_group, pawl_lock_mode) (pawl_lock_waiter_age_seconds{pawl_lock_mode="once"}) > 3600
         for: 1m
         labels: {severity: warning}
         annotations:
           summary: 'A caller has waited for a lock of {{ or $labels.pawl_lock_group "no group" }} for {{ humanizeDuration $value }}.'
-      - alert: PawlRenewalsFail
+      - alert: PawlBackendUnavailable
         expr: |
-          sum by (job) (rate(pawl_lock_renew_duration_seconds_count{pawl_lock_outcome="error"}[5m]))
+          sum by (job) (rate(pawl_lock_backend_failures_total{pawl_lock_request="lock"}[5m]))
+            / sum by (job) (rate(pawl_lock_acquire_duration_seconds_count[5m])) > 0.01
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: 'Locks cannot be acquired in {{ $labels.job }}: the backend is down, too slow, or denies access.'
+      - alert: PawlRenewalsFail
+        # The counter starts at 0. The histogram's series begins with the first failure, which a rate would miss.
+        expr: |
+          sum by (job) (rate(pawl_lock_backend_failures_total{pawl_lock_request="renew"}[5m]))
             / sum by (job) (rate(pawl_lock_renew_duration_seconds_count[5m])) > 0.05
         for: 1m
         labels: {severity: warning}
@@ -36,3 +49,12 @@ groups:
         labels: {severity: info}
         annotations:
           summary: '{{ or $labels.pawl_lock_group "A lock" }}: {{ $labels.pawl_lock_notice }}. The log has a line that names the lock.'
+  # Over /metrics of pawl serve or package admin. Several pages may watch one backend.
+  - name: pawl-serve
+    rules:
+      - alert: PawlBackendDown
+        expr: max by (store) (pawl_store_up) == 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: 'The backend {{ $labels.store }} does not respond: no lock can be acquired, and no job runs.'

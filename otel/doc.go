@@ -20,13 +20,18 @@
 //	pawl.lock.active.age        gauge, s      age of the oldest lease
 //	pawl.lock.losses            counter       lost leases, by pawl.lock.loss.reason: expired, revoked, max hold, closing
 //	pawl.lock.unknowns          counter       unknown outcomes, by pawl.lock.request: lock or unlock
+//	pawl.lock.backend.failures  counter       failures of the backend, by pawl.lock.request: lock or renew
 //	pawl.lock.notices           counter       conditions that need attention, by pawl.lock.notice: job failed, …
 //	pawl.fence.rejections       counter       writes rejected for a stale token
 //
 // The outcomes of a wait are acquired, re-entered, done (a Once found its result), held (a TryLock found it taken),
 // timeout, canceled, error, and unknown (the backend may or may not have granted it). Those of a hold are released,
 // lost, and unknown (the backend did not confirm the release). The outcomes error, unknown and lost also set
-// error.type, to _OTHER, unknown and lost.
+// error.type, to _OTHER, unknown and lost. A wait that ends because the backend is unavailable is an error or unknown,
+// even if the caller's deadline has passed, so timeout means contention.
+//
+// The idle nodes of a Schedule are not counted as waiters. The history of jobs is in the backend, and package admin
+// exports it.
 //
 // The attributes outcome, reason, request and notice, and the metric pawl.lock.waiter.count, are deprecated names with
 // the same values. docs/operations.md has a Grafana dashboard and alert rules.

@@ -16,8 +16,8 @@ import (
 
 // instruments are the synchronous metrics.
 type instruments struct {
-	acquire, hold, renew                  metric.Float64Histogram
-	losses, unknowns, notices, rejections metric.Int64Counter
+	acquire, hold, renew                            metric.Float64Histogram
+	losses, unknowns, failures, notices, rejections metric.Int64Counter
 }
 
 var (
@@ -44,6 +44,8 @@ func (w *observer) createInstruments(m metric.Meter) (metric.Registration, error
 	w.renew = seconds("pawl.lock.renew.duration", "How long a renewal took.", waitBuckets)
 	w.losses = count("pawl.lock.losses", "{loss}", "Leases that ended without their holder's Unlock.")
 	w.unknowns = count("pawl.lock.unknowns", "{request}", "Requests with an unknown outcome.")
+	w.failures = count("pawl.lock.backend.failures", "{failure}",
+		"Acquisitions and renewals that failed because of the backend.")
 	w.notices = count("pawl.lock.notices", "{notice}", "Conditions that need attention, such as a failed job.")
 	w.rejections = count("pawl.fence.rejections", "{rejection}", "Writes that were rejected for a stale fencing token.")
 
@@ -113,6 +115,9 @@ func (w *observer) initCounters(g *group) {
 	}
 	for _, r := range []string{"lock", "unlock"} {
 		w.unknowns.Add(ctx, 0, g.with(requestKey, r))
+	}
+	for _, r := range []string{"lock", "renew"} {
+		w.failures.Add(ctx, 0, g.with(requestKey, r))
 	}
 	for _, n := range []pawl.Op{pawl.OutOfOrder, pawl.OtherLimit, pawl.Overrun, pawl.JobFailed, pawl.OwnLease,
 		pawl.InnerLease} {

@@ -68,9 +68,10 @@ type observer struct {
 // lock is one call of Lock and its lease.
 type lock struct {
 	entry
-	group  *group
-	caller context.Context
-	span   trace.Span // of the wait, and then of the hold
+	group   *group
+	caller  context.Context
+	span    trace.Span // of the wait, and then of the hold
+	standby bool       // it is a node of a schedule, which is not counted as a waiter
 }
 
 type lockKey struct{}
@@ -78,8 +79,10 @@ type lockKey struct{}
 // event is the pawl.Options.Trace of a client.
 func (w *observer) event(ctx context.Context, e pawl.Event) context.Context {
 	if e.Op == pawl.Waiting {
-		l := &lock{group: w.group(e.Kind, e.Group), caller: ctx}
-		l.group.waiting.add(&l.entry)
+		l := &lock{group: w.group(e.Kind, e.Group), caller: ctx, standby: e.Scheduled}
+		if !l.standby {
+			l.group.waiting.add(&l.entry)
+		}
 		ctx, l.span = w.tracer.Start(ctx, "lock", l.group.spans)
 		return context.WithValue(ctx, lockKey{}, l)
 	}
@@ -102,6 +105,7 @@ func (w *observer) event(ctx context.Context, e pawl.Event) context.Context {
 		if e.Err != nil {
 			out = "error"
 			l.span.AddEvent("renewal failed")
+			w.failures.Add(ctx, 1, g.with(requestKey, "renew"))
 		}
 		w.renew.Record(ctx, e.Took.Seconds(), g.with(outcomeKey, out))
 	case pawl.Released, pawl.Lost:
@@ -114,11 +118,16 @@ func (w *observer) event(ctx context.Context, e pawl.Event) context.Context {
 
 // endWait ends the wait of l.
 func (l *lock) endWait(w *observer, ctx context.Context, e pawl.Event) {
-	l.group.waiting.remove(&l.entry)
+	if !l.standby {
+		l.group.waiting.remove(&l.entry)
+	}
 	out := outcome(e)
 	w.acquire.Record(ctx, e.Took.Seconds(), l.group.with(outcomeKey, out))
 	if out == "unknown" {
 		w.unknowns.Add(ctx, 1, l.group.with(requestKey, "lock"))
+	}
+	if isBackendFailure(e.Err) {
+		w.failures.Add(ctx, 1, l.group.with(requestKey, "lock"))
 	}
 	l.end(out)
 }
@@ -146,6 +155,12 @@ func (l *lock) end(outcome string) {
 	l.span.End()
 }
 
+// isBackendFailure reports whether a wait ended with err because of the backend, and not because of another holder. A
+// HeldError also matches the cause of the caller's context, which may be any error.
+func isBackendFailure(err error) bool {
+	return !errors.Is(err, pawl.ErrHeld) && (errors.Is(err, pawl.ErrUnavailable) || errors.Is(err, pawl.ErrDenied))
+}
+
 // outcome returns how a wait or a hold ended.
 func outcome(e pawl.Event) string {
 	switch err := e.Err; {
@@ -155,6 +170,8 @@ func outcome(e pawl.Event) string {
 		return "unknown"
 	case errors.Is(err, pawl.ErrLost) && e.Op != pawl.Failed:
 		return "lost"
+	case isBackendFailure(err): // it may match the caller's deadline too
+		return "error"
 	case errors.Is(err, context.DeadlineExceeded):
 		return "timeout"
 	case errors.Is(err, context.Canceled), errors.Is(err, pawl.ErrLost): // an outer lock was lost, which ended ctx

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"go.opentelemetry.io/otel/attribute"
@@ -211,7 +212,8 @@ func TestMetricsOfTrouble(t *testing.T) {
 	store.Break(nil)
 	got := read(t, r)
 	for _, k := range []string{"pawl.lock.renew.duration mode=exclusive outcome=ok",
-		"pawl.lock.renew.duration mode=exclusive outcome=error"} {
+		"pawl.lock.renew.duration mode=exclusive outcome=error",
+		"pawl.lock.backend.failures mode=exclusive request=renew"} {
 		delete(got, k) // how many there are is not promised
 	}
 	same(t, got, map[string]float64{
@@ -220,6 +222,32 @@ func TestMetricsOfTrouble(t *testing.T) {
 		"pawl.lock.losses mode=exclusive reason=revoked":             1,
 		"pawl.lock.hold.duration mode=exclusive outcome=unknown":     1,
 		"pawl.lock.unknowns mode=exclusive request=unlock":           1, "pawl.fence.rejections mode=exclusive": 1,
+	})
+}
+
+// A timeout is contention. A caller whose deadline passes in an outage is counted as an error.
+func TestOutageIsNotCountedAsContention(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		store := memlock.New()
+		c, r := observed(store)
+		defer c.Close()
+		impatient := c.With(pawl.Options{Wait: 500 * time.Millisecond}).Mutex("m")
+		l := take(t, t.Context(), c.With(pawl.Options{TTL: time.Hour}).Mutex("m"))
+		if _, err := impatient.Lock(t.Context()); !errors.Is(err, pawl.ErrHeld) {
+			t.Fatal(err)
+		}
+		l.Unlock()
+		store.Break(fmt.Errorf("connection refused: %w", driver.ErrNotDone))
+		if _, err := impatient.Lock(t.Context()); !errors.Is(err, context.DeadlineExceeded) {
+			t.Fatal(err)
+		}
+		same(t, read(t, r), map[string]float64{
+			"pawl.lock.acquire.duration mode=exclusive outcome=acquired": 1,
+			"pawl.lock.hold.duration mode=exclusive outcome=released":    1,
+			"pawl.lock.acquire.duration mode=exclusive outcome=timeout":  1,
+			"pawl.lock.acquire.duration mode=exclusive outcome=error":    1,
+			"pawl.lock.backend.failures mode=exclusive request=lock":     1,
+		})
 	})
 }
 

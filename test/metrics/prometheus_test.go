@@ -31,8 +31,8 @@ import (
 	pawlotel "github.com/pawl-lock/pawl/otel"
 )
 
-// Every query of the dashboard finds something in a Prometheus that scrapes a program in trouble, and every alert
-// fires.
+// Every query of the dashboard finds something in a Prometheus that scrapes a program in trouble, and the alerts
+// about locks fire with their texts. TestAlertRules checks when each rule fires and when it does not.
 func TestDashboardAndAlerts(t *testing.T) {
 	registry := prometheus.NewRegistry()
 	out, err := exporter.New(exporter.WithRegisterer(registry))
