@@ -2,54 +2,38 @@ package recipes
 
 import (
 	"context"
-	"errors"
+	"database/sql"
 	"fmt"
-	"maps"
 	"net/http"
-	"net/http/httptest"
 	"time"
 
 	"github.com/pawl-lock/pawl"
+	"github.com/pawl-lock/pawl/idempotency"
+	"github.com/pawl-lock/pawl/record"
 )
 
-type response struct {
-	Status int
-	Header http.Header
-	Body   []byte
+// Routes serves POST /orders once per user and Idempotency-Key. user returns the authenticated account.
+func Routes(locks *pawl.Client, user func(*http.Request) string, create http.Handler) (http.Handler, error) {
+	idempotent, err := idempotency.Middleware(locks, user, &idempotency.Options{Timeout: 30 * time.Second})
+	if err != nil {
+		return nil, err
+	}
+	mux := http.NewServeMux()
+	mux.Handle("POST /orders", idempotent(create))
+	return mux, nil
 }
 
-var errRetryable = errors.New("the response is not recorded")
-
-// Idempotent replays the response to a request whose Idempotency-Key the same user has sent in the last 24 hours.
-func Idempotent(locks *pawl.Client, user func(*http.Request) string, next http.Handler) http.HandlerFunc {
-	locks = locks.With(pawl.Options{Wait: time.Second})
+// CreateOrder commits at most one order per user and key, even if the middleware runs it again.
+func CreateOrder(locks *pawl.Client, db *sql.DB, records record.Table, user func(*http.Request) string,
+	insert func(context.Context, *sql.Tx) (int64, error)) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
-		key := r.Header.Get("Idempotency-Key")
-		if key == "" || len(key) > 255 {
-			http.Error(w, "Idempotency-Key must have 1 to 255 bytes", http.StatusBadRequest)
+		key := fmt.Sprintf("order:%q:%s", user(r), r.Header.Get("Idempotency-Key"))
+		id, err := record.OnceInTx(r.Context(), locks, db, records, key, 24*time.Hour, insert)
+		if err != nil {
+			http.Error(w, "try again later", http.StatusServiceUnavailable)
 			return
 		}
-		name := fmt.Sprintf("request:%q:%q:%q", user(r), r.Method+" "+r.URL.Path, key)
-		res, err := pawl.Once(r.Context(), locks, name, 24*time.Hour, func(ctx context.Context) (response, error) {
-			rec := httptest.NewRecorder()
-			next.ServeHTTP(rec, r.WithContext(ctx))
-			res := response{rec.Code, rec.Header(), rec.Body.Bytes()}
-			if res.Status >= 500 {
-				return res, errRetryable
-			}
-			return res, nil
-		})
-		switch {
-		case res.Status != 0: // next has run, now or earlier
-			maps.Copy(w.Header(), res.Header)
-			w.WriteHeader(res.Status)
-			w.Write(res.Body)
-		case errors.Is(err, pawl.ErrHeld):
-			http.Error(w, "a request with this key is in progress", http.StatusConflict)
-		case errors.Is(err, pawl.ErrUnavailable):
-			http.Error(w, "try again later", http.StatusServiceUnavailable)
-		default:
-			http.Error(w, "internal error", http.StatusInternalServerError)
-		}
+		w.WriteHeader(http.StatusCreated)
+		fmt.Fprintln(w, "order", id)
 	}
 }

@@ -9,6 +9,7 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -19,7 +20,9 @@ import (
 	_ "modernc.org/sqlite"
 
 	"github.com/pawl-lock/pawl"
+	"github.com/pawl-lock/pawl/fence"
 	"github.com/pawl-lock/pawl/memlock"
+	"github.com/pawl-lock/pawl/record"
 	"github.com/pawl-lock/pawl/redislock/redistest"
 )
 
@@ -30,39 +33,53 @@ func client(t *testing.T, backend *memlock.Driver) *pawl.Client {
 	return locks
 }
 
-func TestIdempotent(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		backend := memlock.New()
-		var runs atomic.Int32
-		charge := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-			n := runs.Add(1)
-			time.Sleep(5 * time.Second)
-			if n == 1 {
-				http.Error(w, "the bank is down", http.StatusBadGateway)
-				return
-			}
-			w.WriteHeader(http.StatusCreated)
-			fmt.Fprint(w, "charge ", n)
-		})
-		want := func(user, key, response string) {
-			t.Helper()
-			r, w := httptest.NewRequest("POST", "/charges", nil), httptest.NewRecorder()
-			r.Header.Set("Idempotency-Key", key)
-			Idempotent(client(t, backend), func(*http.Request) string { return user }, charge)(w, r)
-			if got := fmt.Sprint(w.Code, " ", w.Body); !strings.HasPrefix(got, response) {
-				t.Errorf("user %s, key %q: %q, want %q", user, key, got, response)
-			}
+func TestOrderIsCreatedOnceDespiteAPanicAfterTheCommit(t *testing.T) {
+	db, err := sql.Open("sqlite", "file:"+filepath.Join(t.TempDir(), "shop.db"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer db.Close()
+	records := record.Table{Dialect: fence.SQLite}
+	createRecords, err := records.CreateTable()
+	if err != nil {
+		t.Fatal(err)
+	}
+	if _, err := db.Exec(createRecords + "; CREATE TABLE orders (id INTEGER PRIMARY KEY)"); err != nil {
+		t.Fatal(err)
+	}
+	insert := func(ctx context.Context, tx *sql.Tx) (id int64, err error) {
+		err = tx.QueryRowContext(ctx, "INSERT INTO orders DEFAULT VALUES RETURNING id").Scan(&id)
+		return id, err
+	}
+	locks := client(t, memlock.New())
+	user := func(r *http.Request) string { return r.Header.Get("User") }
+	var runs atomic.Int32
+	routes, err := Routes(locks, user, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		CreateOrder(locks, db, records, user, insert)(w, r)
+		if runs.Add(1) == 1 {
+			panic("after the commit")
 		}
-		want("ann", "", "400")
-		want("ann", "k", "502") // not recorded
-		var first sync.WaitGroup
-		first.Go(func() { want("ann", "k", "201 charge 2") })
-		synctest.Wait()
-		want("ann", "k", "409")
-		first.Wait()
-		want("ann", "k", "201 charge 2")
-		want("bob", "k", "201 charge 3")
-	})
+	}))
+	if err != nil {
+		t.Fatal(err)
+	}
+	order := func(user string) (response string) {
+		defer func() {
+			if value := recover(); value != nil {
+				response = fmt.Sprint(value)
+			}
+		}()
+		r, w := httptest.NewRequest("POST", "/orders", nil), httptest.NewRecorder()
+		r.Header.Set("User", user)
+		r.Header.Set("Idempotency-Key", "k")
+		routes.ServeHTTP(w, r)
+		return strings.TrimSpace(fmt.Sprint(w.Code, " ", w.Body))
+	}
+	got := []string{order("ann"), order("ann"), order("ann"), order("bob")}
+	want := []string{"after the commit", "201 order 1", "201 order 1", "201 order 2"}
+	if !slices.Equal(got, want) || runs.Load() != 3 {
+		t.Errorf("VIOLATION: %q in %d runs, want %q in 3", got, runs.Load(), want)
+	}
 }
 
 func TestByName(t *testing.T) {

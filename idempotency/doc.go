@@ -1,0 +1,48 @@
+// Package idempotency is net/http middleware that runs a handler once per Idempotency-Key, on all replicas, and replays
+// its response to retries. It follows the IETF draft "The Idempotency-Key HTTP Header Field". [Middleware] creates it,
+// and [Options] has its limits. It is built on [pawl.Once], so the backend must support that.
+//
+// # Requests
+//
+// POST and PATCH need a key. GET, HEAD, OPTIONS, TRACE and CONNECT go straight to the handler, and so does any other
+// method without a key. A key has 1 to 255 ASCII characters. It may be quoted, as the draft says, or bare; both forms
+// are the same key. A retry must have the same method, path, query and body, byte for byte.
+//
+// A replay has the header "Idempotent-Replayed: true". The middleware's own errors are application/problem+json:
+//
+//	400  the key is missing or malformed, or the body cannot be read
+//	403  the request has no user
+//	409  a request with this key is still running after a wait of 2 s
+//	410  the request was processed, but its response was too large to store
+//	413  the body is larger than Options.MaxRequest
+//	422  the key was used for another request
+//	500  a mistake in the program or its configuration, such as a backend without Once; it is logged
+//	503  the backend is unavailable, the client is closed, or the handler's context ended and it wrote nothing
+//
+// # Handlers
+//
+// Once the handler has started, a disconnect does not cancel it. Its context has the values of the request's, and ends
+// after Options.Timeout, when the lease is lost, or when the client is closed. The key stays held until the handler
+// returns, also after the timeout. Write the status only once the work is done: a 200 is recorded even if the handler
+// gives up afterwards.
+//
+// The response is buffered, recorded and then sent. So Flush sends nothing, informational (1xx) responses are dropped,
+// and Hijack is not supported. A replay has the status, the body, and the headers and trailers that the handler set,
+// except Set-Cookie. Headers that outer middleware set are not stored.
+//
+// # What is not guaranteed
+//
+// Nothing is recorded for a panic, for the statuses 408, 409, 425, 429 and 5xx, or for a handler that returns without a
+// status after its context has ended. A retry then runs the handler again, as it does after a crash or a lost lease.
+// If the first run had an effect, that effect is repeated. For work in a SQL database, OnceInTx of package record
+// prevents that. For a call to another service, pass a key on to it.
+//
+// If the backend fails after the handler has run, the response is sent, and a warning in [pawl.Options.Logger] says
+// that it may not be recorded.
+//
+// # What is stored
+//
+// Responses are stored in the backend without encryption. The user, the key and the request are stored only as hashes.
+// The name of a record is "idempotency:" and the first 48 hexadecimal digits of the SHA-256 of the key, a newline and
+// the user.
+package idempotency

@@ -1,0 +1,216 @@
+package idempotency
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"time"
+
+	"github.com/pawl-lock/pawl"
+)
+
+// Options are the limits of the middleware. A zero field has its default.
+type Options struct {
+	// Window is how long a response is replayed. After that, the key counts as new. Default: 24 hours.
+	Window time.Duration
+
+	// Timeout is how long after its start the handler's context ends. Default: 1 minute.
+	Timeout time.Duration
+
+	// MaxRequest is the largest request body, in bytes. The body is read into memory. Default: 1 MiB.
+	MaxRequest int
+
+	// MaxResponse is the largest response that is stored, in bytes of body and headers. A larger one is sent as it is
+	// written, and recorded as done: a retry gets 410. The same holds for a response above the backend's limit for
+	// results, which has to be a third larger than the response. Default: 64 KiB, which fits every backend.
+	MaxResponse int
+}
+
+// wait bounds the wait for a key, whether another request holds it or the backend is slow. A request cannot do without
+// a wait: on some backends, concurrent reads of a finished run briefly contend with each other.
+const wait = 2 * time.Second
+
+// Middleware returns a function that wraps a handler, as the package comment describes. The handlers are safe for
+// concurrent use. opts may be nil. Middleware does no I/O, and its only error is [pawl.ErrInvalid].
+//
+// Keys are scoped by the result of user, so that nobody gets another's response. It must identify the authenticated
+// caller and be the same for a retry: an account ID, not a token that is refreshed. A request for which it is empty is
+// refused. Services that share a backend and its prefix share their keys, unless user adds the name of the service.
+//
+// Put the middleware inside authentication, so that a replay is authorized too, and outside anything that reads the
+// body. The options of locks apply, except Wait.
+func Middleware(locks *pawl.Client, user func(*http.Request) string,
+	opts *Options) (func(http.Handler) http.Handler, error) {
+	if locks == nil || user == nil {
+		return nil, invalid("Middleware needs a client, and a function that returns the user of a request")
+	}
+	o, err := cmp.Or(opts, &Options{}).withDefaults()
+	if err != nil {
+		return nil, err
+	}
+	locks = locks.With(pawl.Options{Wait: wait})
+	return func(next http.Handler) http.Handler {
+		return &handler{locks: locks, user: user, opts: o, next: next}
+	}, nil
+}
+
+// withDefaults returns o with its zero fields set, or ErrInvalid.
+func (o Options) withDefaults() (Options, error) {
+	o.Window = cmp.Or(o.Window, 24*time.Hour)
+	o.Timeout = cmp.Or(o.Timeout, time.Minute)
+	o.MaxRequest = cmp.Or(o.MaxRequest, 1<<20)
+	o.MaxResponse = cmp.Or(o.MaxResponse, 64<<10)
+	switch {
+	case o.Window < time.Millisecond:
+		return o, invalid("Options.Window is %v: at least 1ms; is a unit missing?", o.Window)
+	case o.Timeout < time.Millisecond:
+		return o, invalid("Options.Timeout is %v: at least 1ms; is a unit missing?", o.Timeout)
+	case o.MaxRequest < 0:
+		return o, invalid("Options.MaxRequest is negative: %d", o.MaxRequest)
+	case o.MaxResponse < 0:
+		return o, invalid("Options.MaxResponse is negative: %d", o.MaxResponse)
+	}
+	return o, nil
+}
+
+func invalid(format string, args ...any) error {
+	return fmt.Errorf("idempotency: %s (%w)", fmt.Sprintf(format, args...), pawl.ErrInvalid)
+}
+
+type handler struct {
+	locks *pawl.Client
+	user  func(*http.Request) string
+	opts  Options
+	next  http.Handler
+}
+
+// These end a run without a record.
+var (
+	errCallerLeft = errors.New("the request ended before the handler started")
+	errNoResponse = errors.New("the handler's context ended, and it wrote no response")
+	errRetryable  = errors.New("the response invites a retry")
+)
+
+func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	if isExempt(r) {
+		h.next.ServeHTTP(w, r)
+		return
+	}
+	req, refusal := h.readRequest(w, r)
+	if refusal != nil {
+		refusal.send(w)
+		return
+	}
+
+	// The end of the request cancels ctx only until the handler starts.
+	ctx, cancel := context.WithCancel(context.WithoutCancel(r.Context()))
+	defer cancel()
+	detach := context.AfterFunc(r.Context(), cancel)
+	defer detach()
+
+	var out *recorder // nil unless the handler runs for this request
+	stored, err := pawl.Once(ctx, h.locks, req.name, h.opts.Window, func(ctx context.Context) (record, error) {
+		detached := detach()
+		if !detached {
+			return record{}, errCallerLeft
+		}
+		out = newRecorder(w, h.opts.MaxResponse)
+		return h.run(ctx, req, out)
+	})
+	switch {
+	case out != nil:
+		h.finish(w, req, out, stored, err)
+	case err == nil:
+		h.replay(w, req, stored)
+	default:
+		h.refuse(w, req, err)
+	}
+}
+
+// run calls the handler. It returns what to record, or an error if a retry must run the handler again.
+func (h *handler) run(ctx context.Context, req *request, out *recorder) (record, error) {
+	ctx, cancel := context.WithTimeout(ctx, h.opts.Timeout)
+	defer cancel()
+	r := req.copy(ctx)
+	defer req.removeUploads(r)
+	h.next.ServeHTTP(out, r)
+	if out.status == 0 && ctx.Err() != nil {
+		return record{}, errNoResponse
+	}
+	out.WriteHeader(http.StatusOK) // unless the handler has set a status
+	if invitesRetry(out.status) {
+		return record{}, errRetryable
+	}
+	return out.record(req.fingerprint), nil
+}
+
+func invitesRetry(status int) bool {
+	switch status {
+	case http.StatusRequestTimeout, http.StatusConflict, http.StatusTooEarly, http.StatusTooManyRequests:
+		return true
+	}
+	return status >= 500
+}
+
+// finish responds to a request for which the handler has run. stored and err are the results of Once.
+func (h *handler) finish(w http.ResponseWriter, req *request, out *recorder, stored record, err error) {
+	log := h.locks.Logger()
+	switch {
+	case errors.Is(err, errNoResponse):
+		log.Warn("idempotency: "+errNoResponse.Error()+"; a retry runs it again", "name", req.name)
+		interrupted.send(w)
+		return
+	case errors.Is(err, errRetryable):
+	case errors.Is(err, pawl.ErrNoResult):
+		log.Warn("idempotency: the response is too large for the backend; a retry gets 410", "name", req.name,
+			"status", out.status, "error", err)
+	case err != nil:
+		log.Warn("idempotency: the response is sent, but perhaps not recorded; a retry may run the handler again",
+			"name", req.name, "status", out.status, "error", err)
+	case stored.TooLarge:
+		log.Warn("idempotency: the response is larger than Options.MaxResponse; a retry gets 410", "name", req.name,
+			"status", out.status)
+	}
+	out.send()
+}
+
+// replay responds to a request whose key has a record.
+func (h *handler) replay(w http.ResponseWriter, req *request, stored record) {
+	switch {
+	case !stored.isValid():
+		h.refuse(w, req, errors.New("the name has a result that this middleware did not store"))
+	case stored.Fingerprint != req.fingerprint:
+		keyReused.send(w)
+	case stored.TooLarge:
+		markReplay(w)
+		notStored(stored.Status).send(w)
+	default:
+		markReplay(w)
+		stored.send(w)
+	}
+}
+
+func markReplay(w http.ResponseWriter) { w.Header().Set("Idempotent-Replayed", "true") }
+
+// refuse responds to a request that has neither run the handler nor got a record.
+func (h *handler) refuse(w http.ResponseWriter, req *request, err error) {
+	switch {
+	case errors.Is(err, pawl.ErrNoResult):
+		markReplay(w)
+		notStored(0).send(w)
+	case errors.Is(err, pawl.ErrHeld):
+		inProgress.send(w)
+	case errors.Is(err, pawl.ErrClosed), req.original.Context().Err() != nil:
+		unavailable.send(w)
+	case errors.Is(err, pawl.ErrUnavailable):
+		h.locks.Logger().Warn("idempotency: the backend is unavailable; the request gets 503", "name", req.name,
+			"error", err)
+		unavailable.send(w)
+	default:
+		h.locks.Logger().Error("idempotency: the key cannot be checked; the request gets 500", "name", req.name,
+			"error", err)
+		misconfigured.send(w)
+	}
+}
