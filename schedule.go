@@ -1,8 +1,10 @@
 package pawl
 
 import (
+	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"math/rand/v2"
 	"time"
 
@@ -38,6 +40,25 @@ type ScheduleOptions struct {
 	// SkipMissed skips a tick that passes while no node is running, or while an earlier run is under way. Default: the
 	// latest such tick is run late.
 	SkipMissed bool
+	// Attempts is how often a tick is started if its nodes die or lose the lock during the run. After that it counts as
+	// failed. A run that an orderly shutdown interrupts uses no attempt. Default: 2.
+	Attempts int
+	// Grace is how long the context of a running job outlives that of Run. The job's lock is renewed meanwhile. Its
+	// loss, or the end of a lease that the context of Run carries, still cancels the job at once. Default: none.
+	Grace time.Duration
+}
+
+// check returns what is wrong with o, or nil.
+func (o ScheduleOptions) check() error {
+	switch {
+	case o.Jitter < 0:
+		return fmt.Errorf("the jitter is negative: %v", o.Jitter)
+	case o.Attempts < 0:
+		return fmt.Errorf("%d attempts: at least 1, or 0 for the default", o.Attempts)
+	case o.Grace < 0:
+		return fmt.Errorf("the grace period is negative: %v", o.Grace)
+	}
+	return nil
 }
 
 // Schedule returns a job that runs once per period, of at least 1 ms. Periods begin at multiples of it since the year
@@ -67,10 +88,13 @@ func (s *Schedule) With(o ScheduleOptions) *Schedule {
 // its end twice if the nodes' clocks differ by less than that; for periods below a second the hour shrinks to 3,600
 // periods. Runs never overlap, because they hold the Mutex with the schedule's name.
 //
-// If fn returns an error or exceeds Options.MaxHold, the notice JobFailed reports it and the tick counts as run. If a
-// node dies or loses its lease during fn, another node takes the tick over after the TTL, unless the tick is then older
-// than a record lasts. While the backend fails, Run retries until the next tick is due, and logs a warning once a
-// minute. ErrDenied ends Run as it ends Election.Run.
+// If fn returns an error, panics or exceeds Options.MaxHold, the notice [JobFailed] reports it, a panic with its stack,
+// and the tick counts as run. If a node dies or loses its lease during fn, another node takes the tick over after the
+// TTL, unless the tick has used its [ScheduleOptions.Attempts] or is then older than a record lasts. While the backend
+// fails, Run retries until the next tick is due, and logs a warning once a minute. ErrDenied ends Run as it ends
+// [Election.Run].
+//
+// [Client.Job] returns the outcomes of the latest runs.
 func (s *Schedule) Run(ctx context.Context, fn func(context.Context) error) error {
 	if err := s.c.Mutex(s.name).check(); err != nil {
 		return err
@@ -79,22 +103,30 @@ func (s *Schedule) Run(ctx context.Context, fn func(context.Context) error) erro
 	if err != nil {
 		return invalid("schedule %q: %v", s.name, err)
 	}
-	if s.opts.Jitter < 0 {
-		return invalid("schedule %q: the jitter is negative: %v", s.name, s.opts.Jitter)
+	if err := s.opts.check(); err != nil {
+		return invalid("schedule %q: %v", s.name, err)
+	}
+	if fn == nil {
+		return invalid("schedule %q: the function is nil", s.name)
 	}
 	resolved := *s
-	resolved.plan, resolved.opts.Jitter = p, min(s.opts.Jitter, forever)
+	resolved.plan = p
+	resolved.opts.Jitter = min(s.opts.Jitter, forever)
+	resolved.opts.Attempts = cmp.Or(s.opts.Attempts, defaultAttempts)
 	resolved.c = s.c.withFailureLog("pawl: cannot run a scheduled job: the backend keeps failing", s.name)
 	return resolved.loop(ctx, fn)
 }
 
 func (s *Schedule) loop(ctx context.Context, fn func(context.Context) error) error {
+	history := s.newRecorder()
 	tick, err := s.firstTick(ctx)
 	for err == nil && !tick.IsZero() {
+		history.catchUp(ctx, tick)
 		if !sleepUntil(ctx, tick.Add(rand.N(s.opts.Jitter+1))) {
 			return context.Cause(ctx)
 		}
-		if err = s.runTick(ctx, tick, fn); err == nil {
+		err = s.runTick(ctx, tick, history, fn)
+		if err == nil {
 			tick, err = s.nextTick(tick)
 		}
 	}
@@ -194,39 +226,19 @@ func (s *Schedule) retry(ctx context.Context, tick time.Time, f func() error) er
 }
 
 // runTick returns when some node has run or skipped tick, or when it is superseded.
-func (s *Schedule) runTick(ctx context.Context, tick time.Time, fn func(context.Context) error) error {
-	var turn *Turn
-	var retried bool
-	err := s.retry(ctx, tick, func() (err error) {
-		if turn, err = s.await(ctx, tick, retried); errors.Is(err, driver.ErrDone) {
+func (s *Schedule) runTick(ctx context.Context, tick time.Time, history *recorder, fn func(context.Context) error) error {
+	retried := false
+	return s.retry(ctx, tick, func() error {
+		turn, err := s.await(ctx, tick, retried)
+		retried = true
+		if errors.Is(err, driver.ErrDone) {
 			return nil
 		}
-		retried = true
-		return err
-	})
-	if turn == nil {
-		return err
-	}
-	ran := false // the tick is recorded unless ctx interrupted fn, or fn failed after a loss other than by MaxHold
-	defer func() {
-		if err := turn.End(ran); errors.Is(err, ErrUnknown) {
-			s.c.failures.report(err)
+		if err != nil {
+			return err
 		}
-	}()
-	err = fn(turn.Context(ctx))
-	ran = err == nil
-	lost, _ := errors.AsType[*LostError](turn.job.Err())
-	if lost != nil {
-		err = join(err, lost)
-	}
-	if err != nil && ctx.Err() != nil {
-		return context.Cause(ctx)
-	}
-	ran = ran || turn.tick.Err() == nil && (lost == nil || lost.Reason == TooLong)
-	if err != nil {
-		s.c.Mutex(s.name).notice(JobFailed, err)
-	}
-	return nil
+		return s.runTurn(ctx, turn, history, fn)
+	})
 }
 
 // await acquires tick and then the job's mutex. It returns driver.ErrDone if the tick has been run, or is skipped.

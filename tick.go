@@ -15,6 +15,7 @@ import (
 //	NAME        a Mutex, held during a run
 //	NAME@tick   a Once for each tick. Its result is the tick that the plan had next, which reveals an edited plan
 //	NAME@zone   a Once with the nodes' time zone, only if the plan depends on it
+//	@job:NAME   a stored result with the history of runs and the counts of attempts; see job_history.go
 //
 // On a backend without Once a tick is a Mutex that stays held after its release.
 
@@ -66,7 +67,7 @@ func (s *Schedule) claim(ctx context.Context, tick time.Time, try bool) (_ *Turn
 		return nil, false, err
 	}
 	next := s.plan.Next(tick)
-	turn := &Turn{at: tick, record: &storedResult{keep: s.retention(tick), value: tickResult(next)}}
+	turn := &Turn{s: s, at: tick, record: &storedResult{keep: s.retention(tick), value: tickResult(next)}}
 	if next.IsZero() && !try {
 		turn.record.keep = lastTickRetention + maxClockSkew
 	}

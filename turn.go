@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"time"
 
 	"github.com/pawl-lock/pawl/driver"
@@ -11,6 +12,7 @@ import (
 
 // Turn is one node's run of a job for one tick, from Schedule.Try to End.
 type Turn struct {
+	s         *Schedule
 	at        time.Time
 	tick, job *Lease
 	record    *storedResult // what marks the tick as run
@@ -60,6 +62,48 @@ func (t *Turn) End(ran bool) error {
 		return join(t.job.abort(), t.tick.abort())
 	}
 	return join(t.job.Unlock(), t.tick.end(byAbort, t.record))
+}
+
+// Run calls fn with the turn's Context, and then ends the turn as End(true) does, so the caller must not call End. It
+// adds the run to the history that [Client.Job] returns, which End does not. It returns the error of fn, joined with
+// ErrLost if a lock was lost. A panic of fn is added to the history, and then continues.
+func (t *Turn) Run(ctx context.Context, fn func(context.Context) error) (err error) {
+	history := t.s.newRecorder()
+	run := endedRun{storedRun: history.start(ctx, t, math.MaxInt)}
+	defer func() {
+		value := recover()
+		if value != nil {
+			run.judge(ctx, t, &panicError{value: value})
+		}
+		run.final = true
+		end := t.finish(ctx, history, run)
+		if value != nil {
+			panic(value)
+		}
+		if errors.Is(end, ErrLost) && !errors.Is(err, ErrLost) {
+			err = errors.Join(err, end)
+		}
+	}()
+	run.Started = time.Now()
+	run.setOutcome(runDied, errGoexit) // unless fn returns or panics
+	err = fn(t.Context(ctx))
+	run.judge(ctx, t, err)
+	return err
+}
+
+// finish is End for a run with a history. A tick that counts as run is recorded first, so that a history which is slow
+// to store cannot make it run again. Any other tick is released last, so that the next node finds its attempts counted.
+func (t *Turn) finish(ctx context.Context, history *recorder, run endedRun) error {
+	if !run.final {
+		history.end(ctx, t, run)
+		return t.End(false)
+	}
+	recorded := t.tick.end(byAbort, t.record)
+	if recorded != nil && run.exhausted {
+		run.final = false // keep the count, so that the next node gives up too
+	}
+	history.end(ctx, t, run)
+	return join(t.job.Unlock(), recorded)
 }
 
 type tickKey struct{}

@@ -76,18 +76,13 @@ func (j Job) Try(ctx context.Context) (*pawl.Turn, error) {
 
 // Do runs fn for the latest tick. If another node has that tick or an earlier run is under way, it returns
 // pawl.ErrHeld at once. fn's context is a child of ctx that is cancelled when a lock is lost; pawl.ErrLost is then
-// joined to fn's error. pawl.Tick returns the tick.
-func (j Job) Do(ctx context.Context, fn func(ctx context.Context) error) (err error) {
+// joined to fn's error. pawl.Tick returns the tick, and pawl.Client.Job the history of "cron:" + Name.
+func (j Job) Do(ctx context.Context, fn func(ctx context.Context) error) error {
 	t, err := j.Try(ctx)
 	if err != nil {
 		return err
 	}
-	defer func() {
-		if end := t.End(true); errors.Is(end, pawl.ErrLost) && !errors.Is(err, pawl.ErrLost) {
-			err = errors.Join(err, end)
-		}
-	}()
-	return fn(t.Context(ctx))
+	return t.Run(ctx, fn)
 }
 
 // Wrap returns j as a wrapper for robfig/cron. The entry must use the same plan:
