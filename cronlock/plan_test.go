@@ -44,7 +44,7 @@ func TestBadExpressions(t *testing.T) {
 	}
 	locks := pawl.New(memlock.New())
 	defer locks.Close()
-	if err := locks.ScheduleOn("job", cronlock.Every(0)).Run(t.Context(), nil); !errors.Is(err, pawl.ErrInvalid) {
+	if err := locks.ScheduleOn("job", cronlock.Every(0)).Run(t.Context(), func(context.Context) error { return nil }); !errors.Is(err, pawl.ErrInvalid) {
 		t.Errorf("Every(0): got %v, want ErrInvalid", err)
 	}
 }

@@ -31,6 +31,8 @@ type hooks struct {
 	release func(d *bad, h driver.Hold, end *driver.End) bool // false: it does nothing and says that all is well
 	inspect func(r *driver.Record)
 	close   func()
+
+	dropsPuts bool // PutResult stores nothing
 }
 
 // bad is a memlock with something broken.
@@ -110,6 +112,13 @@ func (d *bad) Inspect(ctx context.Context, name string) (driver.Record, error) {
 		d.inspect(&r)
 	}
 	return r, err
+}
+
+func (d *bad) PutResult(ctx context.Context, name string, value []byte, keep time.Duration) error {
+	if d.dropsPuts {
+		return nil
+	}
+	return d.Driver.PutResult(ctx, name, value, keep)
 }
 
 func (d *bad) Close() error {
@@ -291,6 +300,8 @@ var mutants = map[string]map[string]hooks{
 	"fault/unavailable":                     {"takes a refusal for a failure": fails},
 	"loss/with blocked callbacks":           {"trusts too long": promisesTooMuch},
 	"once/a result that is too large":       {"records nothing": recordsNothing},
+	"job/history":                           {"stores no history": {dropsPuts: true}},
+	"job/attempts":                          {"stores no history": {dropsPuts: true}},
 	"schedule/a restart":                    {"records nothing": recordsNothing},
 	"schedule/a tick of an earlier release": {"keeps nothing": keepsNothing},
 	"limit/two at once":                     {"hides the limit": hidesLimit},
@@ -320,6 +331,7 @@ var alone = map[string]bool{
 	"fault/a dead connection":             true,
 	"fault/after a restart":               true,
 	"fault/one for many":                  true,
+	"job/attempts":                        true,
 	"fault/later than the TTL":            true,
 	"told/who is in the way":              true,
 }

@@ -31,6 +31,7 @@ func Cases() []Case {
 	}{
 		{"renewal", renewalCases}, // the longest first
 		{"expiry", expiryCases},
+		{"job", jobCases},
 		{"schedule", scheduleCases},
 		{"overload", overloadCases},
 		{"loss", lossCases},

@@ -18,6 +18,8 @@ type link struct {
 	testkit.Faulty
 	maxResult atomic.Int64 // overrides Limits.Result unless it is 0
 
+	resultTimedOut atomic.Bool // a read or write of a stored result has timed out
+
 	mu      sync.Mutex
 	down    bool
 	stalled chan struct{}   // closed when the stall ends; nil: not stalled
