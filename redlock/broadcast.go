@@ -18,13 +18,18 @@ type response[T any] struct {
 // broadcast sends a request to all members at once, each with its own timeout. It serves the operations that do not
 // belong to one claim's coordinator: batched renewals, attaching and inspection.
 func broadcast[T any](d *Driver, timeout time.Duration, request func(context.Context, *member) T) <-chan response[T] {
+	return eachMember(d, func(m *member) T {
+		ctx, cancel := context.WithTimeout(d.base, timeout)
+		defer cancel()
+		return request(ctx, m)
+	})
+}
+
+// eachMember calls f for all members at once. f must end soon after Driver.base does.
+func eachMember[T any](d *Driver, f func(*member) T) <-chan response[T] {
 	responses := make(chan response[T], len(d.members))
 	for _, m := range d.members {
-		d.tasks.Go(func() {
-			ctx, cancel := context.WithTimeout(d.base, timeout)
-			defer cancel()
-			responses <- response[T]{m, request(ctx, m)}
-		})
+		d.tasks.Go(func() { responses <- response[T]{m, f(m)} })
 	}
 	return responses
 }

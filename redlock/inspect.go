@@ -62,7 +62,9 @@ func (d *Driver) record(name string, v *view, missing int) driver.Record {
 // responses than a majority are an error. Waiters are not reported. The token of another process's hold is reported
 // only if all members proposed the same one: only the holder knows which proposal won.
 func (d *Driver) Inspect(ctx context.Context, name string) (driver.Record, error) {
-	views, missing, err := d.readAll(ctx, "inspect", func(ctx context.Context, in driver.Inspector) (records, error) {
+	views, missing, err := d.readAll(ctx, "inspect", func(in driver.Inspector) (records, error) {
+		ctx, cancel := context.WithTimeout(d.base, d.nodeTimeout(0))
+		defer cancel()
 		r, err := in.Inspect(ctx, name)
 		return records{r}, err
 	})
@@ -72,11 +74,16 @@ func (d *Driver) Inspect(ctx context.Context, name string) (driver.Record, error
 	return d.record(name, views[name], missing), nil
 }
 
-// List reads all members and yields the names of which Inspect would show a hold, sorted.
+// List reads all members and yields the names of which Inspect would show a hold, sorted. A member may take as
+// long as its keyspace needs, provided that it keeps responding to single requests within [Options.NodeTimeout].
 func (d *Driver) List(ctx context.Context, prefix string) iter.Seq2[driver.Record, error] {
 	return func(yield func(driver.Record, error) bool) {
 		incomplete := make(chan error, len(d.members))
-		views, missing, err := d.readAll(ctx, "list", func(ctx context.Context, in driver.Inspector) (records, error) {
+		wanted, stop := context.WithCancel(ctx)
+		views, missing, err := d.readAll(ctx, "list", func(in driver.Inspector) (records, error) {
+			ctx, cancel := context.WithCancelCause(d.base)
+			defer cancel(nil)
+			d.tasks.Go(func() { cancel(d.superviseListing(ctx, wanted, in)) })
 			var rs records
 			for r, err := range in.List(ctx, prefix) {
 				if errors.Is(err, task.ErrIncomplete) {
@@ -84,12 +91,13 @@ func (d *Driver) List(ctx context.Context, prefix string) iter.Seq2[driver.Recor
 					break
 				}
 				if err != nil {
-					return nil, err
+					return nil, cmp.Or(context.Cause(ctx), err)
 				}
 				rs = append(rs, r)
 			}
 			return rs, nil
 		})
+		stop()
 		if err != nil {
 			yield(driver.Record{}, err)
 			return
@@ -107,9 +115,30 @@ func (d *Driver) List(ctx context.Context, prefix string) iter.Seq2[driver.Recor
 	}
 }
 
-// readAll reads from all members. It returns their view of each name, and how many did not respond.
+// probeName is inspected only to see whether a member responds.
+const probeName = "redlock-probe"
+
+// superviseListing returns why a member's listing must end: ctx has ended, the listing is no longer wanted, or the
+// member is silent. A listing can yield nothing for a long time while it scans other keys, so silence is detected by a
+// separate request. A listing that takes less than one node timeout is neither probed nor interrupted.
+func (d *Driver) superviseListing(ctx, wanted context.Context, in driver.Inspector) error {
+	timeout := d.nodeTimeout(0)
+	for task.Sleep(ctx, timeout) && wanted.Err() == nil {
+		probe, cancel := context.WithTimeout(ctx, timeout)
+		_, err := in.Inspect(probe, probeName)
+		timedOut := err != nil && probe.Err() == context.DeadlineExceeded
+		cancel()
+		if timedOut {
+			return context.DeadlineExceeded
+		}
+	}
+	return context.Canceled
+}
+
+// readAll reads from all members. It returns their view of each name, and how many did not respond. ctx bounds only the
+// wait: read must limit its own time.
 func (d *Driver) readAll(ctx context.Context, op string,
-	read func(context.Context, driver.Inspector) (records, error)) (views map[string]*view, missing int, err error) {
+	read func(driver.Inspector) (records, error)) (views map[string]*view, missing int, err error) {
 	if err := d.life.Ready(ctx); err != nil {
 		return nil, 0, err
 	}
@@ -120,12 +149,12 @@ func (d *Driver) readAll(ctx context.Context, op string,
 		rs  records
 		err error
 	}
-	responses := broadcast(d, d.nodeTimeout(0), func(ctx context.Context, m *member) (s result) {
+	responses := eachMember(d, func(m *member) (s result) {
 		in, ok := m.d.(driver.Inspector)
 		if !ok {
 			return result{err: errors.ErrUnsupported}
 		}
-		s.rs, s.err = read(ctx, in)
+		s.rs, s.err = read(in)
 		return s
 	})
 	cause := gather(ctx, d, responses, true, func(m *member, s result) bool {

@@ -3,7 +3,9 @@ package redlock_test
 import (
 	"context"
 	"iter"
+	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/pawl-lock/pawl/driver"
 	"github.com/pawl-lock/pawl/internal/task"
@@ -38,6 +40,89 @@ func TestListShowsABareMajorityThatOneMemberCannotRead(t *testing.T) {
 		}
 		if listed != 1 {
 			t.Errorf("%d names were listed, want the held one", listed)
+		}
+	})
+}
+
+// listing is a member with a keyspace so large that List takes long, although each request is fast.
+type listing struct {
+	*wire
+	takes   time.Duration
+	running *atomic.Int32
+}
+
+func (m listing) List(ctx context.Context, prefix string) iter.Seq2[driver.Record, error] {
+	return func(yield func(driver.Record, error) bool) {
+		m.running.Add(1)
+		defer m.running.Add(-1)
+		if !task.Sleep(ctx, m.takes) {
+			yield(driver.Record{}, ctx.Err())
+			return
+		}
+		m.Driver.List(ctx, prefix)(yield)
+	}
+}
+
+// slowListings returns a quorum that holds one name, and whose members take so long to list it.
+func slowListings(t *testing.T, takes ...time.Duration) (d *redlock.Driver, wires []*wire, running *atomic.Int32) {
+	running = new(atomic.Int32)
+	wires = backends(len(takes)).wires()
+	r := request(func(r *driver.Request) { r.TTL = time.Hour })
+	var members []driver.Driver
+	for i, w := range wires {
+		if _, _, _, err := try(t, w.Driver, r); err != nil {
+			t.Fatal(err)
+		}
+		members = append(members, listing{w, takes[i], running})
+	}
+	d = redlock.New(members, nil)
+	t.Cleanup(func() { d.Close() })
+	return d, wires, running
+}
+
+func countListed(ctx context.Context, d *redlock.Driver) (n int, err error) {
+	for _, err := range d.List(ctx, "") {
+		if err != nil {
+			return n, err
+		}
+		n++
+	}
+	return n, nil
+}
+
+func TestListWaitsForMembersWithALargeKeyspace(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		d, _, _ := slowListings(t, time.Minute, time.Minute, time.Minute)
+		if n, err := countListed(t.Context(), d); n != 1 || err != nil {
+			t.Errorf("%d names were listed, with the error %v; want the held one", n, err)
+		}
+	})
+}
+
+func TestListFailsSoonIfAMajorityIsSilent(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		d, wires, _ := slowListings(t, 0, time.Hour, time.Hour)
+		wires[1].set(silent)
+		wires[2].set(silent)
+		began := time.Now()
+		_, err := countListed(t.Context(), d)
+		wantSays(t, err, "member 2: timed out", "member 3: timed out")
+		if took := time.Since(began); took > 4*time.Second {
+			t.Errorf("List failed after %v", took)
+		}
+	})
+}
+
+func TestMembersStopListingAfterListHasReturned(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		d, _, running := slowListings(t, time.Hour, time.Hour, time.Hour)
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		_, err := countListed(ctx, d)
+		wantIs(t, "List", err, context.DeadlineExceeded)
+		time.Sleep(4 * time.Second)
+		if n := running.Load(); n != 0 {
+			t.Errorf("%d members are still listing", n)
 		}
 	})
 }
