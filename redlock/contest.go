@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/task"
 )
 
 // Simultaneous requests can split the vote, so that each is refused by some members and none has a majority. A waiter
@@ -80,7 +81,7 @@ func (c *claim) contestLocked(due func(driver.Instant) bool) {
 		if !v.refused() || v.busy || c.concedesLocked(v) || s.votes == 0 && v.err != errLeftover {
 			continue
 		}
-		backoff := min(t.roundTrip<<min(v.refusals, 10)/8, length/16)
+		backoff := task.Backoff(t.roundTrip, length/2, v.refusals) / 8
 		if due(max(v.refusedAt, t.began).Add(backoff)) {
 			c.sendVoteLocked(v)
 		}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/outcome"
 	"github.com/pawl-lock/pawl/internal/task"
 )
 
@@ -215,7 +216,7 @@ func (c *claim) await(ctx context.Context, holds func() bool) (err error) {
 	case <-done:
 		return nil
 	case <-ctx.Done():
-		err = fmt.Errorf("redlock: %w", context.Cause(ctx))
+		err = outcome.Unknown(fmt.Errorf("redlock: %w", context.Cause(ctx)))
 	case <-c.d.life.Done():
 		err = task.ErrInterrupted
 	}

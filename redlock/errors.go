@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/outcome"
 	"github.com/pawl-lock/pawl/internal/task"
 )
 
@@ -25,7 +26,8 @@ var (
 	errNoResponse     = errors.New("no response yet")
 )
 
-var errReleaseInDoubt = errors.New("redlock: release: the hold is gone, but the response of a member was lost")
+var errReleaseInDoubt = outcome.Unknown(
+	errors.New("redlock: release: the hold is gone, but the response of a member was lost"))
 
 func invalid(format string, args ...any) error {
 	return fmt.Errorf("redlock: %w: %s", driver.ErrInvalid, fmt.Sprintf(format, args...))
@@ -71,7 +73,7 @@ func (e *QuorumError) result(cause error) error {
 	case e.isNotHeld():
 		return driver.ErrNotHeld
 	case cause != nil:
-		return fmt.Errorf("%w (%s)", cause, e)
+		return outcome.Unknown(fmt.Errorf("%w (%w)", cause, e))
 	}
 	return e
 }
@@ -161,7 +163,7 @@ func (c *claim) attemptErrorLocked(cause error) error {
 	case done != nil: // only a holder that has finished leaves a result, so one member's record of it is enough
 		return done
 	case cause != nil:
-		return fmt.Errorf("redlock: %w (%s)", cause, e)
+		return outcome.Unknown(fmt.Errorf("redlock: %w (%w)", cause, e))
 	case mismatches > len(c.voters)-c.need:
 		return mismatch
 	case c.mayBeFreeWithoutLeftovers(leftovers, len(refusals)+mismatches):

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/task"
 )
 
 // memberRequest returns what a member is asked for.
@@ -119,7 +120,7 @@ const minCleanupBackoff, maxCleanupBackoff = 10 * time.Millisecond, time.Second
 // cleanedLocked applies the response to a cleanup request. A failed one is retried until the hold has expired.
 func (c *claim) cleanedLocked(v *voter, err error) {
 	now := driver.Now()
-	backoff := min(minCleanupBackoff<<min(v.retries, 10), maxCleanupBackoff)
+	backoff := task.Backoff(minCleanupBackoff, maxCleanupBackoff, v.retries)
 	switch {
 	case errors.Is(err, driver.ErrRevoked):
 		v.inDoubt = false

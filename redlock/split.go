@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/task"
 )
 
 // Waiters queue at every member. Two that arrive at about the same time can be in different orders there, so each gets
@@ -59,7 +60,8 @@ func (c *claim) mustRejoinLocked() bool { return c.countLocked((*voter).hasPosit
 // rejoinLocked schedules another attempt if a waiter that has released a vote must rejoin the queues.
 func (c *claim) rejoinLocked() {
 	if c.retryAt == 0 && c.mustRejoinLocked() {
-		c.retryAt = driver.Now().Add(jitter(min(max(c.attempt.took, minSplitDelay)<<min(c.splits, 10), maxSplitDelay)))
+		delay := task.Backoff(max(c.attempt.took, minSplitDelay), maxSplitDelay, c.splits)
+		c.retryAt = driver.Now().Add(jitter(delay))
 		c.splits++
 	}
 }
