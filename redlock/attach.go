@@ -37,7 +37,7 @@ func (d *Driver) Attach(ctx context.Context, r driver.Request) (driver.Grant, er
 		a.Grant, a.err = c.attachAt(ctx, m, r.TTL)
 		return a
 	})
-	cause := gather(ctx, d, responses, false, func(m *member, a attached) bool {
+	cause := gather(ctx, d, responses, ignoreStragglers, func(m *member, a attached) bool {
 		if a.err == nil {
 			until = min(until, min(a.Sent, driver.Now()).Add(a.TTL))
 			if known == 0 && d.tokens {
@@ -50,7 +50,8 @@ func (d *Driver) Attach(ctx context.Context, r driver.Request) (driver.Grant, er
 		return driver.Grant{}, err
 	}
 	g.TTL = (until.Sub(g.Sent) - drift(r.TTL)).Truncate(time.Millisecond)
-	if until = g.Sent.Add(g.TTL); until.Until() <= 0 {
+	until = g.Sent.Add(g.TTL)
+	if until.Until() <= 0 {
 		return driver.Grant{}, fmt.Errorf("redlock: attach: %w", errTTLUsedUp)
 	}
 	c.update(func() {

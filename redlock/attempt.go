@@ -40,11 +40,16 @@ func (a *attempt) target(v *voter) int64 {
 
 // startAttemptLocked makes every member eligible that can vote. Votes that are kept from the last attempt count.
 func (c *claim) startAttemptLocked(ctx context.Context, span int) {
-	now, rejoin := driver.Now(), c.mustRejoinLocked()
-	c.phase, c.attempt, c.retryAt = phaseVoting, attempt{started: now, span: span, contest: newContest(ctx)}, 0
+	now := driver.Now()
+	rejoin := c.mustRejoinLocked()
+	c.phase = phaseVoting
+	c.attempt = attempt{started: now, span: span, contest: newContest(ctx)}
+	c.retryAt = 0
 	for i := range c.voters {
 		v := &c.voters[i]
-		v.err, v.stale, v.unqueued = nil, v.busy, v.unqueued && !rejoin
+		v.err = nil
+		v.stale = v.busy
+		v.unqueued = v.unqueued && !rejoin
 		v.refusals = 0
 		switch quarantine := v.quarantine(now); {
 		case v.state >= leaving, v.state == releasing && v.retries > 0:
@@ -112,8 +117,11 @@ func (c *claim) tallyLocked(due func(driver.Instant) bool) {
 		c.chooseTokenLocked()
 	case confirmations >= c.need:
 		for i := range c.voters {
-			if c.tryGrantLocked(min(c.voters[i].vote.token, c.attempt.token)) ||
-				c.attempt.token != 0 && c.tryGrantLocked(c.voters[i].vote.token) {
+			proposed := c.voters[i].vote.token
+			if c.tryGrantLocked(min(proposed, c.attempt.token)) {
+				return
+			}
+			if c.attempt.token != 0 && c.tryGrantLocked(proposed) {
 				return
 			}
 		}
@@ -142,8 +150,13 @@ func (c *claim) chooseTokenLocked() {
 func (c *claim) tryGrantLocked(token int64) bool {
 	a := &c.attempt
 	supports := func(v *voter) bool {
-		return v.state == confirmed && v.err == nil &&
-			(a.token == 0 || v.vote.token != 0 && v.vote.token <= token && v.raised >= a.last(token))
+		if v.state != confirmed || v.err != nil {
+			return false
+		}
+		if a.token == 0 {
+			return true
+		}
+		return v.vote.token != 0 && v.vote.token <= token && v.raised >= a.last(token)
 	}
 	if c.countLocked(supports) < c.need {
 		return false
@@ -159,12 +172,15 @@ func (c *claim) tryGrantLocked(token int64) bool {
 			sent, until = min(sent, v.vote.sent), min(until, v.vote.until)
 		}
 	}
-	c.phase, c.lastToken, c.until = phaseHeld, a.last(token), until.Add(-drift(c.r.TTL))
+	c.phase = phaseHeld
+	c.lastToken = a.last(token)
+	c.until = until.Add(-drift(c.r.TTL))
 	c.grant = driver.Grant{Sent: sent, TTL: c.until.Sub(sent).Truncate(time.Millisecond), Token: token, Span: 1}
 	if token != 0 {
 		c.grant.Span = a.span
 	}
-	if slices.Sort(limits); len(limits) > 0 {
+	slices.Sort(limits)
+	if len(limits) > 0 {
 		c.grant.Limit = limits[(len(limits)-1)/2] // the median
 	}
 	return true
@@ -174,7 +190,8 @@ func (c *claim) tryGrantLocked(token int64) bool {
 func (c *claim) failLocked(cause error) {
 	a := &c.attempt
 	a.err, a.took = c.attemptErrorLocked(cause), driver.Now().Sub(a.started)
-	if c.phase = phaseIdle; c.r.Wait && errors.Is(a.err, driver.ErrHeld) {
+	c.phase = phaseIdle
+	if c.r.Wait && errors.Is(a.err, driver.ErrHeld) {
 		c.phase = phaseWaiting
 	}
 }

@@ -16,7 +16,7 @@ type response[T any] struct {
 }
 
 // broadcast sends a request to all members at once, each with its own timeout. It serves the operations that do not
-// belong to one claim's coordinator: batched renewals, attaching and inspection.
+// belong to one claim's coordinator: batched renewals and attaching.
 func broadcast[T any](d *Driver, timeout time.Duration, request func(context.Context, *member) T) <-chan response[T] {
 	return eachMember(d, func(m *member) T {
 		ctx, cancel := context.WithTimeout(d.base, timeout)
@@ -34,19 +34,27 @@ func eachMember[T any](d *Driver, f func(*member) T) <-chan response[T] {
 	return responses
 }
 
+// stragglers says what gather does about the members that have not responded when it has enough responses.
+type stragglers uint8
+
+const (
+	ignoreStragglers stragglers = iota
+	awaitStragglers             // for as long again as the others took
+)
+
 // gather passes responses to add until it has enough, all members have responded, ctx ends or the driver is closed.
-// With linger, the remaining members get as much time again as those that were enough.
-func gather[T any](ctx context.Context, d *Driver, responses <-chan response[T], linger bool,
+func gather[T any](ctx context.Context, d *Driver, responses <-chan response[T], rest stragglers,
 	add func(*member, T) (enough bool)) error {
 	began := driver.Now()
 	var late <-chan time.Time
 	for range d.members {
 		select {
 		case r := <-responses:
-			if !add(r.from, r.value) || late != nil {
+			enough := add(r.from, r.value)
+			if !enough || late != nil {
 				continue
 			}
-			if !linger {
+			if rest == ignoreStragglers {
 				return nil
 			}
 			late = time.After(max(driver.Now().Sub(began), time.Millisecond))

@@ -43,6 +43,12 @@ type claim struct {
 }
 
 // phase is what a claim wants from the members.
+//
+//	idle, waiting → voting     Try begins an attempt
+//	voting → held              enough members have confirmed the token
+//	voting → waiting           the name is held, and the request has Wait
+//	voting → idle              the attempt failed for another reason
+//	any → ended                Release or Leave, or the hold was lost or has expired
 type phase uint8
 
 const (
@@ -81,6 +87,7 @@ type voter struct {
 // voterState is the state of a claim at one member.
 //
 //	idle ⇄ queued → granted → confirmed      the usual path; a free name skips queued
+//	idle, queued → unknown                   the response to a request for a vote was lost
 //	granted, confirmed → releasing → idle    a vote is released, and may be requested again
 //	queued, unknown → leaving → retired      as is releasing, if its outcome was ever unknown
 type voterState uint8
@@ -105,6 +112,14 @@ type vote struct {
 }
 
 func (v *voter) hasVote() bool { return v.state == granted || v.state == confirmed }
+
+// canBeAsked reports whether the member surely has no vote of the claim, and may be sent a request for one.
+func (v *voter) canBeAsked() bool { return v.state == idle || v.state == queued }
+
+// mustConfirm reports whether the member has voted, but has not yet confirmed the tokens up to last.
+func (v *voter) mustConfirm(last int64) bool {
+	return v.state == granted || (v.state == confirmed && v.raised < last)
+}
 
 // inCleanup reports whether a request that removes the claim from the member may still take effect.
 func (v *voter) inCleanup() bool { return v.state >= releasing }
@@ -154,8 +169,11 @@ func (c *claim) onSignal(v *voter, s driver.Signal) {
 	c.update(func() {
 		switch {
 		case s == driver.Changed && c.phase != phaseEnded:
-			if v.stale = v.busy && !v.hasVote() || v.stale; v.state == queued && c.phase != phaseWaiting {
-				v.err = nil // ask again at once
+			if v.busy && !v.hasVote() {
+				v.stale = true
+			}
+			if v.state == queued && c.phase != phaseWaiting {
+				v.err = nil // The request is repeated at once.
 			}
 			if c.r.Wait && c.phase != phaseHeld {
 				c.signal = driver.Changed

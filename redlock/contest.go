@@ -78,7 +78,7 @@ func (c *claim) contestLocked(due func(driver.Instant) bool) {
 	}
 	for i := range c.voters {
 		v := &c.voters[i]
-		if !v.refused() || v.busy || c.concedesLocked(v) || s.votes == 0 && v.err != errLeftover {
+		if !v.refused() || v.busy || c.concedesLocked(v) || (s.votes == 0 && v.err != errLeftover) {
 			continue
 		}
 		backoff := task.Backoff(t.roundTrip, length/2, v.refusals) / 8

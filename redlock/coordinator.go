@@ -34,7 +34,8 @@ const (
 
 // coordinate reads the members' replies until no request is in flight. So a hold that is merely held has no goroutine.
 func (c *claim) coordinate() {
-	for more := true; more; {
+	more := true
+	for more {
 		r := <-c.replies
 		c.update(func() {
 			c.applyLocked(r)
@@ -60,8 +61,10 @@ func (c *claim) update(change func()) {
 
 // applyLocked moves a voter to the state that a reply shows.
 func (c *claim) applyLocked(r reply) {
-	v, stale := r.from, r.from.stale
-	v.busy, v.stale = false, false
+	v := r.from
+	stale := v.stale
+	v.busy = false
+	v.stale = false
 	v.version++
 	switch r.op {
 	case opVote:
@@ -82,7 +85,7 @@ func (c *claim) applyLocked(r reply) {
 			v.refusedAt = driver.Now()
 		}
 		if stale && errors.Is(r.err, driver.ErrHeld) && c.phase != phaseWaiting {
-			v.err = nil // ask again
+			v.err = nil // The name may have become free meanwhile, so the request is repeated.
 		}
 	case opConfirm:
 		switch {
@@ -152,33 +155,69 @@ func (c *claim) advanceLocked() {
 // stepLocked sends a member the request that its state and the claim's phase call for, if any. due reports whether an
 // instant has come, and has the timer set for it otherwise.
 func (c *claim) stepLocked(v *voter, now driver.Instant, due func(driver.Instant) bool) {
-	wanted := c.phase == phaseVoting || c.phase == phaseHeld && now < c.until && c.lostAt == 0
-	switch {
-	case v.state == retired:
-	case v.inCleanup():
+	if v.state == retired {
+		return
+	}
+	if v.inCleanup() { // The last cleanup request failed. It is repeated in every phase.
 		if c.d.life.Err() == nil && due(v.retryAt) {
 			c.sendCleanupLocked(v)
 		}
-	case c.phase == phaseIdle, c.phase == phaseEnded:
+		return
+	}
+	switch c.phase {
+	case phaseIdle, phaseEnded:
 		c.startCleanupLocked(v)
-	case c.phase == phaseWaiting:
-		if v.state == unknown || v.hasVote() && due(c.keepVoteUntilLocked(v)) {
-			c.startCleanupLocked(v)
-		}
-	case c.detached && (v.queue != nil || v.unanswered != nil):
-		c.forgetPlacesLocked(v)
-	case !wanted, v.err != nil:
-	case v.state == idle, v.state == queued:
+	case phaseVoting:
+		c.stepVotingLocked(v)
+	case phaseWaiting:
+		c.stepWaitingLocked(v, due)
+	case phaseHeld:
+		c.stepHeldLocked(v, now)
+	}
+}
+
+// stepVotingLocked requests a member's vote, and in the second round has it confirm the token.
+func (c *claim) stepVotingLocked(v *voter) {
+	if v.err != nil { // The member has refused or failed in this attempt.
+		return
+	}
+	a := &c.attempt
+	switch {
+	case v.canBeAsked():
 		c.sendVoteLocked(v)
+	case a.chosen && v.mustConfirm(a.last(a.token)):
+		c.sendConfirmLocked(v, a.target(v))
+	}
+}
+
+// stepWaitingLocked removes what would block other clients while the claim waits: a request with an unknown outcome,
+// and a vote that has been kept long enough. A queue position stays.
+func (c *claim) stepWaitingLocked(v *voter, due func(driver.Instant) bool) {
+	switch {
 	case v.state == unknown:
-	case c.phase == phaseHeld:
-		if v.state == granted || v.raised < c.lastToken {
-			c.sendConfirmLocked(v, c.lastToken)
-		}
-	case c.attempt.chosen:
-		if v.state == granted || v.raised < c.attempt.last(c.attempt.token) {
-			c.sendConfirmLocked(v, c.attempt.target(v))
-		}
+		c.startCleanupLocked(v)
+	case v.hasVote() && due(c.keepVoteUntilLocked(v)):
+		c.startCleanupLocked(v)
+	}
+}
+
+// stepHeldLocked brings the hold and its last token to a member that lacks them.
+func (c *claim) stepHeldLocked(v *voter, now driver.Instant) {
+	if c.detached && (v.queue != nil || v.unanswered != nil) {
+		c.forgetPlacesLocked(v)
+		return
+	}
+	if now >= c.until || c.lostAt != 0 { // Another client may have the name by now.
+		return
+	}
+	if v.err != nil { // The next renewal that a majority confirms clears this: see restore.
+		return
+	}
+	switch {
+	case v.canBeAsked():
+		c.sendVoteLocked(v)
+	case v.mustConfirm(c.lastToken):
+		c.sendConfirmLocked(v, c.lastToken)
 	}
 }
 
@@ -186,7 +225,8 @@ func (c *claim) stepLocked(v *voter, now driver.Instant, due func(driver.Instant
 func (c *claim) sendLocked(v *voter, request func(ctx context.Context) reply) {
 	v.busy = true
 	v.version++
-	if c.inFlight++; c.inFlight == 1 {
+	c.inFlight++
+	if c.inFlight == 1 {
 		c.d.tasks.Go(c.coordinate)
 	}
 	c.d.tasks.Go(func() {

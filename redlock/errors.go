@@ -33,8 +33,8 @@ func invalid(format string, args ...any) error {
 	return fmt.Errorf("redlock: %w: %s", driver.ErrInvalid, fmt.Sprintf(format, args...))
 }
 
-// QuorumError reports that an operation succeeded on too few members. It matches driver.ErrNotDone only if no member
-// has applied anything, and driver.ErrDenied if so many deny access that the rest is no quorum.
+// QuorumError reports that an operation succeeded on too few members. It matches [driver.ErrNotDone] only if no member
+// has applied anything, and [driver.ErrDenied] if so many deny access that the rest is no quorum.
 type QuorumError struct {
 	Op      string
 	OK      int     // members on which it succeeded
@@ -93,8 +93,14 @@ func (e *QuorumError) Error() string {
 }
 
 func (e *QuorumError) Is(target error) bool {
-	rest := slices.DeleteFunc(slices.Clone(e.Members), func(err error) bool { return errors.Is(err, driver.ErrDenied) })
-	return target == driver.ErrNotDone && e.notApplied || target == driver.ErrDenied && len(rest) < e.Need
+	switch target {
+	case driver.ErrNotDone:
+		return e.notApplied
+	case driver.ErrDenied:
+		rest := slices.DeleteFunc(slices.Clone(e.Members), func(err error) bool { return errors.Is(err, driver.ErrDenied) })
+		return len(rest) < e.Need
+	}
+	return false
 }
 
 // rejectionLocked returns why the request can never be granted, or nil. Members that reject it as invalid or unsupported
@@ -183,8 +189,7 @@ func (c *claim) heldErrorLocked(refusals []*driver.HeldError, votes int) *driver
 	// The name can become free when the hold has expired at as many members as are missing.
 	if k := c.need - votes - 1; k >= 0 && k < len(refusals) {
 		slices.SortFunc(refusals, func(x, y *driver.HeldError) int {
-			return compareRemaining(x.Remaining,
-				y.Remaining)
+			return compareRemaining(x.Remaining, y.Remaining)
 		})
 		if refusals[0].Remaining != 0 {
 			e.Remaining = refusals[k].Remaining

@@ -157,7 +157,7 @@ func (d *Driver) readAll(ctx context.Context, op string,
 		s.rs, s.err = read(in)
 		return s
 	})
-	cause := gather(ctx, d, responses, true, func(m *member, s result) bool {
+	cause := gather(ctx, d, responses, awaitStragglers, func(m *member, s result) bool {
 		for _, r := range s.rs {
 			add(views, r)
 		}

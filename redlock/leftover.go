@@ -17,7 +17,7 @@ const maxBacklog = 64
 // trackLeftoverLocked records whether the claim is a leftover at a member.
 func (c *claim) trackLeftoverLocked(v *voter) {
 	unwanted := c.phase == phaseIdle || c.phase == phaseEnded
-	leftover := unwanted && (v.busy || v.state != idle && v.state != retired)
+	leftover := unwanted && (v.busy || (v.state != idle && v.state != retired))
 	switch {
 	case leftover && !v.leftover:
 		v.addLeftover(c.r.Name, c.r.ID)

@@ -60,7 +60,7 @@ func (m *member) observe(ctx context.Context, err error, timeout time.Duration) 
 	if isGone(err) {
 		return
 	}
-	if errors.Is(ctx.Err(), context.DeadlineExceeded) || m.backlog >= maxBacklog && !driver.Certain(err) {
+	if errors.Is(ctx.Err(), context.DeadlineExceeded) || (m.backlog >= maxBacklog && !driver.Certain(err)) {
 		m.backoffUntil = driver.Now().Add(timeout)
 	}
 }

@@ -76,7 +76,8 @@ func (p *place) Try(ctx context.Context, span int) (g driver.Grant, err error) {
 		if c.phase == phaseVoting && interrupted != nil {
 			c.failLocked(cmp.Or(context.Cause(ctx), driver.ErrClosed))
 		}
-		if g, err = c.grant, c.attempt.err; err == nil && c.until.Until() <= 0 {
+		g, err = c.grant, c.attempt.err
+		if err == nil && c.until.Until() <= 0 {
 			c.endLocked(driver.End{Last: c.lastToken})
 			g, err = driver.Grant{}, errTTLUsedUp
 		}

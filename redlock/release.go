@@ -25,7 +25,7 @@ func (d *Driver) Release(ctx context.Context, h driver.Hold, end driver.End) err
 		}
 		c = newClaim(d, driver.Request{Hold: h})
 		c.adopted = true
-	} else if g, _, _ := c.current(h); c.r.Name != h.Name || h.Token != 0 && h.Token != g.Token {
+	} else if g, _, _ := c.current(h); c.r.Name != h.Name || (h.Token != 0 && h.Token != g.Token) {
 		return driver.ErrNotHeld
 	}
 	c.notifier.Stop()
@@ -63,7 +63,8 @@ func (c *claim) release(ctx context.Context, end driver.End) error {
 	c.update(func() { count() })
 	// The name is free if a majority does not have it. A result or a minimum hold must reach the members that have it.
 	clean := e.OK + e.notHeld
-	if clean < c.d.majority || end.Keep > 0 && e.OK < c.d.majority && !e.isNotHeld() && clean < len(c.voters) {
+	unstored := end.Keep > 0 && e.OK < c.d.majority && !e.isNotHeld() && clean < len(c.voters)
+	if clean < c.d.majority || unstored {
 		if i := slices.IndexFunc(e.Members, func(err error) bool { return errors.Is(err, driver.ErrInvalid) }); i >= 0 {
 			return c.voters[i].wrap(e.Members[i]) // the result is too large: the client will send a shorter one
 		}
@@ -98,16 +99,17 @@ func (c *claim) endLocked(end driver.End) {
 	if first {
 		c.endedAt = driver.Now()
 		// After the trust has run out here, another process may have attached the hold and taken it to other members.
-		c.adopted = c.adopted || c.phase == phaseHeld && c.endedAt >= c.until
+		c.adopted = c.adopted || (c.phase == phaseHeld && c.endedAt >= c.until)
 		c.phase = phaseEnded
 	}
-	if end.Last = cmp.Or(end.Last, c.grant.Token); c.lastToken != 0 {
+	end.Last = cmp.Or(end.Last, c.grant.Token)
+	if c.lastToken != 0 {
 		end.Last = min(end.Last, c.lastToken)
 	}
 	if end.Last == 0 && (c.adopted || c.until != 0) { // the members' own tokens do not tell which were used
 		end.Last = math.MaxInt64
 	}
-	if first || end.Keep > 0 && c.end.Keep > 0 { // the client may repeat a release with a shorter result
+	if first || (end.Keep > 0 && c.end.Keep > 0) { // the client may repeat a release with a shorter result
 		c.end.Last, c.end.Keep, c.end.Value = end.Last, cmp.Or(c.end.Keep, end.Keep), end.Value
 	}
 	for i := range c.voters {
@@ -121,7 +123,7 @@ func (c *claim) endLocked(end driver.End) {
 }
 
 // responded reports whether the member has responded since the claim last ended.
-func (v *voter) responded() bool { return v.state == retired || v.inCleanup() && v.err != nil }
+func (v *voter) responded() bool { return v.state == retired || (v.inCleanup() && v.err != nil) }
 
 // allRespondedLocked reports whether every member has responded that is worth waiting for.
 func (c *claim) allRespondedLocked() bool {

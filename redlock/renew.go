@@ -25,7 +25,8 @@ func (d *Driver) Renew(ctx context.Context, hs []driver.Hold) []error {
 	var rs []renewal
 	for i, h := range hs {
 		c, need, err := d.renewable(ctx, h)
-		if errs[i] = err; err == nil {
+		errs[i] = err
+		if err == nil {
 			timeout = min(timeout, d.nodeTimeout(h.TTL))
 			rs = append(rs, renewal{c: c, h: h, err: &errs[i], tally: d.newTally("renew", need)})
 		}
@@ -38,7 +39,7 @@ func (d *Driver) Renew(ctx context.Context, hs []driver.Hold) []error {
 	responses := broadcast(d, timeout, func(ctx context.Context, m *member) []error {
 		return d.renewAt(ctx, m, rs, timeout, decided)
 	})
-	cause := gather(ctx, d, responses, false, func(m *member, errs []error) bool {
+	cause := gather(ctx, d, responses, ignoreStragglers, func(m *member, errs []error) bool {
 		all := true
 		for i, r := range rs {
 			all = r.tally.add(m, errs[i]) && all
@@ -47,7 +48,8 @@ func (d *Driver) Renew(ctx context.Context, hs []driver.Hold) []error {
 	})
 	for _, r := range rs {
 		err := r.tally.result(cause)
-		if *r.err = err; r.c == nil {
+		*r.err = err
+		if r.c == nil {
 			continue
 		}
 		r.c.update(func() {
@@ -69,7 +71,8 @@ func (d *Driver) renewable(ctx context.Context, h driver.Hold) (c *claim, need i
 	if h.TTL > d.opts.MaxTTL {
 		return nil, 0, invalid("a TTL of %v is longer than Options.MaxTTL, %v", h.TTL, d.opts.MaxTTL)
 	}
-	if c = d.findClaim(h.ID); c == nil {
+	c = d.findClaim(h.ID)
+	if c == nil {
 		return nil, d.votesNeeded(h.Kind, 0), nil
 	}
 	switch _, left, ok := c.current(h); {
@@ -103,7 +106,8 @@ func (d *Driver) renewAt(ctx context.Context, m *member, rs []renewal, timeout t
 		if r.c == nil {
 			continue
 		}
-		if errs[i] = r.c.renewed(ctx, m, before[i], errs[i]); errors.Is(errs[i], driver.ErrNotHeld) {
+		errs[i] = r.c.renewed(ctx, m, before[i], errs[i])
+		if errors.Is(errs[i], driver.ErrNotHeld) {
 			missing = append(missing, i)
 		}
 	}
@@ -143,13 +147,15 @@ func (c *claim) renewed(ctx context.Context, m *member, before voterSnapshot, er
 		return errCleanupPending
 	}
 	if err == nil && before.raised < c.lastToken {
-		if err = m.raiser.Raise(ctx, before.hold, c.lastToken); err != nil {
+		err = m.raiser.Raise(ctx, before.hold, c.lastToken)
+		if err != nil {
 			err = fmt.Errorf("writing the token: %w", err)
 		}
 	}
 	c.update(func() {
 		switch v := &c.voters[m.index]; {
-		case c.phase != phaseHeld, v.busy, v.version != before.version, v.inCleanup(): // the loop knows better
+		case c.phase != phaseHeld, v.busy, v.version != before.version, v.inCleanup():
+			// The coordinator has changed the voter since the renewal was sent.
 		case err == nil:
 			v.state, v.raised, v.err = confirmed, max(v.raised, c.lastToken), nil
 		case errors.Is(err, driver.ErrNotHeld) && v.state != queued:
@@ -162,7 +168,7 @@ func (c *claim) renewed(ctx context.Context, m *member, before voterSnapshot, er
 // restore has the coordinator acquire the hold again at a member that does not have it.
 func (c *claim) restore(m *member) {
 	c.update(func() {
-		if v := &c.voters[m.index]; c.phase == phaseHeld && (v.state == idle || v.state == queued) {
+		if v := &c.voters[m.index]; c.phase == phaseHeld && v.canBeAsked() {
 			v.err = nil
 		}
 	})

@@ -27,7 +27,8 @@ func (c *claim) sendVoteLocked(v *voter) {
 		var err error
 		sent := driver.Now()
 		if place == nil {
-			if place, err = v.d.Enter(ctx, r); err != nil {
+			place, err = v.d.Enter(ctx, r)
+			if err != nil {
 				return reply{op: opVote, err: err}
 			}
 		}
@@ -55,7 +56,8 @@ func (c *claim) sendConfirmLocked(v *voter, last int64) {
 	h := c.holdLocked(v)
 	c.sendLocked(v, func(ctx context.Context) reply {
 		r := reply{op: opConfirm, raised: last}
-		if r.unsafe, r.err = c.d.confirm(ctx, v.member, h, last); r.err == nil && r.unsafe != nil && ctx.Err() != nil {
+		r.unsafe, r.err = c.d.confirm(ctx, v.member, h, last)
+		if r.err == nil && r.unsafe != nil && ctx.Err() != nil {
 			r.err = r.unsafe
 		}
 		if r.err != nil && !errors.Is(r.err, driver.ErrNotHeld) {
@@ -76,7 +78,7 @@ func (c *claim) unknownOutcome(ctx context.Context, err error) error {
 func (c *claim) startCleanupLocked(v *voter) {
 	ended := c.phase == phaseEnded
 	switch {
-	case v.hasVote(), ended && (c.adopted || v.state == unknown && c.end.Keep > 0):
+	case v.hasVote(), ended && (c.adopted || (v.state == unknown && c.end.Keep > 0)):
 		v.state = releasing
 	case v.queue != nil, v.unanswered != nil:
 		v.state = leaving

@@ -51,7 +51,7 @@ func (c *claim) hasPriorityLocked() bool {
 
 // hasPosition reports whether the member has voted, or works and has the claim in its queue.
 func (v *voter) hasPosition() bool {
-	return v.hasVote() || v.state == queued && (v.err == nil || errors.Is(v.err, driver.ErrHeld))
+	return v.hasVote() || (v.state == queued && (v.err == nil || errors.Is(v.err, driver.ErrHeld)))
 }
 
 // mustRejoinLocked reports whether a waiter has too few positions left for a grant.
@@ -71,7 +71,8 @@ func (c *claim) holderLocked() *driver.HeldBy {
 	counts := map[string]int{}
 	for i := range c.voters {
 		if held, ok := errors.AsType[*driver.HeldError](c.voters[i].err); ok && held.By.ID != "" {
-			if counts[held.By.ID]++; counts[held.By.ID] == c.d.majority {
+			counts[held.By.ID]++
+			if counts[held.By.ID] == c.d.majority {
 				return &held.By
 			}
 		}
