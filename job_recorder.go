@@ -135,7 +135,7 @@ func (r *recorder) catchUp(ctx context.Context, tick time.Time) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, time.Until(tick))
 	defer cancel()
-	for backoff := minBackoff; ctx.Err() == nil; backoff = min(2*backoff, time.Minute) {
+	for retries := 0; ctx.Err() == nil; retries++ {
 		err := r.change(ctx, nil, func(h *history) { h.Next = tick.UTC() })
 		if err == nil {
 			return
@@ -144,7 +144,7 @@ func (r *recorder) catchUp(ctx context.Context, tick time.Time) {
 			r.report(err)
 			return
 		}
-		task.Sleep(ctx, task.Jitter(backoff))
+		task.Sleep(ctx, task.Jitter(task.Backoff(minBackoff, time.Minute, retries)))
 	}
 }
 

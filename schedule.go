@@ -150,7 +150,8 @@ func (s *Schedule) firstTick(ctx context.Context) (time.Time, error) {
 		return time.Time(tick), nil
 	}
 	now := time.Now()
-	latest, next := plan.Last(s.plan, now), s.plan.Next(now)
+	latest := plan.Last(s.plan, now)
+	next := s.plan.Next(now)
 	if latest.IsZero() && next.IsZero() {
 		s.c.warn("pawl: the plan of a scheduled job has no ticks", "lock", s.name)
 	}
@@ -207,7 +208,7 @@ func (s *Schedule) superseded(tick time.Time) bool { return time.Now().After(s.d
 
 // retry calls f until it succeeds or tick is superseded. It returns an error only if that must end Run.
 func (s *Schedule) retry(ctx context.Context, tick time.Time, f func() error) error {
-	for backoff := minBackoff; !s.superseded(tick); backoff = min(2*backoff, maxBackoff) {
+	for retries := 0; !s.superseded(tick); retries++ {
 		switch err := f(); {
 		case err == nil:
 			return nil
@@ -217,6 +218,7 @@ func (s *Schedule) retry(ctx context.Context, tick time.Time, f func() error) er
 			return err
 		case !errors.Is(err, ErrHeld):
 			s.c.failures.report(err)
+			backoff := task.Backoff(minBackoff, maxBackoff, retries)
 			if !task.Sleep(ctx, task.Jitter(backoff)) {
 				return context.Cause(ctx)
 			}
@@ -239,53 +241,4 @@ func (s *Schedule) runTick(ctx context.Context, tick time.Time, history *recorde
 		}
 		return s.runTurn(ctx, turn, history, fn)
 	})
-}
-
-// await acquires tick and then the job's mutex. It returns driver.ErrDone if the tick has been run, or is skipped.
-// retried says that an earlier attempt for this tick has failed.
-func (s *Schedule) await(ctx context.Context, tick time.Time, retried bool) (*Turn, error) {
-	t, takeover, err := s.claim(ctx, tick, false)
-	if err != nil {
-		return nil, err
-	}
-	if time.Since(tick) > t.record.keep { // another node may have run it, and its record has expired
-		t.tick.abort()
-		return nil, driver.ErrDone
-	}
-	// A node that takes a tick over waits for the mutex, which the node that died may still hold.
-	skipIfBusy := s.opts.SkipMissed && !takeover
-	var busy bool
-	job := s.jobMutex()
-	t.job, err = job.withEvents(t.tick.Context(ctx), func(ctx context.Context) (l *Lease, err error) {
-		l, busy, err = job.tryThenWait(ctx, skipIfBusy, s.deadline(tick))
-		return l, err
-	})
-	// Latency alone does not make a node skip a tick, or a job with a very short period would never run.
-	delayed := (busy || retried) && !takeover
-	switch {
-	case busy && skipIfBusy, err == nil && (s.opts.SkipMissed || delayed) && s.superseded(tick):
-		// Record the tick, or another node that waits for it would run it even later.
-		t.job.abort()
-		t.tick.end(byAbort, t.record)
-		return nil, driver.ErrDone
-	case err != nil:
-		t.tick.abort()
-		return nil, err
-	}
-	return t, nil
-}
-
-// tryThenWait is Lock, and also reports whether the lock had another holder. With failIfBusy it then returns ErrHeld.
-// It waits for a backend that fails only until giveUp.
-func (t *target) tryThenWait(ctx context.Context, failIfBusy bool, giveUp time.Time) (l *Lease, busy bool, err error) {
-	l, err = t.obtain(ctx, modeTry)
-	switch busy = errors.Is(err, ErrHeld) && ctx.Err() == nil; { // the cause of ctx may match ErrHeld too
-	case busy && !failIfBusy:
-		l, err = t.obtain(ctx, modeWait)
-	case errors.Is(err, ErrUnavailable): // Lock allows for a slower backend than TryLock
-		ctx, cancel := context.WithDeadline(ctx, giveUp)
-		defer cancel()
-		l, err = t.obtain(ctx, modeWait)
-	}
-	return l, busy, err
 }

@@ -62,22 +62,22 @@ func (s *Schedule) retention(tick time.Time) time.Duration {
 
 // claim acquires a tick and returns a Turn without the job's mutex, or driver.ErrDone if the tick has been run.
 // takeover reports that it has waited for another holder, which has left the tick unfinished.
-func (s *Schedule) claim(ctx context.Context, tick time.Time, try bool) (_ *Turn, takeover bool, err error) {
+func (s *Schedule) claim(ctx context.Context, tick time.Time, mode acquireMode) (_ *Turn, takeover bool, err error) {
 	if err := s.checkZone(ctx, tick); err != nil {
 		return nil, false, err
 	}
 	next := s.plan.Next(tick)
 	turn := &Turn{s: s, at: tick, record: &storedResult{keep: s.retention(tick), value: tickResult(next)}}
-	if next.IsZero() && !try {
+	if next.IsZero() && mode == modeWait {
 		turn.record.keep = lastTickRetention + maxClockSkew
 	}
 	turn.record.keep = ceilMillis(turn.record.keep + ceilMillis(max(s.opts.Jitter, 0))) // a node may come that late
 	t := s.entry(formatTick(tick))
 	turn.tick, err = t.withEvents(ctx, func(ctx context.Context) (l *Lease, err error) {
-		if try {
+		if mode == modeTry {
 			l, err = t.obtain(ctx, modeTry)
 		} else {
-			l, takeover, err = t.tryThenWait(ctx, false, s.deadline(tick))
+			l, takeover, err = t.tryThenWait(ctx, waitIfBusy, s.deadline(tick))
 		}
 		switch {
 		case heldAsMutex(err):
@@ -167,7 +167,8 @@ func (s *Schedule) checkZone(ctx context.Context, tick time.Time) error {
 		return nil
 	}
 	const remedy = "name the zone in the plan, as in CRON_TZ=Europe/Berlin"
-	own, t := plan.ZoneOf(tick.Location()), s.entry("zone")
+	own := plan.ZoneOf(tick.Location())
+	t := s.entry("zone")
 	l, err := t.obtain(ctx, modeTry)
 	if done, ok := errors.AsType[*driver.DoneError](err); ok {
 		var other plan.Zone
@@ -182,7 +183,8 @@ func (s *Schedule) checkZone(ctx context.Context, tick time.Time) error {
 		value, _ := json.Marshal(own)
 		l.end(byAbort, &storedResult{keep: max(s.retention(tick)/10, maxClockSkew).Truncate(time.Second), value: value})
 	case errors.Is(err, errors.ErrUnsupported):
-		if s.c.reported.First(t.name) {
+		first := s.c.reported.First(t.name)
+		if first {
 			s.c.warn("pawl: the plan of a scheduled job uses each node's time zone, and this backend cannot check "+
 				"that they agree: "+remedy, "lock", s.name)
 		}

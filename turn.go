@@ -28,7 +28,7 @@ func (s *Schedule) Try(ctx context.Context, tick time.Time) (*Turn, error) {
 	if s.plan == nil {
 		return nil, invalid("schedule %q: the plan is nil", s.name)
 	}
-	t, _, err := s.claim(ctx, tick, true)
+	t, _, err := s.claim(ctx, tick, modeTry)
 	if errors.Is(err, driver.ErrDone) {
 		return nil, fmt.Errorf("pawl: %q: the tick %s was run by another node: %w", s.name,
 			tick.UTC().Format(time.RFC3339), ErrHeld)
