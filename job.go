@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/task"
 )
 
 // Job is the history of a [Schedule]. It is kept in the backend, so it is the same on every node.
@@ -19,9 +20,10 @@ type Job struct {
 	Last        *JobRun // the last run that has ended, or nil
 	LastSuccess *JobRun // the last run that has succeeded, or nil
 
-	// Next is the next tick, without jitter, or the zero time if the plan has ended. If it is long past and no run is
-	// in progress, no node is running the job.
-	Next time.Time
+	// Next is the next tick, or the zero time if the plan has ended. Its run starts up to Jitter later. If that time is
+	// long past and no run is in progress, no node is running the job.
+	Next   time.Time
+	Jitter time.Duration
 }
 
 // JobRun is one run of a scheduled function.
@@ -91,7 +93,7 @@ func (c *Client) Jobs(ctx context.Context, prefix string) iter.Seq2[Job, error] 
 				job, err = c.jobOf(ctx, store, name, h)
 			}
 			if err != nil && failure == nil {
-				failure = fmt.Errorf("%q: %w", name, err)
+				failure = task.Incomplete(fmt.Errorf("%q: %w", name, err))
 			}
 			if err == nil && !yield(job, nil) {
 				return

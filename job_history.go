@@ -26,11 +26,12 @@ const (
 type history struct {
 	version int64
 
-	Running    *storedRun   `json:"running,omitempty"`
-	Last       *storedRun   `json:"last,omitempty"`
-	Success    *storedRun   `json:"success,omitempty"`
-	Next       time.Time    `json:"next,omitzero"`
-	Unfinished []tickStarts `json:"unfinished,omitempty"` // the one that was started last is last
+	Running    *storedRun    `json:"running,omitempty"`
+	Last       *storedRun    `json:"last,omitempty"`
+	Success    *storedRun    `json:"success,omitempty"`
+	Next       time.Time     `json:"next,omitzero"`
+	Jitter     time.Duration `json:"jitter,omitempty"`
+	Unfinished []tickStarts  `json:"unfinished,omitempty"` // the one that was started last is last
 }
 
 // storedRun is a JobRun in the history.
@@ -70,7 +71,8 @@ func (r *storedRun) public() *JobRun {
 }
 
 func (h *history) job(name string) Job {
-	return Job{Name: name, Running: h.Running.public(), Last: h.Last.public(), LastSuccess: h.Success.public(), Next: h.Next}
+	return Job{Name: name, Running: h.Running.public(), Last: h.Last.public(), LastSuccess: h.Success.public(),
+		Next: h.Next, Jitter: h.Jitter}
 }
 
 // starts returns how many attempts tick has used.
@@ -116,7 +118,7 @@ func readHistory(ctx context.Context, store driver.ResultStore, name string) (hi
 	return decodeHistory(r.Value)
 }
 
-var errBadHistory = fmt.Errorf("its history is damaged: delete it with DeleteJob or pawl jobs --delete (%w)", ErrInvalid)
+var errBadHistory = fmt.Errorf("its history is damaged: delete it with DeleteJob or pawl job --delete (%w)", ErrInvalid)
 
 func decodeHistory(value []byte) (history, error) {
 	var h history

@@ -168,6 +168,7 @@ func (r *recorder) change(ctx context.Context, mutex *Lease, edit func(*history)
 		r.unstored.addTo(&h)
 	}
 	edit(&h)
+	h.Jitter = r.s.opts.Jitter
 	h.version = max(h.version, r.written) + otherStep
 	if mutex.Err() == nil {
 		h.version += holderStep

@@ -369,6 +369,13 @@ func TestJobHistoryFollowsTheRuns(t *testing.T) {
 	})
 }
 
+func TestJobHistoryHasTheJitter(t *testing.T) {
+	withFleet(t, func(t *testing.T, f *fleet) {
+		f.start(pawl.ScheduleOptions{SkipMissed: true, Jitter: 20 * time.Minute}, succeed)
+		want(t, "jitter", f.job().Jitter, 20*time.Minute)
+	})
+}
+
 func TestJobHistoryShowsALoss(t *testing.T) {
 	withFleet(t, func(t *testing.T, f *fleet) {
 		n := f.start(pawl.ScheduleOptions{}, workFor(time.Hour))
