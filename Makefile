@@ -88,7 +88,8 @@ race-short: deps
 	scripts/test.sh '. ./memlock ./fence/... ./idempotency ./otel ./test/model ./redislock/internal/...' -count=1 -race
 	scripts/test.sh '$(CLIENTS)' -count=1 -race -run '^TestClient$$'
 
-check: fmt vet staticcheck pawlvet tidy test-tools test test-sim race-short compat test-conda test-orm test-install test-oldest torture-short bench-counts fuzz
+check:
+	scripts/check.sh
 
 # For people without Go: binaries, Debian packages, checksums. VERSION=vX.Y.Z names a tag of scripts/release; without it, the last commit.
 dist:
