@@ -251,6 +251,18 @@ func TestJobAttemptsSurviveRestarts(t *testing.T) {
 	})
 }
 
+func TestTickWithoutAttemptsHasNoMinimumHold(t *testing.T) {
+	withFleet(t, func(t *testing.T, f *fleet) {
+		o := pawl.ScheduleOptions{Attempts: 1}
+		fn, _ := counted(die)
+		f.start(o, fn)
+		time.Sleep(30 * time.Minute)
+		f.add(pawl.Options{MinHold: 55 * time.Minute}).run(o, succeed)
+		time.Sleep(31 * time.Minute)
+		f.wantHistory("last: tick 1 attempt 1 succeeded; success: tick 1 attempt 1 succeeded; next: 2")
+	})
+}
+
 func TestJobShutdownUsesNoAttempt(t *testing.T) {
 	for name, shutDown := range map[string]func(*jobNode){
 		"context": func(n *jobNode) { n.stop() },

@@ -103,6 +103,9 @@ func (t *Turn) finish(ctx context.Context, history *recorder, run endedRun) erro
 		run.final = false // keep the count, so that the next node gives up too
 	}
 	history.end(ctx, t, run)
+	if run.exhausted { // nothing has run, so MinHold does not apply
+		return join(t.job.abort(), recorded)
+	}
 	return join(t.job.Unlock(), recorded)
 }
 
