@@ -52,7 +52,10 @@ type store struct {
 	life             *task.Lifetime // of the probes
 }
 
-var _ records.TwoStepDeleter = (*store)(nil)
+var (
+	_ records.TwoStepDeleter = (*store)(nil)
+	_ records.Seeker         = (*store)(nil)
+)
 
 func newStore(client *s3.Client, bucket string, o Options) *store {
 	path := cmp.Or(strings.Trim(o.Path, "/"), defaultPath)
@@ -121,8 +124,16 @@ func (s *store) Delete(ctx context.Context, key string, old records.Object) erro
 
 // List leaves out other objects, and the records of longer paths.
 func (s *store) List(ctx context.Context, keyPrefix string) iter.Seq2[records.Entry, error] {
+	return s.ListAfter(ctx, keyPrefix, "")
+}
+
+// ListAfter lists all keys if after is empty. Otherwise it fails on a directory bucket, whose keys have no order.
+func (s *store) ListAfter(ctx context.Context, keyPrefix, after string) iter.Seq2[records.Entry, error] {
 	return func(yield func(records.Entry, error) bool) {
 		in := &s3.ListObjectsV2Input{Bucket: &s.bucket, Prefix: new(s.dir + keyPrefix), Delimiter: new("/")}
+		if after != "" {
+			in.StartAfter = new(s.dir + after)
+		}
 		for {
 			var page *s3.ListObjectsV2Output
 			err := records.RetryThrottled(ctx, func(ctx context.Context) error {

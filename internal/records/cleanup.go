@@ -53,30 +53,41 @@ func (d *Driver) retention() time.Duration {
 	return max(d.opts.Retention, 2*d.opts.Skew)
 }
 
-// scheduleCleanup follows every write, so a driver that only reads deletes nothing.
-func (d *Driver) scheduleCleanup(created bool) {
+// scheduleCleanup follows every write, so a driver that only reads deletes nothing. created is the key of the record
+// that the write has created, or "".
+func (d *Driver) scheduleCleanup(created string) {
 	if d.opts.Retention < 0 || d.opts.Skew < 0 {
 		return
 	}
 	d.cleanup.periodic.Do(func() {
 		d.life.Go(func() {
-			for task.Sleep(d.life, task.Jitter(d.retention())) && d.sweepInBackground() {
+			for task.Sleep(d.life, task.Jitter(d.retention())) && d.sweepInBackground("") {
 			}
 		})
 	})
-	if created && rand.N(earlySweepOdds) == 0 {
-		d.cleanup.early.Do(func() {
-			d.cleanup.earlySweep.Add(1)
-			if !d.life.Go(func() { d.sweepInBackground(); d.cleanup.earlySweep.Add(-1) }) {
-				d.cleanup.earlySweep.Add(-1)
-			}
-		})
+	if created != "" && rand.N(earlySweepOdds) == 0 {
+		d.cleanup.early.Do(func() { d.startEarlySweep(created) })
+	}
+}
+
+// startEarlySweep starts the sweep that Close waits for. It may not get far, so it begins at a random prefix of a key
+// that the driver has created. Otherwise many records in use among the first keys would hide the rest from every such
+// sweep.
+func (d *Driver) startEarlySweep(created string) {
+	start := created[:1+rand.N(len(created))]
+	d.cleanup.earlySweep.Add(1)
+	started := d.life.Go(func() {
+		defer d.cleanup.earlySweep.Add(-1)
+		d.sweepInBackground(start)
+	})
+	if !started {
+		d.cleanup.earlySweep.Add(-1)
 	}
 }
 
 // sweepInBackground reports whether the backend supports cleanup. The next sweep repeats one that failed.
-func (d *Driver) sweepInBackground() bool {
-	_, err := d.Sweep(d.life)
+func (d *Driver) sweepInBackground(start string) bool {
+	_, err := d.sweepFrom(d.life, start)
 	switch {
 	case d.life.Err() != nil, d.cleanup.closing.Load():
 	case errors.Is(err, task.ErrIncomplete):
@@ -96,7 +107,10 @@ func (d *Driver) sweepInBackground() bool {
 //
 // A record with a hold that was never released is deleted only by a later Sweep of the same driver, once that has
 // observed the hold expire.
-func (d *Driver) Sweep(ctx context.Context) (deleted int, err error) {
+func (d *Driver) Sweep(ctx context.Context) (deleted int, err error) { return d.sweepFrom(ctx, "") }
+
+// sweepFrom is Sweep. It begins at the key start if the store allows.
+func (d *Driver) sweepFrom(ctx context.Context, start string) (deleted int, err error) {
 	if err := d.life.Ready(ctx); err != nil || d.opts.Skew < 0 {
 		return 0, err
 	}
@@ -116,7 +130,7 @@ func (d *Driver) Sweep(ctx context.Context) (deleted int, err error) {
 	slots, abandoned := make(chan struct{}, maxDeletes), map[string]firstSeen{}
 	var scanErr, deleteErr error
 	refusals := 0 // of deletes, in a row
-	for found, err := range d.scan(ctx, "", d.mayBeUnused) {
+	for found, err := range d.scan(ctx, "", start, d.mayBeUnused) {
 		if err != nil || ctx.Err() != nil {
 			scanErr = err
 			break

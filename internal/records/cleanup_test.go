@@ -4,6 +4,9 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
+	"io"
+	"iter"
 	"log/slog"
 	"slices"
 	"strings"
@@ -15,6 +18,7 @@ import (
 	"github.com/pawl-lock/pawl"
 	"github.com/pawl-lock/pawl/driver"
 	"github.com/pawl-lock/pawl/internal/records"
+	"github.com/pawl-lock/pawl/internal/task"
 )
 
 // twoStepServer checks the condition of a delete, calls between, and then removes whatever version is there.
@@ -211,6 +215,84 @@ func TestCleanupThatKeepsFailingIsLoggedOnce(t *testing.T) {
 			time.Sleep(4 * time.Hour)
 			if n := warnings.Load(); n != 1 {
 				t.Errorf("%v: %d warnings, want 1", failure, n)
+			}
+		})
+	}
+}
+
+// runShortProcesses lets 400 drivers in turn create a record and close. With odds of 1 in 16, the chance that none
+// sweeps is below 1e-11.
+func runShortProcesses(s records.Store, log io.Writer, m *memory) {
+	for range 400 {
+		d := records.New(s, records.Options{Logger: slog.New(slog.NewTextHandler(log, nil))})
+		c := pawl.New(d)
+		must(c.Mutex("order-2").Lock(context.Background())).Unlock()
+		c.Close()
+		m.set("order-2", nil)
+	}
+}
+
+func TestShortLivedDriverLogsAFailedCleanup(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m := newMemory()
+		c, _ := open(t, ahead(m, 0), records.Options{Retention: -1})
+		must(c.Mutex("order-1").Lock(t.Context())).Unlock()
+		time.Sleep(time.Hour)
+		var warnings cleanupWarnings
+		runShortProcesses(undeletableServer{ahead(m, 0), errors.New("internal error")}, &warnings, m)
+		if warnings.Load() == 0 {
+			t.Error("no warning")
+		}
+	})
+}
+
+// seekingServer can begin a listing at a key, unless it refuses to.
+type seekingServer struct {
+	*server
+	refusal error
+}
+
+func (s seekingServer) ListAfter(ctx context.Context, keyPrefix, after string) iter.Seq2[records.Entry, error] {
+	return func(yield func(records.Entry, error) bool) {
+		if s.refusal != nil {
+			yield(records.Entry{}, s.refusal)
+			return
+		}
+		for entry, err := range s.List(ctx, keyPrefix) {
+			if (err != nil || entry.Key > after) && !yield(entry, err) {
+				return
+			}
+		}
+	}
+}
+
+func TestShortSweepsReachEveryUnusedRecord(t *testing.T) {
+	for name, c := range map[string]struct {
+		unused  string
+		others  int // objects before "order", which take longer to read than Close waits
+		refusal error
+	}{
+		"behind many others":          {"order-3", 64, nil},
+		"before the written key":      {"cart-1", 0, nil},
+		"on a server that can't seek": {"order-3", 0, driver.ErrInvalid},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			m := newMemory()
+			client, _ := open(t, ahead(m, 0), records.Options{Retention: -1})
+			must(client.Mutex(c.unused).Lock(t.Context())).Unlock()
+			for i := range c.others {
+				m.set(fmt.Sprint("a", i), []byte("{}"))
+			}
+			time.Sleep(time.Hour)
+			slow := &server{memory: m, intercept: func(ctx context.Context, verb string, send func() error) error {
+				if verb == "get" && !task.Sleep(ctx, 250*time.Millisecond) {
+					return ctx.Err()
+				}
+				return send()
+			}}
+			runShortProcesses(seekingServer{slow, c.refusal}, io.Discard, m)
+			if m.get(c.unused) != nil {
+				t.Errorf("%s: the record is left", name)
 			}
 		})
 	}

@@ -70,6 +70,7 @@ func (d *Driver) Close() error {
 	}
 	d.life.End()
 	d.life.Wait()
+	d.cleanup.failures.Close()
 	var stopped []*listener
 	d.mu.Lock()
 	for _, e := range d.entries {

@@ -73,7 +73,7 @@ func describe(v *view, h *state.Hold, name string) driver.HeldBy {
 // List implements [driver.Inspector]. It leaves out records that it does not understand: Inspect reports those.
 func (d *Driver) List(ctx context.Context, prefix string) iter.Seq2[driver.Record, error] {
 	return func(yield func(driver.Record, error) bool) {
-		for found, err := range d.scan(ctx, prefix, func(Entry) bool { return true }) {
+		for found, err := range d.scan(ctx, prefix, "", func(Entry) bool { return true }) {
 			if err != nil {
 				yield(driver.Record{}, err)
 				return
@@ -105,8 +105,9 @@ type scanned struct {
 }
 
 // scan yields the readable records of the names that begin with prefix, among the entries that are wanted. If it
-// cannot read some, it yields the first such error last. It ends early if the backend fails for a whole batch.
-func (d *Driver) scan(ctx context.Context, prefix string, wanted func(Entry) bool) iter.Seq2[scanned, error] {
+// cannot read some, it yields the first such error last. It ends early if the backend fails for a whole batch. It
+// begins at the key start, as listFrom does.
+func (d *Driver) scan(ctx context.Context, prefix, start string, wanted func(Entry) bool) iter.Seq2[scanned, error] {
 	prefix = d.opts.Prefix + prefix
 	return func(yield func(scanned, error) bool) {
 		if err := d.life.Ready(ctx); err != nil {
@@ -142,7 +143,7 @@ func (d *Driver) scan(ctx context.Context, prefix string, wanted func(Entry) boo
 			return true
 		}
 		seen, keys := map[string]bool{}, keyPrefix(prefix)
-		for entry, err := range d.store.List(ctx, keys) {
+		for entry, err := range d.listFrom(ctx, keys, start) {
 			if err != nil {
 				yield(scanned{}, d.notApplied(ctx, err))
 				return
@@ -158,6 +159,25 @@ func (d *Driver) scan(ctx context.Context, prefix string, wanted func(Entry) boo
 		if flush() && unread != nil {
 			yield(scanned{}, task.Incomplete(unread))
 		}
+	}
+}
+
+// listFrom lists all keys with a prefix, some of them twice. If the store allows, those after start come first.
+func (d *Driver) listFrom(ctx context.Context, keyPrefix, start string) iter.Seq2[Entry, error] {
+	seeker, ok := d.store.(Seeker)
+	if !ok || start <= keyPrefix {
+		return d.store.List(ctx, keyPrefix)
+	}
+	return func(yield func(Entry, error) bool) {
+		for entry, err := range seeker.ListAfter(ctx, keyPrefix, start) {
+			if err != nil {
+				break // List fails too, unless the server only cannot seek.
+			}
+			if !yield(entry, nil) {
+				return
+			}
+		}
+		d.store.List(ctx, keyPrefix)(yield)
 	}
 }
 

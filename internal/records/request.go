@@ -304,7 +304,11 @@ func (d *Driver) write(ctx context.Context, e *entry, req *request, c *change, b
 	d.clock.update(o.Now, sent)
 	s := c.view.written(o, c.doc)
 	d.install(e, before, s, true)
-	d.scheduleCleanup(creates)
+	if creates {
+		d.scheduleCleanup(e.key)
+	} else {
+		d.scheduleCleanup("")
+	}
 	return s, nil
 }
 

@@ -53,6 +53,13 @@ type Watcher interface {
 	Watch(ctx context.Context, key string, observe func(Object)) error
 }
 
+// Seeker is an optional interface of a Store that can begin a listing at any key. Without it every sweep begins at the
+// first key, and that of a short-lived process may not get past the records that are in use.
+type Seeker interface {
+	// ListAfter is List for the keys that sort after the given one. After an error the driver uses List.
+	ListAfter(ctx context.Context, keyPrefix, after string) iter.Seq2[Entry, error]
+}
+
 // TwoStepDeleter is an optional interface of a Store whose Delete may check its condition and remove the record in two
 // steps, and so remove a version that was written in between. The driver holds a name while it deletes its record.
 type TwoStepDeleter interface {
