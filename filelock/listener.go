@@ -14,6 +14,7 @@ import (
 
 // listener receives the signals for one request, until it ends.
 type listener struct {
+	hold   driver.Hold
 	notify func(driver.Signal)
 	expiry *time.Timer // nil: it has no hold yet
 }
@@ -23,7 +24,7 @@ func (d *Driver) listen(r driver.Request) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if d.listeners[r.ID] == nil {
-		d.listeners[r.ID] = &listener{notify: r.Notify}
+		d.listeners[r.ID] = &listener{hold: r.Hold, notify: r.Notify}
 	}
 }
 
@@ -37,6 +38,28 @@ func (d *Driver) unlisten(id string) {
 	delete(d.listeners, id)
 	if d.life.Err() != nil {
 		d.closePipeLocked()
+	}
+}
+
+// forgetEndedHolds removes the listeners of the holds that another driver has released or attached. Those no longer
+// depend on this driver's FIFO.
+func (d *Driver) forgetEndedHolds() {
+	var holds []driver.Hold
+	d.mu.Lock()
+	for _, l := range d.listeners {
+		if l.expiry != nil {
+			holds = append(holds, driver.Hold{Name: l.hold.Name, ID: l.hold.ID})
+		}
+	}
+	d.mu.Unlock()
+	for _, h := range holds {
+		r, err := d.peekRecord(fileOf(d.prefix + h.Name))
+		if err != nil {
+			continue
+		}
+		if stored := r.Find(h); stored == nil || stored.Process != d.process {
+			d.unlisten(h.ID)
+		}
 	}
 }
 

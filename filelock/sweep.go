@@ -5,6 +5,8 @@ package filelock
 import (
 	"cmp"
 	"context"
+	"errors"
+	"io/fs"
 	"math/rand/v2"
 	"os"
 	"strings"
@@ -26,12 +28,18 @@ func (d *Driver) sweepIfDue() {
 		return
 	}
 	d.life.Go(func() {
-		files, err := d.sweep(d.life)
-		if d.life.Err() == nil {
-			d.sweepFailures.Note(nil, "filelock", err)
-		}
+		files := d.sweepAndLog()
 		d.nextSweep.Store(int64(driver.Now().Add(minSweepInterval + time.Duration(files)*sweepDelayByFile)))
 	})
+}
+
+// sweepAndLog runs a sweep, and returns the number of files in the directory.
+func (d *Driver) sweepAndLog() int {
+	files, err := d.sweep(d.life)
+	if d.life.Err() == nil && !errors.Is(err, fs.ErrNotExist) { // Nothing accumulates in a directory that was deleted.
+		d.sweepFailures.Note(nil, "filelock", err)
+	}
+	return files
 }
 
 // sweep deletes expired records and what killed processes have left. It samples files at random for as long as it finds
@@ -60,14 +68,18 @@ func (d *Driver) sweepRecords(ctx context.Context, names []string) (failed error
 		if !strings.HasPrefix(name, recordPrefix) {
 			continue
 		}
-		live++
 		r, err1 := d.peekRecord(name) // without the lock file, so that live records delay nobody
 		m, err2 := now()
-		if err1 == nil && err2 == nil && len(r.Holds) > 0 && r.End() <= m.Now {
+		switch {
+		case err1 != nil, err2 != nil, r.Free():
+			// The file is gone, an application's, or keeps a raised token. It says nothing about the share of garbage.
+		case len(r.Holds) > 0 && r.End() <= m.Now:
+			live = 0
 			if _, err := d.inspect(ctx, name, ""); ctx.Err() == nil {
 				failed = cmp.Or(failed, err)
 			}
-			live = 0
+		default:
+			live++
 		}
 	}
 	return failed

@@ -98,3 +98,49 @@ func TestOversizedResult(t *testing.T) {
 		t.Errorf("the hold should be unchanged: %v", err)
 	}
 }
+
+// An empty file may be an application's, so it stays. It says nothing about how much garbage there is.
+func TestFilesWithoutHoldsEndNoSweep(t *testing.T) {
+	dir := t.TempDir()
+	d := open(t, dir)
+	for i := range 200 {
+		text := []string{"", "not a record"}[i%2]
+		if err := os.WriteFile(filepath.Join(dir, fmt.Sprint("lock-other-", i)), []byte(text), 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+	for i := range 5 {
+		keep(t, d, fmt.Sprint("order-", i), time.Millisecond)
+	}
+	time.Sleep(5 * time.Millisecond)
+	d.Close()
+	if left := files(t, dir, "lock-order-*"); len(left) > 0 {
+		t.Errorf("%d expired records are left", len(left))
+	}
+}
+
+func TestCloseRemovesTheFIFOUnlessAHoldDependsOnIt(t *testing.T) {
+	for what, pipes := range map[string]int{"released": 0, "attached": 0, "held": 1} {
+		dir := t.TempDir()
+		d, other := open(t, dir), open(t, dir)
+		defer other.Close()
+		h := hold(t, d, "x")
+		var err error
+		switch what {
+		case "released":
+			err = other.Release(t.Context(), h, driver.End{})
+		case "attached":
+			_, err = other.Attach(t.Context(), driver.Request{Hold: h, Notify: func(driver.Signal) {}})
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+		d.Close()
+		if n := len(files(t, dir, filepath.Base(d.Name()))); n != pipes {
+			t.Errorf("%s: %d FIFOs of the closed driver, want %d", what, n, pipes)
+		}
+		if err := try(other, "x", "b:1"); what != "released" && !errors.Is(err, driver.ErrHeld) {
+			t.Errorf("VIOLATION: %s: after Close: %v, want ErrHeld", what, err)
+		}
+	}
+}
