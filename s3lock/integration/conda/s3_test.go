@@ -54,7 +54,8 @@ func TestSeaweedFS(t *testing.T) {
 	for name, test := range map[string]func(*testing.T, *s3test.Server){
 		"Conformance": testConformance, "Client": testClient, "Probe": testProbe, "Cleanup": testCleanup,
 		"Errors": testErrors, "Responses": testResponses, "Pages": testPages, "Rotation": testRotation,
-		"Race": testRace, "NotAtomic": testNotAtomic, "CurrentETagRejected": testCurrentETagRejected,
+		"FirstSweepSeeks": testFirstSweepSeeks,
+		"Race":            testRace, "NotAtomic": testNotAtomic, "CurrentETagRejected": testCurrentETagRejected,
 		"Redirects": testRedirects, "OpenRetries": testOpenRetries, "Conflicts": testConflicts,
 		"LostResponse": testLostResponse, "Versioned": testVersioned, "ProbeOutlastsRequest": testProbeOutlastsRequest,
 		"CreatesNotAtomic": testCreatesNotAtomic, "ProbeObjects": testProbeObjects, "TwoStepDelete": testTwoStepDelete,
@@ -292,6 +293,28 @@ func testPages(t *testing.T, s *s3test.Server) {
 	}
 	if len(names) != 5 || pages.Load() < 3 {
 		t.Errorf("List found %v in %d pages, want 5 names in at least 3", names, pages.Load())
+	}
+}
+
+func testFirstSweepSeeks(t *testing.T, s *s3test.Server) {
+	var start atomic.Pointer[string]
+	addr := behind(t, s, func(_ http.ResponseWriter, r *http.Request) bool {
+		if after := r.URL.Query().Get("start-after"); after != "" {
+			start.Store(&after)
+		}
+		return false
+	})
+	d := newDriver(t, addr, s3test.Admin, s3test.Secret, s3lock.Options{Path: "seek"})
+	for i := 0; start.Load() == nil; i++ { // One new record in 16 starts the sweep.
+		if i == 400 {
+			t.Fatal("no listing began at a key")
+		}
+		if err := cycle(t, d, fmt.Sprint("order-", i)); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if got := *start.Load(); !strings.HasPrefix(got, "seek/o") {
+		t.Errorf("the listing began at %q, want a prefix of a key that was created", got)
 	}
 }
 
