@@ -61,7 +61,8 @@ func (d *Driver) unref(e *entry) {
 }
 
 func (d *Driver) unrefLocked(e *entry) {
-	if e.refs--; e.refs > 0 {
+	e.refs--
+	if e.refs > 0 {
 		return
 	}
 	e.idle, e.idleBytes = d.idle.PushBack(e), 1024+len(e.name)
@@ -87,8 +88,17 @@ func (d *Driver) cached(e *entry) (s *snapshot, current bool) {
 	return e.snapshot, e.current
 }
 
+// source is the kind of request whose response has a snapshot.
+type source uint8
+
+const (
+	fromRead source = iota
+	fromWrite
+)
+
 // install caches s, the response to a request that was sent when before was cached, and notifies the listeners.
-func (d *Driver) install(e *entry, before, s *snapshot, written bool) {
+func (d *Driver) install(e *entry, before, s *snapshot, from source) {
+	written := from == fromWrite
 	var out notifications
 	d.mu.Lock()
 	d.dropLostLocked(e, s, &out)

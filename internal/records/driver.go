@@ -51,7 +51,8 @@ func New(s Store, o Options) *Driver {
 	d.opts = o
 	d.watcher, _ = s.(Watcher)
 	d.cleanup.running = make(chan struct{}, 1)
-	if d.clock.skew = o.Skew.Microseconds(); o.Skew < 0 {
+	d.clock.skew = o.Skew.Microseconds()
+	if o.Skew < 0 {
 		d.clock.skew = -1
 	}
 	d.clock.contradicted = func(gap time.Duration) {

@@ -152,7 +152,8 @@ func (d *Driver) scan(ctx context.Context, prefix, start string, wanted func(Ent
 				continue
 			}
 			seen[entry.Key] = true
-			if batch = append(batch, entry); len(batch) == listBatch && !flush() {
+			batch = append(batch, entry)
+			if len(batch) == listBatch && !flush() {
 				return
 			}
 		}

@@ -71,7 +71,7 @@ func (d *Driver) listen(e *entry, l *listener) {
 	}
 	e.listeners[l.id] = l
 	d.startWatchLocked(e, l.role)
-	d.reviewLocked(e, l, false, &out)
+	d.reviewLocked(e, l, byChange, &out)
 	d.mu.Unlock()
 	if old != nil {
 		old.notifier.Stop()
@@ -94,7 +94,8 @@ func (d *Driver) unlisten(name, id string, token int64) {
 	d.mu.Lock()
 	var l *listener
 	if e := d.entries[d.opts.Prefix+name]; e != nil {
-		if l = e.listeners[id]; l != nil && (token == 0 || token == l.token) {
+		l = e.listeners[id]
+		if l != nil && (token == 0 || token == l.token) {
 			d.removeLocked(e, l)
 		} else {
 			l = nil
@@ -111,7 +112,8 @@ func (d *Driver) removeLocked(e *entry, l *listener) {
 		return
 	}
 	l.stopTimerLocked()
-	if delete(e.listeners, l.id); len(e.listeners) == 0 && e.stopWatch != nil {
+	delete(e.listeners, l.id)
+	if len(e.listeners) == 0 && e.stopWatch != nil {
 		e.stopWatch()
 		e.stopWatch = nil
 		d.watches--
@@ -150,13 +152,22 @@ func (d *Driver) dropLostLocked(e *entry, s *snapshot, out *notifications) {
 
 func (d *Driver) reviewAllLocked(e *entry, out *notifications) {
 	for _, l := range e.listeners {
-		d.reviewLocked(e, l, false, out)
+		d.reviewLocked(e, l, byChange, out)
 	}
 }
 
-// reviewLocked decides what the cached snapshot means for l, and sets l's timer to when that changes by itself. due
-// says that this timer has fired. So a watch that hangs delays nothing beyond the expiry of the last known holder.
-func (d *Driver) reviewLocked(e *entry, l *listener, due bool, out *notifications) {
+// trigger is the reason for the review of a listener.
+type trigger uint8
+
+const (
+	byChange trigger = iota // the listener or the snapshot is new
+	byTimer                 // the listener's timer has fired
+)
+
+// reviewLocked decides what the cached snapshot means for l, and sets l's timer to when that changes by itself.
+// So a watch that hangs delays nothing beyond the expiry of the last known holder.
+func (d *Driver) reviewLocked(e *entry, l *listener, why trigger, out *notifications) {
+	due := why == byTimer
 	if d.life.Err() != nil {
 		return
 	}
@@ -173,7 +184,8 @@ func (d *Driver) reviewLocked(e *entry, l *listener, due bool, out *notification
 			d.loseLocked(e, l, out)
 			return
 		}
-		if next = v.holdEnd(h); l.wantsWanted && len(v.doc.Queue) > 0 {
+		next = v.holdEnd(h)
+		if l.wantsWanted && len(v.doc.Queue) > 0 {
 			l.wantsWanted = false
 			out.add(l, driver.Wanted)
 		}
@@ -187,7 +199,8 @@ func (d *Driver) reviewLocked(e *entry, l *listener, due bool, out *notification
 		}
 	case subscribing:
 		r := v.record()
-		if next = v.nextChange(r); l.seen != fingerprint(r) {
+		next = v.nextChange(r)
+		if l.seen != fingerprint(r) {
 			l.seen = fingerprint(r)
 			out.add(l, driver.Changed)
 		}
@@ -196,7 +209,8 @@ func (d *Driver) reviewLocked(e *entry, l *listener, due bool, out *notification
 	if l.timer != nil && !l.timer.Stop() && !due {
 		return
 	}
-	if l.timer = nil; next != never {
+	l.timer = nil
+	if next != never {
 		l.timer = time.AfterFunc(duration(next-v.now), func() { d.onTimer(e, l) })
 	}
 }
@@ -205,7 +219,7 @@ func (d *Driver) onTimer(e *entry, l *listener) {
 	var out notifications
 	d.mu.Lock()
 	if e.listeners[l.id] == l {
-		d.reviewLocked(e, l, true, &out)
+		d.reviewLocked(e, l, byTimer, &out)
 	}
 	d.mu.Unlock()
 	out.send()

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/outcome"
 	"github.com/pawl-lock/pawl/internal/state"
 	"github.com/pawl-lock/pawl/internal/task"
 )
@@ -150,7 +151,7 @@ func (p *place) tolerateDenial(err error) error {
 	if driver.Now().Sub(p.deniedSince) >= min(p.r.TTL/2, maxDenial) {
 		return err
 	}
-	return fmt.Errorf("%v (%w)", err, driver.ErrNotDone)
+	return outcome.NotApplied(fmt.Errorf("%v (%w)", err, driver.ErrNotDone)) // Only its text: ErrDenied is permanent.
 }
 
 // checkTTL warns if the foreign holder's library may consider this request's hold expired while it is valid.

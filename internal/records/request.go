@@ -60,111 +60,23 @@ func (d *Driver) do(ctx context.Context, name string, req *request) error {
 	if !access.begin(ctx, req) {
 		return d.notApplied(ctx, nil)
 	}
-
 	req.inDoubt = e.renewalInDoubt
-	s, current := d.cached(e)
-	if !current || req.readOnly || s.Version == "" || d.clock.read().age > maxReadingAge {
-		s = nil
-	}
-	var last *change
-	var previous *snapshot // the last read on which it would have written
-	for conflicts := 0; ; s = nil {
-		fresh, began := s == nil, localNow()
-		var err error
-		if fresh {
-			s, err = d.read(ctx, e)
-		} else {
-			err = d.awaitThrottle(ctx, e)
-		}
-		if err != nil {
-			return d.notApplied(ctx, err)
-		}
-		if last != nil && s.doc.Nonce == last.doc.Nonce && last.view.Version != "" {
-			return req.finish(e, s, last.result) // A proxy repeated the write, and reported the second copy's conflict.
-		}
-		if req.acquires && d.view(s, "").isBeingDeleted() {
-			if !access.pause(ctx, task.Jitter(deletePoll)) {
-				return d.notApplied(ctx, nil)
-			}
-			continue
-		}
-		c, err := d.plan(e, s, req)
-		switch {
-		case c.data == nil && !fresh:
-			continue
-		case err != nil:
-			return err
-		case c.data == nil:
-			return req.finish(e, s, c.result)
-		}
 
-		if gap := c.gapForRenewals(ctx, e, req); gap > 0 {
-			req.leftGap = true
-			if !access.pause(ctx, gap) {
-				return d.notApplied(ctx, nil)
-			}
-			continue
-		}
-		if fresh {
-			pause, err := c.view.yield(req, previous, duration(localNow()-began))
-			previous = s
-			switch {
-			case err != nil:
-				return req.finish(e, s, fmt.Errorf("%s: %s: %w", d.opts.Backend, e.key, err))
-			case pause > 0 && !access.pause(ctx, pause):
-				return d.notApplied(ctx, nil)
-			case pause > 0:
-				continue
-			}
-		} else if c.view.backlog(req) >= minBacklog {
-			continue
-		}
-
-		last = c
-		written, err := d.write(ctx, e, req, c, began)
-		throttled, _ := errors.AsType[*ThrottledError](err)
-		switch {
-		case err == nil:
-			e.renewalInDoubt = e.renewalInDoubt && req.renews == nil
-			return req.finish(e, written, c.result)
-		case throttled != nil && !throttled.Unknown:
-		case errors.Is(err, ErrConflict):
-			if !fresh {
-				continue
-			}
-			// Wait for a few round trips, so that the contenders spread out.
-			round := duration(localNow() - began)
-			backoff := round << min(conflicts, 5) / 2
-			conflicts++
-			if c.view.isUrgent(req) {
-				backoff = round / 8
-			}
-			pause := task.Jitter(min(backoff, d.opts.Poll))
-			// A timeout during the next round would be taken for a backend that does not respond.
-			if req.acquires && conflicts > 1 && !hasTime(ctx, pause+2*round) {
-				return req.finish(e, s, fmt.Errorf("%s: %s: %w", d.opts.Backend, e.key, errContended))
-			}
-			if !access.pause(ctx, pause) {
-				return d.notApplied(ctx, nil)
-			}
-		case task.IsAny(err, driver.ErrNotDone, driver.ErrDenied, driver.ErrInvalid):
-			return err
-		default:
-			req.unknown = append(req.unknown, s.Version)
-			e.renewalInDoubt = e.renewalInDoubt || req.renews != nil
-			return fmt.Errorf("%s: the outcome of a write is unknown: %w", d.opts.Backend, causeOr(ctx, err))
-		}
+	x := execution{d: d, e: e, req: req, access: &access}
+	err := x.round(ctx, d.usableSnapshot(e, req))
+	for err == errNextRound {
+		err = x.round(ctx, nil)
 	}
+	return err
 }
 
-// errContended ends a Try that has lost several conflicts, and has no time for another round.
-var errContended = fmt.Errorf("other processes keep changing its record: use more names, or a backend for high "+
-	"contention (%w)", driver.ErrNotDone)
-
-// hasTime reports whether ctx lasts for at least d.
-func hasTime(ctx context.Context, d time.Duration) bool {
-	deadline, ok := ctx.Deadline()
-	return !ok || time.Until(deadline) >= d
+// usableSnapshot returns the cached version on which req may base its first write, or nil.
+func (d *Driver) usableSnapshot(e *entry, req *request) *snapshot {
+	s, current := d.cached(e)
+	if !current || req.readOnly || s.Version == "" || d.clock.read().age > maxReadingAge {
+		return nil
+	}
+	return s
 }
 
 func (req *request) finish(e *entry, s *snapshot, result error) error {
@@ -196,7 +108,7 @@ func (d *Driver) plan(e *entry, s *snapshot, req *request) (*change, error) {
 	r := v.record()
 	r.Name = e.name
 	c := &change{view: v, result: req.apply(v, r)}
-	if req.readOnly || req.writeOnSuccess && c.result != nil {
+	if req.readOnly || (req.writeOnSuccess && c.result != nil) {
 		return c, nil
 	}
 	renewed := req.renewed
@@ -244,7 +156,7 @@ func (d *Driver) read(ctx context.Context, e *entry) (*snapshot, error) {
 		d.clock.check(doc.Written - d.clock.read().hi) // A record from the future was written under another clock.
 		previous, _ := d.cached(e)
 		s := newSnapshot(o, doc, previous)
-		d.install(e, before, s, false)
+		d.install(e, before, s, fromRead)
 		return s, nil
 	}
 }
@@ -303,7 +215,7 @@ func (d *Driver) write(ctx context.Context, e *entry, req *request, c *change, b
 	e.writeTook = duration(e.writtenAt - sent)
 	d.clock.update(o.Now, sent)
 	s := c.view.written(o, c.doc)
-	d.install(e, before, s, true)
+	d.install(e, before, s, fromWrite)
 	if creates {
 		d.scheduleCleanup(e.key)
 	} else {
@@ -317,7 +229,8 @@ func (d *Driver) notApplied(ctx context.Context, err error) error {
 	if task.IsAny(err, driver.ErrDenied, driver.ErrInvalid) {
 		return err
 	}
-	if err = causeOr(ctx, err); errors.Is(err, driver.ErrNotDone) {
+	err = causeOr(ctx, err)
+	if errors.Is(err, driver.ErrNotDone) {
 		return err
 	}
 	return fmt.Errorf("%w (%w)", err, driver.ErrNotDone)

@@ -27,7 +27,7 @@ func (t *ThrottledError) RetryDelay() time.Duration { return t.RetryAfter }
 // up to a minute.
 func (t *ThrottledError) pause(earlier int) time.Duration {
 	if t.RetryAfter <= 0 {
-		return task.Jitter(min(minThrottleBackoff<<min(earlier, 8), maxThrottleBackoff))
+		return task.Jitter(task.Backoff(minThrottleBackoff, maxThrottleBackoff, earlier))
 	}
 	return min(t.RetryAfter, time.Minute) + task.Jitter(minThrottleBackoff/2)
 }

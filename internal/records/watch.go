@@ -41,13 +41,13 @@ func (d *Driver) startWatchLocked(e *entry, role listenerRole) {
 
 // watch keeps a watch on e until ctx ends. While there is none, waiters and subscribers poll.
 func (d *Driver) watch(ctx context.Context, e *entry) {
-	for backoff := minWatchBackoff; ; backoff = min(2*backoff, maxWatchBackoff) {
+	for retries := 0; ; retries++ {
 		began := time.Now()
 		err := d.watcher.Watch(ctx, e.key, func(o Object) { d.onEvent(ctx, e, o) })
 		if time.Since(began) > maxWatchBackoff {
-			backoff = minWatchBackoff
+			retries = 0
 		}
-		pause := task.Jitter(backoff)
+		pause := task.Jitter(task.Backoff(minWatchBackoff, maxWatchBackoff, retries))
 		if t, ok := errors.AsType[*ThrottledError](err); ok {
 			pause = max(pause, t.pause(maxThrottles))
 		} else if errors.Is(err, driver.ErrDenied) {

@@ -1,0 +1,184 @@
+package records
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/outcome"
+	"github.com/pawl-lock/pawl/internal/task"
+)
+
+// errNextRound is the result of a round that has neither decided nor applied its request. The next round reads the
+// record again. It never leaves Driver.do.
+var errNextRound = errors.New("the request needs another round")
+
+// errContended ends a Try that has lost several conflicts, and has no time for another round.
+var errContended = fmt.Errorf("other processes keep changing its record: use more names, or a backend for high "+
+	"contention (%w)", driver.ErrNotDone)
+
+// maxConflictDoublings limits the backoff after a conflict, which begins at half of a round.
+const maxConflictDoublings = 5
+
+// execution is what a request carries from one round to the next.
+type execution struct {
+	d      *Driver
+	e      *entry
+	req    *request
+	access *access
+
+	lastSent  *change   // the last write; it was rejected, or the request would have ended
+	previous  *snapshot // the last read on which it would have written
+	conflicts int
+
+	// Of the current round.
+	began  int64 // the local time
+	cached bool  // it is based on a cached version, and not on a read
+}
+
+// round reads the record, unless it has a cached version, applies the request and writes the record. It returns the
+// result of the request, or errNextRound.
+func (x *execution) round(ctx context.Context, cached *snapshot) error {
+	x.began = localNow()
+	x.cached = cached != nil
+
+	// Read.
+	s, err := x.load(ctx, cached)
+	if err != nil {
+		return x.d.notApplied(ctx, err)
+	}
+	if x.showsLastWrite(s) {
+		return x.req.finish(x.e, s, x.lastSent.result)
+	}
+	if x.req.acquires && x.d.view(s, "").isBeingDeleted() {
+		return x.pause(ctx, task.Jitter(deletePoll))
+	}
+
+	// Apply.
+	c, err := x.d.plan(x.e, s, x.req)
+	if c.data == nil && x.cached {
+		return errNextRound // Without a write, nothing would confirm that the cached version is the current one.
+	}
+	if err != nil {
+		return err
+	}
+	if c.data == nil {
+		return x.req.finish(x.e, s, c.result)
+	}
+
+	// Write.
+	if err := x.yieldToRenewals(ctx, c); err != nil {
+		return err
+	}
+	return x.commit(ctx, c)
+}
+
+// load returns the version on which the round is based, once the backend accepts requests.
+func (x *execution) load(ctx context.Context, cached *snapshot) (*snapshot, error) {
+	if cached == nil {
+		return x.d.read(ctx, x.e)
+	}
+	return cached, x.d.awaitThrottle(ctx, x.e)
+}
+
+// showsLastWrite reports whether s is what the request wrote last, although that write seemed to fail. A proxy has then
+// repeated the write, and reported the conflict of the second copy. A create does not count: see errLateCreate.
+func (x *execution) showsLastWrite(s *snapshot) bool {
+	last := x.lastSent
+	return last != nil && s.doc.Nonce == last.doc.Nonce && last.view.Version != ""
+}
+
+// yieldToRenewals returns nil if c may be written now. Otherwise the round ends with its result. It decides only who
+// goes first, and never who holds the lock.
+func (x *execution) yieldToRenewals(ctx context.Context, c *change) error {
+	if gap := c.gapForRenewals(ctx, x.e, x.req); gap > 0 {
+		x.req.leftGap = true
+		return x.pause(ctx, gap)
+	}
+	if x.cached {
+		if c.view.backlog(x.req) >= minBacklog {
+			return errNextRound // The backlog may be out of date.
+		}
+		return nil
+	}
+	pause, err := c.view.yield(x.req, x.previous, x.elapsed())
+	x.previous = c.view.snapshot
+	if err != nil {
+		return x.giveWay(c, err)
+	}
+	if pause > 0 {
+		return x.pause(ctx, pause)
+	}
+	return nil
+}
+
+// commit writes c, and states the outcome.
+func (x *execution) commit(ctx context.Context, c *change) error {
+	x.lastSent = c
+	written, err := x.d.write(ctx, x.e, x.req, c, x.began)
+	throttled, _ := errors.AsType[*ThrottledError](err)
+	switch {
+	case err == nil:
+		if x.req.renews != nil {
+			x.e.renewalInDoubt = false
+		}
+		return x.req.finish(x.e, written, c.result)
+	case throttled != nil && !throttled.Unknown:
+		return errNextRound // Its read waits for the end of the pause.
+	case errors.Is(err, ErrConflict):
+		return x.backOff(ctx, c)
+	case task.IsAny(err, driver.ErrNotDone, driver.ErrDenied, driver.ErrInvalid):
+		return err
+	}
+
+	// The write may have been applied, or may still be for as long as its version is the current one.
+	x.req.unknown = append(x.req.unknown, c.view.Version)
+	if x.req.renews != nil {
+		x.e.renewalInDoubt = true
+	}
+	return outcome.Unknown(fmt.Errorf("%s: the outcome of a write is unknown: %w", x.d.opts.Backend, causeOr(ctx, err)))
+}
+
+// backOff follows the conflict of c. It waits for a few rounds, so that the processes spread out.
+func (x *execution) backOff(ctx context.Context, c *change) error {
+	if x.cached {
+		return errNextRound // The cache was out of date, which shows no contention.
+	}
+	round := x.elapsed()
+	backoff := task.Backoff(round/2, x.d.opts.Poll, min(x.conflicts, maxConflictDoublings))
+	if c.view.isUrgent(x.req) {
+		backoff = min(round/8, x.d.opts.Poll)
+	}
+	x.conflicts++
+	pause := task.Jitter(backoff)
+	// A timeout during the next round would be taken for a backend that does not respond.
+	if x.req.acquires && x.conflicts > 1 && !hasTime(ctx, pause+2*round) {
+		return x.giveWay(c, errContended)
+	}
+	return x.pause(ctx, pause)
+}
+
+// giveWay ends the request without c, because other processes need the record.
+func (x *execution) giveWay(c *change, why error) error {
+	return x.req.finish(x.e, c.view.snapshot, fmt.Errorf("%s: %s: %w", x.d.opts.Backend, x.e.key, why))
+}
+
+// pause ends a round. It lets this process's renewals use the entry for d, and returns errNextRound unless ctx ends.
+func (x *execution) pause(ctx context.Context, d time.Duration) error {
+	resumed := x.access.pause(ctx, d)
+	if !resumed {
+		return x.d.notApplied(ctx, nil)
+	}
+	return errNextRound
+}
+
+// elapsed returns how long the current round has taken.
+func (x *execution) elapsed() time.Duration { return duration(localNow() - x.began) }
+
+// hasTime reports whether ctx lasts for at least d.
+func hasTime(ctx context.Context, d time.Duration) bool {
+	deadline, ok := ctx.Deadline()
+	return !ok || time.Until(deadline) >= d
+}
