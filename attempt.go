@@ -63,45 +63,82 @@ func (noResponseError) Is(target error) bool {
 }
 
 // attempt sends one request for w. It changes only the backend and the fields that w's goroutine owns.
+//
+// If the outcome of the request is unknown, w either repeats it, or removes it from the backend before it sends another
+// one. It never has two different requests that the backend could grant.
 func (c *core) attempt(ctx context.Context, w *waiter) (attemptResult, error) {
-	ctx, w.sent = withoutCause(ctx), driver.Now()
+	ctx = withoutCause(ctx)
+	w.sent = driver.Now()
 	if !c.finishOwnCleanup(ctx, w) {
 		return unknown, errCleanupPending
 	}
 	if w.pending == nil {
-		h := c.newHold(w)
-		r := h.request(w.t, w.keepsPosition)
-		r.Deadline = w.requestDeadline()
-		place, err := c.d.Enter(ctx, r)
-		if result := resultOf(err); result.failed() { // Enter never acquires anything
-			return notSent, fmt.Errorf("%w (%w)", err, driver.ErrNotDone)
-		} else if err != nil {
-			return result, err
+		if err := c.enter(ctx, w); err != nil {
+			return enterFailure(err)
 		}
-		h.place, w.pending = place, h
 	} else if w.pending.inDoubt {
 		c.mu.Lock()
-		w.pending.revokedEarly = false // that was the grant of an earlier copy, and this one may get another
+		w.pending.revokedEarly = false // That was the grant of an earlier copy, and this one may get another.
 		c.mu.Unlock()
 	}
+
 	err := c.try(ctx, w)
 	result := resultOf(err)
-	switch {
-	case result == held && w.try && c.heldByCleanup(w, err):
+	if result == held && w.try && c.heldByCleanup(w, err) {
 		return unknown, errCleanupPending
-	case result != unknown:
-	case w.ordered && w.held != nil && err != errLateGrant:
-		w.pending.inDoubt = true // it repeats the same request, to keep its position
-	default:
-		c.mu.Lock()
-		w.cleanup, w.pending = c.trackCleanupLocked(w.pending), nil
-		w.cleanup.inDoubt = true
-		c.mu.Unlock()
-		if ctx.Err() == nil {
-			c.finishOwnCleanup(ctx, w) // do not leave it in the backend during the backoff
-		}
 	}
-	return result, err
+	if result != unknown {
+		return result, err
+	}
+	if w.repeatsRequest(err) {
+		w.pending.inDoubt = true
+		return unknown, err
+	}
+	c.withdrawPending(ctx, w)
+	return unknown, err
+}
+
+// enter creates the pending request of w, with a new ID.
+func (c *core) enter(ctx context.Context, w *waiter) error {
+	h := c.newHold(w)
+	r := h.request(w.t)
+	r.Wait = w.keepsPosition
+	r.Deadline = w.requestDeadline()
+	place, err := c.d.Enter(ctx, r)
+	if err != nil {
+		return err
+	}
+	h.place = place
+	w.pending = h
+	return nil
+}
+
+// enterFailure returns the result of an attempt whose Enter has failed. Enter acquires nothing, so it is never unknown.
+func enterFailure(err error) (attemptResult, error) {
+	if result := resultOf(err); !result.failed() {
+		return result, err
+	}
+	return notSent, outcome.NotApplied(fmt.Errorf("%w (%w)", err, driver.ErrNotDone))
+}
+
+// repeatsRequest reports whether w sends the same request again after the unknown outcome err. Only a waiter that has
+// its own position in the backend's queue does, to keep that. A late grant has used up the position.
+func (w *waiter) repeatsRequest(err error) bool {
+	return w.ordered && w.held != nil && err != errLateGrant
+}
+
+// withdrawPending turns the pending request of w, whose outcome is unknown, into a cleanup. It makes the first attempt
+// at once, so that a grant does not block the name during the backoff. If that fails, the next attempt of w or
+// finishLocked continues it.
+func (c *core) withdrawPending(ctx context.Context, w *waiter) {
+	c.mu.Lock()
+	w.cleanup = c.trackCleanupLocked(w.pending)
+	w.cleanup.inDoubt = true
+	w.pending = nil
+	c.mu.Unlock()
+	if ctx.Err() == nil {
+		c.finishOwnCleanup(ctx, w)
+	}
 }
 
 // try sends the pending request of w, with a timeout, and records a grant in w.pending.
@@ -109,20 +146,25 @@ func (c *core) try(ctx context.Context, w *waiter) error {
 	limited, cancel := c.withTimeout(ctx, w.requestTimeout(w.sent))
 	defer cancel()
 	g, err := w.pending.place.Try(limited, w.span)
-	switch {
-	case err == nil && !w.pending.accept(g):
-		return errLateGrant
-	case limited.Err() != nil && ctx.Err() == nil && errors.Is(err, context.DeadlineExceeded):
-		return errNoResponse
+	if err != nil {
+		timedOut := limited.Err() != nil && ctx.Err() == nil
+		if timedOut && errors.Is(err, context.DeadlineExceeded) {
+			return errNoResponse
+		}
+		return err
 	}
-	return err
+	inTime := w.pending.accept(g)
+	if !inTime {
+		return errLateGrant
+	}
+	return nil
 }
 
 // heldByCleanup reports whether the holder that err names may be an abandoned request of this client. Then nobody
 // holds the lock, and a TryLock must not report it as busy.
 func (c *core) heldByCleanup(w *waiter, err error) bool {
 	e, ok := errors.AsType[*driver.HeldError](err)
-	if !ok || e.By.ID != "" && !strings.HasPrefix(e.By.ID, c.id) {
+	if !ok || (e.By.ID != "" && !strings.HasPrefix(e.By.ID, c.id)) {
 		return false
 	}
 	c.mu.Lock()
@@ -136,7 +178,8 @@ func (c *core) finishOwnCleanup(ctx context.Context, w *waiter) bool {
 	if w.cleanup == nil {
 		return true
 	}
-	if err := w.cleanup.send(ctx, w.requestTimeout(driver.Now())); err != nil && !errors.Is(err, ErrNotHeld) {
+	err := w.cleanup.send(ctx, w.requestTimeout(driver.Now()))
+	if err != nil && !errors.Is(err, ErrNotHeld) {
 		return false
 	}
 	c.mu.Lock()
@@ -154,7 +197,7 @@ func (w *waiter) requestTimeout(now driver.Instant) time.Duration {
 		return min(d, tryTimeout/2) // leave time for the cleanup
 	}
 	deadline := cmp.Or(w.retryDeadline, w.sent.Add(w.t.c.opts.TTL))
-	return min(d<<min(w.failures, 16), max(deadline.Sub(now), 50*time.Millisecond))
+	return task.Backoff(d, max(deadline.Sub(now), 50*time.Millisecond), w.failures)
 }
 
 // requestDeadline returns the driver.Request.Deadline of w.

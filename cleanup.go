@@ -62,7 +62,8 @@ func (c *core) trackCleanupLocked(h *hold) *cleanup {
 	if q.byName[h.Name] == nil {
 		q.byName[h.Name] = list.New()
 	}
-	q.byID[h.ID], cu.byName = cu, q.byName[h.Name].PushBack(cu)
+	q.byID[h.ID] = cu
+	cu.byName = q.byName[h.Name].PushBack(cu)
 	return cu
 }
 
@@ -160,7 +161,7 @@ func (c *core) retryCleanupLocked(cu *cleanup) {
 	if driver.Now().Sub(cu.since) > cu.h.TTL {
 		limit = maxPoll
 	}
-	cu.retry = time.AfterFunc(task.Jitter(min(minBackoff<<min(cu.attempts-1, 16), limit)), func() {
+	cu.retry = time.AfterFunc(task.Jitter(task.Backoff(minBackoff, limit, cu.attempts-1)), func() {
 		c.mu.Lock()
 		defer c.mu.Unlock()
 		if !cu.done {
@@ -180,7 +181,8 @@ func (c *core) finishCleanupLocked(cu *cleanup) {
 	q, h := &c.cleanups, cu.h
 	delete(q.byID, h.ID)
 	l := q.byName[h.Name]
-	if l.Remove(cu.byName); l.Len() == 0 {
+	l.Remove(cu.byName)
+	if l.Len() == 0 {
 		delete(q.byName, h.Name)
 	}
 	if cu.byAge != nil {

@@ -84,7 +84,8 @@ func (l *Lease) ownContext() context.Context {
 }
 
 func (l *Lease) addCancelLocked(e *leaseCancel) {
-	if e.next = l.cancels; e.next != nil {
+	e.next = l.cancels
+	if e.next != nil {
 		e.next.prev = e
 	}
 	l.cancels = e

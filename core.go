@@ -101,7 +101,8 @@ func (c *core) close() error {
 			continue
 		}
 		c.closing.Add(1)
-		open, last = append(open, h), max(last, h.deadline)
+		open = append(open, h)
+		last = max(last, h.deadline)
 		c.loseLocked(h, Closing, nil, &after)
 	}
 	c.mu.Unlock()

@@ -43,6 +43,21 @@ type hold struct {
 }
 
 // holdState is the stage of a hold. Active and lingering holds are in holdTimers, which renews them.
+//
+//	                               +--+ hand-off, or a reader joins
+//	                               v  |
+//	requested ------ grant -----> active ---- Unlock: Linger, or set aside ----> lingering
+//	    |                          | | ^                                          | | |
+//	    |                          | | +-------------- next lease ----------------+ | |
+//	    |                          | +--- last Unlock ---> releasing <--- unused ---+ |
+//	    |                          +----- loss ----------> lost <-------- loss -------+
+//	    +-- refused, withdrawn, or granted after its caller has left
+//
+// "Unused" means that Linger or the time slice has ended, or that the lock is wanted by another client, by a caller with
+// other options, or by Close. "Loss" is any [Reason].
+//
+// A hold that never becomes active keeps the state requested, also while a cleanup removes it. The states releasing and
+// lost are final. A lost hold is still released when its last lease is unlocked, unless the backend has revoked it.
 type holdState uint8
 
 const (
@@ -68,10 +83,10 @@ func (c *core) newHold(w *waiter) *hold {
 		Hold: driver.Hold{Kind: t.kind, Name: t.name, Permits: t.permits, TTL: t.c.opts.TTL, ID: string(id)}}
 }
 
-// request returns the driver's request for h.
-func (h *hold) request(t *target, wait bool) driver.Request {
+// request returns the driver's request for h, without Wait and Deadline.
+func (h *hold) request(t *target) driver.Request {
 	o := &h.client.opts
-	return driver.Request{Hold: h.Hold, Limit: h.limit, Wait: wait, Value: t.value, Notify: h.notify,
+	return driver.Request{Hold: h.Hold, Limit: h.limit, Value: t.value, Notify: h.notify,
 		Who: driver.Holder{Label: o.Holder, Host: h.client.host, Note: o.Note, PID: pid}}
 }
 
@@ -81,7 +96,9 @@ func (h *hold) accept(g driver.Grant) bool {
 		h.place = nil
 	}
 	h.limit = cmp.Or(g.Limit, h.limit)
-	h.TTL, h.Token, h.lastToken = cmp.Or(g.TTL, h.TTL), g.Token, g.Token
+	h.TTL = cmp.Or(g.TTL, h.TTL)
+	h.Token = g.Token
+	h.lastToken = g.Token
 	o := &h.client.opts
 	h.deadline = g.Sent.Add(o.validity(h.TTL))
 	switch {
@@ -101,7 +118,8 @@ func (h *hold) accept(g driver.Grant) bool {
 
 // activateLocked adds a granted hold to q and to the timers, and returns its first lease.
 func (c *core) activateLocked(h *hold, q *localQueue) *Lease {
-	h.waiter, h.state = nil, active
+	h.waiter = nil
+	h.state = active
 	q.add(h)
 	c.startSliceLocked(q, h.start)
 	if d := h.client.opts.MaxHold; d > 0 {

@@ -3,7 +3,7 @@ package pawl
 import "github.com/pawl-lock/pawl/driver"
 
 // position is a request that is queued in the backend. It passes from one contender of a local queue to the next, so
-// that a process does not lose its turn whenever a caller leaves.
+// that a process does not lose its position whenever a caller leaves.
 type position struct {
 	hold   *hold
 	held   *driver.HeldError // the last response

@@ -121,7 +121,9 @@ func (c *core) enqueue(w *waiter) waiterState {
 		return finished
 	}
 	q := c.queueLocked(w.t.key())
-	w.q, w.since, w.round = q, driver.Now(), q.round
+	w.q = q
+	w.since = driver.Now()
+	w.round = q.round
 	q.push(w)
 	switch {
 	case w.ordered:
@@ -321,7 +323,8 @@ func (c *core) setStateLocked(w *waiter, s waiterState) {
 			c.tasks.Add(-1) // see closeQueuesLocked
 		}
 	}
-	if w.state = s; s == requesting {
+	w.state = s
+	if s == requesting {
 		q.inFlight++
 		q.permits += w.t.permits
 	}

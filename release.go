@@ -59,74 +59,103 @@ const releaseTimeout = 3 * time.Second
 func (l *Lease) abort() error { return l.end(byAbort, nil) }
 
 // end is the one way in which a caller ends a lease and with it, perhaps, the hold. result may be nil.
-func (l *Lease) end(reason endReason, result *storedResult) (err error) {
+//
+// It has three steps: it cancels the lease, emits Released, and leaves the hold. If the hold is sure to be released, the
+// event comes last instead, and reports the result of the release.
+func (l *Lease) end(reason endReason, result *storedResult) error {
 	if l == nil {
 		return ErrNotHeld
 	}
-	h, c, now := l.h, l.h.client.core, driver.Now()
-	var after deferred
+	h, c := l.h, l.h.client.core
+	e := leaseEnd{l: l, reason: reason, result: result, now: driver.Now()}
 	c.mu.Lock()
 	if l.unlocked {
 		c.mu.Unlock()
 		return wrap("unlock", h.Name, ErrNotHeld)
 	}
-	c.expireLocked(h, now, &after)
-	l.markUnlockedLocked(&after)
-	h.minHold = h.minHold || reason == byUnlock && h.Kind != driver.Once
-	var trace *leaseTrace // set while the Released event is still to be emitted
-	if h.loss == nil {
-		trace = l.claimFinalEventLocked()
+	e.cancelLocked()
+	mayPassOn := l.sharesHold() || h.mayHandOff(e.now)
+	hasObservers := e.trace != nil || len(e.after) > 0
+	if mayPassOn && hasObservers {
+		c.mu.Unlock()
+		return e.announceAndLeave()
 	}
-	mayPassOn := l.sharesHold() || h.mayHandOff(now)
-	if !mayPassOn || trace == nil && len(after) == 0 {
-		return l.leaveAndUnlock(reason, result, trace, now, after)
-	}
+	return e.leaveAndUnlock()
+}
 
-	// Cancel the contexts and emit Released before the next local holder can have its lease.
-	c.mu.Unlock()
-	after.run()
+// leaseEnd is one call of Lease.end.
+type leaseEnd struct {
+	l      *Lease
+	reason endReason
+	result *storedResult // may be nil
+	now    driver.Instant
+	trace  *leaseTrace // nil unless the Released event is still to be emitted
+	after  deferred    // cancels the contexts of the lease
+}
+
+// cancelLocked ends the lease as its holder sees it. The lease still uses its hold.
+func (e *leaseEnd) cancelLocked() {
+	l, h := e.l, e.l.h
+	h.client.expireLocked(h, e.now, &e.after)
+	l.markUnlockedLocked(&e.after)
+	if e.reason == byUnlock && h.Kind != driver.Once {
+		h.minHold = true
+	}
+	if h.loss == nil {
+		e.trace = l.claimFinalEventLocked()
+	}
+}
+
+// announceAndLeave cancels the contexts and emits Released before the next local holder can have its lease, and then
+// leaves the hold. It is called without core.mu, since it runs hooks.
+//
+// Until it locks the mutex, the hold may be lost, waiters may come and go, and the client may be closed. But the hold is
+// neither handed off nor released, because the lease still uses it. leaveAndUnlock decides on the new state.
+func (e *leaseEnd) announceAndLeave() (err error) {
+	h, c := e.l.h, e.l.h.client.core
+	e.after.run()
 	defer func() { // also if a hook ends the goroutine
-		var after deferred
-		now := driver.Now()
+		e.trace = nil
+		e.now = driver.Now()
 		c.mu.Lock()
-		c.expireLocked(h, now, &after)
-		err = l.leaveAndUnlock(reason, result, nil, now, after)
+		c.expireLocked(h, e.now, &e.after)
+		err = e.leaveAndUnlock()
 	}()
-	trace.emitReleased(l, now.Sub(l.acquired), nil)
+	e.trace.emitReleased(e.l, e.now.Sub(e.l.acquired), nil)
 	return nil
 }
 
-// leaveAndUnlock is the rest of end. It is called with core.mu held, and unlocks it before it runs after and sends the
-// release, if one is due. trace is nil unless the Released event is still to be emitted.
-func (l *Lease) leaveAndUnlock(reason endReason, result *storedResult, trace *leaseTrace, now driver.Instant, after deferred) error {
-	h, c := l.h, l.h.client.core
+// leaveAndUnlock removes the lease from its hold, and hands off, keeps or releases that. It is called with core.mu held,
+// and unlocks it before it runs e.after and sends a request.
+func (e *leaseEnd) leaveAndUnlock() error {
+	l, h, c, now := e.l, e.l.h, e.l.h.client.core, e.now
 	l.leaveHoldLocked()
 	h.q.onLeaseEnd(l, now)
 	loss := h.loss
 	if loss != nil {
-		reason = byLoss
+		e.reason = byLoss
 	}
 	// Close cancels a lease while its hold is still exclusive, so work that has finished can be recorded.
-	if loss == nil || loss.err.Reason == Closing && now < h.deadline {
-		h.result = result
+	if loss == nil || (loss.err.Reason == Closing && now < h.deadline) {
+		h.result = e.result
 	}
-	action := c.decideLocked(h, reason, now)
+	action := c.decideLocked(h, e.reason, now)
 	c.applyLocked(h, action, now)
 	ctx, cancel := c.releaseContextLocked(h, action, now)
 	c.mu.Unlock()
-	after.run()
+	e.after.run()
 
 	var err error
 	if action == doRelease {
-		if trace != nil {
-			ctx = &mergedContext{ctx, trace.ctx}
+		if e.trace != nil {
+			ctx = &mergedContext{ctx, e.trace.ctx}
 		}
 		err = c.release(ctx, h)
 		cancel()
 		if err == nil {
 			c.latency.observe(driver.Now().Sub(now))
 		}
-		c.finishRelease(l, trace, now.Sub(l.acquired), err)
+		c.finishRelease(l, e.trace, now.Sub(l.acquired), err)
 	}
 	if loss != nil {
 		l.emitLost()
@@ -197,14 +226,14 @@ func (c *core) releaseDone(h *hold) {
 	c.tasks.Add(-1)
 }
 
-// errReleaseUnconfirmed says that a record may or may not have been stored, and that nothing is left to retry.
+// errReleaseUnconfirmed says that a result may or may not have been stored, and that nothing is left to retry.
 var errReleaseUnconfirmed = errors.New("the hold is gone, but the response to its release was lost: " +
 	"it may have ended earlier")
 
 // release removes h from the backend, and retries until ctx ends. What is then unconfirmed goes to the cleanup queue.
 func (c *core) release(ctx context.Context, h *hold) error {
 	inDoubt := false // an earlier request may have been applied
-	for backoff := minBackoff; ; backoff = min(2*backoff, maxBackoff) {
+	for retries := 0; ; retries++ {
 		err := h.sendRelease(ctx)
 		switch {
 		case err == nil:
@@ -216,7 +245,9 @@ func (c *core) release(ctx context.Context, h *hold) error {
 			return &UnknownError{Op: "unlock", Name: h.Name, FreeBy: h.freeBy(0), Err: errReleaseUnconfirmed}
 		case errors.Is(err, ErrNotHeld):
 			return &LostError{Name: h.Name, Token: h.lastToken, Reason: Revoked}
-		case errors.Is(err, ErrClosed) || !task.Sleep(ctx, task.Jitter(backoff)):
+		}
+		backoff := task.Jitter(task.Backoff(minBackoff, maxBackoff, retries))
+		if errors.Is(err, ErrClosed) || !task.Sleep(ctx, backoff) {
 			c.releaseInBackground(h)
 			return &UnknownError{Op: "unlock", Name: h.Name, FreeBy: h.freeBy(h.TTL), Err: err}
 		}

@@ -65,18 +65,18 @@ func (s *Striped) Segment(i int) *Mutex {
 // and Options.Wait bound the waits, which fail as Lock does.
 func (s *Striped) Any(ctx context.Context, from int, fn func(ctx context.Context, segment int) (bool, error)) (bool,
 	error) {
-	return s.any(ctx, from, false, fn)
+	return s.any(ctx, from, modeWait, fn)
 }
 
 // TryAny is Any without waiting. ErrHeld means that fn returned false under the free segments and that others were
 // held, so that nothing is known about those.
 func (s *Striped) TryAny(ctx context.Context, from int, fn func(ctx context.Context, segment int) (bool, error)) (bool,
 	error) {
-	return s.any(ctx, from, true, fn)
+	return s.any(ctx, from, modeTry, fn)
 }
 
-func (s *Striped) any(ctx context.Context, from int, try bool, fn func(context.Context, int) (bool, error)) (bool,
-	error) {
+func (s *Striped) any(ctx context.Context, from int, mode acquireMode,
+	fn func(context.Context, int) (bool, error)) (bool, error) {
 	n := max(s.n, 1)
 	from = (from%n + n) % n
 	var later []int
@@ -86,7 +86,8 @@ func (s *Striped) any(ctx context.Context, from int, try bool, fn func(context.C
 		l, err := s.Segment(i).TryLock(ctx)
 		switch {
 		case errors.Is(err, ErrHeld):
-			later, held = append(later, i), err
+			later = append(later, i)
+			held = err
 			continue
 		case err != nil:
 			return false, err
@@ -95,7 +96,7 @@ func (s *Striped) any(ctx context.Context, from int, try bool, fn func(context.C
 			return found, err
 		}
 	}
-	if try {
+	if mode == modeTry {
 		return false, held
 	}
 	wait, cancel := s.c.opts.limitWait(ctx)

@@ -9,6 +9,19 @@ import (
 )
 
 // waiterState says what the goroutine of a waiter does next. See target.obtain for the loop.
+//
+//	              may send                         granted, rejected, a TryLock is refused,
+//	queued ---------------------> requesting ----- or the retry period has ended ---------> finished
+//	 | ^                           |  |  ^
+//	 | +--- refused beside the ----+  |  | notified, or its
+//	 |      contender                 |  | delay has passed
+//	 |                     refused or |  |
+//	 |                     failed     v  |
+//	 +--- inherits a position ----> sleeping
+//
+// A waiter that is queued or sleeping is also finished by a hand-off, by the end of its context and by Close. One that
+// is queued may get the error of the contender, too. Nothing but handleOutcome ends the state requesting, so no
+// response is ever dropped. setStateLocked makes every transition.
 type waiterState uint8
 
 const (
@@ -117,7 +130,8 @@ func (w *waiter) sleep(ctx context.Context) {
 func (w *waiter) detachPendingLocked() *hold {
 	h := w.pending
 	if h != nil {
-		h.waiter, w.pending = nil, nil
+		h.waiter = nil
+		w.pending = nil
 	}
 	return h
 }
@@ -137,7 +151,8 @@ func (w *waiter) firstQueued() *waiter {
 }
 
 func (l *waitList) push(w *waiter) {
-	if w.prev = l.tail; w.prev == nil {
+	w.prev = l.tail
+	if w.prev == nil {
 		l.head = w
 	} else {
 		w.prev.next = w

@@ -29,7 +29,7 @@ func (r *Request) Check() error {
 	case r.Notify == nil:
 		return fmt.Errorf("%w: a request needs a Notify", ErrInvalid)
 	case r.Kind == Permits && (r.Permits < 1 || r.Permits > r.Limit):
-		return fmt.Errorf("%w: %d of %d permits can never be had", ErrInvalid, r.Permits, r.Limit)
+		return fmt.Errorf("%w: a request for %d of %d permits can never be granted", ErrInvalid, r.Permits, r.Limit)
 	case r.Kind == Permits:
 		return cmp.Or(CheckName(r.Name), CheckLimit(r.Limit))
 	case r.Permits != 1:

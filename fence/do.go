@@ -85,7 +85,7 @@ func DoIn[T any](ctx context.Context, db sqltx.DB[T], t Table, lock *pawl.Mutex,
 		unknown, err := runFenced(ctx, db, table, l, f)
 		if unknown {
 			err = fmt.Errorf("fence: %q: check whether the work was committed: %w: %w", l.Name(), pawl.ErrUnknown, err)
-		} else if isConflict(err) && attempt < maxAttempts && task.Sleep(ctx, task.Jitter(time.Millisecond<<attempt)) {
+		} else if isConflict(err) && attempt < maxAttempts && task.Sleep(ctx, task.Jitter(task.Backoff(time.Millisecond, time.Second, attempt))) {
 			continue
 		}
 		if lost, ok := errors.AsType[*pawl.LostError](l.Err()); ok && err != nil && !errors.Is(err, pawl.ErrLost) {

@@ -29,28 +29,38 @@ type Gate struct {
 // hold has claimed the resource (*StaleError) or the lease has ended or is nil, and ErrNoToken; the mark is then
 // unchanged. A hold may claim any number of times.
 func (g *Gate) Claim(resource string, l Lease) error {
-	return Refused(l, g.claim(resource, l, false, true))
+	return Refused(l, g.claim(resource, l, asWriter))
 }
 
 // ClaimShared is Claim for a reader under a read lock: see the package documentation.
 func (g *Gate) ClaimShared(resource string, l Lease) error {
-	return Refused(l, g.claim(resource, l, true, true))
+	return Refused(l, g.claim(resource, l, asReader))
 }
 
 // Check is ClaimShared for an untrusted reader. It changes nothing, so an older holder may still write after it.
 func (g *Gate) Check(resource string, l Lease) error {
-	return Refused(l, g.claim(resource, l, true, false))
+	return Refused(l, g.claim(resource, l, asUntrustedReader))
 }
 
-func (g *Gate) claim(resource string, l Lease, shared, leaveMark bool) error {
+// claimMode says who claims a resource.
+type claimMode uint8
+
+const (
+	asWriter claimMode = iota
+	asReader
+	asUntrustedReader // it is checked as a reader, and leaves the high-water mark unchanged
+)
+
+func (g *Gate) claim(resource string, l Lease, mode claimMode) error {
 	p, err := Show(resource, l) // calls the lease, so not under mu
 	if err != nil {
 		return err
 	}
 	g.mu.Lock()
 	defer g.mu.Unlock()
+	shared := mode != asWriter
 	m, err := g.marks[resource].raise(resource, p, shared)
-	if err != nil || !leaveMark {
+	if err != nil || mode == asUntrustedReader {
 		return err
 	}
 	if g.marks == nil {

@@ -61,7 +61,8 @@ func ensureTable[T any](ctx context.Context, db sqltx.DB[T], t Table) (knownTabl
 	}
 	known := knownTable{Table: t}
 	if t.Dialect == MySQL {
-		if known.singleClaim, err = allowsSingleClaim(ctx, db); err != nil {
+		known.singleClaim, err = allowsSingleClaim(ctx, db)
+		if err != nil {
 			return knownTable{}, fmt.Errorf("fence: examine the server: %w", err)
 		}
 	}
@@ -95,7 +96,8 @@ func allowsSingleClaim(ctx context.Context, db sqltx.Conn) (bool, error) {
 func (t Table) createIfMissing(ctx context.Context, db sqltx.Conn) (Table, error) {
 	if t.Dialect == 0 {
 		var err error
-		if t.Dialect, err = sqltx.Find(ctx, db); err != nil {
+		t.Dialect, err = sqltx.Find(ctx, db)
+		if err != nil {
 			return t, fmt.Errorf("fence: detect the SQL dialect: %w", err)
 		}
 	}

@@ -39,7 +39,8 @@ var errTooLong = errors.New("fence: another request has waited too long for this
 // that it does not wait for each hanging request of an older one in turn. A shared token is not trusted enough to
 // overtake a writer that has never hung: a reader must not be able to lock writers out.
 func (q *requestQueue) next() int {
-	newest := func(shared bool) (index int, token int64) {
+	newest := func(mode claimMode) (index int, token int64) {
+		shared := mode != asWriter
 		for i, r := range q.waiting {
 			if r.shared == shared && r.token > token {
 				index, token = i, r.token
@@ -47,8 +48,8 @@ func (q *requestQueue) next() int {
 		}
 		return index, token
 	}
-	writer, writerToken := newest(false)
-	reader, readerToken := newest(true)
+	writer, writerToken := newest(asWriter)
+	reader, readerToken := newest(asReader)
 	switch {
 	case writerToken > q.newestWriter:
 		return writer
@@ -87,7 +88,8 @@ func (s *serializer) update(resource string, change func(*requestQueue)) {
 		close(q.running.start)
 	case r.abort != nil && len(q.waiting) > 0:
 		r.abort()
-		if q.aborted = true; !r.shared {
+		q.aborted = true
+		if !r.shared {
 			q.hungWriter = max(q.hungWriter, r.token)
 		}
 	}
@@ -106,7 +108,8 @@ func (s *serializer) run(w http.ResponseWriter, r *http.Request, resource string
 		if q.running == me {
 			q.running = nil
 		}
-		if cancel(nil); context.Cause(ctx) == errTooLong {
+		cancel(nil)
+		if context.Cause(ctx) == errTooLong {
 			conn.SetWriteDeadline(time.Time{}) // the connection may serve another request
 		}
 	})
@@ -117,7 +120,8 @@ func (s *serializer) run(w http.ResponseWriter, r *http.Request, resource string
 	}
 	body := &upload{ReadCloser: r.Body}
 	body.read.Store(r.ContentLength == 0)
-	if r = r.WithContext(ctx); r.ContentLength != 0 {
+	r = r.WithContext(ctx)
+	if r.ContentLength != 0 {
 		r.Body = body
 	}
 	abort := sync.OnceFunc(func() { // if the connection does not support deadlines, the context has to do

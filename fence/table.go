@@ -70,16 +70,17 @@ const maxResource = 1024
 //
 // A holder that runs several transactions must claim in each.
 func (t Table) Claim(ctx context.Context, tx *sql.Tx, resource string, l Lease) error {
-	return t.claimStd(ctx, tx, resource, l, false)
+	return t.claimStd(ctx, tx, resource, l, asWriter)
 }
 
 // ClaimShared is Claim for a reader under a read lock: see the package documentation. It writes and locks the row as
 // Claim does, so tx must not be read-only, and the transactions that read one resource are serialized.
 func (t Table) ClaimShared(ctx context.Context, tx *sql.Tx, resource string, l Lease) error {
-	return t.claimStd(ctx, tx, resource, l, true)
+	return t.claimStd(ctx, tx, resource, l, asReader)
 }
 
-func (t Table) claimStd(ctx context.Context, tx *sql.Tx, resource string, l Lease, shared bool) error {
+func (t Table) claimStd(ctx context.Context, tx *sql.Tx, resource string, l Lease, mode claimMode) error {
+	shared := mode != asWriter
 	if tx == nil {
 		return t.ClaimIn(ctx, nil, resource, l, shared)
 	}
@@ -97,13 +98,15 @@ func (t Table) ClaimIn(ctx context.Context, tx sqltx.Conn, resource string, l Le
 
 // claim completes c with the table and the lease, and runs it.
 func (t Table) claim(ctx context.Context, c tableClaim, l Lease) (err error) {
-	if c.table, err = t.quoted(); err != nil {
+	c.table, err = t.quoted()
+	if err != nil {
 		return err
 	}
 	if err := checkResource(c.resource); err != nil {
 		return err
 	}
-	if c.Proof, err = Show(c.resource, l); err != nil {
+	c.Proof, err = Show(c.resource, l)
+	if err != nil {
 		return Refused(l, err)
 	}
 	switch {

@@ -22,15 +22,25 @@ type directory struct {
 	user int    // the effective user ID
 }
 
-func openDirectory(dir string, create bool) (f directory, err error) {
-	if dir, err = filepath.Abs(dir); err != nil {
+// ifMissing says what openDirectory does if the directory does not exist.
+type ifMissing uint8
+
+const (
+	failIfMissing ifMissing = iota
+	createIfMissing
+)
+
+func openDirectory(dir string, missing ifMissing) (f directory, err error) {
+	dir, err = filepath.Abs(dir)
+	if err != nil {
 		return f, err
 	}
 	f.dir = dir
-	if dir, err = resolveTrusted(dir); err != nil {
+	dir, err = resolveTrusted(dir)
+	if err != nil {
 		return f, err
 	}
-	if create {
+	if missing == createIfMissing {
 		if err := os.Mkdir(dir, 0o700); err != nil && !errors.Is(err, fs.ErrExist) {
 			return f, err
 		}
@@ -77,7 +87,8 @@ func (f directory) open(name string, flags int) (*os.File, error) {
 		return nil, &fs.PathError{Op: "open", Path: path, Err: err}
 	}
 	var st syscall.Stat_t
-	if err = syscall.Fstat(fd, &st); err == nil {
+	err = syscall.Fstat(fd, &st)
+	if err == nil {
 		kind := uint32(st.Mode) & syscall.S_IFMT
 		shared, mine := f.mode == 0o660, int(st.Uid) == f.user
 		switch {
@@ -124,7 +135,8 @@ func DefaultPath() (string, error) {
 func defaultPath() (dir string, inHome bool) {
 	base := os.Getenv("XDG_STATE_HOME")
 	if !filepath.IsAbs(base) || ownedByOtherUser(base) { // the specification wants relative ones ignored
-		if base = home(); base != "" {
+		base = home()
+		if base != "" {
 			base = filepath.Join(base, ".local", "state")
 		}
 	}

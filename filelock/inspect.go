@@ -57,7 +57,7 @@ func (d *Driver) dryStep(ctx context.Context, file string, f func(*step, *state.
 	if err := d.life.Ready(ctx); err != nil {
 		return err
 	}
-	dir, err := openDirectory(d.dir, false) // it may have been created since Open
+	dir, err := openDirectory(d.dir, failIfMissing) // it may have been created since Open
 	s := &step{d: d, isAlive: map[string]bool{}}
 	var lockFile *os.File
 	if err == nil {

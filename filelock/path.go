@@ -46,7 +46,8 @@ func resolveTrusted(path string) (string, error) {
 	at, links := "/", 0
 	for rest := strings.Split(path, "/"); len(rest) > 0; {
 		next := filepath.Join(at, rest[0])
-		if rest = rest[1:]; next == at {
+		rest = rest[1:]
+		if next == at {
 			continue
 		}
 		if err := checkParent(at, trusted, sharedWith); err != nil {

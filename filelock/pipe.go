@@ -117,7 +117,8 @@ func (p pollingReader) Read(b []byte) (n int, err error) {
 		if p.polls {
 			p.pipe.SetReadDeadline(time.Now().Add(pollNotifications))
 		}
-		if n, err = p.pipe.Read(b); !errors.Is(err, os.ErrDeadlineExceeded) {
+		n, err = p.pipe.Read(b)
+		if !errors.Is(err, os.ErrDeadlineExceeded) {
 			return n, err
 		}
 	}

@@ -66,7 +66,8 @@ func (p *place) Try(ctx context.Context, span int) (driver.Grant, error) {
 	}
 	held, refused := errors.AsType[*driver.HeldError](err)
 	waits := refused && p.r.Wait
-	if p.stored = p.stored || waits; !p.stored {
+	p.stored = p.stored || waits
+	if !p.stored {
 		p.d.unlisten(p.r.ID)
 	}
 	for _, process := range ahead {

@@ -55,7 +55,8 @@ type recordJSON struct {
 func (f directory) openRecord(file, name string) (*recordFile, *state.Record, error) {
 	t, r := &recordFile{directory: f, name: file, at: pointerSize}, &state.Record{Name: name}
 	var err error
-	if t.File, err = f.open(file, syscall.O_RDWR); errors.Is(err, fs.ErrNotExist) {
+	t.File, err = f.open(file, syscall.O_RDWR)
+	if errors.Is(err, fs.ErrNotExist) {
 		return t, r, nil
 	}
 	if err == nil {
@@ -72,14 +73,16 @@ func (f directory) openRecord(file, name string) (*recordFile, *state.Record, er
 func (f directory) peekRecord(file string) (r *state.Record, err error) {
 	t := &recordFile{directory: f, name: file}
 	r = &state.Record{}
-	if t.File, err = f.open(file, syscall.O_RDONLY|syscall.O_NONBLOCK); errors.Is(err, fs.ErrNotExist) {
+	t.File, err = f.open(file, syscall.O_RDONLY|syscall.O_NONBLOCK)
+	if errors.Is(err, fs.ErrNotExist) {
 		return r, nil
 	} else if err != nil {
 		return nil, err
 	}
 	defer t.close()
 	for range 10 {
-		if err = t.read(r); !errors.Is(err, errUnreadable) {
+		err = t.read(r)
+		if !errors.Is(err, errUnreadable) {
 			break
 		}
 	}
@@ -138,7 +141,8 @@ func (t *recordFile) write(r *state.Record) error {
 	}
 	isNew := t.File == nil
 	if isNew {
-		if t.File, err = t.open(t.name, syscall.O_RDWR|syscall.O_CREAT|syscall.O_EXCL); err != nil {
+		t.File, err = t.open(t.name, syscall.O_RDWR|syscall.O_CREAT|syscall.O_EXCL)
+		if err != nil {
 			return err
 		}
 	}

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/outcome"
 	"github.com/pawl-lock/pawl/internal/state"
 )
 
@@ -54,7 +55,8 @@ func (d *Driver) stepOn(ctx context.Context, what, file, name string, f func(*st
 			}
 			defer t.close()
 			before := r.Contents.Clone()
-			if result = f(s, r); !r.Changed {
+			result = f(s, r)
+			if !r.Changed {
 				return nil
 			}
 			s.updateNotifications(r, before)
@@ -76,7 +78,7 @@ func (d *Driver) stepOn(ctx context.Context, what, file, name string, f func(*st
 		d.send(c)
 	}
 	if err != nil {
-		return fmt.Errorf("filelock: %s: applied, but a power loss may undo it: %w", what, err)
+		return outcome.Unknown(fmt.Errorf("filelock: %s: applied, but a power loss may undo it: %w", what, err))
 	}
 	return result
 }
@@ -85,11 +87,13 @@ func (d *Driver) stepOn(ctx context.Context, what, file, name string, f func(*st
 func (d *Driver) begin() (*step, error) {
 	s := &step{d: d, sent: driver.Now(), isAlive: map[string]bool{d.process: true}}
 	var err error
-	if s.Moment, err = now(); err != nil {
+	s.Moment, err = now()
+	if err != nil {
 		return nil, err
 	}
 	s.Boot = cmp.Or(d.bootID, s.Boot)
-	if s.header, err = readHeader(d.lockFile); err != nil {
+	s.header, err = readHeader(d.lockFile)
+	if err != nil {
 		return nil, err
 	}
 	if !d.joined { // later steps need no check: this process has not lived through a reboot
@@ -223,7 +227,7 @@ func (s *step) save(t *recordFile, r *state.Record) (flush bool, err error) {
 	// Keep the record of a name whose token was raised: deleting it would lift the floor of every name.
 	raised := r.Last > s.Wall+tokensAhead
 	gone := r.Free() && !raised
-	if gone && r.Last > s.floor || !raised && r.Last > s.reserved {
+	if (gone && r.Last > s.floor) || (!raised && r.Last > s.reserved) {
 		if gone {
 			s.floor = r.Last
 		}

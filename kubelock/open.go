@@ -46,7 +46,8 @@ func ParseURL(rawURL string) (Options, error) {
 		case values[0] == "off":
 			*d = -1
 		default:
-			if *d, err = time.ParseDuration(values[0]); err != nil || *d <= 0 {
+			*d, err = time.ParseDuration(values[0])
+			if err != nil || *d <= 0 {
 				return Options{}, invalid(`%s must be a positive duration such as 30s, or "off"`, key)
 			}
 		}

@@ -118,7 +118,8 @@ func (s store) List(ctx context.Context, _ string) iter.Seq2[records.Entry, erro
 					return
 				}
 			}
-			if next = page.Metadata.Continue; next == "" {
+			next = page.Metadata.Continue
+			if next == "" {
 				return
 			}
 		}

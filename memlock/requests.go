@@ -85,7 +85,8 @@ func (d *Driver) Renew(ctx context.Context, hs []driver.Hold) []error {
 	errs := make([]error, len(hs))
 	fail := d.begin(ctx, "Renew")
 	for i, h := range hs {
-		if errs[i] = fail; fail == nil {
+		errs[i] = fail
+		if fail == nil {
 			errs[i] = d.s.step(d.id, h.Name, func(now state.Step, r *state.Record) error {
 				return r.Renew(now, h)
 			})
@@ -117,7 +118,9 @@ func (d *Driver) Attach(ctx context.Context, r driver.Request) (g driver.Grant, 
 	err = d.update(ctx, "Attach", r.Name, func(now state.Step, rec *state.Record) error {
 		err := rec.Attach(now, r.Hold, &g)
 		if err == nil {
-			g.Sent, old, d.s.requests[r.ID] = driver.Now(), d.s.requests[r.ID], d.requester(r)
+			g.Sent = driver.Now()
+			old = d.s.requests[r.ID]
+			d.s.requests[r.ID] = d.requester(r)
 		}
 		return err
 	})

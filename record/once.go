@@ -63,7 +63,8 @@ func OnceIn[T, Tx any](ctx context.Context, locks *pawl.Client, db sqltx.DB[Tx],
 	var latest, recorded, zero T
 	c := &call[Tx]{locks: locks, db: db, entry: entry{Table: t, key: key, window: window}}
 	c.work = func(ctx context.Context, tx Tx) (_ []byte, err error) {
-		if latest, err = fn(ctx, tx); err != nil {
+		latest, err = fn(ctx, tx)
+		if err != nil {
 			return nil, err
 		}
 		b, err := json.Marshal(latest)
@@ -125,7 +126,8 @@ func (c *call[Tx]) do(ctx context.Context) (out outcome, err error) {
 	if c.db == nil {
 		return out, c.invalid("no database")
 	}
-	if c.table, err = c.quoted(); err != nil {
+	c.table, err = c.quoted()
+	if err != nil {
 		return out, err
 	}
 	active := activeKey{c.db.Pool(), c.table, c.key}
@@ -166,7 +168,7 @@ func (c *call[Tx]) retry(ctx context.Context) (outcome, error) {
 			return out, err
 		case n == maxAttempts:
 			return out, c.wrap(fmt.Sprintf("failed %d times", n), r.error)
-		case !task.Sleep(ctx, task.Jitter(time.Millisecond<<n)):
+		case !task.Sleep(ctx, task.Jitter(task.Backoff(time.Millisecond, time.Second, n))):
 			return out, errors.Join(context.Cause(ctx), r.error)
 		}
 	}
@@ -187,7 +189,8 @@ func (c *call[Tx]) attempt(ctx context.Context) (outcome, error) {
 		return out, err
 	}
 	if lost, ok := errors.AsType[*pawl.LostError](l.Err()); ok {
-		if err = errors.Join(err, lost); lost.Reason == pawl.Expired || lost.Reason == pawl.Revoked {
+		err = errors.Join(err, lost)
+		if lost.Reason == pawl.Expired || lost.Reason == pawl.Revoked {
 			err = retryable{err} // another holder may have done the work
 		}
 	}

@@ -46,7 +46,8 @@ func (s *store) examineVersioning(ctx context.Context, l *checkup.List) {
 	for i := 0; i < 3 && errors.Is(err, records.ErrConflict); i++ { // Another process may write the same object.
 		var o records.Object
 		name := anyWriteProbe()
-		if o, err = s.getProbe(ctx, name); err == nil {
+		o, err = s.getProbe(ctx, name)
+		if err == nil {
 			_, versioned, err = s.put(ctx, name, o.Version, probeData())
 		}
 	}

@@ -62,8 +62,9 @@ func Open(ctx context.Context, rawURL string, opts *Options) (*Driver, error) {
 	defer cancel()
 	cfg := aws.Config{Region: t.region}
 	if t.credentials == nil || t.endpoint == "" {
-		if cfg, err = config.LoadDefaultConfig(ctx, config.WithRegion(t.region), config.WithSharedConfigProfile(t.profile),
-			config.WithCredentialsProvider(t.credentials)); err != nil {
+		cfg, err = config.LoadDefaultConfig(ctx, config.WithRegion(t.region), config.WithSharedConfigProfile(t.profile),
+			config.WithCredentialsProvider(t.credentials))
+		if err != nil {
 			return nil, invalid("the AWS configuration: %v", err)
 		}
 	}
@@ -185,7 +186,8 @@ func parseURL(raw string, o Options) (*target, error) {
 		case text == "off" && name != "poll":
 			*field = -1
 		case text != "":
-			if *field, err = storeurl.ParseDuration(text); err != nil {
+			*field, err = storeurl.ParseDuration(text)
+			if err != nil {
 				return nil, invalid("%s: %v", name, err)
 			}
 			if *field == 0 {

@@ -114,12 +114,13 @@ func (p *probe) run(ctx context.Context) error {
 // rejected sends a request whose condition may be false, and reports whether the server rejected it for that. It
 // repeats the request while it collides with others, or exceeds the server's rate of writes to one object.
 func rejected(ctx context.Context, request func() error) (bool, error) {
-	for delay := 10 * time.Millisecond; ; delay = min(2*delay, time.Second) {
+	for retries := 0; ; retries++ {
 		err := request()
 		pause, limited := rateLimited(err)
 		switch {
 		case limited, errors.Is(err, errConcurrent):
-			if !task.Sleep(ctx, max(delay, pause)) {
+			backoff := task.Backoff(10*time.Millisecond, time.Second, retries)
+			if !task.Sleep(ctx, max(backoff, pause)) {
 				return false, context.Cause(ctx)
 			}
 		case errors.Is(err, records.ErrConflict):
@@ -304,7 +305,8 @@ func (s *store) probeDeletes(ctx context.Context) error {
 		return err
 	}
 	missing := writeProbe + rand.Text()
-	if ok, err = s.putRejected(ctx, missing, staleETag); err != nil || ok {
+	ok, err = s.putRejected(ctx, missing, staleETag)
+	if err != nil || ok {
 		return err
 	}
 	if o, err := s.get(ctx, missing); err == nil {

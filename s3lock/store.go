@@ -182,14 +182,16 @@ func (s *store) get(ctx context.Context, name string) (records.Object, error) {
 	o := records.Object{Now: x.date()}
 	if err == nil {
 		defer out.Body.Close()
-		if o.Data, err = io.ReadAll(io.LimitReader(out.Body, maxObject+1)); err != nil {
+		o.Data, err = io.ReadAll(io.LimitReader(out.Body, maxObject+1))
+		if err != nil {
 			return records.Object{}, fmt.Errorf("s3lock: %w: reading an object: %w", driver.ErrNotDone, err)
 		}
 		if len(o.Data) > maxObject {
 			return records.Object{}, fmt.Errorf("s3lock: %w: %s%s is too large: move it, or choose another path",
 				records.ErrNotARecord, s.location(), name)
 		}
-		if o.Version = aws.ToString(out.ETag); o.Version == "" {
+		o.Version = aws.ToString(out.ETag)
+		if o.Version == "" {
 			return records.Object{}, invalid("the server sends no ETag: check whether a proxy removes that header")
 		}
 	}

@@ -30,7 +30,8 @@ func (r *Record) Try(s Step, want driver.Request, span int, grace time.Duration)
 	r.Purge(s.Now)
 	r.RemoveLateWaiters(s.Now)
 	if h := r.Find(driver.Hold{ID: want.ID}); h != nil { // A repeated request is the same hold.
-		h.Until, r.Changed = max(h.Until, s.After(Millis(want.TTL))), true
+		h.Until = max(h.Until, s.After(Millis(want.TTL)))
+		r.Changed = true
 		return *h, nil
 	}
 	if err := r.removeDead(s, want); err != nil {
@@ -72,13 +73,13 @@ func (r *Record) Grant(h Hold, want driver.Request, span int, sent driver.Instan
 // removeDead removes dead processes that block a request. It needs Step.Alive only if the request is blocked.
 func (r *Record) removeDead(s Step, want driver.Request) error {
 	other := r.Kind.Family() != want.Kind.Family()
-	if r.Free() || !other && r.canAcquire(want.ID, want.Kind, want.Permits, s.Now) {
+	if r.Free() || (!other && r.canAcquire(want.ID, want.Kind, want.Permits, s.Now)) {
 		return nil
 	}
 	if s.HoldsEndWithProcess {
 		r.RemoveDeadHolds(s.Alive)
 	}
-	onlyWaiters := len(r.Holds) == 0 || !other && r.usage(s.Now).fits(r, want.Kind, want.Permits)
+	onlyWaiters := len(r.Holds) == 0 || (!other && r.usage(s.Now).fits(r, want.Kind, want.Permits))
 	if len(r.Queue) == 0 || !onlyWaiters {
 		return nil
 	}
@@ -104,8 +105,12 @@ func (r *Record) grant(s Step, want driver.Request, span int) (Hold, error) {
 		return Hold{}, err
 	}
 	h := Request(want, s.subscriber())
-	h.Token, h.Top, h.Until, h.Since = token, token+int64(max(span, 1))-1, s.After(Millis(want.TTL)), s.Wall
-	r.Last, r.Changed = h.Top, true
+	h.Token = token
+	h.Top = token + int64(max(span, 1)) - 1
+	h.Until = s.After(Millis(want.TTL))
+	h.Since = s.Wall
+	r.Last = h.Top
+	r.Changed = true
 	r.Holds = append(r.Holds, h)
 	r.dequeue(r.Position(want.ID))
 	r.Advance(s.Now)
@@ -133,13 +138,7 @@ func (s Step) subscriber() string {
 func (r *Record) refuse(s Step, want driver.Request, grace time.Duration) error {
 	held := &driver.HeldError{}
 	if !r.usage(s.Now).fits(r, want.Kind, want.Permits) {
-		// A writer waits for the last reader to end, any other request for the first hold.
-		var by *Hold
-		for i := range r.Holds {
-			if h := &r.Holds[i]; by == nil || (h.Until < by.Until) != (want.Kind == driver.Write) {
-				by = h
-			}
-		}
+		by := r.blockingHold(want.Kind)
 		held.By = by.Describe(s.Moment, want.Name)
 		held.Remaining = held.By.Remaining
 	}
@@ -171,13 +170,32 @@ func (r *Record) refuse(s Step, want driver.Request, grace time.Duration) error 
 	return held
 }
 
+// blockingHold returns the hold whose expiry may admit a request of a kind. r has at least one hold.
+func (r *Record) blockingHold(kind driver.Kind) *Hold {
+	first, last := &r.Holds[0], &r.Holds[0]
+	for i := range r.Holds {
+		h := &r.Holds[i]
+		if h.Until < first.Until {
+			first = h
+		}
+		if h.Until >= last.Until {
+			last = h
+		}
+	}
+	if kind == driver.Write {
+		return last // A writer waits for every reader.
+	}
+	return first
+}
+
 // Renew extends a hold by its TTL, or returns [driver.ErrNotHeld].
 func (r *Record) Renew(s Step, want driver.Hold) error {
 	h := r.live(s.Now, want)
 	if h == nil {
 		return driver.ErrNotHeld
 	}
-	h.Until, r.Changed = max(h.Until, s.After(Millis(min(want.TTL, driver.MaxTTL)))), true
+	h.Until = max(h.Until, s.After(Millis(min(want.TTL, driver.MaxTTL))))
+	r.Changed = true
 	h.Process = s.subscriber()
 	return nil
 }
@@ -208,9 +226,10 @@ func (r *Record) Release(s Step, want driver.Hold, end driver.End) error {
 	}
 	wasLive := h.Until > s.Now
 	r.SkipFlush = !r.Changed && wasLive && end.Keep <= 0 && s.Left(h.Until) <= maxUnflushedTTL
-	if wasLive && r.Last == h.Top && !h.IsKept() { // nothing was given out or raised since
+	// Unused tokens are returned if none was reserved or raised since. It is unknown which ones an expired hold has used.
+	if wasLive && r.Last == h.Top && !h.IsKept() {
 		r.Last = min(r.Last, max(end.Last, h.Token))
-	} // It is unknown which tokens an expired hold has used.
+	}
 	if wasLive && h.Process != "" && h.Process != s.Process && !h.IsKept() {
 		r.Notifications = append(r.Notifications, Notification{Process: h.Process, ID: h.ID, Signal: driver.Lost, At: s.Now})
 	}

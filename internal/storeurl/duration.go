@@ -34,7 +34,8 @@ func ParseDuration(s string) (time.Duration, error) {
 	var days time.Duration
 	if m := daysPattern.FindStringSubmatch(s); m != nil {
 		var err error
-		if days, err = scale(m[1], 24*time.Hour); err != nil || m[2] == "" {
+		days, err = scale(m[1], 24*time.Hour)
+		if err != nil || m[2] == "" {
 			return days, err
 		}
 		s = m[2]
@@ -52,7 +53,8 @@ func ParseDuration(s string) (time.Duration, error) {
 // scale returns a decimal number times unit.
 func scale(number string, unit time.Duration) (time.Duration, error) {
 	f, err := strconv.ParseFloat(number, 64)
-	if f *= float64(unit); err != nil || f >= math.MaxInt64 {
+	f *= float64(unit)
+	if err != nil || f >= math.MaxInt64 {
 		return 0, errTooLong
 	}
 	return time.Duration(math.Round(f)), nil

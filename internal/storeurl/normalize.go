@@ -107,7 +107,8 @@ func fromDSN(m []string) string {
 	query := m[6]
 	switch network, address := m[3], m[4]; {
 	case network == "unix":
-		if query = strings.TrimPrefix(query, "?"); query != "" {
+		query = strings.TrimPrefix(query, "?")
+		if query != "" {
 			query = "&" + query
 		}
 		query = "?socket=" + escape(address) + query

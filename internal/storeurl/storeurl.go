@@ -55,7 +55,8 @@ func parse(raw string) (*URL, error) {
 	u.opaque = !slashes
 	end := 0
 	if slashes {
-		if end = strings.IndexAny(rest, "/?#"); end < 0 {
+		end = strings.IndexAny(rest, "/?#")
+		if end < 0 {
 			end = len(rest)
 		}
 	}
@@ -74,10 +75,12 @@ func parse(raw string) (*URL, error) {
 		return nil, errFragment
 	}
 	path, query, _ := strings.Cut(rest, "?")
-	if u.Path, err = url.PathUnescape(path); err != nil {
+	u.Path, err = url.PathUnescape(path)
+	if err != nil {
 		return nil, errSecret
 	}
-	if u.Params, err = url.ParseQuery(query); err != nil {
+	u.Params, err = url.ParseQuery(query)
+	if err != nil {
 		return nil, errParams
 	}
 	return u, nil
@@ -103,7 +106,8 @@ func (u *URL) authority(text string) error {
 			return errSecret
 		}
 	}
-	if text = text[at+1:]; text == "" {
+	text = text[at+1:]
+	if text == "" {
 		return nil
 	}
 	if strings.ContainsFunc(text, textfile.IsBlank) {

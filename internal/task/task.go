@@ -121,7 +121,8 @@ func (g *Group) Go(f func()) {
 func (g *Group) Add(n int) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if g.n += n; g.n == 0 {
+	g.n += n
+	if g.n == 0 {
 		for _, c := range g.idle {
 			close(c)
 		}

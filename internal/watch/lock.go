@@ -88,7 +88,8 @@ func (s *Backend) record(i pawl.Info, now time.Time) {
 	}
 	slices.SortStableFunc(l.Holds, func(a, b Hold) int { return a.Since.Compare(b.Since) })
 	s.queue(l, old, i.Line)
-	if l.UsualHold = s.usual(i.Name); l.Kind == "" && old != nil {
+	l.UsualHold = s.usual(i.Name)
+	if l.Kind == "" && old != nil {
 		l.Kind, l.Limit = old.Kind, old.Limit
 	}
 	l.Moved = now

@@ -129,7 +129,7 @@ func TestPermitHandOffToEqualsOnly(t *testing.T) {
 	})
 }
 
-// The limit in the backend counts for everybody, and permits that can never be had are refused at once.
+// The limit in the backend applies to everybody, and a request for more permits is refused at once.
 func TestPermitLimits(t *testing.T) {
 	bubble(t, func(t *world) {
 		a, wire := t.process()
@@ -140,7 +140,7 @@ func TestPermitLimits(t *testing.T) {
 		wantIs(t, err, pawl.ErrHeld)
 		_, err = b.Semaphore("x", 9).Weight(6).TryLock(t.Context())
 		wantIs(t, err, pawl.ErrMismatch)
-		wantText(t, err, "a semaphore of 5 permits: 6 can never be had")
+		wantText(t, err, "a semaphore of 5 permits, so a request for 6 can never be granted")
 		_, err = b.Semaphore("x", 9).Weight(6).Lock(t.Context())
 		wantIs(t, err, pawl.ErrMismatch)
 		_, err = b.Mutex("x").Lock(t.Context())
