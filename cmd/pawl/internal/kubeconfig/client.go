@@ -63,14 +63,19 @@ func (c *Context) Client() (*http.Client, error) {
 	switch u := c.user; {
 	case server.Scheme == "http": // As in kubectl, credentials are sent only over TLS.
 		t.fetch = func(context.Context) (*credentials, error) { return &credentials{}, nil }
-	case u.AuthProvider != nil:
-		return nil, invalid("user %q has an auth-provider, which pawl does not support: use an exec plugin (for OIDC, "+
-			"kubelogin), a token or a client certificate", c.userName)
+	case u.AuthProvider != nil && u.AuthProvider.Name != "oidc":
+		return nil, invalid("user %q has the auth-provider %.40q, which kubectl does not support either: use an exec "+
+			"plugin, such as gke-gcloud-auth-plugin or kubelogin", c.userName, u.AuthProvider.Name)
+	case u.AuthProvider != nil && u.Exec != nil:
+		return nil, invalid("user %q has both an auth-provider and an exec plugin: remove one", c.userName)
 	case u.Username != "" && u.Token+u.TokenFile != "":
 		return nil, invalid("user %q has both a username and a token: remove one", c.userName)
 	case u.Exec != nil && u.Token+u.TokenFile+u.CertFile+u.CertData+u.Username == "":
-		t.fetch = func(ctx context.Context) (*credentials, error) { return u.Exec.run(ctx, c, ca) }
+		t.fetch = u.Exec.fetcher(c, ca)
 		t.source = "waiting for the credential plugin " + u.Exec.Command
+	case u.AuthProvider != nil && u.Token+u.TokenFile+u.Username == "":
+		t.fetch = c.withIDToken(t.fetch)
+		t.source = "waiting for the OIDC provider"
 	}
 	return &http.Client{Transport: t,
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }}, nil
@@ -117,9 +122,12 @@ func (c *credentials) usable() bool {
 	return c != nil && !c.rejected.Load() && (c.expires.IsZero() || time.Now().Before(c.expires))
 }
 
-// fromFiles returns a function that reads the user's credentials. It is not safe for concurrent use. As in kubectl, a
-// token file that is missing or empty leaves the previous token in use, which at first is that of the kubeconfig.
-func (u user) fromFiles() func(context.Context) (*credentials, error) {
+// fetchFunc gets a user's current credentials. It is not safe for concurrent use.
+type fetchFunc func(context.Context) (*credentials, error)
+
+// fromFiles returns a function that reads the user's credentials. As in kubectl, a token file
+// that is missing or empty leaves the previous token in use, which at first is that of the kubeconfig.
+func (u user) fromFiles() fetchFunc {
 	token := strings.TrimSpace(u.Token)
 	return func(context.Context) (*credentials, error) {
 		text, err := pemOf("tokenFile", "", u.TokenFile)
@@ -169,7 +177,7 @@ func (u user) impersonation() http.Header {
 // transport adds credentials to requests.
 type transport struct {
 	base     *http.Transport
-	fetch    func(context.Context) (*credentials, error)
+	fetch    fetchFunc
 	fetching chan struct{} // a mutex that a context can stop waiting for
 	current  atomic.Pointer[credentials]
 
@@ -200,7 +208,8 @@ func (t *transport) RoundTrip(req *http.Request) (*http.Response, error) {
 		return res, nil
 	}
 	res.Body.Close()
-	if req = req.Clone(req.Context()); req.Body != nil {
+	req = req.Clone(req.Context())
+	if req.Body != nil {
 		if req.Body, err = req.GetBody(); err != nil {
 			return nil, err
 		}

@@ -1,5 +1,6 @@
 // Package kubeconfig makes an HTTP client for a Kubernetes API server from kubectl's configuration files, without
-// client-go. It supports tokens, token files, client certificates, passwords, credential plugins and impersonation.
+// client-go. It supports tokens, token files, client certificates, passwords, credential plugins, OIDC logins
+// and impersonation.
 package kubeconfig
 
 import (
@@ -56,6 +57,7 @@ type Context struct {
 	cluster  cluster
 	user     user
 	userName string
+	userFile string // that defines the user
 }
 
 // String names the context and its server, without any credential.
@@ -87,7 +89,7 @@ type entry struct {
 	Cluster cluster
 	User    user
 
-	dir string // of its file, to which its paths are relative
+	file string // that defines it; its paths are relative to that file's directory
 }
 
 type cluster struct {
@@ -112,16 +114,14 @@ type user struct {
 	KeyData   string `yaml:"client-key-data"`
 	Username  string
 	Password  string
-	Exec      *plugin
+
+	Exec         *plugin
+	AuthProvider *authProvider `yaml:"auth-provider"`
 
 	As       string
 	AsUID    string              `yaml:"as-uid"`
 	AsGroups []string            `yaml:"as-groups"`
 	AsExtra  map[string][]string `yaml:"as-user-extra"`
-
-	// AuthProvider is not supported: it renews its tokens by rewriting the kubeconfig. Ignoring it would send requests as
-	// somebody else.
-	AuthProvider any `yaml:"auth-provider"`
 }
 
 // Load returns the context with the given name, or the current one if name is empty. As in kubectl, the first file that
@@ -166,7 +166,7 @@ func Load(files []string, name string) (*Context, error) {
 	} else if err != nil {
 		return nil, fmt.Errorf("context %.200q: %w", name, err)
 	}
-	c.user, c.userName = e.User, e.Name
+	c.user, c.userName, c.userFile = e.User, e.Name, e.file
 	e.resolve(&c.user.TokenFile, &c.user.CertFile, &c.user.KeyFile)
 	if p := c.user.Exec; p != nil && filepath.Base(p.Command) != p.Command { // A bare name is looked up in PATH.
 		e.resolve(&p.Command)
@@ -190,7 +190,7 @@ func read(path string) (f file, err error) {
 	}
 	for _, list := range [][]entry{f.Clusters, f.Users} {
 		for i := range list {
-			list[i].dir = filepath.Dir(path)
+			list[i].file = path
 		}
 	}
 	return f, nil
@@ -256,7 +256,7 @@ func find(list []entry, what, name string) (entry, error) {
 func (e entry) resolve(paths ...*string) {
 	for _, p := range paths {
 		if *p != "" && !filepath.IsAbs(*p) {
-			*p = filepath.Join(e.dir, *p)
+			*p = filepath.Join(filepath.Dir(e.file), *p)
 		}
 	}
 }

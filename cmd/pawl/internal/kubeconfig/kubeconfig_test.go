@@ -220,8 +220,10 @@ func TestErrors(t *testing.T) {
 	f.write("fails", "#!/bin/sh\nexit 3")
 	for user, want := range map[string]string{
 		`hunter2`: "malformed at line 4",
-		`{username: ann, password: hunter2, token: hunter2}`:         "both a username and a token",
-		`{auth-provider: {name: oidc, config: {id-token: hunter2}}}`: "use an exec plugin",
+		`{username: ann, password: hunter2, token: hunter2}`:              "both a username and a token",
+		`{auth-provider: {name: gcp, config: {access-token: hunter2}}}`:   "use an exec plugin",
+		`{auth-provider: {name: oidc}, exec: {command: ./fails}}`:         "remove one",
+		`{auth-provider: {name: oidc, config: {refresh-token: hunter2}}}`: "needs an idp-issuer-url",
 		`{tokenFile: missing}`:                                        "tokenFile",
 		`{tokenFile: hunter2}`:                                        "tokenFile",
 		`{client-certificate: cert.pem, client-key: hunter2}`:         "client-key",

@@ -11,6 +11,8 @@ import (
 	"syscall"
 	"time"
 
+	"golang.org/x/term"
+
 	"github.com/pawl-lock/pawl/driver"
 )
 
@@ -25,22 +27,39 @@ type plugin struct {
 	ProvideClusterInfo bool   `yaml:"provideClusterInfo"`
 }
 
-// run runs the plugin. It gets no standard input, which belongs to the command of pawl run.
-func (p *plugin) run(ctx context.Context, c *Context, ca []byte) (*credentials, error) {
-	if p.InteractiveMode == "Always" {
-		return nil, invalid("the credential plugin %s needs a terminal, which pawl does not give it: "+
-			"log in with kubectl, and set interactiveMode to IfAvailable", p.Command)
+// fetcher returns a function that runs the plugin. As in kubectl, the plugin may read standard input if that is a
+// terminal, but only on its first run: later the terminal belongs to the command of pawl run.
+func (p *plugin) fetcher(c *Context, ca []byte) fetchFunc {
+	first := true
+	return func(ctx context.Context) (*credentials, error) {
+		var terminal *os.File
+		if first && p.InteractiveMode != "Never" && term.IsTerminal(int(os.Stdin.Fd())) {
+			terminal = os.Stdin
+		}
+		if first && p.InteractiveMode == "Always" && terminal == nil {
+			return nil, invalid("the credential plugin %s needs a terminal, and standard input is none: "+
+				"log in with kubectl, and set interactiveMode to IfAvailable", p.Command)
+		}
+		first = false
+		return p.run(ctx, c, ca, terminal)
 	}
+}
+
+// run runs the plugin. If terminal is nil, it gets no standard input.
+func (p *plugin) run(ctx context.Context, c *Context, ca []byte, terminal *os.File) (*credentials, error) {
 	cmd := exec.CommandContext(ctx, p.Command, p.Args...)
 	cmd.Env = os.Environ()
 	for _, v := range p.Env {
 		cmd.Env = append(cmd.Env, v.Name+"="+v.Value)
 	}
-	info, err := p.execInfo(c, ca)
+	info, err := p.execInfo(c, ca, terminal)
 	if err != nil {
 		return nil, invalid("the cluster's extension for the credential plugin is not JSON")
 	}
 	cmd.Env = append(cmd.Env, "KUBERNETES_EXEC_INFO="+string(info))
+	if terminal != nil {
+		cmd.Stdin = terminal
+	}
 	cmd.Stderr, cmd.WaitDelay = os.Stderr, time.Second
 	out, err := cmd.Output()
 	switch {
@@ -68,9 +87,9 @@ func (p *plugin) run(ctx context.Context, c *Context, ca []byte) (*credentials, 
 }
 
 // execInfo returns the plugin's input.
-func (p *plugin) execInfo(c *Context, ca []byte) ([]byte, error) {
+func (p *plugin) execInfo(c *Context, ca []byte, terminal *os.File) ([]byte, error) {
 	type object = map[string]any
-	spec := object{"interactive": false}
+	spec := object{"interactive": terminal != nil}
 	if p.ProvideClusterInfo {
 		cluster := object{"server": c.Server, "certificate-authority-data": ca, "tls-server-name": c.cluster.ServerName,
 			"insecure-skip-tls-verify": c.cluster.Insecure, "proxy-url": c.cluster.Proxy}
