@@ -35,8 +35,7 @@ type Options struct {
 	// holder's label and note. Default: 1.5 MiB, as in etcd.
 	MaxRequestBytes int
 
-	// Logger receives the warnings of New, about a client with a namespace, and of Open, about a name with several
-	// addresses. Default: slog.Default().
+	// Logger receives the warning of [New] about a client with a namespace. Default: slog.Default().
 	Logger *slog.Logger
 }
 
@@ -47,15 +46,15 @@ const (
 
 // Driver keeps locks in an etcd cluster, with the keys of etcd's package concurrency. It is safe for concurrent use.
 type Driver struct {
-	client     *clientv3.Client
-	ownsClient bool // Open made it
-	opts       Options
-	kv         pb.KVClient
-	leases     *leasePool
-	watches    *watches
-	floors     floorCache
-	clusterID  atomic.Uint64 // of the first response
-	life       *task.Lifetime
+	client       *clientv3.Client
+	urlEndpoints []string // if Open made the client, which the driver then owns; else nil
+	opts         Options
+	kv           pb.KVClient
+	leases       *leasePool
+	watches      *watches
+	floors       floorCache
+	clusterID    atomic.Uint64 // of the first response
+	life         *task.Lifetime
 
 	mu         sync.Mutex
 	contenders map[string]*contender // by hold ID: all that have a lease
@@ -104,7 +103,7 @@ func (d *Driver) Close() error {
 		d.leases.close()
 	}
 	d.life.Wait()
-	if d.ownsClient {
+	if d.urlEndpoints != nil {
 		d.client.Close()
 	}
 	return nil
@@ -116,12 +115,13 @@ func (d *Driver) Store() string {
 	if d.life.ConfigErr != nil {
 		return "etcd"
 	}
+	endpoints := d.urlEndpoints // those of the client follow the DNS
+	if endpoints == nil {
+		endpoints = d.client.Endpoints()
+	}
 	var hosts []string
-	for _, e := range d.client.Endpoints() {
-		if _, rest, ok := strings.Cut(e, "://"); ok {
-			e = rest
-		}
-		hosts = append(hosts, e)
+	for _, e := range endpoints {
+		hosts = append(hosts, addressOf(e))
 	}
 	slices.Sort(hosts)
 	return "etcd " + strings.Join(slices.Compact(hosts), ",") + " " + d.opts.Prefix

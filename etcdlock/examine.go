@@ -2,6 +2,7 @@ package etcdlock
 
 import (
 	"context"
+	"net"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -44,6 +45,29 @@ func (d *Driver) Examine(ctx context.Context, _ time.Duration) []driver.Finding 
 		}
 	}
 	return l
+}
+
+const (
+	addressesWarning = "the only endpoint has several addresses, and the client uses one of them: " +
+		"if that member is cut off from the others, all leases end although the cluster has a quorum"
+	addressesRemedy = "list the members one by one, unless the addresses are those of a load balancer"
+)
+
+// nameWithSeveralAddresses returns the name of the client's only endpoint if it stands for several hosts. It returns ""
+// if the lookup fails or takes more than a second.
+func (d *Driver) nameWithSeveralAddresses(ctx context.Context) string {
+	endpoints := d.client.Endpoints()
+	if len(endpoints) != 1 || !hasName(endpoints[0]) {
+		return ""
+	}
+	ctx, cancel := context.WithTimeout(ctx, time.Second)
+	defer cancel()
+	name := hostOf(endpoints[0])
+	ips, _ := lookupIPs(ctx, net.DefaultResolver, name)
+	if !areSeveralHosts(ips) {
+		return ""
+	}
+	return name
 }
 
 // examineMembers checks whether the cluster can lose a member, and how full it is.

@@ -31,8 +31,8 @@ import (
 // Open sends one linearizable read. It fails without a quorum, with wrong credentials, and if the user may not read the
 // keys. ctx bounds only Open, which takes 10 s at most. No error contains the password.
 //
-// List the members one by one. Of a name with several addresses only one is used; Open logs a warning if such a name is
-// the only host.
+// A host name may stand for several members. The driver connects to each of its addresses, and repeats the lookup every
+// 30 s and whenever it connects. It uses only one address if HTTPS_PROXY applies to the cluster.
 func Open(ctx context.Context, rawURL string, opts *Options) (*Driver, error) {
 	cfg, prefix, err := parseURL(rawURL)
 	if err != nil {
@@ -44,7 +44,8 @@ func Open(ctx context.Context, rawURL string, opts *Options) (*Driver, error) {
 	life, end := context.WithCancel(context.Background())
 	cfg.Context = life
 	stop := context.AfterFunc(ctx, end)
-	client, err := connect(ctx, cfg)
+	names := newResolver(life, cfg.Endpoints)
+	client, err := connect(ctx, cfg, names)
 	if err != nil {
 		end()
 		return nil, fmt.Errorf("etcd at %s: %w", endpoints, task.OpenError(ctx, openError(ctx, err)))
@@ -52,18 +53,23 @@ func Open(ctx context.Context, rawURL string, opts *Options) (*Driver, error) {
 	o := *cmp.Or(opts, &Options{})
 	o.Prefix = prefix + o.Prefix
 	d := New(client, &o)
-	d.ownsClient = true
-	if err = d.life.ConfigErr; err == nil {
+	d.urlEndpoints = cfg.Endpoints
+	err = d.life.ConfigErr
+	if err == nil {
 		count := &pb.RangeRequest{Key: []byte(rangeStart(o.Prefix)), RangeEnd: []byte(rangeEnd(o.Prefix)), CountOnly: true}
 		_, _, err = d.txn(ctx, nil, []op{rangeOp(count)}, nil)
 	}
-	if !stop() || err != nil {
+	interrupted := !stop()
+	if interrupted && err == nil {
+		err = context.Cause(ctx)
+	}
+	if err != nil {
 		d.Close()
 		end()
 		return nil, fmt.Errorf("etcd at %s: %w", endpoints, task.OpenError(ctx, openError(ctx, err)))
 	}
 	context.AfterFunc(d.life, end)
-	d.warnAboutAddresses(ctx)
+	d.life.Go(func() { names.follow(d.life) })
 	return d, nil
 }
 
@@ -83,22 +89,22 @@ func openError(ctx context.Context, err error) error {
 }
 
 // connect returns a client whose endpoints have passed the probe.
-func connect(ctx context.Context, cfg clientv3.Config) (*clientv3.Client, error) {
+func connect(ctx context.Context, cfg clientv3.Config, names *resolver) (*clientv3.Client, error) {
 	anonymous := cfg
 	anonymous.Username, anonymous.Password = "", "" // do not send them to an unknown server
-	client, err := clientv3.New(anonymous)
+	client, err := names.newClient(anonymous)
 	if err != nil {
 		return nil, err
 	}
 	err = probe(ctx, client)
 	if err == nil && cfg.Username == "" {
-		return client, nil // Another one would repeat the lookup, which may be slow.
+		return client, nil
 	}
 	client.Close()
 	if err != nil {
 		return nil, err
 	}
-	return clientv3.New(cfg)
+	return names.newClient(cfg) // The library logs in only when it creates a client.
 }
 
 // probe checks that the endpoints are etcd servers. The client itself would retry until ctx ends, and not say why.

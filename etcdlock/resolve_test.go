@@ -1,55 +1,48 @@
 package etcdlock
 
 import (
-	"context"
 	"io"
-	"log/slog"
 	"net"
-	"slices"
+	"net/netip"
 	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
 
-	"github.com/pawl-lock/pawl/driver"
 	"github.com/pawl-lock/pawl/etcdlock/etcdtest"
 	"github.com/pawl-lock/pawl/internal/testkit"
 )
 
 func byName(addr string) string { return strings.Replace(addr, "127.0.0.1", "localhost", 1) }
 
-// It is not parallel, because it replaces lookupIP.
-func TestOneNameWithSeveralAddresses(t *testing.T) {
-	addr := etcdtest.Start(t, etcdtest.Options{}).Members[0].Addr
-	original := lookupIP
-	defer func() { lookupIP = original }()
-	for _, c := range []struct {
-		hosts, ips string
-		warns      bool
-	}{
-		{byName(addr), "127.0.0.1 127.0.0.2", true},
-		{byName(addr), "127.0.0.1 ::1", false},
-		{byName(addr), "127.0.0.1 127.0.0.1", false},
-		{byName(addr) + "," + addr, "127.0.0.1 127.0.0.2", false},
-	} {
-		lookupIP = func(context.Context, string) (ips []net.IPAddr, _ error) {
-			for _, ip := range strings.Fields(c.ips) {
-				ips = append(ips, net.IPAddr{IP: net.ParseIP(ip)})
-			}
-			return ips, nil
+func TestOneAddressOfEachIPVersionIsOneHost(t *testing.T) {
+	for list, want := range map[string]bool{"127.0.0.1 127.0.0.2": true, "::1 127.0.0.1 ::2": true,
+		"127.0.0.1 ::1": false, "127.0.0.1 127.0.0.1": false} {
+		var ips []netip.Addr
+		for _, ip := range strings.Fields(list) {
+			ips = append(ips, netip.MustParseAddr(ip))
 		}
-		var log strings.Builder
-		d, err := Open(t.Context(), "etcd://"+c.hosts, &Options{Logger: slog.New(slog.NewTextHandler(&log, nil))})
-		if err != nil {
-			t.Fatal(err)
+		if got := areSeveralHosts(ips); got != want {
+			t.Errorf("%s are several hosts: %v, want %v", list, got, want)
 		}
-		found := slices.ContainsFunc(d.Examine(t.Context(), time.Minute), func(f driver.Finding) bool {
-			return f.Check == "endpoints" && f.Level == driver.Warning
-		})
-		d.Close()
-		if found != c.warns || strings.Contains(log.String(), "list the members") != c.warns {
-			t.Errorf("%s at %s: Examine warns: %v; the log has %q", c.hosts, c.ips, found, &log)
-		}
+	}
+}
+
+func TestDialFallsBackToTheOtherIPVersion(t *testing.T) {
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	_, port, _ := net.SplitHostPort(l.Addr().String())
+	ips := []netip.Addr{netip.IPv6Loopback(), netip.MustParseAddr("127.0.0.1")}
+	conn, err := dialAny(t.Context(), ips, port)
+	if err != nil {
+		t.Fatal(err)
+	}
+	conn.Close()
+	l.Close()
+	if _, err := dialAny(t.Context(), ips, port); err == nil {
+		t.Error("no error although no address accepts a connection")
 	}
 }
 
