@@ -227,6 +227,9 @@ func (c *run) mustBeHeld(l pawl.Locker) {
 // mustBe fails the case unless err matches all of targets.
 func (c *run) mustBe(what string, err error, targets ...error) {
 	c.tb.Helper()
+	if errors.Is(err, pawl.ErrUnavailable) && !strings.Contains(err.Error(), pawl.ErrUnavailable.Error()) {
+		c.failf("%s: the error of an outage does not say %q: %v", what, pawl.ErrUnavailable, err)
+	}
 	for _, t := range targets {
 		if !errors.Is(err, t) {
 			c.failf("%s: got %v, want %v", what, err, t)

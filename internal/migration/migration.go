@@ -1,5 +1,5 @@
 // Package migration has the types with which backends report to pawl migrate. A migration copies the entries of stored
-// format 1 (commit 6ad6850) to where the current format reads them.
+// format 1 to where the current format reads them.
 package migration
 
 // Item is one entry of format 1, and what became of it.

@@ -28,13 +28,19 @@ func Permanent(err error) bool {
 	return IsAny(err, driver.ErrClosed, driver.ErrMismatch, driver.ErrInvalid, driver.ErrDenied, errors.ErrUnsupported)
 }
 
-// Unavailable makes err match driver.ErrUnavailable, without changing its text.
-func Unavailable(err error) error { return unavailableError{err} }
+// Unavailable makes err match driver.ErrUnavailable and say so, so that every outage has the same wording.
+func Unavailable(err error) error {
+	if errors.Is(err, driver.ErrUnavailable) {
+		return err
+	}
+	return unavailableError{err}
+}
 
-type unavailableError struct{ error }
+type unavailableError struct{ err error }
 
+func (e unavailableError) Error() string        { return driver.ErrUnavailable.Error() + ": " + e.err.Error() }
 func (e unavailableError) Is(target error) bool { return target == driver.ErrUnavailable }
-func (e unavailableError) Unwrap() error        { return e.error }
+func (e unavailableError) Unwrap() error        { return e.err }
 
 // OpenError returns the error of an Open with ctx that failed to reach its server with err. It matches
 // driver.ErrUnavailable unless err is nil or permanent, or the caller has cancelled ctx.

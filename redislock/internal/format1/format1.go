@@ -1,4 +1,4 @@
-// Package format1 reads the keys of commit 6ad6850, whose processes do not exclude current ones. [Layout.Used] finds
+// Package format1 reads the keys of stored format 1, whose processes do not exclude current ones. [Layout.Used] finds
 // such processes, and [Layout.Migrate] copies what they stored.
 //
 // These keys matter. N is the prefix and the name; {N} is :N if N contains a brace. All of them expire.

@@ -58,7 +58,7 @@ func (p *checkedPlace) warn(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	if used, _ := p.d.Used(ctx, p.name, true); used { // a failed check must not fail the acquisition
-		cmp.Or(p.d.Logger, slog.Default()).Warn("redislock: processes of commit 6ad6850 have used this server, " +
+		cmp.Or(p.d.Logger, slog.Default()).Warn("redislock: processes that write stored format 1 have used this server, " +
 			"and do not exclude this one: stop or upgrade them, and then run pawl migrate with the same URL and prefix")
 	}
 }

@@ -67,7 +67,7 @@ type Options struct {
 	// Deprecated: NoScripts is ignored: the driver always needs EVALSHA and EVAL.
 	NoScripts bool
 
-	// Logger gets one warning when the server turns out to allow no messages, and one if processes of commit 6ad6850
+	// Logger gets one warning when the server turns out to allow no messages, and one if processes of stored format 1
 	// have used it. Default slog.Default().
 	Logger *slog.Logger
 }

@@ -45,7 +45,7 @@ func (d *Driver) Migrate(ctx context.Context, dryRun bool, report func(migration
 	return d.format1.Migrate(ctx, dryRun, report)
 }
 
-// NeedsMigration reports whether processes of commit 6ad6850, which do not exclude this one from the mutex name, have
+// NeedsMigration reports whether processes of stored format 1, which do not exclude this one from the mutex name, have
 // used the server since the last pawl migrate. It sends one or two requests and writes nothing. It sees only the keys
 // that the user may read, and in a cluster only those of name. It replaces the driver's automatic check.
 func (d *Driver) NeedsMigration(ctx context.Context, name string) (bool, error) {

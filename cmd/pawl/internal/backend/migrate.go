@@ -9,7 +9,7 @@ import (
 	"github.com/pawl-lock/pawl/redislock"
 )
 
-// Migrate copies what commit 6ad6850 stored on the Redis at raw, on each member of a quorum, or in its default
+// Migrate copies the data of stored format 1 on the Redis at raw, on each member of a quorum, or in its default
 // database if raw is the default directory. timeout bounds connecting to a server. For other backends it returns
 // errors.ErrUnsupported.
 func Migrate(ctx context.Context, raw, prefix string, timeout time.Duration, dryRun bool,

@@ -15,7 +15,7 @@ import (
 	"github.com/pawl-lock/pawl/sqllock"
 )
 
-// migrateDefault copies the default database of commit 6ad6850 to the default directory, with the names of all
+// migrateDefault copies the default database of stored format 1 to the default directory, with the names of all
 // prefixes. For another directory it returns errors.ErrUnsupported.
 func migrateDefault(ctx context.Context, raw string, dryRun bool, report func(migration.Item)) error {
 	dir, err := filelock.DefaultPath()
@@ -48,7 +48,7 @@ func migrateDefault(ctx context.Context, raw string, dryRun bool, report func(mi
 	}).Import(ctx, db, report)
 }
 
-// ErrOldDatabase means that the default database of commit 6ad6850 exists and cannot be read.
+// ErrOldDatabase means that the default database of stored format 1 exists and cannot be read.
 var ErrOldDatabase = errors.New("cannot read the old database")
 
 // readDatabase reads a copy of a database, because pawl run refuses to start while any process has the original open.

@@ -60,7 +60,8 @@ func backendFailure(source string, err error) *failure {
 	case errors.Is(err, fs.ErrPermission) || backend.IsDenial(text):
 		f.code, f.err = exitPermission, errors.Join(pawl.ErrDenied, err)
 	case errors.Is(err, context.DeadlineExceeded):
-		text = "no response in time: " + text
+		outage := pawl.ErrUnavailable.Error() + ": "
+		text = outage + "no response in time: " + strings.Replace(text, outage, "", 1)
 	}
 	if missing, ok := errors.AsType[*backend.MissingTableError](err); ok {
 		f.hint = "pawl does not create the tables of a layout. These statements do:\n" + missing.Statements

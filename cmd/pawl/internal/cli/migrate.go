@@ -15,7 +15,7 @@ import (
 )
 
 const (
-	oldVersions = "processes of commit 6ad6850 have used this backend, and do not exclude current ones"
+	oldVersions = "processes that write stored format 1 have used this backend, and do not exclude current ones"
 	oldRemedy   = "stop or upgrade them, and then run pawl migrate with the same backend and prefix"
 )
 
@@ -23,11 +23,15 @@ func newMigrate(g *globals) *cobra.Command {
 	var dryRun bool
 	c := &cobra.Command{
 		Use:   "migrate",
-		Short: "Copy what commit 6ad6850 stored to the current format",
-		Long: `Copy the Once results, ticks, minimum holds and token floors that commit 6ad6850
-stored in Redis or on each member of a quorum, or without a backend, from its
-default database to the default directory. Stop its processes first. Nothing is
-deleted, and an interrupted migration can be repeated.
+		Short: "Copy the locks' data from stored format 1 to the current one",
+		Long: `Copy the Once results, ticks, minimum holds and token floors that the earliest
+version of pawl has stored, in format 1, to where this version reads them. You
+need this only if pawl doctor says so. It does not create or change SQL tables:
+see pawl schema.
+
+It works on Redis, on each member of a quorum, or without a backend, from the old
+default database to the default directory. Stop the old processes first. Nothing
+is deleted, and an interrupted migration can be repeated.
 
 Exit code 0: done; 1: an entry was left, because it is in use or unreadable.`,
 		Example: "  pawl migrate --dry-run --backend redis://localhost:6379",
