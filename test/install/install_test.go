@@ -47,6 +47,28 @@ func TestInstall(t *testing.T) {
 			s.run(t, dir, "go", "build", "-o", os.DevNull, ".")
 		}
 	})
+	t.Run("README, as a submodule", func(t *testing.T) {
+		readme := repo.read("README.md")
+		goMod := regexp.MustCompile("(?s)```text\n(module app\n.*?)```").FindStringSubmatch(readme)
+		if goMod == nil {
+			t.Fatal("the page has no go.mod")
+		}
+		app := &repository{t, t.TempDir()}
+		app.git("init", "--quiet")
+		s.write(t, app.dir, programs(t, readme)[0])
+		if err := os.WriteFile(filepath.Join(app.dir, "go.mod"), []byte(goMod[1]), 0o666); err != nil {
+			t.Fatal(err)
+		}
+		const local = "protocol.file.allow=always" // the submodule is a directory here
+		app.git("-c", local, "submodule", "--quiet", "add", repo.dir, "third_party/pawl")
+		s.run(t, app.dir, "go", "mod", "tidy")
+		app.git("add", "--all")
+		app.git("commit", "--quiet", "-m", "Use pawl")
+
+		teammate := t.TempDir()
+		app.git("-c", local, "clone", "--quiet", "--recurse-submodules", app.dir, teammate)
+		s.run(t, teammate, "go", "build", "-mod=readonly", "-o", os.DevNull, ".")
+	})
 	t.Run("go-redis without rueidis", func(t *testing.T) {
 		dir := s.newModule(t, goRedisProgram)
 		s.run(t, dir, "go", "get", root+"/redislock/goredis@"+first)
