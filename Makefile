@@ -14,7 +14,7 @@ TESTED     = $(shell go list -f '{{.Name}} {{.ImportPath}}' work | grep -Ev /tes
 # What `make race` runs: all code with goroutines, over one server of each kind.
 RACED     := . ./driver/... ./internal/... ./memlock ./filelock ./redlock ./fence/... ./idempotency ./cronlock/... ./admin ./otel \
 	./redislock ./redislock/goredis ./redislock/integration/plain ./sqllock/integration/server ./sqllock/tables/integration/plain ./etcdlock \
-	./etcdlock/integration/faults ./zklock ./cmd/pawl ./test/model
+	./etcdlock/integration/faults ./zklock ./cmd/pawl
 # The packages that run the client suite.
 CLIENTS   := ./filelock ./redlock ./internal/records ./redislock ./redislock/goredis ./sqllock/integration/server \
 	./etcdlock/integration/client ./zklock
@@ -23,7 +23,7 @@ CLIENTS   := ./filelock ./redlock ./internal/records ./redislock ./redislock/gor
 
 # What needs no server: the core and the suites over memory. For while you write.
 quick:
-	go test . ./driver/... ./memlock ./fence/... ./record ./idempotency ./internal/... ./test/model
+	go test . ./driver/... ./memlock ./fence/... ./record ./idempotency ./internal/...
 
 # -count=1, since the test cache does not see the servers, nor pages and programs outside the module of a test.
 test: deps
@@ -85,7 +85,7 @@ race: deps
 
 # The part of it that make check runs: the root package, and the client suite over each backend.
 race-short: deps
-	scripts/test.sh '. ./memlock ./fence/... ./idempotency ./otel ./test/model ./redislock/internal/...' -count=1 -race
+	scripts/test.sh '. ./memlock ./fence/... ./idempotency ./otel ./redislock/internal/...' -count=1 -race
 	scripts/test.sh '$(CLIENTS)' -count=1 -race -run '^TestClient$$'
 
 check:

@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"os"
+	"strconv"
 	"strings"
 	"sync"
 	"testing"
@@ -33,8 +35,6 @@ func status(err error) int {
 	return 500
 }
 
-func nothing(context.Context) error { return nil }
-
 // silent is a backend that never responds.
 func silent(ctx context.Context, _ testkit.Call) error {
 	<-ctx.Done()
@@ -45,7 +45,7 @@ func failing(err error) testkit.Fault {
 	return func(context.Context, testkit.Call) error { return err }
 }
 
-func TestUnavailable(t *testing.T) {
+func TestBackendFailuresMatchErrUnavailable(t *testing.T) {
 	calls := map[string]func(context.Context, *pawl.Client) error{
 		"Do":        func(ctx context.Context, c *pawl.Client) error { return c.Mutex("x").Do(ctx, nothing) },
 		"TryDo":     func(ctx context.Context, c *pawl.Client) error { return c.Mutex("x").TryDo(ctx, nothing) },
@@ -102,7 +102,7 @@ func TestUnavailableSaysSo(t *testing.T) {
 }
 
 // What the caller itself causes is not blamed on the backend.
-func TestNotUnavailable(t *testing.T) {
+func TestPermanentErrorsDoNotMatchErrUnavailable(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		locks := pawl.New(testkit.WithFault(memlock.New(), silent))
 		ctx, cancel := context.WithCancel(t.Context())
@@ -136,47 +136,6 @@ func TestContentionIsNotUnavailable(t *testing.T) {
 	})
 }
 
-// A repeated release that finds no hold reports a loss if the driver knows that the first one was not applied.
-func TestRepeatedReleaseFindsNoHold(t *testing.T) {
-	for second, wantErr := range map[error]error{driver.ErrRevoked: pawl.ErrLost, driver.ErrNotHeld: nil} {
-		synctest.Test(t, func(t *testing.T) {
-			responses := []error{io.EOF, second}
-			locks := pawl.New(testkit.WithFault(memlock.New(), func(ctx context.Context, c testkit.Call) (err error) {
-				if c.Method != "Release" {
-					return c.Send(ctx)
-				}
-				err, responses = responses[0], responses[1:]
-				return err
-			}))
-			defer locks.Close()
-			wantIs(t, locks.Mutex("x").Do(t.Context(), nothing), wantErr)
-		})
-	}
-}
-
-// After a release with an unknown outcome, Once reports success only if its result is in the backend.
-func TestOnceAfterALostResponse(t *testing.T) {
-	for applied, wantErr := range map[bool]error{true: nil, false: pawl.ErrUnknown} {
-		synctest.Test(t, func(t *testing.T) {
-			backend, first := memlock.New(), true
-			locks := pawl.New(testkit.WithFault(backend, func(ctx context.Context, c testkit.Call) error {
-				if c.Method != "Release" || !first {
-					return c.Send(ctx)
-				}
-				if first = false; applied {
-					c.Send(ctx)
-				} else {
-					backend.Wipe()
-				}
-				return io.EOF
-			}))
-			defer locks.Close()
-			_, err := pawl.Once(t.Context(), locks, "x", time.Hour, func(context.Context) (int, error) { return 1, nil })
-			wantIs(t, err, wantErr)
-		})
-	}
-}
-
 // A TryLock that got no response is unavailable, whatever a Lock beside it has learned meanwhile.
 func TestTimedOutTryIsNotHeld(t *testing.T) {
 	for after := 100 * time.Millisecond; after < 2*time.Second; after += 200 * time.Millisecond {
@@ -201,4 +160,201 @@ func TestTimedOutTryIsNotHeld(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestHeldErrorOfTryDoNamesTheInnerLock(t *testing.T) {
+	bubble(t, func(t *testing.T, backend *memlock.Driver, locks *pawl.Client) {
+		l, _ := locks.Mutex("inner").Lock(t.Context())
+		err := locks.Mutex("job").TryDo(t.Context(), func(ctx context.Context) error {
+			_, err := locks.Mutex("inner").TryLock(ctx)
+			return err
+		})
+		wantIs(t, err, pawl.ErrHeld)
+		held, _ := errors.AsType[*pawl.HeldError](err)
+		want(t, "name", held.Name, "inner")
+		l.Unlock()
+	})
+}
+
+// An errgroup cancels its context with the first error, and a lease with the reason for its end. Such a cause can match
+// any error of a driver, but says nothing about the request in flight.
+func TestCancelledWithAnErrorOfPawl(t *testing.T) {
+	causes := []error{pawl.ErrHeld, pawl.ErrMismatch, pawl.ErrNotHeld, pawl.ErrClosed, driver.ErrNotDone}
+	for _, method := range []string{"Try", "Leave"} {
+		for _, cause := range causes {
+			t.Run(fmt.Sprint(method, " ", cause), func(t *testing.T) {
+				bubble(t, func(t *testing.T, backend *memlock.Driver, other *pawl.Client) {
+					ctx, cancel := context.WithCancelCause(t.Context())
+					defer cancel(nil)
+					locks := pawl.New(testkit.WithFault(backend.Share(), func(call context.Context, c testkit.Call) error {
+						if ctx.Err() != nil {
+							return c.Send(call)
+						}
+						if c.Method == "Try" {
+							c.Send(call) // it is granted, and the response is lost
+						}
+						if c.Method != method {
+							return errors.New("connection reset")
+						}
+						cancel(cause)
+						<-call.Done()
+						return fmt.Errorf("no response: %w", context.Cause(call))
+					}))
+					defer locks.Close()
+					_, err := locks.Mutex("x").TryLock(ctx)
+					wantIs(t, err, cause)
+					time.Sleep(time.Second)
+					if err := other.Mutex("x").TryDo(t.Context(), nothing); err != nil {
+						t.Errorf("the abandoned request was not cleaned up: %v", err)
+					}
+				})
+			})
+		}
+	}
+}
+
+func TestHeldErrorDescribesTheHolder(t *testing.T) {
+	host, _ := os.Hostname()
+	pid := strconv.Itoa(os.Getpid())
+	inWorld(t, func(t *world) {
+		a, _ := t.process()
+		b, _ := t.process(pawl.Options{Note: "deploy #812", TTL: 10 * time.Second})
+		l := t.must(b.Mutex("x"))
+		time.Sleep(time.Second)
+		text := `pawl: "x": held by b (pid ` + pid + `, host ` + host + `) "deploy #812"`
+
+		_, err := a.Mutex("x").TryLock(t.Context())
+		he, _ := errors.AsType[*pawl.HeldError](err)
+		want(t, "text", err.Error(), text)
+		want(t, "token", he.Holder.Token, l.Token())
+		want(t, "id", he.Holder.ID, l.ID())
+		want(t, "remaining", he.Remaining, 9*time.Second)
+		want(t, "waiters", he.Waiters, 0)
+		want(t, "here", he.Here, false)
+		want(t, "since", time.Since(he.Holder.Since), time.Second)
+		if errors.Unwrap(err) != nil {
+			t.Errorf("a TryLock has no wait to end: %v", errors.Unwrap(err))
+		}
+
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
+		_, err = a.Mutex("x").Lock(ctx)
+		wantIs(t, err, pawl.ErrHeld, context.DeadlineExceeded)
+		want(t, "text of a wait", err.Error(), text+": gave up: context deadline exceeded")
+
+		const here = `pawl: "x": held by another lease of this client`
+		for _, k := range []pawl.Locker{b.Mutex("x"), b.FairMutex("x"),
+			b.With(pawl.Options{Note: "other"}).Mutex("x")} {
+			_, err = k.TryLock(t.Context())
+			he, _ = errors.AsType[*pawl.HeldError](err)
+			want(t, "text here", err.Error(), here)
+			want(t, "here", he.Here, true)
+			want(t, "note", he.Holder.Note, "deploy #812")
+		}
+		_, err = b.With(pawl.Options{Wait: time.Second}).Mutex("x").Lock(t.Context())
+		want(t, "text of a wait here", err.Error(), here+": gave up: context deadline exceeded")
+
+		inner := t.got(t.lock(l.Context(t.Context()), b.Mutex("x")))
+		_, err = b.Mutex("x").TryLock(l.Context(t.Context()))
+		wantIs(t, err, pawl.ErrHeld)
+		inner.Unlock()
+		l.Unlock()
+	})
+}
+
+// No error of a lock is about another outcome too.
+func TestErrorsAreDistinct(t *testing.T) {
+	inWorld(t, func(t *world) {
+		a, wire := t.process(pawl.Options{TTL: 3 * time.Second})
+		b, _ := t.process()
+		sentinels := map[string]error{"held": pawl.ErrHeld, "mismatch": pawl.ErrMismatch, "invalid": pawl.ErrInvalid,
+			"not held": pawl.ErrNotHeld, "lost": pawl.ErrLost, "unknown": pawl.ErrUnknown, "closed": pawl.ErrClosed}
+		check := func(what string, err error, is ...string) {
+			t.Helper()
+			if err == nil || !strings.HasPrefix(err.Error(), "pawl: ") {
+				t.Errorf("%s: got %v, want an error of pawl", what, err)
+			}
+			for name, s := range sentinels {
+				exp := false
+				for _, i := range is {
+					exp = exp || i == name
+				}
+				if errors.Is(err, s) != exp {
+					t.Errorf("%s: %v: matches %q: %v", what, err, name, !exp)
+				}
+			}
+		}
+		held := t.must(b.Mutex("x"))
+		_, err := a.Mutex("x").TryLock(t.Context())
+		check("held", err, "held")
+		_, err = a.RWMutex("x").TryLock(t.Context())
+		check("mismatch", err, "mismatch")
+		_, err = a.Mutex("").TryLock(t.Context())
+		check("invalid", err, "invalid")
+		held.Unlock()
+		check("unlocked twice", held.Unlock(), "not held")
+		l := t.must(a.Mutex("x"))
+		t.store.Expire("x")
+		check("lost", l.Err(), "lost")
+		check("unlock of a lost one", l.Unlock(), "lost")
+		check("lost and unlocked twice", l.Unlock(), "not held")
+		check("lost and unlocked", l.Err(), "lost")
+		wire.all("Try", fault{Lost: true})
+		wire.all("Leave", fault{Never: true})
+		_, err = a.Mutex("x").TryLock(t.Context())
+		check("unknown lock", err, "unknown")
+		wire.heal()
+		time.Sleep(2 * time.Second)
+		l = t.must(a.Mutex("x"))
+		wire.all("Release", fault{Never: true})
+		check("unknown unlock", l.Unlock(), "unknown")
+		wire.heal()
+		time.Sleep(5 * time.Second)
+		wire.cut(errBroken)
+		_, err = a.Mutex("x").TryLock(t.Context())
+		check("store down", err, "unknown")
+		wire.cut(errCertain)
+		_, err = a.Mutex("x").TryLock(t.Context())
+		check("never sent", err)
+		wire.reconnect()
+		l = t.must(a.Mutex("y"))
+		a.Close()
+		check("closing", l.Err(), "lost", "closed")
+		l.Unlock()
+		_, err = a.Mutex("x").TryLock(t.Context())
+		check("closed", err, "closed")
+	})
+}
+
+// The caller has waited for a local lease, which is lost just before the deadline. The backend is not to blame.
+func TestWaitBehindALostLeaseIsBusy(t *testing.T) {
+	for name, opts := range map[string]pawl.Options{
+		"MaxHold":     {MaxHold: 2 * time.Second},
+		"NoKeepalive": {NoKeepalive: true, TTL: 3 * time.Second, Margin: time.Second},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inWorld(t, func(t *world) {
+				a, wire := t.process()
+				l := t.must(a.With(opts).Mutex("x"))
+				defer l.Unlock()
+				wire.next("Try", fault{After: 10 * time.Millisecond})
+				_, err := a.With(pawl.Options{Wait: 2*time.Second + time.Millisecond}).Mutex("x").Lock(t.Context())
+				wantIs(t, err, pawl.ErrHeld)
+			})
+		})
+	}
+}
+
+// The request of a cancelled Lock must not make the name look held until it is cleaned up.
+func TestCancelledRequestIsNoHolder(t *testing.T) {
+	inWorld(t, func(t *world) {
+		a, wire := t.process()
+		wire.next("Try", fault{Lost: true, Hang: true})
+		wire.next("Leave", fault{Before: 200 * time.Millisecond})
+		ctx, cancel := context.WithCancel(t.Context())
+		ch := t.lock(ctx, a.Mutex("x"))
+		cancel()
+		wantIs(t, t.ended(ch).err, context.Canceled)
+		t.must(a.Mutex("x")).Unlock()
+	})
 }

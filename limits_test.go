@@ -5,7 +5,6 @@ import (
 	"errors"
 	"math"
 	"strings"
-	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -42,61 +41,6 @@ func TestSizesAreCheckedUpFront(t *testing.T) {
 		wantIs(t, locks.Election("e").Run(t.Context(), strings.Repeat("v", 10+extra), nothing), wantErr)
 		want(t, "requests", d.Calls("Enter")-before, 2-2*extra)
 	}
-}
-
-func TestOnceWithoutItsResult(t *testing.T) {
-	for name, c := range map[string]struct {
-		limit   int
-		result  any
-		wantErr error
-	}{
-		"at the limit":            {100, strings.Repeat("x", 98), nil},
-		"above the limit":         {100, strings.Repeat("x", 99), pawl.ErrNoResult},
-		"rejected by the backend": {0, strings.Repeat("x", 99), pawl.ErrNoResult},
-		"not JSON":                {100, math.Inf(1), pawl.ErrNoResult},
-	} {
-		t.Run(name, func(t *testing.T) {
-			locks := pawl.New(limited{memlock.New(), driver.Limits{Result: c.limit}, 100})
-			defer locks.Close()
-			runs := 0
-			for i := range 2 {
-				v, err := pawl.Once(t.Context(), locks, "x", time.Hour, func(context.Context) (any, error) {
-					runs++
-					return c.result, nil
-				})
-				wantIs(t, err, c.wantErr)
-				want(t, "the caller has the result", v == c.result, i == 0 || err == nil)
-			}
-			if runs != 1 {
-				t.Errorf("VIOLATION: %d runs", runs)
-			}
-		})
-	}
-}
-
-// rejectsOnce is a backend that rejects its first release, whatever its size.
-type rejectsOnce struct {
-	*memlock.Driver
-	rejected atomic.Bool
-}
-
-func (d *rejectsOnce) Release(ctx context.Context, h driver.Hold, end driver.End) error {
-	if !d.rejected.Swap(true) {
-		return driver.ErrInvalid
-	}
-	return d.Driver.Release(ctx, h, end)
-}
-
-func TestShortResultIsNotReplaced(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		locks := pawl.New(&rejectsOnce{Driver: memlock.New()})
-		defer locks.Close()
-		for i := range 2 {
-			v, err := pawl.Once(t.Context(), locks, "x", time.Hour, func(context.Context) (int, error) { return 7 + i, nil })
-			wantIs(t, err, nil)
-			want(t, "result", v, 7)
-		}
-	})
 }
 
 func TestLongestDurations(t *testing.T) {
@@ -138,5 +82,39 @@ func TestAttachAcceptsTheLongestTTL(t *testing.T) {
 		wantIs(t, err, nil)
 		want(t, "TTL", l.TTL(), driver.MaxTTL)
 		l.Unlock()
+	})
+}
+
+func TestNamesHaveUpTo4096BytesAndNeverCollide(t *testing.T) {
+	inWorld(t, func(t *world) {
+		a, wire := t.process()
+		for _, name := range []string{"", strings.Repeat("x", 4097)} {
+			for kind, k := range map[string]pawl.Locker{"mutex": a.Mutex(name), "fair": a.FairMutex(name),
+				"rw": a.RWMutex(name), "reader": a.RWMutex(name).RLocker(), "semaphore": a.Semaphore(name, 1)} {
+				for _, f := range []func(context.Context) (*pawl.Lease, error){k.Lock, k.TryLock} {
+					l, err := f(t.Context())
+					wantIs(t, err, pawl.ErrInvalid)
+					wantText(t, err, "name")
+					if l != nil || len(err.Error()) > 200 {
+						t.Errorf("%s: lease %v, error %v", kind, l, err)
+					}
+				}
+			}
+		}
+		want(t, "calls", wire.Calls("Enter"), 0)
+		names := []string{"x", "X", " x", "x ", "x/y", "x/", "/x", "{x}", "{x", "x\x00", "x\x00y", "\xff", "\xfe", "é",
+			"e\u0301", "x\n", "%s", "*", "..", strings.Repeat("x", 4096), strings.Repeat("x", 4095),
+			strings.Repeat("x", 4095) + "y"}
+		for _, name := range names {
+			l := t.must(a.Mutex(name))
+			want(t, "name", l.Name(), name)
+			defer l.Unlock()
+		}
+		for _, name := range names {
+			_, err := a.Mutex(name).TryLock(t.Context())
+			wantIs(t, err, pawl.ErrHeld)
+			he, _ := errors.AsType[*pawl.HeldError](err)
+			want(t, "name of the error", he.Name, name)
+		}
 	})
 }

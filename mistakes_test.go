@@ -3,6 +3,8 @@ package pawl_test
 import (
 	"context"
 	"errors"
+	"fmt"
+	"io"
 	"reflect"
 	"strings"
 	"sync"
@@ -12,8 +14,6 @@ import (
 	"github.com/pawl-lock/pawl/driver"
 	"github.com/pawl-lock/pawl/memlock"
 )
-
-// What is easily done wrong is told at once, and in words.
 
 func TestNewWithoutDriver(t *testing.T) {
 	for _, d := range []driver.Driver{nil, (*memlock.Driver)(nil)} {
@@ -47,4 +47,20 @@ func TestVetSeesCopiedLease(t *testing.T) {
 		}
 	}
 	t.Error("a Lease can be copied, and go vet says nothing")
+}
+
+func TestZeroMutexAndNilLeaseReturnErrors(t *testing.T) {
+	_, err := new(pawl.Mutex).TryLock(t.Context())
+	want(t, "zero mutex", err != nil, true)
+	var l *pawl.Lease
+	wantIs(t, l.Unlock(), pawl.ErrNotHeld)
+	wantIs(t, context.Cause(l.Context(t.Context())), pawl.ErrNotHeld)
+	<-l.Done()
+	locks := pawl.New(memlock.New())
+	_, err = locks.With(pawl.Options{TTL: 30}).Mutex("x").Lock(t.Context()) // 30 ns: a unit is missing
+	want(t, "unit slip", err != nil, true)
+	t.Log(err)
+	_, err = locks.Mutex("").Lock(t.Context())
+	want(t, "empty name", err != nil, true)
+	fmt.Fprint(io.Discard, err)
 }

@@ -120,7 +120,7 @@ func TestStripedSale(t *testing.T) {
 	})
 }
 
-func TestStriped(t *testing.T) {
+func TestStripedSegmentsAndTheirVisits(t *testing.T) {
 	bubble(t, func(t *testing.T, backend *memlock.Driver, locks *pawl.Client) {
 		ctx := t.Context()
 		other := pawl.New(backend.Share())

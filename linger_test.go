@@ -1,4 +1,4 @@
-package model_test
+package pawl_test
 
 import (
 	"sync/atomic"
@@ -7,13 +7,14 @@ import (
 	"time"
 
 	"github.com/pawl-lock/pawl"
+	"github.com/pawl-lock/pawl/internal/testkit"
+	"github.com/pawl-lock/pawl/memlock"
 )
 
 var lingering = pawl.Options{Linger: 100 * time.Millisecond}
 
-// The next local caller takes over what lingers without a call to the backend, again and again.
-func TestLingerCostsNothing(t *testing.T) {
-	bubble(t, func(t *world) {
+func TestLingeringHoldIsReusedWithoutARequest(t *testing.T) {
+	inWorld(t, func(t *world) {
 		a, wire := t.process(lingering)
 		last, id := int64(0), ""
 		for range 100 {
@@ -36,9 +37,8 @@ func TestLingerCostsNothing(t *testing.T) {
 	})
 }
 
-// Others see what lingers as held, until it is over.
-func TestLingerEnds(t *testing.T) {
-	bubble(t, func(t *world) {
+func TestLingeringHoldExcludesOthersUntilItEnds(t *testing.T) {
+	inWorld(t, func(t *world) {
 		a, _ := t.process(lingering)
 		b, _ := t.process()
 		t.must(a.Mutex("x")).Unlock()
@@ -50,9 +50,9 @@ func TestLingerEnds(t *testing.T) {
 	})
 }
 
-// What lingers is released at once when another process queues for it, and does not linger while one does.
-func TestLingerGivesWay(t *testing.T) {
-	bubble(t, func(t *world) {
+// No hold lingers while another process waits.
+func TestLingeringHoldIsReleasedForAnotherProcess(t *testing.T) {
+	inWorld(t, func(t *world) {
 		a, wire := t.process(pawl.Options{Linger: 10 * time.Second})
 		b, _ := t.process()
 		t.must(a.Mutex("x")).Unlock()
@@ -69,11 +69,11 @@ func TestLingerGivesWay(t *testing.T) {
 	})
 }
 
-// With Linger a lease is handed on for longer than a slice, but only while no other process wants it.
+// With Linger, hand-offs exceed the time slice only while no other process wants the lock.
 func TestLingerKeepsTheSlice(t *testing.T) {
 	for _, wanted := range []bool{false, true} {
 		t.Run(map[bool]string{false: "alone", true: "wanted"}[wanted], func(t *testing.T) {
-			bubble(t, func(t *world) {
+			inWorld(t, func(t *world) {
 				a, wire := t.process(pawl.Options{Linger: time.Second})
 				b, _ := t.process()
 				first := t.must(a.Mutex("x"))
@@ -92,9 +92,9 @@ func TestLingerKeepsTheSlice(t *testing.T) {
 	}
 }
 
-// What lingers is no use to a caller with another policy, or another kind of lock: it is released for them.
+// A lingering hold is released for a caller with other options or another kind of lock.
 func TestLingerForEqualsOnly(t *testing.T) {
-	bubble(t, func(t *world) {
+	inWorld(t, func(t *world) {
 		a, wire := t.process(pawl.Options{Linger: 10 * time.Second})
 		other := a.With(pawl.Options{TTL: time.Minute})
 		l1 := t.must(a.Mutex("x"))
@@ -108,9 +108,9 @@ func TestLingerForEqualsOnly(t *testing.T) {
 	})
 }
 
-// A lingering hold that is lost is no event and nobody's problem: the next caller asks the backend.
-func TestLingerLost(t *testing.T) {
-	bubble(t, func(t *world) {
+// The next caller sends a request.
+func TestLossOfALingeringHoldIsNoEvent(t *testing.T) {
+	inWorld(t, func(t *world) {
 		var lost atomic.Int32
 		a, wire := t.process(pawl.Options{Linger: 10 * time.Second, OnEvent: func(e pawl.Event) {
 			if e.Op == pawl.Lost {
@@ -131,9 +131,8 @@ func TestLingerLost(t *testing.T) {
 	})
 }
 
-// While it lingers it is renewed, and released when the client closes.
-func TestLingerUntilClose(t *testing.T) {
-	bubble(t, func(t *world) {
+func TestLingeringHoldIsRenewedUntilClose(t *testing.T) {
+	inWorld(t, func(t *world) {
 		a, wire := t.process(pawl.Options{Linger: time.Hour, TTL: time.Second})
 		t.must(a.Mutex("x")).Unlock()
 		time.Sleep(time.Minute)
@@ -146,5 +145,36 @@ func TestLingerUntilClose(t *testing.T) {
 		want(t, "releases", wire.Calls("Release"), 1)
 		r, _ := t.store.Inspect(t.Context(), "x")
 		want(t, "holds", len(r.Holds), 0)
+	})
+}
+
+func TestTryLockReleasesLingeringHoldWithOtherOptions(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := pawl.New(memlock.New()).With(pawl.Options{Linger: time.Minute})
+		defer c.Close()
+		l, _ := c.Mutex("x").Lock(t.Context())
+		l.Unlock()
+		l, err := c.With(pawl.Options{Note: "other"}).Mutex("x").TryLock(t.Context())
+		if err != nil {
+			t.Error(err)
+		}
+		l.Unlock()
+	})
+}
+
+func TestUnsuitableLingeringHoldCostsOneRoundTrip(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		time.Sleep(time.Hour) // since the clock began
+		const rtt = 100 * time.Millisecond
+		c := pawl.New(testkit.WithFault(memlock.New(), delay(rtt, "Release"))).With(pawl.Options{Linger: time.Minute})
+		defer c.Close()
+		l, _ := c.Mutex("x").Lock(t.Context())
+		l.Unlock()
+		begin := time.Now()
+		l, err := c.With(pawl.Options{Note: "other"}).Mutex("x").Lock(t.Context())
+		if d := time.Since(begin); err != nil || d != rtt {
+			t.Errorf("after %v: %v", d, err)
+		}
+		l.Unlock()
 	})
 }

@@ -12,7 +12,7 @@ import (
 	"github.com/pawl-lock/pawl/driver"
 )
 
-// table is a driver that somebody writes over an odd backend in an afternoon: one kind, one map, no optional power.
+// table is a minimal driver: one kind of lock, one map and no optional interface.
 type table struct {
 	mu   sync.Mutex
 	rows map[string]driver.Hold
@@ -79,8 +79,8 @@ func (d *table) Release(_ context.Context, h driver.Hold, _ driver.End) error {
 
 func (d *table) Close() error { return nil }
 
-// 25. A custom driver: what it lacks is ErrUnsupported, and a response that got lost leaves nothing behind.
-func Test25CustomDriver(t *testing.T) {
+// What it lacks is ErrUnsupported, and a lost response leaves nothing behind.
+func TestMinimalDriverIsEnough(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d := &table{rows: map[string]driver.Hold{}}
 		locks := pawl.New(d)

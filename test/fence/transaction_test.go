@@ -1,8 +1,9 @@
-package model_test
+package fence_test
 
 import (
 	"context"
 	"database/sql"
+	"errors"
 	"path/filepath"
 	"testing"
 
@@ -12,11 +13,9 @@ import (
 	_ "modernc.org/sqlite"
 )
 
-// The programs of package pawl's programs_test.go that need a database.
+var sqliteGuard = fence.Table{Dialect: fence.SQLite}
 
-var guard = fence.Table{Dialect: fence.SQLite}
-
-func db(t *testing.T) *sql.DB {
+func stockDatabase(t *testing.T) *sql.DB {
 	t.Helper()
 	db, err := sql.Open("sqlite", "file:"+filepath.Join(t.TempDir(), "x.db")+
 		"?_txlock=immediate&_pragma=busy_timeout(5000)")
@@ -24,7 +23,7 @@ func db(t *testing.T) *sql.DB {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { db.Close() })
-	marks, err := guard.CreateTable()
+	marks, err := sqliteGuard.CreateTable()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -37,7 +36,7 @@ func db(t *testing.T) *sql.DB {
 	return db
 }
 
-func stock(t *testing.T, db *sql.DB) (n int) {
+func stockLeft(t *testing.T, db *sql.DB) (n int) {
 	t.Helper()
 	if err := db.QueryRow("SELECT n FROM stock").Scan(&n); err != nil {
 		t.Fatal(err)
@@ -45,12 +44,10 @@ func stock(t *testing.T, db *sql.DB) (n int) {
 	return n
 }
 
-// 20. Claiming with a fencing token before the first read. Claim takes the *sql.Tx that does the work, since a claim in
-// a transaction of its own guards nothing, and the lease, so that nobody passes the token of another lock. No lease in
-// ctx is refused like a stale one.
-func Test20FenceSQL(t *testing.T) {
-	db, store, ctx := db(t), memlock.New(), t.Context()
-	locks := pawl.New(store)
+// A missing lease is refused like a stale one.
+func TestClaimRefusesAnExpiredLease(t *testing.T) {
+	db, backend, ctx := stockDatabase(t), memlock.New(), t.Context()
+	locks := pawl.New(backend)
 	defer locks.Close()
 	sell := func(ctx context.Context, lease *pawl.Lease) error {
 		tx, err := db.BeginTx(ctx, nil)
@@ -58,7 +55,7 @@ func Test20FenceSQL(t *testing.T) {
 			return err
 		}
 		defer tx.Rollback()
-		if err := guard.Claim(ctx, tx, "stock:1001", lease); err != nil {
+		if err := sqliteGuard.Claim(ctx, tx, "stock:1001", lease); err != nil {
 			return err
 		}
 		if _, err := tx.ExecContext(ctx, "UPDATE stock SET n = n - 1 WHERE id = '1001'"); err != nil {
@@ -70,8 +67,8 @@ func Test20FenceSQL(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	asleep := paused{slow.Name(), slow.Token()} // past its TTL, and about to write without having looked at its lease
-	store.Expire("stock:1001")
+	asleep := pausedLease{slow.Name(), slow.Token()} // past its TTL, and about to write without having looked at its lease
+	backend.Expire("stock:1001")
 	err = locks.Mutex("stock:1001").Do(ctx, func(ctx context.Context) error {
 		return sell(ctx, pawl.FromContext(ctx, "stock:1001"))
 	})
@@ -81,30 +78,28 @@ func Test20FenceSQL(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	wantIs(t, guard.Claim(ctx, tx, "stock:1001", asleep), fence.ErrStale) // the table refuses it
+	wantIs(t, sqliteGuard.Claim(ctx, tx, "stock:1001", asleep), fence.ErrStale) // the table refuses it
 	tx.Rollback()
 	wantIs(t, sell(ctx, slow), fence.ErrStale, pawl.ErrLost)                  // so does the lease itself, once asked
 	wantIs(t, sell(ctx, pawl.FromContext(ctx, "stock:1001")), fence.ErrStale) // no lease in ctx
 	slow.Unlock()
-	want(t, "stock", stock(t, db), 4)
+	want(t, "stock", stockLeft(t, db), 4)
 }
 
-// paused is the lease of a process that has not noticed yet that it was stopped for too long.
-type paused struct {
+// pausedLease is the lease of a process that has not noticed yet that it was stopped for too long.
+type pausedLease struct {
 	name  string
 	token int64
 }
 
-func (p paused) Name() string { return p.name }
-func (p paused) Token() int64 { return p.token }
-func (p paused) Err() error   { return nil }
+func (p pausedLease) Name() string { return p.name }
+func (p pausedLease) Token() int64 { return p.token }
+func (p pausedLease) Err() error   { return nil }
 
-// 24. With a database transaction. Inside Do the order cannot be wrong: Commit runs before Unlock, and BeginTx with
-// fn's ctx rolls back by itself when the lease is lost. With Lock, `defer tx.Rollback()` above `defer lease.Unlock()`
-// is wrong.
-func Test24Transaction(t *testing.T) {
-	db, store := db(t), memlock.New()
-	locks := pawl.New(store)
+// BeginTx with the context of Do rolls back by itself.
+func TestTransactionInsideDoEndsWithTheLease(t *testing.T) {
+	db, backend := stockDatabase(t), memlock.New()
+	locks := pawl.New(backend)
 	defer locks.Close()
 	sell := func(lose bool) error {
 		return locks.Mutex("stock:1001").Do(t.Context(), func(ctx context.Context) error {
@@ -117,14 +112,30 @@ func Test24Transaction(t *testing.T) {
 				return err
 			}
 			if lose {
-				store.Expire("stock:1001")
+				backend.Expire("stock:1001")
 				<-ctx.Done()
 			}
 			return tx.Commit()
 		})
 	}
 	wantIs(t, sell(true), pawl.ErrLost)
-	want(t, "stock after the lost lease", stock(t, db), 5)
+	want(t, "stock after the lost lease", stockLeft(t, db), 5)
 	want(t, "sale", sell(false), error(nil))
-	want(t, "stock after the sale", stock(t, db), 4)
+	want(t, "stock after the sale", stockLeft(t, db), 4)
+}
+
+func want(t *testing.T, what string, got, expected any) {
+	t.Helper()
+	if got != expected {
+		t.Errorf("%s: got %v, want %v", what, got, expected)
+	}
+}
+
+func wantIs(t *testing.T, err error, targets ...error) {
+	t.Helper()
+	for _, target := range targets {
+		if !errors.Is(err, target) {
+			t.Errorf("got %v, want it to match %v", err, target)
+		}
+	}
 }

@@ -1,4 +1,4 @@
-package model_test
+package pawl_test
 
 import (
 	"context"
@@ -9,11 +9,12 @@ import (
 	"time"
 
 	"github.com/pawl-lock/pawl"
+	"github.com/pawl-lock/pawl/memlock"
 )
 
 // Readers of one process that come within the slice share one hold and its token.
 func TestReadersShareAGrant(t *testing.T) {
-	bubble(t, func(t *world) {
+	inWorld(t, func(t *world) {
 		a, wire := t.process()
 		var rs []*pawl.Lease
 		for range 10 {
@@ -39,7 +40,7 @@ func TestReadersShareAGrant(t *testing.T) {
 
 // Readers of other policies do not share, since the backend keeps a TTL and a note a hold.
 func TestReadersOfOtherPoliciesDoNotShare(t *testing.T) {
-	bubble(t, func(t *world) {
+	inWorld(t, func(t *world) {
 		a, wire := t.process()
 		all := []*pawl.Client{a, a.With(pawl.Options{TTL: time.Minute}), a.With(pawl.Options{Note: "why"}),
 			a.With(pawl.Options{MaxHold: time.Minute}), a.With(pawl.Options{NoKeepalive: true})}
@@ -54,11 +55,11 @@ func TestReadersOfOtherPoliciesDoNotShare(t *testing.T) {
 	})
 }
 
-// A waiting writer keeps new readers out, in its own process and in others, and readers that came before it in.
-func TestWriterFirst(t *testing.T) {
+// That is true in its own process and in others. Earlier readers keep their leases.
+func TestWaitingWriterBlocksNewReaders(t *testing.T) {
 	for _, far := range []bool{false, true} {
 		t.Run(map[bool]string{false: "one process", true: "two processes"}[far], func(t *testing.T) {
-			bubble(t, func(t *world) {
+			inWorld(t, func(t *world) {
 				a, _ := t.process()
 				b := a
 				if far {
@@ -91,7 +92,7 @@ func TestWriterFirst(t *testing.T) {
 
 // All readers that wait behind a writer come in together when it leaves.
 func TestReadersComeInTogether(t *testing.T) {
-	bubble(t, func(t *world) {
+	inWorld(t, func(t *world) {
 		a, _ := t.process()
 		b, _ := t.process()
 		w := t.must(a.RWMutex("x"))
@@ -121,7 +122,7 @@ func TestReadersComeInTogether(t *testing.T) {
 
 // Nobody can starve a writer by reading again and again in the same process.
 func TestReadersMakeWayForAWriter(t *testing.T) {
-	bubble(t, func(t *world) {
+	inWorld(t, func(t *world) {
 		a, _ := t.process()
 		b, _ := t.process()
 		ctx, stop := context.WithCancel(t.Context())
@@ -157,9 +158,9 @@ func TestReadersMakeWayForAWriter(t *testing.T) {
 	})
 }
 
-// Reading inside writing is re-entry; writing inside reading would wait for itself and is refused at once.
-func TestUpgrade(t *testing.T) {
-	bubble(t, func(t *world) {
+// It would wait for itself. A read inside a write is re-entry.
+func TestWriteInsideReadIsRefused(t *testing.T) {
+	inWorld(t, func(t *world) {
 		a, wire := t.process()
 		m := a.RWMutex("x")
 		w := t.must(m)
@@ -186,5 +187,43 @@ func TestUpgrade(t *testing.T) {
 		}
 		again.Unlock()
 		r.Unlock()
+	})
+}
+
+func TestReadersExcludeOnlyWriters(t *testing.T) {
+	bubble(t, func(t *testing.T, backend *memlock.Driver, locks *pawl.Client) {
+		cfg := locks.RWMutex("config")
+		a, err := cfg.RLock(t.Context())
+		b, err2 := cfg.RLock(t.Context())
+		if err != nil || err2 != nil {
+			t.Fatal(err, err2)
+		}
+		_, err = cfg.TryLock(t.Context())
+		wantIs(t, err, pawl.ErrHeld)
+		_, err = cfg.Lock(a.Context(t.Context()))
+		wantIs(t, err, pawl.ErrMismatch)
+		a.Unlock()
+		b.Unlock()
+		err = cfg.Do(t.Context(), func(ctx context.Context) error { // write, and read inside
+			return cfg.RLocker().Do(ctx, func(context.Context) error { return nil })
+		})
+		want(t, "read inside write", err, error(nil))
+	})
+}
+
+func TestNoReaderJoinsAHoldThatIsBeingReleased(t *testing.T) {
+	inWorld(t, func(t *world) {
+		a, wire := t.process()
+		b, _ := t.process()
+		first := t.must(a.RWMutex("x").RLocker())
+		wire.next("Release", fault{After: 2 * time.Millisecond})
+		go first.Unlock()
+		time.Sleep(time.Millisecond)
+		second := t.must(a.RWMutex("x").RLocker())
+		time.Sleep(2 * time.Millisecond)
+		_, err := b.RWMutex("x").TryLock(t.Context())
+		wantIs(t, err, pawl.ErrHeld)
+		second.Unlock()
+		t.must(b.RWMutex("x")).Unlock()
 	})
 }

@@ -1,4 +1,4 @@
-package model_test
+package pawl_test
 
 import (
 	"errors"
@@ -16,8 +16,8 @@ var uuid = regexp.MustCompile(`[0-9a-f]{8}-[0-9a-f-]{27}`)
 
 // ledger records the calls to the backend. Whatever contradicts the contract of a driver is noted in bad.
 type ledger struct {
-	god   *memlock.Driver // sees the backend as it is
-	start time.Time
+	direct *memlock.Driver // reads the backend without faults
+	start  time.Time
 
 	mu      sync.Mutex
 	ids     map[string]bool      // holds that were ever requested
@@ -29,7 +29,7 @@ type ledger struct {
 }
 
 func newLedger(store *memlock.Driver) *ledger {
-	return &ledger{god: store.Share(), start: time.Now(), ids: map[string]bool{}, granted: map[string]bool{},
+	return &ledger{direct: store.Share(), start: time.Now(), ids: map[string]bool{}, granted: map[string]bool{},
 		undone: map[string]time.Time{}, grants: map[string]int{}}
 }
 
@@ -81,7 +81,7 @@ func (l *ledger) entered(r driver.Request) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.ids[r.ID] {
-		l.complain("hold id %s is asked for twice", r.ID)
+		l.complain("hold id %s is requested twice", r.ID)
 	}
 	l.ids[r.ID] = true
 }
@@ -109,7 +109,7 @@ func (l *ledger) renewing(w *wire, hs []driver.Hold) {
 	for _, h := range hs {
 		// What happens within one instant of fake time may happen in any order.
 		if at := l.undone[h.ID]; !at.IsZero() && at.Before(time.Now()) {
-			l.complain("%s renews %s after it was given back", w.name, h.ID)
+			l.complain("%s renews %s after it was released", w.name, h.ID)
 		}
 		if !l.granted[h.ID] {
 			l.complain("%s renews %s, which it never got", w.name, h.ID)

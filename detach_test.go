@@ -1,4 +1,4 @@
-package model_test
+package pawl_test
 
 import (
 	"context"
@@ -9,13 +9,14 @@ import (
 
 	"github.com/pawl-lock/pawl"
 	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/memlock"
 )
 
 // A detached lease of every kind goes on in another process, with its token, and keeps others out meanwhile.
 func TestDetachAndAttach(t *testing.T) {
 	for _, kind := range []string{"mutex", "fair", "writer", "reader", "semaphore"} {
 		t.Run(kind, func(t *testing.T) {
-			bubble(t, func(t *world) {
+			inWorld(t, func(t *world) {
 				a, wire := t.process(pawl.Options{TTL: 10 * time.Second})
 				b, _ := t.process()
 				c, _ := t.process()
@@ -75,7 +76,7 @@ func TestDetachAndAttach(t *testing.T) {
 
 // A lease that was handed on has another token than its hold; a ticket carries both.
 func TestDetachAfterHandOff(t *testing.T) {
-	bubble(t, func(t *world) {
+	inWorld(t, func(t *world) {
 		a, _ := t.process(pawl.Options{Linger: time.Second})
 		b, _ := t.process()
 		for range 4 {
@@ -105,9 +106,8 @@ func TestDetachAfterHandOff(t *testing.T) {
 	})
 }
 
-// Only a lease that is alone on its hold can be detached.
-func TestDetachRefused(t *testing.T) {
-	bubble(t, func(t *world) {
+func TestOnlyTheSoleLeaseOfAHoldCanBeDetached(t *testing.T) {
+	inWorld(t, func(t *world) {
 		a, _ := t.process()
 		outer := t.must(a.Mutex("x"))
 		inner := t.got(t.lock(outer.Context(t.Context()), a.Mutex("x")))
@@ -147,12 +147,11 @@ func TestDetachRefused(t *testing.T) {
 	})
 }
 
-// plainDriver has no optional powers.
+// plainDriver has no optional interfaces.
 type plainDriver struct{ driver.Driver }
 
-// A ticket is good until the TTL is over, and says nothing that could crash whoever reads it.
-func TestTickets(t *testing.T) {
-	bubble(t, func(t *world) {
+func TestExpiredOrMalformedTicketIsRefused(t *testing.T) {
+	inWorld(t, func(t *world) {
 		a, _ := t.process(pawl.Options{TTL: 10 * time.Second})
 		b, wire := t.process()
 		ticket, err := t.must(a.Mutex("x")).Detach()
@@ -196,5 +195,32 @@ func TestTickets(t *testing.T) {
 			wantIs(t, err, pawl.ErrInvalid)
 		}
 		want(t, "calls for them", wire.Calls("Attach"), n)
+	})
+}
+
+func TestAttachedLeaseIsRenewedAndUsesUpItsTicket(t *testing.T) {
+	bubble(t, func(t *testing.T, backend *memlock.Driver, web *pawl.Client) {
+		lease, err := web.Mutex("upload:5").TryLock(t.Context())
+		if err != nil {
+			t.Fatal(err)
+		}
+		ticket, err := lease.Detach()
+		if err != nil {
+			t.Fatal(err)
+		}
+		worker := pawl.New(backend.Share())
+		defer worker.Close()
+		time.Sleep(20 * time.Second) // in the queue
+		l, err := worker.Attach(t.Context(), ticket)
+		if err != nil {
+			t.Fatal(err)
+		}
+		want(t, "token", l.Token(), lease.Token())
+		time.Sleep(time.Hour)
+		_, err = web.Mutex("upload:5").TryLock(t.Context())
+		wantIs(t, err, pawl.ErrHeld)
+		want(t, "unlock", l.Unlock(), error(nil))
+		_, err = worker.Attach(t.Context(), ticket)
+		wantIs(t, err, pawl.ErrNotHeld)
 	})
 }

@@ -1,4 +1,4 @@
-package model_test
+package pawl_test
 
 import (
 	"context"
@@ -6,11 +6,13 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/pawl-lock/pawl"
+	"github.com/pawl-lock/pawl/driver"
 	"github.com/pawl-lock/pawl/internal/testkit"
 )
 
@@ -37,8 +39,8 @@ type doer interface {
 // request is one call of a caller that waits for at most a second.
 type request func(k doer) error
 
-// workFor returns work that takes d, unless its context ends first.
-func workFor(d time.Duration) func(context.Context) error {
+// sleepFor returns work that takes d, unless its context ends first.
+func sleepFor(d time.Duration) func(context.Context) error {
 	return func(ctx context.Context) error {
 		select {
 		case <-time.After(d):
@@ -51,7 +53,7 @@ func workFor(d time.Duration) func(context.Context) error {
 
 var errCutShort = errors.New("the work was cut short")
 
-func finishWork(context.Context) error { return workFor(roundTrip)(context.Background()) }
+func finishWork(context.Context) error { return sleepFor(roundTrip)(context.Background()) }
 
 func withDeadline(work func(context.Context) error) request {
 	return func(k doer) error {
@@ -139,7 +141,7 @@ var hotLocks = map[string]func(c *pawl.Client, i int) doer{
 func TestOverloadedLockKeepsServing(t *testing.T) {
 	requests := map[string]request{
 		"a deadline for the wait": withDeadline(finishWork),
-		"a deadline for the work": withDeadline(workFor(roundTrip)),
+		"a deadline for the work": withDeadline(sleepFor(roundTrip)),
 		"cancelled without a deadline": func(k doer) error {
 			ctx, cancel := context.WithCancel(context.Background())
 			defer time.AfterFunc(time.Second, cancel).Stop()
@@ -151,7 +153,7 @@ func TestOverloadedLockKeepsServing(t *testing.T) {
 		for how, request := range requests {
 			for _, n := range []int{1, 3} {
 				t.Run(fmt.Sprintf("%s/%s/%d", name, how, n), func(t *testing.T) {
-					bubble(t, func(t *world) {
+					inWorld(t, func(t *world) {
 						clients := t.distant(n)
 						result := rush(5*time.Millisecond, func(i int) error { return request(lock(clients[i%n], i)) })
 						if name == "weights" { // a hand-off needs equal weights, so each change costs two round trips
@@ -176,7 +178,7 @@ func TestSharedLockKeepsServingOverASerialBackend(t *testing.T) {
 		"semaphore": {func(c *pawl.Client) pawl.Locker { return c.Semaphore("x", 100) }, 12},    // two requests each
 	} {
 		t.Run(name, func(t *testing.T) {
-			bubble(t, func(t *world) {
+			inWorld(t, func(t *world) {
 				busy := make(chan struct{}, 1)
 				c := pawl.New(testkit.WithFault(t.store.Share(), func(ctx context.Context, call testkit.Call) error {
 					select {
@@ -189,7 +191,7 @@ func TestSharedLockKeepsServingOverASerialBackend(t *testing.T) {
 					return call.Send(ctx)
 				}))
 				defer c.Close()
-				request := withDeadline(workFor(time.Millisecond))
+				request := withDeadline(sleepFor(time.Millisecond))
 				t.wantServed(rush(10*time.Millisecond, func(int) error { return request(test.lock(c)) }), test.perSecond)
 			})
 		})
@@ -198,16 +200,16 @@ func TestSharedLockKeepsServingOverASerialBackend(t *testing.T) {
 
 // Every caller gets the lock before its deadline, but too late for its work, so no wait times out.
 func TestOverloadThatOnlyCutsWorkShort(t *testing.T) {
-	bubble(t, func(t *world) {
+	inWorld(t, func(t *world) {
 		c, _ := t.process()
-		request := withDeadline(workFor(200 * time.Millisecond))
+		request := withDeadline(sleepFor(200 * time.Millisecond))
 		t.wantServed(rush(125*time.Millisecond, func(int) error { return request(c.Mutex("x")) }), 4)
 	})
 }
 
 // Thirty workers wait 600 ms each, which is within their time. One delay must not make some of them fail for ever.
 func TestOverloadEnds(t *testing.T) {
-	bubble(t, func(t *world) {
+	inWorld(t, func(t *world) {
 		c, _ := t.process(pawl.Options{Wait: time.Second})
 		l := t.must(c.Mutex("x"))
 		time.AfterFunc(1500*time.Millisecond, func() { l.Unlock() })
@@ -256,7 +258,7 @@ func TestOrderInAnOverload(t *testing.T) {
 			},
 		} {
 			t.Run(name+"/"+kind, func(t *testing.T) {
-				bubble(t, func(t *world) {
+				inWorld(t, func(t *world) {
 					client, _ := t.process()
 					l := t.must(lock(client, 2))
 					if c.overload {
@@ -285,7 +287,7 @@ func TestOrderInAnOverload(t *testing.T) {
 func TestSemaphoreKeepsServingAfterLatencyRises(t *testing.T) {
 	for _, before := range []time.Duration{roundTrip, time.Millisecond} {
 		t.Run(fmt.Sprint(before), func(t *testing.T) {
-			bubble(t, func(t *world) {
+			inWorld(t, func(t *world) {
 				c, wire := t.process()
 				set := func(d time.Duration) {
 					for _, method := range []string{"Try", "Leave", "Release", "Renew"} {
@@ -294,8 +296,170 @@ func TestSemaphoreKeepsServingAfterLatencyRises(t *testing.T) {
 				}
 				set(before)
 				time.AfterFunc(500*time.Millisecond, func() { set(roundTrip) })
-				request := withDeadline(workFor(300 * time.Millisecond))
+				request := withDeadline(sleepFor(300 * time.Millisecond))
 				t.wantServed(rush(5*time.Millisecond, func(int) error { return request(c.Semaphore("x", 100)) }), 190)
+			})
+		})
+	}
+}
+
+// abandonRequest makes a Lock of k leave while its request is in flight and another Lock waits, and returns that one.
+// The response comes a second later.
+func (t *world) abandonRequest(wire *wire, k pawl.Locker, response fault) <-chan answer {
+	t.Helper()
+	wire.next("Try", fault{Never: true, Err: errCertain}, response)
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	first, second := t.lock(ctx, k), t.lock(t.Context(), k)
+	time.Sleep(100 * time.Millisecond) // the first has sent its request again
+	cancel()
+	wantIs(t, t.ended(first).err, context.Canceled)
+	return second
+}
+
+func TestGrantPassesToTheNextWaiter(t *testing.T) {
+	for name, c := range map[string]struct {
+		lock   func(*pawl.Client) pawl.Locker
+		grants int
+	}{
+		"mutex":      {func(c *pawl.Client) pawl.Locker { return c.Mutex("x") }, 1},
+		"write lock": {func(c *pawl.Client) pawl.Locker { return c.RWMutex("x") }, 1},
+		"read lock":  {func(c *pawl.Client) pawl.Locker { return c.RWMutex("x").RLocker() }, 1},
+		"semaphore":  {func(c *pawl.Client) pawl.Locker { return c.Semaphore("x", 1) }, 1},
+		"minimum hold": {func(c *pawl.Client) pawl.Locker {
+			return c.With(pawl.Options{MinHold: time.Minute}).Mutex("x")
+		}, 2},
+		"less than half of its validity": {func(c *pawl.Client) pawl.Locker {
+			return c.With(pawl.Options{TTL: time.Second}).Mutex("x")
+		}, 2},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inWorld(t, func(t *world) {
+				client, wire := t.process()
+				second := t.abandonRequest(wire, c.lock(client), fault{After: 500 * time.Millisecond})
+				time.Sleep(time.Second)
+				l := t.got(second)
+				want(t, "the lease's error", l.Err(), nil)
+				want(t, "grants", t.ledger.grants["x"], c.grants)
+				want(t, "Unlock", l.Unlock(), nil)
+			})
+		})
+	}
+}
+
+func TestRevokedGrantDoesNotPass(t *testing.T) {
+	inWorld(t, func(t *world) {
+		client, wire := t.process()
+		second := t.abandonRequest(wire, client.Mutex("x"), fault{After: 500 * time.Millisecond})
+		t.store.Expire("x")
+		time.Sleep(time.Second)
+		l := t.got(second)
+		want(t, "the lease's error", l.Err(), nil)
+		l.Unlock()
+	})
+}
+
+func TestAbandonedRequestOnADeadConnection(t *testing.T) {
+	inWorld(t, func(t *world) {
+		client, wire := t.process()
+		second := t.abandonRequest(wire, client.Mutex("x"), fault{Lost: true, Hang: true})
+		time.Sleep(time.Second)
+		t.got(second).Unlock()
+	})
+}
+
+func TestCloseDuringAnAbandonedRequest(t *testing.T) {
+	inWorld(t, func(t *world) {
+		client, wire := t.process()
+		other, _ := t.process()
+		second := t.abandonRequest(wire, client.Mutex("x"), fault{After: 500 * time.Millisecond})
+		want(t, "Close", client.Close(), nil)
+		wantIs(t, t.ended(second).err, pawl.ErrClosed)
+		t.must(other.Mutex("x")).Unlock()
+	})
+}
+
+// pooledContext follows the context of its current request, as the pooled contexts of some web frameworks do.
+type pooledContext struct {
+	request atomic.Pointer[context.Context]
+}
+
+func (p *pooledContext) Deadline() (time.Time, bool) { return (*p.request.Load()).Deadline() }
+func (p *pooledContext) Done() <-chan struct{}       { return (*p.request.Load()).Done() }
+func (p *pooledContext) Err() error                  { return (*p.request.Load()).Err() }
+func (p *pooledContext) Value(k any) any             { return (*p.request.Load()).Value(k) }
+
+func TestContextMayBeReusedAfterLockReturns(t *testing.T) {
+	inWorld(t, func(t *world) {
+		client, wire := t.process()
+		wire.next("Try", fault{Never: true, Err: errCertain}, fault{After: 500 * time.Millisecond})
+		request, cancel := context.WithCancel(t.Context())
+		var pooled pooledContext
+		pooled.request.Store(&request)
+		first := t.lock(&pooled, client.Mutex("x"))
+		second := t.lock(t.Context(), client.Mutex("x"))
+		time.Sleep(100 * time.Millisecond)
+		cancel()
+		wantIs(t, t.ended(first).err, context.Canceled)
+		next := context.Background()
+		pooled.request.Store(&next) // the handler has returned
+		time.Sleep(time.Hour)
+		select {
+		case a := <-second:
+			a.l.Unlock()
+		default:
+			t.Errorf("an hour later the lock is still held for the caller that left; Close: %v", client.Close())
+		}
+	})
+}
+
+func TestOutageIsNotErrHeldWhileCallersKeepArriving(t *testing.T) {
+	for name, c := range map[string]struct {
+		failAfter time.Duration
+		request   request
+	}{
+		"dial hangs, deadlines": {time.Hour, withDeadline(finishWork)},
+		"refused after a round trip, cancellations": {roundTrip, func(k doer) error {
+			ctx, cancel := context.WithCancel(context.Background())
+			defer time.AfterFunc(time.Second, cancel).Stop()
+			defer cancel()
+			return k.Do(ctx, finishWork)
+		}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inWorld(t, func(t *world) {
+				other, _ := t.process()
+				l := t.must(other.Mutex("x"))
+				var down atomic.Bool
+				client := pawl.New(testkit.WithFault(t.store.Share(), func(ctx context.Context, call testkit.Call) error {
+					if !down.Load() {
+						return call.Send(ctx)
+					}
+					sleepFor(c.failAfter)(ctx)
+					return fmt.Errorf("cannot connect (%w)", driver.ErrNotDone)
+				}))
+				defer client.Close()
+				start := time.Now()
+				time.AfterFunc(2*time.Second, func() {
+					down.Store(true)
+					l.Unlock()
+				})
+				var result tally
+				var callers sync.WaitGroup
+				for time.Since(start) < 70*time.Second {
+					callers.Go(func() {
+						err := c.request(client.Mutex("x"))
+						if time.Since(start) > time.Minute {
+							result.add(err)
+						}
+					})
+					time.Sleep(10 * time.Millisecond)
+				}
+				callers.Wait()
+				down.Store(false)
+				if result.held > 0 {
+					t.Errorf("a minute into an outage, with a free lock: %d ErrHeld, %d other", result.held, len(result.other))
+				}
 			})
 		})
 	}

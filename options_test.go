@@ -1,4 +1,4 @@
-package model_test
+package pawl_test
 
 import (
 	"context"
@@ -8,8 +8,7 @@ import (
 	"github.com/pawl-lock/pawl"
 )
 
-// Options that cannot work are told by every acquire, before the backend is asked; the others are taken as they are.
-func TestOptions(t *testing.T) {
+func TestInvalidOptionsFailBeforeAnyRequest(t *testing.T) {
 	const day = 24 * time.Hour
 	for _, c := range []struct {
 		name string
@@ -43,7 +42,7 @@ func TestOptions(t *testing.T) {
 		{"two wrong", pawl.Options{TTL: -1, Wait: -1}, "Options.TTL"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			bubble(t, func(t *world) {
+			inWorld(t, func(t *world) {
 				a, wire := t.process()
 				with := a.With(c.o)
 				for kind, k := range lockers(with) {
@@ -72,9 +71,8 @@ func TestOptions(t *testing.T) {
 	}
 }
 
-// A client made by With has what it does not name from the one that it was made from, and shares queues and closing.
-func TestWith(t *testing.T) {
-	bubble(t, func(t *world) {
+func TestWithInheritsOptionsAndSharesTheClient(t *testing.T) {
+	inWorld(t, func(t *world) {
 		a, _ := t.process(pawl.Options{TTL: 10 * time.Second, Note: "one", Wait: time.Second})
 		b := a.With(pawl.Options{Note: "two"}).With(pawl.Options{Holder: "me"})
 		l := t.must(b.Mutex("x"))

@@ -1,4 +1,4 @@
-package model_test
+package pawl_test
 
 import (
 	"context"

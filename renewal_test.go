@@ -1,4 +1,4 @@
-package model_test
+package pawl_test
 
 import (
 	"context"
@@ -11,11 +11,12 @@ import (
 
 	"github.com/pawl-lock/pawl"
 	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/memlock"
 )
 
 // Ten thousand leases are renewed by a few calls a TTL.
 func TestRenewalsAreBatched(t *testing.T) {
-	bubble(t, func(t *world) {
+	inWorld(t, func(t *world) {
 		const n = 10_000
 		wire := t.store.Share() // no ledger: it would only be slow
 		a := pawl.New(wire)
@@ -46,9 +47,8 @@ func TestRenewalsAreBatched(t *testing.T) {
 	})
 }
 
-// An outage that is shorter than the trust costs nothing; a longer one ends the lease before the backend can give the
-// name away, and says why.
-func TestOutage(t *testing.T) {
+// The lease ends before the backend can grant the name to another holder, and says why.
+func TestOutageEndsALeaseOnlyAtItsDeadline(t *testing.T) {
 	for _, ttl := range []time.Duration{100 * time.Millisecond, 3 * time.Second, 30 * time.Second} {
 		for _, c := range []struct {
 			how    string
@@ -63,7 +63,7 @@ func TestOutage(t *testing.T) {
 			{"silent", 21, true},
 		} {
 			t.Run(fmt.Sprint(ttl, c), func(t *testing.T) {
-				bubble(t, func(t *world) {
+				inWorld(t, func(t *world) {
 					a, wire := t.process(pawl.Options{TTL: ttl})
 					l := t.must(a.Mutex("x"))
 					work := l.Context(t.Context())
@@ -103,13 +103,13 @@ func TestOutage(t *testing.T) {
 	}
 }
 
-// A lease is trusted for less than the backend keeps it, however late the responses are.
-func TestTrustEndsBeforeTheStoresHold(t *testing.T) {
+// That is true however late the responses are.
+func TestLeaseEndsBeforeItsHoldExpires(t *testing.T) {
 	for _, ttl := range []time.Duration{6 * time.Millisecond, 100 * time.Millisecond, 3 * time.Second, 30 * time.Second,
 		time.Hour} {
 		for _, share := range []time.Duration{0, 20, 5, 3, 2} { // a response comes after ttl/share
 			t.Run(fmt.Sprint(ttl, share), func(t *testing.T) {
-				bubble(t, func(t *world) {
+				inWorld(t, func(t *world) {
 					a, wire := t.process(pawl.Options{TTL: ttl})
 					b, _ := t.process()
 					late := time.Duration(0)
@@ -125,7 +125,7 @@ func TestTrustEndsBeforeTheStoresHold(t *testing.T) {
 					}
 					l := got.l
 					for end := time.Now().Add(3 * ttl); time.Now().Before(end) && l.Err() == nil; time.Sleep(ttl / 50) {
-						r, err := t.ledger.god.Inspect(t.Context(), "x")
+						r, err := t.ledger.direct.Inspect(t.Context(), "x")
 						if err != nil || len(r.Holds) != 1 {
 							t.Fatalf("live, but the store has %v, %v", r.Holds, err)
 						}
@@ -153,9 +153,8 @@ func TestTrustEndsBeforeTheStoresHold(t *testing.T) {
 	}
 }
 
-// A response that comes when the trust is over is no lease, and what it took is released.
-func TestAnswerAfterTheTrust(t *testing.T) {
-	bubble(t, func(t *world) {
+func TestGrantAfterTheLeaseDeadlineIsReleased(t *testing.T) {
+	inWorld(t, func(t *world) {
 		a, wire := t.process(pawl.Options{TTL: time.Second})
 		b, _ := t.process()
 		wire.all("Try", fault{After: 950 * time.Millisecond})
@@ -168,9 +167,8 @@ func TestAnswerAfterTheTrust(t *testing.T) {
 	})
 }
 
-// A backend that answers with a shorter TTL than was asked for is believed.
-func TestShorterGrant(t *testing.T) {
-	bubble(t, func(t *world) {
+func TestShorterTTLOfTheBackendApplies(t *testing.T) {
+	inWorld(t, func(t *world) {
 		_, wire := t.process()
 		c := pawl.New(miser{wire})
 		l := t.must(c.Mutex("x"))
@@ -190,9 +188,8 @@ func (m miser) Enter(ctx context.Context, r driver.Request) (driver.Place, error
 	return m.wire.Enter(ctx, r)
 }
 
-// Nobody renews a lease with NoKeepalive.
-func TestNoKeepalive(t *testing.T) {
-	bubble(t, func(t *world) {
+func TestNoKeepaliveSendsNoRenewal(t *testing.T) {
+	inWorld(t, func(t *world) {
 		a, wire := t.process(pawl.Options{NoKeepalive: true})
 		b, _ := t.process()
 		l := t.must(a.Mutex("x"))
@@ -211,9 +208,9 @@ func TestNoKeepalive(t *testing.T) {
 	})
 }
 
-// The backend's word that a hold is gone ends the lease at the next renewal, also when no message came.
+// The renewal finds that the hold is gone, also if no notification came.
 func TestRevokedAtTheNextRenewal(t *testing.T) {
-	bubble(t, func(t *world) {
+	inWorld(t, func(t *world) {
 		a, wire := t.process()
 		b, _ := t.process()
 		l := t.must(a.Mutex("x"))
@@ -234,9 +231,8 @@ func TestRevokedAtTheNextRenewal(t *testing.T) {
 	})
 }
 
-// A driver that forgets to answer for a hold has not said that it is gone.
-func TestRenewalWithoutAnswer(t *testing.T) {
-	bubble(t, func(t *world) {
+func TestMissingResultOfARenewalIsNoLoss(t *testing.T) {
+	inWorld(t, func(t *world) {
 		_, wire := t.process()
 		d := &forgetful{wire: wire}
 		c := pawl.New(d)
@@ -262,4 +258,46 @@ func (d *forgetful) Renew(ctx context.Context, hs []driver.Hold) []error {
 		return nil
 	}
 	return d.wire.Renew(ctx, hs)
+}
+
+func TestUnlockReportsTheExpiryOfALeaseWithoutKeepalive(t *testing.T) {
+	bubble(t, func(t *testing.T, backend *memlock.Driver, locks *pawl.Client) {
+		ctx := t.Context()
+		// redsync, bsm: a fixed term and no renewal, if that is really wanted
+		fixed := locks.With(pawl.Options{TTL: 8 * time.Second, NoKeepalive: true})
+		l, err := fixed.Mutex("x").Lock(ctx)
+		if err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(9 * time.Second)
+		wantIs(t, l.Unlock(), pawl.ErrLost) // they answer "lock not held" here, or nothing
+		// etcd: <-session.Done()
+		l, _ = locks.Mutex("x").Lock(ctx)
+		select {
+		case <-l.Done():
+			t.Error("ended")
+		default:
+		}
+		l.Unlock()
+	})
+}
+
+// brief grants a third of the requested TTL, as a backend with short sessions does.
+type brief struct{ driver.Driver }
+
+func (d brief) Enter(ctx context.Context, r driver.Request) (driver.Place, error) {
+	r.TTL /= 3
+	return d.Driver.Enter(ctx, r)
+}
+
+func TestMarginDoesNotUseUpAShorterGrant(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := pawl.New(brief{memlock.New()}).With(pawl.Options{TTL: time.Minute, Margin: 25 * time.Second})
+		defer c.Close()
+		l, err := c.Mutex("x").Lock(t.Context())
+		if err != nil {
+			t.Fatal(err)
+		}
+		l.Unlock()
+	})
 }

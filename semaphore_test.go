@@ -1,15 +1,22 @@
-package model_test
+package pawl_test
 
 import (
+	"context"
+	"errors"
+	"strings"
+	"sync"
+	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/pawl-lock/pawl"
+	"github.com/pawl-lock/pawl/memlock"
 )
 
 // As many waiters get in as there are permits released, in one instant, those of other processes too.
 func TestPermitsWakeAsManyAsFit(t *testing.T) {
-	bubble(t, func(t *world) {
+	inWorld(t, func(t *world) {
 		a, _ := t.process()
 		b, _ := t.process()
 		var held []*pawl.Lease
@@ -59,7 +66,7 @@ func TestHeavyIsNotStarved(t *testing.T) {
 		far  bool // the light one is in another process
 	}{{"one process", false}, {"two processes", true}} {
 		t.Run(c.name, func(t *testing.T) {
-			bubble(t, func(t *world) {
+			inWorld(t, func(t *world) {
 				a, _ := t.process()
 				b := a
 				if c.far {
@@ -85,7 +92,7 @@ func TestHeavyIsNotStarved(t *testing.T) {
 
 // A permit passes to the next waiter of this process without the backend, if that one asks for as many.
 func TestPermitHandOff(t *testing.T) {
-	bubble(t, func(t *world) {
+	inWorld(t, func(t *world) {
 		a, wire := t.process()
 		held := t.must(a.Semaphore("x", 1)) // nobody waits: one token, and back to the backend
 		first := t.lock(t.Context(), a.Semaphore("x", 1))
@@ -109,7 +116,7 @@ func TestPermitHandOff(t *testing.T) {
 
 // A permit does not pass to a waiter that asks for more or fewer.
 func TestPermitHandOffToEqualsOnly(t *testing.T) {
-	bubble(t, func(t *world) {
+	inWorld(t, func(t *world) {
 		a, _ := t.process()
 		held := t.must(a.Semaphore("x", 2).Weight(2))
 		first := t.lock(t.Context(), a.Semaphore("x", 2))
@@ -129,9 +136,9 @@ func TestPermitHandOffToEqualsOnly(t *testing.T) {
 	})
 }
 
-// The limit in the backend applies to everybody, and a request for more permits is refused at once.
-func TestPermitLimits(t *testing.T) {
-	bubble(t, func(t *world) {
+// A request for more permits is refused at once.
+func TestLimitOfTheBackendAppliesToAll(t *testing.T) {
+	inWorld(t, func(t *world) {
 		a, wire := t.process()
 		b, _ := t.process()
 		l := t.must(a.Semaphore("x", 5))
@@ -162,7 +169,7 @@ func TestPermitLimits(t *testing.T) {
 
 // A permit expires like any lease, and only that one.
 func TestPermitExpires(t *testing.T) {
-	bubble(t, func(t *world) {
+	inWorld(t, func(t *world) {
 		a, _ := t.process()
 		b, _ := t.process(pawl.Options{TTL: 3 * time.Second, NoKeepalive: true})
 		mine, theirs := t.must(a.Semaphore("x", 2)), t.must(b.Semaphore("x", 2))
@@ -178,11 +185,103 @@ func TestPermitExpires(t *testing.T) {
 
 // A semaphore is not re-entered: whoever has a permit and asks for another one waits like everybody.
 func TestSemaphoreDoesNotReenter(t *testing.T) {
-	bubble(t, func(t *world) {
+	inWorld(t, func(t *world) {
 		a, _ := t.process(pawl.Options{Wait: time.Second})
 		l := t.must(a.Semaphore("x", 1))
 		_, err := a.Semaphore("x", 1).Lock(l.Context(t.Context()))
 		wantIs(t, err, pawl.ErrHeld, errDeadline)
 		l.Unlock()
 	})
+}
+
+func TestSemaphoreAdmitsUpToItsLimit(t *testing.T) {
+	bubble(t, func(t *testing.T, backend *memlock.Driver, locks *pawl.Client) {
+		slots := locks.Semaphore("render", 5)
+		var now, most atomic.Int32
+		var wg sync.WaitGroup
+		for range 40 {
+			wg.Go(func() {
+				err := slots.Do(t.Context(), func(ctx context.Context) error {
+					most.Store(max(most.Load(), now.Add(1)))
+					time.Sleep(time.Second)
+					now.Add(-1)
+					return nil
+				})
+				if err != nil {
+					t.Error(err)
+				}
+			})
+		}
+		wg.Wait()
+		want(t, "most", most.Load(), int32(5))
+		big, err := slots.Weight(4).Lock(t.Context())
+		if err != nil {
+			t.Fatal(err)
+		}
+		_, err = slots.Weight(2).TryLock(t.Context())
+		wantIs(t, err, pawl.ErrHeld)
+		// the limit in the backend counts for everybody
+		_, err = locks.Semaphore("render", 6).Weight(2).TryLock(t.Context())
+		wantIs(t, err, pawl.ErrHeld)
+		big.Unlock()
+		_, err = slots.Weight(6).TryLock(t.Context())
+		want(t, "6 of 5 is refused at once", err != nil && !errors.Is(err, pawl.ErrHeld), true)
+	})
+}
+
+// 1,000 goroutines wait for a semaphore of which another client holds all permits but one.
+func TestCrowdIsServedWithinTheLimit(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		d := memlock.New()
+		other := pawl.New(d.Share())
+		s := &faultyBackend{backend: d, try: func(context.Context) error { time.Sleep(time.Millisecond); return nil }}
+		c := faultyClient(s)
+		held, _ := other.Semaphore("s", 100).Weight(99).Lock(t.Context())
+		var wg sync.WaitGroup
+		var in, most atomic.Int64
+		for range 1000 {
+			wg.Go(func() {
+				l, err := c.Semaphore("s", 100).Lock(t.Context())
+				if err != nil {
+					t.Error(err)
+					return
+				}
+				most.Store(max(most.Load(), in.Add(1)))
+				time.Sleep(10 * time.Millisecond)
+				in.Add(-1)
+				l.Unlock()
+			})
+		}
+		time.Sleep(time.Second)
+		n := s.tries.Load()
+		held.Unlock()
+		wg.Wait()
+		t.Log("requests while 1 of 100 was free for a second:", n, "in the end:", s.tries.Load(), "most at once",
+			most.Load())
+		if most.Load() > 100 {
+			t.Errorf("VIOLATION: %d holders of 100 permits", most.Load())
+		}
+		c.Close()
+		other.Close()
+	})
+}
+
+// A semaphore is never re-entered. A wait is reported only if the caller's own permits leave no room.
+func TestWaitForOwnPermits(t *testing.T) {
+	for weight, warnings := range map[int]int32{1: 0, 2: 1} {
+		bubble(t, func(t *testing.T, _ *memlock.Driver, locks *pawl.Client) {
+			var logged atomic.Int32
+			s := locks.With(pawl.Options{Wait: 3 * time.Second, Logger: loggerOf(func(record string) {
+				if strings.Contains(record, "own lease") {
+					logged.Add(1)
+				}
+			})}).Semaphore("s", 2)
+			other, _ := s.Lock(t.Context())
+			defer other.Unlock()
+			wantIs(t, s.Do(t.Context(), func(ctx context.Context) error {
+				return s.Weight(weight).Do(pawl.FromContext(ctx, "s").Context(ctx), nothing)
+			}), pawl.ErrHeld)
+			want(t, "warnings", logged.Load(), warnings)
+		})
+	}
 }

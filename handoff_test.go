@@ -1,8 +1,8 @@
-package model_test
+package pawl_test
 
 import (
 	"fmt"
-	"strings"
+	"slices"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -32,8 +32,7 @@ func (t *world) crowd(n int, k pawl.Locker, d time.Duration, in func(*pawl.Lease
 	return &wg
 }
 
-// What one process hands on before it asks the backend again.
-func TestHandOff(t *testing.T) {
+func TestHandOffEndsWithItsTokensOrItsSlice(t *testing.T) {
 	const n = 1200
 	for _, c := range []struct {
 		opts pawl.Options
@@ -51,7 +50,7 @@ func TestHandOff(t *testing.T) {
 		{pawl.Options{Slice: time.Minute}, 100 * time.Millisecond, 600}, // it is renewed on the way
 	} {
 		t.Run(fmt.Sprint(c.opts.Span, c.opts.Slice, c.hold), func(t *testing.T) {
-			bubble(t, func(t *world) {
+			inWorld(t, func(t *world) {
 				a, wire := t.process()
 				a = a.With(c.opts)
 				b, _ := t.process()
@@ -85,7 +84,7 @@ func TestHandOff(t *testing.T) {
 	}
 }
 
-// A grant passes between equal requests only, and not for fair locks.
+// A hold passes only between equal requests, and never for a fair lock.
 func TestHandOffOnlyToEquals(t *testing.T) {
 	for _, c := range []struct {
 		name   string
@@ -107,7 +106,7 @@ func TestHandOffOnlyToEquals(t *testing.T) {
 		{"fair", func(a *pawl.Client) pawl.Locker { return a.FairMutex("x") }, false},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			bubble(t, func(t *world) {
+			inWorld(t, func(t *world) {
 				a, wire := t.process()
 				b, _ := t.process()
 				outside := t.must(b.Mutex("x"))
@@ -130,34 +129,8 @@ func TestHandOffOnlyToEquals(t *testing.T) {
 	}
 }
 
-// Fair locks are served in the order in which the waiters of all processes came.
-func TestFairAcrossProcesses(t *testing.T) {
-	bubble(t, func(t *world) {
-		a, _ := t.process()
-		b, _ := t.process()
-		first := t.must(a.FairMutex("x"))
-		var mu sync.Mutex
-		var order []string
-		var wgs []*sync.WaitGroup
-		for i := range 12 {
-			c := []*pawl.Client{a, a, b}[i%3]
-			wgs = append(wgs, t.crowd(1, c.FairMutex("x"), time.Millisecond, func(*pawl.Lease) {
-				mu.Lock()
-				defer mu.Unlock()
-				order = append(order, fmt.Sprint(i))
-			}))
-		}
-		first.Unlock()
-		for _, wg := range wgs {
-			wg.Wait()
-		}
-		want(t, "order", strings.Join(order, " "), "0 1 2 3 4 5 6 7 8 9 10 11")
-	})
-}
-
-// A grant that may be lost soon goes back to the backend.
-func TestNoHandOffWithLittleTrust(t *testing.T) {
-	bubble(t, func(t *world) {
+func TestNoHandOffNearTheLeaseDeadline(t *testing.T) {
+	inWorld(t, func(t *world) {
 		a, wire := t.process(pawl.Options{TTL: 3 * time.Second, Linger: time.Second})
 		l1 := t.must(a.Mutex("x"))
 		second := t.lock(t.Context(), a.Mutex("x"))
@@ -168,5 +141,108 @@ func TestNoHandOffWithLittleTrust(t *testing.T) {
 		want(t, "handed over", l1.ID() == l2.ID(), false)
 		wire.heal()
 		l2.Unlock()
+	})
+}
+
+func TestForceReleaseAfterHandOffsKeepsTokensRising(t *testing.T) {
+	inWorld(t, func(t *world) {
+		a, _ := t.process(pawl.Options{Linger: time.Second})
+		b, _ := t.process()
+		var last int64
+		for range 5 { // one grant of the backend, five tokens
+			l := t.must(a.Mutex("x"))
+			last = l.Token()
+			l.Unlock()
+		}
+		t.steal(b, "x")
+		l := t.must(b.Mutex("x"))
+		if l.Token() <= last {
+			t.Errorf("VIOLATION: token %d after %d", l.Token(), last)
+		}
+		l.Unlock()
+	})
+}
+
+// contend lets callers[i] goroutines of each process loop on one mutex for a minute. It returns the share of that time
+// in which the lock was in use, and the longest wait of each process after the first ten seconds.
+func (t *world) contend(callers []int, os ...pawl.Options) (use float64, longest []time.Duration) {
+	const duration = time.Minute
+	var mu sync.Mutex
+	var wg sync.WaitGroup
+	start, cycles := time.Now(), 0
+	longest = make([]time.Duration, len(callers))
+	for i, c := range t.distant(len(callers), os...) {
+		for range callers[i] {
+			wg.Go(func() {
+				for time.Since(start) < duration {
+					begin := time.Now()
+					if err := c.Mutex("x").Do(t.Context(), finishWork); err != nil {
+						t.Error(err)
+						return
+					}
+					mu.Lock()
+					cycles++
+					if begin.Sub(start) > 10*time.Second {
+						longest[i] = max(longest[i], time.Since(begin)-roundTrip)
+					}
+					mu.Unlock()
+				}
+			})
+		}
+	}
+	wg.Wait()
+	return float64(cycles) * float64(roundTrip) / float64(time.Since(start)), longest
+}
+
+func TestContendedLockIsBusyAtHighLatency(t *testing.T) {
+	for _, c := range []struct {
+		callers []int
+		use     float64
+		wait    time.Duration // in round trips
+	}{
+		{[]int{8, 8, 8, 8}, 0.7, 60},
+		{[]int{1, 8, 8, 8}, 0.7, 60},
+		{slices.Repeat([]int{2}, 20), 0.5, 150},
+	} {
+		t.Run(fmt.Sprint(c.callers), func(t *testing.T) {
+			inWorld(t, func(t *world) {
+				use, longest := t.contend(c.callers)
+				t.Logf("in use %.2f, longest waits %v", use, longest)
+				if use < c.use {
+					t.Errorf("the lock was in use for %.2f of the time, want %.2f", use, c.use)
+				}
+				if slices.Min(longest) == 0 || slices.Max(longest) > c.wait*roundTrip {
+					t.Errorf("the longest waits are %v, want at most %v", longest, c.wait*roundTrip)
+				}
+			})
+		})
+	}
+}
+
+func TestSliceThatIsSetIsKeptAtHighLatency(t *testing.T) {
+	inWorld(t, func(t *world) {
+		if use, _ := t.contend([]int{8, 8}, pawl.Options{Slice: 5 * time.Millisecond}); use > 0.5 {
+			t.Errorf("the lock was in use for %.2f of the time, so it was handed off after its slice", use)
+		}
+	})
+}
+
+// The work ends while the next waiter's first request is in flight.
+func TestPermitsAreHandedOffAfterShortWork(t *testing.T) {
+	for _, processes := range []int{1, 3} {
+		inWorld(t, func(t *world) {
+			clients := t.distant(processes, pawl.Options{Wait: time.Second})
+			t.wantServed(rush(5*time.Millisecond, func(i int) error {
+				return clients[i%processes].Semaphore("x", 1).Do(t.Context(), sleepFor(roundTrip/2))
+			}), 70)
+		})
+	}
+}
+
+// The wait is shorter than a handover, so some callers see neither a holder nor a response.
+func TestCallersWithShortDeadlinesGetErrHeld(t *testing.T) {
+	inWorld(t, func(t *world) {
+		c := t.distant(1, pawl.Options{Wait: 3 * roundTrip / 2})[0]
+		t.wantServed(rush(5*time.Millisecond, func(int) error { return c.Mutex("x").Do(t.Context(), finishWork) }), 33)
 	})
 }

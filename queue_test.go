@@ -1,4 +1,4 @@
-package model_test
+package pawl_test
 
 import (
 	"context"
@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/pawl-lock/pawl"
+	"github.com/pawl-lock/pawl/memlock"
 )
 
 // lockers are the kinds of lock that have a local queue.
@@ -33,18 +34,18 @@ func blocker(c *pawl.Client, kind string) pawl.Locker {
 
 func waiters(t *world) int {
 	t.Helper()
-	r, err := t.ledger.god.Inspect(t.Context(), "x")
+	r, err := t.ledger.direct.Inspect(t.Context(), "x")
 	if err != nil {
 		t.Fatal(err)
 	}
 	return r.Waiters
 }
 
-// A thousand waiting goroutines are one contender in the backend, and asking for a taken name costs it nothing more.
-func TestOneContenderAName(t *testing.T) {
+// A further call for the held name sends no request.
+func TestLocalWaitersAreOneWaiterInTheBackend(t *testing.T) {
 	for kind := range lockers(nil) {
 		t.Run(kind, func(t *testing.T) {
-			bubble(t, func(t *world) {
+			inWorld(t, func(t *world) {
 				a, wire := t.process()
 				b, _ := t.process()
 				held := t.must(blocker(b, kind))
@@ -71,12 +72,12 @@ func TestOneContenderAName(t *testing.T) {
 	}
 }
 
-// The queue is served in the order of arrival, whether the lock is handed on or comes from the backend.
-func TestQueueOrder(t *testing.T) {
+// That is true for hand-offs and for grants of the backend.
+func TestLocalQueueKeepsTheOrderOfArrival(t *testing.T) {
 	for kind := range lockers(nil) {
 		for _, hold := range []time.Duration{0, 2 * time.Millisecond, time.Second} {
 			t.Run(fmt.Sprint(kind, " ", hold), func(t *testing.T) {
-				bubble(t, func(t *world) {
+				inWorld(t, func(t *world) {
 					a, _ := t.process()
 					b, _ := t.process()
 					first := t.must(blocker(b, kind))
@@ -103,15 +104,14 @@ func TestQueueOrder(t *testing.T) {
 	}
 }
 
-// When the waiter that stands in the backend's line gives up, its place passes to the next one here, and is not lost to
-// other processes that came later.
-func TestCancelledLeaderLeavesItsPlace(t *testing.T) {
+// So processes that came later do not overtake the next local waiter.
+func TestCancelledContenderPassesOnItsPosition(t *testing.T) {
 	for kind := range lockers(nil) {
 		if kind == "reader" {
 			continue // below: behind a reader's place another process's readers are let in together
 		}
 		t.Run(kind, func(t *testing.T) {
-			bubble(t, func(t *world) {
+			inWorld(t, func(t *world) {
 				a, wire := t.process()
 				b, _ := t.process()
 				c, _ := t.process()
@@ -134,9 +134,8 @@ func TestCancelledLeaderLeavesItsPlace(t *testing.T) {
 	}
 }
 
-// A place that suits the next waiter here no more is given up: it asks for something else.
-func TestCancelledLeaderOfAnotherWeight(t *testing.T) {
-	bubble(t, func(t *world) {
+func TestPositionForAnotherWeightIsNotInherited(t *testing.T) {
+	inWorld(t, func(t *world) {
 		a, wire := t.process()
 		b, _ := t.process()
 		held := t.must(b.Semaphore("x", 3).Weight(3))
@@ -152,9 +151,9 @@ func TestCancelledLeaderOfAnotherWeight(t *testing.T) {
 	})
 }
 
-// A wait that is over in the local queue costs the backend nothing, and says who is in the way.
-func TestCancelledInTheQueue(t *testing.T) {
-	bubble(t, func(t *world) {
+// Its error names the holder.
+func TestCancelledLocalWaiterSendsNoRequest(t *testing.T) {
+	inWorld(t, func(t *world) {
 		a, wire := t.process()
 		b, _ := t.process(pawl.Options{Note: "deploy"})
 		held := t.must(b.Mutex("x"))
@@ -176,30 +175,11 @@ func TestCancelledInTheQueue(t *testing.T) {
 	})
 }
 
-// A ctx that has ended takes nothing, not even a free name.
-func TestEndedContext(t *testing.T) {
-	bubble(t, func(t *world) {
-		a, wire := t.process()
-		ctx, cancel := context.WithCancelCause(t.Context())
-		cancel(errGaveUp)
-		for kind, k := range lockers(a) {
-			for _, f := range []func(context.Context) (*pawl.Lease, error){k.Lock, k.TryLock} {
-				_, err := f(ctx)
-				wantIs(t, err, errGaveUp)
-				if isAny(err, pawl.ErrHeld) {
-					t.Errorf("%s: %v: nobody holds it", kind, err)
-				}
-			}
-		}
-		want(t, "calls", wire.Calls("Enter"), 0)
-	})
-}
-
 // TryLock does not queue behind waiters, and does not pass them.
 func TestTryLockBesideAQueue(t *testing.T) {
 	for kind := range lockers(nil) {
 		t.Run(kind, func(t *testing.T) {
-			bubble(t, func(t *world) {
+			inWorld(t, func(t *world) {
 				a, wire := t.process()
 				b, _ := t.process()
 				held := t.must(blocker(b, kind))
@@ -222,7 +202,7 @@ func TestTryLockBesideAQueue(t *testing.T) {
 // A fair waiter repeats a request that had no response. The loss of what the first copy acquired is not that of the
 // hold that a later copy acquires.
 func TestRepeatedRequestOutlivesTheLossOfItsFirstGrant(t *testing.T) {
-	bubble(t, func(t *world) {
+	inWorld(t, func(t *world) {
 		a, wire := t.process()
 		b, _ := t.process()
 		first := t.must(b.FairMutex("x"))
@@ -240,7 +220,7 @@ func TestRepeatedRequestOutlivesTheLossOfItsFirstGrant(t *testing.T) {
 
 // The waiter has lost a grant that it never saw, and has queued again with the same request.
 func TestRepeatedRequestIsNotified(t *testing.T) {
-	bubble(t, func(t *world) {
+	inWorld(t, func(t *world) {
 		a, wire := t.process()
 		b, _ := t.process()
 		first := t.must(b.FairMutex("x"))
@@ -254,5 +234,50 @@ func TestRepeatedRequestIsNotified(t *testing.T) {
 		t.waits(mine)
 		second.Unlock()
 		t.got(mine).Unlock()
+	})
+}
+
+func TestConcurrentTryLocksShareResponses(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		d := memlock.New()
+		other := pawl.New(d.Share())
+		s := &faultyBackend{backend: d, try: func(context.Context) error { time.Sleep(time.Millisecond); return nil }}
+		c := faultyClient(s)
+		held, _ := other.Mutex("s").Lock(t.Context())
+		var wg sync.WaitGroup
+		for range 1000 {
+			wg.Go(func() { c.Mutex("s").TryLock(t.Context()) })
+		}
+		wg.Wait()
+		if n := s.tries.Load(); n > 10 { // they share the responses
+			t.Errorf("1,000 TryLocks of what another has cost %d requests", n)
+		}
+		held.Unlock()
+		c.Close()
+		other.Close()
+	})
+}
+
+func TestFairLockKeepsTheOrderAcrossProcesses(t *testing.T) {
+	inWorld(t, func(t *world) {
+		a, _ := t.process()
+		b, _ := t.process()
+		first := t.must(a.FairMutex("x"))
+		var mu sync.Mutex
+		var order []string
+		var wgs []*sync.WaitGroup
+		for i := range 12 {
+			c := []*pawl.Client{a, a, b}[i%3]
+			wgs = append(wgs, t.crowd(1, c.FairMutex("x"), time.Millisecond, func(*pawl.Lease) {
+				mu.Lock()
+				defer mu.Unlock()
+				order = append(order, fmt.Sprint(i))
+			}))
+		}
+		first.Unlock()
+		for _, wg := range wgs {
+			wg.Wait()
+		}
+		want(t, "order", strings.Join(order, " "), "0 1 2 3 4 5 6 7 8 9 10 11")
 	})
 }

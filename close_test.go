@@ -1,19 +1,21 @@
-package model_test
+package pawl_test
 
 import (
 	"context"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/pawl-lock/pawl"
+	"github.com/pawl-lock/pawl/memlock"
 )
 
 // Close ends every kind of wait with ErrClosed, at once, and nothing of them is left in the backend.
 func TestCloseEndsWaits(t *testing.T) {
-	bubble(t, func(t *world) {
+	inWorld(t, func(t *world) {
 		a, wire := t.process()
 		b, _ := t.process()
 		held := t.must(b.Mutex("x"))
@@ -95,7 +97,7 @@ func (c campaign) Lock(ctx context.Context) (*pawl.Lease, error) { return c.Camp
 
 // Close waits for the work under its leases, whose contexts it ends, and frees each when its holder says so.
 func TestCloseWaitsForUnlocks(t *testing.T) {
-	bubble(t, func(t *world) {
+	inWorld(t, func(t *world) {
 		a, wire := t.process()
 		b, _ := t.process()
 		var wg sync.WaitGroup
@@ -124,7 +126,7 @@ func TestCloseWaitsForUnlocks(t *testing.T) {
 
 // Leases that nobody unlocks are named, are not freed, and run out.
 func TestCloseNamesWhatIsLeft(t *testing.T) {
-	bubble(t, func(t *world) {
+	inWorld(t, func(t *world) {
 		a, wire := t.process(pawl.Options{TTL: 10 * time.Second})
 		b, _ := t.process()
 		t.must(a.Mutex("leak"))
@@ -148,11 +150,10 @@ func TestCloseNamesWhatIsLeft(t *testing.T) {
 	})
 }
 
-// Close on a backend that does not respond ends too.
-func TestCloseOfABrokenStore(t *testing.T) {
+func TestCloseReturnsIfTheBackendDoesNotRespond(t *testing.T) {
 	for _, f := range []fault{{Never: true, Err: errBroken}, {Never: true, Hang: true}} {
 		t.Run(map[bool]string{false: "refused", true: "silent"}[f.Hang], func(t *testing.T) {
-			bubble(t, func(t *world) {
+			inWorld(t, func(t *world) {
 				a, wire := t.process(pawl.Options{Linger: time.Hour})
 				b, _ := t.process()
 				l := t.must(a.Mutex("x"))
@@ -176,9 +177,8 @@ func TestCloseOfABrokenStore(t *testing.T) {
 	}
 }
 
-// Many Closes and Unlocks at once.
-func TestCloseInTheMiddle(t *testing.T) {
-	bubble(t, func(t *world) {
+func TestConcurrentClosesAndUnlocks(t *testing.T) {
+	inWorld(t, func(t *world) {
 		for range 20 {
 			a, _ := t.process()
 			var wg sync.WaitGroup
@@ -215,7 +215,7 @@ func TestCloseInTheMiddle(t *testing.T) {
 // The refusal comes after Close has begun, and the request is then queued in the backend.
 func TestCloseWaitsForTheCleanupOfARequestInFlight(t *testing.T) {
 	for range 200 { // Close and the cleanup race
-		bubble(t, func(t *world) {
+		inWorld(t, func(t *world) {
 			a, wire := t.process()
 			b, _ := t.process()
 			defer t.must(b.Mutex("x")).Unlock()
@@ -227,4 +227,62 @@ func TestCloseWaitsForTheCleanupOfARequestInFlight(t *testing.T) {
 			want(t, "positions that were left", wire.Calls("Leave"), 1)
 		})
 	}
+}
+
+func TestCloseReleasesNothingWhileItsHolderWorks(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		backend := memlock.New()
+		locks, other := pawl.New(backend.Share()), pawl.New(backend.Share())
+		var writing atomic.Bool
+		worker := make(chan error, 1)
+		go func() {
+			worker <- locks.Mutex("w").Do(t.Context(), func(ctx context.Context) error {
+				writing.Store(true)
+				<-ctx.Done()
+				time.Sleep(2 * time.Second) // the last page
+				writing.Store(false)
+				return nil
+			})
+		}()
+		synctest.Wait()
+		go other.Mutex("w").Do(t.Context(), func(context.Context) error {
+			if writing.Load() {
+				t.Error("VIOLATION: two writers")
+			}
+			return nil
+		})
+		waiter := make(chan error, 1)
+		go func() { _, err := locks.Mutex("w").Lock(t.Context()); waiter <- err }()
+		synctest.Wait()
+		if err := locks.Close(); err != nil {
+			t.Error(err)
+		}
+		err := <-worker
+		wantIs(t, err, pawl.ErrLost, pawl.ErrClosed)
+		wantIs(t, <-waiter, pawl.ErrClosed)
+		_, err = locks.Mutex("w").TryLock(t.Context())
+		wantIs(t, err, pawl.ErrClosed)
+		other.Close()
+		// a leaked lease: Close says so after the deadline, and frees nothing
+		leaky := pawl.New(backend.Share())
+		leaky.Mutex("leak").Lock(t.Context())
+		err = leaky.Close()
+		if err == nil || !strings.Contains(err.Error(), `"leak"`) {
+			t.Errorf("got %v", err)
+		}
+		time.Sleep(time.Minute)
+	})
+}
+
+func TestUnlockAfterCloseDoesNotRetry(t *testing.T) {
+	inWorld(t, func(t *world) {
+		a, _ := t.process()
+		l := t.must(a.Mutex("x"))
+		if err := a.Close(); err == nil {
+			t.Error("close does not name the lease")
+		}
+		begin := time.Now()
+		wantIs(t, l.Unlock(), pawl.ErrLost, pawl.ErrClosed)
+		want(t, "took", time.Since(begin), time.Duration(0))
+	})
 }

@@ -1,11 +1,10 @@
-package model_test
+package pawl_test
 
 import (
 	"context"
 	"errors"
 	"fmt"
 	"log/slog"
-	"strings"
 	"testing"
 	"testing/synctest"
 
@@ -35,9 +34,12 @@ type world struct {
 	procs  []*proc
 }
 
-// bubble runs f in fake time over a fresh backend. The ledger watches that the clients keep to the rules of the driver
-// interface.
-func bubble(t *testing.T, f func(t *world)) {
+// inWorld runs f in fake time over a fresh backend. The ledger checks each call of a client against the contract of
+// package driver.
+//
+// A suspended machine cannot be simulated here: in a synctest bubble, the clock that counts a suspend and the one that
+// does not are the same. A paused process is tested as a backend that does not respond.
+func inWorld(t *testing.T, f func(t *world)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
 		store := memlock.New()
@@ -66,7 +68,7 @@ func (t *world) process(os ...pawl.Options) (*pawl.Client, *wire) {
 	return c, p.wire
 }
 
-// must is a lock that has to be had at once.
+// must acquires a lock that is free.
 func (t *world) must(k pawl.Locker) *pawl.Lease {
 	t.Helper()
 	l, err := k.TryLock(t.Context())
@@ -76,7 +78,7 @@ func (t *world) must(k pawl.Locker) *pawl.Lease {
 	return l
 }
 
-// steal lets c steal the only hold of name.
+// steal lets c force-release the only hold of name.
 func (t *world) steal(c *pawl.Client, name string) {
 	t.Helper()
 	i, err := c.Inspect(t.Context(), name)
@@ -88,13 +90,13 @@ func (t *world) steal(c *pawl.Client, name string) {
 	}
 }
 
-// answer is what a Lock in the background said.
+// answer is the result of a Lock in the background.
 type answer struct {
 	l   *pawl.Lease
 	err error
 }
 
-// lock asks in the background and returns when the call waits or has ended.
+// lock calls Lock in the background, and returns when the call waits or has ended.
 func (t *world) lock(ctx context.Context, k interface {
 	Lock(context.Context) (*pawl.Lease, error)
 }) <-chan answer {
@@ -141,29 +143,4 @@ func (t *world) ended(ch <-chan answer) answer {
 	}
 }
 
-func want(t testing.TB, what string, got, exp any) {
-	t.Helper()
-	if got != exp {
-		t.Errorf("%s: got %v, want %v", what, got, exp)
-	}
-}
-
-func wantIs(t testing.TB, err error, targets ...error) {
-	t.Helper()
-	for _, x := range targets {
-		if !errors.Is(err, x) {
-			t.Errorf("got %v, want it to match %v", err, x)
-		}
-	}
-}
-
 var errDeadline = context.DeadlineExceeded
-
-func wantText(t testing.TB, err error, parts ...string) {
-	t.Helper()
-	for _, s := range parts {
-		if err == nil || !strings.Contains(err.Error(), s) {
-			t.Errorf("got %v, want it to say %q", err, s)
-		}
-	}
-}

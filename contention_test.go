@@ -1,20 +1,24 @@
-package model_test
+package pawl_test
 
 import (
 	"context"
+	"errors"
+	"fmt"
+	"io"
+	"math/rand/v2"
 	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/pawl-lock/pawl"
+	"github.com/pawl-lock/pawl/driver"
 	"github.com/pawl-lock/pawl/memlock"
 )
 
-// TestContention lets goroutines of two processes fight for one name in real time, where the windows between two steps
-// of the client are hit that fake time passes over. It found a semaphore's leader that was handed a lease after it had
-// looked and before it asked the backend: it got a permit twice, and one was never released.
-func TestContention(t *testing.T) {
+// Goroutines of two processes compete for one name. Real time reaches interleavings that fake time skips, such as a
+// hand-off to a contender that is about to send its request.
+func TestExclusionAndProgressInRealTime(t *testing.T) {
 	const rounds = 4000
 	var in, most, writers atomic.Int32
 	count := 0 // written under exclusive locks only: the race detector watches
@@ -92,4 +96,75 @@ func TestContention(t *testing.T) {
 			}
 		})
 	}
+}
+
+// It runs in real time. In the end, nothing is left in the backend.
+func TestExclusionUnderRandomFailures(t *testing.T) {
+	d := memlock.New()
+	flip := func(context.Context) error {
+		switch rand.N(20) {
+		case 0:
+			return io.ErrUnexpectedEOF
+		case 1:
+			return fmt.Errorf("%w", driver.ErrNotDone)
+		}
+		return nil
+	}
+	var in [4]atomic.Int32
+	var wg sync.WaitGroup
+	var cs []*pawl.Client
+	var lost, got atomic.Int64
+	for range 3 {
+		c := faultyClient(&faultyBackend{backend: d.Share(), try: flip, after: func(c context.Context) error {
+			if err := flip(c); err == io.ErrUnexpectedEOF {
+				return err
+			}
+			return nil
+		}, leave: flip}).With(pawl.Options{TTL: 3 * time.Second})
+		cs = append(cs, c)
+		for g := range 60 {
+			wg.Go(func() {
+				for i := range 60 {
+					n := (g + i) % 4
+					ctx, stop := context.WithTimeout(context.Background(), time.Duration(rand.N(40))*time.Millisecond)
+					var l *pawl.Lease
+					var err error
+					m := c.Mutex(fmt.Sprint(n))
+					if i%5 == 0 {
+						l, err = m.TryLock(ctx)
+					} else {
+						l, err = m.Lock(ctx)
+					}
+					stop()
+					if err != nil {
+						if errors.Is(err, pawl.ErrLost) {
+							t.Error(err)
+						}
+						continue
+					}
+					got.Add(1)
+					if in[n].Add(1) != 1 && l.Err() == nil {
+						t.Error("VIOLATION: two at once")
+					}
+					in[n].Add(-1)
+					if err := l.Unlock(); err != nil {
+						lost.Add(1)
+					}
+				}
+			})
+		}
+	}
+	wg.Wait()
+	for _, c := range cs {
+		if err := c.Close(); err != nil {
+			t.Error(err)
+		}
+	}
+	for n := range 4 {
+		r, _ := d.Inspect(context.Background(), fmt.Sprint(n))
+		if len(r.Holds) > 0 || r.Waiters > 0 {
+			t.Errorf("%d: %+v", n, r)
+		}
+	}
+	t.Log("got", got.Load(), "unlocks with an error", lost.Load())
 }
