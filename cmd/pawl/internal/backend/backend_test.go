@@ -153,7 +153,8 @@ func TestDistance(t *testing.T) {
 func TestLocal(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "my state?")
 	t.Setenv("XDG_STATE_HOME", dir)
-	got, err := Local()
+	u, err := Local()
+	got := u.Text
 	if err != nil || !strings.HasSuffix(got, "/my%20state%3F/pawl/locks") {
 		t.Errorf("Local() = %q, %v", got, err)
 	}

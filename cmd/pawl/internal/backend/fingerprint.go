@@ -40,17 +40,17 @@ func Fingerprint(ctx context.Context, raw string) string {
 }
 
 func resolve(ctx context.Context, raw string) ([]string, error) {
-	raw, err := Normalize(raw)
+	parsed, err := Parse(raw)
 	if err != nil {
 		return nil, err
 	}
-	u, err := storeurl.Parse(raw)
+	u, err := storeurl.Parse(parsed.Text)
 	if err != nil {
 		return nil, err
 	}
-	switch Kind(raw) {
+	switch parsed.Kind {
 	case "file", "sqlite":
-		location, _, _ := strings.Cut(raw, "?")
+		location, _, _ := strings.Cut(parsed.Text, "?")
 		path, err := directory(location)
 		if err != nil {
 			return nil, err
@@ -113,7 +113,8 @@ func resolvePostgres(u *storeurl.URL) ([]string, error) {
 	for _, server := range append(c.Fallbacks, &pgconn.FallbackConfig{Host: c.Host, Port: c.Port}) {
 		address := []string{server.Host}
 		if filepath.IsAbs(server.Host) { // the directory of a socket
-			if address, err = resolvePath(server.Host); err != nil {
+			address, err = resolvePath(server.Host)
+			if err != nil {
 				return nil, err
 			}
 		}

@@ -26,8 +26,8 @@ var layoutParams = map[string][]string{
 //
 // clock is "database", as ShedLock's usingDbTime() has it, or the zone in which services write their own clock: UTC,
 // Europe/Berlin.
-func openLayout(ctx context.Context, raw, prefix string) (driver.Driver, error) {
-	location, query, _ := strings.Cut(raw, "?")
+func openLayout(ctx context.Context, u URL, prefix string) (driver.Driver, error) {
+	location, query, _ := strings.Cut(u.Text, "?")
 	q, _ := url.ParseQuery(query)
 	if !q.Has("layout") {
 		return nil, nil
@@ -59,13 +59,13 @@ func openLayout(ctx context.Context, raw, prefix string) (driver.Driver, error) 
 			}
 			o.ClientClock = zone
 		}
-		return openTable(ctx, location, o)
+		return openTable(ctx, u.Kind, location, o)
 	}
 	utc := q.Get("utc")
 	if utc != "" && utc != "true" && utc != "false" {
 		return nil, &URLError{"utc is true, if the others write times in UTC, or false"}
 	}
-	return openTable(ctx, location, tables.Plain{
+	return openTable(ctx, u.Kind, location, tables.Plain{
 		Table: q.Get("table"), LockKey: q.Get("key"), LockValue: q.Get("value"), ExpireTime: q.Get("expires"),
 		UTC: utc == "true", Tokens: q.Get("tokens"), Prefix: prefix,
 	})
@@ -75,10 +75,10 @@ func openLayout(ctx context.Context, raw, prefix string) (driver.Driver, error) 
 var dialects = map[string]sqllock.Dialect{"postgres": sqllock.PostgreSQL, "mysql": sqllock.MySQL, "sqlite": sqllock.SQLite}
 
 // openTable opens the table of a layout. pawl does not create it, since it belongs to another library.
-func openTable(ctx context.Context, location string, l tables.Layout) (driver.Driver, error) {
+func openTable(ctx context.Context, kind, location string, l tables.Layout) (driver.Driver, error) {
 	d, err := tables.Open(ctx, location, l)
 	if errors.Is(err, sqllock.ErrNoTables) {
-		statements, _ := tables.Schema(dialects[Kind(location)], l) // Open has accepted the layout.
+		statements, _ := tables.Schema(dialects[kind], l) // Open has accepted the layout.
 		return nil, &MissingTableError{Statements: strings.TrimSpace(statements), err: err}
 	}
 	return opened(d, err)

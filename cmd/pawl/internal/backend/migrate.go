@@ -16,7 +16,8 @@ func Migrate(ctx context.Context, raw, prefix string, timeout time.Duration, dry
 	report func(migration.Item)) (err error) {
 	urls := []string{raw}
 	if kind := Kind(raw); kind == "redlock" {
-		if urls, _, err = members(raw); err != nil {
+		urls, _, err = members(raw)
+		if err != nil {
 			return err
 		}
 	} else if kind == "file" {
@@ -55,7 +56,8 @@ func (q quorum) NeedsMigration(ctx context.Context, name string) (bool, error) {
 		go func() {
 			var r result
 			var d *redislock.Driver
-			if d, r.err = m.(*member).get(ctx); r.err == nil {
+			d, r.err = m.(*member).get(ctx)
+			if r.err == nil {
 				r.needed, r.err = d.NeedsMigration(ctx, name)
 			}
 			results <- r
@@ -64,11 +66,16 @@ func (q quorum) NeedsMigration(ctx context.Context, name string) (bool, error) {
 	var err error
 	missing := len(q.members)/2 + 1
 	for range q.members {
-		if r := <-results; r.needed {
+		r := <-results
+		if r.needed {
 			return true, nil
-		} else if r.err != nil {
+		}
+		if r.err != nil {
 			err = r.err
-		} else if missing--; missing == 0 {
+			continue
+		}
+		missing--
+		if missing == 0 {
 			return false, nil
 		}
 	}

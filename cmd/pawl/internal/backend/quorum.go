@@ -94,7 +94,8 @@ func members(raw string) (urls []string, maxTTL time.Duration, err error) {
 		return bad("tls should be true or false")
 	}
 	if text := u.Take("max_ttl"); text != "" {
-		if maxTTL, err = storeurl.ParseDuration(text); err != nil || maxTTL <= 0 {
+		maxTTL, err = storeurl.ParseDuration(text)
+		if err != nil || maxTTL <= 0 {
 			return bad("max_ttl should be a duration such as 30s")
 		}
 	}
@@ -220,7 +221,8 @@ func (p *memberPlace) Try(ctx context.Context, span int) (driver.Grant, error) {
 		if err != nil {
 			return driver.Grant{}, err
 		}
-		if p.p, err = d.Enter(ctx, p.r); err != nil {
+		p.p, err = d.Enter(ctx, p.r)
+		if err != nil {
 			p.p = nil
 			return driver.Grant{}, err
 		}

@@ -13,14 +13,14 @@ import (
 	"github.com/pawl-lock/pawl/internal/storeurl"
 )
 
-// Server names the server that d, a driver for raw, uses, where the environment or a configuration file can select it.
+// Server names the server that d, a driver for target, uses, where the environment or a configuration file can select it.
 // Otherwise it returns "". It contacts no backend, and the text contains no credential.
-func Server(ctx context.Context, raw string, d driver.Driver) string {
-	u, err := storeurl.Parse(raw)
+func Server(ctx context.Context, target URL, d driver.Driver) string {
+	u, err := storeurl.Parse(target.Text)
 	if err != nil {
 		return ""
 	}
-	switch Kind(raw) {
+	switch target.Kind {
 	case "s3":
 		return s3Server(ctx, u)
 	case "postgres":

@@ -24,8 +24,27 @@ func (e *URLError) Error() string { return e.Text }
 // oldLayout matches layout=string, the former name of layout=plain on Redis.
 var oldLayout = regexp.MustCompile(`([?&]layout=)string(&|$)`)
 
-// Normalize returns the URL that raw stands for (see storeurl.Normalize). If this build has no such backend, the error
-// is a *URLError.
+// URL is the URL of a backend of this build.
+type URL struct {
+	Text string // as [Normalize] returns it; it may contain a password
+
+	// Kind is redis (also Valkey, Sentinel and Cluster), redlock, etcd, zk, postgres, mysql, sqlite, s3, kubernetes, file
+	// or mem.
+	Kind string
+}
+
+// Parse normalizes raw and finds its kind of backend. Its errors are those of [Normalize].
+func Parse(raw string) (URL, error) {
+	text, err := Normalize(raw)
+	if err != nil {
+		return URL{}, err
+	}
+	scheme, _, _ := strings.Cut(text, ":")
+	return URL{Text: text, Kind: kinds[scheme]}, nil
+}
+
+// Normalize returns the URL that raw stands for (see [storeurl.Normalize]). If this build has no such backend, the error
+// is a *[URLError].
 func Normalize(raw string) (string, error) {
 	clean, err := storeurl.Normalize(raw)
 	if err != nil {
@@ -58,11 +77,10 @@ func Scheme(raw string) (string, error) {
 	return scheme, err
 }
 
-// Kind returns the kind of backend that raw names: redis (also Valkey, Sentinel and Cluster), redlock, etcd, zk,
-// postgres, mysql, sqlite, s3, kubernetes, file or mem; or "".
+// Kind returns the [URL.Kind] of raw, or "" if it is no URL of a backend. Code that needs the URL too calls [Parse].
 func Kind(raw string) string {
-	scheme, _ := Scheme(raw)
-	return kinds[scheme]
+	u, _ := Parse(raw)
+	return u.Kind
 }
 
 // Schemes returns the schemes that this build can open, sorted.
@@ -80,7 +98,7 @@ func IsServer(raw string) bool {
 func directory(raw string) (string, error) {
 	_, rest, _ := strings.Cut(raw, ":")
 	dir, err := url.PathUnescape(strings.TrimPrefix(rest, "//"))
-	if err != nil || dir == "" || strings.ContainsAny(rest, "?#") || strings.HasPrefix(rest, "//") && dir[0] != '/' {
+	if err != nil || dir == "" || strings.ContainsAny(rest, "?#") || (strings.HasPrefix(rest, "//") && dir[0] != '/') {
 		return "", &URLError{"write file:///path/to/directory, with ? # % as %3F %23 %25"}
 	}
 	return dir, nil
@@ -104,13 +122,14 @@ var secretParam = regexp.MustCompile(`(?i)pass(word|wd)?$|pwd|secret|(^|_)(token
 // Public returns a URL that selects the same locks as raw from any directory, with its user and parameters but without
 // any password.
 func Public(raw string) string {
-	clean, _ := Normalize(raw)
-	if Kind(clean) == "file" {
+	parsed, _ := Parse(raw)
+	clean := parsed.Text
+	if parsed.Kind == "file" {
 		if dir, err := absDirectory(clean); err == nil {
 			return (&url.URL{Scheme: "file", Path: dir}).String()
 		}
 	}
-	if Kind(clean) == "sqlite" {
+	if parsed.Kind == "sqlite" {
 		clean = absSQLite(clean)
 	}
 	u, err := storeurl.Parse(clean)
@@ -149,28 +168,28 @@ var serverVariables = map[string][]string{"s3": {"AWS_ENDPOINT_URL", "AWS_ENDPOI
 // and is empty for a backend that no other process can share. Nested runs of different versions compare it, so its
 // format must not change: see [Fingerprint].
 func Identity(raw, prefix string) string {
-	raw, _ = Normalize(raw)
-	u, err := storeurl.Parse(raw)
+	parsed, _ := Parse(raw)
+	u, err := storeurl.Parse(parsed.Text)
 	if err != nil || u.Scheme == "mem" {
 		return ""
 	}
 	where := u.String()
-	if Kind(raw) == "postgres" {
+	if parsed.Kind == "postgres" {
 		where += postgresDefaults(u)
 	}
 	maps.DeleteFunc(u.Params, func(name string, _ []string) bool {
 		return strings.Contains(name, "user") || strings.Contains(name, "pass")
 	})
 	if u.Scheme == "file" || u.Scheme == "sqlite" {
-		location, _, _ := strings.Cut(raw, "?")
+		location, _, _ := strings.Cut(parsed.Text, "?")
 		if dir, err := absDirectory(location); err == nil {
 			where = dir
 		}
 	}
-	for _, name := range serverVariables[Kind(raw)] {
+	for _, name := range serverVariables[parsed.Kind] {
 		where += "\x00" + os.Getenv(name)
 	}
-	return strings.Join([]string{Kind(raw), where, u.Params.Encode(), prefix}, "\x00")
+	return strings.Join([]string{parsed.Kind, where, u.Params.Encode(), prefix}, "\x00")
 }
 
 // postgresDefaults returns what selects the server and the database where u names none. It is empty for a complete URL.
@@ -194,10 +213,10 @@ func postgresDefaults(u *storeurl.URL) (s string) {
 }
 
 // Local returns the URL of the default backend: this user's lock directory on this machine. It creates nothing.
-func Local() (string, error) {
+func Local() (URL, error) {
 	dir, err := filelock.DefaultPath()
 	if err != nil {
-		return "", fmt.Errorf("%w; choose a backend with --backend or PAWL_BACKEND", err)
+		return URL{}, fmt.Errorf("%w; choose a backend with --backend or PAWL_BACKEND", err)
 	}
-	return (&url.URL{Scheme: "file", Path: dir}).String(), nil
+	return URL{Text: (&url.URL{Scheme: "file", Path: dir}).String(), Kind: "file"}, nil
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/pawl-lock/pawl"
 	"github.com/pawl-lock/pawl/cmd/pawl/internal/console"
 	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/task"
 )
 
 // locker returns the lock that the flags select.
@@ -41,7 +42,7 @@ func (j *job) acquire(ctx context.Context, c *pawl.Client) (*pawl.Lease, error) 
 		defer stop()
 	}
 	var lastHeld *pawl.HeldError
-	backoff := 20 * time.Millisecond
+	polls := 0
 	unexplained := 0 // mismatches for which no holder was found
 	for first := j.nonblock || j.wait > 0; ; {
 		var lease *pawl.Lease
@@ -61,26 +62,31 @@ func (j *job) acquire(ctx context.Context, c *pawl.Client) (*pawl.Lease, error) 
 		poll := false
 		if errors.Is(err, pawl.ErrMismatch) && j.permits == 0 {
 			held, free := j.heldAsOtherKind(ctx, c, err)
-			if unexplained++; held == nil && free && unexplained < 5 {
+			unexplained++
+			if held == nil && free && unexplained < 5 {
 				continue // the holder has released it in the meantime
-			} else if held == nil {
+			}
+			if held == nil {
 				return nil, err
 			}
-			err, poll, unexplained = held, true, 0
+			err = held
+			poll = true
+			unexplained = 0
 		}
 		if held, ok := errors.AsType[*pawl.HeldError](err); ok {
 			lastHeld = held
 		} else if lastHeld != nil && waitCtx.Err() != nil && (brief || !errors.Is(err, pawl.ErrUnavailable)) {
 			err = lastHeld // -w ended while a request was in flight, which says nothing about the backend
 		}
-		if j.nonblock || waitCtx.Err() != nil || !first && !poll {
+		if j.nonblock || waitCtx.Err() != nil || (!first && !poll) {
 			return nil, err
 		}
 		first = false
 		if poll {
+			backoff := task.Backoff(20*time.Millisecond, 500*time.Millisecond, polls)
 			select {
 			case <-time.After(backoff/2 + rand.N(backoff/2)):
-				backoff = min(2*backoff, 500*time.Millisecond)
+				polls++
 			case <-waitCtx.Done():
 				return nil, err
 			}

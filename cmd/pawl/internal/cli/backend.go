@@ -17,6 +17,7 @@ import (
 // target is a backend that the user chose.
 type target struct {
 	url    string // normalized
+	kind   string // see backend.URL
 	source string // the flag, variable or argument that it came from
 	prefix string
 
@@ -25,6 +26,8 @@ type target struct {
 	// cluster is set when a Kubernetes backend is opened. The copies of a target share it. It is nil for other backends.
 	cluster *atomic.Pointer[backend.Cluster]
 }
+
+func (t target) parsed() backend.URL { return backend.URL{Text: t.url, Kind: t.kind} }
 
 // selection returns what a Kubernetes URL has selected, to follow the URL in a message. Otherwise it is empty.
 func (t target) selection() string {
@@ -78,24 +81,24 @@ func (g *globals) target() (target, error) {
 		g.log.alert(backend.PasswordSource(g.passwordFile) + " is set but neither --backend nor PAWL_BACKEND is: " +
 			"locking on this machine only, so other machines are not excluded")
 	}
-	url, err := backend.Local()
+	u, err := backend.Local()
 	if err != nil {
 		return target{}, backendFailure(defaultSource, err)
 	}
-	return target{url: url, source: defaultSource, prefix: g.prefix}, nil
+	return target{url: u.Text, kind: u.Kind, source: defaultSource, prefix: g.prefix}, nil
 }
 
 func (g *globals) newTarget(raw, source string) (target, error) {
-	url, err := backend.Normalize(raw)
+	u, err := backend.Parse(raw)
 	if err != nil {
 		return target{}, backendFailure(source, err)
 	}
-	if strings.TrimRightFunc(url, unicode.IsSpace) != url {
+	if trimmed := strings.TrimRightFunc(u.Text, unicode.IsSpace); trimmed != u.Text {
 		g.log.warn("%s ends with whitespace (%q), which is part of the path: these are not the locks of the path "+
-			"without it", source, url[len(strings.TrimRightFunc(url, unicode.IsSpace)):])
+			"without it", source, u.Text[len(trimmed):])
 	}
-	t := target{url: url, source: source, prefix: g.prefix}
-	if backend.Kind(url) == "kubernetes" {
+	t := target{url: u.Text, kind: u.Kind, source: source, prefix: g.prefix}
+	if u.Kind == "kubernetes" {
 		t.cluster = new(atomic.Pointer[backend.Cluster])
 	}
 	return t, nil

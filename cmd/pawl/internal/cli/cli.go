@@ -35,7 +35,7 @@ type globals struct {
 func Main(args []string) int {
 	f := execute(context.Background(), args, os.Stdout, os.Stderr)
 	if f.signal != nil {
-		process.DieOf(f.signal, false)
+		process.DieOf(f.signal)
 	}
 	return f.code
 }

@@ -119,7 +119,7 @@ func (g *globals) examine(ctx context.Context, t target, ttl time.Duration) ([]d
 	l.Fine("connection", "connected to %s", t)
 	e.store = storeOf(d)
 	check(func(ctx context.Context) {
-		if server := backend.Server(ctx, t.url, d); server != "" {
+		if server := backend.Server(ctx, t.parsed(), d); server != "" {
 			l.Fine("server", "%s", server)
 		}
 	})
@@ -201,7 +201,8 @@ func examineLeftovers(ctx context.Context, l *checkup.List, i driver.Inspector) 
 		if slices.ContainsFunc(r.Holds, func(h driver.HeldBy) bool { return h.Remaining < 0 }) {
 			left = append(left, field(r.Name))
 		}
-		if n++; n == maxScanned {
+		n++
+		if n == maxScanned {
 			break
 		}
 	}

@@ -82,7 +82,7 @@ func (g *globals) tryLocks(ctx context.Context, e examined, out *doctorOutput) {
 		details.Left = append(details.Left, leftoverJSON{left.Name, left.What, left.TTL.String()})
 	}
 	out.exercise = details
-	describeCleanup(&l, report, e.url)
+	describeCleanup(&l, report, e.parsed())
 	summarizeExercise(&l, report.Results)
 	out.add(l...)
 }
@@ -94,7 +94,7 @@ func (g *globals) openClient(ctx context.Context, e examined, first driver.Drive
 		return memory.Share(), nil
 	}
 	open := backend.OpenExisting
-	if kind := backend.Kind(e.url); kind == "file" || kind == "s3" {
+	if e.kind == "file" || e.kind == "s3" {
 		open = backend.Open // The other is read-only on files, and on S3 leaves the probe to the first request.
 	}
 	d, err := g.open(ctx, e.target, open)
@@ -159,7 +159,7 @@ func summarizeExercise(l *checkup.List, results []exercise.Result) {
 }
 
 // describeCleanup says what the exercise has left in the backend at url.
-func describeCleanup(l *checkup.List, r exercise.Report, url string) {
+func describeCleanup(l *checkup.List, r exercise.Report, url backend.URL) {
 	names := fmt.Sprintf("%d names that begin with %s", len(r.Names), r.Prefix)
 	if records := idleRecords(url); records != "" {
 		names += "; " + records
@@ -185,13 +185,13 @@ func describeCleanup(l *checkup.List, r exercise.Report, url string) {
 }
 
 // idleRecords says what the backend at url keeps of a name that is no longer held, or returns "".
-func idleRecords(url string) string {
-	u, err := storeurl.Parse(url)
+func idleRecords(url backend.URL) string {
+	u, err := storeurl.Parse(url.Text)
 	if err != nil {
 		return ""
 	}
 	const untilCleanup = " stay until the cleanup of a later client deletes them"
-	switch backend.Kind(url) {
+	switch url.Kind {
 	case "redis", "redlock":
 		if u.Params.Get("layout") == "redisson" {
 			return "the keys of the semaphores among them stay, as in Redisson, and may be deleted. pawl's own keys expire"

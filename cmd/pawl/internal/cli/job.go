@@ -53,13 +53,19 @@ type status struct {
 	HeldMS   int64  `json:"held_ms"`
 }
 
+// result is what became of a job.
+type result struct {
+	status
+	process *process.Process // nil: the command was not started
+}
+
 // run runs the job and reports its status.
 func (j *job) run() error {
 	// A closed standard error must not kill pawl while the command runs.
 	signal.Notify(make(chan os.Signal, 1), syscall.SIGPIPE)
-	st := status{Name: j.name}
-	var p *process.Process
-	err := j.attempt(&st, &p)
+	res, err := j.attempt()
+	st, p := res.status, res.process
+	st.Name = j.name
 	var f *failure
 	if errors.As(err, &f) {
 		st.Exit, st.Reason = f.code, f.text
@@ -71,7 +77,11 @@ func (j *job) run() error {
 		}
 	}
 	if p != nil && !st.Lost && p.AtTerminal() && p.Result().Signal == os.Interrupt {
-		process.DieOf(os.Interrupt, p.HadTerminal())
+		if p.HadTerminal() {
+			process.DieWithGroupOf(os.Interrupt)
+		} else {
+			process.DieOf(os.Interrupt)
+		}
 	}
 	return err
 }
@@ -85,54 +95,53 @@ func (j *job) output(fd int) console.Output {
 }
 
 // attempt acquires or joins the lock, runs the command and releases the lock.
-func (j *job) attempt(st *status, started **process.Process) error {
+func (j *job) attempt() (result, error) {
 	var err error
-	if j.path, err = process.LookPath(j.argv[0]); err != nil { // before waiting for the lock
-		return j.notStarted(err)
+	j.path, err = process.LookPath(j.argv[0]) // before waiting for the lock
+	if err != nil {
+		return result{}, j.notStarted(err)
 	}
 	signals := make(chan os.Signal, 16)
 	signal.Notify(signals, process.Ending()...)
 
 	begin := driver.Now()
-	if j.target, err = j.g.target(); err != nil {
-		return err
+	j.target, err = j.g.target()
+	if err != nil {
+		return result{}, err
 	}
-	url := j.target.url
-	if looksLikePath(j.name) && backend.Kind(url) != "zk" { // ZooKeeper's names are paths
+	if looksLikePath(j.name) && j.target.kind != "zk" { // ZooKeeper's names are paths
 		j.g.log.warn("%q is a name, not a file: another spelling of the same path is another lock, "+
 			"and flock(1) on that file is not excluded", j.name)
 	}
-	if backend.Kind(url) == "s3" {
+	if j.target.kind == "s3" {
 		if err := process.ReserveStdin(); err != nil {
-			return fmt.Errorf("keep the standard input from a credential process: %w", err)
+			return result{}, fmt.Errorf("keep the standard input from a credential process: %w", err)
 		}
 	}
-	id := backend.Identity(url, j.g.prefix)
+	id := backend.Identity(j.target.url, j.g.prefix)
 	j.fingerprint = j.currentFingerprint()
-	if t, err := j.join(id, signals); t != nil || err != nil {
-		st.WaitedMS = driver.Now().Sub(begin).Milliseconds()
-		if err != nil {
-			return err
-		}
-		defer t.Close()
-		st.Joined = true
-		j.ttl = time.Duration(t.TTL) * time.Millisecond
-		j.g.log.detail("%q: joined after %s, token %d", j.name, console.Short(driver.Now().Sub(begin)), t.Token())
-		grace := j.capped()
-		// The longer lead stops this command before the outer run stops its own.
-		w := lossWatch{policy: j.onLoss.policy, grace: grace, lead: 2 * leadOf(j.ttl)}
-		s := &supervisor{job: j, lease: t, joined: t, signals: signals, watch: w,
-			offer: j.offer(id, j.mode(), t.Hold, t)}
-		return j.runCommand(st, started, s, backend.Kind(url), func(bool, driver.Instant) error { return nil })
+	t, err := j.join(id, signals)
+	if t == nil && err == nil { // No outer pawl run holds the lock.
+		return j.acquireAndRun(signals, id, begin)
 	}
-	return j.acquireAndRun(st, started, signals, id, begin)
+	st := status{WaitedMS: driver.Now().Sub(begin).Milliseconds()}
+	if err != nil {
+		return result{status: st}, err
+	}
+	defer t.Close()
+	st.Joined = true
+	j.ttl = time.Duration(t.TTL) * time.Millisecond
+	j.g.log.detail("%q: joined after %s, token %d", j.name, console.Short(driver.Now().Sub(begin)), t.Token())
+	grace := j.capped()
+	// The longer lead stops this command before the outer run stops its own.
+	w := lossWatch{policy: j.onLoss.policy, grace: grace, lead: 2 * leadOf(j.ttl)}
+	s := &supervisor{job: j, lease: t, joined: t, signals: signals, watch: w, offer: j.offer(id, j.mode(), t.Hold, t)}
+	return j.runCommand(st, s, func(bool, driver.Instant) error { return nil })
 }
 
 // acquireAndRun connects to the backend, waits for the lock and runs the command. id identifies the backend to nested
 // runs, and begin is when the wait began.
-func (j *job) acquireAndRun(st *status, started **process.Process, signals chan os.Signal, id string,
-	begin driver.Instant) error {
-	url := j.target.url
+func (j *job) acquireAndRun(signals chan os.Signal, id string, begin driver.Instant) (result, error) {
 	ctx, cancel := context.WithCancelCause(context.Background())
 	defer cancel(nil)
 	stop := j.interruptible(signals, cancel)
@@ -141,10 +150,10 @@ func (j *job) acquireAndRun(st *status, started **process.Process, signals chan 
 		if err == nil {
 			d.Close()
 		}
-		return j.interrupted(s)
+		return result{}, j.interrupted(s)
 	}
 	if err != nil {
-		return err
+		return result{}, err
 	}
 	if j.currentFingerprint() != j.fingerprint {
 		j.fingerprint = rand.Text() // It is unknown which configuration was used, so nested runs must ask the backend.
@@ -156,13 +165,13 @@ func (j *job) acquireAndRun(st *status, started **process.Process, signals chan 
 	policy := pawl.Options{TTL: j.ttl, MaxHold: j.maxHold, MinHold: j.minHold, Note: j.reason,
 		Holder: j.label(), Logger: j.g.log.clientLogger()}
 	lease, err := j.await(base.With(policy), signals)
-	st.WaitedMS = driver.Now().Sub(begin).Milliseconds()
+	st := status{WaitedMS: driver.Now().Sub(begin).Milliseconds()}
 	if err != nil {
-		return err
+		return result{status: st}, err
 	}
 	j.g.log.detail("%q: acquired after %s, token %d, in %s", j.name, console.Short(driver.Now().Sub(begin)),
 		lease.Token(), j.target)
-	if backend.Kind(url) == "zk" && j.minHold > lease.TTL() {
+	if j.target.kind == "zk" && j.minHold > lease.TTL() {
 		j.g.log.warn("--min-hold %s may end early: on ZooKeeper it lasts only for the session timeout after pawl exits",
 			console.Short(j.minHold))
 	}
@@ -170,27 +179,27 @@ func (j *job) acquireAndRun(st *status, started **process.Process, signals chan 
 	w := lossWatch{policy: j.onLoss.policy, grace: j.capped(), lead: leadOf(j.ttl)}
 	s := &supervisor{job: j, lease: lease, signals: signals, watch: w, offer: j.offer(id, j.mode(), lease.ID(), lease)}
 	if files, ok := d.(*filelock.Driver); ok {
-		if s.lifeline, err = files.Lifeline(); err != nil {
+		s.lifeline, err = files.Lifeline()
+		if err != nil {
 			j.g.log.note("%q: if this pawl is killed, another may start before the command has ended: %v", j.name, err)
 		}
 	}
-	return j.runCommand(st, started, s, backend.Kind(url), func(failed bool, acquired driver.Instant) error {
+	return j.runCommand(st, s, func(failed bool, acquired driver.Instant) error {
 		return j.release(base, lease, failed, acquired)
 	})
 }
 
-// runCommand runs the command of s and releases its lock.
-func (j *job) runCommand(st *status, started **process.Process, s *supervisor, kind string,
-	release func(failed bool, acquired driver.Instant) error) error {
+// runCommand runs the command of s and releases its lock. st is the status so far.
+func (j *job) runCommand(st status, s *supervisor, release func(failed bool, acquired driver.Instant) error) (result, error) {
 	acquired := driver.Now()
-	st.Acquired, st.Token = true, s.lease.Token()
+	st.Acquired = true
+	st.Token = s.lease.Token()
 	if s.offer != nil {
 		defer s.offer.Close()
 	}
 	signal.Notify(s.signals, process.Forwarded()...)
-	err := s.start(j.environment(s, kind))
+	err := s.start(j.environment(s))
 	if err == nil {
-		*started = s.p
 		defer s.p.Close()
 		s.supervise()
 		r := s.p.Result()
@@ -208,19 +217,24 @@ func (j *job) runCommand(st *status, started **process.Process, s *supervisor, k
 	var lost *pawl.LostError
 	switch {
 	case err != nil:
-		return j.notStarted(err)
+		return result{status: st}, j.notStarted(err)
 	case st.Lost:
 	case errors.As(unlockErr, &lost):
-		st.Lost, s.lost = true, fmt.Errorf("the lock was lost before the command ended (%s)",
-			lost.Reason)
+		st.Lost = true
+		s.lost = fmt.Errorf("the lock was lost before the command ended (%s)", lost.Reason)
 	case unlockErr != nil:
 		j.g.log.note("%q: cannot release the lock, so others wait until it expires: %v", j.name, unlockErr)
 	default:
 		j.g.log.detail("%q: released after %s", j.name, console.Short(driver.Now().Sub(acquired)))
 	}
+	return result{status: st, process: s.p}, j.exitFailure(s)
+}
+
+// exitFailure returns how pawl has to exit after the command of s has ended, or nil for success.
+func (j *job) exitFailure(s *supervisor) error {
 	r := s.p.Result()
 	switch {
-	case st.Lost:
+	case s.lost != nil:
 		return &failure{code: j.lostCode, text: fmt.Sprintf("%q: %v; %s (exit %d)", j.name, s.lost, s.ending(),
 			j.lostCode)}
 	// This includes a command that exits with 128+n itself, as Java does.
@@ -319,7 +333,7 @@ func (j *job) release(base *pawl.Client, lease *pawl.Lease, failed bool, acquire
 }
 
 // environment returns the command's environment.
-func (j *job) environment(s *supervisor, kind string) []string {
+func (j *job) environment(s *supervisor) []string {
 	host, _ := os.Hostname()
 	added := []string{
 		"PAWL_HELD=1",
@@ -329,7 +343,7 @@ func (j *job) environment(s *supervisor, kind string) []string {
 		fmt.Sprintf("PAWL_OWNER=%s@%s:%d", login(), host, os.Getpid()),
 		"PAWL_TTL_MS=" + strconv.FormatInt(j.ttl.Milliseconds(), 10),
 		"PAWL_MODE=" + j.mode(),
-		"PAWL_BACKEND_KIND=" + kind,
+		"PAWL_BACKEND_KIND=" + j.target.kind,
 	}
 	if s.offer != nil {
 		added = append(added, reentry.Variable+"="+s.offer.Environ())

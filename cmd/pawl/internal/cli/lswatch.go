@@ -42,7 +42,8 @@ func (g *globals) lsWatch(ctx context.Context, out io.Writer, prefix string, asJ
 		if err != nil && !failing {
 			g.log.note("%v; retrying", err)
 		}
-		if failing = err != nil; !failing {
+		failing = err != nil
+		if !failing {
 			var changed []pawl.Info
 			holders, changed = diff(holders, board.View())
 			for _, i := range changed {

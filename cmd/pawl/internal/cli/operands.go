@@ -32,7 +32,8 @@ func (o *runOptions) job(args []string, dashFirst bool, g *globals) (*job, error
 		o.nonblock = true
 	}
 	var err error
-	if j.argv, err = o.commandLine(args, dashFirst); err != nil {
+	j.argv, err = o.commandLine(args, dashFirst)
+	if err != nil {
 		return nil, err
 	}
 	if o.keyFromCommand {

@@ -57,7 +57,8 @@ func (r *reader) connect(ctx context.Context) (driver.Inspector, error) {
 	}
 	if r.d == nil {
 		var err error
-		if r.d, err = r.g.open(ctx, r.target, backend.OpenExisting); err != nil {
+		r.d, err = r.g.open(ctx, r.target, backend.OpenExisting)
+		if err != nil {
 			return nil, err
 		}
 	}
@@ -81,7 +82,8 @@ func (r *reader) Inspect(ctx context.Context, name string) (driver.Record, error
 	in, err := r.connect(ctx)
 	if err == nil {
 		var record driver.Record
-		if record, err = in.Inspect(ctx, name); err == nil {
+		record, err = in.Inspect(ctx, name)
+		if err == nil {
 			return record, nil
 		}
 	}

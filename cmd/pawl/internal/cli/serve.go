@@ -72,7 +72,8 @@ func serve(ctx context.Context, g *globals, o *serveOptions, args []string) erro
 	var users logins
 	if o.logins != "" {
 		var err error
-		if users, err = readLogins(o.logins); err != nil {
+		users, err = readLogins(o.logins)
+		if err != nil {
 			return usage("--auth-file: %v", err)
 		}
 	}

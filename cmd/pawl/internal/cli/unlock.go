@@ -54,7 +54,8 @@ Exit code 0: released; 1: the lock is free, has another holder, or you said no.`
 			if err != nil {
 				return r.target.failure(err)
 			}
-			if i.Name = name; len(i.Holders) == 0 {
+			i.Name = name
+			if len(i.Holders) == 0 {
 				return &failure{code: exitConflict, text: fmt.Sprintf("%q is free in %s", name, r)}
 			}
 			h, err := chooseHold(r.target, i, strings.TrimSpace(token), c.InOrStdin(), c.OutOrStdout())

@@ -45,7 +45,8 @@ func Pad(s string, n int) string { return s + strings.Repeat(" ", max(0, n-Width
 
 // Fit returns s as one printable line of at most n cells. If it is too wide, an ellipsis replaces its middle.
 func Fit(s string, n int) string {
-	if s = clean(s); Width(s) <= n {
+	s = clean(s)
+	if Width(s) <= n {
 		return s
 	}
 	all := []rune(s)

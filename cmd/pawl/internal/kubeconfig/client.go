@@ -210,7 +210,8 @@ func (t *transport) RoundTrip(req *http.Request) (*http.Response, error) {
 	res.Body.Close()
 	req = req.Clone(req.Context())
 	if req.Body != nil {
-		if req.Body, err = req.GetBody(); err != nil {
+		req.Body, err = req.GetBody()
+		if err != nil {
 			return nil, err
 		}
 	}

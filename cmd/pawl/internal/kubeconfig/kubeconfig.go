@@ -185,7 +185,8 @@ func read(path string) (f file, err error) {
 		return f, invalid("%s is malformed at %s: %s", path,
 			cmp.Or(linePattern.FindString(err.Error()), "an unknown line"), syntaxRemedy(string(text)))
 	}
-	if path, err = filepath.Abs(textfile.Locate(path)); err != nil {
+	path, err = filepath.Abs(textfile.Locate(path))
+	if err != nil {
 		return f, invalid("%v", err)
 	}
 	for _, list := range [][]entry{f.Clusters, f.Users} {

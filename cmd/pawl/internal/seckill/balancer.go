@@ -5,12 +5,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math/rand/v2"
 	"slices"
 	"sync"
 	"time"
 
 	"github.com/HdrHistogram/hdrhistogram-go"
+
+	"github.com/pawl-lock/pawl/internal/task"
 )
 
 // The backoff of a buyer after a busy or failed response. It doubles with each attempt.
@@ -162,9 +163,9 @@ func (b *balancer) serve(ctx context.Context, p *process, slot int) {
 		if b.finishAttempt(p, v, r) {
 			continue
 		}
-		pause := min(minBackoff<<min(v.tries, 10), maxBackoff)
+		pause := task.Backoff(minBackoff, maxBackoff, v.tries)
 		v.tries++
-		time.AfterFunc(pause/2+rand.N(pause), func() {
+		time.AfterFunc(task.Jitter(pause), func() {
 			select {
 			case b.retries <- v:
 			case <-ctx.Done():

@@ -71,18 +71,20 @@ func (p *Process) HadTerminal() bool {
 	return p.wantsTerminal
 }
 
-// DieOf ends this process by the signal that ended the command. If all is set, the rest of its process group gets the
-// signal too: a shell script stops at Ctrl-C only if it received the signal itself and its command died of it.
-func DieOf(sig os.Signal, all bool) {
+// DieOf ends this process by the signal that ended the command.
+func DieOf(sig os.Signal) { dieOf(sig, unix.Getpid()) }
+
+// DieWithGroupOf is [DieOf] that sends the signal to the whole process group: a shell script stops at Ctrl-C only if it
+// received the signal itself and its command died of it.
+func DieWithGroupOf(sig os.Signal) { dieOf(sig, 0) }
+
+// dieOf sends sig to a process, or to this process's group if to is 0.
+func dieOf(sig os.Signal, to int) {
 	s, ok := sig.(syscall.Signal)
 	if !ok || slices.Contains(watchdog.Crashing(), s) { // It would make this program print its stacks.
 		return
 	}
 	signal.Reset(s)
-	to := unix.Getpid()
-	if all {
-		to = 0
-	}
 	unix.Kill(to, s)
 	time.Sleep(time.Second) // Another thread may handle the signal.
 }

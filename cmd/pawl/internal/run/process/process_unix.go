@@ -18,6 +18,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/pawl-lock/pawl/cmd/pawl/internal/run/watchdog"
+	"github.com/pawl-lock/pawl/internal/task"
 )
 
 // Process is a started command. It is safe for concurrent use. A program runs one at a time and starts no other
@@ -55,7 +56,8 @@ func Start(c Command, killAt int64) (*Process, error) {
 		return nil, err
 	}
 	var err error
-	if p.watchdog, err = startWatchdog(p.c); err != nil {
+	p.watchdog, err = startWatchdog(p.c)
+	if err != nil {
 		close(p.gone)
 		return fail(err)
 	}
@@ -87,7 +89,7 @@ func (p *Process) run(started chan<- error) {
 	}
 	close(started)
 
-	pause := 5 * time.Millisecond
+	polls := 0
 	for {
 		p.reap()
 		select {
@@ -96,11 +98,11 @@ func (p *Process) run(started chan<- error) {
 				return
 			}
 			// SIGCHLD reports most remaining processes, since we adopt orphans. Poll for the others.
-			t := time.NewTimer(pause)
+			t := time.NewTimer(task.Backoff(5*time.Millisecond, time.Second, polls))
 			select {
 			case <-sigchld:
 			case <-t.C:
-				pause = min(2*pause, time.Second)
+				polls++
 			}
 			t.Stop()
 		default:
@@ -122,7 +124,8 @@ func (p *Process) start() error {
 		}
 	}()
 	pipe := func() (r, w *os.File, err error) {
-		if r, w, err = os.Pipe(); err == nil {
+		r, w, err = os.Pipe()
+		if err == nil {
 			open = append(open, r, w)
 		}
 		return r, w, err
@@ -180,7 +183,8 @@ func (p *Process) register() {
 	p.mu.Lock()
 	p.informLocked()
 	p.mu.Unlock()
-	if p.tty = openTerminal(); p.group != 0 && !p.c.NoStdin && p.tty.interactive() {
+	p.tty = openTerminal()
+	if p.group != 0 && !p.c.NoStdin && p.tty.interactive() {
 		p.wantsTerminal = p.tty.give(p.group)
 	}
 }
@@ -270,7 +274,8 @@ func (p *Process) replaceWatchdog(pid int) {
 		return
 	}
 	p.watchdog.w.Close()
-	if p.watchdog = nil; p.closed {
+	p.watchdog = nil
+	if p.closed {
 		return
 	}
 	if g, err := startWatchdog(p.c); err == nil {

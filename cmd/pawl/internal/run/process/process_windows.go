@@ -121,4 +121,7 @@ func (p *Process) AtTerminal() bool { return false }
 func (p *Process) HadTerminal() bool { return false }
 
 // DieOf does nothing here.
-func DieOf(os.Signal, bool) {}
+func DieOf(os.Signal) {}
+
+// DieWithGroupOf does nothing here.
+func DieWithGroupOf(os.Signal) {}

@@ -7,7 +7,9 @@ import "os"
 // Here no kernel lock ends with its process and can be shared with a watchdog, so nothing is offered.
 const supported = false
 
-func lock(*os.File, bool) bool { return false }
+func lockShared(*os.File) bool { return false }
+
+func lockExclusive(*os.File) bool { return false }
 
 func unlock(*os.File) {}
 

@@ -10,14 +10,11 @@ import (
 
 const supported = true
 
-// lock tries to flock f. The lock ends when all descriptors of its open file description are closed.
-func lock(f *os.File, alone bool) bool {
-	how := unix.LOCK_SH
-	if alone {
-		how = unix.LOCK_EX
-	}
-	return control(f, how|unix.LOCK_NB) == nil
-}
+// lockShared and lockExclusive try to flock f. The lock ends when all descriptors of its open file description are
+// closed.
+func lockShared(f *os.File) bool { return control(f, unix.LOCK_SH|unix.LOCK_NB) == nil }
+
+func lockExclusive(f *os.File) bool { return control(f, unix.LOCK_EX|unix.LOCK_NB) == nil }
 
 func unlock(f *os.File) { control(f, unix.LOCK_UN) }
 

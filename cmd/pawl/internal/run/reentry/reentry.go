@@ -88,7 +88,8 @@ func New(backend, name string, f Info, until int64) (*Offer, error) {
 		return nil, err
 	}
 	o := &Offer{path: file.Name(), f: file, until: until}
-	if o.pipe[0], o.pipe[1], err = os.Pipe(); err == nil {
+	o.pipe[0], o.pipe[1], err = os.Pipe()
+	if err == nil {
 		f.Inode, f.Pipe = inode(int(file.Fd())), inode(int(o.pipe[0].Fd()))
 		text, _ := json.Marshal(f) // cannot fail
 		_, err = file.Write(append(stamp(until), text...))
@@ -135,7 +136,7 @@ func (o *Offer) Extend(until int64) error {
 }
 
 // Alone reports whether no joiner is running. Once it has returned true, nobody can join any more.
-func (o *Offer) Alone() bool { return lock(o.f, true) }
+func (o *Offer) Alone() bool { return lockExclusive(o.f) }
 
 // Close ends the offer, and removes its file.
 func (o *Offer) Close() {
@@ -228,7 +229,12 @@ func proven(file os.FileInfo, fds []int) bool {
 }
 
 // TryLock tries to exclude the other joiners. Readers share the lock.
-func (t *Joiner) TryLock(shared bool) bool { return lock(t.f, !shared) }
+func (t *Joiner) TryLock(shared bool) bool {
+	if shared {
+		return lockShared(t.f)
+	}
+	return lockExclusive(t.f)
+}
 
 // Until returns the lease's deadline, or 0 if the offer has ended.
 func (t *Joiner) Until() int64 {
