@@ -1,12 +1,13 @@
 // Package admin is a web UI for the locks of one or more backends: what is stuck, who holds it and since when, who is
-// waiting, and whether to force-release it. [Page] is the http.Handler. Mount it under a path that ends with "/":
+// waiting, and whether to force-release it. It also shows when each scheduled job last succeeded, and exports that as
+// metrics. [Page] is the http.Handler. Mount it under a path that ends with "/":
 //
 //	page := admin.New(nil, admin.Store{Name: "redis-main", Client: locks})
 //	defer page.Close()
 //	mux.Handle("/admin/locks/", page)
 //
-// It has no authentication: whoever can reach it can read all lock names and notes. The command pawl serve adds a
-// login.
+// It has no authentication: whoever can reach it can read all lock names, notes and errors of jobs. The command pawl
+// serve adds a login.
 package admin
 
 import (
@@ -101,6 +102,8 @@ func (p *Page) route(w http.ResponseWriter, r *http.Request) {
 		p.live(w, r)
 	case "locks.json":
 		p.json(w, r)
+	case "jobs.json":
+		p.serveJobs(w, r)
 	case "metrics":
 		p.metrics(w)
 	case "healthz":

@@ -90,8 +90,12 @@ func (p *Page) json(w http.ResponseWriter, r *http.Request) {
 		}
 		a.Locks = append(a.Locks, l)
 	}
+	writeJSON(w, a)
+}
+
+func writeJSON(w http.ResponseWriter, v any) {
 	w.Header().Set("Content-Type", "application/json")
-	data, err := json.Marshal(a)
+	data, err := json.Marshal(v)
 	if err != nil { // a backend reported a time beyond the year 9999
 		http.Error(w, err.Error(), http.StatusInternalServerError)
 		return
@@ -159,11 +163,15 @@ func (p *Page) metrics(w http.ResponseWriter) {
 			func(s *watch.Backend) any { return all[s].late }},
 		{"pawl_store_first_wait_seconds", "Age of the oldest waiter.",
 			func(s *watch.Backend) any { return all[s].first }},
+		{"pawl_store_jobs_unread", "Whether the backend responds, but some of its jobs cannot be read.",
+			func(s *watch.Backend) any { return oneIf(v.States[s].Err == nil && v.States[s].JobsUnread != nil) }},
 	} {
 		fmt.Fprintf(w, "# HELP %s %s\n# TYPE %s gauge\n", m.name, m.help, m.name)
 		for _, s := range p.board.Backends {
-			name := strings.NewReplacer(`\`, `\\`, `"`, `\"`, "\n", `\n`).Replace(s.Name)
-			fmt.Fprintf(w, "%s{store=\"%s\"} %v\n", m.name, name, m.of(s))
+			fmt.Fprintf(w, "%s{store=\"%s\"} %v\n", m.name, labelEscaper.Replace(s.Name), m.of(s))
 		}
 	}
+	writeJobMetrics(w, v.Jobs)
 }
+
+var labelEscaper = strings.NewReplacer(`\`, `\\`, `"`, `\"`, "\n", `\n`)

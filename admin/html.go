@@ -3,6 +3,7 @@ package admin
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"strconv"
 
 	g "maragu.dev/gomponents"
@@ -62,7 +63,7 @@ func (s *pageData) document() g.Node {
 	if s.Lock {
 		main = append(main, s.queue(), s.more())
 	} else {
-		main = append(main, s.tools(), el("div", class("rows"),
+		main = append(main, s.tools(), s.jobs(), el("div", class("rows"),
 			el("table", class("locks"), attr("aria-label", "Locks"), s.head(),
 				s.body("hurting", s.Troubled()).node, s.body("quiet", s.Healthy()).node)), s.foot())
 	}
@@ -115,8 +116,10 @@ func (s *pageData) unread(x *watch.Backend) g.Node {
 }
 
 func (s *pageData) failures() g.Node {
-	return el("div", id("failures"), g.Map(s.Backends, s.unread), g.Map(s.Failed(), func(x *watch.Backend) g.Node {
+	unread := nodes{g.Map(s.Backends, s.unread), g.Map(s.Backends, s.jobsUnread)}
+	return el("div", id("failures"), unread, g.Map(s.Failed(), func(x *watch.Backend) g.Node {
 		st := s.States[x]
+		isOwn := func(j watch.Job) bool { return j.Backend == x }
 		title, advice := x.Name+": "+st.Summary(), "Check that it is running and reachable from here."
 		if !st.LastSuccess.IsZero() {
 			title += " since " + s.Clock(st.LastSuccess)
@@ -129,8 +132,8 @@ func (s *pageData) failures() g.Node {
 			el("dl",
 				fact("Error", code(st.Err.Error())),
 				fact("What to do", text(advice+" The page retries every few seconds.")),
-				when(s.Counts[x] > 0, func() g.Node {
-					return fact("Its locks", text("Rows in italics show the last known state."))
+				when(s.Counts[x] > 0 || slices.ContainsFunc(s.Jobs, isOwn), func() g.Node {
+					return fact("Its data", text("Rows in italics show the last known state."))
 				}),
 			))
 	}))
@@ -151,10 +154,10 @@ func (s *pageData) tools() g.Node {
 
 func (s *pageData) names() g.Node {
 	kind, all, here := "names", "All", s.In != ""
-	if len(s.Rows) == 0 {
+	if len(s.Rows) == 0 && len(s.Jobs) == 0 {
 		kind += " none"
 	}
-	if !here {
+	if !here && len(s.Jobs) == 0 { // above a table of jobs, a count of locks would mislead
 		all = fmt.Sprint("All ", len(s.Found))
 	}
 	below := s.Names()

@@ -128,7 +128,7 @@ func (s *pageData) parts() []part {
 		return append(out, part{id: "queue", node: s.queue()}, part{id: "more", node: s.more()})
 	}
 	return append(out, part{id: "names", node: s.names()}, part{id: "foot", node: s.foot()},
-		s.body("hurting", s.Troubled()), s.body("quiet", s.Healthy()))
+		part{id: "jobs", node: s.jobs()}, s.body("hurting", s.Troubled()), s.body("quiet", s.Healthy()))
 }
 
 // body is a body of the table.
@@ -168,6 +168,8 @@ func (s *pageData) Title() string {
 		return watch.Plain(s.Name) + " · pawl"
 	case s.Stuck > 0:
 		return strconv.Itoa(s.Stuck) + " stuck · pawl"
+	case s.TroubledJobs > 0:
+		return s.jobTrouble() + " · pawl"
 	}
 	return "pawl"
 }
@@ -201,7 +203,7 @@ func (s *pageData) To(view string, l *watch.Lock, hold string) string {
 // Stream returns the URL of this page's event stream.
 func (s *pageData) Stream() string {
 	q := url.Values{}
-	for _, k := range []string{"store", "name", "in", "q", "from"} {
+	for _, k := range []string{"store", "name", "in", "q", "from", "jobs"} {
 		if v := s.Query.Get(k); v != "" {
 			q.Set(k, v)
 		}

@@ -18,6 +18,10 @@ func (s *pageData) summary() g.Node {
 	}
 	r := s.Featured()
 	switch {
+	case r == nil && !s.Lock && s.TroubledJobs > 0 && s.Available() != "":
+		kind += " hurts"
+		out = append(out, el("div", el("h1", el("em", text(s.jobTrouble()))),
+			el("p", text("No lock is stuck in "+s.Available()))))
 	case r == nil:
 		out = append(out, s.idleSummary()...)
 	default:
@@ -95,8 +99,11 @@ func (s *pageData) idleSummary() nodes {
 		rest = nodes{text(" The last lock was "), code(s.Abbreviate(s.Last.Name)),
 			text(", " + watch.Plain(s.Last.End) + " "), s.Ago(s.Last.Till), text(" ago")}
 	}
-	return append(say("Nothing is held"+in, s.Available()+available, rest...),
-		el("div", el("p", text("To see one here, run")), el("pre", text(s.ExampleCommand()))))
+	out := say("Nothing is held"+in, s.Available()+available, rest...)
+	if len(s.Jobs) > 0 {
+		return out
+	}
+	return append(out, el("div", el("p", text("To see one here, run")), el("pre", text(s.ExampleCommand()))))
 }
 
 func headline(r *watch.Row) g.Node {

@@ -58,3 +58,21 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: 'The backend {{ $labels.store }} does not respond: no lock can be acquired, and no job runs.'
+      - alert: PawlJobFailing
+        expr: max by (store, name) (pawl_job_failing) == 1
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: 'The last run of the job {{ $labels.name }} did not succeed. "pawl job NAME" shows its error.'
+      - alert: PawlJobOverdue
+        expr: max by (store, name) (pawl_job_overdue) == 1
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: 'The job {{ $labels.name }} is behind its plan: no node runs it, or a run does not end.'
+      - alert: PawlJobsUnread
+        expr: min by (store) (pawl_store_jobs_unread) == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: 'Some jobs in {{ $labels.store }} cannot be read, so their alerts cannot fire. "pawl jobs" shows why.'

@@ -20,6 +20,9 @@ type View struct {
 	Counts  map[*Backend]int
 	States  map[*Backend]State
 
+	Jobs         []Job // the troubled ones first
+	TroubledJobs int
+
 	scheduled map[lockKey]bool // the ticks that are held, and the mutexes of their jobs
 }
 
@@ -94,11 +97,18 @@ func (b *Board) snapshot(now time.Time) *View {
 				v.Warning++
 			}
 		}
+		for _, j := range s.jobs {
+			v.Jobs = append(v.Jobs, j)
+			if j.Troubled() {
+				v.TroubledJobs++
+			}
+		}
 		if s.last != nil && (v.Last == nil || s.last.Till.After(v.Last.Till)) {
 			v.Last = s.last
 		}
 		s.mu.Unlock()
 	}
+	sortJobs(v.Jobs)
 	slices.SortFunc(v.Rows, func(a, b Row) int {
 		return cmp.Or(-cmp.Compare(a.Severity, b.Severity), -cmp.Compare(a.impact, b.impact),
 			strings.Compare(a.Name, b.Name), strings.Compare(a.Backend.Name, b.Backend.Name))

@@ -1,5 +1,5 @@
-// Package watch polls the locks of some backends and reports what is stuck. It derives from successive reads what no
-// backend records: how long a lock is usually held, who held it before, and whether its holder still renews it.
+// Package watch polls the locks and jobs of some backends and reports what is stuck. It derives from successive reads
+// what no backend records: how long a lock is usually held, who held it before, and whether its holder still renews it.
 package watch
 
 import (
@@ -43,7 +43,9 @@ func New(backends ...*Backend) *Board {
 	for _, s := range backends {
 		s.locks, s.past, s.clients = map[string]*Lock{}, map[string][]Past{}, map[string]pawl.Holder{}
 		s.wanted, s.forced = map[string]interest{}, map[string]string{}
+		s.jobs = map[string]Job{}
 		b.wg.Go(func() { s.pollLoop(ctx) })
+		b.wg.Go(func() { s.jobLoop(ctx) })
 		b.wg.Go(func() { s.listLoop(ctx) })
 	}
 	return b
@@ -65,6 +67,7 @@ type Backend struct {
 
 	mu      sync.Mutex
 	locks   map[string]*Lock
+	jobs    map[string]Job
 	past    map[string][]Past      // by name, the latest last
 	clients map[string]pawl.Holder // by client
 	wanted  map[string]interest    // names that a user is viewing
@@ -85,6 +88,7 @@ type State struct {
 	LastSuccess time.Time // its latest successful response; zero: none yet
 	Err         error     // the latest error since then
 	Unread      error     // why its latest listing has left out some names, or nil
+	JobsUnread  error     // why its latest listing of jobs has left out some or all, or nil
 }
 
 // Summary says in a few words what is wrong with the backend; "" if nothing is.
@@ -177,8 +181,7 @@ func (s *Backend) listLoop(ctx context.Context) {
 	for {
 		began := time.Now()
 		n, err := s.list(ctx)
-		pause := min(max(listCostFactor*time.Since(began), time.Duration(n)*maxListInterval/5000, minListInterval),
-			maxListInterval)
+		pause := listPause(time.Since(began), n)
 		if err != nil {
 			pause = pollTimeout
 		}
@@ -186,6 +189,11 @@ func (s *Backend) listLoop(ctx context.Context) {
 			return
 		}
 	}
+}
+
+// listPause returns how long to wait after a listing of n names.
+func listPause(took time.Duration, n int) time.Duration {
+	return min(max(listCostFactor*took, time.Duration(n)*maxListInterval/5000, minListInterval), maxListInterval)
 }
 
 func (s *Backend) list(ctx context.Context) (n int, err error) {

@@ -53,6 +53,13 @@ var alertCases = []alertCase{
 		f.schedule(f.replica(), time.Minute, working(20*time.Minute))
 		f.after(150*time.Second, func() { f.schedule(f.replica(), time.Minute, working(20*time.Minute)) })
 	}, nil},
+	{"a deployment interrupts a run", 20 * time.Minute, func(f *fleet) {
+		old := f.replica()
+		ctx, stop := context.WithCancel(f.ctx)
+		f.Go(func() { old.Schedule("report", time.Hour).Run(ctx, working(15*time.Minute)) })
+		f.after(time.Minute, stop)
+		f.after(3*time.Minute, func() { f.schedule(f.replica(), time.Hour, working(15*time.Minute)) })
+	}, nil},
 	{"a leader and its candidates", 15 * time.Minute, func(f *fleet) {
 		for range 3 {
 			c := f.replica()
@@ -93,7 +100,27 @@ var alertCases = []alertCase{
 	}, []string{"PawlLateWriteRefused", "PawlLockLost"}},
 	{"a job fails", 6 * time.Minute, func(f *fleet) {
 		f.schedule(f.replica(), time.Minute, func(context.Context) error { return errors.New("the disk is full") })
-	}, []string{"PawlNotice"}},
+	}, []string{"PawlJobFailing", "PawlNotice"}},
+	{"a job panics", 6 * time.Minute, func(f *fleet) {
+		f.schedule(f.replica(), time.Minute, func(context.Context) error { panic("no paper") })
+	}, []string{"PawlJobFailing", "PawlNotice"}},
+	{"no node runs a job any more", 15 * time.Minute, func(f *fleet) {
+		c := f.replica()
+		f.schedule(c, time.Minute, working(time.Second))
+		f.after(90*time.Second, func() { c.Close() })
+	}, []string{"PawlJobOverdue"}},
+	{"a job hangs", 65 * time.Minute, func(f *fleet) {
+		f.schedule(f.replica(), time.Minute, working(24*time.Hour))
+	}, []string{"PawlJobOverdue"}},
+	{"the backend of a job is down", 16 * time.Minute, func(f *fleet) {
+		f.schedule(f.replica(), time.Minute, working(time.Second))
+		f.after(90*time.Second, f.outage)
+	}, []string{"PawlBackendDown", "PawlBackendUnavailable"}},
+	{"the history of a job is damaged", 7 * time.Minute, func(f *fleet) {
+		if err := f.backend.PutResult(f.ctx, "@job:report", []byte("?"), time.Hour); err != nil {
+			f.t.Error(err)
+		}
+	}, []string{"PawlJobsUnread"}},
 }
 
 func TestAlertRules(t *testing.T) {

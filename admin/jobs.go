@@ -1,0 +1,216 @@
+package admin
+
+import (
+	"cmp"
+	"fmt"
+	"io"
+	"net/http"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	g "maragu.dev/gomponents"
+
+	"github.com/pawl-lock/pawl"
+	"github.com/pawl-lock/pawl/internal/watch"
+)
+
+// The table of jobs has this many rows, or more on request.
+const (
+	jobRows    = 10
+	maxJobRows = 500
+)
+
+// foundJobs returns the jobs that match the query, the troubled ones first.
+func (s *pageData) foundJobs() []watch.Job {
+	want := strings.ToLower(s.Search)
+	has := func(text string) bool { return strings.Contains(strings.ToLower(text), want) }
+	ranOn := func(r *pawl.JobRun) bool { return r != nil && has(r.Node) }
+	return slices.DeleteFunc(slices.Clone(s.Jobs), func(j watch.Job) bool {
+		selected := (s.Backend == nil || j.Backend == s.Backend) && strings.HasPrefix(j.Name, s.In)
+		return !selected || !(has(j.Name) || ranOn(j.Running) || ranOn(j.Last))
+	})
+}
+
+// jobTrouble says how many jobs need attention, if some do.
+func (s *pageData) jobTrouble() string {
+	if s.TroubledJobs == 1 {
+		return "1 job needs attention"
+	}
+	return fmt.Sprint(s.TroubledJobs, " jobs need attention")
+}
+
+// jobs returns the table of jobs. It is empty if there are none.
+func (s *pageData) jobs() g.Node {
+	found := s.foundJobs()
+	if len(found) == 0 {
+		return el("div", id("jobs"))
+	}
+	limit := jobRows
+	if s.Query.Get("jobs") == "all" {
+		limit = maxJobRows
+	}
+	shown := found[:min(len(found), limit)]
+	head := nodes{}
+	for _, c := range [][2]string{{"job", "Job"}, {"state", "Status"}, {"success", "Last success"},
+		{"last", "Last run"}, {"next", "Next tick"}, {"store", "Backend"}} {
+		head = append(head, el("th", class(c[0]), text(c[1])))
+	}
+	more := none()
+	if len(shown) < len(found) {
+		rest := anchor(s.With("jobs", "all"), text("Show all"))
+		if limit == maxJobRows {
+			rest = text("Search for the others.")
+		}
+		more = el("p", text(fmt.Sprintf("%d of %d jobs. ", len(shown), len(found))), rest)
+	}
+	return el("div", id("jobs"), class("rows"),
+		el("table", class("jobs"), attr("aria-label", "Jobs"), el("thead", el("tr", head...)), g.Map(shown, s.job)),
+		more)
+}
+
+// job returns the row of a job, and below it what there is to explain.
+func (s *pageData) job(j watch.Job) g.Node {
+	kind := j.State()
+	if s.States[j.Backend].Err != nil {
+		kind += " stale"
+	}
+	success, last, next := nodes{text("never")}, nodes{text("none")}, nodes{text("none")}
+	if r := j.LastSuccess; r != nil {
+		success = nodes{el("b", s.Ago(r.Started.Add(r.Duration)), text(" ago")), text(", took " + runTime(r))}
+	}
+	if r := j.Last; r != nil {
+		last = nodes{bold(r.Outcome), text(s.runDetails(r))}
+	}
+	switch {
+	case j.Next.After(s.At):
+		next = nodes{text("in "), s.Left(j.Next)}
+	case !j.Next.IsZero():
+		next = nodes{text("due "), s.Ago(j.Next), text(" ago")}
+	}
+	notes := nodes{}
+	if j.Overdue != "" {
+		notes = append(notes, el("p", text("Overdue: "+j.Overdue+".")))
+	}
+	if r := j.Running; r != nil {
+		notes = append(notes, el("p", text("Running for "), el("b", s.Ago(r.Started)), text(s.runDetails(r))))
+	}
+	if j.Last != nil && j.Last.Error != "" {
+		notes = append(notes, el("p", attr("title", j.Last.Error), text("Last error: "), code(s.Abbreviate(j.Last.Error))))
+	}
+	return el("tbody", class(kind),
+		el("tr",
+			el("td", class("job"), code(s.Abbreviate(j.Name))),
+			el("td", class("state"), text(j.State())),
+			el("td", class("success"), success),
+			el("td", class("last"), last),
+			el("td", class("next"), flag(!j.Next.IsZero(), "title", j.Next.Local().Format(time.RFC1123)), next),
+			el("td", class("store"), text(j.Backend.Name))),
+		when(len(notes) > 0, func() g.Node {
+			return el("tr", class("notes"), el("td", attr("colspan", "6"), notes))
+		}))
+}
+
+// runDetails returns what follows the outcome of a run: its duration, node, tick and attempt.
+func (s *pageData) runDetails(r *pawl.JobRun) string {
+	details := " on " + r.Node + ", tick " + s.Clock(r.Tick.Local())
+	if r.Duration > 0 {
+		details = " after " + runTime(r) + details
+	}
+	if r.Attempt > 1 {
+		details += fmt.Sprint(", attempt ", r.Attempt)
+	}
+	return details
+}
+
+// runTime formats the duration of a run.
+func runTime(r *pawl.JobRun) string {
+	if r.Duration < time.Second {
+		return fmt.Sprint(r.Duration.Milliseconds(), " ms")
+	}
+	return watch.Short(r.Duration)
+}
+
+// jobsUnread says that the jobs of a backend which responds are missing or out of date.
+func (s *pageData) jobsUnread(x *watch.Backend) g.Node {
+	st := s.States[x]
+	return when(st.JobsUnread != nil && st.Err == nil && !s.Lock, func() g.Node {
+		return el("section", class("failure"), attr("role", "alert"),
+			el("h2", text(x.Name+": some jobs cannot be read")), el("dl", fact("Error", code(st.JobsUnread.Error()))))
+	})
+}
+
+// jobsJSON is the schema of jobs.json.
+type jobsJSON struct {
+	At     time.Time         `json:"at"`
+	Errors map[string]string `json:"errors"` // by backend; its jobs are missing or out of date
+	Jobs   []watch.JobJSON   `json:"jobs"`
+}
+
+// serveJobs serves all jobs that match the query.
+func (p *Page) serveJobs(w http.ResponseWriter, r *http.Request) {
+	s := p.pageData(r, false)
+	out := jobsJSON{At: s.At, Errors: map[string]string{}, Jobs: []watch.JobJSON{}}
+	for x, st := range s.States {
+		if err := cmp.Or(st.Err, st.JobsUnread); err != nil {
+			out.Errors[x.Name] = err.Error()
+		}
+	}
+	for _, j := range s.foundJobs() {
+		out.Jobs = append(out.Jobs, j.JSON())
+	}
+	writeJSON(w, out)
+}
+
+// jobMetrics are the gauges of each job. A time or a duration is 0 if there is none.
+var jobMetrics = []struct {
+	name, help string
+	of         func(watch.Job) float64
+}{
+	{"pawl_job_failing", "Whether the last run has failed, panicked, died or lost its lock.",
+		func(j watch.Job) float64 { return oneIf(j.Failing) }},
+	{"pawl_job_overdue", "Whether the job is behind its plan.",
+		func(j watch.Job) float64 { return oneIf(j.Overdue != "") }},
+	{"pawl_job_running", "Whether a run is in progress.",
+		func(j watch.Job) float64 { return oneIf(j.Running != nil) }},
+	{"pawl_job_last_success_timestamp_seconds", "When the last successful run ended.", func(j watch.Job) float64 {
+		if j.LastSuccess == nil {
+			return 0
+		}
+		return unixSeconds(j.LastSuccess.Started.Add(j.LastSuccess.Duration))
+	}},
+	{"pawl_job_last_duration_seconds", "How long the last run took.", func(j watch.Job) float64 {
+		if j.Last == nil {
+			return 0
+		}
+		return j.Last.Duration.Seconds()
+	}},
+	{"pawl_job_next_tick_timestamp_seconds", "When the next tick is due.",
+		func(j watch.Job) float64 { return unixSeconds(j.Next) }},
+}
+
+// writeJobMetrics labels a job with "name", because Prometheus sets "job" itself.
+func writeJobMetrics(w io.Writer, jobs []watch.Job) {
+	for _, m := range jobMetrics {
+		fmt.Fprintf(w, "# HELP %s %s\n# TYPE %s gauge\n", m.name, m.help, m.name)
+		for _, j := range jobs {
+			fmt.Fprintf(w, "%s{store=\"%s\",name=\"%s\"} %s\n", m.name, labelEscaper.Replace(j.Backend.Name),
+				labelEscaper.Replace(watch.Plain(j.Name)), strconv.FormatFloat(m.of(j), 'f', -1, 64))
+		}
+	}
+}
+
+func oneIf(yes bool) float64 {
+	if yes {
+		return 1
+	}
+	return 0
+}
+
+func unixSeconds(t time.Time) float64 {
+	if t.IsZero() {
+		return 0
+	}
+	return float64(t.Unix())
+}

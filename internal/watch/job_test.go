@@ -1,0 +1,48 @@
+package watch
+
+import (
+	"testing"
+	"time"
+
+	"github.com/pawl-lock/pawl"
+)
+
+func TestJobState(t *testing.T) {
+	now := time.Date(2026, 1, 1, 12, 0, 0, 0, time.UTC)
+	run := func(outcome string, ago, took time.Duration) *pawl.JobRun {
+		return &pawl.JobRun{Outcome: outcome, Started: now.Add(-ago), Duration: took}
+	}
+	const m, h = time.Minute, time.Hour
+	soon, late := now.Add(h), now.Add(-11*m)
+	success := run("succeeded", 24*h, m)
+	for name, c := range map[string]struct {
+		job  pawl.Job
+		want string
+	}{
+		"before its first tick":   {pawl.Job{Next: soon}, "new"},
+		"first tick missed":       {pawl.Job{Next: late}, "overdue"},
+		"succeeded":               {pawl.Job{Last: success, Next: soon}, "ok"},
+		"a little late":           {pawl.Job{Last: success, Next: now.Add(-9 * m)}, "ok"},
+		"within its jitter":       {pawl.Job{Last: success, Next: late, Jitter: h}, "ok"},
+		"no node":                 {pawl.Job{Last: success, Next: late}, "overdue"},
+		"plan has ended":          {pawl.Job{Last: success}, "ended"},
+		"last tick has failed":    {pawl.Job{Last: run("failed", h, m)}, "failing"},
+		"panicked":                {pawl.Job{Last: run("panicked", h, m), Next: soon}, "failing"},
+		"lost":                    {pawl.Job{Last: run("lost", h, m), Next: soon}, "failing"},
+		"outcome of a later pawl": {pawl.Job{Last: run("other", h, m), Next: soon}, "failing"},
+		"died, and is retried":    {pawl.Job{Last: run("died", h, 0), Running: run("running", m, 0), Next: soon}, "failing"},
+		"failed, and no node":     {pawl.Job{Last: run("failed", h, m), Next: late}, "overdue"},
+		"interrupted":             {pawl.Job{Last: run("interrupted", h, 55*m), Next: soon}, "interrupted"},
+		"not taken over":          {pawl.Job{Last: run("interrupted", h, m), Next: soon}, "overdue"},
+		"taken over":              {pawl.Job{Last: run("interrupted", h, m), Running: run("running", h, 0), Next: soon}, "running"},
+		"long run":                {pawl.Job{Running: run("running", 20*h, 0), LastSuccess: success, Next: soon}, "running"},
+		"outlasts its period":     {pawl.Job{Running: run("running", 50*m, 0), Next: late}, "running"},
+		"as long as usual":        {pawl.Job{Running: run("running", 5*h, 0), LastSuccess: run("succeeded", 9*h, 4*h), Next: late}, "running"},
+		"hangs":                   {pawl.Job{Running: run("running", 2*h, 0), LastSuccess: success, Next: late}, "overdue"},
+	} {
+		j := JudgeJob(c.job, now)
+		if got := j.State(); got != c.want {
+			t.Errorf("%s: got %s, want %s", name, got, c.want)
+		}
+	}
+}
