@@ -36,7 +36,7 @@ func newServe(g *globals) *cobra.Command {
 		Use:   "serve [[NAME=]URL...]",
 		Short: "Show the locks in a browser",
 		Long: `Show the locks of one or more backends in a browser: what is stuck, who holds it
-since when, and who waits.
+since when, and who waits. The page also shows when each job last succeeded.
 
 Each URL names a backend, as for --backend; NAME is what the page calls it. The
 default is the backend of --backend. If one fails, the page shows its error and
@@ -46,7 +46,7 @@ a line NAME=PASSWORD for each one that needs a password.
 By default every user of this machine can read the page, and nobody else.
 --auth-file requires a login; --allow-unlock lets logged-in users force-release.
 
-/locks.json has the same data, and /metrics is for Prometheus.`,
+/locks.json and /jobs.json have the same data, and /metrics is for Prometheus.`,
 		Example: `  pawl serve
   pawl serve main=redis://localhost:6379 orders=postgres://localhost/orders`,
 		RunE: func(c *cobra.Command, args []string) error { return serve(c.Context(), g, o, args) },

@@ -72,6 +72,7 @@ func (t *top) draw(width, height int) []string {
 			s.wrap(red, "", fmt.Sprintf("%s: %v", b.Name, st.Unread))
 		}
 	}
+	t.troubledJobs(s)
 	lead := t.row()
 	if !t.open {
 		lead = t.firstStuck()
@@ -102,6 +103,17 @@ func (t *top) draw(width, height int) []string {
 		s.add("", "")
 	}
 	return append(s.lines[:height], footer.lines...)
+}
+
+// troubledJobs names the jobs that are failing or overdue, if there are any.
+func (t *top) troubledJobs(s *screen) {
+	var jobs []string
+	for _, j := range t.view.Jobs[:t.view.TroubledJobs] {
+		jobs = append(jobs, j.Name+" is "+j.State())
+	}
+	if len(jobs) > 0 {
+		s.wrap(red, "Jobs: ", strings.Join(jobs, ", "))
+	}
 }
 
 // connecting reports whether a backend has neither been listed nor failed yet.

@@ -59,3 +59,13 @@ func TestDeniedIsNotUnavailable(t *testing.T) {
 		t.Errorf("the screen shows:\n%s", text)
 	}
 }
+
+func TestNamesTroubledJobs(t *testing.T) {
+	store := &watch.Backend{Name: "main"}
+	jobs := []watch.Job{{Job: pawl.Job{Name: "report\x1b[2J"}, Failing: true}, {Job: pawl.Job{Name: "backup"}}}
+	top := &top{board: &watch.Board{Backends: []*watch.Backend{store}}, view: &watch.View{Jobs: jobs, TroubledJobs: 1}}
+	text := frame(t, top, 80, 24)
+	if !strings.Contains(text, `Jobs: report\x1b[2J is failing`) || strings.Contains(text, "backup") {
+		t.Errorf("the screen shows:\n%s", text)
+	}
+}

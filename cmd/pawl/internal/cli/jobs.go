@@ -1,0 +1,278 @@
+package cli
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/pawl-lock/pawl"
+	"github.com/pawl-lock/pawl/cmd/pawl/internal/console"
+	"github.com/pawl-lock/pawl/internal/watch"
+)
+
+func newJobs(g *globals) *cobra.Command {
+	var asJSON bool
+	c := &cobra.Command{
+		Use:   "jobs [PREFIX]",
+		Short: "List the scheduled jobs, and when each last succeeded",
+		Long: `List the jobs whose name begins with PREFIX, sorted by name. A job is a Schedule
+of a Go program; 'pawl run' keeps no history. 'pawl job NAME' shows the details.`,
+		Args:              cobra.MaximumNArgs(1),
+		ValidArgsFunction: g.completeJob,
+		RunE: func(c *cobra.Command, args []string) error {
+			prefix := strings.Join(args, "")
+			if err := g.checkKey("PREFIX", prefix); err != nil {
+				return err
+			}
+			jobs, failure := g.readJobs(c.Context(), prefix)
+			if failure != nil && len(jobs) == 0 {
+				return failure
+			}
+			if asJSON {
+				return cmp.Or(printJobsJSON(c.OutOrStdout(), jobs), failure)
+			}
+			return cmp.Or(printJobs(c.OutOrStdout(), jobs), failure)
+		},
+	}
+	c.Flags().BoolVar(&asJSON, "json", false, "print a JSON array")
+	return c
+}
+
+// readJobs returns the jobs that could be read, also together with an error.
+func (g *globals) readJobs(ctx context.Context, prefix string) (jobs []watch.Job, failure error) {
+	locks, r, err := g.read(ctx)
+	if err != nil {
+		return nil, err
+	}
+	defer locks.Close()
+	ctx, stop := context.WithTimeout(ctx, g.timeout)
+	defer stop()
+	for history, err := range locks.Jobs(ctx, prefix) {
+		if err != nil {
+			failure = r.target.jobFailure(err)
+			break
+		}
+		jobs = append(jobs, watch.JudgeJob(history, time.Now()))
+	}
+	slices.SortFunc(jobs, func(a, b watch.Job) int { return strings.Compare(a.Name, b.Name) })
+	switch {
+	case len(jobs) > 0 || failure != nil:
+	case prefix != "":
+		g.log.note("no jobs that begin with %q in %s", prefix, r)
+	default:
+		g.log.note("no jobs in %s", r)
+	}
+	return jobs, failure
+}
+
+// jobFailure classifies an error of a request about jobs.
+func (t target) jobFailure(err error) *failure {
+	f := t.failure(err)
+	if errors.Is(err, errors.ErrUnsupported) {
+		f.hint = "This backend or layout has no Once, so it keeps no history of jobs."
+	}
+	return f
+}
+
+func printJobsJSON(w io.Writer, jobs []watch.Job) error {
+	entries := []watch.JobJSON{}
+	for _, j := range jobs {
+		entries = append(entries, j.JSON())
+	}
+	return json.NewEncoder(console.JSONWriter{Writer: w}).Encode(entries)
+}
+
+func printJobs(w io.Writer, jobs []watch.Job) error {
+	if len(jobs) == 0 {
+		return nil
+	}
+	rows := [][]string{{"NAME", "STATE", "LAST SUCCESS", "LAST RUN", "TOOK", "RUNNING", "NEXT TICK"}}
+	for _, j := range jobs {
+		success, last, took, running, next := "never", "-", "-", "-", "-"
+		if r := j.LastSuccess; r != nil {
+			success = relativeTime(r.Started.Add(r.Duration))
+		}
+		if j.Last != nil {
+			last = field(j.Last.Outcome)
+		}
+		if j.Last != nil && j.Last.Duration > 0 {
+			took = console.Short(j.Last.Duration)
+		}
+		if j.Running != nil {
+			running = console.Short(max(time.Since(j.Running.Started), 0).Round(time.Second))
+		}
+		if !j.Next.IsZero() {
+			next = relativeTime(j.Next)
+		}
+		rows = append(rows, []string{field(j.Name), j.State(), success, last, took, running, next})
+	}
+	return console.Table(w, rows)
+}
+
+// relativeTime formats t as "5m ago" or "in 5m".
+func relativeTime(t time.Time) string {
+	d := time.Until(t)
+	unit := time.Second
+	if d.Abs() >= time.Hour {
+		unit = time.Minute
+	}
+	if d > 0 {
+		return "in " + console.Short(d.Round(unit))
+	}
+	return console.Short(d.Abs().Round(unit)) + " ago"
+}
+
+func newJob(g *globals) *cobra.Command {
+	var asJSON, remove bool
+	c := &cobra.Command{
+		Use:   "job NAME",
+		Short: "Show the last runs of a scheduled job, or delete its history",
+		Long: `Show the history of the job NAME: the run in progress, the last run, the last
+success and the next tick.
+
+Exit code 0: all is well; 1: it has no history; 2: it is failing or overdue.
+
+--delete removes the history of a job that was retired, and so ends its alerts.
+No tick runs again because of that. A node that still runs the job starts a new
+history. Exit code 0: deleted; 1: it has no history, or is running.`,
+		Example: `  pawl job report
+  pawl job --delete old-report`,
+		Args:              cobra.ExactArgs(1),
+		ValidArgsFunction: g.completeJob,
+		RunE: func(c *cobra.Command, args []string) error {
+			name := args[0]
+			if name == "" {
+				return usage("the job's NAME is empty (is a variable unset?)")
+			}
+			if err := g.checkKey("NAME", name); err != nil {
+				return err
+			}
+			locks, r, err := g.read(c.Context())
+			if err != nil {
+				return err
+			}
+			defer locks.Close()
+			ctx, stop := context.WithTimeout(c.Context(), g.timeout)
+			defer stop()
+			if remove {
+				return deleteJob(ctx, locks, r, name)
+			}
+			history, err := locks.Job(ctx, name)
+			if err != nil {
+				return r.target.jobFailure(err)
+			}
+			if history.Running == nil && history.Last == nil && history.Next.IsZero() {
+				return noHistory(name, r)
+			}
+			j := watch.JudgeJob(history, time.Now())
+			if asJSON {
+				err = json.NewEncoder(console.JSONWriter{Writer: c.OutOrStdout()}).Encode(j.JSON())
+			} else {
+				err = printJob(c.OutOrStdout(), j, r.String())
+			}
+			if err == nil && j.Troubled() {
+				return &failure{code: exitJobTroubled}
+			}
+			return err
+		},
+	}
+	c.Flags().BoolVar(&asJSON, "json", false, "print a JSON object")
+	c.Flags().BoolVar(&remove, "delete", false, "delete the history of a retired job")
+	c.MarkFlagsMutuallyExclusive("json", "delete")
+	return c
+}
+
+const exitJobTroubled = 2
+
+func noHistory(name string, r *reader) error {
+	return &failure{code: exitConflict, text: fmt.Sprintf("the job %q has no history in %s", name, r)}
+}
+
+// deleteJob deletes a history. It refuses that of a run in progress, which holds the count of its attempts.
+func deleteJob(ctx context.Context, locks *pawl.Client, r *reader, name string) error {
+	inUse := &failure{code: exitConflict, text: fmt.Sprintf("the job %q is running: stop its nodes first", name)}
+	history, err := locks.Job(ctx, name) // one that cannot be decoded can still be deleted
+	if err == nil && history.Running != nil {
+		return inUse
+	}
+	err = locks.DeleteJob(ctx, name)
+	switch {
+	case errors.Is(err, pawl.ErrNotHeld):
+		return noHistory(name, r)
+	case errors.Is(err, pawl.ErrHeld):
+		return inUse
+	case err != nil:
+		return r.target.jobFailure(err)
+	}
+	return nil
+}
+
+// printJob prints a job of the backend called where.
+func printJob(w io.Writer, j watch.Job, where string) error {
+	var b strings.Builder
+	line := func(key, value string) { fmt.Fprintf(&b, "%-13s %s\n", key+":", console.Escape(value)) }
+	when := func(t time.Time) string { return t.Local().Format(time.RFC3339) + " (" + relativeTime(t) + ")" }
+	run := func(title string, r *pawl.JobRun) {
+		if r == nil {
+			line(title, "none")
+			return
+		}
+		line(title, "tick "+r.Tick.Local().Format(time.RFC3339Nano)+fmt.Sprint(", attempt ", r.Attempt))
+		if r != j.Running {
+			line("  outcome", r.Outcome)
+		}
+		line("  node", r.Node)
+		line("  started", when(r.Started))
+		if r.Duration > 0 {
+			line("  took", console.Short(r.Duration))
+		}
+		if r.Error != "" {
+			line("  error", r.Error)
+		}
+	}
+	line("name", field(j.Name))
+	line("backend", where)
+	if j.Overdue != "" {
+		line("state", j.State()+": "+j.Overdue)
+	} else {
+		line("state", j.State())
+	}
+	run("running", j.Running)
+	run("last run", j.Last)
+	run("last success", j.LastSuccess)
+	if j.Next.IsZero() {
+		line("next tick", "none: the plan has ended")
+	} else {
+		line("next tick", when(j.Next))
+	}
+	_, err := io.WriteString(w, b.String())
+	return err
+}
+
+// completeJob completes the first operand with the names of jobs.
+func (g *globals) completeJob(_ *cobra.Command, args []string, begun string) (found []cobra.Completion,
+	_ cobra.ShellCompDirective) {
+	const noFiles = cobra.ShellCompDirectiveNoFileComp
+	t, err := g.target()
+	if err != nil || len(args) > 0 {
+		return nil, noFiles
+	}
+	ctx, stop := context.WithTimeout(context.Background(), time.Second) // the user is waiting at the prompt
+	defer stop()
+	locks := pawl.New(g.newReader(t))
+	defer closeSoon(locks)
+	for j, err := range locks.Jobs(ctx, begun) {
+		if err == nil && console.Escape(j.Name) == j.Name {
+			found = append(found, j.Name)
+		}
+	}
+	return found, noFiles
+}

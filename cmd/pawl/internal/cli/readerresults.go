@@ -1,0 +1,72 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"iter"
+	"time"
+
+	"github.com/pawl-lock/pawl/cmd/pawl/internal/backend"
+	"github.com/pawl-lock/pawl/driver"
+)
+
+var _ driver.ResultStore = (*reader)(nil)
+
+// results connects to the backend's stored results, which include the history of jobs.
+func (r *reader) results(ctx context.Context) (driver.ResultStore, error) {
+	in, err := r.connect(ctx)
+	if err != nil {
+		return nil, err
+	}
+	store, ok := in.(driver.ResultStore)
+	if !ok {
+		return nil, errors.ErrUnsupported
+	}
+	return store, nil
+}
+
+func (r *reader) Result(ctx context.Context, name string) (result driver.Result, err error) {
+	store, err := r.results(ctx)
+	if err == nil {
+		result, err = store.Result(ctx, name)
+	}
+	if err != nil && r.check(err) == nil {
+		return driver.Result{}, driver.ErrNotHeld
+	}
+	return result, err
+}
+
+func (r *reader) ListResults(ctx context.Context, prefix string) iter.Seq2[driver.Result, error] {
+	return func(yield func(driver.Result, error) bool) {
+		store, err := r.results(ctx)
+		if err == nil {
+			var result driver.Result
+			for result, err = range store.ListResults(ctx, prefix) {
+				if err != nil || !yield(result, nil) {
+					break
+				}
+			}
+		}
+		if r.check(err) != nil {
+			yield(driver.Result{}, err)
+		}
+	}
+}
+
+// DeleteResult uses a connection of its own, as Release does.
+func (r *reader) DeleteResult(ctx context.Context, result driver.Result) error {
+	d, err := r.g.open(ctx, r.target, backend.Open)
+	if err != nil {
+		return err
+	}
+	defer d.Close()
+	store, ok := d.(driver.ResultStore)
+	if !ok {
+		return errors.ErrUnsupported
+	}
+	return store.DeleteResult(ctx, result)
+}
+
+func (r *reader) PutResult(context.Context, string, []byte, time.Duration) error {
+	return errors.ErrUnsupported
+}
