@@ -150,7 +150,7 @@ func (c *Client) List(ctx context.Context, prefix string) iter.Seq2[Info, error]
 	}
 }
 
-// Steal force-releases the hold h of name, as Inspect returned it. It returns ErrNotHeld if that hold has ended. The
+// Steal force-releases the hold h of name, as Inspect returned it. It returns [ErrNotHeld] if that hold has ended. The
 // holder notices at its next renewal at the latest and may work until then, so force-release only a holder that is
 // known to be dead.
 func (c *Client) Steal(ctx context.Context, name string, h Holder) error {

@@ -12,17 +12,18 @@ import (
 )
 
 // Once runs fn for key, unless a run in this or another process was recorded within the last window. It then returns
-// the result of that run, which is stored as JSON. Callers that arrive during a run wait for it, as Mutex.Lock waits.
-// If fn returns an error or panics, nothing is recorded and the next caller runs it again. Options.MinHold is ignored.
+// the result of that run, which is stored as JSON. Callers that arrive during a run wait for it, as [Mutex.Lock] waits.
+// If fn returns an error or panics, nothing is recorded and the next caller runs it again. [Options.MinHold] is
+// ignored.
 //
 // At most one run is recorded: the result is stored by the request that releases the run's own hold, so a run that was
 // paused until another took over cannot overwrite that one's result. The effects of fn are not exactly-once, though. If
 // a process dies or loses its lease between the effect and the record, the next caller runs fn with a larger fencing
 // token. If fn works in one SQL database, OnceInTx of package record commits the work and the record together.
 //
-// An error that matches ErrLost or ErrUnknown, returned together with a result, means that fn succeeded but may not be
-// recorded. If the result is larger than the backend can store, or cannot be encoded, the run is recorded without it:
-// this caller gets the result and ErrNoResult, and later callers get only that error.
+// An error that matches [ErrLost] or [ErrUnknown], returned together with a result, means that fn succeeded but may not
+// be recorded. If the result is larger than the backend can store, or cannot be encoded, the run is recorded without
+// it: this caller gets the result and [ErrNoResult], and later callers get only that error.
 func Once[T any](ctx context.Context, c *Client, key string, window time.Duration,
 	fn func(context.Context) (T, error)) (v T, err error) {
 	t := &target{c: c, kind: driver.Once, name: key, permits: 1}

@@ -9,10 +9,10 @@ import (
 	"github.com/pawl-lock/pawl/driver"
 )
 
-// Striped is a name split into n segments, each a Mutex of its own. It is created by Client.Striped, has no state, and
-// is safe for concurrent use. Use it for a resource that is too contended for one lock and can be split, such as the
-// stock of a flash sale in n rows. Up to n holders work at once, and a sharded backend spreads the segments over its
-// servers.
+// Striped is a name split into n segments, each a [Mutex] of its own. It is created by [Client.Striped], has no state,
+// and is safe for concurrent use. Use it for a resource that is too contended for one lock and can be split, such as
+// the stock of a flash sale in n rows. Up to n holders work at once, and a sharded backend spreads the segments over
+// its servers.
 //
 // Each segment protects only its own part. An invariant over all parts, such as one order per buyer, needs a lock or a
 // constraint of its own.
@@ -25,9 +25,9 @@ type Striped struct {
 // maxSegments keeps segment numbers to three digits, so that their names sort in numeric order.
 const maxSegments = 1000
 
-// Striped returns name split into n segments. n is 1 to 1000; otherwise its locks return ErrInvalid. Segment i is the
-// Mutex "name#iii", from 000, whatever n is. Callers with different n still exclude each other segment by segment, but
-// Of maps their keys differently.
+// Striped returns name split into n segments. n is 1 to 1000; otherwise its locks return [ErrInvalid]. Segment i is the
+// [Mutex] "name#iii", from 000, whatever n is. Callers with different n still exclude each other segment by segment,
+// but Of maps their keys differently.
 func (c *Client) Striped(name string, n int) *Striped { return &Striped{c: c, name: name, n: n} }
 
 // Len returns the number of segments.
@@ -41,7 +41,7 @@ func (s *Striped) Of(key string) int {
 	return int(h.Sum64() % uint64(max(s.n, 1)))
 }
 
-// Segment returns the lock of segment i, 0 to n-1. Use All to acquire several at once.
+// Segment returns the lock of segment i, 0 to n-1. Use [All] to acquire several at once.
 func (s *Striped) Segment(i int) *Mutex {
 	c := s.c
 	if c == nil {
@@ -58,17 +58,17 @@ func (s *Striped) Segment(i int) *Mutex {
 
 // Any runs fn under one segment after another, until fn returns true or an error. It starts at segment from, which may
 // be any number, and visits each free segment once. It then waits for the segments that were held, one by one. It holds
-// one segment at a time, as Mutex.Do does, and holds none while it waits.
+// one segment at a time, as [Mutex.Do] does, and holds none while it waits.
 //
 // Any returns true if fn did. It returns false and no error if fn returned false under every segment, though not at the
 // same time: if an empty part stays empty, all parts are empty. With an error, the result is what fn returned last. ctx
-// and Options.Wait bound the waits, which fail as Lock does.
+// and [Options.Wait] bound the waits, which fail as Lock does.
 func (s *Striped) Any(ctx context.Context, from int, fn func(ctx context.Context, segment int) (bool, error)) (bool,
 	error) {
 	return s.any(ctx, from, modeWait, fn)
 }
 
-// TryAny is Any without waiting. ErrHeld means that fn returned false under the free segments and that others were
+// TryAny is Any without waiting. [ErrHeld] means that fn returned false under the free segments and that others were
 // held, so that nothing is known about those.
 func (s *Striped) TryAny(ctx context.Context, from int, fn func(ctx context.Context, segment int) (bool, error)) (bool,
 	error) {
@@ -114,9 +114,9 @@ func (s *Striped) any(ctx context.Context, from int, mode acquireMode,
 	return false, nil
 }
 
-// Each runs fn under every segment once, in order, as Mutex.Do does: to drain, refill or count the parts. It holds one
-// segment at a time, so parts may change after their visit; for a snapshot, acquire the segments with All. Each stops
-// at the first error of fn or of a lock.
+// Each runs fn under every segment once, in order, as [Mutex.Do] does: to drain, refill or count the parts. It holds
+// one segment at a time, so parts may change after their visit; for a snapshot, acquire the segments with [All]. Each
+// stops at the first error of fn or of a lock.
 func (s *Striped) Each(ctx context.Context, fn func(ctx context.Context, segment int) error) error {
 	for i := range max(s.n, 1) {
 		if err := s.Segment(i).Do(ctx, func(ctx context.Context) error { return fn(ctx, i) }); err != nil {

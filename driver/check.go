@@ -15,8 +15,8 @@ const (
 	MaxTTL  = 10 * 365 * 24 * time.Hour
 )
 
-// Check returns ErrInvalid or errors.ErrUnsupported if no backend could serve r. A driver calls it in Enter and Attach,
-// and adds only the limits of its own backend.
+// Check returns [ErrInvalid] or [errors.ErrUnsupported] if no backend could serve r. A driver calls it in Enter and
+// Attach, and adds only the limits of its own backend.
 func (r *Request) Check() error {
 	odd := func(c rune) bool { return c <= ' ' || c >= '~' || c == '/' || c == '*' }
 	switch {
@@ -38,7 +38,7 @@ func (r *Request) Check() error {
 	return CheckName(r.Name)
 }
 
-// CheckName returns ErrInvalid if name cannot be the name of a lock.
+// CheckName returns [ErrInvalid] if name cannot be the name of a lock.
 func CheckName(name string) error {
 	if name == "" || len(name) > MaxName {
 		return fmt.Errorf("%w: a name has 1 to %d bytes, not %d", ErrInvalid, MaxName, len(name))
@@ -46,7 +46,7 @@ func CheckName(name string) error {
 	return nil
 }
 
-// CheckLimit returns ErrInvalid if limit cannot be the limit of a semaphore.
+// CheckLimit returns [ErrInvalid] if limit cannot be the limit of a semaphore.
 func CheckLimit(limit int) error {
 	if limit < 1 || limit > math.MaxInt32 {
 		return fmt.Errorf("%w: a semaphore has 1 to %d permits, not %d", ErrInvalid, math.MaxInt32, limit)

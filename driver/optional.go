@@ -7,7 +7,7 @@ import (
 )
 
 // Inspector is an optional interface that shows holders and waiters. A force-release is Inspect followed by the Release
-// of a Hold that it returned.
+// of a [Hold] that it returned.
 type Inspector interface {
 	// Inspect returns what the backend knows about a name. A free name is a Record without Holds, and no error.
 	Inspect(ctx context.Context, name string) (Record, error)
@@ -30,7 +30,7 @@ type Attacher interface {
 	Attach(ctx context.Context, r Request) (Grant, error)
 }
 
-// Detacher complements Attacher on a backend whose holds also end with their process, or whose driver keeps state for
+// Detacher complements [Attacher] on a backend whose holds also end with their process, or whose driver keeps state for
 // them until their release.
 type Detacher interface {
 	// Detach makes h depend only on its TTL from now on. It returns ErrNotHeld if the hold has ended.
@@ -67,15 +67,15 @@ type Limiter interface {
 // Limits are the largest sizes that a backend accepts, in bytes before any encoding by the driver. Zero means no limit.
 // A driver that truncates a field instead of failing reports no limit for it.
 //
-// If a server has a lower limit than its driver reports, Release returns ErrInvalid and leaves the hold as it is. The
-// client then releases it again with a short End.Value, which records that the result was too large.
+// If a server has a lower limit than its driver reports, Release returns [ErrInvalid] and leaves the hold as it is. The
+// client then releases it again with a short [End.Value], which records that the result was too large.
 type Limits struct {
 	Result int // End.Value: the result of a Once
 	Value  int // Request.Value: what a leader publishes
 	Holder int // Holder.Label and Holder.Note together
 }
 
-// LimitsOf returns the limits of d, or the zero Limits if d is not a Limiter.
+// LimitsOf returns the limits of d, or the zero [Limits] if d is not a [Limiter].
 func LimitsOf(d Driver) Limits {
 	if l, ok := d.(Limiter); ok {
 		return l.Limits()
@@ -165,7 +165,7 @@ type Finding struct {
 	Remedy string // what to do about it; empty if it is Fine
 }
 
-// Level is the severity of a Finding.
+// Level is the severity of a [Finding].
 type Level uint8
 
 const (

@@ -34,7 +34,7 @@ import (
 // applications that share a database and keep their locks apart by a Prefix need a Table each.
 //
 // The transaction locks the resource's row until it ends, so the next holder waits for it even after the lease has
-// expired; see Table.Idle. If the locks use the same pool, it needs more connections than there are concurrent
+// expired; see [Table.Idle]. If the locks use the same pool, it needs more connections than there are concurrent
 // transactions, or leases cannot be renewed.
 func Do(ctx context.Context, db *sql.DB, lock *pawl.Mutex, f func(ctx context.Context, tx *sql.Tx) error) error {
 	return Table{}.Do(ctx, db, lock, f)
@@ -57,7 +57,7 @@ type activeKey struct {
 	resource string
 }
 
-// DoIn is [Do] for a pool of another client library: see sqltx.Wrap and package sqllock/pgxfence.
+// DoIn is [Do] for a pool of another client library: see [sqltx.Wrap] and package sqllock/pgxfence.
 func DoIn[T any](ctx context.Context, db sqltx.DB[T], t Table, lock *pawl.Mutex,
 	f func(context.Context, T) error) error {
 	if db == nil || lock == nil || f == nil {

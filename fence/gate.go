@@ -6,7 +6,7 @@ import (
 )
 
 // Guard checks fencing tokens outside a transaction. It is a [Gate] through its method Guard, a redisfence.Guard, or
-// one of your own. Both methods return ErrStale and ErrNoToken as [Gate.Claim] does; any other error means that the
+// one of your own. Both methods return [ErrStale] and [ErrNoToken] as [Gate.Claim] does; any other error means that the
 // guard itself failed.
 type Guard interface {
 	Claim(ctx context.Context, resource string, l Lease) error
@@ -25,9 +25,9 @@ type Gate struct {
 	marks map[string]mark
 }
 
-// Claim raises the high-water mark of resource to the lease's token. It does not block. It returns ErrStale if a newer
-// hold has claimed the resource (*StaleError) or the lease has ended or is nil, and ErrNoToken; the mark is then
-// unchanged. A hold may claim any number of times.
+// Claim raises the high-water mark of resource to the lease's token. It does not block. It returns [ErrStale] if a
+// newer hold has claimed the resource ([*StaleError]) or the lease has ended or is nil, and [ErrNoToken]; the mark is
+// then unchanged. A hold may claim any number of times.
 func (g *Gate) Claim(resource string, l Lease) error {
 	return Refused(l, g.claim(resource, l, asWriter))
 }

@@ -10,8 +10,8 @@ import (
 	"time"
 )
 
-// Handler is an http.Handler that passes a request to Next only after claiming its fencing token for the resource that
-// it addresses. The request then carries the lease in its context ([FromContext]). Clients use a [Transport].
+// Handler is an [http.Handler] that passes a request to Next only after claiming its fencing token for the resource
+// that it addresses. The request then carries the lease in its context ([FromContext]). Clients use a [Transport].
 //
 // Requests for one resource run one at a time: otherwise a slow request could write after a newer holder's request has
 // read. That holds within this process. If several processes serve one resource, Next must claim again where it writes,

@@ -23,28 +23,28 @@ type contextLease struct {
 	shared bool
 }
 
-// WithLease returns ctx with the lease that a Transport sends with requests made with it.
+// WithLease returns ctx with the lease that a [Transport] sends with requests made with it.
 func WithLease(ctx context.Context, l Lease) context.Context {
 	return context.WithValue(ctx, leaseKey{}, contextLease{l, false})
 }
 
-// WithSharedLease is WithLease for a lease that others may hold at the same time: a read lock's.
+// WithSharedLease is [WithLease] for a lease that others may hold at the same time: a read lock's.
 func WithSharedLease(ctx context.Context, l Lease) context.Context {
 	return context.WithValue(ctx, leaseKey{}, contextLease{l, true})
 }
 
-// FromContext returns the lease that WithLease, WithSharedLease or a Handler put into ctx, or nil.
+// FromContext returns the lease that [WithLease], [WithSharedLease] or a [Handler] put into ctx, or nil.
 func FromContext(ctx context.Context) Lease {
 	c, _ := ctx.Value(leaseKey{}).(contextLease)
 	return c.l
 }
 
-// Transport is an http.RoundTripper that sends a lease's fencing token and hold ID in headers. It uses the lease in the
-// request's context (WithLease), so one client serves many leases. Inside a Handler that is the lease of the incoming
-// request, so a server passes it on to the next.
+// Transport is an [http.RoundTripper] that sends a lease's fencing token and hold ID in headers. It uses the lease in
+// the request's context ([WithLease]), so one client serves many leases. Inside a [Handler] that is the lease of the
+// incoming request, so a server passes it on to the next.
 //
-// A request without a lease, or with one that has ended, is not sent: the error matches ErrStale or ErrNoToken. Derive
-// the request's context from the lease's, so that it is cancelled when the lease is lost.
+// A request without a lease, or with one that has ended, is not sent: the error matches [ErrStale] or [ErrNoToken].
+// Derive the request's context from the lease's, so that it is cancelled when the lease is lost.
 //
 // The zero Transport is ready and safe for concurrent use.
 type Transport struct {
@@ -79,7 +79,7 @@ func (t *Transport) RoundTrip(r *http.Request) (*http.Response, error) {
 	return resp, err
 }
 
-// CheckResponse returns a *StaleError if the response is a Handler's refusal of a stale token, and nil otherwise. It
+// CheckResponse returns a [*StaleError] if the response is a Handler's refusal of a stale token, and nil otherwise. It
 // does not touch the body.
 func CheckResponse(r *http.Response) error {
 	if r.StatusCode != http.StatusPreconditionFailed {

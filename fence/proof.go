@@ -8,8 +8,8 @@ import (
 	"unicode/utf8"
 )
 
-// Lease is what a guard needs to know about a lease; *pawl.Lease implements it. Holds with equal tokens are told apart
-// by the method ID() string if the type has it, and otherwise by Name.
+// Lease is what a guard needs to know about a lease; [*pawl.Lease] implements it. Holds with equal tokens are told
+// apart by the method ID() string if the type has it, and otherwise by Name.
 //
 // A name and a token received from another process can implement it with an Err that returns nil.
 type Lease interface {
@@ -27,8 +27,8 @@ type Proof struct {
 // MaxHold is the maximum length of Proof.Hold in bytes. A longer ID is replaced by its hash.
 const MaxHold = 255
 
-// Show validates a lease and returns its Proof, for use in a guard of your own. It does not block. It returns ErrStale
-// for a lease that is nil or has ended, and ErrNoToken for one without a token.
+// Show validates a lease and returns its [Proof], for use in a guard of your own. It does not block. It returns
+// [ErrStale] for a lease that is nil or has ended, and [ErrNoToken] for one without a token.
 func Show(resource string, l Lease) (Proof, error) {
 	if l == nil {
 		return Proof{}, fmt.Errorf("fence: %q: %w: no lease", resource, ErrStale)
@@ -52,8 +52,8 @@ func Show(resource string, l Lease) (Proof, error) {
 	return Proof{token, hold}, nil
 }
 
-// Refused returns err, the result of l's claim. If that is ErrStale it first reports it to l, so that the observers of a
-// *pawl.Lease see every rejected write. It is for use in a guard of your own.
+// Refused returns err, the result of l's claim. If that is [ErrStale] it first reports it to l, so that the observers
+// of a [*pawl.Lease] see every rejected write. It is for use in a guard of your own.
 func Refused(l Lease, err error) error {
 	if r, ok := l.(interface{ Refused(error) }); ok && errors.Is(err, ErrStale) {
 		r.Refused(err)
@@ -68,7 +68,7 @@ var ErrStale = errors.New("stale token")
 // ErrNoToken reports that the lease has no fencing token, because its backend does not issue any.
 var ErrNoToken = errors.New("lease without a fencing token")
 
-// StaleError reports a rejected token and the high-water mark that rejected it. It matches ErrStale.
+// StaleError reports a rejected token and the high-water mark that rejected it. It matches [ErrStale].
 type StaleError struct {
 	Resource string
 	Token    int64 // what the caller presented
@@ -82,7 +82,7 @@ func (e *StaleError) Error() string {
 	return fmt.Sprintf("fence: %q: stale token %d: the high-water mark is %d", e.Resource, e.Token, e.Seen)
 }
 
-// Is makes the error match ErrStale.
+// Is makes the error match [ErrStale].
 func (e *StaleError) Is(target error) bool { return target == ErrStale }
 
 // mark is a resource's high-water mark: the newest exclusive claim, and the largest token of the shared ones.

@@ -55,16 +55,16 @@ const maxResource = 1024
 // resource are serialized until tx ends. A rollback undoes the claim. Claim blocks while another transaction has locked
 // the row, until ctx ends.
 //
-// It returns ErrStale if a newer hold has claimed (*StaleError) or the lease has ended or is nil, and ErrNoToken for a
-// lease without a token. The high-water mark is then unchanged, and the caller must roll back. A read-only server is an error, also
-// for an administrator of MySQL. Any other error is the database's; retry the transaction after a deadlock or a
-// serialization failure.
+// It returns [ErrStale] if a newer hold has claimed ([*StaleError]) or the lease has ended or is nil, and [ErrNoToken]
+// for a lease without a token. The high-water mark is then unchanged, and the caller must roll back. A read-only server
+// is an error, also for an administrator of MySQL. Any other error is the database's; retry the transaction after a
+// deadlock or a serialization failure.
 //
 // Claim must be the first statement of tx. Under READ COMMITTED it only has to precede the reads that the work depends
 // on. At higher isolation levels, which include MySQL's default, an earlier snapshot would hide the previous holder's
-// writes. A transaction that read too early and was overtaken by another claim gets ErrReadFirst on MySQL and SQLite.
-// On PostgreSQL above READ COMMITTED it gets the serialization failure 40001, as does a claim that had to wait. On
-// SQLite, use BEGIN IMMEDIATE.
+// writes. A transaction that read too early and was overtaken by another claim gets [ErrReadFirst] on MySQL and
+// SQLite. On PostgreSQL above READ COMMITTED it gets the serialization failure 40001, as does a claim that had to
+// wait. On SQLite, use BEGIN IMMEDIATE.
 //
 // On a server that takes the snapshot at BEGIN, such as TiDB, even a claim that comes first can get ErrReadFirst.
 //
@@ -88,7 +88,7 @@ func (t Table) claimStd(ctx context.Context, tx *sql.Tx, resource string, l Leas
 }
 
 // ClaimIn is [Table.Claim], or [Table.ClaimShared] if shared is set, in a transaction of another client library: see
-// sqltx.StdConn.
+// [sqltx.StdConn].
 func (t Table) ClaimIn(ctx context.Context, tx sqltx.Conn, resource string, l Lease, shared bool) error {
 	if tx == nil {
 		return fmt.Errorf("fence: %q: no transaction", resource)

@@ -126,7 +126,7 @@ func Default() (string, error) {
 	return dir, nil
 }
 
-// DefaultPath returns the same directory as Default, but creates and checks nothing.
+// DefaultPath returns the same directory as [Default], but creates and checks nothing.
 func DefaultPath() (string, error) {
 	dir, _ := defaultPath()
 	return dir, nil

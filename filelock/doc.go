@@ -43,7 +43,7 @@
 //   - A missing FIFO proves nothing, since a cleaner of temporary files may have deleted it. The TTL decides then.
 package filelock
 
-// Options configure a Driver. The zero value and nil are the defaults.
+// Options configure a [Driver]. The zero value and nil are the defaults.
 type Options struct {
 	// Prefix is put before every name, so that several applications can share a directory.
 	Prefix string

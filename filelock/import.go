@@ -15,8 +15,8 @@ import (
 )
 
 // Import implements pawl migrate: it copies the results, minimum holds and tokens of db, and reports each. It replaces
-// nothing, so it can be interrupted and repeated. With Options.ReadOnly it only reports. It is for modules of this tree,
-// since the types are internal.
+// nothing, so it can be interrupted and repeated. With [Options.ReadOnly] it only reports. It is for modules of this
+// tree, since the types are internal.
 func (d *Driver) Import(ctx context.Context, db migration.Database, report func(migration.Item)) error {
 	// Raised tokens stay with their names. The floor comes first, since it covers the tokens of the copied holds.
 	floor := db.Floor

@@ -124,7 +124,7 @@ func (d *Driver) List(ctx context.Context, prefix string) iter.Seq2[driver.Recor
 	}
 }
 
-// Examine is driver.Examiner. Open has already refused a directory that is on a network or writable by others.
+// Examine is [driver.Examiner]. Open has already refused a directory that is on a network or writable by others.
 func (d *Driver) Examine(context.Context, time.Duration) []driver.Finding {
 	var l checkup.List
 	l.Fine("directory", "the directory is local, and writable only by the users who share its locks")

@@ -14,16 +14,16 @@ import (
 // Driver is a [driver.Driver]. There is none on this system.
 type Driver struct{ driver.Driver }
 
-// Open returns errors.ErrUnsupported on this system.
+// Open returns [errors.ErrUnsupported] on this system.
 func Open(string, *Options) (*Driver, error) { return nil, unsupported() }
 
-// Default returns errors.ErrUnsupported on this system.
+// Default returns [errors.ErrUnsupported] on this system.
 func Default() (string, error) { return "", unsupported() }
 
-// DefaultPath returns errors.ErrUnsupported on this system.
+// DefaultPath returns [errors.ErrUnsupported] on this system.
 func DefaultPath() (string, error) { return "", unsupported() }
 
-// Lifeline returns errors.ErrUnsupported on this system.
+// Lifeline returns [errors.ErrUnsupported] on this system.
 func (*Driver) Lifeline() (*os.File, error) { return nil, unsupported() }
 
 func unsupported() error {

@@ -24,7 +24,7 @@ import (
 	"github.com/pawl-lock/pawl/internal/task"
 )
 
-// Options configure a Driver. The zero value of each field is its default.
+// Options configure a [Driver]. The zero value of each field is its default.
 type Options struct {
 	// Namespace contains the Leases. New requires it, and InCluster defaults to the pod's.
 	Namespace string
@@ -70,7 +70,7 @@ var dnsLabel = regexp.MustCompile(`^[a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?$`)
 
 // New returns a driver for the API server at a URL such as "https://10.0.0.1:6443". client authenticates the requests,
 // as one from client-go's rest.HTTPClientFor does, and remains the caller's. New does no I/O. Its errors match
-// driver.ErrInvalid.
+// [driver.ErrInvalid].
 func New(client *http.Client, server string, o Options) (*Driver, error) {
 	if !strings.Contains(server, "://") { // as in client-go's Config.Host
 		server = "https://" + server

@@ -20,7 +20,7 @@ const serviceAccountDir = "/var/run/secrets/kubernetes.io/serviceaccount"
 
 // InCluster returns a driver that uses the pod's service account, and follows the rotation of its token and of the
 // cluster's certificate authority. It sends no request. Outside a pod it returns an error that matches
-// driver.ErrInvalid.
+// [driver.ErrInvalid].
 func InCluster(o Options) (*Driver, error) {
 	return inCluster(os.Getenv("KUBERNETES_SERVICE_HOST"), os.Getenv("KUBERNETES_SERVICE_PORT"), serviceAccountDir, o)
 }

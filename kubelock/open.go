@@ -24,7 +24,7 @@ func Open(ctx context.Context, rawURL string) (*Driver, error) {
 }
 
 // ParseURL parses "kubernetes://NAMESPACE?prefix=app-&skew=5s&retention=15m", in which everything after the scheme is
-// optional. The value "off" is a negative duration. Its errors match driver.ErrInvalid.
+// optional. The value "off" is a negative duration. Its errors match [driver.ErrInvalid].
 func ParseURL(rawURL string) (Options, error) {
 	const form = "the URL must have the form kubernetes://NAMESPACE?prefix=app-&skew=5s&retention=15m"
 	u, err := url.Parse(rawURL)

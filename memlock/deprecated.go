@@ -8,7 +8,7 @@ import (
 	"github.com/pawl-lock/pawl/driver"
 )
 
-// TryAll acquires nothing and returns errors.ErrUnsupported, which tells its caller to try each place separately.
+// TryAll acquires nothing and returns [errors.ErrUnsupported], which tells its caller to try each place separately.
 //
 // Deprecated: Use pawl.All.
 func (d *Driver) TryAll(context.Context, []driver.Place) ([]driver.Grant, error) {

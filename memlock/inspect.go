@@ -80,7 +80,7 @@ func (d *Driver) Watch(ctx context.Context, name string) (<-chan struct{}, error
 
 var _ driver.Examiner = (*Driver)(nil)
 
-// Examine is driver.Examiner.
+// Examine is [driver.Examiner].
 func (d *Driver) Examine(context.Context, time.Duration) []driver.Finding {
 	var l checkup.List
 	l.Warn("reach", "use a backend that all processes share",

@@ -32,9 +32,9 @@ import (
 // the record again, because fn may have failed on the work of a duplicate: it returns the recorded result if there is
 // one, and otherwise the error unchanged.
 //
-// If OnceInTx returns an error, it has committed nothing, unless the error matches pawl.ErrUnknown. Test for that
+// If OnceInTx returns an error, it has committed nothing, unless the error matches [pawl.ErrUnknown]. Test for that
 // before fn's own errors, which it may wrap. Then either a commit was not confirmed or the record could not be read,
-// and the next call finds the record or does the work; or fn ended the transaction (sqltx.ErrEnded).
+// and the next call finds the record or does the work; or fn ended the transaction ([sqltx.ErrEnded]).
 //
 // To keep unknown outcomes rare, a commit that was sent may continue for three seconds after ctx has ended, and so
 // may the read that follows. MySQL's driver cannot cancel a commit at all: set readTimeout in its DSN.
@@ -56,7 +56,7 @@ func OnceInTx[T any](ctx context.Context, locks *pawl.Client, db *sql.DB, t Tabl
 	return OnceIn(ctx, locks, pool, t, key, window, fn)
 }
 
-// OnceIn is [OnceInTx] for a pool of another client library, whose transactions have the type Tx: see sqltx.Wrap and
+// OnceIn is [OnceInTx] for a pool of another client library, whose transactions have the type Tx: see [sqltx.Wrap] and
 // package sqllock/pgxfence.
 func OnceIn[T, Tx any](ctx context.Context, locks *pawl.Client, db sqltx.DB[Tx], t Table, key string,
 	window time.Duration, fn func(ctx context.Context, tx Tx) (T, error)) (T, error) {

@@ -11,7 +11,7 @@ import (
 	"github.com/pawl-lock/pawl/internal/records"
 )
 
-// Options configure a Driver. The zero value of each field is its default.
+// Options configure a [Driver]. The zero value of each field is its default.
 type Options struct {
 	// Path is the key prefix of the objects, at most 800 bytes: with "ci/locks", the lock "deploy" is the object
 	// "ci/locks/deploy.pawl". The default is "pawl".
@@ -45,8 +45,8 @@ type Options struct {
 // core is embedded under this name so that the field is not exported.
 type core = records.Driver
 
-// Driver keeps locks in a bucket. It implements driver.Driver, Inspector, Attacher, Resizer, Raiser, Limiter, Named and
-// Examiner, and is safe for concurrent use.
+// Driver keeps locks in a bucket. It implements [driver.Driver], Inspector, Attacher, Resizer, Raiser, Limiter, Named
+// and Examiner, and is safe for concurrent use.
 type Driver struct {
 	*core
 	store *store
@@ -56,10 +56,10 @@ type Driver struct {
 }
 
 // New returns a driver for a bucket, which must exist. opts may be nil. It does no I/O: a nil client, an empty bucket
-// or invalid options make every call fail with driver.ErrInvalid.
+// or invalid options make every call fail with [driver.ErrInvalid].
 //
 // The client stays the caller's. The driver switches off retries for its own requests only. If the server reports
-// expired credentials, the driver makes the client's aws.CredentialsCache fetch new ones.
+// expired credentials, the driver makes the client's [aws.CredentialsCache] fetch new ones.
 func New(client *s3.Client, bucket string, opts *Options) *Driver {
 	o := *cmp.Or(opts, &Options{})
 	s := newStore(client, bucket, o)
@@ -69,11 +69,11 @@ func New(client *s3.Client, bucket string, opts *Options) *Driver {
 }
 
 // Probe checks that the server enforces conditional writes, unless that is known already. It writes a small object
-// under the path, and fails with driver.ErrInvalid on a server that cannot keep locks. Calling it is optional: otherwise
-// the first write includes the probe, which may make a TryLock time out.
+// under the path, and fails with [driver.ErrInvalid] on a server that cannot keep locks. Calling it is optional:
+// otherwise the first write includes the probe, which may make a TryLock time out.
 func (d *Driver) Probe(ctx context.Context) error {
 	return records.RetryThrottled(ctx, d.store.writes.require)
 }
 
-// Store implements driver.Named. It leaves out the endpoint, by which one bucket can be reached in several ways.
+// Store implements [driver.Named]. It leaves out the endpoint, by which one bucket can be reached in several ways.
 func (d *Driver) Store() string { return d.name }

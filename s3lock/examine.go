@@ -11,7 +11,7 @@ import (
 	"github.com/pawl-lock/pawl/internal/records"
 )
 
-// Examine implements driver.Examiner. It changes no lock, but writes the probe objects under the path.
+// Examine implements [driver.Examiner]. It changes no lock, but writes the probe objects under the path.
 func (d *Driver) Examine(ctx context.Context, _ time.Duration) []driver.Finding {
 	var l checkup.List
 	s := d.store

@@ -44,8 +44,8 @@ const (
 //	sse=aws:kms                 Options.Encryption
 //	sse_kms_key_id=alias/locks  Options.KMSKeyID
 //
-// What the URL leaves out comes from the SDK's usual sources: AWS_* variables, configuration files and roles. A URL with
-// both credentials and an endpoint uses none of these. Options.Path is appended to the URL's path, and the URL's
+// What the URL leaves out comes from the SDK's usual sources: AWS_* variables, configuration files and roles. A URL
+// with both credentials and an endpoint uses none of these. [Options.Path] is appended to the URL's path, and the URL's
 // parameters replace the other options. opts may be nil.
 //
 // Open sends one read, so it fails on wrong credentials, a missing bucket or a missing permission to read. It writes
@@ -87,7 +87,7 @@ func Open(ctx context.Context, rawURL string, opts *Options) (*Driver, error) {
 	return d, nil
 }
 
-// Close stops the driver, and closes the connections of a client that Open made. It releases no hold.
+// Close stops the driver, and closes the connections of a client that [Open] made. It releases no hold.
 func (d *Driver) Close() error {
 	err := d.core.Close()
 	d.store.life.End()

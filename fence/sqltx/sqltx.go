@@ -23,7 +23,7 @@ type Conn interface {
 	Row(ctx context.Context, query string, args []any, into ...any) error
 }
 
-// Tx is a transaction. After Commit or Rollback, a statement or a Rollback does nothing and returns sql.ErrTxDone.
+// Tx is a transaction. After Commit or Rollback, a statement or a Rollback does nothing and returns [sql.ErrTxDone].
 type Tx interface {
 	Conn
 	Commit() error

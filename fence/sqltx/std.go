@@ -15,7 +15,7 @@ func Std(db *sql.DB) DB[*sql.Tx] {
 }
 
 // Wrap adapts a library with a transaction type of its own on top of db. begin begins such a transaction, and unwrap
-// returns the *sql.Tx in it. For sqlx:
+// returns the [*sql.Tx] in it. For sqlx:
 //
 //	pool := sqltx.Wrap(db.DB, db.BeginTxx, func(tx *sqlx.Tx) *sql.Tx { return tx.Tx })
 func Wrap[T any](db *sql.DB, begin func(context.Context, *sql.TxOptions) (T, error), unwrap func(T) *sql.Tx) DB[T] {
@@ -25,7 +25,7 @@ func Wrap[T any](db *sql.DB, begin func(context.Context, *sql.TxOptions) (T, err
 // StdTx adapts a transaction of database/sql.
 func StdTx(tx *sql.Tx) Tx { return stdTx{stdConn: stdConn{tx}, tx: tx} }
 
-// Querier has the two methods of *sql.Tx that the transactions of most libraries have as well.
+// Querier has the two methods of [*sql.Tx] that the transactions of most libraries have as well.
 type Querier interface {
 	ExecContext(ctx context.Context, query string, args ...any) (sql.Result, error)
 	QueryContext(ctx context.Context, query string, args ...any) (*sql.Rows, error)
