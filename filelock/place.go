@@ -66,7 +66,9 @@ func (p *place) Try(ctx context.Context, span int) (driver.Grant, error) {
 	}
 	held, refused := errors.AsType[*driver.HeldError](err)
 	waits := refused && p.r.Wait
-	p.stored = p.stored || waits
+	if waits || !driver.Certain(err) { // After a failed flush, the record has the hold.
+		p.stored = true
+	}
 	if !p.stored {
 		p.d.unlisten(p.r.ID)
 	}
