@@ -3,8 +3,6 @@ package pawl_test
 import (
 	"context"
 	"errors"
-	"fmt"
-	"io"
 	"reflect"
 	"strings"
 	"sync"
@@ -56,11 +54,11 @@ func TestZeroMutexAndNilLeaseReturnErrors(t *testing.T) {
 	wantIs(t, l.Unlock(), pawl.ErrNotHeld)
 	wantIs(t, context.Cause(l.Context(t.Context())), pawl.ErrNotHeld)
 	<-l.Done()
+	want(t, "name of a nil lease", l.Name(), "")
+	want(t, "token of a nil lease", l.Token(), int64(0))
 	locks := pawl.New(memlock.New())
 	_, err = locks.With(pawl.Options{TTL: 30}).Mutex("x").Lock(t.Context()) // 30 ns: a unit is missing
 	want(t, "unit slip", err != nil, true)
-	t.Log(err)
 	_, err = locks.Mutex("").Lock(t.Context())
 	want(t, "empty name", err != nil, true)
-	fmt.Fprint(io.Discard, err)
 }

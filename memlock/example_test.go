@@ -9,6 +9,21 @@ import (
 	"github.com/pawl-lock/pawl/memlock"
 )
 
+// Two clients of one backend contend as two processes would.
+func Example() {
+	backend := memlock.New()
+	first, second := pawl.New(backend.Share()), pawl.New(backend.Share())
+	defer first.Close()
+	defer second.Close()
+
+	err := first.Mutex("report").Do(context.Background(), func(context.Context) error {
+		_, err := second.Mutex("report").TryLock(context.Background())
+		return err
+	})
+	fmt.Println("held:", errors.Is(err, pawl.ErrHeld))
+	// Output: held: true
+}
+
 // A test of what a program does when it loses a lock: no server, no mock, no waiting.
 func ExampleDriver_Expire() {
 	backend := memlock.New()
