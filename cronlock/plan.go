@@ -6,21 +6,29 @@ import (
 	"strings"
 	"time"
 
-	"github.com/robfig/cron/v3"
-
 	"github.com/pawl-lock/pawl"
 	"github.com/pawl-lock/pawl/internal/plan"
 )
 
-// Parse returns the plan of a cron expression: five fields, or a descriptor such as @hourly, @daily or @every 1h30m, in
-// the syntax of robfig/cron. The ticks are in the time zone that the expression names ("CRON_TZ=Asia/Shanghai 0 3 * *
-// *"), and otherwise in UTC, so that all nodes have the same ones. The ticks of "@every" are those of [Every].
+// Parse returns the plan of a cron expression: the five fields of a crontab, a nickname such as @hourly or @daily, or
+// "@every 1h30m". Fields have lists, ranges, steps and names, and Sunday is 0 or 7, also in a range such as 5-7 or
+// fri-sun. The ticks are in the time zone that the expression names ("CRON_TZ=Asia/Shanghai 0 3 * * *"), and otherwise
+// in UTC, so that all nodes have the same ones. The ticks of "@every" are those of [Every].
 //
 // A job with fixed hours runs once on the days when the clocks change: a time that is skipped is due at the change, and
 // a time that occurs twice is due the first time. A job that runs in every hour follows real time.
 //
-// The error matches pawl.ErrInvalid and names the problem. An expression that is never due is an error, and so is a
-// period that is not a positive number of whole seconds.
+// If both the day of the month and the day of the week are restricted, a day that matches either is due. Parse decides
+// what is restricted as robfig/cron does, while crontab looks only at a field's first character:
+//
+//	0 0 */2 * mon   Parse: odd days and all Mondays.  crontab: Mondays that are odd days
+//	0 0 1,* * mon   Parse: Mondays.                   crontab: every day
+//
+// robfig/cron and gocron do not accept Sunday as 7 or at the end of a range. Write 0 in an expression that they read too.
+//
+// The error matches pawl.ErrInvalid and names the problem. These are errors, although a crontab may have them: @reboot
+// and the random "~", on which nodes cannot agree; a backward range such as 22-2; and an expression that is never due.
+// So is a period that is not a positive number of whole seconds.
 func Parse(spec string) (pawl.Plan, error) {
 	p, err := parse(spec)
 	if err != nil {
@@ -37,11 +45,10 @@ func parse(spec string) (pawl.Plan, error) {
 	if len(fields) > 0 && fields[0] == "@every" {
 		return parseEvery(strings.Join(fields[1:], " "))
 	}
-	parsed, err := cron.ParseStandard(strings.Join(fields, " "))
+	s, err := parseCrontab(fields)
 	if err != nil {
 		return nil, err
 	}
-	s := parsed.(*cron.SpecSchedule) // only "@every" has another type
 	s.Location = time.UTC
 	if s.Minute == 0 || s.Hour == 0 || s.Dom == 0 || s.Month == 0 || s.Dow == 0 {
 		return nil, errors.New("a field has no values")
@@ -68,7 +75,7 @@ func cutZone(fields []string) (*time.Location, []string, error) {
 		return nil, nil, errors.New("a schedule must follow the time zone")
 	}
 	_, name, _ := strings.Cut(fields[0], "=")
-	loc, err := time.LoadLocation(name)
+	loc, err := time.LoadLocation(strings.Trim(name, `"'`))
 	if err != nil {
 		return nil, nil, fmt.Errorf("%w (a system without zone files needs the import of time/tzdata)", err)
 	}

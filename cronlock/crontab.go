@@ -1,0 +1,101 @@
+package cronlock
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/robfig/cron/v3"
+)
+
+// parseCrontab parses five fields or a nickname. An expression that robfig/cron accepts is never rewritten, so its
+// ticks are those of earlier releases.
+func parseCrontab(fields []string) (*cron.SpecSchedule, error) {
+	parsed, err := cron.ParseStandard(strings.Join(fields, " "))
+	if err != nil {
+		fields, err = fromCrontab(fields)
+		if err != nil {
+			return nil, err
+		}
+		parsed, err = cron.ParseStandard(strings.Join(fields, " "))
+	}
+	switch {
+	case err == nil:
+		return parsed.(*cron.SpecSchedule), nil // only "@every" has another type
+	case strings.Contains(err.Error(), "beyond end of range"):
+		return nil, fmt.Errorf("%w; a range does not wrap around, so write two ranges, such as 22-23,0-2", err)
+	}
+	return nil, err
+}
+
+// fromCrontab rewrites what only crontab accepts in the syntax of robfig/cron, or says why it cannot work.
+func fromCrontab(fields []string) ([]string, error) {
+	switch {
+	case len(fields) > 0 && fields[0] == "@reboot":
+		return nil, errors.New("@reboot has no ticks that nodes could share: call pawl.Once at start-up instead")
+	case len(fields) > 0 && strings.HasPrefix(fields[0], "-"):
+		return nil, errors.New(`remove the leading "-", which in a crontab only turns logging off`)
+	case len(fields) != 5:
+		return fields, nil
+	case strings.Contains(strings.Join(fields, " "), "~"):
+		return nil, errors.New(`with "~", each node would choose another random time: ` +
+			"write a fixed time, and set the schedule's Jitter")
+	}
+	var weekdays []string
+	for item := range strings.SplitSeq(fields[4], ",") {
+		rewritten, err := withSundayAsZero(item)
+		if err != nil {
+			return nil, err
+		}
+		weekdays = append(weekdays, rewritten)
+	}
+	return append(slices.Clone(fields[:4]), strings.Join(weekdays, ",")), nil
+}
+
+// lastSunday is the number of Sunday at the end of the week. robfig/cron knows Sunday only as 0.
+const lastSunday = 7
+
+// withSundayAsZero turns a weekday or a range that ends with lastSunday into a list of the days 0 to 6. It returns any
+// other item unchanged.
+func withSundayAsZero(item string) (string, error) {
+	span, stepText, hasStep := strings.Cut(item, "/")
+	firstText, lastText, isRange := strings.Cut(span, "-")
+	if !isRange {
+		lastText = firstText
+	}
+	first, last := weekday(firstText), weekday(lastText)
+	if first > 0 && last == 0 { // fri-sun
+		last = lastSunday
+	}
+	if first > lastSunday || last > lastSunday {
+		return "", fmt.Errorf("the day of the week is 0 to 7, or a name such as mon: %s", item)
+	}
+	if first < 0 || last != lastSunday {
+		return item, nil
+	}
+	step := 1
+	if hasStep {
+		var err error
+		step, err = strconv.Atoi(stepText)
+		if err != nil || step < 1 {
+			return "", fmt.Errorf("the step is not a positive number: %s", item)
+		}
+	}
+	var days []string
+	for day := first; day <= last; day++ {
+		if (day-first)%step == 0 {
+			days = append(days, strconv.Itoa(day%7))
+		}
+	}
+	return strings.Join(days, ","), nil
+}
+
+// weekday returns the number that text is or names. It is negative for anything else.
+func weekday(text string) int {
+	if n, err := strconv.Atoi(text); err == nil {
+		return n
+	}
+	return slices.Index([]string{"sun", "mon", "tue", "wed", "thu", "fri", "sat"}, strings.ToLower(text))
+}
