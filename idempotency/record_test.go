@@ -8,6 +8,7 @@ import (
 	"reflect"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/pawl-lock/pawl"
@@ -70,6 +71,10 @@ func TestHeaders(t *testing.T) {
 		delete(want, "set-cookie")
 		if got := s.want(h, post(), "replay 201").Header(); !reflect.DeepEqual(got, want) {
 			t.Errorf("the replay has %q, want %q", got, want)
+		}
+		synctest.Wait() // the client logs in the background
+		if log := s.log.String(); log != "" {
+			t.Errorf("a request and its replay log %s", log)
 		}
 	})
 }
