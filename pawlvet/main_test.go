@@ -84,6 +84,9 @@ func TestTrapsPage(t *testing.T) {
 	for _, m := range regexp.MustCompile(`examples_test.go:\d+:\d+: ([\w-]+): .*#(\d+)-`).FindAllStringSubmatch(out, -1) {
 		got = append(got, m[2]+" "+m[1])
 	}
+	if strings.Contains(out, "handwritten_test.go") {
+		t.Errorf("a fix that the page recommends is reported:\n%s", out)
+	}
 	slices.Sort(got)
 	if want := []string{"4 ignored-result", "5 plain-del", "7 no-expiry"}; !slices.Equal(got, want) {
 		t.Errorf("found %q, want %q\n%s", got, want, out)

@@ -19,7 +19,7 @@ import (
 
 const docs = "https://github.com/pawl-lock/pawl/blob/main/docs/"
 
-// rule is one kind of finding.
+// rule is one kind of finding. Two rules with one name are two wordings.
 type rule struct {
 	name    string // of its flag
 	problem string
@@ -44,6 +44,10 @@ var (
 		"a crash between SETNX and EXPIRE leaves a lock that never expires",
 		"set the expiry in the same command (SET NX PX)",
 		"7-no-timeout"}
+	pipelinedExpire = &rule{"setnx-expire",
+		"this EXPIRE also runs when SETNX fails, so every waiter extends the holder's lock",
+		"set the expiry only in the same command (SET NX PX)",
+		"7-no-timeout"}
 	noExpiry = &rule{"no-expiry",
 		"this lock has no expiry, so a crash of its holder blocks everybody forever",
 		"give it a TTL (SET NX PX)",
@@ -65,7 +69,7 @@ var (
 		"use the context that the function receives",
 		"2-the-lock-expires-before-the-work-ends"}
 	outerPool = &rule{"outer-pool",
-		"this statement runs on the pool, outside the fenced transaction",
+		"a statement on the pool runs outside the fenced transaction",
 		"use the transaction that the function receives",
 		"9-the-lock-is-released-before-the-commit"}
 
@@ -87,12 +91,13 @@ func New() *analysis.Analyzer {
 	a := &analysis.Analyzer{
 		Name: "pawlvet",
 		Doc: "find mistakes in hand-written Redis locks and in uses of pawl\n\n" +
-			"The comment //pawlvet:ignore silences its own line, or the next one if it stands alone.",
+			"The comment //pawlvet:ignore RULE silences that rule on its own line, or on the next one if it stands\n" +
+			"alone. Without a rule it silences all. -fix does not print the findings that it leaves: run again without it.",
 		URL: docs + "pawlvet.md",
 	}
-	enabled := map[*rule]*bool{}
+	enabled := map[string]*bool{}
 	for _, r := range rules {
-		enabled[r] = a.Flags.Bool(r.name, true, "report: "+r.problem)
+		enabled[r.name] = a.Flags.Bool(r.name, true, "report: "+r.problem)
 	}
 	includeTests := a.Flags.Bool("include-tests", false, "also check tests, which often misuse locks on purpose")
 	a.Run = func(pass *analysis.Pass) (any, error) {
@@ -112,9 +117,10 @@ func New() *analysis.Analyzer {
 // checker checks one package.
 type checker struct {
 	*analysis.Pass
-	enabled   map[*rule]*bool
+	enabled   map[string]*bool
 	files     []*ast.File
 	functions []*function
+	declared  map[*types.Func]*function // those of functions that have a name
 	reported  map[finding]bool
 }
 
@@ -152,48 +158,11 @@ func (c *checker) addFile(file *ast.File) {
 
 func (c *checker) report(r *rule, at ast.Node, fixes ...analysis.SuggestedFix) {
 	f := finding{r, at.Pos()}
-	if !*c.enabled[r] || c.reported[f] || c.silenced(at.Pos()) {
+	if !*c.enabled[r.name] || c.reported[f] || c.silenced(r, at.Pos()) {
 		return
 	}
 	c.reported[f] = true
 	url := docs + "pitfalls.md#" + r.trap
 	c.Report(analysis.Diagnostic{Pos: at.Pos(), End: at.End(), Category: r.name, URL: url, SuggestedFixes: fixes,
 		Message: fmt.Sprintf("%s: %s; %s (%s)", r.name, r.problem, r.remedy, url)})
-}
-
-// silenced reports whether a //pawlvet:ignore comment ends the line of pos, or stands alone on the line before it.
-func (c *checker) silenced(pos token.Pos) bool {
-	tf := c.Fset.File(pos)
-	for _, file := range c.files {
-		if c.Fset.File(file.Pos()) != tf {
-			continue
-		}
-		for _, group := range file.Comments {
-			for _, comment := range group.List {
-				if !strings.HasPrefix(strings.TrimLeft(comment.Text, "/ "), "pawlvet:ignore") {
-					continue
-				}
-				line := tf.Line(comment.Pos())
-				if line == tf.Line(pos) || line+1 == tf.Line(pos) && !hasCode(file, tf, line) {
-					return true
-				}
-			}
-		}
-	}
-	return false
-}
-
-func hasCode(file *ast.File, tf *token.File, line int) bool {
-	return contains(file, func(n ast.Node) bool {
-		switch n.(type) {
-		case *ast.Comment, *ast.CommentGroup:
-			return false
-		}
-		return tf.Line(n.Pos()) == line
-	})
-}
-
-func replace(message string, old ast.Node, text string) analysis.SuggestedFix {
-	return analysis.SuggestedFix{Message: message,
-		TextEdits: []analysis.TextEdit{{Pos: old.Pos(), End: old.End(), NewText: []byte(text)}}}
 }

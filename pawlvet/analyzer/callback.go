@@ -5,45 +5,87 @@ import (
 	"go/types"
 	"regexp"
 	"slices"
-
-	"golang.org/x/tools/go/analysis"
 )
 
-// checkCallback checks a function literal that pawl runs under a lock: that of Do, TryDo, Once, Run, fence.Do and the
-// like. Such a call takes a context first and the function last, and the function takes a context too.
+// callback is a function literal that pawl runs under a lock: that of Do, TryDo, Once, Run, fence.Do and the like.
+type callback struct {
+	*function
+	body   *ast.BlockStmt
+	params *types.Tuple
+	outer  ast.Expr // the context that pawl was given
+	pool   ast.Expr // the pool that pawl was given, if the callback receives a transaction
+}
+
+// checkCallback checks the callback of call. Such a call takes a context first and the function last, and the function
+// takes a context too.
 func (c *checker) checkCallback(f *function, call *ast.CallExpr) {
 	if len(call.Args) < 2 || !isContext(f.info.TypeOf(call.Args[0])) {
 		return
 	}
-	callback, ok := ast.Unparen(call.Args[len(call.Args)-1]).(*ast.FuncLit)
+	literal, ok := ast.Unparen(call.Args[len(call.Args)-1]).(*ast.FuncLit)
 	if !ok {
 		return
 	}
-	params := f.info.TypeOf(callback).(*types.Signature).Params()
+	params := f.info.TypeOf(literal).(*types.Signature).Params()
 	if params.Len() == 0 || !isContext(params.At(0).Type()) {
 		return
 	}
+	cb := callback{function: f, body: literal.Body, params: params, outer: call.Args[0]}
 	pool := slices.IndexFunc(call.Args, func(e ast.Expr) bool { return isPool(f.info.TypeOf(e)) })
-	ast.Inspect(callback.Body, func(n ast.Node) bool {
+	if pool >= 0 && params.Len() == 2 {
+		cb.pool = call.Args[pool]
+	}
+	ast.Inspect(cb.body, func(n ast.Node) bool {
 		switch n := n.(type) {
 		case *ast.GoStmt, *ast.DeferStmt:
 			return false // may be meant to outlive the lock or the transaction
 		case *ast.CallExpr:
-			if !f.calleeIs(n, "context", "WithoutCancel") {
-				for _, arg := range n.Args {
-					if f.sameValue(arg, call.Args[0]) {
-						c.report(outerContext, arg, c.useInstead(params.At(0), arg)...)
-					}
-				}
-			}
-			method, ok := n.Fun.(*ast.SelectorExpr)
-			if ok && pool >= 0 && params.Len() == 2 && f.sameValue(method.X, call.Args[pool]) &&
-				statementMethod.MatchString(method.Sel.Name) {
-				c.report(outerPool, method.X, c.useInstead(params.At(1), method.X)...)
-			}
+			c.checkContext(cb, n)
+			c.checkPool(cb, n)
 		}
 		return true
 	})
+}
+
+// checkContext reports the outer context in a call of the callback. A callback that uses its own context may also have
+// a reason to watch the outer one, or to use its parent.
+func (c *checker) checkContext(cb callback, call *ast.CallExpr) {
+	if cb.calleeIs(call, "context", "WithoutCancel") {
+		return
+	}
+	ignoresOwn := !cb.uses(cb.body, cb.params.At(0))
+	isOuter := func(e ast.Expr) bool { return cb.sameValue(e, cb.outer) || ignoresOwn && cb.isParent(e) }
+	for _, arg := range call.Args {
+		if isOuter(arg) {
+			c.report(outerContext, arg, cb.useInner(call, arg)...)
+		}
+	}
+	if method, ok := call.Fun.(*ast.SelectorExpr); ok && ignoresOwn && method.Sel.Name == "Done" && isOuter(method.X) {
+		c.report(outerContext, method.X)
+	}
+}
+
+// isParent reports whether the outer context was derived from e by a function of package context.
+func (cb callback) isParent(e ast.Expr) bool {
+	derived, ok := cb.resolve(cb.outer).(*ast.CallExpr)
+	return ok && cb.calleeIs(derived, "context", "WithCancel", "WithTimeout", "WithDeadline") &&
+		cb.sameValue(e, derived.Args[0])
+}
+
+// checkPool reports a statement on the pool, and the pool as an argument if the callback ignores its transaction.
+func (c *checker) checkPool(cb callback, call *ast.CallExpr) {
+	if cb.pool == nil {
+		return
+	}
+	method, ok := call.Fun.(*ast.SelectorExpr)
+	if ok && cb.sameValue(method.X, cb.pool) && statementMethod.MatchString(method.Sel.Name) {
+		c.report(outerPool, method.X, cb.useTransaction(call, method.X)...)
+	}
+	for _, arg := range call.Args {
+		if cb.sameValue(arg, cb.pool) && !cb.uses(cb.body, cb.params.At(1)) {
+			c.report(outerPool, arg)
+		}
+	}
 }
 
 var statementMethod = regexp.MustCompile(`^(Exec|Query|QueryRow|Prepare)(Context)?$|^(SendBatch|CopyFrom)$`)
@@ -68,12 +110,4 @@ func (f *function) sameValue(a, b ast.Expr) bool {
 		return ok && len(a.Args) == 0 && len(b.Args) == 0 && f.sameValue(a.Fun, b.Fun)
 	}
 	return false
-}
-
-// useInstead suggests param in the place of e, if it has a name that is visible there.
-func (c *checker) useInstead(param *types.Var, e ast.Expr) []analysis.SuggestedFix {
-	if _, visible := c.Pkg.Scope().Innermost(e.Pos()).LookupParent(param.Name(), e.Pos()); visible != param {
-		return nil
-	}
-	return []analysis.SuggestedFix{replace("Use "+param.Name(), e, param.Name())}
 }

@@ -31,6 +31,7 @@ type command struct {
 	script      bool     // it runs Lua
 	noExpiry    bool     // setNX: the key is known to get no TTL
 	nilIfHeld   bool     // setNX: the reply is nil, not false, if the key exists
+	onlyFirst   bool     // expire: it has the option NX, so it extends nothing
 	ttl         ast.Expr // setNX, expire: the argument of type time.Duration, if there is one
 
 	// A command that is sent by another function of the package: call calls that function.
@@ -65,7 +66,7 @@ func (c *checker) commandOf(f *function, call *ast.CallExpr) *command {
 	case isRueidis(path) && name == "Build":
 		cmd.fromBuilder(f)
 	case isClient(path) && slices.Contains([]string{"Do", "DoContext", "Send"}, name) && !isScript(callee):
-		cmd.fromWords(f, call.Args)
+		cmd.fromWords(f, f.arguments(call))
 	case isClient(path) && isScript(callee) || strings.HasPrefix(name, "Eval"):
 		cmd.fromScript(f, c.scriptSource(f, call))
 	case isGoRedis(path) && name == "SetArgs":
@@ -74,6 +75,9 @@ func (c *checker) commandOf(f *function, call *ast.CallExpr) *command {
 		cmd.fromMethod(f, name)
 	}
 	if cmd.verb == other || cmd.key == "" {
+		return nil
+	}
+	if setNXName.MatchString(name) && !isClient(path) && c.isInMemory(callee) {
 		return nil
 	}
 	return cmd
@@ -134,17 +138,21 @@ func (cmd *command) fromMethod(f *function, name string) {
 	}
 }
 
-// fromWords recognises conn.Do("SET", key, value, "NX").
+// fromWords recognises conn.Do("SET", key, value, "NX"). A nil argument stands for any number of unknown ones.
 func (cmd *command) fromWords(f *function, args []ast.Expr) {
-	for len(args) > 0 && !isBasic(f.info.TypeOf(args[0]), types.IsString) {
+	for len(args) > 0 && args[0] != nil && !isBasic(f.info.TypeOf(args[0]), types.IsString) {
 		args = args[1:] // a context or a connection
 	}
-	if len(args) < 2 || cmd.call.Ellipsis.IsValid() {
+	if len(args) < 2 || args[0] == nil || args[1] == nil {
 		return
 	}
 	var words []string
 	for _, arg := range args {
-		words = append(words, strings.ToUpper(f.text(arg)))
+		word := ""
+		if arg != nil {
+			word = strings.ToUpper(f.text(arg))
+		}
+		words = append(words, word)
 	}
 	cmd.key = f.keyOf(args[1])
 	cmd.fromName(words[0], words[min(3, len(words)):])
@@ -166,6 +174,7 @@ func (cmd *command) fromName(name string, options []string) {
 		cmd.verb = del
 	case "EXPIRE", "PEXPIRE", "EXPIREAT", "PEXPIREAT":
 		cmd.verb = expire
+		cmd.onlyFirst = slices.Contains(options, "NX")
 	}
 }
 

@@ -20,6 +20,7 @@ type function struct {
 	object    *types.Func // nil for a literal
 	parents   map[ast.Node]ast.Node
 	values    map[types.Object][]ast.Expr // what is assigned to each local variable
+	ranges    map[types.Object]ast.Expr   // the slice whose elements a loop variable has
 	calls     []*ast.CallExpr             // in source order
 	commands  []*command                  // the Redis commands that it sends itself
 	delegated []*command                  // those that it sends through another function of the package
@@ -27,7 +28,7 @@ type function struct {
 
 func newFunction(info *types.Info, node ast.Node, name *ast.Ident) *function {
 	f := &function{info: info, node: node, name: name.Name, parents: map[ast.Node]ast.Node{},
-		values: map[types.Object][]ast.Expr{}}
+		values: map[types.Object][]ast.Expr{}, ranges: map[types.Object]ast.Expr{}}
 	f.object, _ = info.Defs[name].(*types.Func)
 	ast.PreorderStack(node, nil, func(n ast.Node, stack []ast.Node) bool {
 		if len(stack) > 0 {
@@ -35,6 +36,11 @@ func newFunction(info *types.Info, node ast.Node, name *ast.Ident) *function {
 		}
 		if call, ok := n.(*ast.CallExpr); ok {
 			f.calls = append(f.calls, call)
+		}
+		if loop, ok := n.(*ast.RangeStmt); ok && loop.Value != nil && f.variable(loop.Value) != nil {
+			if _, isSlice := info.TypeOf(loop.X).Underlying().(*types.Slice); isSlice {
+				f.ranges[f.variable(loop.Value)] = loop.X
+			}
 		}
 		targets, values := assignment(n)
 		for i, target := range targets {
@@ -120,6 +126,14 @@ func (f *function) nextStatement(n ast.Node) ast.Stmt {
 		break
 	}
 	return nil
+}
+
+func endsInReturn(block *ast.BlockStmt) bool {
+	if len(block.List) == 0 {
+		return false
+	}
+	_, returns := block.List[len(block.List)-1].(*ast.ReturnStmt)
+	return returns
 }
 
 // receiver returns the type whose method f is, or nil.

@@ -11,7 +11,7 @@ import (
 
 // key describes how a Redis key is computed, so that two expressions for one key compare equal. Constants are folded,
 // local variables replaced by their values, and a field stands for that field of any value. Parameter number n is ‹n›,
-// and any other local value ‹@position›.
+// and any other local value ‹@position›. A slice and the variable of a loop over it have the same key.
 type key string
 
 var placeholder = regexp.MustCompile(`‹[^›]*›`)
@@ -75,7 +75,10 @@ func (f *function) describeVariable(id *ast.Ident, depth int) string {
 			}
 		}
 	}
-	if values := f.values[v]; len(values) == 1 {
+	if slice := f.ranges[v]; slice != nil && len(f.values[v]) == 0 {
+		return f.describe(slice, depth-1)
+	}
+	if values := f.values[v]; len(values) == 1 && !f.uses(values[0], v) {
 		return f.describe(values[0], depth-1)
 	}
 	return fmt.Sprintf("‹@%d›", v.Pos())

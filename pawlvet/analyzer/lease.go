@@ -6,7 +6,6 @@ import (
 	"slices"
 	"strings"
 
-	"golang.org/x/tools/go/analysis"
 	"golang.org/x/tools/go/cfg"
 )
 
@@ -51,9 +50,12 @@ func (c *checker) checkLease(f *function, call *ast.CallExpr) {
 	if len(targets) != 2 {
 		return
 	}
+	if _, ok := targets[1].(*ast.Ident); !ok {
+		return // tests of an error in a field are not followed
+	}
 	_, body := f.enclosing(call)
 	l := leaseFlow{function: f, lease: f.variable(targets[0]), err: f.variable(targets[1]), start: statement}
-	if l.lease == nil || l.lease.Pos() < body.Pos() || l.escapes(body) {
+	if l.lease == nil || l.lease.Pos() < body.Pos() || l.escapes(c, body) || l.switchesOnError(body) {
 		return
 	}
 	if l.leaks(cfg.New(body, f.mayReturn)) {
@@ -68,27 +70,17 @@ type leaseFlow struct {
 	start      ast.Node // the assignment
 }
 
-// escapes reports whether the lease is used in a closure, or for anything but a method call or a comparison. A switch
-// on the error also ends the analysis: the control-flow graph does not record its tag.
-func (l leaseFlow) escapes(body *ast.BlockStmt) bool {
+// switchesOnError reports whether body has a switch on the error or its type. The control-flow graph does not record
+// which case that selects.
+func (l leaseFlow) switchesOnError(body *ast.BlockStmt) bool {
 	return contains(body, func(n ast.Node) bool {
-		if s, ok := n.(*ast.SwitchStmt); ok && s.Tag != nil && l.uses(s.Tag, l.err) {
-			return true
+		switch s := n.(type) {
+		case *ast.SwitchStmt:
+			return s.Tag != nil && l.uses(s.Tag, l.err)
+		case *ast.TypeSwitchStmt:
+			return l.uses(s.Assign, l.err)
 		}
-		id, ok := n.(*ast.Ident)
-		if !ok || l.info.Uses[id] != l.lease {
-			return false
-		}
-		if _, inner := l.enclosing(id); inner != body {
-			return true
-		}
-		switch parent := l.parents[id].(type) {
-		case *ast.SelectorExpr, *ast.BinaryExpr:
-			return false
-		case *ast.AssignStmt:
-			return !slices.Contains(parent.Lhs, ast.Expr(id))
-		}
-		return true
+		return false
 	})
 }
 
@@ -116,19 +108,27 @@ func (l leaseFlow) leaks(graph *cfg.CFG) bool {
 			if _, ok := n.(*ast.ReturnStmt); ok || n == l.start {
 				return true
 			}
-			targets, _ := assignment(n)
+			targets, values := assignment(n)
+			if s.errIsNil && slices.ContainsFunc(values, l.derivesFromError) {
+				return false // later tests of the result are not understood
+			}
 			if l.err != nil && slices.ContainsFunc(targets, func(e ast.Expr) bool { return l.variable(e) == l.err }) {
 				s.errIsNil = false
 			}
 		}
-		for _, block := range l.successors(s.block, s.errIsNil) {
-			if next := (state{block, s.errIsNil}); !seen[next] {
-				if seen[next] = true; walk(next, block.Nodes) {
-					return true
-				}
+		leaksFrom := func(block *cfg.Block) bool {
+			next := state{block, s.errIsNil}
+			if seen[next] {
+				return false
 			}
+			seen[next] = true
+			return walk(next, block.Nodes)
 		}
-		return false
+		blocks, oneIsImpossible := l.successors(s.block, s.errIsNil)
+		if oneIsImpossible {
+			return leaksFrom(blocks[0]) && leaksFrom(blocks[1])
+		}
+		return slices.ContainsFunc(blocks, leaksFrom)
 	}
 	for _, block := range graph.Blocks {
 		if i := slices.Index(block.Nodes, l.start); i >= 0 {
@@ -138,14 +138,20 @@ func (l leaseFlow) leaks(graph *cfg.CFG) bool {
 	return false
 }
 
-// successors returns the blocks that can follow block while the lease is held.
-func (l leaseFlow) successors(block *cfg.Block, errIsNil bool) []*cfg.Block {
+// derivesFromError reports whether e is computed from the error in a way that resolveArgument does not follow.
+func (l leaseFlow) derivesFromError(e ast.Expr) bool {
+	return l.uses(e, l.err) && l.resolveArgument(e) == e
+}
+
+// successors returns the blocks that can follow block while the lease is held. oneIsImpossible means that there are
+// two, of which an unknown one is only for a failed acquisition, as after "if isBusy(err)".
+func (l leaseFlow) successors(block *cfg.Block, errIsNil bool) (blocks []*cfg.Block, oneIsImpossible bool) {
 	if len(block.Succs) != 2 || len(block.Nodes) == 0 {
-		return block.Succs
+		return block.Succs, false
 	}
 	cond, ok := block.Nodes[len(block.Nodes)-1].(ast.Expr)
 	if !ok {
-		return block.Succs
+		return block.Succs, false
 	}
 	isNilError := func(e ast.Expr) bool { return errIsNil && l.err != nil && l.variable(l.resolveArgument(e)) == l.err }
 	switch evaluate(cond, func(e ast.Expr) truth {
@@ -153,21 +159,20 @@ func (l leaseFlow) successors(block *cfg.Block, errIsNil bool) []*cfg.Block {
 		switch {
 		case ifEqual == unknown && isNilError(e): // errors.Is(err, …) and the like
 			return isFalse
-		case ifEqual == unknown:
-			return unknown
-		case isNilError(x) && l.isNil(y):
+		case ifEqual != unknown && isNilError(x) && l.isNil(y):
 			return ifEqual
-		case isNilError(x), l.variable(x) == l.lease && l.isNil(y):
+		case ifEqual != unknown && (isNilError(x) || l.variable(x) == l.lease && l.isNil(y)):
 			return -ifEqual
 		}
+		oneIsImpossible = oneIsImpossible || errIsNil && l.uses(e, l.err)
 		return unknown
 	}) {
 	case isTrue:
-		return block.Succs[:1]
+		return block.Succs[:1], false
 	case isFalse:
-		return block.Succs[1:]
+		return block.Succs[1:], false
 	}
-	return block.Succs
+	return block.Succs, oneIsImpossible
 }
 
 // resolveArgument returns err for errors.Is(err, …), for the ok of errors.AsType(err), and for err itself.
@@ -186,18 +191,4 @@ func (f *function) mayReturn(call *ast.CallExpr) bool {
 	}
 	name := callee.Name()
 	return !strings.HasPrefix(name, "Fatal") && !strings.HasPrefix(name, "Panic") && name != "Exit" && name != "Goexit"
-}
-
-// deferUnlock suggests a deferred Unlock after the error check, if the function has no Unlock and no loop around it.
-func (l leaseFlow) deferUnlock(c *checker, body *ast.BlockStmt) []analysis.SuggestedFix {
-	check, ok := l.nextStatement(l.start).(*ast.IfStmt)
-	if !ok || l.parents[l.start] != body || l.unlocks(body) {
-		return nil
-	}
-	if x, y, ifEqual := comparison(check.Cond); ifEqual != isFalse || l.variable(x) != l.err || !l.isNil(y) {
-		return nil
-	}
-	indent := strings.Repeat("\t", c.Fset.Position(check.Pos()).Column-1)
-	return []analysis.SuggestedFix{{Message: "Defer Unlock", TextEdits: []analysis.TextEdit{{Pos: check.End(),
-		End: check.End(), NewText: []byte("\n" + indent + "defer " + l.lease.Name() + ".Unlock()")}}}}
 }

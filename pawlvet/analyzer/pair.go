@@ -45,11 +45,8 @@ func subject(name string) string {
 	return strings.Join(slices.DeleteFunc(words(name), func(w string) bool { return slices.Contains(common, w) }), " ")
 }
 
-// counterpart reports whether cmd, in another function g, is about the key that f acquires.
+// counterpart reports whether cmd, in another function g, computes the key that f acquires.
 func counterpart(f *function, acquire *command, g *function, cmd *command) bool {
-	if slices.Contains(f.fieldsHolding(acquire.key), cmd.key) {
-		return true
-	}
 	if acquire.key.shape() != cmd.key.shape() {
 		return false
 	}

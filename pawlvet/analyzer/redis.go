@@ -4,8 +4,6 @@ import (
 	"go/ast"
 	"go/types"
 	"slices"
-
-	"golang.org/x/tools/go/analysis"
 )
 
 // site is a command and the function that sends it.
@@ -29,9 +27,14 @@ func (c *checker) checkRedis() {
 				continue
 			}
 			c.checkNilReply(f, cmd)
-			if l, ok := c.lockOf(site{f, cmd}); ok {
+			if l, ok := c.lockOf(site{f, cmd}); ok && !l.acquire.isLookalike() {
 				c.checkAcquire(l)
 				c.checkReleases(l)
+			}
+		}
+		for _, cmd := range f.commands {
+			if s := (site{f, cmd}); s.renewsAfterGet() {
+				c.report(plainExpire, s.call)
 			}
 		}
 	}
@@ -40,11 +43,13 @@ func (c *checker) checkRedis() {
 // findCommands fills in the commands of all functions. A call of a function of the package counts as the commands
 // that this function sends itself.
 func (c *checker) findCommands() {
-	byObject := map[*types.Func]*function{}
+	c.declared = map[*types.Func]*function{}
 	for _, f := range c.functions {
 		if f.object != nil {
-			byObject[f.object] = f
+			c.declared[f.object] = f
 		}
+	}
+	for _, f := range c.functions {
 		for _, call := range f.calls {
 			if cmd := c.commandOf(f, call); cmd != nil {
 				f.commands = append(f.commands, cmd)
@@ -53,7 +58,7 @@ func (c *checker) findCommands() {
 	}
 	for _, f := range c.functions {
 		for _, call := range f.calls {
-			helper := byObject[f.callee(call)]
+			helper := c.declared[f.callee(call)]
 			if helper == nil || helper == f {
 				continue
 			}
@@ -79,7 +84,8 @@ func (c *checker) lockOf(acquire site) (l lock, isLock bool) {
 	l.acquire = acquire
 	f := acquire.function
 	for _, cmd := range slices.Concat(f.commands, f.delegated) {
-		if cmd.key != acquire.key || !sameClient(acquire, site{f, cmd}) {
+		sameKey := cmd.key == acquire.key || cmd.verb == del && f.collects(acquire.command, cmd.key)
+		if !sameKey || !sameClient(acquire, site{f, cmd}) {
 			continue
 		}
 		if cmd.verb == expire && cmd.call.Pos() > acquire.call.Pos() {
@@ -94,21 +100,28 @@ func (c *checker) lockOf(acquire site) (l lock, isLock bool) {
 	if acquire.noExpiry && len(l.expires) > 0 && c.acquiresLock(f) {
 		isLock = true
 	}
-	var paired []site
+	fields := f.fieldsHolding(acquire.key)
+	var paired, unnamed []site
 	for _, g := range c.functions {
 		for _, cmd := range g.commands {
 			s := site{g, cmd}
-			if g == f || cmd.verb == setNX || cmd.verb == get || !sameClient(acquire, s) ||
-				!counterpart(f, acquire.command, g, cmd) || !isNamedLock(f, acquire.command, g) {
+			if g == f || cmd.verb == setNX || cmd.verb == get || !sameClient(acquire, s) {
+				continue
+			}
+			sameKey := slices.Contains(fields, cmd.key) || counterpart(f, acquire.command, g, cmd)
+			if !sameKey || !isNamedLock(f, acquire.command, g) {
 				continue
 			}
 			if cmd.verb == expire && hasWord(g.name, renewWords) {
 				l.expires, isLock = append(l.expires, s), true
 			} else if cmd.verb != expire && g.isNamedRelease() {
 				paired, isLock = append(paired, s), true
+			} else if s.mayRenew(acquire) {
+				unnamed = append(unnamed, s)
 			}
 		}
 	}
+	l.expires = append(l.expires, unnamed...) // they do not show that the key is a lock
 	// Beside a function that compares the value, another one that does not is a deliberate force-release.
 	safe := slices.IndexFunc(paired, func(s site) bool { return s.verb == safeRelease && s.script })
 	for _, s := range paired {
@@ -117,6 +130,39 @@ func (c *checker) lockOf(acquire site) (l lock, isLock bool) {
 		}
 	}
 	return l, isLock
+}
+
+// mayRenew reports whether the command, in a function that is not named as a renewal, extends the key that acquire
+// sets. That excludes a helper for any key, one that sets the first expiry, and a release by EXPIRE.
+func (s site) mayRenew(acquire site) bool {
+	return s.verb == expire && !s.key.generic() && !acquire.noExpiry && !s.isNamedRelease() &&
+		!hasWord(s.name, forceWords) &&
+		!slices.ContainsFunc(s.commands, func(cmd *command) bool { return cmd.verb == setNX })
+}
+
+// renewsAfterGet reports whether the command is the EXPIRE of a lock or a leader's key, after a GET whose reply is
+// compared with a variable: the holder's ID. Such a key need not have been set with NX.
+func (s site) renewsAfterGet() bool {
+	if s.verb != expire || !isClient(s.clientPath()) || !s.isNamedAsLock() || s.isTransactional() {
+		return false
+	}
+	return slices.ContainsFunc(s.commands, func(read *command) bool {
+		if read.verb != get || read.key != s.key {
+			return false
+		}
+		isReply := func(e ast.Expr) bool { return encloses(e, read.call) || s.uses(e, s.replyOf(read).value) }
+		isID := func(e ast.Expr) bool {
+			return s.info.Types[e].Value == nil && isBasic(s.info.TypeOf(e), types.IsString)
+		}
+		return contains(s.node, func(n ast.Node) bool {
+			e, ok := n.(*ast.BinaryExpr)
+			if !ok || e.End() < read.call.End() || e.End() > s.call.Pos() {
+				return false
+			}
+			x, y, ifEqual := comparison(e)
+			return ifEqual != unknown && (isReply(x) && isID(y) || isReply(y) && isID(x))
+		})
+	})
 }
 
 // acquiresLock reports whether f, or a function that calls it, is named as one that acquires a lock.
@@ -168,6 +214,9 @@ func (c *checker) checkAcquire(l lock) {
 		c.report(ignoredResult, acquire.call)
 	}
 	expires := l.expires
+	if len(expires) > 0 && expires[0].isQueuedAfter(acquire) && !expires[0].onlyFirst {
+		c.report(pipelinedExpire, expires[0].call)
+	}
 	if acquire.noExpiry {
 		if len(expires) == 0 {
 			if !setNXName.MatchString(acquire.name) { // a wrapper of SETNX serves other keys too
@@ -244,19 +293,12 @@ func (s site) isPipelined() bool {
 		t != nil && hasWord(t.Name(), []string{"pipeliner", "pipeline"})
 }
 
-// moveTTL suggests giving SetNX the duration of the Expire that follows it, if that can be written there.
-func moveTTL(acquire, expire site) []analysis.SuggestedFix {
-	if acquire.ttl == nil || expire.ttl == nil || contains(expire.ttl, func(n ast.Node) bool {
-		switch n := n.(type) {
-		case *ast.CallExpr:
-			return true
-		case *ast.Ident: // declared between the two calls
-			o := acquire.info.Uses[n]
-			return o != nil && acquire.call.Pos() < o.Pos() && o.Pos() < expire.call.Pos()
-		}
+// isQueuedAfter reports whether the command directly follows acquire in a pipeline, so that it runs whatever the reply.
+func (s site) isQueuedAfter(acquire site) bool {
+	if s.function != acquire.function || !s.isPipelined() || !acquire.isPipelined() {
 		return false
-	}) {
-		return nil
 	}
-	return []analysis.SuggestedFix{replace("Set the expiry in SetNX", acquire.ttl, types.ExprString(expire.ttl))}
+	next := s.nextStatement(acquire.call)
+	_, isBranch := next.(*ast.IfStmt)
+	return next != nil && !isBranch && s.alwaysRunsIn(next, s.call)
 }

@@ -1,7 +1,9 @@
 package analyzer
 
 import (
+	"cmp"
 	"go/ast"
+	"go/token"
 	"go/types"
 	"slices"
 	"strings"
@@ -20,10 +22,19 @@ func (f *function) releasesAfterSuccess(acquire, release *command) bool {
 	if ret, ok := f.nextStatement(release.call).(*ast.ReturnStmt); ok && f.createsError(ret) {
 		return false
 	}
+	if f.isSkippedAfterSuccess(acquire, release) {
+		return false
+	}
+	operand := func(e ast.Expr) truth {
+		if f.isNonEmptyTest(acquire, e) {
+			return isTrue
+		}
+		return f.whileHolding(acquire, e)
+	}
 	for parent, child := range f.ancestors(release.call) {
 		if branch, ok := parent.(*ast.IfStmt); ok && (child == branch.Body || child == branch.Else) &&
 			!encloses(child, acquire.call) {
-			taken := evaluate(branch.Cond, func(e ast.Expr) truth { return f.whileHolding(acquire, e) })
+			taken := evaluate(afterShortCircuit(branch.Cond, acquire.call), operand)
 			if child == branch.Body && taken != isTrue || child == branch.Else && taken != isFalse {
 				return false
 			}
@@ -43,17 +54,135 @@ func (f *function) releasesAfterSuccess(acquire, release *command) bool {
 	return false
 }
 
+// afterShortCircuit returns the part of cond that decides it once call has run: for "enabled && call()", call().
+func afterShortCircuit(cond ast.Expr, call *ast.CallExpr) ast.Expr {
+	for {
+		e, ok := ast.Unparen(cond).(*ast.BinaryExpr)
+		if !ok || e.Op != token.LAND && e.Op != token.LOR || !encloses(e.Y, call) {
+			return cond
+		}
+		cond = e.Y
+	}
+}
+
+// reaches returns whether control enters the branches around n, after acquire and with the given values of the operands
+// of conditions. It does not consider earlier returns.
+func (f *function) reaches(acquire *command, n ast.Node, operand func(ast.Expr) truth) truth {
+	result := isTrue
+	for parent, child := range f.ancestors(n) {
+		if encloses(child, acquire.call) {
+			break
+		}
+		switch parent := parent.(type) {
+		case *ast.IfStmt:
+			taken := evaluate(afterShortCircuit(parent.Cond, acquire.call), operand)
+			switch child {
+			case parent.Body:
+				result = min(result, taken)
+			case parent.Else:
+				result = min(result, -taken)
+			}
+		case *ast.CaseClause, *ast.CommClause, *ast.FuncLit, *ast.ForStmt, *ast.RangeStmt, *ast.DeferStmt, *ast.GoStmt:
+			if !encloses(parent, acquire.call) {
+				result = min(result, unknown)
+			}
+		}
+	}
+	return result
+}
+
+// isSkippedAfterSuccess reports whether work that succeeds returns, or continues with the next item, before release, as
+// in "if err == nil { return nil }; del()".
+func (f *function) isSkippedAfterSuccess(acquire, release *command) bool {
+	_, body := f.enclosing(release.call)
+	if f.isDeferred(release.call) || !encloses(body, acquire.call) {
+		return false
+	}
+	holding := func(e ast.Expr) truth { return f.whileHolding(acquire, e) }
+	succeeded := func(e ast.Expr) truth { return cmp.Or(holding(e), f.withoutErrors(e)) }
+	return contains(body, func(exit ast.Node) bool {
+		if exit.Pos() < acquire.call.End() || exit.End() > release.call.Pos() || !f.skips(exit, acquire, release) {
+			return false
+		}
+		switch f.reaches(acquire, exit, succeeded) {
+		case isFalse:
+			return false
+		case isTrue:
+			return true
+		}
+		branch, ok := f.parents[f.blockOf(exit)].(*ast.IfStmt)
+		if ok && f.blockOf(exit) == branch.Body && evaluate(branch.Cond, f.withoutErrors) == isTrue {
+			return true // in a loop of retries
+		}
+		// This is the end of the work, or a path on which a lock is left to expire. Only a name tells them apart.
+		return !f.returnsFailure(exit) && !site{f, acquire}.isNamedAsLock()
+	})
+}
+
+// skips reports whether n is a return or a continue that passes over release and leaves the key set.
+func (f *function) skips(n ast.Node, acquire, release *command) bool {
+	branch, isBranch := n.(*ast.BranchStmt)
+	isContinue := isBranch && branch.Tok == token.CONTINUE
+	if _, isReturn := n.(*ast.ReturnStmt); !isReturn && !isContinue {
+		return false
+	}
+	for parent := range f.ancestors(n) {
+		if encloses(parent, release.call) {
+			break
+		}
+		switch parent.(type) {
+		case *ast.FuncLit:
+			return false
+		case *ast.ForStmt, *ast.RangeStmt:
+			if isContinue && branch.Label == nil || encloses(parent, acquire.call) { // the latter retries acquire
+				return false
+			}
+		}
+	}
+	return !slices.ContainsFunc(slices.Concat(f.commands, f.delegated), func(cmd *command) bool {
+		return cmd.verb == release.verb && cmd.key == release.key && f.blockOf(cmd.call) == f.blockOf(n)
+	})
+}
+
+// withoutErrors evaluates an operand of a condition, assuming that every error is nil.
+func (f *function) withoutErrors(e ast.Expr) truth {
+	if x, y, ifEqual := comparison(e); ifEqual != unknown && isError(f.info.TypeOf(x)) {
+		if f.isNil(y) {
+			return ifEqual
+		}
+		return -ifEqual
+	}
+	if call, ok := e.(*ast.CallExpr); ok && f.calleeIs(call, "errors", "Is", "As") {
+		return isFalse
+	}
+	return unknown
+}
+
+// returnsFailure reports whether n returns false, a new error or an error variable of a package as its last result.
+func (f *function) returnsFailure(n ast.Node) bool {
+	ret, ok := n.(*ast.ReturnStmt)
+	if !ok || len(ret.Results) == 0 {
+		return false
+	}
+	last := ret.Results[len(ret.Results)-1]
+	if selector, ok := last.(*ast.SelectorExpr); ok {
+		last = selector.Sel
+	}
+	v := f.variable(last)
+	isSentinel := v != nil && isError(v.Type()) && v.Pkg() != nil && v.Parent() == v.Pkg().Scope()
+	return isSentinel || f.createsError(ret) || types.ExprString(last) == "false"
+}
+
 // isSkippedWhileHolding reports whether block returns before statement if acquire has succeeded: what follows then
 // deals with another holder's key.
 func (f *function) isSkippedWhileHolding(acquire *command, block, statement ast.Node) bool {
 	b, ok := block.(*ast.BlockStmt)
 	return ok && slices.ContainsFunc(b.List, func(s ast.Stmt) bool {
 		branch, ok := s.(*ast.IfStmt)
-		if !ok || s.End() < acquire.call.End() || s.Pos() >= statement.Pos() || len(branch.Body.List) == 0 {
+		if !ok || s.End() < acquire.call.End() || s.Pos() >= statement.Pos() {
 			return false
 		}
-		_, returns := branch.Body.List[len(branch.Body.List)-1].(*ast.ReturnStmt)
-		return returns && f.testsReply(acquire, branch.Cond) &&
+		return endsInReturn(branch.Body) && f.testsReply(acquire, branch.Cond) &&
 			evaluate(branch.Cond, func(e ast.Expr) truth { return f.whileHolding(acquire, e) }) == isTrue
 	})
 }
@@ -86,6 +215,9 @@ func (f *function) whileHolding(acquire *command, e ast.Expr) truth {
 		case ifEqual != unknown && f.isNil(y):
 			if r.err != nil && f.variable(x) == r.err && f.lastValue(r.err, e, cmd) {
 				return ifEqual
+			}
+			if r.value != nil && f.variable(x) == r.value && cmd == acquire && cmd.nilIfHeld { // redigo's reply
+				return -ifEqual
 			}
 		case !encloses(e, cmd.call) && !f.uses(e, r.value):
 		case ifEqual == unknown && cmd == acquire:

@@ -39,3 +39,31 @@ func (s *service) outlivesTheLock(outer context.Context) error {
 		return work(ctx)
 	})
 }
+
+func (s *service) waitsOnTheOuterContext(ctx context.Context) error {
+	return s.m.Do(ctx, func(context.Context) error {
+		<-ctx.Done() // want `outer-context`
+		return nil
+	})
+}
+
+func (s *service) tellsShutdownFromLoss(outer context.Context) error {
+	return s.m.Do(outer, func(ctx context.Context) error {
+		<-ctx.Done()
+		return outer.Err()
+	})
+}
+
+func (s *service) usesTheParent(ctx context.Context) error {
+	wait, cancel := context.WithCancel(ctx)
+	defer cancel()
+	return s.m.Do(wait, func(context.Context) error { return work(ctx) }) // want `outer-context`
+}
+
+func (s *service) passesThePool(ctx context.Context, debit func(*sql.DB) error) error {
+	return fence.Do(ctx, s.db, s.m, func(context.Context, *sql.Tx) error { return debit(s.db) }) // want `outer-pool`
+}
+
+func (s *service) passesBoth(ctx context.Context, debit func(*sql.DB, *sql.Tx) error) error {
+	return fence.Do(ctx, s.db, s.m, func(_ context.Context, tx *sql.Tx) error { return debit(s.db, tx) })
+}

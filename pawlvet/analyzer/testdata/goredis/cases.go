@@ -149,3 +149,99 @@ func watchedWithoutMulti() {
 		defer rdb.Watch(ctx, func(tx *redis.Tx) error { return tx.Del(ctx, "j").Err() }, "j") // want `plain-del`
 	}
 }
+
+func silencedByRule() {
+	if rdb.SetNX(ctx, "k", 1, time.Minute).Val() {
+		defer rdb.Del(ctx, "k") //pawlvet:ignore plain-del a second run is harmless
+		defer rdb.Del(ctx, "k") //pawlvet:ignore get-del, plain-del
+		defer rdb.Del(ctx, "k") //nolint:errcheck //pawlvet:ignore plain-del
+		//pawlvet:ignore no-expiry because plain-del is another matter
+		defer rdb.Del(ctx, "k") // want `plain-del`
+	}
+}
+
+func returnsOnFailure() error {
+	ok, err := rdb.SetNX(ctx, "l", 1, time.Minute).Result()
+	if err != nil || !ok {
+		return nil
+	}
+	if err := work(); err != nil {
+		return err
+	}
+	rdb.Del(ctx, "l") // want `plain-del`
+	return nil
+}
+
+func releasesOnEveryPath(cached bool) {
+	if !rdb.SetNX(ctx, "m", 1, time.Minute).Val() {
+		return
+	}
+	if cached {
+		rdb.Del(ctx, "m")
+		return
+	}
+	work()
+	rdb.Del(ctx, "m") // want `plain-del`
+}
+
+func forgetsOnePath(stock int) {
+	if !rdb.SetNX(ctx, "lock:stock", 1, time.Minute).Val() {
+		return
+	}
+	if stock == 0 {
+		return
+	}
+	work()
+	rdb.Del(ctx, "lock:stock") // want `plain-del`
+}
+
+func optionalLock(enabled bool) {
+	if enabled && rdb.SetNX(ctx, "n", 1, time.Minute).Val() {
+		defer rdb.Del(ctx, "n") // want `plain-del`
+	}
+	work()
+}
+
+func severalKeys(ids []string) error {
+	var acquired []string
+	defer func() {
+		if len(acquired) > 0 {
+			rdb.Del(ctx, acquired...) // want `plain-del`
+		}
+	}()
+	for _, id := range ids {
+		key := "seat:" + id
+		if !rdb.SetNX(ctx, key, 1, time.Minute).Val() {
+			return errBusy
+		}
+		acquired = append(acquired, key)
+	}
+	return work()
+}
+
+func givenKeys(keys []string) error {
+	for _, key := range keys {
+		if !rdb.SetNX(ctx, key, 1, time.Minute).Val() {
+			return errBusy
+		}
+	}
+	defer rdb.Del(ctx, keys...) // want `plain-del`
+	return work()
+}
+
+func tryLockInAPipeline(key string) bool {
+	pipe := rdb.TxPipeline()
+	set := pipe.SetNX(ctx, key, 1, 0)
+	pipe.Expire(ctx, key, time.Minute) // want `setnx-expire: this EXPIRE also runs when SETNX fails`
+	pipe.Exec(ctx)
+	return set.Val()
+}
+
+func stayLeader(me string) {
+	switch holder := rdb.Get(ctx, "leader").Val(); {
+	case holder == "":
+		rdb.Set(ctx, "leader", me, time.Minute)
+	case holder == me:
+		rdb.Expire(ctx, "leader", time.Minute) // want `plain-expire`
+	}
+}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"log"
+	"net/http"
 
 	"github.com/pawl-lock/pawl"
 )
@@ -26,7 +27,7 @@ func errorPath() error {
 		return err
 	}
 	if err = work(); err != nil {
-		return err
+		return errors.New("the work failed")
 	}
 	return lease.Unlock()
 }
@@ -94,4 +95,83 @@ func detached() (string, error) {
 		return "", err
 	}
 	return lease.Detach()
+}
+
+func busy(err error) bool { return errors.Is(err, pawl.ErrHeld) }
+
+func helperTestsTheError() error {
+	lease, err := m.TryLock(ctx)
+	if busy(err) {
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	defer lease.Unlock()
+	return work()
+}
+
+func leaksAfterTheHelper() error {
+	lease, err := m.TryLock(ctx) // want `leaked-lease`
+	if busy(err) {
+		return nil
+	}
+	return lease.Err()
+}
+
+func translatesTheError(translate func(error) error) error {
+	lease, err := m.TryLock(ctx)
+	err = translate(err)
+	if err != nil {
+		return err
+	}
+	return lease.Unlock()
+}
+
+func switchesOnTheType() error {
+	lease, err := m.TryLock(ctx)
+	switch err.(type) {
+	case nil:
+		return lease.Unlock()
+	}
+	return err
+}
+
+func errorInAField(result *struct{ err error }) {
+	var lease *pawl.Lease
+	lease, result.err = m.Lock(ctx)
+	if result.err != nil {
+		return
+	}
+	lease.Unlock()
+}
+
+// The caller can unlock through pawl.FromContext.
+
+func returnsTheContext() (context.Context, error) {
+	lease, err := m.Lock(ctx)
+	if err != nil {
+		return nil, err
+	}
+	return lease.Context(ctx), nil
+}
+
+func returnsTheRequest(r *http.Request) *http.Request {
+	lease, _ := m.Lock(ctx)
+	locked := lease.Context(r.Context())
+	return r.WithContext(locked)
+}
+
+func sendsTheContext(jobs chan context.Context) {
+	lease, _ := m.Lock(ctx)
+	jobs <- lease.Context(ctx)
+}
+
+func onlyUsesTheContext(ctx context.Context, work func(context.Context) error) error {
+	lease, err := m.Lock(ctx) // want `leaked-lease`
+	if err != nil {
+		return err
+	}
+	ctx = lease.Context(ctx)
+	return work(ctx)
 }

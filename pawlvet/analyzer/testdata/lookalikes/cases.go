@@ -3,7 +3,9 @@ package lookalikes
 
 import (
 	"context"
+	"crypto/rand"
 	"errors"
+	"sync"
 	"time"
 
 	"github.com/redis/go-redis/v9"
@@ -115,3 +117,131 @@ type Client struct{}
 
 func (Client) SetNX(key string) bool { return rdb.SetNX(ctx, key, 1, 0).Val() }
 func (Client) Unlock(key string)     { rdb.Del(ctx, key) }
+
+// De-duplication whose success leaves early, so that the key is deleted only after a failure.
+
+var errGaveUp = errors.New("gave up")
+
+func returnsOnSuccess(id string) error {
+	if !rdb.SetNX(ctx, "lock:mail:"+id, 1, time.Hour).Val() {
+		return nil
+	}
+	err := work()
+	if err == nil {
+		return nil
+	}
+	rdb.Del(ctx, "lock:mail:"+id)
+	return err
+}
+
+func retriesUntilSuccess(id string) error {
+	if !rdb.SetNX(ctx, "lock:refund:"+id, 1, time.Hour).Val() {
+		return nil
+	}
+	for range 3 {
+		if work() == nil {
+			return nil
+		}
+	}
+	rdb.Del(ctx, "lock:refund:"+id)
+	return errGaveUp
+}
+
+func continuesOnSuccess(ids []string, send func() bool) {
+	for _, id := range ids {
+		if !rdb.SetNX(ctx, "f:"+id, 1, time.Hour).Val() {
+			continue
+		}
+		if send() {
+			continue
+		}
+		rdb.Del(ctx, "f:"+id)
+	}
+}
+
+func deletesTheFailed(keys []string) {
+	var failed []string
+	for _, key := range keys {
+		if rdb.SetNX(ctx, key, 1, time.Hour).Val() && work() != nil {
+			failed = append(failed, key)
+		}
+	}
+	defer rdb.Del(ctx, failed...)
+}
+
+func deletesTheFailedLater(keys []string) {
+	var failed []string
+	for _, key := range keys {
+		if !rdb.SetNX(ctx, key, 1, time.Hour).Val() {
+			continue
+		}
+		if work() == nil {
+			continue
+		}
+		failed = append(failed, key)
+	}
+	rdb.Del(ctx, failed...)
+}
+
+// A lockout has no holder.
+func LockAccount(user string) error   { return rdb.SetNX(ctx, "barred:"+user, 1, time.Hour).Err() }
+func UnlockAccount(user string) error { return rdb.Del(ctx, "barred:"+user).Err() }
+
+func scratchValue(id string, data []byte) error {
+	if err := rdb.SetNX(ctx, "scratch:"+id, data, time.Hour).Err(); err != nil {
+		return err
+	}
+	defer rdb.Del(ctx, "scratch:"+id)
+	return work()
+}
+
+func randomKey(data []byte) error {
+	id := rand.Text()
+	key := "upload:" + id
+	rdb.SetNX(ctx, key, data, time.Hour)
+	defer rdb.Del(ctx, key)
+	return work()
+}
+
+type table struct {
+	mu   sync.Mutex
+	keys map[string]bool
+}
+
+func (t *table) has(key string) bool { return t.keys[key] }
+func (t *table) Delete(key string)   { delete(t.keys, key) }
+
+func (t *table) SetNX(key string, _ time.Duration) bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	had := t.has(key)
+	t.keys[key] = true
+	return !had
+}
+
+type set interface {
+	SetIfAbsent(key string) bool
+	Delete(key string)
+}
+
+func inMemory(t *table, s set, node string) {
+	if t.SetNX(node, time.Minute) {
+		defer t.Delete(node)
+	}
+	if s.SetIfAbsent(node) {
+		defer s.Delete(node)
+	}
+}
+
+func slideSession(id, token string) {
+	if rdb.Get(ctx, "session:"+id).Val() == token {
+		rdb.Expire(ctx, "session:"+id, time.Hour)
+	}
+}
+
+func countInAPipeline(user string) {
+	pipe := rdb.TxPipeline()
+	pipe.SetNX(ctx, "hits:"+user, 0, 0)
+	pipe.Expire(ctx, "hits:"+user, time.Minute)
+	pipe.Exec(ctx)
+}

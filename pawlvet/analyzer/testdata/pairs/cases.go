@@ -83,3 +83,8 @@ func unlockUser(id, value string) {
 	}
 	rdb.Eval(ctx, compareAndDelete, []string{"user:" + id}, value)
 }
+
+func (m *Mutex) touch() { rdb.Expire(ctx, m.key, time.Minute) } // want `plain-expire`
+
+// Expire takes any key, so it is not known to renew the lock.
+func (Locker) Expire(key string) { rdb.Expire(ctx, key, time.Minute) }

@@ -42,3 +42,35 @@ func (p Pool) PoolLock(key string) bool {
 }
 
 func (p Pool) UnPoolLock(key string) { p.conn.Do("DEL", key) } // want `plain-del`
+
+func argumentsInASlice(conn redis.Conn, seconds int) {
+	args := []any{"c", 1, "NX"}
+	if seconds > 0 {
+		args = append(args, "EX", seconds)
+	}
+	if reply, _ := conn.Do("SET", args...); reply != nil {
+		defer conn.Do("DEL", "c") // want `plain-del`
+	}
+}
+
+func argumentsAdded(conn redis.Conn) {
+	args := redis.Args{}.Add("d", 1)
+	args = args.Add("EX", 10).Add("NX")
+	if reply, _ := conn.Do("SET", args...); reply != nil {
+		defer conn.Do("DEL", "d") // want `plain-del`
+	}
+}
+
+func perhapsNX(conn redis.Conn, onlyNew bool) {
+	args := []any{"e", 1}
+	if onlyNew {
+		args = append(args, "NX")
+	}
+	conn.Do("SET", args...)
+	defer conn.Do("DEL", "e")
+}
+
+func tryLockOrSetExpiry(conn redis.Conn) {
+	conn.Send("SETNX", "f", 1)
+	conn.Send("EXPIRE", "f", 10, "NX") // leaves the holder's expiry alone
+}
