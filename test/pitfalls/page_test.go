@@ -17,6 +17,9 @@ func read(t *testing.T, file string) string {
 	return string(b)
 }
 
+// excerpt matches a fix without pawl. The tests of cmd/pawl compare it with its source.
+var excerpt = regexp.MustCompile("(?s)<!-- from: .*?\n```\n")
+
 // The pages in both languages show the programs of examples_test.go, all of them, in their order, and name tests and
 // strategies that there are.
 func TestPages(t *testing.T) {
@@ -33,6 +36,7 @@ func TestPages(t *testing.T) {
 	strategies := read(t, "../../cmd/pawl/internal/seckill/strategy.go")
 	for _, name := range []string{"pitfalls.md", "pitfalls.zh-CN.md"} {
 		page := read(t, filepath.Join("..", "..", "docs", name))
+		page = excerpt.ReplaceAllString(page, "")
 		var shown []string
 		for _, m := range regexp.MustCompile("(?s)```go\n(.*?)\n```").FindAllStringSubmatch(page, -1) {
 			shown = append(shown, m[1])
