@@ -24,7 +24,7 @@ import (
 //	0 0 */2 * mon   Parse: odd days and all Mondays.  crontab: Mondays that are odd days
 //	0 0 1,* * mon   Parse: Mondays.                   crontab: every day
 //
-// robfig/cron and gocron do not accept Sunday as 7 or at the end of a range. Write 0 in an expression that they read too.
+// robfig/cron and gocron do not accept Sunday as 7 or at the end of a range. Write 0 if they read it too.
 //
 // The error matches pawl.ErrInvalid and names the problem. These are errors, although a crontab may have them: @reboot
 // and the random "~", on which nodes cannot agree; a backward range such as 22-2; and an expression that is never due.

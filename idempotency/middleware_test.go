@@ -286,7 +286,8 @@ func TestMiddlewareRefusesInvalidArguments(t *testing.T) {
 	locks := pawl.New(memlock.New())
 	defer locks.Close()
 	user := func(*http.Request) string { return "ann" }
-	for _, o := range []Options{{Window: 24}, {Window: -time.Hour}, {Timeout: 30}, {MaxRequest: -1}, {MaxResponse: -1}} {
+	bad := []Options{{Window: 24}, {Window: -time.Hour}, {Timeout: 30}, {MaxRequest: -1}, {MaxResponse: -1}}
+	for _, o := range bad {
 		if _, err := Middleware(locks, user, &o); !errors.Is(err, pawl.ErrInvalid) {
 			t.Errorf("%+v: %v", o, err)
 		}

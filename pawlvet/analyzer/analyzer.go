@@ -92,7 +92,8 @@ func New() *analysis.Analyzer {
 		Name: "pawlvet",
 		Doc: "find mistakes in hand-written Redis locks and in uses of pawl\n\n" +
 			"The comment //pawlvet:ignore RULE silences that rule on its own line, or on the next one if it stands\n" +
-			"alone. Without a rule it silences all. -fix does not print the findings that it leaves: run again without it.",
+			"alone. Without a rule it silences all.\n\n" +
+			"-fix does not print the findings that it leaves: run again without it.",
 		URL: docs + "pawlvet.md",
 	}
 	enabled := map[string]*bool{}

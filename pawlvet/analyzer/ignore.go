@@ -41,7 +41,8 @@ func ignores(comment string, r *rule) bool {
 		return false
 	}
 	var named []string
-	for _, word := range strings.FieldsFunc(match[1], func(c rune) bool { return strings.ContainsRune(" \t,:=;.", c) }) {
+	isSeparator := func(c rune) bool { return strings.ContainsRune(" \t,:=;.", c) }
+	for _, word := range strings.FieldsFunc(match[1], isSeparator) {
 		if !slices.Contains(Rules(), word) {
 			break
 		}

@@ -36,7 +36,7 @@ func (f *function) arguments(call *ast.CallExpr) []ast.Expr {
 	return slices.Concat(call.Args[:last], known)
 }
 
-// elements returns those of a slice literal, of an append or of redigo's Args.Add. The variable v has the elements known.
+// elements returns those of a slice literal, of an append or of redigo's Args.Add. known are those of v.
 func (f *function) elements(e ast.Expr, v types.Object, known []ast.Expr) []ast.Expr {
 	switch e := ast.Unparen(e).(type) {
 	case *ast.Ident:

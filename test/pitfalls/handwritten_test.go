@@ -69,14 +69,15 @@ func TestFixesWithoutPawl(t *testing.T) {
 	if second == "" || err != nil {
 		t.Fatalf("an expired lock: %q, %v", second, err)
 	}
-	if ok, err := renew(ctx, client, key, first, 5*time.Hour); ok || err != nil || client.PTTL(ctx, key).Val() > time.Hour {
+	ok, err := renew(ctx, client, key, first, 5*time.Hour)
+	if ok || err != nil || client.PTTL(ctx, key).Val() > time.Hour {
 		t.Errorf("VIOLATION: the first holder renews the second's lock: %v, %v", ok, err)
 	}
 	if ok, err := release(ctx, client, key, first); ok || err != nil || client.Get(ctx, key).Val() != second {
 		t.Errorf("VIOLATION: the first holder releases the second's lock: %v, %v", ok, err)
 	}
 
-	ok, err := renew(ctx, client, key, second, 5*time.Hour)
+	ok, err = renew(ctx, client, key, second, 5*time.Hour)
 	if !ok || err != nil || client.PTTL(ctx, key).Val() <= time.Hour {
 		t.Errorf("the holder renews: %v, %v", ok, err)
 	}
