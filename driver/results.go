@@ -11,7 +11,7 @@ type Result struct {
 	Name      string
 	Value     []byte        // End.Value
 	Remaining time.Duration // how long it stays stored
-	Version   string        // opaque; identifies this one stored result, as far as the stored form allows
+	Version   string        // for DeleteResult only: identifies this one stored result, as far as the stored form allows
 }
 
 // ResultStore is an optional interface that reads, deletes and writes the results of a Once without acquiring the name.
@@ -25,9 +25,11 @@ type ResultStore interface {
 	// does not end it: it yields that error last.
 	ListResults(ctx context.Context, prefix string) iter.Seq2[Result, error]
 
-	// DeleteResult removes exactly r in one atomic step, so that the Once can run again. Any driver of the backend may
-	// have returned r. It never removes a hold, or a newer result, even one of an equal value where the stored form can
-	// tell them apart. Later tokens of the name still rise. It returns ErrNotHeld if r is gone, so it may be repeated.
+	// DeleteResult removes exactly r in one atomic step, so that the Once can run again. It needs only the Name and
+	// Version of r, which any driver of the backend may have returned.
+	//
+	// It never removes a hold, or a newer result, even one of an equal value where the stored form can tell them apart.
+	// Later tokens of the name still rise. It returns ErrNotHeld if r is gone, so it may be repeated.
 	DeleteResult(ctx context.Context, r Result) error
 
 	// PutResult stores value as the result of name for keep, which is positive, in one atomic step. If the stored result

@@ -138,6 +138,7 @@ const (
 	stalls
 	hasSecrets
 	examines
+	storesResults
 )
 
 func capabilitiesOf(d driver.Driver) (p capabilities) {
@@ -158,6 +159,9 @@ func capabilitiesOf(d driver.Driver) (p capabilities) {
 	}
 	if _, ok := d.(driver.Examiner); ok {
 		p |= examines
+	}
+	if _, ok := d.(driver.ResultStore); ok {
+		p |= storesResults
 	}
 	return p
 }

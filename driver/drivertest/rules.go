@@ -42,6 +42,7 @@ func Rules() []Rule {
 		{"names", nameRules},
 		{"inspect", inspectRules},
 		{"once", onceRules},
+		{"results", resultRules},
 		{"leader", leaderRules},
 		{"attach", attachRules},
 		{"raise", raiseRules},

@@ -2,20 +2,12 @@ package state
 
 import (
 	"bytes"
-	"fmt"
 	"strconv"
 	"time"
 
 	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/task"
 )
-
-// CheckPut returns [driver.ErrInvalid] if the arguments of [driver.ResultStore.PutResult] are invalid on every backend.
-func CheckPut(name string, keep time.Duration) error {
-	if keep <= 0 {
-		return fmt.Errorf("%w: a result must be kept for a positive time, not %v", driver.ErrInvalid, keep)
-	}
-	return driver.CheckName(name)
-}
 
 // Result returns the unexpired result of a Once, or [driver.ErrNotHeld]. name is the name without any prefix.
 func (r *Record) Result(m Moment, name string) (driver.Result, error) {
@@ -46,7 +38,7 @@ func (r *Record) DeleteResult(s Step, version string) error {
 // PutResult stores a result as [driver.ResultStore] specifies. The result has a token of its own, which gives it a new
 // version.
 func (r *Record) PutResult(s Step, name string, value []byte, keep time.Duration) error {
-	if err := CheckPut(name, keep); err != nil {
+	if err := task.CheckPut(name, keep); err != nil {
 		return err
 	}
 	r.Purge(s.Now)

@@ -29,7 +29,8 @@ func Mutants() []Mutant {
 	for _, area := range [][]Mutant{
 		exclusionMutants, tokenMutants, renewalMutants, releaseMutants, waitingMutants, cancellationMutants,
 		unknownMutants, readWriteMutants, fairMutants, semaphoreMutants, nameMutants, inspectMutants, onceMutants,
-		leaderMutants, attachMutants, raiseMutants, deathMutants, closeMutants, secretMutants, differentialMutants,
+		resultMutants, leaderMutants, attachMutants, raiseMutants, deathMutants, closeMutants, secretMutants,
+		differentialMutants,
 	} {
 		all = append(all, area...)
 	}

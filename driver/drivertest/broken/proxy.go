@@ -34,6 +34,8 @@ type hooks struct {
 	detach       func(d *proxy, ctx context.Context, h driver.Hold) error
 	dead         func(p *place) bool // false: the backend does not notice that the place's process was killed
 
+	results resultHooks
+
 	// What a call that waits for an unresponsive backend ignores.
 	ignoresContext, ignoresTTL, ignoresClose bool
 
