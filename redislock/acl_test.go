@@ -29,6 +29,7 @@ func TestDocumentedACL(t *testing.T) {
 		for _, kind := range testkit.AllKinds {
 			use(t, d, other, kind)
 		}
+		useResults(t, d)
 		if id, _, err := d.Incarnation(t.Context()); err != nil || id == "" {
 			t.Errorf("Incarnation: %q, %v", id, err)
 		}

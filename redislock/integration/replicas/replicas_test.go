@@ -41,7 +41,8 @@ func oneByOne(d *redislock.Driver) driver.Driver {
 		driver.Inspector
 		driver.Raiser
 		driver.Watcher
-	}{d, d, d, d, d}
+		driver.ResultStore
+	}{d, d, d, d, d, d}
 }
 
 func TestConformanceWithReplicas(t *testing.T) {
