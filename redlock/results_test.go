@@ -1,0 +1,161 @@
+package redlock_test
+
+import (
+	"context"
+	"errors"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/testkit"
+	"github.com/pawl-lock/pawl/memlock"
+	"github.com/pawl-lock/pawl/redlock"
+)
+
+var errMemberDown = errors.New("the member is down")
+
+// resultMember is a member whose deletions can fail alone.
+type resultMember struct {
+	*memlock.Driver
+	deleteErr error
+}
+
+func (m *resultMember) DeleteResult(ctx context.Context, r driver.Result) error {
+	if m.deleteErr != nil {
+		return m.deleteErr
+	}
+	return m.Driver.DeleteResult(ctx, r)
+}
+
+// withResults runs f on a quorum whose members have these results of the name "a"; "" is none.
+func withResults(t *testing.T, values [3]string, f func(t *testing.T, d *redlock.Driver, ms []*resultMember)) {
+	synctest.Test(t, func(t *testing.T) {
+		var ms []*resultMember
+		var members []driver.Driver
+		for _, value := range values {
+			m := &resultMember{Driver: memlock.New()}
+			if value != "" {
+				putResult(t, m, value)
+			}
+			ms = append(ms, m)
+			members = append(members, m)
+		}
+		d := redlock.New(members, nil)
+		defer d.Close()
+		f(t, d, ms)
+	})
+}
+
+func putResult(t *testing.T, s driver.ResultStore, value string) {
+	t.Helper()
+	if err := s.PutResult(t.Context(), "a", []byte(value), time.Hour); err != nil {
+		t.Fatal(err)
+	}
+}
+
+// wantResult fails unless the name "a" has value as its result; "" is none.
+func wantResult(t *testing.T, s driver.ResultStore, value string) driver.Result {
+	t.Helper()
+	r, err := s.Result(t.Context(), "a")
+	if string(r.Value) != value || err != nil && (value != "" || !errors.Is(err, driver.ErrNotHeld)) {
+		t.Fatalf("VIOLATION: the result is %q, %v, want %q", r.Value, err, value)
+	}
+	return r
+}
+
+func TestResultIsTheGreatestOfAnyMember(t *testing.T) {
+	for _, values := range [][3]string{{"", "", "2"}, {"1", "2", "1"}, {"2", "", "1"}} {
+		withResults(t, values, func(t *testing.T, d *redlock.Driver, ms []*resultMember) {
+			wantResult(t, d, "2")
+			listed := 0
+			for r, err := range d.ListResults(t.Context(), "") {
+				if err := errors.Join(err, d.DeleteResult(t.Context(), r)); err != nil || string(r.Value) != "2" {
+					t.Errorf("listed and deleted %q: %v", r.Value, err)
+				}
+				listed++
+			}
+			if listed != 1 {
+				t.Errorf("%d results are listed", listed)
+			}
+			wantResult(t, d, "")
+		})
+	}
+}
+
+func TestResultsNeedAMajority(t *testing.T) {
+	withResults(t, [3]string{"1", "1", "1"}, func(t *testing.T, d *redlock.Driver, ms []*resultMember) {
+		ms[0].Break(errMemberDown)
+		putResult(t, d, "2")
+		ms[0].Break(nil)
+		ms[1].Break(errMemberDown)
+		wantResult(t, d, "2")
+
+		ms[2].Break(errMemberDown)
+		_, readErr := d.Result(t.Context(), "a")
+		for _, err := range []error{readErr, d.PutResult(t.Context(), "a", []byte("3"), time.Hour)} {
+			if _, ok := errors.AsType[*redlock.QuorumError](err); !ok {
+				t.Errorf("with one member of three: %v", err)
+			}
+		}
+	})
+}
+
+func TestDeleteResultNeedsAllMembers(t *testing.T) {
+	withResults(t, [3]string{"1", "1", "1"}, func(t *testing.T, d *redlock.Driver, ms []*resultMember) {
+		mustFail := func(r driver.Result) {
+			t.Helper()
+			if err := d.DeleteResult(t.Context(), r); err == nil || errors.Is(err, driver.ErrNotHeld) {
+				t.Fatalf("DeleteResult while a member has a copy: %v", err)
+			}
+		}
+		ms[2].Break(errMemberDown)
+		r := wantResult(t, d, "1")
+		mustFail(r)
+		wantResult(t, ms[0], "1")
+
+		ms[2].Break(nil)
+		ms[1].deleteErr = errMemberDown
+		mustFail(r)
+		wantResult(t, d, "1")
+
+		ms[1].deleteErr = nil
+		if err := d.DeleteResult(t.Context(), r); err != nil {
+			t.Fatal(err)
+		}
+		wantResult(t, d, "")
+	})
+}
+
+func TestDeleteResultKeepsANewerCopyAtAMemberThatWasDown(t *testing.T) {
+	withResults(t, [3]string{"1", "1", ""}, func(t *testing.T, d *redlock.Driver, ms []*resultMember) {
+		time.Sleep(time.Minute)
+		ms[2].Break(errMemberDown)
+		r := wantResult(t, d, "1")
+		ms[2].Break(nil)
+		putResult(t, ms[2], "1")
+		if err := d.DeleteResult(t.Context(), r); err == nil {
+			t.Error("DeleteResult succeeds although a member has a result")
+		}
+		wantResult(t, ms[2], "1")
+	})
+}
+
+func TestResultsOfMembersWithoutThem(t *testing.T) {
+	var members []driver.Driver
+	for range 3 {
+		members = append(members, &testkit.Faulty{Store: memlock.New()})
+	}
+	d := redlock.New(members, nil)
+	defer d.Close()
+	_, err := d.Result(t.Context(), "a")
+	errs := []error{err, d.DeleteResult(t.Context(), driver.Result{Name: "a"}), d.PutResult(t.Context(), "a", nil, time.Hour)}
+	for _, err := range d.ListResults(t.Context(), "") {
+		errs = append(errs, err)
+	}
+	for i := range 4 {
+		if i >= len(errs) || !errors.Is(errs[i], errors.ErrUnsupported) {
+			t.Fatalf("want errors.ErrUnsupported from all four methods, got %v", errs)
+		}
+	}
+}
