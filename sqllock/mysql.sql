@@ -157,6 +157,12 @@ SELECT {fields}, l.state FROM {header} LEFT JOIN (
 	SELECT k FROM {lock} WHERE k >= $1 AND k < $2 AND state <> '{}' AND NOT {is_result} ORDER BY k LIMIT $3
 ) AS p ON TRUE LEFT JOIN {lock} AS l ON l.k = p.k ORDER BY p.k;
 
+-- name: list_results
+-- Up to $3 rows of a range that have a recorded result, expired or not.
+SELECT {fields}, l.state FROM {header} LEFT JOIN (
+	SELECT k FROM {lock} WHERE k >= $1 AND k < $2 AND {is_result} ORDER BY k LIMIT $3
+) AS p ON TRUE LEFT JOIN {lock} AS l ON l.k = p.k ORDER BY p.k;
+
 -- name: unused
 -- Up to $3 rows of a range that have not been used for $4. Expired results are left on the server.
 SELECT {fields}, IF({is_result}, '{}', l.state) FROM {header} LEFT JOIN (

@@ -174,6 +174,13 @@ SELECT {fields}, l.state FROM {header} LEFT JOIN (
 	ORDER BY k LIMIT $3::bigint
 ) AS l ON TRUE ORDER BY l.k;
 
+-- name: list_results
+-- Up to $3 rows of a range that have a recorded result, expired or not.
+SELECT {fields}, l.state FROM {header} LEFT JOIN (
+	SELECT * FROM {lock} WHERE k >= $1::bytea AND k < $2::bytea AND {is_result}
+	ORDER BY k LIMIT $3::bigint
+) AS l ON TRUE ORDER BY l.k;
+
 -- name: unused
 -- Up to $3 rows of a range that have not been used for $4. Expired results are left on the server.
 SELECT {fields}, CASE WHEN {is_result} THEN '{}' ELSE l.state END FROM {header} LEFT JOIN (

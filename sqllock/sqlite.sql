@@ -111,6 +111,12 @@ SELECT {fields}, l.state FROM {header} LEFT JOIN {lock} AS l ON l.name IN (
 	SELECT name FROM {lock} WHERE name >= $1 AND name < $2 AND state <> '{}' AND NOT {is_result} ORDER BY name LIMIT $3
 ) ORDER BY l.name;
 
+-- name: list_results
+-- Up to $3 rows of a range that have a recorded result, expired or not.
+SELECT {fields}, l.state FROM {header} LEFT JOIN {lock} AS l ON l.name IN (
+	SELECT name FROM {lock} WHERE name >= $1 AND name < $2 AND {is_result} ORDER BY name LIMIT $3
+) ORDER BY l.name;
+
 -- name: unused
 -- Up to $3 rows of a range whose holds ended more than $4 ago. Expired results are not returned.
 SELECT {first_fields}, IIF({is_result}, 0, l.until), 0, IIF({is_result}, '{}', l.state)
