@@ -78,16 +78,7 @@ func (d *Driver) List(ctx context.Context, prefix string) iter.Seq2[driver.Recor
 				yield(driver.Record{}, err)
 				return
 			}
-			var previous *snapshot
-			d.mu.Lock()
-			if e := d.entries[found.doc.name()]; e != nil {
-				previous = e.snapshot
-			}
-			d.mu.Unlock()
-			v := d.view(newSnapshot(found.Object, found.doc, previous), "")
-			v.lo = found.Now.UnixMicro()
-			v.hi = v.lo + second
-			v.trusted = v.trusted || !v.known && v.skew >= 0
+			v := d.viewOfScanned(found)
 			v.forDisplay()
 			out := describeAll(v, v.record(), strings.TrimPrefix(found.doc.name(), d.opts.Prefix))
 			if (len(out.Holds) > 0 || out.Waiters > 0) && !yield(out, nil) {
@@ -95,6 +86,21 @@ func (d *Driver) List(ctx context.Context, prefix string) iter.Seq2[driver.Recor
 			}
 		}
 	}
+}
+
+// viewOfScanned returns a record as it was when scan found it.
+func (d *Driver) viewOfScanned(found scanned) *view {
+	var previous *snapshot
+	d.mu.Lock()
+	if e := d.entries[found.doc.name()]; e != nil {
+		previous = e.snapshot
+	}
+	d.mu.Unlock()
+	v := d.view(newSnapshot(found.Object, found.doc, previous), "")
+	v.lo = found.Now.UnixMicro()
+	v.hi = v.lo + second
+	v.trusted = v.trusted || !v.known && v.skew >= 0
+	return v
 }
 
 // scanned is a record that scan found.
