@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/resultjson"
 )
 
 // Once runs fn for key, unless a run in this or another process was recorded within the last window. It then returns
@@ -24,6 +25,9 @@ import (
 // An error that matches [ErrLost] or [ErrUnknown], returned together with a result, means that fn succeeded but may not
 // be recorded. If the result is larger than the backend can store, or cannot be encoded, the run is recorded without
 // it: this caller gets the result and [ErrNoResult], and later callers get only that error.
+//
+// JSON leaves out unexported fields, so later callers get them empty. The first result of a type that has one is logged
+// as a warning. [Client.Inspect] shows a stored result, and [Client.DeleteResult] deletes it.
 func Once[T any](ctx context.Context, c *Client, key string, window time.Duration,
 	fn func(context.Context) (T, error)) (v T, err error) {
 	t := &target{c: c, kind: driver.Once, name: key, permits: 1}
@@ -55,7 +59,7 @@ func Once[T any](ctx context.Context, c *Client, key string, window time.Duratio
 
 // recordResult ends l, the lease of the Once t, and stores v for window.
 func (t *target) recordResult(ctx context.Context, l *Lease, v any, window time.Duration) error {
-	value, err := json.Marshal(v)
+	value, err := resultjson.Marshal(v, t.c.warn)
 	size := len(value)
 	if err != nil {
 		value = []byte(noResultPrefix + "it cannot be encoded as JSON")

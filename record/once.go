@@ -7,6 +7,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"log/slog"
 	mathrand "math/rand/v2"
 	"slices"
 	"time"
@@ -14,13 +15,15 @@ import (
 	"github.com/pawl-lock/pawl"
 	"github.com/pawl-lock/pawl/fence"
 	"github.com/pawl-lock/pawl/fence/sqltx"
+	"github.com/pawl-lock/pawl/internal/resultjson"
 	"github.com/pawl-lock/pawl/internal/sqlrole"
 	"github.com/pawl-lock/pawl/internal/task"
 )
 
 // OnceInTx runs fn in a transaction of db and commits its work together with a record of the result. If any process
 // has recorded a run for key within the last window, it returns that run's result instead (T goes through
-// encoding/json). The key is 1 to 1024 arbitrary bytes, compared byte by byte.
+// encoding/json). The key is 1 to 1024 arbitrary bytes, compared byte by byte. The first result of a type with an
+// unexported field, which later callers get empty, is logged as a warning.
 //
 // Callers with the same key are serialized by the Mutex of that name in locks, and block as Mutex.Lock does. An error
 // of the lock backend is returned unchanged. If locks is nil, callers run concurrently and all but one are rolled back.
@@ -67,7 +70,7 @@ func OnceIn[T, Tx any](ctx context.Context, locks *pawl.Client, db sqltx.DB[Tx],
 		if err != nil {
 			return nil, err
 		}
-		b, err := json.Marshal(latest)
+		b, err := resultjson.Marshal(latest, c.warn)
 		if err != nil {
 			return nil, c.wrap("rolled back, because the result cannot be recorded", err)
 		}
@@ -339,6 +342,15 @@ func retryConflict(err error) error {
 		return retryable{err}
 	}
 	return err
+}
+
+// warn logs through the lock client's logger, if there is a client.
+func (c *call[Tx]) warn(msg string, args ...any) {
+	logger := slog.Default()
+	if c.locks != nil {
+		logger = c.locks.Logger()
+	}
+	logger.Warn(msg, args...)
 }
 
 func (c *call[Tx]) invalid(problem string) error {
