@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/task"
 )
 
 // Holder describes a holder or a waiter, for people. No locking decision depends on it.
@@ -64,7 +65,8 @@ type Info struct {
 	Name    string
 	Kind    string // "exclusive", "fair", "read", "write", "permits", …; empty if the name is free
 	Holders []Holder
-	Limit   int // of a semaphore
+	Limit   int     // of a semaphore
+	Result  *Result // of a finished Once, or nil. Kind is "once" then, and there are no Holders
 
 	// Waiters counts the positions in the backend's queue and the goroutines that wait inside this client. Goroutines
 	// of another client may share one position. If the backend keeps no count, Waiters counts only those of this
@@ -119,19 +121,27 @@ func (c *Client) inspector(op string) (driver.Inspector, error) {
 	return nil, fmt.Errorf("pawl: %s: this backend cannot be inspected: %w", op, errors.ErrUnsupported)
 }
 
-// Inspect returns the holders and waiters of name. ctx bounds the call. The result may be out of date when it arrives:
-// never use it to decide whether to lock.
+// Inspect returns the holders and waiters of name. If nobody holds it, a second request reads the result that a [Once]
+// may have stored. ctx bounds the call. The Info may be out of date when it arrives: never use it to decide whether to
+// lock.
 func (c *Client) Inspect(ctx context.Context, name string) (Info, error) {
 	i, err := c.inspector("inspect")
 	if err != nil {
 		return Info{}, err
 	}
 	r, err := i.Inspect(ctx, name)
-	return c.infoOf(r), wrap("inspect", name, err)
+	info := c.infoOf(r)
+	if err == nil && len(r.Holds) == 0 && !task.IsHoldsOnly(ctx) {
+		info.Result, err = c.storedResultOf(ctx, name)
+	}
+	if info.Result != nil {
+		info.Kind = driver.Once.String()
+	}
+	return info, wrap("inspect", name, err)
 }
 
 // List yields the held names that begin with prefix, in no particular order. It stops after an error. If only some
-// names cannot be read, it yields all others before that error.
+// names cannot be read, it yields all others before that error. It leaves out the results of Once.
 func (c *Client) List(ctx context.Context, prefix string) iter.Seq2[Info, error] {
 	return func(yield func(Info, error) bool) {
 		i, err := c.inspector("list")
@@ -152,7 +162,7 @@ func (c *Client) List(ctx context.Context, prefix string) iter.Seq2[Info, error]
 
 // Steal force-releases the hold h of name, as Inspect returned it. It returns [ErrNotHeld] if that hold has ended. The
 // holder notices at its next renewal at the latest and may work until then, so force-release only a holder that is
-// known to be dead.
+// known to be dead. It never removes the result of a Once: see [Client.DeleteResult].
 func (c *Client) Steal(ctx context.Context, name string, h Holder) error {
 	if h.hold.ID == "" || h.hold.Name != name {
 		return wrap("steal", name, ErrNotHeld)

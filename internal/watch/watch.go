@@ -159,7 +159,7 @@ func (s *Backend) poll(ctx context.Context, names []string) {
 	var failed error
 	for _, name := range names {
 		wg.Go(func() {
-			i, err := s.Client.Inspect(ctx, name)
+			i, err := s.Client.Inspect(task.HoldsOnly(ctx), name)
 			if err == nil {
 				s.record(i, time.Now())
 				return
