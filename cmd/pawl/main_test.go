@@ -3,6 +3,8 @@
 package main
 
 import (
+	"context"
+	"encoding/json"
 	"errors"
 	"flag"
 	"fmt"
@@ -18,7 +20,9 @@ import (
 
 	"github.com/rogpeppe/go-internal/testscript"
 
+	"github.com/pawl-lock/pawl"
 	"github.com/pawl-lock/pawl/cmd/pawl/internal/cli"
+	"github.com/pawl-lock/pawl/filelock"
 	"github.com/pawl-lock/pawl/internal/testkit"
 	"github.com/pawl-lock/pawl/redislock/redistest"
 	"github.com/pawl-lock/pawl/sqllock/sqltest"
@@ -60,9 +64,27 @@ func TestScripts(t *testing.T) {
 		Cmds: map[string]func(*testscript.TestScript, bool, []string){
 			"code":   scriptCode,
 			"await":  scriptAwait,
+			"result": scriptResult,
 			"server": scriptServer,
 		},
 	})
+}
+
+// scriptResult stores the result of a Once in the default backend: result NAME JSON.
+func scriptResult(ts *testscript.TestScript, neg bool, args []string) {
+	if neg || len(args) != 2 {
+		ts.Fatalf("usage: result NAME JSON")
+	}
+	parent := filepath.Join(ts.Getenv("XDG_STATE_HOME"), "pawl")
+	ts.Check(os.MkdirAll(parent, 0o700))
+	d, err := filelock.Open(filepath.Join(parent, "locks"), nil)
+	ts.Check(err)
+	locks := pawl.New(d)
+	defer locks.Close()
+	_, err = pawl.Once(context.Background(), locks, args[0], time.Hour, func(context.Context) (json.RawMessage, error) {
+		return json.RawMessage(args[1]), nil
+	})
+	ts.Check(err)
 }
 
 // scriptCode runs a command that must end with an exit code: code 64 pawl run.

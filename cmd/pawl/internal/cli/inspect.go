@@ -5,7 +5,10 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
+	"strconv"
+	"strings"
 	"time"
+	"unicode/utf8"
 
 	"github.com/spf13/cobra"
 
@@ -18,10 +21,11 @@ func newInspect(g *globals) *cobra.Command {
 	var asJSON bool
 	c := &cobra.Command{
 		Use:   "inspect NAME",
-		Short: "Show who holds a lock",
-		Long: `Show who holds the lock NAME, and how many wait for it.
+		Short: "Show who holds a lock, or the result of a Once",
+		Long: `Show who holds the lock NAME, and how many wait for it. For a Once that has
+finished, show its stored result.
 
-Exit code 0: it is held; 1: it is free. That may change at any moment.`,
+Exit code 0: it is held; 1: nobody holds it. That may change at any moment.`,
 		Args:              cobra.ExactArgs(1),
 		ValidArgsFunction: g.completeName,
 		RunE: func(c *cobra.Command, args []string) error {
@@ -62,6 +66,22 @@ func show(w io.Writer, i pawl.Info, where string) (err error) {
 	line := func(key string, value any) { _, err = fmt.Fprintf(w, "%-9s %v\n", key+":", value) }
 	line("name", field(i.Name))
 	line("backend", where)
+	showTTL := func(remaining time.Duration) {
+		switch {
+		case remaining > 0:
+			line("  ttl", console.Short(remaining)+" left")
+		case remaining < 0:
+			line("  ttl", "none: it never expires")
+		}
+	}
+	if r := i.Result; r != nil {
+		line("kind", i.Kind)
+		line("state", "done")
+		line("result", describeValueOfResult(r.Value))
+		line("  id", field(r.ID))
+		showTTL(r.Remaining)
+		return err
+	}
 	if len(i.Holders) == 0 {
 		line("state", "free")
 		return err
@@ -82,12 +102,50 @@ func show(w io.Writer, i pawl.Info, where string) (err error) {
 		if !h.Since.IsZero() {
 			line("  since", fmt.Sprintf("%s (%s ago)", h.Since.Format(time.RFC3339), age(h)))
 		}
-		switch {
-		case h.Remaining > 0:
-			line("  ttl", console.Short(h.Remaining)+" left")
-		case h.Remaining < 0:
-			line("  ttl", "none: it never expires")
-		}
+		showTTL(h.Remaining)
 	}
 	return err
+}
+
+// maxShownResult is how many bytes of a result are printed as text.
+const maxShownResult = 1024
+
+// describeValueOfResult returns the beginning of a stored value as one line that is safe for a terminal.
+func describeValueOfResult(value []byte) string {
+	if len(value) == 0 {
+		return "(empty)"
+	}
+	text := string(value[:min(len(value), maxShownResult)])
+	if !utf8.ValidString(text) || strings.ContainsFunc(text, func(r rune) bool { return !strconv.IsPrint(r) }) {
+		text = strconv.Quote(text) + " (escaped)"
+	}
+	if len(value) > maxShownResult {
+		text += fmt.Sprintf(" (the first %d of %d bytes; --json prints all)", maxShownResult, len(value))
+	}
+	return text
+}
+
+// resultEntry is the result of a Once, as inspect prints it in JSON.
+type resultEntry struct {
+	ID     string  `json:"id"`
+	Value  *string `json:"value,omitempty"`        // the stored text, which is usually JSON
+	Base64 []byte  `json:"value_base64,omitempty"` // instead, if it is not UTF-8
+	Size   int     `json:"size"`
+	TTL    *int64  `json:"ttl_ms"` // null: it never expires
+}
+
+func newResultEntry(r *pawl.Result) *resultEntry {
+	if r == nil {
+		return nil
+	}
+	e := &resultEntry{ID: r.ID, Size: len(r.Value)}
+	if utf8.Valid(r.Value) {
+		e.Value = new(string(r.Value))
+	} else {
+		e.Base64 = r.Value
+	}
+	if r.Remaining > 0 {
+		e.TTL = new(r.Remaining.Milliseconds())
+	}
+	return e
 }

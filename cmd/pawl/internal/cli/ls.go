@@ -26,6 +26,7 @@ type entry struct {
 	Limit   int           `json:"limit,omitempty"`
 	Waiters *int          `json:"waiters"` // null: not known
 	Holders []holderEntry `json:"holders"`
+	Result  *resultEntry  `json:"result,omitempty"`  // inspect only
 	Backend string        `json:"backend,omitempty"` // inspect only
 }
 
@@ -42,7 +43,7 @@ type holderEntry struct {
 }
 
 func newEntry(i pawl.Info) entry {
-	e := entry{Name: i.Name, Kind: i.Kind, Limit: i.Limit, Holders: []holderEntry{}}
+	e := entry{Name: i.Name, Kind: i.Kind, Limit: i.Limit, Holders: []holderEntry{}, Result: newResultEntry(i.Result)}
 	if i.Waiters >= 0 {
 		e.Waiters = &i.Waiters
 	}

@@ -48,6 +48,7 @@ func commandLines(value string) [][]string {
 		"run": {"name", "./missing"}, "inspect": {"name"}, "unlock": {"name"}, "resize": {"name", "2"},
 		"raise": {"name", "2"}, "serve": {"--listen=nowhere"}, "top": {"--once"}, "schema": {"--dialect=mysql"},
 		"seckill": {"--html=missing/page.html"}, "bench": {"--compare=missing"},
+		"delete-result": {"name"},
 	}
 	lines := [][]string{{value}, {"help", value}, {"--" + value}, {"serve", "--listen=nowhere", "main=" + value},
 		{"unlock", "--token", value, "name"}, {"inspect", "--json", value}}

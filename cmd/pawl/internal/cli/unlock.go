@@ -1,20 +1,16 @@
 package cli
 
 import (
-	"bufio"
 	"context"
 	"errors"
 	"fmt"
 	"io"
-	"os"
 	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
-	"golang.org/x/term"
 
 	"github.com/pawl-lock/pawl"
-	"github.com/pawl-lock/pawl/internal/storeurl"
 	"github.com/pawl-lock/pawl/internal/watch"
 )
 
@@ -30,9 +26,10 @@ notices only at its next renewal, and works beside the new holder until then:
 stop it instead.
 
 pawl shows the holder and asks for confirmation. A script passes --token, so that
-it cannot release the lock of a later holder.
+it cannot release the lock of a later holder. It never removes the stored result
+of a Once: see 'pawl delete-result'.
 
-Exit code 0: released; 1: the lock is free, has another holder, or you said no.`,
+Exit code 0: released; 1: the lock has no holder or another one, or you said no.`,
 		Example: `  pawl unlock deploy
   pawl unlock --token 42 deploy`,
 		DisableFlagsInUseLine: true,
@@ -55,6 +52,9 @@ Exit code 0: released; 1: the lock is free, has another holder, or you said no.`
 				return r.target.failure(err)
 			}
 			i.Name = name
+			if i.Result != nil {
+				return proposeDeletion(r.target, i, exitConflict)
+			}
 			if len(i.Holders) == 0 {
 				return &failure{code: exitConflict, text: fmt.Sprintf("%q is free in %s", name, r)}
 			}
@@ -94,23 +94,13 @@ func chooseHold(t target, i pawl.Info, token string, in io.Reader, out io.Writer
 		return i.Holders[at], nil
 	}
 	h := i.Holders[0]
-	if f, ok := in.(*os.File); !ok || !term.IsTerminal(int(f.Fd())) || len(i.Holders) > 1 {
-		name := watch.Quote(i.Name)
-		if strings.HasPrefix(i.Name, "-") {
-			name = "-- " + name
-		}
-		password := ""
-		if u, err := storeurl.Parse(t.url); err == nil && u.Password != "" {
-			password = " with the password in PAWL_PASSWORD"
-		}
+	if !isTerminal(in) || len(i.Holders) > 1 {
 		return none, &failure{code: exitUsage,
-			text: fmt.Sprintf("%q: %s. To force-release this hold, run%s:", i.Name, heldBy(i.Holders), password),
-			hint: fmt.Sprintf("  pawl unlock %s --token %s %s", t.flags(), watch.Quote(tokenOrID(h)), name)}
+			text: fmt.Sprintf("%q: %s. To force-release this hold, run%s:", i.Name, heldBy(i.Holders), passwordNote(t)),
+			hint: fmt.Sprintf("  pawl unlock %s --token %s %s", t.flags(), watch.Quote(tokenOrID(h)), nameOperand(i.Name))}
 	}
 	show(out, i, t.String())
-	fmt.Fprint(out, "\nIf the holder is alive, the next one will work beside it. Force-release? [y/N] ")
-	answer, _ := bufio.NewReader(in).ReadString('\n')
-	if s := strings.ToLower(strings.TrimSpace(answer)); s != "y" && s != "yes" {
+	if !confirm(in, out, "If the holder is alive, the next one will work beside it. Force-release?") {
 		return none, &failure{code: exitConflict, text: fmt.Sprintf("%q: not released", i.Name)}
 	}
 	return h, nil

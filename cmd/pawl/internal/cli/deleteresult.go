@@ -1,0 +1,132 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/pawl-lock/pawl"
+	"github.com/pawl-lock/pawl/internal/plan"
+	"github.com/pawl-lock/pawl/internal/watch"
+)
+
+func newDeleteResult(g *globals) *cobra.Command {
+	var id string
+	var opts pawl.DeleteOptions
+	c := &cobra.Command{
+		Use:   "delete-result [--id ID] [--tick] NAME",
+		Short: "Delete the stored result of a Once",
+		Long: `Delete the stored result of the Once NAME, so that the next caller runs its
+function again. That repeats the function's effects.
+
+pawl shows the result and asks for confirmation. A script passes --id, so that it
+cannot delete a later result. A Once that is running is never affected.
+
+A schedule keeps its ticks as results, named JOB@TIME. Deleting one needs --tick,
+because a node may then run that tick again.
+
+Exit code 0: deleted; 1: NAME has no result or another one, or you said no.`,
+		Example: `  pawl delete-result charge:42
+  pawl delete-result --tick report@2026-01-02T03:00:00Z`,
+		DisableFlagsInUseLine: true,
+		Args:                  cobra.ExactArgs(1),
+		ValidArgsFunction:     cobra.NoFileCompletions,
+		RunE: func(c *cobra.Command, args []string) error {
+			name := args[0]
+			if err := g.checkName(name); err != nil {
+				return err
+			}
+			if err := checkDeletable(name, opts); err != nil {
+				return err
+			}
+			id = strings.TrimSpace(id)
+			if id == "" && c.Flags().Changed("id") {
+				return usage("--id is empty (is a variable unset?)")
+			}
+			locks, r, err := g.read(c.Context())
+			if err != nil {
+				return err
+			}
+			defer closeSoon(locks)
+			ctx, stop := context.WithTimeout(c.Context(), g.timeout)
+			defer stop()
+			i, err := locks.Inspect(ctx, name)
+			i.Name = name
+			switch {
+			case err != nil:
+				return r.target.failure(err)
+			case len(i.Holders) > 0:
+				return &failure{code: exitConflict, text: fmt.Sprintf("%q has no result: %s", name, heldBy(i.Holders))}
+			case i.Result == nil:
+				return &failure{code: exitConflict, text: fmt.Sprintf("%q has no result in %s", name, r)}
+			case id == "":
+				if err := confirmDeletion(r.target, i, c.InOrStdin(), c.OutOrStdout()); err != nil {
+					return err
+				}
+				id = i.Result.ID
+			}
+			ctx, stop = context.WithTimeout(c.Context(), g.timeout) // the prompt may have used up the first timeout
+			defer stop()
+			switch err := locks.DeleteResult(ctx, name, id, &opts); {
+			case errors.Is(err, pawl.ErrNotHeld):
+				return &failure{code: exitConflict,
+					text: fmt.Sprintf("%q has another result by now, or none, in %s", name, r)}
+			case err != nil:
+				return r.target.failure(err)
+			}
+			g.log.detail("%q: result deleted", name)
+			return nil
+		},
+	}
+	c.Flags().StringVar(&id, "id", "", "delete only the result with this `ID`, which 'pawl inspect' shows,\n"+
+		"without asking")
+	c.Flags().BoolVar(&opts.Tick, "tick", false, "allow NAME to be the record of a schedule's tick")
+	return c
+}
+
+// checkDeletable refuses what pawl.Client.DeleteResult would refuse, before anybody is asked.
+func checkDeletable(name string, opts pawl.DeleteOptions) error {
+	record := plan.RecordOf(name)
+	if record == plan.NoRecord || record == plan.TickRecord && opts.Tick {
+		return nil
+	}
+	return usage("%q is %s", name, scheduleRecords[record])
+}
+
+// scheduleRecords says what each record of a schedule is, and how to delete it.
+var scheduleRecords = map[plan.Record]string{
+	plan.TickRecord:    "the record of a schedule's tick, which may run again without it: pass --tick to delete it",
+	plan.ZoneRecord:    "the time zone of a schedule, which keeps its nodes from running it twice: it expires by itself",
+	plan.HistoryRecord: "the history of a job: delete it with 'pawl job --delete'",
+}
+
+// confirmDeletion shows the result of i and asks the user. Without a terminal it proposes a command that does not ask.
+func confirmDeletion(t target, i pawl.Info, in io.Reader, out io.Writer) error {
+	if !isTerminal(in) {
+		return proposeDeletion(t, i, exitUsage)
+	}
+	show(out, i, t.String())
+	if !confirm(in, out, "The next caller will run the function again. Delete the result?") {
+		return &failure{code: exitConflict, text: fmt.Sprintf("%q: not deleted", i.Name)}
+	}
+	return nil
+}
+
+// proposeDeletion says that i is a stored result, and which command deletes it.
+func proposeDeletion(t target, i pawl.Info, code int) *failure {
+	what, flags := "the stored result of a Once", "--id "+watch.Quote(i.Result.ID)
+	switch record := plan.RecordOf(i.Name); record {
+	case plan.ZoneRecord, plan.HistoryRecord:
+		return &failure{code: code, text: fmt.Sprintf("%q is %s", i.Name, scheduleRecords[record])}
+	case plan.TickRecord:
+		what = "the record of a schedule's tick"
+		flags += " --tick"
+	}
+	return &failure{code: code,
+		text: fmt.Sprintf("%q is %s. To delete it, so that it can run again, run%s:", i.Name, what, passwordNote(t)),
+		hint: fmt.Sprintf("  pawl delete-result %s %s %s", t.flags(), flags, nameOperand(i.Name))}
+}
