@@ -62,7 +62,8 @@ func (t *target) blockedByOwnLease(ctx context.Context) bool {
 			continue
 		}
 		counted[s.l] = true
-		if permits += h.Permits; t.kind != driver.Permits || permits > h.limit {
+		permits += h.Permits
+		if t.kind != driver.Permits || permits > h.limit {
 			return true
 		}
 	}

@@ -51,7 +51,8 @@ func Once[T any](ctx context.Context, c *Client, key string, window time.Duratio
 		return v, err
 	}
 	defer l.abort() // unless the run is recorded below
-	if v, err = fn(l.Context(ctx)); err != nil {
+	v, err = fn(l.Context(ctx))
+	if err != nil {
 		return v, err
 	}
 	return v, wrap("once", key, t.recordResult(ctx, l, v, window))

@@ -59,7 +59,8 @@ func (t *target) withEvents(ctx context.Context, obtain func(context.Context) (*
 	case err != nil:
 		e.Op = Failed
 	default:
-		if e.Token = l.token; l.parent() != nil {
+		e.Token = l.token
+		if l.parent() != nil {
 			e.Op = Reentered
 		}
 	}
