@@ -257,6 +257,36 @@ func TestGoexitInAHookLeavesNoHold(t *testing.T) {
 	}
 }
 
+func TestGoexitInAHookLeavesNoLockOfAJob(t *testing.T) {
+	calls := map[string]func(context.Context, *pawl.Schedule){
+		"Run": func(ctx context.Context, s *pawl.Schedule) { s.Run(ctx, func(context.Context) error { return nil }) },
+		"Try": func(ctx context.Context, s *pawl.Schedule) {
+			turn, _ := s.Try(ctx, time.Now())
+			turn.End(true)
+		},
+	}
+	for name, call := range calls {
+		for _, op := range []pawl.Op{pawl.Waiting, pawl.Acquired, pawl.Released} {
+			for _, lock := range []string{"job", "job@2000-01-01T00:00:00Z"} {
+				synctest.Test(t, func(t *testing.T) {
+					locks := pawl.New(memlock.New())
+					defer locks.Close()
+					exiting := locks.With(pawl.Options{OnEvent: func(e pawl.Event) {
+						if e.Op == op && e.Name == lock {
+							runtime.Goexit()
+						}
+					}})
+					go call(t.Context(), exiting.Schedule("job", time.Hour))
+					time.Sleep(time.Second)
+					for info := range locks.List(t.Context(), "") {
+						t.Errorf("%s at %v of %s: %s is still held", name, op, lock, info.Name)
+					}
+				})
+			}
+		}
+	}
+}
+
 func TestGoexitInAHookLeavesNoLockOfAll(t *testing.T) {
 	work := func(context.Context) error { return nil }
 	calls := map[string]func(*pawl.Multi, context.Context, func(context.Context) error) error{

@@ -17,14 +17,14 @@ import (
 //
 // The schedules of robfig/cron are Plans too. One that adds a constant delay to t, like "@every 1h", is treated as a
 // fixed period. One that uses the zone of t runs in local time: the first node records its zone in the backend, and a
-// node whose zone has other ticks gets ErrInvalid.
+// node whose zone has other ticks gets [ErrInvalid].
 type Plan interface {
 	// Next returns the first tick after t, or the zero time if there is none. All nodes must compute the same ticks.
 	Next(t time.Time) time.Time
 }
 
-// Schedule is a job that runs once per tick, on one of the nodes that call Run. It is created by Client.Schedule or
-// Client.ScheduleOn, and is safe for concurrent use.
+// Schedule is a job that runs once per tick, on one of the nodes that call Run. It is created by [Client.Schedule] or
+// [Client.ScheduleOn], and is safe for concurrent use.
 type Schedule struct {
 	c        *Client
 	name     string
@@ -82,17 +82,17 @@ func (s *Schedule) With(o ScheduleOptions) *Schedule {
 }
 
 // Run calls fn at each tick that no node has run. It blocks until ctx ends, and returns ctx's cause, or until the plan
-// ends, and returns nil. It also returns errors that a retry cannot fix, such as ErrInvalid and ErrDenied.
+// ends, and returns nil. It also returns errors that a retry cannot fix, such as [ErrInvalid] and [ErrDenied].
 //
-// A run is recorded under the name "NAME@tick", as by Once, for the next 30 ticks and one more hour. No tick is run to
-// its end twice if the nodes' clocks differ by less than that; for periods below a second the hour shrinks to 3,600
-// periods. Runs never overlap, because they hold the Mutex with the schedule's name.
+// A run is recorded under the name "NAME@tick", as by [Once], for the next 30 ticks and one more hour. No tick is run
+// to its end twice if the nodes' clocks differ by less than that; for periods below a second the hour shrinks to 3,600
+// periods. Runs never overlap, because they hold the [Mutex] with the schedule's name.
 //
-// If fn returns an error, panics or exceeds Options.MaxHold, the notice [JobFailed] reports it, a panic with its stack,
-// and the tick counts as run. If a node dies or loses its lease during fn, another node takes the tick over after the
-// TTL, unless the tick has used its [ScheduleOptions.Attempts] or is then older than a record lasts. While the backend
-// fails, Run retries until the next tick is due, and logs a warning once a minute. ErrDenied ends Run as it ends
-// [Election.Run].
+// If fn returns an error, panics or exceeds [Options.MaxHold], the notice [JobFailed] reports it, a panic with its
+// stack, and the tick counts as run. If a node dies or loses its lease during fn, another node takes the tick over
+// after the TTL, unless the tick has used its [ScheduleOptions.Attempts] or is then older than a record lasts. While
+// the backend fails, Run retries until the next tick is due, and logs a warning once a minute. ErrDenied ends Run as it
+// ends [Election.Run].
 //
 // [Client.Job] returns the outcomes of the latest runs.
 func (s *Schedule) Run(ctx context.Context, fn func(context.Context) error) error {

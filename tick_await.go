@@ -15,8 +15,8 @@ func (s *Schedule) await(ctx context.Context, tick time.Time, retried bool) (*Tu
 	if err != nil {
 		return nil, err
 	}
+	defer turn.abortWithoutMutex()
 	if time.Since(tick) > turn.record.keep { // Another node may have run it, and its record has expired.
-		turn.tick.abort()
 		return nil, driver.ErrDone
 	}
 
@@ -31,7 +31,6 @@ func (s *Schedule) await(ctx context.Context, tick time.Time, retried bool) (*Tu
 		return nil, driver.ErrDone
 	}
 	if err != nil {
-		turn.tick.abort()
 		return nil, err
 	}
 
@@ -55,10 +54,7 @@ func (t *Turn) acquireMutex(ctx context.Context, policy busyPolicy) (busy bool, 
 }
 
 // skip ends t without a run. It records the tick, or another node that waits for it would run it even later.
-func (t *Turn) skip() {
-	t.job.abort()
-	t.tick.end(byAbort, t.record)
-}
+func (t *Turn) skip() { t.end(byAbort, t.record) }
 
 // busyPolicy says what tryThenWait does if the lock has another holder.
 type busyPolicy uint8

@@ -10,7 +10,7 @@ import (
 	"github.com/pawl-lock/pawl/driver"
 )
 
-// Turn is one node's run of a job for one tick, from Schedule.Try to End.
+// Turn is one node's run of a job for one tick, from [Schedule.Try] to End.
 type Turn struct {
 	s         *Schedule
 	at        time.Time
@@ -18,8 +18,8 @@ type Turn struct {
 	record    *storedResult // what marks the tick as run
 }
 
-// Try acquires a tick without waiting, for callers that have their own scheduler. ErrHeld means that another node is
-// running the tick or has run it, or that an earlier run is under way: there is nothing to do. ErrUnavailable means
+// Try acquires a tick without waiting, for callers that have their own scheduler. [ErrHeld] means that another node is
+// running the tick or has run it, or that an earlier run is under way: there is nothing to do. [ErrUnavailable] means
 // that the backend did not decide. ctx bounds the call. After a success the caller must call End.
 func (s *Schedule) Try(ctx context.Context, tick time.Time) (*Turn, error) {
 	if err := s.c.Mutex(s.name).check(); err != nil {
@@ -36,12 +36,12 @@ func (s *Schedule) Try(ctx context.Context, tick time.Time) (*Turn, error) {
 	if err != nil {
 		return nil, err
 	}
+	defer t.abortWithoutMutex()
 	t.job, err = s.jobMutex().acquire(t.tick.Context(ctx), modeTry)
 	if err == nil {
 		return t, nil
 	}
 	lost := t.tick.Err()
-	t.tick.abort()
 	if lost != nil && ctx.Err() == nil && !errors.Is(lost, ErrClosed) {
 		// The caller never had the tick, so the error must not match ErrLost.
 		return nil, fmt.Errorf("pawl: %q: the tick was lost before its run began (%w): %v", s.name, ErrUnavailable, lost)
@@ -49,24 +49,38 @@ func (s *Schedule) Try(ctx context.Context, tick time.Time) (*Turn, error) {
 	return nil, err
 }
 
+// abortWithoutMutex releases the tick unless the job's mutex was acquired too. Callers defer it, because a hook may end
+// their goroutine.
+func (t *Turn) abortWithoutMutex() {
+	if t.job == nil {
+		t.tick.abort()
+	}
+}
+
 // Context returns a child of parent that is cancelled at End, and when the tick or the job's mutex is lost. It carries
-// the tick for the function Tick.
+// the tick for the function [Tick].
 func (t *Turn) Context(parent context.Context) context.Context {
 	return context.WithValue(t.job.Context(t.tick.Context(parent)), tickKey{}, t.at)
 }
 
-// End ends the run. If ran is true, the tick is recorded as by Schedule.Run; otherwise another node may run it. End
-// returns ErrLost if a lock was lost, so that another run may have overlapped.
+// End ends the run. If ran is true, the tick is recorded as by [Schedule.Run]; otherwise another node may run it. End
+// returns [ErrLost] if a lock was lost, so that another run may have overlapped.
 func (t *Turn) End(ran bool) error {
 	if !ran {
-		return join(t.job.abort(), t.tick.abort())
+		return t.end(byAbort, nil)
 	}
-	return join(t.job.Unlock(), t.tick.end(byAbort, t.record))
+	return t.end(byUnlock, t.record)
+}
+
+// end releases the job's mutex and then the tick, also if a hook ends the goroutine. result may be nil.
+func (t *Turn) end(reason endReason, result *storedResult) (err error) {
+	defer func() { err = join(err, t.tick.end(byAbort, result)) }()
+	return t.job.end(reason, nil)
 }
 
 // Run calls fn with the turn's Context, and then ends the turn as End(true) does, so the caller must not call End. It
 // adds the run to the history that [Client.Job] returns, which End does not. It returns the error of fn, joined with
-// ErrLost if a lock was lost. A panic of fn is added to the history, and then continues.
+// [ErrLost] if a lock was lost. A panic of fn is added to the history, and then continues.
 func (t *Turn) Run(ctx context.Context, fn func(context.Context) error) (err error) {
 	history := t.s.newRecorder()
 	run := endedRun{storedRun: history.start(ctx, t, math.MaxInt)}
@@ -96,8 +110,9 @@ func (t *Turn) Run(ctx context.Context, fn func(context.Context) error) (err err
 func (t *Turn) finish(ctx context.Context, history *recorder, run endedRun) error {
 	if !run.final {
 		history.end(ctx, t, run)
-		return t.End(false)
+		return t.end(byAbort, nil)
 	}
+	defer t.job.abort() // if a hook ends the goroutine
 	recorded := t.tick.end(byAbort, t.record)
 	if recorded != nil && run.exhausted {
 		run.final = false // keep the count, so that the next node gives up too
