@@ -32,10 +32,11 @@ func Marshal(v any, warn func(msg string, args ...any)) ([]byte, error) {
 }
 
 // examine adds t to addressed. Package json calls a marshaler with a pointer receiver, such as that of big.Int, only for
-// a value that it can address. So a type is encoded through a pointer if it would lose data otherwise, and not that way.
+// a value that it can address. So a type that would lose data is encoded through a pointer if that loses none. Any other
+// type keeps the encoding that earlier releases gave it.
 func examine(t reflect.Type, warn func(msg string, args ...any)) (byPointer bool) {
-	lost := lostField(t)
-	byPointer = lost != "" && lostField(reflect.PointerTo(t)) == ""
+	lost := walker{}.lostField(position{t: t})
+	byPointer = lost != "" && walker{}.lostField(position{t: t, access: addressedHere}) == ""
 	_, known := addressed.LoadOrStore(t, byPointer)
 	if lost != "" && !byPointer && !known {
 		warn("pawl: the result of a Once has an unexported field, which later callers get empty: "+
@@ -44,19 +45,25 @@ func examine(t reflect.Type, warn func(msg string, args ...any)) (byPointer bool
 	return byPointer
 }
 
-// lostField returns the first field of a value of type t that its JSON lacks, as "type.field", or "". It cannot tell what
-// an interface will hold.
-func lostField(t reflect.Type) string { return walker{}.lostField(position{t: t}) }
-
-// position is a type, and whether package json can address its value there.
+// position is a type, and how package json reaches its value there.
 type position struct {
-	t           reflect.Type
-	addressable bool
+	t      reflect.Type
+	access access
 }
+
+type access uint8
+
+const (
+	byValue       access = iota
+	addressable          // behind a pointer or in a slice
+	addressedHere        // only if Marshal passes a pointer
+)
 
 // walker has the positions that were visited, so that a recursive type ends.
 type walker map[position]bool
 
+// lostField returns the first field at p that its JSON lacks, as "type.field", or "". It cannot tell what an interface
+// will hold.
 func (w walker) lostField(p position) string {
 	if w[p] || p.marshalsItself() || hasNoData(p.t) {
 		return ""
@@ -64,9 +71,9 @@ func (w walker) lostField(p position) string {
 	w[p] = true
 	switch p.t.Kind() {
 	case reflect.Pointer, reflect.Slice:
-		return w.lostField(position{t: p.t.Elem(), addressable: true})
+		return w.lostField(position{t: p.t.Elem(), access: addressable})
 	case reflect.Array:
-		return w.lostField(position{t: p.t.Elem(), addressable: p.addressable})
+		return w.lostField(position{t: p.t.Elem(), access: p.access})
 	case reflect.Map:
 		return w.lostField(position{t: p.t.Elem()})
 	case reflect.Struct:
@@ -81,7 +88,7 @@ func (w walker) lostInStruct(p position) string {
 		switch {
 		case f.Name == "_", f.Tag.Get("json") == "-", hasNoData(f.Type), isProtobufState(p.t, f):
 		case f.IsExported(), f.Anonymous && withoutPointer(f.Type).Kind() == reflect.Struct: // its fields are promoted
-			if lost := w.lostField(position{t: f.Type, addressable: p.addressable}); lost != "" {
+			if lost := w.lostField(position{t: f.Type, access: p.access}); lost != "" {
 				return lost
 			}
 		default:
@@ -95,7 +102,10 @@ func (p position) marshalsItself() bool {
 	marshals := func(t reflect.Type) bool {
 		return t.Implements(reflect.TypeFor[json.Marshaler]()) || t.Implements(reflect.TypeFor[encoding.TextMarshaler]())
 	}
-	return marshals(p.t) || p.addressable && marshals(reflect.PointerTo(p.t))
+	pointer := reflect.PointerTo(p.t)
+	unmarshals := pointer.Implements(reflect.TypeFor[json.Unmarshaler]()) ||
+		pointer.Implements(reflect.TypeFor[encoding.TextUnmarshaler]())
+	return marshals(p.t) || marshals(pointer) && (p.access == addressable || p.access == addressedHere && unmarshals)
 }
 
 // hasNoData reports whether t has no size, or only synchronizes.

@@ -28,6 +28,13 @@ type ownMarshaler struct{ n int }
 
 func (o *ownMarshaler) MarshalJSON() ([]byte, error) { return json.Marshal(o.n) }
 
+func (o *ownMarshaler) UnmarshalJSON(text []byte) error { return json.Unmarshal(text, &o.n) }
+
+// display has a marshaler whose output cannot be decoded.
+type display struct{ ID, label string }
+
+func (d *display) MarshalText() ([]byte, error) { return []byte(d.label), nil }
+
 // message has the fields and the marker method that protoc-gen-go gives a message.
 type message struct {
 	state         struct{ info *int }
@@ -64,6 +71,7 @@ func TestLostFieldIsReportedOnce(t *testing.T) {
 		{map[string]receipt{}, "receipt.cents"},
 		{struct{ R receipt }{}, "receipt.cents"},
 		{struct{ receipt }{}, "receipt.cents"},
+		{display{}, "display.label"},
 		{struct{ cents }{}, ".cents"},
 		{struct{ state string }{}, ".state"},
 		{&struct{ N atomic.Int64 }{}, "atomic.Int64.v"},
@@ -101,6 +109,13 @@ func TestTypesThatEncodeWellAreNotReported(t *testing.T) {
 func TestMarshalerWithAPointerReceiverIsUsed(t *testing.T) {
 	got, err := Marshal(struct{ N big.Int }{*big.NewInt(42)}, nil)
 	if err != nil || string(got) != `{"N":42}` {
+		t.Errorf("VIOLATION: encoded as %s, %v", got, err)
+	}
+}
+
+func TestMarshalerWithoutAnUnmarshalerIsNotForced(t *testing.T) {
+	got, err := Marshal(display{ID: "a", label: "b"}, func(string, ...any) {})
+	if err != nil || string(got) != `{"ID":"a"}` {
 		t.Errorf("VIOLATION: encoded as %s, %v", got, err)
 	}
 }

@@ -1,0 +1,41 @@
+package once_test
+
+import (
+	"context"
+	"crypto/rand"
+	"database/sql"
+	"log/slog"
+	"reflect"
+	"strings"
+	"testing"
+
+	"github.com/pawl-lock/pawl"
+	"github.com/pawl-lock/pawl/memlock"
+	"github.com/pawl-lock/pawl/record"
+)
+
+func TestResultWithAnUnexportedFieldWarnsOnce(t *testing.T) {
+	t.Parallel()
+	d := openSQLite(t, "immediate")
+	var log strings.Builder
+	locks := pawl.New(memlock.New()).With(pawl.Options{Logger: slog.New(slog.NewTextHandler(&log, nil))})
+	field := reflect.StructField{PkgPath: "shop", Type: reflect.TypeFor[int]()}
+	field.Name = "cents" + rand.Text() // a new type in each run of the test
+	result := reflect.Zero(reflect.StructOf([]reflect.StructField{field})).Interface()
+	for _, key := range []string{"a", "b", "a"} {
+		_, err := record.OnceInTx(t.Context(), locks, d.DB, d.Table, key, day, func(ctx context.Context, tx *sql.Tx) (any, error) {
+			_, err := d.insert(ctx, tx, "item", key)
+			return result, err
+		})
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	locks.Close()
+	if n := d.orders(t, "item"); n != 2 {
+		t.Errorf("VIOLATION: %d orders for two keys", n)
+	}
+	if got := log.String(); strings.Count(got, "level=WARN") != 1 || !strings.Contains(got, field.Name) {
+		t.Errorf("want one warning about %s, got:\n%s", field.Name, got)
+	}
+}
