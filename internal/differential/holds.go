@@ -66,5 +66,23 @@ func (r *run) inspect(ctx context.Context, by int) (map[string]driver.HeldBy, *D
 	if len(others) > 1 || len(others) == 1 && !kept {
 		return nil, differs("Inspect shows a hold that the model does not have")
 	}
-	return shown, nil
+	return shown, r.compareResult(ctx, by)
+}
+
+// compareResult compares the result that the driver with the index by shows with the model's.
+func (r *run) compareResult(ctx context.Context, by int) *Difference {
+	store, ok := r.Drivers[by].(driver.ResultStore)
+	if !ok {
+		return nil
+	}
+	got, err := store.Result(ctx, r.name)
+	if errors.Is(err, errors.ErrUnsupported) {
+		return nil
+	}
+	r.record(err, "driver %d reads the result (%q)", by, got.Value)
+	want, wantErr := r.model.Result(frozen.Moment, r.name)
+	if err == nil && wantErr == nil && string(got.Value) != string(want.Value) {
+		return differs("Result returned %q, and the model %q", got.Value, want.Value)
+	}
+	return compare("Result", err, wantErr)
 }
