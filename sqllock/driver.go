@@ -21,7 +21,7 @@ import (
 
 // Driver keeps locks in a database. It is safe for concurrent use. Besides [driver.Driver] it is a [driver.Inspector],
 // a [driver.Watcher], a [driver.Attacher], a [driver.Raiser], a [driver.Resizer], a [driver.Limiter], a
-// [driver.Examiner] and [driver.Named].
+// [driver.ResultStore], a [driver.Examiner] and [driver.Named].
 type Driver struct {
 	db      *sql.DB
 	ownsDB  bool

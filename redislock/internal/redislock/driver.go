@@ -73,7 +73,7 @@ type Options struct {
 }
 
 // Driver keeps locks on a Redis server. It is safe for concurrent use. Besides [driver.Driver] it is a
-// [driver.Inspector], Watcher, Attacher, Raiser, Resizer, Examiner, Incarnated and Surveyed.
+// [driver.Inspector], Watcher, Attacher, Raiser, Resizer, ResultStore, Examiner, Incarnated and Surveyed.
 //
 // Its method Deaf returns why waiters are not notified through pub/sub, or nil if they are. Without it each waiter
 // polls every 50 to 500 ms.
