@@ -105,6 +105,7 @@ func newDriver(opts Options) (d *Driver, err error) {
 	d = &Driver{opts: opts, life: task.NewLifetime(context.Background()), tasks: task.NewLifetime(context.Background())}
 	d.holds.byID, d.holds.drained = map[string]*hold{}, make(chan struct{})
 	d.watches.d, d.watches.set = d, map[target]*watch{}
+	d.watches.missing = map[string]bool{}
 	d.sweeper.d = d
 	if len(opts.ACL) == 0 {
 		d.opts.ACL = zk.WorldACL(zk.PermAll)

@@ -3,6 +3,7 @@ package zklock
 import (
 	"context"
 	"errors"
+	"fmt"
 	"maps"
 	"sync"
 	"time"
@@ -13,18 +14,30 @@ import (
 	"github.com/pawl-lock/pawl/internal/task"
 )
 
+const (
+	// maxCreationWatches limits the watches on missing nodes. Such a node may never be created, and its watch then stays
+	// in the server and in the library until the session ends. Further missing nodes are polled.
+	maxCreationWatches = 1024
+	pollInterval       = time.Second
+)
+
+// errMustPoll says that a node is missing, and that the server will not report its creation.
+var errMustPoll = fmt.Errorf("%w, and is not watched", zk.ErrNoNode)
+
 // watches shares each watch among its subscribers. The library cannot remove a watch, so one without subscribers is
 // kept for the next.
 type watches struct {
 	d             *Driver
 	forwardEvents bool // the connection does not report to Driver.onEvent, so each watch's channel has to be read
 
-	mu  sync.Mutex
-	set map[target]*watch
+	mu      sync.Mutex
+	set     map[target]*watch
+	missing map[string]bool // the paths that count towards maxCreationWatches
 }
 
 type watch struct {
 	registered  bool // the server has it
+	polled      bool // watches.poll runs for it
 	subscribers map[*task.Notifier]struct{}
 }
 
@@ -48,9 +61,15 @@ func (ws *watches) subscribe(ctx context.Context, t target, n *task.Notifier) (c
 	missing := errors.Is(err, zk.ErrNoNode)
 	ws.mu.Lock()
 	defer ws.mu.Unlock()
-	if err == nil || t.children && missing {
+	switch {
+	case errors.Is(err, errMustPoll):
+		if !w.polled {
+			w.polled = true
+			ws.d.tasks.Go(func() { ws.poll(t, w) })
+		}
+	case err == nil, t.children && missing:
 		w.registered = true // if it has fired already, it is no longer in the map
-	} else if !w.registered && ws.set[t] == w {
+	case !w.registered && ws.set[t] == w:
 		delete(w.subscribers, n)
 		if len(w.subscribers) == 0 {
 			delete(ws.set, t)
@@ -76,13 +95,56 @@ func (ws *watches) fetchAndWatch(t target) (c content, err error) {
 		if !errors.Is(err, zk.ErrNoNode) {
 			return c, err
 		}
+		if !ws.addMissing(t.path) {
+			return c, errMustPoll
+		}
 		var exists bool
-		if exists, _, events, err = conn.ExistsW(t.path); err != nil {
-			return c, err
-		} else if !exists {
+		exists, _, events, err = conn.ExistsW(t.path)
+		if err == nil && !exists {
 			return c, zk.ErrNoNode
 		}
+		ws.removeMissing(t.path)
+		if err != nil {
+			return c, err
+		}
 	}
+}
+
+// addMissing counts a watch on a missing node. It returns false if there are too many.
+func (ws *watches) addMissing(path string) bool {
+	ws.mu.Lock()
+	defer ws.mu.Unlock()
+	if len(ws.missing) < maxCreationWatches {
+		ws.missing[path] = true
+	}
+	return ws.missing[path]
+}
+
+func (ws *watches) removeMissing(path string) {
+	ws.mu.Lock()
+	defer ws.mu.Unlock()
+	delete(ws.missing, path)
+}
+
+// poll fires w when its node exists or cannot be read. It ends earlier if w has no subscribers.
+func (ws *watches) poll(t target, w *watch) {
+	for task.Sleep(ws.d.tasks, task.Jitter(pollInterval)) && ws.keepPolling(t, w) {
+		c, err := ws.d.read(ws.d.tasks, t)
+		if err != nil || c.stat != nil {
+			ws.fire(t)
+			return
+		}
+	}
+}
+
+// keepPolling reports whether anybody waits for w, and forgets it otherwise.
+func (ws *watches) keepPolling(t target, w *watch) bool {
+	ws.mu.Lock()
+	defer ws.mu.Unlock()
+	if ws.set[t] == w && len(w.subscribers) == 0 {
+		delete(ws.set, t)
+	}
+	return ws.set[t] == w
 }
 
 func (ws *watches) forward(events <-chan zk.Event) {
@@ -119,6 +181,7 @@ func (ws *watches) unsubscribe(t target, n *task.Notifier) {
 // onEvent fires the watches that an event has ended. The server and the library keep the others, so setting those again
 // would add a channel in the library each time.
 func (ws *watches) onEvent(ev zk.Event) {
+	ws.removeMissing(ev.Path)
 	data, children := target{ev.Path, false}, target{ev.Path, true}
 	switch ev.Type {
 	case zk.EventNodeChildrenChanged:
@@ -159,6 +222,9 @@ func (ws *watches) fireAll() {
 }
 
 // Watch returns a channel that ticks when a contender for the name arrives or leaves. It is closed when ctx ends.
+//
+// A session watches at most 1024 names that have no directory. It polls for the first contender of further ones about
+// once a second.
 func (d *Driver) Watch(ctx context.Context, name string) (<-chan struct{}, error) {
 	if err := d.life.Ready(ctx); err != nil {
 		return nil, err
