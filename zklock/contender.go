@@ -7,10 +7,9 @@ import (
 	"slices"
 	"time"
 
-	"github.com/go-zookeeper/zk"
-
 	"github.com/pawl-lock/pawl/driver"
 	"github.com/pawl-lock/pawl/internal/task"
+	"github.com/pawl-lock/pawl/zklock/internal/session"
 )
 
 // contender is a driver.Place: one node in a queue, which is the children of a directory in the order of their sequence
@@ -25,17 +24,17 @@ type contender struct {
 	notify   *task.Notifier
 	permits  *permits // nil unless it is a semaphore's
 
-	node      string          // its name in queueDir; "": there is none
-	creating  *future[string] // the request to create the node, until its outcome is known
-	created   driver.Instant  // after the node was created
-	session   int             // holdTable.session when that request was sent
-	lastWrite driver.Instant  // before the request that created its node or its leases
-	reserved  int             // bytes of the budget
-	watched   []target
-	blocked   *blockedState // nil unless it waits far back in the queue
-	queued    bool          // a Try has reported that it waits in the queue
-	leaving   bool
-	left      chan struct{} // closed when it has no nodes any more
+	node       string            // its name in queueDir; "": there is none
+	creating   *session.Creation // the request to create the node, until its outcome is known
+	created    driver.Instant    // after the node was created
+	generation int               // holdTable.generation when that request was sent
+	lastWrite  driver.Instant    // before the request that created its node or its leases
+	reserved   int               // bytes of the budget
+	watched    []session.Target
+	blocked    *blockedState // nil unless it waits far back in the queue
+	queued     bool          // a Try has reported that it waits in the queue
+	leaving    bool
+	left       chan struct{} // closed when it has no nodes any more
 }
 
 func newContender(d *Driver, r driver.Request) *contender {
@@ -166,7 +165,7 @@ func (c *contender) attempt(ctx context.Context, span int) (driver.Grant, error)
 	}
 	holder, err := c.watchNode(ctx, c.dir+"/"+dec.blocker)
 	if err == nil && dec.holder.name != dec.blocker {
-		holder, err = c.d.get(ctx, c.dir+"/"+dec.holder.name)
+		holder, err = c.d.session.Get(ctx, c.dir+"/"+dec.holder.name)
 	}
 	if err != nil {
 		return driver.Grant{}, err
@@ -192,11 +191,11 @@ type blockedState struct {
 func (c *contender) pollBlocker(ctx context.Context) error {
 	b := c.blocked
 	c.blocked = nil
-	if b == nil || !c.d.watches.isSubscribed(c.watched[0], c.notify) {
+	if b == nil || !c.d.session.IsSubscribed(c.watched[0], c.notify) {
 		return nil
 	}
-	got, err := c.d.getAll(ctx, c.watched[0].path, c.dir+"/"+b.holder, c.dir+"/"+c.node)
-	if err != nil || slices.ContainsFunc(got, func(n content) bool { return n.stat == nil }) {
+	got, err := c.d.session.GetAll(ctx, c.watched[0].Path, c.dir+"/"+b.holder, c.dir+"/"+c.node)
+	if err != nil || slices.ContainsFunc(got, func(n session.Content) bool { return !n.Exists() }) {
 		return err
 	}
 	c.blocked = b
@@ -215,17 +214,17 @@ func (c *contender) precheck(ctx context.Context) error {
 	if done || dec.blocker == "" {
 		return nil // results and semaphores are checked from inside the queue
 	}
-	if err := c.d.sync(ctx, c.dir); err != nil {
+	if err := c.d.session.Sync(ctx, c.dir); err != nil {
 		return err
 	}
-	holder, err := c.d.get(ctx, c.dir+"/"+dec.oldest) // later nodes may be waiters, which come and go
-	if err == nil && holder.stat != nil && dec.mismatch == 0 && dec.holder.name != dec.oldest {
-		holder, err = c.d.get(ctx, c.dir+"/"+dec.holder.name)
+	holder, err := c.d.session.Get(ctx, c.dir+"/"+dec.oldest) // later nodes may be waiters, which come and go
+	if err == nil && holder.Exists() && dec.mismatch == 0 && dec.holder.name != dec.oldest {
+		holder, err = c.d.session.Get(ctx, c.dir+"/"+dec.holder.name)
 	}
 	switch {
 	case err != nil:
 		return err
-	case holder.stat == nil:
+	case !holder.Exists():
 		return errRetry
 	case dec.mismatch != 0:
 		return &driver.MismatchError{Have: dec.mismatch, Want: c.r.Kind}
@@ -233,20 +232,20 @@ func (c *contender) precheck(ctx context.Context) error {
 	return c.heldError(l, dec, holder)
 }
 
-func (c *contender) heldError(l listing, dec decision, holder content) *driver.HeldError {
+func (c *contender) heldError(l listing, dec decision, holder session.Content) *driver.HeldError {
 	e := &driver.HeldError{Ahead: dec.ahead}
-	if holder.stat != nil {
+	if holder.Exists() {
 		e.By = c.d.heldBy(c.r.Name, l.czxid, dec.holder, holder)
 	}
 	return e
 }
 
 // watchNode reads a node and makes it the only one that the contender watches. It returns errRetry if the node is gone.
-func (c *contender) watchNode(ctx context.Context, path string) (content, error) {
+func (c *contender) watchNode(ctx context.Context, path string) (session.Content, error) {
 	c.unwatch()
-	c.watched = []target{{path: path}}
-	data, err := c.d.watches.subscribe(ctx, c.watched[0], c.notify)
-	if err == nil && data.stat == nil {
+	c.watched = []session.Target{session.DataOf(path)}
+	data, err := c.d.session.Subscribe(ctx, c.watched[0], c.notify)
+	if err == nil && !data.Exists() {
 		err = errRetry
 	}
 	return data, err
@@ -254,133 +253,9 @@ func (c *contender) watchNode(ctx context.Context, path string) (content, error)
 
 func (c *contender) unwatch() {
 	for _, t := range c.watched {
-		c.d.watches.unsubscribe(t, c.notify)
+		c.d.session.Unsubscribe(t, c.notify)
 	}
 	c.watched = nil
-}
-
-// abort leaves the queue and then returns err.
-func (c *contender) abort(ctx context.Context, err error) error {
-	if failed := c.dequeue(ctx); failed != nil {
-		return failed
-	}
-	return err
-}
-
-// readQueue lists the queue and returns the contender's node in it. A contender that has none joins at the end.
-func (c *contender) readQueue(ctx context.Context) (listing, *node, error) {
-	err := c.resolveCreate(ctx)
-	if err == nil && c.node != "" && c.session != c.d.holds.currentSession() {
-		// The node belongs to an expired session, or to this one if the request had to wait for a connection. In that
-		// case it would block the queue for as long as the session lives.
-		err = c.dequeue(ctx)
-	}
-	var l listing
-	switch {
-	case err != nil:
-	case c.node != "":
-		l, err = c.d.list(ctx, c.queueDir)
-	default:
-		l, err = c.enqueue(ctx)
-	}
-	if err != nil {
-		return listing{}, nil, err
-	}
-	switch own := l.named(c.node); {
-	case own == nil: // somebody deleted it
-		c.node = ""
-		return listing{}, nil, errRetry
-	case own.counterExhausted():
-		if err := c.dequeue(ctx); err != nil {
-			return listing{}, nil, err
-		}
-		return listing{}, nil, c.d.resetCounter(ctx, c.queueDir)
-	default:
-		return l, own, nil
-	}
-}
-
-// enqueue creates the node and lists the queue, usually in one round trip.
-func (c *contender) enqueue(ctx context.Context) (listing, error) {
-	for {
-		c.session, c.lastWrite = c.d.holds.currentSession(), driver.Now()
-		children, listErr := c.sendCreateAndList().wait(ctx) // the later response first, to wake this goroutine once
-		if _, err := c.creating.wait(ctx); errors.Is(err, zk.ErrNoNode) {
-			c.creating = nil
-			if err := c.d.mkdirAll(ctx, c.queueDir); err != nil {
-				return listing{}, err
-			}
-			continue
-		}
-		if err := c.resolveCreate(ctx); err != nil {
-			return listing{}, err
-		}
-		if l := c.d.listing(c.queueDir, children); listErr == nil && l.named(c.node) != nil {
-			return l, nil
-		}
-		return c.d.list(ctx, c.queueDir) // the first listing overtook the creation
-	}
-}
-
-// sendCreateAndList pipelines the requests of enqueue, after one that creates the directory if it may be missing.
-func (c *contender) sendCreateAndList() *future[content] {
-	d, id := c.d, c.r.ID
-	if c.kind == driver.Once {
-		id += roleOnce
-	}
-	path := c.queueDir + "/" + tag(id) + baseOf(c.kind)
-	created, listed := newFuture[string](), newFuture[content]()
-	requests := []func(){
-		func() { d.createContainer(c.queueDir) }, // if this fails, so does the next
-		func() { created.resolve(d.conn.Create(path, c.data, zk.FlagEphemeralSequential, d.opts.ACL)) },
-		func() { listed.resolve(d.fetch(target{c.queueDir, true})) },
-	}
-	if !d.recentDirs.First(c.queueDir) {
-		requests = requests[1:]
-	}
-	c.creating = created
-	pipeline(requests...)
-	return listed
-}
-
-// resolveCreate finds out the outcome of a pending request to create the node.
-func (c *contender) resolveCreate(ctx context.Context) error {
-	if c.creating == nil {
-		return nil
-	}
-	path, err := c.creating.wait(ctx)
-	switch {
-	case err == nil:
-		c.node = path[len(c.queueDir)+1:]
-	case ctx.Err() != nil:
-		return fmt.Errorf("zookeeper: the request to create a node in %s has no response yet: %w", c.queueDir, err)
-	case unknownOutcome(err):
-		// The request cannot be applied after a sync: servers refuse requests from a session's earlier connections.
-		l, listErr := c.d.syncAndList(ctx, c.queueDir)
-		if listErr != nil {
-			return errors.Join(err, listErr)
-		}
-		if own := l.nodesOf(c.r.ID); len(own) > 0 {
-			c.node, err = own[0].name, nil
-		}
-	}
-	c.creating, c.created = nil, driver.Now()
-	return describe("create a node in", c.queueDir, err)
-}
-
-// dequeue deletes the node, and makes sure that no request to create it is pending.
-func (c *contender) dequeue(ctx context.Context) error {
-	if err := c.resolveCreate(ctx); c.creating != nil {
-		return err
-	}
-	if c.node == "" {
-		return nil
-	}
-	_, err := c.d.remove(ctx, c.queueDir+"/"+c.node)
-	if err == nil {
-		c.node = ""
-	}
-	return err
 }
 
 // Leave deletes the contender's nodes. If the ensemble cannot be reached, the driver keeps trying in the background:
@@ -433,17 +308,17 @@ func (c *contender) removeNodes() error {
 func (c *contender) grant(ctx context.Context, dir string, dirCzxid int64, nodes []node, begun driver.Instant,
 	span int) (driver.Grant, error) {
 	d, path := c.d, dir+"/"+nodes[0].name
-	var first content
+	var first session.Content
 	if d.opts.PeerToken {
 		var err error
-		if first, err = d.get(ctx, path); err != nil {
+		if first, err = d.session.Get(ctx, path); err != nil {
 			return driver.Grant{}, err
 		}
-		if first.stat == nil {
+		if !first.Exists() {
 			return driver.Grant{}, errNodeGone
 		}
 	}
-	token, span, err := d.token(dirCzxid, nodes[0], first.stat, span)
+	token, span, err := d.token(dirCzxid, nodes[0], first.Stat, span)
 	if err != nil {
 		return driver.Grant{}, c.abort(ctx, err)
 	}
@@ -461,7 +336,7 @@ func (c *contender) grant(ctx context.Context, dir string, dirCzxid int64, nodes
 	h := &hold{d: d, Hold: c.r.Hold, dir: dir, nodes: nodes, grant: g, notify: c.notify, deadline: begun.Add(c.r.TTL),
 		reserved: size}
 	h.Token = token
-	if !d.holds.add(h, c.session) {
+	if !d.holds.add(h, c.generation) {
 		return driver.Grant{}, errNodeGone
 	}
 	d.budget.free(c.reserved - size)

@@ -2,11 +2,10 @@ package zklock
 
 import (
 	"cmp"
-	"reflect"
-	"time"
-	"unsafe"
 
 	"github.com/go-zookeeper/zk"
+
+	"github.com/pawl-lock/pawl/zklock/internal/session"
 )
 
 // Stranger is a node in a lock's directory that pawl or other clients of the lock do not honour.
@@ -27,35 +26,13 @@ type Stranger struct {
 // costs a goroutine here.
 func New(conn *zk.Conn, opts *Options) *Driver {
 	d, err := newDriver(*cmp.Or(opts, &Options{}))
-	d.conn, d.watches.forwardEvents = conn, true
-	var session borrowedSession
-	switch field, ok := reflect.TypeFor[zk.Conn]().FieldByName("sessionTimeoutMs"); {
-	case conn == nil:
-		err = invalid("the connection is nil")
-	case !ok || field.Type.Kind() != reflect.Int32:
-		err = invalid("this version of the client library hides its session timeout: use Open")
-	default:
-		session.timeoutMs = (*int32)(unsafe.Add(unsafe.Pointer(conn), field.Offset))
+	var connErr error
+	d.session, connErr = session.Borrow(conn, d.opts.ACL)
+	if connErr != nil {
+		err = invalid("%v", connErr)
+	} else {
 		d.servers = []string{conn.Server()}
 	}
-	d.session, d.life.ConfigErr = session, err
+	d.life.ConfigErr = err
 	return d
 }
-
-// borrowedSession is the session of a caller's connection.
-type borrowedSession struct {
-	timeoutMs *int32 // inside zk.Conn, which has no method for it
-}
-
-// The library writes the field without a lock whenever it connects. A read returns the old or the new value.
-//
-//go:norace
-//go:noinline
-func (s borrowedSession) timeout() time.Duration {
-	if s.timeoutMs == nil {
-		return 0
-	}
-	return time.Duration(*s.timeoutMs) * time.Millisecond
-}
-
-func (borrowedSession) close() {}

@@ -15,6 +15,7 @@ import (
 	"github.com/pawl-lock/pawl/driver"
 	"github.com/pawl-lock/pawl/internal/checkup"
 	"github.com/pawl-lock/pawl/internal/task"
+	"github.com/pawl-lock/pawl/zklock/internal/session"
 )
 
 // Options configure a Driver. The zero value, like nil, is the default.
@@ -61,33 +62,26 @@ type Options struct {
 	OnStranger func(Stranger)
 }
 
+// maxInFlight limits the concurrent requests of one call.
+const maxInFlight = session.MaxInFlight
+
 // Driver keeps locks in ZooKeeper, in the layout of Curator's recipes. It is safe for concurrent use.
 type Driver struct {
 	opts    Options
 	servers []string
 	root    string // "" is the root "/"
-	conn    *zk.Conn
-	session session
+	session *session.Session
 	life    *task.Lifetime // ends with Close
 	tasks   *task.Lifetime // ends with the connection, which may be later
 
-	watches  watches
 	holds    holdTable
 	budget   budget
 	sweeper  sweeper
 	renewals renewalPriority
 	leaving  atomic.Int32 // contenders that were abandoned and may still have a node
 
-	recentDirs task.Seen // directories that probably exist
-	warned     task.Seen
-}
-
-// session is what the driver needs to know of its connection beyond zk.Conn.
-type session interface {
-	// timeout returns the session timeout that the servers granted last; 0 before the first session.
-	timeout() time.Duration
-	// close ends the connection and its session, if they are the driver's.
-	close()
+	recentBuckets task.Seen // of the expiry index, which probably exist
+	warned        task.Seen
 }
 
 var (
@@ -104,8 +98,6 @@ var (
 func newDriver(opts Options) (d *Driver, err error) {
 	d = &Driver{opts: opts, life: task.NewLifetime(context.Background()), tasks: task.NewLifetime(context.Background())}
 	d.holds.byID, d.holds.drained = map[string]*hold{}, make(chan struct{})
-	d.watches.d, d.watches.set = d, map[target]*watch{}
-	d.watches.missing = map[string]bool{}
 	d.sweeper.d = d
 	if len(opts.ACL) == 0 {
 		d.opts.ACL = zk.WorldACL(zk.PermAll)
@@ -140,7 +132,7 @@ func (d *Driver) Close() error {
 
 func (d *Driver) disconnect() {
 	d.tasks.End()
-	d.session.close()
+	d.session.Close()
 	d.tasks.Wait()
 }
 
@@ -155,20 +147,14 @@ func (d *Driver) Store() string {
 // host and note are truncated to 2 KiB each.
 func (d *Driver) Limits() driver.Limits { return driver.Limits{Result: maxResult, Value: maxValue} }
 
-// onEvent receives the client library's events. It must not block.
-func (d *Driver) onEvent(ev zk.Event) {
-	switch {
-	case ev.Type != zk.EventSession:
-		d.watches.onEvent(ev)
-	case ev.State == zk.StateExpired:
-		lost := d.holds.sessionExpired()
-		d.watches.fireAll()
-		d.tasks.Go(func() {
-			for _, h := range lost {
-				h.lost()
-			}
-		})
-	}
+// onSessionExpired reports the loss of all holds. It does not block.
+func (d *Driver) onSessionExpired() {
+	lost := d.holds.sessionExpired()
+	d.tasks.Go(func() {
+		for _, h := range lost {
+			h.lost()
+		}
+	})
 }
 
 // Enter checks a request and returns its contender. It does no I/O.
@@ -192,7 +178,7 @@ func (d *Driver) Enter(ctx context.Context, r driver.Request) (driver.Place, err
 // maxTTL returns for how long after a write the session is certain to live: two thirds of its timeout. The leader may
 // never learn that a follower has heard from the client, and then counts from the ping before, a third earlier.
 func (d *Driver) maxTTL() time.Duration {
-	return (d.session.timeout() * 2 / 3).Truncate(time.Millisecond)
+	return (d.session.Timeout() * 2 / 3).Truncate(time.Millisecond)
 }
 
 // dir returns the directory of a lock.
@@ -229,7 +215,7 @@ func (d *Driver) warnOnce(dir, child, reason string) {
 // Examine implements driver.Examiner. It compares the TTL with the session timeout that the ensemble has granted.
 func (d *Driver) Examine(_ context.Context, ttl time.Duration) []driver.Finding {
 	var l checkup.List
-	switch timeout := d.session.timeout(); {
+	switch timeout := d.session.Timeout(); {
 	case timeout == 0:
 		l.Fail("session", "see the servers' logs", "there is no session now")
 	case timeout < ttl:

@@ -9,6 +9,7 @@ import (
 
 	"github.com/pawl-lock/pawl/driver"
 	"github.com/pawl-lock/pawl/internal/task"
+	"github.com/pawl-lock/pawl/zklock/internal/session"
 )
 
 const (
@@ -39,24 +40,25 @@ func (h *hold) path(n node) string { return h.dir + "/" + n.name }
 
 // holdTable has all holds of a driver, minimum holds included.
 type holdTable struct {
-	mu      sync.Mutex
-	byID    map[string]*hold
-	session int           // counts the sessions that have expired
-	closed  bool          // the driver was closed
-	drained chan struct{} // closed when the table is closed and empty
+	mu         sync.Mutex
+	byID       map[string]*hold
+	generation int           // counts the sessions that have expired
+	closed     bool          // the driver was closed
+	drained    chan struct{} // closed when the table is closed and empty
 }
 
-func (t *holdTable) currentSession() int {
+func (t *holdTable) currentGeneration() int {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	return t.session
+	return t.generation
 }
 
-// add registers a hold that was acquired in session. It returns false if that session has expired or is being closed.
-func (t *holdTable) add(h *hold, session int) bool {
+// add registers a hold whose nodes were requested in the given generation. It returns false if that session has expired
+// or is being closed.
+func (t *holdTable) add(h *hold, generation int) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if t.session != session || t.closed && len(t.byID) == 0 {
+	if t.generation != generation || t.closed && len(t.byID) == 0 {
 		return false
 	}
 	t.byID[h.ID] = h
@@ -167,7 +169,7 @@ func (t *holdTable) closedAndOverdue(d time.Duration) bool {
 func (t *holdTable) sessionExpired() []*hold {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.session++
+	t.generation++
 	return slices.Collect(maps.Values(t.byID))
 }
 
@@ -227,7 +229,7 @@ func (h *hold) expire() {
 	}
 	ctx, cancel := context.WithTimeout(d.tasks, requestTimeout)
 	defer cancel()
-	if _, err := h.removeNodes(ctx); err != nil && !t.closedAndOverdue(d.session.timeout()) {
+	if _, err := h.removeNodes(ctx); err != nil && !t.closedAndOverdue(d.session.Timeout()) {
 		h.expiryTimer.Reset(min(retryDelay-remaining/16, requestTimeout)) // back off as the hold gets more overdue
 		return
 	}
@@ -243,10 +245,10 @@ func (h *hold) rewatch(driver.Signal) {
 	d.tasks.Go(func() {
 		ctx, cancel := d.life.WithTimeout(context.Background(), requestTimeout)
 		defer cancel()
-		c, err := d.watches.subscribe(ctx, target{path: h.path(h.nodes[0])}, &task.Notifier{Notify: h.rewatch})
+		c, err := d.session.Subscribe(ctx, session.DataOf(h.path(h.nodes[0])), &task.Notifier{Notify: h.rewatch})
 		switch {
 		case !d.holds.isLive(h):
-		case err == nil && c.stat == nil:
+		case err == nil && !c.Exists():
 			h.nodeDeleted()
 		case err != nil && d.life.Err() == nil:
 			h.watchTimer.Reset(retryDelay)

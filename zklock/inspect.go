@@ -13,6 +13,7 @@ import (
 
 	"github.com/pawl-lock/pawl/driver"
 	"github.com/pawl-lock/pawl/internal/task"
+	"github.com/pawl-lock/pawl/zklock/internal/session"
 )
 
 const inspectTimeout = 30 * time.Second
@@ -25,7 +26,7 @@ func (d *Driver) Inspect(ctx context.Context, name string) (driver.Record, error
 	}
 	ctx, cancel := d.life.WithTimeout(ctx, inspectTimeout)
 	defer cancel()
-	if err := d.sync(ctx, d.dir(name)); err != nil {
+	if err := d.session.Sync(ctx, d.dir(name)); err != nil {
 		return driver.Record{}, err
 	}
 	return d.record(ctx, name)
@@ -46,7 +47,7 @@ func (d *Driver) record(ctx context.Context, name string) (driver.Record, error)
 		if err != nil {
 			return out, err
 		}
-		s, err := d.readSemaphore(ctx, dir, d.read)
+		s, err := d.readSemaphore(ctx, dir, d.session.Read)
 		if err != nil {
 			return out, err
 		}
@@ -56,14 +57,14 @@ func (d *Driver) record(ctx context.Context, name string) (driver.Record, error)
 		l, dir, holders, waiters = s.leases, dir+"/"+leasesDir, s.leases.nodes, queue.nodes
 	}
 	out.Waiters = len(waiters)
-	err = d.readEach(ctx, queueDir, waiters[:min(len(waiters), driver.MaxLine)], func(n node, c content) {
+	err = d.readEach(ctx, queueDir, waiters[:min(len(waiters), driver.MaxLine)], func(n node, c session.Content) {
 		h := d.heldBy(name, l.czxid, n, c)
 		out.Line = append(out.Line, driver.Waiter{ID: h.ID, Who: h.Who, Since: h.Since})
 	})
 	if err != nil {
 		return out, err
 	}
-	err = d.readEach(ctx, dir, holders, func(n node, c content) {
+	err = d.readEach(ctx, dir, holders, func(n node, c session.Content) {
 		h := d.heldBy(name, l.czxid, n, c)
 		at := slices.IndexFunc(out.Holds, func(x driver.HeldBy) bool { return x.ID == h.ID })
 		if at >= 0 && n.kind == driver.Permits {
@@ -76,17 +77,17 @@ func (d *Driver) record(ctx context.Context, name string) (driver.Record, error)
 }
 
 // readEach reads nodes of a directory, and calls f in their order for those that still exist.
-func (d *Driver) readEach(ctx context.Context, dir string, nodes []node, f func(node, content)) error {
+func (d *Driver) readEach(ctx context.Context, dir string, nodes []node, f func(node, session.Content)) error {
 	paths := make([]string, len(nodes))
 	for i, n := range nodes {
 		paths[i] = dir + "/" + n.name
 	}
-	contents, err := d.getAll(ctx, paths...)
+	contents, err := d.session.GetAll(ctx, paths...)
 	if err != nil {
 		return err
 	}
 	for i, c := range contents {
-		if c.stat != nil {
+		if c.Exists() {
 			f(nodes[i], c)
 		}
 	}
@@ -94,14 +95,14 @@ func (d *Driver) readEach(ctx context.Context, dir string, nodes []node, f func(
 }
 
 // heldBy describes the holder or waiter that has node n.
-func (d *Driver) heldBy(name string, dirCzxid int64, n node, c content) driver.HeldBy {
-	h := driver.HeldBy{Since: time.UnixMilli(c.stat.Ctime)}
+func (d *Driver) heldBy(name string, dirCzxid int64, n node, c session.Content) driver.HeldBy {
+	h := driver.HeldBy{Since: time.UnixMilli(c.Stat.Ctime)}
 	h.Hold = driver.Hold{Kind: n.kind, Name: name, ID: cmp.Or(n.id, n.name), Permits: 1}
-	h.Token, _, _ = d.token(dirCzxid, n, c.stat, 1)
+	h.Token, _, _ = d.token(dirCzxid, n, c.Stat, 1)
 	if n.kind == driver.Leader {
-		h.Value = c.data
+		h.Value = c.Data
 	} else {
-		h.Who = parseHolder(c.data)
+		h.Who = parseHolder(c.Data)
 	}
 	return h
 }
@@ -124,15 +125,15 @@ func (d *Driver) names(ctx context.Context, prefix string) ([]string, error) {
 	ctx, cancel := d.life.WithTimeout(ctx, inspectTimeout)
 	defer cancel()
 	root := cmp.Or(d.root, "/")
-	if err := d.sync(ctx, root); err != nil {
+	if err := d.session.Sync(ctx, root); err != nil {
 		return nil, err
 	}
-	c, err := d.read(ctx, target{root, true})
+	c, err := d.session.Children(ctx, root)
 	if err != nil {
 		return nil, err
 	}
 	var names []string
-	for _, child := range c.children {
+	for _, child := range c.Children {
 		if name, ok := unescape(child); ok && strings.HasPrefix(name, prefix) {
 			names = append(names, name)
 		}

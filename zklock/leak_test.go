@@ -21,7 +21,8 @@ func TestCloseEndsAllGoroutines(t *testing.T) {
 		buf := make([]byte, 4<<20)
 		n := 0
 		for g := range strings.SplitSeq(string(buf[:runtime.Stack(buf, true)]), "\n\n") {
-			ours := strings.Contains(g, "pawl/zklock.") || strings.Contains(g, "go-zookeeper/zk.")
+			ours := strings.Contains(g, "pawl/zklock.") || strings.Contains(g, "zklock/internal/session.") ||
+				strings.Contains(g, "go-zookeeper/zk.")
 			if ours && !strings.Contains(g, "testing.tRunner") {
 				n++
 			}

@@ -12,6 +12,7 @@ import (
 	"github.com/go-zookeeper/zk"
 
 	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/zklock/internal/session"
 )
 
 // The result of a Once is a persistent node that replaces the holder's. Its data is the value and its name has the
@@ -25,30 +26,30 @@ func (d *Driver) recordResult(ctx context.Context, x *hold, end driver.End) (exi
 	result := x.nodes[0].withRole(roleResult + strconv.FormatInt(window.Milliseconds(), 10))
 	due := bucketOf(time.Now(), window)
 	bucket := d.bucketPath(due)
-	ops := []any{
-		d.createOp(x.path(result), append([]byte{}, end.Value...), zk.FlagPersistent),
-		deleteOp(x.path(x.nodes[0])),
-		d.createOp(bucket+"/"+result.name, []byte(escape(x.Name)), zk.FlagPersistent),
+	ops := []session.Op{
+		d.session.CreateOp(x.path(result), append([]byte{}, end.Value...), zk.FlagPersistent),
+		session.DeleteOp(x.path(x.nodes[0])),
+		d.session.CreateOp(bucket+"/"+result.name, []byte(escape(x.Name)), zk.FlagPersistent),
 	}
-	for bucketExists := !d.recentDirs.First(bucket); ; bucketExists = false {
+	for bucketExists := !d.recentBuckets.First(bucket); ; bucketExists = false {
 		if !bucketExists && len(ops) == 3 {
-			if err := d.mkdirAll(ctx, bucket); errors.Is(err, zk.ErrNoAuth) {
+			if err := d.session.MkdirAll(ctx, bucket); errors.Is(err, zk.ErrNoAuth) {
 				ops = ops[:2]
 				d.warnAboutIndex(err)
 			} else if err != nil {
 				return false, err
 			}
 		}
-		responses, err := call(ctx, func() ([]zk.MultiResponse, error) { return d.conn.Multi(ops...) })
+		responses, err := d.session.Transact(ctx, ops...)
 		switch {
 		case len(responses) == 3 && errors.Is(responses[2].Error, zk.ErrNoAuth):
 			ops = ops[:2]
-			d.warnAboutIndex(describe("create a node in", bucket, err))
+			d.warnAboutIndex(session.Describe("create a node in", bucket, err))
 		case err == nil, errors.Is(err, zk.ErrNodeExists): // the latter: an earlier request was applied
 			d.sweeper.runAt(due)
 			return true, nil
 		case !errors.Is(err, zk.ErrNoNode):
-			return false, describe("record a result in", x.dir, err)
+			return false, session.Describe("record a result in", x.dir, err)
 		case len(responses) < 3 || !errors.Is(responses[2].Error, zk.ErrNoNode):
 			return false, nil
 		}
@@ -75,25 +76,25 @@ func (c *contender) checkResults(ctx context.Context, l listing) error {
 	}
 	for _, result := range l.results {
 		age := driver.Now().Sub(c.created)
-		got, err := c.d.getAll(ctx, c.dir+"/"+result.name, c.queueDir+"/"+c.node)
+		got, err := c.d.session.GetAll(ctx, c.dir+"/"+result.name, c.queueDir+"/"+c.node)
 		if err != nil {
 			return err
 		}
 		stored, own := got[0], got[1]
-		if stored.stat == nil || own.stat == nil {
+		if !stored.Exists() || !own.Exists() {
 			return errRetry
 		}
-		switch left := remaining(result, stored.stat, own.stat.Ctime+age.Milliseconds()); {
+		switch left := remaining(result, stored.Stat, own.Stat.Ctime+age.Milliseconds()); {
 		case left <= 0:
-			if _, err := c.d.remove(ctx, c.dir+"/"+result.name); err != nil {
+			if _, err := c.d.session.Delete(ctx, c.dir+"/"+result.name); err != nil {
 				return err
 			}
 		case c.kind != driver.Once:
 			return c.abort(ctx, &driver.MismatchError{Have: driver.Once, Want: c.r.Kind})
-		case len(stored.data) == 0:
+		case len(stored.Data) == 0:
 			return c.abort(ctx, &driver.DoneError{Remaining: left})
 		default:
-			return c.abort(ctx, &driver.DoneError{Value: stored.data, Remaining: left})
+			return c.abort(ctx, &driver.DoneError{Value: stored.Data, Remaining: left})
 		}
 	}
 	return nil

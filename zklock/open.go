@@ -12,6 +12,7 @@ import (
 
 	"github.com/pawl-lock/pawl/internal/storeurl"
 	"github.com/pawl-lock/pawl/internal/task"
+	"github.com/pawl-lock/pawl/zklock/internal/session"
 )
 
 // Open connects to an ensemble and returns a driver that owns the connection. The URL is
@@ -44,16 +45,15 @@ func Open(ctx context.Context, rawURL string, opts *Options) (*Driver, error) {
 	if ctx.Err() != nil {
 		return fail(context.Cause(ctx))
 	}
-	t := newTransport(servers, o.TLS, o.SessionTimeout)
-	t.conn, t.events, err = zk.Connect(servers, o.SessionTimeout, zk.WithDialer(t.dial), zk.WithHostProvider(t),
-		zk.WithEventCallback(d.onEvent), zk.WithLogger(t), zk.WithLogInfo(false))
+	d.servers = servers
+	d.session, err = session.Connect(session.Config{Servers: servers, Timeout: o.SessionTimeout, TLS: o.TLS,
+		ACL: d.opts.ACL, OnExpired: d.onSessionExpired})
 	if err != nil {
 		return fail(err)
 	}
-	d.servers, d.conn, d.session = servers, t.conn, t
 	if err := d.authenticate(ctx, credentials); err != nil {
 		if ctx.Err() != nil {
-			err = errors.Join(err, t.diagnose())
+			err = errors.Join(err, d.session.Diagnose())
 		}
 		d.Close()
 		return fail(err)
@@ -64,14 +64,11 @@ func Open(ctx context.Context, rawURL string, opts *Options) (*Driver, error) {
 // authenticate sends the credentials, if any, and reads the root: a server without a quorum may accept connections too.
 func (d *Driver) authenticate(ctx context.Context, credentials string) error {
 	if credentials != "" {
-		_, err := callIdempotent(ctx, func() (struct{}, error) {
-			return struct{}{}, d.conn.AddAuth("digest", []byte(credentials))
-		})
-		if err != nil {
-			return describe("authenticate for", d.root+"/", err)
+		if err := d.session.Authenticate(ctx, credentials); err != nil {
+			return session.Describe("authenticate for", d.root+"/", err)
 		}
 	}
-	_, err := d.get(ctx, cmp.Or(d.root, "/")) // needs the same privilege as a listing, whose size has no bound
+	_, err := d.session.Get(ctx, cmp.Or(d.root, "/")) // needs the same privilege as a listing, whose size has no bound
 	return err
 }
 

@@ -3,8 +3,6 @@ package zklock
 import (
 	"context"
 	"errors"
-	"fmt"
-	"path"
 	"slices"
 	"strconv"
 	"time"
@@ -13,6 +11,7 @@ import (
 
 	"github.com/pawl-lock/pawl/driver"
 	"github.com/pawl-lock/pawl/internal/task"
+	"github.com/pawl-lock/pawl/zklock/internal/session"
 )
 
 // permits is the state that a semaphore's contender has beside its node in the queue. The contender waits for its
@@ -21,11 +20,11 @@ type permits struct {
 	c   *contender
 	dir string // of the leases
 
-	creating *future[[]zk.MultiResponse] // the transaction that creates the leases, until its outcome is known
-	leases   []node                      // from their creation until the grant
-	limit    int                         // under which they were created
-	dirCzxid int64                       // 0: not known yet
-	zxid     int64                       // a lower bound of the current zxid
+	creating *session.Creation // the transaction that creates the leases, until its outcome is known
+	leases   []node            // from their creation until the grant
+	limit    int               // under which they were created
+	dirCzxid int64             // 0: not known yet
+	zxid     int64             // a lower bound of the current zxid
 
 	// What decides between the stored limit and the requested one.
 	seen         bool
@@ -95,12 +94,12 @@ func (p *permits) acquire(ctx context.Context) error {
 func (p *permits) read(ctx context.Context, watch bool) (*semaphore, error) {
 	c := p.c
 	if !watch {
-		return c.d.readSemaphore(ctx, c.dir, c.d.read)
+		return c.d.readSemaphore(ctx, c.dir, c.d.session.Read)
 	}
 	c.unwatch()
-	c.watched = []target{{p.dir, true}, {p.dir, false}}
-	return c.d.readSemaphore(ctx, c.dir, func(ctx context.Context, t target) (content, error) {
-		return c.d.watches.subscribe(ctx, t, c.notify)
+	c.watched = []session.Target{session.ChildrenOf(p.dir), session.DataOf(p.dir)}
+	return c.d.readSemaphore(ctx, c.dir, func(ctx context.Context, t session.Target) (session.Content, error) {
+		return c.d.session.Subscribe(ctx, t, c.notify)
 	})
 }
 
@@ -141,12 +140,12 @@ func (p *permits) tryInQueue(ctx context.Context, dec decision) error {
 		left = min(left, time.Until(deadline)/2) // leave time to delete the node
 	}
 	if left > 0 {
-		changed, blocker := make(chan struct{}, 1), target{path: c.queueDir + "/" + dec.blocker}
+		changed, blocker := make(chan struct{}, 1), session.DataOf(c.queueDir+"/"+dec.blocker)
 		n := &task.Notifier{Notify: func(driver.Signal) { task.Wake(changed) }}
-		defer c.d.watches.unsubscribe(blocker, n)
-		if node, err := c.d.watches.subscribe(ctx, blocker, n); err != nil {
+		defer c.d.session.Unsubscribe(blocker, n)
+		if node, err := c.d.session.Subscribe(ctx, blocker, n); err != nil {
 			return err
-		} else if node.stat == nil {
+		} else if !node.Exists() {
 			return errRetry
 		}
 		select {
@@ -195,7 +194,7 @@ func (p *permits) precheck(ctx context.Context) error {
 			}
 			return p.heldError(ctx, s, len(queue.nodes))
 		}
-		if err := c.d.sync(ctx, c.dir); err != nil {
+		if err := c.d.session.Sync(ctx, c.dir); err != nil {
 			return err
 		}
 	}
@@ -204,11 +203,11 @@ func (p *permits) precheck(ctx context.Context) error {
 // heldError reports that too few permits are free, and the holder if there is only one.
 func (p *permits) heldError(ctx context.Context, s *semaphore, ahead int) error {
 	dec := decision{ahead: ahead}
-	var holder content
+	var holder session.Content
 	if len(s.leases.nodes) == 1 {
 		dec.holder = s.leases.nodes[0]
 		var err error
-		if holder, err = p.c.d.get(ctx, p.dir+"/"+dec.holder.name); err != nil {
+		if holder, err = p.c.d.session.Get(ctx, p.dir+"/"+dec.holder.name); err != nil {
 			return err
 		}
 	}
@@ -219,53 +218,41 @@ func (p *permits) heldError(ctx context.Context, s *semaphore, ahead int) error 
 func (p *permits) createLeases(ctx context.Context, s *semaphore, limit int) error {
 	c, d := p.c, p.c.d
 	if s.version < 0 {
-		if err := d.mkdirAll(ctx, p.dir); err != nil {
+		if err := d.session.MkdirAll(ctx, p.dir); err != nil {
 			return err
 		}
 		s.version = 0
 	}
-	ops := []any{&zk.CheckVersionRequest{Path: p.dir, Version: s.version}}
+	ops := []session.Op{&zk.CheckVersionRequest{Path: p.dir, Version: s.version}}
 	if !s.leases.hasPawlNodes() {
 		ops[0] = &zk.SetDataRequest{Path: p.dir, Data: []byte(strconv.Itoa(limit)), Version: s.version}
 	}
 	prefix, data := p.dir+"/"+tag(c.r.ID)+baseOf(driver.Permits), c.data
 	for range c.r.Permits {
-		ops = append(ops, d.createOp(prefix, data, zk.FlagEphemeralSequential))
+		ops = append(ops, d.session.CreateOp(prefix, data, zk.FlagEphemeralSequential))
 		data = []byte{} // readers take the holder from the first node
 	}
-	ops = append(ops, deleteOp(c.queueDir+"/"+c.node))
+	ops = append(ops, session.DeleteOp(c.queueDir+"/"+c.node))
 	p.limit, p.dirCzxid, c.lastWrite = limit, s.leases.czxid, driver.Now()
-	p.creating = start(func() ([]zk.MultiResponse, error) { return d.conn.Multi(ops...) })
+	p.creating = d.session.StartTransaction("create leases in", p.dir, ops...)
 	return p.resolveCreate(ctx)
 }
 
-// resolveCreate finds out the outcome of a pending transaction for the leases.
+// resolveCreate is contender.resolveCreate for the transaction that creates the leases.
 func (p *permits) resolveCreate(ctx context.Context) error {
 	if p.creating == nil {
 		return nil
 	}
-	responses, err := p.creating.wait(ctx)
-	switch {
-	case err == nil:
-		var names []string
-		for _, r := range responses[1 : len(responses)-1] {
-			names = append(names, path.Base(r.String))
-		}
-		p.leases = parseListing(names).nodes
-	case ctx.Err() != nil:
-		return fmt.Errorf("zookeeper: the request to create leases in %s has no response yet: %w", p.dir, err)
-	case unknownOutcome(err):
-		l, listErr := p.c.d.syncAndList(ctx, p.dir)
-		if listErr != nil {
-			return errors.Join(err, listErr)
-		}
-		p.leases = l.nodesOf(p.c.r.ID)
+	names, known, err := p.c.d.createdNodes(ctx, p.creating, p.c.r.ID)
+	if !known {
+		return err
 	}
 	p.creating = nil
-	if p.leases == nil {
-		return describe("create leases in", p.dir, err)
+	if err != nil {
+		return err
 	}
-	p.c.node = ""
+	p.leases = parseListing(names).nodes
+	p.c.node = "" // The same transaction has deleted it.
 	return nil
 }
 

@@ -10,6 +10,7 @@ import (
 
 	"github.com/pawl-lock/pawl/driver"
 	"github.com/pawl-lock/pawl/internal/task"
+	"github.com/pawl-lock/pawl/zklock/internal/session"
 )
 
 // Release ends a hold, of this driver with one request, of another after reading who holds the name. If the ensemble
@@ -80,14 +81,14 @@ func (d *Driver) findHold(ctx context.Context, h driver.Hold) (*hold, error) {
 	if h.Token == 0 {
 		return x, nil
 	}
-	c, err := d.get(ctx, x.path(x.nodes[0]))
+	c, err := d.session.Get(ctx, x.path(x.nodes[0]))
 	if err != nil {
 		return nil, err
 	}
-	if c.stat == nil {
+	if !c.Exists() {
 		return nil, driver.ErrNotHeld
 	}
-	if token, _, err := d.token(l.czxid, x.nodes[0], c.stat, 1); err != nil || token != h.Token {
+	if token, _, err := d.token(l.czxid, x.nodes[0], c.Stat, 1); err != nil || token != h.Token {
 		return nil, driver.ErrNotHeld
 	}
 	return x, nil
@@ -99,36 +100,37 @@ func (d *Driver) beginMinHold(ctx context.Context, x *hold, keep time.Duration) 
 	minHold := &hold{d: d, Hold: x.Hold, dir: x.dir, notify: &task.Notifier{}, deadline: driver.Now().Add(keep),
 		reserved: len(x.nodes) * pathBytes(d.dir(x.Name), x.Hold)}
 	minHold.ID += roleMinHold
-	session := d.holds.currentSession()
+	generation := d.holds.currentGeneration()
 	if x.expiryTimer == nil {
 		// The hold is another driver's. Adopt it, so that the new nodes count and expire whatever the outcome is.
 		if err := d.budget.reserve(minHold.reserved); err != nil {
 			return false, err
 		}
 		x.reserved, x.releasing, x.deadline = minHold.reserved, true, driver.Now().Add(max(keep, requestTimeout))
-		if !d.holds.add(x, session) {
+		if !d.holds.add(x, generation) {
 			d.budget.free(minHold.reserved)
 			return false, errNodeGone
 		}
 	}
-	var creates, deletes []any
+	var creates, deletes []session.Op
 	for _, n := range x.nodes {
 		replacement := n.withRole(roleMinHold)
 		minHold.nodes = append(minHold.nodes, replacement)
-		creates = append(creates, d.createOp(minHold.path(replacement), []byte{}, zk.FlagEphemeral))
-		deletes = append(deletes, deleteOp(x.path(n)))
+		creates = append(creates, d.session.CreateOp(minHold.path(replacement), []byte{}, zk.FlagEphemeral))
+		deletes = append(deletes, session.DeleteOp(x.path(n)))
 	}
-	switch err := d.transact(ctx, slices.Concat(creates, deletes)...); {
+	_, err = d.session.Transact(ctx, slices.Concat(creates, deletes)...)
+	switch {
 	case errors.Is(err, zk.ErrNoNode):
 		_, err = d.removeAll(ctx, x.dir, x.nodes) // some of its permits may be left
 		return false, err
 	case errors.Is(err, zk.ErrNodeExists): // an earlier request was applied
 	case err != nil:
 		d.holds.expireWith(x, minHold)
-		return false, describe("replace a node in", x.dir, err)
+		return false, session.Describe("replace a node in", x.dir, err)
 	}
 	d.budget.transfer(minHold.reserved)
-	if !d.holds.add(minHold, session) {
+	if !d.holds.add(minHold, generation) {
 		d.budget.free(minHold.reserved)
 	}
 	return true, nil

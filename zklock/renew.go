@@ -9,6 +9,7 @@ import (
 
 	"github.com/pawl-lock/pawl/driver"
 	"github.com/pawl-lock/pawl/internal/task"
+	"github.com/pawl-lock/pawl/zklock/internal/session"
 )
 
 // maxBatchBytes limits the paths in one renewal request.
@@ -48,13 +49,13 @@ func (d *Driver) Renew(ctx context.Context, hs []driver.Hold) []error {
 }
 
 func (d *Driver) renewBatch(ctx context.Context, batch []renewal) {
-	var ops []any
+	var ops []session.Op
 	for _, r := range batch {
 		for _, n := range r.nodes {
-			ops = append(ops, existsOp(r.path(n)))
+			ops = append(ops, session.ExistsOp(r.path(n)))
 		}
 	}
-	err := d.transact(ctx, ops...)
+	_, err := d.session.Transact(ctx, ops...)
 	missing := errors.Is(err, zk.ErrNoNode)
 	if missing && len(batch) > 1 { // bisect to find the holds that are gone
 		half := len(batch) / 2
@@ -70,10 +71,10 @@ func (d *Driver) renewBatch(ctx context.Context, batch []renewal) {
 				r.nodeDeleted()
 			}
 		case err != nil:
-			*r.err = describe("confirm", r.dir, err)
+			*r.err = session.Describe("confirm", r.dir, err)
 		case r.grant.TTL > d.maxTTL():
 			*r.err = fmt.Errorf("zookeeper: the session timeout fell to %v, too short for a TTL of %v",
-				d.session.timeout(), r.grant.TTL)
+				d.session.Timeout(), r.grant.TTL)
 		}
 	}
 }

@@ -10,10 +10,9 @@ import (
 	"sync"
 	"time"
 
-	"github.com/go-zookeeper/zk"
-
 	"github.com/pawl-lock/pawl/driver"
 	"github.com/pawl-lock/pawl/internal/task"
+	"github.com/pawl-lock/pawl/zklock/internal/session"
 )
 
 var _ driver.ResultStore = (*Driver)(nil)
@@ -21,7 +20,7 @@ var _ driver.ResultStore = (*Driver)(nil)
 // storedResult is the node of a result and its content.
 type storedResult struct {
 	node
-	content
+	session.Content
 }
 
 // Result returns the stored result of a Once, or driver.ErrNotHeld. Its remaining time is by this machine's clock,
@@ -32,7 +31,7 @@ func (d *Driver) Result(ctx context.Context, name string) (driver.Result, error)
 	}
 	ctx, cancel := d.life.WithTimeout(ctx, inspectTimeout)
 	defer cancel()
-	if err := d.sync(ctx, d.dir(name)); err != nil {
+	if err := d.session.Sync(ctx, d.dir(name)); err != nil {
 		return driver.Result{}, err
 	}
 	return d.liveResult(ctx, name, d.serverClock(ctx))
@@ -55,7 +54,7 @@ func (d *Driver) serverClock(ctx context.Context) func() time.Time {
 	ahead := sync.OnceValue(func() time.Duration {
 		ctx, cancel := d.life.WithTimeout(ctx, requestTimeout)
 		defer cancel()
-		stat, err := call(ctx, func() (*zk.Stat, error) { return d.conn.Set(d.root+"/"+indexDir, []byte{}, -1) })
+		stat, err := d.session.Set(ctx, d.root+"/"+indexDir, []byte{}, session.AnyVersion)
 		if err != nil {
 			return 0
 		}
@@ -74,14 +73,14 @@ func (d *Driver) liveResult(ctx context.Context, name string, serverClock func()
 	if err != nil {
 		return driver.Result{}, err
 	}
-	left := remaining(r.node, r.stat, time.Now().UnixMilli())
+	left := remaining(r.node, r.Stat, time.Now().UnixMilli())
 	if left <= 0 {
-		left = remaining(r.node, r.stat, serverClock().UnixMilli())
+		left = remaining(r.node, r.Stat, serverClock().UnixMilli())
 	}
 	if left <= 0 {
 		return driver.Result{}, driver.ErrNotHeld
 	}
-	return driver.Result{Name: name, Value: r.data, Remaining: left, Version: r.name}, nil
+	return driver.Result{Name: name, Value: r.Data, Remaining: left, Version: r.name}, nil
 }
 
 // readResult reads the result of a name, expired or not, or returns driver.ErrNotHeld. A name has at most one, because
@@ -96,8 +95,8 @@ func (d *Driver) readResult(ctx context.Context, name string) (storedResult, err
 		if len(l.results) == 0 {
 			return storedResult{}, driver.ErrNotHeld
 		}
-		c, err := d.get(ctx, dir+"/"+l.results[0].name)
-		if err != nil || c.stat != nil {
+		c, err := d.session.Get(ctx, dir+"/"+l.results[0].name)
+		if err != nil || c.Exists() {
 			return storedResult{l.results[0], c}, err
 		}
 	}
@@ -114,7 +113,7 @@ func (d *Driver) DeleteResult(ctx context.Context, r driver.Result) error {
 	}
 	ctx, cancel := d.life.WithTimeout(ctx, inspectTimeout)
 	defer cancel()
-	existed, err := d.remove(ctx, d.dir(r.Name)+"/"+n.name)
+	existed, err := d.session.Delete(ctx, d.dir(r.Name)+"/"+n.name)
 	if err != nil {
 		return err
 	}
@@ -128,18 +127,18 @@ func (d *Driver) DeleteResult(ctx context.Context, r driver.Result) error {
 // removeIndexEntry deletes the entry of a result that is gone, and was recorded at about the given time. An entry that
 // remains after a failure is deleted by the sweep of its bucket.
 func (d *Driver) removeIndexEntry(ctx context.Context, result node, recorded time.Time) {
-	existed, err := d.remove(ctx, d.bucketPath(bucketOf(recorded, result.window))+"/"+result.name)
+	existed, err := d.session.Delete(ctx, d.bucketPath(bucketOf(recorded, result.window))+"/"+result.name)
 	if existed || err != nil {
 		return
 	}
 	// The writer's clock has chosen the bucket.
 	index := d.root + "/" + indexDir
-	buckets, _ := d.read(ctx, target{index, true})
-	task.Each(buckets.children, maxInFlight, func(_ int, bucket string) {
+	buckets, _ := d.session.Children(ctx, index)
+	task.Each(buckets.Children, maxInFlight, func(_ int, bucket string) {
 		path := index + "/" + bucket + "/" + result.name
-		entry, _ := d.get(ctx, path)
-		if entry.stat != nil {
-			d.remove(ctx, path)
+		entry, _ := d.session.Get(ctx, path)
+		if entry.Exists() {
+			d.session.Delete(ctx, path)
 		}
 	})
 }
@@ -159,12 +158,12 @@ func (d *Driver) PutResult(ctx context.Context, name string, value []byte, keep 
 	end := driver.End{Keep: keep, Value: value}
 	live := false // by the servers' clock, as a contender has found
 	for {
-		if err := d.sync(ctx, d.dir(name)); err != nil {
+		if err := d.session.Sync(ctx, d.dir(name)); err != nil {
 			return err
 		}
 		old, err := d.readResult(ctx, name)
 		switch {
-		case err == nil && (live || remaining(old.node, old.stat, time.Now().UnixMilli()) > 0):
+		case err == nil && (live || remaining(old.node, old.Stat, time.Now().UnixMilli()) > 0):
 			err = d.replaceResult(ctx, name, old, end)
 		case err == nil, errors.Is(err, driver.ErrNotHeld):
 			err = d.putFirstResult(ctx, name, end)
@@ -178,7 +177,7 @@ func (d *Driver) PutResult(ctx context.Context, name string, value []byte, keep 
 
 // replaceResult replaces a live result unless it is greater. It returns errRetry if old is gone.
 func (d *Driver) replaceResult(ctx context.Context, name string, old storedResult, end driver.End) error {
-	if bytes.Compare(old.data, end.Value) > 0 {
+	if bytes.Compare(old.Data, end.Value) > 0 {
 		return nil
 	}
 	// recordResult deletes the node of this name, and names the result after this ID.
@@ -191,7 +190,7 @@ func (d *Driver) replaceResult(ctx context.Context, name string, old storedResul
 	if !existed {
 		return errRetry
 	}
-	d.removeIndexEntry(ctx, old.node, time.UnixMilli(old.stat.Ctime))
+	d.removeIndexEntry(ctx, old.node, time.UnixMilli(old.Stat.Ctime))
 	return nil
 }
 

@@ -4,11 +4,13 @@ import (
 	"cmp"
 	"context"
 	"strconv"
+	"sync"
 
 	"github.com/go-zookeeper/zk"
 
 	"github.com/pawl-lock/pawl/driver"
 	"github.com/pawl-lock/pawl/internal/task"
+	"github.com/pawl-lock/pawl/zklock/internal/session"
 )
 
 // semaphore is a snapshot of a semaphore, in the layout of Curator's InterProcessSemaphoreV2: the first contender in
@@ -35,21 +37,23 @@ func (s *semaphore) otherKind() driver.Kind {
 
 // readSemaphore reads a semaphore in one round trip. It reads the leases and the limit with read.
 func (d *Driver) readSemaphore(ctx context.Context, dir string,
-	read func(context.Context, target) (content, error)) (*semaphore, error) {
+	read func(context.Context, session.Target) (session.Content, error)) (*semaphore, error) {
 	path := dir + "/" + leasesDir
-	leases := start(func() (content, error) { return read(ctx, target{path, true}) })
-	limit := start(func() (content, error) { return read(ctx, target{path, false}) })
+	var leases, limit session.Content
+	var leasesErr, limitErr error
+	var reads sync.WaitGroup
+	reads.Go(func() { leases, leasesErr = read(ctx, session.ChildrenOf(path)) })
+	reads.Go(func() { limit, limitErr = read(ctx, session.DataOf(path)) })
 	parent, err := d.list(ctx, dir)
-	<-leases.done // read returns when ctx ends
-	<-limit.done
-	if err := cmp.Or(leases.err, limit.err, err); err != nil {
+	reads.Wait()
+	if err := cmp.Or(leasesErr, limitErr, err); err != nil {
 		return nil, err
 	}
-	s := &semaphore{leases: d.listing(path, leases.value), parent: parent, version: -1}
-	if stat := limit.value.stat; stat != nil {
-		s.limit, err = strconv.Atoi(string(limit.value.data))
-		s.foreign = err != nil && len(limit.value.data) > 0
-		s.version = stat.Version
+	s := &semaphore{leases: d.listing(path, leases), parent: parent, version: -1}
+	if limit.Exists() {
+		s.limit, err = strconv.Atoi(string(limit.Data))
+		s.foreign = err != nil && len(limit.Data) > 0
+		s.version = limit.Stat.Version
 	}
 	return s, nil
 }
@@ -77,12 +81,12 @@ func (d *Driver) Resize(ctx context.Context, name string, limit int) error {
 	ctx, cancel := d.life.WithTimeout(ctx, inspectTimeout)
 	defer cancel()
 	dir := d.dir(name)
-	if err := d.sync(ctx, dir); err != nil {
+	if err := d.session.Sync(ctx, dir); err != nil {
 		return err
 	}
 	leases := dir + "/" + leasesDir
 	for {
-		s, err := d.readSemaphore(ctx, dir, d.read)
+		s, err := d.readSemaphore(ctx, dir, d.session.Read)
 		if err != nil {
 			return err
 		}
@@ -95,16 +99,16 @@ func (d *Driver) Resize(ctx context.Context, name string, limit int) error {
 		case !s.leases.hasPawlNodes() && !queue.hasPawlNodes():
 			return driver.ErrNotHeld
 		case s.version < 0:
-			err = d.mkdirAll(ctx, leases)
+			err = d.session.MkdirAll(ctx, leases)
 		default:
 			data := []byte(strconv.Itoa(limit))
-			_, err = call(ctx, func() (*zk.Stat, error) { return d.conn.Set(leases, data, s.version) })
+			_, err = d.session.Set(ctx, leases, data, s.version)
 			if err == nil {
 				return nil
 			}
 		}
 		if err != nil && !task.IsAny(err, zk.ErrBadVersion, zk.ErrNoNode) {
-			return describe("change the limit in", leases, err)
+			return session.Describe("change the limit in", leases, err)
 		}
 	}
 }

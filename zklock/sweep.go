@@ -14,6 +14,7 @@ import (
 	"github.com/go-zookeeper/zk"
 
 	"github.com/pawl-lock/pawl/internal/task"
+	"github.com/pawl-lock/pawl/zklock/internal/session"
 )
 
 // indexDir is the expiry index, below the root. No lock's name is escaped to it. Servers have no TTL nodes by default,
@@ -108,12 +109,12 @@ func (s *sweeper) close() {
 // sweep empties the buckets that are due, and schedules the next sweep.
 func (s *sweeper) sweep(ctx context.Context) error {
 	d, index := s.d, s.d.root+"/"+indexDir
-	buckets, err := d.read(ctx, target{index, true})
+	buckets, err := d.session.Children(ctx, index)
 	if err != nil {
 		return err
 	}
 	var due []time.Time
-	for _, name := range buckets.children {
+	for _, name := range buckets.Children {
 		if seconds, err := strconv.ParseInt(name, 10, 64); err != nil {
 			continue
 		} else if t := time.Unix(seconds, 0); t.After(time.Now()) {
@@ -126,7 +127,7 @@ func (s *sweeper) sweep(ctx context.Context) error {
 		return nil
 	}
 	// A write is the only way to read the servers' clock.
-	now, err := call(ctx, func() (*zk.Stat, error) { return d.conn.Set(index, []byte{}, -1) })
+	now, err := d.session.Set(ctx, index, []byte{}, session.AnyVersion)
 	if err != nil {
 		return err
 	}
@@ -138,15 +139,15 @@ func (s *sweeper) sweep(ctx context.Context) error {
 
 // sweepBucket deletes the expired results of a bucket and then the bucket. If entries remain, it schedules a retry.
 func (s *sweeper) sweepBucket(ctx context.Context, bucket string, nowMs int64) error {
-	entries, err := s.d.read(ctx, target{bucket, true})
+	entries, err := s.d.session.Children(ctx, bucket)
 	if err != nil {
 		return err
 	}
-	errs := make([]error, len(entries.children))
-	task.Each(entries.children, maxInFlight, func(i int, name string) {
+	errs := make([]error, len(entries.Children))
+	task.Each(entries.Children, maxInFlight, func(i int, name string) {
 		errs[i] = s.sweepEntry(ctx, bucket, name, nowMs)
 	})
-	_, err = s.d.remove(ctx, bucket)
+	_, err = s.d.session.Delete(ctx, bucket)
 	if errors.Is(err, zk.ErrNotEmpty) { // A result that is still live is no failure.
 		s.runAt(time.Now().Add(sweepTimeout))
 		err = nil
@@ -157,19 +158,19 @@ func (s *sweeper) sweepBucket(ctx context.Context, bucket string, nowMs int64) e
 // sweepEntry deletes a result if it has expired, and then its entry. It leaves entries that it does not understand.
 func (s *sweeper) sweepEntry(ctx context.Context, bucket, name string, nowMs int64) error {
 	d := s.d
-	entry, err := d.get(ctx, bucket+"/"+name)
-	if err != nil || entry.stat == nil {
+	entry, err := d.session.Get(ctx, bucket+"/"+name)
+	if err != nil || !entry.Exists() {
 		return err
 	}
 	result, _ := parseNode(name)
-	lock, ok := unescape(string(entry.data))
+	lock, ok := unescape(string(entry.Data))
 	// Result and entry were created by one transaction, so they have the same ctime.
-	if !ok || result.window == 0 || remaining(result, entry.stat, nowMs) > 0 {
+	if !ok || result.window == 0 || remaining(result, entry.Stat, nowMs) > 0 {
 		return nil
 	}
-	if _, err := d.remove(ctx, d.dir(lock)+"/"+name); err != nil {
+	if _, err := d.session.Delete(ctx, d.dir(lock)+"/"+name); err != nil {
 		return err
 	}
-	_, err = d.remove(ctx, bucket+"/"+name)
+	_, err = d.session.Delete(ctx, bucket+"/"+name)
 	return err
 }

@@ -64,7 +64,7 @@ func (d *Driver) resetCounter(ctx context.Context, dir string) error {
 		if l.pzxid < l.czxid+math.MaxInt32 { // the tokens of the next directory would be lower
 			return errCounterExhausted
 		}
-		_, err = d.remove(ctx, dir)
+		_, err = d.session.Delete(ctx, dir)
 	}
 	switch {
 	case errors.Is(err, zk.ErrNotEmpty):

@@ -1,4 +1,4 @@
-package zklock
+package session
 
 import (
 	"context"
@@ -27,11 +27,10 @@ var errMustPoll = fmt.Errorf("%w, and is not watched", zk.ErrNoNode)
 // watches shares each watch among its subscribers. The library cannot remove a watch, so one without subscribers is
 // kept for the next.
 type watches struct {
-	d             *Driver
-	forwardEvents bool // the connection does not report to Driver.onEvent, so each watch's channel has to be read
+	s *Session
 
 	mu      sync.Mutex
-	set     map[target]*watch
+	set     map[Target]*watch
 	missing map[string]bool // the paths that count towards maxCreationWatches
 }
 
@@ -41,9 +40,10 @@ type watch struct {
 	subscribers map[*task.Notifier]struct{}
 }
 
-// subscribe reads t like Driver.read, and notifies n once, of the next change. The creation of a missing node is
+// Subscribe reads t like [Session.Read], and notifies n once, of the next change. The creation of a missing node is
 // reported only if t is its children.
-func (ws *watches) subscribe(ctx context.Context, t target, n *task.Notifier) (content, error) {
+func (s *Session) Subscribe(ctx context.Context, t Target, n *task.Notifier) (Content, error) {
+	ws := &s.watches
 	ws.mu.Lock()
 	w := ws.set[t]
 	if w == nil {
@@ -53,11 +53,11 @@ func (ws *watches) subscribe(ctx context.Context, t target, n *task.Notifier) (c
 	w.subscribers[n] = struct{}{}
 	fetch := ws.fetchAndWatch
 	if w.registered {
-		fetch = ws.d.fetch
+		fetch = ws.s.fetch
 	}
 	ws.mu.Unlock()
 
-	c, err := callIdempotent(ctx, func() (content, error) { return fetch(t) })
+	c, err := callIdempotent(ctx, func() (Content, error) { return fetch(t) })
 	missing := errors.Is(err, zk.ErrNoNode)
 	ws.mu.Lock()
 	defer ws.mu.Unlock()
@@ -65,7 +65,7 @@ func (ws *watches) subscribe(ctx context.Context, t target, n *task.Notifier) (c
 	case errors.Is(err, errMustPoll):
 		if !w.polled {
 			w.polled = true
-			ws.d.tasks.Go(func() { ws.poll(t, w) })
+			ws.s.life.Go(func() { ws.poll(t, w) })
 		}
 	case err == nil, t.children && missing:
 		w.registered = true // if it has fired already, it is no longer in the map
@@ -76,34 +76,34 @@ func (ws *watches) subscribe(ctx context.Context, t target, n *task.Notifier) (c
 		}
 	}
 	if missing {
-		return content{}, nil
+		return Content{}, nil
 	}
-	return c, describe("watch", t.path, err)
+	return c, Describe("watch", t.Path, err)
 }
 
-// fetchAndWatch is Driver.fetch that also sets a watch.
-func (ws *watches) fetchAndWatch(t target) (c content, err error) {
-	conn := ws.d.conn
+// fetchAndWatch is Session.fetch that also sets a watch.
+func (ws *watches) fetchAndWatch(t Target) (c Content, err error) {
+	conn := ws.s.conn
 	var events <-chan zk.Event
 	defer func() { ws.forward(events) }()
 	if !t.children {
-		c.data, c.stat, events, err = conn.GetW(t.path)
+		c.Data, c.Stat, events, err = conn.GetW(t.Path)
 		return c, err
 	}
 	for {
-		c.children, c.stat, events, err = conn.ChildrenW(t.path)
+		c.Children, c.Stat, events, err = conn.ChildrenW(t.Path)
 		if !errors.Is(err, zk.ErrNoNode) {
 			return c, err
 		}
-		if !ws.addMissing(t.path) {
+		if !ws.addMissing(t.Path) {
 			return c, errMustPoll
 		}
 		var exists bool
-		exists, _, events, err = conn.ExistsW(t.path)
+		exists, _, events, err = conn.ExistsW(t.Path)
 		if err == nil && !exists {
 			return c, zk.ErrNoNode
 		}
-		ws.removeMissing(t.path)
+		ws.removeMissing(t.Path)
 		if err != nil {
 			return c, err
 		}
@@ -127,10 +127,10 @@ func (ws *watches) removeMissing(path string) {
 }
 
 // poll fires w when its node exists or cannot be read. It ends earlier if w has no subscribers.
-func (ws *watches) poll(t target, w *watch) {
-	for task.Sleep(ws.d.tasks, task.Jitter(pollInterval)) && ws.keepPolling(t, w) {
-		c, err := ws.d.read(ws.d.tasks, t)
-		if err != nil || c.stat != nil {
+func (ws *watches) poll(t Target, w *watch) {
+	for task.Sleep(ws.s.life, task.Jitter(pollInterval)) && ws.keepPolling(t, w) {
+		c, err := ws.s.Read(ws.s.life, t)
+		if err != nil || c.Exists() {
 			ws.fire(t)
 			return
 		}
@@ -138,7 +138,7 @@ func (ws *watches) poll(t target, w *watch) {
 }
 
 // keepPolling reports whether anybody waits for w, and forgets it otherwise.
-func (ws *watches) keepPolling(t target, w *watch) bool {
+func (ws *watches) keepPolling(t Target, w *watch) bool {
 	ws.mu.Lock()
 	defer ws.mu.Unlock()
 	if ws.set[t] == w && len(w.subscribers) == 0 {
@@ -147,21 +147,23 @@ func (ws *watches) keepPolling(t target, w *watch) bool {
 	return ws.set[t] == w
 }
 
+// forward reads the channel of a watch on a borrowed connection, which has no callback for events.
 func (ws *watches) forward(events <-chan zk.Event) {
-	if !ws.forwardEvents || events == nil {
+	if ws.s.transport != nil || events == nil {
 		return
 	}
-	ws.d.tasks.Go(func() {
+	ws.s.life.Go(func() {
 		select {
 		case ev := <-events:
 			ws.onEvent(ev)
-		case <-ws.d.tasks.Done():
+		case <-ws.s.life.Done():
 		}
 	})
 }
 
-// isSubscribed reports whether n has a subscription to t that has not fired yet.
-func (ws *watches) isSubscribed(t target, n *task.Notifier) (ok bool) {
+// IsSubscribed reports whether n has a subscription to t that has not fired yet.
+func (s *Session) IsSubscribed(t Target, n *task.Notifier) (ok bool) {
+	ws := &s.watches
 	ws.mu.Lock()
 	defer ws.mu.Unlock()
 	if w := ws.set[t]; w != nil {
@@ -170,7 +172,9 @@ func (ws *watches) isSubscribed(t target, n *task.Notifier) (ok bool) {
 	return ok
 }
 
-func (ws *watches) unsubscribe(t target, n *task.Notifier) {
+// Unsubscribe ends n's subscription to t, if it has one.
+func (s *Session) Unsubscribe(t Target, n *task.Notifier) {
+	ws := &s.watches
 	ws.mu.Lock()
 	defer ws.mu.Unlock()
 	if w := ws.set[t]; w != nil {
@@ -182,7 +186,7 @@ func (ws *watches) unsubscribe(t target, n *task.Notifier) {
 // would add a channel in the library each time.
 func (ws *watches) onEvent(ev zk.Event) {
 	ws.removeMissing(ev.Path)
-	data, children := target{ev.Path, false}, target{ev.Path, true}
+	data, children := DataOf(ev.Path), ChildrenOf(ev.Path)
 	switch ev.Type {
 	case zk.EventNodeChildrenChanged:
 		ws.fire(children)
@@ -194,7 +198,7 @@ func (ws *watches) onEvent(ev zk.Event) {
 }
 
 // fire removes watches and notifies their subscribers, including those whose request is in flight.
-func (ws *watches) fire(targets ...target) {
+func (ws *watches) fire(targets ...Target) {
 	var fired []*watch
 	ws.mu.Lock()
 	for _, t := range targets {
@@ -219,54 +223,4 @@ func (ws *watches) fireAll() {
 	for t := range all {
 		ws.fire(t)
 	}
-}
-
-// Watch returns a channel that ticks when a contender for the name arrives or leaves. It is closed when ctx ends.
-//
-// A session watches at most 1024 names that have no directory. It polls for the first contender of further ones about
-// once a second.
-func (d *Driver) Watch(ctx context.Context, name string) (<-chan struct{}, error) {
-	if err := d.life.Ready(ctx); err != nil {
-		return nil, err
-	}
-	fired, ticks := make(chan struct{}, 1), make(chan struct{}, 1)
-	n := &task.Notifier{Notify: func(driver.Signal) { task.Wake(fired) }}
-	dir, leases := target{d.dir(name), true}, target{d.dir(name) + "/" + leasesDir, true}
-	unsubscribe := func() {
-		d.watches.unsubscribe(dir, n)
-		d.watches.unsubscribe(leases, n)
-	}
-	subscribe := func() error {
-		ctx, cancel := d.life.WithTimeout(ctx, inspectTimeout)
-		defer cancel()
-		c, err := d.watches.subscribe(ctx, dir, n)
-		if err == nil && parseListing(c.children).hasSemaphore {
-			_, err = d.watches.subscribe(ctx, leases, n)
-		}
-		return err
-	}
-	if err := subscribe(); err != nil {
-		unsubscribe()
-		return nil, err
-	}
-	d.tasks.Go(func() {
-		defer close(ticks)
-		defer unsubscribe()
-		for {
-			select {
-			case <-fired:
-			case <-ctx.Done():
-				return
-			case <-d.life.Done():
-				return
-			}
-			task.Wake(ticks)
-			for subscribe() != nil {
-				if !task.Sleep(ctx, time.Second) || d.life.Err() != nil {
-					return
-				}
-			}
-		}
-	})
-	return ticks, nil
 }

@@ -1,4 +1,4 @@
-package zklock
+package session
 
 import (
 	"cmp"
@@ -22,8 +22,8 @@ import (
 	"github.com/pawl-lock/pawl/internal/task"
 )
 
-// transport makes the connections of the client library, and is the session of a driver from Open. It adds what the
-// library lacks: it resolves host names at each dial, abandons a silent server in time to try another, learns the
+// transport makes the connections of the client library for a session from Connect. It adds what the library
+// lacks: it resolves host names at each dial, abandons a silent server in time to try another, learns the
 // negotiated session timeout, and recovers when the ensemble was restored with less data.
 type transport struct {
 	tls              *tls.Config
@@ -34,7 +34,7 @@ type transport struct {
 	ctx              context.Context
 	cancel           context.CancelFunc
 
-	// Set by Open.
+	// Set by Connect.
 	conn   *zk.Conn
 	events <-chan zk.Event
 
@@ -203,7 +203,7 @@ func (t *transport) status(server, addr string) (string, error) {
 // diagnose returns for each server why it grants no session.
 func (t *transport) diagnose() error {
 	errs := make([]error, len(t.servers))
-	task.Each(t.servers, maxInFlight, func(i int, addr string) {
+	task.Each(t.servers, MaxInFlight, func(i int, addr string) {
 		t.mu.Lock()
 		resolved := cmp.Or(t.dialed[addr], addr) // status has too little time for a slow resolver
 		t.mu.Unlock()
