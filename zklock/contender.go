@@ -8,12 +8,23 @@ import (
 	"time"
 
 	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/outcome"
 	"github.com/pawl-lock/pawl/internal/task"
 	"github.com/pawl-lock/pawl/zklock/internal/session"
 )
 
 // contender is a driver.Place: one node in a queue, which is the children of a directory in the order of their sequence
-// numbers. The node is named after the hold's ID, so it can be found when the response to its creation is lost.
+// numbers. It holds the lock if no earlier node conflicts.
+//
+//	no node ──enqueue──▶ creating ──resolveCreate──▶ in the queue ──grant──▶ a hold
+//	   ▲                    │                             │
+//	   ├──── not applied ───┘                             │
+//	   └──────────────────── dequeue ─────────────────────┘
+//
+// A request to create the node is never repeated while its outcome is unknown. If its response is lost, the same Try
+// looks for the hold's ID in a listing (Driver.createdNodes), and continues if the node is there. If Try's context ends
+// before that, the contender stays in the state creating until the next Try or Leave. The node is ephemeral, but the
+// session may live for ever, so Leave does not give up.
 type contender struct {
 	d        *Driver
 	r        driver.Request
@@ -57,7 +68,8 @@ func newContender(d *Driver, r driver.Request) *contender {
 func (c *contender) Try(ctx context.Context, span int) (driver.Grant, error) {
 	if err := c.d.life.Ready(ctx); err != nil {
 		return driver.Grant{}, err
-	} else if c.leaving {
+	}
+	if c.leaving {
 		return driver.Grant{}, task.ErrLeft
 	}
 	ctx, cancel := c.d.life.WithTimeout(ctx, c.r.TTL)
@@ -65,11 +77,8 @@ func (c *contender) Try(ctx context.Context, span int) (driver.Grant, error) {
 	if g, ok := c.d.holds.grantOf(c.r.Hold); ok { // a duplicate of a request that was granted
 		return g, nil
 	}
-	// Backpressure: callers who cancel faster than the ensemble responds would fill the queue. And renewals go first.
-	for c.hasNoNodes() && (c.d.leaving.Load() >= maxInFlight || c.d.renewals.acquisitionsWait()) {
-		if !task.Sleep(ctx, task.Jitter(10*time.Millisecond)) {
-			return driver.Grant{}, fmt.Errorf("%w: %w", driver.ErrNotDone, context.Cause(ctx))
-		}
+	if err := c.waitForBackpressure(ctx); err != nil {
+		return driver.Grant{}, outcome.NotApplied(err)
 	}
 	if err := c.reserve(); err != nil {
 		return driver.Grant{}, err
@@ -83,19 +92,44 @@ func (c *contender) Try(ctx context.Context, span int) (driver.Grant, error) {
 	for errors.Is(err, errRetry) {
 		g, err = attempt(ctx, span)
 	}
+	if err == nil {
+		c.unwatch()
+		return g, nil
+	}
 	if errors.Is(err, driver.ErrDenied) && !c.queued { // final, so the client does not call Leave
 		err = c.abort(ctx, err)
 	}
-	switch {
-	case err == nil:
-		c.unwatch()
-	case errors.Is(err, driver.ErrHeld):
+	if errors.Is(err, driver.ErrHeld) {
 		c.queued = c.r.Wait
-	case driver.Certain(err) && !errors.Is(err, driver.ErrDenied):
-	case c.queued, c.hasNoNodes(): // it keeps its position, or has none
-		err = fmt.Errorf("%w: %w", driver.ErrNotDone, err)
 	}
-	return g, err
+	return driver.Grant{}, c.withOutcome(err)
+}
+
+// withOutcome states the outcome of a Try that has failed with err. That depends on the nodes that the contender is left
+// with, not on which of its requests has failed. The client calls Leave after an unknown outcome.
+func (c *contender) withOutcome(err error) error {
+	switch {
+	case task.IsAny(err, driver.ErrHeld, driver.ErrDone, driver.ErrMismatch, driver.ErrInvalid):
+		return err // A decision: the attempt has left the queue, unless it waits.
+	case c.hasNoNodes():
+		return outcome.NotApplied(err)
+	case c.queued: // A waiter keeps its position. The client calls Try or Leave next, and both resolve what is pending.
+		return outcome.NotApplied(err)
+	case errors.Is(err, driver.ErrDenied): // It may not even delete its node, so Leave would fail too.
+		return err
+	}
+	return outcome.Unknown(err)
+}
+
+// waitForBackpressure delays a contender without nodes while a renewal is late, and while many abandoned contenders may
+// still have a node: callers who cancel faster than the ensemble responds would fill the queue.
+func (c *contender) waitForBackpressure(ctx context.Context) error {
+	for c.hasNoNodes() && (c.d.leaving.Load() >= maxInFlight || c.d.renewals.acquisitionsWait()) {
+		if !task.Sleep(ctx, task.Jitter(10*time.Millisecond)) {
+			return fmt.Errorf("zookeeper: earlier requests have no response yet: %w", context.Cause(ctx))
+		}
+	}
+	return nil
 }
 
 // errRetry makes Try repeat its attempt at once, because what the attempt has read is out of date.

@@ -13,8 +13,11 @@ import (
 	"github.com/pawl-lock/pawl/zklock/internal/session"
 )
 
-// Release ends a hold, of this driver with one request, of another after reading who holds the name. If the ensemble
-// cannot be reached, the driver deletes the nodes of its own hold in the background once the TTL is over.
+// Release ends a hold, of this driver with one request, of another after reading who holds the name.
+//
+// If the response is lost, Release fails and can be repeated; it then returns [driver.ErrNotHeld] if the first request
+// was applied. The hold cannot be renewed meanwhile. Unless a Release succeeds, the driver deletes the nodes of its own
+// hold in the background once the TTL is over.
 //
 // With End.Keep the nodes are replaced by others with the same sequence numbers, so that the queue keeps its order. A
 // minimum hold is ephemeral, and the driver deletes it on time, also after Close. The result of a Once is persistent.

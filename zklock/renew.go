@@ -22,7 +22,7 @@ type renewal struct {
 }
 
 // Renew confirms many holds with one transaction that only checks that their nodes exist. Unlike a read it goes through
-// the leader, which refuses it for an expired session.
+// the leader, which refuses it for an expired session. A renewal whose response is lost fails, and can be repeated.
 func (d *Driver) Renew(ctx context.Context, hs []driver.Hold) []error {
 	ctx, cancel := d.life.WithTimeout(ctx, task.LongestTTL(hs, requestTimeout))
 	defer cancel()
