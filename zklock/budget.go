@@ -9,8 +9,8 @@ import (
 	"github.com/pawl-lock/pawl/driver"
 )
 
-// ErrSessionFull is returned, at once, for a lock whose nodes would exceed Options.MaxSessionBytes. It matches
-// pawl.ErrInvalid.
+// ErrSessionFull is returned, at once, for a lock whose nodes would exceed [Options.MaxSessionBytes]. It matches
+// [github.com/pawl-lock/pawl.ErrInvalid].
 var ErrSessionFull = fmt.Errorf("%w: the ZooKeeper session has too many nodes", driver.ErrInvalid)
 
 const (

@@ -37,7 +37,7 @@ type contender struct {
 
 	node       string            // its name in queueDir; "": there is none
 	creating   *session.Creation // the request to create the node, until its outcome is known
-	created    driver.Instant    // after the node was created
+	created    driver.Instant    // after the outcome of that request became known
 	generation int               // holdTable.generation when that request was sent
 	lastWrite  driver.Instant    // before the request that created its node or its leases
 	reserved   int               // bytes of the budget
@@ -177,15 +177,16 @@ func (c *contender) attempt(ctx context.Context, span int) (driver.Grant, error)
 		return driver.Grant{}, err
 	}
 	l, own, err := c.readQueue(ctx)
-	if err == nil {
-		err = c.checkResults(ctx, l)
-	}
 	if err != nil {
+		return driver.Grant{}, err
+	}
+	if err := c.checkResults(ctx, l); err != nil {
 		return driver.Grant{}, err
 	}
 	dec := l.decide(c.kind, own)
 	if dec.mismatch == 0 && l.hasSemaphore {
-		if dec.mismatch, err = c.d.semaphoreInUse(ctx, c.dir); err != nil {
+		dec.mismatch, err = c.d.semaphoreInUse(ctx, c.dir)
+		if err != nil {
 			return driver.Grant{}, err
 		}
 	}
@@ -197,18 +198,23 @@ func (c *contender) attempt(ctx context.Context, span int) (driver.Grant, error)
 	case !c.r.Wait:
 		return driver.Grant{}, c.abort(ctx, &driver.HeldError{Ahead: dec.ahead})
 	}
+	return driver.Grant{}, c.waitInQueue(ctx, l, dec)
+}
+
+// waitInQueue watches the blocker and returns the *driver.HeldError.
+func (c *contender) waitInQueue(ctx context.Context, l listing, dec decision) error {
 	holder, err := c.watchNode(ctx, c.dir+"/"+dec.blocker)
 	if err == nil && dec.holder.name != dec.blocker {
 		holder, err = c.d.session.Get(ctx, c.dir+"/"+dec.holder.name)
 	}
 	if err != nil {
-		return driver.Grant{}, err
+		return err
 	}
 	held := c.heldError(l, dec, holder)
 	if dec.ahead >= longQueue {
 		c.blocked = &blockedState{holder: dec.holder.name, by: held.By}
 	}
-	return driver.Grant{}, held
+	return held
 }
 
 // longQueue is the number of earlier waiters from which three reads are cheaper than a listing.
@@ -243,9 +249,9 @@ func (c *contender) precheck(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	done := c.adoptFormat2Tick(l) || len(l.results) > 0
+	tickHasRun := c.adoptFormat2Tick(l)
 	dec := l.decide(c.kind, nil)
-	if done || dec.blocker == "" {
+	if tickHasRun || len(l.results) > 0 || dec.blocker == "" {
 		return nil // results and semaphores are checked from inside the queue
 	}
 	if err := c.d.session.Sync(ctx, c.dir); err != nil {
@@ -321,6 +327,7 @@ func (c *contender) Leave(ctx context.Context) error {
 	}
 }
 
+// removeNodes makes one attempt to delete everything that the contender's requests have created.
 func (c *contender) removeNodes() error {
 	ctx, cancel := context.WithTimeout(c.d.tasks, max(c.r.TTL, time.Second))
 	defer cancel()
@@ -345,7 +352,8 @@ func (c *contender) grant(ctx context.Context, dir string, dirCzxid int64, nodes
 	var first session.Content
 	if d.opts.PeerToken {
 		var err error
-		if first, err = d.session.Get(ctx, path); err != nil {
+		first, err = d.session.Get(ctx, path)
+		if err != nil {
 			return driver.Grant{}, err
 		}
 		if !first.Exists() {
@@ -360,7 +368,8 @@ func (c *contender) grant(ctx context.Context, dir string, dirCzxid int64, nodes
 	g := driver.Grant{TTL: min(c.r.TTL, maxTTL), Token: token, Span: span}
 	// Only a write proves that the session is alive: a follower serves reads for a while after it has lost the leader.
 	// The lease must therefore end maxTTL after the last write. If that shortens it by more than an eighth, write again.
-	if g.Sent = min(begun, c.lastWrite.Add(maxTTL-g.TTL)); begun.Sub(g.Sent) > g.TTL/8 {
+	g.Sent = min(begun, c.lastWrite.Add(maxTTL-g.TTL))
+	if begun.Sub(g.Sent) > g.TTL/8 {
 		if err := d.checkExists(ctx, path); err != nil {
 			return driver.Grant{}, err
 		}

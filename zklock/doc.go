@@ -1,4 +1,4 @@
-// Package zklock keeps pawl's locks in ZooKeeper 3.5 or later. [Open] returns a [Driver] for pawl.New; [Options]
+// Package zklock keeps pawl's locks in ZooKeeper 3.5 or later. [Open] returns a [Driver] for [github.com/pawl-lock/pawl.New]; [Options]
 // configure it.
 //
 // The nodes are those of Apache Curator's recipes, so a Curator client on the same path contends for the same lock:
@@ -27,5 +27,5 @@
 // Curator and kazoo holders have no deadline and may go on working after their session has expired; only fencing helps.
 // A semaphore's limit binds pawl's clients; each Curator client has its own. pawl waits for kazoo's Lock, but that does
 // not see pawl or Curator unless it is configured to. A minimum hold ends early if its session does. Restoring an
-// ensemble from a backup lowers the fencing tokens, and so does turning on Options.PeerToken.
+// ensemble from a backup lowers the fencing tokens, and so does turning on [Options.PeerToken].
 package zklock

@@ -18,7 +18,7 @@ import (
 	"github.com/pawl-lock/pawl/zklock/internal/session"
 )
 
-// Options configure a Driver. The zero value, like nil, is the default.
+// Options configure a [Driver]. The zero value, like nil, is the default.
 type Options struct {
 	// SessionTimeout is requested from the ensemble: how long the locks of this process stay held after it has died, to
 	// within a tick. Servers grant 2 to 20 of their ticks unless configured otherwise. A lease is valid for at most two
@@ -26,10 +26,10 @@ type Options struct {
 	SessionTimeout time.Duration
 
 	// ACL is set on every node that the driver creates, directories included. Default: zk.AuthACL(zk.PermAll), all
-	// privileges for this user only, if Open's URL has credentials; otherwise open to the world, like Curator's.
+	// privileges for this user only, if [Open]'s URL has credentials; otherwise open to the world, like Curator's.
 	ACL []zk.ACL
 
-	// TLS, if not nil, makes Open connect with TLS, as a URL of the scheme zookeepers does.
+	// TLS, if not nil, makes [Open] connect with TLS, as a URL of the scheme zookeepers does.
 	TLS *tls.Config
 
 	// PeerToken makes a hold's fencing token the czxid of its node, which is what Curator and kazoo clients use. It costs
@@ -41,7 +41,7 @@ type Options struct {
 	PeerToken bool
 
 	// MaxSessionBytes bounds the total length of the paths of this driver's holds and waiters. Each takes about 70 bytes
-	// more than root and name, and each permit counts. Beyond it an acquisition fails with ErrSessionFull. It must stay
+	// more than root and name, and each permit counts. Beyond it an acquisition fails with [ErrSessionFull]. It must stay
 	// below the servers' jute.maxbuffer plus zookeeper.jute.maxbuffer.extrasize, or the end of the session takes the
 	// ensemble down. Default: 1.5 MiB, which suits the servers' defaults.
 	MaxSessionBytes int
@@ -53,12 +53,12 @@ type Options struct {
 
 	// Root is the path below which the locks are, if the URL has none. Default: "/".
 	//
-	// Deprecated: Put the root into the URL of Open.
+	// Deprecated: Put the root into the URL of [Open].
 	Root string
 
 	// OnStranger, if not nil, is called on a goroutine of its own for each node that Logger is warned about.
 	//
-	// Deprecated: Use Logger.
+	// Deprecated: Use [Options.Logger].
 	OnStranger func(Stranger)
 }
 
@@ -72,7 +72,7 @@ type Driver struct {
 	root    string // "" is the root "/"
 	session *session.Session
 	life    *task.Lifetime // ends with Close
-	tasks   *task.Lifetime // ends with the connection, which may be later
+	tasks   *task.Lifetime // ends with the connection, which outlives Close while something is held
 
 	holds    holdTable
 	budget   budget
@@ -102,7 +102,8 @@ func newDriver(opts Options) (d *Driver, err error) {
 	if len(opts.ACL) == 0 {
 		d.opts.ACL = zk.WorldACL(zk.PermAll)
 	}
-	if d.budget.limit = cmp.Or(opts.MaxSessionBytes, defaultSessionBytes); d.budget.limit < 0 {
+	d.budget.limit = cmp.Or(opts.MaxSessionBytes, defaultSessionBytes)
+	if d.budget.limit < 0 {
 		return d, invalid("Options.MaxSessionBytes is negative")
 	}
 	d.root, err = cleanRoot(opts.Root)
@@ -136,7 +137,7 @@ func (d *Driver) disconnect() {
 	d.tasks.Wait()
 }
 
-// Store returns the sorted addresses that Open was given, and the root. Processes that were given different servers of
+// Store returns the sorted addresses that [Open] was given, and the root. Processes that were given different servers of
 // one ensemble return different strings.
 func (d *Driver) Store() string {
 	servers := slices.Compact(slices.Sorted(slices.Values(d.servers)))
@@ -175,8 +176,9 @@ func (d *Driver) Enter(ctx context.Context, r driver.Request) (driver.Place, err
 	return c, nil
 }
 
-// maxTTL returns for how long after a write the session is certain to live: two thirds of its timeout. The leader may
-// never learn that a follower has heard from the client, and then counts from the ping before, a third earlier.
+// maxTTL returns for how long after a write the session is certain to live: two thirds of its timeout. A follower may
+// fail before it reports that write as activity of the session. The leader then counts the timeout from the client's
+// previous ping, which is up to a third of the timeout earlier.
 func (d *Driver) maxTTL() time.Duration {
 	return (d.session.Timeout() * 2 / 3).Truncate(time.Millisecond)
 }
@@ -212,7 +214,7 @@ func (d *Driver) warnOnce(dir, child, reason string) {
 	}
 }
 
-// Examine implements driver.Examiner. It compares the TTL with the session timeout that the ensemble has granted.
+// Examine implements [driver.Examiner]. It compares the TTL with the session timeout that the ensemble has granted.
 func (d *Driver) Examine(_ context.Context, ttl time.Duration) []driver.Finding {
 	var l checkup.List
 	switch timeout := d.session.Timeout(); {

@@ -15,10 +15,15 @@ import (
 const (
 	watchDelay     = 50 * time.Millisecond  // the age at which a hold's node is watched; shorter holds save the request
 	retryDelay     = 250 * time.Millisecond // between the driver's own retries
-	requestTimeout = 5 * time.Second        // of the driver's own requests, and the least for Release and Renew
+	requestTimeout = 5 * time.Second        // of the driver's own requests; Release and Renew get at least this long
 )
 
 // hold is a hold and its nodes. The session lives on when nobody renews a hold, so the driver has to expire it.
+//
+//	live ──Release, Leave, its deadline, or a permit's node is deleted──▶ releasing ──its nodes are gone──▶ dropped
+//	  └────────────────── its only node is deleted, or the session expires ─────────────────────────────────▶ dropped
+//
+// A hold that is releasing still has its deadline. If no Release succeeds by then, expire deletes its nodes.
 type hold struct {
 	driver.Hold
 	d      *Driver
@@ -58,7 +63,7 @@ func (t *holdTable) currentGeneration() int {
 func (t *holdTable) add(h *hold, generation int) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if t.generation != generation || t.closed && len(t.byID) == 0 {
+	if t.generation != generation || (t.closed && len(t.byID) == 0) {
 		return false
 	}
 	t.byID[h.ID] = h
@@ -70,7 +75,7 @@ func (t *holdTable) add(h *hold, generation int) bool {
 // findLocked returns the hold that h names, or nil.
 func (t *holdTable) findLocked(h driver.Hold) *hold {
 	x := t.byID[h.ID]
-	if x == nil || x.Name != h.Name || x.Kind.Family() != h.Kind.Family() || h.Token != 0 && h.Token != x.Token {
+	if x == nil || x.Name != h.Name || x.Kind.Family() != h.Kind.Family() || (h.Token != 0 && h.Token != x.Token) {
 		return nil
 	}
 	return x
@@ -104,6 +109,22 @@ func (t *holdTable) beginRelease(h driver.Hold) *hold {
 	return x
 }
 
+// beginExpiry is beginRelease for a hold whose deadline has passed. If it was renewed meanwhile, it sets the timer again.
+func (t *holdTable) beginExpiry(h *hold) (overdue time.Duration, due bool) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.byID[h.ID] != h {
+		return 0, false
+	}
+	remaining := h.deadline.Until()
+	if remaining > 0 {
+		h.expiryTimer.Reset(remaining)
+		return 0, false
+	}
+	h.releasing = true
+	return -remaining, true
+}
+
 // extend gives a hold its TTL from now on, so that it does not expire while the renewal is in flight. It returns nil if
 // there is no such hold.
 func (t *holdTable) extend(h driver.Hold) *hold {
@@ -122,7 +143,8 @@ func (t *holdTable) extend(h driver.Hold) *hold {
 func (t *holdTable) expireWith(h, minHold *hold) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	h.deadline, h.replacements = max(h.deadline, minHold.deadline), minHold.nodes
+	h.deadline = max(h.deadline, minHold.deadline)
+	h.replacements = minHold.nodes
 }
 
 // drop forgets a hold whose nodes are gone. It returns false if it was not registered.
@@ -145,7 +167,8 @@ func (t *holdTable) drop(h *hold) bool {
 func (t *holdTable) close() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if t.closed = true; len(t.byID) == 0 {
+	t.closed = true
+	if len(t.byID) == 0 {
 		close(t.drained)
 	}
 }
@@ -190,7 +213,8 @@ func (h *hold) nodeDeleted() {
 	t.mu.Lock()
 	live := t.byID[h.ID] == h && !h.releasing
 	if live {
-		h.releasing, h.deadline = true, driver.Now()
+		h.releasing = true
+		h.deadline = driver.Now()
 	}
 	t.mu.Unlock()
 	if live {
@@ -205,7 +229,8 @@ func (h *hold) removeNodes(ctx context.Context) (existed bool, err error) {
 	h.d.holds.mu.Lock()
 	replacements := h.replacements
 	h.d.holds.mu.Unlock()
-	if existed, err = h.d.removeAll(ctx, h.dir, h.nodes); err != nil {
+	existed, err = h.d.removeAll(ctx, h.dir, h.nodes)
+	if err != nil {
 		return false, err
 	}
 	replaced, err := h.d.removeAll(ctx, h.dir, replacements)
@@ -215,22 +240,16 @@ func (h *hold) removeNodes(ctx context.Context) (existed bool, err error) {
 // expire deletes the nodes of a hold whose deadline has passed. It retries until they or the session are gone, because
 // a session survives an outage of any length. Only a closed driver gives up, which ends its session.
 func (h *hold) expire() {
-	d, t := h.d, &h.d.holds
-	t.mu.Lock()
-	remaining, registered := h.deadline.Until(), t.byID[h.ID] == h
-	if registered && remaining > 0 {
-		h.expiryTimer.Reset(remaining)
-	}
-	due := registered && remaining <= 0
-	h.releasing = h.releasing || due
-	t.mu.Unlock()
+	d := h.d
+	overdue, due := d.holds.beginExpiry(h)
 	if !due {
 		return
 	}
 	ctx, cancel := context.WithTimeout(d.tasks, requestTimeout)
 	defer cancel()
-	if _, err := h.removeNodes(ctx); err != nil && !t.closedAndOverdue(d.session.Timeout()) {
-		h.expiryTimer.Reset(min(retryDelay-remaining/16, requestTimeout)) // back off as the hold gets more overdue
+	_, err := h.removeNodes(ctx)
+	if err != nil && !d.holds.closedAndOverdue(d.session.Timeout()) {
+		h.expiryTimer.Reset(min(retryDelay+overdue/16, requestTimeout)) // The delay grows with the outage.
 		return
 	}
 	h.lost()

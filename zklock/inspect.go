@@ -18,8 +18,8 @@ import (
 
 const inspectTimeout = 30 * time.Second
 
-// Inspect returns the holders and waiters of a name. Those of other clients have their node's name as ID, which Release
-// accepts, and its data as label if that is text.
+// Inspect returns the holders and waiters of a name. Those of other clients have their node's name as ID, which
+// [Driver.Release] accepts, and its data as label if that is text.
 func (d *Driver) Inspect(ctx context.Context, name string) (driver.Record, error) {
 	if err := d.life.Ready(ctx); err != nil {
 		return driver.Record{}, err

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -26,31 +27,44 @@ func (d *Driver) recordResult(ctx context.Context, x *hold, end driver.End) (exi
 	result := x.nodes[0].withRole(roleResult + strconv.FormatInt(window.Milliseconds(), 10))
 	due := bucketOf(time.Now(), window)
 	bucket := d.bucketPath(due)
-	ops := []session.Op{
+	replace := []session.Op{
 		d.session.CreateOp(x.path(result), append([]byte{}, end.Value...), zk.FlagPersistent),
 		session.DeleteOp(x.path(x.nodes[0])),
-		d.session.CreateOp(bucket+"/"+result.name, []byte(escape(x.Name)), zk.FlagPersistent),
 	}
-	for bucketExists := !d.recentBuckets.First(bucket); ; bucketExists = false {
-		if !bucketExists && len(ops) == 3 {
-			if err := d.session.MkdirAll(ctx, bucket); errors.Is(err, zk.ErrNoAuth) {
-				ops = ops[:2]
+	addEntry := d.session.CreateOp(bucket+"/"+result.name, []byte(escape(x.Name)), zk.FlagPersistent)
+	indexed := true
+	bucketMayBeMissing := d.recentBuckets.First(bucket)
+	for {
+		if indexed && bucketMayBeMissing {
+			err := d.session.MkdirAll(ctx, bucket)
+			if errors.Is(err, zk.ErrNoAuth) {
+				indexed = false
 				d.warnAboutIndex(err)
 			} else if err != nil {
 				return false, err
 			}
 		}
+		ops := replace
+		if indexed {
+			ops = append(slices.Clone(replace), addEntry)
+		}
 		responses, err := d.session.Transact(ctx, ops...)
+		var entryErr error
+		if len(responses) > len(replace) {
+			entryErr = responses[len(replace)].Error
+		}
 		switch {
-		case len(responses) == 3 && errors.Is(responses[2].Error, zk.ErrNoAuth):
-			ops = ops[:2]
+		case errors.Is(entryErr, zk.ErrNoAuth):
+			indexed = false
 			d.warnAboutIndex(session.Describe("create a node in", bucket, err))
 		case err == nil, errors.Is(err, zk.ErrNodeExists): // the latter: an earlier request was applied
 			d.sweeper.runAt(due)
 			return true, nil
 		case !errors.Is(err, zk.ErrNoNode):
 			return false, session.Describe("record a result in", x.dir, err)
-		case len(responses) < 3 || !errors.Is(responses[2].Error, zk.ErrNoNode):
+		case errors.Is(entryErr, zk.ErrNoNode):
+			bucketMayBeMissing = true
+		default: // The node of x is gone.
 			return false, nil
 		}
 	}
@@ -71,7 +85,8 @@ func remaining(result node, stat *zk.Stat, nowMs int64) time.Duration {
 // checkResults ends the attempt of a contender in the queue if the listing of its name has a live result, and deletes
 // expired ones.
 func (c *contender) checkResults(ctx context.Context, l listing) error {
-	if c.adoptFormat2Tick(l) {
+	tickHasRun := c.adoptFormat2Tick(l)
+	if tickHasRun {
 		return c.abort(ctx, &driver.DoneError{Remaining: time.Millisecond}) // its window is not stored
 	}
 	for _, result := range l.results {

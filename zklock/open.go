@@ -20,11 +20,11 @@ import (
 //	zookeeper://[user:password@]host[:port][,host[:port]…][/root][?timeout=30s&acl=open]      or zk:
 //	zookeepers://…[?ca=file&cert=file&key=file]                                               or zks: the same over TLS
 //
-// The default port is 2181, or 2281 over TLS. timeout is Options.SessionTimeout. The locks are below root, which the
+// The default port is 2181, or 2281 over TLS. timeout is [Options.SessionTimeout]. The locks are below root, which the
 // first acquisition creates if it is missing.
 //
 // User and password are digest credentials. Nodes that are created with them can be read and deleted by that user only,
-// unless acl=open or Options.ACL says otherwise. ca replaces the system's certificate authorities; cert and key are the
+// unless acl=open or [Options.ACL] says otherwise. ca replaces the system's certificate authorities; cert and key are the
 // client's certificate, which ZooKeeper requires by default.
 //
 // Open blocks until it has a session and has read the root. ctx bounds only Open; if it ends, the error says for each
@@ -82,7 +82,8 @@ func parseURL(rawURL string, o *Options) (servers []string, credentials string, 
 	if secure {
 		port = "2281"
 	}
-	switch servers = u.Addresses(port); {
+	servers = u.Addresses(port)
+	switch {
 	case !secure && u.Scheme != "zookeeper" && u.Scheme != "zk", len(servers) == 0:
 		return nil, "", invalid("write zookeeper://[user:password@]host[:port][,host[:port]…][/root]")
 	case (u.User == "") != (u.Password == ""):
@@ -93,7 +94,8 @@ func parseURL(rawURL string, o *Options) (servers []string, credentials string, 
 	o.Root = cmp.Or(u.Path, o.Root)
 	o.SessionTimeout = cmp.Or(o.SessionTimeout, 30*time.Second)
 	if t := u.Take("timeout"); t != "" {
-		if o.SessionTimeout, err = storeurl.ParseDuration(t); err != nil {
+		o.SessionTimeout, err = storeurl.ParseDuration(t)
+		if err != nil {
 			return nil, "", invalid("the URL's timeout is a duration such as 30s, not %q", t)
 		}
 	}

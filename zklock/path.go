@@ -35,7 +35,7 @@ func escape(name string) string {
 }
 
 func allowedInPath(r rune) bool {
-	return !unicode.IsControl(r) && r != '/' && r != '%' && (r < 0xd800 || r > 0xf8ff && r < 0xfff0)
+	return !unicode.IsControl(r) && r != '/' && r != '%' && (r < 0xd800 || (r > 0xf8ff && r < 0xfff0))
 }
 
 // unescape is the inverse of escape. It returns false for an element that escape never produces.

@@ -22,30 +22,33 @@ type permits struct {
 
 	creating *session.Creation // the transaction that creates the leases, until its outcome is known
 	leases   []node            // from their creation until the grant
-	limit    int               // under which they were created
+	limit    int               // the semaphore's limit when they were created
 	dirCzxid int64             // 0: not known yet
 	zxid     int64             // a lower bound of the current zxid
 
 	// What decides between the stored limit and the requested one.
-	seen         bool
+	seen         bool  // the stored limit has been read
 	firstVersion int32 // of the stored limit, when it was first seen
-	inUse        bool  // another client of pawl has held permits since
+	inUse        bool  // another client of pawl has held permits since then
 }
 
 func (p *permits) hasNoLeases() bool { return p.creating == nil && p.leases == nil }
 
 // attempt is one round of contender.Try.
 func (p *permits) attempt(ctx context.Context, span int) (driver.Grant, error) {
-	c, begun := p.c, driver.Now()
-	err := p.resolveCreate(ctx)
-	if err == nil && !c.r.Wait && c.hasNoNodes() {
-		err = p.precheck(ctx)
-	}
-	if err == nil && p.leases == nil {
-		err = p.acquire(ctx)
-	}
-	if err != nil {
+	begun := driver.Now()
+	if err := p.resolveCreate(ctx); err != nil {
 		return driver.Grant{}, err
+	}
+	if !p.c.r.Wait && p.c.hasNoNodes() {
+		if err := p.precheck(ctx); err != nil {
+			return driver.Grant{}, err
+		}
+	}
+	if p.leases == nil {
+		if err := p.acquire(ctx); err != nil {
+			return driver.Grant{}, err
+		}
 	}
 	return p.grant(ctx, begun, span)
 }
@@ -63,16 +66,18 @@ func (p *permits) acquire(ctx context.Context) error {
 		}
 		return p.waitInQueue(ctx, dec)
 	}
-	// Nobody else adds leases while this contender is first.
-	for watch := false; ; watch = true {
-		s, err := p.read(ctx, watch)
-		if err == nil {
-			err = c.checkResults(ctx, s.parent)
-		}
+	// Nobody else adds leases while this contender is first. A waiter that finds no room reads again, with a watch.
+	read := p.read
+	for watching := false; ; watching = true {
+		s, err := read(ctx)
 		if err != nil {
 			return err
 		}
-		switch limit, err := p.effectiveLimit(s); {
+		if err := c.checkResults(ctx, s.parent); err != nil {
+			return err
+		}
+		limit, err := p.effectiveLimit(s)
+		switch {
 		case err != nil:
 			return c.abort(ctx, err)
 		case s.leases.size()+c.r.Permits <= limit:
@@ -84,18 +89,20 @@ func (p *permits) acquire(ctx context.Context) error {
 			return err
 		case !c.r.Wait:
 			return c.abort(ctx, p.heldError(ctx, s, 0))
-		case watch:
+		case watching:
 			return p.heldError(ctx, s, 0)
 		}
+		read = p.readAndWatch
 	}
 }
 
-// read reads the semaphore. With watch the contender is notified of the next change of the leases or the limit.
-func (p *permits) read(ctx context.Context, watch bool) (*semaphore, error) {
+func (p *permits) read(ctx context.Context) (*semaphore, error) {
+	return p.c.d.readSemaphore(ctx, p.c.dir, p.c.d.session.Read)
+}
+
+// readAndWatch is read that has the contender notified of the next change of the leases or the limit.
+func (p *permits) readAndWatch(ctx context.Context) (*semaphore, error) {
 	c := p.c
-	if !watch {
-		return c.d.readSemaphore(ctx, c.dir, c.d.session.Read)
-	}
 	c.unwatch()
 	c.watched = []session.Target{session.ChildrenOf(p.dir), session.DataOf(p.dir)}
 	return c.d.readSemaphore(ctx, c.dir, func(ctx context.Context, t session.Target) (session.Content, error) {
@@ -143,9 +150,11 @@ func (p *permits) tryInQueue(ctx context.Context, dec decision) error {
 		changed, blocker := make(chan struct{}, 1), session.DataOf(c.queueDir+"/"+dec.blocker)
 		n := &task.Notifier{Notify: func(driver.Signal) { task.Wake(changed) }}
 		defer c.d.session.Unsubscribe(blocker, n)
-		if node, err := c.d.session.Subscribe(ctx, blocker, n); err != nil {
+		node, err := c.d.session.Subscribe(ctx, blocker, n)
+		if err != nil {
 			return err
-		} else if !node.Exists() {
+		}
+		if !node.Exists() {
 			return errRetry
 		}
 		select {
@@ -162,7 +171,7 @@ func (p *permits) tryInQueue(ctx context.Context, dec decision) error {
 func (p *permits) waitInQueue(ctx context.Context, dec decision) error {
 	c, held := p.c, &driver.HeldError{Ahead: dec.ahead + 1}
 	if !p.seen {
-		s, err := p.read(ctx, false)
+		s, err := p.read(ctx)
 		if err != nil {
 			return err
 		}
@@ -178,11 +187,12 @@ func (p *permits) waitInQueue(ctx context.Context, dec decision) error {
 func (p *permits) precheck(ctx context.Context) error {
 	c := p.c
 	for synced := false; ; synced = true {
-		s, err := p.read(ctx, false)
+		s, err := p.read(ctx)
 		if err != nil {
 			return err
 		}
-		switch limit, err := p.effectiveLimit(s); {
+		limit, err := p.effectiveLimit(s)
+		switch {
 		case err == nil && s.leases.size()+c.r.Permits <= limit:
 			return nil
 		case synced && err != nil:
@@ -207,7 +217,8 @@ func (p *permits) heldError(ctx context.Context, s *semaphore, ahead int) error 
 	if len(s.leases.nodes) == 1 {
 		dec.holder = s.leases.nodes[0]
 		var err error
-		if holder, err = p.c.d.session.Get(ctx, p.dir+"/"+dec.holder.name); err != nil {
+		holder, err = p.c.d.session.Get(ctx, p.dir+"/"+dec.holder.name)
+		if err != nil {
 			return err
 		}
 	}
@@ -233,7 +244,9 @@ func (p *permits) createLeases(ctx context.Context, s *semaphore, limit int) err
 		data = []byte{} // readers take the holder from the first node
 	}
 	ops = append(ops, session.DeleteOp(c.queueDir+"/"+c.node))
-	p.limit, p.dirCzxid, c.lastWrite = limit, s.leases.czxid, driver.Now()
+	p.limit = limit
+	p.dirCzxid = s.leases.czxid
+	c.lastWrite = driver.Now()
 	p.creating = d.session.StartTransaction("create leases in", p.dir, ops...)
 	return p.resolveCreate(ctx)
 }
@@ -265,7 +278,8 @@ func (p *permits) grant(ctx context.Context, begun driver.Instant, span int) (g 
 		}
 		return g, d.resetCounter(ctx, p.dir)
 	}
-	// The directory was created for them, or it may have replaced the one that was listed: its first node is number 0.
+	// Tokens need the czxid of the leases' directory. It is not known if the directory was missing in the listing. And a
+	// lease with the number 0 may be in a new directory, created after the listed one was deleted.
 	if p.dirCzxid == 0 || p.leases[0].seq == 0 {
 		l, err := d.list(ctx, p.dir)
 		if err != nil {
@@ -282,7 +296,7 @@ func (p *permits) grant(ctx context.Context, begun driver.Instant, span int) (g 
 	switch {
 	case err == nil:
 		p.leases = nil
-	case errors.Is(err, errNodeGone): // they may still exist, as nodes of the next session
+	case errors.Is(err, errNodeGone): // If the transaction was sent in the next session, the leases exist.
 		err = errors.Join(err, p.removeLeases(ctx))
 	}
 	g.Limit = p.limit
@@ -291,10 +305,11 @@ func (p *permits) grant(ctx context.Context, begun driver.Instant, span int) (g 
 
 // removeLeases deletes leases that were not granted.
 func (p *permits) removeLeases(ctx context.Context) error {
-	if err := p.resolveCreate(ctx); p.creating != nil {
+	err := p.resolveCreate(ctx)
+	if p.creating != nil {
 		return err
 	}
-	_, err := p.c.d.removeAll(ctx, p.dir, p.leases)
+	_, err = p.c.d.removeAll(ctx, p.dir, p.leases)
 	if err == nil {
 		p.leases = nil
 	}

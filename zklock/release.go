@@ -19,7 +19,7 @@ import (
 // was applied. The hold cannot be renewed meanwhile. Unless a Release succeeds, the driver deletes the nodes of its own
 // hold in the background once the TTL is over.
 //
-// With End.Keep the nodes are replaced by others with the same sequence numbers, so that the queue keeps its order. A
+// With [driver.End.Keep] the nodes are replaced by others with the same sequence numbers, so that the queue keeps its order. A
 // minimum hold is ephemeral, and the driver deletes it on time, also after Close. The result of a Once is persistent.
 func (d *Driver) Release(ctx context.Context, h driver.Hold, end driver.End) error {
 	if d.life.ConfigErr != nil {
@@ -33,7 +33,8 @@ func (d *Driver) Release(ctx context.Context, h driver.Hold, end driver.End) err
 	x := d.holds.beginRelease(h)
 	var err error
 	if x == nil {
-		if x, err = d.findHold(ctx, h); err != nil {
+		x, err = d.findHold(ctx, h)
+		if err != nil {
 			return err
 		}
 	}
@@ -109,7 +110,9 @@ func (d *Driver) beginMinHold(ctx context.Context, x *hold, keep time.Duration) 
 		if err := d.budget.reserve(minHold.reserved); err != nil {
 			return false, err
 		}
-		x.reserved, x.releasing, x.deadline = minHold.reserved, true, driver.Now().Add(max(keep, requestTimeout))
+		x.reserved = minHold.reserved
+		x.releasing = true
+		x.deadline = driver.Now().Add(max(keep, requestTimeout))
 		if !d.holds.add(x, generation) {
 			d.budget.free(minHold.reserved)
 			return false, errNodeGone
@@ -128,7 +131,7 @@ func (d *Driver) beginMinHold(ctx context.Context, x *hold, keep time.Duration) 
 		_, err = d.removeAll(ctx, x.dir, x.nodes) // some of its permits may be left
 		return false, err
 	case errors.Is(err, zk.ErrNodeExists): // an earlier request was applied
-	case err != nil:
+	case err != nil: // Either set of nodes may exist.
 		d.holds.expireWith(x, minHold)
 		return false, session.Describe("replace a node in", x.dir, err)
 	}

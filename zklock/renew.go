@@ -39,10 +39,12 @@ func (d *Driver) Renew(ctx context.Context, hs []driver.Hold) []error {
 		}
 		n := len(x.nodes) * (len(x.dir) + 128)
 		if size+n > maxBatchBytes {
-			batches, size = append(batches, nil), 0
+			batches = append(batches, nil)
+			size = 0
 		}
 		last := len(batches) - 1
-		batches[last], size = append(batches[last], renewal{x, &errs[i]}), size+n
+		batches[last] = append(batches[last], renewal{x, &errs[i]})
+		size += n
 	}
 	task.Each(batches, maxInFlight, func(_ int, batch []renewal) { d.renewBatch(ctx, batch) })
 	return errs

@@ -73,7 +73,8 @@ func (d *Driver) semaphoreInUse(ctx context.Context, dir string) (driver.Kind, e
 }
 
 // Resize changes the limit of a semaphore for all clients of pawl, until none of them holds or waits for a permit.
-// Curator's clients keep the limits that they were given. It returns ErrNotHeld if no client of pawl uses the name.
+// Curator's clients keep the limits that they were given. It returns [driver.ErrNotHeld] if no client of pawl uses the
+// name.
 func (d *Driver) Resize(ctx context.Context, name string, limit int) error {
 	if err := cmp.Or(d.life.Ready(ctx), driver.CheckLimit(limit)); err != nil {
 		return err

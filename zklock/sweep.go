@@ -61,20 +61,22 @@ func (s *sweeper) start() { s.first.Do(s.run) }
 func (s *sweeper) runAt(t time.Time) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.closed || !s.next.IsZero() && !t.Before(s.next) {
+	if s.closed || (!s.next.IsZero() && !t.Before(s.next)) {
 		return
 	}
 	if s.timer != nil {
 		s.timer.Stop()
 	}
 	// The jitter lets one process do the work before the others read the index.
-	s.next, s.timer = t, time.AfterFunc(time.Until(t)+task.Jitter(time.Second), s.run)
+	s.next = t
+	s.timer = time.AfterFunc(time.Until(t)+task.Jitter(time.Second), s.run)
 }
 
 func (s *sweeper) run() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.next = (time.Time{}); s.closed {
+	s.next = time.Time{}
+	if s.closed {
 		return
 	}
 	s.running.Add(1)
@@ -99,7 +101,8 @@ func (s *sweeper) run() {
 
 func (s *sweeper) close() {
 	s.mu.Lock()
-	if s.closed = true; s.timer != nil {
+	s.closed = true
+	if s.timer != nil {
 		s.timer.Stop()
 	}
 	s.mu.Unlock()
@@ -115,9 +118,11 @@ func (s *sweeper) sweep(ctx context.Context) error {
 	}
 	var due []time.Time
 	for _, name := range buckets.Children {
-		if seconds, err := strconv.ParseInt(name, 10, 64); err != nil {
+		seconds, err := strconv.ParseInt(name, 10, 64)
+		if err != nil {
 			continue
-		} else if t := time.Unix(seconds, 0); t.After(time.Now()) {
+		}
+		if t := time.Unix(seconds, 0); t.After(time.Now()) {
 			s.runAt(t)
 		} else {
 			due = append(due, t)

@@ -87,7 +87,8 @@ func (t *transport) roundLength() (n int) {
 func (t *transport) Connected() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.attempts, t.behindSince = 0, time.Time{}
+	t.attempts = 0
+	t.behindSince = time.Time{}
 }
 
 // Printf implements zk.Logger, at the debug level.

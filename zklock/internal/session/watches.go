@@ -68,7 +68,7 @@ func (s *Session) Subscribe(ctx context.Context, t Target, n *task.Notifier) (Co
 			ws.s.life.Go(func() { ws.poll(t, w) })
 		}
 	case err == nil, t.children && missing:
-		w.registered = true // if it has fired already, it is no longer in the map
+		w.registered = true // If it has fired meanwhile, it is no longer in the map, and this has no effect.
 	case !w.registered && ws.set[t] == w:
 		delete(w.subscribers, n)
 		if len(w.subscribers) == 0 {
