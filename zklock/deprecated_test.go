@@ -64,24 +64,3 @@ func TestNewOverTheCallersConnection(t *testing.T) {
 		bad.Close()
 	}
 }
-
-// The tokens of format 1 are a node's czxid times 256. Later ones are lower for as long as the directory exists in
-// which format 1 has granted some, and higher once it has been replaced.
-func TestTokensContinueAboveFormat1(t *testing.T) {
-	t.Parallel()
-	conn, name := connect(t, server.Addr, time.Minute), fresh()
-	makePersistent(t, conn, "/locks", "/locks/"+name)
-	format1 := open(t, url(server.Addr), &zklock.Options{PeerToken: true})
-	var last int64
-	for range 10 {
-		h, g := acquire(t, format1, request(driver.Exclusive, name, time.Minute))
-		last = g.Token<<8 + 255
-		release(t, format1, h)
-	}
-	if err := conn.Delete("/locks/"+name, -1); err != nil { // unlike deleteall, this cannot remove a holder
-		t.Fatal(err)
-	}
-	if _, g := acquire(t, open(t, url(server.Addr), nil), request(driver.Exclusive, name, time.Minute)); g.Token <= last {
-		t.Errorf("VIOLATION: token %d follows %d of format 1", g.Token, last)
-	}
-}

@@ -130,3 +130,81 @@ func beforeFirst(t testing.TB, op uint32, f func()) string {
 	})
 	return p.Addr
 }
+
+// connect makes a connection that knows nothing of pawl.
+func connect(t testing.TB, addr string, session time.Duration) *zk.Conn {
+	t.Helper()
+	conn, _, err := zk.Connect([]string{addr}, session, zk.WithLogInfo(false), zk.WithLogger(quiet{}))
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(conn.Close)
+	return conn
+}
+
+type quiet struct{}
+
+func open(t testing.TB, url string, opts *zklock.Options) *zklock.Driver {
+	t.Helper()
+	d, err := zklock.Open(t.Context(), url, opts)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { d.Close() })
+	return d
+}
+
+// deleteAll deletes a node and all below it.
+func deleteAll(t testing.TB, conn *zk.Conn, path string) bool {
+	t.Helper()
+	for {
+		children, _, err := conn.Children(path)
+		if err == zk.ErrNoNode {
+			return false
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+		for _, c := range children {
+			deleteAll(t, conn, path+"/"+c)
+		}
+		switch err := conn.Delete(path, -1); err {
+		case nil, zk.ErrNoNode:
+			return true
+		case zk.ErrNotEmpty:
+		default:
+			t.Fatal(err)
+		}
+	}
+}
+
+func release(t testing.TB, d *zklock.Driver, h driver.Hold) {
+	t.Helper()
+	if err := d.Release(t.Context(), h, driver.End{}); err != nil {
+		t.Fatal(err)
+	}
+}
+
+func restart(t testing.TB, s *zktest.Server) {
+	t.Helper()
+	if err := s.Restart(); err != nil {
+		t.Fatal(err)
+	}
+}
+
+func makePersistent(t testing.TB, conn *zk.Conn, paths ...string) {
+	t.Helper()
+	for _, path := range paths {
+		if _, err := conn.Create(path, nil, 0, zk.WorldACL(zk.PermAll)); err != nil && err != zk.ErrNodeExists {
+			t.Fatal(err)
+		}
+	}
+}
+
+// lines is where a log goes.
+type lines chan string
+
+func (l lines) Write(p []byte) (int, error) {
+	l <- string(p)
+	return len(p), nil
+}

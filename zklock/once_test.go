@@ -176,25 +176,3 @@ func TestResultLimit(t *testing.T) {
 		t.Errorf("VIOLATION: the result is not recorded whole: %v", err)
 	}
 }
-
-// A node of pawl's that this version does not understand is never passed over.
-func TestUnknownNodesCountAsHeld(t *testing.T) {
-	t.Parallel()
-	conn, d := connect(t, server.Addr, time.Minute), open(t, url(server.Addr), nil)
-	for _, child := range []string{"7-future-0000000000", "7-future", "7.future-lock-0000000000"} {
-		name := fresh()
-		makePersistent(t, conn, "/locks", "/locks/"+name)
-		path := "/locks/" + name + "/_c_0f1e2d3c-4b5a-4678-9abc-def012345678-" + child
-		if _, err := conn.Create(path, nil, zk.FlagEphemeral, zk.WorldACL(zk.PermAll)); err != nil {
-			t.Fatal(err)
-		}
-		for _, kind := range testkit.AllKinds {
-			r := request(kind, name, time.Minute)
-			for _, r := range []driver.Request{r, waiting(r)} {
-				if _, err := try(t, d, r); !errors.Is(err, driver.ErrHeld) && !errors.Is(err, driver.ErrMismatch) {
-					t.Errorf("VIOLATION: %s beside the node %q: %v", kind, child, err)
-				}
-			}
-		}
-	}
-}

@@ -7,25 +7,12 @@ import (
 	"testing"
 	"time"
 
+	"github.com/pawl-lock/pawl"
 	"github.com/pawl-lock/pawl/driver"
 	"github.com/pawl-lock/pawl/internal/testkit"
 	"github.com/pawl-lock/pawl/zklock"
 	"github.com/pawl-lock/pawl/zklock/zktest"
 )
-
-// Servers give every session its full timeout again when they start, so a session survives an outage of any length.
-func testMinHoldAcrossOutage(t *testing.T, s *zktest.Server) {
-	d := open(t, url(s.Addr), &zklock.Options{SessionTimeout: session})
-	h, _ := acquire(t, d, request(driver.Exclusive, fresh(), time.Minute))
-	if err := d.Release(t.Context(), h, driver.End{Keep: 500 * time.Millisecond}); err != nil {
-		t.Fatal(err)
-	}
-	s.Kill()
-	time.Sleep(session + 3*time.Second)
-	restart(t, s)
-	conn := connect(t, s.Addr, time.Minute)
-	testkit.Eventually(t, "the minimum hold ends", func() bool { return len(childrenOf(t, conn, "/locks/"+h.Name)) == 0 })
-}
 
 // A server refuses a client that has seen a later zxid than its own.
 func testRestoredServer(t *testing.T, s *zktest.Server) {
@@ -45,47 +32,116 @@ func testRestoredServer(t *testing.T, s *zktest.Server) {
 	})
 }
 
-// The release was applied, its response was lost, and the client never repeated it.
-func TestMinHoldWithALostResponse(t *testing.T) {
+// TestShortOutage keeps all leases: the session lives on, and the nodes with it.
+func TestShortOutage(t *testing.T) {
 	t.Parallel()
-	conn, p := connect(t, server.Addr, time.Minute), proxied(t)
-	d := open(t, url(p.Addr), nil)
-	h, _ := acquire(t, d, request(driver.Exclusive, fresh(), 2*time.Second))
-	p.CutReply(zktest.Multi)
-	if err := d.Release(t.Context(), h, driver.End{Keep: time.Second}); err == nil {
-		t.Fatal("Release without a response succeeds")
+	p := proxied(t)
+	locks := client(t, p.Addr, 12*time.Second)
+	var leases []*pawl.Lease
+	for range 20 {
+		lease, err := locks.With(pawl.Options{TTL: 6 * time.Second}).Mutex(fresh()).Lock(t.Context())
+		if err != nil {
+			t.Fatal(err)
+		}
+		leases = append(leases, lease)
 	}
-	testkit.Eventually(t, "the minimum hold ends", func() bool { return len(childrenOf(t, conn, "/locks/"+h.Name)) == 0 })
+	p.Cut()
+	p.Hole(true)
+	time.Sleep(time.Second)
+	p.Hole(false)
+	p.Cut()
+	time.Sleep(7 * time.Second) // longer than the TTL from before
+	for _, lease := range leases {
+		if err := lease.Err(); err != nil {
+			t.Errorf("a short outage cost a lease: %v", err)
+		}
+		if err := lease.Unlock(); err != nil {
+			t.Errorf("Unlock: %v", err)
+		}
+	}
 }
 
-// A hold that has lost one of its permits is lost, and must not keep the others for the rest of the session.
-func TestLostHoldReturnsItsOtherPermits(t *testing.T) {
+// TestReleaseDuringAnOutage: the node is deleted as soon as the connection is back, well within the session, and the
+// same process can acquire the name again.
+func TestReleaseDuringAnOutage(t *testing.T) {
 	t.Parallel()
-	conn, d := connect(t, server.Addr, time.Minute), open(t, url(server.Addr), nil)
-	r := request(driver.Permits, fresh(), time.Hour)
-	r.Permits, r.Limit = 3, 3
-	h, _ := acquire(t, d, r)
-	leases := "/locks/" + r.Name + "/leases"
-	deleteAll(t, conn, leases+"/"+childrenOf(t, conn, leases)[0])
-	wantIs(t, "Renew", d.Renew(t.Context(), []driver.Hold{h})[0], driver.ErrNotHeld)
-	testkit.Eventually(t, "all permits are free", func() bool { return len(childrenOf(t, conn, leases)) == 0 })
+	p := proxied(t)
+	locks := client(t, p.Addr, 20*time.Second)
+	m := locks.Mutex(fresh())
+	lease, err := m.Lock(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+	p.Refuse(true)
+	p.Cut()
+	unlocked := make(chan error, 1)
+	go func() { unlocked <- lease.Unlock() }()
+	time.Sleep(500 * time.Millisecond)
+	p.Refuse(false)
+	next, err := m.Lock(ctxFor(t, 10*time.Second))
+	if err != nil {
+		t.Fatalf("Lock after the outage: %v", err)
+	}
+	next.Unlock()
+	if err := <-unlocked; err != nil && !errors.Is(err, pawl.ErrUnknown) {
+		t.Errorf("Unlock in the outage: %v", err)
+	}
 }
 
-// By the time that the client repeats such a release, the minimum hold may be over.
-func TestMinHoldEndsWithARepeatedRelease(t *testing.T) {
+// The node is deleted when the hold's TTL is over, even when nobody calls again: the session lives on.
+func TestFailedReleaseIsCompleted(t *testing.T) {
 	t.Parallel()
-	conn, p := connect(t, server.Addr, time.Minute), proxied(t)
-	d := open(t, url(p.Addr), nil)
-	h, _ := acquire(t, d, request(driver.Exclusive, fresh(), time.Hour))
-	p.CutReply(zktest.Multi)
-	if err := d.Release(t.Context(), h, driver.End{Keep: time.Millisecond}); err == nil {
-		t.Fatal("Release without a response succeeds")
+	conn := connect(t, server.Addr, 20*time.Second)
+	p := proxied(t)
+	d := open(t, url(p.Addr), &zklock.Options{SessionTimeout: 40 * time.Second})
+	h, _ := acquire(t, d, request(driver.Exclusive, fresh(), 3*time.Second))
+	p.Refuse(true)
+	p.Cut()
+	if d.Release(ctxFor(t, 100*time.Millisecond), h, driver.End{}) == nil {
+		t.Error("Release without a connection succeeds")
 	}
-	testkit.Eventually(t, "the repeated release has a result", func() bool {
-		err := d.Release(t.Context(), h, driver.End{})
-		return err == nil || errors.Is(err, driver.ErrNotHeld)
-	})
-	if left := childrenOf(t, conn, "/locks/"+h.Name); len(left) > 0 {
-		t.Errorf("these nodes are left: %q", left)
+	p.Refuse(false)
+	testkit.Eventually(t, "the node is gone", func() bool { return len(childrenOf(t, conn, "/locks/"+h.Name)) == 0 })
+}
+
+// TestLeaveDuringAnOutage: the driver undoes a waiter by itself, even when nobody calls it again.
+func TestLeaveDuringAnOutage(t *testing.T) {
+	t.Parallel()
+	conn := connect(t, server.Addr, 20*time.Second)
+	for _, kind := range []driver.Kind{driver.Exclusive, driver.Permits} {
+		p := proxied(t)
+		a, b := open(t, url(server.Addr), nil), open(t, url(p.Addr), &zklock.Options{SessionTimeout: 30 * time.Second})
+		r := request(kind, fresh(), time.Minute)
+		h, _ := acquire(t, a, r)
+		w := request(kind, r.Name, time.Minute)
+		w.Wait = true
+		contender, err := b.Enter(t.Context(), w)
+		if err != nil {
+			t.Fatal(err)
+		}
+		_, err = contender.Try(t.Context(), 1)
+		wantIs(t, "Try for a held name", err, driver.ErrHeld)
+		p.Refuse(true)
+		p.Cut()
+		if contender.Leave(ctxFor(t, 100*time.Millisecond)) == nil {
+			t.Errorf("%s: Leave without a connection says that nothing is left", kind)
+		}
+		p.Refuse(false)
+		if err := a.Release(t.Context(), h, driver.End{}); err != nil {
+			t.Fatal(err)
+		}
+		testkit.Eventually(t, "the waiter's node is gone", func() bool {
+			return countLocks(childrenOf(t, conn, "/locks/"+r.Name))+len(childrenOf(t, conn, "/locks/"+r.Name+"/locks")) == 0
+		})
 	}
+}
+
+// TestServerRestarts has the cases that restart a server. They share one, in turn.
+func TestServerRestarts(t *testing.T) {
+	t.Parallel()
+	s := zktest.Start(t, zktest.Config{})
+	t.Run("sequence counter at its end", func(t *testing.T) { testCounterEnd(t, s) })
+	t.Run("full session", func(t *testing.T) { testFullSession(t, s) })
+	t.Run("minimum hold across an outage", func(t *testing.T) { testMinHoldAcrossOutage(t, s) })
+	t.Run("restored with less data", func(t *testing.T) { testRestoredServer(t, s) })
 }

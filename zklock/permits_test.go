@@ -91,3 +91,16 @@ func TestWaitersWatchTheLimitOnce(t *testing.T) {
 		t.Errorf("the watch on the limit was set %d times, want once", n)
 	}
 }
+
+// A hold that has lost one of its permits is lost, and must not keep the others for the rest of the session.
+func TestLostHoldReturnsItsOtherPermits(t *testing.T) {
+	t.Parallel()
+	conn, d := connect(t, server.Addr, time.Minute), open(t, url(server.Addr), nil)
+	r := request(driver.Permits, fresh(), time.Hour)
+	r.Permits, r.Limit = 3, 3
+	h, _ := acquire(t, d, r)
+	leases := "/locks/" + r.Name + "/leases"
+	deleteAll(t, conn, leases+"/"+childrenOf(t, conn, leases)[0])
+	wantIs(t, "Renew", d.Renew(t.Context(), []driver.Hold{h})[0], driver.ErrNotHeld)
+	testkit.Eventually(t, "all permits are free", func() bool { return len(childrenOf(t, conn, leases)) == 0 })
+}
