@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/outcome"
 	"github.com/pawl-lock/pawl/internal/task"
 )
 
@@ -89,10 +90,10 @@ func (c *contender) Try(ctx context.Context, span int) (driver.Grant, error) {
 	for range 8 {
 		g, err := c.attempt(ctx, span)
 		if !errors.Is(err, errRetry) {
-			return g, c.classify(err)
+			return g, c.withOutcome(err)
 		}
 	}
-	return driver.Grant{}, errors.New("etcd: the contender's key or lease was deleted repeatedly")
+	return driver.Grant{}, outcome.Unknown(errors.New("etcd: the contender's key or lease was deleted repeatedly"))
 }
 
 // attempt reads the queue, and then grants the lock, refuses it, or joins the queue and waits.
@@ -289,21 +290,23 @@ func (c *contender) keepAlive(l *lease) {
 	}
 }
 
-// classify returns the error of Try for that of an attempt. A waiter has only been reading and keeps its position. A
-// contender that may just have created its key has an unknown outcome, so that the client leaves it.
-func (c *contender) classify(err error) error {
+// withOutcome states the outcome of a Try whose attempt has returned err. That is not the outcome of the request that
+// failed, since an earlier one may have created the key. The client calls Leave after an unknown outcome.
+func (c *contender) withOutcome(err error) error {
 	switch {
-	case err == nil, c.lease == nil, task.IsAny(err, driver.ErrHeld, driver.ErrDone, driver.ErrMismatch):
+	case err == nil, task.IsAny(err, driver.ErrHeld, driver.ErrDone, driver.ErrMismatch):
 		return err
-	case task.IsAny(err, driver.ErrDenied, driver.ErrInvalid): // final, so the client does not come back
+	case c.lease == nil: // It has no key.
+		return err
+	case task.IsAny(err, driver.ErrDenied, driver.ErrInvalid): // These are final, so the client does not call Leave.
 		c.d.leases.discard(c.reset())
 		return err
-	case c.state != stateNew:
-		return markNotApplied(err)
-	case notApplied(err):
-		return fmt.Errorf("%s; the contender may be in the queue", err)
+	case c.state != stateNew: // A waiter keeps its position. The client calls Try or Leave next.
+		return outcome.NotApplied(err)
+	case notApplied(err): // That was only the last request.
+		return outcome.Unknown(fmt.Errorf("%w; the contender may be in the queue", err))
 	}
-	return err
+	return outcome.Unknown(err)
 }
 
 // abort ends an attempt with err, and deletes the key if there is one.
@@ -313,7 +316,7 @@ func (c *contender) abort(ctx context.Context, err error) error {
 		return err
 	}
 	if failed := c.d.leases.revoke(ctx, c.lease); failed != nil {
-		return fmt.Errorf("etcd: %s; the contender is still in the queue: %s", err, failed)
+		return outcome.Unknown(fmt.Errorf("etcd: %w; the contender is still in the queue: %w", err, failed))
 	}
 	c.reset()
 	return err

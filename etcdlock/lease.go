@@ -12,6 +12,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/outcome"
 	"github.com/pawl-lock/pawl/internal/task"
 )
 
@@ -110,11 +111,12 @@ func (p *leasePool) grant(ctx context.Context, ttl time.Duration) (*lease, error
 	}) {
 		return nil, task.ErrClosed
 	}
+	// A lease has no keys yet, so a failure has changed no lock.
 	select {
 	case err := <-done:
-		return l, markNotApplied(err)
+		return l, outcome.NotApplied(err)
 	case <-ctx.Done():
-		return nil, markNotApplied(translate(ctx, ctx.Err()))
+		return nil, outcome.NotApplied(translate(ctx, ctx.Err()))
 	}
 }
 

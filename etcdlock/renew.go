@@ -11,6 +11,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/outcome"
 	"github.com/pawl-lock/pawl/internal/task"
 )
 
@@ -154,7 +155,7 @@ func (d *Driver) move(ctx context.Context, ttl time.Duration, batch []renewal) e
 	resp, inFlight, err := d.txn(ctx, nil, ops, nil)
 	switch {
 	case err != nil && inFlight:
-		return fmt.Errorf("%s; the keys may have moved", err)
+		return outcome.Unknown(fmt.Errorf("%w; the keys may have moved", err))
 	case errors.Is(err, errNoSpace): // the keys may have moved, but will not later: the next renewal reads where they are
 		d.mu.Lock()
 		for _, r := range batch {

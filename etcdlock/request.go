@@ -8,6 +8,8 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"google.golang.org/grpc/connectivity"
+
+	"github.com/pawl-lock/pawl/internal/outcome"
 )
 
 const (
@@ -33,11 +35,12 @@ func (hiddenDeadline) Deadline() (time.Time, bool) { return time.Time{}, false }
 type response interface{ GetHeader() *pb.ResponseHeader }
 
 // send sends an idempotent request. If the cluster has several members and one is slow, unreachable or without a
-// leader, a copy goes to the next. inFlight reports that a copy may still be applied, whatever the result is.
+// leader, a copy goes to the next. inFlight reports that a copy may still be applied, whatever the result is. The
+// error is marked as not applied only if no copy was applied or is in flight.
 func send[T response](ctx context.Context, d *Driver, request func(context.Context) (T, error)) (resp T, inFlight bool,
 	err error) {
 	if ctx.Err() != nil {
-		return resp, false, markNotApplied(translate(ctx, ctx.Err()))
+		return resp, false, outcome.NotApplied(translate(ctx, ctx.Err()))
 	}
 	checked := func(ctx context.Context) (T, error) {
 		resp, err := request(ctx)
@@ -108,7 +111,7 @@ func sendHedged[T response](ctx context.Context, d *Driver, members int, request
 // translate is the function translate, but says so if there was no connection.
 func (d *Driver) translate(ctx context.Context, err error) error {
 	if err != nil && ctx.Err() != nil && d.client.ActiveConnection().GetState() != connectivity.Ready {
-		return fmt.Errorf("etcd: no member can be reached: %w", context.Cause(ctx))
+		return outcome.Unknown(fmt.Errorf("etcd: no member can be reached: %w", context.Cause(ctx)))
 	}
 	return translate(ctx, err)
 }
