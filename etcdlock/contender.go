@@ -15,6 +15,14 @@ import (
 
 // contender is a driver.Place and, once granted, a hold. It has one key and owns one lease, so the cluster expires it
 // when nobody renews it, and revoking the lease undoes even a request that has not arrived yet.
+//
+//	stateNew ──wait──▶ stateWaiting ──grant──▶ stateHeld
+//	    └──────────────────grant──────────────────▲
+//
+// reset returns it from any state to stateNew, without a lease: after a refusal, Leave, Release, or the loss of its key.
+//
+// If the response to the request that creates the key is lost, the lease is marked as tainted and Try has an unknown
+// outcome. Leave then revokes the lease, which deletes the key or makes the request fail when it arrives.
 type contender struct {
 	d      *Driver
 	r      driver.Request
@@ -22,7 +30,7 @@ type contender struct {
 	value  string // of its key
 	notify task.Notifier
 
-	limit, resized int // of a semaphore: what its key says
+	limit, resized int // of a semaphore: metadata.Limit and metadata.Resized of its key
 
 	// In a long queue: the result of the last attempt, and the conditions under which it still applies.
 	lastHeld *driver.HeldError
@@ -40,9 +48,9 @@ type contender struct {
 
 	// Of a hold; guarded by Driver.mu.
 	token     int64
-	ttl       time.Duration  // the longest that it was granted
+	ttl       time.Duration  // the longest TTL that it was granted
 	renewed   driver.Instant // when its last renewal began
-	moves     []move         // of its key: the last one that was applied, and those that may be
+	moves     []move         // of its key: the last one that was applied, and those with an unknown outcome
 	keepLease *lease         // of a release with End.Keep whose outcome is unknown
 
 	minHoldRenewal sync.Once
@@ -120,7 +128,8 @@ func (c *contender) attempt(ctx context.Context, span int) (driver.Grant, error)
 			q, err = c.enqueue(ctx, q)
 			continue
 		}
-		if c.adoptLimit(q) { // the limit was changed while the key was being created
+		changed := c.adoptLimit(q)
+		if changed { // The limit was changed while the key was being created.
 			if _, _, err := c.d.txn(ctx, nil, []op{updateOp(c.key, c.rev, c.value)}, nil); err != nil {
 				return driver.Grant{}, err
 			}
@@ -140,7 +149,8 @@ func (c *contender) heldError(q *queue, dec decision) *driver.HeldError {
 // query returns the read that the contender's kind needs. ownKey is "" if the contender is not in the queue.
 func (c *contender) query(ownKey string) query {
 	q := c.d.fullQuery(c.base)
-	q.partial, q.ownKey, q.ownRev = !c.r.Kind.Shared() && c.r.Kind != driver.Once, ownKey, c.rev
+	q.partial = !c.r.Kind.Shared() && c.r.Kind != driver.Once
+	q.ownKey, q.ownRev = ownKey, c.rev
 	return q
 }
 
@@ -152,7 +162,8 @@ func (c *contender) createIfVacant(ctx context.Context) (*queue, error) {
 			return nil, err
 		}
 		c.d.mu.Lock()
-		c.lease, c.key = l, keyOf(c.base, l.id, c.r.Hold, c.usesPeerToken())
+		c.lease = l
+		c.key = keyOf(c.base, l.id, c.r.Hold, c.usesPeerToken())
 		c.d.contenders[c.r.ID] = c
 		c.d.mu.Unlock()
 	}
@@ -160,20 +171,27 @@ func (c *contender) createIfVacant(ctx context.Context) (*queue, error) {
 	if c.lease.tainted.Load() { // an earlier request may have created the key
 		q = c.query(c.key)
 	}
-	return c.create(ctx, q.floor.vacant(c.base), q, false)
+	return c.create(ctx, q.skip.vacant(c.base), q, readIfNotCreated)
 }
 
 // enqueue creates the key at the end of the queue.
 func (c *contender) enqueue(ctx context.Context, q *queue) (*queue, error) {
 	c.adoptLimit(q)
-	return c.create(ctx, []compare{createdAt(c.key, 0)}, c.query(c.key), true)
+	return c.create(ctx, []compare{createdAt(c.key, 0)}, c.query(c.key), readAlways)
 }
 
-// create creates the key on a condition, and returns the queue after that. Without alwaysRead the condition must imply
-// that the key is alone in the queue.
-func (c *contender) create(ctx context.Context, when []compare, query query, alwaysRead bool) (*queue, error) {
+// readMode says when the transaction that creates a key also reads the queue.
+type readMode uint8
+
+const (
+	readAlways       readMode = iota
+	readIfNotCreated          // the condition implies that the new key is alone in the queue
+)
+
+// create creates the key on a condition, and returns the queue after that.
+func (c *contender) create(ctx context.Context, when []compare, query query, mode readMode) (*queue, error) {
 	reads, then := query.ops(), []op{putOp(c.key, c.value, c.lease)}
-	if alwaysRead {
+	if mode == readAlways {
 		then = append(then, reads...)
 	}
 	resp, inFlight, err := c.d.txn(ctx, when, then, reads)
@@ -192,14 +210,17 @@ func (c *contender) create(ctx context.Context, when []compare, query query, alw
 	}
 	rev := resp.Header.GetRevision()
 	q := &queue{rev: rev, entries: []entry{{key: c.key, id: c.r.ID, rev: rev}}}
-	if alwaysRead || !resp.Succeeded {
-		if q, err = c.d.finishQuery(ctx, query, rev, resp.Responses[len(resp.Responses)-len(reads):]); err != nil {
+	if mode == readAlways || !resp.Succeeded {
+		q, err = c.d.finishQuery(ctx, query, rev, resp.Responses[len(resp.Responses)-len(reads):])
+		if err != nil {
 			return nil, err
 		}
 	}
 	n, queued := q.position(c.key)
+	deleted := !queued && mode == readAlways
+	foreign := queued && q.entries[n].id != c.r.ID // Somebody else has used the lease.
 	switch {
-	case !queued && alwaysRead, queued && q.entries[n].id != c.r.ID: // deleted at once, or somebody else used the lease
+	case deleted, foreign:
 		c.d.leases.discard(c.reset())
 		return nil, errRetry
 	case queued:
@@ -240,7 +261,7 @@ func (c *contender) reread(ctx context.Context) (*queue, error) {
 // adoptLimit takes over the limit of a semaphore that is in use. It returns true if that changes the key's value.
 func (c *contender) adoptLimit(q *queue) bool {
 	limit, resized := q.limit()
-	if c.r.Kind != driver.Permits || limit == 0 || limit == c.limit && resized == c.resized {
+	if c.r.Kind != driver.Permits || limit == 0 || (limit == c.limit && resized == c.resized) {
 		return false
 	}
 	c.limit, c.resized = limit, resized
@@ -252,7 +273,8 @@ func (c *contender) adoptLimit(q *queue) bool {
 // when the blocker is deleted, and also when the watch begins, since it may have been deleted before.
 func (c *contender) wait(q *queue, dec decision) error {
 	d := c.d
-	c.lastHeld, c.sameWhen = c.heldError(q, dec), nil
+	c.lastHeld = c.heldError(q, dec)
+	c.sameWhen = nil
 	if q.partial {
 		c.sameWhen = []compare{createdAt(c.key, c.rev), unchanged(dec.holder), unchanged(dec.blocker)}
 	}
@@ -266,7 +288,8 @@ func (c *contender) wait(q *queue, dec decision) error {
 		d.watches.remove(c.watch)
 		c.watch = d.watches.add(target, func() { c.notify.Send(driver.Changed) })
 	}
-	if l := c.lease; c.state == stateNew {
+	if c.state == stateNew {
+		l := c.lease
 		c.state = stateWaiting
 		c.timer = time.AfterFunc(l.nextKeepAlive(), func() { d.life.Go(func() { c.keepAlive(l) }) })
 	}

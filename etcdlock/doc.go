@@ -1,5 +1,5 @@
-// Package etcdlock keeps pawl's locks in etcd 3.4 or later. [Open] and [New] return a [Driver] for pawl.New; [Options]
-// configure it.
+// Package etcdlock keeps pawl's locks in etcd 3.4 or later. [Open] and [New] return a [Driver] for
+// [github.com/pawl-lock/pawl.New]; [Options] configure it.
 //
 // The keys are those of etcd's package concurrency and of etcdctl lock, so their users and pawl's exclude each other
 // and wait in one queue.
@@ -17,5 +17,5 @@
 //
 // A holder that goes on after its deadline, such as a process that was paused for longer than the TTL, overlaps with the
 // next one; only fencing helps. An etcd leader that was paused for longer than a TTL may revoke live leases. Restoring a
-// cluster from a backup lowers the fencing tokens, unless the revision is bumped. So does turning on Options.PeerToken.
+// cluster from a backup lowers the fencing tokens, unless the revision is bumped. So does turning on [Options.PeerToken].
 package etcdlock

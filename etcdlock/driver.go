@@ -16,7 +16,7 @@ import (
 	"github.com/pawl-lock/pawl/internal/task"
 )
 
-// Options configure a Driver. The zero value, like nil, is the default.
+// Options configure a [Driver]. The zero value, like nil, is the default.
 type Options struct {
 	// Prefix is put before every name as it is, for example "locks/". It has at most 1024 bytes. By default there is
 	// none, so that other clients see exactly the name that pawl was given. All keys of the driver begin with it.
@@ -25,7 +25,7 @@ type Options struct {
 	// PeerToken makes the fencing token of a mutex the revision that etcdctl lock exports as ETCD_LOCK_REV and that
 	// concurrency.Mutex has in its header, and that of a leader concurrency.Election's Rev. It turns off hand-offs inside
 	// the process. By default the token is the create revision of the hold's key, times 256. The two have no common
-	// order, so all clients of a name must agree; a name that is in use the other way is ErrMismatch.
+	// order, so all clients of a name must agree; a name that is in use the other way is [driver.ErrMismatch].
 	//
 	// A free name has no record of its numbering, so turning PeerToken on lowers its tokens without an error. If they
 	// were already used for fencing, set it only together with a new name for the lock and for its resource.
@@ -52,7 +52,7 @@ type Driver struct {
 	kv           pb.KVClient
 	leases       *leasePool
 	watches      *watches
-	floors       floorCache
+	skips        skipCache
 	clusterID    atomic.Uint64 // of the first response
 	life         *task.Lifetime
 
@@ -70,11 +70,11 @@ var (
 	_ driver.Limiter   = (*Driver)(nil)
 )
 
-// New returns a driver over a client, which stays the caller's: Close leaves it open. New does no I/O; a bad option is
+// New returns a driver over a client, which stays the caller's: [Driver.Close] leaves it open. New does no I/O; a bad option is
 // returned by the first call.
 //
 // The driver uses the client's connection and credentials, but not a KV, Lease or Watcher that the caller has put into
-// it. To share locks with other users of a client from package namespace, begin Options.Prefix with that namespace; New
+// it. To share locks with other users of a client from package namespace, begin [Options.Prefix] with that namespace; New
 // logs a warning otherwise.
 func New(client *clientv3.Client, opts *Options) *Driver {
 	d := &Driver{client: client, opts: *cmp.Or(opts, &Options{}), contenders: map[string]*contender{},
@@ -93,7 +93,7 @@ func New(client *clientv3.Client, opts *Options) *Driver {
 	return d
 }
 
-// Close stops the driver's goroutines, and closes the client if Open made it. It releases no hold: each expires with its
+// Close stops the driver's goroutines, and closes the client if [Open] made it. It releases no hold: each expires with its
 // lease. Calls in flight are cancelled. Close takes at most about a second, and always returns nil.
 func (d *Driver) Close() error {
 	if !d.life.End() {
@@ -127,8 +127,8 @@ func (d *Driver) Store() string {
 	return "etcd " + strings.Join(slices.Compact(hosts), ",") + " " + d.opts.Prefix
 }
 
-// Limits returns Options.MaxRequestBytes for every size. A request also contains keys, so the server refuses a value
-// that is just below the limit; that is ErrInvalid too.
+// Limits returns [Options.MaxRequestBytes] for every size. A request also contains keys, so the server refuses a value
+// that is just below the limit; that is [driver.ErrInvalid] too.
 func (d *Driver) Limits() driver.Limits {
 	n := cmp.Or(d.opts.MaxRequestBytes, defaultMaxRequestBytes)
 	return driver.Limits{Result: n, Value: n, Holder: n}

@@ -16,17 +16,20 @@ const watchDelay = 50 * time.Millisecond
 func (c *contender) grant(ctx context.Context, rev int64, span int) (driver.Grant, error) {
 	d, l := c.d, c.lease
 	if l.age() > l.ttl/2 { // too little of the lease is left, or none
-		if err := d.leases.keepAlive(ctx, l); leaseGone(err) {
+		err := d.leases.keepAlive(ctx, l)
+		if leaseGone(err) {
 			c.reset()
 			return driver.Grant{}, errRetry
-		} else if err != nil {
+		}
+		if err != nil {
 			return driver.Grant{}, err
 		}
 	}
 	token, span := c.rev<<spanBits, min(span, 1<<spanBits)
 	if c.usesPeerToken() {
 		span = 1
-		if token = rev; c.r.Kind == driver.Leader {
+		token = rev
+		if c.r.Kind == driver.Leader {
 			token = c.rev
 		}
 	}
@@ -37,7 +40,9 @@ func (c *contender) grant(ctx context.Context, rev int64, span int) (driver.Gran
 	}
 	if c.state != stateHeld { // else this is a duplicate of the request
 		c.stopBackgroundLocked()
-		c.state, c.token, c.ttl = stateHeld, token, l.ttl
+		c.state = stateHeld
+		c.token = token
+		c.ttl = l.ttl
 		c.timer = time.AfterFunc(watchDelay, c.watchOwnKey)
 	}
 	sent := driver.Instant(l.refreshed.Load())
@@ -48,7 +53,8 @@ func (c *contender) watchOwnKey() {
 	d := c.d
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if key, rev := c.key, c.rev; c.state == stateHeld && !c.ending && c.watch == nil {
+	if c.state == stateHeld && !c.ending && c.watch == nil {
+		key, rev := c.key, c.rev
 		c.watch = d.watches.add(watchTarget{key: key}, func() { d.life.Go(func() { c.checkOwnKey(key, rev) }) })
 	}
 }

@@ -53,7 +53,8 @@ func (p *leasePool) sendKeepAlive(ctx context.Context, id int64) (r *pb.LeaseKee
 	if err == nil && r.ID != id {
 		err = errors.New("the response to a keepalive is for another lease")
 	}
-	if !stop() && err == nil {
+	cancelled := !stop()
+	if cancelled && err == nil {
 		err = ctx.Err()
 	}
 	// etcd's gRPC proxy keeps a lease alive by itself while the stream is open, and delays further responses on it until

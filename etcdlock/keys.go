@@ -169,7 +169,8 @@ func (e *entry) parsePermits() bool {
 		e.id = rest
 		return int(n)
 	}
-	if e.permits = number(); e.permits == 0 {
+	e.permits = number()
+	if e.permits == 0 {
 		return false
 	}
 	if n := number(); n > 0 {

@@ -42,7 +42,7 @@ func TestLateRequest(t *testing.T) {
 		}
 		p.lease, p.key = l, keyOf(p.base, l.id, p.r.Hold, false)
 		late := func() bool { // the request, as it would arrive late
-			r, _, err := d.txn(t.Context(), d.floors.get(p.base).vacant(p.base), []op{putOp(plainKey(p.base, l.id), p.value, l)}, nil)
+			r, _, err := d.txn(t.Context(), d.skips.get(p.base).vacant(p.base), []op{putOp(plainKey(p.base, l.id), p.value, l)}, nil)
 			return err == nil && r.Succeeded
 		}
 		l.tainted.Store(true) // it was sent, and no response came
@@ -80,7 +80,7 @@ func TestLateCopy(t *testing.T) {
 	if err := errors.Join(d.Release(t.Context(), p.r.Hold, driver.End{}), p.Leave(t.Context())); err != nil {
 		t.Fatal(err)
 	}
-	if _, _, err := d.txn(t.Context(), d.floors.get(p.base).vacant(p.base), []op{putOp(key, p.value, l)}, nil); !leaseGone(err) {
+	if _, _, err := d.txn(t.Context(), d.skips.get(p.base).vacant(p.base), []op{putOp(key, p.value, l)}, nil); !leaseGone(err) {
 		t.Fatalf("VIOLATION: the copy that arrives after the release: %v", err)
 	}
 }

@@ -67,7 +67,14 @@ func (p *leasePool) get(ctx context.Context, ttl time.Duration) (*lease, error) 
 		l := idle[len(idle)-1]
 		p.idle[n] = idle[:len(idle)-1]
 		p.mu.Unlock()
-		if age := l.age(); age < l.ttl/4 || age < l.ttl*3/4 && p.keepAlive(ctx, l) == nil {
+		age := l.age()
+		if age < l.ttl/4 {
+			return l, nil
+		}
+		if age >= l.ttl*3/4 { // It is left to expire.
+			continue
+		}
+		if err := p.keepAlive(ctx, l); err == nil {
 			return l, nil
 		}
 	}
@@ -81,7 +88,7 @@ const maxAbandonedGrants = 64
 func (p *leasePool) grant(ctx context.Context, ttl time.Duration) (*lease, error) {
 	d, l := p.d, &lease{seconds: seconds(ttl)}
 	done := make(chan error)
-	if !d.life.Go(func() {
+	started := d.life.Go(func() {
 		background, cancel := d.withTimeout(context.Background(), ttl)
 		defer cancel()
 		stop := context.AfterFunc(ctx, func() {
@@ -108,7 +115,8 @@ func (p *leasePool) grant(ctx context.Context, ttl time.Duration) (*lease, error
 				p.put(l)
 			}
 		}
-	}) {
+	})
+	if !started {
 		return nil, task.ErrClosed
 	}
 	// A lease has no keys yet, so a failure has changed no lock.

@@ -25,7 +25,7 @@ import (
 //	etcds://…[?ca=file][&cert=file&key=file]     the same over TLS
 //
 // The default port is 2379. The prefix and a slash are put before every name: with /locks, the name "a" is the lock that
-// other clients call "locks/a". Options.Prefix follows it. ca replaces the system's certificate authorities; cert and
+// other clients call "locks/a". [Options.Prefix] follows it. ca replaces the system's certificate authorities; cert and
 // key are the client's certificate.
 //
 // Open sends one linearizable read. It fails without a quorum, with wrong credentials, and if the user may not read the
@@ -113,7 +113,7 @@ func probe(ctx context.Context, client *clientv3.Client) error {
 		_, err := pb.NewKVClient(client.ActiveConnection()).Range(ctx,
 			&pb.RangeRequest{Key: []byte("/"), Serializable: true})
 		st, ok := status.FromError(err)
-		if !ok || st.Code() != codes.Unavailable && st.Code() != codes.Unimplemented && ctx.Err() == nil {
+		if !ok || (st.Code() != codes.Unavailable && st.Code() != codes.Unimplemented && ctx.Err() == nil) {
 			return nil // any other response is that of an etcd server
 		}
 		if time.Now().After(end) || !task.Sleep(ctx, 100*time.Millisecond) {
@@ -152,7 +152,8 @@ func parseURL(raw string) (clientv3.Config, string, error) {
 	case (u.User == "") != (u.Password == ""):
 		return cfg, "", invalid("the URL names a user or a password but not both")
 	case u.Scheme == "etcds":
-		if cfg.TLS, err = storeurl.TakeTLS(u.Params); err != nil {
+		cfg.TLS, err = storeurl.TakeTLS(u.Params)
+		if err != nil {
 			return cfg, "", fmt.Errorf("etcdlock: %w", err)
 		}
 	case u.Params.Has("ca") || u.Params.Has("cert") || u.Params.Has("key"):

@@ -22,28 +22,28 @@ const (
 // request does not return enough, either falls back to Driver.scan.
 type query struct {
 	base    string
-	floor   *floor
+	skip    *skipRevision
 	partial bool
 	ownKey  string // "": the contender is not in the queue
 	ownRev  int64  // 0: the same transaction creates its key
 }
 
-func (d *Driver) fullQuery(base string) query { return query{base: base, floor: d.floors.get(base)} }
+func (d *Driver) fullQuery(base string) query { return query{base: base, skip: d.skips.get(base)} }
 
-// ops returns the reads: the floor's witness if there is one, the head of the queue, and for a partial query from
+// ops returns the reads: the skip revision's witness if there is one, the head of the queue, and for a partial query from
 // inside the queue the predecessors and the own key.
 func (q query) ops() []op {
-	head := q.floor.rangeAbove(q.base)
+	head := q.skip.rangeAbove(q.base)
 	if !q.partial {
 		head.Limit = fullLimit
-		return append(q.floor.witnessOps(), rangeOp(head))
+		return append(q.skip.witnessOps(), rangeOp(head))
 	}
 	head.Limit, head.SortTarget, head.SortOrder = headLimit, pb.RangeRequest_CREATE, pb.RangeRequest_ASCEND
-	ops := append(q.floor.witnessOps(), rangeOp(head))
+	ops := append(q.skip.witnessOps(), rangeOp(head))
 	if q.ownKey == "" {
 		return ops
 	}
-	tail := q.floor.rangeAbove(q.base)
+	tail := q.skip.rangeAbove(q.base)
 	tail.Limit, tail.SortTarget, tail.SortOrder = tailLimit, pb.RangeRequest_CREATE, pb.RangeRequest_DESCEND
 	tail.MaxCreateRevision = q.ownRev
 	return append(ops, rangeOp(tail), getOp(q.ownKey))
@@ -60,13 +60,13 @@ func (d *Driver) readQueue(ctx context.Context, q query) (*queue, error) {
 
 // finishQuery builds the queue from the responses to q.ops.
 func (d *Driver) finishQuery(ctx context.Context, q query, rev int64, responses []*pb.ResponseOp) (*queue, error) {
-	responses, ok := d.floors.verify(q.base, q.floor, responses)
+	responses, ok := d.skips.verify(q.base, q.skip, responses)
 	if !ok {
 		return d.scan(ctx, q.base)
 	}
 	head := responses[0].GetResponseRange()
 	if !head.GetMore() {
-		d.floors.raise(q.base, q.floor, head.GetKvs())
+		d.skips.raise(q.base, q.skip, head.GetKvs())
 		return newQueue(q.base, rev, head.GetKvs()), nil
 	}
 	if q.partial {
@@ -100,7 +100,7 @@ func (q query) partialQueue(rev int64, head *pb.RangeResponse, rest []*pb.Respon
 	}
 	// Count ignores the revision filters. It gives the position of the newest key if no other names are in the range.
 	out.partial, out.earlier = true, -1
-	noNested := q.floor == nil && !slices.ContainsFunc(kvs, func(kv *mvccpb.KeyValue) bool {
+	noNested := q.skip == nil && !slices.ContainsFunc(kvs, func(kv *mvccpb.KeyValue) bool {
 		return !belongsTo(q.base, kv.Key)
 	})
 	if count := int(head.Count) - len(out.minHolds); noNested && !queued {
@@ -114,19 +114,19 @@ func (q query) partialQueue(rev int64, head *pb.RangeResponse, rest []*pb.Respon
 // scan reads a whole queue without the values of nested names: first all keys of the range, then the values of the
 // name's own at the same revision.
 func (d *Driver) scan(ctx context.Context, base string) (*queue, error) {
-	floor := d.floors.get(base)
-	keys := floor.rangeAbove(base)
+	skip := d.skips.get(base)
+	keys := skip.rangeAbove(base)
 	keys.KeysOnly = true
-	resp, _, err := d.txn(ctx, nil, append(floor.witnessOps(), rangeOp(keys)), nil)
+	resp, _, err := d.txn(ctx, nil, append(skip.witnessOps(), rangeOp(keys)), nil)
 	if err != nil {
 		return nil, err
 	}
-	responses, ok := d.floors.verify(base, floor, resp.Responses)
+	responses, ok := d.skips.verify(base, skip, resp.Responses)
 	if !ok {
-		return d.scan(ctx, base) // with a lower floor, or none
+		return d.scan(ctx, base) // with a lower skip revision, or none
 	}
 	rev, kvs := resp.Header.GetRevision(), responses[0].GetResponseRange().GetKvs()
-	d.floors.raise(base, floor, kvs)
+	d.skips.raise(base, skip, kvs)
 
 	var runs []op // of consecutive keys of this name
 	var run *pb.RangeRequest

@@ -11,8 +11,8 @@ import (
 	"github.com/pawl-lock/pawl/internal/task"
 )
 
-// Release ends exactly h, whichever driver acquired it. A result that the cluster refuses for its size is ErrInvalid,
-// and leaves the hold as it is.
+// Release ends exactly h, whichever driver acquired it. A result that the cluster refuses for its size is
+// [driver.ErrInvalid], and leaves the hold as it is.
 func (d *Driver) Release(ctx context.Context, h driver.Hold, end driver.End) error {
 	ctx, cancel := d.withTimeout(ctx, h.TTL)
 	defer cancel()
@@ -20,8 +20,11 @@ func (d *Driver) Release(ctx context.Context, h driver.Hold, end driver.End) err
 	if err != nil {
 		return err
 	}
-	if x.c != nil && !x.c.beginEnd() {
-		return driver.ErrNotHeld
+	if x.c != nil {
+		held := x.c.beginEnd()
+		if !held {
+			return driver.ErrNotHeld
+		}
 	}
 	var existed bool
 	switch {
@@ -39,7 +42,7 @@ func (d *Driver) Release(ctx context.Context, h driver.Hold, end driver.End) err
 		return err
 	}
 	if x.c != nil {
-		x.c.released(end.Keep > 0)
+		x.c.released(end)
 	}
 	if !existed {
 		return driver.ErrNotHeld
@@ -71,17 +74,18 @@ func (d *Driver) renewForMinHold(h hold, keep time.Duration) {
 	})
 }
 
-// released disposes of the lease of a released hold. keyRemains says that a key with the lease in its name may exist.
-func (c *contender) released(keyRemains bool) {
+// released disposes of the lease of a hold that was released with end.
+func (c *contender) released(end driver.End) {
 	d := c.d
-	switch l := c.reset(); {
+	l := c.reset()
+	switch {
 	case l == nil:
 	case l.tainted.Load():
 		d.mu.Lock()
 		c.lease = l // so that Leave can wait for the revocation
 		d.mu.Unlock()
 		d.leases.discard(l)
-	case keyRemains:
+	case end.Keep > 0: // A key with the lease in its name may remain, so the lease cannot be reused.
 		d.leases.discard(l)
 	default:
 		d.leases.put(l)

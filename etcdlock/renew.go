@@ -55,7 +55,7 @@ type renewal struct {
 	hold
 	mustMove bool // keepalives are not enough: the TTL grows, or an earlier move may still be applied
 	err      *error
-	leaseID  int64 // that the key was attached to when it was read
+	leaseID  int64 // of the lease that the key was attached to when it was read
 }
 
 // maxLeasesPerBatch is how many leases the keys of one batch may have before they move to a shared one.
@@ -97,11 +97,14 @@ func (d *Driver) readLeases(ctx context.Context, batch []renewal) (live []renewa
 	}
 	leases := map[int64]*lease{}
 	for i, r := range batch {
-		if !d.checkKey(&r, resp.Responses[i]) {
+		exists := d.checkKey(&r, resp.Responses[i])
+		if !exists {
 			continue
 		}
 		live = append(live, r)
-		if leases[r.leaseID] = r.lease; r.leaseID != r.lease.id {
+		if r.leaseID == r.lease.id {
+			leases[r.leaseID] = r.lease
+		} else {
 			leases[r.leaseID] = &lease{id: r.leaseID}
 		}
 	}
@@ -176,7 +179,8 @@ func (d *Driver) move(ctx context.Context, ttl time.Duration, batch []renewal) e
 	}
 	for i, r := range batch {
 		if txn := resp.Responses[i].GetResponseTxn(); !txn.Succeeded {
-			if !d.checkKey(&r, txn.Responses[0]) {
+			exists := d.checkKey(&r, txn.Responses[0])
+			if !exists {
 				continue
 			}
 			if r.leaseID != l.id { // else a duplicate of this request was first
@@ -210,7 +214,8 @@ func (d *Driver) expire(h hold, renewed driver.Instant) {
 		}
 		if err == nil {
 			same := []compare{createdAt(h.key, h.rev), attachedTo(h.key, live[0].leaseID)}
-			if resp, _, err := d.txn(ctx, same, []op{deleteOp(h.key)}, nil); err == nil && resp.Succeeded {
+			resp, _, err := d.txn(ctx, same, []op{deleteOp(h.key)}, nil)
+			if err == nil && resp.Succeeded {
 				h.c.lost(h.rev)
 				return
 			}

@@ -100,7 +100,7 @@ func sendHedged[T response](ctx context.Context, d *Driver, members int, request
 				return resp, inFlight, err
 			}
 		case <-ctx.Done():
-			if err == nil || notApplied(err) && pending > 0 {
+			if err == nil || (notApplied(err) && pending > 0) {
 				err = d.translate(ctx, ctx.Err())
 			}
 			return resp, inFlight || pending > 0, err

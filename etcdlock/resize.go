@@ -9,7 +9,7 @@ import (
 )
 
 // Resize changes the limit of a semaphore by rewriting the keys of all its contenders. It repeats that until no
-// contender that arrived meanwhile has the old limit. It returns ErrNotHeld if nobody uses the name.
+// contender that arrived meanwhile has the old limit. It returns [driver.ErrNotHeld] if nobody uses the name.
 func (d *Driver) Resize(ctx context.Context, name string, limit int) error {
 	if err := cmp.Or(d.life.Ready(ctx), driver.CheckName(name), driver.CheckLimit(limit)); err != nil {
 		return err
@@ -22,7 +22,7 @@ func (d *Driver) Resize(ctx context.Context, name string, limit int) error {
 		if err != nil {
 			return err
 		}
-		if err := checkKind(q.entries, driver.Permits, false); err != nil {
+		if err := checkKind(q.entries, driver.Permits); err != nil {
 			return err
 		}
 		if q.result != nil {

@@ -154,7 +154,7 @@ func (d *Driver) PutResult(ctx context.Context, name string, value []byte, keep 
 			return nil
 		case q.result == nil && len(q.entries) > 0:
 			held := &driver.HeldError{By: heldBy(name, q, &q.entries[0]), Ahead: -1}
-			return cmp.Or(checkKind(q.entries, driver.Once, false), error(held))
+			return cmp.Or(checkKind(q.entries, driver.Once), error(held))
 		}
 		if unused == nil {
 			l, err := d.leases.grant(ctx, min(keep, driver.MaxTTL))

@@ -32,7 +32,7 @@ type watches struct {
 	client   pb.WatchClient
 	start    sync.Once
 	wake     chan struct{} // capacity 1: there are requests to send
-	received atomic.Bool   // a response, since the last heartbeat
+	received atomic.Bool   // a response has arrived since the last heartbeat
 	direct   atomic.Bool   // the server accepts the client's watch IDs, so it is not etcd's gRPC proxy
 
 	mu     sync.Mutex
@@ -115,7 +115,11 @@ func (ws *watches) serve() {
 	ws.d.life.Go(func() {
 		defer cancel()
 		for {
-			if r, err := stream.Recv(); err != nil || ws.handle(s, r) != nil {
+			r, err := stream.Recv()
+			if err != nil {
+				return
+			}
+			if err := ws.handle(s, r); err != nil {
 				return
 			}
 		}
@@ -146,7 +150,8 @@ func (ws *watches) requestHeartbeat(s *watchStream) {
 	defer ws.mu.Unlock()
 	for w := range ws.all {
 		ws.received.Store(false)
-		if s.toProgress = s.pipelined; !s.pipelined { // the proxy ignores progress requests
+		s.toProgress = s.pipelined
+		if !s.pipelined { // the proxy ignores progress requests
 			s.toCreate = append(s.toCreate, &watch{target: w.target})
 		}
 		return
@@ -172,7 +177,8 @@ func (ws *watches) takeRequests(s *watchStream) (requests []*pb.WatchRequest) {
 			continue
 		}
 		s.lastID++ // from 1; the proxy counts from 0
-		if w.id = s.lastID; s.pipelined {
+		w.id = s.lastID
+		if s.pipelined {
 			s.byID[w.id] = w
 		} else {
 			s.pending = w
@@ -215,12 +221,14 @@ func (ws *watches) handle(s *watchStream, r *pb.WatchResponse) error {
 
 func (ws *watches) confirmPendingLocked(s *watchStream, id int64) {
 	w := s.pending
-	if s.pending = nil; s.lastID == 1 {
+	s.pending = nil
+	if s.lastID == 1 {
 		s.pipelined = id == 1
 		ws.direct.Store(s.pipelined)
 	}
 	if _, wanted := ws.all[w]; wanted {
-		w.id, s.byID[id] = id, w
+		w.id = id
+		s.byID[id] = w
 	} else {
 		s.toCancel = append(s.toCancel, id)
 	}
@@ -229,7 +237,7 @@ func (ws *watches) confirmPendingLocked(s *watchStream, id int64) {
 
 // matches filters out the events of nested names.
 func (w *watch) matches(ev *mvccpb.Event) bool {
-	return w.target.key != "" || ev.Kv != nil && belongsTo(w.target.base, ev.Kv.Key)
+	return w.target.key != "" || (ev.Kv != nil && belongsTo(w.target.base, ev.Kv.Key))
 }
 
 // Watch returns a channel that ticks when a contender for the name arrives or leaves, and when a change may have been

@@ -1,5 +1,5 @@
-// Package zklock keeps pawl's locks in ZooKeeper 3.5 or later. [Open] returns a [Driver] for [github.com/pawl-lock/pawl.New]; [Options]
-// configure it.
+// Package zklock keeps pawl's locks in ZooKeeper 3.5 or later. [Open] returns a [Driver] for
+// [github.com/pawl-lock/pawl.New]; [Options] configure it.
 //
 // The nodes are those of Apache Curator's recipes, so a Curator client on the same path contends for the same lock:
 //
