@@ -70,8 +70,8 @@ var (
 	_ driver.Limiter   = (*Driver)(nil)
 )
 
-// New returns a driver over a client, which stays the caller's: [Driver.Close] leaves it open. New does no I/O; a bad option is
-// returned by the first call.
+// New returns a driver over a client, which stays the caller's: [Driver.Close] leaves it open. New does no I/O; a bad
+// option is returned by the first call.
 //
 // The driver uses the client's connection and credentials, but not a KV, Lease or Watcher that the caller has put into
 // it. To share locks with other users of a client from package namespace, begin [Options.Prefix] with that namespace; New

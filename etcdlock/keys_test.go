@@ -10,7 +10,7 @@ import (
 	"github.com/pawl-lock/pawl/driver"
 )
 
-func TestShapes(t *testing.T) {
+func TestKeysAreParsed(t *testing.T) {
 	const id = "11111111-2222-4333-8444-555555555555:7"
 	for _, c := range []struct {
 		rest string

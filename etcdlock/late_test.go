@@ -30,9 +30,9 @@ func enter(t *testing.T, d *Driver, name, id string, wait bool) *contender {
 	return p.(*contender)
 }
 
-// TestLateRequest lets a copy of an acquisition arrive after it was abandoned: before and after the next hold, which
+// TestLateRequestAcquiresNothing lets a copy of an acquisition arrive after it was abandoned: before and after the next hold, which
 // gets an idle lease if there is one.
-func TestLateRequest(t *testing.T) {
+func TestLateRequestAcquiresNothing(t *testing.T) {
 	d := startDriver(t)
 	for _, arrived := range []bool{false, true} {
 		p := enter(t, d, "late", "a:1", false)
@@ -68,8 +68,8 @@ func TestLateRequest(t *testing.T) {
 	}
 }
 
-// TestLateCopy: a grant one copy of whose request is still in flight ends for good with Release and Leave.
-func TestLateCopy(t *testing.T) {
+// A grant one copy of whose request is still in flight ends for good with Release and Leave.
+func TestLateCopyEndsWithItsHold(t *testing.T) {
 	d := startDriver(t)
 	p := enter(t, d, "copy", "a:1", false)
 	if _, err := p.Try(t.Context(), 1); err != nil {
@@ -85,8 +85,8 @@ func TestLateCopy(t *testing.T) {
 	}
 }
 
-// TestNoAdoption: a key under our own lease that somebody else put is no hold of ours.
-func TestNoAdoption(t *testing.T) {
+// A key under our own lease that somebody else put is no hold of ours.
+func TestForeignKeyUnderOwnLeaseIsNoHold(t *testing.T) {
 	d := startDriver(t)
 	p := enter(t, d, "adopted", "a:1", false)
 	l, err := d.leases.get(t.Context(), p.r.TTL)
@@ -103,9 +103,9 @@ func TestNoAdoption(t *testing.T) {
 	}
 }
 
-// TestLateRelease: a release that had no response is settled by repeating it, and a copy of it that arrives later does
+// A release that had no response is settled by repeating it, and a copy of it that arrives later does
 // nothing to the next hold, which has another key.
-func TestLateRelease(t *testing.T) {
+func TestLateReleaseSparesTheNextHold(t *testing.T) {
 	d := startDriver(t)
 	p := enter(t, d, "released", "a:1", false)
 	first, err := p.Try(t.Context(), 1)

@@ -101,7 +101,7 @@ func mustOutlive(t *testing.T, leases []*pawl.Lease, ttl time.Duration, since ti
 	}
 }
 
-func TestLeaderKilled(t *testing.T) {
+func TestLeasesSurviveAKilledLeader(t *testing.T) {
 	t.Parallel()
 	const ttl = 15 * time.Second
 	c := etcdtest.Start(t, etcdtest.Options{Members: 3})
@@ -161,7 +161,7 @@ func waitContenders(t *testing.T, c *etcdtest.Cluster, name string, n int64) {
 
 // A member that is paused, leader or not, costs neither a lease nor, for long, a lock. It is paused for less than
 // the TTL: see docs/etcd.md for what etcd's old leader may do otherwise.
-func TestPausedMember(t *testing.T) {
+func TestLeasesSurviveAPausedMember(t *testing.T) {
 	t.Parallel()
 	const ttl = 30 * time.Second
 	c := etcdtest.Start(t, etcdtest.Options{Members: 3})
@@ -214,7 +214,7 @@ func TestPausedMember(t *testing.T) {
 }
 
 // A member that was paused and has not seen a lock yet makes nobody believe that it is gone.
-func TestMemberBehind(t *testing.T) {
+func TestLaggingMemberLosesNoLease(t *testing.T) {
 	t.Parallel()
 	c := etcdtest.Start(t, etcdtest.Options{Members: 3})
 	locks := client(t, c, 30*time.Second)
@@ -246,7 +246,7 @@ func TestMemberBehind(t *testing.T) {
 
 // A process that reaches only a member without the quorum loses its leases by its own clock, before the others get the
 // names; and learns what is wrong.
-func TestMinority(t *testing.T) {
+func TestLeasesEndFirstInAMinority(t *testing.T) {
 	t.Parallel()
 	const ttl = 6 * time.Second
 	c := etcdtest.Start(t, etcdtest.Options{Members: 3, Cuttable: true})
@@ -310,7 +310,7 @@ func TestMinority(t *testing.T) {
 }
 
 // Waiters outlive a compaction of everything, also when their watch is lost behind it.
-func TestCompaction(t *testing.T) {
+func TestWaitersSurviveACompaction(t *testing.T) {
 	t.Parallel()
 	c := etcdtest.Start(t, etcdtest.Options{})
 	raw := c.Client()
@@ -368,7 +368,7 @@ func compact(t *testing.T, raw *clientv3.Client) {
 
 // A lease that is revoked from outside: the holder is notified at once, and so is a waiter, which goes on at the end of the
 // queue with a new lease.
-func TestRevoked(t *testing.T) {
+func TestRevokedLeaseIsNoticed(t *testing.T) {
 	t.Parallel()
 	const ttl = time.Minute
 	c := etcdtest.Start(t, etcdtest.Options{})
@@ -438,7 +438,7 @@ func revoke(t *testing.T, raw *clientv3.Client, prefix string, i int) {
 }
 
 // A wait that is cancelled while all members are down ends at once.
-func TestCancelWhileDown(t *testing.T) {
+func TestCancelEndsAWaitDuringAnOutage(t *testing.T) {
 	t.Parallel()
 	c := etcdtest.Start(t, etcdtest.Options{})
 	a, b := client(t, c, 10*time.Second), client(t, c, 10*time.Second)
@@ -466,7 +466,7 @@ func TestCancelWhileDown(t *testing.T) {
 }
 
 // The leader moves again and again, and no lease is lost.
-func TestLeaderMoves(t *testing.T) {
+func TestLeasesSurviveLeaderChanges(t *testing.T) {
 	t.Parallel()
 	const ttl = 15 * time.Second
 	c := etcdtest.Start(t, etcdtest.Options{Members: 3})

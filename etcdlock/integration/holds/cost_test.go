@@ -1,16 +1,22 @@
 package holds
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
+	"go.uber.org/zap"
+	"google.golang.org/grpc"
 
+	"github.com/pawl-lock/pawl"
 	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/etcdlock"
 	"github.com/pawl-lock/pawl/etcdlock/etcdtest"
 	"github.com/pawl-lock/pawl/etcdlock/etcdtest/suite"
 	"github.com/pawl-lock/pawl/internal/task"
@@ -187,4 +193,103 @@ func TestRequestsThatAreTooLarge(t *testing.T) {
 	}
 	release(t, d, once.Hold, driver.End{Keep: 24 * time.Hour, Value: []byte("short")})
 	testkit.Eventually(t, "only the result's lease and an idle one are left", func() bool { return leases(t, raw) <= 2 })
+}
+
+// Requests to the cluster: a free name costs two messages a cycle, a refused TryLock one, and a thousand goroutines at
+// a name that somebody else has cost one position in the queue.
+func TestRequestsPerCycle(t *testing.T) {
+	c := etcdtest.Start(t, etcdtest.Options{})
+	raw := c.Client()
+	cli, count := counting(t, c)
+	d := etcdlock.New(cli, nil)
+	locks := pawl.New(d)
+	defer locks.Close()
+	m, name := locks.Mutex("counted"), "counted"
+	cycle := func() {
+		t.Helper()
+		l, err := m.Lock(t.Context())
+		if err != nil {
+			t.Fatal(err)
+		}
+		if err := l.Unlock(); err != nil {
+			t.Fatal(err)
+		}
+	}
+	cycle() // gets the lease
+	count()
+	const rounds = 100
+	for range rounds {
+		cycle()
+	}
+	if n := count(); len(n) != 2 || n["/etcdserverpb.KV/Txn"] != rounds ||
+		n["/etcdserverpb.KV/DeleteRange"] != rounds {
+		t.Errorf("%d cycles took %v", rounds, n)
+	}
+
+	_, h := acquire(t, suite.Open(t, c.URL, nil), name, 30*time.Second)
+	other := suite.Open(t, c.URL, nil)
+	defer func() {
+		if err := other.Release(context.Background(), h, driver.End{}); err != nil {
+			t.Error(err)
+		}
+	}()
+	for range rounds {
+		if _, err := m.TryLock(t.Context()); !errors.Is(err, pawl.ErrHeld) {
+			t.Fatal(err)
+		}
+	}
+	if n := count(); len(n) != 1 || n["/etcdserverpb.KV/Txn"] != rounds {
+		t.Errorf("%d refusals took %v", rounds, n)
+	}
+
+	ctx, cancel := context.WithCancel(t.Context())
+	var wg sync.WaitGroup
+	for range 1000 {
+		wg.Go(func() {
+			if _, err := m.Lock(ctx); !errors.Is(err, context.Canceled) {
+				t.Error(err)
+			}
+		})
+	}
+	for end := time.Now().Add(testTimeout); keys(t, raw, name+"/") < 2; time.Sleep(5 * time.Millisecond) {
+		if time.Now().After(end) {
+			t.Fatal("nobody waits")
+		}
+	}
+	time.Sleep(300 * time.Millisecond) // all the others too
+	if n := keys(t, raw, name+"/"); n != 2 {
+		t.Errorf("1,000 waiters and a holder have %d keys", n)
+	}
+	if n := count(); n["/etcdserverpb.KV/Txn"] > 10 {
+		t.Errorf("1,000 waiters took %v", n)
+	}
+	cancel()
+	wg.Wait()
+}
+
+// counting is a client that counts its requests by method.
+func counting(t *testing.T, c *etcdtest.Cluster) (*clientv3.Client, func() map[string]int) {
+	t.Helper()
+	var mu sync.Mutex
+	n := map[string]int{}
+	cli, err := clientv3.New(clientv3.Config{Endpoints: []string{c.Members[0].Addr}, Logger: zap.NewNop(),
+		DialOptions: []grpc.DialOption{
+			grpc.WithChainUnaryInterceptor(func(ctx context.Context, method string, req, resp any, cc *grpc.ClientConn,
+				next grpc.UnaryInvoker, opts ...grpc.CallOption) error {
+				mu.Lock()
+				n[method]++
+				mu.Unlock()
+				return next(ctx, method, req, resp, cc, opts...)
+			})}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { cli.Close() })
+	return cli, func() map[string]int {
+		mu.Lock()
+		defer mu.Unlock()
+		old := n
+		n = map[string]int{}
+		return old
+	}
 }

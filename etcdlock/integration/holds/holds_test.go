@@ -14,8 +14,6 @@ import (
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
-	"go.uber.org/zap"
-	"google.golang.org/grpc"
 
 	"github.com/pawl-lock/pawl"
 	"github.com/pawl-lock/pawl/driver"
@@ -26,68 +24,6 @@ import (
 )
 
 const testTimeout = 20 * time.Second
-
-// A hold without keepalive ends at its TTL, and not before, although another hold of the same process is renewed.
-func TestNoKeepalive(t *testing.T) {
-	t.Parallel()
-	c := etcdtest.Start(t, etcdtest.Options{})
-	d := suite.Open(t, c.URL, nil)
-	locks := pawl.New(d)
-	defer locks.Close()
-	kept := locks.With(pawl.Options{TTL: 3 * time.Second})
-	fixed := kept.With(pawl.Options{NoKeepalive: true})
-	other := pawl.New(suite.Open(t, c.URL, nil))
-	defer other.Close()
-	for round := range 2 {
-		a, err := kept.Mutex("kept").Lock(t.Context())
-		if err != nil {
-			t.Fatal(err)
-		}
-		begun := time.Now()
-		b, err := fixed.Mutex("fixed").Lock(t.Context())
-		if err != nil {
-			t.Fatal(err)
-		}
-		trust := b.Deadline()
-		ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
-		next, err := other.Mutex("fixed").Lock(ctx)
-		cancel()
-		if err != nil {
-			t.Fatalf("the name of a hold that nobody renews is not free: %v", err)
-		}
-		if now := time.Now(); now.Before(trust) {
-			t.Errorf("VIOLATION: the name was free %v before the trust in it ended", trust.Sub(now))
-		}
-		if !errors.Is(b.Err(), pawl.ErrLost) {
-			t.Errorf("the old lease: %v", b.Err())
-		}
-		t.Logf("round %d: free after %v", round, time.Since(begun))
-		if err := a.Err(); err != nil {
-			t.Errorf("the lease that was renewed: %v", err)
-		}
-		next.Unlock()
-		b.Unlock()
-		if err := a.Unlock(); err != nil {
-			t.Error(err)
-		}
-	}
-}
-
-// The TTL that counts is the one that the cluster granted: at least two seconds, whole seconds, rounded up.
-func TestGrantedTTL(t *testing.T) {
-	t.Parallel()
-	c := etcdtest.Start(t, etcdtest.Options{})
-	d := suite.Open(t, c.URL, nil)
-	for i, want := range map[time.Duration]time.Duration{
-		time.Millisecond: 2 * time.Second, 300 * time.Millisecond: 2 * time.Second, 2 * time.Second: 2 * time.Second,
-		2001 * time.Millisecond: 3 * time.Second, 30 * time.Second: 30 * time.Second,
-	} {
-		g, _ := acquire(t, d, fmt.Sprint("ttl ", i), i)
-		if g.TTL != want {
-			t.Errorf("requested %v, granted are %v, want %v", i, g.TTL, want)
-		}
-	}
-}
 
 var ids atomic.Int64
 
@@ -116,7 +52,7 @@ func enter(t *testing.T, d driver.Driver, name string, ttl time.Duration) (drive
 
 // A thousand failed acquires leave neither a lease nor a key, and Close revokes the lease that is spared for the next
 // one.
-func TestNothingLeft(t *testing.T) {
+func TestFailedAcquisitionsLeaveNoKeyOrLease(t *testing.T) {
 	c := etcdtest.Start(t, etcdtest.Options{})
 	raw := c.Client()
 	keys(t, raw, "") // its connection has goroutines too
@@ -186,48 +122,8 @@ func keys(t *testing.T, raw *clientv3.Client, prefix string) int64 {
 	return r.Count
 }
 
-// Many holds are renewed by a few requests, and each says for itself whether it is still there.
-func TestManyHolds(t *testing.T) {
-	c := etcdtest.Start(t, etcdtest.Options{})
-	raw := c.Client()
-	d := suite.Open(t, c.URL, nil)
-	const n = 1000
-	hs := make([]driver.Hold, n)
-	for i := range hs {
-		_, hs[i] = acquire(t, d, fmt.Sprintf("many/%d", i), 10*time.Minute)
-	}
-	time.Sleep(time.Second) // until they have a watch
-	if g := runtime.NumGoroutine(); g > 100 {
-		t.Errorf("%d goroutines", g)
-	}
-	for i, err := range d.Renew(t.Context(), hs) {
-		if err != nil {
-			t.Fatalf("hold %d: %v", i, err)
-		}
-	}
-	r, err := raw.Get(t.Context(), "many/", clientv3.WithPrefix())
-	if err != nil {
-		t.Fatal(err)
-	}
-	few := map[int64]bool{}
-	for _, kv := range r.Kvs {
-		few[kv.Lease] = true
-	}
-	if len(r.Kvs) != n || len(few) > n/100 {
-		t.Errorf("after a renewal %d keys are attached to %d leases", len(r.Kvs), len(few))
-	}
-	if _, err := raw.Delete(t.Context(), "many/7/", clientv3.WithPrefix()); err != nil {
-		t.Fatal(err)
-	}
-	for i, err := range d.Renew(t.Context(), hs) {
-		if (i == 7) != errors.Is(err, driver.ErrNotHeld) || i != 7 && err != nil {
-			t.Errorf("hold %d: %v", i, err)
-		}
-	}
-}
-
 // Several contenders of one process at one name have a key and a lease each, as other clients' sessions do.
-func TestContendersOfOneProcess(t *testing.T) {
+func TestEachContenderHasItsOwnKeyAndLease(t *testing.T) {
 	t.Parallel()
 	c := etcdtest.Start(t, etcdtest.Options{})
 	raw := c.Client()
@@ -285,146 +181,8 @@ func TestTokensDoNotMix(t *testing.T) {
 	}
 }
 
-// A waiter whose Leave failed does not stay in the queue for as long as the process lives.
-func TestLeaveThatFailed(t *testing.T) {
-	t.Parallel()
-	c := etcdtest.Start(t, etcdtest.Options{})
-	raw := c.Client()
-	holder, d := suite.Open(t, c.URL, nil), suite.Open(t, c.URL, nil)
-	_, h := acquire(t, holder, "left", 30*time.Second)
-	_, other := acquire(t, d, "other", 30*time.Second)
-	r := driver.Request{Hold: driver.Hold{Kind: driver.Exclusive, Name: "left",
-		ID: fmt.Sprintf("aaaaaaaa-bbbb-4ccc-8ddd-%012d:1", ids.Add(1)), Permits: 1, TTL: 30 * time.Second},
-		Wait: true, Notify: func(driver.Signal) {}}
-	p, err := d.Enter(t.Context(), r)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if _, err := p.Try(t.Context(), 1); !errors.Is(err, driver.ErrHeld) {
-		t.Fatalf("%sTry answers %v", testkit.ViolationIf(err == nil), err)
-	}
-	c.Members[0].Stop()
-	ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
-	err = p.Leave(ctx)
-	cancel()
-	c.Members[0].Cont()
-	if err == nil {
-		t.Fatal("Leave returns nil although the server did not respond")
-	}
-	if err := holder.Release(t.Context(), h, driver.End{}); err != nil {
-		t.Fatal(err)
-	}
-	for end := time.Now().Add(testTimeout); keys(t, raw, "left/") > 0; time.Sleep(20 * time.Millisecond) {
-		if time.Now().After(end) {
-			t.Fatal("the waiter is still in the queue")
-		}
-	}
-	if err := d.Renew(t.Context(), []driver.Hold{other})[0]; err != nil {
-		t.Error(err)
-	}
-}
-
-// counting is a client that counts its requests by method.
-func counting(t *testing.T, c *etcdtest.Cluster) (*clientv3.Client, func() map[string]int) {
-	t.Helper()
-	var mu sync.Mutex
-	n := map[string]int{}
-	cli, err := clientv3.New(clientv3.Config{Endpoints: []string{c.Members[0].Addr}, Logger: zap.NewNop(),
-		DialOptions: []grpc.DialOption{
-			grpc.WithChainUnaryInterceptor(func(ctx context.Context, method string, req, resp any, cc *grpc.ClientConn,
-				next grpc.UnaryInvoker, opts ...grpc.CallOption) error {
-				mu.Lock()
-				n[method]++
-				mu.Unlock()
-				return next(ctx, method, req, resp, cc, opts...)
-			})}})
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { cli.Close() })
-	return cli, func() map[string]int {
-		mu.Lock()
-		defer mu.Unlock()
-		old := n
-		n = map[string]int{}
-		return old
-	}
-}
-
-// Requests to the cluster: a free name costs two messages a cycle, a refused TryLock one, and a thousand goroutines at
-// a name that somebody else has cost one position in the queue.
-func TestMessages(t *testing.T) {
-	c := etcdtest.Start(t, etcdtest.Options{})
-	raw := c.Client()
-	cli, count := counting(t, c)
-	d := etcdlock.New(cli, nil)
-	locks := pawl.New(d)
-	defer locks.Close()
-	m, name := locks.Mutex("counted"), "counted"
-	cycle := func() {
-		t.Helper()
-		l, err := m.Lock(t.Context())
-		if err != nil {
-			t.Fatal(err)
-		}
-		if err := l.Unlock(); err != nil {
-			t.Fatal(err)
-		}
-	}
-	cycle() // gets the lease
-	count()
-	const rounds = 100
-	for range rounds {
-		cycle()
-	}
-	if n := count(); len(n) != 2 || n["/etcdserverpb.KV/Txn"] != rounds ||
-		n["/etcdserverpb.KV/DeleteRange"] != rounds {
-		t.Errorf("%d cycles took %v", rounds, n)
-	}
-
-	_, h := acquire(t, suite.Open(t, c.URL, nil), name, 30*time.Second)
-	other := suite.Open(t, c.URL, nil)
-	defer func() {
-		if err := other.Release(context.Background(), h, driver.End{}); err != nil {
-			t.Error(err)
-		}
-	}()
-	for range rounds {
-		if _, err := m.TryLock(t.Context()); !errors.Is(err, pawl.ErrHeld) {
-			t.Fatal(err)
-		}
-	}
-	if n := count(); len(n) != 1 || n["/etcdserverpb.KV/Txn"] != rounds {
-		t.Errorf("%d refusals took %v", rounds, n)
-	}
-
-	ctx, cancel := context.WithCancel(t.Context())
-	var wg sync.WaitGroup
-	for range 1000 {
-		wg.Go(func() {
-			if _, err := m.Lock(ctx); !errors.Is(err, context.Canceled) {
-				t.Error(err)
-			}
-		})
-	}
-	for end := time.Now().Add(testTimeout); keys(t, raw, name+"/") < 2; time.Sleep(5 * time.Millisecond) {
-		if time.Now().After(end) {
-			t.Fatal("nobody waits")
-		}
-	}
-	time.Sleep(300 * time.Millisecond) // all the others too
-	if n := keys(t, raw, name+"/"); n != 2 {
-		t.Errorf("1,000 waiters and a holder have %d keys", n)
-	}
-	if n := count(); n["/etcdserverpb.KV/Txn"] > 10 {
-		t.Errorf("1,000 waiters took %v", n)
-	}
-	cancel()
-	wg.Wait()
-}
-
 // A waiter whose key was deleted by hand does not hold the name when the one in front goes: it gets a new key first.
-func TestWaiterDeleted(t *testing.T) {
+func TestDeletedWaiterQueuesAgain(t *testing.T) {
 	t.Parallel()
 	c := etcdtest.Start(t, etcdtest.Options{})
 	raw := c.Client()

@@ -1,7 +1,9 @@
 package holds
 
 import (
+	"context"
 	"errors"
+	"fmt"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -12,6 +14,8 @@ import (
 
 	"github.com/pawl-lock/pawl/driver"
 	"github.com/pawl-lock/pawl/etcdlock/etcdtest"
+	"github.com/pawl-lock/pawl/etcdlock/etcdtest/suite"
+	"github.com/pawl-lock/pawl/internal/testkit"
 )
 
 // etcd checks its quota when a request arrives and again when it applies it. If only the second check fails, it applies
@@ -98,4 +102,79 @@ func TestNoSpaceForAnAppliedRequest(t *testing.T) {
 			t.Errorf("Renew during the alarm: %v", err)
 		}
 	})
+}
+
+// However often a release with a result is repeated, it uses one lease, and it notices that it was applied.
+func TestRepeatedRelease(t *testing.T) {
+	t.Parallel()
+	c := etcdtest.Start(t, etcdtest.Options{})
+	var failures atomic.Int32
+	d := intercepted(t, c, func(_ *pb.TxnRequest, send func() error) error {
+		switch left := failures.Add(-1); {
+		case left < 0:
+			return send()
+		case left == 0:
+			send()
+		}
+		return errors.New("no response")
+	})
+	r := newRequest(driver.Once, "repeated", time.Minute)
+	if _, err := try(t, d, r); err != nil {
+		t.Fatal(err)
+	}
+	failures.Store(5)
+	end := driver.End{Keep: time.Hour, Value: []byte("result")}
+	for range 5 {
+		if err := d.Release(t.Context(), r.Hold, end); err == nil || driver.Certain(err) {
+			t.Fatalf("Release without a response: %v", err)
+		}
+	}
+	if err := d.Release(t.Context(), r.Hold, end); err != nil {
+		t.Errorf("Release after one that was applied: %v", err)
+	}
+	if n := leases(t, c.Client()); n > 2 {
+		t.Errorf("%d leases are left, want at most the hold's and the result's", n)
+	}
+	if _, err := try(t, d, newRequest(driver.Once, r.Name, time.Minute)); !errors.Is(err, driver.ErrDone) {
+		t.Errorf("VIOLATION: the result is not recorded: %v", err)
+	}
+}
+
+// A waiter whose Leave failed does not stay in the queue for as long as the process lives.
+func TestFailedLeaveIsCompleted(t *testing.T) {
+	t.Parallel()
+	c := etcdtest.Start(t, etcdtest.Options{})
+	raw := c.Client()
+	holder, d := suite.Open(t, c.URL, nil), suite.Open(t, c.URL, nil)
+	_, h := acquire(t, holder, "left", 30*time.Second)
+	_, other := acquire(t, d, "other", 30*time.Second)
+	r := driver.Request{Hold: driver.Hold{Kind: driver.Exclusive, Name: "left",
+		ID: fmt.Sprintf("aaaaaaaa-bbbb-4ccc-8ddd-%012d:1", ids.Add(1)), Permits: 1, TTL: 30 * time.Second},
+		Wait: true, Notify: func(driver.Signal) {}}
+	p, err := d.Enter(t.Context(), r)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if _, err := p.Try(t.Context(), 1); !errors.Is(err, driver.ErrHeld) {
+		t.Fatalf("%sTry answers %v", testkit.ViolationIf(err == nil), err)
+	}
+	c.Members[0].Stop()
+	ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
+	err = p.Leave(ctx)
+	cancel()
+	c.Members[0].Cont()
+	if err == nil {
+		t.Fatal("Leave returns nil although the server did not respond")
+	}
+	if err := holder.Release(t.Context(), h, driver.End{}); err != nil {
+		t.Fatal(err)
+	}
+	for end := time.Now().Add(testTimeout); keys(t, raw, "left/") > 0; time.Sleep(20 * time.Millisecond) {
+		if time.Now().After(end) {
+			t.Fatal("the waiter is still in the queue")
+		}
+	}
+	if err := d.Renew(t.Context(), []driver.Hold{other})[0]; err != nil {
+		t.Error(err)
+	}
 }

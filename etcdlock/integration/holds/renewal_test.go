@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"runtime"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -13,9 +14,11 @@ import (
 	"go.uber.org/zap"
 	"google.golang.org/grpc"
 
+	"github.com/pawl-lock/pawl"
 	"github.com/pawl-lock/pawl/driver"
 	"github.com/pawl-lock/pawl/etcdlock"
 	"github.com/pawl-lock/pawl/etcdlock/etcdtest"
+	"github.com/pawl-lock/pawl/etcdlock/etcdtest/suite"
 )
 
 // intercepted returns a driver whose transactions pass through f, which calls send to let one go on.
@@ -127,38 +130,104 @@ func TestRenewalRaces(t *testing.T) {
 	})
 }
 
-// However often a release with a result is repeated, it uses one lease, and it notices that it was applied.
-func TestRepeatedRelease(t *testing.T) {
+// A hold without keepalive ends at its TTL, and not before, although another hold of the same process is renewed.
+func TestUnrenewedHoldExpires(t *testing.T) {
 	t.Parallel()
 	c := etcdtest.Start(t, etcdtest.Options{})
-	var failures atomic.Int32
-	d := intercepted(t, c, func(_ *pb.TxnRequest, send func() error) error {
-		switch left := failures.Add(-1); {
-		case left < 0:
-			return send()
-		case left == 0:
-			send()
+	d := suite.Open(t, c.URL, nil)
+	locks := pawl.New(d)
+	defer locks.Close()
+	kept := locks.With(pawl.Options{TTL: 3 * time.Second})
+	fixed := kept.With(pawl.Options{NoKeepalive: true})
+	other := pawl.New(suite.Open(t, c.URL, nil))
+	defer other.Close()
+	for round := range 2 {
+		a, err := kept.Mutex("kept").Lock(t.Context())
+		if err != nil {
+			t.Fatal(err)
 		}
-		return errors.New("no response")
-	})
-	r := newRequest(driver.Once, "repeated", time.Minute)
-	if _, err := try(t, d, r); err != nil {
+		begun := time.Now()
+		b, err := fixed.Mutex("fixed").Lock(t.Context())
+		if err != nil {
+			t.Fatal(err)
+		}
+		trust := b.Deadline()
+		ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
+		next, err := other.Mutex("fixed").Lock(ctx)
+		cancel()
+		if err != nil {
+			t.Fatalf("the name of a hold that nobody renews is not free: %v", err)
+		}
+		if now := time.Now(); now.Before(trust) {
+			t.Errorf("VIOLATION: the name was free %v before the trust in it ended", trust.Sub(now))
+		}
+		if !errors.Is(b.Err(), pawl.ErrLost) {
+			t.Errorf("the old lease: %v", b.Err())
+		}
+		t.Logf("round %d: free after %v", round, time.Since(begun))
+		if err := a.Err(); err != nil {
+			t.Errorf("the lease that was renewed: %v", err)
+		}
+		next.Unlock()
+		b.Unlock()
+		if err := a.Unlock(); err != nil {
+			t.Error(err)
+		}
+	}
+}
+
+// The TTL that counts is the one that the cluster granted: at least two seconds, whole seconds, rounded up.
+func TestTTLIsTheGrantedOne(t *testing.T) {
+	t.Parallel()
+	c := etcdtest.Start(t, etcdtest.Options{})
+	d := suite.Open(t, c.URL, nil)
+	for i, want := range map[time.Duration]time.Duration{
+		time.Millisecond: 2 * time.Second, 300 * time.Millisecond: 2 * time.Second, 2 * time.Second: 2 * time.Second,
+		2001 * time.Millisecond: 3 * time.Second, 30 * time.Second: 30 * time.Second,
+	} {
+		g, _ := acquire(t, d, fmt.Sprint("ttl ", i), i)
+		if g.TTL != want {
+			t.Errorf("requested %v, granted are %v, want %v", i, g.TTL, want)
+		}
+	}
+}
+
+// Many holds are renewed by a few requests, and each says for itself whether it is still there.
+func TestRenewalsAreBatched(t *testing.T) {
+	c := etcdtest.Start(t, etcdtest.Options{})
+	raw := c.Client()
+	d := suite.Open(t, c.URL, nil)
+	const n = 1000
+	hs := make([]driver.Hold, n)
+	for i := range hs {
+		_, hs[i] = acquire(t, d, fmt.Sprintf("many/%d", i), 10*time.Minute)
+	}
+	time.Sleep(time.Second) // until they have a watch
+	if g := runtime.NumGoroutine(); g > 100 {
+		t.Errorf("%d goroutines", g)
+	}
+	for i, err := range d.Renew(t.Context(), hs) {
+		if err != nil {
+			t.Fatalf("hold %d: %v", i, err)
+		}
+	}
+	r, err := raw.Get(t.Context(), "many/", clientv3.WithPrefix())
+	if err != nil {
 		t.Fatal(err)
 	}
-	failures.Store(5)
-	end := driver.End{Keep: time.Hour, Value: []byte("result")}
-	for range 5 {
-		if err := d.Release(t.Context(), r.Hold, end); err == nil || driver.Certain(err) {
-			t.Fatalf("Release without a response: %v", err)
+	few := map[int64]bool{}
+	for _, kv := range r.Kvs {
+		few[kv.Lease] = true
+	}
+	if len(r.Kvs) != n || len(few) > n/100 {
+		t.Errorf("after a renewal %d keys are attached to %d leases", len(r.Kvs), len(few))
+	}
+	if _, err := raw.Delete(t.Context(), "many/7/", clientv3.WithPrefix()); err != nil {
+		t.Fatal(err)
+	}
+	for i, err := range d.Renew(t.Context(), hs) {
+		if (i == 7) != errors.Is(err, driver.ErrNotHeld) || i != 7 && err != nil {
+			t.Errorf("hold %d: %v", i, err)
 		}
-	}
-	if err := d.Release(t.Context(), r.Hold, end); err != nil {
-		t.Errorf("Release after one that was applied: %v", err)
-	}
-	if n := leases(t, c.Client()); n > 2 {
-		t.Errorf("%d leases are left, want at most the hold's and the result's", n)
-	}
-	if _, err := try(t, d, newRequest(driver.Once, r.Name, time.Minute)); !errors.Is(err, driver.ErrDone) {
-		t.Errorf("VIOLATION: the result is not recorded: %v", err)
 	}
 }

@@ -125,7 +125,7 @@ func ctlLocker(t testing.TB, c *etcdtest.Cluster, name string) *locker {
 }
 
 // Each client blocks each other one, and is woken by its release.
-func TestBlockAndWake(t *testing.T) {
+func TestClientsBlockAndNotifyEachOther(t *testing.T) {
 	c := etcdtest.Start(t, etcdtest.Options{})
 	all := func(name string) []*locker {
 		return []*locker{pawlLocker(t, c, name, nil), mutexLocker(t, c, name), ctlLocker(t, c, name)}
@@ -242,7 +242,7 @@ func TestQueueAndTokens(t *testing.T) {
 }
 
 // The key of a mutex is exactly that of concurrency.NewMutex under pawl's session.
-func TestKey(t *testing.T) {
+func TestKeyIsThatOfPackageConcurrency(t *testing.T) {
 	c := etcdtest.Start(t, etcdtest.Options{})
 	cli := c.Client()
 	l := pawlLocker(t, c, "orders/4711", nil)
@@ -263,7 +263,7 @@ func TestKey(t *testing.T) {
 
 // The names "a" and "a/b" have nothing to do with each other for pawl, while concurrency.Mutex of "a" waits for all of
 // "a/".
-func TestNested(t *testing.T) {
+func TestNestedNamesAreIndependent(t *testing.T) {
 	c := etcdtest.Start(t, etcdtest.Options{})
 	outer, inner := pawlLocker(t, c, "a", nil), pawlLocker(t, c, "a/b", nil)
 	deep, foreign := pawlLocker(t, c, "a/1f/2e", nil), mutexLocker(t, c, "a/c")
@@ -331,7 +331,7 @@ func TestInspectAndForceRelease(t *testing.T) {
 }
 
 // Readers, writers and permits exclude a foreign mutex of the same name, both ways.
-func TestOtherKinds(t *testing.T) {
+func TestEveryKindExcludesAForeignMutex(t *testing.T) {
 	c := etcdtest.Start(t, etcdtest.Options{})
 	d := etcdlock.New(c.Client(), nil)
 	locks := pawl.New(d)
@@ -449,7 +449,7 @@ func TestElection(t *testing.T) {
 }
 
 // Processes of all kinds that alternate never meet.
-func TestNeverBoth(t *testing.T) {
+func TestClientsExcludeEachOther(t *testing.T) {
 	c := etcdtest.Start(t, etcdtest.Options{})
 	const name = "mixed"
 	ls := []*locker{pawlLocker(t, c, name, nil), pawlLocker(t, c, name, nil), mutexLocker(t, c, name),
@@ -488,7 +488,7 @@ func TestNeverBoth(t *testing.T) {
 }
 
 // A waiting etcdctl that is interrupted leaves the queue, and pawl behind it acquires the lock.
-func TestInterrupted(t *testing.T) {
+func TestInterruptedEtcdctlLeavesTheQueue(t *testing.T) {
 	c := etcdtest.Start(t, etcdtest.Options{})
 	bin, err := etcdtest.Etcdctl()
 	if err != nil {
