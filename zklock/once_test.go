@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"strings"
 	"testing"
 	"time"
@@ -175,4 +176,23 @@ func TestResultLimit(t *testing.T) {
 	if done := new(driver.DoneError); !errors.As(err, &done) || len(done.Value) != limit {
 		t.Errorf("VIOLATION: the result is not recorded whole: %v", err)
 	}
+}
+
+// A short-lived process sweeps only once.
+func TestCloseWarnsOfAFailedSweep(t *testing.T) {
+	t.Parallel()
+	conn, root := connect(t, server.Addr, time.Minute), "/"+fresh()
+	makePersistent(t, conn, root)
+	if _, err := conn.Create(root+"/%expiry", nil, 0, zk.WorldACL(zk.PermCreate)); err != nil {
+		t.Fatal(err)
+	}
+	testkit.Eventually(t, "Close warns", func() bool { // On a busy machine, Close may not wait for the sweep.
+		log := make(lines, 8)
+		d := open(t, "zookeeper://"+server.Addr+root, &zklock.Options{Logger: slog.New(slog.NewTextHandler(log, nil))})
+		if _, err := d.Enter(t.Context(), request(driver.Once, "a", time.Minute)); err != nil {
+			t.Fatal(err)
+		}
+		d.Close()
+		return len(log) > 0 && strings.Contains(<-log, "cleanup failed")
+	})
 }

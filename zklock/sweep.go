@@ -107,6 +107,7 @@ func (s *sweeper) close() {
 	}
 	s.mu.Unlock()
 	s.running.Wait(sweepCloseGrace)
+	s.failures.Close()
 }
 
 // sweep empties the buckets that are due, and schedules the next sweep.
