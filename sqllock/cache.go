@@ -10,7 +10,7 @@ const (
 	maxCachedSize = 16 << 10 // bytes of values in one row
 )
 
-// rowCache holds the last known version of rows that are in use, so that a step can skip its read. An entry may be
+// rowCache holds the last known version of rows that are in use, for [step.tryCachedWrite]. An entry may be
 // stale: the compare-and-swap then fails, and the step reads the row.
 type rowCache struct {
 	mu   sync.Mutex
@@ -60,7 +60,8 @@ func (c *rowCache) putNotified(r *record) {
 }
 
 func (c *rowCache) putLocked(r *record, written time.Time) {
-	if delete(c.rows, r.Name); !cacheable(r) {
+	delete(c.rows, r.Name)
+	if !cacheable(r) {
 		return
 	}
 	if c.rows == nil {
@@ -77,11 +78,12 @@ func (c *rowCache) putLocked(r *record, written time.Time) {
 
 // cacheable leaves out free rows, which the fast path acquires without reading them, and large values.
 func cacheable(r *record) bool {
+	if len(r.Queue) == 0 && len(r.Holds) == 1 && r.Holds[0].IsKept() {
+		return false // Nobody renews or releases it.
+	}
 	size := 0
 	for _, h := range r.Holds {
-		if size += len(h.Value); h.IsKept() && len(r.Queue) == 0 && len(r.Holds) == 1 {
-			return false // Nobody renews or releases it.
-		}
+		size += len(h.Value)
 	}
 	return r.err == nil && !r.Free() && size <= maxCachedSize
 }

@@ -45,7 +45,8 @@ func (c *cleanup) startIfDue(written string) {
 		c.next = now.Add(rand.N(cleanupInterval))
 	}
 	if !c.running && now.After(c.next) {
-		c.next, c.running = now.Add(task.Jitter(cleanupInterval)), c.d.life.Go(c.run)
+		c.next = now.Add(task.Jitter(cleanupInterval))
+		c.running = c.d.life.Go(c.run)
 		c.started = true
 	}
 }
@@ -59,7 +60,8 @@ func (c *cleanup) beforeClose() {
 	c.mu.Lock()
 	written := c.written
 	due := !c.started && written != "" && rand.N(finalCleanupOdds) == 0
-	c.started, c.running = true, true // No other run starts.
+	c.started = true
+	c.running = true // No other run starts.
 	c.mu.Unlock()
 	if !due {
 		return
@@ -113,9 +115,11 @@ func (c *cleanup) deleteUnused(ctx context.Context, conn *conn) (int, error) {
 	var revisions []int64
 	var floor int64
 	for _, r := range page.order {
-		if r.RemoveDeadWaiters(page.isAlive); r.err == nil && len(r.Queue) == 0 && r.End() <= page.Now {
+		r.RemoveDeadWaiters(page.isAlive)
+		if r.err == nil && len(r.Queue) == 0 && r.End() <= page.Now {
 			keys = append(keys, c.d.product.key(r.Name))
-			revisions, floor = append(revisions, r.rev), max(floor, r.Last)
+			revisions = append(revisions, r.rev)
+			floor = max(floor, r.Last)
 		}
 	}
 	if floor > page.floor {

@@ -104,7 +104,8 @@ func (d *Driver) withConn(ctx context.Context, what string, timeout time.Duratio
 	connected := false
 	err := fault.Retry(ctx, func() error {
 		c, err := d.connect(ctx)
-		if connected = err == nil; !connected {
+		connected = err == nil
+		if !connected {
 			return err
 		}
 		defer c.close()
@@ -178,7 +179,8 @@ func (c *conn) exec(ctx context.Context, statement string, args ...any) (sql.Res
 }
 
 func (c *conn) execText(ctx context.Context, text string, args ...any) (r sql.Result, err error) {
-	if text, args, err = c.dialect.bind(text, args); err != nil {
+	text, args, err = c.dialect.bind(text, args)
+	if err != nil {
 		return nil, err
 	}
 	defer c.observe(time.Now(), &err)
@@ -215,12 +217,17 @@ func (d *Driver) discardIdle() {
 
 // discardIdleSoon closes the idle connections in the background, after one has been silent.
 func (d *Driver) discardIdleSoon() {
-	if !d.product.embedded && d.discarding.CompareAndSwap(false, true) {
-		d.life.Go(func() {
-			defer d.discarding.Store(false)
-			d.discardIdle()
-		})
+	if d.product.embedded {
+		return
 	}
+	running := d.discarding.Swap(true)
+	if running {
+		return
+	}
+	d.life.Go(func() {
+		defer d.discarding.Store(false)
+		d.discardIdle()
+	})
 }
 
 // poolExhausted returns an error if all connections of the pool are in use.

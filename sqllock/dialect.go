@@ -139,7 +139,8 @@ func expandArguments(text string, args []any, appendArgument func(out []byte, va
 	out := make([]byte, 0, 2*len(text))
 	for {
 		before, after, found := strings.Cut(text, argumentMark)
-		if out = append(out, before...); !found {
+		out = append(out, before...)
+		if !found {
 			return out
 		}
 		text = strings.TrimLeft(after, "0123456789")

@@ -1,6 +1,6 @@
 // Package sqllock keeps pawl's locks in PostgreSQL, MySQL, MariaDB or SQLite. [New] returns a [Driver] on the caller's
 // *sql.DB, [NewPgx] on a pool of pgx, and [Open] on a pool of its own. [Options] name the tables. Package
-// sqllock/tables shares the lock tables of other programs.
+// [github.com/pawl-lock/pawl/sqllock/tables] shares the lock tables of other programs.
 //
 // # Guarantees
 //
@@ -14,14 +14,14 @@
 //   - Waiters are queued in order of arrival. A waiting writer blocks new readers, and small requests for permits do
 //     not starve a large one. A waiter that does not acquire within its grace period loses its position.
 //   - [driver.ErrHeld] means that the name is held or reserved for a waiter. A lost write race is retried.
-//   - After Leave, a delayed copy of a request acquires nothing.
+//   - After [driver.Place].Leave, a delayed copy of a request acquires nothing.
 //
 // # Not guaranteed
 //
 //   - If the server's clock is set forward, holds expire early and two holders may overlap.
 //   - A failover to a replica that lags loses locks and tokens.
 //   - A process that is paused for longer than its TTL does not know that it has lost its hold. Only a fencing token
-//     protects against that: see fence.Do.
+//     protects against that: see [github.com/pawl-lock/pawl/fence.Do].
 //
 // # Waiting
 //

@@ -33,7 +33,8 @@ type Driver struct {
 	process string // identifies this driver in queues and notifications
 	life    *task.Lifetime
 
-	createsFile bool // Open was used, so a missing SQLite file is created
+	createsFile bool     // Open was used, so a missing SQLite file is created
+	disabled    shortcut // those that a test has turned off
 
 	server     atomic.Pointer[server] // nil before the handshake
 	discarding atomic.Bool            // idle connections are being closed in the background
@@ -78,8 +79,10 @@ func New(db *sql.DB, dialect Dialect, opts *Options) *Driver {
 	d.heartbeat = heartbeat{d: d, worker: worker{life: d.life, round: d.heartbeat.round}}
 	d.holdMonitor = holdMonitor{d: d,
 		worker: worker{life: d.life, round: d.holdMonitor.round, exit: d.holdMonitor.exit}}
-	d.listener.d, d.cleanup.d = d, d
-	if d.opts, d.life.ConfigErr = opts.withDefaults(); d.life.ConfigErr != nil {
+	d.listener.d = d
+	d.cleanup.d = d
+	d.opts, d.life.ConfigErr = opts.withDefaults()
+	if d.life.ConfigErr != nil {
 		return d
 	}
 	if db == nil {
@@ -105,7 +108,8 @@ func (d *Driver) Limits() driver.Limits { return d.product.limits }
 func (d *Driver) Close() error {
 	d.cleanup.beforeClose()
 	first := d.life.End()
-	if d.life.Wait(); first && d.ownsDB {
+	d.life.Wait()
+	if first && d.ownsDB {
 		return d.db.Close()
 	}
 	return nil
@@ -130,18 +134,17 @@ func (d *Driver) Renew(ctx context.Context, hs []driver.Hold) []error {
 	sent := driver.Now()
 	requests := make([]*request, len(hs))
 	for i, h := range hs {
-		requests[i] = d.newRequest(h.Name, func(s *step, r *record) (err error) {
-			requests[i].extension, err = r.renew(s, h)
-			return err
-		})
-		requests[i].isRenewal, requests[i].ofHolder = true, true
+		requests[i] = d.newRequest(h.Name, func(s *step, rec *record) error { return requests[i].renew(s, rec, h) })
+		requests[i].isRenewal = true
+		requests[i].ofHolder = true
 	}
 	ctx, cancel := d.life.WithTimeout(ctx, task.LongestTTL(hs, time.Second))
 	defer cancel()
 	d.scheduler.submit(ctx, requests...)
 	if len(hs) > 1 {
 		shortest := slices.MinFunc(hs, func(a, b driver.Hold) int { return cmp.Compare(a.TTL, b.TTL) }).TTL
-		if d.awaitUnblocked(ctx, requests, min(shortest/20, maxRenewalDelay)+8*d.clock.roundTrip()) {
+		blocked := d.awaitUnblocked(ctx, requests, min(shortest/20, maxRenewalDelay)+8*d.clock.roundTrip())
+		if blocked { // The requests that have not finished are abandoned below.
 			var stop context.CancelCauseFunc
 			ctx, stop = context.WithCancelCause(ctx)
 			stop(errBlocked)
@@ -149,7 +152,8 @@ func (d *Driver) Renew(ctx context.Context, hs []driver.Hold) []error {
 	}
 	errs := make([]error, len(hs))
 	for i, r := range requests {
-		if errs[i] = d.await(ctx, "renew", r); errs[i] == nil {
+		errs[i] = d.await(ctx, "renew", r)
+		if errs[i] == nil {
 			d.subscribers.renewed(hs[i], sent)
 		}
 	}
@@ -170,7 +174,8 @@ func (d *Driver) afterRenewal(ctx context.Context, requests []*request, sent dri
 // maxRenewalDelay limits how long Renew retries some rows while it has the results of the others.
 const maxRenewalDelay = 500 * time.Millisecond
 
-// Release ends h and notifies the waiters that may acquire now.
+// Release ends h and notifies the waiters that may acquire now. After an unknown outcome it may be called again, and
+// then returns [driver.ErrNotHeld] if the first call was applied.
 func (d *Driver) Release(ctx context.Context, h driver.Hold, end driver.End) error {
 	d.subscribers.released(h.ID)
 	r := d.newRequest(h.Name, func(s *step, r *record) error {
@@ -178,7 +183,8 @@ func (d *Driver) Release(ctx context.Context, h driver.Hold, end driver.End) err
 		s.handover = err == nil
 		return err
 	})
-	r.isRelease, r.ofHolder = true, true
+	r.isRelease = true
+	r.ofHolder = true
 	return d.do(ctx, "release", h.TTL, r)
 }
 

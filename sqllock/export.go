@@ -14,7 +14,7 @@ func (d *Driver) Export(ctx context.Context) (db migration.Database, err error) 
 	if d.kind != SQLite || d.opts.Table != "pawl_lock" || d.opts.Prefix != "" {
 		return db, errors.ErrUnsupported
 	}
-	header, err := d.read(ctx, "export", []string{""}, false)
+	header, err := d.read(ctx, "export", []string{""})
 	if err != nil {
 		return db, err
 	}
@@ -39,7 +39,7 @@ func (d *Driver) Export(ctx context.Context) (db migration.Database, err error) 
 	}
 	db.Moment, db.Floor = header.Moment, header.floor
 	for page := range slices.Chunk(names, listPage) {
-		s, err := d.read(ctx, "export", page, false)
+		s, err := d.read(ctx, "export", page)
 		if err != nil {
 			return db, err
 		}

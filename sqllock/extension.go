@@ -23,8 +23,8 @@ const (
 // The marks that [conn.extend] replaces. No table name can contain them.
 const extendedMark, unchangedMark = argumentMark + "extended", argumentMark + "unchanged"
 
-// extension is a renewal that needs no revision. It replaces the expiry of one hold in the text of the row, whatever
-// else has changed there.
+// extension is a shortcut: a renewal that needs no revision. It replaces the expiry of one hold in the text of the row,
+// whatever else has changed there.
 //
 // A compare-and-swap succeeds only if nobody writes the row for a whole round trip. The other users of a busy semaphore
 // or queue may never pause that long, especially if they are nearer to the server.
@@ -33,25 +33,25 @@ type extension struct {
 	until int64
 }
 
-// renew applies a renewal, and returns the extension that has the same effect, or nil.
-func (r *record) renew(s *step, h driver.Hold) (*extension, error) {
+// renew applies the renewal of h, and records the extension that has the same effect, if there is one.
+func (r *request) renew(s *step, rec *record, h driver.Hold) error {
+	r.extendable = false
 	var before state.Hold
-	if found := r.Find(h); found != nil {
+	if found := rec.Find(h); found != nil {
 		before = *found
 	}
-	if err := r.Renew(s.Step, h); err != nil {
-		return nil, err
+	if err := rec.Renew(s.Step, h); err != nil {
+		return err
 	}
-	after := r.Find(h)
-	if after.Process != before.Process {
-		return nil, nil
-	}
-	return &extension{before, after.Until}, nil
+	after := rec.Find(h)
+	r.extension = extension{before, after.Until}
+	r.extendable = after.Process == before.Process // An extension changes nothing but the expiry.
+	return nil
 }
 
 // text returns the part of the column state that identifies the hold and ends with its expiry. No string in the JSON
 // can contain it, because its quotes would be escaped.
-func (e *extension) text(until int64) string {
+func (e extension) text(until int64) string {
 	h := e.hold
 	return fmt.Sprintf(`"id":%s,"token":%d,"top":%d,"permits":%d,"until":%d,`, marshal(h.ID), h.Token, h.Top, h.Permits,
 		until)
@@ -59,9 +59,12 @@ func (e *extension) text(until int64) string {
 
 // extendConflicting sends extensions for the renewals whose rows were changed by others just after they were read.
 func (s *step) extendConflicting(ctx context.Context) {
+	if !s.d.uses(renewalExtension) {
+		return
+	}
 	byName := make(map[string][]*request)
 	for _, r := range s.requests {
-		if r.extension != nil && r.result.outcome == conflict {
+		if r.extendable && r.result.outcome == conflict {
 			byName[r.name] = append(byName[r.name], r)
 		}
 	}
@@ -91,7 +94,8 @@ func (c *conn) extend(ctx context.Context, requests []*request) result {
 		old := argument(e.text(e.hold.Until))
 		extended = fmt.Sprintf("REPLACE(%s, %s, %s)", extended, old, argument(e.text(e.until)))
 		unchanged += fmt.Sprintf(" AND POSITION(%s IN state) > 0", old)
-		firstExpiry, lastExpiry = min(firstExpiry, e.hold.Until), max(lastExpiry, e.until)
+		firstExpiry = min(firstExpiry, e.hold.Until)
+		lastExpiry = max(lastExpiry, e.until)
 	}
 	args[2], args[3] = firstExpiry, lastExpiry
 	text := strings.NewReplacer(extendedMark, extended, unchangedMark, unchanged).Replace(c.statements["extend"])

@@ -23,39 +23,62 @@ func (a acquisition) args() []any {
 		a.deadline, head + `"token":`, middle, tail}
 }
 
-// acquire is the fast path: one statement that grants a name if it is free, whether or not it has a row. If it does
-// not, the request stays pending, and acquire may return the current row.
-//
-// The statement checks no revision, so a new revision would not stop a copy that arrives after Leave. Instead it grants
-// only if last < now <= deadline, where last is the row's largest token. After an unknown outcome Leave raises last to
-// the deadline, and the condition can never hold again: no version of pawl lowers last below a token that was granted
-// later, and cleanup moves it to the floor, which the statement checks too.
-func (s *step) acquire(ctx context.Context, r *request) (current *snapshot) {
+// tryFastAcquire is a shortcut, the fast path: one statement that grants a name if it is free, whether or not it has a
+// row. If the name is not free, the result is a conflict, and the plain path follows.
+func (s *step) tryFastAcquire(ctx context.Context) {
+	r := s.requests[0]
+	if len(s.requests) > 1 || !r.mayUseFastPath || r.attempts > 0 {
+		return
+	}
 	template := s.grantAt(1, r)
-	if r.answer != nil {
-		return nil
+	if r.answer != nil { // The plain path gives the answer.
+		return
 	}
 	template.rev = newRevision()
-	now, drift := s.d.clock.estimate()
-	a := acquisition{template, now + (statementTimeout + 2*drift).Microseconds()}
-	now, current, err := s.c.dialect.acquire(ctx, s.c, a)
-	switch r.result = writeResult(now > 0, err); r.result.outcome {
+	estimate, drift := s.d.clock.estimate()
+	a := acquisition{template, estimate + (statementTimeout + 2*drift).Microseconds()}
+	now, returned, err := s.c.dialect.acquire(ctx, s.c, a)
+	s.returned = returned
+	r.result = writeResult(now > 0, err)
+	switch r.result.outcome {
 	case applied:
 		granted := s.grantAt(now, r)
-		granted.rev, granted.changedAt = a.rev, now
+		granted.rev = a.rev
+		granted.changedAt = now
 		s.d.clock.observe(now)
 		s.d.cache.putWritten(granted)
 		s.d.cleanup.startIfDue(r.name)
 	case unknown:
-		*r.barrier = max(*r.barrier, a.deadline)
+		r.barrier.deadline = max(r.barrier.deadline, a.deadline)
 	}
-	return current
+}
+
+// barrier stops a statement of the fast path that has had no response, and that may reach the server after Leave.
+//
+// That statement checks no revision, so a new revision would not stop it. Instead it grants only if
+// last < now <= deadline, where last is the row's largest token. Leave raises last to the deadline, and the condition
+// can never hold again: no version of pawl lowers last below a token that was granted later, and cleanup moves it to
+// the floor, which the statement checks too.
+//
+// Only steps use a barrier, and the steps of one name never overlap.
+type barrier struct {
+	deadline int64 // of the last statement with an unknown outcome; 0: there was none
+}
+
+// raise changes a row so that the statement cannot acquire it.
+func (b *barrier) raise(rec *record) {
+	if b.deadline == 0 {
+		return
+	}
+	// Last must change: a holder whose reserved tokens end at Last would lower it again with its release.
+	rec.Last = max(rec.Last+1, b.deadline)
 }
 
 // grantAt applies a request to a free name at the given time.
 func (s *step) grantAt(now int64, r *request) *record {
 	snap := newSnapshot()
-	snap.Now, snap.Wall = now, now
+	snap.Now = now
+	snap.Wall = now
 	s.begin(snap)
 	rec := snap.record(r.name)
 	s.apply(r, rec)

@@ -73,7 +73,8 @@ func (h *heartbeat) send(ctx context.Context, c *conn) error {
 	}
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	h.sent, h.sentTTL = now, ttl
+	h.sent = now
+	h.sentTTL = ttl
 	return nil
 }
 
@@ -97,14 +98,18 @@ func (c *conn) loadHeartbeats(ctx context.Context, s *snapshot) error {
 	var processes []string
 	for _, r := range s.order {
 		for _, w := range r.Queue {
-			if _, seen := alive[w.Process]; !seen {
-				if alive[w.Process] = w.Process == c.d.process && c.d.heartbeat.fresh(); !alive[w.Process] {
-					processes = append(processes, w.Process)
-				}
+			if _, seen := alive[w.Process]; seen {
+				continue
+			}
+			knownAlive := w.Process == c.d.process && c.d.heartbeat.fresh()
+			alive[w.Process] = knownAlive
+			if !knownAlive {
+				processes = append(processes, w.Process)
 			}
 		}
 	}
-	if s.alive = alive; len(processes) == 0 {
+	s.alive = alive
+	if len(processes) == 0 {
 		return nil
 	}
 	return c.query(ctx, "alive", func(scan scanner) error {
@@ -118,7 +123,8 @@ func (c *conn) loadHeartbeats(ctx context.Context, s *snapshot) error {
 // removeDeadWaiters removes, in the background, the waiters of a name that a snapshot shows as dead.
 func (d *Driver) removeDeadWaiters(storedName string, snap *snapshot) {
 	r := &request{name: storedName, done: make(chan struct{}), apply: func(s *step, rec *record) error {
-		if rec.RemoveDeadWaiters(func(p string) bool { return p == d.process || snap.isAlive(p) }) {
+		removed := rec.RemoveDeadWaiters(func(p string) bool { return p == d.process || snap.isAlive(p) })
+		if removed {
 			rec.Advance(s.Now)
 		}
 		return nil

@@ -19,10 +19,10 @@ type holdMonitor struct {
 	worker worker
 	stale  atomic.Bool // notifications may have been missed
 
-	listening bool // used only by the worker
+	listening listenerUse // used only by the worker
 }
 
-func (m *holdMonitor) exit() { m.d.listener.use(&m.listening, false) }
+func (m *holdMonitor) exit() { m.d.listener.release(&m.listening) }
 
 // recheck reads the rows of all holds, for what happened before the listener was ready.
 func (m *holdMonitor) recheck() {
@@ -31,7 +31,8 @@ func (m *holdMonitor) recheck() {
 }
 
 func (m *holdMonitor) round() time.Duration {
-	if m.stale.Swap(false) {
+	stale := m.stale.Swap(false)
+	if stale {
 		m.readHolds()
 	}
 	var expired []string
@@ -45,7 +46,8 @@ func (m *holdMonitor) round() time.Duration {
 		case young > 0:
 			next = min(next, young)
 		default:
-			long, next = true, min(next, left, workerLinger)
+			long = true
+			next = min(next, left, workerLinger)
 		}
 	}
 	all.mu.Unlock()
@@ -53,7 +55,7 @@ func (m *holdMonitor) round() time.Duration {
 		m.d.deliver(id, driver.Lost)
 	}
 	if long {
-		m.d.listener.use(&m.listening, true)
+		m.d.listener.retain(&m.listening)
 	}
 	return max(next, minExpiryDelay)
 }
@@ -67,13 +69,14 @@ func (m *holdMonitor) readHolds() {
 		for i, s := range batch {
 			names[i] = s.name
 		}
-		snap, err := m.d.read(m.d.life, "read holds", names, false)
+		snap, err := m.d.read(m.d.life, "read holds", names)
 		if err != nil || snap.readOnly {
 			return // Renewals find what is lost.
 		}
 		for _, s := range batch {
 			r := snap.record(s.name)
-			if r.Purge(snap.Now); r.Find(driver.Hold{ID: s.id}) == nil {
+			r.Purge(snap.Now)
+			if r.Find(driver.Hold{ID: s.id}) == nil {
 				m.d.deliver(s.id, driver.Lost)
 			} else if len(r.Queue) > 0 {
 				m.d.deliver(s.id, driver.Wanted)

@@ -99,7 +99,8 @@ func (c *conn) page(ctx context.Context, statement string, from, end []byte, n i
 	if next != nil {
 		end = next
 	}
-	if s, err = c.read(ctx, statement, append([]any{from, end, n}, args...)...); err != nil {
+	s, err = c.read(ctx, statement, append([]any{from, end, n}, args...)...)
+	if err != nil {
 		return nil, nil, err
 	}
 	if err := s.check(); err != nil {
@@ -131,7 +132,7 @@ type watch struct {
 // Watch reports when a hold of a name begins or ends. Renewals and waiters are not reported. It polls.
 func (d *Driver) Watch(ctx context.Context, name string) (<-chan struct{}, error) {
 	w := &watch{name: d.storedName(name), ticks: make(chan struct{}, 1)}
-	snap, err := d.read(ctx, "watch", []string{w.name}, false)
+	snap, err := d.read(ctx, "watch", []string{w.name})
 	if err != nil {
 		return nil, err
 	}

@@ -55,26 +55,39 @@ func (d *Driver) Waiting() string {
 
 func (l *listener) isLive() bool { return l.status.Load() == statusLive }
 
-// use sets whether one user needs the listener, which runs while anybody does. using is that user's current state. It
-// does not block.
-func (l *listener) use(using *bool, want bool) {
-	if *using == want || !l.d.product.notifies {
+// listenerUse is the state of one user of the listener. Only that user's goroutine may pass it.
+type listenerUse struct{ retained bool }
+
+// release undoes retain, if it was called. The listener stops when it has no users. It does not block.
+func (l *listener) release(use *listenerUse) {
+	if !use.retained {
 		return
 	}
+	use.retained = false
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if *using = want; !want {
-		if l.users--; l.users == 0 {
-			l.cancel()
-		}
+	l.users--
+	if l.users == 0 {
+		l.cancel()
+	}
+}
+
+// retain keeps the listener running for a user, if the server can notify. It may be repeated, and does not block.
+func (l *listener) retain(use *listenerUse) {
+	if use.retained || !l.d.product.notifies {
 		return
 	}
-	if l.users++; l.users > 1 {
+	use.retained = true
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.users++
+	if l.users > 1 {
 		return
 	}
 	ctx, cancel := context.WithCancel(l.d.life)
 	previous, done := l.done, make(chan struct{})
-	l.cancel, l.done = cancel, done
+	l.cancel = cancel
+	l.done = done
 	l.d.life.Go(func() {
 		defer close(done)
 		if previous != nil {
@@ -158,7 +171,8 @@ func (l *listener) subscribe(ctx context.Context, f func(*pgx.Conn) error) error
 	err = errNoPgx
 	c.sql.Raw(func(outer any) error {
 		if conn := dbconn.Pgx(outer); conn != nil {
-			if err = l.listen(setup, conn); err == nil {
+			err = l.listen(setup, conn)
+			if err == nil {
 				err = f(conn)
 			}
 		}
@@ -217,7 +231,8 @@ func (l *listener) reserve() (release func(), ok bool) {
 	return func() {
 		all.Lock()
 		defer all.Unlock()
-		if all.count[pool]--; all.count[pool] == 0 {
+		all.count[pool]--
+		if all.count[pool] == 0 {
 			delete(all.count, pool)
 		}
 	}, true

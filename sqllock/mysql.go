@@ -11,7 +11,6 @@ import (
 	"math/bits"
 	"slices"
 	"strconv"
-	"strings"
 
 	"github.com/pawl-lock/pawl/driver"
 	"github.com/pawl-lock/pawl/sqllock/internal/mysqlserver"
@@ -117,7 +116,8 @@ func appendRows(out []byte, writes []*write) []byte {
 		}
 		for j, v := range []any{r.key(), name, r.previous, r.rev, int64(r.Kind), int64(r.Limit), r.Last, r.End(),
 			r.changedAt, r.state} {
-			out, separator = appendLiteral(append(out, separator...), v), ", "
+			out = appendLiteral(append(out, separator...), v)
+			separator = ", "
 			if i == 0 {
 				out = append(append(out, " AS "...), columns[j]...)
 			}
@@ -151,37 +151,50 @@ func rowsAffected(r sql.Result, err error) (int64, error) {
 }
 
 func (m mysql) swap(ctx context.Context, c *conn, writes []*write, w window) *snapshot {
-	if r := writes[0]; r.released != nil {
-		prefix := strings.TrimSuffix(encodeHolds(*r.released), "}")
-		n, err := rowsAffected(c.exec(ctx, "release", r.key(), prefix, r.rev, r.Last, r.released.Top,
-			int64(len(prefix))))
-		r.result, r.inexact = writeResult(n > 0, err), true
+	if r := writes[0]; r.sole.released {
+		r.result = c.releaseSoleHold(ctx, r)
 		return nil
 	}
 	// Inserts lock their rows in the order of the keys, so that they cannot deadlock.
 	writes = slices.SortedFunc(slices.Values(writes), func(a, b *write) int { return bytes.Compare(a.key(), b.key()) })
-	for _, insert := range []bool{false, true} {
-		var batch []*write
-		size := 0
-		for _, r := range writes {
-			if insert != (r.previous == 0) {
-				continue
-			}
-			rowSize := 2*(len(r.state)+3*len(r.Name)) + 256
-			if size += rowSize; size > m.maxPacket/2 || len(batch) == mysqlMaxRows {
-				m.swapBatch(ctx, c, batch, w)
-				batch, size = nil, rowSize
-			}
-			batch = append(batch, r)
+	var updates, inserts []*write
+	for _, r := range writes {
+		if r.previous == 0 {
+			inserts = append(inserts, r)
+		} else {
+			updates = append(updates, r)
 		}
+	}
+	for _, batch := range slices.Concat(m.split(updates), m.split(inserts)) {
 		m.swapBatch(ctx, c, batch, w)
 	}
 	return nil
 }
 
+// split divides writes into batches that fit into one statement each.
+func (m mysql) split(writes []*write) (batches [][]*write) {
+	var batch []*write
+	size := 0
+	for _, r := range writes {
+		rowSize := 2*(len(r.state)+3*len(r.Name)) + 256
+		full := size+rowSize > m.maxPacket/2 || len(batch) == mysqlMaxRows
+		if full && len(batch) > 0 {
+			batches = append(batches, batch)
+			batch, size = nil, 0
+		}
+		batch = append(batch, r)
+		size += rowSize
+	}
+	if len(batch) > 0 {
+		batches = append(batches, batch)
+	}
+	return batches
+}
+
 // swapBatch writes rows that are either all new or all existing.
 func (m mysql) swapBatch(ctx context.Context, c *conn, batch []*write, w window) {
-	if len(batch) == 0 || !m.write(ctx, c, batch, w) || len(batch) == 1 || batch[0].previous == 0 {
+	rejected := m.write(ctx, c, batch, w)
+	if !rejected || len(batch) == 1 || batch[0].previous == 0 {
 		return
 	}
 	// One locked row has failed the whole statement, as it does on MariaDB. It must not delay the others.
@@ -219,7 +232,8 @@ func (m mysql) write(ctx context.Context, c *conn, batch []*write, w window) (re
 
 var errOverwritten = errors.New("another process has written the row at the same time")
 
-// attribute finds out which n rows of a batch were written, if the server has reported only their number.
+// attribute finds out which n rows of a batch were written, if the server has reported only their number. All writes
+// count as applied when it is called, and it corrects the results of the others.
 func (m mysql) attribute(ctx context.Context, c *conn, batch []*write, n int) {
 	revisions, err := m.revisions(ctx, c, "revisions", batch)
 	var overwritten []*write // by another process, before or after our statement
@@ -228,16 +242,16 @@ func (m mysql) attribute(ctx context.Context, c *conn, batch []*write, n int) {
 		case err != nil:
 			r.result = result{outcome: unknown, err: fmt.Errorf("check which rows were written: %v", err)}
 		case rev == r.rev:
-			n--
+			n-- // From here on, n counts the written rows among the overwritten ones.
 		case rev == r.previous:
-			r.result = writeResult(false, nil)
+			r.result = lostRace
 		default:
 			overwritten = append(overwritten, r)
 		}
 	}
 	for _, r := range overwritten {
 		if n == 0 {
-			r.result = writeResult(false, nil)
+			r.result = lostRace
 		} else if n != len(overwritten) {
 			r.result = result{outcome: unknown, err: errOverwritten, transient: true}
 		}

@@ -98,7 +98,7 @@ ON DUPLICATE KEY UPDATE
 
 -- name: release
 -- Removes the only hold of the row $1, whose state begins with $2, and leaves the queue as it is. So it succeeds
--- although waiters have joined since the row was cached.
+-- although waiters have joined since the row was cached. See solerelease.go.
 {update} {unlocked} SET rev = $3, last = $4, until = 0, changed = {now},
 	state = IF(LENGTH(state) = $6 + 1, '{}', CONCAT('{', SUBSTRING(state, $6 + 2)))
 WHERE {selected} AND last = $5 AND until > {now} AND LEFT(state, $6) = $2 AND {writable};
@@ -113,8 +113,8 @@ WHERE {selected} AND {now} BETWEEN $10 AND $11 AND {writable}
 	AND (rev = $2 OR $15 > 0 AND LEFT(state, $15) = $12 AND last = $13 AND lim = $14);
 
 -- name: swap
--- The same by revision only, for the rows $1 with the new values in the derived table $2. LAST_INSERT_ID reports the
--- rows that were written, as a bit mask.
+-- Writes those of the rows $1 whose revision is unchanged, if the clock is between $3 and $4. The derived table $2 has the
+-- new values. LAST_INSERT_ID reports the rows that were written, as a bit mask.
 {update} {unlocked} STRAIGHT_JOIN ($2) AS v ON v.k = l.k
 SET l.rev = IF(LAST_INSERT_ID(LAST_INSERT_ID() | v.mask) > 0, v.rev, v.rev), l.kind = v.kind, l.lim = v.lim,
 	l.last = v.last, l.until = v.until, l.changed = v.changed, l.state = v.state

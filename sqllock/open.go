@@ -19,9 +19,9 @@ import (
 //	                                              ?tls=true, and ?socket=/run/mysqld/mysqld.sock
 //	sqlite:///var/lib/app/app.db                  a file by its absolute path; sqlite:app.db is a relative one
 //
-// A server on another machine must prove who it is, unless sslmode or tls says otherwise: a URL without them means
-// sslmode=verify-full or tls=true. Whom to trust is the system's choice, or that of the environment variable
-// SSL_CERT_FILE.
+// The certificate of a server on another machine is verified, unless sslmode or tls says otherwise: a URL without them
+// means sslmode=verify-full or tls=true. The trusted authorities are the system's, or those in the file that the
+// environment variable SSL_CERT_FILE names.
 //
 // For SQLite the program must import a driver that registers as "sqlite" or "sqlite3", such as modernc.org/sqlite. Open
 // creates the file, but not its directory, and switches it to WAL mode.
@@ -61,7 +61,9 @@ func open(url string, opts *Options, file location.File) (*Driver, error) {
 		return nil, fmt.Errorf("sqllock: %w", err)
 	}
 	d := New(db, kind, opts)
-	d.ownsDB, d.address, d.createsFile = true, where, file.Create
+	d.ownsDB = true
+	d.address = where
+	d.createsFile = file.Create
 	db.SetMaxOpenConns(ownPoolSize)
 	db.SetMaxIdleConns(ownPoolSize)
 	db.SetConnMaxIdleTime(time.Minute)

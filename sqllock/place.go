@@ -12,26 +12,25 @@ import (
 )
 
 // place is one acquisition. It is part of the row's queue once a Try with Wait has been refused.
+//
+// If the response to a Try is lost, Try returns an unknown outcome: the row may have the hold already, or the statement
+// may still be on its way. The client then calls [place.Leave] until that succeeds, which deals with both.
 type place struct {
 	d          *Driver
 	r          driver.Request
 	subscriber *subscriber
+	barrier    barrier
 
 	// Calls on one place never overlap, so these need no lock.
 	left    bool // Leave was called
 	stored  bool // the row may contain this place or its hold
-	queued  bool
+	queued  bool // a Try has joined the queue
 	unknown bool // a Try had an unknown outcome
-
-	barrier int64 // see [step.acquire]; used only by steps, which never overlap for one name
 }
 
 const (
 	// fallbackRetry is when a queued waiter retries in case it is never notified.
 	fallbackRetry = time.Minute
-
-	// recentlyActive is for how long after a write the waiters of a row are assumed to be alive by a new waiter.
-	recentlyActive = time.Second
 
 	// queueTimeout is for how long a waiter tries to get SQLite's write lock before it is refused without a position.
 	queueTimeout = 500 * time.Millisecond
@@ -49,49 +48,64 @@ func (p *place) Try(ctx context.Context, span int) (driver.Grant, error) {
 	var hold state.Hold
 	var limit int
 	var contended bool
-	r := p.d.newRequest(p.r.Name, func(s *step, rec *record) (err error) {
-		current := s.Step
-		if p.r.Wait && rec.Kind == p.r.Kind.Family() && s.Now-rec.changedAt < recentlyActive.Microseconds() {
-			current.Alive = func(string) bool { return true } // Saves a read. The poller removes dead waiters.
-		}
+	r := p.newRequest(func(s *step, rec *record) (err error) {
 		wasQueued := rec.Position(p.r.ID) >= 0
-		hold, err = rec.Try(current, p.r, span, p.d.gracePeriod(p.r.Hold))
-		s.handover = wasQueued && err == nil
+		hold, err = rec.Try(s.assumingLiveness(&p.r, rec), p.r, span, p.d.gracePeriod(p.r.Hold))
 		limit, contended = rec.Limit, len(rec.Queue) > 0
+		s.handover = wasQueued && err == nil
 		s.queued = s.queued || rec.Position(p.r.ID) >= 0
 		return err
 	})
-	if r.yields = !p.queued; !p.queued && !p.unknown {
-		r.barrier = &p.barrier
-	}
-	if p.d.product.embedded {
-		r.refuseFrom, r.nextRead = p.refuseFrom(), time.Now().Add(refusalDelay)
-	}
 	err := p.d.do(ctx, "acquire", p.r.TTL, r)
+	if err != nil {
+		return driver.Grant{}, p.notGranted(ctx, err)
+	}
+	p.stored = true
+	p.d.granted(p.subscriber, g)
+	if contended {
+		p.subscriber.Send(driver.Wanted)
+	}
+	g.Token, g.Span, g.Limit = hold.Token, min(hold.Span(), max(span, 1)), limit
+	return g, nil
+}
+
+// newRequest returns the request for a Try.
+func (p *place) newRequest(apply func(*step, *record) error) *request {
+	r := p.d.newRequest(p.r.Name, apply)
+	r.yields = !p.queued
+	r.barrier = &p.barrier
+	// The fast path cannot find this place in the row, so it is only for one that is certainly not there.
+	r.mayUseFastPath = p.d.uses(fastAcquire) && !p.queued && !p.unknown
+	if p.d.product.embedded {
+		r.refusable = true
+		r.refuseFrom = p.refuseFrom()
+		r.nextRead = time.Now().Add(refusalDelay)
+	}
+	return r
+}
+
+// notGranted records what a Try that has returned err may have left in the row, and returns the error for its caller.
+func (p *place) notGranted(ctx context.Context, err error) error {
 	if refusal, ok := errors.AsType[unwrittenRefusal](err); ok {
-		return driver.Grant{}, p.refusedUnwritten(ctx, refusal.error)
+		return p.refusedUnwritten(ctx, refusal.error)
+	}
+	if !driver.Certain(err) {
+		p.stored = true
+		p.unknown = true
+		return err
 	}
 	held, refused := errors.AsType[*driver.HeldError](err)
-	switch {
-	case err == nil:
-		p.stored = true
-		p.d.granted(p.subscriber, g)
-		if contended {
-			p.subscriber.Send(driver.Wanted)
-		}
-		g.Token, g.Span, g.Limit = hold.Token, min(hold.Span(), max(span, 1)), limit
-		return g, nil
-	case !driver.Certain(err):
-		p.stored, p.unknown = true, true
-	case refused && p.r.Wait:
-		if p.stored, p.queued = true, true; !ordered(p.r.Kind) {
-			held.Again = fallbackRetry
-		}
-		p.d.waiterQueued(p.subscriber)
-	default:
+	if !refused || !p.r.Wait {
 		p.d.subscribers.removeWaiter(p.subscriber) // Until the next Try.
+		return err
 	}
-	return driver.Grant{}, err
+	p.stored = true
+	p.queued = true
+	if !ordered(p.r.Kind) {
+		held.Again = fallbackRetry
+	}
+	p.d.waiterQueued(p.subscriber)
+	return err
 }
 
 // refuseFrom returns from when on a refusal is acceptable that has not queued the place.
@@ -114,7 +128,7 @@ func (p *place) refusedUnwritten(ctx context.Context, refusal error) error {
 	if !ok || !p.r.Wait {
 		return refusal
 	}
-	callerLeaves := errors.Is(ctx.Err(), context.Canceled) || p.r.Deadline != 0 && p.r.Deadline.Until() <= 0
+	callerLeaves := errors.Is(ctx.Err(), context.Canceled) || (p.r.Deadline != 0 && p.r.Deadline.Until() <= 0)
 	if ordered(p.r.Kind) && !callerLeaves { // The client would take the refusal for a position in the queue.
 		return p.d.failure("acquire", result{outcome: notApplied, err: errWriteLocked})
 	}
@@ -124,26 +138,29 @@ func (p *place) refusedUnwritten(ctx context.Context, refusal error) error {
 
 var errWriteLocked = fmt.Errorf("another connection keeps the database locked: %w", context.DeadlineExceeded)
 
-// Leave removes the place from the queue, and releases what a Try of unknown outcome has acquired. A Try that is still
-// in flight ends first, because the scheduler keeps the order of a name's requests.
+// Leave removes the place from the queue, and releases what a Try of unknown outcome has acquired.
+//
+// A Try that this driver still waits for ends first, because the scheduler keeps the order of a name's requests. But its
+// statement may reach the server later. So after an unknown outcome Leave writes the row, or creates it, even if the
+// place is not in it. A delayed compare-and-swap then finds another revision, a delayed insert finds a row, and a delayed
+// fast path finds the [barrier].
 func (p *place) Leave(ctx context.Context) error {
 	p.left = true
 	p.d.subscribers.stop(p.subscriber)
 	if !p.stored {
 		return nil
 	}
-	unknown := p.unknown
-	err := p.d.do(ctx, "leave", p.r.TTL, p.d.newRequest(p.r.Name, func(s *step, rec *record) error {
+	mayBeDelayed := p.unknown
+	r := p.d.newRequest(p.r.Name, func(s *step, rec *record) error {
 		rec.Leave(s.Step, p.r.ID)
-		if unknown { // A new revision stops a delayed compare-and-swap.
-			rec.Changed, rec.SkipFlush = true, false
-		}
-		if unknown && p.barrier != 0 {
-			// Last must change: a holder whose reserved tokens end at Last would lower it again with its release.
-			rec.Last = max(rec.Last+1, p.barrier)
+		if mayBeDelayed {
+			rec.Changed = true
+			rec.SkipFlush = false
+			p.barrier.raise(rec)
 		}
 		return nil
-	}))
+	})
+	err := p.d.do(ctx, "leave", p.r.TTL, r)
 	p.stored = err != nil
 	return err
 }

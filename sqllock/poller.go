@@ -32,7 +32,7 @@ type poller struct {
 	active atomic.Bool // something has happened since the last round
 
 	// Used only by the worker.
-	listening    bool
+	listening    listenerUse
 	previous     map[string]string // a summary of each row at the last poll
 	changedAt    time.Time         // when a poll last found a change
 	heartbeatsAt time.Time         // when heartbeats were last read
@@ -43,7 +43,7 @@ func (p *poller) pollNow() {
 	p.worker.runWithin(0)
 }
 
-func (p *poller) exit() { p.d.listener.use(&p.listening, false) }
+func (p *poller) exit() { p.d.listener.release(&p.listening) }
 
 // round polls once, and returns when to poll again.
 func (p *poller) round() time.Duration {
@@ -53,7 +53,7 @@ func (p *poller) round() time.Duration {
 		return never
 	}
 	if len(waiters) > 0 {
-		p.d.listener.use(&p.listening, true)
+		p.d.listener.retain(&p.listening)
 	}
 	byName := make(map[string][]*subscriber)
 	for _, w := range watches {
@@ -63,8 +63,12 @@ func (p *poller) round() time.Duration {
 		byName[s.name] = append(byName[s.name], s)
 	}
 	heartbeats := time.Since(p.heartbeatsAt) >= idlePollInterval
+	read := p.d.read
+	if heartbeats {
+		read = p.d.readWithHeartbeats
+	}
 	sent := time.Now()
-	snap, err := p.d.read(p.d.life, "poll", slices.Collect(maps.Keys(byName)), heartbeats)
+	snap, err := read(p.d.life, "poll", slices.Collect(maps.Keys(byName)))
 	if err != nil {
 		return task.Jitter(maxPollInterval)
 	}
@@ -77,7 +81,8 @@ func (p *poller) round() time.Duration {
 		r := snap.record(name)
 		r.Purge(snap.Now)
 		summaries[name] = r.holdIDs() + strconv.Itoa(len(r.Queue))
-		if r.RemoveDeadWaiters(snap.isAlive) {
+		hadDeadWaiters := r.RemoveDeadWaiters(snap.isAlive)
+		if hadDeadWaiters {
 			p.d.removeDeadWaiters(name, snap)
 		}
 		next = min(next, signalWaiters(r, snap, waiters))
@@ -85,8 +90,10 @@ func (p *poller) round() time.Duration {
 	for _, w := range watches {
 		w.update(snap.record(w.name))
 	}
-	if p.active.Swap(false) || !maps.Equal(summaries, p.previous) {
-		p.previous, p.changedAt = summaries, time.Now()
+	active := p.active.Swap(false)
+	if active || !maps.Equal(summaries, p.previous) {
+		p.previous = summaries
+		p.changedAt = time.Now()
 	}
 	if len(watches) > 0 || !p.d.listener.isLive() {
 		// The interval counts from request to request. Otherwise latency would lengthen it, and with it each handover.

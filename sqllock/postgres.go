@@ -28,7 +28,8 @@ func NewPgx(pool *pgxpool.Pool, opts *Options) *Driver {
 		return d
 	}
 	d := New(stdlib.OpenDBFromPool(pool), PostgreSQL, opts)
-	d.ownsDB, d.pool = true, pool // Closing this *sql.DB leaves the pool open.
+	d.ownsDB = true // Closing this *sql.DB leaves the pool open.
+	d.pool = pool
 	return d
 }
 
@@ -152,13 +153,11 @@ func (p *postgres) swap(ctx context.Context, c *conn, writes []*write, w window)
 }
 
 func (*postgres) swapOne(ctx context.Context, c *conn, r *write, messages []message, w window) *snapshot {
-	synchronousCommit := ""
-	if r.SkipFlush {
-		synchronousCommit = "off"
-	}
 	current := newSnapshot()
-	err := c.query(ctx, "swap_one", current.scan, append(r.args(w), synchronousCommit, marshal(messages))...)
-	if r.result = writeResult(current.Now == 0, err); err != nil || current.Now == 0 {
+	err := c.query(ctx, "swap_one", current.scan, append(r.args(w), c.d.synchronousCommit(r), marshal(messages))...)
+	written := current.Now == 0 // The statement returns a row only if it has written none.
+	r.result = writeResult(written, err)
+	if err != nil || written {
 		return nil
 	}
 	return current

@@ -101,7 +101,7 @@ FROM c CROSS JOIN w LEFT JOIN {state} AS s ON s.one = 1 LEFT JOIN {lock} AS l ON
 -- name: swap_one
 -- Writes the row $1 if the clock is between $10 and $11, and either its revision is $2 or it differs from its base ($12
 -- to $14) only by further waiters. $15 is synchronous_commit for this transaction, or ''. With the write it sends the
--- notifications $16. It returns nothing, or else the current row.
+-- notifications $16. It returns nothing if it has written, and otherwise the current row. See handover.go for the base.
 WITH w AS (
 	UPDATE {lock} SET kind = $4::bigint, lim = $5::bigint, last = $6::bigint, until = $7::bigint, changed = $8::bigint,
 		rev = $3::bigint + (rev <> $2::bigint)::int,
@@ -117,9 +117,8 @@ WITH w AS (
 SELECT {fields}, l.state FROM {header} LEFT JOIN {lock} AS l ON l.k = $1::bytea WHERE NOT EXISTS (SELECT FROM w);
 
 -- name: swap
--- The same by revision only, for many rows ($1) and notifications ($2).
--- A row whose previous revision is 0 is inserted. It returns the
--- keys that it has written.
+-- Writes those of the rows $1 whose revision is unchanged, if the clock is between $3 and $4, and sends their
+-- notifications ($2). A row whose previous revision is 0 is inserted. It returns the keys that it has written.
 WITH v AS (
 	SELECT decode(x.k, 'hex') AS k, decode(x.name, 'hex') AS name, x.was, x.rev, x.kind, x.lim,
 		x.last, x.until, x.changed, x.state

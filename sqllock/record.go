@@ -18,10 +18,11 @@ import (
 // record is the row of a name.
 type record struct {
 	state.Record
-	rev       int64  // a new random number after every change; 0: there is no row
-	changedAt int64  // on the server's clock; 0: SQLite does not store it
-	queued    string // the column state, if the row has waiters
-	err       error  // why the row cannot be understood; it must not be written then
+	rev       int64 // a new random number after every change; 0: there is no row
+	changedAt int64 // on the server's clock; 0: SQLite does not store it
+	err       error // why the row cannot be understood; it must not be written then
+
+	textWithQueue string // the column state, if it ends with waiters: see [base]
 }
 
 // maxPlainKey is how much of a long name is part of its key.
@@ -41,7 +42,7 @@ func (r *record) key() []byte { return keyOf(r.Name) }
 
 // clone returns a copy of the stored part of r that can be modified.
 func (r *record) clone() *record {
-	return &record{rev: r.rev, changedAt: r.changedAt, queued: r.queued, err: r.err,
+	return &record{rev: r.rev, changedAt: r.changedAt, textWithQueue: r.textWithQueue, err: r.err,
 		Record: state.Record{Name: r.Name, Kind: r.Kind, Limit: r.Limit, Last: r.Last, Contents: r.Contents.Clone()}}
 }
 
@@ -62,27 +63,14 @@ func encode(c state.Contents) string {
 	return out.String()
 }
 
-func encodeHolds(holds ...state.Hold) string { return encode(state.Contents{Holds: holds}) }
-
 // decode parses the column state.
 func (r *record) decode(text string) error {
 	if err := json.Unmarshal([]byte(text), &r.Contents); err != nil {
 		return r.unreadable(err.Error())
 	}
-	r.setStored(text)
-	if len(r.Holds) == 0 && len(r.Queue) > 0 && r.Queue[0].At == 0 && r.changedAt != 0 {
-		// MySQL's release statement leaves the queue as it is. The grace periods count from that release.
-		r.Advance(r.changedAt)
-		r.Changed, r.Notifications = false, nil
-	}
+	r.rememberQueue(text)
+	r.startGraceAfterRelease()
 	return nil
-}
-
-// setStored remembers the text of a row that ends with its queue, and not with a list that a later version has added.
-func (r *record) setStored(text string) {
-	if r.queued = ""; len(r.Queue) > 0 && strings.LastIndex(text, `":[`) == strings.Index(text, `"line":[`)+5 {
-		r.queued = text
-	}
 }
 
 func (r *record) unreadable(why string) error {
@@ -120,12 +108,15 @@ func (s *snapshot) scan(scan scanner) error {
 	if err != nil {
 		return err
 	}
-	if s.Wall, s.floor = s.Now, floor.Int64; !rev.Valid {
+	s.Wall = s.Now
+	s.floor = floor.Int64
+	if !rev.Valid { // No name has a row, and this one is only the header.
 		return nil
 	}
 	r := &record{rev: rev.Int64, changedAt: changed.Int64}
-	r.Name, r.Kind, r.Limit, r.Last = string(name), driver.Kind(kind.Int64), int(limit.Int64), last.Int64
-	if r.err = r.decode(text.String); r.err == nil && until.Int64 > max(s.Now, r.End()) {
+	r.Record = state.Record{Name: string(name), Kind: driver.Kind(kind.Int64), Limit: int(limit.Int64), Last: last.Int64}
+	r.err = r.decode(text.String)
+	if r.err == nil && until.Int64 > max(s.Now, r.End()) {
 		r.err = r.unreadable("it is held in an unknown way")
 	}
 	s.add(r)
@@ -137,7 +128,7 @@ func (s *snapshot) check() error {
 	switch {
 	case !s.version.Valid || s.version.Int64 == layout:
 		return nil
-	case s.version.Int64 == 0:
+	case s.version.Int64 == 0: // MySQL's statements report it so.
 		return fmt.Errorf("the pool's sessions have autocommit off, so that nothing is committed: leave it on: %w",
 			driver.ErrInvalid)
 	}
@@ -165,7 +156,8 @@ func (c *conn) load(ctx context.Context, names []string) (*snapshot, error) {
 	keys := make([][]byte, len(names))
 	wanted := make(map[string]bool, len(names))
 	for i, name := range names {
-		keys[i], wanted[name] = c.d.product.key(name), true
+		keys[i] = c.d.product.key(name)
+		wanted[name] = true
 	}
 	s, err := c.read(ctx, "load", keys)
 	if err != nil {
@@ -191,10 +183,20 @@ func (d *Driver) accept(s *snapshot) error {
 	return nil
 }
 
-// read loads names outside the scheduler, and with heartbeats also which of their waiters are alive.
-func (d *Driver) read(ctx context.Context, what string, names []string, heartbeats bool) (s *snapshot, err error) {
+// read loads names outside the scheduler.
+func (d *Driver) read(ctx context.Context, what string, names []string) (s *snapshot, err error) {
 	err = d.withConn(ctx, what, statementTimeout, func(ctx context.Context, c *conn) error {
-		if s, err = c.load(ctx, names); err != nil || !heartbeats {
+		s, err = c.load(ctx, names)
+		return err
+	})
+	return s, err
+}
+
+// readWithHeartbeats is [Driver.read] that also reads which of the waiters are alive.
+func (d *Driver) readWithHeartbeats(ctx context.Context, what string, names []string) (s *snapshot, err error) {
+	err = d.withConn(ctx, what, statementTimeout, func(ctx context.Context, c *conn) error {
+		s, err = c.load(ctx, names)
+		if err != nil {
 			return err
 		}
 		return c.loadHeartbeats(ctx, s)

@@ -12,29 +12,41 @@ import (
 	"github.com/pawl-lock/pawl/sqllock/internal/fault"
 )
 
-// outcome is what became of one attempt at a request.
-type outcome uint8
+// attemptOutcome is what became of one attempt at a request. It decides what happens next:
+//
+//	applied     the caller gets the answer
+//	conflict    another attempt follows
+//	notApplied  another attempt follows if the cause is transient; otherwise the caller gets ErrNotDone
+//	unknown     another attempt follows only if the statement has certainly ended and the request is no release;
+//	            otherwise the caller gets an unknown outcome
+//
+// A write whose response is lost is unknown, and may not have ended, so this package does not repeat it. The client
+// calls Leave after a Try (see [place]), and repeats a Renew or a Release. A read whose response is lost is notApplied.
+type attemptOutcome uint8
 
 const (
-	pending    outcome = iota // no attempt has ended yet
-	applied                   // the request has its answer, and any change is committed
-	conflict                  // not applied, because the row was changed or locked by somebody else
-	notApplied                // not applied, for another reason
-	unknown                   // it may have been applied
+	pending    attemptOutcome = iota // no attempt has ended yet
+	applied                          // the request has its answer, and any change is committed
+	conflict                         // not applied, because the row was changed or locked by somebody else
+	notApplied                       // not applied, for another reason
+	unknown                          // it may have been applied, or may still be
 )
 
 // result is an outcome with its cause.
 type result struct {
-	outcome outcome
-	err     error // nil if applied, except that [scheduler.abandon] returns the answer here
+	outcome attemptOutcome
+	err     error // nil if applied
 
 	// transient means that another attempt may succeed at once. With an unknown outcome it also means that the
 	// statement has ended, so that it cannot take effect later.
 	transient bool
 }
 
-// readResult classifies an error that occurred before anything was written.
-func readResult(err error) result {
+// lostRace is the result of a conditional write whose condition did not hold.
+var lostRace = result{outcome: conflict, err: fault.ErrConflict}
+
+// unwrittenResult classifies an error after which the request's row is certainly unchanged.
+func unwrittenResult(err error) result {
 	f := fault.Of(err)
 	if f.Conflict {
 		return result{outcome: conflict, err: err}
@@ -44,15 +56,28 @@ func readResult(err error) result {
 
 // writeResult classifies the response to a conditional write.
 func writeResult(written bool, err error) result {
-	switch f := fault.Of(err); {
-	case err == nil && written:
-		return result{outcome: applied}
-	case err == nil:
-		return result{outcome: conflict, err: fault.ErrConflict}
-	case f.NotApplied || errors.Is(err, driver.ErrInvalid):
-		return readResult(err)
-	default:
-		return result{outcome: unknown, err: err, transient: f.ClosedByServer}
+	if err != nil {
+		return failedWriteResult(err)
+	}
+	if !written {
+		return lostRace
+	}
+	return result{outcome: applied}
+}
+
+// failedWriteResult classifies the error of a write. Its outcome is unknown unless the server has rejected the statement,
+// or it was never sent.
+func failedWriteResult(err error) result {
+	f := fault.Of(err)
+	if f.NotApplied || errors.Is(err, driver.ErrInvalid) {
+		return unwrittenResult(err)
+	}
+	return result{outcome: unknown, err: err, transient: f.ClosedByServer}
+}
+
+func setResults(requests []*request, res result) {
+	for _, r := range requests {
+		r.result = res
 	}
 }
 
@@ -69,14 +94,18 @@ type request struct {
 	readOnly  bool // it changes nothing, so its answer does not wait for the writes of its batch
 	yields    bool // it backs off after a conflict, in favor of holders and queued waiters
 
-	// barrier allows the fast path, which stores its deadline there after an unknown outcome. See [step.acquire].
-	barrier *int64
+	// Only for a Try.
+	mayUseFastPath bool
+	barrier        *barrier // of its place
 
-	// refuseFrom is set for a Try. From then on it accepts an [unwrittenRefusal]; before, only if its context ends.
-	refuseFrom time.Time
-	nextRead   time.Time // when to read its row for that
+	// Only for a Try on SQLite, which a read may answer with an [unwrittenRefusal].
+	refusable  bool
+	refuseFrom time.Time // before this, the refusal is used only if the caller's context ends
+	nextRead   time.Time // when to read its row
 
-	extension *extension // of a renewal, from its last application
+	// Only for a renewal.
+	extendable bool // the last application has the same effect as extension
+	extension  extension
 
 	ctx    context.Context // the caller's, for tracers
 	done   chan struct{}
@@ -136,24 +165,35 @@ func (d *Driver) do(ctx context.Context, what string, timeout time.Duration, r *
 // await waits for a request until ctx ends. A statement that is in flight then continues, and later requests for the
 // name wait for it.
 func (d *Driver) await(ctx context.Context, what string, r *request) error {
+	var res result
+	var answer error
 	select {
 	case <-r.done:
+		res, answer = r.finalResult(), r.answer
 	case <-ctx.Done():
-		finished, res := d.scheduler.abandon(r, context.Cause(ctx))
-		if !finished && res.outcome == applied {
-			return res.err
-		}
-		if !finished {
-			return d.failure(what, res)
-		}
+		res, answer = d.scheduler.abandon(r, context.Cause(ctx))
 	}
-	switch {
-	case r.result.outcome == applied:
-		return r.answer
-	case r.wasUnknown:
-		return d.failure(what, result{outcome: unknown, err: fmt.Errorf("%v", r.result.err)})
+	if res.outcome == applied {
+		return answer
 	}
-	return d.failure(what, r.result)
+	return d.failure(what, res)
+}
+
+// finalResult returns the result of all attempts at a request that has finished.
+func (r *request) finalResult() result {
+	if r.wasUnknown && r.result.outcome != applied { // The last attempt says nothing about the earlier one.
+		return result{outcome: unknown, err: fmt.Errorf("%v", r.result.err)}
+	}
+	return r.result
+}
+
+func (r *request) finished() bool {
+	select {
+	case <-r.done:
+		return true
+	default:
+		return false
+	}
 }
 
 var errBlocked = errors.New("the row is locked or in use")

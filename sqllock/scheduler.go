@@ -105,7 +105,11 @@ func (s *scheduler) limit() int {
 }
 
 func (s *scheduler) startLocked(limit int) {
-	if s.workers < limit && s.d.life.Go(s.work) {
+	if s.workers >= limit {
+		return
+	}
+	started := s.d.life.Go(s.work)
+	if started {
 		s.workers++
 		s.starting++
 	}
@@ -123,7 +127,10 @@ func (s *scheduler) resume() {
 
 // canRunLocked reports whether a pending request could run now.
 func (s *scheduler) canRunLocked(r *request, now time.Time, limit int) bool {
-	return (s.mayBlock < blockingLimit(limit) || !s.canBlock(r)) && s.inFlight[r.name] == nil && !r.notBefore.After(now)
+	if s.canBlock(r) && s.mayBlock >= blockingLimit(limit) {
+		return false
+	}
+	return s.inFlight[r.name] == nil && !r.notBefore.After(now)
 }
 
 // runnableLocked counts the requests that could run now, up to most.
@@ -131,9 +138,10 @@ func (s *scheduler) runnableLocked(most, limit int) (n int) {
 	now := time.Now()
 	for _, r := range s.pending {
 		if s.canRunLocked(r, now, limit) {
-			if n++; n == most {
-				break
-			}
+			n++
+		}
+		if n == most {
+			break
 		}
 	}
 	return n
@@ -150,48 +158,48 @@ func (s *scheduler) onlyBlockedRemain(requests []*request) bool {
 	}
 	finished := false
 	for _, r := range requests {
-		select {
-		case <-r.done:
+		if r.finished() {
 			finished = true
-		default:
-			if !behind[r] && !fault.Of(r.lastErr).Conflict {
-				return false
-			}
+		} else if !behind[r] && !fault.Of(r.lastErr).Conflict {
+			return false
 		}
 	}
 	return finished
 }
 
-// abandon gives up a request whose caller has stopped waiting. Unless it has finished, res is what to report.
-func (s *scheduler) abandon(r *request, cause error) (finished bool, res result) {
+// abandon ends a request whose caller has stopped waiting, and returns what to report. answer counts only if res is
+// applied. A batch that is in flight continues, but the request gets no further attempt.
+func (s *scheduler) abandon(r *request, cause error) (res result, answer error) {
 	poolErr := s.d.poolExhausted()
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	select {
-	case <-r.done:
-		return true, result{}
-	default:
+	if r.finished() {
+		return r.finalResult(), r.answer
 	}
 	r.abandoned = true
-	res = result{outcome: unknown, err: cause}
+	position := slices.Index(s.pending, r)
+	inFlight := position < 0
+	if !inFlight {
+		s.pending = slices.Delete(s.pending, position, position+1)
+	}
+
+	err := cause
 	if r.lastErr != nil {
-		res.err = fmt.Errorf("%w: %v", cause, fault.Explain(r.lastErr, s.d.kind))
+		err = fmt.Errorf("%w: %v", cause, fault.Explain(r.lastErr, s.d.kind))
 	}
-	mayWrite := !s.d.product.embedded || r.writing
-	if i := slices.Index(s.pending, r); i >= 0 {
-		s.pending, mayWrite = slices.Delete(s.pending, i, i+1), false
-		if poolErr != nil && s.starting > 0 { // Otherwise the driver's own statements fill the pool.
-			res.err = fmt.Errorf("%w: %w", poolErr, res.err)
-		}
+	if !inFlight && poolErr != nil && s.starting > 0 { // A worker waits for the pool, which others have filled.
+		err = fmt.Errorf("%w: %w", poolErr, err)
 	}
-	switch {
-	case mayWrite || r.wasUnknown:
-	case r.refusal != nil && s.d.life.Err() == nil:
-		res = result{outcome: applied, err: r.refusal}
-	default:
-		res.outcome = notApplied
+
+	// On SQLite a request that is abandoned before its batch has the write lock is left out: see beginWrite.
+	mayBeWriting := inFlight && (!s.d.product.embedded || r.writing)
+	if mayBeWriting || r.wasUnknown {
+		return result{outcome: unknown, err: err}, nil
 	}
-	return false, res
+	if r.refusal != nil && s.d.life.Err() == nil {
+		return result{outcome: applied}, r.refusal
+	}
+	return result{outcome: notApplied, err: err}, nil
 }
 
 // interrupt ends the batches that have kept the names of some requests busy for at least the given time. For their
@@ -235,12 +243,15 @@ func (s *scheduler) work() {
 		if errors.Is(err, context.DeadlineExceeded) {
 			s.d.discardIdleSoon()
 		}
-		if err != nil && s.leaveToOthers() {
-			return
+		if err != nil {
+			left := s.leaveToOthers()
+			if left {
+				return
+			}
 		}
 		batch := s.take()
 		if err != nil {
-			res := readResult(err)
+			res := unwrittenResult(err)
 			res.transient = res.transient || errors.Is(err, context.DeadlineExceeded) // The callers' deadlines decide.
 			setResults(batch, res)
 		} else {
@@ -263,8 +274,8 @@ func (s *scheduler) leaveToOthers() bool {
 	return true
 }
 
-// take removes a batch from pending. It leaves one request for each other worker that is starting.
-func (s *scheduler) take() (batch []*request) {
+// take moves a batch from pending to in flight, for a worker that was starting. The batch may be empty.
+func (s *scheduler) take() []*request {
 	limit := s.limit()
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -272,19 +283,14 @@ func (s *scheduler) take() (batch []*request) {
 	if s.d.life.Err() != nil {
 		return nil
 	}
-	share := max(s.runnableLocked(maxBatch+s.starting, limit)-s.starting, 1)
-	now, names := time.Now(), make(map[string]bool)
-	s.pending = slices.DeleteFunc(s.pending, func(r *request) bool {
-		if len(batch) == maxBatch || len(batch) >= share && !names[r.name] || !s.canRunLocked(r, now, limit) ||
-			len(batch) > 0 && s.canBlock(r) != s.canBlock(batch[0]) {
-			return false
-		}
-		batch, names[r.name], r.result = append(batch, r), true, result{}
-		return true
-	})
+	now := time.Now()
+	batch, rest := s.selectLocked(now, limit)
+	s.pending = rest
+
 	a := &attempt{began: now}
-	for name := range names {
-		s.inFlight[name] = a
+	for _, r := range batch {
+		r.result = result{outcome: pending}
+		s.inFlight[r.name] = a
 	}
 	if len(batch) > 0 && s.canBlock(batch[0]) {
 		s.mayBlock++
@@ -293,6 +299,36 @@ func (s *scheduler) take() (batch []*request) {
 		s.startLocked(limit)
 	}
 	return batch
+}
+
+// selectLocked divides the pending requests into the next batch and the rest, both in their order. rest reuses the
+// memory of pending.
+func (s *scheduler) selectLocked(now time.Time, limit int) (batch, rest []*request) {
+	// The batch leaves one request for each other worker that is starting.
+	share := max(s.runnableLocked(maxBatch+s.starting, limit)-s.starting, 1)
+	names := make(map[string]bool)
+	fits := func(r *request) bool {
+		switch {
+		case len(batch) == maxBatch:
+			return false
+		case len(batch) >= share && !names[r.name]: // No other worker could run a request for a name in the batch.
+			return false
+		case len(batch) > 0 && s.canBlock(r) != s.canBlock(batch[0]):
+			return false
+		}
+		return s.canRunLocked(r, now, limit)
+	}
+	rest = s.pending[:0]
+	for _, r := range s.pending {
+		if fits(r) {
+			batch = append(batch, r)
+			names[r.name] = true
+		} else {
+			rest = append(rest, r)
+		}
+	}
+	clear(s.pending[len(rest):])
+	return batch, rest
 }
 
 // run makes one attempt at a batch, and closes the connection.
@@ -310,18 +346,23 @@ func (s *scheduler) run(c *conn, batch []*request) {
 	s.mu.Lock()
 	s.inFlight[batch[0].name].cancel = cancel
 	s.mu.Unlock()
-	runStep(ctx, c, batch)
+	newStep(c, batch).run(ctx)
 	if ctx.Err() == context.DeadlineExceeded {
 		s.d.discardIdleSoon()
 	}
 	if c.readOnly {
-		// This connection is discarded. Retry until the request has had a new one, which may reach a new primary.
-		_, _, idle := s.d.poolStats()
-		for _, r := range batch {
-			if r.result.outcome == notApplied && fault.Of(r.result.err).ReadOnly {
-				r.result.transient = idle > 0 || !r.lastChance
-				r.lastChance = idle == 0
-			}
+		s.retryOnNewConnection(batch)
+	}
+}
+
+// retryOnNewConnection makes the refusals of a read-only server transient, until their requests have had a new
+// connection, which may reach a new primary. Each read-only connection is discarded, so the idle ones run out.
+func (s *scheduler) retryOnNewConnection(batch []*request) {
+	_, _, idle := s.d.poolStats()
+	for _, r := range batch {
+		if r.result.outcome == notApplied && fault.Of(r.result.err).ReadOnly {
+			r.result.transient = idle > 0 || !r.lastChance
+			r.lastChance = idle == 0
 		}
 	}
 }
@@ -335,35 +376,16 @@ func (s *scheduler) finish(batch []*request) (more bool) {
 		s.mayBlock--
 	}
 	var retries []*request
-	var longest time.Duration
 	for _, r := range batch {
 		delete(s.inFlight, r.name)
 		if r.abandoned || !r.shouldRetry() {
 			close(r.done)
-			continue
-		}
-		r.attempts++
-		r.writing = false
-		r.lastErr, r.wasUnknown = r.result.err, r.wasUnknown || r.result.outcome == unknown
-		retries = append(retries, r)
-		if delay := r.backoff(roundTrip); r.yields {
-			r.notBefore = time.Now().Add(delay)
-			time.AfterFunc(delay, s.resume)
 		} else {
-			longest = max(longest, delay)
+			retries = append(retries, r)
 		}
-	}
-	if longest > 0 { // Those that do not yield stay in one batch.
-		at := time.Now().Add(longest)
-		for _, r := range retries {
-			if !r.yields {
-				r.notBefore = at
-			}
-		}
-		time.AfterFunc(longest, s.resume)
 	}
 	if len(retries) > 0 {
-		s.prependLocked(retries)
+		s.requeueLocked(retries, roundTrip)
 	}
 	if s.d.life.Err() != nil || s.workers > limit || s.runnableLocked(1, limit) == 0 {
 		s.workers--
@@ -371,4 +393,39 @@ func (s *scheduler) finish(batch []*request) (more bool) {
 	}
 	s.starting++
 	return true
+}
+
+// requeueLocked queues requests for another attempt after their backoff. Each that yields has a delay of its own. The
+// others share the longest of theirs, so that they stay in one batch.
+func (s *scheduler) requeueLocked(retries []*request, roundTrip time.Duration) {
+	var together []*request
+	var longest time.Duration
+	for _, r := range retries {
+		r.attempts++
+		r.writing = false
+		r.lastErr = r.result.err
+		if r.result.outcome == unknown {
+			r.wasUnknown = true
+		}
+		delay := r.backoff(roundTrip)
+		if r.yields {
+			s.delayLocked(delay, r)
+		} else {
+			together = append(together, r)
+			longest = max(longest, delay)
+		}
+	}
+	if len(together) > 0 {
+		s.delayLocked(longest, together...)
+	}
+	s.prependLocked(retries)
+}
+
+// delayLocked keeps requests from running until a delay has passed.
+func (s *scheduler) delayLocked(delay time.Duration, requests ...*request) {
+	at := time.Now().Add(delay)
+	for _, r := range requests {
+		r.notBefore = at
+	}
+	time.AfterFunc(delay, s.resume)
 }

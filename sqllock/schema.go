@@ -21,18 +21,7 @@ func (d *Driver) CreateSchema(ctx context.Context) error {
 	return d.withConn(ctx, "create the tables", never, func(ctx context.Context, c *conn) error {
 		missing, err := c.checkTables(ctx)
 		if err == nil && len(missing) > 0 {
-			err = c.requirePrimary(ctx)
-		}
-		if err != nil {
-			return err
-		}
-		for statement := range strings.SplitSeq(c.statements["schema"], ";\n") {
-			if len(missing) > 0 && err == nil {
-				_, err = c.execText(ctx, statement)
-			}
-		}
-		if len(missing) > 0 && err == nil {
-			_, err = c.checkTables(ctx) // Another program may have created one first.
+			err = c.createTables(ctx)
 		}
 		if err != nil {
 			return err
@@ -44,6 +33,20 @@ func (d *Driver) CreateSchema(ctx context.Context) error {
 		_, err = c.exec(ctx, "initialize")
 		return err
 	})
+}
+
+// createTables creates the tables that are missing, and checks them: another program may have created one first.
+func (c *conn) createTables(ctx context.Context) error {
+	if err := c.requirePrimary(ctx); err != nil {
+		return err
+	}
+	for statement := range strings.SplitSeq(c.statements["schema"], ";\n") {
+		if _, err := c.execText(ctx, statement); err != nil {
+			return err
+		}
+	}
+	_, err := c.checkTables(ctx)
+	return err
 }
 
 // checkTables compares the tables that exist with the schema, and returns those that do not exist.
@@ -68,7 +71,7 @@ func (c *conn) checkTables(ctx context.Context) (missing []string, err error) {
 	return missing, nil
 }
 
-// Schema returns the statements that CreateSchema runs, for use in a migration. opts may be nil. A dot in Options.Table
+// Schema returns the statements that [Driver.CreateSchema] runs, for use in a migration. opts may be nil. A dot in Options.Table
 // always separates a schema here, and that schema must exist.
 func Schema(dialect Dialect, opts *Options) (string, error) {
 	o, err := opts.withDefaults()

@@ -113,7 +113,8 @@ func (*sqlite) acquire(context.Context, *conn, acquisition) (int64, *snapshot, e
 // swap needs no comparison, because the rows were read in the same transaction. That may still fail to commit.
 func (*sqlite) swap(ctx context.Context, c *conn, writes []*write, _ window) *snapshot {
 	for _, w := range writes {
-		w.result = writeResult(true, c.tx.put(ctx, w.record, w.state))
+		err := c.tx.put(ctx, w.record, w.state)
+		w.result = writeResult(err == nil, err)
 	}
 	return nil
 }

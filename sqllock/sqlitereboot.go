@@ -35,7 +35,9 @@ func (tx *sqliteTx) reboot(ctx context.Context) error {
 			return err
 		}
 	}
-	s.boot, s.floor, s.lastWrite = tx.began.Boot, floor, tx.began.Now
+	s.boot = tx.began.Boot
+	s.floor = floor
+	s.lastWrite = tx.began.Now
 	return tx.putState(ctx)
 }
 

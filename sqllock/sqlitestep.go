@@ -18,7 +18,7 @@ func (s *step) runInTransaction(ctx context.Context) {
 	}
 	inspections, changes := s.requests[:n], s.requests[n:]
 	if err := s.loadAndApply(ctx, inspections); err != nil {
-		setResults(inspections, readResult(err))
+		setResults(inspections, unwrittenResult(err))
 	}
 	if len(changes) == 0 {
 		return
@@ -32,7 +32,7 @@ func (s *step) runInTransaction(ctx context.Context) {
 	case errors.Is(err, fault.ErrUnknown):
 		setResults(changes, result{outcome: unknown, err: err})
 	case err != nil:
-		setResults(changes, readResult(err))
+		setResults(changes, unwrittenResult(err))
 	}
 	if fault.Of(err).Conflict {
 		s.refuseWithoutWriting(ctx, changes)
@@ -45,13 +45,13 @@ func (s *step) loadAndApply(ctx context.Context, requests []*request) error {
 	}
 	s.requests = requests
 	snap, err := s.c.load(ctx, s.names)
-	if err == nil {
-		_, err = s.fromSnapshot(ctx, snap)
+	if err != nil {
+		return err
 	}
-	return err
+	return s.applyAndWrite(ctx, snap)
 }
 
-// unwrittenRefusal is the answer to a Try that a read has given. The request has not joined the queue.
+// unwrittenRefusal is the refusal of a Try that was decided by a read alone, so the request has not joined the queue.
 type unwrittenRefusal struct{ error }
 
 // When the row of a Try is first read while the write lock is taken, and how often after that. Brief contention among
@@ -62,17 +62,19 @@ const refusalDelay, refusalInterval = 20 * time.Millisecond, 200 * time.Millisec
 // is often the holder itself, for all of its work.
 func (s *step) refuseWithoutWriting(ctx context.Context, requests []*request) {
 	s.requests = slices.DeleteFunc(slices.Clone(requests), func(r *request) bool {
-		return r.refuseFrom.IsZero() || time.Now().Before(r.nextRead)
+		return !r.refusable || time.Now().Before(r.nextRead)
 	})
 	if len(s.requests) == 0 {
 		return
 	}
 	snap, err := s.c.load(ctx, s.names)
-	if err != nil || s.c.loadHeartbeats(ctx, snap) != nil {
+	if err != nil {
 		return // The requests are retried.
 	}
 	s.begin(snap)
-	s.Alive = func(process string) bool { return process == s.d.process || snap.isAlive(process) }
+	if err := s.loadLiveness(ctx, snap); err != nil {
+		return
+	}
 	for _, r := range s.requests {
 		r.nextRead = time.Now().Add(refusalInterval)
 		rec := snap.record(r.name)
@@ -85,7 +87,8 @@ func (s *step) refuseWithoutWriting(ctx context.Context, requests []*request) {
 		}
 		s.d.scheduler.setRefusal(r, refusal)
 		if refusal != nil && !time.Now().Before(r.refuseFrom) {
-			r.answer, r.result = refusal, result{outcome: applied}
+			r.answer = refusal
+			r.result = result{outcome: applied}
 		}
 	}
 }

@@ -64,7 +64,8 @@ func (q *sqlite) commit(ctx context.Context, tx *sqliteTx, f func() error) error
 	}
 	c.tx = tx
 	err := tx.run(ctx, q.joined.Load(), f)
-	if c.tx = nil; err == nil {
+	c.tx = nil
+	if err == nil {
 		_, err = c.execText(context.WithoutCancel(ctx), "COMMIT")
 		err = fault.Unknown(err)
 	}
@@ -96,7 +97,8 @@ func (tx *sqliteTx) begin(ctx context.Context) error {
 
 // run calls f between reading and writing the state row. After a reboot it converts the rows instead.
 func (tx *sqliteTx) run(ctx context.Context, joined bool, f func() error) (err error) {
-	if tx.began, err = machine.Now(); err != nil {
+	tx.began, err = machine.Now()
+	if err != nil {
 		return err
 	}
 	var header snapshot
@@ -105,15 +107,15 @@ func (tx *sqliteTx) run(ctx context.Context, joined bool, f func() error) (err e
 	if err == nil {
 		err = header.check()
 	}
-	stored := *s
-	switch {
-	case err != nil:
+	if err != nil {
 		return err
-	case s.boot == tx.began.Boot:
-	case joined && header.version.Valid: // This process has not lived through a reboot.
-		return fmt.Errorf("another machine, or a container with a boot ID of its own, uses the same file: "+
-			"SQLite locks are for the processes of one machine: %w", driver.ErrInvalid)
-	default:
+	}
+	stored := *s
+	if s.boot != tx.began.Boot {
+		if joined && header.version.Valid { // This process has seen its own boot ID there, so there was no reboot.
+			return fmt.Errorf("another machine, or a container with a boot ID of its own, uses the same file: "+
+				"SQLite locks are for the processes of one machine: %w", driver.ErrInvalid)
+		}
 		tx.rebooted = true
 		return tx.reboot(tx.c.d.life) // Without the timeout of ctx, or a large file would never be converted.
 	}
@@ -141,7 +143,8 @@ func (tx *sqliteTx) put(ctx context.Context, r *record, contents string) error {
 		_, tx.err = tx.c.exec(ctx, "put", []byte(r.Name), int64(r.Kind), int64(r.Limit), r.Last, r.End(), contents)
 	}
 	if lead := horizonLead.Microseconds(); r.Last > tx.state.horizon-lead/2 {
-		tx.state.horizon, tx.durable = max(r.Last, tx.began.Wall)+lead, true
+		tx.state.horizon = max(r.Last, tx.began.Wall) + lead
+		tx.durable = true
 	}
 	tx.durable = tx.durable || r.Durable
 	for _, n := range r.Notifications {

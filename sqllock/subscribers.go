@@ -31,7 +31,8 @@ func (d *Driver) newSubscriber(r *driver.Request) *subscriber {
 
 // notifyOnce signals the grace period that begins at the given time, unless it has done so before.
 func (s *subscriber) notifyOnce(at int64) {
-	if s.notifiedAt.Swap(at) != at {
+	previous := s.notifiedAt.Swap(at)
+	if previous != at {
 		s.Send(driver.Changed)
 	}
 }
@@ -128,7 +129,8 @@ func (d *Driver) granted(s *subscriber, g driver.Grant) {
 	d.subscribers.mu.Lock()
 	delete(d.subscribers.waiters, s.id)
 	if d.product.notifies {
-		s.granted, s.expires = time.Now(), g.Sent.Add(g.TTL)
+		s.granted = time.Now()
+		s.expires = g.Sent.Add(g.TTL)
 		d.subscribers.holds[s.id] = s
 	}
 	d.subscribers.mu.Unlock()

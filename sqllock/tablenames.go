@@ -62,7 +62,8 @@ func (t tableNames) placeholders() []string {
 // exists. final is false while no table exists, because either one may still be created.
 func (c *conn) resolveTables(ctx context.Context) (t tableNames, final bool, err error) {
 	whole := tableNames{c.d.kind, "", c.d.opts.Table}
-	if t = c.tables; t.schema == "" || whole.check() != nil {
+	t = c.tables
+	if t.schema == "" || whole.check() != nil {
 		return t, true, nil
 	}
 	var wholeExists, schemaExists bool

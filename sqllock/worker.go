@@ -35,7 +35,9 @@ func (w *worker) runWithin(d time.Duration) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.scheduleLocked(d)
-	w.running = w.running || w.life.Go(w.loop)
+	if !w.running {
+		w.running = w.life.Go(w.loop)
+	}
 }
 
 func (w *worker) scheduleLocked(d time.Duration) {
@@ -64,7 +66,9 @@ func (w *worker) loop() {
 		} else {
 			next = workerLinger - time.Since(busyAt)
 		}
-		if !w.proceed(next, time.Since(busyAt) >= workerLinger) {
+		idle := time.Since(busyAt) >= workerLinger
+		running := w.proceed(next, idle)
+		if !running {
 			return
 		}
 	}
@@ -74,7 +78,8 @@ func (w *worker) loop() {
 func (w *worker) proceed(next time.Duration, idle bool) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if w.running = !idle || !w.due.IsZero(); w.running {
+	w.running = !idle || !w.due.IsZero()
+	if w.running {
 		w.scheduleLocked(next)
 	} else if w.exit != nil {
 		w.exit()

@@ -1,11 +1,11 @@
-// Package pgxfence is fence.Do, the claims of fence.Table, and record.OnceInTx on pgx's own pools and transactions.
+// Package pgxfence is [fence.Do], the claims of [fence.Table], and [record.OnceInTx] on pgx's own pools and transactions.
 //
 //	err := pgxfence.Do(ctx, pool, locks.Mutex("stock:1001"), func(ctx context.Context, tx pgx.Tx) error {
 //		_, err := tx.Exec(ctx, "UPDATE stock SET n = n - 1 WHERE item = 1001")
 //		return err
 //	})
 //
-// The documentation of packages fence and record applies, with one difference: pgx rolls a transaction back when the
+// The documentation of packages [fence] and [record] applies, with one difference: pgx rolls a transaction back when the
 // function returns, not as soon as its context ends. Pass that context to every call.
 package pgxfence
 
@@ -28,7 +28,7 @@ import (
 	"github.com/pawl-lock/pawl/record"
 )
 
-// Do is fence.Do on a pool of pgx. For a table with another name, call fence.DoIn with Pool(pool).
+// Do is [fence.Do] on a pool of pgx. For a table with another name, call [fence.DoIn] with the result of [Pool].
 func Do(ctx context.Context, pool *pgxpool.Pool, lock *pawl.Mutex, f func(ctx context.Context, tx pgx.Tx) error) error {
 	if pool == nil {
 		return fmt.Errorf("pgxfence: Do without a pool: %w", pawl.ErrInvalid)
@@ -36,17 +36,20 @@ func Do(ctx context.Context, pool *pgxpool.Pool, lock *pawl.Mutex, f func(ctx co
 	return fence.DoIn(ctx, Pool(pool), fence.Table{Dialect: fence.PostgreSQL}, lock, f)
 }
 
-// Claim is the method Claim of fence.Table in a transaction of pgx.
+// The values of the last argument of [fence.Table.ClaimIn].
+const exclusive, shared = false, true
+
+// Claim is [fence.Table.Claim] in a transaction of pgx.
 func Claim(ctx context.Context, tx pgx.Tx, t fence.Table, resource string, l fence.Lease) error {
-	return t.ClaimIn(ctx, conn{tx}, resource, l, false)
+	return t.ClaimIn(ctx, conn{tx}, resource, l, exclusive)
 }
 
-// ClaimShared is the method ClaimShared of fence.Table in a transaction of pgx.
+// ClaimShared is [fence.Table.ClaimShared] in a transaction of pgx.
 func ClaimShared(ctx context.Context, tx pgx.Tx, t fence.Table, resource string, l fence.Lease) error {
-	return t.ClaimIn(ctx, conn{tx}, resource, l, true)
+	return t.ClaimIn(ctx, conn{tx}, resource, l, shared)
 }
 
-// OnceInTx is record.OnceInTx on a pool of pgx.
+// OnceInTx is [record.OnceInTx] on a pool of pgx.
 func OnceInTx[T any](ctx context.Context, locks *pawl.Client, pool *pgxpool.Pool, t record.Table, key string,
 	window time.Duration, fn func(ctx context.Context, tx pgx.Tx) (T, error)) (T, error) {
 	if pool == nil {
@@ -56,7 +59,7 @@ func OnceInTx[T any](ctx context.Context, locks *pawl.Client, pool *pgxpool.Pool
 	return record.OnceIn(ctx, locks, Pool(pool), t, key, window, fn)
 }
 
-// Pool adapts a pool of pgx for fence.DoIn and record.OnceIn.
+// Pool adapts a pool of pgx for [fence.DoIn] and [record.OnceIn].
 func Pool(p *pgxpool.Pool) sqltx.DB[pgx.Tx] { return pool{conn{p}, p} }
 
 type conn struct {

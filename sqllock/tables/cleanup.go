@@ -21,18 +21,23 @@ const (
 // An ID with neither a label nor a token may be another program's: many write a UUID and the number of a thread.
 func (d *Driver) cleanupIfDue() {
 	due, now := d.nextCleanup.Load(), driver.Now()
-	if !d.layout.keepsFreeRows && int64(now) > due && d.nextCleanup.CompareAndSwap(due, int64(now.Add(cleanupInterval))) {
-		d.cleaning.Add(1)
-		started := d.life.Go(func() {
-			defer d.cleaning.Add(-1)
-			err := d.do(d.life, "clean up", 10*time.Second, d.deleteExpired) // The next run retries what fails.
-			if d.life.Err() == nil {
-				d.cleanupFailures.Note(nil, "sqllock/tables", err)
-			}
-		})
-		if !started {
-			d.cleaning.Add(-1)
+	if d.layout.keepsFreeRows || int64(now) <= due {
+		return
+	}
+	claimed := d.nextCleanup.CompareAndSwap(due, int64(now.Add(cleanupInterval)))
+	if !claimed {
+		return
+	}
+	d.cleaning.Add(1)
+	started := d.life.Go(func() {
+		defer d.cleaning.Add(-1)
+		err := d.do(d.life, "clean up", 10*time.Second, d.deleteExpired) // The next run retries what fails.
+		if d.life.Err() == nil {
+			d.cleanupFailures.Note(nil, "sqllock/tables", err)
 		}
+	})
+	if !started {
+		d.cleaning.Add(-1)
 	}
 }
 

@@ -120,7 +120,8 @@ func Open(ctx context.Context, url string, l Layout) (*Driver, error) {
 		return nil, fmt.Errorf("tables: %w", err)
 	}
 	d := New(db, dialect, l)
-	d.ownsDB, d.where = true, where
+	d.ownsDB = true
+	d.where = where
 	if err := d.Check(ctx); err != nil {
 		d.Close()
 		return nil, task.OpenError(ctx, err)
@@ -142,7 +143,8 @@ func (d *Driver) Store() string {
 func (d *Driver) Close() error {
 	d.cleaning.Wait(cleanupGrace)
 	first := d.life.End()
-	if d.life.Wait(); first && d.ownsDB {
+	d.life.Wait()
+	if first && d.ownsDB {
 		return d.db.Close()
 	}
 	return nil
@@ -169,7 +171,8 @@ func (d *Driver) held(ctx context.Context, t *table, h driver.Hold) (l *row, now
 	if err != nil {
 		return nil, 0, err
 	}
-	if l = snap.rows[d.storedName(h.Name)]; !l.heldAt(snap.now) || !l.is(h) {
+	l = snap.rows[d.storedName(h.Name)]
+	if !l.heldAt(snap.now) || !l.is(h) {
 		err = driver.ErrNotHeld
 	}
 	return l, snap.now, err
@@ -190,7 +193,7 @@ func (d *Driver) Release(ctx context.Context, h driver.Hold, end driver.End) err
 				by = kept + strings.TrimPrefix(by, kept)
 				by = by[:min(len(by), t.byChars)]
 			}
-			d.update(s, t, l, row{by: by, until: t.ceil(now + min(end.Keep, driver.MaxTTL).Microseconds())}, false)
+			d.update(s, t, l, row{by: by, until: t.ceil(now + min(end.Keep, driver.MaxTTL).Microseconds())})
 		} else {
 			d.free(s, t, l, now)
 		}
@@ -202,10 +205,10 @@ func (d *Driver) Release(ctx context.Context, h driver.Hold, end driver.End) err
 // free writes the statement that marks a row as free or deletes it.
 func (d *Driver) free(s *statement, t *table, l *row, now int64) {
 	if d.layout.keepsFreeRows {
-		d.update(s, t, l, row{by: l.by, until: t.floor(now)}, false)
+		d.update(s, t, l, row{by: l.by, until: t.floor(now)})
 	} else {
 		s.add("DELETE FROM %s", d.quoted.table)
-		s.add(" WHERE %s%s", d.unchanged(s, d.quoted.key, l), d.syntax.writable())
+		d.whereUnchanged(s, l)
 	}
 }
 
@@ -262,7 +265,8 @@ func (d *Driver) renew(ctx context.Context, t *table, hs []driver.Hold, errs []e
 		wanted[i] = t.ceil(before.now + min(h.TTL, driver.MaxTTL).Microseconds())
 		switch l := before.rows[keys[i]]; {
 		case !l.heldAt(before.now) || !l.is(h):
-			wanted[i], complete = never, false
+			wanted[i] = never
+			complete = false
 		case l.until < wanted[i]:
 			byExpiry[wanted[i]] = append(byExpiry[wanted[i]], l)
 		}
@@ -276,7 +280,8 @@ func (d *Driver) renew(ctx context.Context, t *table, hs []driver.Hold, errs []e
 		}
 		complete = complete && n == int64(len(rows))
 	}
-	if clear(errs); complete {
+	clear(errs)
+	if complete {
 		return nil
 	}
 	after, err := d.readPrimary(ctx, t, keys...)

@@ -9,8 +9,8 @@ import (
 	"github.com/pawl-lock/pawl/driver"
 )
 
-// Inspect reads a name's row. Another client's hold is shown with what it wrote as its ID, which Release takes. A
-// minimum hold is shown as a hold whose ID begins with "kept/".
+// Inspect reads a name's row. The hold of another program has the text of its holder column as its ID, with which
+// [Driver.Release] can end it. A minimum hold is shown as a hold whose ID begins with "kept/".
 func (d *Driver) Inspect(ctx context.Context, name string) (driver.Record, error) {
 	out := driver.Record{Name: name, Waiters: -1}
 	err := d.do(ctx, "inspect", 10*time.Second, func(ctx context.Context, t *table) error {

@@ -82,7 +82,8 @@ func (p *place) attempt(ctx context.Context, t *table, span int) (driver.Grant, 
 	err = d.transact(ctx, txOptions{ttl: p.r.TTL}, func(tx *sql.Conn) error {
 		if d.layout.tokens != "" {
 			g.Span = span
-			if g.Token, err = d.syntax.reserveTokens(ctx, d, tx, key, snap.now, span); err != nil {
+			g.Token, err = d.syntax.reserveTokens(ctx, d, tx, key, snap.now, span)
+			if err != nil {
 				return err
 			}
 			if g.Token < 1 || g.Token > state.LargestToken {
@@ -98,7 +99,7 @@ func (p *place) attempt(ctx context.Context, t *table, span int) (driver.Grant, 
 		if l == nil {
 			d.insert(s, t, next)
 		} else {
-			d.update(s, t, l, next, true)
+			d.takeOver(s, t, l, next)
 		}
 		return expectOneRow(s.exec(ctx, tx))
 	})

@@ -35,7 +35,9 @@ func (p *poller) add(w *place) {
 		p.places[w] = ""
 		task.Wake(p.wake)
 	}
-	p.running = p.running || p.d.life.Go(p.work)
+	if !p.running {
+		p.running = p.d.life.Go(p.work)
+	}
 }
 
 // remove ends all signals to a place. None is in progress when it returns.
@@ -58,7 +60,7 @@ func (p *poller) work() {
 		interval := min(max(time.Since(changed)/8, minPollInterval), maxPollInterval)
 		for batch := range slices.Chunk(places, maxBatch) {
 			poll := func(ctx context.Context, t *table) error { return p.pollBatch(ctx, t, batch) }
-			if p.d.do(p.d.life, "wait for", 5*time.Second, poll) != nil {
+			if err := p.d.do(p.d.life, "wait for", 5*time.Second, poll); err != nil {
 				interval = errorPollInterval
 			}
 		}

@@ -112,15 +112,30 @@ func (d *Driver) insert(s *statement, t *table, l row) {
 	}
 }
 
-// update changes a row from old to next, if it is unchanged. acquires means that a new hold begins.
-func (d *Driver) update(s *statement, t *table, old *row, next row, acquires bool) {
-	w := d.syntax
-	s.add("UPDATE %s SET %s = %s, %s = %s", d.quoted.table, d.quoted.by, w.text(s, next.by),
-		d.quoted.until, t.time(s, next.until))
-	if acquires && d.layout.at != "" {
+// update sets the holder and the expiry of a row, if it is still old.
+func (d *Driver) update(s *statement, t *table, old *row, next row) {
+	d.setHolder(s, t, next)
+	d.whereUnchanged(s, old)
+}
+
+// takeOver is update for a new hold, which also sets the time of the acquisition.
+func (d *Driver) takeOver(s *statement, t *table, old *row, next row) {
+	d.setHolder(s, t, next)
+	if d.layout.at != "" {
 		s.add(", %s = %s", d.quoted.at, t.time(s, next.at))
 	}
-	s.add(" WHERE %s%s", d.unchanged(s, d.quoted.key, old), w.writable())
+	d.whereUnchanged(s, old)
+}
+
+// setHolder begins an UPDATE.
+func (d *Driver) setHolder(s *statement, t *table, next row) {
+	s.add("UPDATE %s SET %s = %s, %s = %s", d.quoted.table, d.quoted.by, d.syntax.text(s, next.by),
+		d.quoted.until, t.time(s, next.until))
+}
+
+// whereUnchanged ends an UPDATE or a DELETE of one row.
+func (d *Driver) whereUnchanged(s *statement, old *row) {
+	s.add(" WHERE %s%s", d.unchanged(s, d.quoted.key, old), d.syntax.writable())
 }
 
 // unchanged returns the condition that a row is what it was when it was read, byte by byte. key is the
@@ -191,12 +206,14 @@ func (d *Driver) discardIdle() { dbconn.DiscardIdle(d.life, d.db, max(d.db.Stats
 
 // discardIdleSoon closes the idle connections in the background, after one has been silent.
 func (d *Driver) discardIdleSoon() {
-	if d.discarding.CompareAndSwap(false, true) {
-		d.life.Go(func() {
-			defer d.discarding.Store(false)
-			d.discardIdle()
-		})
+	running := d.discarding.Swap(true)
+	if running {
+		return
 	}
+	d.life.Go(func() {
+		defer d.discarding.Store(false)
+		d.discardIdle()
+	})
 }
 
 // readPrimary is read for a request whose answer must not come from a replica.
@@ -318,7 +335,8 @@ func (d *Driver) doAs(ctx context.Context, p priority, what string, ttl time.Dur
 
 // connectInBackground opens a connection for the next request. With a slow resolver, that takes longer than a TryLock waits.
 func (d *Driver) connectInBackground() {
-	if d.connecting.Swap(true) {
+	running := d.connecting.Swap(true)
+	if running {
 		return
 	}
 	d.life.Go(func() {

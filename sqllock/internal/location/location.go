@@ -120,7 +120,8 @@ func openMySQL(u *storeurl.URL) (*sql.DB, string, error) {
 	c := mysql.NewConfig()
 	if len(u.Params) > 0 {
 		var err error
-		if c, err = mysql.ParseDSN("/?" + u.Params.Encode()); err != nil {
+		c, err = mysql.ParseDSN("/?" + u.Params.Encode())
+		if err != nil {
 			return nil, "", invalidParameter(u, func(query string) error {
 				_, err := mysql.ParseDSN("/?" + query)
 				return err
@@ -135,7 +136,9 @@ func openMySQL(u *storeurl.URL) (*sql.DB, string, error) {
 		}
 	}
 	c.User, c.Passwd, c.DBName = u.User, u.Password, database
-	if c.Net, c.Addr = "unix", socket; socket == "" {
+	c.Net = "unix"
+	c.Addr = socket
+	if socket == "" {
 		c.Net, c.Addr = "tcp", u.Addresses("3306")[0]
 	}
 	c.Logger = &mysql.NopLogger{} // it would write to the standard error

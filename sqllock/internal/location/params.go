@@ -71,7 +71,8 @@ func translate(u *storeurl.URL) (changed bool, err error) {
 		value := u.Take(name)
 		changed = true
 		if a.values != nil {
-			if value, ok = a.values[strings.ToLower(value)]; !ok {
+			value, ok = a.values[strings.ToLower(value)]
+			if !ok {
 				return false, fmt.Errorf("the parameter %q must be one of %s", name,
 					strings.Join(slices.Sorted(maps.Keys(a.values)), ", "))
 			}
