@@ -240,7 +240,7 @@ func (m mysql) attribute(ctx context.Context, c *conn, batch []*write, n int) {
 	for _, r := range batch {
 		switch rev := revisions[string(r.key())]; {
 		case err != nil:
-			r.result = result{outcome: unknown, err: fmt.Errorf("check which rows were written: %v", err)}
+			r.result = result{outcome: unknown, err: fmt.Errorf("check which rows were written: %w", err)}
 		case rev == r.rev:
 			n-- // From here on, n counts the written rows among the overwritten ones.
 		case rev == r.previous:

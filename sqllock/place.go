@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/pawl-lock/pawl/driver"
-	"github.com/pawl-lock/pawl/internal/state"
+	"github.com/pawl-lock/pawl/internal/outcome"
 	"github.com/pawl-lock/pawl/internal/task"
 )
 
@@ -38,20 +38,20 @@ const (
 
 // Try makes one attempt. It retries lost races until ctx ends or the TTL has passed.
 func (p *place) Try(ctx context.Context, span int) (driver.Grant, error) {
-	g := driver.Grant{Sent: driver.Now(), TTL: state.Millis(p.r.TTL)}
+	sent := driver.Now()
 	if p.left {
-		return g, task.ErrLeft
+		return driver.Grant{}, task.ErrLeft
 	}
 	if p.r.Wait {
 		p.d.subscribers.addWaiter(p.subscriber) // Before the row shows it, so that no notification is missed.
 	}
-	var hold state.Hold
-	var limit int
+	var g driver.Grant
 	var contended bool
-	r := p.newRequest(func(s *step, rec *record) (err error) {
+	r := p.newRequest(func(s *step, rec *record) error {
 		wasQueued := rec.Position(p.r.ID) >= 0
-		hold, err = rec.Try(s.assumingLiveness(&p.r, rec), p.r, span, p.d.gracePeriod(p.r.Hold))
-		limit, contended = rec.Limit, len(rec.Queue) > 0
+		hold, err := rec.Try(s.assumingLiveness(&p.r, rec), p.r, span, p.d.gracePeriod(p.r.Hold))
+		g = rec.Grant(hold, p.r, span, sent)
+		contended = len(rec.Queue) > 0
 		s.handover = wasQueued && err == nil
 		s.queued = s.queued || rec.Position(p.r.ID) >= 0
 		return err
@@ -65,7 +65,6 @@ func (p *place) Try(ctx context.Context, span int) (driver.Grant, error) {
 	if contended {
 		p.subscriber.Send(driver.Wanted)
 	}
-	g.Token, g.Span, g.Limit = hold.Token, min(hold.Span(), max(span, 1)), limit
 	return g, nil
 }
 
@@ -89,7 +88,7 @@ func (p *place) notGranted(ctx context.Context, err error) error {
 	if refusal, ok := errors.AsType[unwrittenRefusal](err); ok {
 		return p.refusedUnwritten(ctx, refusal.error)
 	}
-	if !driver.Certain(err) {
+	if outcome.Of(err) == outcome.IsUnknown {
 		p.stored = true
 		p.unknown = true
 		return err

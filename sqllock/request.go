@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/outcome"
 	"github.com/pawl-lock/pawl/sqllock/internal/fault"
 )
 
@@ -182,7 +183,7 @@ func (d *Driver) await(ctx context.Context, what string, r *request) error {
 // finalResult returns the result of all attempts at a request that has finished.
 func (r *request) finalResult() result {
 	if r.wasUnknown && r.result.outcome != applied { // The last attempt says nothing about the earlier one.
-		return result{outcome: unknown, err: fmt.Errorf("%v", r.result.err)}
+		return result{outcome: unknown, err: r.result.err}
 	}
 	return r.result
 }
@@ -218,10 +219,11 @@ func (d *Driver) awaitUnblocked(ctx context.Context, requests []*request, interv
 	return false
 }
 
-// failure returns the error for a request that has no answer. A conflict is never reported as [driver.ErrHeld].
+// failure returns the error for a request that has no answer. Only this function tells the client an outcome, and no
+// error that it wraps can change that. So a conflict is never reported as [driver.ErrHeld].
 func (d *Driver) failure(what string, res result) error {
 	if res.outcome == unknown {
-		return d.wrap(what, fault.Unknown(res.err))
+		return outcome.Unknown(d.wrap(what, fault.Unknown(res.err)))
 	}
-	return d.wrap(what, fmt.Errorf("%w: %w", driver.ErrNotDone, res.err))
+	return outcome.NotApplied(d.wrap(what, fmt.Errorf("%w: %w", driver.ErrNotDone, res.err)))
 }

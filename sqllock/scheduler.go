@@ -184,7 +184,7 @@ func (s *scheduler) abandon(r *request, cause error) (res result, answer error) 
 	}
 
 	err := cause
-	if r.lastErr != nil {
+	if r.lastErr != nil { // Only as text: it is explained here, and [Driver.wrap] would explain it again.
 		err = fmt.Errorf("%w: %v", cause, fault.Explain(r.lastErr, s.d.kind))
 	}
 	if !inFlight && poolErr != nil && s.starting > 0 { // A worker waits for the pool, which others have filled.

@@ -67,7 +67,7 @@ func (q *sqlite) commit(ctx context.Context, tx *sqliteTx, f func() error) error
 	c.tx = nil
 	if err == nil {
 		_, err = c.execText(context.WithoutCancel(ctx), "COMMIT")
-		err = fault.Unknown(err)
+		err = fault.AfterWrite(err)
 	}
 	if err != nil {
 		c.d.heartbeat.invalidate()
@@ -81,7 +81,7 @@ func (q *sqlite) commit(ctx context.Context, tx *sqliteTx, f func() error) error
 		q.wakeEarlierRelease(process)
 	}
 	if tx.durable {
-		return fault.Unknown(q.flush())
+		return fault.AfterWrite(q.flush())
 	}
 	return nil
 }

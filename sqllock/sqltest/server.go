@@ -102,7 +102,8 @@ func start(t testing.TB, k kind, args []string) *Server {
 		t.Fatalf("%s cannot be installed: %v", k.name, err)
 	}
 	for tries := 0; ; tries++ {
-		if s.Addr, err = testkit.FreeAddr(); err != nil {
+		s.Addr, err = testkit.FreeAddr()
+		if err != nil {
 			t.Fatal(err)
 		}
 		k.where(s)

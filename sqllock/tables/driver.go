@@ -198,7 +198,7 @@ func (d *Driver) Release(ctx context.Context, h driver.Hold, end driver.End) err
 			d.free(s, t, l, now)
 		}
 		n, err := d.write(ctx, s, txOptions{})
-		return expectOneRow(n, fault.Unknown(err)) // A retry would report a hold that it has released as lost.
+		return expectOneRow(n, fault.AfterWrite(err)) // A retry would report a hold that it has released as lost.
 	})
 }
 

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/outcome"
 	"github.com/pawl-lock/pawl/internal/state"
 	"github.com/pawl-lock/pawl/internal/task"
 	"github.com/pawl-lock/pawl/sqllock/internal/fault"
@@ -24,7 +25,7 @@ type place struct {
 	hasLeft bool
 }
 
-// Try makes one attempt.
+// Try makes one attempt. Only a COMMIT without a response has an unknown outcome, which [place.Leave] resolves.
 func (p *place) Try(ctx context.Context, span int) (driver.Grant, error) {
 	switch {
 	case p.hasLeft, p.mayHold:
@@ -46,10 +47,18 @@ func (p *place) Try(ctx context.Context, span int) (driver.Grant, error) {
 		p.d.poll.add(p)
 	case errors.Is(err, fault.ErrUnknown):
 		p.mayHold = true
-	case !isAnswer(err) && !errors.Is(err, driver.ErrNotDone):
-		err = fmt.Errorf("%w: %w", driver.ErrNotDone, err)
+	case !isAnswer(err):
+		err = notApplied(err)
 	}
 	return g, err
+}
+
+// notApplied marks the failure of a Try that has sent no COMMIT, or whose COMMIT the server has rejected.
+func notApplied(err error) error {
+	if !errors.Is(err, driver.ErrNotDone) {
+		err = fmt.Errorf("%w: %w", driver.ErrNotDone, err)
+	}
+	return outcome.NotApplied(err)
 }
 
 func (p *place) attempt(ctx context.Context, t *table, span int) (driver.Grant, error) {

@@ -11,6 +11,7 @@ import (
 
 	"github.com/pawl-lock/pawl/driver"
 	"github.com/pawl-lock/pawl/fence/sqltx"
+	"github.com/pawl-lock/pawl/internal/outcome"
 	"github.com/pawl-lock/pawl/sqllock/internal/dbconn"
 	"github.com/pawl-lock/pawl/sqllock/internal/fault"
 	"github.com/pawl-lock/pawl/sqllock/internal/role"
@@ -347,7 +348,7 @@ func (d *Driver) connectInBackground() {
 	})
 }
 
-// wrap adds to a failure what was attempted, and what the user can do.
+// wrap adds to a failure what was attempted, and what the user can do. It marks a write of unknown outcome as such.
 func (d *Driver) wrap(what string, err error) error {
 	if err == nil || isAnswer(err) {
 		return err
@@ -355,7 +356,11 @@ func (d *Driver) wrap(what string, err error) error {
 	if d.life.Err() != nil && !errors.Is(err, driver.ErrClosed) {
 		err = fmt.Errorf("%w: %w", driver.ErrClosed, err)
 	}
-	return fmt.Errorf("tables: %s the table %s in %v: %w", what, d.layout.table, d.kind, fault.Explain(err, d.kind))
+	err = fmt.Errorf("tables: %s the table %s in %v: %w", what, d.layout.table, d.kind, fault.Explain(err, d.kind))
+	if errors.Is(err, fault.ErrUnknown) {
+		return outcome.Unknown(err)
+	}
+	return err
 }
 
 // isAnswer reports whether err is an answer to the request, and not a failure.

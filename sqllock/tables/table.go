@@ -28,7 +28,7 @@ type table struct {
 	product           mysqlserver.Product // MySQL only
 }
 
-// column is a column of it, as the database describes it.
+// column is a column of the table, as the database describes it.
 type column struct {
 	name       string
 	kind       string // the database's name of the type
@@ -43,7 +43,8 @@ type column struct {
 	autocommit bool // the session commits each statement by itself
 }
 
-type class string // or "": another one
+// class is the kind of a column's type. It is "" for a type that is neither a text nor a time.
+type class string
 
 const (
 	text    class = "text"
@@ -82,7 +83,7 @@ func (d *Driver) describe(columns []column) (*table, error) {
 	var wrong []string
 	find := func(name string, want class) *column {
 		i := slices.IndexFunc(columns, func(c column) bool {
-			return c.name == name || d.kind != sqltx.PostgreSQL && strings.EqualFold(c.name, name)
+			return c.name == name || (d.kind != sqltx.PostgreSQL && strings.EqualFold(c.name, name))
 		})
 		switch {
 		case i < 0:
@@ -92,7 +93,7 @@ func (d *Driver) describe(columns []column) (*table, error) {
 			wrong = append(wrong, fmt.Sprintf("column %s is %s, and should be %s", name, columns[i].kind,
 				map[class]string{text: "a text such as VARCHAR", instant: "a time such as TIMESTAMP"}[want]))
 		}
-		columns[i].optional = true // we fill it in
+		columns[i].optional = true // pawl sets it.
 		return &columns[i]
 	}
 	key, by, until := find(d.layout.key, text), find(d.layout.by, text), find(d.layout.until, instant)
@@ -192,7 +193,8 @@ func (d *Driver) create(ctx context.Context, statement string) error {
 	return err
 }
 
-// Schema is DDL for the table, and for the table of tokens if l names one. Names are compared byte by byte in it.
+// Schema returns the statements that create the table, and the table of tokens if l names one. Those tables compare
+// names byte by byte.
 func Schema(dialect sqltx.Dialect, l Layout) (string, error) {
 	lay, err := resolveLayout(dialect, l)
 	return strings.Join(lay.schema, ";\n\n") + ";\n", err

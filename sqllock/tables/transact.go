@@ -3,7 +3,6 @@ package tables
 import (
 	"context"
 	"database/sql"
-	"fmt"
 	"time"
 
 	"github.com/pawl-lock/pawl/fence/sqltx"
@@ -59,7 +58,7 @@ func (d *Driver) transact(ctx context.Context, o txOptions, f func(tx *sql.Conn)
 		err = f(c)
 	}
 	if err == nil {
-		err = fault.Unknown(exec("COMMIT"))
+		err = fault.AfterWrite(exec("COMMIT"))
 	}
 	var endErr error
 	if err != nil {
@@ -72,7 +71,7 @@ func (d *Driver) transact(ctx context.Context, o txOptions, f func(tx *sql.Conn)
 		dbconn.Discard(c) // Closing the connection rolls back.
 	}
 	if err == nil && fault.Of(endErr).BadSetting { // The server was demoted, perhaps before the commit.
-		return fmt.Errorf("%w: %w", fault.ErrUnknown, fault.ErrReadOnly)
+		return fault.Unknown(fault.ErrReadOnly)
 	}
 	return err
 }

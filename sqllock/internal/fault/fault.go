@@ -29,7 +29,8 @@ var (
 	// ErrConflict means that a write was not applied because of another writer. A retry may succeed.
 	ErrConflict = errors.New("others change the same row, or keep it locked")
 
-	// ErrUnknown marks the error of a write that may have been applied. [Retry] does not retry it.
+	// ErrUnknown is part of the error of a write that may have been applied. [Retry] does not retry it, and a driver
+	// marks it with outcome.Unknown before it returns it.
 	ErrUnknown = errors.New("the outcome is unknown")
 
 	// ErrReadOnly means that a read has shown the server to be read-only.
@@ -178,7 +179,8 @@ func Of(err error) (f Fault) {
 	}
 	f.NotApplied = f.NotApplied || dialFailed(err)
 	if errors.Is(err, ErrUnknown) {
-		f.Conflict, f.ConnLost = false, false
+		f.Conflict = false
+		f.ConnLost = false
 	}
 	return f
 }
@@ -270,9 +272,17 @@ func Explain(err error, dialect sqltx.Dialect) error {
 	return err
 }
 
-// Unknown marks the error of a write with [ErrUnknown], unless the write was certainly not applied.
+// AfterWrite adds [ErrUnknown] to the error of a write, unless the write was certainly not applied.
+func AfterWrite(err error) error {
+	if err == nil || Of(err).NotApplied || errors.Is(err, driver.ErrNotDone) {
+		return err
+	}
+	return Unknown(err)
+}
+
+// Unknown adds [ErrUnknown] to an error that does not match it yet.
 func Unknown(err error) error {
-	if err == nil || Of(err).NotApplied || errors.Is(err, driver.ErrNotDone) || errors.Is(err, ErrUnknown) {
+	if errors.Is(err, ErrUnknown) {
 		return err
 	}
 	return fmt.Errorf("%w: %w", ErrUnknown, err)
@@ -297,8 +307,8 @@ func Retry(ctx context.Context, f func() error) error {
 	}
 }
 
-// Backoff returns the delay after a number of failed attempts. It hardly grows at first, so that a writer that has lost
-// several races is not at a disadvantage against new ones. Only a row that stays locked is tried less often.
+// Backoff returns the delay after a number of failed attempts. Unlike [task.Backoff] it does not double: a writer that has
+// lost several races would be at a disadvantage against new ones. Only a row that stays locked is tried less often.
 func Backoff(attempts int) time.Duration {
 	switch {
 	case attempts <= 1:
