@@ -1,6 +1,7 @@
 package sqllock
 
 import (
+	"cmp"
 	"context"
 	"database/sql"
 	"fmt"
@@ -142,7 +143,7 @@ func (c *conn) query(ctx context.Context, statement string, each func(scanner) e
 			return err
 		}
 	}
-	return rows.Err()
+	return cmp.Or(rows.Err(), fault.Confirm(ctx, c.d.kind))
 }
 
 // read runs a statement that returns a snapshot. One from a read-only server is returned only after the pool has made
@@ -184,7 +185,8 @@ func (c *conn) execText(ctx context.Context, text string, args ...any) (r sql.Re
 		return nil, err
 	}
 	defer c.observe(time.Now(), &err)
-	return c.sql.ExecContext(ctx, text, args...)
+	r, err = c.sql.ExecContext(ctx, text, args...)
+	return r, cmp.Or(err, fault.Confirm(ctx, c.d.kind))
 }
 
 // observe learns from a statement that has ended.

@@ -77,6 +77,9 @@ func (d *Driver) adaptToPooler(ctx context.Context) {
 
 func (s *statement) exec(ctx context.Context, e fault.Conn) (int64, error) {
 	r, err := e.ExecContext(ctx, s.sql.String(), s.arguments()...)
+	if err == nil {
+		err = fault.Confirm(ctx, s.d.kind)
+	}
 	if err != nil {
 		return 0, err
 	}

@@ -1,6 +1,7 @@
 package tables
 
 import (
+	"cmp"
 	"context"
 	"database/sql"
 	"time"
@@ -58,7 +59,8 @@ func (d *Driver) transact(ctx context.Context, o txOptions, f func(tx *sql.Conn)
 		err = f(c)
 	}
 	if err == nil {
-		err = fault.AfterWrite(exec("COMMIT"))
+		commitErr := exec("COMMIT")
+		err = fault.AfterWrite(cmp.Or(commitErr, fault.Confirm(ctx, d.kind)))
 	}
 	var endErr error
 	if err != nil {

@@ -272,6 +272,17 @@ func Explain(err error, dialect sqltx.Dialect) error {
 	return err
 }
 
+// Confirm returns an error for a statement that PostgreSQL has acknowledged after its context ended.
+//
+// Some drivers, such as lib/pq, send a cancel request then. If that interrupts the wait for a synchronous standby, the
+// server reports success for a commit that a failover would lose. The error makes its outcome unknown.
+func Confirm(ctx context.Context, dialect sqltx.Dialect) error {
+	if dialect != sqltx.PostgreSQL {
+		return nil
+	}
+	return ctx.Err()
+}
+
 // AfterWrite adds [ErrUnknown] to the error of a write, unless the write was certainly not applied.
 func AfterWrite(err error) error {
 	if err == nil || Of(err).NotApplied || errors.Is(err, driver.ErrNotDone) {
