@@ -88,7 +88,7 @@ func TestServer(t *testing.T) {
 			{"connect_error", testConnectError}, {"growth", testGrowth}, {"large_result", testLargeResult},
 			{"renew_busy_row", testRenewalOfABusyRow},
 			{"join", testJoinDuringHandover}, {"autocommit", testAutocommitTurnedOff},
-			{"unsupported", testUnsupportedStatement},
+			{"unsupported", testUnsupportedStatement}, {"libraries", testLibrariesStillNeedTheirWorkarounds},
 		} {
 			s.table = c.name
 			t.Run(c.name, func(t *testing.T) { c.test(t, s) })

@@ -11,31 +11,41 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 )
 
-// The lookups and dials are replaced, so nothing is sent.
 func TestSilentAddressLeavesTimeForTheNext(t *testing.T) {
-	addresses := map[string][]string{"first": {"127.0.0.1"}, "second": {"127.0.0.2"}, "both": {"127.0.0.1", "127.0.0.2"}}
 	for _, hosts := range []string{"first,second", "both"} {
-		c, err := pgconn.ParseConfig("postgres://user@" + hosts + "/db?sslmode=prefer")
-		if err != nil {
-			t.Fatal(err)
+		if !reachesSecondAddress(t, hosts, limitDials) {
+			t.Errorf("%s: the second address was not tried in time", hosts)
 		}
-		synctest.Test(t, func(t *testing.T) {
-			reached := false
-			c.LookupFunc = func(_ context.Context, host string) ([]string, error) { return addresses[host], nil }
-			c.DialFunc = func(ctx context.Context, _, address string) (net.Conn, error) {
-				if address == "127.0.0.1:5432" {
-					<-ctx.Done()
-				}
-				reached = reached || ctx.Err() == nil
-				return nil, errors.New("no connection")
-			}
-			limitDials(c)
-			ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
-			defer cancel()
-			pgconn.ConnectConfig(ctx, c)
-			if !reached {
-				t.Errorf("%s: the second address was not tried in time", hosts)
-			}
-		})
 	}
+}
+
+func TestPgxStillSpendsAllTimeOnASilentAddress(t *testing.T) {
+	if reachesSecondAddress(t, "first,second", func(*pgconn.Config) {}) {
+		t.Error("pgx has changed: delete limitDials once the oldest supported version has the change too")
+	}
+}
+
+// reachesSecondAddress connects to two addresses of which the first is silent. The lookups and dials are replaced, so
+// nothing is sent.
+func reachesSecondAddress(t *testing.T, hosts string, configure func(*pgconn.Config)) (reached bool) {
+	addresses := map[string][]string{"first": {"127.0.0.1"}, "second": {"127.0.0.2"}, "both": {"127.0.0.1", "127.0.0.2"}}
+	c, err := pgconn.ParseConfig("postgres://user@" + hosts + "/db?sslmode=prefer")
+	if err != nil {
+		t.Fatal(err)
+	}
+	synctest.Test(t, func(t *testing.T) {
+		c.LookupFunc = func(_ context.Context, host string) ([]string, error) { return addresses[host], nil }
+		c.DialFunc = func(ctx context.Context, _, address string) (net.Conn, error) {
+			if address == "127.0.0.1:5432" {
+				<-ctx.Done()
+			}
+			reached = reached || ctx.Err() == nil
+			return nil, errors.New("no connection")
+		}
+		configure(c)
+		ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
+		defer cancel()
+		pgconn.ConnectConfig(ctx, c)
+	})
+	return reached
 }
