@@ -70,7 +70,11 @@ func (c *cleanup) beforeClose() {
 	defer cancel()
 	for _, from := range []string{written[:rand.N(min(len(written), maxPlainKey))+1], ""} {
 		c.cursor = []byte(from)
-		if _, err := c.scanOnce(ctx); err != nil {
+		_, err := c.scanOnce(ctx)
+		if ctx.Err() == nil {
+			c.failures.Note(nil, "sqllock", err)
+		}
+		if err != nil {
 			return // Another process retries.
 		}
 	}

@@ -109,6 +109,7 @@ func (d *Driver) Close() error {
 	d.cleanup.beforeClose()
 	first := d.life.End()
 	d.life.Wait()
+	d.cleanup.failures.Close()
 	if first && d.ownsDB {
 		return d.db.Close()
 	}

@@ -144,6 +144,7 @@ func (d *Driver) Close() error {
 	d.cleaning.Wait(cleanupGrace)
 	first := d.life.End()
 	d.life.Wait()
+	d.cleanupFailures.Close()
 	if first && d.ownsDB {
 		return d.db.Close()
 	}
