@@ -11,7 +11,7 @@ import (
 
 // A write from the cache has no read that would refuse the session. It must not be acknowledged without a commit if
 // autocommit was turned off in the meantime, by the pool's other users or in the server's defaults.
-func testAutocommitTurnedOff(t *testing.T, s product) {
+func testNoWriteIsAcknowledgedWithoutAutocommit(t *testing.T, s product) {
 	if s.dialect != sqllock.MySQL {
 		return
 	}

@@ -19,7 +19,7 @@ import (
 	"github.com/pawl-lock/pawl/sqllock"
 )
 
-var crowdFor = flag.Duration("crowd", 2*time.Second, "how long TestServer/*/crowd lasts")
+var crowdFor = flag.Duration("crowd", 2*time.Second, "how long TestServer/*/ManyProcessesExcludeEachOther lasts")
 
 // TestMain lets the test's program be another process of a test.
 func TestMain(m *testing.M) {
@@ -104,7 +104,7 @@ func crowdProcess() error {
 }
 
 // 200 goroutines in each of 4 processes want 4 names.
-func testCrowd(t *testing.T, s product) {
+func testManyProcessesExcludeEachOther(t *testing.T, s product) {
 	s.open(t)
 	s.exec(t, "CREATE TABLE visits (k INT PRIMARY KEY, n BIGINT)")
 	for n := range crowdNames {

@@ -2,6 +2,7 @@ package server_test
 
 import (
 	"database/sql"
+	"errors"
 	"testing"
 	"time"
 
@@ -12,26 +13,8 @@ import (
 	"github.com/pawl-lock/pawl/sqllock/internal/roletest"
 )
 
-// fill takes n connections from a pool, runs statements on each, and calls f before it returns them.
-func fill(t testing.TB, db *sql.DB, n int, f func(), statements ...string) {
-	t.Helper()
-	for range n {
-		c, err := db.Conn(within(t, soon))
-		if err != nil {
-			t.Fatal(err)
-		}
-		defer c.Close()
-		for _, statement := range statements {
-			if _, err := c.ExecContext(within(t, soon), statement); err != nil {
-				t.Fatal(err)
-			}
-		}
-	}
-	f()
-}
-
 // After a failover the pooled connections are read-only and new ones are not. No call fails because of that.
-func testDemotedConnections(t *testing.T, s product) {
+func testDemotedConnectionsAreReplaced(t *testing.T, s product) {
 	const pooled = 5
 	demote := "SET SESSION TRANSACTION READ ONLY"
 	if s.dialect == sqllock.PostgreSQL {
@@ -118,4 +101,52 @@ func testAdministratorWritesNothing(t *testing.T, s product) {
 	defer missing.Close()
 	mustSay(t, "CreateSchema", missing.CreateSchema(within(t, soon)), "read-only")
 	promote()
+}
+
+// A server that becomes read-only refuses requests and says why. The hold is not reported as lost, and can be renewed
+// when the server accepts writes again.
+func testReadOnlyServerRefusesWrites(t *testing.T, s product) {
+	d := s.open(t)
+	a := mustAcquire(t, d, "x", time.Minute)
+	var as *sqllock.Driver
+	on, off := []string{"SET GLOBAL read_only = 1"}, []string{"SET GLOBAL read_only = 0"}
+	if s.dialect == sqllock.PostgreSQL {
+		on = []string{"ALTER SYSTEM SET default_transaction_read_only = on", "SELECT pg_reload_conf()"}
+		off = []string{"SET default_transaction_read_only = off", "ALTER SYSTEM RESET default_transaction_read_only",
+			"SELECT pg_reload_conf()"}
+		as = d
+	} else { // who may do anything may write to a read-only server as well
+		s.exec(t, "CREATE USER app@'%' IDENTIFIED BY 'pw'")
+		s.exec(t, "GRANT ALL ON pawl.* TO app@'%'")
+		db, err := sql.Open("mysql", "app:pw@tcp("+s.Addr+")/pawl")
+		if err != nil {
+			t.Fatal(err)
+		}
+		t.Cleanup(func() { db.Close() })
+		as = s.on(t, db, nil)
+	}
+	admin := s.DB()
+	admin.SetMaxOpenConns(1) // a session that has begun
+	run := func(statements []string) {
+		t.Helper()
+		for _, st := range statements {
+			if _, err := admin.Exec(st); err != nil {
+				t.Fatalf("%s: %v", st, err)
+			}
+		}
+	}
+	run(on)
+	eventually(t, "refused", func() bool { return renew(t, as, a) != nil })
+	err := renew(t, as, a)
+	mustSay(t, "Renew on a read-only server", err, "read-only", "primary")
+	if errors.Is(err, driver.ErrNotHeld) {
+		t.Errorf("Renew on a read-only server: %v", err)
+	}
+	mustSay(t, "Try on a read-only server", try(t, as, "y"), "read-only", "primary")
+	if _, err := as.Inspect(within(t, soon), "x"); err != nil {
+		t.Errorf("Inspect on a read-only server: %v", err)
+	}
+	run(off)
+	eventually(t, "renewed when the server writes again", func() bool { return renew(t, as, a) == nil })
+	mustRelease(t, as, a)
 }

@@ -40,7 +40,7 @@ func (s product) shortLivedConns(t testing.TB) *sqllock.Driver {
 
 // A server that is 200 ms away, through connections that do not live long: whoever waits gets in, and no call fails
 // while ctx allows more.
-func testFar(t *testing.T, s product) {
+func testWaitersAcquireAtHighLatency(t *testing.T, s product) {
 	s.open(t).Close() // makes the tables
 	far := s.far(t, 200*time.Millisecond)
 	for _, fair := range []bool{false, true} {

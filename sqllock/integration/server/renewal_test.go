@@ -1,9 +1,12 @@
 package server_test
 
 import (
+	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -25,7 +28,7 @@ func permit(t *testing.T, d driver.Driver, n int, ttl time.Duration) (driver.Hol
 }
 
 // Another user of a semaphore changes its row before each statement of the holder, as one nearer to the server can.
-func testRenewalOfABusyRow(t *testing.T, s product) {
+func testRenewalSucceedsOnABusyRow(t *testing.T, s product) {
 	other := s.open(t)
 	var busy atomic.Bool
 	var next atomic.Int32
@@ -94,4 +97,73 @@ func testRenewalOfABusyRow(t *testing.T, s product) {
 	if err := s.DB().QueryRow("SELECT FLOOR((until - changed) / 1000000) FROM " + s.table).Scan(&seconds); seconds < 3000 {
 		t.Errorf("VIOLATION: the row counts as free after %d s, %v", seconds, err)
 	}
+}
+
+// Renewing all leases of a client takes a read and a write, however many there are.
+func testManyHoldsAreRenewedTogether(t *testing.T, s product) {
+	const many = 600
+	d := s.open(t)
+	holds := make([]driver.Hold, many)
+	var wg sync.WaitGroup
+	for i := range many {
+		wg.Go(func() {
+			c, err := acquire(within(t, 3*soon), d, strings.Repeat("long ", i%60)+fmt.Sprint(i), time.Hour)
+			if err != nil {
+				t.Error(err)
+				return
+			}
+			if i%10 == 0 {
+				err = d.Release(within(t, 3*soon), c.Hold, driver.End{})
+			}
+			if err != nil {
+				t.Error(err)
+			}
+			holds[i] = c.Hold
+		})
+	}
+	wg.Wait()
+	begun := time.Now()
+	errs := d.Renew(within(t, 3*soon), holds)
+	t.Logf("%d renewals in %v", many, time.Since(begun))
+	for i, err := range errs {
+		if over := i%10 == 0; over != (err == driver.ErrNotHeld) || !over && err != nil {
+			t.Errorf("hold %d: %v", i, err)
+		}
+	}
+	var listed []string
+	for r, err := range d.List(context.Background(), "long long ") {
+		if err != nil {
+			t.Fatal(err)
+		}
+		listed = append(listed, r.Name)
+	}
+	want := 0
+	for i, h := range holds {
+		if i%10 != 0 && strings.HasPrefix(h.Name, "long long ") {
+			want++
+			if !slices.Contains(listed, h.Name) {
+				t.Errorf("%q is not listed", h.Name)
+			}
+		}
+	}
+	if len(listed) != want {
+		t.Errorf("%d names are listed, %d would be right", len(listed), want)
+	}
+}
+
+// A renewal from the cache that arrives after the hold has expired does not revive it.
+func testLateRenewalRevivesNothing(t *testing.T, s product) {
+	d := s.open(t)
+	a := mustAcquire(t, d, "late", time.Second)
+	s.Stop()
+	longer := a.Hold
+	longer.TTL = 10 * time.Minute
+	late := make(chan error, 1)
+	go func() { late <- d.Renew(within(t, soon), []driver.Hold{longer})[0] }()
+	time.Sleep(1200 * time.Millisecond)
+	s.Cont()
+	if err := <-late; !errors.Is(err, driver.ErrNotHeld) {
+		t.Errorf("VIOLATION: Renew that arrived late: %v", err)
+	}
+	mustRelease(t, s.open(t), mustAcquire(t, s.open(t), "late", time.Minute))
 }

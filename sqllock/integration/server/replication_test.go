@@ -68,13 +68,6 @@ func startReplicaPair(t *testing.T) replicaPair {
 	return replicaPair{primary, replica, link}
 }
 
-func check(t testing.TB, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
-
 // The synchronous standby stops responding, so each write is committed on the primary and then waits. However that wait
 // ends, the request is reported neither as applied, which a failover would undo, nor as not applied.
 func testCommitWithoutTheSynchronousStandbyIsUnknown(t *testing.T, pair replicaPair) {

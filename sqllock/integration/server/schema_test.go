@@ -11,7 +11,7 @@ import (
 )
 
 // A dot in Options.Table names a schema, unless an earlier release has made it part of a table's name.
-func testSchemaInTableName(t *testing.T, s product) {
+func testDotInTableNameSelectsASchema(t *testing.T, s product) {
 	rows := func(table string) int { return s.count(t, "SELECT COUNT(*) FROM "+table) }
 	s.exec(t, "CREATE SCHEMA ops")
 	s.table = "ops.locks"
@@ -32,7 +32,7 @@ func testSchemaInTableName(t *testing.T, s product) {
 }
 
 // OpenExisting creates nothing, and missing tables hide no other finding.
-func testMissingTables(t *testing.T, s product) {
+func testOpenExistingCreatesNothing(t *testing.T, s product) {
 	d, err := sqllock.OpenExisting(s.URL, &sqllock.Options{Table: s.table})
 	if err != nil {
 		t.Fatal(err)
@@ -52,15 +52,5 @@ func testMissingTables(t *testing.T, s product) {
 	}
 	if _, err := d.Inspect(within(t, soon), "x"); !errors.Is(err, sqllock.ErrNoTables) {
 		t.Errorf("Inspect: %v", err)
-	}
-}
-
-// An error of connecting names its cause, on one line.
-func testConnectError(t *testing.T, s product) {
-	url := strings.NewReplacer(s.secrets()[0], "wrong", "sslmode=disable", "sslmode=prefer").Replace(s.URL)
-	_, err := sqllock.Open(within(t, soon), url, nil)
-	mustSay(t, "a wrong password", err, "sqllock: connect to ", "password")
-	if err != nil && (strings.ContainsAny(err.Error(), "\n\t") || strings.Contains(err.Error(), "TLS")) {
-		t.Errorf("the error says more than the cause: %q", err)
 	}
 }

@@ -119,7 +119,7 @@ func (s product) recorded(t testing.TB) (*sqllock.Driver, *recorder) {
 
 // Which commits PostgreSQL need not flush before it answers: those of releases, unless they leave a minimum hold or a
 // hold whose time would be long.
-func testUnflushedRelease(t *testing.T, s product) {
+func testOnlyShortReleasesSkipTheFlush(t *testing.T, s product) {
 	if s.dialect != sqllock.PostgreSQL {
 		return
 	}
@@ -166,7 +166,7 @@ func testUnflushedRelease(t *testing.T, s product) {
 }
 
 // A free name takes one statement to acquire and one to release, at any distance. So does a handover on PostgreSQL.
-func testStatements(t *testing.T, s product) {
+func testUncontendedRequestsTakeOneStatement(t *testing.T, s product) {
 	d, sent := s.recorded(t)
 	distant, sentFar := s.far(t, 60*time.Millisecond).recorded(t)
 	for d, sent := range map[*sqllock.Driver]*recorder{d: sent, distant: sentFar} {

@@ -48,7 +48,7 @@ func (c otelConn) Raw() sqldriver.Conn            { return c.queryConn }
 func (c datadogConn) WrappedConn() sqldriver.Conn { return c.queryConn }
 
 // Locks work through every wrapper, and waiters are notified if the wrapper gives access to pgx's connection.
-func testWrappers(t *testing.T, s product) {
+func testLocksWorkThroughWrappers(t *testing.T, s product) {
 	if s.dialect != sqllock.PostgreSQL {
 		return
 	}
@@ -75,7 +75,7 @@ func testWrappers(t *testing.T, s product) {
 }
 
 // With a handler of the caller's, pgx passes notifications to that handler only.
-func testOnNotification(t *testing.T, s product) {
+func testWaitersPollBesideANotificationHandler(t *testing.T, s product) {
 	if s.dialect != sqllock.PostgreSQL {
 		return
 	}

@@ -8,13 +8,14 @@ import (
 	"testing"
 	"time"
 
+	"github.com/pawl-lock/pawl"
 	"github.com/pawl-lock/pawl/internal/testkit"
 	"github.com/pawl-lock/pawl/sqllock/tables"
 	"github.com/pawl-lock/pawl/sqllock/tables/internal/rowtest"
 )
 
 // Cleanup deletes no row of another program or prefix, and none that has changed since it was read.
-func testSweepLeavesOtherRows(t *testing.T, db rowtest.Database) {
+func testCleanupLeavesOtherRows(t *testing.T, db rowtest.Database) {
 	opts := tables.Plain{Table: "shared", Prefix: "a/"}
 	create(t, db, opts)
 	const id = "00000000-0000-4000-8000-000000000000:1"
@@ -51,5 +52,40 @@ func testSweepLeavesOtherRows(t *testing.T, db rowtest.Database) {
 		if key != "a/dead" && !exists(key) {
 			t.Errorf("VIOLATION: cleanup has deleted %s", key)
 		}
+	}
+}
+
+// What dead holders of pawl's left is deleted, and what belongs to others is not.
+func testCleanupDeletesExpiredRows(t *testing.T, db rowtest.Database) {
+	opts := tables.Plain{Table: "swept"}
+	create(t, db, opts)
+	for i := range 400 {
+		db.Exec(t,
+			fmt.Sprintf("INSERT INTO swept (lock_key, lock_value, expire_time) VALUES ('dead %d', "+
+				"'00000000-0000-4000-8000-000000000000:%d who', '2001-01-01 00:00:00')", i, i))
+	}
+	db.Exec(t,
+		"INSERT INTO swept (lock_key, lock_value, expire_time) VALUES ('kept', "+
+			"'kept/00000000-0000-4000-8000-000000000000:9', '2001-01-01 00:00:00'), ('theirs', 'worker', "+
+			"'2001-01-01 00:00:00')")
+	d := open(t, db.URL, opts)
+	l, err := pawl.New(d).Mutex("live").TryLock(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+	for end := time.Now().Add(20 * time.Second); ; time.Sleep(20 * time.Millisecond) {
+		n := db.Count(t, "SELECT COUNT(*) FROM swept")
+		if n == 2 {
+			break
+		}
+		if time.Now().After(end) {
+			t.Fatalf("%d rows are left", n)
+		}
+	}
+	if err := l.Unlock(); err != nil {
+		t.Error(err)
+	}
+	if n := db.Count(t, "SELECT COUNT(*) FROM swept WHERE lock_key = 'theirs'"); n != 1 {
+		t.Error("a peer's row is gone")
 	}
 }

@@ -2,6 +2,7 @@ package plain_test
 
 import (
 	"database/sql"
+	"errors"
 	"testing"
 	"time"
 
@@ -72,5 +73,45 @@ func testAdministratorWritesNothing(t *testing.T, db rowtest.Database) {
 			t.Errorf("VIOLATION: %s: a commit on a read-only server returned %v, want an unknown outcome", table, err)
 		}
 		promote()
+	}
+}
+
+// After a failover the pooled connections are read-only and new ones are not. No call fails because of that.
+func testDemotedConnectionsAreReplaced(t *testing.T, db rowtest.Database, opts tables.Plain) {
+	demote := "SET SESSION TRANSACTION READ ONLY"
+	if db.Name == "PostgreSQL" {
+		demote = "SET default_transaction_read_only = on"
+	}
+	pool := db.Server.DB()
+	failOver := func() {
+		for range 2 {
+			c, err := pool.Conn(t.Context())
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer c.Close()
+			if _, err := c.ExecContext(t.Context(), demote); err != nil {
+				t.Fatal(err)
+			}
+		}
+	}
+	// An acquisition starts a cleanup in the background. That could have a demoted connection in use while the idle ones
+	// are closed, so the driver that acquires is closed before the next failover.
+	acquirer, d := tables.New(pool, db.Dialect, opts), tables.New(pool, db.Dialect, opts)
+	defer d.Close()
+	if _, err := d.Inspect(t.Context(), "demoted"); err != nil { // it has read the table before the failover
+		t.Fatal(err)
+	}
+	h := driver.Hold{Kind: driver.Exclusive, Name: "demoted", ID: "00000000-0000-4000-8000-000000000000:7", Permits: 1,
+		TTL: time.Minute}
+	for i, call := range []func() error{
+		func() error { return errors.Join(rowtest.Try(t.Context(), acquirer, h), acquirer.Close()) },
+		func() error { return d.Renew(t.Context(), []driver.Hold{h})[0] },
+		func() error { return d.Release(t.Context(), h, driver.End{}) },
+	} {
+		failOver()
+		if err := call(); err != nil {
+			t.Errorf("call %d: %v", i, err)
+		}
 	}
 }

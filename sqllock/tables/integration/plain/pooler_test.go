@@ -13,7 +13,7 @@ import (
 )
 
 // The second process finds the prepared statements of the first in the pooler's session.
-func testPooler(t *testing.T, db rowtest.Database, opts tables.Plain) {
+func testLocksWorkThroughAPooler(t *testing.T, db rowtest.Database, opts tables.Plain) {
 	bouncer := sqltest.StartPgBouncer(t, db.Server)
 	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
 	defer cancel()

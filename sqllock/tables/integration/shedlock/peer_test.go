@@ -40,7 +40,7 @@ func startPeer(t *testing.T, db rowtest.Database, clock string) *testkit.Peer {
 	return testkit.StartPeer(t, cmd, 30*time.Second)
 }
 
-func testPeers(t *testing.T, db rowtest.Database) {
+func testOtherProgramsAreExcluded(t *testing.T, db rowtest.Database) {
 	newYork, err := time.LoadLocation("America/New_York")
 	if err != nil {
 		t.Fatal(err)

@@ -2,14 +2,11 @@ package shedlock_test
 
 import (
 	"context"
-	"database/sql"
-	"errors"
 	"strings"
 	"testing"
 
 	"github.com/pawl-lock/pawl"
 	"github.com/pawl-lock/pawl/driver"
-	"github.com/pawl-lock/pawl/fence/sqltx"
 	"github.com/pawl-lock/pawl/sqllock/tables"
 	"github.com/pawl-lock/pawl/sqllock/tables/internal/rowtest"
 )
@@ -29,12 +26,12 @@ func TestServer(t *testing.T) {
 			t.Run("locked_rows", func(t *testing.T) {
 				rowtest.LockedRows(t, db, open(t, db.URL, opts), "jobs", "name")
 			})
-			t.Run("bad_input", func(t *testing.T) { testBadInput(t, db) })
-			t.Run("privileges", func(t *testing.T) { testPrivileges(t, db) })
-			t.Run("peer", func(t *testing.T) { testPeers(t, db) })
+			t.Run("bad_input", func(t *testing.T) { testMisconfigurationIsExplained(t, db) })
+			t.Run("privileges", func(t *testing.T) { testDocumentedPrivilegesAreEnough(t, db) })
+			t.Run("peer", func(t *testing.T) { testOtherProgramsAreExcluded(t, db) })
 			if name == "MariaDB" {
 				t.Run("idle", func(t *testing.T) { rowtest.IdleWaiters(t, db, open(t, db.URL, opts)) })
-				t.Run("collation", func(t *testing.T) { testCollation(t, db) })
+				t.Run("collation", func(t *testing.T) { testNamesThatTheCollationEquatesAreRefused(t, db) })
 			}
 		})
 	}
@@ -74,144 +71,4 @@ func lock(t *testing.T, d driver.Driver, name string) error {
 		err = l.Unlock()
 	}
 	return err
-}
-
-// Each mistake is named, and whoever made it is told what to do.
-func testBadInput(t *testing.T, db rowtest.Database) {
-	moment := map[sqltx.Dialect]string{sqltx.PostgreSQL: "TIMESTAMP", sqltx.MySQL: "TIMESTAMP(3)"}[db.Dialect]
-	for _, c := range []struct{ what, columns, words string }{
-		{"no_such_table", "", "create it"},
-		{"no_such_column", "name VARCHAR(64) PRIMARY KEY, lock_until TS, locked_by VARCHAR(255)",
-			"column locked_at is missing"},
-		{"wrong_type", "name VARCHAR(64) PRIMARY KEY, lock_until BIGINT, locked_at TS, locked_by VARCHAR(255)",
-			"column lock_until is bigint, and should be a time"},
-		{"not_unique", "name VARCHAR(64), lock_until TS, locked_at TS, locked_by VARCHAR(255)",
-			"neither the primary key nor unique"},
-		{"half_unique",
-			"name VARCHAR(64), tenant INT DEFAULT 0, lock_until TS, locked_at TS, locked_by VARCHAR(255), " +
-				"PRIMARY KEY (name, tenant)", "neither the primary key nor unique"},
-		{"one_more",
-			"name VARCHAR(64) PRIMARY KEY, lock_until TS, locked_at TS, locked_by VARCHAR(255), tenant INT NOT NULL",
-			"column tenant has no default"},
-		{"short_holder", "name VARCHAR(64) PRIMARY KEY, lock_until TS, locked_at TS, locked_by VARCHAR(30)",
-			"takes 30 characters"},
-	} {
-		if c.columns != "" {
-			db.Exec(t, "CREATE TABLE "+c.what+" ("+
-				strings.ReplaceAll(strings.ReplaceAll(c.columns, "TS,", moment+" NULL,"), "TS)", moment+" NULL)")+")")
-		}
-		d := tables.New(db.DB, db.Dialect, tables.ShedLock{Table: c.what})
-		says(t, c.what, lock(t, d, "x"), c.words, c.what)
-		d.Close()
-		if _, err := tables.Open(t.Context(), db.URL, tables.ShedLock{Table: c.what}); c.what != "short_holder" {
-			says(t, "Open of "+c.what, err, c.words)
-		}
-	}
-	good := tables.ShedLock{Table: "jobs"}
-	d := open(t, db.URL, good)
-	for what, name := range map[string]string{"65 characters": strings.Repeat("n", 65),
-		"takes 64": strings.Repeat("é", 65), "NUL": "a\x00", "UTF-8": "a\xff"} {
-		err := lock(t, d, name)
-		says(t, what, err, what)
-		if !errors.Is(err, pawl.ErrInvalid) {
-			t.Errorf("%s: %v does not match ErrInvalid", what, err)
-		}
-	}
-	if err := lock(t, d, strings.Repeat("é", 64)); err != nil {
-		t.Errorf("a name of 64 characters: %v", err)
-	}
-	for _, wrong := range []sqltx.Dialect{sqltx.PostgreSQL, sqltx.MySQL} {
-		if wrong != db.Dialect {
-			says(t, "the dialect "+wrong.String(), lock(t, tables.New(db.DB, wrong, good), "x"),
-				"New wants sqllock."+db.Dialect.String())
-		}
-	}
-	says(t, "an unknown dialect", lock(t, tables.New(db.DB, sqltx.Dialect(99), good), "x"), "is not supported")
-	says(t, "no pool", lock(t, tables.New(nil, db.Dialect, good), "x"), "nil *sql.DB")
-	says(t, "no tokens", lock(t, tables.New(db.DB, db.Dialect, tables.ShedLock{Table: "jobs", Tokens: "nowhere"}), "x"),
-		"nowhere", "create it")
-	closed, err := sql.Open(db.Server.Driver, db.Server.DSN)
-	if err != nil {
-		t.Fatal(err)
-	}
-	closed.Close()
-	says(t, "a closed pool", lock(t, tables.New(closed, db.Dialect, good), "x"), "closed")
-	_, err = tables.Open(t.Context(), "oracle://u:sesame@h/x", tables.ShedLock{})
-	says(t, "another scheme", err, "postgres://")
-	_, err = tables.Open(t.Context(), strings.Replace(db.URL, "open@", "wrong@", 1), good)
-	says(t, "a wrong password", err, "password")
-
-	switch db.Dialect {
-	case sqltx.PostgreSQL:
-		db.Exec(t,
-			"CREATE TABLE zoned (name VARCHAR(64) PRIMARY KEY, lock_until TIMESTAMPTZ, locked_at TIMESTAMPTZ, "+
-				"locked_by VARCHAR(255))")
-		says(t, "times with a zone", lock(t, tables.New(db.DB, db.Dialect, tables.ShedLock{Table: "zoned"}), "x"),
-			"session's time zone")
-		db.Exec(t,
-			"CREATE SCHEMA other CREATE TABLE jobs2 (name VARCHAR(64) PRIMARY KEY, lock_until TIMESTAMP, "+
-				"locked_at TIMESTAMP, locked_by TEXT)")
-		if err := lock(t, open(t, db.URL, tables.ShedLock{Table: "other.jobs2"}), "x"); err != nil {
-			t.Errorf("a table in another schema: %v", err)
-		}
-	case sqltx.MySQL:
-		for what, c := range map[string][2]string{"autocommit": {"autocommit=0", "leave it on"},
-			"time zone": {"time_zone=%27%2B02:00%27", "leave time_zone out"}} {
-			pool, err := sql.Open("mysql", db.Server.DSN+"?"+c[0])
-			if err != nil {
-				t.Fatal(err)
-			}
-			says(t, what, lock(t, tables.New(pool, db.Dialect, good), "x"), c[1])
-			pool.Close()
-		}
-	}
-}
-
-// The documented privileges are enough, and the error names a missing one.
-func testPrivileges(t *testing.T, db rowtest.Database) {
-	other := strings.Replace(db.URL, "//pawl:", "//clerk:", 1)
-	grant := func(right, table string) { db.Exec(t, "GRANT "+right+" ON "+table+" TO clerk") }
-	if db.Dialect == sqltx.MySQL {
-		db.Exec(t, "CREATE USER clerk IDENTIFIED BY 'sesame-open'")
-	} else {
-		db.Exec(t, "CREATE USER clerk PASSWORD 'sesame-open'")
-	}
-	opts := tables.ShedLock{Table: "jobs", Tokens: "job_tokens"}
-	_, err := tables.Open(t.Context(), other, opts)
-	says(t, "no right", err, "lacks a privilege")
-	grant("SELECT", "jobs")
-	says(t, "SELECT alone", lock(t, open(t, other, opts), "x"), "lacks a privilege")
-	if r, err := open(t, other, opts).Inspect(t.Context(), "x"); err != nil || len(r.Holds) > 0 {
-		t.Errorf("to look needs SELECT alone: %+v, %v", r, err)
-	}
-	grant("INSERT, UPDATE", "jobs")
-	grant("SELECT, INSERT, UPDATE", "job_tokens")
-	if err := lock(t, open(t, other, opts), "x"); err != nil {
-		t.Errorf("with the rights that the documentation names: %v", err)
-	}
-}
-
-// The usual tables of MySQL take Job and job for one name. ShedLock would lock both by one row; pawl says so.
-func testCollation(t *testing.T, db rowtest.Database) {
-	db.Exec(t,
-		"CREATE TABLE usual (name VARCHAR(64) NOT NULL PRIMARY KEY, lock_until TIMESTAMP(3) NOT NULL, locked_at "+
-			"TIMESTAMP(3) NOT NULL, locked_by VARCHAR(255) NOT NULL) CHARACTER SET utf8mb4 COLLATE utf8mb4_general_ci")
-	db.Exec(t,
-		"CREATE TABLE latin (name VARCHAR(64) NOT NULL PRIMARY KEY, lock_until TIMESTAMP(3) NOT NULL, "+
-			"locked_at TIMESTAMP(3) NOT NULL, locked_by VARCHAR(255) NOT NULL) CHARACTER SET latin1")
-	d := open(t, db.URL, tables.ShedLock{Table: "usual"})
-	if err := lock(t, d, "Job"); err != nil {
-		t.Fatal(err)
-	}
-	for _, name := range []string{"job", "JOB", "Job ", "Jöb"} {
-		err := lock(t, d, name)
-		says(t, name, err, "cannot be told from", `"Job"`, "utf8mb4_general_ci")
-		if !errors.Is(err, driver.ErrInvalid) {
-			t.Errorf("%q: %v does not match ErrInvalid", name, err)
-		}
-	}
-	if err := lock(t, d, "Job"); err != nil {
-		t.Errorf("the first name: %v", err)
-	}
-	says(t, "latin1", lock(t, open(t, db.URL, tables.ShedLock{Table: "latin"}), "日"), "character set")
 }

@@ -5,6 +5,7 @@ import (
 	"database/sql"
 	"errors"
 	"fmt"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -25,6 +26,73 @@ func (s product) lockRows(t *testing.T, statement string) {
 	t.Cleanup(func() { tx.Rollback() })
 	if _, err := tx.Exec(statement); err != nil {
 		t.Fatal(err)
+	}
+}
+
+// A row that another transaction keeps locked delays no other name, and no caller beyond its deadline.
+func testLockedRowDelaysNoOtherName(t *testing.T, s product) {
+	d, other := s.open(t), s.open(t)
+	slow, quick := mustAcquire(t, d, "slow", time.Minute), mustAcquire(t, d, "quick", time.Minute)
+	tx, err := s.DB().Begin()
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer tx.Rollback()
+	if _, err := tx.Exec("UPDATE " + s.table + " SET last = last + 1 WHERE k = " + s.blob("slow")); err != nil {
+		t.Fatal(err)
+	}
+	// Both in one call: the one that is locked does not hold up the other.
+	errs := make(chan []error)
+	go func() {
+		ctx, cancel := context.WithTimeout(context.Background(), 2*time.Second)
+		defer cancel()
+		errs <- d.Renew(ctx, []driver.Hold{slow.Hold, quick.Hold})
+	}()
+	for range 20 {
+		begun := time.Now()
+		if err := renew(t, d, quick); err != nil {
+			t.Errorf("Renew beside a locked row: %v", err)
+		}
+		if took := time.Since(begun); took > 1500*time.Millisecond {
+			t.Errorf("Renew beside a locked row took %v", took)
+		}
+	}
+	mustRelease(t, d, mustAcquire(t, d, "new", time.Minute))
+	got := <-errs
+	if got[1] != nil {
+		t.Errorf("Renew of the other name in one call: %v", got[1])
+	}
+	if err := got[0]; err == nil || errors.Is(err, driver.ErrNotHeld) || !strings.Contains(err.Error(), "locked") {
+		t.Errorf("Renew of a locked row: %v", err)
+	}
+	if s.dialect == sqllock.MySQL && sqltest.UsesMySQL() {
+		// MySQL's INSERT cannot be kept from waiting for the row. Even many such calls must not delay a renewal.
+		var wg sync.WaitGroup
+		ctx, cancel := context.WithCancel(t.Context())
+		for range 20 {
+			c, err := enter(ctx, other, "slow", time.Minute, false)
+			if err != nil {
+				t.Fatal(err)
+			}
+			wg.Go(func() {
+				if _, err := c.place.Try(ctx, 1); err == nil {
+					t.Error("VIOLATION: a held name whose row is locked was granted")
+				}
+			})
+		}
+		if err := renew(t, other, quick); err != nil {
+			t.Errorf("Renew beside calls that wait for a locked row: %v", err)
+		}
+		cancel()
+		wg.Wait()
+	} else if err := try(t, other, "slow"); !errors.Is(err, driver.ErrHeld) {
+		t.Errorf("Try for a held name whose row is locked: %v", err)
+	}
+	if err := tx.Rollback(); err != nil {
+		t.Fatal(err)
+	}
+	if err := renew(t, d, slow); err != nil {
+		t.Errorf("Renew after the row was unlocked: %v", err)
 	}
 }
 

@@ -2,10 +2,10 @@ package server_test
 
 import (
 	"bytes"
-	"errors"
 	"flag"
 	"fmt"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -13,10 +13,65 @@ import (
 	"github.com/pawl-lock/pawl/driver"
 	"github.com/pawl-lock/pawl/internal/testkit"
 	"github.com/pawl-lock/pawl/sqllock"
-	"github.com/pawl-lock/pawl/sqllock/sqltest"
 )
 
-var storedRows = flag.Int("rows", 30_000, "how many recorded results TestServer/*/growth stores")
+// Rows of names that nobody uses any more are deleted by whoever works next, tokens rise all the same, and what is in
+// use stays.
+func testCleanupDeletesOnlyUnusedRows(t *testing.T, s product) {
+	const dead = 700
+	d := s.open(t)
+	held := mustAcquire(t, d, "held", time.Hour)
+	waiter := mustWait(t, d, "held", time.Hour)
+	high, err := enter(within(t, soon), d, "name 7", time.Minute, false)
+	if err != nil {
+		t.Fatal(err)
+	}
+	g, err := high.place.Try(within(t, soon), 1_000_000_000) // beyond the clock by a quarter of an hour
+	if err != nil {
+		t.Fatal(err)
+	}
+	last := g.Token + int64(g.Span) - 1
+	if err := d.Release(within(t, soon), high.Hold, driver.End{Last: last}); err != nil {
+		t.Fatal(err)
+	}
+	var wg sync.WaitGroup
+	for i := range dead {
+		wg.Go(func() {
+			c, err := acquire(within(t, 3*soon), d, fmt.Sprint("name ", i), time.Minute)
+			if err == nil {
+				err = d.Release(within(t, 3*soon), c.Hold, driver.End{})
+			}
+			if err != nil {
+				t.Error(err)
+			}
+		})
+	}
+	wg.Wait()
+	before := s.count(t, "SELECT COUNT(*) FROM "+s.table)
+	s.exec(t, "UPDATE "+s.table+" SET changed = changed - 3600000000")
+	d2 := s.open(t)
+	eventually(t, "the dead rows are gone", func() bool {
+		mustRelease(t, d2, mustAcquire(t, d2, "now", time.Minute))
+		// held, now, and the one whose tokens are ahead of the clock
+		return s.count(t, "SELECT COUNT(*) FROM "+s.table) <= 3
+	})
+	if c := mustAcquire(t, d2, "another", time.Minute); c.Token > last {
+		t.Errorf("token %d: another name follows the one that is ahead of the clock", c.Token)
+	}
+	if before < dead {
+		t.Errorf("there were only %d rows", before)
+	}
+	if err := renew(t, d, held); err != nil {
+		t.Errorf("Renew of what was held all the time: %v", err)
+	}
+	mustRelease(t, d, held)
+	if err := waiter.get(within(t, soon)); err != nil {
+		t.Errorf("who waited all the time: %v", err)
+	}
+	if c := mustAcquire(t, d2, "name 7", time.Minute); c.Token <= last {
+		t.Errorf("VIOLATION: token %d follows %d", c.Token, last)
+	}
+}
 
 func record(t testing.TB, d driver.Driver, name string, value []byte) (*contender, error) {
 	t.Helper()
@@ -30,8 +85,10 @@ func record(t testing.TB, d driver.Driver, name string, value []byte) (*contende
 	return c, d.Release(within(t, soon), c.Hold, driver.End{Keep: time.Hour, Value: value})
 }
 
+var storedRows = flag.Int("rows", 30_000, "how many recorded results TestServer/*/ListAndCleanupSkipResults stores")
+
 // Neither List nor cleanup transfers recorded results, and cleanup does not scan the whole table.
-func testGrowth(t *testing.T, s product) {
+func testListAndCleanupSkipResults(t *testing.T, s product) {
 	d := s.open(t)
 	for name, size := range map[string]int{"result": 10, "a large result": 200_000, "a dead result": 200_000} {
 		if _, err := record(t, d, name, bytes.Repeat([]byte("x"), size)); err != nil {
@@ -103,18 +160,4 @@ func (s product) rowsRead(t testing.TB) (total int) {
 		total += n
 	}
 	return total
-}
-
-// A result that exceeds max_allowed_packet is refused before it is sent, and the hold stays.
-func testLargeResult(t *testing.T, s product) {
-	if s.dialect != sqllock.MySQL || sqltest.UsesMySQL() {
-		return // Only MariaDB's default is below what Limits reports.
-	}
-	d := s.open(t)
-	c, err := record(t, d, "large", make([]byte, 7<<20))
-	if !errors.Is(err, driver.ErrInvalid) {
-		t.Fatalf("Release with 7 MiB: %v", err)
-	}
-	mustSay(t, "Release with 7 MiB", err, "max_allowed_packet")
-	mustRelease(t, d, c)
 }

@@ -78,7 +78,7 @@ func (c delayingConn) ExecContext(ctx context.Context, text string, args []sqldr
 }
 
 // An acquisition that reaches the server after Leave has returned acquires nothing, whatever has happened to the row.
-func testLateAcquisition(t *testing.T, s product) {
+func testAcquisitionAfterLeaveGetsNothing(t *testing.T, s product) {
 	other, direct := s.open(t), s.DB()
 	delay := &delayer{driver: direct.Driver(), dsn: s.DSN}
 	db := sql.OpenDB(delay)
