@@ -114,7 +114,10 @@ func testLeaveUndoesATryWithoutResponse(t *testing.T, db database) {
 					})
 					p := enter(t, d, mutex(name))
 					_, err := p.Try(ctx, 1)
-					if err == nil || driver.Certain(err) || len(withheld) != 1 {
+					if len(withheld) == 0 {
+						t.Fatalf("Try has sent no write: %v", err)
+					}
+					if err == nil || driver.Certain(err) || len(withheld) > 1 {
 						t.Fatalf("VIOLATION: after %d writes without a response Try returns %v", len(withheld), err)
 					}
 					if arrival == "before Leave" {
@@ -126,8 +129,11 @@ func testLeaveUndoesATryWithoutResponse(t *testing.T, db database) {
 					if arrival == "after Leave" {
 						withheld[0].run(t, direct)
 					}
-					if _, err := enter(t, other, mutex(name)).Try(t.Context(), 1); err != nil {
-						t.Errorf("VIOLATION: after Leave the name is not free: %v", err)
+					_, err = enter(t, other, mutex(name)).Try(t.Context(), 1)
+					if errors.Is(err, driver.ErrHeld) {
+						t.Error("VIOLATION: after Leave the name is held")
+					} else if err != nil {
+						t.Error(err)
 					}
 				})
 			}

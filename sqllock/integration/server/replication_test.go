@@ -118,11 +118,11 @@ func testCommitWithoutTheSynchronousStandbyIsUnknown(t *testing.T, pair replicaP
 						terminate()
 					}
 					err = <-done
+					terminate() // That makes the commit visible.
+					eventually(t, fmt.Sprint("the request was committed on the primary; it returned ", err), committed)
 					if err == nil || driver.Certain(err) || errors.Is(err, driver.ErrNotHeld) {
 						t.Errorf("VIOLATION: got %v for a commit that no standby has, want an unknown outcome", err)
 					}
-					terminate() // That makes the commit visible.
-					eventually(t, "the request was committed on the primary", committed)
 				})
 			})
 		}
