@@ -3,6 +3,7 @@ module github.com/pawl-lock/pawl/sqllock/tables
 go 1.26.0
 
 require (
+	github.com/jackc/pgx/v5 v5.7.5
 	github.com/pawl-lock/pawl v0.0.0
 	github.com/pawl-lock/pawl/sqllock v0.0.0
 )
@@ -12,7 +13,6 @@ require (
 	github.com/go-sql-driver/mysql v1.8.1 // indirect
 	github.com/jackc/pgpassfile v1.0.0 // indirect
 	github.com/jackc/pgservicefile v0.0.0-20240606120523-5a60cdf6a761 // indirect
-	github.com/jackc/pgx/v5 v5.7.5 // indirect
 	github.com/jackc/puddle/v2 v2.2.2 // indirect
 	golang.org/x/crypto v0.37.0 // indirect
 	golang.org/x/sync v0.13.0 // indirect
