@@ -1,6 +1,7 @@
 package pawl
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -21,6 +22,7 @@ const (
 const (
 	historyTimeout   = 3 * time.Second    // bounds one change, and so the delay of a run
 	historyRetention = 7 * 24 * time.Hour // how long a history outlasts its next tick
+	maxEndRetries    = 3                  // of an outcome, while the next run may be waiting for the mutex
 )
 
 // recorder keeps the history of a job for one goroutine. None of its failures fails, skips or repeats a run.
@@ -48,7 +50,7 @@ const runNotStarted = "not started"
 func (e *endedRun) setOutcome(outcome string, err error) {
 	e.Outcome = outcome
 	e.Error = ""
-	if p, ok := errors.AsType[*panicError](err); ok {
+	if p, ok := err.(*panicError); ok {
 		e.Error = truncate(fmt.Sprint("panic: ", p.value), maxErrorText) // the stack is in the log
 	} else if err != nil {
 		e.Error = truncate(fmt.Sprint(err), maxErrorText)
@@ -68,13 +70,10 @@ func (r *recorder) newRun(turn *Turn) storedRun {
 }
 
 // start stores that the run of turn is in progress, and counts it as an attempt. If the tick has used all of its
-// attempts, it instead returns a run that has failed. A count that cannot be read is 0.
+// attempts, it instead returns a run that has ended. A count that cannot be read is 0.
 func (r *recorder) start(ctx context.Context, turn *Turn, attempts int) storedRun {
-	if limit := r.s.c.opts.MaxHold; limit > 0 { // the time counts against the run
-		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(ctx, limit/10)
-		defer cancel()
-	}
+	ctx, cancel := context.WithTimeout(ctx, r.timeForRun(ctx)/10)
+	defer cancel()
 	run := r.newRun(turn)
 	err := r.change(ctx, turn.job, func(h *history) {
 		if turn.job.Err() != nil {
@@ -96,9 +95,21 @@ func (r *recorder) start(ctx context.Context, turn *Turn, attempts int) storedRu
 	return run
 }
 
+// timeForRun returns how long a run with ctx may take. The time for its history counts against that.
+func (r *recorder) timeForRun(ctx context.Context) time.Duration {
+	limit := cmp.Or(r.s.c.opts.MaxHold, forever)
+	if deadline, ok := ctx.Deadline(); ok {
+		return min(limit, time.Until(deadline))
+	}
+	return limit
+}
+
 // exhausted returns what takes the place of run, whose tick has no attempts left. last may be nil.
 func exhausted(run storedRun, last *storedRun, starts int) storedRun {
 	if last != nil && last.Tick.Equal(run.Tick) {
+		if last.Outcome == runSucceeded { // Only the record of the tick is missing.
+			return *last
+		}
 		run.Node = last.Node
 		run.Started = last.Started
 	}
@@ -112,7 +123,7 @@ func exhausted(run storedRun, last *storedRun, starts int) storedRun {
 // end stores the outcome of a run. It is called before the job's mutex is unlocked, and also during a shutdown.
 func (r *recorder) end(ctx context.Context, turn *Turn, run endedRun) {
 	r.unstored = &run
-	err := r.change(context.WithoutCancel(ctx), turn.job, func(h *history) {
+	edit := func(h *history) {
 		h.Next = r.nextAfter(run.Tick)
 		if turn.job.Err() != nil || run.Outcome == runNotStarted {
 			return
@@ -123,8 +134,21 @@ func (r *recorder) end(ctx context.Context, turn *Turn, run endedRun) {
 		if run.Outcome == runSucceeded {
 			h.Success = &run.storedRun
 		}
-	})
-	r.report(err)
+	}
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), historyTimeout)
+	defer cancel()
+	for retries := 0; ; retries++ { // A node that is shutting down, or that uses Turn.Run, has no later chance.
+		err := r.change(ctx, turn.job, edit)
+		if err == nil || task.Permanent(err) || retries == maxEndRetries {
+			r.report(err)
+			return
+		}
+		backoff := task.Backoff(minBackoff, maxBackoff, retries)
+		if !task.Sleep(ctx, task.Jitter(backoff)) {
+			r.report(err)
+			return
+		}
+	}
 }
 
 // catchUp stores what the history lacks from this node: the outcome of its last run, or its first tick. It retries

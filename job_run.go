@@ -29,13 +29,15 @@ func (s *Schedule) runTurn(ctx context.Context, turn *Turn, history *recorder, f
 			s.c.failures.report(err)
 		}
 	}()
-	if run.Outcome == runFailed {
+	if run.Outcome != runRunning {
 		run.final = true
 		run.exhausted = true
-		s.c.Mutex(s.name).notice(JobFailed, errors.New(run.Error))
+		if run.Outcome == runFailed {
+			s.c.Mutex(s.name).notice(JobFailed, errors.New(run.Error))
+		}
 		return nil
 	}
-	if ctx.Err() != nil || turn.tick.Err() != nil || turn.job.Err() != nil {
+	if !turn.mayStart(ctx) {
 		run.Outcome = runNotStarted
 		return errNotStarted
 	}
@@ -59,6 +61,11 @@ func (s *Schedule) runTurn(ctx context.Context, turn *Turn, history *recorder, f
 	return nil
 }
 
+// mayStart reports whether ctx and both leases have outlasted the storing of the run's start.
+func (t *Turn) mayStart(ctx context.Context) bool {
+	return ctx.Err() == nil && t.tick.Err() == nil && t.job.Err() == nil
+}
+
 // judge sets the outcome of a run whose function, called with a child of ctx, has returned err. It returns err together
 // with the loss of the job's mutex, if any.
 func (r *endedRun) judge(ctx context.Context, turn *Turn, err error) error {
@@ -68,7 +75,7 @@ func (r *endedRun) judge(ctx context.Context, turn *Turn, err error) error {
 	if lost != nil {
 		failure = join(err, lost)
 	}
-	_, panicked := errors.AsType[*panicError](err)
+	_, panicked := err.(*panicError) // Unwrap of the function's own error might panic.
 	closing := lost != nil && lost.Reason == Closing
 	tooLong := lost != nil && lost.Reason == TooLong
 
@@ -76,7 +83,7 @@ func (r *endedRun) judge(ctx context.Context, turn *Turn, err error) error {
 	r.final = err == nil
 	switch {
 	case panicked:
-		r.setOutcome(runPanicked, failure)
+		r.setOutcome(runPanicked, err)
 		r.final = true
 	case err == nil && (lost == nil || closing):
 		r.setOutcome(runSucceeded, nil)

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io/fs"
 	"log/slog"
 	"slices"
 	"strings"
@@ -319,7 +320,7 @@ func TestJobRunsOnceWhateverBecomesOfItsHistory(t *testing.T) {
 		"fails":       func(context.Context) error { return errors.New("connection reset") },
 		"denied":      func(context.Context) error { return pawl.ErrDenied },
 		"unsupported": func(context.Context) error { return errors.ErrUnsupported },
-		"hangs":       func(ctx context.Context) error { <-ctx.Done(); return ctx.Err() },
+		"hangs":       hang,
 	} {
 		t.Run(name, func(t *testing.T) {
 			withFleet(t, func(t *testing.T, f *fleet) {
@@ -597,5 +598,109 @@ func TestTurnRunKeepsAHistory(t *testing.T) {
 		}()
 		f.wantHistory("last: tick 2 attempt 1 panicked; success: tick 0 attempt 1 succeeded; next: 3")
 		wantIs(t, run(nil), pawl.ErrHeld)
+	})
+}
+
+// withTurn runs test with the first tick, which a node has acquired by Try.
+func withTurn(t *testing.T, o pawl.Options, test func(t *testing.T, f *fleet, n *jobNode, turn *pawl.Turn)) {
+	withFleet(t, func(t *testing.T, f *fleet) {
+		n := f.add(o)
+		n.stop = func() {}
+		close(n.done)
+		turn, err := n.locks.Schedule("job", time.Hour).Try(t.Context(), f.epoch)
+		if err != nil {
+			t.Fatal(err)
+		}
+		test(t, f, n, turn)
+	})
+}
+
+func hang(ctx context.Context) error {
+	<-ctx.Done()
+	return ctx.Err()
+}
+
+func TestTurnRunThatTimesOutHasFailed(t *testing.T) {
+	withTurn(t, pawl.Options{}, func(t *testing.T, f *fleet, _ *jobNode, turn *pawl.Turn) {
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		wantIs(t, turn.Run(ctx, hang), context.DeadlineExceeded)
+		f.wantHistory("last: tick 0 attempt 1 failed; next: 1")
+	})
+}
+
+func TestTurnRunDoesNotStartAfterALoss(t *testing.T) {
+	withTurn(t, pawl.Options{TTL: 2 * time.Second}, func(t *testing.T, _ *fleet, n *jobNode, turn *pawl.Turn) {
+		n.Break(errors.New("partition"))
+		n.onHistory(hang)
+		err := turn.Run(t.Context(), func(context.Context) error {
+			t.Error("VIOLATION: the function was called without its locks")
+			return nil
+		})
+		wantIs(t, err, pawl.ErrUnavailable)
+	})
+}
+
+func TestTurnRunKeepsItsDeadlineFromASlowHistory(t *testing.T) {
+	withTurn(t, pawl.Options{}, func(t *testing.T, _ *fleet, n *jobNode, turn *pawl.Turn) {
+		n.onHistory(hang)
+		ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second)
+		defer cancel()
+		wantIs(t, turn.Run(ctx, func(ctx context.Context) error { return workFor(time.Second)(ctx, n) }), nil)
+	})
+}
+
+func TestTurnRunRetriesItsOutcome(t *testing.T) {
+	withTurn(t, pawl.Options{}, func(t *testing.T, f *fleet, n *jobNode, turn *pawl.Turn) {
+		turn.Run(t.Context(), func(context.Context) error {
+			n.onHistory(func(context.Context) error {
+				n.history.Store(nil)
+				return errors.New("connection reset")
+			})
+			return nil
+		})
+		f.wantHistory("last: tick 0 attempt 1 succeeded; success: tick 0 attempt 1 succeeded; next: 1")
+	})
+}
+
+func TestJobKeepsItsCountIfItsTickIsNotRecorded(t *testing.T) {
+	withFleet(t, func(t *testing.T, f *fleet) {
+		o := pawl.ScheduleOptions{Attempts: 1}
+		fn, calls := counted(func(context.Context, *jobNode) error {
+			time.Sleep(2 * time.Minute)
+			return nil
+		})
+		n := f.start(o, fn)
+		time.Sleep(time.Second)
+		n.Break(errors.New("outage"))
+		time.Sleep(90 * time.Second)
+		n.Break(nil)
+		time.Sleep(time.Minute)
+		f.start(o, fn)
+		time.Sleep(10 * time.Minute)
+		want(t, "calls", calls.Load(), int32(1))
+	})
+}
+
+func TestJobThatLosesOnlyItsTickHasSucceeded(t *testing.T) {
+	withFleet(t, func(t *testing.T, f *fleet) {
+		fn, calls := counted(func(_ context.Context, n *jobNode) error {
+			n.Expire("job@2000-01-01T00:00:00Z")
+			return nil
+		})
+		for range 2 {
+			f.start(pawl.ScheduleOptions{Attempts: 1}, fn)
+			time.Sleep(time.Minute)
+		}
+		want(t, "calls", calls.Load(), int32(1))
+		want(t, "notices", len(f.jobFailures()), 0)
+		f.wantHistory("last: tick 0 attempt 1 succeeded; success: tick 0 attempt 1 succeeded; next: 1")
+	})
+}
+
+func TestJobMayReturnANilPointerAsItsError(t *testing.T) {
+	withFleet(t, func(t *testing.T, f *fleet) {
+		f.start(pawl.ScheduleOptions{}, func(context.Context, *jobNode) error { return (*fs.PathError)(nil) })
+		f.wantHistory("last: tick 0 attempt 1 failed; next: 1")
 	})
 }

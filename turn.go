@@ -1,6 +1,7 @@
 package pawl
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -81,15 +82,26 @@ func (t *Turn) end(reason endReason, result *storedResult) (err error) {
 // Run calls fn with the turn's Context, and then ends the turn as End(true) does, so the caller must not call End. It
 // adds the run to the history that [Client.Job] returns, which End does not. It returns the error of fn, joined with
 // [ErrLost] if a lock was lost. A panic of fn is added to the history, and then continues.
+//
+// If ctx ends or a lock is lost before fn can start, Run gives the tick up, and returns the cause of ctx or
+// [ErrUnavailable].
 func (t *Turn) Run(ctx context.Context, fn func(context.Context) error) (err error) {
 	history := t.s.newRecorder()
 	run := endedRun{storedRun: history.start(ctx, t, math.MaxInt)}
+	if !t.mayStart(ctx) {
+		run.Outcome = runNotStarted
+		t.finish(ctx, history, run)
+		return wrap("schedule", t.s.name, cmp.Or(context.Cause(ctx), errNotStarted))
+	}
 	defer func() {
 		value := recover()
 		if value != nil {
 			run.judge(ctx, t, &panicError{value: value})
 		}
 		run.final = true
+		if run.Outcome == runInterrupted { // No other node takes the tick over.
+			run.Outcome = runFailed
+		}
 		end := t.finish(ctx, history, run)
 		if value != nil {
 			panic(value)
@@ -114,8 +126,8 @@ func (t *Turn) finish(ctx context.Context, history *recorder, run endedRun) erro
 	}
 	defer t.job.abort() // if a hook ends the goroutine
 	recorded := t.tick.end(byAbort, t.record)
-	if recorded != nil && run.exhausted {
-		run.final = false // keep the count, so that the next node gives up too
+	if recorded != nil {
+		run.final = false // Another node may take the tick over, so its attempts must stay counted.
 	}
 	history.end(ctx, t, run)
 	if run.exhausted { // nothing has run, so MinHold does not apply
