@@ -17,9 +17,9 @@ type Stranger struct {
 	Trouble string // what may go wrong
 }
 
-// New returns a driver over a connection, which stays the caller's: [Driver.Close] leaves it and its session open. New does no
-// I/O; a bad option is returned by the first call. The locks are below [Options.Root]. Other ephemeral nodes of the
-// session do not count towards [Options.MaxSessionBytes].
+// New returns a driver over a connection, which stays the caller's: [Driver.Close] leaves it and its session open. New
+// does no I/O; a bad option is returned by the first call. The locks are below [Options.Root]. Other ephemeral nodes of
+// the session do not count towards [Options.MaxSessionBytes].
 //
 // Deprecated: Use [Open]. The client library's own connections notice a silent server only after all leases have expired,
 // resolve host names once, and never reconnect to a server that was restored from a backup. Each watched hold also

@@ -19,8 +19,9 @@ import (
 // was applied. The hold cannot be renewed meanwhile. Unless a Release succeeds, the driver deletes the nodes of its own
 // hold in the background once the TTL is over.
 //
-// With [driver.End.Keep] the nodes are replaced by others with the same sequence numbers, so that the queue keeps its order. A
-// minimum hold is ephemeral, and the driver deletes it on time, also after Close. The result of a Once is persistent.
+// With [driver.End.Keep] the nodes are replaced by others with the same sequence numbers, so that the queue keeps its
+// order. A minimum hold is ephemeral, and the driver deletes it on time, also after Close. The result of a Once is
+// persistent.
 func (d *Driver) Release(ctx context.Context, h driver.Hold, end driver.End) error {
 	if d.life.ConfigErr != nil {
 		return d.life.ConfigErr

@@ -12,11 +12,11 @@ import (
 	"github.com/pawl-lock/pawl/internal/testkit"
 )
 
-var crowdOf = flag.Int("crowd", 48, "how many commands TestCrowd runs at once")
+var crowdOf = flag.Int("crowd", 48, "how many commands TestCrowdLosesNoUpdate runs at once")
 
 // A crowd of commands adds one to a number in a file, and some of their pawls are killed. No update is lost, nobody
 // fails, and nothing is left behind.
-func TestCrowd(t *testing.T) {
+func TestCrowdLosesNoUpdate(t *testing.T) {
 	t.Parallel()
 	s := onFiles(t)
 	s.inTemp()

@@ -219,7 +219,7 @@ const leaver = `setsid pawl run x -- sh -c '%s' </dev/null >/dev/null 2>&1 & whi
 func leaving(script string) string { return strings.Replace(leaver, "%s", script, 1) }
 
 // The lock is kept as long as somebody who joined it works, in whatever group.
-func TestLastChild(t *testing.T) {
+func TestLockLastsUntilTheLastJoiner(t *testing.T) {
 	eachBackend(t, func(t *testing.T, s *sandbox) {
 		s.inTemp()
 		p, pgid := s.hold(leaving(holds), "-v", "--ttl", "6s")
@@ -377,7 +377,7 @@ func TestJoinRefusesCopy(t *testing.T) {
 }
 
 // kill -9 of one that joined: the next one has its turn when its command is gone.
-func TestKilledInside(t *testing.T) {
+func TestKilledJoinerPassesTheLockOn(t *testing.T) {
 	t.Parallel()
 	s := onFiles(t)
 	s.inTemp()

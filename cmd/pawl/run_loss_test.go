@@ -30,7 +30,7 @@ func goneBefore(t *testing.T, pgid int, frozen time.Time, ttl time.Duration) {
 }
 
 // The backend stops answering: the command is told, and is gone before anybody else could get the lock.
-func TestFrozenBackend(t *testing.T) {
+func TestPausedBackendStopsTheCommand(t *testing.T) {
 	const ttl = 6 * time.Second
 	t.Parallel()
 	for _, c := range []struct {
@@ -74,7 +74,7 @@ func TestFrozenBackend(t *testing.T) {
 }
 
 // A backend that comes back in time is no loss.
-func TestStoreComesBack(t *testing.T) {
+func TestShortOutageIsNoLoss(t *testing.T) {
 	t.Parallel()
 	server := redistest.Start(t)
 	s := onRedis(t, server)
@@ -109,7 +109,7 @@ func TestOnLossWarn(t *testing.T) {
 }
 
 // Somebody takes the lock away: there is no deadline to wait for.
-func TestRevoked(t *testing.T) {
+func TestForceReleaseStopsTheCommand(t *testing.T) {
 	eachBackend(t, func(t *testing.T, s *sandbox) {
 		p, pgid := s.hold(stubborn, "--ttl", "6s", "--kill-after", "0.3")
 		if file := filepath.Join(s.dir, "state", "pawl", "locks", "lock-x"); s.exists("state") {
@@ -151,7 +151,7 @@ func TestLockedDirectory(t *testing.T) {
 }
 
 // pawl itself is stopped: the watchdog kills the command before its lock is given to another.
-func TestStoppedPawl(t *testing.T) {
+func TestWatchdogActsWhenPawlIsPaused(t *testing.T) {
 	eachBackend(t, func(t *testing.T, s *sandbox) {
 		const ttl = 5 * time.Second
 		p, pgid := s.hold(stubborn, "--ttl", ttl.String())

@@ -264,7 +264,7 @@ func TestCtrlZWithoutShell(t *testing.T) {
 }
 
 // In a pipeline the terminal stays with those who read from it, until the command asks.
-func TestPipeline(t *testing.T) {
+func TestPipelineKeepsTheTerminal(t *testing.T) {
 	t.Parallel()
 	s := onFiles(t)
 	c := s.on("bash", "--norc", "--noprofile", "-i")

@@ -491,7 +491,7 @@ func TestBackendErrors(t *testing.T) {
 }
 
 // Kinds that a backend does not have yet, and names that are in use as another kind.
-func TestKinds(t *testing.T) {
+func TestWrongKindsAreRefused(t *testing.T) {
 	t.Parallel()
 	server := redistest.Start(t)
 	s := onRedis(t, server)

@@ -58,7 +58,7 @@ func TestUnlock(t *testing.T) {
 }
 
 // One that lives loses the lock too, and its command ends.
-func TestUnlockLiving(t *testing.T) {
+func TestUnlockEndsALiveHolder(t *testing.T) {
 	eachBackend(t, func(t *testing.T, s *sandbox) {
 		p, pgid := s.hold(holds, "--ttl", "2", "--print-lock=2")
 		testkit.Eventually(t, "pawl prints the token", func() bool { return strings.Contains(p.err.String(), " ttl=") })
@@ -74,7 +74,7 @@ func TestUnlockLiving(t *testing.T) {
 }
 
 // A person is shown the holder, and asked.
-func TestUnlockAsks(t *testing.T) {
+func TestUnlockAsksForConfirmation(t *testing.T) {
 	t.Parallel()
 	s := onFiles(t)
 	token := s.abandon()

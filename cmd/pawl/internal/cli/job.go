@@ -190,7 +190,8 @@ func (j *job) acquireAndRun(signals chan os.Signal, id string, begin driver.Inst
 }
 
 // runCommand runs the command of s and releases its lock. st is the status so far.
-func (j *job) runCommand(st status, s *supervisor, release func(failed bool, acquired driver.Instant) error) (result, error) {
+func (j *job) runCommand(st status, s *supervisor,
+	release func(failed bool, acquired driver.Instant) error) (result, error) {
 	acquired := driver.Now()
 	st.Acquired = true
 	st.Token = s.lease.Token()

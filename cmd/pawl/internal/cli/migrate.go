@@ -43,7 +43,8 @@ Exit code 0: done; 1: an entry was left, because it is in use or unreadable.`,
 			}
 			counts := map[migration.State]int{}
 			err = g.migrate(c.Context(), t, dryRun, func(i migration.Item) {
-				if counts[i.State]++; i.State == migration.Copied || i.State == migration.Present {
+				counts[i.State]++
+				if i.State == migration.Copied || i.State == migration.Present {
 					g.log.detail("%s of %q: %s", i.What, i.Name, i.State)
 				} else {
 					g.log.warn("%s of %q was not copied: %s", i.What, i.Name, i.State)
@@ -84,7 +85,8 @@ func (g *globals) examineOldVersions(ctx context.Context, l *checkup.List, t tar
 	ctx, stop := context.WithCancel(ctx)
 	defer stop()
 	found := false
-	err := g.migrate(ctx, t, true, func(i migration.Item) {
+	const dryRun = true
+	err := g.migrate(ctx, t, dryRun, func(i migration.Item) {
 		if i.State != migration.Present {
 			found = true
 			stop()
