@@ -90,6 +90,9 @@ func (r *endedRun) judge(ctx context.Context, turn *Turn, err error) error {
 	case err != nil && (closing || ctx.Err() != nil):
 		r.setOutcome(runInterrupted, failure)
 	case turn.tick.Err() != nil || lost != nil && !tooLong:
+		if lost == nil {
+			failure = join(err, turn.tick.Err())
+		}
 		r.setOutcome(runLost, failure)
 	default:
 		r.setOutcome(runFailed, failure)

@@ -402,6 +402,15 @@ func TestJobHistoryShowsALoss(t *testing.T) {
 	})
 }
 
+func TestJobHistoryNamesTheLossOfItsTick(t *testing.T) {
+	withFleet(t, func(t *testing.T, f *fleet) {
+		n := f.start(pawl.ScheduleOptions{}, func(ctx context.Context, _ *jobNode) error { return hang(ctx) })
+		time.Sleep(time.Minute)
+		n.Expire("job@2000-01-01T00:00:00Z")
+		want(t, "error", f.job().Last.Error, `context canceled; pawl: "job@2000-01-01T00:00:00Z": lost: revoked`)
+	})
+}
+
 func TestJobHistoryKeepsALaterRun(t *testing.T) {
 	withFleet(t, func(t *testing.T, f *fleet) {
 		cutOff := f.start(pawl.ScheduleOptions{}, workFor(time.Hour))
