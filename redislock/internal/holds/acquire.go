@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/outcome"
 	"github.com/pawl-lock/pawl/internal/task"
 	"github.com/pawl-lock/pawl/redislock/internal/server"
 	"github.com/pawl-lock/pawl/redislock/internal/wire"
@@ -102,7 +103,7 @@ func (w *waiter) scheduleRetry(e *driver.HeldError, alive time.Duration, notifie
 		notified, first, last = false, 10*time.Millisecond, 250*time.Millisecond
 	}
 	if !notified {
-		most := min(first<<min(w.polls, 5), last)
+		most := task.Backoff(first, last, w.polls)
 		again = most/2 + rand.N(most/2)
 		w.polls++
 	}
@@ -168,7 +169,7 @@ func (w *waiter) attempt(ctx context.Context, span int, live bool) (driver.Grant
 		w.stopListening()
 	case driver.Certain(err) && !waits && (response.Resent || r.Wait && w.pending && !w.queued):
 		if failed := w.cleanUp(ctx); failed != nil {
-			err = fmt.Errorf("redis: a request that was sent twice may still arrive: %v", failed)
+			err = outcome.Unknown(fmt.Errorf("redis: a request that was sent twice may still arrive: %w", failed))
 		}
 	}
 	return driver.Grant{}, err
@@ -179,15 +180,13 @@ func (w *waiter) rollBack(ctx context.Context, token int64, why *server.Replicat
 	h := w.r.Hold
 	h.Token = token
 	if _, _, err := w.d.release(ctx, Release{Hold: h, Leave: true}); err != nil {
-		return fmt.Errorf("%w; it could not be released: %v", why, err) // not wrapped: the outcome is unknown
+		return outcome.Unknown(fmt.Errorf("%w; it could not be released: %w", why, err))
 	}
 	w.queued = false
-	for _, final := range []error{driver.ErrDenied, driver.ErrInvalid} {
-		if errors.Is(why.Refusal, final) {
-			return fmt.Errorf("%w (%w)", why, final)
-		}
+	if class := server.PermanentClass(why.Refusal); class != nil {
+		return fmt.Errorf("%w (%w)", why, class)
 	}
-	return fmt.Errorf("%w: %w", why, driver.ErrNotDone)
+	return outcome.NotApplied(why)
 }
 
 // decode decodes the reply to an acquisition: a token, or an array that begins with a word.
@@ -224,12 +223,12 @@ func (w *waiter) decode(ctx context.Context, key string, reply wire.Reply, g *dr
 				key, other, e)
 		}
 		return e
-	case "barred": // not ErrNotDone: the same request would fail again, so the client must use a new ID
-		return errors.New("redis: this hold was abandoned before its request arrived")
+	case "barred": // The same request would fail again. Only after an unknown outcome does the client use a new ID.
+		return outcome.Unknown(errors.New("redis: this hold was abandoned before its request arrived"))
 	}
 	var err error
 	if g.Token, err = strconv.ParseInt(token, 10, 64); err != nil {
-		return fmt.Errorf("redis: an unknown reply %q", token)
+		return outcome.Unknown(fmt.Errorf("redis: an unknown reply %q", token))
 	}
 	return nil
 }

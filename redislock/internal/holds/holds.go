@@ -275,6 +275,5 @@ func (d *Driver) Limits() driver.Limits {
 	return driver.Limits{Result: 512 << 20, Value: 512 << 20, Holder: 512 << 20}
 }
 
-func isFinal(err error) bool {
-	return errors.Is(err, driver.ErrDenied) || errors.Is(err, driver.ErrInvalid)
-}
+// isFinal reports whether no retry can fix err.
+func isFinal(err error) bool { return server.PermanentClass(err) != nil }

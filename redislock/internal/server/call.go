@@ -87,7 +87,7 @@ func (s *Server) await(parent context.Context, r route, deadline time.Time,
 				s.reset(s.Life, r.key, unresponsive)
 			}
 		})
-		return []wire.Result{{Err: context.Cause(parent)}}
+		return []wire.Result{{Err: lost(context.Cause(parent))}}
 	}
 	select {
 	case results := <-done: // the library may know that it has sent nothing

@@ -9,7 +9,7 @@ import (
 	"strings"
 
 	"github.com/pawl-lock/pawl/driver"
-	"github.com/pawl-lock/pawl/internal/task"
+	"github.com/pawl-lock/pawl/internal/outcome"
 	"github.com/pawl-lock/pawl/redislock/internal/wire"
 )
 
@@ -93,7 +93,7 @@ func Invalid(format string, args ...any) error {
 func Explain(err error) error {
 	if refusal, ok := errors.AsType[wire.Refusal](err); ok {
 		if why, ok := transients[code(string(refusal))]; ok {
-			return fmt.Errorf("%s (%w): %w", why, err, driver.ErrNotDone)
+			return outcome.NotApplied(fmt.Errorf("%s (%w)", why, err))
 		}
 		text, _, _ := strings.Cut(string(refusal), ", with args beginning with") // which would quote the script
 		for _, f := range finals {
@@ -116,48 +116,67 @@ func Explain(err error) error {
 	return nil
 }
 
-// translate classifies the error of an attempt. One that matches driver.ErrNotDone was not applied.
+// translate states the outcome of an attempt that failed with err, the error of a wire.Result:
+//
+//	the library did not send it                       not applied
+//	the server refused it with one of transients      not applied
+//	the server refused it with one of finals          driver.ErrDenied or driver.ErrInvalid, without a mark
+//	the server refused it with anything else          unknown: a proxy may have failed after it forwarded the request
+//	there is no response                              unknown, and lost
+//
+// A refusal from finals has no mark because it can stop a script after its first write. Package holds cleans up then.
 func (s *Server) translate(err error) error {
-	if err == nil {
-		return nil
+	if err == nil || isLost(err) {
+		return err
 	}
 	refusal, refused := errors.AsType[wire.Refusal](err)
-	switch code := code(string(refusal)); {
-	case s.Cluster:
-	case code == "MOVED":
-		return fmt.Errorf("redis: %s (%w): %w", needsCluster, err, driver.ErrInvalid)
-	case code == "CLUSTERDOWN":
-		return fmt.Errorf("redis: the cluster is down (%w), or %s: %w", err, needsCluster, driver.ErrNotDone)
-	}
-	_, unsent := errors.AsType[wire.Unsent](err)
-	switch explained := Explain(err); {
-	case unsent && explained != nil:
-		return fmt.Errorf("redis: %w: %w", explained, driver.ErrNotDone)
-	case explained != nil:
-		return fmt.Errorf("redis: %w", explained)
-	case unsent:
-		return fmt.Errorf("redis: the request was not sent: %w: %w", driver.ErrNotDone, err)
-	case refused:
-		return fmt.Errorf("redis: %w", err)
-	}
-	return &lostError{err}
-}
-
-// afterLoss returns the error of a request that failed with err after an attempt had been lost. That attempt may have
-// been applied, so the error no longer matches driver.ErrNotDone.
-func afterLoss(lost, err error) error {
-	for _, final := range []error{driver.ErrDenied, driver.ErrInvalid} {
-		if errors.Is(err, final) {
-			return fmt.Errorf("%v (%w, after: %v)", err, final, lost)
+	if !s.Cluster {
+		switch code(string(refusal)) {
+		case "MOVED":
+			return fmt.Errorf("redis: %s (%w): %w", needsCluster, err, driver.ErrInvalid)
+		case "CLUSTERDOWN":
+			return outcome.NotApplied(fmt.Errorf("redis: the cluster is down (%w), or %s", err, needsCluster))
 		}
 	}
-	if errors.Is(err, driver.ErrNotDone) {
-		return fmt.Errorf("%w, and when it was sent again: %v", lost, err)
+	_, unsent := errors.AsType[wire.Unsent](err)
+	explained := Explain(err)
+	switch {
+	case unsent && explained != nil:
+		return outcome.NotApplied(fmt.Errorf("redis: %w", explained))
+	case unsent:
+		return notSent(err)
+	case explained != nil:
+		return fmt.Errorf("redis: %w", explained)
+	case refused:
+		return outcome.Unknown(fmt.Errorf("redis: %w", err))
 	}
-	return err
+	return lost(err)
 }
 
-// lostError says that a request or its response was lost.
+// afterLoss returns the error of a request whose last attempt failed with last, after an earlier one was lost. The
+// earlier one may have been applied, so the outcome is unknown even if the last one was not applied.
+//
+// The exception is a permanent refusal. It must reach the user, and an unknown outcome would be retried for ever. The
+// error then matches that class and nothing else, and Response.Resent tells the caller to clean up.
+func afterLoss(earlier, last error) error {
+	if class := PermanentClass(last); class != nil {
+		return fmt.Errorf("%v (%w, after: %v)", last, class, earlier)
+	}
+	if outcome.Of(last) == outcome.IsUnknown {
+		return last
+	}
+	return outcome.Unknown(fmt.Errorf("%w, and when it was sent again: %w", earlier, last))
+}
+
+// notSent returns the error of a request that never left this process.
+func notSent(cause error) error {
+	return outcome.NotApplied(fmt.Errorf("redis: the request was not sent: %w", cause))
+}
+
+// lost returns the error of an attempt that was sent, or may have been, and has no response.
+func lost(cause error) error { return outcome.Unknown(&lostError{cause}) }
+
+// lostError tells a missing response from other unknown outcomes. Only after it is a request sent again.
 type lostError struct{ error }
 
 func (e *lostError) Error() string { return "redis: " + e.error.Error() }
@@ -168,11 +187,23 @@ func isLost(err error) bool {
 	return ok
 }
 
-func isFinal(err error) bool { return task.IsAny(err, driver.ErrDenied, driver.ErrInvalid) }
+// PermanentClass returns driver.ErrDenied or driver.ErrInvalid if err matches it, and otherwise nil.
+func PermanentClass(err error) error {
+	switch {
+	case errors.Is(err, driver.ErrDenied):
+		return driver.ErrDenied
+	case errors.Is(err, driver.ErrInvalid):
+		return driver.ErrInvalid
+	}
+	return nil
+}
+
+// isFinal reports whether no retry can fix err.
+func isFinal(err error) bool { return PermanentClass(err) != nil }
 
 func isTimeout(err error) bool {
 	timeout, ok := errors.AsType[net.Error](err)
-	return ok && timeout.Timeout() || errors.Is(err, context.DeadlineExceeded)
+	return (ok && timeout.Timeout()) || errors.Is(err, context.DeadlineExceeded)
 }
 
 // misrouted reports whether a cluster's refusal says that another node has the slot, or soon will.

@@ -2,13 +2,11 @@ package server
 
 import (
 	"context"
-	"fmt"
 	"slices"
 	"strconv"
 	"sync"
 	"time"
 
-	"github.com/pawl-lock/pawl/driver"
 	"github.com/pawl-lock/pawl/internal/task"
 	"github.com/pawl-lock/pawl/redislock/internal/wire"
 )
@@ -73,9 +71,9 @@ func (s *Server) merge(ctx context.Context, r *Request, deadline time.Time) (Res
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if p.abandoned = true; !p.sent {
-		return Response{}, fmt.Errorf("redis: the request was not sent: %w: %w", driver.ErrNotDone, cause)
+		return Response{}, notSent(cause)
 	}
-	return Response{}, &lostError{cause}
+	return Response{}, lost(cause)
 }
 
 // fits reports whether p can join a batch.
@@ -153,11 +151,11 @@ func (s *Server) split(r Response, err error, i, n int) (Response, error) {
 	case n:
 		r.Reply = r.At(i)
 	default:
-		return Response{Resent: r.Resent}, &lostError{errMismatch}
+		return Response{Resent: r.Resent}, lost(errMismatch)
 	}
 	if refusal := r.Error(); refusal != nil {
 		if err = s.translate(refusal); r.Resent {
-			err = afterLoss(&lostError{errTimeout}, err)
+			err = afterLoss(lost(errTimeout), err)
 		}
 	}
 	return r, err

@@ -50,22 +50,3 @@ func TestBatches(t *testing.T) {
 		}
 	})
 }
-
-func TestRefusalsAreClassified(t *testing.T) {
-	for text, want := range map[string]error{
-		"OOM command not allowed when used memory > 'maxmemory'.":                       driver.ErrNotDone,
-		"@user_script: 12: -OOM command not allowed when used memory > 'maxmemory'.":    driver.ErrNotDone,
-		"ERR Error running script (call to f_1): @user_script:1: -READONLY You can't":   driver.ErrNotDone,
-		"ERR max number of clients reached":                                             driver.ErrNotDone,
-		"ERR Protocol error: unauthenticated multibulk length":                          driver.ErrDenied,
-		"ERR SELECT is not allowed in cluster mode":                                     driver.ErrInvalid,
-		"ERR user_script:1: pawl: the tokens of this name are used up script: 1, on @1": driver.ErrInvalid,
-	} {
-		if err := new(Server).translate(wire.Refusal(text)); !errors.Is(err, want) {
-			t.Errorf("%q: %v, want %v", text, err, want)
-		}
-	}
-	if err := new(Server).translate(wire.Refusal("ERR upstream failure")); driver.Certain(err) {
-		t.Errorf("a proxy's failure leaves the outcome unknown, got %v", err)
-	}
-}

@@ -84,8 +84,8 @@ func (s *Server) pipelineWithWait(ctx context.Context, x *exchange, cmd wire.Com
 	case result.Err != nil || x.wait == 0:
 	case refused:
 		unconfirmed = &ReplicationError{Want: s.opts.Replicas, Refusal: s.translate(wait.Err)}
-	case wait.Err != nil:
-		result.Err = fmt.Errorf("no response to WAIT: %v", wait.Err)
+	case wait.Err != nil: // Only its text is kept, so that a slow WAIT does not count as a silent connection.
+		result.Err = lost(fmt.Errorf("no response to WAIT: %v", wait.Err))
 	case int(wait.Int()) < s.opts.Replicas:
 		unconfirmed = &ReplicationError{Have: int(wait.Int()), Want: s.opts.Replicas}
 	}

@@ -48,7 +48,7 @@ func (n *subscriber) stopShardedLocked(c *channel) {
 // keepSharded keeps a sharded subscription until ctx ends, also when its slot migrates.
 func (n *subscriber) keepSharded(ctx context.Context, name string, confirmed chan struct{}) {
 	confirm := sync.OnceFunc(func() { close(confirmed) })
-	for backoff := minBackoff; ctx.Err() == nil; backoff = min(2*backoff, maxBackoff) {
+	for retries := 0; ctx.Err() == nil; retries++ {
 		began, first := time.Now(), !isClosed(confirmed)
 		resumed := sync.OnceFunc(func() {
 			if confirm(); !first { // what was published meanwhile is lost
@@ -63,9 +63,9 @@ func (n *subscriber) keepSharded(ctx context.Context, name string, confirmed cha
 			return
 		}
 		if time.Since(began) > heartbeatInterval {
-			backoff = minBackoff
+			retries = 0
 		}
-		task.Sleep(ctx, task.Jitter(backoff))
+		task.Sleep(ctx, task.Jitter(task.Backoff(minBackoff, maxBackoff, retries)))
 	}
 }
 

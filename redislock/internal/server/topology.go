@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/outcome"
 	"github.com/pawl-lock/pawl/internal/task"
 	"github.com/pawl-lock/pawl/redislock/internal/wire"
 )
@@ -144,8 +145,7 @@ func (s *Server) requireSingle(ctx context.Context) error {
 			return err
 		}
 	}
-	return fmt.Errorf("redis: the request has several names, and the server turned out to have shards: %w",
-		driver.ErrNotDone)
+	return outcome.NotApplied(errors.New("redis: the request has several names, and the server turned out to have shards"))
 }
 
 // startProbe starts a probe unless one is in flight.
@@ -182,10 +182,7 @@ func (s *Server) awaitProbe(ctx context.Context, key string) error {
 	case <-s.Life.Done():
 		err = task.ErrClosed
 	}
-	if err == nil || errors.Is(err, driver.ErrNotDone) {
-		return err
-	}
-	return fmt.Errorf("%w (%w)", err, driver.ErrNotDone)
+	return outcome.NotApplied(err)
 }
 
 // probe finds out what the server can do, and whether it holds all keys.
