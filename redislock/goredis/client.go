@@ -117,7 +117,8 @@ func (c *client) node(ctx context.Context, addr, key string) (node *redis.Client
 		}
 		return nil
 	})
-	if node = found.Load(); node != nil || err != nil {
+	node = found.Load()
+	if node != nil || err != nil {
 		return node, done, err
 	}
 	// go-redis lists no node that is still importing its first slot. A client for it lacks the caller's hooks.
@@ -231,7 +232,7 @@ func (c *command) result(err error) wire.Result {
 	if c.last != nil {
 		_, unsent := result.Err.(wire.Unsent)
 		writes := c.last.writes.Load()
-		result.Resent = writes > 1 || writes == 1 && unsent
+		result.Resent = writes > 1 || (writes == 1 && unsent)
 	}
 	return result
 }

@@ -57,16 +57,17 @@ func (p *params) duration(name string) time.Duration {
 	return d
 }
 
-func (p *params) flag(name string, unset bool) bool {
+// flag returns the value of a boolean parameter, and whether the URL has it.
+func (p *params) flag(name string) (value, given bool) {
 	switch text := strings.ToLower(p.Take(name)); {
 	case text == "":
-		return unset
+		return false, false
 	case slices.Contains([]string{"1", "t", "true", "y", "yes", "on"}, text):
-		return true
+		return true, true
 	case !slices.Contains([]string{"0", "f", "false", "n", "no", "off"}, text):
 		p.fail(name, "true or false")
 	}
-	return false
+	return false, true
 }
 
 // readParams applies the parameters that all topologies have, and refuses any that are left.
@@ -79,7 +80,8 @@ func (t *Target) readParams(u *storeurl.URL, secure bool) error {
 	}
 	o.Dialer.Timeout = cmp.Or(p.duration("dial_timeout"), p.duration("socket_connect_timeout"), o.Dialer.Timeout)
 	protocol := p.number("protocol")
-	if o.AlwaysRESP2 = protocol == 2; protocol != 0 && protocol != 2 && protocol != 3 {
+	o.AlwaysRESP2 = protocol == 2
+	if protocol != 0 && protocol != 2 && protocol != 3 {
 		p.fail("protocol", "2 or 3")
 	}
 	for _, name := range ignoredDurations {
@@ -89,7 +91,7 @@ func (t *Target) readParams(u *storeurl.URL, secure bool) error {
 		p.number(name)
 	}
 	for _, name := range ignoredFlags {
-		p.flag(name, false)
+		p.flag(name)
 	}
 	for _, name := range ignoredTexts {
 		p.Take(name)
@@ -119,7 +121,7 @@ func (t *Target) readTLS(p *params) {
 	if err != nil {
 		p.err = cmp.Or(p.err, fmt.Errorf("redislock: %w", err))
 	}
-	skip := p.flag("skip_verify", false)
+	skip, _ := p.flag("skip_verify")
 	switch strings.TrimPrefix(strings.ToLower(p.Take("ssl_cert_reqs")), "cert_") {
 	case "none":
 		skip = true
@@ -127,7 +129,8 @@ func (t *Target) readTLS(p *params) {
 	default:
 		p.fail("ssl_cert_reqs", "none, optional or required")
 	}
-	if !p.flag("ssl_check_hostname", true) && !skip {
+	checkHost, given := p.flag("ssl_check_hostname")
+	if given && !checkHost && !skip {
 		p.fail("ssl_check_hostname", "true, unless ssl_cert_reqs is none")
 	}
 	if config != nil {

@@ -18,7 +18,8 @@ func sentinelClosed(c rueidis.Client) bool {
 	clientType := reflect.TypeFor[rueidis.Client]()
 	v := reflect.ValueOf(c)
 	for range maxWrappers {
-		if v = reflect.Indirect(v); v.Kind() != reflect.Struct {
+		v = reflect.Indirect(v)
+		if v.Kind() != reflect.Struct {
 			return false
 		}
 		if t := v.Type(); t.PkgPath() == clientType.PkgPath() && t.Name() == "sentinelClient" {

@@ -80,7 +80,8 @@ func keyOf(prefix, main string) string {
 // mainOf is the inverse of keyOf.
 func mainOf(prefix, key string) (main string, ok bool) {
 	rest := strings.TrimPrefix(key, prefix)
-	if main, ok = strings.CutPrefix(rest, ":"); !ok {
+	main, ok = strings.CutPrefix(rest, ":")
+	if !ok {
 		main = strings.TrimSuffix(strings.TrimPrefix(rest, "{"), "}")
 	}
 	return main, keyOf(prefix, main) == key

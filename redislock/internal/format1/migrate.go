@@ -244,9 +244,11 @@ func (m *migrator) floor(ctx context.Context, key, name string, to []string) ([]
 	if key == clockKey { // the marker must outlive the key
 		mark = server.Request{Keys: []string{m.markerKey()}, Args: []string{"SET", text, "PX", server.Number(left + 1)}}
 	}
-	if r, err = m.Server.Do(ctx, mark); err != nil {
+	r, err = m.Server.Do(ctx, mark)
+	if err != nil {
 		return nil, err
-	} else if key != clockKey && r.Int() != 1 { // an old process has acquired the lock meanwhile
+	}
+	if key != clockKey && r.Int() != 1 { // an old process has acquired the lock meanwhile
 		state = migration.Held
 	}
 	return is(state)

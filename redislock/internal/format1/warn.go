@@ -20,10 +20,11 @@ type Detector struct {
 	checked atomic.Bool
 }
 
-// Check is [Layout.Used] for a caller that reports the result. No automatic check follows it.
+// Check reports whether format 1 has been used since the last migration, as far as the keys of one name show that. No
+// automatic check follows it.
 func (d *Detector) Check(ctx context.Context, name string) (bool, error) {
 	d.checked.Store(true)
-	return d.Used(ctx, name, false)
+	return d.used(ctx, name, requested)
 }
 
 // Wrap returns the place of h, with the check after its attempt if that is still due.
@@ -44,7 +45,11 @@ type checkedPlace struct {
 // Try checks only after the server has responded, so that an outage does not cost a second timeout.
 func (p *checkedPlace) Try(ctx context.Context, span int) (driver.Grant, error) {
 	g, err := p.Place.Try(ctx, span)
-	if (err == nil || errors.Is(err, driver.ErrHeld)) && p.d.checked.CompareAndSwap(false, true) {
+	if err != nil && !errors.Is(err, driver.ErrHeld) {
+		return g, err
+	}
+	first := p.d.checked.CompareAndSwap(false, true)
+	if first {
 		p.warn(ctx)
 	}
 	return g, err
@@ -57,7 +62,7 @@ func (p *checkedPlace) warn(ctx context.Context) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	if used, _ := p.d.Used(ctx, p.name, true); used { // a failed check must not fail the acquisition
+	if used, _ := p.d.used(ctx, p.name, automatic); used { // a failed check must not fail the acquisition
 		cmp.Or(p.d.Logger, slog.Default()).Warn("redislock: processes that write stored format 1 have used this server, " +
 			"and do not exclude this one: stop or upgrade them, and then run pawl migrate with the same URL and prefix")
 	}

@@ -6,7 +6,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math/rand/v2"
 	"strconv"
 	"strings"
 	"time"
@@ -18,25 +17,28 @@ import (
 	"github.com/pawl-lock/pawl/redislock/internal/wire"
 )
 
-const (
-	maxPoll = 500 * time.Millisecond // between the attempts of a waiter in a queue that receives no messages
-
-	// A waiter that polls keeps the lock idle until its next attempt. Unless it keeps its order, others may overtake it
-	// until it has waited for this long.
-	starving = time.Second
-)
-
 // waiter is a driver.Place. Calls on it never overlap.
+//
+// Its fields queued and pending say what Leave has to remove from Redis:
+//
+//	event                                    queued   pending
+//	a request is sent                                 set
+//	it is granted, or its outcome is unknown          stays set
+//	it is refused, and the waiter waits      set      as before the request; set if an attempt was lost
+//	it is refused otherwise, or not applied           the same
+//	cleanUp succeeds                         clear    clear
 type waiter struct {
 	d *Driver
 	r driver.Request
 
-	since   driver.Instant // of its first refusal
-	queued  bool           // it may be in the queue
-	pending bool           // a request may be in flight, or may have been granted
+	queued  bool // it may be in the queue
+	pending bool // a request may be in flight, or may have been granted
 	left    bool
-	polls   int
-	stop    func() // stops listening to the channels of the name; nil: it does not listen
+
+	since      driver.Instant // of its first refusal; 0: it does not wait
+	subscribed bool           // at the last check, the server had confirmed all subscriptions that notify it
+	stop       func()         // stops listening to the channels of the name; nil: it does not listen
+	polls      int            // refusals after which it had to poll
 }
 
 // Enter makes a place. It does no I/O.
@@ -44,12 +46,12 @@ func (d *Driver) Enter(ctx context.Context, r driver.Request) (driver.Place, err
 	if err := cmp.Or(d.s.Life.Ready(ctx), r.Check(), d.layout.Check(r.Hold)); err != nil {
 		return nil, err
 	}
-	r.Value, r.TTL = bytes.Clone(r.Value), d.layout.TTL(&r.Hold)
+	r.Value = bytes.Clone(r.Value)
+	r.TTL = d.layout.TTL(&r.Hold)
 	return &waiter{d: d, r: r}, nil
 }
 
-// Try makes one attempt. A waiter is in the queue before it listens, and tries once more when it listens, so that no
-// release falls between.
+// Try requests the hold. If the name is held and the request has Wait, it stays in the queue and is notified.
 func (w *waiter) Try(ctx context.Context, span int) (driver.Grant, error) {
 	switch {
 	case w.left:
@@ -57,122 +59,89 @@ func (w *waiter) Try(ctx context.Context, span int) (driver.Grant, error) {
 	case span < 1:
 		return driver.Grant{}, server.Invalid("a grant has at least one token, not %d", span)
 	}
-	d, id, live := w.d, w.r.ID, true
 	if w.r.Wait {
-		live = d.dispatcher.addWaiter(id, w.r.Notify)
+		w.subscribed = w.d.dispatcher.addWaiter(w.r.ID, w.r.Notify)
 	}
-	g, err := w.attempt(ctx, span, live)
-	if w.r.Wait && errors.Is(err, driver.ErrHeld) {
-		how := d.layout.Waiting(&w.r)
-		if w.queued = how.Alive > 0; w.since == 0 {
-			w.since = driver.Now()
-			d.s.AddWaiters(1)
-		}
-		d.dispatcher.subscribe(id)
-		if w.stop == nil && how.Channels != nil {
-			live = false
-			w.stop = d.s.Listen(func(message string) {
-				if message != "" {
-					d.dispatcher.notifyLater(id, 0)
-				}
-			}, how.Sharded, how.Channels...)
-		}
-		if live = live && d.s.Live(how.Channels...); !live && d.s.Await(ctx, append(how.Channels, Channel(id))...) {
-			refusal := err
-			live = true
-			g, err = w.attempt(ctx, span, live)
-			if w.queued && task.IsAny(err, driver.ErrNotDone, driver.ErrMismatch) { // after those, no Leave may follow
-				live, err = false, refusal
-			}
-		}
-		if held, ok := errors.AsType[*driver.HeldError](err); ok {
-			w.scheduleRetry(held, how.Alive, live && d.s.PubSubErr() == nil)
-			return g, err
-		}
+
+	g, err := w.attempt(ctx, span)
+	if w.mustWait(err) {
+		g, err = w.wait(ctx, span, err)
 	}
-	if err == nil || !w.queued && !w.pending { // there will be no Leave
+	if w.mustWait(err) {
+		return g, err
+	}
+
+	// The client calls Leave neither after a grant nor if nothing is left in Redis.
+	if err == nil || (!w.queued && !w.pending) {
 		w.stopListening()
 	}
 	return g, err
 }
 
-// scheduleRetry sets when the waiter tries again without being notified.
-func (w *waiter) scheduleRetry(e *driver.HeldError, alive time.Duration, notified bool) {
-	again, first, last := alive/3, 100*time.Millisecond, maxPoll
-	if alive == 0 { // other clients of such a layout publish nothing
-		notified, first, last = false, 10*time.Millisecond, 250*time.Millisecond
-	}
-	if !notified {
-		most := task.Backoff(first, last, w.polls)
-		again = most/2 + rand.N(most/2)
-		w.polls++
-	}
-	if e.Again = min(cmp.Or(e.Again, again), again); e.Remaining > 0 && e.Remaining < e.Again {
-		e.Again = e.Remaining + time.Millisecond
-	}
+// mustWait reports whether err is a refusal after which the waiter goes on waiting. The client then calls Try or Leave.
+func (w *waiter) mustWait(err error) bool {
+	_, held := errors.AsType[*driver.HeldError](err)
+	return held && w.r.Wait
 }
 
-// describe returns what the queue must know of the waiter. live says that its subscription is.
-func (w *waiter) describe(span int, live bool) Attempt {
-	const step = 20 * time.Millisecond // only requests with equal arguments are merged
-	a := Attempt{Span: span}
-	if !w.r.Wait {
-		return a
-	}
-	a.Grace = min((2 * w.d.s.RTT()).Round(step), 2*time.Second)
-	if w.d.s.PubSubErr() != nil {
-		ordered := w.r.Kind == driver.Fair || w.r.Kind == driver.Leader
-		a.Polls = ordered || w.since != 0 && driver.Now().Sub(w.since) > starving
-	} else {
-		a.Polls = !live
-	}
-	if a.Polls {
-		a.Grace += maxPoll + 100*time.Millisecond
-	}
-	return a
-}
-
-// attempt sends one request.
-func (w *waiter) attempt(ctx context.Context, span int, live bool) (driver.Grant, error) {
+// attempt sends one request for the hold.
+func (w *waiter) attempt(ctx context.Context, span int) (driver.Grant, error) {
 	d, r := w.d, &w.r
 	span, queue := d.layout.Span(r, span)
-	if queue != "" { // others may want it before its grant has arrived
+	if queue != "" { // Others may signal that they want the hold before its grant has arrived.
 		d.dispatcher.addHold(r, hold{queue: queue, unconfirmed: true})
 	}
-	request := d.layout.Acquire(r, w.describe(span, live))
-	request.Timeout, request.Replicate = r.TTL, true
+	request := d.layout.Acquire(r, w.describe(span))
+	request.Timeout = r.TTL
+	request.Replicate = true
+
 	wasPending := w.pending
 	w.pending = true
 	g := driver.Grant{Sent: driver.Now(), TTL: r.TTL, Span: span}
 	response, err := d.s.Do(ctx, request)
-	// A script that fails for good, at a missing privilege for one, may have been stopped halfway.
+	// A permanent error, such as a missing privilege, may have stopped the script after its first write.
 	halfway := isFinal(err) && !errors.Is(err, driver.ErrNotDone)
-	if unconfirmed, _ := errors.AsType[*server.ReplicationError](err); err == nil || unconfirmed != nil {
+
+	unconfirmed, _ := errors.AsType[*server.ReplicationError](err)
+	if err == nil || unconfirmed != nil {
 		err = w.decode(ctx, request.Keys[0], response.Reply, &g)
-		if err == nil && unconfirmed != nil {
-			err = w.rollBack(ctx, g.Token, unconfirmed)
-		}
 	}
-	switch {
-	case err == nil:
+	if err == nil && unconfirmed != nil {
+		err = w.rollBack(ctx, g.Token, unconfirmed)
+	}
+	if err == nil {
 		d.dispatcher.addHold(r, hold{queue: queue, resent: response.Resent || wasPending})
 		return g, nil
-	case queue != "":
+	}
+
+	if queue != "" {
 		d.dispatcher.removeHold(r.ID)
 	}
-	if driver.Certain(err) {
-		w.pending = wasPending || response.Resent || halfway
+	if outcome.Of(err) == outcome.IsUnknown {
+		return driver.Grant{}, err // The waiter stays pending, and the client calls Leave.
 	}
-	switch waits := r.Wait && errors.Is(err, driver.ErrHeld); { // otherwise the client may never call Leave
-	case isFinal(err) && w.pending:
+	w.pending = wasPending || response.Resent || halfway
+	return driver.Grant{}, w.confirmRefusal(ctx, response, err)
+}
+
+// confirmRefusal returns the error of Try for a request that failed with refusal. The client takes that to mean that
+// nothing was acquired, and may never call Leave. So a copy that may still acquire the hold is barred first.
+func (w *waiter) confirmRefusal(ctx context.Context, response server.Response, refusal error) error {
+	switch {
+	case !w.pending, w.mustWait(refusal):
+		return refusal
+
+	case isFinal(refusal):
+		// The cleanup probably fails for the same reason. The user must learn that reason in any case.
 		w.cleanUp(ctx)
 		w.stopListening()
-	case driver.Certain(err) && !waits && (response.Resent || r.Wait && w.pending && !w.queued):
-		if failed := w.cleanUp(ctx); failed != nil {
-			err = outcome.Unknown(fmt.Errorf("redis: a request that was sent twice may still arrive: %w", failed))
+
+	case response.Resent, w.r.Wait && !w.queued:
+		if err := w.cleanUp(ctx); err != nil {
+			return outcome.Unknown(fmt.Errorf("redis: a request that was sent twice may still arrive: %w", err))
 		}
 	}
-	return driver.Grant{}, err
+	return refusal
 }
 
 // rollBack releases a hold that too few replicas have confirmed.
@@ -195,9 +164,10 @@ func (w *waiter) decode(ctx context.Context, key string, reply wire.Reply, g *dr
 	switch what := reply.At(0).String(); what {
 	case "again", "new":
 		if what == "again" {
-			g.Span = 1 // how many it reserved at first is not known
+			g.Span = 1 // An earlier copy has acquired the hold, and may have reserved fewer tokens.
 		}
-		if token = reply.At(1).String(); w.r.Kind == driver.Permits {
+		token = reply.At(1).String()
+		if w.r.Kind == driver.Permits {
 			g.Limit = int(reply.At(2).Int())
 		}
 	case "held":
@@ -227,7 +197,8 @@ func (w *waiter) decode(ctx context.Context, key string, reply wire.Reply, g *dr
 		return outcome.Unknown(errors.New("redis: this hold was abandoned before its request arrived"))
 	}
 	var err error
-	if g.Token, err = strconv.ParseInt(token, 10, 64); err != nil {
+	g.Token, err = strconv.ParseInt(token, 10, 64)
+	if err != nil {
 		return outcome.Unknown(fmt.Errorf("redis: an unknown reply %q", token))
 	}
 	return nil
@@ -253,30 +224,17 @@ func (w *waiter) Leave(ctx context.Context) error {
 
 // cleanUp removes whatever the waiter has in Redis, and bars a request of it that is still in flight.
 func (w *waiter) cleanUp(ctx context.Context) error {
-	r := Release{Hold: w.r.Hold, Leave: true}
-	if r.Token = 0; w.pending {
-		r.Bar = w.r.TTL + server.Late
-	} else if !w.queued {
+	if !w.pending && !w.queued {
 		return nil
+	}
+	r := Release{Hold: w.r.Hold, Leave: true}
+	r.Token = 0 // whichever token the hold has got
+	if w.pending {
+		r.Bar = w.r.TTL + server.Late
 	}
 	_, _, err := w.d.release(ctx, r)
 	if err == nil {
 		w.queued, w.pending = false, false
 	}
 	return err
-}
-
-// stopListening ends all notifications of the waiter.
-func (w *waiter) stopListening() {
-	if w.r.Wait {
-		w.d.dispatcher.removeWaiter(w.r.ID)
-	}
-	if w.since != 0 {
-		w.since = 0
-		w.d.s.AddWaiters(-1)
-	}
-	if w.stop != nil {
-		w.stop()
-		w.stop = nil
-	}
 }

@@ -11,6 +11,7 @@ import (
 
 	"github.com/pawl-lock/pawl/driver"
 	"github.com/pawl-lock/pawl/redislock/internal/server"
+	"github.com/pawl-lock/pawl/redislock/internal/wire"
 )
 
 const (
@@ -104,7 +105,8 @@ func (d *dispatcher) useLocked(id string, delta int) *client {
 		d.clients[uuid] = c
 		time.AfterFunc(subscribeAfter, func() { d.review(uuid, c) })
 	}
-	if c.users += delta; c.users == 0 {
+	c.users += delta
+	if c.users == 0 {
 		c.lastUsed = driver.Now()
 	}
 	return c
@@ -120,7 +122,8 @@ func (d *dispatcher) review(uuid string, c *client) {
 	case c.users > 0:
 		d.subscribeLocked(c)
 	case c.stop == nil || driver.Now().Sub(c.lastUsed) >= idleTimeout:
-		if delete(d.clients, uuid); c.stop != nil {
+		delete(d.clients, uuid)
+		if c.stop != nil {
 			c.stop()
 		}
 		return
@@ -137,7 +140,7 @@ func (d *dispatcher) subscribe(id string) {
 
 func (d *dispatcher) subscribeLocked(c *client) {
 	if c.stop == nil {
-		c.stop = d.s.Listen(d.receive, false, c.channel)
+		c.stop = d.s.Listen(d.receive, wire.Unsharded, c.channel)
 	}
 }
 
@@ -162,13 +165,18 @@ func (d *dispatcher) removeWaiter(id string) {
 
 // addHold has the holder receive its messages, until the hold is released or expires.
 func (d *dispatcher) addHold(r *driver.Request, h hold) {
-	h.notify, h.name, h.kind, h.permits, h.expiry = r.Notify, r.Name, r.Kind, int32(r.Permits), expiryAfter(r.TTL)
+	h.notify = r.Notify
+	h.name = r.Name
+	h.kind = r.Kind
+	h.permits = int32(r.Permits)
+	h.expiry = expiryAfter(r.TTL)
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.forgetLocked(r.ID)
 	d.holds[r.ID] = h
 	if h.stop == nil {
-		if c := d.useLocked(r.ID, 1); h.queue != "" { // it must learn at once that others wait
+		c := d.useLocked(r.ID, 1)
+		if h.queue != "" { // it must learn at once that others wait
 			d.subscribeLocked(c)
 		}
 	}
@@ -184,7 +192,8 @@ func (d *dispatcher) removeHold(id string) (hold, bool) {
 
 func (d *dispatcher) forgetLocked(id string) (hold, bool) {
 	h, ok := d.holds[id]
-	if delete(d.holds, id); h.stop != nil {
+	delete(d.holds, id)
+	if h.stop != nil {
 		h.stop()
 	} else if ok {
 		d.useLocked(id, -1)
@@ -227,7 +236,8 @@ func (d *dispatcher) checkAtLocked(t driver.Instant) {
 				next = h.expiry
 			}
 		}
-		if d.nextExpiry = 0; next != 0 {
+		d.nextExpiry = 0
+		if next != 0 {
 			d.checkAtLocked(next)
 		}
 		if len(expired) > 0 {

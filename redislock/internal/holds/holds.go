@@ -1,17 +1,33 @@
-// Package holds acquires, renews and releases holds on Redis, in the same way for every [Layout]. acquire.go acquires
-// them, and dispatcher.go passes on the messages of other processes.
+// Package holds acquires, renews and releases holds on Redis, in the same way for every [Layout]. acquire.go, renew.go
+// and release.go each send one kind of request, and dispatcher.go passes on the messages of other processes.
+//
+// # Lost responses
+//
+// Package server sends a request again when an attempt is lost, and every script recognizes its own effect. What is left
+// for this package is a request that never gets a response, and the lost copy that reaches the server late. Against the
+// copy, a release can bar the hold's ID: the scripts then refuse that ID for the TTL and [server.Late].
+//
+//	acquisition, granted after a loss   It is an ordinary hold. Its release bars the ID.
+//	acquisition, refused after a loss   Try releases and bars the ID before it returns the refusal. If that fails, the
+//	                                    outcome is unknown. A waiter goes on waiting instead, and bars the ID later.
+//	acquisition, denied after a loss    Try attempts the same release, and returns the denial in any case. If the
+//	                                    release fails too, what the lost copy has acquired expires with its TTL.
+//	acquisition without a response      The outcome is unknown. The client calls Leave until it succeeds, which releases
+//	                                    and bars the ID. A fair waiter may repeat Try instead, and gets the same hold.
+//	renewal without a response          The error is not driver.ErrNotHeld. The client retries, and the lease keeps its
+//	                                    old deadline.
+//	release without a response          The hold stays known here, and the client repeats Release. If that finds no
+//	                                    hold, the receipts tell whether an earlier release ended it or it was lost.
 package holds
 
 import (
 	"cmp"
 	"context"
-	"errors"
-	"fmt"
 	"time"
 
 	"github.com/pawl-lock/pawl/driver"
-	"github.com/pawl-lock/pawl/internal/task"
 	"github.com/pawl-lock/pawl/redislock/internal/server"
+	"github.com/pawl-lock/pawl/redislock/internal/wire"
 )
 
 // Layout says how holds are written in Redis. Of its requests only script, keys, arguments and slot count.
@@ -42,7 +58,7 @@ type Layout interface {
 type Attempt struct {
 	Span  int
 	Grace time.Duration // how much longer than usual the waiter needs to respond when it is admitted
-	Polls bool          // it receives no messages, so it is not gone although nobody listens for it
+	Polls bool          // it receives no messages, so a script must not take a missing subscriber for a dead waiter
 }
 
 // Waiting is how a request waits.
@@ -75,119 +91,6 @@ func New(s *server.Server, l Layout) *Driver {
 	return d
 }
 
-// release sends r, and reports whether the hold was there.
-func (d *Driver) release(ctx context.Context, r Release) (found bool, receipt *server.Receipt, err error) {
-	request := d.layout.Release(r)
-	request.Timeout, request.Priority = max(r.TTL, time.Second), server.Finishing
-	request.Replicate = r.Keep > 0 // a failover must not lose the result of a Once, or a minimum hold
-	response, err := d.s.Do(ctx, request)
-	return response.Int() == 1 || response.At(0).Int() == 1, response.Receipt, err
-}
-
-// Release ends a hold.
-func (d *Driver) Release(ctx context.Context, h driver.Hold, end driver.End) error {
-	if err := d.layout.Check(h); err != nil {
-		return err
-	}
-	mine, known := d.dispatcher.removeHold(h.ID)
-	r := Release{Hold: h, End: end, NotifyHolder: !known}
-	if !known || mine.resent {
-		r.Bar = h.TTL + server.Late // a copy of its request may still be in flight
-	}
-	found, receipt, err := d.release(ctx, r)
-	_, unconfirmed := errors.AsType[*server.ReplicationError](err)
-	if unconfirmed && !found && mine.unknown == nil {
-		err = nil // there was nothing to replicate
-	}
-	switch {
-	case err != nil && known: // the next Release must know all this too
-		if receipt != nil || !driver.Certain(err) {
-			mine.unknown = &unknownRelease{receipt, unconfirmed, unconfirmed && found, mine.unknown}
-		}
-		d.dispatcher.addHold(&driver.Request{Hold: h, Notify: func(driver.Signal) {}},
-			hold{resent: mine.resent, unknown: mine.unknown, unconfirmed: true})
-	case err == nil && !found:
-		err = d.settle(ctx, mine.unknown)
-	}
-	return err
-}
-
-// unknownRelease is a list of releases of one hold whose outcome is unknown, or that too few replicas confirmed.
-type unknownRelease struct {
-	receipt   *server.Receipt // nil: there is none to read
-	responded bool            // the primary has said whether it found the hold
-	found     bool
-	earlier   *unknownRelease
-}
-
-// settle returns the result of a release that found no hold. An earlier one may have ended it.
-func (d *Driver) settle(ctx context.Context, last *unknownRelease) error {
-	if last == nil {
-		return driver.ErrNotHeld
-	}
-	err := driver.ErrRevoked
-	for r := last; r != nil; r = r.earlier {
-		applied, known := r.found, r.responded
-		if r.receipt != nil {
-			applied, known = d.s.Applied(ctx, r.receipt)
-		}
-		if applied {
-			return nil
-		} else if !known {
-			err = driver.ErrNotHeld
-		}
-	}
-	return err
-}
-
-// maxRenewed limits the holds in one script, which then keeps the server busy for a fraction of a millisecond.
-const maxRenewed = 128
-
-// renewal is one request for several holds.
-type renewal struct {
-	server.Request
-	indexes []int
-}
-
-// Renew extends holds, on a single server many with one request. What is gone is not created again.
-func (d *Driver) Renew(ctx context.Context, hs []driver.Hold) []error {
-	errs := make([]error, len(hs))
-	perScript := 1
-	if len(hs) > 1 && d.s.Single(ctx) {
-		perScript = maxRenewed
-	}
-	var all []*renewal
-	for i, h := range hs {
-		if errs[i] = d.layout.Check(h); errs[i] != nil {
-			continue
-		}
-		one := d.layout.Renew(&h)
-		if len(all) == 0 || all[len(all)-1].Names == perScript {
-			all = append(all, &renewal{Request: server.Request{Script: one.Script, Priority: server.Renewal,
-				Replicate: true}})
-		}
-		r := all[len(all)-1]
-		r.Timeout = max(r.Timeout, h.TTL, time.Second)
-		r.Keys, r.Args, r.indexes = append(r.Keys, one.Keys...), append(r.Args, one.Args...), append(r.indexes, i)
-		r.Names++
-	}
-	task.Each(all, len(all), func(_ int, r *renewal) { // all at once, so that a silent node delays no other
-		response, err := d.s.Do(ctx, r.Request) // too few replicas are an error beside a response
-		found := response.String()
-		for n, i := range r.indexes {
-			switch errs[i] = err; {
-			case len(found) != r.Names:
-				errs[i] = cmp.Or(err, fmt.Errorf("redis: %d results for %d renewals", len(found), r.Names))
-			case found[n] != '1':
-				errs[i] = driver.ErrNotHeld
-			case err == nil:
-				d.dispatcher.renewed(hs[i].ID, hs[i].TTL)
-			}
-		}
-	})
-	return errs
-}
-
 // Attach takes over a hold that another process acquired.
 func (d *Driver) Attach(ctx context.Context, r driver.Request) (driver.Grant, error) {
 	if err := cmp.Or(d.s.Life.ConfigErr, d.layout.Check(r.Hold), r.Check()); err != nil {
@@ -202,14 +105,15 @@ func (d *Driver) Attach(ctx context.Context, r driver.Request) (driver.Grant, er
 			h.TTL = checkOnly
 			d.dispatcher.check([]driver.Hold{h})
 		}
-	}, false, channel)
+	}, wire.Unsharded, channel)
 	d.s.Await(ctx, channel) // so that no release of the hold is missed
 	sent := driver.Now()
 	if err := d.Renew(ctx, []driver.Hold{r.Hold})[0]; err != nil {
 		stop()
 		return driver.Grant{}, err
 	}
-	d.dispatcher.addHold(&r, hold{stop: stop, resent: true}) // only the process that acquired it knows
+	// Only the process that acquired the hold knows whether its request was resent, so assume that it was.
+	d.dispatcher.addHold(&r, hold{stop: stop, resent: true})
 	return driver.Grant{Sent: sent, TTL: r.TTL, Token: r.Token, Span: 1}, nil
 }
 
@@ -239,8 +143,10 @@ func (d *Driver) sendRaise(ctx context.Context, h driver.Hold, token int64, more
 	if err != nil {
 		return server.Response{}, err
 	}
-	r.Timeout, r.Args = max(h.TTL, time.Second), append(append(r.Args, server.Number(token)), more...)
-	r.Priority, r.Replicate = server.Finishing, true
+	r.Args = append(append(r.Args, server.Number(token)), more...)
+	r.Timeout = max(h.TTL, time.Second)
+	r.Priority = server.Finishing
+	r.Replicate = true
 	return d.s.Do(ctx, r)
 }
 

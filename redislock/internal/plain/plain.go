@@ -117,7 +117,7 @@ func (d *Driver) Close() error {
 // Watch ticks when one of pawl's clients released the name, and about once a second in any case. The channel is closed
 // when ctx ends or the driver is closed.
 func (d *Driver) Watch(ctx context.Context, name string) (<-chan struct{}, error) {
-	return d.s.Watch(ctx, false, d.layout.channels(d.layout.prefix+name)...)
+	return d.s.Watch(ctx, wire.Unsharded, d.layout.channels(d.layout.prefix+name)...)
 }
 
 func (l *layout) Check(h driver.Hold) error {

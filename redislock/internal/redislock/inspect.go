@@ -20,7 +20,8 @@ func (d *Driver) Inspect(ctx context.Context, name string) (driver.Record, error
 	out := driver.Record{Name: name}
 	n := d.layout.name(driver.Leader, name)
 	err := d.inspect(ctx, &out, inspect, sharedKeys(n, ""))
-	if n = d.layout.name(driver.Exclusive, name); err == nil && d.layout.redisson {
+	n = d.layout.name(driver.Exclusive, name)
+	if err == nil && d.layout.redisson {
 		keys := append(redissonSemaphoreKeys(n, ""), fairQueueKeys(n)...)
 		err = d.inspect(ctx, &out, inspectRedisson, keys)
 	}

@@ -60,8 +60,11 @@ const all = 1_000_000_000
 // of the whole lock to that, even if this shortens it. So no reader may rely on more.
 const redissonWatchdog = 30 * time.Second
 
-func mutexForm(kind string, ordered bool, keys func(name, string) []string) *form {
-	return &form{acquire: acquireMutex, release: releaseMutex, keys: keys, kind: kind, ordered: ordered,
+// Whether a mutex keeps the order of its waiters even if they poll.
+const ordered, unordered = true, false
+
+func mutexForm(kind string, order bool, keys func(name, string) []string) *form {
+	return &form{acquire: acquireMutex, release: releaseMutex, keys: keys, kind: kind, ordered: order,
 		renewAs: "hash", renewKeys: []int{0}}
 }
 
@@ -72,10 +75,10 @@ func sharedForm(kind string, weight, limit int) *form {
 
 // ownForms are those of pawl's own layout.
 var ownForms = [1 << 8]*form{
-	driver.Exclusive: mutexForm("", false, mutexKeys),
-	driver.Fair:      mutexForm("", true, mutexKeys),
-	driver.Leader:    mutexForm("leader", true, mutexKeys),
-	driver.Once:      mutexForm("once", false, mutexKeys),
+	driver.Exclusive: mutexForm("", unordered, mutexKeys),
+	driver.Fair:      mutexForm("", ordered, mutexKeys),
+	driver.Leader:    mutexForm("leader", ordered, mutexKeys),
+	driver.Once:      mutexForm("once", unordered, mutexKeys),
 	driver.Read:      sharedForm("read", 1, all),
 	driver.Write:     sharedForm("read", all, all),
 	driver.Permits:   sharedForm("permits", 0, 0),
@@ -83,7 +86,7 @@ var ownForms = [1 << 8]*form{
 
 // redissonForms are those of Redisson's layout. Elections and onces are as in pawl's own.
 var redissonForms = [1 << 8]*form{
-	driver.Exclusive: mutexForm("", false, redissonMutexKeys),
+	driver.Exclusive: mutexForm("", unordered, redissonMutexKeys),
 	driver.Fair: {acquire: acquireFair, release: releaseMutex, keys: redissonMutexKeys,
 		alive:   15 * time.Second, // Redisson cannot tell that a waiter is dead
 		renewAs: "hash", renewKeys: []int{0}},

@@ -129,7 +129,8 @@ func (l *layout) Release(r holds.Release) server.Request {
 			flag(r.NotifyHolder, "1"), kind, strconv.Itoa(weight), string(r.Value))
 	}
 	if f.release == releasePermits {
-		if args = append(args, permitNames(r.ID, weight)...); r.Keep > 0 {
+		args = append(args, permitNames(r.ID, weight)...)
+		if r.Keep > 0 {
 			args = append(args, permitNames(r.ID+":kept", weight)...)
 		}
 	}

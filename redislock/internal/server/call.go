@@ -62,13 +62,13 @@ func notAdmitted(why error) []wire.Result {
 	return []wire.Result{{Err: wire.Unsent{Why: fmt.Errorf("too many requests in flight: %w", why)}}}
 }
 
-// await is call for a request that has been admitted. It always runs f.
+// await is call for a request that has been admitted. It always runs f, in another goroutine, since a library may not
+// return when its context ends.
 func (s *Server) await(parent context.Context, r route, deadline time.Time,
 	f func(context.Context) []wire.Result) []wire.Result {
 	ctx, cancel := context.WithDeadline(parent, deadline)
 	defer cancel()
-	// Two goroutine switches take as long as a request on loopback, so a short attempt runs in the caller's goroutine.
-	if s.client.HonorsDeadline() && time.Until(deadline) <= 2*firstTimeout {
+	if s.mayCallInline(deadline) {
 		return f(ctx)
 	}
 	done := make(chan []wire.Result, 1)
@@ -95,27 +95,4 @@ func (s *Server) await(parent context.Context, r route, deadline time.Time,
 	case <-time.After(10 * time.Millisecond):
 		return []wire.Result{{Err: errTimeout}}
 	}
-}
-
-// run runs f in a worker goroutine. Workers are reused for a second: a new goroutine would have to grow its stack for
-// the client library, which costs as much as the request.
-func (s *Server) run(f func()) {
-	select {
-	case s.idle <- f:
-		return
-	default:
-	}
-	s.calls.Go(func() {
-		for timer := time.NewTimer(time.Second); ; {
-			f()
-			timer.Reset(time.Second)
-			select {
-			case f = <-s.idle:
-			case <-timer.C:
-				return
-			case <-s.Life.Done():
-				return
-			}
-		}
-	})
 }

@@ -12,6 +12,7 @@ import (
 
 	"github.com/pawl-lock/pawl/driver"
 	"github.com/pawl-lock/pawl/internal/checkup"
+	"github.com/pawl-lock/pawl/redislock/internal/wire"
 )
 
 // Examine is driver.Examiner.
@@ -101,7 +102,8 @@ func examineMinReplicas(l *checkup.List, info map[string]string, do node) {
 	var version [3]int
 	fmt.Sscanf(info["redis_version"], "%d.%d.%d", &version[0], &version[1], &version[2])
 	need, _ := strconv.Atoi(do.config("min-replicas-to-write"))
-	switch need = max(need, 1); { // CONFIG may be refused
+	need = max(need, 1) // CONFIG may be refused
+	switch {
 	case slices.Compare(version[:], []int{6, 2, 7}) < 0:
 		l.Warn("min-replicas", "upgrade to Redis 6.2.7 or later",
 			"Redis %s does not apply min-replicas-to-write to scripts: a primary that is cut off still grants locks",
@@ -176,7 +178,7 @@ func (s *Server) examineClockKey(ctx context.Context, l *checkup.List) {
 // examineMessages subscribes to a channel on which nobody publishes.
 func (s *Server) examineMessages(ctx context.Context, l *checkup.List) {
 	const channel = "pawl:doctor"
-	defer s.Listen(func(string) {}, false, channel)()
+	defer s.Listen(func(string) {}, wire.Unsharded, channel)()
 	for n := maxTimeout / awaitTimeout; n > 0 && !s.Await(ctx, channel); n-- { // latency may be high
 	}
 	if err := s.PubSubErr(); err != nil || !s.Live(channel) {

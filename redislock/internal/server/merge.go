@@ -3,7 +3,6 @@ package server
 import (
 	"context"
 	"slices"
-	"strconv"
 	"sync"
 	"time"
 
@@ -14,8 +13,8 @@ import (
 // maxMerged limits the requests in one script, which then keeps the server busy for a fraction of a millisecond.
 const maxMerged = 64
 
-// merger combines requests that would have to wait anyway. Up to wire.MaxInFlight go alone. Further ones collect in
-// batches, and each response makes room for the oldest batch. There is no timer.
+// merger is the shortcut Merging. It combines requests that would have to wait anyway. Up to wire.MaxInFlight go alone.
+// Further ones collect in batches, and each response makes room for the oldest batch. There is no timer.
 type merger struct {
 	mu       sync.Mutex
 	inFlight int
@@ -41,7 +40,8 @@ func (s *Server) merge(ctx context.Context, r *Request, deadline time.Time) (Res
 		m.inFlight++
 		m.mu.Unlock()
 		defer func() {
-			if batch := m.next(); batch != nil {
+			batch := m.next()
+			if batch != nil {
 				s.run(func() { s.sendBatches(batch) })
 			}
 		}()
@@ -70,7 +70,8 @@ func (s *Server) merge(ctx context.Context, r *Request, deadline time.Time) (Res
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if p.abandoned = true; !p.sent {
+	p.abandoned = true
+	if !p.sent {
 		return Response{}, notSent(cause)
 	}
 	return Response{}, lost(cause)
@@ -83,13 +84,18 @@ func (p *pending) fits(batch []*pending) bool {
 		slices.Equal(first.Args[own:], p.Args[own:])
 }
 
-// next passes the caller's place in flight on to the oldest batch and returns that, or frees the place.
+// next is called when a request or a batch has finished. It returns the oldest batch, which the caller must send and
+// which counts as in flight instead, or nil if none waits.
 func (m *merger) next() []*pending {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	for len(m.batches) > 0 {
-		batch := slices.DeleteFunc(m.batches[0], func(p *pending) bool { p.sent = !p.abandoned; return p.abandoned })
-		if m.batches = slices.Delete(m.batches, 0, 1); len(batch) > 0 {
+		batch := slices.DeleteFunc(m.batches[0], func(p *pending) bool { return p.abandoned })
+		for _, p := range batch {
+			p.sent = true
+		}
+		m.batches = slices.Delete(m.batches, 0, 1)
+		if len(batch) > 0 {
 			return batch
 		}
 	}
@@ -102,7 +108,8 @@ func (s *Server) sendBatches(batch []*pending) {
 	for ; batch != nil; batch = s.merger.next() {
 		requests, deadline := make([]*Request, len(batch)), time.Time{}
 		for i, p := range batch {
-			if requests[i] = p.Request; p.deadline.After(deadline) {
+			requests[i] = p.Request
+			if p.deadline.After(deadline) {
 				deadline = p.deadline
 			}
 		}
@@ -112,51 +119,4 @@ func (s *Server) sendBatches(batch []*pending) {
 			close(p.done)
 		}
 	}
-}
-
-// sendOne sends a request by itself.
-func (s *Server) sendOne(ctx context.Context, r *Request, deadline time.Time) (Response, error) {
-	if r.Script == nil || r.Script.perRequest == 0 {
-		return s.send(ctx, r, deadline)
-	}
-	response, err := s.send(ctx, combine(r), deadline)
-	return s.split(response, err, 0, 1)
-}
-
-// combine returns the request that a mergeable script takes for these.
-func combine(requests ...*Request) *Request {
-	all, own, n := *requests[0], requests[0].Script.perRequest, len(requests)
-	all.Names = n
-	all.Args = append(make([]string, 0, 1+n*own+len(all.Args)), strconv.Itoa(n))
-	if n > 1 {
-		all.Keys = make([]string, 0, n*len(all.Keys))
-	}
-	for _, r := range requests {
-		if all.Args = append(all.Args, r.Args[:own]...); n > 1 {
-			all.Keys = append(all.Keys, r.Keys...)
-		}
-	}
-	all.Args = append(all.Args, requests[0].Args[own:]...)
-	return &all
-}
-
-// split returns the part of a response that belongs to the i-th of n combined requests.
-func (s *Server) split(r Response, err error, i, n int) (Response, error) {
-	if r.Receipt != nil {
-		own := *r.Receipt
-		own.index, r.Receipt = i, &own
-	}
-	switch r.Len() {
-	case 0: // one value for all
-	case n:
-		r.Reply = r.At(i)
-	default:
-		return Response{Resent: r.Resent}, lost(errMismatch)
-	}
-	if refusal := r.Error(); refusal != nil {
-		if err = s.translate(refusal); r.Resent {
-			err = afterLoss(lost(errTimeout), err)
-		}
-	}
-	return r, err
 }

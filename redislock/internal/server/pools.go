@@ -57,11 +57,11 @@ func (s *Server) reset(ctx context.Context, key string, why failure) {
 		probe.Keys = []string{key}
 	}
 	bounded, cancel := context.WithTimeout(ctx, purgeWait)
-	p := s.pools.get(s.client.Pool(bounded, probe.Keys[0], true))
+	p := s.pools.get(s.client.Pool(bounded, probe.Keys[0], wire.ForPipeline))
 	cancel()
 	p.mu.Lock()
 	due := p.running == 0 && time.Since(p.purged) >= purgeInterval // Purges that overlap would slow each other down.
-	if due || stuck && !p.stuck {
+	if due || (stuck && !p.stuck) {
 		purging, done := context.WithTimeout(s.Life, purgeWait)
 		p.purged, p.stuck, p.purging = time.Now(), stuck, purging
 		p.running++

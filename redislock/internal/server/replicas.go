@@ -37,7 +37,9 @@ func waitTimeout(ctx context.Context, timeout time.Duration) time.Duration {
 // checkIdlePipeline sends a read on the pipeline path after a second without WAIT. A dead connection is noticed sooner
 // that way than by a request which may block.
 func (s *Server) checkIdlePipeline(ctx context.Context, r *Request, deadline time.Time) {
-	if now := driver.Now(); now.Sub(driver.Instant(s.lastWait.Swap(int64(now)))) > time.Second {
+	now := driver.Now()
+	last := driver.Instant(s.lastWait.Swap(int64(now)))
+	if now.Sub(last) > time.Second {
 		s.send(ctx, &Request{Keys: r.Keys[:1], Args: []string{"EXISTS"}, Priority: r.Priority, pipeline: true}, deadline)
 	}
 }
@@ -52,7 +54,8 @@ type redirect struct {
 // follow notes a refusal, and reports whether it is a redirect to be followed at once.
 func (r *redirect) follow(refusal wire.Refusal) bool {
 	f := strings.Fields(string(refusal))
-	if r.addr, r.asking = "", false; len(f) != 3 || f[0] != "MOVED" && f[0] != "ASK" {
+	r.addr, r.asking = "", false
+	if len(f) != 3 || (f[0] != "MOVED" && f[0] != "ASK") {
 		return false
 	}
 	r.addr, r.asking = f[2], f[0] == "ASK"

@@ -1,7 +1,6 @@
 package server
 
 import (
-	"context"
 	"crypto/sha1"
 	"embed"
 	"fmt"
@@ -78,6 +77,9 @@ func (s *Script) Mergeable(perRequest int) *Script {
 	return s
 }
 
+// mergeable reports whether s, which may be nil, takes several requests.
+func (s *Script) mergeable() bool { return s != nil && s.perRequest > 0 }
+
 // WithClock gives the script the key script.clock on a single server.
 func (s *Script) WithClock() *Script {
 	s.clock = true
@@ -103,7 +105,8 @@ func (s *Server) command(x *exchange, m mode) wire.Command {
 	case x.Script.clock && m == single:
 		keys, flags = append(keys, s.clockKey()), "c"
 	case x.Script.receipt:
-		if x.receipt = s.laneKey(x.lane); m != single {
+		x.receipt = s.laneKey(x.lane)
+		if m != single {
 			x.receipt = x.Slot + ":released"
 		}
 		keys, flags = append(keys, x.receipt), "r"
@@ -128,34 +131,6 @@ func (s *Server) command(x *exchange, m mode) wire.Command {
 		cmd.Name, cmd.Script = "EVAL", text
 	}
 	return cmd
-}
-
-// loadScript follows NOSCRIPT. One request sends the script's text, and the others wait for it before they send its
-// hash once more: a thousand copies of the text would keep the server busy.
-func (s *Server) loadScript(ctx context.Context, x *exchange) {
-	if x.eval = x.waited; x.eval { // another node of a cluster has got the text
-		return
-	}
-	done := make(chan struct{})
-	other, busy := s.loading.LoadOrStore(x.Script, done)
-	if !busy {
-		x.eval, x.loading = true, func() { s.loading.Delete(x.Script); close(done) }
-		return
-	}
-	x.waited = true
-	select {
-	case <-other.(chan struct{}):
-	case <-ctx.Done():
-	case <-time.After(firstTimeout):
-	}
-}
-
-// loaded lets the requests go on that wait for x to load its script.
-func (x *exchange) loaded() {
-	if x.loading != nil {
-		x.loading()
-		x.loading = nil
-	}
 }
 
 // Millis is a duration as an argument, in milliseconds and rounded up; "" is none.

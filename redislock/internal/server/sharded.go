@@ -27,7 +27,8 @@ const maxSharded = 32
 
 // startShardedLocked starts the sharded subscription of c, unless there are too many.
 func (n *subscriber) startShardedLocked(c *channel) {
-	if c.overflow = n.sharded >= maxSharded; c.overflow {
+	c.overflow = n.sharded >= maxSharded
+	if c.overflow {
 		return
 	}
 	n.sharded++
@@ -51,11 +52,13 @@ func (n *subscriber) keepSharded(ctx context.Context, name string, confirmed cha
 	for retries := 0; ctx.Err() == nil; retries++ {
 		began, first := time.Now(), !isClosed(confirmed)
 		resumed := sync.OnceFunc(func() {
-			if confirm(); !first { // what was published meanwhile is lost
+			confirm()
+			if !first { // what was published meanwhile is lost
 				n.deliver(name, "?")
 			}
 		})
-		conn := n.s.client.Subscriber(wire.Handler{Message: n.deliver, Subscribed: func(string) { resumed() }}, true)
+		handler := wire.Handler{Message: n.deliver, Subscribed: func(string) { resumed() }}
+		conn := n.s.client.Subscriber(handler, wire.Sharded)
 		err := serveSharded(ctx, conn, name)
 		conn.Close()
 		if forbidden(err) { // Redis 6 has no sharded messages, so nobody sends any

@@ -199,7 +199,8 @@ func (n *subscriber) setErr(err error) {
 	changed := (err == nil) != (n.err == nil)
 	warn := changed && err != nil && !n.warned
 	if changed {
-		if n.err = err; err == nil {
+		n.err = err
+		if err == nil {
 			n.failed = make(chan struct{})
 		} else {
 			close(n.failed)
@@ -222,10 +223,7 @@ func (n *subscriber) run() {
 	for backoff := time.Duration(0); task.Sleep(n.s.Life, backoff) && n.restart(); {
 		began := time.Now()
 		switch err := n.serve(); {
-		case forbidden(err):
-			n.setErr(err)
-			backoff = deniedRetry
-		case err == errNoMessages:
+		case forbidden(err), err == errNoMessages:
 			n.setErr(err)
 			backoff = deniedRetry
 		case err == errUnused:
@@ -263,7 +261,8 @@ func (n *subscriber) disconnected() {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	for _, c := range n.channels {
-		if c.sent = false; isClosed(c.confirmed) {
+		c.sent = false
+		if isClosed(c.confirmed) {
 			c.confirmed = make(chan struct{})
 		}
 	}
@@ -291,7 +290,7 @@ func (n *subscriber) serve() error {
 		}
 		old := conn
 		if replace {
-			conn = n.s.client.Subscriber(wire.Handler{Subscribed: n.confirm, Message: n.deliver}, false)
+			conn = n.s.client.Subscriber(wire.Handler{Subscribed: n.confirm, Message: n.deliver}, wire.Unsharded)
 		}
 		err := subscribe(ctx, conn, names)
 		if replace && old != nil { // only now, so that no message is missed
@@ -335,13 +334,15 @@ func (n *subscriber) plan(first, heartbeat bool) (names []string, replace, unuse
 		n.dropUnusedLocked()
 		return nil, false, true
 	}
-	if replace = replace || first || expired > maxUnused; replace {
-		if n.dropUnusedLocked(); len(n.channels) == 0 {
+	replace = replace || first || expired > maxUnused
+	if replace {
+		n.dropUnusedLocked()
+		if len(n.channels) == 0 {
 			return nil, false, true
 		}
 	}
 	for name, c := range n.channels {
-		if replace || !c.sent || heartbeat && names == nil {
+		if replace || !c.sent || (heartbeat && names == nil) {
 			c.sent, names = true, append(names, name)
 		}
 	}
@@ -364,8 +365,13 @@ func subscribe(ctx context.Context, conn wire.Subscriber, names []string) error 
 // do not report.
 func (n *subscriber) verify(ctx context.Context) error {
 	for second := 0; ; second++ {
-		sharded := n.s.Sharded() // then the count says nothing; and a cluster passes messages on to all nodes
-		if second == 0 || !sharded && (n.suspected.Swap(false) || n.waiters.Load() > 0 || second%10 == 0) {
+		sharded := n.s.Sharded() // With shards, the number of receivers does not include those at other nodes.
+		due := second == 0
+		if !due && !sharded {
+			suspected := n.suspected.Swap(false)
+			due = suspected || n.waiters.Load() > 0 || second%10 == 0
+		}
+		if due {
 			name, subscribed := n.clientChannel()
 			ping := Request{Timeout: time.Second, Script: pingScript, Keys: []string{n.s.probeKey()}, Args: []string{name}}
 			switch reply, err := n.s.Do(ctx, ping); {

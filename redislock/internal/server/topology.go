@@ -158,7 +158,8 @@ func (s *Server) startProbe(key string) *probeRun {
 		t.running = run
 		s.calls.Go(func() {
 			var f *findings
-			if f, run.err = s.probe(key); run.err == nil {
+			f, run.err = s.probe(key)
+			if run.err == nil {
 				t.found.Store(f)
 			}
 			t.mu.Lock()

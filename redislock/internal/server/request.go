@@ -1,0 +1,260 @@
+package server
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"strconv"
+	"time"
+
+	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/task"
+	"github.com/pawl-lock/pawl/redislock/internal/wire"
+)
+
+// What happens when a response is lost
+//
+// An attempt is lost if its connection fails, if it times out, or if the reply belongs to another request. The server
+// may have applied it, or may still receive it. The request is then sent again with the same ID and arguments, until it
+// has a response, maxAttempts are lost, or its deadline has passed. That is safe because every script recognizes its own
+// effect:
+//
+//	an acquisition   finds the hold with its ID, and replies with the same token
+//	a renewal        extends the hold once more, and never creates one
+//	a release        finds no hold, and reads from its receipt that the first copy ended it
+//
+// If a later attempt gets a response, that is the result. Otherwise the outcome is unknown, even if the later attempts
+// were refused or never sent: see afterLoss. In both cases Response.Resent is set, since the lost copy may arrive even
+// after the hold was released. Package holds then bars the ID, so that such a copy acquires nothing.
+
+const (
+	maxTimeout   = 5 * time.Second        // of all attempts of a request together
+	firstTimeout = 500 * time.Millisecond // of the first attempt; it doubles with each one that times out
+	maxAttempts  = 8                      // a library has several connections, and all may be dead
+	maxReadOnly  = 3                      // attempts that a replica may refuse
+
+	// While a cluster moves a slot.
+	minMovedBackoff, maxMovedBackoff = 5 * time.Millisecond, 100 * time.Millisecond
+)
+
+// Late is for how long a request may still arrive after it was abandoned.
+const Late = 2 * maxTimeout
+
+// Do sends a request and waits for its response. It sends the request again if an attempt is lost: see request.go.
+//
+// outcome.Of tells from the error whether the request may have been applied, with one exception. An error that matches
+// driver.ErrDenied or driver.ErrInvalid, but not driver.ErrNotDone, may have stopped a script halfway or followed a lost
+// attempt.
+func (s *Server) Do(ctx context.Context, r Request) (Response, error) {
+	if err := s.Life.Ready(ctx); err != nil {
+		return Response{}, err
+	}
+	deadline := time.Now().Add(min(cmp.Or(r.Timeout, maxTimeout), maxTimeout))
+	if r.Script != nil {
+		if err := s.prepare(ctx, &r, deadline); err != nil {
+			return Response{}, err
+		}
+	}
+	switch {
+	case r.Replicate && s.opts.Replicas > 0:
+		s.checkIdlePipeline(ctx, &r, deadline)
+	case r.Script.mergeable() && s.Uses(Merging):
+		return s.merge(ctx, &r, deadline)
+	}
+	return s.sendOne(ctx, &r, deadline)
+}
+
+// exchange is the state of a request across its attempts.
+type exchange struct {
+	*Request
+	id       string        // the same in all attempts; a script's reply begins with it
+	deadline time.Time     // of all attempts, not counting wait
+	timeout  time.Duration // of the next attempt, not counting wait
+	wait     time.Duration // the timeout of its WAIT; 0: it has none
+	lost     error         // of the first attempt that was lost; nil: none was
+
+	lane     int      // of its receipt
+	receipt  string   // the key of that receipt, as last sent
+	eval     bool     // send the script's text instead of its hash
+	redirect redirect // on the pipeline path
+	load     sharedLoad
+
+	// Failed attempts, by cause.
+	losses, misroutes, readOnly int
+}
+
+// send sends r until it has a response, a retry is of no use, or the deadline has passed.
+func (s *Server) send(ctx context.Context, r *Request, deadline time.Time) (Response, error) {
+	x := exchange{Request: r, id: s.id + strconv.FormatInt(s.seq.Add(1), 36), deadline: deadline,
+		timeout: max(firstTimeout, 4*s.RTT()), eval: r.eval}
+	if r.Replicate && s.opts.Replicas > 0 {
+		x.wait = waitTimeout(ctx, r.Timeout)
+	}
+	hasReceipt := r.Script != nil && r.Script.receipt
+	if hasReceipt {
+		x.lane = s.receipts.acquireLane()
+	}
+
+	sent := driver.Now()
+	reply, err := s.retry(ctx, &x)
+	x.load.finish()
+
+	response := Response{Reply: reply, Resent: x.lost != nil}
+	if response.Resent && !responded(err) {
+		err = afterLoss(x.lost, err)
+	}
+	switch {
+	case !hasReceipt:
+	case response.Resent && err != nil: // The lane is never reused, so that the receipt can be read later.
+		response.Receipt = &Receipt{key: x.receipt, id: x.id, sent: sent}
+	default:
+		s.receipts.releaseLane(x.lane)
+	}
+	return response, err
+}
+
+// responded reports whether a request that returned err was applied and has a reply.
+func responded(err error) bool {
+	_, unconfirmed := errors.AsType[*ReplicationError](err)
+	return err == nil || unconfirmed
+}
+
+// retry makes the attempts of x. Its error is that of the last one only.
+func (s *Server) retry(ctx context.Context, x *exchange) (wire.Reply, error) {
+	for {
+		if x.Names > 1 {
+			if err := s.requireSingle(ctx); err != nil {
+				return wire.Reply{}, err
+			}
+		}
+		mode := s.topology.mode()
+		reply, err := s.attempt(ctx, x, mode, x.nextLimit())
+		x.load.finish()
+		if responded(err) {
+			return reply, err
+		}
+
+		refusal, _ := errors.AsType[wire.Refusal](err)
+		err = s.translate(err)
+		if isLost(err) {
+			x.lost = cmp.Or(x.lost, err)
+		}
+		if x.Priority == Renewal && isLost(err) && ctx.Err() == context.DeadlineExceeded {
+			// A short lease has time for only one more renewal, which must not use the same connection.
+			s.reset(ctx, firstKey(x.Keys), unresponsive)
+		}
+		if ctx.Err() != nil || s.Life.Err() != nil {
+			return wire.Reply{}, err
+		}
+
+		if isTimeout(err) {
+			x.timeout *= 2
+		}
+		var again bool
+		switch {
+		case isLost(err):
+			again = s.recoverFromLoss(ctx, x, err)
+		case isTimeout(err): // It was waiting for a connection, and was not sent.
+			again = true
+		default:
+			again = s.recoverFromRefusal(ctx, x, mode, refusal)
+		}
+		if !again || !time.Now().Before(x.deadline) {
+			return wire.Reply{}, err
+		}
+	}
+}
+
+// nextLimit returns the time limit of the next attempt. If no further attempt would fit, it gets all that is left.
+func (x *exchange) nextLimit() timeLimit {
+	limit := timeLimit{deadline: x.deadline.Add(x.wait)}
+	if time.Until(x.deadline) > 2*x.timeout {
+		limit.timeout = x.timeout + x.wait
+	}
+	return limit
+}
+
+// recoverFromLoss has dead connections dropped, and reports whether x is to be sent again. There is no backoff: a
+// library learns that a connection is dead only by using it.
+func (s *Server) recoverFromLoss(ctx context.Context, x *exchange, err error) (again bool) {
+	why := closed
+	if isTimeout(err) || errors.Is(err, errMismatch) {
+		why = unresponsive
+	}
+	s.reset(ctx, firstKey(x.Keys), why)
+	x.losses++
+	return x.losses < maxAttempts
+}
+
+// recoverFromRefusal removes the cause of a refusal if it can, and reports whether x is to be sent again. m is the mode
+// of the attempt that was refused.
+func (s *Server) recoverFromRefusal(ctx context.Context, x *exchange, m mode, refusal wire.Refusal) (again bool) {
+	switch code := code(string(refusal)); {
+	case code == "NOSCRIPT":
+		if x.eval {
+			return false
+		}
+		loaded := s.awaitSharedLoad(ctx, x.Script, &x.load)
+		x.eval = !loaded
+		return true
+
+	case code == "CROSSSLOT" && m == single:
+		s.topology.markSharded()
+		return true
+
+	case s.Cluster && misrouted(code):
+		backoff := task.Jitter(task.Backoff(minMovedBackoff, maxMovedBackoff, x.misroutes))
+		x.misroutes++
+		redirected := x.redirect.follow(refusal)
+		if redirected {
+			return true
+		}
+		return task.Sleep(ctx, min(backoff, time.Until(x.deadline)))
+
+	case code == "READONLY": // The address may lead to a new primary by now.
+		s.reset(ctx, firstKey(x.Keys), atReplica)
+		x.readOnly++
+		return x.readOnly < maxReadOnly
+	}
+	return false
+}
+
+// attempt sends a request once, and returns the reply after checking that it belongs to the request.
+func (s *Server) attempt(ctx context.Context, x *exchange, m mode, limit timeLimit) (wire.Reply, error) {
+	cmd := s.command(x, m)
+	var result wire.Result
+	var unconfirmed error
+	if x.wait > 0 || x.pipeline {
+		result, unconfirmed = s.pipelineWithWait(ctx, x, cmd, limit)
+	} else {
+		via := route{key: firstKey(cmd.Keys), priority: x.Priority}
+		result = s.call(ctx, via, limit, func(ctx context.Context) []wire.Result {
+			began := time.Now()
+			result := s.client.Do(ctx, cmd)
+			if result.Err == nil {
+				s.observeRTT(time.Since(began))
+			}
+			return []wire.Result{result}
+		})[0]
+	}
+	if result.Resent && x.lost == nil {
+		x.lost = lost(errors.New("the client library sent the request again"))
+	}
+	if result.Err != nil {
+		return wire.Reply{}, result.Err
+	}
+	if x.Script == nil {
+		return result.Reply, nil
+	}
+	if result.Len() != 2 || result.At(0).String() != x.id {
+		return wire.Reply{}, errMismatch
+	}
+	return result.At(1), unconfirmed
+}
+
+func firstKey(keys []string) string {
+	if len(keys) == 0 {
+		return ""
+	}
+	return keys[0]
+}

@@ -1,0 +1,21 @@
+package server
+
+// Shortcuts is a set of the optimizations around the plain protocol. Each only saves work: requests have the same
+// outcomes without it. BenchmarkShortcuts of package redislock measures them.
+//
+// The scripts for mutexes begin with a fast path too, which Options.NoMerging switches off.
+type Shortcuts uint8
+
+// The shortcuts.
+const (
+	Merging        Shortcuts = 1 << iota // merge.go: under load, requests for different mutexes share a script
+	SharedRenewals                       // holds/sharedrenewals.go: renewals that are due together share a script
+	SharedLoading                        // sharedload.go: after NOSCRIPT, only one request sends the script's text
+	InlineCalls                          // inline.go: a call runs in its caller's goroutine if it surely returns in time
+	Workers                              // workers.go: the goroutines of the other calls are reused
+
+	AllShortcuts = Merging | SharedRenewals | SharedLoading | InlineCalls | Workers
+)
+
+// Uses reports whether a shortcut is switched on.
+func (s *Server) Uses(shortcut Shortcuts) bool { return s.opts.Without&shortcut == 0 }
