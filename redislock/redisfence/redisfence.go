@@ -1,5 +1,5 @@
-// Package redisfence is a guard on Redis: it refuses whoever is not the newest holder any more. Read package fence
-// first.
+// Package redisfence is a guard on Redis: it refuses whoever is not the newest holder any more. Read package [fence]
+// first. This package takes a client of rueidis; package redislock/goredis/redisfence takes one of go-redis.
 //
 // # What it guards
 //
@@ -26,18 +26,14 @@ package redisfence
 import (
 	"cmp"
 	"context"
-	_ "embed"
 	"errors"
 	"fmt"
-	"slices"
-	"strconv"
-	"strings"
 	"time"
 
 	"github.com/redis/rueidis"
 
 	"github.com/pawl-lock/pawl/fence"
-	"github.com/pawl-lock/pawl/redislock/internal/server"
+	"github.com/pawl-lock/pawl/redislock/internal/guard"
 )
 
 // Options are for New. The zero Options are the defaults.
@@ -49,55 +45,45 @@ type Options struct {
 	Keep time.Duration
 }
 
-// Guard keeps its marks in a Redis. It is a fence.Guard, and safe for concurrent use.
+// Guard keeps its marks in a Redis. It is a [fence.Guard], and safe for concurrent use.
 type Guard struct {
 	client rueidis.Client
-	prefix string
-	keep   string // milliseconds
+	marks  guard.Marks
 	bad    error
 }
 
 var _ fence.Guard = (*Guard)(nil)
 
-// New makes a guard on the caller's client, which stays the caller's. It does no I/O; wrong options are notified by the
+// New makes a guard on the caller's client, which stays the caller's. It does no I/O; wrong options are reported by the
 // first claim.
 func New(client rueidis.Client, opts *Options) *Guard {
-	o := cmp.Or(opts, &Options{})
-	g := &Guard{client: client, prefix: cmp.Or(o.Prefix, "pawl_fence:"), keep: fmt.Sprint(o.Keep.Milliseconds())}
+	g := &Guard{client: client, marks: guard.Marks(*cmp.Or(opts, &Options{}))}
 	if client == nil {
-		g.bad = errors.New("redisfence: no client")
-	} else if o.Keep != 0 && o.Keep < time.Second {
-		g.bad = fmt.Errorf("redisfence: Options.Keep of %v: it takes at least a second, or 0 for ever", o.Keep)
+		g.bad = guard.ErrNoClient
 	}
 	return g
 }
 
-//go:embed claim.lua
-var claimSource string
-
-// claimLua begins every script of a guard.
-var claimLua = strings.Replace(claimSource, "import('primary')", server.Module("primary"), 1)
-
-var claimOnly = &Script{lua: rueidis.NewLuaScriptRetryable(claimLua + "return 1\n")} // a claim may be repeated
+var claimOnly = &Script{lua: rueidis.NewLuaScriptRetryable(guard.ClaimOnly)}
 
 // Claim raises the mark of resource to the lease's token. It blocks until Redis has responded, or ctx ends.
 //
-// It returns fence.ErrStale when a newer hold has claimed (*fence.StaleError) or the lease has ended or is nil, and
-// fence.ErrNoToken; then the mark stays as it was. Any other error is Redis's, and the mark may have been raised. A
+// It returns [fence.ErrStale] when a newer hold has claimed ([fence.StaleError]) or the lease has ended or is nil,
+// and [fence.ErrNoToken]; then the mark stays as it was. Any other error is Redis's, and the mark may have been raised. A
 // hold may claim as often as it likes, so retry.
 func (g *Guard) Claim(ctx context.Context, resource string, l fence.Lease) error {
-	return g.run(ctx, claimOnly, resource, l, "", nil, nil).Error()
+	return g.run(ctx, claimOnly, resource, l, guard.Exclusive, nil, nil).Error()
 }
 
 // ClaimShared is Claim for one who only reads, under a read lock: see package fence.
 func (g *Guard) ClaimShared(ctx context.Context, resource string, l fence.Lease) error {
-	return g.run(ctx, claimOnly, resource, l, "shared", nil, nil).Error()
+	return g.run(ctx, claimOnly, resource, l, guard.Shared, nil, nil).Error()
 }
 
-// Check is ClaimShared for one whose word is not enough to keep anybody out: it changes nothing, so an older holder may
-// write after it.
+// Check is [Guard.ClaimShared] for a token that is not trusted to exclude others. It raises no mark, so an older holder
+// may still write after it.
 func (g *Guard) Check(ctx context.Context, resource string, l fence.Lease) error {
-	return g.run(ctx, claimOnly, resource, l, "check", nil, nil).Error()
+	return g.run(ctx, claimOnly, resource, l, guard.Check, nil, nil).Error()
 }
 
 // Script is work in Lua that Redis does only for the newest holder, in one step with the claim. It is safe for
@@ -110,55 +96,46 @@ type Script struct {
 // NewScript makes a guarded script of a body, which finds its own KEYS and ARGV as in any script of Redis. A body that
 // fails has claimed nevertheless, and what it wrote before stays, as always in Redis.
 func NewScript(body string) *Script {
-	if strings.HasPrefix(body, "#!") {
-		return &Script{
-			bad: errors.New("redisfence: a guarded script cannot begin with a line of flags (#!): leave it out")}
+	source, err := guard.Source(body)
+	if err != nil {
+		return &Script{bad: err}
 	}
-	return &Script{lua: rueidis.NewLuaScript(claimLua + body + "\n")}
+	return &Script{lua: rueidis.NewLuaScript(source)}
 }
 
 // Exec claims resource for l and runs the script; its result is what the body returns. Errors are those of Claim; after
 // one that is not of package fence the script may have run, as with any command.
 func (s *Script) Exec(ctx context.Context, g *Guard, resource string, l fence.Lease, keys,
 	args []string) rueidis.RedisResult {
-	return g.run(ctx, s, resource, l, "", keys, args)
+	return g.run(ctx, s, resource, l, guard.Exclusive, keys, args)
 }
 
 // ExecShared is Exec with a shared claim, for a body that only reads.
 func (s *Script) ExecShared(ctx context.Context, g *Guard, resource string, l fence.Lease, keys,
 	args []string) rueidis.RedisResult {
-	return g.run(ctx, s, resource, l, "shared", keys, args)
+	return g.run(ctx, s, resource, l, guard.Shared, keys, args)
 }
 
-// maxResource bounds a resource's name, in bytes, as fence.Table does.
-const maxResource = 1024
-
-func (g *Guard) run(ctx context.Context, s *Script, resource string, l fence.Lease, how string, keys,
+func (g *Guard) run(ctx context.Context, s *Script, resource string, l fence.Lease, mode guard.Mode, keys,
 	args []string) rueidis.RedisResult {
 	fail := func(err error) rueidis.RedisResult { return rueidis.NewErrorResult(fence.Refused(l, err)) }
 	if err := cmp.Or(s.bad, g.bad); err != nil {
 		return fail(err)
 	}
-	if resource == "" || len(resource) > maxResource {
-		return fail(fmt.Errorf("redisfence: resource name %.40q: it takes 1 to %d bytes", resource, maxResource))
-	}
-	p, err := fence.Show(resource, l)
+	call, err := g.marks.Call(resource, l, mode, keys, args)
 	if err != nil {
 		return fail(err)
 	}
-	mark := g.prefix + resource
 	for _, k := range keys { // the client would panic
-		if g.client.Mode() == rueidis.ClientModeCluster && g.slot(k) != g.slot(mark) {
+		if g.client.Mode() == rueidis.ClientModeCluster && g.slot(k) != g.slot(call.Mark) {
 			return fail(fmt.Errorf("redisfence: the key %.40q and the resource %.40q are in different slots of the "+
 				"cluster: give them the same {tag}", k, resource))
 		}
 	}
-	claim := []string{strconv.FormatInt(p.Token, 10), p.Hold, how, g.keep}
-	r := s.lua.Exec(ctx, g.client, append(slices.Clip(keys), mark), slices.Concat(args, claim))
-	if e, ok := errors.AsType[*rueidis.RedisError](r.Error()); ok {
-		if _, seen, found := strings.Cut(e.Error(), "PAWLSTALE "); found {
-			n, _ := strconv.ParseInt(seen, 10, 64)
-			return fail(&fence.StaleError{Resource: resource, Token: p.Token, Seen: n})
+	r := s.lua.Exec(ctx, g.client, call.Keys, call.Args)
+	if reply, ok := errors.AsType[*rueidis.RedisError](r.Error()); ok {
+		if stale := call.Stale(reply.Error()); stale != nil {
+			return fail(stale)
 		}
 	}
 	return r
