@@ -1,0 +1,159 @@
+package goredis
+
+import (
+	"context"
+	"strconv"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+
+	"github.com/pawl-lock/pawl/internal/testkit"
+	"github.com/pawl-lock/pawl/redislock/internal/wire"
+	"github.com/pawl-lock/pawl/redislock/redistest"
+)
+
+// Each test here shows a behaviour of go-redis that this package works around or relies on. If one fails after an
+// upgrade, go-redis has changed: check the code that it names.
+
+func newGoRedis(t *testing.T, o redis.Options) *redis.Client {
+	t.Helper()
+	c := redis.NewClient(&o)
+	t.Cleanup(func() { c.Close() })
+	if err := c.Ping(t.Context()).Err(); err != nil {
+		t.Fatal(err)
+	}
+	return c
+}
+
+// The workaround is the type command.
+func TestGoRedisResendsACommandWhoseResponseIsLost(t *testing.T) {
+	t.Parallel()
+	s := redistest.Start(t)
+	network := testkit.StartProxy(t, s.Addr)
+	var loseNext atomic.Bool
+	network.Watch(nil, func(_ *testkit.Link, w testkit.Direction, data []byte) testkit.Action {
+		if w == testkit.Down && string(data) == ":1\r\n" && loseNext.Swap(false) {
+			return testkit.Cut
+		}
+		return testkit.Pass
+	})
+	c := newGoRedis(t, redis.Options{Addr: network.Addr, ReadTimeout: testkit.Timeout})
+	const increment = "return redis.call('INCRBY', KEYS[1], ARGV[1])"
+
+	loseNext.Store(true)
+	if n, err := c.Eval(t.Context(), increment, []string{"ordinary"}, 1).Int(); n != 2 || err != nil {
+		t.Errorf("an ordinary command ran %d times, with the error %v", n, err)
+	}
+
+	loseNext.Store(true)
+	adapter, _ := over(c)
+	result := adapter.Do(t.Context(), wire.Command{Name: "EVAL", Script: increment, Keys: []string{"pawl"},
+		Args: []string{"1"}})
+	if result.Err == nil && !result.Resent {
+		t.Error("VIOLATION: a command was resent unnoticed")
+	}
+}
+
+// The workaround is HonorsDeadline.
+func TestGoRedisIgnoresADeadlineByDefault(t *testing.T) {
+	t.Parallel()
+	c := newGoRedis(t, redis.Options{Addr: redistest.Start(t).Addr, ReadTimeout: testkit.Timeout})
+	ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+	defer cancel()
+	if err := c.Do(ctx, "BLPOP", "empty", "1.2").Err(); err != redis.Nil {
+		t.Errorf("got %v, want the server's response after the deadline", err)
+	}
+}
+
+// classify takes context.DeadlineExceeded itself to mean that a command was not sent.
+func TestGoRedisTellsASlowReadFromAWaitForAConnection(t *testing.T) {
+	t.Parallel()
+	s := redistest.Start(t)
+	adapter, _ := over(newGoRedis(t, redis.Options{Addr: s.Addr, ContextTimeoutEnabled: true}))
+	s.Stop()
+	defer s.Cont()
+	ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+	defer cancel()
+	result := adapter.Do(ctx, wire.Command{Name: "EVAL", Script: "return 1", Keys: []string{"x"}, Args: []string{"1"}})
+	if _, unsent := result.Err.(wire.Unsent); result.Err == nil || (unsent && !result.Resent) {
+		t.Errorf("VIOLATION: a command that was sent to a silent server ended with %#v", result.Err)
+	}
+}
+
+// The workaround is that a subscriber ends at its first error.
+func TestGoRedisResubscribesByItself(t *testing.T) {
+	t.Parallel()
+	s := redistest.Start(t)
+	pubsub := newGoRedis(t, redis.Options{Addr: s.Addr}).Subscribe(t.Context(), "x")
+	defer pubsub.Close()
+	if _, err := pubsub.Receive(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	s.Do("CLIENT", "KILL", "TYPE", "pubsub")
+	if _, err := pubsub.Receive(t.Context()); err == nil {
+		t.Error("the lost connection was not reported, so messages can be missed unnoticed")
+	}
+	if _, err := pubsub.ReceiveTimeout(t.Context(), testkit.Timeout); err != nil {
+		t.Errorf("it did not subscribe again: %v", err)
+	}
+}
+
+// The workaround is that a script reports the failure of one of several requests as {"error", text}.
+func TestGoRedisStopsReadingAtAnErrorInAnArray(t *testing.T) {
+	t.Parallel()
+	c := newGoRedis(t, redis.Options{Addr: redistest.Start(t).Addr})
+	const script = "return {1, redis.error_reply('OOM command not allowed'), 3}"
+	if reply, err := c.Eval(t.Context(), script, nil).Result(); err == nil {
+		t.Errorf("it read the whole array: %v", reply)
+	}
+}
+
+// The workaround is observe.
+func TestGoRedisKeepsItsSlotTableAfterANodeFails(t *testing.T) {
+	t.Parallel()
+	s := redistest.Start(t)
+	var loads atomic.Int32
+	c := redis.NewClusterClient(&redis.ClusterOptions{MaxRedirects: -1,
+		ClusterSlots: func(context.Context) ([]redis.ClusterSlot, error) {
+			loads.Add(1)
+			return []redis.ClusterSlot{{End: 16383, Nodes: []redis.ClusterNode{{Addr: s.Addr}}}}, nil
+		}})
+	defer c.Close()
+	began := time.Now()
+	if err := c.Del(t.Context(), "x").Err(); err != nil {
+		t.Fatal(err)
+	}
+	before := loads.Load()
+	s.Kill()
+	if c.Del(t.Context(), "x").Err() == nil {
+		t.Fatal("a dead node responded")
+	}
+	periodic := time.Since(began) >= 10*time.Second // a table of that age is reloaded in any case
+	time.Sleep(500 * time.Millisecond)              // a reload runs in the background
+	if loads.Load() != before && !periodic {
+		t.Error("it reloaded the table")
+	}
+}
+
+// The workaround is the temporary client in node.
+func TestGoRedisListsNoNodeWithoutSlots(t *testing.T) {
+	t.Parallel()
+	first := redistest.NewCluster(t, 1, false, 60_000).Primaries[0]
+	empty := redistest.Start(t, "--cluster-enabled", "yes")
+	empty.Do("CLUSTER", "MEET", "127.0.0.1", strconv.Itoa(first.Port()), first.Bus())
+	id := empty.ID()
+	testkit.Eventually(t, "a second node", func() bool { return strings.Contains(first.Do("CLUSTER", "NODES"), id) })
+	c := redis.NewClusterClient(&redis.ClusterOptions{Addrs: []string{first.Addr}})
+	defer c.Close()
+	var listed atomic.Int32
+	err := c.ForEachShard(t.Context(), func(context.Context, *redis.Client) error {
+		listed.Add(1)
+		return nil
+	})
+	if err != nil || listed.Load() != 1 {
+		t.Errorf("it listed %d nodes, with the error %v", listed.Load(), err)
+	}
+}
