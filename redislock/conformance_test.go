@@ -117,27 +117,6 @@ func TestConformanceOverRESP2(t *testing.T) {
 	})
 }
 
-// connect is a client that knows nothing of pawl.
-func connect(t testing.TB, s *redistest.Server) rueidis.Client {
-	t.Helper()
-	c, err := rueidis.NewClient(rueidis.ClientOption{InitAddress: []string{s.Addr}, ForceSingleClient: true,
-		DisableCache: true})
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(c.Close)
-	return c
-}
-
-func do(t testing.TB, c rueidis.Client, args ...string) rueidis.RedisMessage {
-	t.Helper()
-	msg, err := c.Do(t.Context(), c.B().Arbitrary(args...).Build()).ToMessage()
-	if err != nil && !rueidis.IsRedisNil(err) {
-		t.Fatalf("%q: %v", args, err)
-	}
-	return msg
-}
-
 // The suites pass over what a driver does not have, so nothing else would notice the loss of a method.
 var _ interface {
 	driver.Inspector

@@ -3,10 +3,14 @@ package redislock_test
 import (
 	"errors"
 	"slices"
+	"strconv"
+	"strings"
 	"testing"
 	"time"
 
 	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/testkit"
+	"github.com/pawl-lock/pawl/redislock"
 	"github.com/pawl-lock/pawl/redislock/internal/locktest"
 )
 
@@ -76,5 +80,60 @@ func TestNoKeyIsDeletedUnnoticed(t *testing.T) {
 				}
 			}
 		}
+	}
+}
+
+func TestHoldEndsWhenItsKeyIsDeletedOrReplaced(t *testing.T) {
+	t.Parallel()
+	s, raw := start(t)
+	d := locktest.Open(t, s.URL, nil)
+	a := newContender(t, d, driver.Exclusive, "orders").get()
+	w := newContender(t, d, driver.Exclusive, "orders")
+	w.refused()
+	do(t, raw, "DEL", "pawl:{orders}")
+	if err := a.renew(); !errors.Is(err, driver.ErrNotHeld) {
+		t.Errorf("Renew: %v", err)
+	}
+	if err := d.Release(t.Context(), a.r.Hold, driver.End{}); !errors.Is(err, driver.ErrNotHeld) {
+		t.Errorf("Release: %v", err)
+	}
+	w.get()
+	// Replaced by something else, it is nobody's lock and says so.
+	java := openRedisson(t, s.URL, nil)
+	for _, plant := range [][]string{{"SET", "", "hello"}, {"RPUSH", "", "x"}, {"HSET", "", "field", "value"},
+		{"SADD", "", "x"}, {"ZADD", "", "1", "x"}} {
+		for _, kind := range testkit.AllKinds {
+			for d, key := range map[*redislock.Driver]string{d: "pawl:{k}", java: "k"} {
+				if d == java && kind >= driver.Leader {
+					continue // they use another key
+				}
+				do(t, raw, "DEL", "k", "pawl:{k}")
+				plant[1] = key
+				do(t, raw, plant...)
+				err := newContender(t, d, kind, "k").try()
+				if !errors.Is(err, driver.ErrMismatch) {
+					t.Errorf("%s over a key made by %q: %v", kind, plant, err)
+				} else if !strings.Contains(err.Error(), strconv.Quote(key)) {
+					t.Errorf("%s over a key made by %q: the error does not name the key: %v", kind, plant, err)
+				}
+				h := driver.Hold{Kind: kind, Name: "k", ID: idOf(d), Permits: 1, TTL: time.Second}
+				if err := d.Renew(t.Context(), []driver.Hold{h})[0]; !errors.Is(err, driver.ErrNotHeld) {
+					t.Errorf("Renew of %s over a key made by %q: %v", kind, plant, err)
+				}
+				if err := d.Release(t.Context(), h, driver.End{}); !errors.Is(err, driver.ErrNotHeld) {
+					t.Errorf("Release of %s over a key made by %q: %v", kind, plant, err)
+				}
+			}
+		}
+	}
+	// A lock without TTL never gets free by itself, and says that.
+	do(t, raw, "DEL", "k")
+	do(t, raw, "HSET", "k", "11111111-2222-4333-8444-555555555555:1", "1")
+	if held := newContender(t, java, driver.Exclusive, "k", noWait).refused(); held.Remaining >= 0 {
+		t.Errorf("a lock without TTL is said to remain for %v", held.Remaining)
+	}
+	r, err := java.Inspect(t.Context(), "k")
+	if err != nil || len(r.Holds) != 1 || r.Holds[0].Remaining >= 0 {
+		t.Errorf("Inspect of a lock without TTL: %+v, %v", r, err)
 	}
 }

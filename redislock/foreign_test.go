@@ -2,8 +2,10 @@ package redislock_test
 
 import (
 	"errors"
+	"fmt"
 	"slices"
 	"strconv"
+	"strings"
 	"testing"
 	"time"
 
@@ -99,6 +101,77 @@ func TestMigrationSparesTheApplicationsKeys(t *testing.T) {
 		d.Migrate(t.Context(), false, func(item migration.Item) { states = append(states, item.State) })
 		if got := text(t, raw, "GET", key); got != "1" || !slices.Equal(states, []migration.State{migration.Conflict}) {
 			t.Errorf("%s%s is now %q, and the migration reports %v", testkit.ViolationIf(got != "1"), key, got, states)
+		}
+	}
+}
+
+// The application's own keys are no locks, and no lock is one of them.
+func TestLocksNeverUseKeysOfTheApplication(t *testing.T) {
+	t.Parallel()
+	s, raw := start(t)
+	do(t, raw, "SET", "stock:1001", "41")
+	own, java := locktest.Open(t, s.URL, nil), openRedisson(t, s.URL, nil)
+	for _, kind := range testkit.AllKinds {
+		a := newContender(t, own, kind, "stock:1001").get()
+		do(t, raw, "DEL", "stock:1001")
+		do(t, raw, "SET", "stock:1001", "40")
+		if err := a.renew(); err != nil {
+			t.Errorf("VIOLATION: %s: a change of the application's key took the lock away: %v", kind, err)
+		}
+		a.release()
+		if kind >= driver.Leader {
+			newContender(t, java, kind, "stock:1001").get().release()
+		}
+	}
+	if got := text(t, raw, "GET", "stock:1001"); got != "40" {
+		t.Errorf("the application's key holds %q", got)
+	}
+}
+
+// Whatever somebody writes into the clock key, names go on.
+func TestLocksWorkWhateverTheClockKeyHolds(t *testing.T) {
+	t.Parallel()
+	s, raw := start(t)
+	d := locktest.Open(t, s.URL, nil)
+	for _, plant := range [][]string{{"SET", "x"}, {"SET", ""}, {"SET", "9223372036854775807"}, {"SET", "123"},
+		{"RPUSH", "x"}, {"HSET", "f", "v"}} {
+		do(t, raw, "DEL", "pawl:clock")
+		do(t, raw, append([]string{plant[0], "pawl:clock"}, plant[1:]...)...)
+		var last int64
+		for range 3 {
+			a := newContender(t, d, driver.Exclusive, "orders").get()
+			if a.grant.Token <= last || a.grant.Token > time.Now().Add(time.Minute).UnixMicro() {
+				t.Errorf("VIOLATION: %q: token %d follows %d", plant, a.grant.Token, last)
+			}
+			last = a.grant.Token
+			a.release()
+		}
+	}
+}
+
+// What pawl cannot read in its own namespace, such as an entry of a later version, is never taken for free.
+func TestUnknownEntriesAreNotFree(t *testing.T) {
+	t.Parallel()
+	s, raw := start(t)
+	d := locktest.Open(t, s.URL, nil)
+	for _, write := range [][]string{
+		{"HSET", "pawl:{k}", "kind", "barrier", "used", "0"},
+		{"HSET", "pawl:{k}", "kind", "permits"},
+		{"SET", "pawl:{k}", "v3"},
+		{"SET", "pawl:{k}:token", "v3 17"},
+	} {
+		do(t, raw, "FLUSHALL")
+		do(t, raw, write...)
+		for _, kind := range testkit.AllKinds {
+			if err := newContender(t, d, kind, "k", noWait).try(); !errors.Is(err, driver.ErrMismatch) &&
+				!errors.Is(err, driver.ErrInvalid) {
+				t.Errorf("VIOLATION: %s after %q: %v", kind, write, err)
+			}
+		}
+		r, err := d.Inspect(t.Context(), "k")
+		if text := fmt.Sprint(write); err == nil && len(r.Holds) == 0 && !strings.Contains(text, ":token") &&
+			!strings.Contains(text, "permits") {
+			t.Errorf("after %q, Inspect shows a free name", write)
 		}
 	}
 }

@@ -227,7 +227,7 @@ func TestNewLeavesTheClientAlone(t *testing.T) {
 	newContender(t, d, driver.Exclusive, "orders").acquireEventually().release()
 }
 
-func TestBadOptions(t *testing.T) {
+func TestBadOptionsAreRefused(t *testing.T) {
 	t.Parallel()
 	s := redistest.Start(t)
 	c := connect(t, s)
@@ -260,7 +260,7 @@ func TestBadOptions(t *testing.T) {
 	}
 }
 
-func TestBadRequests(t *testing.T) {
+func TestBadRequestsAreRefused(t *testing.T) {
 	t.Parallel()
 	s := redistest.Start(t)
 	d := locktest.Open(t, s.URL, nil)

@@ -1,21 +1,26 @@
 package redislock_test
 
 import (
+	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strconv"
-	"sync/atomic"
+	"strings"
+	"sync"
 	"testing"
 	"time"
 
+	"github.com/pawl-lock/pawl"
 	"github.com/pawl-lock/pawl/driver"
 	"github.com/pawl-lock/pawl/internal/testkit"
+	"github.com/pawl-lock/pawl/redislock"
 	"github.com/pawl-lock/pawl/redislock/internal/locktest"
 	"github.com/pawl-lock/pawl/redislock/redistest"
 )
 
 // A waiter that was admitted and does not come holds up the next one for its grace, and not until that retries by itself.
-func TestAdmittedWaiterThatIsPaused(t *testing.T) {
+func TestPausedWaiterDelaysTheNextOnlyForItsGrace(t *testing.T) {
 	t.Parallel()
 	d := locktest.Open(t, redistest.Start(t).URL, nil)
 	for _, kind := range []driver.Kind{driver.Exclusive, driver.Write} {
@@ -58,60 +63,242 @@ func TestQueueLivesAsLongAsItsWaiters(t *testing.T) {
 	}
 }
 
-// Who attaches a hold listens on the channel of its client, but no longer than the hold lives.
-func TestAttachStopsListening(t *testing.T) {
+func TestDeadFirstWaiterCostsMilliseconds(t *testing.T) {
 	t.Parallel()
-	s := redistest.Start(t)
-	first, second, raw := locktest.Open(t, s.URL, nil), locktest.Open(t, s.URL, nil), connect(t, s)
-	a := newContender(t, first, driver.Exclusive, "a").get()
-	first.Close()
-	if _, err := second.Attach(t.Context(), a.r); err != nil {
-		t.Fatal(err)
+	s, _ := start(t)
+	for _, kind := range []driver.Kind{driver.Exclusive, driver.Write, driver.Leader, driver.Once, driver.Permits} {
+		d, dead := locktest.Open(t, s.URL, nil), locktest.Open(t, s.URL, nil)
+		name := kind.String()
+		a := newContender(t, d, kind, name).get()
+		newContender(t, dead, kind, name).refused()
+		live := newContender(t, d, kind, name)
+		live.refused()
+		dead.Close()
+		// One that listens and does not come.
+		a.release()
+		begin := time.Now()
+		live.notified().acquireEventually()
+		if took := time.Since(begin); took > 5*time.Second {
+			t.Errorf("%s: a dead head cost %v", kind, took)
+		}
+		live.release()
+
+		// The same with a process that lives and does not come.
+		a = newContender(t, d, kind, name).get()
+		idle := locktest.Open(t, s.URL, nil)
+		newContender(t, idle, kind, name).refused()
+		live = newContender(t, d, kind, name)
+		live.refused()
+		a.release()
+		begin = time.Now()
+		live.acquireEventually().release()
+		if took := time.Since(begin); took > 5*time.Second {
+			t.Errorf("%s: an idle head cost %v", kind, took)
+		}
 	}
-	if err := second.Release(t.Context(), a.r.Hold, driver.End{}); err != nil {
-		t.Fatal(err)
-	}
-	if _, err := second.Attach(t.Context(), a.r); !errors.Is(err, driver.ErrNotHeld) {
-		t.Fatalf("Attach of what is over: %v", err)
-	}
-	testkit.Eventually(t, "nobody listens", func() bool {
-		reply := do(t, raw, "PUBSUB", "CHANNELS")
-		channels, err := reply.ToArray()
-		return err == nil && len(channels) == 0
-	})
 }
 
-// Who has attached a hold learns after a reconnection that it ended meanwhile.
-func TestAttachChecksAfterAReconnect(t *testing.T) {
+// Between two holders of a mutex only its queue exists. A request for a shared lock of that name then meets waiters
+// that have no weight.
+func TestSharedRequestBehindWaitersOfAMutex(t *testing.T) {
 	t.Parallel()
-	s := redistest.Start(t)
-	r, raw := newContender(t, locktest.Open(t, s.URL, nil), driver.Exclusive, "a").get().r, connect(t, s)
-	var lost atomic.Bool
-	r.TTL, r.Notify = time.Hour, func(s driver.Signal) { lost.Store(s == driver.Lost) }
-	if _, err := locktest.Open(t, s.URL, nil).Attach(t.Context(), r); err != nil {
-		t.Fatal(err)
+	s, raw := start(t)
+	for layout, d := range map[string]*redislock.Driver{
+		"pawl": locktest.Open(t, s.URL, nil), "redisson": openRedisson(t, s.URL, nil),
+	} {
+		for _, kind := range []driver.Kind{driver.Write, driver.Permits} {
+			name := layout + " " + kind.String()
+			t.Run(name, func(t *testing.T) {
+				holder, waiter := newContender(t, d, driver.Exclusive, name).get(), newContender(t, d, driver.Exclusive, name)
+				waiter.refused()
+				do(t, raw, "DEL", name, "pawl:{"+name+"}") // as its expiry does
+				other := newContender(t, d, kind, name, noWait)
+				if err := other.try(); err == nil { // the waiter was too slow to subscribe
+					other.release()
+				} else if !errors.Is(err, driver.ErrHeld) {
+					t.Errorf("the request returned %v, want ErrHeld", err)
+				}
+				allKeysExpire(t, raw)
+				if layout == "redisson" && kind == driver.Permits { // its semaphores stay
+					waiter.leave()
+					return
+				}
+				if waiter.acquireEventually(); waiter.grant.Token <= holder.grant.Token {
+					t.Errorf("VIOLATION: token %d follows %d", waiter.grant.Token, holder.grant.Token)
+				}
+				waiter.release()
+			})
+		}
 	}
-	do(t, raw, "DEL", "pawl:{a}")
-	do(t, raw, "CLIENT", "KILL", "TYPE", "pubsub")
-	testkit.Eventually(t, "the loss is told", lost.Load)
 }
 
-// Inspect does not count a waiter whose process has gone, in pawl's queue or in Redisson's queue.
-func TestGoneWaitersAreNotCounted(t *testing.T) {
+func TestThousandWaitersDoNotPoll(t *testing.T) {
+	t.Parallel()
+	s, raw := start(t)
+	d, holder := locktest.Open(t, s.URL, nil), locktest.Open(t, s.URL, nil)
+	for _, names := range []int{1, 1000} {
+		holds := make([]*contender, names)
+		for i := range holds {
+			holds[i] = newContender(t, holder, driver.Exclusive, fmt.Sprintf("n%d-%d", names, i)).get()
+		}
+		waiters := make([]*contender, 1000)
+		var wg sync.WaitGroup
+		for i := range waiters {
+			wg.Go(func() {
+				w := newContender(t, d, driver.Exclusive, holds[i%names].r.Name)
+				if _, err := w.p.Try(context.Background(), 1); err == nil {
+					t.Error("VIOLATION: a waiter got in")
+				}
+				waiters[i] = w
+			})
+		}
+		wg.Wait()
+		clients := text(t, raw, "CLIENT", "LIST", "TYPE", "pubsub")
+		if n := strings.Count(clients, "\n"); n != 2 {
+			t.Errorf("%d names: %d connections listen, 1 for each process should do:\n%s", names, n, clients)
+		}
+		began, before := time.Now(), commands(t, text(t, raw, "INFO", "commandstats"))
+		time.Sleep(500 * time.Millisecond)
+		after := commands(t, text(t, raw, "INFO", "commandstats"))
+		heartbeats := 2 * int64(1+time.Since(began)/time.Second) // of two processes
+		for c, n := range after {
+			if n != before[c] && (!strings.Contains("subscribe evalsha type del publish", c) || n-before[c] > heartbeats) {
+				t.Errorf("%d names: while all wait, %d × %s were sent", names, n-before[c], c)
+			}
+		}
+		for _, h := range holds {
+			h.release()
+		}
+		if names > 1 {
+			for _, w := range waiters {
+				w.notified()
+			}
+		}
+		for _, w := range waiters {
+			w.leave()
+		}
+		for _, h := range holds {
+			newContender(t, holder, driver.Exclusive, h.r.Name).get().release()
+		}
+	}
+}
+
+// Many contenders of several processes on one key: exclusion, and tokens that rise in the order of the holds.
+func TestContendedLockExcludesWithRisingTokens(t *testing.T) {
+	t.Parallel()
+	s, _ := start(t)
+	for _, kind := range []driver.Kind{driver.Exclusive, driver.Fair, driver.Write, driver.Leader} {
+		var ds []*redislock.Driver
+		for range 4 {
+			ds = append(ds, locktest.Open(t, s.URL, nil))
+		}
+		var mu sync.Mutex
+		var last int64
+		var wg sync.WaitGroup
+		const each, rounds = 4, 10
+		for i := range each * len(ds) {
+			wg.Go(func() {
+				for range rounds {
+					a := newContender(t, ds[i%len(ds)], kind, "hot "+kind.String()).acquireEventually()
+					if !mu.TryLock() {
+						t.Error("VIOLATION: two holders at once")
+						return
+					}
+					if a.grant.Token <= last {
+						t.Errorf("VIOLATION: token %d follows %d", a.grant.Token, last)
+					}
+					last = a.grant.Token
+					mu.Unlock()
+					a.release()
+				}
+			})
+		}
+		wg.Wait()
+	}
+}
+
+// A client with high latency, and one that polls, get the lock beside two that always want it.
+func TestSlowWaitersAreServed(t *testing.T) {
+	t.Parallel()
+	s, _ := start(t)
+	network := testkit.StartProxy(t, s.Addr)
+	network.Delay(25 * time.Millisecond)
+	ctx, stop := context.WithTimeout(t.Context(), testkit.Timeout)
+	var wg sync.WaitGroup
+	defer wg.Wait()
+	defer stop()
+	kinds := func(d driver.Driver) []pawl.Locker {
+		c := pawl.New(d)
+		return []pawl.Locker{c.Mutex("m"), c.RWMutex("rw"), c.Semaphore("s", 1)}
+	}
+	for range 2 {
+		for _, l := range kinds(locktest.Open(t, s.URL, nil)) {
+			wg.Go(func() {
+				for ctx.Err() == nil {
+					l.Do(ctx, func(context.Context) error { time.Sleep(100 * time.Millisecond); return nil })
+				}
+			})
+		}
+	}
+	time.Sleep(200 * time.Millisecond)
+	var slow sync.WaitGroup
+	for i, l := range append(kinds(locktest.Open(t, "redis://"+network.Addr, nil)),
+		kinds(locktest.Open(t, s.URL, &redislock.Options{NoMessages: true}))...) {
+		slow.Go(func() {
+			if err := l.Do(ctx, func(context.Context) error { return nil }); err != nil {
+				t.Errorf("waiter %d: %v", i, err)
+			}
+		})
+	}
+	slow.Wait()
+}
+
+func TestFairMutexKeepsItsOrderWithoutMessages(t *testing.T) {
 	t.Parallel()
 	s, _ := start(t)
 	for _, url := range []string{s.URL, s.URL + "?layout=redisson"} {
-		for _, kind := range []driver.Kind{driver.Exclusive, driver.Fair} {
-			d, other := locktest.Open(t, url, nil), locktest.Open(t, url, nil)
-			a := newContender(t, d, kind, fmt.Sprint(kind, len(url))).get()
-			newContender(t, other, kind, a.r.Name).refused()
-			for _, want := range []int{1, 0} {
-				testkit.Eventually(t, fmt.Sprint(url, " ", kind, ": waiters ", want), func() bool {
-					r, err := d.Inspect(t.Context(), a.r.Name)
-					return err == nil && r.Waiters == want && len(r.Line) == want
-				})
-				other.Close()
+		process := func() *redislock.Driver { return locktest.Open(t, url, &redislock.Options{NoMessages: true}) }
+		first := newContender(t, process(), driver.Fair, "orders").get()
+		var mu sync.Mutex
+		var order []int
+		var wg sync.WaitGroup
+		for i := range 6 {
+			a := newContender(t, process(), driver.Fair, "orders")
+			a.refused()
+			wg.Go(func() {
+				a.acquireEventually()
+				mu.Lock()
+				order = append(order, i)
+				mu.Unlock()
+				a.release()
+			})
+		}
+		first.release()
+		if wg.Wait(); !slices.IsSorted(order) {
+			t.Errorf("%s: served in the order %v", url, order)
+		}
+	}
+}
+
+// The keys of a queue are gone when the last waiter has left, and expire soon after the deadline of a dead one.
+func TestQueueEndsWithItsLastWaiter(t *testing.T) {
+	t.Parallel()
+	s, raw := start(t)
+	d := locktest.Open(t, s.URL, nil)
+	for _, kind := range []driver.Kind{driver.Exclusive, driver.Fair, driver.Write, driver.Permits} {
+		key := "pawl:{" + kind.String() + "}"
+		keys := []string{key + ":line", key + ":due", key + ":who"}
+		newContender(t, d, kind, kind.String()).get()
+		w := newContender(t, d, kind, kind.String(), lasting(20*time.Second))
+		w.refused()
+		for _, key := range keys {
+			if ttl := number(t, raw, "PTTL", key); ttl < 0 || ttl > 21_000 {
+				t.Errorf("%s expires in %d ms, and its waiter counts as alive for 20 s", key, ttl)
 			}
+		}
+		w.leave()
+		if n := number(t, raw, "EXISTS", keys[0], keys[2]); n != 0 {
+			t.Errorf("%s: %d keys outlive the last waiter", kind, n)
 		}
 	}
 }

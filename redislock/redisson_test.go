@@ -19,8 +19,11 @@ import (
 
 	"github.com/pawl-lock/pawl"
 	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/testkit"
 	"github.com/pawl-lock/pawl/redislock"
+	"github.com/pawl-lock/pawl/redislock/internal/dial"
 	"github.com/pawl-lock/pawl/redislock/internal/locktest"
+	"github.com/pawl-lock/pawl/redislock/internal/wire"
 	"github.com/pawl-lock/pawl/redislock/redistest"
 )
 
@@ -689,5 +692,95 @@ func TestPermitsCostTheSame(t *testing.T) {
 	r.Limit = math.MaxInt
 	if _, err := d.Enter(t.Context(), r); !errors.Is(err, driver.ErrInvalid) {
 		t.Errorf("a limit that Lua cannot count: %v", err)
+	}
+}
+
+// prefixed puts "shop:" before the keys of each command, as a hook of the client would.
+type prefixed struct{ wire.Client }
+
+func (c prefixed) Do(ctx context.Context, cmd wire.Command) wire.Result {
+	keys := make([]string, len(cmd.Keys))
+	for i, key := range cmd.Keys {
+		keys[i] = "shop:" + key
+	}
+	cmd.Keys = keys
+	return c.Client.Do(ctx, cmd)
+}
+
+// A reader's release derives the keys of the other readers from the lock's. Behind such a hook, those differ from the
+// keys that the readers have named.
+func TestRedissonReadersBehindAHookThatPrefixesKeys(t *testing.T) {
+	t.Parallel()
+	_, raw := start(t)
+	d, java := redislock.Over(prefixed{dial.Over(raw)}, nil, true, nil), newPeer(t, raw)
+	defer d.Close()
+	keepsWritersOut := func(name, after string) {
+		t.Helper()
+		if err := newContender(t, d, driver.Write, name, noWait).try(); !errors.Is(err, driver.ErrHeld) {
+			t.Fatalf("VIOLATION: a writer beside a reader, after %s: %v", after, err)
+		}
+	}
+	reader := newContender(t, d, driver.Read, "doc", lasting(20*time.Second)).get()
+	newContender(t, d, driver.Read, "doc").get().release()
+	keepsWritersOut("doc", "another reader's release")
+
+	java.readLock("shop:doc", time.Minute)
+	if !java.readUnlock("shop:doc") {
+		t.Fatal("the peer had no read lock")
+	}
+	keepsWritersOut("doc", "the release of Redisson's reader")
+
+	derived := "{shop:doc}:" + reader.r.ID + ":rwlock_timeout:1"
+	reader.r.TTL = 30 * time.Second
+	if err := reader.renew(); err != nil || number(t, raw, "PTTL", derived) <= 20_000 {
+		t.Errorf("VIOLATION: the key that Redisson reads was not renewed: %v", err)
+	}
+
+	do(t, raw, "DEL", derived) // earlier versions of pawl do not write it
+	newContender(t, d, driver.Read, "doc").get().release()
+	keepsWritersOut("doc", "a release beside a reader of an earlier version")
+	reader.release()
+	newContender(t, d, driver.Write, "doc").get().release()
+	if keys := list(t, raw, "KEYS", "*rwlock_timeout*"); len(keys) > 0 {
+		t.Errorf("%q are left", keys)
+	}
+}
+
+// Redisson's fair queue ends at the release if all its waiters are pawl's and gone. A waiter of Redisson's that joins
+// behind a dead one does not extend the keys, so they must last until its deadline.
+func TestRedissonFairQueueEndsWithItsLastWaiter(t *testing.T) {
+	t.Parallel()
+	s, raw := start(t)
+	d, java := openRedisson(t, s.URL, nil), newPeer(t, raw)
+	for _, name := range []string{"alone", "mixed"} {
+		keys := []string{"redisson_lock_queue:{" + name + "}", "redisson_lock_timeout:{" + name + "}"}
+		holder := newContender(t, d, driver.Fair, name).get()
+		dead := openRedisson(t, s.URL, nil)
+		for range 2 {
+			newContender(t, dead, driver.Fair, name).refused()
+		}
+		dead.Close()
+		testkit.Eventually(t, "the dead waiters do not listen", func() bool {
+			r, err := d.Inspect(t.Context(), name)
+			return err == nil && r.Waiters == 0
+		})
+		if name == "mixed" {
+			java.fairLock(name, 5*time.Minute, 30*time.Second) // it has not subscribed yet
+		}
+		holder.release()
+		if name == "alone" {
+			if n := number(t, raw, "EXISTS", keys[0], keys[1]); n != 0 {
+				t.Errorf("%d keys outlive the last waiter", n)
+			}
+			continue
+		}
+		if queue := list(t, raw, "LRANGE", keys[0], "0", "-1"); !slices.Contains(queue, java.owner()) {
+			t.Errorf("Redisson's waiter has lost its position: %q", queue)
+		}
+		for _, key := range keys {
+			if ttl := number(t, raw, "PTTL", key); ttl < 330_000 {
+				t.Errorf("%s expires in %d ms, before the deadline of Redisson's waiter", key, ttl)
+			}
+		}
 	}
 }

@@ -58,7 +58,7 @@ func isWanted(t testing.TB, told chan driver.Signal) {
 
 // A holder that took several tokens may keep the mutex for others of its process. It is notified when another process
 // waits, now or already, and no more once it has released. One that took a single token is not.
-func TestWanted(t *testing.T) {
+func TestHolderWithSeveralTokensLearnsOfWaiters(t *testing.T) {
 	t.Parallel()
 	s, raw := start(t)
 	d1, d2 := locktest.Open(t, s.URL, nil), locktest.Open(t, s.URL, nil)
@@ -118,7 +118,7 @@ func TestWanted(t *testing.T) {
 }
 
 // A holder is notified of those who came before the server let it listen, too.
-func TestWantedBeforeTheHolderListens(t *testing.T) {
+func TestHolderLearnsOfWaitersThatCameBeforeItSubscribed(t *testing.T) {
 	t.Parallel()
 	s, _ := start(t)
 	p := newProxy(t, s.Addr)

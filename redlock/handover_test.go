@@ -2,28 +2,20 @@ package redlock_test
 
 import (
 	"context"
+	"errors"
 	"fmt"
-	"runtime"
+	"math/rand/v2"
 	"slices"
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/pawl-lock/pawl"
 	"github.com/pawl-lock/pawl/driver"
-	"github.com/pawl-lock/pawl/memlock"
 	"github.com/pawl-lock/pawl/redlock"
 )
-
-const roundTrip = 10 * time.Millisecond
-
-// queueOnly hides Watch, which Redis members do not trigger when a mutex is released.
-type queueOnly struct {
-	driver.Driver
-	driver.Raiser
-	driver.Incarnated
-}
 
 // client returns another process's client. Its responses from member i take roundTrip + extra(i).
 func (q quorum) client(t *testing.T, extra func(member int) time.Duration) (*pawl.Client, []*wire) {
@@ -37,37 +29,6 @@ func (q quorum) client(t *testing.T, extra func(member int) time.Duration) (*paw
 	c := pawl.New(d).With(pawl.Options{TTL: ttl})
 	t.Cleanup(func() { c.Close(); d.Close() })
 	return c, wires
-}
-
-func equidistant(int) time.Duration { return 0 }
-
-func mustLock(t *testing.T, c *pawl.Client) *pawl.Lease {
-	t.Helper()
-	l, err := c.Mutex("n").Lock(t.Context())
-	if err != nil {
-		t.Fatal(err)
-	}
-	return l
-}
-
-func TestRoundTrips(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		q := backends(3)
-		a, _ := q.client(t, equidistant)
-		b, _ := q.client(t, equidistant)
-		began := time.Now()
-		mustLock(t, a).Unlock()
-		if took := time.Since(began); took != 3*roundTrip {
-			t.Errorf("a cycle took %v, want three round trips of %v", took, roundTrip)
-		}
-		first := mustLock(t, a)
-		time.AfterFunc(time.Second, func() { first.Unlock() })
-		began = time.Now().Add(time.Second)
-		defer mustLock(t, b).Unlock()
-		if took := time.Since(began); took > 3*roundTrip {
-			t.Errorf("a handover took %v, want at most three round trips of %v", took, roundTrip)
-		}
-	})
 }
 
 // Clients that start at the same instant reach the members' queues in different orders.
@@ -119,7 +80,7 @@ func TestNobodyStarves(t *testing.T) {
 
 // A waiter has a different position in each member's queue, so it gets their votes one at a time, while the others keep
 // winning with the remaining two. It must not stay out of step for ever.
-func TestWaiterOutOfStep(t *testing.T) {
+func TestWaiterOutOfStepRejoinsAllQueues(t *testing.T) {
 	const others, ms = 5, time.Millisecond
 	for _, work := range []time.Duration{20 * ms, 100 * ms, 700 * ms, 5 * time.Second} {
 		bubble(t, func(t *testing.T) {
@@ -158,115 +119,108 @@ func TestWaiterOutOfStep(t *testing.T) {
 	}
 }
 
-// One member stays unreachable, and a second one is unreachable for a moment.
-func TestLockSucceedsOnceAMajorityIsBack(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c, wires := backends(3).client(t, equidistant)
-		wires[1].set(silent)
-		wires[2].set(silent)
-		time.AfterFunc(time.Second, func() { wires[1].set(healthy) })
-		began := time.Now()
-		defer mustLock(t, c).Unlock()
-		if took := time.Since(began); took > 3*time.Second {
-			t.Errorf("a majority was back after 1s, and Lock took %v", took)
-		}
-	})
-}
-
-// The requests that one waiter causes do not grow with the number of waiters.
-func TestRequestsPerWaiter(t *testing.T) {
-	perWaiter := func(waiters int) (requests float64) {
+// Many contenders over members at random distances: all get their turn.
+func TestContendersDoNotLiveLock(t *testing.T) {
+	for _, n := range []int{2, 10} {
 		bubble(t, func(t *testing.T) {
-			q := backends(3)
-			holder, _ := q.client(t, equidistant)
-			first := mustLock(t, holder)
-			var all []*wire
+			q := backends(5)
 			var wg sync.WaitGroup
-			for range waiters {
-				c, wires := q.client(t, equidistant)
+			var mu sync.Mutex
+			var worst time.Duration
+			inside := 0
+			for range n {
+				d, wires := q.process(t, nil)
 				for _, w := range wires {
-					w.set(slow(100 * time.Microsecond)) // the queue drains before any waiter polls
+					w.set(slow(rand.N(3 * time.Millisecond)))
 				}
-				all = append(all, wires...)
 				wg.Go(func() {
-					if err := c.Mutex("n").Do(t.Context(), func(context.Context) error { return nil }); err != nil {
-						t.Error(err)
+					for range 10 {
+						began := time.Now()
+						notified := make(chan struct{}, 1)
+						p, err := d.Enter(t.Context(), request(waits, func(r *driver.Request) {
+							r.Notify = func(driver.Signal) {
+								select {
+								case notified <- struct{}{}:
+								default:
+								}
+							}
+						}))
+						if err != nil {
+							t.Error(err)
+							return
+						}
+						for {
+							_, err := p.Try(t.Context(), 1)
+							var held *driver.HeldError
+							if err == nil {
+								break
+							}
+							if !errors.As(err, &held) {
+								t.Error(err)
+								return
+							}
+							again := held.Again
+							if again == 0 {
+								again = 10 * time.Second // as the client does
+							}
+							select {
+							case <-notified:
+							case <-time.After(again):
+							}
+						}
+						mu.Lock()
+						if inside++; inside > 1 {
+							t.Errorf("VIOLATION: %d hold it", inside)
+						}
+						worst = max(worst, time.Since(began))
+						mu.Unlock()
+						time.Sleep(time.Millisecond)
+						mu.Lock()
+						inside--
+						mu.Unlock()
+						if err := p.Leave(t.Context()); err != nil {
+							t.Error(err)
+						}
 					}
 				})
-				time.Sleep(time.Millisecond)
 			}
-			first.Unlock()
 			wg.Wait()
-			for _, w := range all {
-				for _, method := range []string{"Try", "Raise", "Release", "Leave"} {
-					requests += float64(w.Calls(method)) / float64(waiters)
-				}
+			t.Logf("%d contenders: the longest wait was %v", n, worst)
+			if limit := time.Duration(n) * time.Second; worst > limit {
+				t.Errorf("a contender among %d waited for %v", n, worst)
 			}
 		})
-		return requests
-	}
-	if few, many := perWaiter(100), perWaiter(1000); many > 2*few {
-		t.Errorf("a waiter costs %.1f requests among 100 and %.1f among 1,000", few, many)
-	} else {
-		t.Logf("%.1f and %.1f requests per waiter", few, many)
 	}
 }
 
-// Holding a lease costs no goroutine, and no more memory or requests among many leases than among few.
-func TestCostPerLease(t *testing.T) {
-	perLease := func(leases int) (bytes, renewals float64) {
-		bubble(t, func(t *testing.T) {
-			c, wires := backends(3).client(t, func(int) time.Duration { return -roundTrip })
-			var before, after runtime.MemStats
-			runtime.ReadMemStats(&before)
-			goroutines := runtime.NumGoroutine()
-			for i := range leases {
-				l, err := c.Mutex(fmt.Sprint(i)).Lock(t.Context())
-				if err != nil {
-					t.Fatal(err)
-				}
-				defer l.Unlock()
-			}
-			time.Sleep(ttl)
-			runtime.ReadMemStats(&after)
-			if n := runtime.NumGoroutine() - goroutines; n > 100 {
-				t.Errorf("%d leases have %d goroutines", leases, n)
-			}
-			bytes = float64(after.TotalAlloc-before.TotalAlloc) / float64(leases)
-			renewals = float64(wires[0].Calls("Renew")) / float64(leases)
-		})
-		return bytes, renewals
-	}
-	fewBytes, fewRenewals := perLease(1000)
-	manyBytes, manyRenewals := perLease(10_000)
-	if manyBytes > 2*fewBytes || manyRenewals > 2*fewRenewals {
-		t.Errorf("a lease allocates %.0f bytes and causes %.4f requests among 1,000, but %.0f and %.4f among 10,000",
-			fewBytes, fewRenewals, manyBytes, manyRenewals)
-	}
-}
-
-// Members that refuse a result as too large keep the hold, and the release is repeated with a shorter one.
-func TestResultTooLargeForTheMembers(t *testing.T) {
+// A waiter has one position in each member's queue, however often it tries. A request without Wait has none.
+func TestWaiterHasOnePositionAtEachMember(t *testing.T) {
 	bubble(t, func(t *testing.T) {
-		d := redlock.New([]driver.Driver{smallResults{memlock.New()}, smallResults{memlock.New()}, memlock.New()}, nil)
-		defer d.Close()
-		once := func(r *driver.Request) { r.Kind = driver.Once }
-		h, _ := get(t, d, once)
-		err := d.Release(t.Context(), h, driver.End{Keep: time.Minute, Value: []byte("too large")})
-		wantIs(t, "Release", err, driver.ErrInvalid)
-		if err := d.Release(t.Context(), h, driver.End{Keep: time.Minute, Value: []byte("x")}); err != nil {
+		q := backends(3)
+		holder, _ := q.process(t, nil)
+		d, _ := q.process(t, nil)
+		waiters := func(want int) {
+			t.Helper()
+			synctest.Wait()
+			for i, s := range q {
+				if r, _ := s.Share().Inspect(t.Context(), "n"); r.Waiters != want {
+					t.Errorf("%d waiters at member %d, want %d", r.Waiters, i+1, want)
+				}
+			}
+		}
+		get(t, holder)
+		waiters(0)
+		try(t, d, request())
+		waiters(0)
+		p, _, _, err := try(t, d, request(waits))
+		for range 10 {
+			wantIs(t, "Try", err, driver.ErrHeld)
+			_, err = p.Try(t.Context(), 1)
+		}
+		waiters(1)
+		if err := p.Leave(t.Context()); err != nil {
 			t.Error(err)
 		}
-		_, _, _, err = try(t, d, request(once))
-		wantIs(t, "Try", err, driver.ErrDone)
+		waiters(0)
 	})
-}
-
-type smallResults struct{ *memlock.Driver }
-
-func (s smallResults) Release(ctx context.Context, h driver.Hold, end driver.End) error {
-	if len(end.Value) > 1 {
-		return driver.ErrInvalid
-	}
-	return s.Driver.Release(ctx, h, end)
 }

@@ -6,6 +6,7 @@ import (
 	"math/rand/v2"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/pawl-lock/pawl"
@@ -137,5 +138,91 @@ func TestHeldSemaphoreIsBusyForConcurrentTries(t *testing.T) {
 		stop()
 		wg.Wait()
 		time.Sleep(time.Second) // for the requests in flight
+	})
+}
+
+// What no quorum came of is undone everywhere, also at members that took the request and never responded.
+func TestPartialGrantsAreUndone(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		q := backends(5)
+		d, wires := q.process(t, nil)
+		for _, w := range wires[1:4] {
+			w.set(mute)
+		}
+		if _, _, _, err := try(t, d, request()); err == nil {
+			t.Fatal("VIOLATION: granted by two of five")
+		}
+		synctest.Wait()
+		time.Sleep(5 * time.Second)
+		if n := q.holds("n"); n != 0 {
+			t.Errorf("after five seconds of undoing %d members have it", n) // they take requests, so the undo arrives
+		}
+	})
+	bubble(t, func(t *testing.T) {
+		q := backends(5)
+		d, wires := q.process(t, nil)
+		a, _ := get(t, d, func(r *driver.Request) { r.Name = "other" })
+		for _, w := range wires[1:4] {
+			w.set(mute)
+		}
+		time.AfterFunc(100*time.Millisecond, func() {
+			for _, w := range wires[1:4] {
+				w.set(silent) // from now on nothing arrives, no undo either
+			}
+		})
+		try(t, d, request())
+		time.Sleep(time.Second)
+		if n := q.holds("n"); n == 0 {
+			t.Fatal("nothing is left to be undone")
+		}
+		for _, w := range wires {
+			w.set(healthy)
+		}
+		time.Sleep(3 * time.Second)
+		if n := q.holds("n"); n != 0 {
+			t.Errorf("three seconds after the members are back %d have it", n)
+		}
+		if err := d.Release(t.Context(), a, driver.End{}); err != nil {
+			t.Error(err)
+		}
+	})
+}
+
+// A vote that comes after the quorum is kept, and knows the token; one that comes after the release is undone.
+func TestLateVoteIsKeptOrUndone(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		q := backends(3)
+		d, wires := q.process(t, nil)
+		wires[2].set(slow(100 * time.Millisecond))
+		h, g := get(t, d)
+		last := g.Token + int64(g.Span) - 1
+		time.Sleep(time.Second)
+		if n := q.holds("n"); n != 3 {
+			t.Fatalf("%d of 3 members have it a second later", n)
+		}
+		if n := wires[2].raises.Load(); n != 1 {
+			t.Errorf("the late member was told the token %d times", n)
+		}
+		if err := d.Release(t.Context(), h, driver.End{Last: last}); err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(time.Second)
+		alone, _ := q[2].Share().Enter(t.Context(), request())
+		if g, err := alone.Try(t.Context(), 1); err != nil || g.Token <= last {
+			t.Errorf("VIOLATION: the late member goes on with token %d (%v) after %d", g.Token, err, last)
+		}
+	})
+	bubble(t, func(t *testing.T) {
+		q := backends(3)
+		d, wires := q.process(t, nil)
+		wires[2].set(slow(100 * time.Millisecond))
+		h, _ := get(t, d)
+		if err := d.Release(t.Context(), h, driver.End{}); err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(time.Second)
+		if n := q.holds("n"); n != 0 {
+			t.Errorf("%d members have it after its release", n)
+		}
 	})
 }

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/pawl-lock/pawl"
@@ -80,6 +81,50 @@ func TestMinimumHoldOnAMinorityIsReported(t *testing.T) {
 		wires[0].set(refusing)
 		if err := l.Unlock(); !errors.Is(err, pawl.ErrUnknown) {
 			t.Errorf("VIOLATION: Unlock returned %v, although only one member keeps the lock", err)
+		}
+	})
+}
+
+// A release of a hold that ran out a moment ago says so at once, also when a member is dead.
+func TestReleaseOfAnExpiredHoldReturnsAtOnce(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		d, wires := backends(3).process(t, nil)
+		h, g := get(t, d)
+		time.Sleep(g.Sent.Add(ttl).Until() + 10*time.Millisecond)
+		wires[0].set(silent)
+		began := time.Now()
+		if err := d.Release(t.Context(), h, driver.End{}); err != driver.ErrNotHeld {
+			t.Errorf("got %v, want ErrNotHeld", err)
+		}
+		if took := time.Since(began); took > time.Millisecond {
+			t.Errorf("it took %v", took)
+		}
+	})
+}
+
+// An unanswered release is repeated in the background, and says at the second call what became of it.
+func TestReleaseWithoutAQuorumIsRepeated(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		q := backends(3)
+		d, wires := q.process(t, nil)
+		h, _ := get(t, d)
+		synctest.Wait()
+		wires[0].set(silent)
+		wires[1].set(mute)
+		err := d.Release(t.Context(), h, driver.End{})
+		if err == nil || errors.Is(err, driver.ErrNotHeld) {
+			t.Fatalf("got %v from one of three members", err)
+		}
+		wantSays(t, err, "release: 1 of 3", "member 1", "member 2")
+		wires[1].set(healthy)
+		time.Sleep(2 * time.Second)
+		if err := d.Release(t.Context(), h, driver.End{}); err != nil && !errors.Is(err, driver.ErrNotHeld) {
+			t.Errorf("again: %v", err)
+		}
+		wires[0].set(healthy)
+		time.Sleep(3 * time.Second)
+		if n := q.holds("n"); n != 0 {
+			t.Errorf("%d members have it", n)
 		}
 	})
 }

@@ -55,3 +55,42 @@ func TestRestartLeavesLostHolderItsTimeToStop(t *testing.T) {
 		}
 	})
 }
+
+// A member that restarted empty does not vote for MaxTTL: not for a client that knew it before, and not for one that
+// never saw it.
+func TestRestartedMembersDoNotVote(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		q := backends(3)
+		d, _ := q.process(t, nil)
+		h, _ := get(t, d)
+		if err := d.Release(t.Context(), h, driver.End{}); err != nil {
+			t.Fatal(err)
+		}
+		q[0].Wipe()
+		q[1].Wipe()
+		time.Sleep(5 * time.Second)
+		fresh, _ := q.process(t, nil)
+		for what, d := range map[string]*redlock.Driver{"one that knew it": d, "one that did not": fresh} {
+			p, _, _, err := try(t, d, request())
+			if err == nil {
+				t.Fatalf("VIOLATION: %s was granted by members that restarted", what)
+			}
+			wantSays(t, err, "restarted", "votes again in 25")
+			p.Leave(t.Context())
+			_, _, _, err = try(t, d, request())
+			wantIs(t, "an attempt that skips them", err, driver.ErrNotDone)
+		}
+		durable, _ := q.process(t, &redlock.Options{Durable: true})
+		h, _ = get(t, durable)
+		if err := durable.Release(t.Context(), h, driver.End{}); err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(26 * time.Second)
+		for _, d := range []*redlock.Driver{d, fresh} {
+			h, _ := get(t, d)
+			if err := d.Release(t.Context(), h, driver.End{}); err != nil {
+				t.Fatal(err)
+			}
+		}
+	})
+}

@@ -8,12 +8,13 @@ servers=${PAWL_SERVERS:-$HOME/.cache/pawl/servers}
 [ $# -gt 0 ] || set -- redis-6.2 redis-7.2 redis-8 valkey
 
 # The scripts, and the wording of errors.
-tests='Conformance|ConformanceRedisson|Denied.*|DocumentedACL|OutOfMemory|ScriptFlush|BusyScript|ForeignKeysSurvive'
-tests="$tests|UnknownEntriesAreNotFree|DescriptionBelongsToItsLock|RenewalsAreBatched|Open|TransientRefusals|Exclusion.*"
-tests="$tests|FinalErrors|ServiceWithoutAdminCommands|AddressMoves|Stale.*|RefusedWaitLeavesNoHold|ReleaseThatIsSentTwice"
+tests='Conformance|ConformanceRedisson|Denied.*|DocumentedACL|FullServerRenews.*|FlushedScripts.*|BusyServer.*'
+tests="$tests|ForeignKeysSurvive|UnknownEntriesAreNotFree|DescriptionBelongsToItsLock|RenewalsAreBatched|Open"
+tests="$tests|TransientRefusals|Exclusion(At|With|Behind).*|PermanentErrorsEndLockAtOnce|ServiceWithoutAdminCommands"
+tests="$tests|LocksFollowAnAddress.*|Stale.*|RefusedWaitLeavesNoHold|ResentReleaseReportsNoLoss"
 tests="$tests|RequestWithoutAWriteWaitsForReplicas|ExamineMinReplicas"
 # Redis 6.2 has no setting for the port of the cluster bus, which the test clusters need.
-cluster='SlotsBehindOneAddress|ClusterChanges'
+cluster='SlotsBehindOneAddress|HoldsSurviveMigrationAndPlannedFailover'
 
 cd "$top/redislock"
 for name; do

@@ -3,6 +3,8 @@ package goredis_test
 import (
 	"context"
 	"errors"
+	"fmt"
+	"net"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -14,6 +16,7 @@ import (
 	"github.com/pawl-lock/pawl/driver"
 	"github.com/pawl-lock/pawl/internal/testkit"
 	"github.com/pawl-lock/pawl/redislock"
+	"github.com/pawl-lock/pawl/redislock/internal/locktest"
 	"github.com/pawl-lock/pawl/redislock/redistest"
 )
 
@@ -152,5 +155,56 @@ func (h *lostResponseHook) ProcessHook(next redis.ProcessHook) redis.ProcessHook
 			cmd.SetErr(err)
 		}
 		return err
+	}
+}
+
+// Options.Replicas: WAIT goes by the connection that wrote, also with a pool of one.
+func TestWaitUsesTheConnectionThatWrote(t *testing.T) {
+	t.Parallel()
+	primary := redistest.Start(t)
+	host, port, _ := net.SplitHostPort(primary.Addr)
+	redistest.Start(t, "--replicaof", host+" "+port, "--repl-diskless-sync-delay", "0")
+	testkit.Eventually(t, "a replica in step", func() bool {
+		return strings.Contains(primary.Do("INFO", "replication"), "state=online")
+	})
+	one := over(t, single(t, primary, redis.Options{PoolSize: 1}), &redislock.Options{Replicas: 1})
+	lease := locktest.Lock(t, pawl.New(one), "orders")
+	if r, err := one.Inspect(t.Context(), "orders"); err != nil || len(r.Holds) != 1 {
+		t.Errorf("Inspect: %+v, %v", r, err)
+	}
+	if err := lease.Unlock(); err != nil {
+		t.Error(err)
+	}
+	two := pawl.New(over(t, single(t, primary, redis.Options{}), &redislock.Options{Replicas: 2}))
+	_, err := two.Mutex("invoices").TryLock(t.Context())
+	if err == nil || !strings.Contains(err.Error(), "only 1 of 2 replicas") || !errors.Is(err, driver.ErrNotDone) {
+		t.Errorf("with one of two replicas: %v", err)
+	}
+	if r, err := one.Inspect(t.Context(), "invoices"); err != nil || len(r.Holds) > 0 {
+		t.Errorf("after an acquisition that was not confirmed: %+v, %v", r, err)
+	}
+}
+
+// The script before a WAIT has been applied, whatever WAIT replies.
+func TestRefusedWaitLeavesNoHold(t *testing.T) {
+	eachWay(t, func(t *testing.T, open opener) {
+		s := redistest.Start(t)
+		s.Do("ACL", "SETUSER", "default", "-wait")
+		err := try(open(t, s.Addr, &redislock.Options{Replicas: 1}), t.Context(), "orders")
+		if left := s.Do("KEYS", "pawl:{orders}"); !errors.Is(err, driver.ErrDenied) || strings.Contains(left, "orders") {
+			t.Errorf("Try: %v; left behind: %s", err, left)
+		}
+	})
+}
+
+// With Options.Replicas, the result of a Once waits for the replicas as its hold did.
+func TestKeptReleaseWaitsForReplicas(t *testing.T) {
+	t.Parallel()
+	s := redistest.Start(t)
+	held := acquire(t, openURL(t, s.URL, nil), "orders").Hold
+	held.TTL = 20 * time.Second
+	err := openURL(t, s.URL, &redislock.Options{Replicas: 1}).Release(t.Context(), held, driver.End{Keep: time.Minute})
+	if driver.Certain(err) || !strings.Contains(fmt.Sprint(err), "0 of 1 replicas") {
+		t.Errorf("Release without a replica: %v", err)
 	}
 }

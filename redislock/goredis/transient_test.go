@@ -8,13 +8,11 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
-	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/redis/go-redis/v9"
 
-	"github.com/pawl-lock/pawl"
 	"github.com/pawl-lock/pawl/driver"
 	"github.com/pawl-lock/pawl/internal/testkit"
 	"github.com/pawl-lock/pawl/redislock"
@@ -124,26 +122,8 @@ func expectTransient(t *testing.T, code string, ds map[string]*redislock.Driver,
 	}
 }
 
-var ids atomic.Int64
-
-func acquire(t testing.TB, d *redislock.Driver, name string) driver.Request {
-	t.Helper()
-	r := request(name)
-	r.ID, r.TTL = fmt.Sprintf("11111111-2222-4333-8444-555555555555:%d", 1000+ids.Add(1)), 5*time.Minute
-	p, err := d.Enter(t.Context(), r)
-	if err == nil {
-		var g driver.Grant
-		g, err = p.Try(t.Context(), 1)
-		r.Token = g.Token
-	}
-	if err != nil {
-		t.Fatal(err)
-	}
-	return r
-}
-
 // A full server grants nothing, and renews and releases.
-func TestOutOfMemory(t *testing.T) {
+func TestFullServerRenewsAndReleasesButGrantsNothing(t *testing.T) {
 	t.Parallel()
 	s := redistest.Start(t)
 	d := over(t, single(t, s, redis.Options{}), nil)
@@ -162,7 +142,7 @@ func TestOutOfMemory(t *testing.T) {
 }
 
 // A server that restarts with much to load.
-func TestLoading(t *testing.T) {
+func TestLoadingServerRefusesRequestsForAWhile(t *testing.T) {
 	t.Parallel()
 	s := redistest.Start(t, "--key-load-delay", "10000", "--loading-process-events-interval-bytes", "1024")
 	theirs, err := redislock.Open(t.Context(), s.URL, nil)
@@ -196,7 +176,7 @@ func TestLoading(t *testing.T) {
 }
 
 // A cluster that serves a slot no more.
-func TestClusterDown(t *testing.T) {
+func TestClusterThatIsDownRefusesRequestsForAWhile(t *testing.T) {
 	t.Parallel()
 	c := redistest.NewCluster(t, 3, false, 60_000)
 	theirs, err := redislock.Open(t.Context(), c.URL, nil)
@@ -209,20 +189,4 @@ func TestClusterDown(t *testing.T) {
 	expectTransient(t, "CLUSTERDOWN", ds, func() { owner.Do("CLUSTER", "DELSLOTS", fmt.Sprint(slot)) }, func() {
 		owner.Do("CLUSTER", "ADDSLOTS", fmt.Sprint(slot))
 	})
-}
-
-// A user who may not subscribe is noticed, and told about.
-func TestUserWithoutPubSub(t *testing.T) {
-	t.Parallel()
-	s := redistest.Start(t)
-	s.Do("ACL", "SETUSER", "worker", "on", ">sesame", "~*", "+@all", "-subscribe", "allchannels")
-	d := over(t, single(t, s, redis.Options{Username: "worker", Password: "sesame"}), nil)
-	found := d.Examine(t.Context(), 0)
-	if last := found[len(found)-1]; last.Check != "messages" || last.Level != driver.Warning {
-		t.Errorf("Examine says %+v", last)
-	}
-	if err := pawl.New(d).Mutex("a").Do(t.Context(), func(context.Context) error { return nil }); err != nil {
-		t.Error(err)
-	}
-	testkit.Eventually(t, "it is deaf", func() bool { return d.Deaf() != nil })
 }

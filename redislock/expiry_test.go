@@ -7,6 +7,7 @@ import (
 
 	"github.com/pawl-lock/pawl/driver"
 	"github.com/pawl-lock/pawl/internal/testkit"
+	"github.com/pawl-lock/pawl/redislock"
 	"github.com/pawl-lock/pawl/redislock/internal/locktest"
 )
 
@@ -59,5 +60,27 @@ func TestSharedLockEndsWithItsLastHold(t *testing.T) {
 	}
 	if err := newContender(t, d, driver.Write, "alive", noWait).try(); !errors.Is(err, driver.ErrHeld) {
 		t.Errorf("VIOLATION: a writer beside a reader: %v", err)
+	}
+}
+
+// A name that is kept taken after its release is free when that time is over, also if nobody waited and the hold had
+// lived longer.
+func TestMinimumHoldEndsInTime(t *testing.T) {
+	t.Parallel()
+	s, _ := start(t)
+	for _, d := range []*redislock.Driver{locktest.Open(t, s.URL, nil), openRedisson(t, s.URL, nil)} {
+		for _, kind := range testkit.AllKinds[:5] {
+			a := newContender(t, d, kind, kind.String()).get()
+			if err := d.Release(t.Context(), a.r.Hold, driver.End{Keep: 100 * time.Millisecond}); err != nil {
+				t.Error(err)
+			}
+			rival := kind
+			if kind == driver.Read {
+				rival = driver.Write
+			}
+			testkit.Eventually(t, "the name is free", func() bool {
+				return newContender(t, d, rival, a.r.Name, noWait).try() == nil
+			})
+		}
 	}
 }

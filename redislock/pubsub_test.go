@@ -2,7 +2,9 @@ package redislock_test
 
 import (
 	"bytes"
+	"context"
 	"log/slog"
+	"strconv"
 	"strings"
 	"sync"
 	"testing"
@@ -13,15 +15,84 @@ import (
 	"github.com/pawl-lock/pawl/internal/testkit"
 	"github.com/pawl-lock/pawl/redislock"
 	"github.com/pawl-lock/pawl/redislock/internal/locktest"
-	"github.com/pawl-lock/pawl/redislock/redistest"
 )
 
-// limited starts a server with a user who may do all but that, and returns its URL for that user.
-func limited(t testing.TB, rules ...string) (*redistest.Server, string) {
-	t.Helper()
-	s := redistest.Start(t)
-	s.Do(append([]string{"ACL", "SETUSER", "worker", "on", ">s3same", "~*", "&*", "+@all"}, rules...)...)
-	return s, "redis://worker:s3same@" + s.Addr
+// Only the subscription is lost. Waiters are notified to retry, and learn of the next release.
+func TestWaitersAreNotifiedAfterALostSubscription(t *testing.T) {
+	t.Parallel()
+	s, raw := start(t)
+	d1, d2 := openRedisson(t, s.URL, nil), openRedisson(t, s.URL, nil)
+	java := newPeer(t, raw)
+	for _, foreign := range []bool{false, true} {
+		name := "orders" + strconv.FormatBool(foreign)
+		var a *contender
+		if foreign {
+			java.mustLock(name)
+		} else {
+			a = newContender(t, d1, driver.Exclusive, name).get()
+		}
+		w := newContender(t, d2, driver.Exclusive, name)
+		w.refused()
+		drain(w)
+		do(t, raw, "CLIENT", "KILL", "TYPE", "pubsub")
+		w.notified().refused()
+		drain(w)
+		if foreign {
+			java.unlock(name)
+		} else {
+			a.release()
+		}
+		w.notified().get().release()
+	}
+}
+
+// A server user who may not subscribe, or publish to nobody: the driver polls.
+func TestUserWithoutPubSubPolls(t *testing.T) {
+	t.Parallel()
+	s, raw := start(t)
+	do(t, raw, "ACL", "SETUSER", "worker", "on", ">sesame", "~*", "+@all", "-subscribe", "-psubscribe", "-ssubscribe",
+		"allchannels")
+	d := locktest.Open(t, "redis://worker:sesame@"+s.Addr, nil)
+	for _, kind := range []driver.Kind{driver.Exclusive, driver.Fair, driver.Write, driver.Permits, driver.Leader} {
+		a := newContender(t, d, kind, kind.String()).get()
+		w := newContender(t, d, kind, kind.String())
+		if held := w.refused(); held.Again <= 0 || held.Again > time.Second {
+			t.Errorf("%s: a waiter without messages should retry after %v", kind, held.Again)
+		}
+		a.release()
+		w.acquireEventually().release()
+	}
+}
+
+func TestWatchReportsChanges(t *testing.T) {
+	t.Parallel()
+	s, _ := start(t)
+	d1, d2 := locktest.Open(t, s.URL, nil), locktest.Open(t, s.URL, nil)
+	ctx, cancel := context.WithCancel(t.Context())
+	ch, err := d2.Watch(ctx, "orders")
+	if err != nil {
+		t.Fatal(err)
+	}
+	newContender(t, d1, driver.Leader, "orders").get().release()
+	select {
+	case _, ok := <-ch:
+		if !ok {
+			t.Error("the watch ended")
+		}
+	case <-time.After(10 * time.Second):
+		t.Error("a change was not notified")
+	}
+	cancel()
+	for end := time.After(10 * time.Second); ; {
+		select {
+		case _, ok := <-ch:
+			if !ok {
+				return
+			}
+		case <-end:
+			t.Fatal("the watch goes on after its context")
+		}
+	}
 }
 
 // A user who may neither publish nor subscribe has everything; waiters poll.
@@ -37,16 +108,8 @@ func TestConformanceWithoutMessages(t *testing.T) {
 	})
 }
 
-func quiet(o *redislock.Options) *redislock.Options {
-	if o == nil {
-		o = &redislock.Options{}
-	}
-	o.Logger = slog.New(slog.DiscardHandler)
-	return o
-}
-
 // The driver says why there are no messages, and logs it once.
-func TestDeaf(t *testing.T) {
+func TestDriverSaysWhyItHasNoMessages(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
 		rules []string

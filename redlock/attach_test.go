@@ -4,11 +4,54 @@ import (
 	"context"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/pawl-lock/pawl"
+	"github.com/pawl-lock/pawl/driver"
 	"github.com/pawl-lock/pawl/internal/testkit"
 )
+
+// A hold that moves to another process: it is renewed, filled and released there.
+func TestAttachedHoldIsRenewedAndReleased(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		q := backends(5)
+		d1, wires := q.process(t, nil)
+		d2, _ := q.process(t, nil)
+		wires[4].set(refusing)
+		h, g := get(t, d1)
+		last := g.Token + int64(g.Span) - 1
+		r := request()
+		r.Hold = h
+		r.TTL = ttl
+		d1.Close()
+		g2, err := d2.Attach(t.Context(), r)
+		if err != nil || g2.Token != g.Token {
+			t.Fatalf("Attach: %+v, %v", g2, err)
+		}
+		q[0].Wipe()
+		if err := renew(t, d2, h); err != nil {
+			t.Fatal(err)
+		}
+		synctest.Wait()
+		if n := q.holds("n"); n != 5 {
+			t.Errorf("%d of 5 members have it", n)
+		}
+		q[1].Expire("n")
+		q[2].Expire("n")
+		q[3].Expire("n")
+		wantIs(t, "Renew when a majority lost it", renew(t, d2, h), driver.ErrNotHeld)
+		time.Sleep(g2.Sent.Add(g2.TTL).Until() + h.TTL/100 + 2*time.Millisecond) // the holder's time to stop
+		synctest.Wait()
+		if n := q.holds("n"); n != 0 {
+			t.Errorf("%d members still have what is lost", n)
+		}
+		p, _ := q[0].Share().Enter(t.Context(), request())
+		if g, err := p.Try(t.Context(), 1); err != nil || g.Token <= last {
+			t.Errorf("VIOLATION: the member that was filled goes on with token %d (%v) after %d", g.Token, err, last)
+		}
+	})
+}
 
 // A member's driver keeps a waiter, and its subscription, until Leave. But a Leave that reached the member could delete
 // the vote of the process that has attached the hold.
