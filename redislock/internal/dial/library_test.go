@@ -40,7 +40,8 @@ func newRueidis(t *testing.T, addr string, o rueidis.ClientOption) rueidis.Clien
 
 func connectionID(t *testing.T, c rueidis.Client) int64 {
 	t.Helper()
-	id, err := c.Do(t.Context(), c.B().ClientId().Build()).AsInt64()
+	// A context that can be cancelled would switch the connection to pipelining, where deadlines work differently.
+	id, err := c.Do(context.Background(), c.B().ClientId().Build()).AsInt64()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -64,7 +65,8 @@ func TestRueidisClosesTheSharedConnectionAtADeadline(t *testing.T) {
 	c := newRueidis(t, s.Addr, rueidis.ClientOption{})
 	before := connectionID(t, c)
 	ctx := ioDeadline{t.Context(), time.Now().Add(200 * time.Millisecond)} // it cannot end before the command is sent
-	if c.Do(ctx, c.B().Arbitrary("BLPOP").Keys("empty").Args("0").Build()).Error() == nil {
+	err := c.Do(ctx, c.B().Arbitrary("BLPOP").Keys("empty").Args("10").Build()).Error()
+	if err == nil || rueidis.IsRedisNil(err) {
 		t.Fatal("the command had a response")
 	}
 	if connectionID(t, c) == before {
@@ -184,7 +186,7 @@ func TestRueidisInACluster(t *testing.T) {
 			const commands = `cluster\|slots|cluster\|shards`
 			return calls(owner, commands) + calls(other, commands)
 		}
-		block := func(ctx context.Context) { c.Do(ctx, c.B().Blpop().Key("y").Timeout(0).Build()) }
+		block := func(ctx context.Context) { c.Do(ctx, c.B().Blpop().Key("y").Timeout(10).Build()) }
 		before := loads()
 		ctx, cancel := context.WithCancel(t.Context())
 		time.AfterFunc(200*time.Millisecond, cancel)
