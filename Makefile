@@ -56,7 +56,7 @@ test-orm: deps
 
 # The workspace has new versions of the client libraries. This tests the oldest ones, which the modules require.
 test-oldest: deps deps-conda
-	cd redislock/goredis && GOWORK=off ../../scripts/test.sh . -skip 'Conformance|Client'
+	cd redislock/goredis && GOWORK=off ../../scripts/test.sh ./... -skip 'Conformance|Client'
 	cd sqllock && GOWORK=off ../scripts/test.sh ./integration/server -run '^TestConformance$$'
 	cd etcdlock && GOWORK=off ../scripts/test.sh . -run '^TestConformance$$'
 	cd s3lock && GOWORK=off ../scripts/test.sh ./integration/conda -run 'TestSeaweedFS/^(Probe|Errors|Responses|Cleanup|Pages|Rotation|Race)$$'

@@ -6,7 +6,8 @@
 //	redislock.NewRedisson(client, nil)   Redisson's keys: Go and Java exclude each other
 //	plain.New(client, nil)               one string key per lock, as in redis-py, redsync, Spring and ShedLock
 //
-// These take a rueidis client. Package goredis takes one of go-redis, and [Open] takes a URL. [Options] apply to all.
+// These take a rueidis client. Package [github.com/pawl-lock/pawl/redislock/goredis] takes one of go-redis, and [Open]
+// takes a URL. [Options] apply to all.
 //
 // # Guarantees
 //
@@ -26,8 +27,8 @@
 //   - A read-only replica, such as a primary that was demoted, gives no result, not even for Inspect or List. For a user
 //     who may only read, it cannot be recognized.
 //   - Requests that wait for a connection are sent in this order: renewals, releases, acquisitions.
-//   - What no retry can fix, such as a wrong password or a closed client, is driver.ErrDenied or driver.ErrInvalid at
-//     once.
+//   - What no retry can fix, such as a wrong password or a closed client, is [driver.ErrDenied] or [driver.ErrInvalid]
+//     at once.
 //
 // # Non-guarantees
 //
@@ -38,10 +39,10 @@
 //
 // # Shared with Redisson
 //
-// NewRedisson keeps a mutex as an RLock (with Options.Fenced, an RFencedLock), a fair mutex as an RFairLock, a
+// [NewRedisson] keeps a mutex as an RLock (with Options.Fenced, an RFencedLock), a fair mutex as an RFairLock, a
 // read-write lock as an RReadWriteLock, and a semaphore as an RPermitExpirableSemaphore, of Redisson 3.x and 4.x. Each
 // side sees the other's holders, waits for them, and is notified of their releases. Elections and onces are those of
-// New.
+// [New].
 //
 //   - Redisson does not know pawl's queue. When its clients wait, pawl's let them go first for 5 ms at each release.
 //   - Redisson's holds have no pawl token, unless both sides use its counter (Options.Fenced).

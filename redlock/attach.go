@@ -11,7 +11,7 @@ import (
 )
 
 // Attach takes over a hold that another process acquired, if as many members confirm it as a renewal needs. It returns
-// errors.ErrUnsupported unless every member is a driver.Attacher.
+// [errors.ErrUnsupported] unless every member is a [driver.Attacher].
 func (d *Driver) Attach(ctx context.Context, r driver.Request) (driver.Grant, error) {
 	if err := d.checkRequest(ctx, r); err != nil {
 		return driver.Grant{}, err
@@ -65,7 +65,7 @@ func (d *Driver) Attach(ctx context.Context, r driver.Request) (driver.Grant, er
 }
 
 // Detach makes the members' drivers forget the requests for h that got no vote, since no Release may follow in this
-// process. It sends no request and does not block. It returns ErrNotHeld if the hold has ended.
+// process. It sends no request and does not block. It returns [driver.ErrNotHeld] if the hold has ended.
 func (d *Driver) Detach(ctx context.Context, h driver.Hold) error {
 	if err := d.life.Ready(ctx); err != nil {
 		return err

@@ -23,7 +23,7 @@
 // # Not guaranteed
 //
 //   - Strict order. Waiters are normally served in order of arrival, but each member has its own queue. Fair and Leader
-//     are errors.ErrUnsupported.
+//     are [errors.ErrUnsupported].
 //   - Exclusion after a member loses a hold without restarting (a deleted or evicted key, a failover to a replica). A
 //     resource that checks tokens (package fence) is still safe.
 //   - A Once result or minimum hold that is longer than MaxTTL, if members restart empty meanwhile and fewer than a
@@ -34,7 +34,7 @@
 // # Acquiring
 //
 // An attempt requests the hold from all members at once. Each member that grants it proposes a token. When a majority
-// has voted, the largest proposal becomes the fencing token and is written back (driver.Raiser) to the members that
+// has voted, the largest proposal becomes the fencing token and is written back ([driver.Raiser]) to the members that
 // still have the hold. The grant is reported when a majority has confirmed that. It is trusted from before the first
 // request for the TTL, less 1 % and 2 ms for clock drift. If a member cannot raise tokens, all tokens are 0.
 //
@@ -44,7 +44,7 @@
 //
 // # Restarts
 //
-// Together with the write-back, each voter that implements driver.Incarnated is asked for its run ID and uptime. Its
+// Together with the write-back, each voter that implements [driver.Incarnated] is asked for its run ID and uptime. Its
 // vote counts only if it has run for [Options.MaxTTL], by when every hold that it may have lost has expired. So a new
 // quorum grants nothing for MaxTTL after its members first start. A member that cannot report its uptime is assumed to
 // keep its data; [Options.Durable] declares that of all members.
@@ -58,7 +58,7 @@
 // # Split votes
 //
 // A request that does not wait, and has some votes but too few, keeps them and polls the other members. Rivals with a
-// larger ID give way to it; for a semaphore, those with the votes of later members do. It is driver.ErrHeld if the votes
+// larger ID give way to it; for a semaphore, those with the votes of later members do. It is [driver.ErrHeld] if the votes
 // that it lacks are not released within 200 ms, or ten round trips if that is longer. That time is at most
 // [Options.NodeTimeout], and two thirds of what the request's context allows.
 package redlock

@@ -15,8 +15,8 @@ import (
 
 var _ driver.Examiner = (*Driver)(nil)
 
-// Examine is driver.Examiner: what Warnings finds, and the members' own findings. Persistence and replicas
-// matter differently in a quorum, so only Warnings judges those.
+// Examine implements [driver.Examiner]. It reports what [Driver.Warnings] finds, and the members' own findings.
+// Persistence and replicas matter differently in a quorum, so only Warnings judges those.
 func (d *Driver) Examine(ctx context.Context, ttl time.Duration) []driver.Finding {
 	var l checkup.List
 	for _, w := range d.Warnings(ctx) {
@@ -47,7 +47,7 @@ const surveyTimeout = 3 * time.Second
 
 // Warnings queries the members, for three seconds at most, and lists what makes the quorum weaker than it looks, as
 // whole sentences for an operator: members that share a host, that have replicas, that keep too little on disk, or that
-// do not respond. Members that cannot tell (driver.Surveyed) are not judged. nil: nothing was found, or the driver was
+// do not respond. Members that cannot tell ([driver.Surveyed]) are not judged. nil: nothing was found, or the driver was
 // closed.
 func (d *Driver) Warnings(ctx context.Context) []string {
 	if err := d.Check(); err != nil {

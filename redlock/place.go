@@ -17,7 +17,7 @@ type place struct {
 }
 
 // Enter returns a place without doing any I/O. Fair and Leader need one order across all members, and are
-// errors.ErrUnsupported. So is a kind that too few members support, at the first Try.
+// [errors.ErrUnsupported]. So is a kind that too few members support, at the first Try.
 func (d *Driver) Enter(ctx context.Context, r driver.Request) (driver.Place, error) {
 	if err := d.checkRequest(ctx, r); err != nil {
 		return nil, err

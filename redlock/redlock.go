@@ -15,7 +15,7 @@ import (
 	"github.com/pawl-lock/pawl/internal/task"
 )
 
-// DefaultMaxTTL is the default of Options.MaxTTL.
+// DefaultMaxTTL is the default of [Options.MaxTTL].
 const DefaultMaxTTL = 30 * time.Second
 
 // Options configure a quorum. The zero value and nil are the defaults. All users of one quorum must use the same MaxTTL
@@ -26,7 +26,7 @@ type Options struct {
 	NodeTimeout time.Duration
 
 	// MaxTTL is the largest TTL that any user of the quorum requests, and so the time for which a restarted member does
-	// not vote. 0: DefaultMaxTTL. A request with a longer TTL is ErrInvalid.
+	// not vote. 0: [DefaultMaxTTL]. A request with a longer TTL is [driver.ErrInvalid].
 	MaxTTL time.Duration
 
 	// WithoutToken turns fencing tokens off: every grant has token 0. That saves a round trip if Durable is set too.
@@ -85,7 +85,7 @@ var (
 
 // New returns a quorum over members: an odd number of independent backends, at least three. All users of the quorum
 // should list them in the same order. The quorum owns the members, and Close closes them. New does no I/O. If the
-// members or options are invalid, Check and every later call return ErrInvalid.
+// members or options are invalid, [Driver.Check] and every later call return [driver.ErrInvalid].
 func New(members []driver.Driver, opts *Options) *Driver {
 	d := &Driver{majority: len(members)/2 + 1, claims: map[string]*claim{}}
 	d.opts = *cmp.Or(opts, &Options{})

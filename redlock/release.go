@@ -12,8 +12,8 @@ import (
 )
 
 // Release ends a hold at every member. It returns when a majority has responded, and the others too if they are not
-// much slower. Failed requests are retried in the background until the hold has expired. ErrNotHeld means that a
-// majority does not have the hold; any other error says which members did not respond.
+// much slower. Failed requests are retried in the background until the hold has expired. [driver.ErrNotHeld] means
+// that a majority does not have the hold; any other error says which members did not respond.
 func (d *Driver) Release(ctx context.Context, h driver.Hold, end driver.End) error {
 	if err := d.life.Ready(ctx); err != nil {
 		return err

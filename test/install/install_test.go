@@ -102,6 +102,7 @@ import (
 	"github.com/pawl-lock/pawl"
 	"github.com/pawl-lock/pawl/driver"
 	"github.com/pawl-lock/pawl/redislock/goredis"
+	"github.com/pawl-lock/pawl/redislock/goredis/redisfence"
 	"github.com/pawl-lock/pawl/redlock"
 	"github.com/redis/go-redis/v9"
 )
@@ -113,6 +114,7 @@ func main() {
 		goredis.NewRedisson(client, &goredis.Options{Fenced: true}),
 		goredis.NewPlain(client, &goredis.PlainOptions{Fenced: true}),
 	}, nil))
+	redisfence.New(client, nil)
 }
 `
 
