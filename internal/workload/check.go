@@ -24,6 +24,7 @@ var checks = []struct {
 	{"token-order", checkTokenOrder},
 	{"once", checkOnce},
 	{"tick-twice", checkTickTwice},
+	{"attempts", checkAttempts},
 	{"min-hold", checkMinHold},
 	{"max-hold", checkMaxHold},
 	{"force-release", checkForceRelease},
@@ -40,6 +41,8 @@ var checks = []struct {
 	{"fairness", checkFairness},
 	{"starvation", checkStarvation},
 	{"tick-missed", checkTickMissed},
+	{"grace", checkGrace},
+	{"job-history", checkJobHistory},
 	{"events", checkEvents},
 	{"leftover", checkLeftovers},
 }

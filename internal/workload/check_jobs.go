@@ -1,6 +1,7 @@
 package workload
 
 import (
+	"cmp"
 	"slices"
 	"time"
 
@@ -97,7 +98,7 @@ func checkTickMissed(a *analysis) {
 		first := every(period).Next(a.Start.Add(standby.from)).Sub(a.Start)
 		for due := first; due+period+jitter < standby.to; due += period {
 			accounted := slices.ContainsFunc(a.Runs, func(r *Run) bool { return a.accountsFor(r, due, c) })
-			if !accounted && !a.abandoned(due) {
+			if !accounted && !a.abandoned(due) && !a.mayBeExhausted(due, forever) {
 				a.failf("the tick %v was not run, although %v stood by", due, c)
 			}
 		}
@@ -122,4 +123,103 @@ func (a *analysis) accountsFor(r *Run, due Moment, c *Call) bool {
 		return !takenOver || r.Job.Done > next-margin
 	}
 	return r.Due < due && r.Job.Done > due-margin
+}
+
+// defaultAttempts is the default of pawl.ScheduleOptions.Attempts.
+const defaultAttempts = 2
+
+// countedTicks is for how many unfinished ticks the history of a job counts attempts.
+const countedTicks = 8
+
+func (p *Program) attempts() int { return cmp.Or(p.Attempts, defaultAttempts) }
+
+// checkAttempts: a tick is not started once it has used its attempts, if the nodes could store and read their count.
+func checkAttempts(a *analysis) {
+	if a.Traits.NoTakeover || len(a.of(DataLost, ClockStepped, MemberEmptied)) > 0 || a.calledAny("turn", "delete-job") {
+		return
+	}
+	runs := slices.SortedFunc(slices.Values(a.Runs), func(x, y *Run) int { return cmp.Compare(x.Job.Granted, y.Job.Granted) })
+	used := map[Moment]int{} // by tick
+	for i, r := range runs {
+		switch {
+		case !a.stored(r.Job.Call, a.starting(r)), len(used) >= countedTicks:
+			clear(used)
+			continue
+		case i > 0 && a.revokedUnnoticed(runs[i-1]) && runs[i-1].Job.Done+a.storeTime() > a.starting(r).from:
+			clear(used) // both nodes have written as the holder of the mutex
+			continue
+		case used[r.Due] >= a.Program.attempts():
+			a.failf("%v starts the tick %v, which has used %d attempts", r.Job.Call, r.Due, used[r.Due])
+		}
+		if r.Counts {
+			used[r.Due] = 0
+		} else if r.died() || r.lost() && !r.interrupted(a.Program) {
+			used[r.Due]++
+		}
+	}
+}
+
+// calledAny reports whether the program has called one of the operations.
+func (a *analysis) calledAny(operations ...string) bool {
+	return slices.ContainsFunc(a.Calls, func(c *Call) bool { return slices.Contains(operations, c.Step.Do) })
+}
+
+// revokedUnnoticed reports whether the node of r may have lost the job's mutex without knowing that.
+func (a *analysis) revokedUnnoticed(r *Run) bool {
+	return a.damaged(scheduleName, span{a.starting(r).from, r.Job.Done + a.storeTime()})
+}
+
+// died reports whether the process of r has crashed before its function returned.
+func (r *Run) died() bool {
+	p := r.Job.Call.Process
+	return p.Exit == Crashed && r.Job.Granted < p.Exiting && p.Exiting < r.Job.Done
+}
+
+// lost reports whether the job's mutex has expired or was revoked during r.
+func (r *Run) lost() bool { return r.Job.Lost == pawl.Expired || r.Job.Lost == pawl.Revoked }
+
+// interrupted reports whether the context of Run, and its grace period, may have ended before r did.
+func (r *Run) interrupted(p *Program) bool {
+	c := r.Job.Call
+	return c.Cancelled != 0 && c.Cancelled+p.Grace.Std() < r.Job.Done+time.Millisecond
+}
+
+// mayBeExhausted reports whether the tick that is due can have used its attempts by a moment. Only an orderly shutdown
+// that the node could store returns an attempt. A start that was stored counts even if the node then never calls its
+// function, but only if the node cannot store that.
+func (a *analysis) mayBeExhausted(due, by Moment) bool {
+	used := 0
+	for _, r := range a.Runs {
+		orderly := r.interrupted(a.Program) || r.Job.Lost == pawl.Closing
+		ending := span{r.Job.Done, r.Job.Done + a.storeTime()}
+		returned := !r.Counts && orderly && a.stored(r.Job.Call, ending) && !a.revokedUnnoticed(r) && !r.lost()
+		if r.Due == due && r.Job.Granted < by && !returned {
+			used++
+		}
+	}
+	for _, c := range a.calls[scheduleName] {
+		if c.Ended > due && !a.stored(c, span{max(c.Began, due), min(c.Ended, by)}) {
+			return true
+		}
+	}
+	return used >= a.Program.attempts()
+}
+
+// checkGrace: the context of a scheduled function ends one grace period after that of Run, and no run begins meanwhile.
+func checkGrace(a *analysis) {
+	for _, r := range a.Runs {
+		job, c := r.Job, r.Job.Call
+		if c.Step.Do != "schedule" || c.Cancelled == 0 {
+			continue
+		}
+		end := c.Cancelled + a.Program.Grace.Std()
+		switch {
+		case job.Granted > c.Cancelled+a.Traits.Slack:
+			a.failf("%v begins at %v, but its context ended at %v", job, job.Granted, c.Cancelled)
+		case job.Live > end+a.Traits.Slack:
+			a.failf("the context of %v is live at %v, but its grace period ended at %v", job, job.Live, end)
+		case !job.Finished && job.Lost == "" && r.Recordable && c.Process.Exit == "" && job.Done < end-a.Traits.Slack:
+			a.failf("%v is cancelled at %v, but its grace period ends at %v", job, job.Done, end)
+		}
+	}
 }

@@ -43,6 +43,9 @@ func TestChecksRejectFalsifiedHistories(t *testing.T) {
 	permit := on("lock", Lock{Kind: Permits, Name: semaphoreName, Weight: 1, Limit: 1})
 	once := on("once", Lock{Kind: Once, Name: mutexName})
 	schedule := Step{Do: "schedule", Locks: []Lock{jobMutex}, Timeout: 5 * second}
+	longJob := schedule
+	longJob.Work = 10 * second
+	job := Step{Do: "job", Locks: []Lock{jobMutex}, At: 2500 * millisecond}
 	nesting := mutex
 	nesting.Nested = []*Step{&mutex}
 	repeated := mutex
@@ -61,8 +64,17 @@ func TestChecksRejectFalsifiedHistories(t *testing.T) {
 		"token-order":    {[]Step{mutex, mutex}, func(h *History) { h.Leases[1].Token = h.Leases[0].Token }},
 		"once":           {[]Step{once, lateOnce}, func(h *History) { h.Calls[0].Step.Window = 10 * second }},
 		"tick-twice":     {[]Step{schedule}, func(h *History) { h.Runs[1].Due = h.Runs[0].Due }},
-		"min-hold":       {[]Step{mutex, mutex}, func(h *History) { h.Calls[0].Step.MinHold = 2 * second }},
-		"max-hold":       {[]Step{mutex}, func(h *History) { h.Calls[0].Step.MaxHold = millisecond }},
+		"attempts": {[]Step{schedule}, func(h *History) {
+			for _, r := range h.Runs {
+				r.Due = h.Runs[0].Due
+				r.Counts = false
+				r.Job.Lost = pawl.Expired
+			}
+		}},
+		"grace":       {[]Step{longJob}, func(h *History) { h.Program.Grace = second }},
+		"job-history": {[]Step{schedule, job}, func(h *History) { h.Calls[1].Job.Last.Outcome = "panicked" }},
+		"min-hold":    {[]Step{mutex, mutex}, func(h *History) { h.Calls[0].Step.MinHold = 2 * second }},
+		"max-hold":    {[]Step{mutex}, func(h *History) { h.Calls[0].Step.MaxHold = millisecond }},
 		"force-release": {[]Step{mutex, on("inspect", mutex.Locks[0])},
 			func(h *History) { h.Calls[1].ForceReleased = h.Leases[0].Hold }},
 		"lease-state": {[]Step{mutex}, func(h *History) { h.Leases[0].Invalid = h.Leases[0].Granted }},

@@ -82,6 +82,8 @@ func (g *generator) settings(seed uint64) *Program {
 		Period:     pick(g, millisecond, 200*millisecond, second, 3*second),
 		SkipMissed: g.oneIn(2),
 		OnPlan:     g.oneIn(4),
+		Attempts:   pick(g, 0, 1, 1, 3),
+		Grace:      pick(g, 0, 0, 0, 100*millisecond, 5*second),
 	}
 	p.BlockedHooks = p.Hooks && g.oneIn(4)
 	p.PanickingHooks = p.Hooks && g.oneIn(4)

@@ -50,9 +50,10 @@ type Call struct {
 	Err           error
 	Deadline      bool // its context ended at a deadline
 	Leases        []*Lease
-	Result        int     // of a Once: the ID of the call that ran. Of Inspect: the number of holders
-	Terms         []int64 // that Observe yielded
-	ForceReleased string  // the ID of the hold
+	Result        int       // of a Once: the ID of the call that ran. Of Inspect: the number of holders
+	Terms         []int64   // that Observe yielded
+	ForceReleased string    // the ID of the hold
+	Job           *pawl.Job `json:",omitzero"` // the history that it has read
 }
 
 func (c *Call) String() string { return fmt.Sprintf("%v#%d", c.Process, c.ID) }
@@ -119,6 +120,8 @@ type Run struct {
 	Job        *Lease
 	Counts     bool // it ended in a way that makes the tick count as run
 	Recordable bool // its claim on the tick had enough time left to record that
+	Succeeded  bool // its function returned nil
+	Panicked   bool
 }
 
 // Effect is what a disturbance can do to callers, and so what it excuses.

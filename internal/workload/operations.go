@@ -32,6 +32,8 @@ func init() {
 			endless: true},
 		{name: "schedule", weight: 3, generate: generateSchedule, run: runSchedule, acquires: true, endless: true},
 		{name: "turn", weight: 1, generate: generateTurn, run: runTurn, acquires: true},
+		{name: "job", run: runJob}, // see watchJob
+		{name: "delete-job", needs: Once, generate: generateDeleteJob, run: runDeleteJob, disturbs: true},
 		{name: "inspect", generate: generateInspect, run: runInspect, disturbs: true},
 		{name: "observe", needs: Leader, generate: generateObserve, run: runObserve, endless: true, disturbs: true},
 		{name: "force-release", generate: generateForceRelease, run: runForceRelease, disturbs: true},

@@ -49,6 +49,7 @@ func generateSchedule(g *generator, s *Step) {
 	s.Wait = 0
 	s.MoreCallers = 0
 	s.MoreRounds = 0
+	s.Panics = g.use("panic")
 	if period < 100*millisecond { // keep the number of runs small
 		s.Work = max(s.Work, 700*millisecond)
 		s.MaxHold = 0
@@ -57,7 +58,43 @@ func generateSchedule(g *generator, s *Step) {
 			s.Timeout = grain + g.upTo(200*max(period, g.program.Latency)+g.program.Jitter)
 		}
 	}
+	g.watchJob(s)
 }
+
+// watchJob may add a process that reads the history of the job, during s and after it.
+func (g *generator) watchJob(s *Step) {
+	if g.oneIn(3) {
+		g.program.Steps = append(g.program.Steps, &Step{Do: "job", At: s.At, Process: g.IntN(g.program.Processes),
+			Locks: s.Locks, Pick: g.IntN(2), Timeout: adminTimeout, MoreCallers: 7,
+			Interval: grain + g.upTo((s.Timeout+s.Work+s.TTL)/3)})
+	}
+}
+
+// runJob reads the history with Job, or with Jobs.
+func runJob(c *caller) error {
+	job := pawl.Job{Name: scheduleName}
+	var err error
+	if c.Step.Pick == 0 {
+		job, err = c.client.Job(c.ctx, scheduleName)
+	} else {
+		for job, err = range c.client.Jobs(c.ctx, "") {
+			break
+		}
+	}
+	c.runner.update(func() {
+		c.Job = &job
+		c.runner.eventLocked("%v sees running: %+v, last: %+v, last success: %+v", c.Call, job.Running, job.Last,
+			job.LastSuccess)
+	})
+	return err
+}
+
+func generateDeleteJob(_ *generator, s *Step) {
+	s.Locks = []Lock{jobMutex}
+	s.Timeout = adminTimeout
+}
+
+func runDeleteJob(c *caller) error { return c.client.DeleteJob(c.ctx, scheduleName) }
 
 // every is a pawl.Plan with the same ticks as Client.Schedule.
 type every time.Duration
@@ -70,20 +107,47 @@ func (c *caller) schedule() *pawl.Schedule {
 	if p.OnPlan {
 		s = c.client.ScheduleOn(scheduleName, every(p.Period))
 	}
-	return s.With(pawl.ScheduleOptions{Jitter: p.Jitter.Std(), SkipMissed: p.SkipMissed})
+	return s.With(pawl.ScheduleOptions{Jitter: p.Jitter.Std(), SkipMissed: p.SkipMissed, Attempts: p.Attempts,
+		Grace: p.Grace.Std()})
 }
 
 func runSchedule(c *caller) error { return c.schedule().Run(c.ctx, c.runTick) }
 
-func generateTurn(_ *generator, s *Step) { s.Locks = []Lock{jobMutex} }
+func generateTurn(g *generator, s *Step) {
+	s.Locks = []Lock{jobMutex}
+	if s.Callback {
+		s.Panics = g.use("panic")
+		g.watchJob(s)
+	}
+}
 
 func runTurn(c *caller) error {
 	turn, err := c.schedule().Try(c.ctx, time.Now().Truncate(c.runner.history.Program.Period.Std()))
 	if err != nil {
 		return err
 	}
+	if c.Step.Callback {
+		return c.runInTurn(turn)
+	}
 	err = c.runTick(turn.Context(c.parent))
 	return turn.End(err == nil || err == errWork)
+}
+
+// jobPanic is the value with which a scheduled function panics.
+const jobPanic = "a bug in the job"
+
+// runInTurn returns errWork for the panic of the job, which Turn.Run passes on.
+func (c *caller) runInTurn(turn *pawl.Turn) (err error) {
+	defer func() {
+		switch value := recover(); value {
+		case nil:
+		case jobPanic:
+			err = errWork
+		default:
+			panic(value)
+		}
+	}()
+	return turn.Run(c.parent, c.runTick)
 }
 
 // runTick is the job of the schedule.
@@ -95,11 +159,17 @@ func (c *caller) runTick(ctx context.Context) error {
 	claim := pawl.FromContext(ctx, scheduleName+"@"+due.UTC().Format(time.RFC3339Nano))
 	claimed := claim.Err() == nil || errors.Is(claim.Err(), pawl.ErrClosed)
 	left := time.Until(claim.Deadline())
-	run := &Run{Due: due.Sub(c.runner.history.Start), Job: job, Counts: err == nil || err == errWork && ctx.Err() == nil}
+	run := &Run{Due: due.Sub(c.runner.history.Start), Job: job}
+	run.Panicked = c.Step.Panics && (c.Step.Do == "schedule" || c.Step.Callback)
+	run.Succeeded = err == nil && !run.Panicked
+	run.Counts = err == nil || run.Panicked || err == errWork && ctx.Err() == nil
 	run.Recordable = claimed && left > c.runner.history.roundTrips(4)
 	c.runner.update(func() {
 		c.runner.history.Runs = append(c.runner.history.Runs, run)
 		c.runner.eventLocked("%v has run the tick %v: %v", c.Call, run.Due, err)
 	})
+	if run.Panicked {
+		panic(jobPanic)
+	}
 	return err
 }

@@ -29,6 +29,8 @@ type Program struct {
 	Jitter     Duration `json:",omitzero"`
 	SkipMissed bool     `json:",omitzero"`
 	OnPlan     bool     `json:",omitzero"` // use ScheduleOn
+	Attempts   int      `json:",omitzero"`
+	Grace      Duration `json:",omitzero"`
 
 	Steps  []*Step
 	Faults []*Fault `json:",omitzero"`
@@ -42,7 +44,7 @@ type Step struct {
 	Locks   []Lock   `json:",omitzero"`
 
 	Try      bool     `json:",omitzero"` // use the method that does not wait
-	Callback bool     `json:",omitzero"` // use Do instead of Lock and Unlock
+	Callback bool     `json:",omitzero"` // use Do instead of Lock and Unlock, and Turn.Run instead of End
 	Pick     int      `json:",omitzero"` // chooses among the variants of an operation
 	Window   Duration `json:",omitzero"` // of a Once
 	Drain    Duration `json:",omitzero"` // of an election
@@ -60,6 +62,7 @@ type Step struct {
 	Work        Duration `json:",omitzero"`
 	IgnoresLoss bool     `json:",omitzero"` // the work continues when its context ends
 	Fails       bool     `json:",omitzero"` // the work returns an error
+	Panics      bool     `json:",omitzero"` // a scheduled function panics after its work
 	Nested      []*Step  `json:",omitzero"` // called with the context of the lease, each in its own goroutine
 	UnlockEarly bool     `json:",omitzero"` // do not wait for the nested steps
 

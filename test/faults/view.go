@@ -6,6 +6,7 @@ import (
 	"iter"
 	"strings"
 	"sync"
+	"time"
 
 	"github.com/pawl-lock/pawl/driver"
 	"github.com/pawl-lock/pawl/internal/workload"
@@ -104,6 +105,38 @@ func (v view) Resize(ctx context.Context, name string, limit int) error {
 		return r.Resize(ctx, v.prefix+name, limit)
 	}
 	return errors.ErrUnsupported
+}
+
+// Every real driver is a driver.ResultStore.
+func (v view) store() driver.ResultStore { return v.client.real.(driver.ResultStore) }
+
+func (v view) Result(ctx context.Context, name string) (driver.Result, error) {
+	defer v.request()()
+	r, err := v.store().Result(ctx, v.prefix+name)
+	r.Name = strings.TrimPrefix(r.Name, v.prefix)
+	return r, err
+}
+
+func (v view) ListResults(ctx context.Context, prefix string) iter.Seq2[driver.Result, error] {
+	return func(yield func(driver.Result, error) bool) {
+		for r, err := range v.store().ListResults(ctx, v.prefix+prefix) {
+			r.Name = strings.TrimPrefix(r.Name, v.prefix)
+			if !yield(r, err) {
+				return
+			}
+		}
+	}
+}
+
+func (v view) DeleteResult(ctx context.Context, r driver.Result) error {
+	defer v.request()()
+	r.Name = v.prefix + r.Name
+	return v.store().DeleteResult(ctx, r)
+}
+
+func (v view) PutResult(ctx context.Context, name string, value []byte, keep time.Duration) error {
+	defer v.request()()
+	return v.store().PutResult(ctx, v.prefix+name, value, keep)
 }
 
 func (v attachingView) Attach(ctx context.Context, r driver.Request) (driver.Grant, error) {

@@ -134,6 +134,25 @@ func (c *memoryClient) List(ctx context.Context, prefix string) iter.Seq2[driver
 	return c.remote.List(ctx, prefix)
 }
 
+func (c *memoryClient) Result(ctx context.Context, name string) (driver.Result, error) {
+	return invoke(ctx, c.link, "Result", name, func() (driver.Result, error) { return c.remote.Result(atServer, name) })
+}
+
+// ListResults bypasses the network.
+func (c *memoryClient) ListResults(ctx context.Context, prefix string) iter.Seq2[driver.Result, error] {
+	return c.remote.ListResults(ctx, prefix)
+}
+
+func (c *memoryClient) DeleteResult(ctx context.Context, r driver.Result) error {
+	return command(ctx, c.link, "DeleteResult", r.Name, func() error { return c.remote.DeleteResult(atServer, r) })
+}
+
+func (c *memoryClient) PutResult(ctx context.Context, name string, value []byte, keep time.Duration) error {
+	return command(ctx, c.link, "PutResult", name+" "+string(value), func() error {
+		return c.remote.PutResult(atServer, name, value, keep)
+	})
+}
+
 func (c *memoryClient) Incarnation(ctx context.Context) (string, time.Duration, error) {
 	type incarnation struct {
 		id  string
