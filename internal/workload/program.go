@@ -96,6 +96,12 @@ type Fault struct {
 // Has reports whether an option of the backend is on.
 func (p *Program) Has(option string) bool { return slices.Contains(p.Options, option) }
 
+// Uses reports whether the program has an operation or a fault of that name.
+func (p *Program) Uses(name string) bool {
+	return slices.ContainsFunc(flatten(p.Steps), func(s *Step) bool { return s.Do == name }) ||
+		slices.ContainsFunc(p.Faults, func(f *Fault) bool { return f.Do == name })
+}
+
 // MaxTTL returns the longest TTL that the program uses.
 func (p *Program) MaxTTL() time.Duration {
 	longest := defaultTTL

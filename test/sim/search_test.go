@@ -22,6 +22,7 @@ var (
 	backendsFlag = flag.String("backends", "", "the backends to use, separated by commas (default: all)")
 	fromFlag     = flag.Uint64("from", 0, "the first seed of TestSearch (default: from the clock)")
 	forFlag      = flag.Duration("for", 0, "how long TestSearch runs")
+	withFlag     = flag.String("with", "", "skip the programs that lack this operation or fault")
 	outFlag      = flag.String("out", "", "the directory for failing programs (default: the temporary directory)")
 	shrinkFlag   = flag.Duration("shrink", 30*time.Second, "how long a failing program is shrunk")
 	reportsFlag  = flag.Int("reports", 1, "how many failures of each check and backend are shrunk and printed")
@@ -116,8 +117,12 @@ func (s *search) String() string {
 func (s *search) try(t *testing.T, seed uint64) {
 	began := time.Now()
 	p := workload.Generate(s.target, seed)
-	r := runAndCollect(t, s.backend, p, logNothing)
 	s.seeds++
+	if *withFlag != "" && !p.Uses(*withFlag) {
+		s.took += time.Since(began)
+		return
+	}
+	r := runAndCollect(t, s.backend, p, logNothing)
 	s.calls += r.calls
 	s.requests += r.requests
 	s.took += time.Since(began)
