@@ -180,22 +180,18 @@ func (l *ledger) Watch(ctx context.Context, name string) (<-chan struct{}, error
 	return nil, nil
 }
 
-// Every simulated driver is a driver.ResultStore.
-
-func (l *ledger) Result(ctx context.Context, name string) (driver.Result, error) {
-	return l.Driver.(driver.ResultStore).Result(ctx, name)
+// storingLedger is the ledger of a driver that is a driver.ResultStore.
+type storingLedger struct {
+	*ledger
+	driver.ResultStore
 }
 
-func (l *ledger) ListResults(ctx context.Context, prefix string) iter.Seq2[driver.Result, error] {
-	return l.Driver.(driver.ResultStore).ListResults(ctx, prefix)
-}
-
-func (l *ledger) DeleteResult(ctx context.Context, r driver.Result) error {
-	return l.Driver.(driver.ResultStore).DeleteResult(ctx, r)
-}
-
-func (l *ledger) PutResult(ctx context.Context, name string, value []byte, keep time.Duration) error {
-	return l.Driver.(driver.ResultStore).PutResult(ctx, name, value, keep)
+// asDriver returns l, with the methods for results if its driver has them.
+func (l *ledger) asDriver() driver.Driver {
+	if store, ok := l.Driver.(driver.ResultStore); ok {
+		return storingLedger{l, store}
+	}
+	return l
 }
 
 // place checks the rules of driver.Place. The mutex of the ledger guards it.

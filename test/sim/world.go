@@ -116,7 +116,7 @@ func (w *world) newRunner() {
 func (w *world) Open(p *workload.Process) driver.Driver {
 	l := newLedger(w, p, w.connect(p))
 	w.update(func() { w.ledgers = append(w.ledgers, l) })
-	return l
+	return l.asDriver()
 }
 
 // connect returns the real driver of a new process.
