@@ -23,6 +23,7 @@ var checks = []struct {
 	{"silent-overlap", checkSilentOverlap},
 	{"token-order", checkTokenOrder},
 	{"once", checkOnce},
+	{"deletion", checkDeletions},
 	{"tick-twice", checkTickTwice},
 	{"attempts", checkAttempts},
 	{"min-hold", checkMinHold},

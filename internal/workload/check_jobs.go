@@ -19,12 +19,17 @@ func checkOnce(a *analysis) {
 			a.checkUnrecorded(c)
 			continue
 		}
-		if c.Result < 1 || c.Result > len(a.Calls) || !a.Calls[c.Result-1].succeeded() {
+		if !a.isResult(c.Result) {
 			a.failf("%v got %d, the result of no successful run", c, c.Result)
 			continue
 		}
 		a.checkWindow(a.Calls[c.Result-1].Leases[0])
 	}
+}
+
+// isResult reports whether id is that of a call whose run may have been recorded.
+func (a *analysis) isResult(id int) bool {
+	return id > 0 && id <= len(a.Calls) && a.Calls[id-1].succeeded()
 }
 
 // succeeded reports whether c is a Once whose function has returned nil.
@@ -52,10 +57,51 @@ func (a *analysis) checkWindow(recorded *Lease) {
 			continue
 		}
 		forgotten := window > a.maxTTL && len(a.of(MemberEmptied)) > 0
-		if !forgotten && !a.damaged(l.Name, span{recorded.Call.Began, l.Granted}) {
+		if !forgotten && !a.deleted(recorded.Call, l.Granted) && !a.damaged(l.Name, span{recorded.Call.Began, l.Granted}) {
 			a.failf("%v runs %v after the recorded run %v, whose window is %v", l, after, recorded, window)
 		}
 	}
+}
+
+// deleted reports whether a deletion of the result of run had begun by a moment. No other deletion excuses anything, so
+// the other checks find one that removes a newer result or a hold.
+func (a *analysis) deleted(run *Call, by Moment) bool {
+	return slices.ContainsFunc(a.Calls, func(c *Call) bool { return c.Deleting != 0 && c.Deleting < by && c.Result == run.ID })
+}
+
+// checkDeletions: Inspect shows the result of a successful run. If nothing is wrong, DeleteResult succeeds unless that
+// result is gone, and no later caller gets it.
+func checkDeletions(a *analysis) {
+	for _, c := range a.Calls {
+		if c.Deleting == 0 {
+			continue
+		}
+		if !a.isResult(c.Result) {
+			a.failf("%v saw %d, the result of no successful run", c, c.Result)
+			continue
+		}
+		name := c.Step.Locks[0].Name
+		if !a.undisturbed(name) || c.Process.Exit != "" || c.Cancelled != 0 {
+			continue
+		}
+		if c.Err != nil && !a.mayBeGone(c) {
+			a.failf("%v: %q, but nothing is wrong", c, c.Err)
+		}
+		for _, later := range a.calls[name] {
+			if c.Err == nil && later.Step.Do == "once" && later.Began > c.Ended && later.Result == c.Result {
+				a.failf("%v got the result that %v had deleted", later, c)
+			}
+		}
+	}
+}
+
+// mayBeGone reports whether the result that c deletes can have expired, or was deleted by another call.
+func (a *analysis) mayBeGone(c *Call) bool {
+	run := a.Calls[c.Result-1]
+	return c.Ended-run.Leases[0].Done > run.Step.window()*98/100-5*time.Millisecond ||
+		slices.ContainsFunc(a.Calls, func(other *Call) bool {
+			return other != c && other.Deleting != 0 && other.Deleting < c.Ended && other.Result == c.Result
+		})
 }
 
 // checkTickTwice: a tick that was run to its end, by a node that could record that, is not run again.

@@ -46,6 +46,7 @@ func TestChecksRejectFalsifiedHistories(t *testing.T) {
 	longJob := schedule
 	longJob.Work = 10 * second
 	job := Step{Do: "job", Locks: []Lock{jobMutex}, At: 2500 * millisecond}
+	deletion := Step{Do: "delete-result", Locks: once.Locks, At: 1500 * millisecond}
 	nesting := mutex
 	nesting.Nested = []*Step{&mutex}
 	repeated := mutex
@@ -63,6 +64,7 @@ func TestChecksRejectFalsifiedHistories(t *testing.T) {
 		"silent-overlap": {[]Step{mutex, mutex}, func(h *History) { h.Leases[0].Done = h.Leases[1].Done }},
 		"token-order":    {[]Step{mutex, mutex}, func(h *History) { h.Leases[1].Token = h.Leases[0].Token }},
 		"once":           {[]Step{once, lateOnce}, func(h *History) { h.Calls[0].Step.Window = 10 * second }},
+		"deletion":       {[]Step{once, deletion, lateOnce}, func(h *History) { h.Calls[2].Result = h.Calls[1].Result }},
 		"tick-twice":     {[]Step{schedule}, func(h *History) { h.Runs[1].Due = h.Runs[0].Due }},
 		"attempts": {[]Step{schedule}, func(h *History) {
 			for _, r := range h.Runs {

@@ -45,12 +45,13 @@ type Call struct {
 	Began     Moment
 	Answered  Moment // it got its first lease, or its result
 	Cancelled Moment // its context ended before it did
+	Deleting  Moment // it has called DeleteResult
 	Ended     Moment // after its work and its Unlock
 
 	Err           error
 	Deadline      bool // its context ended at a deadline
 	Leases        []*Lease
-	Result        int       // of a Once: the ID of the call that ran. Of Inspect: the number of holders
+	Result        int       // of a Once or a deletion: the ID of the call that ran. Of Inspect: the number of holders
 	Terms         []int64   // that Observe yielded
 	ForceReleased string    // the ID of the hold
 	Job           *pawl.Job `json:",omitzero"` // the history that it has read

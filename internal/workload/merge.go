@@ -163,7 +163,7 @@ func (h *History) renumberCalls() {
 		c.ID = i + 1
 	}
 	for _, c := range h.Calls {
-		if c.Step.Do == "once" {
+		if c.Step.Do == "once" || c.Deleting != 0 {
 			c.Result = ids[c.Result]
 		}
 	}

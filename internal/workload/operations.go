@@ -34,6 +34,7 @@ func init() {
 		{name: "turn", weight: 1, generate: generateTurn, run: runTurn, acquires: true},
 		{name: "job", run: runJob}, // see watchJob
 		{name: "delete-job", needs: Once, generate: generateDeleteJob, run: runDeleteJob, disturbs: true},
+		{name: "delete-result", needs: Once, generate: generateDeleteResult, run: runDeleteResult, disturbs: true},
 		{name: "inspect", generate: generateInspect, run: runInspect, disturbs: true},
 		{name: "observe", needs: Leader, generate: generateObserve, run: runObserve, endless: true, disturbs: true},
 		{name: "force-release", generate: generateForceRelease, run: runForceRelease, disturbs: true},

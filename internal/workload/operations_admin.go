@@ -1,6 +1,11 @@
 package workload
 
-import "context"
+import (
+	"context"
+	"strconv"
+
+	"github.com/pawl-lock/pawl/internal/task"
+)
 
 // adminTimeout bounds the operations that would otherwise wait for a silent server without a limit.
 const adminTimeout = 5 * second
@@ -69,6 +74,29 @@ type forceRelease struct{}
 
 // IsForceRelease reports whether a driver has got ctx from a force-release, and not from the holder's own release.
 func IsForceRelease(ctx context.Context) bool { return ctx.Value(forceRelease{}) != nil }
+
+// generateDeleteResult makes several callers delete what they have seen a while ago.
+func generateDeleteResult(g *generator, s *Step) {
+	s.Process = g.IntN(g.program.Processes)
+	s.Work = g.upTo(pick(g, 0, 100*millisecond, 3*second))
+	s.Timeout = adminTimeout + s.Work
+	s.MoreCallers = g.IntN(6)
+	s.Interval = g.upTo(pick(g, 4*g.program.Latency, pick(g, g.works...), second))
+}
+
+func runDeleteResult(c *caller) error {
+	name := c.Step.Locks[0].Name
+	info, err := c.client.Inspect(c.ctx, name)
+	if info.Result == nil || !task.Sleep(c.ctx, c.Step.Work.Std()) {
+		return err
+	}
+	run, _ := strconv.Atoi(string(info.Result.Value)) // checkDeletions rejects 0
+	c.runner.update(func() {
+		c.Result = run
+		c.Deleting = c.runner.eventLocked("%v deletes the result %s", c.Call, info.Result.Value)
+	})
+	return c.client.DeleteResult(c.ctx, name, info.Result.ID, nil)
+}
 
 func generateResize(g *generator, s *Step) {
 	s.Timeout = adminTimeout
