@@ -13,10 +13,12 @@ import (
 
 // A node changes a history by reading it and writing it back with a higher version. The backend keeps the highest
 // version, so a late or repeated write does no harm. The job's mutex orders almost all changes. A node without the
-// mutex raises the version by less, so that it loses a race with the holder.
+// mutex raises the version by less, so that it loses a race with the holder. One that only stores the next tick raises
+// it least, so that it also loses to a run that Close or MaxHold has ended.
 const (
-	holderStep = 1000
-	otherStep  = 1
+	holderStep  = 1000
+	outcomeStep = 30
+	otherStep   = 1
 )
 
 const (
@@ -196,6 +198,8 @@ func (r *recorder) change(ctx context.Context, mutex *Lease, edit func(*history)
 	h.version = max(h.version, r.written) + otherStep
 	if mutex.Err() == nil {
 		h.version += holderStep
+	} else if r.unstored != nil {
+		h.version += outcomeStep
 	}
 	value, err := h.encode()
 	if err != nil {

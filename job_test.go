@@ -424,6 +424,25 @@ func TestJobHistoryKeepsALaterRun(t *testing.T) {
 	})
 }
 
+// In a deployment, a new node reads the history before the old one stores its outcome, and writes it back afterwards.
+func TestJobOutcomeSurvivesANodeThatStarts(t *testing.T) {
+	withFleet(t, func(t *testing.T, f *fleet) {
+		o := pawl.ScheduleOptions{SkipMissed: true}
+		old := f.start(o, workFor(time.Hour))
+		time.Sleep(61 * time.Minute)
+		starting := f.add(pawl.Options{})
+		starting.onHistory(func(context.Context) error {
+			time.Sleep(time.Second)
+			return nil
+		})
+		starting.run(o, succeed)
+		time.Sleep(1500 * time.Millisecond)
+		old.locks.Close()
+		time.Sleep(time.Second)
+		f.wantHistory("last: tick 1 attempt 1 interrupted; next: 2")
+	})
+}
+
 func TestJobHistoryIsBoundedAndExpires(t *testing.T) {
 	withFleet(t, func(t *testing.T, f *fleet) {
 		size := func() int {
