@@ -116,7 +116,8 @@ func checkMinHold(a *analysis) {
 			acquired = max(x.Call.Began, x.Requested)
 			slack = step.MinHold.Std() / 10
 		}
-		if y.Granted-acquired < step.MinHold.Std()-slack && !a.damaged(x.Name, span{x.Call.Began, y.Granted}) {
+		held := span{min(x.Call.Began, a.requested(y)), y.Granted} // y may use an older hold than x
+		if y.Granted-acquired < step.MinHold.Std()-slack && !a.damaged(x.Name, held) {
 			a.failf("%v comes %v after %v, whose MinHold is %v", y, y.Granted-x.Granted, x, step.MinHold.Std())
 		}
 	})
