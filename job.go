@@ -134,7 +134,14 @@ func (c *Client) DeleteJob(ctx context.Context, name string) error {
 		return wrap("delete job", name, err)
 	}
 	err = store.DeleteResult(ctx, r)
-	if errors.Is(err, ErrNotHeld) {
+	if !errors.Is(err, ErrNotHeld) {
+		return wrap("delete job", name, err)
+	}
+	_, err = store.Result(ctx, historyPrefix+name)
+	switch {
+	case errors.Is(err, ErrNotHeld): // another caller has deleted it
+		return nil
+	case err == nil:
 		return fmt.Errorf("pawl: the history of job %q has just changed: stop the nodes that run it first (%w)", name, ErrHeld)
 	}
 	return wrap("delete job", name, err)

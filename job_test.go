@@ -498,6 +498,32 @@ func TestJobsAreListedAndDeleted(t *testing.T) {
 	})
 }
 
+// racingDeletion lets another caller act between the read and the deletion of a history.
+type racingDeletion struct {
+	*memlock.Driver
+	meanwhile func(driver.Result)
+}
+
+func (d racingDeletion) DeleteResult(ctx context.Context, r driver.Result) error {
+	d.meanwhile(r)
+	return d.Driver.DeleteResult(ctx, r)
+}
+
+func TestJobDeletionBlamesOnlyAHistoryThatWasWrittenAgain(t *testing.T) {
+	withFleet(t, func(t *testing.T, f *fleet) {
+		ctx := t.Context()
+		deleteWhile := func(meanwhile func(driver.Result)) error {
+			locks := pawl.New(racingDeletion{f.backend.Share(), meanwhile})
+			defer locks.Close()
+			return locks.DeleteJob(ctx, "job")
+		}
+		f.start(pawl.ScheduleOptions{}, succeed)
+		synctest.Wait()
+		wantIs(t, deleteWhile(func(driver.Result) { time.Sleep(61 * time.Minute) }), pawl.ErrHeld)
+		wantIs(t, deleteWhile(func(r driver.Result) { f.backend.DeleteResult(ctx, r) }), nil)
+	})
+}
+
 func TestJobHistoryNeedsABackendWithResults(t *testing.T) {
 	locks := pawl.New(struct{ driver.Driver }{memlock.New()})
 	defer locks.Close()
