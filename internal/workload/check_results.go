@@ -66,6 +66,8 @@ func (a *analysis) judge(c *Call) string {
 		}
 	case errors.Is(err, pawl.ErrUnavailable) && c.Step.Do == "all" && (c.Step.MaxHold > 0 || c.Step.NoKeepalive):
 		// Its first lease has ended before it had the last one.
+	case errors.Is(err, pawl.ErrUnavailable) && c.Step.Do == "turn" && c.Step.Callback && c.Step.MaxHold > 0:
+		// The job's mutex was lost before Turn.Run could call its function.
 	case errors.Is(err, context.DeadlineExceeded) && c.Step.Wait > 0:
 	case task.IsAny(err, pawl.ErrUnavailable, pawl.ErrUnknown):
 		crowded := slices.ContainsFunc(c.Step.Locks, func(l Lock) bool { return a.crowded(l.Name, during) })
@@ -151,6 +153,9 @@ func (a *analysis) contested(l *Lease) bool {
 func checkBusy(a *analysis) {
 	for _, c := range a.Calls {
 		if !errors.Is(c.Err, pawl.ErrHeld) || c.Cancelled != 0 || len(c.Outer) > 0 || c.Process.Exit == Crashed {
+			continue
+		}
+		if c.Step.Do == "delete-job" { // its ErrHeld says that the history has changed
 			continue
 		}
 		during := span{c.Began - a.roundTrips(10) - a.Traits.Poll, c.Ended + a.roundTrips(10)}
