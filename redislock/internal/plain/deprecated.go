@@ -1,8 +1,6 @@
 package plain
 
-// Mode reports the features of Redis that a driver does without.
-//
-// Deprecated: Use the driver's method Deaf.
+// Mode reports the features of Redis that a driver does without. Its public aliases are deprecated.
 type Mode struct {
 	NoMessages error // why waiters poll instead of being notified; nil if they are notified
 	NoScripts  error // always nil: the drivers need scripts
