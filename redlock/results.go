@@ -85,20 +85,31 @@ type storeResponse struct {
 	err     error
 }
 
+// storeRequest is a request to one member. It limits its own time, and ends soon after Driver.base does.
+type storeRequest func(*member, driver.ResultStore) storeResponse
+
+// withNodeTimeout returns the request that calls f with the timeout of a single request.
+func (d *Driver) withNodeTimeout(f func(context.Context, *member, driver.ResultStore) storeResponse) storeRequest {
+	return func(m *member, store driver.ResultStore) storeResponse {
+		ctx, cancel := context.WithTimeout(d.base, d.nodeTimeout(0))
+		defer cancel()
+		return f(ctx, m, store)
+	}
+}
+
 // callStores sends a request to all members and counts their responses in e. accept gets each of them, and returns nil
 // if it counts as a success. Once e is decided, it still waits for the members whose last request did not time out.
-func (d *Driver) callStores(ctx context.Context, e *QuorumError,
-	request func(context.Context, *member, driver.ResultStore) storeResponse,
+func (d *Driver) callStores(ctx context.Context, e *QuorumError, request storeRequest,
 	accept func(*member, storeResponse) error) error {
 	if err := d.life.Ready(ctx); err != nil {
 		return err
 	}
-	responses := broadcast(d, d.nodeTimeout(0), func(ctx context.Context, m *member) storeResponse {
+	responses := eachMember(d, func(m *member) storeResponse {
 		store, ok := m.d.(driver.ResultStore)
 		if !ok {
 			return storeResponse{err: errors.ErrUnsupported}
 		}
-		return request(ctx, m, store)
+		return request(m, store)
 	})
 	pending := slices.Clone(d.members)
 	cause := gather(ctx, d, responses, awaitStragglers, func(m *member, r storeResponse) bool {
@@ -124,11 +135,11 @@ func isResponsive(m *member) bool { return !m.unresponsive() }
 // readCopies reads the result of a name from all members, of which need must respond.
 func (d *Driver) readCopies(ctx context.Context, op, name string, need int) (copies, error) {
 	cs := make(copies, len(d.members))
-	read := func(ctx context.Context, m *member, store driver.ResultStore) storeResponse {
+	read := d.withNodeTimeout(func(ctx context.Context, m *member, store driver.ResultStore) storeResponse {
 		r, err := store.Result(ctx, name)
 		m.observe(ctx, err, d.nodeTimeout(0))
 		return storeResponse{[]driver.Result{r}, err}
-	}
+	})
 	err := d.callStores(ctx, d.newTally(op, need), read, func(m *member, r storeResponse) error {
 		switch {
 		case errors.Is(r.err, driver.ErrNotHeld):
@@ -151,19 +162,34 @@ func (d *Driver) Result(ctx context.Context, name string) (driver.Result, error)
 	return cs.merge()
 }
 
-// ListResults reads all members and yields the results that Result would return, sorted by name.
-func (d *Driver) ListResults(ctx context.Context, prefix string) iter.Seq2[driver.Result, error] {
-	list := func(ctx context.Context, _ *member, store driver.ResultStore) (out storeResponse) {
-		for r, err := range store.ListResults(ctx, prefix) {
-			if err != nil {
-				out.err = err
-				break
-			}
-			out.results = append(out.results, r)
-		}
-		return out
+// listResultsAt lists the results of one member, for as long as that responds and the listing is wanted.
+func (d *Driver) listResultsAt(wanted context.Context, m *member, store driver.ResultStore, prefix string) storeResponse {
+	in, ok := m.d.(driver.Inspector)
+	if !ok {
+		return storeResponse{err: errors.ErrUnsupported}
 	}
+	ctx, cancel := context.WithCancelCause(d.base)
+	defer cancel(nil)
+	d.tasks.Go(func() { cancel(d.superviseListing(ctx, wanted, in)) })
+	var out storeResponse
+	for r, err := range store.ListResults(ctx, prefix) {
+		if err != nil {
+			out.err = cmp.Or(context.Cause(ctx), err)
+			break
+		}
+		out.results = append(out.results, r)
+	}
+	return out
+}
+
+// ListResults reads all members and yields the results that Result would return, sorted by name. As with List, a member
+// may take as long as its keyspace needs, provided that it keeps responding to single requests.
+func (d *Driver) ListResults(ctx context.Context, prefix string) iter.Seq2[driver.Result, error] {
 	return func(yield func(driver.Result, error) bool) {
+		wanted, stop := context.WithCancel(ctx)
+		list := func(m *member, store driver.ResultStore) storeResponse {
+			return d.listResultsAt(wanted, m, store, prefix)
+		}
 		byName := map[string]copies{}
 		var incomplete []error
 		e := d.newTally("list results", d.majority)
@@ -180,6 +206,7 @@ func (d *Driver) ListResults(ctx context.Context, prefix string) iter.Seq2[drive
 			}
 			return response.err
 		})
+		stop()
 		if err != nil {
 			yield(driver.Result{}, err)
 			return
@@ -252,12 +279,12 @@ func (d *Driver) DeleteResult(ctx context.Context, r driver.Result) error {
 // was gone or replaced, or -1.
 func (d *Driver) deleteCopies(ctx context.Context, op string, cs copies) (deleted, replaced int, err error) {
 	replaced = -1
-	remove := func(ctx context.Context, m *member, store driver.ResultStore) storeResponse {
+	remove := d.withNodeTimeout(func(ctx context.Context, m *member, store driver.ResultStore) storeResponse {
 		if cs[m.index] == nil {
 			return storeResponse{}
 		}
 		return storeResponse{err: store.DeleteResult(ctx, *cs[m.index])}
-	}
+	})
 	err = d.callStores(ctx, d.newTally(op, len(d.members)), remove, func(m *member, r storeResponse) error {
 		switch {
 		case errors.Is(r.err, driver.ErrNotHeld):
@@ -287,9 +314,9 @@ func (d *Driver) PutResult(ctx context.Context, name string, value []byte, keep 
 		return &driver.MismatchError{Have: record.Holds[0].Kind, Want: driver.Once}
 	}
 	value = bytes.Clone(value) // A slow member may read it after the call has returned.
-	put := func(ctx context.Context, _ *member, store driver.ResultStore) storeResponse {
+	put := d.withNodeTimeout(func(ctx context.Context, _ *member, store driver.ResultStore) storeResponse {
 		return storeResponse{err: store.PutResult(ctx, name, value, keep)}
-	}
+	})
 	return d.callStores(ctx, d.newTally("store a result", d.majority), put,
 		func(_ *member, r storeResponse) error { return r.err })
 }

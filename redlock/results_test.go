@@ -3,11 +3,13 @@ package redlock_test
 import (
 	"context"
 	"errors"
+	"iter"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/task"
 	"github.com/pawl-lock/pawl/internal/testkit"
 	"github.com/pawl-lock/pawl/memlock"
 	"github.com/pawl-lock/pawl/redlock"
@@ -157,5 +159,45 @@ func TestResultsOfMembersWithoutThem(t *testing.T) {
 		if i >= len(errs) || !errors.Is(errs[i], errors.ErrUnsupported) {
 			t.Fatalf("want errors.ErrUnsupported from all four methods, got %v", errs)
 		}
+	}
+}
+
+// slowResultLister takes a minute to list its results. If silent is set, it responds to no inspection either.
+type slowResultLister struct {
+	*memlock.Driver
+	silent bool
+}
+
+func (m slowResultLister) ListResults(ctx context.Context, prefix string) iter.Seq2[driver.Result, error] {
+	task.Sleep(ctx, time.Minute)
+	return m.Driver.ListResults(ctx, prefix)
+}
+
+func (m slowResultLister) Inspect(ctx context.Context, name string) (driver.Record, error) {
+	if m.silent {
+		<-ctx.Done()
+	}
+	return m.Driver.Inspect(ctx, name)
+}
+
+func TestListResultsWaitsOnlyForMembersThatRespond(t *testing.T) {
+	for silent := range 3 {
+		synctest.Test(t, func(t *testing.T) {
+			var members []driver.Driver
+			for i := range 3 {
+				m := slowResultLister{Driver: memlock.New(), silent: i < silent}
+				putResult(t, m, "1")
+				members = append(members, m)
+			}
+			d := redlock.New(members, &redlock.Options{NodeTimeout: time.Second})
+			defer d.Close()
+			var errs []error
+			for _, err := range d.ListResults(t.Context(), "") {
+				errs = append(errs, err)
+			}
+			if len(errs) != 1 || (errs[0] == nil) != (silent < 2) {
+				t.Errorf("with %d silent members of three, ListResults yields the errors %v", silent, errs)
+			}
+		})
 	}
 }
