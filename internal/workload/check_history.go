@@ -1,6 +1,7 @@
 package workload
 
 import (
+	"cmp"
 	"errors"
 	"slices"
 	"strings"
@@ -50,6 +51,13 @@ func (a *analysis) stored(c *Call, s span) bool {
 	}
 	hurried := c.Step.MaxHold > 0 && c.Step.MaxHold.Std()/10 < a.storeTime()
 	return !hurried && !a.outages.overlaps(span{s.from - recoveryTime, s.to})
+}
+
+// rushed reports whether r began so near the deadline of Run that a tenth of the time left may not store its start.
+func (a *analysis) rushed(r *Run) bool {
+	c := r.Job.Call
+	deadline := c.Began + cmp.Or(c.Step.Timeout.Std(), defaultTimeout)
+	return c.Step.Do == "schedule" && c.Step.Cause == "" && (deadline-r.Job.Granted)/10 < a.storeTime()
 }
 
 // inHistory reports whether r was run by a method that stores a history.
@@ -125,7 +133,7 @@ func (a *analysis) checkUpToDate(c *Call) {
 		ended := r.Job.Done+a.storeTime() < c.Began
 		switch {
 		case !r.inHistory():
-		case r.Job.Granted < c.Began && r.Job.Done > c.Ended && !a.shows(c.Job.Running, r):
+		case r.Job.Granted < c.Began && r.Job.Done > c.Ended && !a.rushed(r) && !a.shows(c.Job.Running, r):
 			a.failf("%v does not see that %v is running", c, r.Job)
 		case ended && lacks(c.Job.Last, r):
 			a.failf("%v does not see that %v has ended", c, r.Job)

@@ -188,7 +188,7 @@ func checkAttempts(a *analysis) {
 	used := map[Moment]int{} // by tick
 	for i, r := range runs {
 		switch {
-		case !a.stored(r.Job.Call, a.starting(r)), len(used) >= countedTicks:
+		case !a.stored(r.Job.Call, a.starting(r)), a.rushed(r), len(used) >= countedTicks:
 			clear(used)
 			continue
 		case i > 0 && a.revokedUnnoticed(runs[i-1]) && runs[i-1].Job.Done+a.storeTime() > a.starting(r).from:

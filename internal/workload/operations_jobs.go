@@ -58,6 +58,9 @@ func generateSchedule(g *generator, s *Step) {
 			s.Timeout = grain + g.upTo(200*max(period, g.program.Latency)+g.program.Jitter)
 		}
 	}
+	if g.oneIn(2) { // A run that begins near a deadline has little time for its history.
+		s.Cause = cmp.Or(s.Cause, "canceled")
+	}
 	g.watchJob(s)
 }
 

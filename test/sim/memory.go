@@ -135,8 +135,17 @@ func (c *memoryClient) List(ctx context.Context, prefix string) iter.Seq2[driver
 }
 
 func (c *memoryClient) Result(ctx context.Context, name string) (driver.Result, error) {
-	return invoke(ctx, c.link, "Result", name, func() (driver.Result, error) { return c.remote.Result(atServer, name) })
+	r, err := invoke(ctx, c.link, "Result", name, func() (storedResult, error) {
+		r, err := c.remote.Result(atServer, name)
+		return storedResult(r), err
+	})
+	return driver.Result(r), err
 }
+
+// storedResult is a driver.Result that is readable in the log.
+type storedResult driver.Result
+
+func (r storedResult) String() string { return string(r.Value) }
 
 // ListResults bypasses the network.
 func (c *memoryClient) ListResults(ctx context.Context, prefix string) iter.Seq2[driver.Result, error] {
