@@ -126,7 +126,10 @@ func (s *pageData) runDetails(r *pawl.JobRun) string {
 
 // runTime formats the duration of a run.
 func runTime(r *pawl.JobRun) string {
-	if r.Duration < time.Second {
+	switch {
+	case r.Duration < time.Millisecond:
+		return "under 1 ms"
+	case r.Duration < time.Second:
 		return fmt.Sprint(r.Duration.Milliseconds(), " ms")
 	}
 	return watch.Short(r.Duration)

@@ -137,6 +137,13 @@ func TestSaysThatAJobCannotBeRead(t *testing.T) {
 		time.Sleep(6 * time.Second)
 		s.wants("/", "main: some jobs cannot be read", `"bad"`, "goodok")
 		s.wantsMetrics(`pawl_store_jobs_unread{store="main"} 1`, `pawl_store_up{store="main"} 1`)
+		if err := s.locks.DeleteJob(s.t.Context(), "good"); err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(6 * time.Second)
+		if jobs := s.jobs("").Jobs; len(jobs) != 0 {
+			t.Errorf("a deleted job is still shown: %+v", jobs)
+		}
 	})
 }
 

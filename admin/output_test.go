@@ -12,6 +12,7 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 	"unicode"
 
@@ -181,4 +182,34 @@ func TestMetricsPassPromtool(t *testing.T) {
 	if out, err := cmd.CombinedOutput(); err != nil {
 		t.Errorf("promtool (Debian's package prometheus): %v\n%s", err, out)
 	}
+}
+
+// slowStart is a backend whose first listings include the time to connect.
+type slowStart struct {
+	*memlock.Driver
+	ready time.Time
+}
+
+func (d slowStart) List(ctx context.Context, prefix string) iter.Seq2[driver.Record, error] {
+	time.Sleep(time.Until(d.ready))
+	return d.Driver.List(ctx, prefix)
+}
+
+func (d slowStart) ListResults(ctx context.Context, prefix string) iter.Seq2[driver.Result, error] {
+	time.Sleep(time.Until(d.ready))
+	return d.Driver.ListResults(ctx, prefix)
+}
+
+func TestOneSlowListingDoesNotDelayTheNext(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := &shop{t: t, backend: memlock.New()}
+		reader := pawl.New(slowStart{s.backend, time.Now().Add(time.Second)})
+		defer reader.Close()
+		s.page = New(nil, Store{Name: "main", Client: reader})
+		defer s.page.Close()
+		time.Sleep(2 * time.Second)
+		defer s.hourly("report", working(time.Minute))()
+		time.Sleep(3 * time.Second)
+		s.wants("/", "2 held", "reportrunning")
+	})
 }

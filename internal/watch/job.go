@@ -32,6 +32,9 @@ const (
 	overlongFactor = 3
 )
 
+// longRun is how long a run may take if no later tick is known. PawlJobRunsLong in otel/alerts.yaml has the same limit.
+const longRun = 6 * time.Hour
+
 // JudgeJob assesses a history that was read at the given time.
 func JudgeJob(history pawl.Job, read time.Time) Job {
 	j := Job{Job: history}
@@ -40,8 +43,11 @@ func JudgeJob(history pawl.Job, read time.Time) Job {
 	late := !j.Next.IsZero() && read.Sub(j.Next.Add(j.Jitter)) > overdueAfter
 	switch {
 	case j.Running != nil:
-		if late && read.Sub(j.Running.Started) > j.longestRun() {
+		running := read.Sub(j.Running.Started)
+		if late && running > j.longestRun() {
 			j.Overdue = "a run is taking far longer than usual, and delays the next tick"
+		} else if j.Next.IsZero() && running > max(longRun, j.longestRun()) {
+			j.Overdue = "the run of the last tick does not end"
 		}
 	case late:
 		j.Overdue = "no node has started the tick that is due"
@@ -142,10 +148,11 @@ func sortJobs(jobs []Job) {
 
 // jobLoop lists the jobs, as often as the cost allows.
 func (s *Backend) jobLoop(ctx context.Context) {
+	var pacer listPacer
 	for {
 		began := time.Now()
 		n, err := s.listJobs(ctx)
-		pause := listPause(time.Since(began), n)
+		pause := pacer.pause(time.Since(began), n)
 		if errors.Is(err, errors.ErrUnsupported) {
 			pause = maxListInterval
 		} else if err != nil && n == 0 {
@@ -172,6 +179,9 @@ func (s *Backend) listJobs(ctx context.Context) (n int, err error) {
 		j.Backend = s
 		found[j.Name] = j
 	}
+	if errors.Is(err, task.ErrIncomplete) {
+		s.forgetDeletedJobs(ctx, found)
+	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.state.JobsUnread = nil
@@ -183,3 +193,24 @@ func (s *Backend) listJobs(ctx context.Context) (n int, err error) {
 	maps.Copy(s.jobs, found)
 	return len(found), err
 }
+
+// forgetDeletedJobs reads each known job that an incomplete listing has left out, and forgets it if it has no history.
+func (s *Backend) forgetDeletedJobs(ctx context.Context, listed map[string]Job) {
+	s.mu.Lock()
+	known := slices.Collect(maps.Keys(s.jobs))
+	s.mu.Unlock()
+	for _, name := range known {
+		if _, ok := listed[name]; ok {
+			continue
+		}
+		history, err := s.Client.Job(ctx, name)
+		if err == nil && !HasHistory(history) {
+			s.mu.Lock()
+			delete(s.jobs, name)
+			s.mu.Unlock()
+		}
+	}
+}
+
+// HasHistory reports whether the backend knows the job.
+func HasHistory(j pawl.Job) bool { return j.Running != nil || j.Last != nil || !j.Next.IsZero() }

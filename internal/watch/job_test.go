@@ -38,11 +38,32 @@ func TestJobState(t *testing.T) {
 		"long run":                {pawl.Job{Running: run("running", 20*h, 0), LastSuccess: success, Next: soon}, "running"},
 		"outlasts its period":     {pawl.Job{Running: run("running", 50*m, 0), Next: late}, "running"},
 		"as long as usual":        {pawl.Job{Running: run("running", 5*h, 0), LastSuccess: run("succeeded", 9*h, 4*h), Next: late}, "running"},
+		"last tick takes long":    {pawl.Job{Running: run("running", 5*h, 0)}, "running"},
+		"last tick hangs":         {pawl.Job{Running: run("running", 7*h, 0)}, "overdue"},
 		"hangs":                   {pawl.Job{Running: run("running", 2*h, 0), LastSuccess: success, Next: late}, "overdue"},
 	} {
 		j := JudgeJob(c.job, now)
 		if got := j.State(); got != c.want {
 			t.Errorf("%s: got %s, want %s", name, got, c.want)
+		}
+	}
+}
+
+func TestHungJobWithoutHistoryIsStuck(t *testing.T) {
+	began := time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
+	for _, c := range []struct {
+		running time.Duration
+		jobs    map[string]Job
+		stuck   int
+	}{{5 * time.Hour, nil, 0}, {7 * time.Hour, nil, 1}, {7 * time.Hour, map[string]Job{"report": {}}, 0}} {
+		now := began.Add(c.running)
+		s := &Backend{jobs: c.jobs, locks: map[string]*Lock{}}
+		const tick = "report@2026-01-01T00:00:00Z"
+		s.locks["report"] = &Lock{Backend: s, Name: "report", Kind: "exclusive", Moved: began, Seen: now}
+		s.locks[tick] = &Lock{Backend: s, Name: tick, Kind: "once", Moved: began, Seen: now, Waiters: 2, Queued: began}
+		board := &Board{Backends: []*Backend{s}}
+		if got := board.snapshot(now).Stuck; got != c.stuck {
+			t.Errorf("after %v with %d histories, %d locks are stuck, want %d", c.running, len(c.jobs), got, c.stuck)
 		}
 	}
 }

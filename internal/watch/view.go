@@ -76,7 +76,8 @@ func (b *Board) snapshot(now time.Time) *View {
 		s.mu.Lock()
 		v.Counts[s], v.States[s] = len(s.locks), s.state
 		for name := range s.locks {
-			if job, ok := jobOfTick(name); ok {
+			job, isTick := jobOfTick(name)
+			if isTick && !s.isUnwatchedLongRun(job, now) {
 				v.scheduled[lockKey{s, name}] = true
 				v.scheduled[lockKey{s, job}] = true
 			}
@@ -126,6 +127,14 @@ func (v *View) Find(s *Backend, name string) *Row {
 	}
 	r := v.judge(l)
 	return &r
+}
+
+// isUnwatchedLongRun reports whether a job without a history has been running for longRun. Nothing else would report
+// that it hangs, so its idle nodes then count as waiters. The caller holds s.mu.
+func (s *Backend) isUnwatchedLongRun(job string, now time.Time) bool {
+	_, hasHistory := s.jobs[job]
+	mutex := s.locks[job]
+	return !hasHistory && mutex != nil && now.Sub(mutex.Moved) > longRun
 }
 
 // jobOfTick returns NAME if name is that of a schedule's tick, NAME@tick.

@@ -178,10 +178,11 @@ func (s *Backend) poll(ctx context.Context, names []string) {
 
 // listLoop lists all names.
 func (s *Backend) listLoop(ctx context.Context) {
+	var pacer listPacer
 	for {
 		began := time.Now()
 		n, err := s.list(ctx)
-		pause := listPause(time.Since(began), n)
+		pause := pacer.pause(time.Since(began), n)
 		if err != nil {
 			pause = pollTimeout
 		}
@@ -191,9 +192,15 @@ func (s *Backend) listLoop(ctx context.Context) {
 	}
 }
 
-// listPause returns how long to wait after a listing of n names.
-func listPause(took time.Duration, n int) time.Duration {
-	return min(max(listCostFactor*took, time.Duration(n)*maxListInterval/5000, minListInterval), maxListInterval)
+// listPacer spaces listings by their cost. It takes the faster of the last two, because a single slow one says little:
+// the first includes the time to connect.
+type listPacer struct{ previous time.Duration }
+
+// pause returns how long to wait after a listing of n names.
+func (p *listPacer) pause(took time.Duration, n int) time.Duration {
+	cost := min(took, p.previous)
+	p.previous = took
+	return min(max(listCostFactor*cost, time.Duration(n)*maxListInterval/5000, minListInterval), maxListInterval)
 }
 
 func (s *Backend) list(ctx context.Context) (n int, err error) {
