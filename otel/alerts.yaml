@@ -17,6 +17,12 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: 'A caller has waited for a lock of {{ or $labels.pawl_lock_group "no group" }} for {{ humanizeDuration $value }}.'
+      - alert: PawlJobRunsLong
+        # This needs no history. Raise the limit for a group whose jobs take longer.
+        expr: max by (job, pawl_lock_group) (pawl_job_run_age_seconds) > 6 * 3600
+        labels: {severity: warning}
+        annotations:
+          summary: 'A scheduled job of {{ or $labels.pawl_lock_group "no group" }} has been running for {{ humanizeDuration $value }}.'
       - alert: PawlBackendUnavailable
         expr: |
           sum by (job) (rate(pawl_lock_backend_failures_total{pawl_lock_request="lock"}[5m]))

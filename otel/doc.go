@@ -18,6 +18,7 @@
 //	pawl.lock.waiter.age        gauge, s      age of the oldest waiter
 //	pawl.lock.active            up-down       current leases
 //	pawl.lock.active.age        gauge, s      age of the oldest lease
+//	pawl.job.run.age            gauge, s      age of the oldest run of Schedule.Run, while there is one
 //	pawl.lock.losses            counter       lost leases, by pawl.lock.loss.reason: expired, revoked, max hold, closing
 //	pawl.lock.unknowns          counter       unknown outcomes, by pawl.lock.request: lock or unlock
 //	pawl.lock.backend.failures  counter       failures of the backend, by pawl.lock.request: lock or renew

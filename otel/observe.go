@@ -72,6 +72,7 @@ type lock struct {
 	caller  context.Context
 	span    trace.Span // of the wait, and then of the hold
 	standby bool       // it is a node of a schedule, which is not counted as a waiter
+	run     *entry     // in group.runs, while it holds the mutex of a schedule
 }
 
 type lockKey struct{}
@@ -95,6 +96,10 @@ func (w *observer) event(ctx context.Context, e pawl.Event) context.Context {
 	case pawl.Acquired:
 		l.endWait(w, ctx, e)
 		g.active.add(&l.entry)
+		if e.Scheduled && e.Kind == "exclusive" {
+			l.run = &entry{}
+			g.runs.add(l.run)
+		}
 		ctx, l.span = w.tracer.Start(l.caller, "hold", g.spans)
 		l.span.SetAttributes(attribute.Int64("pawl.lock.token", e.Token))
 		return context.WithValue(ctx, lockKey{}, l)
@@ -135,6 +140,9 @@ func (l *lock) endWait(w *observer, ctx context.Context, e pawl.Event) {
 // endHold ends the hold of l.
 func (l *lock) endHold(w *observer, ctx context.Context, e pawl.Event) {
 	l.group.active.remove(&l.entry)
+	if l.run != nil {
+		l.group.runs.remove(l.run)
+	}
 	out := outcome(e)
 	w.hold.Record(ctx, e.Took.Seconds(), l.group.with(outcomeKey, out))
 	if lost, ok := errors.AsType[*pawl.LostError](e.Err); ok {

@@ -77,7 +77,7 @@ var alertCases = []alertCase{
 		c := f.replica()
 		f.Go(func() { c.Mutex("stock").Do(f.ctx, working(0)) })
 	}, []string{"PawlWaiterStuck"}},
-	{"a Once hangs", 65 * time.Minute, func(f *fleet) { f.once(24 * time.Hour) }, []string{"PawlWaiterStuck"}},
+	{"a Once hangs", 66 * time.Minute, func(f *fleet) { f.once(24 * time.Hour) }, []string{"PawlWaiterStuck"}},
 	{"the backend is down", 6 * time.Minute, func(f *fleet) {
 		f.requests(f.replica(), "stock")
 		f.after(2*time.Minute+time.Second, f.outage)
@@ -109,9 +109,12 @@ var alertCases = []alertCase{
 		f.schedule(c, time.Minute, working(time.Second))
 		f.after(90*time.Second, func() { c.Close() })
 	}, []string{"PawlJobOverdue"}},
-	{"a job hangs", 65 * time.Minute, func(f *fleet) {
+	{"a job hangs", 66 * time.Minute, func(f *fleet) {
 		f.schedule(f.replica(), time.Minute, working(24*time.Hour))
 	}, []string{"PawlJobOverdue"}},
+	{"a daily job hangs", 368 * time.Minute, func(f *fleet) {
+		f.schedule(f.replica(), 24*time.Hour, working(48*time.Hour))
+	}, []string{"PawlJobRunsLong"}},
 	{"the backend of a job is down", 16 * time.Minute, func(f *fleet) {
 		f.schedule(f.replica(), time.Minute, working(time.Second))
 		f.after(90*time.Second, f.outage)
@@ -141,14 +144,27 @@ func TestAlertRules(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	page, err := os.ReadFile("../../docs/operations.md")
+	if err != nil {
+		t.Fatal(err)
+	}
 	for _, m := range regexp.MustCompile(`alert: (\w+)`).FindAllStringSubmatch(string(text), -1) {
 		if !slices.Contains(tested, m[1]) {
 			t.Errorf("no case fires %s", m[1])
 		}
+		if !strings.Contains(string(page), "| `"+m[1]+"` |") {
+			t.Errorf("docs/operations.md does not say what to do about %s", m[1])
+		}
 	}
 }
 
-const scrapeInterval = 30 * time.Second
+// interval returns the time between two scrapes. A long case has fewer, to keep the test fast.
+func (c alertCase) interval() time.Duration {
+	if c.lasts > time.Hour {
+		return 2 * time.Minute
+	}
+	return 30 * time.Second
+}
 
 // record runs a case, and returns the values of each series in promtool's notation.
 func record(t *testing.T, c alertCase) map[string][]string {
@@ -158,7 +174,7 @@ func record(t *testing.T, c alertCase) map[string][]string {
 	f.targets["serve"] = page
 	c.start(f)
 	series := map[string][]string{}
-	for n := range int(c.lasts/scrapeInterval) + 1 {
+	for n := range int(c.lasts/c.interval()) + 1 {
 		synctest.Wait()
 		samples := f.scrape()
 		for name := range samples {
@@ -173,7 +189,7 @@ func record(t *testing.T, c alertCase) map[string][]string {
 			}
 			series[name] = append(values, value)
 		}
-		time.Sleep(scrapeInterval)
+		time.Sleep(c.interval())
 	}
 	stop()
 	f.Wait()
@@ -196,9 +212,9 @@ func evaluate(t *testing.T, rules string, c alertCase, series map[string][]strin
 	}
 	text, err := json.Marshal(object{ // JSON is YAML
 		"rule_files":          []string{rules},
-		"evaluation_interval": scrapeInterval.String(),
+		"evaluation_interval": c.interval().String(),
 		"tests": []object{{
-			"interval":     scrapeInterval.String(),
+			"interval":     c.interval().String(),
 			"input_series": input,
 			"promql_expr_test": []object{{
 				"expr":        `group by (alertname) (count_over_time(ALERTS{alertstate="firing"}[1d]))`,
