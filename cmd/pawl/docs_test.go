@@ -304,7 +304,7 @@ func checkFlags(t *testing.T, name string, words []string, help map[string]strin
 func TestRunPage(t *testing.T) {
 	t.Parallel()
 	help, err := exec.Command("sh", "-ec",
-		"for c in run ls top serve doctor unlock migrate seckill; do pawl $c --help; done").Output()
+		"for c in run ls job top serve doctor unlock delete-result migrate seckill; do pawl $c --help; done").Output()
 	if err != nil {
 		t.Fatal(err)
 	}

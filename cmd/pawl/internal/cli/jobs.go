@@ -169,7 +169,7 @@ history. Exit code 0: deleted; 1: it has no history, or is running.`,
 			if err != nil {
 				return r.target.jobFailure(err)
 			}
-			if history.Running == nil && history.Last == nil && history.Next.IsZero() {
+			if !watch.HasHistory(history) {
 				return noHistory(name, r)
 			}
 			j := watch.JudgeJob(history, time.Now())
@@ -199,8 +199,11 @@ func noHistory(name string, r *reader) error {
 // deleteJob deletes a history. It refuses that of a run in progress, which holds the count of its attempts.
 func deleteJob(ctx context.Context, locks *pawl.Client, r *reader, name string) error {
 	inUse := &failure{code: exitConflict, text: fmt.Sprintf("the job %q is running: stop its nodes first", name)}
-	history, err := locks.Job(ctx, name) // one that cannot be decoded can still be deleted
-	if err == nil && history.Running != nil {
+	history, err := locks.Job(ctx, name)
+	if err != nil && !errors.Is(err, pawl.ErrInvalid) { // a damaged history can still be deleted
+		return r.target.jobFailure(err)
+	}
+	if history.Running != nil {
 		return inUse
 	}
 	err = locks.DeleteJob(ctx, name)
