@@ -108,11 +108,11 @@ func killReplicas(t *testing.T, phones, kills int, where ...string) {
 
 // prepare makes the shop's tables and fills its shelves.
 func prepare(t *testing.T, phones int, where []string) *sql.DB {
-	url, dir := "", where[1]
+	c := config{dir: where[1]}
 	if where[0] == "-db" {
-		url, dir = dir, ""
+		c = config{db: where[1]}
 	}
-	s, err := open(t.Context(), url, dir)
+	s, err := open(t.Context(), c)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -154,7 +154,14 @@ func replica(ctx context.Context, t *testing.T, life time.Duration, port string,
 // ask sends a request to one replica after another until one of them knows: true for yes, false for sold out.
 func ask(t *testing.T, ports []string, what, buyer string) bool {
 	for end := time.Now().Add(2 * time.Minute); time.Now().Before(end); time.Sleep(10 * time.Millisecond) {
-		r, err := http.PostForm("http://localhost:"+ports[rand.IntN(len(ports))]+"/"+what, url.Values{"buyer": {buyer}})
+		address := "http://localhost:" + ports[rand.IntN(len(ports))] + "/" + what + "?buyer=" + url.QueryEscape(buyer)
+		req, err := http.NewRequest("POST", address, nil)
+		if err != nil {
+			t.Error(err)
+			return false
+		}
+		req.Header.Set("Idempotency-Key", "1")
+		r, err := http.DefaultClient.Do(req)
 		if err != nil {
 			continue // it was killed, before or after it did the work: ask again
 		}
@@ -166,6 +173,8 @@ func ask(t *testing.T, ports []string, what, buyer string) bool {
 			return true
 		case strings.TrimSpace(string(text)) == errSoldOut.Error():
 			return false
+		case r.StatusCode == http.StatusConflict && r.Header.Get("Content-Type") == "application/problem+json":
+			// The same request is still running, or its replica was killed and its TTL is not over.
 		default:
 			t.Errorf("%s %s: %s %s", what, buyer, r.Status, text)
 			return false

@@ -1,14 +1,17 @@
 // Service is a shop that runs as several replicas and shares everything that must not happen twice:
 //
-//	go run ./examples/service                        # three replicas on ports 8080 to 8082. Needs no server
-//	curl -X POST 'localhost:8081/buy?buyer=ann'      # one of the last phones
-//	curl -X POST 'localhost:8082/pay?buyer=ann'      # booked once, however often it is sent
+//	go run ./examples/service                                           # three replicas on ports 8080 to 8082; no server
+//	curl -X POST 'localhost:8081/buy?buyer=ann'                         # one of the last phones
+//	curl -X POST -H 'Idempotency-Key: 1' 'localhost:8082/pay?buyer=ann' # charged once, however often it is sent
 //	curl localhost:8080
+//	pawl jobs --backend "file://$PWD/shop"                              # when the nightly report last succeeded
 //
 // The data is a SQLite file, and the locks are files beside it: that is enough for one machine. For replicas on several
 // machines, name a PostgreSQL database, which then keeps both:
 //
 //	go run ./examples/service -replicas 1 -db postgres://shop@db.example/shop
+//
+// Add -redis redis://redis.example to keep the locks on Redis.
 package main
 
 import (
@@ -28,16 +31,23 @@ import (
 	_ "modernc.org/sqlite"
 
 	"github.com/pawl-lock/pawl"
+	"github.com/pawl-lock/pawl/driver"
 	"github.com/pawl-lock/pawl/fence"
 	"github.com/pawl-lock/pawl/filelock"
+	"github.com/pawl-lock/pawl/redislock"
 	"github.com/pawl-lock/pawl/sqllock"
 )
+
+// config says where the data and the locks are.
+type config struct{ db, dir, redis string }
 
 func main() {
 	port := flag.Int("port", 8080, "port of the first replica")
 	replicas := flag.Int("replicas", 3, "how many to run in this process")
-	url := flag.String("db", "", "a PostgreSQL database; default: files in the directory -dir")
-	dir := flag.String("dir", "shop", "directory for the data and the locks, unless -db is set")
+	var c config
+	flag.StringVar(&c.db, "db", "", "a PostgreSQL database; default: files in the directory -dir")
+	flag.StringVar(&c.dir, "dir", "shop", "directory for the data and the locks, unless -db is set")
+	flag.StringVar(&c.redis, "redis", "", "a Redis server for the locks; default: they are kept with the data")
 	flag.Parse()
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
@@ -45,15 +55,15 @@ func main() {
 	for i := range *replicas {
 		all.Go(func() {
 			defer stop() // one that fails ends the others
-			log.Print(run(ctx, fmt.Sprintf("localhost:%d", *port+i), *url, *dir))
+			log.Print(run(ctx, fmt.Sprintf("localhost:%d", *port+i), c))
 		})
 	}
 	all.Wait()
 }
 
 // run is one replica, until ctx ends.
-func run(ctx context.Context, addr, url, dir string) error {
-	s, err := open(ctx, url, dir)
+func run(ctx context.Context, addr string, c config) error {
+	s, err := open(ctx, c)
 	if err != nil {
 		return err
 	}
@@ -65,7 +75,10 @@ func run(ctx context.Context, addr, url, dir string) error {
 	defer work.Wait()
 	ctx, stop := context.WithCancel(ctx)
 	defer stop()
-	work.Go(func() { s.nightly(ctx) })
+	work.Go(func() {
+		defer stop() // a replica that cannot run its job should not look healthy
+		log.Print("the nightly report has stopped: ", s.nightly(ctx))
+	})
 	work.Go(func() { s.lead(ctx) })
 	work.Go(func() {
 		<-ctx.Done()
@@ -75,45 +88,62 @@ func run(ctx context.Context, addr, url, dir string) error {
 	return server.ListenAndServe()
 }
 
-// open connects to the database and to the lock backend. Only this function knows which backend that is.
-func open(ctx context.Context, url, dir string) (*shop, error) {
-	if url != "" {
-		db, err := sql.Open("pgx", url)
-		if err != nil {
-			return nil, err
-		}
+// open connects to the database and to the lock backend.
+func open(ctx context.Context, c config) (*shop, error) {
+	db, dialect, err := openData(c)
+	if err != nil {
+		return nil, err
+	}
+	backend, err := openLocks(ctx, c, db)
+	if err != nil {
+		return nil, err
+	}
+	return newShop(ctx, db, pawl.New(backend), dialect)
+}
+
+func openData(c config) (*sql.DB, fence.Dialect, error) {
+	if c.db != "" {
+		db, err := sql.Open("pgx", c.db)
+		return db, fence.PostgreSQL, err
+	}
+	if err := os.MkdirAll(c.dir, 0o700); err != nil {
+		return nil, fence.SQLite, err
+	}
+	db, err := sql.Open("sqlite", "file:"+c.dir+"/shop.db?_txlock=immediate&_busy_timeout=10000&_journal=wal")
+	return db, fence.SQLite, err
+}
+
+// openLocks is the only function that knows which backend keeps the locks.
+func openLocks(ctx context.Context, c config, db *sql.DB) (driver.Driver, error) {
+	switch {
+	case c.redis != "":
+		return redislock.Open(ctx, c.redis, nil)
+	case c.db != "":
 		backend := sqllock.New(db, sqllock.PostgreSQL, nil)
-		if err := backend.CreateSchema(ctx); err != nil {
-			return nil, err
-		}
-		return newShop(ctx, db, pawl.New(backend), fence.PostgreSQL)
+		return backend, backend.CreateSchema(ctx)
 	}
-	backend, err := filelock.Open(dir, nil) // which creates the directory
-	if err != nil {
-		return nil, err
-	}
-	db, err := sql.Open("sqlite", "file:"+dir+"/shop.db?_txlock=immediate&_busy_timeout=10000&_journal=wal")
-	if err != nil {
-		return nil, err
-	}
-	return newShop(ctx, db, pawl.New(backend), fence.SQLite)
+	return filelock.Open(c.dir, nil)
 }
 
 func (s *shop) routes() http.Handler {
 	mux := http.NewServeMux()
 	mux.HandleFunc("POST /buy", func(w http.ResponseWriter, r *http.Request) {
-		reply(w, "sold", s.buy(r.Context(), r.FormValue("buyer")))
+		reply(w, "sold", s.buy(r.Context(), buyerOf(r)))
 	})
-	mux.HandleFunc("POST /pay", func(w http.ResponseWriter, r *http.Request) {
-		receipt, err := s.pay(r.Context(), r.FormValue("buyer"))
+	// A client that disconnects does not interrupt the payment, and its retry gets the first response from any replica.
+	mux.Handle("POST /pay", s.idempotent(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		receipt, err := s.pay(r.Context(), buyerOf(r))
 		reply(w, receipt, err)
-	})
+	})))
 	mux.HandleFunc("GET /", func(w http.ResponseWriter, r *http.Request) {
 		page, err := s.frontPage(r.Context())
 		reply(w, page, err)
 	})
 	return mux
 }
+
+// buyerOf stands in for a login.
+func buyerOf(r *http.Request) string { return r.URL.Query().Get("buyer") }
 
 // reply tells "sold out" from "try again": a backend that is down does not mean sold out.
 func reply(w http.ResponseWriter, text string, err error) {

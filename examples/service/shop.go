@@ -6,10 +6,12 @@ import (
 	"errors"
 	"fmt"
 	"log"
+	"net/http"
 	"time"
 
 	"github.com/pawl-lock/pawl"
 	"github.com/pawl-lock/pawl/fence"
+	"github.com/pawl-lock/pawl/idempotency"
 	"github.com/pawl-lock/pawl/record"
 )
 
@@ -32,12 +34,21 @@ type shop struct {
 	locks  *pawl.Client
 	paid   record.Table
 	charge func(ctx context.Context, buyer string) error // the partner that takes the money
+	report func(ctx context.Context) error               // the nightly job
+
+	idempotent func(http.Handler) http.Handler // middleware for the header Idempotency-Key
 }
 
 func newShop(ctx context.Context, db *sql.DB, locks *pawl.Client, dialect fence.Dialect) (*shop, error) {
 	locks = locks.With(pawl.Options{TTL: 5 * time.Second}) // how long the others wait for a replica that died
 	s := &shop{db: db, locks: locks, paid: record.Table{Dialect: dialect}}
 	s.charge = func(context.Context, string) error { time.Sleep(20 * time.Millisecond); return nil } // a stand-in
+	s.report = s.writeReport
+	idempotent, err := idempotency.Middleware(locks, buyerOf, nil)
+	if err != nil {
+		return nil, err
+	}
+	s.idempotent = idempotent
 	create, err := s.paid.CreateTable()
 	if err != nil {
 		return nil, err
@@ -85,13 +96,17 @@ func (s *shop) pay(ctx context.Context, buyer string) (receipt string, err error
 		})
 }
 
-// nightly writes the report of each day, at midnight UTC, on one replica.
-func (s *shop) nightly(ctx context.Context) {
-	s.locks.Schedule("report", 24*time.Hour).Run(ctx, func(ctx context.Context) error {
-		_, err := s.db.ExecContext(ctx, "INSERT INTO reports SELECT $1, COUNT(*) FROM orders",
-			pawl.Tick(ctx).Format(time.DateOnly))
-		return err
-	})
+// nightly writes the report of each day, at midnight UTC, on one replica. A replica that is told to stop gives a
+// running report 20 s to finish, which fits into the 30 s that Kubernetes allows by default.
+func (s *shop) nightly(ctx context.Context) error {
+	return s.locks.Schedule("report", 24*time.Hour).With(pawl.ScheduleOptions{Grace: 20 * time.Second}).Run(ctx, s.report)
+}
+
+// writeReport may be repeated: if its replica dies, another one attempts the same tick.
+func (s *shop) writeReport(ctx context.Context) error {
+	const insert = "INSERT INTO reports VALUES ($1, (SELECT COUNT(*) FROM orders)) ON CONFLICT DO NOTHING"
+	_, err := s.db.ExecContext(ctx, insert, pawl.Tick(ctx).UTC().Format(time.DateOnly))
+	return err
 }
 
 // refresh writes the page, unless a newer leader has written it: this one may have been paused.

@@ -5,6 +5,8 @@ import (
 	"database/sql"
 	"errors"
 	"fmt"
+	"net/http"
+	"net/http/httptest"
 	"path/filepath"
 	"sync"
 	"sync/atomic"
@@ -117,7 +119,12 @@ func TestReportEachNight(t *testing.T) {
 	replicas(t, func(t *testing.T, _ *memlock.Driver, shops []*shop) {
 		ctx, stop := context.WithCancel(t.Context())
 		var all sync.WaitGroup
+		var runs atomic.Int32
 		for _, s := range shops {
+			s.report = func(ctx context.Context) error {
+				runs.Add(1)
+				return s.writeReport(ctx)
+			}
 			all.Go(func() { s.nightly(ctx) })
 		}
 		time.Sleep(time.Hour) // fake time begins at midnight: the first report is due at once
@@ -127,8 +134,105 @@ func TestReportEachNight(t *testing.T) {
 		time.Sleep(7 * 24 * time.Hour)
 		stop()
 		all.Wait()
-		if got := number(t, shops[0], "SELECT COUNT(*) FROM reports"); got != 8 {
-			t.Errorf("%d reports after a week, want 8", got)
+		if got := number(t, shops[0], "SELECT COUNT(*) FROM reports"); got != 8 || runs.Load() != 8 {
+			t.Errorf("%d reports from %d runs after a week, want 8 of each", got, runs.Load())
+		}
+	})
+}
+
+func history(t *testing.T, s *shop) pawl.Job {
+	t.Helper()
+	job, err := s.locks.Job(t.Context(), "report")
+	if err != nil || job.Last == nil {
+		t.Fatalf("the history is %+v, %v", job, err)
+	}
+	return job
+}
+
+func TestReportPanics(t *testing.T) {
+	replicas(t, func(t *testing.T, _ *memlock.Driver, shops []*shop) {
+		ctx, stop := context.WithCancel(t.Context())
+		var all sync.WaitGroup
+		defer all.Wait()
+		defer stop()
+		var runs atomic.Int32
+		for _, s := range shops {
+			s.report = func(ctx context.Context) error {
+				if runs.Add(1) == 1 {
+					panic("no paper")
+				}
+				return s.writeReport(ctx)
+			}
+			all.Go(func() { s.nightly(ctx) })
+		}
+		time.Sleep(time.Hour)
+		for _, s := range shops {
+			if job := history(t, s); job.Last.Outcome != "panicked" || job.LastSuccess != nil || runs.Load() != 1 {
+				t.Errorf("%s: after %d runs the last one is %+v", s.addr, runs.Load(), job.Last)
+			}
+		}
+		time.Sleep(24 * time.Hour)
+		if last := history(t, shops[0]).Last; last.Outcome != "succeeded" {
+			t.Errorf("the run of the next night is %+v", last)
+		}
+	})
+}
+
+func TestDeploymentLetsTheReportFinish(t *testing.T) {
+	replicas(t, func(t *testing.T, _ *memlock.Driver, shops []*shop) {
+		ctx, stop := context.WithTimeout(t.Context(), time.Second)
+		defer stop()
+		var all sync.WaitGroup
+		for _, s := range shops {
+			s.report = func(ctx context.Context) error {
+				time.Sleep(15 * time.Second) // three TTLs
+				return s.writeReport(ctx)
+			}
+			all.Go(func() { s.nightly(ctx) })
+		}
+		all.Wait()
+		last, reports := history(t, shops[0]).Last, number(t, shops[0], "SELECT COUNT(*) FROM reports")
+		if last.Outcome != "succeeded" || last.Attempt != 1 || reports != 1 {
+			t.Errorf("%d reports, and the last run is %+v", reports, last)
+		}
+	})
+}
+
+func TestClientDisconnectsAndRetries(t *testing.T) {
+	replicas(t, func(t *testing.T, _ *memlock.Driver, shops []*shop) {
+		var charges atomic.Int32
+		for _, s := range shops {
+			s.charge = func(ctx context.Context, _ string) error {
+				charges.Add(1)
+				time.Sleep(10 * time.Second)
+				return ctx.Err()
+			}
+		}
+		if err := shops[0].buy(t.Context(), "ann"); err != nil {
+			t.Fatal(err)
+		}
+		pay := func(s *shop, timeout time.Duration) *httptest.ResponseRecorder {
+			ctx, stop := context.WithTimeout(t.Context(), timeout)
+			defer stop()
+			r := httptest.NewRequestWithContext(ctx, "POST", "/pay?buyer=ann", nil)
+			r.Header.Set("Idempotency-Key", "1")
+			w := httptest.NewRecorder()
+			s.routes().ServeHTTP(w, r)
+			return w
+		}
+		var first sync.WaitGroup
+		first.Go(func() { pay(shops[0], time.Second) })
+		time.Sleep(2 * time.Second)
+		if w := pay(shops[1], time.Minute); w.Code != http.StatusConflict {
+			t.Errorf("a retry during the payment got %d %s", w.Code, w.Body)
+		}
+		first.Wait()
+		w := pay(shops[2], time.Minute)
+		if w.Body.String() != "paid by ann\n" || w.Header().Get("Idempotent-Replayed") != "true" {
+			t.Errorf("a retry after the payment got %d %v %s", w.Code, w.Header(), w.Body)
+		}
+		if cents := number(t, shops[0], "SELECT cents FROM account"); charges.Load() != 1 || cents != 49900 {
+			t.Errorf("VIOLATION: %d charges, and %d cents were booked", charges.Load(), cents)
 		}
 	})
 }
