@@ -192,13 +192,16 @@ func (s *Backend) listLoop(ctx context.Context) {
 	}
 }
 
-// listPacer spaces listings by their cost. It takes the faster of the last two, because a single slow one says little:
-// the first includes the time to connect.
+// listPacer spaces listings by their cost. With few names it takes the faster of the last two, because a single slow
+// one then says little: the first includes the time to connect.
 type listPacer struct{ previous time.Duration }
 
 // pause returns how long to wait after a listing of n names.
 func (p *listPacer) pause(took time.Duration, n int) time.Duration {
-	cost := min(took, p.previous)
+	cost := took
+	if n <= maxNamesPerPoll {
+		cost = min(took, p.previous)
+	}
 	p.previous = took
 	return min(max(listCostFactor*cost, time.Duration(n)*maxListInterval/5000, minListInterval), maxListInterval)
 }
