@@ -72,15 +72,15 @@ func startReplicaPair(t *testing.T) replicaPair {
 // ends, the request is reported neither as applied, which a failover would undo, nor as not applied.
 func testCommitWithoutTheSynchronousStandbyIsUnknown(t *testing.T, pair replicaPair) {
 	local, admin := pair.primary.open(t), pair.primary.DB()
-	pair.replica.Stop()
-	defer pair.replica.Cont()
-
-	var cases sync.WaitGroup
-	defer cases.Wait()
+	var cases, preparing sync.WaitGroup
+	stopped := make(chan struct{})
 	for _, request := range []string{"acquire", "renew", "release"} {
 		for _, end := range []string{"caller leaves", "statement times out", "driver cancels", "server ends the session"} {
 			name := request + "/" + end
+			preparing.Add(1)
+			prepared := sync.OnceFunc(preparing.Done)
 			cases.Go(func() {
+				defer prepared()
 				t.Run(name, func(t *testing.T) {
 					route := testkit.StartProxy(t, pair.primary.Addr)
 					config, err := pgx.ParseConfig(strings.Replace(pair.primary.DSN, pair.primary.Addr, route.Addr, 1))
@@ -98,6 +98,8 @@ func testCommitWithoutTheSynchronousStandbyIsUnknown(t *testing.T, pair replicaP
 					ctx, leave := context.WithCancel(t.Context())
 					defer leave()
 					call, committed := prepareRequest(t, request, name, d, local)
+					prepared()
+					<-stopped
 					done := make(chan error, 1)
 					go func() { done <- call(ctx) }()
 					const waiting = "FROM pg_stat_activity WHERE wait_event = 'SyncRep' AND application_name = $1"
@@ -118,8 +120,10 @@ func testCommitWithoutTheSynchronousStandbyIsUnknown(t *testing.T, pair replicaP
 						terminate()
 					}
 					err = <-done
-					terminate() // That makes the commit visible.
-					eventually(t, fmt.Sprint("the request was committed on the primary; it returned ", err), committed)
+					eventually(t, fmt.Sprint("the request was committed on the primary; it returned ", err), func() bool {
+						terminate() // That makes the commit visible.
+						return committed()
+					})
 					if err == nil || driver.Certain(err) || errors.Is(err, driver.ErrNotHeld) {
 						t.Errorf("VIOLATION: got %v for a commit that no standby has, want an unknown outcome", err)
 					}
@@ -127,6 +131,11 @@ func testCommitWithoutTheSynchronousStandbyIsUnknown(t *testing.T, pair replicaP
 			})
 		}
 	}
+	defer pair.replica.Cont()
+	defer cases.Wait()
+	defer close(stopped)
+	preparing.Wait()
+	pair.replica.Stop()
 }
 
 // prepareRequest returns a function that sends a request through d, and one that reports whether local sees its effect.
@@ -146,7 +155,9 @@ func prepareRequest(t *testing.T, request, name string, d, local *sqllock.Driver
 			return err
 		}, func() bool { return len(holds()) == 1 }
 	}
-	h := mustAcquire(t, local, name, ttl).Hold
+	// The hold is d's own, so that its release notifies nobody. PostgreSQL commits notifications one at a time, and the
+	// cases would wait for each other.
+	h := mustAcquire(t, d, name, ttl).Hold
 	if request == "renew" {
 		h.TTL = 3 * ttl
 		return func(ctx context.Context) error { return d.Renew(ctx, []driver.Hold{h})[0] },
