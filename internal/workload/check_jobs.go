@@ -199,7 +199,7 @@ func checkAttempts(a *analysis) {
 		}
 		if r.Counts {
 			used[r.Due] = 0
-		} else if r.died() || r.lost() && !r.interrupted(a.Program) {
+		} else if r.died() || r.endedByLoss(a.Program) {
 			used[r.Due]++
 		}
 	}
@@ -219,6 +219,13 @@ func (a *analysis) revokedUnnoticed(r *Run) bool {
 func (r *Run) died() bool {
 	p := r.Job.Call.Process
 	return p.Exit == Crashed && r.Job.Granted < p.Exiting && p.Exiting < r.Job.Done
+}
+
+// endedByLoss reports whether only the loss of the job's mutex or of the tick can have ended r, which does not count.
+func (r *Run) endedByLoss(p *Program) bool {
+	process := r.Job.Call.Process
+	open := process.Exit == "" || process.Exiting > r.Job.Done+time.Millisecond
+	return open && !r.interrupted(p) && r.Job.Lost != pawl.TooLong
 }
 
 // lost reports whether the job's mutex has expired or was revoked during r.
