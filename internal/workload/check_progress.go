@@ -97,7 +97,7 @@ func (a *analysis) checkUsed(what string, wanted, used spans) {
 const minAllTimeout = 25 * time.Millisecond
 
 // restarts returns how long the calls of All that wait at a moment may take to start again. Each one that has timed out
-// behind a holder may acquire that lock, find an earlier one busy, and release it.
+// behind a holder may acquire that lock, find an earlier one busy, and release it to a waiter that may poll.
 func (a *analysis) restarts(at Moment) time.Duration {
 	var total time.Duration
 	for _, c := range a.Calls {
@@ -107,7 +107,7 @@ func (a *analysis) restarts(at Moment) time.Duration {
 		outlasted := func(l *Lease) bool { return min(l.Done, at)-max(l.Granted, c.Began) >= minAllTimeout }
 		wasBusy := func(l Lock) bool { return slices.ContainsFunc(a.leases[l.Name], outlasted) }
 		if slices.ContainsFunc(c.Step.Locks, wasBusy) {
-			total += a.roundTrips(3)
+			total += a.roundTrips(3) + a.Traits.Poll
 		}
 	}
 	return total
