@@ -1,17 +1,18 @@
 package roletest
 
 import (
+	"time"
+
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/jackc/pgx/v5/pgconn/ctxwatch"
-
-	"github.com/pawl-lock/pawl/internal/testkit"
 )
 
 // CancelOnTimeout makes pgx send a cancel request when a statement's context ends, and wait for the response, as lib/pq
 // does. If that interrupts the wait for a synchronous standby, PostgreSQL reports a warning and success.
 func CancelOnTimeout(config *pgx.ConnConfig) {
 	config.BuildContextWatcherHandler = func(conn *pgconn.PgConn) ctxwatch.Handler {
-		return &pgconn.CancelRequestContextWatcherHandler{Conn: conn, DeadlineDelay: testkit.Timeout}
+		// A listening connection ignores the request, so closing a driver takes all of this delay.
+		return &pgconn.CancelRequestContextWatcherHandler{Conn: conn, DeadlineDelay: 2 * time.Second}
 	}
 }
