@@ -121,8 +121,8 @@ func enterFailure(err error) (attemptResult, error) {
 	return notSent, outcome.NotApplied(fmt.Errorf("%w (%w)", err, driver.ErrNotDone))
 }
 
-// repeatsRequest reports whether w sends the same request again after the unknown outcome err. Only a waiter that has
-// its own position in the backend's queue does, to keep that. A late grant has used up the position.
+// repeatsRequest reports whether w sends the same request again after the unknown outcome err. Only a fair waiter or a
+// candidate that is already queued does, to keep its position. A late grant has used up the position.
 func (w *waiter) repeatsRequest(err error) bool {
 	return w.ordered && w.held != nil && err != errLateGrant
 }

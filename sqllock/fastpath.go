@@ -57,8 +57,8 @@ func (s *step) tryFastAcquire(ctx context.Context) {
 //
 // That statement checks no revision, so a new revision would not stop it. Instead it grants only if
 // last < now <= deadline, where last is the row's largest token. Leave raises last to the deadline, and the condition
-// can never hold again: no version of pawl lowers last below a token that was granted later, and cleanup moves it to
-// the floor, which the statement checks too.
+// can never hold again. Later tokens exceed the deadline, and in every version of pawl a release lowers last only to
+// its own token. Cleanup moves last to the floor, which the statement checks too.
 //
 // Only steps use a barrier, and the steps of one name never overlap.
 type barrier struct {

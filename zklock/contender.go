@@ -113,7 +113,9 @@ func (c *contender) withOutcome(err error) error {
 		return err // A decision: the attempt has left the queue, unless it waits.
 	case c.hasNoNodes():
 		return outcome.NotApplied(err)
-	case c.queued: // A waiter keeps its position. The client calls Try or Leave next, and both resolve what is pending.
+	case c.queued:
+		// A create may still be pending, but nothing was granted, and this mark lets the waiter keep its position. The
+		// client calls Try or Leave next, and both resolve what is pending.
 		return outcome.NotApplied(err)
 	case errors.Is(err, driver.ErrDenied): // It may not even delete its node, so Leave would fail too.
 		return err

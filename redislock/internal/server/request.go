@@ -37,7 +37,8 @@ const (
 	minMovedBackoff, maxMovedBackoff = 5 * time.Millisecond, 100 * time.Millisecond
 )
 
-// Late is for how long a request may still arrive after it was abandoned.
+// Late is the longest time after which an abandoned request is assumed to arrive. An acquisition that arrives even
+// later is no longer barred, and can block its name for one TTL.
 const Late = 2 * maxTimeout
 
 // Do sends a request and waits for its response. It sends the request again if an attempt is lost: see request.go.
