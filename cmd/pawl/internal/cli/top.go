@@ -11,6 +11,7 @@ import (
 	"golang.org/x/term"
 
 	"github.com/pawl-lock/pawl/cmd/pawl/internal/backend"
+	"github.com/pawl-lock/pawl/cmd/pawl/internal/kubeconfig"
 	"github.com/pawl-lock/pawl/cmd/pawl/internal/top"
 	"github.com/pawl-lock/pawl/internal/watch"
 )
@@ -51,6 +52,7 @@ each one that needs a password.`,
 				}
 				return failed
 			}
+			kubeconfig.ReserveTerminal()
 			return top.Run(ctx, os.Stdin, os.Stdout, board)
 		},
 	}

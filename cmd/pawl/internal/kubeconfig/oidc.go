@@ -25,8 +25,11 @@ const (
 	// expiryMargin is how long before its expiry an ID token is replaced, as in kubectl.
 	expiryMargin = 10 * time.Second
 
-	// raceDelay is how long another process may take to save the tokens that it got for the same refresh token.
+	// raceDelay is how long kubectl may take to save the tokens that it got for the same refresh token.
 	raceDelay = 500 * time.Millisecond
+
+	// maxLoginWait is how long a refresh waits for that of another pawl process.
+	maxLoginWait = 5 * time.Second
 )
 
 // authProvider is the predecessor of credential plugins. kubectl still supports one of them, oidc.
@@ -93,6 +96,16 @@ func (l *oidcLogin) update(ctx context.Context) error {
 	if l.current.usable() {
 		return nil
 	}
+	// A provider may end the whole login if a refresh token is used twice. The wait is limited, because the process
+	// that has the lock may be paused.
+	wait, cancel := context.WithTimeout(ctx, maxLoginWait)
+	defer cancel()
+	unlock := lockLogin(wait, l.file)
+	defer unlock()
+	l.reload()
+	if l.current.usable() {
+		return nil
+	}
 	if l.current.Refresh == "" {
 		return l.denied("has no valid id-token and no refresh-token")
 	}
@@ -108,7 +121,7 @@ func (l *oidcLogin) update(ctx context.Context) error {
 		return err
 	}
 	l.current = next
-	if err := saveTokens(l.file, l.user, next); err != nil {
+	if err := l.save(next); err != nil {
 		slog.Warn("the new OIDC tokens cannot be saved in the kubeconfig, so the next command may need a new login",
 			"err", err)
 		return nil

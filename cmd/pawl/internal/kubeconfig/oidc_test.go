@@ -11,6 +11,7 @@ import (
 	"path/filepath"
 	"strings"
 	"sync"
+	"syscall"
 	"testing"
 	"time"
 
@@ -141,5 +142,64 @@ func TestEndedLoginIsDenied(t *testing.T) {
 		if !errors.Is(err, driver.ErrDenied) || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "hunter2") {
 			t.Errorf("got %v, want ErrDenied with %q and without a secret", err, want)
 		}
+	}
+}
+
+func TestRefreshKeepsTheRestOfTheKubeconfig(t *testing.T) {
+	f, p := newFixture(t), newProvider(t)
+	client := f.mustClient(p.user(f, "", "refresh-0"))
+	f.write("config", string(f.read("config"))+"\n---\nsecond: document\n")
+	f.wantToken(client, p.token)
+	if saved := string(f.read("config")); !strings.Contains(saved, "second: document") || !strings.Contains(saved, "refresh-1") {
+		t.Errorf("VIOLATION: a document or the new token is lost:\n%s", saved)
+	}
+}
+
+func TestRefreshKeepsALoginAtAnotherProvider(t *testing.T) {
+	f, p := newFixture(t), newProvider(t)
+	client := f.mustClient(p.user(f, "", "refresh-0"))
+	other := strings.NewReplacer(p.URL, "https://other.invalid", "refresh-0", "other").Replace(string(f.read("config")))
+	f.write("config", other)
+	f.wantToken(client, p.token)
+	if saved := string(f.read("config")); saved != other {
+		t.Errorf("VIOLATION: the newer login is overwritten:\n%s", saved)
+	}
+}
+
+// Some providers end the whole login when a refresh token is used again.
+func TestConcurrentClientsUseARefreshTokenOnce(t *testing.T) {
+	f, p := newFixture(t), newProvider(t)
+	requests := 0
+	p.onRefresh = func() {
+		requests++
+		time.Sleep(50 * time.Millisecond)
+	}
+	user := p.user(f, "", "refresh-0")
+	var wg sync.WaitGroup
+	for _, client := range []*http.Client{f.mustClient(user), f.mustClient(user), f.mustClient(user)} {
+		wg.Go(func() { f.wantToken(client, p.token) })
+	}
+	wg.Wait()
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if requests != 1 {
+		t.Errorf("the refresh token was sent %d times", requests)
+	}
+}
+
+func TestFileThatCannotGrowKeepsItsContent(t *testing.T) {
+	f := newFixture(t)
+	path := f.write("config", "old content")
+	var original syscall.Rlimit
+	if err := syscall.Getrlimit(syscall.RLIMIT_FSIZE, &original); err != nil {
+		t.Fatal(err)
+	}
+	if err := syscall.Setrlimit(syscall.RLIMIT_FSIZE, &syscall.Rlimit{Cur: 12, Max: original.Max}); err != nil {
+		t.Fatal(err)
+	}
+	err := overwrite(path, []byte("new and longer content"))
+	syscall.Setrlimit(syscall.RLIMIT_FSIZE, &original)
+	if got := string(f.read("config")); err == nil || got != "old content" {
+		t.Errorf("VIOLATION: got %q and the error %v", got, err)
 	}
 }

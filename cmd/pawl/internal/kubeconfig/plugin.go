@@ -8,6 +8,7 @@ import (
 	"os"
 	"os/exec"
 	"strings"
+	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -27,11 +28,20 @@ type plugin struct {
 	ProvideClusterInfo bool   `yaml:"provideClusterInfo"`
 }
 
+// terminalReserved says that this process reads the terminal itself.
+var terminalReserved atomic.Bool
+
+// ReserveTerminal keeps standard input from all later runs of credential plugins.
+func ReserveTerminal() { terminalReserved.Store(true) }
+
 // fetcher returns a function that runs the plugin. As in kubectl, the plugin may read standard input if that is a
 // terminal, but only on its first run: later the terminal belongs to the command of pawl run.
 func (p *plugin) fetcher(c *Context, ca []byte) fetchFunc {
 	first := true
 	return func(ctx context.Context) (*credentials, error) {
+		if terminalReserved.Load() {
+			first = false
+		}
 		var terminal *os.File
 		if first && p.InteractiveMode != "Never" && term.IsTerminal(int(os.Stdin.Fd())) {
 			terminal = os.Stdin
@@ -59,6 +69,10 @@ func (p *plugin) run(ctx context.Context, c *Context, ca []byte, terminal *os.Fi
 	cmd.Env = append(cmd.Env, "KUBERNETES_EXEC_INFO="+string(info))
 	if terminal != nil {
 		cmd.Stdin = terminal
+		state, err := term.GetState(int(terminal.Fd()))
+		if err == nil {
+			defer term.Restore(int(terminal.Fd()), state) // A plugin that is killed at its prompt leaves echo off.
+		}
 	}
 	cmd.Stderr, cmd.WaitDelay = os.Stderr, time.Second
 	out, err := cmd.Output()

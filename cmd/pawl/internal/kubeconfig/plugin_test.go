@@ -7,19 +7,27 @@ import (
 	"testing"
 
 	"github.com/creack/pty"
+	"golang.org/x/term"
 )
 
-func TestPluginGetsTheTerminalOnlyForItsFirstRun(t *testing.T) {
+// useTerminal makes standard input a new terminal, and returns its other end.
+func useTerminal(t *testing.T) *os.File {
 	keyboard, terminal, err := pty.Open()
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer keyboard.Close()
-	defer terminal.Close()
 	original := os.Stdin
-	defer func() { os.Stdin = original }()
 	os.Stdin = terminal
+	t.Cleanup(func() {
+		os.Stdin = original
+		terminal.Close()
+		keyboard.Close()
+	})
+	return keyboard
+}
 
+func TestPluginGetsTheTerminalOnlyForItsFirstRun(t *testing.T) {
+	keyboard := useTerminal(t)
 	f := newFixture(t)
 	f.write("plugin", `#!/bin/sh
 token=cached
@@ -32,5 +40,31 @@ echo "{\"status\":{\"token\":\"$token\",\"expirationTimestamp\":\"2001-01-01T00:
 		}
 		f.wantToken(client, first)
 		f.wantToken(client, "cached")
+	}
+}
+
+func TestPluginGetsNoReservedTerminal(t *testing.T) {
+	useTerminal(t)
+	ReserveTerminal()
+	defer terminalReserved.Store(false)
+	f := newFixture(t)
+	f.write("plugin", "#!/bin/sh\ntest -t 0 || echo '{\"status\":{\"token\":\"cached\"}}'")
+	f.wantToken(f.mustClient(`{exec: {command: ./plugin, interactiveMode: Always}}`), "cached")
+}
+
+func TestPluginThatDiesLeavesTheTerminalAsItWas(t *testing.T) {
+	useTerminal(t)
+	state := func() term.State {
+		s, err := term.GetState(int(os.Stdin.Fd()))
+		if err != nil {
+			t.Fatal(err)
+		}
+		return *s
+	}
+	before := state()
+	f := newFixture(t)
+	f.write("plugin", "#!/bin/sh\nstty -echo; kill -9 $$")
+	if _, err := f.post(f.mustClient(`{exec: {command: ./plugin}}`)); err == nil || state() != before {
+		t.Errorf("got %v; the terminal was %v, and is %v", err, before, state())
 	}
 }

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"os"
 	"slices"
@@ -14,37 +15,59 @@ import (
 	"github.com/pawl-lock/pawl/internal/textfile"
 )
 
-// saveTokens writes a user's OIDC tokens to a kubeconfig, and keeps its other settings and its comments.
-func saveTokens(path, user string, t tokens) error {
-	if !isRegular(path) {
-		return fmt.Errorf("%s is not a regular file", path)
+// save writes the user's OIDC tokens to the kubeconfig, and keeps its other settings and its comments.
+func (l *oidcLogin) save(t tokens) error {
+	if !isRegular(l.file) {
+		return fmt.Errorf("%s is not a regular file", l.file)
 	}
-	unlock, err := lockFile(path)
+	unlock, err := lockFile(l.file)
 	if err != nil {
 		return err
 	}
 	defer unlock()
-	text, err := textfile.Read(path)
+	documents, err := readDocuments(l.file)
 	if err != nil {
 		return err
 	}
-	var root yaml.Node
-	if err := yaml.Unmarshal(text, &root); err != nil || len(root.Content) == 0 { // The parser's message quotes values.
-		return fmt.Errorf("%s is malformed", path)
-	}
-	config := providerConfig(root.Content[0], user)
-	if config.Kind != yaml.MappingNode {
-		return fmt.Errorf("%s has no auth-provider for user %q", path, user)
+	config := providerConfig(documents[0].Content[0], l.user)
+	for _, key := range []string{"idp-issuer-url", "client-id"} {
+		if valueOf(config, key).Value != l.config[key] {
+			return fmt.Errorf("the %s of user %q in %s has changed", key, l.user, l.file)
+		}
 	}
 	setString(config, "id-token", t.ID)
 	setString(config, "refresh-token", t.Refresh)
 	var out bytes.Buffer
 	encoder := yaml.NewEncoder(&out)
 	encoder.SetIndent(2)
-	if err := errors.Join(encoder.Encode(&root), encoder.Close()); err != nil {
-		return fmt.Errorf("%s cannot be encoded again", path)
+	for _, document := range documents {
+		err = errors.Join(err, encoder.Encode(document))
 	}
-	return overwrite(path, out.Bytes())
+	if errors.Join(err, encoder.Close()) != nil {
+		return fmt.Errorf("%s cannot be encoded again", l.file)
+	}
+	return overwrite(l.file, out.Bytes())
+}
+
+// readDocuments returns the YAML documents of a file, of which there is at least one. Only the first is the kubeconfig.
+func readDocuments(path string) ([]*yaml.Node, error) {
+	text, err := textfile.Read(path)
+	if err != nil {
+		return nil, err
+	}
+	var documents []*yaml.Node
+	decoder := yaml.NewDecoder(bytes.NewReader(text))
+	for {
+		document := &yaml.Node{}
+		err := decoder.Decode(document)
+		if err == io.EOF && len(documents) > 0 {
+			return documents, nil
+		}
+		if err != nil || len(document.Content) == 0 { // The parser's message quotes values.
+			return nil, fmt.Errorf("%s is malformed", path)
+		}
+		documents = append(documents, document)
+	}
 }
 
 func isRegular(path string) bool {
@@ -81,6 +104,13 @@ func overwrite(path string, text []byte) error {
 	info, err := f.Stat()
 	if err != nil {
 		return err
+	}
+	// Grow the file first, so that a full disk leaves the old content.
+	growth := bytes.Repeat([]byte("\n"), max(len(text)-int(info.Size()), 0))
+	_, err = f.WriteAt(growth, info.Size())
+	err = errors.Join(err, f.Sync())
+	if err != nil {
+		return errors.Join(err, f.Truncate(info.Size()))
 	}
 	padding := bytes.Repeat([]byte("\n"), max(int(info.Size())-len(text), 0))
 	if _, err := f.Write(slices.Concat(text, padding)); err != nil {
