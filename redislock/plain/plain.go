@@ -31,7 +31,7 @@ import (
 //	NoMerging       bool          is as in redislock.Options
 //	Logger          *slog.Logger  gets the driver's warnings; the default is slog.Default()
 //
-// [impl.Options] describes each field in full.
+// All of pawl's clients of a name must agree on Fenced. [impl.Options] describes each field in full.
 type Options = impl.Options
 
 // Driver keeps mutexes, and nothing else. It is safe for concurrent use, and has the methods of redislock.Driver except

@@ -50,11 +50,14 @@ func writeTable(path string, results []result) error {
 
 func formatTable(results []result) string {
 	var w strings.Builder
-	var setups []string
-	w.WriteString("| fault |")
+	w.WriteString("Each column holds for this set-up. [Beyond the table](#beyond-the-table) says what changes with others.\n\n")
+	w.WriteString("| column | servers |\n|---|---|\n")
+	for _, b := range backends {
+		w.WriteString("| " + b.name + " | " + b.setup + " |\n")
+	}
+	w.WriteString("\n| fault |")
 	for _, b := range backends {
 		w.WriteString(" " + b.name + " |")
-		setups = append(setups, b.name+": "+b.setup)
 	}
 	w.WriteString("\n|---|" + strings.Repeat("---|", len(backends)) + "\n")
 	for _, f := range faults {
@@ -67,9 +70,9 @@ func formatTable(results []result) string {
 	if strings.Contains(w.String(), "†") {
 		w.WriteString("\n† The violation is possible, but the run did not produce it.\n")
 	}
-	fmt.Fprintf(&w, "\nServers: %s. The rows for planned failovers and shards add the servers that they need.\n"+
+	fmt.Fprintf(&w, "\nThe rows for planned failovers and shards add the servers that they need.\n"+
 		"Redis trials mix rueidis and go-redis clients, and PostgreSQL trials mix database/sql and pgxpool.\n"+
-		"\nThe table comes from one run of `make torture`: %s.\n", strings.Join(setups, "; "), summary(results))
+		"\nThe table comes from one run of `make torture`: %s.\n", summary(results))
 	return w.String()
 }
 
