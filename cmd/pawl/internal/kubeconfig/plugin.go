@@ -67,12 +67,10 @@ func (p *plugin) run(ctx context.Context, c *Context, ca []byte, terminal *os.Fi
 		return nil, invalid("the cluster's extension for the credential plugin is not JSON")
 	}
 	cmd.Env = append(cmd.Env, "KUBERNETES_EXEC_INFO="+string(info))
+	restore := func() {}
 	if terminal != nil {
 		cmd.Stdin = terminal
-		state, err := term.GetState(int(terminal.Fd()))
-		if err == nil {
-			defer term.Restore(int(terminal.Fd()), state) // A plugin that is killed at its prompt leaves echo off.
-		}
+		restore = saveState(terminal)
 	}
 	cmd.Stderr, cmd.WaitDelay = os.Stderr, time.Second
 	out, err := cmd.Output()
@@ -83,6 +81,7 @@ func (p *plugin) run(ctx context.Context, c *Context, ca []byte, terminal *os.Fi
 	case errors.Is(err, syscall.ECHILD): // pawl run has reaped it first.
 	case errors.Is(err, exec.ErrWaitDelay): // It has succeeded, and a process that it started still has its output open.
 	case err != nil:
+		restore() // A plugin that is killed at its prompt leaves echo off.
 		return nil, fmt.Errorf("kubeconfig: %w: the credential plugin %s failed (%v): log in again", driver.ErrDenied,
 			p.Command, err)
 	}
@@ -98,6 +97,22 @@ func (p *plugin) run(ctx context.Context, c *Context, ca []byte, terminal *os.Fi
 	}
 	return &credentials{token: s.Token, cert: s.ClientCertificateData, key: s.ClientKeyData,
 		expires: s.ExpirationTimestamp}, nil
+}
+
+// saveState returns a function that gives the terminal its present settings again. It writes them only if they have
+// changed, since that stops a process in the background.
+func saveState(terminal *os.File) (restore func()) {
+	fd := int(terminal.Fd())
+	before, err := term.GetState(fd)
+	if err != nil {
+		return func() {}
+	}
+	return func() {
+		now, err := term.GetState(fd)
+		if err == nil && *now != *before {
+			term.Restore(fd, before)
+		}
+	}
 }
 
 // execInfo returns the plugin's input.

@@ -68,3 +68,15 @@ func TestPluginThatDiesLeavesTheTerminalAsItWas(t *testing.T) {
 		t.Errorf("got %v; the terminal was %v, and is %v", err, before, state())
 	}
 }
+
+// Setting them would stop a pawl in the background, and undo what a pager in the same pipeline has set.
+func TestPluginThatSucceedsLeavesTheTerminalsSettingsAlone(t *testing.T) {
+	useTerminal(t)
+	before, _ := term.GetState(int(os.Stdin.Fd()))
+	f := newFixture(t)
+	f.write("plugin", "#!/bin/sh\nstty -echo; echo '{\"status\":{\"token\":\"new\"}}'")
+	f.wantToken(f.mustClient(`{exec: {command: ./plugin}}`), "new")
+	if after, err := term.GetState(int(os.Stdin.Fd())); err != nil || *after == *before {
+		t.Errorf("the settings were restored (%v)", err)
+	}
+}
