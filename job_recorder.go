@@ -174,6 +174,26 @@ func (r *recorder) catchUp(ctx context.Context, tick time.Time) {
 	}
 }
 
+// firstRecheck is when an idle node first reads the history again. The interval doubles.
+const firstRecheck = 5 * time.Minute
+
+// correctNext replaces a next tick that has passed with tick, now and then until shortly before that is due. After a
+// change of the plan, the last node with the old one leaves such a tick, and the job would look overdue.
+func (r *recorder) correctNext(ctx context.Context, tick time.Time) {
+	for wait := firstRecheck; r.store != nil && time.Until(tick)-time.Minute > wait; wait = 2 * min(wait, forever) {
+		if !sleepUntil(ctx, time.Now().Add(wait)) {
+			return
+		}
+		read, cancel := context.WithTimeout(ctx, historyTimeout)
+		h, err := readHistory(read, r.store, r.s.name)
+		cancel()
+		if err == nil && h.version > 0 && h.Running == nil && h.Next.Add(h.Jitter).Before(time.Now()) {
+			r.announced = false
+			r.catchUp(ctx, tick)
+		}
+	}
+}
+
 // change reads the history, adds this node's unstored run, applies edit, and writes it back. mutex is this node's lease
 // of the job's mutex, or nil.
 func (r *recorder) change(ctx context.Context, mutex *Lease, edit func(*history)) error {

@@ -66,8 +66,8 @@ func (t *Turn) mayStart(ctx context.Context) bool {
 	return ctx.Err() == nil && t.tick.Err() == nil && t.job.Err() == nil
 }
 
-// judge sets the outcome of a run whose function, called with a child of ctx, has returned err. It returns err together
-// with the loss of the job's mutex, if any.
+// judge sets the outcome of a run whose function, called with a child of ctx, has returned err. Unless the run has
+// succeeded, it returns err together with the loss of a lock, if any.
 func (r *endedRun) judge(ctx context.Context, turn *Turn, err error) error {
 	r.Duration = time.Since(r.Started)
 	lost, _ := errors.AsType[*LostError](turn.job.Err())
@@ -87,6 +87,7 @@ func (r *endedRun) judge(ctx context.Context, turn *Turn, err error) error {
 		r.final = true
 	case err == nil && (lost == nil || closing):
 		r.setOutcome(runSucceeded, nil)
+		return nil
 	case err != nil && (closing || ctx.Err() != nil):
 		r.setOutcome(runInterrupted, failure)
 	case turn.tick.Err() != nil || lost != nil && !tooLong:

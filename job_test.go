@@ -758,3 +758,40 @@ func TestJobMayReturnANilPointerAsItsError(t *testing.T) {
 		f.wantHistory("last: tick 0 attempt 1 failed; next: 1")
 	})
 }
+
+func TestJobThatSucceedsDuringCloseHasNotFailed(t *testing.T) {
+	withFleet(t, func(t *testing.T, f *fleet) {
+		n := f.start(pawl.ScheduleOptions{}, func(ctx context.Context, _ *jobNode) error {
+			<-ctx.Done()
+			return nil
+		})
+		time.Sleep(time.Minute)
+		n.locks.Close()
+		want(t, "notices", len(f.jobFailures()), 0)
+		f.wantHistory("last: tick 0 attempt 1 succeeded; success: tick 0 attempt 1 succeeded; next: 1")
+	})
+}
+
+func TestJobThatSkipsMissedTicksSurvivesARollingDeployment(t *testing.T) {
+	withFleet(t, func(t *testing.T, f *fleet) {
+		o := pawl.ScheduleOptions{SkipMissed: true}
+		old := f.start(o, workFor(30*time.Minute))
+		time.Sleep(70 * time.Minute)
+		f.start(o, succeed)
+		time.Sleep(time.Minute)
+		old.stop()
+		time.Sleep(time.Minute)
+		f.wantHistory("last: tick 1 attempt 1 succeeded; success: tick 1 attempt 1 succeeded; next: 2")
+	})
+}
+
+func TestJobHistoryFollowsAnEditedPlan(t *testing.T) {
+	withFleet(t, func(t *testing.T, f *fleet) {
+		ctx, stop := context.WithTimeout(t.Context(), 150*time.Second)
+		defer stop()
+		f.start(pawl.ScheduleOptions{SkipMissed: true}, succeed)
+		f.observer.Schedule("job", time.Minute).Run(ctx, func(context.Context) error { return nil })
+		time.Sleep(5 * time.Minute)
+		want(t, "next tick", f.job().Next.Sub(f.epoch), time.Hour)
+	})
+}

@@ -94,6 +94,7 @@ func (s *Schedule) With(o ScheduleOptions) *Schedule {
 // the backend fails, Run retries until the next tick is due, and logs a warning once a minute. ErrDenied ends Run as it
 // ends [Election.Run].
 //
+// If fn stops early because its context has ended, it must return an error: nil records the tick as run.
 // [Client.Job] returns the outcomes of the latest runs.
 func (s *Schedule) Run(ctx context.Context, fn func(context.Context) error) error {
 	if err := s.c.Mutex(s.name).check(); err != nil {
@@ -122,6 +123,7 @@ func (s *Schedule) loop(ctx context.Context, fn func(context.Context) error) err
 	tick, err := s.firstTick(ctx)
 	for err == nil && !tick.IsZero() {
 		history.catchUp(ctx, tick)
+		history.correctNext(ctx, tick)
 		if !sleepUntil(ctx, tick.Add(rand.N(s.opts.Jitter+1))) {
 			return context.Cause(ctx)
 		}
@@ -159,10 +161,14 @@ func (s *Schedule) firstTick(ctx context.Context) (time.Time, error) {
 		return next, err
 	}
 	switch {
-	case s.opts.SkipMissed || latest.IsZero():
+	case latest.IsZero():
 		return next, nil
-	case s.periodic:
+	case s.periodic && !s.opts.SkipMissed:
 		return latest, nil
+	case s.isBeingRun(ctx, latest): // Its node may be about to stop, as in a rolling deployment.
+		return latest, nil
+	case s.opts.SkipMissed:
+		return next, nil
 	}
 	first := next
 	err := s.retry(ctx, latest, func() error {
@@ -173,6 +179,14 @@ func (s *Schedule) firstTick(ctx context.Context) (time.Time, error) {
 		return err
 	})
 	return first, err
+}
+
+// isBeingRun reports whether the history shows a run of tick in progress. It returns false if that cannot be read.
+func (s *Schedule) isBeingRun(ctx context.Context, tick time.Time) bool {
+	ctx, cancel := context.WithTimeout(ctx, min(historyTimeout, time.Until(s.deadline(tick))))
+	defer cancel()
+	job, _ := s.c.Job(ctx, s.name)
+	return job.Running != nil && job.Running.Tick.Equal(tick)
 }
 
 // nextTick returns the tick that a node turns to when it has finished with tick.
