@@ -56,7 +56,7 @@ func TestSeedsRepeat(t *testing.T) {
 	}
 	for _, b := range chosenBackends(t) {
 		target := b.target()
-		for seed := range uint64(6) {
+		for seed := range uint64(15) {
 			p := workload.Generate(target, seed)
 			silent := runAndCollect(t, b, p, logNothing)
 			first := runAndCollect(t, b, p, logMessages)

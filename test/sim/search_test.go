@@ -40,8 +40,8 @@ func TestMain(m *testing.M) {
 // fixedSeeds is how many seeds TestFixedSeeds runs on each backend. With the other tests, they take about
 // two minutes.
 var fixedSeeds = map[string]uint64{
-	"memory": 2000, "records-polling": 600, "records-watching": 600, "redis": 200, "redisson": 80, "plain": 120,
-	"redlock-memory": 300, "redlock-redis": 20,
+	"memory": 2500, "records-polling": 600, "records-watching": 600, "redis": 250, "redisson": 120, "plain": 200,
+	"redlock-memory": 500, "redlock-redis": 40,
 }
 
 func TestFixedSeeds(t *testing.T) {
