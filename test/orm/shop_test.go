@@ -24,6 +24,9 @@ func TestPostgres(t *testing.T) {
 		t.Run(driver, func(t *testing.T) {
 			d := open(t, s, driver, fence.PostgreSQL)
 			d.errors(t)
+			if driver == "postgres" {
+				d.run(t, "libraries", testLibPQStillNeedsItsWorkarounds)
+			}
 			d.run(t, "bun", testBun)
 			d.run(t, "sqlc", testSqlc)
 			if driver != "pg" {

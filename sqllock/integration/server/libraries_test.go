@@ -55,6 +55,8 @@ func testLibrariesStillNeedTheirWorkarounds(t *testing.T, s product) {
 		})
 	})
 
+	t.Run("a checkout waits for a ping", func(t *testing.T) { testCheckoutWaitsForAPing(t, s) })
+
 	t.Run("a wrapper turns a QueryExecMode into an argument", func(t *testing.T) {
 		config, err := pgx.ParseConfig(s.DSN)
 		check(t, err)
@@ -103,5 +105,31 @@ func testCommitIgnoresTheContext(t *testing.T, s product) {
 	check(t, err)
 	if err := tx.Commit(); err != nil {
 		t.Errorf("see transact in package tables, which could use sql.Tx now: %v", err)
+	}
+}
+
+func testCheckoutWaitsForAPing(t *testing.T, s product) {
+	proxy := testkit.StartProxy(t, s.Addr)
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	proxy.Watch(nil, func(_ *testkit.Link, w testkit.Direction, data []byte) testkit.Action {
+		if w == testkit.Up && strings.Contains(string(data), "-- ping") {
+			cancel()
+			return testkit.Drop
+		}
+		return testkit.Pass
+	})
+	db, err := sql.Open(s.Driver, strings.Replace(s.DSN, s.Addr, proxy.Addr, 1))
+	check(t, err)
+	defer db.Close()
+	_, err = db.Exec("SELECT 1")
+	check(t, err)
+	time.Sleep(1100 * time.Millisecond) // pgx pings a connection that has not been reused for a second.
+	if conn, err := db.Conn(ctx); err == nil {
+		conn.Close()
+		t.Fatal("see checkoutTimeout in package dbconn: an idle connection was handed out without a ping")
+	}
+	if n := db.Stats().OpenConnections; n != 0 {
+		t.Errorf("see dbconn.DiscardIdle: %d connections are open after a ping without a response", n)
 	}
 }
