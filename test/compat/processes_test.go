@@ -104,6 +104,9 @@ func runScenarios(t *testing.T, l layout, r *release) {
 	if r.format1 {
 		t.Run("upgrade", func(t *testing.T) { upgrade(t, l, old, supported) })
 	}
+	if r.commit == "b907bf7" && l.name == "default" && supported["cron"] {
+		t.Run("job-history", func(t *testing.T) { historyIsAResult(t, l, old) })
+	}
 	eachDirection(t, old, func(t *testing.T, first, second *tree) {
 		var a, b *peer
 		unordered := excepted(t, old, "token-order")

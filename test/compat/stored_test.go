@@ -5,6 +5,7 @@ import (
 	"path/filepath"
 	"strconv"
 	"strings"
+	"testing"
 	"time"
 
 	"github.com/pawl-lock/pawl/internal/testkit"
@@ -121,5 +122,26 @@ func cronIsNotRepeated(p pair) {
 		p.Errorf("VIOLATION: the %s process ran the tick again", p.second.label)
 	} else if r.Status != "ok" && r.Status != "mismatch" {
 		p.Error(r.Error)
+	}
+}
+
+// historyIsAResult checks that a release without the history of jobs takes one for the result of a finished Once.
+func historyIsAResult(t *testing.T, l layout, release *tree) {
+	old, now := l.connect(t, release, longTTL), l.connect(t, workingTree(t), longTTL)
+	run := request{Op: "cron", Name: newName(), Token: time.Now().Unix() - 1}
+	history := "@job:cron:" + run.Name
+	if !now.do(run).Ran {
+		t.Fatal("the new process did not run the tick")
+	}
+	ls := newShell(t, release, l.url).run("ls", "--store-timeout", timeout.String(), "--json", "@job:")
+	if ls.code != 0 || strings.Contains(ls.stdout, history) {
+		t.Errorf("old pawl ls: exit code %d, want 0 and no lock %s: %s%s", ls.code, history, ls.stdout, ls.stderr)
+	}
+	if old.do(run).Ran {
+		t.Error("VIOLATION: the old process ran the tick again")
+	}
+	// A history is not JSON, so Once finds the result but cannot decode it.
+	if r := old.send(request{Op: "once", Name: history}); r.Ran || !strings.Contains(r.Error, "the recorded result is no string") {
+		t.Errorf("the old process finds no finished Once at %s (ran: %v): %s", history, r.Ran, r.Error)
 	}
 }
