@@ -21,6 +21,8 @@ import (
 const (
 	minSplitDelay = 2 * time.Millisecond
 	maxSplitDelay = 500 * time.Millisecond
+
+	maxKeptRoundTrips = 6 // for which a waiter without priority keeps a vote
 )
 
 // keepVoteUntilLocked returns until when a waiter without a majority keeps a vote.
@@ -36,7 +38,8 @@ func (c *claim) keepVoteUntilLocked(v *voter) driver.Instant {
 	case c.hasPriorityLocked():
 		return latest
 	}
-	return min(failed.Add(roundTrip), latest)
+	// Each attempt moves failed, so a waiter that retries without a pause needs a limit that counts from the vote.
+	return min(failed.Add(roundTrip), v.vote.sent.Add(maxKeptRoundTrips*roundTrip), latest)
 }
 
 // hasPriorityLocked reports whether the first member that voted or refused has voted.
