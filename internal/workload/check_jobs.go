@@ -245,7 +245,8 @@ func (a *analysis) mayBeExhausted(due, by Moment) bool {
 	for _, r := range a.Runs {
 		orderly := r.interrupted(a.Program) || r.Job.Lost == pawl.Closing
 		ending := span{r.Job.Done, r.Job.Done + a.storeTime()}
-		returned := !r.Counts && orderly && a.stored(r.Job.Call, ending) && !a.revokedUnnoticed(r) && !r.lost()
+		lostFirst := !r.Recordable && r.Job.Lost != pawl.Closing // its tick may have expired just before the shutdown
+		returned := !r.Counts && orderly && !lostFirst && a.stored(r.Job.Call, ending) && !a.revokedUnnoticed(r) && !r.lost()
 		if r.Due == due && r.Job.Granted < by && !returned {
 			used++
 		}
