@@ -73,7 +73,7 @@ func (r *endedRun) judge(ctx context.Context, turn *Turn, err error) error {
 	lost, _ := errors.AsType[*LostError](turn.job.Err())
 	failure := err
 	if lost != nil {
-		failure = join(err, lost)
+		failure = withLoss(err, lost)
 	}
 	_, panicked := err.(*panicError) // Unwrap of the function's own error might panic.
 	closing := lost != nil && lost.Reason == Closing
@@ -92,7 +92,7 @@ func (r *endedRun) judge(ctx context.Context, turn *Turn, err error) error {
 		r.setOutcome(runInterrupted, failure)
 	case turn.tick.Err() != nil || lost != nil && !tooLong:
 		if lost == nil {
-			failure = join(err, turn.tick.Err())
+			failure = withLoss(err, turn.tick.Err())
 		}
 		r.setOutcome(runLost, failure)
 	default:
@@ -100,6 +100,14 @@ func (r *endedRun) judge(ctx context.Context, turn *Turn, err error) error {
 		r.final = true
 	}
 	return failure
+}
+
+// withLoss joins loss to err, unless the function has returned that as the cause of its context.
+func withLoss(err, loss error) error {
+	if err == loss {
+		return err
+	}
+	return join(err, loss)
 }
 
 // panicError is a panic of a scheduled function.

@@ -399,6 +399,9 @@ func TestJobHistoryShowsALoss(t *testing.T) {
 		n.Break(nil)
 		time.Sleep(2 * time.Minute)
 		f.wantHistory("last: tick 0 attempt 1 lost; next: 1")
+		if text := f.job().Last.Error; strings.Count(text, `"job": lost`) > 1 || !strings.Contains(text, "lost: expired") {
+			t.Errorf("got the error %q, want the loss once", text)
+		}
 	})
 }
 
