@@ -78,6 +78,9 @@ func (a *analysis) favored(name string, s span) *Process {
 		if l.Kind == Fair { // its waiters queue one by one, so that many of one process may be ahead
 			continue
 		}
+		if a.Traits.Contention > 0 && l.Call.Step.Span == 1 { // it writes without a pause, and so wins the conflicts
+			continue
+		}
 		turns[p]++
 		ends[p] = l.Granted + slice
 		if turns[p] > maxTurns {
