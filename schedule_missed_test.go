@@ -15,6 +15,7 @@ import (
 
 	"github.com/pawl-lock/pawl"
 	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/testkit"
 	"github.com/pawl-lock/pawl/memlock"
 )
 
@@ -338,4 +339,35 @@ func TestOutageThatEndsJustAfterATick(t *testing.T) {
 			})
 		}
 	}
+}
+
+// Each node finds the job's mutex held by another one, which has acquired it only to skip its own tick.
+func TestNodesWithAPeriodBelowTheLatencyDoNotSkipEveryTick(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		backend := memlock.New()
+		distant := func(ctx context.Context, c testkit.Call) error {
+			time.Sleep(time.Millisecond)
+			defer time.Sleep(time.Millisecond)
+			return c.Send(ctx)
+		}
+		ctx, stop := context.WithTimeout(t.Context(), 2*time.Second)
+		defer stop()
+		var runs atomic.Int32
+		var wg sync.WaitGroup
+		for range 4 {
+			wg.Go(func() {
+				locks := pawl.New(testkit.WithFault(backend.Share(), distant))
+				defer locks.Close()
+				locks.Schedule("job", time.Millisecond).Run(ctx, func(context.Context) error {
+					runs.Add(1)
+					return nil
+				})
+			})
+			time.Sleep(1300 * time.Microsecond)
+		}
+		wg.Wait()
+		if runs.Load() < 100 {
+			t.Errorf("%d runs in 1,000 round trips", runs.Load())
+		}
+	})
 }

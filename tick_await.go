@@ -8,6 +8,9 @@ import (
 	"github.com/pawl-lock/pawl/driver"
 )
 
+// skipRoundTrips is the age of a tick from which a wait for the job's mutex can make a node skip it.
+const skipRoundTrips = 20
+
 // await acquires tick and then the job's mutex. It returns driver.ErrDone if the tick has been run, or is skipped.
 // retried says that an earlier call for this tick has failed.
 func (s *Schedule) await(ctx context.Context, tick time.Time, retried bool) (*Turn, error) {
@@ -34,8 +37,10 @@ func (s *Schedule) await(ctx context.Context, tick time.Time, retried bool) (*Tu
 		return nil, err
 	}
 
-	// Latency alone does not make a node skip a tick, or a job with a very short period would never run.
-	delayed := (busy || retried) && !takeover
+	// Latency alone does not make a node skip a tick, or a job with a very short period would never run. That includes
+	// the wait for other nodes that hold the mutex only to skip their ticks.
+	waited := busy && time.Since(tick) > skipRoundTrips*s.c.latency.roundTrip()
+	delayed := (waited || retried) && !takeover
 	if (s.opts.SkipMissed || delayed) && s.superseded(tick) {
 		turn.skip()
 		return nil, driver.ErrDone
