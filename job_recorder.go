@@ -177,8 +177,9 @@ func (r *recorder) catchUp(ctx context.Context, tick time.Time) {
 // firstRecheck is when an idle node first reads the history again. The interval doubles.
 const firstRecheck = 5 * time.Minute
 
-// correctNext replaces a next tick that has passed with tick, now and then until shortly before that is due. After a
-// change of the plan, the last node with the old one leaves such a tick, and the job would look overdue.
+// correctNext blocks while this node waits for tick, and reads the history at growing intervals. If the stored next tick
+// has passed, it stores tick instead. After a change of the plan, the last node with the old plan leaves such a stale
+// tick, and the job would look overdue. It returns at least a minute before tick is due.
 func (r *recorder) correctNext(ctx context.Context, tick time.Time) {
 	for wait := firstRecheck; r.store != nil && time.Until(tick)-time.Minute > wait; wait = 2 * min(wait, forever) {
 		if !sleepUntil(ctx, time.Now().Add(wait)) {

@@ -69,7 +69,8 @@ func (c *Client) Schedule(name string, period time.Duration) *Schedule {
 
 // ScheduleOn returns a job that runs once per tick of plan. Unless SkipMissed is set, Run starts with the latest tick
 // that has passed if the backend shows that the job ran at one of the 30 ticks before it. A first deployment and an
-// edited plan therefore wait for their next tick.
+// edited plan therefore wait for their next tick. A node that starts during a run of the latest tick always waits for
+// that tick, so that it can take it over.
 func (c *Client) ScheduleOn(name string, plan Plan) *Schedule {
 	return &Schedule{c: c, name: name, plan: plan}
 }

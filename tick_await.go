@@ -8,7 +8,7 @@ import (
 	"github.com/pawl-lock/pawl/driver"
 )
 
-// skipRoundTrips is the age of a tick from which a wait for the job's mutex can make a node skip it.
+// A node that had to wait for the job's mutex skips its tick only if the tick is older than this many round trips.
 const skipRoundTrips = 20
 
 // await acquires tick and then the job's mutex. It returns driver.ErrDone if the tick has been run, or is skipped.
