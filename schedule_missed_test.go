@@ -341,33 +341,45 @@ func TestOutageThatEndsJustAfterATick(t *testing.T) {
 	}
 }
 
-// Each node finds the job's mutex held by another one, which has acquired it only to skip its own tick.
+// Nodes that queue for the job's mutex with different ticks must not delay each other until all of these are skipped.
 func TestNodesWithAPeriodBelowTheLatencyDoNotSkipEveryTick(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		backend := memlock.New()
-		distant := func(ctx context.Context, c testkit.Call) error {
-			time.Sleep(time.Millisecond)
-			defer time.Sleep(time.Millisecond)
-			return c.Send(ctx)
+	const roundTrip = 2 * time.Millisecond
+	for _, nodes := range []int{4, 24} {
+		for _, period := range []time.Duration{roundTrip / 2, 3 * roundTrip / 2, 6 * roundTrip} {
+			for _, options := range []pawl.ScheduleOptions{{}, {SkipMissed: true}} {
+				var runs int32
+				synctest.Test(t, func(t *testing.T) { runs = countRuns(t, nodes, period, roundTrip, options) })
+				if runs < 60 {
+					t.Errorf("%d nodes, period %v, %+v: %d runs in 500 round trips", nodes, period, options, runs)
+				}
+			}
 		}
-		ctx, stop := context.WithTimeout(t.Context(), 2*time.Second)
-		defer stop()
-		var runs atomic.Int32
-		var wg sync.WaitGroup
-		for range 4 {
-			wg.Go(func() {
-				locks := pawl.New(testkit.WithFault(backend.Share(), distant))
-				defer locks.Close()
-				locks.Schedule("job", time.Millisecond).Run(ctx, func(context.Context) error {
-					runs.Add(1)
-					return nil
-				})
+	}
+}
+
+// countRuns runs an empty job for 500 round trips, on nodes that start one after the other.
+func countRuns(t *testing.T, nodes int, period, roundTrip time.Duration, options pawl.ScheduleOptions) int32 {
+	backend := memlock.New()
+	distant := func(ctx context.Context, c testkit.Call) error {
+		time.Sleep(roundTrip / 2)
+		defer time.Sleep(roundTrip / 2)
+		return c.Send(ctx)
+	}
+	ctx, stop := context.WithTimeout(t.Context(), 500*roundTrip)
+	defer stop()
+	var runs atomic.Int32
+	var wg sync.WaitGroup
+	for range nodes {
+		wg.Go(func() {
+			locks := pawl.New(testkit.WithFault(backend.Share(), distant))
+			defer locks.Close()
+			locks.Schedule("job", period).With(options).Run(ctx, func(context.Context) error {
+				runs.Add(1)
+				return nil
 			})
-			time.Sleep(1300 * time.Microsecond)
-		}
-		wg.Wait()
-		if runs.Load() < 100 {
-			t.Errorf("%d runs in 1,000 round trips", runs.Load())
-		}
-	})
+		})
+		time.Sleep(1300 * time.Microsecond)
+	}
+	wg.Wait()
+	return runs.Load()
 }

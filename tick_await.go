@@ -8,8 +8,14 @@ import (
 	"github.com/pawl-lock/pawl/driver"
 )
 
-// A node that had to wait for the job's mutex skips its tick only if the tick is older than this many round trips.
-const skipRoundTrips = 20
+// Latency alone must not make nodes skip their ticks, or a job with a very short period would never run.
+const (
+	// A node does not wait for the job's mutex if the next tick follows its own within this many round trips. Such ticks
+	// would join the queue faster than their nodes can skip them.
+	queueRoundTrips = 5
+	// Unless the backend has failed, a node that has the job's mutex runs a tick that is at most this many round trips old.
+	skipRoundTrips = 20
+)
 
 // await acquires tick and then the job's mutex. It returns driver.ErrDone if the tick has been run, or is skipped.
 // retried says that an earlier call for this tick has failed.
@@ -25,7 +31,8 @@ func (s *Schedule) await(ctx context.Context, tick time.Time, retried bool) (*Tu
 
 	// A node that takes a tick over always waits for the mutex, which the node that died may still hold.
 	policy := waitIfBusy
-	if s.opts.SkipMissed && !takeover {
+	frequent := s.deadline(tick).Sub(tick) < queueRoundTrips*s.c.latency.roundTrip()
+	if (s.opts.SkipMissed || frequent) && !takeover {
 		policy = failIfBusy
 	}
 	busy, err := turn.acquireMutex(ctx, policy)
@@ -37,11 +44,10 @@ func (s *Schedule) await(ctx context.Context, tick time.Time, retried bool) (*Tu
 		return nil, err
 	}
 
-	// Latency alone does not make a node skip a tick, or a job with a very short period would never run. That includes
-	// the wait for other nodes that hold the mutex only to skip their ticks.
-	waited := busy && time.Since(tick) > skipRoundTrips*s.c.latency.roundTrip()
-	delayed := (waited || retried) && !takeover
-	if (s.opts.SkipMissed || delayed) && s.superseded(tick) {
+	old := time.Since(tick) > skipRoundTrips*s.c.latency.roundTrip()
+	missed := s.opts.SkipMissed && (old || retried)
+	delayed := (busy && old || retried) && !takeover
+	if (missed || delayed) && s.superseded(tick) {
 		turn.skip()
 		return nil, driver.ErrDone
 	}
