@@ -62,15 +62,16 @@ func Once[T any](ctx context.Context, c *Client, key string, window time.Duratio
 func (t *target) recordResult(ctx context.Context, l *Lease, v any, window time.Duration) error {
 	value, err := resultjson.Marshal(v, t.c.warn)
 	size := len(value)
+	limit := t.c.limits().Result
+	rec := &storedResult{keep: ceilMillis(window), value: value, short: shortForm(v, limit)}
 	if err != nil {
-		value = []byte(noResultPrefix + "it cannot be encoded as JSON")
+		rec.value = []byte(noResultPrefix + "it cannot be encoded as JSON")
 		err = fmt.Errorf("done, but its result cannot be recorded: %w: %w", err, ErrNoResult)
-	} else if limit := t.c.limits().Result; exceeds(size, limit) {
-		value = tooLargeMarker(size)
+	} else if exceeds(size, limit) {
+		rec.value = rec.marker()
 		err = fmt.Errorf("done, but its result has %d bytes and this backend stores at most %d: %w", size, limit,
 			ErrNoResult)
 	}
-	rec := &storedResult{keep: ceilMillis(window), value: value}
 	if e := l.end(byAbort, rec); e != nil && !(errors.Is(e, errReleaseUnconfirmed) && t.hasRecord(ctx, rec.value)) {
 		return fmt.Errorf("done, but perhaps not recorded: %w", e)
 	}
@@ -78,6 +79,19 @@ func (t *target) recordResult(ctx context.Context, l *Lease, v any, window time.
 		return fmt.Errorf("done, but the backend rejects its result of %d bytes: %w", size, ErrNoResult)
 	}
 	return err
+}
+
+// shortForm returns the short form of v if it has one within limit, and otherwise nil.
+func shortForm(v any, limit int) []byte {
+	s, ok := v.(resultjson.Shortener)
+	if !ok {
+		return nil
+	}
+	short := s.Short()
+	if exceeds(len(short), limit) {
+		return nil
+	}
+	return short
 }
 
 // hasRecord reports whether the backend shows value as the result of the Once t.

@@ -34,7 +34,16 @@ const (
 type storedResult struct {
 	keep     time.Duration
 	value    []byte
+	short    []byte      // the value's own marker, or nil; see resultjson.Short
 	replaced atomic.Bool // the backend rejected the value, so a marker was stored instead
+}
+
+// marker returns what is stored in place of the value if that is too large.
+func (r *storedResult) marker() []byte {
+	if r.short != nil {
+		return r.short
+	}
+	return tooLargeMarker(len(r.value))
 }
 
 // replaceValue puts a marker in place of a value that the backend has rejected. It returns false if r is nil, or if the
@@ -43,7 +52,7 @@ func (r *storedResult) replaceValue() bool {
 	if r == nil || r.replaced.Load() {
 		return false
 	}
-	marker := tooLargeMarker(len(r.value))
+	marker := r.marker()
 	if len(marker) >= len(r.value) {
 		return false
 	}

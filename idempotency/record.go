@@ -1,9 +1,12 @@
 package idempotency
 
 import (
+	"encoding/json"
 	"net/http"
 	"slices"
 	"strings"
+
+	"github.com/pawl-lock/pawl/internal/resultjson"
 )
 
 // record is the result of a key's Once. Its JSON is a stored format.
@@ -17,6 +20,17 @@ type record struct {
 }
 
 func (r record) isValid() bool { return r.Fingerprint != "" && r.Status >= 200 && r.Status < 500 }
+
+// withoutResponse returns what is stored of r if its response is too large.
+func (r record) withoutResponse() record {
+	return record{Fingerprint: r.Fingerprint, Status: r.Status, TooLarge: true}
+}
+
+// Short implements resultjson.Shortener, so that the fingerprint is stored even if the backend cannot store r.
+func (r record) Short() resultjson.Short {
+	text, _ := json.Marshal(r.withoutResponse()) // cannot fail
+	return text
+}
 
 // size is at least three quarters of the length of r's headers, body and trailers in JSON.
 func (r record) size() int { return r.Header.size() + len(r.Body) + r.Trailer.size() }

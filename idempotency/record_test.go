@@ -87,6 +87,16 @@ type limited struct {
 
 func (l limited) Limits() driver.Limits { return driver.Limits{Result: l.bytes} }
 
+// rejecting is limited, except that it does not know its limit in advance.
+type rejecting limited
+
+func (r rejecting) Release(ctx context.Context, h driver.Hold, end driver.End) error {
+	if len(end.Value) > r.bytes {
+		return driver.ErrInvalid
+	}
+	return r.Driver.Release(ctx, h, end)
+}
+
 func TestLargeResponse(t *testing.T) {
 	const gone = "replay 410 problem: A request with this Idempotency-Key was processed"
 	writing := func(parts ...string) func(http.ResponseWriter, *http.Request, int) {
@@ -126,12 +136,25 @@ func TestLargeResponse(t *testing.T) {
 		s.want(s.replica(), post(), "500 the bank is down")
 		s.want(s.replica(), post(), "201 charge 2")
 	})
-	inFakeTime(t, "above the backend's limit is recorded as done", func(t *testing.T, s *service) {
-		body := strings.Repeat("x", 1000)
+	body := strings.Repeat("x", 1000)
+	for name, backend := range map[string]func(driver.Driver) driver.Driver{
+		"above the backend's limit": func(d driver.Driver) driver.Driver { return limited{d, 500} },
+		"that the backend rejects":  func(d driver.Driver) driver.Driver { return rejecting{d, 500} },
+	} {
+		inFakeTime(t, name+" is recorded as done", func(t *testing.T, s *service) {
+			s.handle = writing(body)
+			h := s.replicaOn(backend(s.backend.Share()))
+			s.want(h, post(), "200 "+body)
+			s.wantLog("too large for the backend")
+			s.want(h, post(), gone+" with status 200")
+			s.want(h, newRequest("POST", "/charges", "amount=999"), "422 problem")
+			s.wantRuns(1)
+		})
+	}
+	inFakeTime(t, "is recorded as done where not even its fingerprint fits", func(t *testing.T, s *service) {
 		s.handle = writing(body)
-		h := s.replicaOn(limited{s.backend.Share(), 500})
+		h := s.replicaOn(limited{s.backend.Share(), 80})
 		s.want(h, post(), "200 "+body)
-		s.wantLog("too large for the backend")
 		s.want(h, post(), gone+", but")
 		s.wantRuns(1)
 	})

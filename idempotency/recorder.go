@@ -122,7 +122,7 @@ func (r *recorder) record(fingerprint string) record {
 		Trailer:     r.trailer().withoutCookies(),
 	}
 	if r.started || full.size() > r.limit {
-		return record{Fingerprint: fingerprint, Status: r.status, TooLarge: true}
+		return full.withoutResponse()
 	}
 	return full
 }

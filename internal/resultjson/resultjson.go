@@ -31,6 +31,13 @@ func Marshal(v any, warn func(msg string, args ...any)) ([]byte, error) {
 	return json.Marshal(v)
 }
 
+// Short is the JSON that is stored in place of a result that is too large for the backend. Later callers get it as the
+// result. The type is internal, so only pawl's own results can have a short form.
+type Short []byte
+
+// Shortener is a result that has a [Short] form.
+type Shortener interface{ Short() Short }
+
 // examine adds t to addressed. Package json calls a marshaler with a pointer receiver, such as that of big.Int, only for
 // a value that it can address. So a type that would lose data is encoded through a pointer if that loses none. Any other
 // type keeps the encoding that earlier releases gave it.
