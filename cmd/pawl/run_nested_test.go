@@ -3,10 +3,13 @@
 package main
 
 import (
+	"bytes"
 	"net/url"
 	"strings"
+	"sync/atomic"
 	"testing"
 
+	"github.com/pawl-lock/pawl/internal/testkit"
 	"github.com/pawl-lock/pawl/sqllock/sqltest"
 )
 
@@ -56,4 +59,27 @@ func TestNestedRunAfterPostgresSettingsHaveChanged(t *testing.T) {
 	checkElsewhere(s, "export PGSERVICEFILE=second", "export PGSERVICEFILE=first")
 	// A setting that changes but selects the same tables does not keep a run from joining.
 	checkElsewhere(s, "export PGOPTIONS=-csearch_path=other", "export PGOPTIONS=-cstatement_timeout=1h")
+}
+
+// A nested run that cannot tell whether the lock is its outer run's must not wait for it.
+func TestNestedRunWhileTheBackendFails(t *testing.T) {
+	t.Parallel()
+	u, err := url.Parse(sqltest.StartPostgres(t).URL)
+	if err != nil {
+		t.Fatal(err)
+	}
+	const setting = "-cstatement_timeout=1h"
+	var failed atomic.Bool
+	proxy := testkit.StartProxy(t, u.Host)
+	proxy.Watch(nil, func(_ *testkit.Link, _ testkit.Direction, data []byte) testkit.Action {
+		if bytes.Contains(data, []byte(setting)) && !failed.Swap(true) { // the nested run's first connection
+			return testkit.Cut
+		}
+		return testkit.Pass
+	})
+	u.Host, u.RawQuery = proxy.Addr, "sslmode=disable"
+	s := &sandbox{t: t, dir: t.TempDir(), env: []string{"PAWL_BACKEND=" + u.String()}}
+	s.inTemp()
+	p := s.start("run", "x", "env", "PGOPTIONS="+setting, "pawl", "run", "-n", "x", "true")
+	p.wantCode(69)
 }
