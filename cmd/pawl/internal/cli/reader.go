@@ -9,6 +9,7 @@ import (
 	"github.com/pawl-lock/pawl"
 	"github.com/pawl-lock/pawl/cmd/pawl/internal/backend"
 	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/task"
 )
 
 // reader is the driver of the commands that show locks. It creates nothing in the backend, and shows one that pawl has
@@ -18,12 +19,14 @@ type reader struct {
 	target target
 	unused atomic.Bool // a call found no tables or no directory
 
+	life *task.Lifetime // ends with Close
+
 	mu chan struct{} // a mutex that a context can stop waiting for
 	d  driver.Driver
 }
 
 func (g *globals) newReader(t target) *reader {
-	return &reader{g: g, target: t, mu: make(chan struct{}, 1)}
+	return &reader{g: g, target: t, life: task.NewLifetime(context.Background()), mu: make(chan struct{}, 1)}
 }
 
 // read connects to the chosen backend, for a command that only shows locks.
@@ -51,10 +54,32 @@ func (r *reader) String() string {
 func (r *reader) connect(ctx context.Context) (driver.Inspector, error) {
 	select {
 	case r.mu <- struct{}{}:
-		defer func() { <-r.mu }()
 	case <-ctx.Done():
 		return nil, context.Cause(ctx)
 	}
+	if r.d != nil || r.target.cluster == nil {
+		return r.connectAndUnlock(ctx)
+	}
+
+	// A credential plugin may take longer than a poll may, so it goes on for the next request. Close waits for r.mu.
+	var in driver.Inspector
+	done := make(chan error, 1)
+	go func() {
+		var err error
+		in, err = r.connectAndUnlock(r.life)
+		done <- err
+	}()
+	select {
+	case err := <-done:
+		return in, err
+	case <-ctx.Done():
+		return nil, context.Cause(ctx)
+	}
+}
+
+// connectAndUnlock opens the backend unless it is open, and then unlocks r.mu.
+func (r *reader) connectAndUnlock(ctx context.Context) (driver.Inspector, error) {
+	defer func() { <-r.mu }()
 	if r.d == nil {
 		var err error
 		r.d, err = r.g.open(ctx, r.target, backend.OpenExisting)
@@ -118,6 +143,7 @@ func (r *reader) Release(ctx context.Context, h driver.Hold, end driver.End) err
 }
 
 func (r *reader) Close() error {
+	r.life.End()
 	r.mu <- struct{}{}
 	defer func() { <-r.mu }()
 	if r.d == nil {
