@@ -34,6 +34,7 @@ func (c *core) inheritLocked(w *waiter) bool {
 	p.hold.waiter = w
 	w.pending = p.hold
 	w.held = p.held
+	w.keepsPosition = true
 	if p.pollAt <= driver.Now() {
 		c.startRequestLocked(w)
 		return true

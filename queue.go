@@ -30,6 +30,7 @@ type localQueue struct {
 	window       window
 	holds        int32
 	inFlight     int32 // requests
+	trying       int32 // those of them that are for a TryLock
 	round        int32 // requests sent so far
 	full         bool  // the backend refused the last new request, so concurrent ones would be refused too
 }
@@ -186,7 +187,7 @@ func (c *core) advanceLocked(w *waiter) bool {
 		return false
 	case c.reuseHoldLocked(w), w.try && c.failIfHeldLocked(w):
 		return true
-	case !w.q.mayRequest(w.t):
+	case !w.q.mayRequest(w):
 		return false
 	case c.inheritLocked(w):
 		return true
@@ -218,20 +219,32 @@ func (c *core) reuseHoldLocked(w *waiter) bool {
 	return false
 }
 
-// mayRequest reports whether one more waiter may send a request. Beside the contender, that needs a shared kind of lock
-// and a reason to expect a grant.
-func (q *localQueue) mayRequest(t *target) bool {
+// mayRequest reports whether w may send a request. Beside the contender, that needs a shared kind of lock and a reason
+// to expect a grant.
+func (q *localQueue) mayRequest(w *waiter) bool {
+	t := w.t
 	switch {
 	case q.exclusive != nil:
 		return false
 	case q.contender == nil:
 		return true
-	case !t.kind.Shared() || q.contender.t.kind != t.kind || q.full || q.outage != nil || q.inFlight >= q.window.size():
+	case !t.kind.Shared() || q.contender.t.kind != t.kind || q.full || q.outage != nil:
+		return false
+	case q.isOvertakenTry(w) && 2*q.trying < q.window.size():
+		return true
+	case q.inFlight >= q.window.size():
 		return false
 	case t.kind == driver.Read: // a reader that can join the contender's hold waits for it
 		return q.shared != nil && !(t.c.opts.readersShare() && t.equivalent(q.contender.t))
 	}
 	return t.permits <= cmp.Or(q.limit, t.limit)-q.permits
+}
+
+// isOvertakenTry reports whether w is a TryLock, and a Lock that is no heavier has become the contender since w arrived.
+// Lock calls are served first, so a steady stream of them would keep w from ever sending a request.
+func (q *localQueue) isOvertakenTry(w *waiter) bool {
+	o := q.contender
+	return w.try && !o.try && w.round < o.round && w.weight() >= o.weight()
 }
 
 // startRequestLocked makes w send a request.
@@ -318,6 +331,9 @@ func (c *core) setStateLocked(w *waiter, s waiterState) {
 	}
 	if w.state == requesting {
 		q.inFlight--
+		if w.try {
+			q.trying--
+		}
 		q.permits -= w.t.permits
 		if c.closed {
 			c.tasks.Add(-1) // see closeQueuesLocked
@@ -326,6 +342,9 @@ func (c *core) setStateLocked(w *waiter, s waiterState) {
 	w.state = s
 	if s == requesting {
 		q.inFlight++
+		if w.try {
+			q.trying++
+		}
 		q.permits += w.t.permits
 	}
 }

@@ -281,3 +281,63 @@ func TestFairLockKeepsTheOrderAcrossProcesses(t *testing.T) {
 		want(t, "order", strings.Join(order, " "), "0 1 2 3 4 5 6 7 8 9 10 11")
 	})
 }
+
+func TestInspectCountsAnInheritedPositionOnce(t *testing.T) {
+	inWorld(t, func(t *world) {
+		a, _ := t.process()
+		b, _ := t.process()
+		held := t.must(b.Mutex("x"))
+		ctx, cancel := context.WithCancel(t.Context())
+		t.lock(ctx, a.Mutex("x"))
+		next := t.lock(t.Context(), a.Mutex("x"))
+		cancel()
+		t.waits(next)
+		info, err := a.Inspect(t.Context(), "x")
+		wantIs(t, err, nil)
+		want(t, "waiters", info.Waiters, 1)
+		held.Unlock()
+		t.got(next).Unlock()
+	})
+}
+
+// Lock calls are served before TryLock calls, and here they always fill the window or request all permits.
+func TestTryLockOfASharedLockIsNotStarvedByLocks(t *testing.T) {
+	for name, locker := range map[string]func(*pawl.Client) pawl.Locker{
+		"many permits": func(c *pawl.Client) pawl.Locker { return c.Semaphore("x", 1000) },
+		"few permits":  func(c *pawl.Client) pawl.Locker { return c.Semaphore("x", 40) },
+		"readers":      func(c *pawl.Client) pawl.Locker { return c.RWMutex("x").RLocker() },
+	} {
+		t.Run(name, func(t *testing.T) {
+			inWorld(t, func(t *world) {
+				c, wire := t.process(pawl.Options{MaxHold: time.Hour}) // so that readers share no hold
+				wire.all("Try", fault{Before: 100 * time.Millisecond, After: 100 * time.Millisecond})
+				lock := locker(c)
+				ctx, cancel := context.WithCancel(t.Context())
+				var callers sync.WaitGroup
+				for range 100 {
+					callers.Go(func() {
+						for ctx.Err() == nil {
+							lock.Do(ctx, func(context.Context) error {
+								time.Sleep(10 * time.Millisecond)
+								return nil
+							})
+						}
+					})
+				}
+				time.Sleep(time.Second / 2)
+				var tries sync.WaitGroup
+				for range 20 {
+					tries.Go(func() {
+						err := lock.TryDo(t.Context(), nothing)
+						if err != nil && !errors.Is(err, pawl.ErrHeld) {
+							t.Error(err)
+						}
+					})
+				}
+				tries.Wait()
+				cancel()
+				callers.Wait()
+			})
+		})
+	}
+}

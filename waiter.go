@@ -139,7 +139,7 @@ func (w *waiter) detachPendingLocked() *hold {
 // waitList is a list of waiters in order of arrival.
 type waitList struct{ head, tail *waiter }
 
-// firstQueued returns the first waiter in the state queued. At most maxInFlight waiters are ahead of it.
+// firstQueued returns the first waiter in the state queued. Only waiters with a request are ahead of it.
 func (l *waitList) firstQueued() *waiter { return l.head.firstQueued() }
 
 // firstQueued returns the first waiter in the state queued from w on. w may be nil.
