@@ -375,3 +375,17 @@ func TestAllSaysWhatEndedTheWait(t *testing.T) {
 		held.Unlock()
 	})
 }
+
+// All stops waiting for its second lock, and its deadline passes while it releases the first.
+func TestAllIsUnavailableIfItsDeadlinePassesDuringARelease(t *testing.T) {
+	inWorld(t, func(t *world) {
+		c, wire := t.process(pawl.Options{Wait: time.Second})
+		wire.next("Try", fault{})
+		for _, method := range []string{"Try", "Release", "Leave"} {
+			wire.all(method, fault{Never: true, Hang: true})
+		}
+		_, err := pawl.All(c.Mutex("a"), c.Mutex("b")).Lock(t.Context())
+		wantIs(t, err, pawl.ErrUnavailable, errDeadline)
+		wire.heal()
+	})
+}

@@ -37,6 +37,13 @@ func (s *lockSequence) measure(t *target, acquire func() (*Lease, error)) (*Leas
 	return l, err
 }
 
+// addHeld counts d as a wait for t, which is known to have had another holder.
+func (s *lockSequence) addHeld(t *target, d time.Duration) {
+	s.total += d
+	s.held += d
+	s.name = t.name
+}
+
 // blame returns err, or a *HeldError if err only says that ctx has ended and other holders took most of the time.
 func (s *lockSequence) blame(ctx context.Context, err error) error {
 	if ctx.Err() == nil || 2*s.held <= s.total {

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"hash/fnv"
+	"time"
 
 	"github.com/pawl-lock/pawl/driver"
 )
@@ -102,14 +103,19 @@ func (s *Striped) any(ctx context.Context, from int, mode acquireMode,
 	wait, cancel := s.c.opts.limitWait(ctx)
 	defer cancel()
 	var sequence lockSequence
+	var worked time.Duration
 	for _, i := range later {
-		l, err := sequence.lock(wait, s.Segment(i).self())
+		t := s.Segment(i).self()
+		sequence.addHeld(t, worked) // the time of fn is not the backend's
+		l, err := sequence.lock(wait, t)
 		if err != nil {
 			return false, sequence.blame(wait, err)
 		}
+		begin := driver.Now()
 		if found, err := visit(ctx, l, i, fn); found || err != nil {
 			return found, err
 		}
+		worked = driver.Now().Sub(begin)
 	}
 	return false, nil
 }

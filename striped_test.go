@@ -241,3 +241,23 @@ func TestStripedOf(t *testing.T) {
 		}
 	}
 }
+
+// The time of the function is not blamed on the backend, whether the wait ends before or during the next request.
+func TestAnyIsErrHeldIfItsFunctionUsesUpTheWait(t *testing.T) {
+	for _, work := range []time.Duration{2 * time.Second, 750 * time.Millisecond} {
+		inWorld(t, func(t *world) {
+			a, wire := t.process(pawl.Options{Wait: time.Second})
+			b, _ := t.process()
+			wire.all("Try", fault{After: 200 * time.Millisecond})
+			first := t.must(b.Striped("s", 3).Segment(0))
+			second := t.must(b.Striped("s", 3).Segment(1))
+			_, err := a.Striped("s", 3).Any(t.Context(), 0, func(context.Context, int) (bool, error) {
+				first.Unlock()
+				second.Unlock()
+				time.Sleep(work)
+				return false, nil
+			})
+			wantIs(t, err, pawl.ErrHeld, errDeadline)
+		})
+	}
+}
