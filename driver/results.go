@@ -36,7 +36,7 @@ type ResultStore interface {
 	// is bytewise greater, it changes nothing and returns nil, so a repeated or late request is harmless. If the name has
 	// a hold, it changes nothing and returns ErrHeld or ErrMismatch. What it writes is an ordinary result of a Once.
 	//
-	// It exists for the history of jobs: ASCII values of up to 4 KiB that begin with a counter of fixed width. A name is
+	// It exists for the history of jobs: a few KiB of UTF-8 that begin with a counter of fixed width. A name is
 	// rewritten for years, so a call leaves nothing behind of the result that it replaces.
 	PutResult(ctx context.Context, name string, value []byte, keep time.Duration) error
 }
