@@ -17,6 +17,10 @@ type Lifetime struct {
 	end context.CancelCauseFunc
 	mu  sync.Mutex
 	wg  sync.WaitGroup
+
+	callsMu  sync.Mutex
+	lastCall uint64
+	calls    map[uint64]context.CancelCauseFunc // in flight; a context.AfterFunc for each would allocate
 }
 
 // NewLifetime returns a Lifetime that has the values of parent.
@@ -40,18 +44,51 @@ func (l *Lifetime) Ready(ctx context.Context) error {
 
 // WithTimeout returns the context of a call. It ends with ctx, with l, or after the timeout limit.
 func (l *Lifetime) WithTimeout(ctx context.Context, limit time.Duration) (context.Context, context.CancelFunc) {
-	ctx, end := context.WithCancelCause(ctx)
-	if l.Err() != nil {
-		end(ErrClosed)
+	call, end := context.WithCancelCause(ctx)
+	id := l.addCall(end)
+	if at, ok := call.Deadline(); ok && time.Until(at) <= limit {
+		return call, func() {
+			l.removeCall(id)
+			end(nil)
+		}
 	}
-	forget, stop := context.AfterFunc(l, func() { end(ErrInterrupted) }), func() {}
-	if at, ok := ctx.Deadline(); !ok || time.Until(at) > limit {
-		ctx, stop = context.WithTimeoutCause(ctx, limit, noResponse(limit))
-	}
-	return ctx, func() {
-		forget()
+	limited, stop := context.WithTimeoutCause(call, limit, noResponse(limit))
+	return limited, func() {
+		l.removeCall(id)
 		stop()
 		end(nil)
+	}
+}
+
+// addCall arranges that end is called when l ends, and returns the argument for removeCall.
+func (l *Lifetime) addCall(end context.CancelCauseFunc) (id uint64) {
+	l.callsMu.Lock()
+	defer l.callsMu.Unlock()
+	if l.Err() != nil {
+		end(ErrClosed)
+		return 0
+	}
+	if l.calls == nil {
+		l.calls = map[uint64]context.CancelCauseFunc{}
+		context.AfterFunc(l, l.interruptCalls)
+	}
+	l.lastCall++
+	l.calls[l.lastCall] = end
+	return l.lastCall
+}
+
+func (l *Lifetime) removeCall(id uint64) {
+	l.callsMu.Lock()
+	defer l.callsMu.Unlock()
+	delete(l.calls, id)
+}
+
+// interruptCalls ends the calls in flight. It runs after l has ended, so no call is added later.
+func (l *Lifetime) interruptCalls() {
+	l.callsMu.Lock()
+	defer l.callsMu.Unlock()
+	for _, end := range l.calls {
+		end(ErrInterrupted)
 	}
 }
 

@@ -74,3 +74,33 @@ func TestBackoffDoublesUpToItsLimit(t *testing.T) {
 		t.Errorf("with a limit below the first delay: %d", got)
 	}
 }
+
+func TestLifetimeEndsOnlyCallsInFlightAndKeepsNoOthers(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		parent, endParent := context.WithCancel(t.Context())
+		l := NewLifetime(parent)
+		near, stop := context.WithTimeout(t.Context(), time.Minute)
+		defer stop()
+		var inFlight []context.Context
+		for _, caller := range []context.Context{near, t.Context()} {
+			call, stop := l.WithTimeout(caller, time.Hour)
+			defer stop()
+			inFlight = append(inFlight, call)
+			finished, finish := l.WithTimeout(caller, time.Hour)
+			finish()
+			if finished.Err() == nil {
+				t.Error("the context of a finished call has not ended")
+			}
+		}
+		if len(l.calls) != len(inFlight) {
+			t.Errorf("it keeps %d calls, want %d", len(l.calls), len(inFlight))
+		}
+		endParent()
+		synctest.Wait()
+		for _, call := range inFlight {
+			if err := context.Cause(call); err != ErrInterrupted {
+				t.Errorf("got %v, want %v", err, ErrInterrupted)
+			}
+		}
+	})
+}
