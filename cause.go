@@ -10,15 +10,19 @@ func withoutCause(ctx context.Context) context.Context {
 	if ctx.Done() == nil {
 		return ctx
 	}
-	return &causelessContext{ctx, context.WithoutCancel(ctx)}
+	return &causelessContext{ctx}
 }
 
-type causelessContext struct {
-	context.Context
-	values context.Context // context.Cause finds the cause through Value, and WithoutCancel hides it there
-}
+type causelessContext struct{ context.Context }
 
-func (c *causelessContext) Value(key any) any { return c.values.Value(key) }
+// Value hides the key through which context.Cause finds the cause. That is the only key for which endedContext has a
+// value.
+func (c *causelessContext) Value(key any) any {
+	if endedContext.Value(key) != nil {
+		return nil
+	}
+	return c.Context.Value(key)
+}
 
 // AfterFunc lets package context cancel a child of c without a goroutine that waits.
 func (c *causelessContext) AfterFunc(f func()) (stop func() bool) {

@@ -42,6 +42,8 @@ type core struct {
 	waiters sync.Pool
 	latency latency
 
+	timerPerRequest bool // tests set it to switch off the shortcut in timerless.go
+
 	reported     task.Seen // notices that are reported only once
 	events, logs callbackQueue
 

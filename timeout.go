@@ -50,9 +50,14 @@ func (c *core) withTimeout(ctx context.Context, d time.Duration) (context.Contex
 	if ctx.Done() != nil {
 		return context.WithTimeoutCause(ctx, d, errNoResponse)
 	}
+	return c.withSharedTimeout(ctx, d), func() {}
+}
+
+// withSharedTimeout returns a shared timeout that has the values of ctx. It does not end with ctx.
+func (c *core) withSharedTimeout(ctx context.Context, d time.Duration) context.Context {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return &mergedContext{c.sharedTimeoutLocked(d), ctx}, func() {}
+	return &mergedContext{c.sharedTimeoutLocked(d), ctx}
 }
 
 // waitOnlyKey marks a context whose deadline is that of Options.Wait, and not the caller's.
