@@ -47,10 +47,11 @@ type cleanupQueue struct {
 
 func (q *cleanupQueue) init() { q.byID, q.byName = map[string]*cleanup{}, map[string]*list.List{} }
 
-// pendingBefore reports whether name has a cleanup that began before t.
+// pendingBefore reports whether name has a cleanup that may have begun before t. Equal instants count: the clock
+// may be coarse, or fake.
 func (q *cleanupQueue) pendingBefore(name string, t driver.Instant) bool {
 	l := q.byName[name]
-	return l != nil && l.Front().Value.(*cleanup).since < t
+	return l != nil && l.Front().Value.(*cleanup).since <= t
 }
 
 // cleanUpLocked removes h from the backend in the background.

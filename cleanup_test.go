@@ -2,6 +2,7 @@ package pawl
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"log/slog"
@@ -13,6 +14,7 @@ import (
 	"time"
 	"unsafe"
 
+	"github.com/pawl-lock/pawl/driver"
 	"github.com/pawl-lock/pawl/internal/testkit"
 	"github.com/pawl-lock/pawl/memlock"
 )
@@ -84,4 +86,19 @@ func TestStructSizes(t *testing.T) {
 	if h, l := unsafe.Sizeof(hold{}), unsafe.Sizeof(Lease{}); h > 224 || l > 96 {
 		t.Errorf("a hold has %d bytes and a Lease %d, want at most 224 and 96", h, l)
 	}
+}
+
+// The clock may not advance between the end of a wait and the next call: in fake time, or if it is coarse.
+func TestCleanupFromTheSameInstantIsNoHolder(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := New(&nullDriver{func(context.Context) error { return &driver.HeldError{Ahead: 1} }})
+		defer c.Close()
+		m := c.FairMutex("x")
+		c.mu.Lock()
+		c.trackCleanupLocked(c.newHold(&waiter{t: &m.target}))
+		c.mu.Unlock()
+		if _, err := m.TryLock(t.Context()); errors.Is(err, ErrHeld) || !errors.Is(err, ErrUnavailable) {
+			t.Errorf("TryLock behind a position that its client has left: %v, want ErrUnavailable", err)
+		}
+	})
 }
