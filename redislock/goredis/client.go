@@ -202,17 +202,7 @@ func (a *countedArg) MarshalBinary() ([]byte, error) {
 }
 
 func newCommand(ctx context.Context, cmd wire.Command) *command {
-	args := make([]any, 0, 3+len(cmd.Keys)+len(cmd.Args))
-	args = append(args, cmd.Name)
-	if cmd.Script != "" {
-		args = append(args, cmd.Script, len(cmd.Keys))
-	}
-	for _, key := range cmd.Keys {
-		args = append(args, key)
-	}
-	for _, arg := range cmd.Args {
-		args = append(args, arg)
-	}
+	args := arguments(cmd)
 	c := &command{}
 	if !asksNoRetry && cmd.Script != "" && len(cmd.Args) > 0 {
 		c.last = &countedArg{text: cmd.Args[len(cmd.Args)-1]}
