@@ -46,9 +46,10 @@ func (d *Driver) Enter(ctx context.Context, r driver.Request) (driver.Place, err
 	if err := cmp.Or(d.s.Life.Ready(ctx), r.Check(), d.layout.Check(r.Hold)); err != nil {
 		return nil, err
 	}
-	r.Value = bytes.Clone(r.Value)
-	r.TTL = d.layout.TTL(&r.Hold)
-	return &waiter{d: d, r: r}, nil
+	w := &waiter{d: d, r: r}
+	w.r.Value = bytes.Clone(r.Value)
+	w.r.TTL = d.layout.TTL(&w.r.Hold)
+	return w, nil
 }
 
 // Try requests the hold. If the name is held and the request has Wait, it stays in the queue and is notified.

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"strconv"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/pawl-lock/pawl/driver"
@@ -20,6 +21,8 @@ type layout struct {
 	s        *server.Server
 	opts     Options
 	clients  *clientRegistry
+
+	lastTimes atomic.Pointer[encodedTimes]
 }
 
 // form returns what a kind is made of here.
@@ -93,12 +96,9 @@ func (l *layout) Span(r *driver.Request, want int) (span int, queue string) {
 
 // Acquire encodes the arguments of request.acquire in lua/lib/request.lua.
 func (l *layout) Acquire(r *driver.Request, a holds.Attempt) server.Request {
-	f, wait := l.form(r.Kind), ""
-	if r.Wait {
-		wait = millis(f.aliveFor(r.TTL)) + " " + cmp.Or(millis(a.Grace), "0") + " " + flag(f.ordered, "~") +
-			flag(a.Polls, "p")
-	}
-	args := []string{r.ID, millis(r.TTL), wait, l.clients.register(r.ID, &r.Who)}
+	f := l.form(r.Kind)
+	ttl, wait := l.encodeTimes(times{f, r.TTL, r.Wait, a.Grace, a.Polls})
+	args := []string{r.ID, ttl, wait, l.clients.register(r.ID, &r.Who)}
 	if a.Span > 1 || f.kind != "" {
 		args = append(args, strconv.Itoa(a.Span), f.kind, strconv.Itoa(f.weightOf(&r.Hold)),
 			strconv.Itoa(cmp.Or(f.limit, r.Limit)), string(r.Value))
@@ -107,6 +107,34 @@ func (l *layout) Acquire(r *driver.Request, a holds.Attempt) server.Request {
 		args = append(args, permitNames(r.ID, r.Permits)...)
 	}
 	return scriptRequest(f.acquire, l.keys(r.Hold), args)
+}
+
+// times is what the arguments ttl and wait of an acquisition depend on.
+type times struct {
+	form  *form
+	ttl   time.Duration
+	waits bool
+	grace time.Duration
+	polls bool
+}
+
+type encodedTimes struct {
+	times
+	ttlArg, waitArg string
+}
+
+// encodeTimes returns those two arguments. Most requests have the same as the one before.
+func (l *layout) encodeTimes(t times) (ttl, wait string) {
+	e := l.lastTimes.Load()
+	if e == nil || e.times != t {
+		e = &encodedTimes{times: t, ttlArg: millis(t.ttl)}
+		if t.waits {
+			e.waitArg = millis(t.form.aliveFor(t.ttl)) + " " + cmp.Or(millis(t.grace), "0") + " " +
+				flag(t.form.ordered, "~") + flag(t.polls, "p")
+		}
+		l.lastTimes.Store(e)
+	}
+	return e.ttlArg, e.waitArg
 }
 
 // scriptRequest returns the request for a script that takes all keys of a form.
