@@ -39,13 +39,13 @@ func byURL(t testing.TB, url string) server.Connector {
 	return target.Open
 }
 
-// The plain protocol is correct by itself. NoMerging switches off the fast paths of the scripts.
+// The plain protocol is correct by itself.
 func TestConformanceWithoutShortcuts(t *testing.T) {
 	t.Parallel()
 	s := redistest.Start(t)
 	drivertest.Run(t, drivertest.Harness{
 		Open: func(t testing.TB) driver.Driver {
-			return openWithout(t, byURL(t, s.URL), server.AllShortcuts, &redislock.Options{NoMerging: true})
+			return openWithout(t, byURL(t, s.URL), server.AllShortcuts, nil)
 		},
 		Kinds:       testkit.AllKinds,
 		MinTTL:      time.Second,

@@ -81,6 +81,9 @@ func BenchmarkShortcuts(b *testing.B) {
 		workload workload
 	}{
 		{"Merging", server.Merging, callers, cycles(256, 256)},
+		{"Gathering", server.Gathering, callers, cycles(256, 16)},
+		{"FastPaths", server.FastPaths, callers, cycles(100, 1)},
+		{"FastPaths16", server.FastPaths, callers, cycles(256, 16)},
 		{"SharedRenewals", server.SharedRenewals, callers, renewals},
 		{"SharedLoading", server.SharedLoading, callers, afterFlush},
 		{"InlineCalls", server.InlineCalls, opened, cycles(100, 1)},

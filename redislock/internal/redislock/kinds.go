@@ -13,8 +13,8 @@ import (
 var files embed.FS
 
 var (
-	acquireMutex   = server.Load(files, "acquire_mutex").WithClock().Mergeable(1)
-	releaseMutex   = server.Load(files, "release_mutex").WithReceipt().Mergeable(2)
+	acquireMutex   = server.LoadWithFastPath(files, "acquire_mutex").WithClock().Mergeable(1)
+	releaseMutex   = server.LoadWithFastPath(files, "release_mutex").WithReceipt().Mergeable(2)
 	acquireShared  = server.Load(files, "acquire_shared").WithClock()
 	releaseShared  = server.Load(files, "release_shared").WithReceipt()
 	acquireFair    = server.Load(files, "acquire_fair").WithClock()

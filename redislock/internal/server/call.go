@@ -30,69 +30,133 @@ func (l timeLimit) end() time.Time {
 	return l.deadline
 }
 
-// call runs f, which uses the client library, with a context that ends at the limit. It returns then at the latest,
-// and within a second of the end of parent. If f has not returned, the only result is an error.
+// call is one use of the client library.
+type call struct {
+	route
+	cmd    wire.Command
+	f      func(context.Context) []wire.Result // runs instead of cmd, if it is not nil
+	shared bool                                // it counts at Server.shared until the library returns
+}
+
+// callResult is what the library has returned, or why it has not.
+type callResult struct {
+	one wire.Result   // of cmd, or of a call that has not returned
+	all []wire.Result // of f
+}
+
+func failed(err error) callResult { return callResult{one: wire.Result{Err: err}} }
+
+// invoke calls the library, which may not return when ctx ends.
+func (s *Server) invoke(ctx context.Context, c *call) callResult {
+	if c.shared {
+		defer s.shared.leave()
+	}
+	if c.f != nil {
+		return callResult{all: c.f(ctx)}
+	}
+	began := time.Now()
+	result := s.client.Do(ctx, c.cmd)
+	if result.Err == nil {
+		s.observeRTT(time.Since(began))
+	}
+	return callResult{one: result}
+}
+
+// call is admit for f, which uses the client library. If f has not returned, the only result is an error.
 func (s *Server) call(parent context.Context, r route, limit timeLimit,
 	f func(context.Context) []wire.Result) []wire.Result {
-	switch name := s.client.Pool(parent, r.key, r.pipeline); {
+	result := s.admit(parent, &call{route: r, f: f}, limit)
+	if result.one.Err != nil {
+		return []wire.Result{result.one}
+	}
+	return result.all
+}
+
+// admit makes a call once there is room for it, with a context that ends at the limit. It returns then at the latest,
+// and within a second of the end of parent.
+func (s *Server) admit(parent context.Context, c *call, limit timeLimit) callResult {
+	switch name := s.client.Pool(parent, c.key, c.pipeline); {
 	case name != "":
 		// An abandoned call does not count: its connection may be dead, and the library has others.
 		g := &s.pools.get(name).gate
-		if err := g.enter(parent, s.Life, r.priority, limit.deadline); err != nil {
+		if err := g.enter(parent, s.Life, c.priority, limit.deadline); err != nil {
 			return notAdmitted(err)
 		}
 		defer g.leave()
-		return s.await(parent, r, limit.end(), f)
-	case s.Cluster || r.priority == Renewal:
+		return s.await(parent, c, limit.end())
+	case s.Cluster || c.priority == Renewal:
 		// The node of a key is not known here, and a silent one must not delay the others. Renewals wait for nothing.
-		return s.await(parent, r, limit.end(), f)
+		return s.await(parent, c, limit.end())
 	}
 	// On the shared connection an abandoned call counts until it returns, so that a silent server cannot pile them up.
 	// The wait is that of one attempt, since the next one may use another connection.
-	if err := s.shared.enter(parent, s.Life, r.priority, limit.end()); err != nil {
+	if err := s.shared.enter(parent, s.Life, c.priority, limit.end()); err != nil {
 		return notAdmitted(err)
 	}
-	return s.await(parent, r, limit.end(), func(ctx context.Context) []wire.Result {
-		defer s.shared.leave()
-		return f(ctx)
-	})
+	c.shared = true
+	return s.await(parent, c, limit.end())
 }
 
-func notAdmitted(why error) []wire.Result {
-	return []wire.Result{{Err: wire.Unsent{Why: fmt.Errorf("too many requests in flight: %w", why)}}}
+func notAdmitted(why error) callResult {
+	return failed(wire.Unsent{Why: fmt.Errorf("too many requests in flight: %w", why)})
 }
 
-// await is call for a request that has been admitted. It always runs f, in another goroutine, since a library may not
-// return when its context ends.
-func (s *Server) await(parent context.Context, r route, deadline time.Time,
-	f func(context.Context) []wire.Result) []wire.Result {
-	ctx, cancel := context.WithDeadline(parent, deadline)
-	defer cancel()
+// backgroundCall is a call that runs in another goroutine.
+type backgroundCall struct {
+	call
+	s        *Server
+	ctx      callContext
+	result   callResult
+	returned chan struct{} // closed when result is set
+}
+
+func (b *backgroundCall) run() {
+	b.result = b.s.invoke(&b.ctx, &b.call)
+	close(b.returned)
+}
+
+// await always invokes a call that has been admitted. It does so in another goroutine, since a library may not return
+// when its context ends.
+func (s *Server) await(parent context.Context, c *call, deadline time.Time) callResult {
 	if s.mayCallInline(deadline) {
-		return f(ctx)
+		ctx, cancel := context.WithDeadline(parent, deadline)
+		defer cancel()
+		return s.invoke(ctx, c)
 	}
-	done := make(chan []wire.Result, 1)
-	s.run(func() { done <- f(ctx) })
+	b := &backgroundCall{call: *c, s: s, returned: make(chan struct{}),
+		ctx: callContext{parent: parent, deadline: deadline, done: make(chan struct{})}}
+	defer b.ctx.end(context.Canceled)
+	if err := parent.Err(); err != nil { // so that the library sends nothing
+		b.ctx.end(err)
+	} else if time.Until(deadline) <= 0 {
+		b.ctx.end(context.DeadlineExceeded)
+	}
+	timer := s.timers.start(deadline)
+	defer s.timers.recycle(timer)
+	s.run(b)
 	select {
-	case results := <-done:
-		return results
+	case <-b.returned:
+		return b.result
 	case <-s.Life.Done():
-		return []wire.Result{{Err: task.ErrInterrupted}}
-	case <-ctx.Done():
+		return failed(task.ErrInterrupted)
+	case <-parent.Done():
+	case <-timer.C:
 	}
-	if parent.Err() != nil {
+	if err := parent.Err(); err != nil {
+		b.ctx.end(err)
 		// If all callers leave before their attempts time out, nobody else would notice a dead connection.
 		time.AfterFunc(time.Until(deadline), func() {
-			if len(done) == 0 && s.Life.Err() == nil {
-				s.reset(s.Life, r.key, unresponsive)
+			if !isClosed(b.returned) && s.Life.Err() == nil {
+				s.reset(s.Life, b.key, unresponsive)
 			}
 		})
-		return []wire.Result{{Err: lost(context.Cause(parent))}}
+		return failed(lost(context.Cause(parent)))
 	}
+	b.ctx.end(context.DeadlineExceeded)
 	select {
-	case results := <-done: // the library may know that it has sent nothing
-		return results
+	case <-b.returned: // the library may know that it has sent nothing
+		return b.result
 	case <-time.After(10 * time.Millisecond):
-		return []wire.Result{{Err: errTimeout}}
+		return failed(errTimeout)
 	}
 }

@@ -2,7 +2,6 @@ package server
 
 import (
 	"context"
-	"strconv"
 	"time"
 )
 
@@ -14,26 +13,28 @@ func (s *Server) sendOne(ctx context.Context, r *Request, deadline time.Time) (R
 	if !r.Script.mergeable() {
 		return s.send(ctx, r, deadline)
 	}
-	response, err := s.send(ctx, combine(r), deadline)
+	response, err := s.send(ctx, r, deadline)
 	return s.split(response, err, 0, 1)
 }
 
-// combine returns the request that a mergeable script takes for these.
-func combine(requests ...*Request) *Request {
-	all, own, n := *requests[0], requests[0].Script.perRequest, len(requests)
+// combine returns the request that a mergeable script takes for these, and their latest deadline. Server.command adds
+// their number to its arguments.
+func combine(members []*pending) (all Request, deadline time.Time) {
+	first := members[0]
+	own, n := first.Script.perRequest, len(members)
+	all = first.Request
 	all.Names = n
-	all.Args = append(make([]string, 0, 1+n*own+len(all.Args)), strconv.Itoa(n))
-	if n > 1 {
-		all.Keys = make([]string, 0, n*len(all.Keys))
-	}
-	for _, r := range requests {
-		all.Args = append(all.Args, r.Args[:own]...)
-		if n > 1 {
-			all.Keys = append(all.Keys, r.Keys...)
+	all.Keys = make([]string, 0, n*len(first.Keys))
+	all.Args = make([]string, 0, n*own+len(first.Args))
+	for _, p := range members {
+		all.Keys = append(all.Keys, p.Keys...)
+		all.Args = append(all.Args, p.Args[:own]...)
+		if p.deadline.After(deadline) {
+			deadline = p.deadline
 		}
 	}
-	all.Args = append(all.Args, requests[0].Args[own:]...)
-	return &all
+	all.Args = append(all.Args, first.Args[own:]...)
+	return all, deadline
 }
 
 // split returns the part of a response that belongs to the i-th of n combined requests.

@@ -161,7 +161,7 @@ func (s *Server) examineClockKey(ctx context.Context, l *checkup.List) {
 	if s.topology.mode() != single {
 		return
 	}
-	key := s.clockKey()
+	key := s.clockKey
 	left, err := s.Read(ctx, "PTTL", key)
 	if err != nil || left.Int() == -2 {
 		return

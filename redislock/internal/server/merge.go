@@ -2,6 +2,7 @@ package server
 
 import (
 	"context"
+	"errors"
 	"slices"
 	"sync"
 	"time"
@@ -13,53 +14,118 @@ import (
 // maxMerged limits the requests in one script, which then keeps the server busy for a fraction of a millisecond.
 const maxMerged = 64
 
-// merger is the shortcut Merging. It combines requests that would have to wait anyway. Up to wire.MaxInFlight go alone.
-// Further ones collect in batches, and each response makes room for the oldest batch. There is no timer.
+// merger is the shortcut Merging. It combines requests that would have to wait anyway. Up to wire.MaxInFlight scripts
+// are in flight. Further requests collect in batches, and each response makes room for the oldest batch. There is no
+// timer.
 type merger struct {
 	mu       sync.Mutex
 	inFlight int
-	batches  [][]*pending
+	waiting  []*batch
+	gatherer
+}
+
+// batch is the requests that share a script.
+type batch struct {
+	s       *Server
+	members []*pending    // guarded by merger.mu until sealed is set
+	sealed  bool          // it may have been sent; guarded by merger.mu
+	done    chan struct{} // closed when all members have their response and err
 }
 
 // pending is a request in a batch.
 type pending struct {
-	*Request
+	Request
 	deadline  time.Time
-	done      chan struct{} // closed when response and err are set
+	batch     *batch
 	response  Response
 	err       error
-	sent      bool // guarded by merger.mu
 	abandoned bool // guarded by merger.mu
 }
 
 // merge sends a request of a mergeable script, alone or in a batch.
 func (s *Server) merge(ctx context.Context, r *Request, deadline time.Time) (Response, error) {
 	m := &s.merger
-	m.mu.Lock()
-	if m.inFlight < wire.MaxInFlight || !s.knownSingle() {
-		m.inFlight++
-		m.mu.Unlock()
-		defer func() {
-			batch := m.next()
-			if batch != nil {
-				s.run(func() { s.sendBatches(batch) })
-			}
-		}()
+	m.callers.Add(1)
+	defer m.callers.Add(-1)
+
+	p, gathers := s.enqueue(r, deadline)
+	if p == nil {
+		return s.sendAlone(ctx, r, deadline)
+	}
+	if gathers {
+		joined := m.gather(p.batch)
+		if !joined {
+			return s.sendAlone(ctx, r, deadline)
+		}
+		s.run(p.batch)
+	}
+	response, err := s.awaitBatch(ctx, p)
+	if err != nil && !response.Resent && refusedTogether(err) {
 		return s.sendOne(ctx, r, deadline)
 	}
-	p := &pending{Request: r, deadline: deadline, done: make(chan struct{})}
-	if i := slices.IndexFunc(m.batches, p.fits); i >= 0 {
-		m.batches[i] = append(m.batches[i], p)
-	} else {
-		m.batches = append(m.batches, append(make([]*pending, 0, 16), p))
-	}
-	m.mu.Unlock()
+	return response, err
+}
 
-	timer := time.NewTimer(time.Until(deadline))
-	defer timer.Stop()
+// enqueue adds r to a batch. If the caller must gather that batch, it counts as in flight already. If p is nil, r counts
+// as in flight, and the caller must send it alone.
+func (s *Server) enqueue(r *Request, deadline time.Time) (p *pending, gathers bool) {
+	m := &s.merger
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if b := findBatch(m.gathering, r); b != nil {
+		return b.add(r, deadline), false
+	}
+	hasRoom := m.inFlight < wire.MaxInFlight
+	gathers = hasRoom && s.Uses(Gathering) && m.worthYieldingLocked()
+	if (hasRoom && !gathers) || !s.knownSingle() {
+		m.inFlight++
+		return nil, false
+	}
+	if b := findBatch(m.waiting, r); b != nil {
+		return b.add(r, deadline), false
+	}
+	b := &batch{s: s, members: make([]*pending, 0, 16), done: make(chan struct{})}
+	if gathers {
+		m.inFlight++
+		m.gathering = append(m.gathering, b)
+	} else {
+		m.waiting = append(m.waiting, b)
+	}
+	return b.add(r, deadline), gathers
+}
+
+// findBatch returns the first batch that r can join, or nil.
+func findBatch(batches []*batch, r *Request) *batch {
+	own := r.Script.perRequest
+	for _, b := range batches {
+		first := b.members[0]
+		if first.Script == r.Script && len(b.members) < maxMerged && len(first.Keys) == len(r.Keys) &&
+			slices.Equal(first.Args[own:], r.Args[own:]) {
+			return b
+		}
+	}
+	return nil
+}
+
+func (b *batch) add(r *Request, deadline time.Time) *pending {
+	p := &pending{Request: *r, deadline: deadline, batch: b}
+	b.members = append(b.members, p)
+	return p
+}
+
+// sealLocked drops the requests that were abandoned. The others count as sent from now on.
+func (b *batch) sealLocked() {
+	b.members = slices.DeleteFunc(b.members, func(p *pending) bool { return p.abandoned })
+	b.sealed = true
+}
+
+// awaitBatch waits for the response to p.
+func (s *Server) awaitBatch(ctx context.Context, p *pending) (Response, error) {
+	timer := s.timers.start(p.deadline)
+	defer s.timers.recycle(timer)
 	var cause error
 	select {
-	case <-p.done:
+	case <-p.batch.done:
 		return p.response, p.err
 	case <-ctx.Done():
 		cause = context.Cause(ctx)
@@ -68,55 +134,61 @@ func (s *Server) merge(ctx context.Context, r *Request, deadline time.Time) (Res
 	case <-timer.C:
 		cause = errTimeout
 	}
-	m.mu.Lock()
-	defer m.mu.Unlock()
+	s.merger.mu.Lock()
+	defer s.merger.mu.Unlock()
 	p.abandoned = true
-	if !p.sent {
+	if !p.batch.sealed {
 		return Response{}, notSent(cause)
 	}
 	return Response{}, lost(cause)
 }
 
-// fits reports whether p can join a batch.
-func (p *pending) fits(batch []*pending) bool {
-	first, own := batch[0], p.Script.perRequest
-	return first.Script == p.Script && len(batch) < maxMerged && len(first.Keys) == len(p.Keys) &&
-		slices.Equal(first.Args[own:], p.Args[own:])
+// refusedTogether reports whether a script has not run for a reason that may concern only the other names in it: they
+// are on other shards, or the user may not use their keys.
+func refusedTogether(err error) bool {
+	refusal, _ := errors.AsType[wire.Refusal](err)
+	return errors.Is(err, errHasShards) || code(string(refusal)) == "NOPERM"
+}
+
+// sendAlone sends a request that counts as in flight, and then makes room for a batch.
+func (s *Server) sendAlone(ctx context.Context, r *Request, deadline time.Time) (Response, error) {
+	defer func() {
+		b := s.merger.next()
+		if b != nil {
+			s.run(b)
+		}
+	}()
+	return s.sendOne(ctx, r, deadline)
 }
 
 // next is called when a request or a batch has finished. It returns the oldest batch, which the caller must send and
 // which counts as in flight instead, or nil if none waits.
-func (m *merger) next() []*pending {
+func (m *merger) next() *batch {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	for len(m.batches) > 0 {
-		batch := slices.DeleteFunc(m.batches[0], func(p *pending) bool { return p.abandoned })
-		for _, p := range batch {
-			p.sent = true
-		}
-		m.batches = slices.Delete(m.batches, 0, 1)
-		if len(batch) > 0 {
-			return batch
+	for len(m.waiting) > 0 {
+		b := m.waiting[0]
+		m.waiting = slices.Delete(m.waiting, 0, 1)
+		b.sealLocked()
+		if len(b.members) > 0 {
+			return b
 		}
 	}
 	m.inFlight--
 	return nil
 }
 
-// sendBatches sends batch, and then others for as long as any wait.
-func (s *Server) sendBatches(batch []*pending) {
-	for ; batch != nil; batch = s.merger.next() {
-		requests, deadline := make([]*Request, len(batch)), time.Time{}
-		for i, p := range batch {
-			requests[i] = p.Request
-			if p.deadline.After(deadline) {
-				deadline = p.deadline
-			}
+// run sends b, which is sealed, and then other batches for as long as any wait.
+func (b *batch) run() {
+	s := b.s
+	for b != nil {
+		all, deadline := combine(b.members)
+		response, err := s.send(s.Life, &all, deadline)
+		for i, p := range b.members {
+			p.response, p.err = s.split(response, err, i, len(b.members))
 		}
-		response, err := s.send(s.Life, combine(requests...), deadline)
-		for i, p := range batch {
-			p.response, p.err = s.split(response, err, i, len(batch))
-			close(p.done)
-		}
+		next := s.merger.next() // first, so that the members find room for their next requests
+		close(b.done)
+		b = next
 	}
 }

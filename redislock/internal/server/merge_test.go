@@ -34,13 +34,13 @@ func TestBatches(t *testing.T) {
 		if err := <-errs; !errors.Is(err, driver.ErrNotDone) {
 			t.Errorf("a request that was never sent: %v", err)
 		}
-		batch := s.merger.next()
-		all := combine(batch[0].Request, batch[1].Request)
-		if len(batch) != 2 || !slices.Equal(all.Args, []string{"2", "a", "d", "1"}) ||
+		batch := s.merger.next().members
+		all, _ := combine(batch)
+		if all.Names != 2 || !slices.Equal(all.Args, []string{"a", "d", "1"}) ||
 			!slices.Equal(all.Keys, []string{"key a", "key d"}) {
 			t.Errorf("the first batch has %d requests: %q %q", len(batch), all.Keys, all.Args)
 		}
-		if len(s.merger.next()) != 1 || s.merger.next() != nil || s.merger.inFlight != wire.MaxInFlight-1 {
+		if len(s.merger.next().members) != 1 || s.merger.next() != nil || s.merger.inFlight != wire.MaxInFlight-1 {
 			t.Errorf("after the last batch, %d are in flight", s.merger.inFlight)
 		}
 		for range 3 {

@@ -2,6 +2,7 @@ package server
 
 import (
 	"context"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -17,11 +18,12 @@ const receiptTTL, maxReceipts = 10 * time.Second, 4000
 // across all its attempts. So a driver has only as many such keys as it has releases in flight.
 type receipts struct {
 	mu    sync.Mutex
-	free  []int
+	free  []string
 	lanes int
 }
 
-func (r *receipts) acquireLane() (lane int) {
+func (s *Server) acquireLane() (lane string) {
+	r := &s.receipts
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if n := len(r.free); n > 0 {
@@ -29,26 +31,19 @@ func (r *receipts) acquireLane() (lane int) {
 		return lane
 	}
 	r.lanes++
-	return r.lanes
+	return s.opts.Prefix + "released:" + s.id + strconv.Itoa(r.lanes)
 }
 
-func (r *receipts) releaseLane(lane int) {
+func (r *receipts) releaseLane(lane string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.free = append(r.free, lane)
 }
 
-func (s *Server) laneKey(lane int) string {
-	return s.opts.Prefix + "released:" + s.id + strconv.Itoa(lane)
-}
-
 // deleteReceipts deletes the receipts on a single server. They would expire soon in any case.
 func (s *Server) deleteReceipts() {
 	s.receipts.mu.Lock()
-	var keys []string
-	for _, lane := range s.receipts.free {
-		keys = append(keys, s.laneKey(lane))
-	}
+	keys := slices.Clone(s.receipts.free)
 	s.receipts.mu.Unlock()
 	if len(keys) > 0 && s.topology.mode() == single {
 		s.Do(context.Background(), Request{Timeout: 250 * time.Millisecond, Keys: keys, Args: []string{"DEL"}})

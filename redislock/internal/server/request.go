@@ -67,14 +67,14 @@ func (s *Server) Do(ctx context.Context, r Request) (Response, error) {
 
 // exchange is the state of a request across its attempts.
 type exchange struct {
-	*Request
+	Request
 	id       string        // the same in all attempts; a script's reply begins with it
 	deadline time.Time     // of all attempts, not counting wait
 	timeout  time.Duration // of the next attempt, not counting wait
 	wait     time.Duration // the timeout of its WAIT; 0: it has none
 	lost     error         // of the first attempt that was lost; nil: none was
 
-	lane     int      // of its receipt
+	lane     string   // of its receipt
 	receipt  string   // the key of that receipt, as last sent
 	eval     bool     // send the script's text instead of its hash
 	redirect redirect // on the pipeline path
@@ -86,14 +86,13 @@ type exchange struct {
 
 // send sends r until it has a response, a retry is of no use, or the deadline has passed.
 func (s *Server) send(ctx context.Context, r *Request, deadline time.Time) (Response, error) {
-	x := exchange{Request: r, id: s.id + strconv.FormatInt(s.seq.Add(1), 36), deadline: deadline,
-		timeout: max(firstTimeout, 4*s.RTT()), eval: r.eval}
+	x := exchange{Request: *r, id: s.newRequestID(), deadline: deadline, timeout: max(firstTimeout, 4*s.RTT()), eval: r.eval}
 	if r.Replicate && s.opts.Replicas > 0 {
 		x.wait = waitTimeout(ctx, r.Timeout)
 	}
 	hasReceipt := r.Script != nil && r.Script.receipt
 	if hasReceipt {
-		x.lane = s.receipts.acquireLane()
+		x.lane = s.acquireLane()
 	}
 
 	sent := driver.Now()
@@ -112,6 +111,11 @@ func (s *Server) send(ctx context.Context, r *Request, deadline time.Time) (Resp
 		s.receipts.releaseLane(x.lane)
 	}
 	return response, err
+}
+
+func (s *Server) newRequestID() string {
+	id := append(make([]byte, 0, 32), s.id...)
+	return string(strconv.AppendInt(id, s.seq.Add(1), 36))
 }
 
 // responded reports whether a request that returned err was applied and has a reply.
@@ -229,14 +233,7 @@ func (s *Server) attempt(ctx context.Context, x *exchange, m mode, limit timeLim
 		result, unconfirmed = s.pipelineWithWait(ctx, x, cmd, limit)
 	} else {
 		via := route{key: firstKey(cmd.Keys), priority: x.Priority}
-		result = s.call(ctx, via, limit, func(ctx context.Context) []wire.Result {
-			began := time.Now()
-			result := s.client.Do(ctx, cmd)
-			if result.Err == nil {
-				s.observeRTT(time.Since(began))
-			}
-			return []wire.Result{result}
-		})[0]
+		result = s.admit(ctx, &call{route: via, cmd: cmd}, limit).one
 	}
 	if result.Resent && x.lost == nil {
 		x.lost = lost(errors.New("the client library sent the request again"))
@@ -246,6 +243,9 @@ func (s *Server) attempt(ctx context.Context, x *exchange, m mode, limit timeLim
 	}
 	if x.Script == nil {
 		return result.Reply, nil
+	}
+	if reply, ok := fastResult(result.Reply, x.id); ok {
+		return reply, unconfirmed
 	}
 	if result.Len() != 2 || result.At(0).String() != x.id {
 		return wire.Reply{}, errMismatch

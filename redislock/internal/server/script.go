@@ -18,6 +18,7 @@ import (
 // Script is one atomic step. Its reply is {the ID of the request, what its body returns}.
 type Script struct {
 	source     func() (text, sha string) // assembled at its first use
+	fastSource func() (text, sha string) // the same after its fast path; nil: it has none
 	clock      bool
 	receipt    bool
 	perRequest int // see Mergeable; 0: it takes one request
@@ -35,11 +36,14 @@ var (
 
 // Load returns the script whose body is lua/name.lua. lua/prelude.lua describes what a body can use; import('x') is
 // the module lua/lib/x.lua. A missing file is a fault of the build, and panics.
-func Load(files fs.FS, name string) *Script {
+func Load(files fs.FS, name string) *Script { return &Script{source: assemble(files, name, "")} }
+
+// assemble returns the source of a script that begins with the Lua in head.
+func assemble(files fs.FS, name, head string) func() (text, sha string) {
 	body, epilogue := read(files, name), read(files, "epilogue")
-	return &Script{source: sync.OnceValues(func() (string, string) {
+	return sync.OnceValues(func() (string, string) {
 		var text strings.Builder
-		text.WriteString(read(files, "prelude") + "function run(name)\n")
+		text.WriteString("local settled\n" + head + read(files, "prelude") + "function run(name)\n")
 		for sources, seen := []string{body, epilogue}, []string(nil); len(sources) > 0; sources = sources[1:] {
 			for _, m := range imports.FindAllStringSubmatch(sources[0], -1) {
 				if !slices.Contains(seen, m[1]) {
@@ -51,7 +55,7 @@ func Load(files fs.FS, name string) *Script {
 		}
 		fmt.Fprintf(&text, "end\nlocal function main()\n%send\n%s", body, epilogue)
 		return text.String(), fmt.Sprintf("%x", sha1.Sum([]byte(text.String())))
-	})}
+	})
 }
 
 // Module returns a Lua expression whose value is the module lua/lib/name.lua, for a script without the prelude.
@@ -92,30 +96,31 @@ func (s *Script) WithReceipt() *Script {
 	return s
 }
 
-// clockKey returns the key with the highest token of all names: see lua/lib/tokens.lua.
-func (s *Server) clockKey() string { return s.opts.Prefix + "clock" }
+// The flags that lua/prelude.lua decodes, by mode. They are constants, so that a request allocates none.
+var (
+	plainFlags   = [...]string{unverified: "-", single: "-1", sharded: "-s"}
+	receiptFlags = [...]string{unverified: "r", single: "r1", sharded: "rs"}
+)
+
+const clockFlags = "c1"
 
 // command returns the command of an attempt.
 func (s *Server) command(x *exchange, m mode) wire.Command {
 	if x.Script == nil {
 		return wire.Command{Name: x.Args[0], Keys: x.Keys, Args: x.Args[1:]}
 	}
-	keys, flags := slices.Clip(x.Keys), "-"
+	const added = 5 // keys and arguments, at most; all share one array
+	keys := append(make([]string, 0, len(x.Keys)+len(x.Args)+added), x.Keys...)
+	flags := plainFlags[m]
 	switch {
 	case x.Script.clock && m == single:
-		keys, flags = append(keys, s.clockKey()), "c"
+		keys, flags = append(keys, s.clockKey), clockFlags
 	case x.Script.receipt:
-		x.receipt = s.laneKey(x.lane)
+		x.receipt = x.lane
 		if m != single {
 			x.receipt = x.Slot + ":released"
 		}
-		keys, flags = append(keys, x.receipt), "r"
-	}
-	switch m {
-	case single:
-		flags += "1"
-	case sharded:
-		flags += "s"
+		keys, flags = append(keys, x.receipt), receiptFlags[m]
 	}
 	if x.wait > 0 {
 		flags += "w"
@@ -125,8 +130,13 @@ func (s *Server) command(x *exchange, m mode) wire.Command {
 	if m != single && x.Slot != "" {
 		keys, flags = append(keys, x.Slot+":absent"), flags+"a"
 	}
-	text, sha := x.Script.source()
-	cmd := wire.Command{Name: "EVALSHA", Script: sha, Keys: keys, Args: append(slices.Clip(x.Args), flags, x.id)}
+	args := keys[len(keys):]
+	if x.Script.mergeable() {
+		args = append(args, strconv.Itoa(max(x.Names, 1)))
+	}
+	args = append(append(args, x.Args...), flags, x.id)
+	text, sha := s.sourceOf(x.Script)
+	cmd := wire.Command{Name: "EVALSHA", Script: sha, Keys: slices.Clip(keys), Args: args}
 	if x.eval {
 		cmd.Name, cmd.Script = "EVAL", text
 	}

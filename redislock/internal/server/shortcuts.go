@@ -2,8 +2,6 @@ package server
 
 // Shortcuts is a set of the optimizations around the plain protocol. Each only saves work: requests have the same
 // outcomes without it. BenchmarkShortcuts of package redislock measures them.
-//
-// The scripts for mutexes begin with a fast path too, which Options.NoMerging switches off.
 type Shortcuts uint8
 
 // The shortcuts.
@@ -13,8 +11,10 @@ const (
 	SharedLoading                        // sharedload.go: after NOSCRIPT, only one request sends the script's text
 	InlineCalls                          // inline.go: a call runs in its caller's goroutine if it surely returns in time
 	Workers                              // workers.go: the goroutines of the other calls are reused
+	Gathering                            // gather.go: with Merging, requests that are ready together share a script at any load
+	FastPaths                            // fastpath.go: a mutex that nobody else wants takes a short path through its script
 
-	AllShortcuts = Merging | SharedRenewals | SharedLoading | InlineCalls | Workers
+	AllShortcuts = Merging | SharedRenewals | SharedLoading | InlineCalls | Workers | Gathering | FastPaths
 )
 
 // Uses reports whether a shortcut is switched on.

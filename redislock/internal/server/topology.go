@@ -145,8 +145,10 @@ func (s *Server) requireSingle(ctx context.Context) error {
 			return err
 		}
 	}
-	return outcome.NotApplied(errors.New("redis: the request has several names, and the server turned out to have shards"))
+	return outcome.NotApplied(errHasShards)
 }
+
+var errHasShards = errors.New("redis: the request has several names, and the server turned out to have shards")
 
 // startProbe starts a probe unless one is in flight.
 func (s *Server) startProbe(key string) *probeRun {

@@ -1,26 +1,9 @@
 -- Releases mutexes, elections and onces, or leaves their queues, and admits the next waiter. Each request is treated
 -- as if it had come alone.
 -- KEYS request.mutex for each; ARGV the number of requests, the ID and token of each, and request.release for all
--- Replies one 1 for all, or for each 1 if the hold was there, else 0.
+-- Replies for each 1 if the hold was there, else 0.
 local n = tonumber(ARGV[1])
-local results = {}
-
--- The fast path: plain releases of stamped mutexes in pawl's own layout that nobody waits for.
-if script.single and #ARGV == 2 * n + 1 and #KEYS == 5 * n then
-  local call, left = redis.pcall, n
-  for i = 1, n do
-    local lock, deadlines = KEYS[5 * i - 4], KEYS[5 * i - 3]
-    if call('HGET', lock, ARGV[2 * i]) == ARGV[2 * i + 1] and call('EXISTS', deadlines) == 0 and
-      call('DEL', lock) == 1 then
-      results[i], left = 1, left - 1
-    end
-  end
-  if left == 0 then
-    call('SET', script.receipt, script.id .. ' ;', 'PX', '10000') -- see receipt.lua
-    script.primary = true
-    return 1
-  end
-end
+local results = settled or {} -- of fast/release_mutex.lua
 
 local now, request, tokens = import('now'), import('request'), import('tokens')
 local queue, holders = import('queue'), import('holders')

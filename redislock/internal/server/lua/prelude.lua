@@ -1,5 +1,6 @@
--- Every script begins with this file; script.go appends the modules that it imports, and then its body. A module or a
--- body sees KEYS, ARGV, script, decimal and import, and nothing else.
+-- Every script begins with this file, after its fast path if it has one; script.go appends the modules that it imports,
+-- and then its body. A module or a body sees KEYS, ARGV, script, decimal, import and settled (see fastpath.go), and
+-- nothing else.
 
 -- script describes this run. Its two arguments and its optional keys are removed from the end of ARGV and KEYS.
 --   id          names the request; the reply begins with it
@@ -22,8 +23,8 @@ end
 -- to 7.2.4 write 10^9 as "1e+9". Likewise a score is read with tonumber, since it may arrive as text or as a number.
 local function decimal(n) return string.format('%.0f', n) end
 
--- import runs a module at its first use. Defining functions costs time in every run, so fast paths import nothing, and
--- all modules are branches of the one function run.
+-- import runs a module at its first use. Defining functions costs time in every run, so all modules
+-- are branches of the one function run.
 local modules, run = {}, nil
 local function import(name)
   modules[name] = modules[name] or run(name)

@@ -1,0 +1,50 @@
+-- The fast path of acquire_mutex.lua: mutexes of one token in pawl's own layout on a single server, which nobody holds
+-- or waits for. It leaves all other requests, and all errors, to that script. See server/fastpath.go.
+local KEYS, ARGV, call = KEYS, ARGV, redis.pcall
+local n = #ARGV - 6 -- besides the IDs: their number, ttl, wait, who, and the prelude's two
+local flags = ARGV[n + 5]
+if (flags == 'c1' or flags == 'c1w') and #KEYS == 5 * n + 1 and ARGV[1] + 0 == n then
+  -- One command checks all names, unless one occurs twice: its second request must see the first one's hold.
+  local allFree = false
+  if n > 1 then
+    local keys, seen, twice = {}, {}, false
+    for i = 1, n do
+      local lock = KEYS[5 * i - 4]
+      twice = twice or seen[lock]
+      seen[lock] = true
+      keys[3 * i - 2] = lock
+      keys[3 * i - 1] = KEYS[5 * i - 3]
+      keys[3 * i] = KEYS[5 * i - 2]
+    end
+    allFree = not twice and call('EXISTS', unpack(keys)) == 0
+    settled = {}
+  end
+
+  local clock, ttl, who, left, stamp = KEYS[5 * n + 1], ARGV[n + 2], ARGV[n + 4], n, nil
+  for i = 1, n do
+    local lock = KEYS[5 * i - 4]
+    if allFree or call('EXISTS', lock, KEYS[5 * i - 3], KEYS[5 * i - 2]) == 0 then
+      -- One token serves all requests, since their names differ. There is none if the server's clock was set back, or
+      -- if the clock key is the application's.
+      if not stamp then
+        local clockTTL = call('PTTL', clock)
+        if type(clockTTL) ~= 'number' or clockTTL == -1 then break end
+        local time = redis.call('TIME')
+        stamp = time[1] .. (#time[2] == 6 and time[2] or string.sub('00000' .. time[2], -6))
+        local last = call('SET', clock, stamp, 'PX', '86400001', 'GET')
+        if last and type(last) ~= 'string' then break end
+        if last and not (#last == #stamp and last < stamp and string.find(last, '^%d+$')) then
+          call('SET', clock, last, 'PX', string.format('%.0f', math.max(clockTTL, 1))) -- as it was
+          break
+        end
+      end
+      if call('HSET', lock, ARGV[i + 1], stamp, 'who', who) == 2 and call('PEXPIRE', lock, ttl) == 1 then
+        left = left - 1
+        if settled then settled[i] = stamp end
+      else
+        call('DEL', lock)
+      end
+    end
+  end
+  if left == 0 then return ARGV[n + 6] .. ' ' .. stamp end
+end
