@@ -22,7 +22,7 @@ type link struct {
 
 	mu      sync.Mutex
 	down    bool
-	stalled chan struct{}   // closed when the stall ends; nil: not stalled
+	stalled chan struct{}   // closed when the stall ends, and each value passes a request; nil: not stalled
 	blocked int             // requests that the stall blocks
 	faults  []fault         // for the next requests
 	late    bool            // every grant is delayed until its TTL has passed
@@ -163,6 +163,17 @@ func (w *link) stall() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.stalled = make(chan struct{})
+}
+
+// passOne lets one request through the stall. It waits for one until ctx ends.
+func (w *link) passOne(ctx context.Context) {
+	w.mu.Lock()
+	stalled := w.stalled
+	w.mu.Unlock()
+	select {
+	case stalled <- struct{}{}:
+	case <-ctx.Done():
+	}
 }
 
 // fail injects f into each of the next n requests.

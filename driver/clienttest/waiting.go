@@ -177,7 +177,7 @@ var waitingCases = []Case{
 			"after the first response.",
 		variants: []variant{reader, permit},
 		check: func(c *run) {
-			a := c.node(pawl.Options{})
+			a := c.node(pawl.Options{Slice: c.longTTL()}) // A reader that starts late may still join the first.
 			a.stall()
 			got := make(chan *pawl.Lease, permits)
 			for range cap(got) {
@@ -190,8 +190,10 @@ var waitingCases = []Case{
 				}()
 			}
 			c.within(0, "one asks", func() bool { return a.blockedRequests() > 0 })
-			a.heal()
-			a.stall()
+			// Only one request passes. A backend may queue concurrent ones behind each other, as ZooKeeper does, and one
+			// that stalls at the head of that queue would have all others refused.
+			a.passOne(c.ctx)
+			c.within(0, "one has it", func() bool { return len(got) > 0 })
 			c.within(0, "all others ask as well, or have it", func() bool {
 				return len(got)+a.blockedRequests() == cap(got)
 			})
