@@ -109,7 +109,13 @@ func proxied(t testing.TB) *zktest.Proxy { return zktest.StartProxy(t, server.Ad
 
 // beforeFirst returns the address of a proxy that calls f before it forwards the first request of an operation.
 func beforeFirst(t testing.TB, op uint32, f func()) string {
-	p, once := testkit.StartProxy(t, server.Addr), new(sync.Once)
+	var once sync.Once
+	return beforeEach(t, op, func([]byte) { once.Do(f) })
+}
+
+// beforeEach returns the address of a proxy that calls f before it forwards each request of an operation.
+func beforeEach(t testing.TB, op uint32, f func(request []byte)) string {
+	p := testkit.StartProxy(t, server.Addr)
 	p.Watch(func(from io.Reader) ([]byte, error) {
 		frame := make([]byte, 4)
 		if _, err := io.ReadFull(from, frame); err != nil {
@@ -124,7 +130,7 @@ func beforeFirst(t testing.TB, op uint32, f func()) string {
 		case l.Note == nil: // the handshake
 			l.Note = true
 		case binary.BigEndian.Uint32(frame[8:]) == op:
-			once.Do(f)
+			f(frame)
 		}
 		return testkit.Pass
 	})

@@ -3,6 +3,7 @@ package zklock_test
 import (
 	"bytes"
 	"encoding/binary"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -11,6 +12,7 @@ import (
 
 	"github.com/pawl-lock/pawl/driver"
 	"github.com/pawl-lock/pawl/internal/testkit"
+	"github.com/pawl-lock/pawl/zklock"
 	"github.com/pawl-lock/pawl/zklock/zktest"
 )
 
@@ -103,4 +105,68 @@ func TestLostHoldReturnsItsOtherPermits(t *testing.T) {
 	deleteAll(t, conn, leases+"/"+childrenOf(t, conn, leases)[0])
 	wantIs(t, "Renew", d.Renew(t.Context(), []driver.Hold{h})[0], driver.ErrNotHeld)
 	testkit.Eventually(t, "all permits are free", func() bool { return len(childrenOf(t, conn, leases)) == 0 })
+}
+
+// pausedPermit starts the acquisition of a permit, and returns when its contender is first in the queue and about to
+// create its lease. finish lets it do so, and returns its error.
+func pausedPermit(t *testing.T, name string) (finish func() error) {
+	paused, resume, result := make(chan struct{}), make(chan struct{}), make(chan error, 1)
+	d := open(t, url(beforeFirst(t, zktest.Multi, func() {
+		close(paused)
+		<-resume
+	})), nil)
+	go func() {
+		_, err := try(t, d, request(driver.Permits, name, time.Minute))
+		result <- err
+	}()
+	select {
+	case <-paused:
+	case err := <-result:
+		t.Fatalf("the request for a permit has ended early: %v", err)
+	}
+	finish = sync.OnceValue(func() error {
+		close(resume)
+		return <-result
+	})
+	t.Cleanup(func() { finish() })
+	return finish
+}
+
+// betweenSubdirectories returns a driver that calls f after it has listed one of a semaphore's two subdirectories, and
+// before it lists the other.
+func betweenSubdirectories(t *testing.T, name string, f func() error) *zklock.Driver {
+	var listings atomic.Int32
+	return open(t, url(beforeEach(t, zktest.GetChildren, func(request []byte) {
+		if bytes.Contains(request, []byte(name+"/")) && listings.Add(1) == 2 {
+			f()
+		}
+	})), nil)
+}
+
+// A contender moves from the queue to the leases in one transaction, which may come between the listings of the two.
+func TestSemaphoreIsInUseWhileAContenderAcquires(t *testing.T) {
+	t.Parallel()
+	t.Run("for a mutex", func(t *testing.T) {
+		name := fresh()
+		finish := pausedPermit(t, name)
+		p, err := betweenSubdirectories(t, name, finish).Enter(t.Context(), request(driver.Exclusive, name, time.Minute))
+		if err != nil {
+			t.Fatal(err)
+		}
+		_, err = p.Try(t.Context(), 1)
+		if err := finish(); err != nil {
+			t.Fatal(err)
+		}
+		if err == nil {
+			t.Fatal("VIOLATION: a mutex and a permit of one name are held at once")
+		}
+		wantIs(t, "the mutex", err, driver.ErrMismatch)
+	})
+	t.Run("for Resize", func(t *testing.T) {
+		name := fresh()
+		d := betweenSubdirectories(t, name, pausedPermit(t, name))
+		if err := d.Resize(t.Context(), name, 2); err != nil {
+			t.Errorf("Resize of a semaphore that was in use all the time: %v", err)
+		}
+	})
 }

@@ -58,9 +58,10 @@ func (d *Driver) readSemaphore(ctx context.Context, dir string,
 	return s, nil
 }
 
-// semaphoreInUse returns driver.Permits if a semaphore has holders or waiters below dir, else 0.
+// semaphoreInUse returns driver.Permits if a semaphore has holders or waiters below dir, else 0. It lists the queue
+// first, because a contender may move from there to the leases between the two listings.
 func (d *Driver) semaphoreInUse(ctx context.Context, dir string) (driver.Kind, error) {
-	for _, sub := range []string{leasesDir, locksDir} {
+	for _, sub := range []string{locksDir, leasesDir} {
 		l, err := d.list(ctx, dir+"/"+sub)
 		if err != nil {
 			return 0, err
@@ -86,6 +87,7 @@ func (d *Driver) Resize(ctx context.Context, name string, limit int) error {
 		return err
 	}
 	leases := dir + "/" + leasesDir
+	var unused *semaphore // the last snapshot that showed no client of pawl
 	for {
 		s, err := d.readSemaphore(ctx, dir, d.session.Read)
 		if err != nil {
@@ -98,7 +100,11 @@ func (d *Driver) Resize(ctx context.Context, name string, limit int) error {
 		case s.otherKind() != 0:
 			return &driver.MismatchError{Have: s.otherKind(), Want: driver.Permits}
 		case !s.leases.hasPawlNodes() && !queue.hasPawlNodes():
-			return driver.ErrNotHeld
+			// A contender may have moved from the queue to the leases between the two listings. It has then written the limit.
+			if unused != nil && unused.version == s.version {
+				return driver.ErrNotHeld
+			}
+			unused = s
 		case s.version < 0:
 			err = d.session.MkdirAll(ctx, leases)
 		default:
