@@ -48,12 +48,12 @@ func (d *Driver) Watch(ctx context.Context, name string) (<-chan struct{}, error
 			case <-d.life.Done():
 				return
 			}
-			task.Wake(ticks)
 			for subscribe() != nil {
 				if !task.Sleep(ctx, time.Second) || d.life.Err() != nil {
 					return
 				}
 			}
+			task.Wake(ticks) // only now, so that every later change causes another tick
 		}
 	})
 	return ticks, nil

@@ -48,3 +48,22 @@ func TestWatchesOfUnusedNamesAreBounded(t *testing.T) {
 		t.Errorf("%d listings: names are still polled after their watches have ended", n)
 	}
 }
+
+// A watch of ZooKeeper fires once, so the driver has to set it again before it ticks.
+func TestChangeJustAfterATickIsReported(t *testing.T) {
+	t.Parallel()
+	name, other := fresh(), open(t, url(server.Addr), nil)
+	slow := beforeEach(t, zktest.GetChildren, func([]byte) { time.Sleep(200 * time.Millisecond) })
+	ticks, err := open(t, url(slow), nil).Watch(t.Context(), name)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for i := range 2 {
+		acquire(t, other, request(driver.Read, name, time.Minute))
+		select {
+		case <-ticks:
+		case <-time.After(testTimeout):
+			t.Fatalf("no tick for reader %d", i+1)
+		}
+	}
+}
