@@ -271,3 +271,89 @@ func TestRunOfConflictsIsNoOutage(t *testing.T) {
 		}
 	})
 }
+
+// steady returns a server whose requests always take the same time, and are applied at the end of it.
+func steady(m *memory, read, write time.Duration) *server {
+	return &server{memory: m, intercept: func(ctx context.Context, verb string, send func() error) error {
+		took := read
+		if verb == "put" {
+			took = write
+		}
+		if !task.Sleep(ctx, took) {
+			return ctx.Err()
+		}
+		return send()
+	}}
+}
+
+// acquirePermit acquires a permit of the name x, with the default TTL and without renewals.
+func acquirePermit(t *testing.T, d *records.Driver, id string) []driver.Hold {
+	h := driver.Hold{Kind: driver.Permits, Name: "x", ID: id, Permits: 1, TTL: pawl.DefaultTTL}
+	p := must(d.Enter(t.Context(), driver.Request{Hold: h, Limit: 10, Notify: func(driver.Signal) {}}))
+	must(p.Try(t.Context(), 1))
+	return []driver.Hold{h}
+}
+
+// One process stands for many holders whose renewals follow each other without a gap.
+func TestRenewalsYieldToOneLateHolder(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := steady(newMemory(), 50*time.Millisecond, 200*time.Millisecond)
+		late, busy := newDriver(t, s), newDriver(t, s)
+		lateHold, busyHold := acquirePermit(t, late, "late:1"), acquirePermit(t, busy, "busy:1")
+		ctx, cancel := context.WithTimeout(t.Context(), pawl.DefaultTTL*5/6)
+		defer cancel()
+		var wg sync.WaitGroup
+		defer wg.Wait()
+		wg.Go(func() {
+			for ctx.Err() == nil {
+				busy.Renew(ctx, busyHold)
+			}
+		})
+		time.Sleep(pawl.DefaultTTL / 3)
+		if err := late.Renew(ctx, lateHold)[0]; err != nil {
+			t.Errorf("the renewal lost every conflict: %v", err)
+		}
+	})
+}
+
+// The record would show a whole TTL for a hold whose holder does not know that, so nobody would yield to it.
+func TestContendedRenewalSendsNoWriteThatItCannotAwait(t *testing.T) {
+	for timeout := 2 * time.Second; timeout < 3*time.Second; timeout += 110 * time.Millisecond {
+		synctest.Test(t, func(t *testing.T) {
+			s := steady(newMemory(), 50*time.Millisecond, 300*time.Millisecond)
+			d := newDriver(t, s)
+			hold := acquirePermit(t, d, "a:1")
+			time.Sleep(pawl.DefaultTTL * 2 / 3)
+			send := s.intercept
+			s.intercept = func(ctx context.Context, verb string, apply func() error) error {
+				if verb == "put" {
+					apply = func() error { return records.ErrConflict }
+				}
+				return send(ctx, verb, apply)
+			}
+			ctx, cancel := context.WithTimeout(t.Context(), timeout)
+			defer cancel()
+			if err := d.Renew(ctx, hold)[0]; !errors.Is(err, driver.ErrNotDone) {
+				t.Errorf("with %v: %v", timeout, err)
+			}
+		})
+	}
+}
+
+// The pause that finds out whether the others live takes most of the time of a renewal, if that is short.
+func TestRenewalBesideDeadHoldersUsesAllOfItsTime(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := steady(newMemory(), 40*time.Millisecond, 100*time.Millisecond)
+		dead, d := newDriver(t, s), newDriver(t, s)
+		for i := range 3 {
+			acquirePermit(t, dead, fmt.Sprint("dead:", i))
+		}
+		hold := acquirePermit(t, d, "a:1")
+		time.Sleep(pawl.DefaultTTL * 2 / 3)
+		ctx, cancel := context.WithTimeout(t.Context(), 550*time.Millisecond)
+		defer cancel()
+		if err := d.Renew(ctx, hold)[0]; err != nil {
+			t.Error(err)
+		}
+	})
+}

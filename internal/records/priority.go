@@ -106,7 +106,7 @@ func (v *view) isUrgent(req *request) bool {
 }
 
 // backlog returns how many holds need a renewal more urgently than req needs its write.
-func (v *view) backlog(req *request) (n int) {
+func (v *view) backlog(req *request) int {
 	ttl, left := req.timeout.Microseconds(), v.timeLeft(req)
 	var before int64
 	switch {
@@ -117,20 +117,37 @@ func (v *view) backlog(req *request) (n int) {
 	default:
 		before = v.now + min(left, ttl/2)
 	}
+	return v.holdsEndingBetween(v.now, before)
+}
+
+// holdsEndingBetween counts the holds that have a holder and end between two local times.
+func (v *view) holdsEndingBetween(after, before int64) (n int) {
 	for i := range v.doc.Holds {
 		h := &v.doc.Holds[i]
-		if end := v.holdEnd(h); !h.isKept() && v.now < end && end < before {
+		if end := v.holdEnd(h); !h.isKept() && after < end && end < before {
 			n++
 		}
 	}
 	return n
 }
 
+// yieldsToOneHold reports whether req is a renewal that has time, beside a hold that is running out of it.
+//
+// That holder may be losing every conflict. It causes no backlog, and since it writes nothing, no sign of congestion
+// either. It may also be dead, so req yields only until it is late itself, and not to a hold that has almost ended.
+func (v *view) yieldsToOneHold(req *request) bool {
+	ttl := req.timeout.Microseconds()
+	return req.renews != nil && !v.isUrgent(req) && v.holdsEndingBetween(v.now+ttl/8, v.now+ttl*2/5) > 0
+}
+
 // yield returns how long req pauses before it reads again, 0 if it may write now, or errCongested. previous is the
 // request's previous read, or nil.
 func (v *view) yield(req *request, previous *snapshot, roundTrip time.Duration) (time.Duration, error) {
-	backlog := v.backlog(req)
-	switch congested := v.now < v.congestedUntil; {
+	backlog, congested := v.backlog(req), v.now < v.congestedUntil
+	if v.yieldsToOneHold(req) {
+		backlog, congested = max(backlog, minBacklog), true
+	}
+	switch {
 	case backlog < minBacklog:
 		return 0, nil
 	case congested && req.acquires:

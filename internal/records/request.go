@@ -62,7 +62,7 @@ func (d *Driver) do(ctx context.Context, name string, req *request) error {
 	}
 	req.inDoubt = e.renewalInDoubt
 
-	x := execution{d: d, e: e, req: req, access: &access}
+	x := execution{d: d, e: e, req: req, access: &access, started: localNow()}
 	err := x.round(ctx, d.usableSnapshot(e, req))
 	for err == errNextRound {
 		err = x.round(ctx, nil)

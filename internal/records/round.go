@@ -15,7 +15,7 @@ import (
 // record again. It never leaves Driver.do.
 var errNextRound = errors.New("the request needs another round")
 
-// errContended ends a Try that has lost several conflicts, and has no time for another round.
+// errContended ends a Try or a renewal that has lost its time to other processes, and has none for another round.
 var errContended = fmt.Errorf("other processes keep changing its record: use more names, or a backend for high "+
 	"contention (%w)", driver.ErrNotDone)
 
@@ -29,9 +29,11 @@ type execution struct {
 	req    *request
 	access *access
 
+	started   int64     // the local time of the first round
 	lastSent  *change   // the last write; it was rejected, or the request would have ended
 	previous  *snapshot // the last read on which it would have written
 	conflicts int
+	overtaken bool // the record has changed between two of its reads
 
 	// Of the current round.
 	began  int64 // the local time
@@ -98,10 +100,16 @@ func (x *execution) yieldToRenewals(ctx context.Context, c *change) error {
 		return x.pause(ctx, gap)
 	}
 	if x.cached {
-		if c.view.backlog(x.req) >= minBacklog {
+		if c.view.backlog(x.req) >= minBacklog || c.view.yieldsToOneHold(x.req) {
 			return errNextRound // The backlog may be out of date.
 		}
 		return nil
+	}
+	if x.previous != nil && x.previous.Version != c.view.Version {
+		x.overtaken = true
+	}
+	if x.isTooLateToRenew(ctx) {
+		return x.giveWay(c, errContended)
 	}
 	pause, err := c.view.yield(x.req, x.previous, x.elapsed())
 	x.previous = c.view.snapshot
@@ -112,6 +120,15 @@ func (x *execution) yieldToRenewals(ctx context.Context, c *change) error {
 		return x.pause(ctx, pause)
 	}
 	return nil
+}
+
+// isTooLateToRenew reports whether other processes have left a renewal too little time for its write. If that were
+// applied without a response, the record would show a whole TTL, and nobody would yield to a holder that has far less.
+//
+// The last write may have been unusually slow, so only the last third of the request's time is given up.
+func (x *execution) isTooLateToRenew(ctx context.Context) bool {
+	needed := min(2*x.e.writeTook, duration(localNow()-x.started)/2)
+	return x.req.renews != nil && (x.overtaken || x.conflicts > 0) && !hasTime(ctx, needed)
 }
 
 // commit writes c, and states the outcome.
