@@ -60,7 +60,7 @@ func (s *Server) merge(ctx context.Context, r *Request, deadline time.Time) (Res
 		s.run(p.batch)
 	}
 	response, err := s.awaitBatch(ctx, p)
-	if err != nil && !response.Resent && refusedTogether(err) {
+	if err == errSendAlone {
 		return s.sendOne(ctx, r, deadline)
 	}
 	return response, err
@@ -143,6 +143,9 @@ func (s *Server) awaitBatch(ctx context.Context, p *pending) (Response, error) {
 	return Response{}, lost(cause)
 }
 
+// errSendAlone tells the members of a batch to send their requests one by one. Server.merge never returns it.
+var errSendAlone = errors.New("redis: the merged requests were refused")
+
 // refusedTogether reports whether a script has not run for a reason that may concern only the other names in it: they
 // are on other shards, or the user may not use their keys.
 func refusedTogether(err error) bool {
@@ -184,6 +187,9 @@ func (b *batch) run() {
 	for b != nil {
 		all, deadline := combine(b.members)
 		response, err := s.send(s.Life, &all, deadline)
+		if err != nil && len(b.members) > 1 && !response.Resent && refusedTogether(err) {
+			err = errSendAlone
+		}
 		for i, p := range b.members {
 			p.response, p.err = s.split(response, err, i, len(b.members))
 		}
