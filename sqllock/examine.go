@@ -81,7 +81,7 @@ func (c *conn) examineClock(ctx context.Context, l *checkup.List) {
 func (c *conn) examineTables(ctx context.Context, l *checkup.List) {
 	missing, err := c.checkTables(ctx)
 	if err == nil && len(missing) == 0 {
-		_, err = c.load(ctx, []string{"?"}) // Checks the layout, autocommit and the SELECT privilege.
+		err = c.checkReadable(ctx)
 	}
 	if err != nil {
 		l.Fail("tables", "see the error", "%v", c.d.wrap("read the tables", err))
@@ -109,6 +109,16 @@ func (c *conn) examineTables(ctx context.Context, l *checkup.List) {
 	remedy := map[Dialect]string{PostgreSQL: "ALTER TABLE … SET LOGGED", MySQL: "ALTER TABLE … ENGINE=InnoDB"}
 	l.Fail("tables", remedy[c.d.kind], "%s: after a crash or a failover locks may be free and tokens may repeat",
 		strings.Join(unsafe, ", "))
+}
+
+// checkReadable checks the layout, autocommit and the SELECT privilege. Unlike [conn.load] it accepts a read-only server
+// at once, which has a finding of its own.
+func (c *conn) checkReadable(ctx context.Context) error {
+	s, err := c.dialect.read(ctx, c, "load", [][]byte{{}})
+	if err != nil {
+		return err
+	}
+	return s.check()
 }
 
 // examineWaiting tries to receive a notification.

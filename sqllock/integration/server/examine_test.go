@@ -23,6 +23,10 @@ func (s product) examineAs(t *testing.T, user string) findings {
 	defer db.Close()
 	d := sqllock.New(db, s.dialect, nil)
 	defer d.Close()
+	return examine(t, d)
+}
+
+func examine(t *testing.T, d *sqllock.Driver) findings {
 	all := make(findings)
 	for _, f := range d.Examine(within(t, soon), time.Minute) {
 		all[f.Check] = f

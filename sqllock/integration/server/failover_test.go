@@ -146,6 +146,11 @@ func testReadOnlyServerRefusesWrites(t *testing.T, s product) {
 	if _, err := as.Inspect(within(t, soon), "x"); err != nil {
 		t.Errorf("Inspect on a read-only server: %v", err)
 	}
+	doctor := sqllock.New(s.pool(t, ""), s.dialect, &sqllock.Options{Table: s.table})
+	defer doctor.Close()
+	all := examine(t, doctor)
+	all.want(t, "role", driver.Failure, "read-only")
+	all.want(t, "tables", driver.Fine, "the tables exist")
 	run(off)
 	eventually(t, "renewed when the server writes again", func() bool { return renew(t, as, a) == nil })
 	mustRelease(t, as, a)
