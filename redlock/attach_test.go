@@ -10,6 +10,7 @@ import (
 	"github.com/pawl-lock/pawl"
 	"github.com/pawl-lock/pawl/driver"
 	"github.com/pawl-lock/pawl/internal/testkit"
+	"github.com/pawl-lock/pawl/redlock"
 )
 
 // A hold that moves to another process: it is renewed, filled and released there.
@@ -96,6 +97,54 @@ func TestDetachLeavesPlacesWithoutARequest(t *testing.T) {
 			})
 		})
 	}
+}
+
+// tapped is a member that reveals the Notify of its last request.
+type tapped struct {
+	*wire
+	notify func(driver.Signal)
+}
+
+func (m *tapped) Enter(ctx context.Context, r driver.Request) (driver.Place, error) {
+	m.notify = r.Notify
+	return m.wire.Enter(ctx, r)
+}
+
+// A Redis member also reports a restart to the process that has detached the hold. That process does not know which
+// members the next one has brought the hold to, so it cannot tell that the hold is lost.
+func TestLossAtAMemberDoesNotEndADetachedHold(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		q := backends(3)
+		wires := q.wires()
+		restarting := &tapped{wire: wires[0]}
+		first := redlock.New([]driver.Driver{restarting, wires[1], wires[2]}, nil)
+		defer first.Close()
+		rival := q[2].Share()
+		vote, _ := get(t, rival)
+		h, _ := get(t, first)
+		synctest.Wait()
+		wantIs(t, "Detach", first.Detach(t.Context(), h), nil)
+		wantIs(t, "the rival's Release", rival.Release(t.Context(), vote, driver.End{}), nil)
+
+		next, _ := q.process(t, nil)
+		r := request()
+		r.Hold = h
+		_, err := next.Attach(t.Context(), r)
+		wantIs(t, "Attach", err, nil)
+		wantIs(t, "the renewal that reaches the third member", renew(t, next, h), nil)
+		synctest.Wait()
+		q[0].Wipe()
+		restarting.notify(driver.Lost)
+
+		for range 6 {
+			time.Sleep(ttl / 3)
+			if err := renew(t, next, h); err != nil {
+				t.Fatalf("VIOLATION: the attached hold was released by the process that detached it: %v", err)
+			}
+		}
+		_, err = first.Attach(t.Context(), r)
+		wantIs(t, "Attach in the first process", err, nil)
+	})
 }
 
 // keepsAfterAttach attaches a hold, keeps it for several TTLs, and releases it.

@@ -180,6 +180,9 @@ func (c *claim) onSignal(v *voter, s driver.Signal) {
 			}
 		case s == driver.Lost && v.hasVote():
 			v.dropVote()
+			if c.detached { // The next holder may have brought the hold to other members.
+				return
+			}
 			if c.phase == phaseHeld && c.until != 0 && c.lostAt == 0 && !c.mayHaveMajorityLocked() {
 				c.lostAt, c.signal = driver.Now(), driver.Lost
 			}
