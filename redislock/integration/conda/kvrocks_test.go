@@ -7,6 +7,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"log/slog"
 	"net"
 	"os"
@@ -86,6 +87,87 @@ func TestKvrocksConformanceOfPlainKeys(t *testing.T) {
 		},
 		Kinds: []driver.Kind{driver.Exclusive}, MinTTL: 2 * time.Second, Polls: true,
 	})
+}
+
+// expiringKeys runs f for many holds whose keys expire within two milliseconds, so that some expire during a script.
+func expiringKeys(t *testing.T, f func(d *plain.Driver, h driver.Hold)) {
+	d, err := plain.Open(t.Context(), "redis://"+start(t), &plain.Options{Logger: discard})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer d.Close()
+	for i := range 1000 {
+		h := driver.Hold{Kind: driver.Exclusive, Name: fmt.Sprint("m", i), ID: fmt.Sprint("holder:", i), Permits: 1,
+			TTL: time.Duration(1+i%2) * time.Millisecond}
+		if err := try(t, d, h); err != nil {
+			continue // The request has timed out with its TTL.
+		}
+		h.TTL = time.Minute
+		f(d, h)
+	}
+}
+
+func try(t *testing.T, d driver.Driver, h driver.Hold) error {
+	p, err := d.Enter(t.Context(), driver.Request{Hold: h, Notify: func(driver.Signal) {}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	_, err = p.Try(t.Context(), 1)
+	return err
+}
+
+func TestKvrocksKeyThatExpiresDuringARefusalIsFree(t *testing.T) {
+	t.Parallel()
+	expiringKeys(t, func(d *plain.Driver, h driver.Hold) {
+		h.ID = "rival-" + h.ID
+		for {
+			err := try(t, d, h)
+			held, refused := errors.AsType[*driver.HeldError](err)
+			switch {
+			case err == nil:
+				return
+			case !refused:
+				t.Fatalf("%s: got %v, want a grant or ErrHeld", h.Name, err)
+			case held.Remaining < 0:
+				t.Fatalf("%s is held for ever", h.Name)
+			}
+		}
+	})
+}
+
+func TestKvrocksKeyThatExpiresDuringARenewalIsNotHeld(t *testing.T) {
+	t.Parallel()
+	expiringKeys(t, func(d *plain.Driver, h driver.Hold) {
+		renewErr := d.Renew(t.Context(), []driver.Hold{h})[0]
+		h.ID = "rival-" + h.ID
+		tryErr := try(t, d, h)
+		if renewErr == nil && tryErr == nil {
+			t.Errorf("VIOLATION: %s was renewed for a minute, and granted to another request", h.Name)
+		}
+	})
+}
+
+// Its SET with NX overwrites a key of another type.
+func TestKvrocksKeyOfAnotherTypeIsKept(t *testing.T) {
+	t.Parallel()
+	client, err := rueidis.NewClient(rueidis.ClientOption{InitAddress: []string{start(t)}, ForceSingleClient: true,
+		DisableCache: true})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer client.Close()
+	if err := client.Do(t.Context(), client.B().Sadd().Key("orders").Member("7").Build()).Error(); err != nil {
+		t.Fatal(err)
+	}
+	d := plain.New(client, &plain.Options{Logger: discard})
+	defer d.Close()
+	err = try(t, d, driver.Hold{Kind: driver.Exclusive, Name: "orders", ID: "holder:1", Permits: 1, TTL: time.Minute})
+	if !errors.Is(err, driver.ErrMismatch) {
+		t.Errorf("got %v, want ErrMismatch", err)
+	}
+	if n, err := client.Do(t.Context(), client.B().Scard().Key("orders").Build()).AsInt64(); n != 1 {
+		t.Errorf("VIOLATION: the application's set has %d members (%v)", n, err)
+	}
 }
 
 // Unlike Open, New has not probed the server when the first lock wants a subscription.

@@ -6,17 +6,22 @@ local k = {lock = KEYS[1], bar = KEYS[2], token = KEYS[3]}
 local value, ttl, span = ARGV[1], ARGV[2], tonumber(ARGV[3])
 local function reserve(n) return k.token and import('tokens').reserve(k, n) or '0' end
 
-if redis.call('EXISTS', k.bar) == 1 then return {'barred'} end
-if redis.call('SET', k.lock, value, 'NX', 'PX', ttl) then
-  script.primary = true
-  return reserve(span)
+-- On Kvrocks, SET with NX overwrites a key of another type, and a key can expire between two commands.
+if redis.call('EXISTS', k.bar, k.lock) > 0 then
+  if redis.call('EXISTS', k.bar) == 1 then return {'barred'} end
+  local kind = redis.call('TYPE', k.lock).ok
+  if kind ~= 'string' and kind ~= 'none' then return {'mismatch', 'type:' .. kind} end
+  local owner, left = redis.call('GET', k.lock), redis.call('PTTL', k.lock)
+  if owner == value then
+    if left < tonumber(ttl) then
+      redis.call('PEXPIRE', k.lock, ttl)
+      script.primary = true
+    end
+    return {'again', k.token and import('tokens').first(k) or reserve(1)}
+  end
+  if left ~= -2 then return {'held', left, 0, -1, owner} end
 end
-local kind = redis.call('TYPE', k.lock).ok
-if kind ~= 'string' then return {'mismatch', 'type:' .. kind} end
-local owner, left = redis.call('GET', k.lock), redis.call('PTTL', k.lock)
-if owner ~= value then return {'held', left, 0, -1, owner} end
-if left < tonumber(ttl) then
-  redis.call('PEXPIRE', k.lock, ttl)
-  script.primary = true
-end
-return {'again', k.token and import('tokens').first(k) or reserve(1)}
+
+if not redis.call('SET', k.lock, value, 'NX', 'PX', ttl) then return {'held', 0, 0, -1} end
+script.primary = true
+return reserve(span)

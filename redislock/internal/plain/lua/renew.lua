@@ -6,7 +6,7 @@ for i, lock in ipairs(KEYS) do
   local ttl = ARGV[2 * i]
   out[i] = redis.pcall('GET', lock) == ARGV[2 * i - 1] and '1' or '0'
   if out[i] == '1' and redis.call('PTTL', lock) < tonumber(ttl) then
-    redis.call('PEXPIRE', lock, ttl)
+    if redis.call('PEXPIRE', lock, ttl) == 0 then out[i] = '0' end -- on Kvrocks, it may have expired since the GET
     script.primary = true
   end
 end

@@ -9,7 +9,8 @@ function primary.require(key)
   if type(found) ~= 'table' or not found.ok then return end
   local write = {'HDEL', key, 'pawl: no such field'}
   if found.ok == 'none' then write = {'DEL', key} end
-  if found.ok == 'string' then write = {'SET', key, '', 'NX'} end -- on Kvrocks, this overwrites any other type
+  -- On Kvrocks, SET with NX overwrites any other type. And the key may have expired by now, so a new one must expire too.
+  if found.ok == 'string' then write = {'SET', key, '', 'NX', 'PX', '1'} end
   if redis.acl_check_cmd and not redis.acl_check_cmd(unpack(write)) then return end -- which records no violation
   local reply = redis.pcall(unpack(write))
   if type(reply) == 'table' and reply.err and string.find(reply.err, 'READONLY', 1, true) then
