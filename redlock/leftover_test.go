@@ -3,6 +3,7 @@ package redlock_test
 import (
 	"context"
 	"errors"
+	"fmt"
 	"math/rand/v2"
 	"sync"
 	"testing"
@@ -224,5 +225,37 @@ func TestLateVoteIsKeptOrUndone(t *testing.T) {
 		if n := q.holds("n"); n != 0 {
 			t.Errorf("%d members have it after its release", n)
 		}
+	})
+}
+
+// A refusal is a response, so it must not make a member with many leftovers look silent.
+func TestRefusalBecauseOfALeftoverIsNoOutage(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		d, wires := backends(3).process(t, nil)
+		named := func(i int) driver.Request { return request(func(r *driver.Request) { r.Name = fmt.Sprint("n", i) }) }
+		for _, w := range wires {
+			w.set(slow(200 * time.Millisecond))
+		}
+		for i := range 100 {
+			p, err := d.Enter(t.Context(), named(i))
+			if err != nil {
+				t.Fatal(err)
+			}
+			ctx, cancel := context.WithTimeout(t.Context(), time.Millisecond)
+			_, err = p.Try(ctx, 1)
+			cancel()
+			wantIs(t, "an abandoned request", err, context.DeadlineExceeded)
+		}
+		for _, w := range wires {
+			w.set(healthy)
+		}
+		var refused sync.WaitGroup
+		refused.Go(func() { try(t, d, named(0)) })
+		synctest.Wait()
+		if _, _, _, err := try(t, d, named(100)); err != nil {
+			t.Errorf("a free name: %v", err)
+		}
+		refused.Wait()
+		time.Sleep(time.Second) // for the requests in flight
 	})
 }

@@ -60,7 +60,8 @@ func (m *member) observe(ctx context.Context, err error, timeout time.Duration) 
 	if isGone(err) {
 		return
 	}
-	if errors.Is(ctx.Err(), context.DeadlineExceeded) || (m.backlog >= maxBacklog && !driver.Certain(err)) {
+	inDoubt := !driver.Certain(err) && err != errLeftover
+	if errors.Is(ctx.Err(), context.DeadlineExceeded) || (m.backlog >= maxBacklog && inDoubt) {
 		m.backoffUntil = driver.Now().Add(timeout)
 	}
 }
