@@ -187,6 +187,9 @@ func (c *core) advanceLocked(w *waiter) bool {
 		return false
 	case c.reuseHoldLocked(w), w.try && c.failIfHeldLocked(w):
 		return true
+	case w.q.isExcludedTry(w):
+		c.finishLocked(w, nil, &HeldError{Name: w.t.name, Waiters: -1, Here: w.q.holds > 0})
+		return true
 	case !w.q.mayRequest(w):
 		return false
 	case c.inheritLocked(w):
@@ -230,21 +233,42 @@ func (q *localQueue) mayRequest(w *waiter) bool {
 		return true
 	case !t.kind.Shared() || q.contender.t.kind != t.kind || q.full || q.outage != nil:
 		return false
-	case q.isOvertakenTry(w) && 2*q.trying < q.window.size():
+	case q.isOvertakenTry(w) && !q.yieldsToContender(w) && 2*q.trying < q.window.size():
 		return true
 	case q.inFlight >= q.window.size():
 		return false
 	case t.kind == driver.Read: // a reader that can join the contender's hold waits for it
 		return q.shared != nil && !(t.c.opts.readersShare() && t.equivalent(q.contender.t))
 	}
+	return q.hasRoomFor(t)
+}
+
+// hasRoomFor reports whether the permits of t fit beside those that this client holds or requests.
+func (q *localQueue) hasRoomFor(t *target) bool {
 	return t.permits <= cmp.Or(q.limit, t.limit)-q.permits
 }
 
-// isOvertakenTry reports whether w is a TryLock, and a Lock that is no heavier has become the contender since w arrived.
-// Lock calls are served first, so a steady stream of them would keep w from ever sending a request.
+// isOvertakenTry reports whether w is a TryLock, and a Lock has become the contender since w arrived. Lock calls are
+// served first, so a steady stream of them would keep w from ever sending a request.
 func (q *localQueue) isOvertakenTry(w *waiter) bool {
 	o := q.contender
-	return w.try && !o.try && w.round < o.round && w.weight() >= o.weight()
+	return w.try && o != nil && !o.try && w.round < o.round
+}
+
+// yieldsToContender reports whether a request of w must not race with that of the contender: w is a writer and the
+// contender a reader, or w could take permits that a heavier contender needs.
+func (q *localQueue) yieldsToContender(w *waiter) bool {
+	o := q.contender
+	if w.t.kind == driver.Permits {
+		return w.weight() < o.weight() && !q.hasRoomFor(w.t)
+	}
+	return w.t.kind == driver.Write && o.t.kind == driver.Read
+}
+
+// isExcludedTry reports whether w is an overtaken TryLock that may send no request, and the lock has had a holder since
+// w arrived. So the lock is busy, and the backend responds.
+func (q *localQueue) isExcludedTry(w *waiter) bool {
+	return q.isOvertakenTry(w) && q.yieldsToContender(w) && q.outage == nil && q.lastHeld > w.since
 }
 
 // startRequestLocked makes w send a request.

@@ -302,16 +302,30 @@ func TestInspectCountsAnInheritedPositionOnce(t *testing.T) {
 
 // Lock calls are served before TryLock calls, and here they always fill the window or request all permits.
 func TestTryLockOfASharedLockIsNotStarvedByLocks(t *testing.T) {
-	for name, locker := range map[string]func(*pawl.Client) pawl.Locker{
-		"many permits": func(c *pawl.Client) pawl.Locker { return c.Semaphore("x", 1000) },
-		"few permits":  func(c *pawl.Client) pawl.Locker { return c.Semaphore("x", 40) },
-		"readers":      func(c *pawl.Client) pawl.Locker { return c.RWMutex("x").RLocker() },
+	type locker func(*pawl.Client) pawl.Locker
+	permits := func(n, limit int) locker {
+		return func(c *pawl.Client) pawl.Locker { return c.Semaphore("x", limit).Weight(n) }
+	}
+	reader := func(c *pawl.Client) pawl.Locker { return c.RWMutex("x").RLocker() }
+	writer := func(c *pawl.Client) pawl.Locker { return c.RWMutex("x") }
+	for name, row := range map[string]struct {
+		lock, try locker
+		fits      bool
+	}{
+		"many permits":             {permits(1, 1000), permits(1, 1000), true},
+		"few permits":              {permits(1, 40), permits(1, 40), false},
+		"lighter, of many permits": {permits(2, 1000), permits(1, 1000), true},
+		"lighter, of few permits":  {permits(2, 40), permits(1, 40), false},
+		"heavier":                  {permits(1, 40), permits(2, 40), false},
+		"readers":                  {reader, reader, true},
+		"a writer among readers":   {reader, writer, false},
+		"a reader among writers":   {writer, reader, false},
 	} {
 		t.Run(name, func(t *testing.T) {
 			inWorld(t, func(t *world) {
 				c, wire := t.process(pawl.Options{MaxHold: time.Hour}) // so that readers share no hold
 				wire.all("Try", fault{Before: 100 * time.Millisecond, After: 100 * time.Millisecond})
-				lock := locker(c)
+				lock := row.lock(c)
 				ctx, cancel := context.WithCancel(t.Context())
 				var callers sync.WaitGroup
 				for range 100 {
@@ -328,8 +342,8 @@ func TestTryLockOfASharedLockIsNotStarvedByLocks(t *testing.T) {
 				var tries sync.WaitGroup
 				for range 20 {
 					tries.Go(func() {
-						err := lock.TryDo(t.Context(), nothing)
-						if err != nil && !errors.Is(err, pawl.ErrHeld) {
+						err := row.try(c).TryDo(t.Context(), nothing)
+						if err != nil && (row.fits || !errors.Is(err, pawl.ErrHeld)) {
 							t.Error(err)
 						}
 					})
