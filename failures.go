@@ -46,6 +46,20 @@ func (f *failureLog) onResponseLocked() {
 	}
 }
 
+// denialStart returns when the current denial began, or 0.
+func (f *failureLog) denialStart() driver.Instant {
+	f.c.mu.Lock()
+	defer f.c.mu.Unlock()
+	return f.deniedSince
+}
+
+// continueDenial records that the denial which began at start has not ended, although other requests had a response.
+func (f *failureLog) continueDenial(start driver.Instant) {
+	f.c.mu.Lock()
+	defer f.c.mu.Unlock()
+	f.deniedSince = start
+}
+
 // final reports whether err must end the loop.
 func (f *failureLog) final(err error) bool {
 	if !errors.Is(err, ErrDenied) {

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"log/slog"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -12,6 +13,7 @@ import (
 
 	"github.com/pawl-lock/pawl"
 	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/testkit"
 	"github.com/pawl-lock/pawl/memlock"
 )
 
@@ -157,6 +159,37 @@ func TestShortDenialEndsNoLoopThatHasWorked(t *testing.T) {
 				t.waits(ended)
 				wire.all("Try", denial)
 				time.Sleep(35 * time.Second)
+				wantIs(t, t.ended(ended).err, pawl.ErrDenied)
+			})
+		})
+	}
+}
+
+func TestDenialOfOnlyItsMutexEndsASchedule(t *testing.T) {
+	for _, period := range []time.Duration{time.Second, time.Hour} {
+		t.Run(period.String(), func(t *testing.T) {
+			inWorld(t, func(t *world) {
+				var denying atomic.Bool
+				c := pawl.New(testkit.WithFault(t.store.Share(), func(ctx context.Context, c testkit.Call) error {
+					if denying.Load() && c.Method == "Try" && c.Request.Name == "x" {
+						return denial.Err
+					}
+					return c.Send(ctx)
+				})).With(pawl.Options{Logger: slog.New(slog.DiscardHandler)})
+				defer c.Close()
+				ended := make(chan answer, 1)
+				go func() { ended <- answer{err: c.Schedule("x", period).Run(t.Context(), nothing)} }()
+				denyAtNextTick := func(d time.Duration) {
+					time.Sleep(5 * time.Second)
+					denying.Store(true)
+					time.Sleep(time.Until(time.Now().Truncate(period).Add(period + d)))
+					denying.Store(false)
+				}
+				for range 3 {
+					denyAtNextTick(20 * time.Second)
+					t.waits(ended)
+				}
+				denyAtNextTick(35 * time.Second)
 				wantIs(t, t.ended(ended).err, pawl.ErrDenied)
 			})
 		})

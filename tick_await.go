@@ -20,6 +20,7 @@ const (
 // await acquires tick and then the job's mutex. It returns driver.ErrDone if the tick has been run, or is skipped.
 // retried says that an earlier call for this tick has failed.
 func (s *Schedule) await(ctx context.Context, tick time.Time, retried bool) (*Turn, error) {
+	deniedSince := s.c.failures.denialStart()
 	turn, takeover, err := s.claim(ctx, tick, modeWait)
 	if err != nil {
 		return nil, err
@@ -39,6 +40,9 @@ func (s *Schedule) await(ctx context.Context, tick time.Time, retried bool) (*Tu
 	if busy && policy == failIfBusy {
 		turn.skip()
 		return nil, driver.ErrDone
+	}
+	if errors.Is(err, ErrDenied) { // The privileges may cover the ticks and not the mutex.
+		s.c.failures.continueDenial(deniedSince)
 	}
 	if err != nil {
 		return nil, err
