@@ -202,6 +202,12 @@ var (
 		}
 		return err
 	}}
+	failsReads = hooks{try: func(_ context.Context, p *badPlace, err error) error {
+		if p.r.Kind == driver.Read {
+			return errors.New("busy")
+		}
+		return err
+	}}
 	deafToContexts = hooks{try: func(ctx context.Context, _ *badPlace, err error) error {
 		if ctx.Err() != nil {
 			time.Sleep(time.Minute)
@@ -290,6 +296,9 @@ var mutants = map[string]map[string]hooks{
 	"fault/later than the TTL":              {"keeps what nobody has": keepsAll},
 	"waiting/busy while others give up":     {"takes a refusal for a failure": fails},
 	"waiting/what is free is had at once":   {"lets in one at a time": oneAtATime},
+	"waiting/a try for permits among Locks": {"takes a refusal for a failure": fails},
+	"waiting/a try to write among readers":  {"fails every read": failsReads},
+	"inspect/who waits":                     {"counts each waiter twice": {inspect: func(r *driver.Record) { r.Waiters *= 2 }}},
 	"told/a result that was found":          {"records nothing": recordsNothing},
 	"told/an inner lease left behind":       {"never releases": neverReleases},
 	"told/who is in the way":                {"keeps nothing": keepsNothing},
@@ -314,26 +323,28 @@ var mutants = map[string]map[string]hooks{
 
 // alone are the cases that say nothing about other clients.
 var alone = map[string]bool{
-	"overload/All after a busy lock":      true,
-	"overload/with deadlines":             true,
-	"overload/with cancellations":         true,
-	"overload/of segments":                true,
-	"overload/of All":                     true,
-	"overload/at a high latency":          true,
-	"loss/with blocked callbacks":         true,
-	"option/no minimum for a failed Once": true,
-	"loss/told by Do":                     true,
-	"close/names what is left":            true,
-	"once/a crash before the record":      true,
-	"waiting/what is free is had at once": true,
-	"fault/busy means busy":               true,
-	"fault/an end without a response":     true,
-	"fault/a dead connection":             true,
-	"fault/after a restart":               true,
-	"fault/one for many":                  true,
-	"job/attempts":                        true,
-	"fault/later than the TTL":            true,
-	"told/who is in the way":              true,
+	"overload/All after a busy lock":        true,
+	"overload/with deadlines":               true,
+	"overload/with cancellations":           true,
+	"overload/of segments":                  true,
+	"overload/of All":                       true,
+	"overload/at a high latency":            true,
+	"loss/with blocked callbacks":           true,
+	"option/no minimum for a failed Once":   true,
+	"loss/told by Do":                       true,
+	"close/names what is left":              true,
+	"once/a crash before the record":        true,
+	"waiting/what is free is had at once":   true,
+	"waiting/a try for permits among Locks": true,
+	"waiting/a try to write among readers":  true,
+	"fault/busy means busy":                 true,
+	"fault/an end without a response":       true,
+	"fault/a dead connection":               true,
+	"fault/after a restart":                 true,
+	"fault/one for many":                    true,
+	"job/attempts":                          true,
+	"fault/later than the TTL":              true,
+	"told/who is in the way":                true,
 }
 
 // harness opens drivers with the given faults. freeze and kill do nothing.

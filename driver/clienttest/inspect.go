@@ -1,6 +1,7 @@
 package clienttest
 
 import (
+	"context"
 	"errors"
 	"slices"
 
@@ -49,6 +50,29 @@ var inspectCases = []Case{
 			}
 			c.release(ls[0])
 			c.release(ls[2])
+		},
+	},
+	{
+		Name:     "who waits",
+		Sentence: "Inspect counts a waiter at most once, also after it has inherited the position of another.",
+		with:     mutex.with,
+		needs:    inspects,
+		check: func(c *run) {
+			a, b := c.node(pawl.Options{}), c.node(pawl.Options{})
+			l := c.acquire(a.Mutex(c.name), 0)
+			ctx, stop := context.WithCancel(c.ctx)
+			defer stop()
+			go b.Mutex(c.name).Do(ctx, func(context.Context) error { return nil })
+			c.within(0, "the first waiter is queued", func() bool { return b.waiting() > 0 })
+			got := c.lockAsync(func() (*pawl.Lease, error) { return b.Mutex(c.name).Lock(c.ctx) })
+			c.pause()
+			stop()
+			c.within(0, "at most one waiter is left", func() bool {
+				i, err := b.Inspect(c.ctx, c.name)
+				return err == nil && i.Waiters <= 1 && len(i.Line) <= 1
+			})
+			c.release(l)
+			c.release(<-got)
 		},
 	},
 	{

@@ -11,6 +11,7 @@ import (
 
 	"github.com/pawl-lock/pawl"
 	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/testkit"
 )
 
 var waitingCases = []Case{
@@ -204,6 +205,85 @@ var waitingCases = []Case{
 			}
 		},
 	},
+	{
+		Name:     "a try for permits among Locks",
+		Sentence: "Lock calls that follow each other do not keep a TryLock of a semaphore from its result.",
+		with:     permit.with,
+		check: func(c *run) {
+			for _, weight := range []int{2, 1} {
+				c.tryAmongLocks(func(n *node, name string) (lock, try pawl.Locker) {
+					s := n.Semaphore(name, 2)
+					return s.Weight(2), s.Weight(weight)
+				})
+			}
+		},
+	},
+	{
+		Name:     "a try to write among readers",
+		Sentence: "RLock calls that follow each other do not keep a TryLock from its result.",
+		with:     reader.with,
+		check: func(c *run) {
+			c.tryAmongLocks(func(n *node, name string) (lock, try pawl.Locker) {
+				m := n.With(pawl.Options{MaxHold: time.Hour}).RWMutex(name) // so that readers share no hold
+				return m.RLocker(), m
+			})
+		},
+	},
+}
+
+// tryAmongLocks calls TryLock between two Lock calls of its client, and fails the case unless it returns ErrHeld. The
+// first Lock is granted while the TryLock waits, and excludes it. The request of the second stays in flight, which
+// stands for an endless stream of them.
+func (c *run) tryAmongLocks(locks func(n *node, name string) (lock, try pawl.Locker)) {
+	c.tb.Helper()
+	c.rounds(1, func(int) error {
+		var granted atomic.Bool
+		respond := make(chan struct{})
+		n := c.nodeOver(testkit.WithFault(c.h.Open(c.tb), func(ctx context.Context, call testkit.Call) error {
+			if call.Method != "Try" || !call.Request.Wait {
+				return call.Send(ctx)
+			}
+			if granted.Load() {
+				<-ctx.Done()
+				return driver.ErrNotDone
+			}
+			if err := call.Send(ctx); err != nil {
+				return err
+			}
+			granted.Store(true)
+			select {
+			case <-respond:
+			case <-c.ctx.Done():
+			}
+			return nil
+		}), pawl.Options{})
+		lock, try := locks(n, freshName())
+
+		ctx, stop := context.WithCancel(c.ctx)
+		var wg sync.WaitGroup
+		hold := func() {
+			lock.Do(ctx, func(context.Context) error {
+				<-ctx.Done()
+				return nil
+			})
+		}
+		wg.Go(hold)
+		c.within(0, "the first Lock is granted", granted.Load)
+		wg.Go(hold)
+		defer wg.Wait()
+		defer stop()
+		time.AfterFunc(100*time.Millisecond, func() { close(respond) })
+
+		lease, err := try.TryLock(c.ctx)
+		if err == nil {
+			lease.Unlock()
+			c.failf("VIOLATION: TryLock acquired a lock that has another holder")
+		}
+		if errors.Is(err, pawl.ErrHeld) {
+			return nil
+		}
+		return err
+	})
 }
 
 // served queues six waiters of three clients one after another, and returns the order in which they acquired.
