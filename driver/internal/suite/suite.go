@@ -23,10 +23,12 @@ func (b Bubble) Run(t *testing.T, f func(t *testing.T)) {
 }
 
 // Probe opens and closes a driver in the subtest "open", and returns what inspect finds out about it. ok is false if
-// the subtest failed.
+// the subtest failed. If go test -run leaves that subtest out, it uses t itself: the result decides which cases apply.
 func Probe[T any](t *testing.T, b Bubble, open func(testing.TB) driver.Driver, inspect func(driver.Driver) T) (
 	found T, ok bool) {
-	ok = t.Run("open", func(t *testing.T) {
+	ran := false
+	probe := func(t *testing.T) {
+		ran = true
 		b.Run(t, func(t *testing.T) {
 			d := open(t)
 			found = inspect(d)
@@ -34,7 +36,11 @@ func Probe[T any](t *testing.T, b Bubble, open func(testing.TB) driver.Driver, i
 				t.Fatalf("Close of a driver that did nothing: %v", err)
 			}
 		})
-	})
+	}
+	ok = t.Run("open", probe)
+	if !ran {
+		probe(t)
+	}
 	return found, ok
 }
 
