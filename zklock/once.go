@@ -101,8 +101,12 @@ func (c *contender) checkResults(ctx context.Context, l listing) error {
 		}
 		switch left := remaining(result, stored.Stat, own.Stat.Ctime+age.Milliseconds()); {
 		case left <= 0:
-			if _, err := c.d.session.Delete(ctx, c.dir+"/"+result.name); err != nil {
+			existed, err := c.d.session.Delete(ctx, c.dir+"/"+result.name)
+			if err != nil {
 				return err
+			}
+			if !existed { // PutResult may have replaced it.
+				return errRetry
 			}
 		case c.kind != driver.Once:
 			return c.abort(ctx, &driver.MismatchError{Have: driver.Once, Want: c.r.Kind})
