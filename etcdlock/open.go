@@ -32,7 +32,7 @@ import (
 // keys. ctx bounds only Open, which takes 10 s at most. No error contains the password.
 //
 // A host name may stand for several members. The driver connects to each of its addresses, and repeats the lookup every
-// 30 s and whenever it connects. It uses only one address if HTTPS_PROXY applies to the cluster.
+// 30 s and whenever it reconnects. It uses only one address if HTTPS_PROXY applies to the cluster.
 func Open(ctx context.Context, rawURL string, opts *Options) (*Driver, error) {
 	cfg, prefix, err := parseURL(rawURL)
 	if err != nil {

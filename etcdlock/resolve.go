@@ -50,6 +50,7 @@ type host struct {
 	ips    []netip.Addr  // of the last successful lookup, the preferred one first
 	err    error         // of the last lookup
 	lookup chan struct{} // closed when the lookup in progress has ended; nil: there is none
+	dialed []string      // the addresses that have been dialed since they became endpoints
 }
 
 func newResolver(ctx context.Context, endpoints []string) *resolver {
@@ -144,6 +145,9 @@ func (r *resolver) startLookup(name string) <-chan struct{} {
 		h.err = err
 		if err == nil {
 			h.ips = ips
+			h.dialed = slices.DeleteFunc(h.dialed, func(dialed string) bool {
+				return !areSeveralHosts(ips) || !slices.ContainsFunc(ips, func(ip netip.Addr) bool { return ip.String() == dialed })
+			})
 		}
 		r.mu.Unlock()
 		r.updateClient()
@@ -183,7 +187,12 @@ func (r *resolver) dial(ctx context.Context, target string) (net.Conn, error) {
 	case r.hosts[name] == nil:
 		return dialer.DialContext(ctx, "tcp", target)
 	case hasIP:
-		r.startLookup(name) // The last connection may have ended because the member has moved.
+		// The last connection may have ended because the member has moved. A new address causes no lookup: if each one
+		// returns another subset of the addresses, that would never end.
+		again := r.noteDial(name, ip)
+		if again {
+			r.startLookup(name)
+		}
 		return dialer.DialContext(ctx, "tcp", net.JoinHostPort(ip, port))
 	}
 	ips, err := r.addresses(ctx, name)
@@ -191,6 +200,18 @@ func (r *resolver) dial(ctx context.Context, target string) (net.Conn, error) {
 		return nil, err
 	}
 	return dialAny(ctx, ips, port)
+}
+
+// noteDial records that an address of a name is dialed, and reports whether it has been before.
+func (r *resolver) noteDial(name, ip string) (again bool) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	h := r.hosts[name]
+	again = slices.Contains(h.dialed, ip)
+	if !again {
+		h.dialed = append(h.dialed, ip)
+	}
+	return again
 }
 
 // dialAny returns the first connection to one of ips. It tries the next when an attempt fails or is slow.

@@ -137,6 +137,23 @@ func TestMembersAreFollowedToNewAddresses(t *testing.T) {
 	}
 }
 
+// Some DNS servers return a few of a name's addresses, and others each time.
+func TestChangingSubsetsOfAddressesCauseNoLoop(t *testing.T) {
+	member := etcdtest.Start(t, etcdtest.Options{}).Members[0].Addr
+	ips := []string{"127.0.0.2", "127.0.0.3", "127.0.0.4"}
+	addr, _ := behindOneName(t, member, ips...)
+	var lookups atomic.Int64
+	resolveWith(t, func() []string { return ips[lookups.Add(1)%2:][:2] })
+	d := mustOpen(t, "etcd://"+addr)
+	time.Sleep(300 * time.Millisecond)
+	if _, err := d.Inspect(t.Context(), "a"); err != nil {
+		t.Error(err)
+	}
+	if n := lookups.Load(); n > 4 {
+		t.Errorf("%d lookups, although no connection has failed", n)
+	}
+}
+
 // Open connects twice if it has a password, and has no time for two lookups of 5 s.
 func TestOpenWithAPasswordWaitsForOneLookup(t *testing.T) {
 	addr, _ := behindOneName(t, authCluster(t).Members[0].Addr, "127.0.0.2")
