@@ -3,7 +3,9 @@ package drivertest
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/pawl-lock/pawl/driver"
@@ -84,6 +86,26 @@ var nameRules = []Rule{
 		},
 	},
 	{
+		Name:     "one family wins a race",
+		Sentence: "Of two requests of different families that arrive together, at most one is granted.",
+		slow:     true,
+		check: func(c *run) {
+			d1, d2 := c.pair()
+			for _, first := range onePerFamily(c.h.Kinds) {
+				for _, second := range onePerFamily(c.h.Kinds) {
+					if first == second {
+						continue
+					}
+					name := named(c.freshName())
+					// The delay lets a request arrive between those of a driver that needs several.
+					for _, delay := range []time.Duration{0, 500 * time.Microsecond} {
+						c.raceFamilies(c.enter(d1, as(first), name), c.enter(d2, as(second), name), delay)
+					}
+				}
+			}
+		},
+	},
+	{
 		Name:     "a free name may be anything",
 		Sentence: "A name that is not in use may be acquired as any kind and with any limit.",
 		check: func(c *run) {
@@ -138,6 +160,40 @@ var nameRules = []Rule{
 			b.mustHold()
 		},
 	},
+}
+
+// onePerFamily returns the first of kinds from each family.
+func onePerFamily(kinds []driver.Kind) (out []driver.Kind) {
+	for _, k := range kinds {
+		if !slices.ContainsFunc(out, func(seen driver.Kind) bool { return seen.Family() == k.Family() }) {
+			out = append(out, k)
+		}
+	}
+	return out
+}
+
+// raceFamilies makes one attempt for a and, after delay, one for b, and then ends both. Both may fail.
+func (c *run) raceFamilies(a, b *contender, delay time.Duration) {
+	c.tb.Helper()
+	var errs [2]error
+	var wg sync.WaitGroup
+	wg.Go(func() { errs[0] = a.try(1) })
+	time.Sleep(delay)
+	errs[1] = b.try(1)
+	wg.Wait()
+	if a.granted && b.granted && a.valid() && b.valid() {
+		c.failf(violation+"one name is held as %s and as %s at once", a.r.Kind, b.r.Kind)
+	}
+	for i, x := range []*contender{a, b} {
+		switch {
+		case x.granted:
+			x.release()
+		case driver.Certain(errs[i]):
+			x.left = true
+		default:
+			x.leave()
+		}
+	}
 }
 
 // confusableNames are names that a careless backend would confuse with each other or interpret. Each contains base, so

@@ -4,6 +4,7 @@ import (
 	"context"
 	"strings"
 	"sync"
+	"time"
 
 	"github.com/pawl-lock/pawl/driver"
 )
@@ -49,6 +50,22 @@ var nameMutants = []Mutant{
 					err = &driver.HeldError{}
 				}
 				return g, err
+			}}
+		},
+	},
+	{
+		Rule: "names/one family wins a race", Fault: "looks for other families before it writes its own key",
+		hooks: func() hooks {
+			key := func(h driver.Hold) string { return h.Name + "\x00" + h.Kind.Family().String() }
+			return hooks{rename: key, try: func(p *place, ctx context.Context, span int) (driver.Grant, error) {
+				for k := driver.Exclusive; k <= driver.Once; k++ {
+					_, held := p.d.find(key(driver.Hold{Name: p.asked.Name, Kind: k}), "")
+					if held && k.Family() != p.r.Kind.Family() {
+						return driver.Grant{}, &driver.MismatchError{Have: k, Want: p.r.Kind}
+					}
+				}
+				time.Sleep(time.Millisecond)
+				return p.Place.Try(ctx, span)
 			}}
 		},
 	},
