@@ -11,11 +11,12 @@ import (
 )
 
 // attempt is one try for a majority. It has two rounds: the members vote and propose tokens, then they confirm the
-// largest proposal.
+// largest proposal. The second is not needed if enough votes arrive confirmed: see offer.go.
 type attempt struct {
 	started driver.Instant
 	took    time.Duration // until it failed
 	span    int
+	offer   int64 // the token that the members are offered; 0: none
 	chosen  bool  // enough members have voted, and the second round has begun
 	token   int64 // the largest proposal by then; 0: the grant has no token
 	err     error // why it failed
@@ -43,7 +44,7 @@ func (c *claim) startAttemptLocked(ctx context.Context, span int) {
 	now := driver.Now()
 	rejoin := c.mustRejoinLocked()
 	c.phase = phaseVoting
-	c.attempt = attempt{started: now, span: span, contest: newContest(ctx)}
+	c.attempt = attempt{started: now, span: span, offer: c.d.clocks.offer(now), contest: newContest(ctx)}
 	c.retryAt = 0
 	for i := range c.voters {
 		v := &c.voters[i]
@@ -113,20 +114,29 @@ func (c *claim) tallyLocked(due func(driver.Instant) bool) {
 		if pending == 0 { // else the pending responses may show that the name is held, or nothing was applied
 			c.failLocked(nil)
 		}
+	case confirmations >= c.need:
+		c.grantLocked()
 	case votes >= c.need && !c.attempt.chosen:
 		c.chooseTokenLocked()
-	case confirmations >= c.need:
-		for i := range c.voters {
-			proposed := c.voters[i].vote.token
-			if c.tryGrantLocked(min(proposed, c.attempt.token)) {
-				return
-			}
-			if c.attempt.token != 0 && c.tryGrantLocked(proposed) {
-				return
-			}
-		}
-		c.chooseTokenLocked() // a late voter with a larger proposal is needed: the others must learn that one
 	}
+}
+
+// grantLocked turns the claim into a hold if enough of the confirmed votes support one token. Otherwise a larger
+// proposal is needed, and the other members must learn that one.
+func (c *claim) grantLocked() {
+	if !c.attempt.chosen {
+		c.chooseTokenLocked()
+	}
+	for i := range c.voters {
+		proposed := c.voters[i].vote.token
+		if c.tryGrantLocked(min(proposed, c.attempt.token)) {
+			return
+		}
+		if c.attempt.token != 0 && c.tryGrantLocked(proposed) {
+			return
+		}
+	}
+	c.chooseTokenLocked()
 }
 
 // chooseTokenLocked picks the largest proposal. The last token of every earlier hold was written to a majority, and one

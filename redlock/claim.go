@@ -15,13 +15,11 @@ type claim struct {
 	d        *Driver
 	r        driver.Request
 	notifier task.Notifier
-	replies  chan reply // has room for one reply per member
 
 	mu       sync.Mutex // guards all that follows
 	phase    phase
 	voters   []voter // by member
 	need     int     // votes that make a grant
-	inFlight int     // requests; the coordinator loop runs while there are any
 	timer    *time.Timer
 	awaiting []condition
 	signal   driver.Signal // to be sent once mu is released; 0: none
@@ -97,7 +95,7 @@ const (
 	queued                      // it refused, and will notify
 	unknown                     // a request got no response: it may have voted, or may yet
 	granted                     // it voted
-	confirmed                   // after voting, it stored the token and showed that it has not restarted
+	confirmed                   // with its vote or after it, it stored the token and showed that it has not restarted
 	releasing                   // its vote is being released
 	leaving                     // its queue position or unanswered request is being cancelled
 	retired                     // it has nothing, and is never asked again: a late cleanup could delete a new vote
@@ -126,8 +124,7 @@ func (v *voter) inCleanup() bool { return v.state >= releasing }
 
 func newClaim(d *Driver, r driver.Request) *claim {
 	r.Value = bytes.Clone(r.Value)
-	c := &claim{d: d, r: r, need: d.votesNeeded(r.Kind, r.Limit), voters: make([]voter, len(d.members)),
-		replies: make(chan reply, len(d.members))}
+	c := &claim{d: d, r: r, need: d.votesNeeded(r.Kind, r.Limit), voters: make([]voter, len(d.members))}
 	c.notifier.Set(r.Notify)
 	for i, m := range d.members {
 		c.voters[i].member = m

@@ -73,6 +73,14 @@ func TestConformance(t *testing.T) {
 	}
 }
 
+// The members in memory take no offers, so this is the plain protocol.
+func TestConformanceWithoutWorkers(t *testing.T) {
+	h := harness(3, nil)
+	open := h.Open
+	h.Open = func(t testing.TB) driver.Driver { return open(t).(*redlock.Driver).WithoutWorkers() }
+	drivertest.Run(t, h)
+}
+
 func TestConformanceWithoutToken(t *testing.T) {
 	drivertest.Run(t, harness(3, &redlock.Options{WithoutToken: true}))
 }

@@ -14,13 +14,12 @@ import (
 
 // reply is the outcome of one request to a member. The requests are in requests.go.
 type reply struct {
-	from   *voter
 	op     op
 	err    error
 	vote   vote         // opVote
 	place  driver.Place // opVote: set if the member may have a queue position or an unreported vote
-	raised int64        // opConfirm: the token that was written
-	unsafe error        // opConfirm: why the vote must not count towards a grant
+	raised int64        // opConfirm, and opVote with a ballot: the token that was written
+	unsafe error        // with raised, and opConfirm: why the vote must not count towards a grant
 	kept   bool         // opCleanup: the request had the result or the minimum hold
 }
 
@@ -31,20 +30,6 @@ const (
 	opConfirm
 	opCleanup
 )
-
-// coordinate reads the members' replies until no request is in flight. So a hold that is merely held has no goroutine.
-func (c *claim) coordinate() {
-	more := true
-	for more {
-		r := <-c.replies
-		c.update(func() {
-			c.applyLocked(r)
-			c.advanceLocked() // before the count drops, so that no second loop starts
-			c.inFlight--
-			more = c.inFlight > 0
-		})
-	}
-}
 
 // update changes the claim and then does whatever follows from its new state. Every change goes through it.
 func (c *claim) update(change func()) {
@@ -60,11 +45,8 @@ func (c *claim) update(change func()) {
 }
 
 // applyLocked moves a voter to the state that a reply shows.
-func (c *claim) applyLocked(r reply) {
-	v := r.from
-	stale := v.stale
+func (c *claim) applyLocked(v *voter, r reply) {
 	v.busy = false
-	v.stale = false
 	v.version++
 	switch r.op {
 	case opVote:
@@ -75,6 +57,9 @@ func (c *claim) applyLocked(r reply) {
 			if c.phase != phaseHeld && r.vote.limit > c.r.Limit { // other clients are admitted by that limit
 				c.need = max(c.need, c.d.votesNeeded(driver.Permits, r.vote.limit))
 			}
+			if r.raised != 0 {
+				c.confirmLocked(v, r)
+			}
 		case errors.Is(r.err, errUnknown):
 			v.state, v.unanswered, v.queue = unknown, r.place, nil
 		case r.place != nil:
@@ -84,7 +69,7 @@ func (c *claim) applyLocked(r reply) {
 			v.refusals++
 			v.refusedAt = driver.Now()
 		}
-		if stale && errors.Is(r.err, driver.ErrHeld) && c.phase != phaseWaiting {
+		if v.stale && errors.Is(r.err, driver.ErrHeld) && c.phase != phaseWaiting {
 			v.err = nil // The name may have become free meanwhile, so the request is repeated.
 		}
 	case opConfirm:
@@ -94,16 +79,25 @@ func (c *claim) applyLocked(r reply) {
 			v.dropVote()
 		case r.err != nil:
 			v.err = r.err
-		case r.unsafe != nil && c.phase != phaseHeld:
-			v.err = r.unsafe
-		case !stale:
-			v.state, v.raised = confirmed, r.raised
+		default:
+			c.confirmLocked(v, r)
 		}
 	case opCleanup:
 		if r.err == nil && c.end.Keep > 0 && !r.kept { // it released the vote of an earlier attempt, and stored nothing
 			r.err = driver.ErrNotHeld
 		}
 		c.cleanedLocked(v, r.err)
+	}
+	v.stale = false
+}
+
+// confirmLocked applies a reply that shows the token which a voter has stored, and the result of its restart check.
+func (c *claim) confirmLocked(v *voter, r reply) {
+	switch {
+	case r.unsafe != nil && c.phase != phaseHeld:
+		v.err = r.unsafe
+	case !v.stale:
+		v.state, v.raised = confirmed, r.raised
 	}
 }
 
@@ -221,21 +215,20 @@ func (c *claim) stepHeldLocked(v *voter, now driver.Instant) {
 	}
 }
 
-// sendLocked runs one request to a member in a goroutine, and has the coordinator loop read its reply.
+// sendLocked runs one request to a member in a goroutine, which also applies the reply. So a hold that is merely held
+// has no goroutine.
 func (c *claim) sendLocked(v *voter, request func(ctx context.Context) reply) {
 	v.busy = true
 	v.version++
-	c.inFlight++
-	if c.inFlight == 1 {
-		c.d.tasks.Go(c.coordinate)
-	}
-	c.d.tasks.Go(func() {
+	c.d.run(func() {
 		ctx, cancel := context.WithTimeout(c.d.base, c.timeout())
-		defer cancel()
 		r := request(ctx)
-		r.from = v
 		v.observe(ctx, r.err, c.timeout())
-		c.replies <- r
+		cancel()
+		c.update(func() {
+			c.applyLocked(v, r)
+			c.advanceLocked() // a step can make another one due, such as asking the members that were skipped
+		})
 	})
 }
 

@@ -13,8 +13,8 @@
 //     writes while they run and that clocks run at the same rate within 1 %. A member may lose everything in a restart.
 //   - Tokens. A later conflicting hold has a larger token, whatever the members' clocks say, provided that its majority
 //     and that of the previous hold share a member that kept its data.
-//   - Latency. An acquisition takes two round trips to the slowest member that it needs; a refusal, a renewal and a
-//     release take one, unless the vote is split. No request to a member takes longer than [Options.NodeTimeout].
+//   - Latency. An acquisition takes at most two round trips to the slowest member that it needs; a refusal, a renewal
+//     and a release take one, unless the vote is split. No request to a member takes longer than [Options.NodeTimeout].
 //   - Progress. Of simultaneous requests for a free name, one is granted while enough members respond, provided that
 //     no client is paused or much slower than the others. See "Split votes".
 //   - Cleanup. Whatever a failed or cancelled request may have acquired is released in the background, until the
@@ -38,13 +38,16 @@
 // still have the hold. The grant is reported when a majority has confirmed that. It is trusted from before the first
 // request for the TTL, less 1 % and 2 ms for clock drift. If a member cannot raise tokens, all tokens are 0.
 //
+// A Redis member stores its proposal for a free mutex together with its vote. If a majority has thereby stored the same
+// token, there is no write-back, and the acquisition takes one round trip. docs/redlock.md says when that is so.
+//
 // A renewal that a majority confirms also restores the hold at the other members. A hold that a majority does not have
 // is lost even if it could be restored, because it may have been force-released. Its remaining votes stay
 // until the hold would have expired, so that a holder which has lost a vote to a restart has time to stop.
 //
 // # Restarts
 //
-// Together with the write-back, each voter that implements [driver.Incarnated] is asked for its run ID and uptime. Its
+// When it stores the token, each voter that implements [driver.Incarnated] is asked for its run ID and uptime. Its
 // vote counts only if it has run for [Options.MaxTTL], by when every hold that it may have lost has expired. So a new
 // quorum grants nothing for MaxTTL after its members first start. A member that cannot report its uptime is assumed to
 // keep its data; [Options.Durable] declares that of all members.

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"time"
 
 	"github.com/pawl-lock/pawl/driver"
 	"github.com/pawl-lock/pawl/internal/task"
@@ -69,8 +70,12 @@ func (p *place) Try(ctx context.Context, span int) (g driver.Grant, err error) {
 	if err != nil {
 		return g, err
 	}
-	ctx, cancel := context.WithTimeoutCause(ctx, c.r.TTL-drift(c.r.TTL), errTTLUsedUp)
-	defer cancel()
+	limit := c.r.TTL - drift(c.r.TTL)
+	if deadline, ok := ctx.Deadline(); !ok || time.Until(deadline) >= limit {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeoutCause(ctx, limit, errTTLUsedUp)
+		defer cancel()
+	}
 	interrupted := c.await(ctx, func() bool { return c.phase != phaseVoting })
 	c.update(func() {
 		if c.phase == phaseVoting && interrupted != nil {

@@ -29,7 +29,8 @@ type Options struct {
 	// not vote. 0: [DefaultMaxTTL]. A request with a longer TTL is [driver.ErrInvalid].
 	MaxTTL time.Duration
 
-	// WithoutToken turns fencing tokens off: every grant has token 0. That saves a round trip if Durable is set too.
+	// WithoutToken turns fencing tokens off: every grant has token 0. If Durable is set too, no acquisition needs a
+	// second round trip.
 	WithoutToken bool
 
 	// Durable declares that the members keep every acknowledged write across a restart (Redis: appendfsync always), so
@@ -64,11 +65,15 @@ type Driver struct {
 	opts         Options
 	tokens       bool                  // grants have fencing tokens: every member is a driver.Raiser
 	duplicateErr atomic.Pointer[error] // two members turned out to be one server
+	clocks       clocks
 
 	life   *task.Lifetime  // ends when Close begins
 	base   context.Context // of every request to a member; ends at the end of Close
 	cancel context.CancelFunc
 	tasks  task.Group
+
+	noWorkers bool        // switches workers.go off, in tests
+	idle      chan func() // to the workers that wait for a request
 
 	mu      sync.Mutex
 	claims  map[string]*claim // the holds that were acquired or attached here, by ID
@@ -87,13 +92,14 @@ var (
 // should list them in the same order. The quorum owns the members, and Close closes them. New does no I/O. If the
 // members or options are invalid, [Driver.Check] and every later call return [driver.ErrInvalid].
 func New(members []driver.Driver, opts *Options) *Driver {
-	d := &Driver{majority: len(members)/2 + 1, claims: map[string]*claim{}}
+	d := &Driver{majority: len(members)/2 + 1, claims: map[string]*claim{}, idle: make(chan func())}
 	d.opts = *cmp.Or(opts, &Options{})
 	d.opts.MaxTTL = cmp.Or(d.opts.MaxTTL, DefaultMaxTTL)
 	d.base, d.cancel = context.WithCancel(context.Background())
 	d.life = task.NewLifetime(d.base)
 	d.life.ConfigErr = cmp.Or(checkMembers(members), d.opts.check())
 	d.tokens = !d.opts.WithoutToken
+	d.clocks.readings = make([]reading, len(members))
 	for i, x := range members {
 		m := newMember(i, x)
 		d.members = append(d.members, m)

@@ -36,9 +36,10 @@ func (d *Driver) Release(ctx context.Context, h driver.Hold, end driver.End) err
 func (c *claim) release(ctx context.Context, end driver.End) error {
 	began := driver.Now()
 	c.update(func() { c.endLocked(end) })
-	var e *QuorumError
+	e := c.d.newTally("release", c.d.majority)
+	var settled bool // no response is missing that is worth waiting for
 	count := func() (decided bool) {
-		e = c.d.newTally("release", c.d.majority)
+		e.OK, e.notHeld = 0, 0
 		for i := range c.voters {
 			if v := &c.voters[i]; v.responded() {
 				decided = e.add(v.member, v.err)
@@ -46,10 +47,12 @@ func (c *claim) release(ctx context.Context, end driver.End) error {
 				e.Members[i] = errNoResponse
 			}
 		}
+		settled = c.allRespondedLocked()
 		return decided || c.countLocked((*voter).responded) == len(c.voters)
 	}
 	cause := c.await(ctx, count)
-	if cause == nil {
+	c.update(func() { count() })
+	if cause == nil && !settled {
 		// Wait as long again for the rest, so that the next attempt does not meet a split vote. The next permits may
 		// need every member.
 		grace := max(driver.Now().Sub(began), time.Millisecond)
@@ -59,8 +62,8 @@ func (c *claim) release(ctx context.Context, end driver.End) error {
 		ctx, cancel := context.WithTimeout(ctx, grace)
 		defer cancel()
 		c.await(ctx, c.allRespondedLocked)
+		c.update(func() { count() })
 	}
-	c.update(func() { count() })
 	// The name is free if a majority does not have it. A result or a minimum hold must reach the members that have it.
 	clean := e.OK + e.notHeld
 	unstored := end.Keep > 0 && e.OK < c.d.majority && !e.isNotHeld() && clean < len(c.voters)

@@ -125,7 +125,7 @@ func (d *Driver) renewAt(ctx context.Context, m *member, rs []renewal, timeout t
 	return errs
 }
 
-// voterSnapshot is a voter as it was before a renewal or an attach, which do not go through the coordinator loop.
+// voterSnapshot is a voter as it was before a renewal or an attach, which do not go through the coordinator.
 type voterSnapshot struct {
 	hold      driver.Hold
 	version   uint32

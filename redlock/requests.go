@@ -22,7 +22,7 @@ func (c *claim) memberRequest(v *voter) driver.Request {
 func (c *claim) sendVoteLocked(v *voter) {
 	place, r := v.queue, c.memberRequest(v)
 	r.Wait = r.Wait && (!v.unqueued || c.phase == phaseHeld)
-	leftovers := v.leftoversOf(r.Name)
+	leftovers, b := v.leftoversOf(r.Name), c.ballotLocked(v)
 	c.sendLocked(v, func(ctx context.Context) reply {
 		var err error
 		sent := driver.Now()
@@ -32,12 +32,14 @@ func (c *claim) sendVoteLocked(v *voter) {
 				return reply{op: opVote, err: err}
 			}
 		}
-		g, err := place.Try(ctx, 1)
+		g, err := requestVote(ctx, place, &b)
 		switch {
 		case err == nil:
 			// A member may grant less than was requested, or count from an earlier instant.
 			until := min(sent.Add(c.r.TTL), min(g.Sent, driver.Now()).Add(g.TTL))
-			return reply{op: opVote, vote: vote{token: g.Token, limit: g.Limit, sent: sent, until: until}}
+			voted := reply{op: opVote, vote: vote{token: g.Token, limit: g.Limit, sent: sent, until: until}}
+			c.d.readBallot(v.member, &b, &voted)
+			return voted
 		case !driver.Certain(err):
 			return reply{op: opVote, err: c.unknownOutcome(ctx, err), place: place}
 		case !c.r.Wait && refusedByLeftover(err, leftovers):

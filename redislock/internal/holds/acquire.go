@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/ballot"
 	"github.com/pawl-lock/pawl/internal/outcome"
 	"github.com/pawl-lock/pawl/internal/task"
 	"github.com/pawl-lock/pawl/redislock/internal/server"
@@ -39,6 +40,8 @@ type waiter struct {
 	subscribed bool           // at the last check, the server had confirmed all subscriptions that notify it
 	stop       func()         // stops listening to the channels of the name; nil: it does not listen
 	polls      int            // refusals after which it had to poll
+
+	ballot *ballot.Ballot // set during Vote: see vote.go
 }
 
 // Enter makes a place. It does no I/O.
@@ -92,7 +95,7 @@ func (w *waiter) attempt(ctx context.Context, span int) (driver.Grant, error) {
 	if queue != "" { // Others may signal that they want the hold before its grant has arrived.
 		d.dispatcher.addHold(r, hold{queue: queue, unconfirmed: true})
 	}
-	request := d.layout.Acquire(r, w.describe(span))
+	request := w.withBallot(d.layout.Acquire(r, w.describe(span)))
 	request.Timeout = r.TTL
 	request.Replicate = true
 
@@ -161,7 +164,7 @@ func (w *waiter) rollBack(ctx context.Context, token int64, why *server.Replicat
 
 // decode decodes the reply to an acquisition: a token, or an array that begins with a word.
 func (w *waiter) decode(ctx context.Context, key string, reply wire.Reply, g *driver.Grant) error {
-	token := reply.String()
+	token := w.decodeBallot(reply.String())
 	switch what := reply.At(0).String(); what {
 	case "again", "new":
 		if what == "again" {

@@ -76,6 +76,16 @@ func parseInfo(text string) map[string]string {
 	return fields
 }
 
+// infoField returns one field of a reply of INFO, or "". Unlike parseInfo it does not allocate.
+func infoField(text, name string) string {
+	for line := range strings.Lines(text) {
+		if rest, ok := strings.CutPrefix(line, name); ok && strings.HasPrefix(rest, ":") {
+			return strings.TrimSpace(rest[1:])
+		}
+	}
+	return ""
+}
+
 // config reads a setting; "?" if the user may not.
 func (do node) config(name string) string {
 	r, _ := do("CONFIG", "GET", name)
@@ -107,17 +117,16 @@ func (s *Server) Incarnation(ctx context.Context) (id string, age time.Duration,
 
 // ParseIncarnation is Incarnation for a reply of INFO with the sections server and replication.
 func ParseIncarnation(text string) (id string, age time.Duration, err error) {
-	info := parseInfo(text)
-	run := info["run_id"]
+	run, uptime := infoField(text, "run_id"), infoField(text, "uptime_in_seconds")
 	if run == "" {
 		return "", 0, fmt.Errorf("redis: INFO has no run_id: %w", errors.ErrUnsupported)
 	}
-	if strings.Trim(info["master_replid2"], "0") != "" { // it was a replica
-		return run + " " + info["master_replid"], 0, nil
+	if strings.Trim(infoField(text, "master_replid2"), "0") != "" { // it was a replica
+		return run + " " + infoField(text, "master_replid"), 0, nil
 	}
-	seconds, err := strconv.ParseInt(info["uptime_in_seconds"], 10, 64)
+	seconds, err := strconv.ParseInt(uptime, 10, 64)
 	if err != nil || seconds < 0 {
-		return "", 0, fmt.Errorf("redis: INFO reports an uptime of %q", info["uptime_in_seconds"])
+		return "", 0, fmt.Errorf("redis: INFO reports an uptime of %q", uptime)
 	}
 	// Redis subtracts two clock readings that are cut to whole seconds, so it reports up to a second too much.
 	return run, time.Duration(max(seconds-1, 0)) * time.Second, nil

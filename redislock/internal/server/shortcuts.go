@@ -13,8 +13,9 @@ const (
 	Workers                              // workers.go: the goroutines of the other calls are reused
 	Gathering                            // gather.go: with Merging, requests that are ready together share a script at any load
 	FastPaths                            // fastpath.go: a mutex that nobody else wants takes a short path through its script
+	Voting                               // holds/vote.go: a vote for a quorum also stores the token and reports the uptime
 
-	AllShortcuts = Merging | SharedRenewals | SharedLoading | InlineCalls | Workers | Gathering | FastPaths
+	AllShortcuts = Merging | SharedRenewals | SharedLoading | InlineCalls | Workers | Gathering | FastPaths | Voting
 )
 
 // Uses reports whether a shortcut is switched on.
