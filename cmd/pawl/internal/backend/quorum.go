@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/ballot"
 	"github.com/pawl-lock/pawl/internal/storeurl"
 	"github.com/pawl-lock/pawl/internal/task"
 	"github.com/pawl-lock/pawl/redislock"
@@ -215,19 +216,38 @@ type memberPlace struct {
 	p driver.Place
 }
 
+func (p *memberPlace) enter(ctx context.Context) error {
+	if p.p != nil {
+		return nil
+	}
+	d, err := p.m.get(ctx)
+	if err != nil {
+		return err
+	}
+	p.p, err = d.Enter(ctx, p.r)
+	if err != nil {
+		p.p = nil
+	}
+	return err
+}
+
 func (p *memberPlace) Try(ctx context.Context, span int) (driver.Grant, error) {
-	if p.p == nil {
-		d, err := p.m.get(ctx)
-		if err != nil {
-			return driver.Grant{}, err
-		}
-		p.p, err = d.Enter(ctx, p.r)
-		if err != nil {
-			p.p = nil
-			return driver.Grant{}, err
-		}
+	if err := p.enter(ctx); err != nil {
+		return driver.Grant{}, err
 	}
 	return p.p.Try(ctx, span)
+}
+
+var _ ballot.Place = (*memberPlace)(nil)
+
+func (p *memberPlace) Vote(ctx context.Context, b *ballot.Ballot) (driver.Grant, error) {
+	if err := p.enter(ctx); err != nil {
+		return driver.Grant{}, err
+	}
+	if voter, ok := p.p.(ballot.Place); ok {
+		return voter.Vote(ctx, b)
+	}
+	return p.p.Try(ctx, 1)
 }
 
 func (p *memberPlace) Leave(ctx context.Context) error {
@@ -263,6 +283,14 @@ func (m *member) Raise(ctx context.Context, h driver.Hold, token int64) error {
 		return err
 	}
 	return d.Raise(ctx, h, token)
+}
+
+func (m *member) RaiseAndIncarnation(ctx context.Context, h driver.Hold, token int64) (string, time.Duration, error) {
+	d, err := m.get(ctx)
+	if err != nil {
+		return "", 0, err
+	}
+	return d.RaiseAndIncarnation(ctx, h, token)
 }
 
 func (m *member) Incarnation(ctx context.Context) (string, time.Duration, error) {
