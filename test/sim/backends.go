@@ -45,6 +45,9 @@ const (
 	oddOnly    = "odd-only" // only every other process has the first two
 	pooled     = "pooled"   // the client library has a pool of connections, like go-redis
 	proxied    = "proxied"  // the server says that it is a proxy
+
+	skewedClocks = "skewed-clocks" // the clocks of a quorum's members differ from the start
+	wholeNames   = "whole-names"   // an eviction deletes all keys of a name at all members
 )
 
 var (
@@ -69,7 +72,8 @@ var backends = []*backend{
 	{name: "plain", kinds: []workload.Kind{workload.Exclusive}, options: slices.Concat(redisOptions, []string{fenced}),
 		newServer: redisWith(plainLayout), traits: plainTraits},
 	{name: "redlock-memory", kinds: quorumKinds, quorum: true, newServer: newMemoryServer, traits: memoryTraits},
-	{name: "redlock-redis", kinds: quorumKinds, quorum: true, options: []string{noMerging, noMessages, pooled},
+	{name: "redlock-redis", kinds: quorumKinds, quorum: true,
+		options:   []string{noMerging, noMessages, pooled, skewedClocks, wholeNames},
 		newServer: redisWith(ownLayout), traits: redisTraits},
 }
 

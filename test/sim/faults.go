@@ -110,9 +110,13 @@ func restartEmpty(w *world, f *workload.Fault) {
 }
 
 func evict(w *world, f *workload.Fault) {
-	end := w.runner.Disturb(workload.Disturbance{Effect: workload.DataLost, Name: f.Name, Server: f.Server})
-	defer end()
-	w.servers[f.Server].evict(f.Name, f.Pick)
+	for i, s := range w.servers {
+		if i == f.Server || w.program.Has(wholeNames) {
+			end := w.runner.Disturb(workload.Disturbance{Effect: workload.DataLost, Name: f.Name, Server: i})
+			s.evict(f.Name, f.Pick)
+			end()
+		}
+	}
 }
 
 func stepClock(w *world, f *workload.Fault) {

@@ -63,7 +63,7 @@ func (l *ledger) latestLocked(id string) *hold {
 }
 
 func (l *ledger) Enter(ctx context.Context, r driver.Request) (driver.Place, error) {
-	p := &place{ledger: l, request: r}
+	p := &place{entered: time.Now(), ledger: l, request: r}
 	l.update(func(workload.Moment) {
 		if l.places[r.ID] != nil {
 			l.failf("uses the ID %s twice", r.ID)
@@ -196,6 +196,7 @@ func (l *ledger) asDriver() driver.Driver {
 
 // place checks the rules of driver.Place. The mutex of the ledger guards it.
 type place struct {
+	entered time.Time
 	ledger  *ledger
 	request driver.Request
 	remote  driver.Place
@@ -252,6 +253,7 @@ func (p *place) Try(ctx context.Context, span int) (driver.Grant, error) {
 	})
 	if err == nil {
 		l.world.votes.checkGrant(h, began)
+		l.world.checkTokens(h, p.entered)
 	}
 	return g, err
 }

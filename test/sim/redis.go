@@ -2,10 +2,13 @@ package sim
 
 import (
 	"fmt"
+	"math/rand/v2"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/workload"
 	"github.com/pawl-lock/pawl/redislock"
 	"github.com/pawl-lock/pawl/redislock/internal/wire"
 	"github.com/pawl-lock/pawl/redislock/plain"
@@ -32,8 +35,21 @@ func redisWith(layout layout) func(*world, int) server {
 	return func(w *world, index int) server {
 		model := redismodel.New(fmt.Sprint("server", index), func(text string) { w.runner.Abort("redis", "%s", text) })
 		model.Proxy = w.program.Has(proxied)
+		if skew := maxSkew(w.program); skew > 0 {
+			random := rand.New(rand.NewPCG(w.program.Seed, uint64(index)))
+			model.StepClock(time.Duration(random.Int64N(int64(skew))))
+		}
 		return &redisServer{model, w, layout}
 	}
+}
+
+// maxSkew returns by how much the servers' clocks may be ahead of the clients', and so of each other, before any step.
+func maxSkew(p *workload.Program) time.Duration {
+	if !p.Has(skewedClocks) {
+		return 0
+	}
+	skews := []time.Duration{time.Millisecond, 30 * time.Millisecond, 400 * time.Millisecond, 3 * time.Second}
+	return skews[p.Seed%uint64(len(skews))]
 }
 
 func (s *redisServer) connect(l *link) driver.Driver {
@@ -72,9 +88,11 @@ func (s *redisServer) evict(name string, pick int) {
 	if len(keys) == 0 {
 		return
 	}
-	key := keys[pick%len(keys)]
-	s.world.runner.Logf("the key %s is evicted", key)
-	s.Do(wire.Command{Name: "DEL", Keys: []string{key}})
+	if !s.world.program.Has(wholeNames) {
+		keys = []string{keys[pick%len(keys)]}
+	}
+	s.world.runner.Logf("the keys %s are evicted", keys)
+	s.Do(wire.Command{Name: "DEL", Keys: keys})
 }
 
 // permanent implements expiring.

@@ -39,6 +39,7 @@ type world struct {
 	links    []*link
 	active   []*workload.Fault // that affect messages now
 	requests int
+	tokens   quorumTokens
 
 	logMu sync.RWMutex // the overlay switches goroutines only at a Mutex, and logging must not change a run
 	log   []string

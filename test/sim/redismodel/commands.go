@@ -129,7 +129,7 @@ func info(s *Server, _ []string) any {
 	if s.Proxy {
 		mode = "proxy"
 	}
-	return fmt.Sprintf("run_id:%sx%d\r\nredis_version:7.0.15\r\nredis_mode:%s\r\nuptime_in_seconds:%d\r\n"+
+	return fmt.Sprintf("# Server\r\nrun_id:%sx%d\r\nredis_version:7.0.15\r\nredis_mode:%s\r\nuptime_in_seconds:%d\r\n"+
 		"role:master\r\nconnected_slaves:0\r\n", s.name, s.restarts, mode, max(s.now.Unix()-s.started.Unix(), 0))
 }
 
