@@ -22,14 +22,11 @@ type cachedRow struct {
 	written time.Time // when this driver wrote it; zero if it was read
 }
 
-// get returns a copy of a row, or nil.
-func (c *rowCache) get(name string) *record {
+// peek returns a row that must not be modified, or nil.
+func (c *rowCache) peek(name string) *record {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if row, ok := c.rows[name]; ok {
-		return row.clone()
-	}
-	return nil
+	return c.rows[name].record
 }
 
 // putRead stores the rows of a snapshot, except those that this driver has written since it was requested.
@@ -67,13 +64,19 @@ func (c *rowCache) putLocked(r *record, written time.Time) {
 	if c.rows == nil {
 		c.rows = make(map[string]cachedRow)
 	}
-	if len(c.rows) >= maxCachedRows {
-		for name := range c.rows { // Evict an arbitrary row.
-			delete(c.rows, name)
-			break
-		}
-	}
+	makeRoom(c.rows)
 	c.rows[r.Name] = cachedRow{r.clone(), written}
+}
+
+// makeRoom evicts an arbitrary entry of a map that is full.
+func makeRoom[V any](byName map[string]V) {
+	if len(byName) < maxCachedRows {
+		return
+	}
+	for name := range byName {
+		delete(byName, name)
+		return
+	}
 }
 
 // cacheable leaves out free rows, which the fast path acquires without reading them, and large values.

@@ -42,7 +42,6 @@ func (s *step) tryCachedWrite(ctx context.Context) (tried bool) {
 		return false
 	}
 
-	holdsBefore := slices.Clone(row.Holds)
 	s.begin(snap)
 	for _, r := range s.requests {
 		s.apply(r, snap.record(r.name))
@@ -54,7 +53,7 @@ func (s *step) tryCachedWrite(ctx context.Context) (tried bool) {
 	if len(writes) < len(s.names) {
 		return false
 	}
-	writes[0].sole = s.releasedSoleHold(holdsBefore, writes[0])
+	s.markSoleReleases(writes)
 
 	valid := window{snap.Now, snap.Now + snap.Slack}
 	if !slices.ContainsFunc(writes, func(w *write) bool { return !w.Free() }) {
@@ -75,10 +74,12 @@ func (s *step) cachedSnapshot() (snap *snapshot, nextEvent int64) {
 	}
 	snap = newSnapshot()
 	for _, name := range s.names {
-		r := s.d.cache.get(name)
-		if r == nil {
+		cached := s.d.cache.peek(name)
+		if cached == nil {
 			return nil, 0
 		}
+		r := cached.clone()
+		r.cached = cached
 		snap.add(r)
 		now = max(now, r.changedAt)
 	}
@@ -114,7 +115,10 @@ func (r *record) nextEvent(now int64) int64 {
 
 // updateCache stores a row that was written, and forgets one whose contents on the server are not known.
 func (s *step) updateCache(w *write) {
-	if w.result.outcome != applied || w.sole.released || s.d.product.embedded {
+	if w.result.outcome == applied && w.Free() && !s.d.product.embedded {
+		s.d.freed.add(w.Name)
+	}
+	if w.result.outcome != applied || w.sole != nil || s.d.product.embedded {
 		s.d.cache.remove(w.Name)
 		return
 	}

@@ -46,6 +46,9 @@ type dialect interface {
 	// and, if the statement can return it, the current row.
 	acquire(ctx context.Context, c *conn, a acquisition) (now int64, current *snapshot, err error)
 
+	// reacquire runs the statement of that name.
+	reacquire(ctx context.Context, c *conn, a reacquisitions) mergedResponse
+
 	// swap writes each row that has not changed since it was read, if the server's clock is within w, and sets the
 	// result of each write. It never waits for a locked row. After a conflict it may return the current rows.
 	swap(ctx context.Context, c *conn, writes []*write, w window) (current *snapshot)

@@ -43,6 +43,7 @@ type Driver struct {
 	role        role.Tracker
 	clock       serverClock
 	cache       rowCache
+	freed       freedRows
 	scheduler   scheduler
 	subscribers subscribers
 	poller      poller
@@ -68,8 +69,9 @@ var (
 // I/O, and the first call reports invalid arguments. opts may be nil. The tables must exist: see [Driver.CreateSchema].
 //
 // One connection is enough. If the pool allows, 16 requests for different names run at the same time, each on a
-// connection that it keeps for a few statements; further requests are merged. Polling, heartbeats and cleanup each
-// borrow one more for a moment, and on PostgreSQL one connection listens while there are waiters or long holds.
+// connection that it keeps for a few statements; further requests are merged, and so are those for free mutexes that are
+// ready at the same moment. Polling, heartbeats and cleanup each borrow one more for a moment, and on PostgreSQL one
+// connection listens while there are waiters or long holds.
 func New(db *sql.DB, dialect Dialect, opts *Options) *Driver {
 	d := &Driver{db: db, kind: dialect, process: rand.Text(), life: task.NewLifetime(context.Background())}
 	d.scheduler = scheduler{d: d, inFlight: make(map[string]*attempt)}
@@ -186,6 +188,7 @@ func (d *Driver) Release(ctx context.Context, h driver.Hold, end driver.End) err
 	})
 	r.isRelease = true
 	r.ofHolder = true
+	d.allowMergedRelease(r, h, end)
 	return d.do(ctx, "release", h.TTL, r)
 }
 

@@ -2,8 +2,9 @@ package sqllock
 
 import (
 	"context"
-	"fmt"
 	"strings"
+
+	"github.com/pawl-lock/pawl/internal/state"
 )
 
 // acquisition is the arguments of the statement that grants a free name.
@@ -12,15 +13,20 @@ type acquisition struct {
 	deadline int64 // on the server's clock
 }
 
-// args cuts the encoded state around the four numbers that only the server knows.
+// cutState cuts the encoded state around the four numbers that only the server knows.
+func (a acquisition) cutState() (head, middle, tail string) {
+	// No string in the JSON can contain these keys, because their quotes would be escaped.
+	text := encode(a.Contents)
+	end := func(key string) int { return strings.Index(text, key) + len(key) }
+	return text[:end(`,"token":`)], text[strings.Index(text, `,"permits":`):end(`,"until":`)],
+		strings.TrimLeft(text[end(`,"since":`):], "0123456789")
+}
+
 func (a acquisition) args() []any {
 	h := a.Holds[0]
-	middle := fmt.Sprintf(`,"permits":%d,"until":`, h.Permits)
-	// No string in the JSON can contain this text, because its quotes would be escaped.
-	numbers := fmt.Sprintf(`"token":%d,"top":%d%s%d,"since":%d`, h.Token, h.Top, middle, h.Until, h.Since)
-	head, tail, _ := strings.Cut(encode(a.Contents), numbers)
+	head, middle, tail := a.cutState()
 	return []any{a.key(), []byte(a.Name), a.rev, int64(a.Kind), int64(a.Limit), h.Top - h.Token, h.Until - h.Since,
-		a.deadline, head + `"token":`, middle, tail}
+		a.deadline, head, middle, tail}
 }
 
 // tryFastAcquire is a shortcut, the fast path: one statement that grants a name if it is free, whether or not it has a
@@ -30,16 +36,26 @@ func (s *step) tryFastAcquire(ctx context.Context) {
 	if len(s.requests) > 1 || !r.mayUseFastPath || r.attempts > 0 {
 		return
 	}
-	template := s.grantAt(1, r)
-	if r.answer != nil { // The plain path gives the answer.
+	a, ok := s.acquisition(r)
+	if !ok {
 		return
 	}
-	template.rev = newRevision()
-	estimate, drift := s.d.clock.estimate()
-	a := acquisition{template, estimate + (statementTimeout + 2*drift).Microseconds()}
 	now, returned, err := s.c.dialect.acquire(ctx, s.c, a)
 	s.returned = returned
 	r.result = writeResult(now > 0, err)
+	s.afterFastPath(r, a, now)
+}
+
+// acquisition returns false if not even a free name would be granted. The plain path then gives the answer.
+func (s *step) acquisition(r *request) (a acquisition, ok bool) {
+	template := s.grantAt(1, r)
+	template.rev = newRevision()
+	estimate, drift := s.d.clock.estimate()
+	return acquisition{template, estimate + (statementTimeout + 2*drift).Microseconds()}, r.answer == nil
+}
+
+// afterFastPath completes a request that has its result. now is the server's time, if it was granted.
+func (s *step) afterFastPath(r *request, a acquisition, now int64) {
 	switch r.result.outcome {
 	case applied:
 		granted := s.grantAt(now, r)
@@ -76,11 +92,8 @@ func (b *barrier) raise(rec *record) {
 
 // grantAt applies a request to a free name at the given time.
 func (s *step) grantAt(now int64, r *request) *record {
-	snap := newSnapshot()
-	snap.Now = now
-	snap.Wall = now
-	s.begin(snap)
-	rec := snap.record(r.name)
+	s.beginAt(state.Moment{Now: now, Wall: now}, 0)
+	rec := &record{Record: state.Record{Name: r.name}}
 	s.apply(r, rec)
 	return rec
 }

@@ -75,29 +75,35 @@ func (m mysql) bind(text string, args []any) (string, []any, error) {
 func appendLiteral(out []byte, value any) []byte {
 	switch v := value.(type) {
 	case int64:
-		return strconv.AppendInt(out, v, 10)
+		return appendInt(out, v)
 	case string:
-		return appendLiteral(out, []byte(v))
+		return appendBytes(out, []byte(v))
 	case []byte:
-		return append(hex.AppendEncode(append(out, "X'"...), v), '\'')
+		return appendBytes(out, v)
 	case []int64:
-		return appendList(out, v)
+		return appendList(out, v, appendInt)
 	case []string:
-		return appendList(out, v)
+		return appendList(out, v, func(out []byte, s string) []byte { return appendBytes(out, []byte(s)) })
 	case [][]byte:
-		return appendList(out, v)
+		return appendList(out, v, appendBytes)
 	case []*write:
 		return appendRows(out, v)
 	}
 	panic(fmt.Sprintf("sqllock: no SQL literal for %T", value)) // The types of all arguments are fixed in this package.
 }
 
-func appendList[T any](out []byte, list []T) []byte {
+func appendInt(out []byte, n int64) []byte { return strconv.AppendInt(out, n, 10) }
+
+func appendBytes(out, b []byte) []byte {
+	return append(hex.AppendEncode(append(out, "X'"...), b), '\'')
+}
+
+func appendList[T any](out []byte, list []T, appendItem func([]byte, T) []byte) []byte {
 	for i, v := range list {
 		if i > 0 {
 			out = append(out, ", "...)
 		}
-		out = appendLiteral(out, v)
+		out = appendItem(out, v)
 	}
 	return out
 }
@@ -135,12 +141,49 @@ func (m mysql) acquire(ctx context.Context, c *conn, a acquisition) (int64, *sna
 	if m.product != mysqlserver.MariaDB && c.d.scheduler.limit() == 1 {
 		return 0, nil, nil // The statement waits for a locked row, and renewals need the only connection.
 	}
-	r, err := c.exec(ctx, "acquire", a.args()...)
-	if n, err := rowsAffected(r, err); n == 0 || err != nil {
-		return 0, nil, err
-	}
-	now, err := r.LastInsertId()
+	now, err := reportedTime(c.exec(ctx, "acquire", a.args()...))
 	return now, nil, err
+}
+
+// reportedTime returns the time at which a statement has granted a name, or 0.
+func reportedTime(r sql.Result, err error) (int64, error) {
+	if n, err := rowsAffected(r, err); n == 0 || err != nil {
+		return 0, err
+	}
+	return r.LastInsertId()
+}
+
+// maxTag masks the upper half of what a merged statement reports. The lower half is its [rowMask].
+const maxTag = 1<<31 - 1
+
+func (m mysql) reacquire(ctx context.Context, c *conn, a reacquisitions) mergedResponse {
+	args := append([]any{a.keys, a.heads}, a.args()...)
+	if len(a.keys) == 1 {
+		now, err := reportedTime(c.exec(ctx, "reacquire_one", args...))
+		return mergedResponse{others: writeResult(now > 0, err), now: now}
+	}
+	response, tag := m.writeMerged(ctx, c, "reacquire", args...)
+	response.now = a.deadline - (a.deadline-tag)&maxTag // The tag is the lower bits of the time.
+	return response
+}
+
+var errNoMask = errors.New("the server has not reported which rows it has written")
+
+// writeMerged runs a statement for several rows that reports a tag and a mask through LAST_INSERT_ID.
+func (mysql) writeMerged(ctx context.Context, c *conn, statement string, args ...any) (_ mergedResponse, tag int64) {
+	r, err := c.exec(ctx, statement, args...)
+	if errors.Is(err, driver.ErrInvalid) { // It exceeds max_allowed_packet. The plain path divides it.
+		return mergedResponse{others: lostRace}, 0
+	}
+	changed, err := rowsAffected(r, err)
+	if changed == 0 || err != nil {
+		return mergedResponse{others: writeResult(false, err)}, 0
+	}
+	report, _ := r.LastInsertId()
+	if int64(bits.OnesCount32(uint32(report))) != changed {
+		return mergedResponse{others: result{outcome: unknown, err: errNoMask, transient: true}}, 0
+	}
+	return mergedResponse{written: rowMask(report), others: lostRace}, report >> maxMerged
 }
 
 func rowsAffected(r sql.Result, err error) (int64, error) {
@@ -151,8 +194,8 @@ func rowsAffected(r sql.Result, err error) (int64, error) {
 }
 
 func (m mysql) swap(ctx context.Context, c *conn, writes []*write, w window) *snapshot {
-	if r := writes[0]; r.sole.released {
-		r.result = c.releaseSoleHold(ctx, r)
+	if writes[0].sole != nil {
+		m.releaseSoleHolds(ctx, c, writes)
 		return nil
 	}
 	// Inserts lock their rows in the order of the keys, so that they cannot deadlock.

@@ -96,12 +96,55 @@ ON DUPLICATE KEY UPDATE
 	until = IF(rev = $3, VALUES(until), until), changed = IF(rev = $3, VALUES(changed), changed),
 	state = IF(rev = $3, VALUES(state), state);
 
+-- name: reacquirable
+-- Whether a row is free, and the deadline $8 has not passed. The floor is NULL if the tables have another layout.
+{now} BETWEEN GREATEST(until - 1, last, (SELECT floor FROM {state} WHERE one = 1 AND version = 2 {skip_locked})) + 1 AND $8
+	AND (state = '{}' OR LEFT(state, 10) = '{"holds":[' AND LOCATE('"line":[', state) = 0) AND {writable}
+
+-- name: granted_state
+-- The column state, from the token on.
+{now}, ',"top":', {now} + $6, $9, {now} + $7, ',"since":', {now}, $10
+
+-- name: reacquire_one
+-- Grants the row $1 if it is free ($2 the beginning of its state, $3 rev, $4 kind, $5 limit, $6 further tokens, $7 TTL,
+-- $8 deadline, $9 and $10 the other constant parts of the state). The token is the current time, which LAST_INSERT_ID
+-- reports.
+{update} {unlocked} SET rev = $3, kind = $4, lim = $5, last = {now} + $6, until = {now} + $7,
+	changed = LAST_INSERT_ID({now}), state = CONCAT($2, {granted_state})
+WHERE {selected} AND {reacquirable};
+
+-- name: reacquire
+-- The same for the lists $1 and $2. LAST_INSERT_ID reports a tag, which is the lower 31 bits of the time, and below it
+-- the written rows as a mask of 32 bits. A value with another tag is left from an earlier statement. The time is
+-- recovered from the tag and the deadline, so it must not be too far before that.
+{update} {unlocked} SET
+	rev = IF(LAST_INSERT_ID(IF(LAST_INSERT_ID() >> 32 = {now} & 2147483647, LAST_INSERT_ID(), ({now} & 2147483647) << 32)
+		| 1 << FIELD(k, $1) - 1), $3, $3),
+	kind = $4, lim = $5, last = {now} + $6, until = {now} + $7, changed = {now},
+	state = CONCAT(ELT(FIELD(k, $1), $2), {granted_state})
+WHERE {selected} AND {reacquirable} AND {now} >= $8 - 2147483647;
+
+-- name: released
+-- The columns of a row without its only hold. The queue stays as it is.
+until = 0, changed = {now},
+	state = IF(LOCATE('"line":[', state), CONCAT('{', SUBSTRING(state, LOCATE('"line":[', state))), '{}')
+
+-- name: sole_hold
+-- The kind, ID and token of a row's first hold, and the row's last token. See solerelease.go.
+CONCAT(SUBSTRING_INDEX(state, ',"top":', 1), ' ', last)
+
+-- name: release_one
+-- Removes the only hold of the row $1, which $2 identifies, and sets the last token to $3 and the revision to $4. It
+-- succeeds although waiters have joined since the row was cached.
+{update} {unlocked} SET rev = $4, last = $3, {released}
+WHERE {selected} AND until > {now} AND {sole_hold} = $2 AND {writable};
+
 -- name: release
--- Removes the only hold of the row $1, whose state begins with $2, and leaves the queue as it is. So it succeeds
--- although waiters have joined since the row was cached. See solerelease.go.
-{update} {unlocked} SET rev = $3, last = $4, until = 0, changed = {now},
-	state = IF(LENGTH(state) = $6 + 1, '{}', CONCAT('{', SUBSTRING(state, $6 + 2)))
-WHERE {selected} AND last = $5 AND until > {now} AND LEFT(state, $6) = $2 AND {writable};
+-- The same for the lists $1 to $3. It reports the written rows as reacquire does, with the tag $5.
+{update} {unlocked} SET
+	rev = IF(LAST_INSERT_ID(IF(LAST_INSERT_ID() >> 32 = $5, LAST_INSERT_ID(), $5 << 32) | 1 << FIELD(k, $1) - 1), $4, $4),
+	last = ELT(FIELD(k, $1), $3), {released}
+WHERE {selected} AND until > {now} AND {sole_hold} = ELT(FIELD(k, $1), $2) AND {writable};
 
 -- name: swap_one
 -- Writes the row $1 if the clock is between $10 and $11, and either its revision is $2 or it differs from its base ($12

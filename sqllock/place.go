@@ -56,6 +56,7 @@ func (p *place) Try(ctx context.Context, span int) (driver.Grant, error) {
 		s.queued = s.queued || rec.Position(p.r.ID) >= 0
 		return err
 	})
+	p.d.allowReacquire(r, &p.r, span)
 	err := p.d.do(ctx, "acquire", p.r.TTL, r)
 	if err != nil {
 		return driver.Grant{}, p.notGranted(ctx, err)

@@ -113,7 +113,32 @@ func (*postgres) acquire(ctx context.Context, c *conn, a acquisition) (int64, *s
 	return 0, current, nil
 }
 
+func (p *postgres) reacquire(ctx context.Context, c *conn, a reacquisitions) mergedResponse {
+	if len(a.keys) == 1 { // For one row the upsert is no slower.
+		now, current, err := p.acquire(ctx, c, a.acquisition)
+		return mergedResponse{others: writeResult(now > 0, err), now: now, current: current}
+	}
+	args := append([]any{bytesArray(a.keys), textArray(a.heads)}, a.args()...)
+	return p.writeMerged(ctx, c, "reacquire", args...)
+}
+
+// writeMerged runs a statement that ends with the section "merged_result".
+func (*postgres) writeMerged(ctx context.Context, c *conn, statement string, args ...any) mergedResponse {
+	current := newSnapshot()
+	var mask int64
+	err := c.query(ctx, statement, func(scan scanner) error {
+		return current.scan(func(dest ...any) error { return scan(append(dest, &mask)...) })
+	}, args...)
+	if err != nil {
+		return mergedResponse{others: failedWriteResult(err)}
+	}
+	return mergedResponse{written: rowMask(mask), others: lostRace, now: current.Now, current: current}
+}
+
 func (p *postgres) swap(ctx context.Context, c *conn, writes []*write, w window) *snapshot {
+	if writes[0].sole != nil {
+		return p.releaseSoleHolds(ctx, c, writes, w)
+	}
 	messages := p.d.messages(writes)
 	if len(writes) == 1 && writes[0].previous != 0 {
 		return p.swapOne(ctx, c, writes[0], messages, w)

@@ -2,8 +2,8 @@
 --
 -- {lock}, {process} and {state} stand for the quoted table names, {read_only} for the condition of package role, and any
 -- other word in braces for an earlier section.
--- Times are microseconds since 1970 on the server's clock. Lists are passed as JSON, so that the statements need no
--- array types of a particular Go driver and their text never changes.
+-- Times are microseconds since 1970 on the server's clock. Lists are passed as JSON or as the text of an array, so that
+-- the statements need no array types of a particular Go driver and their text never changes.
 
 -- name: now
 (EXTRACT(EPOCH FROM clock_timestamp()) * 1000000)::bigint
@@ -97,6 +97,56 @@ WITH c AS (
 SELECT FALSE, s.version, s.floor, c.now, l.name, COALESCE(w.rev, l.rev), l.kind, l.lim, l.last, l.until, l.changed,
 	CASE WHEN w.rev IS NULL THEN l.state ELSE '{}' END
 FROM c CROSS JOIN w LEFT JOIN {state} AS s ON s.one = 1 LEFT JOIN {lock} AS l ON l.k = $1::bytea;
+
+-- name: merged_keys
+-- The keys $1 and their positions. The planner must not see how many there are, or it plans each execution anew. The
+-- condition always holds, but makes it expect one row, and so use the index in all but the smallest tables.
+(SELECT * FROM unnest((SELECT $1::bytea[])) WITH ORDINALITY AS x(k, i) WHERE i + 0 = i) AS v
+
+-- name: merged_result
+-- Which of the rows $1 were written by w, as a bit mask, and the others.
+SELECT FALSE, s.version, s.floor, c.now, l.name, l.rev, l.kind, l.lim, l.last, l.until, l.changed, l.state, m.mask
+FROM c CROSS JOIN (SELECT COALESCE(bit_or(1::bigint << (i::int - 1)), 0) AS mask FROM w) AS m
+LEFT JOIN {state} AS s ON s.one = 1
+LEFT JOIN LATERAL (
+	SELECT l.* FROM {merged_keys}, LATERAL (SELECT * FROM {lock} WHERE k = v.k LIMIT 1) AS l
+	WHERE m.mask >> (v.i::int - 1) & 1 = 0 OFFSET 0
+) AS l ON TRUE
+
+-- name: reacquire
+-- Grants those of the rows $1 that are free ($2 the beginnings of their states, $3 rev, $4 kind, $5 limit, $6 further
+-- tokens, $7 TTL, $8 deadline, $9 and $10 the other constant parts of the state). The token is the current time.
+WITH c AS (
+	SELECT {now} AS now
+), w AS (
+	UPDATE {lock} AS l SET rev = $3::bigint, kind = $4::int, lim = $5::bigint, last = c.now + $6::bigint,
+		until = c.now + $7::bigint, changed = c.now,
+		state = concat(($2::text[])[v.i], c.now, ',"top":', c.now + $6::bigint, $9::text, c.now + $7::bigint,
+			',"since":', c.now, $10::text)
+	FROM c, {merged_keys}, LATERAL (
+		SELECT k FROM {lock} WHERE k = v.k AND until <= c.now AND last < c.now
+			AND (state = '{}' OR substr(state, 1, 10) = '{"holds":[' AND strpos(state, '"line":[') = 0)
+		FOR UPDATE SKIP LOCKED
+	) AS f
+	WHERE l.k = f.k AND c.now <= $8::bigint AND c.now > (SELECT floor FROM {state} WHERE one = 1 AND version = 2)
+	RETURNING v.i
+)
+{merged_result};
+
+-- name: release
+-- Frees those of the rows $1 that still have their revision in $2, if the clock is between $6 and $7. $3 has their last
+-- tokens. $4 is the new revision, $5 the time, and $8 synchronous_commit for this transaction, or ''.
+WITH c AS (
+	SELECT {now} AS now, CASE WHEN $8::text <> '' THEN set_config('synchronous_commit', $8::text, true) END
+), w AS (
+	UPDATE {lock} AS l SET rev = $4::bigint, last = ($3::bigint[])[v.i], until = 0, changed = $5::bigint, state = '{}'
+	FROM {merged_keys}, LATERAL (
+		SELECT k FROM {lock} WHERE k = v.k AND rev = ($2::bigint[])[v.i] FOR UPDATE SKIP LOCKED
+	) AS f
+	WHERE l.k = f.k AND (SELECT now BETWEEN $6::bigint AND $7::bigint FROM c)
+	RETURNING v.i
+)
+{merged_result};
 
 -- name: swap_one
 -- Writes the row $1 if the clock is between $10 and $11, and either its revision is $2 or it differs from its base ($12

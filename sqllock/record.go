@@ -6,6 +6,7 @@ import (
 	"database/sql"
 	"encoding/json"
 	"fmt"
+	"strconv"
 	"strings"
 	"time"
 	"unicode/utf16"
@@ -22,7 +23,8 @@ type record struct {
 	changedAt int64 // on the server's clock; 0: SQLite does not store it
 	err       error // why the row cannot be understood; it must not be written then
 
-	textWithQueue string // the column state, if it ends with waiters: see [base]
+	textWithQueue string  // the column state, if it ends with waiters: see [base]
+	cached        *record // the entry of the cache that this is a copy of, or nil
 }
 
 // maxPlainKey is how much of a long name is part of its key.
@@ -48,7 +50,32 @@ func (r *record) clone() *record {
 
 // encode returns the column state: JSON in ASCII, so that the database's character set does not matter.
 func encode(c state.Contents) string {
-	text := marshal(c)
+	if len(c.Holds) == 0 && len(c.Queue) == 0 {
+		return "{}"
+	}
+	return toASCII(marshal(c))
+}
+
+// encodeHead returns the beginning of the column state, up to the first hold's token. It is much cheaper than [encode].
+func encodeHead(kind driver.Kind, id string) []byte {
+	out := make([]byte, 0, len(id)+80) // There is room for two tokens more.
+	out = append(out, `{"holds":[{"kind":`...)
+	out = strconv.AppendInt(out, int64(kind), 10)
+	out = append(out, `,"id":`...)
+	if strings.ContainsFunc(id, mayBeEscaped) {
+		out = append(out, toASCII(marshal(id))...)
+	} else {
+		out = append(append(append(out, '"'), id...), '"')
+	}
+	return append(out, `,"token":`...)
+}
+
+func mayBeEscaped(r rune) bool {
+	return r < ' ' || r > '~' || r == '"' || r == '\\' || r == '<' || r == '>' || r == '&'
+}
+
+// toASCII escapes the other characters of a JSON text.
+func toASCII(text string) string {
 	if !strings.ContainsFunc(text, func(r rune) bool { return r >= utf8.RuneSelf }) {
 		return text
 	}

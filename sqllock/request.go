@@ -95,9 +95,12 @@ type request struct {
 	readOnly  bool // it changes nothing, so its answer does not wait for the writes of its batch
 	yields    bool // it backs off after a conflict, in favor of holders and queued waiters
 
+	mergeKey mergeKey // only for the first attempt
+
 	// Only for a Try.
 	mayUseFastPath bool
 	barrier        *barrier // of its place
+	holdID         string   // if it may be merged
 
 	// Only for a Try on SQLite, which a read may answer with an [unwrittenRefusal].
 	refusable  bool
@@ -116,6 +119,7 @@ type request struct {
 	lastChance bool // the next attempt gets a new connection, so a read-only error is final
 
 	// Guarded by scheduler.mu.
+	gathering  bool  // it waits for the end of [scheduler.gather]
 	abandoned  bool  // the caller has stopped waiting
 	writing    bool  // SQLite: the current attempt has the write lock
 	refusal    error // SQLite: the last [unwrittenRefusal]
@@ -157,11 +161,30 @@ func (d *Driver) do(ctx context.Context, what string, timeout time.Duration, r *
 	if err := d.life.Ready(ctx); err != nil {
 		return err
 	}
-	ctx, cancel := d.life.WithTimeout(ctx, cmp.Or(timeout, time.Minute))
-	defer cancel()
 	d.scheduler.submit(ctx, r)
-	return d.await(ctx, what, r)
+	timeout = cmp.Or(timeout, time.Minute)
+	timer := time.NewTimer(timeout) // A context for the same would allocate several times as much.
+	defer timer.Stop()
+	var cause error
+	select {
+	case <-r.done:
+		return d.response(what, r.finalResult(), r.answer)
+	case <-ctx.Done():
+		cause = context.Cause(ctx)
+	case <-d.life.Done():
+		cause = context.Cause(d.life)
+	case <-timer.C:
+		cause = noResponse(timeout)
+	}
+	res, answer := d.scheduler.abandon(r, cause)
+	return d.response(what, res, answer)
 }
+
+// noResponse is the cause for a request that has exceeded its own timeout.
+type noResponse time.Duration
+
+func (d noResponse) Error() string { return "no response within " + time.Duration(d).String() }
+func (noResponse) Unwrap() error   { return context.DeadlineExceeded }
 
 // await waits for a request until ctx ends. A statement that is in flight then continues, and later requests for the
 // name wait for it.
@@ -174,6 +197,11 @@ func (d *Driver) await(ctx context.Context, what string, r *request) error {
 	case <-ctx.Done():
 		res, answer = d.scheduler.abandon(r, context.Cause(ctx))
 	}
+	return d.response(what, res, answer)
+}
+
+// response returns what the caller of a request gets.
+func (d *Driver) response(what string, res result, answer error) error {
 	if res.outcome == applied {
 		return answer
 	}

@@ -21,7 +21,7 @@ const (
 
 // scheduler runs requests. Requests for one name run one batch at a time, in order. Requests for different names each
 // get a goroutine and a connection of their own. Only when those are used up do waiting requests merge into batches
-// that share their statements.
+// that share their statements. But see [mergeKey].
 //
 // An INSERT may wait for a row that somebody else has locked. So on a server renewals and releases, which never insert,
 // share no batch with other requests, and those leave them one connection. Renewals go before all other requests, also
@@ -35,6 +35,10 @@ type scheduler struct {
 	workers  int
 	starting int // workers that are about to take a batch
 	mayBlock int // batches in flight that may wait for a locked row
+
+	// Only for [scheduler.gather].
+	gathered int  // requests that are gathering
+	merging  bool // the last batch that has finished had several mergeable requests
 }
 
 // attempt is a batch in flight.
@@ -54,6 +58,10 @@ func (s *scheduler) submit(ctx context.Context, requests ...*request) {
 	for _, r := range requests {
 		r.ctx = ctx
 	}
+	queued := len(requests) == 1 && s.gather(requests[0])
+	if queued {
+		return
+	}
 	limit := s.limit()
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -65,11 +73,16 @@ func (s *scheduler) submit(ctx context.Context, requests ...*request) {
 	// An inspection joins the batch of a worker that is starting: a poll of many names must not open many connections.
 	needsWorker := func(r *request) bool { return s.inFlight[r.name] == nil && !(r.readOnly && s.starting > 0) }
 	if slices.ContainsFunc(requests, needsWorker) {
-		if s.canBlock(requests[0]) {
-			limit = blockingLimit(limit)
-		}
-		s.startLocked(limit)
+		s.startForLocked(requests[0], limit)
 	}
+}
+
+// startForLocked starts a worker if there is room for one that runs r.
+func (s *scheduler) startForLocked(r *request, limit int) {
+	if s.canBlock(r) {
+		limit = blockingLimit(limit)
+	}
+	s.startLocked(limit)
 }
 
 // prependLocked queues requests behind the pending renewals, and before all others.
@@ -130,14 +143,19 @@ func (s *scheduler) canRunLocked(r *request, now time.Time, limit int) bool {
 	if s.canBlock(r) && s.mayBlock >= blockingLimit(limit) {
 		return false
 	}
-	return s.inFlight[r.name] == nil && !r.notBefore.After(now)
+	return !r.gathering && s.inFlight[r.name] == nil && !r.notBefore.After(now)
 }
 
 // runnableLocked counts the requests that could run now, up to most.
-func (s *scheduler) runnableLocked(most, limit int) (n int) {
+func (s *scheduler) runnableLocked(most, limit int) int {
 	now := time.Now()
+	return s.countLocked(most, func(r *request) bool { return s.canRunLocked(r, now, limit) })
+}
+
+// countLocked counts the pending requests that match, up to most.
+func (s *scheduler) countLocked(most int, matches func(*request) bool) (n int) {
 	for _, r := range s.pending {
-		if s.canRunLocked(r, now, limit) {
+		if matches(r) {
 			n++
 		}
 		if n == most {
@@ -290,6 +308,7 @@ func (s *scheduler) take() []*request {
 	a := &attempt{began: now}
 	for _, r := range batch {
 		r.result = result{outcome: pending}
+		r.gathering = false
 		s.inFlight[r.name] = a
 	}
 	if len(batch) > 0 && s.canBlock(batch[0]) {
@@ -304,10 +323,15 @@ func (s *scheduler) take() []*request {
 // selectLocked divides the pending requests into the next batch and the rest, both in their order. rest reuses the
 // memory of pending.
 func (s *scheduler) selectLocked(now time.Time, limit int) (batch, rest []*request) {
+	key := s.nextKeyLocked(now, limit)
+	if key != nil && key.statement != notMerged {
+		return s.selectMergedLocked(key)
+	}
+	eligible := func(r *request) bool { return s.canRunLocked(r, now, limit) && (key == nil || !r.mergeable()) }
 	// The batch leaves one request for each other worker that is starting.
-	share := max(s.runnableLocked(maxBatch+s.starting, limit)-s.starting, 1)
+	share := max(s.countLocked(maxBatch+s.starting, eligible)-s.starting, 1)
 	names := make(map[string]bool)
-	fits := func(r *request) bool {
+	return s.divideLocked(func(batch []*request, r *request) bool {
 		switch {
 		case len(batch) == maxBatch:
 			return false
@@ -315,14 +339,20 @@ func (s *scheduler) selectLocked(now time.Time, limit int) (batch, rest []*reque
 			return false
 		case len(batch) > 0 && s.canBlock(r) != s.canBlock(batch[0]):
 			return false
+		case !eligible(r):
+			return false
 		}
-		return s.canRunLocked(r, now, limit)
-	}
+		names[r.name] = true
+		return true
+	})
+}
+
+// divideLocked calls joins for each pending request, with the batch so far.
+func (s *scheduler) divideLocked(joins func(batch []*request, r *request) bool) (batch, rest []*request) {
 	rest = s.pending[:0]
 	for _, r := range s.pending {
-		if fits(r) {
+		if joins(batch, r) {
 			batch = append(batch, r)
-			names[r.name] = true
 		} else {
 			rest = append(rest, r)
 		}
@@ -337,11 +367,11 @@ func (s *scheduler) run(c *conn, batch []*request) {
 	if len(batch) == 0 {
 		return
 	}
-	parent := context.Background()
+	var parent context.Context = s.d.life
 	if len(batch) == 1 {
-		parent = context.WithoutCancel(batch[0].ctx)
+		parent = withValues{parent, batch[0].ctx}
 	}
-	ctx, cancel := s.d.life.WithTimeout(parent, statementTimeout+8*s.d.clock.roundTrip())
+	ctx, cancel := context.WithTimeout(parent, statementTimeout+8*s.d.clock.roundTrip())
 	defer cancel()
 	s.mu.Lock()
 	s.inFlight[batch[0].name].cancel = cancel
@@ -353,6 +383,19 @@ func (s *scheduler) run(c *conn, batch []*request) {
 	if c.readOnly {
 		s.retryOnNewConnection(batch)
 	}
+}
+
+// withValues is a context that also has the values of another, for tracers.
+type withValues struct {
+	context.Context
+	values context.Context
+}
+
+func (c withValues) Value(key any) any {
+	if v := c.Context.Value(key); v != nil {
+		return v
+	}
+	return c.values.Value(key)
 }
 
 // retryOnNewConnection makes the refusals of a read-only server transient, until their requests have had a new
@@ -375,8 +418,12 @@ func (s *scheduler) finish(batch []*request) (more bool) {
 	if len(batch) > 0 && s.canBlock(batch[0]) {
 		s.mayBlock--
 	}
+	s.merging = len(batch) > 1 && batch[0].mergeable()
 	var retries []*request
 	for _, r := range batch {
+		if r.finished() { // See [step.answerApplied].
+			continue
+		}
 		delete(s.inFlight, r.name)
 		if r.abandoned || !r.shouldRetry() {
 			close(r.done)
@@ -402,6 +449,7 @@ func (s *scheduler) requeueLocked(retries []*request, roundTrip time.Duration) {
 	var longest time.Duration
 	for _, r := range retries {
 		r.attempts++
+		r.mergeKey = mergeKey{}
 		r.writing = false
 		r.lastErr = r.result.err
 		if r.result.outcome == unknown {

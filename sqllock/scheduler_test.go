@@ -28,3 +28,27 @@ func TestRenewalsGoBeforeEarlierRequests(t *testing.T) {
 		}
 	}
 }
+
+// A batch of other requests needs a read before its write. So while there are connections, requests share one only if
+// one statement can serve them.
+func TestOnlyRequestsWithOneKeyMergeWhileThereAreConnections(t *testing.T) {
+	d := New(new(sql.DB), PostgreSQL, nil)
+	defer d.Close()
+	s := &d.scheduler
+	short, long := mergeKey{statement: mergedAcquire, ttl: 1}, mergeKey{statement: mergedAcquire, ttl: 2}
+	for i, key := range []mergeKey{{}, short, long, {}, short, long, short} {
+		r := d.newRequest(fmt.Sprint(i), nil)
+		r.mergeKey = key
+		s.pending = append(s.pending, r)
+	}
+	s.workers, s.starting = 5, 5 // One stays, so that no other is started.
+	for _, want := range []string{"0", "146", "25", "3"} {
+		got := ""
+		for _, r := range s.take() {
+			got += r.name
+		}
+		if got != want {
+			t.Errorf("the batch has the requests %q, want %q", got, want)
+		}
+	}
+}

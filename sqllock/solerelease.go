@@ -2,38 +2,99 @@ package sqllock
 
 import (
 	"context"
-	"strings"
+	"slices"
+	"strconv"
+	"time"
 
-	"github.com/pawl-lock/pawl/internal/state"
+	"github.com/pawl-lock/pawl/driver"
 )
 
-// soleHold is for a shortcut on MySQL: the release of a row's only hold needs no revision. One statement cuts the hold
-// out of the column state, and leaves the queue as it is, however that has changed since the row was cached.
+// markSoleReleases is for a shortcut: writes that each only release the one hold of a cached row share a small
+// statement. It marks all writes or none.
 //
-// That is enough because MySQL's waiters poll, so the release need not know whom to notify. Whoever reads the row next
-// starts the grace periods: see [record.startGraceAfterRelease].
-type soleHold struct {
-	released bool       // the write does nothing but end this hold
-	hold     state.Hold // as it was cached
+// On MySQL that statement needs no revision. It cuts the hold out of the column state, and leaves the queue as it is,
+// however that has changed since the row was cached. That is enough because MySQL's waiters poll, so the release need
+// not know whom to notify. Whoever reads the row next starts the grace periods: see [record.startGraceAfterRelease].
+//
+// On PostgreSQL it compares revisions, and is only for several rows that become free and cause no notification.
+func (s *step) markSoleReleases(writes []*write) {
+	if !s.d.uses(soleRelease) || len(writes) != len(s.requests) || len(writes) > maxMerged {
+		return
+	}
+	if slices.ContainsFunc(s.requests, func(r *request) bool { return !r.isRelease || r.answer != nil }) {
+		return
+	}
+	for _, w := range writes {
+		if len(w.cached.Holds) != 1 || len(w.Holds) != 0 {
+			return
+		}
+		if s.d.kind == PostgreSQL && (len(writes) == 1 || !w.Free() || len(w.Notifications) > 0) {
+			return
+		}
+	}
+	for _, w := range writes {
+		w.sole = &w.cached.Holds[0]
+	}
 }
 
-// releasedSoleHold returns the zero value unless w only ends the one hold that its row had.
-func (s *step) releasedSoleHold(holdsBefore []state.Hold, w *write) soleHold {
-	if !s.d.uses(soleRelease) || s.d.kind != MySQL || len(s.requests) != 1 {
-		return soleHold{}
+// minMergedLifetime is how long a hold must have left for its release to be merged. One that is about to expire makes
+// its whole step read the rows.
+const minMergedLifetime = time.Second
+
+// allowMergedRelease gives a release its [mergeKey], if the cache shows a mutex that nobody waits for.
+func (d *Driver) allowMergedRelease(r *request, h driver.Hold, end driver.End) {
+	if !d.uses(soleRelease) || h.Kind != driver.Exclusive || end.Keep > 0 {
+		return
 	}
-	if r := s.requests[0]; !r.isRelease || r.answer != nil || len(holdsBefore) != 1 || len(w.Holds) != 0 {
-		return soleHold{}
+	row := d.cache.peek(r.name)
+	if row == nil || len(row.Holds) != 1 || len(row.Queue) > 0 || row.Find(h) == nil {
+		return
 	}
-	return soleHold{released: true, hold: holdsBefore[0]}
+	hold := &row.Holds[0]
+	now, _ := d.clock.estimate()
+	ours := hold.Process == "" || hold.Process == d.process
+	if ours && hold.Until > now+minMergedLifetime.Microseconds() {
+		r.mergeKey.statement = mergedRelease
+	}
 }
 
-// releaseSoleHold sends the statement, and returns its result.
-func (c *conn) releaseSoleHold(ctx context.Context, w *write) result {
-	onlyHold := state.Contents{Holds: []state.Hold{w.sole.hold}}
-	prefix := strings.TrimSuffix(encode(onlyHold), "}")
-	n, err := rowsAffected(c.exec(ctx, "release", w.key(), prefix, w.rev, w.Last, w.sole.hold.Top, int64(len(prefix))))
-	return writeResult(n > 0, err)
+// releaseSoleHolds sends the statement of MySQL.
+//
+// A hold is still the only one of its row if it is the first, and the row's last token is the last that it has reserved:
+// a later grant raises that for good.
+func (m mysql) releaseSoleHolds(ctx context.Context, c *conn, writes []*write) {
+	expected, lasts := make([][]byte, len(writes)), make([]int64, len(writes))
+	for i, w := range writes {
+		text := encodeHead(w.sole.Kind, w.sole.ID)
+		text = append(strconv.AppendInt(text, w.sole.Token, 10), ' ')
+		expected[i] = strconv.AppendInt(text, w.sole.Top, 10)
+		lasts[i] = w.Last
+	}
+	rev := writes[0].rev
+	if len(writes) == 1 {
+		n, err := rowsAffected(c.exec(ctx, "release_one", writes[0].key(), expected[0], lasts[0], rev))
+		writes[0].result = writeResult(n > 0, err)
+		return
+	}
+	response, _ := m.writeMerged(ctx, c, "release", keysOf(writes), expected, lasts, rev, rev&maxTag)
+	for i, w := range writes {
+		w.result = response.resultOf(i)
+	}
+}
+
+// releaseSoleHolds sends the statement of PostgreSQL, and returns the rows that have had a conflict.
+func (p *postgres) releaseSoleHolds(ctx context.Context, c *conn, writes []*write, valid window) *snapshot {
+	revisions, lasts := make([]int64, len(writes)), make([]int64, len(writes))
+	for i, w := range writes {
+		revisions[i] = w.previous
+		lasts[i] = w.Last
+	}
+	response := p.writeMerged(ctx, c, "release", bytesArray(keysOf(writes)), intArray(revisions), intArray(lasts),
+		writes[0].rev, writes[0].changedAt, valid.from, valid.to, c.d.synchronousCommit(writes...))
+	for i, w := range writes {
+		w.result = response.resultOf(i)
+	}
+	return response.current
 }
 
 // startGraceAfterRelease completes a row that was read after such a release. The grace periods count from that release.

@@ -110,6 +110,11 @@ func (*sqlite) acquire(context.Context, *conn, acquisition) (int64, *snapshot, e
 	return 0, nil, nil
 }
 
+// reacquire grants nothing either.
+func (*sqlite) reacquire(context.Context, *conn, reacquisitions) mergedResponse {
+	return mergedResponse{others: lostRace}
+}
+
 // swap needs no comparison, because the rows were read in the same transaction. That may still fail to commit.
 func (*sqlite) swap(ctx context.Context, c *conn, writes []*write, _ window) *snapshot {
 	for _, w := range writes {

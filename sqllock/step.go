@@ -39,7 +39,7 @@ type write struct {
 
 	// Only for shortcuts. Each lets the write apply to some rows with another revision than previous.
 	base base
-	sole soleHold
+	sole *state.Hold // as it was cached, if the write only releases the one hold of its row
 }
 
 // window is the range of the server's clock, in microseconds, in which a write is valid.
@@ -52,7 +52,7 @@ const maxWriteDelay = retention / 2
 func newRevision() int64 { return 1 + rand.Int64N(1<<62) }
 
 func newStep(c *conn, batch []*request) *step {
-	s := &step{d: c.d, c: c}
+	s := &step{d: c.d, c: c, requests: make([]*request, 0, len(batch)), names: make([]string, 0, len(batch))}
 	for _, r := range batch {
 		if r.readOnly { // It must not see changes that are not committed yet.
 			s.requests = slices.Insert(s.requests, 0, r)
@@ -72,9 +72,17 @@ func (s *step) run(ctx context.Context) {
 		s.runInTransaction(ctx)
 		return
 	}
-	tried := s.tryCachedWrite(ctx)
-	if !tried {
-		s.tryFastAcquire(ctx)
+	merged := s.mergedStatement()
+	if merged == mergedAcquire {
+		s.reacquire(ctx)
+	} else {
+		tried := s.tryCachedWrite(ctx)
+		if !tried {
+			s.tryFastAcquire(ctx)
+		}
+	}
+	if merged != notMerged {
+		s.answerApplied()
 	}
 	s.dropFinished()
 	if len(s.requests) == 0 {
@@ -133,11 +141,15 @@ func (s *step) applyAndWrite(ctx context.Context, snap *snapshot) error {
 
 // begin sets the time and the floor for which requests are applied.
 func (s *step) begin(snap *snapshot) {
-	s.Step = state.Step{Moment: snap.Moment, Floor: snap.floor, Process: s.d.process,
-		NoHoldNotifications: !s.d.product.notifies}
+	s.beginAt(snap.Moment, snap.floor)
+	s.base = snap.record(s.requests[0].name).base()
+}
+
+func (s *step) beginAt(m state.Moment, floor int64) {
+	s.Step = state.Step{Moment: m, Floor: floor, Process: s.d.process, NoHoldNotifications: !s.d.product.notifies}
 	s.queued = false
 	s.handover = false
-	s.base = snap.record(s.requests[0].name).base()
+	s.base = base{}
 }
 
 // decide applies one request in memory. The result that it sets is final only if the row stays unchanged: otherwise
@@ -179,7 +191,8 @@ func (s *step) loadLiveness(ctx context.Context, snap *snapshot) error {
 }
 
 // writes gives each row that has changed a new revision, and returns those rows.
-func (s *step) writes(snap *snapshot) (writes []*write) {
+func (s *step) writes(snap *snapshot) []*write {
+	writes := make([]*write, 0, len(s.names))
 	for _, name := range s.names {
 		r := snap.records[name]
 		if r == nil || !r.Changed {

@@ -37,6 +37,7 @@ func TestStep(t *testing.T) {
 			t.Run("NoWriteOutsideItsWindow", func(t *testing.T) { testNoWriteOutsideItsWindow(t, db) })
 			t.Run("LeaveUndoesATryWithoutResponse", func(t *testing.T) { testLeaveUndoesATryWithoutResponse(t, db) })
 			t.Run("EachShortcutSavesStatements", func(t *testing.T) { testEachShortcutSavesStatements(t, db) })
+			t.Run("Merged", func(t *testing.T) { testMerged(t, db) })
 			t.Run("ConformanceWithoutShortcuts", func(t *testing.T) { testConformanceWithoutShortcuts(t, db) })
 		})
 	}
@@ -97,12 +98,15 @@ func testLeaveUndoesATryWithoutResponse(t *testing.T, db database) {
 	other, direct := openTable(t, db.URL, "pawl_lock"), db.DB()
 	for path, disabled := range map[string]shortcut{"plain": allShortcuts, "shortcuts": 0} {
 		d := db.intercepted(t, disabled)
-		for _, row := range []string{"no row", "free row"} {
+		for _, row := range []string{"no row", "free row", "own free row"} {
 			for _, arrival := range []string{"before Leave", "after Leave"} {
 				t.Run(path+"/"+row+"/"+arrival, func(t *testing.T) {
 					name := t.Name()
-					if row == "free row" {
+					switch row {
+					case "free row":
 						release(t, other, acquire(t, other, mutex(name)))
+					case "own free row":
+						release(t, d, acquire(t, d, mutex(name)))
 					}
 					var withheld []statement
 					ctx := intercept(t.Context(), func(s statement) error {

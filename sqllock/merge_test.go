@@ -1,0 +1,392 @@
+package sqllock
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/testkit"
+)
+
+func testMerged(t *testing.T, db database) {
+	other := openTable(t, db.URL, "pawl_lock")
+	for _, c := range []struct {
+		name string
+		run  func(*merger)
+	}{
+		{"OneStatementServesAll", (*merger).oneStatementServesAll},
+		{"OnlyFreeRowsAreGranted", (*merger).onlyFreeRowsAreGranted},
+		{"OnlyTheCachedHoldsAreReleased", (*merger).onlyTheCachedHoldsAreReleased},
+		{"LockedRowDelaysNoOther", (*merger).lockedRowDelaysNoOther},
+		{"ConflictDelaysNoOther", (*merger).conflictDelaysNoOther},
+		{"CancellationFailsNoOther", (*merger).cancellationFailsNoOther},
+		{"LeaveStopsADelayedStatement", (*merger).leaveStopsADelayedStatement},
+		{"StateRowIsChecked", (*merger).stateRowIsChecked},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			m := &merger{t: t, db: db, d: db.intercepted(t, 0), other: other}
+			m.d.life.Context = intercept(m.d.life.Context, m.beforeStatement)
+			m.d.cleanup.running = true            // It would send statements of its own.
+			m.d.holdMonitor.worker.running = true // No listener starts, so the cache stays as it is.
+			c.run(m)
+		})
+	}
+}
+
+// merger makes the requests of a driver ready at the same moment.
+type merger struct {
+	t        *testing.T
+	db       database
+	d, other *Driver
+	hook     atomic.Pointer[func(statement) error]
+	merged   atomic.Int32 // statements that serve several names
+}
+
+func (s statement) isMerged() bool {
+	return strings.Contains(s.text, "FIELD(") || strings.Contains(s.text, "unnest(")
+}
+
+func (m *merger) beforeStatement(s statement) error {
+	if s.isMerged() {
+		m.merged.Add(1)
+	}
+	if hook := m.hook.Load(); hook != nil {
+		return (*hook)(s)
+	}
+	return nil
+}
+
+// intercept calls f before each further statement of the driver.
+func (m *merger) intercept(f func(statement) error) { m.hook.Store(&f) }
+
+// freed returns requests for n names that the driver has just released. Their texts need escapes.
+func (m *merger) freed(n int) (requests []driver.Request) {
+	for range n {
+		name := rand.Text() + "\"\\,\x00\xff}"
+		release(m.t, m.d, acquire(m.t, m.d, mutex(name)))
+		r := mutex(name)
+		r.ID += `"\,<}`
+		r.Who.Note = `"line":[ é,"top":`
+		requests = append(requests, r)
+	}
+	return requests
+}
+
+// together calls f n times at once. The calls must share one merged statement.
+func (m *merger) together(n int, f func(i int) error) []error {
+	m.t.Helper()
+	s, before := &m.d.scheduler, m.merged.Load()
+	gathered := func(want int) func() bool {
+		return func() bool {
+			s.mu.Lock()
+			defer s.mu.Unlock()
+			return s.gathered == want && s.workers == 0
+		}
+	}
+	testkit.Eventually(m.t, "the driver is idle", gathered(0))
+	s.mu.Lock()
+	s.merging = true
+	s.gathered = 1 // The test stands for the request that yields.
+	s.mu.Unlock()
+	errs := make([]error, n)
+	var wg sync.WaitGroup
+	var returned atomic.Bool // If one has not gathered, the count of statements or its error says so.
+	for i := range n {
+		wg.Go(func() {
+			errs[i] = f(i)
+			returned.Store(true)
+		})
+	}
+	testkit.Eventually(m.t, "all requests are ready", func() bool { return gathered(1+n)() || returned.Load() })
+	s.startGathered()
+	wg.Wait()
+	if got := m.merged.Load() - before; got != 1 {
+		m.t.Errorf("%d merged statements, want 1", got)
+	}
+	return errs
+}
+
+// try sets the token of a request that is granted.
+func (m *merger) try(ctx context.Context, r *driver.Request) error {
+	p, err := m.d.Enter(ctx, *r)
+	if err != nil {
+		return err
+	}
+	g, err := p.Try(ctx, 1)
+	r.Token = g.Token
+	return err
+}
+
+func (m *merger) tryAll(requests []driver.Request) []error {
+	m.t.Helper()
+	return m.together(len(requests), func(i int) error { return m.try(m.t.Context(), &requests[i]) })
+}
+
+func (m *merger) releaseAll(requests []driver.Request) []error {
+	m.t.Helper()
+	return m.together(len(requests), func(i int) error {
+		return m.d.Release(m.t.Context(), requests[i].Hold, driver.End{})
+	})
+}
+
+// want compares the errors with the expected ones. Those that are left out are nil.
+func (m *merger) want(errs []error, want ...error) {
+	m.t.Helper()
+	want = append(want, make([]error, len(errs)-len(want))...)
+	for i, err := range errs {
+		if !errors.Is(err, want[i]) {
+			m.t.Errorf("VIOLATION: request %d returns %v, want %v", i, err, want[i])
+		}
+	}
+}
+
+// row reads a row from the server.
+func (m *merger) row(name string) *record {
+	m.t.Helper()
+	snap, err := m.other.read(m.t.Context(), "read", []string{name})
+	if err != nil {
+		m.t.Fatal(err)
+	}
+	return snap.record(name)
+}
+
+// where returns the SQL condition for the row of a name.
+func (m *merger) where(name string) string {
+	if m.db.kind == PostgreSQL {
+		return fmt.Sprintf(` WHERE k = '\x%x'`, name)
+	}
+	return fmt.Sprintf(" WHERE k = X'%x'", name)
+}
+
+func (m *merger) exec(text string) {
+	m.t.Helper()
+	statement{text: text}.run(m.t, m.other.db)
+}
+
+func (m *merger) oneStatementServesAll() {
+	requests := m.freed(maxMerged)
+	var statements atomic.Int32
+	m.intercept(func(s statement) error {
+		if s.writes() {
+			statements.Add(1)
+		}
+		return nil
+	})
+	for range 2 {
+		before := slices.Clone(requests)
+		m.want(m.tryAll(requests))
+		for i, r := range requests {
+			got, cached := m.row(r.Name), m.d.cache.peek(r.Name)
+			if r.Token <= before[i].Token || got.Last != r.Token || got.Find(r.Hold) == nil {
+				m.t.Fatalf("VIOLATION: token %d after %d, and the row is %+v", r.Token, before[i].Token, got)
+			}
+			if encode(got.Contents) != encode(cached.Contents) || got.rev != cached.rev || got.Kind != cached.Kind {
+				m.t.Errorf("the row is %+v, and cached as %+v", got, cached)
+			}
+		}
+		m.want(m.releaseAll(requests))
+		for i, r := range requests {
+			if got := m.row(r.Name); !got.Free() || got.Last != r.Token {
+				m.t.Errorf("VIOLATION: after the release of token %d the row is %+v", r.Token, got)
+			}
+			requests[i].ID += "+"
+		}
+	}
+	if n := statements.Load(); n != 4 {
+		m.t.Errorf("two cycles have taken %d writes, want 4", n)
+	}
+}
+
+func (m *merger) onlyFreeRowsAreGranted() {
+	requests := m.freed(6)
+	held, reserved, ahead, deleted, used := requests[0].Name, requests[1].Name, requests[2].Name, requests[3].Name,
+		requests[4].Name
+	acquire(m.t, m.other, mutex(held))
+
+	m.exec(fmt.Sprintf(`UPDATE pawl_lock SET kind = 1, state = '{"line":[{"id":"w","process":"%s","kind":1,`+
+		`"permits":1,"turn":60000000}]}'`, m.d.process) + m.where(reserved))
+
+	future := time.Now().Add(time.Hour).UnixMicro()
+	m.exec(fmt.Sprint("UPDATE pawl_lock SET last = ", future, m.where(ahead)))
+	m.exec("DELETE FROM pawl_lock" + m.where(deleted))
+	between := acquire(m.t, m.other, mutex(used))
+	release(m.t, m.other, between)
+
+	m.want(m.tryAll(requests), driver.ErrHeld, driver.ErrHeld)
+	if requests[2].Token <= future || requests[4].Token <= between.Token {
+		m.t.Errorf("VIOLATION: token %d after %d, and %d after %d", requests[2].Token, future, requests[4].Token,
+			between.Token)
+	}
+	for _, r := range requests[2:] {
+		if got := m.row(r.Name); got.Find(r.Hold) == nil {
+			m.t.Errorf("VIOLATION: token %d was granted, and the row is %+v", r.Token, got)
+		}
+	}
+}
+
+func (m *merger) onlyTheCachedHoldsAreReleased() {
+	requests := m.freed(4)
+	m.want(m.tryAll(requests))
+	replaced, raised, wanted := requests[0], requests[1], requests[2]
+	release(m.t, m.other, replaced.Hold)
+	successor := acquire(m.t, m.other, mutex(replaced.Name))
+	if err := m.other.Raise(m.t.Context(), raised.Hold, raised.Token+1000); err != nil {
+		m.t.Fatal(err)
+	}
+	waiter := mutex(wanted.Name)
+	waiter.Wait = true
+	if _, err := enter(m.t, m.other, waiter).Try(m.t.Context(), 1); !errors.Is(err, driver.ErrHeld) {
+		m.t.Fatal(err)
+	}
+
+	m.want(m.releaseAll(requests), driver.ErrNotHeld)
+	if got := m.row(replaced.Name); got.Find(successor) == nil {
+		m.t.Errorf("VIOLATION: the hold of a successor was released: %+v", got)
+	}
+	if got := m.row(raised.Name); !got.Free() || got.Last != raised.Token+1000 {
+		m.t.Errorf("VIOLATION: after a raise to %d the row is %+v", raised.Token+1000, got)
+	}
+	if got := m.row(wanted.Name); len(got.Holds) != 0 || got.Position(waiter.ID) != 0 {
+		m.t.Errorf("the row with a waiter is %+v", got)
+	}
+}
+
+func (m *merger) lockedRowDelaysNoOther() {
+	requests := m.freed(3)
+	tx, err := m.other.db.Begin()
+	if err != nil {
+		m.t.Fatal(err)
+	}
+	defer tx.Rollback()
+	if _, err := tx.Exec("UPDATE pawl_lock SET last = last + 1" + m.where(requests[0].Name)); err != nil {
+		m.t.Fatal(err)
+	}
+	var granted atomic.Int32
+	m.want(m.together(len(requests), func(i int) error {
+		err := m.try(m.t.Context(), &requests[i])
+		n := granted.Add(1)
+		if i == 0 && n < 3 {
+			return fmt.Errorf("it has ended while its row is locked: %v", err)
+		}
+		if n == 2 {
+			tx.Rollback()
+		}
+		return err
+	}))
+}
+
+func (m *merger) conflictDelaysNoOther() {
+	requests := m.freed(2)
+	m.exec("DELETE FROM pawl_lock" + m.where(requests[0].Name))
+	granted := make(chan struct{})
+	m.intercept(func(s statement) error {
+		if s.isMerged() {
+			return nil
+		}
+		select {
+		case <-granted:
+		case <-time.After(statementTimeout / 2):
+			m.t.Error("a request that was granted waits for the statements of another")
+		}
+		return nil
+	})
+	m.want(m.together(2, func(i int) error {
+		if i == 1 {
+			defer close(granted)
+		}
+		return m.try(m.t.Context(), &requests[i])
+	}))
+}
+
+func (m *merger) cancellationFailsNoOther() {
+	for cancelled := range 2 { // Either may be the first of the batch.
+		requests := m.freed(2)
+		ctx, cancel := context.WithCancel(m.t.Context())
+		returned := make(chan struct{})
+		m.intercept(func(s statement) error {
+			if s.isMerged() {
+				cancel()
+				<-returned
+			}
+			return nil
+		})
+		p := enter(m.t, m.d, requests[cancelled])
+		errs := m.together(2, func(i int) error {
+			if i != cancelled {
+				return m.try(m.t.Context(), &requests[i])
+			}
+			defer close(returned)
+			_, err := p.Try(ctx, 1)
+			return err
+		})
+		if err := errs[cancelled]; !errors.Is(err, context.Canceled) || driver.Certain(err) || errs[1-cancelled] != nil {
+			m.t.Errorf("the cancelled request returns %v, and the other %v", err, errs[1-cancelled])
+		}
+		if err := p.Leave(m.t.Context()); err != nil || !m.row(requests[cancelled].Name).Free() {
+			m.t.Errorf("VIOLATION: the name is held after Leave has returned %v", err)
+		}
+	}
+}
+
+func (m *merger) leaveStopsADelayedStatement() {
+	requests := m.freed(3)
+	var withheld statement
+	m.intercept(func(s statement) error {
+		if !s.isMerged() {
+			return nil
+		}
+		withheld = s
+		return io.ErrUnexpectedEOF
+	})
+	var places []driver.Place
+	for _, r := range requests {
+		places = append(places, enter(m.t, m.d, r))
+	}
+	for _, err := range m.together(len(places), func(i int) error {
+		_, err := places[i].Try(m.t.Context(), 1)
+		return err
+	}) {
+		if err == nil || driver.Certain(err) {
+			m.t.Fatalf("VIOLATION: without a response Try returns %v", err)
+		}
+	}
+	for _, p := range places {
+		if err := p.Leave(m.t.Context()); err != nil {
+			m.t.Fatal(err)
+		}
+	}
+	withheld.run(m.t, m.other.db)
+	for _, r := range requests {
+		if got := m.row(r.Name); !got.Free() {
+			m.t.Errorf("VIOLATION: after Leave the row is %+v", got)
+		}
+	}
+}
+
+func (m *merger) stateRowIsChecked() {
+	defer m.exec("UPDATE pawl_lock_state SET version = 2, floor = 0")
+	requests := m.freed(3)
+	m.exec("UPDATE pawl_lock_state SET version = 3")
+	m.want(m.tryAll(requests[:2]), driver.ErrInvalid, driver.ErrInvalid)
+	m.want([]error{m.try(m.t.Context(), &requests[2])}, driver.ErrInvalid)
+
+	m.exec("UPDATE pawl_lock_state SET version = 2")
+	requests = m.freed(2)
+	floor := time.Now().Add(time.Hour).UnixMicro()
+	m.exec(fmt.Sprint("UPDATE pawl_lock_state SET floor = ", floor))
+	m.want(m.tryAll(requests))
+	for _, r := range requests {
+		if r.Token <= floor {
+			m.t.Errorf("VIOLATION: token %d is not above the floor %d", r.Token, floor)
+		}
+	}
+}
