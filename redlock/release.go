@@ -35,7 +35,11 @@ func (d *Driver) Release(ctx context.Context, h driver.Hold, end driver.End) err
 // release ends the claim and waits for the members' responses.
 func (c *claim) release(ctx context.Context, end driver.End) error {
 	began := driver.Now()
-	c.update(func() { c.endLocked(end) })
+	var tooLate bool // the hold had ended without a result or a minimum hold, so none is stored now
+	c.update(func() {
+		c.endLocked(end)
+		tooLate = end.Keep > 0 && c.end.Keep == 0
+	})
 	e := c.d.newTally("release", c.d.majority)
 	var settled bool // no response is missing that is worth waiting for
 	count := func() (decided bool) {
@@ -77,7 +81,7 @@ func (c *claim) release(ctx context.Context, end driver.End) error {
 		return errReleaseInDoubt
 	}
 	c.d.removeClaim(c)
-	if e.isNotHeld() {
+	if e.isNotHeld() || tooLate {
 		return driver.ErrNotHeld
 	}
 	return nil

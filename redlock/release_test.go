@@ -128,3 +128,23 @@ func TestReleaseWithoutAQuorumIsRepeated(t *testing.T) {
 		}
 	})
 }
+
+// A force-release through the holder's own driver ends the hold without a result, while the holder's release begins.
+func TestResultAfterAForceReleaseIsNotReportedAsStored(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		d, wires := backends(3).process(t, nil)
+		h, _ := get(t, d, func(r *driver.Request) { r.Kind = driver.Once })
+		synctest.Wait()
+		for _, w := range wires {
+			w.Faulty = testkit.WithFault(w.Driver, func(ctx context.Context, c testkit.Call) error {
+				time.Sleep(2 * time.Millisecond)
+				return c.Send(ctx)
+			})
+		}
+		go d.Release(t.Context(), h, driver.End{})
+		time.Sleep(time.Millisecond)
+		if err := d.Release(t.Context(), h, driver.End{Keep: time.Minute}); !errors.Is(err, driver.ErrNotHeld) {
+			t.Errorf("VIOLATION: got %v, want ErrNotHeld: no member has the result", err)
+		}
+	})
+}
