@@ -5,6 +5,7 @@ import (
 	"database/sql"
 	"fmt"
 	"net/http"
+	"strings"
 	"time"
 
 	"github.com/pawl-lock/pawl"
@@ -27,7 +28,7 @@ func Routes(locks *pawl.Client, user func(*http.Request) string, create http.Han
 func CreateOrder(locks *pawl.Client, db *sql.DB, records record.Table, user func(*http.Request) string,
 	insert func(context.Context, *sql.Tx) (int64, error)) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
-		key := fmt.Sprintf("order:%q:%s", user(r), r.Header.Get("Idempotency-Key"))
+		key := fmt.Sprintf("order:%q:%s", user(r), strings.Trim(r.Header.Get("Idempotency-Key"), `"`))
 		id, err := record.OnceInTx(r.Context(), locks, db, records, key, 24*time.Hour, insert)
 		if err != nil {
 			http.Error(w, "try again later", http.StatusServiceUnavailable)

@@ -63,7 +63,7 @@ func TestOrderIsCreatedOnceDespiteAPanicAfterTheCommit(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	order := func(user string) (response string) {
+	order := func(user, key string) (response string) {
 		defer func() {
 			if value := recover(); value != nil {
 				response = fmt.Sprint(value)
@@ -71,11 +71,11 @@ func TestOrderIsCreatedOnceDespiteAPanicAfterTheCommit(t *testing.T) {
 		}()
 		r, w := httptest.NewRequest("POST", "/orders", nil), httptest.NewRecorder()
 		r.Header.Set("User", user)
-		r.Header.Set("Idempotency-Key", "k")
+		r.Header.Set("Idempotency-Key", key)
 		routes.ServeHTTP(w, r)
 		return strings.TrimSpace(fmt.Sprint(w.Code, " ", w.Body))
 	}
-	got := []string{order("ann"), order("ann"), order("ann"), order("bob")}
+	got := []string{order("ann", `"k"`), order("ann", "k"), order("ann", "k"), order("bob", "k")}
 	want := []string{"after the commit", "201 order 1", "201 order 1", "201 order 2"}
 	if !slices.Equal(got, want) || runs.Load() != 3 {
 		t.Errorf("VIOLATION: %q in %d runs, want %q in 3", got, runs.Load(), want)
