@@ -130,11 +130,12 @@ func examineDisk(l *checkup.List, info map[string]string, do node) {
 			"an append-only file: only a crash of the whole machine forgets locks, those of the last second")
 	case do.config("save") == "":
 		l.Warn("persistence", remedy,
-			"the server keeps nothing on disk: a restart frees all locks while their holders still work")
+			"the server keeps nothing on disk: "+
+				"a restart frees all locks while their holders still work, and forgets the results of Once")
 	default:
 		l.Warn("persistence", remedy,
 			"the server keeps snapshots only: "+
-				"a crash frees all locks since the last one while their holders still work")
+				"a crash frees all locks since the last one while their holders still work, and forgets the results of Once")
 	}
 }
 
