@@ -36,7 +36,7 @@ func (a *attempt) target(v *voter) int64 {
 	if a.token == 0 {
 		return 0
 	}
-	return a.last(max(a.token, v.vote.token))
+	return a.last(max(a.token, v.vote.proposal()))
 }
 
 // startAttemptLocked makes every member eligible that can vote. Votes that are kept from the last attempt count.
@@ -128,7 +128,10 @@ func (c *claim) grantLocked() {
 		c.chooseTokenLocked()
 	}
 	for i := range c.voters {
-		proposed := c.voters[i].vote.token
+		own, proposed := c.voters[i].vote.token, c.voters[i].vote.proposal()
+		if own < proposed && c.tryGrantLocked(min(own, c.attempt.token)) { // the offer
+			return
+		}
 		if c.tryGrantLocked(min(proposed, c.attempt.token)) {
 			return
 		}
@@ -150,15 +153,18 @@ func (c *claim) chooseTokenLocked() {
 				a.token = 0
 				return
 			}
-			a.token = max(a.token, v.vote.token)
+			a.token = max(a.token, v.vote.proposal())
 		}
 	}
 }
 
 // tryGrantLocked turns the claim into a hold with the given token, if enough members support it. A member does if it
-// proposed no more than the token, and has confirmed the whole interval.
+// proposed no more than the token, and has confirmed the whole interval. An offer counts as a proposal only if enough
+// members took it: see vote.proposal.
 func (c *claim) tryGrantLocked(token int64) bool {
 	a := &c.attempt
+	took := func(v *voter) bool { return v.state == confirmed && v.err == nil && v.vote.token == token }
+	agreed := c.countLocked(took) >= c.need
 	supports := func(v *voter) bool {
 		if v.state != confirmed || v.err != nil {
 			return false
@@ -166,7 +172,7 @@ func (c *claim) tryGrantLocked(token int64) bool {
 		if a.token == 0 {
 			return true
 		}
-		return v.vote.token != 0 && v.vote.token <= token && v.raised >= a.last(token)
+		return v.vote.token != 0 && (v.vote.proposal() <= token || (agreed && took(v))) && v.raised >= a.last(token)
 	}
 	if c.countLocked(supports) < c.need {
 		return false

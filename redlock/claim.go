@@ -104,10 +104,15 @@ const (
 // vote is a member's grant.
 type vote struct {
 	token int64          // the member's proposal, and its own name for the hold; 0: none or not known
+	clock int64          // the member's when it voted, in microseconds; 0: not reported
 	limit int            // of a semaphore
 	sent  driver.Instant // when it was requested
 	until driver.Instant // the member keeps it until then
 }
+
+// proposal returns what the member would have proposed without an offer. That counts unless a majority took the offer:
+// another voter may have lost the last token, and have a clock that is behind it.
+func (v vote) proposal() int64 { return max(v.token, v.clock) }
 
 func (v *voter) hasVote() bool { return v.state == granted || v.state == confirmed }
 

@@ -93,7 +93,7 @@ func requestVote(ctx context.Context, place driver.Place, b *ballot.Ballot) (dri
 func (d *Driver) readBallot(m *member, b *ballot.Ballot, r *reply) {
 	if b.Last != 0 {
 		d.clocks.record(m, b.Clock, r.vote.sent, driver.Now())
-		r.raised = b.Last
+		r.raised, r.vote.clock = b.Last, b.Clock
 		r.unsafe = d.checkRun(m, r.vote.sent, b.RunID, b.Uptime)
 	}
 }
