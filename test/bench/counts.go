@@ -47,9 +47,9 @@ var countTargets = []struct {
 	except            map[string]float64
 }{
 	// The extra tenth allows for background requests, such as a keep-alive. ZooKeeper needs a create, a list and a
-	// delete. Redlock needs a vote, an uptime check, a token write-back and a release on each of three members.
+	// delete. Redlock needs a vote and a release on each of three members, and now and then a second round.
 	{"cycle", "commands_per_cycle", "requests per uncontended cycle", 2.1,
-		map[string]float64{"zk": 3.1, "redlock": 3 * 4.1}},
+		map[string]float64{"zk": 3.1, "redlock": 3 * 2.3}},
 	{"hot", "commands_per_cycle", "requests per cycle on a hot name", 0.1, nil},
 	// MySQL has no notifications, so a waiting process polls ten times a second, with one statement for all its
 	// waiters; on PostgreSQL it polls once. Heartbeats, renewals and cleanups bring that to 13 and 4 a second.

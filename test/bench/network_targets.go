@@ -16,8 +16,9 @@ import (
 // roundTripTargets are the most round trips that pawl should need at defaultDelay, over any client library. For share
 // it is the least, and for a transaction it is the most that pawl should add to the plain one.
 var roundTripTargets = map[string]figures{
-	"redis":   {caseCycle: 2.3, caseConcurrent: 2.4, caseHandover: 2.4, caseGap: 2.5, caseShare: 0.8},
-	"redlock": {caseCycle: 3.4, caseConcurrent: 3.6, caseHandover: 5, caseGap: 5, caseShare: 0.5},
+	"redis": {caseCycle: 2.3, caseConcurrent: 2.4, caseHandover: 2.4, caseGap: 2.5, caseShare: 0.8},
+	// A new name takes one round only if its requests arrive within 1 ms. With 16 at once, that depends on the machine.
+	"redlock": {caseCycle: 2.4, caseConcurrent: 3.6, caseHandover: 5, caseGap: 5, caseShare: 0.5},
 	"postgres": {caseCycle: 2.4, caseConcurrent: 2.6, caseHandover: 2.5, caseGap: 3.3, caseShare: 0.7,
 		caseFence: 1, caseFenceNew: 1, caseOnce: 2},
 	"mariadb":   mysqlTargets,
