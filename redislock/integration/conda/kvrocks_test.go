@@ -147,6 +147,18 @@ func TestKvrocksKeyThatExpiresDuringARenewalIsNotHeld(t *testing.T) {
 	})
 }
 
+func TestKvrocksKeyThatExpiresDuringARepeatedRequestIsSetAgain(t *testing.T) {
+	t.Parallel()
+	expiringKeys(t, func(d *plain.Driver, h driver.Hold) {
+		repeatedErr := try(t, d, h)
+		h.ID = "rival-" + h.ID
+		rivalErr := try(t, d, h)
+		if repeatedErr == nil && rivalErr == nil {
+			t.Errorf("VIOLATION: %s was granted for a minute, and then to another request", h.Name)
+		}
+	})
+}
+
 // Its SET with NX overwrites a key of another type.
 func TestKvrocksKeyOfAnotherTypeIsKept(t *testing.T) {
 	t.Parallel()

@@ -13,13 +13,14 @@ if redis.call('EXISTS', k.bar, k.lock) > 0 then
   if kind ~= 'string' and kind ~= 'none' then return {'mismatch', 'type:' .. kind} end
   local owner, left = redis.call('GET', k.lock), redis.call('PTTL', k.lock)
   if owner == value then
-    if left < tonumber(ttl) then
-      redis.call('PEXPIRE', k.lock, ttl)
-      script.primary = true
+    local extended = left < tonumber(ttl) and redis.call('PEXPIRE', k.lock, ttl) == 1
+    script.primary = extended
+    if extended or left >= tonumber(ttl) then
+      return {'again', k.token and import('tokens').first(k) or reserve(1)}
     end
-    return {'again', k.token and import('tokens').first(k) or reserve(1)}
+  elseif left ~= -2 then
+    return {'held', left, 0, -1, owner}
   end
-  if left ~= -2 then return {'held', left, 0, -1, owner} end
 end
 
 if not redis.call('SET', k.lock, value, 'NX', 'PX', ttl) then return {'held', 0, 0, -1} end
