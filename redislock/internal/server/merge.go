@@ -146,9 +146,9 @@ func (s *Server) awaitBatch(ctx context.Context, p *pending) (Response, error) {
 // errSendAlone tells the members of a batch to send their requests one by one. Server.merge never returns it.
 var errSendAlone = errors.New("redis: the merged requests were refused")
 
-// refusedTogether reports whether a script has not run for a reason that may concern only the other names in it: they
+// RefusedTogether reports whether a script has not run for a reason that may concern only the other names in it: they
 // are on other shards, or the user may not use their keys.
-func refusedTogether(err error) bool {
+func RefusedTogether(err error) bool {
 	refusal, _ := errors.AsType[wire.Refusal](err)
 	return errors.Is(err, errHasShards) || code(string(refusal)) == "NOPERM"
 }
@@ -187,7 +187,7 @@ func (b *batch) run() {
 	for b != nil {
 		all, deadline := combine(b.members)
 		response, err := s.send(s.Life, &all, deadline)
-		if err != nil && len(b.members) > 1 && !response.Resent && refusedTogether(err) {
+		if err != nil && len(b.members) > 1 && !response.Resent && RefusedTogether(err) {
 			err = errSendAlone
 		}
 		for i, p := range b.members {

@@ -100,7 +100,11 @@ func (s *Server) send(ctx context.Context, r *Request, deadline time.Time) (Resp
 	x.load.finish()
 
 	response := Response{Reply: reply, Resent: x.lost != nil}
-	if response.Resent && !responded(err) {
+	switch {
+	case !response.Resent || responded(err):
+	case r.Names > 1 && RefusedTogether(err): // It must not count as a permanent refusal of each name.
+		err = x.lost
+	default:
 		err = afterLoss(x.lost, err)
 	}
 	switch {

@@ -4,10 +4,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"regexp"
 	"slices"
 	"strconv"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -217,5 +219,42 @@ func TestDeniedNameFailsNoOtherInItsScript(t *testing.T) {
 	errs := c.step("try", "mine/x", "theirs/x")
 	if errs[0] != nil || !errors.Is(errs[1], driver.ErrDenied) {
 		t.Errorf("the allowed name: %v; the other: %v", errs[0], errs[1])
+	}
+}
+
+// disconnecting is a client that loses its connection when it first sends a script for two names.
+type disconnecting struct {
+	wire.Client
+	done atomic.Bool
+}
+
+func (c *disconnecting) Do(ctx context.Context, cmd wire.Command) wire.Result {
+	if cmd.Script != "" && len(cmd.Keys) > 10 && !c.done.Load() {
+		c.done.Store(true)
+		return wire.Result{Err: io.EOF}
+	}
+	return c.Client.Do(ctx, cmd)
+}
+
+func TestDeniedNameDeniesNoOtherInAResentScript(t *testing.T) {
+	s := redistest.Start(t)
+	s.Do("ACL", "SETUSER", "worker", "on", ">worker", "+@all", "&*", "~pawl:[^{]*", "~pawl:{mine*")
+	c := newScenario(t, &disconnecting{Client: connect(t, s.Addr, "worker")}, 0)
+	if err := c.step("try", "mine/x", "theirs/x")[0]; driver.Certain(err) || errors.Is(err, driver.ErrDenied) {
+		t.Errorf("the allowed name: got %v, want a grant or an unknown outcome", err)
+	}
+}
+
+func TestDeniedNameFailsNoOtherRenewal(t *testing.T) {
+	s := redistest.Start(t)
+	s.Do("ACL", "SETUSER", "worker", "on", ">worker", "+@all", "&*", "~*")
+	c := newScenario(t, connect(t, s.Addr, "worker"), 0)
+	if err := errors.Join(c.step("try", "mine/x", "theirs/x")...); err != nil {
+		t.Fatal(err)
+	}
+	s.Do("ACL", "SETUSER", "worker", "resetkeys", "~pawl:[^{]*", "~pawl:{mine*")
+	errs := c.d.Renew(t.Context(), []driver.Hold{*c.holds["theirs/x"], *c.holds["mine/x"]})
+	if !errors.Is(errs[0], driver.ErrDenied) || errs[1] != nil {
+		t.Errorf("the denied name: %v; the other: %v", errs[0], errs[1])
 	}
 }
