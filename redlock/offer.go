@@ -15,8 +15,8 @@ import (
 // is safe, and the attempt counts their votes as always. So a bad offer only costs the second round.
 
 const (
-	maxClockSpread = 500 * time.Millisecond // the offer ignores a clock that is further behind the median
-	maxReadingAge  = time.Second            // and one that was read so much earlier than another
+	maxClockSpread = 5 * time.Millisecond // the offer ignores a clock that is further behind the median
+	maxReadingAge  = time.Second          // and one that was read so much earlier than another
 )
 
 // clocks estimates the members' clocks from their votes. It does not use the local wall clock.
