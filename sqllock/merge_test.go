@@ -26,6 +26,7 @@ func testMerged(t *testing.T, db database) {
 		{"OneStatementServesAll", (*merger).oneStatementServesAll},
 		{"OnlyFreeRowsAreGranted", (*merger).onlyFreeRowsAreGranted},
 		{"OnlyTheCachedHoldsAreReleased", (*merger).onlyTheCachedHoldsAreReleased},
+		{"ReleaseOfAMinimumHoldLeavesALaterHold", (*merger).releaseOfAMinimumHoldLeavesALaterHold},
 		{"LockedRowDelaysNoOther", (*merger).lockedRowDelaysNoOther},
 		{"ConflictDelaysNoOther", (*merger).conflictDelaysNoOther},
 		{"CancellationFailsNoOther", (*merger).cancellationFailsNoOther},
@@ -257,6 +258,39 @@ func (m *merger) onlyTheCachedHoldsAreReleased() {
 	}
 	if got := m.row(wanted.Name); len(got.Holds) != 0 || got.Position(waiter.ID) != 0 {
 		m.t.Errorf("the row with a waiter is %+v", got)
+	}
+}
+
+// A minimum hold has returned its unused token. While tokens are ahead of the clock, the next grant takes exactly that
+// one, and the row's last token is again the last that the minimum hold had reserved.
+func (m *merger) releaseOfAMinimumHoldLeavesALaterHold() {
+	ctx, name := m.t.Context(), m.freed(1)[0].Name
+	permits := func(n int) driver.Request {
+		r := mutex(name)
+		r.Kind, r.Limit, r.Permits = driver.Permits, 2, n
+		return r
+	}
+	m.exec(fmt.Sprint("UPDATE pawl_lock SET last = ", time.Now().Add(time.Hour).UnixMicro(), m.where(name)))
+	first := permits(1)
+	_, err := enter(m.t, m.other, first).Try(ctx, 2)
+	m.want([]error{err, m.other.Release(ctx, first.Hold, driver.End{Keep: time.Minute})})
+
+	waiter := permits(2) // A minimum hold is cached only with a waiter.
+	waiter.Wait = true
+	p := enter(m.t, m.other, waiter)
+	_, err = p.Try(ctx, 1)
+	m.want([]error{err}, driver.ErrHeld)
+	snap, err := m.d.read(ctx, "read", []string{name})
+	if err != nil {
+		m.t.Fatal(err)
+	}
+	kept := snap.record(name).Holds[0].Describe(snap.Moment, name).Hold
+	m.want([]error{p.Leave(ctx)})
+
+	later := acquire(m.t, m.other, permits(1))
+	release(m.t, m.d, kept)
+	if got := m.row(name); got.Find(later) == nil || got.Last < later.Token {
+		m.t.Errorf("VIOLATION: token %d is held, and the row is %+v", later.Token, got)
 	}
 }
 

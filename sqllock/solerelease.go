@@ -28,6 +28,9 @@ func (s *step) markSoleReleases(writes []*write) {
 		if len(w.cached.Holds) != 1 || len(w.Holds) != 0 {
 			return
 		}
+		if s.d.kind == MySQL && w.cached.Last != w.cached.Holds[0].Top { // See [mysql.releaseSoleHolds].
+			return
+		}
 		if s.d.kind == PostgreSQL && (len(writes) == 1 || !w.Free() || len(w.Notifications) > 0) {
 			return
 		}
@@ -61,7 +64,8 @@ func (d *Driver) allowMergedRelease(r *request, h driver.Hold, end driver.End) {
 // releaseSoleHolds sends the statement of MySQL.
 //
 // A hold is still the only one of its row if it is the first, and the row's last token is the last that it has reserved:
-// a later grant raises that for good.
+// a later grant raises that for good. That must be true of the cached row too, because a minimum hold may have returned
+// tokens, which a later grant takes again.
 func (m mysql) releaseSoleHolds(ctx context.Context, c *conn, writes []*write) {
 	expected, lasts := make([][]byte, len(writes)), make([]int64, len(writes))
 	for i, w := range writes {
