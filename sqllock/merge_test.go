@@ -30,6 +30,7 @@ func testMerged(t *testing.T, db database) {
 		{"LockedRowDelaysNoOther", (*merger).lockedRowDelaysNoOther},
 		{"ConflictDelaysNoOther", (*merger).conflictDelaysNoOther},
 		{"CancellationFailsNoOther", (*merger).cancellationFailsNoOther},
+		{"InterruptionIsNoCancellation", (*merger).interruptionIsNoCancellation},
 		{"LeaveStopsADelayedStatement", (*merger).leaveStopsADelayedStatement},
 		{"StateRowIsChecked", (*merger).stateRowIsChecked},
 	} {
@@ -367,6 +368,22 @@ func (m *merger) cancellationFailsNoOther() {
 		}
 		if err := p.Leave(m.t.Context()); err != nil || !m.row(requests[cancelled].Name).Free() {
 			m.t.Errorf("VIOLATION: the name is held after Leave has returned %v", err)
+		}
+	}
+}
+
+// A renewal that has timed out interrupts the statement that keeps its name busy. No caller has cancelled anything.
+func (m *merger) interruptionIsNoCancellation() {
+	requests := m.freed(2)
+	m.intercept(func(s statement) error {
+		if s.isMerged() {
+			m.d.scheduler.interrupt([]*request{m.d.newRequest(requests[0].Name, nil)}, 0)
+		}
+		return nil
+	})
+	for i, err := range m.tryAll(requests) {
+		if err == nil || errors.Is(err, context.Canceled) {
+			m.t.Errorf("request %d returns %v, want an error that is no cancellation", i, err)
 		}
 	}
 }

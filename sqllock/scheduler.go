@@ -232,6 +232,17 @@ func (s *scheduler) interrupt(requests []*request, age time.Duration) {
 	}
 }
 
+var errInterrupted = fmt.Errorf("no response while a renewal was waiting: %w", context.DeadlineExceeded)
+
+// reportAsTimeout replaces the errors that [scheduler.interrupt] has caused, since no caller has cancelled a request.
+func reportAsTimeout(batch []*request) {
+	for _, r := range batch {
+		if errors.Is(r.result.err, context.Canceled) {
+			r.result.err = errInterrupted
+		}
+	}
+}
+
 // beginWrite is called once SQLite's write lock is held, and returns the requests that were not abandoned before.
 func (s *scheduler) beginWrite(requests []*request) (wanted []*request) {
 	s.mu.Lock()
@@ -379,6 +390,9 @@ func (s *scheduler) run(c *conn, batch []*request) {
 	newStep(c, batch).run(ctx)
 	if ctx.Err() == context.DeadlineExceeded {
 		s.d.discardIdleSoon()
+	}
+	if ctx.Err() == context.Canceled && s.d.life.Err() == nil {
+		reportAsTimeout(batch)
 	}
 	if c.readOnly {
 		s.retryOnNewConnection(batch)
