@@ -191,7 +191,7 @@ func (a *analysis) obstructed(c *Call, s span) bool {
 			switch {
 			case a.mixed(lock.Name), len(other.Step.Locks) > 1, len(other.Outer) > 0:
 				return true
-			case other.foundBusy() && !a.hurried(c) && !a.hurried(other): // it has left nothing
+			case other.foundBusy() && !a.hurried(c) && !a.mayKeepVotes(other, lock.Name): // it has left nothing
 			case other.Step.Do != "lock":
 				return true
 			case lock.Kind == Permits:
@@ -205,6 +205,17 @@ func (a *analysis) obstructed(c *Call, s span) bool {
 		}
 	}
 	return false
+}
+
+// mayKeepVotes reports whether c, which found name busy, may have kept a rival from a majority. In a quorum it may if it
+// was hurried or met a fault, or if a third call has won the contest.
+func (a *analysis) mayKeepVotes(c *Call, name string) bool {
+	if !a.Traits.Quorum {
+		return false
+	}
+	during := span{c.Began, c.Ended + a.roundTrips(10)}
+	won := slices.ContainsFunc(a.leases[name], func(l *Lease) bool { return c.Began < l.Granted && l.Granted < during.to })
+	return won || a.hurried(c) || !a.calm(c, during)
 }
 
 // foundBusy reports whether c did not wait, and returned ErrHeld.
