@@ -16,10 +16,11 @@ type attempt struct {
 	started driver.Instant
 	took    time.Duration // until it failed
 	span    int
-	offer   int64 // the token that the members are offered; 0: none
-	chosen  bool  // enough members have voted, and the second round has begun
-	token   int64 // the largest proposal by then; 0: the grant has no token
-	err     error // why it failed
+	offer   int64          // the token that the members are offered; 0: none
+	waitEnd driver.Instant // of the wait for all to take the offer; 0: it has not begun
+	chosen  bool           // enough members have voted, and the second round has begun
+	token   int64          // the largest proposal by then; 0: the grant has no token
+	err     error          // why it failed
 	contest contest
 }
 
@@ -114,32 +115,24 @@ func (c *claim) tallyLocked(due func(driver.Instant) bool) {
 		if pending == 0 { // else the pending responses may show that the name is held, or nothing was applied
 			c.failLocked(nil)
 		}
-	case confirmations >= c.need:
-		c.grantLocked()
+	case c.isUnanimousLocked():
+		c.grantLocked(c.attempt.offer, c.attempt.tookOffer)
+	case c.awaitsUnanimityLocked(due):
 	case votes >= c.need && !c.attempt.chosen:
 		c.chooseTokenLocked()
-	}
-}
-
-// grantLocked turns the claim into a hold if enough of the confirmed votes support one token. Otherwise a larger
-// proposal is needed, and the other members must learn that one.
-func (c *claim) grantLocked() {
-	if !c.attempt.chosen {
-		c.chooseTokenLocked()
-	}
-	for i := range c.voters {
-		own, proposed := c.voters[i].vote.token, c.voters[i].vote.proposal()
-		if own < proposed && c.tryGrantLocked(min(own, c.attempt.token)) { // the offer
-			return
+		c.tallyLocked(due) // the votes may have arrived confirmed
+	case confirmations >= c.need:
+		for i := range c.voters {
+			proposed := c.voters[i].vote.proposal()
+			if c.tryGrantLocked(min(proposed, c.attempt.token)) {
+				return
+			}
+			if c.attempt.token != 0 && c.tryGrantLocked(proposed) {
+				return
+			}
 		}
-		if c.tryGrantLocked(min(proposed, c.attempt.token)) {
-			return
-		}
-		if c.attempt.token != 0 && c.tryGrantLocked(proposed) {
-			return
-		}
+		c.chooseTokenLocked() // a late voter with a larger proposal is needed: the others must learn that one
 	}
-	c.chooseTokenLocked()
 }
 
 // chooseTokenLocked picks the largest proposal. The last token of every earlier hold was written to a majority, and one
@@ -159,12 +152,9 @@ func (c *claim) chooseTokenLocked() {
 }
 
 // tryGrantLocked turns the claim into a hold with the given token, if enough members support it. A member does if it
-// proposed no more than the token, and has confirmed the whole interval. An offer counts as a proposal only if enough
-// members took it: see vote.proposal.
+// proposed no more than the token, and has confirmed the whole interval.
 func (c *claim) tryGrantLocked(token int64) bool {
 	a := &c.attempt
-	took := func(v *voter) bool { return v.state == confirmed && v.err == nil && v.vote.token == token }
-	agreed := c.countLocked(took) >= c.need
 	supports := func(v *voter) bool {
 		if v.state != confirmed || v.err != nil {
 			return false
@@ -172,11 +162,18 @@ func (c *claim) tryGrantLocked(token int64) bool {
 		if a.token == 0 {
 			return true
 		}
-		return v.vote.token != 0 && (v.vote.proposal() <= token || (agreed && took(v))) && v.raised >= a.last(token)
+		return v.vote.token != 0 && v.vote.proposal() <= token && v.raised >= a.last(token)
 	}
 	if c.countLocked(supports) < c.need {
 		return false
 	}
+	c.grantLocked(token, supports)
+	return true
+}
+
+// grantLocked turns the claim into a hold, which lasts as long as the votes that support its token.
+func (c *claim) grantLocked(token int64, supports func(*voter) bool) {
+	a := &c.attempt
 	sent, until := a.started, a.started.Add(c.r.TTL)
 	var limits []int // of a semaphore. A member where it was unused reports the limit of this very request
 	for i := range c.voters {
@@ -199,7 +196,6 @@ func (c *claim) tryGrantLocked(token int64) bool {
 	if len(limits) > 0 {
 		c.grant.Limit = limits[(len(limits)-1)/2] // the median
 	}
-	return true
 }
 
 // failLocked ends the attempt without a grant. cause, if not nil, ended it early.

@@ -69,6 +69,7 @@ type voter struct {
 	queue      driver.Place // its position in the member's queue
 	unanswered driver.Place // of a request with an unknown outcome, which only Leave can cancel
 	unqueued   bool         // it lost its position along with a vote, and does not queue there for now: see split.go
+	offered    int64        // the last offer that it was sent; 0: none
 	vote       vote
 	raised     int64 // the member has confirmed that it knows this token
 
@@ -110,8 +111,8 @@ type vote struct {
 	until driver.Instant // the member keeps it until then
 }
 
-// proposal returns what the member would have proposed without an offer. That counts unless a majority took the offer:
-// another voter may have lost the last token, and have a clock that is behind it.
+// proposal returns what the member would have proposed without an offer. Another voter may have lost the last token,
+// and have a clock that is behind it.
 func (v vote) proposal() int64 { return max(v.token, v.clock) }
 
 func (v *voter) hasVote() bool { return v.state == granted || v.state == confirmed }

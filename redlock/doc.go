@@ -38,8 +38,8 @@
 // still have the hold. The grant is reported when a majority has confirmed that. It is trusted from before the first
 // request for the TTL, less 1 % and 2 ms for clock drift. If a member cannot raise tokens, all tokens are 0.
 //
-// A Redis member stores its proposal for a free mutex together with its vote. If a majority has thereby stored the same
-// token, there is no write-back, and the acquisition takes one round trip. docs/redlock.md says when that is so.
+// A Redis member stores a token for a free mutex together with its vote. If all members have thereby stored the same
+// one, there is no write-back, and the acquisition takes one round trip. docs/redlock.md says when that is so.
 //
 // A renewal that a majority confirms also restores the hold at the other members. A hold that a majority does not have
 // is lost even if it could be restored, because it may have been force-released. Its remaining votes stay

@@ -23,6 +23,7 @@ type member struct {
 	checkedAt        driver.Instant // when that check was sent
 	quarantinedUntil driver.Instant // it restarted, and does not vote before this
 	backoffUntil     driver.Instant // its last request timed out, and it is skipped until this; 0: it responds
+	failed           bool           // its last request got neither a success nor a refusal
 
 	leftovers map[string][]string // the IDs by name: see leftover.go
 	backlog   int                 // their number
@@ -57,6 +58,7 @@ func (m *member) observe(ctx context.Context, err error, timeout time.Duration) 
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.backoffUntil = 0
+	m.failed = !isGone(err) && !errors.Is(err, driver.ErrHeld) && err != errLeftover
 	if isGone(err) {
 		return
 	}
@@ -84,6 +86,13 @@ func (m *member) unresponsive() bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return m.backoffUntil != 0
+}
+
+// failing reports whether the member's last request failed, at once or by a timeout.
+func (m *member) failing() bool {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.failed
 }
 
 // quarantine returns an error if the member is known to have restarted too recently to vote.

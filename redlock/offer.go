@@ -2,22 +2,52 @@ package redlock
 
 import (
 	"context"
-	"slices"
+	"errors"
+	"math"
 	"sync"
 	"time"
 
 	"github.com/pawl-lock/pawl/driver"
 	"github.com/pawl-lock/pawl/internal/ballot"
+	"github.com/pawl-lock/pawl/internal/outcome"
 )
 
 // This file is the shortcut that saves the second round. An attempt offers all members the same token. A member that
-// can grant it also stores it and reports its uptime, so its vote arrives confirmed. The members decide whether an offer
-// is safe, and the attempt counts their votes as always. So a bad offer only costs the second round.
+// can grant it also stores it and reports its uptime, so its vote arrives confirmed. The offer becomes the token only if
+// every member takes it. Otherwise the votes count as if there had been none, so a bad offer only costs the second round.
 
-const (
-	maxClockSpread = 5 * time.Millisecond // the offer ignores a clock that is further behind the median
-	maxReadingAge  = time.Second          // and one that was read so much earlier than another
-)
+// minOfferWait is the shortest wait for the last members to take an offer. It allows for scheduling on a fast network.
+const minOfferWait = 500 * time.Microsecond
+
+var errNoClock = outcome.Unknown(errors.New("it voted for the offered token, but its response with its clock was lost"))
+
+// tookOffer reports whether a member has stored the offer, and has not restarted recently.
+func (a *attempt) tookOffer(v *voter) bool {
+	return a.offer != 0 && v.state == confirmed && v.err == nil && v.vote.token == a.offer && v.raised >= a.last(a.offer)
+}
+
+// isUnanimousLocked reports whether the offer can be granted. A majority is not enough: it may share only one member with
+// the majority that stored the last token, and that member may have lost it.
+func (c *claim) isUnanimousLocked() bool { return c.countLocked(c.attempt.tookOffer) == len(c.voters) }
+
+// awaitsUnanimityLocked reports whether the second round is put off, because enough members for it have taken the offer
+// and all others still may. That lasts half as long as those votes took.
+func (c *claim) awaitsUnanimityLocked(due func(driver.Instant) bool) bool {
+	a := &c.attempt
+	took := c.countLocked(a.tookOffer)
+	if a.chosen || took < c.need {
+		return false
+	}
+	pending := c.countLocked(func(v *voter) bool { return v.state == idle && v.err == nil && !v.failing() })
+	if took+pending < len(c.voters) {
+		return false
+	}
+	if a.waitEnd == 0 {
+		now := driver.Now()
+		a.waitEnd = now.Add(max(now.Sub(a.started)/2, minOfferWait))
+	}
+	return !due(a.waitEnd)
+}
 
 // clocks estimates the members' clocks from their votes. It does not use the local wall clock.
 type clocks struct {
@@ -27,8 +57,8 @@ type clocks struct {
 
 // reading says that a member's clock shows at least base + slowMicros(t) at any later instant t.
 type reading struct {
-	base int64
-	at   driver.Instant // when the member last reported its clock; 0: never
+	base  int64
+	known bool
 }
 
 // slowMicros converts an instant to microseconds of a clock that runs 0.1 % slower than the local one.
@@ -44,32 +74,24 @@ func (c *clocks) record(m *member, clock int64, sent, received driver.Instant) {
 	r := &c.readings[m.index]
 	base := clock - slowMicros(received)
 	setBack := r.base+slowMicros(sent) > clock
-	if r.at == 0 || base > r.base || setBack { // otherwise an earlier response was faster
+	if !r.known || base > r.base || setBack { // otherwise an earlier response was faster
 		r.base = base
 	}
-	r.at = max(r.at, received)
+	r.known = true
 }
 
-// offer returns the latest time that the members' clocks have passed, in microseconds, or 0 if none is known.
+// offer returns the latest time that all members' clocks have passed, in microseconds, or 0 if one is not known.
 func (c *clocks) offer(now driver.Instant) int64 {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	var latest driver.Instant
+	slowest := int64(math.MaxInt64)
 	for _, r := range c.readings {
-		latest = max(latest, r.at)
-	}
-	bases := make([]int64, 0, 8)
-	for _, r := range c.readings {
-		if r.at != 0 && latest.Sub(r.at) <= maxReadingAge {
-			bases = append(bases, r.base)
+		if !r.known {
+			return 0
 		}
+		slowest = min(slowest, r.base)
 	}
-	if len(bases) == 0 {
-		return 0
-	}
-	slices.Sort(bases)
-	slowest, _ := slices.BinarySearch(bases, bases[len(bases)/2]-maxClockSpread.Microseconds())
-	return bases[slowest] + slowMicros(now)
+	return slowest + slowMicros(now)
 }
 
 // ballotLocked returns the ballot for a request to a member. Its Span is 0 if the request is to be a plain Try: a hold
@@ -81,12 +103,19 @@ func (c *claim) ballotLocked(v *voter) ballot.Ballot {
 	return ballot.Ballot{Offer: c.attempt.offer, Span: c.attempt.span}
 }
 
-// requestVote sends the ballot to a member that can take it, and otherwise a plain request.
-func requestVote(ctx context.Context, place driver.Place, b *ballot.Ballot) (driver.Grant, error) {
-	if p, ok := place.(ballot.Place); ok && b.Span > 0 {
-		return p.Vote(ctx, b)
+// requestVote sends the ballot to a member that can take it, and otherwise a plain request. offered is the last offer to
+// that member. A lost copy of a request may have taken it, and without the member's clock that vote has no proposal.
+func requestVote(ctx context.Context, place driver.Place, b *ballot.Ballot, offered int64) (g driver.Grant, err error) {
+	p, takesBallots := place.(ballot.Place)
+	if takesBallots && b.Span > 0 {
+		g, err = p.Vote(ctx, b)
+	} else {
+		g, err = place.Try(ctx, 1)
 	}
-	return place.Try(ctx, 1)
+	if err == nil && takesBallots && offered != 0 && g.Token == offered && b.Last == 0 {
+		return driver.Grant{}, errNoClock
+	}
+	return g, err
 }
 
 // readBallot adds to the reply to a vote what the member has done besides voting.

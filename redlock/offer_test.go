@@ -7,7 +7,7 @@ import (
 	"github.com/pawl-lock/pawl/driver"
 )
 
-func TestOfferFollowsTheSlowestUsableClock(t *testing.T) {
+func TestOfferFollowsTheSlowestClock(t *testing.T) {
 	const ms = time.Millisecond
 	type vote struct {
 		member        int
@@ -18,16 +18,17 @@ func TestOfferFollowsTheSlowestUsableClock(t *testing.T) {
 		votes []vote
 		lag   time.Duration // of the offer behind a clock without an offset, apart from the allowance for drift
 	}{
-		"skew":                   {[]vote{{0, 0, 0, ms}, {1, 0, -3 * ms, ms}, {2, 0, time.Hour, ms}}, 4 * ms},
-		"a clock far behind":     {[]vote{{0, 0, 0, ms}, {1, 0, 0, ms}, {2, 0, -20 * ms, ms}}, ms},
-		"a slow response":        {[]vote{{0, 0, 0, ms}, {0, 500 * ms, 0, 200 * ms}}, ms},
-		"a clock is set back":    {[]vote{{0, 0, time.Hour, ms}, {0, 500 * ms, 0, ms}}, ms},
-		"a member has gone down": {[]vote{{0, 0, -3 * ms, ms}, {1, 1500 * ms, 0, ms}}, ms},
+		"skew":                {[]vote{{0, 0, 0, ms}, {1, 0, -20 * ms, ms}, {2, 0, time.Hour, ms}}, 21 * ms},
+		"a slow response":     {[]vote{{0, 0, 0, ms}, {0, 500 * ms, 0, 200 * ms}}, ms},
+		"a clock is set back": {[]vote{{0, 0, time.Hour, ms}, {0, 500 * ms, 0, ms}}, ms},
 	} {
 		start, wall := driver.Instant(time.Hour), time.Unix(1e9, 0)
 		estimate := clocks{readings: make([]reading, 3)}
-		if offer := estimate.offer(start); offer != 0 {
-			t.Errorf("the offer is %d before any vote", offer)
+		for i := range estimate.readings {
+			if offer := estimate.offer(start); offer != 0 {
+				t.Errorf("the offer is %d after the votes of %d members", offer, i)
+			}
+			estimate.record(&member{index: i}, wall.Add(time.Hour).UnixMicro(), start, start)
 		}
 		for _, v := range c.votes {
 			estimate.record(&member{index: v.member}, wall.Add(v.at+v.offset).UnixMicro(), start.Add(v.at-v.delay),

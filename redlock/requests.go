@@ -1,6 +1,7 @@
 package redlock
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -23,6 +24,8 @@ func (c *claim) sendVoteLocked(v *voter) {
 	place, r := v.queue, c.memberRequest(v)
 	r.Wait = r.Wait && (!v.unqueued || c.phase == phaseHeld)
 	leftovers, b := v.leftoversOf(r.Name), c.ballotLocked(v)
+	offered := cmp.Or(b.Offer, v.offered)
+	v.offered = offered
 	c.sendLocked(v, func(ctx context.Context) reply {
 		var err error
 		sent := driver.Now()
@@ -32,7 +35,7 @@ func (c *claim) sendVoteLocked(v *voter) {
 				return reply{op: opVote, err: err}
 			}
 		}
-		g, err := requestVote(ctx, place, &b)
+		g, err := requestVote(ctx, place, &b, offered)
 		switch {
 		case err == nil:
 			// A member may grant less than was requested, or count from an earlier instant.

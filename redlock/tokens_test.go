@@ -3,6 +3,7 @@ package redlock_test
 import (
 	"context"
 	"fmt"
+	"sync"
 	"testing"
 	"time"
 
@@ -11,62 +12,181 @@ import (
 	"github.com/pawl-lock/pawl/redlock"
 )
 
+// script is how a scriptedVoter responds.
+type script struct {
+	delay    time.Duration // of each response, beyond roundTrip
+	behind   time.Duration // its clock
+	declines bool          // every offer
+	resent   bool          // the response to a vote is that to a second copy, which has only the token
+	down     bool
+}
+
 // scriptedVoter is a member, and its only place. It votes for its clock, or for an offer that its clock has passed.
 type scriptedVoter struct {
 	driver.Driver
-	driver.Place
-	behind      time.Duration // its clock
-	takesOffers bool
-	down        bool
+
+	mu     sync.Mutex
+	script script
+	raises int
+	holds  int // votes that were not released
 }
 
-func (s *scriptedVoter) Enter(context.Context, driver.Request) (driver.Place, error) {
-	if s.down {
-		return nil, driver.ErrNotDone
+// respond applies a request and waits for as long as its response takes.
+func (s *scriptedVoter) respond(apply func()) error {
+	s.mu.Lock()
+	script := s.script
+	if !script.down {
+		apply()
 	}
-	return s, nil
+	s.mu.Unlock()
+	time.Sleep(roundTrip + script.delay)
+	if script.down {
+		return driver.ErrNotDone
+	}
+	return nil
+}
+
+func (s *scriptedVoter) Enter(context.Context, driver.Request) (driver.Place, error) { return s, nil }
+
+func (s *scriptedVoter) Try(ctx context.Context, span int) (driver.Grant, error) {
+	return s.Vote(ctx, &ballot.Ballot{Span: span})
 }
 
 func (s *scriptedVoter) Vote(_ context.Context, b *ballot.Ballot) (driver.Grant, error) {
-	b.Clock = time.Now().Add(-s.behind).UnixMicro()
-	token := b.Clock
-	if s.takesOffers && b.Offer != 0 {
-		token = min(token, b.Offer)
-	}
-	b.Last = token + int64(b.Span) - 1
-	b.RunID = fmt.Sprintf("%p", s)
-	b.Uptime = time.Hour
-	return driver.Grant{Sent: driver.Now(), TTL: time.Minute, Token: token, Span: 1}, nil
+	g := driver.Grant{Sent: driver.Now(), TTL: time.Minute, Span: 1}
+	err := s.respond(func() {
+		s.holds++
+		clock := time.Now().Add(-s.script.behind).UnixMicro()
+		g.Token = clock
+		if !s.script.declines && b.Offer != 0 {
+			g.Token = min(clock, b.Offer)
+		}
+		if !s.script.resent {
+			b.Last, b.Clock = g.Token+int64(b.Span)-1, clock
+			b.RunID, b.Uptime = fmt.Sprintf("%p", s), time.Hour
+		}
+	})
+	return g, err
 }
 
-func (*scriptedVoter) Raise(context.Context, driver.Hold, int64) error        { return nil }
-func (*scriptedVoter) Release(context.Context, driver.Hold, driver.End) error { return nil }
-func (*scriptedVoter) Close() error                                           { return nil }
+func (s *scriptedVoter) Raise(context.Context, driver.Hold, int64) error {
+	return s.respond(func() { s.raises++ })
+}
 
-// A member that takes no offer may have lost the last token, and be the only voter that had it. If its clock is behind,
-// only the other voter's clock keeps the next token above the lost one.
-func TestTokenFollowsFastestVoterAfterLoss(t *testing.T) {
-	for _, behind := range []time.Duration{300 * time.Millisecond, time.Hour} {
-		members := []driver.Driver{&scriptedVoter{takesOffers: true}, &scriptedVoter{behind: behind},
-			&scriptedVoter{down: true}}
-		q := redlock.New(members, nil)
-		defer q.Close()
-		for i := range 3 {
-			h := driver.Hold{Kind: driver.Exclusive, Name: "orders", ID: fmt.Sprint("client:", i), Permits: 1,
-				TTL: redlock.DefaultMaxTTL}
-			lost := time.Now().UnixMicro() - 1
-			place, err := q.Enter(t.Context(), driver.Request{Hold: h, Notify: func(driver.Signal) {}})
-			if err != nil {
-				t.Fatal(err)
-			}
-			g, err := place.Try(t.Context(), 1)
-			if err != nil {
-				t.Fatal(err)
-			}
-			if g.Token <= lost {
-				t.Errorf("VIOLATION: with a clock %v behind, token %d follows %d", behind, g.Token, lost)
-			}
-			time.Sleep(10 * time.Millisecond)
+func (s *scriptedVoter) Release(ctx context.Context, _ driver.Hold, _ driver.End) error {
+	return s.Leave(ctx)
+}
+
+func (s *scriptedVoter) Leave(context.Context) error { return s.respond(func() { s.holds-- }) }
+func (*scriptedVoter) Close() error                  { return nil }
+
+// scriptedQuorum is a quorum of three scriptedVoters.
+type scriptedQuorum struct {
+	*redlock.Driver
+	voters [3]scriptedVoter
+	cycles int
+}
+
+// newScriptedQuorum returns a quorum that has read the clocks of its members, which then follow the scripts.
+func newScriptedQuorum(t *testing.T, scripts [3]script) *scriptedQuorum {
+	q := &scriptedQuorum{}
+	var members []driver.Driver
+	for i, s := range scripts {
+		q.voters[i].script.behind = s.behind
+		members = append(members, &q.voters[i])
+	}
+	q.Driver = redlock.New(members, nil)
+	t.Cleanup(func() { q.Close() })
+	q.cycle(t)
+	for i, s := range scripts {
+		v := &q.voters[i]
+		v.mu.Lock()
+		v.script = s
+		v.mu.Unlock()
+	}
+	return q
+}
+
+// cycle acquires and releases a mutex. It returns the token, how long the acquisition took, and the number of raises.
+func (q *scriptedQuorum) cycle(t *testing.T) (token int64, took time.Duration, raises int) {
+	t.Helper()
+	q.cycles++
+	h := driver.Hold{Kind: driver.Exclusive, Name: "orders", ID: fmt.Sprint("client:", q.cycles), Permits: 1,
+		TTL: redlock.DefaultMaxTTL}
+	place, err := q.Enter(t.Context(), driver.Request{Hold: h, Notify: func(driver.Signal) {}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	start := time.Now()
+	g, err := place.Try(t.Context(), 1)
+	if err != nil {
+		t.Fatal(err)
+	}
+	took = time.Since(start)
+	if err := q.Release(t.Context(), h, driver.End{}); err != nil {
+		t.Fatal(err)
+	}
+	time.Sleep(time.Second / 2)
+	for i := range q.voters {
+		v := &q.voters[i]
+		v.mu.Lock()
+		raises += v.raises
+		v.raises = 0
+		if v.holds > 0 {
+			t.Errorf("member %d still has its vote", i+1)
 		}
+		v.mu.Unlock()
+	}
+	return g.Token, took, raises
+}
+
+// The second member has lost the last token, and its clock is behind. The first never had that token, and the third is
+// not among the first to vote. So only the first member's clock keeps the next token above the lost one.
+func TestTokenFollowsFastestVoterAfterLoss(t *testing.T) {
+	const behind = 3 * time.Millisecond
+	down, distant := script{down: true}, script{delay: 5 * roundTrip, declines: true}
+	for name, scripts := range map[string][3]script{
+		"the key is missing":           {{}, {behind: behind, declines: true}, down},
+		"the clock is far behind":      {{}, {behind: time.Hour, declines: true}, down},
+		"the key was created again":    {{}, {behind: behind}, down},
+		"a distant member declines":    {{}, {behind: behind}, distant},
+		"the first vote is sent twice": {{resent: true}, {behind: behind, declines: true}, distant},
+	} {
+		t.Run(name, func(t *testing.T) {
+			bubble(t, func(t *testing.T) {
+				q := newScriptedQuorum(t, scripts)
+				lost := time.Now().UnixMicro() - 1
+				if token, _, _ := q.cycle(t); token <= lost {
+					t.Errorf("VIOLATION: token %d follows %d", token, lost)
+				}
+			})
+		})
+	}
+}
+
+func TestSecondRoundWaitsBrieflyForUnanimousOffer(t *testing.T) {
+	const tenth = roundTrip / 10
+	for name, c := range map[string]struct {
+		third  script
+		took   time.Duration
+		raises int
+	}{
+		"all take it":              {script{}, roundTrip, 0},
+		"a clock is behind":        {script{behind: 300 * time.Millisecond}, roundTrip, 0},
+		"one is a little later":    {script{delay: 4 * tenth}, 14 * tenth, 0},
+		"one is in the next round": {script{delay: 8 * tenth}, 18 * tenth, 2},
+		"one is distant":           {script{delay: 5 * roundTrip}, 25 * tenth, 2},
+		"one declines":             {script{delay: -tenth, declines: true}, 2 * roundTrip, 2},
+		"one is down":              {script{delay: 5 * roundTrip, down: true}, 2 * roundTrip, 2},
+	} {
+		t.Run(name, func(t *testing.T) {
+			bubble(t, func(t *testing.T) {
+				q := newScriptedQuorum(t, [3]script{2: c.third})
+				q.cycle(t) // shows that a member is down
+				if _, took, raises := q.cycle(t); took != c.took || raises != c.raises {
+					t.Errorf("the acquisition took %v and %d raises, want %v and %d", took, raises, c.took, c.raises)
+				}
+			})
+		})
 	}
 }
