@@ -22,9 +22,11 @@ import (
 	"github.com/pawl-lock/pawl"
 	"github.com/pawl-lock/pawl/driver"
 	"github.com/pawl-lock/pawl/driver/drivertest"
+	"github.com/pawl-lock/pawl/fence"
 	"github.com/pawl-lock/pawl/internal/testkit"
 	"github.com/pawl-lock/pawl/redislock"
 	"github.com/pawl-lock/pawl/redislock/plain"
+	"github.com/pawl-lock/pawl/redislock/redisfence"
 )
 
 var discard = slog.New(slog.DiscardHandler)
@@ -157,6 +159,50 @@ func TestKvrocksKeyThatExpiresDuringARepeatedRequestIsSetAgain(t *testing.T) {
 			t.Errorf("VIOLATION: %s was granted for a minute, and then to another request", h.Name)
 		}
 	})
+}
+
+// token is a lease that has only its fencing token.
+type token int64
+
+func (token) Name() string   { return "m" }
+func (n token) Token() int64 { return int64(n) }
+func (token) Err() error     { return nil }
+
+func TestKvrocksMarkThatExpiresDuringAClaimIsSetAgain(t *testing.T) {
+	t.Parallel()
+	client, err := rueidis.NewClient(rueidis.ClientOption{InitAddress: []string{start(t)}, ForceSingleClient: true,
+		DisableCache: true})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer client.Close()
+	for _, keep := range []time.Duration{time.Hour, 0} {
+		g := redisfence.New(client, &redisfence.Options{Keep: keep})
+		for kind, claim := range map[string]func(context.Context, string, fence.Lease) error{
+			"exclusive": g.Claim, "shared": g.ClaimShared,
+		} {
+			for i := range 300 {
+				resource := fmt.Sprint(kind, "/", keep, "/", i)
+				if err := g.Claim(t.Context(), resource, token(1)); err != nil {
+					t.Fatal(err)
+				}
+				expire := client.B().Pexpire().Key("pawl_fence:" + resource).Milliseconds(1).Build()
+				if err := client.Do(t.Context(), expire).Error(); err != nil {
+					t.Fatal(err)
+				}
+				for began := time.Now(); time.Since(began) < time.Duration(i)*5*time.Microsecond; {
+					// A sleep is too coarse to vary the instant of the claim.
+				}
+				if err := claim(t.Context(), resource, token(3)); err != nil {
+					t.Fatal(err)
+				}
+				if err := g.Claim(t.Context(), resource, token(2)); !errors.Is(err, fence.ErrStale) {
+					t.Errorf("VIOLATION: %s: token 2 after token 3: got %v, want ErrStale", resource, err)
+					break
+				}
+			}
+		}
+	}
 }
 
 // Its SET with NX overwrites a key of another type.

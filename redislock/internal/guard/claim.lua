@@ -25,5 +25,14 @@ do
   elseif how ~= 'check' then
     redis.pcall('PERSIST', mark) -- an earlier claim may have set a TTL; a user without this privilege can still claim
   end
+  -- On Kvrocks and Garnet, an earlier mark may have expired just now, and this claim with it.
+  if how ~= 'check' and (m[1] or m[3]) then
+    local left = redis.call('HMGET', mark, 'token', 'shared')
+    if not left[1] and not left[2] then
+      local fields = how == 'shared' and {'shared', token} or {'token', token, 'hold', hold}
+      redis.call('HSET', mark, unpack(fields))
+      if keep ~= '0' then redis.call('PEXPIRE', mark, keep) end
+    end
+  end
   if how ~= '' then import('primary').require(mark) end -- an exclusive claim has written
 end
