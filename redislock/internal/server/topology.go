@@ -212,9 +212,9 @@ func (s *Server) probe(key string) (*findings, error) {
 	}
 	f.replica = info["role"] == "slave"
 	f.product = productOf(info)
-	if f.product == kvrocks && !s.opts.AnyVersion {
-		return nil, Invalid("on Kvrocks a key can expire in the middle of a script, which only plain keys allow for: " +
-			"use layout=plain (package plain), or Redis or Valkey")
+	if (f.product == kvrocks || f.product == garnet) && !s.opts.AnyVersion {
+		return nil, Invalid("on Kvrocks and Garnet a key can expire in the middle of a script, which only plain keys " +
+			"allow for: use layout=plain (package plain), or Redis or Valkey")
 	}
 	if f.product == garnet && !f.replica {
 		if err := s.requireAtomicScripts(deadline); err != nil {
