@@ -10,6 +10,7 @@ import (
 
 	"github.com/pawl-lock/pawl/driver"
 	"github.com/pawl-lock/pawl/internal/outcome"
+	"github.com/pawl-lock/pawl/internal/task"
 	"github.com/pawl-lock/pawl/sqllock/internal/fault"
 )
 
@@ -174,17 +175,11 @@ func (d *Driver) do(ctx context.Context, what string, timeout time.Duration, r *
 	case <-d.life.Done():
 		cause = context.Cause(d.life)
 	case <-timer.C:
-		cause = noResponse(timeout)
+		cause = task.NoResponse(timeout)
 	}
 	res, answer := d.scheduler.abandon(r, cause)
 	return d.response(what, res, answer)
 }
-
-// noResponse is the cause for a request that has exceeded its own timeout.
-type noResponse time.Duration
-
-func (d noResponse) Error() string { return "no response within " + time.Duration(d).String() }
-func (noResponse) Unwrap() error   { return context.DeadlineExceeded }
 
 // await waits for a request until ctx ends. A statement that is in flight then continues, and later requests for the
 // name wait for it.

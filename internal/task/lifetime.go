@@ -52,7 +52,7 @@ func (l *Lifetime) WithTimeout(ctx context.Context, limit time.Duration) (contex
 			end(nil)
 		}
 	}
-	limited, stop := context.WithTimeoutCause(call, limit, noResponse(limit))
+	limited, stop := context.WithTimeoutCause(call, limit, NoResponse(limit))
 	return limited, func() {
 		l.removeCall(id)
 		stop()
@@ -100,10 +100,11 @@ func LongestTTL(hs []driver.Hold, floor time.Duration) time.Duration {
 	return floor
 }
 
-type noResponse time.Duration
+// NoResponse is the cause for a request that has exceeded its own timeout.
+type NoResponse time.Duration
 
-func (d noResponse) Error() string { return "no response within " + time.Duration(d).String() }
-func (noResponse) Unwrap() error   { return context.DeadlineExceeded }
+func (d NoResponse) Error() string { return "no response within " + time.Duration(d).String() }
+func (NoResponse) Unwrap() error   { return context.DeadlineExceeded }
 
 // Go runs f in a goroutine. After End it does nothing, and returns false.
 func (l *Lifetime) Go(f func()) bool {
