@@ -13,8 +13,9 @@
 //     writes while they run and that clocks run at the same rate within 1 %. A member may lose everything in a restart.
 //   - Tokens. A later conflicting hold has a larger token, whatever the members' clocks say, provided that its majority
 //     and that of the previous hold share a member that kept its data.
-//   - Latency. An acquisition takes at most two round trips to the slowest member that it needs; a refusal, a renewal
-//     and a release take one, unless the vote is split. No request to a member takes longer than [Options.NodeTimeout].
+//   - Latency. An acquisition takes one to two and a half round trips to the slowest member that it needs; a refusal, a
+//     renewal and a release take one, unless the vote is split. No request to a member takes longer than
+//     [Options.NodeTimeout].
 //   - Progress. Of simultaneous requests for a free name, one is granted while enough members respond, provided that
 //     no client is paused or much slower than the others. See "Split votes".
 //   - Cleanup. Whatever a failed or cancelled request may have acquired is released in the background, until the
