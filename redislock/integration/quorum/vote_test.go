@@ -63,6 +63,7 @@ func TestMemberTakesOnlySafeOffers(t *testing.T) {
 	s := settledServers(t, 1)[0]
 	d := openMember(t, s)
 	const second, hour = int64(1e6), int64(3600e6)
+	const voted = "%[1]d+%[1]d"
 	for _, c := range []struct {
 		name   string
 		record string // a format for the tokens
@@ -70,16 +71,17 @@ func TestMemberTakesOnlySafeOffers(t *testing.T) {
 		offer  int64 // like tokens, relative to the clock
 		taken  bool
 	}{
-		{name: "above one token", record: "%d", tokens: []int64{-hour}, taken: true},
-		{name: "above a raise", record: "%d+%d", tokens: []int64{-hour, -hour - 5}, taken: true},
-		{name: "above a span", record: "%d %d", tokens: []int64{-hour, -hour - 5}, taken: true},
+		{name: "above a vote", record: voted, tokens: []int64{-hour}, taken: true},
+		{name: "above one token", record: "%d", tokens: []int64{-hour}},
+		{name: "above a raise", record: "%d+%d", tokens: []int64{-hour, -hour - 5}},
+		{name: "above a span", record: "%d %d", tokens: []int64{-hour, -hour - 5}},
 		{name: "no record"},
 		{name: "a raise after a loss", record: "%d+0", tokens: []int64{-hour}},
-		{name: "equal to the last token", record: "%d", tokens: []int64{0}},
+		{name: "equal to the last token", record: voted, tokens: []int64{0}},
 		{name: "equal to a proposal above the raise", record: "%d+%d", tokens: []int64{-hour, 0}},
-		{name: "below a record that is ahead", record: "%d", tokens: []int64{hour}},
-		{name: "ahead of the clock", record: "%d", tokens: []int64{-hour}, offer: hour},
-		{name: "far behind the clock", record: "%d", tokens: []int64{-hour}, offer: -2 * second},
+		{name: "below a record that is ahead", record: voted, tokens: []int64{hour}},
+		{name: "ahead of the clock", record: voted, tokens: []int64{-hour}, offer: hour},
+		{name: "far behind the clock", record: voted, tokens: []int64{-hour}, offer: -2 * second},
 	} {
 		// An offer that is safe is declined too if the request takes a second.
 		testkit.Retry(t, testkit.Timeout, c.name, func() error {
@@ -115,10 +117,39 @@ func TestMemberTakesOnlySafeOffers(t *testing.T) {
 	// A promoted replica may have an old record.
 	s.Do("REPLICAOF", "127.0.0.1", strconv.Itoa(s.Port())) // of itself, which keeps its data
 	s.Do("REPLICAOF", "NO", "ONE")
-	s.Do("SET", "pawl:{promoted}:token", "1")
+	s.Do("SET", "pawl:{promoted}:token", "1+1")
 	b := ballot.Ballot{Offer: time.Now().UnixMicro(), Span: 1}
 	if g, err := castVote(t, d, "promoted", "client:1", &b); err != nil || g.Token <= b.Offer || b.Last != 0 {
 		t.Errorf("VIOLATION: after a promotion: token %d, %+v, %v", g.Token, b, err)
+	}
+}
+
+// A delayed copy of a raise can create a lost token key again, with less than the member had confirmed.
+func TestLateRaiseAdmitsNoLowerOffer(t *testing.T) {
+	t.Parallel()
+	s := settledServers(t, 1)[0]
+	d := openMember(t, s)
+	check := func(err error) {
+		t.Helper()
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	g, err := castVote(t, d, "orders", "client:1", &ballot.Ballot{Span: 1})
+	check(err)
+	h := driver.Hold{Kind: driver.Exclusive, Name: "orders", ID: "client:1", Token: g.Token, TTL: time.Minute, Permits: 1}
+	first, granted := g.Token+2000, g.Token+4000
+	check(d.Raise(t.Context(), h, first))
+	check(d.Raise(t.Context(), h, granted))
+	time.Sleep(5 * time.Millisecond) // the member's clock passes the granted token
+	s.Do("DEL", "pawl:{orders}:token")
+	check(d.Raise(t.Context(), h, first))
+	check(d.Release(t.Context(), h, driver.End{}))
+
+	next, err := castVote(t, d, "orders", "client:2", &ballot.Ballot{Offer: granted - 1, Span: 1})
+	check(err)
+	if next.Token <= granted {
+		t.Errorf("VIOLATION: token %d follows %d", next.Token, granted)
 	}
 }
 

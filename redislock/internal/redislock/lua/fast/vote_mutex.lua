@@ -25,19 +25,26 @@ local function incarnation()
   return 'run_id:' .. run .. '\nuptime_in_seconds:' .. uptime
 end
 
--- highest returns the highest token in the text of a token key (see tokens.lua), or nil if that is not known. A first
--- token of 0 was written by a raise after the key was lost, and says nothing about earlier tokens.
+-- highest returns the highest token in the text of a token key (see tokens.lua), or nil if that cannot be read.
 local function highest(record)
   if type(record) ~= 'string' then return nil end
-  if string.find(record, '^%d+$') then return record + 0 end
-  local last, first = string.match(record, '^(%d+)[ +]([1-9]%d*)$')
-  return last and math.max(last + 0, first + 0)
+  local last, first = string.match(record, '^(%d+)[ +]?(%d*)$')
+  return last and math.max(last + 0, tonumber(first) or 0)
+end
+
+-- lastVoted returns the token of a key that a vote has created, or nil. Any other key may have been created by a delayed
+-- raise after a loss, and may be below a token that the member has confirmed.
+local function lastVoted(record)
+  if type(record) ~= 'string' then return nil end
+  local last, again = string.match(record, '^(%d+)%+(%d+)$')
+  return last and last == again and last + 0
 end
 
 -- choose returns the first token of a vote and how many it stores, or nil.
 local function choose(record, offer, now)
+  local last = lastVoted(record)
+  if last and last < offer and offer <= now and now - offer <= maxLag then return offer, span + 0 end
   local floor = highest(record)
-  if floor and floor < offer and offer <= now and now - offer <= maxLag then return offer, span + 0 end
   if record and not (floor and floor < now) then return nil end
   local stamped = call('GET', KEYS[#KEYS])
   if type(stamped) == 'string' and (tonumber(stamped) or 0) >= now then return nil end
@@ -61,7 +68,7 @@ if flags == 'c1' then
       if from then
         local first = from == offer + 0 and offer or string.format('%.0f', from)
         local last = count == 1 and first or string.format('%.0f', from + count - 1)
-        local stored = call('SET', token, count == 1 and first or last .. '+' .. first, 'PX', '86400100')
+        local stored = call('SET', token, last .. '+' .. last, 'PX', '86400100')
         if type(stored) ~= 'table' or not stored.ok then break end
         if call('HSET', lock, ARGV[2 * i], first, 'who', who) ~= 2 or call('PEXPIRE', lock, ttl) ~= 1 then
           call('DEL', lock)

@@ -3,6 +3,7 @@
 -- On a single server, script.clock holds the highest token that was stamped on any name. A stamped hold has its token
 -- in its own field, and nothing is kept for its name. Otherwise the key k.token holds the last token reserved and,
 -- unless that is the same, the first one of the present hold: "<last> <first>", or "<last>+<first>" after a raise.
+-- Only the vote of a quorum's member creates "<last>+<last>", and a raise keeps that form: see vote_mutex.lua.
 local tokens = {}
 
 local function above(a, b) return #a > #b or #a == #b and a > b end
@@ -107,8 +108,11 @@ end
 -- to is beyond driver.RaiseLimit.
 function tokens.raise(k, to, stamp)
   if above(to, decimal((import('now').s + 315360000) * 1000000)) then return -1 end
-  local last, _, first = recorded(k)
-  if not last or above(to, last) then record(k, to, '+', stamp or first or '0') end
+  local last, sign, first = recorded(k)
+  if not last or above(to, last) then
+    local voted = stamp and sign == '+' and first == last
+    if voted then store(k.token, to, to .. '+' .. to) else record(k, to, '+', stamp or first or '0') end
+  end
   if k.counter and above(to, redis.call('GET', k.counter) or '0') then redis.call('SET', k.counter, to) end
   return 1
 end
