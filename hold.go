@@ -182,6 +182,7 @@ func (h *hold) notify(s driver.Signal) {
 	case h.state == requested:
 		h.revokedEarly = true
 	default:
+		c.expireLocked(h, driver.Now(), &after) // After a pause, the signal can overtake the timer.
 		c.loseLocked(h, Revoked, nil, &after)
 	}
 	c.mu.Unlock()
