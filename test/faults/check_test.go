@@ -43,6 +43,8 @@ func TestJudgement(t *testing.T) {
 		{name: "a stall just before it does", fault: clientPaused, leases: overlap(), records: []record{stall}},
 		{name: "so does a lost key", fault: "entry lost", leases: overlap(), admitted: 1},
 		{name: "it does not excuse a token that falls", fault: "entry lost", leases: fall, want: []string{"token-order"}},
+		{name: "nor does a clock that is set back", fault: clockBack, leases: fall, want: []string{"token-order"}},
+		{name: "both together do", fault: "entry lost+" + clockBack, leases: fall},
 		{name: "a lossless fault loses a lease", fault: "address moved", leases: loss, want: []string{"false-loss"}},
 		{name: "the machine stalls meanwhile", fault: "address moved", leases: loss, records: []record{stall}},
 		{name: "the failover takes most of a TTL", fault: "address moved", leases: loss,
@@ -54,9 +56,11 @@ func TestJudgement(t *testing.T) {
 		{name: "it overwrites the fenced counter", fault: clientPaused,
 			records: []record{{Op: opLostUpdate, Result: fencedCounter}}, want: []string{checkLostUpdate}},
 	} {
-		r := result{trial: trial{Backend: "redis", Faults: []string{c.fault}, TTL: shortTTL}}
-		injection := record{Op: opFault, Name: c.fault, Start: instant(20 * ms), End: instant(40 * ms)}
-		h := newHistory(r.trial, append(c.records, injection))
+		r := result{trial: trial{Backend: "redis", Faults: strings.Split(c.fault, "+"), TTL: shortTTL}}
+		for _, name := range r.Faults {
+			c.records = append(c.records, record{Op: opFault, Name: name, Start: instant(20 * ms), End: instant(40 * ms)})
+		}
+		h := newHistory(r.trial, c.records)
 		seen := &workload.History{Program: &workload.Program{}, Leases: c.leases}
 		for _, l := range c.leases {
 			seen.Calls = append(seen.Calls, l.Call)

@@ -72,7 +72,7 @@ func (h *history) allEffects() []*workload.Disturbance {
 			d := h.disturbance(f.effect, r)
 			d.Amount = 2 * h.TTL
 			all = append(all, d)
-		case f.effect == workload.DataLost && b.coarseTokens:
+		case f.effect == workload.DataLost && (b.coarseTokens || h.tokensLeadClock()):
 			all = append(all, h.disturbance(f.effect, r))
 		case b.losesHolds(f): // Unlike DataLost, this does not excuse a token that falls.
 			all = append(all, h.disturbance(workload.ForceReleased, r))
@@ -80,6 +80,10 @@ func (h *history) allEffects() []*workload.Disturbance {
 	}
 	return all
 }
+
+// tokensLeadClock reports whether the servers' clocks are set back in the trial, so that a counter can be lost while it
+// is ahead of them. The guarantees allow tokens to fall then.
+func (t trial) tokensLeadClock() bool { return slices.Contains(t.Faults, clockBack) }
 
 // causesOfLoss returns what may cost a lease. If all faults of the trial are lossless, only a slow machine may. A slow
 // request is no evidence of that, because it may be the mistake that loses the lease.

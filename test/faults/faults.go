@@ -55,6 +55,7 @@ func fixed(d time.Duration) func(time.Duration) time.Duration {
 const (
 	clientPaused = "client paused"
 	addressMoved = "address moved"
+	clockBack    = "clock back"
 	overloaded   = "overload"
 	denied       = "privileges denied"
 )
@@ -231,7 +232,7 @@ var faults = []fault{
 		destructive: true, effect: workload.ClockStepped, moment: longHold, pause: time.Second,
 		inject: func(x *experiment, _ *process, _ step) { x.shiftClocks(time.Minute) },
 	}, {
-		name: "clock back", description: "server clock set back by more than the TTL", guarantee: none,
+		name: clockBack, description: "server clock set back by more than the TTL", guarantee: none,
 		destructive: true, effect: workload.ClockStepped, pause: time.Second,
 		inject: func(x *experiment, _ *process, _ step) { x.shiftClocks(-2 * x.TTL) },
 	}, {
