@@ -152,7 +152,12 @@ func (l *ledger) Attach(ctx context.Context, r driver.Request) (driver.Grant, er
 func (l *ledger) Limits() driver.Limits { return driver.LimitsOf(l.Driver) }
 
 func (l *ledger) Inspect(ctx context.Context, name string) (driver.Record, error) {
-	return l.Driver.(driver.Inspector).Inspect(ctx, name)
+	began := l.world.runner.Now()
+	r, err := l.Driver.(driver.Inspector).Inspect(ctx, name)
+	for _, shown := range r.Holds {
+		l.world.checkShownToken(shown.Hold, began)
+	}
+	return r, err
 }
 
 func (l *ledger) List(ctx context.Context, prefix string) iter.Seq2[driver.Record, error] {

@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/workload"
 )
 
 // reservations is how far new names and failed attempts may move tokens ahead of the clocks, by about 1 ms each.
@@ -54,5 +55,24 @@ func (w *world) checkTokens(h *hold, requested time.Time) {
 			w.runner.Abort("token-loss", "the token %d of %s follows %d", token, name, x.token)
 			return
 		}
+	}
+}
+
+// checkShownToken aborts the run if Inspect shows another token for a hold than the one that it was granted before that
+// call began. After a fault, a late copy of a request may have created the hold again.
+func (w *world) checkShownToken(shown driver.Hold, began workload.Moment) {
+	if shown.Token == 0 || len(w.program.Faults) > 0 {
+		return
+	}
+	var ledgers []*ledger
+	w.update(func() { ledgers = w.ledgers })
+	for _, l := range ledgers {
+		l.update(func(workload.Moment) {
+			h := l.latestLocked(shown.ID)
+			if h != nil && !h.attached && h.granted < began && h.ended == 0 && h.grant.Token != shown.Token {
+				w.runner.Abort("token-shown", "Inspect shows the token %d for %s, which was granted %d", shown.Token,
+					shown.ID, h.grant.Token)
+			}
+		})
 	}
 }

@@ -255,6 +255,28 @@ func TestUsedNameTakesOneRound(t *testing.T) {
 	}
 }
 
+// While a member is slow, all take the offer, but the grant has the token of the second round.
+func TestInspectReportsTheGrantedTokenOrNone(t *testing.T) {
+	t.Parallel()
+	s := settledServers(t, 3)
+	locks, _ := countingClient(t, s, 0)
+	operator, _ := countingClient(t, s, 0)
+	for range 5 {
+		locktest.Lock(t, locks, "orders").Unlock()
+		time.Sleep(50 * time.Millisecond)
+	}
+	s[2].Do("CLIENT", "PAUSE", "300", "WRITE")
+	lease := locktest.Lock(t, locks, "orders")
+	defer lease.Unlock()
+	info, err := operator.Inspect(t.Context(), "orders")
+	if err != nil || len(info.Holders) != 1 {
+		t.Fatal(info, err)
+	}
+	if token := info.Holders[0].Token; token != 0 && token != lease.Token() {
+		t.Errorf("Inspect reports the token %d, but the lease has %d", token, lease.Token())
+	}
+}
+
 // Tokens of a hot name do not run ahead of the clock, whether a process takes one round or two.
 func TestTokensRiseAfterKeysOfAHotNameAreDeleted(t *testing.T) {
 	t.Parallel()

@@ -64,6 +64,9 @@ func (d *Driver) inspect(ctx context.Context, out *driver.Record, script *server
 		} else if h.Kind == driver.Permits && !deleteAll(permits, permitNames(id, h.Permits)) {
 			continue
 		}
+		if script == inspect && h.Kind == driver.Exclusive && a.At(4).Int() > h.Token {
+			h.Token = 0 // It is a vote, and its quorum may have granted any token up to the recorded one.
+		}
 		out.Holds = append(out.Holds, h)
 	}
 	for _, p := range slices.Sorted(maps.Keys(permits)) {
