@@ -36,7 +36,7 @@ var pageParts = []struct {
 	length time.Duration
 }{
 	{[]string{workCase.Name}, pageRounds, 1200 * time.Millisecond},
-	{[]string{"uncontended-1", "uncontended-16"}, pageRounds, 700 * time.Millisecond},
+	{[]string{"uncontended-1", "uncontended-16", "uncontended-256"}, pageRounds, 700 * time.Millisecond},
 	{[]string{"uncontended-1000", "hot-1"}, 1, 2 * time.Second},
 }
 
@@ -175,7 +175,7 @@ func (r *report) render() ([]byte, error) {
 				column{"p99 of a cycle", workCase.Name, "p99_us"},
 				column{"smallest share", workCase.Name, "lowest_share"}),
 			"Throughput": r.loopbackTable(column{"1 goroutine", "uncontended-1", rate},
-				column{"16 goroutines", "uncontended-16", rate}),
+				column{"16 goroutines", "uncontended-16", rate}, column{"256 goroutines", "uncontended-256", rate}),
 			"Concurrent": r.loopbackTable(column{"1,000 names: cycles/s", "uncontended-1000", rate},
 				column{"mean", "uncontended-1000", mean},
 				column{"one name: cycles/s", "hot-1", rate}, column{"mean", "hot-1", mean}),
