@@ -1,8 +1,11 @@
 #!/bin/sh
-# What make check runs. Most tests with servers spend much of their time waiting, so the stages that only compute run
-# beside them at the lowest priority. make test keeps the processors busy by itself, and the counts need a quiet machine.
+# What make check runs. Installations and tests with servers spend much of their time waiting, so the stages that only
+# compute run beside them. The counts need a quiet machine.
 set -eu
 cd "$(dirname "$0")/.."
+mkdir -p .cache
+began=$(date +%s)
+priority=
 
 # Runs each target in turn, and prints how long it took.
 stages() {
@@ -13,15 +16,22 @@ stages() {
 	done
 }
 
-priority=
-stages fmt vet pawlvet tidy test-tools test
+# together 'TARGET...' 'TARGET...' runs the second list beside the first, at the lowest priority.
+# shellcheck disable=SC2086 # lists
+together() {
+	(priority='nice -n 19' && stages $2) >.cache/check.log 2>&1 &
+	status=0
+	stages $1 || status=$?
+	wait $! || status=$?
+	cat .cache/check.log
+	return $status
+}
 
-mkdir -p .cache
-(priority='nice -n 19' && stages staticcheck test-sim test-install) >.cache/check.log 2>&1 &
-status=0
-stages race-short compat test-conda test-orm test-oldest torture-short || status=$?
-wait $! || status=$?
-cat .cache/check.log
-[ $status = 0 ] || exit $status
-
-stages bench-counts fuzz
+export GOGC=400 # the compiler and the linters are short of processors, not of memory
+together 'fmt deps deps-conda tidy test-tools' 'vet pawlvet'
+together test staticcheck
+together 'test-conda compat test-orm test-oldest race-short torture-short' 'test-sim test-install'
+stages fuzz
+unset GOGC
+stages bench-counts
+echo "check: all passed in $(($(date +%s) - began)) s"
