@@ -395,3 +395,33 @@ func TestNoWriterInsideAnInnerReader(t *testing.T) {
 		outer.Unlock()
 	})
 }
+
+// unnoticedDeadline is a context whose deadline passes without waking those that wait for it.
+type unnoticedDeadline struct {
+	context.Context
+	passed atomic.Bool
+}
+
+func (c *unnoticedDeadline) Err() error {
+	if c.passed.Load() {
+		return context.DeadlineExceeded
+	}
+	return nil
+}
+
+// One deadline often ends both a wait to re-enter and the work of the outer lease. The waiter may wake up after both.
+func TestWaitToReenterTimesOutAsItsOuterLeaseEnds(t *testing.T) {
+	inWorld(t, func(t *world) {
+		a, _ := t.process()
+		m := a.Mutex("x")
+		outer := t.must(m)
+		ctx := &unnoticedDeadline{Context: context.WithoutCancel(outer.Context(t.Context()))}
+		sibling := t.got(t.lock(ctx, m))
+		waiter := t.lock(ctx, m)
+		t.waits(waiter)
+		ctx.passed.Store(true)
+		outer.Unlock()
+		sibling.Unlock()
+		wantIs(t, t.ended(waiter).err, pawl.ErrHeld, context.DeadlineExceeded)
+	})
+}
