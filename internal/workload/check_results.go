@@ -162,20 +162,26 @@ func checkBusy(a *analysis) {
 		if c.Step.Do == "turn" { // the tick may have been run at any time since it was due
 			during.from -= a.Program.Period.Std()
 		}
-		if a.calm(c, during) && !a.obstructed(c, during) && !a.timedOutBesideLocalGrant(c) {
+		if a.calm(c, during) && !a.obstructed(c, during) && !a.timedOutBesideGrant(c) {
 			a.failf("%v: %q, but nobody else had the lock", c, c.Err)
 		}
 	}
 }
 
-// timedOutBesideLocalGrant reports whether Options.Wait has ended c within a few round trips, during which another caller
-// of its process got the name. The client then blames that caller, even if the two could have shared the lock.
-func (a *analysis) timedOutBesideLocalGrant(c *Call) bool {
+// timedOutBesideGrant reports whether Options.Wait has ended c within a few round trips, during which another caller was
+// in its way although the two could have shared the lock: one of its process got the name, or one of another process
+// wrote to its record.
+func (a *analysis) timedOutBesideGrant(c *Call) bool {
 	if !errors.Is(c.Err, context.DeadlineExceeded) || c.Ended-c.Began >= a.patience() {
 		return false
 	}
 	return slices.ContainsFunc(a.leases[c.Step.Locks[0].Name], func(l *Lease) bool {
-		return l.Call.Process == c.Process && c.Began < l.Granted && l.Granted < c.Ended
+		if l.Call.Process == c.Process {
+			return c.Began < l.Granted && l.Granted < c.Ended
+		}
+		wait := span{c.Began, c.Ended}
+		wrote := wait.overlaps(span{l.Call.Began, l.Granted}) || wait.overlaps(span{l.Done, l.Call.Ended})
+		return wrote && a.Traits.Contention > 0
 	})
 }
 

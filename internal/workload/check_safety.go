@@ -79,6 +79,17 @@ func checkTokenOrder(a *analysis) {
 // clockLead is how far tokens can be ahead of the clock that they follow, which some backends read in seconds.
 const clockLead = 2 * time.Second
 
+// firstOfHold returns the first lease on the hold of l. The tokens of the later ones were reserved with it.
+func (a *analysis) firstOfHold(l *Lease) *Lease {
+	first := l
+	for _, other := range a.leases[l.Name] {
+		if other.Hold == l.Hold && other.Granted < first.Granted {
+			first = other
+		}
+	}
+	return first
+}
+
 // mayReorder reports whether the guarantees allow y to have no larger token than the earlier x.
 func (a *analysis) mayReorder(x, y *Lease) bool {
 	requested := a.requested(y)
@@ -92,7 +103,8 @@ func (a *analysis) mayReorder(x, y *Lease) bool {
 		if d.Name != "" && d.Name != y.Name || d.From > y.Granted {
 			return false
 		}
-		return a.Traits.CountedTokens || a.stepped > 0 || y.Call.Began < x.Granted+clockLead
+		began := min(y.Call.Began, a.firstOfHold(y).Call.Began)
+		return a.Traits.CountedTokens || a.stepped > 0 || began < x.Granted+clockLead
 	})
 }
 
