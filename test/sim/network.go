@@ -11,7 +11,7 @@ import (
 	"github.com/pawl-lock/pawl/internal/workload"
 )
 
-// maxRequests ends a run that sends requests without end.
+// maxRequests ends a run that sends requests without end. It counts for each server, since a quorum sends to all.
 const maxRequests = 300_000
 
 var (
@@ -88,7 +88,7 @@ func (l *link) countRequest() {
 		l.world.requests++
 		requests = l.world.requests
 	})
-	if requests == maxRequests {
+	if requests == maxRequests*len(l.world.servers) {
 		l.world.runner.Abort("livelock", "the clients have sent %d requests", requests)
 	}
 }
