@@ -46,6 +46,9 @@ func (d *Driver) record(name string, v *view, missing int) driver.Record {
 				h.Since = x.Since
 			}
 		}
+		if len(hs) < len(d.members) { // Another member may have proposed the token that was granted.
+			h.Token = 0
+		}
 		h.Token = d.quorumToken(h.ID, h.Token)
 		out.Holds = append(out.Holds, h)
 	}

@@ -44,6 +44,32 @@ func TestListShowsABareMajorityThatOneMemberCannotRead(t *testing.T) {
 	})
 }
 
+// The member that cannot be read may have proposed the token that was granted.
+func TestTokenIsUnknownUnlessAllMembersShowIt(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		early, late := memlock.New(), memlock.New()
+		r := request(func(*driver.Request) {})
+		for _, member := range []driver.Driver{early, late} {
+			if _, _, _, err := try(t, member, r); err != nil {
+				t.Fatal(err)
+			}
+			time.Sleep(time.Millisecond)
+		}
+		d := redlock.New([]driver.Driver{early, unreadable{late}, memlock.New()}, nil)
+		defer d.Close()
+		var holds []driver.HeldBy
+		for record, err := range d.List(t.Context(), "") {
+			if err != nil {
+				t.Fatal(err)
+			}
+			holds = append(holds, record.Holds...)
+		}
+		if len(holds) != 1 || holds[0].Token != 0 {
+			t.Errorf("List shows %+v, want one hold without a token", holds)
+		}
+	})
+}
+
 // listing is a member with a keyspace so large that List takes long, although each request is fast.
 type listing struct {
 	*wire
