@@ -55,6 +55,23 @@ func (q *localQueue) nextLock(now driver.Instant) *waiter {
 	return w
 }
 
+// replacement returns the waiter that gets h in place of w, or nil. The contender w may have become late in the backend's
+// queue. Its work would be cut short, and may outlast the time slice, so that no hand-off follows.
+func (q *localQueue) replacement(w *waiter, h *hold) *waiter {
+	if q.overload == nil || q.contender != w || w.waitOnly || h.Kind == driver.Read {
+		return nil
+	}
+	now := driver.Now()
+	if now >= q.overload.until || !w.late(now) {
+		return nil
+	}
+	next := q.heir(h, now)
+	if next == nil || next.late(now) {
+		return nil
+	}
+	return next
+}
+
 // passOver moves the cursor past its waiter.
 func (o *overload) passOver() {
 	w := o.cursor

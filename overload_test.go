@@ -464,3 +464,30 @@ func TestOutageIsNotErrHeldWhileCallersKeepArriving(t *testing.T) {
 		})
 	}
 }
+
+// A caller can use up its time while its process waits in the backend's queue. If the work outlasts the time slice, which
+// is short on a fast network, nobody else would use that grant.
+func TestOverloadWithoutHandOffsServesCallersThatHaveTime(t *testing.T) {
+	const work = 150 * time.Millisecond
+	const possible = int(10 * time.Second / (work + 2*roundTrip))
+	for kind, lock := range map[string]func(*pawl.Client) doer{
+		"mutex":     func(c *pawl.Client) doer { return c.Mutex("x") },
+		"writer":    func(c *pawl.Client) doer { return c.RWMutex("x") },
+		"semaphore": func(c *pawl.Client) doer { return c.Semaphore("x", 1) },
+	} {
+		for processes := 2; processes <= 8; processes++ {
+			t.Run(fmt.Sprint(kind, " in ", processes), func(t *testing.T) {
+				inWorld(t, func(t *world) {
+					clients := t.distant(processes, pawl.Options{Slice: 5 * time.Millisecond})
+					got := rush(5*time.Millisecond, func(i int) error {
+						return withDeadline(sleepFor(work))(lock(clients[i%processes]))
+					})
+					if got.served < possible*3/4 || len(got.other) > 0 {
+						t.Errorf("%d of %d callers were served, and %d cut short; other errors: %v", got.served, possible,
+							got.cutShort, got.other)
+					}
+				})
+			})
+		}
+	}
+}

@@ -14,7 +14,7 @@ import (
 //	queued ---------------------> requesting ----- or the retry period has ended ---------> finished
 //	 | ^                           |  |  ^
 //	 | +--- refused beside the ----+  |  | notified, or its
-//	 |      contender                 |  | delay has passed
+//	 |      contender, or passed over |  | delay has passed
 //	 |                     refused or |  |
 //	 |                     failed     v  |
 //	 +--- inherits a position ----> sleeping
