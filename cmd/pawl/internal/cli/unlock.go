@@ -88,8 +88,7 @@ func chooseHold(t target, i pawl.Info, token string, in io.Reader, out io.Writer
 	if token != "" {
 		at := slices.IndexFunc(i.Holders, func(h pawl.Holder) bool { return token == tokenOrID(h) || token == h.ID })
 		if at < 0 {
-			return none, &failure{code: exitConflict,
-				text: fmt.Sprintf("%q: no hold has the token %s: %s", i.Name, field(token), heldBy(i.Holders))}
+			return none, noSuchToken(t, i, token)
 		}
 		return i.Holders[at], nil
 	}
@@ -97,11 +96,28 @@ func chooseHold(t target, i pawl.Info, token string, in io.Reader, out io.Writer
 	if !isTerminal(in) || len(i.Holders) > 1 {
 		return none, &failure{code: exitUsage,
 			text: fmt.Sprintf("%q: %s. To force-release this hold, run%s:", i.Name, heldBy(i.Holders), passwordNote(t)),
-			hint: fmt.Sprintf("  pawl unlock %s --token %s %s", t.flags(), watch.Quote(tokenOrID(h)), nameOperand(i.Name))}
+			hint: unlockCommand(t, i.Name, h)}
 	}
 	show(out, i, t.String())
 	if !confirm(in, out, "If the holder is alive, the next one will work beside it. Force-release?") {
 		return none, &failure{code: exitConflict, text: fmt.Sprintf("%q: not released", i.Name)}
 	}
 	return h, nil
+}
+
+// noSuchToken is the error for a token that no hold of i shows. A Redlock often cannot tell the token of a hold.
+func noSuchToken(t target, i pawl.Info, token string) *failure {
+	at := slices.IndexFunc(i.Holders, func(h pawl.Holder) bool { return h.Token == 0 })
+	if at < 0 {
+		return &failure{code: exitConflict,
+			text: fmt.Sprintf("%q: no hold has the token %s: %s", i.Name, field(token), heldBy(i.Holders))}
+	}
+	return &failure{code: exitConflict,
+		text: fmt.Sprintf("%q: %s. The backend shows no token for this hold. If it is the one you mean, run%s:", i.Name,
+			heldBy(i.Holders[at:at+1]), passwordNote(t)),
+		hint: unlockCommand(t, i.Name, i.Holders[at])}
+}
+
+func unlockCommand(t target, name string, h pawl.Holder) string {
+	return fmt.Sprintf("  pawl unlock %s --token %s %s", t.flags(), watch.Quote(tokenOrID(h)), nameOperand(name))
 }

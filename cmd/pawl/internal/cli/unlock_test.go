@@ -3,6 +3,7 @@ package cli
 import (
 	"errors"
 	"io"
+	"strings"
 	"testing"
 
 	"github.com/pawl-lock/pawl"
@@ -15,5 +16,14 @@ func TestProposedCommand(t *testing.T) {
 	const want = `  pawl unlock --backend 'redis://ann@h?layout=plain' --prefix 'a b' --token 'x;reboot' -- '-a>b'`
 	if f, ok := errors.AsType[*failure](err); !ok || f.hint != want {
 		t.Errorf("got %#v", err)
+	}
+}
+
+func TestUnlockProposesTheIDOfAHoldWithoutAToken(t *testing.T) {
+	info := pawl.Info{Name: "deploy", Holders: []pawl.Holder{{ID: "client:1"}}}
+	_, err := chooseHold(target{url: "redlock://a,b,c"}, info, "42", nil, nil)
+	f, ok := err.(*failure)
+	if !ok || f.code != exitConflict || !strings.Contains(f.hint, "--token client:1 deploy") {
+		t.Errorf("got %#v, want a conflict that proposes the ID", err)
 	}
 }
