@@ -18,7 +18,14 @@ const (
 )
 
 // outageLimit is the delay from which a request may time out, or a renewal come too late.
-func (t trial) outageLimit() time.Duration { return min(t.TTL/8, 600*time.Millisecond) }
+func (t trial) outageLimit() time.Duration {
+	limit := min(t.TTL/8, 600*time.Millisecond)
+	if t.backend().traits.Quorum {
+		nodeTimeout := max(t.TTL/20, 250*time.Millisecond) // the default of package redlock
+		return min(limit, nodeTimeout)
+	}
+	return limit
+}
 
 // losesHolds reports whether the backend may end holds early under a fault of the trial.
 func (t trial) losesHolds() bool { return slices.ContainsFunc(t.faults(), t.backend().losesHolds) }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"maps"
+	"slices"
 	"sync"
 	"time"
 
@@ -14,6 +15,9 @@ import (
 // findLeftovers adds to each history the names that a new client finds held or cannot acquire, after all clients have
 // stopped and abandoned holds had time to expire. It polls, because waiting for all of that time would double a trial.
 func (x *experiment) findLeftovers(h *history) error {
+	if h.mayKeepAbandonedHolds() {
+		return nil
+	}
 	ctx, cancel := context.WithTimeout(context.Background(), 2*timeout)
 	defer cancel()
 	d, err := openWithRetries(ctx, x.servers.url, x.library(0), x.TTL)
@@ -44,6 +48,13 @@ func (x *experiment) findLeftovers(h *history) error {
 	}
 	wg.Wait()
 	return nil
+}
+
+// mayKeepAbandonedHolds reports whether a request may have timed out on Kubernetes or S3 while the server's clock was
+// stepped. If its client then exits, the hold stays for an hour: see docs/kubernetes.md.
+func (h *history) mayKeepAbandonedHolds() bool {
+	stepped := slices.ContainsFunc(h.faults(), func(f fault) bool { return f.effect == workload.ClockStepped })
+	return stepped && h.backend().traits.ExpiryNeedsClock && len(h.delaysOver(h.TTL/2)) > 0
 }
 
 // releasedLocks returns the locks of p by name, except those that its calls may have left held on purpose.

@@ -73,6 +73,11 @@ func formatTable(results []result) string {
 	fmt.Fprintf(&w, "\nThe rows for planned failovers and shards add the servers that they need.\n"+
 		"Redis trials mix rueidis and go-redis clients, and PostgreSQL trials mix database/sql and pgxpool.\n"+
 		"\nThe table comes from one run of `make torture`: %s.\n", summary(results))
+	slow := slices.DeleteFunc(slices.Clone(results), func(r result) bool { return !r.starved })
+	if len(slow) > 0 {
+		fmt.Fprintf(&w, "In %d of them the machine was [slow](internals/torture.md#a-trial), so they say little about "+
+			"progress or the survival of leases.\n", len(slow))
+	}
 	return w.String()
 }
 
