@@ -30,7 +30,7 @@ together() {
 export GOGC=400 # the compiler and the linters are short of processors, not of memory
 together 'fmt deps deps-conda tidy test-tools' 'vet pawlvet'
 together test staticcheck
-together 'test-conda compat test-orm test-oldest race-short torture-short' 'test-sim test-install'
+together 'compat race-short test-conda test-orm test-oldest torture-short' 'test-sim test-install'
 stages fuzz
 unset GOGC
 stages bench-counts
