@@ -11,6 +11,7 @@ import (
 	"github.com/pawl-lock/pawl/sqllock/internal/dbconn"
 	"github.com/pawl-lock/pawl/sqllock/internal/fault"
 	"github.com/pawl-lock/pawl/sqllock/internal/role"
+	"github.com/pawl-lock/pawl/sqllock/internal/stalled"
 )
 
 // statementTimeout bounds the wait for a connection, and each use of one. A connection that is silent for longer is
@@ -68,6 +69,11 @@ func (c *conn) handshake(ctx context.Context) error {
 		source := markArguments(d.kind, d.product.source)
 		marks := []string{"{extended}", extendedMark, "{unchanged}", unchangedMark}
 		c.server = &server{dialect, t, parseStatements(source, slices.Concat(t.placeholders(), dialect.placeholders(t), marks))}
+		if d.kind == PostgreSQL {
+			for name, text := range c.statements {
+				c.statements[name] = stalled.Mark + text
+			}
+		}
 	}
 	use(splitTable(d.kind, d.opts.Table))
 	resolved, final, err := c.resolveTables(ctx)

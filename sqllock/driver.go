@@ -17,6 +17,7 @@ import (
 	"github.com/pawl-lock/pawl/internal/task"
 	"github.com/pawl-lock/pawl/sqllock/internal/dbconn"
 	"github.com/pawl-lock/pawl/sqllock/internal/role"
+	"github.com/pawl-lock/pawl/sqllock/internal/stalled"
 )
 
 // Driver keeps locks in a database. It is safe for concurrent use. Besides [driver.Driver] it is a [driver.Inspector],
@@ -51,6 +52,7 @@ type Driver struct {
 	holdMonitor holdMonitor
 	listener    listener
 	cleanup     cleanup
+	terminator  *stalled.Terminator
 }
 
 var (
@@ -83,6 +85,7 @@ func New(db *sql.DB, dialect Dialect, opts *Options) *Driver {
 		worker: worker{life: d.life, round: d.holdMonitor.round, exit: d.holdMonitor.exit}}
 	d.listener.d = d
 	d.cleanup.d = d
+	d.terminator = stalled.New(d.life, db, dialect)
 	d.opts, d.life.ConfigErr = opts.withDefaults()
 	if d.life.ConfigErr != nil {
 		return d

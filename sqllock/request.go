@@ -147,6 +147,9 @@ func (r *request) shouldRetry() bool {
 	return false
 }
 
+// keepsConflicting reports whether a request has had so many conflicts that its row may be locked.
+func (r *request) keepsConflicting() bool { return r.result.outcome == conflict && r.attempts >= 8 }
+
 // backoff returns the delay before the next attempt. Of all writers that race for a row only one wins per round trip,
 // so those that yield spread their attempts over several.
 func (r *request) backoff(roundTrip time.Duration) time.Duration {

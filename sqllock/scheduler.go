@@ -387,7 +387,10 @@ func (s *scheduler) run(c *conn, batch []*request) {
 	s.mu.Lock()
 	s.inFlight[batch[0].name].cancel = cancel
 	s.mu.Unlock()
-	newStep(c, batch).run(ctx)
+	s.d.terminator.Watch(func() { newStep(c, batch).run(ctx) })
+	if ctx.Err() == context.DeadlineExceeded || slices.ContainsFunc(batch, (*request).keepsConflicting) {
+		s.d.terminator.Start()
+	}
 	if ctx.Err() == context.DeadlineExceeded {
 		s.d.discardIdleSoon()
 	}

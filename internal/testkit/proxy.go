@@ -29,10 +29,11 @@ const (
 type Action int
 
 const (
-	Pass Action = iota // forward it
-	Drop               // drop it, and keep the connection
-	Cut                // drop it, and close the connection
-	Last               // forward it, then close the connection
+	Pass     Action = iota // forward it
+	Drop                   // drop it, and keep the connection
+	Cut                    // drop it, and close the connection
+	Last                   // forward it, then close the connection
+	Truncate               // forward all but its last byte, and keep the connection
 )
 
 // Proxy relays TCP connections to one server, and breaks them as a network would. It is safe for concurrent use.
@@ -266,6 +267,9 @@ func (p *Proxy) send(l *Link, w Direction, from, to net.Conn, data []byte, actio
 		action = Drop
 	}
 	p.mu.Unlock()
+	if action == Truncate {
+		data, action = data[:len(data)-1], Pass
+	}
 	if action == Last {
 		from.Close() // Close first, or the response could get through.
 	}

@@ -19,7 +19,8 @@
 //   - After [driver.Place].Leave an acquisition of unknown outcome cannot take effect any more.
 //   - A row that somebody else has locked delays the renewal of no other.
 //   - A host that vanishes blocks no row for long: only acquiring uses a transaction, and the server ends it after it
-//     has been idle for the TTL, or ten seconds at most.
+//     has been idle for the TTL, or ten seconds at most. If PostgreSQL has received only part of that host's last
+//     request, a blocked client with the same database role ends the session.
 //
 // # Not guaranteed
 //

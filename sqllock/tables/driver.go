@@ -19,6 +19,7 @@ import (
 	"github.com/pawl-lock/pawl/sqllock/internal/fault"
 	"github.com/pawl-lock/pawl/sqllock/internal/location"
 	"github.com/pawl-lock/pawl/sqllock/internal/role"
+	"github.com/pawl-lock/pawl/sqllock/internal/stalled"
 )
 
 // Layout describes a shared table: a [ShedLock] or a [Plain].
@@ -62,6 +63,8 @@ type Driver struct {
 	budget budget
 	role   role.Tracker
 
+	terminator *stalled.Terminator
+
 	discarding      atomic.Bool           // idle connections are being closed in the background
 	unprepared      atomic.Bool           // a pooler shares PostgreSQL sessions, so pgx must not prepare statements
 	table           atomic.Pointer[table] // nil: not read yet
@@ -83,6 +86,7 @@ var (
 func New(db *sql.DB, dialect sqltx.Dialect, l Layout) *Driver {
 	d := &Driver{db: db, kind: dialect, syntax: syntaxes[dialect], life: task.NewLifetime(context.Background())}
 	d.poll = poller{d: d, wake: make(chan struct{}, 1), places: map[*place]string{}}
+	d.terminator = stalled.New(d.life, db, dialect)
 	if db == nil {
 		d.life.ConfigErr = invalid("New was called with a nil *sql.DB")
 		return d
@@ -249,7 +253,7 @@ func (d *Driver) Renew(ctx context.Context, hs []driver.Hold) []error {
 const maxBatch = 250
 
 // renew reads the rows, extends those that nobody has locked, and reads again only if it could not extend them all.
-// Each statement commits by itself, so a host that vanishes leaves no row locked.
+// Each statement commits by itself, so a host that vanishes between them leaves no row locked.
 func (d *Driver) renew(ctx context.Context, t *table, hs []driver.Hold, errs []error, o txOptions) error {
 	keys := make([]string, len(hs))
 	for i := range hs {
@@ -295,6 +299,7 @@ func (d *Driver) renew(ctx context.Context, t *table, hs []driver.Hold, errs []e
 			errs[i] = driver.ErrNotHeld
 		case l.until < wanted[i]:
 			errs[i] = d.wrap("renew", fault.ErrConflict)
+			d.terminator.Start()
 		}
 	}
 	return nil

@@ -15,6 +15,7 @@ import (
 	"github.com/pawl-lock/pawl/sqllock/internal/dbconn"
 	"github.com/pawl-lock/pawl/sqllock/internal/fault"
 	"github.com/pawl-lock/pawl/sqllock/internal/role"
+	"github.com/pawl-lock/pawl/sqllock/internal/stalled"
 )
 
 // syntax is the SQL that differs between databases.
@@ -53,7 +54,13 @@ type statement struct {
 	args []any
 }
 
-func (d *Driver) statement() *statement { return &statement{d: d} }
+func (d *Driver) statement() *statement {
+	s := &statement{d: d}
+	if d.kind == sqltx.PostgreSQL {
+		s.sql.WriteString(stalled.Mark)
+	}
+	return s
+}
 
 func (s *statement) add(format string, args ...any) { fmt.Fprintf(&s.sql, format, args...) }
 
@@ -312,7 +319,7 @@ func (d *Driver) doAs(ctx context.Context, p priority, what string, ttl time.Dur
 		return d.slots(p).run(ctx, func() error {
 			t, err := d.loadTable(ctx)
 			if err == nil {
-				err = f(ctx, t)
+				d.terminator.Watch(func() { err = f(ctx, t) })
 			}
 			if fault.Pooler(err) && !d.unprepared.Load() {
 				d.adaptToPooler(ctx)
@@ -333,6 +340,9 @@ func (d *Driver) doAs(ctx context.Context, p priority, what string, ttl time.Dur
 	}
 	if err != nil && ctx.Err() != nil && d.db.Stats().OpenConnections == 0 {
 		d.connectInBackground()
+	}
+	if err != nil && ctx.Err() != nil { // It may have waited for a locked row.
+		d.terminator.Start()
 	}
 	return d.wrap(what, err)
 }

@@ -72,6 +72,7 @@ func TestServer(t *testing.T) {
 			{"renew_many", testManyHoldsAreRenewedTogether},
 			{"crowd", testManyProcessesExcludeEachOther},
 			{"vanished_host", testVanishedHostBlocksNobody},
+			{"stalled", testOnlyStalledSessionsOfPawlAreEnded},
 			{"forgotten_connections", testLeaseSurvivesForgottenConnections},
 			{"killed_connections", testKilledConnectionsKeepExclusion},
 			{"dead_pool", testClosedIdleConnectionsCauseNoError},

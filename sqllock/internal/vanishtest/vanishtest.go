@@ -5,6 +5,7 @@ package vanishtest
 import (
 	"context"
 	"fmt"
+	"io"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -23,28 +24,38 @@ const (
 	mostRequests = 7
 )
 
-// Run lets a host vanish after each request of an acquisition and of a renewal. open returns a driver for a URL.
+// Run lets a host vanish after each request of an acquisition and of a renewal, and before the last byte of each. open
+// returns a driver for a URL.
 func Run(t *testing.T, s *sqltest.Server, open func(url string) driver.Driver) {
 	other := open(s.URL)
-	var wg sync.WaitGroup
-	for n := 1; n <= mostRequests; n++ {
-		for _, call := range []string{"acquisition", "renewal"} {
-			host := newHost(t, s.Addr)
-			d := open(strings.Replace(s.URL, s.Addr, host.Addr, 1))
-			wg.Go(func() {
-				if err := vanishIn(t.Context(), call, n, host, d, other); err != nil {
-					t.Errorf("the host vanished after request %d of the %s: %v", n, call, err)
+	run := func(name string, last testkit.Action, calls ...string) {
+		t.Run(name, func(t *testing.T) {
+			var wg sync.WaitGroup
+			for n := 1; n <= mostRequests; n++ {
+				for _, call := range calls {
+					host := newHost(t, s.Addr, last)
+					d := open(strings.Replace(s.URL, s.Addr, host.Addr, 1))
+					wg.Go(func() {
+						if err := vanishIn(t.Context(), call, n, host, d, other); err != nil {
+							t.Errorf("the host vanished at request %d of the %s: %v", n, call, err)
+						}
+					})
 				}
-			})
-		}
+			}
+			wg.Wait()
+		})
 	}
-	wg.Wait()
+	run("between requests", testkit.Pass, "acquisition", "renewal")
+	// Apart, because whoever ends one stalled session ends them all.
+	run("within an acquisition", testkit.Truncate, "acquisition")
+	run("within a renewal", testkit.Truncate, "renewal")
 }
 
 func vanishIn(ctx context.Context, call string, n int, h *host, d, other driver.Driver) error {
+	prefix := fmt.Sprint(call, ids.Add(1), "/")
 	var holds []driver.Hold
 	for i := range 3 {
-		holds = append(holds, newHold(fmt.Sprint(call, n, "/", i)))
+		holds = append(holds, newHold(fmt.Sprint(prefix, i)))
 		if err := acquire(ctx, d, holds[i]); err != nil {
 			return err
 		}
@@ -55,7 +66,7 @@ func vanishIn(ctx context.Context, call string, n int, h *host, d, other driver.
 	if call == "renewal" {
 		d.Renew(bounded, holds)
 	} else {
-		holds = append(holds, newHold(fmt.Sprint(call, n, "/new")))
+		holds = append(holds, newHold(prefix+"new"))
 		acquire(bounded, d, holds[3])
 	}
 	h.remaining.Store(0)
@@ -73,11 +84,26 @@ type host struct {
 	remaining atomic.Int64
 }
 
-func newHost(t *testing.T, server string) *host {
+// newHost returns a host that applies last to the last request that it passes.
+func newHost(t *testing.T, server string, last testkit.Action) *host {
 	h := &host{Proxy: testkit.StartProxy(t, server)}
 	h.remaining.Store(1 << 40)
-	h.Watch(nil, func(_ *testkit.Link, w testkit.Direction, _ []byte) testkit.Action {
-		if w == testkit.Up && h.remaining.Add(-1) < 0 {
+	read := func(from io.Reader) ([]byte, error) {
+		buf := make([]byte, 16<<10)
+		n, err := from.Read(buf)
+		if err != nil && h.remaining.Load() <= 0 { // The client library closes a silent connection in the end.
+			<-t.Context().Done()
+		}
+		return buf[:n], err
+	}
+	h.Watch(read, func(_ *testkit.Link, w testkit.Direction, _ []byte) testkit.Action {
+		if w == testkit.Down {
+			return testkit.Pass
+		}
+		switch remaining := h.remaining.Add(-1); {
+		case remaining == 0:
+			return last
+		case remaining < 0:
 			<-t.Context().Done()
 			return testkit.Cut
 		}

@@ -1,0 +1,79 @@
+// Package stalled ends PostgreSQL sessions that have received only part of a request from pawl.
+//
+// In the extended query protocol, the server runs a statement at the message Execute, and commits it at the message
+// Sync. A client writes both at once, but they can travel in different TCP segments. If its host vanishes between them,
+// the session keeps its row locks until TCP keepalive notices, which takes hours by default. Neither statement_timeout
+// nor idle_in_transaction_session_timeout applies to that state.
+//
+// Ending a session is always safe: its transaction is rolled back, and its client sees a lost connection.
+//
+// https://www.postgresql.org/docs/current/protocol-flow.html#PROTOCOL-FLOW-EXT-QUERY
+package stalled
+
+import (
+	"context"
+	"database/sql"
+	"sync/atomic"
+	"time"
+
+	"github.com/pawl-lock/pawl/fence/sqltx"
+	"github.com/pawl-lock/pawl/internal/task"
+)
+
+// Mark begins each statement whose session may be ended. Other versions of pawl look for it, so it must not change.
+const Mark = "/* pawl lock */"
+
+// terminate ends the sessions that have locked a row, and wait for the rest of a marked request that began over a second
+// ago. A tracer may have put a comment of its own before the mark.
+const terminate = `SELECT pg_terminate_backend(pid) FROM pg_stat_activity
+WHERE datname = current_database() AND strpos(query, '` + Mark + `') > 0
+	AND state = 'active' AND wait_event = 'ClientRead' AND backend_xid IS NOT NULL
+	AND query_start < now() - interval '1 second'`
+
+const (
+	longWait = 1100 * time.Millisecond // a session that has blocked a request for this long is old enough for terminate
+	pause    = 500 * time.Millisecond  // between two runs of terminate
+	timeout  = 2 * time.Second         // short, because a renewal may need the connection
+)
+
+// Terminator ends stalled sessions on behalf of one driver. The methods of a nil Terminator do nothing.
+type Terminator struct {
+	life *task.Lifetime
+	db   *sql.DB
+	busy atomic.Bool
+}
+
+// New returns a Terminator for PostgreSQL, and nil for the other databases.
+func New(life *task.Lifetime, db *sql.DB, dialect sqltx.Dialect) *Terminator {
+	if dialect != sqltx.PostgreSQL {
+		return nil
+	}
+	return &Terminator{life: life, db: db}
+}
+
+// Start ends stalled sessions in the background, unless it has just done so. Call it when a row may be locked.
+func (t *Terminator) Start() {
+	if t == nil {
+		return
+	}
+	busy := t.busy.Swap(true)
+	if busy {
+		return
+	}
+	t.life.Go(func() {
+		defer t.busy.Store(false)
+		ctx, cancel := context.WithTimeout(t.life, timeout)
+		defer cancel()
+		t.db.ExecContext(ctx, terminate) // If it fails, the blocked request reports that its row is locked.
+		task.Sleep(t.life, pause)
+	})
+}
+
+// Watch runs f, which may wait for a locked row, and calls Start if that takes long.
+func (t *Terminator) Watch(f func()) {
+	if t != nil {
+		timer := time.AfterFunc(longWait, t.Start)
+		defer timer.Stop()
+	}
+	f()
+}
