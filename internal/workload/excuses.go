@@ -39,7 +39,7 @@ func (a *analysis) excuse(name string) spans {
 	}
 	for _, p := range a.Processes {
 		if p.Exit != "" && !a.exitedCleanly(p) {
-			add(p.Exiting, a.lastArrival(p.Exited)+a.abandonedFor(p, name))
+			add(p.Exiting, a.expiryBegins(p.Exited)+a.abandonedFor(p, name))
 		}
 	}
 	unnotified := a.Traits.ForeignKinds && a.mixed(name)
@@ -53,10 +53,23 @@ func (a *analysis) excuse(name string) spans {
 	}
 	for _, l := range a.leases[name] {
 		if kept := a.keptFor(l); kept > 0 {
-			add(l.Done, a.lastArrival(l.Call.Ended)+kept+a.Traits.Skew)
+			add(l.Done, a.expiryBegins(l.Call.Ended)+kept+a.Traits.Skew)
 		}
 	}
 	return excused
+}
+
+// expiryBegins returns from when the time of a hold counts, if it was abandoned at a moment. Where the server has no
+// expiry, a waiter counts from its first sight of the hold, which an outage delays: see docs/kubernetes.md.
+func (a *analysis) expiryBegins(abandoned Moment) Moment {
+	const longestBackoff = 2 * time.Second // each refused request is an outage of its own
+	begins := a.lastArrival(abandoned)
+	for _, s := range a.outages {
+		if a.Traits.ExpiryNeedsClock && s.from <= begins+longestBackoff {
+			begins = max(begins, s.to)
+		}
+	}
+	return begins
 }
 
 // keptFor returns how long the hold of l may remain after its call.
