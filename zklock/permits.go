@@ -192,6 +192,9 @@ func (p *permits) precheck(ctx context.Context) error {
 			return err
 		}
 		limit, err := p.effectiveLimit(s)
+		if !synced { // It may show a holder that has left before this contender arrived.
+			p.seen, p.inUse = false, false
+		}
 		switch {
 		case err == nil && s.leases.size()+c.r.Permits <= limit:
 			return nil

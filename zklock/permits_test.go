@@ -170,3 +170,18 @@ func TestSemaphoreIsInUseWhileAContenderAcquires(t *testing.T) {
 		}
 	})
 }
+
+// The first read of a try may be stale, so a holder that only this read shows must not impose its limit.
+func TestLimitOfAFormerHolderBindsNoTry(t *testing.T) {
+	t.Parallel()
+	for former, nextRequest := range map[int]uint32{1: zktest.Sync, 9: zktest.Create} {
+		d, r := open(t, url(server.Addr), nil), request(driver.Permits, fresh(), time.Minute)
+		r.Limit = former
+		hold, _ := acquire(t, d, r)
+		addr := beforeFirst(t, nextRequest, func() { release(t, d, hold) })
+		r.ID, r.Permits, r.Limit = newID(), 2, 3
+		if g, err := try(t, open(t, url(addr), nil), r); err != nil || g.Limit != 3 {
+			t.Errorf("after a holder with the limit %d: got the limit %d and the error %v, want 3", former, g.Limit, err)
+		}
+	}
+}

@@ -17,7 +17,6 @@ import (
 	"github.com/go-zookeeper/zk"
 
 	"github.com/pawl-lock/pawl"
-	"github.com/pawl-lock/pawl/driver"
 	"github.com/pawl-lock/pawl/driver/drivertest"
 	"github.com/pawl-lock/pawl/internal/testkit"
 	"github.com/pawl-lock/pawl/zklock"
@@ -69,7 +68,7 @@ func client(t testing.TB, addrs string, session time.Duration) *pawl.Client {
 func TestConformance(t *testing.T) {
 	t.Parallel()
 	drivertest.Run(t, drivertest.Harness{
-		Open:        func(t testing.TB) driver.Driver { return open(t, three.Addrs(), 6*time.Second) },
+		Open:        openEverySecondLagging(t),
 		Kinds:       testkit.AllKinds,
 		MinTTL:      time.Second,
 		WriterFirst: true,
