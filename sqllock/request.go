@@ -147,8 +147,11 @@ func (r *request) shouldRetry() bool {
 	return false
 }
 
-// keepsConflicting reports whether a request has had so many conflicts that its row may be locked.
-func (r *request) keepsConflicting() bool { return r.result.outcome == conflict && r.attempts >= 8 }
+// keepsConflicting reports whether a request has had conflicts so often or for so long that its row may be locked.
+func (r *request) keepsConflicting(roundTrip time.Duration) bool {
+	spent := time.Duration(r.attempts) * roundTrip
+	return r.result.outcome == conflict && (r.attempts >= 8 || spent >= 100*time.Millisecond)
+}
 
 // backoff returns the delay before the next attempt. Of all writers that race for a row only one wins per round trip,
 // so those that yield spread their attempts over several.

@@ -388,7 +388,9 @@ func (s *scheduler) run(c *conn, batch []*request) {
 	s.inFlight[batch[0].name].cancel = cancel
 	s.mu.Unlock()
 	s.d.terminator.Watch(func() { newStep(c, batch).run(ctx) })
-	if ctx.Err() == context.DeadlineExceeded || slices.ContainsFunc(batch, (*request).keepsConflicting) {
+	roundTrip := s.d.clock.roundTrip()
+	conflicting := slices.ContainsFunc(batch, func(r *request) bool { return r.keepsConflicting(roundTrip) })
+	if conflicting || ctx.Err() == context.DeadlineExceeded {
 		s.d.terminator.Start()
 	}
 	if ctx.Err() == context.DeadlineExceeded {

@@ -57,4 +57,13 @@ func testOnlyStalledSessionsOfPawlAreEnded(t *testing.T, s product) {
 			t.Errorf("a session %s was ended", what)
 		}
 	}
+
+	// A job that exits after one short attempt does so too, also if its insert waits.
+	pid := session(withoutSync(stalled.Mark + "INSERT INTO stalled VALUES ('new', 'new', 1, 1, 0, 0, 0, 0, '{}')")...)
+	eventually(t, "a short-lived client ends the session", func() bool {
+		job := s.open(t)
+		defer job.Close()
+		time.AfterFunc(time.Second, func() { job.Close() })
+		return try(t, job, "new") == nil || !inTransaction(pid)
+	})
 }

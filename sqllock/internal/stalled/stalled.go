@@ -31,9 +31,9 @@ WHERE datname = current_database() AND strpos(query, '` + Mark + `') > 0
 	AND query_start < now() - interval '1 second'`
 
 const (
-	longWait = 1100 * time.Millisecond // a session that has blocked a request for this long is old enough for terminate
-	pause    = 500 * time.Millisecond  // between two runs of terminate
-	timeout  = 2 * time.Second         // short, because a renewal may need the connection
+	longWait = 500 * time.Millisecond // less than a TryLock waits, after which its process may exit
+	pause    = time.Second            // after each run of terminate
+	timeout  = 2 * time.Second        // short, because a renewal may need the connection
 )
 
 // Terminator ends stalled sessions on behalf of one driver. The methods of a nil Terminator do nothing.
@@ -62,11 +62,19 @@ func (t *Terminator) Start() {
 	}
 	t.life.Go(func() {
 		defer t.busy.Store(false)
-		ctx, cancel := context.WithTimeout(t.life, timeout)
-		defer cancel()
-		t.db.ExecContext(ctx, terminate) // If it fails, the blocked request reports that its row is locked.
-		task.Sleep(t.life, pause)
+		for range 2 { // At first the session may be too young.
+			t.run()
+			if !task.Sleep(t.life, pause) {
+				return
+			}
+		}
 	})
+}
+
+func (t *Terminator) run() {
+	ctx, cancel := context.WithTimeout(t.life, timeout)
+	defer cancel()
+	t.db.ExecContext(ctx, terminate) // If it fails, the blocked request times out, and the next one calls Start again.
 }
 
 // Watch runs f, which may wait for a locked row, and calls Start if that takes long.
