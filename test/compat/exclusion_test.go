@@ -122,7 +122,11 @@ func contended(kind string) func(pair) {
 		file := filepath.Join(p.TempDir(), "history")
 		q := request{Op: "contend", Kind: kind, Name: p.name, Value: file, Wait: timeout}
 		p.first.start(q)
-		p.second.do(q)
+		if r := p.second.send(q); r.Status != "ok" {
+			history, _ := os.ReadFile(file)
+			p.Fatalf("%s process: %s\nthe other process: %+v\nthe lock: %+v\nhistory:\n%s", p.second.label, r.Error,
+				p.first.send(request{Op: "result", Wait: moment}), p.second.send(request{Op: "inspect", Name: p.name}), history)
+		}
 		p.first.result()
 		history, err := os.ReadFile(file)
 		must(p.T, err)
