@@ -24,7 +24,7 @@ for name; do
 	"$REDIS_SERVER" --version
 	run="$tests|$cluster" skip='^$' packages='. ./goredis'
 	# Redis 6.2.6 does not apply min-replicas-to-write to scripts, so it never refuses a lock with NOREPLICAS.
-	[ "$name" != redis-6.2 ] || run=$tests skip=TestTransientRefusals/NOREPLICAS
+	[ "$name" != redis-6.2 ] || run=$tests skip='TestTransientRefusals/NOREPLICAS|TestStalePrimaryWithoutReplicas'
 	# Redis 7.2.4 is there for how it formats the numbers of scripts, which a few short tests cover.
 	[ "$name" != redis-7.2 ] || run='RoundNumbers|DamagedCounter.*|DocumentedACL|.*OnTheWire' packages=.
 	"$top/scripts/test.sh" "$packages" -count=1 -skip "$skip" -run "^Test($run)\$"

@@ -233,3 +233,21 @@ func TestStaleReplicaIsNotBelieved(t *testing.T) {
 		}
 	}
 }
+
+// A killed primary restarts empty, and refuses writes until Sentinel demotes it. It must not tell a holder that a hold
+// is lost which the new primary has.
+func TestStalePrimaryWithoutReplicasReportsNoLoss(t *testing.T) {
+	t.Parallel()
+	client := clientAt(t, redistest.Start(t, "--min-replicas-to-write", "1").Addr)
+	hold := request("held at the new primary").Hold
+	hold.Token = 1
+	for i, d := range []driver.Driver{goredis.New(client, nil), goredis.NewRedisson(client, nil), goredis.NewPlain(client, nil)} {
+		defer d.Close()
+		for what, err := range map[string]error{"Renew": d.Renew(t.Context(), []driver.Hold{hold})[0],
+			"Release": d.Release(t.Context(), hold, driver.End{})} {
+			if !strings.Contains(fmt.Sprint(err), "NOREPLICAS") {
+				t.Errorf("layout %d: %s: %v", i, what, err)
+			}
+		}
+	}
+}

@@ -69,6 +69,7 @@ function renew.permits(id, ttl)
   return true
 end
 
+script.ofHolder = true
 local results = {}
 while true do
   local form, id, ttl = args(3)

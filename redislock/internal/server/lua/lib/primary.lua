@@ -3,8 +3,9 @@
 local primary = {}
 
 -- require fails the script with READONLY on a replica, by a write that changes nothing. It cannot recognize a replica
--- for a user who may only read.
-function primary.require(key)
+-- for a user who may only read. With writable it also fails with NOREPLICAS, as a former primary does that has restarted
+-- without its data.
+function primary.require(key, writable)
   local found = redis.pcall('TYPE', key)
   if type(found) ~= 'table' or not found.ok then return end
   local write = {'HDEL', key, 'pawl: no such field'}
@@ -13,7 +14,8 @@ function primary.require(key)
   if found.ok == 'string' then write = {'SET', key, '', 'NX', 'PX', '1'} end
   if redis.acl_check_cmd and not redis.acl_check_cmd(unpack(write)) then return end -- which records no violation
   local reply = redis.pcall(unpack(write))
-  if type(reply) == 'table' and reply.err and string.find(reply.err, 'READONLY', 1, true) then
+  local refusal = type(reply) == 'table' and reply.err or ''
+  if string.find(refusal, 'READONLY', 1, true) or writable and string.find(refusal, 'NOREPLICAS', 1, true) then
     redis.call(unpack(write))
   end
 end
