@@ -25,10 +25,19 @@ const Mark = "/* pawl lock */"
 
 // terminate ends the sessions that have locked a row, and wait for the rest of a marked request that began over a second
 // ago. A tracer may have put a comment of its own before the mark.
-const terminate = `SELECT pg_terminate_backend(pid) FROM pg_stat_activity
-WHERE datname = current_database() AND strpos(query, '` + Mark + `') > 0
-	AND state = 'active' AND wait_event = 'ClientRead' AND backend_xid IS NOT NULL
-	AND query_start < now() - interval '1 second'`
+//
+// PostgreSQL reads wait_event later than the other columns, which come from a snapshot. A session that has finished a slow
+// statement in between looks stalled, and may already serve the application. So a new snapshot must show the same
+// statement.
+const terminate = `SELECT (
+	SELECT pg_terminate_backend(pid) FROM pg_stat_activity
+	WHERE pid = suspect.pid AND query_start = suspect.query_start AND state = 'active'
+) FROM (
+	SELECT pid, query_start, pg_stat_clear_snapshot() FROM pg_stat_activity
+	WHERE datname = current_database() AND strpos(query, '` + Mark + `') > 0
+		AND state = 'active' AND wait_event = 'ClientRead' AND backend_xid IS NOT NULL
+		AND query_start < now() - interval '1 second'
+) AS suspect`
 
 const (
 	longWait = 500 * time.Millisecond // less than a TryLock waits, after which its process may exit
