@@ -238,16 +238,54 @@ func TestStaleReplicaIsNotBelieved(t *testing.T) {
 // is lost which the new primary has.
 func TestStalePrimaryWithoutReplicasReportsNoLoss(t *testing.T) {
 	t.Parallel()
-	client := clientAt(t, redistest.Start(t, "--min-replicas-to-write", "1").Addr)
-	hold := request("held at the new primary").Hold
-	hold.Token = 1
-	for i, d := range []driver.Driver{goredis.New(client, nil), goredis.NewRedisson(client, nil), goredis.NewPlain(client, nil)} {
+	s := redistest.Start(t)
+	client := clientAt(t, s.Addr)
+	all := []driver.Driver{goredis.New(client, nil), goredis.NewRedisson(client, &redislock.Options{Prefix: "java:"}),
+		goredis.NewPlain(client, &goredis.PlainOptions{Fenced: true})}
+	for _, d := range all {
 		defer d.Close()
-		for what, err := range map[string]error{"Renew": d.Renew(t.Context(), []driver.Hold{hold})[0],
-			"Release": d.Release(t.Context(), hold, driver.End{})} {
+		// The release of a hold that the driver does not know would write in any case, to bar its ID.
+		if err := try(d, t.Context(), "held"); err != nil {
+			t.Fatal(err)
+		}
+	}
+	s.Do("FLUSHALL")
+	s.Do("CONFIG", "SET", "min-replicas-to-write", "1")
+	hold := request("held").Hold
+	for i, d := range all {
+		errs := map[string]error{"Renew": d.Renew(t.Context(), []driver.Hold{hold})[0],
+			"Raise": d.(driver.Raiser).Raise(t.Context(), hold, 1), "Release": d.Release(t.Context(), hold, driver.End{})}
+		if r, ok := d.(driver.Resizer); ok {
+			errs["Resize"] = r.Resize(t.Context(), "in use at the new primary", 2)
+		}
+		for what, err := range errs {
 			if !strings.Contains(fmt.Sprint(err), "NOREPLICAS") {
 				t.Errorf("layout %d: %s: %v", i, what, err)
 			}
 		}
 	}
+}
+
+// Nor must it report that a result is deleted, which the new primary still has.
+func TestStalePrimaryWithoutReplicasDeletesNoResult(t *testing.T) {
+	eachWay(t, func(t *testing.T, open opener) {
+		s := redistest.Start(t, "--min-replicas-to-write", "1")
+		s.Do("CONFIG", "SET", "min-replicas-to-write", "0") // until the restart
+		d := open(t, s.Addr, &redislock.Options{NoMessages: true})
+		if err := d.PutResult(t.Context(), "report", []byte("1"), time.Hour); err != nil {
+			t.Fatal(err)
+		}
+		stored, err := d.Result(t.Context(), "report")
+		if err != nil {
+			t.Fatal(err)
+		}
+		s.Kill()
+		s.Restart()
+		if err := d.DeleteResult(t.Context(), stored); !strings.Contains(fmt.Sprint(err), "NOREPLICAS") {
+			t.Errorf("DeleteResult: %v", err)
+		}
+		if _, err := d.Result(t.Context(), "report"); !errors.Is(err, driver.ErrNotHeld) {
+			t.Errorf("Result: %v; a primary without replicas must still serve reads", err)
+		}
+	})
 }

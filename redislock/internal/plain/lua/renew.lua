@@ -1,7 +1,7 @@
 -- Renews locks that are one plain string key each, if they have these values. What is not there is not made again.
 -- KEYS locks; ARGV for each 1 value, 2 ttl
 -- Replies "1" for each that was there, else "0", one after the other.
-script.ofHolder = true
+script.mustWrite = true
 local out = {}
 for i, lock in ipairs(KEYS) do
   local ttl = ARGV[2 * i]

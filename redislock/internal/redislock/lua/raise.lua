@@ -21,6 +21,7 @@ local function raise()
   return tokens.raise(k, to, tokens.stamped(value))
 end
 
+script.mustWrite = true
 local result = raise()
 if not withInfo then return result end
 local server, replication = redis.pcall('INFO', 'server'), redis.pcall('INFO', 'replication')

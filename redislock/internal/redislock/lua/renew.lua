@@ -69,7 +69,7 @@ function renew.permits(id, ttl)
   return true
 end
 
-script.ofHolder = true
+script.mustWrite = true
 local results = {}
 while true do
   local form, id, ttl = args(3)

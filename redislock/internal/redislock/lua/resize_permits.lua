@@ -3,6 +3,7 @@
 -- Replies as resize_shared.lua does.
 local request, keys, redisson = import('request'), import('keys'), import('redisson')
 local k, limit = request.keys(request.semaphore), tonumber(ARGV[1])
+script.mustWrite = true
 if redis.call('EXISTS', k.lock) == 0 then return 0 end
 if keys.family(k) ~= 'permits' then return {'mismatch', keys.family(k)} end
 local live = redis.call('ZCOUNT', k.permits, '(' .. decimal(import('now').ms), '+inf')

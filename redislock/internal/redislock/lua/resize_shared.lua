@@ -3,6 +3,7 @@
 -- Replies 1, 0 if nobody uses the name, or {"mismatch", family}.
 local request, shares = import('request'), import('shares')
 local k, limit = request.keys(request.shared), ARGV[1]
+script.mustWrite = true
 if redis.call('EXISTS', k.lock) == 0 then return 0 end
 if redis.pcall('HGET', k.lock, 'kind') ~= 'permits' then return {'mismatch', import('keys').family(k)} end
 if shares.expire(k) == 0 and redis.call('EXISTS', k.queue) == 0 then return 0 end

@@ -10,7 +10,7 @@
 --   receipt     the key that records what a release did
 --   replicated  a WAIT follows; a body clears it if it has set a TTL, or if its result needs no confirmation
 --   primary     the server is known to be a primary; a body may set it after a write, which saves the epilogue's check
---   ofHolder    set by a renewal or release, whose answer "not held" ends a lease
+--   mustWrite   set by a body that changes what it finds: its "not found" counts only if the server accepts writes
 local script
 do
   local id = table.remove(ARGV)

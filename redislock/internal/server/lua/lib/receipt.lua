@@ -12,7 +12,7 @@ end
 -- settle takes the result of each release of this run: 1 if the hold was there. It corrects them by an earlier run of
 -- the same request, and records them for a later one.
 function receipt.settle(results)
-  script.ofHolder = true
+  script.mustWrite = true
   local digits, changed, stored = {}, false, nil
   for i, result in ipairs(results) do
     if result == 1 then
