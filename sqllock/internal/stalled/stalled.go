@@ -5,7 +5,8 @@
 // the session keeps its row locks until TCP keepalive notices, which takes hours by default. Neither statement_timeout
 // nor idle_in_transaction_session_timeout applies to that state.
 //
-// Ending a session is always safe: its transaction is rolled back, and its client sees a lost connection.
+// Ending a session cannot give a lock two holders: its transaction is rolled back, and its client sees a lost
+// connection. If a stalled session resumes between the check and the signal, that can hit the pool's next user.
 //
 // https://www.postgresql.org/docs/current/protocol-flow.html#PROTOCOL-FLOW-EXT-QUERY
 package stalled
