@@ -50,12 +50,10 @@ type report struct {
 	results  []bench.Result
 	takeover map[string]float64
 	rounds   int
-	took     time.Duration
 }
 
 // writePage measures and writes the page to path, or prints it if path is "-". A run that fails writes nothing.
 func writePage(ctx context.Context, plan *bench.Plan, kinds []string, path string, quick bool) ([]bench.Result, error) {
-	began := time.Now()
 	r := &report{rounds: pageRounds}
 	if quick {
 		r.rounds = 1
@@ -69,7 +67,6 @@ func writePage(ctx context.Context, plan *bench.Plan, kinds []string, path strin
 			return r.results, err
 		}
 	}
-	r.took = time.Since(began)
 	page, err := r.render()
 	if err != nil {
 		return r.results, err
@@ -164,7 +161,7 @@ func (r *report) render() ([]byte, error) {
 	var page bytes.Buffer
 	err = template.Must(template.New("page").Option("missingkey=error").Parse(pageTemplate)).Execute(&page,
 		map[string]any{
-			"Took": r.took.Round(time.Second), "Machine": describeMachine(), "Delay": milliseconds(defaultDelay),
+			"Machine": describeMachine(), "Delay": milliseconds(defaultDelay),
 			"Work": milliseconds(workTime), "WorkLimit": int(time.Second / workTime), "Rounds": r.rounds,
 			"Servers": strings.Join(servers, ", "), "Clients": describeClients(),
 			"RoundTrips":   r.roundTripTable(),

@@ -20,8 +20,11 @@ func summary(results []result) string {
 			failed++
 		}
 	}
-	text := fmt.Sprintf("%d trials (%d with two kinds of fault at once), %d injected faults and %d operations, "+
-		"with %d violations that the table does not admit", len(results), pairs, injected, ops, violations)
+	text := fmt.Sprintf("%d trials (%d with two kinds of fault at once), %d injected faults and %d operations",
+		len(results), pairs, injected, ops)
+	if violations > 0 {
+		text += fmt.Sprintf("; unexpected violations: %d", violations)
+	}
 	if failed > 0 {
 		text += fmt.Sprintf("; %d trials did not finish", failed)
 	}
@@ -75,8 +78,8 @@ func formatTable(results []result) string {
 		"\nThe table comes from one run of `make torture`: %s.\n", summary(results))
 	slow := slices.DeleteFunc(slices.Clone(results), func(r result) bool { return !r.starved })
 	if len(slow) > 0 {
-		fmt.Fprintf(&w, "In %d of them the machine was [slow](internals/torture.md#a-trial), so they say little about "+
-			"progress or the survival of leases.\n", len(slow))
+		fmt.Fprintf(&w, "In %d trials the machine was [slow](internals/torture.md#a-trial). Those test exclusion and "+
+			"token order, but say little about progress or the survival of leases.\n", len(slow))
 	}
 	return w.String()
 }
