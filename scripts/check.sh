@@ -28,9 +28,11 @@ together() {
 }
 
 export GOGC=400 # the compiler and the linters are short of processors, not of memory
-together 'fmt deps deps-conda tidy test-tools' 'vet pawlvet'
-together test staticcheck
-together 'compat race-short test-conda test-orm test-oldest torture-short' 'test-sim test-install'
+# Only a debugger needs DWARF, which takes about a quarter of the compiler's time.
+GOFLAGS="$(go env GOFLAGS) -gcflags=all=-dwarf=false"
+export GOFLAGS
+together 'fmt deps deps-conda tidy test-tools' vet
+together 'test compat race-short test-conda test-orm test-oldest torture-short' 'pawlvet staticcheck test-sim test-install'
 stages fuzz
 unset GOGC
 stages bench-counts

@@ -165,8 +165,8 @@ func TestPagesCompile(t *testing.T) {
 	}
 	build := []string{"build", "-gcflags=-e", "./..."}
 	c := exec.Command("go", build...)
-	c.Dir, c.Env = filepath.Join(dir, "pages"),
-		append(os.Environ(), "GOWORK="+filepath.Join(dir, "go.work"), "GOFLAGS=")
+	c.Dir = filepath.Join(dir, "pages")
+	c.Env = append(os.Environ(), "GOWORK="+filepath.Join(dir, "go.work"))
 	out, err := c.CombinedOutput()
 	for line := range strings.Lines(string(out)) {
 		if !strings.HasPrefix(line, "#") && !strings.Contains(line, "declared and not used") {

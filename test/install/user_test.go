@@ -15,8 +15,8 @@ type user struct{ env []string }
 // newUser lets the go command fetch the modules from their tags, as a module proxy does, and serves what it got.
 // All other modules come from this machine's cache, or from where it is configured to look.
 func newUser(t *testing.T, repo *repository, modules []string, versions ...string) *user {
-	var have struct{ GOMODCACHE, GOPROXY string }
-	if err := json.Unmarshal([]byte(output(t, exec.Command("go", "env", "-json", "GOMODCACHE", "GOPROXY"))),
+	var have struct{ GOMODCACHE, GOPROXY, GOFLAGS string }
+	if err := json.Unmarshal([]byte(output(t, exec.Command("go", "env", "-json", "GOMODCACHE", "GOPROXY", "GOFLAGS"))),
 		&have); err != nil {
 		t.Fatal(err)
 	}
@@ -35,7 +35,7 @@ func newUser(t *testing.T, repo *repository, modules []string, versions ...strin
 	served := "file://" + filepath.Join(fetched, "cache", "download")
 	cached := "file://" + filepath.Join(have.GOMODCACHE, "cache", "download")
 	t.Cleanup(func() { forget(t, have.GOMODCACHE, modules, versions) })
-	return &user{append(os.Environ(), "GOWORK=off", "GOFLAGS=-modcacherw", "GONOSUMDB="+root,
+	return &user{append(os.Environ(), "GOWORK=off", "GOFLAGS=-modcacherw "+have.GOFLAGS, "GONOSUMDB="+root,
 		"GOPROXY="+strings.Join([]string{served, cached, have.GOPROXY}, ","))}
 }
 
