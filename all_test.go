@@ -101,6 +101,29 @@ func TestAllIsNotStarvedByCallersOfSingleLocks(t *testing.T) {
 	})
 }
 
+// Each lock always has a queue that takes longer than the lease lasts, and than All waits for a further lock.
+func TestAllReturnsIfItsLeasesEndInRoundsThatTimeOut(t *testing.T) {
+	inWorld(t, func(t *world) {
+		c, _ := t.process()
+		ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
+		var busy sync.WaitGroup
+		for i := range 12 {
+			busy.Go(func() {
+				for ctx.Err() == nil {
+					c.Mutex(fmt.Sprint(i%2)).Do(ctx, sleepFor(time.Second))
+				}
+			})
+		}
+		time.Sleep(time.Second)
+		brief := c.With(pawl.Options{MaxHold: 500 * time.Millisecond})
+		err := pawl.All(brief.Mutex("0"), brief.Mutex("1")).Do(ctx, finishWork)
+		cancel()
+		busy.Wait()
+		wantIs(t, err, pawl.ErrUnavailable)
+		wantText(t, err, "a lease ended before the last lock was acquired")
+	})
+}
+
 func TestOverloadedAllKeepsServing(t *testing.T) {
 	for name, locks := range map[string]func(*pawl.Client, int) *pawl.Multi{
 		"one set":          func(c *pawl.Client, _ int) *pawl.Multi { return pawl.All(c.Mutex("a"), c.Mutex("b")) },
