@@ -137,10 +137,8 @@ func (a *analysis) use(name string) spans {
 // little time, or it gave up and its grant cannot pass to another caller.
 func (a *analysis) mayWaste(c *Call) bool {
 	isAll := c.Step.Do == "all"
-	short := c.Step.MaxHold > 0 && c.Step.MaxHold.Std() < a.patience() ||
-		c.Step.NoKeepalive && c.Step.ttl() < a.patience()
-	if isAll && short {
-		return true // its first lease can end before it has the last
+	if isAll && a.firstLeaseMayEnd(c) {
+		return true
 	}
 	if len(c.Leases) > 0 || c.Err == nil {
 		return false
@@ -150,6 +148,18 @@ func (a *analysis) mayWaste(c *Call) bool {
 	}
 	strict := slices.ContainsFunc(c.Step.Locks, func(l Lock) bool { return l.Kind.ordered() || l.Kind == Once })
 	return strict || c.Step.MinHold > 0 || c.waiting().length() < a.patience()
+}
+
+// firstLeaseMayEnd reports whether the first lease of a call of All can end before it has the last, although nobody
+// works under those. Each other call of All ahead of it may take a poll to acquire a lock, only to release it.
+func (a *analysis) firstLeaseMayEnd(c *Call) bool {
+	wait := a.patience()
+	for _, other := range a.Calls {
+		if other != c && other.Step.Do == "all" && other.waiting().overlaps(c.waiting()) {
+			wait += a.Traits.Poll
+		}
+	}
+	return c.Step.MaxHold > 0 && c.Step.MaxHold.Std() < wait || c.Step.NoKeepalive && c.Step.ttl() < wait
 }
 
 // checkSharedWaiters: a reader, or a request for permits that fits, does not wait for other holders.

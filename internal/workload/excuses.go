@@ -40,6 +40,7 @@ func (a *analysis) excuse(name string) spans {
 	for _, p := range a.Processes {
 		if p.Exit != "" && !a.exitedCleanly(p) {
 			add(p.Exiting, a.expiryBegins(p.Exited)+a.abandonedFor(p, name))
+			excused = append(excused, a.deadWaitersFirst(p, name)...)
 		}
 	}
 	unnotified := a.Traits.ForeignKinds && a.mixed(name)
@@ -108,6 +109,24 @@ func (a *analysis) abandonedFor(p *Process, name string) time.Duration {
 		}
 	}
 	return time.Duration(ttls)*a.maxTTL + time.Duration(waiters)*a.Traits.DeadWaiter + a.Traits.Skew + recoveryTime
+}
+
+// deadWaitersFirst returns when the waiters that p has left behind may be first in the queue of name: after each caller
+// that was ahead of them, however late that is.
+func (a *analysis) deadWaitersFirst(p *Process, name string) spans {
+	var delay time.Duration
+	for _, c := range a.calls[name] {
+		if c.Process == p && c.Answered >= p.Exiting {
+			delay += a.Traits.DeadWaiter
+		}
+	}
+	var first spans
+	for _, l := range a.leases[name] {
+		if delay > 0 && l.Call.Began <= p.Exited && l.Done > p.Exiting {
+			first = append(first, span{l.Done, l.Call.Ended + a.keptFor(l) + delay})
+		}
+	}
+	return first
 }
 
 // calm reports whether nothing excuses any lock of c during s.
