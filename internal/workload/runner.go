@@ -98,6 +98,7 @@ func (r *Runner) after(ctx context.Context, delay Duration, f func()) {
 func (r *Runner) supervise() {
 	ticker := time.NewTicker(observeInterval)
 	defer ticker.Stop()
+	allowed := maxSilence + r.timeToGiveUp()
 	for {
 		select {
 		case <-r.finished:
@@ -111,10 +112,22 @@ func (r *Runner) supervise() {
 		now := r.nowLocked()
 		silence := now - r.lastEvent
 		r.mu.Unlock()
-		if silence > maxSilence || now > maxRunTime {
+		if silence > allowed || now > maxRunTime {
 			r.Abort("stuck", "the program has not ended after %v; its last event was %v ago", now, silence)
 		}
 	}
+}
+
+// timeToGiveUp returns how long the calls of All whose leases may be too short can take before the first of them fails.
+// Each has ten rounds, and they take turns, one in each poll.
+func (r *Runner) timeToGiveUp() time.Duration {
+	rounds := 0
+	for _, s := range r.history.Program.Steps {
+		if s.Do == "all" && (s.MaxHold > 0 || s.NoKeepalive) {
+			rounds += 10 * (1 + s.MoreCallers)
+		}
+	}
+	return time.Duration(rounds) * r.history.Traits.Poll
 }
 
 // Close closes the clients and returns the history.
