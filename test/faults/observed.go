@@ -6,10 +6,11 @@ import (
 	"sync/atomic"
 
 	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/workload"
 )
 
 // observedDriver counts renewals, and records those of a hold whose release has returned. It tolerates one, which may
-// have been in flight.
+// have been in flight. A force-release does not count: the holder learns of it only from a response.
 type observedDriver struct {
 	driver.Driver
 	client   int
@@ -30,7 +31,7 @@ func (s *observedDriver) Renew(ctx context.Context, hs []driver.Hold) []error {
 
 func (s *observedDriver) Release(ctx context.Context, h driver.Hold, end driver.End) error {
 	err := s.Driver.Release(ctx, h, end)
-	if err == nil {
+	if err == nil && !workload.IsForceRelease(ctx) {
 		s.released.Store(h.ID, new(atomic.Int64))
 	}
 	return err
