@@ -15,11 +15,13 @@ TESTED     = $(shell go list -f '{{.Name}} {{.ImportPath}}' work | grep -Ev /tes
 RACED     := . ./driver/... ./internal/... ./memlock ./filelock ./redlock ./fence/... ./idempotency ./cronlock/... ./admin ./otel \
 	./redislock ./redislock/goredis ./redislock/integration/plain ./sqllock/integration/server ./sqllock/tables/integration/plain ./etcdlock \
 	./etcdlock/integration/faults ./zklock ./cmd/pawl
+# The packages that `make race-short` runs whole.
+CORE      := . ./memlock ./fence/... ./idempotency ./otel ./redislock/internal/...
 # The packages that run the client suite.
 CLIENTS   := ./filelock ./redlock ./internal/records ./redislock ./redislock/goredis ./sqllock/integration/server \
 	./etcdlock/integration/client ./zklock
 
-.PHONY: test-sim simulate replay compat test-conda test-orm quick dist test test-install test-oldest race race-short check deps deps-conda test-tools fmt vet staticcheck pawlvet tidy fuzz torture torture-short bench bench-peers bench-counts interop-shedlock
+.PHONY: test-sim simulate replay compat test-conda test-orm quick dist test test-install test-oldest race race-short race-build check deps deps-conda test-tools fmt vet vet-workspace vet-others staticcheck pawlvet tidy fuzz torture torture-short bench bench-peers bench-counts interop-shedlock
 
 # What needs no server: the core and the suites over memory. For while you write.
 quick:
@@ -85,8 +87,12 @@ race: deps
 
 # The part of it that make check runs: the root package, and the client suite over each backend.
 race-short: deps
-	scripts/test.sh '. ./memlock ./fence/... ./idempotency ./otel ./redislock/internal/...' -count=1 -race
+	scripts/test.sh '$(CORE)' -count=1 -race
 	scripts/test.sh '$(CLIENTS)' -count=1 -race -run '^TestClient$$'
+
+# Only compiles for race-short, which make check does while other tests wait for their servers.
+race-build:
+	go list -race -test -export $(CORE) $(CLIENTS) >/dev/null
 
 check:
 	scripts/check.sh
@@ -118,8 +124,12 @@ bin/gotestsum bin/staticcheck: tools/go.mod tools/go.sum
 fmt:
 	@out=$$(gofmt -l $$(git ls-files '*.go')); test -z "$$out" || { echo "not gofmt-ed:"; echo "$$out"; exit 1; }
 
-vet:
+vet: vet-workspace vet-others
+
+vet-workspace:
 	go vet work
+
+vet-others:
 	for m in $(OUTSIDE); do GOWORK=off go -C $$m vet ./... || exit; done
 	GOOS=darwin go vet . ./driver ./memlock ./filelock ./fence ./record
 	GOOS=windows go vet . ./driver ./memlock ./filelock ./fence ./record

@@ -28,12 +28,13 @@ together() {
 }
 
 export GOGC=400 # the compiler and the linters are short of processors, not of memory
-# Only a debugger needs DWARF, which takes about a quarter of the compiler's time.
-GOFLAGS="$(go env GOFLAGS) -gcflags=all=-dwarf=false"
+# Each of these saves a tenth to a quarter of the compiler's processor time: no DWARF, which only a debugger needs, one
+# thread for each package, and a first garbage collection at 256 MB.
+GOFLAGS="$(go env GOFLAGS) '-gcflags=all=-dwarf=false -c=1 -d=gcstart=256'"
 export GOFLAGS
-together 'fmt deps deps-conda tidy test-tools' vet
-together 'test compat race-short test-conda test-orm test-oldest torture-short' 'pawlvet staticcheck test-sim test-install'
-stages fuzz
+together 'fmt deps deps-conda tidy test-tools' vet-workspace
+together 'test compat race-short test-conda test-orm test-oldest torture-short fuzz' \
+	'vet-others race-build pawlvet test-install test-sim staticcheck'
 unset GOGC
 stages bench-counts
 echo "check: all passed in $(($(date +%s) - began)) s"
