@@ -190,8 +190,12 @@ func checkReentry(a *analysis) {
 		}
 		var used spans
 		for _, l := range a.leases[root.Name] {
-			if l.Root == root && !slices.Contains(c.Outer, l) {
+			switch {
+			case l.Root != root:
+			case !slices.Contains(c.Outer, l):
 				used = append(used, span{l.Granted, l.Done})
+			case l.Invalid != 0 && l.Valid < c.Began: // It has ended, so c cannot re-enter it.
+				used = append(used, span{c.Began, l.Done})
 			}
 		}
 		wanted := spans{{c.Began, min(c.Answered, c.waiting().to, root.Valid)}}
