@@ -34,7 +34,7 @@ GOFLAGS="$(go env GOFLAGS) '-gcflags=all=-dwarf=false -c=1 -d=gcstart=256'"
 export GOFLAGS
 together 'fmt deps deps-conda tidy test-tools' vet-workspace
 together 'test compat race-short test-conda test-orm test-oldest torture-short fuzz' \
-	'vet-others race-build pawlvet test-install test-sim staticcheck'
+	'race-build vet-others pawlvet test-install test-sim staticcheck'
 unset GOGC
 stages bench-counts
 echo "check: all passed in $(($(date +%s) - began)) s"

@@ -11,7 +11,7 @@ binary=$PWD/.cache/fuzz.test
 corpus=$(go env GOCACHE)/fuzz
 for dir in $(go list -f '{{if or .TestGoFiles .XTestGoFiles}}{{.ImportPath}}{{end}}' work | sed 's|^github.com/pawl-lock/pawl|.|'); do
 	grep -lqs '^func Fuzz' "$dir"/*_test.go || continue
-	go test -c -vet=off -gcflags='github.com/pawl-lock/pawl/...=-d=libfuzzer' -o "$binary" "$dir"
+	go test -c -vet=off -gcflags='github.com/pawl-lock/pawl/...=-d=libfuzzer -dwarf=false' -ldflags=-w -o "$binary" "$dir"
 	targets=$(cd "$dir" && "$binary" -test.list '^Fuzz')
 	for f in $targets; do
 		echo "fuzz $dir $f"
