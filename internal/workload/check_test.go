@@ -19,7 +19,12 @@ func (m memory) Open(*Process) driver.Driver { return m.backend.Share() }
 func (m memory) Inject(*Fault)               {}
 
 // record returns the history of steps, which begin 10 ms apart in processes of their own.
-func record(t *testing.T, steps ...Step) (h *History) {
+func record(t *testing.T, steps ...Step) *History {
+	return recordWith(t, Traits{Slack: time.Millisecond}, steps...)
+}
+
+// recordWith is record for a backend that claims to have traits.
+func recordWith(t *testing.T, traits Traits, steps ...Step) (h *History) {
 	p := &Program{Processes: len(steps), Servers: 1, Period: second, Hooks: true}
 	for i, s := range steps {
 		s.Process = i
@@ -27,7 +32,7 @@ func record(t *testing.T, steps ...Step) (h *History) {
 		p.Steps = append(p.Steps, &s)
 	}
 	synctest.Test(t, func(*testing.T) {
-		r := NewRunner(p, Traits{Slack: time.Millisecond}, memory{memlock.New()}, nil)
+		r := NewRunner(p, traits, memory{memlock.New()}, nil)
 		r.Run()
 		h = r.Close()
 	})

@@ -1,0 +1,124 @@
+package workload
+
+import (
+	"testing"
+	"time"
+)
+
+// Each test here shows that a check allows for a documented limit, and for no more than that.
+
+// expect runs one check, which must reject h or accept it.
+func expect(t *testing.T, h *History, check string, rejected bool) {
+	t.Helper()
+	if h.Aborted != nil {
+		t.Fatalf("the run was aborted: %v", h.Aborted)
+	}
+	found := Check(h, check)
+	if rejected && len(found) == 0 {
+		t.Errorf("the check %s has found nothing", check)
+	}
+	if !rejected && len(found) > 0 {
+		t.Errorf("a false alarm: %v", found)
+	}
+}
+
+func TestCallMayWaitForEndedOuterLease(t *testing.T) {
+	locks := []Lock{{Kind: Exclusive, Name: mutexName}}
+	waiter := &Step{Do: "lock", Locks: locks, At: 2 * second, WithoutCancel: true}
+	orphan := &Step{Do: "lock", Locks: locks, Work: 5 * second, IgnoresLoss: true, Nested: []*Step{waiter}}
+	parent := &Step{Do: "lock", Locks: locks, Work: second, UnlockEarly: true, Nested: []*Step{orphan}}
+	root := Step{Do: "lock", Locks: locks, Work: 10 * second, Nested: []*Step{parent}}
+
+	cases := map[string]struct {
+		change   func(orphan *Lease)
+		rejected bool
+	}{
+		"it still works":     {func(*Lease) {}, false},
+		"it is valid":        {func(l *Lease) { l.Invalid = 0 }, true},
+		"it ends later":      {func(l *Lease) { l.Valid = 3 * time.Second }, true},
+		"its work has ended": {func(l *Lease) { l.Done = 3 * time.Second }, true},
+	}
+	for name, c := range cases {
+		t.Run(name, func(t *testing.T) {
+			h := record(t, root)
+			c.change(h.Leases[2])
+			expect(t, h, "re-entry", c.rejected)
+		})
+	}
+}
+
+func TestDeadWaiterMayDelayQueueLongAfterItsCrash(t *testing.T) {
+	locks := []Lock{{Kind: Fair, Name: mutexName}}
+	holder := Step{Do: "lock", Locks: locks, Work: 60 * second}
+	leaving := Step{Do: "lock", Locks: locks, Timeout: second}
+	next := Step{Do: "lock", Locks: locks, Work: 10 * second}
+
+	cases := map[string]struct {
+		exit     Exit
+		delay    time.Duration
+		rejected bool
+	}{
+		"for its time":    {Crashed, 2 * time.Second, false},
+		"for longer":      {Crashed, 3 * time.Second, true},
+		"without a crash": {"", 2 * time.Second, true},
+	}
+	for name, c := range cases {
+		t.Run(name, func(t *testing.T) {
+			h := recordWith(t, Traits{DeadWaiter: 2 * time.Second}, holder, leaving, next)
+			if dead := h.Calls[1]; c.exit != "" {
+				dead.Process.Exit = c.exit
+				dead.Process.Exiting = dead.Answered
+				dead.Process.Exited = dead.Answered
+			}
+			h.Leases[1].Granted += c.delay
+			expect(t, h, "idle", c.rejected)
+		})
+	}
+}
+
+func TestShortLeaseOfAllMayEndDuringPollsOfOthers(t *testing.T) {
+	all := Step{Do: "all", Locks: segments, Work: 10 * second}
+
+	cases := map[string]struct {
+		maxHold  Duration
+		rejected bool
+	}{
+		"shorter than two polls": {1500 * millisecond, false},
+		"longer than two polls":  {2500 * millisecond, true},
+		"without a limit":        {0, true},
+	}
+	for name, c := range cases {
+		t.Run(name, func(t *testing.T) {
+			h := recordWith(t, Traits{Poll: time.Second}, all, all)
+			for _, l := range h.Calls[0].Leases {
+				l.Done = l.Granted
+			}
+			h.Calls[1].Step.MaxHold = c.maxHold
+			expect(t, h, "idle", c.rejected)
+		})
+	}
+}
+
+func TestSilenceMayLastUntilCallsOfAllGiveUp(t *testing.T) {
+	const giveUp = 100 * time.Second // ten callers, ten rounds, a poll of one second
+
+	cases := map[string]struct {
+		maxHold Duration
+		silence time.Duration
+		stuck   bool
+	}{
+		"until then":      {second, maxSilence + giveUp - time.Second, false},
+		"for longer":      {second, maxSilence + giveUp + time.Second, true},
+		"without a limit": {0, maxSilence + time.Second, true},
+	}
+	for name, c := range cases {
+		t.Run(name, func(t *testing.T) {
+			holder := Step{Do: "lock", Locks: segments[:1], Work: Duration(c.silence)}
+			waiters := Step{Do: "all", Locks: segments, MaxHold: c.maxHold, MoreCallers: 9}
+			h := recordWith(t, Traits{Poll: time.Second}, holder, waiters)
+			if stuck := h.Aborted != nil && h.Aborted.Check == "stuck"; stuck != c.stuck {
+				t.Errorf("stuck: %v, want %v; the run ended with %v", stuck, c.stuck, h.Aborted)
+			}
+		})
+	}
+}
