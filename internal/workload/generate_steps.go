@@ -112,16 +112,22 @@ func (g *generator) addLockstep() {
 // of its first requests in turn. The second shows what an interrupted call leaves behind.
 func (g *generator) addInterruptions() {
 	g.program.Processes = max(g.program.Processes, 2)
-	model := g.step(pick(g, g.operations...), nil)
+	op := pick(g, g.operations...)
+	model := g.step(op, nil)
 	model.MoreCallers = 0
 	model.MoreRounds = 0
 	model.AfterRequests = 0
 	model.Nested = nil
 	pause := min(model.Work, second) + 100*g.program.Latency + pick(g, 0, second)
-	for i := range 8 {
+	requests := 4
+	if op.endless { // It also sends requests before and after an acquisition.
+		requests = 12
+		pause += model.Timeout // Calls that overlap would count each other's requests.
+	}
+	for i := range max(8, requests) {
 		interrupted, rival := *model, *model
 		interrupted.Process = 0
-		interrupted.AfterRequests = 1 + i%4
+		interrupted.AfterRequests = 1 + i%requests
 		interrupted.Cause = g.cause()
 		rival.Process = 1
 		g.program.Steps = append(g.program.Steps, &interrupted, &rival)
