@@ -27,6 +27,8 @@ type entry struct {
 	writtenAt int64
 	writeTook time.Duration
 
+	gapEnd int64 // of the last gap for renewals; guarded by busy
+
 	// Guarded by Driver.mu.
 	refs      int // requests and listeners
 	idle      *list.Element

@@ -163,13 +163,19 @@ func (v *view) yield(req *request, previous *snapshot, roundTrip time.Duration) 
 // gapWrites is the length of a gap for renewals, as a multiple of the time that a write takes.
 const gapWrites = 10
 
-// gapForRenewals returns how long req pauses before it makes the change c, which is 0 unless c grants a hold beside one
-// whose renewal is late. A process that writes without a gap needs no read, and so wins every conflict with that renewal.
+// gapForRenewals returns how long req pauses before it makes the change c, which is 0 unless c grants a hold or changes
+// the queue beside a hold whose renewal is late. A process that writes without a gap needs no read, and so wins every
+// conflict with that renewal.
 func (c *change) gapForRenewals(ctx context.Context, e *entry, req *request) time.Duration {
-	if !req.acquires || req.leftGap || c.result != nil || !c.view.hasLateHold(req) {
+	if !(req.acquires || req.leaves) || req.leftGap || !c.view.hasLateHold(req) {
 		return 0
 	}
-	gap := min(gapWrites*e.writeTook, req.timeout/12) - duration(localNow()-e.writtenAt)
+	length := min(gapWrites*e.writeTook, req.timeout/12)
+	grants := req.acquires && c.result == nil
+	if !grants && duration(localNow()-e.gapEnd) < length { // The queue keeps at least half of the time.
+		return 0
+	}
+	gap := length - duration(localNow()-e.writtenAt)
 	if deadline, ok := ctx.Deadline(); ok {
 		gap = min(gap, time.Until(deadline)/3)
 	}

@@ -97,6 +97,7 @@ func (x *execution) showsLastWrite(s *snapshot) bool {
 func (x *execution) yieldToRenewals(ctx context.Context, c *change) error {
 	if gap := c.gapForRenewals(ctx, x.e, x.req); gap > 0 {
 		x.req.leftGap = true
+		x.e.gapEnd = localNow() + gap.Microseconds()
 		return x.pause(ctx, gap)
 	}
 	if x.cached {
