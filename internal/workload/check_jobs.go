@@ -239,7 +239,7 @@ func (r *Run) interrupted(p *Program) bool {
 
 // mayBeExhausted reports whether the tick that is due can have used its attempts by a moment. Only an orderly shutdown
 // that the node could store returns an attempt. A start that was stored counts even if the node then never calls its
-// function, but only if the node cannot store that.
+// function, but only if the node cannot store that, or if damage gives its mutex to another node first.
 func (a *analysis) mayBeExhausted(due, by Moment) bool {
 	used := 0
 	for _, r := range a.Runs {
@@ -254,6 +254,11 @@ func (a *analysis) mayBeExhausted(due, by Moment) bool {
 	for _, c := range a.calls[scheduleName] {
 		if c.Ended > due && !a.stored(c, span{max(c.Began, due), min(c.Ended, by)}) {
 			return true
+		}
+	}
+	for _, d := range a.damages {
+		if (d.Name == "" || d.Name == scheduleName) && d.To > due && d.From < by {
+			used++
 		}
 	}
 	return used >= a.Program.attempts()

@@ -1,6 +1,7 @@
 package workload
 
 import (
+	"slices"
 	"testing"
 	"time"
 )
@@ -119,6 +120,38 @@ func TestSilenceMayLastUntilCallsOfAllGiveUp(t *testing.T) {
 			if stuck := h.Aborted != nil && h.Aborted.Check == "stuck"; stuck != c.stuck {
 				t.Errorf("stuck: %v, want %v; the run ended with %v", stuck, c.stuck, h.Aborted)
 			}
+		})
+	}
+}
+
+func TestDamageMayUseAnAttemptWithoutARun(t *testing.T) {
+	schedule := Step{Do: "schedule", Locks: []Lock{jobMutex}, Timeout: 5 * second}
+	job := Step{Do: "job", Locks: []Lock{jobMutex}, At: 2500 * millisecond}
+	const due = 2 * time.Second
+
+	cases := map[string]struct {
+		attempts int
+		name     string
+		at       Moment
+		rejected bool
+	}{
+		"the only attempt": {1, scheduleName, due, false},
+		"one of two":       {2, scheduleName, due, true},
+		"of another lock":  {1, mutexName, due, true},
+		"before the tick":  {1, scheduleName, due - time.Second, true},
+		"after the read":   {1, scheduleName, due + time.Second, true},
+	}
+	for name, c := range cases {
+		t.Run(name, func(t *testing.T) {
+			h := record(t, schedule, job)
+			h.Program.Attempts = c.attempts
+			h.Runs = slices.DeleteFunc(h.Runs, func(r *Run) bool { return r.Due == due })
+			shown := h.Calls[1].Job
+			shown.LastSuccess = nil
+			shown.Last.Outcome = "failed"
+			shown.Last.Error = "the tick has no attempts left"
+			h.Disturbances = []*Disturbance{{Effect: DataLost, Name: c.name, From: c.at, To: c.at + time.Millisecond}}
+			expect(t, h, "job-history", c.rejected)
 		})
 	}
 }
