@@ -27,7 +27,9 @@ type entry struct {
 	writtenAt int64
 	writeTook time.Duration
 
-	gapEnd int64 // of the last gap for renewals; guarded by busy
+	// Of the last gap for renewals; guarded by busy.
+	gapSeq int64 // of the version that began it
+	gapEnd int64
 
 	// Guarded by Driver.mu.
 	refs      int // requests and listeners

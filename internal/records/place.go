@@ -193,7 +193,7 @@ func (p *place) Leave(ctx context.Context) error {
 	if !p.stored && len(p.unknown) == 0 {
 		return nil
 	}
-	err := p.d.do(ctx, p.r.Name, &request{timeout: max(p.r.TTL, time.Second), leaves: true, unknown: p.unknown,
+	err := p.d.do(ctx, p.r.Name, &request{timeout: max(p.r.TTL, time.Second), unknown: p.unknown,
 		barrier: true,
 		apply: func(v *view, r *state.Record) error {
 			r.Leave(v.step(), p.r.ID)

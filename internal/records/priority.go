@@ -3,6 +3,7 @@ package records
 import (
 	"context"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/pawl-lock/pawl/driver"
@@ -89,6 +90,14 @@ func (s *snapshot) renewedLate(previous *snapshot) bool {
 	return false
 }
 
+// renewedSince reports whether s renews any hold of previous.
+func (s *snapshot) renewedSince(previous *snapshot) bool {
+	return slices.ContainsFunc(previous.doc.Holds, func(old storedHold) bool {
+		h := s.doc.hold(old.ID)
+		return h != nil && h.Timer.Nonce != old.Timer.Nonce
+	})
+}
+
 // timeLeft returns how long the most urgent hold of a renewal lasts, or never for another request.
 func (v *view) timeLeft(req *request) int64 {
 	left := int64(never)
@@ -153,43 +162,9 @@ func (v *view) yield(req *request, previous *snapshot, roundTrip time.Duration) 
 	case congested && req.acquires:
 		return 0, errCongested
 	case previous == nil:
-		return min(8*roundTrip, maxRecheck), nil
-	case congested && previous.Version != v.Version:
+		return min(8*roundTrip, maxRecheck, req.timeout/25), nil
+	case congested && v.renewedSince(previous):
 		return task.Jitter(min(time.Duration(backlog)*2*roundTrip, maxYield)), nil
 	}
 	return 0, nil
-}
-
-// gapWrites is the length of a gap for renewals, as a multiple of the time that a write takes.
-const gapWrites = 10
-
-// gapForRenewals returns how long req pauses before it makes the change c, which is 0 unless c grants a hold or changes
-// the queue beside a hold whose renewal is late. A process that writes without a gap needs no read, and so wins every
-// conflict with that renewal.
-func (c *change) gapForRenewals(ctx context.Context, e *entry, req *request) time.Duration {
-	if !(req.acquires || req.leaves) || req.leftGap || !c.view.hasLateHold(req) {
-		return 0
-	}
-	length := min(gapWrites*e.writeTook, req.timeout/12)
-	grants := req.acquires && c.result == nil
-	if !grants && duration(localNow()-e.gapEnd) < length { // The queue keeps at least half of the time.
-		return 0
-	}
-	gap := length - duration(localNow()-e.writtenAt)
-	if deadline, ok := ctx.Deadline(); ok {
-		gap = min(gap, time.Until(deadline)/3)
-	}
-	return max(gap, 0)
-}
-
-// hasLateHold reports whether another hold has less than half of the TTL of req left.
-func (v *view) hasLateHold(req *request) bool {
-	late := v.now + req.timeout.Microseconds()/2
-	for i := range v.doc.Holds {
-		h := &v.doc.Holds[i]
-		if end := v.holdEnd(h); h.ID != req.id && !h.isKept() && v.now < end && end < late {
-			return true
-		}
-	}
-	return false
 }

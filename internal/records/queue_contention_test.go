@@ -2,6 +2,7 @@ package records_test
 
 import (
 	"context"
+	"fmt"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -11,52 +12,76 @@ import (
 	"github.com/pawl-lock/pawl/internal/records"
 )
 
-// Each caller of a fair lock writes to the record when it joins the queue, and again when it leaves. A process with many
-// of them keeps writing, and so wins every conflict with a renewal, which has to read first.
-func TestBusyQueueLeavesTimeForARenewal(t *testing.T) {
-	const roundTrip = 20 * time.Millisecond
+// rush is a lease beside callers who write to its record as fast as that is possible.
+type rush struct {
+	lock            func(*pawl.Client) pawl.Locker
+	ttl, callersTTL time.Duration
+	processes       int           // of the callers
+	quiet           time.Duration // before the first caller, who cannot tell how long ago the lease was granted
+	interval        time.Duration // between two callers
+	together        bool          // all give up at the same instant, after the last has come
+}
+
+const rushRoundTrip = 20 * time.Millisecond
+
+// A process that keeps writing wins every conflict with a renewal, which has to read first.
+func TestBusyRecordLeavesTimeForARenewal(t *testing.T) {
+	const roundTrip = rushRoundTrip
 	const ttl = 50 * roundTrip // the documented minimum
-	cases := map[string]struct {
-		waitersTTL time.Duration
-		interval   time.Duration // between two callers
-		together   bool          // all give up at the same instant, after the last has joined
-	}{
-		"callers come and go":          {ttl, roundTrip, false},
-		"callers with a longer TTL":    {30 * ttl, roundTrip, false},
-		"callers give up all together": {30 * ttl, 10 * roundTrip, true},
+	fair := func(c *pawl.Client) pawl.Locker { return c.FairMutex("x") }
+	permit := func(c *pawl.Client) pawl.Locker { return c.Semaphore("x", 10) }
+	read := func(c *pawl.Client) pawl.Locker { return c.RWMutex("x").RLocker() }
+	cases := map[string]rush{
+		"callers come and go":          {fair, ttl, ttl, 0, 0, roundTrip, false},
+		"callers with a longer TTL":    {fair, ttl, 30 * ttl, 0, 0, roundTrip, false},
+		"callers with a shorter TTL":   {fair, ttl, ttl / 4, 0, 0, roundTrip, false},
+		"callers give up all together": {fair, ttl, 30 * ttl, 0, 0, 10 * roundTrip, true},
+		"callers after a quiet period": {fair, ttl, ttl, 0, ttl * 3 / 10, roundTrip, false},
+		"callers get permits":          {permit, ttl, ttl, 0, ttl * 3 / 10, roundTrip, false},
+		"callers get read locks":       {read, ttl, ttl, 0, ttl * 3 / 10, roundTrip, false},
 	}
 	for name, c := range cases {
-		t.Run(name, func(t *testing.T) {
-			eachStore(t, func(t *testing.T, watch bool) {
-				synctest.Test(t, func(t *testing.T) {
-					s := storeOf(steady(newMemory(), roundTrip, roundTrip), watch)
-					holder, _ := open(t, s, records.Options{})
-					waiters, _ := open(t, s, records.Options{})
-					l := must(holder.With(pawl.Options{TTL: ttl}).FairMutex("x").Lock(t.Context()))
-					defer l.Unlock()
-
-					m := waiters.With(pawl.Options{TTL: c.waitersTTL}).FairMutex("x")
-					const callers = 80
-					var wg sync.WaitGroup
-					for i := range callers {
-						patience := 30 * roundTrip
-						if c.together {
-							patience = time.Duration(callers-i) * c.interval
-						}
-						wg.Go(func() {
-							ctx, cancel := context.WithTimeout(t.Context(), patience)
-							defer cancel()
-							m.Do(ctx, func(context.Context) error { return nil })
-						})
-						time.Sleep(c.interval)
-					}
-					wg.Wait()
-					time.Sleep(2 * callers * roundTrip) // They leave in the background.
-					if err := l.Err(); err != nil {
-						t.Error(err)
-					}
+		for _, c.processes = range []int{1, 5} {
+			t.Run(fmt.Sprintf("%s/%d processes", name, c.processes), func(t *testing.T) {
+				eachStore(t, func(t *testing.T, watch bool) {
+					synctest.Test(t, func(t *testing.T) { c.run(t, watch) })
 				})
 			})
+		}
+	}
+}
+
+func (r rush) run(t *testing.T, watch bool) {
+	s := storeOf(steady(newMemory(), rushRoundTrip, rushRoundTrip), watch)
+	process := func(ttl time.Duration) pawl.Locker {
+		c, _ := open(t, s, records.Options{})
+		return r.lock(c.With(pawl.Options{TTL: ttl}))
+	}
+	l := must(process(r.ttl).Lock(t.Context()))
+	defer l.Unlock()
+	var locks []pawl.Locker
+	for range r.processes {
+		locks = append(locks, process(r.callersTTL))
+	}
+	time.Sleep(r.quiet)
+
+	const callers = 90
+	var wg sync.WaitGroup
+	for i := range callers {
+		patience := 30 * rushRoundTrip
+		if r.together {
+			patience = time.Duration(callers-i) * r.interval
+		}
+		wg.Go(func() {
+			ctx, cancel := context.WithTimeout(t.Context(), patience)
+			defer cancel()
+			locks[i%len(locks)].Do(ctx, func(context.Context) error { return nil })
 		})
+		time.Sleep(r.interval)
+	}
+	wg.Wait()
+	time.Sleep(2 * callers * rushRoundTrip) // They leave in the background.
+	if err := l.Err(); err != nil {
+		t.Error(err)
 	}
 }

@@ -31,8 +31,6 @@ type request struct {
 	renewed        []string // those of them that apply has found and renewed
 	inDoubt        bool     // an earlier renewal may have been applied, so its holder may have less time than the record shows
 	acquires       bool     // it is a Try
-	leaves         bool     // it is a Leave
-	leftGap        bool     // it has paused for a late renewal: see gapForRenewals
 	readOnly       bool
 	writeOnSuccess bool // nothing is written if apply fails
 

@@ -15,7 +15,7 @@ import (
 // record again. It never leaves Driver.do.
 var errNextRound = errors.New("the request needs another round")
 
-// errContended ends a Try or a renewal that has lost its time to other processes, and has none for another round.
+// errContended ends a request that has lost its time to other processes, and has none for another round.
 var errContended = fmt.Errorf("other processes keep changing its record: use more names, or a backend for high "+
 	"contention (%w)", driver.ErrNotDone)
 
@@ -95,10 +95,8 @@ func (x *execution) showsLastWrite(s *snapshot) bool {
 // yieldToRenewals returns nil if c may be written now. Otherwise the round ends with its result. It decides only who
 // goes first, and never who holds the lock.
 func (x *execution) yieldToRenewals(ctx context.Context, c *change) error {
-	if gap := c.gapForRenewals(ctx, x.e, x.req); gap > 0 {
-		x.req.leftGap = true
-		x.e.gapEnd = localNow() + gap.Microseconds()
-		return x.pause(ctx, gap)
+	if err := x.leaveGap(ctx, c); err != nil {
+		return err
 	}
 	if x.cached {
 		if c.view.backlog(x.req) >= minBacklog || c.view.yieldsToOneHold(x.req) {
