@@ -34,6 +34,7 @@ func init() {
 		"renewal/after connections were dropped": {"tries each idle connection": triesDeadConnections},
 		"renewal/under load on other names":      {"queues renewals behind acquisitions": oneConnection()},
 		"renewal/among other holders":            {"lets acquisitions win every conflict": losesConflicts()},
+		"renewal/beside a busy queue":            {"lets waiters win every conflict": losesToWaiters()},
 		"expiry/dead candidates":                 {"waits for each dead candidate": waitsForEach()},
 		"expiry/free or shown as held": {
 			"hides a hold that still blocks":   hidesExpired,
@@ -43,7 +44,7 @@ func init() {
 	})
 	for _, name := range []string{"winner/all who fit", "winner/after its own Unlock", "outage/calls return in time",
 		"renewal/after connections were dropped", "renewal/under load on other names", "renewal/among other holders",
-		"expiry/free or shown as held"} {
+		"renewal/beside a busy queue", "expiry/free or shown as held"} {
 		alone[name] = true
 	}
 }
@@ -157,6 +158,25 @@ func losesConflicts() hooks {
 		grant: func(r driver.Request, _ *driver.Grant) { acquired.set(r.Name, time.Now()) },
 		renew: func(d *bad, hs []driver.Hold) []error {
 			if time.Since(acquired.get(hs[0].Name)) < 200*time.Millisecond {
+				return slices.Repeat([]error{errors.New("conflict")}, len(hs))
+			}
+			return d.Driver.Renew(context.Background(), hs)
+		},
+	}
+}
+
+// losesToWaiters fails a renewal if a request for the name was refused a short time ago.
+func losesToWaiters() hooks {
+	var refused memory[string, time.Time]
+	return hooks{
+		try: func(_ context.Context, p *badPlace, err error) error {
+			if errors.Is(err, driver.ErrHeld) {
+				refused.set(p.r.Name, time.Now())
+			}
+			return err
+		},
+		renew: func(d *bad, hs []driver.Hold) []error {
+			if time.Since(refused.get(hs[0].Name)) < hs[0].TTL/2 {
 				return slices.Repeat([]error{errors.New("conflict")}, len(hs))
 			}
 			return d.Driver.Renew(context.Background(), hs)

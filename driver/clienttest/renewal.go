@@ -2,6 +2,7 @@ package clienttest
 
 import (
 	"context"
+	"slices"
 	"sync"
 	"time"
 
@@ -69,6 +70,27 @@ var renewalCases = []Case{
 					load = append(load, semaphore, semaphore)
 				}
 				return leases, load
+			})
+		},
+	},
+	{
+		Name:     "beside a busy queue",
+		Sentence: "The holder of a fair mutex keeps it while many callers of another client join its queue and give up.",
+		with:     fair.with,
+		last:     true, // It can saturate a slow server.
+		check: func(c *run) {
+			c.keepsLeases(func(ttl time.Duration) ([]*pawl.Lease, []pawl.Locker) {
+				distant := func(o pawl.Options) pawl.Locker {
+					n, proxy := c.proxiedNode(o)
+					c.connected(n)
+					if proxy != nil {
+						proxy.Delay(ttl / 150)
+					}
+					return n.FairMutex(c.name)
+				}
+				caller := distant(pawl.Options{TTL: ttl, Wait: ttl / 4})
+				holder := distant(pawl.Options{TTL: ttl})
+				return []*pawl.Lease{c.acquire(holder, 0)}, slices.Repeat([]pawl.Locker{caller}, 100)
 			})
 		},
 	},
