@@ -151,12 +151,15 @@ func checkTickMissed(a *analysis) {
 	}
 }
 
-// abandoned reports whether a node may have stopped between claiming the tick that is due and running it, on a backend
-// where no other node takes it over.
+// abandoned reports whether a node may have stopped between claiming the tick that is due and running it, while no other
+// node can take it over: on this backend, or before the next tick.
 func (a *analysis) abandoned(due Moment) bool {
 	claiming := span{due, due + a.Program.Jitter.Std() + a.roundTrips(8)}
-	return a.Traits.NoTakeover && slices.ContainsFunc(a.calls[scheduleName], func(c *Call) bool {
-		return claiming.overlaps(span{c.waiting().to, c.Ended + 1})
+	next := due + a.Program.Period.Std()
+	return slices.ContainsFunc(a.calls[scheduleName], func(c *Call) bool {
+		stopping := span{c.waiting().to, c.Ended + 1}
+		noticedLate := a.Traits.Poll > 0 && c.Ended+a.Traits.Poll+a.roundTrips(8) > next
+		return claiming.overlaps(stopping) && (a.Traits.NoTakeover || noticedLate)
 	})
 }
 

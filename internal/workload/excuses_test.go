@@ -155,3 +155,28 @@ func TestDamageMayUseAnAttemptWithoutARun(t *testing.T) {
 		})
 	}
 }
+
+func TestAbandonedTickMayWaitForAPoll(t *testing.T) {
+	const due = 2 * time.Second
+	standby := Step{Do: "schedule", Locks: []Lock{jobMutex}, Timeout: 5 * second}
+
+	cases := map[string]struct {
+		poll     time.Duration
+		stops    Duration
+		rejected bool
+	}{
+		"until the next tick": {600 * time.Millisecond, 1900 * millisecond, false},
+		"for a shorter time":  {400 * time.Millisecond, 1900 * millisecond, true},
+		"without polls":       {0, 1900 * millisecond, true},
+		"without a claim":     {600 * time.Millisecond, 2200 * millisecond, true},
+	}
+	for name, c := range cases {
+		t.Run(name, func(t *testing.T) {
+			stopping := Step{Do: "schedule", Locks: []Lock{jobMutex}, Timeout: c.stops}
+			h := recordWith(t, Traits{Poll: c.poll}, stopping, standby)
+			h.Calls[0].Ended += 600 * time.Millisecond
+			h.Runs = slices.DeleteFunc(h.Runs, func(r *Run) bool { return r.Due == due })
+			expect(t, h, "tick-missed", c.rejected)
+		})
+	}
+}
