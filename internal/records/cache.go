@@ -27,9 +27,7 @@ type entry struct {
 	writtenAt int64
 	writeTook time.Duration
 
-	// Of the last gap for renewals; guarded by busy.
-	gapSeq int64 // of the version that began it
-	gapEnd int64
+	gaps gaps // guarded by busy
 
 	// Guarded by Driver.mu.
 	refs      int // requests and listeners

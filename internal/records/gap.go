@@ -7,8 +7,8 @@ import (
 )
 
 // A process that writes without a gap needs no read, and so wins every conflict with a renewal. Several processes that
-// compete for a record leave no gap either. So all other writes pause after certain versions of a record that has a
-// holder. The sequence number selects those versions, which makes the gaps of all processes coincide.
+// compete for a record leave no gap either. So all other writes pause after certain versions of a busy record that has
+// a holder. The sequence number selects those versions, so the gaps of all processes coincide.
 //
 // Gaps do not wait for a renewal to be late, because other processes cannot tell: a record states no TTL, and a reader
 // does not know how old the time left in it is.
@@ -17,45 +17,61 @@ const (
 	gapRoundTrips = 5 // the length of a gap
 	gapsPerHold   = 8 // about this many gaps fit into the time that a hold has left
 	minGapPeriod  = 4 // writes between two gaps
+
+	// A record needs gaps after minBusyWrites writes, with no more than maxBusyRoundTrips for each on average.
+	minBusyWrites     = 3
+	maxBusyRoundTrips = 8
 )
+
+// gaps is what a process remembers about the gaps of one record.
+type gaps struct {
+	// The record has been written often since this version, and this local time.
+	busySeq, busySince int64
+
+	// The version that began the last gap, and the local time of its end.
+	seq, end int64
+}
 
 // leaveGap returns nil if c may be written without a gap. Otherwise the round ends with its result.
 func (x *execution) leaveGap(ctx context.Context, c *change) error {
 	roundTrip := max(x.e.writeTook, x.elapsed())
-	gap := x.gapLeft(c, roundTrip)
+	if x.req.renews != nil || roundTrip <= 0 {
+		return nil
+	}
+	gap := x.e.gaps.left(c, roundTrip, x.req.timeout/10)
 	switch {
 	case gap <= 0:
 		return nil
 	case hasTime(ctx, gap+3*roundTrip):
 		return x.pause(ctx, gap)
-	case x.req.writeOnSuccess && x.isOccasional(roundTrip): // Nobody would retry it.
-		return nil
 	}
 	return x.giveWay(c, errContended)
 }
 
-// isOccasional reports whether the request has had no conflict, and its process has not written to the record lately.
-func (x *execution) isOccasional(roundTrip time.Duration) bool {
-	wroteLately := x.e.writtenAt != 0 && duration(localNow()-x.e.writtenAt) < 4*gapRoundTrips*roundTrip
-	return x.conflicts == 0 && !wroteLately
+// left returns how much is left of the gap that follows the version on which c is based. A gap lasts for limit at most.
+func (g *gaps) left(c *change, roundTrip, limit time.Duration) time.Duration {
+	v := c.view
+	busy := g.observe(v, roundTrip)
+	holdLeft, held := c.shortestOtherHold()
+	if !busy || !held || v.doc.Seq%gapPeriod(holdLeft, roundTrip) != 0 {
+		return 0
+	}
+	if g.seq != v.doc.Seq {
+		g.seq = v.doc.Seq
+		g.end = v.received + min(gapRoundTrips*roundTrip, limit).Microseconds()
+	}
+	return duration(g.end - localNow())
 }
 
-// gapLeft returns how much is left of the gap that follows the version on which c is based.
-func (x *execution) gapLeft(c *change, roundTrip time.Duration) time.Duration {
-	left, ok := c.shortestOtherHold()
-	if !ok || x.req.renews != nil || roundTrip <= 0 {
-		return 0
+// observe counts the writes up to v, and reports whether the record is busy.
+func (g *gaps) observe(v *view, roundTrip time.Duration) (busy bool) {
+	writes := v.doc.Seq - g.busySeq
+	roundTrips := int64(duration(v.now-g.busySince) / roundTrip)
+	if g.busySeq == 0 || writes < roundTrips/maxBusyRoundTrips {
+		g.busySeq, g.busySince = v.doc.Seq, v.now
+		return false
 	}
-	v := c.view
-	if v.doc.Seq%gapPeriod(left, roundTrip) != 0 {
-		return 0
-	}
-	if x.e.gapSeq != v.doc.Seq {
-		length := min(gapRoundTrips*roundTrip, x.req.timeout/10)
-		x.e.gapSeq = v.doc.Seq
-		x.e.gapEnd = v.received + length.Microseconds()
-	}
-	return duration(x.e.gapEnd - localNow())
+	return writes >= minBusyWrites
 }
 
 // gapPeriod returns the number of writes between two gaps. It is a power of two, so that processes with different

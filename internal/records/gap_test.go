@@ -27,7 +27,7 @@ const rushRoundTrip = 20 * time.Millisecond
 // A process that keeps writing wins every conflict with a renewal, which has to read first.
 func TestBusyRecordLeavesTimeForARenewal(t *testing.T) {
 	const roundTrip = rushRoundTrip
-	const ttl = 50 * roundTrip // the documented minimum
+	const ttl = 50 * roundTrip // the documented minimum, and half of that for shared locks
 	fair := func(c *pawl.Client) pawl.Locker { return c.FairMutex("x") }
 	permit := func(c *pawl.Client) pawl.Locker { return c.Semaphore("x", 10) }
 	read := func(c *pawl.Client) pawl.Locker { return c.RWMutex("x").RLocker() }
@@ -37,8 +37,8 @@ func TestBusyRecordLeavesTimeForARenewal(t *testing.T) {
 		"callers with a shorter TTL":   {fair, ttl, ttl / 4, 0, 0, roundTrip, false},
 		"callers give up all together": {fair, ttl, 30 * ttl, 0, 0, 10 * roundTrip, true},
 		"callers after a quiet period": {fair, ttl, ttl, 0, ttl * 3 / 10, roundTrip, false},
-		"callers get permits":          {permit, ttl, ttl, 0, ttl * 3 / 10, roundTrip, false},
-		"callers get read locks":       {read, ttl, ttl, 0, ttl * 3 / 10, roundTrip, false},
+		"callers get permits":          {permit, 2 * ttl, 2 * ttl, 0, ttl * 6 / 10, roundTrip, false},
+		"callers get read locks":       {read, 2 * ttl, 2 * ttl, 0, ttl * 6 / 10, roundTrip, false},
 	}
 	for name, c := range cases {
 		for _, c.processes = range []int{1, 5} {
@@ -65,7 +65,7 @@ func (r rush) run(t *testing.T, watch bool) {
 	}
 	time.Sleep(r.quiet)
 
-	const callers = 90
+	callers := int(r.ttl/rushRoundTrip) * 2
 	var wg sync.WaitGroup
 	for i := range callers {
 		patience := 30 * rushRoundTrip
@@ -80,7 +80,7 @@ func (r rush) run(t *testing.T, watch bool) {
 		time.Sleep(r.interval)
 	}
 	wg.Wait()
-	time.Sleep(2 * callers * rushRoundTrip) // They leave in the background.
+	time.Sleep(3 * r.ttl) // They leave in the background.
 	if err := l.Err(); err != nil {
 		t.Error(err)
 	}
