@@ -3,6 +3,7 @@ package redlock_test
 import (
 	"context"
 	"errors"
+	"sync"
 	"testing"
 	"time"
 
@@ -37,4 +38,55 @@ func TestWaiterThatKeepsRetryingReleasesItsVote(t *testing.T) {
 			t.Error("the waiter still has its vote after twelve round trips")
 		}
 	})
+}
+
+// Several waiters that fit together have the first member's vote. At each other member one of them has a vote too, and a
+// waiter that needs the whole name stands between it and the rest.
+func TestWaitersWithPriorityDoNotBlockEachOther(t *testing.T) {
+	cases := map[string]struct {
+		members     int
+		part, whole func(*pawl.Client) pawl.Locker
+	}{
+		"permits": {3,
+			func(c *pawl.Client) pawl.Locker { return c.Semaphore("n", 2) },
+			func(c *pawl.Client) pawl.Locker { return c.Semaphore("n", 2).Weight(2) }},
+		"readers": {5,
+			func(c *pawl.Client) pawl.Locker { return c.RWMutex("n").RLocker() },
+			func(c *pawl.Client) pawl.Locker { return c.RWMutex("n") }},
+	}
+	for name, c := range cases {
+		t.Run(name, func(t *testing.T) {
+			bubble(t, func(t *testing.T) {
+				q := backends(c.members)
+				client := func(lag func(member int) time.Duration) *pawl.Client {
+					c, wires := q.client(t, equidistant)
+					for i, w := range wires {
+						w.set(distant(lag(i), roundTrip))
+					}
+					return c
+				}
+				locks := []pawl.Locker{c.whole(client(func(int) time.Duration { return roundTrip / 10 }))}
+				for near := 1; near < c.members; near++ {
+					locks = append(locks, c.part(client(func(member int) time.Duration {
+						if member == 0 || member == near {
+							return 0
+						}
+						return roundTrip / 5
+					})))
+				}
+
+				ctx, cancel := context.WithTimeout(t.Context(), 40*roundTrip)
+				defer cancel()
+				var wg sync.WaitGroup
+				for _, l := range locks {
+					wg.Go(func() {
+						if err := l.Do(ctx, func(context.Context) error { return nil }); err != nil {
+							t.Error(err)
+						}
+					})
+				}
+				wg.Wait()
+			})
+		})
+	}
 }
