@@ -151,15 +151,29 @@ func checkTickMissed(a *analysis) {
 	}
 }
 
-// abandoned reports whether a node may have stopped between claiming the tick that is due and running it, while no other
-// node can take it over: on this backend, or before the next tick.
+// abandoned reports whether a node may have stopped between claiming a tick and running it, at the cost of the tick
+// that is due. On some backends no other node takes a tick over. With SkipMissed, one that polls skips the tick if the
+// next is due before it notices, and also all ticks until then.
 func (a *analysis) abandoned(due Moment) bool {
-	claiming := span{due, due + a.Program.Jitter.Std() + a.roundTrips(8)}
-	next := due + a.Program.Period.Std()
+	period := a.Program.Period.Std()
 	return slices.ContainsFunc(a.calls[scheduleName], func(c *Call) bool {
 		stopping := span{c.waiting().to, c.Ended + 1}
-		noticedLate := a.Traits.Poll > 0 && c.Ended+a.Traits.Poll+a.roundTrips(8) > next
-		return claiming.overlaps(stopping) && (a.Traits.NoTakeover || noticedLate)
+		mayHaveClaimed := func(tick Moment) bool {
+			return stopping.overlaps(span{tick, tick + a.Program.Jitter.Std() + a.roundTrips(8)})
+		}
+		if a.Traits.NoTakeover && mayHaveClaimed(due) {
+			return true
+		}
+		if a.Traits.Poll == 0 || !a.Program.SkipMissed {
+			return false
+		}
+		noticed := c.Ended + a.idleLimit()
+		for tick := due; tick > stopping.from-period; tick -= period {
+			if mayHaveClaimed(tick) && noticed > max(due, tick+period) {
+				return true
+			}
+		}
+		return false
 	})
 }
 

@@ -156,26 +156,33 @@ func TestDamageMayUseAnAttemptWithoutARun(t *testing.T) {
 	}
 }
 
+// A node stops while it claims the tick of 2 s, and returns at 2.5 s.
 func TestAbandonedTickMayWaitForAPoll(t *testing.T) {
-	const due = 2 * time.Second
-	standby := Step{Do: "schedule", Locks: []Lock{jobMutex}, Timeout: 5 * second}
+	const slowPoll, fastPoll = 400 * time.Millisecond, 100 * time.Millisecond
+	standby := Step{Do: "schedule", Locks: []Lock{jobMutex}, Timeout: 7 * second}
 
 	cases := map[string]struct {
-		poll     time.Duration
-		stops    Duration
-		rejected bool
+		poll       time.Duration
+		stops      Duration
+		skipMissed bool
+		missing    Moment
+		rejected   bool
 	}{
-		"until the next tick": {600 * time.Millisecond, 1900 * millisecond, false},
-		"for a shorter time":  {400 * time.Millisecond, 1900 * millisecond, true},
-		"without polls":       {0, 1900 * millisecond, true},
-		"without a claim":     {600 * time.Millisecond, 2200 * millisecond, true},
+		"that tick":             {slowPoll, 1900 * millisecond, true, 2 * time.Second, false},
+		"the next tick":         {slowPoll, 1900 * millisecond, true, 3 * time.Second, false},
+		"a tick after the poll": {slowPoll, 1900 * millisecond, true, 4 * time.Second, true},
+		"a poll in time":        {fastPoll, 1900 * millisecond, true, 2 * time.Second, true},
+		"without polls":         {0, 1900 * millisecond, true, 2 * time.Second, true},
+		"without a claim":       {slowPoll, 2200 * millisecond, true, 2 * time.Second, true},
+		"without SkipMissed":    {slowPoll, 1900 * millisecond, false, 2 * time.Second, true},
 	}
 	for name, c := range cases {
 		t.Run(name, func(t *testing.T) {
 			stopping := Step{Do: "schedule", Locks: []Lock{jobMutex}, Timeout: c.stops}
 			h := recordWith(t, Traits{Poll: c.poll}, stopping, standby)
-			h.Calls[0].Ended += 600 * time.Millisecond
-			h.Runs = slices.DeleteFunc(h.Runs, func(r *Run) bool { return r.Due == due })
+			h.Program.SkipMissed = c.skipMissed
+			h.Calls[0].Ended = 2500 * time.Millisecond
+			h.Runs = slices.DeleteFunc(h.Runs, func(r *Run) bool { return r.Due == c.missing })
 			expect(t, h, "tick-missed", c.rejected)
 		})
 	}
