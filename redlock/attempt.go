@@ -24,6 +24,12 @@ type attempt struct {
 	contest contest
 }
 
+// ended returns when the attempt failed.
+func (a *attempt) ended() driver.Instant { return a.started.Add(a.took) }
+
+// roundTrip estimates the time of a request from an attempt that failed.
+func (a *attempt) roundTrip() time.Duration { return max(a.took, minSplitDelay) }
+
 // last returns the end of the interval that begins with token.
 func (a *attempt) last(token int64) int64 {
 	if token == 0 {

@@ -26,6 +26,7 @@ type claim struct {
 
 	attempt attempt
 	splits  int            // votes released because nobody had a majority
+	movedAt driver.Instant // when it last got a vote, or moved up in a queue
 	retryAt driver.Instant // when to notify the waiter after a split vote; 0: not at all
 
 	grant     driver.Grant   // as reported to the client; zero until then
@@ -75,6 +76,7 @@ type voter struct {
 
 	refusals  int            // in this attempt
 	refusedAt driver.Instant // when the last one arrived
+	ahead     int            // waiters ahead of the claim, by the last response; negative: unknown
 
 	inDoubt  bool           // a release has failed, but may have been applied
 	leftover bool           // the member has the claim among its leftovers

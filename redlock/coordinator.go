@@ -51,6 +51,7 @@ func (c *claim) applyLocked(v *voter, r reply) {
 	switch r.op {
 	case opVote:
 		v.err = r.err
+		c.notePositionLocked(v, r.err)
 		switch {
 		case r.err == nil:
 			v.state, v.vote, v.raised, v.queue = granted, r.vote, 0, nil
@@ -112,9 +113,11 @@ func (c *claim) advanceLocked() {
 		}
 		return at <= now
 	}
-	switch {
-	case c.phase == phaseVoting:
+	if c.phase == phaseVoting {
 		c.tallyLocked(due)
+	}
+	c.schedulePollLocked()
+	switch {
 	case c.phase == phaseWaiting && c.retryAt != 0 && due(c.retryAt):
 		c.retryAt, c.signal = 0, driver.Changed
 	case c.phase == phaseHeld && c.lostAt != 0 && due(max(c.lostAt.Add(c.timeout()), c.until)):

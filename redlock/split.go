@@ -14,10 +14,6 @@ import (
 // voted for keeps its votes, and the others release theirs. So the first member's order prevails. Clients that list the
 // members in different orders fall back on the timeout of a kept vote.
 //
-// Several readers, or waiters for permits, can have the first member's vote. A waiter that needs more can stand between
-// them at other members. It has no vote to release, and their votes block it. So they release theirs after a few round
-// trips.
-//
 // Releasing a vote costs the position in that member's queue. A waiter that rejoined each queue right after losing it
 // could stay out of step for ever, and get one vote at a time while others win with the rest. So it stays out of those
 // queues until too few positions are left for a grant, and then rejoins them all at once.
@@ -26,12 +22,12 @@ const (
 	minSplitDelay = 2 * time.Millisecond
 	maxSplitDelay = 500 * time.Millisecond
 
-	maxKeptRoundTrips = 6 // for which a waiter keeps a vote that another may need
+	maxKeptRoundTrips = 6 // for which a waiter without priority keeps a vote
 )
 
 // keepVoteUntilLocked returns until when a waiter without a majority keeps a vote.
 func (c *claim) keepVoteUntilLocked(v *voter) driver.Instant {
-	failed, roundTrip := c.attempt.started.Add(c.attempt.took), max(c.attempt.took, minSplitDelay)
+	failed, roundTrip := c.attempt.ended(), c.attempt.roundTrip()
 	latest := v.vote.sent.Add(c.timeout())
 	switch {
 	case v.err != nil: // it cannot count
@@ -39,8 +35,8 @@ func (c *claim) keepVoteUntilLocked(v *voter) driver.Instant {
 	case c.need == c.d.majority && c.holderLocked() != nil:
 		// Its release may be on the way to the other members. Where a grant needs more votes, it may be a waiter.
 		return min(failed.Add(4*roundTrip), latest)
-	case c.hasPriorityLocked() && c.isBehindWaiterLocked():
-		return min(v.vote.sent.Add(maxKeptRoundTrips*roundTrip), latest)
+	case c.hasPriorityLocked() && c.isShared():
+		return c.keepSharedVoteUntilLocked(v)
 	case c.hasPriorityLocked():
 		return latest
 	}
@@ -58,17 +54,6 @@ func (c *claim) hasPriorityLocked() bool {
 	return false
 }
 
-// isBehindWaiterLocked reports whether a claim that can share the name may have another waiter ahead at a member.
-func (c *claim) isBehindWaiterLocked() bool {
-	if c.r.Kind != driver.Permits && c.r.Kind != driver.Read {
-		return false
-	}
-	return c.countLocked(func(v *voter) bool {
-		held, refused := errors.AsType[*driver.HeldError](v.err)
-		return refused && held.Ahead != 0
-	}) > 0
-}
-
 // hasPosition reports whether the member has voted, or works and has the claim in its queue.
 func (v *voter) hasPosition() bool {
 	return v.hasVote() || (v.state == queued && (v.err == nil || errors.Is(v.err, driver.ErrHeld)))
@@ -80,7 +65,7 @@ func (c *claim) mustRejoinLocked() bool { return c.countLocked((*voter).hasPosit
 // rejoinLocked schedules another attempt if a waiter that has released a vote must rejoin the queues.
 func (c *claim) rejoinLocked() {
 	if c.retryAt == 0 && c.mustRejoinLocked() {
-		delay := task.Backoff(max(c.attempt.took, minSplitDelay), maxSplitDelay, c.splits)
+		delay := task.Backoff(c.attempt.roundTrip(), maxSplitDelay, c.splits)
 		c.retryAt = driver.Now().Add(jitter(delay))
 		c.splits++
 	}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -89,4 +90,39 @@ func TestWaitersWithPriorityDoNotBlockEachOther(t *testing.T) {
 			})
 		})
 	}
+}
+
+// The waiter that is first at the first member is last at the others. Each waiter ahead gets a vote and releases it, which
+// together takes longer than NodeTimeout.
+func TestWaiterWithPriorityKeepsItsVoteWhileItMovesUp(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		const waiters = 8
+		q := backends(3)
+		var first atomic.Int32
+		var wg sync.WaitGroup
+		for i := 1; i <= waiters; i++ {
+			c, wires := q.client(t, equidistant)
+			for member, w := range wires {
+				position := i
+				if member > 0 {
+					position = waiters + 1 - i
+				}
+				w.set(distant(time.Duration(position)*roundTrip/100, roundTrip))
+			}
+			all := c.With(pawl.Options{TTL: 50 * roundTrip}).Semaphore("n", 2).Weight(2)
+			wg.Go(func() {
+				err := all.Do(t.Context(), func(context.Context) error {
+					first.CompareAndSwap(0, int32(i))
+					return nil
+				})
+				if err != nil {
+					t.Error(err)
+				}
+			})
+		}
+		wg.Wait()
+		if got := first.Load(); got != 1 {
+			t.Errorf("waiter %d was served first, want waiter 1", got)
+		}
+	})
 }
