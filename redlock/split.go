@@ -3,6 +3,7 @@ package redlock
 import (
 	"errors"
 	"math/rand/v2"
+	"slices"
 	"time"
 
 	"github.com/pawl-lock/pawl/driver"
@@ -35,6 +36,9 @@ func (c *claim) keepVoteUntilLocked(v *voter) driver.Instant {
 	case c.need == c.d.majority && c.holderLocked() != nil:
 		// Its release may be on the way to the other members. Where a grant needs more votes, it may be a waiter.
 		return min(failed.Add(4*roundTrip), latest)
+	case c.hasPriorityLocked() && c.mismatchesFirstLocked():
+		// That member may have voted for a rival with priority, or may be of no use to anyone.
+		return min(v.vote.sent.Add(maxKeptRoundTrips*roundTrip), latest)
 	case c.hasPriorityLocked() && c.isShared():
 		return c.keepSharedVoteUntilLocked(v)
 	case c.hasPriorityLocked():
@@ -52,6 +56,12 @@ func (c *claim) hasPriorityLocked() bool {
 		}
 	}
 	return false
+}
+
+// mismatchesFirstLocked reports whether the name has another kind or limit at a member before the claim's first vote.
+func (c *claim) mismatchesFirstLocked() bool {
+	first := slices.IndexFunc(c.voters, func(v voter) bool { return v.hasVote() || errors.Is(v.err, driver.ErrMismatch) })
+	return first >= 0 && !c.voters[first].hasVote()
 }
 
 // hasPosition reports whether the member has voted, or works and has the claim in its queue.

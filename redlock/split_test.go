@@ -126,3 +126,36 @@ func TestWaiterWithPriorityKeepsItsVoteWhileItMovesUp(t *testing.T) {
 		}
 	})
 }
+
+// The first member has voted for a rival that uses the name in another way, and that needs the second member's vote.
+func TestWaiterThatMismatchesAtTheFirstMemberYields(t *testing.T) {
+	permits := func(n, limit int) func(*driver.Request) {
+		return func(r *driver.Request) { r.Kind, r.Permits, r.Limit = driver.Permits, n, limit }
+	}
+	mutex := func(*driver.Request) {}
+	cases := map[string]struct{ rival, waiter func(*driver.Request) }{
+		"another limit": {permits(1, 1), permits(3, 4)},
+		"another kind":  {permits(1, 1), mutex},
+	}
+	for name, c := range cases {
+		t.Run(name, func(t *testing.T) {
+			bubble(t, func(t *testing.T) {
+				q := backends(3)
+				try(t, q[0].Share(), request(c.rival))
+				try(t, q[2].Share(), request(c.waiter, func(r *driver.Request) { r.Permits = max(r.Permits, r.Limit) }))
+				d, wires := q.process(t, nil)
+				for _, w := range wires {
+					w.set(slow(roundTrip))
+				}
+				wires[0].set(slow(roundTrip * 11 / 10)) // The refusal arrives before the mismatch.
+				_, _, _, err := try(t, d, request(c.waiter, waits))
+				wantIs(t, "Try", err, driver.ErrHeld)
+				time.Sleep(8 * roundTrip)
+				if q[1:2].holds("n") > 0 {
+					t.Error("the waiter still has its vote after eight round trips")
+				}
+				time.Sleep(time.Second) // for the requests in flight
+			})
+		})
+	}
+}
