@@ -23,7 +23,7 @@ const (
 	minSplitDelay = 2 * time.Millisecond
 	maxSplitDelay = 500 * time.Millisecond
 
-	maxKeptRoundTrips = 6 // for which a waiter without priority keeps a vote
+	maxKeptRoundTrips = 6 // for which a waiter keeps a vote if a rival may have priority
 )
 
 // keepVoteUntilLocked returns until when a waiter without a majority keeps a vote.

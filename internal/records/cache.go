@@ -23,11 +23,8 @@ type entry struct {
 
 	renewalInDoubt bool // the last write of a renewal had an unknown outcome; guarded by busy
 
-	// Of the last successful write; guarded by busy.
-	writtenAt int64
-	writeTook time.Duration
-
-	gaps gaps // guarded by busy
+	writeTook time.Duration // the last successful write; guarded by busy
+	gaps      gaps          // guarded by busy
 
 	// Guarded by Driver.mu.
 	refs      int // requests and listeners

@@ -161,7 +161,7 @@ func (v *view) yield(req *request, previous *snapshot, roundTrip time.Duration) 
 		return 0, nil
 	case congested && req.acquires:
 		return 0, errCongested
-	case previous == nil:
+	case previous == nil: // With a short TTL, a longer pause would leave a renewal no time for a second conflict.
 		return min(8*roundTrip, maxRecheck, req.timeout/25), nil
 	case congested && v.renewedSince(previous):
 		return task.Jitter(min(time.Duration(backlog)*2*roundTrip, maxYield)), nil

@@ -210,8 +210,7 @@ func (d *Driver) write(ctx context.Context, e *entry, req *request, c *change, b
 		d.invalidate(e)
 		return nil, err
 	}
-	e.writtenAt = localNow()
-	e.writeTook = duration(e.writtenAt - sent)
+	e.writeTook = duration(localNow() - sent)
 	d.clock.update(o.Now, sent)
 	s := c.view.written(o, c.doc)
 	d.install(e, before, s, fromWrite)
