@@ -168,14 +168,18 @@ func (c *core) wait(ctx context.Context, w *waiter) waiterState {
 // dispatchLocked wakes the waiters that can proceed, and deletes q if it is empty. It follows every change of q.
 func (c *core) dispatchLocked(q *localQueue) {
 	c.handOffSparesLocked(q)
-	for _, list := range [...]*waitList{&q.locks, &q.tries} {
-		for w := q.next(list); w != nil && c.advanceLocked(w); w = q.next(list) {
-			w.wake()
-		}
-	}
+	c.advanceListLocked(q, &q.locks)
+	c.advanceListLocked(q, &q.tries)
 	c.dropVacatedLocked(q)
 	if q.locks.head == nil && q.tries.head == nil && q.ordered.head == nil && q.holds == 0 {
 		delete(c.queues, q.key)
+	}
+}
+
+// advanceListLocked moves on the waiters of list, which is q.locks or q.tries, until one has to wait.
+func (c *core) advanceListLocked(q *localQueue, list *waitList) {
+	for w := q.next(list); w != nil && c.advanceLocked(w); w = q.next(list) {
+		w.wake()
 	}
 }
 

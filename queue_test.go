@@ -300,6 +300,44 @@ func TestInspectCountsAnInheritedPositionOnce(t *testing.T) {
 	})
 }
 
+// Lock calls are served before TryLock calls, and their errors are not shared with a call that has other options.
+func TestTryLockIsNotStarvedByRejectedLocks(t *testing.T) {
+	for name, locker := range map[string]func(*pawl.Client) pawl.Locker{
+		"mutex":     func(c *pawl.Client) pawl.Locker { return c.Mutex("x") },
+		"writer":    func(c *pawl.Client) pawl.Locker { return c.RWMutex("x") },
+		"reader":    func(c *pawl.Client) pawl.Locker { return c.RWMutex("x").RLocker() },
+		"semaphore": func(c *pawl.Client) pawl.Locker { return c.Semaphore("x", 1) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			inWorld(t, func(t *world) {
+				other, _ := t.process(pawl.Options{})
+				held, err := other.Election("x").Campaign(t.Context(), "other")
+				if err != nil {
+					t.Fatal(err)
+				}
+				defer held.Unlock()
+				c, wire := t.process(pawl.Options{})
+				wire.all("Try", fault{Before: 100 * time.Millisecond})
+				ctx, cancel := context.WithCancel(t.Context())
+				var callers sync.WaitGroup
+				callers.Go(func() {
+					for ctx.Err() == nil {
+						callers.Go(func() { locker(c).Do(ctx, nothing) })
+						time.Sleep(10 * time.Millisecond)
+					}
+				})
+				time.Sleep(time.Second / 2)
+				err = locker(c.With(pawl.Options{TTL: time.Hour})).TryDo(t.Context(), nothing)
+				if !errors.Is(err, pawl.ErrMismatch) {
+					t.Errorf("TryDo: %v, want ErrMismatch", err)
+				}
+				cancel()
+				callers.Wait()
+			})
+		})
+	}
+}
+
 // Lock calls are served before TryLock calls, and here they always fill the window or request all permits.
 func TestTryLockOfASharedLockIsNotStarvedByLocks(t *testing.T) {
 	type locker func(*pawl.Client) pawl.Locker
