@@ -23,11 +23,11 @@ func (c *claim) isShared() bool { return c.r.Kind == driver.Permits || c.r.Kind 
 
 // notePositionLocked records the response to a request for a vote.
 func (c *claim) notePositionLocked(v *voter, err error) {
-	ahead := 0
+	ahead := -1 // unknown
 	if held, ok := errors.AsType[*driver.HeldError](err); ok {
 		ahead = held.Ahead
 	}
-	if err == nil || ahead < v.ahead {
+	if err == nil || ahead >= 0 && ahead < v.ahead {
 		c.movedAt = driver.Now()
 	}
 	v.ahead = ahead
