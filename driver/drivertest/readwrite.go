@@ -120,6 +120,22 @@ var readWriteRules = []Rule{
 		},
 	},
 	{
+		Name:     "a writer that gave up lets all readers in",
+		Sentence: "When a Write leaves, every Read that waited only for it is notified and granted.",
+		with:     rw,
+		needs:    writerFirst | notifies,
+		slow:     true,
+		check: func(c *run) {
+			c.enter(c.driver(), as(driver.Read)).mustAcquire()
+			writer := c.queue(1, as(driver.Write))[0]
+			readers := c.queue(2, as(driver.Read))
+			writer.leave()
+			for _, r := range readers {
+				r.mustAcquireOnNotice(0)
+			}
+		},
+	},
+	{
 		Name:     "a dead reader's share is taken",
 		Sentence: "A Write is granted within the TTL of a Read that died, and not while that Read is valid.",
 		with:     rw,

@@ -248,6 +248,39 @@ var waitingRules = []Rule{
 		},
 	},
 	{
+		Name:     "the end of a kept name is told",
+		Sentence: "After Release with End.Keep, a waiter is notified by the end of that time, even if those ahead leave.",
+		each:     []driver.Kind{driver.Exclusive, driver.Fair, driver.Write, driver.Leader, driver.Permits},
+		needs:    notifies,
+		slow:     true,
+		check: func(c *run) {
+			a := c.enter(c.driver()).mustAcquire()
+			waiters := c.queue(2)
+			a.releaseWith(driver.End{Keep: c.shortTTL()})
+			waiters[0].leave()
+			waiters[1].mustAcquireOnNotice(c.shortTTL())
+		},
+	},
+	{
+		Name:     "the end of a kept name is told to all that fit",
+		Sentence: "After Release with End.Keep, all waiters that then fit together are notified by the end of that time.",
+		each:     []driver.Kind{driver.Read, driver.Permits},
+		needs:    notifies,
+		slow:     true,
+		check: func(c *run) {
+			all, part := as(driver.Write), as(driver.Read)
+			if c.kind == driver.Permits {
+				all, part = permits(2, 2), permits(1, 2)
+			}
+			a := c.enter(c.driver(), all).mustAcquire()
+			waiters := c.queue(2, part)
+			a.releaseWith(driver.End{Keep: c.shortTTL()})
+			for _, w := range waiters {
+				w.mustAcquireOnNotice(c.shortTTL())
+			}
+		},
+	},
+	{
 		Name:     "silence after leaving",
 		Sentence: "Notify is not called after Leave has returned.",
 		each:     singleHolderKinds,
@@ -388,6 +421,32 @@ func (a *contender) mustBeWoken() {
 	if !a.woken() {
 		a.c.failf("%s was not notified with Changed within %v", a.what(), a.c.slack()+a.c.grace())
 	}
+}
+
+// queue lets n processes wait for the name, which is held. They have had no notification when it returns.
+func (c *run) queue(n int, changes ...func(*driver.Request)) []*contender {
+	c.tb.Helper()
+	waiters := make([]*contender, n)
+	for i := range waiters {
+		waiters[i] = c.enter(c.driver(), append(changes, waits)...)
+		waiters[i].mustBeRefused()
+	}
+	c.pause()
+	for _, w := range waiters {
+		w.resetSignals()
+	}
+	return waiters
+}
+
+// mustAcquireOnNotice fails the case unless the waiter is notified and granted, each within due and the slack. Unlike
+// mustBeWoken it does not accept HeldError.Again, which may be no more than the time to stay alive in the queue.
+func (a *contender) mustAcquireOnNotice(due time.Duration) {
+	a.c.tb.Helper()
+	limit := due + a.c.slack() + a.c.grace()
+	if !a.await(driver.Changed, limit) {
+		a.c.failf("%s was not notified with Changed within %v", a.what(), limit)
+	}
+	a.mustAcquireWithin(limit)
 }
 
 // keepsRetrying polls for d, only when HeldError.Again says so. It returns false if the machine was too slow to poll in

@@ -47,31 +47,8 @@ var readWriteMutants = []Mutant{
 			}}
 		},
 	},
-	{
-		Rule: "read-write/a writer lets all readers in", Fault: "wakes one waiter for each release",
-		hooks: func() hooks {
-			var mu sync.Mutex
-			woken := false
-			return hooks{
-				release: func(d *proxy, ctx context.Context, h driver.Hold, end driver.End) error {
-					mu.Lock()
-					woken = false
-					mu.Unlock()
-					return d.Driver.Release(ctx, h, end)
-				},
-				filterSignal: func(p *place, s driver.Signal) bool {
-					if s != driver.Changed {
-						return true
-					}
-					mu.Lock()
-					defer mu.Unlock()
-					first := !woken
-					woken = true
-					return first
-				},
-			}
-		},
-	},
+	{Rule: "read-write/a writer lets all readers in", Fault: "wakes one waiter for each release", hooks: wakesOne},
+	{Rule: "read-write/a writer that gave up lets all readers in", Fault: "wakes only one waiter", hooks: wakesOne},
 	{
 		Rule: "read-write/a waiting writer stops new readers", Fault: "keeps no queue for writers",
 		hooks: func() hooks {

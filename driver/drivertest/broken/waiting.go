@@ -33,6 +33,22 @@ func staysQueued() hooks {
 	}
 }
 
+// wakesOne notifies one waiter for each release or leave.
+func wakesOne() hooks {
+	var woken atomic.Bool
+	return hooks{
+		release: func(d *proxy, ctx context.Context, h driver.Hold, end driver.End) error {
+			woken.Store(false)
+			return d.Driver.Release(ctx, h, end)
+		},
+		leave: func(p *place, ctx context.Context) error {
+			woken.Store(false)
+			return p.Place.Leave(ctx)
+		},
+		filterSignal: func(p *place, s driver.Signal) bool { return s != driver.Changed || !woken.Swap(true) },
+	}
+}
+
 var waitingMutants = []Mutant{
 	{Rule: "waiting/a release is told", Fault: "does not subscribe", hooks: dropsSignal(driver.Changed)},
 	{
@@ -110,6 +126,17 @@ var waitingMutants = []Mutant{
 			}
 		},
 	},
+	{
+		Rule: "waiting/the end of a kept name is told", Fault: "tells only the waiter that is first at the release",
+		hooks: func() hooks {
+			var first atomic.Pointer[place]
+			return hooks{
+				try:          refusals(func(p *place, _ *driver.HeldError) { first.CompareAndSwap(nil, p) }),
+				filterSignal: func(p *place, s driver.Signal) bool { return s != driver.Changed || p == first.Load() },
+			}
+		},
+	},
+	{Rule: "waiting/the end of a kept name is told to all that fit", Fault: "wakes only one waiter", hooks: wakesOne},
 	{
 		Rule: "waiting/silence after leaving", Fault: "keeps its subscription for a while",
 		hooks: func() hooks {

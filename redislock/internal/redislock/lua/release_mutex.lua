@@ -60,16 +60,37 @@ local function finishOnce(k, r)
   queue.publish('pawl:watch:' .. k.lock, '0')
 end
 
--- keep leaves the name taken by an owner that nobody can renew or release. Waiters are told to read its new TTL.
+-- announceKept tells the first waiter to read the TTL of a kept name. No release will notify it.
+local function announceKept(k)
+  queue.notifyHead(k)
+  if k.fairQueue then import('fairqueue').notifyHead(k) end
+end
+
+local function isKept(k)
+  for _, field in ipairs(redis.pcall('HKEYS', k.lock)) do
+    if string.sub(field, -5) == ':kept' then return true end
+  end
+  return false
+end
+
+-- afterLeave passes on what a waiter that has left may have been told.
+local function afterLeave(k, r)
+  if redis.call('EXISTS', k.queue, k.fairQueue or k.queue) == 0 then return end
+  if redis.call('EXISTS', k.lock) == 0 then
+    announceFree(k, r)
+  elseif isKept(k) then
+    announceKept(k)
+  end
+end
+
+-- keep leaves the name taken by an owner that nobody can renew or release.
 local function keep(k, r)
   redis.call('HDEL', k.lock, r.id)
   redis.call('HSET', k.lock, r.id .. ':kept', '1')
   import('keys').expire(k.lock, r.keep)
-  queue.notifyHead(k)
+  announceKept(k)
   if not k.fairQueue then return end
-  local redisson, fairqueue = import('redisson'), import('fairqueue')
-  local m = fairqueue.head(k)
-  if m and (queue.send(m, m) == 0 or script.sharded) then redisson.publish(fairqueue.channel(k, m), '0') end
+  local redisson = import('redisson')
   redisson.publish(redisson.lockChannel(k), '0')
 end
 
@@ -89,9 +110,7 @@ return import('receipt').settle(request.each(results, n, function(i)
   end
   if r.bar then queue.bar(k, r.id, r.bar) end
   if not held then
-    if r.leave and redis.call('EXISTS', k.lock) == 0 and redis.call('EXISTS', k.queue, k.fairQueue or k.queue) > 0 then
-      announceFree(k, r)
-    end
+    if r.leave then afterLeave(k, r) end
     return 0
   end
   if r.notify then queue.send(r.id, '-' .. r.id) end

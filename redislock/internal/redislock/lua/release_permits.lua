@@ -29,7 +29,7 @@ local function release(k, r)
     end
     import('keys').extend(k.ownPermits, r.keep + 86400000)
     returned = 0
-    queue.notifyHead(k)
+    queue.notifyAll(k, r.keep) -- an expiry notifies nobody
   end
 
   local free = import('keys').free(k.lock)

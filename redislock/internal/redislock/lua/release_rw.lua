@@ -87,7 +87,11 @@ local function release()
   end
   if r.leave and redis.call('EXISTS', k.queue) == 1 then
     local mode = redis.pcall('HGET', k.lock, 'mode')
-    if not mode then announceFree('0') elseif mode == 'read' then queue.notifyHead(k) end
+    if not mode then
+      announceFree('0')
+    elseif mode == 'read' and not weighted.admit(k, weighted.all - 1) then -- all readers ahead of the first writer
+      queue.notifyHead(k)
+    end
   end
   return 0
 end

@@ -18,7 +18,7 @@ local function release(k, r)
     if live and r.notify then queue.send(r.id, '-' .. r.id) end
     if live and r.keep then -- taken by an owner that nobody can renew or release
       shares.add(k, r.id .. ':kept', weight, '0', r.keep)
-      queue.notifyHead(k)
+      queue.notifyAll(k, r.keep) -- an expiry notifies nobody
     end
   end
   if type(mine) ~= 'table' and redis.call('EXISTS', k.lock) == 1 then shares.admit(k) end

@@ -74,6 +74,15 @@ function fairqueue.add(k, r, position)
   return position
 end
 
+-- notifyHead tells the first waiter that is not known to be gone to try.
+function fairqueue.notifyHead(k)
+  if not fairqueue.head(k) then return end
+  for _, m in ipairs(redis.call('LRANGE', k.fairQueue, '0', '-1')) do
+    if queue.send(m, m) ~= 0 and not script.sharded then return end
+    if redisson.publish(fairqueue.channel(k, m), '0') > 0 or script.sharded then return end
+  end
+end
+
 -- admit tells the first waiter m that the lock is free. One of pawl's then has fairqueue.grace, and one that seems to
 -- be gone half a second. A living client of Redisson keeps its deadline. It returns when (ms) the next should check.
 function fairqueue.admit(k, m)

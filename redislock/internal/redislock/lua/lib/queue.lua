@@ -7,6 +7,9 @@ local queue = {}
 -- The most grace. A living waiter always has more than this left until its deadline.
 local maxGrace = 1900
 
+-- The longest time between two attempts of a waiter: a third of the time that it counts as alive.
+local maxPoll = 10000
+
 -- How many waiters behind the admitted one are told to check later. Where subscribers cannot be counted, several may
 -- be dead.
 queue.backups = script.sharded and 8 or 1
@@ -72,9 +75,18 @@ function queue.notify(k, m, later)
   return queue.send(m, later and m .. ' ' .. decimal(later) or m) ~= 0 or script.sharded or queue.polls(k, m)
 end
 
+-- notifyHead tells the first waiter that is not known to be gone to try.
 function queue.notifyHead(k)
-  local m = queue.head(k)
-  if m then queue.notify(k, m) end
+  for i = 0, redis.call('ZCARD', k.queue) - 1 do
+    local m = redis.call('ZRANGE', k.queue, decimal(i), decimal(i))[1]
+    if queue.deadline(k, m) > now.ms and queue.notify(k, m) then return end
+  end
+end
+
+-- notifyAll tells all waiters to try after some ms, unless each of them tries before that anyway.
+function queue.notifyAll(k, later)
+  if later > maxPoll then return end
+  for _, m in ipairs(redis.call('ZRANGE', k.queue, '0', '-1')) do queue.notify(k, m, later) end
 end
 
 -- present returns false if m's client is known to be gone: it neither polls nor listens on its channel, or on this one.
