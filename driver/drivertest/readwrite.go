@@ -121,7 +121,7 @@ var readWriteRules = []Rule{
 	},
 	{
 		Name:     "a writer that gave up lets all readers in",
-		Sentence: "When a Write leaves, every Read that waited only for it is notified and granted.",
+		Sentence: "When a Write leaves, every Read that waited only for it is woken and granted.",
 		with:     rw,
 		needs:    writerFirst | notifies,
 		slow:     true,

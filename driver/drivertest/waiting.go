@@ -249,7 +249,7 @@ var waitingRules = []Rule{
 	},
 	{
 		Name:     "the end of a kept name is told",
-		Sentence: "After Release with End.Keep, a waiter is notified by the end of that time, even if those ahead leave.",
+		Sentence: "After Release with End.Keep, a waiter is woken by the end of that time, even if those ahead leave.",
 		each:     []driver.Kind{driver.Exclusive, driver.Fair, driver.Write, driver.Leader, driver.Permits},
 		needs:    notifies,
 		slow:     true,
@@ -263,7 +263,7 @@ var waitingRules = []Rule{
 	},
 	{
 		Name:     "the end of a kept name is told to all that fit",
-		Sentence: "After Release with End.Keep, all waiters that then fit together are notified by the end of that time.",
+		Sentence: "After Release with End.Keep, all waiters that then fit together are woken by the end of that time.",
 		each:     []driver.Kind{driver.Read, driver.Permits},
 		needs:    notifies,
 		slow:     true,
@@ -439,11 +439,12 @@ func (c *run) queue(n int, changes ...func(*driver.Request)) []*contender {
 }
 
 // mustAcquireOnNotice fails the case unless the waiter is notified and granted, each within due and the slack. Unlike
-// mustBeWoken it does not accept HeldError.Again, which may be no more than the time to stay alive in the queue.
+// mustBeWoken it accepts only a short HeldError.Again instead: a long one serves to stay alive in the queue.
 func (a *contender) mustAcquireOnNotice(due time.Duration) {
 	a.c.tb.Helper()
 	limit := due + a.c.slack() + a.c.grace()
-	if !a.await(driver.Changed, limit) {
+	polls := a.retryAfter > 0 && a.retryAfter <= a.c.grace()
+	if !polls && !a.await(driver.Changed, limit) {
 		a.c.failf("%s was not notified with Changed within %v", a.what(), limit)
 	}
 	a.mustAcquireWithin(limit)
