@@ -178,7 +178,7 @@ func (s *step) alive(process string) bool {
 	return isAlive
 }
 
-// updateNotifications skips dead waiters, and notifies those that must watch another process from now on.
+// updateNotifications skips dead waiters, and notifies those that must watch another process or expiry from now on.
 func (s *step) updateNotifications(r *state.Record, before state.Contents) {
 	if slices.ContainsFunc(r.Notifications, func(c state.Notification) bool { return !s.alive(c.Process) }) {
 		r.RemoveDeadHolds(s.alive)
@@ -199,8 +199,7 @@ func (s *step) updateNotifications(r *state.Record, before state.Contents) {
 		if i == len(old.Queue) {
 			return // the rest joined in this step, and set up their own watch
 		}
-		known := waitsFor(old, i)
-		if slices.ContainsFunc(waitsFor(r, j), func(p string) bool { return !slices.Contains(known, p) }) {
+		if hasNew(waitsFor(old, i), waitsFor(r, j)) || hasNew(expiriesFor(old, i), expiriesFor(r, j)) {
 			r.Notifications = append(r.Notifications,
 				state.Notification{Process: w.Process, ID: w.ID, Signal: driver.Changed, At: s.Now})
 		}
@@ -220,6 +219,22 @@ func waitsFor(r *state.Record, i int) (processes []string) {
 		}
 	}
 	return processes
+}
+
+// expiriesFor returns the holds that no process will release, if the waiter at position i is the first. It must read
+// when they expire, since an expiry notifies nobody.
+func expiriesFor(r *state.Record, i int) (ids []string) {
+	for _, h := range r.Holds {
+		if i == 0 && h.Process == "" {
+			ids = append(ids, h.ID)
+		}
+	}
+	return ids
+}
+
+// hasNew reports whether after has an element that before lacks.
+func hasNew(before, after []string) bool {
+	return slices.ContainsFunc(after, func(s string) bool { return !slices.Contains(before, s) })
 }
 
 // save writes a record, or deletes its file if the name is unused. It reports whether the file must be synced.
