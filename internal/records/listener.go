@@ -21,6 +21,7 @@ type listener struct {
 
 	// Guarded by Driver.mu.
 	version     string // waiting: the last version that it was refused on or notified about
+	hadTurn     bool   // waiting: the result of mayAcquire at that time, which also changes without a new version
 	wantsWanted bool   // holding: it has several tokens, and has not been notified of a waiter
 	seen        string // subscribing: the holds and waiters that it was last notified about
 	timer       *time.Timer
@@ -192,9 +193,11 @@ func (d *Driver) reviewLocked(e *entry, l *listener, why trigger, out *notificat
 	case waiting:
 		r := v.record()
 		next = v.nextChange(r)
-		shouldTry := mayAcquire(r, l.id, v.now) || v.mustRespond() || v.rollCallTime(r) <= v.now
-		if shouldTry && (due || l.version != v.Version) {
-			l.version = v.Version
+		hasTurn := mayAcquire(r, l.id, v.now)
+		shouldTry := hasTurn || v.mustRespond() || v.rollCallTime(r) <= v.now
+		isNew := due || l.version != v.Version || hasTurn && !l.hadTurn
+		if shouldTry && isNew {
+			l.version, l.hadTurn = v.Version, hasTurn
 			out.add(l, driver.Changed)
 		}
 	case subscribing:

@@ -97,9 +97,11 @@ func (p *place) Try(ctx context.Context, span int) (driver.Grant, error) {
 		return driver.Grant{}, task.ErrLeft
 	}
 	var g driver.Grant
+	var hadTurn bool
 	req := &request{timeout: p.r.TTL, id: p.r.ID, lifetime: p.lifetime().Microseconds(), writeOnSuccess: !p.r.Wait,
 		acquires: true, prepare: p.prepare}
 	req.apply = func(v *view, r *state.Record) error {
+		hadTurn = false
 		if f := foreignHolder(r); f != nil {
 			p.checkTTL(v.Foreign)
 			by := describe(v, f, p.r.Name)
@@ -108,6 +110,7 @@ func (p *place) Try(ctx context.Context, span int) (driver.Grant, error) {
 		p.replaceOldTokens(v, r)
 		h, err := p.try(v, r, span)
 		if held, ok := errors.AsType[*driver.HeldError](err); ok {
+			hadTurn = mayAcquire(r, p.r.ID, v.now)
 			return p.withPoll(v, r, held)
 		}
 		g = r.Grant(h, p.r, span, driver.Instant(duration(v.now)))
@@ -121,8 +124,8 @@ func (p *place) Try(ctx context.Context, span int) (driver.Grant, error) {
 			p.d.listenAsHolder(e, p.r, g)
 		case p.r.Wait && errors.Is(err, driver.ErrHeld):
 			p.stored = true
-			p.d.listen(e, &listener{role: waiting, id: p.r.ID, version: s.Version, useTimestamps: p.timestampRule(),
-				notifier: task.Notifier{Notify: p.r.Notify}})
+			p.d.listen(e, &listener{role: waiting, id: p.r.ID, version: s.Version, hadTurn: hadTurn,
+				useTimestamps: p.timestampRule(), notifier: task.Notifier{Notify: p.r.Notify}})
 		}
 	}
 	err := p.d.do(ctx, p.r.Name, req)

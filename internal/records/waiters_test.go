@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -91,4 +92,41 @@ func TestResultBesideFullQueue(t *testing.T) {
 			}
 		}
 	})
+}
+
+// The hold expires before its waiter has the response to the write that queued it. No later version tells the waiter.
+func TestExpiryDuringTheWriteOfAWaiter(t *testing.T) {
+	const ttl = 2 * time.Second
+	test := func(t *testing.T, kind driver.Kind, delay time.Duration) {
+		m, ctx := newMemory(), t.Context()
+		_, dead := open(t, &server{memory: m}, records.Options{})
+		p := must(dead.Enter(ctx, driver.Request{Notify: func(driver.Signal) {},
+			Hold: driver.Hold{Kind: kind, Name: "x", ID: "dead:1", Permits: 1, TTL: ttl}}))
+		must(p.Try(ctx, 1))
+
+		var delayed atomic.Bool
+		slow := &server{memory: m, intercept: func(_ context.Context, verb string, send func() error) error {
+			err := send()
+			if verb == "put" && !delayed.Swap(true) {
+				time.Sleep(delay)
+			}
+			return err
+		}}
+		c, _ := open(t, watchingServer{slow}, records.Options{})
+		lock := map[driver.Kind]func(context.Context) (*pawl.Lease, error){driver.Exclusive: c.Mutex("x").Lock,
+			driver.Fair: c.FairMutex("x").Lock, driver.Write: c.RWMutex("x").Lock}[kind]
+		began := time.Now()
+		defer must(lock(ctx)).Unlock()
+		if late := time.Since(began) - delay; late > 100*time.Millisecond {
+			t.Errorf("the waiter got the free lock %v after the response", late)
+		}
+	}
+	for _, kind := range []driver.Kind{driver.Exclusive, driver.Fair, driver.Write} {
+		// The waiter's grace period has begun, or has also ended.
+		for _, delay := range []time.Duration{ttl + 500*time.Millisecond, ttl + 5*time.Second} {
+			t.Run(fmt.Sprint(kind, "/", delay), func(t *testing.T) {
+				synctest.Test(t, func(t *testing.T) { test(t, kind, delay) })
+			})
+		}
+	}
 }
