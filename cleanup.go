@@ -27,6 +27,7 @@ type cleanup struct {
 	attempts int
 	started  bool // the workers own it, and no longer a waiter
 	done     bool
+	finished chan struct{} // closed when it is done; nil unless awaitCleanup has waited for it
 
 	retry, unblock *time.Timer
 
@@ -52,6 +53,25 @@ func (q *cleanupQueue) init() { q.byID, q.byName = map[string]*cleanup{}, map[st
 func (q *cleanupQueue) pendingBefore(name string, t driver.Instant) bool {
 	l := q.byName[name]
 	return l != nil && l.Front().Value.(*cleanup).since <= t
+}
+
+// awaitCleanup waits until the latest cleanup of name is done, for at most timeout.
+func (c *core) awaitCleanup(name string, timeout time.Duration) {
+	c.mu.Lock()
+	l := c.cleanups.byName[name]
+	if l == nil {
+		c.mu.Unlock()
+		return
+	}
+	cu := l.Back().Value.(*cleanup)
+	if cu.finished == nil {
+		cu.finished = make(chan struct{})
+	}
+	c.mu.Unlock()
+	select {
+	case <-cu.finished:
+	case <-time.After(timeout):
+	}
 }
 
 // cleanUpLocked removes h from the backend in the background.
@@ -179,6 +199,9 @@ func (c *core) finishCleanupLocked(cu *cleanup) {
 		return
 	}
 	cu.done = true
+	if cu.finished != nil {
+		close(cu.finished)
+	}
 	q, h := &c.cleanups, cu.h
 	delete(q.byID, h.ID)
 	l := q.byName[h.Name]

@@ -3,6 +3,7 @@ package pawl_test
 import (
 	"context"
 	"errors"
+	"fmt"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -135,6 +136,64 @@ func TestCancelledNodeDoesNotSkipItsTick(t *testing.T) {
 		}
 		turn.End(false)
 	})
+}
+
+// A node stops while it acquires the job's mutex. The next one must not take what is left of that request for a run.
+func TestStoppingNodeFreesTheMutexBeforeItsTick(t *testing.T) {
+	test := func(t *testing.T, backend *memlock.Driver, closes, responds bool) {
+		ctx, cancel := context.WithCancel(t.Context())
+		defer cancel()
+		var stopping *pawl.Client
+		stopping = pawl.New(testkit.WithFault(backend.Share(), func(call context.Context, c testkit.Call) error {
+			if c.Method != "Try" {
+				time.Sleep(50 * time.Millisecond)
+			}
+			if c.Method == "Leave" || c.Method == "Release" && c.Hold.Name == "job" {
+				time.Sleep(100 * time.Millisecond)
+			}
+			err := c.Send(call)
+			if c.Method != "Try" || c.Request.Name != "job" {
+				return err
+			}
+			if closes {
+				go stopping.Close()
+			} else {
+				cancel()
+			}
+			synctest.Wait()
+			if responds {
+				return err
+			}
+			return errors.New("the response is lost")
+		}))
+		defer stopping.Close()
+		options := pawl.ScheduleOptions{SkipMissed: true}
+		go stopping.Schedule("job", time.Hour).With(options).Run(ctx, nothing)
+
+		// The second node arrives just after the tick is free, so it has not waited for it.
+		late := pawl.New(testkit.WithFault(backend.Share(), func(call context.Context, c testkit.Call) error {
+			for c.Method == "Try" && c.Request.Kind == driver.Once {
+				time.Sleep(time.Millisecond)
+				if r, _ := backend.Inspect(call, c.Request.Name); len(r.Holds) == 0 {
+					break
+				}
+			}
+			return c.Send(call)
+		}))
+		defer late.Close()
+		standby, stop := context.WithTimeout(t.Context(), 90*time.Minute)
+		defer stop()
+		runs := 0
+		late.Schedule("job", time.Hour).With(options).Run(standby, func(context.Context) error { runs++; return nil })
+		want(t, "runs", runs, 1)
+	}
+	for _, closes := range []bool{false, true} {
+		for _, responds := range []bool{false, true} {
+			t.Run(fmt.Sprintf("closes=%v,responds=%v", closes, responds), func(t *testing.T) {
+				bubble(t, func(t *testing.T, backend *memlock.Driver, _ *pawl.Client) { test(t, backend, closes, responds) })
+			})
+		}
+	}
 }
 
 func TestTickThatIsLostDuringTryIsUnavailable(t *testing.T) {

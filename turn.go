@@ -11,6 +11,9 @@ import (
 	"github.com/pawl-lock/pawl/driver"
 )
 
+// mutexCleanupTimeout is how long a node that gives up a tick waits for the cleanup of its request for the job's mutex.
+const mutexCleanupTimeout = time.Second
+
 // Turn is one node's run of a job for one tick, from [Schedule.Try] to End.
 type Turn struct {
 	s         *Schedule
@@ -52,8 +55,12 @@ func (s *Schedule) Try(ctx context.Context, tick time.Time) (*Turn, error) {
 
 // abortWithoutMutex releases the tick unless the job's mutex was acquired too. Callers defer it, because a hook may end
 // their goroutine.
+//
+// An interrupted request for the mutex may have been granted, and is removed first. The next node would take it for an
+// earlier run, and might skip the tick.
 func (t *Turn) abortWithoutMutex() {
 	if t.job == nil {
+		t.s.c.awaitCleanup(t.s.name, mutexCleanupTimeout)
 		t.tick.abort()
 	}
 }

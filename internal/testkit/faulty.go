@@ -22,6 +22,7 @@ type Call struct {
 	Method  string                      // "Try", "Leave", "Renew" or "Release"
 	Send    func(context.Context) error // sends it to the backend; for Renew it always returns nil
 	Request driver.Request              // for Try and Leave
+	Hold    driver.Hold                 // for Release
 	Grant   *driver.Grant               // for Try: the result of Send
 }
 
@@ -49,7 +50,7 @@ func (f Faulty) Renew(ctx context.Context, hs []driver.Hold) (errs []error) {
 // Release returns the Fault's error.
 func (f Faulty) Release(ctx context.Context, h driver.Hold, end driver.End) error {
 	send := func(ctx context.Context) error { return f.Store.Release(ctx, h, end) }
-	return f.Fault(ctx, Call{Method: "Release", Send: send})
+	return f.Fault(ctx, Call{Method: "Release", Send: send, Hold: h})
 }
 
 // Close closes the wrapped driver.
