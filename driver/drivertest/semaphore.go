@@ -103,8 +103,8 @@ var semaphoreRules = []Rule{
 			ones[0].release()
 			w.mustBeRefused()
 			ones[1].release()
+			w.resetSignals() // before the request: a server that lags reports this release only after its response
 			w.mustBeRefused()
-			w.resetSignals()
 			ones[2].release()
 			if c.h.capabilities()&notifies != 0 {
 				w.mustBeNotified(driver.Changed)
