@@ -100,9 +100,15 @@ func TestExpiryDuringTheWriteOfAWaiter(t *testing.T) {
 	test := func(t *testing.T, kind driver.Kind, delay time.Duration) {
 		m, ctx := newMemory(), t.Context()
 		_, dead := open(t, &server{memory: m}, records.Options{})
-		p := must(dead.Enter(ctx, driver.Request{Notify: func(driver.Signal) {},
-			Hold: driver.Hold{Kind: kind, Name: "x", ID: "dead:1", Permits: 1, TTL: ttl}}))
-		must(p.Try(ctx, 1))
+		r := driver.Request{Notify: func(driver.Signal) {},
+			Hold: driver.Hold{Kind: kind, Name: "x", ID: "dead:1", Permits: 1, TTL: ttl}}
+		switch kind {
+		case driver.Read:
+			r.Kind = driver.Write
+		case driver.Permits:
+			r.Limit = 1
+		}
+		must(must(dead.Enter(ctx, r)).Try(ctx, 1))
 
 		var delayed atomic.Bool
 		slow := &server{memory: m, intercept: func(_ context.Context, verb string, send func() error) error {
@@ -113,15 +119,21 @@ func TestExpiryDuringTheWriteOfAWaiter(t *testing.T) {
 			return err
 		}}
 		c, _ := open(t, watchingServer{slow}, records.Options{})
-		lock := map[driver.Kind]func(context.Context) (*pawl.Lease, error){driver.Exclusive: c.Mutex("x").Lock,
-			driver.Fair: c.FairMutex("x").Lock, driver.Write: c.RWMutex("x").Lock}[kind]
+		lock := map[driver.Kind]func(context.Context) (*pawl.Lease, error){
+			driver.Exclusive: c.Mutex("x").Lock,
+			driver.Fair:      c.FairMutex("x").Lock,
+			driver.Write:     c.RWMutex("x").Lock,
+			driver.Read:      c.RWMutex("x").RLock,
+			driver.Permits:   c.Semaphore("x", 1).Lock,
+			driver.Leader:    func(ctx context.Context) (*pawl.Lease, error) { return c.Election("x").Campaign(ctx, "") },
+		}[kind]
 		began := time.Now()
 		defer must(lock(ctx)).Unlock()
 		if late := time.Since(began) - delay; late > 100*time.Millisecond {
 			t.Errorf("the waiter got the free lock %v after the response", late)
 		}
 	}
-	for _, kind := range []driver.Kind{driver.Exclusive, driver.Fair, driver.Write} {
+	for _, kind := range []driver.Kind{driver.Exclusive, driver.Fair, driver.Write, driver.Read, driver.Permits, driver.Leader} {
 		// The waiter's grace period has begun, or has also ended.
 		for _, delay := range []time.Duration{ttl + 500*time.Millisecond, ttl + 5*time.Second} {
 			t.Run(fmt.Sprint(kind, "/", delay), func(t *testing.T) {
