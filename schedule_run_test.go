@@ -196,6 +196,32 @@ func TestStoppingNodeFreesTheMutexBeforeItsTick(t *testing.T) {
 	}
 }
 
+// The wait for that cleanup is bounded, so a backend that does not confirm it keeps neither the caller nor the tick.
+func TestStoppingNodeFreesItsTickWithoutTheCleanup(t *testing.T) {
+	bubble(t, func(t *testing.T, backend *memlock.Driver, other *pawl.Client) {
+		ctx, cancel := context.WithCancel(t.Context())
+		defer cancel()
+		locks := pawl.New(testkit.WithFault(backend.Share(), func(call context.Context, c testkit.Call) error {
+			if c.Request.Name != "job" {
+				return c.Send(call)
+			}
+			cancel()
+			<-call.Done()
+			return call.Err()
+		}))
+		defer locks.Close()
+		tick := time.Now()
+		_, err := locks.Schedule("job", time.Hour).Try(ctx, tick)
+		wantIs(t, err, context.Canceled)
+		want(t, "duration of Try", time.Since(tick), time.Second)
+		turn, err := other.Schedule("job", time.Hour).Try(t.Context(), tick)
+		if err != nil {
+			t.Fatalf("the next node does not get the tick: %v", err)
+		}
+		turn.End(false)
+	})
+}
+
 func TestTickThatIsLostDuringTryIsUnavailable(t *testing.T) {
 	inWorld(t, func(t *world) {
 		c, wire := t.process(pawl.Options{TTL: time.Second})
