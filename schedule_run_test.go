@@ -196,6 +196,18 @@ func TestStoppingNodeFreesTheMutexBeforeItsTick(t *testing.T) {
 	}
 }
 
+// The context ends at the instant of a tick, so that about one run in two hundred gets the mutex just too late.
+func TestStoppingNodeFreesAMutexThatCameTooLate(t *testing.T) {
+	for range 2000 {
+		bubble(t, func(t *testing.T, _ *memlock.Driver, locks *pawl.Client) {
+			ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
+			defer cancel()
+			wantIs(t, locks.Schedule("job", time.Hour).Run(ctx, nothing), context.DeadlineExceeded)
+			wantIs(t, locks.Mutex("job").TryDo(t.Context(), nothing), nil)
+		})
+	}
+}
+
 // The wait for that cleanup is bounded, so a backend that does not confirm it keeps neither the caller nor the tick.
 func TestStoppingNodeFreesItsTickWithoutTheCleanup(t *testing.T) {
 	bubble(t, func(t *testing.T, backend *memlock.Driver, other *pawl.Client) {

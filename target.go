@@ -16,6 +16,8 @@ type target struct {
 	name           string
 	permits, limit int
 	value          []byte // what a leader publishes
+
+	awaitsLateRelease bool // a call releases a lease that came too late before it returns, and not in the background
 }
 
 func (t *target) self() *target { return t }

@@ -31,7 +31,9 @@ const (
 func (s *Schedule) jobMutex() *target {
 	c := *s.c
 	c.opts.Linger = 0
-	return &c.Mutex(s.name).target
+	t := &c.Mutex(s.name).target
+	t.awaitsLateRelease = true // the mutex must be free before the tick: see Turn.abortWithoutMutex
+	return t
 }
 
 // entry returns the Once with the given suffix. MaxHold bounds the run and not the hold on its tick: a run that takes
