@@ -2,7 +2,6 @@ package sqltest
 
 import (
 	"cmp"
-	"crypto/sha256"
 	"fmt"
 	"os"
 	"os/exec"
@@ -34,11 +33,12 @@ func mysqlFamily() kind {
 var mysql = kind{
 	name: "mysql",
 	install: func(s *Server) (*exec.Cmd, error) {
-		template, err := mysqlTemplate()
-		if err != nil {
-			return nil, err
+		if _, err := os.Stat(mysqld()); err != nil {
+			return nil, fmt.Errorf("install conda-forge's mysql-server, and set MYSQL_BIN to the directory of mysqld: %w", err)
 		}
-		return exec.Command("cp", "-R", template, filepath.Join(s.Dir, "data")), writeInitFile(s)
+		args := []string{"--no-defaults", "--initialize-insecure", "--datadir=" + filepath.Join(s.Dir, "data"),
+			"--tmpdir=" + s.Dir, "--innodb-redo-log-capacity=16M", "--innodb-use-native-aio=OFF"}
+		return exec.Command(mysqld(), append(args, asRoot()...)...), writeInitFile(s)
 	},
 	run: func(s *Server) (*exec.Cmd, error) {
 		args := append(serverArgs(s), "--mysqlx=OFF", "--skip-log-bin", "--performance-schema=OFF",
@@ -54,41 +54,4 @@ func mysqld() string {
 	home, _ := os.UserHomeDir()
 	servers := cmp.Or(os.Getenv("PAWL_SERVERS"), filepath.Join(home, ".cache", "pawl", "servers"))
 	return filepath.Join(cmp.Or(os.Getenv("MYSQL_BIN"), filepath.Join(servers, "mysql-8.4", "bin")), "mysqld")
-}
-
-// mysqlTemplate returns an initialized data directory to copy. Initializing takes several seconds, so the result is
-// kept in the user's cache directory, once for each build of mysqld.
-func mysqlTemplate() (string, error) {
-	program, err := os.Stat(mysqld())
-	if err != nil {
-		return "", fmt.Errorf("install conda-forge's mysql-server, and set MYSQL_BIN to the directory of mysqld: %w", err)
-	}
-	cache, err := os.UserCacheDir()
-	if err != nil {
-		return "", err
-	}
-	build := sha256.Sum256(fmt.Append(nil, mysqld(), program.Size(), program.ModTime().Unix()))
-	template := filepath.Join(cache, "pawl", "mysql-data", fmt.Sprintf("%x", build[:8]))
-	if _, err := os.Stat(template); err == nil {
-		return template, nil
-	}
-	if err := os.MkdirAll(filepath.Dir(template), 0o755); err != nil {
-		return "", err
-	}
-	scratch, err := os.MkdirTemp(filepath.Dir(template), "new")
-	if err != nil {
-		return "", err
-	}
-	defer os.RemoveAll(scratch)
-	data := filepath.Join(scratch, "data")
-	args := append([]string{"--no-defaults", "--initialize-insecure", "--datadir=" + data, "--tmpdir=" + scratch,
-		"--innodb-redo-log-capacity=16M", "--innodb-use-native-aio=OFF"}, asRoot()...)
-	if out, err := exec.Command(mysqld(), args...).CombinedOutput(); err != nil {
-		return "", fmt.Errorf("%w: %s", err, out)
-	}
-	os.Remove(filepath.Join(data, "auto.cnf"))                            // Each copy generates its own server UUID.
-	if err := os.Rename(data, template); err != nil && !os.IsExist(err) { // Another process may have been faster.
-		return "", err
-	}
-	return template, nil
 }

@@ -117,18 +117,6 @@ func start(t testing.TB, k kind, args []string) *Server {
 	}
 }
 
-func (s *Server) install() error {
-	cmd, err := s.kind.install(s)
-	if err != nil {
-		return err
-	}
-	cmd.Dir = s.Dir
-	if out, err := cmd.CombinedOutput(); err != nil {
-		return fmt.Errorf("%w: %s", err, out)
-	}
-	return nil
-}
-
 func (s *Server) port() string {
 	_, port, _ := net.SplitHostPort(s.Addr)
 	return port

@@ -3,17 +3,20 @@ package sqltest_test
 import (
 	"context"
 	"os"
+	"path/filepath"
 	"testing"
 	"time"
 
 	"github.com/pawl-lock/pawl/sqllock/sqltest"
 )
 
+var servers = map[string]func(testing.TB, ...string) *sqltest.Server{
+	"mariadb": sqltest.StartMariaDB, "postgres": sqltest.StartPostgres,
+}
+
 func TestServers(t *testing.T) {
 	t.Parallel()
-	for name, start := range map[string]func(testing.TB, ...string) *sqltest.Server{
-		"mariadb": sqltest.StartMariaDB, "postgres": sqltest.StartPostgres,
-	} {
+	for name, start := range servers {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			var dir string
@@ -24,6 +27,24 @@ func TestServers(t *testing.T) {
 			})
 			if _, err := os.Stat(dir); !os.IsNotExist(err) {
 				t.Errorf("the directory is left behind: %v", err)
+			}
+		})
+	}
+}
+
+// The first server fills the empty cache, the second uses it, and the third has none. Each begins without tables.
+func TestServersShareNoData(t *testing.T) {
+	for name, start := range servers {
+		t.Run(name, func(t *testing.T) {
+			cache := t.TempDir()
+			for _, dir := range []string{cache, cache, os.DevNull} {
+				t.Setenv("XDG_CACHE_HOME", dir)
+				if _, err := start(t).DB().Exec("CREATE TABLE x (n INT)"); err != nil {
+					t.Fatal(err)
+				}
+			}
+			if templates, _ := filepath.Glob(filepath.Join(cache, "pawl", "sql-data", "*")); len(templates) != 1 {
+				t.Errorf("the cache has %q, want one template", templates)
 			}
 		})
 	}
