@@ -112,6 +112,9 @@ func program(page, snippet, name string) string {
 			}
 		}
 	}
+	if !strings.Contains(snippet, "client") { // Its type has so many methods that it takes a second to compile.
+		declared = regexp.MustCompile(`(?m)^var client .*\n`).ReplaceAllString(declared, "")
+	}
 	body := fmt.Sprintf("func _() error {\n//line %s:1\n%s\nreturn nil\n}\n", name, snippet)
 	text, used := "package page\n", regexp.MustCompile(`//.*`).ReplaceAllString(declared+body, "")
 	for _, p := range slices.Sorted(maps.Keys(imports)) {
@@ -163,7 +166,7 @@ func TestPagesCompile(t *testing.T) {
 	if n < 10 {
 		t.Errorf("only %d snippets found: has the form of the pages changed?", n)
 	}
-	build := []string{"build", "-gcflags=-e", "./..."}
+	build := []string{"build", "-gcflags=-e -N -l", "./..."} // all errors, and no optimization
 	c := exec.Command("go", build...)
 	c.Dir = filepath.Join(dir, "pages")
 	c.Env = append(os.Environ(), "GOWORK="+filepath.Join(dir, "go.work"))

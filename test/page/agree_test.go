@@ -134,7 +134,7 @@ func TestAllAgree(t *testing.T) {
 	e.url = srv.URL + "/"
 
 	command := filepath.Join(t.TempDir(), "pawl")
-	build := exec.Command("go", "build", "-o", command, "github.com/pawl-lock/pawl/cmd/pawl")
+	build := exec.Command("go", "build", "-ldflags=-s", "-o", command, "github.com/pawl-lock/pawl/cmd/pawl")
 	if out, err := build.CombinedOutput(); err != nil {
 		t.Fatalf("%v: %s", err, out)
 	}
