@@ -38,7 +38,7 @@ func (x *execution) leaveGap(ctx context.Context, c *change) error {
 	if x.req.renews != nil || roundTrip <= 0 {
 		return nil
 	}
-	gap := x.e.gaps.left(c, roundTrip, x.req.timeout/10)
+	gap := x.e.gaps.left(c, roundTrip, x.req.timeout)
 	switch {
 	case gap <= 0:
 		return nil
@@ -48,8 +48,8 @@ func (x *execution) leaveGap(ctx context.Context, c *change) error {
 	return x.giveWay(c, errContended)
 }
 
-// left returns how much is left of the gap that follows the version on which c is based. A gap lasts for limit at most.
-func (g *gaps) left(c *change, roundTrip, limit time.Duration) time.Duration {
+// left returns how much is left of the gap that follows the version on which c is based. timeout is that of its request.
+func (g *gaps) left(c *change, roundTrip, timeout time.Duration) time.Duration {
 	v := c.view
 	busy := g.observe(v, roundTrip)
 	holdLeft, held := c.shortestOtherHold()
@@ -58,9 +58,15 @@ func (g *gaps) left(c *change, roundTrip, limit time.Duration) time.Duration {
 	}
 	if g.seq != v.doc.Seq {
 		g.seq = v.doc.Seq
-		g.end = v.received + min(gapRoundTrips*roundTrip, limit).Microseconds()
+		g.end = v.received + min(gapRoundTrips*roundTrip, longestGap(timeout, holdLeft)).Microseconds()
 	}
 	return duration(g.end - localNow())
+}
+
+// longestGap limits a gap, because the last write may have been unusually slow. A request with a short TTL must still
+// leave time for a hold with a longer one, but keeps half of its own time.
+func longestGap(timeout, holdLeft time.Duration) time.Duration {
+	return min(max(timeout, holdLeft)/10, timeout/2)
 }
 
 // observe counts the writes up to v, and reports whether the record is busy.

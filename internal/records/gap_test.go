@@ -85,3 +85,31 @@ func (r rush) run(t *testing.T, watch bool) {
 		t.Error(err)
 	}
 }
+
+// The renewal that needs a gap is the holder's, so the TTL of the caller who leaves it must not make it too short.
+func TestCallerWithAShortTTLLeavesAWholeGap(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const roundTrip = rushRoundTrip
+		s := steady(newMemory(), roundTrip, roundTrip)
+		semaphore := func(ttl time.Duration) pawl.Locker {
+			c, _ := open(t, s, records.Options{})
+			return c.With(pawl.Options{TTL: ttl, NoKeepalive: true}).Semaphore("x", 2)
+		}
+		holder := must(semaphore(100 * roundTrip).Lock(t.Context()))
+		defer holder.Unlock()
+
+		caller := semaphore(20 * roundTrip)
+		var longest time.Duration
+		for range 8 {
+			began := time.Now()
+			if err := must(caller.Lock(t.Context())).Unlock(); err != nil {
+				t.Fatal(err)
+			}
+			longest = max(longest, time.Since(began))
+		}
+		const want = 2 + 5 + 1 // two writes, the gap, and the read after it
+		if longest != want*roundTrip {
+			t.Errorf("the cycle with a gap took %d round trips, want %d", longest/roundTrip, want)
+		}
+	})
+}
