@@ -54,7 +54,7 @@ func analyze(h *History) *analysis {
 		}
 	}
 	for _, name := range a.names {
-		a.excuses[name] = a.excuse(name).merged()
+		a.excuses[name] = a.excuse(name, h.Traits.Skew).merged()
 	}
 	return a
 }

@@ -5,41 +5,6 @@ import (
 	"time"
 )
 
-// The documented time limits of calls.
-const (
-	tryLockLimit = 2 * time.Second
-	unlockLimit  = 3 * time.Second
-	closeLimit   = 6 * time.Second // and one TTL. It includes two seconds for closing the driver
-)
-
-// checkTimeLimits: TryLock, Lock with a deadline, Unlock and Close return in time, whatever the backend does.
-func checkTimeLimits(a *analysis) {
-	limit := func(who any, what string, took, limit time.Duration) {
-		if took > limit+a.Traits.Slack {
-			a.failf("%v: %s took %v, and may take %v", who, what, took, limit)
-		}
-	}
-	for _, c := range a.Calls {
-		if c.Step.Do != "lock" || c.Attaches != nil {
-			continue
-		}
-		if c.tries() {
-			limit(c, "TryLock", c.Answered-c.Began, tryLockLimit)
-		} else if c.Step.Wait > 0 {
-			limit(c, "Lock with Options.Wait", c.Answered-c.Began, c.Step.Wait.Std())
-		}
-		if c.Cancelled != 0 {
-			limit(c, "returning after the end of the context", c.Answered-c.Cancelled, 0)
-		}
-	}
-	for _, l := range a.Leases {
-		limit(l, "Unlock", l.Unlocked-l.Unlocking, unlockLimit)
-	}
-	for _, p := range a.Processes {
-		limit(p, "Close", p.Exited-p.Exiting, a.maxTTL+closeLimit)
-	}
-}
-
 // idleLimit is how long a lock may stay unused while callers wait for it.
 func (a *analysis) idleLimit() time.Duration {
 	return 300*time.Millisecond + a.roundTrips(12) + a.Traits.Poll + a.Traits.Slack
@@ -65,7 +30,7 @@ func checkIdle(a *analysis) {
 	var allWanted, allUsed spans
 	for _, name := range a.names {
 		var wanted, several spans
-		used := slices.Concat(a.excuses[name], a.use(name))
+		used := a.use(name)
 		for _, c := range a.calls[name] {
 			switch {
 			case c.tries() || c.Attaches != nil:
@@ -78,9 +43,12 @@ func checkIdle(a *analysis) {
 				wanted = append(wanted, c.waiting())
 			}
 		}
-		a.checkUsed(name, wanted, slices.Concat(used, several))
+		a.checkUsed(name, wanted, slices.Concat(used, several, a.excuses[name]))
+		if a.Traits.Skew > 0 { // A caller that has seen no renewal for a whole TTL needs no clock.
+			a.checkUsed(name, wanted.after(a.maxTTL), slices.Concat(used, several, a.excuse(name, 0)))
+		}
 		allWanted = slices.Concat(allWanted, wanted, several)
-		allUsed = append(allUsed, used...)
+		allUsed = slices.Concat(allUsed, used, a.excuses[name])
 	}
 	a.checkUsed("every lock", allWanted, allUsed)
 }

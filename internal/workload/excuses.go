@@ -15,8 +15,9 @@ const (
 	forever Moment = 1000 * time.Hour
 )
 
-// excuse returns when the guarantees allow name to be unavailable, although no caller works under it.
-func (a *analysis) excuse(name string) spans {
+// excuse returns when the guarantees allow name to be unavailable, although no caller works under it. notice is
+// how long after its TTL the hold of a lease may still block a caller.
+func (a *analysis) excuse(name string, notice time.Duration) spans {
 	var excused spans
 	add := func(from, to Moment) { excused = append(excused, span{from, to + a.stepped}) }
 	expiry := a.maxTTL + a.Traits.Skew
@@ -54,6 +55,9 @@ func (a *analysis) excuse(name string) spans {
 	}
 	for _, l := range a.leases[name] {
 		if kept := a.keptFor(l); kept > 0 {
+			add(l.Done, a.expiryBegins(l.Call.Ended)+kept+notice)
+		}
+		if kept := l.keptOnRelease(); kept > 0 { // Only the server's clock ends that.
 			add(l.Done, a.expiryBegins(l.Call.Ended)+kept+a.Traits.Skew)
 		}
 	}
@@ -76,10 +80,7 @@ func (a *analysis) expiryBegins(abandoned Moment) Moment {
 // keptFor returns how long the hold of l may remain after its call.
 func (a *analysis) keptFor(l *Lease) time.Duration {
 	step := l.Root.Call.Step
-	kept := step.MinHold.Std()
-	if l.Kind == Once && l.Finished && !step.Fails {
-		kept = step.window()
-	}
+	kept := l.keptOnRelease()
 	if l.Detached || l.Lost != "" || l.UnlockErr != nil {
 		kept = max(kept, step.ttl())
 	}
@@ -87,6 +88,15 @@ func (a *analysis) keptFor(l *Lease) time.Duration {
 		kept = max(kept, step.Linger.Std())
 	}
 	return kept
+}
+
+// keptOnRelease returns the minimum hold of l, or the window of its result.
+func (l *Lease) keptOnRelease() time.Duration {
+	step := l.Root.Call.Step
+	if l.Kind == Once && l.Finished && !step.Fails {
+		return step.window()
+	}
+	return step.MinHold.Std()
 }
 
 // exitedCleanly reports whether p had every chance to remove its holds and positions from the backend.

@@ -187,3 +187,29 @@ func TestAbandonedTickMayWaitForAPoll(t *testing.T) {
 		})
 	}
 }
+
+func TestSkewDelaysOnlyWhatNeedsTheServersClock(t *testing.T) {
+	locks := []Lock{{Kind: Exclusive, Name: mutexName}}
+	expiring := Step{Do: "lock", Locks: locks, Work: 2 * second, NoKeepalive: true}
+	kept := Step{Do: "lock", Locks: locks, MinHold: second}
+	waiter := Step{Do: "lock", Locks: locks, Work: 20 * second}
+
+	cases := map[string]struct {
+		holder         Step
+		began, granted Moment // of the waiter
+		rejected       bool
+	}{
+		"an expiry, for a new waiter":     {expiring, 4 * time.Second, 5 * time.Second, false},
+		"an expiry that was observed":     {expiring, 3 * time.Second, 5 * time.Second, true},
+		"a minimum hold":                  {kept, time.Second, 9 * time.Second, false},
+		"a minimum hold, beyond the skew": {kept, time.Second, 10 * time.Second, true},
+	}
+	for name, c := range cases {
+		t.Run(name, func(t *testing.T) {
+			h := recordWith(t, Traits{Skew: 8 * time.Second}, c.holder, waiter)
+			h.Calls[1].Began = c.began
+			h.Leases[1].Granted = c.granted
+			expect(t, h, "idle", c.rejected)
+		})
+	}
+}

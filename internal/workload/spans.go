@@ -51,3 +51,14 @@ func (all spans) without(removed spans) spans {
 	}
 	return rest
 }
+
+// after returns what remains of each span without its first d.
+func (all spans) after(d time.Duration) spans {
+	var rest spans
+	for _, s := range all {
+		if s.length() > d {
+			rest = append(rest, span{s.from + d, s.to})
+		}
+	}
+	return rest
+}
