@@ -16,10 +16,10 @@ stages() {
 	done
 }
 
-# together 'TARGET...' 'TARGET...' runs the second list beside the first, at the lowest priority.
+# together 'TARGET...' 'TARGET...' [NICENESS] runs the second list beside the first, by default at the lowest priority.
 # shellcheck disable=SC2086 # lists
 together() {
-	(priority='nice -n 19' && stages $2) >.cache/check.log 2>&1 &
+	(priority="nice -n ${3:-19}" && stages $2) >.cache/check.log 2>&1 &
 	status=0
 	stages $1 || status=$?
 	wait $! || status=$?
@@ -33,8 +33,9 @@ export GOGC=400 # the compiler and the linters are short of processors, not of m
 GOFLAGS="$(go env GOFLAGS) '-gcflags=all=-dwarf=false -c=1 -d=gcstart=256'"
 export GOFLAGS
 together 'fmt deps deps-conda tidy test-tools' vet-workspace
-together 'test compat race-short test-conda test-orm test-oldest torture-short fuzz' \
+together 'test compat race-short test-conda test-orm torture-short' \
 	'race-build vet-others pawlvet test-install test-sim staticcheck'
+together test-oldest fuzz 5 # At the lowest priority, the fuzzer could take a slow input for a deadlock.
 unset GOGC
 stages bench-counts
 echo "check: all passed in $(($(date +%s) - began)) s"
