@@ -13,7 +13,7 @@ import (
 	"github.com/pawl-lock/pawl/driver/clienttest"
 )
 
-// These are the broken drivers of the areas winner, outage, renewal and expiry. Each excludes correctly.
+// These are the broken drivers of the cases of progress. Each excludes correctly.
 
 func init() {
 	split := map[string]hooks{"reports a split vote as held": splitsVotes(), "takes a refusal for a failure": fails}
@@ -35,6 +35,7 @@ func init() {
 		"renewal/under load on other names":      {"queues renewals behind acquisitions": oneConnection()},
 		"renewal/among other holders":            {"lets acquisitions win every conflict": losesConflicts()},
 		"renewal/beside a busy queue":            {"lets waiters win every conflict": losesToWaiters()},
+		"waiting/beside a loop":                  {"lets the last holder win every conflict": favorsLastHolder()},
 		"expiry/dead candidates":                 {"waits for each dead candidate": waitsForEach()},
 		"expiry/free or shown as held": {
 			"hides a hold that still blocks":   hidesExpired,
@@ -44,7 +45,7 @@ func init() {
 	})
 	for _, name := range []string{"winner/all who fit", "winner/after its own Unlock", "outage/calls return in time",
 		"renewal/after connections were dropped", "renewal/under load on other names", "renewal/among other holders",
-		"renewal/beside a busy queue", "expiry/free or shown as held"} {
+		"renewal/beside a busy queue", "waiting/beside a loop", "expiry/free or shown as held"} {
 		alone[name] = true
 	}
 }
@@ -182,6 +183,19 @@ func losesToWaiters() hooks {
 			return d.Driver.Renew(context.Background(), hs)
 		},
 	}
+}
+
+// favorsLastHolder grants a name only to the driver that has had it before.
+func favorsLastHolder() hooks {
+	var last memory[string, *bad]
+	return hooks{try: func(ctx context.Context, p *badPlace, err error) error {
+		if d := last.get(p.r.Name); d != nil && d != p.d {
+			p.Place.Leave(ctx)
+			return &driver.HeldError{Ahead: -1, Again: time.Second}
+		}
+		last.set(p.r.Name, p.d)
+		return err
+	}}
 }
 
 // waitsForEach delays a grant by a second for each waiter that was once ahead of it.

@@ -110,6 +110,38 @@ var waitingCases = []Case{
 		},
 	},
 	{
+		Name:     "beside a loop",
+		Sentence: "A caller that acquires a lock again as soon as it has released it does not starve a more distant client.",
+		variants: []variant{mutex},
+		check: func(c *run) {
+			distant := func(delay time.Duration) pawl.Locker {
+				n, proxy := c.proxiedNode(pawl.Options{})
+				c.connected(n)
+				if proxy != nil {
+					proxy.Delay(delay)
+				}
+				return c.lock(n, c.name)
+			}
+			looping, other := distant(8*time.Millisecond), distant(12*time.Millisecond)
+			var cycles atomic.Int64
+			var stop atomic.Bool
+			var wg sync.WaitGroup
+			wg.Go(func() {
+				for !stop.Load() {
+					looping.Do(c.ctx, func(context.Context) error { cycles.Add(1); return nil })
+					time.Sleep(time.Millisecond)
+				}
+			})
+			defer wg.Wait()
+			defer stop.Store(true)
+			for range 3 {
+				before := cycles.Load()
+				c.within(0, "the loop runs", func() bool { return cycles.Load() > before+2 })
+				c.release(c.acquire(other, c.slack()))
+			}
+		},
+	},
+	{
 		Name:     "a wait ends with its context",
 		Sentence: "A Lock whose context ends returns the cause and the holder, and leaves nothing behind.",
 		variants: exclusive,

@@ -74,6 +74,10 @@ func (x *execution) round(ctx context.Context, cached *snapshot) error {
 	if err := x.yieldToRenewals(ctx, c); err != nil {
 		return err
 	}
+	if err := x.endStreak(ctx, c); err != nil {
+		return err
+	}
+	x.countStreak(c)
 	return x.commit(ctx, c)
 }
 
@@ -168,7 +172,7 @@ func (x *execution) backOff(ctx context.Context, c *change) error {
 		backoff = min(round/8, x.d.opts.Poll)
 	}
 	x.conflicts++
-	pause := task.Jitter(backoff)
+	pause := x.limitBackoff(c, task.Jitter(backoff))
 	// A timeout during the next round would be taken for a backend that does not respond.
 	if x.req.acquires && x.conflicts > 1 && !hasTime(ctx, pause+2*round) {
 		return x.giveWay(c, errContended)
