@@ -357,3 +357,38 @@ func TestRenewalBesideDeadHoldersUsesAllOfItsTime(t *testing.T) {
 		}
 	})
 }
+
+// Waiters that join can win many conflicts in a row. A backoff after those would leave the lock unused.
+func TestHandoverDoesNotBackOff(t *testing.T) {
+	const roundTrip, conflicts = 20 * time.Millisecond, 8
+	for _, loser := range []string{"holder", "waiter"} {
+		t.Run(loser, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				m := newMemory()
+				var toLose atomic.Int64
+				process := func(role string) pawl.Locker {
+					s := steady(m, roundTrip, roundTrip)
+					delay := s.intercept
+					s.intercept = func(ctx context.Context, verb string, send func() error) error {
+						if role == loser && verb == "put" && toLose.Add(-1) >= 0 {
+							send = func() error { return records.ErrConflict }
+						}
+						return delay(ctx, verb, send)
+					}
+					c, _ := open(t, storeOf(s, true), records.Options{})
+					return c.FairMutex("x")
+				}
+				held := must(process("holder").Lock(t.Context()))
+				release := time.Now().Add(time.Second)
+				time.AfterFunc(time.Until(release), func() {
+					toLose.Store(conflicts)
+					held.Unlock()
+				})
+				defer must(process("waiter").Lock(t.Context())).Unlock()
+				if took := time.Since(release) / roundTrip; took < 2*conflicts || took > 3*conflicts {
+					t.Errorf("the handover took %d round trips, want two to three for each of %d conflicts", took, conflicts)
+				}
+			})
+		})
+	}
+}

@@ -114,6 +114,19 @@ func (v *view) isUrgent(req *request) bool {
 	return req.renews != nil && (req.inDoubt || v.timeLeft(req) < req.timeout.Microseconds()/2)
 }
 
+// isHandover reports whether c releases the last hold before a queue, or makes the first waiter the only holder. The lock
+// is unused until that is written. Only one request at a time can do either, so it needs no backoff.
+func (c *change) isHandover(req *request) bool {
+	before := &c.view.doc
+	if len(before.Queue) == 0 || c.result != nil {
+		return false
+	}
+	if req.acquires {
+		return before.Queue[0].ID == req.id && len(c.doc.Holds) == 1
+	}
+	return len(before.Holds) == 1 && len(c.doc.Holds) == 0
+}
+
 // backlog returns how many holds need a renewal more urgently than req needs its write.
 func (v *view) backlog(req *request) int {
 	ttl, left := req.timeout.Microseconds(), v.timeLeft(req)

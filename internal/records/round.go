@@ -168,7 +168,7 @@ func (x *execution) backOff(ctx context.Context, c *change) error {
 	}
 	round := x.elapsed()
 	backoff := task.Backoff(round/2, x.d.opts.Poll, min(x.conflicts, maxConflictDoublings))
-	if c.view.isUrgent(x.req) {
+	if c.view.isUrgent(x.req) || c.isHandover(x.req) {
 		backoff = min(round/8, x.d.opts.Poll)
 	}
 	x.conflicts++
