@@ -24,10 +24,11 @@ func checkStarvation(a *analysis) {
 		if a.mixed(name) {
 			continue
 		}
+		overtaking := a.mayOvertake(name)
 		for _, p := range a.Processes {
 			for _, s := range a.unserved(name, p) {
 				s.from += a.patience() // it has then joined the queue
-				if other := a.favored(name, s); other != nil {
+				if other := a.favored(name, s, overtaking); other != nil {
 					a.failf("%v waits for %s from %v to %v, while %v has more than %d time slices", p, name, s.from, s.to,
 						other, a.maxTurns())
 				}
@@ -75,8 +76,27 @@ func (a *analysis) unserved(name string, p *Process) spans {
 	return unserved
 }
 
-// favored returns a process that has begun more than maxTurns time slices on name during s, or nil.
-func (a *analysis) favored(name string, s span) *Process {
+// mayOvertake returns the IDs of the holds that were too short for a read and a write, if they can keep a waiter
+// out of the queue. One waiter with the same latency gets in at the next gap. Among several, chance decides.
+func (a *analysis) mayOvertake(name string) map[string]bool {
+	processes := map[*Process]bool{}
+	for _, c := range a.calls[name] {
+		processes[c.Process] = true
+	}
+	if a.Traits.Contention == 0 || len(processes) <= 2 && !a.Traits.UnevenLatency {
+		return nil
+	}
+	holds, granted := map[string]bool{}, map[string]Moment{}
+	for _, l := range a.leases[name] {
+		granted[l.Hold] = cmp.Or(granted[l.Hold], l.Granted)
+		holds[l.Hold] = l.Root.Done-granted[l.Hold] < a.roundTrips(2)
+	}
+	return holds
+}
+
+// favored returns a process that has begun more than maxTurns time slices on name during s, or nil. The overtaking
+// holds do not count.
+func (a *analysis) favored(name string, s span, overtaking map[string]bool) *Process {
 	slice := cmp.Or(a.Program.Slice.Std(), max(min(a.roundTrips(sliceRoundTrips), maxSlice), 5*time.Millisecond))
 	turns, ends := map[*Process]int{}, map[*Process]Moment{}
 	for _, l := range a.leases[name] {
@@ -87,7 +107,7 @@ func (a *analysis) favored(name string, s span) *Process {
 		if l.Kind == Fair { // its waiters queue one by one, so that many of one process may be ahead
 			continue
 		}
-		if a.Traits.Contention > 0 && l.Call.Step.Span == 1 { // it writes without a pause, and so wins the conflicts
+		if overtaking[l.Hold] {
 			continue
 		}
 		turns[p]++

@@ -52,6 +52,8 @@ type Traits struct {
 	NoTakeover bool
 	// NoQueue says that the backend does not keep waiting processes in order, so that one of them can starve.
 	NoQueue bool
+	// UnevenLatency says that some processes are much closer to the servers than others.
+	UnevenLatency bool
 	// ForeignKinds says that each kind of lock is stored as another library does it. A waiter is then not notified by a
 	// holder of another kind, and a semaphore that has lost some of its data may stay for good.
 	ForeignKinds bool

@@ -213,3 +213,36 @@ func TestSkewDelaysOnlyWhatNeedsTheServersClock(t *testing.T) {
 		})
 	}
 }
+
+func TestLoopMayOvertakeOnlyWhereChanceOrLatencyDecides(t *testing.T) {
+	waiter := Step{Do: "lock", Locks: []Lock{{Kind: Exclusive, Name: mutexName}}}
+	conflicts := Traits{Contention: time.Millisecond}
+	uneven := Traits{Contention: time.Millisecond, UnevenLatency: true}
+
+	cases := map[string]struct {
+		traits   Traits
+		waiters  int
+		work     Duration // two round trips take 6 ms
+		rejected bool
+	}{
+		"one waiter":       {conflicts, 1, 5 * millisecond, true},
+		"a distant waiter": {uneven, 1, 5 * millisecond, false},
+		"two waiters":      {conflicts, 2, 5 * millisecond, false},
+		"a loop with work": {conflicts, 2, 7 * millisecond, true},
+		"no conflicts":     {Traits{}, 2, 5 * millisecond, true},
+	}
+	for name, c := range cases {
+		t.Run(name, func(t *testing.T) {
+			loop := Step{Do: "lock", Locks: waiter.Locks, Work: c.work, MoreRounds: 40}
+			h := recordWith(t, c.traits, []Step{loop, waiter, waiter}[:1+c.waiters]...)
+			h.Program.Latency = millisecond
+			h.Leases = slices.DeleteFunc(h.Leases, func(l *Lease) bool { return l.Call.Process.Slot > 0 })
+			for _, call := range h.Calls {
+				if call.Process.Slot > 0 {
+					call.Ended = time.Second
+				}
+			}
+			expect(t, h, "starvation", c.rejected)
+		})
+	}
+}

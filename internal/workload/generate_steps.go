@@ -211,6 +211,10 @@ func (g *generator) addArrivals() {
 		model.MoreCallers = pick(g, 3, 7, 15)
 		model.MoreRounds = pick(g, 0, 3)
 		model.Timeout = 0
+		if g.oneIn(3) { // one caller in a loop, who has nobody to hand off to
+			model.MoreCallers = 0
+			model.MoreRounds = 60
+		}
 	}
 	for process := range 1 + g.IntN(g.program.Processes) {
 		s := model

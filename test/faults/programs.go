@@ -57,6 +57,7 @@ func (t trial) programs() []program {
 			s.Process = (first + s.Process) % slots
 			s.At %= workload.Duration(maxDelay)
 			s.MoreCallers = min(s.MoreCallers, maxCallers)
+			s.MoreRounds = min(s.MoreRounds, maxRounds)
 		}
 		add(fmt.Sprint("drawn", len(all)), begins, p)
 	}
@@ -67,6 +68,7 @@ func (t trial) programs() []program {
 const (
 	maxDelay   = 2 * time.Second
 	maxCallers = 15
+	maxRounds  = 15
 )
 
 // fit gives steps the TTL of the trial, to which its faults are matched, and shortens work that would fill the trial.

@@ -105,6 +105,7 @@ func (w *world) startServers() {
 func (w *world) newRunner() {
 	traits := w.backend.traits(w.program)
 	traits.Quorum = w.backend.quorum
+	traits.UnevenLatency = w.program.Has(unevenLatency)
 	traits.Slack = slack
 	var log func(string)
 	if w.detail > logNothing {
