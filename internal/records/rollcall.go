@@ -2,6 +2,7 @@ package records
 
 import (
 	"slices"
+	"time"
 
 	"github.com/pawl-lock/pawl/driver"
 	"github.com/pawl-lock/pawl/internal/state"
@@ -13,8 +14,11 @@ import (
 // periods. Those that live are notified. The first of them to write renews its heartbeat, and restores those behind it,
 // which therefore need not write. The heartbeats ahead of it run out.
 
-// isCalled reports whether q loses its position unless it writes within its grace period.
-func (q *queuedEntry) isCalled() bool { return q.Heartbeat.Remaining <= q.Grace }
+// isCalled reports whether q loses its position unless it writes within its grace period. It allows a millisecond
+// more, because each process that passes the heartbeat on rounds its time up.
+func (q *queuedEntry) isCalled() bool {
+	return q.Heartbeat.Remaining <= q.Grace+time.Millisecond.Microseconds()
+}
 
 // queued returns the entry of a waiter and those behind it, or nil.
 func (doc *document) queued(id string) []queuedEntry {

@@ -55,3 +55,29 @@ func TestDeadCandidatesDelayAnElectionOnce(t *testing.T) {
 		}
 	})
 }
+
+// A process that joins the queue passes the heartbeats on. That must not make the roll call begin again.
+// It joins when the grace period of the first dead candidate ends.
+func TestRollCallSurvivesAnotherWrite(t *testing.T) {
+	for joinAfter := 4900 * time.Millisecond; joinAfter < 5100*time.Millisecond; joinAfter += 2 * time.Millisecond {
+		synctest.Test(t, func(t *testing.T) {
+			s := steady(newMemory(), time.Millisecond, time.Millisecond)
+			leader := must(campaign(process(t, s, records.Options{}), t.Context()))
+			for i := range 4 {
+				abandon(t, newDriver(t, s), driver.Leader, fmt.Sprint("dead", i, ":1"), 30*time.Second)
+			}
+			leader.Unlock()
+			newcomer := process(t, s, records.Options{})
+			time.AfterFunc(joinAfter, func() {
+				if l, err := campaign(newcomer, t.Context()); err == nil {
+					l.Unlock()
+				}
+			})
+			began := time.Now()
+			defer must(campaign(process(t, s, records.Options{}), t.Context())).Unlock()
+			if took := time.Since(began); took > 10*time.Second {
+				t.Errorf("with a newcomer after %v, the candidate waited for %v", joinAfter, took)
+			}
+		})
+	}
+}
