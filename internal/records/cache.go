@@ -25,6 +25,7 @@ type entry struct {
 
 	writeTook time.Duration // the last successful write; guarded by busy
 	gaps      gaps          // guarded by busy
+	urgent    urgentHold    // guarded by busy
 	streak    int           // writes since the last read or pause; guarded by busy
 
 	// Guarded by Driver.mu.

@@ -10,8 +10,8 @@ import (
 // compete for a record leave no gap either. So all other writes pause after certain versions of a busy record that has
 // a holder. The sequence number selects those versions, so the gaps of all processes coincide.
 //
-// Gaps do not wait for a renewal to be late, because other processes cannot tell: a record states no TTL, and a reader
-// does not know how old the time left in it is.
+// Gaps do not wait for a renewal to be late, because other processes can tell only long after: a record states no TTL,
+// and a reader does not know how old the time left in it is.
 
 const (
 	gapRoundTrips = 5 // the length of a gap
@@ -39,6 +39,7 @@ func (x *execution) leaveGap(ctx context.Context, c *change) error {
 		return nil
 	}
 	gap := x.e.gaps.left(c, roundTrip, x.req.timeout)
+	gap = max(gap, x.e.urgent.pause(c, x.req.timeout))
 	switch {
 	case gap <= 0:
 		return nil
@@ -52,8 +53,12 @@ func (x *execution) leaveGap(ctx context.Context, c *change) error {
 func (g *gaps) left(c *change, roundTrip, timeout time.Duration) time.Duration {
 	v := c.view
 	busy := g.observe(v, roundTrip)
-	holdLeft, held := c.shortestOtherHold()
-	if !busy || !held || v.doc.Seq%gapPeriod(holdLeft, roundTrip) != 0 {
+	h := c.mostUrgentOtherHold()
+	if !busy || h == nil {
+		return 0
+	}
+	holdLeft := duration(h.Timer.Remaining)
+	if v.doc.Seq%gapPeriod(holdLeft, roundTrip) != 0 {
 		return 0
 	}
 	if g.seq != v.doc.Seq {
@@ -87,13 +92,17 @@ func gapPeriod(left, roundTrip time.Duration) int64 {
 	return 1 << (bits.Len64(writes) - 1)
 }
 
-// shortestOtherHold returns the time left of the most urgent hold that has a holder, and that c carries over unchanged.
-func (c *change) shortestOtherHold() (left time.Duration, ok bool) {
-	shortest := int64(never)
+// mostUrgentOtherHold returns the hold with the least time left among those that have a holder, and that c carries over
+// unchanged. It returns nil if there is none.
+func (c *change) mostUrgentOtherHold() (urgent *storedHold) {
 	for i := range c.doc.Holds {
-		if h := &c.doc.Holds[i]; !h.isKept() && h.Timer.Nonce != c.doc.Nonce {
-			shortest = min(shortest, h.Timer.Remaining)
+		h := &c.doc.Holds[i]
+		if h.isKept() || h.Timer.Nonce == c.doc.Nonce {
+			continue
+		}
+		if urgent == nil || h.Timer.Remaining < urgent.Timer.Remaining {
+			urgent = h
 		}
 	}
-	return duration(shortest), shortest != never
+	return urgent
 }

@@ -113,3 +113,75 @@ func TestCallerWithAShortTTLLeavesAWholeGap(t *testing.T) {
 		}
 	})
 }
+
+// Gaps of five round trips are too short for a holder with ten times the latency of the callers.
+func TestBusyRecordLeavesTimeForADistantHolder(t *testing.T) {
+	const ttl, near = 100 * rushRoundTrip, rushRoundTrip / 10
+	locks := map[string]func(*pawl.Client) pawl.Locker{
+		"fair":      func(c *pawl.Client) pawl.Locker { return c.FairMutex("x") },
+		"semaphore": func(c *pawl.Client) pawl.Locker { return c.Semaphore("x", 100) },
+	}
+	test := func(t *testing.T, lock func(*pawl.Client) pawl.Locker, processes int) {
+		m := newMemory()
+		process := func(roundTrip time.Duration) pawl.Locker {
+			c, _ := open(t, steady(m, roundTrip, roundTrip), records.Options{})
+			return lock(c.With(pawl.Options{TTL: ttl, Wait: 10 * rushRoundTrip}))
+		}
+		l := must(process(rushRoundTrip).Lock(t.Context()))
+		defer l.Unlock()
+		var callers []pawl.Locker
+		for range processes {
+			callers = append(callers, process(near))
+		}
+		var wg sync.WaitGroup
+		for i := range int(2 * ttl / (5 * near)) {
+			wg.Go(func() { callers[i%processes].Do(t.Context(), noWork) })
+			time.Sleep(5 * near)
+		}
+		wg.Wait()
+		if err := l.Err(); err != nil {
+			t.Error(err)
+		}
+	}
+	for name, lock := range locks {
+		for _, processes := range []int{1, 3} {
+			t.Run(fmt.Sprintf("%s/%d processes", name, processes), func(t *testing.T) {
+				synctest.Test(t, func(t *testing.T) { test(t, lock, processes) })
+			})
+		}
+	}
+}
+
+func TestDeadHolderCostsOthersLittleTime(t *testing.T) {
+	cases := map[string]struct{ interval, longest, total time.Duration }{
+		"a busy record":  {100 * time.Millisecond, 500 * time.Millisecond, 2 * time.Second},
+		"a quiet record": {400 * time.Millisecond, 0, 0},
+	}
+	for name, c := range cases {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				const ttl, roundTrip = 10 * time.Second, time.Millisecond
+				s := steady(newMemory(), roundTrip, roundTrip)
+				semaphore := func() pawl.Locker {
+					c, _ := open(t, s, records.Options{})
+					return c.With(pawl.Options{TTL: ttl, NoKeepalive: true}).Semaphore("x", 2)
+				}
+				defer must(semaphore().Lock(t.Context())).Unlock()
+				caller := semaphore()
+				var longest, total time.Duration
+				for end := time.Now().Add(ttl); time.Now().Before(end); time.Sleep(c.interval) {
+					began := time.Now()
+					if err := caller.TryDo(t.Context(), noWork); err != nil {
+						t.Fatal(err)
+					}
+					paused := max(time.Since(began)-3*roundTrip, 0) // a read and two writes
+					longest = max(longest, paused)
+					total += paused
+				}
+				if longest > c.longest || total > c.total {
+					t.Errorf("pauses of up to %v and %v in all, want at most %v and %v", longest, total, c.longest, c.total)
+				}
+			})
+		})
+	}
+}
