@@ -57,27 +57,29 @@ func TestDeadCandidatesDelayAnElectionOnce(t *testing.T) {
 }
 
 // A process that joins the queue passes the heartbeats on. That must not make the roll call begin again.
-// It joins when the grace period of the first dead candidate ends.
 func TestRollCallSurvivesAnotherWrite(t *testing.T) {
-	for joinAfter := 4900 * time.Millisecond; joinAfter < 5100*time.Millisecond; joinAfter += 2 * time.Millisecond {
-		synctest.Test(t, func(t *testing.T) {
-			s := steady(newMemory(), time.Millisecond, time.Millisecond)
-			leader := must(campaign(process(t, s, records.Options{}), t.Context()))
-			for i := range 4 {
-				abandon(t, newDriver(t, s), driver.Leader, fmt.Sprint("dead", i, ":1"), 30*time.Second)
-			}
-			leader.Unlock()
-			newcomer := process(t, s, records.Options{})
-			time.AfterFunc(joinAfter, func() {
-				if l, err := campaign(newcomer, t.Context()); err == nil {
-					l.Unlock()
-				}
-			})
-			began := time.Now()
-			defer must(campaign(process(t, s, records.Options{}), t.Context())).Unlock()
-			if took := time.Since(began); took > 10*time.Second {
-				t.Errorf("with a newcomer after %v, the candidate waited for %v", joinAfter, took)
-			}
-		})
-	}
+	synctest.Test(t, func(t *testing.T) {
+		const ttl = 30 * time.Second
+		s := steady(newMemory(), time.Millisecond, time.Millisecond)
+		leader := must(campaign(process(t, s, records.Options{}), t.Context()))
+		for i := range 4 {
+			abandon(t, newDriver(t, s), driver.Leader, fmt.Sprint("dead", i, ":1"), ttl)
+		}
+		leader.Unlock()
+		candidate := must(newDriver(t, s).Enter(t.Context(), driver.Request{Wait: true, Notify: func(driver.Signal) {},
+			Hold: driver.Hold{Kind: driver.Leader, Name: "x", ID: "live:1", Permits: 1, TTL: ttl}}))
+		tryAfter := func(d time.Duration) error {
+			time.Sleep(d)
+			_, err := candidate.Try(t.Context(), 1)
+			return err
+		}
+
+		tryAfter(0)
+		tryAfter(4 * time.Second) // It starts the roll call, which lasts for 5 s.
+		abandon(t, newDriver(t, s), driver.Leader, "newcomer:1", ttl)
+		tryAfter(4500 * time.Millisecond) // The second dead candidate is overdue.
+		if err := tryAfter(time.Second); err != nil {
+			t.Errorf("after the roll call: %v", err)
+		}
+	})
 }
