@@ -14,7 +14,9 @@ const maxIdleBytes = 16 << 20
 type entry struct {
 	name, key string        // name includes the prefix
 	busy      chan struct{} // a semaphore: one request at a time
-	queue     chan struct{} // a semaphore that all requests but renewals acquire before busy
+	queue     chan struct{} // a semaphore that ordinary requests acquire before busy
+	handovers chan struct{} // the same for those of a handover: see queueFor
+	polls     chan struct{} // and for those of other waiters that have a position
 
 	// Guarded by busy.
 	throttled *ThrottledError
@@ -45,7 +47,8 @@ func (d *Driver) ref(name string) *entry {
 	defer d.mu.Unlock()
 	e := d.entries[name]
 	if e == nil {
-		e = &entry{name: name, key: Key(name), busy: make(chan struct{}, 1), queue: make(chan struct{}, 1)}
+		e = &entry{name: name, key: Key(name), busy: make(chan struct{}, 1), queue: make(chan struct{}, 1),
+			handovers: make(chan struct{}, 1), polls: make(chan struct{}, 1)}
 		d.entries[name] = e
 	}
 	if e.idle != nil {

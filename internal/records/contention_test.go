@@ -392,3 +392,28 @@ func TestHandoverDoesNotBackOff(t *testing.T) {
 		})
 	}
 }
+
+// The requests of one process for a name are sent one at a time. Those of a handover must not wait for all the others.
+func TestHandoverGoesBeforeLocalWaitersJoin(t *testing.T) {
+	const roundTrip = 20 * time.Millisecond
+	eachStore(t, func(t *testing.T, watch bool) {
+		synctest.Test(t, func(t *testing.T) {
+			c, _ := open(t, storeOf(steady(newMemory(), roundTrip, roundTrip), watch), records.Options{Poll: 10 * roundTrip})
+			lock := c.FairMutex("x")
+			held := must(lock.Lock(t.Context()))
+			go lock.Do(t.Context(), noWork) // So the next waiter is not first when it polls.
+			time.Sleep(5 * roundTrip)
+			time.AfterFunc(5*roundTrip, func() {
+				for range 80 {
+					go lock.Do(t.Context(), noWork)
+				}
+			})
+			release := time.Now().Add(20 * roundTrip)
+			time.AfterFunc(time.Until(release), func() { held.Unlock() })
+			defer must(lock.Lock(t.Context())).Unlock()
+			if took := time.Since(release) / roundTrip; took > 40 {
+				t.Errorf("two handovers took %d round trips, want at most 40", took)
+			}
+		})
+	})
+}

@@ -61,7 +61,7 @@ func (d *Driver) Release(ctx context.Context, h driver.Hold, end driver.End) err
 	if isForeign(h) {
 		end = driver.End{}
 	}
-	return d.do(ctx, h.Name, &request{timeout: cmp.Or(h.TTL, defaultTimeout),
+	return d.do(ctx, h.Name, &request{timeout: cmp.Or(h.TTL, defaultTimeout), releases: true,
 		apply: func(v *view, r *state.Record) error {
 			err := r.Release(v.step(), h, end)
 			if err == nil && r.Kind == driver.Once && end.Keep > 0 {

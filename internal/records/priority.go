@@ -1,7 +1,6 @@
 package records
 
 import (
-	"context"
 	"fmt"
 	"slices"
 	"time"
@@ -28,49 +27,6 @@ const (
 
 var errCongested = fmt.Errorf("its holders need all writes of its record for their renewals: use a longer TTL or more "+
 	"names (%w)", driver.ErrNotDone)
-
-// access is one request's exclusive use of an entry.
-type access struct {
-	e            *entry
-	queued, busy bool // it holds these semaphores of e
-}
-
-// begin waits for the entry. Other requests wait for each other first, so a renewal waits for one of them at most.
-func (a *access) begin(ctx context.Context, req *request) bool {
-	if req.renews == nil {
-		a.queued = acquire(ctx, a.e.queue)
-		if !a.queued {
-			return false
-		}
-	}
-	a.busy = acquire(ctx, a.e.busy)
-	return a.busy
-}
-
-// pause lets renewals use the entry for d. It reports false if ctx has ended.
-func (a *access) pause(ctx context.Context, d time.Duration) bool {
-	<-a.e.busy
-	a.busy = task.Sleep(ctx, d) && acquire(ctx, a.e.busy)
-	return a.busy
-}
-
-func (a *access) end() {
-	if a.busy {
-		<-a.e.busy
-	}
-	if a.queued {
-		<-a.e.queue
-	}
-}
-
-func acquire(ctx context.Context, semaphore chan<- struct{}) bool {
-	select {
-	case semaphore <- struct{}{}:
-		return true
-	case <-ctx.Done():
-		return false
-	}
-}
 
 // renewedLate reports whether s renews a hold that had less than half of its TTL left in previous. A renewal is due at two
 // thirds. Unlike the time that a hold has left, this does not mistake dead holders or short TTLs for a backlog.
@@ -122,9 +78,9 @@ func (c *change) isHandover(req *request) bool {
 		return false
 	}
 	if req.acquires {
-		return before.Queue[0].ID == req.id && len(c.doc.Holds) == 1
+		return before.isFirstWaiter(req.id) && len(c.doc.Holds) == 1
 	}
-	return len(before.Holds) == 1 && len(c.doc.Holds) == 0
+	return req.releases && len(before.Holds) == 1 && len(c.doc.Holds) == 0
 }
 
 // backlog returns how many holds need a renewal more urgently than req needs its write.

@@ -31,6 +31,7 @@ type request struct {
 	renewed        []string // those of them that apply has found and renewed
 	inDoubt        bool     // an earlier renewal may have been applied, so its holder may have less time than the record shows
 	acquires       bool     // it is a Try
+	releases       bool     // it is a Release
 	readOnly       bool
 	writeOnSuccess bool // nothing is written if apply fails
 
@@ -56,7 +57,7 @@ func (d *Driver) do(ctx context.Context, name string, req *request) error {
 	defer d.unref(e)
 	access := access{e: e}
 	defer access.end()
-	if !access.begin(ctx, req) {
+	if !access.begin(ctx, d.queueFor(e, req)) {
 		return d.notApplied(ctx, nil)
 	}
 	req.inDoubt = e.renewalInDoubt

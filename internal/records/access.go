@@ -1,0 +1,71 @@
+package records
+
+import (
+	"context"
+	"time"
+
+	"github.com/pawl-lock/pawl/internal/task"
+)
+
+// access is one request's exclusive use of an entry.
+type access struct {
+	e     *entry
+	queue chan struct{} // the queue of e that it holds, or nil
+	busy  bool          // it holds e.busy
+}
+
+// queueFor returns the semaphore at which req waits for requests like it, or nil for a renewal. A renewal therefore
+// waits for three requests at most, and a handover does not wait for all callers that join or leave.
+func (d *Driver) queueFor(e *entry, req *request) chan struct{} {
+	s, _ := d.cached(e)
+	switch {
+	case req.renews != nil:
+		return nil
+	case s == nil:
+		return e.queue
+	case req.releases && len(s.doc.Holds) == 1, req.acquires && s.doc.isFirstWaiter(req.id):
+		return e.handovers
+	case req.acquires && s.doc.queued(req.id) != nil: // It may become the first waiter meanwhile.
+		return e.polls
+	}
+	return e.queue
+}
+
+func (doc *document) isFirstWaiter(id string) bool {
+	return len(doc.Queue) > 0 && doc.Queue[0].ID == id
+}
+
+// begin waits for queue, unless that is nil, and then for the entry.
+func (a *access) begin(ctx context.Context, queue chan struct{}) bool {
+	if queue != nil && !acquire(ctx, queue) {
+		return false
+	}
+	a.queue = queue
+	a.busy = acquire(ctx, a.e.busy)
+	return a.busy
+}
+
+// pause lets renewals and the other queues use the entry for d. It reports false if ctx has ended.
+func (a *access) pause(ctx context.Context, d time.Duration) bool {
+	<-a.e.busy
+	a.busy = task.Sleep(ctx, d) && acquire(ctx, a.e.busy)
+	return a.busy
+}
+
+func (a *access) end() {
+	if a.busy {
+		<-a.e.busy
+	}
+	if a.queue != nil {
+		<-a.queue
+	}
+}
+
+func acquire(ctx context.Context, semaphore chan<- struct{}) bool {
+	select {
+	case semaphore <- struct{}{}:
+		return true
+	case <-ctx.Done():
+		return false
+	}
+}
