@@ -66,9 +66,10 @@ const minAllTimeout = 25 * time.Millisecond
 
 // restarts returns how long the calls of All that wait at a moment may take to start again. Each one that has timed out
 // behind a holder may acquire that lock, find an earlier one busy, and release it to a waiter that may poll.
-// Where waiters poll, one call of each process may also time out behind another waiter, and lose its position.
+// Where waiters poll, each call may also time out behind a waiter of another process, and lose its position.
 func (a *analysis) restarts(at Moment) time.Duration {
 	var total time.Duration
+	var polls time.Duration
 	waiting := map[*Process]bool{}
 	for _, c := range a.Calls {
 		if c.Step.Do != "all" || c.Began > at || c.Answered < at {
@@ -80,10 +81,11 @@ func (a *analysis) restarts(at Moment) time.Duration {
 			total += a.roundTrips(3) + a.Traits.Poll
 		} else if len(c.Step.Locks) > 1 {
 			waiting[c.Process] = true
+			polls += a.Traits.Poll
 		}
 	}
 	if len(waiting) > 1 {
-		total += time.Duration(len(waiting)) * a.Traits.Poll
+		total += polls
 	}
 	return total
 }

@@ -66,7 +66,7 @@ func (a *analysis) unserved(name string, p *Process) spans {
 			if waits[c.Step] == nil {
 				steps = append(steps, c.Step)
 			}
-			waits[c.Step] = append(waits[c.Step], c.waiting())
+			waits[c.Step] = append(waits[c.Step], a.afterLocalReaders(c))
 		}
 	}
 	var unserved spans
@@ -74,6 +74,18 @@ func (a *analysis) unserved(name string, p *Process) spans {
 		unserved = append(unserved, waits[s].without(served).without(a.excuses[name])...)
 	}
 	return unserved
+}
+
+// afterLocalReaders returns when c waited, but not behind an earlier reader of its own process that may poll. Until that
+// reader is served, c is not in the backend's queue, and does not stop the readers of other processes.
+func (a *analysis) afterLocalReaders(c *Call) span {
+	s := c.waiting()
+	for _, other := range a.calls[c.Step.Locks[0].Name] {
+		if a.Traits.Poll > 0 && other.Process == c.Process && other.Step.Locks[0].Kind == Read && other.Began < c.Began {
+			s.from = max(s.from, other.Answered)
+		}
+	}
+	return s
 }
 
 // mayOvertake returns the IDs of the holds that were too short for a read and a write, if they can keep a waiter

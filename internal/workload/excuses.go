@@ -11,6 +11,8 @@ const (
 	recoveryTime = 15 * time.Second
 	// deadWaiterTTLs is for how many TTLs the waiters of a process that has gone may delay a queue.
 	deadWaiterTTLs = 3
+	// closeGrace is how long Close waits for requests and their cleanup.
+	closeGrace = 2 * time.Second
 	// forever is later than any run ends.
 	forever Moment = 1000 * time.Hour
 )
@@ -101,8 +103,21 @@ func (l *Lease) keptOnRelease() time.Duration {
 
 // exitedCleanly reports whether p had every chance to remove its holds and positions from the backend.
 func (a *analysis) exitedCleanly(p *Process) bool {
+	if a.Traits.Contention > 0 && p.Exited-p.Exiting >= closeGrace && a.metRivalWhileClosing(p) {
+		return false
+	}
 	working := slices.ContainsFunc(a.Leases, func(l *Lease) bool { return l.Call.Process == p && l.Done > p.Exited })
 	return p.Exit == Closed && p.CloseErr == nil && !working && !a.cutOff(p, span{0, p.Exited}) && len(a.damages) == 0
+}
+
+// metRivalWhileClosing reports whether another process used a name for which p was waiting when it was closed.
+func (a *analysis) metRivalWhileClosing(p *Process) bool {
+	closing := span{p.Exiting, p.Exited}
+	waits := func(c *Call) bool { return c.Process == p && closing.overlaps(span{c.Began, c.Answered}) }
+	competes := func(c *Call) bool { return c.Process != p && closing.overlaps(span{c.Began, c.Ended}) }
+	return slices.ContainsFunc(a.names, func(name string) bool {
+		return slices.ContainsFunc(a.calls[name], waits) && slices.ContainsFunc(a.calls[name], competes)
+	})
 }
 
 // abandonedFor returns how long what p has left behind may block name.

@@ -4,6 +4,8 @@ import (
 	"slices"
 	"testing"
 	"time"
+
+	"github.com/pawl-lock/pawl"
 )
 
 // Each test here shows that a check allows for a documented limit, and for no more than that.
@@ -243,6 +245,94 @@ func TestLoopMayOvertakeOnlyWhereChanceOrLatencyDecides(t *testing.T) {
 				}
 			}
 			expect(t, h, "starvation", c.rejected)
+		})
+	}
+}
+
+func TestWriterMayWaitForThePollOfAnEarlierLocalReader(t *testing.T) {
+	reader := Step{Do: "lock", Locks: []Lock{{Kind: Read, Name: mutexName}}}
+	writer := Step{Do: "lock", Locks: []Lock{{Kind: Write, Name: mutexName}}}
+	loop := Step{Do: "lock", Locks: reader.Locks, At: second, Work: 100 * millisecond, MoreRounds: 20}
+
+	cases := map[string]struct {
+		change   func(h *History, reader *Call)
+		rejected bool
+	}{
+		"it polls":           {func(*History, *Call) {}, false},
+		"it is notified":     {func(h *History, _ *Call) { h.Traits.Poll = 0 }, true},
+		"it came later":      {func(_ *History, c *Call) { c.Began = time.Second }, true},
+		"it has been served": {func(_ *History, c *Call) { c.Answered = time.Second }, true},
+	}
+	for name, c := range cases {
+		t.Run(name, func(t *testing.T) {
+			h := recordWith(t, Traits{Poll: time.Second}, reader, writer, loop)
+			h.Calls[0].Process = h.Calls[1].Process
+			h.Calls[0].Answered = 2 * time.Second
+			h.Calls[1].Ended = 3 * time.Second
+			c.change(h, h.Calls[0])
+			expect(t, h, "starvation", c.rejected)
+		})
+	}
+}
+
+func TestEachCallOfAllMayCostAPoll(t *testing.T) {
+	all := Step{Do: "all", Locks: segments, MoreCallers: 1}
+	for unused, rejected := range map[Moment]bool{5 * time.Second: false, 6 * time.Second: true} {
+		h := recordWith(t, Traits{Poll: time.Second}, all, all) // four calls, and the usual poll
+		for _, c := range h.Calls {
+			c.Began = time.Nanosecond
+			c.Answered = unused
+			c.Ended = unused
+		}
+		expect(t, h, "idle", rejected)
+	}
+}
+
+func TestConflictsMayOutlastClose(t *testing.T) {
+	step := Step{Do: "lock", Locks: []Lock{{Kind: Fair, Name: mutexName}}, Work: second}
+	cases := map[string]struct {
+		contention      time.Duration
+		exiting, exited Moment
+		clean           bool
+	}{
+		"a slow Close of a waiter": {time.Millisecond, time.Second / 2, 3 * time.Second, false},
+		"a quick one":              {time.Millisecond, time.Second / 2, 2400 * time.Millisecond, true},
+		"after its wait":           {time.Millisecond, 1500 * time.Millisecond, 4 * time.Second, true},
+		"no conflicts":             {0, time.Second / 2, 3 * time.Second, true},
+	}
+	for name, c := range cases {
+		h := recordWith(t, Traits{Contention: c.contention}, step, step)
+		p := h.Calls[1].Process
+		p.Exit, p.Exiting, p.Exited = Closed, c.exiting, c.exited
+		if clean := analyze(h).exitedCleanly(p); clean != c.clean {
+			t.Errorf("%s: it had the time to clean up: %v, want %v", name, clean, c.clean)
+		}
+	}
+}
+
+func TestTryLockMayShareTheRefusalOfAContendedLock(t *testing.T) {
+	locks := []Lock{{Kind: Read, Name: mutexName}}
+	holder := Step{Do: "lock", Locks: locks, Work: second}
+	hurried := Step{Do: "lock", Locks: locks, Timeout: 100 * millisecond}
+	try := Step{Do: "lock", Locks: locks, Try: true}
+
+	cases := map[string]struct {
+		change   func(*History)
+		rejected bool
+	}{
+		"it has little time": {func(*History) {}, false},
+		"it has enough":      {func(h *History) { h.Calls[1].Step.Timeout = 2 * second }, true},
+		"no other process":   {func(h *History) { h.Calls[0].Process = h.Calls[2].Process }, true},
+		"no conflicts":       {func(h *History) { h.Traits.Contention = 0 }, true},
+	}
+	for name, c := range cases {
+		t.Run(name, func(t *testing.T) {
+			h := recordWith(t, Traits{Contention: time.Millisecond, Poll: time.Second}, holder, hurried, try)
+			h.Calls[1].Process = h.Calls[2].Process
+			h.Calls[1].Answered = h.Calls[2].Ended
+			h.Calls[2].Err = pawl.ErrHeld
+			c.change(h)
+			expect(t, h, "false-busy", c.rejected)
 		})
 	}
 }
