@@ -37,6 +37,7 @@ type entry struct {
 	snapshot  *snapshot
 	current   bool // snapshot is probably the latest version: this driver wrote it, or a watch delivered it
 	listeners map[string]*listener
+	leaving   []string // the IDs of the places whose Leave is in progress
 	stopWatch context.CancelFunc
 }
 

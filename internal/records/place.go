@@ -189,21 +189,3 @@ func (p *place) withPoll(v *view, r *state.Record, held *driver.HeldError) error
 	}
 	return held
 }
-
-func (p *place) Leave(ctx context.Context) error {
-	p.left = true
-	p.d.unlisten(p.r.Name, p.r.ID, 0)
-	if !p.stored && len(p.unknown) == 0 {
-		return nil
-	}
-	err := p.d.do(ctx, p.r.Name, &request{timeout: max(p.r.TTL, time.Second), unknown: p.unknown,
-		barrier: true,
-		apply: func(v *view, r *state.Record) error {
-			r.Leave(v.step(), p.r.ID)
-			return nil
-		}})
-	if err == nil {
-		p.stored, p.unknown = false, nil
-	}
-	return err
-}
