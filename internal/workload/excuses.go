@@ -103,7 +103,8 @@ func (l *Lease) keptOnRelease() time.Duration {
 
 // exitedCleanly reports whether p had every chance to remove its holds and positions from the backend.
 func (a *analysis) exitedCleanly(p *Process) bool {
-	if a.Traits.Contention > 0 && p.Exited-p.Exiting >= closeGrace && a.metRivalWhileClosing(p) {
+	took := (p.Exited - p.Exiting).Round(time.Millisecond) // simultaneous events are recorded a nanosecond apart
+	if a.Traits.Contention > 0 && took >= closeGrace && a.metRivalWhileClosing(p) {
 		return false
 	}
 	working := slices.ContainsFunc(a.Leases, func(l *Lease) bool { return l.Call.Process == p && l.Done > p.Exited })

@@ -296,6 +296,7 @@ func TestConflictsMayOutlastClose(t *testing.T) {
 		clean           bool
 	}{
 		"a slow Close of a waiter": {time.Millisecond, time.Second / 2, 3 * time.Second, false},
+		"one of two seconds":       {time.Millisecond, time.Second/2 + 10, 2500 * time.Millisecond, false},
 		"a quick one":              {time.Millisecond, time.Second / 2, 2400 * time.Millisecond, true},
 		"after its wait":           {time.Millisecond, 1500 * time.Millisecond, 4 * time.Second, true},
 		"no conflicts":             {0, time.Second / 2, 3 * time.Second, true},
