@@ -21,7 +21,7 @@ CORE      := . ./memlock ./fence/... ./idempotency ./otel ./redislock/internal/.
 CLIENTS   := ./filelock ./redlock ./internal/records ./redislock ./redislock/goredis ./sqllock/integration/server \
 	./etcdlock/integration/client ./zklock
 
-.PHONY: test-sim simulate replay compat test-conda test-orm quick dist test test-install test-oldest race race-short race-build check deps deps-conda test-tools fmt vet vet-workspace vet-others staticcheck pawlvet tidy fuzz torture torture-short bench bench-peers bench-counts interop-shedlock
+.PHONY: test-sim simulate replay reverts compat test-conda test-orm quick dist test test-install test-oldest race race-short race-build check deps deps-conda test-tools fmt vet vet-workspace vet-others staticcheck pawlvet tidy fuzz torture torture-short bench bench-peers bench-counts interop-shedlock
 
 # What needs no server: the core and the suites over memory. For while you write.
 quick:
@@ -80,6 +80,10 @@ simulate: bin/simoverlay
 replay: bin/simoverlay
 	@test -f '$(PROGRAM)' || { echo 'name a saved program: make replay PROGRAM=FILE'; exit 1; }
 	$(SIM) -v -run '^TestReplay$$' . -program $(abspath $(PROGRAM)) $(SIMFLAGS)
+
+# Puts known faults back, one at a time, and fails unless the simulator finds each. PATCHES names some of them.
+reverts: bin/simoverlay
+	scripts/reverts.sh $(SIMTIME) $(PATCHES)
 
 # The race detector makes tests three times as slow. For all of them: make test TESTFLAGS=-race.
 race: deps

@@ -22,6 +22,7 @@ var (
 	backendsFlag = flag.String("backends", "", "the backends to use, separated by commas (default: all)")
 	fromFlag     = flag.Uint64("from", 0, "the first seed of TestSearch (default: from the clock)")
 	forFlag      = flag.Duration("for", 0, "how long TestSearch runs")
+	firstFlag    = flag.Bool("first", false, "end TestSearch at its first failure")
 	withFlag     = flag.String("with", "", "skip the programs that lack this operation or fault")
 	outFlag      = flag.String("out", "", "the directory for failing programs (default: the temporary directory)")
 	shrinkFlag   = flag.Duration("shrink", 30*time.Second, "how long a failing program is shrunk")
@@ -56,7 +57,7 @@ func TestFixedSeeds(t *testing.T) {
 	}
 }
 
-// TestSearch gives each backend the same share of its time.
+// TestSearch gives each backend the same share of its time. It tries at least one seed.
 func TestSearch(t *testing.T) {
 	if *forFlag <= 0 {
 		t.Skip("it needs the flag -for: use make simulate")
@@ -70,9 +71,12 @@ func TestSearch(t *testing.T) {
 	for _, b := range chosenBackends(t) {
 		searches = append(searches, newSearch(b))
 	}
-	for end := time.Now().Add(*forFlag); time.Now().Before(end); {
+	for end := time.Now().Add(*forFlag); ; {
 		s := slices.MinFunc(searches, func(a, b *search) int { return cmp.Compare(a.took, b.took) })
 		s.try(t, from+s.seeds)
+		if time.Now().After(end) || *firstFlag && t.Failed() {
+			break
+		}
 	}
 	for _, s := range searches {
 		fmt.Println(s)
