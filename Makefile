@@ -7,8 +7,8 @@ OUTSIDE    = tools test/orm test/clientgo test/sim
 export PAWL_SERVERS ?= $(HOME)/.cache/pawl/servers
 FUZZTIME  ?= 10000x
 SIMTIME   ?= 10m
-# Three packages at a time keep two processors busy. With more, tests miss their timeouts.
-TESTFLAGS ?= -p 3
+# Four packages at a time keep two processors busy. If tests miss their timeouts on a slow machine, use fewer.
+TESTFLAGS ?= -p 4
 # In the order of their names, so that those of one backend, which start many servers, do not run side by side.
 TESTED     = $(shell go list -f '{{.Name}} {{.ImportPath}}' work | grep -Ev /test/install\|/test/compat\|/conda | sort | cut -d' ' -f2)
 # What `make race` runs: all code with goroutines, over one server of each kind.

@@ -32,6 +32,7 @@ export GOGC=400 # the compiler and the linters are short of processors, not of m
 # thread for each package, and a first garbage collection at 256 MB.
 GOFLAGS="$(go env GOFLAGS) '-gcflags=all=-dwarf=false -c=1 -d=gcstart=256'"
 export GOFLAGS
+export TESTFLAGS="${TESTFLAGS:--p 3}" # one package fewer than make test alone: other stages run beside it
 together 'fmt deps deps-conda tidy test-tools' vet-workspace
 together 'test compat race-short test-conda test-orm torture-short' \
 	'race-build vet-others pawlvet test-install test-sim staticcheck'
