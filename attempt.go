@@ -49,6 +49,7 @@ func resultOf(err error) attemptResult {
 
 var (
 	errLateGrant      = errors.New("the response took longer than the TTL")
+	errGrantInDoubt   = errors.New("the hold of a repeated request ended before its response")
 	errNoResponse     = noResponseError("the backend does not respond")
 	errCleanupPending = noResponseError("the backend has not confirmed the cleanup of an earlier request")
 )
@@ -122,9 +123,9 @@ func enterFailure(err error) (attemptResult, error) {
 }
 
 // repeatsRequest reports whether w sends the same request again after the unknown outcome err. Only a fair waiter or a
-// candidate that is already queued does, to keep its position. A late grant has used up the position.
+// candidate that is already queued does, to keep its position. A grant has used up the position.
 func (w *waiter) repeatsRequest(err error) bool {
-	return w.ordered && w.held != nil && err != errLateGrant
+	return w.ordered && w.held != nil && !task.IsAny(err, errLateGrant, errGrantInDoubt)
 }
 
 // withdrawPending turns the pending request of w, whose outcome is unknown, into a cleanup. It makes the first attempt
@@ -157,7 +158,16 @@ func (c *core) try(ctx context.Context, w *waiter) error {
 	if !inTime {
 		return errLateGrant
 	}
+	if w.pending.inDoubt && c.isRevokedEarly(w.pending) {
+		return errGrantInDoubt // The loss may be that of this grant, or that of an earlier copy.
+	}
 	return nil
+}
+
+func (c *core) isRevokedEarly(h *hold) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return h.revokedEarly
 }
 
 // heldByCleanup reports whether the holder that err names may be an abandoned request of this client. Then nobody

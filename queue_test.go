@@ -218,6 +218,29 @@ func TestRepeatedRequestOutlivesTheLossOfItsFirstGrant(t *testing.T) {
 	})
 }
 
+// The same loss while the next copy is in flight. The client cannot tell which of the two grants has ended.
+func TestLossDuringARepeatedRequest(t *testing.T) {
+	for name, slow := range map[string]fault{"first grant": {Before: 2 * time.Second}, "both": {After: 2 * time.Second}} {
+		t.Run(name, func(t *testing.T) {
+			inWorld(t, func(t *world) {
+				a, wire := t.process()
+				b, _ := t.process()
+				first := t.must(b.FairMutex("x"))
+				mine := t.lock(t.Context(), a.FairMutex("x"))
+				wire.next("Try", fault{Lost: true}, slow)
+				first.Unlock()
+				time.Sleep(time.Second)
+				t.waits(mine)
+				t.store.Expire("x")
+				time.Sleep(2 * time.Second)
+				l := t.got(mine)
+				want(t, "the new lease", l.Err(), error(nil))
+				want(t, "Unlock", l.Unlock(), error(nil))
+			})
+		})
+	}
+}
+
 // The waiter has lost a grant that it never saw, and has queued again with the same request.
 func TestRepeatedRequestIsNotified(t *testing.T) {
 	inWorld(t, func(t *world) {
