@@ -123,9 +123,9 @@ func enterFailure(err error) (attemptResult, error) {
 }
 
 // repeatsRequest reports whether w sends the same request again after the unknown outcome err. Only a fair waiter or a
-// candidate that is already queued does, to keep its position. A grant has used up the position.
+// candidate that is already queued does, to keep its position. A request that was granted or barred has none.
 func (w *waiter) repeatsRequest(err error) bool {
-	return w.ordered && w.held != nil && !task.IsAny(err, errLateGrant, errGrantInDoubt)
+	return w.ordered && w.held != nil && !task.IsAny(err, errLateGrant, errGrantInDoubt, task.ErrBarred)
 }
 
 // withdrawPending turns the pending request of w, whose outcome is unknown, into a cleanup. It makes the first attempt

@@ -12,6 +12,9 @@ import (
 // ErrClosed is what a driver returns for a call after Close.
 var ErrClosed = fmt.Errorf("the driver was %w: %w", driver.ErrClosed, driver.ErrNotDone)
 
+// ErrBarred is the unknown outcome of a Try whose ID the backend rejects. Only a request with a new ID can succeed.
+var ErrBarred = errors.New("this hold was abandoned before its request arrived")
+
 // ErrLeft is what a place returns for a Try after Leave.
 var ErrLeft = fmt.Errorf("the place was left: %w", driver.ErrNotDone)
 

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"net"
 	"strings"
 	"sync/atomic"
@@ -70,6 +71,69 @@ func TestLateConfirmationOfARecord(t *testing.T) {
 		replica.Cont()
 		testkit.Eventually(t, "a confirmed release", func() bool { return release() == nil })
 	})
+}
+
+// The driver bars a request that was sent twice and then rolled back. A fair waiter, which otherwise repeats its request,
+// must not wait for the end of that bar.
+func TestFairWaiterGoesOnAfterARollback(t *testing.T) {
+	t.Parallel()
+	s := redistest.Start(t)
+	replica := replicaOf(t, s)
+	other := locksOver(t, openURL(t, s.URL, nil))
+	holder, err := other.FairMutex("orders").Lock(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	client := clientAt(t, s.Addr)
+	hook := &lostRefusalHook{}
+	client.AddHook(hook)
+	locks := locksOver(t, over(t, client, &redislock.Options{Replicas: 1}))
+	done := make(chan error, 1)
+	go func() {
+		mutex := locks.With(pawl.Options{TTL: time.Minute, Wait: 30 * time.Second}).FairMutex("orders")
+		done <- mutex.Do(t.Context(), func(context.Context) error { return nil })
+	}()
+	testkit.Eventually(t, "a waiter whose response was lost", hook.lost.Load)
+
+	replica.Stop()
+	defer replica.Cont()
+	if err := holder.Unlock(); err != nil {
+		t.Fatal(err)
+	}
+	testkit.Eventually(t, "a barred request", hook.barred.Load)
+	replica.Cont()
+	if err := <-done; err != nil {
+		t.Errorf("a free lock: %v", err)
+	}
+}
+
+// lostRefusalHook drops the second response that says that a lock is held.
+type lostRefusalHook struct {
+	refusals     atomic.Int32
+	lost, barred atomic.Bool
+}
+
+func (*lostRefusalHook) DialHook(next redis.DialHook) redis.DialHook { return next }
+
+func (*lostRefusalHook) ProcessHook(next redis.ProcessHook) redis.ProcessHook { return next }
+
+func (h *lostRefusalHook) ProcessPipelineHook(next redis.ProcessPipelineHook) redis.ProcessPipelineHook {
+	return func(ctx context.Context, cmds []redis.Cmder) error {
+		err := next(ctx, cmds)
+		text := fmt.Sprint(cmds)
+		if strings.Contains(text, "[barred]") {
+			h.barred.Store(true)
+		}
+		if !strings.Contains(text, "[held ") || h.refusals.Add(1) != 2 {
+			return err
+		}
+		for _, cmd := range cmds {
+			cmd.SetErr(io.ErrUnexpectedEOF)
+		}
+		h.lost.Store(true)
+		return io.ErrUnexpectedEOF
+	}
 }
 
 func tryRequest(t *testing.T, d driver.Driver, r driver.Request) error {

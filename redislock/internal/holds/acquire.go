@@ -198,7 +198,7 @@ func (w *waiter) decode(ctx context.Context, key string, reply wire.Reply, g *dr
 		}
 		return e
 	case "barred": // The same request would fail again. Only after an unknown outcome does the client use a new ID.
-		return outcome.Unknown(errors.New("redis: this hold was abandoned before its request arrived"))
+		return outcome.Unknown(fmt.Errorf("redis: %w", task.ErrBarred))
 	}
 	var err error
 	g.Token, err = strconv.ParseInt(token, 10, 64)
