@@ -138,6 +138,8 @@ func (c *claim) tallyLocked(due func(driver.Instant) bool) {
 			}
 		}
 		c.chooseTokenLocked() // a late voter with a larger proposal is needed: the others must learn that one
+	case c.attempt.chosen && !c.r.Wait:
+		c.seekSpareVotesLocked(due)
 	}
 }
 

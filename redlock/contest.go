@@ -88,6 +88,17 @@ func (c *claim) contestLocked(due func(driver.Instant) bool) {
 	}
 }
 
+// seekSpareVotesLocked polls the members that refused an attempt whose second round takes long. One of its voters may
+// have failed, and the timeout of that request can be longer than a TryLock has. A waiter is notified instead.
+func (c *claim) seekSpareVotesLocked(due func(driver.Instant) bool) {
+	for i := range c.voters {
+		v := &c.voters[i]
+		if v.refused() && !v.busy && due(v.refusedAt.Add(minContest)) {
+			c.sendVoteLocked(v)
+		}
+	}
+}
+
 // standing is how a claim does in its contest, in numbers of members.
 type standing struct {
 	votes      int

@@ -284,3 +284,22 @@ func TestWaiterWithOnePermitVoteYieldsSoon(t *testing.T) {
 		time.Sleep(time.Second) // for the requests in flight
 	})
 }
+
+// A rival leaves a bare majority, of which one member falls silent between its vote and its confirmation.
+func TestTryLockReplacesAVoterThatFallsSilent(t *testing.T) {
+	for _, members := range []int{3, 5} {
+		bubble(t, func(t *testing.T) {
+			q := backends(members)
+			for _, member := range q[members/2+1:] {
+				rival := member.Share()
+				vote, _ := get(t, rival, withID("z:1"))
+				time.AfterFunc(5*roundTrip, func() { rival.Release(t.Context(), vote, driver.End{}) })
+			}
+			c, wires := q.client(t, equidistant)
+			time.AfterFunc(roundTrip/2, func() { wires[0].set(silent) })
+			if err := tryMutex(t.Context(), c.With(pawl.Options{TTL: 30 * time.Second}), 0); err != nil {
+				t.Errorf("%d members: %v", members, err)
+			}
+		})
+	}
+}
