@@ -1,8 +1,11 @@
 package workload
 
 import (
+	"errors"
 	"slices"
 	"time"
+
+	"github.com/pawl-lock/pawl"
 )
 
 const (
@@ -60,7 +63,7 @@ func (a *analysis) excuse(name string, notice time.Duration) spans {
 			add(l.Done, a.expiryBegins(l.Call.Ended)+kept+notice)
 		}
 		if kept := l.keptOnRelease(); kept > 0 { // Only the server's clock ends that.
-			add(l.Done, a.expiryBegins(l.Call.Ended)+kept+a.Traits.Skew)
+			add(l.Done, a.releasedBy(l)+kept+a.Traits.Skew)
 		}
 	}
 	return excused
@@ -77,6 +80,19 @@ func (a *analysis) expiryBegins(abandoned Moment) Moment {
 		}
 	}
 	return begins
+}
+
+// releasedBy returns when the release of l has been applied, if it ever is. Where the server has no expiry, a release that
+// is retried in the background can still find its hold after a long outage.
+func (a *analysis) releasedBy(l *Lease) Moment {
+	by := a.expiryBegins(l.Call.Ended)
+	unconfirmed := errors.Is(l.UnlockErr, pawl.ErrUnknown) || errors.Is(l.Call.Err, pawl.ErrUnknown)
+	for _, s := range a.outages {
+		if a.Traits.ExpiryNeedsClock && unconfirmed && s.from <= by {
+			by = max(by, s.to+recoveryTime)
+		}
+	}
+	return by
 }
 
 // keptFor returns how long the hold of l may remain after its call.

@@ -337,3 +337,24 @@ func TestTryLockMayShareTheRefusalOfAContendedLock(t *testing.T) {
 		})
 	}
 }
+
+func TestUnconfirmedResultMayBeRecordedAfterAnOutage(t *testing.T) {
+	cases := map[string]struct {
+		needsClock bool
+		err        error
+		want       Moment
+	}{
+		"unconfirmed":          {true, pawl.ErrUnknown, 12*time.Second + recoveryTime},
+		"confirmed":            {true, nil, 2 * time.Second},
+		"a server with expiry": {false, pawl.ErrUnknown, 2 * time.Second},
+	}
+	for name, c := range cases {
+		step := Step{Do: "once", Locks: []Lock{{Kind: Once, Name: "ON"}}, Work: second}
+		a := analyze(recordWith(t, Traits{ExpiryNeedsClock: c.needsClock}, step))
+		a.Calls[0].Err = c.err
+		a.outages = spans{{0, 2 * time.Second}, {11 * time.Second, 12 * time.Second}, {time.Minute, time.Hour}}
+		if got := a.releasedBy(a.Leases[0]); got != c.want {
+			t.Errorf("%s: released by %v, want %v", name, got, c.want)
+		}
+	}
+}
