@@ -95,18 +95,31 @@ func (v *view) backlog(req *request) int {
 	default:
 		before = v.now + min(left, ttl/2)
 	}
-	return v.holdsEndingBetween(v.now, before)
+	return v.holdsEndingBetween(req, v.now, before)
 }
 
-// holdsEndingBetween counts the holds that have a holder and end between two local times.
-func (v *view) holdsEndingBetween(after, before int64) (n int) {
+// holdsEndingBetween counts the holds to which req may yield, and that end between two local times.
+func (v *view) holdsEndingBetween(req *request, after, before int64) (n int) {
 	for i := range v.doc.Holds {
 		h := &v.doc.Holds[i]
-		if end := v.holdEnd(h); !h.isKept() && after < end && end < before {
+		if end := v.holdEnd(h); req.mayYieldTo(h) && after < end && end < before {
 			n++
 		}
 	}
 	return n
+}
+
+// mayYieldTo reports whether h has a holder that has not already gone before req. A hold with a shorter TTL looks more
+// urgent even right after its renewal.
+func (req *request) mayYieldTo(h *storedHold) bool {
+	if h.isKept() {
+		return false
+	}
+	if req.firstRead == nil {
+		return true
+	}
+	_, unchanged := req.firstRead.expiries[timerKey{holdTimer, h.ID, h.Timer.Nonce}]
+	return unchanged
 }
 
 // yieldsToOneHold reports whether req is a renewal that has time, beside a hold that is running out of it.
@@ -115,7 +128,7 @@ func (v *view) holdsEndingBetween(after, before int64) (n int) {
 // either. It may also be dead, so req yields only until it is late itself, and not to a hold that has almost ended.
 func (v *view) yieldsToOneHold(req *request) bool {
 	ttl := req.timeout.Microseconds()
-	return req.renews != nil && !v.isUrgent(req) && v.holdsEndingBetween(v.now+ttl/8, v.now+ttl*2/5) > 0
+	return req.renews != nil && !v.isUrgent(req) && v.holdsEndingBetween(req, v.now+ttl/8, v.now+ttl*2/5) > 0
 }
 
 // yield returns how long req pauses before it reads again, 0 if it may write now, or errCongested. previous is the

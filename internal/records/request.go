@@ -35,6 +35,8 @@ type request struct {
 	readOnly       bool
 	writeOnSuccess bool // nothing is written if apply fails
 
+	firstRead *snapshot // of a renewal; nil until then
+
 	// unknown holds the versions on which writes with an unknown outcome were based. A copy of such a write may still
 	// be applied for as long as its version is the current one.
 	unknown []string

@@ -108,6 +108,9 @@ func (x *execution) yieldToRenewals(ctx context.Context, c *change) error {
 		}
 		return nil
 	}
+	if x.previous == nil && x.req.renews != nil {
+		x.req.firstRead = c.view.snapshot
+	}
 	if x.previous != nil && x.previous.Version != c.view.Version {
 		x.overtaken = true
 	}
