@@ -105,7 +105,7 @@ func (v *view) written(o Object, doc document) *snapshot {
 	s := newSnapshot(o, doc, v.snapshot)
 	s.doc.eachTimer(func(key timerKey, t timer) {
 		if t.Nonce == doc.Nonce {
-			s.expiries[key] = expiry{v.now + t.Remaining, v.now + t.Remaining}
+			s.expiries[key] = expiry{v.now + t.Remaining, v.now + t.Remaining, doc.Seq}
 		}
 	})
 	return s

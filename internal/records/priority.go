@@ -127,8 +127,24 @@ func (req *request) mayYieldTo(h *storedHold) bool {
 // That holder may be losing every conflict. It causes no backlog, and since it writes nothing, no sign of congestion
 // either. It may also be dead, so req yields only until it is late itself, and not to a hold that has almost ended.
 func (v *view) yieldsToOneHold(req *request) bool {
+	if req.renews == nil || v.isUrgent(req) {
+		return false
+	}
 	ttl := req.timeout.Microseconds()
-	return req.renews != nil && !v.isUrgent(req) && v.holdsEndingBetween(req, v.now+ttl/8, v.now+ttl*2/5) > 0
+	return slices.ContainsFunc(v.doc.Holds, func(h storedHold) bool {
+		left := v.holdEnd(&h) - v.now
+		return !h.isKept() && ttl/8 < left && left < ttl*2/5 && v.wasRenewedBefore(&h, req)
+	})
+}
+
+// wasRenewedBefore reports whether h has gone without a renewal for longer than a hold that req renews. If not, it has
+// less time left only because its TTL is shorter.
+func (v *view) wasRenewedBefore(h *storedHold, req *request) bool {
+	firstSeq := func(h *storedHold) int64 { return v.expiries[timerKey{holdTimer, h.ID, h.Timer.Nonce}].firstSeq }
+	return slices.ContainsFunc(req.renews, func(id string) bool {
+		own := v.doc.hold(id)
+		return own != nil && firstSeq(h) <= firstSeq(own)
+	})
 }
 
 // yield returns how long req pauses before it reads again, 0 if it may write now, or errCongested. previous is the

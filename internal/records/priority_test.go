@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/pawl-lock/pawl"
+	"github.com/pawl-lock/pawl/driver"
 	"github.com/pawl-lock/pawl/internal/records"
 )
 
@@ -37,4 +38,27 @@ func TestRenewalBesideShorterTTLs(t *testing.T) {
 	for range 6 { // The phases of the renewals are random.
 		synctest.Test(t, test)
 	}
+}
+
+// A hold that was renewed more recently than the request's own is not losing its conflicts, however little time it has.
+func TestRenewalDoesNotYieldToOnePunctualHolder(t *testing.T) {
+	const roundTrip = 10 * time.Millisecond
+	synctest.Test(t, func(t *testing.T) {
+		m := newMemory()
+		_, d := open(t, steady(m, roundTrip, roundTrip), records.Options{})
+		r := driver.Request{Notify: func(driver.Signal) {},
+			Hold: driver.Hold{Kind: driver.Read, Name: "x", ID: "long:1", Permits: 1, TTL: 3 * time.Second}}
+		must(must(d.Enter(t.Context(), r)).Try(t.Context(), 1))
+		other, _ := open(t, steady(m, roundTrip, roundTrip), records.Options{})
+		defer must(other.With(pawl.Options{TTL: time.Second}).RWMutex("x").RLock(t.Context())).Unlock()
+
+		time.Sleep(1100 * time.Millisecond) // between two renewals of the other
+		began := time.Now()
+		if err := d.Renew(t.Context(), []driver.Hold{r.Hold})[0]; err != nil {
+			t.Fatal(err)
+		}
+		if took := time.Since(began) / roundTrip; took > 3 {
+			t.Errorf("the renewal took %d round trips, want a conflict, a read and a write", took)
+		}
+	})
 }

@@ -42,6 +42,7 @@ const (
 type expiry struct {
 	observed int64 // by elapsed time since this process first saw it, which needs no clock's absolute time
 	earliest int64 // timestamps do not end it before this: it was not there at the previous read
+	firstSeq int64 // of the version in which this process first saw it
 }
 
 // newSnapshot translates a version that has just arrived. Timers that previous had keep running.
@@ -54,10 +55,10 @@ func newSnapshot(o Object, doc document, previous *snapshot) *snapshot {
 		}
 	}
 	s.doc.eachTimer(func(key timerKey, t timer) {
-		e := expiry{observed: s.received + t.Remaining + 1, earliest: math.MinInt64}
+		e := expiry{observed: s.received + t.Remaining + 1, earliest: math.MinInt64, firstSeq: doc.Seq}
 		if previous != nil {
 			if known, ok := previous.expiries[key]; ok {
-				e = expiry{min(known.observed, e.observed), known.earliest}
+				e = expiry{min(known.observed, e.observed), known.earliest, known.firstSeq}
 			} else {
 				e.earliest = previous.received + t.Remaining
 			}
