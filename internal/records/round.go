@@ -175,6 +175,7 @@ func (x *execution) backOff(ctx context.Context, c *change) error {
 		backoff = min(round/8, x.d.opts.Poll)
 	}
 	x.conflicts++
+	x.e.conflicts.Add(1)
 	pause := x.limitBackoff(c, task.Jitter(backoff))
 	// A timeout during the next round would be taken for a backend that does not respond.
 	if x.req.acquires && x.conflicts > 1 && !hasTime(ctx, pause+2*round) {
