@@ -141,7 +141,7 @@ func checkSharedWaiters(a *analysis) {
 		end := min(c.Answered, c.waiting().to)
 		for from := c.Began; from+2*a.idleLimit() < end; from += a.idleLimit() {
 			s := span{from, from + 2*a.idleLimit()}
-			if a.calm(c, s) && !a.obstructed(c, s) {
+			if a.calm(c, s) && !a.obstructed(c, s) && !a.besideShortTTLs(c.Step.Locks[0].Name, s) {
 				a.failf("%v waits from %v to %v, although nobody is in its way", c, s.from, s.to)
 			}
 		}

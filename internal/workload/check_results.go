@@ -129,6 +129,7 @@ func checkLosses(a *analysis) {
 		switch {
 		case a.damaged(l.Name, held), root.Attaches != nil:
 		case reason == pawl.Expired && (root.Step.NoKeepalive || root.Step.ttl() < a.Traits.SafeTTL):
+		case reason == pawl.Expired && a.besideShortTTLs(l.Name, held):
 		case a.survivable() && l.Kind != Permits && !a.contested(l):
 			a.failf("%v is lost (%s), but at most one server has faults", l, reason)
 		case reason == pawl.Revoked && !(a.Traits.Quorum && a.outages.overlaps(held)):
@@ -169,17 +170,18 @@ func checkBusy(a *analysis) {
 }
 
 // timedOutBesideGrant reports whether Options.Wait has ended c within a few round trips, during which another caller was
-// in its way although the two could have shared the lock: one of its process got the name, or one of another process
-// wrote to its record.
+// in its way although the two could have shared the lock: one of its process got the name, or any has just written to its
+// record, which costs c a conflict or a pause for renewals.
 func (a *analysis) timedOutBesideGrant(c *Call) bool {
+	const pauseRoundTrips = 5
 	if !errors.Is(c.Err, context.DeadlineExceeded) || c.Ended-c.Began >= a.patience() {
 		return false
 	}
 	return slices.ContainsFunc(a.leases[c.Step.Locks[0].Name], func(l *Lease) bool {
-		if l.Call.Process == c.Process {
-			return c.Began < l.Granted && l.Granted < c.Ended
+		if l.Call.Process == c.Process && c.Began < l.Granted && l.Granted < c.Ended {
+			return true
 		}
-		wait := span{c.Began, c.Ended}
+		wait := span{c.Began - a.roundTrips(pauseRoundTrips), c.Ended}
 		wrote := wait.overlaps(span{l.Call.Began, l.Granted}) || wait.overlaps(span{l.Done, l.Call.Ended})
 		return wrote && a.Traits.Contention > 0
 	})

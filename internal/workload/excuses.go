@@ -171,6 +171,28 @@ func (a *analysis) deadWaitersFirst(p *Process, name string) spans {
 	return first
 }
 
+// besideShortTTLs reports whether several leases with less than the least TTL of the backend shared name at a moment
+// of s. Their renewals may need all writes of its record.
+func (a *analysis) besideShortTTLs(name string, s span) bool {
+	const several = 3
+	var short spans
+	for _, l := range a.leases[name] {
+		if held := (span{l.Granted, l.Call.Ended}); l.Root == l && l.Kind.shared() && held.overlaps(s) &&
+			l.Call.Step.ttl() < a.Traits.SafeTTL {
+			short = append(short, held)
+		}
+	}
+	return slices.ContainsFunc(short, func(last span) bool {
+		n := 0
+		for _, other := range short {
+			if other.from <= last.from && last.from < other.to {
+				n++
+			}
+		}
+		return n >= several
+	})
+}
+
 // calm reports whether nothing excuses any lock of c during s.
 func (a *analysis) calm(c *Call, s span) bool {
 	s.from -= a.roundTrips(4) + a.Traits.Poll

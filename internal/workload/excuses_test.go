@@ -1,6 +1,8 @@
 package workload
 
 import (
+	"context"
+	"errors"
 	"slices"
 	"testing"
 	"time"
@@ -356,5 +358,47 @@ func TestUnconfirmedResultMayBeRecordedAfterAnOutage(t *testing.T) {
 		if got := a.releasedBy(a.Leases[0]); got != c.want {
 			t.Errorf("%s: released by %v, want %v", name, got, c.want)
 		}
+	}
+}
+
+func TestSeveralTooShortTTLsMayCostAnotherLease(t *testing.T) {
+	locks := []Lock{{Kind: Read, Name: mutexName}}
+	long := Step{Do: "lock", Locks: locks, TTL: 3 * second, Work: 5 * second}
+	short := Step{Do: "lock", Locks: locks, Work: second}
+	later := short
+	later.At = 2 * second
+	cases := map[string]struct {
+		safeTTL  time.Duration
+		third    Step
+		rejected bool
+	}{
+		"three at a time":      {2 * time.Second, short, false},
+		"two at a time":        {2 * time.Second, later, true},
+		"they are long enough": {time.Second, short, true},
+	}
+	for name, c := range cases {
+		t.Run(name, func(t *testing.T) {
+			h := recordWith(t, Traits{SafeTTL: c.safeTTL}, long, short, short, c.third)
+			h.Leases[0].Lost = pawl.Expired
+			expect(t, h, "false-loss", c.rejected)
+		})
+	}
+}
+
+func TestShortWaitMayEndInAPauseForRenewals(t *testing.T) {
+	locks := []Lock{{Kind: Read, Name: mutexName}}
+	for _, afterPause := range []bool{false, true} {
+		h := recordWith(t, Traits{Contention: time.Millisecond, Poll: time.Second},
+			Step{Do: "lock", Locks: locks, Work: 5 * second}, Step{Do: "lock", Locks: locks, At: second})
+		h.Program.Latency = millisecond
+		hurried := h.Calls[1]
+		hurried.Process = h.Calls[0].Process
+		hurried.Err = errors.Join(pawl.ErrHeld, context.DeadlineExceeded)
+		hurried.Leases, h.Leases = nil, h.Leases[:1]
+		h.Leases[0].Granted = hurried.Began - analyze(h).roundTrips(4)
+		if afterPause {
+			h.Leases[0].Granted = hurried.Began - analyze(h).roundTrips(6)
+		}
+		expect(t, h, "false-busy", afterPause)
 	}
 }
