@@ -39,7 +39,7 @@ type localQueue struct {
 type outage struct {
 	since     driver.Instant
 	err       error // the most recent one
-	throttled bool  // the backend has asked for a pause, so a TryLock retries for all of its time
+	throttled bool  // the backend works but is busy, so a TryLock retries for all of its time
 }
 
 type queueKey struct {

@@ -2,6 +2,7 @@ package records
 
 import (
 	"context"
+	"fmt"
 	"time"
 
 	"github.com/pawl-lock/pawl/internal/task"
@@ -33,6 +34,26 @@ func (d *Driver) queueFor(e *entry, req *request) chan struct{} {
 
 func (doc *document) isFirstWaiter(id string) bool {
 	return len(doc.Queue) > 0 && doc.Queue[0].ID == id
+}
+
+// admit begins the access of req. An acquisition that has used up its time behind requests that keep losing conflicts
+// ends with errContended. A timeout would be taken for a backend that does not respond.
+func (d *Driver) admit(ctx context.Context, a *access, req *request) error {
+	e := a.e
+	conflicts := e.conflicts.Load()
+	begun := a.begin(ctx, d.queueFor(e, req))
+	contended := e.conflicts.Load()-conflicts > 1
+	needed := time.Millisecond
+	if begun {
+		needed = 5 * e.writeTook // a write on the cached version, and two rounds
+	}
+	switch {
+	case req.acquires && contended && !hasTime(ctx, needed):
+		return fmt.Errorf("%s: %s: %w", d.opts.Backend, e.key, errContended)
+	case !begun:
+		return d.notApplied(ctx, nil)
+	}
+	return nil
 }
 
 // begin waits for queue, unless that is nil, and then for the entry.

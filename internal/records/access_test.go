@@ -1,6 +1,7 @@
 package records_test
 
 import (
+	"cmp"
 	"context"
 	"sync/atomic"
 	"testing"
@@ -9,29 +10,54 @@ import (
 
 	"github.com/pawl-lock/pawl"
 	"github.com/pawl-lock/pawl/internal/records"
+	"github.com/pawl-lock/pawl/internal/task"
 )
 
-// A Lock spends its whole TTL behind a request of its own process that loses conflicts. That is no outage.
-func TestLockBehindAContendedRequest(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		var contended atomic.Bool
-		s := &server{memory: newMemory(), intercept: func(_ context.Context, verb string, send func() error) error {
-			time.Sleep(10 * time.Millisecond)
-			if verb == "put" && contended.Load() {
-				return records.ErrConflict
-			}
-			return send()
-		}}
-		c, _ := open(t, s, records.Options{})
-		defer must(c.RWMutex("x").RLock(t.Context())).Unlock()
-		ahead := must(c.With(pawl.Options{TTL: time.Minute}).RWMutex("x").RLock(t.Context()))
-		contended.Store(true)
-		time.AfterFunc(2*time.Second, func() { contended.Store(false) })
-		go ahead.Unlock()
-		synctest.Wait()
-
-		if err := c.With(pawl.Options{TTL: time.Second}).RWMutex("x").RLocker().Do(t.Context(), noWork); err != nil {
-			t.Error(err)
+// losing returns a server, and a function that makes all writes conflict for a time.
+func losing() (s *server, conflictFor func(time.Duration)) {
+	var contended atomic.Bool
+	s = &server{memory: newMemory(), intercept: func(ctx context.Context, verb string, send func() error) error {
+		err := records.ErrConflict
+		if verb != "put" || !contended.Load() {
+			err = send()
 		}
+		task.Sleep(ctx, 10*time.Millisecond)
+		return cmp.Or(ctx.Err(), err)
+	}}
+	return s, func(d time.Duration) {
+		contended.Store(true)
+		time.AfterFunc(d, func() { contended.Store(false) })
+	}
+}
+
+// A Lock spends its TTL, or nearly all of it, behind a request of its own process that loses conflicts. That is no outage.
+func TestLockBehindAContendedRequest(t *testing.T) {
+	for d := 600 * time.Millisecond; d < 1100*time.Millisecond; d += 2 * time.Millisecond {
+		synctest.Test(t, func(t *testing.T) {
+			s, conflictFor := losing()
+			c, _ := open(t, s, records.Options{})
+			defer must(c.RWMutex("x").RLock(t.Context())).Unlock()
+			ahead := must(c.With(pawl.Options{TTL: time.Minute}).RWMutex("x").RLock(t.Context()))
+			conflictFor(d)
+			go ahead.Unlock()
+			synctest.Wait()
+
+			if err := c.With(pawl.Options{TTL: time.Second}).RWMutex("x").RLocker().Do(t.Context(), noWork); err != nil {
+				t.Errorf("after conflicts for %v: %v", d, err)
+			}
+		})
+	}
+}
+
+func TestTryLockOutlastsASecondOfConflicts(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, conflictFor := losing()
+		c, _ := open(t, s, records.Options{})
+		conflictFor(1100 * time.Millisecond)
+		l, err := c.Mutex("x").TryLock(t.Context())
+		if err != nil {
+			t.Fatal(err)
+		}
+		l.Unlock()
 	})
 }

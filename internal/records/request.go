@@ -59,13 +59,8 @@ func (d *Driver) do(ctx context.Context, name string, req *request) error {
 	defer d.unref(e)
 	access := access{e: e}
 	defer access.end()
-	conflicts := e.conflicts.Load()
-	if !access.begin(ctx, d.queueFor(e, req)) {
-		contended := e.conflicts.Load()-conflicts > 1 // The requests ahead keep losing, so this is no outage.
-		if req.acquires && contended && ctx.Err() == context.DeadlineExceeded {
-			return fmt.Errorf("%s: %s: %w", d.opts.Backend, e.key, errContended)
-		}
-		return d.notApplied(ctx, nil)
+	if err := d.admit(ctx, &access, req); err != nil {
+		return err
 	}
 	req.inDoubt = e.renewalInDoubt
 

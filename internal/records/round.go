@@ -16,8 +16,8 @@ import (
 var errNextRound = errors.New("the request needs another round")
 
 // errContended ends a request that has lost its time to other processes, and has none for another round.
-var errContended = fmt.Errorf("other processes keep changing its record: use more names, or a backend for high "+
-	"contention (%w)", driver.ErrNotDone)
+var errContended = fmt.Errorf("%w: use more names, or a backend for high contention (%w)", task.ErrContended,
+	driver.ErrNotDone)
 
 // maxConflictDoublings limits the backoff after a conflict, which begins at half of a round.
 const maxConflictDoublings = 5

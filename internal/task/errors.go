@@ -15,6 +15,9 @@ var ErrClosed = fmt.Errorf("the driver was %w: %w", driver.ErrClosed, driver.Err
 // ErrBarred is the unknown outcome of a Try whose ID the backend rejects. Only a request with a new ID can succeed.
 var ErrBarred = errors.New("this hold was abandoned before its request arrived")
 
+// ErrContended says that a request has lost its conflicts. The backend works, so a retry may succeed at once.
+var ErrContended = errors.New("other processes keep changing its record")
+
 // ErrLeft is what a place returns for a Try after Leave.
 var ErrLeft = fmt.Errorf("the place was left: %w", driver.ErrNotDone)
 
