@@ -70,7 +70,9 @@ func (a *analysis) judge(c *Call) string {
 		// The job's mutex was lost before Turn.Run could call its function.
 	case errors.Is(err, context.DeadlineExceeded) && c.Step.Wait > 0:
 	case task.IsAny(err, pawl.ErrUnavailable, pawl.ErrUnknown):
-		crowded := slices.ContainsFunc(c.Step.Locks, func(l Lock) bool { return a.crowded(l.Name, during) })
+		crowded := slices.ContainsFunc(c.Step.Locks, func(l Lock) bool {
+			return a.crowded(l.Name, during) || a.besideShortTTLs(l.Name, during)
+		})
 		if a.calm(c, during) && !crowded && c.Process.Exit == "" && c.Step.ttl() >= a.Traits.SafeTTL {
 			return "nothing is wrong"
 		}
@@ -170,18 +172,22 @@ func checkBusy(a *analysis) {
 }
 
 // timedOutBesideGrant reports whether Options.Wait has ended c within a few round trips, during which another caller was
-// in its way although the two could have shared the lock: one of its process got the name, or any has just written to its
-// record, which costs c a conflict or a pause for renewals.
+// in its way although the two could have shared the lock: one of its process got the name, one of another process
+// wrote to its record, or c had to pause for the renewal of a holder.
 func (a *analysis) timedOutBesideGrant(c *Call) bool {
-	const pauseRoundTrips = 5
+	const pauseRoundTrips = 8 // with the read and the write after it
+	noTimeToPause := a.Traits.Contention > 0 && c.Ended-c.Began < a.roundTrips(pauseRoundTrips)
 	if !errors.Is(c.Err, context.DeadlineExceeded) || c.Ended-c.Began >= a.patience() {
 		return false
 	}
 	return slices.ContainsFunc(a.leases[c.Step.Locks[0].Name], func(l *Lease) bool {
-		if l.Call.Process == c.Process && c.Began < l.Granted && l.Granted < c.Ended {
+		wait := span{c.Began, c.Ended}
+		if noTimeToPause && wait.overlaps(span{l.Granted, l.Call.Ended}) {
 			return true
 		}
-		wait := span{c.Began - a.roundTrips(pauseRoundTrips), c.Ended}
+		if l.Call.Process == c.Process {
+			return c.Began < l.Granted && l.Granted < c.Ended
+		}
 		wrote := wait.overlaps(span{l.Call.Began, l.Granted}) || wait.overlaps(span{l.Done, l.Call.Ended})
 		return wrote && a.Traits.Contention > 0
 	})

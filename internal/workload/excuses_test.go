@@ -395,9 +395,9 @@ func TestShortWaitMayEndInAPauseForRenewals(t *testing.T) {
 		hurried.Process = h.Calls[0].Process
 		hurried.Err = errors.Join(pawl.ErrHeld, context.DeadlineExceeded)
 		hurried.Leases, h.Leases = nil, h.Leases[:1]
-		h.Leases[0].Granted = hurried.Began - analyze(h).roundTrips(4)
+		hurried.Ended = hurried.Began + analyze(h).roundTrips(7)
 		if afterPause {
-			h.Leases[0].Granted = hurried.Began - analyze(h).roundTrips(6)
+			hurried.Ended = hurried.Began + analyze(h).roundTrips(9)
 		}
 		expect(t, h, "false-busy", afterPause)
 	}
