@@ -36,13 +36,13 @@ func (doc *document) isFirstWaiter(id string) bool {
 	return len(doc.Queue) > 0 && doc.Queue[0].ID == id
 }
 
-// admit begins the access of req. An acquisition that has used up its time behind requests that keep losing conflicts
+// admit begins the access of req. An acquisition that has used up its time behind requests that pause for other writers
 // ends with errContended. A timeout would be taken for a backend that does not respond.
 func (d *Driver) admit(ctx context.Context, a *access, req *request) error {
 	e := a.e
-	conflicts := e.conflicts.Load()
+	pauses := e.pauses.Load()
 	begun := a.begin(ctx, d.queueFor(e, req))
-	contended := e.conflicts.Load()-conflicts > 1
+	contended := e.pauses.Load()-pauses > 1
 	needed := time.Millisecond
 	if begun {
 		needed = 5 * e.writeTook // a write on the cached version, and two rounds

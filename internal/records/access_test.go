@@ -3,12 +3,16 @@ package records_test
 import (
 	"cmp"
 	"context"
+	"errors"
+	"fmt"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/pawl-lock/pawl"
+	"github.com/pawl-lock/pawl/driver"
 	"github.com/pawl-lock/pawl/internal/records"
 	"github.com/pawl-lock/pawl/internal/task"
 )
@@ -59,5 +63,31 @@ func TestTryLockOutlastsASecondOfConflicts(t *testing.T) {
 			t.Fatal(err)
 		}
 		l.Unlock()
+	})
+}
+
+// Each acquisition pauses once beside holds that have little time left. Together they take longer than one request may.
+func TestTryBehindRequestsThatPause(t *testing.T) {
+	const roundTrip = 40 * time.Millisecond
+	synctest.Test(t, func(t *testing.T) {
+		m := newMemory()
+		for range 3 {
+			holder, _ := open(t, &server{memory: m}, records.Options{})
+			defer must(holder.With(pawl.Options{TTL: 10 * time.Second}).RWMutex("x").RLock(t.Context())).Unlock()
+		}
+		_, d := open(t, steady(m, roundTrip, roundTrip), records.Options{})
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
+		var callers sync.WaitGroup
+		for i := range 4 {
+			callers.Go(func() {
+				r := driver.Request{Notify: func(driver.Signal) {},
+					Hold: driver.Hold{Kind: driver.Read, Name: "x", ID: fmt.Sprint("c:", i), Permits: 1, TTL: time.Minute}}
+				if _, err := must(d.Enter(ctx, r)).Try(ctx, 1); err != nil && !errors.Is(err, task.ErrContended) {
+					t.Errorf("a server that responds to every request: %v", err)
+				}
+			})
+		}
+		callers.Wait()
 	})
 }

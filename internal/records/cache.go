@@ -18,7 +18,7 @@ type entry struct {
 	queue     chan struct{} // a semaphore that ordinary requests acquire before busy
 	handovers chan struct{} // the same for those of a handover: see queueFor
 	polls     chan struct{} // and for those of other waiters that have a position
-	conflicts atomic.Int64  // of writes that were based on a read
+	pauses    atomic.Int64  // of requests, after a conflict or for other writers
 
 	// Guarded by busy.
 	throttled *ThrottledError

@@ -122,6 +122,9 @@ func (x *execution) yieldToRenewals(ctx context.Context, c *change) error {
 	if err != nil {
 		return x.giveWay(c, err)
 	}
+	if pause > 0 && x.req.acquires && !hasTime(ctx, pause+3*x.elapsed()) {
+		return x.giveWay(c, errContended)
+	}
 	if pause > 0 {
 		return x.pause(ctx, pause)
 	}
@@ -175,7 +178,6 @@ func (x *execution) backOff(ctx context.Context, c *change) error {
 		backoff = min(round/8, x.d.opts.Poll)
 	}
 	x.conflicts++
-	x.e.conflicts.Add(1)
 	pause := x.limitBackoff(c, task.Jitter(backoff))
 	// A timeout during the next round would be taken for a backend that does not respond.
 	if x.req.acquires && x.conflicts > 1 && !hasTime(ctx, pause+2*round) {
@@ -191,6 +193,7 @@ func (x *execution) giveWay(c *change, why error) error {
 
 // pause ends a round. It lets this process's renewals use the entry for d, and returns errNextRound unless ctx ends.
 func (x *execution) pause(ctx context.Context, d time.Duration) error {
+	x.e.pauses.Add(1)
 	resumed := x.access.pause(ctx, d)
 	if !resumed {
 		return x.d.notApplied(ctx, nil)
