@@ -180,7 +180,11 @@ func (a *analysis) timedOutBesideGrant(c *Call) bool {
 	if !errors.Is(c.Err, context.DeadlineExceeded) || c.Ended-c.Began >= a.patience() {
 		return false
 	}
-	return slices.ContainsFunc(a.leases[c.Step.Locks[0].Name], func(l *Lease) bool {
+	var leases []*Lease
+	for _, lock := range c.Step.Locks {
+		leases = append(leases, a.leases[lock.Name]...)
+	}
+	return slices.ContainsFunc(leases, func(l *Lease) bool {
 		wait := span{c.Began, c.Ended}
 		if noTimeToPause && wait.overlaps(span{l.Granted, l.Call.Ended}) {
 			return true
