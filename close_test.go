@@ -150,6 +150,49 @@ func TestCloseNamesWhatIsLeft(t *testing.T) {
 	})
 }
 
+// MaxHold ends a lease, but its hold stays in the backend until Unlock or its TTL.
+func TestCloseAfterMaxHold(t *testing.T) {
+	const ttl, maxHold = 10 * time.Second, time.Second
+	start := func(t *world) (*pawl.Client, *pawl.Lease) {
+		a, _ := t.process(pawl.Options{TTL: ttl, MaxHold: maxHold})
+		l := t.must(a.Mutex("x"))
+		<-l.Done()
+		return a, l
+	}
+	t.Run("waits for Unlock", func(t *testing.T) {
+		inWorld(t, func(t *world) {
+			a, l := start(t)
+			b, _ := t.process()
+			begin := time.Now()
+			time.AfterFunc(5*time.Second, func() { l.Unlock() })
+			want(t, "Close", a.Close(), nil)
+			want(t, "Close took", time.Since(begin), 5*time.Second)
+			t.must(b.Mutex("x")).Unlock()
+		})
+	})
+	t.Run("names a lease that is not unlocked", func(t *testing.T) {
+		inWorld(t, func(t *world) {
+			a, l := start(t)
+			wantText(t, a.Close(), `"x"`)
+			want(t, "time until the deadline", time.Until(l.Deadline()).Round(time.Millisecond), time.Duration(0))
+		})
+	})
+	for name, end := range map[string]func(*pawl.Lease){
+		"forgets an unlocked lease": func(l *pawl.Lease) { l.Unlock() },
+		"forgets an expired lease":  func(*pawl.Lease) { time.Sleep(ttl) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			inWorld(t, func(t *world) {
+				a, l := start(t)
+				end(l)
+				begin := time.Now()
+				want(t, "Close", a.Close(), nil)
+				want(t, "Close took", time.Since(begin), time.Duration(0))
+			})
+		})
+	}
+}
+
 func TestCloseReturnsIfTheBackendDoesNotRespond(t *testing.T) {
 	for _, f := range []fault{{Never: true, Err: errBroken}, {Never: true, Hang: true}} {
 		t.Run(map[bool]string{false: "refused", true: "silent"}[f.Hang], func(t *testing.T) {

@@ -5,7 +5,6 @@ import (
 	"crypto/rand"
 	"fmt"
 	"os"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -53,10 +52,13 @@ type core struct {
 	timers   holdTimers
 	cleanups cleanupQueue
 	timeouts map[time.Duration]*sharedTimeout
+
+	unreleased map[*hold]*time.Timer // holds that are lost, but stay in the backend until Unlock or their deadline
 }
 
 func newCore(d driver.Driver) *core {
 	c := &core{d: d, id: newUUID(), queues: map[queueKey]*localQueue{}, timeouts: map[time.Duration]*sharedTimeout{}}
+	c.unreleased = map[*hold]*time.Timer{}
 	c.limiter, _ = d.(driver.Limiter)
 	c.host, _ = os.Hostname()
 	c.base, c.cancel = context.WithCancel(context.Background())
@@ -81,72 +83,6 @@ func (c *core) limits() driver.Limits {
 		return driver.Limits{}
 	}
 	return c.limiter.Limits()
-}
-
-// closeGrace bounds how long Close waits for background work, once before it cancels that work and once after.
-const closeGrace = 2 * time.Second
-
-func (c *core) close() error {
-	var after deferred
-	c.mu.Lock()
-	if c.closed {
-		c.mu.Unlock()
-		return nil
-	}
-	c.closed = true
-	c.closeQueuesLocked()
-	var open []*hold
-	last := driver.Now()
-	for _, h := range slices.Clone(c.timers.holds) {
-		if h.state == lingering {
-			c.stopLingeringLocked(h)
-			continue
-		}
-		c.closing.Add(1)
-		open = append(open, h)
-		last = max(last, h.deadline)
-		c.loseLocked(h, Closing, nil, &after)
-	}
-	c.mu.Unlock()
-	after.run()
-
-	c.closing.Wait(last.Until())
-	var errs []error
-	c.mu.Lock()
-	for _, h := range open {
-		if h.leases != nil {
-			errs = append(errs, fmt.Errorf("pawl: close: %q was not unlocked; it expires by itself", h.Name))
-		}
-	}
-	c.mu.Unlock()
-
-	c.tasks.Wait(closeGrace)
-	c.cancel()
-	c.mu.Lock()
-	c.abandonCleanupsLocked()
-	c.mu.Unlock()
-	c.tasks.Wait(closeGrace)
-	c.stopTimers()
-	return join(append(errs, c.d.Close())...)
-}
-
-// closeQueuesLocked ends every wait. A waiter whose request is in flight ends when it has the response.
-func (c *core) closeQueuesLocked() {
-	for _, q := range c.queues {
-		for _, list := range []*waitList{&q.locks, &q.tries, &q.ordered} {
-			for w := list.head; w != nil; {
-				next := w.next
-				if w.state == requesting {
-					c.tasks.Add(1) // setStateLocked subtracts it
-				} else {
-					c.finishLocked(w, nil, wrap("lock", w.t.name, ErrClosed))
-					w.wake()
-				}
-				w = next
-			}
-		}
-		c.dispatchLocked(q)
-	}
 }
 
 // deferred collects work that must run once core.mu is unlocked, chiefly the cancellation of contexts. It never holds

@@ -106,8 +106,8 @@ func (c *core) count(t *testing.T) {
 func (c *core) empty(t *testing.T) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if len(c.queues)+len(c.timers.holds) > 0 {
-		t.Errorf("%d queues and %d holds are left", len(c.queues), len(c.timers.holds))
+	if holds := len(c.timers.holds) + len(c.unreleased); len(c.queues)+holds > 0 {
+		t.Errorf("%d queues and %d holds are left", len(c.queues), holds)
 	}
 	q := &c.cleanups
 	if n := len(q.byID) + len(q.byName) + q.inDoubt.Len() + q.first.Len() + q.retry.Len() + q.workers; n > 0 {

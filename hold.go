@@ -25,6 +25,7 @@ type hold struct {
 	inDoubt      bool        // an earlier request for it had an unknown outcome, and may still arrive
 	minHold      bool        // MinHold applies to its release
 	released     bool        // the backend has confirmed its release; owned by the goroutine that releases it
+	awaited      bool        // Close waits for its release
 	handOffs     int16       // how many more leases may follow without a request
 	index        int32       // in holdTimers
 	waiter       *waiter     // who requests it; notifications wake that waiter
@@ -203,8 +204,12 @@ func (c *core) loseLocked(h *hold, why Reason, err error, after *deferred) {
 		return
 	}
 	c.deactivateLocked(h, lost)
-	if h.leases == nil && (why != Revoked || h.inDoubt) { // it lingered, so no Unlock follows
+	switch {
+	case why == Revoked && !h.inDoubt: // nothing of it is left in the backend
+	case h.leases == nil: // it lingered, so no Unlock follows
 		c.cleanUpLocked(h)
+	case why != Expired && !c.closed:
+		c.trackUnreleasedLocked(h)
 	}
 	backendFailed := why == Expired && !h.client.opts.NoKeepalive
 	if q := h.q; q != nil && q.exclusive == h && h.leases != nil && !backendFailed {

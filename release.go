@@ -228,10 +228,11 @@ func (c *core) applyLocked(h *hold, action holdAction, now driver.Instant) {
 func (c *core) releaseDone(h *hold) {
 	c.mu.Lock()
 	c.unblockQueueLocked(h)
-	c.mu.Unlock()
-	if h.loss != nil && h.loss.err.Reason == Closing {
+	c.forgetUnreleasedLocked(h)
+	if h.awaited {
 		c.closing.Add(-1)
 	}
+	c.mu.Unlock()
 	c.tasks.Add(-1)
 }
 

@@ -266,6 +266,7 @@ var mutants = map[string]map[string]hooks{
 	"loss/told by Do":                  {"trusts too long": promisesTooMuch},
 	"loss/never while renewed":         {"says that it renewed": neverRenews},
 	"close/waits for Unlock":           {"never releases": neverReleases},
+	"close/waits after MaxHold":        {"never releases": neverReleases},
 	"close/names what is left":         {"never expires": neverExpires},
 	"all/a failed try keeps none":      {"never releases": neverReleases},
 	"all/one lost ends the work":       {"trusts too long": promisesTooMuch},

@@ -217,6 +217,29 @@ var closeCases = []Case{
 		},
 	},
 	{
+		Name:     "waits after MaxHold",
+		Sentence: "Close also waits for the Unlock of a lease that MaxHold has ended, which then frees the lock.",
+		variants: exclusive,
+		check: func(c *run) {
+			a, b := c.node(pawl.Options{MaxHold: time.Millisecond}), c.node(pawl.Options{})
+			l := c.acquire(c.lock(a, c.name), 0)
+			c.mustEnd("a lease with MaxHold", l.Done(), 0)
+			closed := make(chan error, 1)
+			go func() { closed <- a.Close() }()
+			c.pause()
+			if len(closed) > 0 {
+				c.failf("Close did not wait for the Unlock: %v", <-closed)
+			}
+			c.mustBeHeld(c.lock(b, c.name))
+			c.mustBe("Unlock", l.Unlock(), pawl.ErrLost)
+			c.within(0, "Close returns", func() bool { return len(closed) > 0 })
+			if err := <-closed; err != nil {
+				c.failf("Close: %v", err)
+			}
+			c.release(c.acquire(c.lock(b, c.name), 0))
+		},
+	},
+	{
 		Name:     "names what is left",
 		Sentence: "Close reports the leases that were not unlocked, and they expire.",
 		variants: exclusive,

@@ -92,7 +92,7 @@ func (l *ledger) leak() string {
 	// No exported method shows the state of a client.
 	core := reflect.ValueOf(l.process.Client()).Elem().FieldByName("core").Elem()
 	queues := core.FieldByName("queues").Len()
-	holds := core.FieldByName("timers").FieldByName("holds").Len()
+	holds := core.FieldByName("timers").FieldByName("holds").Len() + core.FieldByName("unreleased").Len()
 	cleanups := core.FieldByName("cleanups").FieldByName("byID").Len()
 	tasks := core.FieldByName("tasks").FieldByName("n").Int()
 	if queues+holds+cleanups > 0 || tasks != 0 {
