@@ -29,6 +29,7 @@ var checks = []struct {
 	{"min-hold", checkMinHold},
 	{"max-hold", checkMaxHold},
 	{"force-release", checkForceRelease},
+	{"close", checkClose},
 	{"lease-state", checkLeaseState},
 	{"false-loss", checkLosses},
 	{"error-class", checkErrors},

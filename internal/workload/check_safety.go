@@ -3,6 +3,8 @@ package workload
 import (
 	"slices"
 	"time"
+
+	"github.com/pawl-lock/pawl"
 )
 
 // checkExclusion: while a lease is valid, no earlier conflicting one is valid, has a live context, or is still at work
@@ -185,6 +187,17 @@ func checkLeaseState(a *analysis) {
 			a.failf("%v is valid at %v, but %v had ended by %v", l, l.Valid, root, root.Invalid)
 		case l.Invalid != 0 && l.Live > l.Invalid+slack:
 			a.failf("the context of %v is live at %v, but the lease had ended by %v", l, l.Live, l.Invalid)
+		}
+	}
+}
+
+// checkClose: Close waits for work under a hold that is still in the backend, until the deadline of its lease.
+func checkClose(a *analysis) {
+	for _, l := range a.Leases {
+		p := l.Call.Process
+		inBackend := l.Lost == pawl.Closing || l.Lost == pawl.TooLong
+		if inBackend && p.Exit == Closed && p.Exited != 0 && l.Protected > p.Exited {
+			a.failf("Close of %v has returned at %v, while %v works before its deadline", p, p.Exited, l)
 		}
 	}
 }

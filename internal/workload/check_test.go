@@ -84,6 +84,11 @@ func TestChecksRejectFalsifiedHistories(t *testing.T) {
 		"max-hold":    {[]Step{mutex}, func(h *History) { h.Calls[0].Step.MaxHold = millisecond }},
 		"force-release": {[]Step{mutex, on("inspect", mutex.Locks[0])},
 			func(h *History) { h.Calls[1].ForceReleased = h.Leases[0].Hold }},
+		"close": {[]Step{mutex}, func(h *History) {
+			h.Leases[0].Lost = pawl.TooLong
+			h.Processes[0].Exit = Closed
+			h.Processes[0].Exited = h.Leases[0].Granted
+		}},
 		"lease-state": {[]Step{mutex}, func(h *History) { h.Leases[0].Invalid = h.Leases[0].Granted }},
 		"false-loss":  {[]Step{mutex}, func(h *History) { h.Leases[0].Lost = pawl.Expired }},
 		"error-class": {[]Step{mutex}, func(h *History) { h.Calls[0].Err = errors.New("strange") }},

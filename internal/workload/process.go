@@ -172,4 +172,5 @@ func (r *Runner) replace(p *Process, exit Exit) {
 		p.CloseErr = err
 		p.Exited = r.eventLocked("%v has ended: %v", p, err)
 	})
+	r.observe("")
 }

@@ -40,7 +40,7 @@ var checks = []struct {
 	{[]string{"false-loss"}, unavailable, (*history).causesOfLoss},
 	{[]string{"idle", "idle-shared", "re-entry", "false-busy"}, unavailable, (*history).allEffects},
 	{[]string{"lease-state", "error-class", "max-hold", "force-release", "striped", "inspect", "time-limit", "fairness",
-		"leftover"}, never, (*history).allEffects},
+		"close", "leftover"}, never, (*history).allEffects},
 }
 
 // The checks that only the torture run has. They are made during a trial.
