@@ -69,9 +69,12 @@ func (c *claim) contestLocked(due func(driver.Instant) bool) {
 		c.failLocked(nil)
 		return
 	}
-	length := min(max(contestRoundTrips*t.roundTrip, minContest), c.timeout(), t.deadline.Sub(t.began))
+	longest := max(contestRoundTrips*t.roundTrip, minContest)
+	length := min(longest, c.timeout(), t.deadline.Sub(t.began))
 	if due(t.began.Add(length / time.Duration(1+2*s.rank))) {
-		if s.polls == 0 { // otherwise it may get a majority, and rivals would take it for the holder
+		// A poll in flight may get it a majority, and rivals would take it for the holder. But one silent member must
+		// not use up the time of the attempt, which would look like an outage.
+		if s.polls == 0 || due(max(t.deadline, t.began.Add(length+longest))) {
 			c.failLocked(nil)
 		}
 		return
