@@ -3,6 +3,7 @@ package pawl
 import (
 	"context"
 	"errors"
+	"fmt"
 	"time"
 
 	"github.com/pawl-lock/pawl/driver"
@@ -17,6 +18,9 @@ const (
 	skipRoundTrips = 20
 )
 
+// errSuperseded ends the wait for the job's mutex.
+var errSuperseded = fmt.Errorf("the next tick is due (%w)", ErrHeld)
+
 // await acquires tick and then the job's mutex. It returns driver.ErrDone if the tick has been run, or is skipped.
 // retried says that an earlier call for this tick has failed.
 func (s *Schedule) await(ctx context.Context, tick time.Time, retried bool) (*Turn, error) {
@@ -30,14 +34,16 @@ func (s *Schedule) await(ctx context.Context, tick time.Time, retried bool) (*Tu
 		return nil, driver.ErrDone
 	}
 
-	// A node that takes a tick over always waits for the mutex, which the node that died may still hold.
-	policy := waitIfBusy
+	policy := waitUntilSuperseded
 	frequent := s.deadline(tick).Sub(tick) < queueRoundTrips*s.c.latency.roundTrip()
-	if (s.opts.SkipMissed || frequent) && !takeover {
+	switch {
+	case takeover: // The node that died may still hold the mutex.
+		policy = waitIfBusy
+	case s.opts.SkipMissed, frequent:
 		policy = failIfBusy
 	}
 	busy, err := turn.acquireMutex(ctx, policy)
-	if busy && policy == failIfBusy {
+	if busy && (policy == failIfBusy || errors.Is(err, errSuperseded)) {
 		turn.skip()
 		return nil, driver.ErrDone
 	}
@@ -77,6 +83,10 @@ type busyPolicy uint8
 const (
 	waitIfBusy busyPolicy = iota
 	failIfBusy            // return ErrHeld
+
+	// waitUntilSuperseded returns errSuperseded when the next tick is due. A waiter that stayed would delay the node
+	// of that tick by a handover. Where those are slow, all ticks could be superseded in the queue, one after another.
+	waitUntilSuperseded
 )
 
 // tryThenWait is Lock, and also reports whether the lock had another holder. It waits for a backend that fails only
@@ -86,6 +96,13 @@ func (t *target) tryThenWait(ctx context.Context, policy busyPolicy, giveUp time
 	busy = errors.Is(err, ErrHeld) && ctx.Err() == nil // The cause of ctx may match ErrHeld too.
 	switch {
 	case busy && policy == waitIfBusy:
+		l, err = t.obtain(ctx, modeWait)
+	case busy && policy == waitUntilSuperseded:
+		// A deadline would make a request in flight look like a failure of the backend.
+		ctx, cancel := context.WithCancelCause(ctx)
+		defer cancel(nil)
+		timer := time.AfterFunc(time.Until(giveUp), func() { cancel(errSuperseded) })
+		defer timer.Stop()
 		l, err = t.obtain(ctx, modeWait)
 	case errors.Is(err, ErrUnavailable): // Lock allows for a slower backend than TryLock.
 		ctx, cancel := context.WithDeadline(ctx, giveUp)
