@@ -33,6 +33,8 @@ type localQueue struct {
 	trying       int32 // those of them that are for a TryLock
 	round        int32 // requests sent so far
 	full         bool  // the backend refused the last new request, so concurrent ones would be refused too
+
+	contended *driver.HeldError // the last refusal of a Lock that only lost conflicts; it does not apply to a TryLock
 }
 
 // outage is a period in which the requests for a name fail.

@@ -66,6 +66,29 @@ func TestTryLockOutlastsASecondOfConflicts(t *testing.T) {
 	})
 }
 
+// A Lock that loses conflicts waits as if the name were held. A TryLock behind it may say so only if that is true.
+func TestTryLockBehindAContendedLock(t *testing.T) {
+	for name, want := range map[string]error{"free": nil, "held": pawl.ErrHeld} {
+		synctest.Test(t, func(t *testing.T) {
+			s, conflictFor := losing()
+			if name == "held" {
+				writer, _ := open(t, ahead(s.memory, 0), records.Options{})
+				defer must(writer.RWMutex("x").Lock(t.Context())).Unlock()
+			}
+			c, _ := open(t, s, records.Options{})
+			lock := c.With(pawl.Options{TTL: time.Second}).RWMutex("x")
+			conflictFor(1200 * time.Millisecond)
+			go lock.RLocker().Do(t.Context(), noWork)
+			synctest.Wait()
+
+			if err := lock.RLocker().TryDo(t.Context(), noWork); !errors.Is(err, want) {
+				t.Errorf("a %s name: got %v, want %v", name, err, want)
+			}
+			time.Sleep(time.Second) // for the end of the conflicts
+		})
+	}
+}
+
 // Each acquisition pauses once beside holds that have little time left. Together they take longer than one request may.
 func TestTryBehindRequestsThatPause(t *testing.T) {
 	const roundTrip = 40 * time.Millisecond

@@ -98,10 +98,12 @@ func (p *place) Try(ctx context.Context, span int) (driver.Grant, error) {
 	}
 	var g driver.Grant
 	var hadTurn bool
+	var refused bool // by the last version that was read
 	req := &request{timeout: p.r.TTL, id: p.r.ID, lifetime: p.lifetime().Microseconds(), writeOnSuccess: !p.r.Wait,
 		acquires: true, prepare: p.prepare}
 	req.apply = func(v *view, r *state.Record) error {
 		hadTurn = false
+		refused = true
 		if f := foreignHolder(r); f != nil {
 			p.checkTTL(v.Foreign)
 			by := describe(v, f, p.r.Name)
@@ -113,6 +115,7 @@ func (p *place) Try(ctx context.Context, span int) (driver.Grant, error) {
 			hadTurn = mayAcquire(r, p.r.ID, v.now)
 			return p.withPoll(v, r, held)
 		}
+		refused = false
 		g = r.Grant(h, p.r, span, driver.Instant(duration(v.now)))
 		return err
 	}
@@ -136,6 +139,9 @@ func (p *place) Try(ctx context.Context, span int) (driver.Grant, error) {
 	}
 	if p.r.Wait && errors.Is(err, errContended) { // Its next Try begins with the shortest backoff.
 		err = &driver.HeldError{Ahead: -1, Again: task.Jitter(p.d.opts.Poll / 10)}
+		if !refused {
+			err = fmt.Errorf("%w: %w", err, task.ErrContended)
+		}
 	}
 	if err != nil {
 		return driver.Grant{}, err

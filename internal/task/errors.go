@@ -16,6 +16,7 @@ var ErrClosed = fmt.Errorf("the driver was %w: %w", driver.ErrClosed, driver.Err
 var ErrBarred = errors.New("this hold was abandoned before its request arrived")
 
 // ErrContended says that a request has lost its conflicts. The backend works, so a retry may succeed at once.
+// Together with ErrHeld, it says that a waiter has seen no holder, but is to wait as if it had.
 var ErrContended = errors.New("other processes keep changing its record")
 
 // ErrLeft is what a place returns for a Try after Leave.

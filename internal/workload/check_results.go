@@ -165,7 +165,7 @@ func checkBusy(a *analysis) {
 		if c.Step.Do == "turn" { // the tick may have been run at any time since it was due
 			during.from -= a.Program.Period.Std()
 		}
-		if a.calm(c, during) && !a.obstructed(c, during) && !a.timedOutBesideGrant(c) && !a.behindContendedLock(c) {
+		if a.calm(c, during) && !a.obstructed(c, during) && !a.timedOutBesideGrant(c) {
 			a.failf("%v: %q, but nobody else had the lock", c, c.Err)
 		}
 	}
@@ -195,20 +195,6 @@ func (a *analysis) timedOutBesideGrant(c *Call) bool {
 		wrote := wait.overlaps(span{l.Call.Began, l.Granted}) || wait.overlaps(span{l.Done, l.Call.Ended})
 		return wrote && a.Traits.Contention > 0
 	})
-}
-
-// behindContendedLock reports whether the TryLock c may have got the refusal of a Lock in its process, which had too
-// little time to write to a record that another process held.
-func (a *analysis) behindContendedLock(c *Call) bool {
-	name, during := c.Step.Locks[0].Name, span{c.Began, c.Ended}
-	hurried := slices.ContainsFunc(a.calls[name], func(o *Call) bool {
-		short := o.Step.Timeout > 0 && o.Step.Timeout.Std() < a.patience()
-		return short && !o.tries() && o.Process == c.Process && during.overlaps(span{o.Began, o.Answered})
-	})
-	held := slices.ContainsFunc(a.leases[name], func(l *Lease) bool {
-		return l.Call.Process != c.Process && during.overlaps(span{l.Call.Began, l.Call.Ended})
-	})
-	return a.Traits.Contention > 0 && c.tries() && hurried && held
 }
 
 // obstructed reports whether other calls can have been in the way of c during s.

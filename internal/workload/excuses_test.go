@@ -313,33 +313,6 @@ func TestConflictsMayOutlastClose(t *testing.T) {
 	}
 }
 
-func TestTryLockMayShareTheRefusalOfAContendedLock(t *testing.T) {
-	locks := []Lock{{Kind: Read, Name: mutexName}}
-	holder := Step{Do: "lock", Locks: locks, Work: second}
-	hurried := Step{Do: "lock", Locks: locks, Timeout: 100 * millisecond}
-	try := Step{Do: "lock", Locks: locks, Try: true}
-
-	cases := map[string]struct {
-		change   func(*History)
-		rejected bool
-	}{
-		"it has little time": {func(*History) {}, false},
-		"it has enough":      {func(h *History) { h.Calls[1].Step.Timeout = 2 * second }, true},
-		"no other process":   {func(h *History) { h.Calls[0].Process = h.Calls[2].Process }, true},
-		"no conflicts":       {func(h *History) { h.Traits.Contention = 0 }, true},
-	}
-	for name, c := range cases {
-		t.Run(name, func(t *testing.T) {
-			h := recordWith(t, Traits{Contention: time.Millisecond, Poll: time.Second}, holder, hurried, try)
-			h.Calls[1].Process = h.Calls[2].Process
-			h.Calls[1].Answered = h.Calls[2].Ended
-			h.Calls[2].Err = pawl.ErrHeld
-			c.change(h)
-			expect(t, h, "false-busy", c.rejected)
-		})
-	}
-}
-
 func TestUnconfirmedResultMayBeRecordedAfterAnOutage(t *testing.T) {
 	cases := map[string]struct {
 		needsClock bool
