@@ -62,6 +62,8 @@ type Traits struct {
 	Poll time.Duration
 	// DeadWaiter is by how much each waiter of a process that has gone can delay a queue, if nothing bounds the sum.
 	DeadWaiter time.Duration
+	// DeadWaiterGroup is by how much such waiters for a fair lock or an election, with no live one between them, can delay it.
+	DeadWaiterGroup time.Duration
 	// Contention is by how much each other call for a name can delay a request, also on its way into the queue.
 	Contention time.Duration
 	// Skew is how long an expired hold may still block others.

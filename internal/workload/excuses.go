@@ -157,10 +157,15 @@ func (a *analysis) abandonedFor(p *Process, name string) time.Duration {
 // that was ahead of them, however late that is.
 func (a *analysis) deadWaitersFirst(p *Process, name string) spans {
 	var delay time.Duration
+	ordered := false
 	for _, c := range a.calls[name] {
 		if c.Process == p && c.Answered >= p.Exiting {
 			delay += a.Traits.DeadWaiter
+			ordered = ordered || slices.ContainsFunc(c.Step.Locks, func(l Lock) bool { return l.Name == name && l.Kind.ordered() })
 		}
+	}
+	if ordered {
+		delay += a.Traits.DeadWaiterGroup
 	}
 	var first spans
 	for _, l := range a.leases[name] {

@@ -67,17 +67,20 @@ func TestDeadWaiterMayDelayQueueLongAfterItsCrash(t *testing.T) {
 		"for longer":      {Crashed, 3 * time.Second, true},
 		"without a crash": {"", 2 * time.Second, true},
 	}
-	for name, c := range cases {
-		t.Run(name, func(t *testing.T) {
-			h := recordWith(t, Traits{DeadWaiter: 2 * time.Second}, holder, leaving, next)
-			if dead := h.Calls[1]; c.exit != "" {
-				dead.Process.Exit = c.exit
-				dead.Process.Exiting = dead.Answered
-				dead.Process.Exited = dead.Answered
-			}
-			h.Leases[1].Granted += c.delay
-			expect(t, h, "idle", c.rejected)
-		})
+	limits := map[string]Traits{"each": {DeadWaiter: 2 * time.Second}, "group": {DeadWaiterGroup: 2 * time.Second}}
+	for limit, traits := range limits {
+		for name, c := range cases {
+			t.Run(limit+"/"+name, func(t *testing.T) {
+				h := recordWith(t, traits, holder, leaving, next)
+				if dead := h.Calls[1]; c.exit != "" {
+					dead.Process.Exit = c.exit
+					dead.Process.Exiting = dead.Answered
+					dead.Process.Exited = dead.Answered
+				}
+				h.Leases[1].Granted += c.delay
+				expect(t, h, "idle", c.rejected)
+			})
+		}
 	}
 }
 

@@ -78,7 +78,7 @@ var sqlGuarantees = map[string]guarantee{"clock ahead": F, "clock back": A, "sto
 
 // recordsTraits are those of S3 and Kubernetes.
 var recordsTraits = workload.Traits{Poll: 2 * time.Second, Skew: 8 * time.Second, Contention: 250 * time.Millisecond,
-	ExpiryNeedsClock: true, NeedsSetup: true}
+	DeadWaiterGroup: 8 * time.Second, ExpiryNeedsClock: true, NeedsSetup: true}
 
 var backends = []backend{
 	{

@@ -114,6 +114,7 @@ func recordsTraits(p *workload.Program) workload.Traits {
 		Skew:             records.DefaultSkew + 3*time.Second, // timestamps are rounded to seconds
 		Contention:       12 * p.Latency.Std(),                // three writes, each after a read
 		SafeTTL:          100 * p.Latency.Std(),
+		DeadWaiterGroup:  4 * time.Second,
 		ExpiryNeedsClock: true,
 		TokensNeedClock:  p.Has(shortRetention),
 	}
@@ -122,6 +123,7 @@ func recordsTraits(p *workload.Program) workload.Traits {
 func polledRecordsTraits(p *workload.Program) workload.Traits {
 	t := recordsTraits(p)
 	t.Poll = 2 * records.DefaultPoll
+	t.DeadWaiterGroup = 8 * time.Second
 	return t
 }
 
