@@ -98,16 +98,29 @@ func (t *target) tryThenWait(ctx context.Context, policy busyPolicy, giveUp time
 	case busy && policy == waitIfBusy:
 		l, err = t.obtain(ctx, modeWait)
 	case busy && policy == waitUntilSuperseded:
-		// A deadline would make a request in flight look like a failure of the backend.
-		ctx, cancel := context.WithCancelCause(ctx)
-		defer cancel(nil)
-		timer := time.AfterFunc(time.Until(giveUp), func() { cancel(errSuperseded) })
-		defer timer.Stop()
-		l, err = t.obtain(ctx, modeWait)
+		l, err = t.waitUntilSuperseded(ctx, err, giveUp)
 	case errors.Is(err, ErrUnavailable): // Lock allows for a slower backend than TryLock.
 		ctx, cancel := context.WithDeadline(ctx, giveUp)
 		defer cancel()
 		l, err = t.obtain(ctx, modeWait)
 	}
 	return l, busy, err
+}
+
+// minWaitBehindRun keeps a node from claiming and skipping every tick of a short period during a long run. It does not
+// apply behind other waiters, or their waits could overlap for ever.
+const minWaitBehindRun = time.Second
+
+// waitUntilSuperseded is Lock for a job's mutex after the given refusal. At giveUp it returns errSuperseded.
+func (t *target) waitUntilSuperseded(ctx context.Context, refusal error, giveUp time.Time) (*Lease, error) {
+	wait := time.Until(giveUp)
+	if held, ok := errors.AsType[*HeldError](refusal); ok && held.Holder.ID != "" {
+		wait = max(wait, minWaitBehindRun)
+	}
+	// A deadline would make a request in flight look like a failure of the backend.
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	timer := time.AfterFunc(wait, func() { cancel(errSuperseded) })
+	defer timer.Stop()
+	return t.obtain(ctx, modeWait)
 }

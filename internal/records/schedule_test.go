@@ -19,8 +19,8 @@ func TestScheduleRecoversFromALongRun(t *testing.T) {
 		ticks     = 60
 	)
 	for period, want := range map[time.Duration]int32{
-		records.DefaultPoll / 2: ticks - 2,
-		10 * roundTrip:          ticks / 3, // A run takes about one period.
+		records.DefaultPoll / 2: ticks - 6,  // The queue is empty after about one poll.
+		10 * roundTrip:          ticks / 10, // A run takes about one period, and a node that meets it waits for a poll.
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			if n := runsAfterALongRun(t, ticks, period, roundTrip); n < want {
