@@ -94,7 +94,8 @@ func TestFairWaiterGoesOnAfterARollback(t *testing.T) {
 		mutex := locks.With(pawl.Options{TTL: time.Minute, Wait: 30 * time.Second}).FairMutex("orders")
 		done <- mutex.Do(t.Context(), func(context.Context) error { return nil })
 	}()
-	testkit.Eventually(t, "a waiter whose response was lost", hook.lost.Load)
+	// If the lock were free for the second copy, the waiter would not count as queued and would use a new ID.
+	testkit.Eventually(t, "the refusal of a request that was sent twice", func() bool { return hook.refusals.Load() > 2 })
 
 	replica.Stop()
 	defer replica.Cont()
@@ -110,8 +111,8 @@ func TestFairWaiterGoesOnAfterARollback(t *testing.T) {
 
 // lostRefusalHook drops the second response that says that a lock is held.
 type lostRefusalHook struct {
-	refusals     atomic.Int32
-	lost, barred atomic.Bool
+	refusals atomic.Int32
+	barred   atomic.Bool
 }
 
 func (*lostRefusalHook) DialHook(next redis.DialHook) redis.DialHook { return next }
@@ -131,7 +132,6 @@ func (h *lostRefusalHook) ProcessPipelineHook(next redis.ProcessPipelineHook) re
 		for _, cmd := range cmds {
 			cmd.SetErr(io.ErrUnexpectedEOF)
 		}
-		h.lost.Store(true)
 		return io.ErrUnexpectedEOF
 	}
 }
