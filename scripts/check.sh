@@ -30,7 +30,12 @@ together() {
 export GOGC=400 # the compiler and the linters are short of processors, not of memory
 # Each of these saves a tenth to a quarter of the compiler's processor time: no DWARF, which only a debugger needs, one
 # thread for each package, and a first garbage collection at 256 MB.
-GOFLAGS="$(go env GOFLAGS) '-gcflags=all=-dwarf=false -c=1 -d=gcstart=256'"
+gcflags='-dwarf=false -c=1 -d=gcstart=256'
+GOFLAGS="$(go env GOFLAGS) '-gcflags=all=$gcflags'"
+# The largest client libraries are compiled in several versions and modes. Without inlining that takes a third less.
+for libraries in github.com/redis github.com/aws k8s.io; do
+	GOFLAGS="$GOFLAGS '-gcflags=$libraries/...=$gcflags -l'"
+done
 export GOFLAGS
 export TESTFLAGS="${TESTFLAGS:--p 3}" # one package fewer than make test alone: other stages run beside it
 together 'fmt deps deps-conda tidy test-tools' vet-workspace
