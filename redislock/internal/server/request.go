@@ -72,6 +72,7 @@ type exchange struct {
 	deadline time.Time     // of all attempts, not counting wait
 	timeout  time.Duration // of the next attempt, not counting wait
 	wait     time.Duration // the timeout of its WAIT; 0: it has none
+	mode     mode          // of the latest attempt
 	lost     error         // of the first attempt that was lost; nil: none was
 
 	lane     string   // of its receipt
@@ -136,8 +137,8 @@ func (s *Server) retry(ctx context.Context, x *exchange) (wire.Reply, error) {
 				return wire.Reply{}, err
 			}
 		}
-		mode := s.topology.mode()
-		reply, err := s.attempt(ctx, x, mode, x.nextLimit())
+		x.mode = s.nextMode(x)
+		reply, err := s.attempt(ctx, x, x.mode, x.nextLimit())
 		x.load.finish()
 		if responded(err) {
 			return reply, err
@@ -166,12 +167,21 @@ func (s *Server) retry(ctx context.Context, x *exchange) (wire.Reply, error) {
 		case isTimeout(err): // It was waiting for a connection, and was not sent.
 			again = true
 		default:
-			again = s.recoverFromRefusal(ctx, x, mode, refusal)
+			again = s.recoverFromRefusal(ctx, x, x.mode, refusal)
 		}
 		if !again || !time.Now().Before(x.deadline) {
 			return wire.Reply{}, err
 		}
 	}
+}
+
+// nextMode returns the mode of the next attempt, which selects the key of a receipt. A lost attempt may have written
+// that, so its mode is kept whatever a probe has found since. Only a server that refuses its keys ends that.
+func (s *Server) nextMode(x *exchange) mode {
+	if x.receipt != "" && x.lost != nil && !s.topology.crossSlot.Load() {
+		return x.mode
+	}
+	return s.topology.mode()
 }
 
 // nextLimit returns the time limit of the next attempt. If no further attempt would fit, it gets all that is left.
