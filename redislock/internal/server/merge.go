@@ -76,8 +76,10 @@ func (s *Server) enqueue(r *Request, deadline time.Time) (p *pending, gathers bo
 		return b.add(r, deadline), false
 	}
 	hasRoom := m.inFlight < wire.MaxInFlight
-	gathers = hasRoom && s.Uses(Gathering) && m.worthYieldingLocked()
-	if (hasRoom && !gathers) || !s.knownSingle() {
+	gathers = hasRoom && s.Uses(Gathering) && m.worthYieldingLocked() && s.knownSingle()
+	// A request that has to wait joins a batch even if the findings are too old. The batch then waits for a probe.
+	waits := !hasRoom && s.topology.mode() == single
+	if !gathers && !waits {
 		m.inFlight++
 		return nil, false
 	}

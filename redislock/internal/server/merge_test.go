@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"strconv"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -47,6 +48,52 @@ func TestBatches(t *testing.T) {
 			if err := <-errs; driver.Certain(err) {
 				t.Errorf("VIOLATION: a request that was sent and has no response: %v", err)
 			}
+		}
+	})
+}
+
+// probedClient is an echoClient that a probe finds to be a single server.
+type probedClient struct{ echoClient }
+
+func (c *probedClient) Do(ctx context.Context, cmd wire.Command) wire.Result {
+	if cmd.Args[0] != "check version" {
+		return c.echoClient.Do(ctx, cmd)
+	}
+	<-c.respond
+	found := []any{cmd.Keys[0], int64(1), "run_id:1\r\nredis_mode:standalone\r\n", ""}
+	return wire.Result{Reply: wire.Reply{Value: []any{cmd.Args[len(cmd.Args)-1], found}}}
+}
+
+func (*probedClient) Pipeline(_ context.Context, _ string, cmds []wire.Command) []wire.Result {
+	return slices.Repeat([]wire.Result{{Reply: wire.Reply{Value: "1"}}}, len(cmds))
+}
+
+// Each timeout makes the findings of the probe too old. If requests were then sent one by one, an overload would cause
+// further timeouts, and never end.
+func TestWaitingRequestsAreMergedAfterATimeout(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := &probedClient{echoClient{respond: make(chan struct{})}}
+		s := New(c, Options{})
+		defer s.Close()
+		s.topology.found.Store(&findings{mode: single, at: driver.Now()})
+		time.Sleep(time.Second)
+		s.topology.invalidate()
+
+		script := Load(common, "read").Mergeable(1)
+		for i := range wire.MaxInFlight + maxMerged {
+			go func() {
+				arg := strconv.Itoa(i)
+				response, err := s.Do(t.Context(), Request{Script: script, Keys: []string{arg}, Args: []string{arg}})
+				if err != nil || response.String() != arg {
+					t.Errorf("request %s has the response %v, %v", arg, response.Value, err)
+				}
+			}()
+			synctest.Wait()
+		}
+		close(c.respond)
+		synctest.Wait()
+		if got, want := c.scripts.Load(), int32(wire.MaxInFlight+1); got != want {
+			t.Errorf("%d scripts were sent, want %d", got, want)
 		}
 	})
 }
