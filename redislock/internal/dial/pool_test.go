@@ -7,8 +7,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/redis/rueidis"
-
 	"github.com/pawl-lock/pawl/internal/task"
 	"github.com/pawl-lock/pawl/internal/testkit"
 	"github.com/pawl-lock/pawl/redislock/internal/wire"
@@ -16,13 +14,13 @@ import (
 )
 
 // fillPool leaves wire.MaxInFlight idle connections in the pool of c.
-func fillPool(t *testing.T, s *redistest.Server, c rueidis.Client) {
+func fillPool(t *testing.T, s *redistest.Server, c wire.Client) {
 	t.Helper()
 	filled := make(chan struct{})
 	go func() {
 		defer close(filled)
 		task.Each(make([]struct{}, wire.MaxInFlight), wire.MaxInFlight, func(int, struct{}) {
-			c.Do(t.Context(), c.B().Blpop().Key("go").Timeout(0).Build())
+			c.Pipeline(t.Context(), "", []wire.Command{{Name: "BLPOP", Keys: []string{"go"}, Args: []string{"0"}}})
 		})
 	}()
 	testkit.Eventually(t, "a full pool", func() bool {
@@ -48,7 +46,7 @@ func TestIdleConnectionsDoNotBlockThePool(t *testing.T) {
 	}
 	defer c.Close()
 	defer network.Cut()
-	fillPool(t, s, c)
+	fillPool(t, s, Over(c))
 	network.Forget()
 	time.Sleep(target.options.BlockingPoolCleanup + 500*time.Millisecond)
 	began := time.Now()

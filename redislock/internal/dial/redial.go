@@ -14,7 +14,7 @@ import (
 
 const (
 	maxDetachedDials = 16
-	keepSpareFor     = 10 * time.Second // as long as an idle connection of the pool; the name may move meanwhile
+	keepSpareFor     = 10 * time.Second // not longer, since the name may get a new address meanwhile
 )
 
 type dialFunc func(context.Context, string, *net.Dialer, *tls.Config) (net.Conn, error)

@@ -2,14 +2,11 @@ package dial
 
 import (
 	"context"
-	"fmt"
-	"strings"
 	"testing"
 	"time"
 
 	"github.com/redis/rueidis"
 
-	"github.com/pawl-lock/pawl/internal/task"
 	"github.com/pawl-lock/pawl/internal/testkit"
 	"github.com/pawl-lock/pawl/redislock/internal/wire"
 	"github.com/pawl-lock/pawl/redislock/redistest"
@@ -26,18 +23,7 @@ func TestPurgeAfterAHarmlessOne(t *testing.T) {
 	}
 	defer raw.Close()
 	c, probe := Over(raw), wire.Command{Name: "EXISTS", Keys: []string{"probe"}}
-	filled := make(chan struct{})
-	go func() {
-		defer close(filled)
-		task.Each(make([]struct{}, wire.MaxInFlight), wire.MaxInFlight, func(int, struct{}) {
-			c.Pipeline(t.Context(), "", []wire.Command{{Name: "BLPOP", Keys: []string{"go"}, Args: []string{"0"}}})
-		})
-	}()
-	testkit.Eventually(t, "a full pool", func() bool {
-		return strings.Contains(s.Do("INFO", "clients"), fmt.Sprintf("blocked_clients:%d\r", wire.MaxInFlight))
-	})
-	s.Do(append([]string{"RPUSH", "go"}, make([]string, wire.MaxInFlight)...)...)
-	<-filled
+	fillPool(t, s, c)
 	for range 200 {
 		c.Purge(t.Context(), probe, true)
 	}

@@ -175,8 +175,8 @@ func (s *Server) retry(ctx context.Context, x *exchange) (wire.Reply, error) {
 	}
 }
 
-// nextMode returns the mode of the next attempt, which selects the key of a receipt. A lost attempt may have written
-// that, so its mode is kept whatever a probe has found since. Only a server that refuses its keys ends that.
+// nextMode returns the mode of the next attempt. The mode selects the key of a receipt, so a release keeps the mode of a
+// lost attempt, which may have written that key. After CROSSSLOT it cannot: the server would refuse the keys again.
 func (s *Server) nextMode(x *exchange) mode {
 	if x.receipt != "" && x.lost != nil && !s.topology.crossSlot.Load() {
 		return x.mode
