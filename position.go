@@ -5,14 +5,15 @@ import "github.com/pawl-lock/pawl/driver"
 // position is a request that is queued in the backend. It passes from one contender of a local queue to the next, so
 // that a process does not lose its position whenever a caller leaves.
 type position struct {
-	hold   *hold
-	held   *driver.HeldError // the last response
-	pollAt driver.Instant    // until then that response is current, unless a notification comes; 0: it is not
+	hold      *hold
+	held      *driver.HeldError // the last response
+	contended bool              // see waiter.contended
+	pollAt    driver.Instant    // until then that response is current, unless a notification comes; 0: it is not
 }
 
 // vacate keeps the position of w, the contender, for the next one. dispatchLocked cleans it up if there is none.
 func (q *localQueue) vacate(w *waiter) {
-	q.vacated = position{hold: w.pending, held: w.held}
+	q.vacated = position{hold: w.pending, held: w.held, contended: w.contended}
 	if w.state == sleeping && !w.notified && q.outage == nil {
 		q.vacated.pollAt = w.pollAt
 	}
@@ -34,6 +35,7 @@ func (c *core) inheritLocked(w *waiter) bool {
 	p.hold.waiter = w
 	w.pending = p.hold
 	w.held = p.held
+	w.contended = p.contended
 	w.keepsPosition = true
 	if p.pollAt <= driver.Now() {
 		c.startRequestLocked(w)

@@ -34,7 +34,7 @@ type localQueue struct {
 	round        int32 // requests sent so far
 	full         bool  // the backend refused the last new request, so concurrent ones would be refused too
 
-	contended *driver.HeldError // the last refusal of a Lock that only lost conflicts; it does not apply to a TryLock
+	lastContended driver.Instant // as lastHeld, for refusals that only lost conflicts; they do not apply to a TryLock
 }
 
 // outage is a period in which the requests for a name fail.
@@ -357,7 +357,7 @@ func (c *core) setStateLocked(w *waiter, s waiterState) {
 	q := w.q
 	q.overload.onStateChange(w, s)
 	if w.state == sleeping && w.held != nil && q.outage == nil {
-		q.lastHeld = driver.Now() // it would have been notified of a release
+		q.observeRefusal(w) // it would have been notified of a release
 	}
 	if w.state == requesting {
 		q.inFlight--
@@ -378,6 +378,18 @@ func (c *core) setStateLocked(w *waiter, s waiterState) {
 		q.permits += w.t.permits
 	}
 }
+
+// observeRefusal records that w.held is true now.
+func (q *localQueue) observeRefusal(w *waiter) {
+	if w.contended {
+		q.lastContended = driver.Now()
+	} else {
+		q.lastHeld = driver.Now()
+	}
+}
+
+// lastBusy returns when a Lock was last known to have to wait: for a holder, or because it lost conflicts.
+func (q *localQueue) lastBusy() driver.Instant { return max(q.lastHeld, q.lastContended) }
 
 // add records that the backend has granted h.
 func (q *localQueue) add(h *hold) {

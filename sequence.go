@@ -60,5 +60,5 @@ func (l *Lease) wasHeldSince(t driver.Instant) bool {
 	c := l.h.client.core
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return l.h.q != nil && l.h.q.lastHeld > t
+	return l.h.q != nil && l.h.q.lastBusy() > t
 }

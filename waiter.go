@@ -56,6 +56,7 @@ type waiter struct {
 	lease      *Lease
 	err        error
 	held       *driver.HeldError // the backend's last response, if that was "held"
+	contended  bool              // held names no holder: the request has only lost conflicts
 
 	// Owned by its goroutine while it is requesting.
 	pending       *hold          // what it requests; between requests, its position in the backend's queue

@@ -68,24 +68,41 @@ func TestTryLockOutlastsASecondOfConflicts(t *testing.T) {
 
 // A Lock that loses conflicts waits as if the name were held. A TryLock behind it may say so only if that is true.
 func TestTryLockBehindAContendedLock(t *testing.T) {
-	for name, want := range map[string]error{"free": nil, "held": pawl.ErrHeld} {
-		synctest.Test(t, func(t *testing.T) {
+	cases := map[string]struct {
+		held, writes       bool
+		conflicts, timeout time.Duration
+		want               error
+	}{
+		"free":           {conflicts: 1200 * time.Millisecond, timeout: time.Minute},
+		"held":           {held: true, conflicts: 1200 * time.Millisecond, timeout: time.Minute, want: pawl.ErrHeld},
+		"short deadline": {conflicts: 4 * time.Second, timeout: time.Second, want: pawl.ErrUnavailable},
+		"writer":         {writes: true, conflicts: 4 * time.Second, timeout: time.Minute, want: pawl.ErrUnavailable},
+	}
+	for name, c := range cases {
+		test := func(t *testing.T) {
 			s, conflictFor := losing()
-			if name == "held" {
+			if c.held {
 				writer, _ := open(t, ahead(s.memory, 0), records.Options{})
 				defer must(writer.RWMutex("x").Lock(t.Context())).Unlock()
 			}
-			c, _ := open(t, s, records.Options{})
-			lock := c.With(pawl.Options{TTL: time.Second}).RWMutex("x")
-			conflictFor(1200 * time.Millisecond)
+			client, _ := open(t, s, records.Options{})
+			lock := client.With(pawl.Options{TTL: time.Second}).RWMutex("x")
+			conflictFor(c.conflicts)
 			go lock.RLocker().Do(t.Context(), noWork)
-			synctest.Wait()
+			time.Sleep(200 * time.Millisecond)
 
-			if err := lock.RLocker().TryDo(t.Context(), noWork); !errors.Is(err, want) {
-				t.Errorf("a %s name: got %v, want %v", name, err, want)
+			try := lock.RLocker().TryDo
+			if c.writes {
+				try = lock.TryDo
 			}
-			time.Sleep(time.Second) // for the end of the conflicts
-		})
+			ctx, cancel := context.WithTimeout(t.Context(), c.timeout)
+			defer cancel()
+			if err := try(ctx, noWork); !errors.Is(err, c.want) {
+				t.Errorf("got %v, want %v", err, c.want)
+			}
+			time.Sleep(c.conflicts)
+		}
+		t.Run(name, func(t *testing.T) { synctest.Test(t, test) })
 	}
 }
 
