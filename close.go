@@ -28,16 +28,13 @@ func (c *core) close() error {
 	open := c.holdsInUseLocked()
 	last := driver.Now()
 	for _, h := range open {
-		h.awaited = true
-		c.closing.Add(1)
-		c.forgetUnreleasedLocked(h)
 		last = max(last, h.deadline)
 		c.loseLocked(h, Closing, nil, &after)
 	}
 	c.mu.Unlock()
 	after.run()
 
-	c.closing.Wait(last.Until())
+	c.unreleasedCount.Wait(last.Until())
 	var errs []error
 	c.mu.Lock()
 	for _, h := range open {
@@ -79,10 +76,11 @@ func (c *core) closeQueuesLocked() {
 // trackUnreleasedLocked makes Close wait for h, which is lost but still needs its release. It is forgotten at its
 // deadline, because its holder may never call Unlock.
 func (c *core) trackUnreleasedLocked(h *hold) {
+	c.unreleasedCount.Add(1)
 	c.unreleased[h] = time.AfterFunc(h.deadline.Until(), func() {
 		c.mu.Lock()
 		defer c.mu.Unlock()
-		delete(c.unreleased, h)
+		c.forgetUnreleasedLocked(h)
 	})
 }
 
@@ -91,6 +89,7 @@ func (c *core) forgetUnreleasedLocked(h *hold) {
 	if timer := c.unreleased[h]; timer != nil {
 		timer.Stop()
 		delete(c.unreleased, h)
+		c.unreleasedCount.Add(-1)
 	}
 }
 

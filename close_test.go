@@ -177,6 +177,15 @@ func TestCloseAfterMaxHold(t *testing.T) {
 			want(t, "time until the deadline", time.Until(l.Deadline()).Round(time.Millisecond), time.Duration(0))
 		})
 	})
+	t.Run("waits for each lease until its own deadline", func(t *testing.T) {
+		inWorld(t, func(t *world) {
+			a, l := start(t)
+			long := t.must(a.With(pawl.Options{TTL: time.Hour, MaxHold: time.Hour}).Mutex("y"))
+			time.AfterFunc(time.Second, func() { long.Unlock() })
+			wantText(t, a.Close(), `"x"`)
+			want(t, "time until the deadline", time.Until(l.Deadline()).Round(time.Millisecond), time.Duration(0))
+		})
+	})
 	for name, end := range map[string]func(*pawl.Lease){
 		"forgets an unlocked lease": func(l *pawl.Lease) { l.Unlock() },
 		"forgets an expired lease":  func(*pawl.Lease) { time.Sleep(ttl) },

@@ -37,7 +37,6 @@ type core struct {
 	base    context.Context // for background requests; Close cancels it
 	cancel  context.CancelFunc
 	tasks   task.Group // background work and requests that Close waits for
-	closing task.Group // holds that had leases when Close began, and still have
 	waiters sync.Pool
 	latency latency
 
@@ -53,7 +52,8 @@ type core struct {
 	cleanups cleanupQueue
 	timeouts map[time.Duration]*sharedTimeout
 
-	unreleased map[*hold]*time.Timer // holds that are lost, but stay in the backend until Unlock or their deadline
+	unreleased      map[*hold]*time.Timer // holds that are lost, but stay in the backend until Unlock or their deadline
+	unreleasedCount task.Group            // lets Close wait until unreleased is empty
 }
 
 func newCore(d driver.Driver) *core {

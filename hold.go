@@ -25,7 +25,6 @@ type hold struct {
 	inDoubt      bool        // an earlier request for it had an unknown outcome, and may still arrive
 	minHold      bool        // MinHold applies to its release
 	released     bool        // the backend has confirmed its release; owned by the goroutine that releases it
-	awaited      bool        // Close waits for its release
 	handOffs     int16       // how many more leases may follow without a request
 	index        int32       // in holdTimers
 	waiter       *waiter     // who requests it; notifications wake that waiter
@@ -208,7 +207,7 @@ func (c *core) loseLocked(h *hold, why Reason, err error, after *deferred) {
 	case why == Revoked && !h.inDoubt: // nothing of it is left in the backend
 	case h.leases == nil: // it lingered, so no Unlock follows
 		c.cleanUpLocked(h)
-	case why != Expired && !c.closed:
+	case why != Expired:
 		c.trackUnreleasedLocked(h)
 	}
 	backendFailed := why == Expired && !h.client.opts.NoKeepalive

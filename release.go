@@ -229,9 +229,6 @@ func (c *core) releaseDone(h *hold) {
 	c.mu.Lock()
 	c.unblockQueueLocked(h)
 	c.forgetUnreleasedLocked(h)
-	if h.awaited {
-		c.closing.Add(-1)
-	}
 	c.mu.Unlock()
 	c.tasks.Add(-1)
 }
