@@ -32,6 +32,7 @@ type contest struct {
 	began     driver.Instant // 0: not yet
 	roundTrip time.Duration  // until a majority had responded
 	deadline  driver.Instant // no poll is sent later, to leave the caller time for the rest of the attempt
+	limit     driver.Instant // no poll is awaited later, so that the contest ends before the attempt times out
 }
 
 // newContest returns the contest of an attempt that begins now, and ends with ctx at the latest.
@@ -40,7 +41,8 @@ func newContest(ctx context.Context) contest {
 	if at, ok := ctx.Deadline(); ok {
 		left = min(left, time.Until(at))
 	}
-	return contest{deadline: driver.Now().Add(left / 3 * 2)}
+	now := driver.Now()
+	return contest{deadline: now.Add(left / 3 * 2), limit: now.Add(left / 10 * 9)}
 }
 
 // refused reports whether the member's last response was that another request has its vote.
@@ -74,7 +76,8 @@ func (c *claim) contestLocked(due func(driver.Instant) bool) {
 	if due(t.began.Add(length / time.Duration(1+2*s.rank))) {
 		// A poll in flight may get it a majority, and rivals would take it for the holder. But one silent member must
 		// not use up the time of the attempt, which would look like an outage.
-		if s.polls == 0 || due(max(t.deadline, t.began.Add(length+longest))) {
+		giveUp := min(max(t.deadline, t.began.Add(length+longest)), t.limit)
+		if s.polls == 0 || due(giveUp) {
 			c.failLocked(nil)
 		}
 		return

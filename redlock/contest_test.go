@@ -306,18 +306,24 @@ func TestTryLockReplacesAVoterThatFallsSilent(t *testing.T) {
 
 // A member that has refused falls silent during the contest. Its timeout is as long as the whole attempt.
 func TestSilentPollIsNoOutage(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		q := backends(3)
-		get(t, q[1].Share(), withID("y:1"))
-		get(t, q[2].Share(), withID("z:1"))
-		c, wires := q.client(t, equidistant)
-		time.AfterFunc(roundTrip/2, func() { wires[1].set(silent) })
-		err := tryMutex(t.Context(), c.With(pawl.Options{TTL: 30 * time.Second}), 0)
-		wantIs(t, "TryLock", err, pawl.ErrHeld)
-		wires[1].set(healthy)
-		time.Sleep(5 * time.Second) // for the request in flight
-		if n := q[:1].holds("n"); n != 0 {
-			t.Error("its vote was not released")
+	for _, latency := range []time.Duration{roundTrip, 6 * roundTrip, 20 * roundTrip} {
+		for _, timeout := range []time.Duration{time.Minute, 300*time.Millisecond + latency} {
+			bubble(t, func(t *testing.T) {
+				q := backends(3)
+				get(t, q[1].Share(), withID("y:1"))
+				get(t, q[2].Share(), withID("z:1"))
+				c, wires := q.client(t, func(int) time.Duration { return latency - roundTrip })
+				time.AfterFunc(latency-roundTrip/4, func() { wires[1].set(silent) })
+				ctx, cancel := context.WithTimeout(t.Context(), timeout)
+				defer cancel()
+				err := tryMutex(ctx, c.With(pawl.Options{TTL: 30 * time.Second}), 0)
+				wantIs(t, fmt.Sprintf("TryLock at a latency of %v with a timeout of %v", latency, timeout), err, pawl.ErrHeld)
+				wires[1].set(healthy)
+				time.Sleep(5 * time.Second) // for the request in flight
+				if n := q[:1].holds("n"); n != 0 {
+					t.Error("its vote was not released")
+				}
+			})
 		}
-	})
+	}
 }
