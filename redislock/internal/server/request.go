@@ -87,7 +87,7 @@ type exchange struct {
 
 // send sends r until it has a response, a retry is of no use, or the deadline has passed.
 func (s *Server) send(ctx context.Context, r *Request, deadline time.Time) (Response, error) {
-	x := exchange{Request: *r, id: s.newRequestID(), deadline: deadline, timeout: max(firstTimeout, 4*s.RTT()), eval: r.eval}
+	x := exchange{Request: *r, id: s.newRequestID(), deadline: deadline, timeout: s.attemptTimeout(), eval: r.eval}
 	if r.Replicate && s.opts.Replicas > 0 {
 		x.wait = waitTimeout(ctx, r.Timeout)
 	}
@@ -117,6 +117,9 @@ func (s *Server) send(ctx context.Context, r *Request, deadline time.Time) (Resp
 	}
 	return response, err
 }
+
+// attemptTimeout returns the timeout of a request's first attempt.
+func (s *Server) attemptTimeout() time.Duration { return max(firstTimeout, 4*s.RTT()) }
 
 func (s *Server) newRequestID() string {
 	id := append(make([]byte, 0, 32), s.id...)

@@ -188,13 +188,25 @@ func (s *Server) awaitProbe(ctx context.Context, key string) error {
 	return outcome.NotApplied(err)
 }
 
-// probe finds out what the server can do, and whether it holds all keys.
+// probe finds out what the server can do, and whether it holds all keys. Requests wait for it, so it leaves a silent
+// connection as they would. It then starts again, since the new connection may lead to another server.
 func (s *Server) probe(key string) (*findings, error) {
+	deadline := time.Now().Add(maxTimeout)
+	for timeouts := 0; ; timeouts++ {
+		f, err := s.probeOnce(key, deadline, timeouts)
+		if !isTimeout(err) || time.Until(deadline) < firstTimeout || timeouts+1 == maxAttempts {
+			return f, err
+		}
+		s.reset(s.Life, key, unresponsive)
+	}
+}
+
+// probeOnce is one attempt of probe, after so many have timed out.
+func (s *Server) probeOnce(key string, deadline time.Time, timeouts int) (*findings, error) {
 	r := Request{Script: probeScript, Keys: []string{key}, Args: []string{"check version"}, Priority: Renewal, eval: true}
 	if s.opts.AnyVersion {
 		r.Args = nil
 	}
-	deadline := time.Now().Add(maxTimeout)
 	reply, err := s.send(s.Life, &r, deadline)
 	f := &findings{at: driver.Now()}
 	if s.Cluster {
@@ -233,12 +245,13 @@ func (s *Server) probe(key string) (*findings, error) {
 	if s.Cluster {
 		return f, nil
 	}
-	f.mode, err = s.probeShards(info, deadline)
+	shards := exchange{deadline: deadline, timeout: s.attemptTimeout() << timeouts}
+	f.mode, err = s.probeShards(info, shards.nextLimit())
 	return f, err
 }
 
 // probeShards checks whether keys under many hash tags all reach the server of info, and may be used together.
-func (s *Server) probeShards(info map[string]string, deadline time.Time) (mode, error) {
+func (s *Server) probeShards(info map[string]string, limit timeLimit) (mode, error) {
 	serverMode := info["redis_mode"] + info["server_mode"] // Valkey renamed it
 	if info["run_id"] == "" || serverMode == "" {
 		return unverified, nil
@@ -248,8 +261,7 @@ func (s *Server) probeShards(info map[string]string, deadline time.Time) (mode, 
 		cmds[i] = wire.Command{Name: "EVAL", Script: identify, Keys: []string{s.probeKey() + ":{" + strconv.Itoa(i) + "}"}}
 	}
 	cmds[probeTags].Keys = append(cmds[probeTags].Keys, cmds[0].Keys[0]) // two slots
-	via, limit := route{priority: Renewal}, timeLimit{deadline: deadline}
-	results := s.call(s.Life, via, limit, func(ctx context.Context) []wire.Result {
+	results := s.call(s.Life, route{priority: Renewal}, limit, func(ctx context.Context) []wire.Result {
 		return s.client.Pipeline(ctx, "", cmds)
 	})
 	m := single
