@@ -387,21 +387,26 @@ func countRuns(t *testing.T, nodes int, period, roundTrip time.Duration, options
 // A node that waits behind a run must not claim and skip every tick of a short period meanwhile.
 func TestNodeBehindALongRunSendsFewRequests(t *testing.T) {
 	const period, long = 10 * time.Millisecond, 10 * time.Second
-	bubble(t, func(t *testing.T, backend *memlock.Driver, running *pawl.Client) {
-		l, err := running.Mutex("job").Lock(t.Context())
-		wantIs(t, err, nil)
-		defer l.Unlock()
-		var requests atomic.Int32
-		locks := pawl.New(testkit.WithFault(backend.Share(), func(ctx context.Context, c testkit.Call) error {
-			requests.Add(1)
-			return c.Send(ctx)
-		}))
-		defer locks.Close()
-		ctx, cancel := context.WithTimeout(t.Context(), long)
-		defer cancel()
-		wantIs(t, locks.Schedule("job", period).Run(ctx, nothing), context.DeadlineExceeded)
-		if n := requests.Load(); n > 10*int32(long/time.Second) {
-			t.Errorf("%d requests in %v", n, long)
-		}
-	})
+	for _, sameClient := range []bool{false, true} {
+		bubble(t, func(t *testing.T, backend *memlock.Driver, running *pawl.Client) {
+			var requests atomic.Int32
+			locks := pawl.New(testkit.WithFault(backend.Share(), func(ctx context.Context, c testkit.Call) error {
+				requests.Add(1)
+				return c.Send(ctx)
+			}))
+			defer locks.Close()
+			if sameClient {
+				running = locks
+			}
+			l, err := running.Mutex("job").Lock(t.Context())
+			wantIs(t, err, nil)
+			defer l.Unlock()
+			ctx, cancel := context.WithTimeout(t.Context(), long)
+			defer cancel()
+			wantIs(t, locks.Schedule("job", period).Run(ctx, nothing), context.DeadlineExceeded)
+			if n := requests.Load(); n > 10*int32(long/time.Second) {
+				t.Errorf("same client: %t: %d requests in %v", sameClient, n, long)
+			}
+		})
+	}
 }

@@ -84,8 +84,9 @@ const (
 	waitIfBusy busyPolicy = iota
 	failIfBusy            // return ErrHeld
 
-	// waitUntilSuperseded returns errSuperseded when the next tick is due. A waiter that stayed would delay the node
-	// of that tick by a handover. Where those are slow, all ticks could be superseded in the queue, one after another.
+	// waitUntilSuperseded returns errSuperseded when the next tick is due (but see minWaitBehindRun). A waiter that
+	// stayed would delay the node of that tick by a handover. Where those are slow, all ticks could be superseded in the
+	// queue, one after another.
 	waitUntilSuperseded
 )
 
@@ -111,10 +112,11 @@ func (t *target) tryThenWait(ctx context.Context, policy busyPolicy, giveUp time
 // apply behind other waiters, or their waits could overlap for ever.
 const minWaitBehindRun = time.Second
 
-// waitUntilSuperseded is Lock for a job's mutex after the given refusal. At giveUp it returns errSuperseded.
+// waitUntilSuperseded is Lock for a job's mutex after the given refusal. It returns errSuperseded at giveUp, or after
+// minWaitBehindRun if that applies and is later.
 func (t *target) waitUntilSuperseded(ctx context.Context, refusal error, giveUp time.Time) (*Lease, error) {
 	wait := time.Until(giveUp)
-	if held, ok := errors.AsType[*HeldError](refusal); ok && held.Holder.ID != "" {
+	if held, ok := errors.AsType[*HeldError](refusal); ok && (held.Holder.ID != "" || held.Here) {
 		wait = max(wait, minWaitBehindRun)
 	}
 	// A deadline would make a request in flight look like a failure of the backend.
