@@ -6,7 +6,7 @@ import "time"
 const (
 	tryLockLimit = 2 * time.Second
 	unlockLimit  = 3 * time.Second
-	closeLimit   = 6 * time.Second // and one TTL. It includes two seconds for closing the driver
+	closeLimit   = 6 * time.Second // after the last lease. It includes two seconds for closing the driver
 	historyLimit = 3 * time.Second // for storing the outcome of a job
 	allTries     = 2               // TryLock of All starts again once if a lease has ended meanwhile
 )
@@ -25,8 +25,23 @@ func checkTimeLimits(a *analysis) {
 		a.limit(l, "Unlock", l.Unlocked-l.Unlocking, unlockLimit)
 	}
 	for _, p := range a.Processes {
-		a.limit(p, "Close", p.Exited-p.Exiting, a.maxTTL+closeLimit)
+		a.limit(p, "Close", p.Exited-p.Exiting, a.closeWait(p)+closeLimit)
 	}
+}
+
+// closeWait returns how long the Close of p may wait for leases: for each call until it ends, and at most for its TTL.
+func (a *analysis) closeWait(p *Process) time.Duration {
+	var wait time.Duration
+	for _, c := range a.Calls {
+		ttl := c.Step.ttl()
+		if len(c.Outer) > 0 || c.Attaches != nil { // it may use the hold of another call
+			ttl = a.maxTTL
+		}
+		if c.Process == p {
+			wait = max(wait, min(c.Ended-p.Exiting, ttl))
+		}
+	}
+	return wait
 }
 
 func (a *analysis) limit(who any, what string, took, limit time.Duration) {

@@ -52,3 +52,20 @@ func TestEveryOperationHasTimeLimits(t *testing.T) {
 		})
 	}
 }
+
+// A call that has ended does not let Close wait for the rest of its TTL.
+func TestCloseWaitsForEachCallAtMostItsTTL(t *testing.T) {
+	locks := []Lock{{Kind: Exclusive, Name: mutexName}}
+	h := record(t, Step{Do: "lock", Locks: locks, TTL: 2 * second}, Step{Do: "lock", Locks: locks, TTL: 30 * second})
+	stuck := h.Calls[0]
+	h.Calls[1].Process = stuck.Process
+	p := stuck.Process
+	p.Exiting = max(stuck.Ended, h.Calls[1].Ended)
+	stuck.Ended += time.Hour
+	stuck.Leases[0].Done += time.Hour
+
+	p.Exited = p.Exiting + 2*time.Second + closeLimit
+	expect(t, h, "time-limit", false)
+	p.Exited += 10 * time.Millisecond
+	expect(t, h, "time-limit", true)
+}
