@@ -37,7 +37,7 @@ func (a *analysis) closeWait(p *Process) time.Duration {
 		if len(c.Outer) > 0 || c.Attaches != nil { // it may use the hold of another call
 			ttl = a.maxTTL
 		}
-		if c.Process == p {
+		if c.Process == p && c.Step.Do != "close" {
 			wait = max(wait, min(c.Ended-p.Exiting, ttl))
 		}
 	}

@@ -63,6 +63,8 @@ func TestCloseWaitsForEachCallAtMostItsTTL(t *testing.T) {
 	p.Exiting = max(stuck.Ended, h.Calls[1].Ended)
 	stuck.Ended += time.Hour
 	stuck.Leases[0].Done += time.Hour
+	closing := &Call{Step: &Step{Do: "close", TTL: 30 * second}, Process: p, Began: p.Exiting, Ended: stuck.Ended}
+	h.Calls = append(h.Calls, closing)
 
 	p.Exited = p.Exiting + 2*time.Second + closeLimit
 	expect(t, h, "time-limit", false)
