@@ -197,7 +197,9 @@ func (s *Server) probe(key string) (*findings, error) {
 		if !isTimeout(err) || time.Until(deadline) < firstTimeout || timeouts+1 == maxAttempts {
 			return f, err
 		}
-		s.reset(s.Life, key, unresponsive)
+		if isLost(err) { // Otherwise it was waiting for a connection.
+			s.reset(s.Life, key, unresponsive)
+		}
 	}
 }
 
