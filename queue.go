@@ -274,7 +274,11 @@ func (q *localQueue) yieldsToContender(w *waiter) bool {
 // isExcludedTry reports whether w is an overtaken TryLock that may send no request, and the lock has had a holder since
 // w arrived. So the lock is busy, and the backend responds.
 func (q *localQueue) isExcludedTry(w *waiter) bool {
-	return q.isOvertakenTry(w) && q.yieldsToContender(w) && q.outage == nil && q.lastHeld > w.since
+	if !q.isOvertakenTry(w) || !q.yieldsToContender(w) || q.outage != nil {
+		return false
+	}
+	localReader := q.shared != nil && q.shared.state == active
+	return localReader || q.lastHeld > w.since
 }
 
 // startRequestLocked makes w send a request.

@@ -106,6 +106,24 @@ func TestTryLockBehindAContendedLock(t *testing.T) {
 	}
 }
 
+// The process has a read hold that no new reader may join, and the request of such a reader loses conflicts.
+func TestWritersTryLockKnowsOfALocalReader(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, conflictFor := losing()
+		c, _ := open(t, s, records.Options{})
+		defer must(c.With(pawl.Options{TTL: time.Minute}).RWMutex("x").RLock(t.Context())).Unlock()
+		lock := c.With(pawl.Options{TTL: time.Second}).RWMutex("x")
+		conflictFor(4 * time.Second)
+		go lock.RLocker().Do(t.Context(), noWork)
+		time.Sleep(200 * time.Millisecond)
+
+		if err := lock.TryDo(t.Context(), noWork); !errors.Is(err, pawl.ErrHeld) {
+			t.Errorf("got %v, want ErrHeld", err)
+		}
+		time.Sleep(4 * time.Second) // for the end of the conflicts
+	})
+}
+
 // Each acquisition pauses once beside holds that have little time left. Together they take longer than one request may.
 func TestTryBehindRequestsThatPause(t *testing.T) {
 	const roundTrip = 40 * time.Millisecond
