@@ -135,8 +135,8 @@ vet-workspace:
 
 vet-others:
 	for m in $(OUTSIDE); do GOWORK=off go -C $$m vet ./... || exit; done
-	GOOS=darwin go vet . ./driver ./memlock ./filelock ./fence ./record
-	GOOS=windows go vet . ./driver ./memlock ./filelock ./fence ./record
+	@# The compiled code is never run. Without inlining it takes a third less time.
+	for os in darwin windows; do GOOS=$$os go vet -gcflags='all=-l -dwarf=false' . ./driver ./memlock ./filelock ./fence ./record || exit; done
 
 staticcheck: bin/staticcheck
 	@bad=0; for m in $(MODULES); do echo "staticcheck $$m"; (cd $$m && $(CURDIR)/bin/staticcheck ./...) || bad=1; done; exit $$bad
