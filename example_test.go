@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"log"
+	"sync"
 	"time"
 
 	"github.com/pawl-lock/pawl"
@@ -213,4 +214,55 @@ func ExampleOnce() {
 	// charging the card
 	// receipt 1 <nil>
 	// receipt 1 <nil>
+}
+
+// A flash sale of 100 items in 8 parts. A buyer begins at a part of his own, goes on while parts are held or empty, and
+// hears "sold out" only when every part was seen to be empty.
+func ExampleStriped_Any() {
+	locks := pawl.New(memlock.New())
+	defer locks.Close()
+	const parts = 8
+	var stock [parts]int // in a program: one row each
+	for i := range 100 {
+		stock[i%parts]++
+	}
+
+	phones := locks.Striped("phones", parts)
+	buy := func(ctx context.Context, buyer string) (bool, error) {
+		return phones.Any(ctx, phones.Of(buyer), func(ctx context.Context, part int) (bool, error) {
+			if stock[part] == 0 {
+				return false, nil // on to the next part
+			}
+			stock[part]--
+			return true, nil
+		})
+	}
+
+	var wg sync.WaitGroup
+	sold := make(chan bool, 150)
+	for i := range 150 {
+		wg.Go(func() {
+			ok, err := buy(context.Background(), fmt.Sprint("buyer ", i))
+			if err != nil {
+				fmt.Println("the store is in trouble:", err)
+			}
+			sold <- ok
+		})
+	}
+	wg.Wait()
+	close(sold)
+	n := 0
+	for ok := range sold {
+		if ok {
+			n++
+		}
+	}
+	left := 0
+	err := phones.Each(context.Background(), func(_ context.Context, part int) error {
+		left += stock[part]
+		stock[part] = 0
+		return nil
+	})
+	fmt.Println(n, "sold,", left, "left,", err)
+	// Output: 100 sold, 0 left, <nil>
 }

@@ -1,0 +1,2 @@
+// Package spec tests package pawl through its public API, in fake time.
+package spec
