@@ -18,7 +18,7 @@ RACED     := . ./driver/... ./internal/... ./memlock ./filelock ./redlock ./fenc
 # The packages that `make race-short` runs whole.
 CORE      := . ./memlock ./fence/... ./idempotency ./otel ./redislock/internal/...
 # The packages that run the client suite.
-CLIENTS   := ./filelock ./redlock ./internal/records ./redislock ./redislock/goredis ./sqllock/integration/server \
+CLIENTS   := ./filelock ./redlock ./internal/drivers/records ./redislock ./redislock/goredis ./sqllock/integration/server \
 	./etcdlock/integration/client ./zklock
 
 .PHONY: test-sim simulate replay reverts compat test-conda test-orm quick dist test test-install test-oldest race race-short race-build check deps deps-conda test-tools fmt vet vet-workspace vet-others staticcheck pawlvet tidy fuzz torture torture-short bench bench-peers bench-counts interop-shedlock

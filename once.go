@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"github.com/pawl-lock/pawl/driver"
-	"github.com/pawl-lock/pawl/internal/plan"
-	"github.com/pawl-lock/pawl/internal/resultjson"
+	"github.com/pawl-lock/pawl/internal/client/plan"
+	"github.com/pawl-lock/pawl/internal/client/resultjson"
 	"github.com/pawl-lock/pawl/internal/task"
 )
 

@@ -6,7 +6,7 @@ import (
 	g "maragu.dev/gomponents"
 
 	"github.com/pawl-lock/pawl"
-	"github.com/pawl-lock/pawl/internal/watch"
+	"github.com/pawl-lock/pawl/internal/command/watch"
 )
 
 func rect(b bar, y, height int, more ...g.Node) g.Node {

@@ -13,7 +13,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/pawl-lock/pawl"
-	"github.com/pawl-lock/pawl/internal/watch"
+	"github.com/pawl-lock/pawl/internal/command/watch"
 )
 
 // The schema of locks.json. Unknown times are omitted. Bytes of a name that are not valid UTF-8 become U+FFFD.

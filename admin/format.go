@@ -11,7 +11,7 @@ import (
 	g "maragu.dev/gomponents"
 
 	"github.com/pawl-lock/pawl"
-	"github.com/pawl-lock/pawl/internal/watch"
+	"github.com/pawl-lock/pawl/internal/command/watch"
 )
 
 // Ago returns the time since t, which the browser keeps counting.

@@ -9,7 +9,7 @@ import (
 	g "maragu.dev/gomponents"
 
 	"github.com/pawl-lock/pawl"
-	"github.com/pawl-lock/pawl/internal/watch"
+	"github.com/pawl-lock/pawl/internal/command/watch"
 )
 
 // The page is built with functions instead of templates. Templates call methods by name, which stops the linker from

@@ -6,7 +6,7 @@ import (
 
 	g "maragu.dev/gomponents"
 
-	"github.com/pawl-lock/pawl/internal/watch"
+	"github.com/pawl-lock/pawl/internal/command/watch"
 )
 
 // summary says what is stuck, who holds it since when, who waits, and whether to force-release it; or that all is well.

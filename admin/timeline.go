@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/pawl-lock/pawl"
-	"github.com/pawl-lock/pawl/internal/watch"
+	"github.com/pawl-lock/pawl/internal/command/watch"
 )
 
 // timeline is the chart of a lock, with time running to the right. It advances in steps, so that it need not be redrawn

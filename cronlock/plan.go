@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/pawl-lock/pawl"
-	"github.com/pawl-lock/pawl/internal/plan"
+	"github.com/pawl-lock/pawl/internal/client/plan"
 )
 
 // Parse returns the plan of a cron expression: the five fields of a crontab, a nickname such as @hourly or @daily, or

@@ -20,7 +20,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/pawl-lock/pawl/driver"
-	"github.com/pawl-lock/pawl/internal/testkit"
+	"github.com/pawl-lock/pawl/internal/tests/testkit"
 )
 
 // listen serves each connection with serve, and then closes it.

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/pawl-lock/pawl/etcdlock/etcdtest"
-	"github.com/pawl-lock/pawl/internal/testkit"
+	"github.com/pawl-lock/pawl/internal/tests/testkit"
 )
 
 func byName(addr string) string { return strings.Replace(addr, "127.0.0.1", "localhost", 1) }

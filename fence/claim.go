@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"github.com/pawl-lock/pawl/fence/sqltx"
-	"github.com/pawl-lock/pawl/internal/sqlerr"
-	"github.com/pawl-lock/pawl/internal/sqlrole"
+	"github.com/pawl-lock/pawl/internal/drivers/sqlerr"
+	"github.com/pawl-lock/pawl/internal/drivers/sqlrole"
 )
 
 // tableClaim is one claim in a SQL transaction.

@@ -9,8 +9,8 @@ import (
 	"sync"
 
 	"github.com/pawl-lock/pawl/fence/sqltx"
-	"github.com/pawl-lock/pawl/internal/sqlerr"
-	"github.com/pawl-lock/pawl/internal/sqlrole"
+	"github.com/pawl-lock/pawl/internal/drivers/sqlerr"
+	"github.com/pawl-lock/pawl/internal/drivers/sqlrole"
 )
 
 // CreateTable returns the statement that creates the table if it does not exist, for use in a migration.

@@ -11,7 +11,7 @@ import (
 	"github.com/pawl-lock/pawl/driver/clienttest"
 	"github.com/pawl-lock/pawl/driver/drivertest"
 	"github.com/pawl-lock/pawl/filelock"
-	"github.com/pawl-lock/pawl/internal/testkit"
+	"github.com/pawl-lock/pawl/internal/tests/testkit"
 )
 
 // opener opens drivers over one directory for each test.

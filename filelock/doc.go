@@ -34,7 +34,7 @@
 //	lock-NAME  the record of one name: holders and waiters. It is deleted when they are gone or have expired
 //	pipe-ID    a FIFO for each driver, which only its process reads
 //
-// A step (step.go) locks the lock file, reads one record, changes it in memory (package internal/state), writes it and
+// A step (step.go) locks the lock file, reads one record, changes it in memory (package internal/drivers/state), writes it and
 // unlocks. The kernel queues the contenders, and unlocks for a process that dies. The FIFOs only speed things up:
 //
 //   - They carry notifications. A step that makes room for a waiter writes that waiter's ID to its FIFO.

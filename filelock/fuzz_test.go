@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"github.com/pawl-lock/pawl/driver"
-	"github.com/pawl-lock/pawl/internal/state"
+	"github.com/pawl-lock/pawl/internal/drivers/state"
 )
 
 // Whatever somebody writes into the file of a name is a record, or an error that says what to do.

@@ -10,8 +10,8 @@ import (
 	"syscall"
 
 	"github.com/pawl-lock/pawl/driver"
-	"github.com/pawl-lock/pawl/internal/migration"
-	"github.com/pawl-lock/pawl/internal/state"
+	"github.com/pawl-lock/pawl/internal/drivers/migration"
+	"github.com/pawl-lock/pawl/internal/drivers/state"
 )
 
 // Import implements pawl migrate: it copies the results, minimum holds and tokens of db, and reports each. It replaces

@@ -10,7 +10,7 @@ import (
 
 	"github.com/pawl-lock/pawl/driver"
 	"github.com/pawl-lock/pawl/filelock"
-	"github.com/pawl-lock/pawl/internal/machine"
+	"github.com/pawl-lock/pawl/internal/drivers/machine"
 )
 
 // Two machines would both get the lock.

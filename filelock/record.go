@@ -16,7 +16,7 @@ import (
 	"syscall"
 
 	"github.com/pawl-lock/pawl/driver"
-	"github.com/pawl-lock/pawl/internal/state"
+	"github.com/pawl-lock/pawl/internal/drivers/state"
 )
 
 // recordFile is the file of a name's record: a 32-byte pointer (offset and size) and the JSON that it points to. New

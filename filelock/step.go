@@ -15,8 +15,8 @@ import (
 	"time"
 
 	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/drivers/state"
 	"github.com/pawl-lock/pawl/internal/outcome"
-	"github.com/pawl-lock/pawl/internal/state"
 )
 
 // step is one change of one record, made while holding the lock file. So the steps of all processes are serialized.

@@ -7,7 +7,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/pawl-lock/pawl/internal/state"
+	"github.com/pawl-lock/pawl/internal/drivers/state"
 )
 
 // now reads the wall clock, since no monotonic clock is shared by all processes here. A step forward ends holds early,

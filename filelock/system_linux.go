@@ -4,8 +4,8 @@ import (
 	"os"
 	"syscall"
 
-	"github.com/pawl-lock/pawl/internal/machine"
-	"github.com/pawl-lock/pawl/internal/state"
+	"github.com/pawl-lock/pawl/internal/drivers/machine"
+	"github.com/pawl-lock/pawl/internal/drivers/state"
 )
 
 func now() (state.Moment, error) { return machine.Now() }

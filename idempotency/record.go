@@ -6,7 +6,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/pawl-lock/pawl/internal/resultjson"
+	"github.com/pawl-lock/pawl/internal/client/resultjson"
 )
 
 // record is the result of a key's Once. Its JSON is a stored format.

@@ -20,7 +20,7 @@ import (
 	"time"
 
 	"github.com/pawl-lock/pawl/driver"
-	"github.com/pawl-lock/pawl/internal/records"
+	"github.com/pawl-lock/pawl/internal/drivers/records"
 	"github.com/pawl-lock/pawl/internal/task"
 )
 

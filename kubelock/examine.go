@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"github.com/pawl-lock/pawl/driver"
-	"github.com/pawl-lock/pawl/internal/checkup"
-	"github.com/pawl-lock/pawl/internal/records"
+	"github.com/pawl-lock/pawl/internal/drivers/checkup"
+	"github.com/pawl-lock/pawl/internal/drivers/records"
 )
 
 // Examine implements [driver.Examiner]. It checks the namespace, the permissions and the clock, and stores nothing.

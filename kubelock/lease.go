@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/pawl-lock/pawl/driver"
-	"github.com/pawl-lock/pawl/internal/records"
+	"github.com/pawl-lock/pawl/internal/drivers/records"
 )
 
 // The labels and annotations of a Lease are a stored format.

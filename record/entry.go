@@ -8,8 +8,8 @@ import (
 
 	"github.com/pawl-lock/pawl/fence"
 	"github.com/pawl-lock/pawl/fence/sqltx"
-	"github.com/pawl-lock/pawl/internal/sqlerr"
-	"github.com/pawl-lock/pawl/internal/sqlrole"
+	"github.com/pawl-lock/pawl/internal/drivers/sqlerr"
+	"github.com/pawl-lock/pawl/internal/drivers/sqlrole"
 )
 
 // entry reads and writes the record of one key.

@@ -15,8 +15,8 @@ import (
 	"github.com/pawl-lock/pawl"
 	"github.com/pawl-lock/pawl/fence"
 	"github.com/pawl-lock/pawl/fence/sqltx"
-	"github.com/pawl-lock/pawl/internal/resultjson"
-	"github.com/pawl-lock/pawl/internal/sqlrole"
+	"github.com/pawl-lock/pawl/internal/client/resultjson"
+	"github.com/pawl-lock/pawl/internal/drivers/sqlrole"
 	"github.com/pawl-lock/pawl/internal/task"
 )
 

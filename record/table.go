@@ -9,7 +9,7 @@ import (
 
 	"github.com/pawl-lock/pawl/fence"
 	"github.com/pawl-lock/pawl/fence/sqltx"
-	"github.com/pawl-lock/pawl/internal/sqlrole"
+	"github.com/pawl-lock/pawl/internal/drivers/sqlrole"
 )
 
 // Table stores the records in the database that the work changes. It is plain data and safe for concurrent use. It

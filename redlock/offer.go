@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/pawl-lock/pawl/driver"
-	"github.com/pawl-lock/pawl/internal/ballot"
+	"github.com/pawl-lock/pawl/internal/drivers/ballot"
 	"github.com/pawl-lock/pawl/internal/outcome"
 )
 

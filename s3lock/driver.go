@@ -8,7 +8,7 @@ import (
 
 	"github.com/aws/aws-sdk-go-v2/service/s3"
 
-	"github.com/pawl-lock/pawl/internal/records"
+	"github.com/pawl-lock/pawl/internal/drivers/records"
 )
 
 // Options configure a [Driver]. The zero value of each field is its default.

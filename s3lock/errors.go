@@ -15,7 +15,7 @@ import (
 	"github.com/aws/smithy-go"
 
 	"github.com/pawl-lock/pawl/driver"
-	"github.com/pawl-lock/pawl/internal/records"
+	"github.com/pawl-lock/pawl/internal/drivers/records"
 )
 
 var (

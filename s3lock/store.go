@@ -18,7 +18,7 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/s3"
 
 	"github.com/pawl-lock/pawl/driver"
-	"github.com/pawl-lock/pawl/internal/records"
+	"github.com/pawl-lock/pawl/internal/drivers/records"
 	"github.com/pawl-lock/pawl/internal/task"
 )
 

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/pawl-lock/pawl/internal/state"
+	"github.com/pawl-lock/pawl/internal/drivers/state"
 	"github.com/pawl-lock/pawl/internal/task"
 )
 

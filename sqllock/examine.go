@@ -12,8 +12,8 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/pawl-lock/pawl/driver"
-	"github.com/pawl-lock/pawl/internal/checkup"
-	"github.com/pawl-lock/pawl/internal/machine"
+	"github.com/pawl-lock/pawl/internal/drivers/checkup"
+	"github.com/pawl-lock/pawl/internal/drivers/machine"
 	"github.com/pawl-lock/pawl/sqllock/internal/fault"
 )
 

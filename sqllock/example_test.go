@@ -7,7 +7,7 @@ import (
 	"log"
 
 	"github.com/pawl-lock/pawl"
-	"github.com/pawl-lock/pawl/internal/testkit"
+	"github.com/pawl-lock/pawl/internal/tests/testkit"
 	"github.com/pawl-lock/pawl/sqllock"
 	"github.com/pawl-lock/pawl/sqllock/sqltest"
 )

@@ -5,7 +5,7 @@ import (
 	"errors"
 	"slices"
 
-	"github.com/pawl-lock/pawl/internal/migration"
+	"github.com/pawl-lock/pawl/internal/drivers/migration"
 )
 
 // Export reads all rows of a SQLite database with default options, for pawl migrate. It is for modules of this tree,

@@ -4,7 +4,7 @@ import (
 	"context"
 	"strings"
 
-	"github.com/pawl-lock/pawl/internal/state"
+	"github.com/pawl-lock/pawl/internal/drivers/state"
 )
 
 // acquisition is the arguments of the statement that grants a free name.

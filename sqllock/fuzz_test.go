@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/pawl-lock/pawl/driver"
-	"github.com/pawl-lock/pawl/internal/state"
+	"github.com/pawl-lock/pawl/internal/drivers/state"
 )
 
 // Whatever somebody writes into the row of a name is a record that can be worked with, or an error.

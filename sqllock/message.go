@@ -6,7 +6,7 @@ import (
 	"strings"
 
 	"github.com/pawl-lock/pawl/driver"
-	"github.com/pawl-lock/pawl/internal/state"
+	"github.com/pawl-lock/pawl/internal/drivers/state"
 )
 
 // message is a PostgreSQL notification for one process, sent if the row with the key is written.

@@ -13,7 +13,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/pawl-lock/pawl/driver"
-	"github.com/pawl-lock/pawl/internal/state"
+	"github.com/pawl-lock/pawl/internal/drivers/state"
 )
 
 // record is the row of a name.

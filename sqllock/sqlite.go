@@ -13,7 +13,7 @@ import (
 	"sync/atomic"
 
 	"github.com/pawl-lock/pawl/driver"
-	"github.com/pawl-lock/pawl/internal/machine"
+	"github.com/pawl-lock/pawl/internal/drivers/machine"
 	"github.com/pawl-lock/pawl/sqllock/internal/fault"
 )
 

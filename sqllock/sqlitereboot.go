@@ -5,7 +5,7 @@ import (
 	"slices"
 
 	"github.com/pawl-lock/pawl/driver"
-	"github.com/pawl-lock/pawl/internal/state"
+	"github.com/pawl-lock/pawl/internal/drivers/state"
 )
 
 // eagerRows is how many rows a reboot converts before it begins to leave out recorded results.

@@ -6,7 +6,7 @@ import (
 	"math/rand/v2"
 	"slices"
 
-	"github.com/pawl-lock/pawl/internal/state"
+	"github.com/pawl-lock/pawl/internal/drivers/state"
 	"github.com/pawl-lock/pawl/sqllock/internal/fault"
 )
 

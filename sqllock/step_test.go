@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/pawl-lock/pawl/driver"
-	"github.com/pawl-lock/pawl/internal/state"
+	"github.com/pawl-lock/pawl/internal/drivers/state"
 	"github.com/pawl-lock/pawl/sqllock/sqltest"
 )
 

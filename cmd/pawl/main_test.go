@@ -23,7 +23,7 @@ import (
 	"github.com/pawl-lock/pawl"
 	"github.com/pawl-lock/pawl/cmd/pawl/internal/cli"
 	"github.com/pawl-lock/pawl/filelock"
-	"github.com/pawl-lock/pawl/internal/testkit"
+	"github.com/pawl-lock/pawl/internal/tests/testkit"
 	"github.com/pawl-lock/pawl/redislock/redistest"
 	"github.com/pawl-lock/pawl/sqllock/sqltest"
 )

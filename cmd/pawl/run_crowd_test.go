@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/pawl-lock/pawl/internal/testkit"
+	"github.com/pawl-lock/pawl/internal/tests/testkit"
 )
 
 var crowdOf = flag.Int("crowd", 48, "how many commands TestCrowdLosesNoUpdate runs at once")

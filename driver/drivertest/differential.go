@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/pawl-lock/pawl/driver"
-	"github.com/pawl-lock/pawl/internal/differential"
+	"github.com/pawl-lock/pawl/internal/drivers/differential"
 )
 
 // The programs have the seeds 1, 2, 3 and so on. In real time a backend runs as many as it can in differentialTime,

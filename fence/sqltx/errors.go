@@ -4,7 +4,7 @@ import (
 	"errors"
 	"slices"
 
-	"github.com/pawl-lock/pawl/internal/sqlerr"
+	"github.com/pawl-lock/pawl/internal/drivers/sqlerr"
 )
 
 // CommitError is the error of a commit that was sent. Its outcome is unknown unless [Answered] reports true for it.

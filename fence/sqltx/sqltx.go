@@ -11,7 +11,7 @@ import (
 	"errors"
 	"time"
 
-	"github.com/pawl-lock/pawl/internal/sqlerr"
+	"github.com/pawl-lock/pawl/internal/drivers/sqlerr"
 )
 
 // Conn runs statements. It is a pool or a transaction.

@@ -6,7 +6,7 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/pawl-lock/pawl/internal/testkit"
+	"github.com/pawl-lock/pawl/internal/tests/testkit"
 )
 
 // Gate is a proxy between a client and a server that can delay one COMMIT.

@@ -20,7 +20,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/pawl-lock/pawl/internal/testkit"
+	"github.com/pawl-lock/pawl/internal/tests/testkit"
 )
 
 // Server is one database server with an empty database "pawl" and an all-powerful user "pawl". Its methods fail the

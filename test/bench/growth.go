@@ -11,7 +11,7 @@ import (
 
 	"github.com/pawl-lock/pawl/cmd/pawl/bench"
 	"github.com/pawl-lock/pawl/cmd/pawl/bench/chart"
-	"github.com/pawl-lock/pawl/internal/testkit"
+	"github.com/pawl-lock/pawl/internal/tests/testkit"
 )
 
 // A sweep varies one parameter of a case.

@@ -11,7 +11,7 @@ import (
 	"text/template"
 	"time"
 
-	"github.com/pawl-lock/pawl/internal/testkit"
+	"github.com/pawl-lock/pawl/internal/tests/testkit"
 )
 
 //go:embed load.md.tmpl

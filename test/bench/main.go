@@ -32,7 +32,7 @@ import (
 	"time"
 
 	"github.com/pawl-lock/pawl/cmd/pawl/bench"
-	"github.com/pawl-lock/pawl/internal/testkit"
+	"github.com/pawl-lock/pawl/internal/tests/testkit"
 )
 
 const workerFlag = "as-worker"

@@ -10,7 +10,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/pawl-lock/pawl/internal/testkit"
+	"github.com/pawl-lock/pawl/internal/tests/testkit"
 )
 
 // roundTripTargets are the most round trips that pawl should need at defaultDelay, over any client library. For share

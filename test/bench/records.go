@@ -7,7 +7,7 @@ import (
 
 	"github.com/pawl-lock/pawl/cmd/pawl/bench"
 	"github.com/pawl-lock/pawl/driver"
-	"github.com/pawl-lock/pawl/internal/testkit"
+	"github.com/pawl-lock/pawl/internal/tests/testkit"
 	"github.com/pawl-lock/pawl/kubelock"
 	"github.com/pawl-lock/pawl/kubelock/kubetest"
 	"github.com/pawl-lock/pawl/s3lock/s3test"

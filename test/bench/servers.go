@@ -12,7 +12,7 @@ import (
 
 	"github.com/pawl-lock/pawl/cmd/pawl/bench"
 	"github.com/pawl-lock/pawl/etcdlock/etcdtest"
-	"github.com/pawl-lock/pawl/internal/testkit"
+	"github.com/pawl-lock/pawl/internal/tests/testkit"
 	"github.com/pawl-lock/pawl/redislock/redistest"
 	"github.com/pawl-lock/pawl/sqllock/sqltest"
 	"github.com/pawl-lock/pawl/zklock/zktest"

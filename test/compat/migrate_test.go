@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/pawl-lock/pawl/internal/testkit"
+	"github.com/pawl-lock/pawl/internal/tests/testkit"
 )
 
 // TestMigrate has commit 6ad6850 write to Redis, and checks what the working tree reports before pawl migrate and reads

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/pawl-lock/pawl/internal/testkit"
+	"github.com/pawl-lock/pawl/internal/tests/testkit"
 )
 
 // releases are the commits that count as released, oldest first. A new one needs a line here and, if the calls of the

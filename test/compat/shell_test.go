@@ -12,7 +12,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/pawl-lock/pawl/internal/testkit"
+	"github.com/pawl-lock/pawl/internal/tests/testkit"
 )
 
 // commandTTL is the TTL of locks that the command holds. A quorum grants nothing for this long after its servers start.

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/pawl-lock/pawl/internal/workload"
+	"github.com/pawl-lock/pawl/internal/tests/workload"
 )
 
 // severity classifies findings. A guarantee admits some severities.

@@ -5,8 +5,8 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/pawl-lock/pawl/internal/testkit"
-	"github.com/pawl-lock/pawl/internal/workload"
+	"github.com/pawl-lock/pawl/internal/tests/testkit"
+	"github.com/pawl-lock/pawl/internal/tests/workload"
 )
 
 // A fault is a row of the table of guarantees. To add one, add it to faults.

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/pawl-lock/pawl/internal/workload"
+	"github.com/pawl-lock/pawl/internal/tests/workload"
 )
 
 // A history is the record of a trial.

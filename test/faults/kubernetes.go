@@ -9,7 +9,7 @@ import (
 	"testing"
 
 	"github.com/pawl-lock/pawl/driver"
-	"github.com/pawl-lock/pawl/internal/storeurl"
+	"github.com/pawl-lock/pawl/internal/drivers/storeurl"
 	"github.com/pawl-lock/pawl/kubelock"
 	"github.com/pawl-lock/pawl/kubelock/kubetest"
 )

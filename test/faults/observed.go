@@ -6,7 +6,7 @@ import (
 	"sync/atomic"
 
 	"github.com/pawl-lock/pawl/driver"
-	"github.com/pawl-lock/pawl/internal/workload"
+	"github.com/pawl-lock/pawl/internal/tests/workload"
 )
 
 // observedDriver counts renewals, and records those of a hold whose release has returned. It tolerates one, which may

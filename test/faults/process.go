@@ -14,7 +14,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/pawl-lock/pawl/internal/testkit"
+	"github.com/pawl-lock/pawl/internal/tests/testkit"
 )
 
 // A process is a client as the experiment sees it. It reaches the servers through its own proxies.

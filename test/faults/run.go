@@ -9,7 +9,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/pawl-lock/pawl/internal/testkit"
+	"github.com/pawl-lock/pawl/internal/tests/testkit"
 )
 
 // runPlan runs the trials of each backend in sequence, and several backends in parallel.

@@ -7,7 +7,7 @@ import (
 
 	"github.com/pawl-lock/pawl"
 	"github.com/pawl-lock/pawl/internal/task"
-	"github.com/pawl-lock/pawl/internal/workload"
+	"github.com/pawl-lock/pawl/internal/tests/workload"
 )
 
 // useResource is the work of the steady program. It holds a lease for a random time, usually a short one. An exclusive

@@ -14,7 +14,7 @@ import (
 
 	"github.com/pawl-lock/pawl"
 	"github.com/pawl-lock/pawl/fence"
-	"github.com/pawl-lock/pawl/internal/testkit"
+	"github.com/pawl-lock/pawl/internal/tests/testkit"
 	"github.com/pawl-lock/pawl/record"
 	"github.com/pawl-lock/pawl/sqllock/pgxfence"
 	"github.com/pawl-lock/pawl/sqllock/sqltest"

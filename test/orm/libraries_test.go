@@ -6,7 +6,7 @@ import (
 	"errors"
 	"testing"
 
-	"github.com/pawl-lock/pawl/internal/testkit"
+	"github.com/pawl-lock/pawl/internal/tests/testkit"
 )
 
 // Each case shows a behaviour of lib/pq that sqllock works around. If one fails, the library has changed: review the

@@ -19,7 +19,7 @@ import (
 
 	"github.com/pawl-lock/pawl/admin"
 	"github.com/pawl-lock/pawl/driver"
-	"github.com/pawl-lock/pawl/internal/testkit"
+	"github.com/pawl-lock/pawl/internal/tests/testkit"
 )
 
 // quiet puts the locks of a shop on two backends. None of them is stuck.

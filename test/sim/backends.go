@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"github.com/pawl-lock/pawl/driver"
-	"github.com/pawl-lock/pawl/internal/records"
-	"github.com/pawl-lock/pawl/internal/workload"
+	"github.com/pawl-lock/pawl/internal/drivers/records"
+	"github.com/pawl-lock/pawl/internal/tests/workload"
 	"github.com/pawl-lock/pawl/memlock"
 )
 

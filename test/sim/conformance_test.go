@@ -11,8 +11,8 @@ import (
 
 	"github.com/pawl-lock/pawl/driver"
 	"github.com/pawl-lock/pawl/driver/drivertest"
-	"github.com/pawl-lock/pawl/internal/testkit"
-	"github.com/pawl-lock/pawl/internal/workload"
+	"github.com/pawl-lock/pawl/internal/tests/testkit"
+	"github.com/pawl-lock/pawl/internal/tests/workload"
 	"github.com/pawl-lock/pawl/redislock"
 )
 

@@ -8,7 +8,7 @@ import (
 	"strings"
 
 	"github.com/pawl-lock/pawl/driver"
-	"github.com/pawl-lock/pawl/internal/workload"
+	"github.com/pawl-lock/pawl/internal/tests/workload"
 )
 
 // checkHolds compares the leases that callers had with the holds that their drivers granted. The run has ended.

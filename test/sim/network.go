@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/pawl-lock/pawl/driver"
-	"github.com/pawl-lock/pawl/internal/workload"
+	"github.com/pawl-lock/pawl/internal/tests/workload"
 )
 
 // maxRequests ends a run that sends requests without end. It counts for each server, since a quorum sends to all.

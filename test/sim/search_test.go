@@ -15,7 +15,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/pawl-lock/pawl/internal/workload"
+	"github.com/pawl-lock/pawl/internal/tests/workload"
 )
 
 var (

@@ -5,7 +5,7 @@ import (
 	"sync"
 
 	"github.com/pawl-lock/pawl/driver"
-	"github.com/pawl-lock/pawl/internal/workload"
+	"github.com/pawl-lock/pawl/internal/tests/workload"
 )
 
 // votes records what the members of a Redlock have applied, to check that each success of the quorum rests on enough of

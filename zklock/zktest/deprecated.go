@@ -1,6 +1,6 @@
 package zktest
 
-import "github.com/pawl-lock/pawl/internal/testkit"
+import "github.com/pawl-lock/pawl/internal/tests/testkit"
 
 // FreeAddr returns an address "127.0.0.1:port" at which nothing listens.
 //

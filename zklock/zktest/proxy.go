@@ -8,7 +8,7 @@ import (
 	"net"
 	"sync"
 
-	"github.com/pawl-lock/pawl/internal/testkit"
+	"github.com/pawl-lock/pawl/internal/tests/testkit"
 )
 
 // The operations of the protocol that tests count or break.

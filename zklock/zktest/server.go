@@ -13,7 +13,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/pawl-lock/pawl/internal/testkit"
+	"github.com/pawl-lock/pawl/internal/tests/testkit"
 )
 
 // Tick is the servers' tickTime. Session timeouts from two ticks up are granted.

@@ -10,7 +10,7 @@ import (
 	"github.com/pawl-lock/pawl/driver/clienttest"
 	"github.com/pawl-lock/pawl/etcdlock/etcdtest"
 	"github.com/pawl-lock/pawl/etcdlock/etcdtest/suite"
-	"github.com/pawl-lock/pawl/internal/testkit"
+	"github.com/pawl-lock/pawl/internal/tests/testkit"
 )
 
 func TestClient(t *testing.T) {

@@ -13,7 +13,7 @@ import (
 
 	"github.com/pawl-lock/pawl/fence"
 	"github.com/pawl-lock/pawl/fence/guardtest"
-	"github.com/pawl-lock/pawl/internal/testkit"
+	"github.com/pawl-lock/pawl/internal/tests/testkit"
 	"github.com/pawl-lock/pawl/redislock/goredis/redisfence"
 	rueidisfence "github.com/pawl-lock/pawl/redislock/redisfence"
 	"github.com/pawl-lock/pawl/redislock/redistest"

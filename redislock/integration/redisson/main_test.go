@@ -9,7 +9,7 @@ import (
 	"os"
 	"testing"
 
-	"github.com/pawl-lock/pawl/internal/testkit"
+	"github.com/pawl-lock/pawl/internal/tests/testkit"
 )
 
 var java *testkit.JavaPeer

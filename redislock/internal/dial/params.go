@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/pawl-lock/pawl/internal/storeurl"
+	"github.com/pawl-lock/pawl/internal/drivers/storeurl"
 )
 
 const knownParams = "layout, db, ca, cert, key, and the usual parameters of go-redis and redis-py"

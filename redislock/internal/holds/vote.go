@@ -6,7 +6,7 @@ import (
 	"strings"
 
 	"github.com/pawl-lock/pawl/driver"
-	"github.com/pawl-lock/pawl/internal/ballot"
+	"github.com/pawl-lock/pawl/internal/drivers/ballot"
 	"github.com/pawl-lock/pawl/redislock/internal/server"
 )
 

@@ -3,7 +3,7 @@ package plain
 import (
 	"context"
 
-	"github.com/pawl-lock/pawl/internal/migration"
+	"github.com/pawl-lock/pawl/internal/drivers/migration"
 	"github.com/pawl-lock/pawl/redislock/internal/format1"
 )
 

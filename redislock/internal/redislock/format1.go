@@ -4,7 +4,7 @@ import (
 	"context"
 
 	"github.com/pawl-lock/pawl/driver"
-	"github.com/pawl-lock/pawl/internal/migration"
+	"github.com/pawl-lock/pawl/internal/drivers/migration"
 	"github.com/pawl-lock/pawl/redislock/internal/format1"
 )
 

@@ -4,7 +4,7 @@ import (
 	"strconv"
 
 	"github.com/pawl-lock/pawl/driver"
-	"github.com/pawl-lock/pawl/internal/ballot"
+	"github.com/pawl-lock/pawl/internal/drivers/ballot"
 	"github.com/pawl-lock/pawl/redislock/internal/holds"
 	"github.com/pawl-lock/pawl/redislock/internal/server"
 )

@@ -26,8 +26,8 @@ import (
 	"github.com/pawl-lock/pawl/driver"
 	"github.com/pawl-lock/pawl/driver/clienttest"
 	"github.com/pawl-lock/pawl/driver/drivertest"
-	"github.com/pawl-lock/pawl/internal/records"
-	"github.com/pawl-lock/pawl/internal/testkit"
+	"github.com/pawl-lock/pawl/internal/drivers/records"
+	"github.com/pawl-lock/pawl/internal/tests/testkit"
 	"github.com/pawl-lock/pawl/s3lock"
 	"github.com/pawl-lock/pawl/s3lock/s3test"
 )

@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/pawl-lock/pawl/internal/sqlerr"
+	"github.com/pawl-lock/pawl/internal/drivers/sqlerr"
 )
 
 // RenewalSpin is for how long one attempt at a renewal tries to get SQLite's write lock.

@@ -21,7 +21,7 @@ import (
 
 	"github.com/pawl-lock/pawl/driver"
 	"github.com/pawl-lock/pawl/fence/sqltx"
-	"github.com/pawl-lock/pawl/internal/sqlerr"
+	"github.com/pawl-lock/pawl/internal/drivers/sqlerr"
 	"github.com/pawl-lock/pawl/internal/task"
 )
 

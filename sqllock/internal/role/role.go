@@ -5,7 +5,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/pawl-lock/pawl/internal/sqlrole"
+	"github.com/pawl-lock/pawl/internal/drivers/sqlrole"
 )
 
 // The SQL conditions that hold on a read-only server. Every read returns one. PostgreSQL refuses writes by itself, but

@@ -14,7 +14,7 @@ import (
 	"github.com/rogpeppe/go-internal/testscript"
 
 	"github.com/pawl-lock/pawl/cmd/pawl/internal/cli"
-	"github.com/pawl-lock/pawl/internal/testkit"
+	"github.com/pawl-lock/pawl/internal/tests/testkit"
 	"github.com/pawl-lock/pawl/s3lock/s3test"
 )
 

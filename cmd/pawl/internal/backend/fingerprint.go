@@ -19,7 +19,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/pawl-lock/pawl/cmd/pawl/internal/kubeconfig"
-	"github.com/pawl-lock/pawl/internal/storeurl"
+	"github.com/pawl-lock/pawl/internal/drivers/storeurl"
 )
 
 // Fingerprint returns a hash of what selects the backend besides its [Identity]: configuration files, the environment,

@@ -4,7 +4,7 @@ import (
 	"os"
 	"testing"
 
-	"github.com/pawl-lock/pawl/internal/testkit"
+	"github.com/pawl-lock/pawl/internal/tests/testkit"
 )
 
 // A fingerprint is stable, so that a nested run needs no request, and changes with whatever selects other locks.

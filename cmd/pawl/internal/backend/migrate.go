@@ -5,7 +5,7 @@ import (
 	"errors"
 	"time"
 
-	"github.com/pawl-lock/pawl/internal/migration"
+	"github.com/pawl-lock/pawl/internal/drivers/migration"
 	"github.com/pawl-lock/pawl/redislock"
 )
 

@@ -11,7 +11,7 @@ import (
 	"path/filepath"
 
 	"github.com/pawl-lock/pawl/filelock"
-	"github.com/pawl-lock/pawl/internal/migration"
+	"github.com/pawl-lock/pawl/internal/drivers/migration"
 	"github.com/pawl-lock/pawl/sqllock"
 )
 

@@ -14,8 +14,8 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/pawl-lock/pawl/driver"
-	"github.com/pawl-lock/pawl/internal/storeurl"
-	"github.com/pawl-lock/pawl/internal/textfile"
+	"github.com/pawl-lock/pawl/internal/drivers/storeurl"
+	"github.com/pawl-lock/pawl/internal/drivers/textfile"
 )
 
 // openError names the backend in front of an error, and likely causes after it.

@@ -8,8 +8,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/pawl-lock/pawl/internal/storeurl"
-	"github.com/pawl-lock/pawl/internal/textfile"
+	"github.com/pawl-lock/pawl/internal/drivers/storeurl"
+	"github.com/pawl-lock/pawl/internal/drivers/textfile"
 )
 
 // The environment variables that choose the backend and its password.

@@ -11,8 +11,8 @@ import (
 	"time"
 
 	"github.com/pawl-lock/pawl/driver"
-	"github.com/pawl-lock/pawl/internal/ballot"
-	"github.com/pawl-lock/pawl/internal/storeurl"
+	"github.com/pawl-lock/pawl/internal/drivers/ballot"
+	"github.com/pawl-lock/pawl/internal/drivers/storeurl"
 	"github.com/pawl-lock/pawl/internal/task"
 	"github.com/pawl-lock/pawl/redislock"
 	"github.com/pawl-lock/pawl/redlock"

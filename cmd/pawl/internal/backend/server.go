@@ -10,7 +10,7 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/s3"
 
 	"github.com/pawl-lock/pawl/driver"
-	"github.com/pawl-lock/pawl/internal/storeurl"
+	"github.com/pawl-lock/pawl/internal/drivers/storeurl"
 )
 
 // Server names the server that d, a driver for target, uses, where the environment or a configuration file can select it.

@@ -13,7 +13,7 @@ import (
 
 	"github.com/pawl-lock/pawl/driver"
 	"github.com/pawl-lock/pawl/filelock"
-	"github.com/pawl-lock/pawl/internal/storeurl"
+	"github.com/pawl-lock/pawl/internal/drivers/storeurl"
 )
 
 // URLError reports a URL that can never be opened. It shows no part of the URL that could be a password.

@@ -9,8 +9,8 @@ import (
 
 	"golang.org/x/term"
 
-	"github.com/pawl-lock/pawl/internal/storeurl"
-	"github.com/pawl-lock/pawl/internal/watch"
+	"github.com/pawl-lock/pawl/internal/command/watch"
+	"github.com/pawl-lock/pawl/internal/drivers/storeurl"
 )
 
 func isTerminal(in io.Reader) bool {

@@ -10,8 +10,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/pawl-lock/pawl"
-	"github.com/pawl-lock/pawl/internal/plan"
-	"github.com/pawl-lock/pawl/internal/watch"
+	"github.com/pawl-lock/pawl/internal/client/plan"
+	"github.com/pawl-lock/pawl/internal/command/watch"
 )
 
 func newDeleteResult(g *globals) *cobra.Command {

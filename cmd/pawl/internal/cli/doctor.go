@@ -14,7 +14,7 @@ import (
 	"github.com/pawl-lock/pawl/cmd/pawl/internal/backend"
 	"github.com/pawl-lock/pawl/cmd/pawl/internal/console"
 	"github.com/pawl-lock/pawl/driver"
-	"github.com/pawl-lock/pawl/internal/checkup"
+	"github.com/pawl-lock/pawl/internal/drivers/checkup"
 )
 
 func newDoctor(g *globals) *cobra.Command {

@@ -10,7 +10,7 @@ import (
 
 	"golang.org/x/crypto/bcrypt"
 
-	"github.com/pawl-lock/pawl/internal/textfile"
+	"github.com/pawl-lock/pawl/internal/drivers/textfile"
 )
 
 // logins are the users of a file as htpasswd -B writes it.

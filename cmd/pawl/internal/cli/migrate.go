@@ -10,8 +10,8 @@ import (
 
 	"github.com/pawl-lock/pawl/cmd/pawl/internal/backend"
 	"github.com/pawl-lock/pawl/driver"
-	"github.com/pawl-lock/pawl/internal/checkup"
-	"github.com/pawl-lock/pawl/internal/migration"
+	"github.com/pawl-lock/pawl/internal/drivers/checkup"
+	"github.com/pawl-lock/pawl/internal/drivers/migration"
 )
 
 const (

@@ -17,7 +17,7 @@ import (
 
 	"github.com/pawl-lock/pawl/admin"
 	"github.com/pawl-lock/pawl/driver"
-	"github.com/pawl-lock/pawl/internal/textfile"
+	"github.com/pawl-lock/pawl/internal/drivers/textfile"
 )
 
 const exitBusy = 73 // the address is in use

@@ -11,7 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/pawl-lock/pawl"
-	"github.com/pawl-lock/pawl/internal/watch"
+	"github.com/pawl-lock/pawl/internal/command/watch"
 )
 
 func newUnlock(g *globals) *cobra.Command {

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/pawl-lock/pawl/internal/storeurl"
+	"github.com/pawl-lock/pawl/internal/drivers/storeurl"
 )
 
 // Duration is a flag in the notation of storeurl.ParseDuration. It is 0, or between a millisecond and a year.

@@ -18,7 +18,7 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"github.com/pawl-lock/pawl/driver"
-	"github.com/pawl-lock/pawl/internal/textfile"
+	"github.com/pawl-lock/pawl/internal/drivers/textfile"
 )
 
 // Variable names the configuration files, separated as in PATH.

@@ -20,7 +20,7 @@ import (
 	"testing"
 
 	"github.com/pawl-lock/pawl/driver"
-	"github.com/pawl-lock/pawl/internal/testkit"
+	"github.com/pawl-lock/pawl/internal/tests/testkit"
 )
 
 // fixture is a directory with a configuration, and a server that echoes a request's credentials and body. It rejects

@@ -12,7 +12,7 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
-	"github.com/pawl-lock/pawl/internal/textfile"
+	"github.com/pawl-lock/pawl/internal/drivers/textfile"
 )
 
 // save writes the user's OIDC tokens to the kubeconfig, and keeps its other settings and its comments.

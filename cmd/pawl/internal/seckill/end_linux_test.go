@@ -12,7 +12,7 @@ import (
 	"testing"
 
 	"github.com/pawl-lock/pawl/cmd/pawl/internal/console"
-	"github.com/pawl-lock/pawl/internal/testkit"
+	"github.com/pawl-lock/pawl/internal/tests/testkit"
 )
 
 // children are the live processes that pid started, with their states as the kernel names them.

@@ -14,7 +14,7 @@ import (
 	"golang.org/x/term"
 
 	"github.com/pawl-lock/pawl"
-	"github.com/pawl-lock/pawl/internal/watch"
+	"github.com/pawl-lock/pawl/internal/command/watch"
 )
 
 // order is a sort order of the rows.

@@ -18,7 +18,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/pawl-lock/pawl/cmd/pawl/internal/run/watchdog"
-	"github.com/pawl-lock/pawl/internal/testkit"
+	"github.com/pawl-lock/pawl/internal/tests/testkit"
 )
 
 // limit is how long anything may take that is expected to happen at once.

@@ -1,0 +1,89 @@
+package storeurl
+
+import (
+	"crypto/tls"
+	"fmt"
+	"net"
+	"net/url"
+	"os"
+	"slices"
+	"strings"
+
+	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/drivers/textfile"
+)
+
+// TakeTLS returns the configuration of a verified connection. It removes the parameters from q that name PEM files: ca,
+// the certificate authority (default: the system's), and cert and key, the client certificate.
+func TakeTLS(q url.Values) (*tls.Config, error) {
+	ca, cert, key := q.Get("ca"), q.Get("cert"), q.Get("key")
+	for _, name := range []string{"ca", "cert", "key"} {
+		q.Del(name)
+	}
+	c := &tls.Config{MinVersion: tls.VersionTLS12}
+	if ca != "" {
+		pem, err := textfile.Read(ca)
+		if err != nil {
+			return nil, fmt.Errorf("%w: ca: %w", driver.ErrInvalid, err)
+		}
+		c.RootCAs, err = textfile.CertPool(pem)
+		if err != nil {
+			return nil, fmt.Errorf("%w: ca: the file %s has %w", driver.ErrInvalid, ca, err)
+		}
+	}
+	if (cert == "") != (key == "") {
+		return nil, fmt.Errorf("%w: the URL names only one of cert and key", driver.ErrInvalid)
+	}
+	if cert != "" {
+		pair, err := textfile.ReadKeyPair(cert, key)
+		if err != nil {
+			return nil, fmt.Errorf("%w: cert and key: %w", driver.ErrInvalid, err)
+		}
+		c.Certificates = []tls.Certificate{pair}
+	}
+	return c, nil
+}
+
+// Secured adds TLS with certificate verification to the URL of a remote PostgreSQL or MySQL, unless the URL has sslmode
+// or tls. By default the client libraries would send the password to an unverified server.
+func Secured(raw string) string {
+	u, err := Parse(raw)
+	if err != nil {
+		return raw
+	}
+	add := "tls=true"
+	hosts := u.Hosts
+	switch u.Scheme {
+	case "postgres", "postgresql":
+		add = "sslmode=verify-full"
+		if h := u.Params.Get("host"); h != "" {
+			hosts = strings.Split(h, ",")
+		} else if len(hosts) == 0 {
+			hosts = strings.Split(os.Getenv("PGHOST"), ",")
+		}
+		if u.Params.Has("sslmode") || os.Getenv("PGSSLMODE") != "" {
+			return raw
+		}
+	default:
+		if u.Params.Has("tls") || u.Params.Has("socket") {
+			return raw
+		}
+	}
+	switch {
+	case !slices.ContainsFunc(hosts, func(h string) bool { return !isLocal(h) }):
+		return raw
+	case strings.Contains(raw, "?"):
+		return raw + "&" + add
+	}
+	return raw + "?" + add
+}
+
+// isLocal reports whether a host is this machine: a socket, or the loopback.
+func isLocal(host string) bool {
+	if host == "" || host[0] == '/' || host[0] == '@' {
+		return true
+	}
+	host, _ = SplitHost(host)
+	ip := net.ParseIP(host)
+	return strings.EqualFold(host, "localhost") || ip != nil && ip.IsLoopback()
+}

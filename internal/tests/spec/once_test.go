@@ -1,0 +1,192 @@
+package spec
+
+import (
+	"context"
+	"errors"
+	"io"
+	"math"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/pawl-lock/pawl"
+	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/tests/testkit"
+	"github.com/pawl-lock/pawl/memlock"
+)
+
+func TestOnceRunsItsFunctionOncePerWindow(t *testing.T) {
+	bubble(t, func(t *testing.T, backend *memlock.Driver, locks *pawl.Client) {
+		type Order struct{ ID int }
+		n := 0
+		create := func(key string) (Order, error) {
+			return pawl.Once(t.Context(), locks, "order:"+key, 24*time.Hour, func(ctx context.Context) (Order, error) {
+				time.Sleep(100 * time.Millisecond)
+				n++
+				if n == 1 {
+					return Order{}, errors.New("card service down") // not remembered
+				}
+				return Order{ID: n}, nil
+			})
+		}
+		_, err := create("k1")
+		want(t, "first", err != nil, true)
+		var wg sync.WaitGroup
+		for range 20 { // double clicks
+			wg.Go(func() {
+				o, err := create("k1")
+				if err != nil || o.ID != 2 {
+					t.Error(o, err)
+				}
+			})
+		}
+		wg.Wait()
+		want(t, "created", n, 2)
+		time.Sleep(25 * time.Hour)
+		o, _ := create("k1")
+		want(t, "after the window", o.ID, 3)
+		time.Sleep(25 * time.Hour)
+	})
+}
+
+func TestLockInsideAOnceOfItsNameIsAMismatch(t *testing.T) {
+	bubble(t, func(t *testing.T, backend *memlock.Driver, locks *pawl.Client) {
+		_, err := pawl.Once(t.Context(), locks, "order:1", time.Hour, func(ctx context.Context) (int, error) {
+			return 0, locks.Mutex("order:1").Do(ctx, func(context.Context) error { return nil })
+		})
+		wantIs(t, err, pawl.ErrMismatch)
+	})
+}
+
+func TestPausedRunCannotOverwriteALaterResult(t *testing.T) {
+	bubble(t, func(t *testing.T, backend *memlock.Driver, locks *pawl.Client) {
+		other := pawl.New(backend.Share())
+		defer other.Close()
+		slow := make(chan error, 1)
+		go func() {
+			_, err := pawl.Once(t.Context(), locks, "k", time.Hour, func(context.Context) (string, error) {
+				time.Sleep(time.Second)
+				return "slow", nil
+			})
+			slow <- err
+		}()
+		synctest.Wait()
+		backend.Expire("k")
+		v, err := pawl.Once(t.Context(), other, "k", time.Hour, func(context.Context) (string, error) {
+			return "fast", nil
+		})
+		want(t, "second run", v+errText(err), "fast")
+		wantIs(t, <-slow, pawl.ErrLost)
+		v, err = pawl.Once(t.Context(), other, "k", time.Hour, func(context.Context) (string, error) {
+			return "third", nil
+		})
+		want(t, "recorded", v+errText(err), "fast")
+		_, err = pawl.Once(t.Context(), other, "k2", 0, func(context.Context) (int, error) { return 0, nil })
+		wantIs(t, err, pawl.ErrInvalid)
+		_, err = pawl.Once(t.Context(), other, "k3", time.Hour, func(ctx context.Context) (int, error) {
+			return pawl.Once(ctx, other, "k3", time.Hour, func(context.Context) (int, error) { return 0, nil })
+		})
+		wantIs(t, err, pawl.ErrInvalid)
+		time.Sleep(2 * time.Hour)
+	})
+}
+
+// After a release with an unknown outcome, Once reports success only if its result is in the backend.
+func TestOnceAfterALostResponse(t *testing.T) {
+	for applied, wantErr := range map[bool]error{true: nil, false: pawl.ErrUnknown} {
+		synctest.Test(t, func(t *testing.T) {
+			backend, first := memlock.New(), true
+			locks := pawl.New(testkit.WithFault(backend, func(ctx context.Context, c testkit.Call) error {
+				if c.Method != "Release" || !first {
+					return c.Send(ctx)
+				}
+				if first = false; applied {
+					c.Send(ctx)
+				} else {
+					backend.Wipe()
+				}
+				return io.EOF
+			}))
+			defer locks.Close()
+			_, err := pawl.Once(t.Context(), locks, "x", time.Hour, func(context.Context) (int, error) { return 1, nil })
+			wantIs(t, err, wantErr)
+		})
+	}
+}
+
+func TestOnceWithoutItsResult(t *testing.T) {
+	for name, c := range map[string]struct {
+		limit   int
+		result  any
+		wantErr error
+	}{
+		"at the limit":            {100, strings.Repeat("x", 98), nil},
+		"above the limit":         {100, strings.Repeat("x", 99), pawl.ErrNoResult},
+		"rejected by the backend": {0, strings.Repeat("x", 99), pawl.ErrNoResult},
+		"not JSON":                {100, math.Inf(1), pawl.ErrNoResult},
+	} {
+		t.Run(name, func(t *testing.T) {
+			locks := pawl.New(limited{memlock.New(), driver.Limits{Result: c.limit}, 100})
+			defer locks.Close()
+			runs := 0
+			for i := range 2 {
+				v, err := pawl.Once(t.Context(), locks, "x", time.Hour, func(context.Context) (any, error) {
+					runs++
+					return c.result, nil
+				})
+				wantIs(t, err, c.wantErr)
+				want(t, "the caller has the result", v == c.result, i == 0 || err == nil)
+			}
+			if runs != 1 {
+				t.Errorf("VIOLATION: %d runs", runs)
+			}
+		})
+	}
+}
+
+// rejectsOnce is a backend that rejects its first release, whatever its size.
+type rejectsOnce struct {
+	*memlock.Driver
+	rejected atomic.Bool
+}
+
+func (d *rejectsOnce) Release(ctx context.Context, h driver.Hold, end driver.End) error {
+	if !d.rejected.Swap(true) {
+		return driver.ErrInvalid
+	}
+	return d.Driver.Release(ctx, h, end)
+}
+
+func TestShortResultIsNotReplaced(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		locks := pawl.New(&rejectsOnce{Driver: memlock.New()})
+		defer locks.Close()
+		for i := range 2 {
+			v, err := pawl.Once(t.Context(), locks, "x", time.Hour, func(context.Context) (int, error) { return 7 + i, nil })
+			wantIs(t, err, nil)
+			want(t, "result", v, 7)
+		}
+	})
+}
+
+// The callers of a Once whose run took longer than they wait still learn its result.
+func TestOverloadedOnceReturnsItsResult(t *testing.T) {
+	inWorld(t, func(t *world) {
+		client := t.distant(1)[0]
+		var run sync.Once
+		result := rush(5*time.Millisecond, func(int) error {
+			ctx, cancel := context.WithCancel(context.Background())
+			defer time.AfterFunc(time.Second, cancel).Stop()
+			defer cancel()
+			_, err := pawl.Once(ctx, client, "x", time.Hour, func(context.Context) (int, error) {
+				run.Do(func() { time.Sleep(1500 * time.Millisecond) })
+				return 1, nil
+			})
+			return err
+		})
+		t.wantServed(result, 190)
+	})
+}
