@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/drivers/driverkit"
 	"github.com/pawl-lock/pawl/internal/outcome"
 	"github.com/pawl-lock/pawl/internal/task"
 )
@@ -41,7 +42,7 @@ func resultOf(err error) attemptResult {
 	switch {
 	case errors.Is(err, ErrHeld):
 		return held
-	case errors.Is(err, driver.ErrDone), task.Permanent(err):
+	case errors.Is(err, driver.ErrDone), driverkit.Permanent(err):
 		return rejected
 	}
 	return notSent
@@ -125,7 +126,7 @@ func enterFailure(err error) (attemptResult, error) {
 // repeatsRequest reports whether w sends the same request again after the unknown outcome err. Only a fair waiter or a
 // candidate that is already queued does, to keep its position. A request that was granted or barred has none.
 func (w *waiter) repeatsRequest(err error) bool {
-	return w.ordered && w.held != nil && !task.IsAny(err, errLateGrant, errGrantInDoubt, task.ErrBarred)
+	return w.ordered && w.held != nil && !driverkit.IsAny(err, errLateGrant, errGrantInDoubt, driverkit.ErrBarred)
 }
 
 // withdrawPending turns the pending request of w, whose outcome is unknown, into a cleanup. It makes the first attempt

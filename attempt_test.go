@@ -8,8 +8,8 @@ import (
 	"testing"
 
 	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/drivers/driverkit"
 	"github.com/pawl-lock/pawl/internal/outcome"
-	"github.com/pawl-lock/pawl/internal/task"
 )
 
 func TestEveryDriverErrorHasOneClass(t *testing.T) {
@@ -27,9 +27,9 @@ func TestEveryDriverErrorHasOneClass(t *testing.T) {
 		{driver.ErrInvalid, true, rejected},
 		{driver.ErrDenied, true, rejected},
 		{errors.ErrUnsupported, true, rejected},
-		{task.ErrClosed, true, rejected},
+		{driverkit.ErrClosed, true, rejected},
 		{driver.ErrNotDone, true, notSent},
-		{task.ErrLeft, true, notSent},
+		{driverkit.ErrLeft, true, notSent},
 
 		{driver.ErrNotHeld, false, unknown},
 		{driver.ErrRevoked, false, unknown},
@@ -40,8 +40,8 @@ func TestEveryDriverErrorHasOneClass(t *testing.T) {
 
 		// A closed driver can neither retry nor clean up.
 		{driver.ErrClosed, false, rejected},
-		{task.ErrInterrupted, false, rejected},
-		{outcome.Unknown(task.ErrClosed), false, rejected},
+		{driverkit.ErrInterrupted, false, rejected},
+		{outcome.Unknown(driverkit.ErrClosed), false, rejected},
 
 		{outcome.NotApplied(io.EOF), true, notSent},
 		{outcome.NotApplied(&driver.HeldError{}), true, notSent},

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/drivers/driverkit"
 	"github.com/pawl-lock/pawl/internal/task"
 )
 
@@ -159,7 +160,7 @@ func (c *core) runCleanups() {
 		err := cu.send(c.base, cu.h.client.opts.requestTimeout())
 		c.mu.Lock()
 		q.retrying -= retries
-		if err == nil || task.IsAny(err, ErrNotHeld, ErrClosed) || c.base.Err() != nil {
+		if err == nil || driverkit.IsAny(err, ErrNotHeld, ErrClosed) || c.base.Err() != nil {
 			c.finishCleanupLocked(cu)
 		} else if !cu.done {
 			c.retryCleanupLocked(cu)

@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"github.com/pawl-lock/pawl/driver"
-	"github.com/pawl-lock/pawl/internal/task"
+	"github.com/pawl-lock/pawl/internal/drivers/driverkit"
 )
 
 // nullDriver grants every request and stores nothing. It is its own Place.
@@ -36,7 +36,7 @@ func ignoreContext(context.Context) error { return nil }
 
 // deriveContext returns an onRequest that does what most drivers do with the context of a request.
 func deriveContext() func(context.Context) error {
-	life := task.NewLifetime(context.Background())
+	life := driverkit.NewLifetime(context.Background())
 	return func(ctx context.Context) error {
 		ctx, cancel := life.WithTimeout(ctx, DefaultTTL)
 		defer cancel()

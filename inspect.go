@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/pawl-lock/pawl/driver"
-	"github.com/pawl-lock/pawl/internal/task"
+	"github.com/pawl-lock/pawl/internal/client/holdsonly"
 )
 
 // Holder describes a holder or a waiter, for people. No locking decision depends on it.
@@ -131,7 +131,7 @@ func (c *Client) Inspect(ctx context.Context, name string) (Info, error) {
 	}
 	r, err := i.Inspect(ctx, name)
 	info := c.infoOf(r)
-	if err == nil && len(r.Holds) == 0 && !task.IsHoldsOnly(ctx) {
+	if err == nil && len(r.Holds) == 0 && !holdsonly.Requested(ctx) {
 		info.Result, err = c.storedResultOf(ctx, name)
 	}
 	if info.Result != nil {

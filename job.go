@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/drivers/driverkit"
 	"github.com/pawl-lock/pawl/internal/task"
 )
 
@@ -96,7 +97,7 @@ func (c *Client) Jobs(ctx context.Context, prefix string) iter.Seq2[Job, error] 
 				job, err = c.jobOf(ctx, store, name, h)
 			}
 			if err != nil && failure == nil {
-				failure = task.Incomplete(fmt.Errorf("%q: %w", name, err))
+				failure = driverkit.Incomplete(fmt.Errorf("%q: %w", name, err))
 			}
 			if err == nil && !yield(job, nil) {
 				return
@@ -456,7 +457,7 @@ func (r *recorder) end(ctx context.Context, turn *Turn, run endedRun) {
 	defer cancel()
 	for retries := 0; ; retries++ { // A node that is shutting down, or that uses Turn.Run, has no later chance.
 		err := r.change(ctx, turn.job, edit)
-		if err == nil || task.Permanent(err) || retries == maxEndRetries {
+		if err == nil || driverkit.Permanent(err) || retries == maxEndRetries {
 			r.report(err)
 			return
 		}
@@ -481,7 +482,7 @@ func (r *recorder) catchUp(ctx context.Context, tick time.Time) {
 		if err == nil {
 			return
 		}
-		if task.Permanent(err) {
+		if driverkit.Permanent(err) {
 			r.report(err)
 			return
 		}

@@ -11,7 +11,7 @@ import (
 	"github.com/pawl-lock/pawl/driver"
 	"github.com/pawl-lock/pawl/internal/client/plan"
 	"github.com/pawl-lock/pawl/internal/client/resultjson"
-	"github.com/pawl-lock/pawl/internal/task"
+	"github.com/pawl-lock/pawl/internal/drivers/driverkit"
 )
 
 // Once runs fn for key, unless a run in this or another process was recorded within the last window. It then returns
@@ -145,7 +145,7 @@ func (c *core) storedResultOf(ctx context.Context, name string) (*Result, error)
 	switch {
 	case err == nil:
 		return &Result{ID: r.Version, Value: r.Value, Remaining: r.Remaining}, nil
-	case ctx.Err() == nil && task.IsAny(err, ErrNotHeld, errors.ErrUnsupported, ErrInvalid): // no Once can have the name
+	case ctx.Err() == nil && driverkit.IsAny(err, ErrNotHeld, errors.ErrUnsupported, ErrInvalid): // no Once can have the name
 		return nil, nil
 	}
 	return nil, err

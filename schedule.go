@@ -10,6 +10,7 @@ import (
 
 	"github.com/pawl-lock/pawl/driver"
 	"github.com/pawl-lock/pawl/internal/client/plan"
+	"github.com/pawl-lock/pawl/internal/drivers/driverkit"
 	"github.com/pawl-lock/pawl/internal/task"
 )
 
@@ -158,7 +159,7 @@ func (s *Schedule) firstTick(ctx context.Context) (time.Time, error) {
 	if latest.IsZero() && next.IsZero() {
 		s.c.warn("pawl: the plan of a scheduled job has no ticks", "lock", s.name)
 	}
-	if err := s.checkZone(ctx, next); task.Permanent(err) { // claim repeats the check if the backend has failed
+	if err := s.checkZone(ctx, next); driverkit.Permanent(err) { // claim repeats the check if the backend has failed
 		return next, err
 	}
 	switch {

@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/client/holdsonly"
 	"github.com/pawl-lock/pawl/internal/client/plan"
-	"github.com/pawl-lock/pawl/internal/task"
 )
 
 // A schedule keeps these entries in the backend:
@@ -156,7 +156,7 @@ func (s *Schedule) lookUp(ctx context.Context, tick time.Time) (result []byte, f
 		return nil, false, err
 	}
 	// Do not acquire a mutex to read it: another node that reads at the same time would see a record.
-	info, err := s.c.Inspect(task.HoldsOnly(ctx), t.name)
+	info, err := s.c.Inspect(holdsonly.Context(ctx), t.name)
 	if errors.Is(err, errors.ErrUnsupported) {
 		return nil, false, nil
 	}

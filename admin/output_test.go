@@ -18,7 +18,7 @@ import (
 
 	"github.com/pawl-lock/pawl"
 	"github.com/pawl-lock/pawl/driver"
-	"github.com/pawl-lock/pawl/internal/task"
+	"github.com/pawl-lock/pawl/internal/drivers/driverkit"
 	"github.com/pawl-lock/pawl/memlock"
 )
 
@@ -127,7 +127,7 @@ func (d partlyReadable) List(ctx context.Context, prefix string) iter.Seq2[drive
 				return
 			}
 		}
-		yield(driver.Record{}, task.Incomplete(driver.ErrDenied))
+		yield(driver.Record{}, driverkit.Incomplete(driver.ErrDenied))
 	}
 }
 

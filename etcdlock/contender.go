@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/drivers/driverkit"
 	"github.com/pawl-lock/pawl/internal/outcome"
-	"github.com/pawl-lock/pawl/internal/task"
 )
 
 // contender is a driver.Place and, once granted, a hold. It has one key and owns one lease, so the cluster expires it
@@ -28,7 +28,7 @@ type contender struct {
 	r      driver.Request
 	base   string
 	value  string // of its key
-	notify task.Notifier
+	notify driverkit.Notifier
 
 	limit, resized int // of a semaphore: metadata.Limit and metadata.Resized of its key
 
@@ -65,7 +65,7 @@ const (
 )
 
 func newContender(d *Driver, r driver.Request) *contender {
-	c := &contender{d: d, r: r, base: d.base(r.Name), limit: r.Limit, notify: task.Notifier{Notify: r.Notify}}
+	c := &contender{d: d, r: r, base: d.base(r.Name), limit: r.Limit, notify: driverkit.Notifier{Notify: r.Notify}}
 	c.r.Value = bytes.Clone(r.Value)
 	c.value = c.encodeValue()
 	return c
@@ -107,7 +107,7 @@ func (c *contender) Try(ctx context.Context, span int) (driver.Grant, error) {
 // attempt reads the queue, and then grants the lock, refuses it, or joins the queue and waits.
 func (c *contender) attempt(ctx context.Context, span int) (driver.Grant, error) {
 	if c.left {
-		return driver.Grant{}, task.ErrLeft
+		return driver.Grant{}, driverkit.ErrLeft
 	}
 	read := c.createIfVacant
 	if c.rev != 0 {
@@ -317,11 +317,11 @@ func (c *contender) keepAlive(l *lease) {
 // failed, since an earlier one may have created the key. The client calls Leave after an unknown outcome.
 func (c *contender) withOutcome(err error) error {
 	switch {
-	case err == nil, task.IsAny(err, driver.ErrHeld, driver.ErrDone, driver.ErrMismatch):
+	case err == nil, driverkit.IsAny(err, driver.ErrHeld, driver.ErrDone, driver.ErrMismatch):
 		return err
 	case c.lease == nil: // It has no key.
 		return err
-	case task.IsAny(err, driver.ErrDenied, driver.ErrInvalid): // These are final, so the client does not call Leave.
+	case driverkit.IsAny(err, driver.ErrDenied, driver.ErrInvalid): // These are final, so the client does not call Leave.
 		c.d.leases.discard(c.reset())
 		return err
 	case c.state != stateNew: // A waiter keeps its position. The client calls Try or Leave next.

@@ -13,7 +13,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/pawl-lock/pawl/driver"
-	"github.com/pawl-lock/pawl/internal/task"
+	"github.com/pawl-lock/pawl/internal/drivers/driverkit"
 )
 
 // Options configure a [Driver]. The zero value, like nil, is the default.
@@ -54,7 +54,7 @@ type Driver struct {
 	watches      *watches
 	skips        skipCache
 	clusterID    atomic.Uint64 // of the first response
-	life         *task.Lifetime
+	life         *driverkit.Lifetime
 
 	mu         sync.Mutex
 	contenders map[string]*contender // by hold ID: all that have a lease
@@ -78,7 +78,7 @@ var (
 // logs a warning otherwise.
 func New(client *clientv3.Client, opts *Options) *Driver {
 	d := &Driver{client: client, opts: *cmp.Or(opts, &Options{}), contenders: map[string]*contender{},
-		life: task.NewLifetime(clientv3.WithRequireLeader(context.Background()))}
+		life: driverkit.NewLifetime(clientv3.WithRequireLeader(context.Background()))}
 	switch {
 	case client == nil || client.ActiveConnection() == nil:
 		d.life.ConfigErr = invalid("the client is nil or was not made by clientv3.New")

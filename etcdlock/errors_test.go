@@ -11,8 +11,8 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/drivers/driverkit"
 	"github.com/pawl-lock/pawl/internal/outcome"
-	"github.com/pawl-lock/pawl/internal/task"
 )
 
 func TestOutcomeOfARequest(t *testing.T) {
@@ -38,9 +38,9 @@ func TestOutcomeOfARequest(t *testing.T) {
 			inFlight: true},
 	} {
 		err := translate(t.Context(), c.err)
-		if outcome.Of(err) != c.want || mayBeInFlight(err) != c.inFlight || task.Permanent(err) != c.permanent {
+		if outcome.Of(err) != c.want || mayBeInFlight(err) != c.inFlight || driverkit.Permanent(err) != c.permanent {
 			t.Errorf("VIOLATION: %v: outcome %d, in flight %v, permanent %v; want %+v", err, outcome.Of(err),
-				mayBeInFlight(err), task.Permanent(err), c)
+				mayBeInFlight(err), driverkit.Permanent(err), c)
 		}
 	}
 }

@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/pawl-lock/pawl/driver"
-	"github.com/pawl-lock/pawl/internal/task"
+	"github.com/pawl-lock/pawl/internal/drivers/driverkit"
 )
 
 // watchDelay is the age at which a hold's key is watched, so that a force-release is noticed at once. Shorter holds save
@@ -36,7 +36,7 @@ func (c *contender) grant(ctx context.Context, rev int64, span int) (driver.Gran
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if d.life.Err() != nil {
-		return driver.Grant{}, task.ErrInterrupted
+		return driver.Grant{}, driverkit.ErrInterrupted
 	}
 	if c.state != stateHeld { // else this is a duplicate of the request
 		c.stopBackgroundLocked()

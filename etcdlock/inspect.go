@@ -15,6 +15,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/drivers/driverkit"
 	"github.com/pawl-lock/pawl/internal/task"
 )
 
@@ -100,7 +101,7 @@ func (d *Driver) Inspect(ctx context.Context, name string) (driver.Record, error
 // and is no snapshot. Another client's key counts only if it is named after its own lease, as a lock's is.
 func (d *Driver) List(ctx context.Context, prefix string) iter.Seq2[driver.Record, error] {
 	var byBase map[string][]*mvccpb.KeyValue
-	return task.List(func() (names []string, err error) {
+	return driverkit.List(func() (names []string, err error) {
 		byBase = map[string][]*mvccpb.KeyValue{}
 		from, end := cmp.Or(d.base(prefix), "\x00"), clientv3.GetPrefixRangeEnd(d.base(prefix))
 		for err = d.life.Ready(ctx); err == nil && from != ""; {

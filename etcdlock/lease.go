@@ -12,6 +12,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/drivers/driverkit"
 	"github.com/pawl-lock/pawl/internal/outcome"
 	"github.com/pawl-lock/pawl/internal/task"
 )
@@ -117,7 +118,7 @@ func (p *leasePool) grant(ctx context.Context, ttl time.Duration) (*lease, error
 		}
 	})
 	if !started {
-		return nil, task.ErrClosed
+		return nil, driverkit.ErrClosed
 	}
 	// A lease has no keys yet, so a failure has changed no lock.
 	select {

@@ -15,6 +15,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/pawl-lock/pawl/internal/drivers/driverkit"
 	"github.com/pawl-lock/pawl/internal/drivers/storeurl"
 	"github.com/pawl-lock/pawl/internal/task"
 )
@@ -48,7 +49,7 @@ func Open(ctx context.Context, rawURL string, opts *Options) (*Driver, error) {
 	client, err := connect(ctx, cfg, names)
 	if err != nil {
 		end()
-		return nil, fmt.Errorf("etcd at %s: %w", endpoints, task.OpenError(ctx, openError(ctx, err)))
+		return nil, fmt.Errorf("etcd at %s: %w", endpoints, driverkit.OpenError(ctx, openError(ctx, err)))
 	}
 	o := *cmp.Or(opts, &Options{})
 	o.Prefix = prefix + o.Prefix
@@ -66,7 +67,7 @@ func Open(ctx context.Context, rawURL string, opts *Options) (*Driver, error) {
 	if err != nil {
 		d.Close()
 		end()
-		return nil, fmt.Errorf("etcd at %s: %w", endpoints, task.OpenError(ctx, openError(ctx, err)))
+		return nil, fmt.Errorf("etcd at %s: %w", endpoints, driverkit.OpenError(ctx, openError(ctx, err)))
 	}
 	context.AfterFunc(d.life, end)
 	d.life.Go(func() { names.follow(d.life) })

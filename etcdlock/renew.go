@@ -11,6 +11,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/drivers/driverkit"
 	"github.com/pawl-lock/pawl/internal/outcome"
 	"github.com/pawl-lock/pawl/internal/task"
 )
@@ -18,7 +19,7 @@ import (
 // Renew extends holds of this driver, up to 100 with one read and a few keepalives.
 func (d *Driver) Renew(ctx context.Context, hs []driver.Hold) []error {
 	errs := make([]error, len(hs))
-	ctx, cancel := d.withTimeout(ctx, task.LongestTTL(hs, 0))
+	ctx, cancel := d.withTimeout(ctx, driverkit.LongestTTL(hs, 0))
 	defer cancel()
 	begun := driver.Now()
 	byTTL := map[time.Duration][]renewal{}

@@ -16,7 +16,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/pawl-lock/pawl/driver"
-	"github.com/pawl-lock/pawl/internal/task"
+	"github.com/pawl-lock/pawl/internal/drivers/driverkit"
 )
 
 var _ driver.ResultStore = (*Driver)(nil)
@@ -49,7 +49,7 @@ func (e *entry) version() string { return e.suffix + "@" + strconv.FormatInt(e.m
 // ListResults yields the results whose names begin with prefix. It reads the keys below the prefix without their values,
 // and then each result.
 func (d *Driver) ListResults(ctx context.Context, prefix string) iter.Seq2[driver.Result, error] {
-	return task.ListResults(func() ([]string, error) { return d.resultNames(ctx, prefix) },
+	return driverkit.ListResults(func() ([]string, error) { return d.resultNames(ctx, prefix) },
 		func(name string) (driver.Result, error) { return d.Result(ctx, name) })
 }
 
@@ -134,7 +134,7 @@ func (d *Driver) revokeUnused(ctx context.Context, l *lease) {
 // PutResult stores value as the result of name, unless the stored result is greater. The result gets a new lease, and
 // that of the old one is revoked.
 func (d *Driver) PutResult(ctx context.Context, name string, value []byte, keep time.Duration) error {
-	if err := cmp.Or(d.life.Ready(ctx), task.CheckPut(name, keep)); err != nil {
+	if err := cmp.Or(d.life.Ready(ctx), driverkit.CheckPut(name, keep)); err != nil {
 		return err
 	}
 	ctx, cancel := d.withTimeout(ctx, inspectTimeout)
@@ -176,7 +176,7 @@ func (d *Driver) PutResult(ctx context.Context, name string, value []byte, keep 
 // swapResult stores a result under l if the name still has the result of q, or still has no key. It marks l as tainted
 // if the outcome is unknown.
 func (d *Driver) swapResult(ctx context.Context, base string, q *queue, value []byte, l *lease) (stored bool, err error) {
-	key := formKey(base, l.id, formResult, task.NewResultID())
+	key := formKey(base, l.id, formResult, driverkit.NewResultID())
 	when := &pb.Compare{Target: pb.Compare_CREATE, Result: pb.Compare_LESS, Key: []byte(rangeStart(base)),
 		RangeEnd: []byte(rangeEnd(base)), TargetUnion: &pb.Compare_CreateRevision{CreateRevision: q.rev + 1}}
 	then := []op{putOp(key, string(value), l)}

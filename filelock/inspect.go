@@ -16,8 +16,8 @@ import (
 
 	"github.com/pawl-lock/pawl/driver"
 	"github.com/pawl-lock/pawl/internal/drivers/checkup"
+	"github.com/pawl-lock/pawl/internal/drivers/driverkit"
 	"github.com/pawl-lock/pawl/internal/drivers/state"
-	"github.com/pawl-lock/pawl/internal/task"
 )
 
 var _ driver.Examiner = (*Driver)(nil)
@@ -119,7 +119,7 @@ func (d *Driver) List(ctx context.Context, prefix string) iter.Seq2[driver.Recor
 			}
 		}
 		if unread != nil {
-			yield(driver.Record{}, task.Incomplete(unread))
+			yield(driver.Record{}, driverkit.Incomplete(unread))
 		}
 	}
 }

@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/drivers/driverkit"
 	"github.com/pawl-lock/pawl/internal/drivers/state"
-	"github.com/pawl-lock/pawl/internal/task"
 )
 
 // place is one request's position in the queue of a name.
@@ -37,7 +37,7 @@ func (d *Driver) Enter(_ context.Context, r driver.Request) (driver.Place, error
 // Try is one step.
 func (p *place) Try(ctx context.Context, span int) (driver.Grant, error) {
 	if p.left {
-		return driver.Grant{}, task.ErrLeft
+		return driver.Grant{}, driverkit.ErrLeft
 	}
 	p.unwatch()
 	p.d.listen(p.r)

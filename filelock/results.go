@@ -13,8 +13,8 @@ import (
 	"time"
 
 	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/drivers/driverkit"
 	"github.com/pawl-lock/pawl/internal/drivers/state"
-	"github.com/pawl-lock/pawl/internal/task"
 )
 
 var _ driver.ResultStore = (*Driver)(nil)
@@ -71,7 +71,7 @@ func (d *Driver) ListResults(ctx context.Context, prefix string) iter.Seq2[drive
 			}
 		}
 		if unread != nil {
-			yield(driver.Result{}, task.Incomplete(unread))
+			yield(driver.Result{}, driverkit.Incomplete(unread))
 		}
 	}
 }

@@ -18,8 +18,8 @@ import (
 	"time"
 
 	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/drivers/driverkit"
 	"github.com/pawl-lock/pawl/internal/drivers/records"
-	"github.com/pawl-lock/pawl/internal/task"
 )
 
 // api sends requests to the API server and translates its errors.
@@ -89,7 +89,7 @@ func (a *api) call(ctx context.Context, method, path string, body object, out an
 func (a *api) open(ctx context.Context, method, path string, body object) (*http.Response, error) {
 	res, err := a.send(ctx, method, path, body)
 	refusal, _ := errors.AsType[*statusError](err)
-	if refusal == nil || !task.IsAny(err, driver.ErrDenied, driver.ErrInvalid) {
+	if refusal == nil || !driverkit.IsAny(err, driver.ErrDenied, driver.ErrInvalid) {
 		return res, err
 	}
 	ready, err := a.send(ctx, http.MethodGet, "/readyz", nil)

@@ -20,8 +20,8 @@ import (
 	"time"
 
 	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/drivers/driverkit"
 	"github.com/pawl-lock/pawl/internal/drivers/records"
-	"github.com/pawl-lock/pawl/internal/task"
 )
 
 // Options configure a [Driver]. The zero value of each field is its default.
@@ -102,9 +102,9 @@ func invalid(format string, args ...any) error {
 // every lock would read as free, if the client may read namespaces. It needs no permission and writes nothing.
 func (d *Driver) Ping(ctx context.Context) error {
 	if err := ctx.Err(); err != nil {
-		return task.OpenError(ctx, err)
+		return driverkit.OpenError(ctx, err)
 	}
-	return task.OpenError(ctx, records.RetryThrottled(ctx, func(ctx context.Context) error {
+	return driverkit.OpenError(ctx, records.RetryThrottled(ctx, func(ctx context.Context) error {
 		res, err := d.api.send(ctx, http.MethodGet, "/api/v1/namespaces/"+d.api.namespace, nil)
 		if err == nil {
 			res.Body.Close()

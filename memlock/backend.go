@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/drivers/driverkit"
 	"github.com/pawl-lock/pawl/internal/drivers/state"
 	"github.com/pawl-lock/pawl/internal/task"
 )
@@ -36,11 +37,11 @@ type requester struct {
 	d        *Driver
 	r        driver.Request
 	since    time.Time
-	notifier task.Notifier
+	notifier driverkit.Notifier
 }
 
 func (d *Driver) requester(r driver.Request) *requester {
-	return &requester{d: d, r: r, since: time.Now(), notifier: task.Notifier{Notify: r.Notify}}
+	return &requester{d: d, r: r, since: time.Now(), notifier: driverkit.Notifier{Notify: r.Notify}}
 }
 
 func (a *requester) notify(s driver.Signal) {

@@ -13,8 +13,8 @@ import (
 
 	"github.com/pawl-lock/pawl/driver"
 	"github.com/pawl-lock/pawl/internal/drivers/checkup"
+	"github.com/pawl-lock/pawl/internal/drivers/driverkit"
 	"github.com/pawl-lock/pawl/internal/drivers/state"
-	"github.com/pawl-lock/pawl/internal/task"
 )
 
 // Inspect returns the holds of a name in the order of their tokens. That includes a hold that was released and remains
@@ -28,7 +28,7 @@ func (d *Driver) Inspect(ctx context.Context, name string) (driver.Record, error
 
 // List yields the names in use, sorted.
 func (d *Driver) List(ctx context.Context, prefix string) iter.Seq2[driver.Record, error] {
-	return task.List(func() ([]string, error) {
+	return driverkit.List(func() ([]string, error) {
 		err := d.begin(ctx, "List")
 		d.s.mu.Lock()
 		defer d.s.mu.Unlock()

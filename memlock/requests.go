@@ -8,8 +8,8 @@ import (
 	"fmt"
 
 	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/drivers/driverkit"
 	"github.com/pawl-lock/pawl/internal/drivers/state"
-	"github.com/pawl-lock/pawl/internal/task"
 )
 
 // place is one request.
@@ -36,7 +36,7 @@ func (p *place) Try(ctx context.Context, span int) (g driver.Grant, err error) {
 		return g, err
 	}
 	if p.left {
-		return g, task.ErrLeft
+		return g, driverkit.ErrLeft
 	}
 	p.notifier.Set(p.r.Notify) // it was stopped if the hold of an earlier Try is lost
 	wanted := false

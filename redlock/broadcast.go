@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/pawl-lock/pawl/driver"
-	"github.com/pawl-lock/pawl/internal/task"
+	"github.com/pawl-lock/pawl/internal/drivers/driverkit"
 )
 
 // response is what one member returned for a broadcast.
@@ -63,7 +63,7 @@ func gather[T any](ctx context.Context, d *Driver, responses <-chan response[T],
 		case <-ctx.Done():
 			return fmt.Errorf("redlock: %w", context.Cause(ctx))
 		case <-d.life.Done():
-			return task.ErrInterrupted
+			return driverkit.ErrInterrupted
 		}
 	}
 	return nil

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/pawl-lock/pawl/driver"
-	"github.com/pawl-lock/pawl/internal/task"
+	"github.com/pawl-lock/pawl/internal/drivers/driverkit"
 )
 
 // claim is one hold, or the request for one. Its phase says what the members should have, and its voters say what each
@@ -14,7 +14,7 @@ import (
 type claim struct {
 	d        *Driver
 	r        driver.Request
-	notifier task.Notifier
+	notifier driverkit.Notifier
 
 	mu       sync.Mutex // guards all that follows
 	phase    phase

@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/drivers/driverkit"
 	"github.com/pawl-lock/pawl/internal/outcome"
-	"github.com/pawl-lock/pawl/internal/task"
 )
 
 // reply is the outcome of one request to a member. The requests are in requests.go.
@@ -254,7 +254,7 @@ func (c *claim) await(ctx context.Context, holds func() bool) (err error) {
 	case <-ctx.Done():
 		err = outcome.Unknown(fmt.Errorf("redlock: %w", context.Cause(ctx)))
 	case <-c.d.life.Done():
-		err = task.ErrInterrupted
+		err = driverkit.ErrInterrupted
 	}
 	c.update(func() {
 		c.awaiting = slices.DeleteFunc(c.awaiting, func(w condition) bool { return w.done == done })

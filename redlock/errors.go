@@ -11,8 +11,8 @@ import (
 	"time"
 
 	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/drivers/driverkit"
 	"github.com/pawl-lock/pawl/internal/outcome"
-	"github.com/pawl-lock/pawl/internal/task"
 )
 
 // Why a member's vote does not count.
@@ -114,7 +114,7 @@ func (c *claim) rejectionLocked() error {
 	for i := range c.voters {
 		switch v := &c.voters[i]; {
 		case v.err == nil:
-		case task.IsAny(v.err, driver.ErrInvalid, errors.ErrUnsupported):
+		case driverkit.IsAny(v.err, driver.ErrInvalid, errors.ErrUnsupported):
 			first = cmp.Or(first, v)
 			usable--
 		case errors.Is(v.err, driver.ErrDenied):

@@ -10,6 +10,7 @@ import (
 	"slices"
 
 	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/drivers/driverkit"
 	"github.com/pawl-lock/pawl/internal/task"
 )
 
@@ -89,7 +90,7 @@ func (d *Driver) List(ctx context.Context, prefix string) iter.Seq2[driver.Recor
 			d.tasks.Go(func() { cancel(d.superviseListing(ctx, wanted, in)) })
 			var rs records
 			for r, err := range in.List(ctx, prefix) {
-				if errors.Is(err, task.ErrIncomplete) {
+				if errors.Is(err, driverkit.ErrIncomplete) {
 					incomplete <- err
 					break
 				}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/drivers/driverkit"
 	"github.com/pawl-lock/pawl/internal/task"
 	"github.com/pawl-lock/pawl/memlock"
 	"github.com/pawl-lock/pawl/redlock"
@@ -17,7 +18,9 @@ import (
 type unreadable struct{ *memlock.Driver }
 
 func (unreadable) List(context.Context, string) iter.Seq2[driver.Record, error] {
-	return func(yield func(driver.Record, error) bool) { yield(driver.Record{}, task.Incomplete(driver.ErrDenied)) }
+	return func(yield func(driver.Record, error) bool) {
+		yield(driver.Record{}, driverkit.Incomplete(driver.ErrDenied))
+	}
 }
 
 func TestListShowsABareMajorityThatOneMemberCannotRead(t *testing.T) {

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/pawl-lock/pawl/driver"
-	"github.com/pawl-lock/pawl/internal/task"
+	"github.com/pawl-lock/pawl/internal/drivers/driverkit"
 	"github.com/pawl-lock/pawl/memlock"
 	"github.com/pawl-lock/pawl/redlock"
 )
@@ -47,7 +47,7 @@ func TestRejectionIsPermanentOnlyIfNoQuorumIsLeft(t *testing.T) {
 			wires[0].set(misconfigured(permanent))
 			wires[1].set(refusing)
 			_, _, _, err := try(t, d, request())
-			if err == nil || task.Permanent(err) {
+			if err == nil || driverkit.Permanent(err) {
 				t.Errorf("one member rejects and one is down: got %v, want an error that is retried", err)
 			}
 			wantSays(t, err, "member 1: ", "a wrong setting")

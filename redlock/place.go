@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/pawl-lock/pawl/driver"
-	"github.com/pawl-lock/pawl/internal/task"
+	"github.com/pawl-lock/pawl/internal/drivers/driverkit"
 )
 
 // place is a claim as the driver.Place of one contender.
@@ -51,7 +51,7 @@ func (p *place) Try(ctx context.Context, span int) (g driver.Grant, err error) {
 	case err != nil:
 		return g, err
 	case p.left:
-		return g, task.ErrLeft
+		return g, driverkit.ErrLeft
 	case span < 1:
 		return g, invalid("a grant has at least one token, not %d", span)
 	}

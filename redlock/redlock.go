@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/drivers/driverkit"
 	"github.com/pawl-lock/pawl/internal/task"
 )
 
@@ -67,8 +68,8 @@ type Driver struct {
 	duplicateErr atomic.Pointer[error] // two members turned out to be one server
 	clocks       clocks
 
-	life   *task.Lifetime  // ends when Close begins
-	base   context.Context // of every request to a member; ends at the end of Close
+	life   *driverkit.Lifetime // ends when Close begins
+	base   context.Context     // of every request to a member; ends at the end of Close
 	cancel context.CancelFunc
 	tasks  task.Group
 
@@ -96,7 +97,7 @@ func New(members []driver.Driver, opts *Options) *Driver {
 	d.opts = *cmp.Or(opts, &Options{})
 	d.opts.MaxTTL = cmp.Or(d.opts.MaxTTL, DefaultMaxTTL)
 	d.base, d.cancel = context.WithCancel(context.Background())
-	d.life = task.NewLifetime(d.base)
+	d.life = driverkit.NewLifetime(d.base)
 	d.life.ConfigErr = cmp.Or(checkMembers(members), d.opts.check())
 	d.tokens = !d.opts.WithoutToken
 	d.clocks.readings = make([]reading, len(members))

@@ -15,7 +15,7 @@ import (
 	"time"
 
 	"github.com/pawl-lock/pawl/driver"
-	"github.com/pawl-lock/pawl/internal/task"
+	"github.com/pawl-lock/pawl/internal/drivers/driverkit"
 )
 
 var _ driver.ResultStore = (*Driver)(nil)
@@ -200,7 +200,7 @@ func (d *Driver) ListResults(ctx context.Context, prefix string) iter.Seq2[drive
 				}
 				byName[r.Name][m.index] = &r
 			}
-			if errors.Is(response.err, task.ErrIncomplete) {
+			if errors.Is(response.err, driverkit.ErrIncomplete) {
 				incomplete = append(incomplete, m.wrap(response.err))
 				return nil
 			}
@@ -300,7 +300,7 @@ func (d *Driver) deleteCopies(ctx context.Context, op string, cs copies) (delete
 
 // PutResult stores value at all members, and succeeds if a majority has it or a greater one.
 func (d *Driver) PutResult(ctx context.Context, name string, value []byte, keep time.Duration) error {
-	if err := task.CheckPut(name, keep); err != nil {
+	if err := driverkit.CheckPut(name, keep); err != nil {
 		return err
 	}
 	// A member that lacks the hold would accept the result, and its copy is enough for a Once to be done.

@@ -19,9 +19,9 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/s3"
 
 	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/drivers/driverkit"
 	"github.com/pawl-lock/pawl/internal/drivers/records"
 	"github.com/pawl-lock/pawl/internal/drivers/storeurl"
-	"github.com/pawl-lock/pawl/internal/task"
 )
 
 const (
@@ -56,7 +56,7 @@ func Open(ctx context.Context, rawURL string, opts *Options) (*Driver, error) {
 		return nil, err
 	}
 	if err := ctx.Err(); err != nil {
-		return nil, task.OpenError(ctx, err)
+		return nil, driverkit.OpenError(ctx, err)
 	}
 	ctx, cancel := context.WithTimeout(ctx, openTimeout)
 	defer cancel()
@@ -82,7 +82,7 @@ func Open(ctx context.Context, rawURL string, opts *Options) (*Driver, error) {
 		if !d.store.hadCredentials.Load() && errors.Is(err, driver.ErrNotDone) {
 			err = fmt.Errorf("%w; %s", err, credentialsRemedy)
 		}
-		return nil, task.OpenError(ctx, err)
+		return nil, driverkit.OpenError(ctx, err)
 	}
 	return d, nil
 }

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/drivers/driverkit"
 	"github.com/pawl-lock/pawl/internal/drivers/records"
 	"github.com/pawl-lock/pawl/internal/task"
 )
@@ -56,12 +57,12 @@ func anyWriteProbe() string { return writeProbe + strconv.Itoa(mathrand.N(writeP
 // A probe checks one property of the server before the first request that depends on it.
 type probe struct {
 	check   func(context.Context) error
-	life    *task.Lifetime
+	life    *driverkit.Lifetime
 	running chan struct{} // a mutex that a context can stop waiting for
 	passed  atomic.Bool
 }
 
-func (p *probe) init(life *task.Lifetime, check func(context.Context) error) {
+func (p *probe) init(life *driverkit.Lifetime, check func(context.Context) error) {
 	p.life, p.check, p.running = life, check, make(chan struct{}, 1)
 }
 

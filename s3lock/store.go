@@ -18,8 +18,8 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/s3"
 
 	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/drivers/driverkit"
 	"github.com/pawl-lock/pawl/internal/drivers/records"
-	"github.com/pawl-lock/pawl/internal/task"
 )
 
 // The object of a record is path/key.pawl. This layout is part of the stored format.
@@ -49,7 +49,7 @@ type store struct {
 	createsNotAtomic atomic.Bool // it has applied two concurrent creates
 	writes, deletes  probe
 	idle             idleGuard
-	life             *task.Lifetime // of the probes
+	life             *driverkit.Lifetime // of the probes
 }
 
 var (
@@ -60,7 +60,7 @@ var (
 func newStore(client *s3.Client, bucket string, o Options) *store {
 	path := cmp.Or(strings.Trim(o.Path, "/"), defaultPath)
 	s := &store{client: client, bucket: bucket, dir: path + "/", encryption: o.Encryption, kmsKeyID: o.KMSKeyID,
-		life: task.NewLifetime(context.Background())}
+		life: driverkit.NewLifetime(context.Background())}
 	s.writes.init(s.life, s.probeWrites)
 	s.deletes.init(s.life, s.probeDeletes)
 	switch {

@@ -6,6 +6,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/pawl-lock/pawl/internal/drivers/driverkit"
 	"github.com/pawl-lock/pawl/internal/task"
 )
 
@@ -31,7 +32,7 @@ type cleanup struct {
 	started bool   // a run has started
 
 	cursor   []byte // used only by the goroutine that runs
-	failures task.CleanupFailures
+	failures driverkit.CleanupFailures
 }
 
 // startIfDue is called after writes, so a driver that only reads never deletes. The first run is delayed, so that a

@@ -14,7 +14,7 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/pawl-lock/pawl/driver"
-	"github.com/pawl-lock/pawl/internal/task"
+	"github.com/pawl-lock/pawl/internal/drivers/driverkit"
 	"github.com/pawl-lock/pawl/sqllock/internal/dbconn"
 	"github.com/pawl-lock/pawl/sqllock/internal/role"
 	"github.com/pawl-lock/pawl/sqllock/internal/stalled"
@@ -32,7 +32,7 @@ type Driver struct {
 	product product
 	opts    Options
 	process string // identifies this driver in queues and notifications
-	life    *task.Lifetime
+	life    *driverkit.Lifetime
 
 	createsFile bool     // Open was used, so a missing SQLite file is created
 	disabled    shortcut // those that a test has turned off
@@ -75,7 +75,7 @@ var (
 // ready at the same moment. Polling, heartbeats and cleanup each borrow one more for a moment, and on PostgreSQL one
 // connection listens while there are waiters or long holds.
 func New(db *sql.DB, dialect Dialect, opts *Options) *Driver {
-	d := &Driver{db: db, kind: dialect, process: rand.Text(), life: task.NewLifetime(context.Background())}
+	d := &Driver{db: db, kind: dialect, process: rand.Text(), life: driverkit.NewLifetime(context.Background())}
 	d.scheduler = scheduler{d: d, inFlight: make(map[string]*attempt)}
 	d.subscribers = subscribers{waiters: make(map[string]*subscriber), holds: make(map[string]*subscriber),
 		watches: make(map[*watch]struct{})}
@@ -144,7 +144,7 @@ func (d *Driver) Renew(ctx context.Context, hs []driver.Hold) []error {
 		requests[i].isRenewal = true
 		requests[i].ofHolder = true
 	}
-	ctx, cancel := d.life.WithTimeout(ctx, task.LongestTTL(hs, time.Second))
+	ctx, cancel := d.life.WithTimeout(ctx, driverkit.LongestTTL(hs, time.Second))
 	defer cancel()
 	d.scheduler.submit(ctx, requests...)
 	if len(hs) > 1 {

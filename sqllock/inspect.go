@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/drivers/driverkit"
 	"github.com/pawl-lock/pawl/internal/drivers/state"
 	"github.com/pawl-lock/pawl/internal/task"
 )
@@ -83,7 +84,7 @@ func (d *Driver) List(ctx context.Context, prefix string) iter.Seq2[driver.Recor
 			from = next
 		}
 		if unread != nil {
-			yield(driver.Record{}, task.Incomplete(unread))
+			yield(driver.Record{}, driverkit.Incomplete(unread))
 		}
 	}
 }

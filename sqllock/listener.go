@@ -12,6 +12,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/pawl-lock/pawl/internal/drivers/driverkit"
 	"github.com/pawl-lock/pawl/internal/task"
 	"github.com/pawl-lock/pawl/sqllock/internal/dbconn"
 )
@@ -120,7 +121,7 @@ func (l *listener) run(ctx context.Context) {
 		}
 		l.status.Store("polling: " + l.d.wrap("listen", err).Error())
 		l.d.poller.pollNow()
-		if task.IsAny(err, errNoPgx, errSmallPool, errHandler, errPooler) {
+		if driverkit.IsAny(err, errNoPgx, errSmallPool, errHandler, errPooler) {
 			task.Sleep(ctx, listenRetryUnsupported)
 		} else {
 			task.Sleep(ctx, listenRetry)

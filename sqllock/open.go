@@ -7,7 +7,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/pawl-lock/pawl/internal/task"
+	"github.com/pawl-lock/pawl/internal/drivers/driverkit"
 	"github.com/pawl-lock/pawl/sqllock/internal/location"
 )
 
@@ -40,7 +40,7 @@ func Open(ctx context.Context, url string, opts *Options) (*Driver, error) {
 	}
 	if err != nil {
 		d.Close()
-		return nil, task.OpenError(ctx, err)
+		return nil, driverkit.OpenError(ctx, err)
 	}
 	return d, nil
 }

@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/drivers/driverkit"
 	"github.com/pawl-lock/pawl/internal/outcome"
-	"github.com/pawl-lock/pawl/internal/task"
 )
 
 // place is one acquisition. It is part of the row's queue once a Try with Wait has been refused.
@@ -40,7 +40,7 @@ const (
 func (p *place) Try(ctx context.Context, span int) (driver.Grant, error) {
 	sent := driver.Now()
 	if p.left {
-		return driver.Grant{}, task.ErrLeft
+		return driver.Grant{}, driverkit.ErrLeft
 	}
 	if p.r.Wait {
 		p.d.subscribers.addWaiter(p.subscriber) // Before the row shows it, so that no notification is missed.

@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/drivers/driverkit"
 	"github.com/pawl-lock/pawl/internal/outcome"
-	"github.com/pawl-lock/pawl/internal/task"
 	"github.com/pawl-lock/pawl/sqllock/internal/fault"
 )
 
@@ -181,7 +181,7 @@ func (d *Driver) do(ctx context.Context, what string, timeout time.Duration, r *
 	case <-d.life.Done():
 		cause = context.Cause(d.life)
 	case <-timer.C:
-		cause = task.NoResponse(timeout)
+		cause = driverkit.NoResponse(timeout)
 	}
 	res, answer := d.scheduler.abandon(r, cause)
 	return d.response(what, res, answer)

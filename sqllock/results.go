@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/pawl-lock/pawl/driver"
-	"github.com/pawl-lock/pawl/internal/task"
+	"github.com/pawl-lock/pawl/internal/drivers/driverkit"
 )
 
 var _ driver.ResultStore = (*Driver)(nil)
@@ -65,7 +65,7 @@ func (d *Driver) ListResults(ctx context.Context, prefix string) iter.Seq2[drive
 			from = next
 		}
 		if unread != nil {
-			yield(driver.Result{}, task.Incomplete(unread))
+			yield(driver.Result{}, driverkit.Incomplete(unread))
 		}
 	}
 }
@@ -79,7 +79,7 @@ func (d *Driver) DeleteResult(ctx context.Context, r driver.Result) error {
 
 // PutResult stores value as the result of name, unless the stored result is greater.
 func (d *Driver) PutResult(ctx context.Context, name string, value []byte, keep time.Duration) error {
-	if err := task.CheckPut(name, keep); err != nil {
+	if err := driverkit.CheckPut(name, keep); err != nil {
 		return err
 	}
 	return d.do(ctx, "store a result", statementTimeout, d.newRequest(name, func(s *step, rec *record) error {

@@ -8,12 +8,12 @@ import (
 	"time"
 
 	"github.com/pawl-lock/pawl/driver"
-	"github.com/pawl-lock/pawl/internal/task"
+	"github.com/pawl-lock/pawl/internal/drivers/driverkit"
 )
 
 // subscriber receives the signals for one waiter or one hold.
 type subscriber struct {
-	task.Notifier
+	driverkit.Notifier
 	id         string
 	name       string // as stored
 	ttl        time.Duration
@@ -26,7 +26,7 @@ type subscriber struct {
 }
 
 func (d *Driver) newSubscriber(r *driver.Request) *subscriber {
-	return &subscriber{id: r.ID, name: d.storedName(r.Name), ttl: r.TTL, Notifier: task.Notifier{Notify: r.Notify}}
+	return &subscriber{id: r.ID, name: d.storedName(r.Name), ttl: r.TTL, Notifier: driverkit.Notifier{Notify: r.Notify}}
 }
 
 // notifyOnce signals the grace period that begins at the given time, unless it has done so before.

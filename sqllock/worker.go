@@ -4,7 +4,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/pawl-lock/pawl/internal/task"
+	"github.com/pawl-lock/pawl/internal/drivers/driverkit"
 )
 
 const (
@@ -16,7 +16,7 @@ const (
 
 // worker calls a function repeatedly, in a goroutine that exists only while there is work.
 type worker struct {
-	life *task.Lifetime
+	life *driverkit.Lifetime
 
 	// round does the work, and returns when to call it again, or never if it is idle. Calls do not overlap.
 	round func() time.Duration

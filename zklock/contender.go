@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/drivers/driverkit"
 	"github.com/pawl-lock/pawl/internal/outcome"
 	"github.com/pawl-lock/pawl/internal/task"
 	"github.com/pawl-lock/pawl/zklock/internal/session"
@@ -32,7 +33,7 @@ type contender struct {
 	queueDir string      // dir, or its subdirectory locksDir for a semaphore
 	kind     driver.Kind // of its node
 	data     []byte
-	notify   *task.Notifier
+	notify   *driverkit.Notifier
 	permits  *permits // nil unless it is a semaphore's
 
 	node       string            // its name in queueDir; "": there is none
@@ -50,7 +51,7 @@ type contender struct {
 
 func newContender(d *Driver, r driver.Request) *contender {
 	c := &contender{d: d, r: r, dir: d.dir(r.Name), kind: r.Kind, data: nodeData(&r),
-		notify: &task.Notifier{Notify: r.Notify}, left: make(chan struct{})}
+		notify: &driverkit.Notifier{Notify: r.Notify}, left: make(chan struct{})}
 	c.queueDir = c.dir
 	switch r.Kind {
 	case driver.Fair:
@@ -70,7 +71,7 @@ func (c *contender) Try(ctx context.Context, span int) (driver.Grant, error) {
 		return driver.Grant{}, err
 	}
 	if c.leaving {
-		return driver.Grant{}, task.ErrLeft
+		return driver.Grant{}, driverkit.ErrLeft
 	}
 	ctx, cancel := c.d.life.WithTimeout(ctx, c.r.TTL)
 	defer cancel()
@@ -109,7 +110,7 @@ func (c *contender) Try(ctx context.Context, span int) (driver.Grant, error) {
 // with, not on which of its requests has failed. The client calls Leave after an unknown outcome.
 func (c *contender) withOutcome(err error) error {
 	switch {
-	case task.IsAny(err, driver.ErrHeld, driver.ErrDone, driver.ErrMismatch, driver.ErrInvalid):
+	case driverkit.IsAny(err, driver.ErrHeld, driver.ErrDone, driver.ErrMismatch, driver.ErrInvalid):
 		return err // A decision: the attempt has left the queue, unless it waits.
 	case c.hasNoNodes():
 		return outcome.NotApplied(err)
@@ -325,7 +326,7 @@ func (c *contender) Leave(ctx context.Context) error {
 	case <-ctx.Done():
 		return fmt.Errorf("zookeeper: the waiter's node in %s is not deleted yet: %w", c.dir, context.Cause(ctx))
 	case <-c.d.life.Done():
-		return task.ErrClosed
+		return driverkit.ErrClosed
 	}
 }
 

@@ -14,7 +14,7 @@ import (
 
 	"github.com/pawl-lock/pawl/driver"
 	"github.com/pawl-lock/pawl/internal/drivers/checkup"
-	"github.com/pawl-lock/pawl/internal/task"
+	"github.com/pawl-lock/pawl/internal/drivers/driverkit"
 	"github.com/pawl-lock/pawl/zklock/internal/session"
 )
 
@@ -71,8 +71,8 @@ type Driver struct {
 	servers []string
 	root    string // "" is the root "/"
 	session *session.Session
-	life    *task.Lifetime // ends with Close
-	tasks   *task.Lifetime // ends with the connection, which outlives Close while something is held
+	life    *driverkit.Lifetime // ends with Close
+	tasks   *driverkit.Lifetime // ends with the connection, which outlives Close while something is held
 
 	holds    holdTable
 	budget   budget
@@ -80,8 +80,8 @@ type Driver struct {
 	renewals renewalPriority
 	leaving  atomic.Int32 // contenders that were abandoned and may still have a node
 
-	recentBuckets task.Seen // of the expiry index, which probably exist
-	warned        task.Seen
+	recentBuckets driverkit.Seen // of the expiry index, which probably exist
+	warned        driverkit.Seen
 }
 
 var (
@@ -96,7 +96,7 @@ var (
 
 // newDriver returns a driver without a connection. It reports bad options, except those of the connection.
 func newDriver(opts Options) (d *Driver, err error) {
-	d = &Driver{opts: opts, life: task.NewLifetime(context.Background()), tasks: task.NewLifetime(context.Background())}
+	d = &Driver{opts: opts, life: driverkit.NewLifetime(context.Background()), tasks: driverkit.NewLifetime(context.Background())}
 	d.holds.byID, d.holds.drained = map[string]*hold{}, make(chan struct{})
 	d.sweeper.d = d
 	if len(opts.ACL) == 0 {

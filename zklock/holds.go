@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/pawl-lock/pawl/driver"
-	"github.com/pawl-lock/pawl/internal/task"
+	"github.com/pawl-lock/pawl/internal/drivers/driverkit"
 	"github.com/pawl-lock/pawl/zklock/internal/session"
 )
 
@@ -30,7 +30,7 @@ type hold struct {
 	dir    string
 	nodes  []node       // one, or one per permit
 	grant  driver.Grant // zero for a minimum hold and for another driver's hold
-	notify *task.Notifier
+	notify *driverkit.Notifier
 
 	// Guarded by holdTable.mu.
 	deadline     driver.Instant // when it expires unless it is renewed
@@ -264,7 +264,7 @@ func (h *hold) rewatch(driver.Signal) {
 	d.tasks.Go(func() {
 		ctx, cancel := d.life.WithTimeout(context.Background(), requestTimeout)
 		defer cancel()
-		c, err := d.session.Subscribe(ctx, session.DataOf(h.path(h.nodes[0])), &task.Notifier{Notify: h.rewatch})
+		c, err := d.session.Subscribe(ctx, session.DataOf(h.path(h.nodes[0])), &driverkit.Notifier{Notify: h.rewatch})
 		switch {
 		case !d.holds.isLive(h):
 		case err == nil && !c.Exists():

@@ -10,8 +10,8 @@ import (
 
 	"github.com/go-zookeeper/zk"
 
+	"github.com/pawl-lock/pawl/internal/drivers/driverkit"
 	"github.com/pawl-lock/pawl/internal/drivers/storeurl"
-	"github.com/pawl-lock/pawl/internal/task"
 	"github.com/pawl-lock/pawl/zklock/internal/session"
 )
 
@@ -40,7 +40,7 @@ func Open(ctx context.Context, rawURL string, opts *Options) (*Driver, error) {
 		return nil, err
 	}
 	fail := func(err error) (*Driver, error) {
-		return nil, fmt.Errorf("zookeeper at %s: %w", strings.Join(servers, ","), task.OpenError(ctx, err))
+		return nil, fmt.Errorf("zookeeper at %s: %w", strings.Join(servers, ","), driverkit.OpenError(ctx, err))
 	}
 	if ctx.Err() != nil {
 		return fail(context.Cause(ctx))

@@ -10,6 +10,7 @@ import (
 	"github.com/go-zookeeper/zk"
 
 	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/drivers/driverkit"
 	"github.com/pawl-lock/pawl/internal/task"
 	"github.com/pawl-lock/pawl/zklock/internal/session"
 )
@@ -83,7 +84,7 @@ func (p *permits) acquire(ctx context.Context) error {
 		case s.leases.size()+c.r.Permits <= limit:
 			p.zxid = max(queue.pzxid, s.leases.pzxid)
 			err := p.createLeases(ctx, s, limit)
-			if task.IsAny(err, zk.ErrBadVersion, zk.ErrNoNode) { // the limit has changed, or a node is gone
+			if driverkit.IsAny(err, zk.ErrBadVersion, zk.ErrNoNode) { // the limit has changed, or a node is gone
 				return errRetry
 			}
 			return err
@@ -148,7 +149,7 @@ func (p *permits) tryInQueue(ctx context.Context, dec decision) error {
 	}
 	if left > 0 {
 		changed, blocker := make(chan struct{}, 1), session.DataOf(c.queueDir+"/"+dec.blocker)
-		n := &task.Notifier{Notify: func(driver.Signal) { task.Wake(changed) }}
+		n := &driverkit.Notifier{Notify: func(driver.Signal) { task.Wake(changed) }}
 		defer c.d.session.Unsubscribe(blocker, n)
 		node, err := c.d.session.Subscribe(ctx, blocker, n)
 		if err != nil {

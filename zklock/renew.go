@@ -8,6 +8,7 @@ import (
 	"github.com/go-zookeeper/zk"
 
 	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/drivers/driverkit"
 	"github.com/pawl-lock/pawl/internal/task"
 	"github.com/pawl-lock/pawl/zklock/internal/session"
 )
@@ -24,9 +25,9 @@ type renewal struct {
 // Renew confirms many holds with one transaction that only checks that their nodes exist. Unlike a read it goes through
 // the leader, which refuses it for an expired session. A renewal whose response is lost fails, and can be repeated.
 func (d *Driver) Renew(ctx context.Context, hs []driver.Hold) []error {
-	ctx, cancel := d.life.WithTimeout(ctx, task.LongestTTL(hs, requestTimeout))
+	ctx, cancel := d.life.WithTimeout(ctx, driverkit.LongestTTL(hs, requestTimeout))
 	defer cancel()
-	done := d.renewals.track(ctx, task.LongestTTL(hs, 0))
+	done := d.renewals.track(ctx, driverkit.LongestTTL(hs, 0))
 	defer done()
 	errs := make([]error, len(hs))
 	var batches [][]renewal

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/drivers/driverkit"
 	"github.com/pawl-lock/pawl/internal/task"
 	"github.com/pawl-lock/pawl/zklock/internal/session"
 )
@@ -41,7 +42,7 @@ func (d *Driver) Result(ctx context.Context, name string) (driver.Result, error)
 func (d *Driver) ListResults(ctx context.Context, prefix string) iter.Seq2[driver.Result, error] {
 	clock := d.serverClock(ctx)
 	names := func() ([]string, error) { return d.names(ctx, prefix) }
-	return task.ListResults(names, func(name string) (driver.Result, error) {
+	return driverkit.ListResults(names, func(name string) (driver.Result, error) {
 		ctx, cancel := d.life.WithTimeout(ctx, inspectTimeout)
 		defer cancel()
 		return d.liveResult(ctx, name, clock)
@@ -146,7 +147,7 @@ func (d *Driver) removeIndexEntry(ctx context.Context, result node, recorded tim
 // PutResult stores value as the result of name, unless the stored result is greater. It replaces a result in one
 // transaction, and stores the first one by acquiring the name.
 func (d *Driver) PutResult(ctx context.Context, name string, value []byte, keep time.Duration) error {
-	if err := cmp.Or(d.life.Ready(ctx), task.CheckPut(name, keep)); err != nil {
+	if err := cmp.Or(d.life.Ready(ctx), driverkit.CheckPut(name, keep)); err != nil {
 		return err
 	}
 	if len(value) > maxResult {
@@ -181,7 +182,7 @@ func (d *Driver) replaceResult(ctx context.Context, name string, old storedResul
 		return nil
 	}
 	// recordResult deletes the node of this name, and names the result after this ID.
-	replaced := node{name: old.name, kind: driver.Once, id: task.NewResultID()}
+	replaced := node{name: old.name, kind: driver.Once, id: driverkit.NewResultID()}
 	x := &hold{d: d, Hold: driver.Hold{Name: name}, dir: d.dir(name), nodes: []node{replaced}}
 	existed, err := d.recordResult(ctx, x, end)
 	if err != nil {
@@ -201,7 +202,7 @@ const putLabel = "pawl: storing a result"
 // has no children, so only the queue can order it with other contenders. It returns errRetry or driver.ErrDone if
 // another call was first.
 func (d *Driver) putFirstResult(ctx context.Context, name string, end driver.End) error {
-	h := driver.Hold{Kind: driver.Once, Name: name, ID: task.NewResultID(), Permits: 1, TTL: inspectTimeout}
+	h := driver.Hold{Kind: driver.Once, Name: name, ID: driverkit.NewResultID(), Permits: 1, TTL: inspectTimeout}
 	p, err := d.Enter(ctx, driver.Request{Hold: h, Who: driver.Holder{Label: putLabel}, Notify: func(driver.Signal) {}})
 	if err != nil {
 		return err

@@ -9,7 +9,7 @@ import (
 	"github.com/go-zookeeper/zk"
 
 	"github.com/pawl-lock/pawl/driver"
-	"github.com/pawl-lock/pawl/internal/task"
+	"github.com/pawl-lock/pawl/internal/drivers/driverkit"
 	"github.com/pawl-lock/pawl/zklock/internal/session"
 )
 
@@ -114,7 +114,7 @@ func (d *Driver) Resize(ctx context.Context, name string, limit int) error {
 				return nil
 			}
 		}
-		if err != nil && !task.IsAny(err, zk.ErrBadVersion, zk.ErrNoNode) {
+		if err != nil && !driverkit.IsAny(err, zk.ErrBadVersion, zk.ErrNoNode) {
 			return session.Describe("change the limit in", leases, err)
 		}
 	}

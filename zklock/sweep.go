@@ -13,6 +13,7 @@ import (
 
 	"github.com/go-zookeeper/zk"
 
+	"github.com/pawl-lock/pawl/internal/drivers/driverkit"
 	"github.com/pawl-lock/pawl/internal/task"
 	"github.com/pawl-lock/pawl/zklock/internal/session"
 )
@@ -47,7 +48,7 @@ type sweeper struct {
 	first    sync.Once
 	running  task.Group
 	busy     atomic.Bool // a sweep is in progress
-	failures task.CleanupFailures
+	failures driverkit.CleanupFailures
 
 	mu     sync.Mutex
 	timer  *time.Timer

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/drivers/driverkit"
 	"github.com/pawl-lock/pawl/internal/task"
 	"github.com/pawl-lock/pawl/zklock/internal/session"
 )
@@ -18,7 +19,7 @@ func (d *Driver) Watch(ctx context.Context, name string) (<-chan struct{}, error
 		return nil, err
 	}
 	fired, ticks := make(chan struct{}, 1), make(chan struct{}, 1)
-	n := &task.Notifier{Notify: func(driver.Signal) { task.Wake(fired) }}
+	n := &driverkit.Notifier{Notify: func(driver.Signal) { task.Wake(fired) }}
 	dir, leases := session.ChildrenOf(d.dir(name)), session.ChildrenOf(d.dir(name)+"/"+leasesDir)
 	unsubscribe := func() {
 		d.session.Unsubscribe(dir, n)

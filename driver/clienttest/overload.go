@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/pawl-lock/pawl"
+	"github.com/pawl-lock/pawl/internal/drivers/driverkit"
 	"github.com/pawl-lock/pawl/internal/task"
 	"github.com/pawl-lock/pawl/internal/tests/testkit"
 )
@@ -199,7 +200,7 @@ func (c *run) keepsServing(call func(n *node, caller int, r rush) error) {
 				case caller < uncounted || caller >= uncounted+counted:
 				case err == nil:
 					served.Add(1)
-				case !task.IsAny(err, pawl.ErrHeld, errCutShort):
+				case !driverkit.IsAny(err, pawl.ErrHeld, errCutShort):
 					failed.Add(1)
 					lastFailure.Store(&err)
 				}

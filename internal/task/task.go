@@ -1,5 +1,4 @@
-// Package task has the helpers that the client and the drivers share: a driver's lifetime, goroutine groups, sleeping,
-// notification and the classification of errors.
+// Package task starts goroutines, waits for them, and computes the delays between retries.
 package task
 
 import (
@@ -7,8 +6,6 @@ import (
 	"math/rand/v2"
 	"sync"
 	"time"
-
-	"github.com/pawl-lock/pawl/driver"
 )
 
 // Sleep waits for d. It returns false if ctx ends first.
@@ -54,51 +51,6 @@ func Each[X any](xs []X, n int, f func(int, X)) {
 	}
 	wg.Wait()
 }
-
-// Seen is a set of strings that is cleared when it reaches ten thousand entries. The zero Seen is empty.
-type Seen struct {
-	mu  sync.Mutex
-	all map[string]bool
-}
-
-// First adds text, and reports whether it is new.
-func (s *Seen) First(text string) bool {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.all == nil || len(s.all) >= 10_000 {
-		s.all = map[string]bool{}
-	}
-	first := !s.all[text]
-	s.all[text] = true
-	return first
-}
-
-// Notifier calls the Notify of a driver.Request until it is stopped. The zero Notifier is stopped.
-type Notifier struct {
-	mu     sync.Mutex // held during Notify
-	Notify func(driver.Signal)
-}
-
-// Send calls Notify with s. It returns false if n is stopped.
-func (n *Notifier) Send(s driver.Signal) bool {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	if n.Notify != nil {
-		n.Notify(s)
-	}
-	return n.Notify != nil
-}
-
-// Set replaces Notify, once no call of it is in progress. It returns false if n was stopped.
-func (n *Notifier) Set(notify func(driver.Signal)) (was bool) {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	was, n.Notify = n.Notify != nil, notify
-	return was
-}
-
-// Stop is Set(nil): Notify is not called after it has returned.
-func (n *Notifier) Stop() (was bool) { return n.Set(nil) }
 
 // Group counts work that is in progress. Unlike a sync.WaitGroup it may grow while somebody waits, and a wait can
 // time out.

@@ -14,6 +14,7 @@ import (
 
 	"github.com/pawl-lock/pawl/driver"
 	"github.com/pawl-lock/pawl/fence/sqltx"
+	"github.com/pawl-lock/pawl/internal/drivers/driverkit"
 	"github.com/pawl-lock/pawl/internal/task"
 	"github.com/pawl-lock/pawl/sqllock/internal/dbconn"
 	"github.com/pawl-lock/pawl/sqllock/internal/fault"
@@ -58,7 +59,7 @@ type Driver struct {
 	layout layout
 	quoted layout // its names, as SQL text
 	syntax syntax
-	life   *task.Lifetime
+	life   *driverkit.Lifetime
 	poll   poller
 	budget budget
 	role   role.Tracker
@@ -70,7 +71,7 @@ type Driver struct {
 	table           atomic.Pointer[table] // nil: not read yet
 	nextCleanup     atomic.Int64          // a driver.Instant: when to delete expired rows again
 	cleaning        task.Group            // the cleanup in progress
-	cleanupFailures task.CleanupFailures
+	cleanupFailures driverkit.CleanupFailures
 	connecting      atomic.Bool // a connection is being opened in the background
 }
 
@@ -84,7 +85,7 @@ var (
 // New returns a driver on the caller's pool, which stays the caller's. It does no I/O: the first call, or
 // [Driver.Check], reports what is wrong. The table must exist: see [Schema].
 func New(db *sql.DB, dialect sqltx.Dialect, l Layout) *Driver {
-	d := &Driver{db: db, kind: dialect, syntax: syntaxes[dialect], life: task.NewLifetime(context.Background())}
+	d := &Driver{db: db, kind: dialect, syntax: syntaxes[dialect], life: driverkit.NewLifetime(context.Background())}
 	d.poll = poller{d: d, wake: make(chan struct{}, 1), places: map[*place]string{}}
 	d.terminator = stalled.New(d.life, db, dialect)
 	if db == nil {
@@ -128,7 +129,7 @@ func Open(ctx context.Context, url string, l Layout) (*Driver, error) {
 	d.where = where
 	if err := d.Check(ctx); err != nil {
 		d.Close()
-		return nil, task.OpenError(ctx, err)
+		return nil, driverkit.OpenError(ctx, err)
 	}
 	return d, nil
 }
@@ -167,7 +168,7 @@ func (d *Driver) Enter(ctx context.Context, r driver.Request) (driver.Place, err
 	case !isID(r.ID):
 		return nil, invalid(`a hold's ID is "<uuid>:<number>", not %q`, r.ID)
 	}
-	return &place{d: d, r: r, notifier: task.Notifier{Notify: r.Notify}}, nil
+	return &place{d: d, r: r, notifier: driverkit.Notifier{Notify: r.Notify}}, nil
 }
 
 // held reads the row of a hold, or returns [driver.ErrNotHeld].
@@ -232,7 +233,7 @@ func (d *Driver) Renew(ctx context.Context, hs []driver.Hold) []error {
 	for batch := range slices.Chunk(hs, maxBatch) {
 		errs := make([]error, len(batch))
 		sent, attempts := time.Now(), 0
-		failed := d.doAs(ctx, ofRenewal, "renew", task.LongestTTL(batch, 0), func(ctx context.Context, t *table) error {
+		failed := d.doAs(ctx, ofRenewal, "renew", driverkit.LongestTTL(batch, 0), func(ctx context.Context, t *table) error {
 			var o txOptions
 			attempts++
 			if attempts > dbconn.BriefAttempts {

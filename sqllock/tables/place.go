@@ -8,9 +8,9 @@ import (
 	"time"
 
 	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/drivers/driverkit"
 	"github.com/pawl-lock/pawl/internal/drivers/state"
 	"github.com/pawl-lock/pawl/internal/outcome"
-	"github.com/pawl-lock/pawl/internal/task"
 	"github.com/pawl-lock/pawl/sqllock/internal/fault"
 )
 
@@ -18,7 +18,7 @@ import (
 type place struct {
 	d        *Driver
 	r        driver.Request
-	notifier task.Notifier
+	notifier driverkit.Notifier
 
 	// Calls on one place never overlap, so these need no lock.
 	mayHold bool // a COMMIT may be in flight, or has acquired the name
@@ -29,7 +29,7 @@ type place struct {
 func (p *place) Try(ctx context.Context, span int) (driver.Grant, error) {
 	switch {
 	case p.hasLeft, p.mayHold:
-		return driver.Grant{}, task.ErrLeft
+		return driver.Grant{}, driverkit.ErrLeft
 	case span < 1 || int64(span) > state.WidestSpan:
 		return driver.Grant{}, invalid("%d tokens at once: at least 1 and at most %d", span, int64(state.WidestSpan))
 	}

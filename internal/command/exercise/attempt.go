@@ -8,6 +8,7 @@ import (
 
 	"github.com/pawl-lock/pawl/driver"
 	"github.com/pawl-lock/pawl/internal/drivers/differential"
+	"github.com/pawl-lock/pawl/internal/drivers/driverkit"
 	"github.com/pawl-lock/pawl/internal/task"
 )
 
@@ -128,7 +129,7 @@ const (
 // acquire acquires a name that nobody has used.
 func (a *attempt) acquire(ctx context.Context, c *contender) (*contender, error) {
 	err := c.try(ctx)
-	if task.IsAny(err, driver.ErrHeld, driver.ErrDone) {
+	if driverkit.IsAny(err, driver.ErrHeld, driver.ErrDone) {
 		return nil, suspicion(freeLockRefused)
 	}
 	return c, err

@@ -7,7 +7,7 @@ import (
 	"slices"
 
 	"github.com/pawl-lock/pawl/driver"
-	"github.com/pawl-lock/pawl/internal/task"
+	"github.com/pawl-lock/pawl/internal/drivers/driverkit"
 )
 
 // maxSpan bounds the tokens that a request reserves. Far more would advance them beyond the server's clock, and some
@@ -23,7 +23,7 @@ type client struct {
 // isResponse reports whether err is nil or says something about a lock, unlike a failure of the request.
 func isResponse(err error) bool {
 	return err == nil ||
-		task.IsAny(err, driver.ErrHeld, driver.ErrNotHeld, driver.ErrDone, driver.ErrMismatch, errors.ErrUnsupported)
+		driverkit.IsAny(err, driver.ErrHeld, driver.ErrNotHeld, driver.ErrDone, driver.ErrMismatch, errors.ErrUnsupported)
 }
 
 // call waits for the pace, and sends a request.

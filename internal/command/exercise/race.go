@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/pawl-lock/pawl/driver"
-	"github.com/pawl-lock/pawl/internal/task"
+	"github.com/pawl-lock/pawl/internal/drivers/driverkit"
 )
 
 const (
@@ -35,7 +35,7 @@ func tryRace(ctx context.Context, a *attempt) error {
 		}
 		a.log = nil
 		err := a.race(ctx, names[round%raceNames])
-		if _, ok := errors.AsType[*problem](err); ok || task.Permanent(err) || ctx.Err() != nil {
+		if _, ok := errors.AsType[*problem](err); ok || driverkit.Permanent(err) || ctx.Err() != nil {
 			return cmp.Or(err, context.Cause(ctx))
 		}
 		lastErr = cmp.Or(err, lastErr)
@@ -44,7 +44,7 @@ func tryRace(ctx context.Context, a *attempt) error {
 		}
 	}
 	if a.rounds < minRaceRounds {
-		return task.Unavailable(cmp.Or(lastErr, errNoWinner))
+		return driverkit.Unavailable(cmp.Or(lastErr, errNoWinner))
 	}
 	return nil
 }

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/drivers/driverkit"
 	"github.com/pawl-lock/pawl/internal/drivers/sqlerr"
 	"github.com/pawl-lock/pawl/internal/task"
 	"github.com/pawl-lock/pawl/redlock"
@@ -98,7 +99,7 @@ func (s *session) judge(ctx context.Context, c check, kind driver.Kind) verdict 
 		case errors.Is(err, errTooSlow):
 			v.why = err.Error()
 			ttl *= 2
-		case task.Permanent(err):
+		case driverkit.Permanent(err):
 			return conclude(Failed, "a request is refused: "+a.anonymous(err), log)
 		case !s.responds(ctx):
 			return v
@@ -123,7 +124,7 @@ func isTransient(err error) bool {
 	var network net.Error
 	var quorum *redlock.QuorumError // It does not tell a slow member from a faulty one.
 	return errors.As(err, &throttled) || errors.As(err, &network) || errors.As(err, &quorum) ||
-		task.IsAny(err, driver.ErrNotDone, driver.ErrUnavailable, context.DeadlineExceeded, io.EOF, io.ErrUnexpectedEOF)
+		driverkit.IsAny(err, driver.ErrNotDone, driver.ErrUnavailable, context.DeadlineExceeded, io.EOF, io.ErrUnexpectedEOF)
 }
 
 // rejectsStatement reports whether a database cannot run a statement at all. Its driver says only "not applied".
@@ -146,7 +147,7 @@ func (s *session) responds(ctx context.Context) bool {
 	ctx, cancel := context.WithTimeout(ctx, s.Timeout)
 	defer cancel()
 	_, err := inspector.Inspect(ctx, s.prefix+"unused")
-	if err == nil || task.Permanent(err) {
+	if err == nil || driverkit.Permanent(err) {
 		return true
 	}
 	s.mu.Lock()

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/pawl-lock/pawl"
+	"github.com/pawl-lock/pawl/internal/drivers/driverkit"
 	"github.com/pawl-lock/pawl/internal/task"
 )
 
@@ -179,7 +180,7 @@ func (s *Backend) listJobs(ctx context.Context) (n int, err error) {
 		j.Backend = s
 		found[j.Name] = j
 	}
-	if errors.Is(err, task.ErrIncomplete) {
+	if errors.Is(err, driverkit.ErrIncomplete) {
 		s.forgetDeletedJobs(ctx, found)
 	}
 	s.mu.Lock()

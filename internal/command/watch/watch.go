@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"github.com/pawl-lock/pawl"
+	"github.com/pawl-lock/pawl/internal/client/holdsonly"
+	"github.com/pawl-lock/pawl/internal/drivers/driverkit"
 	"github.com/pawl-lock/pawl/internal/task"
 )
 
@@ -159,7 +161,7 @@ func (s *Backend) poll(ctx context.Context, names []string) {
 	var failed error
 	for _, name := range names {
 		wg.Go(func() {
-			i, err := s.Client.Inspect(task.HoldsOnly(ctx), name)
+			i, err := s.Client.Inspect(holdsonly.Context(ctx), name)
 			if err == nil {
 				s.record(i, time.Now())
 				return
@@ -213,7 +215,7 @@ func (s *Backend) list(ctx context.Context) (n int, err error) {
 	found := map[string]bool{}
 	var unread error
 	for i, err := range s.Client.List(ctx, s.Prefix) {
-		if errors.Is(err, task.ErrIncomplete) && task.IsAboutOneEntry(err) { // The backend works.
+		if errors.Is(err, driverkit.ErrIncomplete) && driverkit.IsAboutOneEntry(err) { // The backend works.
 			unread = err
 			break
 		}

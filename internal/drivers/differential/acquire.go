@@ -8,7 +8,7 @@ import (
 	"fmt"
 
 	"github.com/pawl-lock/pawl/driver"
-	"github.com/pawl-lock/pawl/internal/task"
+	"github.com/pawl-lock/pawl/internal/drivers/driverkit"
 )
 
 // enter makes a new request and its first attempt.
@@ -70,7 +70,7 @@ func (r *run) try(ctx context.Context, q *request, span int) *Difference {
 		return cmp.Or(compareExclusive("Try", nil, want), r.checkGrant(q, g, span))
 	}
 	mayRefuse := (othersWait || limitUnknown) && !errors.Is(want, driver.ErrDone)
-	if !mayRefuse || !task.IsAny(err, driver.ErrHeld, driver.ErrMismatch) {
+	if !mayRefuse || !driverkit.IsAny(err, driver.ErrHeld, driver.ErrMismatch) {
 		if d := cmp.Or(compare("Try", err, want), compareResults(err, want)); d != nil {
 			return d
 		}

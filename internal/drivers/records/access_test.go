@@ -13,6 +13,7 @@ import (
 
 	"github.com/pawl-lock/pawl"
 	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/drivers/driverkit"
 	"github.com/pawl-lock/pawl/internal/drivers/records"
 	"github.com/pawl-lock/pawl/internal/task"
 )
@@ -141,7 +142,7 @@ func TestTryBehindRequestsThatPause(t *testing.T) {
 			callers.Go(func() {
 				r := driver.Request{Notify: func(driver.Signal) {},
 					Hold: driver.Hold{Kind: driver.Read, Name: "x", ID: fmt.Sprint("c:", i), Permits: 1, TTL: time.Minute}}
-				if _, err := must(d.Enter(ctx, r)).Try(ctx, 1); err != nil && !errors.Is(err, task.ErrContended) {
+				if _, err := must(d.Enter(ctx, r)).Try(ctx, 1); err != nil && !errors.Is(err, driverkit.ErrContended) {
 					t.Errorf("a server that responds to every request: %v", err)
 				}
 			})

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/drivers/driverkit"
 	"github.com/pawl-lock/pawl/internal/task"
 )
 
@@ -31,7 +32,7 @@ type cleanup struct {
 	periodic, early sync.Once
 	earlySweep      task.Group
 	closing         atomic.Bool // no further name may be held for a delete
-	failures        task.CleanupFailures
+	failures        driverkit.CleanupFailures
 	holding         task.Group    // the deletes that hold a name
 	running         chan struct{} // a semaphore: one sweep at a time
 
@@ -90,11 +91,11 @@ func (d *Driver) sweepInBackground(start string) bool {
 	_, err := d.sweepFrom(d.life, start)
 	switch {
 	case d.life.Err() != nil, d.cleanup.closing.Load():
-	case errors.Is(err, task.ErrIncomplete):
+	case errors.Is(err, driverkit.ErrIncomplete):
 		d.warnOnce("cleanup cannot read some records, so they may accumulate", err)
 	case errors.Is(err, driver.ErrDenied):
 		d.warnOnce("cleanup is not permitted, so the records of unused names accumulate", err)
-	case task.IsAny(err, errors.ErrUnsupported, driver.ErrInvalid):
+	case driverkit.IsAny(err, errors.ErrUnsupported, driver.ErrInvalid):
 		d.warnOnce("cleanup does not work on this server, so the records of unused names accumulate", err)
 	default:
 		d.cleanup.failures.Note(d.opts.Logger, d.opts.Backend, err)
@@ -149,7 +150,7 @@ func (d *Driver) sweepFrom(ctx context.Context, start string) (deleted int, err 
 				deleted++
 				refusals = 0
 			case errors.Is(err, ErrConflict): // The name is in use again.
-			case task.IsAboutOneEntry(err) && refusals < maxRefusals:
+			case driverkit.IsAboutOneEntry(err) && refusals < maxRefusals:
 				deleteErr = cmp.Or(deleteErr, err)
 				refusals++
 			default:

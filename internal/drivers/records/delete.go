@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/pawl-lock/pawl/driver"
-	"github.com/pawl-lock/pawl/internal/task"
+	"github.com/pawl-lock/pawl/internal/drivers/driverkit"
 )
 
 const (
@@ -37,7 +37,7 @@ func (d *Driver) delete(ctx context.Context, found scanned) error {
 	d.cleanup.holding.Add(1)
 	defer d.cleanup.holding.Add(-1)
 	if d.cleanup.closing.Load() {
-		return task.ErrClosed
+		return driverkit.ErrClosed
 	}
 	var held Object
 	var deadline time.Time

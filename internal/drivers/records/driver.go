@@ -11,7 +11,7 @@ import (
 
 	"github.com/pawl-lock/pawl/driver"
 	"github.com/pawl-lock/pawl/internal/drivers/checkup"
-	"github.com/pawl-lock/pawl/internal/task"
+	"github.com/pawl-lock/pawl/internal/drivers/driverkit"
 )
 
 // Driver is a [driver.Driver] on a Store. It supports every kind of lock, and is safe for concurrent use.
@@ -19,10 +19,10 @@ type Driver struct {
 	store   Store
 	watcher Watcher // nil if the store is none
 	opts    Options
-	life    *task.Lifetime
+	life    *driverkit.Lifetime
 	clock   clock
 	cleanup cleanup
-	warned  task.Seen
+	warned  driverkit.Seen
 
 	mu        sync.Mutex
 	entries   map[string]*entry // by name, with the prefix
@@ -43,7 +43,7 @@ var (
 // New returns a driver for s. It does no I/O. If the options are invalid, every request returns the error of
 // [Options.Check].
 func New(s Store, o Options) *Driver {
-	d := &Driver{store: s, life: task.NewLifetime(context.Background()), entries: map[string]*entry{}}
+	d := &Driver{store: s, life: driverkit.NewLifetime(context.Background()), entries: map[string]*entry{}}
 	d.life.ConfigErr = o.Check()
 	o.Backend, o.MaxSize = cmp.Or(o.Backend, "pawl"), cmp.Or(o.MaxSize, 1<<20)
 	o.Skew, o.Poll = cmp.Or(o.Skew, DefaultSkew), cmp.Or(o.Poll, DefaultPoll)

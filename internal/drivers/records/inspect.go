@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/drivers/driverkit"
 	"github.com/pawl-lock/pawl/internal/drivers/state"
 	"github.com/pawl-lock/pawl/internal/task"
 )
@@ -164,7 +165,7 @@ func (d *Driver) scan(ctx context.Context, prefix, start string, wanted func(Ent
 			}
 		}
 		if flush() && unread != nil {
-			yield(scanned{}, task.Incomplete(unread))
+			yield(scanned{}, driverkit.Incomplete(unread))
 		}
 	}
 }
@@ -190,7 +191,7 @@ func (d *Driver) listFrom(ctx context.Context, keyPrefix, start string) iter.Seq
 
 // isAboutOneRecord reports whether the result of a read says nothing against reading other records.
 func isAboutOneRecord(err error) bool {
-	return task.IsAboutOneEntry(err) || errors.Is(err, ErrNotARecord)
+	return driverkit.IsAboutOneEntry(err) || errors.Is(err, ErrNotARecord)
 }
 
 // fill reads the records that the listing did not contain.

@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/drivers/driverkit"
 	"github.com/pawl-lock/pawl/internal/drivers/state"
-	"github.com/pawl-lock/pawl/internal/task"
 )
 
 // listener is a waiter, a holder or a subscriber of this process that is notified about one name. A record has no
@@ -17,7 +17,7 @@ type listener struct {
 	id            string
 	token         int64 // holding
 	useTimestamps func(*storedHold) bool
-	notifier      task.Notifier
+	notifier      driverkit.Notifier
 
 	// Guarded by Driver.mu.
 	version     string // waiting: the last version that it was refused on or notified about
@@ -87,7 +87,7 @@ func (d *Driver) listenAsHolder(e *entry, r driver.Request, g driver.Grant) {
 		return
 	}
 	d.listen(e, &listener{role: holding, id: r.ID, token: g.Token, wantsWanted: g.Span > 1,
-		notifier: task.Notifier{Notify: r.Notify}})
+		notifier: driverkit.Notifier{Notify: r.Notify}})
 }
 
 // unlisten removes the listener with an ID, and with the token unless that is 0. It is not notified afterwards.

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/drivers/driverkit"
 	"github.com/pawl-lock/pawl/internal/drivers/state"
 	"github.com/pawl-lock/pawl/internal/outcome"
 	"github.com/pawl-lock/pawl/internal/task"
@@ -94,7 +95,7 @@ func (p *place) timestampRule() func(*storedHold) bool {
 
 func (p *place) Try(ctx context.Context, span int) (driver.Grant, error) {
 	if p.left {
-		return driver.Grant{}, task.ErrLeft
+		return driver.Grant{}, driverkit.ErrLeft
 	}
 	var g driver.Grant
 	var hadTurn bool
@@ -128,7 +129,7 @@ func (p *place) Try(ctx context.Context, span int) (driver.Grant, error) {
 		case p.r.Wait && errors.Is(err, driver.ErrHeld):
 			p.stored = true
 			p.d.listen(e, &listener{role: waiting, id: p.r.ID, version: s.Version, hadTurn: hadTurn,
-				useTimestamps: p.timestampRule(), notifier: task.Notifier{Notify: p.r.Notify}})
+				useTimestamps: p.timestampRule(), notifier: driverkit.Notifier{Notify: p.r.Notify}})
 		}
 	}
 	err := p.d.do(ctx, p.r.Name, req)
@@ -140,7 +141,7 @@ func (p *place) Try(ctx context.Context, span int) (driver.Grant, error) {
 	if p.r.Wait && errors.Is(err, errContended) { // Its next Try begins with the shortest backoff.
 		err = &driver.HeldError{Ahead: -1, Again: task.Jitter(p.d.opts.Poll / 10)}
 		if !refused {
-			err = fmt.Errorf("%w: %w", err, task.ErrContended)
+			err = fmt.Errorf("%w: %w", err, driverkit.ErrContended)
 		}
 	}
 	if err != nil {

@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/drivers/driverkit"
 	"github.com/pawl-lock/pawl/internal/drivers/state"
-	"github.com/pawl-lock/pawl/internal/task"
 )
 
 // maxReadingAge is the age of a clock reading from which a write is preceded by a read, to get a new one.
@@ -227,7 +227,7 @@ func (d *Driver) write(ctx context.Context, e *entry, req *request, c *change, b
 
 // notApplied returns the error of a request that failed before any write could be applied.
 func (d *Driver) notApplied(ctx context.Context, err error) error {
-	if task.IsAny(err, driver.ErrDenied, driver.ErrInvalid) {
+	if driverkit.IsAny(err, driver.ErrDenied, driver.ErrInvalid) {
 		return err
 	}
 	err = causeOr(ctx, err)

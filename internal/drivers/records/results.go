@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/drivers/driverkit"
 	"github.com/pawl-lock/pawl/internal/drivers/state"
 	"github.com/pawl-lock/pawl/internal/task"
 )
@@ -48,7 +49,7 @@ func (d *Driver) DeleteResult(ctx context.Context, result driver.Result) error {
 
 // PutResult implements [driver.ResultStore]. If cleanup is deleting the record, it waits for that.
 func (d *Driver) PutResult(ctx context.Context, name string, value []byte, keep time.Duration) error {
-	if err := task.CheckPut(name, keep); err != nil {
+	if err := driverkit.CheckPut(name, keep); err != nil {
 		return err
 	}
 	for {

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/drivers/driverkit"
 	"github.com/pawl-lock/pawl/internal/outcome"
 	"github.com/pawl-lock/pawl/internal/task"
 )
@@ -16,7 +17,7 @@ import (
 var errNextRound = errors.New("the request needs another round")
 
 // errContended ends a request that has lost its time to other processes, and has none for another round.
-var errContended = fmt.Errorf("%w: use more names, or a backend for high contention (%w)", task.ErrContended,
+var errContended = fmt.Errorf("%w: use more names, or a backend for high contention (%w)", driverkit.ErrContended,
 	driver.ErrNotDone)
 
 // maxConflictDoublings limits the backoff after a conflict, which begins at half of a round.
@@ -155,7 +156,7 @@ func (x *execution) commit(ctx context.Context, c *change) error {
 		return errNextRound // Its read waits for the end of the pause.
 	case errors.Is(err, ErrConflict):
 		return x.backOff(ctx, c)
-	case task.IsAny(err, driver.ErrNotDone, driver.ErrDenied, driver.ErrInvalid):
+	case driverkit.IsAny(err, driver.ErrNotDone, driver.ErrDenied, driver.ErrInvalid):
 		return err
 	}
 

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/drivers/driverkit"
 	"github.com/pawl-lock/pawl/internal/drivers/state"
 	"github.com/pawl-lock/pawl/internal/task"
 )
@@ -109,7 +110,7 @@ func (d *Driver) onEvent(ctx context.Context, e *entry, o Object) {
 func Subscribe(ctx context.Context, d *Driver, name string) (<-chan struct{}, error) {
 	changes := make(chan struct{}, 1)
 	l := &listener{role: subscribing, id: "subscriber/" + rand.Text(), useTimestamps: pawlHold,
-		notifier: task.Notifier{Notify: func(driver.Signal) { task.Wake(changes) }}}
+		notifier: driverkit.Notifier{Notify: func(driver.Signal) { task.Wake(changes) }}}
 	err := d.do(ctx, name, &request{timeout: defaultTimeout, readOnly: true,
 		prepare: func(v *view) { v.useTimestamps = pawlHold },
 		apply: func(_ *view, r *state.Record) error {

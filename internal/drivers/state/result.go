@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/pawl-lock/pawl/driver"
-	"github.com/pawl-lock/pawl/internal/task"
+	"github.com/pawl-lock/pawl/internal/drivers/driverkit"
 )
 
 // Result returns the unexpired result of a Once, or [driver.ErrNotHeld]. name is the name without any prefix.
@@ -38,7 +38,7 @@ func (r *Record) DeleteResult(s Step, version string) error {
 // PutResult stores a result as [driver.ResultStore] specifies. The result has a token of its own, which gives it a new
 // version.
 func (r *Record) PutResult(s Step, name string, value []byte, keep time.Duration) error {
-	if err := task.CheckPut(name, keep); err != nil {
+	if err := driverkit.CheckPut(name, keep); err != nil {
 		return err
 	}
 	r.Purge(s.Now)

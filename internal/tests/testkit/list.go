@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"github.com/pawl-lock/pawl/driver"
-	"github.com/pawl-lock/pawl/internal/task"
+	"github.com/pawl-lock/pawl/internal/drivers/driverkit"
 )
 
 // ListsBeforeError is for a backend with an entry that cannot be read. It fails the test unless a listing yields the
@@ -18,7 +18,7 @@ func ListsBeforeError(t testing.TB, d driver.Inspector, names ...string) {
 			names = slices.DeleteFunc(names, func(name string) bool { return name == r.Name })
 			continue
 		}
-		if !errors.Is(err, task.ErrIncomplete) || len(names) > 0 {
+		if !errors.Is(err, driverkit.ErrIncomplete) || len(names) > 0 {
 			t.Errorf("List ended without %q: %v", names, err)
 		}
 		return

@@ -6,7 +6,7 @@ import (
 	"slices"
 
 	"github.com/pawl-lock/pawl"
-	"github.com/pawl-lock/pawl/internal/task"
+	"github.com/pawl-lock/pawl/internal/drivers/driverkit"
 )
 
 // checkErrors: each error matches a documented one, whose reason has occurred.
@@ -38,7 +38,7 @@ func (a *analysis) judge(c *Call) string {
 		if errors.Is(err, pawl.ErrUnavailable) && c.Deadline && a.turnedAway(c) {
 			return "the backend responds"
 		}
-	case errors.Is(err, errWork), len(c.Leases) > 0 && task.IsAny(err, pawl.ErrLost, pawl.ErrNotHeld):
+	case errors.Is(err, errWork), len(c.Leases) > 0 && driverkit.IsAny(err, pawl.ErrLost, pawl.ErrNotHeld):
 	case errors.Is(err, pawl.ErrHeld):
 		if errors.Is(err, pawl.ErrUnavailable) {
 			return "no error may match both ErrHeld and ErrUnavailable"
@@ -69,7 +69,7 @@ func (a *analysis) judge(c *Call) string {
 	case errors.Is(err, pawl.ErrUnavailable) && c.Step.Do == "turn" && c.Step.Callback && c.Step.MaxHold > 0:
 		// The job's mutex was lost before Turn.Run could call its function.
 	case errors.Is(err, context.DeadlineExceeded) && c.Step.Wait > 0:
-	case task.IsAny(err, pawl.ErrUnavailable, pawl.ErrUnknown):
+	case driverkit.IsAny(err, pawl.ErrUnavailable, pawl.ErrUnknown):
 		crowded := slices.ContainsFunc(c.Step.Locks, func(l Lock) bool {
 			return a.crowded(l.Name, during) || a.besideShortTTLs(l.Name, during)
 		})

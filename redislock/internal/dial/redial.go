@@ -9,7 +9,7 @@ import (
 
 	"github.com/redis/rueidis"
 
-	"github.com/pawl-lock/pawl/internal/task"
+	"github.com/pawl-lock/pawl/internal/drivers/driverkit"
 )
 
 const (
@@ -25,13 +25,13 @@ type dialFunc func(context.Context, string, *net.Dialer, *tls.Config) (net.Conn,
 // An attempt does not only wait for earlier dials but starts its own, since the name may have a new address by now.
 type redialer struct {
 	dial  dialFunc
-	life  *task.Lifetime
+	life  *driverkit.Lifetime
 	slots chan struct{} // one element for each goroutine
 	spare chan net.Conn // from dials whose attempt has ended
 }
 
 func newRedialer(dial dialFunc) *redialer {
-	return &redialer{dial: dial, life: task.NewLifetime(context.Background()),
+	return &redialer{dial: dial, life: driverkit.NewLifetime(context.Background()),
 		slots: make(chan struct{}, maxDetachedDials), spare: make(chan net.Conn)}
 }
 

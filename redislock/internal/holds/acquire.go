@@ -12,8 +12,8 @@ import (
 
 	"github.com/pawl-lock/pawl/driver"
 	"github.com/pawl-lock/pawl/internal/drivers/ballot"
+	"github.com/pawl-lock/pawl/internal/drivers/driverkit"
 	"github.com/pawl-lock/pawl/internal/outcome"
-	"github.com/pawl-lock/pawl/internal/task"
 	"github.com/pawl-lock/pawl/redislock/internal/server"
 	"github.com/pawl-lock/pawl/redislock/internal/wire"
 )
@@ -59,7 +59,7 @@ func (d *Driver) Enter(ctx context.Context, r driver.Request) (driver.Place, err
 func (w *waiter) Try(ctx context.Context, span int) (driver.Grant, error) {
 	switch {
 	case w.left:
-		return driver.Grant{}, task.ErrLeft
+		return driver.Grant{}, driverkit.ErrLeft
 	case span < 1:
 		return driver.Grant{}, server.Invalid("a grant has at least one token, not %d", span)
 	}
@@ -198,7 +198,7 @@ func (w *waiter) decode(ctx context.Context, key string, reply wire.Reply, g *dr
 		}
 		return e
 	case "barred": // The same request would fail again. Only after an unknown outcome does the client use a new ID.
-		return outcome.Unknown(fmt.Errorf("redis: %w", task.ErrBarred))
+		return outcome.Unknown(fmt.Errorf("redis: %w", driverkit.ErrBarred))
 	}
 	var err error
 	g.Token, err = strconv.ParseInt(token, 10, 64)

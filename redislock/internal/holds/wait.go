@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/drivers/driverkit"
 	"github.com/pawl-lock/pawl/internal/task"
 )
 
@@ -46,7 +47,7 @@ func (w *waiter) wait(ctx context.Context, span int, refusal error) (driver.Gran
 // attemptAgain makes the second attempt of a Try, whose first one ended with refusal.
 func (w *waiter) attemptAgain(ctx context.Context, span int, refusal error) (driver.Grant, error) {
 	g, err := w.attempt(ctx, span)
-	if w.queued && task.IsAny(err, driver.ErrNotDone, driver.ErrMismatch) {
+	if w.queued && driverkit.IsAny(err, driver.ErrNotDone, driver.ErrMismatch) {
 		// After these errors the client may never call Leave, although the first attempt has queued the waiter. So the
 		// first result stands, and the waiter polls, since it may have missed a release.
 		w.subscribed = false

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/pawl-lock/pawl/driver"
-	"github.com/pawl-lock/pawl/internal/task"
+	"github.com/pawl-lock/pawl/internal/drivers/driverkit"
 	"github.com/pawl-lock/pawl/redislock/internal/holds"
 	"github.com/pawl-lock/pawl/redislock/internal/server"
 )
@@ -27,8 +27,8 @@ const (
 // so the registry keeps that key up to date, and reads it for a hold that has no description of its own.
 type clientRegistry struct {
 	s      *server.Server
-	prefix string         // of those keys
-	writes *task.Lifetime // in the background
+	prefix string              // of those keys
+	writes *driverkit.Lifetime // in the background
 
 	mu    sync.Mutex
 	own   map[string]*ownClient // by UUID
@@ -48,7 +48,7 @@ type cachedClient struct {
 }
 
 func newClientRegistry(s *server.Server, prefix string) *clientRegistry {
-	return &clientRegistry{s: s, prefix: prefix, writes: task.NewLifetime(context.Background()),
+	return &clientRegistry{s: s, prefix: prefix, writes: driverkit.NewLifetime(context.Background()),
 		own: map[string]*ownClient{}, cache: map[string]cachedClient{}}
 }
 

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/pawl-lock/pawl/driver"
-	"github.com/pawl-lock/pawl/internal/task"
+	"github.com/pawl-lock/pawl/internal/drivers/driverkit"
 	"github.com/pawl-lock/pawl/redislock/internal/holds"
 	"github.com/pawl-lock/pawl/redislock/internal/server"
 )
@@ -61,7 +61,7 @@ func (d *Driver) Result(ctx context.Context, name string) (driver.Result, error)
 
 // ListResults yields the results whose names begin with prefix. It scans the whole database.
 func (d *Driver) ListResults(ctx context.Context, prefix string) iter.Seq2[driver.Result, error] {
-	return task.ListResults(func() ([]string, error) { return d.ownNames(ctx, prefix) },
+	return driverkit.ListResults(func() ([]string, error) { return d.ownNames(ctx, prefix) },
 		func(name string) (driver.Result, error) { return d.Result(ctx, name) })
 }
 
@@ -117,7 +117,7 @@ func (d *Driver) PutResult(ctx context.Context, name string, value []byte, keep 
 	if err != nil {
 		return err
 	}
-	if err := task.CheckPut(name, keep); err != nil {
+	if err := driverkit.CheckPut(name, keep); err != nil {
 		return err
 	}
 	reply, err := d.changeResult(ctx, putResult, keys, string(value), millis(min(keep, driver.MaxTTL)))

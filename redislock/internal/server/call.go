@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/pawl-lock/pawl/internal/task"
+	"github.com/pawl-lock/pawl/internal/drivers/driverkit"
 	"github.com/pawl-lock/pawl/redislock/internal/wire"
 )
 
@@ -138,7 +138,7 @@ func (s *Server) await(parent context.Context, c *call, deadline time.Time) call
 	case <-b.returned:
 		return b.result
 	case <-s.Life.Done():
-		return failed(task.ErrInterrupted)
+		return failed(driverkit.ErrInterrupted)
 	case <-parent.Done():
 	case <-timer.C:
 	}

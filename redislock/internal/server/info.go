@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"github.com/pawl-lock/pawl/driver"
-	"github.com/pawl-lock/pawl/internal/task"
+	"github.com/pawl-lock/pawl/internal/drivers/driverkit"
 	"github.com/pawl-lock/pawl/redislock/internal/wire"
 )
 
@@ -165,7 +165,7 @@ func (s *Server) Survey(ctx context.Context) (driver.Survey, error) {
 // returns the lock that a key may be, or "".
 func (s *Server) List(ctx context.Context, d driver.Inspector, nameOf func(key string) string,
 	prefixes ...string) iter.Seq2[driver.Record, error] {
-	return task.List(func() ([]string, error) { return s.scan(ctx, nameOf, prefixes) },
+	return driverkit.List(func() ([]string, error) { return s.scan(ctx, nameOf, prefixes) },
 		func(name string) (driver.Record, error) { return d.Inspect(ctx, name) })
 }
 

@@ -7,7 +7,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/pawl-lock/pawl/internal/task"
+	"github.com/pawl-lock/pawl/internal/drivers/driverkit"
 	"github.com/pawl-lock/pawl/redislock/internal/wire"
 )
 
@@ -132,7 +132,7 @@ func (s *Server) awaitBatch(ctx context.Context, p *pending) (Response, error) {
 	case <-ctx.Done():
 		cause = context.Cause(ctx)
 	case <-s.Life.Done():
-		cause = task.ErrInterrupted
+		cause = driverkit.ErrInterrupted
 	case <-timer.C:
 		cause = errTimeout
 	}

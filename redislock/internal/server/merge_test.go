@@ -10,14 +10,14 @@ import (
 	"time"
 
 	"github.com/pawl-lock/pawl/driver"
-	"github.com/pawl-lock/pawl/internal/task"
+	"github.com/pawl-lock/pawl/internal/drivers/driverkit"
 	"github.com/pawl-lock/pawl/redislock/internal/wire"
 )
 
 // Requests beyond the limit collect by their shared arguments, and one that is abandoned before it is sent is left out.
 func TestBatches(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s := &Server{Life: task.NewLifetime(t.Context())}
+		s := &Server{Life: driverkit.NewLifetime(t.Context())}
 		s.topology.found.Store(&findings{mode: single, at: driver.Now()})
 		s.merger.inFlight = wire.MaxInFlight
 		script, errs := &Script{perRequest: 1}, make(chan error, 4)

@@ -11,8 +11,8 @@ import (
 	"time"
 
 	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/drivers/driverkit"
 	"github.com/pawl-lock/pawl/internal/outcome"
-	"github.com/pawl-lock/pawl/internal/task"
 	"github.com/pawl-lock/pawl/redislock/internal/wire"
 )
 
@@ -183,7 +183,7 @@ func (s *Server) awaitProbe(ctx context.Context, key string) error {
 	case <-ctx.Done():
 		err = fmt.Errorf("redis: no response: %w", context.Cause(ctx))
 	case <-s.Life.Done():
-		err = task.ErrClosed
+		err = driverkit.ErrClosed
 	}
 	return outcome.NotApplied(err)
 }

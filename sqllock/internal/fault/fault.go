@@ -21,6 +21,7 @@ import (
 
 	"github.com/pawl-lock/pawl/driver"
 	"github.com/pawl-lock/pawl/fence/sqltx"
+	"github.com/pawl-lock/pawl/internal/drivers/driverkit"
 	"github.com/pawl-lock/pawl/internal/drivers/sqlerr"
 	"github.com/pawl-lock/pawl/internal/task"
 )
@@ -174,7 +175,7 @@ func Of(err error) (f Fault) {
 	default:
 		// ErrBadConn does not prove that nothing was sent: lib/pq returns it for a connection that ends at any time.
 		f.Conflict = errors.Is(err, ErrConflict)
-		f.ConnLost = !dialFailed(err) && task.IsAny(err, io.EOF, io.ErrUnexpectedEOF, syscall.ECONNRESET,
+		f.ConnLost = !dialFailed(err) && driverkit.IsAny(err, io.EOF, io.ErrUnexpectedEOF, syscall.ECONNRESET,
 			syscall.EPIPE, mysql.ErrInvalidConn, sqldriver.ErrBadConn, ErrReconnected)
 	}
 	f.NotApplied = f.NotApplied || dialFailed(err)

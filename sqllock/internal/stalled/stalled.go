@@ -18,6 +18,7 @@ import (
 	"time"
 
 	"github.com/pawl-lock/pawl/fence/sqltx"
+	"github.com/pawl-lock/pawl/internal/drivers/driverkit"
 	"github.com/pawl-lock/pawl/internal/task"
 )
 
@@ -48,13 +49,13 @@ const (
 
 // Terminator ends stalled sessions on behalf of one driver. The methods of a nil Terminator do nothing.
 type Terminator struct {
-	life *task.Lifetime
+	life *driverkit.Lifetime
 	db   *sql.DB
 	busy atomic.Bool
 }
 
 // New returns a Terminator for PostgreSQL, and nil for the other databases.
-func New(life *task.Lifetime, db *sql.DB, dialect sqltx.Dialect) *Terminator {
+func New(life *driverkit.Lifetime, db *sql.DB, dialect sqltx.Dialect) *Terminator {
 	if dialect != sqltx.PostgreSQL {
 		return nil
 	}

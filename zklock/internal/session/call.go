@@ -7,6 +7,7 @@ import (
 
 	"github.com/go-zookeeper/zk"
 
+	"github.com/pawl-lock/pawl/internal/drivers/driverkit"
 	"github.com/pawl-lock/pawl/internal/task"
 )
 
@@ -68,7 +69,7 @@ func call[T any](ctx context.Context, request func() (T, error)) (T, error) {
 func callIdempotent[T any](ctx context.Context, request func() (T, error)) (T, error) {
 	for retries := 0; ; retries++ {
 		v, err := call(ctx, request)
-		if !ResponseLost(err) && !task.IsAny(err, zk.ErrNoServer, zk.ErrSessionMoved) {
+		if !ResponseLost(err) && !driverkit.IsAny(err, zk.ErrNoServer, zk.ErrSessionMoved) {
 			return v, err
 		}
 		backoff := task.Backoff(10*time.Millisecond, 500*time.Millisecond, retries)

@@ -7,7 +7,7 @@ import (
 	"github.com/go-zookeeper/zk"
 
 	"github.com/pawl-lock/pawl/driver"
-	"github.com/pawl-lock/pawl/internal/task"
+	"github.com/pawl-lock/pawl/internal/drivers/driverkit"
 )
 
 // ErrInFlight says that a caller has stopped waiting for a request, which may still be applied.
@@ -15,7 +15,7 @@ var ErrInFlight = errors.New("has no response yet")
 
 // ResponseLost reports whether a request failed because its connection ended. It may have been applied.
 func ResponseLost(err error) bool {
-	return task.IsAny(err, zk.ErrConnectionClosed, zk.ErrClosing, zk.ErrSessionExpired)
+	return driverkit.IsAny(err, zk.ErrConnectionClosed, zk.ErrClosing, zk.ErrSessionExpired)
 }
 
 // saslRequired is how the library reports SESSIONCLOSEDREQUIRESASLAUTH, for which it has no error value.

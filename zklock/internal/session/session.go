@@ -23,7 +23,7 @@ import (
 
 	"github.com/go-zookeeper/zk"
 
-	"github.com/pawl-lock/pawl/internal/task"
+	"github.com/pawl-lock/pawl/internal/drivers/driverkit"
 )
 
 // Config describes the connection of a Session.
@@ -44,14 +44,14 @@ type Session struct {
 	transport *transport // nil: conn is borrowed
 	timeout   func() time.Duration
 	acl       []zk.ACL
-	life      *task.Lifetime // ends with Close
+	life      *driverkit.Lifetime // ends with Close
 
 	watches    watches
-	recentDirs task.Seen // directories that probably exist
+	recentDirs driverkit.Seen // directories that probably exist
 }
 
 func newSession(acl []zk.ACL) *Session {
-	s := &Session{acl: acl, life: task.NewLifetime(context.Background())}
+	s := &Session{acl: acl, life: driverkit.NewLifetime(context.Background())}
 	s.watches = watches{s: s, set: map[Target]*watch{}, missing: map[string]bool{}}
 	return s
 }

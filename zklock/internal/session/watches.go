@@ -11,6 +11,7 @@ import (
 	"github.com/go-zookeeper/zk"
 
 	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/drivers/driverkit"
 	"github.com/pawl-lock/pawl/internal/task"
 )
 
@@ -37,17 +38,17 @@ type watches struct {
 type watch struct {
 	registered  bool // the server has it
 	polled      bool // watches.poll runs for it
-	subscribers map[*task.Notifier]struct{}
+	subscribers map[*driverkit.Notifier]struct{}
 }
 
 // Subscribe reads t like [Session.Read], and notifies n once, of the next change. The creation of a missing node is
 // reported only if t is its children.
-func (s *Session) Subscribe(ctx context.Context, t Target, n *task.Notifier) (Content, error) {
+func (s *Session) Subscribe(ctx context.Context, t Target, n *driverkit.Notifier) (Content, error) {
 	ws := &s.watches
 	ws.mu.Lock()
 	w := ws.set[t]
 	if w == nil {
-		w = &watch{subscribers: map[*task.Notifier]struct{}{}}
+		w = &watch{subscribers: map[*driverkit.Notifier]struct{}{}}
 		ws.set[t] = w
 	}
 	w.subscribers[n] = struct{}{}
@@ -162,7 +163,7 @@ func (ws *watches) forward(events <-chan zk.Event) {
 }
 
 // IsSubscribed reports whether n has a subscription to t that has not fired yet.
-func (s *Session) IsSubscribed(t Target, n *task.Notifier) (ok bool) {
+func (s *Session) IsSubscribed(t Target, n *driverkit.Notifier) (ok bool) {
 	ws := &s.watches
 	ws.mu.Lock()
 	defer ws.mu.Unlock()
@@ -173,7 +174,7 @@ func (s *Session) IsSubscribed(t Target, n *task.Notifier) (ok bool) {
 }
 
 // Unsubscribe ends n's subscription to t, if it has one.
-func (s *Session) Unsubscribe(t Target, n *task.Notifier) {
+func (s *Session) Unsubscribe(t Target, n *driverkit.Notifier) {
 	ws := &s.watches
 	ws.mu.Lock()
 	defer ws.mu.Unlock()

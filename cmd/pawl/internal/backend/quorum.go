@@ -12,8 +12,8 @@ import (
 
 	"github.com/pawl-lock/pawl/driver"
 	"github.com/pawl-lock/pawl/internal/drivers/ballot"
+	"github.com/pawl-lock/pawl/internal/drivers/driverkit"
 	"github.com/pawl-lock/pawl/internal/drivers/storeurl"
-	"github.com/pawl-lock/pawl/internal/task"
 	"github.com/pawl-lock/pawl/redislock"
 	"github.com/pawl-lock/pawl/redlock"
 )
@@ -116,7 +116,7 @@ func members(raw string) (urls []string, maxTTL time.Duration, err error) {
 type member struct {
 	addr string
 	open func(ctx context.Context) (*redislock.Driver, error)
-	life *task.Lifetime
+	life *driverkit.Lifetime
 
 	connecting sync.Mutex
 	mu         sync.Mutex
@@ -129,7 +129,7 @@ type member struct {
 const memberBackoff = time.Second // after a failed connection
 
 func newMember(addr string, open func(context.Context) (*redislock.Driver, error)) *member {
-	return &member{addr: addr, open: open, life: task.NewLifetime(context.Background())}
+	return &member{addr: addr, open: open, life: driverkit.NewLifetime(context.Background())}
 }
 
 func (m *member) get(ctx context.Context) (*redislock.Driver, error) {
@@ -165,13 +165,13 @@ func (m *member) get(ctx context.Context) (*redislock.Driver, error) {
 	})
 	if !started {
 		m.connecting.Unlock()
-		return nil, task.ErrClosed
+		return nil, driverkit.ErrClosed
 	}
 	select {
 	case err := <-done:
 		return d, err
 	case <-ctx.Done():
-		return nil, task.OpenError(ctx, fmt.Errorf("%w: redis at %s: %w", driver.ErrNotDone, m.addr, context.Cause(ctx)))
+		return nil, driverkit.OpenError(ctx, fmt.Errorf("%w: redis at %s: %w", driver.ErrNotDone, m.addr, context.Cause(ctx)))
 	}
 }
 

@@ -16,7 +16,7 @@ import (
 	"github.com/pawl-lock/pawl"
 	"github.com/pawl-lock/pawl/cmd/pawl/internal/console"
 	"github.com/pawl-lock/pawl/internal/command/watch"
-	"github.com/pawl-lock/pawl/internal/task"
+	"github.com/pawl-lock/pawl/internal/drivers/driverkit"
 )
 
 // entry is one lock, as ls and inspect print it in JSON.
@@ -103,7 +103,7 @@ func (g *globals) ls(ctx context.Context, out io.Writer, prefix string, asJSON b
 	var found []pawl.Info
 	var incomplete error // It is reported after the names that could be read.
 	for i, err := range locks.List(ctx, prefix) {
-		if errors.Is(err, task.ErrIncomplete) && len(found) > 0 {
+		if errors.Is(err, driverkit.ErrIncomplete) && len(found) > 0 {
 			incomplete = r.target.failure(err)
 			break
 		}

@@ -9,7 +9,7 @@ import (
 	"github.com/pawl-lock/pawl"
 	"github.com/pawl-lock/pawl/cmd/pawl/internal/backend"
 	"github.com/pawl-lock/pawl/driver"
-	"github.com/pawl-lock/pawl/internal/task"
+	"github.com/pawl-lock/pawl/internal/drivers/driverkit"
 )
 
 // reader is the driver of the commands that show locks. It creates nothing in the backend, and shows one that pawl has
@@ -19,14 +19,14 @@ type reader struct {
 	target target
 	unused atomic.Bool // a call found no tables or no directory
 
-	life *task.Lifetime // ends with Close
+	life *driverkit.Lifetime // ends with Close
 
 	mu chan struct{} // a mutex that a context can stop waiting for
 	d  driver.Driver
 }
 
 func (g *globals) newReader(t target) *reader {
-	return &reader{g: g, target: t, life: task.NewLifetime(context.Background()), mu: make(chan struct{}, 1)}
+	return &reader{g: g, target: t, life: driverkit.NewLifetime(context.Background()), mu: make(chan struct{}, 1)}
 }
 
 // read connects to the chosen backend, for a command that only shows locks.

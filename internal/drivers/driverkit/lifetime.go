@@ -1,4 +1,4 @@
-package task
+package driverkit
 
 import (
 	"context"
@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/task"
 )
 
 // Lifetime belongs to a driver: a context that ends at Close, and the goroutines that Close waits for.
@@ -126,7 +127,7 @@ func (l *Lifetime) Relay(ctx context.Context, changes <-chan struct{}, stop func
 		for ctx.Err() == nil && l.Err() == nil {
 			select {
 			case <-changes:
-				Wake(ticks)
+				task.Wake(ticks)
 			case <-ctx.Done():
 			case <-l.Done():
 			}

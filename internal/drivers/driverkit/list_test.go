@@ -1,4 +1,4 @@
-package task_test
+package driverkit_test
 
 import (
 	"errors"
@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"github.com/pawl-lock/pawl/driver"
-	"github.com/pawl-lock/pawl/internal/task"
+	"github.com/pawl-lock/pawl/internal/drivers/driverkit"
 )
 
 // list lists the held names "0" to "199", of which those fail for which fails returns an error.
@@ -20,7 +20,7 @@ func list(fails func(name string) error) (listed []string, errs []error) {
 	inspect := func(name string) (driver.Record, error) {
 		return driver.Record{Name: name, Holds: make([]driver.HeldBy, 1)}, fails(name)
 	}
-	for r, err := range task.List(func() ([]string, error) { return names, nil }, inspect) {
+	for r, err := range driverkit.List(func() ([]string, error) { return names, nil }, inspect) {
 		if err != nil {
 			errs = append(errs, err)
 		} else if len(errs) == 0 {
@@ -36,7 +36,7 @@ func TestUnreadableNameEndsNoListing(t *testing.T) {
 		if len(listed) != 199 || slices.Contains(listed, "3") {
 			t.Errorf("%v: %d names were listed before the error, want all but one", failure, len(listed))
 		}
-		if len(errs) != 1 || !errors.Is(errs[0], failure) || !errors.Is(errs[0], task.ErrIncomplete) {
+		if len(errs) != 1 || !errors.Is(errs[0], failure) || !errors.Is(errs[0], driverkit.ErrIncomplete) {
 			t.Errorf("%v: the errors are %v", failure, errs)
 		}
 	}
@@ -45,7 +45,7 @@ func TestUnreadableNameEndsNoListing(t *testing.T) {
 func TestOutageEndsAListing(t *testing.T) {
 	var reads atomic.Int64
 	_, errs := list(func(string) error { reads.Add(1); return driver.ErrNotDone })
-	if reads.Load() != 64 || len(errs) != 1 || errors.Is(errs[0], task.ErrIncomplete) {
+	if reads.Load() != 64 || len(errs) != 1 || errors.Is(errs[0], driverkit.ErrIncomplete) {
 		t.Errorf("%d reads, and the errors %v", reads.Load(), errs)
 	}
 }

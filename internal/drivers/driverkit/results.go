@@ -1,4 +1,4 @@
-package task
+package driverkit
 
 import (
 	"cmp"
@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/task"
 )
 
 // ListResults implements driver.ResultStore.ListResults for a backend that lists names but reads results one by one. It
@@ -25,7 +26,7 @@ func ListResults(names func() ([]string, error), read func(string) (driver.Resul
 		var unread error
 		for some := range slices.Chunk(all, 64) {
 			results, errs := make([]driver.Result, len(some)), make([]error, len(some))
-			Each(some, len(some), func(i int, name string) { results[i], errs[i] = read(name) })
+			task.Each(some, len(some), func(i int, name string) { results[i], errs[i] = read(name) })
 			if !slices.ContainsFunc(errs, answered) {
 				yield(driver.Result{}, errs[0])
 				return

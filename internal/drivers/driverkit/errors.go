@@ -1,4 +1,4 @@
-package task
+package driverkit
 
 import (
 	"context"

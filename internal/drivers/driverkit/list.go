@@ -1,4 +1,4 @@
-package task
+package driverkit
 
 import (
 	"cmp"
@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/task"
 )
 
 // ErrIncomplete marks the error with which a listing ends that has yielded every entry that it could read.
@@ -33,7 +34,7 @@ func List(names func() ([]string, error), inspect func(string) (driver.Record, e
 		var unread error
 		for some := range slices.Chunk(all, 64) {
 			records, errs := make([]driver.Record, len(some)), make([]error, len(some))
-			Each(some, len(some), func(i int, name string) { records[i], errs[i] = inspect(name) })
+			task.Each(some, len(some), func(i int, name string) { records[i], errs[i] = inspect(name) })
 			if !slices.ContainsFunc(errs, IsAboutOneEntry) {
 				yield(driver.Record{}, errs[0])
 				return
