@@ -11,8 +11,10 @@ import (
 	"github.com/pawl-lock/pawl/driver"
 	"github.com/pawl-lock/pawl/internal/drivers/driverkit"
 	"github.com/pawl-lock/pawl/internal/outcome"
-	"github.com/pawl-lock/pawl/internal/task"
 )
+
+// This file sends one request of a waiter and classifies its outcome. A request whose outcome is unknown is repeated or
+// withdrawn, since the backend may have granted it.
 
 // attemptResult says what became of one attempt to acquire a lock.
 type attemptResult uint8
@@ -201,16 +203,6 @@ func (c *core) finishOwnCleanup(ctx context.Context, w *waiter) bool {
 	return true
 }
 
-// requestTimeout bounds one request of w. It doubles after each failure, because the backend may be slow.
-func (w *waiter) requestTimeout(now driver.Instant) time.Duration {
-	d := w.t.c.opts.requestTimeout()
-	if w.try {
-		return min(d, tryTimeout/2) // leave time for the cleanup
-	}
-	deadline := cmp.Or(w.retryDeadline, w.sent.Add(w.t.c.opts.TTL))
-	return task.Backoff(d, max(deadline.Sub(now), 50*time.Millisecond), w.failures)
-}
-
 // requestDeadline returns the driver.Request.Deadline of w.
 func (w *waiter) requestDeadline() driver.Instant {
 	if w.try {
@@ -280,35 +272,4 @@ func (c *core) abandon(ctx context.Context, w *waiter) error {
 	w.abandoned = true
 	w.signalIfOutOfTime(ctx)
 	return c.waitErrorLocked(ctx, w)
-}
-
-// onLateGrantLocked handles a grant whose caller has left. The hold passes to the next waiter, or is released.
-func (c *core) onLateGrantLocked(ctx context.Context, w *waiter, after *deferred) {
-	h := w.detachPendingLocked()
-	c.endWaitLocked(ctx, w)
-	next := w.q.heir(h, driver.Now())
-	if next == nil {
-		c.cleanUpLocked(h)
-		return
-	}
-	c.grantLocked(h, next, after)
-	next.wake()
-}
-
-// heir returns the waiter that may have h, a granted hold that no lease has used, or nil.
-func (q *localQueue) heir(h *hold, now driver.Instant) *waiter {
-	switch {
-	case strictlyOrdered(h.Kind), h.Kind == driver.Once, h.client.opts.MinHold > 0:
-		return nil
-	case h.revokedEarly, !h.hasHalfItsValidity(now):
-		return nil
-	}
-	if w := q.contender; w == nil || w.state != requesting {
-		return q.successor(h, now)
-	}
-	// Requests for a shared lock are sent side by side, and the contender will have a response of its own.
-	if w := q.nextLock(now); w != nil && h.suits(w.t) && h.suits(q.contender.t) {
-		return w
-	}
-	return nil
 }

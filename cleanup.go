@@ -10,6 +10,9 @@ import (
 	"github.com/pawl-lock/pawl/internal/task"
 )
 
+// This file removes, in the background, what the client may have left in the backend. Its workers and its backlog are
+// bounded, so that an outage cannot exhaust the process.
+
 const (
 	// maxCleanupWorkers limits concurrent cleanup requests. Retries use at most half of the workers, so that a shard
 	// that is down does not delay first attempts on the others.

@@ -13,6 +13,8 @@ import (
 	"github.com/pawl-lock/pawl/internal/client/holdsonly"
 )
 
+// This file serves operators: it shows who holds a lock and who waits, and force-releases a hold.
+
 // Holder describes a holder or a waiter, for people. No locking decision depends on it.
 type Holder struct {
 	Label, Host, Note string

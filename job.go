@@ -17,6 +17,9 @@ import (
 	"github.com/pawl-lock/pawl/internal/task"
 )
 
+// This file keeps the history of a scheduled job. It has the calls that read the history, then its stored format, and
+// then the recorder that writes it.
+
 // Job is the history of a [Schedule]. It is kept in the backend, so it is the same on every node.
 type Job struct {
 	Name        string

@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"sync/atomic"
 	"time"
 
 	"github.com/pawl-lock/pawl/driver"
@@ -13,6 +14,8 @@ import (
 	"github.com/pawl-lock/pawl/internal/client/resultjson"
 	"github.com/pawl-lock/pawl/internal/drivers/driverkit"
 )
+
+// This file implements Once, a lock whose release stores a result. It also encodes, reads and deletes those results.
 
 // Once runs fn for key, unless a run in this or another process was recorded within the last window. It then returns
 // the result of that run, which is stored as JSON. Callers that arrive during a run wait for it, as [Mutex.Lock] waits.
@@ -102,6 +105,37 @@ func (t *target) hasRecord(ctx context.Context, value []byte) bool {
 	l.abort()
 	done, ok := errors.AsType[*driver.DoneError](err)
 	return ok && bytes.Equal(done.Value, value)
+}
+
+// storedResult is what the release of a Once or of a tick stores.
+type storedResult struct {
+	keep     time.Duration
+	value    []byte
+	short    []byte      // the value's own marker, or nil; see resultjson.Short
+	replaced atomic.Bool // the backend rejected the value, so a marker was stored instead
+}
+
+// marker returns what is stored in place of the value if that is too large.
+func (r *storedResult) marker() []byte {
+	if r.short != nil {
+		return r.short
+	}
+	return tooLargeMarker(len(r.value))
+}
+
+// replaceValue puts a marker in place of a value that the backend has rejected. It returns false if r is nil, or if the
+// marker is no shorter, so that size cannot be the reason.
+func (r *storedResult) replaceValue() bool {
+	if r == nil || r.replaced.Load() {
+		return false
+	}
+	marker := r.marker()
+	if len(marker) >= len(r.value) {
+		return false
+	}
+	r.value = marker
+	r.replaced.Store(true)
+	return true
 }
 
 // noResultPrefix begins the value of a run that is recorded without its result; the reason follows. It is not JSON, so

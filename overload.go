@@ -3,18 +3,19 @@ package pawl
 import (
 	"container/heap"
 	"context"
-	"time"
 
 	"github.com/pawl-lock/pawl/driver"
 )
 
+// This file chooses the next waiter of a lock that is overloaded.
+//
 // If callers arrive faster than a lock serves them, the oldest waiter is always about to time out. A queue that served
 // it first would acquire the lock only for callers that can no longer use it. So once a Lock has run out of time, the
 // queue passes over waiters that are late, which means that they have used half of their time.
 //
 //   - A waiter without a deadline is never late, so nobody overtakes it.
 //   - A waiter never overtakes a heavier one: a writer, or a request for more permits.
-//
+
 // Order of arrival is tried again when the queue is empty, and after overloadPeriods times the wait that ran out.
 // Otherwise the timeouts of waiters that were passed over would prolong the overload that a single delay has begun.
 const overloadPeriods = 4
@@ -176,41 +177,4 @@ func (h *lateWaiters) Pop() any {
 	(*h)[last] = nil
 	*h = (*h)[:last]
 	return w
-}
-
-// maxInFlight limits concurrent requests for one semaphore or read lock.
-const maxInFlight = 32
-
-// A grant is slow if it takes longer than slowFactor times the fastest one, plus slowMargin.
-const (
-	slowFactor = 3
-	slowMargin = 10 * time.Millisecond
-)
-
-// fastestDecay is about how many lone requests replace the fastest time.
-const fastestDecay = 64
-
-// window limits the concurrent requests of a localQueue. Some backends apply the requests for one name one after
-// another. There each further request only delays the others, and its waiter cannot take a hand-off meanwhile. So the
-// window is halved after a slow grant, and grows by one after any other. The zero window is maxInFlight.
-type window struct {
-	fastest time.Duration
-	closed  int32 // how far it is below maxInFlight
-}
-
-func (w *window) size() int32 { return maxInFlight - w.closed }
-
-// observe records how long a request took that was granted at once.
-func (w *window) observe(took time.Duration) {
-	if w.fastest == 0 || took < w.fastest {
-		w.fastest = took
-	}
-	if w.size() == 1 { // the backend itself may have become slower, as after a failover
-		w.fastest += (took - w.fastest) / fastestDecay
-	}
-	size := min(w.size()+1, maxInFlight)
-	if took > slowFactor*w.fastest+slowMargin {
-		size = max(w.size()/2, 1)
-	}
-	w.closed = maxInFlight - size
 }

@@ -8,6 +8,10 @@ import (
 	"github.com/pawl-lock/pawl/driver"
 )
 
+// This file has the local queue of a name, and chooses the next waiter. After every change, dispatchLocked takes
+// waiters from localQueue.next, and advanceLocked decides whether each gets a lease, fails, sends a request or keeps
+// waiting.
+
 // localQueue has the waiters and the holds that one client has for one name. It exists while there are any.
 type localQueue struct {
 	key          queueKey
@@ -35,13 +39,6 @@ type localQueue struct {
 	full         bool  // the backend refused the last new request, so concurrent ones would be refused too
 
 	lastContended driver.Instant // as lastHeld, for refusals that only lost conflicts; they do not apply to a TryLock
-}
-
-// outage is a period in which the requests for a name fail.
-type outage struct {
-	since     driver.Instant
-	err       error // the most recent one
-	throttled bool  // the backend works but is busy, so a TryLock retries for all of its time
 }
 
 type queueKey struct {
@@ -382,18 +379,6 @@ func (c *core) setStateLocked(w *waiter, s waiterState) {
 		q.permits += w.t.permits
 	}
 }
-
-// observeRefusal records that w.held is true now.
-func (q *localQueue) observeRefusal(w *waiter) {
-	if w.contended {
-		q.lastContended = driver.Now()
-	} else {
-		q.lastHeld = driver.Now()
-	}
-}
-
-// lastBusy returns when a Lock was last known to have to wait: for a holder, or because it lost conflicts.
-func (q *localQueue) lastBusy() driver.Instant { return max(q.lastHeld, q.lastContended) }
 
 // add records that the backend has granted h.
 func (q *localQueue) add(h *hold) {

@@ -1,15 +1,16 @@
 package pawl
 
 import (
-	"cmp"
 	"context"
 	"errors"
-	"sync/atomic"
 	"time"
 
 	"github.com/pawl-lock/pawl/driver"
 	"github.com/pawl-lock/pawl/internal/task"
 )
+
+// This file does the work of Unlock. Lease.end cancels the lease, decideLocked chooses what happens to its hold, and
+// release removes the hold from the backend.
 
 // endReason says why a lease ends.
 type endReason uint8
@@ -30,37 +31,6 @@ const (
 	doSetAside                   // it waits for the response to the contender's request, and then passes to a waiter
 	doRelease                    // it is removed from the backend
 )
-
-// storedResult is what the release of a Once or of a tick stores.
-type storedResult struct {
-	keep     time.Duration
-	value    []byte
-	short    []byte      // the value's own marker, or nil; see resultjson.Short
-	replaced atomic.Bool // the backend rejected the value, so a marker was stored instead
-}
-
-// marker returns what is stored in place of the value if that is too large.
-func (r *storedResult) marker() []byte {
-	if r.short != nil {
-		return r.short
-	}
-	return tooLargeMarker(len(r.value))
-}
-
-// replaceValue puts a marker in place of a value that the backend has rejected. It returns false if r is nil, or if the
-// marker is no shorter, so that size cannot be the reason.
-func (r *storedResult) replaceValue() bool {
-	if r == nil || r.replaced.Load() {
-		return false
-	}
-	marker := r.marker()
-	if len(marker) >= len(r.value) {
-		return false
-	}
-	r.value = marker
-	r.replaced.Store(true)
-	return true
-}
 
 // releaseTimeout bounds Unlock, and a renewal, on a backend that does not respond.
 const releaseTimeout = 3 * time.Second
@@ -225,6 +195,18 @@ func (c *core) applyLocked(h *hold, action holdAction, now driver.Instant) {
 	}
 }
 
+// releaseContextLocked returns the context for the release of h, or nil if the action is another one. It times out
+// after releaseTimeout or at the deadline of h, whichever is first, but not in less than 100 ms.
+func (c *core) releaseContextLocked(h *hold, a holdAction, now driver.Instant) (context.Context, context.CancelFunc) {
+	if a != doRelease {
+		return nil, nil
+	}
+	if d := max(h.deadline.Sub(now), 100*time.Millisecond); d < releaseTimeout {
+		return context.WithTimeout(context.Background(), d)
+	}
+	return c.sharedTimeoutLocked(releaseTimeout), func() {}
+}
+
 // releaseDone lets the next local waiter, and Close, proceed after a release.
 func (c *core) releaseDone(h *hold) {
 	c.mu.Lock()
@@ -318,147 +300,4 @@ func (h *hold) driverEnd() driver.End {
 		return driver.End{Last: h.lastToken, Keep: r.keep, Value: r.value}
 	}
 	return driver.End{Last: h.lastToken, Keep: h.minHoldLeft()}
-}
-
-// A hold passes from one local waiter to the next until its fencing tokens or its time slice are used up. Then it is
-// released, so that other processes can acquire the lock (lock cohorting: Dice, Marathe and Shavit, PPoPP 2012).
-const maxSpan = 1024
-
-// mayHandOff reports whether h can serve one more lease. It needs a token, more than half of its validity, and the rest
-// of its time slice. A hold that may linger can exceed the slice.
-func (h *hold) mayHandOff(now driver.Instant) bool {
-	return h.handOffs > 0 && h.hasHalfItsValidity(now) && (h.withinSlice(now) || h.mayLinger())
-}
-
-func (h *hold) withinSlice(now driver.Instant) bool { return h.q != nil && now < h.sliceEnd() }
-
-func (h *hold) sliceEnd() driver.Instant { return h.start.Add(cmp.Or(h.client.opts.Slice, h.q.slice)) }
-
-// startSliceLocked sets the default time slice of q at a grant.
-func (c *core) startSliceLocked(q *localQueue, now driver.Instant) {
-	waited := now.Sub(cmp.Or(q.refusedSince, now))
-	q.slice = defaultSlice(c.latency.roundTrip(), waited)
-	q.refusedSince = 0
-}
-
-func (h *hold) hasHalfItsValidity(now driver.Instant) bool {
-	return 2*h.deadline.Sub(now) > h.client.opts.validity(h.TTL)
-}
-
-func (h *hold) mayLinger() bool { return h.client.opts.Linger > 0 && !h.wanted && !h.Kind.Shared() }
-
-// acceptsLease reports whether a new lease would not conflict with those that use h.
-func (h *hold) acceptsLease() bool {
-	return h.state == lingering || h.state == active && h.Kind == driver.Read
-}
-
-// suits reports whether h is the hold that t would request.
-func (h *hold) suits(t *target) bool {
-	return t.equivalent(&target{c: h.client, kind: h.Kind, permits: h.Permits})
-}
-
-// successor returns the waiter that a hand-off of h would go to, or nil.
-func (q *localQueue) successor(h *hold, now driver.Instant) *waiter {
-	w := q.contender // of a shared lock; it is ahead of the queued waiters
-	if w == nil {
-		w = q.nextLock(now)
-	}
-	if w == nil || w.state == requesting || !h.suits(w.t) {
-		return nil
-	}
-	return w
-}
-
-// hasLockWaiter reports whether a Lock waits, or a request is in flight.
-func (q *localQueue) hasLockWaiter() bool { return q.contender != nil || q.locks.head != nil }
-
-// handOffLocked gives w a lease on h.
-func (c *core) handOffLocked(h *hold, w *waiter, now driver.Instant) {
-	h.state = active
-	if h.Kind != driver.Read { // readers share a token
-		h.lastToken++
-		h.handOffs--
-		var endAt driver.Instant
-		if d := h.client.opts.MaxHold; d > 0 {
-			endAt = now.Add(d)
-		}
-		c.setEndLocked(h, endAt)
-	}
-	c.finishLocked(w, h.newLease(nil, h.lastToken, now), nil)
-}
-
-// contenderInFlightWants reports whether h, the permits of a semaphore, could go to the contender if its request were
-// not in flight. With work that is shorter than a round trip it always is, so h must wait for the response.
-func (q *localQueue) contenderInFlightWants(h *hold) bool {
-	w := q.contender
-	return h.Kind == driver.Permits && w != nil && !w.try && w.state == requesting && h.suits(w.t)
-}
-
-// setAsideLocked lets h linger until handOffSparesLocked, at most for the rest of its slice.
-func (c *core) setAsideLocked(h *hold) {
-	h.state = lingering
-	h.q.spares = append(h.q.spares, h)
-	c.setEndLocked(h, h.sliceEnd())
-}
-
-// handOffSparesLocked hands off or releases the holds that were set aside, unless a request is still in flight for them.
-func (c *core) handOffSparesLocked(q *localQueue) {
-	if len(q.spares) == 0 || q.contender != nil && q.contender.state == requesting {
-		return
-	}
-	now := driver.Now()
-	for _, h := range q.spares {
-		if h.state != lingering { // its slice has ended, or it was lost
-			continue
-		}
-		w := q.successor(h, now)
-		if w == nil || c.closed || !h.mayHandOff(now) {
-			c.stopLingeringLocked(h)
-			continue
-		}
-		c.handOffLocked(h, w, now)
-		w.wake()
-	}
-	q.spares = nil
-}
-
-// stopLingeringLocked releases a lingering hold in the background.
-func (c *core) stopLingeringLocked(h *hold) {
-	c.deactivateLocked(h, releasing)
-	c.cleanUpLocked(h)
-}
-
-// A handover to another process leaves a lock idle for two or three round trips. So the time slice for hand-offs is
-// measured in round trips, unless Options.Slice sets it.
-const (
-	sliceRoundTrips = 10
-	minSlice        = 5 * time.Millisecond
-	maxSlice        = 250 * time.Millisecond
-
-	// A process that has waited for longer than this many slices takes a shorter one: many processes want the lock.
-	fullSliceWait = 6
-)
-
-// defaultSlice returns the time slice of a hold for which its process has waited in the backend's queue.
-func defaultSlice(roundTrip, waited time.Duration) time.Duration {
-	slice := min(sliceRoundTrips*roundTrip, maxSlice)
-	if limit := fullSliceWait * slice; waited > limit {
-		slice = slice * limit / waited
-	}
-	return max(slice, minSlice)
-}
-
-// latency estimates the round trip to the backend from the time that releases take. An acquisition is no measure: it
-// may need several requests, or none if a notification has granted it. The zero latency is 0.
-type latency struct{ nanos atomic.Int64 }
-
-func (l *latency) roundTrip() time.Duration { return time.Duration(l.nanos.Load()) }
-
-// observe records the time of a release. The estimate falls at once, and at most doubles, since one slow response says
-// little.
-func (l *latency) observe(took time.Duration) {
-	if last := l.roundTrip(); last > 0 {
-		took = min(took, 2*last)
-	}
-	l.nanos.Store(int64(took))
 }

@@ -10,9 +10,11 @@ import (
 
 	"github.com/pawl-lock/pawl/driver"
 	"github.com/pawl-lock/pawl/internal/client/plan"
-	"github.com/pawl-lock/pawl/internal/drivers/driverkit"
 	"github.com/pawl-lock/pawl/internal/task"
 )
+
+// This file has the Schedule and the loop of Run. The loop chooses a tick (missed.go), sleeps until it is due, acquires
+// it (tick.go), runs the function (turn.go) and stores the outcome (job.go).
 
 // Plan says when a job is due. cronlock.Parse returns the Plan of a cron expression.
 //
@@ -148,79 +150,21 @@ func sleepUntil(ctx context.Context, t time.Time) bool {
 	return ctx.Err() == nil
 }
 
-// firstTick returns the tick at which a node starts, which may have passed.
-func (s *Schedule) firstTick(ctx context.Context) (time.Time, error) {
-	if tick, ok := s.plan.(plan.Single); ok {
-		return time.Time(tick), nil
-	}
-	now := time.Now()
-	latest := plan.Last(s.plan, now)
-	next := s.plan.Next(now)
-	if latest.IsZero() && next.IsZero() {
-		s.c.warn("pawl: the plan of a scheduled job has no ticks", "lock", s.name)
-	}
-	if err := s.checkZone(ctx, next); driverkit.Permanent(err) { // claim repeats the check if the backend has failed
-		return next, err
-	}
-	switch {
-	case latest.IsZero():
-		return next, nil
-	case s.periodic && !s.opts.SkipMissed:
-		return latest, nil
-	case s.isBeingRun(ctx, latest): // Its node may be about to stop, as in a rolling deployment.
-		return latest, nil
-	case s.opts.SkipMissed:
-		return next, nil
-	}
-	first := next
-	err := s.retry(ctx, latest, func() error {
-		ran, err := s.ranBefore(ctx, latest)
-		if ran {
-			first = latest
+// runTick returns when some node has run or skipped tick, or when it is superseded.
+func (s *Schedule) runTick(ctx context.Context, tick time.Time, history *recorder, fn func(context.Context) error) error {
+	retried := false
+	return s.retry(ctx, tick, func() error {
+		turn, err := s.await(ctx, tick, retried)
+		retried = true
+		if errors.Is(err, driver.ErrDone) {
+			return nil
 		}
-		return err
+		if err != nil {
+			return err
+		}
+		return s.runTurn(ctx, turn, history, fn)
 	})
-	return first, err
 }
-
-// isBeingRun reports whether the history shows a run of tick in progress. It returns false if that cannot be read.
-func (s *Schedule) isBeingRun(ctx context.Context, tick time.Time) bool {
-	ctx, cancel := context.WithTimeout(ctx, min(historyTimeout, time.Until(s.deadline(tick))))
-	defer cancel()
-	job, _ := s.c.Job(ctx, s.name)
-	return job.Running != nil && job.Running.Tick.Equal(tick)
-}
-
-// nextTick returns the tick that a node turns to when it has finished with tick.
-func (s *Schedule) nextTick(tick time.Time) (time.Time, error) {
-	now := time.Now()
-	switch next := s.plan.Next(tick); {
-	case next.IsZero():
-		return next, nil
-	case !next.After(tick):
-		return next, invalid("schedule %q: %v", s.name, plan.ErrStuck)
-	case next.After(now):
-		return next, nil
-	case s.opts.SkipMissed:
-		return s.plan.Next(now), nil
-	default:
-		if latest := plan.Last(s.plan, now); latest.After(next) {
-			return latest, nil
-		}
-		return next, nil
-	}
-}
-
-// deadline returns when tick is superseded: when the next tick is due on every node. The last tick of a plan is
-// superseded when its record may have expired.
-func (s *Schedule) deadline(tick time.Time) time.Time {
-	if next := s.plan.Next(tick); !next.IsZero() {
-		return next.Add(s.opts.Jitter)
-	}
-	return tick.Add(lastTickRetention)
-}
-
-func (s *Schedule) superseded(tick time.Time) bool { return time.Now().After(s.deadline(tick)) }
 
 // retry calls f until it succeeds or tick is superseded. It returns an error only if that must end Run.
 func (s *Schedule) retry(ctx context.Context, tick time.Time, f func() error) error {
@@ -241,20 +185,4 @@ func (s *Schedule) retry(ctx context.Context, tick time.Time, f func() error) er
 		}
 	}
 	return nil
-}
-
-// runTick returns when some node has run or skipped tick, or when it is superseded.
-func (s *Schedule) runTick(ctx context.Context, tick time.Time, history *recorder, fn func(context.Context) error) error {
-	retried := false
-	return s.retry(ctx, tick, func() error {
-		turn, err := s.await(ctx, tick, retried)
-		retried = true
-		if errors.Is(err, driver.ErrDone) {
-			return nil
-		}
-		if err != nil {
-			return err
-		}
-		return s.runTurn(ctx, turn, history, fn)
-	})
 }

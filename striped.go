@@ -10,6 +10,8 @@ import (
 	"github.com/pawl-lock/pawl/driver"
 )
 
+// This file implements Striped on ordinary mutexes, one for each segment.
+
 // Striped is a name split into n segments, each a [Mutex] of its own. It is created by [Client.Striped], has no state,
 // and is safe for concurrent use. Use it for a resource that is too contended for one lock and can be split, such as
 // the stock of a flash sale in n rows. Up to n holders work at once, and a sharded backend spreads the segments over

@@ -7,6 +7,9 @@ import (
 	"github.com/pawl-lock/pawl/driver"
 )
 
+// This file makes the contexts of waits and requests. A request has a timeout and its caller's values, but never its
+// caller's cause.
+
 // sharedTimeout is a context with a timeout that many requests use. A context with a timer for each request would add
 // nine allocations and a third of the processor time to BenchmarkCycle.
 type sharedTimeout struct {
@@ -31,18 +34,6 @@ func (c *core) sharedTimeoutLocked(d time.Duration) context.Context {
 		c.timeouts[d] = t
 	}
 	return t.ctx
-}
-
-// releaseContextLocked returns the context for the release of h, or nil if the action is another one. It times out
-// after releaseTimeout or at the deadline of h, whichever is first, but not in less than 100 ms.
-func (c *core) releaseContextLocked(h *hold, a holdAction, now driver.Instant) (context.Context, context.CancelFunc) {
-	if a != doRelease {
-		return nil, nil
-	}
-	if d := max(h.deadline.Sub(now), 100*time.Millisecond); d < releaseTimeout {
-		return context.WithTimeout(context.Background(), d)
-	}
-	return c.sharedTimeoutLocked(releaseTimeout), func() {}
 }
 
 // withTimeout is context.WithTimeoutCause with the cause errNoResponse. It is cheaper if ctx never ends.
@@ -85,14 +76,6 @@ func (m *mergedContext) Value(key any) any {
 		return v
 	}
 	return m.values.Value(key)
-}
-
-// forever is the longest duration that the client computes with. Longer ones are cut to it, so that no sum overflows.
-const forever = 100 * 365 * 24 * time.Hour
-
-// ceilMillis rounds d, which is not negative, up to whole milliseconds. The result is at most forever.
-func ceilMillis(d time.Duration) time.Duration {
-	return (min(d, forever) + time.Millisecond - 1).Truncate(time.Millisecond)
 }
 
 // requestContext is the context of one request of a waiter.

@@ -13,6 +13,9 @@ import (
 	"github.com/pawl-lock/pawl/internal/task"
 )
 
+// This file has one run of a scheduled function: it calls the function, classifies the outcome, and then records or
+// releases the tick.
+
 // mutexCleanupTimeout is how long a node that gives up a tick waits for the cleanup of its request for the job's mutex.
 const mutexCleanupTimeout = time.Second
 

@@ -8,6 +8,9 @@ import (
 	"github.com/pawl-lock/pawl/internal/task"
 )
 
+// This file has the waiter, which is one call of Lock or TryLock: its states, its lists, and its position in the
+// backend's queue.
+
 // waiterState says what the goroutine of a waiter does next. See target.obtain for the loop.
 //
 //	              may send                         granted, rejected, a TryLock is refused,

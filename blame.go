@@ -1,0 +1,188 @@
+package pawl
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/drivers/driverkit"
+)
+
+// This file chooses the error of a wait that its context has ended: ErrHeld if other holders took the time, and
+// ErrUnavailable if the backend did. Callers skip work after the first and raise alarms after the second, so the choice
+// must not depend on whether a request happened to be in flight.
+
+// observeRefusal records that w.held is true now.
+func (q *localQueue) observeRefusal(w *waiter) {
+	if w.contended {
+		q.lastContended = driver.Now()
+	} else {
+		q.lastHeld = driver.Now()
+	}
+}
+
+// lastBusy returns when a Lock was last known to have to wait: for a holder, or because it lost conflicts.
+func (q *localQueue) lastBusy() driver.Instant { return max(q.lastHeld, q.lastContended) }
+
+// endWaitLocked finishes w because ctx has ended.
+func (c *core) endWaitLocked(ctx context.Context, w *waiter) {
+	c.finishLocked(w, nil, c.waitErrorLocked(ctx, w))
+	w.signalIfOutOfTime(ctx)
+}
+
+// waitErrorLocked returns the error of a wait that ctx has ended.
+func (c *core) waitErrorLocked(ctx context.Context, w *waiter) error {
+	if o := w.q.outage; o != nil && w.q.exclusive == nil { // earlier responses are out of date
+		return wrap("lock", w.t.name, driverkit.Unavailable(withCause(ctx, o.err)))
+	}
+	switch e, cause := c.knownHolderLocked(w), context.Cause(ctx); {
+	case e != nil && cause != errNoResponse:
+		e.cause = cause
+		return e
+	case e != nil && e.Here: // a TryLock has timed out, but a local lease needs no confirmation
+		return e
+	}
+	return w.timeoutErrorLocked(ctx)
+}
+
+// timeoutErrorLocked returns the error of a wait that ctx ended between two holders or before the backend responded. It
+// is blamed on whichever took most of the wait: other holders or the backend. The timeout of a TryLock is
+// always the backend's, since a TryLock waits for no holder.
+func (w *waiter) timeoutErrorLocked(ctx context.Context) error {
+	cause := context.Cause(ctx)
+	switch {
+	case cause != errNoResponse && w.waitedForHolders(driver.Now()):
+		return &HeldError{Name: w.t.name, Waiters: -1, cause: cause}
+	case ctx.Err() != context.DeadlineExceeded:
+		return &interruptedError{wrap("lock", w.t.name, cause)}
+	}
+	return &interruptedError{wrap("lock", w.t.name, fmt.Errorf("%w: %w", ErrUnavailable, cause))}
+}
+
+// These limit how long a lock may be without a known holder while it passes to the next one.
+const (
+	handoverRoundTrips = 4
+	maxHandover        = time.Second
+)
+
+// waitedForHolders reports whether the lock was held for most of the wait of w, or is in the middle of a handover.
+func (w *waiter) waitedForHolders(now driver.Instant) bool {
+	lastHeld := w.q.lastBusy()
+	if w.try {
+		lastHeld = w.q.lastHeld
+	}
+	if lastHeld == 0 {
+		return false
+	}
+	unknownFor := now.Sub(lastHeld)
+	if unknownFor < lastHeld.Sub(w.since) {
+		return true
+	}
+	return !w.try && unknownFor < min(handoverRoundTrips*w.t.c.latency.roundTrip(), maxHandover)
+}
+
+// interruptedError marks the error of a wait that its context ended while neither a holder nor a failure was known.
+type interruptedError struct{ error }
+
+func (e *interruptedError) Unwrap() error { return e.error }
+
+// knownHolderLocked describes who holds the lock or is ahead of w, as far as this client knows without a request. It
+// returns nil if it knows of nobody.
+func (c *core) knownHolderLocked(w *waiter) *HeldError {
+	q, last := w.q, w.held
+	if o := q.contender; last == nil && o != nil && (!w.try || q.outage == nil && !o.contended) {
+		last = o.held
+	}
+	if h := q.exclusive; h != nil && h.state == active {
+		o := &h.client.opts
+		by := Holder{Label: o.Holder, Host: c.host, Note: o.Note, PID: pid, Token: h.lastToken, Permits: h.Permits,
+			hold: h.Hold}
+		return &HeldError{Name: w.t.name, Holder: by, Remaining: max(h.deadline.Until(), 0), Waiters: -1, Here: true}
+	}
+	if last == nil {
+		return nil
+	}
+	return &HeldError{Name: w.t.name, Holder: holderOf(last.By), Remaining: last.Remaining, Waiters: last.Ahead,
+		Here: c.isLocalLocked(w.t.name, last.By.ID)}
+}
+
+// failIfHeldLocked ends the TryLock of w if the lock is known to be held.
+func (c *core) failIfHeldLocked(w *waiter) bool {
+	e := c.knownHolderLocked(w)
+	if e != nil {
+		c.finishLocked(w, nil, e)
+	}
+	return e != nil
+}
+
+// isLocalLocked reports whether a hold that the backend named belongs to a lease of this client. A hold that was lost,
+// or that remains only for MinHold, does not.
+func (c *core) isLocalLocked(name, id string) bool {
+	if !strings.HasPrefix(id, c.id) || c.cleanups.byID[id] != nil {
+		return false
+	}
+	for _, q := range c.queuesOfLocked(name) {
+		if q.holds > 0 {
+			return true
+		}
+	}
+	return false
+}
+
+// lockSequence acquires the locks of one call of All or Striped.Any, which share a deadline. The deadline may pass
+// during a request for a free lock although the call has spent its time on another one. That is contention, and not a
+// backend that fails to respond.
+type lockSequence struct {
+	total, held time.Duration // spent on all locks, and on those that had another holder
+	name        string        // the last of those
+}
+
+func (s *lockSequence) lock(ctx context.Context, t *target) (*Lease, error) {
+	return s.measure(t, func() (*Lease, error) { return t.Lock(ctx) })
+}
+
+func (s *lockSequence) tryLock(ctx context.Context, t *target) (*Lease, error) {
+	return s.measure(t, func() (*Lease, error) { return t.TryLock(ctx) })
+}
+
+// measure calls acquire, and adds up the time that it takes.
+func (s *lockSequence) measure(t *target, acquire func() (*Lease, error)) (*Lease, error) {
+	begin := driver.Now()
+	l, err := acquire()
+	took := driver.Now().Sub(begin)
+	s.total += took
+	if errors.Is(err, ErrHeld) || l != nil && l.wasHeldSince(begin) {
+		s.held += took
+		s.name = t.name
+	}
+	return l, err
+}
+
+// addHeld counts d as a wait for t, which is known to have had another holder.
+func (s *lockSequence) addHeld(t *target, d time.Duration) {
+	s.total += d
+	s.held += d
+	s.name = t.name
+}
+
+// blame returns err, or a *HeldError if err only says that ctx has ended and other holders took most of the time.
+func (s *lockSequence) blame(ctx context.Context, err error) error {
+	if ctx.Err() == nil || 2*s.held <= s.total {
+		return err
+	}
+	if _, ok := errors.AsType[*interruptedError](err); !ok {
+		return err
+	}
+	return &HeldError{Name: s.name, Waiters: -1, cause: context.Cause(ctx)}
+}
+
+// wasHeldSince reports whether the lock of l is known to have had another holder after t.
+func (l *Lease) wasHeldSince(t driver.Instant) bool {
+	c := l.h.client.core
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return l.h.q != nil && l.h.q.lastBusy() > t
+}

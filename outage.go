@@ -1,0 +1,179 @@
+package pawl
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"time"
+
+	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/drivers/driverkit"
+	"github.com/pawl-lock/pawl/internal/task"
+)
+
+// This file decides how long to retry while the backend fails. The waiters of a name share one outage, and each has its
+// own backoff and retry period. Election.Run and Schedule.Run retry beyond that, with a failureLog.
+
+const (
+	minBackoff     = 20 * time.Millisecond // between requests while the backend fails
+	maxBackoff     = time.Second
+	tryRetryPeriod = 500 * time.Millisecond // how long a TryLock retries failed requests
+)
+
+// outage is a period in which the requests for a name fail.
+type outage struct {
+	since     driver.Instant
+	err       error // the most recent one
+	throttled bool  // the backend works but is busy, so a TryLock retries for all of its time
+}
+
+// onFailedLocked lets w retry after a backoff. Once the outage has lasted for the retry period of w, or of a waiter
+// behind it, that waiter fails.
+func (c *core) onFailedLocked(ctx context.Context, w *waiter, result attemptResult, err error) {
+	q, now := w.q, driver.Now()
+	if w.held == nil || !w.keepsPosition {
+		w.detachPendingLocked() // it has no position to clean up
+	}
+	if ctx.Err() != nil && !w.abandoned { // the caller ended the request, so it shows no outage
+		c.endWaitLocked(ctx, w)
+		return
+	}
+	if w.abandoned && errors.Is(err, context.Canceled) { // by abandonedTimeout
+		err = errNoResponse
+	}
+	if w.pending == nil {
+		w.held = nil // it has lost its position, so the last response is out of date
+	}
+	if q.outage == nil {
+		q.outage = &outage{since: w.sent, err: err}
+	}
+	if _, ok := errors.AsType[throttledError](err); ok || errors.Is(err, driverkit.ErrContended) {
+		q.outage.throttled = true
+	}
+	if err != errCleanupPending { // otherwise the earlier error says more
+		q.outage.err = err
+	}
+	if now.Sub(q.outage.since) >= longWait {
+		w.t.c.failures.report(q.outage.err)
+	}
+	e := wrap("lock", w.t.name, driverkit.Unavailable(q.outage.err))
+	for _, list := range [...]*waitList{&q.locks, &q.tries} {
+		for o := list.firstQueued(); o != nil && o.retryTimeLeft(now) <= 0; o = list.firstQueued() {
+			c.finishLocked(o, nil, e)
+			o.wake()
+		}
+	}
+	left := w.retryTimeLeft(now)
+	w.retryDeadline = now.Add(left)
+	if left > 0 {
+		w.delay = task.Jitter(task.Backoff(minBackoff, min(maxBackoff, left), w.failures))
+		w.failures++
+		if q.tries.head != nil {
+			w.delay = min(w.delay, tryRetryPeriod/4) // they wait for the next response
+		}
+		c.setStateLocked(w, sleeping)
+		return
+	}
+	if result == unknown {
+		e = &UnknownError{Op: "lock", Name: w.t.name, FreeBy: time.Now().Add(w.t.c.opts.TTL), Err: q.outage.err}
+	}
+	c.finishLocked(w, nil, e)
+}
+
+// throttledError is the error of a request that the backend has told to wait, such as an HTTP 429.
+type throttledError interface {
+	error
+	RetryDelay() time.Duration
+}
+
+// retryPeriod returns how long w retries in the current outage of its queue.
+func (w *waiter) retryPeriod() time.Duration {
+	switch {
+	case !w.try:
+		return w.t.c.opts.TTL
+	case w.q.outage.throttled:
+		return min(w.t.c.opts.TTL, tryTimeout)
+	}
+	return min(w.t.c.opts.TTL, tryRetryPeriod)
+}
+
+// retryTimeLeft returns what remains of w's retry period in the current outage.
+func (w *waiter) retryTimeLeft(now driver.Instant) time.Duration {
+	return w.retryPeriod() - now.Sub(max(w.q.outage.since, w.since))
+}
+
+// requestTimeout bounds one request of w. It doubles after each failure, because the backend may be slow.
+func (w *waiter) requestTimeout(now driver.Instant) time.Duration {
+	d := w.t.c.opts.requestTimeout()
+	if w.try {
+		return min(d, tryTimeout/2) // leave time for the cleanup
+	}
+	deadline := cmp.Or(w.retryDeadline, w.sent.Add(w.t.c.opts.TTL))
+	return task.Backoff(d, max(deadline.Sub(now), 50*time.Millisecond), w.failures)
+}
+
+// failureLog logs the backend errors of a loop that retries for ever and so has no caller to return them to. It
+// also decides which errors end the loop.
+type failureLog struct {
+	logLimiter
+	c         *Client
+	msg, name string
+
+	// Guarded by core.mu.
+	worked      bool           // the backend has decided a request of the loop
+	deniedSince driver.Instant // the first ErrDenied since then; 0: none
+}
+
+// withFailureLog returns a copy of c that logs msg while the backend keeps failing its requests.
+func (c *Client) withFailureLog(msg, name string) *Client {
+	logging := *c
+	logging.failures = &failureLog{c: c, msg: msg, name: name}
+	return &logging
+}
+
+// report logs err unless it has logged recently. f may be nil. It may be called with core.mu held.
+func (f *failureLog) report(err error) {
+	if f != nil && f.allow() {
+		f.c.warn(f.msg, "lock", f.name, "err", err)
+	}
+}
+
+// maxDenial is how long a loop that has worked before retries ErrDenied. A backend may deny access for a moment while
+// credentials are rotated or its authorization service restarts.
+const maxDenial = 30 * time.Second
+
+// onResponseLocked records that the backend has decided a request of the loop. f may be nil.
+func (f *failureLog) onResponseLocked() {
+	if f != nil {
+		f.worked = true
+		f.deniedSince = 0
+	}
+}
+
+// denialStart returns when the current denial began, or 0.
+func (f *failureLog) denialStart() driver.Instant {
+	f.c.mu.Lock()
+	defer f.c.mu.Unlock()
+	return f.deniedSince
+}
+
+// continueDenial records that the denial which began at start has not ended, although other requests had a response.
+func (f *failureLog) continueDenial(start driver.Instant) {
+	f.c.mu.Lock()
+	defer f.c.mu.Unlock()
+	f.deniedSince = start
+}
+
+// final reports whether err must end the loop.
+func (f *failureLog) final(err error) bool {
+	if !errors.Is(err, ErrDenied) {
+		return driverkit.Permanent(err)
+	}
+	f.c.mu.Lock()
+	defer f.c.mu.Unlock()
+	now := driver.Now()
+	if f.deniedSince == 0 {
+		f.deniedSince = now
+	}
+	return !f.worked || now.Sub(f.deniedSince) >= maxDenial
+}
