@@ -128,7 +128,7 @@ func enterFailure(err error) (attemptResult, error) {
 // repeatsRequest reports whether w sends the same request again after the unknown outcome err. Only a fair waiter or a
 // candidate that is already queued does, to keep its position. A request that was granted or barred has none.
 func (w *waiter) repeatsRequest(err error) bool {
-	return w.ordered && w.held != nil && !driverkit.IsAny(err, errLateGrant, errGrantInDoubt, driverkit.ErrBarred)
+	return w.ordered && w.refusal.exists() && !driverkit.IsAny(err, errLateGrant, errGrantInDoubt, driverkit.ErrBarred)
 }
 
 // withdrawPending turns the pending request of w, whose outcome is unknown, into a cleanup. It makes the first attempt
@@ -208,7 +208,7 @@ func (w *waiter) requestDeadline() driver.Instant {
 	if w.try {
 		return 0
 	}
-	return cmp.Or(w.deadline, w.sent.Add(forever))
+	return cmp.Or(w.urgency.deadline, w.sent.Add(forever))
 }
 
 // A request that is sent while other Lock calls wait serves them too. If it ended with its caller's context, a queue

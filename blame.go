@@ -1,6 +1,7 @@
 package pawl
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -15,17 +16,37 @@ import (
 // ErrUnavailable if the backend did. Callers skip work after the first and raise alarms after the second, so the choice
 // must not depend on whether a request happened to be in flight.
 
-// observeRefusal records that w.held is true now.
-func (q *localQueue) observeRefusal(w *waiter) {
-	if w.contended {
-		q.lastContended = driver.Now()
+// busyTimes is what a localQueue knows about when its lock was busy. An instant of 0 means never.
+type busyTimes struct {
+	lastHeld      driver.Instant // when the lock was last known to have a holder that excludes the waiters
+	lastContended driver.Instant // as lastHeld, for refusals that only lost conflicts; they do not apply to a TryLock
+	refusedSince  driver.Instant // the first refusal of a Lock since the last grant
+}
+
+// observeHolder records that the lock had a holder at the given time.
+func (b *busyTimes) observeHolder(at driver.Instant) { b.lastHeld = at }
+
+// observeRefusal records that r is true now.
+func (b *busyTimes) observeRefusal(r refusal) {
+	if r.contended {
+		b.lastContended = driver.Now()
 	} else {
-		q.lastHeld = driver.Now()
+		b.lastHeld = driver.Now()
 	}
 }
 
-// lastBusy returns when a Lock was last known to have to wait: for a holder, or because it lost conflicts.
-func (q *localQueue) lastBusy() driver.Instant { return max(q.lastHeld, q.lastContended) }
+// last returns when a Lock was last known to have to wait: for a holder, or because it lost conflicts.
+func (b *busyTimes) last() driver.Instant { return max(b.lastHeld, b.lastContended) }
+
+// startWait records that the client has waited in the backend's queue since sent, unless it was waiting already.
+func (b *busyTimes) startWait(sent driver.Instant) { b.refusedSince = cmp.Or(b.refusedSince, sent) }
+
+// endWait records a grant, and returns how long the client has waited for it in the backend's queue.
+func (b *busyTimes) endWait(now driver.Instant) time.Duration {
+	waited := now.Sub(cmp.Or(b.refusedSince, now))
+	b.refusedSince = 0
+	return waited
+}
 
 // endWaitLocked finishes w because ctx has ended.
 func (c *core) endWaitLocked(ctx context.Context, w *waiter) {
@@ -70,9 +91,9 @@ const (
 
 // waitedForHolders reports whether the lock was held for most of the wait of w, or is in the middle of a handover.
 func (w *waiter) waitedForHolders(now driver.Instant) bool {
-	lastHeld := w.q.lastBusy()
+	lastHeld := w.q.busy.last()
 	if w.try {
-		lastHeld = w.q.lastHeld
+		lastHeld = w.q.busy.lastHeld
 	}
 	if lastHeld == 0 {
 		return false
@@ -92,9 +113,9 @@ func (e *interruptedError) Unwrap() error { return e.error }
 // knownHolderLocked describes who holds the lock or is ahead of w, as far as this client knows without a request. It
 // returns nil if it knows of nobody.
 func (c *core) knownHolderLocked(w *waiter) *HeldError {
-	q, last := w.q, w.held
-	if o := q.contender; last == nil && o != nil && (!w.try || q.outage == nil && !o.contended) {
-		last = o.held
+	q, last := w.q, w.refusal.held
+	if o := q.contender; last == nil && o != nil && (!w.try || q.outage == nil && !o.refusal.contended) {
+		last = o.refusal.held
 	}
 	if h := q.exclusive; h != nil && h.state == active {
 		o := &h.client.opts
@@ -184,5 +205,5 @@ func (l *Lease) wasHeldSince(t driver.Instant) bool {
 	c := l.h.client.core
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return l.h.q != nil && l.h.q.lastBusy() > t
+	return l.h.q != nil && l.h.q.busy.last() > t
 }

@@ -88,10 +88,10 @@ func (c *core) count(t *testing.T) {
 			}
 		}
 		leaving := lq.holds - holds[lq] // they count too
-		if requests != lq.inFlight || leaving < 0 || permits[lq] > lq.permits || leaving == 0 &&
+		if requests != lq.window.inFlight || leaving < 0 || permits[lq] > lq.permits || leaving == 0 &&
 			permits[lq] != lq.permits {
 			t.Errorf("%v: %d requests, %d holds, %d permits, but it counts %d, %d, %d",
-				k, requests, holds[lq], permits[lq], lq.inFlight, lq.holds, lq.permits)
+				k, requests, holds[lq], permits[lq], lq.window.inFlight, lq.holds, lq.permits)
 		}
 		if lq.contender == nil && lq.exclusive == nil && lq.locks.firstQueued() != nil {
 			t.Errorf("%v: somebody waits with nobody ahead", k)

@@ -125,9 +125,8 @@ func (h *hold) sliceEnd() driver.Instant { return h.start.Add(cmp.Or(h.client.op
 
 // startSliceLocked sets the default time slice of q at a grant.
 func (c *core) startSliceLocked(q *localQueue, now driver.Instant) {
-	waited := now.Sub(cmp.Or(q.refusedSince, now))
+	waited := q.busy.endWait(now)
 	q.slice = defaultSlice(c.latency.roundTrip(), waited)
-	q.refusedSince = 0
 }
 
 // defaultSlice returns the time slice of a hold for which its process has waited in the backend's queue.

@@ -198,6 +198,16 @@ func (c *core) expireLocked(h *hold, now driver.Instant, after *deferred) {
 	}
 }
 
+// lose ends l, and all other leases of its hold, as lost.
+func (l *Lease) lose(why Reason) {
+	c := l.h.client.core
+	var after deferred
+	c.mu.Lock()
+	c.loseLocked(l.h, why, nil, &after)
+	c.mu.Unlock()
+	after.run()
+}
+
 // loseLocked cancels all leases of h and lets the next local waiter send a request. It does not release h, since its
 // holder may still be working: that is left to Unlock.
 func (c *core) loseLocked(h *hold, why Reason, err error, after *deferred) {
@@ -214,7 +224,7 @@ func (c *core) loseLocked(h *hold, why Reason, err error, after *deferred) {
 	}
 	backendFailed := why == Expired && !h.client.opts.NoKeepalive
 	if q := h.q; q != nil && q.exclusive == h && h.leases != nil && !backendFailed {
-		q.lastHeld = driver.Now()
+		q.busy.observeHolder(driver.Now())
 	}
 	c.unblockQueueLocked(h)
 	if h.leases == nil {

@@ -93,29 +93,6 @@ func (c *core) infoOf(r driver.Record) Info {
 	return i
 }
 
-// addLocalWaiters adds to i the waiters of this client that the backend has not counted.
-func (c *core) addLocalWaiters(i *Info) {
-	counted, listed := i.Waiters >= 0, len(i.Line) == i.Waiters
-	add := func(list *waitList) {
-		for w := list.head; w != nil; w = w.next {
-			if counted && w.keepsPosition {
-				continue
-			}
-			i.Waiters = max(i.Waiters, 0) + 1
-			if o := &w.t.c.opts; listed && len(i.Line) < driver.MaxLine {
-				i.Line = append(i.Line, Holder{Label: o.Holder, Host: c.host, Note: o.Note, PID: pid,
-					Since: time.Now().Add(w.since.Until())})
-			}
-		}
-	}
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	for _, q := range c.queuesOfLocked(i.Name) {
-		add(&q.locks)
-		add(&q.ordered)
-	}
-}
-
 func (c *Client) inspector(op string) (driver.Inspector, error) {
 	if i, ok := c.d.(driver.Inspector); ok {
 		return i, nil

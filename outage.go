@@ -27,11 +27,43 @@ type outage struct {
 	throttled bool  // the backend works but is busy, so a TryLock retries for all of its time
 }
 
+// record adds a failed request to o.
+func (o *outage) record(err error) {
+	if _, ok := errors.AsType[throttledError](err); ok || errors.Is(err, driverkit.ErrContended) {
+		o.throttled = true
+	}
+	if err != errCleanupPending { // otherwise the earlier error says more
+		o.err = err
+	}
+}
+
+// throttledError is the error of a request that the backend has told to wait, such as an HTTP 429.
+type throttledError interface {
+	error
+	RetryDelay() time.Duration
+}
+
+// retryState is the backoff of one waiter. It is zero while the backend works.
+type retryState struct {
+	failures int            // consecutive failed requests
+	deadline driver.Instant // when the waiter stops retrying
+}
+
+func (r *retryState) reset() { *r = retryState{} }
+
+// backOff counts a failure, and returns the delay before the next request. left is the rest of the retry period.
+func (r *retryState) backOff(now driver.Instant, left time.Duration) time.Duration {
+	delay := task.Jitter(task.Backoff(minBackoff, min(maxBackoff, left), r.failures))
+	r.failures++
+	r.deadline = now.Add(left)
+	return delay
+}
+
 // onFailedLocked lets w retry after a backoff. Once the outage has lasted for the retry period of w, or of a waiter
 // behind it, that waiter fails.
 func (c *core) onFailedLocked(ctx context.Context, w *waiter, result attemptResult, err error) {
 	q, now := w.q, driver.Now()
-	if w.held == nil || !w.keepsPosition {
+	if !w.refusal.exists() || !w.keepsPosition {
 		w.detachPendingLocked() // it has no position to clean up
 	}
 	if ctx.Err() != nil && !w.abandoned { // the caller ended the request, so it shows no outage
@@ -42,17 +74,12 @@ func (c *core) onFailedLocked(ctx context.Context, w *waiter, result attemptResu
 		err = errNoResponse
 	}
 	if w.pending == nil {
-		w.held = nil // it has lost its position, so the last response is out of date
+		w.refusal.forget() // it has lost its position, so the last response is out of date
 	}
 	if q.outage == nil {
 		q.outage = &outage{since: w.sent, err: err}
 	}
-	if _, ok := errors.AsType[throttledError](err); ok || errors.Is(err, driverkit.ErrContended) {
-		q.outage.throttled = true
-	}
-	if err != errCleanupPending { // otherwise the earlier error says more
-		q.outage.err = err
-	}
+	q.outage.record(err)
 	if now.Sub(q.outage.since) >= longWait {
 		w.t.c.failures.report(q.outage.err)
 	}
@@ -63,11 +90,8 @@ func (c *core) onFailedLocked(ctx context.Context, w *waiter, result attemptResu
 			o.wake()
 		}
 	}
-	left := w.retryTimeLeft(now)
-	w.retryDeadline = now.Add(left)
-	if left > 0 {
-		w.delay = task.Jitter(task.Backoff(minBackoff, min(maxBackoff, left), w.failures))
-		w.failures++
+	if left := w.retryTimeLeft(now); left > 0 {
+		w.delay = w.retries.backOff(now, left)
 		if q.tries.head != nil {
 			w.delay = min(w.delay, tryRetryPeriod/4) // they wait for the next response
 		}
@@ -78,12 +102,6 @@ func (c *core) onFailedLocked(ctx context.Context, w *waiter, result attemptResu
 		e = &UnknownError{Op: "lock", Name: w.t.name, FreeBy: time.Now().Add(w.t.c.opts.TTL), Err: q.outage.err}
 	}
 	c.finishLocked(w, nil, e)
-}
-
-// throttledError is the error of a request that the backend has told to wait, such as an HTTP 429.
-type throttledError interface {
-	error
-	RetryDelay() time.Duration
 }
 
 // retryPeriod returns how long w retries in the current outage of its queue.
@@ -108,8 +126,8 @@ func (w *waiter) requestTimeout(now driver.Instant) time.Duration {
 	if w.try {
 		return min(d, tryTimeout/2) // leave time for the cleanup
 	}
-	deadline := cmp.Or(w.retryDeadline, w.sent.Add(w.t.c.opts.TTL))
-	return task.Backoff(d, max(deadline.Sub(now), 50*time.Millisecond), w.failures)
+	deadline := cmp.Or(w.retries.deadline, w.sent.Add(w.t.c.opts.TTL))
+	return task.Backoff(d, max(deadline.Sub(now), 50*time.Millisecond), w.retries.failures)
 }
 
 // failureLog logs the backend errors of a loop that retries for ever and so has no caller to return them to. It

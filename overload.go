@@ -3,6 +3,7 @@ package pawl
 import (
 	"container/heap"
 	"context"
+	"time"
 
 	"github.com/pawl-lock/pawl/driver"
 )
@@ -20,16 +21,33 @@ import (
 // Otherwise the timeouts of waiters that were passed over would prolong the overload that a single delay has begun.
 const overloadPeriods = 4
 
-// overload is the state of a localQueue from the first Lock that runs out of time until no Lock waits.
-type overload struct {
-	until  driver.Instant // when order of arrival applies again
-	cursor *waiter        // the first waiter that was not passed over, or nil
-	passed lateWaiters    // the waiters ahead of the cursor that are in the state queued
+// urgency is what the overload order knows about one waiter.
+type urgency struct {
+	// These are set before the waiter is queued, and never change.
+	deadline driver.Instant // of a Lock; 0 if it has none, and for a TryLock
+	waitOnly bool           // the deadline is that of Options.Wait, so it does not cover the caller's work
+
+	passed bool // it was passed over
+	index  int  // in overload.passed
 }
+
+// setDeadline records when ctx ends the wait.
+func (u *urgency) setDeadline(ctx context.Context) {
+	if at, ok := ctx.Deadline(); ok {
+		u.deadline = driver.Now().Add(min(time.Until(at), forever))
+		u.waitOnly = ctx.Value(waitOnlyKey{}) != nil
+	}
+}
+
+// limitsWork reports whether the caller has a deadline that also covers its work under the lock.
+func (u *urgency) limitsWork() bool { return u.deadline != 0 && !u.waitOnly }
+
+func (u *urgency) markPassed()    { u.passed = true }
+func (u *urgency) setIndex(i int) { u.index = i }
 
 // late reports whether w has used half of its time.
 func (w *waiter) late(now driver.Instant) bool {
-	return w.deadline != 0 && now.Sub(w.since) > w.deadline.Sub(now)
+	return w.urgency.deadline != 0 && now.Sub(w.since) > w.urgency.deadline.Sub(now)
 }
 
 // weight ranks waiters for the same name by how much of the lock they need.
@@ -40,31 +58,63 @@ func (w *waiter) weight() int {
 	return w.t.permits
 }
 
-// nextLock returns the Lock call to serve next among those in the state queued, or nil. It passes over each waiter only
-// once, so its amortized cost is that of a heap operation.
-func (q *localQueue) nextLock(now driver.Instant) *waiter {
-	o := q.overload
-	if o == nil || now >= o.until {
-		return q.locks.firstQueued()
-	}
-	for o.cursor != nil && o.cursor.late(now) {
+// overloadOrder detects the overload of a localQueue, and orders its Lock calls meanwhile. Its parts are pointers
+// because every held name has a queue, and few are overloaded.
+type overloadOrder struct {
+	overload *overload  // nil unless a Lock has run out of time since the queue last had no Lock calls
+	watched  *lateLease // may be nil
+}
+
+// overload is the state of a localQueue from the first Lock that runs out of time until no Lock waits.
+type overload struct {
+	until  driver.Instant // when order of arrival applies again
+	cursor *waiter        // the first waiter that was not passed over, or nil
+	passed lateWaiters    // the waiters ahead of the cursor that are in the state queued
+}
+
+// signalled reports whether there is an overload, even one whose period has passed.
+func (o *overloadOrder) signalled() bool { return o.overload != nil }
+
+// applies reports whether late waiters are passed over now.
+func (o *overloadOrder) applies(now driver.Instant) bool {
+	return o.signalled() && now < o.overload.until
+}
+
+// next returns the Lock call to serve next while o applies, or nil. It passes over each waiter only once, so its
+// amortized cost is that of a heap operation.
+func (o *overloadOrder) next(now driver.Instant) *waiter {
+	for o.overload.cursor != nil && o.overload.cursor.late(now) {
 		o.passOver()
 	}
-	w := o.cursor.firstQueued()
-	if len(o.passed) > 0 && (w == nil || w.weight() < o.passed[0].weight()) {
-		return o.passed[0]
+	timely := o.overload.cursor.firstQueued()
+	if len(o.overload.passed) == 0 {
+		return timely
 	}
-	return w
+	late := o.overload.passed[0]
+	if timely == nil || timely.weight() < late.weight() {
+		return late
+	}
+	return timely
+}
+
+// passOver moves the cursor past its waiter.
+func (o *overloadOrder) passOver() {
+	w := o.overload.cursor
+	o.overload.cursor = w.next
+	w.urgency.markPassed()
+	if w.state == queued {
+		heap.Push(&o.overload.passed, w)
+	}
 }
 
 // replacement returns the waiter that gets h in place of w, or nil. The contender w may have become late in the backend's
 // queue. Its work would be cut short, and may outlast the time slice, so that no hand-off follows.
 func (q *localQueue) replacement(w *waiter, h *hold) *waiter {
-	if q.overload == nil || q.contender != w || w.waitOnly || h.Kind == driver.Read {
+	if !q.order.signalled() || q.contender != w || !w.urgency.limitsWork() || h.Kind == driver.Read {
 		return nil
 	}
 	now := driver.Now()
-	if now >= q.overload.until || !w.late(now) {
+	if !q.order.applies(now) || !w.late(now) {
 		return nil
 	}
 	next := q.heir(h, now)
@@ -74,44 +124,52 @@ func (q *localQueue) replacement(w *waiter, h *hold) *waiter {
 	return next
 }
 
-// passOver moves the cursor past its waiter.
-func (o *overload) passOver() {
-	w := o.cursor
-	o.cursor = w.next
-	w.passed = true
-	if w.state == queued {
-		heap.Push(&o.passed, w)
+// onPush is called after the Lock call w has joined the queue.
+func (o *overloadOrder) onPush(w *waiter) {
+	if o.signalled() && o.overload.cursor == nil {
+		o.overload.cursor = w
 	}
 }
 
-// onStateChange keeps o.passed up to date. It is called before w gets the state s. o may be nil.
-func (o *overload) onStateChange(w *waiter, s waiterState) {
+// onUnlink is called before w leaves the queue.
+func (o *overloadOrder) onUnlink(w *waiter) {
+	if o.signalled() && o.overload.cursor == w {
+		o.overload.cursor = w.next
+	}
+}
+
+// onEmpty ends the overload, because no Lock waits.
+func (o *overloadOrder) onEmpty() { o.overload = nil }
+
+// onStateChange keeps overload.passed up to date. It is called before w gets the state s.
+func (o *overloadOrder) onStateChange(w *waiter, s waiterState) {
 	switch {
-	case o == nil || !w.passed:
+	case !o.signalled() || !w.urgency.passed:
 	case w.state == queued:
-		heap.Remove(&o.passed, w.index)
+		heap.Remove(&o.overload.passed, w.urgency.index)
 	case s == queued:
-		heap.Push(&o.passed, w)
+		heap.Push(&o.overload.passed, w)
 	}
 }
 
 // signalIfOutOfTime signals an overload if ctx, which has ended the wait of w, has reached its deadline.
 func (w *waiter) signalIfOutOfTime(ctx context.Context) {
-	if w.deadline != 0 && ctx.Err() == context.DeadlineExceeded {
-		w.q.signalOverload(w.since, w.deadline, driver.Now())
+	if w.urgency.deadline != 0 && ctx.Err() == context.DeadlineExceeded {
+		w.q.order.signal(&w.q.locks, w.since, w.urgency.deadline, driver.Now())
 	}
 }
 
-// signalOverload records that a Lock ran out of time: it arrived at since, and its deadline has passed.
-func (q *localQueue) signalOverload(since, deadline, now driver.Instant) {
-	if q.locks.head == nil {
+// signal records that a Lock ran out of time: it arrived at since, and its deadline has passed. locks has the calls
+// that still wait.
+func (o *overloadOrder) signal(locks *waitList, since, deadline, now driver.Instant) {
+	if locks.head == nil {
 		return
 	}
-	if q.overload == nil {
-		q.overload = &overload{cursor: q.locks.head}
+	if o.overload == nil {
+		o.overload = &overload{cursor: locks.head}
 	}
-	if now >= q.overload.until {
-		q.overload.until = now.Add(overloadPeriods * min(deadline.Sub(since), forever/overloadPeriods))
+	if now >= o.overload.until {
+		o.overload.until = now.Add(overloadPeriods * min(deadline.Sub(since), forever/overloadPeriods))
 	}
 }
 
@@ -123,28 +181,28 @@ type lateLease struct {
 	since, deadline driver.Instant
 }
 
-// watchIfLate watches l, the lease that w has just got, unless another one is watched.
-func (q *localQueue) watchIfLate(w *waiter, l *Lease) {
-	if w.deadline == 0 || w.waitOnly || q.locks.head == nil {
+// watchIfLate watches l, the lease that w has just got ahead of other Lock calls, unless another one is watched.
+func (o *overloadOrder) watchIfLate(w *waiter, l *Lease) {
+	if !w.urgency.limitsWork() {
 		return
 	}
-	if q.watched != nil && q.watched.lease.cause == nil {
+	if o.watched != nil && o.watched.lease.cause == nil {
 		return
 	}
 	if w.late(driver.Now()) {
-		q.watched = &lateLease{l, w.since, w.deadline}
+		o.watched = &lateLease{l, w.since, w.urgency.deadline}
 	}
 }
 
-// onLeaseEnd signals an overload if l is the watched lease, and has outlasted its caller's deadline. q may be nil.
-func (q *localQueue) onLeaseEnd(l *Lease, now driver.Instant) {
-	if q == nil || q.watched == nil || q.watched.lease != l {
+// onLeaseEnd signals an overload if l is the watched lease, and has outlasted its caller's deadline.
+func (o *overloadOrder) onLeaseEnd(locks *waitList, l *Lease, now driver.Instant) {
+	if o.watched == nil || o.watched.lease != l {
 		return
 	}
-	if now >= q.watched.deadline {
-		q.signalOverload(q.watched.since, q.watched.deadline, now)
+	if now >= o.watched.deadline {
+		o.signal(locks, o.watched.since, o.watched.deadline, now)
 	}
-	q.watched = nil
+	o.watched = nil
 }
 
 // lateWaiters is a heap. Its first element is the heaviest waiter, and among those the one with the most time left.
@@ -157,17 +215,18 @@ func (h lateWaiters) Less(i, j int) bool {
 	if a.weight() != b.weight() {
 		return a.weight() > b.weight()
 	}
-	return a.deadline > b.deadline
+	return a.urgency.deadline > b.urgency.deadline
 }
 
 func (h lateWaiters) Swap(i, j int) {
 	h[i], h[j] = h[j], h[i]
-	h[i].index, h[j].index = i, j
+	h[i].urgency.setIndex(i)
+	h[j].urgency.setIndex(j)
 }
 
 func (h *lateWaiters) Push(x any) {
 	w := x.(*waiter)
-	w.index = len(*h)
+	w.urgency.setIndex(len(*h))
 	*h = append(*h, w)
 }
 

@@ -14,31 +14,24 @@ import (
 
 // localQueue has the waiters and the holds that one client has for one name. It exists while there are any.
 type localQueue struct {
-	key          queueKey
-	locks        waitList       // Lock calls that share one position in the backend's queue
-	tries        waitList       // TryLock calls: they wait only for a response that is outstanding
-	ordered      waitList       // Lock calls that each have their own position
-	contender    *waiter        // sends requests on behalf of locks and tries
-	exclusive    *hold          // keeps all other local waiters from sending requests until it is removed
-	shared       *hold          // a read hold that new readers may join
-	spares       []*hold        // permits that wait for the contender's response; see contenderInFlightWants
-	outage       *outage        // nil while the backend responds
-	overload     *overload      // nil unless a Lock has run out of time since locks was last empty
-	watched      *lateLease     // may be nil
-	vacated      position       // of a contender that has just finished; it lasts until the end of dispatchLocked
-	lastHeld     driver.Instant // when the lock was last known to have a holder that excludes the waiters
-	refusedSince driver.Instant // the first refusal of a Lock since the last grant; 0: none
-	slice        time.Duration  // the default time slice, as of the last grant
-	permits      int            // held or requested
-	limit        int            // of a semaphore, as the backend last reported it; 0: unknown
-	window       window
-	holds        int32
-	inFlight     int32 // requests
-	trying       int32 // those of them that are for a TryLock
-	round        int32 // requests sent so far
-	full         bool  // the backend refused the last new request, so concurrent ones would be refused too
+	key       queueKey
+	locks     waitList      // Lock calls that share one position in the backend's queue
+	tries     waitList      // TryLock calls: they wait only for a response that is outstanding
+	ordered   waitList      // Lock calls that each have their own position
+	contender *waiter       // sends requests on behalf of locks and tries
+	exclusive *hold         // keeps all other local waiters from sending requests until it is removed
+	shared    *hold         // a read hold that new readers may join
+	spares    []*hold       // permits that wait for the contender's response; see contenderInFlightWants
+	outage    *outage       // nil while the backend responds
+	vacated   position      // of a contender that has just finished; it lasts until the end of dispatchLocked
+	slice     time.Duration // the default time slice, as of the last grant
+	permits   int           // held or requested
+	limit     int           // of a semaphore, as the backend last reported it; 0: unknown
+	holds     int32
 
-	lastContended driver.Instant // as lastHeld, for refusals that only lost conflicts; they do not apply to a TryLock
+	order  overloadOrder
+	window requestWindow
+	busy   busyTimes
 }
 
 type queueKey struct {
@@ -88,28 +81,35 @@ func (q *localQueue) listOf(w *waiter) *waitList {
 func (q *localQueue) push(w *waiter) {
 	list := q.listOf(w)
 	list.push(w)
-	if o := q.overload; o != nil && o.cursor == nil && list == &q.locks {
-		o.cursor = w
+	if list == &q.locks {
+		q.order.onPush(w)
 	}
 }
 
 // unlink removes w from its list.
 func (q *localQueue) unlink(w *waiter) {
-	if o := q.overload; o != nil && o.cursor == w {
-		o.cursor = w.next
-	}
+	q.order.onUnlink(w)
 	q.listOf(w).remove(w)
 	if q.locks.head == nil {
-		q.overload = nil
+		q.order.onEmpty()
 	}
 }
 
 // next returns the waiter of list, which is locks or tries, that is served next among those in the state queued.
 func (q *localQueue) next(list *waitList) *waiter {
-	if list == &q.locks && q.overload != nil {
+	if list == &q.locks && q.order.signalled() { // only then does the order depend on the clock
 		return q.nextLock(driver.Now())
 	}
 	return list.firstQueued()
+}
+
+// nextLock returns the Lock call to serve next among those in the state queued, or nil. That is the oldest one, except
+// in an overload.
+func (q *localQueue) nextLock(now driver.Instant) *waiter {
+	if q.order.applies(now) {
+		return q.order.next(now)
+	}
+	return q.locks.firstQueued()
 }
 
 // enqueue adds w to the queue of its name and returns its state.
@@ -123,7 +123,7 @@ func (c *core) enqueue(w *waiter) waiterState {
 	q := c.queueLocked(w.t.key())
 	w.q = q
 	w.since = driver.Now()
-	w.round = q.round
+	w.round = q.window.round
 	q.push(w)
 	switch {
 	case w.ordered:
@@ -152,7 +152,7 @@ func (c *core) wait(ctx context.Context, w *waiter) waiterState {
 	case ctx.Err() != nil:
 		c.endWaitLocked(ctx, w)
 	case inherited && !w.notified: // it was woken to set its timer
-		w.delay = max(w.pollAt.Until(), 1)
+		w.delay = max(w.refusal.pollAt.Until(), 1)
 		return sleeping
 	case w.state == sleeping:
 		c.startRequestLocked(w)
@@ -234,11 +234,11 @@ func (q *localQueue) mayRequest(w *waiter) bool {
 		return false
 	case q.contender == nil:
 		return true
-	case !t.kind.Shared() || q.contender.t.kind != t.kind || q.full || q.outage != nil:
+	case !t.kind.Shared() || q.contender.t.kind != t.kind || q.window.refused || q.outage != nil:
 		return false
-	case q.isOvertakenTry(w) && !q.yieldsToContender(w) && 2*q.trying < q.window.size():
+	case q.isOvertakenTry(w) && !q.yieldsToContender(w) && q.window.hasRoomForTry():
 		return true
-	case q.inFlight >= q.window.size():
+	case q.window.full():
 		return false
 	case t.kind == driver.Read: // a reader that can join the contender's hold waits for it
 		return q.shared != nil && !(t.c.opts.readersShare() && t.equivalent(q.contender.t))
@@ -275,7 +275,7 @@ func (q *localQueue) isExcludedTry(w *waiter) bool {
 		return false
 	}
 	localReader := q.shared != nil && q.shared.state == active
-	return localReader || q.lastHeld > w.since
+	return localReader || q.busy.lastHeld > w.since
 }
 
 // startRequestLocked makes w send a request.
@@ -286,14 +286,13 @@ func (c *core) startRequestLocked(w *waiter) {
 	}
 	w.keepsPosition = !w.try && (w.ordered || q.contender == w)
 	w.notified = false
-	w.pollAt = 0
+	w.refusal.markStale()
 	w.servesQueue = !w.try && !w.ordered && q.hasOtherLock(w)
 	w.span = q.span(w)
 	// Check before sending: the cleanup may finish while the request is in flight.
 	w.behindCleanup = w.try && c.cleanups.pendingBefore(w.t.name, w.since)
-	q.round++
-	w.round = q.round
 	c.setStateLocked(w, requesting)
+	w.round = q.window.round
 }
 
 // hasOtherLock reports whether q.locks has another waiter than w.
@@ -319,8 +318,8 @@ func (c *core) finishLocked(w *waiter, l *Lease, err error) {
 	q := w.q
 	w.lease, w.err = l, err
 	q.unlink(w)
-	if l != nil {
-		q.watchIfLate(w, l)
+	if l != nil && q.locks.head != nil {
+		q.order.watchIfLate(w, l)
 	}
 	if w.cleanup != nil {
 		w.cleanup.h.waiter = nil
@@ -356,15 +355,12 @@ func (c *core) shareErrorLocked(list *waitList, w *waiter, err error) {
 // setStateLocked changes the state of w and the counters of its queue.
 func (c *core) setStateLocked(w *waiter, s waiterState) {
 	q := w.q
-	q.overload.onStateChange(w, s)
-	if w.state == sleeping && w.held != nil && q.outage == nil {
-		q.observeRefusal(w) // it would have been notified of a release
+	q.order.onStateChange(w, s)
+	if w.state == sleeping && w.refusal.exists() && q.outage == nil {
+		q.busy.observeRefusal(w.refusal) // it would have been notified of a release
 	}
 	if w.state == requesting {
-		q.inFlight--
-		if w.try {
-			q.trying--
-		}
+		q.window.end(w.try)
 		q.permits -= w.t.permits
 		if c.closed {
 			c.tasks.Add(-1) // see closeQueuesLocked
@@ -372,10 +368,7 @@ func (c *core) setStateLocked(w *waiter, s waiterState) {
 	}
 	w.state = s
 	if s == requesting {
-		q.inFlight++
-		if w.try {
-			q.trying++
-		}
+		q.window.begin(w.try)
 		q.permits += w.t.permits
 	}
 }
@@ -411,5 +404,40 @@ func (c *core) unblockQueueLocked(h *hold) {
 	if q := h.q; q != nil {
 		q.remove(h)
 		c.dispatchLocked(q)
+	}
+}
+
+// holdsExclusively reports whether this client has a valid exclusive lease on t. It reads the clock, because the timer
+// that ends the lease may be late.
+func (c *core) holdsExclusively(t *target) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	q := c.queues[t.key()]
+	if q == nil || q.exclusive == nil {
+		return false
+	}
+	return q.exclusive.state == active && driver.Now() < q.exclusive.deadline
+}
+
+// addLocalWaiters adds to i the waiters of this client that the backend has not counted.
+func (c *core) addLocalWaiters(i *Info) {
+	counted, listed := i.Waiters >= 0, len(i.Line) == i.Waiters
+	add := func(list *waitList) {
+		for w := list.head; w != nil; w = w.next {
+			if counted && w.keepsPosition {
+				continue
+			}
+			i.Waiters = max(i.Waiters, 0) + 1
+			if o := &w.t.c.opts; listed && len(i.Line) < driver.MaxLine {
+				i.Line = append(i.Line, Holder{Label: o.Holder, Host: c.host, Note: o.Note, PID: pid,
+					Since: time.Now().Add(w.since.Until())})
+			}
+		}
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for _, q := range c.queuesOfLocked(i.Name) {
+		add(&q.locks)
+		add(&q.ordered)
 	}
 }

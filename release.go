@@ -110,7 +110,9 @@ func (e *leaseEnd) announceAndLeave() (err error) {
 func (e *leaseEnd) leaveAndUnlock() error {
 	l, h, c, now := e.l, e.l.h, e.l.h.client.core, e.now
 	l.leaveHoldLocked()
-	h.q.onLeaseEnd(l, now)
+	if q := h.q; q != nil {
+		q.order.onLeaseEnd(&q.locks, l, now)
+	}
 	loss := h.loss
 	if loss != nil {
 		e.reason = byLoss
@@ -174,7 +176,7 @@ func (c *core) decideLocked(h *hold, reason endReason, now driver.Instant) holdA
 // applyLocked carries out an action. After doRelease the caller must call release and releaseDone, without the mutex.
 func (c *core) applyLocked(h *hold, action holdAction, now driver.Instant) {
 	if q := h.q; q != nil && q.exclusive == h {
-		q.lastHeld = now
+		q.busy.observeHolder(now)
 	}
 	switch action {
 	case doHandOff:

@@ -2,9 +2,12 @@ package pawl
 
 import (
 	"context"
+	"errors"
+	"math/rand/v2"
 	"time"
 
 	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/drivers/driverkit"
 	"github.com/pawl-lock/pawl/internal/task"
 )
 
@@ -41,37 +44,30 @@ type waiter struct {
 	ordered bool // has its own position in the backend's queue: it waits for a fair lock or an election
 	ch      chan struct{}
 
-	deadline driver.Instant // of a Lock; 0 if it has none, and for a TryLock
-	waitOnly bool           // the deadline is that of Options.Wait, so it does not cover the caller's work
-
 	// Guarded by core.mu.
 	q          *localQueue
 	next, prev *waiter
 	state      waiterState
-	round      int32          // q.round when it arrived or last sent a request
+	round      int32          // q.window.round when it arrived or last sent a request
 	since      driver.Instant // when it arrived
 	abandoned  bool           // its caller has left while its request is in flight
 	notified   bool           // the backend has reported a change since its last request was sent
 	inherited  bool           // it has inherited a position, and has not woken since
-	pollAt     driver.Instant // when its sleep after a refusal ends
-	passed     bool           // it was passed over in an overload
-	index      int            // in overload.passed
+	urgency    urgency
+	refusal    refusal
 	lease      *Lease
 	err        error
-	held       *driver.HeldError // the backend's last response, if that was "held"
-	contended  bool              // held names no holder: the request has only lost conflicts
 
 	// Owned by its goroutine while it is requesting.
 	pending       *hold          // what it requests; between requests, its position in the backend's queue
 	cleanup       *cleanup       // what it must remove from the backend before its next request
 	sent          driver.Instant // when it last sent a request
-	failures      int            // consecutive failed requests
-	retryDeadline driver.Instant // when it stops retrying; 0 while the backend works
 	span          int            // how many fencing tokens to reserve
 	keepsPosition bool           // if the lock is held, its request stays in the backend's queue
 	servesQueue   bool           // other Lock calls wait for the response to its request
 	behindCleanup bool           // a cleanup of its name, older than itself, was pending when it sent the request
 	delay         time.Duration  // how long to sleep; 0: until it is woken
+	retries       retryState
 }
 
 func (c *core) newWaiter(t *target, mode acquireMode) *waiter {
@@ -83,14 +79,6 @@ func (c *core) newWaiter(t *target, mode acquireMode) *waiter {
 	w.try = mode == modeTry
 	w.ordered = mode == modeWait && strictlyOrdered(t.kind)
 	return w
-}
-
-// setDeadline records when ctx ends the wait of w.
-func (w *waiter) setDeadline(ctx context.Context) {
-	if at, ok := ctx.Deadline(); ok && !w.try {
-		w.deadline = driver.Now().Add(min(time.Until(at), forever))
-		w.waitOnly = ctx.Value(waitOnlyKey{}) != nil
-	}
 }
 
 // freeWaiter recycles w. It is in no queue any more, so nobody wakes it. An abandoned waiter is still in use.
@@ -178,20 +166,63 @@ func (l *waitList) remove(w *waiter) {
 	w.next, w.prev = nil, nil
 }
 
+// refusal is the backend's last response to a waiter, if that was "held". The zero value means that there is none.
+type refusal struct {
+	held      *driver.HeldError
+	contended bool           // held names no holder: the request has only lost conflicts
+	pollAt    driver.Instant // until then it is current, unless a notification comes; 0: it is not
+}
+
+func (r *refusal) exists() bool { return r.held != nil }
+
+// record stores err, which matches ErrHeld.
+func (r *refusal) record(err error) {
+	r.held, _ = errors.AsType[*driver.HeldError](err)
+	if r.held == nil {
+		r.held = &driver.HeldError{Ahead: -1}
+	}
+	r.contended = errors.Is(err, driverkit.ErrContended)
+}
+
+// schedulePoll makes r current until the next poll, and returns the time until then.
+func (r *refusal) schedulePoll() time.Duration {
+	delay := pollDelay(r.held)
+	r.pollAt = driver.Now().Add(delay)
+	return delay
+}
+
+// current reports whether a request would be expected to get the same response.
+func (r *refusal) current() bool { return driver.Now() < r.pollAt }
+
+// markStale records that the lock may have changed. r still names its last known holder.
+func (r *refusal) markStale() { r.pollAt = 0 }
+
+func (r *refusal) forget() { *r = refusal{} }
+
+// pollDelay returns how long a waiter sleeps if no notification comes: until the holder expires, at most maxPoll.
+func pollDelay(e *driver.HeldError) time.Duration {
+	switch {
+	case e.Again > 0:
+		return max(e.Again, time.Millisecond)
+	case e.Remaining > 0 && e.Remaining < maxPoll:
+		return e.Remaining + time.Millisecond + rand.N(10*time.Millisecond)
+	}
+	return maxPoll - rand.N(maxPoll/4)
+}
+
 // position is a request that is queued in the backend. It passes from one contender of a local queue to the next, so
 // that a process does not lose its position whenever a caller leaves.
 type position struct {
-	hold      *hold
-	held      *driver.HeldError // the last response
-	contended bool              // see waiter.contended
-	pollAt    driver.Instant    // until then that response is current, unless a notification comes; 0: it is not
+	hold    *hold
+	refusal refusal
 }
 
 // vacate keeps the position of w, the contender, for the next one. dispatchLocked cleans it up if there is none.
 func (q *localQueue) vacate(w *waiter) {
-	q.vacated = position{hold: w.pending, held: w.held, contended: w.contended}
-	if w.state == sleeping && !w.notified && q.outage == nil {
-		q.vacated.pollAt = w.pollAt
+	q.vacated = position{hold: w.pending, refusal: w.refusal}
+	unchanged := w.state == sleeping && !w.notified && q.outage == nil // an outage may lose notifications
+	if !unchanged {
+		q.vacated.refusal.markStale()
 	}
 }
 
@@ -210,14 +241,12 @@ func (c *core) inheritLocked(w *waiter) bool {
 	q.contender = w
 	p.hold.waiter = w
 	w.pending = p.hold
-	w.held = p.held
-	w.contended = p.contended
+	w.refusal = p.refusal
 	w.keepsPosition = true
-	if p.pollAt <= driver.Now() {
+	if !w.refusal.current() {
 		c.startRequestLocked(w)
 		return true
 	}
-	w.pollAt = p.pollAt
 	w.inherited = true
 	w.notified = false
 	c.setStateLocked(w, sleeping)

@@ -18,18 +18,50 @@ const (
 // fastestDecay is about how many lone requests replace the fastest time.
 const fastestDecay = 64
 
-// window limits the concurrent requests of a localQueue. Some backends apply the requests for one name one after
-// another. There each further request only delays the others, and its waiter cannot take a hand-off meanwhile. So the
-// window is halved after a slow grant, and grows by one after any other. The zero window is maxInFlight.
-type window struct {
-	fastest time.Duration
-	closed  int32 // how far it is below maxInFlight
+// requestWindow counts and limits the concurrent requests of a localQueue. The zero value allows maxInFlight.
+//
+// Some backends apply the requests for one name one after another. There each further request only delays the others,
+// and its waiter cannot take a hand-off meanwhile. So the window is halved after a slow grant, and grows by one after
+// any other.
+type requestWindow struct {
+	fastest  time.Duration
+	closed   int32 // how far it is below maxInFlight
+	inFlight int32 // requests
+	trying   int32 // those of them that are for a TryLock
+	round    int32 // requests sent so far
+	refused  bool  // the backend refused the last new request, so concurrent ones would be refused too
 }
 
-func (w *window) size() int32 { return maxInFlight - w.closed }
+func (w *requestWindow) size() int32 { return maxInFlight - w.closed }
 
-// observe records how long a request took that was granted at once.
-func (w *window) observe(took time.Duration) {
+func (w *requestWindow) full() bool { return w.inFlight >= w.size() }
+
+// hasRoomForTry reports whether TryLock calls use less than half a window. See mayBypassWindow.
+func (w *requestWindow) hasRoomForTry() bool { return 2*w.trying < w.size() }
+
+// begin counts a request. try says that it is for a TryLock.
+func (w *requestWindow) begin(try bool) {
+	w.round++
+	w.inFlight++
+	if try {
+		w.trying++
+	}
+}
+
+// end records that a request is no longer in flight.
+func (w *requestWindow) end(try bool) {
+	w.inFlight--
+	if try {
+		w.trying--
+	}
+}
+
+// onRefusal records that the backend has responded with "held".
+func (w *requestWindow) onRefusal() { w.refused = true }
+
+// onGrant records how long a request took that was granted at once.
+func (w *requestWindow) onGrant(took time.Duration) {
+	w.refused = false
 	if w.fastest == 0 || took < w.fastest {
 		w.fastest = took
 	}
