@@ -102,7 +102,8 @@ func (w *waiter) waitedForHolders(now driver.Instant) bool {
 	if unknownFor < lastHeld.Sub(w.since) {
 		return true
 	}
-	return !w.try && unknownFor < min(handoverRoundTrips*w.t.c.latency.roundTrip(), maxHandover)
+	inHandover := unknownFor < min(handoverRoundTrips*w.t.c.latency.roundTrip(), maxHandover)
+	return inHandover && !w.try
 }
 
 // interruptedError marks the error of a wait that its context ended while neither a holder nor a failure was known.
@@ -114,8 +115,8 @@ func (e *interruptedError) Unwrap() error { return e.error }
 // returns nil if it knows of nobody.
 func (c *core) knownHolderLocked(w *waiter) *HeldError {
 	q, last := w.q, w.refusal.held
-	if o := q.contender; last == nil && o != nil && (!w.try || q.outage == nil && !o.refusal.contended) {
-		last = o.refusal.held
+	if last == nil && q.contenderRefusalAppliesTo(w) {
+		last = q.contender.refusal.held
 	}
 	if h := q.exclusive; h != nil && h.state == active {
 		o := &h.client.opts
@@ -128,6 +129,16 @@ func (c *core) knownHolderLocked(w *waiter) *HeldError {
 	}
 	return &HeldError{Name: w.t.name, Holder: holderOf(last.By), Remaining: last.Remaining, Waiters: last.Ahead,
 		Here: c.isLocalLocked(w.t.name, last.By.ID)}
+}
+
+// contenderRefusalAppliesTo reports whether w may take the contender's last response for its own. A TryLock fails on it
+// at once, so it needs evidence of a holder: neither a response from before an outage nor a lost conflict.
+func (q *localQueue) contenderRefusalAppliesTo(w *waiter) bool {
+	if q.contender == nil {
+		return false
+	}
+	showsHolder := q.outage == nil && !q.contender.refusal.contended
+	return showsHolder || !w.try
 }
 
 // failIfHeldLocked ends the TryLock of w if the lock is known to be held.
@@ -191,7 +202,8 @@ func (s *lockSequence) addHeld(t *target, d time.Duration) {
 
 // blame returns err, or a *HeldError if err only says that ctx has ended and other holders took most of the time.
 func (s *lockSequence) blame(ctx context.Context, err error) error {
-	if ctx.Err() == nil || 2*s.held <= s.total {
+	mostlyHeld := 2*s.held > s.total
+	if ctx.Err() == nil || !mostlyHeld {
 		return err
 	}
 	if _, ok := errors.AsType[*interruptedError](err); !ok {

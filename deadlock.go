@@ -46,7 +46,8 @@ func (t *target) blockedByOwnLease(ctx context.Context) bool {
 	permits, counted := t.permits, map[*Lease]bool{}
 	for s := leasesOf(ctx); s != nil; s = s.outer {
 		h := s.l.h
-		if !t.names(s.l) || counted[s.l] || s.l.Err() != nil || t.kind == driver.Read && h.Kind == driver.Read {
+		bothRead := t.kind == driver.Read && h.Kind == driver.Read
+		if !t.names(s.l) || counted[s.l] || s.l.Err() != nil || bothRead {
 			continue
 		}
 		counted[s.l] = true

@@ -141,6 +141,13 @@ func (c *core) deactivateLocked(h *hold, s holdState) {
 // live reports whether leases use h or may do so again.
 func (h *hold) live() bool { return h.state == active || h.state == lingering }
 
+// blocksQueue reports whether h keeps all local waiters from sending requests.
+func (h *hold) blocksQueue() bool { return h.q != nil && h.q.exclusive == h }
+
+// goneAfter reports whether a loss for this reason leaves nothing of h to remove from the backend. If h is in doubt, an
+// earlier copy of its request may still arrive there.
+func (h *hold) goneAfter(why Reason) bool { return why == Revoked && !h.inDoubt }
+
 func (h *hold) newLease(parent *Lease, token int64, now driver.Instant) *Lease {
 	l := &Lease{h: h, token: token, acquired: now, next: h.leases, unordered: h.Kind == driver.Once}
 	if parent != nil {
@@ -216,15 +223,16 @@ func (c *core) loseLocked(h *hold, why Reason, err error, after *deferred) {
 	}
 	c.deactivateLocked(h, lost)
 	switch {
-	case why == Revoked && !h.inDoubt: // nothing of it is left in the backend
+	case h.goneAfter(why):
 	case h.leases == nil: // it lingered, so no Unlock follows
 		c.cleanUpLocked(h)
 	case why != Expired:
 		c.trackUnreleasedLocked(h)
 	}
+	// The waiters have waited for this holder until now. But if its renewals failed, their timeouts are the backend's.
 	backendFailed := why == Expired && !h.client.opts.NoKeepalive
-	if q := h.q; q != nil && q.exclusive == h && h.leases != nil && !backendFailed {
-		q.busy.observeHolder(driver.Now())
+	if h.blocksQueue() && h.leases != nil && !backendFailed {
+		h.q.busy.observeHolder(driver.Now())
 	}
 	c.unblockQueueLocked(h)
 	if h.leases == nil {

@@ -256,6 +256,11 @@ func (h *history) job(name string) Job {
 		Next: h.Next, Jitter: h.Jitter}
 }
 
+// overdue reports whether h is stored, and shows no run although its next tick is due on every node.
+func (h *history) overdue() bool {
+	return h.version > 0 && h.Running == nil && h.Next.Add(h.Jitter).Before(time.Now())
+}
+
 // starts returns how many attempts tick has used.
 func (h *history) starts(tick time.Time) int {
 	for _, u := range h.Unfinished {
@@ -507,7 +512,7 @@ func (r *recorder) correctNext(ctx context.Context, tick time.Time) {
 		read, cancel := context.WithTimeout(ctx, historyTimeout)
 		h, err := readHistory(read, r.store, r.s.name)
 		cancel()
-		if err == nil && h.version > 0 && h.Running == nil && h.Next.Add(h.Jitter).Before(time.Now()) {
+		if err == nil && h.overdue() {
 			r.announced = false
 			r.catchUp(ctx, tick)
 		}

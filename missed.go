@@ -146,6 +146,8 @@ func (s *Schedule) await(ctx context.Context, tick time.Time, retried bool) (*Tu
 		return nil, err
 	}
 
+	// A tick that an earlier run or a failure has delayed gives way to the next one, once that is due. A takeover does
+	// not, unless SkipMissed is set: its run has begun on another node, and may have left work half done.
 	old := time.Since(tick) > skipRoundTrips*s.c.latency.roundTrip()
 	missed := s.opts.SkipMissed && (old || retried)
 	delayed := (busy && old || retried) && !takeover

@@ -77,8 +77,12 @@ func (t *target) recordResult(ctx context.Context, l *Lease, v any, window time.
 		err = fmt.Errorf("done, but its result has %d bytes and this backend stores at most %d: %w", size, limit,
 			ErrNoResult)
 	}
-	if e := l.end(byAbort, rec); e != nil && !(errors.Is(e, errReleaseUnconfirmed) && t.hasRecord(ctx, rec.value)) {
-		return fmt.Errorf("done, but perhaps not recorded: %w", e)
+	endErr := l.end(byAbort, rec)
+	if errors.Is(endErr, errReleaseUnconfirmed) && t.hasRecord(ctx, rec.value) {
+		endErr = nil // only the response was lost
+	}
+	if endErr != nil {
+		return fmt.Errorf("done, but perhaps not recorded: %w", endErr)
 	}
 	if err == nil && rec.replaced.Load() {
 		return fmt.Errorf("done, but the backend rejects its result of %d bytes: %w", size, ErrNoResult)

@@ -18,6 +18,7 @@ const (
 	minBackoff     = 20 * time.Millisecond // between requests while the backend fails
 	maxBackoff     = time.Second
 	tryRetryPeriod = 500 * time.Millisecond // how long a TryLock retries failed requests
+	maxTryBackoff  = tryRetryPeriod / 4     // while a TryLock waits, so that its period has several requests
 )
 
 // outage is a period in which the requests for a name fail.
@@ -63,8 +64,9 @@ func (r *retryState) backOff(now driver.Instant, left time.Duration) time.Durati
 // behind it, that waiter fails.
 func (c *core) onFailedLocked(ctx context.Context, w *waiter, result attemptResult, err error) {
 	q, now := w.q, driver.Now()
-	if !w.refusal.exists() || !w.keepsPosition {
-		w.detachPendingLocked() // it has no position to clean up
+	hasPosition := w.refusal.exists() && w.keepsPosition
+	if !hasPosition {
+		w.detachPendingLocked() // there is nothing to clean up
 	}
 	if ctx.Err() != nil && !w.abandoned { // the caller ended the request, so it shows no outage
 		c.endWaitLocked(ctx, w)
@@ -93,7 +95,7 @@ func (c *core) onFailedLocked(ctx context.Context, w *waiter, result attemptResu
 	if left := w.retryTimeLeft(now); left > 0 {
 		w.delay = w.retries.backOff(now, left)
 		if q.tries.head != nil {
-			w.delay = min(w.delay, tryRetryPeriod/4) // they wait for the next response
+			w.delay = min(w.delay, maxTryBackoff) // they wait for the next response
 		}
 		c.setStateLocked(w, sleeping)
 		return

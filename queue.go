@@ -66,6 +66,11 @@ func (c *core) queuesOfLocked(name string) (qs []*localQueue) {
 	return qs
 }
 
+// empty reports whether q has neither waiters nor holds.
+func (q *localQueue) empty() bool {
+	return q.locks.head == nil && q.tries.head == nil && q.ordered.head == nil && q.holds == 0
+}
+
 // listOf returns the list that w belongs in.
 func (q *localQueue) listOf(w *waiter) *waitList {
 	switch {
@@ -131,10 +136,16 @@ func (c *core) enqueue(w *waiter) waiterState {
 	case q.next(q.listOf(w)) == w:
 		c.advanceLocked(w)
 	}
-	if o := q.contender; w.try && w.state == queued && o != nil && o.state == sleeping && o.delay > tryRetryPeriod/4 {
-		o.wake() // during an outage its backoff may be longer than a TryLock waits
+	if w.try && w.state == queued && q.contenderSleepsTooLong() {
+		q.contender.wake()
 	}
 	return w.state
+}
+
+// contenderSleepsTooLong reports whether the contender's backoff is too long for a TryLock that waits for its response.
+func (q *localQueue) contenderSleepsTooLong() bool {
+	o := q.contender
+	return o != nil && o.state == sleeping && o.delay > maxTryBackoff
 }
 
 // wait lets w sleep and returns its next state.
@@ -170,7 +181,7 @@ func (c *core) dispatchLocked(q *localQueue) {
 	c.advanceListLocked(q, &q.locks)
 	c.advanceListLocked(q, &q.tries)
 	c.dropVacatedLocked(q)
-	if q.locks.head == nil && q.tries.head == nil && q.ordered.head == nil && q.holds == 0 {
+	if q.empty() {
 		delete(c.queues, q.key)
 	}
 }
@@ -234,16 +245,30 @@ func (q *localQueue) mayRequest(w *waiter) bool {
 		return false
 	case q.contender == nil:
 		return true
-	case !t.kind.Shared() || q.contender.t.kind != t.kind || q.window.refused || q.outage != nil:
+	case !q.expectsGrantBesideContender(t):
 		return false
-	case q.isOvertakenTry(w) && !q.yieldsToContender(w) && q.window.hasRoomForTry():
+	case q.mayBypassWindow(w):
 		return true
 	case q.window.full():
 		return false
 	case t.kind == driver.Read: // a reader that can join the contender's hold waits for it
-		return q.shared != nil && !(t.c.opts.readersShare() && t.equivalent(q.contender.t))
+		canJoin := t.c.opts.readersShare() && t.equivalent(q.contender.t)
+		return q.shared != nil && !canJoin
 	}
 	return q.hasRoomFor(t)
+}
+
+// expectsGrantBesideContender reports whether the backend could grant both t and the contender's request. After a
+// refusal or a failure, a further request would only get the same response.
+func (q *localQueue) expectsGrantBesideContender(t *target) bool {
+	compatible := t.kind.Shared() && q.contender.t.kind == t.kind
+	return compatible && !q.window.refused && q.outage == nil
+}
+
+// mayBypassWindow reports whether w may send a request even if the window is full. Lock calls may keep it full for
+// ever, so overtaken TryLock calls get half a window of their own.
+func (q *localQueue) mayBypassWindow(w *waiter) bool {
+	return q.isOvertakenTry(w) && !q.yieldsToContender(w) && q.window.hasRoomForTry()
 }
 
 // hasRoomFor reports whether the permits of t fit beside those that this client holds or requests.
@@ -327,7 +352,8 @@ func (c *core) finishLocked(w *waiter, l *Lease, err error) {
 	}
 	if h := w.pending; h != nil {
 		h.waiter = nil
-		if q.contender == w && h.place != nil && !c.closed { // Close must count the cleanup before w is finished
+		inheritable := q.contender == w && h.place != nil
+		if inheritable && !c.closed { // Close must count the cleanup before w is finished
 			q.vacate(w)
 		} else {
 			c.cleanUpLocked(h)

@@ -157,7 +157,7 @@ func (c *core) decideLocked(h *hold, reason endReason, now driver.Instant) holdA
 	switch {
 	case h.leases != nil:
 		return doNothing
-	case reason == byLoss && h.loss.err.Reason == Revoked && !h.inDoubt:
+	case reason == byLoss && h.goneAfter(h.loss.err.Reason):
 		return doNothing
 	case reason == byLoss, c.closed, h.result != nil, !h.mayHandOff(now):
 		return doRelease
@@ -175,8 +175,8 @@ func (c *core) decideLocked(h *hold, reason endReason, now driver.Instant) holdA
 
 // applyLocked carries out an action. After doRelease the caller must call release and releaseDone, without the mutex.
 func (c *core) applyLocked(h *hold, action holdAction, now driver.Instant) {
-	if q := h.q; q != nil && q.exclusive == h {
-		q.busy.observeHolder(now)
+	if h.blocksQueue() {
+		h.q.busy.observeHolder(now)
 	}
 	switch action {
 	case doHandOff:
@@ -227,10 +227,12 @@ func (c *core) release(ctx context.Context, h *hold) error {
 	inDoubt := false // an earlier request may have been applied
 	for retries := 0; ; retries++ {
 		err := h.sendRelease(ctx)
+		// A retry finds no hold if an earlier request has removed it. That is no loss, unless the backend says so.
+		perhapsReleased := inDoubt && errors.Is(err, ErrNotHeld) && !errors.Is(err, driver.ErrRevoked)
 		switch {
 		case err == nil:
 			return nil
-		case errors.Is(err, ErrNotHeld) && inDoubt && !errors.Is(err, driver.ErrRevoked):
+		case perhapsReleased:
 			if h.result == nil {
 				return nil // the lock is free, and nothing indicates a loss
 			}

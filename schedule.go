@@ -119,6 +119,7 @@ func (s *Schedule) Run(ctx context.Context, fn func(context.Context) error) erro
 	resolved.opts.Jitter = min(s.opts.Jitter, forever)
 	resolved.opts.Attempts = cmp.Or(s.opts.Attempts, defaultAttempts)
 	resolved.c = s.c.withFailureLog("pawl: cannot run a scheduled job: the backend keeps failing", s.name)
+	resolved.c.scheduled = true
 	return resolved.loop(ctx, fn)
 }
 
