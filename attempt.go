@@ -147,11 +147,11 @@ func (c *core) withdrawPending(ctx context.Context, w *waiter) {
 
 // try sends the pending request of w, with a timeout, and records a grant in w.pending.
 func (c *core) try(ctx context.Context, w *waiter) error {
-	request := c.newRequestContext(ctx, w.requestTimeout(w.sent))
-	defer request.end()
-	g, err := w.pending.place.Try(request.ctx, w.span)
+	request, cancel := c.withTimeout(ctx, w.requestTimeout(w.sent))
+	defer cancel()
+	g, err := w.pending.place.Try(request, w.span)
 	if err != nil {
-		timedOut := request.ctx.Err() != nil && ctx.Err() == nil
+		timedOut := request.Err() != nil && ctx.Err() == nil
 		if timedOut && errors.Is(err, context.DeadlineExceeded) {
 			return errNoResponse
 		}

@@ -96,18 +96,6 @@ func runCycles(ctx context.Context, b *testing.B, c *Client, goroutines int) {
 	wg.Wait()
 }
 
-// BenchmarkTimerless measures the shortcut in timerless.go.
-func BenchmarkTimerless(b *testing.B) {
-	for name, off := range map[string]bool{"on": false, "off": true} {
-		b.Run(name, func(b *testing.B) {
-			c := New(&nullDriver{deriveContext()})
-			defer c.Close()
-			c.timerPerRequest = off
-			runCycles(b.Context(), b, c, 1)
-		})
-	}
-}
-
 func TestAllocationsOfACycle(t *testing.T) {
 	for _, row := range []struct {
 		name      string
@@ -116,9 +104,9 @@ func TestAllocationsOfACycle(t *testing.T) {
 		want      float64
 	}{
 		{"background", context.Background(), ignoreContext, 7},
-		{"cancellable", t.Context(), ignoreContext, 12},
+		{"cancellable", t.Context(), ignoreContext, 16},
 		{"background, derived", context.Background(), deriveContext(), 15},
-		{"cancellable, derived", t.Context(), deriveContext(), 23},
+		{"cancellable, derived", t.Context(), deriveContext(), 27},
 	} {
 		c := New(&nullDriver{row.onRequest})
 		got := testing.AllocsPerRun(1000, func() {
