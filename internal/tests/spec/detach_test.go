@@ -160,7 +160,7 @@ func TestExpiredOrMalformedTicketIsRefused(t *testing.T) {
 		}
 		wire.next("Attach", fault{Never: true})
 		_, err = b.Attach(t.Context(), ticket)
-		if err == nil || isAny(err, pawl.ErrNotHeld) {
+		if err == nil || errors.Is(err, pawl.ErrNotHeld) {
 			t.Errorf("got %v", err)
 		}
 		time.Sleep(10 * time.Second)
@@ -185,7 +185,7 @@ func TestExpiredOrMalformedTicketIsRefused(t *testing.T) {
 				m[field] = v
 				bad, _ := json.Marshal(m)
 				_, err := b.Attach(t.Context(), string(bad))
-				if !isAny(err, pawl.ErrInvalid) {
+				if !errors.Is(err, pawl.ErrInvalid) {
 					t.Errorf("%s: got %v, want ErrInvalid", bad, err)
 				}
 			}

@@ -1,6 +1,7 @@
 package spec
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"regexp"
@@ -9,6 +10,8 @@ import (
 	"time"
 
 	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/drivers/driverkit"
+	"github.com/pawl-lock/pawl/internal/tests/testkit"
 	"github.com/pawl-lock/pawl/memlock"
 )
 
@@ -20,7 +23,7 @@ type ledger struct {
 	start  time.Time
 
 	mu      sync.Mutex
-	ids     map[string]bool      // holds that were ever requested
+	places  map[string]*place    // by ID: all that were ever entered
 	granted map[string]bool      // by ID
 	undone  map[string]time.Time // a Release or a Leave was sent for them; when
 	grants  map[string]int       // by name: how many there were
@@ -29,7 +32,7 @@ type ledger struct {
 }
 
 func newLedger(store *memlock.Driver) *ledger {
-	return &ledger{direct: store.Share(), start: time.Now(), ids: map[string]bool{}, granted: map[string]bool{},
+	return &ledger{direct: store.Share(), start: time.Now(), places: map[string]*place{}, granted: map[string]bool{},
 		undone: map[string]time.Time{}, grants: map[string]int{}}
 }
 
@@ -47,12 +50,6 @@ func (l *ledger) log(format string, args ...any) {
 	l.trace = append(l.trace, fmt.Sprintf("%12v  %s", time.Since(l.start), s))
 }
 
-func (l *ledger) badf(format string, args ...any) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.complain(format, args...)
-}
-
 func (l *ledger) complain(format string, args ...any) {
 	l.log("WRONG: "+format, args...)
 	l.bad = append(l.bad, l.trace[len(l.trace)-1])
@@ -68,51 +65,119 @@ func (l *ledger) report(lines int) string {
 	return strings.Join(l.bad, "\n") + "\nhistory:\n" + strings.Join(l.trace[max(0, len(l.trace)-lines):], "\n")
 }
 
-func isAny(err error, targets ...error) bool {
-	for _, t := range targets {
-		if errors.Is(err, t) {
-			return true
-		}
-	}
-	return false
-}
-
 func (l *ledger) entered(r driver.Request) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.ids[r.ID] {
+	if l.places[r.ID] != nil {
 		l.complain("hold id %s is requested twice", r.ID)
 	}
-	l.ids[r.ID] = true
+	l.places[r.ID] = &place{ordered: r.Kind == driver.Fair || r.Kind == driver.Leader}
 }
 
-func (l *ledger) grant(w *wire, r driver.Request, g driver.Grant) {
+// recordGrant is a testkit.Fault next to the backend, so it also sees the grants whose response is lost.
+func (l *ledger) recordGrant(ctx context.Context, c testkit.Call) error {
+	err := c.Send(ctx)
+	if err != nil || c.Method != "Try" {
+		return err
+	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.granted[r.ID] = true
-	l.grants[r.Name]++
-	l.log("%s store grants %s %q token %d span %d", w.name, r.ID, r.Name, g.Token, g.Span)
+	l.granted[c.Request.ID] = true
+	l.grants[c.Request.Name]++
+	l.log("the backend grants %s token %d span %d", c.Request.ID, c.Grant.Token, c.Grant.Span)
+	return nil
 }
 
-// end records a Release or a Leave.
-func (l *ledger) end(id string) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if l.undone[id].IsZero() {
-		l.undone[id] = time.Now()
+// stealing marks the context of a Steal, so that the ledger can tell it from a holder's own release.
+type stealing struct{}
+
+// checkCallsOf returns a testkit.Fault next to a client, which checks each call against the responses that it has had.
+func (l *ledger) checkCallsOf(process string) testkit.Fault {
+	return func(ctx context.Context, c testkit.Call) error {
+		h := holdOf(c)
+		l.mu.Lock()
+		l.log("%s sends %s %s %s %q", process, c.Method, h.ID, h.Kind, h.Name)
+		ends := c.Method != "Try" && ctx.Value(stealing{}) == nil
+		if ends && l.undone[h.ID].IsZero() {
+			l.undone[h.ID] = time.Now()
+		}
+		p := l.places[c.Request.ID] // nil for a Release
+		if p != nil {
+			if !p.allows(c.Method) {
+				l.complain("%s of %s whose place is %+v", c.Method, h.ID, *p)
+			}
+			p.busy = true
+		}
+		l.mu.Unlock()
+
+		err := c.Send(ctx)
+
+		l.mu.Lock()
+		defer l.mu.Unlock()
+		l.log("%s %s %s: %v", process, c.Method, h.ID, err)
+		if p != nil {
+			p.end(c.Method, err)
+		}
+		return err
 	}
 }
 
-func (l *ledger) renewing(w *wire, hs []driver.Hold) {
+func holdOf(c testkit.Call) driver.Hold {
+	if c.Method == "Release" {
+		return c.Hold
+	}
+	return c.Request.Hold
+}
+
+func (l *ledger) renewing(process string, hs []driver.Hold) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for _, h := range hs {
+		l.log("%s sends Renew %s", process, h.ID)
 		// What happens within one instant of fake time may happen in any order.
 		if at := l.undone[h.ID]; !at.IsZero() && at.Before(time.Now()) {
-			l.complain("%s renews %s after it was released", w.name, h.ID)
+			l.complain("%s renews %s after it was released", process, h.ID)
 		}
 		if !l.granted[h.ID] {
-			l.complain("%s renews %s, which it never got", w.name, h.ID)
+			l.complain("%s renews %s, which it never got", process, h.ID)
 		}
+	}
+}
+
+// place is what a client knows about one driver.Place.
+type place struct {
+	ordered bool // of a fair lock or an election
+	busy    bool // a call is in flight
+	queued  bool // a Try was refused
+	granted bool
+	inDoubt bool // a Try had an unknown outcome
+	left    bool // Leave was called, whatever its result
+}
+
+// allows reports whether the contract of a driver allows the client to call Try or Leave now.
+func (p *place) allows(method string) bool {
+	switch {
+	case p.busy:
+		return false
+	case method == "Leave":
+		return !p.granted || p.inDoubt
+	case p.granted, p.left:
+		return false
+	}
+	return !p.inDoubt || p.ordered && p.queued // only to keep its position may it repeat a request
+}
+
+// end records the result of a call.
+func (p *place) end(method string, err error) {
+	p.busy = false
+	switch {
+	case method == "Leave":
+		p.left = true
+	case err == nil:
+		p.granted = true
+	case errors.Is(err, driver.ErrHeld):
+		p.queued = true
+	case !driverkit.IsAny(err, driver.ErrNotDone, driver.ErrMismatch, driver.ErrInvalid, driver.ErrDone):
+		p.inDoubt = true
 	}
 }

@@ -168,7 +168,7 @@ func TestEndedContextAcquiresNothing(t *testing.T) {
 			for _, f := range []func(context.Context) (*pawl.Lease, error){k.Lock, k.TryLock} {
 				_, err := f(ctx)
 				wantIs(t, err, errGaveUp)
-				if isAny(err, pawl.ErrHeld) {
+				if errors.Is(err, pawl.ErrHeld) {
 					t.Errorf("%s: %v: nobody holds it", kind, err)
 				}
 			}

@@ -294,10 +294,10 @@ func TestLockWithoutAResponseIsCleanedUp(t *testing.T) {
 						}
 						wire.all("Try", fault{})
 						wantIs(t, err, c.is...)
-						if !isAny(err, context.DeadlineExceeded) {
+						if !errors.Is(err, context.DeadlineExceeded) {
 							wantIs(t, err, pawl.ErrUnknown)
 						}
-						if isAny(err, pawl.ErrHeld) {
+						if errors.Is(err, pawl.ErrHeld) {
 							t.Errorf("%v: nobody holds it", err)
 						}
 						if u, ok := errors.AsType[*pawl.UnknownError](err); ok &&
@@ -349,7 +349,7 @@ func TestOutageLongerThanTheTTLEndsAllWaits(t *testing.T) {
 		for _, ch := range waiting {
 			err := t.ended(ch).err
 			wantIs(t, err, errBroken)
-			if isAny(err, pawl.ErrHeld) {
+			if errors.Is(err, pawl.ErrHeld) {
 				t.Errorf("%v: nobody holds it", err)
 			}
 		}

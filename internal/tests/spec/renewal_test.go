@@ -120,7 +120,7 @@ func TestLeaseEndsBeforeItsHoldExpires(t *testing.T) {
 					wire.all("Renew", fault{Before: late / 2, After: late / 2})
 					ch := t.lock(t.Context(), a.Mutex("x"))
 					got := <-ch // perhaps at the second try: the first one waits for a response for less than a TTL
-					if share == 2 && isAny(got.err, pawl.ErrUnknown) {
+					if share == 2 && errors.Is(got.err, pawl.ErrUnknown) {
 						return // a backend that takes half a TTL may be too slow
 					}
 					l := got.l
@@ -159,7 +159,7 @@ func TestGrantAfterTheLeaseDeadlineIsReleased(t *testing.T) {
 		b, _ := t.process()
 		wire.all("Try", fault{After: 950 * time.Millisecond})
 		_, err := a.Mutex("x").TryLock(t.Context())
-		if err == nil || isAny(err, pawl.ErrHeld) {
+		if err == nil || errors.Is(err, pawl.ErrHeld) {
 			t.Errorf("got %v", err)
 		}
 		synctest.Wait()

@@ -32,7 +32,7 @@ func TestOnlyOneOfManyUnlocksSucceeds(t *testing.T) {
 				switch {
 				case err == nil:
 					ok++
-				case isAny(err, pawl.ErrNotHeld):
+				case errors.Is(err, pawl.ErrNotHeld):
 					again++
 				default:
 					t.Error(err)

@@ -1,23 +1,27 @@
 package spec
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"sync"
 	"time"
 
 	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/tests/testkit"
 	"github.com/pawl-lock/pawl/memlock"
 )
 
-// wire is one process's connection to the backend, on which requests and returns get late or lost. It embeds memlock's
-// driver by its type, so that the optional interfaces stay.
+// wire is one process's connection to the backend, on which requests and responses are delayed or lost. It embeds
+// memlock's driver by its type, so that the optional interfaces stay.
 type wire struct {
 	*memlock.Driver
 	name   string
 	ledger *ledger
+	faulty testkit.Faulty // Driver behind the faults and the ledger
 
 	mu    sync.Mutex
 	plan  map[string][]fault // the next calls, by method
@@ -47,8 +51,12 @@ type fault struct {
 }
 
 func newWire(name string, d *memlock.Driver, l *ledger) *wire {
-	return &wire{Driver: d, name: name, ledger: l, plan: map[string][]fault{}, every: map[string]fault{},
+	w := &wire{Driver: d, name: name, ledger: l, plan: map[string][]fault{}, every: map[string]fault{},
 		mute: map[driver.Signal]int{}, ended: make(chan struct{})}
+	backend := testkit.WithFault(d, l.recordGrant)
+	network := testkit.WithFault(backend, w.pass)
+	w.faulty = testkit.WithFault(network, l.checkCallsOf(name))
+	return w
 }
 
 // next plans the faults of the next calls of method.
@@ -115,9 +123,6 @@ func (w *wire) take(method string) fault {
 	f := w.every[method]
 	if p := w.plan[method]; len(p) > 0 {
 		f, w.plan[method] = p[0], p[1:]
-		if len(p) == 1 {
-			delete(w.plan, method)
-		}
 	}
 	if f != (fault{}) {
 		w.out++
@@ -152,213 +157,116 @@ const forever = 1000 * time.Hour
 
 var errSlow = errors.New("no answer within the TTL")
 
-// send carries one call. do is what the backend does; it is called at most once, perhaps after send has returned.
-// Nobody waits longer than ttl for a response.
-func send[T any](w *wire, ctx context.Context, ttl time.Duration, method string,
-	do func(context.Context) (T, error)) (T, error) {
+// carry applies the next fault of its method to c, which it may send after it has returned. It blocks for at most ttl.
+func (w *wire) carry(ctx context.Context, ttl time.Duration, c testkit.Call) error {
 	ctx, stop := context.WithTimeoutCause(ctx, ttl, errSlow)
 	defer stop()
-	f := w.take(method)
-	var none T
+	f := w.take(c.Method)
 	fail := func() error {
 		if f.Hang {
 			return w.wait(ctx, forever)
 		}
-		if f.Err != nil {
-			return f.Err
-		}
-		return io.ErrUnexpectedEOF
+		return cmp.Or(f.Err, io.ErrUnexpectedEOF)
 	}
 	if f.Never {
 		defer w.done(f)
-		return none, fail()
+		return fail()
 	}
 	if f.Before > 0 {
 		arrives := time.Now().Add(f.Before)
 		if err := w.wait(ctx, f.Before); err != nil {
 			if f.Recall {
 				w.done(f)
-				return none, err
+				return err
 			}
 			go func() {
 				defer w.done(f)
 				time.Sleep(time.Until(arrives))
-				do(context.WithoutCancel(ctx))
+				c.Send(context.WithoutCancel(ctx))
 			}()
-			return none, err
+			return err
 		}
 	}
 	defer w.done(f)
-	v, err := do(ctx)
+	err := c.Send(ctx)
 	if f.After > 0 {
 		if err := w.wait(ctx, f.After); err != nil {
-			return none, err
+			return err
 		}
 	}
 	if f.Lost {
-		return none, fail()
+		return fail()
 	}
-	return v, err
+	return err
+}
+
+// pass is the testkit.Fault of w.
+func (w *wire) pass(ctx context.Context, c testkit.Call) error {
+	sent := driver.Now()
+	err := w.carry(ctx, holdOf(c).TTL, c)
+	if err == nil && c.Grant != nil {
+		c.Grant.Sent = sent // the backend only knows when the request arrived
+	}
+	return err
 }
 
 func (w *wire) Enter(ctx context.Context, r driver.Request) (driver.Place, error) {
 	w.ledger.entered(r)
 	r.Notify = w.lossy(r.Notify)
-	p, err := w.Driver.Enter(ctx, r)
-	if err != nil {
-		return nil, err
-	}
-	return &place{w: w, r: r, p: p}, nil
+	return w.faulty.Enter(ctx, r)
 }
 
-// lossy lets signals get lost.
-func (w *wire) lossy(notify func(driver.Signal)) func(driver.Signal) {
-	return func(s driver.Signal) {
-		w.mu.Lock()
-		if w.dead {
-			w.mu.Unlock()
-			return
-		}
-		if w.mute[s] > 0 {
-			if w.mute[s]--; w.mute[s] == 0 {
-				delete(w.mute, s)
-			}
-			w.mu.Unlock()
-			return
-		}
-		w.mu.Unlock()
-		notify(s)
-	}
+func (w *wire) Release(ctx context.Context, h driver.Hold, end driver.End) error {
+	return w.faulty.Release(ctx, h, end)
 }
 
-// place watches that the client keeps to the rules for places.
-type place struct {
-	w *wire
-	r driver.Request
-	p driver.Place
-
-	mu     sync.Mutex
-	busy   bool
-	state  string // "", "in line", "granted", "unknown", "left"
-	leaves int
-	lined  bool // it is queued, and may try again after a lost reply
-	unsure bool // a Try had no response
-}
-
-func (p *place) begin(call string) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if p.busy {
-		p.w.ledger.badf("%s of %s while another call of the place is under way", call, p.r.ID)
-	}
-	p.busy = true
-	switch {
-	case call == "Try" && (p.state == "granted" || p.state == "unknown" && !p.lined || p.state == "left" ||
-		p.leaves > 0),
-		call == "Leave" && p.state == "granted" && !p.unsure:
-		p.w.ledger.badf("%s of %s whose place is %q", call, p.r.ID, p.state)
-	}
-	if call == "Leave" {
-		p.leaves++
-	}
-}
-
-func (p *place) end(state string) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	p.busy = false
-	if state != "" {
-		p.state = state
-	}
-	p.lined = p.lined || state == "in line" && (p.r.Kind == driver.Fair || p.r.Kind == driver.Leader)
-	p.unsure = p.unsure || state == "unknown"
-}
-
-func (p *place) Try(ctx context.Context, span int) (driver.Grant, error) {
-	p.begin("Try")
-	sent := driver.Now()
-	p.w.ledger.logf("%s try %s %s %q span %d", p.w.name, p.r.ID, p.r.Kind, p.r.Name, span)
-	g, err := send(p.w, ctx, p.r.TTL, "Try", func(ctx context.Context) (driver.Grant, error) {
-		g, err := p.p.Try(ctx, span)
-		if err == nil {
-			p.w.ledger.grant(p.w, p.r, g)
-		}
-		return g, err
-	})
-	g.Sent = sent
-	state := "unknown"
-	switch {
-	case err == nil:
-		state = "granted"
-	case isAny(err, driver.ErrHeld):
-		state = "in line"
-	case isAny(err, driver.ErrNotDone, driver.ErrMismatch, driver.ErrInvalid, driver.ErrDone):
-		state = ""
-	}
-	p.w.ledger.logf("%s try %s: token %d, %v", p.w.name, p.r.ID, g.Token, err)
-	p.end(state)
-	return g, err
-}
-
-func (p *place) Leave(ctx context.Context) error {
-	p.begin("Leave")
-	p.w.ledger.end(p.r.ID)
-	_, err := send(p.w, ctx, p.r.TTL, "Leave", func(ctx context.Context) (struct{}, error) {
-		return struct{}{}, p.p.Leave(ctx)
-	})
-	p.w.ledger.logf("%s leave %s: %v", p.w.name, p.r.ID, err)
-	state := ""
-	if err == nil {
-		state = "left"
-	}
-	p.end(state)
-	return err
-}
-
+// Renew bypasses w.faulty, whose calls do not name the holds that they renew.
 func (w *wire) Renew(ctx context.Context, hs []driver.Hold) []error {
-	w.ledger.renewing(w, hs)
+	w.ledger.renewing(w.name, hs)
 	ttl := forever
 	for _, h := range hs {
 		ttl = min(ttl, h.TTL)
 	}
-	errs, err := send(w, ctx, ttl, "Renew", func(ctx context.Context) ([]error, error) {
-		return w.Driver.Renew(ctx, hs), nil
-	})
+	var errs []error
+	err := w.carry(ctx, ttl, testkit.Call{Method: "Renew", Send: func(ctx context.Context) error {
+		errs = w.Driver.Renew(ctx, hs)
+		return nil
+	}})
 	if err != nil {
-		errs = make([]error, len(hs))
-		for i := range errs {
-			errs[i] = err
-		}
+		w.ledger.logf("%s Renew: %v", w.name, err)
+		return slices.Repeat([]error{err}, len(hs))
 	}
-	for i, h := range hs {
-		w.ledger.logf("%s renew %s: %v", w.name, h.ID, errs[i])
-	}
+	w.ledger.logf("%s Renew: %v", w.name, errs)
 	return errs
 }
 
-func (w *wire) Release(ctx context.Context, h driver.Hold, end driver.End) error {
-	if ctx.Value(stealing{}) == nil {
-		w.ledger.end(h.ID)
+func (w *wire) Attach(ctx context.Context, r driver.Request) (driver.Grant, error) {
+	r.Notify = w.lossy(r.Notify)
+	var g driver.Grant
+	err := w.pass(ctx, testkit.Call{Method: "Attach", Request: r, Grant: &g, Send: func(ctx context.Context) (err error) {
+		g, err = w.Driver.Attach(ctx, r)
+		return err
+	}})
+	w.ledger.logf("%s Attach %s: %v", w.name, r.ID, err)
+	if err != nil {
+		return driver.Grant{}, err
 	}
-	_, err := send(w, ctx, h.TTL, "Release", func(ctx context.Context) (struct{}, error) {
-		return struct{}{}, w.Driver.Release(ctx, h, end)
-	})
-	w.ledger.logf("%s release %s: %v", w.name, h.ID, err)
-	return err
+	return g, nil
 }
 
-// stealing marks the context of a Steal, so that the books tell it from a holder's own release.
-type stealing struct{}
-
-func (w *wire) Attach(ctx context.Context, r driver.Request) (driver.Grant, error) {
-	sent := driver.Now()
-	r.Notify = w.lossy(r.Notify)
-	g, err := send(w, ctx, r.TTL, "Attach", func(ctx context.Context) (driver.Grant, error) {
-		return w.Driver.Attach(ctx, r)
-	})
-	g.Sent = sent
-	w.ledger.logf("%s attach %s: %v", w.name, r.ID, err)
-	return g, err
+// lossy returns notify without the signals that cut and drop discard.
+func (w *wire) lossy(notify func(driver.Signal)) func(driver.Signal) {
+	return func(s driver.Signal) {
+		w.mu.Lock()
+		arrives := !w.dead && w.mute[s] == 0
+		if !w.dead && w.mute[s] > 0 {
+			w.mute[s]--
+		}
+		w.mu.Unlock()
+		if arrives {
+			notify(s)
+		}
+	}
 }
 
 func (w *wire) Close() error {
