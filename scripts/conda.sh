@@ -1,23 +1,29 @@
 #!/bin/sh
-# Installs the test servers that Debian lacks from conda-forge, each into a directory of its own under $PAWL_SERVERS.
-# Does nothing if they are there.
+# scripts/conda.sh [DIRECTORY...] installs test servers that Debian lacks from conda-forge, by default all. Each gets a
+# directory of its own under $PAWL_SERVERS. It does nothing if they are there.
 set -eu
 : "${PAWL_SERVERS:?run this through make}"
+wanted=$*
+trap 'exit 130' HUP INT TERM
 
 # install DIRECTORY PROGRAM PACKAGE
 install() {
+	case " ${wanted:-$1} " in *" $1 "*) ;; *) return 0 ;; esac
 	[ ! -x "$PAWL_SERVERS/$1/bin/$2" ] || return 0
 	if ! command -v micromamba >/dev/null 2>&1; then
 		cat >&2 <<-TEXT
 			$3 is not in Debian, and micromamba, which installs it from conda-forge, is not in the PATH.
 			Get micromamba (a single program): https://mamba.readthedocs.io/en/latest/installation/micromamba-installation.html
-			"make test" does not need it.
+			"make test" and "make check" do not need it.
 		TEXT
 		exit 1
 	fi
 	echo "installing $3 into $PAWL_SERVERS/$1"
-	rm -rf "${PAWL_SERVERS:?}/$1" # what an interrupted installation left
-	micromamba create --quiet --yes --override-channels --channel conda-forge --prefix "$PAWL_SERVERS/$1" "$3"
+	prefix=$PAWL_SERVERS/$1
+	rm -rf "$prefix" # what a killed installation left
+	trap 'rm -rf "$prefix"' EXIT
+	micromamba create --quiet --yes --override-channels --channel conda-forge --prefix "$prefix" "$3"
+	trap - EXIT
 }
 
 install mysql-8.4 mysqld mysql-server=8.4.2

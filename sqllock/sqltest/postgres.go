@@ -17,7 +17,7 @@ import (
 
 // StartPostgres starts a PostgreSQL and waits until it answers. args are added to its command line, such as "-c",
 // "default_transaction_isolation=serializable". It ends with the test. Its programs are looked for in
-// /usr/lib/postgresql (Debian's package postgresql), or where the environment variable POSTGRES_BIN says. As PostgreSQL
+// $POSTGRES_BIN, in /usr/lib/postgresql (Debian's package postgresql) and in the PATH, in that order. As PostgreSQL
 // refuses to run as root, root starts it as the user postgres.
 func StartPostgres(t testing.TB, args ...string) *Server {
 	t.Helper()
@@ -55,17 +55,28 @@ var postgres = kind{
 }
 
 func postgresCommand(program string, args ...string) (*exec.Cmd, error) {
-	dir := os.Getenv("POSTGRES_BIN")
-	if dir == "" {
-		found, _ := filepath.Glob("/usr/lib/postgresql/*/bin")
-		if len(found) == 0 {
-			return nil, errors.New("it is not here: install postgresql, or say in POSTGRES_BIN where its programs are")
-		}
-		version := func(dir string) int { n, _ := strconv.Atoi(filepath.Base(filepath.Dir(dir))); return n }
-		dir = slices.MaxFunc(found, func(a, b string) int { return version(a) - version(b) })
+	dir, err := postgresDir()
+	if err != nil {
+		return nil, err
 	}
 	cmd := exec.Command(filepath.Join(dir, program), args...)
 	return cmd, asPostgres(cmd)
+}
+
+// postgresDir returns the directory of PostgreSQL's programs.
+func postgresDir() (string, error) {
+	if dir := os.Getenv("POSTGRES_BIN"); dir != "" {
+		return dir, nil
+	}
+	if found, _ := filepath.Glob("/usr/lib/postgresql/*/bin/initdb"); len(found) > 0 {
+		version := func(path string) int { n, _ := strconv.Atoi(filepath.Base(filepath.Join(path, "../.."))); return n }
+		return filepath.Dir(slices.MaxFunc(found, func(a, b string) int { return version(a) - version(b) })), nil
+	}
+	path, err := exec.LookPath("initdb")
+	if err != nil {
+		return "", errors.New("it is not here: install postgresql, or say in POSTGRES_BIN where its programs are")
+	}
+	return filepath.Dir(path), nil
 }
 
 // chown makes the user of a command the owner of files.

@@ -73,6 +73,8 @@ func (k kind) shift(cmd *exec.Cmd) error {
 		return nil
 	}
 	found, _ := filepath.Glob("/usr/lib/*/faketime/libfaketimeMT.so.1")
+	elsewhere, _ := filepath.Glob("/usr/lib*/faketime/libfaketimeMT.so.1") // other distributions than Debian
+	found = append(found, elsewhere...)
 	if len(found) == 0 {
 		return errors.New("libfaketime is not here: install faketime")
 	}

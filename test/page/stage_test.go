@@ -179,7 +179,7 @@ func open(t testing.TB, o *admin.Options, stages map[string]*stage) string {
 // browser starts a browser for one test.
 func browser(t testing.TB) context.Context {
 	ctx, stop := chromedp.NewExecAllocator(context.Background(), append(chromedp.DefaultExecAllocatorOptions[:],
-		chromedp.ExecPath("/usr/bin/chromium"), chromedp.NoSandbox, chromedp.DisableGPU)...)
+		chromedp.ExecPath("chromium"), chromedp.NoSandbox, chromedp.DisableGPU)...)
 	t.Cleanup(stop)
 	ctx, stop = chromedp.NewContext(ctx)
 	t.Cleanup(stop)
