@@ -1,6 +1,6 @@
 //go:build unix
 
-package conda_test
+package kubernetes_test
 
 import (
 	"fmt"

@@ -1,6 +1,6 @@
 //go:build unix
 
-package conda_test
+package kubernetes_test
 
 import (
 	"context"
@@ -171,7 +171,7 @@ func TestMissingCleanupPermissionIsAWarning(t *testing.T) {
 
 // The API server accepts the example's manifest, and its Role has every permission that pawl uses.
 func TestExampleManifest(t *testing.T) {
-	manifest, err := os.ReadFile("../../../examples/kubernetes/manifest.yaml")
+	manifest, err := os.ReadFile("../../examples/kubernetes/manifest.yaml")
 	if err != nil {
 		t.Fatal(err)
 	}
