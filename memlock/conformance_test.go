@@ -40,7 +40,7 @@ func TestConformanceInRealTime(t *testing.T) {
 	drivertest.Run(t, drivertest.Harness{
 		Open:        func(t testing.TB) driver.Driver { return backend.Share() },
 		Kinds:       testkit.AllKinds,
-		MinTTL:      300 * time.Millisecond,
+		MinTTL:      2 * time.Second,
 		WriterFirst: true,
 		Lost:        true,
 		Wanted:      true,

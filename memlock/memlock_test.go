@@ -258,7 +258,9 @@ func TestNothingIsLeft(t *testing.T) {
 	})
 }
 
-func TestManyNames(t *testing.T) {
+func TestManyNames(t *testing.T) { synctest.Test(t, testManyNames) }
+
+func testManyNames(t *testing.T) {
 	d := New()
 	const n = 100_000
 	held := make([]*asker, n)
