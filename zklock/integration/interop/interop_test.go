@@ -260,6 +260,10 @@ func TestCuratorLatch(t *testing.T) {
 		t.Fatal(err)
 	}
 	p.Send("lock")
+	testkit.Eventually(t, "Curator has joined the election", func() bool {
+		watcher.Send("leader")
+		return watcher.Receive() != "participants pawl-peer*"
+	})
 	mustBlock(t, p)
 	watcher.Send("leader")
 	watcher.Expect("participants pawl-peer* curator-peer")
