@@ -90,7 +90,7 @@ func packageOf(subject string) string {
 
 // publicPackages reports for each package of a version whether users can import something from it.
 func publicPackages(t *testing.T, tr *tree) map[string]bool {
-	private := regexp.MustCompile(`/internal(/|$)|^` + modulePath + `/(test|examples)(/|$)`)
+	private := regexp.MustCompile(`/internal(/|$)|^` + modulePath + `/test(/|$)`)
 	public := map[string]bool{}
 	list := mustOutput(t, tr.dir, "go", "list", "-f", "{{.ImportPath}} {{.Name}} {{len .GoFiles}}", modulePath+"/...")
 	for line := range strings.Lines(list) {

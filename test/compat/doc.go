@@ -3,7 +3,7 @@
 //
 //	go test -count=1 ./test/compat                                # everything
 //	go test -count=1 ./test/compat -run 'TestProcesses/postgres'  # one backend
-//	go test -count=1 ./test/compat -base 6ad6850                  # every check against one release
+//	go test -count=1 ./test/compat -base 6ad6850                  # every check against one release, or "latest"
 //
 // Kubernetes and S3 need the servers of "make deps-conda".
 //

@@ -85,16 +85,23 @@ var scenarios = []scenario{
 	{"tick", []string{"tick"}, tickIsDone("tick")},
 	{"cron", []string{"cron"}, tickIsDone("cron")},
 	{"cron-not-repeated", []string{"cron"}, cronIsNotRepeated},
+	{"history", []string{"cron", "histories"}, historyIsShared},
+	{"idempotency", []string{"once", "idempotency"}, responseIsReplayed},
 	{"command", []string{"command"}, commandsExclude},
 	{"nested", []string{"nested"}, nestedRunJoins},
 }
 
 func runScenarios(t *testing.T, l layout, r *release) {
 	old := r.tree(t)
-	supported := features(l.connect(t, old, longTTL))
+	probe := l.connect(t, old, longTTL)
+	supported := features(probe)
 	supported["command"] = l.url != ""
 	supported["records"] = l.driver == "kubernetes" || l.driver == "s3"
 	supported["nested"] = l.url != "" && !r.format1
+	if slices.Contains(r.peerAPI, "api_e5246f07.go") {
+		supported["idempotency"] = true
+		supported["histories"] = probe.send(request{Op: "job", Name: newName()}).Status != "unsupported"
+	}
 	var kinds []string
 	for _, kind := range []string{"mutex", "fair", "write", "semaphore"} {
 		if supported[kind] {

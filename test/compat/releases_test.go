@@ -16,6 +16,7 @@ var releases = []*release{
 	{commit: "6ad6850", peerAPI: []string{"api_6ad6850.go"}, lacks: []string{"file", "kubernetes", "s3"}, format1: true},
 	{commit: "97822b1", peerAPI: []string{"api_97822b1.go"}, lacks: []string{"sqlite", "kubernetes", "s3"}},
 	{commit: "b907bf7", peerAPI: []string{"api_97822b1.go", "api_b907bf7.go"}},
+	{commit: "e5246f07", peerAPI: []string{"api_97822b1.go", "api_b907bf7.go", "api_e5246f07.go"}},
 }
 
 type release struct {
@@ -25,10 +26,13 @@ type release struct {
 	format1 bool     // its data needs a migration; TestCommand and TestGuards check it only if -base names it
 }
 
-var base = flag.String("base", "", "run every check against this released `commit` only")
+var base = flag.String("base", "", "run every check against this released `commit` only, or against the \"latest\"")
 
 // bases returns the releases to check against.
 func bases() []*release {
+	if *base == "latest" {
+		return releases[len(releases)-1:]
+	}
 	return slices.DeleteFunc(slices.Clone(releases), func(r *release) bool { return *base != "" && r.commit != *base })
 }
 

@@ -1,13 +1,16 @@
 package compat
 
 import (
+	"encoding/json"
 	"os"
 	"path/filepath"
+	"reflect"
 	"strconv"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/pawl-lock/pawl"
 	"github.com/pawl-lock/pawl/internal/tests/testkit"
 )
 
@@ -146,5 +149,41 @@ func historyIsAResult(t *testing.T, l layout, release *tree) {
 	// A history is not JSON, so Once finds the result but cannot decode it.
 	if r := old.send(request{Op: "once", Name: history}); r.Ran || !strings.Contains(r.Error, "the recorded result is no string") {
 		t.Errorf("the old process finds no finished Once at %s (ran: %v): %s", history, r.Ran, r.Error)
+	}
+}
+
+// historyIsShared checks that one version reads the history of a job that the other has written, and continues it.
+func historyIsShared(p pair) {
+	read := func(from *peer) (job pawl.Job) {
+		must(p.T, json.Unmarshal([]byte(from.do(request{Op: "job", Name: "cron:" + p.name}).Value), &job))
+		return job
+	}
+	for i, writer := range []*peer{p.first, p.second} {
+		tick := time.Now().Unix() - 2 + int64(i)
+		if !writer.do(request{Op: "cron", Name: p.name, Token: tick}).Ran {
+			p.Fatalf("the %s process did not run its tick", writer.label)
+		}
+		a, b := read(p.first), read(p.second)
+		if a.LastSuccess == nil || a.LastSuccess.Tick.Unix() != tick {
+			p.Fatalf("after a run of the %s process at %d, the last success is %+v", writer.label, tick, a.LastSuccess)
+		}
+		if !reflect.DeepEqual(a.Last, b.Last) || !reflect.DeepEqual(a.LastSuccess, b.LastSuccess) || !a.Next.Equal(b.Next) {
+			p.Errorf("VIOLATION: the versions read different histories: %+v until %v, and %+v until %v", a.Last, a.Next, b.Last, b.Next)
+		}
+	}
+}
+
+// responseIsReplayed checks that one version replays the response that the other has recorded for an idempotency key,
+// and only to the same request.
+func responseIsReplayed(p pair) {
+	const want = "201 /orders/first first"
+	if got := p.first.do(request{Op: "post", Name: p.name, Kind: "one phone", Value: "first"}); got.Value != want {
+		p.Fatalf("the first response is %q, want %q", got.Value, want)
+	}
+	if got := p.second.do(request{Op: "post", Name: p.name, Kind: "one phone", Value: "second"}); got.Ran || got.Value != want {
+		p.Errorf("VIOLATION: the retry got %q (ran: %v), want %q", got.Value, got.Ran, want)
+	}
+	if got := p.second.do(request{Op: "post", Name: p.name, Kind: "two phones"}); got.Ran || !strings.HasPrefix(got.Value, "422 ") {
+		p.Errorf("VIOLATION: another request with the key got %q (ran: %v), want 422", got.Value, got.Ran)
 	}
 }
