@@ -1,5 +1,8 @@
-# The commands that matter: `make quick` needs no server and takes seconds; `make test` installs what the tests need and
-# runs them all; `make check` is what CI runs.
+# make test           needs only Go
+# make check          is what CI runs: also the linters, and the conformance suites on real servers
+# make release-check  is every group below
+#
+# CONTRIBUTING.md says which group to run after which change, and tools/testgroup/groups.go which tests a group has.
 
 MODULES    = $(shell go list -m -f '{{.Dir}}')
 # The modules with code that are not in the workspace.
@@ -7,69 +10,112 @@ OUTSIDE    = tools test/orm test/clientgo test/sim
 export PAWL_SERVERS ?= $(HOME)/.cache/pawl/servers
 FUZZTIME  ?= 10000x
 SIMTIME   ?= 10m
-# Four packages at a time keep two processors busy. If tests miss their timeouts on a slow machine, use fewer.
-TESTFLAGS ?= -p 4
-# In the order of their names, so that those of one backend, which start many servers, do not run side by side.
-TESTED     = $(shell go list -f '{{.Name}} {{.ImportPath}}' work | grep -Ev /test/install\|/test/compat\|/conda | sort | cut -d' ' -f2)
-# What `make race` runs: all code with goroutines, over one server of each kind.
-RACED     := . ./driver/... ./internal/... ./memlock ./filelock ./redlock ./fence/... ./idempotency ./cronlock/... ./admin ./otel \
-	./redislock ./redislock/goredis ./redislock/integration/plain ./sqllock/integration/server ./sqllock/tables/integration/plain ./etcdlock \
-	./etcdlock/integration/faults ./zklock ./cmd/pawl
-# The packages that `make race-short` runs whole.
-CORE      := . ./memlock ./fence/... ./idempotency ./otel ./redislock/internal/...
-# The packages that run the client suite.
-CLIENTS   := ./filelock ./redlock ./internal/drivers/records ./redislock ./redislock/goredis ./sqllock/integration/server \
-	./etcdlock/integration/client ./zklock
+# More flags for go test. If tests miss their timeouts on a slow machine, try -p=2.
+TESTFLAGS ?=
 
-.PHONY: test-sim simulate replay reverts compat test-conda test-orm quick dist test test-install test-oldest race race-short race-build check deps deps-conda test-tools fmt vet vet-workspace vet-others staticcheck pawlvet tidy fuzz torture torture-short bench bench-peers bench-counts interop-shedlock
+GROUP      = bin/testgroup $@ $(TESTFLAGS)
+SQL        = postgresql mariadb-server
+SERVERS    = redis-server $(SQL) zookeeper
+JAVA       = default-jdk-headless maven
 
-# What needs no server: the core and the suites over memory. For while you write.
+CHECK      = test test-tools lint test-docs test-conformance race-core test-sim-short compat-latest
+RELEASE    = test-redis test-redis-versions test-sql test-mysql test-orm interop-shedlock test-etcd test-zookeeper \
+	test-records test-command test-programs test-checkers test-sim reverts compat test-install test-oldest \
+	race-library race-servers race-command vet-systems fuzz torture-short bench-counts
+
+# Tests in real time must not run beside other targets.
+.NOTPARALLEL:
+.PHONY: $(CHECK) $(RELEASE) check release-check quick test-conda race race-short race-build simulate replay torture \
+	bench bench-peers fmt tidy vet vet-workspace vet-others staticcheck pawlvet deps deps-etcd deps-conda dist
+
+## The tiers
+
+test: bin/testgroup
+	@$(GROUP)
+	@echo 'These tests used no server. "make check" also tests on real servers.'
+
+check: $(CHECK)
+	@echo 'make check has passed.'
+
+release-check: check $(RELEASE)
+	@echo 'make release-check has passed.'
+
+# The root module alone, with Go's test cache.
 quick:
-	go test . ./driver/... ./memlock ./fence/... ./record ./idempotency ./internal/...
+	go test ./...
 
-# -count=1, since the test cache does not see the servers, nor pages and programs outside the module of a test.
-test: deps
-	@dpkg-query -W -f '$${Package} $${Version}\n' redis-server mariadb-server postgresql etcd-server zookeeper 2>/dev/null || true
-	@scripts/test.sh '$(TESTED)' -count=1 $(TESTFLAGS)
+## The groups of tests, each after the servers that it needs
 
-# The tests of the tools that run the tests.
-test-tools: bin/gotestsum bin/testguard
-	GOWORK=off go -C tools test -count=1 ./...
+test-tools test-docs test-install race-core: bin/testgroup
+	$(GROUP)
 
-# Releases the working tree into a repository of its own, and installs each module from there as a user would.
-test-install:
-	go test -count=1 -timeout 25m ./test/install
+test-conformance compat-latest race-short: bin/testgroup deps-etcd
+	@scripts/deps.sh $(SERVERS)
+	$(GROUP)
 
-# Builds the released commits from git history: their programs, commands and stored data must still work.
-compat: deps deps-conda
-	go test -count=1 -timeout 20m ./test/compat
+test-redis: bin/testgroup
+	@scripts/deps.sh redis-server python3-redis $(JAVA)
+	$(GROUP)
 
-# The servers that Debian lacks: MySQL, other versions of Redis and Valkey, kube-apiserver and SeaweedFS. make test leaves
-# out the packages named conda.
-test-conda: deps deps-conda
-	scripts/test-mysql.sh
-	scripts/test-redis-versions.sh
-	scripts/test.sh '$(shell go list work | grep /conda)' -count=1 -p 1
-	cd test/clientgo && GOWORK=off ../../scripts/test.sh ./... -count=1
+test-redis-versions: bin/testgroup
+	@scripts/deps.sh redis-server
+	@scripts/conda.sh redis-6.2 redis-7.2 redis-8 valkey kvrocks
+	$(GROUP)
 
-# The examples for GORM, sqlx, ent, bun and sqlc: a module outside the workspace, so that make test need not compile them.
-test-orm: deps
-	cd test/orm && GOWORK=off ../../scripts/test.sh ./...
+test-sql test-orm: bin/testgroup
+	@scripts/deps.sh $(SQL) pgbouncer faketime
+	$(GROUP)
 
-# The workspace has new versions of the client libraries. This tests the oldest ones, which the modules require.
-test-oldest: deps deps-conda
-	cd redislock/goredis && GOWORK=off ../../scripts/test.sh ./... -skip 'Conformance|Client'
-	cd sqllock && GOWORK=off ../scripts/test.sh ./integration/server -run '^TestConformance$$'
-	cd etcdlock && GOWORK=off ../scripts/test.sh . -run '^TestConformance$$'
-	cd s3lock && GOWORK=off ../scripts/test.sh ./integration/conda -run 'TestSeaweedFS/^(Probe|Errors|Responses|Cleanup|Pages|Rotation|Race)$$'
-	for m in admin cronlock otel; do (cd $$m && GOWORK=off ../scripts/test.sh ./...) || exit; done
+test-mysql: bin/testgroup
+	@scripts/deps.sh $(SQL) pgbouncer faketime
+	@scripts/conda.sh mysql-8.4
+	$(GROUP)
 
-# The simulator: docs/internals/simulator.md. Only these targets build with the overlay of the Go runtime.
-SIM = GOWORK=off go -C test/sim test -vet=off -count=1 -timeout 30m $$(bin/simoverlay .cache/simoverlay)
+interop-shedlock: bin/testgroup
+	@scripts/deps.sh $(SQL) $(JAVA)
+	$(GROUP)
 
-# Fixed seeds on every simulated backend, and the conformance of the model of Redis.
-test-sim: bin/simoverlay
-	$(SIM) . $(SIMFLAGS)
+test-etcd: bin/testgroup deps-etcd
+	@scripts/deps.sh etcd-server etcd-client
+	$(GROUP)
+
+test-zookeeper: bin/testgroup
+	@scripts/deps.sh zookeeper python3-kazoo $(JAVA)
+	$(GROUP)
+
+test-records: bin/testgroup
+	@scripts/deps.sh etcd-server
+	@scripts/conda.sh seaweedfs kubernetes
+	$(GROUP)
+
+test-command test-programs test-checkers race-library race-servers race-command: bin/testgroup deps
+	$(GROUP)
+
+compat test-oldest: bin/testgroup deps deps-conda
+	$(GROUP)
+
+test-conda: test-mysql test-redis-versions test-records
+
+race: race-core race-library race-servers race-command
+
+race-short: race-core
+
+# Compiles the root module for the race detector.
+race-build:
+	go list -race -test -export ./... >/dev/null
+
+fuzz:
+	@scripts/deps.sh $(SERVERS)
+	scripts/fuzz.sh $(FUZZTIME)
+
+## The simulator: docs/internals/simulator.md. Only these targets build with the overlay of the Go runtime.
+
+OVERLAY = $$(bin/simoverlay .cache/simoverlay)
+SIM     = GOWORK=off go -C test/sim test -vet=off -count=1 -timeout 30m $(OVERLAY)
+
+# The saved programs of known faults, and fixed seeds on every simulated backend.
+test-sim test-sim-short: bin/testgroup bin/simoverlay
+	$(GROUP) $(OVERLAY) $(SIMFLAGS)
 
 # New seeds, for SIMTIME. Failing programs are shrunk, and saved in .cache/sim.
 simulate: bin/simoverlay
@@ -85,73 +131,7 @@ replay: bin/simoverlay
 reverts: bin/simoverlay
 	scripts/reverts.sh $(SIMTIME) $(PATCHES)
 
-# The race detector makes tests three times as slow. For all of them: make test TESTFLAGS=-race.
-race: deps
-	scripts/test.sh '$(RACED)' -count=1 -race
-
-# The part of it that make check runs: the root package, and the client suite over each backend.
-race-short: deps
-	scripts/test.sh '$(CORE)' -count=1 -race
-	scripts/test.sh '$(CLIENTS)' -count=1 -race -run '^TestClient$$'
-
-# Only compiles for race-short, which make check does while other tests wait for their servers.
-race-build:
-	go list -race -test -export $(CORE) $(CLIENTS) >/dev/null
-
-check:
-	scripts/check.sh
-
-# For people without Go: binaries, Debian packages, checksums. VERSION=vX.Y.Z names a tag of scripts/release; without it, the last commit.
-dist:
-	scripts/dist $(VERSION)
-
-# Debian packages: servers that the tests start for themselves.
-deps:
-	scripts/deps.sh
-	@# An etcd of the current line is built once, from its own module, and kept in the build cache.
-	@GOWORK=off go -C etcdlock/etcdtest/server tool -n go.etcd.io/etcd/server/v3 >/dev/null
-
-# The servers that Debian lacks.
-deps-conda:
-	scripts/conda.sh
-
-bin/testguard: tools/testguard/main.go
-	GOWORK=off go -C tools build -o ../$@ ./testguard
-
-bin/simoverlay: $(wildcard tools/simoverlay/*)
-	GOWORK=off go -C tools build -o ../$@ ./simoverlay
-
-bin/gotestsum bin/staticcheck: tools/go.mod tools/go.sum
-	GOWORK=off go -C tools build -o ../$@ $$(GOWORK=off go -C tools list tool | grep /$(@F))
-	@touch $@
-
-fmt:
-	@out=$$(gofmt -l $$(git ls-files '*.go')); test -z "$$out" || { echo "not gofmt-ed:"; echo "$$out"; exit 1; }
-
-vet: vet-workspace vet-others
-
-vet-workspace:
-	go vet work
-
-vet-others:
-	for m in $(OUTSIDE); do GOWORK=off go -C $$m vet ./... || exit; done
-	@# The compiled code is never run. Without inlining it takes a third less time.
-	for os in darwin windows; do GOOS=$$os go vet -gcflags='all=-l -dwarf=false' . ./driver ./memlock ./filelock ./fence ./record || exit; done
-
-staticcheck: bin/staticcheck
-	@bad=0; for m in $(MODULES); do echo "staticcheck $$m"; (cd $$m && $(CURDIR)/bin/staticcheck ./...) || bad=1; done; exit $$bad
-	for m in $(OUTSIDE); do (cd $$m && GOWORK=off $(CURDIR)/bin/staticcheck ./...) || exit; done
-
-# pawl's own code and examples have none of the mistakes that its linter knows.
-pawlvet:
-	go run ./pawlvet -test=false work
-
-# Every go.mod is tidy, so that what the repository says is what is built.
-tidy:
-	@bad=0; for m in $(MODULES) $(OUTSIDE) tools/dist; do echo "tidy $$m"; (cd $$m && GOWORK=off go mod tidy -diff) || bad=1; done; exit $$bad
-
-fuzz:
-	scripts/fuzz.sh $(FUZZTIME)
+## Torture runs and benchmarks
 
 # The guarantees, shown by breaking things: every backend and fault, in about half an hour; writes the table in docs/guarantees.md.
 torture: deps deps-conda
@@ -172,9 +152,64 @@ bench-peers: deps deps-conda
 
 # The counts that have little noise, on every backend; fails if one is above its goal.
 bench-counts: deps deps-conda
-	cd test/bench && go run . -counts || { echo 'once more: something else may have disturbed the counts'; go run . -counts; }
+	cd test/bench && go run . -counts
 
-# sqllock/tables beside ShedLock itself, which Maven downloads (Debian's packages maven and default-jdk-headless).
-interop-shedlock: deps
-	@command -v mvn >/dev/null || { echo "please install maven"; exit 1; }
-	cd sqllock/tables && go test -count=1 -tags maven -timeout 10m ./integration/interop
+## The linters
+
+lint: fmt tidy vet-workspace vet-others staticcheck pawlvet
+
+fmt:
+	@out=$$(gofmt -l $$(git ls-files '*.go')); test -z "$$out" || { echo "not gofmt-ed:"; echo "$$out"; exit 1; }
+
+vet: vet-workspace vet-others vet-systems
+
+vet-workspace:
+	go vet work
+
+vet-others:
+	for m in $(OUTSIDE); do GOWORK=off go -C $$m vet ./... || exit; done
+
+# What make test runs must compile on macOS, and the core on Windows.
+vet-systems:
+	GOOS=darwin go vet ./... ./test/sqlite ./cronlock/... ./admin ./cmd/pawl/...
+	GOOS=darwin GOWORK=off go -C test/sim vet .
+	GOOS=windows go vet . ./driver ./memlock ./filelock ./fence ./record
+
+staticcheck: bin/staticcheck
+	bin/staticcheck work
+	for m in $(OUTSIDE); do (cd $$m && GOWORK=off $(CURDIR)/bin/staticcheck ./...) || exit; done
+
+# pawl's own code and examples have none of the mistakes that its linter knows.
+pawlvet:
+	go run ./pawlvet -test=false work
+
+# Every go.mod is tidy, so that what the repository says is what is built.
+tidy:
+	@bad=0; for m in $(MODULES) $(OUTSIDE) tools/dist; do echo "tidy $$m"; (cd $$m && GOWORK=off go mod tidy -diff) || bad=1; done; exit $$bad
+
+## Servers, tools and packages
+
+# All the servers that Debian has. The tests start their own instances.
+deps: deps-etcd
+	@scripts/deps.sh
+
+# An etcd of the current line is built once, from its own module, and kept in the build cache.
+deps-etcd:
+	@test -n "$$ETCD_SERVER" || GOWORK=off go -C etcdlock/etcdtest/server tool -n go.etcd.io/etcd/server/v3 >/dev/null
+
+# The servers that Debian lacks.
+deps-conda:
+	@scripts/conda.sh
+
+bin/testgroup: $(wildcard tools/testgroup/*)
+bin/simoverlay: $(wildcard tools/simoverlay/*)
+bin/testgroup bin/simoverlay:
+	@GOWORK=off go -C tools build -o ../$@ ./$(@F)
+
+bin/staticcheck: tools/go.mod tools/go.sum
+	GOWORK=off go -C tools build -o ../$@ honnef.co/go/tools/cmd/staticcheck
+	@touch $@
+
+# For people without Go: binaries, Debian packages, checksums. VERSION=vX.Y.Z names a tag of scripts/release; without it, the last commit.
+dist:
+	scripts/dist $(VERSION)

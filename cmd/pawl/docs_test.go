@@ -242,7 +242,7 @@ func TestPagesName(t *testing.T) {
 			}
 			switch words[0] {
 			case "make":
-				if !regexp.MustCompile(`(?m)^` + regexp.QuoteMeta(words[1]) + `:`).Match(makefile) {
+				if !regexp.MustCompile(`(?m)^([\w-]+ )*` + regexp.QuoteMeta(words[1]) + `( [\w-]+)*:`).Match(makefile) {
 					t.Errorf("%s: %s: there is no such target", name, line)
 				}
 			case "go":

@@ -43,10 +43,18 @@ func TestMain(m *testing.M) {
 	})
 }
 
-// TestScripts runs testdata/script as real processes, each with a state directory of its own.
 func TestScripts(t *testing.T) {
+	runScripts(t, "script", func(ts *testscript.TestScript, _ bool, _ []string) {
+		ts.Fatalf("make test has no servers: move this script to testdata/servers")
+	})
+}
+
+func TestScriptsOnServers(t *testing.T) { runScripts(t, "servers", scriptServer) }
+
+// runScripts runs the scripts in a directory of testdata as real processes, each with a state directory of its own.
+func runScripts(t *testing.T, dir string, server func(*testscript.TestScript, bool, []string)) {
 	testscript.Run(t, testscript.Params{
-		Dir:                 filepath.Join("testdata", "script"),
+		Dir:                 filepath.Join("testdata", dir),
 		RequireExplicitExec: true,
 		RequireUniqueNames:  true,
 		Setup: func(e *testscript.Env) error {
@@ -65,7 +73,7 @@ func TestScripts(t *testing.T) {
 			"code":   scriptCode,
 			"await":  scriptAwait,
 			"result": scriptResult,
-			"server": scriptServer,
+			"server": server,
 		},
 	})
 }

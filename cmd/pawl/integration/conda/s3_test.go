@@ -1,6 +1,6 @@
 //go:build linux
 
-// Package conda tests the command line on the servers of "make test-conda".
+// Package conda tests the command line on the servers of "make test-records".
 package conda
 
 import (

@@ -1,0 +1,99 @@
+package main
+
+// groups are the tests of the make targets with these names. The Makefile says which tier has which group.
+var groups = map[string][]step{
+	"test": {
+		{noRetry: true, omit: "TestMetricsPassPromtool", packages: `./... ./test/sqlite ./cronlock/... ./admin
+			./cmd/pawl/internal/cli ./cmd/pawl/internal/console ./cmd/pawl/internal/top`},
+		{noRetry: true, module: "test/sim", packages: ".", run: "TestRedisModelConforms"},
+		{noRetry: true, packages: "./cmd/pawl ./cmd/pawl/internal/seckill",
+			run: "TestScripts TestCrowdLosesNoUpdate TestSaleWithoutOneBuyerTooMany TestVerdicts TestBadFlags"},
+	},
+
+	// The other groups of make check.
+	"test-tools": {{noRetry: true, module: "tools", packages: "./..."}},
+	"test-docs":  {{noRetry: true, packages: "./cmd/pawl", run: docTests}},
+	"test-conformance": {{run: "TestConformance TestClient", omit: "TestConformance/PgBouncer",
+		packages: "./redislock ./redislock/goredis ./sqllock/integration/server ./etcdlock ./etcdlock/integration/client ./zklock"}},
+	"race-core":      {{noRetry: true, race: true, packages: ". ./internal/tests/spec ./memlock ./redlock ./fence ./idempotency"}},
+	"test-sim-short": {{noRetry: true, maySkip: true, module: "test/sim", packages: ".", flags: "-short", omit: notSimulations}},
+	"compat-latest": {{packages: "./test/compat", flags: "-base=latest",
+		run: "TestAPI TestCommand TestProcesses TestGuards", omit: "TestProcesses/(kubernetes|s3)"}},
+
+	// The groups of make release-check.
+	"test-redis": {{packages: `./redislock ./redislock/internal/... ./redislock/plain ./redislock/redisfence
+		./redislock/redistest ./redislock/goredis/... ./redislock/integration/cluster ./redislock/integration/plain
+		./redislock/integration/quorum ./redislock/integration/redisson ./redislock/integration/replicas
+		./redislock/integration/sentinel ./test/peers`}},
+	"test-redis-versions": {
+		// Redis 6.2.6 does not apply min-replicas-to-write to scripts, so it never refuses a lock with NOREPLICAS. It has
+		// no setting for the port of the cluster bus, which the test clusters need.
+		{env: redisServer + "redis-6.2/bin/redis-server", packages: redisClients, run: redisScripts,
+			omit: "TestTransientRefusals/.*NOREPLICAS.* TestStalePrimaryWithoutReplicas.*"},
+		// Redis 7.2.4 differs in how it formats the numbers of scripts.
+		{env: redisServer + "redis-7.2/bin/redis-server", packages: "./redislock",
+			run: "TestRoundNumbers TestDamagedCounter.* TestDocumentedACL Test.*OnTheWire"},
+		{env: redisServer + "redis-8/bin/redis-server", packages: redisClients, run: redisScripts + redisCluster},
+		{env: redisServer + "valkey/bin/valkey-server", packages: redisClients, run: redisScripts + redisCluster},
+		{packages: "./redislock/integration/conda"},
+	},
+	"test-sql": {{packages: "./sqllock/... ./sqllock/tables/... ./sqllock/plaintable ./sqllock/shedlock ./test/fence ./test/once"}},
+	"test-mysql": {{env: "PAWL_MYSQL=1", omit: ".*" + notMySQL + " .*/" + notMySQL, packages: `./sqllock ./sqllock/integration/server
+		./sqllock/tables/integration/plain ./sqllock/tables/integration/shedlock ./test/fence ./test/once`}},
+	"test-orm":         {{module: "test/orm", packages: "./..."}},
+	"interop-shedlock": {{packages: "./sqllock/tables/integration/interop", flags: "-tags=maven"}},
+	"test-etcd":        {{packages: "./etcdlock/..."}},
+	"test-zookeeper":   {{packages: "./zklock/..."}},
+	"test-records": { // These servers are large, so one runs at a time.
+		{packages: "./test/kubernetes"},
+		{packages: "./s3lock/..."},
+		{packages: "./cmd/pawl/integration/conda"},
+		{module: "test/clientgo", packages: "./..."},
+	},
+	"test-command": {{packages: "./cmd/pawl ./cmd/pawl/bench/... ./cmd/pawl/internal/... ./admin ./test/page", omit: docTests}},
+	"test-programs": {{packages: `./examples/... ./otel ./pawlvet/... ./test/cron ./test/metrics ./test/pitfalls
+		./test/programs ./test/traces`}},
+	"test-checkers": {{packages: "./test/faults ./test/bench"}},
+	"test-sim":      {{noRetry: true, maySkip: true, module: "test/sim", packages: "./..."}},
+	"compat":        {{packages: "./test/compat"}},
+	"test-install":  {{noRetry: true, packages: "./test/install"}},
+	// The workspace has new versions of the client libraries. Each module by itself requires the oldest that it supports.
+	"test-oldest": {
+		{module: "redislock/goredis", packages: "./...", omit: ".*Conformance.* .*Client.*"},
+		{module: "sqllock", packages: "./integration/server", run: "TestConformance"},
+		{module: "etcdlock", packages: ".", run: "TestConformance"},
+		{module: "s3lock", packages: "./integration/conda", run: "TestSeaweedFS/(Probe|Errors|Responses|Cleanup|Pages|Rotation|Race)"},
+		{module: "admin", packages: "./..."},
+		{module: "cronlock", packages: "./..."},
+		{module: "otel", packages: "./..."},
+	},
+	// With race-core, these three have all code with goroutines, over one server of each kind.
+	"race-library": {{race: true, packages: `./driver/... ./internal/client/... ./internal/command/... ./internal/drivers/...
+		./internal/outcome ./internal/task ./internal/tests/testkit ./internal/tests/workload ./filelock ./fence/guardtest
+		./fence/sqltx ./cronlock/... ./admin ./otel`}},
+	"race-servers": {{race: true, packages: `./redislock ./redislock/internal/... ./redislock/goredis ./redislock/integration/plain
+		./sqllock/integration/server ./sqllock/tables/integration/plain ./etcdlock ./etcdlock/integration/client
+		./etcdlock/integration/faults ./zklock`}},
+	"race-command": {{race: true, packages: "./cmd/pawl", omit: docTests}},
+
+	// A part of the race groups: the client suite over each backend.
+	"race-short": {{race: true, run: "TestClient", packages: `./filelock ./internal/drivers/records ./redislock
+		./redislock/goredis ./sqllock/integration/server ./etcdlock/integration/client ./zklock`}},
+}
+
+const (
+	docTests       = "TestPages.* TestExcerptsMatchTheirSource TestRunPage TestChinesePages TestReadmeProgram"
+	notSimulations = "TestRedisModelConforms TestReplay TestSearch"
+	notMySQL       = "(?i:postgres|pgbouncer|sqlite).*"
+
+	redisServer  = "REDIS_SERVER=$PAWL_SERVERS/"
+	redisClients = "./redislock ./redislock/goredis"
+	// What depends on the version of Redis: the scripts, and the wording of errors.
+	redisScripts = `TestConformance TestConformanceRedisson TestDenied.* TestDocumentedACL TestFullServerRenews.*
+		TestFlushedScripts.* TestBusyServer.* TestForeignKeysSurvive TestUnknownEntriesAreNotFree
+		TestDescriptionBelongsToItsLock TestRenewalsAreBatched TestOpen TestTransientRefusals TestExclusionAt.*
+		TestExclusionWith.* TestExclusionBehind.* TestPermanentErrorsEndLockAtOnce TestServiceWithoutAdminCommands
+		TestLocksFollowAnAddress.* TestStale.* TestRefusedWaitLeavesNoHold TestResentReleaseReportsNoLoss
+		TestRequestWithoutAWriteWaitsForReplicas TestExamineMinReplicas `
+	redisCluster = "TestSlotsBehindOneAddress TestHoldsSurviveMigrationAndPlannedFailover"
+)

@@ -1,0 +1,193 @@
+package main
+
+import (
+	"io/fs"
+	"os"
+	"os/exec"
+	"path"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+)
+
+const root = "../.."
+
+// repository has the test functions of all packages, for all systems.
+type repository struct {
+	tests   map[string][]string // by directory
+	modules map[string]bool     // their directories
+	tagged  map[string]bool     // the directories that go test sees only with -tags
+}
+
+func readRepository(t *testing.T) repository {
+	r := repository{map[string][]string{}, map[string]bool{}, map[string]bool{}}
+	function := regexp.MustCompile(`(?m)^func ((?:Test|Fuzz|Example)\w*)\((?:\w+ \*testing\.[TF])?\)`)
+	constraint := regexp.MustCompile(`\A//go:build (\w+)`)
+	files := os.DirFS(root)
+	err := fs.WalkDir(files, ".", func(name string, d fs.DirEntry, err error) error {
+		dir := path.Dir(name)
+		switch {
+		case err != nil:
+			return err
+		case d.IsDir() && name != "." && (d.Name() == "testdata" || d.Name()[0] == '.'):
+			return fs.SkipDir
+		case d.Name() == "go.mod":
+			r.modules[dir] = true
+		case strings.HasSuffix(name, "_test.go"):
+			text, err := fs.ReadFile(files, name)
+			for _, m := range function.FindAllSubmatch(text, -1) {
+				r.tests[dir] = append(r.tests[dir], string(m[1]))
+			}
+			if m := constraint.FindSubmatch(text); m != nil && !slices.Contains([]string{"linux", "unix", "race"}, string(m[1])) {
+				r.tagged[dir] = true
+			}
+			return err
+		}
+		return nil
+	})
+	if err != nil || len(r.tests) == 0 {
+		t.Fatalf("found %d packages: %v", len(r.tests), err)
+	}
+	return r
+}
+
+// testsIn returns the test functions of one entry in the packages of s. As for go test, "/..." ends at another module.
+func (r repository) testsIn(s step, entry string) (tests []test) {
+	top, recursive := strings.CutSuffix(entry, "/...")
+	top = path.Join(s.module, top)
+	for dir, names := range r.tests {
+		parent := dir
+		for recursive && parent != top && !r.modules[parent] {
+			parent = path.Dir(parent)
+		}
+		if parent != top || r.tagged[dir] && !strings.Contains(s.flags, "-tags") {
+			continue
+		}
+		for _, name := range names {
+			tests = append(tests, test{dir, name})
+		}
+	}
+	return tests
+}
+
+// groupsOf returns the groups that a make target runs.
+func groupsOf(t *testing.T, target string) (names []string) {
+	cmd := exec.Command("make", "--dry-run", "-C", root, target)
+	cmd.Env = append(os.Environ(), "MAKEFLAGS=")
+	out, err := cmd.CombinedOutput()
+	if err != nil {
+		t.Fatalf("%v: %s", err, out)
+	}
+	for _, m := range regexp.MustCompile(`(?m)^bin/testgroup (\S+)`).FindAllSubmatch(out, -1) {
+		names = append(names, string(m[1]))
+	}
+	return names
+}
+
+// runsWhole reports whether s runs a test function with all its subtests, on the usual servers and libraries.
+func runsWhole(s step, name string) bool {
+	oldLibraries := slices.Contains(groups["test-oldest"], s)
+	variant := s.race || s.env != "" || oldLibraries || s.flags == "-short"
+	selected := s.run == "" || slices.ContainsFunc(patterns(s.run), func(p pattern) bool { return p.matches(name) })
+	omitted := slices.ContainsFunc(patterns(s.omit), func(p pattern) bool { return p[:1].matches(name) })
+	return selected && !omitted && !variant
+}
+
+func TestReleaseCheckRunsEveryTest(t *testing.T) {
+	r := readRepository(t)
+	covered := map[test]bool{}
+	for _, name := range groupsOf(t, "release-check") {
+		if groups[name] == nil {
+			t.Errorf("the Makefile runs the group %s, which is not in groups.go", name)
+		}
+		for _, s := range groups[name] {
+			for entry := range strings.FieldsSeq(s.packages) {
+				for _, f := range r.testsIn(s, entry) {
+					covered[f] = covered[f] || runsWhole(s, f.name)
+				}
+			}
+		}
+	}
+	for dir, names := range r.tests {
+		left := slices.DeleteFunc(names, func(name string) bool { return covered[test{dir, name}] })
+		if len(left) > 0 {
+			t.Errorf("%s: no tier or group runs %v: add them to groups.go", dir, left)
+		}
+	}
+}
+
+func TestEveryPatternSelectsATest(t *testing.T) {
+	r := readRepository(t)
+	for name, steps := range groups {
+		for _, s := range steps {
+			var all []test
+			for entry := range strings.FieldsSeq(s.packages) {
+				tests := r.testsIn(s, entry)
+				all = append(all, tests...)
+				if len(tests) == 0 || s.run != "" && !selectsAny(tests, patterns(s.run)...) {
+					t.Errorf("%s runs no test in %s", name, entry)
+				}
+			}
+			for _, p := range patterns(s.run + " " + s.omit) {
+				if !selectsAny(all, p) {
+					t.Errorf("%s: no test matches %s", name, p[0])
+				}
+			}
+		}
+	}
+}
+
+func selectsAny(tests []test, patterns ...pattern) bool {
+	return slices.ContainsFunc(tests, func(f test) bool {
+		return slices.ContainsFunc(patterns, func(p pattern) bool { return p[:1].matches(f.name) })
+	})
+}
+
+// The simulator's targets and scripts name their test themselves.
+func TestScriptsNameExistingTests(t *testing.T) {
+	simulator := readRepository(t).tests["test/sim"]
+	for _, file := range []string{"Makefile", "scripts/reverts.sh"} {
+		names := regexp.MustCompile(`\bTest[A-Z]\w*`).FindAllString(readFile(t, file), -1)
+		if len(names) == 0 {
+			t.Errorf("%s names no test", file)
+		}
+		for _, name := range names {
+			if !slices.Contains(simulator, name) {
+				t.Errorf("%s: test/sim has no %s", file, name)
+			}
+		}
+	}
+}
+
+func TestEveryGroupIsADocumentedTarget(t *testing.T) {
+	guide := readFile(t, "CONTRIBUTING.md")
+	released := groupsOf(t, "release-check")
+	for name := range groups {
+		if !slices.Contains(groupsOf(t, name), name) {
+			t.Errorf("make %s does not run its group", name)
+		}
+		if !slices.Contains(released, name) && name != "race-short" { // The other race groups include that one.
+			t.Errorf("make release-check does not run %s", name)
+		}
+		if !regexp.MustCompile("`(make )?" + name + "`").MatchString(guide) {
+			t.Errorf("CONTRIBUTING.md does not say when to run %s", name)
+		}
+	}
+}
+
+func TestFirstTierRepeatsAndSkipsNothing(t *testing.T) {
+	for _, s := range groups["test"] {
+		if !s.noRetry || s.maySkip {
+			t.Errorf("make test may repeat or skip a test of %s", s.packages)
+		}
+	}
+}
+
+func readFile(t *testing.T, name string) string {
+	text, err := os.ReadFile(path.Join(root, name))
+	if err != nil {
+		t.Fatal(err)
+	}
+	return string(text)
+}

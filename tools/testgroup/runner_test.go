@@ -1,0 +1,76 @@
+package main
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+)
+
+// flaky has a test that runs the given statement in its first run only, and passes when it is repeated.
+const flaky = `package flaky
+
+import (
+	"os"
+	"testing"
+)
+
+func TestFlaky(t *testing.T) {
+	t.Run("sub", func(t *testing.T) {
+		if _, err := os.Stat("ran"); err == nil {
+			return
+		}
+		os.WriteFile("ran", nil, 0o600)
+		%s
+	})
+}
+
+func TestSound(t *testing.T) {}
+`
+
+func TestOutcomeOfAGroup(t *testing.T) {
+	const timeout = `t.Error("no reply within 5s")`
+	for _, c := range []struct {
+		name, statement  string
+		step             step
+		passes, repeated bool
+		want             string
+	}{
+		{name: "timeout", statement: timeout, passes: true, repeated: true, want: "3 passed, 0 failed, 0 skipped\n"},
+		{name: "timeout in a selected subtest", statement: timeout, step: step{run: "TestFl.*/sub"},
+			passes: true, repeated: true, want: "2 passed, 0 failed"},
+		{name: "timeout twice", statement: `os.Remove("ran"); ` + timeout, repeated: true, want: "1 passed, 2 failed"},
+		{name: "timeout without a server", statement: timeout, step: step{noRetry: true}, want: "no reply within 5s"},
+		{name: "provoked violation", statement: `t.Log("VIOLATION: two holders")`, passes: true, want: "3 passed"},
+		{name: "violation", statement: `t.Error("VIOLATION: two holders")`, want: "FAILED: flaky TestFlaky/sub"},
+		{name: "panic", statement: `go panic("crash"); select {}`, want: "panic: crash"},
+		{name: "exit", statement: `os.Exit(1)`, want: "FAILED: flaky TestFlaky"},
+		{name: "data race", statement: `t.Error("child process:\nWARNING: DATA RACE")`, want: "DATA RACE"},
+		{name: "skip", statement: `t.SkipNow()`, want: "TestFlaky/sub was skipped"},
+		{name: "build error", statement: `missing()`, step: step{flags: "-short"}, want: "undefined: missing"},
+		{name: "omitted", statement: timeout, step: step{omit: "TestFlaky"}, passes: true, want: "1 passed"},
+		{name: "no such test", step: step{run: "TestFl"}, want: "no test has run"},
+		{name: "no such subtest", step: step{run: "TestFlaky/other"}, want: "no test matches TestFlaky/other"},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			t.Parallel()
+			s := c.step
+			s.module, s.packages = t.TempDir(), "."
+			for name, text := range map[string]string{
+				"go.mod": "module flaky\n\ngo 1.26\n", "flaky_test.go": fmt.Sprintf(flaky, c.statement),
+			} {
+				if err := os.WriteFile(filepath.Join(s.module, name), []byte(text), 0o600); err != nil {
+					t.Fatal(err)
+				}
+			}
+			var out strings.Builder
+			r := runner{out: &out}
+			passed := r.runGroup("group", []step{s})
+			repeated := strings.Contains(out.String(), "repeated once: flaky TestFlaky\n")
+			if passed != c.passes || repeated != c.repeated || !strings.Contains(out.String(), c.want) {
+				t.Errorf("passed %v and repeated %v, want %v and %v with %q:\n%s", passed, repeated, c.passes, c.repeated, c.want, &out)
+			}
+		})
+	}
+}
