@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/task"
 )
 
 // A call that Close cuts short may have had its effect. Only one that begins afterwards surely had none.
@@ -37,7 +38,7 @@ func TestBound(t *testing.T) {
 func TestRelayEndsWithLife(t *testing.T) {
 	l, changes, stops := NewLifetime(t.Context()), make(chan struct{}, 1), 0
 	ticks, _ := l.Relay(t.Context(), changes, func() { stops++ })
-	Wake(changes)
+	task.Wake(changes)
 	<-ticks
 	l.End()
 	l.Wait()
