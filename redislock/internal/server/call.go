@@ -131,8 +131,8 @@ func (s *Server) await(parent context.Context, c *call, deadline time.Time) call
 	} else if time.Until(deadline) <= 0 {
 		b.ctx.end(context.DeadlineExceeded)
 	}
-	timer := s.timers.start(deadline)
-	defer s.timers.recycle(timer)
+	timer := time.NewTimer(time.Until(deadline))
+	defer timer.Stop()
 	s.run(b)
 	select {
 	case <-b.returned:

@@ -123,8 +123,8 @@ func (b *batch) sealLocked() {
 
 // awaitBatch waits for the response to p.
 func (s *Server) awaitBatch(ctx context.Context, p *pending) (Response, error) {
-	timer := s.timers.start(p.deadline)
-	defer s.timers.recycle(timer)
+	timer := time.NewTimer(time.Until(p.deadline))
+	defer timer.Stop()
 	var cause error
 	select {
 	case <-p.batch.done:
