@@ -2,6 +2,6 @@ package redlock
 
 // WithoutWorkers gives each request of d a new goroutine. It must precede the first call.
 func (d *Driver) WithoutWorkers() *Driver {
-	d.noWorkers = true
+	d.run = d.tasks.Go
 	return d
 }

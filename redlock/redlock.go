@@ -59,6 +59,9 @@ func drift(ttl time.Duration) time.Duration {
 	return (ttl/100 + 2*time.Millisecond + time.Millisecond - 1).Truncate(time.Millisecond)
 }
 
+// workerIdleTimeout is how long a goroutine of Driver.run waits for another request.
+const workerIdleTimeout = 100 * time.Millisecond
+
 // Driver is a quorum over several backends. It is safe for concurrent use.
 type Driver struct {
 	members      []*member
@@ -73,8 +76,9 @@ type Driver struct {
 	cancel context.CancelFunc
 	tasks  task.Group
 
-	noWorkers bool        // switches workers.go off, in tests
-	idle      chan func() // to the workers that wait for a request
+	// run runs a request to a member in a goroutine of tasks. As a shortcut that goroutine is reused, since a new one
+	// has to grow its stack for the member's driver.
+	run func(request func())
 
 	mu      sync.Mutex
 	claims  map[string]*claim // the holds that were acquired or attached here, by ID
@@ -93,11 +97,12 @@ var (
 // should list them in the same order. The quorum owns the members, and Close closes them. New does no I/O. If the
 // members or options are invalid, [Driver.Check] and every later call return [driver.ErrInvalid].
 func New(members []driver.Driver, opts *Options) *Driver {
-	d := &Driver{majority: len(members)/2 + 1, claims: map[string]*claim{}, idle: make(chan func())}
+	d := &Driver{majority: len(members)/2 + 1, claims: map[string]*claim{}}
 	d.opts = *cmp.Or(opts, &Options{})
 	d.opts.MaxTTL = cmp.Or(d.opts.MaxTTL, DefaultMaxTTL)
 	d.base, d.cancel = context.WithCancel(context.Background())
 	d.life = driverkit.NewLifetime(d.base)
+	d.run = task.NewWorkers(&d.tasks, workerIdleTimeout, d.life.Done()).Go
 	d.life.ConfigErr = cmp.Or(checkMembers(members), d.opts.check())
 	d.tokens = !d.opts.WithoutToken
 	d.clocks.readings = make([]reading, len(members))

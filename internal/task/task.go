@@ -1,4 +1,4 @@
-// Package task starts goroutines, waits for them, and computes the delays between retries.
+// Package task starts and reuses goroutines, waits for them, and computes the delays between retries.
 package task
 
 import (

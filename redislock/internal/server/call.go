@@ -133,7 +133,7 @@ func (s *Server) await(parent context.Context, c *call, deadline time.Time) call
 	}
 	timer := time.NewTimer(time.Until(deadline))
 	defer timer.Stop()
-	s.run(b)
+	s.run(b.run)
 	select {
 	case <-b.returned:
 		return b.result
@@ -159,4 +159,17 @@ func (s *Server) await(parent context.Context, c *call, deadline time.Time) call
 	case <-time.After(10 * time.Millisecond):
 		return failed(errTimeout)
 	}
+}
+
+// workerIdleTimeout is how long a worker waits for another call.
+const workerIdleTimeout = time.Second
+
+// run runs f in another goroutine. With the shortcut Workers that goroutine is reused, since a new one has to grow its
+// stack for the client library.
+func (s *Server) run(f func()) {
+	if !s.Uses(Workers) {
+		s.calls.Go(f)
+		return
+	}
+	s.workers.Go(f)
 }

@@ -57,7 +57,7 @@ func (s *Server) merge(ctx context.Context, r *Request, deadline time.Time) (Res
 		if !joined {
 			return s.sendAlone(ctx, r, deadline)
 		}
-		s.run(p.batch)
+		s.run(p.batch.run)
 	}
 	response, err := s.awaitBatch(ctx, p)
 	if err == errSendAlone {
@@ -160,7 +160,7 @@ func (s *Server) sendAlone(ctx context.Context, r *Request, deadline time.Time) 
 	defer func() {
 		b := s.merger.next()
 		if b != nil {
-			s.run(b)
+			s.run(b.run)
 		}
 	}()
 	return s.sendOne(ctx, r, deadline)
