@@ -103,7 +103,10 @@ func (c *claim) confirmLocked(v *voter, r reply) {
 }
 
 // advanceLocked decides a running attempt if it can, sends each member the request that is due, sets the timer for what
-// is due later, and wakes those whose condition has come true. It is idempotent.
+// is due later, and wakes those whose condition has come true.
+//
+// It may be called at any time, and never sends a request to a member that has one in flight. But it is not idempotent:
+// it counts the votes before it sends, so a second call sees what the first has changed, and may decide more.
 func (c *claim) advanceLocked() {
 	now := driver.Now()
 	var next driver.Instant
@@ -230,7 +233,10 @@ func (c *claim) sendLocked(v *voter, request func(ctx context.Context) reply) {
 		cancel()
 		c.update(func() {
 			c.applyLocked(v, r)
-			c.advanceLocked() // a step can make another one due, such as asking the members that were skipped
+			// A reply advances the claim twice: here, and then in update. The first pass may change the voters after it
+			// has counted them, as when it turns to the members that were skipped for their backoff. The second counts
+			// them again, so that what follows from the change does not wait for another reply or for the timer.
+			c.advanceLocked()
 		})
 	})
 }
