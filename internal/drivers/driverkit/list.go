@@ -25,30 +25,63 @@ func IsAboutOneEntry(err error) bool {
 // List implements driver.Inspector.List for a backend that lists names but reads records one by one. It reads 64
 // concurrently, to hide the latency, and ends early only if the backend fails for all of those.
 func List(names func() ([]string, error), inspect func(string) (driver.Record, error)) iter.Seq2[driver.Record, error] {
-	return func(yield func(driver.Record, error) bool) {
+	return list(names, func(name string) entry[driver.Record] {
+		r, err := inspect(name)
+		inUse := len(r.Holds) > 0 || r.Waiters > 0
+		return entry[driver.Record]{value: r, absent: !inUse, err: err}
+	})
+}
+
+// ListResults implements driver.ResultStore.ListResults for a backend that lists names but reads results one by one. It
+// reads concurrently and ends early as [List] does. read returns driver.ErrNotHeld for a name without a result.
+func ListResults(names func() ([]string, error),
+	read func(string) (driver.Result, error)) iter.Seq2[driver.Result, error] {
+	return list(names, func(name string) entry[driver.Result] {
+		r, err := read(name)
+		if errors.Is(err, driver.ErrNotHeld) {
+			return entry[driver.Result]{absent: true}
+		}
+		return entry[driver.Result]{value: r, err: err}
+	})
+}
+
+// entry is what a listing has read for one name.
+type entry[T any] struct {
+	value  T
+	absent bool // the name has nothing to list
+	err    error
+}
+
+// list yields the values of the names, in their order. If some cannot be read, it ends with [ErrIncomplete].
+func list[T any](names func() ([]string, error), read func(string) entry[T]) iter.Seq2[T, error] {
+	return func(yield func(T, error) bool) {
+		var none T
 		all, err := names()
 		if err != nil {
-			yield(driver.Record{}, err)
+			yield(none, err)
 			return
 		}
 		var unread error
 		for some := range slices.Chunk(all, 64) {
-			records, errs := make([]driver.Record, len(some)), make([]error, len(some))
-			task.Each(some, len(some), func(i int, name string) { records[i], errs[i] = inspect(name) })
-			if !slices.ContainsFunc(errs, IsAboutOneEntry) {
-				yield(driver.Record{}, errs[0])
+			entries := make([]entry[T], len(some))
+			task.Each(some, len(some), func(i int, name string) { entries[i] = read(name) })
+			backendWorks := slices.ContainsFunc(entries, func(e entry[T]) bool { return IsAboutOneEntry(e.err) })
+			if !backendWorks {
+				yield(none, entries[0].err)
 				return
 			}
-			for i, r := range records {
-				unread = cmp.Or(unread, errs[i])
-				inUse := errs[i] == nil && (len(r.Holds) > 0 || r.Waiters > 0)
-				if inUse && !yield(r, nil) {
+			for _, e := range entries {
+				unread = cmp.Or(unread, e.err)
+				if e.err != nil || e.absent {
+					continue
+				}
+				if !yield(e.value, nil) {
 					return
 				}
 			}
 		}
 		if unread != nil {
-			yield(driver.Record{}, Incomplete(unread))
+			yield(none, Incomplete(unread))
 		}
 	}
 }
