@@ -9,6 +9,9 @@ import (
 	"github.com/pawl-lock/pawl/redislock/internal/wire"
 )
 
+// This file makes one call of the client library: it waits for room on a connection, and returns at the call's time
+// limit even if the library does not. request.go decides whether another attempt follows.
+
 // route says which connection a call of the client library needs, and how urgently.
 type route struct {
 	key      string
@@ -172,4 +175,45 @@ func (s *Server) run(f func()) {
 		return
 	}
 	s.workers.Go(f)
+}
+
+// mayCallInline reports whether a call of the library that has this deadline may run in its caller's goroutine. That is
+// the shortcut InlineCalls, which saves two goroutine switches. Such a call may not notice a cancellation or Close, so
+// its deadline must be near.
+func (s *Server) mayCallInline(deadline time.Time) bool {
+	return s.Uses(InlineCalls) && s.client.HonorsDeadline() && time.Until(deadline) <= 2*firstTimeout
+}
+
+// callContext is the context of a call that runs in another goroutine. It is like that of context.WithDeadline, but
+// ends only by its method end: the goroutine that waits for the call watches the parent and the deadline in any case.
+type callContext struct {
+	parent   context.Context
+	deadline time.Time
+	done     chan struct{}
+	err      error // set before done is closed
+}
+
+func (c *callContext) Done() <-chan struct{} { return c.done }
+func (c *callContext) Value(key any) any     { return c.parent.Value(key) }
+
+func (c *callContext) Deadline() (time.Time, bool) {
+	if at, ok := c.parent.Deadline(); ok && at.Before(c.deadline) {
+		return at, true
+	}
+	return c.deadline, true
+}
+
+func (c *callContext) Err() error {
+	if isClosed(c.done) {
+		return c.err
+	}
+	return nil
+}
+
+// end ends the context with err, unless it has ended. Only one goroutine may call it.
+func (c *callContext) end(err error) {
+	if c.err == nil {
+		c.err = err
+		close(c.done)
+	}
 }

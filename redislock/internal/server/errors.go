@@ -13,6 +13,9 @@ import (
 	"github.com/pawl-lock/pawl/redislock/internal/wire"
 )
 
+// This file translates the errors of the client library and the refusals of the server. Each translation states the
+// outcome of the request, and whether a retry can help.
+
 var (
 	errTimeout  = fmt.Errorf("no response in time: %w", context.DeadlineExceeded)
 	errMismatch = errors.New("the reply belongs to another request")

@@ -15,6 +15,9 @@ import (
 	"github.com/pawl-lock/pawl/redislock/internal/wire"
 )
 
+// This file has the checks of pawl doctor: it reads the settings and the state of each primary, and reports what could
+// lose a lock or delay a waiter.
+
 // Examine is driver.Examiner.
 func (s *Server) Examine(ctx context.Context) []driver.Finding {
 	var l checkup.List

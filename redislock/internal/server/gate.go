@@ -7,6 +7,9 @@ import (
 	"time"
 )
 
+// This file limits the calls in flight on a connection or a pool. They wait here instead of in the client library, so
+// that a renewal can pass the acquisitions that came before it.
+
 // gate limits the requests in flight. Further ones wait, by priority and then by arrival.
 type gate struct {
 	limit int

@@ -3,13 +3,19 @@ package server
 import (
 	"context"
 	"errors"
+	"runtime"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/pawl-lock/pawl/internal/drivers/driverkit"
 	"github.com/pawl-lock/pawl/redislock/internal/wire"
 )
+
+// This file lets requests for different names share one script, which about halves their processor time. A batch
+// collects the requests that would have to wait (Merging), or that are ready at the same moment (Gathering). It is sent
+// like any other request, and its response is split among them.
 
 // maxMerged limits the requests in one script, which then keeps the server busy for a fraction of a millisecond.
 const maxMerged = 64
@@ -199,4 +205,104 @@ func (b *batch) run() {
 		close(b.done)
 		b = next
 	}
+}
+
+// After maxMisses yields in a row that no request has joined, only one request in yieldEvery yields. On a busy processor
+// a yield can take milliseconds.
+const maxMisses, yieldEvery = 4, 64
+
+// gatherer is the shortcut Gathering. While the Server has other callers, a request that could be sent at once first
+// yields the processor. The requests of the goroutines that run meanwhile join its batch. None waits for a response or
+// for a timer.
+//
+// It is part of merger, whose mutex guards all fields but callers.
+type gatherer struct {
+	callers   atomic.Int32 // in Server.merge, with those that have their response and have not run since
+	gathering []*batch     // each counts as in flight, and its first request is yielding
+	misses    int          // yields in a row that no request has joined
+	skipped   int          // requests that have not yielded since the last one that did
+}
+
+// worthYieldingLocked reports whether a request that could be sent now should wait for others that are ready.
+func (g *gatherer) worthYieldingLocked() bool {
+	if g.callers.Load() < 2 {
+		return false
+	}
+	if g.misses >= maxMisses && g.skipped < yieldEvery-1 {
+		g.skipped++
+		return false
+	}
+	g.skipped = 0
+	return true
+}
+
+// gather yields, and then closes b to further requests. It reports whether any has joined b and still waits.
+func (m *merger) gather(b *batch) (joined bool) {
+	runtime.Gosched()
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	i := slices.Index(m.gathering, b)
+	m.gathering = slices.Delete(m.gathering, i, i+1)
+	b.sealLocked()
+	if len(b.members) == 1 {
+		m.misses++
+		return false
+	}
+	m.misses = 0
+	return true
+}
+
+// A mergeable script takes a list of requests and replies with a list of results, also if there is only one. The
+// functions below encode and decode those lists.
+
+// sendOne sends a request by itself.
+func (s *Server) sendOne(ctx context.Context, r *Request, deadline time.Time) (Response, error) {
+	if !r.Script.mergeable() {
+		return s.send(ctx, r, deadline)
+	}
+	response, err := s.send(ctx, r, deadline)
+	return s.split(response, err, 0, 1)
+}
+
+// combine returns the request that a mergeable script takes for these, and their latest deadline. Server.command adds
+// their number to its arguments.
+func combine(members []*pending) (all Request, deadline time.Time) {
+	first := members[0]
+	own, n := first.Script.perRequest, len(members)
+	all = first.Request
+	all.Names = n
+	all.Keys = make([]string, 0, n*len(first.Keys))
+	all.Args = make([]string, 0, n*own+len(first.Args))
+	for _, p := range members {
+		all.Keys = append(all.Keys, p.Keys...)
+		all.Args = append(all.Args, p.Args[:own]...)
+		if p.deadline.After(deadline) {
+			deadline = p.deadline
+		}
+	}
+	all.Args = append(all.Args, first.Args[own:]...)
+	return all, deadline
+}
+
+// split returns the part of a response that belongs to the i-th of n combined requests.
+func (s *Server) split(r Response, err error, i, n int) (Response, error) {
+	if r.Receipt != nil {
+		own := *r.Receipt
+		own.index = i
+		r.Receipt = &own
+	}
+	switch r.Len() {
+	case 0: // one value for all
+	case n:
+		r.Reply = r.At(i)
+	default:
+		return Response{Resent: r.Resent}, lost(errMismatch)
+	}
+	if refusal := r.Error(); refusal != nil {
+		err = s.translate(refusal)
+		if r.Resent {
+			err = afterLoss(lost(errTimeout), err)
+		}
+	}
+	return r, err
 }

@@ -8,6 +8,9 @@ import (
 	"github.com/pawl-lock/pawl/redislock/internal/wire"
 )
 
+// This file removes dead connections from the pools of the client library. A library notices a dead connection only by
+// using it, so after a restart or a failover each one would otherwise cost a request an attempt.
+
 const (
 	purgeInterval = time.Second            // between two purges of a pool
 	purgeWait     = 100 * time.Millisecond // a probe that takes longer keeps its connection out of the way

@@ -9,6 +9,9 @@ import (
 	"github.com/pawl-lock/pawl/internal/task"
 )
 
+// This file recognizes Kvrocks and Garnet, and checks the ways in which they differ from Redis before a lock depends on
+// them.
+
 // product is a server that speaks the protocol of Redis, but is known to differ in what locks depend on.
 type product uint8
 

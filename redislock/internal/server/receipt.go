@@ -11,6 +11,9 @@ import (
 	"github.com/pawl-lock/pawl/driver"
 )
 
+// This file manages the keys of receipts. A release that is sent twice finds no hold the second time. Its receipt tells
+// it whether the first copy ended the hold, or the hold had been lost.
+
 // For how long lua/lib/receipt.lua keeps a receipt, and how many bytes of those of one name.
 const receiptTTL, maxReceipts = 10 * time.Second, 4000
 

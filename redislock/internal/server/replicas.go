@@ -11,6 +11,9 @@ import (
 	"github.com/pawl-lock/pawl/redislock/internal/wire"
 )
 
+// This file implements Options.Replicas. A request and its WAIT must use the same connection, so they are sent as a
+// pipeline, for which the Server follows the redirects of a cluster itself.
+
 // ReplicationError says that a request was applied, but that too few replicas confirmed it. It comes with the response.
 type ReplicationError struct {
 	Have, Want int

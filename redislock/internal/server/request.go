@@ -12,6 +12,9 @@ import (
 	"github.com/pawl-lock/pawl/redislock/internal/wire"
 )
 
+// This file takes a request from Server.Do to its response: it makes the attempts, and decides after each failure
+// whether to make another.
+
 // What happens when a response is lost
 //
 // An attempt is lost if its connection fails, if it times out, or if the reply belongs to another request. The server

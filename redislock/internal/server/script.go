@@ -1,6 +1,7 @@
 package server
 
 import (
+	"context"
 	"crypto/sha1"
 	"embed"
 	"fmt"
@@ -14,6 +15,9 @@ import (
 
 	"github.com/pawl-lock/pawl/redislock/internal/wire"
 )
+
+// This file brings Lua to the server. It assembles a script from its files, with or without a fast path, builds the
+// command that runs it, and lets one request send its text when the server does not know its hash.
 
 // Script is one atomic step. Its reply is {the ID of the request, what its body returns}.
 type Script struct {
@@ -157,4 +161,80 @@ func Number(n int64) string {
 		return ""
 	}
 	return strconv.FormatInt(n, 10)
+}
+
+// LoadWithFastPath is [Load] for a script that begins with lua/fast/name.lua. That is the shortcut FastPaths.
+//
+// A fast path runs before the prelude, so it has no imports, and KEYS and ARGV still end with the prelude's. If it has
+// done all the work, it returns one text: the request's ID, a space and the result. It must have written by then, which
+// shows that the server is a primary, and have set a TTL if a WAIT follows. Otherwise the rest of the script runs, and
+// finds in the variable settled what the fast path has stored there.
+func LoadWithFastPath(files fs.FS, name string) *Script {
+	s := Load(files, name)
+	s.fastSource = assemble(files, name, "do\n"+read(files, "fast/"+name)+"end\n")
+	return s
+}
+
+// LoadWithHead is [LoadWithFastPath] for the fast path lua/fast/head.lua, which has arguments of its own and removes
+// them before the rest of the script runs. So the script is never sent without it.
+func LoadWithHead(files fs.FS, name, head string) *Script {
+	return &Script{source: assemble(files, name, "do\n"+read(files, "fast/"+head)+"end\n")}
+}
+
+// sourceOf returns the text and the hash under which s sends a script.
+func (s *Server) sourceOf(script *Script) (text, sha string) {
+	if script.fastSource != nil && s.Uses(FastPaths) {
+		return script.fastSource()
+	}
+	return script.source()
+}
+
+// fastResult returns the result in a reply, if that comes from the fast path of the request with this ID.
+func fastResult(reply wire.Reply, id string) (wire.Reply, bool) {
+	replyID, result, found := strings.Cut(reply.String(), " ")
+	if !found || replyID != id {
+		return wire.Reply{}, false
+	}
+	return wire.Reply{Value: result}, true
+}
+
+// sharedLoad is the part of one request in the shortcut SharedLoading.
+type sharedLoad struct {
+	waited bool   // it has waited for another request to load the script
+	done   func() // lets the requests go on that wait for this one; nil: none can
+}
+
+// awaitSharedLoad follows NOSCRIPT. It reports whether it has waited for another request to send the script's text, so
+// that the hash is worth another attempt. Otherwise the caller sends the text itself, and then calls l.finish.
+func (s *Server) awaitSharedLoad(ctx context.Context, script *Script, l *sharedLoad) (loaded bool) {
+	if !s.Uses(SharedLoading) {
+		return false
+	}
+	if l.waited { // The text went to another node of a cluster.
+		return false
+	}
+	done := make(chan struct{})
+	other, busy := s.loading.LoadOrStore(script, done)
+	if !busy {
+		l.done = func() {
+			s.loading.Delete(script)
+			close(done)
+		}
+		return false
+	}
+	l.waited = true
+	select {
+	case <-other.(chan struct{}):
+	case <-ctx.Done():
+	case <-time.After(firstTimeout):
+	}
+	return true
+}
+
+// finish lets the requests go on that wait for this one to load its script.
+func (l *sharedLoad) finish() {
+	if l.done != nil {
+		l.done()
+		l.done = nil
+	}
 }

@@ -1,5 +1,8 @@
 package server
 
+// This file lists the shortcuts, and has the switch by which tests and benchmarks turn them off. Each must save a round
+// trip, or a tenth of the processor time against a real server: docs/internals/redis.md has the figures.
+
 // Shortcuts is a set of the optimizations around the plain protocol. Each only saves work: requests have the same
 // outcomes without it. BenchmarkShortcuts of package redislock measures them.
 type Shortcuts uint8
@@ -8,11 +11,11 @@ type Shortcuts uint8
 const (
 	Merging        Shortcuts = 1 << iota // merge.go: under load, requests for different mutexes share a script
 	SharedRenewals                       // holds/sharedrenewals.go: renewals that are due together share a script
-	SharedLoading                        // sharedload.go: after NOSCRIPT, only one request sends the script's text
-	InlineCalls                          // inline.go: a call runs in its caller's goroutine if it surely returns in time
-	Workers                              // workers.go: the goroutines of the other calls are reused
-	Gathering                            // gather.go: with Merging, requests that are ready together share a script at any load
-	FastPaths                            // fastpath.go: a mutex that nobody else wants takes a short path through its script
+	SharedLoading                        // script.go: after NOSCRIPT, only one request sends the script's text
+	InlineCalls                          // call.go: a call runs in its caller's goroutine if it surely returns in time
+	Workers                              // call.go: the goroutines of the other calls are reused
+	Gathering                            // merge.go: with Merging, requests that are ready together share a script at any load
+	FastPaths                            // script.go: a mutex that nobody else wants takes a short path through its script
 	Voting                               // holds/vote.go: a vote for a quorum also stores the token and reports the uptime
 
 	AllShortcuts = Merging | SharedRenewals | SharedLoading | InlineCalls | Workers | Gathering | FastPaths | Voting

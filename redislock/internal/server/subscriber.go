@@ -16,6 +16,10 @@ import (
 	"github.com/pawl-lock/pawl/redislock/internal/wire"
 )
 
+// This file receives the messages that notify waiters. All listeners share one connection, which is checked while it is
+// in use, and replaced if it is silent or leads to an old primary. Only the sharded channels of a cluster have
+// connections of their own.
+
 const (
 	linger       = time.Second            // an unused connection is kept for the next waiter
 	awaitTimeout = 500 * time.Millisecond // of Await
@@ -446,4 +450,73 @@ func (s *Server) Watch(ctx context.Context, sharded bool, names ...string) (<-ch
 		}
 	})
 	return s.Life.Relay(ctx, changes, cancel)
+}
+
+// Redisson publishes in a cluster by plain or by sharded messages. Plain ones reach the subscriber at any node. Sharded
+// ones stay at the node of the channel's slot, so each such channel gets a connection of its own to that node.
+
+// maxSharded limits those connections. Waiters for further channels poll.
+const maxSharded = 32
+
+// startShardedLocked starts the sharded subscription of c, unless there are too many.
+func (n *subscriber) startShardedLocked(c *channel) {
+	c.overflow = n.sharded >= maxSharded
+	if c.overflow {
+		return
+	}
+	n.sharded++
+	ctx, cancel := context.WithCancel(n.s.Life)
+	confirmed := make(chan struct{})
+	c.shardConfirmed, c.stopSharded = confirmed, cancel
+	n.s.calls.Go(func() { n.keepSharded(ctx, c.name, confirmed) })
+}
+
+func (n *subscriber) stopShardedLocked(c *channel) {
+	if c.stopSharded != nil {
+		c.stopSharded()
+		c.shardConfirmed, c.stopSharded = nil, nil
+		n.sharded--
+	}
+}
+
+// keepSharded keeps a sharded subscription until ctx ends, also when its slot migrates.
+func (n *subscriber) keepSharded(ctx context.Context, name string, confirmed chan struct{}) {
+	confirm := sync.OnceFunc(func() { close(confirmed) })
+	for retries := 0; ctx.Err() == nil; retries++ {
+		began, first := time.Now(), !isClosed(confirmed)
+		resumed := sync.OnceFunc(func() {
+			confirm()
+			if !first { // what was published meanwhile is lost
+				n.deliver(name, "?")
+			}
+		})
+		handler := wire.Handler{Message: n.deliver, Subscribed: func(string) { resumed() }}
+		conn := n.s.client.Subscriber(handler, wire.Sharded)
+		err := serveSharded(ctx, conn, name)
+		conn.Close()
+		if forbidden(err) { // Redis 6 has no sharded messages, so nobody sends any
+			confirm()
+			return
+		}
+		if time.Since(began) > heartbeatInterval {
+			retries = 0
+		}
+		task.Sleep(ctx, task.Jitter(task.Backoff(minBackoff, maxBackoff, retries)))
+	}
+}
+
+// serveSharded subscribes, and does so again as a heartbeat, until that fails or ctx ends.
+func serveSharded(ctx context.Context, conn wire.Subscriber, name string) error {
+	for ticks := time.Tick(heartbeatInterval); ; {
+		if err := subscribe(ctx, conn, []string{name}); err != nil {
+			return err
+		}
+		select {
+		case <-ticks:
+		case err := <-conn.Lost():
+			return err
+		case <-ctx.Done():
+			return nil
+		}
+	}
 }

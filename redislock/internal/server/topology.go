@@ -16,6 +16,9 @@ import (
 	"github.com/pawl-lock/pawl/redislock/internal/wire"
 )
 
+// This file probes what is behind the client: whether the server can keep locks, and whether it holds all keys or is
+// one of several shards. That decides which keys a script may use together.
+
 // mode says which keys a script may use together.
 type mode uint8
 
@@ -284,3 +287,12 @@ func (s *Server) probeShards(info map[string]string, limit timeLimit) (mode, err
 	}
 	return m, nil
 }
+
+// OneSlot reports whether the keys that are derived from key are in its slot.
+func OneSlot(key string) bool {
+	before, tag, braced := strings.Cut(key, "{")
+	return !strings.Contains(before, "}") && (!braced || strings.IndexByte(tag, '}') > 0)
+}
+
+// Sharded reports whether the keys of a script must be in one slot, as far as that is known.
+func (s *Server) Sharded() bool { return s.Cluster || s.topology.mode() == sharded }
