@@ -108,8 +108,10 @@ func Explain(err error) error {
 	_, unverified := errors.AsType[*tls.CertificateVerificationError](err)
 	_, plaintext := errors.AsType[tls.RecordHeaderError](err)
 	op, _ := errors.AsType[*net.OpError](err)
+	// Package tls has no exported type for the alert by which a server refuses the client's certificate.
+	refusedByServer := op != nil && op.Op == "remote error" && strings.Contains(op.Error(), "certificate")
 	switch {
-	case unverified, op != nil && op.Op == "remote error" && strings.Contains(op.Error(), "certificate"):
+	case unverified, refusedByServer:
 		return fmt.Errorf("a TLS certificate was refused (%w): %w", err, driver.ErrDenied)
 	case plaintext:
 		return fmt.Errorf("the server does not speak TLS on this port (%w): %w", err, driver.ErrInvalid)

@@ -172,7 +172,9 @@ func (s *Server) examineClockKey(ctx context.Context, l *checkup.List) {
 	}
 	text, err := s.Read(ctx, "GET", key)
 	wrongType := strings.Contains(fmt.Sprint(err), "WRONGTYPE")
-	if left.Int() == -1 || wrongType || text.Value != nil && !clockText.MatchString(text.String()) {
+	noTTL := left.Int() == -1 // pawl always sets one
+	wrongText := text.Value != nil && !clockText.MatchString(text.String())
+	if noTTL || wrongType || wrongText {
 		l.Warn("keys", "choose a prefix that the application does not use, for all processes at once",
 			"the key %q is not pawl's: each name keeps its last token in a key of its own for a day, "+
 				"and earlier versions of pawl overwrite %[1]q", key)

@@ -150,10 +150,13 @@ func (s *Server) Survey(ctx context.Context) (driver.Survey, error) {
 	if n, err := strconv.Atoi(info["connected_slaves"]); err == nil {
 		out.Replicas = n
 	}
-	switch aof, save := info["aof_enabled"] == "1", do.config("save"); {
+	aof := info["aof_enabled"] == "1"
+	save := do.config("save")
+	snapshots := save != "" && save != "?"
+	switch {
 	case aof && do.config("appendfsync") == "always":
 		out.Keeps = driver.KeepsAll
-	case aof || save != "" && save != "?":
+	case aof || snapshots:
 		out.Keeps = driver.KeepsMost
 	case save == "":
 		out.Keeps = driver.KeepsNothing

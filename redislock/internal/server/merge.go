@@ -107,8 +107,9 @@ func findBatch(batches []*batch, r *Request) *batch {
 	own := r.Script.perRequest
 	for _, b := range batches {
 		first := b.members[0]
-		if first.Script == r.Script && len(b.members) < maxMerged && len(first.Keys) == len(r.Keys) &&
-			slices.Equal(first.Args[own:], r.Args[own:]) {
+		// The script divides its keys evenly among the requests, and gets their common arguments only once.
+		sameShape := first.Script == r.Script && len(first.Keys) == len(r.Keys)
+		if sameShape && len(b.members) < maxMerged && slices.Equal(first.Args[own:], r.Args[own:]) {
 			return b
 		}
 	}
@@ -195,7 +196,9 @@ func (b *batch) run() {
 	for b != nil {
 		all, deadline := combine(b.members)
 		response, err := s.send(s.Life, &all, deadline)
-		if err != nil && len(b.members) > 1 && !response.Resent && RefusedTogether(err) {
+		// One name must not fail the others. But a lost attempt may have been applied, so its outcome stays unknown.
+		maySucceedAlone := len(b.members) > 1 && err != nil && RefusedTogether(err)
+		if maySucceedAlone && !response.Resent {
 			err = errSendAlone
 		}
 		for i, p := range b.members {

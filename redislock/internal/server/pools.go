@@ -64,7 +64,8 @@ func (s *Server) reset(ctx context.Context, key string, why failure) {
 	cancel()
 	p.mu.Lock()
 	due := p.running == 0 && time.Since(p.purged) >= purgeInterval // Purges that overlap would slow each other down.
-	if due || (stuck && !p.stuck) {
+	newlyStuck := stuck && !p.stuck                                // The last purge looked only for closed connections.
+	if due || newlyStuck {
 		purging, done := context.WithTimeout(s.Life, purgeWait)
 		p.purged, p.stuck, p.purging = time.Now(), stuck, purging
 		p.running++

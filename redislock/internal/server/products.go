@@ -54,7 +54,11 @@ var overlapScript = Load(common, "overlap")
 // allows that by default, and reports its mode neither in INFO nor in CONFIG.
 func (s *Server) requireAtomicScripts(deadline time.Time) error {
 	// The first round may spend its time on opening the connections. A later probe need not repeat the test.
-	for round := 0; round < 2 && s.topology.found.Load() == nil && !s.topology.notAtomic.Load(); round++ {
+	for range 2 {
+		decided := s.topology.found.Load() != nil || s.topology.notAtomic.Load()
+		if decided {
+			break
+		}
 		errs := make([]error, 2)
 		task.Each([]string{"a", "b"}, 2, func(i int, value string) {
 			r := Request{Script: overlapScript, Keys: []string{s.probeKey()}, Args: []string{value},

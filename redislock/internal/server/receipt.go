@@ -66,7 +66,10 @@ func (s *Server) Applied(ctx context.Context, r *Receipt) (applied, known bool) 
 	reply, err := s.Read(ctx, "GET", r.key)
 	_, rest, found := strings.Cut(reply.String(), r.id+" ")
 	digits, _, _ := strings.Cut(rest, ";")
-	applied = found && (digits == "" || r.index < len(digits) && digits[r.index] == '1')
-	complete := len(reply.String()) < maxReceipts && driver.Now().Sub(r.sent) < receiptTTL
-	return applied, found || err == nil && complete
+	// A receipt has one digit for each release of its script, or none if all found their holds.
+	endedHold := digits == "" || (r.index < len(digits) && digits[r.index] == '1')
+	applied = found && endedHold
+	// A missing receipt proves something only if it can have been neither displaced nor expired.
+	complete := err == nil && len(reply.String()) < maxReceipts && driver.Now().Sub(r.sent) < receiptTTL
+	return applied, found || complete
 }

@@ -155,7 +155,8 @@ func (s *Server) retry(ctx context.Context, x *exchange) (wire.Reply, error) {
 		if isLost(err) {
 			x.lost = cmp.Or(x.lost, err)
 		}
-		if x.Priority == Renewal && isLost(err) && ctx.Err() == context.DeadlineExceeded {
+		silentUntilDeadline := isLost(err) && ctx.Err() == context.DeadlineExceeded
+		if x.Priority == Renewal && silentUntilDeadline {
 			// A short lease has time for only one more renewal, which must not use the same connection.
 			s.reset(ctx, firstKey(x.Keys), unresponsive)
 		}
@@ -184,7 +185,8 @@ func (s *Server) retry(ctx context.Context, x *exchange) (wire.Reply, error) {
 // nextMode returns the mode of the next attempt. The mode selects the key of a receipt, so a release keeps the mode of a
 // lost attempt, which may have written that key. After CROSSSLOT it cannot: the server would refuse the keys again.
 func (s *Server) nextMode(x *exchange) mode {
-	if x.receipt != "" && x.lost != nil && !s.topology.crossSlot.Load() {
+	mayHaveReceipt := x.receipt != "" && x.lost != nil
+	if mayHaveReceipt && !s.topology.crossSlot.Load() {
 		return x.mode
 	}
 	return s.topology.mode()

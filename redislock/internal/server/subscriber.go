@@ -346,7 +346,8 @@ func (n *subscriber) plan(first, heartbeat bool) (names []string, replace, unuse
 		}
 	}
 	for name, c := range n.channels {
-		if replace || !c.sent || (heartbeat && names == nil) {
+		asHeartbeat := heartbeat && names == nil // Any one channel shows that the connection works.
+		if replace || !c.sent || asHeartbeat {
 			c.sent, names = true, append(names, name)
 		}
 	}

@@ -108,8 +108,10 @@ func (s *Server) prepare(ctx context.Context, r *Request, deadline time.Time) er
 
 // Verify probes the server now, and returns an error if it cannot keep locks. A cluster may have nodes that are down.
 func (s *Server) Verify(ctx context.Context) error {
-	switch err := s.awaitProbe(ctx, s.probeKey()); {
-	case err != nil && (!s.Cluster || isFinal(err) || ctx.Err() != nil):
+	err := s.awaitProbe(ctx, s.probeKey())
+	otherNodesMayWork := s.Cluster && !isFinal(err) && ctx.Err() == nil // The probe has tried only one.
+	switch {
+	case err != nil && !otherNodesMayWork:
 		return err
 	case err == nil && s.topology.found.Load().replica && !s.Cluster:
 		return Invalid("the server is a read-only replica; locks need the primary")
@@ -132,7 +134,9 @@ func (s *Server) knownSingle() bool {
 // Single reports whether names may share a script, as Request.Names does. It probes the server if the evidence is too
 // old. If that fails, it goes by the last findings: such a request is not sent without fresh ones.
 func (s *Server) Single(ctx context.Context) bool {
-	if s.Life.Ready(ctx) == nil && !s.Cluster && !s.opts.NoMerging && s.topology.found.Load() == nil {
+	mayBeSingle := !s.Cluster && !s.opts.NoMerging // Otherwise no probe could change the result.
+	neverProbed := s.topology.found.Load() == nil
+	if mayBeSingle && neverProbed && s.Life.Ready(ctx) == nil {
 		s.awaitProbe(ctx, s.probeKey())
 	}
 	return s.knownSingle() || s.topology.mode() == single
@@ -197,7 +201,8 @@ func (s *Server) probe(key string) (*findings, error) {
 	deadline := time.Now().Add(maxTimeout)
 	for timeouts := 0; ; timeouts++ {
 		f, err := s.probeOnce(key, deadline, timeouts)
-		if !isTimeout(err) || time.Until(deadline) < firstTimeout || timeouts+1 == maxAttempts {
+		lastAttempt := time.Until(deadline) < firstTimeout || timeouts+1 == maxAttempts
+		if !isTimeout(err) || lastAttempt {
 			return f, err
 		}
 		if isLost(err) { // Otherwise it was waiting for a connection.
@@ -273,8 +278,12 @@ func (s *Server) probeShards(info map[string]string, limit timeLimit) (mode, err
 	for i, result := range results {
 		refusal, refused := errors.AsType[wire.Refusal](result.Err)
 		_, transient := transients[code(string(refusal))]
+		// A temporary failure says nothing about shards. The last command is the exception: it has keys of two
+		// slots, which a proxy may reject in any way.
+		temporary := result.Err != nil && (!refused || transient)
+		inconclusive := temporary && i < probeTags
 		switch {
-		case code(string(refusal)) == "MOVED", result.Err != nil && i < probeTags && (!refused || transient):
+		case code(string(refusal)) == "MOVED", inconclusive:
 			return unverified, s.translate(result.Err)
 		case code(string(refusal)) == "NOPERM":
 			return unverified, nil
