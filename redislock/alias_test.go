@@ -12,7 +12,7 @@ import (
 	"github.com/pawl-lock/pawl/redislock/plain"
 )
 
-// The drivers and their options are aliases of internal types, into which the API check of test/compat does not look.
+// The drivers and their options are aliases, into which the API check of test/compat does not look.
 // These declarations fail to compile if a released method or field is removed or changed.
 
 type releasedMethods interface {

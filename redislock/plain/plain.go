@@ -12,6 +12,7 @@ package plain
 
 import (
 	"context"
+	"log/slog"
 
 	"github.com/redis/rueidis"
 
@@ -23,16 +24,32 @@ import (
 
 // Options change how a [Driver] uses Redis. The zero value, like nil, is the default. goredis.PlainOptions is the same
 // type.
-//
-//	Prefix          string        is put before every name; by default the name is the key
-//	SpringRegistry  string        is the registry key of a Spring RedisLockRegistry
-//	Fenced          bool          gives each hold a token, which only pawl's clients count; by default tokens are 0
-//	NoMessages      bool          is as in redislock.Options
-//	NoMerging       bool          is as in redislock.Options
-//	Logger          *slog.Logger  gets the driver's warnings; the default is slog.Default()
-//
-// All of pawl's clients of a name must agree on Fenced. [impl.Options] describes each field in full.
-type Options = impl.Options
+type Options = struct {
+	// Prefix is put before every name, such as "mutex:" for redis-semaphore, or "job-lock:default:" for ShedLock. The
+	// default is none: the name is the key.
+	Prefix string
+
+	// SpringRegistry is the registry key of a Spring RedisLockRegistry (without Prefix, if that is set too). It is put
+	// before every name with a colon, and each release is published for Spring's waiters, in the way of all its versions.
+	SpringRegistry string
+
+	// Fenced gives each hold a token, counted in a key beside the lock. Only pawl's clients count there: a hold of any
+	// other client has no number, so a token says nothing about the holds of others. It is for names whose holders are
+	// all pawl's, or whose resource takes requests with a token only. All of pawl's clients of a name must agree on it.
+	// By default tokens are 0.
+	Fenced bool
+
+	// NoMessages says that the server, or a proxy in between, has no SUBSCRIBE and PUBLISH, so that waiters only poll.
+	// It is as in redislock.Options.
+	NoMessages bool
+
+	// NoMerging keeps every script to one name, for a proxy that routes keys by other rules than their hash. It is as
+	// in redislock.Options.
+	NoMerging bool
+
+	// Logger gets one warning when the server allows no messages. Default slog.Default().
+	Logger *slog.Logger
+}
 
 // Driver keeps mutexes, and nothing else. It is safe for concurrent use, and has the methods of redislock.Driver except
 // Resize. Without Options.Fenced, Raise returns [errors.ErrUnsupported]. goredis.PlainDriver is the same type.

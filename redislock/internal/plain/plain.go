@@ -36,27 +36,15 @@ var (
 
 var invalid, millis, number = server.Invalid, server.Millis, server.Number
 
-// Options change how a Driver uses Redis. The zero value, like nil, is the default.
-type Options struct {
-	// Prefix is put before every name, such as "mutex:" for redis-semaphore, or "job-lock:default:" for ShedLock. The
-	// default is none: the name is the key.
-	Prefix string
-
-	// SpringRegistry is the registry key of a Spring RedisLockRegistry (without Prefix, if that is set too). It is put
-	// before every name with a colon, and each release is published for Spring's waiters, in the way of all its versions.
+// Options are documented in the public packages plain and goredis. Each declares the same unnamed struct, for the
+// reason given at Options of internal/redislock.
+type Options = struct {
+	Prefix         string
 	SpringRegistry string
-
-	// Fenced gives each hold a token, counted in a key beside the lock. Only pawl's clients count there: a hold of any
-	// other client has no number, so a token says nothing about the holds of others. It is for names whose holders are
-	// all pawl's, or whose resource takes requests with a token only. All of pawl's clients of a name must agree on it.
-	// By default tokens are 0.
-	Fenced bool
-
-	// NoMessages and NoMerging are as in redislock.Options.
-	NoMessages, NoMerging bool
-
-	// Logger gets one warning when the server allows no messages. Default slog.Default().
-	Logger *slog.Logger
+	Fenced         bool
+	NoMessages     bool
+	NoMerging      bool
+	Logger         *slog.Logger
 }
 
 // Driver keeps mutexes (Exclusive), and nothing else. It is safe for concurrent use, and has the methods of
@@ -80,20 +68,20 @@ type layout struct {
 // be used, and every call returns that error.
 func New(client wire.Client, clientErr error, opts *Options) *Driver {
 	o := cmp.Or(opts, &Options{})
-	return newDriver(server.New(client, o.forServer(clientErr)), o)
+	return newDriver(server.New(client, serverOptions(o, clientErr)), o)
 }
 
 // Open makes a driver that owns the connection which connect opens.
 func Open(ctx context.Context, connect server.Connector, opts *Options) (*Driver, error) {
 	o := cmp.Or(opts, &Options{})
-	s, err := connect(ctx, o.forServer(nil))
+	s, err := connect(ctx, serverOptions(o, nil))
 	if err != nil {
 		return nil, err
 	}
 	return newDriver(s, o), nil
 }
 
-func (o *Options) forServer(clientErr error) server.Options {
+func serverOptions(o *Options, clientErr error) server.Options {
 	return server.Options{ConfigErr: clientErr, Prefix: "pawl:", AnyVersion: true, NoMerging: o.NoMerging,
 		NoMessages: o.NoMessages, Logger: o.Logger}
 }

@@ -22,54 +22,19 @@ import (
 	"github.com/pawl-lock/pawl/redislock/internal/wire"
 )
 
-// Options change how a Driver uses Redis. The zero value, like nil, is the default.
-type Options struct {
-	// Prefix is put before every name: a namespace, at most 1024 bytes. The default is "pawl:" for New, so that no lock
-	// is ever a key of the application's, and none for NewRedisson, so that Java sees exactly the name that pawl was
-	// given.
-	//
-	// For New, keys that begin with the prefix and "{" are pawl's, so the application must have none. If it has the key
-	// of the prefix and "clock", pawl leaves that as it is, unless it has 16 or 17 digits and a TTL, like pawl's own.
-	Prefix string
-
-	// Fenced, for NewRedisson, takes the tokens of mutexes and fair mutexes from the counter of Redisson's fenced lock,
-	// one for each hold, so that both clients number their holds together. By default pawl numbers for itself. All
-	// clients of a name must agree on it.
-	//
-	// That counter does not follow the clock. If the server loses it, tokens start again at 1, and a resource that has
-	// seen higher ones refuses every holder until the tokens are raised.
-	Fenced bool
-
-	// Replicas is how many replicas must confirm a hold, or its renewal, before it counts (WAIT). They have a tenth of
-	// the TTL for that, at least 50 ms and at most a second. A hold that fewer have confirmed is released, and the error
-	// matches driver.ErrNotDone; such a renewal does not count. The result of a Once, a tick, a minimum hold, a raised
-	// token and a new limit wait for the replicas too. If too few confirm one, it stays at the primary, and the error
-	// says that the outcome is unknown.
-	//
-	// A hold then survives a failover to any replica that confirmed it. That is not consensus: docs/redis.md says what
-	// can still be lost. Each acquisition waits for the replicas and is not merged with others, and without enough
-	// replicas nothing is granted. The default is 0: a failover may lose the latest holds.
-	Replicas int
-
-	// NoMessages says that the server, or a proxy in between, has no SUBSCRIBE and PUBLISH. The driver notices by
-	// itself when they are refused; a proxy that just closes the connection needs the option. Waiters then poll every
-	// 50 to 500 ms.
+// Options are documented in the public packages redislock and goredis.
+//
+// Programs pass the options of either package to the other, so both must have the same type, and goredis must not
+// import redislock, which links rueidis. An alias of a named type would do, but go doc shows no fields for it. So each
+// package declares an alias of the same unnamed struct. If their fields differ, the constructors do not compile.
+type Options = struct {
+	Prefix     string
+	Fenced     bool
+	Replicas   int
 	NoMessages bool
-
-	// NoMerging keeps every script to one name, with its keys in one slot. By default several names share a script
-	// under load and in renewals, but only after probes have shown that one server holds all keys. Set it for a proxy
-	// that routes some keys elsewhere by rules other than their hash, such as by prefix.
-	//
-	// Such a driver, like one whose user may not run INFO, keeps the last token of each name instead of one for all
-	// names. If the clients of a name differ in this, its tokens rise only while the server's clock is not set back.
-	NoMerging bool
-
-	// Deprecated: NoScripts is ignored: the driver always needs EVALSHA and EVAL.
-	NoScripts bool
-
-	// Logger gets one warning when the server turns out to allow no messages, and one if processes of stored format 1
-	// have used it. Default slog.Default().
-	Logger *slog.Logger
+	NoMerging  bool
+	NoScripts  bool
+	Logger     *slog.Logger
 }
 
 // Driver keeps locks on a Redis server. It is safe for concurrent use. Besides [driver.Driver] it is a
@@ -101,29 +66,29 @@ const (
 // be used, and every call returns that error.
 func New(client wire.Client, clientErr error, name LayoutName, opts *Options) *Driver {
 	o := *cmp.Or(opts, &Options{})
-	return newDriver(server.New(client, o.forServer(name, clientErr)), name, o)
+	return newDriver(server.New(client, serverOptions(o, name, clientErr)), name, o)
 }
 
 // Open makes a driver that owns the connection which connect opens.
 func Open(ctx context.Context, connect server.Connector, name LayoutName, opts *Options) (*Driver, error) {
 	o := *cmp.Or(opts, &Options{})
-	s, err := connect(ctx, o.forServer(name, nil))
+	s, err := connect(ctx, serverOptions(o, name, nil))
 	if err != nil {
 		return nil, err
 	}
 	return newDriver(s, name, o), nil
 }
 
-// ownPrefix returns what the keys that belong to no name begin with.
-func (o *Options) ownPrefix(name LayoutName) string {
+// ownPrefixOf returns what the keys that belong to no name begin with.
+func ownPrefixOf(o Options, name LayoutName) string {
 	if name == Redisson {
 		return ownPrefix
 	}
 	return cmp.Or(o.Prefix, ownPrefix)
 }
 
-// check returns what is wrong with o, or nil.
-func (o *Options) check(name LayoutName) error {
+// checkOptions returns what is wrong with o, or nil.
+func checkOptions(o Options, name LayoutName) error {
 	switch {
 	case o.Replicas < 0 || o.Replicas > 1000:
 		return invalid("Options.Replicas is %d", o.Replicas)
@@ -135,15 +100,15 @@ func (o *Options) check(name LayoutName) error {
 	return nil
 }
 
-// forServer returns the options of the driver's server.
-func (o *Options) forServer(name LayoutName, clientErr error) server.Options {
-	return server.Options{ConfigErr: cmp.Or(clientErr, o.check(name)), Prefix: o.ownPrefix(name), Replicas: o.Replicas,
-		NoMerging: o.NoMerging, NoMessages: o.NoMessages, Logger: o.Logger}
+// serverOptions returns the options of the driver's server.
+func serverOptions(o Options, name LayoutName, clientErr error) server.Options {
+	return server.Options{ConfigErr: cmp.Or(clientErr, checkOptions(o, name)), Prefix: ownPrefixOf(o, name),
+		Replicas: o.Replicas, NoMerging: o.NoMerging, NoMessages: o.NoMessages, Logger: o.Logger}
 }
 
 func newDriver(s *server.Server, name LayoutName, o Options) *Driver {
 	givenPrefix := o.Prefix
-	own := o.ownPrefix(name)
+	own := ownPrefixOf(o, name)
 	if name == Own {
 		o.Prefix = own
 	}
