@@ -19,6 +19,7 @@ import (
 	"github.com/pawl-lock/pawl/internal/tests/testkit"
 	"github.com/pawl-lock/pawl/redislock"
 	"github.com/pawl-lock/pawl/redislock/goredis"
+	"github.com/pawl-lock/pawl/redislock/internal/locktest"
 	"github.com/pawl-lock/pawl/redislock/plain"
 	"github.com/pawl-lock/pawl/redislock/redistest"
 )
@@ -88,11 +89,11 @@ func TestClient(t *testing.T) {
 
 func TestConformanceOverSentinels(t *testing.T) {
 	t.Parallel()
-	s := redistest.NewSentinel(t)
+	s := locktest.SteadySentinel(t)
 	drivertest.Run(t, drivertest.Harness{
 		Open:        func(t testing.TB) driver.Driver { return connected(t, over(t, sentinels(t, s), nil)) },
 		Kinds:       testkit.AllKinds,
-		MinTTL:      time.Second,
+		MinTTL:      locktest.SentinelTTL,
 		WriterFirst: true,
 	})
 }

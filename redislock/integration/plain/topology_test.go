@@ -6,6 +6,7 @@ import (
 
 	"github.com/pawl-lock/pawl/driver"
 	"github.com/pawl-lock/pawl/driver/drivertest"
+	"github.com/pawl-lock/pawl/redislock/internal/locktest"
 	"github.com/pawl-lock/pawl/redislock/plain"
 	"github.com/pawl-lock/pawl/redislock/redistest"
 )
@@ -34,10 +35,10 @@ func TestConformanceInCluster(t *testing.T) {
 
 func TestConformanceOverSentinels(t *testing.T) {
 	t.Parallel()
-	s := redistest.NewSentinel(t)
+	s := locktest.SteadySentinel(t)
 	drivertest.Run(t, drivertest.Harness{
 		Open:   func(t testing.TB) driver.Driver { return open(t, s.URL, &plain.Options{Fenced: true}) },
 		Kinds:  []driver.Kind{driver.Exclusive},
-		MinTTL: time.Second,
+		MinTTL: locktest.SentinelTTL,
 	})
 }

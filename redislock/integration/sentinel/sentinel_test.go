@@ -26,11 +26,11 @@ func client(t testing.TB, s *redistest.Sentinel, ttl time.Duration) *pawl.Client
 
 func TestConformance(t *testing.T) {
 	t.Parallel()
-	s := redistest.NewSentinel(t)
+	s := locktest.SteadySentinel(t)
 	drivertest.Run(t, drivertest.Harness{
 		Open:        func(t testing.TB) driver.Driver { return locktest.Open(t, s.URL, nil) },
 		Kinds:       testkit.AllKinds,
-		MinTTL:      time.Second,
+		MinTTL:      locktest.SentinelTTL,
 		WriterFirst: true,
 	})
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/pawl-lock/pawl"
 	"github.com/pawl-lock/pawl/internal/tests/testkit"
 	"github.com/pawl-lock/pawl/redislock"
+	"github.com/pawl-lock/pawl/redislock/redistest"
 )
 
 // Open opens a driver that is closed when the test ends.
@@ -77,4 +78,18 @@ func (w *Waiters) Wait(deadline time.Time) {
 	if late := time.Since(deadline); late > 0 {
 		w.t.Errorf("the waiters finished %v after their deadline: they were not notified", late)
 	}
+}
+
+// SentinelTTL is the shortest TTL of a conformance suite over Sentinel. A request has no more time than its TTL, and on
+// a busy machine a second is too little for one that must first ask a Sentinel and connect.
+const SentinelTTL = 3 * time.Second
+
+// SteadySentinel starts Sentinels for a test that expects no failover. They do not take a busy primary for a failed one.
+func SteadySentinel(t testing.TB) *redistest.Sentinel {
+	t.Helper()
+	s := redistest.NewSentinel(t)
+	for _, x := range s.Sentinels {
+		x.Do("SENTINEL", "SET", "mymaster", "down-after-milliseconds", "60000")
+	}
+	return s
 }
