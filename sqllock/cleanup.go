@@ -10,6 +10,9 @@ import (
 	"github.com/pawl-lock/pawl/internal/task"
 )
 
+// This file keeps the tables from growing. A release leaves its row, which has the name's last token. Cleanup deletes
+// the row later, and raises the floor of all tokens so that the name's next one is still larger.
+
 const (
 	retention       = time.Minute // for how long the row of an unused name stays
 	cleanupInterval = 5 * time.Second

@@ -5,6 +5,9 @@ import (
 	"time"
 )
 
+// This file estimates the server's time and the round trip to it, for the statements that are sent without a read, and
+// for timeouts and backoff.
+
 // serverClock estimates the server's time from its last reading and the monotonic clock. Safety never depends on the
 // estimate: a statement that is based on it checks the server's clock, and does nothing if the estimate was wrong.
 type serverClock struct {

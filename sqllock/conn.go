@@ -14,6 +14,9 @@ import (
 	"github.com/pawl-lock/pawl/sqllock/internal/stalled"
 )
 
+// This file runs statements on connections of the pool. It checks the server on the first connection, and discards
+// connections that are dead or lead to a replica.
+
 // statementTimeout bounds the wait for a connection, and each use of one. A connection that is silent for longer is
 // closed.
 const statementTimeout = 5 * time.Second

@@ -12,6 +12,9 @@ import (
 	"github.com/pawl-lock/pawl/internal/drivers/checkup"
 )
 
+// This file defines what a kind of database must supply, and reads the named statements from its SQL file. postgres.go,
+// mysql.go and sqlite.go are the implementations.
+
 // Dialect is the kind of database behind a *sql.DB.
 type Dialect = sqltx.Dialect
 

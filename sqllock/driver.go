@@ -20,6 +20,9 @@ import (
 	"github.com/pawl-lock/pawl/sqllock/internal/stalled"
 )
 
+// This file has the Driver, and its operations on holds. Each becomes a request (request.go), which the scheduler
+// (scheduler.go) runs in a step (step.go). Acquisitions are in place.go.
+
 // Driver keeps locks in a database. It is safe for concurrent use. Besides [driver.Driver] it is a [driver.Inspector],
 // a [driver.Watcher], a [driver.Attacher], a [driver.Raiser], a [driver.Resizer], a [driver.Limiter], a
 // [driver.ResultStore], a [driver.Examiner] and [driver.Named].

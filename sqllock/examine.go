@@ -17,6 +17,9 @@ import (
 	"github.com/pawl-lock/pawl/sqllock/internal/fault"
 )
 
+// This file has the checks of pawl doctor: the tables, the clock, notifications, and the settings of each kind of
+// database that could lose a lock.
+
 // Examine checks the server's role, durability, replication and clock, the tables, and how waiters are notified. It
 // changes nothing and needs only the SELECT privilege. What it cannot check is a warning that says "cannot tell".
 func (d *Driver) Examine(ctx context.Context, _ time.Duration) []driver.Finding {

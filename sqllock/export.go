@@ -8,6 +8,8 @@ import (
 	"github.com/pawl-lock/pawl/internal/drivers/migration"
 )
 
+// This file reads a SQLite database as a whole, so that pawl migrate can move its contents to another backend.
+
 // Export reads all rows of a SQLite database with default options, for pawl migrate. It is for modules of this tree,
 // since the type of the result is internal.
 func (d *Driver) Export(ctx context.Context) (db migration.Database, err error) {

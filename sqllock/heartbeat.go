@@ -4,7 +4,13 @@ import (
 	"context"
 	"sync"
 	"time"
+
+	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/drivers/state"
 )
+
+// This file tells live waiters from those of a process that has died, which would block the queue. It writes this
+// driver's heartbeat, and reads those of the others.
 
 // The TTL of a heartbeat is that of the shortest hold that the driver waits for, within these bounds. So dead waiters
 // block a name for no longer than one dead holder does.
@@ -130,4 +136,19 @@ func (d *Driver) removeDeadWaiters(storedName string, snap *snapshot) {
 		return nil
 	}}
 	d.life.Go(func() { d.do(d.life, "remove dead waiters", statementTimeout, r) }) // A later poll retries.
+}
+
+// recentlyActive is for how long after a write of their row waiters are assumed to be alive.
+const recentlyActive = time.Second
+
+// assumingLiveness returns the context for a Try. As a shortcut, a request that waits does not read the heartbeats of
+// the waiters in a row that was just written. If one of them is dead, the request is queued behind it until the poller
+// removes it.
+func (s *step) assumingLiveness(r *driver.Request, rec *record) state.Step {
+	current := s.Step
+	active := s.Now-rec.changedAt < recentlyActive.Microseconds()
+	if s.d.uses(assumedLiveness) && r.Wait && rec.Kind == r.Kind.Family() && active {
+		current.Alive = func(string) bool { return true }
+	}
+	return current
 }

@@ -9,6 +9,8 @@ import (
 	"github.com/pawl-lock/pawl/driver"
 )
 
+// This file watches the holds of this driver between their renewals, as poller.go watches its waiters.
+
 // longHold is the age from which a hold is worth a listening connection.
 const longHold = 50 * time.Millisecond
 

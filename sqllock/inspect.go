@@ -13,6 +13,8 @@ import (
 	"github.com/pawl-lock/pawl/internal/task"
 )
 
+// This file shows locks without changing them: Inspect, List and Watch.
+
 // Inspect reads a name's row. A minimum hold is shown as a hold whose ID begins with "kept/". A recorded result is not
 // a hold, and is not shown.
 func (d *Driver) Inspect(ctx context.Context, name string) (driver.Record, error) {

@@ -17,6 +17,9 @@ import (
 	"github.com/pawl-lock/pawl/sqllock/internal/dbconn"
 )
 
+// This file receives PostgreSQL's notifications. It reserves a connection while anybody needs them, checks that they
+// arrive, and reconnects. message.go has their format.
+
 const (
 	listenRetry            = time.Second // after a lost connection
 	listenRetryUnsupported = time.Minute

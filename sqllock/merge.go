@@ -8,6 +8,9 @@ import (
 	"github.com/pawl-lock/pawl/driver"
 )
 
+// This file lets requests for different mutexes share one statement, most of whose cost does not depend on its rows. It
+// gathers the requests that are ready, selects their batch, and divides the response among them.
+
 const (
 	// maxMerged limits the rows of a statement that reports them as a mask of 32 bits.
 	maxMerged = 32
@@ -21,7 +24,7 @@ const (
 // if each could have a connection of its own. None of them waits for a response to do so.
 //
 // Only requests that need one statement, alone or together, and that never wait for a locked row have a key: see
-// reacquire.go and solerelease.go. The zero value merges with nothing.
+// fastpath.go and solerelease.go. The zero value merges with nothing.
 type mergeKey struct {
 	statement mergedStatement
 

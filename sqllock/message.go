@@ -9,6 +9,8 @@ import (
 	"github.com/pawl-lock/pawl/internal/drivers/state"
 )
 
+// This file encodes the notifications that a write sends on PostgreSQL, and decodes those that the listener receives.
+
 // message is a PostgreSQL notification for one process, sent if the row with the key is written.
 //
 // The payload is a stored format, because other versions read it. Its first line lists a signal's digit and an ID for

@@ -17,6 +17,9 @@ import (
 	"github.com/pawl-lock/pawl/sqllock/internal/role"
 )
 
+// This file sends the statements of mysql.sql. It writes their arguments into the text, and finds out which rows a
+// write has changed, since the server reports only how many.
+
 //go:embed mysql.sql
 var mysqlSource string
 

@@ -165,7 +165,7 @@ WHERE {selected} AND l.rev = v.was AND {now} BETWEEN $3 AND $4 AND {writable};
 
 -- name: extend
 -- Renews holds in the row $1 and gives it the revision $2, if they are unchanged and the first has not expired at $3. The
--- last one then expires at $4. See extension.go.
+-- last one then expires at $4. See conflict.go.
 {update} {unlocked} SET rev = $2, until = GREATEST(until, $4), changed = {now}, state = {extended}
 WHERE {selected} AND {now} < $3 AND {unchanged} AND {writable};
 

@@ -11,6 +11,8 @@ import (
 	"github.com/pawl-lock/pawl/sqllock/internal/location"
 )
 
+// This file has the Options, and opens a database from its URL.
+
 // Open returns a driver with a pool of its own, which Close closes, and creates the tables that do not exist yet. opts
 // may be nil. ctx bounds the opening only.
 //

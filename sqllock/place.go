@@ -11,6 +11,9 @@ import (
 	"github.com/pawl-lock/pawl/internal/outcome"
 )
 
+// This file acquires a lock: Try gets a hold or a position in the row's queue, and Leave removes what a Try has or may
+// have written.
+
 // place is one acquisition. It is part of the row's queue once a Try with Wait has been refused.
 //
 // If the response to a Try is lost, Try returns an unknown outcome: the row may have the hold already, or the statement

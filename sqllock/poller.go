@@ -12,6 +12,9 @@ import (
 	"github.com/pawl-lock/pawl/internal/task"
 )
 
+// This file finds changes by reading. Without notifications that is how waiters learn of a release. With them it runs
+// less often, for what notifies nobody, such as an expiry.
+
 const (
 	// Without notifications the poll interval starts small after a change, because contended names change often, and
 	// grows while nothing happens.

@@ -6,6 +6,7 @@ import (
 	"encoding/hex"
 	"encoding/json"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/jackc/pgx/v5"
@@ -16,6 +17,9 @@ import (
 	"github.com/pawl-lock/pawl/sqllock/internal/dbconn"
 	"github.com/pawl-lock/pawl/sqllock/internal/role"
 )
+
+// This file sends the statements of postgres.sql. It encodes their arguments, and decides whether a statement is
+// prepared and whether its commit waits for the disk.
 
 //go:embed postgres.sql
 var postgresSource string
@@ -186,4 +190,50 @@ func (*postgres) swapOne(ctx context.Context, c *conn, r *write, messages []mess
 		return nil
 	}
 	return current
+}
+
+// synchronousCommit returns PostgreSQL's setting of that name for the writes of a statement, or "" for the session's own.
+//
+// As a shortcut, a release is acknowledged before it is flushed, if package state allows that. A crash may undo it, and
+// the name is then blocked until the hold expires. Exclusion is safe, because the next acquisition flushes both.
+func (d *Driver) synchronousCommit(writes ...*write) string {
+	needsFlush := slices.ContainsFunc(writes, func(w *write) bool { return !w.SkipFlush })
+	if d.uses(unflushedRelease) && !needsFlush {
+		return "off"
+	}
+	return ""
+}
+
+// arrayOf returns the text form of a PostgreSQL array, which every Go driver can pass as a string. size estimates the
+// bytes of an element.
+func arrayOf[T any](list []T, size int, appendElement func([]byte, T) []byte) string {
+	out := append(make([]byte, 0, 2+len(list)*(size+1)), '{')
+	for i, element := range list {
+		if i > 0 {
+			out = append(out, ',')
+		}
+		out = appendElement(out, element)
+	}
+	return string(append(out, '}'))
+}
+
+func intArray(list []int64) string { return arrayOf(list, 20, appendInt) }
+
+func bytesArray(list [][]byte) string {
+	return arrayOf(list, 64, func(out, b []byte) []byte {
+		return append(hex.AppendEncode(append(out, `"\\x`...), b), '"')
+	})
+}
+
+func textArray(list []string) string {
+	return arrayOf(list, 96, func(out []byte, text string) []byte {
+		out = append(out, '"')
+		for i := range len(text) {
+			if text[i] == '"' || text[i] == '\\' {
+				out = append(out, '\\')
+			}
+			out = append(out, text[i])
+		}
+		return append(out, '"')
+	})
 }

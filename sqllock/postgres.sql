@@ -151,7 +151,7 @@ WITH c AS (
 -- name: swap_one
 -- Writes the row $1 if the clock is between $10 and $11, and either its revision is $2 or it differs from its base ($12
 -- to $14) only by further waiters. $15 is synchronous_commit for this transaction, or ''. With the write it sends the
--- notifications $16. It returns nothing if it has written, and otherwise the current row. See handover.go for the base.
+-- notifications $16. It returns nothing if it has written, and otherwise the current row. See conflict.go for the base.
 WITH w AS (
 	UPDATE {lock} SET kind = $4::bigint, lim = $5::bigint, last = $6::bigint, until = $7::bigint, changed = $8::bigint,
 		rev = $3::bigint + (rev <> $2::bigint)::int,
@@ -196,7 +196,7 @@ SELECT d.k, (
 
 -- name: extend
 -- Renews holds in the row $1 and gives it the revision $2, if they are unchanged and the first has not expired at $3. The
--- last one then expires at $4. See extension.go.
+-- last one then expires at $4. See conflict.go.
 UPDATE {lock} SET rev = $2::bigint, until = GREATEST(until, $4::bigint), changed = {now}, state = {extended}
 WHERE k = (SELECT k FROM {lock} WHERE k = $1::bytea AND {now} < $3::bigint AND {unchanged} FOR UPDATE SKIP LOCKED);
 

@@ -16,6 +16,9 @@ import (
 	"github.com/pawl-lock/pawl/internal/drivers/state"
 )
 
+// This file reads rows into records, and encodes records for a write. The encoding is a stored format, which other
+// versions of pawl read.
+
 // record is the row of a name.
 type record struct {
 	state.Record

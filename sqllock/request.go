@@ -14,6 +14,9 @@ import (
 	"github.com/pawl-lock/pawl/sqllock/internal/fault"
 )
 
+// This file follows one operation from its caller to its result. It classifies the outcome of each attempt, decides
+// whether another follows, and marks the error as not applied or unknown.
+
 // attemptOutcome is what became of one attempt at a request. It decides what happens next:
 //
 //	applied     the caller gets the answer

@@ -11,6 +11,8 @@ import (
 	"github.com/pawl-lock/pawl/internal/drivers/driverkit"
 )
 
+// This file implements driver.ResultStore: it reads, lists, deletes and stores the results of a Once.
+
 var _ driver.ResultStore = (*Driver)(nil)
 
 // Result returns the stored result of a Once, or [driver.ErrNotHeld].

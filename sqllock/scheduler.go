@@ -11,6 +11,9 @@ import (
 	"github.com/pawl-lock/pawl/sqllock/internal/fault"
 )
 
+// This file decides when a request runs, and with which others. It shares the connections among the requests, so that
+// neither a busy name nor a locked row delays the renewals of other names.
+
 const (
 	// maxInFlight limits the connections that run requests: 16, and one that stays free if those wait for locked
 	// rows.

@@ -9,6 +9,8 @@ import (
 	"github.com/pawl-lock/pawl/driver"
 )
 
+// This file releases a row's only hold with a small statement, which the releases of several names can share.
+
 // markSoleReleases is for a shortcut: writes that each only release the one hold of a cached row share a small
 // statement. It marks all writes or none.
 //

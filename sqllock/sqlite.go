@@ -17,6 +17,8 @@ import (
 	"github.com/pawl-lock/pawl/sqllock/internal/fault"
 )
 
+// This file is the dialect of SQLite, which also checks and prepares the database file. Its writes are in sqlitetx.go.
+
 //go:embed sqlite.sql
 var sqliteSource string
 

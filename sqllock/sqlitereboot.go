@@ -8,6 +8,9 @@ import (
 	"github.com/pawl-lock/pawl/internal/drivers/state"
 )
 
+// This file adapts a SQLite database to a reboot, after which the clock of its rows starts again. It removes the holds
+// and waiters of the earlier boot, and converts the times of results.
+
 // eagerRows is how many rows a reboot converts before it begins to leave out recorded results.
 const eagerRows = 4 * listPage
 

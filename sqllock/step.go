@@ -10,6 +10,9 @@ import (
 	"github.com/pawl-lock/pawl/sqllock/internal/fault"
 )
 
+// This file is the protocol: read, apply, compare-and-swap. Package state decides what a request does to a row, and the
+// dialect sends the statements.
+
 // step is one attempt at a batch of requests. On a server it is [step.readApplyWrite]: read the rows without locks,
 // apply the requests in memory, and write each changed row with a compare-and-swap on its revision. No lock is held
 // between the statements, so isolation levels and poolers do not matter.

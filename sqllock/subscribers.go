@@ -11,6 +11,9 @@ import (
 	"github.com/pawl-lock/pawl/internal/drivers/driverkit"
 )
 
+// This file passes signals to the waiters and holders of this driver, whether they come from a notification, a poll or
+// one of its own writes.
+
 // subscriber receives the signals for one waiter or one hold.
 type subscriber struct {
 	driverkit.Notifier

@@ -7,6 +7,8 @@ import (
 	"github.com/pawl-lock/pawl/internal/drivers/driverkit"
 )
 
+// This file runs the driver's periodic work in the background, so that an idle driver needs no goroutine for it.
+
 const (
 	// workerLinger is for how long an idle worker stays, because waiters and holds come and go.
 	workerLinger = 2 * time.Second
