@@ -91,7 +91,8 @@ func makeRoom[V any](byName map[string]V) {
 
 // cacheable leaves out free rows, which the fast path acquires without reading them, and large values.
 func cacheable(r *record) bool {
-	if len(r.Queue) == 0 && len(r.Holds) == 1 && r.Holds[0].IsKept() {
+	onlyKept := len(r.Holds) == 1 && r.Holds[0].IsKept() // a minimum hold or a result
+	if onlyKept && len(r.Queue) == 0 {
 		return false // Nobody renews or releases it.
 	}
 	size := 0
@@ -165,7 +166,10 @@ func (s *step) tryCachedWrite(ctx context.Context) (tried bool) {
 // row is missing, or if that time is so near that the moment at which the write arrives would matter.
 func (s *step) cachedSnapshot() (snap *snapshot, nextEvent int64) {
 	now, drift := s.d.clock.estimate()
-	if first := s.requests[0]; drift > maxDrift || first.readOnly || first.attempts > 0 {
+	// An inspection has no write that would check the cache, and a retry has reason to doubt it.
+	first := s.requests[0]
+	mustRead := first.readOnly || first.attempts > 0
+	if mustRead || drift > maxDrift {
 		return nil, 0
 	}
 	snap = newSnapshot()
@@ -214,7 +218,8 @@ func (s *step) updateCache(w *write) {
 	if w.result.outcome == applied && w.Free() && !s.d.product.embedded {
 		s.d.freed.add(w.Name)
 	}
-	if w.result.outcome != applied || w.sole != nil || s.d.product.embedded {
+	contentsKnown := w.result.outcome == applied && w.sole == nil // A sole release may keep waiters that it has not seen.
+	if !contentsKnown || s.d.product.embedded {
 		s.d.cache.remove(w.Name)
 		return
 	}

@@ -124,7 +124,8 @@ func (c *cleanup) deleteUnused(ctx context.Context, conn *conn) (int, error) {
 	var floor int64
 	for _, r := range page.order {
 		r.RemoveDeadWaiters(page.isAlive)
-		if r.err == nil && len(r.Queue) == 0 && r.End() <= page.Now {
+		unused := len(r.Queue) == 0 && r.End() <= page.Now
+		if r.err == nil && unused { // A row that cannot be parsed may be held.
 			keys = append(keys, c.d.product.key(r.Name))
 			revisions = append(revisions, r.rev)
 			floor = max(floor, r.Last)

@@ -88,7 +88,8 @@ func (r *record) base() base {
 // handoverBase returns the base for the write of a changed record, or the zero value if new waiters could have changed
 // the step's decision.
 func (s *step) handoverBase(changed *record) base {
-	if !s.d.uses(handoverPrefix) || !s.handover || len(s.requests) != 1 || len(changed.Queue) == 0 {
+	onlyHandover := s.handover && len(s.requests) == 1 // Another request might depend on the end of the queue.
+	if !s.d.uses(handoverPrefix) || !onlyHandover || len(changed.Queue) == 0 {
 		return base{}
 	}
 	if last := changed.Queue[len(changed.Queue)-1]; last.At != 0 {

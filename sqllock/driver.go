@@ -174,7 +174,8 @@ func (d *Driver) Renew(ctx context.Context, hs []driver.Hold) []error {
 func (d *Driver) afterRenewal(ctx context.Context, requests []*request, sent driver.Instant) {
 	waited := driver.Now().Sub(sent)
 	silence := dbconn.MinSilence + 8*d.clock.roundTrip()
-	if !d.product.embedded && ctx.Err() == context.DeadlineExceeded && waited >= silence {
+	mayBeDead := ctx.Err() == context.DeadlineExceeded && waited >= silence // A shorter wait may be mere latency.
+	if mayBeDead && !d.product.embedded {
 		d.discardIdleSoon()
 		d.scheduler.interrupt(requests, max(silence, waited/2))
 	}

@@ -147,7 +147,9 @@ const recentlyActive = time.Second
 func (s *step) assumingLiveness(r *driver.Request, rec *record) state.Step {
 	current := s.Step
 	active := s.Now-rec.changedAt < recentlyActive.Microseconds()
-	if s.d.uses(assumedLiveness) && r.Wait && rec.Kind == r.Kind.Family() && active {
+	// Any other request would fail because of a dead waiter, with ErrHeld or ErrMismatch.
+	wouldQueue := r.Wait && rec.Kind == r.Kind.Family()
+	if s.d.uses(assumedLiveness) && wouldQueue && active {
 		current.Alive = func(string) bool { return true }
 	}
 	return current

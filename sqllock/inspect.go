@@ -79,7 +79,8 @@ func (d *Driver) List(ctx context.Context, prefix string) iter.Seq2[driver.Recor
 					continue
 				}
 				out := describe(r, page.Moment, page.isAlive, strings.TrimPrefix(r.Name, d.opts.Prefix))
-				if (len(out.Holds) > 0 || out.Waiters > 0) && !yield(out, nil) {
+				inUse := len(out.Holds) > 0 || out.Waiters > 0
+				if inUse && !yield(out, nil) {
 					return
 				}
 			}

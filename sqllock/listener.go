@@ -204,7 +204,8 @@ func (l *listener) listen(ctx context.Context, pgxConn *pgx.Conn) error {
 	for payload := ""; err == nil && payload != probe; {
 		payload, err = nextPayload(bounded, pgxConn)
 	}
-	if err != nil && ctx.Err() == nil && bounded.Err() != nil {
+	probeTimedOut := err != nil && ctx.Err() == nil && bounded.Err() != nil
+	if probeTimedOut {
 		// If it reaches the same session of the pooler, that one stops listening.
 		pgxConn.Exec(ctx, `UNLISTEN "`+channel+`"`, pgx.QueryExecModeSimpleProtocol)
 		return errPooler

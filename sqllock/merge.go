@@ -52,7 +52,8 @@ func (s *scheduler) gather(r *request) (queued bool) {
 		return false
 	}
 	s.mu.Lock()
-	if len(s.inFlight) == 0 && len(s.pending) == 0 && !s.merging {
+	idle := len(s.inFlight) == 0 && len(s.pending) == 0 && !s.merging
+	if idle { // No other request is likely to come, so a yield would only add latency.
 		s.mu.Unlock()
 		return false
 	}
@@ -110,7 +111,8 @@ func (s *scheduler) startGathered() {
 // nil if the connections are used up. Then any requests share a batch, although that may cost them a read.
 func (s *scheduler) nextKeyLocked(now time.Time, limit int) *mergeKey {
 	room := blockingLimit(limit)
-	if !s.d.uses(mergeReady) || s.workers >= room && len(s.pending)+len(s.inFlight) > room {
+	connectionsUsedUp := s.workers >= room && len(s.pending)+len(s.inFlight) > room
+	if !s.d.uses(mergeReady) || connectionsUsedUp {
 		return nil
 	}
 	for _, r := range s.pending {
@@ -135,8 +137,9 @@ func (s *scheduler) selectMergedLocked(key *mergeKey) (batch, rest []*request) {
 // mergedStatement returns the statement that can serve all requests of the step, or notMerged.
 func (s *step) mergedStatement() mergedStatement {
 	key := &s.requests[0].mergeKey
-	if len(s.requests) > maxMerged || len(s.requests) > len(s.names) ||
-		slices.ContainsFunc(s.requests, func(r *request) bool { return r.mergeKey != *key }) {
+	repeatsName := len(s.requests) > len(s.names) // A statement writes each row only once.
+	keysDiffer := slices.ContainsFunc(s.requests, func(r *request) bool { return r.mergeKey != *key })
+	if len(s.requests) > maxMerged || repeatsName || keysDiffer {
 		return notMerged
 	}
 	return key.statement

@@ -240,7 +240,8 @@ func (m mysql) split(writes []*write) (batches [][]*write) {
 // swapBatch writes rows that are either all new or all existing.
 func (m mysql) swapBatch(ctx context.Context, c *conn, batch []*write, w window) {
 	rejected := m.write(ctx, c, batch, w)
-	if !rejected || len(batch) == 1 || batch[0].previous == 0 {
+	updatesSeveral := len(batch) > 1 && batch[0].previous != 0
+	if !rejected || !updatesSeveral {
 		return
 	}
 	// One locked row has failed the whole statement, as it does on MariaDB. It must not delay the others.

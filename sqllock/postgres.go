@@ -79,9 +79,14 @@ func (*postgres) placeholders(tableNames) []string {
 // but costs a round trip for each statement on each new connection.
 const maxPreparedRoundTrip = 5 * time.Millisecond
 
+// shouldPrepare reports whether pgx should prepare statements. A pooler may run one in a session that does not know it.
+func (p *postgres) shouldPrepare() bool {
+	return !p.d.pooler.Load() && p.d.clock.roundTrip() <= maxPreparedRoundTrip
+}
+
 func (p *postgres) bind(text string, args []any) (string, []any, error) {
 	bound := make([]any, 0, len(args)+1)
-	if p.execMode && (p.d.pooler.Load() || p.d.clock.roundTrip() > maxPreparedRoundTrip) {
+	if p.execMode && !p.shouldPrepare() {
 		bound = append(bound, pgx.QueryExecModeExec)
 	}
 	for _, arg := range args {

@@ -208,7 +208,8 @@ func (s *scheduler) abandon(r *request, cause error) (res result, answer error) 
 	if r.lastErr != nil { // Only as text: it is explained here, and [Driver.wrap] would explain it again.
 		err = fmt.Errorf("%w: %v", cause, fault.Explain(r.lastErr, s.d.kind))
 	}
-	if !inFlight && poolErr != nil && s.starting > 0 { // A worker waits for the pool, which others have filled.
+	waitsForPool := poolErr != nil && s.starting > 0 // Others have filled it, and a worker has no connection yet.
+	if !inFlight && waitsForPool {
 		err = fmt.Errorf("%w: %w", poolErr, err)
 	}
 

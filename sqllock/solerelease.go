@@ -33,7 +33,10 @@ func (s *step) markSoleReleases(writes []*write) {
 		if s.d.kind == MySQL && w.cached.Last != w.cached.Holds[0].Top { // See [mysql.releaseSoleHolds].
 			return
 		}
-		if s.d.kind == PostgreSQL && (len(writes) == 1 || !w.Free() || len(w.Notifications) > 0) {
+		// PostgreSQL's statement stores no queue and notifies nobody. For one row the ordinary write is as good.
+		onlyFrees := w.Free() && len(w.Notifications) == 0
+		worthSharing := onlyFrees && len(writes) > 1
+		if s.d.kind == PostgreSQL && !worthSharing {
 			return
 		}
 	}
@@ -52,7 +55,8 @@ func (d *Driver) allowMergedRelease(r *request, h driver.Hold, end driver.End) {
 		return
 	}
 	row := d.cache.peek(r.name)
-	if row == nil || len(row.Holds) != 1 || len(row.Queue) > 0 || row.Find(h) == nil {
+	isOnlyHold := row != nil && len(row.Holds) == 1 && row.Find(h) != nil
+	if !isOnlyHold || len(row.Queue) > 0 {
 		return
 	}
 	hold := &row.Holds[0]
@@ -105,7 +109,9 @@ func (p *postgres) releaseSoleHolds(ctx context.Context, c *conn, writes []*writ
 
 // startGraceAfterRelease completes a row that was read after such a release. The grace periods count from that release.
 func (r *record) startGraceAfterRelease() {
-	if len(r.Holds) > 0 || len(r.Queue) == 0 || r.Queue[0].At != 0 || r.changedAt == 0 {
+	// Any other release would have started the grace period of the first waiter.
+	graceIsDue := len(r.Holds) == 0 && len(r.Queue) > 0 && r.Queue[0].At == 0
+	if !graceIsDue || r.changedAt == 0 {
 		return
 	}
 	r.Advance(r.changedAt)
