@@ -1,4 +1,6 @@
-// Package cli is the command line of pawl: one file for each command, and several for run.
+// Package cli is the command line of pawl. Each command is in the file of its name, such as run.go, and its further
+// files begin with that name, such as run_wait.go. pawl job is with pawl jobs, in jobs.go. The other files serve
+// several commands.
 package cli
 
 import (
