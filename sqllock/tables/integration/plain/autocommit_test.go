@@ -13,7 +13,7 @@ import (
 // autocommit is turned off after that.
 func testNoWriteIsAcknowledgedWithoutAutocommit(t *testing.T, db rowtest.Database) {
 	opts := tables.Plain{Table: "uncommitted"}
-	create(t, db, opts)
+	db.Create(t, opts)
 	pool := db.Server.DB()
 	defer pool.Close()
 	pool.SetMaxOpenConns(1)

@@ -17,7 +17,7 @@ import (
 // Cleanup deletes no row of another program or prefix, and none that has changed since it was read.
 func testCleanupLeavesOtherRows(t *testing.T, db rowtest.Database) {
 	opts := tables.Plain{Table: "shared", Prefix: "a/"}
-	create(t, db, opts)
+	db.Create(t, opts)
 	const id = "00000000-0000-4000-8000-000000000000:1"
 	rows := map[string]string{
 		"a/dead": id + " who", "a/thread": id, "b/prefix": id + " who", "a/acquired": id + " who", "a/reused": id + " who",
@@ -36,12 +36,12 @@ func testCleanupLeavesOtherRows(t *testing.T, db rowtest.Database) {
 		}
 		return testkit.Pass
 	})
-	d := open(t, strings.Replace(db.URL, db.Server.Addr, proxy.Addr, 1), opts)
+	d := rowtest.Open(t, strings.Replace(db.URL, db.Server.Addr, proxy.Addr, 1), opts)
 	if err := rowtest.Try(t.Context(), d, holdOf("live")); err != nil {
 		t.Fatal(err)
 	}
 	exists := func(key string) bool {
-		return db.Count(t, "SELECT COUNT(*) FROM shared WHERE lock_key = "+mark(db), key) > 0
+		return db.Count(t, "SELECT COUNT(*) FROM shared WHERE lock_key = "+db.Placeholder(), key) > 0
 	}
 	for end := time.Now().Add(20 * time.Second); exists("a/dead"); time.Sleep(20 * time.Millisecond) {
 		if time.Now().After(end) {
@@ -58,7 +58,7 @@ func testCleanupLeavesOtherRows(t *testing.T, db rowtest.Database) {
 // What dead holders of pawl's left is deleted, and what belongs to others is not.
 func testCleanupDeletesExpiredRows(t *testing.T, db rowtest.Database) {
 	opts := tables.Plain{Table: "swept"}
-	create(t, db, opts)
+	db.Create(t, opts)
 	for i := range 400 {
 		db.Exec(t,
 			fmt.Sprintf("INSERT INTO swept (lock_key, lock_value, expire_time) VALUES ('dead %d', "+
@@ -68,7 +68,7 @@ func testCleanupDeletesExpiredRows(t *testing.T, db rowtest.Database) {
 		"INSERT INTO swept (lock_key, lock_value, expire_time) VALUES ('kept', "+
 			"'kept/00000000-0000-4000-8000-000000000000:9', '2001-01-01 00:00:00'), ('theirs', 'worker', "+
 			"'2001-01-01 00:00:00')")
-	d := open(t, db.URL, opts)
+	d := rowtest.Open(t, db.URL, opts)
 	l, err := pawl.New(d).Mutex("live").TryLock(t.Context())
 	if err != nil {
 		t.Fatal(err)

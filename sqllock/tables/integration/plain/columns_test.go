@@ -29,7 +29,7 @@ func testOtherColumnNamesAndTypesWork(t *testing.T, db rowtest.Database) {
 	if db.Dialect == sqltx.PostgreSQL {
 		opts.Prefix = strings.Repeat("p", 100)
 	}
-	d := open(t, db.URL, opts)
+	d := rowtest.Open(t, db.URL, opts)
 	h := driver.Hold{Kind: driver.Exclusive, Name: "x", ID: "00000000-0000-4000-8000-000000000000:1", Permits: 1,
 		TTL: time.Minute}
 	if err := rowtest.Try(t.Context(), d, h); err != nil {
@@ -54,7 +54,7 @@ func testOtherColumnNamesAndTypesWork(t *testing.T, db rowtest.Database) {
 	if db.Dialect == sqltx.PostgreSQL {
 		quoted = strings.NewReplacer("[my \"locks]", `"my ""locks"`, "[the key]", `"the key"`)
 	}
-	d = open(t, db.URL, tables.Plain{Table: opts.Table, LockKey: opts.LockKey, LockValue: opts.LockValue,
+	d = rowtest.Open(t, db.URL, tables.Plain{Table: opts.Table, LockKey: opts.LockKey, LockValue: opts.LockValue,
 		ExpireTime: opts.ExpireTime})
 	ends := map[string]string{"null": "NULL"}
 	if db.Dialect == sqltx.PostgreSQL {
@@ -93,7 +93,7 @@ func testWholeSecondsEndNoHoldEarly(t *testing.T, db rowtest.Database) {
 	db.Exec(t,
 		"CREATE TABLE seconds (lock_key VARCHAR(100) PRIMARY KEY, lock_value VARCHAR(100) NOT NULL, "+
 			"expire_time DATETIME NOT NULL, INDEX idx_expire (expire_time))")
-	d := open(t, db.URL, tables.Plain{Table: "seconds"})
+	d := rowtest.Open(t, db.URL, tables.Plain{Table: "seconds"})
 	for i := range 2 {
 		h := driver.Hold{Kind: driver.Exclusive, Name: fmt.Sprint("x", i),
 			ID: fmt.Sprint("00000000-0000-4000-8000-000000000000:1", i), Permits: 1, TTL: 1200 * time.Millisecond}

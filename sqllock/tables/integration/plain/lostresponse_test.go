@@ -19,7 +19,7 @@ import (
 // A release that was applied, and whose response is lost, does not report the hold as lost.
 func testLostResponseToRelease(t *testing.T, db rowtest.Database) {
 	opts := tables.Plain{Table: "unanswered"}
-	create(t, db, opts)
+	db.Create(t, opts)
 	proxy := testkit.StartProxy(t, db.Server.Addr)
 	var releasing atomic.Pointer[testkit.Link]
 	var cut atomic.Bool

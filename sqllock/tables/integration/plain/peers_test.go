@@ -96,7 +96,7 @@ func zoned(t *testing.T, db rowtest.Database, serializable bool) *sql.DB {
 
 func testOtherProgramsAreExcluded(t *testing.T, db rowtest.Database, utc bool) {
 	opts := tables.Plain{Table: fmt.Sprintf("peers_%v", utc), UTC: utc}
-	create(t, db, opts)
+	db.Create(t, opts)
 	theirs, pool := zoned(t, db, false), zoned(t, db, true)
 	if utc {
 		pool = db.DB // the zone does not matter

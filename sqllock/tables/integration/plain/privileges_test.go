@@ -7,21 +7,15 @@ import (
 	"time"
 
 	"github.com/pawl-lock/pawl"
-	"github.com/pawl-lock/pawl/fence/sqltx"
 	"github.com/pawl-lock/pawl/sqllock/tables"
 	"github.com/pawl-lock/pawl/sqllock/tables/internal/rowtest"
 )
 
 // The privileges that the documentation names are enough.
 func testDocumentedPrivilegesAreEnough(t *testing.T, db rowtest.Database) {
-	if db.Dialect == sqltx.MySQL {
-		db.Exec(t, "CREATE USER clerk IDENTIFIED BY 'sesame-open'")
-	} else {
-		db.Exec(t, "CREATE USER clerk PASSWORD 'sesame-open'")
-	}
+	other := db.CreateUser(t, "clerk")
 	db.Exec(t, "GRANT SELECT, INSERT, UPDATE ON locks TO clerk")
-	other := strings.Replace(db.URL, "//pawl:", "//clerk:", 1)
-	locks := pawl.New(open(t, other, tables.Plain{Table: "locks"}))
+	locks := pawl.New(rowtest.Open(t, other, tables.Plain{Table: "locks"}))
 	l, err := locks.With(pawl.Options{TTL: time.Second}).Mutex("clerk's").TryLock(t.Context())
 	if err != nil {
 		t.Fatal(err)

@@ -17,7 +17,7 @@ func testNamesThatTheCollationEquatesAreRefused(t *testing.T, db rowtest.Databas
 	db.Exec(t,
 		"CREATE TABLE latin (name VARCHAR(64) NOT NULL PRIMARY KEY, lock_until TIMESTAMP(3) NOT NULL, "+
 			"locked_at TIMESTAMP(3) NOT NULL, locked_by VARCHAR(255) NOT NULL) CHARACTER SET latin1")
-	d := open(t, db.URL, tables.ShedLock{Table: "usual"})
+	d := rowtest.Open(t, db.URL, tables.ShedLock{Table: "usual"})
 	if err := lock(t, d, "Job"); err != nil {
 		t.Fatal(err)
 	}
@@ -31,5 +31,5 @@ func testNamesThatTheCollationEquatesAreRefused(t *testing.T, db rowtest.Databas
 	if err := lock(t, d, "Job"); err != nil {
 		t.Errorf("the first name: %v", err)
 	}
-	says(t, "latin1", lock(t, open(t, db.URL, tables.ShedLock{Table: "latin"}), "日"), "character set")
+	says(t, "latin1", lock(t, rowtest.Open(t, db.URL, tables.ShedLock{Table: "latin"}), "日"), "character set")
 }

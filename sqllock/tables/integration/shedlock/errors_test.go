@@ -44,7 +44,7 @@ func testMisconfigurationIsExplained(t *testing.T, db rowtest.Database) {
 		}
 	}
 	good := tables.ShedLock{Table: "jobs"}
-	d := open(t, db.URL, good)
+	d := rowtest.Open(t, db.URL, good)
 	for what, name := range map[string]string{"65 characters": strings.Repeat("n", 65),
 		"takes 64": strings.Repeat("é", 65), "NUL": "a\x00", "UTF-8": "a\xff"} {
 		err := lock(t, d, name)
@@ -87,7 +87,7 @@ func testMisconfigurationIsExplained(t *testing.T, db rowtest.Database) {
 		db.Exec(t,
 			"CREATE SCHEMA other CREATE TABLE jobs2 (name VARCHAR(64) PRIMARY KEY, lock_until TIMESTAMP, "+
 				"locked_at TIMESTAMP, locked_by TEXT)")
-		if err := lock(t, open(t, db.URL, tables.ShedLock{Table: "other.jobs2"}), "x"); err != nil {
+		if err := lock(t, rowtest.Open(t, db.URL, tables.ShedLock{Table: "other.jobs2"}), "x"); err != nil {
 			t.Errorf("a table in another schema: %v", err)
 		}
 	case sqltx.MySQL:

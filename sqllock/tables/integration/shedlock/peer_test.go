@@ -56,9 +56,9 @@ func testOtherProgramsAreExcluded(t *testing.T, db rowtest.Database) {
 						"NULL, locked_at TIMESTAMP(3) NOT NULL DEFAULT CURRENT_TIMESTAMP(3), "+
 						"locked_by VARCHAR(255) NOT NULL, PRIMARY KEY (name))")
 			} else {
-				create(t, db, opts)
+				db.Create(t, opts)
 			}
-			testPeer(t, db, startPeer(t, db, clock), open(t, db.URL, opts), clock+"-")
+			testPeer(t, db, startPeer(t, db, clock), rowtest.Open(t, db.URL, opts), clock+"-")
 		})
 	}
 }
@@ -114,7 +114,7 @@ func testPeer(t *testing.T, db rowtest.Database, p *testkit.Peer, d *tables.Driv
 	if err := lease.Unlock(); err != nil {
 		t.Fatal(err)
 	}
-	mark := mark(db)
+	mark := db.Placeholder()
 	if n := db.Count(t, "SELECT COUNT(*) FROM shedlock WHERE name = "+mark+" AND locked_at <= lock_until",
 		job); n != 1 {
 		t.Errorf("%d rows of the job: want the one that stays", n)

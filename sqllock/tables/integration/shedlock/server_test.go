@@ -1,7 +1,6 @@
 package shedlock_test
 
 import (
-	"context"
 	"strings"
 	"testing"
 
@@ -13,38 +12,23 @@ import (
 
 // TestServer has the tests that share a server, each with a table of its own.
 func TestServer(t *testing.T) {
-	t.Parallel()
-	for _, name := range []string{"PostgreSQL", "MariaDB"} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			db := rowtest.Start(t, name)
-			opts := tables.ShedLock{Table: "jobs", Tokens: "job_tokens"}
-			create(t, db, opts)
-			t.Run("late_commits", func(t *testing.T) {
-				rowtest.LateCommits(t, db, func(url string) driver.Driver { return open(t, url, opts) })
-			})
-			t.Run("locked_rows", func(t *testing.T) {
-				rowtest.LockedRows(t, db, open(t, db.URL, opts), "jobs", "name")
-			})
-			t.Run("bad_input", func(t *testing.T) { testMisconfigurationIsExplained(t, db) })
-			t.Run("privileges", func(t *testing.T) { testDocumentedPrivilegesAreEnough(t, db) })
-			t.Run("peer", func(t *testing.T) { testOtherProgramsAreExcluded(t, db) })
-			if name == "MariaDB" {
-				t.Run("idle", func(t *testing.T) { rowtest.IdleWaiters(t, db, open(t, db.URL, opts)) })
-				t.Run("collation", func(t *testing.T) { testNamesThatTheCollationEquatesAreRefused(t, db) })
-			}
+	rowtest.Each(t, func(t *testing.T, db rowtest.Database) {
+		opts := tables.ShedLock{Table: "jobs", Tokens: "job_tokens"}
+		db.Create(t, opts)
+		t.Run("late_commits", func(t *testing.T) {
+			rowtest.LateCommits(t, db, func(url string) driver.Driver { return rowtest.Open(t, url, opts) })
 		})
-	}
-}
-
-func open(t testing.TB, url string, opts tables.ShedLock) *tables.Driver {
-	t.Helper()
-	d, err := tables.Open(context.Background(), url, opts)
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { d.Close() })
-	return d
+		t.Run("locked_rows", func(t *testing.T) {
+			rowtest.LockedRows(t, db, rowtest.Open(t, db.URL, opts), "jobs", "name")
+		})
+		t.Run("bad_input", func(t *testing.T) { testMisconfigurationIsExplained(t, db) })
+		t.Run("privileges", func(t *testing.T) { testDocumentedPrivilegesAreEnough(t, db) })
+		t.Run("peer", func(t *testing.T) { testOtherProgramsAreExcluded(t, db) })
+		if db.Name == "MariaDB" {
+			t.Run("idle", func(t *testing.T) { rowtest.IdleWaiters(t, db, rowtest.Open(t, db.URL, opts)) })
+			t.Run("collation", func(t *testing.T) { testNamesThatTheCollationEquatesAreRefused(t, db) })
+		}
+	})
 }
 
 // says wants an error with these words, and without the password.

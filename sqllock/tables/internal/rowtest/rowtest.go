@@ -17,6 +17,7 @@ import (
 	"github.com/pawl-lock/pawl/driver/drivertest"
 	"github.com/pawl-lock/pawl/fence/sqltx"
 	"github.com/pawl-lock/pawl/sqllock/sqltest"
+	"github.com/pawl-lock/pawl/sqllock/tables"
 )
 
 // Database is one that the tests run on.
@@ -54,6 +55,44 @@ func Start(t testing.TB, name string, args ...string) Database {
 	d.DB.SetMaxOpenConns(40)
 	d.DB.SetMaxIdleConns(40)
 	return d
+}
+
+// Open opens a driver that is closed when the test ends.
+func Open(t testing.TB, url string, layout tables.Layout) *tables.Driver {
+	t.Helper()
+	d, err := tables.Open(context.Background(), url, layout)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { d.Close() })
+	return d
+}
+
+// Create creates the tables of a layout.
+func (d Database) Create(t testing.TB, layout tables.Layout) {
+	t.Helper()
+	if err := tables.New(d.DB, d.Dialect, layout).CreateSchema(context.Background()); err != nil {
+		t.Fatal(err)
+	}
+}
+
+// CreateUser creates a user without privileges, and returns the URL that logs in as that user.
+func (d Database) CreateUser(t testing.TB, name string) string {
+	t.Helper()
+	if d.Dialect == sqltx.MySQL {
+		d.Exec(t, "CREATE USER "+name+" IDENTIFIED BY 'sesame-open'")
+	} else {
+		d.Exec(t, "CREATE USER "+name+" PASSWORD 'sesame-open'")
+	}
+	return strings.Replace(d.URL, "//pawl:", "//"+name+":", 1)
+}
+
+// Placeholder returns how a statement refers to its first argument.
+func (d Database) Placeholder() string {
+	if d.Dialect == sqltx.PostgreSQL {
+		return "$1"
+	}
+	return "?"
 }
 
 // Exec runs a statement as the tests' own.
