@@ -5,7 +5,6 @@ import (
 	"errors"
 	"flag"
 	"fmt"
-	"os"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -25,31 +24,13 @@ var address string
 
 func TestMain(m *testing.M) {
 	flag.Set("test.parallel", "6") // the tests wait more than they work
-	var t outside
-	address = redistest.Start(&t).Addr
-	code := m.Run()
-	t.end()
-	os.Exit(code)
-}
-
-// outside is what a helper of tests needs where there is no test.
-type outside struct {
-	testing.TB
-	last []func()
-}
-
-func (o *outside) Helper() {}
-
-func (o *outside) Cleanup(f func()) { o.last = append(o.last, f) }
-
-func (o *outside) Fatal(a ...any) { o.Fatalf("%s", fmt.Sprint(a...)) }
-
-func (o *outside) Fatalf(f string, a ...any) { fmt.Printf(f+"\n", a...); o.end(); os.Exit(1) }
-
-func (o *outside) end() {
-	for i := len(o.last) - 1; i >= 0; i-- {
-		o.last[i]()
+	var t testkit.Standalone
+	defer t.Close()
+	err := t.Try(func() { address = redistest.Start(&t).Addr })
+	if err != nil {
+		panic(err)
 	}
+	m.Run()
 }
 
 const ttl = time.Minute // longer than a failover on a busy machine

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
 	"strconv"
 	"testing"
 
@@ -13,6 +12,7 @@ import (
 	"github.com/pawl-lock/pawl"
 	"github.com/pawl-lock/pawl/fence"
 	"github.com/pawl-lock/pawl/fence/guardtest"
+	"github.com/pawl-lock/pawl/internal/tests/testkit"
 	"github.com/pawl-lock/pawl/memlock"
 	"github.com/pawl-lock/pawl/redislock/redisfence"
 	"github.com/pawl-lock/pawl/redislock/redistest"
@@ -22,28 +22,13 @@ import (
 var addr string
 
 func TestMain(m *testing.M) {
-	var t outside
-	addr = redistest.Start(&t).Addr
-	code := m.Run()
-	t.end()
-	os.Exit(code)
-}
-
-// outside is what a helper of tests needs where there is no test.
-type outside struct {
-	testing.TB
-	last []func()
-}
-
-func (o *outside) Helper()                   {}
-func (o *outside) Cleanup(f func())          { o.last = append(o.last, f) }
-func (o *outside) Fatal(a ...any)            { o.Fatalf("%s", fmt.Sprint(a...)) }
-func (o *outside) Fatalf(f string, a ...any) { fmt.Printf(f+"\n", a...); o.end(); os.Exit(1) }
-
-func (o *outside) end() {
-	for i := len(o.last) - 1; i >= 0; i-- {
-		o.last[i]()
+	var t testkit.Standalone
+	defer t.Close()
+	err := t.Try(func() { addr = redistest.Start(&t).Addr })
+	if err != nil {
+		panic(err)
 	}
+	m.Run()
 }
 
 // Selling from a Redis: the holder claims, reads, thinks, and writes with a guarded script. One is paused while it

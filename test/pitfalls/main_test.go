@@ -3,14 +3,13 @@ package pitfalls
 import (
 	"context"
 	"errors"
-	"fmt"
-	"os"
 	"testing"
 	"time"
 
 	"github.com/redis/rueidis"
 
 	"github.com/pawl-lock/pawl"
+	"github.com/pawl-lock/pawl/internal/tests/testkit"
 	"github.com/pawl-lock/pawl/redislock"
 	"github.com/pawl-lock/pawl/redislock/redistest"
 )
@@ -24,9 +23,9 @@ var (
 var errBusy = errors.New("busy, try again")
 
 func TestMain(m *testing.M) {
-	var t outside
-	code := func() int {
-		defer t.end()
+	var t testkit.Standalone
+	defer t.Close()
+	err := t.Try(func() {
 		s := redistest.Start(&t)
 		rdb = dial(&t, s)
 		d, err := redislock.Open(context.Background(), s.URL, nil)
@@ -34,27 +33,12 @@ func TestMain(m *testing.M) {
 			t.Fatal(err)
 		}
 		locks = pawl.New(d)
-		defer locks.Close()
-		return m.Run()
-	}()
-	os.Exit(code)
-}
-
-// outside is what a helper of tests needs where there is no test.
-type outside struct {
-	testing.TB
-	last []func()
-}
-
-func (o *outside) Helper()                   {}
-func (o *outside) Cleanup(f func())          { o.last = append(o.last, f) }
-func (o *outside) Fatal(a ...any)            { o.Fatalf("%s", fmt.Sprint(a...)) }
-func (o *outside) Fatalf(f string, a ...any) { fmt.Printf(f+"\n", a...); o.end(); os.Exit(1) }
-
-func (o *outside) end() {
-	for i := len(o.last) - 1; i >= 0; i-- {
-		o.last[i]()
+	})
+	if err != nil {
+		panic(err)
 	}
+	defer locks.Close()
+	m.Run()
 }
 
 // redis is one Redis server with the commands that hand-written locks use.
