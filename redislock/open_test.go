@@ -3,17 +3,9 @@ package redislock_test
 import (
 	"bufio"
 	"context"
-	"crypto/ecdsa"
-	"crypto/elliptic"
-	"crypto/rand"
-	"crypto/x509"
-	"encoding/pem"
 	"errors"
-	"math/big"
 	"net"
 	"net/url"
-	"os"
-	"path/filepath"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -23,6 +15,7 @@ import (
 
 	"github.com/pawl-lock/pawl"
 	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/tests/certtest"
 	"github.com/pawl-lock/pawl/internal/tests/testkit"
 	"github.com/pawl-lock/pawl/redislock"
 	"github.com/pawl-lock/pawl/redislock/internal/locktest"
@@ -174,34 +167,12 @@ func listener(t *testing.T, serve func(net.Conn)) string {
 // A server whose certificate nobody vouches for is refused.
 func TestOpenOverTLS(t *testing.T) {
 	t.Parallel()
-	dir := t.TempDir()
-	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
-	if err != nil {
-		t.Fatal(err)
-	}
-	cert := &x509.Certificate{SerialNumber: big.NewInt(1), NotAfter: time.Now().Add(time.Hour),
-		IPAddresses: []net.IP{net.IPv4(127, 0, 0, 1)}}
-	der, err := x509.CreateCertificate(rand.Reader, cert, cert, key.Public(), key)
-	if err != nil {
-		t.Fatal(err)
-	}
-	bytes, err := x509.MarshalECPrivateKey(key)
-	if err != nil {
-		t.Fatal(err)
-	}
-	save := func(name, kind string, b []byte) string {
-		path := filepath.Join(dir, name)
-		if err := os.WriteFile(path, pem.EncodeToMemory(&pem.Block{Type: kind, Bytes: b}), 0o600); err != nil {
-			t.Fatal(err)
-		}
-		return path
-	}
-	certFile, keyFile := save("cert.pem", "CERTIFICATE", der), save("key.pem", "EC PRIVATE KEY", bytes)
+	certFile, keyFile := certtest.Files(t, t.TempDir())
 	addr, _ := testkit.FreeAddr()
 	_, port, _ := net.SplitHostPort(addr)
 	redistest.Start(t, "--tls-port", port, "--tls-cert-file", certFile, "--tls-key-file", keyFile, "--tls-ca-cert-file",
 		certFile, "--tls-auth-clients", "no")
-	_, err = redislock.Open(t.Context(), "rediss://127.0.0.1:"+port, nil)
+	_, err := redislock.Open(t.Context(), "rediss://127.0.0.1:"+port, nil)
 	if !errors.Is(err, driver.ErrDenied) || !strings.Contains(err.Error(), "certificate") {
 		t.Errorf("Open of a server with an unknown certificate: %v", err)
 	}

@@ -2,16 +2,9 @@ package zklock_test
 
 import (
 	"context"
-	"crypto/ecdsa"
-	"crypto/elliptic"
-	"crypto/rand"
 	"crypto/tls"
 	"crypto/x509"
-	"crypto/x509/pkix"
-	"encoding/pem"
 	"errors"
-	"fmt"
-	"math/big"
 	"net"
 	"os"
 	"path/filepath"
@@ -23,6 +16,7 @@ import (
 
 	"github.com/pawl-lock/pawl"
 	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/tests/certtest"
 	"github.com/pawl-lock/pawl/internal/tests/testkit"
 	"github.com/pawl-lock/pawl/zklock"
 	"github.com/pawl-lock/pawl/zklock/zktest"
@@ -177,26 +171,8 @@ func TestTLS(t *testing.T) {
 // certificate writes a key and a certificate for 127.0.0.1 to a file, and returns a pool that trusts it.
 func certificate(t *testing.T, file string) *x509.CertPool {
 	t.Helper()
-	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
-	if err != nil {
-		t.Fatal(err)
-	}
-	template := &x509.Certificate{
-		SerialNumber: big.NewInt(1), Subject: pkix.Name{CommonName: "zktest"}, IsCA: true, BasicConstraintsValid: true,
-		NotBefore: time.Now().Add(-time.Hour), NotAfter: time.Now().Add(time.Hour),
-		IPAddresses: []net.IP{net.IPv4(127, 0, 0, 1)},
-	}
-	der, err := x509.CreateCertificate(rand.Reader, template, template, &key.PublicKey, key)
-	if err != nil {
-		t.Fatal(err)
-	}
-	keyDER, err := x509.MarshalPKCS8PrivateKey(key)
-	if err != nil {
-		t.Fatal(err)
-	}
-	cert := pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der})
-	text := fmt.Appendf(nil, "%s%s", pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: keyDER}), cert)
-	if err := os.WriteFile(file, text, 0o600); err != nil {
+	cert, key := certtest.New(t)
+	if err := os.WriteFile(file, append(key, cert...), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	pool := x509.NewCertPool()

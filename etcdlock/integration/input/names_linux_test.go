@@ -1,7 +1,5 @@
 package input
 
-// The tests of this file replace net.DefaultResolver, so they are not parallel.
-
 import (
 	"context"
 	"encoding/binary"
@@ -14,13 +12,16 @@ import (
 	"testing"
 	"time"
 
-	clientv3 "go.etcd.io/etcd/client/v3"
-	"go.uber.org/zap"
+	"github.com/pawl-lock/pawl/internal/tests/certtest"
+
+	// The tests of this file replace net.DefaultResolver, so they are not parallel.
 
 	"github.com/pawl-lock/pawl/driver"
 	"github.com/pawl-lock/pawl/etcdlock"
 	"github.com/pawl-lock/pawl/etcdlock/etcdtest"
 	"github.com/pawl-lock/pawl/internal/tests/testkit"
+	clientv3 "go.etcd.io/etcd/client/v3"
+	"go.uber.org/zap"
 )
 
 // membersName is resolved only by the function resolveWith.
@@ -96,7 +97,7 @@ func warnsAboutEndpoints(t *testing.T, d *etcdlock.Driver) bool {
 
 // The certificate is valid for the name, and for none of its addresses.
 func TestEveryAddressOfANameIsUsed(t *testing.T) {
-	cert, key := certificate(t, t.TempDir(), membersName)
+	cert, key := certtest.Files(t, t.TempDir(), membersName)
 	cluster := etcdtest.Start(t, etcdtest.Options{TLS: &etcdtest.TLS{Cert: cert, Key: key}})
 	ips := []string{"127.0.0.2", "127.0.0.3"}
 	resolveWith(t, func() []string { return ips })

@@ -2,17 +2,7 @@ package input
 
 import (
 	"context"
-	"crypto/ecdsa"
-	"crypto/elliptic"
-	"crypto/rand"
-	"crypto/x509"
-	"crypto/x509/pkix"
-	"encoding/pem"
 	"errors"
-	"math/big"
-	"net"
-	"os"
-	"path/filepath"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -22,13 +12,14 @@ import (
 	"github.com/pawl-lock/pawl/etcdlock"
 	"github.com/pawl-lock/pawl/etcdlock/etcdtest"
 	"github.com/pawl-lock/pawl/etcdlock/etcdtest/suite"
+	"github.com/pawl-lock/pawl/internal/tests/certtest"
 	"github.com/pawl-lock/pawl/internal/tests/testkit"
 )
 
 func TestTLS(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
-	cert, key := certificate(t, dir)
+	cert, key := certtest.Files(t, dir)
 	c := etcdtest.Start(t, etcdtest.Options{TLS: &etcdtest.TLS{Cert: cert, Key: key}})
 	d := suite.Open(t, "etcds://"+c.Members[0].Addr+"/locks?ca="+cert, nil)
 	p, r := enter(t, d, "x")
@@ -52,7 +43,7 @@ func TestTLS(t *testing.T) {
 // A TLS error in the middle of a request is a lost connection, and no refused certificate: the request was applied.
 func TestCorruptedTLSRecord(t *testing.T) {
 	t.Parallel()
-	cert, key := certificate(t, t.TempDir())
+	cert, key := certtest.Files(t, t.TempDir())
 	c := etcdtest.Start(t, etcdtest.Options{TLS: &etcdtest.TLS{Cert: cert, Key: key}})
 	network := testkit.StartProxy(t, c.Members[0].Addr)
 	var armed, sent atomic.Bool
@@ -73,33 +64,4 @@ func TestCorruptedTLSRecord(t *testing.T) {
 	if err := d.Release(t.Context(), r.Hold, driver.End{}); driver.Certain(err) {
 		t.Errorf("got %v, want an unknown outcome", err)
 	}
-}
-
-func certificate(t *testing.T, dir string, names ...string) (cert, key string) {
-	t.Helper()
-	priv, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
-	if err != nil {
-		t.Fatal(err)
-	}
-	tmpl := &x509.Certificate{SerialNumber: big.NewInt(1), Subject: pkix.Name{CommonName: "test"},
-		NotBefore: time.Now().Add(-time.Hour), NotAfter: time.Now().Add(time.Hour),
-		IPAddresses: []net.IP{net.IPv4(127, 0, 0, 1)}, DNSNames: names, IsCA: true, BasicConstraintsValid: true,
-		KeyUsage:    x509.KeyUsageDigitalSignature | x509.KeyUsageCertSign,
-		ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth}}
-	der, err := x509.CreateCertificate(rand.Reader, tmpl, tmpl, &priv.PublicKey, priv)
-	if err != nil {
-		t.Fatal(err)
-	}
-	keyDER, err := x509.MarshalECPrivateKey(priv)
-	if err != nil {
-		t.Fatal(err)
-	}
-	write := func(name, kind string, b []byte) string {
-		path := filepath.Join(dir, name)
-		if err := os.WriteFile(path, pem.EncodeToMemory(&pem.Block{Type: kind, Bytes: b}), 0o600); err != nil {
-			t.Fatal(err)
-		}
-		return path
-	}
-	return write("cert.pem", "CERTIFICATE", der), write("key.pem", "EC PRIVATE KEY", keyDER)
 }
