@@ -16,7 +16,8 @@ import (
 	"github.com/pawl-lock/pawl/driver"
 )
 
-const serviceAccountDir = "/var/run/secrets/kubernetes.io/serviceaccount"
+// serviceAccountDir is a variable only so that tests can supply their own files.
+var serviceAccountDir = "/var/run/secrets/kubernetes.io/serviceaccount"
 
 // InCluster returns a driver that uses the pod's service account, and follows the rotation of its token and of the
 // cluster's certificate authority. It sends no request. Outside a pod it returns an error that matches
