@@ -41,12 +41,20 @@ const exclusive, shared = false, true
 
 // Claim is [fence.Table.Claim] in a transaction of pgx.
 func Claim(ctx context.Context, tx pgx.Tx, t fence.Table, resource string, l fence.Lease) error {
-	return t.ClaimIn(ctx, conn{tx}, resource, l, exclusive)
+	return t.ClaimIn(ctx, connOf(tx), resource, l, exclusive)
 }
 
 // ClaimShared is [fence.Table.ClaimShared] in a transaction of pgx.
 func ClaimShared(ctx context.Context, tx pgx.Tx, t fence.Table, resource string, l fence.Lease) error {
-	return t.ClaimIn(ctx, conn{tx}, resource, l, shared)
+	return t.ClaimIn(ctx, connOf(tx), resource, l, shared)
+}
+
+// connOf adapts a transaction. A nil one stays nil, which [fence.Table.ClaimIn] reports as an error.
+func connOf(tx pgx.Tx) sqltx.Conn {
+	if tx == nil {
+		return nil
+	}
+	return conn{tx}
 }
 
 // OnceInTx is [record.OnceInTx] on a pool of pgx.
@@ -59,8 +67,13 @@ func OnceInTx[T any](ctx context.Context, locks *pawl.Client, pool *pgxpool.Pool
 	return record.OnceIn(ctx, locks, Pool(pool), t, key, window, fn)
 }
 
-// Pool adapts a pool of pgx for [fence.DoIn] and [record.OnceIn].
-func Pool(p *pgxpool.Pool) sqltx.DB[pgx.Tx] { return pool{conn{p}, p} }
+// Pool adapts a pool of pgx for [fence.DoIn] and [record.OnceIn]. If p is nil, they return [pawl.ErrInvalid].
+func Pool(p *pgxpool.Pool) sqltx.DB[pgx.Tx] {
+	if p == nil {
+		return nil
+	}
+	return pool{conn{p}, p}
+}
 
 type conn struct {
 	c interface {
