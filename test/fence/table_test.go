@@ -46,6 +46,7 @@ func TestPostgres(t *testing.T) {
 		t.Run("suite at "+level.String(), func(t *testing.T) { d.suite(t, level) })
 	}
 	d.rules(t)
+	t.Run("pgx", d.pgxClaims)
 	t.Run("overtaken", func(t *testing.T) { overtaken(t, d, sql.LevelRepeatableRead) })
 	t.Run("privileges", func(t *testing.T) {
 		d.exec(t, "CREATE ROLE shop LOGIN PASSWORD 'x'")
