@@ -297,3 +297,53 @@ func TestShortSweepsReachEveryUnusedRecord(t *testing.T) {
 		})
 	}
 }
+
+// silentDeleteServer deletes in two steps, and never responds to a delete.
+type silentDeleteServer struct {
+	*server
+	prepareErr error
+	deletes    int
+}
+
+func (s *silentDeleteServer) PrepareDelete(context.Context) error { return s.prepareErr }
+
+func (s *silentDeleteServer) Delete(ctx context.Context, _ string, _ records.Object) error {
+	s.deletes++
+	<-ctx.Done()
+	return ctx.Err()
+}
+
+func TestNameStaysHeldWhileADeleteMayStillArrive(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := &silentDeleteServer{server: ahead(newMemory(), 0)}
+		d := newDriver(t, s)
+		use(t, d, driver.Exclusive, 0)
+		time.Sleep(time.Hour)
+		if _, err := d.Sweep(t.Context()); !errors.Is(err, context.DeadlineExceeded) {
+			t.Fatalf("Sweep returned %v", err)
+		}
+		abandoned := time.Now()
+		acquire(t, newDriver(t, s), driver.Exclusive, "a:1", time.Minute)
+		if after := time.Since(abandoned); after < 5*time.Second {
+			t.Errorf("VIOLATION: the name is acquired %v after a delete with an unknown outcome", after)
+		}
+	})
+}
+
+func TestTwoStepDeleteIsNotSentAfterAFailedPreparation(t *testing.T) {
+	wantNoDelete := func(t *testing.T, s *silentDeleteServer, want error) {
+		use(t, newDriver(t, ahead(s.memory, 0)), driver.Exclusive, 0)
+		time.Sleep(time.Hour)
+		_, err := newDriver(t, s).Sweep(t.Context())
+		if s.deletes > 0 || !errors.Is(err, want) {
+			t.Errorf("VIOLATION: Sweep sent %d deletes and returned %v, want none and %v", s.deletes, err, want)
+		}
+	}
+	scenario(t, "the server ignores conditions", func(t *testing.T, m *memory) {
+		wantNoDelete(t, &silentDeleteServer{server: ahead(m, 0), prepareErr: errors.ErrUnsupported}, errors.ErrUnsupported)
+	})
+	scenario(t, "the name is in use again", func(t *testing.T, m *memory) {
+		s := interceptPuts(m, func(context.Context, func() error) error { return records.ErrConflict })
+		wantNoDelete(t, &silentDeleteServer{server: s}, nil)
+	})
+}
