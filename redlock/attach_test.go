@@ -160,3 +160,47 @@ func keepsAfterAttach(t *testing.T, c *pawl.Client, ticket string) {
 	}
 	time.Sleep(time.Second)
 }
+
+func TestAttachNeedsAMajorityWithinTheTTL(t *testing.T) {
+	for name, fault := range map[string]testkit.Fault{"at one member": notApplied, "after a TTL": respondsAfter(ttl)} {
+		withRelays(t, func(t *testing.T, q quorum, d *redlock.Driver, rs []*relay) {
+			holder, _ := q.relayed(t)
+			h, _ := get(t, holder)
+			inject("Attach", fault, rs[1:]...)
+			_, err := attach(t, d, h)
+			mustNotSucceed(t, "Attach "+name, err)
+		})
+	}
+}
+
+func TestAttachTrustsLessThanTheMembersGrant(t *testing.T) {
+	withRelays(t, func(t *testing.T, q quorum, d *redlock.Driver, rs []*relay) {
+		const granted = 3 * time.Second
+		h, _ := get(t, d)
+		inject("Attach", grants(func(g *driver.Grant) { g.TTL = granted }), rs...)
+		g, err := attach(t, d, h)
+		check(t, err)
+		if g.TTL > granted-granted/100 {
+			t.Errorf("VIOLATION: %v are trusted, but the members keep the hold for %v by their clocks", g.TTL, granted)
+		}
+		time.Sleep(2 * granted)
+		check(t, renew(t, d, h)) // The first grant still lasts.
+	})
+}
+
+func TestHoldIsIdentifiedByItsNameAndTokenToo(t *testing.T) {
+	withRelays(t, func(t *testing.T, q quorum, d *redlock.Driver, rs []*relay) {
+		h, _ := get(t, d)
+		otherName, otherToken := h, h
+		otherName.Name = "other"
+		otherToken.Token--
+		for _, wrong := range []driver.Hold{otherName, otherToken} {
+			_, err := attach(t, d, wrong)
+			wantIs(t, "VIOLATION: Attach", err, driver.ErrNotHeld)
+			wantIs(t, "VIOLATION: Renew", renew(t, d, wrong), driver.ErrNotHeld)
+			wantIs(t, "VIOLATION: Detach", d.Detach(t.Context(), wrong), driver.ErrNotHeld)
+			wantIs(t, "VIOLATION: Release", d.Release(t.Context(), wrong, driver.End{}), driver.ErrNotHeld)
+		}
+		check(t, renew(t, d, h))
+	})
+}

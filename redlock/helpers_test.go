@@ -7,6 +7,8 @@ import (
 
 	"github.com/pawl-lock/pawl"
 	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/memlock"
+	"github.com/pawl-lock/pawl/redlock"
 )
 
 const roundTrip = 10 * time.Millisecond
@@ -33,4 +35,41 @@ func mustLock(t *testing.T, c *pawl.Client) *pawl.Lease {
 func bubble(t *testing.T, f func(t *testing.T)) {
 	t.Helper()
 	synctest.Test(t, f)
+}
+
+func check(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+// mustNotSucceed reports a violation if err is nil.
+func mustNotSucceed(t *testing.T, what string, err error) {
+	t.Helper()
+	if err == nil {
+		t.Fatalf("VIOLATION: %s has succeeded", what)
+	}
+}
+
+// mustNotGrant makes an attempt that must fail, and returns its error.
+func mustNotGrant(t *testing.T, d driver.Driver, changes ...func(*driver.Request)) error {
+	t.Helper()
+	_, _, _, err := try(t, d, request(changes...))
+	mustNotSucceed(t, "the attempt", err)
+	return err
+}
+
+func attach(t *testing.T, d *redlock.Driver, h driver.Hold, changes ...func(*driver.Request)) (driver.Grant, error) {
+	r := request(changes...)
+	r.Hold = h
+	return d.Attach(t.Context(), r)
+}
+
+// advanceTokens makes a member propose larger tokens than the others for a minute.
+func advanceTokens(t *testing.T, m *memlock.Driver) {
+	t.Helper()
+	h, _ := get(t, m)
+	check(t, m.Raise(t.Context(), h, h.Token+time.Minute.Microseconds()))
+	check(t, m.Release(t.Context(), h, driver.End{}))
 }

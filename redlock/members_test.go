@@ -87,3 +87,13 @@ func TestDurableQuorumWithoutTokensTakesOneRoundTrip(t *testing.T) {
 		}
 	})
 }
+
+func TestDurableServerDoesNotCountTwice(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		q := backends(2)
+		q[1].Break(driver.ErrNotDone)
+		d := redlock.New([]driver.Driver{q[0], q[0].Share(), q[1]}, &redlock.Options{Durable: true})
+		defer d.Close()
+		wantIs(t, "the attempt", mustNotGrant(t, d), driver.ErrInvalid)
+	})
+}

@@ -1,11 +1,14 @@
 package redlock_test
 
 import (
+	"context"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/tests/testkit"
+	"github.com/pawl-lock/pawl/redlock"
 )
 
 // A renewal restores the hold at the members that lost the hold or never had it, and tells them the token.
@@ -100,5 +103,114 @@ func TestForceReleasedHoldIsNotRestored(t *testing.T) {
 		if n := q.holds("n"); n > 2 {
 			t.Errorf("%d members have it again", n)
 		}
+	})
+}
+
+// The holder cannot reach one of the two members that granted the name to a rival, so it does not learn of its loss.
+// Restoring its hold at the other would give it a majority again.
+func TestHoldOfAMinorityIsNotRestored(t *testing.T) {
+	withRelays(t, func(t *testing.T, q quorum, d *redlock.Driver, rs []*relay) {
+		h, _ := get(t, d)
+		inject("Renew", requestLost, rs[2])
+		q[1].Expire("n")
+		q[2].Expire("n")
+		rival, _ := q.relayed(t)
+		between, _ := get(t, rival)
+		check(t, rival.Release(t.Context(), between, driver.End{}))
+		for range 3 {
+			mustNotSucceed(t, "a renewal after another holder", renew(t, d, h))
+			synctest.Wait()
+		}
+	})
+}
+
+// The holder is still queued at the third member, which becomes free when the hold has ended.
+func TestEndedHoldAcquiresNoFurtherVote(t *testing.T) {
+	for name, end := range map[string]func(*testing.T, quorum, *redlock.Driver, driver.Hold){
+		"expired": func(_ *testing.T, _ quorum, _ *redlock.Driver, h driver.Hold) { time.Sleep(h.TTL) },
+		"lost": func(t *testing.T, q quorum, d *redlock.Driver, h driver.Hold) {
+			q[1].Expire("n")
+			wantIs(t, "Renew", renew(t, d, h), driver.ErrNotHeld)
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withRelays(t, func(t *testing.T, q quorum, d *redlock.Driver, rs []*relay) {
+				get(t, q[2])
+				h, _ := get(t, d, waits)
+				synctest.Wait()
+				end(t, q, d, h)
+				q[2].Expire("n")
+				synctest.Wait()
+				if q[2:].holds("n") > 0 {
+					t.Error("VIOLATION: the hold has a new vote")
+				}
+			})
+		})
+	}
+}
+
+// The members still have the hold in each case.
+func TestEndedHoldIsNotRenewed(t *testing.T) {
+	for name, end := range map[string]func(*testing.T, *redlock.Driver, []*relay, driver.Hold){
+		"it was reported lost": func(t *testing.T, d *redlock.Driver, rs []*relay, h driver.Hold) {
+			inject("Renew", func(context.Context, testkit.Call) error { return driver.ErrNotHeld }, rs[1:]...)
+			wantIs(t, "Renew", renew(t, d, h), driver.ErrNotHeld)
+		},
+		"its release has failed": func(t *testing.T, d *redlock.Driver, rs []*relay, h driver.Hold) {
+			inject("Release", requestLost, rs...)
+			mustNotSucceed(t, "Release", d.Release(t.Context(), h, driver.End{}))
+		},
+		"its renewal was not confirmed": func(t *testing.T, d *redlock.Driver, rs []*relay, h driver.Hold) {
+			inject("Renew", responseLost, rs...)
+			time.Sleep(time.Second)
+			mustNotSucceed(t, "Renew", renew(t, d, h))
+			time.Sleep(h.TTL - time.Second)
+		},
+		"its renewal was sent a TTL ago": func(t *testing.T, d *redlock.Driver, rs []*relay, h driver.Hold) {
+			inject("Renew", respondsAfter(roundTrip), rs...)
+			check(t, renew(t, d, h))
+			time.Sleep(h.TTL - roundTrip)
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withRelays(t, func(t *testing.T, q quorum, d *redlock.Driver, rs []*relay) {
+				h, _ := get(t, d)
+				end(t, d, rs, h)
+				inject("Renew", nil, rs...)
+				wantIs(t, "VIOLATION: the next renewal", renew(t, d, h), driver.ErrNotHeld)
+			})
+		})
+	}
+}
+
+func TestRenewalAllowsForMembersWithFastClocks(t *testing.T) {
+	withRelays(t, func(t *testing.T, q quorum, d *redlock.Driver, rs []*relay) {
+		h, _ := get(t, d)
+		time.Sleep(time.Second)
+		check(t, renew(t, d, h))
+		time.Sleep(h.TTL + h.TTL/100)
+		if n := q.holds("n"); n != len(q) {
+			t.Errorf("VIOLATION: %d members keep the hold for 1 %% more than its TTL", n)
+		}
+	})
+}
+
+// A restarted member would vote again while the hold is still trusted.
+func TestRenewalBeyondMaxTTLIsInvalid(t *testing.T) {
+	withRelays(t, func(t *testing.T, q quorum, d *redlock.Driver, rs []*relay) {
+		h, _ := get(t, d)
+		h.TTL = redlock.DefaultMaxTTL + time.Millisecond
+		wantIs(t, "VIOLATION: Renew", renew(t, d, h), driver.ErrInvalid)
+	})
+}
+
+func TestRenewalCountsOnlyMembersThatKnowTheToken(t *testing.T) {
+	withRelays(t, func(t *testing.T, q quorum, d *redlock.Driver, rs []*relay) {
+		inject("Raise", requestLost, rs[2])
+		h, _ := get(t, d)
+		inject("Renew", notApplied, rs[0])
+		mustNotSucceed(t, "a renewal at one member with the token", renew(t, d, h))
+		inject("Raise", nil, rs[2])
+		check(t, renew(t, d, h))
 	})
 }

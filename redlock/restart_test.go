@@ -1,8 +1,11 @@
 package redlock_test
 
 import (
+	"cmp"
+	"context"
 	"errors"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/pawl-lock/pawl"
@@ -92,5 +95,60 @@ func TestRestartedMembersDoNotVote(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
+	})
+}
+
+func TestQuarantineAllowsForAFastClock(t *testing.T) {
+	withRelays(t, func(t *testing.T, q quorum, d *redlock.Driver, rs []*relay) {
+		q[0].Wipe()
+		q[1].Wipe()
+		time.Sleep(redlock.DefaultMaxTTL + redlock.DefaultMaxTTL/100)
+		wantSays(t, mustNotGrant(t, d), "restarted")
+	})
+}
+
+// overstatedUptime is a member whose clock is set forward whenever it has started.
+type overstatedUptime struct{ *memlock.Driver }
+
+func (m overstatedUptime) Incarnation(ctx context.Context) (string, time.Duration, error) {
+	id, _, err := m.Driver.Incarnation(ctx)
+	return id, time.Hour, err
+}
+
+func TestNewRunIDPrevailsOverALongUptime(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		q := backends(3)
+		d := over(t, overstatedUptime{q[0]}, overstatedUptime{q[1]}, overstatedUptime{q[2]})
+		time.Sleep(time.Hour)
+		get(t, d)
+		synctest.Wait()
+		for _, m := range q {
+			m.Wipe()
+		}
+		wantSays(t, mustNotGrant(t, d), "restarted")
+	})
+}
+
+// singleConfirm is a member that stores the token and reports its uptime in one request.
+type singleConfirm struct{ *memlock.Driver }
+
+func (m singleConfirm) RaiseAndIncarnation(ctx context.Context, h driver.Hold, token int64) (string, time.Duration, error) {
+	id, age, err := m.Incarnation(ctx)
+	return id, age, cmp.Or(err, m.Raise(ctx, h, token))
+}
+
+func TestRestartIsNoticedWithoutASeparateRequest(t *testing.T) {
+	t.Run("with the confirmation", func(t *testing.T) {
+		bubble(t, func(t *testing.T) {
+			q := backends(3)
+			q[0].Wipe()
+			q[1].Wipe()
+			wantSays(t, mustNotGrant(t, over(t, singleConfirm{q[0]}, singleConfirm{q[1]}, q[2])), "restarted")
+		})
+	})
+	t.Run("with the vote", func(t *testing.T) {
+		bubble(t, func(t *testing.T) {
+			wantSays(t, mustNotGrant(t, newScriptedQuorum(t, [3]script{{restarted: true}, {restarted: true}})), "restarted")
+		})
 	})
 }

@@ -201,3 +201,132 @@ func TestListResultsWaitsOnlyForMembersThatRespond(t *testing.T) {
 		})
 	}
 }
+
+// onceOfA makes a request a Once of the name that putResult and wantResult use.
+func onceOfA(r *driver.Request) { r.Kind, r.Name = driver.Once, "a" }
+
+var paid = driver.End{Keep: time.Hour, Value: []byte("paid")}
+
+func TestOneCopyOfAResultPrevailsOverLaterVotes(t *testing.T) {
+	withRelays(t, func(t *testing.T, q quorum, d *redlock.Driver, rs []*relay) {
+		putResult(t, q[0], "paid")
+		inject("Try", respondsAfter(roundTrip), rs[1:]...)
+		wantIs(t, "a second run", mustNotGrant(t, d, onceOfA), driver.ErrDone)
+	})
+}
+
+func TestResultWaitsForASlowMember(t *testing.T) {
+	withRelays(t, func(t *testing.T, q quorum, d *redlock.Driver, rs []*relay) {
+		putResult(t, q[0], "paid")
+		inject("Result", respondsAfter(roundTrip), rs[0])
+		wantResult(t, d, "paid")
+	})
+}
+
+func TestResultIsStoredAtAMemberWhoseVoteGotNoResponse(t *testing.T) {
+	withRelays(t, func(t *testing.T, q quorum, d *redlock.Driver, rs []*relay) {
+		inject("Try", responseLost, rs[2])
+		h, _ := get(t, d, onceOfA)
+		check(t, d.Release(t.Context(), h, paid))
+		synctest.Wait() // Release needs only a majority.
+		wantResult(t, q[2], "paid")
+	})
+}
+
+// The renewal overtakes the request for the vote, and its ErrNotHeld arrives after the vote.
+func TestResultIsStoredAtAMemberThatVotedDuringARenewal(t *testing.T) {
+	withRelays(t, func(t *testing.T, q quorum, d *redlock.Driver, rs []*relay) {
+		inject("Try", arrivesAfter(roundTrip), rs[2])
+		inject("Renew", respondsAfter(2*roundTrip), rs[2])
+		h, _ := get(t, d, onceOfA)
+		inject("Try", notApplied, rs[2])
+		check(t, renew(t, d, h))
+		time.Sleep(3 * roundTrip)
+		check(t, d.Release(t.Context(), h, paid))
+		wantResult(t, q[2], "paid")
+	})
+}
+
+func TestReleaseOfAnEarlierVoteIsNoCopyOfTheResult(t *testing.T) {
+	withRelays(t, func(t *testing.T, q quorum, d *redlock.Driver, rs []*relay) {
+		inject("Release", respondsAfter(roundTrip), rs[0])
+		h := getAtSecondAttempt(t, d, rs, synctest.Wait, onceOfA)
+		inject("Release", requestLost, rs[2])
+		mustNotSucceed(t, "storing a result at one member", d.Release(t.Context(), h, paid))
+	})
+}
+
+func TestPlainReleaseDoesNotEraseAPendingResult(t *testing.T) {
+	withRelays(t, func(t *testing.T, q quorum, d *redlock.Driver, rs []*relay) {
+		h, _ := get(t, d, onceOfA)
+		inject("Release", requestLost, rs...)
+		mustNotSucceed(t, "Release", d.Release(t.Context(), h, paid))
+		inject("Release", nil, rs...)
+		check(t, d.Release(t.Context(), h, driver.End{}))
+		wantResult(t, d, "paid")
+	})
+}
+
+func TestDeleteResultKeepsAnUnseenCopyOfAnotherResult(t *testing.T) {
+	for name, later := range map[string][3]string{
+		"it has another value":     {"", "", "2"},
+		"a seen copy was replaced": {"1", "", "1"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withResults(t, [3]string{"1", "1", ""}, func(t *testing.T, d *redlock.Driver, ms []*resultMember) {
+				r := wantResult(t, d, "1")
+				for i, value := range later {
+					if value != "" {
+						putResult(t, ms[i], value)
+					}
+				}
+				mustNotSucceed(t, "DeleteResult", d.DeleteResult(t.Context(), r))
+				wantResult(t, ms[2], later[2])
+			})
+		})
+	}
+}
+
+// The third member lacks the hold, and would accept the result.
+func TestPutResultLeavesNoCopyBesideAHold(t *testing.T) {
+	for name, c := range map[string]struct {
+		kind    driver.Kind
+		inspect testkit.Fault
+		want    error
+	}{
+		"a running Once": {driver.Once, nil, driver.ErrHeld},
+		"a mutex":        {driver.Exclusive, nil, driver.ErrMismatch},
+		"a hold that cannot be read": {driver.Once, func(context.Context, testkit.Call) error { return driver.ErrDenied },
+			driver.ErrDenied},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withRelays(t, func(t *testing.T, q quorum, d *redlock.Driver, rs []*relay) {
+				inject("Try", notApplied, rs[2])
+				get(t, d, func(r *driver.Request) { r.Kind, r.Name = c.kind, "a" })
+				inject("Inspect", c.inspect, rs...)
+				wantIs(t, "PutResult", d.PutResult(t.Context(), "a", []byte("1"), time.Hour), c.want)
+				wantResult(t, q[2], "")
+			})
+		})
+	}
+}
+
+func TestPutResultNeedsAMajorityOfWrites(t *testing.T) {
+	withRelays(t, func(t *testing.T, q quorum, d *redlock.Driver, rs []*relay) {
+		inject("PutResult", requestLost, rs[1:]...)
+		mustNotSucceed(t, "PutResult at one member", d.PutResult(t.Context(), "a", []byte("1"), time.Hour))
+	})
+}
+
+func TestLatePutResultStoresTheValueOfItsCall(t *testing.T) {
+	withRelays(t, func(t *testing.T, q quorum, d *redlock.Driver, rs []*relay) {
+		inject("PutResult", arrivesAfter(2*roundTrip), rs[2])
+		ctx, cancel := context.WithTimeout(t.Context(), roundTrip)
+		defer cancel()
+		value := []byte("paid")
+		check(t, d.PutResult(ctx, "a", value, time.Hour))
+		clear(value)
+		time.Sleep(2 * roundTrip)
+		wantResult(t, q[2], "paid")
+	})
+}

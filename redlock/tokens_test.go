@@ -1,10 +1,12 @@
 package redlock_test
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/pawl-lock/pawl/driver"
@@ -14,21 +16,24 @@ import (
 
 // script is how a scriptedVoter responds.
 type script struct {
-	delay    time.Duration // of each response, beyond roundTrip
-	behind   time.Duration // its clock
-	declines bool          // every offer
-	resent   bool          // the response to a vote is that to a second copy, which has only the token
-	down     bool
+	delay     time.Duration // of each response, beyond roundTrip
+	behind    time.Duration // its clock
+	declines  bool          // every offer
+	resent    bool          // the response to a vote is that to a second copy, which has only the token
+	down      bool
+	restarted bool // a moment ago
+	lateCopy  bool // it refuses an offer, and then votes for a late copy of that request
 }
 
 // scriptedVoter is a member, and its only place. It votes for its clock, or for an offer that its clock has passed.
 type scriptedVoter struct {
 	driver.Driver
 
-	mu     sync.Mutex
-	script script
-	raises int
-	holds  int // votes that were not released
+	mu      sync.Mutex
+	script  script
+	refused int64 // the offer, with lateCopy
+	raises  int
+	holds   int // votes that were not released
 }
 
 // respond applies a request and waits for as long as its response takes.
@@ -54,10 +59,16 @@ func (s *scriptedVoter) Try(ctx context.Context, span int) (driver.Grant, error)
 
 func (s *scriptedVoter) Vote(_ context.Context, b *ballot.Ballot) (driver.Grant, error) {
 	g := driver.Grant{Sent: driver.Now(), TTL: time.Minute, Span: 1}
+	var refusal error
 	err := s.respond(func() {
+		if s.script.lateCopy && s.refused == 0 {
+			s.refused = b.Offer
+			refusal = driver.ErrHeld
+			return
+		}
 		s.holds++
 		clock := time.Now().Add(-s.script.behind).UnixMicro()
-		g.Token = clock
+		g.Token = cmp.Or(s.refused, clock)
 		if !s.script.declines && b.Offer != 0 {
 			g.Token = min(clock, b.Offer)
 		}
@@ -65,8 +76,12 @@ func (s *scriptedVoter) Vote(_ context.Context, b *ballot.Ballot) (driver.Grant,
 			b.Last, b.Clock = g.Token+int64(b.Span)-1, clock
 			b.RunID, b.Uptime = fmt.Sprintf("%p", s), time.Hour
 		}
+		if s.script.restarted {
+			b.RunID += " again"
+			b.Uptime = 0
+		}
 	})
-	return g, err
+	return g, cmp.Or(err, refusal)
 }
 
 func (s *scriptedVoter) Raise(context.Context, driver.Hold, int64) error {
@@ -187,6 +202,98 @@ func TestSecondRoundWaitsBrieflyForUnanimousOffer(t *testing.T) {
 					t.Errorf("the acquisition took %v and %d raises, want %v and %d", took, raises, c.took, c.raises)
 				}
 			})
+		})
+	}
+}
+
+// As in TestTokenFollowsFastestVoterAfterLoss, only the first member's clock is above the lost token.
+func TestVoteForALateCopyOfAnOfferIsNoProposal(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		q := newScriptedQuorum(t, [3]script{{lateCopy: true}, {behind: time.Hour, declines: true}, {down: true}})
+		lost := time.Now().UnixMicro() - 1
+		p, _, _, err := try(t, q, request(waits))
+		wantIs(t, "the first attempt", err, driver.ErrHeld)
+		if g, err := p.Try(t.Context(), 1); err == nil && g.Token <= lost {
+			t.Errorf("VIOLATION: token %d follows %d", g.Token, lost)
+		}
+	})
+}
+
+// The third member may be the only one of the majority that knows the last token.
+func TestGrantHasNoTokenIfANeededVoteHasNone(t *testing.T) {
+	for _, failing := range []string{"Try", "Raise"} { // before and after a token was chosen
+		withRelays(t, func(t *testing.T, q quorum, d *redlock.Driver, rs []*relay) {
+			inject(failing, requestLost, rs[1])
+			inject("Try", grants(noToken), rs[2])
+			if _, g := get(t, d); g.Token != 0 {
+				t.Errorf("VIOLATION: the token %d rests on one member", g.Token)
+			}
+		})
+	}
+}
+
+func TestOtherProcessDoesNotTakeASmallerProposalForTheToken(t *testing.T) {
+	withRelays(t, func(t *testing.T, q quorum, d *redlock.Driver, rs []*relay) {
+		advanceTokens(t, q[0])
+		inject("Try", respondsAfter(roundTrip), rs[2])
+		h, granted := get(t, d)
+		other, theirs := q.relayed(t)
+		inject("Inspect", respondsAfter(time.Microsecond), theirs[0])
+		record, err := other.Inspect(t.Context(), "n")
+		check(t, err)
+		if shown := record.Holds[0].Token; shown != 0 && shown != granted.Token {
+			t.Errorf("Inspect shows the token %d for %d", shown, granted.Token)
+		}
+
+		inject("Attach", respondsAfter(roundTrip), theirs[1:]...)
+		h.Token = 0
+		g, err := attach(t, other, h)
+		if err != nil || g.Token != granted.Token {
+			t.Errorf("VIOLATION: Attach returns the token %d for %d: %v", g.Token, granted.Token, err)
+		}
+	})
+}
+
+// The process that attaches a hold does not know how many tokens were reserved with it.
+func TestRenewalAfterAttachWritesAllTokensOfTheGrant(t *testing.T) {
+	withRelays(t, func(t *testing.T, q quorum, d *redlock.Driver, rs []*relay) {
+		inject("Raise", requestLost, rs[2])
+		r := request()
+		p, err := d.Enter(t.Context(), r)
+		check(t, err)
+		g, err := p.Try(t.Context(), 1<<20)
+		check(t, err)
+		synctest.Wait()
+		r.Token = g.Token
+		other, _ := q.relayed(t)
+		_, err = other.Attach(t.Context(), r)
+		check(t, err)
+		check(t, renew(t, other, r.Hold))
+		synctest.Wait()
+
+		q[2].Expire("n")
+		last := g.Token + int64(g.Span) - 1
+		if next, _ := get(t, q[2]); next.Token <= last {
+			t.Errorf("VIOLATION: the third member continues with token %d after %d", next.Token, last)
+		}
+	})
+}
+
+// A member may give out the tokens after End.Last again.
+func TestReleaseCoversTheTokenAtAMemberThatHasNotConfirmedIt(t *testing.T) {
+	for _, by := range []string{"the holder", "another process"} {
+		withRelays(t, func(t *testing.T, q quorum, d *redlock.Driver, rs []*relay) {
+			inject("Raise", requestLost, rs[2])
+			h, _ := get(t, d)
+			synctest.Wait()
+			if by != "the holder" {
+				d, rs = q.relayed(t)
+			}
+			check(t, d.Release(t.Context(), h, driver.End{}))
+			synctest.Wait()
+			if last := rs[2].end.Last; last < h.Token {
+				t.Errorf("VIOLATION: %s has released token %d with the last token %d", by, h.Token, last)
+			}
 		})
 	}
 }
