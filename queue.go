@@ -10,7 +10,7 @@ import (
 
 // This file has the local queue of a name, and chooses the next waiter. After every change, dispatchLocked takes
 // waiters from localQueue.next, and advanceLocked decides whether each gets a lease, fails, sends a request or keeps
-// waiting.
+// waiting. A grant whose own caller has left or is late passes to that same waiter: see heir and replacement.
 
 // localQueue has the waiters and the holds that one client has for one name. It exists while there are any.
 type localQueue struct {
