@@ -15,18 +15,19 @@ TESTFLAGS ?=
 
 GROUP      = bin/testgroup $@ $(TESTFLAGS)
 SQL        = postgresql mariadb-server
-SERVERS    = redis-server $(SQL) zookeeper
 JAVA       = default-jdk-headless maven
 
-CHECK      = test test-tools lint test-docs test-conformance race-core test-sim-short compat-latest
+# The tests of the pages run the command's test binary, which is built only on Linux.
+DOCS       = $(if $(filter Linux,$(shell uname)),test-docs)
+CHECK      = test test-tools lint $(DOCS) test-conformance race-core test-sim-short compat-latest
 RELEASE    = test-redis test-redis-versions test-sql test-mysql test-orm interop-shedlock test-etcd test-zookeeper \
-	test-records test-command test-programs test-checkers test-sim reverts compat test-install test-oldest \
+	test-records test-command test-docs test-programs test-checkers test-sim reverts compat test-install test-oldest \
 	race-library race-servers race-command vet-systems fuzz torture-short bench-counts
 
 # Tests in real time must not run beside other targets.
 .NOTPARALLEL:
 .PHONY: $(CHECK) $(RELEASE) check release-check quick test-conda race race-short race-build simulate replay torture \
-	bench bench-peers fmt tidy vet vet-workspace vet-others staticcheck pawlvet deps deps-etcd deps-conda dist
+	bench bench-peers fmt tidy vet vet-workspace vet-others staticcheck pawlvet deps deps-servers deps-etcd deps-conda dist
 
 ## The tiers
 
@@ -49,8 +50,7 @@ quick:
 test-tools test-docs test-install race-core: bin/testgroup
 	$(GROUP)
 
-test-conformance compat-latest race-short: bin/testgroup deps-etcd
-	@scripts/deps.sh $(SERVERS)
+test-conformance compat-latest race-short: bin/testgroup deps-servers
 	$(GROUP)
 
 test-redis: bin/testgroup
@@ -88,10 +88,20 @@ test-records: bin/testgroup
 	@scripts/conda.sh seaweedfs kubernetes
 	$(GROUP)
 
-test-command test-programs test-checkers race-library race-servers race-command: bin/testgroup deps
+test-command race-command: bin/testgroup deps
 	$(GROUP)
 
-compat test-oldest: bin/testgroup deps deps-conda
+test-programs test-checkers race-servers: bin/testgroup deps-servers
+	@scripts/deps.sh pgbouncer faketime etcd-server etcd-client nutcracker prometheus
+	$(GROUP)
+
+race-library: bin/testgroup
+	@scripts/deps.sh prometheus
+	$(GROUP)
+
+compat test-oldest: bin/testgroup deps-servers
+	@scripts/deps.sh pgbouncer etcd-server prometheus
+	@scripts/conda.sh seaweedfs kubernetes
 	$(GROUP)
 
 test-conda: test-mysql test-redis-versions test-records
@@ -104,8 +114,7 @@ race-short: race-core
 race-build:
 	go list -race -test -export ./... >/dev/null
 
-fuzz:
-	@scripts/deps.sh $(SERVERS)
+fuzz: deps-servers
 	scripts/fuzz.sh $(FUZZTIME)
 
 ## The simulator: docs/internals/simulator.md. Only these targets build with the overlay of the Go runtime.
@@ -138,12 +147,13 @@ torture: deps deps-conda
 	go run ./test/faults -seed 1 -duration 10s -pairs 2 -parallel 3 -table docs/guarantees.md
 
 # A minute of it, always the same faults.
-torture-short: deps
+torture-short: deps-servers
 	go run ./test/faults -seed 1 -duration 6s -parallel 3 -backend redis,postgres,etcd \
 		-faults "client killed,hooks blocked,host vanished,maxmemory,address moved"
 
 # One hot key and many held leases on Redis, beside other libraries, in one run of a minute.
-bench: deps
+bench:
+	@scripts/deps.sh redis-server
 	cd test/bench && go run .
 
 # pawl beside its peers, on real servers, in about a quarter of an hour; writes docs/benchmarks.md.
@@ -192,6 +202,10 @@ tidy:
 # All the servers that Debian has. The tests start their own instances.
 deps: deps-etcd
 	@scripts/deps.sh
+
+# The servers of make check.
+deps-servers: deps-etcd
+	@scripts/deps.sh redis-server $(SQL) zookeeper
 
 # An etcd of the current line is built once, from its own module, and kept in the build cache.
 deps-etcd:

@@ -26,7 +26,7 @@ install() {
 	trap - EXIT
 }
 
-install mysql-8.4 mysqld mysql-server=8.4.2
+[ -n "${MYSQL_BIN:-}" ] || install mysql-8.4 mysqld mysql-server=8.4.2
 install redis-6.2 redis-server redis-server=6.2.6
 install redis-7.2 redis-server redis-server=7.2.4
 install redis-8 redis-server redis-server=8.8

@@ -19,7 +19,7 @@ found() {
 	zookeeper) have java && { [ -n "${ZOOKEEPER_CLASSPATH:-}" ] || exists "$root/usr/share/java/zookeeper.jar"; } ;;
 	pgbouncer | nutcracker | cron) have_daemon "$1" ;;
 	faketime) exists "$root"/usr/lib/*/faketime/libfaketimeMT.so.1 || exists "$root"/usr/lib*/faketime/libfaketimeMT.so.1 ;;
-	etcd-server) have "${ETCD34_SERVER:-etcd}" ;;
+	etcd-server) have etcd ;;
 	etcd-client) have "${ETCDCTL:-etcdctl}" ;;
 	python3-kazoo | python3-redis) "$root/usr/bin/python3" -c "import ${1#python3-}" 2>/dev/null ;;
 	default-jdk-headless) have javac ;;

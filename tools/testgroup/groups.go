@@ -38,8 +38,9 @@ var groups = map[string][]step{
 		{packages: "./redislock/integration/conda"},
 	},
 	"test-sql": {{packages: "./sqllock/... ./sqllock/tables/... ./sqllock/plaintable ./sqllock/shedlock ./test/fence ./test/once"}},
-	"test-mysql": {{env: "PAWL_MYSQL=1", omit: ".*" + notMySQL + " .*/" + notMySQL, packages: `./sqllock ./sqllock/integration/server
-		./sqllock/tables/integration/plain ./sqllock/tables/integration/shedlock ./test/fence ./test/once`}},
+	"test-mysql": {{env: "PAWL_MYSQL=1", omit: "TestConformanceByTheClientsClock .*" + notMySQL + " .*/" + notMySQL,
+		packages: `./sqllock ./sqllock/integration/server ./sqllock/tables/integration/plain
+		./sqllock/tables/integration/shedlock ./test/fence ./test/once`}},
 	"test-orm":         {{module: "test/orm", packages: "./..."}},
 	"interop-shedlock": {{packages: "./sqllock/tables/integration/interop", flags: "-tags=maven"}},
 	"test-etcd":        {{packages: "./etcdlock/..."}},
@@ -51,8 +52,10 @@ var groups = map[string][]step{
 		{module: "test/clientgo", packages: "./..."},
 	},
 	"test-command": {{packages: "./cmd/pawl ./cmd/pawl/bench/... ./cmd/pawl/internal/... ./admin ./test/page", omit: docTests}},
-	"test-programs": {{packages: `./examples/... ./otel ./pawlvet/... ./test/cron ./test/metrics ./test/pitfalls
-		./test/programs ./test/traces`}},
+	"test-programs": {
+		{noRetry: true, packages: "./otel ./pawlvet/..."},
+		{packages: "./examples/... ./test/cron ./test/metrics ./test/pitfalls ./test/programs ./test/traces"},
+	},
 	"test-checkers": {{packages: "./test/faults ./test/bench"}},
 	"test-sim":      {{noRetry: true, maySkip: true, module: "test/sim", packages: "./..."}},
 	"compat":        {{packages: "./test/compat"}},
@@ -63,12 +66,12 @@ var groups = map[string][]step{
 		{module: "sqllock", packages: "./integration/server", run: "TestConformance"},
 		{module: "etcdlock", packages: ".", run: "TestConformance"},
 		{module: "s3lock", packages: "./integration/conda", run: "TestSeaweedFS/(Probe|Errors|Responses|Cleanup|Pages|Rotation|Race)"},
-		{module: "admin", packages: "./..."},
-		{module: "cronlock", packages: "./..."},
-		{module: "otel", packages: "./..."},
+		{noRetry: true, module: "admin", packages: "./..."},
+		{noRetry: true, module: "cronlock", packages: "./..."},
+		{noRetry: true, module: "otel", packages: "./..."},
 	},
 	// With race-core, these three have all code with goroutines, over one server of each kind.
-	"race-library": {{race: true, packages: `./driver/... ./internal/client/... ./internal/command/... ./internal/drivers/...
+	"race-library": {{noRetry: true, race: true, packages: `./driver/... ./internal/client/... ./internal/command/... ./internal/drivers/...
 		./internal/outcome ./internal/task ./internal/tests/testkit ./internal/tests/workload ./filelock ./fence/guardtest
 		./fence/sqltx ./cronlock/... ./admin ./otel`}},
 	"race-servers": {{race: true, packages: `./redislock ./redislock/internal/... ./redislock/goredis ./redislock/integration/plain

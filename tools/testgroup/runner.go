@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"maps"
+	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -137,7 +138,7 @@ func (r *runner) count(s step, got *results) {
 	}
 }
 
-// userSelects reports whether the user's flags replace the patterns of the steps.
+// userSelects reports whether the user's flags may leave out tests that a step selects.
 func (r *runner) userSelects() bool {
-	return slices.ContainsFunc(r.flags, func(f string) bool { return strings.HasPrefix(f, "-run") })
+	return slices.ContainsFunc(r.flags, regexp.MustCompile(`^--?(test\.)?(run|skip|failfast)\b`).MatchString)
 }

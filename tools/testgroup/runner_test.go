@@ -34,6 +34,7 @@ func TestOutcomeOfAGroup(t *testing.T) {
 	for _, c := range []struct {
 		name, statement  string
 		step             step
+		flags            []string
 		passes, repeated bool
 		want             string
 	}{
@@ -42,6 +43,7 @@ func TestOutcomeOfAGroup(t *testing.T) {
 			passes: true, repeated: true, want: "2 passed, 0 failed"},
 		{name: "timeout twice", statement: `os.Remove("ran"); ` + timeout, repeated: true, want: "1 passed, 2 failed"},
 		{name: "timeout without a server", statement: timeout, step: step{noRetry: true}, want: "no reply within 5s"},
+		{name: "timeout that ends the run", statement: timeout, flags: []string{"-failfast"}, want: "0 passed"},
 		{name: "provoked violation", statement: `t.Log("VIOLATION: two holders")`, passes: true, want: "3 passed"},
 		{name: "violation", statement: `t.Error("VIOLATION: two holders")`, want: "FAILED: flaky TestFlaky/sub"},
 		{name: "panic", statement: `go panic("crash"); select {}`, want: "panic: crash"},
@@ -65,7 +67,7 @@ func TestOutcomeOfAGroup(t *testing.T) {
 				}
 			}
 			var out strings.Builder
-			r := runner{out: &out}
+			r := runner{out: &out, flags: c.flags}
 			passed := r.runGroup("group", []step{s})
 			repeated := strings.Contains(out.String(), "repeated once: flaky TestFlaky\n")
 			if passed != c.passes || repeated != c.repeated || !strings.Contains(out.String(), c.want) {

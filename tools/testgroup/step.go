@@ -61,6 +61,7 @@ func (s step) only(t test) step {
 	for _, p := range patterns(s.run) {
 		if p[:1].matches(t.name) {
 			subtests = strings.Join(p[1:], "/")
+			break
 		}
 	}
 	s.packages = t.pkg
@@ -69,7 +70,7 @@ func (s step) only(t test) step {
 }
 
 // pattern selects tests. It is written as for go test -run, with a regular expression for each level of subtests, but
-// each must match a whole name. No two patterns of a list may select the same top-level test.
+// each must match a whole name. Of the patterns in a list, the first that matches a top-level test applies to it.
 type pattern []string
 
 func patterns(list string) (all []pattern) {
