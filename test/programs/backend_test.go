@@ -92,10 +92,7 @@ var programs = []struct {
 	name string
 	run  func(t *testing.T, b *backend)
 }{
-	{"Bank", bank},
-	{"Holder", holder},
 	{"Election", election},
-	{"Once", once},
 	{"Cron", cron},
 	{"Wrapped", wrapped},
 	{"Guards", guards},

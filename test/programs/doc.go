@@ -1,7 +1,13 @@
-// Package programs is what people build on a lock, as small programs: a bank, a job each second, a leader, an order
-// that is made once, and a resource that refuses who comes too late. Its tests run each of them over every backend,
-// with real servers and several processes, of which some are killed or stopped in the middle.
+// Package programs tests fixed sequences of faults that the generated programs of test/faults do not check, or reach
+// only by chance. Each runs in several processes over memory, files, Redis, PostgreSQL, MariaDB, etcd and ZooKeeper.
 //
-//	go test ./test/programs                 # each program for a few seconds
-//	go test ./test/programs -long -run Cron # the job for a minute, with a kill every ten seconds
+//   - Election: Election.Run continues after a killed leader, a paused leader and a restart of the server.
+//   - Cron: the tick of a killed process is taken over, and ticks are missed only around a kill.
+//   - Wrapped: nodes of package cronlock run no tick twice.
+//   - Guards: each kind of fenced resource rejects the write of a paused holder.
+//
+// To run them:
+//
+//	go test ./test/programs                           # each for a few seconds
+//	go test ./test/programs -long -run TestUses//Cron # the job for a minute, with a kill every ten seconds
 package programs

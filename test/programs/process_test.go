@@ -47,10 +47,7 @@ func TestMain(m *testing.M) {
 }
 
 var roles = map[string]func(*worker) error{
-	"bank":     bankProcess,
-	"holder":   holderProcess,
 	"election": electionProcess,
-	"once":     onceProcess,
 	"cron":     cronProcess,
 	"wrapped":  wrappedProcess,
 	"guards":   guardsProcess,
