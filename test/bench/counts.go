@@ -67,7 +67,8 @@ var countTargets = []struct {
 		map[string]float64{"redlock": 0.02, "mariadb": 0.025, "mysql-8.4": 0.025}},
 }
 
-// checkCounts counts requests and goroutines on all backends, and fails if a count is above its target.
+// checkCounts counts requests and goroutines on all backends, and fails if a count is above its target. These
+// counts hardly depend on time, so each is measured once.
 func checkCounts(ctx context.Context, p *bench.Plan, kinds []string, say func(string)) ([]bench.Result, error) {
 	s := &testkit.Standalone{}
 	defer s.Close()

@@ -84,10 +84,10 @@ func (n *network) measureCells(ctx context.Context, cells []*cell, limit int) er
 	n.measureSideBySide(ctx, heavy, max(limit/2, 1))
 	n.measureSideBySide(ctx, crowded, max(limit/3, 1))
 
-	// Many clients connect at once, which can time out on a busy machine.
+	// Many clients connect at once, which can time out on a busy machine. Such a cell has not been measured yet.
 	var again []*cell
 	for _, c := range cells {
-		if c.err != nil && c.err != errTwoHolders && ctx.Err() == nil {
+		if c.err != nil && !errors.Is(c.err, errTwoHolders) && ctx.Err() == nil {
 			n.say(fmt.Sprintf("starting again: %v: %v", c, c.err))
 			again = append(again, c)
 		}

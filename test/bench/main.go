@@ -4,12 +4,10 @@
 //	go run . -case all -backend etcd,zk       all loopback cases on those backends
 //	go run . -case uncontended-16 -far 500us  with a round-trip time of 1 ms
 //	go run . -round-trips -backend redis      round trips, through a relay that delays all traffic
-//	go run . -counts                          requests, round trips and load on every backend; fails on a miss
+//	go run . -counts                          requests, round trips, load and traffic on every backend; fails on a miss
 //	go run . -load - -backend redis           overload and the use of a contended lock, through the relay
 //	go run . -load ../../docs/benchmarks.md   rewrites those sections of that page, in under five minutes
 //	go run . -peers ../../docs/benchmarks.md  writes that page, in about a quarter of an hour
-//	go run . -scale -backend etcd,file        cost per lease and per fair waiter, among few and among many
-//	go run . -growth DIR                      charts of cost against load
 //
 // Each loopback round runs in new processes, and the rounds of all clients are interleaved, so that a busy moment of
 // the machine affects all of them. Requests are read from the server's own counters. To profile:
@@ -42,9 +40,8 @@ type options struct {
 	length, delay, far        time.Duration
 	cases, backends, clients  string
 	profile, json             string
-	peers, growth, load       string
+	peers, load               string
 	counts, quick, roundTrips bool
-	scale                     bool
 }
 
 func main() {
@@ -65,11 +62,8 @@ func main() {
 	flag.StringVar(&o.load, "load", "",
 		"measure overload and the use of a contended lock, and replace their sections in this page; - prints them")
 	flag.BoolVar(&o.counts, "counts", false,
-		"count requests, round trips and callers served under load, and fail if one misses its target")
-	flag.BoolVar(&o.scale, "scale", false, "compare the cost per lease and per fair waiter among few and among many")
-	flag.StringVar(&o.growth, "growth", "",
-		"measure cost against load, and write charts and growth.md to this directory")
-	flag.BoolVar(&o.quick, "quick", false, "with -peers and -growth: one round only")
+		"count requests, bytes, round trips and callers served under load, and fail if one misses its target")
+	flag.BoolVar(&o.quick, "quick", false, "with -peers: one round only")
 	worker := flag.Bool(workerFlag, false, "run as a worker process (internal)")
 	flag.Parse()
 	if *worker {
@@ -168,10 +162,6 @@ func (o *options) run(ctx context.Context) error {
 		err = errors.Join(err, checkNetwork(ctx, os.Stdout, o.loadKinds(), say))
 	case o.load != "":
 		err = o.writeLoad(ctx, say)
-	case o.scale:
-		err = printScale(ctx, os.Stdout, o.kinds("redis"), say)
-	case o.growth != "":
-		results, err = growth(ctx, p, o.growth, o.quick, say)
 	case o.peers != "":
 		results, err = writePage(ctx, p, o.loadKinds(), o.peers, o.quick)
 	default:

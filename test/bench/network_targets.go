@@ -5,10 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"maps"
 	"math"
 	"slices"
-	"strings"
 
 	"github.com/pawl-lock/pawl/internal/tests/testkit"
 )
@@ -58,47 +56,31 @@ func checkNetwork(ctx context.Context, w io.Writer, kinds []string, say func(str
 	if err != nil {
 		return err
 	}
-	return errors.Join(n.checkRoundTrips(ctx, w), n.checkLoad(ctx, w))
+	return errors.Join(n.checkRoundTrips(ctx, w), n.checkLoad(ctx, w), n.checkScale(ctx, w))
 }
 
-// checkRoundTrips measures pawl and fails if it misses a target.
-//
-// A busy machine can only add time. So a miss is measured again with a longer delay, of which the machine's part is a
-// smaller fraction. A real extra round trip shows at every delay.
+// checkRoundTrips measures pawl and fails if a median misses its target.
 func (n *network) checkRoundTrips(ctx context.Context, w io.Writer) error {
-	defer n.setDelay(defaultDelay)
-	rows := n.rows(nil, nil)
-	keep := func(wanted func(r *row, name string) bool) {
-		for _, r := range rows {
-			r.cases = slices.DeleteFunc(r.cases, func(name string) bool { return !wanted(r, name) })
-		}
-		rows = slices.DeleteFunc(rows, func(r *row) bool { return len(r.cases) == 0 })
+	rows := slices.DeleteFunc(n.rows(nil, nil), func(r *row) bool { return !r.hasTargets() })
+	var found []*figures
+	for _, r := range rows {
+		found = append(found, &r.found)
 	}
-	keep(func(r *row, name string) bool { return r.hasTargets() && name != casePlain })
-	for attempt := 1; ; attempt++ {
-		if err := n.measure(ctx, rows); err != nil {
-			return err
-		}
-		for _, r := range rows {
-			maps.DeleteFunc(r.found, func(name string, _ float64) bool {
-				return name != casePlain && !slices.Contains(r.cases, name)
-			})
-		}
-		if err := printRows(w, rows); err != nil {
-			return err
-		}
-		keep(func(r *row, name string) bool { _, missed := r.misses(name); return missed })
-		if len(rows) == 0 {
-			return nil
-		}
-		var missed []string
-		for _, r := range rows {
-			missed = append(missed, fmt.Sprintf("%s, %s: %s", r.backend.kind, r.client, strings.Join(r.cases, ", ")))
-		}
-		if attempt == 4 {
-			return fmt.Errorf("round-trip targets missed: %s", strings.Join(missed, "; "))
-		}
-		n.setDelay(defaultDelay << attempt)
-		n.say(fmt.Sprintf("measuring again with a round trip of %v: %s", n.rtt, strings.Join(missed, "; ")))
+	err := measureMedians(found, func() error {
+		n.say("measuring round trips")
+		return n.measure(ctx, rows)
+	})
+	if err != nil {
+		return err
 	}
+	errs := []error{printRows(w, rows)}
+	for _, r := range rows {
+		for _, name := range r.cases {
+			if target, missed := r.misses(name); missed {
+				errs = append(errs, fmt.Errorf("round-trip target missed: %s, %s: %s %.2f, target %.1f",
+					r.backend.kind, r.client, name, r.found[name], target))
+			}
+		}
+	}
+	return errors.Join(errs...)
 }

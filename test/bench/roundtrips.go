@@ -236,11 +236,6 @@ func medianRoundTrips(rtt time.Duration, n int, sample func() (time.Duration, er
 	return roundTrips(median(times), rtt), nil
 }
 
-func median(times []time.Duration) time.Duration {
-	slices.Sort(times)
-	return times[len(times)/2]
-}
-
 func roundTrips(d, rtt time.Duration) float64 { return float64(d) / float64(rtt) }
 
 // inParallel calls f(0) to f(n-1) concurrently, waits for all, and returns their errors.

@@ -5,8 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"os"
-	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -29,31 +28,37 @@ var scaleCases = []struct {
 	{"fair waiter", 1_000, queueWaiters},
 }
 
-// A cost is the traffic of one lease or waiter, and its CPU time in client, relay and servers together.
-type cost struct{ bytes, micros float64 }
+// scaleTarget is by what factor the traffic of one lease or waiter may grow when there are ten times as many. Traffic
+// that is quadratic in their number gives a factor of up to ten.
+const scaleTarget = 2
 
-// printScale prints how the cost of one lease or waiter changes with their number.
-func printScale(ctx context.Context, w io.Writer, kinds []string, say func(string)) error {
-	t := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
-	defer t.Flush()
-	fmt.Fprintln(t, "BACKEND\tPER\tAMONG\tBYTES\tCPU µs\tRATIO OF BYTES\tRATIO OF CPU\t")
-	for _, kind := range kinds { // one at a time, since the CPU time of all servers counts
-		if err := printScaleOf(ctx, t, kind, say); err != nil {
-			return fmt.Errorf("%s: %w", kind, err)
+// checkScale counts the bytes per lease and per fair waiter among few and among many, and fails if they grow. They hardly
+// depend on time, so each is measured once, and on all backends side by side.
+func (n *network) checkScale(ctx context.Context, w io.Writer) error {
+	n.say("counting bytes among few and among many")
+	n.setDelay(0)
+	defer n.setDelay(defaultDelay)
+	rows := make([]strings.Builder, len(n.backends))
+	err := inParallel(len(n.backends), func(i int) error {
+		b := n.backends[i]
+		if slices.Contains(loadOnlyKinds, b.kind) {
+			return nil
 		}
+		b.awaitReady(ctx, n.say)
+		if err := checkScaleOf(ctx, &rows[i], b); err != nil {
+			return fmt.Errorf("%s: %w", b.kind, err)
+		}
+		return nil
+	})
+	t := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
+	fmt.Fprintln(t, "BACKEND\tBYTES PER\tAMONG FEW\tAMONG MANY\tRATIO")
+	for i := range rows {
+		fmt.Fprint(t, rows[i].String())
 	}
-	return nil
+	return errors.Join(err, t.Flush())
 }
 
-func printScaleOf(ctx context.Context, w io.Writer, kind string, say func(string)) error {
-	s := &testkit.Standalone{}
-	defer s.Close()
-	backends, err := launch(s, []string{kind}, setup{quorum: 3}, say)
-	if err != nil {
-		return err
-	}
-	b := backends[0]
-	b.addRelays(s, 0)
+func checkScaleOf(ctx context.Context, w io.Writer, b *backend) error {
 	var traffic atomic.Int64
 	for _, relay := range b.relays {
 		relay.Watch(nil, func(_ *testkit.Link, _ testkit.Direction, data []byte) testkit.Action {
@@ -61,42 +66,38 @@ func printScaleOf(ctx context.Context, w io.Writer, kind string, say func(string
 			return testkit.Pass
 		})
 	}
-	b.awaitReady(ctx, say)
 	d, err := bench.OpenStore(ctx, b.url)
 	if err != nil {
 		return err
 	}
 	locks := pawl.New(d)
 	defer locks.Close()
-	for i, c := range scaleCases {
-		var costs [3]cost
-		for j, n := range []int{c.size / 10, c.size / 10, c.size} { // the first run warms up
-			bytes, cpu := traffic.Load(), cpuWithChildren()
-			if err = c.run(ctx, locks, fmt.Sprintf("s%d%d", i, j), n); err != nil {
-				break
-			}
-			costs[j] = cost{float64(traffic.Load()-bytes) / float64(n),
-				float64((cpuWithChildren() - cpu).Microseconds()) / float64(n)}
+	var errs []error
+	for _, c := range scaleCases {
+		bytesEach := func(n int) (float64, error) {
+			before := traffic.Load()
+			err := c.run(ctx, locks, newName(), n)
+			return float64(traffic.Load()-before) / float64(n), err
 		}
+		// The large case runs first, so that setting up connections cannot lower the ratio.
+		many, err := bytesEach(c.size)
 		if errors.Is(err, errors.ErrUnsupported) {
-			fmt.Fprintf(w, "%s\t%s\tnot supported\t\t\t\t\t\n", kind, c.what)
 			continue
-		} else if err != nil {
+		}
+		if err != nil {
 			return err
 		}
-		small, large := costs[1], costs[2]
-		fmt.Fprintf(w, "%s\t%s\t%d\t%.0f\t%.0f\t\t\t\n", kind, c.what, c.size/10, small.bytes, small.micros)
-		fmt.Fprintf(w, "\t\t%d\t%.0f\t%.0f\t%s\t%s\t\n", c.size, large.bytes, large.micros,
-			ratioText(large.bytes, small.bytes), ratioText(large.micros, small.micros))
+		few, err := bytesEach(c.size / 10)
+		if err != nil {
+			return err
+		}
+		ratio := many / few
+		fmt.Fprintf(w, "%s\t%s\t%.0f\t%.0f\t%.1f\n", b.kind, c.what, few, many, ratio)
+		if ratio > scaleTarget {
+			errs = append(errs, fmt.Errorf("the bytes per %s grow by a factor of %.1f, target %d", c.what, ratio, scaleTarget))
+		}
 	}
-	return nil
-}
-
-func ratioText(a, b float64) string {
-	if b == 0 {
-		return "-"
-	}
-	return fmt.Sprintf("%.1f", a/b)
+	return errors.Join(errs...)
 }
 
 // holdLeases acquires n names, holds them for one renewal interval, and releases them.
@@ -150,35 +151,4 @@ func forEach(n, goroutines int, f func(int) error) error {
 		return *err
 	}
 	return nil
-}
-
-// cpuWithChildren returns the CPU time of this process and its descendants. It needs Linux, and is 0 elsewhere.
-func cpuWithChildren() time.Duration {
-	const tick = 10 * time.Millisecond // USER_HZ
-	parents, ticks := map[int]int{}, map[int]int{}
-	files, _ := filepath.Glob("/proc/[0-9]*/stat")
-	for _, file := range files {
-		data, _ := os.ReadFile(file) // the process may have exited
-		text := string(data)
-		fields := strings.Fields(text[strings.LastIndex(text, ")")+1:]) // from field 3 of proc_pid_stat(5)
-		if len(fields) < 15 {
-			continue
-		}
-		pid, _ := strconv.Atoi(filepath.Base(filepath.Dir(file)))
-		parents[pid], _ = strconv.Atoi(fields[1])
-		for _, field := range fields[11:15] { // utime, stime, cutime, cstime
-			n, _ := strconv.Atoi(field)
-			ticks[pid] += n
-		}
-	}
-	total := 0
-	for pid, n := range ticks {
-		for pid != 0 && pid != os.Getpid() {
-			pid = parents[pid]
-		}
-		if pid != 0 {
-			total += n
-		}
-	}
-	return time.Duration(total) * tick
 }
