@@ -43,11 +43,12 @@ var checks = []struct {
 		"close", "leftover"}, never, (*history).allEffects},
 }
 
-// The checks that only the torture run has. They are made during a trial.
+// The checks that only the torture run has. All but checkServed are made during a trial.
 const (
 	checkLostUpdate  = "lost-update"
 	checkLateRenewal = "late-renewal"
 	checkRecovery    = "recovery"
+	checkServed      = "served"
 )
 
 // check returns the first violation of each check in each program, and all that were detected during the trial.
@@ -67,6 +68,9 @@ func (h *history) check() []finding {
 				all = append(all, f)
 			}
 		}
+	}
+	if s := h.service(); s != nil {
+		all = append(all, s.findings()...)
 	}
 	for _, r := range h.records {
 		who := fmt.Sprintf("client %d (%s)", r.Client, h.libraries[r.Client])

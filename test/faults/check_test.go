@@ -101,6 +101,23 @@ func TestTableShowsOnlyWhatWasRun(t *testing.T) {
 	}
 }
 
+func TestInconclusiveTrialSupportsNoClaim(t *testing.T) {
+	table := formatTable([]result{
+		{trial: trial{Backend: "redis", Faults: []string{"none"}}, inconclusive: true},
+		{trial: trial{Backend: "sentinel", Faults: []string{"none"}}},
+		{trial: trial{Backend: "cluster", Faults: []string{"none"}}, unexpected: []finding{{}}},
+		{trial: trial{Backend: "redis", Faults: []string{overloaded}}, service: &service{}, inconclusive: true},
+		{trial: trial{Backend: "etcd", Faults: []string{overloaded}}, service: &service{}},
+		{trial: trial{Backend: "s3", Faults: []string{overloaded}}},
+	})
+	for _, want := range []string{"| no fault | K‡ | K |", "| no fault | leases survive | sentinel |",
+		"callers are served | etcd |", "in 2 trials"} {
+		if !strings.Contains(table, want) {
+			t.Errorf("no %q in:\n%s", want, table)
+		}
+	}
+}
+
 func TestBackendsNameKnownFaults(t *testing.T) {
 	for _, b := range backends {
 		for name := range b.guarantees {

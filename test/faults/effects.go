@@ -111,6 +111,20 @@ func (h *history) starved() bool {
 	return h.stalled > h.TTL/6 || slices.ContainsFunc(h.injected, slowFailover) || slices.ContainsFunc(h.delays, slowAnyway)
 }
 
+// inconclusive reports whether the trial supports no claim about progress or the survival of leases. Where clients are
+// paused on purpose, their stalls say nothing about the machine.
+func (h *history) inconclusive() bool {
+	if slices.Contains(h.Faults, clientPaused) {
+		return false
+	}
+	if s := h.service(); s != nil && s.required == 0 {
+		return true
+	}
+	// If no fault makes the backend unreachable, one long delay excuses idleness that the trial should have excluded.
+	reachable := !slices.ContainsFunc(h.faults(), func(f fault) bool { return !f.reachable })
+	return h.starved() || reachable && len(h.delaysOver(h.outageLimit())) > 0
+}
+
 // discountStalls forgets that a context was seen live just after a stall of its process. The timer that cancels it is
 // then only one of many goroutines that are due. After a pause, the guarantees allow it a second.
 func (h *history) discountStalls(leases []*workload.Lease) {

@@ -170,7 +170,7 @@ func overloadSteps(d time.Duration) (steps []workload.Step) {
 		{Do: "all", Locks: pair, Work: workload.Duration(interval)},
 	} {
 		s.Callback = true
-		s.Timeout = workload.Duration(1500 * time.Millisecond)
+		s.Timeout = workload.Duration(overloadTimeout)
 		s.Interval = workload.Duration(interval)
 		s.MoreCallers = int(d / interval)
 		steps = append(steps, s)

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"fmt"
 	"os"
 	"slices"
@@ -76,33 +77,73 @@ func formatTable(results []result) string {
 	fmt.Fprintf(&w, "\nThe rows for planned failovers and shards add the servers that they need.\n"+
 		"Redis trials mix rueidis and go-redis clients, and PostgreSQL trials mix database/sql and pgxpool.\n"+
 		"\nThe table comes from one run of `make torture`: %s.\n", summary(results))
-	slow := slices.DeleteFunc(slices.Clone(results), func(r result) bool { return !r.starved })
+	w.WriteString(formatEvidence(results))
+	return w.String()
+}
+
+// inconclusiveMark follows the letter of a trial that a slow machine made inconclusive.
+const inconclusiveMark = "‡"
+
+// formatEvidence says what the conclusive trials show about progress and the survival of leases.
+func formatEvidence(results []result) string {
+	var w strings.Builder
+	slow := slices.DeleteFunc(slices.Clone(results), func(r result) bool { return !r.inconclusive })
 	if len(slow) > 0 {
-		fmt.Fprintf(&w, "In %d trials the machine was [slow](internals/torture.md#a-trial). Those test exclusion and "+
-			"token order, but say little about progress or the survival of leases.\n", len(slow))
+		fmt.Fprintf(&w, "\n%s The machine was [slow](internals/torture.md#a-trial), as in %d trials in all. Such a trial tests "+
+			"exclusion and token order, but supports no claim about progress or the survival of leases.\n", inconclusiveMark, len(slow))
+	}
+	w.WriteString("\nThe conclusive trials also show this:\n\n| fault | result | on |\n|---|---|---|\n")
+	addRow := func(f fault, claim string, checked func(*result) bool) {
+		var shown []string
+		for _, b := range backends {
+			if r := resultOf(b, f, results); r != nil && r.passed() && !r.inconclusive && checked(r) {
+				shown = append(shown, b.name)
+			}
+		}
+		fmt.Fprintf(&w, "| %s | %s | %s |\n", f.description, claim, cmp.Or(strings.Join(shown, ", "), "no backend"))
+	}
+	for _, f := range faults {
+		if f.lossless {
+			addRow(f, "leases survive", func(*result) bool { return true })
+		}
+		if f.name == overloaded {
+			addRow(f, "callers are served", func(r *result) bool { return r.service != nil })
+		}
 	}
 	return w.String()
+}
+
+// resultOf returns the result of the trial of this single fault, or nil.
+func resultOf(b backend, f fault, results []result) *result {
+	for i, r := range results {
+		if r.Backend == b.name && slices.Equal(r.Faults, []string{f.name}) {
+			return &results[i]
+		}
+	}
+	return nil
 }
 
 // cell returns the guarantee, and says so if the trial of this single fault did not confirm it.
 func cell(b backend, f fault, results []result) string {
 	g := b.guaranteeFor(f)
-	i := slices.IndexFunc(results, func(r result) bool {
-		return r.Backend == b.name && slices.Equal(r.Faults, []string{f.name})
-	})
+	r := resultOf(b, f, results)
+	text := string(g)
 	switch {
 	case g == none:
 		return string(none)
-	case i < 0:
+	case r == nil:
 		return "not run"
-	case results[i].err != nil:
+	case r.err != nil:
 		return fmt.Sprintf("%s: **trial failed**", g)
-	case len(results[i].unexpected) > 0:
+	case len(r.unexpected) > 0:
 		return fmt.Sprintf("%s: **violated**", g)
-	case g.weak() && len(results[i].expected) == 0:
-		return fmt.Sprintf("**%s**†", g)
+	case g.weak() && len(r.expected) == 0:
+		text = fmt.Sprintf("**%s**†", g)
 	case g.weak():
-		return fmt.Sprintf("**%s**", g)
+		text = fmt.Sprintf("**%s**", g)
 	}
-	return string(g)
+	if r.inconclusive {
+		text += inconclusiveMark
+	}
+	return text
 }

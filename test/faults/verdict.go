@@ -13,22 +13,24 @@ import (
 // A result is the outcome of a trial.
 type result struct {
 	trial
-	history    *history
-	guarantees []guarantee // of each of its faults
-	injected   int
-	took       time.Duration
-	ops        int64
-	starved    bool      // the machine was slow, which excuses a lack of progress
-	expected   []finding // what the table of guarantees admits
-	unexpected []finding
-	err        error  // the trial did not finish
-	planFile   string // repeats a failed trial
+	history      *history
+	guarantees   []guarantee // of each of its faults
+	injected     int
+	took         time.Duration
+	ops          int64
+	service      *service  // nil unless the trial counts served callers
+	inconclusive bool      // a slow machine may have excused a lack of progress or a lost lease
+	expected     []finding // what the table of guarantees admits
+	unexpected   []finding
+	err          error  // the trial did not finish
+	planFile     string // repeats a failed trial
 }
 
 // judge sorts the findings of a history into those that a guarantee of one of its faults admits, and the others.
 func (r *result) judge(s backend, h *history) {
 	r.history, r.injected, r.ops = h, len(h.injected), h.ops
-	r.starved = h.starved() && !slices.Contains(r.Faults, clientPaused)
+	r.service = h.service()
+	r.inconclusive = h.inconclusive()
 	for _, f := range r.faults() {
 		r.guarantees = append(r.guarantees, s.guaranteeFor(f))
 	}
@@ -80,8 +82,11 @@ func (r result) String() string {
 	case slices.ContainsFunc(r.guarantees, guarantee.weak):
 		b.WriteString(", no admitted violation occurred")
 	}
-	if r.starved {
-		b.WriteString(" (slow machine)")
+	if r.service != nil {
+		fmt.Fprintf(&b, ", %v", r.service)
+	}
+	if r.inconclusive {
+		b.WriteString(" (slow machine: inconclusive for progress and leases)")
 	}
 	b.WriteByte('\n')
 	shown := map[string]int{} // by check
