@@ -1,6 +1,7 @@
 #!/bin/sh
-# scripts/reverts.sh TIME [PATCH...] tests the simulator. It applies each patch to a copy of the working tree, and
-# searches from the seed 1 for at most TIME. A fault counts as found if a seed fails that passes without the patch.
+# scripts/reverts.sh TIME [PATCH...] verifies that the saved program of each known fault fails with its patch, and passes
+# without it. If it does not fail, the script searches for a new one for at most TIME, and saves it beside the patch.
+# Patches are applied to a copy of the working tree.
 #
 # The line "Search:" of a patch has the flags for its search. The default patches are test/sim/testdata/reverts.
 set -eu
@@ -19,37 +20,56 @@ git ls-files -z --cached --others --exclude-standard | tar -c --null --ignore-fa
 # shellcheck disable=SC2086 # a list
 build() { GOWORK=off go -C "$scratch/tree/test/sim" test -c -vet=off $overlay -o "$scratch/$1"; }
 
-# search NAME SEED TIME runs that simulator until its first failure.
-# shellcheck disable=SC2086 # a list
-search() {
-	"$scratch/$1" -test.run '^TestSearch$' -first -reports 0 -from "$2" -for "$3" $flags >"$scratch/log" 2>&1
+# simulate NAME FLAG... runs that simulator, where its only known fault is the one in $scratch/testdata.
+simulate() {
+	binary=$1
+	shift
+	(cd "$scratch" && "./$binary" "$@" >log 2>&1)
+}
+mkdir -p "$scratch/testdata/reverts"
+touch "$scratch/testdata/reverts/fault.patch"
+program=$scratch/testdata/reverts/fault.json
+
+# violations prints how the program fails with the patch, if it does.
+violations() {
+	simulate faulty -test.run '^TestKnownFaults$' ||
+		sed -n 's/.*VIOLATION: \(.* seeds fail\), first seed [0-9]*: \([^:]*\):.*/\1 (\2)/p' "$scratch/log"
 }
 
-# try PATCH prints the outcome, and fails unless the fault is found.
+# try PATCH prints the outcome, and fails unless a program finds the fault.
 try() {
-	flags=$(sed -n 's/^Search: //p' "$1")
+	saved=${1%.patch}.json
 	if ! git -C "$scratch/tree" apply <"$1"; then
 		echo "does not apply: rewrite it for the present code"
 		return 1
 	fi
-	rm -f "$scratch/faulty"
+	rm -f "$scratch/faulty" "$program"
 	build faulty
 	git -C "$scratch/tree" apply --reverse <"$1"
-	if search faulty 1 "$limit"; then
-		echo "missed on $(grep -o '^.* seeds' "$scratch/log")"
+	[ -f "$scratch/faulty" ] || return 1
+	[ ! -f "$saved" ] || cp "$saved" "$program"
+	found=$(violations)
+	if [ -z "$found" ]; then
+		rm -f "$program"
+		# shellcheck disable=SC2046 # a list
+		simulate faulty -test.run '^TestSearch$' -from 1 -for "$limit" -shrink "$limit" -save "$program" \
+			$(sed -n 's/^Search: //p' "$1")
+		[ ! -f "$program" ] || found=$(violations)
+	fi
+	if [ -z "$found" ]; then
+		echo "missed: $(head -n 5 "$scratch/log")"
 		return 1
 	fi
-	seed=$(sed -n 's/.*VIOLATION: [^,]*, seed \([0-9]*\):.*/\1/p' "$scratch/log")
-	check=$(sed -n 's/.*VIOLATION: [^[]*\[\([^:]*\):.*/\1/p' "$scratch/log")
-	if [ -z "$seed" ]; then
-		echo "the search has failed: $(head -n 3 "$scratch/log")"
+	if ! simulate correct -test.run '^TestKnownFaults$'; then
+		echo "this program also fails without the patch:"
+		cat "$program" "$scratch/log"
 		return 1
 	fi
-	if ! search correct "$seed" 1ns; then
-		echo "the seed $seed also fails without the patch"
-		return 1
+	if ! cmp -s "$program" "$saved"; then
+		cp "$program" "$saved" || return 1
+		found="$found with a new program: commit $saved"
 	fi
-	echo "found with the seed $seed by the check $check"
+	echo "$found"
 }
 
 build correct

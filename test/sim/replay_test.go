@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"cmp"
 	"flag"
 	"fmt"
 	"os"
@@ -15,6 +16,7 @@ import (
 
 var (
 	programFlag = flag.String("program", "", "the file that TestReplay runs")
+	seedFlag    = flag.Uint64("seed", 0, "the seed of TestReplay (default: that of the program)")
 	logFlag     = flag.Int("log", int(logMessages), "1 prints calls, 2 also messages, 3 also the keys of Redis")
 )
 
@@ -25,23 +27,11 @@ func TestReplay(t *testing.T) {
 	if *programFlag == "" {
 		t.Skip("it needs the flag -program: use make replay")
 	}
-	text, err := os.ReadFile(*programFlag)
+	b, p, err := readProgram(*programFlag)
 	if err != nil {
 		t.Fatal(err)
 	}
-	p, err := workload.Parse(text)
-	if err != nil {
-		t.Fatalf("%s: %v", *programFlag, err)
-	}
-	b, err := backendNamed(p.Backend)
-	if err != nil {
-		t.Fatal(err)
-	}
-	for _, f := range p.Faults {
-		if !slices.ContainsFunc(b.target().Faults, func(k workload.FaultKind) bool { return k.Name == f.Do }) {
-			t.Fatalf("the backend %s has no fault %q", b.name, f.Do)
-		}
-	}
+	p.Seed = cmp.Or(*seedFlag, p.Seed)
 	r := runAndCollect(t, b, p, detail(*logFlag))
 	fmt.Println(uuid.ReplaceAllString(strings.Join(r.log, "\n"), "$1"))
 	for _, v := range r.violations {
@@ -49,14 +39,40 @@ func TestReplay(t *testing.T) {
 	}
 }
 
+// readProgram returns a saved program and its backend.
+func readProgram(path string) (*backend, *workload.Program, error) {
+	text, err := os.ReadFile(path)
+	if err != nil {
+		return nil, nil, err
+	}
+	p, err := workload.Parse(text)
+	if err != nil {
+		return nil, nil, fmt.Errorf("%s: %w", path, err)
+	}
+	b, err := backendNamed(p.Backend)
+	if err != nil {
+		return nil, nil, err
+	}
+	for _, f := range p.Faults {
+		if !slices.ContainsFunc(b.target().Faults, func(k workload.FaultKind) bool { return k.Name == f.Do }) {
+			return nil, nil, fmt.Errorf("the backend %s has no fault %q", b.name, f.Do)
+		}
+	}
+	return b, p, nil
+}
+
 // A replay is of use only if a program runs the same way each time, whether or not it is logged.
 func TestSeedsRepeat(t *testing.T) {
 	if !repeatable {
 		t.Skip("it needs the overlay: use make test-sim")
 	}
+	seeds := uint64(15)
+	if testing.Short() {
+		seeds /= shortDivisor
+	}
 	for _, b := range chosenBackends(t) {
 		target := b.target()
-		for seed := range uint64(15) {
+		for seed := range seeds {
 			p := workload.Generate(target, seed)
 			silent := runAndCollect(t, b, p, logNothing)
 			first := runAndCollect(t, b, p, logMessages)

@@ -23,6 +23,7 @@ var (
 	fromFlag     = flag.Uint64("from", 0, "the first seed of TestSearch (default: from the clock)")
 	forFlag      = flag.Duration("for", 0, "how long TestSearch runs")
 	firstFlag    = flag.Bool("first", false, "end TestSearch at its first failure")
+	saveFlag     = flag.String("save", "", "let TestSearch look for a program that fails under many seeds, and write it to this file")
 	withFlag     = flag.String("with", "", "skip the programs that lack this operation or fault")
 	outFlag      = flag.String("out", "", "the directory for failing programs (default: the temporary directory)")
 	shrinkFlag   = flag.Duration("shrink", 30*time.Second, "how long a failing program is shrunk")
@@ -45,11 +46,18 @@ var fixedSeeds = map[string]uint64{
 	"redlock-memory": 500, "redlock-redis": 40,
 }
 
+// shortDivisor is by how much -short divides fixedSeeds.
+const shortDivisor = 5
+
 func TestFixedSeeds(t *testing.T) {
 	for _, b := range chosenBackends(t) {
 		t.Run(b.name, func(t *testing.T) {
 			s := newSearch(b)
-			for seed := range fixedSeeds[b.name] {
+			seeds := fixedSeeds[b.name]
+			if testing.Short() {
+				seeds /= shortDivisor
+			}
+			for seed := range seeds {
 				s.try(t, seed+1)
 			}
 			t.Log(s)
@@ -74,7 +82,7 @@ func TestSearch(t *testing.T) {
 	for end := time.Now().Add(*forFlag); ; {
 		s := slices.MinFunc(searches, func(a, b *search) int { return cmp.Compare(a.took, b.took) })
 		s.try(t, from+s.seeds)
-		if time.Now().After(end) || *firstFlag && t.Failed() {
+		if time.Now().After(end) || *firstFlag && t.Failed() || s.savedFailures >= reliableFailures {
 			break
 		}
 	}
@@ -106,6 +114,8 @@ type search struct {
 	calls, requests int
 	took            time.Duration  // without shrinking
 	failures        map[string]int // by check
+	waited, excused time.Duration  // see workload.Waiting
+	savedFailures   int            // under how many seeds the program fails that -save has written
 }
 
 func newSearch(b *backend) *search {
@@ -113,8 +123,9 @@ func newSearch(b *backend) *search {
 }
 
 func (s *search) String() string {
-	return fmt.Sprintf("%s: %d seeds, %d calls and %d requests in %v; failures: %v", s.backend.name, s.seeds, s.calls,
-		s.requests, s.took.Round(time.Millisecond), s.failures)
+	return fmt.Sprintf("%s: %d seeds, %d calls and %d requests in %v; %.0f %% of the waiting time excused; failures: %v",
+		s.backend.name, s.seeds, s.calls, s.requests, s.took.Round(time.Millisecond),
+		100*float64(s.excused)/float64(max(s.waited, 1)), s.failures)
 }
 
 // try runs the program of a seed, and reports it if it fails.
@@ -128,6 +139,8 @@ func (s *search) try(t *testing.T, seed uint64) {
 	}
 	r := runAndCollect(t, s.backend, p, logNothing)
 	s.calls += r.calls
+	s.waited += r.waited
+	s.excused += r.excused
 	s.requests += r.requests
 	s.took += time.Since(began)
 	if len(r.violations) == 0 {
@@ -135,6 +148,11 @@ func (s *search) try(t *testing.T, seed uint64) {
 	}
 	v := r.violations[0]
 	s.failures[v.Check]++
+	if *saveFlag != "" {
+		p, _ = s.shrink(t, p, v)
+		s.saveIfBest(t, p)
+		return
+	}
 	if s.failures[v.Check] <= *reportsFlag {
 		s.report(t, p, v)
 		return
@@ -145,6 +163,15 @@ func (s *search) try(t *testing.T, seed uint64) {
 // report shrinks and saves a program that has the violation v.
 func (s *search) report(t *testing.T, p *workload.Program, v workload.Violation) {
 	seed := p.Seed
+	p, v = s.shrink(t, p, v)
+	dir := cmp.Or(*outFlag, os.TempDir())
+	path := filepath.Join(dir, fmt.Sprintf("%s-%s-%d.json", s.backend.name, v.Check, seed))
+	writeProgram(t, path, p)
+	t.Errorf("VIOLATION: %s, seed %d: %v\n%v\nmake replay PROGRAM=%s", s.backend.name, seed, v, p, path)
+}
+
+// shrink returns a smaller program that fails the same check as v, and its violation.
+func (s *search) shrink(t *testing.T, p *workload.Program, v workload.Violation) (*workload.Program, workload.Violation) {
 	ctx, cancel := context.WithTimeout(t.Context(), *shrinkFlag)
 	defer cancel()
 	p = workload.Shrink(ctx, p, func(smaller *workload.Program) bool {
@@ -155,12 +182,13 @@ func (s *search) report(t *testing.T, p *workload.Program, v workload.Violation)
 		v = found[0]
 		return true
 	})
-	dir := cmp.Or(*outFlag, os.TempDir())
-	path := filepath.Join(dir, fmt.Sprintf("%s-%s-%d.json", s.backend.name, v.Check, seed))
+	return p, v
+}
+
+func writeProgram(t *testing.T, path string, p *workload.Program) {
 	if err := os.WriteFile(path, []byte(p.String()+"\n"), 0o666); err != nil {
 		t.Error(err)
 	}
-	t.Errorf("VIOLATION: %s, seed %d: %v\n%v\nmake replay PROGRAM=%s", s.backend.name, seed, v, p, path)
 }
 
 // collectEvery is how many bytes the runs may allocate between two garbage collections.

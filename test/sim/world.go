@@ -59,6 +59,7 @@ const (
 type result struct {
 	violations      []workload.Violation
 	calls, requests int
+	waited, excused time.Duration // see workload.Waiting
 	log             []string
 }
 
@@ -77,6 +78,7 @@ func run(t *testing.T, b *backend, p *workload.Program, level detail) (r result)
 		if history != nil {
 			r.violations = slices.Concat(workload.Check(history), w.checkHolds(history), leaks)
 			r.calls = len(history.Calls)
+			r.waited, r.excused = workload.Waiting(history)
 		}
 	}()
 	stop := seedRuntime(p.Seed)

@@ -69,6 +69,27 @@ func (a *analysis) excuse(name string, notice time.Duration) spans {
 	return excused
 }
 
+// Waiting returns for how long callers waited for each name, in total, and for how much of that time the name had an
+// excuse to be unavailable. The checks of progress say nothing about that part.
+func Waiting(h *History) (waited, excused time.Duration) {
+	if h.Aborted != nil {
+		return 0, 0
+	}
+	a := analyze(h)
+	for _, name := range a.names {
+		var wanted spans
+		for _, c := range a.calls[name] {
+			if !c.tries() && c.Attaches == nil && c.Step.Do != "schedule" {
+				wanted = append(wanted, span{c.Began, min(c.Answered, c.waiting().to)})
+			}
+		}
+		total := wanted.length()
+		waited += total
+		excused += total - wanted.without(a.excuses[name]).length()
+	}
+	return waited, excused
+}
+
 // expiryBegins returns from when the time of a hold counts, if it was abandoned at a moment. Where the server has no
 // expiry, a waiter counts from its first sight of the hold, which an outage delays: see docs/kubernetes.md.
 func (a *analysis) expiryBegins(abandoned Moment) Moment {

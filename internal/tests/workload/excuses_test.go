@@ -378,3 +378,12 @@ func TestShortWaitMayEndInAPauseForRenewals(t *testing.T) {
 		expect(t, h, "false-busy", afterPause)
 	}
 }
+
+func TestWaitingCountsExcusedTime(t *testing.T) {
+	h := record(t, Step{Do: "lock", Locks: []Lock{{Kind: Exclusive, Name: mutexName}}, Work: 4 * second, MoreCallers: 1})
+	h.Disturbances = []*Disturbance{{Effect: Unreachable, From: 3 * time.Second, To: 4 * time.Second}}
+	waited, excused := Waiting(h)
+	if waited.Round(time.Second) != 4*time.Second || excused.Round(time.Second) != time.Second {
+		t.Errorf("%v of %v are excused, want 1s of 4s", excused, waited)
+	}
+}

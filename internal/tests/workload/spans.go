@@ -17,6 +17,14 @@ type spans []span
 
 func (all spans) overlaps(s span) bool { return slices.ContainsFunc(all, s.overlaps) }
 
+// length returns the time that the set covers.
+func (all spans) length() (total time.Duration) {
+	for _, s := range all.merged() {
+		total += s.length()
+	}
+	return total
+}
+
 // merged returns the same set as disjoint spans in order.
 func (all spans) merged() spans {
 	var merged spans
