@@ -10,7 +10,7 @@ OUTSIDE    = tools test/orm test/clientgo test/sim
 export PAWL_SERVERS ?= $(HOME)/.cache/pawl/servers
 FUZZTIME  ?= 10000x
 SIMTIME   ?= 10m
-# More flags for go test. If tests miss their timeouts on a slow machine, try -p=2.
+# More flags for go test. If tests miss their timeouts on a slow machine, try -p=1.
 TESTFLAGS ?=
 
 GROUP      = bin/testgroup $@ $(TESTFLAGS)

@@ -3,20 +3,20 @@ package main
 // groups are the tests of the make targets with these names. The Makefile says which tier has which group.
 var groups = map[string][]step{
 	"test": {
-		{noRetry: true, omit: "TestMetricsPassPromtool", packages: `./... ./test/sqlite ./cronlock/... ./admin
+		{noServers: true, omit: "TestMetricsPassPromtool", packages: `./... ./test/sqlite ./cronlock/... ./admin
 			./cmd/pawl/internal/cli ./cmd/pawl/internal/console ./cmd/pawl/internal/top`},
-		{noRetry: true, module: "test/sim", packages: ".", run: "TestRedisModelConforms"},
-		{noRetry: true, packages: "./cmd/pawl ./cmd/pawl/internal/seckill",
+		{noServers: true, module: "test/sim", packages: ".", run: "TestRedisModelConforms"},
+		{noServers: true, packages: "./cmd/pawl ./cmd/pawl/internal/seckill",
 			run: "TestScripts TestCrowdLosesNoUpdate TestSaleWithoutOneBuyerTooMany TestVerdicts TestBadFlags"},
 	},
 
 	// The other groups of make check.
-	"test-tools": {{noRetry: true, module: "tools", packages: "./..."}},
-	"test-docs":  {{noRetry: true, packages: "./cmd/pawl", run: docTests}},
+	"test-tools": {{noServers: true, module: "tools", packages: "./..."}},
+	"test-docs":  {{noServers: true, packages: "./cmd/pawl", run: docTests}},
 	"test-conformance": {{run: "TestConformance TestClient", omit: "TestConformance/PgBouncer",
 		packages: "./redislock ./redislock/goredis ./sqllock/integration/server ./etcdlock ./etcdlock/integration/client ./zklock"}},
-	"race-core":      {{noRetry: true, race: true, packages: ". ./internal/tests/spec ./memlock ./redlock ./fence ./idempotency"}},
-	"test-sim-short": {{noRetry: true, maySkip: true, module: "test/sim", packages: ".", flags: "-short", omit: notSimulations}},
+	"race-core":      {{noServers: true, race: true, packages: ". ./internal/tests/spec ./memlock ./redlock ./fence ./idempotency"}},
+	"test-sim-short": {{noServers: true, maySkip: true, module: "test/sim", packages: ".", flags: "-short", omit: notSimulations}},
 	"compat-latest": {{packages: "./test/compat", flags: "-base=latest",
 		run: "TestAPI TestCommand TestProcesses TestGuards", omit: "TestProcesses/(kubernetes|s3)"}},
 
@@ -53,25 +53,25 @@ var groups = map[string][]step{
 	},
 	"test-command": {{packages: "./cmd/pawl ./cmd/pawl/bench/... ./cmd/pawl/internal/... ./admin ./test/page", omit: docTests}},
 	"test-programs": {
-		{noRetry: true, packages: "./otel ./pawlvet/..."},
+		{noServers: true, packages: "./otel ./pawlvet/..."},
 		{packages: "./examples/... ./test/cron ./test/metrics ./test/pitfalls ./test/programs ./test/traces"},
 	},
 	"test-checkers": {{packages: "./test/faults ./test/bench"}},
-	"test-sim":      {{noRetry: true, maySkip: true, module: "test/sim", packages: "./..."}},
+	"test-sim":      {{noServers: true, maySkip: true, module: "test/sim", packages: "./..."}},
 	"compat":        {{packages: "./test/compat"}},
-	"test-install":  {{noRetry: true, packages: "./test/install"}},
+	"test-install":  {{noServers: true, packages: "./test/install"}},
 	// The workspace has new versions of the client libraries. Each module by itself requires the oldest that it supports.
 	"test-oldest": {
 		{module: "redislock/goredis", packages: "./...", omit: ".*Conformance.* .*Client.*"},
 		{module: "sqllock", packages: "./integration/server", run: "TestConformance"},
 		{module: "etcdlock", packages: ".", run: "TestConformance"},
 		{module: "s3lock", packages: "./integration/conda", run: "TestSeaweedFS/(Probe|Errors|Responses|Cleanup|Pages|Rotation|Race)"},
-		{noRetry: true, module: "admin", packages: "./..."},
-		{noRetry: true, module: "cronlock", packages: "./..."},
-		{noRetry: true, module: "otel", packages: "./..."},
+		{noServers: true, module: "admin", packages: "./..."},
+		{noServers: true, module: "cronlock", packages: "./..."},
+		{noServers: true, module: "otel", packages: "./..."},
 	},
 	// With race-core, these three have all code with goroutines, over one server of each kind.
-	"race-library": {{noRetry: true, race: true, packages: `./driver/... ./internal/client/... ./internal/command/... ./internal/drivers/...
+	"race-library": {{noServers: true, race: true, packages: `./driver/... ./internal/client/... ./internal/command/... ./internal/drivers/...
 		./internal/outcome ./internal/task ./internal/tests/testkit ./internal/tests/workload ./filelock ./fence/guardtest
 		./fence/sqltx ./cronlock/... ./admin ./otel`}},
 	"race-servers": {{race: true, packages: `./redislock ./redislock/internal/... ./redislock/goredis ./redislock/integration/plain

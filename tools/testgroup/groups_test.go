@@ -178,7 +178,7 @@ func TestEveryGroupIsADocumentedTarget(t *testing.T) {
 
 func TestFirstTierRepeatsAndSkipsNothing(t *testing.T) {
 	for _, s := range groups["test"] {
-		if !s.noRetry || s.maySkip {
+		if !s.noServers || s.maySkip {
 			t.Errorf("make test may repeat or skip a test of %s", s.packages)
 		}
 	}

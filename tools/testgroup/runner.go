@@ -61,7 +61,7 @@ func (r *runner) runStep(s step) error {
 	if err != nil {
 		return err
 	}
-	if !s.noRetry {
+	if !s.noServers {
 		if err := r.repeat(s, got); err != nil {
 			return err
 		}

@@ -42,7 +42,7 @@ func TestOutcomeOfAGroup(t *testing.T) {
 		{name: "timeout in a selected subtest", statement: timeout, step: step{run: "TestFl.*/sub"},
 			passes: true, repeated: true, want: "2 passed, 0 failed"},
 		{name: "timeout twice", statement: `os.Remove("ran"); ` + timeout, repeated: true, want: "1 passed, 2 failed"},
-		{name: "timeout without a server", statement: timeout, step: step{noRetry: true}, want: "no reply within 5s"},
+		{name: "timeout without a server", statement: timeout, step: step{noServers: true}, want: "no reply within 5s"},
 		{name: "timeout that ends the run", statement: timeout, flags: []string{"-failfast"}, want: "0 passed"},
 		{name: "provoked violation", statement: `t.Log("VIOLATION: two holders")`, passes: true, want: "3 passed"},
 		{name: "violation", statement: `t.Error("VIOLATION: two holders")`, want: "FAILED: flaky TestFlaky/sub"},

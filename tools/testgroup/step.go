@@ -1,9 +1,11 @@
 package main
 
 import (
+	"fmt"
 	"os"
 	"os/exec"
 	"regexp"
+	"runtime"
 	"strings"
 )
 
@@ -17,8 +19,8 @@ type step struct {
 	flags    string // of go test
 	env      string // NAME=VALUE, in which variables are expanded
 
-	noRetry bool // the tests use no server
-	maySkip bool // some tests need a flag, or a certain release of Go
+	noServers bool // so a failure is never repeated
+	maySkip   bool // some tests need a flag, or a certain release of Go
 }
 
 // command returns a go command in the step's module.
@@ -42,9 +44,12 @@ func (s step) command(verb string, args ...string) *exec.Cmd {
 
 // testArgs returns the arguments of go test.
 func (s step) testArgs() []string {
-	// -count=1, because the test cache does not see servers, nor files outside the module of a test. Four packages at
-	// a time keep two processors busy. go vet is a target of its own.
-	args := []string{"-json", "-count=1", "-p=4", "-vet=off", "-timeout=25m"}
+	// -count=1, because the test cache does not see servers, nor files outside the module of a test. go vet is a
+	// target of its own.
+	args := []string{"-json", "-count=1", "-vet=off", "-timeout=25m"}
+	if s.noServers { // Many of these tests sleep. A package with servers keeps a processor busy, as go test assumes.
+		args = append(args, fmt.Sprint("-p=", 2*runtime.GOMAXPROCS(0)))
+	}
 	args = append(args, strings.Fields(s.packages)...)
 	if s.run != "" {
 		args = append(args, "-run="+expression(s.run))
