@@ -17,6 +17,16 @@ var patches = []patch{
 	{"runtime/select.go", "cheaprandn(uint32(norder + 1))", "simrand() % uint32(norder+1)"},
 	{"runtime/time.go", "t.rand = cheaprand()", "t.rand = simrand()"},
 
+	// If two cases of a select wait for one channel, an unstable sort by address decides which one wakes. Sort stably.
+	before("runtime/select.go", "\t// lock all the channels involved in the select\n", `	for n, casei := range pollorder {
+		i := n
+		for ; i > 0 && scases[lockorder[i-1]].c.sortkey() > scases[casei].c.sortkey(); i-- {
+			lockorder[i] = lockorder[i-1]
+		}
+		lockorder[i] = casei
+	}
+`),
+
 	// Preemption depends on real time. The seed decides instead which goroutine runs next, and at which mutexes.
 	after("runtime/proc.go", "func retake(now int64) uint32 {\n",
 		"\tif simforbidsPreemption(now) {\n\t\treturn 0\n\t}\n"),
