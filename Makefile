@@ -22,7 +22,7 @@ DOCS       = $(if $(filter Linux,$(shell uname)),test-docs)
 CHECK      = test test-tools lint $(DOCS) test-conformance race-core test-sim-short compat-latest
 RELEASE    = test-redis test-redis-versions test-sql test-mysql test-orm interop-shedlock test-etcd test-zookeeper \
 	test-records test-command test-docs test-programs test-checkers test-sim reverts compat test-install test-oldest \
-	race-library race-servers race-command vet-systems fuzz torture-short bench-counts
+	race-library race-servers race-command vet-systems fuzz torture-short torture-crashes bench-counts
 
 # Tests in real time must not run beside other targets.
 .NOTPARALLEL:
@@ -136,20 +136,24 @@ replay: bin/simoverlay
 	@test -f '$(PROGRAM)' || { echo 'name a saved program: make replay PROGRAM=FILE'; exit 1; }
 	$(SIM) -v -run '^TestReplay$$' . -program $(abspath $(PROGRAM)) $(SIMFLAGS)
 
-# Puts known faults back, one at a time, and fails unless the simulator finds each. PATCHES names some of them.
+# Puts known faults back, one at a time, and fails unless a saved program finds each. PATCHES names some of them.
 reverts: bin/simoverlay
 	scripts/reverts.sh $(SIMTIME) $(PATCHES)
 
 ## Torture runs and benchmarks
 
-# The guarantees, shown by breaking things: every backend and fault, in about half an hour; writes the table in docs/guarantees.md.
+# Every fault on every backend; writes the table in docs/guarantees.md. Trials side by side would be inconclusive.
 torture: deps deps-conda
-	go run ./test/faults -seed 1 -duration 10s -pairs 2 -parallel 3 -table docs/guarantees.md
+	go run ./test/faults -seed 1 -duration 10s -pairs 2 -parallel 1 -table docs/guarantees.md
 
-# A minute of it, always the same faults.
+# Killed and paused clients, and a killed server, on every backend.
+torture-crashes: deps deps-conda
+	go run ./test/faults -seed 1 -duration 6s -parallel 1 -faults "client killed,client paused,server killed"
+
+# A few minutes of it, always the same faults.
 torture-short: deps-servers
-	go run ./test/faults -seed 1 -duration 6s -parallel 3 -backend redis,postgres,etcd \
-		-faults "client killed,hooks blocked,host vanished,maxmemory,address moved"
+	go run ./test/faults -seed 1 -duration 6s -parallel 1 -backend redis,postgres,etcd \
+		-faults "overload,client killed,hooks blocked,host vanished,maxmemory,address moved"
 
 # One hot key and many held leases on Redis, beside other libraries, in one run of a minute.
 bench:
