@@ -30,7 +30,7 @@ func TestWorkersAreReusedUntilTheirIdleTimeout(t *testing.T) {
 		wantGoroutines(t, &g, 2, "after a function that found none")
 		time.Sleep(time.Minute + time.Second - 1)
 		wantGoroutines(t, &g, 2, "just before the idle timeout")
-		time.Sleep(1)
+		time.Sleep(time.Nanosecond)
 		wantGoroutines(t, &g, 0, "at the idle timeout")
 	})
 }
