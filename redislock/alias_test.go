@@ -41,7 +41,6 @@ var (
 		TryAll(context.Context, []driver.Place) ([]driver.Grant, error)
 	} = (*redislock.Driver)(nil)
 
-	//lint:ignore SA1019 NoScripts is released
 	_ = redislock.Options{Prefix: "", Fenced: true, Replicas: 1, NoMessages: true, NoMerging: true, NoScripts: true, Logger: nil}
 	_ = plain.Options{Prefix: "", SpringRegistry: "", Fenced: true, NoMessages: true, NoMerging: true, Logger: nil}
 )
