@@ -148,7 +148,7 @@ torture: deps deps-conda
 
 # Killed and paused clients, and a killed server, on every backend.
 torture-crashes: deps deps-conda
-	go run ./test/faults -seed 1 -duration 6s -parallel 1 -faults "client killed,client paused,server killed"
+	go run ./test/faults -seed 1 -duration 6s -parallel 1 -faults "client killed,client paused,server restarted"
 
 # A few minutes of it, always the same faults.
 torture-short: deps-servers
