@@ -47,7 +47,8 @@ const (
 // Driver keeps locks in an etcd cluster, with the keys of etcd's package concurrency. It is safe for concurrent use.
 type Driver struct {
 	client       *clientv3.Client
-	urlEndpoints []string // if Open made the client, which the driver then owns; else nil
+	urlEndpoints []string       // if Open made the client, which the driver then owns; else nil
+	auth         *authenticator // likewise
 	opts         Options
 	kv           pb.KVClient
 	leases       *leasePool
@@ -104,6 +105,7 @@ func (d *Driver) Close() error {
 	}
 	d.life.Wait()
 	if d.urlEndpoints != nil {
+		d.auth.stop()
 		d.client.Close()
 	}
 	return nil

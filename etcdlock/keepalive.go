@@ -9,8 +9,8 @@ import (
 	"github.com/pawl-lock/pawl/driver"
 )
 
-// maxIdleStreams limits the keepalive streams that are kept for reuse. With authentication, each new stream costs the
-// cluster a login.
+// maxIdleStreams limits the keepalive streams that are kept for reuse. A caller's client that has a password logs in
+// for each new stream.
 const maxIdleStreams = 4
 
 type keepAliveStream struct {
@@ -22,7 +22,13 @@ type keepAliveStream struct {
 func (p *leasePool) keepAlive(ctx context.Context, l *lease) error {
 	sent := driver.Now()
 	r, _, err := send(ctx, p.d, func(ctx context.Context) (*pb.LeaseKeepAliveResponse, error) {
-		return p.sendKeepAlive(ctx, l.id)
+		// A stream keeps the token with which it was opened. That of each idle stream, and of one new one, may have expired.
+		for refused := 0; ; refused++ {
+			r, err := p.sendKeepAlive(ctx, l.id)
+			if !tokenRefused(err) || refused > maxIdleStreams {
+				return r, err
+			}
+		}
 	})
 	switch {
 	case err != nil:

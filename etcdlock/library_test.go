@@ -86,13 +86,14 @@ func TestLibraryErrorsOfUnsentRequestsAreRecognized(t *testing.T) {
 	}
 }
 
-func TestLibraryLogsInUntilItsTimeoutAndHidesTheCause(t *testing.T) {
+func TestLibraryRetriesUntilItsTimeoutAndHidesTheCause(t *testing.T) {
 	t.Parallel()
-	client, err := clientv3.New(clientv3.Config{Endpoints: []string{"http://" + unusedAddr(t)}, Username: "a",
-		Password: "b", DialTimeout: 300 * time.Millisecond, Logger: zap.NewNop()})
+	client := newLibraryClient(t, clientv3.Config{Endpoints: []string{"http://" + unusedAddr(t)}})
+	ctx, cancel := context.WithTimeout(t.Context(), 300*time.Millisecond)
+	defer cancel()
+	_, err := client.Get(ctx, "a")
 	if err == nil {
-		client.Close()
-		t.Fatal("a client can be created before it logs in: see connect")
+		t.Fatal("a read without a server has succeeded")
 	}
 	if strings.Contains(err.Error(), "refused") {
 		t.Errorf("the error names the cause (%v): see probe", err)

@@ -27,7 +27,7 @@ import (
 //
 // The default port is 2379. The prefix and a slash are put before every name: with /locks, the name "a" is the lock that
 // other clients call "locks/a". [Options.Prefix] follows it. ca replaces the system's certificate authorities; cert and
-// key are the client's certificate.
+// key are the client's certificate. The files are read again for each new connection.
 //
 // Open sends one linearizable read. It fails without a quorum, with wrong credentials, and if the user may not read the
 // keys. ctx bounds only Open, which takes 10 s at most. No error contains the password.
@@ -46,7 +46,8 @@ func Open(ctx context.Context, rawURL string, opts *Options) (*Driver, error) {
 	cfg.Context = life
 	stop := context.AfterFunc(ctx, end)
 	names := newResolver(life, cfg.Endpoints)
-	client, err := connect(ctx, cfg, names)
+	auth := takeCredentials(&cfg)
+	client, err := connect(ctx, cfg, names, auth)
 	if err != nil {
 		end()
 		return nil, fmt.Errorf("etcd at %s: %w", endpoints, driverkit.OpenError(ctx, openError(ctx, err)))
@@ -55,6 +56,7 @@ func Open(ctx context.Context, rawURL string, opts *Options) (*Driver, error) {
 	o.Prefix = prefix + o.Prefix
 	d := New(client, &o)
 	d.urlEndpoints = cfg.Endpoints
+	d.auth = auth
 	err = d.life.ConfigErr
 	if err == nil {
 		count := &pb.RangeRequest{Key: []byte(rangeStart(o.Prefix)), RangeEnd: []byte(rangeEnd(o.Prefix)), CountOnly: true}
@@ -89,23 +91,22 @@ func openError(ctx context.Context, err error) error {
 	return translate(ctx, err)
 }
 
-// connect returns a client whose endpoints have passed the probe.
-func connect(ctx context.Context, cfg clientv3.Config, names *resolver) (*clientv3.Client, error) {
-	anonymous := cfg
-	anonymous.Username, anonymous.Password = "", "" // do not send them to an unknown server
-	client, err := names.newClient(anonymous)
+// connect returns a client that has logged in. The probe comes first, so that no unknown server gets the password.
+func connect(ctx context.Context, cfg clientv3.Config, names *resolver, auth *authenticator) (*clientv3.Client, error) {
+	client, err := names.newClient(cfg)
 	if err != nil {
 		return nil, err
 	}
-	err = probe(ctx, client)
-	if err == nil && cfg.Username == "" {
-		return client, nil
-	}
-	client.Close()
-	if err != nil {
+	if err := probe(ctx, client); err != nil {
+		client.Close()
 		return nil, err
 	}
-	return names.newClient(cfg) // The library logs in only when it creates a client.
+	if err := auth.start(ctx, client); err != nil {
+		auth.stop()
+		client.Close()
+		return nil, err
+	}
+	return client, nil
 }
 
 // probe checks that the endpoints are etcd servers. The client itself would retry until ctx ends, and not say why.
@@ -153,10 +154,11 @@ func parseURL(raw string) (clientv3.Config, string, error) {
 	case (u.User == "") != (u.Password == ""):
 		return cfg, "", invalid("the URL names a user or a password but not both")
 	case u.Scheme == "etcds":
-		cfg.TLS, err = storeurl.TakeTLS(u.Params)
+		config, err := storeurl.TakeTLS(u.Params)
 		if err != nil {
 			return cfg, "", fmt.Errorf("etcdlock: %w", err)
 		}
+		cfg.DialOptions = append(cfg.DialOptions, grpc.WithTransportCredentials(newReloadingTLS(config)))
 	case u.Params.Has("ca") || u.Params.Has("cert") || u.Params.Has("key"):
 		return cfg, "", invalid("the URL names certificates, but not TLS: its scheme should be etcds")
 	}

@@ -50,14 +50,21 @@ func send[T response](ctx context.Context, d *Driver, request func(context.Conte
 		return resp, err
 	}
 	if members := len(d.client.Endpoints()); members > 1 {
-		return sendHedged(ctx, d, members, checked)
+		return sendHedged(ctx, hedging{members, hedgeDelay, d.translate}, checked)
 	}
 	resp, err = checked(ctx)
 	err = d.translate(ctx, err)
 	return resp, mayBeInFlight(err), err
 }
 
-func sendHedged[T response](ctx context.Context, d *Driver, members int, request func(context.Context) (T, error)) (
+// hedging says how sendHedged sends the copies of a request.
+type hedging struct {
+	members   int
+	delay     time.Duration // before the second copy
+	translate func(context.Context, error) error
+}
+
+func sendHedged[T any](ctx context.Context, h hedging, request func(context.Context) (T, error)) (
 	resp T, inFlight bool, err error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -66,7 +73,7 @@ func sendHedged[T response](ctx context.Context, d *Driver, members int, request
 		err  error
 	}
 	results := make(chan result, maxHedged)
-	delay := hedgeDelay
+	delay := h.delay
 	next := time.NewTimer(0)
 	defer next.Stop()
 	for sent, pending := 0, 0; ; {
@@ -87,21 +94,21 @@ func sendHedged[T response](ctx context.Context, d *Driver, members int, request
 			if r.err == nil {
 				return r.resp, inFlight || pending > 0, nil
 			}
-			failed := d.translate(ctx, r.err)
+			failed := h.translate(ctx, r.err)
 			if err == nil || notApplied(err) {
 				err = failed
 			}
 			inFlight = inFlight || mayBeInFlight(failed)
 			switch retry := tryAnotherMember(r.err); {
-			case retry && sent < members:
+			case retry && sent < h.members:
 				next.Reset(0)
-			case retry && sent < 2*members: // all have refused once, but a leader may be elected soon
+			case retry && sent < 2*h.members: // all have refused once, but a leader may be elected soon
 			case pending == 0:
 				return resp, inFlight, err
 			}
 		case <-ctx.Done():
 			if err == nil || (notApplied(err) && pending > 0) {
-				err = d.translate(ctx, ctx.Err())
+				err = h.translate(ctx, ctx.Err())
 			}
 			return resp, inFlight || pending > 0, err
 		}

@@ -71,7 +71,7 @@ func usesProxy(endpoint string) bool {
 	return proxy != nil
 }
 
-// newClient returns a client that connects through r. It replaces r's previous client.
+// newClient returns a client that connects through r.
 func (r *resolver) newClient(cfg clientv3.Config) (*clientv3.Client, error) {
 	if len(r.hosts) > 0 {
 		cfg.Endpoints = r.expandedEndpoints()

@@ -3,6 +3,7 @@ package zklock
 import (
 	"cmp"
 	"context"
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"strings"
@@ -25,7 +26,7 @@ import (
 //
 // User and password are digest credentials. Nodes that are created with them can be read and deleted by that user only,
 // unless acl=open or [Options.ACL] says otherwise. ca replaces the system's certificate authorities; cert and key are the
-// client's certificate, which ZooKeeper requires by default.
+// client's certificate, which ZooKeeper requires by default. The files are read again for each new connection.
 //
 // Open blocks until it has a session and has read the root. ctx bounds only Open; if it ends, the error says for each
 // server why it granted no session. No error contains the password.
@@ -46,12 +47,12 @@ func Open(ctx context.Context, rawURL string, opts *Options) (*Driver, error) {
 		return fail(context.Cause(ctx))
 	}
 	d.servers = servers
-	d.session, err = session.Connect(session.Config{Servers: servers, Timeout: o.SessionTimeout, TLS: o.TLS,
+	d.session, err = session.Connect(session.Config{Servers: servers, Timeout: o.SessionTimeout, TLS: credentials.tls,
 		ACL: d.opts.ACL, OnExpired: d.onSessionExpired})
 	if err != nil {
 		return fail(err)
 	}
-	if err := d.authenticate(ctx, credentials); err != nil {
+	if err := d.authenticate(ctx, credentials.digest); err != nil {
 		if ctx.Err() != nil {
 			err = errors.Join(err, d.session.Diagnose())
 		}
@@ -72,11 +73,17 @@ func (d *Driver) authenticate(ctx context.Context, credentials string) error {
 	return err
 }
 
-// parseURL applies a URL to o, and returns its servers and digest credentials. Its errors do not repeat the URL.
-func parseURL(rawURL string, o *Options) (servers []string, credentials string, err error) {
+// identity is how a client and its servers authenticate each other.
+type identity struct {
+	digest string             // user:password, or empty
+	tls    func() *tls.Config // nil: no TLS
+}
+
+// parseURL applies a URL to o, and returns its servers and credentials. Its errors do not repeat the URL.
+func parseURL(rawURL string, o *Options) (servers []string, credentials identity, err error) {
 	u, err := storeurl.Parse(rawURL)
 	if err != nil {
-		return nil, "", fmt.Errorf("zklock: %w", err)
+		return nil, identity{}, fmt.Errorf("zklock: %w", err)
 	}
 	port, secure := "2181", u.Scheme == "zookeepers" || u.Scheme == "zks"
 	if secure {
@@ -85,38 +92,41 @@ func parseURL(rawURL string, o *Options) (servers []string, credentials string, 
 	servers = u.Addresses(port)
 	switch {
 	case !secure && u.Scheme != "zookeeper" && u.Scheme != "zk", len(servers) == 0:
-		return nil, "", invalid("write zookeeper://[user:password@]host[:port][,host[:port]…][/root]")
+		return nil, identity{}, invalid("write zookeeper://[user:password@]host[:port][,host[:port]…][/root]")
 	case (u.User == "") != (u.Password == ""):
-		return nil, "", invalid("the URL has a user or a password, but not both")
+		return nil, identity{}, invalid("the URL has a user or a password, but not both")
 	case u.User != "":
-		credentials = u.User + ":" + u.Password
+		credentials.digest = u.User + ":" + u.Password
 	}
 	o.Root = cmp.Or(u.Path, o.Root)
 	o.SessionTimeout = cmp.Or(o.SessionTimeout, 30*time.Second)
 	if t := u.Take("timeout"); t != "" {
 		o.SessionTimeout, err = storeurl.ParseDuration(t)
 		if err != nil {
-			return nil, "", invalid("the URL's timeout is a duration such as 30s, not %q", t)
+			return nil, identity{}, invalid("the URL's timeout is a duration such as 30s, not %q", t)
 		}
 	}
 	if o.SessionTimeout < time.Millisecond {
-		return nil, "", invalid("a session timeout of %v is below 1ms: is a unit missing?", o.SessionTimeout)
+		return nil, identity{}, invalid("a session timeout of %v is below 1ms: is a unit missing?", o.SessionTimeout)
 	}
 	switch acl := u.Take("acl"); {
 	case acl != "" && acl != "open":
-		return nil, "", invalid("the URL's acl can only be open")
-	case len(o.ACL) == 0 && credentials != "" && acl == "":
+		return nil, identity{}, invalid("the URL's acl can only be open")
+	case len(o.ACL) == 0 && credentials.digest != "" && acl == "":
 		o.ACL = zk.AuthACL(zk.PermAll)
 	}
 	if secure {
 		config, err := storeurl.TakeTLS(u.Params)
 		if err != nil {
-			return nil, "", fmt.Errorf("zklock: %w", err)
+			return nil, identity{}, fmt.Errorf("zklock: %w", err)
 		}
-		o.TLS = cmp.Or(o.TLS, config)
+		credentials.tls = config
+	}
+	if o.TLS != nil {
+		credentials.tls = o.TLS.Clone
 	}
 	if err := u.CheckUnused("timeout, acl and, with zookeepers://, ca, cert, key"); err != nil {
-		return nil, "", fmt.Errorf("zklock: %w", err)
+		return nil, identity{}, fmt.Errorf("zklock: %w", err)
 	}
 	return servers, credentials, nil
 }

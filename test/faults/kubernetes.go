@@ -65,7 +65,7 @@ func openKubernetes(rawURL string) (driver.Driver, error) {
 	if err != nil {
 		return nil, err
 	}
-	client := &http.Client{Transport: bearer{u.Take("token"), &http.Transport{TLSClientConfig: config, ForceAttemptHTTP2: true}}}
+	client := &http.Client{Transport: bearer{u.Take("token"), &http.Transport{TLSClientConfig: config(), ForceAttemptHTTP2: true}}}
 	return kubelock.New(client, u.Hosts[0], kubelock.Options{Namespace: kubetest.Namespace, Logger: discard})
 }
 

@@ -20,6 +20,12 @@ import (
 func authCluster(t *testing.T, args ...string) *etcdtest.Cluster {
 	t.Helper()
 	c := etcdtest.Start(t, etcdtest.Options{Args: args})
+	enableAuth(t, c)
+	return c
+}
+
+func enableAuth(t *testing.T, c *etcdtest.Cluster) {
+	t.Helper()
 	raw := c.Client()
 	ctx := t.Context()
 	for _, err := range []error{
@@ -38,7 +44,6 @@ func authCluster(t *testing.T, args ...string) *etcdtest.Cluster {
 			t.Fatal(err)
 		}
 	}
-	return c
 }
 
 func second[T any](_ T, err error) error { return err }

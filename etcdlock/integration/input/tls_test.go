@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/pawl-lock/pawl"
 	"github.com/pawl-lock/pawl/driver"
 	"github.com/pawl-lock/pawl/etcdlock"
 	"github.com/pawl-lock/pawl/etcdlock/etcdtest"
@@ -63,5 +64,27 @@ func TestCorruptedTLSRecord(t *testing.T) {
 	armed.Store(true)
 	if err := d.Release(t.Context(), r.Hold, driver.End{}); driver.Certain(err) {
 		t.Errorf("got %v, want an unknown outcome", err)
+	}
+}
+
+func TestRenewedCertificatesAreUsed(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	cert, key := certtest.Files(t, dir)
+	member := etcdtest.Start(t, etcdtest.Options{}).Members[0]
+	addr := certtest.Relay(t, member.Addr, cert, key)
+	query := "/locks?ca=" + cert + "&cert=" + cert + "&key=" + key
+	locks := pawl.New(suite.Open(t, "etcds://"+addr+query, nil))
+	defer locks.Close()
+	certtest.Files(t, dir)
+	member.Restart()
+	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
+	defer cancel()
+	if err := locks.Mutex("a").Do(ctx, func(context.Context) error { return nil }); err != nil {
+		t.Error(err)
+	}
+	_, err := etcdlock.Open(t.Context(), "etcds://"+strings.Replace(addr, "127.0.0.1", "localhost", 1)+query, nil)
+	if !errors.Is(err, driver.ErrDenied) {
+		t.Errorf("with a certificate for another name: got %v, want ErrDenied", err)
 	}
 }

@@ -2,6 +2,7 @@ package storeurl
 
 import (
 	"crypto/tls"
+	"crypto/x509"
 	"fmt"
 	"net"
 	"net/url"
@@ -13,20 +14,21 @@ import (
 	"github.com/pawl-lock/pawl/internal/drivers/textfile"
 )
 
-// TakeTLS returns the configuration of a verified connection. It removes the parameters from q that name PEM files: ca,
-// the certificate authority (default: the system's), and cert and key, the client certificate.
-func TakeTLS(q url.Values) (*tls.Config, error) {
+// TakeTLS removes the parameters from q that name PEM files: ca, the certificate authority (default: the system's), and
+// cert and key, the client certificate. The function that it returns makes the configuration of one verified
+// connection, from the last good content of the files. It is safe for concurrent use.
+func TakeTLS(q url.Values) (func() *tls.Config, error) {
 	ca, cert, key := q.Get("ca"), q.Get("cert"), q.Get("key")
 	for _, name := range []string{"ca", "cert", "key"} {
 		q.Del(name)
 	}
-	c := &tls.Config{MinVersion: tls.VersionTLS12}
+	var roots func() *x509.CertPool
 	if ca != "" {
 		pem, err := textfile.Read(ca)
 		if err != nil {
 			return nil, fmt.Errorf("%w: ca: %w", driver.ErrInvalid, err)
 		}
-		c.RootCAs, err = textfile.CertPool(pem)
+		roots, err = textfile.FollowCertPool(ca, pem)
 		if err != nil {
 			return nil, fmt.Errorf("%w: ca: the file %s has %w", driver.ErrInvalid, ca, err)
 		}
@@ -34,14 +36,24 @@ func TakeTLS(q url.Values) (*tls.Config, error) {
 	if (cert == "") != (key == "") {
 		return nil, fmt.Errorf("%w: the URL names only one of cert and key", driver.ErrInvalid)
 	}
+	var pair func() *tls.Certificate
 	if cert != "" {
-		pair, err := textfile.ReadKeyPair(cert, key)
+		var err error
+		pair, err = textfile.FollowKeyPair(cert, key)
 		if err != nil {
 			return nil, fmt.Errorf("%w: cert and key: %w", driver.ErrInvalid, err)
 		}
-		c.Certificates = []tls.Certificate{pair}
 	}
-	return c, nil
+	return func() *tls.Config {
+		c := &tls.Config{MinVersion: tls.VersionTLS12}
+		if roots != nil {
+			c.RootCAs = roots()
+		}
+		if pair != nil {
+			c.Certificates = []tls.Certificate{*pair()}
+		}
+		return c
+	}, nil
 }
 
 // Secured adds TLS with certificate verification to the URL of a remote PostgreSQL or MySQL, unless the URL has sslmode

@@ -42,19 +42,6 @@ func KeyPair(cert, key []byte) (tls.Certificate, error) {
 	return pair, err
 }
 
-// ReadKeyPair is [KeyPair] for two files.
-func ReadKeyPair(certPath, keyPath string) (tls.Certificate, error) {
-	cert, err := Read(certPath)
-	if err != nil {
-		return tls.Certificate{}, fmt.Errorf("the certificate: %w", err)
-	}
-	key, err := Read(keyPath)
-	if err != nil {
-		return tls.Certificate{}, fmt.Errorf("the key: %w", err)
-	}
-	return KeyPair(cert, key)
-}
-
 // normalizePEM returns text in a form in which package pem finds its blocks. Its error is a sentence without a subject.
 func normalizePEM(text []byte) ([]byte, error) {
 	text = Decode(text)

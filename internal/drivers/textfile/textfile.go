@@ -192,7 +192,7 @@ func Stray(value string) string {
 // HasByteOrderMark reports whether path is a regular file that begins with the mark of UTF-8 or UTF-16. It is for files
 // that another library reads.
 func HasByteOrderMark(path string) bool {
-	if info, err := os.Stat(path); err != nil || !info.Mode().IsRegular() {
+	if !IsRegular(path) {
 		return false
 	}
 	content, _ := readAll(path) // The library reports a file that cannot be read.

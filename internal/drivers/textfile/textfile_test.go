@@ -97,7 +97,7 @@ func TestPEMAsPeopleSaveIt(t *testing.T) {
 		"indented": func(s string) string { return "  " + strings.ReplaceAll(s, "\n", " \n  ") },
 		"quoted":   func(s string) string { return `"` + strings.TrimSpace(s) + "\"\n" },
 	} {
-		if _, err := ReadKeyPair(write(t, save(cert)), write(t, save(key))); err != nil {
+		if _, err := FollowKeyPair(write(t, save(cert)), write(t, save(key))); err != nil {
 			t.Errorf("%s: %v", name, err)
 		}
 		if _, err := CertPool([]byte(save(cert))); err != nil {

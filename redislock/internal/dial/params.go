@@ -2,7 +2,10 @@ package dial
 
 import (
 	"cmp"
+	"context"
+	"crypto/tls"
 	"fmt"
+	"net"
 	"slices"
 	"strconv"
 	"strings"
@@ -133,8 +136,14 @@ func (t *Target) readTLS(p *params) {
 	if given && !checkHost && !skip {
 		p.fail("ssl_check_hostname", "true, unless ssl_cert_reqs is none")
 	}
-	if config != nil {
-		config.InsecureSkipVerify = skip
-		t.options.TLSConfig = config
+	if config == nil {
+		return
+	}
+	t.options.TLSConfig = config()
+	t.options.TLSConfig.InsecureSkipVerify = skip
+	t.options.DialCtxFn = func(ctx context.Context, addr string, dialer *net.Dialer, _ *tls.Config) (net.Conn, error) {
+		current := config() // The files may have been renewed.
+		current.InsecureSkipVerify = skip
+		return connect(ctx, addr, dialer, current)
 	}
 }

@@ -102,7 +102,8 @@ func openPostgres(location string, u *storeurl.URL) (*sql.DB, string, error) {
 		})
 	}
 	limitDials(&c.Config)
-	return stdlib.OpenDB(*c), fmt.Sprintf("%s/%s", net.JoinHostPort(c.Host, fmt.Sprint(c.Port)), c.Database), nil
+	db := stdlib.OpenDB(*c, stdlib.OptionBeforeConnect(followCertificates(c, u.Params)))
+	return db, fmt.Sprintf("%s/%s", net.JoinHostPort(c.Host, fmt.Sprint(c.Port)), c.Database), nil
 }
 
 // variablePattern matches what can be the name of a system variable, and not the camelCase or hyphenated parameters of

@@ -28,10 +28,10 @@ import (
 
 // Config describes the connection of a Session.
 type Config struct {
-	Servers []string      // "host:port"
-	Timeout time.Duration // the session timeout to request
-	TLS     *tls.Config   // nil: no TLS
-	ACL     []zk.ACL      // of the nodes that the session creates
+	Servers []string           // "host:port"
+	Timeout time.Duration      // the session timeout to request
+	TLS     func() *tls.Config // returns a new one for each connection; nil: no TLS
+	ACL     []zk.ACL           // of the nodes that the session creates
 
 	// OnExpired is called when a server reports that the session has expired, before any request is sent in the next
 	// one. It must not block.

@@ -26,7 +26,7 @@ import (
 // lacks: it resolves host names at each dial, abandons a silent server in time to try another, learns the
 // negotiated session timeout, and recovers when the ensemble was restored with less data.
 type transport struct {
-	tls              *tls.Config
+	tls              func() *tls.Config
 	handshakeTimeout time.Duration
 	lookup           lookupFunc
 	hosts            map[string]*host // by the addresses in servers
@@ -48,7 +48,7 @@ type transport struct {
 	dialed map[string]string // by server: the address at which its latest dial ended
 }
 
-func newTransport(servers []string, config *tls.Config, sessionTimeout time.Duration) *transport {
+func newTransport(servers []string, config func() *tls.Config, sessionTimeout time.Duration) *transport {
 	t := &transport{tls: config, handshakeTimeout: max(sessionTimeout/6, 500*time.Millisecond),
 		lookup: net.DefaultResolver.LookupHost, hosts: map[string]*host{}, servers: slices.Clone(servers),
 		dialed: map[string]string{}}
@@ -146,7 +146,7 @@ func (t *transport) connect(server, addr string, timeout time.Duration) (net.Con
 	if t.tls == nil {
 		return (&net.Dialer{}).DialContext(ctx, "tcp", addr)
 	}
-	config := t.tls.Clone()
+	config := t.tls()
 	if config.ServerName == "" {
 		config.ServerName, _, _ = net.SplitHostPort(server)
 	}

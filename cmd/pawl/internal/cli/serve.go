@@ -79,11 +79,11 @@ func serve(ctx context.Context, g *globals, o *serveOptions, args []string) erro
 	}
 	var tlsConfig *tls.Config
 	if o.cert != "" {
-		pair, err := textfile.ReadKeyPair(o.cert, o.key)
+		pair, err := textfile.FollowKeyPair(o.cert, o.key)
 		if err != nil {
 			return usage("--tls-cert and --tls-key: %v", err)
 		}
-		tlsConfig = &tls.Config{Certificates: []tls.Certificate{pair}}
+		tlsConfig = &tls.Config{GetCertificate: func(*tls.ClientHelloInfo) (*tls.Certificate, error) { return pair(), nil }}
 	}
 	stores, err := g.stores(args)
 	if err != nil {
