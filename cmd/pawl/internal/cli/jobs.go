@@ -15,6 +15,7 @@ import (
 
 	"github.com/pawl-lock/pawl"
 	"github.com/pawl-lock/pawl/cmd/pawl/internal/console"
+	"github.com/pawl-lock/pawl/cmd/pawl/internal/kubeconfig"
 	"github.com/pawl-lock/pawl/internal/command/watch"
 )
 
@@ -268,6 +269,7 @@ func (g *globals) completeJob(_ *cobra.Command, args []string, begun string) (fo
 	if err != nil || len(args) > 0 {
 		return nil, noFiles
 	}
+	kubeconfig.ForbidRefresh()
 	ctx, stop := context.WithTimeout(context.Background(), time.Second) // the user is waiting at the prompt
 	defer stop()
 	locks := pawl.New(g.newReader(t))

@@ -11,6 +11,7 @@ import (
 
 	"github.com/pawl-lock/pawl"
 	"github.com/pawl-lock/pawl/cmd/pawl/internal/backend"
+	"github.com/pawl-lock/pawl/cmd/pawl/internal/kubeconfig"
 	"github.com/pawl-lock/pawl/driver"
 )
 
@@ -61,6 +62,7 @@ func (g *globals) completeName(_ *cobra.Command, args []string, begun string) (f
 	if err != nil || len(args) > 0 {
 		return nil, noFiles
 	}
+	kubeconfig.ForbidRefresh()
 	ctx, stop := context.WithTimeout(context.Background(), time.Second) // the user is waiting at the prompt
 	defer stop()
 	locks := pawl.New(g.newReader(t))

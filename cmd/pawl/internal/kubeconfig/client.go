@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"crypto/tls"
+	"crypto/x509"
 	"encoding/base64"
 	"errors"
 	"fmt"
@@ -26,6 +27,15 @@ const (
 	renewTimeout = time.Minute
 )
 
+var (
+	refreshForbidden    atomic.Bool
+	errRefreshForbidden = fmt.Errorf("kubeconfig: %w: this command does not refresh credentials", driver.ErrDenied)
+)
+
+// ForbidRefresh is for a process that may exit before a new refresh token is saved, which would end the user's login.
+// Afterwards no client refreshes an OIDC login or runs a credential plugin, which may do the same.
+func ForbidRefresh() { refreshForbidden.Store(true) }
+
 // Client returns a client that authenticates as the context's user. It gets new credentials when they expire, and after
 // the server has rejected them. It follows no redirect.
 func (c *Context) Client() (*http.Client, error) {
@@ -42,11 +52,16 @@ func (c *Context) Client() (*http.Client, error) {
 	if err != nil {
 		return nil, err
 	}
+	roots := func() *x509.CertPool { return nil }
 	if ca != nil {
 		if c.cluster.Insecure {
 			return nil, invalid("the cluster has both a certificate-authority and insecure-skip-tls-verify: remove one")
 		}
-		base.TLSClientConfig.RootCAs, err = textfile.CertPool(ca)
+		path := c.cluster.CAFile
+		if c.cluster.CAData != "" { // It takes precedence.
+			path = ""
+		}
+		roots, err = textfile.FollowCertPool(path, ca)
 		if err != nil {
 			return nil, invalid("certificate-authority has %v", err)
 		}
@@ -59,7 +74,7 @@ func (c *Context) Client() (*http.Client, error) {
 		base.Proxy = http.ProxyURL(proxy)
 	}
 	t := &transport{base: base, fetching: make(chan struct{}, 1), fetch: c.user.fromFiles(), source: "getting credentials",
-		impersonation: c.user.impersonation()}
+		impersonation: c.user.impersonation(), roots: roots}
 	switch u := c.user; {
 	case server.Scheme == "http": // As in kubectl, credentials are sent only over TLS.
 		t.fetch = func(context.Context) (*credentials, error) { return &credentials{}, nil }
@@ -122,13 +137,19 @@ func (c *credentials) usable() bool {
 	return c != nil && !c.rejected.Load() && (c.expires.IsZero() || time.Now().Before(c.expires))
 }
 
+func (c *credentials) trusts(roots *x509.CertPool) bool {
+	return c.connections.TLSClientConfig.RootCAs.Equal(roots)
+}
+
 // fetchFunc gets a user's current credentials. It is not safe for concurrent use.
 type fetchFunc func(context.Context) (*credentials, error)
 
 // fromFiles returns a function that reads the user's credentials. As in kubectl, a token file
-// that is missing or empty leaves the previous token in use, which at first is that of the kubeconfig.
+// that is missing or empty leaves the previous token in use, which at first is that of the kubeconfig. Likewise, the
+// previous certificate stays in use while its files are half written.
 func (u user) fromFiles() fetchFunc {
 	token := strings.TrimSpace(u.Token)
+	var lastCert, lastKey string
 	return func(context.Context) (*credentials, error) {
 		text, err := pemOf("tokenFile", "", u.TokenFile)
 		if err != nil && token == "" {
@@ -142,17 +163,33 @@ func (u user) fromFiles() fetchFunc {
 		if u.CertData+u.CertFile == "" { // kubectl ignores a key without a certificate.
 			return c, nil
 		}
-		cert, err := pemOf("client-certificate", u.CertData, u.CertFile)
-		if err != nil {
+		cert, key, err := u.readKeyPair()
+		if err != nil && lastCert == "" {
 			return nil, err
 		}
-		key, err := pemOf("client-key", u.KeyData, u.KeyFile)
-		if err != nil {
-			return nil, err
+		complete := len(cert) > 0 && !textfile.IsTruncatedPEM(cert)
+		if complete || lastCert == "" {
+			lastCert, lastKey = string(cert), string(key)
 		}
-		c.cert, c.key = string(cert), string(key)
+		c.cert, c.key = lastCert, lastKey
 		return c, nil
 	}
+}
+
+// readKeyPair returns the user's certificate and key, if they match.
+func (u user) readKeyPair() (cert, key []byte, err error) {
+	cert, err = pemOf("client-certificate", u.CertData, u.CertFile)
+	if err != nil {
+		return nil, nil, err
+	}
+	key, err = pemOf("client-key", u.KeyData, u.KeyFile)
+	if err != nil {
+		return nil, nil, err
+	}
+	if _, err := textfile.KeyPair(cert, key); err != nil && len(cert)+len(key) > 0 {
+		return nil, nil, invalid("the client certificate and its key: %v", err)
+	}
+	return cert, key, nil
 }
 
 // impersonation returns the headers that make a request act as another user, or nil.
@@ -177,6 +214,7 @@ func (u user) impersonation() http.Header {
 // transport adds credentials to requests.
 type transport struct {
 	base     *http.Transport
+	roots    func() *x509.CertPool // returns nil for those of the system
 	fetch    fetchFunc
 	fetching chan struct{} // a mutex that a context can stop waiting for
 	current  atomic.Pointer[credentials]
@@ -185,8 +223,8 @@ type transport struct {
 	impersonation http.Header
 }
 
-// RoundTrip repeats a request once if the server rejects its credentials and there are new ones. Such a request was not
-// applied.
+// RoundTrip repeats a request once if the server rejects its credentials and there are new ones, or if the server
+// cannot be verified and there is a new certificate authority. Such a request was not applied.
 func (t *transport) RoundTrip(req *http.Request) (*http.Response, error) {
 	c, err := t.credentials(req.Context())
 	if err != nil {
@@ -200,14 +238,22 @@ func (t *transport) RoundTrip(req *http.Request) (*http.Response, error) {
 		maps.Copy(req.Header, t.impersonation)
 	}
 	res, err := c.send(req)
-	if err != nil || res.StatusCode != http.StatusUnauthorized || req.Body != nil && req.GetBody == nil {
+	_, unverified := errors.AsType[*tls.CertificateVerificationError](err)
+	newAuthority := unverified && !c.trusts(t.roots())
+	if newAuthority {
+		c.rejected.Store(true)
+	}
+	refused := newAuthority || err == nil && res.StatusCode == http.StatusUnauthorized
+	if !refused || req.Body != nil && req.GetBody == nil {
 		return res, err
 	}
-	next, err := t.credentials(req.Context())
-	if err != nil || next.token == c.token && next.cert == c.cert {
-		return res, nil
+	next, nextErr := t.credentials(req.Context())
+	if nextErr != nil || next.token == c.token && next.connections == c.connections {
+		return res, err
 	}
-	res.Body.Close()
+	if err == nil {
+		res.Body.Close()
+	}
 	req = req.Clone(req.Context())
 	if req.Body != nil {
 		req.Body, err = req.GetBody()
@@ -293,13 +339,15 @@ func (t *transport) replace(ctx context.Context, old *credentials) (*credentials
 	return c, nil
 }
 
-// connect gives c the connections of old, or new ones if the certificate has changed.
+// connect gives c the connections of old, or new ones if the certificate or the authority has changed.
 func (t *transport) connect(c, old *credentials) error {
-	if old != nil && old.cert == c.cert {
+	roots := t.roots()
+	if old != nil && old.cert == c.cert && old.trusts(roots) {
 		c.connections = old.connections
 		return nil
 	}
 	c.connections = t.base.Clone()
+	c.connections.TLSClientConfig.RootCAs = roots
 	if c.cert != "" || c.key != "" {
 		pair, err := textfile.KeyPair([]byte(c.cert), []byte(c.key))
 		if err != nil {

@@ -9,13 +9,14 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/pawl-lock/pawl/internal/drivers/textfile"
 	"github.com/pawl-lock/pawl/internal/task"
 )
 
 // lockLogin excludes the other pawl processes that refresh tokens in the kubeconfig at path. Unlike kubectl's lock file,
 // this lock ends with its process. It returns without the lock if ctx ends, or if the file cannot be locked.
 func lockLogin(ctx context.Context, path string) (unlock func()) {
-	if !isRegular(path) {
+	if !textfile.IsRegular(path) {
 		return func() {}
 	}
 	f, err := os.Open(path)

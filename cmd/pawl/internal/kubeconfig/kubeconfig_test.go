@@ -20,6 +20,7 @@ import (
 	"testing"
 
 	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/tests/certtest"
 	"github.com/pawl-lock/pawl/internal/tests/testkit"
 )
 
@@ -315,5 +316,41 @@ clusters: [{name: k, cluster: {server: "127.0.0.1:1"}}]`)
 	}
 	if _, err := Load(files, "c"); err == nil || !strings.Contains(err.Error(), "get-contexts") {
 		t.Errorf("an unknown context: %v", err)
+	}
+}
+
+func TestRenewedCertificatesAreUsed(t *testing.T) {
+	f := newFixture(t)
+	f.server = httptest.NewUnstartedServer(f.server.Config.Handler)
+	f.server.EnableHTTP2 = true
+	f.server.TLS = certtest.MutualConfig(certtest.Files(t, f.dir))
+	f.server.StartTLS()
+	defer f.server.Close()
+	client, err := f.client(`{client-certificate: cert.pem, client-key: key.pem}`)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := Authenticate(t.Context(), client); err != nil {
+		t.Fatal(err)
+	}
+	certtest.Files(t, f.dir)
+	if _, err := f.post(client); err != nil {
+		t.Error(err)
+	}
+}
+
+func TestHalfWrittenPairLeavesTheLastOneInUse(t *testing.T) {
+	f := newFixture(t)
+	client, err := f.client(`{client-certificate: client.pem, client-key: key.pem}`)
+	if err != nil {
+		t.Fatal(err)
+	}
+	ofAnotherKey, _ := certtest.New(t)
+	for _, cert := range [][]byte{f.read("cert.pem"), nil, ofAnotherKey[:100], ofAnotherKey} {
+		f.write("client.pem", string(cert))
+		if got, err := f.post(client); got != "/1/body" {
+			t.Fatalf("with %d bytes in the file, the server got %q (%v)", len(cert), got, err)
+		}
+		client.Transport.(*transport).current.Load().rejected.Store(true) // The next request reads the files.
 	}
 }

@@ -96,6 +96,9 @@ func (l *oidcLogin) update(ctx context.Context) error {
 	if l.current.usable() {
 		return nil
 	}
+	if refreshForbidden.Load() {
+		return errRefreshForbidden
+	}
 	// A provider may end the whole login if a refresh token is used twice. The wait is limited, because the process
 	// that has the lock may be paused.
 	wait, cancel := context.WithTimeout(ctx, maxLoginWait)
@@ -132,7 +135,7 @@ func (l *oidcLogin) update(ctx context.Context) error {
 
 // reload adopts the tokens in the kubeconfig if another process has changed them.
 func (l *oidcLogin) reload() {
-	if !isRegular(l.file) { // A pipe can be read only once.
+	if !textfile.IsRegular(l.file) { // A pipe can be read only once.
 		return
 	}
 	f, _ := read(l.file) // Without the file, the current tokens stay in use.

@@ -203,3 +203,16 @@ func TestFileThatCannotGrowKeepsItsContent(t *testing.T) {
 		t.Errorf("VIOLATION: got %q and the error %v", got, err)
 	}
 }
+
+func TestForbiddenRefreshSpendsNoToken(t *testing.T) {
+	ForbidRefresh()
+	defer refreshForbidden.Store(false)
+	f, p, valid := newFixture(t), newProvider(t), idToken(time.Minute)
+	p.onRefresh = func() { t.Error("the refresh token was sent") }
+	f.wantToken(f.mustClient(p.user(f, valid, "refresh-0")), valid)
+	for _, user := range []string{p.user(f, "", "refresh-0"), `{exec: {command: "true"}}`} {
+		if _, err := f.post(f.mustClient(user)); !errors.Is(err, errRefreshForbidden) {
+			t.Errorf("%.20s: got %v, want %v", user, err, errRefreshForbidden)
+		}
+	}
+}

@@ -39,6 +39,9 @@ func ReserveTerminal() { terminalReserved.Store(true) }
 func (p *plugin) fetcher(c *Context, ca []byte) fetchFunc {
 	first := true
 	return func(ctx context.Context) (*credentials, error) {
+		if refreshForbidden.Load() {
+			return nil, errRefreshForbidden
+		}
 		if terminalReserved.Load() {
 			first = false
 		}

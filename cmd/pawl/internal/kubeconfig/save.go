@@ -2,6 +2,7 @@ package kubeconfig
 
 import (
 	"bytes"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -17,7 +18,7 @@ import (
 
 // save writes the user's OIDC tokens to the kubeconfig, and keeps its other settings and its comments.
 func (l *oidcLogin) save(t tokens) error {
-	if !isRegular(l.file) {
+	if !textfile.IsRegular(l.file) {
 		return fmt.Errorf("%s is not a regular file", l.file)
 	}
 	unlock, err := lockFile(l.file)
@@ -25,9 +26,13 @@ func (l *oidcLogin) save(t tokens) error {
 		return err
 	}
 	defer unlock()
-	documents, err := readDocuments(l.file)
+	text, err := textfile.Read(l.file)
 	if err != nil {
 		return err
+	}
+	documents := parseDocuments(text)
+	if documents == nil {
+		return fmt.Errorf("%s is malformed", l.file)
 	}
 	config := providerConfig(documents[0].Content[0], l.user)
 	for _, key := range []string{"idp-issuer-url", "client-id"} {
@@ -35,44 +40,30 @@ func (l *oidcLogin) save(t tokens) error {
 			return fmt.Errorf("the %s of user %q in %s has changed", key, l.user, l.file)
 		}
 	}
-	setString(config, "id-token", t.ID)
-	setString(config, "refresh-token", t.Refresh)
-	var out bytes.Buffer
-	encoder := yaml.NewEncoder(&out)
-	encoder.SetIndent(2)
-	for _, document := range documents {
-		err = errors.Join(err, encoder.Encode(document))
+	setString(documents[0], config, "id-token", t.ID)
+	setString(documents[0], config, "refresh-token", t.Refresh)
+	text, ok := encode(documents, json.Valid(text))
+	if !ok {
+		return fmt.Errorf("%s cannot be written without changing other values", l.file)
 	}
-	if errors.Join(err, encoder.Close()) != nil {
-		return fmt.Errorf("%s cannot be encoded again", l.file)
-	}
-	return overwrite(l.file, out.Bytes())
+	return overwrite(l.file, text)
 }
 
-// readDocuments returns the YAML documents of a file, of which there is at least one. Only the first is the kubeconfig.
-func readDocuments(path string) ([]*yaml.Node, error) {
-	text, err := textfile.Read(path)
-	if err != nil {
-		return nil, err
-	}
+// parseDocuments returns the YAML documents of a text, or nil if it is malformed. Only the first is the kubeconfig.
+func parseDocuments(text []byte) []*yaml.Node {
 	var documents []*yaml.Node
 	decoder := yaml.NewDecoder(bytes.NewReader(text))
 	for {
 		document := &yaml.Node{}
 		err := decoder.Decode(document)
-		if err == io.EOF && len(documents) > 0 {
-			return documents, nil
+		if err == io.EOF {
+			return documents
 		}
 		if err != nil || len(document.Content) == 0 { // The parser's message quotes values.
-			return nil, fmt.Errorf("%s is malformed", path)
+			return nil
 		}
 		documents = append(documents, document)
 	}
-}
-
-func isRegular(path string) bool {
-	info, err := os.Stat(path)
-	return err == nil && info.Mode().IsRegular()
 }
 
 // lockFile creates the file with which kubectl excludes other writers of a kubeconfig. It waits for a second at most.
@@ -143,8 +134,9 @@ func valueOf(mapping *yaml.Node, key string) *yaml.Node {
 	return value
 }
 
-// setString sets the value of a key in a mapping. It quotes what it writes, so that JSON stays JSON.
-func setString(mapping *yaml.Node, key, text string) {
+// setString sets the value of a key in a mapping of document. Keys that share the value through an alias keep the old one.
+func setString(document, mapping *yaml.Node, key, text string) {
+	expandAliases(document, valueOf(mapping, key))
 	value := valueOf(mapping, key)
 	if value.IsZero() {
 		name := &yaml.Node{Kind: yaml.ScalarNode, Value: key, Style: yaml.DoubleQuotedStyle}
@@ -152,4 +144,15 @@ func setString(mapping *yaml.Node, key, text string) {
 	}
 	value.SetString(text)
 	value.Style = yaml.DoubleQuotedStyle
+}
+
+// expandAliases replaces each alias of scalar below n with its value.
+func expandAliases(n, scalar *yaml.Node) {
+	if n.Alias == scalar {
+		*n = yaml.Node{Kind: yaml.ScalarNode, Tag: scalar.Tag, Value: scalar.Value, Style: scalar.Style,
+			HeadComment: n.HeadComment, LineComment: n.LineComment, FootComment: n.FootComment}
+	}
+	for _, child := range n.Content {
+		expandAliases(child, scalar)
+	}
 }
