@@ -5,13 +5,27 @@ import (
 	"net"
 	"os"
 	"testing"
+	"time"
 
 	"github.com/pawl-lock/pawl/internal/tests/certtest"
 )
 
+// serveHandshakes reports whether a handshake has succeeded before the listener's deadline. pgx may connect more than once.
+func serveHandshakes(listener net.Listener, config *tls.Config) (succeeded bool) {
+	for {
+		conn, err := listener.Accept()
+		if err != nil {
+			return succeeded
+		}
+		err = tls.Server(conn, config).Handshake()
+		succeeded = succeeded || err == nil
+		conn.Close()
+	}
+}
+
 func TestPostgresUsesRenewedCertificates(t *testing.T) {
 	for _, mode := range []string{"verify-full", "verify-ca", "require"} {
-		listener, err := net.Listen("tcp", "127.0.0.1:0")
+		listener, err := net.ListenTCP("tcp", &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1)})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -30,28 +44,23 @@ func TestPostgresUsesRenewedCertificates(t *testing.T) {
 			t.Fatal(err)
 		}
 		defer db.Close()
-		handshake := func(server *tls.Config) error {
-			result := make(chan error)
-			go func() {
-				conn, err := listener.Accept()
-				if err == nil {
-					err = tls.Server(conn, server).Handshake()
-					conn.Close()
-				}
-				result <- err
-			}()
+		connects := func(server *tls.Config) bool {
+			listener.SetDeadline(time.Time{})
+			result := make(chan bool)
+			go func() { result <- serveHandshakes(listener, server) }()
 			db.PingContext(t.Context()) // It fails, because the server does nothing after the handshake.
+			listener.SetDeadline(time.Now())
 			return <-result
 		}
 		old, err := tls.LoadX509KeyPair(cert, key)
 		if err != nil {
 			t.Fatal(err)
 		}
-		if err := handshake(certtest.MutualConfig(certtest.Files(t, dir))); err != nil {
-			t.Errorf("%s: %v", mode, err)
+		if !connects(certtest.MutualConfig(certtest.Files(t, dir))) {
+			t.Errorf("%s: no connection with the renewed certificates", mode)
 		}
 		os.Remove(cert)
-		if handshake(&tls.Config{Certificates: []tls.Certificate{old}}) == nil {
+		if connects(&tls.Config{Certificates: []tls.Certificate{old}}) {
 			t.Errorf("%s: a server of the former authority is accepted", mode)
 		}
 	}
