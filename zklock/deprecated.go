@@ -33,6 +33,7 @@ func New(conn *zk.Conn, opts *Options) *Driver {
 	} else {
 		d.servers = []string{conn.Server()}
 	}
+	d.session.DeleteIdleContainers(d.belongsToLock)
 	d.life.ConfigErr = err
 	return d
 }

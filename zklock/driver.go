@@ -13,7 +13,6 @@ import (
 	"github.com/go-zookeeper/zk"
 
 	"github.com/pawl-lock/pawl/driver"
-	"github.com/pawl-lock/pawl/internal/drivers/checkup"
 	"github.com/pawl-lock/pawl/internal/drivers/driverkit"
 	"github.com/pawl-lock/pawl/zklock/internal/session"
 )
@@ -74,6 +73,9 @@ type Driver struct {
 	life    *driverkit.Lifetime // ends with Close
 	tasks   *driverkit.Lifetime // ends with the connection, which outlives Close while something is held
 
+	givenRoot string // differs from root if that is temporary
+	ownsRoot  bool   // root is temporary, and Close deletes it
+
 	holds    holdTable
 	budget   budget
 	sweeper  sweeper
@@ -107,6 +109,7 @@ func newDriver(opts Options) (d *Driver, err error) {
 		return d, invalid("Options.MaxSessionBytes is negative")
 	}
 	d.root, err = cleanRoot(opts.Root)
+	d.givenRoot = d.root
 	return d, err
 }
 
@@ -117,6 +120,7 @@ func newDriver(opts Options) (d *Driver, err error) {
 func (d *Driver) Close() error {
 	if d.life.End() {
 		d.sweeper.close()
+		d.deleteScratchRoot()
 		d.holds.close()
 		select {
 		case <-d.holds.drained:
@@ -141,7 +145,7 @@ func (d *Driver) disconnect() {
 // one ensemble return different strings.
 func (d *Driver) Store() string {
 	servers := slices.Compact(slices.Sorted(slices.Values(d.servers)))
-	return "zookeeper " + strings.Join(servers, ",") + " " + d.root + "/"
+	return "zookeeper " + strings.Join(servers, ",") + " " + d.givenRoot + "/"
 }
 
 // Limits returns the largest result of a Once, 900 KiB, and the largest value of a leader, 64 KiB. A holder's label,
@@ -186,6 +190,14 @@ func (d *Driver) maxTTL() time.Duration {
 // dir returns the directory of a lock.
 func (d *Driver) dir(name string) string { return d.root + "/" + escape(name) }
 
+// belongsToLock reports whether dir is the directory of a lock or inside one.
+func (d *Driver) belongsToLock(dir string) bool {
+	below, inRoot := strings.CutPrefix(dir, d.root+"/")
+	element, _, _ := strings.Cut(below, "/")
+	_, isName := unescape(element)
+	return inRoot && isName
+}
+
 const (
 	kazooWarning = "kazoo's default lock sees neither pawl nor Curator: give kazoo's Lock " +
 		"extra_lock_patterns=[\"-lock-\"], or both may hold the lock"
@@ -212,24 +224,4 @@ func (d *Driver) warnOnce(dir, child, reason string) {
 	if report := d.opts.OnStranger; report != nil {
 		d.tasks.Go(func() { report(Stranger{Path: dir, Node: child, Trouble: reason}) })
 	}
-}
-
-// Examine implements [driver.Examiner]. It compares the TTL with the session timeout that the ensemble has granted.
-func (d *Driver) Examine(_ context.Context, ttl time.Duration) []driver.Finding {
-	var l checkup.List
-	switch timeout := d.session.Timeout(); {
-	case timeout == 0:
-		l.Fail("session", "see the servers' logs", "there is no session now")
-	case timeout < ttl:
-		l.Warn("session", "raise maxSessionTimeout on the servers (and the URL's timeout), or use a shorter TTL",
-			"the session lasts %v, less than the TTL of %v: a holder that is paused or cut off for %v loses its locks",
-			timeout, ttl, d.maxTTL())
-	case timeout > 2*ttl:
-		l.Warn("session", "lower the URL's timeout, and minSessionTimeout on the servers if that keeps it high",
-			"the session lasts %v, far longer than the TTL of %v: the locks of a dead process stay held that long",
-			timeout, ttl)
-	default:
-		l.Fine("session", "the session lasts %v", timeout)
-	}
-	return l
 }

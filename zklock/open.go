@@ -12,6 +12,7 @@ import (
 	"github.com/go-zookeeper/zk"
 
 	"github.com/pawl-lock/pawl/internal/drivers/driverkit"
+	"github.com/pawl-lock/pawl/internal/drivers/scratch"
 	"github.com/pawl-lock/pawl/internal/drivers/storeurl"
 	"github.com/pawl-lock/pawl/zklock/internal/session"
 )
@@ -59,6 +60,13 @@ func Open(ctx context.Context, rawURL string, opts *Options) (*Driver, error) {
 		d.Close()
 		return fail(err)
 	}
+	if shared := scratch.From(ctx); shared != nil {
+		if err := d.useScratchRoot(ctx, shared); err != nil {
+			d.Close()
+			return fail(err)
+		}
+	}
+	d.session.DeleteIdleContainers(d.belongsToLock)
 	return d, nil
 }
 

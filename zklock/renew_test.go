@@ -98,6 +98,8 @@ func TestRenewalsAreBatched(t *testing.T) {
 	}
 	counts := p.Counts()
 	delete(counts, zktest.GetData) // watches of holds that last
+	delete(counts, zktest.Sync)    // the cleanup of directories
+	delete(counts, zktest.Exists)  // likewise
 	if total := counts[zktest.Multi]; len(counts) != 1 || total > 4 {
 		t.Errorf("the renewal of %d holds took these requests: %v, want at most 4 transactions", n, counts)
 	}

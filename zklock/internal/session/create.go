@@ -27,13 +27,13 @@ type Creation struct {
 // zk.ErrNoNode if dir does not exist.
 func (s *Session) CreateAndList(ctx context.Context, dir, prefix string, data []byte) *Creation {
 	c := &Creation{Dir: dir, s: s, action: "create a node in", created: newFuture[[]string](), listed: newFuture[Content]()}
-	mkdir := func() { s.createContainer(dir) } // If this fails, so does create.
+	mkdir := func() { s.createContainer(dir, c.listed) } // If this fails, so does create.
 	create := func() {
 		created, err := s.conn.Create(dir+"/"+prefix, data, zk.FlagEphemeralSequential, s.acl)
 		c.created.resolve([]string{path.Base(created)}, err)
 	}
 	list := func() { c.listed.resolve(s.fetch(ChildrenOf(dir))) }
-	if s.recentDirs.First(dir) {
+	if s.containers.firstUse(dir) {
 		pipeline(mkdir, create, list)
 	} else {
 		pipeline(create, list)

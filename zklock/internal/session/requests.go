@@ -120,18 +120,29 @@ func (s *Session) Transact(ctx context.Context, ops ...Op) ([]zk.MultiResponse, 
 	return call(ctx, func() ([]zk.MultiResponse, error) { return s.conn.Multi(ops...) })
 }
 
-func (s *Session) createContainer(dir string) (string, error) {
-	return s.conn.CreateContainer(dir, []byte{}, zk.FlagContainer, s.acl)
+// createContainer sends one request, and blocks without a timeout. listed is for remember.
+func (s *Session) createContainer(dir string, listed *future[Content]) error {
+	_, err := s.conn.CreateContainer(dir, []byte{}, zk.FlagContainer, s.acl)
+	if err == nil {
+		s.remember(dir, listed)
+	}
+	return err
+}
+
+// Mkdir creates a container whose parent exists. Its errors are the library's: see [Describe].
+func (s *Session) Mkdir(ctx context.Context, dir string) error {
+	_, err := call(ctx, func() (struct{}, error) { return struct{}{}, s.createContainer(dir, nil) })
+	return err
 }
 
 // MkdirAll creates a directory and its missing parents as containers, which the servers delete once they are empty.
 // Existing ones are left as they are and need no privileges.
 func (s *Session) MkdirAll(ctx context.Context, dir string) error {
-	_, err := call(ctx, func() (string, error) { return s.createContainer(dir) })
+	err := s.Mkdir(ctx, dir)
 	switch {
 	case err == nil, errors.Is(err, zk.ErrNodeExists):
 		return nil
-	case errors.Is(err, zk.ErrNoNode):
+	case errors.Is(err, zk.ErrNoNode) && dir != s.containers.top:
 		i := strings.LastIndexByte(dir, '/')
 		if i <= 0 {
 			return fmt.Errorf("zookeeper: the node / does not exist: is the server's chroot wrong?: %w", err)

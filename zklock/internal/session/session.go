@@ -47,7 +47,7 @@ type Session struct {
 	life      *driverkit.Lifetime // ends with Close
 
 	watches    watches
-	recentDirs driverkit.Seen // directories that probably exist
+	containers containers
 }
 
 func newSession(acl []zk.ACL) *Session {

@@ -128,7 +128,7 @@ func (t *transport) connectToNext(h *host, timeout time.Duration) (conn net.Conn
 	var addr string
 	for range h.ips {
 		addr = h.nextAddress()
-		conn, err = t.connect(h.addr, addr, timeout)
+		conn, err = t.connect(t.ctx, h.addr, addr, timeout)
 		if err == nil {
 			break
 		}
@@ -140,8 +140,8 @@ func (t *transport) connectToNext(h *host, timeout time.Duration) (conn net.Conn
 }
 
 // connect connects to addr. server is the address in the URL, whose name the certificate must have.
-func (t *transport) connect(server, addr string, timeout time.Duration) (net.Conn, error) {
-	ctx, cancel := context.WithTimeout(t.ctx, timeout)
+func (t *transport) connect(ctx context.Context, server, addr string, timeout time.Duration) (net.Conn, error) {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	if t.tls == nil {
 		return (&net.Dialer{}).DialContext(ctx, "tcp", addr)
@@ -170,7 +170,7 @@ func (t *transport) close() {
 // whether servers have been serving with an older zxid for a session timeout, without any accepting the client. A
 // lagging follower catches up long before that, so the ensemble has lost data and will go on refusing.
 func (t *transport) ensembleWasRestored(server, addr string, zxid int64) bool {
-	status, _ := t.status(server, addr)
+	status, _ := t.status(t.ctx, server, addr, statusTimeout)
 	_, hex, _ := strings.Cut(status, "\nZxid: 0x")
 	hex, _, _ = strings.Cut(hex, "\n")
 	theirs, err := strconv.ParseInt(hex, 16, 64)
@@ -185,14 +185,18 @@ func (t *transport) ensembleWasRestored(server, addr string, zxid int64) bool {
 	return time.Since(t.behindSince) >= t.timeout()
 }
 
+// statusTimeout is short because a reconnection or an error message waits for the status.
+const statusTimeout = 300 * time.Millisecond
+
 // status returns a server's response to "srvr", the one command that servers accept by default without a session.
-func (t *transport) status(server, addr string) (string, error) {
-	const timeout = 300 * time.Millisecond
-	conn, err := t.connect(server, addr, timeout)
+func (t *transport) status(ctx context.Context, server, addr string, timeout time.Duration) (string, error) {
+	conn, err := t.connect(ctx, server, addr, timeout)
 	if err != nil {
 		return "", err
 	}
 	defer conn.Close()
+	stop := context.AfterFunc(ctx, func() { conn.Close() })
+	defer stop()
 	conn.SetDeadline(time.Now().Add(timeout))
 	if _, err := conn.Write([]byte("srvr")); err != nil {
 		return "", err
@@ -208,7 +212,7 @@ func (t *transport) diagnose() error {
 		t.mu.Lock()
 		resolved := cmp.Or(t.dialed[addr], addr) // status has too little time for a slow resolver
 		t.mu.Unlock()
-		status, err := t.status(addr, resolved)
+		status, err := t.status(t.ctx, addr, resolved, statusTimeout)
 		switch {
 		case err != nil:
 		case strings.Contains(status, "Mode: read-only"):
