@@ -126,7 +126,7 @@ func (w *waiter) retryTimeLeft(now driver.Instant) time.Duration {
 func (w *waiter) requestTimeout(now driver.Instant) time.Duration {
 	d := w.t.c.opts.requestTimeout()
 	if w.try {
-		return min(d, tryTimeout/2) // leave time for the cleanup
+		return min(d, tryTimeout) // A second request would only add load. The cleanup continues in the background.
 	}
 	deadline := cmp.Or(w.retries.deadline, w.sent.Add(w.t.c.opts.TTL))
 	return task.Backoff(d, max(deadline.Sub(now), 50*time.Millisecond), w.retries.failures)

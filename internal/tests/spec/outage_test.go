@@ -398,3 +398,25 @@ func TestQueuedLockOutlastsAShortOutage(t *testing.T) {
 		})
 	}
 }
+
+// A request that is withdrawn early costs a slow backend a grant and a cleanup, and serves nobody.
+func TestTryLockWaitsForASlowResponse(t *testing.T) {
+	inWorld(t, func(t *world) {
+		c, wire := t.process()
+		wire.next("Try", fault{After: 1800 * time.Millisecond})
+		t.must(c.Mutex("x")).Unlock()
+		want(t, "grants", t.ledger.grants["x"], 1)
+	})
+}
+
+func TestTryLockWithoutAResponseIsCleanedUp(t *testing.T) {
+	inWorld(t, func(t *world) {
+		c, wire := t.process()
+		other, _ := t.process()
+		wire.next("Try", fault{After: time.Minute})
+		_, err := c.Mutex("x").TryLock(t.Context())
+		wantIs(t, err, pawl.ErrUnavailable, pawl.ErrUnknown)
+		time.Sleep(time.Millisecond)
+		t.must(other.Mutex("x")).Unlock()
+	})
+}
