@@ -69,7 +69,7 @@ func (s *pageData) queue() g.Node {
 			holds = "1 hold"
 		}
 		if s.Row.UsualHold > 0 {
-			usual = s.Span(s.Row.UsualHold)
+			usual = s.HoldTime(s.Row.UsualHold)
 		}
 		body = append(body, row("", "earlier", bold(holds), usual, p.past(7, 14)))
 	}

@@ -121,7 +121,7 @@ func escapeUnprintable(data []byte) (out []byte) {
 // metrics serves, in Prometheus's text format, what only the backends know. Each process reports its own locks through
 // package pawlotel.
 func (p *Page) metrics(w http.ResponseWriter) {
-	v := p.board.View()
+	v := p.board.Peek()
 	type sums struct {
 		waiting, stuck, late int
 		first                float64
@@ -157,7 +157,7 @@ func (p *Page) metrics(w http.ResponseWriter) {
 		{"pawl_store_locks", "Locks that are held.", func(s *watch.Backend) any { return v.Counts[s] }},
 		{"pawl_store_waiting", "Waiters, not counting election candidates and the idle nodes of schedules.",
 			func(s *watch.Backend) any { return all[s].waiting }},
-		{"pawl_store_stuck", "Locks that have waiters and are held far longer than usual.",
+		{"pawl_store_stuck", "Locks that keep callers waiting or turn them away, and do not change hands.",
 			func(s *watch.Backend) any { return all[s].stuck }},
 		{"pawl_store_unrenewed", "Locks whose holder did not renew in time.",
 			func(s *watch.Backend) any { return all[s].late }},

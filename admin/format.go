@@ -178,7 +178,11 @@ type branch struct {
 func (s *pageData) Names() []branch {
 	count := map[string]int{}
 	for _, r := range s.Found {
-		rest := r.Name[len(s.In):]
+		name := r.Name
+		if job, isTick := watch.JobOfTick(name); isTick { // The colons of its time separate no levels.
+			name = job
+		}
+		rest := name[min(len(s.In), len(name)):]
 		if at := strings.IndexAny(rest, ":/"); at >= 0 && at < 60 {
 			count[r.Name[:len(s.In)+at+1]]++
 		}
@@ -216,7 +220,15 @@ func (s *pageData) Took(p watch.Past) g.Node {
 	if p.About {
 		return nodes{text("≥ "), s.Span(p.Till.Sub(p.From))}
 	}
-	return s.Span(p.Till.Sub(p.From))
+	return s.HoldTime(p.Till.Sub(p.From))
+}
+
+// HoldTime is Span for the duration of a hold.
+func (s *pageData) HoldTime(d time.Duration) g.Node {
+	if d < time.Second {
+		return nodes{text("under "), s.Span(time.Second)}
+	}
+	return s.Span(d)
 }
 
 // Identifier returns the token of the hold to force-release, else its ID, in two parts. The second must be typed to

@@ -166,6 +166,8 @@ func (s *pageData) Title() string {
 	switch {
 	case s.Lock:
 		return watch.Plain(s.Name) + " · pawl"
+	case len(s.Failed()) > 0:
+		return s.Failed()[0].Name + " " + s.States[s.Failed()[0]].Summary() + " · pawl"
 	case s.Stuck > 0:
 		return strconv.Itoa(s.Stuck) + " stuck · pawl"
 	case s.TroubledJobs > 0:

@@ -52,6 +52,9 @@ func (s *pageData) summary() g.Node {
 					p = append(p, text(", "))
 				}
 				p = append(p, anchor(s.To("lock", x.Lock, ""), code(s.Abbreviate(x.Name))))
+				if len(s.Backends) > 1 {
+					p = append(p, text(" in "+x.Backend.Name))
+				}
 			}
 			out = append(out, el("p", p...))
 		}
@@ -112,6 +115,8 @@ func headline(r *watch.Row) g.Node {
 		wait = ", with " + r.WaiterCount()
 	}
 	switch {
+	case r.Severity == watch.Stuck && r.Refusing:
+		return el("em", text("is stuck, and turns callers away"))
 	case r.Severity == watch.Stuck:
 		return el("em", text("is stuck"+wait))
 	case len(r.Holds) == 0:
@@ -125,6 +130,9 @@ func headline(r *watch.Row) g.Node {
 // facts returns the lines below the headline.
 func (s *pageData) facts(r *watch.Row) nodes {
 	out := nodes{}
+	if len(s.Backends) > 1 && !s.Lock {
+		out = append(out, fact("Backend", bold(r.Backend.Name)))
+	}
 	h := r.Oldest()
 	if h != nil {
 		who := nodes{person(h.Holder)}
@@ -142,11 +150,13 @@ func (s *pageData) facts(r *watch.Row) nodes {
 			since = nodes{text("at least "), el("b", s.Ago(h.Since)), text(", first seen at " + s.Clock(h.Since))}
 		}
 		if r.UsualHold > 0 {
-			since = append(since, text(". Usually held for "+watch.Short(r.UsualHold)))
+			since = append(since, text(". Usually held for "+watch.HoldTime(r.UsualHold)))
 		}
 		out = append(out, fact("Held by", who...), fact("Since", since...))
 	}
 	switch {
+	case r.Refusing:
+		out = append(out, fact("Callers", text("They wait and give up, since "+s.Clock(r.Blockage.First)+" or earlier")))
 	case r.Waiters > 0:
 		name, who := "Waiting", groups(s.WaiterGroups(r.Lock))
 		switch {

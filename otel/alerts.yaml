@@ -17,6 +17,19 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: 'A caller has waited for a lock of {{ or $labels.pawl_lock_group "no group" }} for {{ humanizeDuration $value }}.'
+      - alert: PawlLockBlocked
+        # Raise the limit for a group whose locks are meant to be held for longer.
+        expr: |
+          max by (job, pawl_lock_group, pawl_lock_mode) (pawl_lock_blocked_age_seconds{pawl_lock_mode!~"once|permits"}) > 120
+            or max by (job, pawl_lock_group, pawl_lock_mode) (pawl_lock_blocked_age_seconds{pawl_lock_mode="once"}) > 3600
+            or (
+              # One long hold does not block a semaphore whose other permits change hands.
+              max by (job, pawl_lock_group, pawl_lock_mode) (pawl_lock_blocked_age_seconds{pawl_lock_mode="permits"}) > 120
+                unless sum by (job, pawl_lock_group, pawl_lock_mode) (rate(pawl_lock_acquire_duration_seconds_count{pawl_lock_outcome="acquired"}[5m])) > 0
+            )
+        labels: {severity: warning}
+        annotations:
+          summary: 'One holder of a lock of {{ or $labels.pawl_lock_group "no group" }} has turned callers away for {{ humanizeDuration $value }}: it may hang, or have leaked its lease.'
       - alert: PawlJobRunsLong
         # This needs no history. Raise the limit for a group whose jobs take longer.
         expr: max by (job, pawl_lock_group) (pawl_job_run_age_seconds) > 6 * 3600
@@ -64,6 +77,12 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: 'The backend {{ $labels.store }} does not respond: no lock can be acquired, and no job runs.'
+      - alert: PawlLockStuck
+        expr: max by (store) (pawl_store_stuck) > 0
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: 'A lock in {{ $labels.store }} does not change hands, although callers want it. The web UI and "pawl top" show its holder.'
       - alert: PawlJobFailing
         expr: max by (store, name) (pawl_job_failing) == 1
         for: 1m

@@ -18,6 +18,7 @@
 //	pawl.lock.waiter.age        gauge, s      age of the oldest waiter
 //	pawl.lock.active            up-down       current leases
 //	pawl.lock.active.age        gauge, s      age of the oldest lease
+//	pawl.lock.blocked.age       gauge, s      how long one hold has been turning callers away
 //	pawl.job.run.age            gauge, s      age of the oldest run of Schedule.Run, while there is one
 //	pawl.lock.losses            counter       lost leases, by pawl.lock.loss.reason: expired, revoked, max hold, closing
 //	pawl.lock.unknowns          counter       unknown outcomes, by pawl.lock.request: lock or unlock
@@ -30,6 +31,10 @@
 // lost, and unknown (the backend did not confirm the release). The outcomes error, unknown and lost also set
 // error.type, to _OTHER, unknown and lost. A wait that ends because the backend is unavailable is an error or unknown,
 // even if the caller's deadline has passed, so timeout means contention.
+//
+// pawl.lock.blocked.age runs from the first to the latest of three or more calls that one hold has refused. It ends when
+// this client acquires the lock, or five minutes after the last refusal. Leaders, schedules and minimum holds do not
+// count.
 //
 // The idle nodes of a Schedule are not counted as waiters. The history of jobs is in the backend, and package admin
 // exports it.

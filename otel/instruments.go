@@ -62,7 +62,9 @@ func (w *observer) createInstruments(m metric.Meter) (metric.Registration, error
 		metric.WithDescription("Age of the oldest lease."))
 	longestRun, err6 := m.Float64ObservableGauge("pawl.job.run.age", metric.WithUnit("s"),
 		metric.WithDescription("Age of the oldest run of a schedule in this process."))
-	errs = append(errs, err1, err2, err3, err4, err5, err6)
+	blocked, err7 := m.Float64ObservableGauge("pawl.lock.blocked.age", metric.WithUnit("s"),
+		metric.WithDescription("How long one hold has been turning callers away."))
+	errs = append(errs, err1, err2, err3, err4, err5, err6, err7)
 	if err := errors.Join(errs...); err != nil {
 		return nil, err
 	}
@@ -77,19 +79,21 @@ func (w *observer) createInstruments(m metric.Meter) (metric.Registration, error
 			n, age = g.active.snapshot()
 			o.ObserveInt64(held, n, g.plain)
 			o.ObserveFloat64(oldest, age.Seconds(), g.plain)
+			o.ObserveFloat64(blocked, g.blockers.longest().Seconds(), g.plain)
 			n, age = g.runs.snapshot()
 			if n > 0 {
 				o.ObserveFloat64(longestRun, age.Seconds(), g.plain)
 			}
 		}
 		return nil
-	}, waiters, waiterCount, waiting, held, oldest, longestRun)
+	}, waiters, waiterCount, waiting, held, oldest, longestRun, blocked)
 }
 
 // group is all locks with one mode and Options.Group. They share their attribute sets, which are expensive to build.
 type group struct {
 	waiting, active list
 	runs            list // of schedules
+	blockers        blockers
 	attrs           []attribute.KeyValue
 	plain           metric.MeasurementOption
 	spans           trace.SpanStartEventOption

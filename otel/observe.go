@@ -126,6 +126,7 @@ func (l *lock) endWait(w *observer, ctx context.Context, e pawl.Event) {
 	if !l.standby {
 		l.group.waiting.remove(&l.entry)
 	}
+	l.group.blockers.observe(e)
 	out := outcome(e)
 	w.acquire.Record(ctx, e.Took.Seconds(), l.group.with(outcomeKey, out))
 	if out == "unknown" {

@@ -67,17 +67,50 @@ var alertCases = []alertCase{
 		}
 	}, nil},
 	{"callers wait for a long Once", 15 * time.Minute, func(f *fleet) { f.once(12 * time.Minute) }, nil},
-	{"callers time out on a busy lock", 10 * time.Minute, func(f *fleet) {
-		f.hold(f.replica(), "stock")
-		f.requests(f.replica(), "stock")
+	{"callers time out on busy locks that change hands", 10 * time.Minute, func(f *fleet) {
+		take(f.t, f.ctx, f.replica().Semaphore("pool", 2))
+		for range 2 {
+			c := f.replica()
+			f.every(time.Second, func() { c.Mutex("stock").Do(f.ctx, working(40*time.Second)) })
+			f.every(time.Second, func() { c.Semaphore("pool", 2).Do(f.ctx, working(40*time.Second)) })
+		}
+		c := f.replica()
+		f.requests(c, "stock")
+		f.tries(c.Mutex("stock"))
+		f.tries(c.Semaphore("pool", 2))
+	}, nil},
+	{"a minimum hold turns callers away", 6 * time.Minute, func(f *fleet) {
+		for range 2 {
+			f.requests(f.replica().With(pawl.Options{MinHold: time.Hour}), "mail")
+		}
 	}, nil},
 
+	{"a leaked lease, and callers that wait briefly", 4 * time.Minute, func(f *fleet) {
+		f.hold(f.replica(), "stock")
+		f.requests(f.replica(), "stock")
+	}, []string{"PawlLockBlocked", "PawlLockStuck"}},
+	{"a leaked lease, and callers that only try", 3 * time.Minute, func(f *fleet) {
+		f.hold(f.connect(), "stock")
+		f.tries(f.replica().Mutex("stock"))
+	}, []string{"PawlLockBlocked"}},
+	{"a leaked lease in the only replica", 3 * time.Minute, func(f *fleet) {
+		c := f.replica()
+		f.hold(c, "stock")
+		f.requests(c, "stock")
+	}, []string{"PawlLockBlocked"}},
+	{"all permits are leaked", 4 * time.Minute, func(f *fleet) {
+		for range 2 {
+			take(f.t, f.ctx, f.replica().Semaphore("pool", 2))
+		}
+		f.tries(f.replica().Semaphore("pool", 2))
+	}, []string{"PawlLockBlocked"}},
 	{"a holder hangs", 5 * time.Minute, func(f *fleet) {
 		f.hold(f.replica(), "stock")
 		c := f.replica()
 		f.Go(func() { c.Mutex("stock").Do(f.ctx, working(0)) })
-	}, []string{"PawlWaiterStuck"}},
-	{"a Once hangs", 66 * time.Minute, func(f *fleet) { f.once(24 * time.Hour) }, []string{"PawlWaiterStuck"}},
+	}, []string{"PawlLockStuck", "PawlWaiterStuck"}},
+	{"a Once hangs", 66 * time.Minute, func(f *fleet) { f.once(24 * time.Hour) },
+		[]string{"PawlLockStuck", "PawlWaiterStuck"}},
 	{"the backend is down", 6 * time.Minute, func(f *fleet) {
 		f.requests(f.replica(), "stock")
 		f.after(2*time.Minute+time.Second, f.outage)
@@ -319,9 +352,24 @@ func (f *fleet) hold(c *pawl.Client, name string) *pawl.Lease {
 
 // requests acquires a lock every few seconds, with the deadline of a request.
 func (f *fleet) requests(c *pawl.Client, name string) {
+	f.every(5*time.Second, func() { c.With(pawl.Options{Wait: 2 * time.Second}).Mutex(name).Do(f.ctx, working(0)) })
+}
+
+// tries tries a lock every few seconds.
+func (f *fleet) tries(m pawl.Locker) {
+	f.every(5*time.Second, func() {
+		l, err := m.TryLock(f.ctx)
+		if err == nil {
+			l.Unlock()
+		}
+	})
+}
+
+// every calls do repeatedly, each time after a pause.
+func (f *fleet) every(pause time.Duration, do func()) {
 	f.Go(func() {
-		for task.Sleep(f.ctx, 5*time.Second) {
-			c.With(pawl.Options{Wait: 2 * time.Second}).Mutex(name).Do(f.ctx, working(0))
+		for task.Sleep(f.ctx, pause) {
+			do()
 		}
 	})
 }

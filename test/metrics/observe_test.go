@@ -333,3 +333,41 @@ func TestGaugesEndWithTheClient(t *testing.T) {
 	c.Close()
 	testkit.Eventually(t, "the gauges are unregistered", func() bool { return !hasGauges() })
 }
+
+func TestBlockedLockAmongManyRefusedOnes(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ctx, backend := t.Context(), memlock.New()
+		other := pawl.New(backend.Share())
+		defer other.Close()
+		c, r := observed(backend)
+		defer c.Close()
+		wantAge := func(want float64) {
+			t.Helper()
+			if got := read(t, r)["pawl.lock.blocked.age mode=exclusive"]; got != want {
+				t.Errorf("blocked for %v s, want %v", got, want)
+			}
+		}
+		leaked := take(t, ctx, other.Mutex("stock"))
+		refuse := func() {
+			for range 3 {
+				time.Sleep(time.Second)
+				c.Mutex("stock").TryLock(ctx)
+			}
+		}
+		refuse()
+		for i := range 5000 {
+			name := fmt.Sprint("order:", i)
+			l := take(t, ctx, other.Mutex(name))
+			c.Mutex(name).TryLock(ctx)
+			l.Unlock()
+		}
+		wantAge(2)
+		time.Sleep(6 * time.Minute)
+		wantAge(0)
+		refuse()
+		wantAge(2)
+		leaked.Unlock()
+		take(t, ctx, c.Mutex("stock")).Unlock()
+		wantAge(0)
+	})
+}

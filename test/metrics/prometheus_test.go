@@ -77,7 +77,7 @@ func TestDashboardAndAlerts(t *testing.T) {
 		}
 	}
 	for _, a := range []string{"PawlLockLost", "PawlWaiterStuck", "PawlRenewalsFail", "PawlOutcomeUnknown",
-		"PawlLateWriteRefused", "PawlNotice"} {
+		"PawlLateWriteRefused", "PawlNotice", "PawlLockBlocked"} {
 		prom.until(t, "alert "+a, fmt.Sprintf(`ALERTS{alertname=%q,alertstate="firing"}`, a))
 	}
 	r, err := http.Get(string(prom) + "/api/v1/alerts")
@@ -119,6 +119,7 @@ func trouble(ctx context.Context, c *pawl.Client, store *memlock.Driver) {
 	go c.Schedule("job", 100*time.Millisecond).Run(ctx, func(context.Context) error { return errors.New("no luck") })
 	var gate fence.Gate
 	for ctx.Err() == nil {
+		c.Mutex("stuck").TryLock(ctx)
 		c.Mutex("fine").Do(ctx, func(context.Context) error { time.Sleep(10 * time.Millisecond); return nil })
 		if l, err := c.Mutex("late").Lock(ctx); err == nil {
 			store.Expire("late")
@@ -152,7 +153,8 @@ func startPrometheus(t *testing.T, target string) server {
 	}
 	dir := t.TempDir()
 	files := map[string]string{
-		"alerts.yaml": strings.NewReplacer("for: 1m", "for: 0s", "[5m]", "[5s]", "> 60", "> 1").Replace(string(rules)),
+		"alerts.yaml": strings.NewReplacer("for: 1m", "for: 0s", "[5m]", "[5s]", "> 60", "> 1",
+			"> 120", "> 1").Replace(string(rules)),
 		"prometheus.yaml": fmt.Sprintf(`
 global: {scrape_interval: 250ms, scrape_timeout: 250ms, evaluation_interval: 250ms}
 rule_files: [alerts.yaml]

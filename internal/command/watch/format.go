@@ -31,6 +31,14 @@ func Short(d time.Duration) string {
 	return fmt.Sprint(n, " ", unit)
 }
 
+// HoldTime formats the duration of a hold, which polls measure only to a second.
+func HoldTime(d time.Duration) string {
+	if d < time.Second {
+		return "under 1 s"
+	}
+	return Short(d)
+}
+
 // Plain escapes every unprintable character of an untrusted text, so that it cannot reorder a line, hide itself or
 // control a terminal.
 func Plain(s string) string {

@@ -11,7 +11,6 @@ import (
 
 	"github.com/pawl-lock/pawl"
 	"github.com/pawl-lock/pawl/internal/drivers/driverkit"
-	"github.com/pawl-lock/pawl/internal/task"
 )
 
 // Job is the history of a schedule with its assessment. The command line, the web UI and the metrics all use it, so
@@ -145,24 +144,6 @@ func sortJobs(jobs []Job) {
 		return cmp.Or(cmp.Compare(rank(a), rank(b)), strings.Compare(a.Name, b.Name),
 			strings.Compare(a.Backend.Name, b.Backend.Name))
 	})
-}
-
-// jobLoop lists the jobs, as often as the cost allows.
-func (s *Backend) jobLoop(ctx context.Context) {
-	var pacer listPacer
-	for {
-		began := time.Now()
-		n, err := s.listJobs(ctx)
-		pause := pacer.pause(time.Since(began), n)
-		if errors.Is(err, errors.ErrUnsupported) {
-			pause = maxListInterval
-		} else if err != nil && n == 0 {
-			pause = pollTimeout
-		}
-		if !task.Sleep(ctx, pause) {
-			return
-		}
-	}
 }
 
 // listJobs reads all histories. A job is judged when it is read, and one that cannot be read keeps its last state, so

@@ -22,6 +22,7 @@ type Lock struct {
 	Moved     time.Time     // when a hold last began or ended
 	UsualHold time.Duration // the median hold time; 0: not known
 	Seen      time.Time     // when it was read
+	Blockage  Blockage
 }
 
 // Hold is one hold of a name.
@@ -106,6 +107,7 @@ func (s *Backend) record(i pawl.Info, now time.Time) {
 			l.Moved = old.Moved
 		}
 	}
+	l.Blockage = blockageOf(l, old)
 	s.locks[i.Name] = l
 }
 
@@ -228,7 +230,7 @@ func (s *Backend) usual(name string) time.Duration {
 		return 0
 	}
 	slices.SortFunc(took, cmp.Compare)
-	return max(took[len(took)/2], time.Second)
+	return max(took[len(took)/2], time.Millisecond)
 }
 
 // Past returns the ended holds of a name, the latest last.

@@ -2,6 +2,7 @@ package watch
 
 import (
 	"cmp"
+	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -37,7 +38,7 @@ type Severity uint8
 const (
 	Normal  Severity = iota
 	Warning          // it needs attention, but is not stuck
-	Stuck            // it has waiters, and is held for far longer than usual
+	Stuck            // callers want it, and it is held for far longer than usual
 )
 
 func (t Severity) String() string { return [...]string{"", "odd", "stuck"}[t] }
@@ -49,8 +50,9 @@ type Row struct {
 	Remark Remark
 	// Standby says that the waiters are ready to take over, and wait by design: they are the candidates of an election,
 	// or the idle nodes of a schedule.
-	Standby bool
-	impact  time.Duration
+	Standby  bool
+	Refusing bool // callers keep giving up, while the lock does not change hands
+	impact   time.Duration
 }
 
 // Remark explains an assessment. Its text may be followed by a duration that keeps changing.
@@ -60,8 +62,16 @@ type Remark struct {
 	Until time.Time // or the time until then
 }
 
-// View returns the current snapshot. It is built on demand, at most twice a second.
+// View is Peek for a user, for whom costly listings are repeated sooner.
 func (b *Board) View() *View {
+	for _, s := range b.Backends {
+		s.views.Add(1)
+	}
+	return b.Peek()
+}
+
+// Peek returns the current snapshot. It is built on demand, at most twice a second.
+func (b *Board) Peek() *View {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if now := time.Now(); b.view == nil || now.Sub(b.view.At) > pollInterval/2 {
@@ -76,7 +86,7 @@ func (b *Board) snapshot(now time.Time) *View {
 		s.mu.Lock()
 		v.Counts[s], v.States[s] = len(s.locks), s.state
 		for name := range s.locks {
-			job, isTick := jobOfTick(name)
+			job, isTick := JobOfTick(name)
 			if isTick && !s.isUnwatchedLongRun(job, now) {
 				v.scheduled[lockKey{s, name}] = true
 				v.scheduled[lockKey{s, job}] = true
@@ -137,15 +147,20 @@ func (s *Backend) isUnwatchedLongRun(job string, now time.Time) bool {
 	return !hasHistory && mutex != nil && now.Sub(mutex.Moved) > longRun
 }
 
-// jobOfTick returns NAME if name is that of a schedule's tick, NAME@tick.
-func jobOfTick(name string) (job string, ok bool) {
+// JobOfTick returns NAME if name is that of a schedule's tick, NAME@tick, or of a rerun, NAME@rerun-N@tick.
+func JobOfTick(name string) (job string, ok bool) {
 	at := strings.LastIndexByte(name, '@')
 	if at < 0 {
 		return "", false
 	}
 	_, err := time.Parse(time.RFC3339Nano, name[at+1:])
-	return name[:at], err == nil
+	if err != nil {
+		return "", false
+	}
+	return rerunSuffix.ReplaceAllString(name[:at], ""), true
 }
+
+var rerunSuffix = regexp.MustCompile(`@rerun-\d+$`)
 
 // A lock with waiters is stuck when no hold has begun or ended for this many times the usual hold, and this long.
 const (
@@ -153,20 +168,33 @@ const (
 	minStuckTime = 10 * time.Second
 )
 
-// Without a history, it is stuck when the waiters together and the oldest one have waited this long.
+// Without a history, it is stuck when the same holds have had waiters for this long. One position in the backend's queue
+// may stand for many callers that give up, since each passes it on to the next in its process.
 const (
-	stuckTotalWait = 10 * time.Minute
-	stuckFirstWait = time.Minute
-	stuckOnceWait  = time.Hour        // the callers of a Once wait for its result, however many they are
-	longWait       = 30 * time.Second // a longer wait is a warning
+	stuckWait     = 2 * time.Minute
+	stuckRefusing = time.Minute      // the age of a hold whose waiters are seen to give up
+	stuckOnceWait = time.Hour        // the callers of a Once wait for its result, however many they are
+	longWait      = 30 * time.Second // a longer wait is a warning
+	longHold      = 3 * time.Minute  // so is any wait for an older hold, which a single read shows
 )
+
+// refusingAfter returns the age from which a hold that turns callers away is stuck.
+func (l *Lock) refusingAfter() time.Duration {
+	switch {
+	case l.UsualHold > 0:
+		return max(stuckFactor*l.UsualHold, minStuckTime)
+	case l.Kind == "once":
+		return stuckOnceWait
+	}
+	return stuckRefusing
+}
 
 // stuckAfter returns after how long a wait l is stuck, if its usual hold time is not known.
 func (l *Lock) stuckAfter() time.Duration {
 	if l.Kind == "once" {
 		return stuckOnceWait
 	}
-	return max(stuckFirstWait, stuckTotalWait/time.Duration(max(l.Waiters, 1)))
+	return stuckWait
 }
 
 // judge assesses whether a lock needs attention.
@@ -179,7 +207,10 @@ func (v *View) judge(l *Lock) Row {
 	waited, unchanged := time.Duration(0), now.Sub(l.Moved)
 	if !r.Standby && !l.Queued.IsZero() {
 		waited = now.Sub(l.Queued)
+		unchanged = max(unchanged, l.Blockage.duration()) // Readers may come and go beside one that stays.
 	}
+	blocked := max(min(waited, unchanged), l.Blockage.duration())
+	r.Refusing = !r.Standby && l.Blockage.turnsCallersAway()
 	full := l.Limit > 0 && l.Used() >= l.Limit
 	var never, fading, minimum *Hold
 	for i := range l.Holds {
@@ -197,9 +228,11 @@ func (v *View) judge(l *Lock) Row {
 		r.Remark.Text = "minimum hold"
 	case minimum != nil && len(l.Holds) == 1:
 		r.Remark = Remark{Text: "minimum hold, free in", Until: minimum.Until}
+	case r.Refusing && l.blockersAge(now) > l.refusingAfter():
+		r.Severity, r.Remark.Text = Stuck, "turns callers away"
 	case waited > 0 && l.UsualHold > 0 && unchanged > max(stuckFactor*l.UsualHold, minStuckTime):
-		r.Severity, r.Remark.Text = Stuck, "usually held "+Short(l.UsualHold)
-	case l.UsualHold == 0 && min(waited, unchanged) > l.stuckAfter():
+		r.Severity, r.Remark.Text = Stuck, "usually held "+HoldTime(l.UsualHold)
+	case waited > 0 && l.UsualHold == 0 && blocked > l.stuckAfter():
 		r.Severity, r.Remark = Stuck, Remark{Text: "longest wait", Since: l.Queued}
 	case fading != nil:
 		r.Severity, r.Remark = Warning, Remark{Text: "not renewed, free in", Until: fading.Until}
@@ -209,6 +242,10 @@ func (v *View) judge(l *Lock) Row {
 		r.Severity, r.Remark = Warning, Remark{Text: "full, longest wait", Since: l.Queued}
 	case waited > longWait:
 		r.Severity, r.Remark = Warning, Remark{Text: "longest wait", Since: l.Queued}
+	case r.Refusing:
+		r.Severity, r.Remark.Text = Warning, "turns callers away"
+	case waited > 0 && l.UsualHold == 0 && unchanged > longHold:
+		r.Severity, r.Remark = Warning, Remark{Text: "no handover for", Since: l.Moved}
 	case len(l.Holds) == 0:
 		r.Remark.Text = "handover in progress"
 	case r.Standby && l.Waiters > 0:
@@ -216,6 +253,9 @@ func (v *View) judge(l *Lock) Row {
 	}
 	if r.Severity != Normal {
 		r.impact = time.Duration(max(l.Waiters, 0)) * unchanged.Round(time.Second)
+	}
+	if r.Severity != Normal && r.Refusing { // Its waiters come and go, which must not reorder the rows.
+		r.impact = l.blockersAge(now).Round(time.Second)
 	}
 	return r
 }

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/pawl-lock/pawl"
@@ -17,14 +18,11 @@ import (
 )
 
 // A backend is polled once a second for some of the known names, however many users view the Board. All names are
-// listed less often: every two seconds if that is cheap, and once a minute if there are many.
+// listed less often: see repeatListing.
 const (
 	pollInterval    = time.Second
 	pollTimeout     = 5 * time.Second
 	maxNamesPerPoll = 100
-	minListInterval = 2 * time.Second
-	maxListInterval = time.Minute
-	listCostFactor  = 100 // the pause after a listing is this many times its duration
 )
 
 // Board watches some backends until Close.
@@ -47,8 +45,8 @@ func New(backends ...*Backend) *Board {
 		s.wanted, s.forced = map[string]interest{}, map[string]string{}
 		s.jobs = map[string]Job{}
 		b.wg.Go(func() { s.pollLoop(ctx) })
-		b.wg.Go(func() { s.jobLoop(ctx) })
-		b.wg.Go(func() { s.listLoop(ctx) })
+		b.wg.Go(func() { s.repeatListing(ctx, s.listJobs) })
+		b.wg.Go(func() { s.repeatListing(ctx, s.list) })
 	}
 	return b
 }
@@ -66,6 +64,8 @@ type Backend struct {
 	KeyPrefix string // the driver's prefix, for commands that name the backend
 	Prefix    string // only names with this prefix are listed
 	Client    *pawl.Client
+
+	views atomic.Int64 // calls of Board.View
 
 	mu      sync.Mutex
 	locks   map[string]*Lock
@@ -127,7 +127,7 @@ func (s *Backend) selectNames(now time.Time) []string {
 	var all []candidate
 	for name, l := range s.locks {
 		_, wanted := s.wanted[name]
-		all = append(all, candidate{name, wanted || l.Waiters > 0, l.Seen})
+		all = append(all, candidate{name, wanted || !l.Blockage.Last.IsZero(), l.Seen})
 	}
 	for name, w := range s.wanted {
 		if now.Sub(w.at) > 3*pollInterval {
@@ -178,36 +178,7 @@ func (s *Backend) poll(ctx context.Context, names []string) {
 	s.recordResult(failed)
 }
 
-// listLoop lists all names.
-func (s *Backend) listLoop(ctx context.Context) {
-	var pacer listPacer
-	for {
-		began := time.Now()
-		n, err := s.list(ctx)
-		pause := pacer.pause(time.Since(began), n)
-		if err != nil {
-			pause = pollTimeout
-		}
-		if !task.Sleep(ctx, pause) {
-			return
-		}
-	}
-}
-
-// listPacer spaces listings by their cost. With few names it takes the faster of the last two, because a single slow
-// one then says little: the first includes the time to connect.
-type listPacer struct{ previous time.Duration }
-
-// pause returns how long to wait after a listing of n names.
-func (p *listPacer) pause(took time.Duration, n int) time.Duration {
-	cost := took
-	if n <= maxNamesPerPoll {
-		cost = min(took, p.previous)
-	}
-	p.previous = took
-	return min(max(listCostFactor*cost, time.Duration(n)*maxListInterval/5000, minListInterval), maxListInterval)
-}
-
+// list reads all names.
 func (s *Backend) list(ctx context.Context) (n int, err error) {
 	ctx, stop := context.WithTimeout(ctx, maxListInterval)
 	defer stop()

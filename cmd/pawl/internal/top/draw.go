@@ -150,7 +150,12 @@ func (t *top) summary(s *screen, r *watch.Row) {
 	if r.Severity == watch.Stuck {
 		style, state = red, "is stuck"
 	}
-	if r.Waiters > 0 {
+	if len(t.board.Backends) > 1 {
+		state += " in " + r.Backend.Name
+	}
+	if r.Refusing {
+		state += ", and turns callers away"
+	} else if r.Waiters > 0 {
 		state += ", with " + r.WaiterCount()
 	}
 	s.add(style, "%s %s", console.Fit(r.Name, max(8, s.width-len(state)-1)), state)
@@ -163,7 +168,7 @@ func (t *top) summary(s *screen, r *watch.Row) {
 		age = "at least " + age
 	}
 	if r.UsualHold > 0 {
-		age += " (usually " + watch.Short(r.UsualHold) + ")"
+		age += " (usually " + watch.HoldTime(r.UsualHold) + ")"
 	}
 	s.add("", "  Holder          %s", holders(*r, t.view.At))
 	s.add("", "  Held for        %s", age)
