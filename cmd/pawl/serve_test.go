@@ -3,6 +3,8 @@
 package main
 
 import (
+	"crypto/tls"
+	"crypto/x509"
 	"fmt"
 	"html"
 	"io"
@@ -17,6 +19,7 @@ import (
 
 	"golang.org/x/crypto/bcrypt"
 
+	"github.com/pawl-lock/pawl/internal/tests/certtest"
 	"github.com/pawl-lock/pawl/internal/tests/testkit"
 	"github.com/pawl-lock/pawl/redislock/redistest"
 )
@@ -134,6 +137,36 @@ func TestServeForceReleases(t *testing.T) {
 	if strings.Contains(page.err.String(), "hunter2") || strings.Contains(page.err.String(), "s3cret") {
 		t.Error("a password was printed")
 	}
+}
+
+func TestServeUsesARenewedCertificate(t *testing.T) {
+	t.Parallel()
+	s := onFiles(t)
+	write := func(name string, text []byte) {
+		if err := os.WriteFile(s.path(name), text, 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+	first, key := certtest.New(t)
+	write("cert.pem", first)
+	write("key.pem", key)
+	_, at := s.serve("--tls-cert", "cert.pem", "--tls-key", "key.pem")
+	presents := func(when string, cert []byte) {
+		roots := x509.NewCertPool()
+		roots.AppendCertsFromPEM(cert)
+		c := http.Client{Transport: &http.Transport{TLSClientConfig: &tls.Config{RootCAs: roots}, DisableKeepAlives: true}}
+		resp, err := c.Get(at + "healthz")
+		if err != nil {
+			t.Fatalf("%s: %v", when, err)
+		}
+		resp.Body.Close()
+	}
+	presents("at the start", first)
+	second, key := certtest.New(t)
+	write("cert.pem", second)
+	presents("while the key is still the old one", first)
+	write("key.pem", key)
+	presents("after the renewal", second)
 }
 
 func TestTop(t *testing.T) {
