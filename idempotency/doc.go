@@ -4,9 +4,13 @@
 //
 // # Requests
 //
-// POST and PATCH need a key. GET, HEAD, OPTIONS, TRACE and CONNECT go straight to the handler, and so does any other
-// method without a key. A key has 1 to 255 ASCII characters. It may be quoted, as the draft says, or bare; both forms
-// are the same key. A retry must have the same method, path, query and body, byte for byte.
+// POST and PATCH need a key, unless Options.OptionalKey is set. GET, HEAD, OPTIONS, TRACE and CONNECT go straight to the
+// handler, and so does any other method without a key. A key has 1 to 255 ASCII characters. It may be quoted, as the
+// draft says, or bare; both forms are the same key.
+//
+// A retry must have the same method, path, query and body, byte for byte. Only a multipart body may differ, in its
+// boundary and in the order of fields with different names. A client may follow up to ten redirects with status 307 or
+// 308 under one key. Options.Window then counts from the first of them.
 //
 // A replay has the header "Idempotent-Replayed: true". The middleware's own errors are application/problem+json:
 //
@@ -22,13 +26,20 @@
 // # Handlers
 //
 // Once the handler has started, a disconnect does not cancel it. Its context has the values of the request's, and ends
-// after Options.Timeout, when the lease is lost, or when the client is closed. The key stays held until the handler
-// returns, also after the timeout. Write the status only once the work is done: a 200 is recorded even if the handler
-// gives up afterwards.
+// after Options.Timeout, when the key's lease or one that the request's context carries is lost, or when the client is
+// closed. The key stays held until the handler returns, also after the timeout. Write the status only once the work is
+// done: a 200 is recorded even if the handler gives up afterwards.
 //
 // The response is buffered, recorded and then sent. So Flush sends nothing, informational (1xx) responses are dropped,
 // and Hijack is not supported. A replay has the status, the body, and the headers and trailers that the handler set,
 // except Set-Cookie. Headers that outer middleware set are not stored.
+//
+// # Frameworks
+//
+// A handler that returns without a status is recorded as 200, so errors must become responses inside the middleware.
+// net/http and chi need nothing more. For gin and echo, use the adapters in
+// https://github.com/pawl-lock/pawl/blob/main/docs/recipes.md#chi-gin-and-echo. With echo.WrapMiddleware alone, an error
+// reaches the client and its record is deleted, but a concurrent retry can get 200.
 //
 // # What is not guaranteed
 //
@@ -44,5 +55,5 @@
 //
 // Responses are stored in the backend without encryption. The user, the key and the request are stored only as hashes.
 // The name of a record is "idempotency:" and the first 48 hexadecimal digits of the SHA-256 of the key, a newline and
-// the user.
+// the user. The requests that follow redirects add ":1", ":2" and so on.
 package idempotency

@@ -9,9 +9,10 @@ import (
 	"time"
 
 	"github.com/pawl-lock/pawl"
+	"github.com/pawl-lock/pawl/internal/client/carried"
 )
 
-// Options are the limits of the middleware. A zero field has its default.
+// Options configure the middleware. A zero field has its default.
 type Options struct {
 	// Window is how long a response is replayed. After that, the key counts as new. Default: 24 hours.
 	Window time.Duration
@@ -26,6 +27,10 @@ type Options struct {
 	// written, and recorded as done: a retry gets 410. The same holds for a response above the backend's limit for
 	// results, which has to be a third larger than the response. Default: 64 KiB, which fits every backend.
 	MaxResponse int
+
+	// OptionalKey passes a POST or PATCH without an Idempotency-Key straight to the handler, so that the clients of an
+	// existing API can adopt keys one by one. Nothing protects such a request from a repeat. Default: it gets 400.
+	OptionalKey bool
 }
 
 // wait bounds the wait for a key, whether another request holds it or the backend is slow. A request cannot do without
@@ -94,7 +99,7 @@ var (
 )
 
 func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	if isExempt(r) {
+	if h.isExempt(r) {
 		h.next.ServeHTTP(w, r)
 		return
 	}
@@ -103,22 +108,11 @@ func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		refusal.send(w)
 		return
 	}
-
-	// The end of the request cancels ctx only until the handler starts.
-	ctx, cancel := context.WithCancel(context.WithoutCancel(r.Context()))
-	defer cancel()
-	detach := context.AfterFunc(r.Context(), cancel)
-	defer detach()
-
-	var out *recorder // nil unless the handler runs for this request
-	stored, err := pawl.Once(ctx, h.locks, req.name, h.opts.Window, func(ctx context.Context) (record, error) {
-		detached := detach()
-		if !detached {
-			return record{}, errCallerLeft
-		}
-		out = newRecorder(w, h.opts.MaxResponse)
-		return h.run(ctx, req, out)
-	})
+	out, stored, err := h.once(w, req)
+	for out == nil && err == nil && req.mayFollow(stored) {
+		req.follow()
+		out, stored, err = h.once(w, req)
+	}
 	switch {
 	case out != nil:
 		h.finish(w, req, out, stored, err)
@@ -129,21 +123,54 @@ func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
+// once returns the record of req.name, and runs the handler if there is none. out is nil unless the handler has run.
+func (h *handler) once(w http.ResponseWriter, req *request) (out *recorder, stored record, err error) {
+	// The end of the request cancels ctx only until the handler starts. The end of an outer lease always does.
+	ctx, cancel := carried.Detach(req.original.Context())
+	defer cancel()
+	detach := context.AfterFunc(req.original.Context(), cancel)
+	defer detach()
+
+	stored, err = pawl.Once(ctx, h.locks, req.name, h.opts.Window, func(ctx context.Context) (record, error) {
+		detached := detach()
+		if !detached {
+			return record{}, errCallerLeft
+		}
+		out = newRecorder(w, h.opts.MaxResponse)
+		return h.run(ctx, req, out)
+	})
+	return out, stored, err
+}
+
 // run calls the handler. It returns what to record, or an error if a retry must run the handler again.
 func (h *handler) run(ctx context.Context, req *request, out *recorder) (record, error) {
 	ctx, cancel := context.WithTimeout(ctx, h.opts.Timeout)
 	defer cancel()
 	r := req.copy(ctx)
 	defer req.removeUploads(r)
-	h.next.ServeHTTP(out, r)
+	h.call(out, r)
 	if out.status == 0 && ctx.Err() != nil {
 		return record{}, errNoResponse
 	}
-	out.WriteHeader(http.StatusOK) // unless the handler has set a status
-	if invitesRetry(out.status) {
+	if out.status == 0 {
+		out.assumeOK()
+	}
+	if invitesRetry(out.status) || req.redirectsToItself(out) {
 		return record{}, errRetryable
 	}
-	return out.record(req.fingerprint), nil
+	return out.record(req), nil
+}
+
+// call calls the handler. After a panic, the framework that recovers it can still respond through out.
+func (h *handler) call(out *recorder, r *http.Request) {
+	returned := false
+	defer func() {
+		if !returned {
+			out.reopen(func(int) {}) // there is no record to delete
+		}
+	}()
+	h.next.ServeHTTP(out, r)
+	returned = true
 }
 
 func invitesRetry(status int) bool {
@@ -173,7 +200,13 @@ func (h *handler) finish(w http.ResponseWriter, req *request, out *recorder, sto
 		log.Warn("idempotency: the response is larger than Options.MaxResponse; a retry gets 410", "name", req.name,
 			"status", out.status)
 	}
-	out.send()
+	if stored.SilentRun == "" {
+		out.send()
+		return
+	}
+	// The server sends 200 by itself, unless a framework still has an error to write.
+	out.copyHeader()
+	out.reopen(func(status int) { h.lateStatus(req, stored.SilentRun, status) })
 }
 
 // replay responds to a request whose key has a record.
@@ -181,7 +214,7 @@ func (h *handler) replay(w http.ResponseWriter, req *request, stored record) {
 	switch {
 	case !stored.isValid():
 		h.refuse(w, req, errors.New("the name has a result that this middleware did not store"))
-	case stored.Fingerprint != req.fingerprint:
+	case !stored.isFor(req):
 		keyReused.send(w)
 	case stored.TooLarge:
 		markReplay(w)

@@ -12,6 +12,8 @@ import (
 // record is the result of a key's Once. Its JSON is a stored format.
 type record struct {
 	Fingerprint string  `json:"fingerprint"`
+	Multipart   string  `json:"multipart,omitempty"` // the second fingerprint of a multipart request
+	SilentRun   string  `json:"silentRun,omitempty"` // a random ID, if the handler wrote no status; see late.go
 	Status      int     `json:"status"`
 	TooLarge    bool    `json:"tooLarge,omitempty"` // the fields below were not stored
 	Header      changes `json:"header,omitempty"`
@@ -23,7 +25,8 @@ func (r record) isValid() bool { return r.Fingerprint != "" && r.Status >= 200 &
 
 // withoutResponse returns what is stored of r if its response is too large.
 func (r record) withoutResponse() record {
-	return record{Fingerprint: r.Fingerprint, Status: r.Status, TooLarge: true}
+	return record{Fingerprint: r.Fingerprint, Multipart: r.Multipart, SilentRun: r.SilentRun,
+		Status: r.Status, TooLarge: true}
 }
 
 // Short implements resultjson.Shortener, so that the fingerprint is stored even if the backend cannot store r.

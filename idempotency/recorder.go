@@ -1,6 +1,7 @@
 package idempotency
 
 import (
+	"crypto/rand"
 	"fmt"
 	"maps"
 	"net/http"
@@ -22,6 +23,9 @@ type recorder struct {
 	status  int         // 0 until it is set
 	body    []byte
 	started bool // the status and the buffered body were written to w
+
+	silentRun string           // a random ID, if the handler returned without a status
+	onLate    func(status int) // set by reopen
 }
 
 func newRecorder(w http.ResponseWriter, limit int) *recorder {
@@ -37,9 +41,14 @@ func (r *recorder) WriteHeader(status int) {
 	if status < 100 || status > 999 { // net/http would panic too, but after the status was recorded
 		panic(fmt.Sprintf("invalid WriteHeader code %d", status))
 	}
-	if status >= 200 {
-		r.status = status
-		r.written = r.header.Clone()
+	if status < 200 {
+		return
+	}
+	r.status = status
+	r.written = r.header.Clone()
+	if r.onLate != nil {
+		r.onLate(status)
+		r.start()
 	}
 }
 
@@ -84,11 +93,29 @@ func (r *recorder) start() {
 		return
 	}
 	r.started = true
-	changesBetween(r.outer, r.written).applyTo(r.w.Header())
+	r.copyHeader()
 	r.w.WriteHeader(r.status)
 	if len(r.body) > 0 {
 		r.w.Write(r.body)
 	}
+}
+
+// copyHeader applies the handler's headers to w.
+func (r *recorder) copyHeader() { changesBetween(r.outer, r.written).applyTo(r.w.Header()) }
+
+// assumeOK sets the status of a handler that has returned without one.
+func (r *recorder) assumeOK() {
+	r.silentRun = rand.Text()
+	r.WriteHeader(http.StatusOK)
+}
+
+// reopen discards the buffered response, and passes later writes on to w. It is for a framework that keeps r after the
+// handler has ended, to write an error. onLate is called before such a status is sent.
+func (r *recorder) reopen(onLate func(status int)) {
+	if r.started {
+		return
+	}
+	*r = recorder{w: r.w, header: r.w.Header(), onLate: onLate}
 }
 
 // send writes the rest of the response to w, after the handler has returned.
@@ -113,9 +140,11 @@ func (r *recorder) trailer() changes {
 }
 
 // record returns what to store of the response, after the handler has returned and before send.
-func (r *recorder) record(fingerprint string) record {
+func (r *recorder) record(req *request) record {
 	full := record{
-		Fingerprint: fingerprint,
+		Fingerprint: req.fingerprint,
+		Multipart:   req.multipart,
+		SilentRun:   r.silentRun,
 		Status:      r.status,
 		Header:      changesBetween(r.outer, r.written).withoutCookies(),
 		Body:        r.body,

@@ -6,7 +6,6 @@ import (
 	"crypto/sha256"
 	"encoding/hex"
 	"errors"
-	"fmt"
 	"io"
 	"net/http"
 	"strings"
@@ -21,19 +20,24 @@ const (
 type request struct {
 	original    *http.Request
 	body        []byte
-	name        string // of its Once
-	fingerprint string // equal for a retry
+	fingerprint string // equal for an exact retry
+	multipart   string // equal for the same multipart form; "" for other bodies
+
+	name      string // of its Once
+	firstName string // name before any redirect
+	redirects int    // the records of redirects that it has passed
 }
 
 // isExempt reports whether r goes straight to the handler.
-func isExempt(r *http.Request) bool {
+func (h *handler) isExempt(r *http.Request) bool {
+	hasKey := len(r.Header.Values(keyHeader)) > 0
 	switch r.Method {
 	case http.MethodGet, http.MethodHead, http.MethodOptions, http.MethodTrace, http.MethodConnect:
 		return true
 	case http.MethodPost, http.MethodPatch:
-		return false
+		return !hasKey && h.opts.OptionalKey
 	}
-	return len(r.Header.Values(keyHeader)) == 0
+	return !hasKey
 }
 
 // readRequest reads the key, the body and the user of r, or returns why r is refused.
@@ -63,8 +67,10 @@ func (h *handler) readRequest(w http.ResponseWriter, r *http.Request) (*request,
 	if user == "" {
 		return nil, noUser
 	}
-	req.name = nameOf(user, key)
+	req.firstName = nameOf(user, key)
+	req.name = req.firstName
 	req.fingerprint = fingerprintOf(key, r, body)
+	req.multipart = multipartFingerprintOf(key, r, body)
 	return req, nil
 }
 
@@ -131,25 +137,6 @@ func wasConsumed(r *http.Request) bool {
 func nameOf(user, key string) string {
 	sum := sha256.Sum256([]byte(key + "\n" + user))
 	return "idempotency:" + hex.EncodeToString(sum[:24])
-}
-
-// fingerprintOf returns a hash of what a retry must repeat. That excludes the host, since a retry may go to another
-// replica's address. The key is a salt against guessing a body from its hash. The fingerprint is a stored format too.
-func fingerprintOf(key string, r *http.Request, body []byte) string {
-	target := r.RequestURI // unlike r.URL, it is not changed by http.StripPrefix
-	if !strings.HasPrefix(target, "/") {
-		target = r.URL.RequestURI()
-	}
-	form := ""
-	if len(body) == 0 {
-		form = r.PostForm.Encode() // outer middleware may have parsed the body
-	}
-	hash := sha256.New()
-	for _, field := range []string{key, r.Method, target, form} {
-		fmt.Fprintf(hash, "%d:%s", len(field), field)
-	}
-	hash.Write(body)
-	return hex.EncodeToString(hash.Sum(nil))
 }
 
 // copy returns the request with ctx and an unread body.

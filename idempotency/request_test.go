@@ -148,3 +148,24 @@ func TestRequestBody(t *testing.T) {
 		}
 	})
 }
+
+func TestOptionalKey(t *testing.T) {
+	inFakeTime(t, "may be missing, and then nothing else is checked", func(t *testing.T, s *service) {
+		s.opts = Options{OptionalKey: true, MaxRequest: 1}
+		h := s.replica()
+		h.locks.Close()
+		for _, method := range []string{"POST", "POST", "PATCH"} {
+			r := newRequest(method, "/charges", "amount=10")
+			clear(r.Header)
+			s.want(h, r, "201 charge")
+		}
+		s.wantRuns(3)
+	})
+	inFakeTime(t, "counts if it is sent", func(t *testing.T, s *service) {
+		s.opts.OptionalKey = true
+		s.want(s.replica(), post(), "201 charge 1")
+		s.want(s.replica(), post(), "replay 201 charge 1")
+		s.want(s.replica(), post(keyHeader, ""), "400 problem")
+		s.wantRuns(1)
+	})
+}

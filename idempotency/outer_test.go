@@ -1,0 +1,99 @@
+package idempotency
+
+import (
+	"context"
+	"errors"
+	"net/http"
+	"testing"
+	"time"
+
+	"github.com/pawl-lock/pawl"
+)
+
+// withLateStatus returns h inside a model of echo: the first run does work, and its status is written to the handler's
+// ResponseWriter after all middleware has returned or panicked. test/frameworks has the real echo.
+func (s *service) withLateStatus(h http.Handler, work func(), status func() int) http.Handler {
+	var inner http.ResponseWriter
+	s.handle = firstRun(func(w http.ResponseWriter, _ *http.Request) {
+		inner = w
+		work()
+	})
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		defer func() {
+			recover()
+			http.Error(inner, "late", status())
+		}()
+		h.ServeHTTP(w, r)
+	})
+}
+
+func TestLateStatus(t *testing.T) {
+	for name, c := range map[string]struct {
+		work         func()
+		status       int
+		first, retry string
+	}{
+		"of a failure":    {func() {}, 500, "500 late", "201 charge 2"},
+		"of a refusal":    {func() {}, 402, "402 late", "201 charge 2"},
+		"of a success":    {func() {}, 200, "200 late", "replay 200"},
+		"after a panic":   {func() { panic("failed") }, 500, "500 late", "201 charge 2"},
+		"after a timeout": {func() { time.Sleep(2 * time.Minute) }, 500, "503 problem", "201 charge 2"},
+	} {
+		inFakeTime(t, name, func(t *testing.T, s *service) {
+			s.want(s.withLateStatus(s.replica(), c.work, func() int { return c.status }), post(), c.first)
+			s.want(s.replica(), post(), c.retry)
+		})
+	}
+	inFakeTime(t, "leaves the record of another run", func(t *testing.T, s *service) {
+		s.opts.Window = time.Second
+		s.want(s.withLateStatus(s.replica(), func() {}, func() int {
+			time.Sleep(2 * time.Second)
+			s.handle = func(http.ResponseWriter, *http.Request, int) {}
+			s.want(s.replica(), post(), "200")
+			return 500
+		}), post(), "500 late")
+		s.want(s.replica(), post(), "replay 200")
+		s.wantRuns(2)
+	})
+	inFakeTime(t, "is sent and logged if the record cannot be deleted", func(t *testing.T, s *service) {
+		h := s.replica()
+		s.want(s.withLateStatus(h, func() {}, func() int {
+			h.locks.Close()
+			return 500
+		}), post(), "500 late")
+		s.wantLog("a retry may get 200")
+	})
+}
+
+func TestOuterLease(t *testing.T) {
+	lock := func(t *testing.T, s *service, name string, maxHold time.Duration) *pawl.Lease {
+		lease, err := s.replica().locks.With(pawl.Options{MaxHold: maxHold}).Mutex(name).Lock(t.Context())
+		if err != nil {
+			t.Fatal(err)
+		}
+		return lease
+	}
+	for name, disconnect := range map[string]time.Duration{"": time.Hour, " after a disconnect": time.Second} {
+		inFakeTime(t, "cancels the handler when it is lost"+name, func(t *testing.T, s *service) {
+			s.handle = firstRun(func(_ http.ResponseWriter, r *http.Request) {
+				next := lock(t, s, "account", 0)
+				defer next.Unlock()
+				if cause := context.Cause(r.Context()); !errors.Is(cause, pawl.ErrLost) {
+					t.Errorf("VIOLATION: another process has the outer lock, and the handler's context says %v", cause)
+				}
+			})
+			ctx, cancel := context.WithTimeout(t.Context(), disconnect)
+			defer cancel()
+			ctx = lock(t, s, "account", 5*time.Second).Context(ctx)
+			ctx = lock(t, s, "cart", 0).Context(ctx)
+			s.want(s.replica(), post().WithContext(ctx), "503 problem")
+			s.want(s.replica(), post(), "201 charge 2")
+		})
+	}
+	inFakeTime(t, "is ignored if the request does not depend on it", func(t *testing.T, s *service) {
+		lease := lock(t, s, "account", 0)
+		ctx := context.WithoutCancel(lease.Context(t.Context()))
+		lease.Unlock()
+		s.want(s.replica(), post().WithContext(ctx), "201 charge 1")
+	})
+}

@@ -1,0 +1,31 @@
+// Package carried lets packages other than pawl follow the leases that a context carries.
+package carried
+
+import "context"
+
+// Key is the context key of [Leases].
+type Key struct{}
+
+// Leases are the leases that a context carries.
+type Leases interface {
+	// Context returns a child of parent that is cancelled when any of the leases ends.
+	Context(parent context.Context) context.Context
+}
+
+// Detach returns a context with the values of ctx that outlives ctx, but only while all leases in ctx last. The caller
+// must cancel it.
+func Detach(ctx context.Context) (context.Context, context.CancelFunc) {
+	leases, ok := ctx.Value(Key{}).(Leases)
+	if !ok {
+		return context.WithCancel(context.WithoutCancel(ctx))
+	}
+	detached, cancel := context.WithCancelCause(context.WithoutCancel(ctx))
+	stop := context.AfterFunc(ctx, func() {
+		leased := leases.Context(detached)
+		context.AfterFunc(leased, func() { cancel(context.Cause(leased)) })
+	})
+	return detached, func() {
+		stop()
+		cancel(nil)
+	}
+}
