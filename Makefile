@@ -6,7 +6,7 @@
 
 MODULES    = $(shell go list -m -f '{{.Dir}}')
 # The modules with code that are not in the workspace.
-OUTSIDE    = tools test/orm test/clientgo test/sim
+OUTSIDE    = tools test/orm test/frameworks test/clientgo test/sim
 export PAWL_SERVERS ?= $(HOME)/.cache/pawl/servers
 FUZZTIME  ?= 10000x
 SIMTIME   ?= 10m
@@ -22,7 +22,7 @@ DOCS       = $(if $(filter Linux,$(shell uname)),test-docs)
 CHECK      = test test-tools lint $(DOCS) test-conformance race-core test-sim-short compat-latest
 RELEASE    = test-redis test-redis-versions test-sql test-mysql test-orm interop-shedlock test-etcd test-zookeeper \
 	test-records test-command test-docs test-programs test-checkers test-sim reverts compat test-install test-oldest \
-	race-library race-servers race-command vet-systems fuzz torture-short torture-crashes bench-counts
+	test-frameworks race-library race-servers race-command vet-systems fuzz torture-short torture-crashes bench-counts
 
 # Tests in real time must not run beside other targets.
 .NOTPARALLEL:
@@ -47,7 +47,7 @@ quick:
 
 ## The groups of tests, each after the servers that it needs
 
-test-tools test-docs test-install race-core: bin/testgroup
+test-tools test-docs test-frameworks test-install race-core: bin/testgroup
 	$(GROUP)
 
 test-conformance compat-latest race-short: bin/testgroup deps-servers

@@ -36,6 +36,22 @@ func TestStoredFormat(t *testing.T) {
 			t.Errorf("stored %s, %v\nwant   %s", got, err, want)
 		}
 	})
+	inFakeTime(t, "of an upload after a redirect", func(t *testing.T, s *service) {
+		const want = `{"fingerprint":"4692faa853ded84e4a3c523e6bf7cc434af191148cfce43df33ceafc6738112e",` +
+			`"multipart":"e13bbeb65c6e712f74ac8093fb303dc71b4a495dd654f752498ce71f23b8b1c5",` +
+			`"status":201,"body":"Y2hhcmdlIDI="}`
+		s.handle = firstRun(http.RedirectHandler("/", http.StatusTemporaryRedirect).ServeHTTP)
+		h := s.replica()
+		s.want(h, upload("/old", "A", "n=1"), "307")
+		s.want(h, upload("/", "A", "n=1"), "201 charge 2")
+		info, err := h.locks.Inspect(t.Context(), name+":1")
+		if err != nil || info.Result == nil {
+			t.Fatalf("no record: %v", err)
+		}
+		if got := string(info.Result.Value); got != want {
+			t.Errorf("stored %s\nwant   %s", got, want)
+		}
+	})
 }
 
 func TestHeaders(t *testing.T) {

@@ -1,7 +1,9 @@
 package recipes
 
 import (
+	"cmp"
 	"context"
+	"crypto/rand"
 	"database/sql"
 	"fmt"
 	"net/http"
@@ -28,7 +30,8 @@ func Routes(locks *pawl.Client, user func(*http.Request) string, create http.Han
 func CreateOrder(locks *pawl.Client, db *sql.DB, records record.Table, user func(*http.Request) string,
 	insert func(context.Context, *sql.Tx) (int64, error)) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
-		key := fmt.Sprintf("order:%q:%s", user(r), strings.Trim(r.Header.Get("Idempotency-Key"), `"`))
+		sent := strings.Trim(r.Header.Get("Idempotency-Key"), `"`)
+		key := fmt.Sprintf("order:%q:%s", user(r), cmp.Or(sent, rand.Text())) // with OptionalKey, sent can be empty
 		id, err := record.OnceInTx(r.Context(), locks, db, records, key, 24*time.Hour, insert)
 		if err != nil {
 			http.Error(w, "try again later", http.StatusServiceUnavailable)

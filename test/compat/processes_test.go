@@ -87,6 +87,8 @@ var scenarios = []scenario{
 	{"cron-not-repeated", []string{"cron"}, cronIsNotRepeated},
 	{"history", []string{"cron", "histories"}, historyIsShared},
 	{"idempotency", []string{"once", "idempotency"}, responseIsReplayed},
+	{"idempotency-upload", []string{"once", "idempotency"}, uploadIsReplayed},
+	{"idempotency-redirect", []string{"once", "idempotency"}, redirectedRequestRunsOnce},
 	{"command", []string{"command"}, commandsExclude},
 	{"nested", []string{"nested"}, nestedRunJoins},
 }

@@ -173,6 +173,30 @@ func historyIsShared(p pair) {
 	}
 }
 
+// uploadIsReplayed checks the record of a multipart request to a silent handler, which has fields that e5246f07 lacks.
+func uploadIsReplayed(p pair) {
+	const want = "200 /orders/silent "
+	upload := request{Op: "post", Name: p.name, Kind: "--A\r\n\r\ninvoice\r\n--A--\r\n", Value: "silent"}
+	p.first.do(upload)
+	if got := p.second.do(upload); got.Ran || got.Value != want {
+		p.Errorf("VIOLATION: the retry got %q (ran: %v), want %q", got.Value, got.Ran, want)
+	}
+}
+
+// redirectedRequestRunsOnce sends the request that follows a redirect to both versions. e5246f07 refuses it.
+func redirectedRequestRunsOnce(p pair) {
+	p.first.do(request{Op: "post", Name: p.name, Kind: "before", Value: "redirect"})
+	next := request{Op: "post", Name: p.name, Kind: "after", Value: "order"}
+	first := p.first.do(next)
+	second := p.second.do(next)
+	switch {
+	case first.Ran && second.Ran:
+		p.Errorf("VIOLATION: both versions ran the request")
+	case !first.Ran && !second.Ran:
+		p.Errorf("neither version ran the request: %q, %q", first.Value, second.Value)
+	}
+}
+
 // responseIsReplayed checks that one version replays the response that the other has recorded for an idempotency key,
 // and only to the same request.
 func responseIsReplayed(p pair) {

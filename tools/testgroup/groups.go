@@ -56,10 +56,11 @@ var groups = map[string][]step{
 		{noServers: true, packages: "./otel ./pawlvet/..."},
 		{packages: "./examples/... ./test/cron ./test/metrics ./test/pitfalls ./test/programs ./test/traces"},
 	},
-	"test-checkers": {{packages: "./test/faults ./test/bench"}},
-	"test-sim":      {{noServers: true, maySkip: true, module: "test/sim", packages: "./..."}},
-	"compat":        {{packages: "./test/compat"}},
-	"test-install":  {{noServers: true, packages: "./test/install"}},
+	"test-frameworks": {{noServers: true, module: "test/frameworks", packages: "./..."}},
+	"test-checkers":   {{packages: "./test/faults ./test/bench"}},
+	"test-sim":        {{noServers: true, maySkip: true, module: "test/sim", packages: "./..."}},
+	"compat":          {{packages: "./test/compat"}},
+	"test-install":    {{noServers: true, packages: "./test/install"}},
 	// The workspace has new versions of the client libraries. Each module by itself requires the oldest that it supports.
 	"test-oldest": {
 		{module: "redislock/goredis", packages: "./...", omit: ".*Conformance.* .*Client.*"},

@@ -1,0 +1,7 @@
+// Package frameworks has the adapters that put the middleware of package idempotency into gin and echo. Copy the file
+// for your framework. The tests send the same requests through net/http, chi, gin and echo.
+//
+// It is a module of its own outside the workspace, so that these frameworks are not requirements of anything else:
+//
+//	make test-frameworks
+package frameworks
