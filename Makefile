@@ -27,7 +27,8 @@ RELEASE    = test-redis test-redis-versions test-sql test-mysql test-orm interop
 # Tests in real time must not run beside other targets.
 .NOTPARALLEL:
 .PHONY: $(CHECK) $(RELEASE) check release-check quick test-conda race race-short race-build simulate replay torture \
-	bench bench-peers fmt tidy vet vet-workspace vet-others staticcheck pawlvet deps deps-servers deps-etcd deps-conda dist
+	bench bench-peers fmt tidy vet vet-workspace vet-others staticcheck pawlvet deps deps-servers deps-etcd deps-conda dist \
+	pins pins-check
 
 ## The tiers
 
@@ -199,7 +200,7 @@ pawlvet:
 
 # Every go.mod is tidy, so that what the repository says is what is built.
 tidy:
-	@bad=0; for m in $(MODULES) $(OUTSIDE) tools/dist; do echo "tidy $$m"; (cd $$m && GOWORK=off go mod tidy -diff) || bad=1; done; exit $$bad
+	@bad=0; for m in $(MODULES) $(OUTSIDE) tools/dist; do echo "tidy $$m"; scripts/tidy.sh $$m -diff || bad=1; done; exit $$bad
 
 ## Servers, tools and packages
 
@@ -227,6 +228,13 @@ bin/testgroup bin/simoverlay:
 bin/staticcheck: tools/go.mod tools/go.sum
 	GOWORK=off go -C tools build -o ../$@ honnef.co/go/tools/cmd/staticcheck
 	@touch $@
+
+# The commit at which the published modules require each other: docs/internals/releasing.md. No tier depends on it.
+pins:
+	@scripts/pins.sh update
+
+pins-check:
+	@scripts/pins.sh check
 
 # For people without Go: binaries, Debian packages, checksums. VERSION=vX.Y.Z names a tag of scripts/release; without it, the last commit.
 dist:

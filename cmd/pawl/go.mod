@@ -1,3 +1,4 @@
+// go install refuses replace lines, so tidy this module with scripts/tidy.sh.
 module github.com/pawl-lock/pawl/cmd/pawl
 
 go 1.26.0
@@ -87,19 +88,3 @@ require (
 	modernc.org/memory v1.12.1 // indirect
 	modernc.org/sqlite v1.62.0
 )
-
-replace github.com/pawl-lock/pawl => ../..
-
-replace github.com/pawl-lock/pawl/sqllock => ../../sqllock
-
-replace github.com/pawl-lock/pawl/sqllock/tables => ../../sqllock/tables
-
-replace github.com/pawl-lock/pawl/redislock => ../../redislock
-
-replace github.com/pawl-lock/pawl/etcdlock => ../../etcdlock
-
-replace github.com/pawl-lock/pawl/zklock => ../../zklock
-
-replace github.com/pawl-lock/pawl/admin => ../../admin
-
-replace github.com/pawl-lock/pawl/s3lock => ../../s3lock

@@ -6,7 +6,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"regexp"
 	"slices"
@@ -20,18 +19,30 @@ const (
 	rueidis = "github.com/redis/rueidis"
 )
 
-// The working tree is released twice, in a repository of its own. Then each module is got, built and moved to the later
-// version alone, the programs of README.md are built, and `go install` makes a pawl that knows its version.
+// The working tree is pinned in a repository of its own and installed from there, first from main and then from tags.
 func TestInstall(t *testing.T) {
 	repo := newRepository(t)
+	repo.pinFromScratch()
+	s := newUser(t, repo)
+	t.Run("main", func(t *testing.T) { s.installFromMain(t, &repository{t, repo.dir}) })
+	t.Run("submodule", func(t *testing.T) { s.installAsSubmodule(t, &repository{t, repo.dir}) })
+	t.Run("tags", func(t *testing.T) { s.installFromTags(t, &repository{t, repo.dir}) })
+}
+
+func testName(module string) string {
+	return strings.ReplaceAll(strings.TrimPrefix(module, "github.com/pawl-lock/"), "/", ".")
+}
+
+// installFromTags releases two versions. Then each module is got, built and moved to the later version alone, the
+// programs of README.md are built, and the command is installed.
+func (s *user) installFromTags(t *testing.T, repo *repository) {
 	stamp := time.Now().UnixNano() // module caches never forget what a version was
 	first, second := fmt.Sprintf("v0.0.1-install.%d", stamp), fmt.Sprintf("v0.0.2-install.%d", stamp)
 	modules := repo.release(first)
 	repo.release(second)
-	s := newUser(t, repo, modules, first, second)
 
 	for _, m := range modules {
-		t.Run(strings.ReplaceAll(strings.TrimPrefix(m, "github.com/pawl-lock/"), "/", "."), func(t *testing.T) {
+		t.Run(testName(m), func(t *testing.T) {
 			s.use(t, m, first, second)
 		})
 	}
@@ -47,28 +58,6 @@ func TestInstall(t *testing.T) {
 			s.run(t, dir, "go", "build", "-o", os.DevNull, ".")
 		}
 	})
-	t.Run("README, as a submodule", func(t *testing.T) {
-		readme := repo.read("README.md")
-		goMod := regexp.MustCompile("(?s)```text\n(module app\n.*?)```").FindStringSubmatch(readme)
-		if goMod == nil {
-			t.Fatal("the page has no go.mod")
-		}
-		app := &repository{t, t.TempDir()}
-		app.git("init", "--quiet")
-		s.write(t, app.dir, programs(t, readme)[0])
-		if err := os.WriteFile(filepath.Join(app.dir, "go.mod"), []byte(goMod[1]), 0o666); err != nil {
-			t.Fatal(err)
-		}
-		const local = "protocol.file.allow=always" // the submodule is a directory here
-		app.git("-c", local, "submodule", "--quiet", "add", repo.dir, "third_party/pawl")
-		s.run(t, app.dir, "go", "mod", "tidy")
-		app.git("add", "--all")
-		app.git("commit", "--quiet", "-m", "Use pawl")
-
-		teammate := t.TempDir()
-		app.git("-c", local, "clone", "--quiet", "--recurse-submodules", app.dir, teammate)
-		s.run(t, teammate, "go", "build", "-mod=readonly", "-o", os.DevNull, ".")
-	})
 	t.Run("go-redis without rueidis", func(t *testing.T) {
 		dir := s.newModule(t, goRedisProgram)
 		s.run(t, dir, "go", "get", root+"/redislock/goredis@"+first)
@@ -80,19 +69,46 @@ func TestInstall(t *testing.T) {
 			}
 		}
 	})
-	t.Run("command", func(t *testing.T) {
-		dir := t.TempDir()
-		s.run(t, dir, "env", "GOBIN="+dir, "go", "install", root+"/cmd/pawl@"+first)
-		for _, args := range [][]string{{"version"}, {"--version"}} {
-			if out := s.run(t, dir, filepath.Join(dir, "pawl"), args...); !strings.HasPrefix(out, "pawl "+first+" ") {
-				t.Errorf("pawl %s prints %q, want the version %s", args[0], out, first)
-			}
+	t.Run("command", func(t *testing.T) { s.installCommand(t, root+"/cmd/pawl@"+first, first) })
+}
+
+// installAsSubmodule follows the recipe in the manual, and builds a clone of the result.
+func (s *user) installAsSubmodule(t *testing.T, repo *repository) {
+	readme := repo.read("README.md")
+	goMod := regexp.MustCompile("(?s)```text\n(module app\n.*?)```").FindStringSubmatch(repo.read("docs/install.md"))
+	if goMod == nil {
+		t.Fatal("the page has no go.mod")
+	}
+	app := &repository{t, t.TempDir()}
+	app.git("init", "--quiet")
+	s.write(t, app.dir, programs(t, readme)[0])
+	if err := os.WriteFile(filepath.Join(app.dir, "go.mod"), []byte(goMod[1]), 0o666); err != nil {
+		t.Fatal(err)
+	}
+	const local = "protocol.file.allow=always" // the submodule is a directory here
+	app.git("-c", local, "submodule", "--quiet", "add", repo.dir, "third_party/pawl")
+	s.run(t, app.dir, "go", "mod", "tidy")
+	app.git("add", "--all")
+	app.git("commit", "--quiet", "-m", "Use pawl")
+
+	teammate := t.TempDir()
+	app.git("-c", local, "clone", "--quiet", "--recurse-submodules", app.dir, teammate)
+	s.run(t, teammate, "go", "build", "-mod=readonly", "-o", os.DevNull, ".")
+}
+
+// installCommand checks that go install makes a pawl that knows its version, and locks.
+func (s *user) installCommand(t *testing.T, query, version string) {
+	dir := t.TempDir()
+	s.run(t, dir, "env", "GOBIN="+dir, "go", "install", query)
+	for _, args := range [][]string{{"version"}, {"--version"}} {
+		if out := s.run(t, dir, filepath.Join(dir, "pawl"), args...); !strings.HasPrefix(out, "pawl "+version+" ") {
+			t.Errorf("pawl %s prints %q, want the version %s", args[0], out, version)
 		}
-		if out := s.run(t, dir, filepath.Join(dir, "pawl"), "run", "--backend", "file:"+dir+"/locks", "x", "echo",
-			"locked"); out != "locked\n" {
-			t.Errorf("pawl run printed %q", out)
-		}
-	})
+	}
+	if out := s.run(t, dir, filepath.Join(dir, "pawl"), "run", "--backend", "file:"+dir+"/locks", "x", "echo",
+		"locked"); out != "locked\n" {
+		t.Errorf("pawl run printed %q", out)
+	}
 }
 
 // goRedisProgram uses everything that pawl offers over go-redis.
@@ -130,8 +146,8 @@ func programs(t *testing.T, page string) []string {
 	return found
 }
 
-// use imports every package of a module that is meant for programs, and moves to the next version.
-func (s *user) use(t *testing.T, module, version, next string) {
+// importAll builds a program with every package of a module that is meant for programs, and returns its directory.
+func (s *user) importAll(t *testing.T, module, version string) string {
 	dir := s.newModule(t, "package main\n\nfunc main() {}\n")
 	s.run(t, dir, "go", "get", module+"@"+version)
 	var text strings.Builder
@@ -147,6 +163,12 @@ func (s *user) use(t *testing.T, module, version, next string) {
 	s.write(t, dir, text.String())
 	s.run(t, dir, "go", "get", ".")
 	s.run(t, dir, "go", "build", "-o", os.DevNull, ".")
+	return dir
+}
+
+// use imports a module, and moves to the next version.
+func (s *user) use(t *testing.T, module, version, next string) {
+	dir := s.importAll(t, module, version)
 	s.checkRequirements(t, dir, version)
 	s.run(t, dir, "go", "get", module+"@"+next)
 	s.run(t, dir, "go", "build", "-o", os.DevNull, ".")
@@ -196,88 +218,4 @@ func (s *user) checkRequirements(t *testing.T, dir, version string) {
 			}
 		}
 	}
-}
-
-// repository is a copy of the working tree as it is, committed.
-type repository struct {
-	t   *testing.T
-	dir string
-}
-
-func newRepository(t *testing.T) *repository {
-	r := &repository{t, t.TempDir()}
-	top := strings.TrimSpace(output(t, exec.Command("git", "rev-parse", "--show-toplevel")))
-	list := exec.Command("git", "ls-files", "-z", "--cached", "--others", "--exclude-standard")
-	list.Dir = top
-	for name := range strings.SplitSeq(strings.TrimSuffix(output(t, list), "\x00"), "\x00") {
-		from, to := filepath.Join(top, name), filepath.Join(r.dir, name)
-		info, err := os.Stat(from)
-		if os.IsNotExist(err) {
-			continue // removed, and not committed yet
-		} else if err != nil {
-			t.Fatal(err)
-		}
-		b, err := os.ReadFile(from)
-		if err == nil {
-			err = os.MkdirAll(filepath.Dir(to), 0o777)
-		}
-		if err == nil {
-			err = os.WriteFile(to, b, info.Mode())
-		}
-		if err != nil {
-			t.Fatal(err)
-		}
-	}
-	r.git("init", "--quiet")
-	return r
-}
-
-func (r *repository) git(args ...string) {
-	r.t.Helper()
-	r.run("git", args...)
-}
-
-func (r *repository) run(name string, args ...string) string {
-	r.t.Helper()
-	c := exec.Command(name, args...)
-	c.Dir = r.dir
-	c.Env = append(os.Environ(), "GIT_AUTHOR_NAME=a", "GIT_AUTHOR_EMAIL=a@example.com", "GIT_COMMITTER_NAME=a",
-		"GIT_COMMITTER_EMAIL=a@example.com")
-	return output(r.t, c)
-}
-
-func (r *repository) read(name string) string {
-	b, err := os.ReadFile(filepath.Join(r.dir, name))
-	if err != nil {
-		r.t.Fatal(err)
-	}
-	return string(b)
-}
-
-// release tags a version, and returns the paths of its modules.
-func (r *repository) release(version string) (modules []string) {
-	r.t.Helper()
-	log := strings.Replace(r.read("CHANGELOG.md"), "## Unreleased\n", "## Unreleased\n\n## "+version+"\n", 1)
-	if err := os.WriteFile(filepath.Join(r.dir, "CHANGELOG.md"), []byte(log), 0o666); err != nil {
-		r.t.Fatal(err)
-	}
-	r.git("add", "--all")
-	r.git("commit", "--quiet", "-m", version)
-	r.run("scripts/release", version)
-	for tag := range strings.Lines(r.run("git", "tag", "--list", "*"+version)) {
-		modules = append(modules, strings.TrimSuffix(root+"/"+strings.TrimSuffix(strings.TrimSpace(tag), version), "/"))
-	}
-	return modules
-}
-
-// output runs c and returns what it prints.
-func output(t *testing.T, c *exec.Cmd) string {
-	t.Helper()
-	var errors strings.Builder
-	c.Stderr = &errors
-	out, err := c.Output()
-	if err != nil {
-		t.Fatalf("%q in %s: %v\n%s%s", c.Args, c.Dir, err, out, errors.String())
-	}
-	return string(out)
 }

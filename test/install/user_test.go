@@ -1,58 +1,61 @@
 package install
 
 import (
-	"encoding/json"
+	"crypto/sha256"
+	"fmt"
+	"io/fs"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 )
 
-// user has the go command, and a module proxy that knows the released versions.
+// user has the go command, and a mirror of pawl.
 type user struct{ env []string }
 
-// newUser lets the go command fetch the modules from their tags, as a module proxy does, and serves what it got.
-// All other modules come from this machine's cache, or from where it is configured to look.
-func newUser(t *testing.T, repo *repository, modules []string, versions ...string) *user {
-	var have struct{ GOMODCACHE, GOPROXY, GOFLAGS string }
-	if err := json.Unmarshal([]byte(output(t, exec.Command("go", "env", "-json", "GOMODCACHE", "GOPROXY", "GOFLAGS"))),
-		&have); err != nil {
-		t.Fatal(err)
-	}
-	fetched := t.TempDir()
-	c := exec.Command("go", "mod", "download", "-modcacherw")
-	for _, v := range versions {
-		for _, m := range modules {
-			c.Args = append(c.Args, m+"@"+v)
-		}
-	}
-	c.Dir = t.TempDir()
-	c.Env = append(os.Environ(), "GOWORK=off", "GOFLAGS=", "GOMODCACHE="+fetched, "GOPRIVATE="+root,
-		"GIT_CONFIG_COUNT=1", "GIT_CONFIG_KEY_0=url.file://"+repo.dir+".insteadOf", "GIT_CONFIG_VALUE_0=https://"+root)
-	output(t, c)
-
-	served := "file://" + filepath.Join(fetched, "cache", "download")
-	cached := "file://" + filepath.Join(have.GOMODCACHE, "cache", "download")
-	t.Cleanup(func() { forget(t, have.GOMODCACHE, modules, versions) })
-	return &user{append(os.Environ(), "GOWORK=off", "GOFLAGS=-modcacherw "+have.GOFLAGS, "GONOSUMDB="+root,
-		"GOPROXY="+strings.Join([]string{served, cached, have.GOPROXY}, ","))}
+// newUser returns a user whose mirror is repo. It shares the machine's module cache, because the build cache applies
+// only to sources at the same path.
+func newUser(t *testing.T, repo *repository) *user {
+	t.Cleanup(func() { forget(t, repo) })
+	return &user{mirrorEnv(t, repo.dir)}
 }
 
-// forget takes the versions of this test out of the machine's module cache. That cache is used since what is built from
-// it is built once, and not by each run of the test.
-func forget(t *testing.T, cache string, modules, versions []string) {
-	for _, m := range modules {
-		for _, v := range versions {
-			files, err := filepath.Glob(filepath.Join(cache, "cache", "download", m, "@v", v+".*"))
-			if err != nil {
-				t.Error(err)
+// mirrorEnv returns an environment in which pawl comes only from the repository in dir, as in docs/install.md. All
+// other modules come from this machine's cache, or from where it is configured to look.
+func mirrorEnv(t *testing.T, dir string) []string {
+	const owner = "github.com/pawl-lock"
+	cached := "file://" + filepath.Join(goEnv(t, "GOMODCACHE"), "cache", "download")
+	return append(os.Environ(), "GOWORK=off", "GOFLAGS=-modcacherw "+goEnv(t, "GOFLAGS"),
+		"GOPROXY="+cached+","+goEnv(t, "GOPROXY"),
+		"GOPRIVATE="+owner, "GONOPROXY="+owner, "GONOSUMDB="+owner+","+goEnv(t, "GONOSUMDB"),
+		"GIT_CONFIG_GLOBAL="+os.DevNull, // it may name another mirror
+		"GIT_CONFIG_COUNT=1", "GIT_CONFIG_KEY_0=url.file://"+dir+".insteadOf", "GIT_CONFIG_VALUE_0=https://"+root)
+}
+
+func goEnv(t *testing.T, name string) string {
+	return strings.TrimSpace(output(t, exec.Command("go", "env", name)))
+}
+
+// forget deletes the versions of repo, and the go command's clone of it, from the machine's module cache.
+func forget(t *testing.T, repo *repository) {
+	cache := goEnv(t, "GOMODCACHE")
+	versions := strings.Fields(repo.run("git", "log", "--all", "--abbrev=12", "--format=%h") +
+		repo.run("git", "tag", "--list", "v*"))
+	clone := filepath.Join(cache, "cache", "vcs", fmt.Sprintf("%x", sha256.Sum256([]byte("git3:https://"+root))))
+	paths := []string{clone, clone + ".info"}
+	for _, dir := range []string{filepath.Join(cache, root, ".."), filepath.Join(cache, "cache", "download", root)} {
+		filepath.WalkDir(dir, func(path string, _ fs.DirEntry, _ error) error {
+			if slices.ContainsFunc(versions, func(v string) bool { return strings.Contains(filepath.Base(path), v) }) {
+				paths = append(paths, path)
 			}
-			for _, f := range append(files, filepath.Join(cache, m+"@"+v)) {
-				if err := os.RemoveAll(f); err != nil {
-					t.Error(err)
-				}
-			}
+			return nil
+		})
+	}
+	for _, path := range paths {
+		if err := os.RemoveAll(path); err != nil {
+			t.Error(err)
 		}
 	}
 }
