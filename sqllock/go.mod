@@ -5,7 +5,7 @@ go 1.26.0
 require (
 	github.com/go-sql-driver/mysql v1.8.1
 	github.com/jackc/pgx/v5 v5.7.5
-	github.com/pawl-lock/pawl v0.0.0-20261230043448-3a7dd61a97d9
+	github.com/pawl-lock/pawl v0.0.0-20261230043451-cc4c543a2153
 )
 
 require (

@@ -4,7 +4,7 @@ go 1.26
 
 require (
 	github.com/go-zookeeper/zk v1.0.4
-	github.com/pawl-lock/pawl v0.0.0-20261230043448-3a7dd61a97d9
+	github.com/pawl-lock/pawl v0.0.0-20261230043451-cc4c543a2153
 )
 
 replace github.com/pawl-lock/pawl => ..
