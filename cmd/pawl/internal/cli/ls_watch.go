@@ -4,7 +4,6 @@ import (
 	"context"
 	"encoding/json"
 	"io"
-	"os/signal"
 	"slices"
 	"strings"
 	"syscall"
@@ -12,13 +11,14 @@ import (
 
 	"github.com/pawl-lock/pawl"
 	"github.com/pawl-lock/pawl/cmd/pawl/internal/console"
+	"github.com/pawl-lock/pawl/cmd/pawl/internal/run/process"
 	"github.com/pawl-lock/pawl/internal/command/watch"
 )
 
 // lsWatch prints every lock whose name begins with prefix, and then each change of holders that a poll finds, until it
 // is interrupted.
 func (g *globals) lsWatch(ctx context.Context, out io.Writer, prefix string, asJSON bool) error {
-	ctx, stop := signal.NotifyContext(ctx, syscall.SIGINT, syscall.SIGTERM)
+	ctx, stop := process.CatchContext(ctx, syscall.SIGINT, syscall.SIGTERM)
 	defer stop()
 	locks, r, err := g.read(ctx)
 	if err != nil {

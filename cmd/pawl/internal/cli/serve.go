@@ -9,13 +9,13 @@ import (
 	"net"
 	"net/http"
 	"os"
-	"os/signal"
 	"syscall"
 	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/pawl-lock/pawl/admin"
+	"github.com/pawl-lock/pawl/cmd/pawl/internal/run/process"
 	"github.com/pawl-lock/pawl/driver"
 	"github.com/pawl-lock/pawl/internal/drivers/textfile"
 )
@@ -64,7 +64,7 @@ By default every user of this machine can read the page, and nobody else.
 }
 
 func serve(ctx context.Context, g *globals, o *serveOptions, args []string) error {
-	ctx, stop := signal.NotifyContext(ctx, syscall.SIGINT, syscall.SIGTERM)
+	ctx, stop := process.CatchContext(ctx, syscall.SIGINT, syscall.SIGTERM)
 	defer stop()
 	if o.allowUnlock && o.logins == "" {
 		return usage("--allow-unlock needs --auth-file: force-releasing requires a login")

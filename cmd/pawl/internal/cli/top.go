@@ -3,7 +3,6 @@ package cli
 import (
 	"context"
 	"os"
-	"os/signal"
 	"syscall"
 	"time"
 
@@ -12,6 +11,7 @@ import (
 
 	"github.com/pawl-lock/pawl/cmd/pawl/internal/backend"
 	"github.com/pawl-lock/pawl/cmd/pawl/internal/kubeconfig"
+	"github.com/pawl-lock/pawl/cmd/pawl/internal/run/process"
 	"github.com/pawl-lock/pawl/cmd/pawl/internal/top"
 	"github.com/pawl-lock/pawl/internal/command/watch"
 )
@@ -30,7 +30,7 @@ Each URL names a backend, as for --backend. The default is the backend of
 With several backends, the file of --password-file has a line NAME=PASSWORD for
 each one that needs a password.`,
 		RunE: func(c *cobra.Command, args []string) error {
-			ctx, stop := signal.NotifyContext(c.Context(), syscall.SIGINT, syscall.SIGTERM)
+			ctx, stop := process.CatchContext(c.Context(), syscall.SIGINT, syscall.SIGTERM)
 			defer stop()
 			board, end, err := g.board(ctx, args)
 			if err != nil {

@@ -52,7 +52,7 @@ func (e interrupted) Error() string { return "interrupted (" + e.sig.String() + 
 func Interruptible(ctx context.Context) (_ context.Context, stop func()) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	signals := make(chan os.Signal, 1)
-	signal.Notify(signals, append(process.Ending(), os.Interrupt)...) // A script's background job starts with it ignored.
+	process.Catch(signals, append(process.Ending(), os.Interrupt)...) // A script's background job starts with it ignored.
 	go func() {
 		defer signal.Stop(signals)
 		select {

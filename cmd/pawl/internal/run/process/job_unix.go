@@ -71,7 +71,7 @@ func (p *Process) HadTerminal() bool {
 	return p.wantsTerminal
 }
 
-// DieOf ends this process by the signal that ended the command.
+// DieOf ends this process by the signal that ended the command. It returns if that is not possible.
 func DieOf(sig os.Signal) { dieOf(sig, unix.Getpid()) }
 
 // DieWithGroupOf is [DieOf] that sends the signal to the whole process group: a shell script stops at Ctrl-C only if it
@@ -82,6 +82,9 @@ func DieWithGroupOf(sig os.Signal) { dieOf(sig, 0) }
 func dieOf(sig os.Signal, to int) {
 	s, ok := sig.(syscall.Signal)
 	if !ok || slices.Contains(watchdog.Crashing(), s) { // It would make this program print its stacks.
+		return
+	}
+	if isInit() {
 		return
 	}
 	signal.Reset(s)

@@ -53,9 +53,15 @@ var (
 	ErrEnded = errors.New("the lock that this command runs under has ended")
 	// ErrUnproven means that no inherited descriptor shows the offer to be that of an outer run.
 	ErrUnproven = errors.New("the descriptors that prove that this command runs under the lock were not inherited")
+	// ErrNoFile means that an outer run holds the lock, but could not offer it.
+	ErrNoFile = errors.New("the outer run could not create a temporary file")
 )
 
-const prefix = "pawl-run-"
+// An entry of Variable has one of these prefixes before its key.
+const (
+	prefix       = "pawl-run-"
+	noFilePrefix = "pawl-no-file-" // older versions ignore it
+)
 
 // key identifies a lock and its backend. It is part of the file's name, so that an offer is recognized even after its
 // file is gone.
@@ -83,7 +89,7 @@ func New(backend, name string, f Info, until int64) (*Offer, error) {
 	if strings.ContainsRune(os.TempDir(), os.PathListSeparator) {
 		return nil, fmt.Errorf("the path of the directory for temporary files has a %q in it", os.PathListSeparator)
 	}
-	file, err := os.CreateTemp("", prefix+key(backend, name)+"-*")
+	file, err := createTemp(prefix + key(backend, name) + "-*")
 	if err != nil {
 		return nil, err
 	}
@@ -101,6 +107,19 @@ func New(backend, name string, f Info, until int64) (*Offer, error) {
 	return o, nil
 }
 
+// createTemp falls back to /dev/shm, which is writable in a container with a read-only file system.
+func createTemp(pattern string) (*os.File, error) {
+	file, err := os.CreateTemp("", pattern)
+	if err == nil {
+		return file, nil
+	}
+	file, fallbackErr := os.CreateTemp("/dev/shm", pattern)
+	if fallbackErr != nil {
+		return nil, err
+	}
+	return file, nil
+}
+
 // stamp encodes the deadline twice, so that a reader can detect a torn read.
 func stamp(until int64) []byte { return fmt.Appendf(nil, "%020d %020d\n", until, until) }
 
@@ -116,11 +135,18 @@ func (o *Offer) Proof() (*os.File, error) { return os.Open(o.path) }
 func (o *Offer) Pipe() *os.File { return o.pipe[0] }
 
 // Environ returns the value of Variable for the command.
-func (o *Offer) Environ() string {
+func (o *Offer) Environ() string { return environ(o.path) }
+
+// EnvironWithoutFile returns the value of Variable for the command if New has failed. It makes Find return ErrNoFile.
+func EnvironWithoutFile(backend, name string) string {
+	return environ(noFilePrefix + key(backend, name))
+}
+
+func environ(entry string) string {
 	if outer := os.Getenv(Variable); outer != "" {
-		return o.path + string(os.PathListSeparator) + outer
+		return entry + string(os.PathListSeparator) + outer
 	}
-	return o.path
+	return entry
 }
 
 // Extend moves the lease's deadline forward, never back. 0 ends the offer permanently.
@@ -159,6 +185,9 @@ type Joiner struct {
 func Find(backend, name string, fds []int, accept func(Info) bool) (*Joiner, error) {
 	k := prefix + key(backend, name) + "-"
 	for _, path := range filepath.SplitList(os.Getenv(Variable)) {
+		if path == noFilePrefix+key(backend, name) {
+			return nil, ErrNoFile
+		}
 		if !strings.HasPrefix(filepath.Base(path), k) {
 			continue
 		}
