@@ -32,7 +32,9 @@ import (
 func TestMain(m *testing.M) {
 	if filepath.Base(os.Args[0]) != "pawl" {
 		flag.Parse()
-		os.Unsetenv("PAWL_BACKEND")
+		for _, name := range append(cli.CIVariables(), "PAWL_BACKEND") {
+			os.Unsetenv(name)
+		}
 		testkit.IsolateFromClouds()
 		flag.Set("test.parallel", "12") // these tests wait for other processes and for time to pass
 		os.Setenv("GORACE", "atexit_sleep_ms=0 "+os.Getenv("GORACE"))

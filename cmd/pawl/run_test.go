@@ -61,6 +61,31 @@ func onRedis(t *testing.T, server *redistest.Server) *sandbox {
 	return &sandbox{t, t.TempDir(), []string{"PAWL_BACKEND=" + server.URL}, false}
 }
 
+func onURL(t *testing.T, url string) *sandbox {
+	return &sandbox{t: t, dir: t.TempDir(), env: []string{"PAWL_BACKEND=" + url}}
+}
+
+// restartable is a server that keeps its data.
+type restartable interface {
+	Kill()
+	Restart()
+}
+
+// onRedisAndPostgres runs a test on both servers. Their URLs have a password.
+func onRedisAndPostgres(t *testing.T, f func(t *testing.T, url string, server restartable)) {
+	t.Parallel()
+	t.Run("redis", func(t *testing.T) {
+		t.Parallel()
+		server := redistest.Start(t, "--requirepass", "s3cret", "--appendonly", "yes", "--appendfsync", "always")
+		f(t, "redis://:s3cret@"+server.Addr, server)
+	})
+	t.Run("postgres", func(t *testing.T) {
+		t.Parallel()
+		server := sqltest.StartPostgres(t)
+		f(t, server.URL, server)
+	})
+}
+
 // eachBackend runs a test on each backend.
 func eachBackend(t *testing.T, f func(t *testing.T, s *sandbox)) {
 	t.Parallel()
@@ -79,7 +104,22 @@ type proc struct {
 // start runs "pawl args" in the sandbox's directory.
 func (s *sandbox) start(args ...string) *proc {
 	s.t.Helper()
-	p := &proc{Cmd: exec.Command("pawl", args...), t: s.t, done: make(chan struct{})}
+	return s.startCommand(exec.Command("pawl", args...))
+}
+
+// expect runs "pawl args", checks its exit code and a part of its standard error, and returns its standard output.
+func (s *sandbox) expect(code int, message string, args ...string) string {
+	s.t.Helper()
+	p := s.start(args...)
+	p.wantCode(code)
+	p.wantErr(message)
+	return p.out.String()
+}
+
+// startCommand runs any command in the sandbox's directory.
+func (s *sandbox) startCommand(c *exec.Cmd) *proc {
+	s.t.Helper()
+	p := &proc{Cmd: c, t: s.t, done: make(chan struct{})}
 	p.Dir = s.dir
 	p.Env = append(os.Environ(), s.env...)
 	p.Stdout, p.Stderr = &p.out, &p.err
@@ -96,7 +136,7 @@ func (s *sandbox) start(args ...string) *proc {
 		p.Process.Kill()
 		<-p.done
 		if s.t.Failed() {
-			s.t.Logf("pawl %q\nstdout: %s\nstderr: %s", args, p.out.String(), p.err.String())
+			s.t.Logf("%q\nstdout: %s\nstderr: %s", c.Args, p.out.String(), p.err.String())
 		}
 	})
 	return p
@@ -129,6 +169,12 @@ func (p *proc) wantErr(part string) {
 	if !strings.Contains(p.err.String(), part) {
 		p.t.Errorf("stderr %q, want it to contain %q", p.err.String(), part)
 	}
+}
+
+// awaitErr waits until the standard error contains part.
+func (p *proc) awaitErr(part string) {
+	p.t.Helper()
+	testkit.Eventually(p.t, "pawl prints "+part, func() bool { return strings.Contains(p.err.String(), part) })
 }
 
 func (s *sandbox) path(name string) string { return filepath.Join(s.dir, name) }

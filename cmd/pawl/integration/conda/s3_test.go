@@ -38,6 +38,7 @@ var everywhere = []step{
 	{"pawl run deploy -- pawl ls", 0, "deploy"},
 	{`pawl run deploy -- env -i "PATH=$PATH" pawl run --backend "$PAWL_BACKEND" -n deploy -- true`, 1, ""},
 	{"pawl run -n deploy -- echo free", 0, "free"},
+	{`T=$(pawl acquire --ttl 1h steps) && ! pawl run -n steps -- true && pawl release $T && pawl release $T`, 75, "already ended"},
 	{"pawl doctor", 0, "round trip"},
 }
 

@@ -59,6 +59,9 @@ func Normalize(raw string) (string, error) {
 	case kind != "mem" && kind != "file" && kind != "sqlite" && !strings.HasPrefix(rest, "//"):
 		return "", &URLError{"not a URL: it must begin with a scheme and ://, as in redis://host:6379 or " +
 			"file:///directory"}
+	case scheme == "tcp", scheme == "tls":
+		return "", &URLError{scheme + ":// does not say which backend it is: for Redis write redis://, or rediss:// " +
+			"with TLS; 'pawl version' lists the other schemes"}
 	case kind == "":
 		if near := closest(scheme); near != "" {
 			return "", &URLError{fmt.Sprintf("unknown backend %.30q: did you mean %s://?", scheme, near)}

@@ -80,6 +80,9 @@ func (g *globals) target() (target, error) {
 	case backend.PasswordSource(g.passwordFile) != "":
 		g.log.alert(backend.PasswordSource(g.passwordFile) + " is set but neither --backend nor PAWL_BACKEND is: " +
 			"locking on this machine only, so other machines are not excluded")
+	case disposableMachine() != "":
+		g.log.alert("neither --backend nor PAWL_BACKEND is set " + disposableMachine() + ": locking in local files, " +
+			"so other containers and machines are not excluded. If that is intended, pass --backend file:///DIRECTORY")
 	}
 	u, err := backend.Local()
 	if err != nil {

@@ -1,5 +1,5 @@
 // Package cli is the command line of pawl. Each command is in the file of its name, such as run.go, and its further
-// files begin with that name, such as run_wait.go. pawl job is with pawl jobs, in jobs.go. The other files serve
+// files begin with that name, such as run_join.go. pawl job is with pawl jobs, in jobs.go. The other files serve
 // several commands.
 package cli
 
@@ -35,6 +35,8 @@ type globals struct {
 
 // Main runs the command line args (without the program's name) and returns the exit code.
 func Main(args []string) int {
+	stop := process.ExitAtSignalAsInit()
+	defer stop()
 	f := execute(context.Background(), args, os.Stdout, os.Stderr)
 	if f.signal != nil {
 		process.DieOf(f.signal)
@@ -63,6 +65,9 @@ func execute(ctx context.Context, args []string, stdout, stderr io.Writer) *fail
 			f.hint = strings.TrimLeft(fmt.Sprintf("%s\nSee '%s --help'.", strings.Trim(f.hint, "\n"), c.CommandPath()),
 				"\n")
 		}
+	}
+	if advice := misspelledFlag(c, args); f.code == exitUsage && advice != "" {
+		f.text = advice
 	}
 	g.log.fail(f)
 	return f
@@ -110,6 +115,7 @@ your state directory, and exclude only your own processes on this machine.`,
 		if g.log.w.Raw == os.Stderr {
 			slog.SetDefault(g.log.driverLogger())
 		}
+		g.warnMarkedVariables()
 		g.timeoutSet = f.Changed("store-timeout") || f.Changed("timeout")
 		switch {
 		case g.timeout <= 0:
@@ -130,6 +136,8 @@ your state directory, and exclude only your own processes on this machine.`,
 	}
 	root.AddCommand(
 		newRun(g),
+		newAcquire(g),
+		newRelease(g),
 		newLs(g),
 		newInspect(g),
 		newJobs(g),
@@ -146,5 +154,8 @@ your state directory, and exclude only your own processes on this machine.`,
 		seckill.Command(),
 		benchcmd.Command(),
 		newVersion())
+	for _, c := range root.Commands() {
+		explainMissingOperands(c)
+	}
 	return root
 }

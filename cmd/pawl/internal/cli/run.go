@@ -1,7 +1,6 @@
 package cli
 
 import (
-	"cmp"
 	"fmt"
 	"math"
 	"strings"
@@ -17,15 +16,9 @@ import (
 
 // runOptions are the flags of pawl run.
 type runOptions struct {
-	nonblock, skip   bool
-	wait             time.Duration
-	conflict         int
-	shared           bool
-	exclusive        bool
-	permits          int
-	fair             bool
+	request
+
 	command          string
-	ttl              time.Duration
 	killAfter        time.Duration
 	onLoss           onLoss
 	lostCode         int
@@ -36,20 +29,19 @@ type runOptions struct {
 	foreground       bool
 	keyFromCommand   bool
 	hideBackend      bool
-	reason           string
 	printLock        int
 	statusFD         int
 	noFork, close    bool
 	unlock           bool
 
-	waitSet, killAfterSet, permitsSet bool // the flag was given
+	killAfterSet bool // the flag was given
 }
 
 // minTTL leaves time to start and to kill a process on a busy machine.
 const minTTL = 100 * time.Millisecond
 
 func newRun(g *globals) *cobra.Command {
-	o := &runOptions{}
+	o := &runOptions{request: request{g: g}}
 	c := &cobra.Command{
 		Use:   "run [flags] NAME [--] COMMAND [ARGUMENT...]",
 		Short: "Run a command while holding a lock",
@@ -67,14 +59,16 @@ A pawl run inside COMMAND with the same backend and NAME joins the lock.`,
   pawl run -q cron:invoices -- ./send-invoices           # skip it if it is running
   pawl run -w 30 deploy -- make deploy                   # wait 30 s at most
   pawl run -c 'cd /srv && git pull && make' deploy       # through a shell`,
-		SuggestFor:            []string{"lock", "flock", "exec", "acquire"},
+		SuggestFor:            []string{"lock", "flock", "exec"},
 		Annotations:           map[string]string{Notes: runNotes},
 		DisableFlagsInUseLine: true,
 		Args:                  cobra.ArbitraryArgs,
 		RunE: func(c *cobra.Command, args []string) error {
-			changed := c.Flags().Changed
-			o.waitSet, o.killAfterSet, o.permitsSet = changed("wait"), changed("kill-after"), changed("permits")
-			j, err := o.job(args, c.ArgsLenAtDash() == 0, g)
+			if err := o.checkFlags(c); err != nil {
+				return err
+			}
+			o.killAfterSet = c.Flags().Changed("kill-after")
+			j, err := o.job(args, c.ArgsLenAtDash() == 0)
 			if err != nil {
 				return err
 			}
@@ -101,23 +95,9 @@ A pawl run inside COMMAND with the same backend and NAME joins the lock.`,
 
 // addFlags defines the flags of pawl run, in the order of its help.
 func (o *runOptions) addFlags(f *pflag.FlagSet) {
-	f.SetNormalizeFunc(func(_ *pflag.FlagSet, name string) pflag.NormalizedName {
-		return pflag.NormalizedName(cmp.Or(flockFlags[name], name))
-	})
 	f.SetInterspersed(false)
-	f.SortFlags = false
-	f.BoolVarP(&o.nonblock, "nonblock", "n", false, "fail at once if the lock is held")
-	f.VarP((*console.Duration)(&o.wait), "wait", "w",
-		"wait at most this long for a holder; 0 is -n (default: forever); also --timeout")
-	f.IntVarP(&o.conflict, "conflict-exit-code", "E", exitConflict, "exit `code` if the lock is held")
+	o.request.addFlags(f)
 	f.BoolVarP(&o.skip, "skip", "q", false, "exit 0 silently if the lock is held; does not wait unless -w is given")
-	f.BoolVarP(&o.exclusive, "exclusive", "x", false,
-		"exclusive, like the default, but stored as the write side of a read-write lock")
-	f.BoolVarP(&o.exclusive, "write", "e", false, "the same as -x")
-	f.MarkHidden("write") // flock has -e
-	f.BoolVarP(&o.shared, "shared", "s", false, "share the lock with other -s runs")
-	f.IntVarP(&o.permits, "permits", "p", 0, "acquire one of `N` permits of a semaphore (see also: pawl resize)")
-	f.BoolVar(&o.fair, "fair", false, "first come, first served, if all users of NAME pass it")
 	f.StringVarP(&o.command, "command", "c", "", "run `STRING` with $SHELL or /bin/sh, instead of COMMAND")
 	o.ttl = pawl.DefaultTTL
 	f.VarP((*console.Duration)(&o.ttl), "ttl", "t",
@@ -138,7 +118,6 @@ func (o *runOptions) addFlags(f *pflag.FlagSet) {
 	f.BoolVar(&o.hideBackend, "hide-backend", false,
 		"remove PAWL_BACKEND, PAWL_PASSWORD and PAWL_PASSWORD_FILE from the command's\n"+
 			"environment; a nested pawl run then needs --backend")
-	f.StringVar(&o.reason, "reason", "", "store `TEXT` with the lock, for those who inspect it")
 	f.IntVar(&o.printLock, "print-lock", 0, "before the command starts, print name, fencing token and ttl to "+
 		"descriptor `FD`\n(--print-lock alone: standard error)")
 	f.Lookup("print-lock").NoOptDefVal = "2"
@@ -147,9 +126,6 @@ func (o *runOptions) addFlags(f *pflag.FlagSet) {
 	f.BoolVarP(&o.close, "close", "o", false, "not supported: no descriptor holds the lock")
 	f.BoolVarP(&o.unlock, "unlock", "u", false, "not supported: the lock is released when the command ends")
 }
-
-// flockFlags maps flock(1)'s other names for flags to ours.
-var flockFlags = map[string]string{"timeout": "wait", "nb": "nonblock", "nonblocking": "nonblock"}
 
 const runNotes = `
 Exit codes:
@@ -169,16 +145,7 @@ Environment of the command:
   PAWL_JOIN (lets a nested pawl run of the same NAME join this lock)
 `
 
-// maxReason is the longest note that every backend stores whole.
-const maxReason = 1024
-
 func (o *runOptions) check() error {
-	modes := 0
-	for _, on := range []bool{o.shared, o.exclusive, o.permits != 0, o.fair} {
-		if on {
-			modes++
-		}
-	}
 	switch {
 	case o.noFork:
 		return usage("run: -F (--no-fork) is not supported: pawl must stay alive to renew the lease")
@@ -188,14 +155,6 @@ func (o *runOptions) check() error {
 	case o.unlock:
 		return usage("run: -u (--unlock) is not supported: the lock is released when the command ends. " +
 			"'pawl unlock NAME' force-releases the lock of a dead holder")
-	case modes > 1:
-		return usage("run: -s, -x, --permits and --fair exclude each other: choose one")
-	case o.permitsSet && o.permits < 1:
-		return usage("run: --permits is %d: it must be at least 1; omit it for an exclusive lock", o.permits)
-	case o.nonblock && o.wait > 0:
-		return usage("run: -n does not wait, but -w %s does: choose one", console.Short(o.wait))
-	case o.conflict < 0 || o.conflict > 255:
-		return usage("run: --conflict-exit-code is %d: it must be 0 to 255", o.conflict)
 	case o.lostCode < 0 || o.lostCode > 255:
 		return usage("run: --lost-exit-code is %d: it must be 0 to 255", o.lostCode)
 	case o.ttl < minTTL:
@@ -203,11 +162,6 @@ func (o *runOptions) check() error {
 	case o.maxHold > 0 && o.minHold > o.maxHold:
 		return usage("run: --min-hold %s is longer than --max-hold %s", console.Short(o.minHold),
 			console.Short(o.maxHold))
-	case len(o.reason) > maxReason:
-		return usage("run: --reason has %d bytes; the limit is %d", len(o.reason), maxReason)
-	}
-	if o.waitSet && o.wait == 0 {
-		o.nonblock = true
 	}
 	if o.noStdin {
 		o.passStdin = false

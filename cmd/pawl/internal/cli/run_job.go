@@ -27,13 +27,11 @@ import (
 // job is one invocation of pawl run.
 type job struct {
 	*runOptions
-	g      *globals
-	target target
-	name   string
-	path   string // of the command
-	argv   []string
+	path string // of the command
+	argv []string
 
 	fingerprint string // of the backend; see backend.Fingerprint
+	offers      string // the value of PAWL_JOIN for the command; empty: the inherited one
 
 	files map[int]*os.File // of --print-lock and --status-fd; a File that is garbage closes its descriptor
 }
@@ -102,7 +100,7 @@ func (j *job) attempt() (result, error) {
 		return result{}, j.notStarted(err)
 	}
 	signals := make(chan os.Signal, 16)
-	signal.Notify(signals, process.Ending()...)
+	process.Catch(signals, process.Ending()...)
 
 	begin := driver.Now()
 	j.target, err = j.g.target()
@@ -142,24 +140,13 @@ func (j *job) attempt() (result, error) {
 // acquireAndRun connects to the backend, waits for the lock and runs the command. id identifies the backend to nested
 // runs, and begin is when the wait began.
 func (j *job) acquireAndRun(signals chan os.Signal, id string, begin driver.Instant) (result, error) {
-	ctx, cancel := context.WithCancelCause(context.Background())
-	defer cancel(nil)
-	stop := j.interruptible(signals, cancel)
-	d, err := j.g.open(ctx, j.target, backend.Open)
-	if s := stop(); s != nil {
-		if err == nil {
-			d.Close()
-		}
-		return result{}, j.interrupted(s)
-	}
+	d, err := j.connect(signals)
 	if err != nil {
-		return result{}, err
+		return result{status: status{WaitedMS: j.unreachable.Milliseconds()}}, err
 	}
 	if j.currentFingerprint() != j.fingerprint {
 		j.fingerprint = rand.Text() // It is unknown which configuration was used, so nested runs must ask the backend.
 	}
-	j.g.warnOldVersions(ctx, d, j.name)
-	go j.g.warnQuorum(d) // while waiting for the lock
 	base := pawl.New(d)
 	defer closeSoon(base)
 	policy := pawl.Options{TTL: j.ttl, MaxHold: j.maxHold, MinHold: j.minHold, Note: j.reason,
@@ -273,30 +260,6 @@ func closeSoon(c *pawl.Client) {
 	}
 }
 
-// interruptible calls cancel when a signal arrives. The returned function stops that, and returns the signal or nil.
-func (j *job) interruptible(signals <-chan os.Signal, cancel context.CancelCauseFunc) func() os.Signal {
-	quit, done := make(chan struct{}), make(chan os.Signal, 1)
-	go func() {
-		select {
-		case s := <-signals:
-			cancel(context.Canceled)
-			done <- s
-		case <-quit:
-			done <- nil
-		}
-	}()
-	return func() os.Signal {
-		close(quit)
-		return <-done
-	}
-}
-
-func (j *job) interrupted(s os.Signal) error {
-	code := 128 + process.Number(s)
-	return &failure{code: code, signal: s,
-		text: fmt.Sprintf("%q: interrupted by %s before the lock was acquired", j.name, process.SignalName(s))}
-}
-
 func (j *job) notStarted(err error) error {
 	var se *process.StartError
 	if !errors.As(err, &se) {
@@ -346,15 +309,15 @@ func (j *job) environment(s *supervisor) []string {
 		"PAWL_MODE=" + j.mode(),
 		"PAWL_BACKEND_KIND=" + j.target.kind,
 	}
-	if s.offer != nil {
-		added = append(added, reentry.Variable+"="+s.offer.Environ())
+	if j.offers != "" {
+		added = append(added, reentry.Variable+"="+j.offers)
 	}
 	var env []string
 	for _, e := range os.Environ() {
 		name, _, _ := strings.Cut(e, "=")
-		switch name {
+		switch strings.TrimPrefix(name, byteOrderMark) {
 		case reentry.Variable:
-			if s.offer == nil {
+			if j.offers == "" {
 				env = append(env, e)
 			}
 		case backend.URLVariable, backend.PasswordVariable, backend.PasswordFileVariable:

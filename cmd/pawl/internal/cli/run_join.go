@@ -85,6 +85,9 @@ func (j *job) join(backendID string, signals <-chan os.Signal) (*joinedLock, err
 		return nil, usage("run: %q is held by the outer pawl run, but this one cannot join: %v. Keep descriptors "+
 			"open when starting it (Python's subprocess: close_fds=False), or unset %s to wait for the lock",
 			j.name, err, reentry.Variable)
+	case errors.Is(err, reentry.ErrNoFile):
+		return nil, usage("run: %q is held by the outer pawl run, but this one cannot join: %v. Set its TMPDIR to a "+
+			"writable directory, or unset %s to wait for the lock", j.name, err, reentry.Variable)
 	case errors.Is(err, fs.ErrPermission):
 		return nil, &failure{code: exitPermission,
 			text: fmt.Sprintf("%q: it is held by the outer pawl run, which another user runs: %v (exit %d)",
@@ -195,10 +198,12 @@ func (j *job) offer(backendID, mode, hold string, h held) *reentry.Offer {
 	case errors.Is(err, errors.ErrUnsupported):
 		return nil
 	case err != nil:
-		j.g.log.note("%q: a pawl run of this name inside the command will not be able to join the lock: %v", j.name,
+		j.g.log.detail("%q: a pawl run of this name inside the command will not be able to join the lock: %v", j.name,
 			err)
+		j.offers = reentry.EnvironWithoutFile(backendID, j.name)
 		return nil
 	}
+	j.offers = o.Environ()
 	return o
 }
 

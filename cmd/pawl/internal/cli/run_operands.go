@@ -6,12 +6,15 @@ import (
 	"os"
 	"path/filepath"
 	"runtime"
+	"slices"
 	"strings"
+
+	"github.com/pawl-lock/pawl/cmd/pawl/internal/run/process"
 )
 
 // job checks the flags and the operands. dashFirst says that -- precedes all operands.
-func (o *runOptions) job(args []string, dashFirst bool, g *globals) (*job, error) {
-	j := &job{runOptions: o, g: g, files: map[int]*os.File{1: os.Stdout, 2: os.Stderr}}
+func (o *runOptions) job(args []string, dashFirst bool) (*job, error) {
+	j := &job{runOptions: o, files: map[int]*os.File{1: os.Stdout, 2: os.Stderr}}
 	if len(args) == 1 && isNumber(args[0]) && o.command == "" && !o.keyFromCommand {
 		return nil, usage("run: locking a file descriptor (flock %.9s) is not supported, since pawl must stay alive "+
 			"to renew the lease. Run the commands under a name instead: pawl run NAME -- COMMAND", args[0])
@@ -20,12 +23,19 @@ func (o *runOptions) job(args []string, dashFirst bool, g *globals) (*job, error
 		return nil, err
 	}
 	if !o.keyFromCommand {
+		if len(args) == 0 && o.command != "" {
+			return nil, missing("NAME is missing (is a variable unset?)")
+		}
 		if len(args) == 0 {
 			return nil, missing("NAME and COMMAND are missing")
 		}
 		j.name, args = args[0], args[1:]
 		if err := j.checkName(dashFirst); err != nil {
 			return nil, err
+		}
+		if j.nameIsCommand(args, dashFirst) {
+			o.g.log.warn("NAME seems to be missing (is a variable unset?), so the lock is named %q. "+
+				"If that is intended, put -- after it", j.name)
 		}
 	}
 	if o.skip && !o.waitSet {
@@ -61,6 +71,22 @@ func (j *job) checkName(dashFirst bool) error {
 			j.name)
 	}
 	return nil
+}
+
+// interpreters are programs that usually precede a script, which could also run without them.
+var interpreters = []string{"sh", "bash", "zsh", "env", "sudo", "python", "python3", "node", "ruby", "perl", "php"}
+
+// nameIsCommand reports whether NAME is probably the first word of the command, as in pawl run $UNSET -- make install.
+// rest are the operands after NAME.
+func (j *job) nameIsCommand(rest []string, dashFirst bool) bool {
+	if j.command != "" || len(rest) > 0 && (rest[0] == "--" || rest[0] == j.name) {
+		return false
+	}
+	if !dashFirst && len(rest) > 0 {
+		return slices.Contains(interpreters, j.name)
+	}
+	_, err := process.LookPath(j.name)
+	return err == nil
 }
 
 // commandLine returns the command's arguments, given the operands after NAME.

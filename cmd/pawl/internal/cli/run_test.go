@@ -11,11 +11,11 @@ func TestGrace(t *testing.T) {
 		want   time.Duration
 		capped bool
 	}{
-		{runOptions{ttl: 30 * time.Second}, 5 * time.Second, false},
-		{runOptions{ttl: 10 * time.Second}, 2 * time.Second, false},
-		{runOptions{ttl: 30 * time.Second, killAfterSet: true}, 0, false},
-		{runOptions{ttl: 30 * time.Second, killAfterSet: true, killAfter: 10 * time.Second}, 10 * time.Second, false},
-		{runOptions{ttl: 30 * time.Second, killAfterSet: true, killAfter: 11 * time.Second}, 10 * time.Second, true},
+		{runOptions{request: request{ttl: 30 * time.Second}}, 5 * time.Second, false},
+		{runOptions{request: request{ttl: 10 * time.Second}}, 2 * time.Second, false},
+		{runOptions{request: request{ttl: 30 * time.Second}, killAfterSet: true}, 0, false},
+		{runOptions{request: request{ttl: 30 * time.Second}, killAfterSet: true, killAfter: 10 * time.Second}, 10 * time.Second, false},
+		{runOptions{request: request{ttl: 30 * time.Second}, killAfterSet: true, killAfter: 11 * time.Second}, 10 * time.Second, true},
 	} {
 		if got, capped := c.o.grace(); got != c.want || capped != c.capped {
 			t.Errorf("ttl %v, kill-after %v: grace %v, %v, want %v, %v", c.o.ttl, c.o.killAfter, got, capped, c.want,

@@ -14,18 +14,18 @@ import (
 )
 
 // locker returns the lock that the flags select.
-func (j *job) locker(c *pawl.Client) pawl.Locker {
+func (r *request) locker(c *pawl.Client) pawl.Locker {
 	switch {
-	case j.shared:
-		return c.RWMutex(j.name).RLocker()
-	case j.exclusive:
-		return c.RWMutex(j.name)
-	case j.permits > 0:
-		return c.Semaphore(j.name, j.permits)
-	case j.fair:
-		return c.FairMutex(j.name)
+	case r.shared:
+		return c.RWMutex(r.name).RLocker()
+	case r.exclusive:
+		return c.RWMutex(r.name)
+	case r.permits > 0:
+		return c.Semaphore(r.name, r.permits)
+	case r.fair:
+		return c.FairMutex(r.name)
 	}
-	return c.Mutex(j.name)
+	return c.Mutex(r.name)
 }
 
 // acquire acquires the lock as -n and -w say.
@@ -33,24 +33,25 @@ func (j *job) locker(c *pawl.Client) pawl.Locker {
 // -w bounds the wait for a holder, so the first request has --store-timeout instead. As in flock, the default, -x and
 // -s are modes of one lock. The backend stores them as two kinds that cannot queue behind each other, so a lock that is
 // held as the other kind is polled.
-func (j *job) acquire(ctx context.Context, c *pawl.Client) (*pawl.Lease, error) {
-	lock := j.locker(c)
+func (r *request) acquire(ctx context.Context, c *pawl.Client) (*pawl.Lease, error) {
+	lock := r.locker(c)
 	waitCtx := ctx
-	if j.wait > 0 {
+	if r.wait > 0 {
 		var stop context.CancelFunc
-		waitCtx, stop = context.WithTimeout(ctx, j.wait)
+		waitCtx, stop = context.WithTimeout(ctx, r.wait-r.unreachable)
 		defer stop()
 	}
 	var lastHeld *pawl.HeldError
 	polls := 0
 	unexplained := 0 // mismatches for which no holder was found
-	for first := j.nonblock || j.wait > 0; ; {
+	// On Kubernetes and S3, Lock observes an abandoned hold for its whole TTL, which is long after pawl acquire.
+	for first := r.nonblock || r.wait > 0 || r.detached; ; {
 		var lease *pawl.Lease
 		var err error
 		deadline, _ := waitCtx.Deadline()
-		brief := j.wait > 0 && time.Until(deadline) < time.Second
+		brief := r.wait > 0 && time.Until(deadline) < time.Second
 		if first {
-			tryCtx, stop := context.WithTimeout(ctx, j.g.timeout)
+			tryCtx, stop := context.WithTimeout(ctx, r.g.timeout)
 			lease, err = lock.TryLock(tryCtx)
 			stop()
 		} else {
@@ -59,9 +60,9 @@ func (j *job) acquire(ctx context.Context, c *pawl.Client) (*pawl.Lease, error) 
 		if err == nil {
 			return lease, nil
 		}
-		poll := false
-		if errors.Is(err, pawl.ErrMismatch) && j.permits == 0 {
-			held, free := j.heldAsOtherKind(ctx, c, err)
+		poll := r.wait > 0 && errors.Is(err, pawl.ErrUnavailable) // Lock retries only for a TTL.
+		if errors.Is(err, pawl.ErrMismatch) && r.permits == 0 {
+			held, free := r.heldAsOtherKind(ctx, c, err)
 			unexplained++
 			if held == nil && free && unexplained < 5 {
 				continue // the holder has released it in the meantime
@@ -78,7 +79,7 @@ func (j *job) acquire(ctx context.Context, c *pawl.Client) (*pawl.Lease, error) 
 		} else if lastHeld != nil && waitCtx.Err() != nil && (brief || !errors.Is(err, pawl.ErrUnavailable)) {
 			err = lastHeld // -w ended while a request was in flight, which says nothing about the backend
 		}
-		if j.nonblock || waitCtx.Err() != nil || (!first && !poll) {
+		if r.nonblock || waitCtx.Err() != nil || (!first && !poll) {
 			return nil, err
 		}
 		first = false
@@ -96,10 +97,10 @@ func (j *job) acquire(ctx context.Context, c *pawl.Client) (*pawl.Lease, error) 
 
 // heldAsOtherKind explains a mismatch. held is set if the name is in use as a mutex or a read-write lock. Otherwise
 // free says whether it is not in use at all.
-func (j *job) heldAsOtherKind(ctx context.Context, c *pawl.Client, err error) (held *pawl.HeldError, free bool) {
-	ctx, stop := context.WithTimeout(ctx, j.g.timeout)
+func (r *request) heldAsOtherKind(ctx context.Context, c *pawl.Client, err error) (held *pawl.HeldError, free bool) {
+	ctx, stop := context.WithTimeout(ctx, r.g.timeout)
 	defer stop()
-	info, inspectErr := c.Inspect(ctx, j.name)
+	info, inspectErr := c.Inspect(ctx, r.name)
 	kind := driver.KindOf(info.Kind)
 	if m, ok := errors.AsType[*driver.MismatchError](err); ok && m.Have != 0 {
 		kind = m.Have
@@ -107,7 +108,7 @@ func (j *job) heldAsOtherKind(ctx context.Context, c *pawl.Client, err error) (h
 	if kind.Family() != driver.Exclusive && kind.Family() != driver.Read {
 		return nil, kind == 0 && inspectErr == nil
 	}
-	held = &pawl.HeldError{Name: j.name}
+	held = &pawl.HeldError{Name: r.name}
 	if len(info.Holders) > 0 {
 		held.Holder = info.Holders[0]
 	}
@@ -115,16 +116,16 @@ func (j *job) heldAsOtherKind(ctx context.Context, c *pawl.Client, err error) (h
 }
 
 // notAcquired converts an error of acquire to an exit code and a message.
-func (j *job) notAcquired(err error, waited time.Duration) error {
+func (r *request) notAcquired(err error, waited time.Duration) error {
 	held, ok := errors.AsType[*pawl.HeldError](err)
 	if !ok {
-		f := j.target.failure(err)
+		f := r.target.failure(err)
 		if errors.Is(err, pawl.ErrMismatch) {
 			f.text += ". Use another name, or the flags of its other users. All users of a semaphore must pass --permits"
 		}
 		return f
 	}
-	if j.skip {
+	if r.skip {
 		return &failure{code: exitOK}
 	}
 	text := "held by another process"
@@ -134,8 +135,8 @@ func (j *job) notAcquired(err error, waited time.Duration) error {
 		}
 		text = heldBy([]pawl.Holder{h})
 	}
-	if !j.nonblock {
-		text += "; timed out after " + console.Short(waited)
+	if !r.nonblock {
+		text += "; timed out after " + console.Short(r.unreachable+waited)
 	}
-	return &failure{code: j.conflict, text: fmt.Sprintf("%q: %s (exit %d)", j.name, text, j.conflict)}
+	return &failure{code: r.conflict, text: fmt.Sprintf("%q: %s (exit %d)", r.name, text, r.conflict)}
 }

@@ -11,11 +11,12 @@ import (
 
 	"github.com/pawl-lock/pawl"
 	"github.com/pawl-lock/pawl/cmd/pawl/internal/console"
+	"github.com/pawl-lock/pawl/cmd/pawl/internal/run/process"
 	"github.com/pawl-lock/pawl/driver"
 )
 
 // await runs acquire. Meanwhile it reports who holds the lock, and lets a signal end the wait.
-func (j *job) await(c *pawl.Client, signals <-chan os.Signal) (*pawl.Lease, error) {
+func (r *request) await(c *pawl.Client, signals <-chan os.Signal) (*pawl.Lease, error) {
 	ctx, cancel := context.WithCancelCause(context.Background())
 	defer cancel(nil)
 	begin := driver.Now()
@@ -25,62 +26,70 @@ func (j *job) await(c *pawl.Client, signals <-chan os.Signal) (*pawl.Lease, erro
 	}
 	done := make(chan result, 1)
 	go func() {
-		lease, err := j.acquire(ctx, c)
+		lease, err := r.acquire(ctx, c)
 		done <- result{lease, err}
 	}()
 
 	polled := make(chan waitStatus, 1)
-	delay := j.g.noticeDelay()
+	delay := r.g.noticeDelay()
 	tick := time.NewTimer(min(delay, time.Second)) // the first poll detects a wait for an outer pawl run
 	defer tick.Stop()
 	var interrupt os.Signal
 	var deadlock error
 	for {
 		select {
-		case r := <-done:
-			j.g.log.clearStatus()
+		case res := <-done:
+			r.g.log.clearStatus()
 			switch {
 			case interrupt != nil:
-				if r.err == nil {
-					r.lease.Unlock()
+				if res.err == nil {
+					res.lease.Unlock()
 				}
-				return nil, j.interrupted(interrupt)
-			case r.err == nil:
-				return r.lease, nil
+				return nil, r.interrupted(interrupt)
+			case res.err == nil:
+				return res.lease, nil
 			case deadlock != nil:
 				return nil, deadlock
 			}
-			return nil, j.notAcquired(r.err, driver.Now().Sub(begin))
+			return nil, r.notAcquired(res.err, driver.Now().Sub(begin))
 		case s := <-signals:
 			if interrupt == nil {
 				interrupt = s
 				cancel(errors.New("interrupted"))
 			}
 		case <-tick.C:
-			go func() { polled <- j.pollStatus(ctx, c) }()
+			go func() { polled <- r.pollStatus(ctx, c) }()
 		case st := <-polled:
 			if st.heldByOuter && deadlock == nil {
-				deadlock = usage("run: %q is held by the outer pawl run, which spells the backend differently: "+
-					"pass the same --backend to join it", j.name)
+				deadlock = r.heldByOuter()
 				cancel(deadlock)
 			}
 			fd := int(os.Stderr.Fd())
 			switch left := delay - driver.Now().Sub(begin); {
-			case j.g.log.quiet || j.skip:
+			case r.g.log.quiet || r.skip:
 			case left > 0:
 				tick.Reset(left)
-			case !term.IsTerminal(fd) || j.g.log.format == "json":
-				j.g.log.note("%s", st.text) // only once: this goes to a log
+			case !term.IsTerminal(fd) || r.g.log.format == "json":
+				r.g.log.note("%s", st.text) // only once: this goes to a log
 			default:
-				text := j.g.log.w.Redactor.Redact("pawl: " + st.text)
+				text := r.g.log.w.Redactor.Redact("pawl: " + st.text)
 				if width, _, err := term.GetSize(fd); err == nil && width > 4 {
 					text = console.Fit(text, width-1)
 				}
-				j.g.log.setStatus(text)
+				r.g.log.setStatus(text)
 				tick.Reset(time.Second)
 			}
 		}
 	}
+}
+
+// heldByOuter returns the error for a wait that would never end.
+func (r *request) heldByOuter() error {
+	if r.detached {
+		return usage("acquire: %q is held by the outer pawl run, so this command would wait forever", r.name)
+	}
+	return usage("run: %q is held by the outer pawl run, which spells the backend differently: "+
+		"pass the same --backend to join it", r.name)
 }
 
 // noticeDelay returns how long pawl waits for something before it says so. A user at a terminal wants to know at once;
@@ -98,11 +107,11 @@ type waitStatus struct {
 	heldByOuter bool // this process runs under the hold that it waits for
 }
 
-func (j *job) pollStatus(ctx context.Context, c *pawl.Client) waitStatus {
-	ctx, stop := context.WithTimeout(ctx, j.g.timeout)
+func (r *request) pollStatus(ctx context.Context, c *pawl.Client) waitStatus {
+	ctx, stop := context.WithTimeout(ctx, r.g.timeout)
 	defer stop()
-	st := waitStatus{text: fmt.Sprintf("waiting for %q", j.name)}
-	info, err := c.Inspect(ctx, j.name)
+	st := waitStatus{text: fmt.Sprintf("waiting for %q", r.name)}
+	info, err := c.Inspect(ctx, r.name)
 	if err != nil {
 		return st
 	}
@@ -117,4 +126,28 @@ func (j *job) pollStatus(ctx context.Context, c *pawl.Client) waitStatus {
 		st.text += fmt.Sprintf(", %d other waiters", n)
 	}
 	return st
+}
+
+// interruptible calls cancel when a signal arrives. The returned function stops that, and returns the signal or nil.
+func (r *request) interruptible(signals <-chan os.Signal, cancel context.CancelCauseFunc) func() os.Signal {
+	quit, done := make(chan struct{}), make(chan os.Signal, 1)
+	go func() {
+		select {
+		case s := <-signals:
+			cancel(context.Canceled)
+			done <- s
+		case <-quit:
+			done <- nil
+		}
+	}()
+	return func() os.Signal {
+		close(quit)
+		return <-done
+	}
+}
+
+func (r *request) interrupted(s os.Signal) error {
+	code := 128 + process.Number(s)
+	return &failure{code: code, signal: s,
+		text: fmt.Sprintf("%q: interrupted by %s before the lock was acquired", r.name, process.SignalName(s))}
 }

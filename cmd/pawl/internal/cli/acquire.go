@@ -1,0 +1,101 @@
+package cli
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"os"
+	"os/signal"
+	"syscall"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/pawl-lock/pawl"
+	"github.com/pawl-lock/pawl/cmd/pawl/internal/console"
+	"github.com/pawl-lock/pawl/cmd/pawl/internal/run/process"
+	"github.com/pawl-lock/pawl/driver"
+)
+
+func newAcquire(g *globals) *cobra.Command {
+	r := &request{g: g, detached: true}
+	c := &cobra.Command{
+		Use:   "acquire --ttl DURATION [flags] NAME",
+		Short: "Acquire a lock for several steps of a pipeline",
+		Long: `Acquire the lock NAME, print a ticket for pawl release, and exit.
+
+Nothing renews the lock, and nothing stops your work when it expires. So choose a
+--ttl above the time limit of all the steps. For a single command, use pawl run.
+
+etcd and ZooKeeper are refused, because their locks end with the process.
+
+Exit codes: 0 acquired, 1 the lock is held (-E), 64 usage error, 69 the backend
+cannot be reached, 70 the ticket cannot be written, 77 the backend denies access.`,
+		Example: `  pawl acquire --ttl 1h -w 10m --reason "release 1.4" deploy >deploy.ticket
+  pawl release --ticket-file deploy.ticket`,
+		Args:              cobra.ExactArgs(1),
+		ValidArgsFunction: g.completeName,
+		RunE: func(c *cobra.Command, args []string) error {
+			r.name = args[0]
+			if err := r.checkFlags(c); err != nil {
+				return err
+			}
+			if r.ttl < time.Second {
+				return usage("acquire: give a --ttl of at least 1s. Nothing renews the lock, so it must cover all the steps")
+			}
+			if err := g.checkName(r.name); err != nil {
+				return err
+			}
+			return r.acquireDetached(c.Context(), c.OutOrStdout())
+		},
+	}
+	c.Flags().VarP((*console.Duration)(&r.ttl), "ttl", "t", "the lock expires after this long (required)")
+	r.addFlags(c.Flags())
+	return c
+}
+
+// acquireDetached acquires the lock and prints its ticket.
+func (r *request) acquireDetached(ctx context.Context, out io.Writer) error {
+	signal.Notify(make(chan os.Signal, 1), syscall.SIGPIPE) // A closed output must not leave the lock held.
+	signals := make(chan os.Signal, 1)
+	process.Catch(signals, process.Ending()...)
+	var err error
+	r.target, err = r.g.target()
+	if err != nil {
+		return err
+	}
+	d, err := r.connect(signals)
+	if err != nil {
+		return err
+	}
+	base := pawl.New(d)
+	defer closeSoon(base)
+	if _, ok := d.(driver.Attacher); !ok || r.target.kind == "mem" {
+		return usage("acquire: %s cannot keep a lock after pawl exits: use pawl run, or another backend", r.target)
+	}
+	locks := base.With(pawl.Options{TTL: r.ttl, Note: r.reason, Holder: login() + ":acquire", Logger: r.g.log.clientLogger()})
+	lease, err := r.await(locks, signals)
+	if err != nil {
+		return err
+	}
+	hold, err := lease.Detach()
+	if err != nil {
+		return r.target.failure(err)
+	}
+	k := ticket{Name: r.name, Kind: r.target.kind, Backend: r.target.digest(), Hold: []byte(hold)}
+	_, err = fmt.Fprintln(out, k.encode())
+	if err != nil {
+		return r.undelivered(ctx, locks, k, err)
+	}
+	r.g.log.detail("%q: acquired for %s, token %d, in %s", r.name, console.Short(r.ttl), lease.Token(), r.target)
+	return nil
+}
+
+// undelivered releases the hold of a ticket that nobody has received, and returns the error to exit with.
+func (r *request) undelivered(ctx context.Context, locks *pawl.Client, k ticket, cause error) error {
+	outcome := "the lock is released"
+	if err := r.g.releaseHold(ctx, locks, k); err != nil {
+		outcome = fmt.Sprintf("the lock may stay held until it expires: %v", err)
+	}
+	return &failure{code: exitInternal, text: fmt.Sprintf("%q: cannot write the ticket: %v; %s", r.name, cause, outcome)}
+}
