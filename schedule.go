@@ -5,16 +5,15 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math/rand/v2"
 	"time"
 
-	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/client/due"
+	"github.com/pawl-lock/pawl/internal/client/history"
 	"github.com/pawl-lock/pawl/internal/client/plan"
-	"github.com/pawl-lock/pawl/internal/task"
 )
 
-// This file has the Schedule and the loop of Run. The loop chooses a tick (missed.go), sleeps until it is due, acquires
-// it (tick.go), runs the function (turn.go) and stores the outcome (job.go).
+// This file has the Schedule and its options. Package internal/client/due decides what a node does, and the files
+// schedule_*.go read for it and apply its decisions: they acquire a tick (tick.go) and run the function (turn.go).
 
 // Plan says when a job is due. cronlock.Parse returns the Plan of a cron expression.
 //
@@ -34,6 +33,10 @@ type Schedule struct {
 	plan     Plan
 	periodic bool // created by Client.Schedule
 	opts     ScheduleOptions
+
+	// Set in the copy that one call of Run, RunTick or Try uses.
+	caller history.Caller
+	rules  due.Rules
 }
 
 // ScheduleOptions change how ticks are treated. The zero value is the default.
@@ -49,7 +52,19 @@ type ScheduleOptions struct {
 	// Grace is how long the context of a running job outlives that of Run. The job's lock is renewed meanwhile. Its
 	// loss, or the end of a lease that the context of Run carries, still cancels the job at once. Default: none.
 	Grace time.Duration
+	// Retries is how often a tick is run again after the function has returned an error. A takeover counts as one. There
+	// is no retry after a panic or Options.MaxHold, during a pause, or once the next tick is due. Try ignores it, and a
+	// backend without a history returns errors.ErrUnsupported. Default: none.
+	Retries int
+	// RetryDelay is the time between a failure and the first retry. It doubles with each attempt, until it reaches an
+	// hour. Default: 10 s in Run, and none in RunTick.
+	RetryDelay time.Duration
 }
+
+const (
+	defaultAttempts   = 2
+	defaultRetryDelay = 10 * time.Second
+)
 
 // check returns what is wrong with o, or nil.
 func (o ScheduleOptions) check() error {
@@ -60,6 +75,10 @@ func (o ScheduleOptions) check() error {
 		return fmt.Errorf("%d attempts: at least 1, or 0 for the default", o.Attempts)
 	case o.Grace < 0:
 		return fmt.Errorf("the grace period is negative: %v", o.Grace)
+	case o.Retries < 0:
+		return fmt.Errorf("the number of retries is negative: %d", o.Retries)
+	case o.RetryDelay < 0:
+		return fmt.Errorf("the retry delay is negative: %v", o.RetryDelay)
 	}
 	return nil
 }
@@ -71,9 +90,9 @@ func (c *Client) Schedule(name string, period time.Duration) *Schedule {
 }
 
 // ScheduleOn returns a job that runs once per tick of plan. Unless SkipMissed is set, Run starts with the latest tick
-// that has passed if the backend shows that the job ran at one of the 30 ticks before it. A first deployment and an
-// edited plan therefore wait for their next tick. A node that starts during a run of the latest tick always waits for
-// that tick, so that it can take it over.
+// that has passed if the backend shows that the job had this plan by then. A first deployment and an edited plan
+// therefore wait for their next tick. A node that starts during a run of the latest tick always waits for that tick, so
+// that it can take it over.
 func (c *Client) ScheduleOn(name string, plan Plan) *Schedule {
 	return &Schedule{c: c, name: name, plan: plan}
 }
@@ -90,100 +109,72 @@ func (s *Schedule) With(o ScheduleOptions) *Schedule {
 //
 // A run is recorded under the name "NAME@tick", as by [Once], for the next 30 ticks and one more hour. No tick is run
 // to its end twice if the nodes' clocks differ by less than that; for periods below a second the hour shrinks to 3,600
-// periods. Runs never overlap, because they hold the [Mutex] with the schedule's name.
+// periods. Runs hold the [Mutex] with the schedule's name, so they overlap only if fn ignores the end of its context.
 //
 // If fn returns an error, panics or exceeds [Options.MaxHold], the notice [JobFailed] reports it, a panic with its
-// stack, and the tick counts as run. If a node dies or loses its lease during fn, another node takes the tick over
-// after the TTL, unless the tick has used its [ScheduleOptions.Attempts] or is then older than a record lasts. While
-// the backend fails, Run retries until the next tick is due, and logs a warning once a minute. ErrDenied ends Run as it
-// ends [Election.Run].
+// stack, and the tick counts as run: only [ScheduleOptions.Retries] and [Client.RerunJob] repeat it. If fn has not
+// returned when MaxHold lets the mutex expire, the other nodes go on with later ticks, while this call waits for fn.
+//
+// If a node dies or loses its lease during fn, any node takes the tick over after the TTL, unless the tick has used its
+// [ScheduleOptions.Attempts] or is then older than a record lasts. While the backend fails, Run retries until the next
+// tick is due, and logs a warning once a minute. ErrDenied ends Run as it ends [Election.Run].
 //
 // If fn stops early because its context has ended, it must return an error: nil records the tick as run.
-// [Client.Job] returns the outcomes of the latest runs.
+// [Client.Job] returns the outcomes of the latest runs, and [Client.PauseJob] pauses the job.
 func (s *Schedule) Run(ctx context.Context, fn func(context.Context) error) error {
-	if err := s.c.Mutex(s.name).check(); err != nil {
+	s, err := s.resolve(history.ByRun, time.Local, fn)
+	if err != nil {
 		return err
+	}
+	s.rules.RetryDelay = cmp.Or(s.rules.RetryDelay, defaultRetryDelay)
+	s.c = s.c.withFailureLog("pawl: cannot run a scheduled job: the backend keeps failing", s.name)
+	n := &jobNode{s: s, fn: fn, recorder: &recorder{s: s}}
+	return n.loop(ctx)
+}
+
+// resolve checks s and fn, and returns the copy of s for one call of Run or RunTick in the given zone.
+func (s *Schedule) resolve(caller history.Caller, zone *time.Location, fn func(context.Context) error) (*Schedule, error) {
+	if err := s.c.Mutex(s.name).check(); err != nil {
+		return nil, err
 	}
 	p, err := plan.Resolve(s.plan, time.Now())
 	if err != nil {
-		return invalid("schedule %q: %v", s.name, err)
+		return nil, invalid("schedule %q: %v", s.name, err)
 	}
 	if err := s.opts.check(); err != nil {
-		return invalid("schedule %q: %v", s.name, err)
+		return nil, invalid("schedule %q: %v", s.name, err)
 	}
 	if fn == nil {
-		return invalid("schedule %q: the function is nil", s.name)
+		return nil, invalid("schedule %q: the function is nil", s.name)
 	}
-	resolved := *s
-	resolved.plan = p
-	resolved.opts.Jitter = min(s.opts.Jitter, forever)
-	resolved.opts.Attempts = cmp.Or(s.opts.Attempts, defaultAttempts)
-	resolved.c = s.c.withFailureLog("pawl: cannot run a scheduled job: the backend keeps failing", s.name)
-	resolved.c.scheduled = true
-	return resolved.loop(ctx, fn)
+	s = s.forCall(caller)
+	s.plan = p
+	s.opts.Jitter = min(s.opts.Jitter, forever)
+	o := s.opts
+	s.rules = due.Rules{Plan: plan.In(p, zone), Periodic: s.periodic, SkipMissed: o.SkipMissed, Jitter: o.Jitter,
+		Attempts: cmp.Or(o.Attempts, defaultAttempts), Retries: o.Retries, RetryDelay: o.RetryDelay}
+	return s, nil
 }
 
-func (s *Schedule) loop(ctx context.Context, fn func(context.Context) error) error {
-	history := s.newRecorder()
-	tick, err := s.firstTick(ctx)
-	for err == nil && !tick.IsZero() {
-		history.catchUp(ctx, tick)
-		history.correctNext(ctx, tick)
-		if !sleepUntil(ctx, tick.Add(rand.N(s.opts.Jitter+1))) {
-			return context.Cause(ctx)
-		}
-		err = s.runTick(ctx, tick, history, fn)
-		if err == nil {
-			tick, err = s.nextTick(tick)
-		}
-	}
-	return err
+// forCall returns a copy of s whose events are marked as scheduled.
+func (s *Schedule) forCall(caller history.Caller) *Schedule {
+	c := *s.c
+	c.scheduled = true
+	call := *s
+	call.c = &c
+	call.caller = caller
+	return &call
 }
 
-// sleepUntil blocks until the wall clock shows t, and returns false if ctx ends first. It reads the clock at least once
-// a minute, because timers ignore clock steps and do not run during a suspend.
-func sleepUntil(ctx context.Context, t time.Time) bool {
-	for t = t.Round(0); time.Until(t) > 0; {
-		if !task.Sleep(ctx, min(time.Until(t), time.Minute)) {
-			return false
-		}
-	}
-	return ctx.Err() == nil
-}
+func (s *Schedule) store() jobStore { return s.c.jobStore(s.name) }
 
-// runTick returns when some node has run or skipped tick, or when it is superseded.
-func (s *Schedule) runTick(ctx context.Context, tick time.Time, history *recorder, fn func(context.Context) error) error {
-	retried := false
-	return s.retry(ctx, tick, func() error {
-		turn, err := s.await(ctx, tick, retried)
-		retried = true
-		if errors.Is(err, driver.ErrDone) {
-			return nil
-		}
-		if err != nil {
-			return err
-		}
-		return s.runTurn(ctx, turn, history, fn)
-	})
-}
-
-// retry calls f until it succeeds or tick is superseded. It returns an error only if that must end Run.
-func (s *Schedule) retry(ctx context.Context, tick time.Time, f func() error) error {
-	for retries := 0; !s.superseded(tick); retries++ {
-		switch err := f(); {
-		case err == nil:
-			return nil
-		case ctx.Err() != nil:
-			return context.Cause(ctx)
-		case s.c.failures.final(err):
-			return err
-		case !errors.Is(err, ErrHeld):
-			s.c.failures.report(err)
-			backoff := task.Backoff(minBackoff, maxBackoff, retries)
-			if !task.Sleep(ctx, task.Jitter(backoff)) {
-				return context.Cause(ctx)
-			}
-		}
+// requireHistory returns errors.ErrUnsupported if the backend is known to keep no history.
+func (s *Schedule) requireHistory(ctx context.Context, feature string) error {
+	ctx, cancel := context.WithTimeout(ctx, historyTimeout)
+	defer cancel()
+	_, err := s.store().read(ctx, plan.HistoryPrefix)
+	if errors.Is(err, errors.ErrUnsupported) {
+		return fmt.Errorf("pawl: schedule %q: cannot use %s: %w", s.name, feature, errNoHistory)
 	}
 	return nil
 }

@@ -8,26 +8,29 @@ import (
 	"time"
 
 	"github.com/pawl-lock/pawl/driver"
-	"github.com/pawl-lock/pawl/internal/client/holdsonly"
+	"github.com/pawl-lock/pawl/internal/client/due"
+	"github.com/pawl-lock/pawl/internal/client/history"
 	"github.com/pawl-lock/pawl/internal/client/plan"
 )
 
-// This file acquires the two locks of a run, the tick and the job's mutex, and reads the records of ticks.
+// This file acquires the two locks of a run, the tick and the job's mutex.
 //
 // A schedule keeps these entries in the backend:
 //
-//	NAME        a Mutex, held during a run
-//	NAME@tick   a Once for each tick. Its result is the tick that the plan had next, which reveals an edited plan
-//	NAME@zone   a Once with the nodes' time zone, only if the plan depends on it
-//	@job:NAME   a stored result with the history of runs and the counts of attempts; see job.go
+//	NAME               a Mutex, held during a run
+//	NAME@tick          a Once for each tick. Its result is the tick that the plan had next, which reveals an edited plan
+//	NAME@rerun-N@tick  a Once for each rerun or retry, which begins with attempt N
+//	NAME@zone          a Once with the nodes' time zone, only if the plan depends on it
+//	@job:NAME          a stored result with the history of runs and the counts of attempts
+//	@job-pause:NAME    a stored result with the pause
+//	@job-rerun:NAME    a stored result with the latest request for a rerun
 //
 // On a backend without Once a tick is a Mutex that stays held after its release.
 
 const (
-	rememberedTicks   = 30                  // a run stays recorded for this many further ticks,
-	maxClockSkew      = time.Hour           // and this much longer,
-	maxSkewTicks      = 3600                // but not for more than this many ticks longer
-	lastTickRetention = 30 * 24 * time.Hour // how long Run records the last tick of a plan
+	rememberedTicks = 30                // a run stays recorded for this many further ticks,
+	maxClockSkew    = plan.MaxClockSkew // and this much longer,
+	maxSkewTicks    = 3600              // but not for more than this many ticks longer
 )
 
 // jobMutex returns the lock that keeps runs from overlapping. It never lingers, which would look like a run.
@@ -47,10 +50,13 @@ func (s *Schedule) entry(suffix string) *target {
 	return &target{c: &c, kind: driver.Once, name: s.name + "@" + suffix, permits: 1}
 }
 
-func formatTick(tick time.Time) string { return tick.UTC().Format(time.RFC3339Nano) }
+// rerunEntry returns the Once of the rerun that begins with the given attempt.
+func (s *Schedule) rerunEntry(tick time.Time, attempt int) *target {
+	return s.entry(fmt.Sprintf("rerun-%d@%s", attempt, plan.Format(tick)))
+}
 
 // tickResult is the result that is recorded for a tick, given the next one.
-func tickResult(next time.Time) []byte { return []byte(`"` + formatTick(next) + `"`) }
+func tickResult(next time.Time) []byte { return []byte(`"` + plan.Format(next) + `"`) }
 
 // retention returns how long the run of tick stays recorded.
 func (s *Schedule) retention(tick time.Time) time.Duration {
@@ -66,24 +72,30 @@ func (s *Schedule) retention(tick time.Time) time.Duration {
 	return ceilMillis(span + min(maxClockSkew, min(span, maxClockSkew)*(maxSkewTicks/rememberedTicks)))
 }
 
+// newTurn returns a Turn that holds nothing yet.
+func (s *Schedule) newTurn(tick time.Time) *Turn {
+	next := s.plan.Next(tick)
+	turn := &Turn{s: s, at: tick, record: &storedResult{keep: s.retention(tick), value: tickResult(next)}}
+	if next.IsZero() && s.caller != history.ByTry {
+		turn.record.keep = due.LastTickRetention + maxClockSkew
+	}
+	turn.record.keep = ceilMillis(turn.record.keep + ceilMillis(max(s.opts.Jitter, 0))) // a node may come that late
+	return turn
+}
+
 // claim acquires a tick and returns a Turn without the job's mutex, or driver.ErrDone if the tick has been run.
 // takeover reports that it has waited for another holder, which has left the tick unfinished.
 func (s *Schedule) claim(ctx context.Context, tick time.Time, mode acquireMode) (_ *Turn, takeover bool, err error) {
 	if err := s.checkZone(ctx, tick); err != nil {
 		return nil, false, err
 	}
-	next := s.plan.Next(tick)
-	turn := &Turn{s: s, at: tick, record: &storedResult{keep: s.retention(tick), value: tickResult(next)}}
-	if next.IsZero() && mode == modeWait {
-		turn.record.keep = lastTickRetention + maxClockSkew
-	}
-	turn.record.keep = ceilMillis(turn.record.keep + ceilMillis(max(s.opts.Jitter, 0))) // a node may come that late
-	t := s.entry(formatTick(tick))
+	turn := s.newTurn(tick)
+	t := s.entry(plan.Format(tick))
 	turn.tick, err = t.withEvents(ctx, func(ctx context.Context) (l *Lease, err error) {
 		if mode == modeTry {
 			l, err = t.obtain(ctx, modeTry)
 		} else {
-			l, takeover, err = t.tryThenWait(ctx, waitIfBusy, s.deadline(tick))
+			l, takeover, err = t.tryThenWait(ctx, waitIfBusy, s.rules.Deadline(tick))
 		}
 		switch {
 		case heldAsMutex(err):
@@ -123,6 +135,98 @@ func heldAsMutex(err error) bool {
 	return errors.Is(err, ErrMismatch)
 }
 
+// errRerunOutdated says that the job has changed while a node acquired the locks of a rerun.
+var errRerunOutdated = fmt.Errorf("the rerun is no longer due (%w)", ErrHeld)
+
+// tryRerun acquires the Once of the rerun d and the job's mutex, without waiting. It returns driver.ErrDone if that
+// rerun is recorded.
+func (s *Schedule) tryRerun(ctx context.Context, d due.Decision) (*Turn, error) {
+	// A tick that no node has seen has no record. It needs one, or it could still be run beside its rerun.
+	original, _, err := s.claim(ctx, d.Tick, modeTry)
+	if err == nil {
+		err = original.recordTick()
+	}
+	if err != nil && !errors.Is(err, driver.ErrDone) {
+		return nil, err
+	}
+
+	turn := s.newTurn(d.Tick)
+	turn.rerun = d.Rerun
+	turn.tick, err = s.rerunEntry(d.Tick, d.Rerun).acquire(ctx, modeTry)
+	if err != nil {
+		return nil, err
+	}
+	defer turn.abortWithoutMutex()
+	err = turn.tryMutex(ctx)
+	if err != nil {
+		return nil, err
+	}
+
+	entries, err := s.readEntries(ctx)
+	if err == nil && s.rules.Again(time.Now(), d.Tick, entries).Rerun != d.Rerun {
+		err = errRerunOutdated
+	}
+	if err != nil {
+		turn.End(false)
+		return nil, err
+	}
+	return turn, nil
+}
+
+// readTimeout bounds a read without which a run cannot start. Run allows for a slower backend, as Lock does.
+func (s *Schedule) readTimeout() time.Duration {
+	if s.caller == history.ByRun {
+		return max(tryTimeout, s.c.opts.TTL/3)
+	}
+	return tryTimeout
+}
+
+// readEntries reads the history, the pause and the request. It fails as an acquisition does.
+func (s *Schedule) readEntries(ctx context.Context) (*history.Entries, error) {
+	read, cancel := context.WithTimeout(ctx, 3*s.readTimeout())
+	defer cancel()
+	entries, err := s.store().entries(read)
+	if err != nil {
+		return nil, s.store().readError(ctx, err)
+	}
+	return entries, nil
+}
+
+// readPause reads the pause of the job whose tick t holds. It fails as an acquisition does.
+func (t *Turn) readPause(ctx context.Context) (history.Pause, error) {
+	read, cancel := context.WithTimeout(t.tick.Context(ctx), t.s.readTimeout())
+	defer cancel()
+	store := t.s.store()
+	var value []byte
+	err := retryBriefly(read, func() (err error) {
+		value, err = store.read(read, plan.PausePrefix)
+		return err
+	})
+	if err == nil || errors.Is(err, errors.ErrUnsupported) {
+		return history.DecodePause(value), nil
+	}
+	return history.Pause{}, t.blameLoss(ctx, store.readError(ctx, fmt.Errorf("cannot read whether it is paused: %w", err)))
+}
+
+// tryMutex acquires the job's mutex for t, without waiting.
+func (t *Turn) tryMutex(ctx context.Context) (err error) {
+	t.job, err = t.s.jobMutex().acquire(t.tick.Context(ctx), modeTry)
+	return t.blameLoss(ctx, err)
+}
+
+// blameLoss returns err, unless that is the result of losing the tick before its run.
+func (t *Turn) blameLoss(ctx context.Context, err error) error {
+	lost := t.tick.Err()
+	switch {
+	case err == nil, lost == nil, ctx.Err() != nil:
+		return err
+	case errors.Is(lost, ErrClosed):
+		return wrap("schedule", t.s.name, ErrClosed)
+	}
+	// The caller never had the tick, so the error must not match ErrLost.
+	return fmt.Errorf("pawl: %q: %w: %v", t.s.name, errNotStarted, lost)
+}
+
 // errSuperseded ends the wait for the job's mutex.
 var errSuperseded = fmt.Errorf("the next tick is due (%w)", ErrHeld)
 
@@ -130,7 +234,7 @@ var errSuperseded = fmt.Errorf("the next tick is due (%w)", ErrHeld)
 func (t *Turn) acquireMutex(ctx context.Context, policy busyPolicy) (busy bool, err error) {
 	mutex := t.s.jobMutex()
 	t.job, err = mutex.withEvents(t.tick.Context(ctx), func(ctx context.Context) (l *Lease, err error) {
-		l, busy, err = mutex.tryThenWait(ctx, policy, t.s.deadline(t.at))
+		l, busy, err = mutex.tryThenWait(ctx, policy, t.s.rules.Deadline(t.at))
 		return l, err
 	})
 	return busy, err
@@ -148,6 +252,17 @@ const (
 	// queue, one after another.
 	waitUntilSuperseded
 )
+
+// policyOf returns the policy that applies a decision of due.Rules.Blocked.
+func policyOf(d due.Decision) busyPolicy {
+	switch {
+	case d.Action == due.Skip:
+		return failIfBusy
+	case d.Until.IsZero():
+		return waitIfBusy
+	}
+	return waitUntilSuperseded
+}
 
 // tryThenWait is Lock, and also reports whether the lock had another holder. It waits for a backend that fails only
 // until giveUp.
@@ -184,31 +299,6 @@ func (t *target) waitUntilSuperseded(ctx context.Context, refusal error, giveUp 
 	timer := time.AfterFunc(wait, func() { cancel(errSuperseded) })
 	defer timer.Stop()
 	return t.obtain(ctx, modeWait)
-}
-
-// lookUp returns the record of a tick, and leaves none. If the tick is being run, it waits for the outcome.
-func (s *Schedule) lookUp(ctx context.Context, tick time.Time) (result []byte, found bool, err error) {
-	t := s.entry(formatTick(tick))
-	if err := t.check(); err != nil {
-		return nil, false, err
-	}
-	l, err := t.obtain(ctx, modeWait)
-	l.abort()
-	if done, ok := errors.AsType[*driver.DoneError](err); ok {
-		return done.Value, true, nil
-	}
-	switch {
-	case heldAsMutex(err):
-		return nil, true, nil
-	case !errors.Is(err, errors.ErrUnsupported):
-		return nil, false, err
-	}
-	// Do not acquire a mutex to read it: another node that reads at the same time would see a record.
-	info, err := s.c.Inspect(holdsonly.Context(ctx), t.name)
-	if errors.Is(err, errors.ErrUnsupported) {
-		return nil, false, nil
-	}
-	return nil, len(info.Holders) > 0, err
 }
 
 // checkZone returns ErrInvalid if the plan depends on the node's time zone, and the zone that is recorded in the

@@ -86,6 +86,54 @@ func Last(p Plan, now time.Time) time.Time {
 	return time.Time{}
 }
 
+// maxEarlyCall is how long before a tick another scheduler may start its process.
+const maxEarlyCall = 10 * time.Second
+
+// OfCall returns the tick of a process that another scheduler has started at the given time, or the zero time.
+func OfCall(p Plan, at time.Time) time.Time {
+	if next := p.Next(at); !next.IsZero() && next.Sub(at) <= maxEarlyCall {
+		return next
+	}
+	return Last(p, at)
+}
+
+// MaxClockSkew is how far the clocks of a job's nodes may differ.
+const MaxClockSkew = time.Hour
+
+// Has reports whether t is a tick of p.
+func Has(p Plan, t time.Time) bool { return !t.IsZero() && p.Next(t.Add(-1)).Equal(t) }
+
+// maxCount bounds the time that Count takes. It is more than a week of minutes.
+const maxCount = 20_000
+
+// Count returns the number of ticks from the tick first to the tick last. Unless p is Every, it stops at maxCount.
+func Count(p Plan, first, last time.Time) int {
+	if e, ok := p.(Every); ok && e > 0 {
+		return int(last.Sub(first)/time.Duration(e)) + 1
+	}
+	n := 1
+	for tick := first; !tick.IsZero() && tick.Before(last) && n < maxCount; tick = p.Next(tick) {
+		n++
+	}
+	return n
+}
+
+// In returns p for a node in the zone loc, whatever zone the argument of Next has. Stored ticks are in UTC.
+func In(p Plan, loc *time.Location) Plan {
+	switch p.(type) {
+	case Every, Single:
+		return p
+	}
+	return inZone{p, loc}
+}
+
+type inZone struct {
+	plan Plan
+	loc  *time.Location
+}
+
+func (z inZone) Next(t time.Time) time.Time { return z.plan.Next(t.In(z.loc)) }
+
 // Zone identifies a time zone by its offsets from UTC in January and July, in seconds.
 type Zone [2]int
 

@@ -1,6 +1,7 @@
 package plan
 
 import (
+	"context"
 	"strings"
 	"time"
 )
@@ -10,14 +11,35 @@ type Record uint8
 
 const (
 	NoRecord      Record = iota
-	TickRecord           // NAME@tick, with the tick in RFC 3339
+	TickRecord           // NAME@tick or NAME@rerun-N@tick, with the tick in RFC 3339
 	ZoneRecord           // NAME@zone
-	HistoryRecord        // @job:NAME
+	HistoryRecord        // @job:NAME, @job-pause:NAME or @job-rerun:NAME
 )
+
+// The name of a job follows these prefixes in the names of its entries; see package history.
+const (
+	EntryPrefix   = "@job"
+	HistoryPrefix = EntryPrefix + ":"
+	PausePrefix   = EntryPrefix + "-pause:"
+	RequestPrefix = EntryPrefix + "-rerun:"
+)
+
+// CutEntry splits the name of an entry into its prefix and the name of its job.
+func CutEntry(name string) (prefix, job string, ok bool) {
+	for _, prefix := range []string{HistoryPrefix, PausePrefix, RequestPrefix} {
+		if job, ok := strings.CutPrefix(name, prefix); ok {
+			return prefix, job, true
+		}
+	}
+	return "", "", false
+}
+
+// Format returns a tick as it appears in names and messages.
+func Format(tick time.Time) string { return tick.UTC().Format(time.RFC3339Nano) }
 
 // RecordOf returns which record of a schedule a name has the form of.
 func RecordOf(name string) Record {
-	if strings.HasPrefix(name, "@job:") {
+	if _, _, ok := CutEntry(name); ok {
 		return HistoryRecord
 	}
 	at := strings.LastIndexByte(name, '@')
@@ -31,4 +53,17 @@ func RecordOf(name string) Record {
 		return TickRecord
 	}
 	return NoRecord
+}
+
+type claimKey struct{}
+
+// WithClaim returns the context of a run that holds the Once with the given name.
+func WithClaim(ctx context.Context, name string) context.Context {
+	return context.WithValue(ctx, claimKey{}, name)
+}
+
+// ClaimOf returns the name of the Once that the run with ctx holds: that of its tick, or of a rerun.
+func ClaimOf(ctx context.Context) string {
+	name, _ := ctx.Value(claimKey{}).(string)
+	return name
 }

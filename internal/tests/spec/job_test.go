@@ -39,6 +39,9 @@ type jobNode struct {
 	done    chan struct{}
 	err     error                                       // of Run
 	history atomic.Pointer[func(context.Context) error] // runs before each request for the history, and may fail it
+
+	pauseErr atomic.Pointer[error] // fails each read of the pause
+	plan     pawl.Plan             // nil: a period of an hour
 }
 
 func (n *jobNode) beforeHistory(ctx context.Context) error {
@@ -49,6 +52,12 @@ func (n *jobNode) beforeHistory(ctx context.Context) error {
 }
 
 func (n *jobNode) Result(ctx context.Context, name string) (driver.Result, error) {
+	if err := n.pauseErr.Load(); err != nil && strings.HasPrefix(name, "@job-pause:") {
+		return driver.Result{}, *err
+	}
+	if !strings.HasPrefix(name, "@job:") {
+		return n.Driver.Result(ctx, name)
+	}
 	if err := n.beforeHistory(ctx); err != nil {
 		return driver.Result{}, err
 	}
@@ -110,9 +119,13 @@ func (f *fleet) add(o pawl.Options) *jobNode {
 func (n *jobNode) run(o pawl.ScheduleOptions, fn jobFunc) *jobNode {
 	var ctx context.Context
 	ctx, n.stop = context.WithCancel(context.Background())
+	job := n.locks.Schedule("job", time.Hour)
+	if n.plan != nil {
+		job = n.locks.ScheduleOn("job", n.plan)
+	}
 	go func() {
 		defer close(n.done)
-		n.err = n.locks.Schedule("job", time.Hour).With(o).Run(ctx, func(ctx context.Context) error { return fn(ctx, n) })
+		n.err = job.With(o).Run(ctx, func(ctx context.Context) error { return fn(ctx, n) })
 	}()
 	return n
 }
@@ -398,7 +411,7 @@ func TestJobHistoryShowsALoss(t *testing.T) {
 		f.wantHistory("last: tick 0 attempt 1 died; next: 1")
 		n.Break(nil)
 		time.Sleep(2 * time.Minute)
-		f.wantHistory("last: tick 0 attempt 1 lost; next: 1")
+		f.wantHistory("now: tick 0 attempt 2 running; last: tick 0 attempt 1 lost; next: 1")
 		if text := f.job().Last.Error; strings.Count(text, `"job": lost`) > 1 || !strings.Contains(text, "lost: expired") {
 			t.Errorf("got the error %q, want the loss once", text)
 		}
@@ -459,7 +472,7 @@ func TestJobHistoryIsBoundedAndExpires(t *testing.T) {
 			n.locks.Close()
 			time.Sleep(time.Until(time.Now().Truncate(time.Hour).Add(time.Hour)))
 		}
-		if size() > 1024 {
+		if size() > 4096 { // ten runs
 			t.Errorf("the history has %d bytes", size())
 		}
 		time.Sleep(7*24*time.Hour - time.Minute)
@@ -533,6 +546,12 @@ func TestJobHistoryNeedsABackendWithResults(t *testing.T) {
 	_, err := locks.Job(t.Context(), "job")
 	wantIs(t, err, errors.ErrUnsupported)
 	wantIs(t, locks.DeleteJob(t.Context(), "job"), errors.ErrUnsupported)
+	wantIs(t, locks.PauseJob(t.Context(), "job", "", ""), errors.ErrUnsupported)
+	wantIs(t, locks.ResumeJob(t.Context(), "job"), errors.ErrUnsupported)
+	wantIs(t, locks.RerunJob(t.Context(), "job", time.Now(), 1), errors.ErrUnsupported)
+	job := locks.Schedule("job", time.Hour)
+	wantIs(t, job.With(pawl.ScheduleOptions{Retries: 1}).Run(t.Context(), nothing), errors.ErrUnsupported)
+	wantIs(t, job.RunTick(t.Context(), time.Now().Truncate(time.Hour), 0, nothing), errors.ErrUnsupported)
 	err = nil
 	for _, err = range locks.Jobs(t.Context(), "") {
 	}
@@ -623,7 +642,7 @@ func TestJobGraceEndsWithAnOuterLease(t *testing.T) {
 
 func TestJobOptionsAreChecked(t *testing.T) {
 	withFleet(t, func(t *testing.T, f *fleet) {
-		for _, o := range []pawl.ScheduleOptions{{Attempts: -1}, {Grace: -1}, {Jitter: -1}} {
+		for _, o := range []pawl.ScheduleOptions{{Attempts: -1}, {Grace: -1}, {Jitter: -1}, {Retries: -1}, {RetryDelay: -1}} {
 			n := f.start(o, succeed)
 			<-n.done
 			wantIs(t, n.err, pawl.ErrInvalid)

@@ -45,6 +45,10 @@ func (d mutexesOnly) Enter(ctx context.Context, r driver.Request) (driver.Place,
 	return d.Driver.Enter(ctx, r)
 }
 
+func (mutexesOnly) Result(context.Context, string) (driver.Result, error) {
+	return driver.Result{}, errors.ErrUnsupported
+}
+
 // deploy runs a job on three new nodes for d, and returns its runs.
 func deploy(t *testing.T, open func() driver.Driver, p pawl.Plan, d time.Duration) string {
 	ctx, cancel := context.WithTimeout(t.Context(), d)

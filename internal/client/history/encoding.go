@@ -1,0 +1,80 @@
+package history
+
+import (
+	"encoding/json"
+	"fmt"
+	"strconv"
+	"strings"
+
+	"github.com/pawl-lock/pawl/driver"
+)
+
+// An entry is its version in decimal, followed by its JSON. The backend keeps the greater of two values.
+const versionDigits = 19
+
+// ErrDamaged is the error of a history that cannot be decoded.
+var ErrDamaged = fmt.Errorf("its history is damaged: delete it with DeleteJob or pawl job --delete (%w)", driver.ErrInvalid)
+
+// Entries is all that is stored about a job, apart from its locks and the records of its ticks.
+type Entries struct {
+	History History
+	Pause   Pause
+	Request Request
+}
+
+// Encode returns the stored form of a History, a Pause or a Request.
+func Encode(version int64, entry any) ([]byte, error) {
+	text, err := json.Marshal(entry)
+	if err != nil { // a tick after the year 9999
+		return nil, fmt.Errorf("%v (%w)", err, driver.ErrInvalid)
+	}
+	return fmt.Appendf(nil, "%0*d%s", versionDigits, version, text), nil
+}
+
+// decode returns the zero entry if value is nil, and also, with false, if it is damaged.
+func decode[T any](value []byte) (entry T, version int64, ok bool) {
+	var zero T
+	if len(value) < versionDigits || json.Unmarshal(value[versionDigits:], &entry) != nil {
+		return zero, 0, value == nil
+	}
+	n, err := strconv.ParseUint(string(value[:versionDigits]), 10, 62)
+	if err != nil {
+		return zero, 0, false
+	}
+	return entry, int64(n), true
+}
+
+// Decode returns the history that is stored as value, or an empty one if value is nil.
+func Decode(value []byte) (History, error) {
+	h, version, ok := decode[History](value)
+	if !ok {
+		return History{}, ErrDamaged
+	}
+	h.Version = version
+	return h, nil
+}
+
+// DecodePause is Decode for a pause. A damaged one is active, and has no version.
+func DecodePause(value []byte) Pause {
+	p, version, ok := decode[Pause](value)
+	if !ok {
+		return Pause{Active: true, By: "unknown", Reason: "the stored pause is damaged: resume the job to replace it"}
+	}
+	p.Version = version
+	return p
+}
+
+// DecodeRequest is Decode for a request. A damaged one names no run, and has no version.
+func DecodeRequest(value []byte) Request {
+	r, version, _ := decode[Request](value)
+	r.Version = version
+	return r
+}
+
+// Truncate returns valid text of at most limit bytes that begins as s does.
+func Truncate(s string, limit int) string {
+	if len(s) > limit {
+		s = s[:limit-len("...")] + "..."
+	}
+	return strings.ToValidUTF8(s, "")
+}

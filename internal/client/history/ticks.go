@@ -1,0 +1,175 @@
+package history
+
+import (
+	"slices"
+	"time"
+
+	"github.com/pawl-lock/pawl/internal/client/plan"
+)
+
+// This file relates a history to a plan: which plan wrote it, and which ticks had no run.
+
+// Period is two consecutive ticks. Tick is zero before the first tick of a plan, and Next after its last.
+type Period struct {
+	Tick time.Time `json:"tick,omitzero"`
+	Next time.Time `json:"next,omitzero"`
+}
+
+// IsZero reports whether the period is unknown.
+func (p Period) IsZero() bool { return p.Tick.IsZero() && p.Next.IsZero() }
+
+// Skip is a series of consecutive ticks that were not run.
+type Skip struct {
+	First  time.Time  `json:"first"`
+	Last   time.Time  `json:"last"`
+	Ticks  int        `json:"ticks"`
+	Reason SkipReason `json:"reason"`
+}
+
+// SkipReason says why a tick was not run. It is a stored format.
+type SkipReason string
+
+const (
+	Paused  SkipReason = "paused"
+	Overlap SkipReason = "overlap"
+	Missed  SkipReason = "missed"
+)
+
+// String returns the reason as a clause.
+func (r SkipReason) String() string {
+	switch r {
+	case Paused:
+		return "the job was paused"
+	case Overlap:
+		return "an earlier run held the job's lock"
+	case Missed:
+		return "no node reported a run"
+	}
+	return string(r)
+}
+
+// Follows reports whether the last writer of h can have had the plan p.
+func (h *History) Follows(p plan.Plan) bool {
+	switch {
+	case h.Period.IsZero():
+		return plan.Has(p, h.Next)
+	case h.Period.Tick.IsZero():
+		return plan.Has(p, h.Period.Next)
+	}
+	return plan.Has(p, h.Period.Tick) && p.Next(h.Period.Tick).Equal(h.Period.Next)
+}
+
+// Follow notes that the job has the plan p at the time now. A writer calls it before any other change.
+func (h *History) Follow(p plan.Plan, now time.Time) {
+	wrongClock := h.Period.Tick.Sub(now) > plan.MaxClockSkew
+	switch {
+	case !h.Follows(p), wrongClock: // The ticks of p until now were never due.
+		h.Pending = time.Time{}
+	case h.Period.IsZero():
+		h.Pending = h.Next
+	case now.Before(h.Period.Next):
+		return
+	}
+	h.Period = Period{plan.Last(p, now).UTC(), p.Next(now).UTC()}
+}
+
+// SetNext sets the tick that the nodes wait for.
+func (h *History) SetNext(tick time.Time) {
+	h.Next = tick.UTC()
+	if h.Pending.IsZero() {
+		h.Pending = h.Next
+	}
+}
+
+// Awaits reports whether tick has become due under the plan of h, and was neither started nor skipped.
+func (h *History) Awaits(tick time.Time) bool { return !h.Pending.IsZero() && !tick.Before(h.Pending) }
+
+// MarkStarted notes that the pending ticks before that of run were skipped, and that its own was not. A tick that is only
+// rerun still counts as skipped.
+func (h *History) MarkStarted(p plan.Plan, run Run) {
+	tick := run.Tick
+	if !tick.Before(h.Pending) {
+		h.skipBefore(p, tick)
+		h.Pending = p.Next(tick).UTC()
+		return
+	}
+	i := h.skipOf(tick)
+	if i < 0 || run.Rerun > 0 || h.LastAttempt(tick).Outcome != Skipped {
+		return
+	}
+	skip := &h.Skips[i]
+	skip.Ticks--
+	switch {
+	case skip.Ticks <= 0:
+		h.Skips = slices.Delete(h.Skips, i, i+1)
+	case skip.Last.Equal(tick):
+		skip.Last = plan.Last(p, tick.Add(-1)).UTC()
+	case skip.First.Equal(tick):
+		skip.First = p.Next(tick).UTC()
+	}
+}
+
+// MarkNotStarted undoes MarkStarted for a tick whose function was not called after all.
+func (h *History) MarkNotStarted(p plan.Plan, tick time.Time) {
+	if h.LastAttempt(tick) == nil && h.Pending.Equal(p.Next(tick)) {
+		h.Pending = tick.UTC()
+	}
+}
+
+// MarkSkipped notes that tick and the pending ticks before it were skipped, unless it is accounted for.
+func (h *History) MarkSkipped(p plan.Plan, tick time.Time, reason SkipReason) {
+	if tick.Before(h.Pending) {
+		return
+	}
+	h.skipBefore(p, tick)
+	if reason == Missed && tick.Before(h.busyUntil(tick.Add(1))) {
+		reason = Overlap
+	}
+	h.Pending = tick.UTC()
+	h.addSkip(p, tick.Add(1), reason)
+}
+
+// skipBefore skips the pending ticks before end.
+func (h *History) skipBefore(p plan.Plan, end time.Time) {
+	h.addSkip(p, h.busyUntil(end), Overlap)
+	h.addSkip(p, end, Missed)
+}
+
+// busyUntil returns when the latest run has ended, or limit if that is earlier.
+func (h *History) busyUntil(limit time.Time) time.Time {
+	switch {
+	case h.Running != nil:
+		return limit
+	case h.Last == nil:
+		return time.Time{}
+	}
+	if end := h.Last.Started.Add(h.Last.Duration); end.Before(limit) {
+		return end
+	}
+	return limit
+}
+
+// addSkip skips the pending ticks before end for one reason.
+func (h *History) addSkip(p plan.Plan, end time.Time, reason SkipReason) {
+	if !h.Awaits(end.Add(-1)) {
+		return
+	}
+	last := plan.Last(p, end.Add(-1)).UTC()
+	if last.Before(h.Pending) { // Schedule.Try accepts any time as a tick.
+		last = h.Pending
+	}
+	skip := Skip{h.Pending, last, plan.Count(p, h.Pending, last), reason}
+	h.Pending = p.Next(last).UTC()
+	if len(h.Skips) > 0 && h.Skips[0].Reason == reason && p.Next(h.Skips[0].Last).Equal(skip.First) {
+		h.Skips[0].Last = skip.Last
+		h.Skips[0].Ticks += skip.Ticks
+		return
+	}
+	h.Skips = slices.Insert(h.Skips, 0, skip)
+	h.Skips = h.Skips[:min(len(h.Skips), maxRecent)]
+}
+
+// skipOf returns the index of the series that has tick, or -1.
+func (h *History) skipOf(tick time.Time) int {
+	return slices.IndexFunc(h.Skips, func(s Skip) bool { return !tick.Before(s.First) && !tick.After(s.Last) })
+}

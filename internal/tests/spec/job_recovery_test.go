@@ -1,0 +1,231 @@
+package spec
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/pawl-lock/pawl"
+)
+
+// startOn starts a node with a plan, and returns when it is idle or at work.
+func (f *fleet) startOn(p pawl.Plan, fn jobFunc) *jobNode {
+	defer synctest.Wait()
+	n := f.add(pawl.Options{})
+	n.plan = p
+	return n.run(pawl.ScheduleOptions{}, fn)
+}
+
+func (n *jobNode) shutDown() {
+	n.stop()
+	<-n.done
+}
+
+// until sleeps until a time after the epoch, such as "27h5m".
+func (f *fleet) until(offset string) {
+	d, err := time.ParseDuration(offset)
+	if err != nil {
+		f.t.Fatal(err)
+	}
+	time.Sleep(time.Until(f.epoch.Add(d)))
+	synctest.Wait()
+}
+
+// wantRecent compares Job.Recent with a description of the form "HOUR#ATTEMPT OUTCOME, ...".
+func (f *fleet) wantRecent(description string) {
+	f.t.Helper()
+	var parts []string
+	for _, r := range f.job().Recent() {
+		hour := r.Tick.Sub(f.epoch).Hours()
+		if r.Outcome == "skipped" {
+			parts = append(parts, fmt.Sprintf("%d to %v: %s", r.Skipped, hour, r.Error))
+		} else {
+			parts = append(parts, fmt.Sprintf("%v#%d %s", hour, r.Attempt, r.Outcome))
+		}
+	}
+	want(f.t, "recent runs", strings.Join(parts, ", "), description)
+}
+
+// inTurn returns a job whose calls are those of fns, the last of which repeats, and the number of its calls.
+func inTurn(fns ...jobFunc) (jobFunc, *atomic.Int32) {
+	var calls atomic.Int32
+	return func(ctx context.Context, n *jobNode) error {
+		return fns[min(int(calls.Add(1)), len(fns))-1](ctx, n)
+	}, &calls
+}
+
+func wantCalls(t *testing.T, calls *atomic.Int32, n int32) {
+	t.Helper()
+	synctest.Wait()
+	if got := calls.Load(); got > n {
+		t.Errorf("VIOLATION: the job was called %d times, want %d", got, n)
+	} else {
+		want(t, "calls", got, n)
+	}
+}
+
+var errNoPaper = errors.New("no paper")
+
+func failJob(context.Context, *jobNode) error { return errNoPaper }
+
+// stuckFor returns a job that ignores its context.
+func stuckFor(d time.Duration) jobFunc {
+	return func(context.Context, *jobNode) error {
+		time.Sleep(d)
+		return errNoPaper
+	}
+}
+
+func TestRolledBackPlanWaitsForItsNextTick(t *testing.T) {
+	withFleet(t, func(t *testing.T, f *fleet) {
+		n := f.startOn(dailyAt(3), succeed)
+		for i, hour := range []int{5, 3} {
+			f.until(fmt.Sprint(12+24*i, "h"))
+			old := n
+			n = f.startOn(dailyAt(hour), succeed)
+			old.shutDown()
+		}
+		f.startOn(dailyAt(3), succeed) // finds the history as the rollback has left it
+		f.until("60h")
+		f.wantRecent("51#1 succeeded, 29#1 succeeded, 3#1 succeeded")
+	})
+}
+
+func TestFirstTickOfAPlanSurvivesARestart(t *testing.T) {
+	for name, goDown := range map[string]func(*fleet, *jobNode){
+		"down":        func(f *fleet, _ *jobNode) { f.until("26h59m") },
+		"interrupted": func(f *fleet, _ *jobNode) { f.until("27h1m") },
+		"killed":      func(f *fleet, n *jobNode) { f.until("27h1m"); n.Break(errors.New("killed")) },
+	} {
+		for _, edited := range []bool{false, true} {
+			t.Run(fmt.Sprint(name, ",edited=", edited), func(t *testing.T) {
+				withFleet(t, func(t *testing.T, f *fleet) {
+					if edited {
+						time.AfterFunc(11*time.Hour, f.startOn(dailyAt(5), succeed).stop)
+					}
+					f.until("12h")
+					n := f.startOn(dailyAt(3), workFor(time.Hour))
+					goDown(f, n)
+					n.shutDown()
+					f.until("27h7m")
+					fn, calls := counted(succeed)
+					f.startOn(dailyAt(3), fn)
+					wantCalls(t, calls, 1)
+				})
+			})
+		}
+	}
+}
+
+func TestRunWhoseRecordWasLostIsNotRepeated(t *testing.T) {
+	for outcome, result := range map[string]error{"succeeded": nil, "failed": errNoPaper} {
+		withFleet(t, func(t *testing.T, f *fleet) {
+			fn, calls := counted(func(_ context.Context, n *jobNode) error {
+				n.Break(errors.New("connection refused"))
+				time.AfterFunc(time.Minute, func() { n.Break(nil) })
+				return result
+			})
+			n := f.start(pawl.ScheduleOptions{}, fn)
+			f.until("10m")
+			n.shutDown()
+			f.start(pawl.ScheduleOptions{}, fn)
+			f.until("20m")
+			wantCalls(t, calls, 1)
+			f.wantRecent("0#1 " + outcome)
+		})
+	}
+}
+
+func TestHungRunDoesNotStopOtherNodes(t *testing.T) {
+	for name, maxHold := range map[string]time.Duration{"MaxHold": 10 * time.Minute, "force-release": 0} {
+		t.Run(name, func(t *testing.T) {
+			withFleet(t, func(t *testing.T, f *fleet) {
+				fn, calls := inTurn(stuckFor(150*time.Minute), succeed)
+				for range 3 {
+					f.add(pawl.Options{MaxHold: maxHold}).run(pawl.ScheduleOptions{Retries: 1}, fn)
+				}
+				f.until("10m")
+				if maxHold == 0 {
+					f.backend.Expire("job")
+				}
+				f.until("11m")
+				want(t, "abandoned", f.job().Rerunnable.Abandoned, true)
+				f.until("2h1m")
+				wantCalls(t, calls, 3)
+				f.until("2h31m")
+				f.wantRecent("2#1 succeeded, 1#1 succeeded, 0#1 failed")
+				want(t, "abandoned after its return", f.job().LastFailure.Abandoned, false)
+				want(t, "notices", len(f.jobFailures()), 1)
+			})
+		})
+	}
+}
+
+func TestSingleNodeUsesAllAttempts(t *testing.T) {
+	for _, historyErr := range []error{nil, pawl.ErrDenied, errors.ErrUnsupported} {
+		withFleet(t, func(t *testing.T, f *fleet) {
+			fn, calls := counted(func(ctx context.Context, n *jobNode) error {
+				n.Expire("job")
+				return hang(ctx)
+			})
+			n := f.add(pawl.Options{})
+			n.onHistory(func(context.Context) error { return historyErr })
+			n.run(pawl.ScheduleOptions{Attempts: 3}, fn)
+			f.until("10m")
+			wantCalls(t, calls, 3)
+			if historyErr == nil {
+				f.wantRecent("0#3 failed, 0#2 lost, 0#1 lost")
+			}
+		})
+	}
+}
+
+func TestNewJobAcquiresNothingBeforeItsFirstTick(t *testing.T) {
+	withFleet(t, func(t *testing.T, f *fleet) {
+		n := f.startOn(dailyAt(3), succeed)
+		f.until("2h")
+		want(t, "acquisitions", n.Calls("Try"), 0)
+		want(t, "writes", n.Calls("PutResult"), 1)
+	})
+}
+
+func TestIdleNodeRestoresALostHistory(t *testing.T) {
+	withFleet(t, func(t *testing.T, f *fleet) {
+		f.startOn(dailyAt(3), succeed)
+		f.until("15h")
+		wantIs(t, f.observer.DeleteJob(t.Context(), "job"), nil)
+		f.until("16h")
+		f.wantHistory("next: 27")
+	})
+}
+
+func TestJobKeepsTenRunsAndTheLastFailure(t *testing.T) {
+	withFleet(t, func(t *testing.T, f *fleet) {
+		fn, _ := inTurn(failJob, failJob, succeed)
+		f.start(pawl.ScheduleOptions{}, fn)
+		f.until("20h")
+		job := f.job()
+		want(t, "runs", len(job.Recent()), 10)
+		want(t, "oldest run", job.Recent()[9].Tick.Sub(f.epoch), 11*time.Hour)
+		want(t, "last failure", job.LastFailure.Tick.Sub(f.epoch), time.Hour)
+		want(t, "its error", job.LastFailure.Error, "no paper")
+	})
+}
+
+func TestJobShowsSkippedTicks(t *testing.T) {
+	withFleet(t, func(t *testing.T, f *fleet) {
+		fn, _ := inTurn(workFor(150*time.Minute), succeed)
+		n := f.start(pawl.ScheduleOptions{}, fn)
+		f.until("2h40m")
+		n.shutDown()
+		f.until("6h30m")
+		f.start(pawl.ScheduleOptions{}, fn)
+		f.wantRecent("6#1 succeeded, 3 to 5: no node reported a run, 2#1 succeeded, " +
+			"1 to 1: an earlier run held the job's lock, 0#1 succeeded")
+	})
+}

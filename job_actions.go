@@ -1,0 +1,147 @@
+package pawl
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/pawl-lock/pawl/internal/client/due"
+	"github.com/pawl-lock/pawl/internal/client/history"
+	"github.com/pawl-lock/pawl/internal/client/plan"
+)
+
+// This file has what an operator can do to a job: pause, resume, rerun and delete.
+
+const (
+	pauseRetention  = 10 * 365 * 24 * time.Hour
+	resumeRetention = 400 * 24 * time.Hour // longer than a yearly tick stays the latest
+)
+
+// PauseJob makes all nodes skip the ticks of the named schedule until [Client.ResumeJob]. It interrupts no run, and a
+// tick that a node has just acquired may still start. The pause is kept in the backend for ten years, so it survives
+// deployments. The job need not have a history. A second call replaces by and reason.
+//
+// by names the operator in at most 128 bytes, and is [Options.Holder] if empty. reason has at most 512 bytes. A backend
+// without a history returns [errors.ErrUnsupported]. ctx bounds the call, which can be repeated after any error.
+func (c *Client) PauseJob(ctx context.Context, name, by, reason string) error {
+	store, err := c.openJob(name)
+	switch {
+	case err != nil:
+		return err
+	case len(by) > history.MaxWho:
+		return invalid("pause job %q: the operator's name has %d bytes: at most %d", name, len(by), history.MaxWho)
+	case len(reason) > history.MaxText:
+		return invalid("pause job %q: the reason has %d bytes: at most %d", name, len(reason), history.MaxText)
+	}
+	value, err := store.read(ctx, plan.PausePrefix)
+	if err != nil {
+		return wrap("pause job", name, err)
+	}
+	pause := history.DecodePause(value)
+	pause.Begin(cmp.Or(by, history.Truncate(c.opts.Holder, history.MaxWho)), reason, time.Now())
+	return wrap("pause job", name, store.replace(ctx, plan.PausePrefix, value, pause.Version, pause, pauseRetention))
+}
+
+// ResumeJob ends the pause of the named schedule. The ticks of the pause stay skipped, but [Client.RerunJob] can run the
+// latest. It returns [ErrNotHeld] if the job is not paused, and is otherwise like [Client.PauseJob].
+func (c *Client) ResumeJob(ctx context.Context, name string) error {
+	store, err := c.openJob(name)
+	if err != nil {
+		return err
+	}
+	value, err := store.read(ctx, plan.PausePrefix)
+	if err != nil {
+		return wrap("resume job", name, err)
+	}
+	pause := history.DecodePause(value)
+	if !pause.Active {
+		return fmt.Errorf("pawl: job %q is not paused (%w)", name, ErrNotHeld)
+	}
+	pause.End(time.Now())
+	return wrap("resume job", name, store.replace(ctx, plan.PausePrefix, value, pause.Version, pause, resumeRetention))
+}
+
+// RerunJob requests one more run of the latest tick, which has failed or was skipped. tick and attempt are those of
+// [Job.Rerunnable], so any number of requests for one failure give one run. It does not wait for that run.
+//
+// One node in [Schedule.Run] starts it within about half a minute, once the job's mutex is free, with the same [Tick].
+// So does the next call of [Schedule.RunTick]. The request lapses at the next tick. If the failed run is
+// [JobRun.Abandoned] or has died, it may still be executing, and the rerun may overlap it.
+//
+// RerunJob returns [ErrNotHeld] if the job has no history, [ErrInvalid] with the reason if that attempt cannot be rerun,
+// and [errors.ErrUnsupported] on a backend without a history. ctx bounds the call, which can be repeated after any error.
+func (c *Client) RerunJob(ctx context.Context, name string, tick time.Time, attempt int) error {
+	store, err := c.openJob(name)
+	if err != nil {
+		return err
+	}
+	entries, err := store.entries(ctx)
+	if err != nil {
+		return wrap("rerun job", name, err)
+	}
+	request := history.Request{Tick: tick.UTC(), Attempt: attempt}
+	failed, refusal := due.Rerunnable(time.Now(), &entries.History)
+	switch {
+	case entries.History.Version == 0:
+		return errNoJob(name)
+	case entries.Pause.Active:
+		return invalid("job %q cannot be rerun: it is paused, so resume it first", name)
+	case refusal != nil:
+		return invalid("job %q cannot be rerun: %v", name, refusal)
+	case !request.Names(failed):
+		return invalid("job %q cannot be rerun: the request is for attempt %d of the tick %s, but the latest is attempt %d of %s",
+			name, attempt, plan.Format(tick), failed.Attempt, plan.Format(failed.Tick))
+	}
+	if err := c.ScheduleOn(name, nil).rerunEntry(tick, attempt+1).check(); err != nil {
+		return err
+	}
+	value, err := store.read(ctx, plan.RequestPrefix)
+	if err != nil {
+		return wrap("rerun job", name, err)
+	}
+	version := history.DecodeRequest(value).Version
+	return wrap("rerun job", name, store.replace(ctx, plan.RequestPrefix, value, version, request, retentionOf(&entries.History)))
+}
+
+// replace stores an operator's entry in place of the value old, which has the given version. The new version is at least
+// the time, so that a request which arrives late does not undo a later action.
+func (s jobStore) replace(ctx context.Context, prefix string, old []byte, version int64, entry any, keep time.Duration) error {
+	if damaged := old != nil && version == 0; damaged { // It may sort after every version.
+		err := s.remove(ctx, prefix)
+		if err != nil && !errors.Is(err, ErrNotHeld) {
+			return err
+		}
+	}
+	return s.write(ctx, prefix, max(version+1, time.Now().UnixMicro()), entry, keep)
+}
+
+// DeleteJob deletes the history, the pause and any request for a rerun of a schedule that is no longer in use. The
+// history would otherwise expire a week after its next tick. The records of ticks stay, so no tick runs again, and a
+// node that still runs the job starts a new history. DeleteJob returns [ErrNotHeld] if there is nothing to delete. ctx
+// bounds the call.
+func (c *Client) DeleteJob(ctx context.Context, name string) error {
+	store, err := c.openJob(name)
+	if err != nil {
+		return err
+	}
+	found := false
+	// The pause is last, so that a call which fails does not resume the job.
+	for _, prefix := range []string{plan.HistoryPrefix, plan.RequestPrefix, plan.PausePrefix} {
+		switch err := store.remove(ctx, prefix); {
+		case err == nil:
+			found = true
+		case !errors.Is(err, ErrNotHeld):
+			return wrap("delete job", name, err)
+		}
+	}
+	if !found {
+		return errNoJob(name)
+	}
+	return nil
+}
+
+func errNoJob(name string) error {
+	return fmt.Errorf("pawl: job %q has no history (%w)", name, ErrNotHeld)
+}

@@ -1,0 +1,214 @@
+package pawl
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/pawl-lock/pawl/internal/client/due"
+	"github.com/pawl-lock/pawl/internal/client/history"
+	"github.com/pawl-lock/pawl/internal/client/plan"
+	"github.com/pawl-lock/pawl/internal/drivers/driverkit"
+	"github.com/pawl-lock/pawl/internal/task"
+)
+
+// This file writes the history of a job, for the node that runs it.
+
+// A node changes a history by reading it and writing it back with a higher version. The backend keeps the highest
+// version, so a late or repeated write does no harm. The job's mutex orders almost all changes. A node without the
+// mutex raises the version by less, so that it loses a race with the holder. One that only stores the next tick raises
+// it least, so that it also loses to a run that Close or MaxHold has ended.
+const (
+	holderStep  = 1000
+	outcomeStep = 30
+	otherStep   = 1
+)
+
+const (
+	historyTimeout   = 3 * time.Second    // bounds one change, and so the delay of a run
+	historyRetention = 7 * 24 * time.Hour // how long a history outlasts its next tick
+)
+
+// retentionOf returns how long h is kept from now.
+func retentionOf(h *history.History) time.Duration {
+	return min(max(time.Until(h.Next), 0), forever) + historyRetention
+}
+
+// recorder keeps the history of a job, for one goroutine at a time. None of its failures fails, skips or repeats a run.
+type recorder struct {
+	s           *Schedule
+	unsupported bool  // the backend keeps no history
+	written     int64 // the highest version that it has sent
+	log         logLimiter
+
+	announced bool         // the history has had a next tick from this node
+	unstored  *history.End // the last run of this node, until the backend has confirmed its outcome
+	lost      *history.Run // the last run of this node that has lost a lock, or nil
+}
+
+// start stores that the run of turn is in progress, and counts it as an attempt. If the function must not be called, it
+// instead returns a run that has ended. A history that cannot be read counts as empty.
+func (r *recorder) start(ctx context.Context, turn *Turn) history.Run {
+	ctx, cancel := context.WithTimeout(ctx, r.timeForRun(ctx)/10)
+	defer cancel()
+	rules := r.s.rules
+	node := fmt.Sprintf("%s (pid %d)", history.Truncate(r.s.c.opts.Holder, history.MaxWho), pid)
+	next := history.Run{Hold: turn.job.ID(), Tick: turn.at.UTC(), Rerun: turn.rerun, Started: time.Now().UTC(), Node: node,
+		Outcome: history.Running}
+	run := rules.Attempt(next, &history.History{}, r.lost)
+	err := r.change(ctx, turn.at, turn.job, func(h *history.History) {
+		if turn.job.Err() != nil {
+			return
+		}
+		h.MarkDied() // This node holds the mutex, so an earlier run does not.
+		run = rules.Attempt(next, h, r.lost)
+		h.MarkStarted(rules.Plan, run)
+		h.SetNext(r.nextAfter(run.Tick))
+		if run.Outcome == history.Running {
+			h.Start(run)
+		} else {
+			h.Add(history.End{Run: run})
+		}
+	})
+	r.report(err)
+	return run
+}
+
+// timeForRun returns how long a run with ctx may take. The time for its history counts against that.
+func (r *recorder) timeForRun(ctx context.Context) time.Duration {
+	limit := cmp.Or(r.s.c.opts.MaxHold, forever)
+	if deadline, ok := ctx.Deadline(); ok {
+		return min(limit, time.Until(deadline))
+	}
+	return limit
+}
+
+// end stores the outcome of a run. It is called before the job's mutex is unlocked, and also during a shutdown.
+func (r *recorder) end(ctx context.Context, turn *Turn, run history.End) {
+	r.unstored = &run
+	if run.Outcome == history.Lost {
+		r.lost = &run.Run
+	}
+	edit := func(h *history.History) {
+		h.SetNext(r.nextAfter(run.Tick))
+		switch {
+		case run.Outcome == history.NotStarted:
+			h.MarkNotStarted(r.s.rules.Plan, run.Tick)
+		case turn.job.Err() == nil && turn.job.ID() == run.Hold:
+			h.SetLast(run.Run)
+		}
+	}
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), historyTimeout)
+	defer cancel()
+	// A node that is shutting down, or that has its own scheduler, has no later chance.
+	r.report(retryBriefly(ctx, func() error { return r.change(ctx, turn.at, turn.job, edit) }))
+}
+
+// retryBriefly calls f until it succeeds, a few times at most, and returns its last error.
+func retryBriefly(ctx context.Context, f func() error) error {
+	const maxRetries = 3 // Other nodes may be waiting for the locks of the caller.
+	for retries := 0; ; retries++ {
+		err := f()
+		if err == nil || driverkit.Permanent(err) || retries == maxRetries {
+			return err
+		}
+		backoff := task.Backoff(minBackoff, maxBackoff, retries)
+		if !task.Sleep(ctx, task.Jitter(backoff)) {
+			return err
+		}
+	}
+}
+
+// skip stores that tick is not run. Only a pause advances the next tick: a job that is blocked must become overdue.
+func (r *recorder) skip(ctx context.Context, tick time.Time, reason due.Reason) {
+	r.report(r.change(ctx, tick, nil, func(h *history.History) {
+		h.MarkSkipped(r.s.rules.Plan, tick, history.SkipReason(reason))
+		if reason == due.Paused || h.Next.IsZero() {
+			h.SetNext(r.nextAfter(tick))
+		}
+	}))
+}
+
+// announce stores the tick that the job waits for.
+func (r *recorder) announce(ctx context.Context, tick time.Time) error {
+	return r.change(ctx, time.Time{}, nil, func(h *history.History) { h.SetNext(tick) })
+}
+
+// catchUp stores what the history lacks from this node: the outcome of its last run, or its next tick. It retries until
+// that tick is due.
+func (r *recorder) catchUp(ctx context.Context, tick time.Time) {
+	if r.announced && r.unstored == nil {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, time.Until(tick))
+	defer cancel()
+	for retries := 0; ctx.Err() == nil; retries++ {
+		err := r.announce(ctx, tick)
+		if err == nil || driverkit.Permanent(err) {
+			r.report(err)
+			return
+		}
+		task.Sleep(ctx, task.Jitter(task.Backoff(minBackoff, time.Minute, retries)))
+	}
+}
+
+// change reads the history, adds this node's unstored run, applies edit, and writes it back. tick is the one that the
+// node has reached, or zero. mutex is its lease of the job's mutex, or nil.
+func (r *recorder) change(ctx context.Context, tick time.Time, mutex *Lease, edit func(*history.History)) error {
+	if r.unsupported {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, historyTimeout)
+	defer cancel()
+	h, err := r.s.store().history(ctx)
+	if errors.Is(err, errors.ErrUnsupported) {
+		r.unsupported = true
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	h.Follow(r.s.rules.Plan, notBefore(tick))
+	if run := r.unstored; run != nil {
+		if run.Outcome != history.NotStarted {
+			h.MarkStarted(r.s.rules.Plan, run.Run)
+		}
+		h.Add(*run)
+	}
+	edit(&h)
+	h.Jitter = r.s.opts.Jitter
+	h.Caller = r.s.caller
+	r.written = max(h.Version, r.written) + otherStep
+	if mutex.Err() == nil {
+		r.written += holderStep
+	} else if r.unstored != nil {
+		r.written += outcomeStep
+	}
+	err = r.s.store().write(ctx, plan.HistoryPrefix, r.written, &h, retentionOf(&h))
+	if err != nil {
+		return err
+	}
+	r.announced = true
+	r.unstored = nil
+	return nil
+}
+
+// nextAfter returns the tick that follows both tick and the present.
+func (r *recorder) nextAfter(tick time.Time) time.Time { return r.s.rules.Plan.Next(notBefore(tick)) }
+
+// notBefore returns the present, or t if that is later.
+func notBefore(t time.Time) time.Time {
+	if now := time.Now(); now.After(t) {
+		return now
+	}
+	return t
+}
+
+// report logs err, unless it is nil, the client is closed or the recorder has logged recently.
+func (r *recorder) report(err error) {
+	if err != nil && !errors.Is(err, ErrClosed) && r.log.allow() {
+		r.s.c.warn("pawl: cannot store the history of a scheduled job", "lock", r.s.name, "err", err)
+	}
+}

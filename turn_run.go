@@ -1,0 +1,237 @@
+package pawl
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"runtime/debug"
+	"sync"
+	"time"
+
+	"github.com/pawl-lock/pawl/internal/client/due"
+	"github.com/pawl-lock/pawl/internal/client/history"
+	"github.com/pawl-lock/pawl/internal/task"
+)
+
+// This file has one run of a scheduled function: it calls the function, classifies the outcome, and then records or
+// releases the tick.
+
+// errNotStarted says that a tick was acquired and given up again before its function was called.
+var errNotStarted = fmt.Errorf("the tick was lost before its run began (%w)", ErrUnavailable)
+
+// errGoexit is the error of a function that neither returned nor panicked.
+var errGoexit = errors.New("the function ended its goroutine")
+
+// turnRun is the run of a Turn.
+type turnRun struct {
+	history.Run
+	called  bool  // the function was called
+	failure error // why it has not succeeded, unless an earlier turn has reported that
+}
+
+// execute calls fn, unless the tick is finished or has no attempts left, and ends t. The error is that of the end.
+func (t *Turn) execute(ctx context.Context, rec *recorder, fn func(context.Context) error) (run *turnRun, end error) {
+	run = t.begin(ctx, rec)
+	defer func() { end = t.finish(ctx, rec, run) }() // also if fn ends the goroutine
+	if run.Outcome != history.Running {
+		return run, nil
+	}
+	jobCtx, cancel := withGrace(ctx, t.s.opts.Grace)
+	defer cancel()
+	err := t.call(jobCtx, rec, run, func(ctx context.Context) error { return callJob(ctx, fn) })
+	run.judge(jobCtx, t, err)
+	return run, nil
+}
+
+// begin stores the start of a run. The function may be called only if its outcome is history.Running.
+func (t *Turn) begin(ctx context.Context, rec *recorder) *turnRun {
+	run := &turnRun{Run: rec.start(ctx, t)}
+	switch {
+	case run.Outcome == history.Failed && !run.Final: // It has no attempts left.
+		run.Final = true
+		run.failure = errors.New(run.Error)
+	case run.Outcome != history.Running:
+		run.Final = true
+	case ctx.Err() != nil, t.tick.Err() != nil, t.job.Err() != nil:
+		run.Outcome = history.NotStarted
+	}
+	return run
+}
+
+// notCalledError says why the function of run was not called.
+func (t *Turn) notCalledError(ctx context.Context, run *turnRun) error {
+	switch run.Outcome {
+	case history.NotStarted:
+		return wrap("schedule", t.s.name, cmp.Or(context.Cause(ctx), errNotStarted))
+	case history.Succeeded:
+		return t.s.tickError(t.at, due.Succeeded, &run.Run, history.Pause{})
+	}
+	return t.s.tickError(t.at, due.Failed, &run.Run, history.Pause{})
+}
+
+// call calls fn. Until it returns, rec and the tick belong to a goroutine that abandons the run if it hangs.
+func (t *Turn) call(ctx context.Context, rec *recorder, run *turnRun, fn func(context.Context) error) error {
+	run.called = true
+	run.Started = time.Now()
+	run.setOutcome(history.Died, errGoexit) // unless fn returns or panics
+
+	var watcher sync.WaitGroup
+	defer watcher.Wait()
+	running, stop := context.WithCancel(context.WithoutCancel(ctx))
+	defer stop()
+	watcher.Go(func() {
+		if t.outlastsMutex(running) {
+			t.abandon(running, rec, *run)
+		}
+	})
+	return fn(t.Context(ctx))
+}
+
+// outlastsMutex blocks until running ends, and returns false, or until a function that has lost the job's mutex has had
+// its time to stop. It then reports whether t still holds the tick.
+func (t *Turn) outlastsMutex(running context.Context) bool {
+	select {
+	case <-running.Done():
+		return false
+	case <-t.job.Done():
+	}
+	lost, ok := errors.AsType[*LostError](t.job.Err())
+	if !ok {
+		return false
+	}
+	timeToStop := t.job.TTL()
+	if lost.Reason == TooLong {
+		timeToStop = time.Until(t.job.Deadline())
+	}
+	return task.Sleep(running, timeToStop) && t.tick.Err() == nil
+}
+
+// abandon records the tick of a run that does not stop. The other nodes wait for that tick, and would never reach a later
+// one. Releasing it instead would start it a second time, beside the first.
+func (t *Turn) abandon(ctx context.Context, rec *recorder, run turnRun) {
+	failure := fmt.Errorf("the function has not stopped, and may still be running: %w", t.job.Err())
+	run.Duration = time.Since(run.Started)
+	run.setOutcome(history.Failed, failure)
+	run.Final = true
+	run.Abandoned = true
+	t.recordErr = t.recordTick()
+	t.abandoned = true
+	rec.end(ctx, t, history.End{Run: run.Run, Recorded: t.recordErr == nil})
+	t.s.c.Mutex(t.s.name).notice(JobFailed, failure)
+}
+
+// finish is End for a run with a history. A tick that counts as run is recorded first, so that a history which is slow
+// to store cannot make it run again. Any other tick is released last, so that the next node finds its attempts counted.
+func (t *Turn) finish(ctx context.Context, rec *recorder, run *turnRun) error {
+	if !run.Final {
+		rec.end(ctx, t, history.End{Run: run.Run})
+		return t.end(byAbort, nil)
+	}
+	defer t.job.abort() // if a hook ends the goroutine
+	err := t.recordTick()
+	rec.end(ctx, t, history.End{Run: run.Run, Recorded: err == nil})
+	if !run.called || t.s.rules.HasRetry(&run.Run) { // MinHold follows only the last run of a tick.
+		return join(t.job.abort(), err)
+	}
+	return join(t.job.Unlock(), err)
+}
+
+// judge sets the outcome of a run whose function, called with a child of ctx, has returned err.
+func (r *turnRun) judge(ctx context.Context, turn *Turn, err error) {
+	r.Duration = time.Since(r.Started)
+	lost, _ := errors.AsType[*LostError](turn.job.Err())
+	r.failure = err
+	if lost != nil {
+		r.failure = withLoss(err, lost)
+	}
+	_, panicked := err.(*panicError) // Unwrap of the function's own error might panic.
+	closing := lost != nil && lost.Reason == Closing
+	tooLong := lost != nil && lost.Reason == TooLong
+
+	// A function that returns nil has done its work, whatever became of its locks.
+	r.Final = err == nil
+	switch {
+	case panicked:
+		r.setOutcome(history.Panicked, err)
+		r.Final = true
+	case turn.abandoned:
+		r.setOutcome(history.Failed, r.failure)
+		r.Final = true
+	case err == nil && (lost == nil || closing):
+		r.setOutcome(history.Succeeded, nil)
+		r.failure = nil
+	case err != nil && (closing || ctx.Err() != nil):
+		r.setOutcome(history.Interrupted, r.failure)
+	case turn.tick.Err() != nil || lost != nil && !tooLong:
+		if lost == nil {
+			r.failure = withLoss(err, turn.tick.Err())
+		}
+		r.setOutcome(history.Lost, r.failure)
+	default:
+		r.setOutcome(history.Failed, r.failure)
+		r.Final = true
+		r.Retryable = lost == nil
+	}
+}
+
+// setOutcome sets the outcome, and the text of err, which may be nil.
+func (r *turnRun) setOutcome(outcome string, err error) {
+	r.Outcome = outcome
+	r.Error = ""
+	if p, ok := err.(*panicError); ok {
+		r.Error = history.Truncate(fmt.Sprint("panic: ", p.value), history.MaxText) // the stack is in the log
+	} else if err != nil {
+		r.Error = history.Truncate(fmt.Sprint(err), history.MaxText)
+	}
+}
+
+// withLoss joins loss to err, unless the function has returned that as the cause of its context.
+func withLoss(err, loss error) error {
+	if err == loss {
+		return err
+	}
+	return join(err, loss)
+}
+
+// panicError is a panic of a scheduled function.
+type panicError struct {
+	value any
+	stack []byte
+}
+
+func (e *panicError) Error() string { return fmt.Sprintf("panic: %v\n\n%s", e.value, e.stack) }
+
+// callJob calls fn, and returns its panic as an error.
+func callJob(ctx context.Context, fn func(context.Context) error) (err error) {
+	defer func() {
+		if value := recover(); value != nil {
+			err = &panicError{value, debug.Stack()}
+		}
+	}()
+	return fn(ctx)
+}
+
+// withGrace returns a context that ends grace after ctx, with its cause. During that time it also ends with any lease
+// that ctx carries, such as the term of a leader.
+func withGrace(ctx context.Context, grace time.Duration) (context.Context, context.CancelFunc) {
+	if grace == 0 {
+		return ctx, func() {}
+	}
+	extended, cancel := context.WithCancelCause(context.WithoutCancel(ctx))
+	stop := context.AfterFunc(ctx, func() {
+		leased := extended
+		for s := leasesOf(ctx); s != nil; s = s.outer {
+			leased = s.l.Context(leased)
+		}
+		if task.Sleep(leased, grace) {
+			cancel(context.Cause(ctx))
+		} else {
+			cancel(context.Cause(leased))
+		}
+	})
+	return extended, func() {
+		stop()
+		cancel(nil)
+	}
+}
