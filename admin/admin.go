@@ -1,6 +1,6 @@
 // Package admin is a web UI for the locks of one or more backends: what is stuck, who holds it and since when, who is
-// waiting, and whether to force-release it. It also shows when each scheduled job last succeeded, and exports that as
-// metrics. [Page] is the http.Handler. Mount it under a path that ends with "/":
+// waiting, and whether to force-release it. It also shows the runs of scheduled jobs, lets operators rerun and pause
+// them, and exports metrics. [Page] is the http.Handler. Mount it under a path that ends with "/":
 //
 //	page := admin.New(nil, admin.Store{Name: "redis-main", Client: locks})
 //	defer page.Close()
@@ -34,15 +34,16 @@ type Store struct {
 
 // Options configure a Page. The zero value and nil are the defaults.
 type Options struct {
-	// Breaker returns the name of the user who sent a request if that user may force-release locks, and "" otherwise.
-	// The name is logged. nil makes the page read-only. It is called for every page request, possibly concurrently.
+	// Breaker returns the name of the user who sent a request if that user may force-release locks and rerun, pause and
+	// resume jobs, and "" otherwise. The name is logged, and stored with a pause. nil makes the page read-only. It is
+	// called for every page request, possibly concurrently.
 	Breaker func(*http.Request) string
 
 	// Hosts are the host names under which the page is served, besides localhost and IP addresses. Others are refused,
 	// to prevent DNS rebinding.
 	Hosts []string
 
-	Logger *slog.Logger // receives a record of every force-release; nil: slog.Default()
+	Logger *slog.Logger // receives a record of every such action; nil: slog.Default()
 }
 
 // Page is the web UI, an [http.Handler]. It polls each backend once a second until Close, however many browsers view
@@ -89,13 +90,20 @@ func (p *Page) route(w http.ResponseWriter, r *http.Request) {
 	if r.URL.Path == "" || r.URL.Path[len(r.URL.Path)-1] == '/' {
 		last = ""
 	}
-	if r.Method != http.MethodGet && r.Method != http.MethodHead && !(last == "break" && r.Method == http.MethodPost) {
+	isAction := last == "break" || actionLabels[last] != ""
+	if r.Method != http.MethodGet && r.Method != http.MethodHead && !(isAction && r.Method == http.MethodPost) {
 		http.Error(w, "only GET", http.StatusMethodNotAllowed)
 		return
 	}
 	switch last {
-	case "", "lock":
-		p.page(w, r, last)
+	case "":
+		p.page(w, r, overview)
+	case "lock":
+		p.page(w, r, oneLock)
+	case "job":
+		p.page(w, r, oneJob)
+	case actionRerun, actionPause, actionResume:
+		p.serveJobAction(w, r, last)
 	case "break":
 		p.serveForceRelease(w, r)
 	case "live":
@@ -111,7 +119,7 @@ func (p *Page) route(w http.ResponseWriter, r *http.Request) {
 	case "readyz":
 		p.ready(w)
 	case "page.css", "page.js", "icon.svg":
-		w.Header().Set("Cache-Control", "max-age=3600")
+		w.Header().Set("Cache-Control", "no-cache") // An upgrade changes them together with the page.
 		http.ServeFileFS(w, r, assets, "assets/"+last)
 	default:
 		http.NotFound(w, r)
@@ -131,3 +139,6 @@ func (p *Page) ready(w http.ResponseWriter) {
 
 // streamWriteTimeout is how long a browser may take to read one event.
 const streamWriteTimeout = 10 * time.Second
+
+// actionTimeout bounds a force-release, or an action on a job.
+const actionTimeout = 10 * time.Second

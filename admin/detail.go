@@ -156,9 +156,7 @@ func (s *pageData) dialog() g.Node {
 	return el("dialog", attr("open"), attr("aria-labelledby", "breaking"),
 		el("form", attr("method", "post"), attr("action", s.To("break", s.Row.Lock, h.ID)),
 			el("h1", id("breaking"), text("Force-release "), code(s.Abbreviate(s.Name)), text("?")),
-			when(s.FormError != "", func() g.Node {
-				return el("p", class("danger"), attr("role", "alert"), bold(s.FormError))
-			}),
+			s.formError(),
 			el("dl", fact("Held by", person(h.Holder)), fact("Renewed", renewed...),
 				fact(label,
 					el("code", text(sign[0]), el("mark", text(sign[1]))))),
@@ -171,4 +169,8 @@ func (s *pageData) dialog() g.Node {
 				el("input", attr("name", "reason"), attr("autocomplete", "off"), attr("maxlength", "500"))),
 			el("p", class("actions"), button(s.To("lock", s.Row.Lock, ""), "Cancel"), text(" "),
 				el("button", class("break"), text("Force-release")))))
+}
+
+func (s *pageData) formError() g.Node {
+	return when(s.FormError != "", func() g.Node { return el("p", class("danger"), attr("role", "alert"), bold(s.FormError)) })
 }

@@ -66,7 +66,7 @@ func holder(h pawl.Holder) holderJSON {
 
 // json serves the data of the page, with the same query parameters.
 func (p *Page) json(w http.ResponseWriter, r *http.Request) {
-	s := p.pageData(r, false)
+	s := p.pageData(r, overview)
 	a := listJSON{At: s.At, Stuck: s.Stuck, Waiting: s.Waiting, Total: len(s.Found), From: s.From, Locks: []lockJSON{}}
 	for _, x := range s.Backends {
 		st := s.States[x]

@@ -41,7 +41,7 @@ func (s *pageData) Clock(t time.Time) string {
 // Featured returns the lock that the summary is about, or nil.
 func (s *pageData) Featured() *watch.Row {
 	switch {
-	case s.Lock:
+	case s.kind == oneLock:
 		return s.Row
 	case s.Stuck > 0:
 		return &s.Rows[0]
@@ -52,7 +52,7 @@ func (s *pageData) Featured() *watch.Row {
 // Failed returns the failing backends that concern this page.
 func (s *pageData) Failed() []*watch.Backend {
 	return slices.DeleteFunc(slices.Clone(s.Backends), func(x *watch.Backend) bool {
-		return s.States[x].Err == nil || s.Lock && x != s.Backend
+		return s.States[x].Err == nil || s.kind != overview && x != s.Backend
 	})
 }
 
@@ -141,11 +141,15 @@ func (s *pageData) Split(name string) [2]string {
 
 // UnlockCommand returns the command that force-releases a hold.
 func (s *pageData) UnlockCommand(l *watch.Lock, h *watch.Hold) string {
-	name := watch.Quote(l.Name)
-	if strings.HasPrefix(l.Name, "-") {
-		name = "-- " + name
+	return "pawl unlock" + backendFlags(l.Backend) + " --token " + watch.Quote(h.Identifier()) + " " + nameOperand(l.Name)
+}
+
+// nameOperand returns a name as the last operand of a command.
+func nameOperand(name string) string {
+	if strings.HasPrefix(name, "-") {
+		return "-- " + watch.Quote(name)
 	}
-	return "pawl unlock" + backendFlags(l.Backend) + " --token " + watch.Quote(h.Identifier()) + " " + name
+	return watch.Quote(name)
 }
 
 // ExampleCommand returns a command whose lock appears on this page.

@@ -60,9 +60,12 @@ func fact(name string, value ...g.Node) g.Node {
 // document returns the whole page.
 func (s *pageData) document() g.Node {
 	main := nodes{s.failures(), s.summary()}
-	if s.Lock {
+	switch s.kind {
+	case oneJob:
+		main = append(main, s.recentRuns())
+	case oneLock:
 		main = append(main, s.queue(), s.more())
-	} else {
+	default:
 		main = append(main, s.tools(), s.jobs(), el("div", class("rows"),
 			el("table", class("locks"), attr("aria-label", "Locks"), s.head(),
 				s.body("hurting", s.Troubled()).node, s.body("quiet", s.Healthy()).node)), s.foot())
@@ -75,14 +78,17 @@ func (s *pageData) document() g.Node {
 			el("link", attr("rel", "icon"), attr("href", "icon.svg")),
 			el("link", attr("rel", "stylesheet"), attr("href", "page.css")),
 			el("script", attr("src", "page.js"), attr("defer")),
-			el("noscript", el("meta", attr("http-equiv", "refresh"), attr("content", "5"))),
+			when(s.Hold == nil && s.Action == "", func() g.Node { // A refresh would clear a form.
+				return el("noscript", el("meta", attr("http-equiv", "refresh"), attr("content", "5")))
+			}),
 		),
 		el("body",
 			el("header", anchor(".", class("home"), text("pawl")), s.backends(), s.fresh(),
-				el("button", id("pause"), attr("aria-pressed", "false"), attr("hidden"), text("Pause "),
-					el("kbd", text("p")))),
+				el("button", id("pause"), attr("aria-pressed", "false"), attr("hidden"), text("Freeze "),
+					el("kbd", text("f")))),
 			el("main", main...),
 			when(s.Hold != nil, s.dialog),
+			when(s.Action != "", s.jobDialog),
 		),
 	)}
 }
@@ -109,7 +115,7 @@ func (s *pageData) fresh() g.Node {
 // unread says that a backend which responds has locks that the list lacks.
 func (s *pageData) unread(x *watch.Backend) g.Node {
 	st := s.States[x]
-	return when(st.Unread != nil && st.Err == nil && !s.Lock, func() g.Node {
+	return when(st.Unread != nil && st.Err == nil && s.kind == overview, func() g.Node {
 		return el("section", class("failure"), attr("role", "alert"),
 			el("h2", text(x.Name+": some locks cannot be read")), el("dl", fact("Error", code(st.Unread.Error()))))
 	})

@@ -16,9 +16,9 @@ import (
 	"github.com/pawl-lock/pawl/internal/command/watch"
 )
 
-// The table of jobs has this many rows, or more on request.
+// The table of jobs has so few rows that the locks stay in view, or more on request.
 const (
-	jobRows    = 10
+	jobRows    = 5
 	maxJobRows = 500
 )
 
@@ -53,8 +53,8 @@ func (s *pageData) jobs() g.Node {
 	}
 	shown := found[:min(len(found), limit)]
 	head := nodes{}
-	for _, c := range [][2]string{{"job", "Job"}, {"state", "Status"}, {"success", "Last success"},
-		{"last", "Last run"}, {"next", "Next tick"}, {"store", "Backend"}} {
+	for _, c := range [][2]string{{"job", "Job"}, {"state", "Status"}, {"why", "Details"},
+		{"success", "Last success"}, {"next", "Next tick"}, {"store", "Backend"}} {
 		head = append(head, el("th", class(c[0]), text(c[1])))
 	}
 	more := none()
@@ -66,50 +66,66 @@ func (s *pageData) jobs() g.Node {
 		more = el("p", text(fmt.Sprintf("%d of %d jobs. ", len(shown), len(found))), rest)
 	}
 	return el("div", id("jobs"), class("rows"),
-		el("table", class("jobs"), attr("aria-label", "Jobs"), el("thead", el("tr", head...)), g.Map(shown, s.job)),
+		el("table", class("jobs"), attr("aria-label", "Jobs"), el("thead", el("tr", head...)),
+			el("tbody", g.Map(shown, s.job))),
 		more)
 }
 
-// job returns the row of a job, and below it what there is to explain.
+// job returns the row of a job.
 func (s *pageData) job(j watch.Job) g.Node {
 	kind := j.State()
+	if j.Slow && !j.Troubled() {
+		kind += " slow"
+	}
 	if s.States[j.Backend].Err != nil {
 		kind += " stale"
 	}
-	success, last, next := nodes{text("never")}, nodes{text("none")}, nodes{text("none")}
-	if r := j.LastSuccess; r != nil {
-		success = nodes{el("b", s.Ago(r.Started.Add(r.Duration)), text(" ago")), text(", took " + runTime(r))}
-	}
-	if r := j.Last; r != nil {
-		last = nodes{bold(r.Outcome), text(s.runDetails(r))}
-	}
+	return el("tr", class(kind),
+		el("td", class("job"), anchor(jobLink("job", &j), code(s.Abbreviate(j.Name)))),
+		el("td", class("state"), text(j.State())),
+		el("td", class("why"), s.jobDetails(&j)),
+		el("td", class("success"), s.lastSuccess(&j)),
+		el("td", class("next"), s.nextTick(&j)),
+		el("td", class("store"), text(j.Backend.Name)))
+}
+
+// jobDetails returns the most important fact beside a job's state.
+func (s *pageData) jobDetails(j *watch.Job) g.Node {
 	switch {
+	case j.Pause != nil:
+		return s.pause(j.Pause)
+	case j.Explanation() != "":
+		return text(j.Explanation())
+	case j.Running != nil:
+		return nodes{text("started "), el("b", s.Ago(j.Running.Started), text(" ago")), text(" on " + j.Running.Node)}
+	case j.RerunRequested:
+		return text("a rerun is requested")
+	case j.Last != nil && j.Last.Error != "":
+		return nodes{attr("title", j.Last.Error), bold(j.Last.Outcome), text(": " + s.Abbreviate(j.Last.Error))}
+	case j.Rerunnable != nil && j.Rerunnable.Skipped > 0:
+		return text("the latest tick was skipped")
+	case j.LastFailure != nil:
+		return nodes{text("last failure "), s.Ago(j.LastFailure.Started.Add(j.LastFailure.Duration)), text(" ago")}
+	}
+	return none()
+}
+
+func (s *pageData) lastSuccess(j *watch.Job) g.Node {
+	r := j.LastSuccess
+	if r == nil {
+		return text("never")
+	}
+	return nodes{el("b", s.Ago(r.Started.Add(r.Duration)), text(" ago")), text(", took " + runTime(r))}
+}
+
+func (s *pageData) nextTick(j *watch.Job) g.Node {
+	switch {
+	case j.Next.IsZero():
+		return text("none")
 	case j.Next.After(s.At):
-		next = nodes{text("in "), s.Left(j.Next)}
-	case !j.Next.IsZero():
-		next = nodes{text("due "), s.Ago(j.Next), text(" ago")}
+		return nodes{text("in "), s.Left(j.Next)}
 	}
-	notes := nodes{}
-	if j.Overdue != "" {
-		notes = append(notes, el("p", text("Overdue: "+j.Overdue+".")))
-	}
-	if r := j.Running; r != nil {
-		notes = append(notes, el("p", text("Running for "), el("b", s.Ago(r.Started)), text(s.runDetails(r))))
-	}
-	if j.Last != nil && j.Last.Error != "" {
-		notes = append(notes, el("p", attr("title", j.Last.Error), text("Last error: "), code(s.Abbreviate(j.Last.Error))))
-	}
-	return el("tbody", class(kind),
-		el("tr",
-			el("td", class("job"), code(s.Abbreviate(j.Name))),
-			el("td", class("state"), text(j.State())),
-			el("td", class("success"), success),
-			el("td", class("last"), last),
-			el("td", class("next"), flag(!j.Next.IsZero(), "title", j.Next.Local().Format(time.RFC1123)), next),
-			el("td", class("store"), text(j.Backend.Name))),
-		when(len(notes) > 0, func() g.Node {
-			return el("tr", class("notes"), el("td", attr("colspan", "6"), notes))
-		}))
+	return nodes{text("due "), s.Ago(j.Next), text(" ago")}
 }
 
 // runDetails returns what follows the outcome of a run: its duration, node, tick and attempt.
@@ -138,7 +154,7 @@ func runTime(r *pawl.JobRun) string {
 // jobsUnread says that the jobs of a backend which responds are missing or out of date.
 func (s *pageData) jobsUnread(x *watch.Backend) g.Node {
 	st := s.States[x]
-	return when(st.JobsUnread != nil && st.Err == nil && !s.Lock, func() g.Node {
+	return when(st.JobsUnread != nil && st.Err == nil && s.kind != oneLock, func() g.Node {
 		return el("section", class("failure"), attr("role", "alert"),
 			el("h2", text(x.Name+": some jobs cannot be read")), el("dl", fact("Error", code(st.JobsUnread.Error()))))
 	})
@@ -153,7 +169,7 @@ type jobsJSON struct {
 
 // serveJobs serves all jobs that match the query.
 func (p *Page) serveJobs(w http.ResponseWriter, r *http.Request) {
-	s := p.pageData(r, false)
+	s := p.pageData(r, overview)
 	out := jobsJSON{At: s.At, Errors: map[string]string{}, Jobs: []watch.JobJSON{}}
 	for x, st := range s.States {
 		if err := cmp.Or(st.Err, st.JobsUnread); err != nil {
@@ -175,6 +191,8 @@ var jobMetrics = []struct {
 		func(j watch.Job) float64 { return oneIf(j.Failing) }},
 	{"pawl_job_overdue", "Whether the job is behind its plan.",
 		func(j watch.Job) float64 { return oneIf(j.Overdue != "") }},
+	{"pawl_job_paused", "Whether the job is paused. It is then neither failing nor overdue.",
+		func(j watch.Job) float64 { return oneIf(j.Pause != nil) }},
 	{"pawl_job_running", "Whether a run is in progress.",
 		func(j watch.Job) float64 { return oneIf(j.Running != nil) }},
 	{"pawl_job_last_success_timestamp_seconds", "When the last successful run ended.", func(j watch.Job) float64 {

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"net/url"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -41,15 +42,17 @@ func TestShowsWhenAJobLastSucceeded(t *testing.T) {
 			return nil
 		})
 		time.Sleep(3 * time.Minute)
-		s.wants("/", "Nothing is stuck", "reportrunningnevernone", "Running for 3 min on shop@web-1 (pid")
+		s.wants("/", "Nothing is stuck", "reportrunningstarted 3 min ago on shop@web-1 (pid")
 		s.wantsMetrics(`pawl_job_running{store="main",name="report"} 1`,
 			`pawl_job_last_success_timestamp_seconds{store="main",name="report"} 0`)
 
 		time.Sleep(7 * time.Minute)
-		s.wants("/", "reportok5 min ago, took 5 minsucceeded after 5 min on shop@web-1", "in 49 min")
+		s.wants("/", "reportok5 min ago, took 5 min", "in 49 min")
+		s.wants(reportPage, "succeeded after 5 min on shop@web-1")
 
 		time.Sleep(time.Hour)
-		s.wants("/", "1 job needs attention", "reportfailing65 min ago", "failed after 5 min", "Last error: no paper")
+		s.wants("/", "1 job needs attention", "reportfailingfailed: no paper65 min ago")
+		s.wants(reportPage, "report is failing", "failed after 5 min")
 		s.wantsMetrics(`pawl_job_failing{store="main",name="report"} 1`, `pawl_job_overdue{store="main",name="report"} 0`,
 			`pawl_job_running{store="main",name="report"} 0`, `pawl_job_last_duration_seconds{store="main",name="report"} 300`,
 			fmt.Sprint(`pawl_job_last_success_timestamp_seconds{store="main",name="report"} `, midnight.Unix()+300),
@@ -62,7 +65,7 @@ func TestShowsWhenAJobLastSucceeded(t *testing.T) {
 
 		stop()
 		time.Sleep(61 * time.Minute)
-		s.wants("/", "reportoverdue", "due 11 min ago", "Overdue: no node has started the tick that is due.")
+		s.wants("/", "reportoverdue", "due 11 min ago", "no node has started the tick that is due")
 		if err := s.locks.DeleteJob(s.t.Context(), "report"); err != nil {
 			t.Fatal(err)
 		}
@@ -96,7 +99,7 @@ func TestSelectsJobs(t *testing.T) {
 		}
 		defer s.hourly("zip", func(context.Context) error { return errors.New("no paper") })()
 		time.Sleep(3 * time.Second)
-		s.wants("/", "Backendzipfailing", "10 of 12 jobs. Show all")
+		s.wants("/", "Backendzipfailing", "5 of 12 jobs. Show all")
 		s.wants("/?jobs=all", "tenant:9")
 		if !strings.Contains(stream(s, "/live?jobs=all"), "tenant:9") {
 			t.Error("the stream lacks a job of its page")
@@ -118,7 +121,8 @@ func TestTrustsNoTextOfAJob(t *testing.T) {
 			})
 		})()
 		time.Sleep(3 * time.Second)
-		for _, text := range []string{s.get("/"), s.get("/jobs.json"), stream(s, "/live")} {
+		ownPage := s.get("/job?store=main&name=" + url.QueryEscape(hostile))
+		for _, text := range []string{s.get("/"), ownPage, s.get("/jobs.json"), stream(s, "/live")} {
 			if !strings.Contains(text, "failing") || strings.Contains(text, "<script>") ||
 				strings.ContainsAny(text, "\x1b\u202e\r") {
 				t.Errorf("got %q", text)

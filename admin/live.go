@@ -17,10 +17,17 @@ func (p *Page) live(w http.ResponseWriter, r *http.Request) {
 	sent := map[string]string{}
 	tick := time.NewTicker(time.Second)
 	defer tick.Stop()
+	kind := overview
+	switch q := r.URL.Query(); {
+	case q.Get("lock") != "":
+		kind = oneLock
+	case q.Get("job") != "":
+		kind = oneJob
+	}
 	for {
-		s := p.pageData(r, r.URL.Query().Get("lock") != "")
+		s := p.pageData(r, kind)
 		s.Live = true
-		if s.Lock && s.Backend == nil {
+		if s.lacksSubject() {
 			return
 		}
 		var b bytes.Buffer

@@ -213,3 +213,30 @@ func TestOneSlowListingDoesNotDelayTheNext(t *testing.T) {
 		s.wants("/", "2 held", "reportrunning")
 	})
 }
+
+func TestTellsBackendsApart(t *testing.T) {
+	inShop(t, func(s *shop) {
+		s.page.Close()
+		s.page = New(nil, Store{Name: "eu", Client: s.locks}, Store{Name: "us", Client: s.locks})
+		defer s.hourly("cleanup", working(time.Hour))()
+		s.lock("stock")
+		defer s.replica(func(ctx context.Context, c *pawl.Client) { c.Mutex("stock").Do(ctx, working(0)) })()
+		time.Sleep(3 * time.Minute)
+		s.wants("/", "stock is stuck, with 1 waitingBackendeu", "Also stuck: stock in us")
+		if page := s.get("/"); strings.Contains(page, "in=cleanup") {
+			t.Errorf("a part of a tick's time is offered as a prefix: %s", words(page))
+		}
+	})
+}
+
+func TestShortHoldsAreUnderASecond(t *testing.T) {
+	inShop(t, func(s *shop) {
+		defer s.replica(func(ctx context.Context, c *pawl.Client) {
+			for ctx.Err() == nil {
+				c.Mutex("stock").Do(ctx, working(23*time.Millisecond))
+			}
+		})()
+		time.Sleep(10 * time.Second)
+		s.wants("/lock?store=main&name=stock", "Usually held for under 1 s", "under 1 sreleased")
+	})
+}

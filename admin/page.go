@@ -22,11 +22,20 @@ var assets embed.FS
 
 const rows = 50 // per page
 
+// pageKind is what a page is about.
+type pageKind int
+
+const (
+	overview pageKind = iota
+	oneLock
+	oneJob
+)
+
 // pageData is what one request shows: a snapshot, filtered by the query.
 type pageData struct {
 	*watch.View
 	Live    bool // the browser fills in the times, so that their passing does not count as a change
-	Lock    bool // the page of one lock
+	kind    pageKind
 	Breaker string
 	Query   url.Values
 
@@ -38,16 +47,21 @@ type pageData struct {
 	Shown    []watch.Row
 	From     int
 
-	Name      string // of one lock
+	Name      string // of one lock or job
 	Row       *watch.Row
 	Past      []watch.Past
 	Hold      *watch.Hold // to force-release
 	FormError string
+
+	Job        *watch.Job
+	Action     string // on the job, to confirm
+	Reason     string // as it was typed
+	Impossible bool   // the action cannot be confirmed, because of FormError
 }
 
-func (p *Page) pageData(r *http.Request, lock bool) *pageData {
+func (p *Page) pageData(r *http.Request, kind pageKind) *pageData {
 	q := r.URL.Query()
-	s := &pageData{View: p.board.View(), Lock: lock, Query: q, Backends: p.board.Backends, In: q.Get("in"),
+	s := &pageData{View: p.board.View(), kind: kind, Query: q, Backends: p.board.Backends, In: q.Get("in"),
 		Search: strings.TrimSpace(q.Get("q"))}
 	if p.opts.Breaker != nil {
 		s.Breaker = p.opts.Breaker(r)
@@ -55,16 +69,28 @@ func (p *Page) pageData(r *http.Request, lock bool) *pageData {
 	if at := slices.IndexFunc(s.Backends, func(x *watch.Backend) bool { return x.Name == q.Get("store") }); at >= 0 {
 		s.Backend = s.Backends[at]
 	}
-	if !lock {
+	if kind == overview {
 		s.selectRows()
 		return s
 	}
-	if s.Name = q.Get("name"); s.Backend != nil && s.Name != "" {
+	s.Name = q.Get("name")
+	switch {
+	case s.lacksSubject():
+	case kind == oneJob:
+		s.Job = s.Backend.Job(s.Name)
+	default:
 		s.Backend.Want(s.Name)
 		s.Row, s.Past = s.Find(s.Backend, s.Name), s.Backend.Past(s.Name)
 	}
 	return s
 }
+
+// lacksSubject reports whether the request for one lock or job does not say which.
+func (s *pageData) lacksSubject() bool {
+	return s.kind != overview && (s.Backend == nil || s.Name == "")
+}
+
+const noSubject = "Unknown backend, or no name."
 
 // selectRows picks the rows of one page.
 func (s *pageData) selectRows() {
@@ -97,10 +123,10 @@ func matches(r watch.Row, want string) bool {
 }
 
 // page serves a whole HTML page.
-func (p *Page) page(w http.ResponseWriter, r *http.Request, view string) {
-	s := p.pageData(r, view == "lock")
-	if s.Lock && (s.Backend == nil || s.Name == "") {
-		http.Error(w, "Unknown backend, or no lock name.", http.StatusNotFound)
+func (p *Page) page(w http.ResponseWriter, r *http.Request, kind pageKind) {
+	s := p.pageData(r, kind)
+	if s.lacksSubject() {
+		http.Error(w, noSubject, http.StatusNotFound)
 		return
 	}
 	s.write(w, http.StatusOK)
@@ -124,7 +150,10 @@ type part struct {
 func (s *pageData) parts() []part {
 	out := []part{{id: "title", node: s.title()}, {id: "stores", node: s.backends()},
 		{id: "failures", node: s.failures()}, {id: "answer", node: s.summary()}}
-	if s.Lock {
+	switch s.kind {
+	case oneJob:
+		return append(out, part{id: "runs", node: s.recentRuns()})
+	case oneLock:
 		return append(out, part{id: "queue", node: s.queue()}, part{id: "more", node: s.more()})
 	}
 	return append(out, part{id: "names", node: s.names()}, part{id: "foot", node: s.foot()},
@@ -164,7 +193,7 @@ func (s *pageData) split() int {
 // Title is for the browser's tab.
 func (s *pageData) Title() string {
 	switch {
-	case s.Lock:
+	case s.kind != overview:
 		return watch.Plain(s.Name) + " · pawl"
 	case len(s.Failed()) > 0:
 		return s.Failed()[0].Name + " " + s.States[s.Failed()[0]].Summary() + " · pawl"
@@ -183,7 +212,7 @@ func link(to string, q url.Values) string { return cmp.Or(to, ".") + "?" + q.Enc
 func (s *pageData) With(key, value string) string {
 	q := url.Values{}
 	for _, k := range []string{"store", "in", "q"} {
-		if v := s.Query.Get(k); v != "" && !s.Lock {
+		if v := s.Query.Get(k); v != "" && s.kind == overview {
 			q.Set(k, v)
 		}
 	}
@@ -210,7 +239,10 @@ func (s *pageData) Stream() string {
 			q.Set(k, v)
 		}
 	}
-	if s.Lock {
+	switch s.kind {
+	case oneJob:
+		q.Set("job", "1")
+	case oneLock:
 		q.Set("lock", "1")
 	}
 	return link("live", q)

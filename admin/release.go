@@ -5,9 +5,7 @@ import (
 	"crypto/subtle"
 	"errors"
 	"net/http"
-	"net/url"
 	"slices"
-	"time"
 
 	"github.com/pawl-lock/pawl"
 	"github.com/pawl-lock/pawl/internal/command/watch"
@@ -15,24 +13,8 @@ import (
 
 // serveForceRelease shows the confirmation for a hold (GET), or force-releases exactly that hold (POST).
 func (p *Page) serveForceRelease(w http.ResponseWriter, r *http.Request) {
-	r.Body = http.MaxBytesReader(w, r.Body, maxQuery)
-	if err := r.ParseForm(); err != nil {
-		http.Error(w, "The form cannot be read.", http.StatusBadRequest)
-		return
-	}
-	if oversized(url.Values{"name": r.Form["name"], "reason": r.Form["reason"]}) {
-		http.Error(w, tooLong, http.StatusRequestEntityTooLarge)
-		return
-	}
-	r.URL.RawQuery = url.Values{"store": {r.Form.Get("store")}, "name": {r.Form.Get("name")}}.Encode()
-	s := p.pageData(r, true)
-	switch {
-	case s.Breaker == "":
-		http.Error(w, "This page is read-only: force-release is disabled, or not allowed for this user.",
-			http.StatusForbidden)
-		return
-	case s.Backend == nil || s.Name == "":
-		http.Error(w, "Unknown backend, or no lock name.", http.StatusNotFound)
+	s := p.authorize(w, r, oneLock)
+	if s == nil {
 		return
 	}
 	if s.Row != nil {
@@ -61,7 +43,7 @@ func (p *Page) serveForceRelease(w http.ResponseWriter, r *http.Request) {
 
 // forceRelease ends the confirmed hold if it still exists, and logs that.
 func (p *Page) forceRelease(ctx context.Context, s *pageData, reason string) error {
-	ctx, stop := context.WithTimeout(ctx, 10*time.Second)
+	ctx, stop := context.WithTimeout(ctx, actionTimeout)
 	defer stop()
 	h := s.Hold
 	err := s.Backend.Client.Steal(ctx, s.Name, h.Holder)

@@ -42,6 +42,31 @@ func (p *Page) secure(next http.Handler) http.Handler {
 	})
 }
 
+// authorize reads the form of an action, and returns the page of its lock or job. If the request is malformed or its
+// user may not act, it responds and returns nil.
+func (p *Page) authorize(w http.ResponseWriter, r *http.Request, kind pageKind) *pageData {
+	r.Body = http.MaxBytesReader(w, r.Body, maxQuery)
+	if err := r.ParseForm(); err != nil {
+		http.Error(w, "The form cannot be read.", http.StatusBadRequest)
+		return nil
+	}
+	if oversized(url.Values{"name": r.Form["name"], "reason": r.Form["reason"]}) {
+		http.Error(w, tooLong, http.StatusRequestEntityTooLarge)
+		return nil
+	}
+	r.URL.RawQuery = url.Values{"store": {r.Form.Get("store")}, "name": {r.Form.Get("name")}}.Encode()
+	s := p.pageData(r, kind)
+	switch {
+	case s.Breaker == "":
+		http.Error(w, "This page is read-only: actions are disabled, or not allowed for this user.", http.StatusForbidden)
+		return nil
+	case s.lacksSubject():
+		http.Error(w, noSubject, http.StatusNotFound)
+		return nil
+	}
+	return s
+}
+
 // allowsHost reports whether the page is served under that host. An IP address cannot be used for DNS rebinding.
 func (p *Page) allowsHost(host string) bool {
 	if name, _, err := net.SplitHostPort(host); err == nil {

@@ -11,14 +11,17 @@ import (
 
 // summary says what is stuck, who holds it since when, who waits, and whether to force-release it; or that all is well.
 func (s *pageData) summary() g.Node {
+	if s.kind == oneJob {
+		return s.jobSummary()
+	}
 	kind, out := "answer", nodes{}
-	if s.Lock {
+	if s.kind == oneLock {
 		out = append(out, el("p", class("up"), anchor(".", attr("rel", "up"), text("All locks")), text(" "),
 			el("kbd", text("Esc"))))
 	}
 	r := s.Featured()
 	switch {
-	case r == nil && !s.Lock && s.TroubledJobs > 0 && s.Available() != "":
+	case r == nil && s.kind == overview && s.TroubledJobs > 0 && s.Available() != "":
 		kind += " hurts"
 		out = append(out, el("div", el("h1", el("em", text(s.jobTrouble()))),
 			el("p", text("No lock is stuck in "+s.Available()))))
@@ -29,7 +32,7 @@ func (s *pageData) summary() g.Node {
 			kind += " hurts"
 		}
 		actions := nodes{class("actions")}
-		if !s.Lock {
+		if s.kind == overview {
 			actions = append(actions, button(s.To("lock", r.Lock, ""), "See the queue"))
 		}
 		if h := r.Oldest(); h != nil && s.Breaker != "" {
@@ -38,7 +41,7 @@ func (s *pageData) summary() g.Node {
 		out = append(out, el("div", el("h1", code(s.Abbreviate(r.Name)), text(" "), headline(r)), el("dl",
 			s.facts(r)...),
 			el("p", actions...)))
-		if s.Lock {
+		if s.kind == oneLock {
 			out = append(out, s.details(r))
 			break
 		}
@@ -72,9 +75,9 @@ func (s *pageData) idleSummary() nodes {
 		in = " in " + s.Available()
 	}
 	switch {
-	case s.Lock && !s.Backend.Knows(s.Name):
+	case s.kind == oneLock && !s.Backend.Knows(s.Name):
 		return nodes{el("div", el("h1", text("Reading "), code(s.Abbreviate(s.Name))))}
-	case s.Lock:
+	case s.kind == oneLock:
 		return nodes{el("div", el("h1", code(s.Abbreviate(s.Name)), text(" is free")),
 			el("p", text("Nobody holds it in "+s.Backend.Name+", and nobody waits for it")))}
 	case s.Available() == "" && in != "":
@@ -130,7 +133,7 @@ func headline(r *watch.Row) g.Node {
 // facts returns the lines below the headline.
 func (s *pageData) facts(r *watch.Row) nodes {
 	out := nodes{}
-	if len(s.Backends) > 1 && !s.Lock {
+	if len(s.Backends) > 1 && s.kind == overview {
 		out = append(out, fact("Backend", bold(r.Backend.Name)))
 	}
 	h := r.Oldest()

@@ -95,6 +95,13 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: 'The job {{ $labels.name }} is behind its plan: no node runs it, or a run does not end.'
+      - alert: PawlJobPaused
+        # A paused job is neither failing nor overdue, so nothing else reports a pause that was forgotten.
+        expr: max by (store, name) (pawl_job_paused) == 1
+        for: 1h
+        labels: {severity: info}
+        annotations:
+          summary: 'The job {{ $labels.name }} is paused, and skips its ticks. "pawl job NAME" shows who paused it, and why.'
       - alert: PawlJobsUnread
         expr: min by (store) (pawl_store_jobs_unread) == 1
         for: 5m

@@ -51,7 +51,7 @@ ahead = id('fresh').querySelector('time').dataset.now - Date.now()
 pause.hidden = false
 pause.onclick = () => {
   pause.setAttribute('aria-pressed', !paused())
-  if (paused()) state('Paused', false)
+  if (paused()) state('Frozen', false)
   live()
 }
 document.onvisibilitychange = live
@@ -67,10 +67,11 @@ if (dialog) {
 
 document.onkeydown = e => {
   if (e.ctrlKey || e.metaKey || e.altKey || e.target.matches('input') || document.querySelector('dialog[open]')) return
-  const links = [...document.querySelectorAll('.lock a')], at = links.indexOf(document.activeElement)
+  const links = [...document.querySelectorAll('.job a, .lock a')], at = links.indexOf(document.activeElement)
   const act = {
     j: () => links[at + 1]?.focus(),
     k: () => links[Math.max(0, at - 1)]?.focus(),
+    f: () => pause.click(),
     p: () => pause.click(),
     '/': () => document.querySelector('[type=search]')?.focus(),
     Escape: () => document.querySelector('[rel=up]')?.click(),

@@ -27,6 +27,7 @@ import (
 
 	"github.com/pawl-lock/pawl"
 	"github.com/pawl-lock/pawl/admin"
+	"github.com/pawl-lock/pawl/cronlock"
 	"github.com/pawl-lock/pawl/driver"
 	"github.com/pawl-lock/pawl/fence"
 	"github.com/pawl-lock/pawl/internal/task"
@@ -59,6 +60,19 @@ var alertCases = []alertCase{
 		f.Go(func() { old.Schedule("report", time.Hour).Run(ctx, working(15*time.Minute)) })
 		f.after(time.Minute, stop)
 		f.after(3*time.Minute, func() { f.schedule(f.replica(), time.Hour, working(15*time.Minute)) })
+	}, nil},
+	{"a long job behind a cron wrapper", 10 * time.Minute, func(f *fleet) {
+		for range 3 {
+			job := cronlock.Job{Locks: f.replica(), Name: "report", Plan: cronlock.Every(time.Minute)}
+			f.every(time.Minute, func() { job.Do(f.ctx, working(time.Hour)) })
+		}
+	}, nil},
+	{"the calls of a long cron job await its outcome", 10 * time.Minute, func(f *fleet) {
+		tick := time.Now()
+		for range 3 {
+			job := f.replica().Schedule("report", time.Hour)
+			f.every(time.Second, func() { job.RunTick(f.ctx, tick, 20*time.Second, working(time.Hour)) })
+		}
 	}, nil},
 	{"a leader and its candidates", 15 * time.Minute, func(f *fleet) {
 		for range 3 {
@@ -142,6 +156,12 @@ var alertCases = []alertCase{
 		f.schedule(c, time.Minute, working(time.Second))
 		f.after(90*time.Second, func() { c.Close() })
 	}, []string{"PawlJobOverdue"}},
+	{"a paused job has no nodes", 66 * time.Minute, func(f *fleet) {
+		c := f.replica()
+		f.schedule(c, time.Minute, working(time.Second))
+		f.after(30*time.Second, func() { c.PauseJob(f.ctx, "report", "ann", "upgrade") })
+		f.after(5*time.Minute+time.Second, func() { c.Close() })
+	}, []string{"PawlJobPaused"}},
 	{"a job hangs", 66 * time.Minute, func(f *fleet) {
 		f.schedule(f.replica(), time.Minute, working(24*time.Hour))
 	}, []string{"PawlJobOverdue"}},

@@ -1,12 +1,21 @@
 package page
 
 import (
+	"context"
 	"encoding/json"
+	"errors"
+	"log/slog"
+	"net/http"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/chromedp/chromedp"
+
+	"github.com/pawl-lock/pawl"
+	"github.com/pawl-lock/pawl/admin"
 	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/tests/testkit"
 )
 
 // history stores the history of a job, since real runs cannot be days old. A run that is not given does not exist.
@@ -63,7 +72,52 @@ func TestJobsInEveryState(t *testing.T) {
 	url := open(t, nil, map[string]*stage{"redis-main": main})
 	until(t, url, "5 jobs need attention")
 	until(t, url, "on standby")
-	see(t, browser(t), "jobs", url, "No lock is stuck", "cleanupok", "reportrunning", "vat:quarterlynew", "launch-mailended",
-		"reindexinterrupted", "invoicesfailing", "thumbnailsfailingneverpanicked", "died on shop@web-01", "syncoverdue",
-		"no node has started the tick", "2 on standby")
+	ctx := browser(t)
+	see(t, ctx, "jobs-all", url+"?jobs=all", "No lock is stuck", "cleanupok", "reportrunning", "vat:quarterlynew",
+		"launch-mailended", "reindexinterrupted", "invoicesfailing", "thumbnailsfailingpanicked", "exportfailingdied",
+		"syncoverdue", "no node has started the tick", "2 on standby")
+	see(t, ctx, "jobs", url, "5 of 10 jobs")
+	if y := eval[float64](t, ctx, `document.querySelector('td.lock').getBoundingClientRect().bottom`); y > 700 {
+		t.Errorf("the jobs push the first lock down to %v px", y)
+	}
+}
+
+func TestRerunAndPauseByKeyboard(t *testing.T) {
+	t.Parallel()
+	main := newStage(t)
+	locks := pawl.New(main.Share())
+	defer locks.Close()
+	const period = 1000 * time.Hour
+	call := func(result error) {
+		tick := time.Now().Truncate(period)
+		locks.Schedule("invoices", period).RunTick(t.Context(), tick, 0, func(context.Context) error { return result })
+	}
+	call(errors.New("upload the invoice 71020: " + strings.Repeat("503 Service Unavailable; ", 15)))
+	url := open(t, &admin.Options{Breaker: func(*http.Request) string { return "oncall" },
+		Logger: slog.New(slog.DiscardHandler)}, map[string]*stage{"redis-main": main})
+	until(t, url, "1 job needs attention")
+	ctx := browser(t)
+	shows := func(text string) {
+		t.Helper()
+		testkit.Eventually(t, text, func() bool { // There is no page during a navigation.
+			page, err := chromedp.Run(ctx, chromedp.Evaluate[string](`document.body.textContent`))
+			return err == nil && strings.Contains(page, text)
+		})
+	}
+	confirm := func(action string) {
+		do(t, ctx, chromedp.Navigate(eval[string](t, ctx, `document.querySelector('a[href^=`+action+`]').href`)))
+		shot(t, ctx, action)
+		do(t, ctx, chromedp.KeyEvent("upgrade\t"+action+"\r"))
+	}
+	do(t, ctx, chromedp.Navigate(url), chromedp.KeyEvent("j\r"))
+	shows("invoices is failing")
+	see(t, ctx, "job", eval[string](t, ctx, `location.href`), "Recent runs", "upload the invoice 71020")
+	confirm("rerun")
+	shows("requested")
+	call(nil)
+	shows("invoices is ok")
+	confirm("pause")
+	shows("invoices is paused")
+	confirm("resume")
+	shows("invoices is ok")
 }

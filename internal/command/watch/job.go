@@ -2,15 +2,12 @@ package watch
 
 import (
 	"cmp"
-	"context"
-	"errors"
-	"maps"
+	"fmt"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/pawl-lock/pawl"
-	"github.com/pawl-lock/pawl/internal/drivers/driverkit"
 )
 
 // Job is the history of a schedule with its assessment. The command line, the web UI and the metrics all use it, so
@@ -20,6 +17,9 @@ type Job struct {
 	Backend *Backend // nil outside a Board
 	Failing bool     // the last run that has ended was neither a success nor an orderly shutdown
 	Overdue string   // why the job is behind its plan, or ""
+	Slow    bool     // the run in progress may hang, but it is too early for an alert
+
+	read time.Time
 }
 
 // A job is overdue when a run should have begun this long ago. The time allows for a deployment and for clock skew.
@@ -32,18 +32,28 @@ const (
 	overlongFactor = 3
 )
 
+// A run is slow once it has taken this long, and this many times as long as any recent success.
+const (
+	minSlowRun = time.Minute
+	slowFactor = 10
+)
+
 // longRun is how long a run may take if no later tick is known. PawlJobRunsLong in otel/alerts.yaml has the same limit.
 const longRun = 6 * time.Hour
 
-// JudgeJob assesses a history that was read at the given time.
+// JudgeJob assesses a history that was read at the given time. A paused job is neither failing nor overdue.
 func JudgeJob(history pawl.Job, read time.Time) Job {
-	j := Job{Job: history}
+	j := Job{Job: history, read: read}
+	if j.Pause != nil {
+		return j
+	}
 	interrupted := j.Last != nil && j.Last.Outcome == "interrupted"
-	j.Failing = j.Last != nil && j.Last.Outcome != "succeeded" && !interrupted
+	j.Failing = j.Last != nil && IsFailure(j.Last)
 	late := !j.Next.IsZero() && read.Sub(j.Next.Add(j.Jitter)) > overdueAfter
 	switch {
 	case j.Running != nil:
 		running := read.Sub(j.Running.Started)
+		j.Slow = j.LastSuccess != nil && running > max(minSlowRun, slowFactor*j.longestSuccess())
 		if late && running > j.longestRun() {
 			j.Overdue = "a run is taking far longer than usual, and delays the next tick"
 		} else if j.Next.IsZero() && running > max(longRun, j.longestRun()) {
@@ -65,6 +75,22 @@ func (j *Job) longestRun() time.Duration {
 	return max(minOverlongRun, overlongFactor*j.LastSuccess.Duration)
 }
 
+// longestSuccess returns the longest duration of a recent success. The job must have had one.
+func (j *Job) longestSuccess() time.Duration {
+	longest := j.LastSuccess.Duration
+	for _, r := range j.Recent() {
+		if r.Outcome == "succeeded" {
+			longest = max(longest, r.Duration)
+		}
+	}
+	return longest
+}
+
+// IsFailure reports whether a run that has ended needs attention.
+func IsFailure(r *pawl.JobRun) bool {
+	return r.Outcome != "succeeded" && r.Outcome != "interrupted" && r.Outcome != "skipped"
+}
+
 // Troubled reports whether the job needs attention.
 func (j *Job) Troubled() bool { return j.Failing || j.Overdue != "" }
 
@@ -72,6 +98,8 @@ func (j *Job) Troubled() bool { return j.Failing || j.Overdue != "" }
 // fix that.
 func (j *Job) State() string {
 	switch {
+	case j.Pause != nil:
+		return "paused"
 	case j.Overdue != "":
 		return "overdue"
 	case j.Failing:
@@ -88,57 +116,62 @@ func (j *Job) State() string {
 	return "ok"
 }
 
-// JobJSON is a job in the JSON of the command line and the web UI. What does not exist is null.
-type JobJSON struct {
-	Backend     string     `json:"store,omitempty"`
-	Name        string     `json:"name"`
-	State       string     `json:"state"`
-	Failing     bool       `json:"failing"`
-	Overdue     bool       `json:"overdue"`
-	Running     *runJSON   `json:"running"`
-	Last        *runJSON   `json:"last"`
-	LastSuccess *runJSON   `json:"last_success"`
-	Next        *time.Time `json:"next"`
-}
-
-type runJSON struct {
-	Tick     time.Time `json:"tick"`
-	Started  time.Time `json:"started"`
-	Duration float64   `json:"duration_seconds"`
-	Node     string    `json:"node"`
-	Attempt  int       `json:"attempt"`
-	Outcome  string    `json:"outcome"`
-	Error    string    `json:"error,omitempty"`
-}
-
-// JSON returns the job in the form that is encoded.
-func (j *Job) JSON() JobJSON {
-	out := JobJSON{Name: j.Name, State: j.State(), Failing: j.Failing, Overdue: j.Overdue != "",
-		Running: runJSONOf(j.Running), Last: runJSONOf(j.Last), LastSuccess: runJSONOf(j.LastSuccess)}
-	if j.Backend != nil {
-		out.Backend = j.Backend.Name
+// Explanation says why the job is overdue or slow, or returns "".
+func (j *Job) Explanation() string {
+	if j.Overdue == "" && j.Slow {
+		return "the run is taking far longer than usual"
 	}
-	if !j.Next.IsZero() {
-		out.Next = &j.Next
-	}
-	return out
+	return j.Overdue
 }
 
-func runJSONOf(r *pawl.JobRun) *runJSON {
-	if r == nil {
-		return nil
+// RerunStatus says that a rerun is possible or requested, or returns "".
+func (j *Job) RerunStatus() string {
+	switch {
+	case j.RerunRequested:
+		return "requested: " + j.RerunTiming()
+	case j.Rerunnable == nil:
+		return ""
+	case j.External:
+		return "possible: " + j.RerunTiming()
 	}
-	return &runJSON{Tick: r.Tick, Started: r.Started, Duration: r.Duration.Seconds(), Node: r.Node, Attempt: r.Attempt,
-		Outcome: r.Outcome, Error: r.Error}
+	return "possible until the next tick"
 }
 
-// sortJobs puts the troubled jobs first, and sorts each part by name.
+// RerunTiming says when a requested rerun starts.
+func (j *Job) RerunTiming() string {
+	if j.External {
+		return "no process waits for this job, so a rerun needs a call of its command before the next tick"
+	}
+	return "a node starts it within about half a minute, unless the next tick comes first"
+}
+
+// RerunWarning says why a rerun may overlap the run that it repeats, or returns "".
+func (j *Job) RerunWarning() string {
+	r := j.Rerunnable
+	if r == nil || !r.Abandoned && r.Outcome != "died" {
+		return ""
+	}
+	return "the earlier run may still execute, and would overlap the rerun. Make sure that " + r.Node + " has stopped"
+}
+
+// RunDetails returns the error of a recent run, or how many ticks were skipped and why.
+func RunDetails(r *pawl.JobRun) string {
+	if r.Skipped > 1 {
+		return fmt.Sprintf("%d ticks up to this one: %s", r.Skipped, r.Error)
+	}
+	return r.Error
+}
+
+// sortJobs puts the troubled jobs first and the slow or paused ones next, and sorts each part by name.
 func sortJobs(jobs []Job) {
 	rank := func(j Job) int {
-		if j.Troubled() {
+		switch {
+		case j.Troubled():
 			return 0
+		case j.Slow || j.Pause != nil:
+			return 1
 		}
-		return 1
+		return 2
 	}
 	slices.SortFunc(jobs, func(a, b Job) int {
 		return cmp.Or(cmp.Compare(rank(a), rank(b)), strings.Compare(a.Name, b.Name),
@@ -146,53 +179,7 @@ func sortJobs(jobs []Job) {
 	})
 }
 
-// listJobs reads all histories. A job is judged when it is read, and one that cannot be read keeps its last state, so
-// an outage neither raises nor clears an alert about a job.
-func (s *Backend) listJobs(ctx context.Context) (n int, err error) {
-	ctx, stop := context.WithTimeout(ctx, maxListInterval)
-	defer stop()
-	found := map[string]Job{}
-	for history, failure := range s.Client.Jobs(ctx, s.Prefix) {
-		if failure != nil {
-			err = failure
-			break
-		}
-		j := JudgeJob(history, time.Now())
-		j.Backend = s
-		found[j.Name] = j
-	}
-	if errors.Is(err, driverkit.ErrIncomplete) {
-		s.forgetDeletedJobs(ctx, found)
-	}
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.state.JobsUnread = nil
-	if err == nil || errors.Is(err, errors.ErrUnsupported) {
-		s.jobs = found
-		return len(found), err
-	}
-	s.state.JobsUnread = err
-	maps.Copy(s.jobs, found)
-	return len(found), err
-}
-
-// forgetDeletedJobs reads each known job that an incomplete listing has left out, and forgets it if it has no history.
-func (s *Backend) forgetDeletedJobs(ctx context.Context, listed map[string]Job) {
-	s.mu.Lock()
-	known := slices.Collect(maps.Keys(s.jobs))
-	s.mu.Unlock()
-	for _, name := range known {
-		if _, ok := listed[name]; ok {
-			continue
-		}
-		history, err := s.Client.Job(ctx, name)
-		if err == nil && !HasHistory(history) {
-			s.mu.Lock()
-			delete(s.jobs, name)
-			s.mu.Unlock()
-		}
-	}
-}
-
 // HasHistory reports whether the backend knows the job.
-func HasHistory(j pawl.Job) bool { return j.Running != nil || j.Last != nil || !j.Next.IsZero() }
+func HasHistory(j pawl.Job) bool {
+	return j.Running != nil || j.Last != nil || !j.Next.IsZero() || j.Pause != nil
+}

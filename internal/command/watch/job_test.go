@@ -40,6 +40,7 @@ func TestJobState(t *testing.T) {
 		"as long as usual":        {pawl.Job{Running: run("running", 5*h, 0), LastSuccess: run("succeeded", 9*h, 4*h), Next: late}, "running"},
 		"last tick takes long":    {pawl.Job{Running: run("running", 5*h, 0)}, "running"},
 		"last tick hangs":         {pawl.Job{Running: run("running", 7*h, 0)}, "overdue"},
+		"paused, and no node":     {pawl.Job{Last: run("failed", h, m), Next: late, Pause: &pawl.JobPause{}}, "paused"},
 		"hangs":                   {pawl.Job{Running: run("running", 2*h, 0), LastSuccess: success, Next: late}, "overdue"},
 	} {
 		j := JudgeJob(c.job, now)

@@ -193,7 +193,9 @@ func (s *Backend) recordEnded(old *Lock, now []pawl.Holder, at time.Time) {
 		p := Past{Name: old.Name, Who: h.Holder, From: h.Since, About: h.About,
 			Till: old.Seen.Add(at.Sub(old.Seen) / 2), End: "released", released: true}
 		for _, n := range now { // it ended no later than the next one began
-			if n.Since.After(old.Seen) && n.Since.Before(at) {
+			// If the hold was young when it was seen, many short ones may lie between the two.
+			isSuccessor := old.Seen.Sub(h.Since) >= pollInterval/4 || n.Since.Before(p.Till)
+			if isSuccessor && n.Since.After(old.Seen) && n.Since.Before(at) {
 				p.Till = n.Since
 			}
 		}

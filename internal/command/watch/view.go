@@ -24,7 +24,7 @@ type View struct {
 	Jobs         []Job // the troubled ones first
 	TroubledJobs int
 
-	scheduled map[lockKey]bool // the ticks that are held, and the mutexes of their jobs
+	scheduled map[lockKey]bool // the ticks that are held, and the mutexes of their jobs and of paused ones
 }
 
 type lockKey struct {
@@ -90,6 +90,11 @@ func (b *Board) snapshot(now time.Time) *View {
 			if isTick && !s.isUnwatchedLongRun(job, now) {
 				v.scheduled[lockKey{s, name}] = true
 				v.scheduled[lockKey{s, job}] = true
+			}
+		}
+		for name, j := range s.jobs {
+			if j.Pause != nil {
+				v.scheduled[lockKey{s, name}] = true
 			}
 		}
 		for _, l := range s.locks {

@@ -43,8 +43,9 @@ func New(backends ...*Backend) *Board {
 	for _, s := range backends {
 		s.locks, s.past, s.clients = map[string]*Lock{}, map[string][]Past{}, map[string]pawl.Holder{}
 		s.wanted, s.forced = map[string]interest{}, map[string]string{}
-		s.jobs = map[string]Job{}
+		s.jobs, s.wantedJobs = map[string]Job{}, map[string]interest{}
 		b.wg.Go(func() { s.pollLoop(ctx) })
+		b.wg.Go(func() { s.pollJobs(ctx) })
 		b.wg.Go(func() { s.repeatListing(ctx, s.listJobs) })
 		b.wg.Go(func() { s.repeatListing(ctx, s.list) })
 	}
@@ -67,15 +68,16 @@ type Backend struct {
 
 	views atomic.Int64 // calls of Board.View
 
-	mu      sync.Mutex
-	locks   map[string]*Lock
-	jobs    map[string]Job
-	past    map[string][]Past      // by name, the latest last
-	clients map[string]pawl.Holder // by client
-	wanted  map[string]interest    // names that a user is viewing
-	forced  map[string]string      // who force-released a hold here, by hold ID
-	last    *Past                  // the latest end of any hold
-	state   State
+	mu         sync.Mutex
+	locks      map[string]*Lock
+	jobs       map[string]Job
+	past       map[string][]Past      // by name, the latest last
+	clients    map[string]pawl.Holder // by client
+	wanted     map[string]interest    // names that a user is viewing
+	wantedJobs map[string]interest
+	forced     map[string]string // who force-released a hold here, by hold ID
+	last       *Past             // the latest end of any hold
+	state      State
 }
 
 // interest is a name that a user is viewing.

@@ -1,0 +1,146 @@
+package admin
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"slices"
+	"strings"
+	"time"
+
+	g "maragu.dev/gomponents"
+
+	"github.com/pawl-lock/pawl"
+	"github.com/pawl-lock/pawl/internal/command/watch"
+)
+
+// The actions on a job. Each is a route, and a flag of pawl job.
+const (
+	actionRerun  = "rerun"
+	actionPause  = "pause"
+	actionResume = "resume"
+)
+
+var actionLabels = map[string]string{actionRerun: "Rerun", actionPause: "Pause", actionResume: "Resume"}
+
+// actionsFor returns the actions that j allows now.
+func actionsFor(j *watch.Job) []string {
+	switch {
+	case j.Pause != nil:
+		return []string{actionResume}
+	case j.Rerunnable != nil && !j.RerunRequested:
+		return []string{actionRerun, actionPause}
+	}
+	return []string{actionPause}
+}
+
+// subjectOf identifies the attempt or the pause that an action applies to, so that an old form affects no later one.
+func subjectOf(action string, j *watch.Job) string {
+	switch {
+	case action == actionRerun && j.Rerunnable != nil:
+		return fmt.Sprint(j.Rerunnable.Tick.UTC().Format(time.RFC3339Nano), "/", j.Rerunnable.Attempt)
+	case action == actionResume && j.Pause != nil:
+		return j.Pause.Since.UTC().Format(time.RFC3339Nano)
+	}
+	return ""
+}
+
+// serveJobAction shows the confirmation of an action (GET), or performs it (POST).
+func (p *Page) serveJobAction(w http.ResponseWriter, r *http.Request, action string) {
+	s := p.authorize(w, r, oneJob)
+	if s == nil {
+		return
+	}
+	ctx, stop := context.WithTimeout(r.Context(), actionTimeout)
+	defer stop()
+	err := s.Backend.ReadJob(ctx, s.Name)
+	s.Job = s.Backend.Job(s.Name)
+	s.Action = action
+	s.Reason = strings.TrimSpace(r.PostForm.Get("reason"))
+	refuse := func(status int, why string) {
+		s.FormError = why
+		s.write(w, status)
+	}
+	switch {
+	case err != nil:
+		s.Impossible = true
+		refuse(http.StatusBadGateway, "The job cannot be read, so nothing was changed: "+err.Error())
+	case s.Job == nil || !slices.Contains(actionsFor(s.Job), action) || subjectOf(action, s.Job) != r.Form.Get("of"):
+		s.Impossible = true
+		refuse(http.StatusConflict, "The state of the job is different by now. Nothing was changed.")
+	case r.Method != http.MethodPost:
+		s.write(w, http.StatusOK)
+	case !strings.EqualFold(strings.TrimSpace(r.PostForm.Get("confirm")), action):
+		refuse(http.StatusUnprocessableEntity, "Type “"+action+"” to confirm. Nothing was changed.")
+	case action == actionPause && s.Reason == "":
+		refuse(http.StatusUnprocessableEntity, "A pause needs a reason. Nothing was changed.")
+	default:
+		err := p.act(ctx, s)
+		switch {
+		case errors.Is(err, pawl.ErrInvalid), errors.Is(err, pawl.ErrNotHeld):
+			refuse(http.StatusUnprocessableEntity, "Nothing was changed: "+err.Error())
+		case err != nil:
+			refuse(http.StatusBadGateway, "The backend has not confirmed the change: "+err.Error())
+		default:
+			s.Backend.ReadJob(ctx, s.Name) // If this fails, a later poll shows the change.
+			http.Redirect(w, r, jobLink("job", s.Job), http.StatusSeeOther)
+		}
+	}
+}
+
+// act performs the confirmed action, and logs it.
+func (p *Page) act(ctx context.Context, s *pageData) (err error) {
+	locks := s.Backend.Client
+	log := p.opts.Logger.With("store", s.Backend.Name, "name", s.Name, "by", s.Breaker, "reason", s.Reason)
+	switch s.Action {
+	case actionRerun:
+		run := s.Job.Rerunnable
+		err = locks.RerunJob(ctx, s.Name, run.Tick, run.Attempt)
+		log = log.With("tick", run.Tick, "attempt", run.Attempt)
+	case actionPause:
+		err = locks.PauseJob(ctx, s.Name, s.Breaker, s.Reason)
+	case actionResume:
+		err = locks.ResumeJob(ctx, s.Name)
+	}
+	log.Warn("pawl: request to "+s.Action+" a job", "err", err)
+	return err
+}
+
+// jobDialog asks for the confirmation of an action, or says why it is not possible.
+func (s *pageData) jobDialog() g.Node {
+	label := actionLabels[s.Action]
+	back := s.To("job", &watch.Lock{Backend: s.Backend, Name: s.Name}, "")
+	head := nodes{el("h1", id("question"), text(label+" "), code(s.Abbreviate(s.Name)), text("?")), s.formError()}
+	dialog := nodes{attr("open"), attr("aria-labelledby", "question")}
+	if s.Impossible {
+		return el("dialog", dialog, head, el("p", class("actions"), button(back, "Show the job")))
+	}
+	return el("dialog", dialog, el("form", attr("method", "post"), attr("action", jobLink(s.Action, s.Job)),
+		head, s.consequences(),
+		el("label", text("Reason, logged with your user name "), code(s.Breaker), text(" "),
+			el("input", attr("name", "reason"), attr("value", s.Reason), flag(s.Action == actionPause, "required"),
+				attr("autocomplete", "off"), attr("maxlength", "500"), attr("autofocus"))),
+		el("label", text("Type "), el("mark", text(s.Action)), text(" to confirm "),
+			el("input", attr("name", "confirm"), attr("required"), attr("autocomplete", "off"))),
+		el("p", class("actions"), button(back, "Cancel"), text(" "), el("button", class("break"), text(label)))))
+}
+
+// consequences says what an action does.
+func (s *pageData) consequences() g.Node {
+	j := s.Job
+	switch s.Action {
+	case actionPause:
+		return el("p", text("Every tick is skipped until the job is resumed, also after a deployment. "+
+			"A run in progress continues."))
+	case actionResume:
+		return el("dl", fact("Paused", s.pause(j.Pause)),
+			fact("Effect", text("It continues at its next tick. The ticks of the pause stay skipped")))
+	}
+	r := j.Rerunnable
+	warning := j.RerunWarning()
+	return nodes{
+		el("dl", fact("Tick", bold(s.Clock(r.Tick.Local()))), fact("Outcome", text(r.Outcome), runError(r)),
+			fact("When", text(j.RerunTiming()))),
+		when(warning != "", func() g.Node { return el("p", class("danger"), bold("Warning: "), text(warning+".")) })}
+}

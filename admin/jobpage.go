@@ -1,0 +1,158 @@
+package admin
+
+import (
+	"fmt"
+	"net/url"
+	"time"
+
+	g "maragu.dev/gomponents"
+
+	"github.com/pawl-lock/pawl"
+	"github.com/pawl-lock/pawl/internal/command/watch"
+)
+
+// jobLink returns the URL of a job's page, or of an action. An action names the run or the pause that the user has seen.
+func jobLink(route string, j *watch.Job) string {
+	q := url.Values{"store": {j.Backend.Name}, "name": {j.Name}}
+	if subject := subjectOf(route, j); subject != "" {
+		q.Set("of", subject)
+	}
+	return link(route, q)
+}
+
+// jobSummary is the top of a job's page: its state, and what can be done about it.
+func (s *pageData) jobSummary() g.Node {
+	kind, name := "answer", code(s.Abbreviate(s.Name))
+	var body g.Node
+	switch j := s.Job; {
+	case j == nil && !s.Backend.KnowsJob(s.Name):
+		body = el("div", el("h1", text("Reading "), name))
+	case j == nil:
+		body = el("div", el("h1", name, text(" has no history")),
+			el("p", text("No node has run it in "+s.Backend.Name+", or its history was deleted or has expired")))
+	case s.States[j.Backend].Err != nil:
+		kind += " stale"
+		body = nodes{el("div", el("h1", name, text(" was "+j.State())), s.jobPresent(j)), s.jobPast(j)}
+	default:
+		state := text("is " + j.State())
+		if j.State() == "ended" {
+			state = text("has ended")
+		}
+		if j.Troubled() {
+			kind += " hurts"
+			state = el("em", state)
+		}
+		body = nodes{el("div", el("h1", name, text(" "), state), s.jobPresent(j), s.jobButtons(j)), s.jobPast(j)}
+	}
+	up := el("p", class("up"), anchor(s.With("jobs", "all"), attr("rel", "up"), text("All jobs")), text(" "),
+		el("kbd", text("Esc")))
+	return el("section", id("answer"), class(kind), up, body)
+}
+
+// jobPresent lists what the job is doing, and what it will do.
+func (s *pageData) jobPresent(j *watch.Job) g.Node {
+	out := nodes{}
+	if j.Pause != nil {
+		out = append(out, fact("Paused", s.pause(j.Pause)))
+	}
+	if why := j.Explanation(); why != "" {
+		out = append(out, fact("Problem", text(why)))
+	}
+	if r := j.Running; r != nil {
+		out = append(out, fact("Running", text("for "), el("b", s.Ago(r.Started)), text(s.runDetails(r)+". "),
+			anchor(s.To("lock", &watch.Lock{Backend: j.Backend, Name: j.Name}, ""), text("See its lock"))))
+	}
+	if j.Last != nil {
+		out = append(out, fact("Last run", bold(j.Last.Outcome), text(s.runDetails(j.Last)), runError(j.Last)))
+	}
+	if status := j.RerunStatus(); status != "" {
+		out = append(out, fact("Rerun", text(status)))
+	}
+	next := nodes{s.nextTick(j)}
+	if !j.Next.IsZero() {
+		next = append(next, text(", at "+s.Clock(j.Next.Local())))
+	}
+	if !j.Next.IsZero() && j.Pause != nil {
+		next = append(next, text(". It is skipped unless the job is resumed"))
+	}
+	return el("dl", out, fact("Next tick", next))
+}
+
+// jobPast lists the last success and the last failure, which may be older than the recent runs.
+func (s *pageData) jobPast(j *watch.Job) g.Node {
+	failure := nodes{text("none")}
+	if r := j.LastFailure; r != nil {
+		failure = nodes{el("b", s.Ago(r.Started.Add(r.Duration)), text(" ago"))}
+		if j.Last == nil || !j.Last.Started.Equal(r.Started) {
+			failure = append(failure, text(", "+r.Outcome+s.runDetails(r)), runError(r))
+		}
+	}
+	return el("dl", fact("Last success", s.lastSuccess(j)), fact("Last failure", failure),
+		fact("Backend", text(j.Backend.Name)))
+}
+
+func runError(r *pawl.JobRun) g.Node {
+	return when(r.Error != "", func() g.Node { return el("p", class("error"), code(r.Error)) })
+}
+
+// pause says who has paused a job, when and why.
+func (s *pageData) pause(p *pawl.JobPause) g.Node {
+	return nodes{text("by "), bold(p.By), text(", "), s.Ago(p.Since), text(" ago"),
+		when(p.Reason != "", func() g.Node { return text(": “" + p.Reason + "”") })}
+}
+
+func (s *pageData) jobButtons(j *watch.Job) g.Node {
+	return when(s.Breaker != "", func() g.Node {
+		return el("p", class("actions"), g.Map(actionsFor(j), func(action string) g.Node {
+			return nodes{button(jobLink(action, j), actionLabels[action]+"…"), text(" ")}
+		}))
+	})
+}
+
+// recentRuns is the rest of a job's page: its runs and skipped ticks, and its actions as commands.
+func (s *pageData) recentRuns() g.Node {
+	j := s.Job
+	if j == nil {
+		return el("div", id("runs"))
+	}
+	head := nodes{}
+	for _, c := range [][2]string{{"tick", "Tick"}, {"state", "Outcome"}, {"attempt", "Attempt"}, {"started", "Started"},
+		{"took", "Took"}, {"node", "Node"}, {"why", "Details"}} {
+		head = append(head, el("th", class(c[0]), text(c[1])))
+	}
+	recent := j.Recent()
+	runs := el("p", text("No run has ended yet."))
+	if len(recent) > 0 {
+		runs = el("table", class("runs"), attr("aria-label", "Recent runs"), el("thead", el("tr", head)),
+			el("tbody", flag(s.States[j.Backend].Err != nil, "class", "stale"), g.Map(recent, s.recentRun)))
+	}
+	return el("div", id("runs"), class("rows"), el("h2", text("Recent runs")), runs,
+		el("h2", text("From a terminal")),
+		g.Map(actionsFor(j), func(action string) g.Node { return el("pre", text(jobCommand(action, j))) }),
+		when(j.Backend.URL == "", func() g.Node { return el("p", text("Add --backend with the URL of "+j.Backend.Name)) }))
+}
+
+func (s *pageData) recentRun(r pawl.JobRun) g.Node {
+	var attempt, started, took string
+	if !r.Started.IsZero() {
+		attempt, started = fmt.Sprint(r.Attempt), s.Clock(r.Started.Local())
+	}
+	if r.Duration > 0 {
+		took = runTime(&r)
+	}
+	return el("tr", flag(watch.IsFailure(&r), "class", "failing"),
+		el("td", class("tick"), attr("title", r.Tick.Local().Format(time.RFC1123)), bold(s.Clock(r.Tick.Local()))),
+		el("td", class("state"), text(r.Outcome)), el("td", class("attempt"), text(attempt)),
+		el("td", class("started"), text(started)), el("td", class("took"), text(took)),
+		el("td", class("node"), text(r.Node)),
+		el("td", class("why"), flag(r.Error != "", "title", r.Error), text(s.Abbreviate(watch.RunDetails(&r)))))
+}
+
+// jobCommand returns an action as a command.
+func jobCommand(action string, j *watch.Job) string {
+	flags := backendFlags(j.Backend) + " --" + action
+	if action == actionPause {
+		flags += " --reason TEXT"
+	}
+	return "pawl job" + flags + " " + nameOperand(j.Name)
+}

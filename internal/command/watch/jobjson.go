@@ -1,0 +1,74 @@
+package watch
+
+import (
+	"time"
+
+	"github.com/pawl-lock/pawl"
+)
+
+// JobJSON is a job in the JSON of the command line and the web UI. What does not exist is null.
+type JobJSON struct {
+	Backend     string     `json:"store,omitempty"`
+	Name        string     `json:"name"`
+	State       string     `json:"state"`
+	Failing     bool       `json:"failing"`
+	Overdue     bool       `json:"overdue"`
+	Running     *runJSON   `json:"running"`
+	Last        *runJSON   `json:"last"`
+	LastSuccess *runJSON   `json:"last_success"`
+	Next        *time.Time `json:"next"`
+
+	LastFailure    *runJSON   `json:"last_failure"`
+	Recent         []*runJSON `json:"recent"`
+	Pause          *pauseJSON `json:"pause"`
+	Rerunnable     *runJSON   `json:"rerunnable"`
+	RerunRequested bool       `json:"rerun_requested"`
+	External       bool       `json:"external"`
+}
+
+type pauseJSON struct {
+	By     string    `json:"by"`
+	Reason string    `json:"reason"`
+	Since  time.Time `json:"since"`
+}
+
+type runJSON struct {
+	Tick      time.Time `json:"tick"`
+	Started   time.Time `json:"started,omitzero"`
+	Duration  float64   `json:"duration_seconds"`
+	Node      string    `json:"node"`
+	Attempt   int       `json:"attempt"`
+	Outcome   string    `json:"outcome"`
+	Error     string    `json:"error,omitempty"`
+	Skipped   int       `json:"skipped,omitempty"`
+	Abandoned bool      `json:"abandoned,omitempty"`
+}
+
+// JSON returns the job in the form that is encoded.
+func (j *Job) JSON() JobJSON {
+	out := JobJSON{Name: j.Name, State: j.State(), Failing: j.Failing, Overdue: j.Overdue != "",
+		Running: runJSONOf(j.Running), Last: runJSONOf(j.Last), LastSuccess: runJSONOf(j.LastSuccess),
+		LastFailure: runJSONOf(j.LastFailure), Recent: []*runJSON{}, Rerunnable: runJSONOf(j.Rerunnable),
+		RerunRequested: j.RerunRequested, External: j.External}
+	for _, r := range j.Recent() {
+		out.Recent = append(out.Recent, runJSONOf(&r))
+	}
+	if p := j.Pause; p != nil {
+		out.Pause = &pauseJSON{By: p.By, Reason: p.Reason, Since: p.Since}
+	}
+	if j.Backend != nil {
+		out.Backend = j.Backend.Name
+	}
+	if !j.Next.IsZero() {
+		out.Next = &j.Next
+	}
+	return out
+}
+
+func runJSONOf(r *pawl.JobRun) *runJSON {
+	if r == nil {
+		return nil
+	}
+	return &runJSON{Tick: r.Tick, Started: r.Started, Duration: r.Duration.Seconds(), Node: r.Node, Attempt: r.Attempt,
+		Outcome: r.Outcome, Error: r.Error, Skipped: r.Skipped, Abandoned: r.Abandoned}
+}

@@ -1,0 +1,118 @@
+package watch
+
+import (
+	"context"
+	"errors"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/pawl-lock/pawl"
+	"github.com/pawl-lock/pawl/internal/drivers/driverkit"
+	"github.com/pawl-lock/pawl/internal/task"
+)
+
+// maxWantedJobs is how many viewed jobs are polled. Further ones are updated by the listings.
+const maxWantedJobs = 10
+
+// listJobs reads all histories. A job is judged when it is read, and one that cannot be read keeps its last state, so
+// an outage neither raises nor clears an alert about a job.
+func (s *Backend) listJobs(ctx context.Context) (n int, err error) {
+	ctx, stop := context.WithTimeout(ctx, maxListInterval)
+	defer stop()
+	began := time.Now()
+	found := map[string]bool{}
+	for history, failure := range s.Client.Jobs(ctx, s.Prefix) {
+		if failure != nil {
+			err = failure
+			break
+		}
+		found[history.Name] = true
+		s.recordJob(history, began)
+	}
+	unread := err
+	if errors.Is(err, errors.ErrUnsupported) {
+		unread = nil
+	}
+	s.mu.Lock()
+	s.state.JobsUnread = unread
+	known := slices.Collect(maps.Keys(s.jobs))
+	s.mu.Unlock()
+	for _, name := range known {
+		switch {
+		case found[name]:
+		case unread == nil:
+			s.recordJob(pawl.Job{Name: name}, began)
+		case errors.Is(unread, driverkit.ErrIncomplete): // Only a read tells whether the job was deleted.
+			s.ReadJob(ctx, name)
+		}
+	}
+	return len(found), err
+}
+
+// pollJobs reads the jobs that users are viewing. The other loops report failures.
+func (s *Backend) pollJobs(ctx context.Context) {
+	for task.Sleep(ctx, pollInterval) {
+		s.mu.Lock()
+		maps.DeleteFunc(s.wantedJobs, func(_ string, w interest) bool { return time.Since(w.at) > 3*pollInterval })
+		names := slices.Collect(maps.Keys(s.wantedJobs))
+		s.mu.Unlock()
+		for _, name := range names {
+			s.ReadJob(ctx, name)
+		}
+	}
+}
+
+// ReadJob updates one job from the backend.
+func (s *Backend) ReadJob(ctx context.Context, name string) error {
+	ctx, stop := context.WithTimeout(ctx, pollTimeout)
+	defer stop()
+	began := time.Now()
+	history, err := s.Client.Job(ctx, name)
+	if err != nil && !errors.Is(err, errors.ErrUnsupported) {
+		return err
+	}
+	history.Name = name
+	s.recordJob(history, began)
+	return nil
+}
+
+// recordJob stores the result of a read that began at the given time, unless that of a later one is known.
+func (s *Backend) recordJob(history pawl.Job, read time.Time) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	name := history.Name
+	if w, ok := s.wantedJobs[name]; ok {
+		s.wantedJobs[name] = interest{at: w.at, known: true}
+	}
+	switch {
+	case s.jobs[name].read.After(read):
+	case HasHistory(history):
+		j := JudgeJob(history, read)
+		j.Backend = s
+		s.jobs[name] = j
+	default:
+		delete(s.jobs, name)
+	}
+}
+
+// Job returns the last known state of a job, or nil. It marks the job as being viewed, so that it is polled.
+func (s *Backend) Job(name string) *Job {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if w, again := s.wantedJobs[name]; again || len(s.wantedJobs) < maxWantedJobs {
+		s.wantedJobs[name] = interest{at: time.Now(), known: w.known}
+	}
+	j, ok := s.jobs[name]
+	if !ok {
+		return nil
+	}
+	return &j
+}
+
+// KnowsJob reports whether a viewed job has been read. If Job returns nil then, it has no history.
+func (s *Backend) KnowsJob(name string) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.wantedJobs[name].known
+}
