@@ -62,7 +62,8 @@ func TestJobs(t *testing.T) {
 		`backup +ok +\w+ ago +succeeded +\S+s +- +in \w+\nreport +failing +never +failed `)
 	s.prints("jobs --json rep", 0, `^\[\{"name":"report","state":"failing","failing":true,"overdue":false,"running":null,`+
 		`"last":\{"tick":"[^"]+","started":"[^"]+","duration_seconds":[^,]+,"node":"shop\\u001b\[2J \(pid \d+\)","attempt":1,`+
-		`"outcome":"failed","error":"no paper\\nstate: ok\\u202e"\},"last_success":null,"next":"[^"]+"\}\]$`)
+		`"outcome":"failed","error":"no paper\\nstate: ok\\u202e"\},"last_success":null,"next":"[^"]+",`+
+		`"last_failure":\{.*\},"recent":\[\{.*\}\],"pause":null,.*"external":true\}\]$`)
 	s.prints("job report", 2, `^state: +failing$`, `^  node: +shop\\x1b\[2J \(pid \d+\)$`,
 		`^  error: +no paper\\nstate: ok\\u202e$`)
 	s.prints("job --json backup", 0, `^\{"name":"backup","state":"ok",`)
@@ -86,12 +87,60 @@ func TestJobs(t *testing.T) {
 	s.prints("job --delete report", 0)
 }
 
+func TestJobActions(t *testing.T) {
+	t.Parallel()
+	server := redistest.Start(t)
+	s := onRedis(t, server)
+	d, err := redislock.Open(t.Context(), server.URL, nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	locks := pawl.New(d).With(pawl.Options{Logger: slog.New(slog.DiscardHandler)})
+	defer locks.Close()
+	call := func(c *pawl.Client, name string, fn func(context.Context) error) {
+		c.Schedule(name, 1000*time.Hour).RunTick(t.Context(), time.Now().Truncate(1000*time.Hour), 0, fn)
+	}
+	call(locks, "report", func(context.Context) error { return errors.New("no paper") })
+
+	s.prints("job --resume report", 1, `is not paused`)
+	s.prints("job --pause --reason upgrade report", 0, `"report" is paused`)
+	s.prints("job report", 0, `^state: +paused\n  by: +.+@.+\n  since: .+\n  reason: +upgrade$`)
+	s.prints("jobs", 0, `^report +paused `)
+	s.prints("job --rerun report", 1, `paused`)
+	s.prints("job --resume report", 0)
+
+	s.prints("job --rerun --attempt 2 report", 1, `attempt`)
+	for range 2 {
+		s.prints("job --rerun report", 0, `a rerun needs a call of its command before the next tick`)
+	}
+	s.prints("job report", 2, `^rerun: +requested`)
+	call(locks, "report", func(context.Context) error { return nil })
+	s.prints("job report", 0, `^last failure: +tick \S+, attempt 1$`, `^\S+ +succeeded +2 .*\n\S+ +failed +1 .* no paper$`)
+	s.prints("job --rerun report", 1, `succeeded`)
+
+	call(locks.With(pawl.Options{TTL: 2 * time.Second, MaxHold: 2 * time.Second}), "export", func(context.Context) error {
+		testkit.Eventually(t, "the hung run has failed", func() bool {
+			j, err := locks.Job(t.Context(), "export")
+			return err == nil && j.Rerunnable != nil && j.Rerunnable.Abandoned
+		})
+		s.prints("job --rerun export", 64, `may still execute`, `pawl job --backend \S+ --rerun --attempt 1 export$`)
+		s.prints("job --rerun --attempt 1 export", 0, `may still execute`, `requested a rerun`)
+		return nil
+	})
+}
+
 func TestJobsOfAnUnusedBackend(t *testing.T) {
 	t.Parallel()
 	s := onFiles(t)
 	s.prints("jobs", 0, `no jobs in .*, which pawl has not used yet`)
 	s.prints("job report", 1, `has no history`)
 	s.prints("job --delete report", 1, `has no history`)
+	for _, action := range []string{"--rerun", "--resume", "--pause --reason x"} {
+		s.prints("job report "+action, 1, `has no history`)
+	}
+	for _, flags := range []string{"--pause", "--reason x", "--attempt 1", "--rerun --attempt -1", "--rerun --resume"} {
+		s.prints("job report "+flags, 64)
+	}
 	s.prints("job", 64)
 	s.prints("job --json --delete report", 64)
 	s.prints("jobs --backend redis://"+closedAddr(t), 69)

@@ -5,7 +5,6 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
-	"fmt"
 	"io"
 	"slices"
 	"strings"
@@ -25,7 +24,7 @@ func newJobs(g *globals) *cobra.Command {
 		Use:   "jobs [PREFIX]",
 		Short: "List the scheduled jobs, and when each last succeeded",
 		Long: `List the jobs whose name begins with PREFIX, sorted by name. A job is a Schedule
-of a Go program; 'pawl run' keeps no history. 'pawl job NAME' shows the details.`,
+of a Go program, or a 'pawl run --schedule'. 'pawl job NAME' shows the details.`,
 		Args:              cobra.MaximumNArgs(1),
 		ValidArgsFunction: g.completeJob,
 		RunE: func(c *cobra.Command, args []string) error {
@@ -129,136 +128,6 @@ func relativeTime(t time.Time) string {
 		return "in " + console.Short(d.Round(unit))
 	}
 	return console.Short(d.Abs().Round(unit)) + " ago"
-}
-
-func newJob(g *globals) *cobra.Command {
-	var asJSON, remove bool
-	c := &cobra.Command{
-		Use:   "job NAME",
-		Short: "Show the last runs of a scheduled job, or delete its history",
-		Long: `Show the history of the job NAME: the run in progress, the last run, the last
-success and the next tick.
-
-Exit code 0: all is well; 1: it has no history; 2: it is failing or overdue.
-
---delete removes the history of a job that was retired, and so ends its alerts.
-No tick runs again because of that. A node that still runs the job starts a new
-history. Exit code 0: deleted; 1: it has no history, or is running.`,
-		Example: `  pawl job report
-  pawl job --delete old-report`,
-		Args:              cobra.ExactArgs(1),
-		ValidArgsFunction: g.completeJob,
-		RunE: func(c *cobra.Command, args []string) error {
-			name := args[0]
-			if name == "" {
-				return usage("the job's NAME is empty (is a variable unset?)")
-			}
-			if err := g.checkKey("NAME", name); err != nil {
-				return err
-			}
-			locks, r, err := g.read(c.Context())
-			if err != nil {
-				return err
-			}
-			defer locks.Close()
-			ctx, stop := context.WithTimeout(c.Context(), g.timeout)
-			defer stop()
-			if remove {
-				return deleteJob(ctx, locks, r, name)
-			}
-			history, err := locks.Job(ctx, name)
-			if err != nil {
-				return r.target.jobFailure(err)
-			}
-			if !watch.HasHistory(history) {
-				return noHistory(name, r)
-			}
-			j := watch.JudgeJob(history, time.Now())
-			if asJSON {
-				err = json.NewEncoder(console.JSONWriter{Writer: c.OutOrStdout()}).Encode(j.JSON())
-			} else {
-				err = printJob(c.OutOrStdout(), j, r.String())
-			}
-			if err == nil && j.Troubled() {
-				return &failure{code: exitJobTroubled}
-			}
-			return err
-		},
-	}
-	c.Flags().BoolVar(&asJSON, "json", false, "print a JSON object")
-	c.Flags().BoolVar(&remove, "delete", false, "delete the history of a retired job")
-	c.MarkFlagsMutuallyExclusive("json", "delete")
-	return c
-}
-
-const exitJobTroubled = 2
-
-func noHistory(name string, r *reader) error {
-	return &failure{code: exitConflict, text: fmt.Sprintf("the job %q has no history in %s", name, r)}
-}
-
-// deleteJob deletes a history. It refuses that of a run in progress, which holds the count of its attempts.
-func deleteJob(ctx context.Context, locks *pawl.Client, r *reader, name string) error {
-	inUse := &failure{code: exitConflict, text: fmt.Sprintf("the job %q is running: stop its nodes first", name)}
-	history, err := locks.Job(ctx, name)
-	if err != nil && !errors.Is(err, pawl.ErrInvalid) { // a damaged history can still be deleted
-		return r.target.jobFailure(err)
-	}
-	if history.Running != nil {
-		return inUse
-	}
-	err = locks.DeleteJob(ctx, name)
-	switch {
-	case errors.Is(err, pawl.ErrNotHeld):
-		return noHistory(name, r)
-	case errors.Is(err, pawl.ErrHeld):
-		return inUse
-	case err != nil:
-		return r.target.jobFailure(err)
-	}
-	return nil
-}
-
-// printJob prints a job of the backend called where.
-func printJob(w io.Writer, j watch.Job, where string) error {
-	var b strings.Builder
-	line := func(key, value string) { fmt.Fprintf(&b, "%-13s %s\n", key+":", console.Escape(value)) }
-	when := func(t time.Time) string { return t.Local().Format(time.RFC3339) + " (" + relativeTime(t) + ")" }
-	run := func(title string, r *pawl.JobRun) {
-		if r == nil {
-			line(title, "none")
-			return
-		}
-		line(title, "tick "+r.Tick.Local().Format(time.RFC3339Nano)+fmt.Sprint(", attempt ", r.Attempt))
-		if r != j.Running {
-			line("  outcome", r.Outcome)
-		}
-		line("  node", r.Node)
-		line("  started", when(r.Started))
-		if r.Duration > 0 {
-			line("  took", console.Short(r.Duration))
-		}
-		if r.Error != "" {
-			line("  error", r.Error)
-		}
-	}
-	line("name", field(j.Name))
-	line("backend", where)
-	if j.Overdue != "" {
-		line("state", j.State()+": "+j.Overdue)
-	} else {
-		line("state", j.State())
-	}
-	run("running", j.Running)
-	run("last run", j.Last)
-	run("last success", j.LastSuccess)
-	if j.Next.IsZero() {
-		line("next tick", "none: the plan has ended")
-	} else {
-		line("next tick", when(j.Next))
-	}
-	_, err := io.WriteString(w, b.String())
-	return err
 }
 
 // completeJob completes the first operand with the names of jobs.

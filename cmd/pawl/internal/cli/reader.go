@@ -132,7 +132,7 @@ func (r *reader) List(ctx context.Context, prefix string) iter.Seq2[driver.Recor
 	}
 }
 
-// Release force-releases a hold. It is the only write, and uses a connection of its own.
+// Release force-releases a hold. Like every write, it uses a connection of its own.
 func (r *reader) Release(ctx context.Context, h driver.Hold, end driver.End) error {
 	d, err := r.g.open(ctx, r.target, backend.Open)
 	if err != nil {

@@ -53,8 +53,16 @@ func (r *reader) ListResults(ctx context.Context, prefix string) iter.Seq2[drive
 	}
 }
 
-// DeleteResult uses a connection of its own, as Release does.
 func (r *reader) DeleteResult(ctx context.Context, result driver.Result) error {
+	return r.write(ctx, func(store driver.ResultStore) error { return store.DeleteResult(ctx, result) })
+}
+
+func (r *reader) PutResult(ctx context.Context, name string, value []byte, keep time.Duration) error {
+	return r.write(ctx, func(store driver.ResultStore) error { return store.PutResult(ctx, name, value, keep) })
+}
+
+// write changes a result over a connection of its own, as Release does.
+func (r *reader) write(ctx context.Context, change func(driver.ResultStore) error) error {
 	d, err := r.g.open(ctx, r.target, backend.Open)
 	if err != nil {
 		return err
@@ -64,9 +72,5 @@ func (r *reader) DeleteResult(ctx context.Context, result driver.Result) error {
 	if !ok {
 		return errors.ErrUnsupported
 	}
-	return store.DeleteResult(ctx, result)
-}
-
-func (r *reader) PutResult(context.Context, string, []byte, time.Duration) error {
-	return errors.ErrUnsupported
+	return change(store)
 }

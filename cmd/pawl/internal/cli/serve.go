@@ -36,7 +36,7 @@ func newServe(g *globals) *cobra.Command {
 		Use:   "serve [[NAME=]URL...]",
 		Short: "Show the locks in a browser",
 		Long: `Show the locks of one or more backends in a browser: what is stuck, who holds it
-since when, and who waits. The page also shows when each job last succeeded.
+since when, and who waits. The page also shows the runs of each scheduled job.
 
 Each URL names a backend, as for --backend; NAME is what the page calls it. The
 default is the backend of --backend. If one fails, the page shows its error and
@@ -44,7 +44,8 @@ the others keep working. With several backends, the file of --password-file has
 a line NAME=PASSWORD for each one that needs a password.
 
 By default every user of this machine can read the page, and nobody else.
---auth-file requires a login; --allow-unlock lets logged-in users force-release.
+--auth-file requires a login; --allow-unlock lets logged-in users force-release
+locks, and rerun, pause and resume jobs.
 
 /locks.json and /jobs.json have the same data, and /metrics is for Prometheus.`,
 		Example: `  pawl serve
@@ -56,7 +57,7 @@ By default every user of this machine can read the page, and nobody else.
 	f.StringSliceVar(&o.page.Hosts, "host", nil,
 		"accept this host `NAME` in requests, besides localhost and IP addresses")
 	f.StringVar(&o.logins, "auth-file", "", "require a login from this `FILE`, made by 'htpasswd -B'")
-	f.BoolVar(&o.allowUnlock, "allow-unlock", false, "let logged-in users force-release locks")
+	f.BoolVar(&o.allowUnlock, "allow-unlock", false, "let logged-in users force-release locks and control jobs")
 	f.StringVar(&o.cert, "tls-cert", "", "serve HTTPS with the certificates in this `FILE`")
 	f.StringVar(&o.key, "tls-key", "", "the `FILE` with the key of --tls-cert")
 	c.MarkFlagsRequiredTogether("tls-cert", "tls-key")

@@ -105,14 +105,22 @@ func (t *top) draw(width, height int) []string {
 	return append(s.lines[:height], footer.lines...)
 }
 
-// troubledJobs names the jobs that are failing or overdue, if there are any.
+// troubledJobs names the jobs that are failing, overdue, slow or paused, if there are any.
 func (t *top) troubledJobs(s *screen) {
 	var jobs []string
-	for _, j := range t.view.Jobs[:t.view.TroubledJobs] {
-		jobs = append(jobs, j.Name+" is "+j.State())
+	for _, j := range t.view.Jobs {
+		if j.Troubled() || j.Pause != nil {
+			jobs = append(jobs, j.Name+" is "+j.State())
+		} else if j.Slow {
+			jobs = append(jobs, j.Name+" runs far longer than usual")
+		}
+	}
+	style := yellow
+	if t.view.TroubledJobs > 0 {
+		style = red
 	}
 	if len(jobs) > 0 {
-		s.wrap(red, "Jobs: ", strings.Join(jobs, ", "))
+		s.wrap(style, "Jobs: ", strings.Join(jobs, ", "))
 	}
 }
 

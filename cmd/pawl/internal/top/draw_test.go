@@ -69,3 +69,18 @@ func TestNamesTroubledJobs(t *testing.T) {
 		t.Errorf("the screen shows:\n%s", text)
 	}
 }
+
+func TestNamesARefusingLockAndAPausedJob(t *testing.T) {
+	store := &watch.Backend{Name: "main"}
+	top := &top{board: &watch.Board{Backends: []*watch.Backend{store, {Name: "other"}}},
+		view: &watch.View{
+			Rows: []watch.Row{{Lock: &watch.Lock{Backend: store, Name: "stock"}, Severity: watch.Stuck, Refusing: true}},
+			Jobs: []watch.Job{{Job: pawl.Job{Name: "report", Pause: &pawl.JobPause{}}}}}}
+	s := &screen{width: 80}
+	top.troubledJobs(s)
+	top.summary(s, top.firstStuck())
+	got := styles.ReplaceAllString(strings.Join(s.lines, "\n"), "")
+	if got != "Jobs: report is paused\nstock is stuck in main, and turns callers away" {
+		t.Errorf("the screen shows:\n%s", got)
+	}
+}

@@ -1,0 +1,204 @@
+package cli
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"io"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/pawl-lock/pawl"
+	"github.com/pawl-lock/pawl/cmd/pawl/internal/console"
+	"github.com/pawl-lock/pawl/internal/command/watch"
+)
+
+// jobFlags are the flags of pawl job.
+type jobFlags struct {
+	asJSON, remove, rerun, pause, resume bool
+
+	reason  string
+	attempt int
+}
+
+func newJob(g *globals) *cobra.Command {
+	o := &jobFlags{}
+	c := &cobra.Command{
+		Use:   "job NAME",
+		Short: "Show, rerun, pause or resume a scheduled job",
+		Long: `Show the job NAME: its state, its last success and failure, its last ten runs,
+and skipped ticks. Exit code 1: it has no history; 2: it is failing or overdue.
+
+--rerun repeats the latest tick if it has failed or was skipped. One node runs it
+within about half a minute; the request lapses at the next tick. A job of
+'pawl run --schedule' needs a call of its command before then. If the earlier run
+may still execute, pawl asks for confirmation; a script passes --attempt.
+
+--pause skips every tick until --resume, also after a deployment. It interrupts
+no run, and the skipped ticks are not made up for.
+
+--delete removes the history and the pause of a job that was retired, and so ends
+its alerts. No tick runs again because of that.
+
+These exit with 1 if the job has no history, or its state does not allow them.`,
+		Example: `  pawl job report
+  pawl job --rerun report
+  pawl job --pause --reason 'database upgrade' report`,
+		Args:              cobra.ExactArgs(1),
+		ValidArgsFunction: g.completeJob,
+		RunE:              func(c *cobra.Command, args []string) error { return o.execute(c, g, args[0]) },
+	}
+	f := c.Flags()
+	f.BoolVar(&o.asJSON, "json", false, "print a JSON object")
+	f.BoolVar(&o.rerun, "rerun", false, "run the latest tick again")
+	f.IntVar(&o.attempt, "attempt", 0, "rerun only if attempt `N` is the last one, without asking")
+	f.BoolVar(&o.pause, "pause", false, "skip all ticks until --resume")
+	f.StringVar(&o.reason, "reason", "", "why the job is paused; this `TEXT` is shown with your name")
+	f.BoolVar(&o.resume, "resume", false, "end a pause")
+	f.BoolVar(&o.remove, "delete", false, "delete the history of a retired job")
+	c.MarkFlagsMutuallyExclusive("json", "rerun", "pause", "resume", "delete")
+	return c
+}
+
+func (o *jobFlags) check(c *cobra.Command, g *globals, name string) error {
+	switch {
+	case name == "":
+		return usage("the job's NAME is empty (is a variable unset?)")
+	case o.pause && strings.TrimSpace(o.reason) == "":
+		return usage("--pause needs --reason TEXT, which tells others why the job does not run")
+	case !o.pause && c.Flags().Changed("reason"):
+		return usage("--reason applies only to --pause")
+	case !o.rerun && c.Flags().Changed("attempt"):
+		return usage("--attempt applies only to --rerun")
+	case o.attempt < 0:
+		return usage("--attempt must be the number of the failed attempt, or 0 for a skipped tick")
+	}
+	return g.checkKey("NAME", name)
+}
+
+func (o *jobFlags) execute(c *cobra.Command, g *globals, name string) error {
+	if err := o.check(c, g, name); err != nil {
+		return err
+	}
+	locks, r, err := g.read(c.Context())
+	if err != nil {
+		return err
+	}
+	defer locks.Close()
+	ctx, stop := context.WithTimeout(c.Context(), g.timeout)
+	defer stop()
+	if o.remove {
+		return deleteJob(ctx, locks, r, name)
+	}
+	history, err := locks.Job(ctx, name)
+	if err != nil {
+		return r.target.jobFailure(err)
+	}
+	if !watch.HasHistory(history) {
+		return noHistory(name, r)
+	}
+	j := watch.JudgeJob(history, time.Now())
+	action := jobAction{g: g, locks: locks, r: r, job: j}
+	switch {
+	case o.rerun:
+		return action.rerun(c, o.attempt)
+	case o.pause:
+		return action.pause(ctx, strings.TrimSpace(o.reason))
+	case o.resume:
+		return action.resume(ctx)
+	case o.asJSON:
+		err = json.NewEncoder(console.JSONWriter{Writer: c.OutOrStdout()}).Encode(j.JSON())
+	default:
+		err = printJob(c.OutOrStdout(), j, r.String())
+	}
+	if err == nil && j.Troubled() {
+		return &failure{code: exitJobTroubled}
+	}
+	return err
+}
+
+const exitJobTroubled = 2
+
+func noHistory(name string, r *reader) error {
+	return &failure{code: exitConflict, text: fmt.Sprintf("the job %q has no history in %s", name, r)}
+}
+
+// printJob prints a job of the backend called where.
+func printJob(w io.Writer, j watch.Job, where string) error {
+	var b strings.Builder
+	line := func(key, value string) { fmt.Fprintf(&b, "%-13s %s\n", key+":", console.Escape(value)) }
+	when := func(t time.Time) string { return t.Local().Format(time.RFC3339) + " (" + relativeTime(t) + ")" }
+	run := func(title string, r *pawl.JobRun) {
+		if r == nil {
+			line(title, "none")
+			return
+		}
+		line(title, "tick "+r.Tick.Local().Format(time.RFC3339Nano)+fmt.Sprint(", attempt ", r.Attempt))
+		if r != j.Running {
+			line("  outcome", r.Outcome)
+		}
+		line("  node", r.Node)
+		line("  started", when(r.Started))
+		if r.Duration > 0 {
+			line("  took", console.Short(r.Duration))
+		}
+		if r.Error != "" {
+			line("  error", r.Error)
+		}
+	}
+	line("name", field(j.Name))
+	line("backend", where)
+	if why := j.Explanation(); why != "" {
+		line("state", j.State()+": "+why)
+	} else {
+		line("state", j.State())
+	}
+	if p := j.Pause; p != nil {
+		line("  by", p.By)
+		line("  since", when(p.Since))
+		line("  reason", p.Reason)
+	}
+	if status := j.RerunStatus(); status != "" {
+		line("rerun", status)
+	}
+	run("running", j.Running)
+	run("last run", j.Last)
+	run("last success", j.LastSuccess)
+	if r := j.LastFailure; r != nil && j.Last != nil && r.Started.Equal(j.Last.Started) {
+		line("last failure", "the last run")
+	} else {
+		run("last failure", r)
+	}
+	if j.Next.IsZero() && j.Last == nil && j.Running == nil { // It has only a pause.
+		line("next tick", "not known")
+	} else if j.Next.IsZero() {
+		line("next tick", "none: the plan has ended")
+	} else {
+		line("next tick", when(j.Next))
+	}
+	if recent := j.Recent(); len(recent) > 0 {
+		b.WriteString("\n")
+		console.Table(&b, recentRows(recent)) // a Builder never fails
+	}
+	_, err := io.WriteString(w, b.String())
+	return err
+}
+
+// recentRows returns the table of a job's recent runs and skipped ticks.
+func recentRows(recent []pawl.JobRun) [][]string {
+	rows := [][]string{{"TICK", "OUTCOME", "ATTEMPT", "TOOK", "NODE", "DETAILS"}}
+	for _, r := range recent {
+		attempt, took, node := "-", "-", "-"
+		if r.Attempt > 0 {
+			attempt, node = fmt.Sprint(r.Attempt), console.Escape(r.Node)
+		}
+		if r.Duration > 0 {
+			took = console.Short(r.Duration)
+		}
+		rows = append(rows, []string{r.Tick.Local().Format(time.RFC3339Nano), field(r.Outcome), attempt, took, node,
+			console.Escape(watch.RunDetails(&r))})
+	}
+	return rows
+}
