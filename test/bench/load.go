@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"errors"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -16,6 +17,13 @@ const (
 	callerTimeout  = time.Second // how long each of them waits
 	busyGoroutines = 8           // of a process that loops on a name
 	loadWarmup     = 2 * time.Second
+)
+
+// In the replicaScenarios, the replicas of a service are close to their Redis, and get twice as many calls as the lock
+// can serve. Among many replicas, each has at most one waiter.
+const (
+	replicaRate = 20
+	replicaWork = 100 * time.Millisecond
 )
 
 // A demand is the way in which callers use a lock.
@@ -50,7 +58,22 @@ var (
 
 	overloadScenarios = []scenario{overloadOne, overloadThree, overloadWork, overloadCancelled}
 	busyScenarios     = []scenario{busyFour, busyTwenty, busySingle}
+	replicaScenarios  = []scenario{
+		{"replicas-3", deadlineForWork, 3, 20 * time.Second},
+		{"replicas-20", deadlineForWork, 20, 20 * time.Second},
+		{"replicas-50", deadlineForWork, 50, 20 * time.Second},
+	}
 )
+
+func (s scenario) hasReplicas() bool { return slices.Contains(replicaScenarios, s) }
+
+// gap returns the time between two callers that arrive at a fixed rate.
+func (s scenario) gap() time.Duration {
+	if s.hasReplicas() {
+		return time.Second / replicaRate
+	}
+	return time.Second / arrivalRate
+}
 
 // A loadRun is one scenario in progress.
 type loadRun struct {
@@ -122,7 +145,7 @@ func (r *loadRun) run(ctx context.Context) {
 	}
 	began := time.Now()
 	for i := 0; ctx.Err() == nil; i++ {
-		time.Sleep(time.Until(began.Add(time.Duration(i) * time.Second / arrivalRate)))
+		time.Sleep(time.Until(began.Add(time.Duration(i) * r.gap())))
 		running.Go(func() { r.callOnce(ctx, i%r.processes) })
 	}
 }

@@ -38,7 +38,7 @@ func (n *network) measureLoad(ctx context.Context, clients, scenarios []string) 
 	r := &loadReport{backends: n.backends, cells: n.cells(clients, scenarios)}
 	if len(r.cells) == 0 {
 		var names []string
-		for _, s := range scenariosOf("pawl") {
+		for _, s := range scenariosOf("redis", "pawl") {
 			names = append(names, s.name)
 		}
 		return nil, fmt.Errorf("nothing to measure: no such backend, client or case; the cases are %s",
@@ -49,7 +49,7 @@ func (n *network) measureLoad(ctx context.Context, clients, scenarios []string) 
 		return nil, err
 	}
 	for _, c := range r.cells {
-		if ms := c.found[figureRTT]; ms > float64(slowRoundTrip.Milliseconds()) {
+		if ms := c.found[figureRTT]; ms > float64(slowRoundTrip.Milliseconds()) && !c.scenario.hasReplicas() {
 			n.say(fmt.Sprintf("the machine was busy: %v: a round trip took %.0f ms", c, ms))
 		}
 	}
@@ -115,6 +115,7 @@ func (r *loadReport) render() (string, error) {
 			"Machine": describeMachine(), "Delay": milliseconds(defaultDelay), "RoundTrip": r.medianRoundTrip(),
 			"Limit": roundTripsPerSecond, "Rate": arrivalRate, "Goroutines": busyGoroutines,
 			"Overload": r.overloadTable(), "Strict": r.strictTable(), "Busy": r.busyTable(),
+			"ReplicaRate": replicaRate, "ReplicaWork": milliseconds(replicaWork), "Replicas": r.replicaTable(),
 		})
 	return text.String(), err
 }
@@ -122,7 +123,7 @@ func (r *loadReport) render() (string, error) {
 func (r *loadReport) medianRoundTrip() string {
 	var times []time.Duration
 	for _, c := range r.cells {
-		if ms, ok := c.found[figureRTT]; ok {
+		if ms, ok := c.found[figureRTT]; ok && !c.scenario.hasReplicas() {
 			times = append(times, time.Duration(ms*float64(time.Millisecond)))
 		}
 	}
@@ -149,6 +150,14 @@ func (r *loadReport) overloadTable() string {
 		columnOf("three, work within the deadline", figureServed, overloadWork),
 		columnOf("three, cancelled", figureServed, overloadCancelled),
 		columnOf("other errors", figureErrors, overloadScenarios...))
+}
+
+func (r *loadReport) replicaTable() string {
+	var columns []loadColumn
+	for _, s := range replicaScenarios {
+		columns = append(columns, columnOf(fmt.Sprint(s.processes, " replicas"), figureUse, s))
+	}
+	return r.table(loadClients, columns...)
 }
 
 func (r *loadReport) strictTable() string {

@@ -37,12 +37,14 @@ func loadClients(kind string) []string {
 	})
 }
 
-func scenariosOf(client string) []scenario {
+func scenariosOf(kind, client string) []scenario {
 	switch {
 	case client == withoutContext:
 		return busyScenarios
 	case slices.Contains(strictClients, client):
 		return []scenario{overloadOne, overloadThree}
+	case kind == "redis":
+		return slices.Concat(overloadScenarios, replicaScenarios, busyScenarios)
 	}
 	return slices.Concat(overloadScenarios, busyScenarios)
 }
@@ -52,7 +54,7 @@ func (n *network) cells(clients, scenarios []string) []*cell {
 	var cells []*cell
 	for _, b := range n.backends {
 		for _, client := range slices.Concat(loadClients(b.kind), strictClients) {
-			for _, s := range scenariosOf(client) {
+			for _, s := range scenariosOf(b.kind, client) {
 				if selected(client, clients) && (scenarios == nil || slices.Contains(scenarios, s.name)) {
 					cells = append(cells, &cell{backend: b, client: client, scenario: s})
 				}
@@ -125,6 +127,9 @@ func (n *network) measureSideBySide(ctx context.Context, cells []*cell, limit in
 
 func (n *network) measureCell(ctx context.Context, c *cell) error {
 	m := meter{openers[c.client], c.backend.urlFor(c.client), n.rtt}
+	if c.scenario.hasReplicas() {
+		m = meter{openers[c.client], c.backend.directURL, replicaWork}
+	}
 	log, err := m.runScenario(ctx, c.scenario)
 	if errors.Is(err, errors.ErrUnsupported) && slices.Contains(strictClients, c.client) {
 		return nil

@@ -35,6 +35,8 @@ func (c *cell) targets() []loadTarget {
 		return []loadTarget{noErrors, {figureServed, 30}}
 	case overload:
 		return []loadTarget{noErrors, {figureServed, 35}}
+	case c.scenario.hasReplicas():
+		return []loadTarget{noErrors, {figureUse, 85}}
 	case c.scenario == busyFour:
 		return []loadTarget{noErrors, {figureUse, 70}, {figureP99, 60}, {figureShare, 0.85}}
 	case c.scenario == busySingle:
@@ -124,7 +126,7 @@ func (n *network) checkLoad(ctx context.Context, w io.Writer) error {
 
 // judge prints the figures and each target that is missed, and fails if a figure is beyond its limit.
 func (r *loadReport) judge(w io.Writer) error {
-	fmt.Fprintf(w, "%s\n%s\n", r.overloadTable(), r.busyTable())
+	fmt.Fprintf(w, "%s\n%s\n%s\n", r.overloadTable(), r.replicaTable(), r.busyTable())
 	for _, miss := range missesOf(r.cells) {
 		fmt.Fprintln(w, "TARGET MISSED:", miss)
 	}

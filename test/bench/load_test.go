@@ -57,6 +57,7 @@ func TestCollapseAndStarvationMissTargets(t *testing.T) {
 		{"redis", overloadOne, logOf(rtt, 1, make([]int, 50)), "served 25, target 35"},
 		{"s3", overloadOne, logOf(rtt, 1, nil), "served 0"},
 		{"etcd", overloadOne, failing, "errors 1, target 0"},
+		{"redis", replicaScenarios[2], logOf(rtt, 50, make([]int, 32)), "use 32, target 85"},
 		{"redis", busyFour, logOf(rtt, 4, []int{0, 1, 2}), "least share 0,"},
 		{"redis", busyTwenty, logOf(rtt, 20, []int{0, 1, 2}), "longest wait +Inf"},
 		{"redis", busySingle, logOf(rtt, 5, []int{1, 2, 3, 4}), "single wait +Inf"},

@@ -22,6 +22,7 @@ import (
 type backend struct {
 	kind, title string
 	url         string   // as pawl opens it
+	directURL   string   // the same without relays
 	hosts       []string // the address of each server, or of its relay
 	relays      []*testkit.Proxy
 	version     string
@@ -126,6 +127,7 @@ func launch(s *testkit.Standalone, kinds []string, set setup, say func(string)) 
 		err := s.Try(func() {
 			b := st.start(s, set)
 			b.kind, b.title = st.kind, st.title
+			b.directURL = b.url
 			if set.delay > 0 {
 				b.addRelays(s, set.delay)
 			}
