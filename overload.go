@@ -27,8 +27,9 @@ type urgency struct {
 	deadline driver.Instant // of a Lock; 0 if it has none, and for a TryLock
 	waitOnly bool           // the deadline is that of Options.Wait, so it does not cover the caller's work
 
-	passed bool // it was passed over
-	index  int  // in overload.passed
+	yieldAt driver.Instant // when it yields its position in the backend's queue; 0: never
+	passed  bool           // it was passed over
+	index   int            // in overload.passed
 }
 
 // setDeadline records when ctx ends the wait.
@@ -42,8 +43,30 @@ func (u *urgency) setDeadline(ctx context.Context) {
 // limitsWork reports whether the caller has a deadline that also covers its work under the lock.
 func (u *urgency) limitsWork() bool { return u.deadline != 0 && !u.waitOnly }
 
+// inReserve reports whether the caller has less time left than its work is expected to need.
+func (u *urgency) inReserve() bool { return u.yieldAt != 0 && driver.Now() >= u.yieldAt }
+
+// limitSleep shortens a sleep in the backend's queue so that it ends at yieldAt. The result is positive.
+func (u *urgency) limitSleep(d time.Duration) time.Duration {
+	if u.yieldAt != 0 {
+		d = min(d, u.yieldAt.Until())
+	}
+	return max(d, 1)
+}
+
+// onNewPosition is called before the waiter joins the end of the backend's queue. If it does so within its reserve, it
+// stays there.
+func (u *urgency) onNewPosition() {
+	if u.inReserve() {
+		u.yieldAt = 0
+	}
+}
+
 func (u *urgency) markPassed()    { u.passed = true }
 func (u *urgency) setIndex(i int) { u.index = i }
+
+// timeout returns the time that w had when it arrived. w has a deadline.
+func (w *waiter) timeout() time.Duration { return w.urgency.deadline.Sub(w.since) }
 
 // late reports whether w has used half of its time.
 func (w *waiter) late(now driver.Instant) bool {
@@ -61,8 +84,8 @@ func (w *waiter) weight() int {
 // overloadOrder detects the overload of a localQueue, and orders its Lock calls meanwhile. Its parts are pointers
 // because every held name has a queue, and few are overloaded.
 type overloadOrder struct {
-	overload *overload  // nil unless a Lock has run out of time since the queue last had no Lock calls
-	watched  *lateLease // may be nil
+	overload *overload     // nil unless a Lock has run out of time since the queue last had no Lock calls
+	watched  *watchedLease // may be nil
 }
 
 // overload is the state of a localQueue from the first Lock that runs out of time until no Lock waits.
@@ -124,6 +147,15 @@ func (q *localQueue) replacement(w *waiter, h *hold) *waiter {
 	return next
 }
 
+// demoteLocked makes w, the contender, wait behind another one. It has passed on its grant or its position.
+func (c *core) demoteLocked(w *waiter) {
+	c.setStateLocked(w, queued)
+	w.q.contender = nil
+	w.keepsPosition = false
+	w.refusal.forget()
+	w.delay = 0
+}
+
 // onPush is called after the Lock call w has joined the queue.
 func (o *overloadOrder) onPush(w *waiter) {
 	if o.signalled() && o.overload.cursor == nil {
@@ -155,7 +187,9 @@ func (o *overloadOrder) onStateChange(w *waiter, s waiterState) {
 // signalIfOutOfTime signals an overload if ctx, which has ended the wait of w, has reached its deadline.
 func (w *waiter) signalIfOutOfTime(ctx context.Context) {
 	if w.urgency.deadline != 0 && ctx.Err() == context.DeadlineExceeded {
-		w.q.order.signal(&w.q.locks, w.since, w.urgency.deadline, driver.Now())
+		now := driver.Now()
+		w.q.order.signal(&w.q.locks, w.since, w.urgency.deadline, now)
+		w.t.c.reserves.onTimeout(w, now)
 	}
 }
 
@@ -173,36 +207,50 @@ func (o *overloadOrder) signal(locks *waitList, since, deadline, now driver.Inst
 	}
 }
 
-// lateLease is a lease whose caller was late when it got it. If the caller's deadline also covers the work, an overload
-// need not make any wait time out: every caller gets the lock just in time, and then runs out of time during its work.
-// One such lease at a time is watched for that.
-type lateLease struct {
+// watchedLease is a lease whose caller's deadline also covers the work. Then an overload need not make any wait time
+// out: every caller gets the lock just in time, and runs out of time during its work. One lease of a queue at a time is
+// watched for that.
+type watchedLease struct {
 	lease           *Lease
 	since, deadline driver.Instant
+	late            bool // its caller was late when it got it
 }
 
-// watchIfLate watches l, the lease that w has just got ahead of other Lock calls, unless another one is watched.
-func (o *overloadOrder) watchIfLate(w *waiter, l *Lease) {
-	if !w.urgency.limitsWork() {
+func (l *watchedLease) timeout() time.Duration { return l.deadline.Sub(l.since) }
+
+// cameTooLate reports whether l, which ends now, went to a late caller and has outlasted its deadline.
+func (l *watchedLease) cameTooLate(now driver.Instant) bool { return l.late && now >= l.deadline }
+
+// cutShort reports whether l came too late, and the deadline has ended its work. If the work goes on for much longer,
+// the deadline was only meant for the wait.
+func (l *watchedLease) cutShort(now driver.Instant) bool {
+	return l.cameTooLate(now) && now.Sub(l.deadline) <= l.timeout()/16
+}
+
+// watch watches l, the lease that w has just got, if it can show an overload or measure the work during one.
+func (o *overloadOrder) watch(w *waiter, l *Lease) {
+	if w.ordered || !w.urgency.limitsWork() {
 		return
 	}
 	if o.watched != nil && o.watched.lease.cause == nil {
 		return
 	}
-	if w.late(driver.Now()) {
-		o.watched = &lateLease{l, w.since, w.urgency.deadline}
+	if late := w.late(l.acquired); late || w.urgency.yieldAt != 0 {
+		o.watched = &watchedLease{l, w.since, w.urgency.deadline, late}
 	}
 }
 
-// onLeaseEnd signals an overload if l is the watched lease, and has outlasted its caller's deadline.
-func (o *overloadOrder) onLeaseEnd(locks *waitList, l *Lease, now driver.Instant) {
-	if o.watched == nil || o.watched.lease != l {
+// onLeaseEndLocked learns from l, if it is the watched lease of q.
+func (c *core) onLeaseEndLocked(q *localQueue, l *Lease, now driver.Instant) {
+	watched := q.order.watched
+	if watched == nil || watched.lease != l {
 		return
 	}
-	if now >= o.watched.deadline {
-		o.signal(locks, o.watched.since, o.watched.deadline, now)
+	q.order.watched = nil
+	c.reserves.observe(q.key, watched, now)
+	if watched.cameTooLate(now) {
+		q.order.signal(&q.locks, watched.since, watched.deadline, now)
 	}
-	o.watched = nil
 }
 
 // lateWaiters is a heap. Its first element is the heaviest waiter, and among those the one with the most time left.

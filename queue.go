@@ -129,6 +129,7 @@ func (c *core) enqueue(w *waiter) waiterState {
 	w.q = q
 	w.since = driver.Now()
 	w.round = q.window.round
+	w.urgency.yieldAt = c.reserves.yieldTime(w)
 	q.push(w)
 	switch {
 	case w.ordered:
@@ -163,8 +164,11 @@ func (c *core) wait(ctx context.Context, w *waiter) waiterState {
 	case ctx.Err() != nil:
 		c.endWaitLocked(ctx, w)
 	case inherited && !w.notified: // it was woken to set its timer
-		w.delay = max(w.refusal.pollAt.Until(), 1)
+		w.delay = w.urgency.limitSleep(w.refusal.pollAt.Until())
 		return sleeping
+	case w.state == sleeping && w.mustYield():
+		c.yieldLocked(w)
+		return w.state
 	case w.state == sleeping:
 		c.startRequestLocked(w)
 		return requesting
@@ -310,6 +314,9 @@ func (c *core) startRequestLocked(w *waiter) {
 		q.contender = w
 	}
 	w.keepsPosition = !w.try && (w.ordered || q.contender == w)
+	if w.keepsPosition && w.pending == nil {
+		w.urgency.onNewPosition()
+	}
 	w.notified = false
 	w.refusal.markStale()
 	w.servesQueue = !w.try && !w.ordered && q.hasOtherLock(w)
@@ -343,8 +350,8 @@ func (c *core) finishLocked(w *waiter, l *Lease, err error) {
 	q := w.q
 	w.lease, w.err = l, err
 	q.unlink(w)
-	if l != nil && q.locks.head != nil {
-		q.order.watchIfLate(w, l)
+	if l != nil {
+		q.order.watch(w, l)
 	}
 	if w.cleanup != nil {
 		w.cleanup.h.waiter = nil

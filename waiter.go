@@ -23,7 +23,7 @@ import (
 //	 |      contender, or passed over |  | delay has passed
 //	 |                     refused or |  |
 //	 |                     failed     v  |
-//	 +--- inherits a position ----> sleeping
+//	 +--- inherits a position ----> sleeping --- yields it to a local waiter ---> queued
 //
 // A waiter that is queued or sleeping is also finished by a hand-off, by the end of its context and by Close. One that
 // is queued may get the error of the contender, too. Nothing but handleOutcome ends the state requesting, so no
@@ -170,18 +170,29 @@ func (l *waitList) remove(w *waiter) {
 type refusal struct {
 	held      *driver.HeldError
 	contended bool           // held names no holder: the request has only lost conflicts
+	took      time.Duration  // from the request to this response
 	pollAt    driver.Instant // until then it is current, unless a notification comes; 0: it is not
 }
 
 func (r *refusal) exists() bool { return r.held != nil }
 
-// record stores err, which matches ErrHeld.
-func (r *refusal) record(err error) {
+// record stores err, which matches ErrHeld and is the response to a request of the time sent.
+func (r *refusal) record(err error, sent driver.Instant) {
+	r.took = driver.Now().Sub(sent)
 	r.held, _ = errors.AsType[*driver.HeldError](err)
 	if r.held == nil {
 		r.held = &driver.HeldError{Ahead: -1}
 	}
 	r.contended = errors.Is(err, driverkit.ErrContended)
+}
+
+// handoversAhead estimates how long the lock takes to pass through the waiters ahead, at two round trips each and
+// without any work. It returns 0 if their number is unknown.
+func (r *refusal) handoversAhead() time.Duration {
+	if !r.exists() {
+		return 0
+	}
+	return time.Duration(max(r.held.Ahead, 0)) * 2 * r.took
 }
 
 // schedulePoll makes r current until the next poll, and returns the time until then.

@@ -86,10 +86,13 @@ func (r *tally) add(err error) {
 }
 
 // rush makes a call after every gap, and counts those that end within ten seconds after the queues have filled.
-func rush(gap time.Duration, call func(i int) error) *tally {
+func rush(gap time.Duration, call func(i int) error) *tally { return rushAfter(2*time.Second, gap, call) }
+
+// rushAfter is rush with the given time before it counts.
+func rushAfter(warmup, gap time.Duration, call func(i int) error) *tally {
 	var result tally
 	var callers sync.WaitGroup
-	from := time.Now().Add(2 * time.Second)
+	from := time.Now().Add(warmup)
 	to := from.Add(10 * time.Second)
 	for i := 0; time.Now().Before(to); i++ {
 		callers.Go(func() {
