@@ -101,6 +101,62 @@ func TestAllIsNotStarvedByCallersOfSingleLocks(t *testing.T) {
 	})
 }
 
+// Each lock always has a queue that takes longer than the usual timeout for a further lock.
+func TestAllGetsBusyLocksAsNestedCallsDo(t *testing.T) {
+	for _, c := range []struct {
+		names, workers int
+		hold, within   time.Duration
+	}{
+		{2, 2, 3 * time.Second, 5 * time.Minute},
+		{2, 8, 500 * time.Millisecond, 5 * time.Minute},
+		{3, 2, 3 * time.Second, 10 * time.Minute},
+		{2, 3, 30 * time.Second, 2 * time.Hour},
+	} {
+		t.Run(fmt.Sprint(c.names, " names with ", c.workers, " workers of ", c.hold), func(t *testing.T) {
+			inWorld(t, func(t *world) {
+				clients := t.replicas(3, time.Millisecond)
+				var busy []doer
+				var all []pawl.Locker
+				for name := range c.names {
+					all = append(all, clients[0].Mutex(fmt.Sprint(name)))
+					for i := range c.workers {
+						busy = append(busy, clients[i%len(clients)].Mutex(fmt.Sprint(name)))
+					}
+				}
+				defer keepBusy(c.hold, busy...)()
+				time.Sleep(10 * time.Second)
+				ctx, cancel := context.WithTimeout(t.Context(), c.within)
+				defer cancel()
+				start := time.Now()
+				want(t, "All", pawl.All(all...).Do(ctx, nothing), nil)
+				t.Logf("it took %v", time.Since(start))
+			})
+		})
+	}
+}
+
+// One long wait for a lock must not make a deadlock last as long.
+func TestAllEndsADeadlockSoonAfterALongWait(t *testing.T) {
+	inWorld(t, func(t *world) {
+		clients := t.replicas(2, time.Millisecond)
+		c, other := clients[0], clients[1]
+		b := t.must(other.Mutex("b"))
+		done := make(chan error, 1)
+		go func() { done <- pawl.All(c.Mutex("a"), c.Mutex("b")).Do(t.Context(), nothing) }()
+		time.Sleep(10 * time.Minute)
+		a := t.must(other.Mutex("a"))
+		b.Unlock()
+		time.Sleep(time.Second) // All gets b, finds a held, and starts again.
+		b = t.must(other.Mutex("b"))
+		a.Unlock()
+		time.Sleep(100 * time.Millisecond) // It holds a, and waits for b.
+		err := other.With(pawl.Options{Wait: 30 * time.Second}).Mutex("a").Do(t.Context(), nothing)
+		want(t, "the call against the lock order", err, nil)
+		b.Unlock()
+		want(t, "All", <-done, nil)
+	})
+}
+
 // Each lock always has a queue that takes longer than the lease lasts, and than All waits for a further lock.
 func TestAllReturnsIfItsLeasesEndInRoundsThatTimeOut(t *testing.T) {
 	inWorld(t, func(t *world) {
