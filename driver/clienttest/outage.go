@@ -82,7 +82,11 @@ func (c *run) outage() {
 		}
 	}
 
-	c.mustEnd("Close", c.start(1, func(int) { n.Close() }), closeLimit)
+	var closeErr error
+	c.mustEnd("Close", c.start(1, func(int) { closeErr = n.Close() }), closeLimit)
+	if closeErr != nil && strings.Contains(closeErr.Error(), "the driver is still closing") {
+		c.failf("Close: %v", closeErr)
+	}
 	c.mustEnd("a Lock that waited during Close", waiter, 0)
 }
 

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/pawl-lock/pawl"
+	"github.com/pawl-lock/pawl/driver"
 	"github.com/pawl-lock/pawl/memlock"
 )
 
@@ -200,6 +201,27 @@ func TestCloseAfterMaxHold(t *testing.T) {
 			})
 		})
 	}
+}
+
+// stuckDriver is a driver whose Close waits for a channel.
+type stuckDriver struct {
+	driver.Driver
+	resume chan struct{}
+}
+
+func (d stuckDriver) Close() error {
+	<-d.resume
+	return d.Driver.Close()
+}
+
+func TestCloseReturnsIfTheDriverDoesNotClose(t *testing.T) {
+	inWorld(t, func(t *world) {
+		d := stuckDriver{t.store.Share(), make(chan struct{})}
+		defer close(d.resume)
+		start := time.Now()
+		wantIs(t, pawl.New(d).Close(), context.DeadlineExceeded)
+		want(t, "the time of Close", time.Since(start), 10*time.Second)
+	})
 }
 
 func TestCloseReturnsIfTheBackendDoesNotRespond(t *testing.T) {
