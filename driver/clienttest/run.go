@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"runtime"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -31,6 +32,7 @@ type run struct {
 
 	mu    sync.Mutex
 	nodes []*node
+	ended bool // the test may have returned, so a report would panic
 }
 
 // node is one client with a driver of its own: another process.
@@ -85,18 +87,39 @@ func (c *run) cleanUp() {
 		wg.Go(func() { n.Client.Close() })
 	}
 	wg.Wait()
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.ended = true
 }
 
 // failf ends the case and prints the guarantee that was violated.
 func (c *run) failf(format string, args ...any) {
 	c.tb.Helper()
-	c.tb.Fatalf("%s", c.message(format, args...))
+	c.whileRunning(func() {
+		c.tb.Helper()
+		c.tb.Fatalf("%s", c.message(format, args...))
+	})
+	runtime.Goexit()
 }
 
 // errorf is failf for goroutines of a case: it does not end the case.
 func (c *run) errorf(format string, args ...any) {
 	c.tb.Helper()
-	c.tb.Errorf("%s", c.message(format, args...))
+	c.whileRunning(func() {
+		c.tb.Helper()
+		c.tb.Errorf("%s", c.message(format, args...))
+	})
+}
+
+// whileRunning calls report unless the case has ended. A case that fails cannot wait for its goroutines, since they may
+// be stuck in the driver under test.
+func (c *run) whileRunning(report func()) {
+	c.tb.Helper()
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if !c.ended {
+		report()
+	}
 }
 
 func (c *run) message(format string, args ...any) string {
