@@ -188,6 +188,9 @@ func (c *run) keepsServing(call func(n *node, caller int, r rush) error) {
 		roundTrip := 20 * time.Millisecond << c.doublings
 		r := rush{roundTrip, 25 * roundTrip}
 		n := c.connected(c.distantNode(roundTrip, func(testkit.Call) {}))
+		if c.doublings > 0 { // The default slice is ten round trips too, but its upper limit is not doubled.
+			n.Client = n.With(pawl.Options{Slice: 10 * roundTrip})
+		}
 		var served, failed atomic.Int64
 		var lastFailure atomic.Pointer[error]
 		var wg sync.WaitGroup
