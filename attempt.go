@@ -215,6 +215,9 @@ func (w *waiter) requestDeadline() driver.Instant {
 // whose callers leave faster than the backend responds would never see a response. So such a request is sent by a
 // goroutine of its own. If its caller leaves, the waiter is abandoned: it stays in the queue until the response comes,
 // and its grant, its position or its final error passes to the others.
+//
+// Strictly ordered waiters pass nothing on. But they too need a response, to tell a busy lock from a failed backend. See
+// needsProbe.
 
 // abandonedTimeout is how long a request may outlast its caller. The others wait for it, and its connection may be dead.
 const abandonedTimeout = time.Second
@@ -262,14 +265,24 @@ func (c *core) attemptForQueue(ctx context.Context, w *waiter) (waiterState, err
 	return finished, err
 }
 
-// abandon marks w as abandoned and returns the error for its caller. It returns nil if nobody else waits any more.
+// needsProbe reports whether the request of w, a strictly ordered waiter whose caller leaves, should run to its end. It
+// then costs an overloaded backend a cleanup too, so only one does at a time, and only if there is no recent response.
+func (q *localQueue) needsProbe(w *waiter, now driver.Instant) bool {
+	return !q.probing && now.Sub(q.busy.last()) > now.Sub(w.since)/8
+}
+
+// abandon marks w as abandoned and returns the error for its caller. It returns nil if nobody needs the response.
 func (c *core) abandon(ctx context.Context, w *waiter) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.closed || !w.q.hasOtherLock(w) {
+	if c.closed || !w.q.needsResponseTo(w) {
+		return nil
+	}
+	if w.ordered && !w.q.needsProbe(w, driver.Now()) {
 		return nil
 	}
 	w.abandoned = true
+	w.q.probing = w.ordered
 	w.signalIfOutOfTime(ctx)
 	return c.waitErrorLocked(ctx, w)
 }

@@ -28,6 +28,7 @@ type localQueue struct {
 	permits   int           // held or requested
 	limit     int           // of a semaphore, as the backend last reported it; 0: unknown
 	holds     int32
+	probing   bool // a waiter of ordered is abandoned
 
 	order  overloadOrder
 	window requestWindow
@@ -95,6 +96,9 @@ func (q *localQueue) push(w *waiter) {
 func (q *localQueue) unlink(w *waiter) {
 	q.order.onUnlink(w)
 	q.listOf(w).remove(w)
+	if w.abandoned {
+		q.probing = false
+	}
 	if q.locks.head == nil {
 		q.order.onEmpty()
 	}
@@ -319,7 +323,7 @@ func (c *core) startRequestLocked(w *waiter) {
 	}
 	w.notified = false
 	w.refusal.markStale()
-	w.servesQueue = !w.try && !w.ordered && q.hasOtherLock(w)
+	w.servesQueue = q.needsResponseTo(w)
 	w.span = q.span(w)
 	// Check before sending: the cleanup may finish while the request is in flight.
 	w.behindCleanup = w.try && c.cleanups.pendingBefore(w.t.name, w.since)
@@ -327,10 +331,16 @@ func (c *core) startRequestLocked(w *waiter) {
 	w.round = q.window.round
 }
 
-// hasOtherLock reports whether q.locks has another waiter than w.
-func (q *localQueue) hasOtherLock(w *waiter) bool {
-	return q.locks.head != nil && (q.locks.head != w || w.next != nil)
+// needsResponseTo reports whether the response to w's request is of use to other Lock calls.
+func (q *localQueue) needsResponseTo(w *waiter) bool {
+	if w.ordered {
+		return !w.refusal.exists() && q.ordered.hasOther(w)
+	}
+	return !w.try && q.hasOtherLock(w)
 }
+
+// hasOtherLock reports whether q.locks has another waiter than w.
+func (q *localQueue) hasOtherLock(w *waiter) bool { return q.locks.hasOther(w) }
 
 // span returns how many fencing tokens w reserves: more than one only if a hand-off may follow.
 func (q *localQueue) span(w *waiter) int {

@@ -64,7 +64,7 @@ type waiter struct {
 	sent          driver.Instant // when it last sent a request
 	span          int            // how many fencing tokens to reserve
 	keepsPosition bool           // if the lock is held, its request stays in the backend's queue
-	servesQueue   bool           // other Lock calls wait for the response to its request
+	servesQueue   bool           // other Lock calls need the response to its request
 	behindCleanup bool           // a cleanup of its name, older than itself, was pending when it sent the request
 	delay         time.Duration  // how long to sleep; 0: until it is woken
 	retries       retryState
@@ -141,6 +141,9 @@ func (w *waiter) firstQueued() *waiter {
 	}
 	return w
 }
+
+// hasOther reports whether l has another waiter than w.
+func (l *waitList) hasOther(w *waiter) bool { return l.head != nil && (l.head != w || w.next != nil) }
 
 func (l *waitList) push(w *waiter) {
 	w.prev = l.tail

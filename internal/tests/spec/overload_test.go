@@ -201,6 +201,39 @@ func TestSharedLockKeepsServingOverASerialBackend(t *testing.T) {
 	}
 }
 
+// Each fair waiter sends its own request. A serial backend then begins each one just before its caller leaves.
+func TestOverloadedFairLockIsHeldWhileTheBackendResponds(t *testing.T) {
+	for name, latency := range map[string]time.Duration{"it responds": roundTrip, "it is silent": time.Hour} {
+		t.Run(name, func(t *testing.T) {
+			inWorld(t, func(t *world) {
+				busy := make(chan struct{}, 1)
+				c := pawl.New(testkit.WithFault(t.store.Share(), func(ctx context.Context, call testkit.Call) error {
+					if call.Method == "Enter" {
+						return call.Send(ctx)
+					}
+					select {
+					case busy <- struct{}{}:
+					case <-ctx.Done():
+						return errCertain
+					}
+					defer func() { <-busy }()
+					if sleepFor(latency)(ctx) != nil {
+						return errCertain
+					}
+					return call.Send(ctx)
+				}))
+				defer c.Close()
+				got := rush(5*time.Millisecond, func(int) error { return withDeadline(finishWork)(c.FairMutex("x")) })
+				if latency == roundTrip {
+					t.wantServed(got, 0)
+				} else {
+					want(t, "ErrHeld", got.held, 0)
+				}
+			})
+		})
+	}
+}
+
 // Every caller gets the lock before its deadline, but too late for its work, so no wait times out.
 func TestOverloadThatOnlyCutsWorkShort(t *testing.T) {
 	inWorld(t, func(t *world) {
