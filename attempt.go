@@ -208,6 +208,9 @@ func (w *waiter) requestDeadline() driver.Instant {
 	if w.try {
 		return 0
 	}
+	if w.urgency.yielded { // It must not become a short wait, for which some backends judge expiry by their clock.
+		return w.sent.Add(w.timeout())
+	}
 	return cmp.Or(w.urgency.deadline, w.sent.Add(forever))
 }
 

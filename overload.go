@@ -28,6 +28,7 @@ type urgency struct {
 	waitOnly bool           // the deadline is that of Options.Wait, so it does not cover the caller's work
 
 	yieldAt driver.Instant // when it yields its position in the backend's queue; 0: never
+	yielded bool           // it has done so
 	passed  bool           // it was passed over
 	index   int            // in overload.passed
 }
@@ -62,6 +63,7 @@ func (u *urgency) onNewPosition() {
 	}
 }
 
+func (u *urgency) markYielded()   { u.yielded = true }
 func (u *urgency) markPassed()    { u.passed = true }
 func (u *urgency) setIndex(i int) { u.index = i }
 
@@ -145,15 +147,6 @@ func (q *localQueue) replacement(w *waiter, h *hold) *waiter {
 		return nil
 	}
 	return next
-}
-
-// demoteLocked makes w, the contender, wait behind another one. It has passed on its grant or its position.
-func (c *core) demoteLocked(w *waiter) {
-	c.setStateLocked(w, queued)
-	w.q.contender = nil
-	w.keepsPosition = false
-	w.refusal.forget()
-	w.delay = 0
 }
 
 // onPush is called after the Lock call w has joined the queue.
@@ -240,14 +233,14 @@ func (o *overloadOrder) watch(w *waiter, l *Lease) {
 	}
 }
 
-// onLeaseEndLocked learns from l, if it is the watched lease of q.
-func (c *core) onLeaseEndLocked(q *localQueue, l *Lease, now driver.Instant) {
+// onLeaseEnd learns from l, if it is the watched lease of q.
+func (q *localQueue) onLeaseEnd(l *Lease, rs reserves, now driver.Instant) {
 	watched := q.order.watched
 	if watched == nil || watched.lease != l {
 		return
 	}
 	q.order.watched = nil
-	c.reserves.observe(q.key, watched, now)
+	rs.observe(q.key, watched, now)
 	if watched.cameTooLate(now) {
 		q.order.signal(&q.locks, watched.since, watched.deadline, now)
 	}

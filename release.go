@@ -111,7 +111,7 @@ func (e *leaseEnd) leaveAndUnlock() error {
 	l, h, c, now := e.l, e.l.h, e.l.h.client.core, e.now
 	l.leaveHoldLocked()
 	if q := h.q; q != nil {
-		c.onLeaseEndLocked(q, l, now)
+		q.onLeaseEnd(l, c.reserves, now)
 	}
 	loss := h.loss
 	if loss != nil {

@@ -274,3 +274,39 @@ func (c *core) dropVacatedLocked(q *localQueue) {
 		c.cleanUpLocked(h)
 	}
 }
+
+// mustYield reports whether w, which is sleeping, has a position that it can no longer use. After a notification the
+// lock may be waiting for w already.
+func (w *waiter) mustYield() bool {
+	return w.urgency.inReserve() && w.pending != nil && !w.notified && w.q.outage == nil
+}
+
+// yieldLocked passes the position of w, the contender, to a local waiter that has enough time. If there is none, w goes
+// to the end of the backend's queue, where it still gets a lock that nobody else wants.
+func (c *core) yieldLocked(w *waiter) {
+	q, now := w.q, driver.Now()
+	w.urgency.markYielded()
+	q.order.signal(&q.locks, w.since, w.urgency.deadline, now)
+	next := q.nextLock(now)
+	if next == nil || next.urgency.inReserve() || !w.pending.suits(next.t) {
+		c.reserves.onLostPosition(w, now)
+		c.cleanUpLocked(w.detachPendingLocked())
+		c.startRequestLocked(w)
+		return
+	}
+	q.vacate(w)
+	w.detachPendingLocked()
+	c.demoteLocked(w)
+	c.inheritLocked(next)
+	next.wake()
+	c.dispatchLocked(q)
+}
+
+// demoteLocked makes w, the contender, wait behind another one. It has passed on its grant or its position.
+func (c *core) demoteLocked(w *waiter) {
+	c.setStateLocked(w, queued)
+	w.q.contender = nil
+	w.keepsPosition = false
+	w.refusal.forget()
+	w.delay = 0
+}

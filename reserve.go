@@ -11,7 +11,8 @@ import (
 //
 // Among many processes, each has about one waiter, so no local queue can pass over anybody. The backend serves the
 // oldest waiter, whose deadline then cuts its work short. A client that has seen this happen keeps a reserve for the
-// name: the time that a caller needs for its work. A contender that has less time left yields its position.
+// name: the time that a caller needs for its work. A contender that has less time left yields its position: see
+// yieldLocked.
 //
 // A client cannot tell an overload from a long queue that serves everybody in time. So each lost position shrinks the
 // reserve, until the client's callers are served again.
@@ -115,30 +116,4 @@ func (rs reserves) onLostPosition(w *waiter, now driver.Instant) {
 		r.shrink()
 		r.extend(w.timeout(), now)
 	}
-}
-
-// mustYield reports whether w, which is sleeping, has a position that it can no longer use. After a notification the
-// lock may be waiting for w already.
-func (w *waiter) mustYield() bool {
-	return w.urgency.inReserve() && w.pending != nil && !w.notified && w.q.outage == nil
-}
-
-// yieldLocked passes the position of w, the contender, to a local waiter that has enough time. If there is none, w goes
-// to the end of the backend's queue, where it still gets a lock that nobody else wants.
-func (c *core) yieldLocked(w *waiter) {
-	q, now := w.q, driver.Now()
-	q.order.signal(&q.locks, w.since, w.urgency.deadline, now)
-	next := q.nextLock(now)
-	if next == nil || next.urgency.inReserve() || !w.pending.suits(next.t) {
-		c.reserves.onLostPosition(w, now)
-		c.cleanUpLocked(w.detachPendingLocked())
-		c.startRequestLocked(w)
-		return
-	}
-	q.vacate(w)
-	w.detachPendingLocked()
-	c.demoteLocked(w)
-	c.inheritLocked(next)
-	next.wake()
-	c.dispatchLocked(q)
 }
