@@ -5,6 +5,7 @@ import (
 	"errors"
 	"flag"
 	"fmt"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -177,4 +178,11 @@ func acquire(t testing.TB, d *redislock.Driver, name string) driver.Request {
 		t.Fatal(err)
 	}
 	return r
+}
+
+// statistic returns a counter of INFO stats.
+func statistic(s *redistest.Server, name string) (n int) {
+	_, rest, _ := strings.Cut(s.Do("INFO", "stats"), name+":")
+	fmt.Sscan(rest, &n)
+	return n
 }

@@ -88,11 +88,13 @@ func (d *Driver) Inspect(ctx context.Context, name string) (driver.Record, error
 // List scans the whole database. It yields every string key that begins with the prefix, since each of them is a lock
 // to this layout: give locks a Prefix of their own.
 func (d *Driver) List(ctx context.Context, prefix string) iter.Seq2[driver.Record, error] {
-	return d.s.List(ctx, d, func(key string) string {
-		name := strings.TrimPrefix(key, d.layout.prefix)
-		if d.layout.Check(driver.Hold{Kind: driver.Exclusive, Name: name}) == nil {
-			return name
+	return d.s.List(ctx, d, func(keys []string) (names []string) {
+		for _, key := range keys {
+			name := strings.TrimPrefix(key, d.layout.prefix)
+			if d.layout.Check(driver.Hold{Kind: driver.Exclusive, Name: name}) == nil {
+				names = append(names, name)
+			}
 		}
-		return ""
+		return names
 	}, d.layout.prefix+prefix)
 }

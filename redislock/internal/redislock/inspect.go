@@ -93,21 +93,34 @@ func serverTime(us int64) time.Time {
 	return time.Time{}
 }
 
+// resultField is in the lock of a Once that is done: see lua/lib/result.lua.
+const resultField = "done"
+
 // List scans the whole database, and inspects some names at once. In Redisson's layout it yields what Inspect takes for
 // a lock: a hash of an application whose fields look like owners is shown too.
 func (d *Driver) List(ctx context.Context, prefix string) iter.Seq2[driver.Record, error] {
 	own := strings.TrimSuffix(d.layout.name(driver.Leader, prefix).own, "}")
 	prefixes := []string{own}
-	if d.layout.redisson {
-		prefixes = append(prefixes, d.layout.opts.Prefix+prefix)
+	switch shared := d.layout.opts.Prefix + prefix; {
+	case !d.layout.redisson:
+	case strings.HasPrefix(own, shared): // One scan finds both.
+		prefixes = []string{shared}
+	default:
+		prefixes = append(prefixes, shared)
 	}
-	return d.s.List(ctx, d, func(key string) string {
-		if rest, ok := strings.CutPrefix(key, own); ok && strings.HasSuffix(rest, "}") {
-			return prefix + strings.TrimSuffix(rest, "}")
-		} else if d.layout.redisson && !derived(key) {
-			return strings.TrimPrefix(key, d.layout.opts.Prefix)
+	return d.s.List(ctx, d, func(keys []string) (names []string) {
+		var locks []string
+		for _, key := range keys {
+			if rest, ok := strings.CutPrefix(key, own); ok && strings.HasSuffix(rest, "}") {
+				locks = append(locks, key)
+			} else if d.layout.redisson && !derived(key) {
+				names = append(names, strings.TrimPrefix(key, d.layout.opts.Prefix))
+			}
 		}
-		return ""
+		for _, key := range d.s.WithoutField(ctx, locks, resultField) { // Results can far outnumber the holds.
+			names = append(names, prefix+strings.TrimSuffix(key[len(own):], "}"))
+		}
+		return names
 	}, prefixes...)
 }
 

@@ -6,9 +6,11 @@ import (
 	"iter"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/pawl-lock/pawl/driver"
 	"github.com/pawl-lock/pawl/internal/drivers/driverkit"
+	"github.com/pawl-lock/pawl/redislock/internal/wire"
 )
 
 // This file lists keys and locks, with SCAN on every primary.
@@ -43,42 +45,68 @@ func (s *Server) Scan(ctx context.Context, prefix, keyType string, f func(keys [
 	return nil
 }
 
-// List is driver.Inspector's. It scans all nodes for keys with these prefixes, and inspects some names at once. nameOf
-// returns the lock that a key may be, or "".
-func (s *Server) List(ctx context.Context, d driver.Inspector, nameOf func(key string) string,
+// List is driver.Inspector's. It scans all nodes for keys with these prefixes, and inspects some names at once. namesOf
+// returns the locks that a batch of keys from one node may be.
+func (s *Server) List(ctx context.Context, d driver.Inspector, namesOf func(keys []string) []string,
 	prefixes ...string) iter.Seq2[driver.Record, error] {
-	return driverkit.List(func() ([]string, error) { return s.scan(ctx, nameOf, prefixes) },
+	return driverkit.List(func() ([]string, error) { return s.scanNames(ctx, namesOf, prefixes) },
 		func(name string) (driver.Record, error) { return d.Inspect(ctx, name) })
 }
 
-func (s *Server) scan(ctx context.Context, nameOf func(string) string, prefixes []string) (names []string, err error) {
-	nodes, err := s.primaries(ctx)
-	if err != nil {
-		return nil, err
-	}
+func (s *Server) scanNames(ctx context.Context, namesOf func([]string) []string, prefixes []string) ([]string, error) {
 	if !s.Cluster { // a replica would respond to SCAN; a user who is denied this key may still scan
 		if _, err := s.Read(ctx, "EXISTS", s.probeKey()); err != nil && !isFinal(err) {
 			return nil, err
 		}
 	}
-	for _, do := range nodes {
-		for _, prefix := range prefixes {
-			for cursor := ""; cursor != "0"; {
-				r, err := do("SCAN", cmp.Or(cursor, "0"), "MATCH", globs.Replace(prefix)+"*", "COUNT", "1000")
-				if err != nil {
-					return nil, err
-				}
-				for key := range r.At(1).All {
-					if name := nameOf(key.String()); name != "" && len(name) <= driver.MaxName {
-						names = append(names, name)
-					}
-				}
-				cursor = cmp.Or(r.At(0).String(), "0")
-			}
+	var names []string
+	for _, prefix := range prefixes {
+		err := s.Scan(ctx, prefix, "", func(keys []string) error {
+			names = append(names, namesOf(keys)...)
+			return nil
+		})
+		if err != nil {
+			return nil, err
 		}
 	}
+	names = slices.DeleteFunc(names, func(name string) bool { return name == "" || len(name) > driver.MaxName })
 	slices.Sort(names)
 	return slices.Compact(names), nil // a scan may show a key twice
+}
+
+// WithoutField returns the keys, except for the hashes that have this field. A key that cannot be read is returned too.
+// The keys should be on one node. It sends them in one pipeline, since a script cannot span the slots of a cluster.
+func (s *Server) WithoutField(ctx context.Context, keys []string, field string) []string {
+	if len(keys) == 0 {
+		return nil
+	}
+	cmds := make([]wire.Command, len(keys))
+	for i, key := range keys {
+		cmds[i] = wire.Command{Name: "HEXISTS", Keys: []string{key}, Args: []string{field}}
+	}
+	limit := timeLimit{deadline: time.Now().Add(maxTimeout)}
+	sendTo := func(addr string) []wire.Result {
+		return s.call(ctx, route{key: keys[0]}, limit, func(ctx context.Context) []wire.Result {
+			return s.client.Pipeline(ctx, addr, cmds)
+		})
+	}
+	results := sendTo("")
+	var to redirect
+	refusal, _ := results[0].Err.(wire.Refusal)
+	redirected := to.follow(refusal)
+	if redirected && !to.asking { // With ASK, the other slots have not moved.
+		results = sendTo(to.addr)
+	}
+	if len(results) < len(keys) {
+		return keys
+	}
+	var rest []string
+	for i, result := range results {
+		if result.Err != nil || result.Int() != 1 {
+			rest = append(rest, keys[i])
+		}
+	}
+	return rest
 }
 
 // globs quotes what SCAN's patterns give a meaning to.
