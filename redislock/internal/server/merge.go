@@ -1,6 +1,7 @@
 package server
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"runtime"
@@ -21,8 +22,7 @@ import (
 const maxMerged = 64
 
 // merger is the shortcut Merging. It combines requests that would have to wait anyway. Up to wire.MaxInFlight scripts
-// are in flight. Further requests collect in batches, and each response makes room for the oldest batch. There is no
-// timer.
+// are in flight. Further requests collect in batches, and each response makes room for one batch. There is no timer.
 type merger struct {
 	mu       sync.Mutex
 	inFlight int
@@ -173,14 +173,15 @@ func (s *Server) sendAlone(ctx context.Context, r *Request, deadline time.Time) 
 	return s.sendOne(ctx, r, deadline)
 }
 
-// next is called when a request or a batch has finished. It returns the oldest batch, which the caller must send and
-// which counts as in flight instead, or nil if none waits.
+// next is called when a request or a batch has finished. It returns the oldest batch of the highest priority, which
+// the caller must send and which counts as in flight instead, or nil if none waits.
 func (m *merger) next() *batch {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	for len(m.waiting) > 0 {
-		b := m.waiting[0]
-		m.waiting = slices.Delete(m.waiting, 0, 1)
+		b := slices.MaxFunc(m.waiting, byPriority) // the first of equals
+		i := slices.Index(m.waiting, b)
+		m.waiting = slices.Delete(m.waiting, i, i+1)
 		b.sealLocked()
 		if len(b.members) > 0 {
 			return b
@@ -189,6 +190,8 @@ func (m *merger) next() *batch {
 	m.inFlight--
 	return nil
 }
+
+func byPriority(a, b *batch) int { return cmp.Compare(a.members[0].Priority, b.members[0].Priority) }
 
 // run sends b, which is sealed, and then other batches for as long as any wait.
 func (b *batch) run() {

@@ -54,6 +54,22 @@ func TestBatches(t *testing.T) {
 	})
 }
 
+func TestBatchOfReleasesGoesFirst(t *testing.T) {
+	s := &Server{}
+	s.topology.found.Store(&findings{mode: single, at: driver.Now()})
+	s.merger.inFlight = wire.MaxInFlight
+	for i, p := range []Priority{Ordinary, Finishing, Ordinary, Finishing} {
+		s.enqueue(&Request{Script: &Script{perRequest: 1}, Args: []string{strconv.Itoa(i)}, Priority: p}, time.Time{})
+	}
+	var order string
+	for b := s.merger.next(); b != nil; b = s.merger.next() {
+		order += b.members[0].Args[0]
+	}
+	if order != "1302" {
+		t.Errorf("the batches were sent in the order %s, want 1302", order)
+	}
+}
+
 // probedClient is an echoClient that a probe finds to be a single server.
 type probedClient struct{ echoClient }
 
