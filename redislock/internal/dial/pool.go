@@ -67,7 +67,11 @@ func (c *client) evictReplica(ctx context.Context, err error) {
 }
 
 func (c *client) Purge(ctx context.Context, probe wire.Command, stuck bool) {
-	n := int(c.peak.Swap(0))
+	busy := c.inUse.Load()
+	n := int(c.peak.Swap(busy))
+	if !c.Cluster() { // A probe for a busy connection would open another. In a cluster it may be that of another node.
+		n = max(n-int(busy), 0)
+	}
 	if stuck {
 		c.avoidSharedUntil.Store(int64(driver.Now().Add(avoidSharedFor)))
 	}

@@ -54,13 +54,17 @@ func (s *Server) invoke(ctx context.Context, c *call) callResult {
 	if c.shared {
 		defer s.shared.leave()
 	}
-	if c.f != nil {
-		return callResult{all: c.f(ctx)}
-	}
 	began := time.Now()
+	if c.f != nil {
+		all := c.f(ctx)
+		if len(all) > 0 && all[0].Err == nil {
+			s.latency.observeResponse(time.Since(began))
+		}
+		return callResult{all: all}
+	}
 	result := s.client.Do(ctx, c.cmd)
 	if result.Err == nil {
-		s.observeRTT(time.Since(began))
+		s.latency.observeRTT(time.Since(began))
 	}
 	return callResult{one: result}
 }

@@ -31,10 +31,9 @@ import (
 // after the hold was released. Package holds then bars the ID, so that such a copy acquires nothing.
 
 const (
-	maxTimeout   = 5 * time.Second        // of all attempts of a request together
-	firstTimeout = 500 * time.Millisecond // of the first attempt; it doubles with each one that times out
-	maxAttempts  = 8                      // a library has several connections, and all may be dead
-	maxReadOnly  = 3                      // attempts that a replica may refuse
+	maxTimeout  = 5 * time.Second // of all attempts of a request together
+	maxAttempts = 8               // a library has several connections, and all may be dead
+	maxReadOnly = 3               // attempts that a replica may refuse
 
 	// While a cluster moves a slot.
 	minMovedBackoff, maxMovedBackoff = 5 * time.Millisecond, 100 * time.Millisecond
@@ -90,7 +89,7 @@ type exchange struct {
 
 // send sends r until it has a response, a retry is of no use, or the deadline has passed.
 func (s *Server) send(ctx context.Context, r *Request, deadline time.Time) (Response, error) {
-	x := exchange{Request: *r, id: s.newRequestID(), deadline: deadline, timeout: s.attemptTimeout(), eval: r.eval}
+	x := exchange{Request: *r, id: s.newRequestID(), deadline: deadline, timeout: s.latency.timeout(r.Priority), eval: r.eval}
 	if r.Replicate && s.opts.Replicas > 0 {
 		x.wait = waitTimeout(ctx, r.Timeout)
 	}
@@ -120,9 +119,6 @@ func (s *Server) send(ctx context.Context, r *Request, deadline time.Time) (Resp
 	}
 	return response, err
 }
-
-// attemptTimeout returns the timeout of a request's first attempt.
-func (s *Server) attemptTimeout() time.Duration { return max(firstTimeout, 4*s.RTT()) }
 
 func (s *Server) newRequestID() string {
 	id := append(make([]byte, 0, 32), s.id...)
@@ -165,7 +161,8 @@ func (s *Server) retry(ctx context.Context, x *exchange) (wire.Reply, error) {
 		}
 
 		if isTimeout(err) {
-			x.timeout *= 2
+			s.latency.observeTimeout()
+			x.timeout = max(2*x.timeout, s.latency.timeout(x.Priority)) // A new connection takes several round trips.
 		}
 		var again bool
 		switch {

@@ -378,7 +378,8 @@ func (n *subscriber) verify(ctx context.Context) error {
 		}
 		if due {
 			name, subscribed := n.clientChannel()
-			ping := Request{Timeout: time.Second, Script: pingScript, Keys: []string{n.s.probeKey()}, Args: []string{name}}
+			timeout := max(time.Second, n.s.latency.timeout(Ordinary)) // Each one that times out causes another.
+			ping := Request{Timeout: timeout, Script: pingScript, Keys: []string{n.s.probeKey()}, Args: []string{name}}
 			switch reply, err := n.s.Do(ctx, ping); {
 			case err != nil:
 			case reply.String() != "":

@@ -255,7 +255,7 @@ func (s *Server) probeOnce(key string, deadline time.Time, timeouts int) (*findi
 	if s.Cluster {
 		return f, nil
 	}
-	shards := exchange{deadline: deadline, timeout: s.attemptTimeout() << timeouts}
+	shards := exchange{deadline: deadline, timeout: s.latency.timeout(r.Priority) << timeouts}
 	f.mode, err = s.probeShards(info, shards.nextLimit())
 	return f, err
 }
