@@ -235,6 +235,8 @@ func classify(err error) error {
 	case err == context.DeadlineExceeded || errors.Is(err, redis.ErrPoolTimeout): // a slow read has another error
 		return wire.Unsent{Why: fmt.Errorf("the go-redis client got no connection in time; "+
 			"if the server is reachable, raise its PoolSize: %w", err)}
+	case errors.Is(err, redis.ErrPoolExhausted):
+		return wire.Unsent{Why: fmt.Errorf("the go-redis client has no free connection; raise its MaxActiveConns: %w", err)}
 	case errors.Is(err, redis.ErrClosed):
 		return wire.Unsent{Why: fmt.Errorf("the go-redis client was %w (%w): %w", driver.ErrClosed, err,
 			driver.ErrInvalid)}

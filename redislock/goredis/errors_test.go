@@ -106,6 +106,22 @@ func TestRequestWithoutAConnectionIsNotApplied(t *testing.T) {
 	})
 }
 
+// With MaxActiveConns, go-redis refuses a command at once instead of waiting for a connection.
+func TestRequestOverAnExhaustedPoolIsNotApplied(t *testing.T) {
+	t.Parallel()
+	c := single(t, redistest.Start(t), redis.Options{MaxActiveConns: 1})
+	d := connected(t, over(t, c, nil))
+	other := c.Conn()
+	defer other.Close()
+	if err := other.Ping(t.Context()).Err(); err != nil {
+		t.Fatal(err)
+	}
+	err := try(d, t.Context(), "orders")
+	if !errors.Is(err, driver.ErrNotDone) || !strings.Contains(err.Error(), "MaxActiveConns") {
+		t.Errorf("Try without a free connection: %v", err)
+	}
+}
+
 // A server that cannot be reached has applied nothing.
 func TestRequestToAnUnreachableServerIsNotApplied(t *testing.T) {
 	t.Parallel()
