@@ -35,6 +35,8 @@
 //   - A server that loses writes (a crash without appendfsync always, a failover to a replica that lags, FLUSHALL,
 //     eviction) may grant a name to two holders. Check the fencing token at the resource. maxmemory-policy must be
 //     noeviction.
+//   - After a manual SENTINEL FAILOVER, two primaries grant locks for some seconds. docs/redis.md has a safe procedure,
+//     and the options with which a client leaves a silent Sentinel.
 //   - A server clock that jumps ahead ends holds early. A failover to a server whose clock is behind may repeat tokens.
 //
 // # Shared with Redisson
