@@ -52,9 +52,9 @@ func TestLockAcrossStepsOnOtherLayouts(t *testing.T) {
 		quorum, "sqlite:locks.db"} {
 		s := onURL(t, url)
 		ticket := s.expect(0, "", "acquire", "--ttl", "10s", "-w", "60", "x")
-		s.expect(1, "held by", "run", "-n", "x", "--", "true")
+		s.expect(1, "held by", "run", "-n", "--ttl", "10s", "x", "--", "true")
 		s.expect(0, "", "release", ticket)
-		s.expect(0, "", "run", "-n", "x", "--", "true")
+		s.expect(0, "", "run", "-n", "--ttl", "10s", "x", "--", "true")
 	}
 }
 

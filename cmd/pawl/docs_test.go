@@ -199,10 +199,10 @@ func TestPagesRun(t *testing.T) {
 			if err != nil {
 				t.Errorf("%s: %v: %s\n%s", name, err, block, out)
 			}
-			if name != "docs/cli.md" {
+			if name != "docs/cli.md" || block != blocks(page, "sh")[0] {
 				continue
 			}
-			for _, want := range []string{"deploying with token ", "nightly\n", "two words\n$HOME\n*\n",
+			for _, want := range []string{"deploying with token ", "two words\n$HOME\n*\n",
 				"state:    free"} {
 				if !strings.Contains(string(out), want) {
 					t.Errorf("%s: the example printed %q, want %q in it", name, out, want)
@@ -307,7 +307,7 @@ func checkFlags(t *testing.T, name string, words []string, help map[string]strin
 func TestRunPage(t *testing.T) {
 	t.Parallel()
 	help, err := exec.Command("sh", "-ec",
-		"for c in run ls job top serve doctor unlock delete-result migrate seckill; do pawl $c --help; done").Output()
+		"for c in run acquire release ls job top serve doctor unlock delete-result migrate seckill; do pawl $c --help; done").Output()
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -9,6 +9,7 @@ require (
 	github.com/go-sql-driver/mysql v1.10.1
 	github.com/pawl-lock/pawl v0.0.0-20261230043455-dfe294c4702b
 	github.com/pawl-lock/pawl/admin v0.0.0-20261230043455-dfe294c4702b
+	github.com/pawl-lock/pawl/cronlock v0.0.0-20261230043455-dfe294c4702b
 	github.com/pawl-lock/pawl/etcdlock v0.0.0-20261230043455-dfe294c4702b
 	github.com/pawl-lock/pawl/s3lock v0.0.0-20261230043455-dfe294c4702b
 	github.com/pawl-lock/pawl/zklock v0.0.0-20261230043455-dfe294c4702b
@@ -50,6 +51,7 @@ require (
 	github.com/jackc/pgservicefile v0.0.0-20240606120523-5a60cdf6a761 // indirect
 	github.com/jackc/pgx/v5 v5.13.0
 	github.com/jackc/puddle/v2 v2.2.3 // indirect
+	github.com/robfig/cron/v3 v3.0.1 // indirect
 	github.com/russross/blackfriday/v2 v2.1.0 // indirect
 	go.etcd.io/etcd/api/v3 v3.7.3 // indirect
 	go.etcd.io/etcd/client/pkg/v3 v3.7.3 // indirect

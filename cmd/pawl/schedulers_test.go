@@ -7,14 +7,17 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
+
+	"go.yaml.in/yaml/v3"
 
 	"github.com/pawl-lock/pawl/internal/tests/testkit"
 	"github.com/pawl-lock/pawl/redislock/redistest"
 )
 
-// scheduledJob installs what the cron and systemd examples of docs/cli.md need, in a directory. It returns the examples
+// scheduledJob installs what the examples of docs/cli.md need, in a directory. It returns the examples
 // in the given language, with only the server's address and the installation directories replaced.
 func scheduledJob(t *testing.T, language string) (*sandbox, []string) {
 	t.Helper()
@@ -22,15 +25,15 @@ func scheduledJob(t *testing.T, language string) (*sandbox, []string) {
 	server := redistest.Start(t, "--requirepass", password)
 	s := &sandbox{t: t, dir: t.TempDir()}
 	s.script("password", password+"\n")
-	// The wrapper records how each pawl ended. The job runs until the other pawl has ended.
+	// The wrapper records how each pawl ended. The job runs until both have started.
 	pawl, err := exec.LookPath("pawl")
 	if err != nil {
 		t.Fatal(err)
 	}
 	for name, text := range map[string]string{
-		"pawl": `cd ` + s.dir + `; ` + pawl + ` "$@" >>output 2>&1; echo $? >>codes`,
+		"pawl": `cd ` + s.dir + `; echo >>calls; ` + pawl + ` "$@" >>output 2>&1; echo $? >>codes`,
 		"backup": `echo >>runs; i=0
-			while ! test -s codes && test $((i+=1)) -lt 1200; do sleep 0.05; done`,
+			while test $(wc -l <calls) -lt 2 && test $((i+=1)) -lt 1200; do sleep 0.05; done`,
 	} {
 		if err := os.WriteFile(s.path(name), []byte("#!/bin/sh\n"+text+"\n"), 0o700); err != nil {
 			t.Fatal(err)
@@ -121,9 +124,38 @@ func TestSystemdExample(t *testing.T) {
 	}
 	// %d is the directory in which systemd places the file of LoadCredential.
 	line := regexp.MustCompile(`(?m)^ExecStart=(.*)$`).FindStringSubmatch(units[0])[1]
-	argv := strings.Fields(strings.ReplaceAll(line, "%d", s.dir))
 	for range 2 {
-		s.background(argv[0], argv[1:]...)
+		s.background("sh", "-c", strings.ReplaceAll(line, "%d", s.dir)) // systemd reads these quotes as a shell does
+	}
+	s.wantOneRun()
+}
+
+func TestCronJobExample(t *testing.T) {
+	t.Parallel()
+	s, manifests := scheduledJob(t, "yaml")
+	var cronJob struct {
+		Spec struct {
+			Schedule    string
+			TimeZone    string `yaml:"timeZone"`
+			JobTemplate struct {
+				Spec struct {
+					Template struct {
+						Spec struct{ Containers []struct{ Command []string } }
+					}
+				}
+			} `yaml:"jobTemplate"`
+		}
+	}
+	if err := yaml.Unmarshal([]byte(manifests[0]), &cronJob); err != nil {
+		t.Fatal(err)
+	}
+	spec := cronJob.Spec
+	command := spec.JobTemplate.Spec.Template.Spec.Containers[0].Command
+	if want := "CRON_TZ=" + spec.TimeZone + " " + spec.Schedule; !slices.Contains(command, want) {
+		t.Errorf("%q lacks the CronJob's schedule, %q", command, want)
+	}
+	for _, zone := range []string{"UTC", "Asia/Tokyo"} {
+		s.background("env", append([]string{"TZ=" + zone, "PAWL_PASSWORD_FILE=" + s.path("password")}, command...)...)
 	}
 	s.wantOneRun()
 }

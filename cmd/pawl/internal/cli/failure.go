@@ -17,6 +17,7 @@ const (
 	exitOK          = 0
 	exitConflict    = 1
 	exitUsage       = 64
+	exitTickFailed  = 65
 	exitUnavailable = 69
 	exitInternal    = 70
 	exitLost        = 75

@@ -18,6 +18,9 @@ import (
 type runOptions struct {
 	request
 
+	schedule         string
+	plan             pawl.Plan // of schedule; nil: none
+	retries          int
 	command          string
 	killAfter        time.Duration
 	onLoss           onLoss
@@ -56,7 +59,7 @@ the lease expires. The lock is released when the whole group has ended.
 
 A pawl run inside COMMAND with the same backend and NAME joins the lock.`,
 		Example: `  pawl run backup -- pg_dump -f /var/backups/db.sql db
-  pawl run -q cron:invoices -- ./send-invoices           # skip it if it is running
+  pawl run --schedule '0 3 * * *' -w 2h --max-hold 1h backup -- ./backup.sh   # from cron
   pawl run -w 30 deploy -- make deploy                   # wait 30 s at most
   pawl run -c 'cd /srv && git pull && make' deploy       # through a shell`,
 		SuggestFor:            []string{"lock", "flock", "exec"},
@@ -65,6 +68,9 @@ A pawl run inside COMMAND with the same backend and NAME joins the lock.`,
 		Args:                  cobra.ArbitraryArgs,
 		RunE: func(c *cobra.Command, args []string) error {
 			if err := o.checkFlags(c); err != nil {
+				return err
+			}
+			if err := o.checkSchedule(c.Flags()); err != nil {
 				return err
 			}
 			o.killAfterSet = c.Flags().Changed("kill-after")
@@ -98,6 +104,8 @@ func (o *runOptions) addFlags(f *pflag.FlagSet) {
 	f.SetInterspersed(false)
 	o.request.addFlags(f)
 	f.BoolVarP(&o.skip, "skip", "q", false, "exit 0 silently if the lock is held; does not wait unless -w is given")
+	f.StringVar(&o.schedule, "schedule", "", "run each tick of the cron `EXPRESSION` once, among all machines that call this")
+	f.IntVar(&o.retries, "retries", 0, "with --schedule: later calls may try a failed tick again, `N` times in all")
 	f.StringVarP(&o.command, "command", "c", "", "run `STRING` with $SHELL or /bin/sh, instead of COMMAND")
 	o.ttl = pawl.DefaultTTL
 	f.VarP((*console.Duration)(&o.ttl), "ttl", "t",
@@ -128,12 +136,27 @@ func (o *runOptions) addFlags(f *pflag.FlagSet) {
 }
 
 const runNotes = `
+With --schedule:
+  cron, a systemd timer or a CronJob must start pawl at the times of EXPRESSION, which
+  is in this machine's time zone unless it begins with CRON_TZ=ZONE. A call up to 10 s
+  early belongs to the coming tick, and any other to the latest. If that tick
+    has succeeded or is paused      pawl exits with 0, and -v says why
+    is running elsewhere            pawl exits with 0, although that run may still fail;
+                                    -w awaits the outcome, and takes over if its node dies
+    is still running after -w, or
+    is blocked by an earlier run    pawl exits with 1 (-E)
+    has failed, or its outcome is
+    unknown                         pawl exits with 65
+  No process waits between ticks, so a retry (--retries) or a rerun (pawl job --rerun)
+  needs another call before the next tick.
+
 Exit codes:
   the command's own, or 128+n if signal n ended it; and:
   1    the lock is held (-E)                   75   the lock was lost (--lost-exit-code)
   64   usage error                             69   the backend cannot be reached
   70   internal error                          77   the backend denies access
   126  COMMAND cannot be executed              127  COMMAND was not found
+  65   the tick has not succeeded (--schedule)
   If COMMAND dies of a SIGHUP, SIGINT or SIGTERM that pawl forwarded, so does pawl.
   A line on standard error explains every code that is not the command's own.
 
@@ -143,6 +166,7 @@ Environment of the command:
   PAWL_MODE (exclusive, fair, write, read, permits)  PAWL_BACKEND_KIND (such as redis)
   PAWL_LOST_FD (a descriptor that reads end-of-file once the lock is lost)
   PAWL_JOIN (lets a nested pawl run of the same NAME join this lock)
+  PAWL_TICK (with --schedule: the tick in UTC, as in 2030-01-31T03:00:00Z)
 `
 
 func (o *runOptions) check() error {

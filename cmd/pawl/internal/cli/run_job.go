@@ -29,6 +29,7 @@ type job struct {
 	*runOptions
 	path string // of the command
 	argv []string
+	tick time.Time // with --schedule
 
 	fingerprint string // of the backend; see backend.Fingerprint
 	offers      string // the value of PAWL_JOIN for the command; empty: the inherited one
@@ -49,6 +50,9 @@ type status struct {
 	Token    int64  `json:"token,omitempty"`
 	WaitedMS int64  `json:"waited_ms"`
 	HeldMS   int64  `json:"held_ms"`
+
+	Tick      time.Time `json:"tick,omitzero"`
+	TickState string    `json:"tick_state,omitempty"` // why the command did not run: TickError.Reason
 }
 
 // result is what became of a job.
@@ -64,6 +68,7 @@ func (j *job) run() error {
 	res, err := j.attempt()
 	st, p := res.status, res.process
 	st.Name = j.name
+	st.Tick = j.tick.UTC()
 	var f *failure
 	if errors.As(err, &f) {
 		st.Exit, st.Reason = f.code, f.text
@@ -151,11 +156,23 @@ func (j *job) acquireAndRun(signals chan os.Signal, id string, begin driver.Inst
 	defer closeSoon(base)
 	policy := pawl.Options{TTL: j.ttl, MaxHold: j.maxHold, MinHold: j.minHold, Note: j.reason,
 		Holder: j.label(), Logger: j.g.log.clientLogger()}
+	if j.plan != nil {
+		return j.runTick(d, base.With(policy), signals, id, begin)
+	}
 	lease, err := j.await(base.With(policy), signals)
 	st := status{WaitedMS: driver.Now().Sub(begin).Milliseconds()}
 	if err != nil {
 		return result{status: st}, err
 	}
+	s := j.newSupervisor(d, lease, signals, id, begin)
+	return j.runCommand(st, s, func(failed bool, acquired driver.Instant) error {
+		return j.release(base, lease, failed, acquired)
+	})
+}
+
+// newSupervisor prepares to run the command under a lease of d. id and begin are those of acquireAndRun.
+func (j *job) newSupervisor(d driver.Driver, lease *pawl.Lease, signals chan os.Signal, id string,
+	begin driver.Instant) *supervisor {
 	j.g.log.detail("%q: acquired after %s, token %d, in %s", j.name, console.Short(driver.Now().Sub(begin)),
 		lease.Token(), j.target)
 	if j.target.kind == "zk" && j.minHold > lease.TTL() {
@@ -166,46 +183,42 @@ func (j *job) acquireAndRun(signals chan os.Signal, id string, begin driver.Inst
 	w := lossWatch{policy: j.onLoss.policy, grace: j.capped(), lead: leadOf(j.ttl)}
 	s := &supervisor{job: j, lease: lease, signals: signals, watch: w, offer: j.offer(id, j.mode(), lease.ID(), lease)}
 	if files, ok := d.(*filelock.Driver); ok {
+		var err error
 		s.lifeline, err = files.Lifeline()
 		if err != nil {
 			j.g.log.note("%q: if this pawl is killed, another may start before the command has ended: %v", j.name, err)
 		}
 	}
-	return j.runCommand(st, s, func(failed bool, acquired driver.Instant) error {
-		return j.release(base, lease, failed, acquired)
-	})
+	return s
 }
 
 // runCommand runs the command of s and releases its lock. st is the status so far.
 func (j *job) runCommand(st status, s *supervisor,
 	release func(failed bool, acquired driver.Instant) error) (result, error) {
-	acquired := driver.Now()
+	defer s.close()
+	s.execute()
+	failed := s.startErr != nil || s.p.Result().Code != 0
+	unlockErr := release(failed && s.lost == nil, s.acquired)
+	return j.conclude(st, s, unlockErr)
+}
+
+// conclude returns the result of s, whose lock has been released with unlockErr. st is the status so far.
+func (j *job) conclude(st status, s *supervisor, unlockErr error) (result, error) {
 	st.Acquired = true
 	st.Token = s.lease.Token()
-	if s.offer != nil {
-		defer s.offer.Close()
-	}
-	signal.Notify(s.signals, process.Forwarded()...)
-	err := s.start(j.environment(s))
-	if err == nil {
-		defer s.p.Close()
-		s.supervise()
-		r := s.p.Result()
-		st.Child = &r.Code
-		if r.Signal != nil {
-			st.Signal = process.SignalName(r.Signal)
-		}
-	}
 	st.Lost = s.lost != nil
-	failed := err != nil || *st.Child != 0
-
-	unlockErr := release(failed && !st.Lost, acquired)
-	st.HeldMS = driver.Now().Sub(acquired).Milliseconds()
+	st.HeldMS = driver.Now().Sub(s.acquired).Milliseconds()
 	s.flush()
+	if s.startErr != nil {
+		return result{status: st}, j.notStarted(s.startErr)
+	}
+	r := s.p.Result()
+	st.Child = &r.Code
+	if r.Signal != nil {
+		st.Signal = process.SignalName(r.Signal)
+	}
 	var lost *pawl.LostError
 	switch {
-	case err != nil:
-		return result{status: st}, j.notStarted(err)
 	case st.Lost:
 	case errors.As(unlockErr, &lost):
 		st.Lost = true
@@ -213,7 +226,7 @@ func (j *job) runCommand(st status, s *supervisor,
 	case unlockErr != nil:
 		j.g.log.note("%q: cannot release the lock, so others wait until it expires: %v", j.name, unlockErr)
 	default:
-		j.g.log.detail("%q: released after %s", j.name, console.Short(driver.Now().Sub(acquired)))
+		j.g.log.detail("%q: released after %s", j.name, console.Short(driver.Now().Sub(s.acquired)))
 	}
 	return result{status: st, process: s.p}, j.exitFailure(s)
 }
@@ -312,12 +325,19 @@ func (j *job) environment(s *supervisor) []string {
 	if j.offers != "" {
 		added = append(added, reentry.Variable+"="+j.offers)
 	}
+	if j.plan != nil {
+		added = append(added, "PAWL_TICK="+j.tick.UTC().Format(time.RFC3339))
+	}
 	var env []string
 	for _, e := range os.Environ() {
 		name, _, _ := strings.Cut(e, "=")
 		switch strings.TrimPrefix(name, byteOrderMark) {
 		case reentry.Variable:
 			if j.offers == "" {
+				env = append(env, e)
+			}
+		case "PAWL_TICK":
+			if j.plan == nil {
 				env = append(env, e)
 			}
 		case backend.URLVariable, backend.PasswordVariable, backend.PasswordFileVariable:

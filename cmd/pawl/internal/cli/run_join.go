@@ -148,6 +148,9 @@ func (j *job) outerEnded() error {
 
 // joinable returns an error if j cannot join a lock that the outer run holds in the given mode.
 func (j *job) joinable(outer string) error {
+	if j.plan != nil {
+		return usage("run: the outer pawl run holds %q, which blocks every tick: pass --schedule to that run instead", j.name)
+	}
 	if outer == "read" && !j.shared {
 		return usage("run: the outer pawl run holds %q shared (-s), so an exclusive run inside it would wait forever",
 			j.name)

@@ -8,8 +8,10 @@ import (
 	"runtime"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/pawl-lock/pawl/cmd/pawl/internal/run/process"
+	"github.com/pawl-lock/pawl/internal/client/plan"
 )
 
 // job checks the flags and the operands. dashFirst says that -- precedes all operands.
@@ -37,6 +39,9 @@ func (o *runOptions) job(args []string, dashFirst bool) (*job, error) {
 			o.g.log.warn("NAME seems to be missing (is a variable unset?), so the lock is named %q. "+
 				"If that is intended, put -- after it", j.name)
 		}
+	}
+	if o.plan != nil { // The wait for the backend must not move the call to another tick.
+		j.tick = plan.OfCall(o.plan, time.Now())
 	}
 	if o.skip && !o.waitSet {
 		o.nonblock = true

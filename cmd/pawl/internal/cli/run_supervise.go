@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"os/signal"
 	"slices"
 	"time"
 
@@ -24,6 +25,8 @@ type supervisor struct {
 	watch    lossWatch
 	offer    *reentry.Offer // lets nested runs join; nil: none
 
+	acquired  driver.Instant
+	startErr  error // why the command was not started
 	p         *process.Process
 	forwarded os.Signal // the last signal that was forwarded, and when
 	passedAt  driver.Instant
@@ -50,6 +53,26 @@ func (s *supervisor) post(printf func(string, ...any), format string, args ...an
 func (s *supervisor) flush() {
 	if s.printed != nil {
 		<-s.printed
+	}
+}
+
+// execute starts the command and supervises it until it has ended. The caller must call close after the release.
+func (s *supervisor) execute() {
+	s.acquired = driver.Now()
+	signal.Notify(s.signals, process.Forwarded()...)
+	s.startErr = s.start(s.environment(s))
+	if s.startErr == nil {
+		s.supervise()
+	}
+}
+
+// close ends the watchdog and the offer.
+func (s *supervisor) close() {
+	if s.p != nil {
+		s.p.Close()
+	}
+	if s.offer != nil {
+		s.offer.Close()
 	}
 }
 

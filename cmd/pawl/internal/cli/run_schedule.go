@@ -1,0 +1,189 @@
+package cli
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+	_ "time/tzdata" // Many container images have no zone files.
+
+	"github.com/spf13/pflag"
+	"golang.org/x/term"
+
+	"github.com/pawl-lock/pawl"
+	"github.com/pawl-lock/pawl/cmd/pawl/internal/console"
+	"github.com/pawl-lock/pawl/cmd/pawl/internal/run/process"
+	"github.com/pawl-lock/pawl/cronlock"
+	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/command/watch"
+	"github.com/pawl-lock/pawl/internal/drivers/textfile"
+)
+
+// This file is pawl run --schedule. Schedule.RunTick decides whether the command runs, and this file turns that decision
+// into a message and an exit code.
+
+// checkSchedule checks --schedule and the flags that depend on it, and sets o.plan.
+func (o *runOptions) checkSchedule(f *pflag.FlagSet) error {
+	switch {
+	case !f.Changed("schedule") && f.Changed("retries"):
+		return usage("run: --retries needs --schedule. To wait for the lock or the backend, use -w")
+	case !f.Changed("schedule"):
+		return nil
+	case o.skip || o.conflict == exitOK:
+		return usage("run: -q and -E 0 contradict --schedule, because they would hide a blocked job. " +
+			"A tick that has succeeded is skipped silently without them")
+	case o.mode() != "exclusive":
+		return usage("run: -s, -x, --fair and --permits contradict --schedule: a job always holds the plain mutex NAME")
+	case o.lockDelay > 0:
+		return usage("run: --lock-delay contradicts --schedule, where only --retries lets a failed tick run again")
+	case o.retries < 0:
+		return usage("run: --retries is %d: it must not be negative", o.retries)
+	}
+	var err error
+	o.plan, err = parseSchedule(o.schedule)
+	return err
+}
+
+// parseSchedule returns the plan of a cron expression. Its default zone is the machine's.
+func parseSchedule(text string) (pawl.Plan, error) {
+	text = strings.TrimSpace(textfile.Unquote(text))
+	if text == "" {
+		return nil, usage("run: --schedule is empty (is a variable unset?)")
+	}
+	p, err := cronlock.Parse(text) // Its error repeats the expression, so parse that as it was typed.
+	if err != nil {
+		return nil, &failure{code: exitUsage, text: "run: --schedule: " + strings.TrimPrefix(err.Error(), "cronlock: "),
+			hint: "Write the five fields of a crontab in quotes, as in --schedule '0 3 * * *'."}
+	}
+	if strings.HasPrefix(text, "CRON_TZ=") || strings.HasPrefix(text, "TZ=") {
+		return p, nil
+	}
+	// Package time silently uses UTC for a zone that it does not know, and then names it so.
+	if zone := strings.TrimPrefix(os.Getenv("TZ"), ":"); time.Local.String() == "UTC" &&
+		!slices.Contains([]string{"", "UTC", "UTC0", "/etc/localtime"}, zone) {
+		return nil, usage("run: --schedule: TZ=%q is not a known time zone: write a name such as Europe/Berlin", zone)
+	}
+	return cronlock.Parse("CRON_TZ=Local " + text)
+}
+
+// runTick runs the command if its tick is to be run here. id and begin are those of acquireAndRun.
+func (j *job) runTick(d driver.Driver, c *pawl.Client, signals chan os.Signal, id string,
+	begin driver.Instant) (result, error) {
+	ctx, cancel := context.WithCancelCause(context.Background())
+	defer cancel(nil)
+	endWait := j.beginTickWait(signals, cancel)
+	var s *supervisor
+	host, _ := os.Hostname()
+	c = c.With(pawl.Options{Holder: j.label() + "@" + host}) // The history names a node by this alone.
+	schedule := c.ScheduleOn(j.name, j.plan).With(pawl.ScheduleOptions{Retries: j.retries})
+	err := schedule.RunTick(ctx, j.tick, j.tickWait(), func(ctx context.Context) error {
+		if sig := endWait(); sig != nil {
+			return j.interrupted(sig)
+		}
+		mutex := pawl.FromContext(ctx, j.name)
+		s = j.newSupervisor(d, mutex, signals, id, begin)
+		s.lease = tickLock{mutex, ctx}
+		s.execute()
+		if s.lost == nil && (s.forwarded == process.Term || s.forwarded == os.Interrupt) {
+			cancel(nil) // As in a shutdown, a run that has not succeeded leaves its tick to another call.
+		}
+		return s.runError()
+	})
+	sig := endWait()
+	if s != nil {
+		defer s.close()
+		return j.conclude(status{WaitedMS: s.acquired.Sub(begin).Milliseconds()}, s, j.lossAtEnd(s, err))
+	}
+	res := result{status: status{WaitedMS: driver.Now().Sub(begin).Milliseconds()}}
+	if sig != nil {
+		return res, j.interrupted(sig)
+	}
+	if errors.Is(err, errors.ErrUnsupported) {
+		return res, usage("run: --schedule needs the history of jobs, which %s cannot keep: use pawl's own layout", j.target)
+	}
+	notRun, ok := errors.AsType[*pawl.TickError](err)
+	if !ok {
+		return res, j.target.failure(err)
+	}
+	res.TickState = notRun.Reason
+	return res, j.tickNotRun(notRun)
+}
+
+// lossAtEnd returns the loss of a lock from the error of a tick that has run, or nil. It warns if the backend has not
+// confirmed the end of the run.
+func (j *job) lossAtEnd(s *supervisor, err error) error {
+	if errors.Is(err, pawl.ErrLost) {
+		return err
+	}
+	if errors.Is(err, pawl.ErrUnknown) || err != nil && s.runError() == nil {
+		j.g.log.alert(fmt.Sprintf("%q: the end of the run may not be stored, so the tick may run again: %v", j.name, err))
+	}
+	return nil
+}
+
+// tickWait returns what is left of -w.
+func (j *job) tickWait() time.Duration { return max(j.wait-j.unreachable, 0) }
+
+// beginTickWait lets a signal call cancel. The returned function ends that, and returns the signal or nil; it may be
+// called again. Only a terminal shows the wait: it is normal, and cron would mail a message.
+func (j *job) beginTickWait(signals <-chan os.Signal, cancel context.CancelCauseFunc) func() os.Signal {
+	tick := j.tick.UTC().Format(time.RFC3339)
+	j.g.log.detail("%q: this call belongs to the tick %s", j.name, tick)
+	if term.IsTerminal(int(os.Stderr.Fd())) && j.wait > 0 && !j.g.log.quiet && j.g.log.format != "json" {
+		j.g.log.setStatus("pawl: waiting for the tick " + tick)
+	}
+	stop := j.interruptible(signals, cancel)
+	return sync.OnceValue(func() os.Signal {
+		j.g.log.clearStatus()
+		return stop()
+	})
+}
+
+// tickNotRun returns how pawl exits if the command was not to be run.
+func (j *job) tickNotRun(e *pawl.TickError) error {
+	text := strings.TrimPrefix(e.Error(), "pawl: ")
+	f := &failure{code: exitTickFailed}
+	switch {
+	case e.Reason == "succeeded", e.Reason == "paused", e.Reason == "running" && j.wait == 0:
+		j.g.log.detail("%s", text)
+		return nil
+	case e.Reason == "running", e.Reason == "blocked":
+		f.code = j.conflict
+		if j.wait > 0 {
+			text += "; timed out after " + console.Short(j.wait)
+		}
+	case e.Reason == "failed":
+		f.hint = fmt.Sprintf("To run it again, request that and repeat this call before the next tick: "+
+			"pawl job %s --rerun -- %s", j.target.flags(), watch.Quote(j.name))
+	}
+	f.text = fmt.Sprintf("%s (exit %d)", text, f.code)
+	return f
+}
+
+// tickLock is a job's mutex. It also counts as lost when the context of the run ends, as after the loss of its tick.
+type tickLock struct {
+	*pawl.Lease
+	run context.Context
+}
+
+func (l tickLock) Done() <-chan struct{} { return l.run.Done() }
+func (l tickLock) Err() error            { return cmp.Or(l.Lease.Err(), context.Cause(l.run)) }
+
+// runError returns the error for the job's history, or nil. A command that pawl has stopped has failed, whatever its
+// exit code.
+func (s *supervisor) runError() error {
+	switch {
+	case s.startErr != nil:
+		return s.startErr
+	case s.lost != nil:
+		return fmt.Errorf("%w; %s", s.lost, s.ending())
+	case s.p.Result().Code != 0:
+		return errors.New(s.ending())
+	}
+	return nil
+}

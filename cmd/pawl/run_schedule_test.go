@@ -1,0 +1,213 @@
+//go:build linux
+
+package main
+
+import (
+	"fmt"
+	"os"
+	"os/exec"
+	"regexp"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/pawl-lock/pawl/internal/tests/testkit"
+)
+
+// cronFleet is some machines that have the crontab line of docs/cli.md. Each call is a process of its own.
+type cronFleet struct {
+	*sandbox
+	name string // of the job
+	line string
+}
+
+// backupScript counts its runs, and hangs until the file "code" has its exit code.
+const backupScript = `echo $PAWL_TICK >>runs; while ! test -s code; do sleep 0.05; done; exit $(cat code)`
+
+func newCronFleet(t *testing.T, url, name string) *cronFleet {
+	s := onURL(t, url)
+	s.env = append(s.env, fmt.Sprintf("TZ=Etc/GMT%+d", time.Now().UTC().Hour()-12)) // It is noon, far from any tick.
+	s.script("backup", backupScript)
+	_, line, _ := strings.Cut(blocks(pages(t)["docs/cli.md"], "crontab")[0], " root /usr/local/bin/")
+	line = strings.NewReplacer("redis://locks.example.com", `"$PAWL_BACKEND"`, " backup -- /usr/local/bin/",
+		` "$@" `+name+" -- sh ").Replace(line)
+	return &cronFleet{s, name, line}
+}
+
+// call starts the line, with further flags.
+func (f *cronFleet) call(flags ...string) *proc {
+	return f.startCommand(exec.Command("sh", append([]string{"-c", "exec " + f.line, "sh"}, flags...)...))
+}
+
+// callAll starts the line on one machine, and on two more once the job runs.
+func (f *cronFleet) callAll(flags ...string) (first *proc, others []*proc) {
+	first = f.call(flags...)
+	f.awaitRuns(1)
+	for range 2 {
+		p := f.call(append(flags, "-v")...)
+		p.awaitErr("belongs to the tick")
+		others = append(others, p)
+	}
+	return first, others
+}
+
+// exit checks the exit code of calls, and a part of their messages. An empty one stands for silence.
+func (f *cronFleet) exit(code int, message string, calls ...*proc) {
+	f.t.Helper()
+	for _, p := range calls {
+		p.wantCode(code)
+		p.wantErr(message)
+		if output := p.out.String() + p.err.String(); message == "" && output != "" {
+			f.t.Errorf("cron would mail %q", output)
+		}
+	}
+}
+
+func (f *cronFleet) awaitRuns(want int) {
+	f.t.Helper()
+	runs := 0
+	testkit.Eventually(f.t, fmt.Sprint("run ", want, " starts"), func() bool {
+		text, _ := os.ReadFile(f.path("runs"))
+		runs = strings.Count(string(text), "\n")
+		return runs >= want
+	})
+	if runs > want {
+		f.t.Errorf("VIOLATION: the job ran %d times, want %d", runs, want)
+	}
+}
+
+// want checks the number of runs, the state in pawl jobs, and the metrics of PawlJobFailing and PawlJobOverdue.
+func (f *cronFleet) want(runs int, state string) {
+	f.t.Helper()
+	f.awaitRuns(runs)
+	f.prints("jobs", 0, "^"+f.name+" +"+state+" ")
+	page, at := f.serve()
+	defer page.Process.Kill()
+	for _, alert := range []string{"failing", "overdue"} {
+		series := regexp.MustCompile(`(?m)^pawl_job_` + alert + `\{.*name="` + f.name + `".*\} (\d)`)
+		var sample []string
+		testkit.Eventually(f.t, "the job has metrics", func() bool {
+			_, body := request(f.t, at+"metrics", "", "", nil)
+			sample = series.FindStringSubmatch(body)
+			return sample != nil
+		})
+		if (sample[1] == "1") != (state == alert) {
+			f.t.Errorf("the job is %s, but %s", state, sample[0])
+		}
+	}
+}
+
+var cronScenarios = map[string]func(*cronFleet){
+	"success": func(f *cronFleet) {
+		calls := []*proc{f.call(), f.call(), f.call()}
+		f.want(1, "running")
+		f.exit(0, "", f.call("-w", "0"))
+		f.exit(1, "timed out", f.call("-w", "1"))
+		f.script("code", "0")
+		f.exit(0, "", calls...)
+		f.exit(0, "succeeded", f.call("-v"))
+		f.want(1, "ok")
+	},
+	"retry": func(f *cronFleet) {
+		first, others := f.callAll()
+		f.script("code", "3")
+		f.exit(3, "", first)
+		f.exit(65, "ended with code 3", append(others, f.call())...)
+		f.want(1, "failing")
+		f.script("code", "0")
+		f.exit(0, "", f.call("--retries", "2"), f.call("--retries", "2"), f.call("--retries", "2"))
+		f.want(2, "ok")
+	},
+	"hang": func(f *cronFleet) {
+		first, others := f.callAll("--max-hold", "4s")
+		f.exit(75, "--max-hold 4s", first)
+		f.exit(65, "--max-hold 4s", append(others, f.call("--retries", "2"))...)
+		f.want(1, "failing")
+		f.script("code", "0")
+		f.prints("job --rerun hang", 0, "next tick")
+		f.exit(0, "", f.call(), f.call(), f.call())
+		f.want(2, "ok")
+	},
+	"blocked": func(f *cronFleet) {
+		old := f.start("run", "-q", f.name, "--", "sh", "backup")
+		f.awaitRuns(1)
+		patient := f.call("-v")
+		patient.awaitErr("belongs to the tick")
+		f.exit(1, "blocked", f.call("-w", "0"), f.call("-w", "1"))
+		f.want(1, "overdue")
+		f.script("code", "0")
+		f.exit(0, "", old)
+		f.exit(0, "released", patient)
+		f.want(2, "ok")
+	},
+	"overlap": func(f *cronFleet) {
+		earlier := f.call("--schedule", "0 2 * * *")
+		f.awaitRuns(1)
+		host, _ := os.Hostname()
+		blocked := f.call("-w", "0")
+		f.exit(1, "is blocked by the run of", blocked, f.call("-w", "0"))
+		blocked.wantErr("@" + host)
+		f.script("code", "0")
+		f.exit(0, "", earlier, f.call())
+		f.want(2, "ok")
+	},
+	"takeover": func(f *cronFleet) { f.takeOver(syscall.SIGKILL) },
+	"shutdown": func(f *cronFleet) { f.takeOver(syscall.SIGTERM) },
+	"killed": func(f *cronFleet) {
+		for run := 1; run <= 2; run++ {
+			p := f.call("--ttl", "5s")
+			f.awaitRuns(run)
+			p.Process.Kill()
+			f.expect(0, "", "run", f.name, "--", "true") // waits for the expiry
+			f.want(run, "failing")
+		}
+		f.exit(65, "no attempts left", f.call())
+		f.want(2, "failing")
+	},
+	"pause": func(f *cronFleet) {
+		f.script("code", "0")
+		f.exit(0, "", f.call("--schedule", "0 2 * * *")) // an earlier tick
+		f.prints("job --pause --reason maintenance pause", 0)
+		f.exit(0, "", f.call(), f.call(), f.call())
+		f.exit(0, "maintenance", f.call("-v"))
+		f.want(1, "paused")
+		f.prints("job --resume pause", 0)
+		f.exit(0, "paused", f.call("-v"))
+		f.want(1, "ok")
+	},
+}
+
+// takeOver ends the first machine's pawl with a signal, and expects one of the others to run the tick.
+func (f *cronFleet) takeOver(sig syscall.Signal) {
+	first, others := f.callAll("--ttl", "5s")
+	first.Process.Signal(sig)
+	first.wantCode(-int(sig))
+	f.awaitRuns(2)
+	f.script("code", "0")
+	f.exit(0, "tick", others...)
+	f.want(2, "ok")
+}
+
+func TestCronJobOnThreeMachines(t *testing.T) {
+	onRedisAndPostgres(t, func(t *testing.T, url string, server restartable) {
+		late := newCronFleet(t, url, "late")
+		late.script("code", "0")
+		server.Kill()
+		late.exit(69, "refused", late.call("-w", "0"))
+		calls := []*proc{late.call("-v"), late.call("-v"), late.call("-v")}
+		for _, p := range calls {
+			p.awaitErr("waiting for the backend")
+		}
+		server.Restart()
+		late.exit(0, "tick", calls...)
+		late.want(1, "ok")
+
+		for name, scenario := range cronScenarios {
+			t.Run(name, func(t *testing.T) {
+				t.Parallel()
+				scenario(newCronFleet(t, url, name))
+			})
+		}
+	})
+}
