@@ -61,6 +61,9 @@ type servers struct {
 	switchOver  func()                      // promotes a replica without loss, and leaves the old primary running
 	moveSlot    func(pick int, name string) // migrates a lock to another node
 	setFull     func(full bool)             // puts all primaries at their memory limit, or lifts it
+
+	pausePrimary  func() // pauses the primary for good, and waits until an up-to-date replica has replaced it
+	forceFailover func() // promotes a replica while the primary accepts writes, and waits until that is demoted
 }
 
 // A node is one server process.
@@ -90,8 +93,9 @@ var backends = []backend{
 	}, {
 		name: "sentinel", setup: "a primary, two replicas and three Sentinels", start: startSentinel,
 		queueDelay: 10 * time.Second, crowd: redisCrowd, programs: 4, direct: true,
-		guarantees: map[string]guarantee{"failover": K, "lossy failover": F, "maxmemory": K,
-			"server restarted": none, "server paused": none, "disk full": none, "storage lost": none},
+		topologies: map[string]startFunc{primaryPaused: startSentinel, "manual failover": startSentinel},
+		guarantees: map[string]guarantee{"failover": K, "lossy failover": F, primaryPaused: K, "manual failover": F,
+			"maxmemory": K, "server restarted": none, "server paused": none, "disk full": none, "storage lost": none},
 	}, {
 		name: "cluster", setup: "three primaries without persistence", start: startCluster,
 		queueDelay: 10 * time.Second, crowd: redisCrowd, programs: 4, direct: true,

@@ -41,6 +41,8 @@ const (
 	mediumTTL = 6 * time.Second
 	// longTTL outlasts a Sentinel failover. With it, only a notification lets a waiter in quickly.
 	longTTL = 10 * time.Second
+	// defaultTTL is that of package pawl. It outlasts the timeouts after which a client leaves a silent server.
+	defaultTTL = 30 * time.Second
 )
 
 func overTTL(ttl time.Duration) time.Duration { return ttl * 6 / 5 }
@@ -53,11 +55,12 @@ func fixed(d time.Duration) func(time.Duration) time.Duration {
 }
 
 const (
-	clientPaused = "client paused"
-	addressMoved = "address moved"
-	clockBack    = "clock back"
-	overloaded   = "overload"
-	denied       = "privileges denied"
+	clientPaused  = "client paused"
+	addressMoved  = "address moved"
+	primaryPaused = "primary paused"
+	clockBack     = "clock back"
+	overloaded    = "overload"
+	denied        = "privileges denied"
 )
 
 var faults = []fault{
@@ -207,6 +210,18 @@ var faults = []fault{
 		inject: func(x *experiment, _ *process, _ step) {
 			x.servers.failOver(func() { x.resource.await(longHold, 0) })
 		},
+	}, {
+		// The pause lasts a TTL, so a client that stays with the silent primary loses its leases.
+		name: primaryPaused, description: "primary paused for good, up-to-date replica promoted",
+		guarantee: none, once: true, lossless: true, ttl: defaultTTL,
+		inject: func(x *experiment, _ *process, _ step) {
+			x.servers.pausePrimary()
+			time.Sleep(x.TTL)
+		},
+	}, {
+		name: "manual failover", description: "manual `SENTINEL FAILOVER`, while the primary accepts writes",
+		guarantee: none, once: true, ttl: mediumTTL,
+		inject: func(x *experiment, _ *process, _ step) { x.servers.forceFailover() },
 	}, {
 		// Once, because a second failover would lead a client that stayed with the old primary back to the right one.
 		name: addressMoved, description: "planned failover behind one address, old primary stays up read-only",

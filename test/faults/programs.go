@@ -35,7 +35,7 @@ func (t trial) programs() []program {
 		for _, s := range p.Steps {
 			s.At += workload.Duration(begins)
 		}
-		t.fit(p.Steps)
+		t.fit(p.Steps, t.maxWork(name))
 		all = append(all, program{Program: p, name: name, prefix: t.tag() + name + "-", begins: begins})
 	}
 	add(steadyProgram, 0, inEverySlot(steadySteps(b)))
@@ -72,12 +72,20 @@ const (
 )
 
 // fit gives steps the TTL of the trial, to which its faults are matched, and shortens work that would fill the trial.
-func (t trial) fit(steps []*workload.Step) {
+func (t trial) fit(steps []*workload.Step, maxWork time.Duration) {
 	for _, s := range steps {
 		s.TTL = workload.Duration(t.TTL)
-		s.Work = min(s.Work, workload.Duration(t.longHold()))
-		t.fit(s.Nested)
+		s.Work = min(s.Work, workload.Duration(maxWork))
+		t.fit(s.Nested, maxWork)
 	}
+}
+
+// maxWork returns the longest work of a program's steps.
+func (t trial) maxWork(program string) time.Duration {
+	if program == crowdProgram && slices.Contains(t.Faults, primaryPaused) {
+		return t.TTL // so that leases depend on a renewal at the new primary
+	}
+	return t.longHold()
 }
 
 // longHold is a time that needs renewals, and outlasts a failover.

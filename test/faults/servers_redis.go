@@ -102,6 +102,21 @@ func startSentinel(t testing.TB) *servers {
 		allowWrites(old)
 		c.Whole()
 	}
+	s.pausePrimary = func() {
+		old := c.Primary()
+		c.CatchUp(old)
+		old.Stop()
+		t.Cleanup(old.Kill)
+		setDownAfter(5 * time.Second) // By then, each client waits for a response from it.
+		c.Primary()
+		setDownAfter(timeout)
+	}
+	s.forceFailover = func() {
+		old := c.Primary()
+		c.Whole()
+		c.Sentinels[0].Do("SENTINEL", "FAILOVER", "mymaster")
+		testkit.Eventually(t, "a demoted primary", func() bool { return old.Is("slave") })
+	}
 	return s
 }
 
