@@ -3,6 +3,7 @@ package cronlock
 import (
 	"errors"
 	"fmt"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -26,6 +27,10 @@ func parseCrontab(fields []string) (*cron.SpecSchedule, error) {
 		return parsed.(*cron.SpecSchedule), nil // only "@every" has another type
 	case strings.Contains(err.Error(), "beyond end of range"):
 		return nil, fmt.Errorf("%w; a range does not wrap around, so write two ranges, such as 22-23,0-2", err)
+	case strings.Contains(err.Error(), "strconv."):
+		problem, _, _ := strings.Cut(err.Error(), ": strconv.")
+		return nil, fmt.Errorf("%q is not a number, nor a name that its field allows",
+			strings.TrimPrefix(problem, "failed to parse int from "))
 	}
 	return nil, err
 }
@@ -37,11 +42,17 @@ func fromCrontab(fields []string) ([]string, error) {
 		return nil, errors.New("@reboot has no ticks that nodes could share: call pawl.Once at start-up instead")
 	case len(fields) > 0 && strings.HasPrefix(fields[0], "-"):
 		return nil, errors.New(`remove the leading "-", which in a crontab only turns logging off`)
+	case len(fields) > 5:
+		return nil, fmt.Errorf("it has %d fields instead of the 5 fields minute, hour, day, month and weekday: "+
+			"leave out the seconds and the year of Spring or Quartz, and any command", len(fields))
 	case len(fields) != 5:
 		return fields, nil
 	case strings.Contains(strings.Join(fields, " "), "~"):
 		return nil, errors.New(`with "~", each node would choose another random time: ` +
 			"write a fixed time, and set the schedule's Jitter")
+	}
+	if err := refuseDialect(fields); err != nil {
+		return nil, err
 	}
 	var weekdays []string
 	for item := range strings.SplitSeq(fields[4], ",") {
@@ -52,6 +63,31 @@ func fromCrontab(fields []string) ([]string, error) {
 		weekdays = append(weekdays, rewritten)
 	}
 	return append(slices.Clone(fields[:4]), strings.Join(weekdays, ",")), nil
+}
+
+// dialects has the syntax of other schedulers, as it appears in one item of a field.
+var dialects = []struct {
+	item            *regexp.Regexp
+	meaning, remedy string
+}{
+	{regexp.MustCompile(`(?i)^(L(W|-\d+)?|(\d|sun|mon|tue|wed|thu|fri|sat)L)$`), "the last such day of a month in Spring and Quartz", checkInJob},
+	{regexp.MustCompile(`(?i)^\d+W$`), "the nearest weekday in Spring and Quartz", checkInJob},
+	{regexp.MustCompile(`^\w+#\d+$`), "the nth such day of a month in Spring and Quartz", checkInJob},
+	{regexp.MustCompile(`^H($|[(/])`), "a time that Jenkins chooses", "write a fixed time"},
+}
+
+const checkInJob = "run the job on all days that may match and let it check the date, or implement pawl.Plan"
+
+// refuseDialect returns an error if one of the fields has the syntax of another scheduler.
+func refuseDialect(fields []string) error {
+	for item := range strings.SplitSeq(strings.Join(fields, ","), ",") {
+		for _, d := range dialects {
+			if d.item.MatchString(item) {
+				return fmt.Errorf("%q, %s, is not supported: %s", item, d.meaning, d.remedy)
+			}
+		}
+	}
+	return nil
 }
 
 // lastSunday is the number of Sunday at the end of the week. robfig/cron knows Sunday only as 0.

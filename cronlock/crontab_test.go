@@ -77,6 +77,15 @@ func TestCrontabSyntaxThatCannotWork(t *testing.T) {
 		"0 0 * * 5-7/0":          "step",
 		"0 0 * * 5-7/x":          "step",
 		"0 3 * * * /bin/cleanup": "5 fields",
+		"0 0 3 * * *":            "leave out the seconds",
+		"0 0 3 ? * MON 2030":     "the year",
+		"0 3 L * *":              "the last such day",
+		"0 3 1,L-2 jul *":        `"L-2", the last`,
+		"0 3 ? * FRIL":           "the last such day",
+		"0 3 15W * wed":          "the nearest weekday",
+		"0 3 ? * 7#2":            "the nth such day",
+		"H/15 * * * *":           "Jenkins",
+		"0 3 * jul monday":       `"monday" is not a number`,
 	} {
 		if _, err := cronlock.Parse(spec); !errors.Is(err, pawl.ErrInvalid) || !strings.Contains(err.Error(), problem) {
 			t.Errorf("%q: got %v, want ErrInvalid with %q", spec, err, problem)
