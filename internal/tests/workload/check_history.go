@@ -23,7 +23,11 @@ func checkJobHistory(a *analysis) {
 			}
 			continue
 		}
-		for _, shown := range []*pawl.JobRun{c.Job.Running, c.Job.Last, c.Job.LastSuccess} {
+		runs := []*pawl.JobRun{c.Job.Running, c.Job.Last, c.Job.LastSuccess, c.Job.LastFailure}
+		for _, r := range c.Job.Recent() {
+			runs = append(runs, &r)
+		}
+		for _, shown := range runs {
 			if problem := a.judgeShown(c, shown); problem != "" {
 				a.failf("%v sees %+v, but %s", c, *shown, problem)
 			}
@@ -57,7 +61,7 @@ func (a *analysis) stored(c *Call, s span) bool {
 func (a *analysis) rushed(r *Run) bool {
 	c := r.Job.Call
 	deadline := c.Began + cmp.Or(c.Step.Timeout.Std(), defaultTimeout)
-	return c.Step.Do == "schedule" && c.Step.Cause == "" && (deadline-r.Job.Granted)/10 < a.storeTime()
+	return (c.Step.Do == "schedule" || c.byRunTick()) && c.Step.Cause == "" && (deadline-r.Job.Granted)/10 < a.storeTime()
 }
 
 // inHistory reports whether r was run by a method that stores a history.
@@ -86,6 +90,9 @@ func (a *analysis) judgeShown(c *Call, shown *pawl.JobRun) string {
 	switch shown.Outcome {
 	case "running":
 		return "" // see checkUpToDate
+	case "skipped":
+		tick := shown.Tick.Sub(a.Start)
+		happened = !strings.Contains(shown.Error, "paused") || a.mayBePaused(span{tick, c.Ended})
 	case "succeeded":
 		happened = ended(func(r *Run) bool { return r.Succeeded })
 	case "panicked":
@@ -99,8 +106,10 @@ func (a *analysis) judgeShown(c *Call, shown *pawl.JobRun) string {
 	case "failed":
 		if strings.Contains(shown.Error, "no attempts left") {
 			happened = a.mayBeExhausted(shown.Tick.Sub(a.Start), c.Ended)
+		} else if shown.Abandoned {
+			happened = slices.ContainsFunc(a.Runs, func(r *Run) bool { return a.shows(shown, r) && a.outlastedMutex(r) })
 		} else {
-			happened = ended(func(r *Run) bool { return !r.Panicked && (!r.Succeeded || r.Job.Lost == pawl.TooLong) })
+			happened = ended(func(r *Run) bool { return !r.Panicked && (!r.Succeeded || a.outlastedMutex(r)) })
 		}
 	case "died":
 		happened = slices.ContainsFunc(a.calls[scheduleName], func(node *Call) bool {

@@ -104,7 +104,8 @@ func (a *analysis) mayBeGone(c *Call) bool {
 		})
 }
 
-// checkTickTwice: a tick that was run to its end, by a node that could record that, is not run again.
+// checkTickTwice: a tick that was run to its end, by a node that could record that, is not run again. Nor is
+// one rerun of it.
 func checkTickTwice(a *analysis) {
 	if len(a.of(DataLost, ClockStepped, MemberEmptied)) > 0 {
 		return
@@ -115,12 +116,20 @@ func checkTickTwice(a *analysis) {
 			continue
 		}
 		for _, again := range a.Runs {
-			if again.Due == first.Due && again.Job.Granted > first.Job.Granted && again.Job.Valid != 0 {
+			if again.claim() == first.claim() && again.Job.Granted > first.Job.Granted && again.Job.Valid != 0 {
 				a.failf("the tick %v was run to its end by %v, and again by %v", first.Due, call, again.Job.Call)
 			}
 		}
 	}
 }
+
+// claim identifies the Once of a run.
+type claim struct {
+	due   Moment
+	rerun int
+}
+
+func (r *Run) claim() claim { return claim{r.Due, r.Rerun} }
 
 // checkTickMissed: a tick is run if a node stands by for it, the backend responds, and no earlier run delays it.
 func checkTickMissed(a *analysis) {
@@ -143,8 +152,8 @@ func checkTickMissed(a *analysis) {
 		}
 		first := every(period).Next(a.Start.Add(standby.from)).Sub(a.Start)
 		for due := first; due+period+jitter < standby.to; due += period {
-			accounted := slices.ContainsFunc(a.Runs, func(r *Run) bool { return a.accountsFor(r, due, c) })
-			if !accounted && !a.abandoned(due) && !a.mayBeExhausted(due, forever) {
+			accounted := slices.ContainsFunc(a.Runs, func(r *Run) bool { return a.accountsFor(r, due) })
+			if !accounted && !a.abandoned(due) && !a.mayBeExhausted(due, forever) && !a.mayBePaused(span{due, due + period + jitter}) {
 				a.failf("the tick %v was not run, although %v stood by", due, c)
 			}
 		}
@@ -177,15 +186,20 @@ func (a *analysis) abandoned(due Moment) bool {
 	})
 }
 
-// accountsFor reports whether r has run the tick that is due, or has kept the node c from running it.
-func (a *analysis) accountsFor(r *Run, due Moment, c *Call) bool {
+// accountsFor reports whether r has run the tick that is due, or has kept the nodes from running it.
+func (a *analysis) accountsFor(r *Run, due Moment) bool {
 	margin := a.idleLimit()
 	if r.Due == due {
 		next := due + a.Program.Period.Std()
-		takenOver := !r.Counts && r.Job.Lost != pawl.TooLong && r.Job.Call != c && !a.Traits.NoTakeover
+		takenOver := !r.Counts && r.Job.Lost != pawl.TooLong && !a.outlastedMutex(r) && !a.Traits.NoTakeover
 		return !takenOver || r.Job.Done > next-margin
 	}
 	return r.Due < due && r.Job.Done > due-margin
+}
+
+// outlastedMutex reports whether r can have been abandoned: it went on after MaxHold, or for a TTL after another loss.
+func (a *analysis) outlastedMutex(r *Run) bool {
+	return r.Job.Lost == pawl.TooLong || r.lost() && r.Job.Done-r.Job.Granted+a.Traits.Slack >= r.Job.Call.Step.ttl()
 }
 
 // defaultAttempts is the default of pawl.ScheduleOptions.Attempts.
@@ -202,7 +216,7 @@ func checkAttempts(a *analysis) {
 		return
 	}
 	runs := slices.SortedFunc(slices.Values(a.Runs), func(x, y *Run) int { return cmp.Compare(x.Job.Granted, y.Job.Granted) })
-	used := map[Moment]int{} // by tick
+	used := map[claim]int{}
 	for i, r := range runs {
 		switch {
 		case !a.stored(r.Job.Call, a.starting(r)), a.rushed(r), len(used) >= countedTicks:
@@ -211,13 +225,13 @@ func checkAttempts(a *analysis) {
 		case i > 0 && a.revokedUnnoticed(runs[i-1]) && runs[i-1].Job.Done+a.storeTime() > a.starting(r).from:
 			clear(used) // both nodes have written as the holder of the mutex
 			continue
-		case used[r.Due] >= a.Program.attempts():
-			a.failf("%v starts the tick %v, which has used %d attempts", r.Job.Call, r.Due, used[r.Due])
+		case used[r.claim()] >= a.Program.attempts():
+			a.failf("%v starts the tick %v, which has used %d attempts", r.Job.Call, r.Due, used[r.claim()])
 		}
 		if r.Counts {
-			used[r.Due] = 0
+			used[r.claim()] = 0
 		} else if r.died() || r.endedByLoss(a.Program) {
-			used[r.Due]++
+			used[r.claim()]++
 		}
 	}
 }

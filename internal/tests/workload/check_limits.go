@@ -6,9 +6,10 @@ import "time"
 const (
 	tryLockLimit = 2 * time.Second
 	unlockLimit  = 3 * time.Second
-	closeLimit   = 6 * time.Second // after the last lease. It includes two seconds for closing the driver
-	historyLimit = 3 * time.Second // for storing the outcome of a job
-	allTries     = 2               // TryLock of All starts again once if a lease has ended meanwhile
+	closeLimit   = 6 * time.Second  // after the last lease. It includes two seconds for closing the driver
+	historyLimit = 3 * time.Second  // for storing the outcome of a job
+	runTickLimit = 15 * time.Second // what RunTick may take beyond its wait and a Try, for reading the history
+	allTries     = 2                // TryLock of All starts again once if a lease has ended meanwhile
 )
 
 // checkTimeLimits: calls return in time, whatever the backend does.
@@ -56,8 +57,11 @@ func (a *analysis) checkTry(c *Call) {
 	switch c.Step.Do {
 	case "all":
 		limit = allTries * (limit + c.rollbackLimit())
-	case "turn": // the tick and the mutex
-		limit = 2*tryLockLimit + c.rollbackLimit()
+	case "turn": // the tick, the pause and the mutex
+		limit = 3*tryLockLimit + c.rollbackLimit()
+		if c.byRunTick() {
+			limit += c.Step.Wait.Std() + runTickLimit
+		}
 	}
 	a.limit(c, "TryLock", c.Answered-c.Began, limit)
 }

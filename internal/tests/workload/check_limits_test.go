@@ -29,7 +29,7 @@ func TestEveryOperationHasTimeLimits(t *testing.T) {
 		"TryLock":            {Step{Do: "lock", Locks: mutex, Try: true}, acquiring, 2},
 		"TryLock of All":     {Step{Do: "all", Locks: segments, Try: true}, acquiring, 20},
 		"TryAny":             {Step{Do: "striped", Locks: segments, Try: true}, acquiring, 4},
-		"Schedule.Try":       {Step{Do: "turn", Locks: job}, acquiring, 13},
+		"Schedule.Try":       {Step{Do: "turn", Locks: job}, acquiring, 15},
 		"Wait of Lock":       {Step{Do: "lock", Locks: mutex, Wait: second}, acquiring, 1},
 		"Wait of Once":       {Step{Do: "once", Locks: once, Wait: second}, acquiring, 1},
 		"Wait of All":        {Step{Do: "all", Locks: segments, Wait: second}, acquiring, 7},

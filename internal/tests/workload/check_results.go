@@ -164,6 +164,9 @@ func checkBusy(a *analysis) {
 		during := span{c.Began - a.roundTrips(10) - a.Traits.Poll, c.Ended + a.roundTrips(10)}
 		if c.Step.Do == "turn" { // the tick may have been run at any time since it was due
 			during.from -= a.Program.Period.Std()
+			if a.mayBePaused(during) {
+				continue
+			}
 		}
 		if a.calm(c, during) && !a.obstructed(c, during) && !a.timedOutBesideGrant(c) {
 			a.failf("%v: %q, but nobody else had the lock", c, c.Err)

@@ -51,6 +51,9 @@ func TestChecksRejectFalsifiedHistories(t *testing.T) {
 	longJob := schedule
 	longJob.Work = 10 * second
 	job := Step{Do: "job", Locks: []Lock{jobMutex}, At: 2500 * millisecond}
+	failing := Step{Do: "schedule", Locks: job.Locks, Timeout: 40 * second, Fails: true}
+	pause := Step{Do: "pause-job", Locks: job.Locks, At: job.At}
+	rerun := Step{Do: "rerun-job", Locks: job.Locks, At: 500 * millisecond}
 	deletion := Step{Do: "delete-result", Locks: once.Locks, At: 1500 * millisecond}
 	nesting := mutex
 	nesting.Nested = []*Step{&mutex}
@@ -78,10 +81,13 @@ func TestChecksRejectFalsifiedHistories(t *testing.T) {
 				r.Job.Lost = pawl.Expired
 			}
 		}},
-		"grace":       {[]Step{longJob}, func(h *History) { h.Program.Grace = second }},
-		"job-history": {[]Step{schedule, job}, func(h *History) { h.Calls[1].Job.Last.Outcome = "panicked" }},
-		"min-hold":    {[]Step{mutex, mutex}, func(h *History) { h.Calls[0].Step.MinHold = 2 * second }},
-		"max-hold":    {[]Step{mutex}, func(h *History) { h.Calls[0].Step.MaxHold = millisecond }},
+		"rerun":        {[]Step{failing}, func(h *History) { h.Runs[1].Due, h.Runs[1].Rerun = h.Runs[0].Due, 2 }},
+		"rerun-missed": {[]Step{failing, rerun}, func(h *History) { h.Runs, h.Program.Period = h.Runs[:1], 60*second }},
+		"pause":        {[]Step{schedule, pause}, func(h *History) { h.Runs[2].Due += time.Second }},
+		"grace":        {[]Step{longJob}, func(h *History) { h.Program.Grace = second }},
+		"job-history":  {[]Step{schedule, job}, func(h *History) { h.Calls[1].Job.Last.Outcome = "panicked" }},
+		"min-hold":     {[]Step{mutex, mutex}, func(h *History) { h.Calls[0].Step.MinHold = 2 * second }},
+		"max-hold":     {[]Step{mutex}, func(h *History) { h.Calls[0].Step.MaxHold = millisecond }},
 		"force-release": {[]Step{mutex, on("inspect", mutex.Locks[0])},
 			func(h *History) { h.Calls[1].ForceReleased = h.Leases[0].Hold }},
 		"close": {[]Step{mutex}, func(h *History) {

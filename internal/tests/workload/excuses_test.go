@@ -154,7 +154,7 @@ func TestDamageMayUseAnAttemptWithoutARun(t *testing.T) {
 			h.Program.Attempts = c.attempts
 			h.Runs = slices.DeleteFunc(h.Runs, func(r *Run) bool { return r.Due == due })
 			shown := h.Calls[1].Job
-			shown.LastSuccess = nil
+			*shown = pawl.Job{Last: shown.Last} // without its recent runs
 			shown.Last.Outcome = "failed"
 			shown.Last.Error = "the tick has no attempts left"
 			h.Disturbances = []*Disturbance{{Effect: DataLost, Name: c.name, From: c.at, To: c.at + time.Millisecond}}

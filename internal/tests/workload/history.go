@@ -68,6 +68,9 @@ func (c *Call) tries() bool {
 	return c.Step.Do == "turn"
 }
 
+// byRunTick reports whether the call is Schedule.RunTick.
+func (c *Call) byRunTick() bool { return c.Step.RunTick && c.Step.Callback }
+
 // Lease is a lease as its holder saw it.
 type Lease struct {
 	Lock
@@ -118,6 +121,7 @@ func (l *Lease) reentered(outer *Lease) bool {
 // Run is one run of the scheduled job.
 type Run struct {
 	Due        Moment // its tick
+	Rerun      int    // the number in the name of its Once, if it is a rerun or a retry
 	Job        *Lease
 	Counts     bool // it ended in a way that makes the tick count as run
 	Recordable bool // its claim on the tick had enough time left to record that

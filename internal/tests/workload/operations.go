@@ -32,7 +32,10 @@ func init() {
 			endless: true},
 		{name: "schedule", weight: 3, generate: generateSchedule, run: runSchedule, acquires: true, endless: true},
 		{name: "turn", weight: 1, generate: generateTurn, run: runTurn, acquires: true},
-		{name: "job", run: runJob}, // see watchJob
+		{name: "job", run: runJob},            // see watchJob
+		{name: "pause-job", run: runPauseJob}, // see operateJob
+		{name: "resume-job", run: runResumeJob},
+		{name: "rerun-job", run: runRerunJob},
 		{name: "delete-job", needs: Once, generate: generateDeleteJob, run: runDeleteJob, disturbs: true},
 		{name: "delete-result", needs: Once, generate: generateDeleteResult, run: runDeleteResult, disturbs: true},
 		{name: "inspect", generate: generateInspect, run: runInspect, disturbs: true},

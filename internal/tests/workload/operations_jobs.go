@@ -4,9 +4,13 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
+	"slices"
+	"strings"
 	"time"
 
 	"github.com/pawl-lock/pawl"
+	"github.com/pawl-lock/pawl/internal/client/plan"
 )
 
 func generateOnce(g *generator, s *Step) {
@@ -61,7 +65,47 @@ func generateSchedule(g *generator, s *Step) {
 	if g.oneIn(2) { // A run that begins near a deadline has little time for its history.
 		s.Cause = cmp.Or(s.Cause, "canceled")
 	}
+	if period >= 3*second && g.use("operator") { // long enough for a node to poll for a rerun
+		g.program.Period = 60 * second
+		s.Timeout += 30 * second
+	}
 	g.watchJob(s)
+	g.operateJob(s)
+}
+
+// operateJob may let s fail, and add retries and an operator who acts meanwhile.
+func (g *generator) operateJob(s *Step) {
+	if g.frequency("operator") == never || !slices.Contains(g.target.Kinds, Once) {
+		return
+	}
+	s.Fails = g.oneIn(2)
+	g.program.Retries = pick(g, 0, 0, 2)
+	act := func(do string, after Duration) *Step {
+		step := &Step{Do: do, At: after + g.upTo(s.Timeout/3+s.Work), Process: g.IntN(g.program.Processes), Locks: s.Locks,
+			Timeout: adminTimeout}
+		g.program.Steps = append(g.program.Steps, step)
+		return step
+	}
+	if g.oneIn(3) {
+		act("resume-job", act("pause-job", s.At).At)
+	}
+	requests := act("rerun-job", s.At)
+	requests.MoreCallers = 3
+	requests.Interval = g.upTo(s.Work)
+}
+
+func runPauseJob(c *caller) error { return c.client.PauseJob(c.ctx, scheduleName, "", "") }
+
+func runResumeJob(c *caller) error { return c.client.ResumeJob(c.ctx, scheduleName) }
+
+// runRerunJob requests the rerun that the history offers, if any.
+func runRerunJob(c *caller) error {
+	err := runJob(c)
+	failed := c.Job.Rerunnable
+	if err != nil || failed == nil {
+		return err
+	}
+	return c.client.RerunJob(c.ctx, scheduleName, failed.Tick, failed.Attempt)
 }
 
 // watchJob may add a process that reads the history of the job, during s and after it.
@@ -111,7 +155,7 @@ func (c *caller) schedule() *pawl.Schedule {
 		s = c.client.ScheduleOn(scheduleName, every(p.Period))
 	}
 	return s.With(pawl.ScheduleOptions{Jitter: p.Jitter.Std(), SkipMissed: p.SkipMissed, Attempts: p.Attempts,
-		Grace: p.Grace.Std()})
+		Grace: p.Grace.Std(), Retries: p.Retries, RetryDelay: p.Period.Std() / 20})
 }
 
 func runSchedule(c *caller) error { return c.schedule().Run(c.ctx, c.runTick) }
@@ -120,12 +164,22 @@ func generateTurn(g *generator, s *Step) {
 	s.Locks = []Lock{jobMutex}
 	if s.Callback {
 		s.Panics = g.use("panic")
+		s.RunTick = slices.Contains(g.target.Kinds, Once) && g.oneIn(2)
 		g.watchJob(s)
 	}
+	g.operateJob(s)
 }
 
 func runTurn(c *caller) error {
-	turn, err := c.schedule().Try(c.ctx, time.Now().Truncate(c.runner.history.Program.Period.Std()))
+	tick := time.Now().Truncate(c.runner.history.Program.Period.Std())
+	if c.byRunTick() {
+		err := c.schedule().RunTick(c.ctx, tick, c.Step.Wait.Std(), c.runTick)
+		if err != nil && strings.HasPrefix(err.Error(), "panic: "+jobPanic) {
+			return errWork
+		}
+		return err
+	}
+	turn, err := c.schedule().Try(c.ctx, tick)
 	if err != nil {
 		return err
 	}
@@ -159,10 +213,11 @@ func (c *caller) runTick(ctx context.Context) error {
 	job := c.grantedIn(ctx, []Lock{jobMutex})[0]
 	err := c.work(ctx, job)
 
-	claim := pawl.FromContext(ctx, scheduleName+"@"+due.UTC().Format(time.RFC3339Nano))
+	claim := pawl.FromContext(ctx, plan.ClaimOf(ctx))
 	claimed := claim.Err() == nil || errors.Is(claim.Err(), pawl.ErrClosed)
 	left := time.Until(claim.Deadline())
 	run := &Run{Due: due.Sub(c.runner.history.Start), Job: job}
+	fmt.Sscanf(claim.Name(), scheduleName+"@rerun-%d@", &run.Rerun) // it stays 0 for the Once of a tick
 	run.Panicked = c.Step.Panics && (c.Step.Do == "schedule" || c.Step.Callback)
 	run.Succeeded = err == nil && !run.Panicked
 	run.Counts = err == nil || run.Panicked || err == errWork && ctx.Err() == nil

@@ -31,6 +31,7 @@ type Program struct {
 	OnPlan     bool     `json:",omitzero"` // use ScheduleOn
 	Attempts   int      `json:",omitzero"`
 	Grace      Duration `json:",omitzero"`
+	Retries    int      `json:",omitzero"`
 
 	Steps  []*Step
 	Faults []*Fault `json:",omitzero"`
@@ -63,6 +64,7 @@ type Step struct {
 	IgnoresLoss bool     `json:",omitzero"` // the work continues when its context ends
 	Fails       bool     `json:",omitzero"` // the work returns an error
 	Panics      bool     `json:",omitzero"` // a scheduled function panics after its work
+	RunTick     bool     `json:",omitzero"` // a turn with a callback uses Schedule.RunTick
 	Nested      []*Step  `json:",omitzero"` // called with the context of the lease, each in its own goroutine
 	UnlockEarly bool     `json:",omitzero"` // do not wait for the nested steps
 
