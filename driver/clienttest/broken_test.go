@@ -311,6 +311,7 @@ var mutants = map[string]map[string]hooks{
 	"loss/with blocked callbacks":           {"trusts too long": promisesTooMuch},
 	"once/a result that is too large":       {"records nothing": recordsNothing},
 	"job/history":                           {"stores no history": {dropsPuts: true}},
+	"job/pause and rerun":                   {"stores no pause": {dropsPuts: true}},
 	"job/attempts":                          {"stores no history": {dropsPuts: true}},
 	"schedule/a restart":                    {"records nothing": recordsNothing},
 	"schedule/a tick of an earlier release": {"keeps nothing": keepsNothing},

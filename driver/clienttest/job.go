@@ -28,6 +28,13 @@ var jobCases = []Case{
 		needs:    inspects,
 		check:    func(c *run) { c.retryIfSlow(c.attempts) },
 	},
+	{
+		Name:     "pause and rerun",
+		Sentence: "Another client can pause a job, resume it, and have the skipped tick run once.",
+		with:     []driver.Kind{driver.Exclusive, driver.Once},
+		needs:    inspects,
+		check:    (*run).pauseAndRerun,
+	},
 }
 
 // keepsHistory reports whether the backend of n keeps the history of jobs.
@@ -139,4 +146,43 @@ func (c *run) attempts() bool {
 		c.failf("the tick was started %d times, want 2", starts.Load())
 	}
 	return starts.Load() == 2 && !historyFailed(nodes...)
+}
+
+func (c *run) pauseAndRerun() {
+	operator := c.node(pawl.Options{})
+	if !c.keepsHistory(operator) {
+		return
+	}
+	c.retryIfSlow(func() bool {
+		worker := c.node(pawl.Options{})
+		tick := time.Now().Truncate(time.Millisecond)
+		runs := 0
+		call := func() {
+			worker.ScheduleOn(c.name, dailyFrom(tick)).RunTick(c.ctx, tick, c.slack(), func(context.Context) error {
+				runs++
+				return nil
+			})
+		}
+		c.within(0, "the job is paused", func() bool { return operator.PauseJob(c.ctx, c.name, "ops", "Umzug") == nil })
+		if p := c.job(worker).Pause; p == nil || p.By != "ops" || p.Reason != "Umzug" {
+			c.failf("got the pause %+v", p)
+		}
+		call()
+		c.within(0, "the job is resumed", func() bool { return errors.Is(operator.ResumeJob(c.ctx, c.name), pawl.ErrNotHeld) })
+		call()
+		if runs > 0 {
+			c.failf("a tick of the pause was run")
+		}
+		if historyFailed(worker) {
+			return false
+		}
+		c.within(0, "a rerun is requested", func() bool { return operator.RerunJob(c.ctx, c.name, tick, 0) == nil })
+		call()
+		call()
+		if runs > 1 && !historyFailed(worker) {
+			c.failf("VIOLATION: one request gave %d runs", runs)
+		}
+		return runs == 1
+	})
+	operator.DeleteJob(c.ctx, c.name) // The entry of a pause would stay for a year.
 }

@@ -116,6 +116,9 @@ func runScenarios(t *testing.T, l layout, r *release) {
 	if r.commit == "b907bf7" && l.name == "default" && supported["cron"] {
 		t.Run("job-history", func(t *testing.T) { historyIsAResult(t, l, old) })
 	}
+	if r.commit == "e5246f07" && l.name == "default" && supported["cron"] {
+		t.Run("job-actions", func(t *testing.T) { actionsRepeatNoTick(t, l, old) })
+	}
 	eachDirection(t, old, func(t *testing.T, first, second *tree) {
 		var a, b *peer
 		unordered := excepted(t, old, "token-order")

@@ -3,16 +3,20 @@ package main
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"net/http"
 	"net/http/httptest"
 	"strings"
+	"time"
 
+	"github.com/pawl-lock/pawl"
 	"github.com/pawl-lock/pawl/idempotency"
 )
 
 func init() {
 	ops["job"] = job
+	ops["node"] = node
 	ops["post"] = post
 }
 
@@ -24,6 +28,28 @@ func job(ctx context.Context, q request) (response, error) {
 	}
 	text, err := json.Marshal(j)
 	return response{Value: string(text)}, err
+}
+
+// quarter is the period of a job whose latest tick stays the same during a test.
+const quarter = 90 * 24 * time.Hour
+
+// node runs a job that fails, until it has run its latest tick or found it recorded, and for q.Wait longer.
+func node(ctx context.Context, q request) (r response, err error) {
+	ctx, stop := context.WithCancel(ctx)
+	defer stop()
+	watched := locks.With(pawl.Options{OnEvent: func(e pawl.Event) {
+		if e.Op == pawl.Done || e.Op == pawl.Released && e.Name == q.Name {
+			time.AfterFunc(q.Wait, stop)
+		}
+	}})
+	err = watched.Schedule(q.Name, quarter).Run(ctx, func(context.Context) error {
+		r.Ran = true
+		return errors.New("no paper")
+	})
+	if errors.Is(err, context.Canceled) {
+		return r, nil
+	}
+	return r, err
 }
 
 // post sends the body q.Kind with the idempotency key q.Name to a handler that responds with q.Value. It returns the
