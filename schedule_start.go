@@ -98,7 +98,7 @@ func (s *Schedule) lookUp(ctx context.Context, tick time.Time) (result []byte, f
 	case err == nil:
 		return r.Value, true, nil
 	case errors.Is(err, ErrNotHeld):
-		return nil, false, nil
+		return s.lookUpHold(ctx, t)
 	case errors.Is(err, errors.ErrUnsupported):
 		return s.lookUpWithoutResults(ctx, t)
 	}
@@ -119,10 +119,16 @@ func (s *Schedule) lookUpWithoutResults(ctx context.Context, t *target) (result 
 	case !errors.Is(err, errors.ErrUnsupported):
 		return nil, false, err
 	}
-	// Do not acquire a mutex to read it: another node that reads at the same time would see a record.
-	info, err := s.c.Inspect(holdsonly.Context(ctx), t.name)
-	if errors.Is(err, errors.ErrUnsupported) {
-		return nil, false, nil
+	return s.lookUpHold(ctx, t)
+}
+
+// lookUpHold is lookUp for a tick without a result. It may be running, or be recorded as a mutex.
+func (s *Schedule) lookUpHold(ctx context.Context, t *target) (result []byte, found bool, err error) {
+	read, cancel := context.WithTimeout(ctx, s.readTimeout())
+	defer cancel()
+	info, err := s.c.Inspect(holdsonly.Context(read), t.name)
+	if err != nil && !errors.Is(err, errors.ErrUnsupported) {
+		return nil, false, s.store().readError(ctx, err)
 	}
-	return nil, len(info.Holders) > 0, err
+	return nil, len(info.Holders) > 0, nil
 }

@@ -345,6 +345,7 @@ var alone = map[string]bool{
 	"fault/after a restart":                 true,
 	"fault/one for many":                    true,
 	"job/attempts":                          true,
+	"job/pause and rerun":                   true,
 	"fault/later than the TTL":              true,
 	"told/who is in the way":                true,
 }
