@@ -68,13 +68,13 @@ func (n *network) cells(clients, scenarios []string) []*cell {
 const sideBySide = 8
 
 // measureCells fills in the cells, at most limit at a time. Clients that poll, or send a request for each caller, keep
-// the machine busier, so they run after pawl and half as many at a time. The cells with twenty processes run last and
+// the machine busier, so they run after pawl and half as many at a time. The cells with many processes run last and
 // fewer still, since their load would lengthen the round trips of the others.
 func (n *network) measureCells(ctx context.Context, cells []*cell, limit int) error {
 	var light, heavy, crowded []*cell
 	for _, c := range cells {
 		switch {
-		case c.scenario == busyTwenty:
+		case c.scenario.processes >= busyTwenty.processes:
 			crowded = append(crowded, c)
 		case isPawl(c.client):
 			light = append(light, c)
