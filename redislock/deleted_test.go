@@ -137,3 +137,49 @@ func TestHoldEndsWhenItsKeyIsDeletedOrReplaced(t *testing.T) {
 		t.Errorf("Inspect of a lock without TTL: %+v, %v", r, err)
 	}
 }
+
+// The token key may be all that has the token of a hold. Whatever creates it again must not give the hold another.
+func TestHoldIsReleasedAfterItsTokenKeyWasDeleted(t *testing.T) {
+	t.Parallel()
+	s, raw := start(t)
+	for _, l := range layouts(t, s) {
+		for _, kind := range l.kinds {
+			for _, steps := range []string{"raise", "repeat", "raise repeat", "repeat raise"} {
+				t.Run(l.name+"/"+kind.String()+"/"+steps, func(t *testing.T) {
+					do(t, raw, "FLUSHALL")
+					h := driver.Hold{Kind: kind, Name: "stock", ID: newUUID() + ":1", Permits: 1, TTL: time.Hour}
+					r := driver.Request{Hold: h, Notify: func(driver.Signal) {}}
+					if kind == driver.Permits {
+						r.Limit = 1
+					}
+					acquire := func() int64 {
+						token, err := obtain(t, l.d, r, 5)
+						if err != nil || token == 0 {
+							t.Fatalf("token %d, %v", token, err)
+						}
+						return token
+					}
+					h.Token = acquire()
+					do(t, raw, append([]string{"DEL", "none"}, list(t, raw, "KEYS", "*:token*")...)...)
+					for step := range strings.FieldsSeq(steps) {
+						if step == "repeat" { // a copy of the request arrives late
+							acquire()
+						} else if err := l.d.Raise(t.Context(), h, h.Token+1e9); err != nil {
+							t.Fatalf("Raise: %v", err)
+						}
+					}
+					if err := l.d.Release(t.Context(), h, driver.End{}); err != nil {
+						t.Fatalf("Release: %v", err)
+					}
+					next, err := tryOnce(t, l.d, driver.Hold{Kind: kind, Name: h.Name, TTL: time.Hour})
+					if err != nil {
+						t.Fatalf("after the release: %v", err)
+					}
+					if strings.Contains(steps, "raise") && next.Token <= h.Token+1e9 {
+						t.Errorf("VIOLATION: token %d follows a raise to %d", next.Token, h.Token+1e9)
+					}
+				})
+			}
+		}
+	}
+}

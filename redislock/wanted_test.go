@@ -27,7 +27,7 @@ func keeper(t testing.TB, d *redislock.Driver, name string, span int) (driver.Re
 	return r, told
 }
 
-func obtain(t testing.TB, d *redislock.Driver, r driver.Request, span int) (int64, error) {
+func obtain(t testing.TB, d driver.Driver, r driver.Request, span int) (int64, error) {
 	p, err := d.Enter(t.Context(), r)
 	for err == nil {
 		var g driver.Grant

@@ -4,7 +4,6 @@
 -- Replies as acquire_mutex.lua of package redislock does for one request. The token is "0" unless it is fenced.
 local k = {lock = KEYS[1], bar = KEYS[2], token = KEYS[3]}
 local value, ttl, span = ARGV[1], ARGV[2], tonumber(ARGV[3])
-local function reserve(n) return k.token and import('tokens').reserve(k, n) or '0' end
 
 -- On Kvrocks, SET with NX overwrites a key of another type, and a key can expire between two commands.
 if redis.call('EXISTS', k.bar, k.lock) > 0 then
@@ -16,7 +15,7 @@ if redis.call('EXISTS', k.bar, k.lock) > 0 then
     local extended = left < tonumber(ttl) and redis.call('PEXPIRE', k.lock, ttl) == 1
     script.primary = extended
     if extended or left >= tonumber(ttl) then
-      return {'again', k.token and import('tokens').first(k) or reserve(1)}
+      return {'again', k.token and import('tokens').repeated(k) or '0'}
     end
   elseif left ~= -2 then
     return {'held', left, 0, -1, owner}
@@ -25,4 +24,4 @@ end
 
 if not redis.call('SET', k.lock, value, 'NX', 'PX', ttl) then return {'held', 0, 0, -1} end
 script.primary = true
-return reserve(span)
+return k.token and import('tokens').reserve(k, span) or '0'

@@ -33,7 +33,7 @@ if type(mode) == 'table' and keys.deleteIdle(k) then mode = false end
 if type(mode) == 'table' or not mode and redis.call('EXISTS', k.lock) == 1 then return {'mismatch', keys.family(k)} end
 if mode and redis.call('HEXISTS', k.lock, field) == 1 then
   keys.extend(k.lock, r.ttl)
-  if writes then return {'again', tokens.first(k) or tokens.reserve(k, 1)} end
+  if writes then return {'again', tokens.repeated(k)} end
   import('readers').set(k, r.id, r.ttl)
   return {'again', redis.call('HGET', k.tokens, r.id) or tokens.reserve(k, 1)}
 end

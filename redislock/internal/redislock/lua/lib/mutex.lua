@@ -23,7 +23,7 @@ function mutex.examine(k, r)
   for _, field in ipairs(redis.call('HKEYS', k.lock)) do
     if field == r.id then
       keys.extend(k.lock, r.ttl)
-      return {'again', tokens.stamped(redis.call('HGET', k.lock, r.id)) or tokens.first(k) or tokens.reserve(k, 1)}
+      return {'again', tokens.stamped(redis.call('HGET', k.lock, r.id)) or tokens.repeated(k)}
     end
     if field == 'done' then return {'done', redis.call('PTTL', k.lock), redis.call('HGET', k.lock, 'done')} end
     if string.find(field, ':', 1, true) then owner = owner or field end

@@ -6,6 +6,9 @@
 -- Only the vote of a quorum's member creates "<last>+<last>", and a raise keeps that form: see vote_mutex.lua.
 local tokens = {}
 
+-- unknown stands for the first token if k.token was lost during the hold, as by eviction, and has been created again.
+local unknown = '0'
+
 local function above(a, b) return #a > #b or #a == #b and a > b end
 
 local function plus(a, n)
@@ -56,10 +59,10 @@ local function foreignClock()
   return type(text) ~= 'string' or #text < 16 or #text > 17 or not string.find(text, '^%d+$')
 end
 
--- first returns the first token of the present hold unless that is stamped, and the last one reserved.
+-- first returns the first token of the present hold unless that is stamped or unknown, and the last one reserved.
 function tokens.first(k)
   local last, _, first = recorded(k)
-  return first, last
+  return first ~= unknown and first or nil, last
 end
 
 -- stamp takes one token above all earlier ones of the name. It returns nil if reserve must be used instead.
@@ -91,6 +94,16 @@ function tokens.reserve(k, span)
   return first
 end
 
+-- repeated returns the token for a request that has its hold already, unless that is stamped. If the token is unknown,
+-- it takes a new one. The holder may have received either, so its release must not be compared with the new one.
+function tokens.repeated(k)
+  local first = tokens.first(k)
+  if first then return first end
+  first = tokens.reserve(k, 1)
+  record(k, first, '+', unknown)
+  return first
+end
+
 -- trim lets the next tokens begin after the last one that the hold used, unless they were raised since.
 function tokens.trim(k, used)
   redis.call('HDEL', k.lock, '') -- a full server lets a script go on writing once it has begun
@@ -111,7 +124,7 @@ function tokens.raise(k, to, stamp)
   local last, sign, first = recorded(k)
   if not last or above(to, last) then
     local voted = stamp and sign == '+' and first == last
-    if voted then store(k.token, to, to .. '+' .. to) else record(k, to, '+', stamp or first or '0') end
+    if voted then store(k.token, to, to .. '+' .. to) else record(k, to, '+', stamp or first or unknown) end
   end
   if k.counter and above(to, redis.call('GET', k.counter) or '0') then redis.call('SET', k.counter, to) end
   return 1
