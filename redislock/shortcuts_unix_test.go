@@ -59,6 +59,22 @@ func BenchmarkShortcuts(b *testing.B) {
 			}
 		}
 	}
+	refusals := func(b *testing.B, d driver.Driver) func() {
+		held := acquire(b, d)
+		return func() {
+			for range 100 {
+				r := driver.Request{Hold: held, Notify: func(driver.Signal) {}}
+				r.ID, r.Token = "bench:other", 0
+				p, err := d.Enter(b.Context(), r)
+				if err == nil {
+					_, err = p.Try(b.Context(), 1)
+				}
+				if !errors.Is(err, driver.ErrHeld) {
+					b.Fatalf("got %v, want ErrHeld", err)
+				}
+			}
+		}
+	}
 	afterFlush := func(b *testing.B, d driver.Driver) func() {
 		return func() {
 			do(b, raw, "SCRIPT", "FLUSH")
@@ -84,6 +100,7 @@ func BenchmarkShortcuts(b *testing.B) {
 		{"Gathering", server.Gathering, callers, cycles(256, 16)},
 		{"FastPaths", server.FastPaths, callers, cycles(100, 1)},
 		{"FastPaths16", server.FastPaths, callers, cycles(256, 16)},
+		{"FastRefusals", server.FastPaths, callers, refusals},
 		{"SharedRenewals", server.SharedRenewals, callers, renewals},
 		{"SharedLoading", server.SharedLoading, callers, afterFlush},
 		{"InlineCalls", server.InlineCalls, opened, cycles(100, 1)},

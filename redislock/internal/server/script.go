@@ -166,9 +166,9 @@ func Number(n int64) string {
 // LoadWithFastPath is [Load] for a script that begins with lua/fast/name.lua. That is the shortcut FastPaths.
 //
 // A fast path runs before the prelude, so it has no imports, and KEYS and ARGV still end with the prelude's. If it has
-// done all the work, it returns one text: the request's ID, a space and the result. It must have written by then, which
-// shows that the server is a primary, and have set a TTL if a WAIT follows. Otherwise the rest of the script runs, and
-// finds in the variable settled what the fast path has stored there.
+// done all the work, it returns one text: the request's ID, a space and the result; or the usual reply. It must have
+// made a write by then, which shows that the server is a primary, and a grant must have set a TTL if a WAIT follows.
+// Otherwise the rest of the script runs, and finds in the variable settled what the fast path has stored there.
 func LoadWithFastPath(files fs.FS, name string) *Script {
 	s := Load(files, name)
 	s.fastSource = assemble(files, name, "do\n"+read(files, "fast/"+name)+"end\n")

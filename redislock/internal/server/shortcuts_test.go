@@ -95,14 +95,16 @@ func (c *scenario) request(verb string, h *driver.Hold) error {
 	if verb == "release" {
 		return c.d.Release(c.t.Context(), *h, driver.End{})
 	}
-	p, err := c.d.Enter(c.t.Context(), driver.Request{Hold: *h, Wait: verb == "wait", Notify: func(driver.Signal) {}})
+	p, err := c.d.Enter(c.t.Context(), driver.Request{Hold: *h, Who: driver.Holder{Label: "worker"},
+		Wait: verb == "wait", Notify: func(driver.Signal) {}})
 	if err != nil {
 		return err
 	}
 	g, err := p.Try(c.t.Context(), 1)
 	h.Token = g.Token
 	if held, ok := errors.AsType[*driver.HeldError](err); ok {
-		return fmt.Errorf("held by %q", held.By.ID)
+		return fmt.Errorf("held by %q (%+v) for %v, %d ahead", held.By.ID, held.By.Who, held.Remaining.Round(time.Hour),
+			held.Ahead)
 	}
 	return err
 }
@@ -138,6 +140,16 @@ func (c *scenario) run() {
 	check("release", "b/x", "c/x", "d/x")
 	check("try", "e/x", "f/x", "e/y", "g/x") // a name occurs twice
 	check("wait", "f/y")
+	check("try", "f/v") // behind a waiter
+	for i, fields := range [][]string{
+		{"who", `{"label":"first"}`, "other:1", "1"},
+		{"who", "{}", "no owner", "1"},
+		{"mode", "read", "other:1", "1"},
+		{"kind", "once", "done", "a:b"},
+	} {
+		c.do(append([]string{"HSET", fmt.Sprintf("pawl:{pair%d}", i)}, fields...)...)
+		check("try", fmt.Sprintf("pair%d/x", i))
+	}
 	c.do("SET", "pawl:{raised}:token", strconv.FormatInt(time.Now().Add(time.Hour).UnixMicro(), 10), "EX", "90000")
 	check("try", "h/x", "f/z", "raised/x", "i/x")
 	c.do("DEL", "pawl:{g}")

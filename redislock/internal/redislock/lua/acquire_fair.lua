@@ -6,7 +6,9 @@ local k, r = request.keys(request.mutex), request.acquire(ARGV[1], 2)
 if redis.call('EXISTS', k.lock, k.fairQueue, k.deadlines) == 0 then return mutex.grant(k, r) end
 
 local fairqueue = import('fairqueue')
-local reply, free, owner = mutex.examine(k, r)
+if import('queue').barred(k, r.id) then return {'barred'} end
+local lock = mutex.read(k)
+local reply, free = mutex.examine(k, r, lock)
 if reply then return reply end
 local m, deadline = fairqueue.head(k)
 if free and (not m or m == r.id) then
@@ -16,6 +18,8 @@ end
 
 local position = redis.call('LPOS', k.fairQueue, r.id)
 if r.alive then position = fairqueue.add(k, r, position) end
+position = position or redis.call('LLEN', k.fairQueue)
+if not free then return mutex.held(k, lock, position) end
 -- A waiter whose deadline is that near has been admitted already.
-local retryAt = free and (deadline <= import('now').ms + fairqueue.grace and deadline or fairqueue.admit(k, m))
-return mutex.held(k, r, retryAt, position or redis.call('LLEN', k.fairQueue), owner)
+local retryAt = deadline <= import('now').ms + fairqueue.grace and deadline or fairqueue.admit(k, m)
+return mutex.reserved(retryAt, position)

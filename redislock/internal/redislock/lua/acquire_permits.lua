@@ -79,4 +79,5 @@ if r.alive then queue.add(k, me, r) end
 local next = redis.call('ZRANGE', k.permits, '0', '0', 'WITHSCORES')[2]
 local owner = string.match(redis.call('ZRANGE', k.ownPermits, '0', '0')[1] or '', '^(.*)/')
 local remaining = next and free < r.weight and math.max(1, tonumber(next) - now.ms) or 0
-return queue.held(k, remaining, retryAt, queue.position(k, me), owner, owner and holders.get(k, owner, true))
+local who = owner and holders.get(k, owner, true)
+return import('refusal').held(remaining, retryAt, queue.position(k, me), owner, who)

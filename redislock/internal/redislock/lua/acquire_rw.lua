@@ -53,4 +53,4 @@ for _, f in ipairs(mode and redis.call('HLEN', k.lock) <= 33 and redis.call('HKE
     break
   end
 end
-return queue.held(k, redis.call('PTTL', k.lock), retryAt, queue.position(k, me), owner, who)
+return import('refusal').held(redis.call('PTTL', k.lock), retryAt, queue.position(k, me), owner, who)

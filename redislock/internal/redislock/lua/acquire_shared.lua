@@ -47,4 +47,4 @@ local who = owner and holders.get(k, owner, true)
 local share = owner and r.kind == 'read' and redis.call('HGET', k.lock, owner)
 if share and tonumber(string.match(share, '^%d+')) == weighted.all then owner = owner .. ':write' end
 local remaining = expiry and r.weight > limit - used and math.max(1, tonumber(expiry) - now.ms) or 0
-return queue.held(k, remaining, retryAt, queue.position(k, me), owner, who)
+return import('refusal').held(remaining, retryAt, queue.position(k, me), owner, who)

@@ -5,8 +5,7 @@
 local n = tonumber(ARGV[1])
 local results = settled or {} -- of fast/release_mutex.lua
 
-local now, request, tokens = import('now'), import('request'), import('tokens')
-local queue, holders = import('queue'), import('holders')
+local now, request, queue = import('now'), import('request'), import('queue')
 
 -- admitQueue admits the head of pawl's queue, and tells those behind it to check when its grace has ended. It reports
 -- whether anybody waits.
@@ -98,10 +97,13 @@ return import('receipt').settle(request.each(results, n, function(i)
   local k, r = request.keys(request.mutex, i, n), request.release(ARGV[2 * i], ARGV[2 * i + 1], 2 * n + 2)
   local field = redis.pcall('HGET', k.lock, r.id)
   local held = type(field) == 'string'
-  if held and r.token then
-    local first = tokens.stamped(field) or tokens.first(k)
+  local stampMatches = field == r.token and #field > 9 -- see tokens.stamped
+  if held and r.token and not stampMatches then
+    local tokens = import('tokens')
+    if tokens.stamped(field) then return 0 end
+    local first, last = tokens.first(k)
     if first and first ~= r.token then return 0 end
-    if not tokens.stamped(field) then tokens.trim(k, r.last or r.token) end
+    if first ~= last then tokens.trim(k, r.last or r.token) end
   end
   if r.leave then
     queue.remove(k, r.id)
@@ -116,7 +118,7 @@ return import('receipt').settle(request.each(results, n, function(i)
   if r.notify then queue.send(r.id, '-' .. r.id) end
   if not r.keep then
     redis.call('DEL', k.lock)
-    if k.fairQueue then holders.delete(k, r.id) end
+    if k.fairQueue then import('holders').delete(k, r.id) end
     announceFree(k, r)
   elseif r.kind == 'once' then
     finishOnce(k, r)

@@ -1,5 +1,5 @@
 -- Every script begins with this file, after its fast path if it has one; script.go appends the modules that it imports,
--- and then its body. A module or a body sees KEYS, ARGV, script, decimal, import and settled (see fastpath.go), and
+-- and then its body. A module or a body sees KEYS, ARGV, script, decimal, import and settled (see script.go), and
 -- nothing else.
 
 -- script describes this run. Its two arguments and its optional keys are removed from the end of ARGV and KEYS.
@@ -10,6 +10,7 @@
 --   receipt     the key that records what a release did
 --   replicated  a WAIT follows; a body clears it if it has set a TTL, or if its result needs no confirmation
 --   primary     the server is known to be a primary; a body may set it after a write, which saves the epilogue's check
+--   keyType     the type of KEYS[1]; a body that knows it may set it, which saves that check a command
 --   mustWrite   set by a body that changes what it finds: its "not found" counts only if the server accepts writes
 local script
 do

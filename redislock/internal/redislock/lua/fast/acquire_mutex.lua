@@ -1,5 +1,6 @@
--- The fast path of acquire_mutex.lua: mutexes of one token in pawl's own layout on a single server, which nobody holds
--- or waits for. It leaves all other requests, and all errors, to that script. See server/fastpath.go.
+-- The fast path of acquire_mutex.lua: mutexes of one token in pawl's own layout on a single server, which nobody waits
+-- for. It grants free ones, and refuses a single request that does not wait. It leaves all other requests, and all
+-- errors, to that script. See LoadWithFastPath in server/script.go.
 local KEYS, ARGV, call = KEYS, ARGV, redis.pcall
 local n = #ARGV - 6 -- besides the IDs: their number, ttl, wait, who, and the prelude's two
 local flags = ARGV[n + 5]
@@ -23,7 +24,8 @@ if (flags == 'c1' or flags == 'c1w') and #KEYS == 5 * n + 1 and ARGV[1] + 0 == n
   local clock, ttl, who, left, stamp = KEYS[5 * n + 1], ARGV[n + 2], ARGV[n + 4], n, nil
   for i = 1, n do
     local lock = KEYS[5 * i - 4]
-    if allFree or call('EXISTS', lock, KEYS[5 * i - 3], KEYS[5 * i - 2]) == 0 then
+    local existing = allFree and 0 or call('EXISTS', lock, KEYS[5 * i - 3], KEYS[5 * i - 2])
+    if existing == 0 then
       -- One token serves all requests, since their names differ. There is none if the server's clock was set back, or
       -- if the clock key is the application's.
       if not stamp then
@@ -43,6 +45,15 @@ if (flags == 'c1' or flags == 'c1w') and #KEYS == 5 * n + 1 and ARGV[1] + 0 == n
         if settled then settled[i] = stamp end
       else
         call('DEL', lock)
+      end
+    elseif existing == 1 and n == 1 and ARGV[4] == '' and call('HLEN', lock) == 2 then
+      -- Only the lock exists, so nobody waits or is barred. A mutex has its owner and then "who", or the reverse.
+      local all = redis.call('HGETALL', lock)
+      local owner, field, description = all[1], all[3], all[4]
+      if owner == 'who' then owner, field, description = all[3], all[1], all[2] end
+      local heldByOther = field == 'who' and owner ~= ARGV[2] and string.find(owner, ':', 1, true)
+      if heldByOther and call('HDEL', lock, 'pawl: no such field') == 0 then -- a replica refuses that: see primary.lua
+        return {ARGV[7], {{'held', redis.call('PTTL', lock), 0, 0, owner, description}}}
       end
     end
   end

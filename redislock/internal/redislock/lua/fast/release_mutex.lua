@@ -1,11 +1,11 @@
 -- The fast path of release_mutex.lua: plain releases of stamped mutexes in pawl's own layout on a single server, which
--- nobody waits for. It leaves all other requests, and all errors, to that script. See server/fastpath.go.
+-- nobody waits for. It leaves all other requests, and all errors, to that script. See server/script.go.
 local KEYS, ARGV, call = KEYS, ARGV, redis.pcall
 local n = (#ARGV - 3) / 2 -- besides the IDs and tokens: their number, and the prelude's two
 if ARGV[#ARGV - 1] == 'r1' and #KEYS == 5 * n + 1 and ARGV[1] + 0 == n then
   local released = 0
   if n == 1 then
-    if call('HGET', KEYS[1], ARGV[2]) == ARGV[3] and call('EXISTS', KEYS[2]) == 0 and call('DEL', KEYS[1]) == 1 then
+    if call('EXISTS', KEYS[2]) == 0 and call('HGET', KEYS[1], ARGV[2]) == ARGV[3] and call('DEL', KEYS[1]) == 1 then
       released = 1
     end
   else

@@ -1,6 +1,6 @@
 -- Runs before acquire_mutex.lua for a member of a quorum: mutexes in pawl's own layout on a single server, which nobody
 -- holds or waits for. It does in one step what that script and raise.lua do in turn. It leaves all other requests, and
--- all errors, to that script. See server/fastpath.go, and docs/internals/redlock.md for the rules on tokens.
+-- all errors, to that script. See server/script.go, and docs/internals/redlock.md for the rules on tokens.
 -- ARGV as there, with an offered token after each ID, and the number of tokens that the quorum needs before ttl
 -- Replies for each "vote <token> <last token stored> <clock> <the lines of INFO that show a restart>"
 local KEYS, ARGV, call = KEYS, ARGV, redis.pcall

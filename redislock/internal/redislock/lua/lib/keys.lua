@@ -1,6 +1,9 @@
 -- What a lock's key is used as, and how long it lives.
 local keys = {}
 
+-- A mutex has at most four fields. A hash with more than this is none, and may be the application's, of any size.
+keys.maxFields = 16
+
 -- expire sets a key's TTL in ms. Unless that only lengthens a TTL, it must be the script's last use of the key: if the
 -- clock is set back during the script, Redis 7.0 and earlier find the key expired at the next command.
 function keys.expire(key, ttl)
@@ -30,7 +33,7 @@ function keys.family(k)
     if redis.call('HEXISTS', k.lock, 'mode') == 1 then return 'read' end
     local kind = redis.call('HGET', k.lock, 'kind')
     if kind then return kind end
-    for _, field in ipairs(redis.call('HLEN', k.lock) <= 1000 and redis.call('HKEYS', k.lock) or {}) do
+    for _, field in ipairs(redis.call('HLEN', k.lock) <= keys.maxFields and redis.call('HKEYS', k.lock) or {}) do
       if string.find(field, ':', 1, true) then return 'exclusive' end
     end
   elseif t == 'string' and k.permits and keys.free(k.lock) then

@@ -1,40 +1,77 @@
 -- A mutex, an election or a once is a hash. Its owner is the field with a colon, and the value is the token or "1".
-local tokens, keys, holders, queue = import('tokens'), import('keys'), import('holders'), import('queue')
+local keys = import('keys')
 local mutex = {}
 
 -- grant writes the hold, and returns its first token.
 function mutex.grant(k, r)
+  local tokens = import('tokens')
   local stamp = r.span == 1 and tokens.stamp(k)
   local first = stamp or tokens.reserve(k, r.span)
-  redis.call('HSET', k.lock, r.id, stamp or '1')
-  if r.kind ~= '' then redis.call('HSET', k.lock, 'kind', r.kind, 'value', r.value) end
-  holders.set(k, r)
+  if k.permits then
+    redis.call('HSET', k.lock, r.id, stamp or '1')
+    import('holders').set(k, r)
+  elseif r.kind == '' then
+    redis.call('HSET', k.lock, r.id, stamp or '1', 'who', r.who)
+  else
+    redis.call('HSET', k.lock, r.id, stamp or '1', 'kind', r.kind, 'value', r.value, 'who', r.who)
+  end
   keys.expire(k.lock, r.ttl)
   return first
 end
 
--- examine returns the reply if r is decided without the queue. Otherwise it returns nil, whether the lock is free, and
--- its owner.
-function mutex.examine(k, r)
-  if queue.barred(k, r.id) then return {'barred'} end
-  if redis.call('EXISTS', k.lock) == 0 or keys.deleteIdle(k) then return nil, true end
-  local family, owner = keys.family(k), nil
-  if family ~= (r.kind == '' and 'exclusive' or r.kind) then return {'mismatch', family} end
-  for _, field in ipairs(redis.call('HKEYS', k.lock)) do
-    if field == r.id then
-      keys.extend(k.lock, r.ttl)
-      return {'again', tokens.stamped(redis.call('HGET', k.lock, r.id)) or tokens.repeated(k)}
-    end
-    if field == 'done' then return {'done', redis.call('PTTL', k.lock), redis.call('HGET', k.lock, 'done')} end
-    if string.find(field, ':', 1, true) then owner = owner or field end
+-- read returns the lock as {fields, owner}, or nil if its key does not exist. A key that cannot be a mutex has no fields.
+-- In Redisson's layout each value is true instead: the hash may be the application's, with values of any size.
+function mutex.read(k)
+  local size = redis.pcall('HLEN', k.lock)
+  if size == 0 then return nil end
+  local lock = {fields = {}}
+  if type(size) == 'table' then
+    if not string.find(size.err, 'WRONGTYPE', 1, true) then redis.call('HLEN', k.lock) end -- fails with that error
+    return lock
   end
-  return nil, false, owner
+  if k.lock == KEYS[1] then script.keyType = 'hash' end
+  if size > keys.maxFields then return lock end
+  local withValues = not k.permits
+  local all = redis.call(withValues and 'HGETALL' or 'HKEYS', k.lock)
+  for i = 1, #all, withValues and 2 or 1 do
+    lock.fields[all[i]] = not withValues or all[i + 1]
+    if not lock.owner and string.find(all[i], ':', 1, true) then lock.owner = all[i] end
+  end
+  return lock
 end
 
--- held makes the reply to a request that is refused.
-function mutex.held(k, r, retryAt, position, owner)
-  return queue.held(k, redis.call('PTTL', k.lock), retryAt, position, owner, owner and holders.get(k, owner),
-    r.kind == 'leader' and redis.call('HGET', k.lock, 'value'))
+-- suits reports whether the lock is of the kind that r requests. Only Redisson's read-write lock has a mode.
+local function suits(lock, r)
+  if lock.fields.mode then return false end
+  if r.kind == '' then return lock.owner and not lock.fields.kind end
+  return lock.fields.kind == r.kind
 end
+
+-- examine takes what read has returned, for a request that is not barred. It returns the reply if r is decided without
+-- the queue. Otherwise it returns nil, and whether the lock is free.
+function mutex.examine(k, r, lock)
+  if not lock then return nil, true end
+  if not suits(lock, r) then
+    if keys.deleteIdle(k) then return nil, true end
+    return {'mismatch', keys.family(k)}
+  end
+  if lock.fields[r.id] then
+    local tokens = import('tokens')
+    keys.extend(k.lock, r.ttl)
+    return {'again', tokens.stamped(redis.call('HGET', k.lock, r.id)) or tokens.repeated(k)}
+  end
+  if r.kind == 'once' and lock.fields.done then return {'done', redis.call('PTTL', k.lock), lock.fields.done} end
+  return nil, false
+end
+
+-- held makes the reply to a request that is refused because the lock has a holder.
+function mutex.held(k, lock, position)
+  local who, value = lock.fields.who, lock.fields.kind == 'leader' and lock.fields.value
+  if k.permits then who = import('holders').get(k, lock.owner) end
+  return import('refusal').held(redis.call('PTTL', k.lock), nil, position, lock.owner, who, value)
+end
+
+-- reserved makes the reply to a request that is refused because others go first. -2 is the PTTL of a missing key.
+function mutex.reserved(retryAt, position) return import('refusal').held(-2, retryAt, position) end
 
 return mutex

@@ -4,6 +4,9 @@
 local now, keys = import('now'), import('keys')
 local queue = {}
 
+-- The least grace, in ms.
+local minGrace = 30
+
 -- The most grace. A living waiter always has more than this left until its deadline.
 local maxGrace = 1900
 
@@ -25,7 +28,7 @@ function queue.position(k, m) return redis.call('ZRANK', k.queue, m) or redis.ca
 -- grace returns the grace period of m in ms, and whether m polls instead of listening.
 function queue.grace(k, m)
   local extra, polls = string.match(redis.call('HGET', k.details, 'grace ' .. m) or '0', '^(%d+)(p?)')
-  return math.min((string.sub(m, -1) == '~' and 1000 or 30) + (extra or 0), maxGrace), polls == 'p'
+  return math.min((string.sub(m, -1) == '~' and 1000 or minGrace) + (extra or 0), maxGrace), polls == 'p'
 end
 
 function queue.polls(k, m) return select(2, queue.grace(k, m)) end
@@ -35,10 +38,16 @@ function queue.admitted(k, m, deadline)
   return deadline <= now.ms + maxGrace and deadline <= now.ms + queue.grace(k, m)
 end
 
+-- outlive lets a key live for half a second to a second longer than the waiter r. So a busy queue rarely extends it.
+local function outlive(key, r)
+  if redis.call('PTTL', key) < r.alive + 500 then keys.expire(key, r.alive + 1000) end
+end
+
 -- describe stores who m is, and how long it needs to respond.
 function queue.describe(k, m, r)
   redis.call('HSET', k.details, 'waiter ' .. m, r.who, 'grace ' .. m, r.grace .. (r.polls and 'p' or ''))
-  keys.extend(k.details, r.alive + 1000)
+  script.primary = true
+  outlive(k.details, r)
 end
 
 function queue.who(k, m) return redis.call('HGET', k.details, 'waiter ' .. m) end
@@ -49,8 +58,8 @@ function queue.forget(k, m) redis.call('HDEL', k.details, 'waiter ' .. m, 'grace
 function queue.add(k, m, r)
   local new = redis.call('ZADD', k.queue, 'NX', decimal(now.us), m)
   redis.call('ZADD', k.deadlines, decimal(now.ms + r.alive), m)
-  keys.extend(k.queue, r.alive + 1000)
-  keys.extend(k.deadlines, r.alive + 1000)
+  outlive(k.queue, r)
+  outlive(k.deadlines, r)
   queue.describe(k, m, r)
   return new == 1
 end
@@ -103,6 +112,10 @@ function queue.admit(k, m)
   return grace
 end
 
+-- stagger returns how many ms after the end of a grace period a waiter checks, if it has joined at this position during
+-- that period. The backups check first, so it is needed only if they are dead too.
+function queue.stagger(position) return math.min(math.max(position - queue.backups, 0) * minGrace, 1000) end
+
 -- bar keeps a request of id that is still in flight from having any effect, for ms.
 function queue.bar(k, id, ms)
   redis.call('ZREMRANGEBYSCORE', k.deadlines, '-inf', decimal(now.ms))
@@ -114,15 +127,9 @@ function queue.barred(k, id) return redis.call('ZSCORE', k.deadlines, '!' .. id)
 
 -- yielded returns until when (ms) Redisson's clients go first, or nil: see redisson.yield.
 function queue.yielded(k)
+  if not k.permits then return nil end
   local deadline = queue.deadline(k, '*')
   return deadline > now.ms and deadline or nil
-end
-
--- held makes the reply to an acquisition that is refused. retryAt (ms) is when another waiter's grace period ends.
-function queue.held(k, remaining, retryAt, position, owner, who, value)
-  script.replicated = false -- replicas need not confirm a refusal, and a server that refuses writes can still give it
-  local retry = retryAt and retryAt > now.ms and retryAt - now.ms + 1 or 0
-  return {'held', remaining, retry, position, owner or false, who or '', value or ''}
 end
 
 -- list adds the living waiters to a count, and the first hundred to a list, as {member, µs of arrival, description}.

@@ -4,9 +4,9 @@ local primary = {}
 
 -- require fails the script with READONLY on a replica, by a write that changes nothing. It cannot recognize a replica
 -- for a user who may only read. With writable it also fails with NOREPLICAS, as a former primary does that has restarted
--- without its data.
-function primary.require(key, writable)
-  local found = redis.pcall('TYPE', key)
+-- without its data. kind is the key's type, if the caller knows it.
+function primary.require(key, writable, kind)
+  local found = kind and {ok = kind} or redis.pcall('TYPE', key)
   if type(found) ~= 'table' or not found.ok then return end
   local write = {'HDEL', key, 'pawl: no such field'}
   if found.ok == 'none' then write = {'DEL', key} end

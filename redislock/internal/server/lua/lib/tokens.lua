@@ -41,21 +41,22 @@ local function highest(k)
   return last
 end
 
--- upcoming returns a token that is not below the server's clock in microseconds, and above all that were stamped.
-local function upcoming()
+-- lastStamped returns the reply to a read of the clock key, or false.
+local function lastStamped() return script.clock and redis.pcall('GET', script.clock) end
+
+-- upcoming returns a token that is not below the server's clock in microseconds, and above the last one stamped.
+local function upcoming(last)
   local now = decimal(import('now').us)
-  local last = script.clock and redis.pcall('GET', script.clock)
   if type(last) == 'string' and #last < 18 and string.find(last, '^%d+$') and not above(now, last) then
     return plus(last, 1)
   end
   return now
 end
 
--- foreignClock reports whether the clock key is the application's. pawl's has a TTL, and 16 or 17 digits.
-local function foreignClock()
+-- foreignClock reports whether the clock key with this text is the application's. pawl's has a TTL, and 16 or 17 digits.
+local function foreignClock(text)
   local left = redis.call('PTTL', script.clock)
   if left < 0 then return left == -1 end
-  local text = redis.pcall('GET', script.clock)
   return type(text) ~= 'string' or #text < 16 or #text > 17 or not string.find(text, '^%d+$')
 end
 
@@ -67,8 +68,10 @@ end
 
 -- stamp takes one token above all earlier ones of the name. It returns nil if reserve must be used instead.
 function tokens.stamp(k)
-  if not script.clock or k.counter or foreignClock() then return nil end
-  local first, last = upcoming(), highest(k)
+  if not script.clock or k.counter then return nil end
+  local stamped = lastStamped()
+  if foreignClock(stamped) then return nil end
+  local first, last = upcoming(stamped), highest(k)
   if #first > 17 or last and not above(first, last) then return nil end
   store(script.clock, first, first)
   if last then redis.call('DEL', k.token) end
@@ -85,7 +88,7 @@ function tokens.reserve(k, span)
     first = decimal(redis.call('INCR', k.counter))
     last = first
   else
-    first, last = upcoming(), highest(k)
+    first, last = upcoming(lastStamped()), highest(k)
     if last and not above(first, last) then first = plus(last, 1) end
     last = plus(first, span - 1)
     if above(last, '9223372036854775807') then error('pawl: the tokens of this name are used up') end
