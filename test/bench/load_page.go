@@ -99,13 +99,7 @@ func (o *options) writeLoad(ctx context.Context, say func(string)) error {
 
 // aroundLoad returns the parts of a page before and after the sections on load, or the place where they belong.
 func aroundLoad(page string) (before, after string, err error) {
-	i := strings.Index(page, afterLoadHeading)
-	if i < 0 {
-		return "", "", fmt.Errorf("there is no heading %q: write the whole page with -peers",
-			strings.TrimSpace(afterLoadHeading))
-	}
-	before, _, _ = strings.Cut(page[:i], loadHeading)
-	return before, page[i:], nil
+	return around(page, loadHeading, afterLoadHeading)
 }
 
 func (r *loadReport) render() (string, error) {

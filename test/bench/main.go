@@ -7,7 +7,9 @@
 //	go run . -counts                          requests, round trips, load and traffic on every backend; fails on a miss
 //	go run . -load - -backend redis           overload and the use of a contended lock, through the relay
 //	go run . -load ../../docs/benchmarks.md   rewrites those sections of that page, in under five minutes
-//	go run . -peers ../../docs/benchmarks.md  writes that page, in about a quarter of an hour
+//	go run . -fleet - -backend redis          many clients on one Redis or PostgreSQL, and what a call costs the server
+//	go run . -fleet ../../docs/benchmarks.md  rewrites that section of that page, in about five minutes
+//	go run . -peers ../../docs/benchmarks.md  writes that page, in about twenty minutes
 //
 // Each loopback round runs in new processes, and the rounds of all clients are interleaved, so that a busy moment of
 // the machine affects all of them. Requests are read from the server's own counters. To profile:
@@ -40,7 +42,7 @@ type options struct {
 	length, delay, far        time.Duration
 	cases, backends, clients  string
 	profile, json             string
-	peers, load               string
+	peers, load, fleet        string
 	counts, quick, roundTrips bool
 }
 
@@ -48,9 +50,10 @@ func main() {
 	var o options
 	flag.IntVar(&o.rounds, "rounds", 3, "interleaved rounds of each client")
 	flag.DurationVar(&o.length, "for", 1200*time.Millisecond, "duration of a round")
-	flag.StringVar(&o.cases, "case", "", "comma-separated cases, or all (default hot-1,held; with -round-trips and -load all)")
+	flag.StringVar(&o.cases, "case", "",
+		"comma-separated cases, or all (default hot-1,held; with -round-trips, -load and -fleet all)")
 	flag.StringVar(&o.backends, "backend", "",
-		"comma-separated backends, or all (default redis; with -round-trips, -counts, -load and -peers all)")
+		"comma-separated backends, or all (default redis; with -round-trips, -counts, -load, -fleet and -peers all)")
 	flag.StringVar(&o.clients, "client", "", `comma-separated clients; "table" for "table, every 10 ms" (default all)`)
 	flag.BoolVar(&o.roundTrips, "round-trips", false, "count round trips through a relay that delays all traffic")
 	flag.DurationVar(&o.delay, "delay", defaultDelay,
@@ -61,6 +64,8 @@ func main() {
 	flag.StringVar(&o.peers, "peers", "", "measure everything and write the page to this file; - prints it")
 	flag.StringVar(&o.load, "load", "",
 		"measure overload and the use of a contended lock, and replace their sections in this page; - prints them")
+	flag.StringVar(&o.fleet, "fleet", "",
+		"measure many clients on one Redis or PostgreSQL, and replace that section in this page; - prints it")
 	flag.BoolVar(&o.counts, "counts", false,
 		"count requests, bytes, round trips and callers served under load, and fail if one misses its target")
 	flag.BoolVar(&o.quick, "quick", false, "with -peers: one round only")
@@ -89,6 +94,9 @@ func (o *options) validate(args []string) error {
 	}
 	if o.load != "" && o.load != "-" && o.backends+o.clients+o.cases != "" {
 		return errors.New("-backend, -client and -case would leave rows out of the page: use them with -load -")
+	}
+	if o.fleet != "" && o.fleet != "-" && o.backends+o.clients+o.cases != "" {
+		return errors.New("-backend, -client and -case would leave rows out of the page: use them with -fleet -")
 	}
 	for _, kind := range list(o.backends) {
 		if slices.Contains(loadOnlyKinds, kind) && o.load == "" && o.peers == "" && !o.counts {
@@ -162,6 +170,8 @@ func (o *options) run(ctx context.Context) error {
 		err = errors.Join(err, checkNetwork(ctx, os.Stdout, o.loadKinds(), say))
 	case o.load != "":
 		err = o.writeLoad(ctx, say)
+	case o.fleet != "":
+		err = o.writeFleet(ctx, say)
 	case o.peers != "":
 		results, err = writePage(ctx, p, o.loadKinds(), o.peers, o.quick)
 	default:

@@ -46,6 +46,7 @@ const pageRounds = 3
 type report struct {
 	rows     []*row
 	load     loadReport
+	fleet    fleetReport
 	backends []*backend
 	results  []bench.Result
 	takeover map[string]float64
@@ -108,7 +109,8 @@ func (r *report) measure(ctx context.Context, plan *bench.Plan, kinds []string) 
 			return err
 		}
 	}
-	return nil
+	r.fleet = newFleetReport(kinds, nil, nil, r.rounds)
+	return r.fleet.measure(ctx, plan.Progress)
 }
 
 func (r *report) measureNetwork(ctx context.Context, kinds []string, say func(string)) error {
@@ -158,6 +160,10 @@ func (r *report) render() ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
+	fleet, err := r.fleet.render()
+	if err != nil {
+		return nil, err
+	}
 	var page bytes.Buffer
 	err = template.Must(template.New("page").Option("missingkey=error").Parse(pageTemplate)).Execute(&page,
 		map[string]any{
@@ -167,6 +173,7 @@ func (r *report) render() ([]byte, error) {
 			"RoundTrips":   r.roundTripTable(),
 			"Transactions": r.transactionTable(),
 			"Load":         load,
+			"Fleet":        fleet,
 			"Takeover":     r.takeoverTable(),
 			"Contended": r.loopbackTable(column{"cycles/s", workCase.Name, rate},
 				column{"p99 of a cycle", workCase.Name, "p99_us"},
@@ -178,6 +185,16 @@ func (r *report) render() ([]byte, error) {
 				column{"one name: cycles/s", "hot-1", rate}, column{"mean", "hot-1", mean}),
 		})
 	return page.Bytes(), err
+}
+
+// around returns the parts of a page before heading, which may be missing, and from the heading next on.
+func around(page, heading, next string) (before, after string, err error) {
+	i := strings.Index(page, next)
+	if i < 0 {
+		return "", "", fmt.Errorf("there is no heading %q: write the whole page with -peers", strings.TrimSpace(next))
+	}
+	before, _, _ = strings.Cut(page[:i], heading)
+	return before, page[i:], nil
 }
 
 func milliseconds(d time.Duration) string { return fmt.Sprint(d.Milliseconds(), " ms") }

@@ -34,6 +34,12 @@ var strictClients = []string{pawlFair, pawlElection}
 
 func usesPawl(client string) bool { return isPawl(client) || slices.Contains(strictClients, client) }
 
+type acquireFunc func(ctx context.Context, locks *pawl.Client, name string) (*pawl.Lease, error)
+
+func tryLock(ctx context.Context, locks *pawl.Client, name string) (*pawl.Lease, error) {
+	return locks.Mutex(name).TryLock(ctx)
+}
+
 func lockFair(ctx context.Context, locks *pawl.Client, name string) (*pawl.Lease, error) {
 	return locks.FairMutex(name).Lock(ctx)
 }
@@ -43,23 +49,27 @@ func campaign(ctx context.Context, locks *pawl.Client, name string) (*pawl.Lease
 }
 
 // openWith returns an opener of pawl whose sessions lock with acquire.
-func openWith(acquire func(context.Context, *pawl.Client, string) (*pawl.Lease, error)) bench.Opener {
+func openWith(acquire acquireFunc) bench.Opener {
 	return func(ctx context.Context, url string, _ bench.Case) (*bench.Session, error) {
 		d, err := openDriver(ctx, url)
 		if err != nil {
 			return nil, err
 		}
-		locks := pawl.New(d)
-		return &bench.Session{
-			Lock: func(ctx context.Context, name string) (bench.Unlocker, error) {
-				lease, err := acquire(ctx, locks, name)
-				if err != nil {
-					return nil, err
-				}
-				return lease, nil
-			},
-			Close: locks.Close,
-		}, nil
+		return newSession(d, acquire), nil
+	}
+}
+
+func newSession(d driver.Driver, acquire acquireFunc) *bench.Session {
+	locks := pawl.New(d)
+	return &bench.Session{
+		Lock: func(ctx context.Context, name string) (bench.Unlocker, error) {
+			lease, err := acquire(ctx, locks, name)
+			if err != nil {
+				return nil, err
+			}
+			return lease, nil
+		},
+		Close: locks.Close,
 	}
 }
 
@@ -102,10 +112,17 @@ func openPgx(ctx context.Context, url string, c bench.Case) (*bench.Session, err
 	return openPawl(ctx, url, c, d, pool.Close)
 }
 
+func sessionForCase(ctx context.Context, url string, c bench.Case, d driver.Driver) (*bench.Session, error) {
+	if c.Name == tryCase {
+		return newSession(d, tryLock), nil
+	}
+	return bench.Pawl(func(context.Context, string) (driver.Driver, error) { return d, nil })(ctx, url, c)
+}
+
 // openPawl returns a session over d whose Close also closes the client library.
 func openPawl(ctx context.Context, url string, c bench.Case, d driver.Driver,
 	closeClient func()) (*bench.Session, error) {
-	s, err := bench.Pawl(func(context.Context, string) (driver.Driver, error) { return d, nil })(ctx, url, c)
+	s, err := sessionForCase(ctx, url, c, d)
 	if err != nil {
 		d.Close()
 		closeClient()

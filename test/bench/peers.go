@@ -19,6 +19,7 @@ import (
 	"go.etcd.io/etcd/client/v3/concurrency"
 	"go.uber.org/zap"
 
+	"github.com/pawl-lock/pawl"
 	"github.com/pawl-lock/pawl/cmd/pawl/bench"
 )
 
@@ -204,8 +205,11 @@ func openGetLock(ctx context.Context, url string, c bench.Case) (*bench.Session,
 
 // openAdvisory is PostgreSQL's pg_advisory_lock, which also does. Its keys are numbers.
 func openAdvisory(ctx context.Context, url string, c bench.Case) (*bench.Session, error) {
-	return openSessionLock(ctx, url, c, "SELECT 1 FROM (SELECT pg_advisory_lock(hashtextextended($1, 0))) AS l",
-		"SELECT pg_advisory_unlock(hashtextextended($1, 0))::int")
+	lock := "SELECT 1 FROM (SELECT pg_advisory_lock(hashtextextended($1, 0))) AS l"
+	if c.Name == tryCase {
+		lock = "SELECT pg_try_advisory_lock(hashtextextended($1, 0))::int"
+	}
+	return openSessionLock(ctx, url, c, lock, "SELECT pg_advisory_unlock(hashtextextended($1, 0))::int")
 }
 
 func openSessionLock(ctx context.Context, url string, c bench.Case, lock, unlockQuery string) (*bench.Session, error) {
@@ -255,7 +259,12 @@ func openSessionLock(ctx context.Context, url string, c bench.Case, lock, unlock
 				return nil, err
 			}
 			var got int
-			if err := conn.QueryRowContext(ctx, lock, key).Scan(&got); err != nil || got != 1 {
+			err = conn.QueryRowContext(ctx, lock, key).Scan(&got)
+			if err == nil && got == 0 && c.Name == tryCase {
+				conn.Close()
+				return nil, pawl.ErrHeld
+			}
+			if err != nil || got != 1 {
 				// The server may have granted the lock, so the connection must not return to the pool.
 				conn.Raw(func(any) error { return sqldriver.ErrBadConn })
 				conn.Close()

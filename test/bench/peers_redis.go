@@ -21,6 +21,7 @@ import (
 	"github.com/redis/rueidis"
 	"github.com/redis/rueidis/rueidislock"
 
+	"github.com/pawl-lock/pawl"
 	"github.com/pawl-lock/pawl/cmd/pawl/bench"
 )
 
@@ -93,7 +94,11 @@ func polled(ctx context.Context, try func() (done bool, err error)) error {
 }
 
 // openRedsync is redsync over one or several servers, with its default retry delay and unlimited retries.
-func openRedsync(ctx context.Context, url string, _ bench.Case) (*bench.Session, error) {
+func openRedsync(ctx context.Context, url string, c bench.Case) (*bench.Session, error) {
+	tries := 1 << 30
+	if c.Name == tryCase {
+		tries = 1
+	}
 	var pools []rsredis.Pool
 	var clients []*goredislib.Client
 	for _, h := range hostsOf(url) {
@@ -107,8 +112,12 @@ func openRedsync(ctx context.Context, url string, _ bench.Case) (*bench.Session,
 	rs := redsync.New(pools...)
 	return &bench.Session{
 		Lock: func(ctx context.Context, key string) (bench.Unlocker, error) {
-			m := rs.NewMutex(key, redsync.WithExpiry(ttl), redsync.WithTries(1<<30))
-			if err := m.LockContext(ctx); err != nil {
+			m := rs.NewMutex(key, redsync.WithExpiry(ttl), redsync.WithTries(tries))
+			err := m.LockContext(ctx)
+			if _, taken := errors.AsType[*redsync.ErrTaken](err); taken && c.Name == tryCase {
+				return nil, pawl.ErrHeld
+			}
+			if err != nil {
 				return nil, err
 			}
 			return unlock(func(ctx context.Context) error {
@@ -130,12 +139,16 @@ func openRedsync(ctx context.Context, url string, _ bench.Case) (*bench.Session,
 }
 
 // openBSM is github.com/bsm/redislock with a retry every 10 ms.
-func openBSM(ctx context.Context, url string, _ bench.Case) (*bench.Session, error) {
-	c := goredislib.NewClient(&goredislib.Options{Addr: hostsOf(url)[0]})
-	if err := c.Ping(ctx).Err(); err != nil {
+func openBSM(ctx context.Context, url string, c bench.Case) (*bench.Session, error) {
+	retry := bsm.LinearBackoff(poll)
+	if c.Name == tryCase {
+		retry = bsm.NoRetry()
+	}
+	client := goredislib.NewClient(&goredislib.Options{Addr: hostsOf(url)[0]})
+	if err := client.Ping(ctx).Err(); err != nil {
 		return nil, err
 	}
-	locks := bsm.New(c)
+	locks := bsm.New(client)
 	return &bench.Session{
 		Lock: func(ctx context.Context, key string) (bench.Unlocker, error) {
 			if _, ok := ctx.Deadline(); !ok { // Without one, it stops waiting after the TTL.
@@ -143,18 +156,21 @@ func openBSM(ctx context.Context, url string, _ bench.Case) (*bench.Session, err
 				ctx, stop = context.WithTimeout(ctx, time.Hour)
 				defer stop()
 			}
-			l, err := locks.Obtain(ctx, key, ttl, &bsm.Options{RetryStrategy: bsm.LinearBackoff(poll)})
+			l, err := locks.Obtain(ctx, key, ttl, &bsm.Options{RetryStrategy: retry})
+			if errors.Is(err, bsm.ErrNotObtained) && c.Name == tryCase {
+				return nil, pawl.ErrHeld
+			}
 			if err != nil {
 				return nil, err
 			}
 			return unlock(l.Release), nil
 		},
-		Close: c.Close,
+		Close: client.Close,
 	}, nil
 }
 
 // openRueidislock is rueidis's lock on one server, with the options for Redis 7.
-func openRueidislock(ctx context.Context, url string, _ bench.Case) (*bench.Session, error) {
+func openRueidislock(ctx context.Context, url string, c bench.Case) (*bench.Session, error) {
 	locks, err := rueidislock.NewLocker(rueidislock.LockerOption{
 		ClientOption: rueidis.ClientOption{InitAddress: hostsOf(url), ForceSingleClient: true},
 		KeyMajority:  1, NoLoopTracking: true, KeyValidity: ttl, ExtendInterval: ttl / 3,
@@ -163,9 +179,16 @@ func openRueidislock(ctx context.Context, url string, _ bench.Case) (*bench.Sess
 	if err != nil {
 		return nil, err
 	}
+	acquire := locks.WithContext
+	if c.Name == tryCase {
+		acquire = locks.TryWithContext
+	}
 	return &bench.Session{
 		Lock: func(ctx context.Context, key string) (bench.Unlocker, error) {
-			_, cancel, err := locks.WithContext(ctx, key)
+			_, cancel, err := acquire(ctx, key)
+			if errors.Is(err, rueidislock.ErrNotLocked) && c.Name == tryCase {
+				return nil, pawl.ErrHeld
+			}
 			if err != nil {
 				return nil, err
 			}
