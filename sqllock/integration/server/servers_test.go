@@ -82,6 +82,7 @@ func TestServer(t *testing.T) {
 			{"pooler_again", testPoolerIsRecognizedEachTime},
 			{"pgx", testLocksWorkOnAPgxPool},
 			{"statements", testUncontendedRequestsTakeOneStatement},
+			{"refusal", testRefusalWritesNothing},
 			{"unflushed", testOnlyShortReleasesSkipTheFlush},
 			{"far", testWaitersAcquireAtHighLatency},
 			{"dead_waiters", testDeadWaitersBlockForOneTTL},

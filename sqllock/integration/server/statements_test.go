@@ -5,6 +5,7 @@ import (
 	"crypto/rand"
 	"database/sql"
 	sqldriver "database/sql/driver"
+	"errors"
 	"fmt"
 	"strings"
 	"sync"
@@ -115,6 +116,40 @@ func (s product) recorded(t testing.TB) (*sqllock.Driver, *recorder) {
 	}
 	t.Cleanup(func() { db.Close() })
 	return s.on(t, db, nil), p
+}
+
+// PostgreSQL gives a row another xmin when it is changed, and another xmax when it is only locked. Both are writes.
+func testRefusalWritesNothing(t *testing.T, s product) {
+	if s.dialect != sqllock.PostgreSQL {
+		return
+	}
+	holder, waiter, db := s.open(t), s.open(t), s.pool(t, "")
+	d, sent := s.recorded(t)
+	version := func() (v string) {
+		check(t, db.QueryRow("SELECT concat_ws(' ', xmin, xmax, ctid) FROM "+s.table).Scan(&v))
+		return v
+	}
+	refuse := func(when string) {
+		before := version()
+		sent.drain()
+		const calls = 3
+		for range calls {
+			if err := try(t, d, "stock"); !errors.Is(err, driver.ErrHeld) {
+				t.Fatalf("%s: got %v, want ErrHeld", when, err)
+			}
+		}
+		if n := sent.about("stock"); n != calls {
+			t.Errorf("%s: %d statements for %d refusals", when, n, calls)
+		}
+		if after := version(); after != before {
+			t.Errorf("%s: refusals changed the row's version from %s to %s", when, before, after)
+		}
+	}
+	mustRelease(t, d, mustAcquire(t, d, "stock", time.Hour)) // so that d remembers the row as free
+	mustAcquire(t, holder, "stock", time.Hour)
+	refuse("held")
+	mustWait(t, waiter, "stock", time.Hour)
+	refuse("with a waiter")
 }
 
 // Which commits PostgreSQL need not flush before it answers: those of releases, unless they leave a minimum hold or a
