@@ -33,6 +33,7 @@ const (
 	deadlineForWait demand = iota // they arrive at a fixed rate, with a deadline for the wait
 	deadlineForWork               // the same, and the deadline also covers the work
 	cancelledWait                 // they arrive at a fixed rate, and are cancelled without a deadline
+	cancelledWork                 // the same, and the cancellation also ends the work
 	looping                       // busyGoroutines of each process loop without a deadline
 	loopingButFirst               // the same, but the first process has a single goroutine
 )
@@ -51,12 +52,13 @@ var (
 	overloadOne       = scenario{"overload-1", deadlineForWait, 1, 4 * time.Second}
 	overloadThree     = scenario{"overload-3", deadlineForWait, 3, 4 * time.Second}
 	overloadWork      = scenario{"overload-work", deadlineForWork, 3, 4 * time.Second}
-	overloadCancelled = scenario{"overload-cancelled", cancelledWait, 3, 4 * time.Second}
+	overloadWait      = scenario{"overload-cancelled-wait", cancelledWait, 3, 4 * time.Second}
+	overloadCancelled = scenario{"overload-cancelled", cancelledWork, 3, 4 * time.Second}
 	busyFour          = scenario{"busy-4", looping, 4, 14 * time.Second}
 	busyTwenty        = scenario{"busy-20", looping, 20, 14 * time.Second}
 	busySingle        = scenario{"busy-single", loopingButFirst, 5, 8 * time.Second}
 
-	overloadScenarios = []scenario{overloadOne, overloadThree, overloadWork, overloadCancelled}
+	overloadScenarios = []scenario{overloadOne, overloadThree, overloadWork, overloadWait, overloadCancelled}
 	busyScenarios     = []scenario{busyFour, busyTwenty, busySingle}
 	replicaScenarios  = []scenario{
 		{"replicas-3", deadlineForWork, 3, 20 * time.Second},
@@ -172,17 +174,18 @@ func (r *loadRun) loop(ctx context.Context, process int) {
 // callOnce is a caller that leaves after callerTimeout.
 func (r *loadRun) callOnce(ctx context.Context, process int) {
 	withTimeout := context.WithTimeout
-	if r.demand == cancelledWait {
+	cancels := r.demand == cancelledWait || r.demand == cancelledWork
+	if cancels {
 		withTimeout = cancelAfter
 	}
 	wait, cancel := withTimeout(ctx, callerTimeout)
 	defer cancel()
 	work := ctx
-	if r.demand == deadlineForWork {
+	if r.demand == deadlineForWork || r.demand == cancelledWork {
 		work = wait
 	}
 	err := r.call(wait, work, process)
-	cancelled := r.demand == cancelledWait && errors.Is(err, context.Canceled) && !errors.Is(err, pawl.ErrUnavailable)
+	cancelled := cancels && errors.Is(err, context.Canceled) && !errors.Is(err, pawl.ErrUnavailable)
 	if err != nil && !errors.Is(err, pawl.ErrHeld) && !cancelled {
 		r.recordFailure(err)
 	}

@@ -142,6 +142,7 @@ func (r *loadReport) overloadTable() string {
 		columnOf("one process", figureServed, overloadOne),
 		columnOf("three", figureServed, overloadThree),
 		columnOf("three, work within the deadline", figureServed, overloadWork),
+		columnOf("three, wait cancelled", figureServed, overloadWait),
 		columnOf("three, cancelled", figureServed, overloadCancelled),
 		columnOf("other errors", figureErrors, overloadScenarios...))
 }

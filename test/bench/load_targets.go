@@ -25,6 +25,8 @@ func (c *cell) targets() []loadTarget {
 	noErrors := loadTarget{figureErrors, 0}
 	overload := slices.Contains(overloadScenarios, c.scenario)
 	switch {
+	case c.scenario == overloadCancelled: // Without a deadline callers keep their order, so few finish their work.
+		return []loadTarget{noErrors}
 	case c.backend.kind == "s3" && overload: // It only must not collapse. A handover can wait for two polls of a second.
 		return []loadTarget{noErrors, {figureServed, 3}}
 	case slices.Contains(loadOnlyKinds, c.backend.kind) && overload: // Nor must Kubernetes.

@@ -113,6 +113,30 @@ func TestScenariosApplyTheirDemand(t *testing.T) {
 	}
 }
 
+func TestCallerThatLeavesEndsItsWork(t *testing.T) {
+	t.Parallel()
+	for s, served := range map[scenario]bool{overloadThree: true, overloadWait: true, overloadWork: false,
+		overloadCancelled: false} {
+		t.Run(s.name, func(t *testing.T) {
+			t.Parallel()
+			work, err := startEcho(defaultDelay)
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer work.close()
+			grantsLate := &bench.Session{Lock: func(ctx context.Context, _ string) (bench.Unlocker, error) {
+				<-ctx.Done()
+				return unlock(func(context.Context) error { return nil }), nil
+			}}
+			r := &loadRun{scenario: s, sessions: []*bench.Session{grantsLate}, work: work}
+			r.callOnce(t.Context(), 0)
+			if got := r.log.calls[0].served; got != served {
+				t.Errorf("the caller was served: %t", got)
+			}
+		})
+	}
+}
+
 func TestLoadSectionsAreReplaced(t *testing.T) {
 	redis := &backend{kind: "redis", title: "Redis"}
 	r := &report{load: loadReport{backends: []*backend{redis}, cells: []*cell{
@@ -125,7 +149,7 @@ func TestLoadSectionsAreReplaced(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, want := range []string{"| Redis | pawl | 0 | **38** | – | – | 7 |", "|  | redsync | **6** | – | – | – | – |",
+	for _, want := range []string{"| Redis | pawl | 0 | **38** | – | – | – | 7 |", "|  | redsync | **6** | – | – | – | – | – |",
 		"| Redis | redsync | – | – | – | – | – | starved |"} {
 		if !strings.Contains(string(page), want) {
 			t.Errorf("no row %q in:\n%s", want, page)
