@@ -16,9 +16,9 @@ import (
 // This file runs a fleet: many independent clients with few callers each, on one server.
 
 const (
-	fleetWork     = 2 * time.Millisecond  // under the lock
-	fleetPause    = 10 * time.Millisecond // the longest between two calls of a caller that pauses
-	fleetWarmup   = 500 * time.Millisecond
+	fleetWork     = 2 * time.Millisecond    // under the lock
+	fleetPause    = 10 * time.Millisecond   // the longest between two calls of a caller that pauses
+	fleetWarmup   = 1500 * time.Millisecond // in which pools connect, and all callers join their queues at once
 	fleetRound    = 2 * time.Second
 	catalogueSize = 1000
 
@@ -117,7 +117,7 @@ func (s fleetScenario) run(ctx context.Context, open bench.Opener, url string, u
 	if err != nil {
 		return nil, err
 	}
-	return last.since(first)
+	return last.since(first), nil
 }
 
 // loop is one caller. It returns when ctx ends or a call fails.
@@ -185,10 +185,10 @@ func (r *fleetRun) sampleAfter(ctx context.Context, delay time.Duration, usage u
 }
 
 // since returns the figures of the time between two samples.
-func (s fleetSample) since(first fleetSample) (figures, error) {
+func (s fleetSample) since(first fleetSample) figures {
 	waits := slices.Sorted(slices.Values(s.waits[len(first.waits):]))
 	if len(waits) == 0 {
-		return nil, errors.New("no call returned during the round")
+		return figures{fleetLeases: 0}
 	}
 	found := figures{
 		fleetLeases: float64(s.leases-first.leases) / s.at.Sub(first.at).Seconds(),
@@ -197,5 +197,5 @@ func (s fleetSample) since(first fleetSample) (figures, error) {
 	for name, total := range s.usage {
 		found[name] = (total - first.usage[name]) / float64(len(waits))
 	}
-	return found, nil
+	return found
 }

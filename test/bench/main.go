@@ -8,7 +8,7 @@
 //	go run . -load - -backend redis           overload and the use of a contended lock, through the relay
 //	go run . -load ../../docs/benchmarks.md   rewrites those sections of that page, in under five minutes
 //	go run . -fleet - -backend redis          many clients on one Redis or PostgreSQL, and what a call costs the server
-//	go run . -fleet ../../docs/benchmarks.md  rewrites that section of that page, in about five minutes
+//	go run . -fleet ../../docs/benchmarks.md  rewrites that section of that page, in about six minutes
 //	go run . -peers ../../docs/benchmarks.md  writes that page, in about twenty minutes
 //
 // Each loopback round runs in new processes, and the rounds of all clients are interleaved, so that a busy moment of
