@@ -65,6 +65,17 @@ func TestLateObserverNoticesALeakedLease(t *testing.T) {
 	}
 }
 
+func TestOldHoldWithANewWaiterMayBeStuck(t *testing.T) {
+	inShop(t, func(s *shop) {
+		s.lock("stock")
+		time.Sleep(3 * time.Minute)
+		defer s.replica(func(ctx context.Context, c *pawl.Client) { c.Mutex("stock").Do(ctx, working(0)) })()
+		time.Sleep(2 * time.Second)
+		s.wants("/", "stock may be stuck in main")
+		s.wantsMetrics(`pawl_store_stuck{store="main"} 0`)
+	})
+}
+
 func TestLeakedReaderAmongOthersIsStuck(t *testing.T) {
 	inShop(t, func(s *shop) {
 		if _, err := s.locks.RWMutex("prices").RLocker().Lock(context.Background()); err != nil {

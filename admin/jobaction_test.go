@@ -151,19 +151,28 @@ func TestJobActionsAreProtected(t *testing.T) {
 func TestWarnsOfAHungRun(t *testing.T) {
 	inShop(t, func(s *shop) {
 		var runs atomic.Int64
-		defer s.replica(func(ctx context.Context, c *pawl.Client) {
+		node := func(ctx context.Context, c *pawl.Client) {
 			c.With(pawl.Options{MaxHold: 2 * time.Minute}).Schedule("report", 10*time.Minute).Run(ctx,
 				func(context.Context) error {
-					if runs.Add(1) > 1 {
+					switch runs.Add(1) {
+					case 1:
+						return nil
+					case 2:
 						<-ctx.Done()
 					}
-					return nil
+					return failing(ctx)
 				})
-		})()
+		}
+		defer s.replica(node)()
 		time.Sleep(11*time.Minute + 30*time.Second)
 		s.wants("/", "reportrunningthe run is taking far longer than usual")
 		time.Sleep(3 * time.Minute)
-		s.press("rerun", "the earlier run may still execute")
+		const warning = "the earlier run may still execute"
+		s.submit(s.press("rerun", warning), "rerun", "", asAnn, http.StatusSeeOther)
+		s.wants(reportPage, "requested: it needs another node")
+		defer s.replica(node)()
+		time.Sleep(time.Minute)
+		s.press("rerun", "no paper", warning)
 	})
 }
 

@@ -98,6 +98,8 @@ func (s *pageData) jobDetails(j *watch.Job) g.Node {
 		return text(j.Explanation())
 	case j.Running != nil:
 		return nodes{text("started "), el("b", s.Ago(j.Running.Started), text(" ago")), text(" on " + j.Running.Node)}
+	case j.RerunRequested && j.External:
+		return text("a rerun is requested, and needs a call")
 	case j.RerunRequested:
 		return text("a rerun is requested")
 	case j.Last != nil && j.Last.Error != "":

@@ -24,7 +24,7 @@ func (s *pageData) summary() g.Node {
 	case r == nil && s.kind == overview && s.TroubledJobs > 0 && s.Available() != "":
 		kind += " hurts"
 		out = append(out, el("div", el("h1", el("em", text(s.jobTrouble()))),
-			el("p", text("No lock is stuck in "+s.Available()))))
+			el("p", text(s.unlessSuspect("No lock is stuck in "+s.Available())))))
 	case r == nil:
 		out = append(out, s.idleSummary()...)
 	default:
@@ -92,7 +92,7 @@ func (s *pageData) idleSummary() nodes {
 		if !s.Listed() {
 			rest = append(rest, text(". There may be more: the listing is still running"))
 		}
-		return say("Nothing is stuck"+in, fmt.Sprint(len(s.Rows), " held"), rest...)
+		return say(s.unlessSuspect("Nothing is stuck"+in), fmt.Sprint(len(s.Rows), " held"), rest...)
 	case !s.Listed():
 		return say("Listing the locks", "")
 	}
@@ -110,6 +110,14 @@ func (s *pageData) idleSummary() nodes {
 		return out
 	}
 	return append(out, el("div", el("p", text("To see one here, run")), el("pre", text(s.ExampleCommand()))))
+}
+
+// unlessSuspect returns allIsWell, or names a lock that may be stuck.
+func (s *pageData) unlessSuspect(allIsWell string) string {
+	if r := s.Suspect(); r != nil {
+		return s.Abbreviate(r.Name) + " may be stuck in " + r.Backend.Name
+	}
+	return allIsWell
 }
 
 func headline(r *watch.Row) g.Node {

@@ -66,7 +66,7 @@ func (s *pageData) Timeline(l *watch.Lock) *timeline {
 	}
 	_, zone := s.At.Zone()
 	shift := time.Duration(zone) * time.Second
-	for t := p.from.Add(shift).Truncate(step).Add(step - shift); t.Before(p.to.Add(-span / 16)); t = t.Add(step) {
+	for t := p.from.Add(shift).Truncate(step).Add(step - shift); t.Before(p.to.Add(-span / 10)); t = t.Add(step) {
 		p.Ticks = append(p.Ticks, tick{p.x(t), t.Format(format), len(p.Ticks)%2 == 1 || p.to.Sub(t) < span/5})
 	}
 	for _, h := range l.Backend.Past(l.Name) {

@@ -35,7 +35,7 @@ func quiet(main, orders *stage) {
 	main.enter(ask{name: "elect/scheduler", who: "scheduler job-02 301", kind: driver.Leader, age: 2 * 24 * time.Hour},
 		true)
 	main.enter(ask{name: "cron/newsletter", who: "mailer mail-01 768", kind: driver.Once, age: 3 * time.Minute}, false)
-	orders.hold("deploy/shop-frontend", "pawl-run ci-04 91822 release 412", 2*time.Minute)
+	orders.hold("deploy/shop-frontend", "pawl-run ci-04 91822 release 412", 20*time.Second)
 	orders.wait("deploy/shop-frontend", "pawl-run ci-05 5120 release 413", 4*time.Second)
 	orders.hold("vat:return:2026-11", "reports job-03 1620", 5*time.Minute)
 	orders.hold("ticket:77120", "support-api web-05 2040", 41*time.Second)

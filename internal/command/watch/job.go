@@ -142,16 +142,26 @@ func (j *Job) RerunTiming() string {
 	if j.External {
 		return "no process waits for this job, so a rerun needs a call of its command before the next tick"
 	}
+	if j.Rerunnable != nil && j.Rerunnable.Abandoned { // A node that hangs starts nothing.
+		return "it needs another node, or a restart of the one that hangs, before the next tick"
+	}
 	return "a node starts it within about half a minute, unless the next tick comes first"
 }
 
 // RerunWarning says why a rerun may overlap the run that it repeats, or returns "".
 func (j *Job) RerunWarning() string {
-	r := j.Rerunnable
-	if r == nil || !r.Abandoned && r.Outcome != "died" {
+	if j.Rerunnable == nil {
 		return ""
 	}
-	return "the earlier run may still execute, and would overlap the rerun. Make sure that " + r.Node + " has stopped"
+	for _, r := range append(j.Recent(), *j.Rerunnable) {
+		// A later attempt may have failed beside the hung one, or the tick was skipped because of it.
+		isRelated := r.Tick.Equal(j.Rerunnable.Tick) || j.Last != nil && r.Tick.Equal(j.Last.Tick)
+		if isRelated && (r.Abandoned || r.Outcome == "died") {
+			return "the earlier run may still execute, and would overlap the rerun. Make sure that " + r.Node +
+				" has stopped"
+		}
+	}
+	return ""
 }
 
 // RunDetails returns the error of a recent run, or how many ticks were skipped and why.

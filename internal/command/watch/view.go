@@ -24,7 +24,7 @@ type View struct {
 	Jobs         []Job // the troubled ones first
 	TroubledJobs int
 
-	scheduled map[lockKey]bool // the ticks that are held, and the mutexes of their jobs and of paused ones
+	scheduled map[lockKey]bool // the ticks that are held, and the mutexes of jobs
 }
 
 type lockKey struct {
@@ -52,6 +52,7 @@ type Row struct {
 	// or the idle nodes of a schedule.
 	Standby  bool
 	Refusing bool // callers keep giving up, while the lock does not change hands
+	suspect  bool
 	impact   time.Duration
 }
 
@@ -92,10 +93,8 @@ func (b *Board) snapshot(now time.Time) *View {
 				v.scheduled[lockKey{s, job}] = true
 			}
 		}
-		for name, j := range s.jobs {
-			if j.Pause != nil {
-				v.scheduled[lockKey{s, name}] = true
-			}
+		for name := range s.jobs { // Its history shows whether a job hangs, and its tick may not be listed yet.
+			v.scheduled[lockKey{s, name}] = true
 		}
 		for _, l := range s.locks {
 			r := v.judge(l)
@@ -130,6 +129,16 @@ func (b *Board) snapshot(now time.Time) *View {
 			strings.Compare(a.Name, b.Name), strings.Compare(a.Backend.Name, b.Backend.Name))
 	})
 	return v
+}
+
+// Suspect returns a lock that has an old hold and waiters, but has not had them for long enough to be stuck, as far as
+// is known. It returns nil if there is none. An observer that has just started must not say that all is well then.
+func (v *View) Suspect() *Row {
+	at := slices.IndexFunc(v.Rows, func(r Row) bool { return r.suspect })
+	if at < 0 {
+		return nil
+	}
+	return &v.Rows[at]
 }
 
 // Find returns the row of a name, or nil.
@@ -180,7 +189,6 @@ const (
 	stuckRefusing = time.Minute      // the age of a hold whose waiters are seen to give up
 	stuckOnceWait = time.Hour        // the callers of a Once wait for its result, however many they are
 	longWait      = 30 * time.Second // a longer wait is a warning
-	longHold      = 3 * time.Minute  // so is any wait for an older hold, which a single read shows
 )
 
 // refusingAfter returns the age from which a hold that turns callers away is stuck.
@@ -243,14 +251,15 @@ func (v *View) judge(l *Lock) Row {
 		r.Severity, r.Remark = Warning, Remark{Text: "not renewed, free in", Until: fading.Until}
 	case never != nil:
 		r.Severity, r.Remark.Text = Warning, "never expires"
+	case waited > 0 && l.UsualHold == 0 && unchanged > l.stuckAfter():
+		r.Severity, r.Remark.Text = Warning, "may be stuck"
+		r.suspect = true
 	case waited > longWait && full:
 		r.Severity, r.Remark = Warning, Remark{Text: "full, longest wait", Since: l.Queued}
 	case waited > longWait:
 		r.Severity, r.Remark = Warning, Remark{Text: "longest wait", Since: l.Queued}
 	case r.Refusing:
 		r.Severity, r.Remark.Text = Warning, "turns callers away"
-	case waited > 0 && l.UsualHold == 0 && unchanged > longHold:
-		r.Severity, r.Remark = Warning, Remark{Text: "no handover for", Since: l.Moved}
 	case len(l.Holds) == 0:
 		r.Remark.Text = "handover in progress"
 	case r.Standby && l.Waiters > 0:

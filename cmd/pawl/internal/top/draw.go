@@ -87,6 +87,8 @@ func (t *top) draw(width, height int) []string {
 		s.add(bold, "%s is free in %s", t.name, t.store.Name)
 	case len(t.view.Rows) == 0:
 		s.add(bold, "No locks are held")
+	case t.view.Suspect() != nil:
+		s.add(yellow, "%s may be stuck", t.view.Suspect().Name)
 	case t.view.Waiting > 0:
 		s.add(bold, "Nothing is stuck. %d waiting, the longest for %s", t.view.Waiting,
 			watch.Short(t.view.At.Sub(t.view.Queued)))

@@ -83,4 +83,8 @@ func TestNamesARefusingLockAndAPausedJob(t *testing.T) {
 	if got != "Jobs: report is paused\nstock is stuck in main, and turns callers away" {
 		t.Errorf("the screen shows:\n%s", got)
 	}
+	var table strings.Builder
+	if err := Plain(&table, top.view); err != nil || !strings.Contains(table.String(), "stuck") {
+		t.Errorf("the plain table is %q, %v", &table, err)
+	}
 }

@@ -80,6 +80,9 @@ func Plain(w io.Writer, v *watch.View) error {
 		rows[0] = append(rows[0], c.title)
 		for n, r := range v.Rows {
 			text := c.cell(r, v.At)
+			if c.title == "STATUS" && r.Severity == watch.Stuck { // A plain table has no colours.
+				text = "stuck: " + text
+			}
 			if text == "" && i < len(columns)-1 {
 				text = "-"
 			}
