@@ -107,3 +107,23 @@ func TestAlternatingBootIDs(t *testing.T) {
 		t.Errorf("tokens are %v ahead of the clock, and these files are left: %q", ahead, files(t, dir, "*"))
 	}
 }
+
+func TestRaiseAffectsOneNameAfterAReboot(t *testing.T) {
+	dir := t.TempDir()
+	before := open(t, dir)
+	before.SetBootID("00000000-0000-4000-8000-000000000000")
+	raised := time.Now().AddDate(1, 0, 0).UnixMicro()
+	if err := before.Raise(t.Context(), hold(t, before, "raised"), raised); err != nil {
+		t.Fatal(err)
+	}
+	before.Die()
+
+	after := open(t, dir)
+	defer after.Close()
+	if token := hold(t, after, "raised").Token; token <= raised {
+		t.Errorf("VIOLATION: token %d after %d", token, raised)
+	}
+	if ahead := time.Until(time.UnixMicro(hold(t, after, "other").Token)); ahead > 24*time.Hour {
+		t.Errorf("the token of another name is %v ahead of the clock", ahead)
+	}
+}

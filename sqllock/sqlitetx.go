@@ -229,15 +229,26 @@ func (tx *sqliteTx) put(ctx context.Context, r *record, contents string) error {
 	if tx.err == nil {
 		_, tx.err = tx.c.exec(ctx, "put", []byte(r.Name), int64(r.Kind), int64(r.Limit), r.Last, r.End(), contents)
 	}
-	if lead := horizonLead.Microseconds(); r.Last > tx.state.horizon-lead/2 {
-		tx.state.horizon = max(r.Last, tx.began.Wall) + lead
-		tx.durable = true
-	}
+	tx.protectToken(r.Last)
 	tx.durable = tx.durable || r.Durable
 	for _, n := range r.Notifications {
 		tx.notified = append(tx.notified, n.Process)
 	}
 	return tx.err
+}
+
+// protectToken makes sure that a name's last token is not granted again after a power loss.
+func (tx *sqliteTx) protectToken(last int64) {
+	lead := horizonLead.Microseconds()
+	switch {
+	case last > max(tx.state.horizon, tx.began.Wall)+lead:
+		// It was raised, and as the horizon it would raise every name at the next boot. So its row is flushed instead.
+		// Cleanup keeps that until the clock has passed the token.
+		tx.durable = true
+	case last > tx.state.horizon-lead/2:
+		tx.state.horizon = max(last, tx.began.Wall) + lead
+		tx.durable = true
+	}
 }
 
 // flush makes the last commit survive a power loss. In WAL mode it is in the -wal file, and in the other modes SQLite

@@ -211,7 +211,7 @@ func TestReboot(t *testing.T) {
 		t.Fatal(err)
 	}
 	lost := hold(t, before, driver.Exclusive, "lost")
-	raised := lost.Token + (24 * time.Hour).Microseconds()
+	raised := lost.Token + (15 * time.Minute).Microseconds() // The row of a much larger token is flushed, and cannot be lost.
 	if err := errors.Join(before.Raise(t.Context(), lost, raised), before.Close()); err != nil {
 		t.Fatal(err)
 	}

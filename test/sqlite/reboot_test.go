@@ -96,3 +96,22 @@ func TestRebootConvertsResultsThatWouldExpireEarly(t *testing.T) {
 	hold(t, d, driver.Exclusive, "job")
 	mustBeDone(t, d, "result 999")
 }
+
+func TestRaiseAffectsOneNameAfterAReboot(t *testing.T) {
+	t.Parallel()
+	before := open(t)
+	h := hold(t, before, driver.Exclusive, "raised")
+	raised := time.Now().AddDate(1, 0, 0).UnixMicro()
+	if err := errors.Join(before.Raise(t.Context(), h, raised), before.Close()); err != nil {
+		t.Fatal(err)
+	}
+	exec(t, `UPDATE pawl_lock_state SET boot = 'earlier'; UPDATE pawl_lock SET state = json_set(state, '$.holds[0].since', 1)`)
+
+	after := open(t)
+	if token := hold(t, after, driver.Exclusive, "raised").Token; token <= raised {
+		t.Errorf("VIOLATION: token %d after %d", token, raised)
+	}
+	if ahead := time.Until(time.UnixMicro(hold(t, after, driver.Exclusive, "other").Token)); ahead > time.Hour {
+		t.Errorf("the token of another name is %v ahead of the clock", ahead)
+	}
+}
