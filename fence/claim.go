@@ -107,7 +107,7 @@ func (c tableClaim) rejection(ctx context.Context, d Dialect, otherwise error) e
 // The read is a statement of its own, because on TiDB no part of a locking statement reads the snapshot.
 func (c tableClaim) mysqlCheckingSnapshot(ctx context.Context) error {
 	if _, err := c.tx.Exec(ctx, fmt.Sprintf("INSERT INTO %s (resource, token, hold, shared, claims) "+
-		"VALUES (X'%x', 0, '', 0, 0) ON DUPLICATE KEY UPDATE resource = resource", c.table, c.resource)); err != nil {
+		"VALUES (X'%x', 0, X'', 0, 0) ON DUPLICATE KEY UPDATE resource = resource", c.table, c.resource)); err != nil {
 		return err
 	}
 	where := fmt.Sprintf(" WHERE resource = X'%x'", c.resource)

@@ -7,7 +7,8 @@
 --
 -- Times are microseconds since 1970 on the server's clock, whatever the session's time zone. Arguments are written into
 -- the text as numbers and hexadecimal literals. So each statement is one round trip with any pool settings, and no SQL
--- mode, character set or collation changes the meaning of a value.
+-- mode, character set or collation changes the meaning of a value. That includes the empty text, whose usual literal is
+-- NULL in one mode of MariaDB.
 
 -- name: now
 TIMESTAMPDIFF(MICROSECOND, '1970-01-01', UTC_TIMESTAMP(6))
@@ -57,7 +58,7 @@ SELECT EXISTS (SELECT 1 FROM information_schema.tables WHERE {is_table}),
 
 -- name: columns
 SELECT column_name,
-	CONCAT(data_type, IF(is_nullable = 'NO', ' not null', ''), IF(column_key = 'PRI', ' primary key', ''))
+	CONCAT_WS(' ', data_type, IF(is_nullable = 'NO', 'not null', NULL), IF(column_key = 'PRI', 'primary key', NULL))
 FROM information_schema.columns WHERE {is_table};
 
 -- name: is_read_only
@@ -150,7 +151,7 @@ WHERE {selected} AND until > {now} AND {sole_hold} = ELT(FIELD(k, $1), $2) AND {
 -- Writes the row $1 if the clock is between $10 and $11, and either its revision is $2 or it differs from its base ($12
 -- to $14) only by further waiters. With a base, of length $15, the state $9 lacks its closing brackets.
 {update} {unlocked} SET
-	state = CONCAT($9, IF($15 = 0, '', SUBSTRING(state, $15 + 1))),
+	state = CONCAT($9, IF($15 = 0, X'', SUBSTRING(state, $15 + 1))),
 	rev = $3 + (rev <> $2), kind = $4, lim = $5, last = $6, until = $7, changed = $8
 WHERE {selected} AND {now} BETWEEN $10 AND $11 AND {writable}
 	AND (rev = $2 OR $15 > 0 AND LEFT(state, $15) = $12 AND last = $13 AND lim = $14);
@@ -242,7 +243,7 @@ SHOW GLOBAL STATUS WHERE variable_name IN ('Rpl_semi_sync_master_status', 'Rpl_s
 -- The number of replicas, and whether this user can see the sessions of others.
 SELECT (SELECT count(*) FROM information_schema.processlist WHERE command LIKE 'Binlog Dump%'),
 	EXISTS (SELECT 1 FROM information_schema.user_privileges WHERE privilege_type = 'PROCESS'
-		AND CAST(REPLACE(grantee, '''', '') AS BINARY) = CAST(CURRENT_USER() AS BINARY));
+		AND CAST(REPLACE(grantee, '''', X'') AS BINARY) = CAST(CURRENT_USER() AS BINARY));
 
 -- name: clock
 SELECT {now};

@@ -103,16 +103,16 @@ func (m mysql) columns(s *statement) {
 	}
 	s.add(`SELECT COLUMN_NAME, DATA_TYPE,
 	CASE WHEN DATA_TYPE RLIKE 'char|text|binary' THEN 'text'
-		WHEN DATA_TYPE IN ('datetime', 'timestamp') THEN 'time' ELSE '' END AS class,
+		WHEN DATA_TYPE IN ('datetime', 'timestamp') THEN 'time' ELSE X'' END AS class,
 	LEAST(COALESCE(CHARACTER_MAXIMUM_LENGTH, 0), %[1]d) AS chars, COALESCE(DATETIME_PRECISION, 0) AS digits,
-	IS_NULLABLE = 'YES' OR COLUMN_DEFAULT IS NOT NULL OR EXTRA <> '' AS optional,
+	IS_NULLABLE = 'YES' OR COLUMN_DEFAULT IS NOT NULL OR LENGTH(EXTRA) > 0 AS optional,
 	COALESCE((SELECT MIN(i.INDEX_NAME) FROM (
 		SELECT INDEX_NAME, MAX(COLUMN_NAME) AS only FROM information_schema.STATISTICS
 		WHERE TABLE_SCHEMA = %[2]s AND TABLE_NAME = %[3]s AND NON_UNIQUE = 0
 		GROUP BY INDEX_NAME HAVING COUNT(*) = 1 AND COUNT(SUB_PART) = 0
-	) AS i WHERE i.only = c.COLUMN_NAME), '') AS one_index,
+	) AS i WHERE i.only = c.COLUMN_NAME), X'') AS one_index,
 	CASE COALESCE(CHARACTER_SET_NAME, 'utf8mb4') WHEN 'utf8mb4' THEN 4 WHEN 'utf8mb3' THEN 3 WHEN 'utf8' THEN 3
-		ELSE 1 END AS widest, COALESCE(COLLATION_NAME, ''),
+		ELSE 1 END AS widest, COALESCE(COLLATION_NAME, X''),
 	DATA_TYPE = 'timestamp' AND @@session.time_zone <> @@global.time_zone AS zoned, @@autocommit AS commits
 FROM information_schema.COLUMNS AS c WHERE TABLE_SCHEMA = %[2]s AND TABLE_NAME = %[3]s`,
 		noLimit, schema, m.text(s, name))

@@ -13,6 +13,7 @@ import (
 	"github.com/pawl-lock/pawl/fence"
 	"github.com/pawl-lock/pawl/fence/sqltx"
 	"github.com/pawl-lock/pawl/memlock"
+	"github.com/pawl-lock/pawl/sqllock/sqltest"
 )
 
 func newLocks(t *testing.T) *pawl.Client {
@@ -74,16 +75,37 @@ func (d *database) doClaims(t *testing.T) {
 
 // doWithSettings runs doClaims with the settings that change how MySQL counts rows, reports errors and reads literals.
 func (d *database) doWithSettings(t *testing.T) {
-	for _, settings := range []string{
+	all := []string{
 		"clientFoundRows=true", "clientFoundRows=true&sql_mode=''", "sql_mode='ANSI,NO_BACKSLASH_ESCAPES'&sql_safe_updates=1",
 		"clientFoundRows=true&interpolateParams=true&sql_mode='NO_UNSIGNED_SUBTRACTION'",
-	} {
+	}
+	if !sqltest.UsesMySQL() {
+		all = append(all, "sql_mode='EMPTY_STRING_IS_NULL'")
+	}
+	for _, settings := range all {
 		db, err := sql.Open("mysql", d.server.DSN+"?"+settings)
 		if err != nil {
 			t.Fatal(err)
 		}
 		t.Run(settings, (&database{DB: db, Table: d.Table}).doClaims)
+		t.Run(settings, (&database{DB: db, Table: d.Table}).claimNewResource)
 		db.Close()
+	}
+}
+
+func (d *database) claimNewResource(t *testing.T) {
+	lease, err := newLocks(t).Mutex("new resource").Lock(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer lease.Unlock()
+	tx, err := d.BeginTx(t.Context(), nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer tx.Rollback()
+	if err := d.Table.Claim(t.Context(), tx, "new resource", lease); err != nil {
+		t.Error(err)
 	}
 }
 

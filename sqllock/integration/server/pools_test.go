@@ -60,12 +60,16 @@ func testAnyPoolSettingsWork(t *testing.T, s product) {
 	}
 	if !sqltest.UsesMySQL() {
 		settings[sqllock.MySQL]["simultaneous assignment"] = "sql_mode=%27SIMULTANEOUS_ASSIGNMENT%27"
+		settings[sqllock.MySQL]["empty string is null"] = "sql_mode=%27EMPTY_STRING_IS_NULL%27"
+		settings[sqllock.MySQL]["Oracle"] = "sql_mode=%27ORACLE%27"
 	}
 	plain := s.open(t)
 	for name, setting := range settings[s.dialect] {
 		t.Run(name, func(t *testing.T) {
 			prefix := &sqllock.Options{Prefix: name + "/"}
-			exchange(t, s.on(t, s.pool(t, setting), prefix), s.on(t, s.pool(t, ""), prefix))
+			d := s.on(t, s.pool(t, setting), prefix)
+			check(t, d.CreateSchema(t.Context()))
+			exchange(t, d, s.on(t, s.pool(t, ""), prefix))
 		})
 	}
 	t.Run("one connection", func(t *testing.T) {

@@ -43,6 +43,7 @@ func TestServer(t *testing.T) {
 			t.Run("pooler", func(t *testing.T) { testLocksWorkThroughAPooler(t, db, opts) })
 		}
 		if db.Name == "MariaDB" {
+			t.Run("sql_modes", func(t *testing.T) { testSQLModes(t, db, opts) })
 			t.Run("autocommit", func(t *testing.T) { testNoWriteIsAcknowledgedWithoutAutocommit(t, db) })
 			t.Run("demoted_administrator", func(t *testing.T) { testAdministratorWritesNothing(t, db) })
 			t.Run("whole_seconds", func(t *testing.T) { testWholeSecondsEndNoHoldEarly(t, db) })
