@@ -12,6 +12,7 @@ import (
 
 const (
 	cleanupInterval = time.Minute
+	cleanupPage     = 4 * maxBatch
 	cleanupGrace    = 250 * time.Millisecond // how long Close lets it go on, so that short-lived processes clean up too
 	retention       = 10 * time.Minute       // for how long an expired row stays
 )
@@ -31,7 +32,7 @@ func (d *Driver) cleanupIfDue() {
 	d.cleaning.Add(1)
 	started := d.life.Go(func() {
 		defer d.cleaning.Add(-1)
-		err := d.do(d.life, "clean up", 10*time.Second, d.deleteExpired) // The next run retries what fails.
+		err := d.cleanUp() // The next run retries what fails.
 		if d.life.Err() == nil {
 			d.cleanupFailures.Note(nil, "sqllock/tables", err)
 		}
@@ -41,11 +42,25 @@ func (d *Driver) cleanupIfDue() {
 	}
 }
 
+// cleanUp continues for as long as it deletes many rows, so that it keeps up with any rate of new names.
+func (d *Driver) cleanUp() error {
+	for {
+		var deleted int64
+		err := d.do(d.life, "clean up", 10*time.Second, func(ctx context.Context, t *table) (err error) {
+			deleted, err = d.deleteExpired(ctx, t)
+			return err
+		})
+		if err != nil || deleted < cleanupPage/2 {
+			return err
+		}
+	}
+}
+
 // deleteExpired deletes a row only if it is still what was read, so never one that somebody has acquired since.
-func (d *Driver) deleteExpired(ctx context.Context, t *table) error {
+func (d *Driver) deleteExpired(ctx context.Context, t *table) (deleted int64, err error) {
 	now, err := d.readPrimary(ctx, t, "")
 	if err != nil {
-		return err
+		return 0, err
 	}
 	s, until, by := d.statement(), "t."+d.quoted.until, "t."+d.quoted.by
 	old := t.floor(now.now - retention.Microseconds())
@@ -54,10 +69,10 @@ func (d *Driver) deleteExpired(ctx context.Context, t *table) error {
 	s.add(" AND (%[1]s LIKE '%[2]s %%' OR %[1]s LIKE '%[2]s#%%' OR %[1]s LIKE '%[3]s%[2]s')", by, id, kept)
 	s.add(" AND SUBSTR(t.%s, 1, %d) = %s", d.quoted.key, utf8.RuneCountInString(d.layout.prefix),
 		d.syntax.text(s, d.layout.prefix))
-	s.add(" ORDER BY %s LIMIT %d", until, 4*maxBatch)
+	s.add(" ORDER BY %s LIMIT %d", until, cleanupPage)
 	expired, err := d.scan(ctx, d.db, s, nil)
 	if err != nil {
-		return err
+		return 0, err
 	}
 	var rows []*row
 	for _, l := range expired.rows {
@@ -69,9 +84,11 @@ func (d *Driver) deleteExpired(ctx context.Context, t *table) error {
 	for batch := range slices.Chunk(rows, maxBatch) {
 		s := d.statement()
 		d.syntax.deleteUnchanged(s, t, batch)
-		if _, err := d.write(ctx, s, txOptions{}); err != nil {
-			return err
+		n, err := d.write(ctx, s, txOptions{})
+		if err != nil {
+			return 0, err
 		}
+		deleted += n
 	}
-	return nil
+	return deleted, nil
 }

@@ -59,11 +59,11 @@ func testCleanupLeavesOtherRows(t *testing.T, db rowtest.Database) {
 func testCleanupDeletesExpiredRows(t *testing.T, db rowtest.Database) {
 	opts := tables.Plain{Table: "swept"}
 	db.Create(t, opts)
-	for i := range 400 {
-		db.Exec(t,
-			fmt.Sprintf("INSERT INTO swept (lock_key, lock_value, expire_time) VALUES ('dead %d', "+
-				"'00000000-0000-4000-8000-000000000000:%d who', '2001-01-01 00:00:00')", i, i))
+	var dead []string
+	for i := range 1200 { // more than one page
+		dead = append(dead, fmt.Sprintf("('dead %d', '00000000-0000-4000-8000-000000000000:%d who', '2001-01-01 00:00:00')", i, i))
 	}
+	db.Exec(t, "INSERT INTO swept (lock_key, lock_value, expire_time) VALUES "+strings.Join(dead, ", "))
 	db.Exec(t,
 		"INSERT INTO swept (lock_key, lock_value, expire_time) VALUES ('kept', "+
 			"'kept/00000000-0000-4000-8000-000000000000:9', '2001-01-01 00:00:00'), ('theirs', 'worker', "+
