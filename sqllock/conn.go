@@ -223,7 +223,7 @@ func (d *Driver) poolStats() (limit, inUse, idle int) {
 // discardIdle closes the idle connections of the pool.
 func (d *Driver) discardIdle() {
 	_, _, idle := d.poolStats()
-	dbconn.DiscardIdle(d.life, d.db, idle)
+	dbconn.DiscardIdle(d.life, d.db.DB, idle)
 }
 
 // discardIdleSoon closes the idle connections in the background, after one has been silent.

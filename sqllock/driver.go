@@ -27,7 +27,7 @@ import (
 // a [driver.Watcher], a [driver.Attacher], a [driver.Raiser], a [driver.Resizer], a [driver.Limiter], a
 // [driver.ResultStore], a [driver.Examiner] and [driver.Named].
 type Driver struct {
-	db      *sql.DB
+	db      dbconn.Pool
 	ownsDB  bool
 	pool    *pgxpool.Pool // where db gets its connections, or nil
 	address string        // of the server, or the SQLite file, if Open was used
@@ -78,7 +78,8 @@ var (
 // ready at the same moment. Polling, heartbeats and cleanup each borrow one more for a moment, and on PostgreSQL one
 // connection listens while there are waiters or long holds.
 func New(db *sql.DB, dialect Dialect, opts *Options) *Driver {
-	d := &Driver{db: db, kind: dialect, process: rand.Text(), life: driverkit.NewLifetime(context.Background())}
+	d := &Driver{kind: dialect, process: rand.Text(), life: driverkit.NewLifetime(context.Background())}
+	d.db = dbconn.NewPool(db, dialect)
 	d.scheduler = scheduler{d: d, inFlight: make(map[string]*attempt)}
 	d.subscribers = subscribers{waiters: make(map[string]*subscriber), holds: make(map[string]*subscriber),
 		watches: make(map[*watch]struct{})}
@@ -88,7 +89,7 @@ func New(db *sql.DB, dialect Dialect, opts *Options) *Driver {
 		worker: worker{life: d.life, round: d.holdMonitor.round, exit: d.holdMonitor.exit}}
 	d.listener.d = d
 	d.cleanup.d = d
-	d.terminator = stalled.New(d.life, db, dialect)
+	d.terminator = stalled.New(d.life, d.db.DB, dialect)
 	d.opts, d.life.ConfigErr = opts.withDefaults()
 	if d.life.ConfigErr != nil {
 		return d
@@ -118,8 +119,9 @@ func (d *Driver) Close() error {
 	first := d.life.End()
 	d.life.Wait()
 	d.cleanup.failures.Close()
+	d.db.Close()
 	if first && d.ownsDB {
-		return d.db.Close()
+		return d.db.Source.Close()
 	}
 	return nil
 }

@@ -221,7 +221,7 @@ var listenersByPool = struct {
 
 // reserve counts one more listening connection, if the pool has room for it.
 func (l *listener) reserve() (release func(), ok bool) {
-	var pool any = l.d.db
+	var pool any = l.d.db.Source
 	if l.d.pool != nil {
 		pool = l.d.pool
 	}

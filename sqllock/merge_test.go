@@ -171,7 +171,7 @@ func (m *merger) where(name string) string {
 
 func (m *merger) exec(text string) {
 	m.t.Helper()
-	statement{text: text}.run(m.t, m.other.db)
+	statement{text: text}.run(m.t, m.other.db.DB)
 }
 
 func (m *merger) oneStatementServesAll() {
@@ -415,7 +415,7 @@ func (m *merger) leaveStopsADelayedStatement() {
 			m.t.Fatal(err)
 		}
 	}
-	withheld.run(m.t, m.other.db)
+	withheld.run(m.t, m.other.db.DB)
 	for _, r := range requests {
 		if got := m.row(r.Name); !got.Free() {
 			m.t.Errorf("VIOLATION: after Leave the row is %+v", got)

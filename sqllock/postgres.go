@@ -46,7 +46,7 @@ type postgres struct {
 }
 
 func postgresHandshake(ctx context.Context, c *conn, statement string) (dialect, int64, error) {
-	p := &postgres{d: c.d, execMode: dbconn.PassesExecMode(c.d.db, c.sql)}
+	p := &postgres{d: c.d, execMode: dbconn.PassesExecMode(c.d.db.DB, c.sql)}
 	var args []any
 	if p.execMode {
 		args = []any{pgx.QueryExecModeExec}

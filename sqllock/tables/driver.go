@@ -52,7 +52,7 @@ type clock struct {
 // Driver keeps mutexes in one table. It is safe for concurrent use. Besides [driver.Driver] it is a [driver.Inspector],
 // a [driver.Attacher] and [driver.Named].
 type Driver struct {
-	db     *sql.DB
+	db     dbconn.Pool
 	ownsDB bool
 	where  string
 	kind   sqltx.Dialect
@@ -85,9 +85,10 @@ var (
 // New returns a driver on the caller's pool, which stays the caller's. It does no I/O: the first call, or
 // [Driver.Check], reports what is wrong. The table must exist: see [Schema].
 func New(db *sql.DB, dialect sqltx.Dialect, l Layout) *Driver {
-	d := &Driver{db: db, kind: dialect, syntax: syntaxes[dialect], life: driverkit.NewLifetime(context.Background())}
+	d := &Driver{kind: dialect, syntax: syntaxes[dialect], life: driverkit.NewLifetime(context.Background())}
+	d.db = dbconn.NewPool(db, dialect)
 	d.poll = poller{d: d, wake: make(chan struct{}, 1), places: map[*place]string{}}
-	d.terminator = stalled.New(d.life, db, dialect)
+	d.terminator = stalled.New(d.life, d.db.DB, dialect)
 	if db == nil {
 		d.life.ConfigErr = invalid("New was called with a nil *sql.DB")
 		return d
@@ -150,8 +151,9 @@ func (d *Driver) Close() error {
 	first := d.life.End()
 	d.life.Wait()
 	d.cleanupFailures.Close()
+	d.db.Close()
 	if first && d.ownsDB {
-		return d.db.Close()
+		return d.db.Source.Close()
 	}
 	return nil
 }

@@ -79,7 +79,7 @@ func (d *Driver) adaptToPooler(ctx context.Context) {
 		return // The retry reports it.
 	}
 	defer c.Close()
-	d.unprepared.Store(dbconn.PassesExecMode(d.db, c))
+	d.unprepared.Store(dbconn.PassesExecMode(d.db.DB, c))
 }
 
 func (s *statement) exec(ctx context.Context, e fault.Conn) (int64, error) {
@@ -203,7 +203,7 @@ func (d *Driver) read(ctx context.Context, t *table, keys ...string) (*snapshot,
 	}
 	switch d.role.Observe(snap.readOnly, sent) {
 	case role.Replace:
-		dbconn.DiscardIdle(ctx, d.db, 1)
+		dbconn.DiscardIdle(ctx, d.db.DB, 1)
 	case role.ReplaceAll:
 		d.discardIdle()
 		d.role.Replaced()
@@ -213,7 +213,7 @@ func (d *Driver) read(ctx context.Context, t *table, keys ...string) (*snapshot,
 }
 
 // discardIdle closes the idle connections of the pool, and at least one: a pool on top of a pgxpool.Pool reports none.
-func (d *Driver) discardIdle() { dbconn.DiscardIdle(d.life, d.db, max(d.db.Stats().Idle, 1)) }
+func (d *Driver) discardIdle() { dbconn.DiscardIdle(d.life, d.db.DB, max(d.db.Stats().Idle, 1)) }
 
 // discardIdleSoon closes the idle connections in the background, after one has been silent.
 func (d *Driver) discardIdleSoon() {

@@ -8,6 +8,7 @@ require (
 	github.com/lib/pq v1.12.3
 	github.com/pawl-lock/pawl v0.0.0
 	github.com/pawl-lock/pawl/sqllock v0.0.0
+	github.com/pawl-lock/pawl/sqllock/tables v0.0.0
 	github.com/uptrace/bun v1.3.0
 	github.com/uptrace/bun/dialect/pgdialect v1.3.0
 	github.com/uptrace/bun/driver/pgdriver v1.3.0
@@ -43,4 +44,5 @@ require (
 replace (
 	github.com/pawl-lock/pawl => ../..
 	github.com/pawl-lock/pawl/sqllock => ../../sqllock
+	github.com/pawl-lock/pawl/sqllock/tables => ../../sqllock/tables
 )

@@ -1,4 +1,4 @@
-// Package dbconn inspects and discards connections of database/sql, whatever driver or wrapper is behind them.
+// Package dbconn inspects, interrupts and discards connections of database/sql, whatever driver or wrapper is behind them.
 package dbconn
 
 import (
@@ -9,16 +9,24 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5"
-	"github.com/jackc/pgx/v5/stdlib"
 )
 
-// Pgx returns the pgx connection behind a connection of database/sql, or nil if there is none or a wrapper hides
-// it. It follows the accessors that tracing wrappers offer.
+// Pgx returns the pgx connection behind a connection of database/sql, or nil if there is none or a wrapper hides it.
 func Pgx(conn any) *pgx.Conn {
+	if c, ok := innermost(conn).(pgxConn); ok {
+		return c.Conn()
+	}
+	return nil
+}
+
+type pgxConn interface{ Conn() *pgx.Conn }
+
+// innermost follows the accessors that tracing wrappers offer.
+func innermost(conn any) any {
 	for range 8 { // A wrapper might return itself.
 		switch c := conn.(type) {
-		case interface{ Conn() *pgx.Conn }:
-			return c.Conn()
+		case pgxConn:
+			return conn
 		case interface{ Raw() sqldriver.Conn }: // XSAM/otelsql
 			conn = c.Raw()
 		case interface{ WrappedConn() sqldriver.Conn }: // dd-trace-go
@@ -26,7 +34,7 @@ func Pgx(conn any) *pgx.Conn {
 		case interface{ Unwrap() sqldriver.Conn }:
 			conn = c.Unwrap()
 		default:
-			return nil
+			return conn
 		}
 	}
 	return nil
@@ -35,11 +43,13 @@ func Pgx(conn any) *pgx.Conn {
 // PassesExecMode reports whether a [pgx.QueryExecMode] among the arguments of a statement reaches pgx unchanged.
 // database/sql converts it to a number unless the outermost connection accepts it.
 func PassesExecMode(db *sql.DB, conn *sql.Conn) (passes bool) {
-	_, reportsPgx := db.Driver().(*stdlib.Driver)
 	conn.Raw(func(outer any) error {
+		if c, ok := outer.(*borrowed); ok {
+			outer = c.raw
+		}
 		checker, ok := outer.(sqldriver.NamedValueChecker)
 		arg := sqldriver.NamedValue{Ordinal: 1, Value: pgx.QueryExecModeExec}
-		passes = ok && (reportsPgx || Pgx(outer) != nil) && checker.CheckNamedValue(&arg) == nil &&
+		passes = ok && (reportsPgx(db) || Pgx(outer) != nil) && checker.CheckNamedValue(&arg) == nil &&
 			arg.Value == pgx.QueryExecModeExec
 		return nil
 	})
@@ -52,7 +62,9 @@ func Unprepared(args []any) []any { return append([]any{pgx.QueryExecModeExec}, 
 // Discard closes a connection instead of returning it to its pool.
 func Discard(conn *sql.Conn) {
 	conn.Raw(func(outer any) error {
-		if c := Pgx(outer); c != nil { // If it belongs to a pgxpool.Pool, database/sql would only return it there.
+		if c, ok := outer.(*borrowed); ok {
+			c.discard()
+		} else if c := Pgx(outer); c != nil { // If it belongs to a pgxpool.Pool, database/sql would only return it there.
 			ctx, cancel := context.WithTimeout(context.Background(), time.Second)
 			defer cancel()
 			c.Close(ctx)
