@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/pawl-lock/pawl/internal/drivers/driverkit"
 	"github.com/pawl-lock/pawl/internal/task"
 )
 
@@ -42,6 +43,9 @@ func (d *Driver) admit(ctx context.Context, a *access, req *request) error {
 	e := a.e
 	pauses := e.pauses.Load()
 	begun := a.begin(ctx, d.queueFor(e, req))
+	if !begun && req.renews != nil {
+		e.interruptSilentRound()
+	}
 	contended := e.pauses.Load()-pauses > 1
 	needed := time.Millisecond
 	if begun {
@@ -54,6 +58,24 @@ func (d *Driver) admit(ctx context.Context, a *access, req *request) error {
 		return d.notApplied(ctx, nil)
 	}
 	return nil
+}
+
+// activeRound is the round of the request that has the entry.
+type activeRound struct {
+	began     int64
+	interrupt context.CancelCauseFunc
+}
+
+// minSilence is how long a round must have lasted before a renewal may end it.
+const minSilence = 2 * time.Second
+
+// interruptSilentRound follows a renewal that has timed out behind another request. That one may be waiting for a dead
+// server, for longer than the lease lasts. For its caller this is the same as a timeout.
+func (e *entry) interruptSilentRound() {
+	r := e.round.Load()
+	if r != nil && duration(localNow()-r.began) >= minSilence {
+		r.interrupt(driverkit.NoResponse(minSilence))
+	}
 }
 
 // begin waits for queue, unless that is nil, and then for the entry.

@@ -20,6 +20,8 @@ type entry struct {
 	polls     chan struct{} // and for those of other waiters that have a position
 	pauses    atomic.Int64  // of requests, after a conflict or for other writers
 
+	round atomic.Pointer[activeRound] // the one that began last
+
 	// Guarded by busy.
 	throttled *ThrottledError
 	throttles int // in quick succession
@@ -39,7 +41,8 @@ type entry struct {
 	snapshot  *snapshot
 	current   bool // snapshot is probably the latest version: this driver wrote it, or a watch delivered it
 	listeners map[string]*listener
-	leaving   []string // the IDs of the places whose Leave is in progress
+	leaving   []string      // the IDs of the places whose Leave is in progress
+	releases  *releaseBatch // the one that further releases can join, or nil
 	stopWatch context.CancelFunc
 }
 

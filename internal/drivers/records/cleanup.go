@@ -165,14 +165,25 @@ func (d *Driver) sweepFrom(ctx context.Context, start string) (deleted int, err 
 	return deleted, cmp.Or(context.Cause(ctx), deleteErr, scanErr)
 }
 
-// mayBeUnused saves the read of a record that was written recently.
+// mayBeUnused saves the read of a record that was written recently, or is known to be needed still.
 func (d *Driver) mayBeUnused(e Entry) bool {
 	t := d.clock.read()
+	if known, unchanged := d.scans.lookup(e); unchanged && known.keepUntil > t.hi {
+		return false
+	}
 	return e.Modified.IsZero() || !t.known || e.Modified.UnixMicro() < t.hi-d.retention().Microseconds()
 }
 
-// isUnused reports whether a record may be deleted: its last write, its tokens and its timers all lie a retention
-// period in the past. The token of a new record starts at the backend's clock, and so above every earlier one.
+// keepUntil returns when a record's last write, its tokens and its timers all lie a retention period in the past, on the
+// backend's clock. The token of a new record starts at that clock, and so above every earlier one.
+func (d *Driver) keepUntil(doc *document) int64 {
+	latest := max(doc.Written, doc.Last)
+	doc.eachTimer(func(_ timerKey, t timer) { latest = max(latest, t.Expires) })
+	retention := d.retention().Microseconds()
+	return min(latest, never-retention) + retention
+}
+
+// isUnused reports whether a record may be deleted.
 func (d *Driver) isUnused(found scanned, abandoned map[string]firstSeen) bool {
 	if found.Foreign != nil || found.Shared {
 		return false
@@ -184,9 +195,7 @@ func (d *Driver) isUnused(found scanned, abandoned map[string]firstSeen) bool {
 		}
 		now = min(now, t.hi) // A listing is not checked for contradictions, so it must not be ahead.
 	}
-	latest := max(found.doc.Written, found.doc.Last)
-	found.doc.eachTimer(func(_ timerKey, t timer) { latest = max(latest, t.Expires) })
-	if latest > now-d.retention().Microseconds() {
+	if d.keepUntil(&found.doc) > now {
 		return false
 	}
 

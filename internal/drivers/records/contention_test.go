@@ -126,7 +126,7 @@ func TestSilentServer(t *testing.T) {
 				time.Sleep(100 * time.Millisecond)
 			}
 			wg.Wait()
-			if added := runtime.NumGoroutine() - before; added > 100 {
+			if added := runtime.NumGoroutine() - before; added > 140 { // The client runs up to 128 cleanups.
 				t.Errorf("1,200 calls have left %d goroutines", added)
 			}
 			within(3100*time.Millisecond, "Unlock", func() { held.Unlock() })
@@ -134,6 +134,28 @@ func TestSilentServer(t *testing.T) {
 			within(time.Second, "the driver's Close", func() { d.Close() })
 		})
 	})
+}
+
+// The server becomes silent just before a renewal. Its successor serves the requests that are sent 12 s later.
+func TestSilentServerWithASuccessorCostsNoLease(t *testing.T) {
+	for delay := time.Duration(0); delay < 12*time.Second; delay += 1500 * time.Millisecond {
+		scenario(t, delay.String(), func(t *testing.T, m *memory) {
+			failure := time.Now().Add(pawl.DefaultTTL / 4)
+			s := &server{memory: m, intercept: func(ctx context.Context, _ string, send func() error) error {
+				if since := time.Since(failure); since >= 0 && since < 12*time.Second {
+					<-ctx.Done()
+					return ctx.Err()
+				}
+				return send()
+			}}
+			permits := process(t, s, records.Options{}).Semaphore("x", 5)
+			held := must(permits.Lock(t.Context()))
+			time.Sleep(time.Until(failure) + delay)
+			go permits.Do(t.Context(), noWork) // Its request for the same record never gets a response.
+			time.Sleep(2 * pawl.DefaultTTL)
+			check(t, held.Unlock())
+		})
+	}
 }
 
 func TestOneOfSimultaneousTriesWins(t *testing.T) {

@@ -22,6 +22,7 @@ type Driver struct {
 	life    *driverkit.Lifetime
 	clock   clock
 	cleanup cleanup
+	scans   scanCache
 	warned  driverkit.Seen
 
 	mu        sync.Mutex

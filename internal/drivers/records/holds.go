@@ -55,23 +55,6 @@ func (d *Driver) Renew(ctx context.Context, hs []driver.Hold) []error {
 	return errs
 }
 
-// Release implements [driver.Driver]. The record stays, with the last token, until cleanup deletes it.
-func (d *Driver) Release(ctx context.Context, h driver.Hold, end driver.End) error {
-	d.unlisten(h.Name, h.ID, h.Token)
-	if isForeign(h) {
-		end = driver.End{}
-	}
-	return d.do(ctx, h.Name, &request{timeout: cmp.Or(h.TTL, defaultTimeout), releases: true,
-		apply: func(v *view, r *state.Record) error {
-			err := r.Release(v.step(), h, end)
-			if err == nil && r.Kind == driver.Once && end.Keep > 0 {
-				// Waiters read a result without a position. Their grace periods would take the space that is reserved for it.
-				r.Queue = nil
-			}
-			return err
-		}})
-}
-
 // Attach implements [driver.Attacher].
 func (d *Driver) Attach(ctx context.Context, want driver.Request) (g driver.Grant, err error) {
 	if want.Notify == nil || want.TTL <= 0 {

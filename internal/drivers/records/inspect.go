@@ -74,7 +74,7 @@ func describe(v *view, h *state.Hold, name string) driver.HeldBy {
 // List implements [driver.Inspector]. It leaves out records that it does not understand: Inspect reports those.
 func (d *Driver) List(ctx context.Context, prefix string) iter.Seq2[driver.Record, error] {
 	return func(yield func(driver.Record, error) bool) {
-		for found, err := range d.scan(ctx, prefix, "", func(Entry) bool { return true }) {
+		for found, err := range d.scan(ctx, prefix, "", d.mayBeHeld) {
 			if err != nil {
 				yield(driver.Record{}, err)
 				return
@@ -87,6 +87,12 @@ func (d *Driver) List(ctx context.Context, prefix string) iter.Seq2[driver.Recor
 			}
 		}
 	}
+}
+
+// mayBeHeld saves the read of a record that is known to be free, or to have only a result.
+func (d *Driver) mayBeHeld(e Entry) bool {
+	known, unchanged := d.scans.lookup(e)
+	return !unchanged || known.mayBeHeld
 }
 
 // viewOfScanned returns a record as it was when scan found it.
@@ -123,6 +129,7 @@ func (d *Driver) scan(ctx context.Context, prefix, start string, wanted func(Ent
 		}
 		ctx, cancel := d.life.WithTimeout(ctx, driver.MaxTTL)
 		defer cancel()
+		d.scans.evict(d.clock.read().hi)
 		var batch []Entry
 		var unread error
 		flush := func() bool {
@@ -141,8 +148,15 @@ func (d *Driver) scan(ctx context.Context, prefix, start string, wanted func(Ent
 				}
 				doc, err := decode(entry.Object)
 				name := doc.name()
-				if err == nil && len(name) > len(d.opts.Prefix) && strings.HasPrefix(name, prefix) && Key(name) == entry.Key &&
-					!yield(scanned{entry.Object, entry.Key, doc}, nil) {
+				if err != nil || Key(name) != entry.Key {
+					continue
+				}
+				found := scanned{entry.Object, entry.Key, doc}
+				if entry.Version != "" {
+					d.scans.add(found, d.keepUntil(&doc))
+				}
+				matches := len(name) > len(d.opts.Prefix) && strings.HasPrefix(name, prefix)
+				if matches && !yield(found, nil) {
 					return false
 				}
 			}

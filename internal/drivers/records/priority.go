@@ -70,17 +70,10 @@ func (v *view) isUrgent(req *request) bool {
 	return req.renews != nil && (req.inDoubt || v.timeLeft(req) < req.timeout.Microseconds()/2)
 }
 
-// isHandover reports whether c releases the last hold before a queue, or makes the first waiter the only holder. The lock
-// is unused until that is written. Only one request at a time can do either, so it needs no backoff.
+// isHandover reports whether c makes the first waiter the only holder. The lock is unused until that is written. Only
+// one request at a time can do it, so it needs no backoff.
 func (c *change) isHandover(req *request) bool {
-	before := &c.view.doc
-	if len(before.Queue) == 0 || c.result != nil {
-		return false
-	}
-	if req.acquires {
-		return before.isFirstWaiter(req.id) && len(c.doc.Holds) == 1
-	}
-	return req.releases && len(before.Holds) == 1 && len(c.doc.Holds) == 0
+	return req.acquires && c.result == nil && c.view.doc.isFirstWaiter(req.id) && len(c.doc.Holds) == 1
 }
 
 // backlog returns how many holds need a renewal more urgently than req needs its write.

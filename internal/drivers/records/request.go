@@ -64,7 +64,9 @@ func (d *Driver) do(ctx context.Context, name string, req *request) error {
 	}
 	req.inDoubt = e.renewalInDoubt
 
-	x := execution{d: d, e: e, req: req, access: &access, started: localNow()}
+	ctx, interrupt := context.WithCancelCause(ctx)
+	defer interrupt(nil)
+	x := execution{d: d, e: e, req: req, access: &access, interrupt: interrupt, started: localNow()}
 	err := x.round(ctx, d.usableSnapshot(e, req))
 	for err == errNextRound {
 		err = x.round(ctx, nil)

@@ -30,6 +30,8 @@ type execution struct {
 	req    *request
 	access *access
 
+	interrupt context.CancelCauseFunc // ends the request
+
 	started   int64     // the local time of the first round
 	lastSent  *change   // the last write; it was rejected, or the request would have ended
 	previous  *snapshot // the last read on which it would have written
@@ -46,6 +48,7 @@ type execution struct {
 func (x *execution) round(ctx context.Context, cached *snapshot) error {
 	x.began = localNow()
 	x.cached = cached != nil
+	x.e.round.Store(&activeRound{x.began, x.interrupt})
 
 	// Read.
 	s, err := x.load(ctx, cached)
@@ -175,7 +178,8 @@ func (x *execution) backOff(ctx context.Context, c *change) error {
 	}
 	round := x.elapsed()
 	backoff := task.Backoff(round/2, x.d.opts.Poll, min(x.conflicts, maxConflictDoublings))
-	if c.view.isUrgent(x.req) || c.isHandover(x.req) {
+	// A release has little time, and it saves the record all further renewals of its hold.
+	if x.req.releases || c.view.isUrgent(x.req) || c.isHandover(x.req) {
 		backoff = min(round/8, x.d.opts.Poll)
 	}
 	x.conflicts++

@@ -18,6 +18,10 @@ import (
 // Store reads and conditionally writes records. Keys come from [Key]. Its methods are called concurrently, and return
 // promptly when ctx ends.
 //
+// A key never gets a version that it has had before, not even after a Delete. Otherwise a delayed Put or Delete could
+// replace a newer record. A hash of the data is such a version, and a counter that restarts with each record is not.
+// After a Delete, the key must behave as if it had never had a record.
+//
 // A Store never retries a write, and switches off the retries of its client library: a repeated write conflicts with
 // its own first copy.
 //
@@ -105,6 +109,9 @@ type Entry struct {
 	// Modified is the time of the last write by the backend's clock, or zero. It only saves cleanup from reading
 	// records that are too young.
 	Modified time.Time
+
+	// Version is that of the record, or "". It saves listings and cleanup from reading the same version again.
+	Version string
 
 	// Object is the record, with Now, if the listing contains it. Otherwise it has no Version, and the driver reads it.
 	Object Object
