@@ -117,6 +117,8 @@ func (t *target) newClient(cfg aws.Config) (client *s3.Client, closeIdle func(),
 	builder = builder.WithDialerOptions(func(d *net.Dialer) { d.Timeout = min(cmp.Or(d.Timeout, openTimeout), openTimeout) })
 	// Unlike the builder's own client, this one lets Close reach its connections.
 	transport := builder.GetTransport()
+	// Over HTTP/2 all requests share one connection, so a dead one must be found well within a TTL.
+	transport.HTTP2 = &http.HTTP2Config{SendPingTimeout: 3 * time.Second, PingTimeout: 3 * time.Second}
 	cfg.HTTPClient = &http.Client{Transport: transport,
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }}
 	client = s3.NewFromConfig(cfg, func(o *s3.Options) {

@@ -283,10 +283,20 @@ func (s *store) ignores(header string) error {
 		"check for a proxy that drops the header, or use another backend", s.location(), header)
 }
 
-// probeDeletes checks the two conditions that cleanup depends on. Without the first, it could delete a record that was
-// just acquired. Without the second, a late write could bring a deleted record back. A delete need not be atomic: see
-// PrepareDelete.
+// probeDeletes checks what cleanup depends on.
 func (s *store) probeDeletes(ctx context.Context) error {
+	if err := s.writes.require(ctx); err != nil { // It shows whether the bucket is versioned.
+		return err
+	}
+	markers := make(chan error, 1)
+	go func() { markers <- s.probeDeleteMarkers(ctx) }()
+	err := s.probeDeleteConditions(ctx)
+	return cmp.Or(err, <-markers)
+}
+
+// probeDeleteConditions checks two conditions. Without the first, cleanup could delete a record that was just acquired.
+// Without the second, a late write could bring a deleted record back. A delete need not be atomic: see PrepareDelete.
+func (s *store) probeDeleteConditions(ctx context.Context) error {
 	if _, err := s.getProbe(ctx, deleteProbe); err != nil {
 		return err
 	}

@@ -44,6 +44,7 @@ type store struct {
 
 	unquotedETags    atomic.Bool // the probe has shown that the server wants If-Match without quotes
 	needsMD5         atomic.Bool // the server has rejected a write for the lack of a checksum
+	hasVersions      atomic.Bool // a write has shown that the bucket is versioned, or once was
 	hadCredentials   atomic.Bool // the client has signed a request
 	notAtomic        atomic.Bool // the server has applied two concurrent writes of a probe
 	createsNotAtomic atomic.Bool // it has applied two concurrent creates
@@ -108,6 +109,9 @@ func (s *store) Put(ctx context.Context, key string, old records.Object, data []
 		return records.Object{}, err
 	}
 	o, _, err := s.put(ctx, key+suffix, old.Version, data)
+	if old.Version == "" && errors.Is(err, records.ErrConflict) && !errors.Is(err, errConcurrent) {
+		return o, s.explainRefusedCreate(ctx, key+suffix)
+	}
 	return o, err
 }
 
@@ -153,7 +157,8 @@ func (s *store) ListAfter(ctx context.Context, keyPrefix, after string) iter.Seq
 			}
 			for _, o := range page.Contents {
 				key, isRecord := strings.CutSuffix(strings.TrimPrefix(aws.ToString(o.Key), s.dir), suffix)
-				if isRecord && strings.HasPrefix(key, keyPrefix) && !yield(records.Entry{Key: key, Modified: aws.ToTime(o.LastModified)}, nil) {
+				entry := records.Entry{Key: key, Modified: aws.ToTime(o.LastModified), Version: aws.ToString(o.ETag)}
+				if isRecord && strings.HasPrefix(key, keyPrefix) && !yield(entry, nil) {
 					return
 				}
 			}
@@ -223,6 +228,9 @@ func (s *store) put(ctx context.Context, name, etag string, data []byte,
 		return o, false, errors.New("s3lock: the server confirmed a write without an ETag")
 	}
 	id := aws.ToString(out.VersionId)
+	if id != "" {
+		s.hasVersions.Store(true)
+	}
 	return records.Object{Data: data, Version: *out.ETag, Now: x.date()}, id != "" && id != "null", nil
 }
 

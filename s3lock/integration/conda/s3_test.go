@@ -61,6 +61,7 @@ func TestSeaweedFS(t *testing.T) {
 		"CreatesNotAtomic": testCreatesNotAtomic, "ProbeObjects": testProbeObjects, "TwoStepDelete": testTwoStepDelete,
 		"OneWritePerSecond": testOneWritePerSecond, "UnquotedETags": testUnquotedETags, "ObjectLock": testObjectLock,
 		"RequiredEncryption": testRequiredEncryption, "DirectoryBucket": testDirectoryBucket,
+		"DeleteMarkers": testDeleteMarkers, "SilentServer": testSilentServer,
 	} {
 		t.Run(name, func(t *testing.T) { test(t, s) })
 	}
