@@ -22,3 +22,9 @@ func (d *Driver) Name() string { return d.path(pipePrefix + d.process) }
 
 // SetBootID makes a new driver see another boot ID, as a process in an LXC container does.
 func (d *Driver) SetBootID(id string) { d.bootID = id }
+
+// BlockSteps makes the driver wait for the lock file until unblock is called.
+func (d *Driver) BlockSteps() (unblock func()) {
+	d.lockSem <- struct{}{}
+	return func() { <-d.lockSem }
+}

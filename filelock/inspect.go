@@ -101,7 +101,7 @@ func (d *Driver) List(ctx context.Context, prefix string) iter.Seq2[driver.Recor
 		}
 		var unread error
 		for _, f := range files {
-			if !strings.HasPrefix(f.Name(), recordPrefix) {
+			if !strings.HasPrefix(f.Name(), recordPrefix) || d.canSkip(ctx, f.Name(), hasOnlyALiveResult) {
 				continue
 			}
 			r, err := d.inspect(ctx, f.Name(), "")
@@ -122,6 +122,25 @@ func (d *Driver) List(ctx context.Context, prefix string) iter.Seq2[driver.Recor
 			yield(driver.Record{}, driverkit.Incomplete(unread))
 		}
 	}
+}
+
+// canSkip reports whether a listing has no use for a record. It does not hold the lock file, so that listing a directory
+// of many results delays nobody. It returns false after an error, which the step on the record then reports.
+func (d *Driver) canSkip(ctx context.Context, file string, unwanted func(*state.Record) bool) bool {
+	if d.life.Ready(ctx) != nil {
+		return false
+	}
+	r, err := d.peekRecord(file)
+	return err == nil && unwanted(r)
+}
+
+func hasOnlyALiveResult(r *state.Record) bool {
+	m, err := now()
+	if err != nil || len(r.Queue) > 0 {
+		return false
+	}
+	_, err = r.Result(m, r.Name)
+	return err == nil
 }
 
 // Examine is [driver.Examiner]. Open has already refused a directory that is on a network or writable by others.

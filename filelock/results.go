@@ -53,9 +53,10 @@ func (d *Driver) ListResults(ctx context.Context, prefix string) iter.Seq2[drive
 			yield(driver.Result{}, err)
 			return
 		}
+		hasOtherName := func(r *state.Record) bool { return !strings.HasPrefix(r.Name, d.prefix+prefix) }
 		var unread error
 		for _, f := range files {
-			if !strings.HasPrefix(f.Name(), recordPrefix) {
+			if !strings.HasPrefix(f.Name(), recordPrefix) || d.canSkip(ctx, f.Name(), hasOtherName) {
 				continue
 			}
 			r, err := d.readResult(ctx, f.Name(), "", prefix)

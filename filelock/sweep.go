@@ -19,6 +19,7 @@ const (
 	sweepSample      = 16               // a sweep ends after this many live files in a row
 	minSweepInterval = time.Second      // between the sweeps of a driver in use
 	sweepDelayByFile = time.Millisecond // added for each file, since a sweep reads the whole directory
+	filesPerDeadPipe = 1000             // about the most files that are read to delete one FIFO
 )
 
 // sweepIfDue starts a sweep in the background now and then. Close sweeps too, which covers short-lived processes.
@@ -54,8 +55,9 @@ func (d *Driver) sweep(ctx context.Context) (files int, err error) {
 	names, _ := dir.Readdirnames(-1)
 	dir.Close()
 	rand.Shuffle(len(names), func(i, j int) { names[i], names[j] = names[j], names[i] })
-	d.sweepPipes(ctx, names)
-	return len(names), d.sweepRecords(ctx, names)
+	err = d.sweepRecords(ctx, names)
+	d.sweepPipes(ctx, names) // Last, because in a large directory it can use up the time.
+	return len(names), err
 }
 
 // sweepRecords returns the first error of deleting an expired record.
@@ -85,7 +87,7 @@ func (d *Driver) sweepRecords(ctx context.Context, names []string) (failed error
 	return failed
 }
 
-// sweepPipes cleans every record if it finds the FIFO of a dead process. The FIFO is deleted last: it is the proof of
+// sweepPipes cleans every record if it finds enough FIFOs of dead processes. They are deleted last: each is the proof of
 // death for the records that refer to it.
 func (d *Driver) sweepPipes(ctx context.Context, names []string) {
 	var dead []string
@@ -100,7 +102,7 @@ func (d *Driver) sweepPipes(ctx context.Context, names []string) {
 			live++
 		}
 	}
-	if len(dead) == 0 {
+	if len(dead) <= len(names)/filesPerDeadPipe {
 		return
 	}
 	for range d.List(ctx, "") {

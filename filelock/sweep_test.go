@@ -3,6 +3,7 @@
 package filelock_test
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"os"
@@ -143,4 +144,46 @@ func TestCloseRemovesTheFIFOUnlessAHoldDependsOnIt(t *testing.T) {
 			t.Errorf("VIOLATION: %s: after Close: %v, want ErrHeld", what, err)
 		}
 	}
+}
+
+func TestListingsSkipResultsWithoutTheLockFile(t *testing.T) {
+	d := open(t, t.TempDir())
+	defer d.Close()
+	if err := d.PutResult(t.Context(), "order:1", nil, time.Hour); err != nil {
+		t.Fatal(err)
+	}
+	defer d.BlockSteps()()
+	ctx, cancel := context.WithTimeout(t.Context(), testkit.Timeout)
+	defer cancel()
+	for r, err := range d.List(ctx, "") {
+		t.Errorf("List yields %v, %v", r, err)
+	}
+	for r, err := range d.ListResults(ctx, "@job:") {
+		t.Errorf("ListResults yields %v, %v", r, err)
+	}
+}
+
+// Deleting FIFOs takes a read of every record, so in a large directory several dead processes share that.
+func TestLargeDirectoryIsNotReadForEachDeadProcess(t *testing.T) {
+	dir := t.TempDir()
+	for i := range 1000 {
+		if err := os.WriteFile(filepath.Join(dir, fmt.Sprint("other-", i)), nil, 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+	die := func(name string) {
+		d := open(t, dir)
+		hold(t, d, name)
+		d.Die()
+	}
+	pipesAfterSweep := func() int {
+		open(t, dir).Close()
+		return len(files(t, dir, "pipe-*"))
+	}
+	die("a")
+	if n := pipesAfterSweep(); n != 1 {
+		t.Errorf("%d FIFOs after one death, want 1", n)
+	}
+	die("b")
+	testkit.Eventually(t, "both FIFOs are deleted", func() bool { return pipesAfterSweep() == 0 })
 }
