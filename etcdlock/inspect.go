@@ -21,7 +21,10 @@ import (
 
 const (
 	inspectTimeout = 30 * time.Second
-	pageSize       = 1000
+	pageSize       = 1000 // keys with their values
+
+	// keysPageSize is larger, because the server counts all further keys of the range for each page.
+	keysPageSize = 10_000
 )
 
 // heldBy describes a holder or waiter. Another client's, and a minimum hold, have no token.
@@ -97,8 +100,8 @@ func (d *Driver) Inspect(ctx context.Context, name string) (driver.Record, error
 	return d.record(ctx, name, q)
 }
 
-// List yields the names in use that begin with prefix. It reads every key below the prefix, lock or not, page by page,
-// and is no snapshot. Another client's key counts only if it is named after its own lease, as a lock's is.
+// List yields the names in use that begin with prefix. It reads every key below the prefix, but not the values of
+// results, and is no snapshot. Another client's key counts only if it is named after its own lease, as a lock's is.
 func (d *Driver) List(ctx context.Context, prefix string) iter.Seq2[driver.Record, error] {
 	var byBase map[string][]*mvccpb.KeyValue
 	return driverkit.List(func() (names []string, err error) {
@@ -120,8 +123,49 @@ func (d *Driver) List(ctx context.Context, prefix string) iter.Seq2[driver.Recor
 	})
 }
 
-// readPage adds one page of keys to byBase. It returns the start of the next page, or "" after the last.
+// readPage adds the locks among one page of keys to byBase. It returns the start of the next page, or "" after the last.
 func (d *Driver) readPage(ctx context.Context, from, end string, byBase map[string][]*mvccpb.KeyValue) (string, error) {
+	keys, err := d.readKeys(ctx, from, end)
+	if err != nil {
+		return "", err
+	}
+	for _, r := range rangesBetweenResults(keys) {
+		for r.from != "" {
+			r.from, err = d.readLocks(ctx, r.from, r.end, byBase)
+			if err != nil {
+				return "", err
+			}
+		}
+	}
+	if len(keys) < keysPageSize {
+		return "", nil
+	}
+	return string(keys[len(keys)-1].Key) + "\x00", nil
+}
+
+type keyRange struct{ from, end string }
+
+// rangesBetweenResults returns the fewest ranges that contain all of the sorted keys except those of results.
+func rangesBetweenResults(keys []*mvccpb.KeyValue) (ranges []keyRange) {
+	open := false // the previous key is in the last range
+	for _, kv := range keys {
+		key := string(kv.Key)
+		base, _ := baseOf(key)
+		switch e, _ := parseEntry(base, kv); {
+		case e.form == formResult:
+			open = false
+		case open:
+			ranges[len(ranges)-1].end = key + "\x00"
+		default:
+			ranges = append(ranges, keyRange{key, key + "\x00"})
+			open = true
+		}
+	}
+	return ranges
+}
+
+// readLocks is readPage for a range whose values are needed.
+func (d *Driver) readLocks(ctx context.Context, from, end string, byBase map[string][]*mvccpb.KeyValue) (string, error) {
 	ctx, cancel := d.withTimeout(ctx, inspectTimeout)
 	defer cancel()
 	page := rangeOp(&pb.RangeRequest{Key: []byte(from), RangeEnd: []byte(end), Limit: pageSize})

@@ -71,7 +71,7 @@ func (d *Driver) resultNames(ctx context.Context, prefix string) ([]string, erro
 				names = append(names, base[len(d.opts.Prefix):])
 			}
 		}
-		if len(kvs) < pageSize {
+		if len(kvs) < keysPageSize {
 			slices.Sort(names)
 			return slices.Compact(names), nil // a result that was replaced meanwhile may be on two pages
 		}
@@ -83,7 +83,7 @@ func (d *Driver) resultNames(ctx context.Context, prefix string) ([]string, erro
 func (d *Driver) readKeys(ctx context.Context, from, end string) ([]*mvccpb.KeyValue, error) {
 	ctx, cancel := d.withTimeout(ctx, inspectTimeout)
 	defer cancel()
-	page := rangeOp(&pb.RangeRequest{Key: []byte(from), RangeEnd: []byte(end), Limit: pageSize, KeysOnly: true})
+	page := rangeOp(&pb.RangeRequest{Key: []byte(from), RangeEnd: []byte(end), Limit: keysPageSize, KeysOnly: true})
 	resp, _, err := d.txn(ctx, nil, []op{page}, nil)
 	if err != nil {
 		return nil, err
