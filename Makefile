@@ -21,7 +21,7 @@ JAVA       = default-jdk-headless maven
 DOCS       = $(if $(filter Linux,$(shell uname)),test-docs)
 CHECK      = test test-tools lint $(DOCS) test-conformance race-core test-sim-short compat-latest
 RELEASE    = test-redis test-redis-versions test-sql test-mysql test-orm interop-shedlock test-etcd test-zookeeper \
-	test-records test-command test-docs test-programs test-checkers test-sim reverts compat test-install test-oldest \
+	test-records test-growth test-command test-docs test-programs test-checkers test-sim reverts compat test-install test-oldest \
 	test-frameworks race-library race-servers race-command vet-systems fuzz torture-short torture-crashes bench-counts
 
 # Tests in real time must not run beside other targets.
@@ -100,7 +100,7 @@ race-library: bin/testgroup
 	@scripts/deps.sh prometheus
 	$(GROUP)
 
-compat test-oldest: bin/testgroup deps-servers
+compat test-oldest test-growth: bin/testgroup deps-servers
 	@scripts/deps.sh pgbouncer etcd-server prometheus
 	@scripts/conda.sh seaweedfs kubernetes
 	$(GROUP)

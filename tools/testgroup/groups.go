@@ -57,6 +57,7 @@ var groups = map[string][]step{
 		{packages: "./examples/... ./test/cron ./test/metrics ./test/pitfalls ./test/programs ./test/traces"},
 	},
 	"test-frameworks": {{noServers: true, module: "test/frameworks", packages: "./..."}},
+	"test-growth":     {{packages: "./test/growth"}},
 	"test-checkers":   {{packages: "./test/faults ./test/bench"}},
 	"test-sim":        {{noServers: true, maySkip: true, module: "test/sim", packages: "./..."}},
 	"compat":          {{packages: "./test/compat"}},
