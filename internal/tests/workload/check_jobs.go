@@ -199,7 +199,8 @@ func (a *analysis) accountsFor(r *Run, due Moment) bool {
 
 // outlastedMutex reports whether r can have been abandoned: it went on after MaxHold, or for a TTL after another loss.
 func (a *analysis) outlastedMutex(r *Run) bool {
-	return r.Job.Lost == pawl.TooLong || r.lost() && r.Job.Done-r.Job.Granted+a.Traits.Slack >= r.Job.Call.Step.ttl()
+	afterLoss := r.Job.Done - max(r.Job.Granted, r.Job.Valid)
+	return r.Job.Lost == pawl.TooLong || r.lost() && afterLoss+a.Traits.Slack >= r.Job.Call.Step.ttl()
 }
 
 // defaultAttempts is the default of pawl.ScheduleOptions.Attempts.

@@ -65,9 +65,11 @@ func generateSchedule(g *generator, s *Step) {
 	if g.oneIn(2) { // A run that begins near a deadline has little time for its history.
 		s.Cause = cmp.Or(s.Cause, "canceled")
 	}
-	if period >= 3*second && g.use("operator") { // long enough for a node to poll for a rerun
-		g.program.Period = 60 * second
-		s.Timeout += 30 * second
+	if period >= second && g.frequency("operator") == mostly { // long enough for a node to poll for a rerun
+		g.program.Period = 600 * second
+		g.program.SkipMissed = false // so that the current tick is run
+		g.program.OnPlan = false
+		s.Timeout += 60 * second
 	}
 	g.watchJob(s)
 	g.operateJob(s)
