@@ -86,7 +86,9 @@ func (r *tally) add(err error) {
 }
 
 // rush makes a call after every gap, and counts those that end within ten seconds after the queues have filled.
-func rush(gap time.Duration, call func(i int) error) *tally { return rushAfter(2*time.Second, gap, call) }
+func rush(gap time.Duration, call func(i int) error) *tally {
+	return rushAfter(2*time.Second, gap, call)
+}
 
 // rushAfter is rush with the given time before it counts.
 func rushAfter(warmup, gap time.Duration, call func(i int) error) *tally {
