@@ -5,6 +5,7 @@ package sqlite_test
 import (
 	"context"
 	"database/sql"
+	"net/url"
 	"path/filepath"
 	"sync"
 	"testing"
@@ -30,6 +31,9 @@ func fileOf(t testing.TB) string {
 	return file.(string)
 }
 
+// escapedFileOf is [fileOf] for a URL, in which the "#" of an unnamed subtest would end the path.
+func escapedFileOf(t testing.TB) string { return (&url.URL{Path: fileOf(t)}).EscapedPath() }
+
 // open returns a driver with a pool of its own, as another process would have it.
 func open(t testing.TB) *sqllock.Driver {
 	t.Helper()
@@ -44,7 +48,7 @@ func open(t testing.TB) *sqllock.Driver {
 // pool returns an application's pool for the database of a test.
 func pool(t testing.TB, params string) *sql.DB {
 	t.Helper()
-	db, err := sql.Open("sqlite", "file:"+fileOf(t)+"?"+params)
+	db, err := sql.Open("sqlite", "file:"+escapedFileOf(t)+"?"+params)
 	if err != nil {
 		t.Fatal(err)
 	}
