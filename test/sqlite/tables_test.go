@@ -241,7 +241,7 @@ func (c slowConnector) Connect(ctx context.Context) (sqldriver.Conn, error) {
 func TestTablesTryLockSucceedsAfterASlowConnect(t *testing.T) {
 	t.Parallel()
 	openTable(t, tables.Plain{})
-	db := sql.OpenDB(slowConnector{pool(t, "").Driver(), "file:" + fileOf(t)})
+	db := sql.OpenDB(slowConnector{pool(t, "").Driver(), "file:" + escapedFileOf(t)})
 	defer db.Close()
 	d := tables.New(db, sqllock.SQLite, tables.Plain{})
 	defer d.Close()

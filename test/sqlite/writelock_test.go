@@ -60,7 +60,7 @@ func (c observedConn) ExecContext(ctx context.Context, statement string,
 }
 
 func observedPool(t *testing.T, before func(statement string)) *sql.DB {
-	db := sql.OpenDB(observed{pool(t, "").Driver(), "file:" + fileOf(t) + "?" + waitForLock, before})
+	db := sql.OpenDB(observed{pool(t, "").Driver(), "file:" + escapedFileOf(t) + "?" + waitForLock, before})
 	t.Cleanup(func() { db.Close() })
 	return db
 }
