@@ -72,6 +72,7 @@ func TestConformance(t *testing.T) {
 		Kinds:       testkit.AllKinds,
 		MinTTL:      2 * time.Second,
 		WriterFirst: true,
+		Together:    12, // The database runs in this process, so on a busy machine more cases would delay each other.
 		Delete:      func(t testing.TB, name string) { exec(t, "DELETE FROM pawl_lock WHERE name = ?", []byte(name)) },
 	})
 }
