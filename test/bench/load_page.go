@@ -94,7 +94,7 @@ func (o *options) writeLoad(ctx context.Context, say func(string)) error {
 		_, err = fmt.Print(sections)
 		return err
 	}
-	return os.WriteFile(o.load, []byte(before+sections+after), 0o644)
+	return savePage(o.load, before+sections+after)
 }
 
 // aroundLoad returns the parts of a page before and after the sections on load, or the place where they belong.

@@ -52,8 +52,8 @@ func (c *cell) targets() []loadTarget {
 const starvationBound = 25
 
 // redlockLongestWait is the longest wait among 20 processes at which -counts fails on Redlock. Redlock misses the target
-// of 475, because a process that loses a split vote joins the queues again at their end. Single runs have measured 354
-// to 604.
+// of 475, because a process that loses a split vote joins the queues again at their end. The figure varies by a third
+// between runs.
 const redlockLongestWait = 650
 
 // limits returns the bounds beyond which -counts fails. They are the targets, except where pawl is known to miss one.

@@ -76,7 +76,7 @@ func writePage(ctx context.Context, plan *bench.Plan, kinds []string, path strin
 		_, err = os.Stdout.Write(page)
 		return r.results, err
 	}
-	return r.results, os.WriteFile(path, page, 0o644)
+	return r.results, savePage(path, string(page))
 }
 
 func (r *report) measure(ctx context.Context, plan *bench.Plan, kinds []string) error {
