@@ -185,9 +185,17 @@ func (m meter) contend(ctx context.Context, ss []*bench.Session, found figures) 
 		}
 		return total < warmup+measured, nil
 	}
+	complete := func() bool {
+		mu.Lock()
+		defer mu.Unlock()
+		return total >= warmup+measured
+	}
 	err := inParallel(len(ss), func(i int) error {
 		for {
 			l, err := ss[i].Lock(ctx, name)
+			if errors.Is(err, context.DeadlineExceeded) && complete() {
+				return nil // A waiter of rueidislock can miss the last release, which the figures do not depend on.
+			}
 			if err != nil {
 				return err
 			}
