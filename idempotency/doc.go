@@ -26,7 +26,7 @@
 // # Handlers
 //
 // Once the handler has started, a disconnect does not cancel it. Its context has the values of the request's, and ends
-// after Options.Timeout, when the key's lease or one that the request's context carries is lost, or when the client is
+// after Options.Timeout, when the key's lease or one that the request's context carries ends, or when the client is
 // closed. The key stays held until the handler returns, also after the timeout. Write the status only once the work is
 // done: a 200 is recorded even if the handler gives up afterwards.
 //
@@ -43,10 +43,10 @@
 //
 // # What is not guaranteed
 //
-// Nothing is recorded for a panic, for the statuses 408, 409, 425, 429 and 5xx, or for a handler that returns without a
-// status after its context has ended. A retry then runs the handler again, as it does after a crash or a lost lease.
-// If the first run had an effect, that effect is repeated. For work in a SQL database, OnceInTx of package record
-// prevents that. For a call to another service, pass a key on to it.
+// Nothing is recorded for a panic, for the statuses 408, 409, 425, 429 and 5xx, for a 307 or 308 to the same path and
+// query, or for a handler that returns without a status after its context has ended. A retry then runs the handler
+// again, as it does after a crash or a lost lease. If the first run had an effect, that effect is repeated. For work in
+// a SQL database, OnceInTx of package record prevents that. For a call to another service, pass a key on to it.
 //
 // If the backend fails after the handler has run, the response is sent, and a warning in [pawl.Options.Logger] says
 // that it may not be recorded.
