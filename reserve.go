@@ -24,9 +24,21 @@ const (
 
 // reserve is what a client knows about the work under an overloaded lock.
 type reserve struct {
-	time    time.Duration // a contender yields when it has this much left
-	work    time.Duration // the longest recent lease; 0: unknown
-	expires driver.Instant
+	time     time.Duration // a contender yields when it has this much left
+	work     time.Duration // the longest recent lease; 0: unknown
+	measured bool          // work includes a lease that was not cut short
+	expires  driver.Instant
+}
+
+// measure updates the estimate of the work from l, which ends now. A lease that was cut short counts only until another
+// has finished its work. It may have hung, and a reserve of its length would cost every position behind a steady queue.
+func (r *reserve) measure(l *watchedLease, now driver.Instant) {
+	finished := !l.cutShort(now)
+	if r.measured && !finished {
+		return
+	}
+	r.work = max(now.Sub(l.lease.acquired), r.work-r.work/8)
+	r.measured = finished
 }
 
 // extend keeps r for the callers that follow one with the given timeout.
@@ -71,7 +83,7 @@ func (rs reserves) add(key queueKey) *reserve {
 func (rs reserves) observe(key queueKey, l *watchedLease, now driver.Instant) {
 	r := rs.find(key, now)
 	if r != nil {
-		r.work = max(now.Sub(l.lease.acquired), r.work-r.work/8)
+		r.measure(l, now)
 	}
 	if !l.cutShort(now) {
 		return

@@ -144,6 +144,30 @@ func TestSteadyQueueStarvesNobody(t *testing.T) {
 	}
 }
 
+// Work that hangs now and then must not be taken for the usual work, which fits behind the queue.
+func TestSteadyQueueServesAProcessWhoseWorkSometimesHangs(t *testing.T) {
+	inWorld(t, func(t *world) {
+		var locks []doer
+		for _, client := range t.replicas(8, time.Millisecond) {
+			locks = append(locks, client.Mutex("x"))
+		}
+		defer keepBusy(90*time.Millisecond, locks[1:]...)()
+		call := func(work time.Duration) error {
+			time.Sleep(333 * time.Millisecond)
+			return withDeadline(sleepFor(work))(locks[0])
+		}
+		const mayFail = 2 // calls directly after each hang
+		for hang := range 3 {
+			wantIs(t, call(time.Hour), errCutShort)
+			for i := range 10 {
+				if err := call(100 * time.Millisecond); err != nil && i >= mayFail {
+					t.Fatalf("call %d after hang %d: %v", i, hang, err)
+				}
+			}
+		}
+	})
+}
+
 // A caller with a second to live waits for 800 ms, in a process whose last lease came too late.
 func TestOrderBetweenProcessesInAnOverload(t *testing.T) {
 	for name, c := range map[string]struct {
