@@ -128,7 +128,9 @@ var eventCases = []Case{
 			})
 			for _, n := range nodes {
 				for _, e := range append(n.eventsOf(pawl.Failed), n.eventsOf(pawl.OutOfOrder)...) {
-					if !slow(e.Err) {
+					// A node that has started a tick after the other waits behind its run, until that tick is superseded.
+					superseded := e.Scheduled && strings.Contains(e.Err.Error(), "the next tick is due")
+					if !slow(e.Err) && !superseded {
 						c.failf("%s: %v", e.Op, e.Err)
 					}
 				}
