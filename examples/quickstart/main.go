@@ -3,15 +3,18 @@ package main
 import (
 	"context"
 	"log"
+	"time"
 
 	"github.com/pawl-lock/pawl"
 	"github.com/pawl-lock/pawl/redislock/goredis"
 	"github.com/redis/go-redis/v9"
 )
 
+var redisAddr = "localhost:6379"
+
 func main() {
-	client := redis.NewClient(&redis.Options{Addr: "localhost:6379"})
-	locks := pawl.New(goredis.New(client, nil))
+	client := redis.NewClient(&redis.Options{Addr: redisAddr})
+	locks := pawl.New(goredis.New(client, nil)).With(pawl.Options{Wait: 2 * time.Second})
 	defer locks.Close()
 
 	err := locks.Mutex("report").Do(context.Background(), func(ctx context.Context) error {
@@ -19,6 +22,6 @@ func main() {
 		return nil
 	})
 	if err != nil {
-		log.Print(err)
+		log.Fatal(err) // for example, the lock stayed busy or Redis is down
 	}
 }
