@@ -29,7 +29,7 @@
 // number that rises from holder to holder.
 //
 // The goroutines of one Client that want the same lock queue in memory, and one of them contends in the backend. Unlock
-// hands the lock off to the next of them without a request, for a few milliseconds at most. It is then released for
+// hands the lock off to the next of them without a request, for one [Options.Slice] at most. It is then released for
 // other processes.
 //
 // # What is not guaranteed
