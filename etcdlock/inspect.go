@@ -129,7 +129,11 @@ func (d *Driver) readPage(ctx context.Context, from, end string, byBase map[stri
 	if err != nil {
 		return "", err
 	}
-	for _, r := range rangesBetweenResults(keys) {
+	next := ""
+	if len(keys) == keysPageSize {
+		next = string(keys[len(keys)-1].Key) + "\x00"
+	}
+	for _, r := range rangesBetweenResults(keyRange{from, cmp.Or(next, end)}, keys) {
 		for r.from != "" {
 			r.from, err = d.readLocks(ctx, r.from, r.end, byBase)
 			if err != nil {
@@ -137,29 +141,29 @@ func (d *Driver) readPage(ctx context.Context, from, end string, byBase map[stri
 			}
 		}
 	}
-	if len(keys) < keysPageSize {
-		return "", nil
-	}
-	return string(keys[len(keys)-1].Key) + "\x00", nil
+	return next, nil
 }
 
 type keyRange struct{ from, end string }
 
-// rangesBetweenResults returns the fewest ranges that contain all of the sorted keys except those of results.
-func rangesBetweenResults(keys []*mvccpb.KeyValue) (ranges []keyRange) {
-	open := false // the previous key is in the last range
+// rangesBetweenResults divides a page at the results among its sorted keys, and returns the parts that have other keys.
+// A part reaches from one result to the next, because a busy lock has new keys by the time that it is read.
+func rangesBetweenResults(page keyRange, keys []*mvccpb.KeyValue) (ranges []keyRange) {
+	from, hasKeys := page.from, false
 	for _, kv := range keys {
 		key := string(kv.Key)
 		base, _ := baseOf(key)
-		switch e, _ := parseEntry(base, kv); {
-		case e.form == formResult:
-			open = false
-		case open:
-			ranges[len(ranges)-1].end = key + "\x00"
-		default:
-			ranges = append(ranges, keyRange{key, key + "\x00"})
-			open = true
+		if e, _ := parseEntry(base, kv); e.form != formResult {
+			hasKeys = true
+			continue
 		}
+		if hasKeys {
+			ranges = append(ranges, keyRange{from, key})
+		}
+		from, hasKeys = key+"\x00", false
+	}
+	if hasKeys {
+		ranges = append(ranges, keyRange{from, page.end})
 	}
 	return ranges
 }
