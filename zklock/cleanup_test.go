@@ -55,3 +55,20 @@ func TestDriverDeletesItsIdleDirectories(t *testing.T) {
 		return !slices.Contains(childrenOf(t, conn, "/locks"), "held")
 	})
 }
+
+func TestCleanupDoesNotReadHeldDirectories(t *testing.T) {
+	t.Parallel()
+	p := proxied(t)
+	d := open(t, url(p.Addr), nil)
+	const holds = 40
+	for range holds {
+		h, _ := acquire(t, d, request(driver.Exclusive, fresh(), time.Minute))
+		defer release(t, d, h)
+	}
+	p.Counts()
+	time.Sleep(3 * time.Second) // Each directory is due at least once.
+	// The last acquisitions may still read the czxid of their directories.
+	if reads := p.Counts()[zktest.Exists]; reads > holds/10 {
+		t.Errorf("%d reads of %d directories that the driver holds", reads, holds)
+	}
+}

@@ -33,7 +33,7 @@ func New(conn *zk.Conn, opts *Options) *Driver {
 	} else {
 		d.servers = []string{conn.Server()}
 	}
-	d.session.DeleteIdleContainers(d.belongsToLock)
+	d.session.DeleteIdleContainers(d.belongsToLock, d.holds.dirs)
 	d.life.ConfigErr = err
 	return d
 }

@@ -3,6 +3,7 @@ package zklock
 import (
 	"context"
 	"maps"
+	"path"
 	"slices"
 	"sync"
 	"time"
@@ -89,6 +90,20 @@ func (t *holdTable) grantOf(h driver.Hold) (driver.Grant, bool) {
 		return x.grant, true
 	}
 	return driver.Grant{}, false
+}
+
+// dirs returns the directories that are not empty because of a hold.
+func (t *holdTable) dirs() map[string]bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	dirs := make(map[string]bool, len(t.byID))
+	for _, h := range t.byID {
+		dirs[h.dir] = true
+		if h.Kind == driver.Permits { // Its nodes are in a subdirectory of the lock's.
+			dirs[path.Dir(h.dir)] = true
+		}
+	}
+	return dirs
 }
 
 // isLive reports whether h is registered and not being released.

@@ -66,7 +66,7 @@ func Open(ctx context.Context, rawURL string, opts *Options) (*Driver, error) {
 			return fail(err)
 		}
 	}
-	d.session.DeleteIdleContainers(d.belongsToLock)
+	d.session.DeleteIdleContainers(d.belongsToLock, d.holds.dirs)
 	return d, nil
 }
 

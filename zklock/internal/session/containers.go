@@ -41,7 +41,7 @@ type container struct {
 // observe reports whether the container has been idle for long enough. If not, it sets the time of the next read.
 func (c *container) observe(stat *zk.Stat, now time.Time) (idle bool) {
 	if stat.NumChildren > 0 {
-		c.due = now.Add(now.Sub(c.created)) // The intervals double, so a day costs 16 reads.
+		c.postpone(now)
 		return false
 	}
 	if stat.Pzxid == c.emptyAt {
@@ -55,10 +55,14 @@ func (c *container) observe(stat *zk.Stat, now time.Time) (idle bool) {
 	return false
 }
 
+// postpone sets the time of the next read of a container that is in use. The intervals double, so a day has 16.
+func (c *container) postpone(now time.Time) { c.due = now.Add(now.Sub(c.created)) }
+
 // containers is what a session knows about directories.
 type containers struct {
-	deletable func(dir string) bool // nil: none is
-	top       string                // MkdirAll creates none of its parents
+	deletable func(dir string) bool  // nil: none is
+	held      func() map[string]bool // returns the directories that contain a hold of the session
+	top       string                 // MkdirAll creates none of its parents
 
 	mu       sync.Mutex
 	recent   map[string]bool // directories that probably exist
@@ -67,9 +71,11 @@ type containers struct {
 }
 
 // DeleteIdleContainers makes the session delete the containers that it creates and that deletable accepts, once they
-// have been empty for a while. It must be called before the session is used concurrently.
-func (s *Session) DeleteIdleContainers(deletable func(dir string) bool) {
+// have been empty for a while. It does not read those that held returns. It must be called before the session is used
+// concurrently.
+func (s *Session) DeleteIdleContainers(deletable func(dir string) bool, held func() map[string]bool) {
 	s.containers.deletable = deletable
+	s.containers.held = held
 }
 
 // CreateNothingAbove makes MkdirAll fail instead of creating a parent of dir. It must be called before the session is
@@ -131,6 +137,23 @@ func (cs *containers) takeDue(now time.Time) (due []*container, cleaning bool) {
 	return due, cs.cleaning
 }
 
+// postponeHeld puts back the containers from takeDue that are known to be in use, and returns the others.
+func (cs *containers) postponeHeld(due []*container, now time.Time) (others []*container) {
+	if len(due) == 0 {
+		return nil
+	}
+	held := cs.held()
+	for _, c := range due {
+		if held[c.path] {
+			c.postpone(now)
+			cs.putBack(c)
+		} else {
+			others = append(others, c)
+		}
+	}
+	return others
+}
+
 // remember schedules the cleanup of a container that the session has just created. The library does not return the
 // czxid of a new node, so that comes from listed, a pipelined listing which may be nil, or else from a read. It does
 // not block.
@@ -176,6 +199,7 @@ func (s *Session) cleanUp() {
 		if !cleaning {
 			return
 		}
+		due = s.containers.postponeHeld(due, time.Now())
 		// A server that lags could show a container that has been replaced. Sync also waits for the end of an outage.
 		if len(due) == 0 || s.Sync(s.life, "/") != nil {
 			continue
