@@ -86,6 +86,27 @@ func TestRerunsTheAttemptThatWasShown(t *testing.T) {
 	})
 }
 
+// Behind http.StripPrefix or a proxy, the page does not see the path that the browser has requested.
+func TestActionsReturnToThePageUnderAStrippedPrefix(t *testing.T) {
+	inShop(t, func(s *shop) {
+		defer s.hourly("report", failing)()
+		time.Sleep(time.Minute)
+		for target, want := range map[string]string{
+			s.press("rerun"):                      "/locks/job",
+			"/break?store=main&name=x&hold=ended": "/locks/lock",
+		} {
+			w := s.request("POST", target, func(r *http.Request) {
+				r.PostForm = url.Values{"confirm": {"rerun"}}
+				asAnn(r)
+			})
+			got, err := (&url.URL{Path: "/locks/"}).Parse(w.Header().Get("Location"))
+			if err != nil || got.Path != want {
+				t.Errorf("%s leads to %v (%v), want %s", target, got, err, want)
+			}
+		}
+	})
+}
+
 func TestPausedJobIsNeitherFailingNorOverdue(t *testing.T) {
 	inShop(t, func(s *shop) {
 		node := func(ctx context.Context, c *pawl.Client) { c.Schedule("report", time.Minute).Run(ctx, failing) }

@@ -122,6 +122,12 @@ func matches(r watch.Row, want string) bool {
 		slices.ContainsFunc(r.Queue, who)
 }
 
+// seeOther redirects to a relative URL. http.Redirect would make it absolute, and so lose a prefix that was stripped.
+func seeOther(w http.ResponseWriter, to string) {
+	w.Header().Set("Location", to)
+	w.WriteHeader(http.StatusSeeOther)
+}
+
 // page serves a whole HTML page.
 func (p *Page) page(w http.ResponseWriter, r *http.Request, kind pageKind) {
 	s := p.pageData(r, kind)

@@ -25,7 +25,7 @@ func (p *Page) serveForceRelease(w http.ResponseWriter, r *http.Request) {
 	back := s.To("lock", &watch.Lock{Backend: s.Backend, Name: s.Name}, "")
 	switch {
 	case s.Hold == nil: // it has ended
-		http.Redirect(w, r, back, http.StatusSeeOther)
+		seeOther(w, back)
 	case r.Method != http.MethodPost:
 		s.write(w, http.StatusOK)
 	case subtle.ConstantTimeCompare([]byte(r.PostForm.Get("digits")), []byte(s.Hold.Suffix())) == 0:
@@ -37,7 +37,7 @@ func (p *Page) serveForceRelease(w http.ResponseWriter, r *http.Request) {
 			s.write(w, http.StatusBadGateway)
 			return
 		}
-		http.Redirect(w, r, back, http.StatusSeeOther)
+		seeOther(w, back)
 	}
 }
 
