@@ -9,6 +9,7 @@ import (
 
 	"github.com/pawl-lock/pawl/etcdlock/etcdtest"
 	"github.com/pawl-lock/pawl/redislock/redistest"
+	"github.com/pawl-lock/pawl/zklock/zktest"
 )
 
 func TestLockAcrossSteps(t *testing.T) {
@@ -61,7 +62,11 @@ func TestLockAcrossStepsOnOtherLayouts(t *testing.T) {
 // The lock is held, so a command that tried to acquire it first would wait.
 func TestAcquireRefusesABackendWithSessions(t *testing.T) {
 	t.Parallel()
-	s := onURL(t, etcdtest.Start(t, etcdtest.Options{}).URL)
-	s.hold(holds)
-	s.expect(64, "cannot keep a lock after pawl exits", "acquire", "--ttl", "1h", "x")
+	etcd := etcdtest.Start(t, etcdtest.Options{})
+	zookeeper := zktest.Start(t, zktest.Config{})
+	for _, url := range []string{etcd.URL, "zk://" + zookeeper.Addr + "/locks"} {
+		s := onURL(t, url)
+		s.hold(holds)
+		s.expect(64, "cannot keep a lock after pawl exits", "acquire", "--ttl", "1h", "x")
+	}
 }
