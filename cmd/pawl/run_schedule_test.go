@@ -141,6 +141,17 @@ var cronScenarios = map[string]func(*cronFleet){
 		f.exit(0, "released", patient)
 		f.want(2, "ok")
 	},
+	"migration": func(f *cronFleet) {
+		old := f.start("run", "-q", "--min-hold", "1", f.name, "--", "sh", "backup")
+		f.awaitRuns(1)
+		f.exit(1, "blocked", f.call("--min-hold", "1", "-w", "1"))
+		late := f.call("--min-hold", "1")
+		f.script("code", "0")
+		f.exit(0, "", old)
+		late.code()
+		f.awaitRuns(1)
+		f.exit(65, "skipped", late)
+	},
 	"overlap": func(f *cronFleet) {
 		earlier := f.call("--schedule", "0 2 * * *")
 		f.awaitRuns(1)

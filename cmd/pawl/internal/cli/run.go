@@ -145,10 +145,11 @@ With --schedule:
                                     -w awaits the outcome, and takes over if its node dies
     is still running after -w, or
     is blocked by an earlier run    pawl exits with 1 (-E)
-    has failed, or its outcome is
-    unknown                         pawl exits with 65
+    has failed or was skipped, or
+    its outcome is unknown          pawl exits with 65
   No process waits between ticks, so a retry (--retries) or a rerun (pawl job --rerun)
-  needs another call before the next tick.
+  needs another call before the next tick. With --min-hold, a blocked tick is skipped
+  despite -w, because a line without --schedule may have run it.
 
 Exit codes:
   the command's own, or 128+n if signal n ended it; and:

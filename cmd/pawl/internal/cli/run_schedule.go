@@ -80,7 +80,9 @@ func (j *job) runTick(d driver.Driver, c *pawl.Client, signals chan os.Signal, i
 	var s *supervisor
 	host, _ := os.Hostname()
 	c = c.With(pawl.Options{Holder: j.label() + "@" + host}) // The history names a node by this alone.
-	schedule := c.ScheduleOn(j.name, j.plan).With(pawl.ScheduleOptions{Retries: j.retries})
+	// A line without --schedule records its run only by its minimum hold. A tick that waited for that would run twice.
+	options := pawl.ScheduleOptions{Retries: j.retries, SkipMissed: j.minHold > 0}
+	schedule := c.ScheduleOn(j.name, j.plan).With(options)
 	err := schedule.RunTick(ctx, j.tick, j.tickWait(), func(ctx context.Context) error {
 		if sig := endWait(); sig != nil {
 			return j.interrupted(sig)
@@ -99,7 +101,8 @@ func (j *job) runTick(d driver.Driver, c *pawl.Client, signals chan os.Signal, i
 		defer s.close()
 		return j.conclude(status{WaitedMS: s.acquired.Sub(begin).Milliseconds()}, s, j.lossAtEnd(s, err))
 	}
-	res := result{status: status{WaitedMS: driver.Now().Sub(begin).Milliseconds()}}
+	waited := driver.Now().Sub(begin)
+	res := result{status: status{WaitedMS: waited.Milliseconds()}}
 	if sig != nil {
 		return res, j.interrupted(sig)
 	}
@@ -111,7 +114,7 @@ func (j *job) runTick(d driver.Driver, c *pawl.Client, signals chan os.Signal, i
 		return res, j.target.failure(err)
 	}
 	res.TickState = notRun.Reason
-	return res, j.tickNotRun(notRun)
+	return res, j.tickNotRun(notRun, waited)
 }
 
 // lossAtEnd returns the loss of a lock from the error of a tick that has run, or nil. It warns if the backend has not
@@ -145,7 +148,7 @@ func (j *job) beginTickWait(signals <-chan os.Signal, cancel context.CancelCause
 }
 
 // tickNotRun returns how pawl exits if the command was not to be run.
-func (j *job) tickNotRun(e *pawl.TickError) error {
+func (j *job) tickNotRun(e *pawl.TickError, waited time.Duration) error {
 	text := strings.TrimPrefix(e.Error(), "pawl: ")
 	f := &failure{code: exitTickFailed}
 	switch {
@@ -154,7 +157,7 @@ func (j *job) tickNotRun(e *pawl.TickError) error {
 		return nil
 	case e.Reason == "running", e.Reason == "blocked":
 		f.code = j.conflict
-		if j.wait > 0 {
+		if j.wait > 0 && waited >= j.wait {
 			text += "; timed out after " + console.Short(j.wait)
 		}
 	case e.Reason == "failed":
