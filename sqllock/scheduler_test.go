@@ -1,15 +1,30 @@
 package sqllock
 
 import (
+	"context"
 	"database/sql"
+	sqldriver "database/sql/driver"
+	"errors"
 	"fmt"
 	"slices"
 	"testing"
 )
 
+// unconnected returns a pool for a test that sends no statement.
+func unconnected(t *testing.T) *sql.DB {
+	db := sql.OpenDB(noServer{})
+	t.Cleanup(func() { db.Close() })
+	return db
+}
+
+type noServer struct{}
+
+func (noServer) Connect(context.Context) (sqldriver.Conn, error) { return nil, errors.New("no server") }
+func (noServer) Driver() sqldriver.Driver                        { return nil }
+
 func TestRenewalsGoBeforeEarlierRequests(t *testing.T) {
 	for _, dialect := range []Dialect{PostgreSQL, SQLite} {
-		d := New(new(sql.DB), dialect, nil)
+		d := New(unconnected(t), dialect, nil)
 		defer d.Close()
 		s := &d.scheduler
 		s.workers = maxInFlight // All are busy, so none is started.
@@ -32,7 +47,7 @@ func TestRenewalsGoBeforeEarlierRequests(t *testing.T) {
 // A batch of other requests needs a read before its write. So while there are connections, requests share one only if
 // one statement can serve them.
 func TestOnlyRequestsWithOneKeyMergeWhileThereAreConnections(t *testing.T) {
-	d := New(new(sql.DB), PostgreSQL, nil)
+	d := New(unconnected(t), PostgreSQL, nil)
 	defer d.Close()
 	s := &d.scheduler
 	short, long := mergeKey{statement: mergedAcquire, ttl: 1}, mergeKey{statement: mergedAcquire, ttl: 2}

@@ -147,7 +147,7 @@ func testLeaveUndoesATryWithoutResponse(t *testing.T, db database) {
 
 // The error of a later attempt must not hide that an earlier one may have been applied.
 func TestUnknownOutcomeOutlastsALaterRefusal(t *testing.T) {
-	d := New(new(sql.DB), PostgreSQL, nil)
+	d := New(unconnected(t), PostgreSQL, nil)
 	defer d.Close()
 	for _, later := range []error{errors.New("server refused TLS connection"), driver.ErrInvalid, driver.ErrNotDone} {
 		r := d.newRequest("x", nil)
