@@ -14,6 +14,7 @@ import (
 
 	"github.com/pawl-lock/pawl"
 	"github.com/pawl-lock/pawl/cronlock"
+	"github.com/pawl-lock/pawl/internal/client/plan"
 )
 
 // Locker is a gocron.Locker: give it to gocron.WithDistributedLocker or WithDistributedJobLocker. It is safe for
@@ -47,8 +48,8 @@ func (l *Locker) Lock(ctx context.Context, job string) (gocron.Lock, error) {
 		return nil, fmt.Errorf("gocronlock: Locker.Locks is nil (%w)", pawl.ErrInvalid)
 	}
 	if l.Plan != nil {
-		if plan := l.Plan(job); plan != nil {
-			r, err := cronlock.Job{Locks: l.Locks, Name: job, Plan: plan}.Try(ctx)
+		if p := l.Plan(job); p != nil {
+			r, err := cronlock.Job{Locks: l.Locks, Name: job, Plan: p}.Try(ctx)
 			if err != nil {
 				return nil, err
 			}
@@ -59,6 +60,7 @@ func (l *Locker) Lock(ctx context.Context, job string) (gocron.Lock, error) {
 	if o.MinHold == 0 {
 		o.MinHold = defaultMinHold
 	}
+	ctx = context.WithValue(ctx, plan.UnplannedKey{}, true)
 	lease, err := l.Locks.With(o).Mutex("cron:" + job).TryLock(ctx)
 	if err != nil {
 		return nil, err

@@ -12,6 +12,10 @@ type Plan interface {
 	Next(t time.Time) time.Time
 }
 
+// UnplannedKey is a context key. It marks the acquisition of a plain mutex for a job whose plan only another scheduler
+// knows, so that its events count as scheduled.
+type UnplannedKey struct{}
+
 // Every is the plan of a fixed period. Its ticks are multiples of the period since the year 1, in UTC, so they are the
 // same on every node. A period that is not positive has no ticks.
 type Every time.Duration
