@@ -1,6 +1,5 @@
 // Package cli is the command line of pawl. Each command is in the file of its name, such as run.go, and its further
-// files begin with that name, such as run_join.go. pawl job is with pawl jobs, in jobs.go. The other files serve
-// several commands.
+// files begin with that name, such as run_join.go. The other files serve several commands.
 package cli
 
 import (

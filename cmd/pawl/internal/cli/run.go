@@ -150,6 +150,8 @@ With --schedule:
   No process waits between ticks, so a retry (--retries) or a rerun (pawl job --rerun)
   needs another call before the next tick. With --min-hold, a blocked tick is skipped
   despite -w, because a line without --schedule may have run it.
+  Unlike cron, pawl takes "*/2 * mon" as odd days and all Mondays, so restrict either the
+  day of the month or the weekday.
 
 Exit codes:
   the command's own, or 128+n if signal n ended it; and:
