@@ -10,6 +10,7 @@
 package due
 
 import (
+	"slices"
 	"time"
 
 	"github.com/pawl-lock/pawl/internal/client/history"
@@ -137,6 +138,8 @@ func (r Rules) Start(now time.Time, h *history.History, earlier Record) Decision
 		return skip(latest, Missed)
 	case r.Periodic:
 		return run(latest)
+	case isFinished(last) && !r.ranPrevious(h, latest): // A more frequent plan may have run it, whose records expire sooner.
+		return skip(latest, NotDue)
 	case last != nil && last.Outcome != history.Skipped: // Only its Once can tell whether it is finished.
 		return run(latest)
 	case h.Next.Equal(latest), h.Follows(r.Plan) && h.Awaits(latest): // A node has waited for it.
@@ -145,6 +148,24 @@ func (r Rules) Start(now time.Time, h *history.History, earlier Record) Decision
 		return run(latest)
 	}
 	return skip(latest, NotDue)
+}
+
+// isFinished reports whether the last attempt of a tick, which may be nil, leaves nothing to take over under its Once.
+func isFinished(last *history.Run) bool {
+	if last == nil {
+		return false
+	}
+	switch last.Outcome {
+	case history.Succeeded, history.Failed, history.Panicked: // A node of e5246f07 does not store Final.
+		return true
+	}
+	return last.Final || last.Rerun > 0
+}
+
+// ranPrevious reports whether one of the latest runs is that of the plan's tick before tick.
+func (r Rules) ranPrevious(h *history.History, tick time.Time) bool {
+	previous := plan.Last(r.Plan, tick.Add(-1))
+	return slices.ContainsFunc(h.Ended(), func(o history.Run) bool { return o.Tick.Equal(previous) })
 }
 
 // wrote reports whether record exists, and shows no other plan.

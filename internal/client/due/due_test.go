@@ -105,6 +105,7 @@ func TestDecisions(t *testing.T) {
 		{"first deployment of a period", start(periodic, 12, none, Record{}), "run 3"},
 		{"edited plan", start(plain, 28, ran(5, success), Record{}), "skip 27: not due"},
 		{"edited plan, history expired", start(plain, 28, none, Record{Tick: at(3), Next: at(15)}), "skip 27: not due"},
+		{"edited plan, shared tick", start(plain, 12, byOldNode(ran(3, success)), Record{}), "skip 3: not due"},
 		{"rollback", start(plain, 36, ran(29, success), record), "skip 27: not due"},
 		{"rollback, old history", start(plain, 36, byOldNode(ran(29, success)), record), "skip 27: not due"},
 

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/pawl-lock/pawl"
+	"github.com/pawl-lock/pawl/internal/client/plan"
 )
 
 // startOn starts a node with a plan, and returns when it is idle or at work.
@@ -93,6 +94,37 @@ func TestRolledBackPlanWaitsForItsNextTick(t *testing.T) {
 		f.startOn(dailyAt(3), succeed) // finds the history as the rollback has left it
 		f.until("60h")
 		f.wantRecent("51#1 succeeded, 29#1 succeeded, 3#1 succeeded")
+	})
+}
+
+// The records of the frequent plan expire long before the next tick of the daily one.
+func TestEditedPlanDoesNotRepeatATickOfTheEarlierPlan(t *testing.T) {
+	for _, outcome := range []jobFunc{succeed, failJob} {
+		withFleet(t, func(t *testing.T, f *fleet) {
+			n := f.startOn(plan.Every(10*time.Minute), outcome)
+			fn, calls := counted(succeed)
+			for _, restart := range []string{"3h45m", "15h"} {
+				f.until(restart)
+				n.shutDown()
+				n = f.startOn(dailyAt(3), fn)
+				wantCalls(t, calls, 0)
+			}
+			f.until("28h")
+			wantCalls(t, calls, 1)
+		})
+	}
+}
+
+func TestTickWhoseRecordWasDeletedRunsAtTheNextStart(t *testing.T) {
+	withFleet(t, func(t *testing.T, f *fleet) {
+		fn, calls := counted(succeed)
+		f.startOn(dailyAt(3), fn)
+		f.until("28h")
+		record, err := f.backend.Result(t.Context(), "job@2000-01-02T03:00:00Z")
+		wantIs(t, err, nil)
+		wantIs(t, f.backend.DeleteResult(t.Context(), record), nil)
+		f.startOn(dailyAt(3), fn)
+		wantCalls(t, calls, 3)
 	})
 }
 
