@@ -172,3 +172,8 @@ func (s jobStore) readError(ctx context.Context, err error) error {
 	}
 	return wrap("schedule", s.name, err)
 }
+
+// pauseError is readError for the pause. It names the entry, since privileges may have to be extended to it.
+func (s jobStore) pauseError(ctx context.Context, err error) error {
+	return s.readError(ctx, fmt.Errorf("it must read %q to know whether it is paused: %w", plan.PausePrefix+s.name, err))
+}

@@ -31,6 +31,9 @@ func (s *Schedule) firstDecision(ctx context.Context, now time.Time) (due.Decisi
 	if err := s.checkZone(ctx, next); driverkit.Permanent(err) { // claim repeats the check if the backend has failed
 		return due.Decision{}, err
 	}
+	if err := s.checkPauseAccess(ctx, next); err != nil {
+		return due.Decision{}, err
+	}
 	var h history.History
 	var earlier due.Record
 	var err error
@@ -46,6 +49,21 @@ func (s *Schedule) firstDecision(ctx context.Context, now time.Time) (due.Decisi
 		})
 	}
 	return s.rules.Start(now, &h, earlier), err
+}
+
+// checkPauseAccess returns ErrDenied if the node may not read the pause, which earlier releases did not need. Their
+// upgrade must fail at once, and not at the tick next, when no old node is left to run it.
+func (s *Schedule) checkPauseAccess(ctx context.Context, next time.Time) error {
+	if time.Until(next) < time.Minute { // The tick shows it soon enough, and must not be delayed.
+		return nil
+	}
+	read, cancel := context.WithTimeout(ctx, historyTimeout)
+	defer cancel()
+	_, err := s.store().read(read, plan.PausePrefix)
+	if errors.Is(err, ErrDenied) {
+		return s.store().pauseError(ctx, err)
+	}
+	return nil
 }
 
 // readEvidence returns the history, and if that is not enough the last record before the tick latest.

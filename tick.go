@@ -205,7 +205,7 @@ func (t *Turn) readPause(ctx context.Context) (history.Pause, error) {
 	if err == nil || errors.Is(err, errors.ErrUnsupported) {
 		return history.DecodePause(value), nil
 	}
-	return history.Pause{}, t.blameLoss(ctx, store.readError(ctx, fmt.Errorf("cannot read whether it is paused: %w", err)))
+	return history.Pause{}, t.blameLoss(ctx, store.pauseError(ctx, err))
 }
 
 // tryMutex acquires the job's mutex for t, without waiting.

@@ -195,6 +195,18 @@ func TestUnreadablePauseIsAnOutage(t *testing.T) {
 	})
 }
 
+func TestDeniedPauseEndsRunBeforeItsFirstTick(t *testing.T) {
+	withFleet(t, func(t *testing.T, f *fleet) {
+		n := f.add(pawl.Options{})
+		n.plan = dailyAt(3)
+		n.pauseErr.Store(&pawl.ErrDenied)
+		<-n.run(pawl.ScheduleOptions{}, succeed).done
+		wantIs(t, n.err, pawl.ErrDenied)
+		want(t, "names the entry", strings.Contains(n.err.Error(), "@job-pause:job"), true)
+		want(t, "time", time.Since(f.epoch), time.Duration(0))
+	})
+}
+
 func TestPauseWithoutAHistory(t *testing.T) {
 	withFleet(t, func(t *testing.T, f *fleet) {
 		ctx := t.Context()
