@@ -11,7 +11,11 @@ import (
 	"github.com/pawl-lock/pawl/internal/tests/testkit"
 )
 
-// roundTripTargets are the most round trips that pawl should need at defaultDelay, over any client library. For share
+// checkDelay is the one-way delay at which round trips are checked. At defaultDelay, the processor time of a small
+// machine adds up to a whole round trip to a figure. A real additional round trip shows at every delay.
+const checkDelay = 2 * defaultDelay
+
+// roundTripTargets are the most round trips that pawl should need at checkDelay, over any client library. For share
 // it is the least, and for a transaction it is the most that pawl should add to the plain one.
 var roundTripTargets = map[string]figures{
 	"redis": {caseCycle: 2.3, caseConcurrent: 2.4, caseHandover: 2.4, caseGap: 2.5, caseShare: 0.8},
@@ -61,6 +65,8 @@ func checkNetwork(ctx context.Context, w io.Writer, kinds []string, say func(str
 
 // checkRoundTrips measures pawl and fails if a median misses its target.
 func (n *network) checkRoundTrips(ctx context.Context, w io.Writer) error {
+	n.setDelay(checkDelay)
+	defer n.setDelay(defaultDelay)
 	rows := slices.DeleteFunc(n.rows(nil, nil), func(r *row) bool { return !r.hasTargets() })
 	var found []*figures
 	for _, r := range rows {

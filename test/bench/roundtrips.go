@@ -25,7 +25,7 @@ const (
 var lockCases = []string{caseCycle, caseConcurrent, caseHandover, caseGap, caseShare}
 
 const (
-	// defaultDelay is the one-way delay for which the targets are set.
+	// defaultDelay is the one-way delay of the page, and of the targets under load.
 	defaultDelay = 10 * time.Millisecond
 
 	concurrentGoroutines = 16
