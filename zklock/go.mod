@@ -4,7 +4,7 @@ go 1.26
 
 require (
 	github.com/go-zookeeper/zk v1.0.4
-	github.com/pawl-lock/pawl v0.0.0-20261230043455-dfe294c4702b
+	github.com/pawl-lock/pawl v0.0.0-20261230100406-428a0bedc3af
 )
 
 replace github.com/pawl-lock/pawl => ..
