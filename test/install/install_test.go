@@ -169,7 +169,9 @@ func (s *user) importAll(t *testing.T, module, version string) string {
 // use imports a module, and moves to the next version.
 func (s *user) use(t *testing.T, module, version, next string) {
 	dir := s.importAll(t, module, version)
-	s.checkRequirements(t, dir, version)
+	if module != root+"/cmd/pawl" { // A command is not imported, so it may require anything.
+		s.checkRequirements(t, dir, module, version)
+	}
 	s.run(t, dir, "go", "get", module+"@"+next)
 	s.run(t, dir, "go", "build", "-o", os.DevNull, ".")
 	if list := s.run(t, dir, "go", "list", "-m", root+"..."); !strings.Contains(list, next) ||
@@ -178,44 +180,39 @@ func (s *user) use(t *testing.T, module, version, next string) {
 	}
 }
 
-// checkRequirements fails if one of pawl's modules requires a module that its packages do not import: a requirement
-// of its tests would upgrade that module in every program that uses pawl. Commands are not imported, so they may.
+// checkRequirements fails if a module requires another that its packages do not import: a requirement
+// of its tests would upgrade that module in every program that uses pawl. The program in dir must import all of it.
 // The root module, which includes kubelock, may require nothing at all.
 //
 // The tests of goredis compare both libraries. It may require the rueidis that redislock requires, which every program
 // with goredis has in its module graph anyway.
-func (s *user) checkRequirements(t *testing.T, dir, version string) {
-	for line := range strings.Lines(s.run(t, dir, "go", "list", "-m", "-f", "{{.Path}} {{.GoMod}}", root+"...")) {
-		module, file, _ := strings.Cut(strings.TrimSpace(line), " ")
-		if module == root+"/cmd/pawl" {
+func (s *user) checkRequirements(t *testing.T, dir, module, version string) {
+	file := strings.TrimSpace(s.run(t, dir, "go", "list", "-m", "-f", "{{.GoMod}}", module))
+	var mod struct {
+		Require []struct {
+			Path     string
+			Version  string
+			Indirect bool
+		}
+	}
+	if err := json.Unmarshal([]byte(s.run(t, dir, "go", "mod", "edit", "-json", file)), &mod); err != nil {
+		t.Fatal(err)
+	}
+	if module == root && len(mod.Require) > 0 {
+		t.Errorf("the root module must require nothing, but requires %v", mod.Require)
+	}
+	imported := strings.Fields(s.run(t, dir, "go", "list", "-e", "-f", `{{join .Deps " "}}`, module+"/..."))
+	for _, r := range mod.Require {
+		provides := func(path string) bool { return path == r.Path || strings.HasPrefix(path, r.Path+"/") }
+		if module == root+"/redislock/goredis" && r.Path == rueidis {
+			edge := fmt.Sprintf("%s/redislock@%s %s@%s\n", root, version, rueidis, r.Version)
+			if !strings.Contains(s.run(t, dir, "go", "mod", "graph"), edge) {
+				t.Errorf("%s requires rueidis %s, and redislock does not", module, r.Version)
+			}
 			continue
 		}
-		var mod struct {
-			Require []struct {
-				Path     string
-				Version  string
-				Indirect bool
-			}
-		}
-		if err := json.Unmarshal([]byte(s.run(t, dir, "go", "mod", "edit", "-json", file)), &mod); err != nil {
-			t.Fatal(err)
-		}
-		if module == root && len(mod.Require) > 0 {
-			t.Errorf("the root module must require nothing, but requires %v", mod.Require)
-		}
-		imported := strings.Fields(s.run(t, dir, "go", "list", "-e", "-f", `{{join .Deps " "}}`, module+"/..."))
-		for _, r := range mod.Require {
-			provides := func(path string) bool { return path == r.Path || strings.HasPrefix(path, r.Path+"/") }
-			if module == root+"/redislock/goredis" && r.Path == rueidis {
-				edge := fmt.Sprintf("%s/redislock@%s %s@%s\n", root, version, rueidis, r.Version)
-				if !strings.Contains(s.run(t, dir, "go", "mod", "graph"), edge) {
-					t.Errorf("%s requires rueidis %s, and redislock does not", module, r.Version)
-				}
-				continue
-			}
-			if !r.Indirect && !slices.ContainsFunc(imported, provides) {
-				t.Errorf("%s requires %s, which only its tests use", module, r.Path)
-			}
+		if !r.Indirect && !slices.ContainsFunc(imported, provides) {
+			t.Errorf("%s requires %s, which only its tests use", module, r.Path)
 		}
 	}
 }
