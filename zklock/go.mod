@@ -4,7 +4,7 @@ go 1.26
 
 require (
 	github.com/go-zookeeper/zk v1.0.4
-	github.com/pawl-lock/pawl v0.0.0-20261230100406-428a0bedc3af
+	github.com/pawl-lock/pawl v0.0.0-20261230105719-bf8636198cc1
 )
 
 replace github.com/pawl-lock/pawl => ..
