@@ -30,6 +30,7 @@ func NewPool(source *sql.DB, dialect sqltx.Dialect) Pool {
 }
 
 func reportsPgx(db *sql.DB) bool {
+	defer func() { _ = recover() }() // Driver panics for a zero DB, which database/sql offers no way to recognize.
 	_, ok := db.Driver().(*stdlib.Driver)
 	return ok
 }
