@@ -184,6 +184,10 @@ func TestGinResponses(t *testing.T) {
 			c.JSON(201, "paid")
 			c.Error(errors.New("no mail was sent"))
 		}, 201, 1},
+		"Error after a bare status": {next, func(c *gin.Context) {
+			c.Status(204)
+			c.Error(errors.New("no mail was sent"))
+		}, 204, 1},
 		"Status after the timeout": {next, func(c *gin.Context) {
 			time.Sleep(2 * timeout)
 			c.Status(200)

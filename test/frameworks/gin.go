@@ -40,7 +40,7 @@ func ginNext(c *gin.Context, w http.ResponseWriter) {
 	earlierErrors := len(c.Errors)
 	c.Writer = inner
 	c.Next()
-	if len(c.Errors) > earlierErrors && inner.Status() < http.StatusBadRequest {
+	if len(c.Errors) > earlierErrors && inner.status == 0 {
 		inner.WriteHeader(http.StatusInternalServerError)
 	}
 	if inner.status != 0 {
