@@ -150,7 +150,7 @@ func (n *jobNode) storeSkip(ctx context.Context) {
 }
 
 // correctNext stores next if the backend has lost the history, or if a node with an earlier plan has written it last.
-// The job would otherwise vanish or look overdue.
+// The job would otherwise vanish or look overdue. One that is blocked must stay overdue.
 func (n *jobNode) correctNext(ctx context.Context, next time.Time) {
 	if time.Until(next) < time.Minute {
 		return
@@ -158,7 +158,8 @@ func (n *jobNode) correctNext(ctx context.Context, next time.Time) {
 	read, cancel := context.WithTimeout(ctx, historyTimeout)
 	defer cancel()
 	h, err := n.s.store().history(read)
-	stale := !h.Follows(n.s.rules.Plan) || h.Next.Add(h.Jitter).Before(time.Now())
+	passed := h.Next.Add(h.Jitter).Before(time.Now())
+	stale := !h.Follows(n.s.rules.Plan) || passed && !h.Blocked()
 	if err == nil && h.Running == nil && stale {
 		n.recorder.announced = false
 		n.recorder.catchUp(ctx, next)

@@ -169,6 +169,12 @@ func (h *History) addSkip(p plan.Plan, end time.Time, reason SkipReason) {
 	h.Skips = h.Skips[:min(len(h.Skips), maxRecent)]
 }
 
+// Blocked reports whether the next tick of h was skipped because the job's mutex was held.
+func (h *History) Blocked() bool {
+	i := h.skipOf(h.Next)
+	return i >= 0 && h.Skips[i].Reason == Overlap
+}
+
 // skipOf returns the index of the series that has tick, or -1.
 func (h *History) skipOf(tick time.Time) int {
 	return slices.IndexFunc(h.Skips, func(s Skip) bool { return !tick.Before(s.First) && !tick.After(s.Last) })

@@ -807,6 +807,26 @@ func TestJobThatSkipsMissedTicksSurvivesARollingDeployment(t *testing.T) {
 	})
 }
 
+// A job is overdue when its next tick is in the past, so that tick must not advance while the job cannot run.
+func TestBlockedJobStaysOverdue(t *testing.T) {
+	for _, o := range []pawl.ScheduleOptions{{}, {SkipMissed: true}} {
+		withFleet(t, func(t *testing.T, f *fleet) {
+			f.start(o, succeed)
+			f.start(o, succeed)
+			f.until("61m")
+			blocker, err := f.observer.Mutex("job").Lock(t.Context())
+			wantIs(t, err, nil)
+			for _, at := range []string{"150m", "210m"} {
+				f.until(at)
+				want(t, "next tick at "+at, f.job().Next.Sub(f.epoch), 2*time.Hour)
+			}
+			blocker.Unlock()
+			f.until("241m")
+			f.wantHistory("last: tick 4 attempt 1 succeeded; success: tick 4 attempt 1 succeeded; next: 5")
+		})
+	}
+}
+
 func TestJobHistoryFollowsAnEditedPlan(t *testing.T) {
 	withFleet(t, func(t *testing.T, f *fleet) {
 		ctx, stop := context.WithTimeout(t.Context(), 150*time.Second)
