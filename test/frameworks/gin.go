@@ -10,7 +10,7 @@ import (
 )
 
 // Gin adapts the result of idempotency.Middleware to gin. If a handler only calls c.Error, nothing is recorded, and the
-// response is 500 unless outer middleware writes another.
+// response is 500 unless outer middleware writes another. A handler that fails after c.Status must also call c.Abort.
 func Gin(idempotent func(http.Handler) http.Handler) gin.HandlerFunc {
 	return func(c *gin.Context) {
 		writer, request := c.Writer, c.Request
@@ -37,10 +37,12 @@ func ginNext(c *gin.Context, w http.ResponseWriter) {
 	if c.Writer.Status() != http.StatusOK {
 		inner.status = c.Writer.Status() // gin sets 404 and 405 before it calls middleware
 	}
-	earlierErrors := len(c.Errors)
+	earlierErrors, earlierStatus := len(c.Errors), inner.status
 	c.Writer = inner
 	c.Next()
-	if len(c.Errors) > earlierErrors && inner.status == 0 {
+	responded := inner.status != earlierStatus && !c.IsAborted()
+	failed := len(c.Errors) > earlierErrors && !responded
+	if failed && inner.Status() < http.StatusBadRequest {
 		inner.WriteHeader(http.StatusInternalServerError)
 	}
 	if inner.status != 0 {
