@@ -131,9 +131,14 @@ func (r *recorder) skip(ctx context.Context, tick time.Time, reason due.Reason) 
 	}))
 }
 
-// announce stores the tick that the job waits for.
+// announce stores the tick that the job waits for. A job that is blocked stays overdue until it has run.
 func (r *recorder) announce(ctx context.Context, tick time.Time) error {
-	return r.change(ctx, time.Time{}, nil, func(h *history.History) { h.SetNext(tick) })
+	return r.change(ctx, time.Time{}, nil, func(h *history.History) {
+		hasRun := r.unstored != nil
+		if hasRun || !h.Blocked() {
+			h.SetNext(tick)
+		}
+	})
 }
 
 // catchUp stores what the history lacks from this node: the outcome of its last run, or its next tick. It retries until

@@ -150,7 +150,7 @@ func (n *jobNode) storeSkip(ctx context.Context) {
 }
 
 // correctNext stores next if the backend has lost the history, or if a node with an earlier plan has written it last.
-// The job would otherwise vanish or look overdue. One that is blocked must stay overdue.
+// The job would otherwise vanish or look overdue.
 func (n *jobNode) correctNext(ctx context.Context, next time.Time) {
 	if time.Until(next) < time.Minute {
 		return
@@ -158,8 +158,8 @@ func (n *jobNode) correctNext(ctx context.Context, next time.Time) {
 	read, cancel := context.WithTimeout(ctx, historyTimeout)
 	defer cancel()
 	h, err := n.s.store().history(read)
-	passed := h.Next.Add(h.Jitter).Before(time.Now())
-	stale := !h.Follows(n.s.rules.Plan) || passed && !h.Blocked()
+	reportedBy := h.Next.Add(h.Jitter + startAllowance + rerunPoll) // A skip is stored by the first poll.
+	stale := !h.Follows(n.s.rules.Plan) || reportedBy.Before(time.Now())
 	if err == nil && h.Running == nil && stale {
 		n.recorder.announced = false
 		n.recorder.catchUp(ctx, next)

@@ -94,7 +94,7 @@ groups:
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: 'The job {{ $labels.name }} is behind its plan: no node runs it, or a run does not end.'
+          summary: 'The job {{ $labels.name }} is behind its plan: no node runs it, its lock is held, or a run does not end.'
       - alert: PawlJobPaused
         # A paused job is neither failing nor overdue, so nothing else reports a pause that was forgotten.
         expr: max by (store, name) (pawl_job_paused) == 1

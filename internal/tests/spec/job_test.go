@@ -809,19 +809,21 @@ func TestJobThatSkipsMissedTicksSurvivesARollingDeployment(t *testing.T) {
 
 // A job is overdue when its next tick is in the past, so that tick must not advance while the job cannot run.
 func TestBlockedJobStaysOverdue(t *testing.T) {
-	for _, o := range []pawl.ScheduleOptions{{}, {SkipMissed: true}} {
+	for _, o := range []pawl.ScheduleOptions{{}, {SkipMissed: true}, {SkipMissed: true, Jitter: 20 * time.Minute}} {
 		withFleet(t, func(t *testing.T, f *fleet) {
 			f.start(o, succeed)
 			f.start(o, succeed)
-			f.until("61m")
+			f.until("90m")
 			blocker, err := f.observer.Mutex("job").Lock(t.Context())
 			wantIs(t, err, nil)
-			for _, at := range []string{"150m", "210m"} {
+			for _, at := range []string{"170m", "230m"} {
 				f.until(at)
 				want(t, "next tick at "+at, f.job().Next.Sub(f.epoch), 2*time.Hour)
 			}
+			f.start(o, succeed)
+			want(t, "next tick after a node has started", f.job().Next.Sub(f.epoch), 2*time.Hour)
 			blocker.Unlock()
-			f.until("241m")
+			f.until("270m")
 			f.wantHistory("last: tick 4 attempt 1 succeeded; success: tick 4 attempt 1 succeeded; next: 5")
 		})
 	}
