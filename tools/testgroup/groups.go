@@ -78,7 +78,7 @@ var groups = map[string][]step{
 		./fence/sqltx ./cronlock/... ./admin ./otel`}},
 	"race-servers": {{race: true, packages: `./redislock ./redislock/internal/... ./redislock/goredis ./redislock/integration/plain
 		./sqllock/integration/server ./sqllock/tables/integration/plain ./etcdlock ./etcdlock/integration/client
-		./etcdlock/integration/faults ./zklock`}},
+		./etcdlock/integration/faults ./zklock ./zklock/internal/session`}},
 	"race-command": {{race: true, packages: "./cmd/pawl", omit: docTests}},
 
 	// A part of the race groups: the client suite over each backend.

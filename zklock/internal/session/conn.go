@@ -20,6 +20,7 @@ type serverConn struct {
 	in          *bufio.Reader // the library reads the length and the body of each response separately
 	stopClosing func() bool   // cancels the closing at the end of the transport
 	reconnected bool          // the library had a session before, and sets its watches again
+	injected    bytes.Reader  // is read before in
 
 	// The library does the handshake on one goroutine.
 	lastZxid        int64  // of the connect request
@@ -58,19 +59,34 @@ func (c *serverConn) Write(p []byte) (int, error) {
 	return c.Conn.Write(p)
 }
 
-// setWatchesDelay is far longer than the library needs to prepare its watches on a new connection.
+// setWatchesDelay is far longer than the library needs to lock its watches on a new connection.
 const setWatchesDelay = 10 * time.Millisecond
 
 // sessionExpiredResponse is the connect response for an expired session: its length, and zeros for protocol version,
 // timeout, session ID and the length of the password.
 var sessionExpiredResponse = [24]byte{3: 20}
 
+// connectedEvent is a notification that fires no watch. The library locks its watches to deliver it.
+var connectedEvent = []byte{
+	0, 0, 0, 28, // length
+	0xff, 0xff, 0xff, 0xff, // the xid of a notification
+	0, 0, 0, 0, 0, 0, 0, 0, // zxid
+	0, 0, 0, 0, // no error
+	0xff, 0xff, 0xff, 0xff, // zk.EventSession
+	0, 0, 0, 3, // zk.StateSyncConnected
+	0, 0, 0, 0, // an empty path
+}
+
 func (c *serverConn) Read(p []byte) (int, error) {
 	if c.responseTimeout > 0 && c.reconnected {
 		// To set its watches again the library reads its last zxid without a lock, while responses update it. If one came
-		// first, a change during the outage would be missed.
+		// first, a change during the outage would be missed. The delay lets it begin, and the event waits until it is done.
 		time.Sleep(setWatchesDelay)
+		c.injected.Reset(connectedEvent)
 		c.reconnected = false
+	}
+	if c.injected.Len() > 0 {
+		return c.injected.Read(p)
 	}
 	n, err := c.in.Read(p)
 	if n == 0 && c.handshakeRefused(err) && c.t.ensembleWasRestored(c.server, c.RemoteAddr().String(), c.lastZxid) {
