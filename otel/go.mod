@@ -3,7 +3,7 @@ module github.com/pawl-lock/pawl/otel
 go 1.26
 
 require (
-	github.com/pawl-lock/pawl v0.0.0-20261230125512-94d4522d2d5b
+	github.com/pawl-lock/pawl v0.0.0-20261230140014-571d8e960a7f
 	go.opentelemetry.io/otel v1.32.0
 	go.opentelemetry.io/otel/metric v1.32.0
 	go.opentelemetry.io/otel/trace v1.32.0

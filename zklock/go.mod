@@ -4,7 +4,7 @@ go 1.26
 
 require (
 	github.com/go-zookeeper/zk v1.0.4
-	github.com/pawl-lock/pawl v0.0.0-20261230125512-94d4522d2d5b
+	github.com/pawl-lock/pawl v0.0.0-20261230140014-571d8e960a7f
 )
 
 replace github.com/pawl-lock/pawl => ..

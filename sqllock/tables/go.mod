@@ -4,8 +4,8 @@ go 1.26.0
 
 require (
 	github.com/jackc/pgx/v5 v5.7.5
-	github.com/pawl-lock/pawl v0.0.0-20261230125512-94d4522d2d5b
-	github.com/pawl-lock/pawl/sqllock v0.0.0-20261230125512-94d4522d2d5b
+	github.com/pawl-lock/pawl v0.0.0-20261230140014-571d8e960a7f
+	github.com/pawl-lock/pawl/sqllock v0.0.0-20261230140014-571d8e960a7f
 )
 
 require (
