@@ -25,6 +25,7 @@ type serverConn struct {
 	// The library does the handshake on one goroutine.
 	lastZxid        int64  // of the connect request
 	connectResponse []byte // its beginning, until the session timeout is known
+	received        int64  // how many of the server's bytes the library has read
 
 	mu              sync.Mutex
 	responseTimeout time.Duration // 0 until the handshake has granted a session
@@ -78,7 +79,7 @@ var connectedEvent = []byte{
 }
 
 func (c *serverConn) Read(p []byte) (int, error) {
-	if c.responseTimeout > 0 && c.reconnected {
+	if c.reconnected && c.handshakeDone() {
 		// To set its watches again the library reads its last zxid without a lock, while responses update it. If one came
 		// first, a change during the outage would be missed. The delay lets it begin, and the event waits until it is done.
 		time.Sleep(setWatchesDelay)
@@ -97,6 +98,7 @@ func (c *serverConn) Read(p []byte) (int, error) {
 	if n == 0 {
 		return n, err
 	}
+	c.received += int64(n)
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.responseTimeout == 0 {
@@ -107,6 +109,11 @@ func (c *serverConn) Read(p []byte) (int, error) {
 		c.Conn.SetReadDeadline(time.Time{})
 	}
 	return n, err
+}
+
+// handshakeDone reports whether the library has read all of a connect response that grants a session.
+func (c *serverConn) handshakeDone() bool {
+	return c.responseTimeout > 0 && c.received >= 4+int64(binary.BigEndian.Uint32(c.connectResponse))
 }
 
 // handshakeRefused reports whether the server closed the connection instead of responding to a returning client.

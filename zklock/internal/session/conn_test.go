@@ -4,9 +4,20 @@ import (
 	"encoding/binary"
 	"net"
 	"testing"
+	"time"
 
 	"github.com/go-zookeeper/zk"
 )
+
+// splitConn sends each frame in two parts. In a connect response, the first ends after the session timeout.
+type splitConn struct{ net.Conn }
+
+func (c splitConn) Write(p []byte) (int, error) {
+	first, _ := c.Conn.Write(p[:12])
+	time.Sleep(2 * time.Millisecond)
+	rest, err := c.Conn.Write(p[first:])
+	return first + rest, err
+}
 
 // The test plays the server. Credentials hold back the request that sets the watches, so a response always precedes it,
 // and the race detector finds no incidental synchronization.
@@ -26,7 +37,7 @@ func TestWatchesAreSetFromTheZxidBeforeAnOutage(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		p := &peer{Conn: conn, t: t}
+		p := &peer{Conn: splitConn{conn}, t: t}
 		t.Cleanup(func() { p.Close() })
 		p.receive()
 		return p.grantSession()
@@ -55,6 +66,9 @@ func TestWatchesAreSetFromTheZxidBeforeAnOutage(t *testing.T) {
 		p.Close()
 		p = accept()
 		p.reject(zxid+1, ok)
+		if id := s.conn.SessionID(); id != 1 {
+			t.Fatalf("the library has read the session ID %d, want 1", id)
+		}
 		setWatches := p.receive() // xid, operation, zxid, …
 		if int64(binary.BigEndian.Uint64(setWatches[8:])) == zxid {
 			correct++
