@@ -190,6 +190,10 @@ func TestGinResponses(t *testing.T) {
 		}, 204, 1},
 		"Error, with a default status": {func(c *gin.Context) { c.Status(201) },
 			func(c *gin.Context) { c.Error(errDeclined) }, 500, 2},
+		"Error after the default status": {func(c *gin.Context) { c.Status(201) }, func(c *gin.Context) {
+			c.Status(201)
+			c.Error(errors.New("no mail was sent"))
+		}, 201, 1},
 		"JSON that cannot be encoded": {next, func(c *gin.Context) { c.JSON(200, make(chan int)) }, 500, 2},
 		"Status after the timeout": {next, func(c *gin.Context) {
 			time.Sleep(2 * timeout)

@@ -37,10 +37,10 @@ func ginNext(c *gin.Context, w http.ResponseWriter) {
 	if c.Writer.Status() != http.StatusOK {
 		inner.status = c.Writer.Status() // gin sets 404 and 405 before it calls middleware
 	}
-	earlierErrors, earlierStatus := len(c.Errors), inner.status
+	earlierErrors := len(c.Errors)
 	c.Writer = inner
 	c.Next()
-	responded := inner.status != earlierStatus && !c.IsAborted()
+	responded := inner.chosen && !c.IsAborted()
 	failed := len(c.Errors) > earlierErrors && !responded
 	if failed && inner.Status() < http.StatusBadRequest {
 		inner.WriteHeader(http.StatusInternalServerError)
@@ -55,8 +55,9 @@ type ginWriter struct {
 	gin.ResponseWriter // only for CloseNotify and Pusher
 
 	w      http.ResponseWriter
-	status int // 0 until it is set
-	size   int // -1 until the status is written
+	status int  // 0 until it is set
+	chosen bool // a handler has set the status
+	size   int  // -1 until the status is written
 }
 
 func (g *ginWriter) Header() http.Header               { return g.w.Header() }
@@ -69,6 +70,7 @@ func (g *ginWriter) WriteString(s string) (int, error) { return g.Write([]byte(s
 func (g *ginWriter) WriteHeader(status int) {
 	if status > 0 && !g.Written() {
 		g.status = status
+		g.chosen = true
 	}
 }
 
