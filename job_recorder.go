@@ -131,11 +131,12 @@ func (r *recorder) skip(ctx context.Context, tick time.Time, reason due.Reason) 
 	}))
 }
 
-// announce stores the tick that the job waits for. A job that is blocked stays overdue until it has run.
+// announce stores the tick that the job waits for. A job that is blocked stays overdue until it has run or has a new plan.
 func (r *recorder) announce(ctx context.Context, tick time.Time) error {
 	return r.change(ctx, time.Time{}, nil, func(h *history.History) {
 		hasRun := r.unstored != nil
-		if hasRun || !h.Blocked() {
+		newPlan := h.Pending.IsZero()
+		if hasRun || newPlan || !h.Blocked() {
 			h.SetNext(tick)
 		}
 	})

@@ -829,6 +829,23 @@ func TestBlockedJobStaysOverdue(t *testing.T) {
 	}
 }
 
+func TestBlockedJobFollowsAnEditedPlan(t *testing.T) {
+	withFleet(t, func(t *testing.T, f *fleet) {
+		o := pawl.ScheduleOptions{SkipMissed: true}
+		blocker, err := f.observer.Mutex("job").Lock(t.Context())
+		wantIs(t, err, nil)
+		old := f.start(o, succeed)
+		f.until("90m")
+		f.wantHistory("next: 1")
+		old.stop()
+		blocker.Unlock()
+		ctx, stop := context.WithTimeout(t.Context(), time.Minute)
+		defer stop()
+		f.observer.Schedule("job", day).With(o).Run(ctx, nothing)
+		f.wantHistory("next: 24")
+	})
+}
+
 func TestJobHistoryFollowsAnEditedPlan(t *testing.T) {
 	withFleet(t, func(t *testing.T, f *fleet) {
 		ctx, stop := context.WithTimeout(t.Context(), 150*time.Second)
