@@ -133,7 +133,7 @@ func TestLeaveFindsALostCreate(t *testing.T) {
 			}
 			p.Refuse(true)
 			p.CutReply(op)
-			_, err = contender.Try(ctxFor(t, 300*time.Millisecond), 1)
+			err = tryUntilCut(t, contender, p)
 			if err == nil && kind == driver.Permits || err != nil && errors.Is(err, driver.ErrNotDone) {
 				t.Errorf("%s: the response to a create was lost, but Try says: %v", kind, err)
 			}
@@ -146,6 +146,22 @@ func TestLeaveFindsALostCreate(t *testing.T) {
 			}
 		}
 	}
+}
+
+// tryUntilCut calls Try, and cancels it once the proxy has dropped a response. A fixed deadline could expire before
+// the request is sent.
+func tryUntilCut(t *testing.T, contender driver.Place, p *zktest.Proxy) error {
+	t.Helper()
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	result := make(chan error, 1)
+	go func() {
+		_, err := contender.Try(ctx, 1)
+		result <- err
+	}()
+	testkit.Eventually(t, "the response is dropped, or Try returns", func() bool { return !p.Pending() || len(result) > 0 })
+	cancel()
+	return <-result
 }
 
 // Fifty clients whose connections are cut again and again make progress, exclude each other,
