@@ -4,7 +4,7 @@ go 1.26
 
 require (
 	github.com/go-zookeeper/zk v1.0.4
-	github.com/pawl-lock/pawl v0.0.0-20261230140210-fef1d529e818
+	github.com/pawl-lock/pawl v0.0.0-20261230222510-05669337aa15
 )
 
 replace github.com/pawl-lock/pawl => ..
