@@ -185,7 +185,8 @@ func TestLive(t *testing.T) {
 	is := func(what, script string) {
 		t.Helper()
 		testkit.Eventually(t, what, func() bool { // while the browser goes to another page there is none
-			ok, err := chromedp.Run(ctx, chromedp.Evaluate[bool](script))
+			// A page shows its text before its script has run, and until then it ignores keys.
+			ok, err := chromedp.Run(ctx, chromedp.Evaluate[bool](`document.readyState === 'complete' && (`+script+`)`))
 			return ok && err == nil
 		})
 	}
@@ -215,6 +216,7 @@ func TestLive(t *testing.T) {
 	is("the first field has the focus", `document.activeElement.name === 'digits'`)
 	do(t, ctx, chromedp.KeyEvent("nope\r"))
 	is("wrong digits are refused", `document.querySelector('dialog').textContent.includes('Nothing was released')`)
+	is("the field has the focus again", `document.activeElement.name === 'digits'`)
 	do(t, ctx, chromedp.KeyEvent(eval[string](t, ctx, `document.querySelector('mark').textContent`)+"\r"))
 	is("the lock is free",
 		`!document.querySelector('dialog') && document.querySelector('h1').textContent === 'a is free'`)
