@@ -55,7 +55,8 @@ func holdPermits(t *testing.T, n int, roundTrip time.Duration) (got, lost int64)
 	return got, lost
 }
 
-// The holders ask for three writes a second, and the record allows about two.
+// The holders ask for three writes a second, and the record allows about two. That exceeds the documented limit of
+// 20 holders, and latencies and backoffs are random, so a rare run loses a permit.
 func TestHoldersOfOneRecordKeepTheirPermits(t *testing.T) {
 	if got, lost := holdPermits(t, 30, 160*time.Millisecond); got != 30 || lost > 0 {
 		t.Errorf("%d of 30 processes acquired a permit, and %d lost it", got, lost)
