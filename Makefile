@@ -6,7 +6,7 @@
 
 MODULES    = $(shell go list -m -f '{{.Dir}}')
 # The modules with code that are not in the workspace.
-OUTSIDE    = tools test/orm test/frameworks test/clientgo test/sim
+OUTSIDE    = tools test/fence/orm test/idempotency test/kubelock/clientgo test/sim
 export PAWL_SERVERS ?= $(HOME)/.cache/pawl/servers
 FUZZTIME  ?= 10000x
 SIMTIME   ?= 10m
@@ -20,9 +20,10 @@ JAVA       = default-jdk-headless maven
 # The tests of the pages run the command's test binary, which is built only on Linux.
 DOCS       = $(if $(filter Linux,$(shell uname)),test-docs)
 CHECK      = test test-tools lint $(DOCS) test-conformance race-core test-sim-short compat-latest
-RELEASE    = test-redis test-redis-versions test-sql test-mysql test-orm interop-shedlock test-etcd test-zookeeper \
-	test-records test-growth test-command test-docs test-programs test-checkers test-sim reverts compat test-install test-oldest \
-	test-frameworks race-library race-servers race-command vet-systems fuzz torture-short torture-crashes bench-counts
+DIRS       = admin cmd cronlock etcdlock examples fence idempotency kubelock otel pawlvet record redislock s3lock sqllock zklock
+RELEASE    = $(DIRS:%=test-%) test-redis-versions test-mysql interop-shedlock \
+	test-growth test-docs test-programs test-checkers test-sim reverts compat test-install test-oldest \
+	race-library race-servers race-command vet-systems fuzz torture-short torture-crashes bench-counts
 
 # Tests in real time must not run beside other targets.
 .NOTPARALLEL:
@@ -48,23 +49,33 @@ quick:
 
 ## The groups of tests, each after the servers that it needs
 
-test-tools test-docs test-frameworks test-install race-core: bin/testgroup
+# make test-NAME runs the tests in NAME and test/NAME, after the Debian packages in APT and the servers in CONDA.
+$(DIRS:%=test-%): bin/testgroup
+	$(if $(APT),@scripts/deps.sh $(APT))
+	$(if $(CONDA),@scripts/conda.sh $(CONDA))
+	$(GROUP)
+
+test-admin test-cmd test-examples test-otel: deps
+test-etcdlock: deps-etcd
+test-cronlock: APT = redis-server
+test-etcdlock test-kubelock: APT = etcd-server etcd-client
+test-fence test-record test-sqllock: APT = $(SQL) pgbouncer faketime
+test-redislock: APT = redis-server python3-redis $(JAVA)
+test-zklock: APT = zookeeper python3-kazoo $(JAVA)
+test-cmd: CONDA = seaweedfs kubernetes
+test-kubelock: CONDA = kubernetes
+test-redislock: CONDA = kvrocks
+test-s3lock: CONDA = seaweedfs
+
+test-tools test-docs test-install race-core: bin/testgroup
 	$(GROUP)
 
 test-conformance compat-latest race-short: bin/testgroup deps-servers
 	$(GROUP)
 
-test-redis: bin/testgroup
-	@scripts/deps.sh redis-server python3-redis $(JAVA)
-	$(GROUP)
-
 test-redis-versions: bin/testgroup
 	@scripts/deps.sh redis-server
 	@scripts/conda.sh redis-6.2 redis-7.2 redis-8 valkey kvrocks
-	$(GROUP)
-
-test-sql test-orm: bin/testgroup
-	@scripts/deps.sh $(SQL) pgbouncer faketime
 	$(GROUP)
 
 test-mysql: bin/testgroup
@@ -76,20 +87,7 @@ interop-shedlock: bin/testgroup
 	@scripts/deps.sh $(SQL) $(JAVA)
 	$(GROUP)
 
-test-etcd: bin/testgroup deps-etcd
-	@scripts/deps.sh etcd-server etcd-client
-	$(GROUP)
-
-test-zookeeper: bin/testgroup
-	@scripts/deps.sh zookeeper python3-kazoo $(JAVA)
-	$(GROUP)
-
-test-records: bin/testgroup
-	@scripts/deps.sh etcd-server
-	@scripts/conda.sh seaweedfs kubernetes
-	$(GROUP)
-
-test-command race-command: bin/testgroup deps
+race-command: bin/testgroup deps
 	$(GROUP)
 
 test-programs test-checkers race-servers: bin/testgroup deps-servers
@@ -105,7 +103,7 @@ compat test-oldest test-growth: bin/testgroup deps-servers
 	@scripts/conda.sh seaweedfs kubernetes
 	$(GROUP)
 
-test-conda: test-mysql test-redis-versions test-records
+test-conda: test-mysql test-redis-versions test-kubelock test-s3lock
 
 race: race-core race-library race-servers race-command
 
@@ -186,7 +184,7 @@ vet-others:
 
 # What make test runs must compile on macOS, and the core on Windows.
 vet-systems:
-	GOOS=darwin go vet ./... ./test/sqlite ./cronlock/... ./admin ./cmd/pawl/...
+	GOOS=darwin go vet ./... ./test/sqllock ./cronlock/... ./admin ./cmd/pawl/...
 	GOOS=darwin GOWORK=off go -C test/sim vet .
 	GOOS=windows go vet . ./driver ./memlock ./filelock ./fence ./record
 

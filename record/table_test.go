@@ -11,7 +11,7 @@ import (
 	"github.com/pawl-lock/pawl/record"
 )
 
-// What a Table and OnceInTx do with a database is tested in test/once, since this module has no drivers.
+// What a Table and OnceInTx do with a database is tested in test/record, since this module has no drivers.
 
 func TestCreateTable(t *testing.T) {
 	for _, c := range []struct {

@@ -10,7 +10,7 @@ import (
 	"strings"
 )
 
-// measureTakeover runs BenchmarkTakeover of test/clientgo and returns its metrics by unit. That benchmark is in a module
+// measureTakeover runs BenchmarkTakeover of test/kubelock/clientgo and returns its metrics by unit. That benchmark is in a module
 // of its own, so that only it depends on client-go.
 func measureTakeover(ctx context.Context) (map[string]float64, error) {
 	root, err := exec.CommandContext(ctx, "go", "env", "GOWORK").Output()

@@ -3,7 +3,7 @@ package main
 // groups are the tests of the make targets with these names. The Makefile says which tier has which group.
 var groups = map[string][]step{
 	"test": {
-		{noServers: true, omit: "TestMetricsPassPromtool", packages: `./... ./test/sqlite ./cronlock/... ./admin
+		{noServers: true, omit: "TestMetricsPassPromtool", packages: `./... ./test/sqllock ./cronlock/... ./admin
 			./cmd/pawl/internal/cli ./cmd/pawl/internal/console ./cmd/pawl/internal/top`},
 		{noServers: true, module: "test/sim", packages: ".", run: "TestRedisModelConforms"},
 		{noServers: true, packages: "./cmd/pawl ./cmd/pawl/internal/seckill",
@@ -20,11 +20,24 @@ var groups = map[string][]step{
 	"compat-latest": {{packages: "./test/compat", flags: "-base=latest",
 		run: "TestAPI TestCommand TestProcesses TestGuards", omit: "TestProcesses/(kubernetes|s3)"}},
 
-	// The groups of make release-check.
-	"test-redis": {{packages: `./redislock ./redislock/internal/... ./redislock/plain ./redislock/redisfence
-		./redislock/redistest ./redislock/goredis/... ./redislock/integration/cluster ./redislock/integration/plain
-		./redislock/integration/quorum ./redislock/integration/redisson ./redislock/integration/replicas
-		./redislock/integration/sentinel ./test/peers`}},
+	// The group test-NAME has the tests in NAME and test/NAME.
+	"test-admin":       {{packages: "./admin ./test/admin"}},
+	"test-cmd":         {{packages: "./cmd/pawl/...", omit: docTests}},
+	"test-cronlock":    {{packages: "./cronlock/... ./test/cronlock"}},
+	"test-etcdlock":    {{packages: "./etcdlock/..."}},
+	"test-examples":    {{packages: "./examples/... ./test/pitfalls"}},
+	"test-fence":       {{packages: "./fence/... ./test/fence"}, {module: "test/fence/orm", packages: "./..."}},
+	"test-idempotency": {{noServers: true, packages: "./idempotency"}, {noServers: true, module: "test/idempotency", packages: "./..."}},
+	"test-kubelock":    {{packages: "./kubelock ./test/kubelock"}, {module: "test/kubelock/clientgo", packages: "./..."}},
+	"test-otel":        {{packages: "./otel ./test/otel/..."}},
+	"test-pawlvet":     {{noServers: true, packages: "./pawlvet/..."}},
+	"test-record":      {{packages: "./record ./test/record"}},
+	"test-redislock":   {{packages: "./redislock/... ./redislock/goredis/... ./test/redislock"}},
+	"test-s3lock":      {{packages: "./s3lock/..."}},
+	"test-sqllock":     {{packages: "./sqllock/... ./sqllock/tables/... ./sqllock/plaintable ./sqllock/shedlock ./test/sqllock"}},
+	"test-zklock":      {{packages: "./zklock/..."}},
+
+	// The other groups of make release-check.
 	"test-redis-versions": {
 		// Redis 6.2.6 does not apply min-replicas-to-write to scripts, so it never refuses a lock with NOREPLICAS. It has
 		// no setting for the port of the cluster bus, which the test clusters need.
@@ -37,31 +50,16 @@ var groups = map[string][]step{
 		{env: redisServer + "valkey/bin/valkey-server", packages: redisClients, run: redisScripts + redisCluster},
 		{packages: "./redislock/integration/conda"},
 	},
-	"test-sql": {{packages: "./sqllock/... ./sqllock/tables/... ./sqllock/plaintable ./sqllock/shedlock ./test/fence ./test/once"}},
 	"test-mysql": {{env: "PAWL_MYSQL=1", omit: "TestConformanceByTheClientsClock .*" + notMySQL + " .*/" + notMySQL,
 		packages: `./sqllock ./sqllock/integration/server ./sqllock/tables/integration/plain
-		./sqllock/tables/integration/shedlock ./test/fence ./test/once`}},
-	"test-orm":         {{module: "test/orm", packages: "./..."}},
+		./sqllock/tables/integration/shedlock ./test/fence ./test/record`}},
 	"interop-shedlock": {{packages: "./sqllock/tables/integration/interop", flags: "-tags=maven"}},
-	"test-etcd":        {{packages: "./etcdlock/..."}},
-	"test-zookeeper":   {{packages: "./zklock/..."}},
-	"test-records": { // These servers are large, so one runs at a time.
-		{packages: "./test/kubernetes"},
-		{packages: "./s3lock/..."},
-		{packages: "./cmd/pawl/integration/conda"},
-		{module: "test/clientgo", packages: "./..."},
-	},
-	"test-command": {{packages: "./cmd/pawl ./cmd/pawl/bench/... ./cmd/pawl/internal/... ./admin ./test/page", omit: docTests}},
-	"test-programs": {
-		{noServers: true, packages: "./otel ./pawlvet/..."},
-		{packages: "./examples/... ./test/cron ./test/metrics ./test/pitfalls ./test/programs ./test/traces"},
-	},
-	"test-frameworks": {{noServers: true, module: "test/frameworks", packages: "./..."}},
-	"test-growth":     {{packages: "./test/growth"}},
-	"test-checkers":   {{packages: "./test/faults ./test/bench"}},
-	"test-sim":        {{noServers: true, maySkip: true, module: "test/sim", packages: "./..."}},
-	"compat":          {{packages: "./test/compat"}},
-	"test-install":    {{noServers: true, packages: "./test/install"}},
+	"test-programs":    {{packages: "./test/programs"}},
+	"test-growth":      {{packages: "./test/growth"}},
+	"test-checkers":    {{packages: "./test/faults ./test/bench"}},
+	"test-sim":         {{noServers: true, maySkip: true, module: "test/sim", packages: "./..."}},
+	"compat":           {{packages: "./test/compat"}},
+	"test-install":     {{noServers: true, packages: "./test/install"}},
 	// The workspace has new versions of the client libraries. Each module by itself requires the oldest that it supports.
 	"test-oldest": {
 		{module: "redislock/goredis", packages: "./...", omit: ".*Conformance.* .*Client.*"},

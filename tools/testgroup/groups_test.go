@@ -170,7 +170,8 @@ func TestEveryGroupIsADocumentedTarget(t *testing.T) {
 		if !slices.Contains(released, name) && name != "race-short" { // The other race groups include that one.
 			t.Errorf("make release-check does not run %s", name)
 		}
-		if !regexp.MustCompile("`(make )?" + name + "`").MatchString(guide) {
+		_, notDirectory := os.Stat(path.Join(root, strings.TrimPrefix(name, "test-")))
+		if notDirectory != nil && !regexp.MustCompile("`(make )?"+name+"`").MatchString(guide) {
 			t.Errorf("CONTRIBUTING.md does not say when to run %s", name)
 		}
 	}

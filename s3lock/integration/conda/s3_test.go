@@ -1,6 +1,6 @@
 //go:build unix
 
-// Package conda tests s3lock on SeaweedFS. "make test-records" runs it.
+// Package conda tests s3lock on SeaweedFS. "make test-s3lock" runs it.
 package conda
 
 import (

@@ -1,6 +1,6 @@
 //go:build linux
 
-// Package conda tests the command line on the servers of "make test-records".
+// Package conda tests the command line on the servers of "make test-cmd".
 package conda
 
 import (

@@ -1,7 +1,7 @@
 //go:build maven
 
 // Package interop tests the ShedLock layout against ShedLock itself, which Maven downloads: make interop-shedlock.
-// make test-sql leaves it out, and runs ../shedlock, whose peer sends the statements that ShedLock documents.
+// make test-sqllock leaves it out, and runs ../shedlock, whose peer sends the statements that ShedLock documents.
 package interop
 
 import (

@@ -180,7 +180,7 @@ var alertCases = []alertCase{
 }
 
 func TestAlertRules(t *testing.T) {
-	rules, err := filepath.Abs("../../otel/alerts.yaml")
+	rules, err := filepath.Abs("../../../otel/alerts.yaml")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -197,7 +197,7 @@ func TestAlertRules(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	page, err := os.ReadFile("../../docs/operations.md")
+	page, err := os.ReadFile("../../../docs/operations.md")
 	if err != nil {
 		t.Fatal(err)
 	}

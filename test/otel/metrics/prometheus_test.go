@@ -63,7 +63,7 @@ func TestDashboardAndAlerts(t *testing.T) {
 			Targets []struct{ Expr string }
 		}
 	}
-	text, err := os.ReadFile("../../otel/dashboard.json")
+	text, err := os.ReadFile("../../../otel/dashboard.json")
 	if err == nil {
 		err = json.Unmarshal(text, &board)
 	}
@@ -147,7 +147,7 @@ type server string
 // startPrometheus runs a Prometheus that scrapes target and has the rules of alerts.yaml, with shorter times.
 func startPrometheus(t *testing.T, target string) server {
 	t.Helper()
-	rules, err := os.ReadFile("../../otel/alerts.yaml")
+	rules, err := os.ReadFile("../../../otel/alerts.yaml")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -1,4 +1,4 @@
-module github.com/pawl-lock/pawl/test/frameworks
+module github.com/pawl-lock/pawl/test/idempotency
 
 go 1.26.0
 

@@ -3,7 +3,7 @@
 //
 // It is a module of its own outside the workspace, so that these libraries are not requirements of anything else:
 //
-//	cd test/orm && GOWORK=off go test ./...
+//	cd test/fence/orm && GOWORK=off go test ./...
 package orm
 
 //go:generate sqlc generate -f internal/queries/sqlc.yaml

@@ -1,4 +1,4 @@
-module github.com/pawl-lock/pawl/test/clientgo
+module github.com/pawl-lock/pawl/test/kubelock/clientgo
 
 go 1.26.0
 
@@ -51,4 +51,4 @@ require (
 	sigs.k8s.io/yaml v1.6.0 // indirect
 )
 
-replace github.com/pawl-lock/pawl => ../..
+replace github.com/pawl-lock/pawl => ../../..

@@ -1,4 +1,4 @@
-module github.com/pawl-lock/pawl/test/orm
+module github.com/pawl-lock/pawl/test/fence/orm
 
 go 1.26.0
 
@@ -42,7 +42,7 @@ require (
 )
 
 replace (
-	github.com/pawl-lock/pawl => ../..
-	github.com/pawl-lock/pawl/sqllock => ../../sqllock
-	github.com/pawl-lock/pawl/sqllock/tables => ../../sqllock/tables
+	github.com/pawl-lock/pawl => ../../..
+	github.com/pawl-lock/pawl/sqllock => ../../../sqllock
+	github.com/pawl-lock/pawl/sqllock/tables => ../../../sqllock/tables
 )
