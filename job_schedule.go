@@ -12,8 +12,9 @@ import (
 	"github.com/pawl-lock/pawl/internal/client/plan"
 )
 
-// This file has the Schedule and its options. Package internal/client/due decides what a node does, and the files
-// schedule_*.go read for it and apply its decisions: they acquire a tick (tick.go) and run the function (turn.go).
+// This file has the Schedule and its options. Package internal/client/due decides what a node does, and the other
+// files job_*.go read for it and apply its decisions: they acquire a tick (job_tick.go) and run the function
+// (job_run.go).
 
 // Plan says when a job is due. cronlock.Parse returns the Plan of a cron expression.
 //
