@@ -74,11 +74,11 @@ A pawl run inside COMMAND with the same backend and NAME joins the lock.`,
 				return err
 			}
 			o.killAfterSet = c.Flags().Changed("kill-after")
-			j, err := o.job(args, c.ArgsLenAtDash() == 0)
+			inv, err := o.invocation(args, c.ArgsLenAtDash() == 0)
 			if err != nil {
 				return err
 			}
-			return j.run()
+			return inv.run()
 		},
 	}
 	help := c.UsageFunc()

@@ -57,18 +57,18 @@ func (t *joinedLock) Err() error {
 }
 
 // join joins the lock if an outer pawl run holds it. Otherwise it returns nil.
-func (j *job) join(backendID string, signals <-chan os.Signal) (*joinedLock, error) {
-	if backendID == "" || j.permits > 0 { // permits never re-enter
+func (inv *invocation) join(backendID string, signals <-chan os.Signal) (*joinedLock, error) {
+	if backendID == "" || inv.permits > 0 { // permits never re-enter
 		return nil, nil
 	}
 	ctx, cancel := context.WithCancelCause(context.Background())
 	defer cancel(nil)
-	stop := j.interruptible(signals, cancel)
+	stop := inv.interruptible(signals, cancel)
 	var readErr error
-	found, err := reentry.Find(backendID, j.name, process.Inherited(), func(offer reentry.Info) bool {
-		same := offer.Fingerprint == j.fingerprint
+	found, err := reentry.Find(backendID, inv.name, process.Inherited(), func(offer reentry.Info) bool {
+		same := offer.Fingerprint == inv.fingerprint
 		if !same && readErr == nil {
-			same, readErr = j.backendHas(ctx, offer.Hold)
+			same, readErr = inv.backendHas(ctx, offer.Hold)
 		}
 		return same
 	})
@@ -76,47 +76,47 @@ func (j *job) join(backendID string, signals <-chan os.Signal) (*joinedLock, err
 		if found != nil {
 			found.Close()
 		}
-		return nil, j.interrupted(s)
+		return nil, inv.interrupted(s)
 	}
 	switch {
 	case errors.Is(err, reentry.ErrEnded):
-		return nil, j.outerEnded()
+		return nil, inv.outerEnded()
 	case errors.Is(err, reentry.ErrUnproven):
 		return nil, usage("run: %q is held by the outer pawl run, but this one cannot join: %v. Keep descriptors "+
 			"open when starting it (Python's subprocess: close_fds=False), or unset %s to wait for the lock",
-			j.name, err, reentry.Variable)
+			inv.name, err, reentry.Variable)
 	case errors.Is(err, reentry.ErrNoFile):
 		return nil, usage("run: %q is held by the outer pawl run, but this one cannot join: %v. Set its TMPDIR to a "+
-			"writable directory, or unset %s to wait for the lock", j.name, err, reentry.Variable)
+			"writable directory, or unset %s to wait for the lock", inv.name, err, reentry.Variable)
 	case errors.Is(err, fs.ErrPermission):
 		return nil, &failure{code: exitPermission,
 			text: fmt.Sprintf("%q: it is held by the outer pawl run, which another user runs: %v (exit %d)",
-				j.name, err, exitPermission)}
+				inv.name, err, exitPermission)}
 	case err != nil:
 		return nil, &failure{code: exitInternal,
-			text: fmt.Sprintf("%q: %v: unset %s to acquire the lock separately (exit %d)", j.name, err,
+			text: fmt.Sprintf("%q: %v: unset %s to acquire the lock separately (exit %d)", inv.name, err,
 				reentry.Variable, exitInternal)}
 	case found == nil:
 		return nil, readErr // The lock may be the outer run's, for which this run would wait forever.
 	}
 	t := &joinedLock{Joiner: found}
-	err = j.joinable(found.Mode)
+	err = inv.joinable(found.Mode)
 	if err == nil {
-		err = j.awaitJoiners(t, signals)
+		err = inv.awaitJoiners(t, signals)
 	}
 	if err != nil {
 		t.Close()
 		return nil, err
 	}
-	if j.maxHold > 0 {
-		t.maxAt = driver.Now().Add(j.maxHold)
+	if inv.maxHold > 0 {
+		t.maxAt = driver.Now().Add(inv.maxHold)
 	}
 	return t, nil
 }
 
 // backendHas reports whether the backend that this run reaches lists a hold of the lock.
-func (j *job) backendHas(ctx context.Context, hold string) (bool, error) {
-	d, err := j.g.open(ctx, j.target, backend.OpenExisting)
+func (inv *invocation) backendHas(ctx context.Context, hold string) (bool, error) {
+	d, err := inv.g.open(ctx, inv.target, backend.OpenExisting)
 	if backend.Unused(err) {
 		return false, nil
 	}
@@ -125,88 +125,90 @@ func (j *job) backendHas(ctx context.Context, hold string) (bool, error) {
 	}
 	c := pawl.New(d)
 	defer closeSoon(c)
-	ctx, stop := context.WithTimeout(ctx, j.g.timeout)
+	ctx, stop := context.WithTimeout(ctx, inv.g.timeout)
 	defer stop()
-	info, err := c.Inspect(holdsonly.Context(ctx), j.name)
+	info, err := c.Inspect(holdsonly.Context(ctx), inv.name)
 	if err != nil && !backend.Unused(err) {
-		return false, j.target.failure(err)
+		return false, inv.target.failure(err)
 	}
 	return slices.ContainsFunc(info.Holders, func(h pawl.Holder) bool { return h.ID == hold }), nil
 }
 
 // currentFingerprint returns the fingerprint of the backend as it is configured now.
-func (j *job) currentFingerprint() string {
-	ctx, stop := context.WithTimeout(context.Background(), j.g.timeout)
+func (inv *invocation) currentFingerprint() string {
+	ctx, stop := context.WithTimeout(context.Background(), inv.g.timeout)
 	defer stop()
-	return backend.Fingerprint(ctx, j.target.url)
+	return backend.Fingerprint(ctx, inv.target.url)
 }
 
-func (j *job) outerEnded() error {
-	return &failure{code: j.lostCode, text: fmt.Sprintf("%q: %v: the outer pawl run has lost it or has exited. "+
-		"To acquire it again, unset %s (exit %d)", j.name, reentry.ErrEnded, reentry.Variable, j.lostCode)}
+func (inv *invocation) outerEnded() error {
+	return &failure{code: inv.lostCode, text: fmt.Sprintf("%q: %v: the outer pawl run has lost it or has exited. "+
+		"To acquire it again, unset %s (exit %d)", inv.name, reentry.ErrEnded, reentry.Variable, inv.lostCode)}
 }
 
-// joinable returns an error if j cannot join a lock that the outer run holds in the given mode.
-func (j *job) joinable(outer string) error {
-	if j.plan != nil {
-		return usage("run: the outer pawl run holds %q, which blocks every tick: pass --schedule to that run instead", j.name)
+// joinable returns an error if inv cannot join a lock that the outer run holds in the given mode.
+func (inv *invocation) joinable(outer string) error {
+	if inv.plan != nil {
+		return usage("run: the outer pawl run holds %q, which blocks every tick: pass --schedule to that run instead",
+			inv.name)
 	}
-	if outer == "read" && !j.shared {
+	if outer == "read" && !inv.shared {
 		return usage("run: the outer pawl run holds %q shared (-s), so an exclusive run inside it would wait forever",
-			j.name)
+			inv.name)
 	}
 	return nil
 }
 
 // awaitJoiners waits until no conflicting joiner is running.
-func (j *job) awaitJoiners(t *joinedLock, signals <-chan os.Signal) error {
+func (inv *invocation) awaitJoiners(t *joinedLock, signals <-chan os.Signal) error {
 	begin := driver.Now()
-	reported := j.skip || j.g.log.quiet
+	reported := inv.skip || inv.g.log.quiet
 	tick := time.NewTicker(5 * time.Millisecond)
 	defer tick.Stop()
 	for {
-		locked := t.TryLock(j.shared)
+		locked := t.TryLock(inv.shared)
 		waited := driver.Now().Sub(begin)
 		switch {
 		case t.Err() != nil:
-			return j.outerEnded()
+			return inv.outerEnded()
 		case locked:
 			return nil
-		case j.nonblock || j.wait > 0 && waited >= j.wait:
-			if j.skip {
+		case inv.nonblock || inv.wait > 0 && waited >= inv.wait:
+			if inv.skip {
 				return &failure{code: exitOK}
 			}
-			return &failure{code: j.conflict, text: fmt.Sprintf("%q: held by another command inside the outer "+
-				"pawl run (exit %d)", j.name, j.conflict)}
-		case !reported && waited > j.g.noticeDelay():
+			return &failure{code: inv.conflict, text: fmt.Sprintf("%q: held by another command inside the outer "+
+				"pawl run (exit %d)", inv.name, inv.conflict)}
+		case !reported && waited > inv.g.noticeDelay():
 			reported = true
-			j.g.log.note("waiting for %q: held by another command inside the outer pawl run", j.name)
+			inv.g.log.note("waiting for %q: held by another command inside the outer pawl run", inv.name)
 		}
 		select {
 		case s := <-signals:
-			return j.interrupted(s)
+			return inv.interrupted(s)
 		case <-tick.C:
 		}
 	}
 }
 
 // offer lets a pawl run inside the command join the lock.
-func (j *job) offer(backendID, mode, hold string, h held) *reentry.Offer {
+func (inv *invocation) offer(backendID, mode, hold string, h held) *reentry.Offer {
 	if backendID == "" || mode == "permits" {
 		return nil
 	}
-	info := reentry.Info{Mode: mode, Hold: hold, Token: h.Token(), TTL: j.ttl.Milliseconds(), Fingerprint: j.fingerprint}
-	o, err := reentry.New(backendID, j.name, info, instant(h.Deadline()))
+	info := reentry.Info{Mode: mode, Hold: hold, Token: h.Token(), TTL: inv.ttl.Milliseconds(),
+		Fingerprint: inv.fingerprint}
+	o, err := reentry.New(backendID, inv.name, info, instant(h.Deadline()))
 	switch {
 	case errors.Is(err, errors.ErrUnsupported):
 		return nil
 	case err != nil:
-		j.g.log.detail("%q: a pawl run of this name inside the command will not be able to join the lock: %v", j.name,
-			err)
-		j.offers = reentry.EnvironWithoutFile(backendID, j.name)
+		inv.g.log.detail("%q: a pawl run of this name inside the command will not be able to join the lock: %v",
+			inv.name, err)
+		inv.offers = reentry.EnvironWithoutFile(backendID, inv.name)
 		return nil
 	}
-	j.offers = o.Environ()
+	inv.offers = o.Environ()
 	return o
 }
 

@@ -14,9 +14,9 @@ import (
 	"github.com/pawl-lock/pawl/internal/client/plan"
 )
 
-// job checks the flags and the operands. dashFirst says that -- precedes all operands.
-func (o *runOptions) job(args []string, dashFirst bool) (*job, error) {
-	j := &job{runOptions: o, files: map[int]*os.File{1: os.Stdout, 2: os.Stderr}}
+// invocation checks the flags and the operands. dashFirst says that -- precedes all operands.
+func (o *runOptions) invocation(args []string, dashFirst bool) (*invocation, error) {
+	inv := &invocation{runOptions: o, files: map[int]*os.File{1: os.Stdout, 2: os.Stderr}}
 	if len(args) == 1 && isNumber(args[0]) && o.command == "" && !o.keyFromCommand {
 		return nil, usage("run: locking a file descriptor (flock %.9s) is not supported, since pawl must stay alive "+
 			"to renew the lease. Run the commands under a name instead: pawl run NAME -- COMMAND", args[0])
@@ -31,31 +31,31 @@ func (o *runOptions) job(args []string, dashFirst bool) (*job, error) {
 		if len(args) == 0 {
 			return nil, missing("NAME and COMMAND are missing")
 		}
-		j.name, args = args[0], args[1:]
-		if err := j.checkName(dashFirst); err != nil {
+		inv.name, args = args[0], args[1:]
+		if err := inv.checkName(dashFirst); err != nil {
 			return nil, err
 		}
-		if j.nameIsCommand(args, dashFirst) {
+		if inv.nameIsCommand(args, dashFirst) {
 			o.g.log.warn("NAME seems to be missing (is a variable unset?), so the lock is named %q. "+
-				"If that is intended, put -- after it", j.name)
+				"If that is intended, put -- after it", inv.name)
 		}
 	}
 	if o.plan != nil { // The wait for the backend must not move the call to another tick.
-		j.tick = plan.OfCall(o.plan, time.Now())
+		inv.tick = plan.OfCall(o.plan, time.Now())
 	}
 	if o.skip && !o.waitSet {
 		o.nonblock = true
 	}
 	var err error
-	j.argv, err = o.commandLine(args, dashFirst)
+	inv.argv, err = o.commandLine(args, dashFirst)
 	if err != nil {
 		return nil, err
 	}
 	if o.keyFromCommand {
-		sum := sha256.Sum256([]byte(strings.Join(j.argv, "\x00")))
-		j.name = "command:" + filepath.Base(j.argv[0]) + ":" + hex.EncodeToString(sum[:8])
+		sum := sha256.Sum256([]byte(strings.Join(inv.argv, "\x00")))
+		inv.name = "command:" + filepath.Base(inv.argv[0]) + ":" + hex.EncodeToString(sum[:8])
 	}
-	return j, nil
+	return inv, nil
 }
 
 func missing(text string) error {
@@ -63,17 +63,17 @@ func missing(text string) error {
 }
 
 // checkName also catches the value of a flag that has become the name.
-func (j *job) checkName(dashFirst bool) error {
-	if err := j.g.checkName(j.name); err != nil || dashFirst || !isNumber(j.name) {
+func (inv *invocation) checkName(dashFirst bool) error {
+	if err := inv.g.checkName(inv.name); err != nil || dashFirst || !isNumber(inv.name) {
 		return err
 	}
-	if j.nonblock {
+	if inv.nonblock {
 		return usage("run: -n takes no number: it means \"do not wait\", as in flock. For a semaphore write --permits "+
-			"%s; for a lock that really has this name write pawl run -n -- %[1]s COMMAND", j.name)
+			"%s; for a lock that really has this name write pawl run -n -- %[1]s COMMAND", inv.name)
 	}
-	if j.printLock == 2 {
-		j.g.log.warn("the lock's NAME is %s: if that is the descriptor of --print-lock, write --print-lock=%[1]s",
-			j.name)
+	if inv.printLock == 2 {
+		inv.g.log.warn("the lock's NAME is %s: if that is the descriptor of --print-lock, write --print-lock=%[1]s",
+			inv.name)
 	}
 	return nil
 }
@@ -83,14 +83,14 @@ var interpreters = []string{"sh", "bash", "zsh", "env", "sudo", "python", "pytho
 
 // nameIsCommand reports whether NAME is probably the first word of the command, as in pawl run $UNSET -- make install.
 // rest are the operands after NAME.
-func (j *job) nameIsCommand(rest []string, dashFirst bool) bool {
-	if j.command != "" || len(rest) > 0 && (rest[0] == "--" || rest[0] == j.name) {
+func (inv *invocation) nameIsCommand(rest []string, dashFirst bool) bool {
+	if inv.command != "" || len(rest) > 0 && (rest[0] == "--" || rest[0] == inv.name) {
 		return false
 	}
 	if !dashFirst && len(rest) > 0 {
-		return slices.Contains(interpreters, j.name)
+		return slices.Contains(interpreters, inv.name)
 	}
-	_, err := process.LookPath(j.name)
+	_, err := process.LookPath(inv.name)
 	return err == nil
 }
 

@@ -72,23 +72,23 @@ func parseSchedule(text string) (pawl.Plan, error) {
 }
 
 // runTick runs the command if its tick is to be run here. id and begin are those of acquireAndRun.
-func (j *job) runTick(d driver.Driver, c *pawl.Client, signals chan os.Signal, id string,
+func (inv *invocation) runTick(d driver.Driver, c *pawl.Client, signals chan os.Signal, id string,
 	begin driver.Instant) (result, error) {
 	ctx, cancel := context.WithCancelCause(context.Background())
 	defer cancel(nil)
-	endWait := j.beginTickWait(signals, cancel)
+	endWait := inv.beginTickWait(signals, cancel)
 	var s *supervisor
 	host, _ := os.Hostname()
-	c = c.With(pawl.Options{Holder: j.label() + "@" + host}) // The history names a node by this alone.
+	c = c.With(pawl.Options{Holder: inv.label() + "@" + host}) // The history names a node by this alone.
 	// A line without --schedule records its run only by its minimum hold. A tick that waited for that would run twice.
-	options := pawl.ScheduleOptions{Retries: j.retries, SkipMissed: j.minHold > 0}
-	schedule := c.ScheduleOn(j.name, j.plan).With(options)
-	err := schedule.RunTick(ctx, j.tick, j.tickWait(), func(ctx context.Context) error {
+	options := pawl.ScheduleOptions{Retries: inv.retries, SkipMissed: inv.minHold > 0}
+	schedule := c.ScheduleOn(inv.name, inv.plan).With(options)
+	err := schedule.RunTick(ctx, inv.tick, inv.tickWait(), func(ctx context.Context) error {
 		if sig := endWait(); sig != nil {
-			return j.interrupted(sig)
+			return inv.interrupted(sig)
 		}
-		mutex := pawl.FromContext(ctx, j.name)
-		s = j.newSupervisor(d, mutex, signals, id, begin)
+		mutex := pawl.FromContext(ctx, inv.name)
+		s = inv.newSupervisor(d, mutex, signals, id, begin)
 		s.lease = tickLock{mutex, ctx}
 		s.execute()
 		if s.lost == nil && (s.forwarded == process.Term || s.forwarded == os.Interrupt) {
@@ -99,70 +99,72 @@ func (j *job) runTick(d driver.Driver, c *pawl.Client, signals chan os.Signal, i
 	sig := endWait()
 	if s != nil {
 		defer s.close()
-		return j.conclude(status{WaitedMS: s.acquired.Sub(begin).Milliseconds()}, s, j.lossAtEnd(s, err))
+		return inv.conclude(status{WaitedMS: s.acquired.Sub(begin).Milliseconds()}, s, inv.lossAtEnd(s, err))
 	}
 	waited := driver.Now().Sub(begin)
 	res := result{status: status{WaitedMS: waited.Milliseconds()}}
 	if sig != nil {
-		return res, j.interrupted(sig)
+		return res, inv.interrupted(sig)
 	}
 	if errors.Is(err, errors.ErrUnsupported) {
-		return res, usage("run: --schedule needs the history of jobs, which %s cannot keep: use pawl's own layout", j.target)
+		return res, usage("run: --schedule needs the history of jobs, which %s cannot keep: use pawl's own layout",
+			inv.target)
 	}
 	notRun, ok := errors.AsType[*pawl.TickError](err)
 	if !ok {
-		return res, j.target.failure(err)
+		return res, inv.target.failure(err)
 	}
 	res.TickState = notRun.Reason
-	return res, j.tickNotRun(notRun, waited)
+	return res, inv.tickNotRun(notRun, waited)
 }
 
 // lossAtEnd returns the loss of a lock from the error of a tick that has run, or nil. It warns if the backend has not
 // confirmed the end of the run.
-func (j *job) lossAtEnd(s *supervisor, err error) error {
+func (inv *invocation) lossAtEnd(s *supervisor, err error) error {
 	if errors.Is(err, pawl.ErrLost) {
 		return err
 	}
 	if errors.Is(err, pawl.ErrUnknown) || err != nil && s.runError() == nil {
-		j.g.log.alert(fmt.Sprintf("%q: the end of the run may not be stored, so the tick may run again: %v", j.name, err))
+		inv.g.log.alert(fmt.Sprintf("%q: the end of the run may not be stored, so the tick may run again: %v",
+			inv.name, err))
 	}
 	return nil
 }
 
 // tickWait returns what is left of -w.
-func (j *job) tickWait() time.Duration { return max(j.wait-j.unreachable, 0) }
+func (inv *invocation) tickWait() time.Duration { return max(inv.wait-inv.unreachable, 0) }
 
 // beginTickWait lets a signal call cancel. The returned function ends that, and returns the signal or nil; it may be
 // called again. Only a terminal shows the wait: it is normal, and cron would mail a message.
-func (j *job) beginTickWait(signals <-chan os.Signal, cancel context.CancelCauseFunc) func() os.Signal {
-	tick := j.tick.UTC().Format(time.RFC3339)
-	j.g.log.detail("%q: this call belongs to the tick %s", j.name, tick)
-	if term.IsTerminal(int(os.Stderr.Fd())) && j.wait > 0 && !j.g.log.quiet && j.g.log.format != "json" {
-		j.g.log.setStatus("pawl: waiting for the tick " + tick)
+func (inv *invocation) beginTickWait(signals <-chan os.Signal, cancel context.CancelCauseFunc) func() os.Signal {
+	tick := inv.tick.UTC().Format(time.RFC3339)
+	inv.g.log.detail("%q: this call belongs to the tick %s", inv.name, tick)
+	if term.IsTerminal(int(os.Stderr.Fd())) && inv.wait > 0 && !inv.g.log.quiet && inv.g.log.format != "json" {
+		inv.g.log.setStatus("pawl: waiting for the tick " + tick)
 	}
-	stop := j.interruptible(signals, cancel)
+	stop := inv.interruptible(signals, cancel)
 	return sync.OnceValue(func() os.Signal {
-		j.g.log.clearStatus()
+		inv.g.log.clearStatus()
 		return stop()
 	})
 }
 
 // tickNotRun returns how pawl exits if the command was not to be run.
-func (j *job) tickNotRun(e *pawl.TickError, waited time.Duration) error {
+func (inv *invocation) tickNotRun(e *pawl.TickError, waited time.Duration) error {
 	text := strings.TrimPrefix(e.Error(), "pawl: ")
 	f := &failure{code: exitTickFailed}
 	switch {
-	case e.Reason == "succeeded", e.Reason == "paused", e.Reason == "running" && j.wait == 0:
-		j.g.log.detail("%s", text)
+	case e.Reason == "succeeded", e.Reason == "paused", e.Reason == "running" && inv.wait == 0:
+		inv.g.log.detail("%s", text)
 		return nil
 	case e.Reason == "running", e.Reason == "blocked":
-		f.code = j.conflict
-		if j.wait > 0 && waited >= j.wait {
-			text += "; timed out after " + console.Short(j.wait)
+		f.code = inv.conflict
+		if inv.wait > 0 && waited >= inv.wait {
+			text += "; timed out after " + console.Short(inv.wait)
 		}
 	case e.Reason == "failed":
 		f.hint = fmt.Sprintf("To run it again, request that and repeat this call before the next tick: "+
-			"pawl job %s --rerun -- %s", j.target.flags(), watch.Quote(j.name))
+			"pawl job %s --rerun -- %s", inv.target.flags(), watch.Quote(inv.name))
 	}
 	f.text = fmt.Sprintf("%s (exit %d)", text, f.code)
 	return f

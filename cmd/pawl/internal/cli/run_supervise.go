@@ -17,7 +17,7 @@ import (
 
 // supervisor runs a command and stops it before its lease ends.
 type supervisor struct {
-	*job
+	*invocation
 	lease    held
 	joined   *joinedLock // set if the lease is an outer run's
 	lifeline *os.File    // while it is open in any process, the file backend counts the holder as alive; may be nil
