@@ -26,15 +26,13 @@ type tree struct {
 	peerAPI []string
 }
 
-// workingTree returns the version under test. Its peer is the program that was written for the latest release,
-// with the operations that no release has yet.
+// workingTree returns the version under test. Its peer is the program that was written for the latest release.
 func workingTree(t *testing.T) *tree {
 	root, err := filepath.Abs("../..")
 	if err != nil {
 		t.Fatal(err)
 	}
-	api := append(slices.Clone(releases[len(releases)-1].peerAPI), "api_unreleased.go")
-	return &tree{label: "new", dir: root, out: scratch, peerAPI: api}
+	return &tree{label: "new", dir: root, out: scratch, peerAPI: releases[len(releases)-1].peerAPI}
 }
 
 // tree extracts the release into the cache directory, where the path stays the same and Go's build cache applies.
