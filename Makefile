@@ -1,6 +1,7 @@
 # make test           needs only Go
 # make check          is what CI runs: also the linters, and the conformance suites on real servers
 # make release-check  is every group below
+# make test-NAME      runs the tests in NAME and test/NAME
 #
 # CONTRIBUTING.md says which group to run after which change, and tools/testgroup/groups.go which tests a group has.
 
@@ -20,14 +21,16 @@ JAVA       = default-jdk-headless maven
 # The tests of the pages run the command's test binary, which is built only on Linux.
 DOCS       = $(if $(filter Linux,$(shell uname)),test-docs)
 CHECK      = test test-tools lint $(DOCS) test-conformance race-core test-sim-short compat-latest
-DIRS       = admin cmd cronlock etcdlock examples fence idempotency kubelock otel pawlvet record redislock s3lock sqllock zklock
-RELEASE    = $(DIRS:%=test-%) test-redis-versions test-mysql interop-shedlock \
-	test-growth test-docs test-programs test-checkers test-sim reverts compat test-install test-oldest \
+# The NAME of each test-NAME. Those of the first line are parts of make test.
+PARTS      = driver filelock internal memlock redlock
+NAMES      = admin bench cmd compat cronlock etcdlock examples faults fence growth idempotency install kubelock otel pawlvet \
+	pitfalls programs record redislock s3lock sqllock zklock
+RELEASE    = $(NAMES:%=test-%) test-redis-versions test-mysql interop-shedlock test-docs test-sim reverts test-oldest \
 	race-library race-servers race-command vet-systems fuzz torture-short torture-crashes bench-counts
 
 # Tests in real time must not run beside other targets.
 .NOTPARALLEL:
-.PHONY: $(CHECK) $(RELEASE) check release-check quick test-conda race race-short race-build simulate replay torture \
+.PHONY: $(CHECK) $(RELEASE) $(PARTS:%=test-%) check release-check quick race race-short race-build simulate replay torture \
 	bench bench-peers fmt tidy vet vet-workspace vet-others staticcheck pawlvet deps deps-servers deps-etcd deps-conda dist \
 	pins pins-check
 
@@ -49,61 +52,47 @@ quick:
 
 ## The groups of tests, each after the servers that it needs
 
-# make test-NAME runs the tests in NAME and test/NAME, after the Debian packages in APT and the servers in CONDA.
-$(DIRS:%=test-%): bin/testgroup
+# APT lists the Debian packages of a group, and CONDA its servers from conda-forge.
+$(PARTS:%=test-%) $(NAMES:%=test-%) test-tools test-docs test-conformance test-redis-versions test-mysql test-oldest \
+interop-shedlock compat-latest race-core race-short race-library race-servers race-command: bin/testgroup
 	$(if $(APT),@scripts/deps.sh $(APT))
 	$(if $(CONDA),@scripts/conda.sh $(CONDA))
 	$(GROUP)
 
-test-admin test-cmd test-examples test-otel: deps
+test-admin test-cmd race-command: deps
+test-conformance compat-latest race-short test-bench test-compat test-examples test-faults test-growth test-oldest \
+	test-otel test-pitfalls test-programs race-servers: deps-servers
 test-etcdlock: deps-etcd
-test-cronlock: APT = redis-server
-test-etcdlock test-kubelock: APT = etcd-server etcd-client
-test-fence test-record test-sqllock: APT = $(SQL) pgbouncer faketime
-test-redislock: APT = redis-server python3-redis $(JAVA)
-test-zklock: APT = zookeeper python3-kazoo $(JAVA)
-test-cmd: CONDA = seaweedfs kubernetes
-test-kubelock: CONDA = kubernetes
-test-redislock: CONDA = kvrocks
-test-s3lock: CONDA = seaweedfs
 
-test-tools test-docs test-install race-core: bin/testgroup
-	$(GROUP)
+test-bench test-examples test-faults test-otel test-pitfalls test-programs race-servers: \
+	APT = pgbouncer faketime etcd-server etcd-client nutcracker prometheus
+test-compat test-growth test-oldest:            APT = pgbouncer etcd-server prometheus
+test-fence test-record test-sqllock test-mysql: APT = $(SQL) pgbouncer faketime
+test-cronlock test-redis-versions:              APT = redis-server
+test-etcdlock test-kubelock:                    APT = etcd-server etcd-client
+test-redislock:                                 APT = redis-server python3-redis $(JAVA)
+test-zklock:                                    APT = zookeeper python3-kazoo $(JAVA)
+interop-shedlock:                               APT = $(SQL) $(JAVA)
+race-library:                                   APT = prometheus
 
-test-conformance compat-latest race-short: bin/testgroup deps-servers
-	$(GROUP)
+test-compat test-growth test-oldest: CONDA = seaweedfs kubernetes
+test-kubelock:                       CONDA = kubernetes
+test-mysql:                          CONDA = mysql-8.4
+test-redis-versions:                 CONDA = redis-6.2 redis-7.2 redis-8 valkey kvrocks
+test-s3lock:                         CONDA = seaweedfs
 
-test-redis-versions: bin/testgroup
-	@scripts/deps.sh redis-server
-	@scripts/conda.sh redis-6.2 redis-7.2 redis-8 valkey kvrocks
-	$(GROUP)
-
-test-mysql: bin/testgroup
-	@scripts/deps.sh $(SQL) pgbouncer faketime
-	@scripts/conda.sh mysql-8.4
-	$(GROUP)
-
-interop-shedlock: bin/testgroup
-	@scripts/deps.sh $(SQL) $(JAVA)
-	$(GROUP)
-
-race-command: bin/testgroup deps
-	$(GROUP)
-
-test-programs test-checkers race-servers: bin/testgroup deps-servers
-	@scripts/deps.sh pgbouncer faketime etcd-server etcd-client nutcracker prometheus
-	$(GROUP)
-
-race-library: bin/testgroup
-	@scripts/deps.sh prometheus
-	$(GROUP)
-
-compat test-oldest test-growth: bin/testgroup deps-servers
-	@scripts/deps.sh pgbouncer etcd-server prometheus
-	@scripts/conda.sh seaweedfs kubernetes
-	$(GROUP)
-
-test-conda: test-mysql test-redis-versions test-kubelock test-s3lock
+# Aliases.
+compat:          test-compat
+test-checkers:   test-faults test-bench
+test-command:    test-cmd test-admin
+test-conda:      test-mysql test-redis-versions test-kubelock test-s3lock
+test-etcd:       test-etcdlock
+test-frameworks: test-idempotency
+test-orm:        test-fence
+test-records:    test-kubelock test-s3lock
+test-redis:      test-redislock
+test-sql:        test-sqllock test-fence test-record
+test-zookeeper:  test-zklock
 
 race: race-core race-library race-servers race-command
 

@@ -3,5 +3,5 @@
 //
 // It is a module of its own outside the workspace, so that these frameworks are not requirements of anything else:
 //
-//	make test-frameworks
+//	make test-idempotency
 package frameworks

@@ -11,8 +11,7 @@ var groups = map[string][]step{
 	},
 
 	// The other groups of make check.
-	"test-tools": {{noServers: true, module: "tools", packages: "./..."}},
-	"test-docs":  {{noServers: true, packages: "./cmd/pawl", run: docTests}},
+	"test-docs": {{noServers: true, packages: "./cmd/pawl", run: docTests}},
 	"test-conformance": {{run: "TestConformance TestClient", omit: "TestConformance/PgBouncer",
 		packages: "./redislock ./redislock/goredis ./sqllock/integration/server ./etcdlock ./etcdlock/integration/client ./zklock"}},
 	"race-core":      {{noServers: true, race: true, packages: ". ./internal/tests/spec ./memlock ./redlock ./fence ./idempotency"}},
@@ -20,22 +19,43 @@ var groups = map[string][]step{
 	"compat-latest": {{packages: "./test/compat", flags: "-base=latest",
 		run: "TestAPI TestCommand TestProcesses TestGuards", omit: "TestProcesses/(kubernetes|s3)"}},
 
-	// The group test-NAME has the tests in NAME and test/NAME.
-	"test-admin":       {{packages: "./admin ./test/admin"}},
-	"test-cmd":         {{packages: "./cmd/pawl/...", omit: docTests}},
-	"test-cronlock":    {{packages: "./cronlock/... ./test/cronlock"}},
-	"test-etcdlock":    {{packages: "./etcdlock/..."}},
-	"test-examples":    {{packages: "./examples/... ./test/pitfalls"}},
-	"test-fence":       {{packages: "./fence/... ./test/fence"}, {module: "test/fence/orm", packages: "./..."}},
-	"test-idempotency": {{noServers: true, packages: "./idempotency"}, {noServers: true, module: "test/idempotency", packages: "./..."}},
-	"test-kubelock":    {{packages: "./kubelock ./test/kubelock"}, {module: "test/kubelock/clientgo", packages: "./..."}},
-	"test-otel":        {{packages: "./otel ./test/otel/..."}},
-	"test-pawlvet":     {{noServers: true, packages: "./pawlvet/..."}},
-	"test-record":      {{packages: "./record ./test/record"}},
-	"test-redislock":   {{packages: "./redislock/... ./redislock/goredis/... ./test/redislock"}},
-	"test-s3lock":      {{packages: "./s3lock/..."}},
-	"test-sqllock":     {{packages: "./sqllock/... ./sqllock/tables/... ./sqllock/plaintable ./sqllock/shedlock ./test/sqllock"}},
-	"test-zklock":      {{packages: "./zklock/..."}},
+	// The group test-NAME has the tests in NAME and test/NAME. CONTRIBUTING.md lists the exceptions.
+	"test-admin":    {{packages: "./admin/... ./test/admin"}},
+	"test-bench":    {{packages: "./test/bench"}},
+	"test-cmd":      {{packages: "./cmd/pawl ./cmd/pawl/bench/... ./cmd/pawl/internal/...", omit: docTests}},
+	"test-compat":   {{packages: "./test/compat"}},
+	"test-cronlock": {{packages: "./cronlock/... ./test/cronlock"}},
+	"test-driver":   {{noServers: true, packages: "./driver/..."}},
+	"test-etcdlock": {{packages: "./etcdlock/..."}},
+	"test-examples": {{packages: "./examples/..."}},
+	"test-faults":   {{packages: "./test/faults"}},
+	"test-fence":    {{packages: "./fence/... ./test/fence"}, {module: "test/fence/orm", packages: "./..."}},
+	"test-filelock": {{noServers: true, packages: "./filelock"}},
+	"test-growth":   {{packages: "./test/growth"}},
+	"test-idempotency": {
+		{noServers: true, packages: "./idempotency"},
+		{noServers: true, module: "test/idempotency", packages: "./..."},
+	},
+	"test-install":  {{noServers: true, packages: "./test/install"}},
+	"test-internal": {{noServers: true, packages: "./internal/..."}},
+	"test-kubelock": { // The server is large, so one runs at a time.
+		{packages: "./kubelock/... ./test/kubelock"},
+		{packages: "./cmd/pawl/integration/conda", run: "TestKubernetes"},
+		{module: "test/kubelock/clientgo", packages: "./..."},
+	},
+	"test-memlock":   {{noServers: true, packages: "./memlock"}},
+	"test-otel":      {{packages: "./otel ./test/otel/..."}},
+	"test-pawlvet":   {{noServers: true, packages: "./pawlvet/..."}},
+	"test-pitfalls":  {{packages: "./test/pitfalls"}},
+	"test-programs":  {{packages: "./test/programs"}},
+	"test-record":    {{packages: "./record ./test/record"}},
+	"test-redislock": {{packages: "./redislock/... ./redislock/goredis/... ./test/redislock", omit: "TestKvrocks.*"}},
+	"test-redlock":   {{noServers: true, packages: "./redlock"}},
+	"test-s3lock":    {{packages: "./s3lock/..."}, {packages: "./cmd/pawl/integration/conda", run: "TestS3"}},
+	"test-sim":       {{noServers: true, maySkip: true, module: "test/sim", packages: "./..."}},
+	"test-sqllock":   {{packages: "./sqllock/... ./sqllock/tables/... ./sqllock/plaintable ./sqllock/shedlock ./test/sqllock"}},
+	"test-tools":     {{noServers: true, module: "tools", packages: "./..."}},
+	"test-zklock":    {{packages: "./zklock/..."}},
 
 	// The other groups of make release-check.
 	"test-redis-versions": {
@@ -54,12 +74,6 @@ var groups = map[string][]step{
 		packages: `./sqllock ./sqllock/integration/server ./sqllock/tables/integration/plain
 		./sqllock/tables/integration/shedlock ./test/fence ./test/record`}},
 	"interop-shedlock": {{packages: "./sqllock/tables/integration/interop", flags: "-tags=maven"}},
-	"test-programs":    {{packages: "./test/programs"}},
-	"test-growth":      {{packages: "./test/growth"}},
-	"test-checkers":    {{packages: "./test/faults ./test/bench"}},
-	"test-sim":         {{noServers: true, maySkip: true, module: "test/sim", packages: "./..."}},
-	"compat":           {{packages: "./test/compat"}},
-	"test-install":     {{noServers: true, packages: "./test/install"}},
 	// The workspace has new versions of the client libraries. Each module by itself requires the oldest that it supports.
 	"test-oldest": {
 		{module: "redislock/goredis", packages: "./...", omit: ".*Conformance.* .*Client.*"},

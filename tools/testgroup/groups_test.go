@@ -71,16 +71,21 @@ func (r repository) testsIn(s step, entry string) (tests []test) {
 	return tests
 }
 
-// groupsOf returns the groups that a make target runs.
-func groupsOf(t *testing.T, target string) (names []string) {
+// dryRun returns the commands of a make target.
+func dryRun(t *testing.T, target string) string {
 	cmd := exec.Command("make", "--dry-run", "-C", root, target)
 	cmd.Env = append(os.Environ(), "MAKEFLAGS=")
 	out, err := cmd.CombinedOutput()
 	if err != nil {
 		t.Fatalf("%v: %s", err, out)
 	}
-	for _, m := range regexp.MustCompile(`(?m)^bin/testgroup (\S+)`).FindAllSubmatch(out, -1) {
-		names = append(names, string(m[1]))
+	return string(out)
+}
+
+// groupsOf returns the groups that a make target runs.
+func groupsOf(t *testing.T, target string) (names []string) {
+	for _, m := range regexp.MustCompile(`(?m)^bin/testgroup (\S+)`).FindAllStringSubmatch(dryRun(t, target), -1) {
+		names = append(names, m[1])
 	}
 	return names
 }
@@ -160,19 +165,61 @@ func TestScriptsNameExistingTests(t *testing.T) {
 	}
 }
 
+// outsideTheRule are the directories whose tests are not in the group of their name. CONTRIBUTING.md says where they are.
+var outsideTheRule = []string{".", "cmd/pawl/integration/conda", "sqllock/tables/integration/interop"}
+
+// groupOf returns test-NAME for a directory in NAME or test/NAME.
+func groupOf(dir string) string {
+	name, _, _ := strings.Cut(strings.TrimPrefix(dir, "test/"), "/")
+	return "test-" + name
+}
+
+func TestGroupOfANameHasItsDirectories(t *testing.T) {
+	r := readRepository(t)
+	covered := map[string]bool{}
+	for name, steps := range groups {
+		for _, s := range steps {
+			for entry := range strings.FieldsSeq(s.packages) {
+				for _, f := range r.testsIn(s, entry) {
+					covered[f.pkg] = covered[f.pkg] || groupOf(f.pkg) == name
+				}
+			}
+		}
+	}
+	for dir, names := range r.tests {
+		if len(names) > 0 && !covered[dir] && !slices.Contains(outsideTheRule, dir) {
+			t.Errorf("make %s does not run the tests in %s: add them to groups.go", groupOf(dir), dir)
+		}
+	}
+}
+
+// partsOfOtherGroups are the groups whose tests make release-check runs in another group.
+var partsOfOtherGroups = []string{"race-short", "test-driver", "test-filelock", "test-internal", "test-memlock", "test-redlock"}
+
 func TestEveryGroupIsADocumentedTarget(t *testing.T) {
 	guide := readFile(t, "CONTRIBUTING.md")
+	byTheRule := map[string]bool{}
+	for dir := range readRepository(t).tests {
+		byTheRule[groupOf(dir)] = true
+	}
 	released := groupsOf(t, "release-check")
 	for name := range groups {
 		if !slices.Contains(groupsOf(t, name), name) {
 			t.Errorf("make %s does not run its group", name)
 		}
-		if !slices.Contains(released, name) && name != "race-short" { // The other race groups include that one.
+		if !slices.Contains(released, name) && !slices.Contains(partsOfOtherGroups, name) {
 			t.Errorf("make release-check does not run %s", name)
 		}
-		_, notDirectory := os.Stat(path.Join(root, strings.TrimPrefix(name, "test-")))
-		if notDirectory != nil && !regexp.MustCompile("`(make )?"+name+"`").MatchString(guide) {
+		if !byTheRule[name] && !regexp.MustCompile("`(make )?"+name+"`").MatchString(guide) {
 			t.Errorf("CONTRIBUTING.md does not say when to run %s", name)
+		}
+	}
+}
+
+func TestGroupsOfTheCommandAndOfRedisNeedNoMicromamba(t *testing.T) {
+	for _, target := range []string{"test-cmd", "test-admin", "test-redislock"} {
+		if strings.Contains(dryRun(t, target), "conda.sh") {
+			t.Errorf("make %s installs a server from conda-forge", target)
 		}
 	}
 }
