@@ -186,13 +186,13 @@ func TestPageShowsLossesAndFailures(t *testing.T) {
 			bench.Result{Case: "hot-1", Backend: "redis", Client: client, Rounds: 1, CyclesPerS: &rate})
 	}
 	r.results = append(r.results, bench.Result{Case: "hot-1", Backend: "redis", Client: "bsm/redislock", Error: "EOF"})
-	page, err := r.render()
+	page, err := r.render(wholePage)
 	if err != nil {
 		t.Fatal(err)
 	}
 	for _, want := range []string{"| pawl | – | – | 100 |", "| rueidislock | – | – | **200** |",
 		"| redsync | – | – | none finished | – |", "| bsm/redislock | – | – | failed |"} {
-		if !strings.Contains(string(page), want) {
+		if !strings.Contains(page, want) {
 			t.Errorf("no row with %q in:\n%s", want, page)
 		}
 	}

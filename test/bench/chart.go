@@ -16,7 +16,7 @@ const (
 	chartHeading = "## Use of a contended lock\n"
 )
 
-// savePage writes a page that has the sections on load, and the chart beside it.
+// savePage writes the page, and the chart beside it.
 func savePage(path, page string) error {
 	if err := os.WriteFile(path, []byte(page), 0o644); err != nil {
 		return err

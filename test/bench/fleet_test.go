@@ -89,18 +89,18 @@ func TestFleetClientsTryOnce(t *testing.T) {
 }
 
 func TestFleetSectionIsPartOfThePage(t *testing.T) {
-	r := &report{fleet: newFleetReport([]string{"redis", "etcd"}, []string{pawlGoRedis, "redsync"}, []string{"queue"}, 3)}
-	r.fleet.groups[0].found = []figures{{fleetLeases: 300, fleetCommands: 44}, {fleetLeases: 400, fleetCommands: 50}}
-	page, err := r.render()
+	r := &report{fleet: fleetGroups([]string{"redis", "etcd"}, []string{pawlGoRedis, "redsync"}, []string{"queue"})}
+	r.fleet[0].found = []figures{{fleetLeases: 300, fleetCommands: 44}, {fleetLeases: 400, fleetCommands: 50}}
+	page, err := r.render(wholePage)
 	if err != nil {
 		t.Fatal(err)
 	}
-	section, err := r.fleet.render()
+	section, err := r.render(fleetPart)
 	if want := "| queue, 50 × 1 | pawl/go-redis | 300 | – | – | **44.0** |"; err != nil || !strings.Contains(section, want) {
 		t.Errorf("%v; no row %q in:\n%s", err, want, section)
 	}
-	before, after, err := around(string(page), fleetHeading, afterFleetHeading)
-	if err != nil || before+section+after != string(page) {
+	before, _, after, err := fleetPart.split(page)
+	if err != nil || before+section+after != page {
 		t.Errorf("replacing the section with itself changes the page: %v", err)
 	}
 }

@@ -139,33 +139,33 @@ func TestCallerThatLeavesEndsItsWork(t *testing.T) {
 
 func TestLoadSectionsAreReplaced(t *testing.T) {
 	redis := &backend{kind: "redis", title: "Redis"}
-	r := &report{load: loadReport{backends: []*backend{redis}, cells: []*cell{
+	r := &report{relayed: []*backend{redis}, cells: []*cell{
 		{backend: redis, client: "pawl", scenario: overloadOne, found: figures{figureServed: 0, figureErrors: 3}},
 		{backend: redis, client: "pawl", scenario: overloadThree, found: figures{figureServed: 38, figureErrors: 4}},
 		{backend: redis, client: "redsync", scenario: overloadOne, found: figures{figureServed: 6}},
 		{backend: redis, client: "redsync", scenario: busySingle, found: figures{figureFirst: math.Inf(1)}},
-	}}}
-	page, err := r.render()
+	}}
+	page, err := r.render(wholePage)
 	if err != nil {
 		t.Fatal(err)
 	}
 	for _, want := range []string{"| Redis | pawl | 0 | **38** | – | – | – | 7 |", "|  | redsync | **6** | – | – | – | – | – |",
 		"| Redis | redsync | – | – | – | – | – | starved |"} {
-		if !strings.Contains(string(page), want) {
+		if !strings.Contains(page, want) {
 			t.Errorf("no row %q in:\n%s", want, page)
 		}
 	}
-	sections, err := r.load.render()
+	sections, err := r.render(loadPart)
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, old := range []string{string(page), strings.Replace(string(page), sections, "", 1)} {
-		before, after, err := aroundLoad(old)
-		if err != nil || before+sections+after != string(page) {
+	for _, old := range []string{page, strings.Replace(page, sections, "", 1)} {
+		before, _, after, err := loadPart.split(old)
+		if err != nil || before+sections+after != page {
 			t.Errorf("got %v and:\n%s", err, before+sections+after)
 		}
 	}
-	if _, _, err := aroundLoad("# Another page\n"); err == nil {
+	if _, _, _, err := loadPart.split("# Another page\n"); err == nil {
 		t.Error("another page was accepted")
 	}
 }

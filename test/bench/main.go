@@ -4,7 +4,7 @@
 //	go run . -case all -backend etcd,zk       all loopback cases on those backends
 //	go run . -case uncontended-16 -far 500us  with a round-trip time of 1 ms
 //	go run . -round-trips -backend redis      round trips, through a relay that delays all traffic
-//	go run . -counts                          requests, round trips, load and traffic on every backend; fails on a miss
+//	go run . -counts                          requests, round trips and load on every backend; fails on a miss
 //	go run . -load - -backend redis           overload and the use of a contended lock, through the relay
 //	go run . -load ../../docs/benchmarks.md   rewrites those sections of that page, in under five minutes
 //	go run . -fleet - -backend redis          many clients on one Redis or PostgreSQL, and what a call costs the server
@@ -67,7 +67,7 @@ func main() {
 	flag.StringVar(&o.fleet, "fleet", "",
 		"measure many clients on one Redis or PostgreSQL, and replace that section in this page; - prints it")
 	flag.BoolVar(&o.counts, "counts", false,
-		"count requests, bytes, round trips and callers served under load, and fail if one misses its target")
+		"count requests, round trips and callers served under load, and fail if one misses its target")
 	flag.BoolVar(&o.quick, "quick", false, "with -peers: one round only")
 	worker := flag.Bool(workerFlag, false, "run as a worker process (internal)")
 	flag.Parse()
@@ -169,11 +169,11 @@ func (o *options) run(ctx context.Context) error {
 		results, err = checkCounts(ctx, p, o.kinds("all"), say)
 		err = errors.Join(err, checkNetwork(ctx, os.Stdout, o.loadKinds(), say))
 	case o.load != "":
-		err = o.writeLoad(ctx, say)
+		results, err = o.write(ctx, loadPart, o.load, p)
 	case o.fleet != "":
-		err = o.writeFleet(ctx, say)
+		results, err = o.write(ctx, fleetPart, o.fleet, p)
 	case o.peers != "":
-		results, err = writePage(ctx, p, o.loadKinds(), o.peers, o.quick)
+		results, err = o.write(ctx, wholePage, o.peers, p)
 	default:
 		results, err = o.printLoopback(ctx, p, say)
 	}

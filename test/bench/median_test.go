@@ -37,7 +37,7 @@ func TestMedianIsJudged(t *testing.T) {
 				t.Fatalf("got %v after %d measurements, want %d", err, calls, measurements)
 			}
 			var out strings.Builder
-			r := &loadReport{backends: []*backend{b}, cells: []*cell{measured}}
+			r := &report{relayed: []*backend{b}, cells: []*cell{measured}}
 			err = r.judge(&out)
 			if (err != nil) != c.fails || !strings.Contains(out.String(), c.output) {
 				t.Errorf("got %v, want a failure: %t, and %q in:\n%s", err, c.fails, c.output, &out)

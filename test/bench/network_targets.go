@@ -60,7 +60,7 @@ func checkNetwork(ctx context.Context, w io.Writer, kinds []string, say func(str
 	if err != nil {
 		return err
 	}
-	return errors.Join(n.checkRoundTrips(ctx, w), n.checkLoad(ctx, w), n.printScale(ctx, w))
+	return errors.Join(n.checkRoundTrips(ctx, w), n.checkLoad(ctx, w))
 }
 
 // checkRoundTrips measures pawl and fails if a median misses its target.

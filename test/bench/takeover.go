@@ -35,20 +35,17 @@ func measureTakeover(ctx context.Context) (map[string]float64, error) {
 }
 
 func (r *report) takeoverTable() string {
-	clients := []string{"pawl", "client-go"}
-	var figures [][]figure
-	for _, client := range clients {
-		cell := func(unit, format string, scale float64) figure {
-			x, ok := r.takeover[client+"-"+unit]
-			if !ok {
-				return figure{text: "–"}
-			}
-			return figure{fmt.Sprintf(format, x*scale), -x, true}
-		}
-		figures = append(figures, []figure{cell("terminated-ms", "%.0f ms", 1), cell("killed-ms", "%.1f s", 0.001),
-			cell("idle-requests/min", "%.0f", 1)})
-	}
+	columns := []struct {
+		unit, format string
+		scale        float64
+	}{{"terminated-ms", "%.0f ms", 1}, {"killed-ms", "%.1f s", 0.001}, {"idle-requests/min", "%.0f", 1}}
 	t := newTable("backend", "client", "after SIGTERM", "after SIGKILL", "idle requests a minute")
-	t.addGroup("Kubernetes", clients, figures)
+	t.addGroup("Kubernetes", []string{"pawl", "client-go"}, func(client string, i int) figure {
+		x, ok := r.takeover[client+"-"+columns[i].unit]
+		if !ok {
+			return noFigure
+		}
+		return figure{fmt.Sprintf(columns[i].format, x*columns[i].scale), -x, true}
+	})
 	return t.String()
 }
