@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"runtime"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -44,23 +45,44 @@ func crowd(t *testing.T, n int, interval, hold time.Duration, lock func(context.
 	return acquired.Load(), ended.Load()
 }
 
-// holdPermits lets n processes hold a permit each, with the default TTL.
-func holdPermits(t *testing.T, n int, roundTrip time.Duration) (got, lost int64) {
+// A write takes 400 ms, for which the documented limit is 20 holders.
+func TestHoldersOfOneRecordKeepTheirPermits(t *testing.T) {
+	const holders, roundTrip = 20, 160 * time.Millisecond
 	synctest.Test(t, func(t *testing.T) {
 		s := distant(newMemory(), roundTrip)
-		got, lost = crowd(t, n, 25*roundTrip, 90*time.Second, func(ctx context.Context) (*pawl.Lease, error) {
-			return process(t, s, records.Options{}).Semaphore("x", n).Lock(ctx)
+		got, lost := crowd(t, holders, 25*roundTrip, 90*time.Second, func(ctx context.Context) (*pawl.Lease, error) {
+			return process(t, s, records.Options{}).Semaphore("x", holders).Lock(ctx)
 		})
+		if got != holders || lost > 0 {
+			t.Errorf("%d of %d processes acquired a permit, and %d lost it", got, holders, lost)
+		}
 	})
-	return got, lost
 }
 
-// The holders ask for three writes a second, and the record allows about two. That exceeds the documented limit of
-// 20 holders, and latencies and backoffs are random, so a rare run loses a permit.
-func TestHoldersOfOneRecordKeepTheirPermits(t *testing.T) {
-	if got, lost := holdPermits(t, 30, 160*time.Millisecond); got != 30 || lost > 0 {
-		t.Errorf("%d of 30 processes acquired a permit, and %d lost it", got, lost)
-	}
+// Beyond that limit, renewals can come too late. A holder must then lose its permit before a waiter gets it.
+func TestTooManyHoldersOfOneRecordStillExclude(t *testing.T) {
+	const permits, processes, roundTrip = 30, 35, 160 * time.Millisecond
+	synctest.Test(t, func(t *testing.T) {
+		s := distant(newMemory(), roundTrip)
+		var mu sync.Mutex
+		var valid []*pawl.Lease
+		got, _ := crowd(t, processes, 25*roundTrip, 90*time.Second, func(ctx context.Context) (*pawl.Lease, error) {
+			l, err := process(t, s, records.Options{}).Semaphore("x", permits).Lock(ctx)
+			if err != nil {
+				return nil, err
+			}
+			mu.Lock()
+			defer mu.Unlock()
+			valid = slices.DeleteFunc(append(valid, l), func(l *pawl.Lease) bool { return l.Err() != nil })
+			if len(valid) > permits {
+				t.Errorf("VIOLATION: %d processes hold the %d permits", len(valid), permits)
+			}
+			return l, nil
+		})
+		if got <= 20 {
+			t.Errorf("only %d processes acquired a permit, which does not exceed the limit", got)
+		}
+	})
 }
 
 func TestHoldersOfOneProcessKeepTheirPermits(t *testing.T) {
