@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math/rand/v2"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -14,6 +13,7 @@ import (
 
 	"github.com/pawl-lock/pawl"
 	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/tests/testkit"
 	"github.com/pawl-lock/pawl/redlock"
 )
 
@@ -121,6 +121,7 @@ func TestWaiterOutOfStepRejoinsAllQueues(t *testing.T) {
 
 // Many contenders over members at random distances: all get their turn.
 func TestContendersDoNotLiveLock(t *testing.T) {
+	random := testkit.NewRandom(1)
 	for _, n := range []int{2, 10} {
 		bubble(t, func(t *testing.T) {
 			q := backends(5)
@@ -131,7 +132,7 @@ func TestContendersDoNotLiveLock(t *testing.T) {
 			for range n {
 				d, wires := q.process(t, nil)
 				for _, w := range wires {
-					w.set(slow(rand.N(3 * time.Millisecond)))
+					w.set(slow(random.Duration(3 * time.Millisecond)))
 				}
 				wg.Go(func() {
 					for range 10 {

@@ -2,7 +2,6 @@ package zklock_test
 
 import (
 	"context"
-	"math/rand/v2"
 	"sync"
 	"testing"
 	"time"
@@ -17,6 +16,7 @@ import (
 // Waits end at random moments, thousands of times, and nothing is left.
 func TestCancelledWaitsLeaveNoNode(t *testing.T) {
 	t.Parallel()
+	random := testkit.NewRandom(1)
 	conn := connect(t, server.Addr, 20*time.Second)
 	locks, other := client(t, server.Addr, 20*time.Second), client(t, server.Addr, 20*time.Second)
 	for _, l := range []struct {
@@ -34,7 +34,7 @@ func TestCancelledWaitsLeaveNoNode(t *testing.T) {
 			}
 			wg.Go(func() {
 				for range 50 {
-					ctx, cancel := context.WithTimeout(t.Context(), rand.N(4*time.Millisecond))
+					ctx, cancel := context.WithTimeout(t.Context(), random.Duration(4*time.Millisecond))
 					lease, err := l.of(c, l.name).Lock(ctx)
 					cancel()
 					if err == nil {

@@ -3,7 +3,6 @@ package zklock_test
 import (
 	"context"
 	"errors"
-	"math/rand/v2"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -170,6 +169,7 @@ func TestDeletedParentsAreCreatedAgain(t *testing.T) {
 // TestNodesDeletedByHand: whatever an operator deletes, at whatever moment, nobody hangs and nothing is left.
 func TestNodesDeletedByHand(t *testing.T) {
 	t.Parallel()
+	random := testkit.NewRandom(1)
 	conn := connect(t, server.Addr, 20*time.Second)
 	name := fresh()
 	stop := make(chan struct{})
@@ -180,10 +180,10 @@ func TestNodesDeletedByHand(t *testing.T) {
 			select {
 			case <-stop:
 				return
-			case <-time.After(rand.N(5 * time.Millisecond)):
+			case <-time.After(random.Duration(5 * time.Millisecond)):
 			}
 			children, _, err := conn.Children("/locks/" + name)
-			if err == nil && len(children) > 0 && conn.Delete("/locks/"+name+"/"+children[rand.N(len(children))],
+			if err == nil && len(children) > 0 && conn.Delete("/locks/"+name+"/"+children[random.IntN(len(children))],
 				-1) == nil {
 				deleted++
 			}
@@ -198,7 +198,7 @@ func TestNodesDeletedByHand(t *testing.T) {
 					t.Errorf("Lock: %v", err)
 					return
 				}
-				time.Sleep(rand.N(3 * time.Millisecond))
+				time.Sleep(random.Duration(3 * time.Millisecond))
 				lease.Unlock()
 			}
 		})

@@ -3,7 +3,6 @@ package zklock_test
 import (
 	"context"
 	"errors"
-	"math/rand/v2"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -168,6 +167,7 @@ func tryUntilCut(t *testing.T, contender driver.Place, p *zktest.Proxy) error {
 // and leave no child behind.
 func TestExclusionSurvivesCutConnections(t *testing.T) {
 	t.Parallel()
+	random := testkit.NewRandom(1)
 	conn := connect(t, server.Addr, 20*time.Second)
 	names := []string{fresh(), fresh(), fresh()}
 	ctx, cancel := context.WithTimeout(t.Context(), 40*time.Second)
@@ -189,7 +189,7 @@ func TestExclusionSurvivesCutConnections(t *testing.T) {
 				select {
 				case <-over:
 					return
-				case <-time.After(200*time.Millisecond + rand.N(800*time.Millisecond)):
+				case <-time.After(200*time.Millisecond + random.Duration(800*time.Millisecond)):
 					p.Cut()
 				}
 			}
@@ -218,7 +218,7 @@ func TestExclusionSurvivesCutConnections(t *testing.T) {
 				if n := inside[k].Add(1); n > 1 && lease.Err() == nil {
 					t.Errorf("VIOLATION: %d are inside %s", n, names[k])
 				}
-				time.Sleep(rand.N(5 * time.Millisecond))
+				time.Sleep(random.Duration(5 * time.Millisecond))
 				cycles[k].Add(1)
 				if time.Since(begin) > 6*time.Second &&
 					min(cycles[0].Load(), cycles[1].Load(), cycles[2].Load()) >= 20 {

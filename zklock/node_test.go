@@ -2,10 +2,10 @@ package zklock
 
 import (
 	"fmt"
-	"math/rand/v2"
 	"testing"
 
 	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/tests/testkit"
 )
 
 const uuid = "0f1e2d3c-4b5a-4678-9abc-def012345678"
@@ -66,6 +66,7 @@ func TestTagsAreReadBack(t *testing.T) {
 
 // Nodes that are created together at the counter's end get negative numbers, which follow the largest.
 func TestOrderOfSequenceNumbers(t *testing.T) {
+	random := testkit.NewRandom(1)
 	name := func(seq int32) string { return fmt.Sprintf("_c_%s-lock-%010d", uuid, seq) }
 	for _, first := range []int32{0, 17, 2147483640, 2147483647, -2147483648, -3, -1} {
 		var names []string
@@ -73,7 +74,7 @@ func TestOrderOfSequenceNumbers(t *testing.T) {
 			names = append(names, name(first+i))
 		}
 		want := append([]string{}, names...)
-		rand.Shuffle(len(names), func(i, j int) { names[i], names[j] = names[j], names[i] })
+		random.Shuffle(len(names), func(i, j int) { names[i], names[j] = names[j], names[i] })
 		v := parseListing(names)
 		for i, n := range v.nodes {
 			if n.name != want[i] {

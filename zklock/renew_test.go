@@ -3,7 +3,6 @@ package zklock_test
 import (
 	"errors"
 	"fmt"
-	"math/rand/v2"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -171,6 +170,7 @@ func TestGrantNeedsTheLeader(t *testing.T) {
 // A holder whose connection is dead stops before the server gives its name away.
 func TestLeaseEndsBeforeItsSession(t *testing.T) {
 	t.Parallel()
+	random := testkit.NewRandom(1)
 	for i := range 4 {
 		t.Run(fmt.Sprint(i), func(t *testing.T) {
 			t.Parallel()
@@ -186,7 +186,7 @@ func TestLeaseEndsBeforeItsSession(t *testing.T) {
 				<-lease.Done()
 				lost <- driver.Now()
 			}()
-			time.Sleep(rand.N(session / 2)) // anywhere between two renewals
+			time.Sleep(random.Duration(session / 2)) // anywhere between two renewals
 			if i%2 == 0 {
 				p.Hole(true)
 			} else {

@@ -3,7 +3,6 @@ package drivertest
 import (
 	"context"
 	"errors"
-	"math/rand/v2"
 	"time"
 
 	"github.com/pawl-lock/pawl/driver"
@@ -126,7 +125,7 @@ var unknownRules = []Rule{
 		check: func(c *run) {
 			d1, d2 := c.pair()
 			for i := range 20 {
-				ctx, cancel := context.WithTimeout(c.ctx, rand.N(2*time.Millisecond))
+				ctx, cancel := context.WithTimeout(c.ctx, time.Duration(i)*100*time.Microsecond)
 				if i%4 == 0 {
 					cancel()
 				}

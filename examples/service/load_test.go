@@ -5,7 +5,6 @@ import (
 	"database/sql"
 	"fmt"
 	"io"
-	"math/rand/v2"
 	"net"
 	"net/http"
 	"net/url"
@@ -17,6 +16,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/pawl-lock/pawl/internal/tests/testkit"
 	"github.com/pawl-lock/pawl/sqllock/sqltest"
 )
 
@@ -151,10 +151,13 @@ func replica(ctx context.Context, t *testing.T, life time.Duration, port string,
 	c.Wait()
 }
 
+// random chooses the replica of each request.
+var random = testkit.NewRandom(1)
+
 // ask sends a request to one replica after another until one of them knows: true for yes, false for sold out.
 func ask(t *testing.T, ports []string, what, buyer string) bool {
 	for end := time.Now().Add(2 * time.Minute); time.Now().Before(end); time.Sleep(10 * time.Millisecond) {
-		address := "http://localhost:" + ports[rand.IntN(len(ports))] + "/" + what + "?buyer=" + url.QueryEscape(buyer)
+		address := "http://localhost:" + ports[random.IntN(len(ports))] + "/" + what + "?buyer=" + url.QueryEscape(buyer)
 		req, err := http.NewRequest("POST", address, nil)
 		if err != nil {
 			t.Error(err)

@@ -3,7 +3,6 @@ package goredis_test
 import (
 	"context"
 	"fmt"
-	"math/rand/v2"
 	"net"
 	"strings"
 	"sync"
@@ -54,6 +53,7 @@ func firstCalls(t *testing.T, locks *pawl.Client) {
 // A whole pool of dead connections costs one look, whether they were closed or swallow everything.
 func TestFirstCallOverADeadPool(t *testing.T) {
 	t.Parallel()
+	random := testkit.NewRandom(1)
 	s := redistest.Start(t, "--repl-diskless-sync-delay", "0")
 	host, port, _ := net.SplitHostPort(s.Addr)
 	redistest.Start(t, "--replicaof", host+" "+port)
@@ -70,7 +70,7 @@ func TestFirstCallOverADeadPool(t *testing.T) {
 					locks := pawl.New(open(t, network.Addr, &redislock.Options{Replicas: replicas, Prefix: t.Name()}))
 					defer locks.Close()
 					fillPool(t, locks, network)
-					time.Sleep(time.Second + rand.N(2*time.Second)) // idle, at any moment of the heartbeats
+					time.Sleep(time.Second + random.Duration(2*time.Second)) // idle, at any moment of the heartbeats
 					fault(network)
 					firstCalls(t, locks)
 				})

@@ -64,6 +64,9 @@ func dialWithTime(ctx context.Context, network, addr string) (net.Conn, error) {
 	return conn, err
 }
 
+// stressWork yields the durations of the holds.
+var stressWork = testkit.NewRandom(1)
+
 var dialedAt = regexp.MustCompile(`\(dialed at (\d+)\)`)
 
 // firstCall is TryLock. After PoolSize failed dials, go-redis returns the last error without dialing, until a dial of
@@ -194,7 +197,7 @@ func (c *stress) turn(locks *pawl.Client, i int) {
 	n.lease, n.token, n.free = l, max(n.token, l.Token()), 0
 	n.mu.Unlock()
 	c.turns.Add(1)
-	time.Sleep(time.Duration(rand.IntN(100)) * time.Millisecond)
+	time.Sleep(stressWork.Duration(100 * time.Millisecond))
 	n.mu.Lock()
 	if n.lease == l {
 		n.lease = nil

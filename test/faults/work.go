@@ -2,7 +2,6 @@ package main
 
 import (
 	"context"
-	"math/rand/v2"
 	"time"
 
 	"github.com/pawl-lock/pawl"
@@ -19,13 +18,13 @@ func (c *client) useResource(ctx context.Context, lock workload.Lock, lease *paw
 	if exclusive {
 		exclusive = lease.Err() == nil && c.resource.Call("Resource.Access", a, &read) == nil
 	}
-	duration := rand.N(8 * time.Millisecond)
+	duration := c.random.Duration(8 * time.Millisecond)
 	switch {
 	case read.Long:
 		duration = c.longHold()
-	case !exclusive && rand.IntN(300) == 0:
-		duration = rand.N(c.longHold())
-	case rand.IntN(8) == 0:
+	case !exclusive && c.random.IntN(300) == 0:
+		duration = c.random.Duration(c.longHold())
+	case c.random.IntN(8) == 0:
 		duration *= 8
 	}
 	select {
@@ -38,7 +37,7 @@ func (c *client) useResource(ctx context.Context, lock workload.Lock, lease *paw
 	if !exclusive || lease.Err() != nil {
 		return
 	}
-	latency := rand.N(time.Millisecond) // of the write to the resource
+	latency := c.random.Duration(time.Millisecond) // of the write to the resource
 	if read.Slow {
 		latency += 100 * time.Millisecond
 		c.resource.Call("Resource.AnnounceSlowWrite", a, new(bool))

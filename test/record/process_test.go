@@ -13,6 +13,7 @@ import (
 	"path/filepath"
 	"strconv"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -43,7 +44,9 @@ func shop() {
 	locks := pawl.New(backend).With(pawl.Options{TTL: time.Second})
 	n, err := strconv.Atoi(os.Args[7])
 	fail(err)
-	for _, k := range rand.Perm(n) {
+	seed, err := strconv.ParseUint(os.Args[8], 10, 64)
+	fail(err)
+	for _, k := range rand.New(rand.NewPCG(seed, 0)).Perm(n) {
 		key := os.Args[6] + strconv.Itoa(k)
 		o, err := record.OnceInTx(context.Background(), locks, d.DB, d.Table, key, day,
 			func(ctx context.Context, tx *sql.Tx) (order, error) {
@@ -92,9 +95,10 @@ func (d *database) processes(t *testing.T) {
 		defer mu.Unlock()
 		return results
 	}
+	var started atomic.Uint64 // gives each process its seed
 	start := func() (*exec.Cmd, chan struct{}) {
 		cmd := exec.Command(os.Args[0], "shop", strconv.Itoa(int(d.Dialect)), d.driver, d.dsn, locks, t.Name(),
-			strconv.Itoa(requests))
+			strconv.Itoa(requests), fmt.Sprint(started.Add(1)))
 		cmd.Env = append(os.Environ(), "GORACE=atexit_sleep_ms=0")
 		cmd.Stderr = os.Stderr
 		out, err := cmd.StdoutPipe()

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math/rand/v2"
 	"slices"
 	"strings"
 	"sync"
@@ -250,14 +249,15 @@ func TestMaximumTTLIsFound(t *testing.T) {
 
 // Requests and responses are delayed, and some requests fail after their delay with an error that does not say why.
 func TestSlowBackendNeverFails(t *testing.T) {
+	random := testkit.NewRandom(1)
 	skipped := 0
 	for _, longest := range []time.Duration{300 * time.Millisecond, 2 * time.Second, 8 * time.Second, 40 * time.Second} {
 		for _, oneIn := range []int{2, 30} {
 			t.Run(fmt.Sprint(longest, " for 1 in ", oneIn), func(t *testing.T) {
 				synctest.Test(t, func(t *testing.T) {
 					delay := func() {
-						if rand.N(oneIn) == 0 {
-							time.Sleep(rand.N(longest)) // as in a paused process, whatever the context says
+						if random.IntN(oneIn) == 0 {
+							time.Sleep(random.Duration(longest)) // as in a paused process, whatever the context says
 						}
 					}
 					backend, open := newBackend(t, func(ctx context.Context, c testkit.Call) error {
@@ -265,7 +265,7 @@ func TestSlowBackendNeverFails(t *testing.T) {
 						delay()
 						err := c.Send(context.WithoutCancel(ctx))
 						delay()
-						if time.Since(began) > time.Second && rand.N(4) == 0 {
+						if time.Since(began) > time.Second && random.IntN(4) == 0 {
 							return errors.New("internal error")
 						}
 						return err

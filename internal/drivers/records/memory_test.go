@@ -7,13 +7,13 @@ import (
 	"fmt"
 	"iter"
 	"maps"
-	"math/rand/v2"
 	"slices"
 	"sync"
 	"time"
 
 	"github.com/pawl-lock/pawl/internal/drivers/records"
 	"github.com/pawl-lock/pawl/internal/task"
+	"github.com/pawl-lock/pawl/internal/tests/testkit"
 )
 
 // memory is a backend whose versions are hashes of the contents, as ETags are.
@@ -76,8 +76,9 @@ type server struct {
 
 // distant returns a server whose reads take about a round trip, and whose writes two and a half.
 func distant(m *memory, roundTrip time.Duration) *server {
+	random := testkit.NewRandom(1)
 	return &server{memory: m, intercept: func(ctx context.Context, verb string, send func() error) error {
-		half := roundTrip*3/8 + rand.N(roundTrip/4)
+		half := roundTrip*3/8 + random.Duration(roundTrip/4)
 		if verb == "put" {
 			half = half * 5 / 2
 		}

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"math/rand/v2"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -13,6 +12,7 @@ import (
 
 	"github.com/pawl-lock/pawl"
 	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/tests/testkit"
 	"github.com/pawl-lock/pawl/memlock"
 )
 
@@ -100,9 +100,10 @@ func TestExclusionAndProgressInRealTime(t *testing.T) {
 
 // It runs in real time. In the end, nothing is left in the backend.
 func TestExclusionUnderRandomFailures(t *testing.T) {
+	random := testkit.NewRandom(1)
 	d := memlock.New()
 	flip := func(context.Context) error {
-		switch rand.N(20) {
+		switch random.IntN(20) {
 		case 0:
 			return io.ErrUnexpectedEOF
 		case 1:
@@ -126,7 +127,7 @@ func TestExclusionUnderRandomFailures(t *testing.T) {
 			wg.Go(func() {
 				for i := range 60 {
 					n := (g + i) % 4
-					ctx, stop := context.WithTimeout(context.Background(), time.Duration(rand.N(40))*time.Millisecond)
+					ctx, stop := context.WithTimeout(context.Background(), time.Duration(random.IntN(40))*time.Millisecond)
 					var l *pawl.Lease
 					var err error
 					m := c.Mutex(fmt.Sprint(n))

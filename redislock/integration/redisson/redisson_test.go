@@ -1,7 +1,6 @@
 package redisson_test
 
 import (
-	"math/rand/v2"
 	"slices"
 	"strings"
 	"testing"
@@ -69,6 +68,7 @@ func TestRedisson(t *testing.T) {
 
 // Each side excludes the other, waits for it, and is notified by its release.
 func testDirections(t *testing.T, java, golang *peer) {
+	random := testkit.NewRandom(1)
 	for _, p := range append(pairs(t, "", java, golang), pairs(t, "", golang, java)...) {
 		t.Run(p.name, func(t *testing.T) {
 			t.Parallel()
@@ -96,7 +96,7 @@ func testDirections(t *testing.T, java, golang *peer) {
 				last = got
 				p.holder.refused(p.held)
 				p.holder.send("lock", p.held)
-				p.holder.waits(rand.N(some / 10))
+				p.holder.waits(random.Duration(some / 10))
 				p.holder, p.waiter, p.held, p.wanted = p.waiter, p.holder, p.wanted, p.held
 			}
 			p.holder.do("unlock", p.held)

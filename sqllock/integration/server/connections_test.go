@@ -5,7 +5,6 @@ import (
 	"database/sql"
 	"errors"
 	"fmt"
-	"math/rand/v2"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -13,6 +12,7 @@ import (
 
 	"github.com/pawl-lock/pawl"
 	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/tests/testkit"
 	"github.com/pawl-lock/pawl/sqllock"
 	"github.com/pawl-lock/pawl/sqllock/internal/vanishtest"
 )
@@ -93,6 +93,7 @@ func testClosedIdleConnectionsCauseNoError(t *testing.T, s product) {
 // Killing every connection again and again, in the middle of whatever is under way, loses no lock and admits nobody
 // twice. The next kill comes when somebody has got through, so that all come to an end on a slow machine too.
 func testKilledConnectionsKeepExclusion(t *testing.T, s product) {
+	random := testkit.NewRandom(1)
 	const clients, rounds = 4, 10
 	db := s.DB()
 	db.SetMaxOpenConns(1)
@@ -112,7 +113,7 @@ func testKilledConnectionsKeepExclusion(t *testing.T, s product) {
 			select {
 			case <-stop:
 				return
-			case <-time.After(rand.N(10 * time.Millisecond)):
+			case <-time.After(random.Duration(10 * time.Millisecond)):
 			}
 			killed.Add(int64(s.killConnections(db)))
 		}

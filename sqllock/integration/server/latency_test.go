@@ -3,7 +3,6 @@ package server_test
 import (
 	"context"
 	"database/sql"
-	"math/rand/v2"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -82,6 +81,7 @@ func testWaitersAcquireAtHighLatency(t *testing.T, s product) {
 // BenchmarkFar counts how often ten processes come through one lock, on a server that is 100 ms away: pawl's, and the
 // table that people write by hand (INSERT, DELETE, and again after a short sleep), by turns.
 func BenchmarkFar(b *testing.B) {
+	random := testkit.NewRandom(1)
 	both(b, func(b *testing.B, s product) {
 		s.open(b).Close()
 		s.exec(b, "CREATE TABLE plain (k VARCHAR(100) PRIMARY KEY)")
@@ -104,7 +104,7 @@ func BenchmarkFar(b *testing.B) {
 					if _, err := db.Exec("INSERT INTO plain VALUES ('hot')"); err == nil {
 						return s.unlockPlain(db)
 					}
-					time.Sleep(rand.N(20 * time.Millisecond))
+					time.Sleep(random.Duration(20 * time.Millisecond))
 				}
 			})
 		}

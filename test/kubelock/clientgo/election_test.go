@@ -4,7 +4,6 @@ package clientgo
 
 import (
 	"fmt"
-	"math/rand/v2"
 	"slices"
 	"syscall"
 	"testing"
@@ -26,6 +25,7 @@ type pair struct {
 
 // run lets all pairs idle side by side, and then ends their leaders at random times.
 func run(t testing.TB, pairs []*pair, idle time.Duration) {
+	random := testkit.NewRandom(1)
 	s := kubetest.Start(t)
 	for i, p := range pairs {
 		p.leader = start(t, s, p.from, fmt.Sprint("election-", i))
@@ -43,7 +43,7 @@ func run(t testing.TB, pairs []*pair, idle time.Duration) {
 	}
 	signalled := map[*pair]time.Time{}
 	for _, p := range pairs {
-		time.Sleep(rand.N(time.Second))
+		time.Sleep(random.Duration(time.Second))
 		if p.successor.leads() {
 			t.Fatalf("VIOLATION: %s leads beside a live %s leader", p.to, p.from)
 		}

@@ -2,7 +2,6 @@ package interop
 
 import (
 	"fmt"
-	"math/rand/v2"
 	"slices"
 	"strconv"
 	"testing"
@@ -11,6 +10,7 @@ import (
 	"github.com/go-zookeeper/zk"
 
 	"github.com/pawl-lock/pawl"
+	"github.com/pawl-lock/pawl/internal/tests/testkit"
 	"github.com/pawl-lock/pawl/zklock"
 	"github.com/pawl-lock/pawl/zklock/zktest"
 )
@@ -21,6 +21,7 @@ import (
 //
 //	go test -run - -bench . -benchtime 1x ./integration/interop
 func BenchmarkBeside(b *testing.B) {
+	random := testkit.NewRandom(1)
 	s := zktest.Start(b, zktest.Config{Sync: true, Java: []string{"-XX:TieredStopAtLevel=4"}})
 	clients := []struct {
 		name string
@@ -44,7 +45,7 @@ func BenchmarkBeside(b *testing.B) {
 	} {
 		took, times := make([][]float64, len(clients)), make([][]float64, len(clients))
 		for range rounds * b.N {
-			for _, i := range rand.Perm(len(clients)) {
+			for _, i := range random.Perm(len(clients)) {
 				took[i] = append(took[i], m.measure(clients[i].a, clients[i].b).Seconds()*1000)
 			}
 			for i := range clients {
