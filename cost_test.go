@@ -120,3 +120,18 @@ func TestAllocationsOfACycle(t *testing.T) {
 		c.Close()
 	}
 }
+
+// The values of the caller's context cost the release one allocation.
+func TestAllocationsOfDo(t *testing.T) {
+	const want = 14
+	c := New(&nullDriver{ignoreContext})
+	defer c.Close()
+	got := testing.AllocsPerRun(1000, func() {
+		if err := c.Mutex("x").Do(context.Background(), ignoreContext); err != nil {
+			t.Fatal(err)
+		}
+	})
+	if got > want+1 { // under the race detector, sync.Pool drops some waiters
+		t.Errorf("%v allocations, want %v", got, want)
+	}
+}

@@ -55,7 +55,7 @@ func Once[T any](ctx context.Context, c *Client, key string, window time.Duratio
 	if err != nil {
 		return v, err
 	}
-	defer l.abort() // unless the run is recorded below
+	defer l.endIn(ctx, byAbort, nil) // unless the run is recorded below
 	v, err = fn(l.Context(ctx))
 	if err != nil {
 		return v, err
@@ -77,7 +77,7 @@ func (t *target) recordResult(ctx context.Context, l *Lease, v any, window time.
 		err = fmt.Errorf("done, but its result has %d bytes and this backend stores at most %d: %w", size, limit,
 			ErrNoResult)
 	}
-	endErr := l.end(byAbort, rec)
+	endErr := l.endIn(ctx, byAbort, rec)
 	if errors.Is(endErr, errReleaseUnconfirmed) && t.hasRecord(ctx, rec.value) {
 		endErr = nil // only the response was lost
 	}

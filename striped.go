@@ -136,6 +136,6 @@ func (s *Striped) Each(ctx context.Context, fn func(ctx context.Context, segment
 
 // visit runs fn under l, as Do does.
 func visit(ctx context.Context, l *Lease, i int, fn func(context.Context, int) (bool, error)) (found bool, err error) {
-	defer unlockAfter(l, &err)
+	defer unlockAfter(ctx, l, &err)
 	return fn(l.Context(ctx), i)
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/pawl-lock/pawl"
 	"github.com/pawl-lock/pawl/fence/sqltx"
+	"github.com/pawl-lock/pawl/internal/client/carried"
 	"github.com/pawl-lock/pawl/internal/task"
 )
 
@@ -71,7 +72,8 @@ func DoIn[T any](ctx context.Context, db sqltx.DB[T], t Table, lock *pawl.Mutex,
 	if err != nil {
 		return err
 	}
-	defer l.Unlock() // its error does not change the outcome of the transaction
+	ctx = l.Context(ctx)
+	defer carried.Unlock(ctx) // its error does not change the outcome of the transaction
 	if err := checkResource(l.Name()); err != nil {
 		return err
 	}
@@ -80,7 +82,7 @@ func DoIn[T any](ctx context.Context, db sqltx.DB[T], t Table, lock *pawl.Mutex,
 		return fmt.Errorf("fence: %q: Do was called by its own function, whose transaction has locked the row: "+
 			"use that transaction: %w", l.Name(), pawl.ErrInvalid)
 	}
-	ctx = l.Context(context.WithValue(ctx, active, true))
+	ctx = context.WithValue(ctx, active, true)
 	for attempt := 1; ; attempt++ {
 		unknown, err := runFenced(ctx, db, table, l, f)
 		if unknown {

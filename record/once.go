@@ -15,6 +15,7 @@ import (
 	"github.com/pawl-lock/pawl"
 	"github.com/pawl-lock/pawl/fence"
 	"github.com/pawl-lock/pawl/fence/sqltx"
+	"github.com/pawl-lock/pawl/internal/client/carried"
 	"github.com/pawl-lock/pawl/internal/client/resultjson"
 	"github.com/pawl-lock/pawl/internal/drivers/sqlrole"
 	"github.com/pawl-lock/pawl/internal/task"
@@ -186,8 +187,9 @@ func (c *call[Tx]) attempt(ctx context.Context) (outcome, error) {
 	if err != nil {
 		return outcome{}, err
 	}
-	defer l.Unlock() // its error does not change the outcome of the transaction
-	out, err := c.run(l.Context(ctx), l)
+	held := l.Context(ctx)
+	defer carried.Unlock(held) // its error does not change the outcome of the transaction
+	out, err := c.run(held, l)
 	if err == nil || ctx.Err() != nil || errors.Is(err, pawl.ErrUnknown) {
 		return out, err
 	}

@@ -10,7 +10,14 @@ type Key struct{}
 type Leases interface {
 	// Context returns a child of parent that is cancelled when any of the leases ends.
 	Context(parent context.Context) context.Context
+
+	// UnlockInnermost unlocks the lease that was added last. Its release carries the values of ctx.
+	UnlockInnermost(ctx context.Context) error
 }
+
+// Unlock unlocks the lease whose method Context has returned ctx, as Mutex.Do does: the release carries the values of
+// ctx.
+func Unlock(ctx context.Context) error { return ctx.Value(Key{}).(Leases).UnlockInnermost(ctx) }
 
 // Detach returns a context with the values of ctx that outlives ctx, but only while all leases in ctx last. The caller
 // must cancel it.
