@@ -72,9 +72,8 @@ func (s *backend) step(process, name string, f func(state.Step, *state.Record) e
 		r = &record{Record: state.Record{Name: name, Last: s.raised[name]}}
 		s.names[name] = r
 	}
-	now := state.Step{Moment: s.moment(), Floor: s.floor, Process: process, Alive: func(id string) bool {
-		return !s.closed[id]
-	}}
+	alive := func(id string) bool { return !s.closed[id] }
+	now := state.Step{Moment: s.moment(), Floor: s.floor, Process: process, Alive: alive, OrderByArrival: true}
 	r.sweep(now)
 	err := f(now, &r.Record)
 	calls := r.Notifications

@@ -59,6 +59,8 @@ type Waiter struct {
 	Permits int         `json:"permits"`
 	Grace   int64       `json:"turn"`         // how long the name is reserved for it once it is notified, in µs
 	At      int64       `json:"at,omitempty"` // when its grace period begins; 0: not yet known
+
+	arrival time.Time // of its request, if the step had OrderByArrival. It is not stored
 }
 
 // Notification is a signal for a waiter or a holder, possibly in another process.

@@ -53,7 +53,7 @@ func (r *Record) Try(s Step, want driver.Request, span int, grace time.Duration)
 		r.dequeue(r.Position(want.ID))
 		return Hold{}, &driver.DoneError{Value: h.Value, Remaining: s.Left(h.Until)}
 	}
-	if !r.canAcquire(want.ID, want.Kind, want.Permits, s.Now) {
+	if !r.canAcquire(want, s.Now) {
 		return Hold{}, r.refuse(s, want, grace)
 	}
 	return r.grant(s, want, span)
@@ -73,7 +73,7 @@ func (r *Record) Grant(h Hold, want driver.Request, span int, sent driver.Instan
 // removeDead removes dead processes that block a request. It needs Step.Alive only if the request is blocked.
 func (r *Record) removeDead(s Step, want driver.Request) error {
 	other := r.Kind.Family() != want.Kind.Family()
-	if r.Free() || (!other && r.canAcquire(want.ID, want.Kind, want.Permits, s.Now)) {
+	if r.Free() || (!other && r.canAcquire(want, s.Now)) {
 		return nil
 	}
 	if s.HoldsEndWithProcess {
@@ -142,19 +142,20 @@ func (r *Record) refuse(s Step, want driver.Request, grace time.Duration) error 
 		held.By = by.Describe(s.Moment, want.Name)
 		held.Remaining = held.By.Remaining
 	}
-	at, queued := r.Position(want.ID), true
-	if at < 0 {
-		at, queued = len(r.Queue), false
-	}
+	at, queued := r.ahead(want), r.Position(want.ID) >= 0
 	for s.HoldsEndWithProcess && want.Wait && at > 0 && !s.Alive(r.Queue[at-1].Process) { // It watches its predecessor.
 		at--
 		r.dequeue(at)
 	}
 	if !queued && want.Wait {
-		r.Queue = append(r.Queue, Waiter{
+		w := Waiter{
 			ID: want.ID, Process: s.Process, Kind: want.Kind, Permits: max(want.Permits, 1),
 			Grace: grace.Microseconds(),
-		})
+		}
+		if s.OrderByArrival {
+			w.arrival = want.Arrival
+		}
+		r.Queue = slices.Insert(r.Queue, at, w)
 		r.Changed = true
 		if len(r.Holds) == 1 && r.Holds[0].Process != "" {
 			r.Notifications = append(r.Notifications, Notification{Process: r.Holds[0].Process, ID: r.Holds[0].ID,

@@ -35,6 +35,10 @@ type Step struct {
 
 	// HoldsEndWithProcess: a hold ends with its process, and not only with its TTL.
 	HoldsEndWithProcess bool
+
+	// OrderByArrival orders the queue by [driver.Request.Arrival]. It is for a record that stays in the memory of one
+	// process, where all requests have the same clock. Otherwise every waiter joins the queue at its end.
+	OrderByArrival bool
 }
 
 // ErrLivenessUnknown means that the request depends on which processes are alive. Repeat it on the same record with
