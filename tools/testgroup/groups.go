@@ -12,7 +12,7 @@ var groups = map[string][]step{
 
 	// The other groups of make check.
 	"test-docs": {{noServers: true, packages: "./cmd/pawl", run: docTests}},
-	"test-conformance": {{run: "TestConformance TestClient", omit: "TestConformance/PgBouncer",
+	"test-conformance": {{run: "TestConformance TestClient TestArrival.*", omit: "TestConformance/PgBouncer",
 		packages: "./redislock ./redislock/goredis ./sqllock/integration/server ./etcdlock ./etcdlock/integration/client ./zklock"}},
 	"race-core":      {{noServers: true, race: true, packages: ". ./internal/tests/spec ./memlock ./redlock ./fence ./idempotency"}},
 	"test-sim-short": {{noServers: true, maySkip: true, module: "test/sim", packages: ".", flags: "-short", omit: notSimulations}},

@@ -98,7 +98,7 @@ func (l *layout) Span(r *driver.Request, want int) (span int, queue string) {
 func (l *layout) Acquire(r *driver.Request, a holds.Attempt) server.Request {
 	f := l.form(r.Kind)
 	ttl, wait := l.encodeTimes(times{f, r.TTL, r.Wait, a.Grace, a.Polls})
-	args := []string{r.ID, ttl, wait, l.clients.register(r.ID, &r.Who)}
+	args := []string{idAndArrival(r), ttl, wait, l.clients.register(r.ID, &r.Who)}
 	if a.Span > 1 || f.kind != "" {
 		args = append(args, strconv.Itoa(a.Span), f.kind, strconv.Itoa(f.weightOf(&r.Hold)),
 			strconv.Itoa(cmp.Or(f.limit, r.Limit)), string(r.Value))
@@ -107,6 +107,16 @@ func (l *layout) Acquire(r *driver.Request, a holds.Attempt) server.Request {
 		args = append(args, permitNames(r.ID, r.Permits)...)
 	}
 	return scriptRequest(f.acquire, l.keys(r.Hold), args)
+}
+
+// idAndArrival returns the first argument of an acquisition: its ID, and if it has an Arrival also that and the time
+// since then. They share an argument so that requests with different arrivals can be merged.
+func idAndArrival(r *driver.Request) string {
+	if !r.Wait || r.Arrival.IsZero() {
+		return r.ID
+	}
+	waited := max(time.Since(r.Arrival), 0) // by the monotonic clock, so it is right even if the wall clock is not
+	return fmt.Sprintf("%s %d %d", r.ID, r.Arrival.UnixMicro(), waited.Microseconds())
 }
 
 // times is what the arguments ttl and wait of an acquisition depend on.

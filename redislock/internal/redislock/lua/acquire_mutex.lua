@@ -43,6 +43,7 @@ local function signalWanted(owner) import('queue').send(owner, '!' .. owner) end
 
 local function whenFree(k, r, me)
   local queue = import('queue')
+  queue.addIfEarlier(k, me, r)
   local retryAt, handingOver = blocked(k, me)
   if retryAt then
     local position, new = enqueue(k, r, me)

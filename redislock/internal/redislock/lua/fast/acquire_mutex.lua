@@ -40,7 +40,8 @@ if (flags == 'c1' or flags == 'c1w') and #KEYS == 5 * n + 1 and ARGV[1] + 0 == n
           break
         end
       end
-      if call('HSET', lock, ARGV[i + 1], stamp, 'who', who) == 2 and call('PEXPIRE', lock, ttl) == 1 then
+      local owner = string.match(ARGV[i + 1], '^[^ ]*') -- see request.acquire
+      if call('HSET', lock, owner, stamp, 'who', who) == 2 and call('PEXPIRE', lock, ttl) == 1 then
         left = left - 1
         if settled then settled[i] = stamp end
       else

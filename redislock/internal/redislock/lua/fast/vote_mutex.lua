@@ -70,7 +70,8 @@ if flags == 'c1' then
         local last = count == 1 and first or string.format('%.0f', from + count - 1)
         local stored = call('SET', token, last .. '+' .. last, 'PX', '86400100')
         if type(stored) ~= 'table' or not stored.ok then break end
-        if call('HSET', lock, ARGV[2 * i], first, 'who', who) ~= 2 or call('PEXPIRE', lock, ttl) ~= 1 then
+        local owner = string.match(ARGV[2 * i], '^[^ ]*') -- see request.acquire
+        if call('HSET', lock, owner, first, 'who', who) ~= 2 or call('PEXPIRE', lock, ttl) ~= 1 then
           call('DEL', lock)
           break
         end

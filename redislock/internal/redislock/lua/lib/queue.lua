@@ -13,6 +13,10 @@ local maxGrace = 1900
 -- The longest time between two attempts of a waiter: a third of the time that it counts as alive.
 local maxPoll = 10000
 
+-- By how many µs a client's clock may differ from the server's for its arrival to count, including the latency of its
+-- request. This is also the most that a wrong clock can gain.
+local maxSkew = 500000
+
 -- How many waiters behind the admitted one are told to check later. Where subscribers cannot be counted, several may
 -- be dead.
 queue.backups = script.sharded and 8 or 1
@@ -54,14 +58,30 @@ function queue.who(k, m) return redis.call('HGET', k.details, 'waiter ' .. m) en
 
 function queue.forget(k, m) redis.call('HDEL', k.details, 'waiter ' .. m, 'grace ' .. m) end
 
+-- arrival returns the time in µs by which r is ordered. Redis orders equal times by member, and so by ID. The client's
+-- time is the same at all members of a quorum, so it counts unless the server's clock contradicts it.
+local function arrival(r)
+  if not r.arrival then return now.us end
+  local byServer = now.us - r.waited
+  return math.abs(r.arrival - byServer) <= maxSkew and r.arrival or byServer
+end
+
 -- add puts m in the queue or extends its deadline, and reports whether it is new. The keys expire with the last waiter.
 function queue.add(k, m, r)
-  local new = redis.call('ZADD', k.queue, 'NX', decimal(now.us), m)
+  local new = redis.call('ZADD', k.queue, 'NX', decimal(arrival(r)), m)
   redis.call('ZADD', k.deadlines, decimal(now.ms + r.alive), m)
   outlive(k.queue, r)
   outlive(k.deadlines, r)
   queue.describe(k, m, r)
   return new == 1
+end
+
+-- addIfEarlier adds m if it is new and may belong ahead of a waiter. It is called before r is decided, since a request
+-- that is not in the queue counts as the last.
+function queue.addIfEarlier(k, m, r)
+  if not r.arrival or redis.call('ZSCORE', k.queue, m) then return end
+  local latest = redis.call('ZRANGE', k.queue, '-1', '-1', 'WITHSCORES')[2]
+  if latest and tonumber(latest) >= arrival(r) then queue.add(k, m, r) end
 end
 
 function queue.remove(k, m)

@@ -25,19 +25,21 @@ request.semaphore = {'permits', 'marker', 'tokens', 'ownPermits', 'fairQueue', '
 
 local function optional(text) return text ~= '' and text or nil end
 
--- acquire decodes the arguments that follow the ID, from ARGV[at] on:
+-- acquire decodes a request. own is its ID, or for a waiter of a quorum "<ID> <arrival> <waited>": when it began to wait
+-- by the client's clock, and the time since then, both in µs. The other arguments are those from ARGV[at] on:
 --   ttl    in ms
 --   wait   "" not to wait; else "<ms for which the waiter counts as alive> <ms of extra grace> <flags>", with the flag
 --          "~" if it keeps its order and "p" if it polls
 --   who    the holder's description, in JSON
 --   span   how many tokens to reserve
 --   kind, weight, limit, value, and the names of Redisson's permits, as far as the form needs them
-function request.acquire(id, at)
+function request.acquire(own, at)
+  local id, arrival, waited = string.match(own, '^([^ ]*) ?([^ ]*) ?([^ ]*)$')
   local alive, grace, ordered, polls = string.match(ARGV[at + 1], '^(%d+) (%d+) (~?)(p?)$')
   return {id = id, ttl = tonumber(ARGV[at]), alive = tonumber(alive or ''), grace = grace, order = ordered or '',
     polls = polls == 'p', who = ARGV[at + 2], span = tonumber(ARGV[at + 3] or 1), kind = ARGV[at + 4] or '',
     weight = tonumber(ARGV[at + 5] or ''), limit = tonumber(ARGV[at + 6] or ''), value = ARGV[at + 7] or '',
-    names = {unpack(ARGV, at + 8)}}
+    names = {unpack(ARGV, at + 8)}, arrival = tonumber(arrival), waited = tonumber(waited)}
 end
 
 -- release decodes the arguments that follow the ID and the token, from ARGV[at] on. Each may be empty or missing:

@@ -12,6 +12,7 @@ function weighted.member(r) return r.id .. '*' .. decimal(r.weight) end
 -- period of one of those ends, or 0. It admits those ahead that fit, and removes those that are gone.
 function weighted.blocked(k, r, free)
   local me, ahead, retryAt = weighted.member(r), 0, 0
+  queue.addIfEarlier(k, me, r)
   for _, m in ipairs(redis.call('ZRANGE', k.queue, '0', '-1')) do
     if m == me then break end
     local deadline, w, graceEnds = queue.deadline(k, m), weight(m), nil
