@@ -111,6 +111,8 @@ type vote struct {
 	limit int            // of a semaphore
 	sent  driver.Instant // when it was requested
 	until driver.Instant // the member keeps it until then
+
+	afterWait bool // the claim was in the member's queue
 }
 
 // proposal returns what the member would have proposed without an offer. Another voter may have lost the last token,

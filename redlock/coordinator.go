@@ -54,6 +54,7 @@ func (c *claim) applyLocked(v *voter, r reply) {
 		c.notePositionLocked(v, r.err)
 		switch {
 		case r.err == nil:
+			r.vote.afterWait = v.state == queued
 			v.state, v.vote, v.raised, v.queue = granted, r.vote, 0, nil
 			if c.phase != phaseHeld && r.vote.limit > c.r.Limit { // other clients are admitted by that limit
 				c.need = max(c.need, c.d.votesNeeded(driver.Permits, r.vote.limit))

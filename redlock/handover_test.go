@@ -37,7 +37,7 @@ func TestNobodyStarves(t *testing.T) {
 	for _, members := range []int{3, 5} {
 		for down := -1; down < 3; down++ {
 			t.Run(fmt.Sprintf("%d members, number %d down", members, down+1), func(t *testing.T) {
-				bubble(t, func(t *testing.T) {
+				inBothOrders(t, func(t *testing.T, order func(*wire)) {
 					q := backends(members)
 					ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
 					defer cancel()
@@ -47,6 +47,9 @@ func TestNobodyStarves(t *testing.T) {
 					for i := range clients {
 						c, wires := q.client(t,
 							func(m int) time.Duration { return time.Duration((i+m)%3) * time.Millisecond })
+						for _, w := range wires {
+							w.set(order)
+						}
 						if down >= 0 {
 							wires[down].set(refusing)
 						}
@@ -83,16 +86,23 @@ func TestNobodyStarves(t *testing.T) {
 func TestWaiterOutOfStepRejoinsAllQueues(t *testing.T) {
 	const others, ms = 5, time.Millisecond
 	for _, work := range []time.Duration{20 * ms, 100 * ms, 700 * ms, 5 * time.Second} {
-		bubble(t, func(t *testing.T) {
+		inBothOrders(t, func(t *testing.T, order func(*wire)) {
 			q := backends(3)
-			holder, _ := q.client(t, equidistant)
+			client := func() (*pawl.Client, []*wire) {
+				c, wires := q.client(t, equidistant)
+				for _, w := range wires {
+					w.set(order)
+				}
+				return c, wires
+			}
+			holder, _ := client()
 			first := mustLock(t, holder)
 			time.AfterFunc(time.Second, func() { first.Unlock() })
 			ctx, cancel := context.WithCancel(t.Context())
 			var turns atomic.Int32
 			var wg sync.WaitGroup
 			for i := range others {
-				c, _ := q.client(t, equidistant)
+				c, _ := client()
 				wg.Go(func() {
 					for time.Sleep(time.Duration(30+60*i) * ms); ctx.Err() == nil; {
 						c.Mutex("n").Do(ctx, func(context.Context) error {
@@ -105,7 +115,7 @@ func TestWaiterOutOfStepRejoinsAllQueues(t *testing.T) {
 					}
 				})
 			}
-			c, wires := q.client(t, equidistant)
+			c, wires := client()
 			for i, w := range wires {
 				w.set(func(w *wire) { w.lag = time.Duration(120*i) * ms })
 				time.AfterFunc(ms, func() { w.set(func(w *wire) { w.lag = 0 }) })

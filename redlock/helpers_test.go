@@ -37,6 +37,17 @@ func bubble(t *testing.T, f func(t *testing.T)) {
 	synctest.Test(t, f)
 }
 
+// inBothOrders runs f in fake time for members that order waiters by their Arrival, and for members that do not. f
+// must set order on each wire.
+func inBothOrders(t *testing.T, f func(t *testing.T, order func(*wire))) {
+	t.Helper()
+	for name, order := range map[string]func(*wire){"with Arrival": func(*wire) {}, "without Arrival": withoutArrival} {
+		t.Run(name, func(t *testing.T) {
+			bubble(t, func(t *testing.T) { f(t, order) })
+		})
+	}
+}
+
 func check(t *testing.T, err error) {
 	t.Helper()
 	if err != nil {

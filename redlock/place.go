@@ -23,6 +23,9 @@ func (d *Driver) Enter(ctx context.Context, r driver.Request) (driver.Place, err
 	if err := d.checkRequest(ctx, r); err != nil {
 		return nil, err
 	}
+	if r.Wait && r.Arrival.IsZero() {
+		r.Arrival = time.Now() // It is the same for all members and all attempts: see split.go.
+	}
 	return &place{c: newClaim(d, r)}, nil
 }
 

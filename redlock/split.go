@@ -10,14 +10,16 @@ import (
 	"github.com/pawl-lock/pawl/internal/task"
 )
 
-// Waiters queue at every member. Two that arrive at about the same time can be in different orders there, so each gets
-// some votes and neither a majority. This file resolves such a split vote: the waiter that the first working member
-// voted for keeps its votes, and the others release theirs. So the first member's order prevails. Clients that list the
-// members in different orders fall back on the timeout of a kept vote.
+// Waiters queue at every member. Members in Redis and in memory order them by driver.Request.Arrival and then by ID, so
+// they agree. But a free member votes for the first request that reaches it, and other members and older clients have
+// no Arrival. So several waiters can each get some votes, and none a majority. This file resolves such a split vote: the
+// waiter that the first working member voted for has priority and keeps its votes, and the others release theirs.
+// Clients that list the members in different orders fall back on the timeout of a kept vote.
 //
-// Releasing a vote costs the position in that member's queue. A waiter that rejoined each queue right after losing it
-// could stay out of step for ever, and get one vote at a time while others win with the rest. So it stays out of those
-// queues until too few positions are left for a grant, and then rejoins them all at once.
+// Releasing a vote costs the position in that member's queue, and only its Arrival gets a waiter that position back.
+// Without it, a waiter that rejoined each queue right after losing it could stay out of step for ever, and get one vote
+// at a time while others win with the rest. So it stays out of those queues until too few positions are left for a
+// grant, and then rejoins them all at once.
 
 const (
 	minSplitDelay = 2 * time.Millisecond
@@ -36,6 +38,8 @@ func (c *claim) keepVoteUntilLocked(v *voter) driver.Instant {
 	case c.need == c.d.majority && c.holderLocked() != nil:
 		// Its release may be on the way to the other members. Where a grant needs more votes, it may be a waiter.
 		return min(failed.Add(4*roundTrip), latest)
+	case c.isOutOfOrderLocked(v):
+		// Priority would not help it: the waiters ahead would release their votes, and get their positions back.
 	case c.hasPriorityLocked() && c.mismatchesFirstLocked():
 		// That member may have voted for a rival with priority, or may be of no use to anyone.
 		return min(v.vote.sent.Add(maxKeptRoundTrips*roundTrip), latest)
@@ -46,6 +50,12 @@ func (c *claim) keepVoteUntilLocked(v *voter) driver.Instant {
 	}
 	// Each attempt moves failed, so a waiter that retries without a pause needs a limit that counts from the vote.
 	return min(failed.Add(roundTrip), v.vote.sent.Add(maxKeptRoundTrips*roundTrip), latest)
+}
+
+// isOutOfOrderLocked reports whether the claim got a vote without waiting, while another member has a waiter ahead of it.
+// A shared claim may fit beside that waiter: see split_shared.go.
+func (c *claim) isOutOfOrderLocked(v *voter) bool {
+	return !v.vote.afterWait && !c.isShared() && c.countLocked((*voter).isBehindWaiter) > 0
 }
 
 // hasPriorityLocked reports whether the first member that voted or refused has voted.

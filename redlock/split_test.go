@@ -57,12 +57,13 @@ func TestWaitersWithPriorityDoNotBlockEachOther(t *testing.T) {
 	}
 	for name, c := range cases {
 		t.Run(name, func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
+			inBothOrders(t, func(t *testing.T, order func(*wire)) {
 				q := backends(c.members)
 				client := func(lag func(member int) time.Duration) *pawl.Client {
 					c, wires := q.client(t, equidistant)
 					for i, w := range wires {
 						w.set(distant(lag(i), roundTrip))
+						w.set(order)
 					}
 					return c
 				}
@@ -93,7 +94,7 @@ func TestWaitersWithPriorityDoNotBlockEachOther(t *testing.T) {
 }
 
 // The waiter that is first at the first member is last at the others. Each waiter ahead gets a vote and releases it, which
-// together takes longer than NodeTimeout.
+// together takes longer than NodeTimeout. Only members that ignore Arrival can have such opposite orders.
 func TestWaiterWithPriorityKeepsItsVoteWhileItMovesUp(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		const waiters = 8
@@ -108,6 +109,7 @@ func TestWaiterWithPriorityKeepsItsVoteWhileItMovesUp(t *testing.T) {
 					position = waiters + 1 - i
 				}
 				w.set(distant(time.Duration(position)*roundTrip/100, roundTrip))
+				w.set(withoutArrival)
 			}
 			all := c.With(pawl.Options{TTL: 50 * roundTrip}).Semaphore("n", 2).Weight(2)
 			wg.Go(func() {

@@ -27,6 +27,8 @@ type wire struct {
 	lost   bool          // requests do not arrive
 	mute   bool          // requests arrive, responses do not come back
 	raises atomic.Int32
+
+	noArrival bool // requests lose their Arrival, as with an older client or another backend than Redis
 }
 
 // member gives a wire the methods that Faulty does not have.
@@ -67,6 +69,7 @@ func (w *wire) set(f func(w *wire)) {
 	f(w)
 }
 
+func withoutArrival(w *wire)             { w.noArrival = true }
 func silent(w *wire)                     { w.lost = true }
 func mute(w *wire)                       { w.mute = true }
 func healthy(w *wire)                    { w.lost, w.mute, w.delay = false, false, 0 }
@@ -77,6 +80,15 @@ func background() context.Context        { return context.Background() }
 func (w *wire) fault(ctx context.Context, c testkit.Call) (err error) {
 	lost := w.pass(ctx, func() { err = c.Send(background()) })
 	return cmp.Or(lost, err)
+}
+
+func (w *wire) Enter(ctx context.Context, r driver.Request) (driver.Place, error) {
+	w.mu.Lock()
+	if w.noArrival {
+		r.Arrival = time.Time{}
+	}
+	w.mu.Unlock()
+	return w.Faulty.Enter(ctx, r)
 }
 
 func (w *wire) Raise(ctx context.Context, h driver.Hold, token int64) (err error) {
