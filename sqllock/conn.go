@@ -42,7 +42,11 @@ type conn struct {
 
 // connect takes a connection from the pool. The caller must close it.
 func (d *Driver) connect(ctx context.Context) (*conn, error) {
-	sqlConn, err := d.db.Conn(ctx)
+	take := d.opener.Conn
+	if d.product.embedded {
+		take = d.db.Conn
+	}
+	sqlConn, err := take(ctx)
 	if err != nil {
 		if full := d.poolExhausted(); full != nil && ctx.Err() != nil {
 			return nil, fmt.Errorf("%w: %w", full, err)
@@ -216,8 +220,7 @@ func (d *Driver) poolStats() (limit, inUse, idle int) {
 		s := d.pool.Stat()
 		return int(s.MaxConns()), int(s.AcquiredConns()), int(s.IdleConns())
 	}
-	s := d.db.Stats()
-	return s.MaxOpenConnections, s.InUse, s.Idle
+	return d.db.Usage()
 }
 
 // discardIdle closes the idle connections of the pool.

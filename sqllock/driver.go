@@ -28,6 +28,7 @@ import (
 // [driver.ResultStore], a [driver.Examiner] and [driver.Named].
 type Driver struct {
 	db      dbconn.Pool
+	opener  *dbconn.Opener
 	ownsDB  bool
 	pool    *pgxpool.Pool // where db gets its connections, or nil
 	address string        // of the server, or the SQLite file, if Open was used
@@ -80,6 +81,7 @@ var (
 func New(db *sql.DB, dialect Dialect, opts *Options) *Driver {
 	d := &Driver{kind: dialect, process: rand.Text(), life: driverkit.NewLifetime(context.Background())}
 	d.db = dbconn.NewPool(db, dialect)
+	d.opener = dbconn.NewOpener(d.life, d.db.DB, d.poolStats)
 	d.scheduler = scheduler{d: d, inFlight: make(map[string]*attempt)}
 	d.subscribers = subscribers{waiters: make(map[string]*subscriber), holds: make(map[string]*subscriber),
 		watches: make(map[*watch]struct{})}

@@ -270,10 +270,11 @@ func (s *scheduler) setRefusal(r *request, refusal error) {
 // with a certain outcome while it waits for the pool.
 func (s *scheduler) work() {
 	for more := true; more; {
+		opens := s.d.opener.MustOpen()
 		ctx, cancel := context.WithTimeout(s.d.life, statementTimeout)
 		c, err := s.d.connect(ctx)
 		cancel()
-		if errors.Is(err, context.DeadlineExceeded) {
+		if !opens && errors.Is(err, context.DeadlineExceeded) { // An idle connection may have been silent.
 			s.d.discardIdleSoon()
 		}
 		if err != nil {

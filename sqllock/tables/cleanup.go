@@ -70,7 +70,7 @@ func (d *Driver) deleteExpired(ctx context.Context, t *table) (deleted int64, er
 	s.add(" AND SUBSTR(t.%s, 1, %d) = %s", d.quoted.key, utf8.RuneCountInString(d.layout.prefix),
 		d.syntax.text(s, d.layout.prefix))
 	s.add(" ORDER BY %s LIMIT %d", until, cleanupPage)
-	expired, err := d.scan(ctx, d.db, s, nil)
+	expired, err := d.scanPool(ctx, s, nil)
 	if err != nil {
 		return 0, err
 	}

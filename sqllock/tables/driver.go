@@ -53,6 +53,7 @@ type clock struct {
 // a [driver.Attacher] and [driver.Named].
 type Driver struct {
 	db     dbconn.Pool
+	opener *dbconn.Opener
 	ownsDB bool
 	where  string
 	kind   sqltx.Dialect
@@ -72,7 +73,6 @@ type Driver struct {
 	nextCleanup     atomic.Int64          // a driver.Instant: when to delete expired rows again
 	cleaning        task.Group            // the cleanup in progress
 	cleanupFailures driverkit.CleanupFailures
-	connecting      atomic.Bool // a connection is being opened in the background
 }
 
 var (
@@ -87,6 +87,7 @@ var (
 func New(db *sql.DB, dialect sqltx.Dialect, l Layout) *Driver {
 	d := &Driver{kind: dialect, syntax: syntaxes[dialect], life: driverkit.NewLifetime(context.Background())}
 	d.db = dbconn.NewPool(db, dialect)
+	d.opener = dbconn.NewOpener(d.life, d.db.DB, d.db.Usage)
 	d.poll = poller{d: d, wake: make(chan struct{}, 1), places: map[*place]string{}}
 	d.terminator = stalled.New(d.life, d.db.DB, dialect)
 	if db == nil {
@@ -262,7 +263,9 @@ func (d *Driver) renew(ctx context.Context, t *table, hs []driver.Hold, errs []e
 	for i := range hs {
 		keys[i] = d.storedName(hs[i].Name)
 	}
-	before, err := d.readIn(ctx, d.db, t, skipLocked, keys...)
+	before, err := withConn(ctx, d, func(c fault.Conn) (*snapshot, error) {
+		return d.readIn(ctx, c, t, skipLocked, keys...)
+	})
 	if err != nil {
 		return err
 	}

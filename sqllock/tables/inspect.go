@@ -74,7 +74,7 @@ func (d *Driver) page(ctx context.Context, last string, first bool) (snap *snaps
 			s.add(" AND %s > %s", key, d.syntax.text(s, last))
 		}
 		s.add(" ORDER BY %s LIMIT %d", key, listPage)
-		snap, err = d.scan(ctx, d.db, s, nil)
+		snap, err = d.scanPool(ctx, s, nil)
 		return err
 	})
 	return snap, err

@@ -197,7 +197,7 @@ func (d *Driver) read(ctx context.Context, t *table, keys ...string) (*snapshot,
 	s.add("SELECT %s FROM (SELECT 1 AS one) AS o LEFT JOIN %s AS t ON t.%s IN %s", d.fields(t), d.quoted.table,
 		d.quoted.key, d.syntax.list(s, keys))
 	sent := time.Now()
-	snap, err := d.scan(ctx, d.db, s, keys)
+	snap, err := d.scanPool(ctx, s, keys)
 	if err != nil {
 		return nil, err
 	}
@@ -338,27 +338,37 @@ func (d *Driver) doAs(ctx context.Context, p priority, what string, ttl time.Dur
 		s.InUse >= s.MaxOpenConnections {
 		err = fmt.Errorf("%w: %w", fault.PoolExhausted(s.InUse), err)
 	}
-	if err != nil && ctx.Err() != nil && d.db.Stats().OpenConnections == 0 {
-		d.connectInBackground()
-	}
 	if err != nil && ctx.Err() != nil { // It may have waited for a locked row.
 		d.terminator.Start()
 	}
 	return d.wrap(what, err)
 }
 
-// connectInBackground opens a connection for the next request. With a slow resolver, that takes longer than a TryLock waits.
-func (d *Driver) connectInBackground() {
-	running := d.connecting.Swap(true)
-	if running {
-		return
+// conn takes a connection from the pool. The caller must close it.
+func (d *Driver) conn(ctx context.Context) (*sql.Conn, error) {
+	if d.kind == sqltx.SQLite {
+		return d.db.Conn(ctx)
 	}
-	d.life.Go(func() {
-		defer d.connecting.Store(false)
-		ctx, cancel := context.WithTimeout(d.life, 10*time.Second)
-		defer cancel()
-		d.db.PingContext(ctx) // The next request reports a failure.
-	})
+	return d.opener.Conn(ctx)
+}
+
+// withConn calls f with a new connection, or with the pool if that needs none. The pool repeats a statement that could
+// not be sent.
+func withConn[T any](ctx context.Context, d *Driver, f func(fault.Conn) (T, error)) (result T, err error) {
+	if !d.opener.MustOpen() {
+		return f(d.db)
+	}
+	c, err := d.conn(ctx)
+	if err != nil {
+		return result, err
+	}
+	defer c.Close()
+	return f(c)
+}
+
+// scanPool is scan outside a transaction.
+func (d *Driver) scanPool(ctx context.Context, s *statement, keys []string) (*snapshot, error) {
+	return withConn(ctx, d, func(c fault.Conn) (*snapshot, error) { return d.scan(ctx, c, s, keys) })
 }
 
 // wrap adds to a failure what was attempted, and what the user can do. It marks a write of unknown outcome as such.

@@ -59,7 +59,7 @@ func (d *Driver) loadTable(ctx context.Context) (*table, error) {
 	if t := d.table.Load(); t != nil {
 		return t, nil
 	}
-	columns, err := d.columns(ctx)
+	columns, err := withConn(ctx, d, func(c fault.Conn) ([]column, error) { return d.columns(ctx, c) })
 	if err != nil {
 		return nil, err
 	}
@@ -133,10 +133,10 @@ func (d *Driver) describe(columns []column) (*table, error) {
 	return t, nil
 }
 
-func (d *Driver) columns(ctx context.Context) (all []column, err error) {
+func (d *Driver) columns(ctx context.Context, conn fault.Conn) (all []column, err error) {
 	s := d.statement()
 	d.syntax.columns(s)
-	rows, err := d.db.QueryContext(ctx, s.sql.String(), s.arguments()...)
+	rows, err := conn.QueryContext(ctx, s.sql.String(), s.arguments()...)
 	if err != nil {
 		return nil, err
 	}

@@ -29,7 +29,7 @@ func (o txOptions) idleTimeout() time.Duration {
 // the write lock, because the statement would wait for that as long as the pool's busy timeout says.
 func (d *Driver) write(ctx context.Context, s *statement, o txOptions) (n int64, err error) {
 	if d.kind != sqltx.SQLite {
-		return s.exec(ctx, d.db)
+		return withConn(ctx, d, func(c fault.Conn) (int64, error) { return s.exec(ctx, c) })
 	}
 	err = d.transact(ctx, o, func(tx *sql.Conn) error {
 		n, err = s.exec(ctx, tx)
@@ -42,7 +42,7 @@ func (d *Driver) write(ctx context.Context, s *statement, o txOptions) (n int64,
 //
 // It does not use sql.Tx, whose Commit has no context: MySQL's driver would wait for a silent server without limit.
 func (d *Driver) transact(ctx context.Context, o txOptions, f func(tx *sql.Conn) error) error {
-	c, err := d.db.Conn(ctx)
+	c, err := d.conn(ctx)
 	if err != nil {
 		return err
 	}

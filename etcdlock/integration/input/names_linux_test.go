@@ -2,10 +2,7 @@ package input
 
 import (
 	"context"
-	"encoding/binary"
-	"io"
 	"net"
-	"net/netip"
 	"os"
 	"slices"
 	"sync/atomic"
@@ -24,45 +21,11 @@ import (
 	"go.uber.org/zap"
 )
 
-// membersName is resolved only by the function resolveWith.
+// membersName is resolved only by the function testkit.ResolveWith.
 const membersName = "members.test"
 
 // The variable is read once per process.
 func init() { os.Setenv("NO_PROXY", "*") }
-
-// resolveWith makes every name resolve to the IPv4 addresses that lookup returns.
-func resolveWith(t *testing.T, lookup func() []string) {
-	original := net.DefaultResolver
-	t.Cleanup(func() { net.DefaultResolver = original })
-	net.DefaultResolver = &net.Resolver{PreferGo: true, Dial: func(context.Context, string, string) (net.Conn, error) {
-		client, server := net.Pipe()
-		go respondToQuery(server, lookup)
-		return client, nil
-	}}
-}
-
-// respondToQuery serves one DNS query over a stream (RFC 1035, section 4).
-func respondToQuery(conn net.Conn, lookup func() []string) {
-	defer conn.Close()
-	var length uint16
-	binary.Read(conn, binary.BigEndian, &length)
-	query := make([]byte, length)
-	if _, err := io.ReadFull(conn, query); err != nil || length == 0 {
-		return
-	}
-	const header, typeA = 12, 1
-	end := header + slices.Index(query[header:], 0) + 5 // of the question: name, type and class
-	var ips []string
-	if query[end-3] == typeA {
-		ips = lookup()
-	}
-	response := append([]byte{query[0], query[1], 0x85, 0x80, 0, 1, 0, byte(len(ips)), 0, 0, 0, 0}, query[header:end]...)
-	for _, ip := range ips {
-		response = append(response, 0xc0, header, 0, typeA, 0, 1, 0, 0, 0, 0, 0, 4)
-		response = append(response, netip.MustParseAddr(ip).AsSlice()...)
-	}
-	conn.Write(append(binary.BigEndian.AppendUint16(nil, uint16(len(response))), response...))
-}
 
 // behindOneName starts a proxy to a member on one port of each of ips. It returns membersName with that port.
 func behindOneName(t *testing.T, member string, ips ...string) (addr string, proxies []*testkit.Proxy) {
@@ -100,7 +63,7 @@ func TestEveryAddressOfANameIsUsed(t *testing.T) {
 	cert, key := certtest.Files(t, t.TempDir(), membersName)
 	cluster := etcdtest.Start(t, etcdtest.Options{TLS: &etcdtest.TLS{Cert: cert, Key: key}})
 	ips := []string{"127.0.0.2", "127.0.0.3"}
-	resolveWith(t, func() []string { return ips })
+	testkit.ResolveWith(t, func() []string { return ips })
 	addr, proxies := behindOneName(t, cluster.Members[0].Addr, ips...)
 	d := mustOpen(t, "etcds://"+addr+"?ca="+cert)
 	if got, want := d.Store(), "etcd "+addr+" "; got != want {
@@ -125,7 +88,7 @@ func TestMembersAreFollowedToNewAddresses(t *testing.T) {
 	addr, proxies := behindOneName(t, member, "127.0.0.2", "127.0.0.3", "127.0.0.4", "127.0.0.5", "127.0.0.6")
 	var ips atomic.Value
 	ips.Store([]string{"127.0.0.2", "127.0.0.3"})
-	resolveWith(t, func() []string { return ips.Load().([]string) })
+	testkit.ResolveWith(t, func() []string { return ips.Load().([]string) })
 	d := mustOpen(t, "etcd://"+addr)
 	for i, next := range [][]string{{"127.0.0.4", "127.0.0.5"}, {"127.0.0.6"}} {
 		ips.Store(next)
@@ -144,7 +107,7 @@ func TestChangingSubsetsOfAddressesCauseNoLoop(t *testing.T) {
 	ips := []string{"127.0.0.2", "127.0.0.3", "127.0.0.4"}
 	addr, _ := behindOneName(t, member, ips...)
 	var lookups atomic.Int64
-	resolveWith(t, func() []string { return ips[lookups.Add(1)%2:][:2] })
+	testkit.ResolveWith(t, func() []string { return ips[lookups.Add(1)%2:][:2] })
 	d := mustOpen(t, "etcd://"+addr)
 	time.Sleep(300 * time.Millisecond)
 	if _, err := d.Inspect(t.Context(), "a"); err != nil {
@@ -159,7 +122,7 @@ func TestChangingSubsetsOfAddressesCauseNoLoop(t *testing.T) {
 func TestOpenWithAPasswordWaitsForOneLookup(t *testing.T) {
 	addr, _ := behindOneName(t, authCluster(t).Members[0].Addr, "127.0.0.2")
 	var lookups atomic.Int64
-	resolveWith(t, func() []string {
+	testkit.ResolveWith(t, func() []string {
 		if lookups.Add(1) > 1 {
 			<-t.Context().Done()
 		}
@@ -169,7 +132,7 @@ func TestOpenWithAPasswordWaitsForOneLookup(t *testing.T) {
 }
 
 func TestNameWithoutAnAddressIsReported(t *testing.T) {
-	resolveWith(t, func() []string { return nil })
+	testkit.ResolveWith(t, func() []string { return nil })
 	_, err := etcdlock.Open(t.Context(), "etcd://"+membersName, nil)
 	says(t, err, "lookup "+membersName, "no such host")
 }
@@ -177,7 +140,7 @@ func TestNameWithoutAnAddressIsReported(t *testing.T) {
 // If this fails because the client library uses every address, Open need not resolve names any more.
 func TestCallersClientUsesOneAddressOfAName(t *testing.T) {
 	ips := []string{"127.0.0.2", "127.0.0.3"}
-	resolveWith(t, func() []string { return ips })
+	testkit.ResolveWith(t, func() []string { return ips })
 	addr, proxies := behindOneName(t, etcdtest.Start(t, etcdtest.Options{}).Members[0].Addr, ips...)
 	var used [2]atomic.Bool
 	for i, p := range proxies {

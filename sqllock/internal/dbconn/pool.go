@@ -38,6 +38,12 @@ func reportsPgx(db *sql.DB) bool {
 // Stats returns those of Source.
 func (p Pool) Stats() sql.DBStats { return p.Source.Stats() }
 
+// Usage is the [Usage] of Source.
+func (p Pool) Usage() (limit, inUse, idle int) {
+	s := p.Stats()
+	return s.MaxOpenConnections, s.InUse, s.Idle
+}
+
 // Close leaves Source open.
 func (p Pool) Close() {
 	if p.DB != p.Source {

@@ -13,12 +13,16 @@ import (
 // dialTimeout allows for one lost packet, and leaves a request time for the next address.
 const dialTimeout = 1500 * time.Millisecond
 
-// limitDials bounds the TCP handshake with each address, if there are several. Without connect_timeout, pgx would spend
-// all of a request's time on a first address that is silent.
+// greetingTimeout is how long a server that has accepted a connection may take for its first byte.
+const greetingTimeout = 2 * time.Second
+
+// mysqlDialTimeout is the default of MySQL's parameter timeout. Go divides it among the addresses of a name.
+const mysqlDialTimeout = 10 * time.Second
+
+// limitDials bounds the TCP handshake with each address, if there are several. pgx would wait for a silent one until
+// connect_timeout, or without a limit. Unless connect_timeout is set, limitDials also bounds the wait for a server that
+// is paused, whose kernel still accepts connections.
 func limitDials(c *pgconn.Config) {
-	if c.ConnectTimeout != 0 {
-		return
-	}
 	var several atomic.Bool
 	several.Store(slices.ContainsFunc(c.Fallbacks, func(f *pgconn.FallbackConfig) bool {
 		return f.Host != c.Host || f.Port != c.Port
@@ -35,6 +39,21 @@ func limitDials(c *pgconn.Config) {
 		}
 		ctx, cancel := context.WithTimeout(ctx, dialTimeout)
 		defer cancel()
-		return dial(ctx, network, address)
+		conn, err := dial(ctx, network, address)
+		if err != nil || c.ConnectTimeout != 0 {
+			return conn, err
+		}
+		return &greetedConn{conn, time.AfterFunc(greetingTimeout, func() { conn.SetDeadline(time.Now()) })}, nil
 	}
+}
+
+// greetedConn is a connection that times out unless its first read returns in time.
+type greetedConn struct {
+	net.Conn
+	timeout *time.Timer
+}
+
+func (c *greetedConn) Read(p []byte) (int, error) {
+	defer c.timeout.Stop()
+	return c.Conn.Read(p)
 }

@@ -2,6 +2,7 @@
 package location
 
 import (
+	"cmp"
 	"database/sql"
 	"errors"
 	"fmt"
@@ -142,6 +143,7 @@ func openMySQL(u *storeurl.URL) (*sql.DB, string, error) {
 	if socket == "" {
 		c.Net, c.Addr = "tcp", u.Addresses("3306")[0]
 	}
+	c.Timeout = cmp.Or(c.Timeout, mysqlDialTimeout)
 	c.Logger = &mysql.NopLogger{} // it would write to the standard error
 	connector, err := mysql.NewConnector(c)
 	if err != nil {

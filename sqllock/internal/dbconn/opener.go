@@ -1,0 +1,141 @@
+package dbconn
+
+// This file lets a call wait for a new connection. database/sql opens one with the context of the call, and each attempt
+// begins at the first address. If that is silent for longer than a call waits, no attempt ever reaches the second.
+
+import (
+	"context"
+	"database/sql"
+	"fmt"
+	"net"
+	"sync/atomic"
+	"time"
+
+	"github.com/pawl-lock/pawl/internal/drivers/driverkit"
+)
+
+const (
+	// maxDetached limits an attempt that outlasts its call. Linux waits 127 s for a silent address.
+	maxDetached = 150 * time.Second
+
+	// minDetached is the first limit in a pool of one, where the attempt keeps out all others. It triples at each timeout.
+	minDetached = 5 * time.Second
+
+	// A call that has waited for slowAttempt looks for another way to a connection, at each idlePoll.
+	slowAttempt = time.Second
+	idlePoll    = 100 * time.Millisecond
+)
+
+// Usage returns the limit of a pool (0: none), and how many of its connections are in use and idle.
+type Usage func() (limit, inUse, idle int)
+
+// Opener takes connections from a pool. One attempt at a time is detached: it continues when its call has ended, and
+// leaves its connection in the pool.
+type Opener struct {
+	life  *driverkit.Lifetime
+	db    *sql.DB
+	usage Usage
+
+	detached atomic.Bool   // the detached attempt is in progress
+	expired  time.Duration // the limit of the last detached attempt, if that has exceeded it; guarded by detached
+}
+
+// NewOpener returns an Opener whose attempts end with life.
+func NewOpener(life *driverkit.Lifetime, db *sql.DB, usage Usage) *Opener {
+	return &Opener{life: life, db: db, usage: usage}
+}
+
+// MustOpen reports whether the pool would open a new connection for a call.
+func (o *Opener) MustOpen() bool {
+	limit, inUse, idle := o.usage()
+	return idle == 0 && (limit == 0 || inUse < limit)
+}
+
+// attempt is the result of one call of [sql.DB.Conn].
+type attempt struct {
+	conn    *sql.Conn
+	err     error
+	expired bool // it was detached, and has exceeded its limit
+}
+
+// Conn is [sql.DB.Conn] for a context that ends with the Opener's lifetime at the latest. While a new connection is slow
+// to open, it also accepts one that has become idle.
+func (o *Opener) Conn(ctx context.Context) (*sql.Conn, error) {
+	if ctx.Err() != nil || !o.MustOpen() {
+		return o.db.Conn(ctx)
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	results := make(chan attempt)
+	// A net.Dialer divides its time among the addresses of a name, so a detached attempt is slow to try the second.
+	onlyDetached := o.start(ctx, results)
+	poll := time.NewTimer(slowAttempt)
+	defer poll.Stop()
+	for {
+		select {
+		case a := <-results:
+			if !a.expired {
+				return a.conn, a.err
+			}
+			o.start(ctx, results)
+		case <-poll.C:
+			_, _, idle := o.usage()
+			if idle > 0 || onlyDetached && o.MustOpen() {
+				o.startAttached(ctx, results)
+				onlyDetached = false
+			}
+			poll.Reset(idlePoll)
+		case <-ctx.Done():
+			return nil, &net.OpError{Op: "dial", Net: "tcp",
+				Err: fmt.Errorf("no response yet from the server or from DNS: %w", ctx.Err())}
+		}
+	}
+}
+
+// start starts an attempt for a call, and reports whether it is the detached one.
+func (o *Opener) start(call context.Context, results chan<- attempt) (detached bool) {
+	detached = o.detached.CompareAndSwap(false, true)
+	if detached {
+		o.life.Go(func() { deliver(call, results, o.attemptDetached(call)) })
+	} else {
+		o.startAttached(call, results)
+	}
+	return detached
+}
+
+// startAttached starts an attempt that ends with its call.
+func (o *Opener) startAttached(call context.Context, results chan<- attempt) {
+	o.life.Go(func() {
+		conn, err := o.db.Conn(call)
+		deliver(call, results, attempt{conn: conn, err: err})
+	})
+}
+
+func (o *Opener) attemptDetached(call context.Context) attempt {
+	defer o.detached.Store(false)
+	limit := maxDetached
+	if size, _, _ := o.usage(); size == 1 {
+		limit = min(max(3*o.expired, minDetached), maxDetached)
+	}
+	began := time.Now()
+	ctx, cancel := o.life.WithTimeout(context.WithoutCancel(call), limit)
+	defer cancel()
+	conn, err := o.db.Conn(ctx)
+	a := attempt{conn: conn, err: err, expired: err != nil && time.Since(began) >= limit}
+	o.expired = 0
+	if a.expired {
+		o.expired = limit
+	}
+	return a
+}
+
+// deliver passes a result to its call. If that has ended, it returns the connection to the pool.
+func deliver(call context.Context, results chan<- attempt, a attempt) {
+	select {
+	case results <- a:
+	case <-call.Done():
+		if a.conn != nil {
+			a.conn.Close()
+		}
+	}
+}
