@@ -1,6 +1,7 @@
 package sqllock
 
 import (
+	"errors"
 	"maps"
 	"math/rand/v2"
 	"slices"
@@ -72,6 +73,9 @@ func (p *poller) round() time.Duration {
 	}
 	sent := time.Now()
 	snap, err := read(p.d.life, "poll", slices.Collect(maps.Keys(byName)))
+	if errors.Is(err, driver.ErrDenied) { // Each poll may cost a login.
+		return task.Jitter(idlePollInterval)
+	}
 	if err != nil {
 		return task.Jitter(maxPollInterval)
 	}

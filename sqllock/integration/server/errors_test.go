@@ -34,7 +34,7 @@ func testMisconfigurationIsExplained(t *testing.T, s product) {
 	mustSay(t, "no tables", try(t, drive(s.DB(), s.dialect, "missing"), "x"), "call CreateSchema once")
 	mustSay(t, "another table", drive(s.DB(), s.dialect, "other").CreateSchema(within(t, soon)),
 		"column state is missing", "column kind is", "Options.Table")
-	mustSay(t, "a closed pool", try(t, drive(closed, s.dialect, ""), "x"), "closed")
+	mustSay(t, "a closed pool", try(t, drive(closed, s.dialect, ""), "x"), "closed", "restart", driver.ErrInvalid.Error())
 	mustSay(t, "another dialect", try(t, drive(s.DB(), wrong, ""), "x"), "Dialect", "sqllock."+s.dialect.String())
 	mustSay(t, "SQLite's dialect", try(t, drive(s.DB(), sqltx.SQLite, ""), "x"), "not a database of that kind")
 	mustSay(t, "another dialect", drive(s.DB(), wrong, "").CreateSchema(within(t, soon)), "Dialect")

@@ -224,7 +224,7 @@ func testLocksWorkOnAPgxPool(t *testing.T, s product) {
 	mustSay(t, "no pool", try(t, none, "x"), "nil *pgxpool.Pool")
 	gone, pool := open(2)
 	pool.Close()
-	mustSay(t, "a closed pool", try(t, gone, "x"), "closed pool")
+	mustSay(t, "a closed pool", try(t, gone, "x"), "closed pool", "restart", driver.ErrInvalid.Error())
 }
 
 // A lease that is lost because the application uses all connections of the pool says so.

@@ -66,6 +66,7 @@ type Fault struct {
 	NoTable        bool   // a table does not exist
 	Denied         bool   // no retry can succeed
 	Unsupported    bool   // the server lacks what the statement needs
+	PoolClosed     bool   // the pool makes no further connection
 	Hint           string // what the user can do; "" if unknown
 }
 
@@ -167,6 +168,9 @@ func Of(err error) (f Fault) {
 		f = ofCode(code, dialect, err.Error())
 	case errors.Is(err, ErrReadOnly):
 		f = ofCode(readOnly, sqltx.PostgreSQL, "")
+	case poolClosed(err):
+		f = Fault{PoolClosed: true, NotApplied: true,
+			Hint: "keep the pool open for as long as the driver, and restart this process"}
 	case unverified(err):
 		f = Fault{Denied: true,
 			Hint: "servers on other machines must prove who they are: SSL_CERT_FILE names who vouches for this one, " +
@@ -219,6 +223,12 @@ func dialFailed(err error) bool {
 	return pgx || network && e.Op == "dial"
 }
 
+// poolClosed reports whether err is that of a closed *sql.DB or *pgxpool.Pool. Neither package has an error value for it.
+func poolClosed(err error) bool {
+	text := err.Error()
+	return strings.HasSuffix(text, "sql: database is closed") || strings.HasSuffix(text, "closed pool")
+}
+
 const tlsRefused = "server refused TLS connection" // pgx has no error value for it.
 
 // unverified reports whether a server offers no TLS, or has no valid certificate for its name.
@@ -261,7 +271,7 @@ func Explain(err error, dialect sqltx.Dialect) error {
 	if f.Denied {
 		err = fmt.Errorf("%w: %w", driver.ErrDenied, err)
 	}
-	if f.Unsupported {
+	if f.Unsupported || f.PoolClosed {
 		err = fmt.Errorf("%w: %w", driver.ErrInvalid, err)
 	}
 	if f.Hint != "" {

@@ -71,7 +71,7 @@ func testMisconfigurationIsExplained(t *testing.T, db rowtest.Database) {
 		t.Fatal(err)
 	}
 	closed.Close()
-	says(t, "a closed pool", lock(t, tables.New(closed, db.Dialect, good), "x"), "closed")
+	says(t, "a closed pool", lock(t, tables.New(closed, db.Dialect, good), "x"), "closed", "restart", "invalid")
 	_, err = tables.Open(t.Context(), "oracle://u:sesame@h/x", tables.ShedLock{})
 	says(t, "another scheme", err, "postgres://")
 	_, err = tables.Open(t.Context(), strings.Replace(db.URL, "open@", "wrong@", 1), good)
