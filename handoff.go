@@ -41,9 +41,13 @@ func (h *hold) suits(t *target) bool {
 func (q *localQueue) successor(h *hold, now driver.Instant) *waiter {
 	w := q.contender // of a shared lock; it is ahead of the queued waiters
 	if w == nil {
-		w = q.nextLock(now)
+		w = q.locks.firstQueued()
 	}
-	if w == nil || w.state == requesting || !h.suits(w.t) {
+	if w == nil || w.state == requesting {
+		return nil
+	}
+	w = cmp.Or(w.substitute(now), w)
+	if !h.suits(w.t) {
 		return nil
 	}
 	return w

@@ -176,11 +176,11 @@ func TestOrderBetweenProcessesInAnOverload(t *testing.T) {
 		later []int         // the processes of further callers, which have no deadline
 		first int
 	}{
-		"a late caller is overtaken":        {(*pawl.Client).Mutex, 0, []int{1}, 1},
-		"its position stays in its process": {(*pawl.Client).Mutex, 0, []int{1, 0}, 2},
-		"alone, it gets the lock":           {(*pawl.Client).Mutex, 0, nil, 0},
-		"the overload is forgotten":         {(*pawl.Client).Mutex, 2 * time.Minute, []int{1}, 0},
-		"a fair lock keeps its order":       {(*pawl.Client).FairMutex, 0, []int{1, 0}, 0},
+		"a late caller is overtaken":         {(*pawl.Client).Mutex, 0, []int{1}, 1},
+		"its position stays in its process":  {(*pawl.Client).Mutex, 0, []int{1, 0}, 2},
+		"alone, it gets the lock":            {(*pawl.Client).Mutex, 0, nil, 0},
+		"the overload is forgotten":          {(*pawl.Client).Mutex, 2 * time.Minute, []int{1}, 0},
+		"a short fair queue keeps its order": {(*pawl.Client).FairMutex, 0, []int{1, 0}, 0},
 	} {
 		t.Run(name, func(t *testing.T) {
 			inWorld(t, func(t *world) {
