@@ -108,6 +108,7 @@ func (c *Client) Inspect(ctx context.Context, name string) (Info, error) {
 	if err != nil {
 		return Info{}, err
 	}
+	o := c.begin(ctx, "inspect", name)
 	r, err := i.Inspect(ctx, name)
 	info := c.infoOf(r)
 	if err == nil && len(r.Holds) == 0 && !holdsonly.Requested(ctx) {
@@ -116,7 +117,7 @@ func (c *Client) Inspect(ctx context.Context, name string) (Info, error) {
 	if info.Result != nil {
 		info.Kind = driver.Once.String()
 	}
-	return info, wrap("inspect", name, err)
+	return info, o.wrap(err)
 }
 
 // List yields the held names that begin with prefix, in no particular order. It stops after an error. If only some
@@ -128,11 +129,12 @@ func (c *Client) List(ctx context.Context, prefix string) iter.Seq2[Info, error]
 			yield(Info{}, err)
 			return
 		}
+		o := c.begin(ctx, "list", prefix)
 		for r, err := range i.List(ctx, prefix) {
 			if err == nil && len(r.Holds) == 0 {
 				continue
 			}
-			if !yield(c.infoOf(r), wrap("list", prefix, err)) || err != nil {
+			if !yield(c.infoOf(r), o.wrap(err)) || err != nil {
 				return
 			}
 		}
@@ -146,6 +148,7 @@ func (c *Client) Steal(ctx context.Context, name string, h Holder) error {
 	if h.hold.ID == "" || h.hold.Name != name {
 		return wrap("steal", name, ErrNotHeld)
 	}
+	o := c.begin(ctx, "steal", name)
 	// The holder may use more of its reserved fencing tokens until it notices, so all of them count as used.
-	return wrap("steal", name, c.d.Release(ctx, h.hold, driver.End{Last: math.MaxInt64}))
+	return o.wrap(afterWrite(c.d.Release(ctx, h.hold, driver.End{Last: math.MaxInt64})))
 }

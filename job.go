@@ -106,9 +106,10 @@ func (c *Client) Job(ctx context.Context, name string) (Job, error) {
 	if err != nil {
 		return Job{}, err
 	}
+	o := c.begin(ctx, "job", name)
 	entries, err := store.entries(ctx)
 	if err != nil {
-		return Job{}, wrap("job", name, err)
+		return Job{}, o.wrap(err)
 	}
 	return jobOf(name, entries), nil
 }
@@ -117,6 +118,7 @@ func (c *Client) Job(ctx context.Context, name string) (Job, error) {
 // It stops after an error. If only some histories cannot be read, it yields all others before that error.
 func (c *Client) Jobs(ctx context.Context, prefix string) iter.Seq2[Job, error] {
 	return func(yield func(Job, error) bool) {
+		o := c.begin(ctx, "jobs", prefix)
 		listed, failure := c.listJobs(ctx, prefix)
 		for _, name := range slices.Sorted(maps.Keys(listed)) {
 			entries, err := c.jobStore(name).decode(ctx, listed[name])
@@ -130,7 +132,7 @@ func (c *Client) Jobs(ctx context.Context, prefix string) iter.Seq2[Job, error] 
 			}
 		}
 		if failure != nil {
-			yield(Job{}, wrap("jobs", prefix, failure))
+			yield(Job{}, o.wrap(failure))
 		}
 	}
 }

@@ -26,6 +26,7 @@ const (
 // by names the operator in at most 128 bytes, and is [Options.Holder] if empty. reason has at most 512 bytes. A backend
 // without a history returns [errors.ErrUnsupported]. ctx bounds the call, which can be repeated after any error.
 func (c *Client) PauseJob(ctx context.Context, name, by, reason string) error {
+	o := c.begin(ctx, "pause job", name)
 	store, err := c.openJob(name)
 	switch {
 	case err != nil:
@@ -37,30 +38,31 @@ func (c *Client) PauseJob(ctx context.Context, name, by, reason string) error {
 	}
 	value, err := store.read(ctx, plan.PausePrefix)
 	if err != nil {
-		return wrap("pause job", name, err)
+		return o.wrap(err)
 	}
 	pause := history.DecodePause(value)
 	pause.Begin(cmp.Or(by, history.Truncate(c.opts.Holder, history.MaxWho)), reason, time.Now())
-	return wrap("pause job", name, store.replace(ctx, plan.PausePrefix, value, pause.Version, pause, pauseRetention))
+	return o.wrap(store.replace(ctx, plan.PausePrefix, value, pause.Version, pause, pauseRetention))
 }
 
 // ResumeJob ends the pause of the named schedule. The ticks of the pause stay skipped, but [Client.RerunJob] can run the
 // latest. It returns [ErrNotHeld] if the job is not paused, and is otherwise like [Client.PauseJob].
 func (c *Client) ResumeJob(ctx context.Context, name string) error {
+	o := c.begin(ctx, "resume job", name)
 	store, err := c.openJob(name)
 	if err != nil {
 		return err
 	}
 	value, err := store.read(ctx, plan.PausePrefix)
 	if err != nil {
-		return wrap("resume job", name, err)
+		return o.wrap(err)
 	}
 	pause := history.DecodePause(value)
 	if !pause.Active {
 		return fmt.Errorf("pawl: job %q is not paused (%w)", name, ErrNotHeld)
 	}
 	pause.End(time.Now())
-	return wrap("resume job", name, store.replace(ctx, plan.PausePrefix, value, pause.Version, pause, resumeRetention))
+	return o.wrap(store.replace(ctx, plan.PausePrefix, value, pause.Version, pause, resumeRetention))
 }
 
 // RerunJob requests one more run of the latest tick, which has failed or was skipped. tick and attempt are those of
@@ -73,13 +75,14 @@ func (c *Client) ResumeJob(ctx context.Context, name string) error {
 // RerunJob returns [ErrNotHeld] if the job has no history, [ErrInvalid] with the reason if that attempt cannot be rerun,
 // and [errors.ErrUnsupported] on a backend without a history. ctx bounds the call, which can be repeated after any error.
 func (c *Client) RerunJob(ctx context.Context, name string, tick time.Time, attempt int) error {
+	o := c.begin(ctx, "rerun job", name)
 	store, err := c.openJob(name)
 	if err != nil {
 		return err
 	}
 	entries, err := store.entries(ctx)
 	if err != nil {
-		return wrap("rerun job", name, err)
+		return o.wrap(err)
 	}
 	request := history.Request{Tick: tick.UTC(), Attempt: attempt}
 	failed, refusal := due.Rerunnable(time.Now(), &entries.History)
@@ -99,10 +102,10 @@ func (c *Client) RerunJob(ctx context.Context, name string, tick time.Time, atte
 	}
 	value, err := store.read(ctx, plan.RequestPrefix)
 	if err != nil {
-		return wrap("rerun job", name, err)
+		return o.wrap(err)
 	}
 	version := history.DecodeRequest(value).Version
-	return wrap("rerun job", name, store.replace(ctx, plan.RequestPrefix, value, version, request, retentionOf(&entries.History)))
+	return o.wrap(store.replace(ctx, plan.RequestPrefix, value, version, request, retentionOf(&entries.History)))
 }
 
 // replace stores an operator's entry in place of the value old, which has the given version. The new version is at least
@@ -122,6 +125,7 @@ func (s jobStore) replace(ctx context.Context, prefix string, old []byte, versio
 // node that still runs the job starts a new history. DeleteJob returns [ErrNotHeld] if there is nothing to delete. ctx
 // bounds the call.
 func (c *Client) DeleteJob(ctx context.Context, name string) error {
+	o := c.begin(ctx, "delete job", name)
 	store, err := c.openJob(name)
 	if err != nil {
 		return err
@@ -132,8 +136,11 @@ func (c *Client) DeleteJob(ctx context.Context, name string) error {
 		switch err := store.remove(ctx, prefix); {
 		case err == nil:
 			found = true
-		case !errors.Is(err, ErrNotHeld):
-			return wrap("delete job", name, err)
+		case errors.Is(err, ErrNotHeld):
+		case found && o.isOutage(err):
+			return o.wrap(fmt.Errorf("%w: it is deleted in part: %w", ErrUnknown, err))
+		default:
+			return o.wrap(err)
 		}
 	}
 	if !found {

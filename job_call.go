@@ -169,6 +169,9 @@ func (c *tickCall) await(ctx context.Context, giveUp time.Time) (*Turn, error) {
 		}
 		backoff := task.Jitter(task.Backoff(minBackoff, maxTickPoll, tries))
 		if !task.Sleep(ctx, min(backoff, left)) {
+			if errors.Is(err, ErrUnavailable) && ctx.Err() == context.DeadlineExceeded {
+				return nil, withCause(ctx, err)
+			}
 			return nil, wrap("schedule", c.s.name, context.Cause(ctx))
 		}
 	}

@@ -169,11 +169,16 @@ func (s *Schedule) forCall(caller history.Caller) *Schedule {
 
 func (s *Schedule) store() jobStore { return s.c.jobStore(s.name) }
 
-// requireHistory returns errors.ErrUnsupported if the backend is known to keep no history.
+// requireHistory returns errors.ErrUnsupported if the backend is known to keep no history, and ErrUnavailable if it has
+// used all the time of ctx.
 func (s *Schedule) requireHistory(ctx context.Context, feature string) error {
-	ctx, cancel := context.WithTimeout(ctx, historyTimeout)
+	o := s.c.begin(ctx, "schedule", s.name)
+	read, cancel := context.WithTimeout(ctx, historyTimeout)
 	defer cancel()
-	_, err := s.store().read(ctx, plan.HistoryPrefix)
+	_, err := s.store().read(read, plan.HistoryPrefix)
+	if ctx.Err() != nil && o.isOutage(err) {
+		return withCause(ctx, o.wrap(err))
+	}
 	if errors.Is(err, errors.ErrUnsupported) {
 		return fmt.Errorf("pawl: schedule %q: cannot use %s: %w", s.name, feature, errNoHistory)
 	}

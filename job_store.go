@@ -63,7 +63,7 @@ func (s jobStore) write(ctx context.Context, prefix string, version int64, entry
 	if err != nil {
 		return err
 	}
-	return results.PutResult(withoutCause(ctx), prefix+s.name, value, ceilMillis(keep))
+	return afterWrite(results.PutResult(withoutCause(ctx), prefix+s.name, value, ceilMillis(keep)))
 }
 
 // remove deletes an entry. It returns ErrNotHeld if there was none, and ErrHeld if it was written again meanwhile.
@@ -72,7 +72,7 @@ func (s jobStore) remove(ctx context.Context, prefix string) error {
 	if err != nil {
 		return err
 	}
-	err = s.d.(driver.ResultStore).DeleteResult(withoutCause(ctx), r)
+	err = afterWrite(s.d.(driver.ResultStore).DeleteResult(withoutCause(ctx), r))
 	if !errors.Is(err, ErrNotHeld) {
 		return err
 	}
@@ -165,6 +165,8 @@ func (s jobStore) decode(ctx context.Context, values entryValues) (*history.Entr
 // readError returns the error of a failed read as Lock would: the cause of ctx, a permanent error, or ErrUnavailable.
 func (s jobStore) readError(ctx context.Context, err error) error {
 	switch {
+	case ctx.Err() == context.DeadlineExceeded:
+		err = driverkit.Unavailable(context.Cause(ctx))
 	case ctx.Err() != nil:
 		err = context.Cause(ctx)
 	case !driverkit.Permanent(err):

@@ -201,7 +201,7 @@ type DeleteOptions struct {
 // running hold. Fencing tokens keep rising. ctx bounds the call, and opts may be nil.
 //
 // The records of a [Schedule] are [ErrInvalid]: its time zone, its history, and without [DeleteOptions.Tick] its ticks.
-// A backend without Once returns [errors.ErrUnsupported]. After any other error the result may or may not be deleted, and
+// A backend without Once returns [errors.ErrUnsupported]. After [ErrUnknown] the result may or may not be deleted, and
 // the call can be repeated. A Redlock deletes a result only while all its members respond.
 func (c *Client) DeleteResult(ctx context.Context, name, id string, opts *DeleteOptions) error {
 	const op = "delete the result of"
@@ -220,5 +220,6 @@ func (c *Client) DeleteResult(ctx context.Context, name, id string, opts *Delete
 	if !ok {
 		return wrap(op, name, fmt.Errorf("this backend has no results: %w", errors.ErrUnsupported))
 	}
-	return wrap(op, name, store.DeleteResult(withoutCause(ctx), driver.Result{Name: name, Version: id}))
+	o := c.begin(ctx, op, name)
+	return o.wrap(afterWrite(store.DeleteResult(withoutCause(ctx), driver.Result{Name: name, Version: id})))
 }

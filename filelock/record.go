@@ -16,6 +16,7 @@ import (
 	"syscall"
 
 	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/drivers/driverkit"
 	"github.com/pawl-lock/pawl/internal/drivers/state"
 )
 
@@ -34,8 +35,8 @@ const (
 	maxRecordSize = 1 << 26 // bytes, and the largest offset: readers must not trust the pointer
 )
 
-var errUnreadable = errors.New("not a record that this version can read: upgrade, or delete it while nobody uses the " +
-	"name")
+var errUnreadable = fmt.Errorf("it %w as a record of this version: upgrade, or delete it while nobody uses the name",
+	driverkit.ErrUnreadable)
 
 // errTorn is errUnreadable for a record whose pointer leads to no JSON, as a power loss can leave it.
 var errTorn = fmt.Errorf("%w", errUnreadable)

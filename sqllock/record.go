@@ -13,6 +13,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/drivers/driverkit"
 	"github.com/pawl-lock/pawl/internal/drivers/state"
 )
 
@@ -104,8 +105,8 @@ func (r *record) decode(text string) error {
 }
 
 func (r *record) unreadable(why string) error {
-	return fmt.Errorf("the row of %.80q cannot be read (%s): another program or a later version of pawl has "+
-		"written it: delete it while nobody uses the name", r.Name, why)
+	return fmt.Errorf("the row of %.80q %w (%s): another program or a later version of pawl has "+
+		"written it: delete it while nobody uses the name", r.Name, driverkit.ErrUnreadable, why)
 }
 
 // snapshot is the state row and the rows of some names, read without locks.

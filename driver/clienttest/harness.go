@@ -130,6 +130,7 @@ const (
 	watches
 	named
 	resizes
+	storesResults
 	notifiesLoss
 	freezes
 	kills
@@ -151,6 +152,9 @@ func capabilitiesOf(d driver.Driver) (p capabilities) {
 	}
 	if _, ok := d.(driver.Resizer); ok {
 		p |= resizes
+	}
+	if _, ok := d.(driver.ResultStore); ok {
+		p |= storesResults
 	}
 	return p
 }

@@ -13,11 +13,13 @@ import (
 )
 
 // link is one client's connection to the backend, into which a case injects faults: for all requests (cut, stall), for
-// the next few (fail), or for their responses (delayGrants). Inspect, List and Watch bypass it.
+// the next few (fail), or for their responses (delayGrants). Inspect, List, Watch and Attach bypass it,
+// unless it is isolated.
 type link struct {
 	testkit.Faulty
 	maxResult atomic.Int64 // overrides Limits.Result unless it is 0
 
+	isolated       atomic.Bool // see isolate
 	resultTimedOut atomic.Bool // a read or write of a stored result has timed out
 
 	mu      sync.Mutex
@@ -50,11 +52,9 @@ func newLink(d driver.Driver) *link {
 
 // driver returns the link as a driver with the same optional interfaces as the backend's.
 func (w *link) driver() driver.Driver {
-	i, _ := w.Store.(driver.Inspector)
-	o, _ := w.Store.(driver.Watcher)
-	a, _ := w.Store.(driver.Attacher)
+	i, o, a := bypass{w}, bypass{w}, bypass{w}
 	n, _ := w.Store.(driver.Named)
-	switch capabilitiesOf(w.Store) &^ resizes {
+	switch capabilitiesOf(w.Store) &^ (resizes | storesResults) {
 	case inspects:
 		return struct {
 			*link

@@ -183,6 +183,14 @@ var serverCases = []Case{
 			wg.Wait()
 		},
 	},
+	{
+		Name: "the same errors in every call",
+		Sentence: "In an outage every call fails with ErrUnavailable, or with ErrUnknown if a write may have been " +
+			"applied.",
+		with:  mutex.with,
+		last:  true,
+		check: (*run).everyCallInAnOutage,
+	},
 }
 
 // endsWith is mustBe for goroutines of a case.

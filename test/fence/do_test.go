@@ -15,6 +15,7 @@ import (
 
 	"github.com/pawl-lock/pawl"
 	"github.com/pawl-lock/pawl/fence"
+	"github.com/pawl-lock/pawl/internal/tests/testkit"
 	"github.com/pawl-lock/pawl/memlock"
 	"github.com/pawl-lock/pawl/sqllock/pgxfence"
 )
@@ -70,6 +71,7 @@ func TestDo(t *testing.T) {
 			d.exec(t, "DROP TABLE pawl_fence")
 			t.Run("database/sql", func(t *testing.T) { d.do(t, d.selling(fence.Table{})) })
 			t.Run("misuse", d.misuse)
+			t.Run("values", d.releaseHasValues)
 			t.Run("claims", d.doClaims)
 			t.Run("outcomes", d.doOutcomes)
 			t.Run("ends and fails", d.endsAndFails)
@@ -150,6 +152,17 @@ func (d *database) do(t *testing.T, sell selling) {
 	d.exec(t, d.q("UPDATE pawl_fence SET token = token + 1000000000000 WHERE resource = 'lost'"))
 	if err := sell(t.Context(), old.Mutex("lost"), "lost", atOnce); !errors.Is(err, fence.ErrStale) {
 		t.Errorf("VIOLATION: a stale token: got %v", err)
+	}
+}
+
+// releaseHasValues: a tracing hook sees the release as a part of the request.
+func (d *database) releaseHasValues(t *testing.T) {
+	backend, ctx, traced := testkit.TraceReleases(t.Context(), memlock.New())
+	locks := pawl.New(backend)
+	defer locks.Close()
+	err := fence.Do(ctx, d.DB, locks.Mutex("traced"), func(context.Context, *sql.Tx) error { return nil })
+	if err != nil || traced.Load() != 1 {
+		t.Errorf("%d releases have the caller's values, want one: %v", traced.Load(), err)
 	}
 }
 

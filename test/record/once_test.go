@@ -13,6 +13,7 @@ import (
 
 	"github.com/pawl-lock/pawl"
 	"github.com/pawl-lock/pawl/fence"
+	"github.com/pawl-lock/pawl/internal/tests/testkit"
 	"github.com/pawl-lock/pawl/memlock"
 	"github.com/pawl-lock/pawl/record"
 )
@@ -64,6 +65,7 @@ func (d *database) rules(t *testing.T) {
 	t.Run("duplicates", d.duplicates)
 	t.Run("without locks", d.lockless)
 	t.Run("errors", d.errors)
+	t.Run("values", d.releaseHasValues)
 	t.Run("keys", d.keys)
 	t.Run("window", d.windows)
 	t.Run("large result", d.largeResult)
@@ -197,6 +199,19 @@ func (d *database) together(t *testing.T) {
 		if n := d.orders(t, key); n != 1 {
 			t.Errorf("VIOLATION: %d orders, want one", n)
 		}
+	}
+}
+
+// releaseHasValues: a tracing hook sees the release as a part of the request.
+func (d *database) releaseHasValues(t *testing.T) {
+	backend, ctx, traced := testkit.TraceReleases(t.Context(), memlock.New())
+	locks := pawl.New(backend)
+	defer locks.Close()
+	_, err := record.OnceInTx(ctx, locks, d.DB, d.Table, t.Name(), day, func(context.Context, *sql.Tx) (int, error) {
+		return 1, nil
+	})
+	if err != nil || traced.Load() != 1 {
+		t.Errorf("%d releases have the caller's values, want one: %v", traced.Load(), err)
 	}
 }
 

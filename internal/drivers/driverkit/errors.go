@@ -25,6 +25,9 @@ var ErrLeft = fmt.Errorf("the place was left: %w", driver.ErrNotDone)
 // ErrInterrupted ends the calls that are in flight at Close. Unlike with ErrClosed, their outcome is unknown.
 var ErrInterrupted = fmt.Errorf("the driver was %w meanwhile", driver.ErrClosed)
 
+// ErrUnreadable is part of the error for an entry that is damaged or has an unknown format. The backend works.
+var ErrUnreadable = errors.New("cannot be read")
+
 // IsAny reports whether err matches one of targets.
 func IsAny(err error, targets ...error) bool {
 	return slices.ContainsFunc(targets, func(t error) bool { return errors.Is(err, t) })

@@ -3,6 +3,7 @@ package testkit
 import (
 	"context"
 	"slices"
+	"sync/atomic"
 
 	"github.com/pawl-lock/pawl/driver"
 )
@@ -28,6 +29,18 @@ type Call struct {
 
 // WithFault returns a Faulty.
 func WithFault(d driver.Driver, f Fault) Faulty { return Faulty{d, f} }
+
+// TraceReleases returns a Faulty that counts the releases which have the values of the returned child of parent.
+func TraceReleases(parent context.Context, d driver.Driver) (Faulty, context.Context, *atomic.Int64) {
+	traced := new(atomic.Int64)
+	count := func(ctx context.Context, c Call) error {
+		if c.Method == "Release" && ctx.Value(traced) != nil {
+			traced.Add(1)
+		}
+		return c.Send(ctx)
+	}
+	return WithFault(d, count), context.WithValue(parent, traced, true), traced
+}
 
 // Enter sends no request, so it bypasses the Fault.
 func (f Faulty) Enter(ctx context.Context, r driver.Request) (driver.Place, error) {

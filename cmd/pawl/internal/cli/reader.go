@@ -10,6 +10,7 @@ import (
 	"github.com/pawl-lock/pawl/cmd/pawl/internal/backend"
 	"github.com/pawl-lock/pawl/driver"
 	"github.com/pawl-lock/pawl/internal/drivers/driverkit"
+	"github.com/pawl-lock/pawl/internal/outcome"
 )
 
 // reader is the driver of the commands that show locks. It creates nothing in the backend, and shows one that pawl has
@@ -136,7 +137,7 @@ func (r *reader) List(ctx context.Context, prefix string) iter.Seq2[driver.Recor
 func (r *reader) Release(ctx context.Context, h driver.Hold, end driver.End) error {
 	d, err := r.g.open(ctx, r.target, backend.Open)
 	if err != nil {
-		return err
+		return outcome.NotApplied(err)
 	}
 	defer d.Close()
 	return d.Release(ctx, h, end)

@@ -8,6 +8,7 @@ import (
 
 	"github.com/pawl-lock/pawl/cmd/pawl/internal/backend"
 	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/outcome"
 )
 
 var _ driver.ResultStore = (*reader)(nil)
@@ -65,7 +66,7 @@ func (r *reader) PutResult(ctx context.Context, name string, value []byte, keep 
 func (r *reader) write(ctx context.Context, change func(driver.ResultStore) error) error {
 	d, err := r.g.open(ctx, r.target, backend.Open)
 	if err != nil {
-		return err
+		return outcome.NotApplied(err)
 	}
 	defer d.Close()
 	store, ok := d.(driver.ResultStore)
