@@ -7,7 +7,7 @@
 
 MODULES    = $(shell go list -m -f '{{.Dir}}')
 # The modules with code that are not in the workspace.
-OUTSIDE    = tools test/fence/orm test/idempotency test/kubelock/clientgo test/sim
+OUTSIDE    = tools test/fence/orm test/idempotency test/kubelock/clientgo test/migrations test/sim
 export PAWL_SERVERS ?= $(HOME)/.cache/pawl/servers
 FUZZTIME  ?= 10000x
 SIMTIME   ?= 10m
@@ -23,8 +23,8 @@ DOCS       = $(if $(filter Linux,$(shell uname)),test-docs)
 CHECK      = test test-tools lint $(DOCS) test-conformance race-core test-sim-short compat-latest
 # The NAME of each test-NAME. Those of the first line are parts of make test.
 PARTS      = driver filelock internal memlock redlock
-NAMES      = admin bench cmd compat cronlock etcdlock examples faults fence growth idempotency install kubelock otel pawlvet \
-	pitfalls programs record redislock s3lock sqllock zklock
+NAMES      = admin bench cmd compat cronlock etcdlock examples faults fence growth idempotency install kubelock migrations otel \
+	pawlvet pitfalls programs record redislock s3lock sqllock zklock
 RELEASE    = $(NAMES:%=test-%) test-redis-versions test-mysql interop-shedlock test-docs test-sim reverts test-oldest \
 	race-library race-servers race-command vet-systems fuzz torture-short torture-crashes bench-counts
 
@@ -68,6 +68,7 @@ test-bench test-examples test-faults test-otel test-pitfalls test-programs race-
 	APT = pgbouncer faketime etcd-server etcd-client nutcracker prometheus
 test-compat test-growth test-oldest:            APT = pgbouncer etcd-server prometheus
 test-fence test-record test-sqllock test-mysql: APT = $(SQL) pgbouncer faketime
+test-migrations:                                APT = postgresql
 test-cronlock test-redis-versions:              APT = redis-server
 test-etcdlock test-kubelock:                    APT = etcd-server etcd-client
 test-redislock:                                 APT = redis-server python3-redis $(JAVA)
