@@ -1,9 +1,12 @@
 package main
 
 import (
+	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
+	"testing/fstest"
 	"time"
 
 	"github.com/pawl-lock/pawl"
@@ -102,18 +105,38 @@ func TestTableShowsOnlyWhatWasRun(t *testing.T) {
 }
 
 func TestInconclusiveTrialSupportsNoClaim(t *testing.T) {
-	table := formatTable([]result{
+	results := []result{
 		{trial: trial{Backend: "redis", Faults: []string{"none"}}, inconclusive: true},
 		{trial: trial{Backend: "sentinel", Faults: []string{"none"}}},
 		{trial: trial{Backend: "cluster", Faults: []string{"none"}}, unexpected: []finding{{}}},
 		{trial: trial{Backend: "redis", Faults: []string{overloaded}}, service: &service{}, inconclusive: true},
 		{trial: trial{Backend: "etcd", Faults: []string{overloaded}}, service: &service{}},
 		{trial: trial{Backend: "s3", Faults: []string{overloaded}}},
-	})
-	for _, want := range []string{"| no fault | K‡ | K |", "| no fault | leases survive | sentinel |",
-		"callers are served | etcd |", "in 2 trials"} {
-		if !strings.Contains(table, want) {
-			t.Errorf("no %q in:\n%s", want, table)
+	}
+	dir := t.TempDir()
+	pages := map[string][]string{
+		"guarantees.md":        {"| no fault | K | K |", "| no fault | leases survive | sentinel |", "callers are served | etcd |"},
+		"internals/torture.md": {"2 of 6 trials", "| no fault | redis |"},
+	}
+	empty := fstest.MapFS{}
+	for name := range pages {
+		empty[name] = &fstest.MapFile{Data: []byte(tableBegin + tableEnd)}
+	}
+	if err := os.CopyFS(dir, empty); err != nil {
+		t.Fatal(err)
+	}
+	if err := writeTable(filepath.Join(dir, "guarantees.md"), results); err != nil {
+		t.Fatal(err)
+	}
+	for name, wanted := range pages {
+		page, err := os.ReadFile(filepath.Join(dir, name))
+		if err != nil {
+			t.Fatal(err)
+		}
+		for _, want := range wanted {
+			if !strings.Contains(string(page), want) {
+				t.Errorf("no %q in %s:\n%s", want, name, page)
+			}
 		}
 	}
 }

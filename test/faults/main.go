@@ -43,7 +43,7 @@ func run() error {
 		pairs    = flag.Int("pairs", 0, "additional trials for each backend, each with a random pair of faults")
 		planFile = flag.String("plan", "", "run the plan in this file instead of a new one")
 		out      = flag.String("out", "", "directory for the plan, timelines and failed histories (default temporary)")
-		table    = flag.String("table", "", "replace the table of guarantees in this file with the results")
+		table    = flag.String("table", "", "replace the table of guarantees in this file, and the list in internals/torture.md beside it")
 		parallel = flag.Int("parallel", 2, "how many backends are tested at a time")
 	)
 	flag.StringVar(backendList, "store", "", "same as -backend")

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 )
@@ -32,14 +33,23 @@ func summary(results []result) string {
 	return text
 }
 
-// The table of guarantees is between these lines of its page.
+// What a run writes is between these lines of a page.
 const (
 	tableBegin = "<!-- written by test/faults: begin -->\n"
 	tableEnd   = "<!-- written by test/faults: end -->\n"
 )
 
-// writeTable replaces the table in the page at path. The new table shows this run and nothing of an earlier one.
+// writeTable replaces the table in the page at path, and the list of inconclusive trials in internals/torture.md beside
+// that page. Both then show this run and nothing of an earlier one.
 func writeTable(path string, results []result) error {
+	if err := replaceSection(path, formatTable(results)); err != nil {
+		return err
+	}
+	return replaceSection(filepath.Join(filepath.Dir(path), "internals", "torture.md"), formatInconclusive(results))
+}
+
+// replaceSection puts text between tableBegin and tableEnd in the page at path.
+func replaceSection(path, text string) error {
 	page, err := os.ReadFile(path)
 	if err != nil {
 		return err
@@ -49,7 +59,7 @@ func writeTable(path string, results []result) error {
 	if !hasBegin || !hasEnd {
 		return fmt.Errorf("%s lacks the lines %q and %q", path, tableBegin, tableEnd)
 	}
-	return os.WriteFile(path, []byte(before+tableBegin+formatTable(results)+tableEnd+after), 0o644)
+	return os.WriteFile(path, []byte(before+tableBegin+text+tableEnd+after), 0o644)
 }
 
 func formatTable(results []result) string {
@@ -81,18 +91,33 @@ func formatTable(results []result) string {
 	return w.String()
 }
 
-// inconclusiveMark follows the letter of a trial that a slow machine made inconclusive.
-const inconclusiveMark = "‡"
+// formatInconclusive lists the trials of a single fault that a slow machine made inconclusive.
+func formatInconclusive(results []result) string {
+	var w strings.Builder
+	slow := slices.DeleteFunc(slices.Clone(results), func(r result) bool { return !r.inconclusive })
+	fmt.Fprintf(&w, "In the run that wrote the table, %d of %d trials were inconclusive. These had a single fault:\n\n",
+		len(slow), len(results))
+	w.WriteString("| fault | inconclusive on |\n|---|---|\n")
+	for _, f := range faults {
+		var names []string
+		for _, b := range backends {
+			if resultOf(b, f, slow) != nil {
+				names = append(names, b.name)
+			}
+		}
+		if len(names) > 0 {
+			fmt.Fprintf(&w, "| %s | %s |\n", f.description, strings.Join(names, ", "))
+		}
+	}
+	return w.String()
+}
 
 // formatEvidence says what the conclusive trials show about progress and the survival of leases.
 func formatEvidence(results []result) string {
 	var w strings.Builder
-	slow := slices.DeleteFunc(slices.Clone(results), func(r result) bool { return !r.inconclusive })
-	if len(slow) > 0 {
-		fmt.Fprintf(&w, "\n%s The machine was [slow](internals/torture.md#a-trial), as in %d trials in all. Such a trial tests "+
-			"exclusion and token order, but supports no claim about progress or the survival of leases.\n", inconclusiveMark, len(slow))
-	}
-	w.WriteString("\nThe conclusive trials also show this:\n\n| fault | result | on |\n|---|---|---|\n")
+	w.WriteString("\nThe run also showed the following. " +
+		"It [supports no such claim](internals/torture.md#inconclusive-trials) for the backends that a row omits.\n\n" +
+		"| fault | result | on |\n|---|---|---|\n")
 	addRow := func(f fault, claim string, checked func(*result) bool) {
 		var shown []string
 		for _, b := range backends {
@@ -123,11 +148,11 @@ func resultOf(b backend, f fault, results []result) *result {
 	return nil
 }
 
-// cell returns the guarantee, and says so if the trial of this single fault did not confirm it.
+// cell returns the guarantee, and says so if the trial of this single fault did not confirm it. A guarantee is
+// about exclusion and token order, which an inconclusive trial checks as strictly as any other.
 func cell(b backend, f fault, results []result) string {
 	g := b.guaranteeFor(f)
 	r := resultOf(b, f, results)
-	text := string(g)
 	switch {
 	case g == none:
 		return string(none)
@@ -138,12 +163,9 @@ func cell(b backend, f fault, results []result) string {
 	case len(r.unexpected) > 0:
 		return fmt.Sprintf("%s: **violated**", g)
 	case g.weak() && len(r.expected) == 0:
-		text = fmt.Sprintf("**%s**†", g)
+		return fmt.Sprintf("**%s**†", g)
 	case g.weak():
-		text = fmt.Sprintf("**%s**", g)
+		return fmt.Sprintf("**%s**", g)
 	}
-	if r.inconclusive {
-		text += inconclusiveMark
-	}
-	return text
+	return string(g)
 }
