@@ -1,7 +1,7 @@
 // Package pawl provides distributed locks, leader election and run-once jobs on a backend that you already operate:
 // Redis, PostgreSQL, MySQL, SQLite, etcd, ZooKeeper, Kubernetes, S3 or a directory.
 //
-//	locks := pawl.New(redislock.New(client, nil))
+//	locks := pawl.New(goredis.New(client, nil)) // client is a go-redis client
 //	defer locks.Close()
 //
 //	err := locks.Mutex("order:1001").TryDo(ctx, ship) // ship's context is cancelled if the lock is lost

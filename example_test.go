@@ -183,6 +183,54 @@ func ExampleElection() {
 	// <nil>
 }
 
+func ExampleElection_Observe() {
+	ctx := context.Background()
+	locks := pawl.New(memlock.New())
+	defer locks.Close()
+	election := locks.Election("indexer")
+	term, err := election.Campaign(ctx, "10.0.0.7:8080")
+	if err != nil {
+		log.Fatal(err)
+	}
+	for leader, err := range election.Observe(ctx) {
+		if err != nil {
+			log.Fatal(err) // a service would wait, and call Observe again
+		}
+		if leader.Term == 0 {
+			fmt.Println("there is no leader")
+			break
+		}
+		fmt.Printf("the leader is at %s\n", leader.Value)
+		term.Unlock()
+	}
+	// Output:
+	// the leader is at 10.0.0.7:8080
+	// there is no leader
+}
+
+func ExampleLease_Detach() {
+	ctx := context.Background()
+	backend := memlock.New()
+	first, second := pawl.New(backend), pawl.New(backend.Share()) // two processes
+	defer first.Close()
+	defer second.Close()
+
+	lease, err := first.Mutex("document:7").Lock(ctx)
+	if err != nil {
+		log.Fatal(err)
+	}
+	ticket, err := lease.Detach() // the lock stays held for one TTL
+	if err != nil {
+		log.Fatal(err)
+	}
+	attached, err := second.Attach(ctx, ticket)
+	if err != nil {
+		log.Fatal(err)
+	}
+	fmt.Println(attached.Token() == lease.Token(), attached.Unlock())
+	// Output: true <nil>
+}
+
 func ExampleSchedule() {
 	locks := pawl.New(memlock.New())
 	defer locks.Close()

@@ -144,6 +144,8 @@ func (c *Client) List(ctx context.Context, prefix string) iter.Seq2[Info, error]
 // Steal force-releases the hold h of name, as Inspect returned it. It returns [ErrNotHeld] if that hold has ended. The
 // holder notices at its next renewal at the latest and may work until then, so force-release only a holder that is
 // known to be dead. It never removes the result of a Once: see [Client.DeleteResult].
+//
+// After [Client.Attach], h still names the process that detached the hold, and not the one that now works under it.
 func (c *Client) Steal(ctx context.Context, name string, h Holder) error {
 	if h.hold.ID == "" || h.hold.Name != name {
 		return wrap("steal", name, ErrNotHeld)

@@ -17,10 +17,11 @@ func Example() {
 	if err != nil {
 		log.Fatal(err)
 	}
-	locks := pawl.New(backend).With(pawl.Options{Wait: 10 * time.Minute})
+	locks := pawl.New(backend)
 	defer locks.Close()
 
-	err = locks.Mutex("deploy").Do(ctx, func(ctx context.Context) error {
+	deploy := locks.With(pawl.Options{Wait: 10 * time.Minute}).Mutex("deploy")
+	err = deploy.Do(ctx, func(ctx context.Context) error {
 		log.Print("deploying with the fencing token ", pawl.FromContext(ctx, "deploy").Token())
 		return nil
 	})

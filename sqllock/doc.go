@@ -2,6 +2,9 @@
 // *sql.DB, [NewPgx] on a pool of pgx, and [Open] on a pool of its own. [Options] name the tables. Package
 // [github.com/pawl-lock/pawl/sqllock/tables] shares the lock tables of other programs.
 //
+// Importing this package links pgx and go-sql-driver/mysql (MPL-2.0), whichever database is used. Both register with
+// database/sql, so a program that imports another driver named "mysql" panics at start-up.
+//
 // # Guarantees
 //
 //   - Mutual exclusion among all clients with the same tables and [Options], for as long as a hold is renewed within
