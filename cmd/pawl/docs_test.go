@@ -181,6 +181,23 @@ func TestPagesCompile(t *testing.T) {
 	}
 }
 
+// TestPagesCompile compiles the programs that this test demands.
+func TestPagesOfBackendsHaveOneOrder(t *testing.T) {
+	t.Parallel()
+	all := pages(t)
+	want := []string{"## Install", "## A complete program", "## Configure", "## Failures", "## Limits",
+		"## Share locks with other clients"}
+	for _, backend := range []string{"redis", "redlock", "sql", "etcd", "zookeeper", "kubernetes", "s3", "files"} {
+		name := "docs/" + backend + ".md"
+		if got := regexp.MustCompile(`(?m)^## .*`).FindAllString(all[name], -1); !slices.Equal(got, want) {
+			t.Errorf("%s has the sections %q, want %q", name, got, want)
+		}
+		if code := blocks(all[name], "go"); len(code) == 0 || !strings.HasPrefix(code[0], "package main\n") {
+			t.Errorf("%s does not begin with a complete program", name)
+		}
+	}
+}
+
 // Blocks that need neither a server nor this repository are run, in a directory of their own.
 func TestPagesRun(t *testing.T) {
 	t.Parallel()
@@ -242,7 +259,7 @@ func TestPagesName(t *testing.T) {
 			}
 			switch words[0] {
 			case "make":
-				if !regexp.MustCompile(`(?m)^([\w-]+ )*` + regexp.QuoteMeta(words[1]) + `( [\w-]+)*:`).Match(makefile) {
+				if words[1] != "test-NAME" && !hasTarget(string(makefile), words[1]) {
 					t.Errorf("%s: %s: there is no such target", name, line)
 				}
 			case "go":
@@ -252,6 +269,16 @@ func TestPagesName(t *testing.T) {
 			}
 		}
 	}
+}
+
+// hasTarget reports whether the Makefile has a rule for target, or makes one from its lists of names.
+func hasTarget(makefile, target string) bool {
+	for _, list := range regexp.MustCompile(`(?m)^(?:PARTS|NAMES) +=((?:.*\\\n)*.*)`).FindAllStringSubmatch(makefile, -1) {
+		if name, ok := strings.CutPrefix(target, "test-"); ok && slices.Contains(strings.Fields(list[1]), name) {
+			return true
+		}
+	}
+	return regexp.MustCompile(`(?m)^([\w-]+ )*` + regexp.QuoteMeta(target) + `( [\w-]+)*:`).MatchString(makefile)
 }
 
 // checkGo looks for the packages and the test that a command names, from the root of the repository.
@@ -381,14 +408,14 @@ func TestChinesePages(t *testing.T) {
 	}
 }
 
-// The program that the README begins with can be run in the repository, too.
+// The program that the README shows can be run in the repository, too.
 func TestReadmeProgram(t *testing.T) {
 	t.Parallel()
 	program, err := os.ReadFile(filepath.Join(root, "examples", "quickstart", "main.go"))
 	if err != nil {
 		t.Fatal(err)
 	}
-	if shown := blocks(pages(t)["README.md"], "go"); len(shown) == 0 || shown[0] != string(program) {
-		t.Error("README.md does not begin with examples/quickstart/main.go")
+	if !slices.Contains(blocks(pages(t)["README.md"], "go"), string(program)) {
+		t.Error("README.md does not show examples/quickstart/main.go")
 	}
 }

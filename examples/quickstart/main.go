@@ -14,10 +14,11 @@ var redisAddr = "localhost:6379"
 
 func main() {
 	client := redis.NewClient(&redis.Options{Addr: redisAddr})
-	locks := pawl.New(goredis.New(client, nil)).With(pawl.Options{Wait: 2 * time.Second})
+	locks := pawl.New(goredis.New(client, nil))
 	defer locks.Close()
 
-	err := locks.Mutex("report").Do(context.Background(), func(ctx context.Context) error {
+	report := locks.With(pawl.Options{Wait: 2 * time.Second}).Mutex("report")
+	err := report.Do(context.Background(), func(ctx context.Context) error {
 		log.Print("one process at a time gets here") // ctx is cancelled if the lock is lost
 		return nil
 	})
