@@ -101,3 +101,15 @@ func TestShortFairQueueIsServedAfterAnOverload(t *testing.T) {
 		calls.Wait()
 	})
 }
+
+// The work takes a quarter of a caller's time. Until a lease is used, only those that came too late show how long it is.
+func TestOverloadedFairLockServesLongWork(t *testing.T) {
+	const work = 250 * time.Millisecond
+	for n := 2; n <= 3; n++ {
+		inWorld(t, func(t *world) {
+			clients, request := t.replicas(n, time.Millisecond), withDeadline(sleepFor(work))
+			got := rushAfter(3*time.Second, work/4, func(i int) error { return request(clients[i%n].FairMutex("x")) })
+			t.wantServed(got, 2)
+		})
+	}
+}
