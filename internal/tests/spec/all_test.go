@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"math/rand/v2"
 	"sync"
 	"sync/atomic"
@@ -154,6 +155,40 @@ func TestAllEndsADeadlockSoonAfterALongWait(t *testing.T) {
 		want(t, "the call against the lock order", err, nil)
 		b.Unlock()
 		want(t, "All", <-done, nil)
+	})
+}
+
+// Sixteen callers of All loop beside two that nest the locks in the other order. If their timeouts prolonged each other,
+// only about 300 calls would end in an hour.
+func TestAllKeepsServingBesideAnotherOrder(t *testing.T) {
+	inWorld(t, func(t *world) {
+		clients, work := t.replicas(4, time.Millisecond), sleepFor(100*time.Millisecond)
+		end := time.Now().Add(time.Hour)
+		var calls atomic.Int64
+		loop := func(k doer, fn func(context.Context) error) {
+			for ; time.Now().Before(end); time.Sleep(time.Second) {
+				want(t, "the call", k.Do(context.Background(), fn), nil)
+				calls.Add(1)
+			}
+		}
+		var callers sync.WaitGroup
+		for i := range 16 {
+			callers.Go(func() { loop(pawl.All(clients[i%3].Mutex("a"), clients[i%3].Mutex("b")), work) })
+		}
+		other := clients[3].With(pawl.Options{Logger: slog.New(slog.DiscardHandler)})
+		for range 2 {
+			callers.Go(func() {
+				loop(other.Mutex("b"), func(ctx context.Context) error {
+					work(ctx)
+					return other.Mutex("a").Do(ctx, work)
+				})
+			})
+		}
+		callers.Wait()
+		t.Logf("%d calls", calls.Load())
+		if calls.Load() < 600 {
+			t.Error("want at least 600 calls")
+		}
 	})
 }
 
