@@ -31,7 +31,10 @@ func TestFollowLeaderOutlastsAnOutage(t *testing.T) {
 		var seen []string
 		var following sync.WaitGroup
 		following.Go(func() {
-			FollowLeader(ctx, follower.Election("indexer"), func(address string) { seen = append(seen, address) })
+			err := FollowLeader(ctx, follower.Election("indexer"), func(address string) { seen = append(seen, address) })
+			if !errors.Is(err, context.Canceled) {
+				t.Errorf("FollowLeader: %v, want it to run until it is cancelled", err)
+			}
 		})
 
 		first := lead("a:80")
@@ -45,6 +48,20 @@ func TestFollowLeaderOutlastsAnOutage(t *testing.T) {
 		following.Wait()
 		if want := []string{"", "a:80", "b:80"}; !slices.Equal(seen, want) {
 			t.Errorf("saw %q, want %q", seen, want)
+		}
+	})
+}
+
+func TestFollowLeaderReturnsAPermanentError(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ctx, stop := context.WithTimeout(t.Context(), time.Minute)
+		defer stop()
+		backend := memlock.New()
+		locks := pawl.New(backend)
+		defer locks.Close()
+		backend.Break(pawl.ErrDenied)
+		if err := FollowLeader(ctx, locks.Election("indexer"), func(string) {}); !errors.Is(err, pawl.ErrDenied) {
+			t.Errorf("got %v, want ErrDenied", err)
 		}
 	})
 }
