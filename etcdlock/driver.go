@@ -7,7 +7,6 @@ import (
 	"slices"
 	"strings"
 	"sync"
-	"sync/atomic"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
@@ -54,7 +53,7 @@ type Driver struct {
 	leases       *leasePool
 	watches      *watches
 	skips        skipCache
-	clusterID    atomic.Uint64 // of the first response
+	cluster      firstCluster
 	life         *driverkit.Lifetime
 
 	mu         sync.Mutex

@@ -10,6 +10,7 @@ import (
 
 	"github.com/pawl-lock/pawl/driver"
 	"github.com/pawl-lock/pawl/internal/drivers/checkup"
+	"github.com/pawl-lock/pawl/internal/drivers/multidial"
 )
 
 // Examine implements [driver.Examiner]. With authentication enabled, only root may read the alarms.
@@ -63,7 +64,7 @@ func (d *Driver) nameWithSeveralAddresses(ctx context.Context) string {
 	ctx, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
 	name := hostOf(endpoints[0])
-	ips, _ := lookupIPs(ctx, net.DefaultResolver, name)
+	ips, _ := multidial.Lookup(ctx, net.DefaultResolver, name)
 	if !areSeveralHosts(ips) {
 		return ""
 	}

@@ -63,9 +63,10 @@ func (p *leasePool) sendKeepAlive(ctx context.Context, id int64) (r *pb.LeaseKee
 	if cancelled && err == nil {
 		err = ctx.Err()
 	}
+	stray := r.GetHeader().GetClusterId() != p.d.cluster.id.Load()
 	// etcd's gRPC proxy keeps a lease alive by itself while the stream is open, and delays further responses on it until
 	// its own next keepalive.
-	if err != nil || !p.d.watches.direct.Load() {
+	if err != nil || !p.d.watches.direct.Load() || stray {
 		s.cancel()
 		return r, err
 	}

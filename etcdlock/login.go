@@ -20,6 +20,9 @@ import (
 // loginHedgeDelay is hedgeDelay for a login, which is slow even on a healthy member.
 const loginHedgeDelay = 500 * time.Millisecond
 
+// refusedLoginPause is how long the refusal of the password stands for all requests.
+const refusedLoginPause = time.Second
+
 var errLoginTimeout = errors.New("no response to the login in time: has the cluster lost its quorum?")
 
 // authenticator adds an auth token to a client's requests. All requests that need a new token share one login.
@@ -86,7 +89,10 @@ func (a *authenticator) currentLogin() *login {
 		a.running.Go(func() {
 			defer close(l.done)
 			l.token, l.err = a.requestToken(client)
-			if l.err != nil {
+			switch {
+			case is(l.err, rpctypes.ErrGRPCAuthFailed):
+				time.AfterFunc(refusedLoginPause, func() { a.discard(l) })
+			case l.err != nil:
 				a.discard(l)
 			}
 		})

@@ -19,7 +19,7 @@ import (
 // Renew extends holds of this driver, up to 100 with one read and a few keepalives.
 func (d *Driver) Renew(ctx context.Context, hs []driver.Hold) []error {
 	errs := make([]error, len(hs))
-	ctx, cancel := d.withTimeout(ctx, driverkit.LongestTTL(hs, 0))
+	ctx, cancel := d.withTimeout(context.WithValue(ctx, renewalKey{}, true), driverkit.LongestTTL(hs, 0))
 	defer cancel()
 	begun := driver.Now()
 	byTTL := map[time.Duration][]renewal{}

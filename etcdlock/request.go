@@ -42,13 +42,10 @@ func send[T response](ctx context.Context, d *Driver, request func(context.Conte
 	if ctx.Err() != nil {
 		return resp, false, outcome.NotApplied(translate(ctx, ctx.Err()))
 	}
-	checked := func(ctx context.Context) (T, error) {
-		resp, err := request(ctx)
-		if err == nil {
-			err = d.checkCluster(resp.GetHeader().GetClusterId())
-		}
-		return resp, err
+	if err := d.checkUsable(); err != nil {
+		return resp, false, err
 	}
+	checked := func(ctx context.Context) (T, error) { return fromFirstCluster(ctx, d, request) }
 	if members := len(d.client.Endpoints()); members > 1 {
 		return sendHedged(ctx, hedging{members, hedgeDelay, d.translate}, checked)
 	}
@@ -121,16 +118,4 @@ func (d *Driver) translate(ctx context.Context, err error) error {
 		return outcome.Unknown(fmt.Errorf("etcd: no member can be reached: %w", context.Cause(ctx)))
 	}
 	return translate(ctx, err)
-}
-
-// checkCluster refuses a response from another cluster than the first response's: its revisions and locks are unrelated.
-func (d *Driver) checkCluster(id uint64) error {
-	if id == 0 || d.clusterID.CompareAndSwap(0, id) {
-		return nil
-	}
-	if first := d.clusterID.Load(); first != id {
-		return fmt.Errorf("the endpoints belong to different clusters, or the cluster was recreated: "+
-			"this response comes from %x, earlier ones from %x", id, first)
-	}
-	return nil
 }

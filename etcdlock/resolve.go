@@ -16,6 +16,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"google.golang.org/grpc"
 
+	"github.com/pawl-lock/pawl/internal/drivers/multidial"
 	"github.com/pawl-lock/pawl/internal/task"
 )
 
@@ -23,7 +24,6 @@ const (
 	lookupTimeout  = 15 * time.Second       // a resolver tries its second server after 5 s
 	lookupWait     = 500 * time.Millisecond // how long a dial waits for a lookup if it knows earlier addresses
 	lookupInterval = 30 * time.Second       // between lookups while no connection fails
-	fallbackDelay  = 300 * time.Millisecond // before a host's other IP version is tried too, as in package net
 )
 
 // addressScheme begins the endpoint for one address of a name: address://name:port/ip. The client library passes an
@@ -139,7 +139,7 @@ func (r *resolver) startLookup(name string) <-chan struct{} {
 		defer close(done)
 		ctx, cancel := context.WithTimeout(r.ctx, lookupTimeout)
 		defer cancel()
-		ips, err := lookupIPs(ctx, r.dns, name)
+		ips, err := multidial.Lookup(ctx, r.dns, name)
 		r.mu.Lock()
 		h.lookup = nil
 		h.err = err
@@ -199,7 +199,7 @@ func (r *resolver) dial(ctx context.Context, target string) (net.Conn, error) {
 	if err != nil {
 		return nil, err
 	}
-	return dialAny(ctx, ips, port)
+	return multidial.First(ctx, &dialer, ips, port)
 }
 
 // noteDial records that an address of a name is dialed, and reports whether it has been before.
@@ -212,52 +212,6 @@ func (r *resolver) noteDial(name, ip string) (again bool) {
 		h.dialed = append(h.dialed, ip)
 	}
 	return again
-}
-
-// dialAny returns the first connection to one of ips. It tries the next when an attempt fails or is slow.
-func dialAny(ctx context.Context, ips []netip.Addr, port string) (net.Conn, error) {
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
-	conns, errs := make(chan net.Conn), make(chan error, len(ips))
-	attempt := func(ip netip.Addr) {
-		conn, err := new(net.Dialer).DialContext(ctx, "tcp", net.JoinHostPort(ip.String(), port))
-		if err != nil {
-			errs <- err
-			return
-		}
-		select {
-		case conns <- conn:
-		case <-ctx.Done():
-			conn.Close()
-			errs <- ctx.Err()
-		}
-	}
-	var firstErr error
-	for started, failed := 0, 0; failed < len(ips); {
-		var slow <-chan time.Time
-		if started < len(ips) {
-			go attempt(ips[started])
-			started++
-			slow = time.After(fallbackDelay)
-		}
-		select {
-		case conn := <-conns:
-			return conn, nil
-		case err := <-errs:
-			firstErr = cmp.Or(firstErr, err)
-			failed++
-		case <-slow:
-		}
-	}
-	return nil, firstErr
-}
-
-func lookupIPs(ctx context.Context, dns *net.Resolver, name string) ([]netip.Addr, error) {
-	ips, err := dns.LookupNetIP(ctx, "ip", name)
-	for i, ip := range ips {
-		ips[i] = ip.Unmap()
-	}
-	return ips, err
 }
 
 // areSeveralHosts reports whether two of ips have the same IP version. One address of each is taken for one host.

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/pawl-lock/pawl/etcdlock/etcdtest"
+	"github.com/pawl-lock/pawl/internal/drivers/multidial"
 	"github.com/pawl-lock/pawl/internal/tests/testkit"
 )
 
@@ -35,13 +36,13 @@ func TestDialFallsBackToTheOtherIPVersion(t *testing.T) {
 	}
 	_, port, _ := net.SplitHostPort(l.Addr().String())
 	ips := []netip.Addr{netip.IPv6Loopback(), netip.MustParseAddr("127.0.0.1")}
-	conn, err := dialAny(t.Context(), ips, port)
+	conn, err := multidial.First(t.Context(), &net.Dialer{}, ips, port)
 	if err != nil {
 		t.Fatal(err)
 	}
 	conn.Close()
 	l.Close()
-	if _, err := dialAny(t.Context(), ips, port); err == nil {
+	if _, err := multidial.First(t.Context(), &net.Dialer{}, ips, port); err == nil {
 		t.Error("no error although no address accepts a connection")
 	}
 }

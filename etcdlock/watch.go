@@ -4,12 +4,14 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 
 	"github.com/pawl-lock/pawl/internal/task"
 )
@@ -34,6 +36,7 @@ type watches struct {
 	wake     chan struct{} // capacity 1: there are requests to send
 	received atomic.Bool   // a response has arrived since the last heartbeat
 	direct   atomic.Bool   // the server accepts the client's watch IDs, so it is not etcd's gRPC proxy
+	deniedAt time.Time     // when a stream was last replaced because of a denied watch; only for run
 
 	mu     sync.Mutex
 	all    map[*watch]struct{}
@@ -52,10 +55,16 @@ type watchStream struct {
 	toProgress bool
 	pipelined  bool
 	pending    *watch // without pipelining: the watch whose creation is not confirmed yet
+
+	denied chan struct{} // capacity 1: a watch was denied
 }
 
 // heartbeatInterval is how often a stream has to respond, or is replaced by one to another member.
 const heartbeatInterval = 2 * time.Second
+
+// deniedInterval is the shortest time between two streams that are replaced because of a denied watch. etcd 3.4 reports an
+// expired token like a missing permission, so a new stream may help. But each costs a login.
+const deniedInterval = 5 * time.Second
 
 func newWatches(d *Driver) *watches {
 	return &watches{d: d, client: pb.NewWatchClient(d.client.ActiveConnection()), wake: make(chan struct{}, 1),
@@ -92,16 +101,20 @@ func (ws *watches) remove(w *watch) {
 // run keeps a stream open until the driver is closed.
 func (ws *watches) run() {
 	for ws.d.life.Err() == nil {
-		ws.serve()
-		task.Sleep(ws.d.life, task.Jitter(150*time.Millisecond))
+		pause := 150 * time.Millisecond
+		if err := ws.serve(); is(err, rpctypes.ErrGRPCAuthFailed) { // A caller's client logs in for each stream.
+			pause = refusedLoginPause
+		}
+		task.Sleep(ws.d.life, task.Jitter(pause))
 	}
 }
 
-// serve opens a stream, creates all watches on it, and sends requests until it fails.
-func (ws *watches) serve() {
+// serve opens a stream, creates all watches on it, and sends requests until it fails. It returns an error only if the
+// stream cannot be opened.
+func (ws *watches) serve() error {
 	ctx, cancel := context.WithCancel(ws.d.life)
 	defer cancel()
-	s := &watchStream{byID: map[int64]*watch{}}
+	s := &watchStream{byID: map[int64]*watch{}, denied: make(chan struct{}, 1)}
 	ws.mu.Lock()
 	for w := range ws.all {
 		s.toCreate = append(s.toCreate, w)
@@ -110,7 +123,7 @@ func (ws *watches) serve() {
 	ws.mu.Unlock()
 	stream, err := ws.client.Watch(ctx)
 	if err != nil {
-		return
+		return err
 	}
 	ws.d.life.Go(func() {
 		defer cancel()
@@ -127,17 +140,23 @@ func (ws *watches) serve() {
 	ws.received.Store(true)
 	heartbeat := time.NewTicker(heartbeatInterval)
 	defer heartbeat.Stop()
+	var replace <-chan time.Time // Until then the stream serves the other watches.
 	for {
 		for _, r := range ws.takeRequests(s) {
 			stream.Send(r) // Recv returns the error
 		}
 		select {
 		case <-ctx.Done():
-			return
+			return nil
 		case <-ws.wake:
+		case <-s.denied:
+			replace = time.After(deniedInterval - time.Since(ws.deniedAt))
+		case <-replace:
+			ws.deniedAt = time.Now()
+			return nil
 		case <-heartbeat.C:
 			if !ws.received.Load() {
-				return
+				return nil
 			}
 			ws.requestHeartbeat(s)
 		}
@@ -204,13 +223,19 @@ func (ws *watches) handle(s *watchStream, r *pb.WatchResponse) error {
 	if err := ws.d.checkCluster(r.Header.GetClusterId()); err != nil {
 		return err
 	}
+	denied := r.Created && r.Canceled && strings.Contains(r.CancelReason, desc(rpctypes.ErrGRPCPermissionDenied))
 	ws.mu.Lock()
-	if r.Created && !r.Canceled && s.pending != nil {
+	switch {
+	case denied:
+		s.pending = nil
+	case r.Created && !r.Canceled && s.pending != nil:
 		ws.confirmPendingLocked(s, r.WatchId)
 	}
 	w := s.byID[r.WatchId]
 	ws.mu.Unlock()
 	switch {
+	case denied:
+		task.Wake(s.denied)
 	case r.Canceled && (w != nil || r.Created || r.WatchId == -1): // not at our request: the login may have expired
 		return errors.New(r.CancelReason)
 	case w != nil && (r.Created || slices.ContainsFunc(r.Events, w.matches)):
@@ -244,6 +269,9 @@ func (w *watch) matches(ev *mvccpb.Event) bool {
 // missed. It is closed when ctx ends.
 func (d *Driver) Watch(ctx context.Context, name string) (<-chan struct{}, error) {
 	if err := d.life.Ready(ctx); err != nil {
+		return nil, err
+	}
+	if err := d.checkUsable(); err != nil {
 		return nil, err
 	}
 	changed := make(chan struct{}, 1)

@@ -12,6 +12,9 @@ import (
 	"testing"
 	"time"
 
+	clientv3 "go.etcd.io/etcd/client/v3"
+	"go.uber.org/zap"
+
 	"github.com/pawl-lock/pawl"
 	"github.com/pawl-lock/pawl/etcdlock"
 	"github.com/pawl-lock/pawl/etcdlock/etcdtest"
@@ -141,5 +144,56 @@ func TestPasswordBeforeAuthenticationIsEnabled(t *testing.T) {
 	p, _ := enter(t, d, "x")
 	if _, err := p.Try(t.Context(), 1); err != nil {
 		t.Fatal(err)
+	}
+}
+
+func TestDenialCausesFewLogins(t *testing.T) {
+	t.Parallel()
+	for _, denied := range []string{"permission", "password"} {
+		for _, own := range []bool{true, false} {
+			t.Run(fmt.Sprint(denied, " with Open ", own), func(t *testing.T) {
+				t.Parallel()
+				testDenialCausesFewLogins(t, denied, own)
+			})
+		}
+	}
+}
+
+func testDenialCausesFewLogins(t *testing.T, denied string, own bool) {
+	c := jwtCluster(t, time.Hour, false)
+	login := func(user string) *clientv3.Client {
+		client, err := clientv3.New(clientv3.Config{Endpoints: []string{c.Members[0].Addr}, Username: user,
+			Password: user + "secret", Logger: zap.NewNop()})
+		if err != nil {
+			t.Fatal(err)
+		}
+		t.Cleanup(func() { client.Close() })
+		return client
+	}
+	d := etcdlock.New(login("user"), &etcdlock.Options{Prefix: "locks/"})
+	defer d.Close()
+	if own {
+		d = suite.Open(t, userURL(c), nil)
+	}
+	var err error
+	if denied == "password" {
+		_, err = login("root").UserChangePassword(t.Context(), "user", "another")
+	} else {
+		_, err = login("root").UserRevokeRole(t.Context(), "user", "locker")
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	before, began := logins(t, c.Members[0]), time.Now()
+	for time.Since(began) < 6*time.Second {
+		if _, err := d.Watch(t.Context(), "x"); err == nil {
+			t.Fatal("the watch was not denied")
+		}
+		for i := 0; own && i < 20; i++ {
+			d.Inspect(t.Context(), "x")
+		}
+	}
+	if got, most := logins(t, c.Members[0])-before, 3+2*int(time.Since(began).Seconds()); got > most {
+		t.Errorf("%d logins, want at most %d", got, most)
 	}
 }
