@@ -10,6 +10,7 @@ import (
 	"github.com/pawl-lock/pawl/driver"
 	"github.com/pawl-lock/pawl/internal/tests/testkit"
 	"github.com/pawl-lock/pawl/zklock"
+	"github.com/pawl-lock/pawl/zklock/zktest"
 )
 
 func TestBadURLs(t *testing.T) {
@@ -91,5 +92,15 @@ func TestStore(t *testing.T) {
 	c := open(t, "zk://"+server.Addr+","+p.Addr, nil)
 	if a.Store() != b.Store() || a.Store() == c.Store() || strings.Contains(a.Store(), "geheim") {
 		t.Errorf("two drivers of one ensemble call it %q and %q, one of another root %q", a.Store(), b.Store(), c.Store())
+	}
+}
+
+func TestOpenNamesTheConnectionLimit(t *testing.T) {
+	t.Parallel()
+	s := zktest.Start(t, zktest.Config{Lines: []string{"maxClientCnxns=1"}})
+	open(t, url(s.Addr), nil)
+	_, err := zklock.Open(ctxFor(t, time.Second), url(s.Addr), nil)
+	if err == nil || !strings.Contains(err.Error(), "maxClientCnxns") {
+		t.Errorf("got %v, want an error that names the limit", err)
 	}
 }

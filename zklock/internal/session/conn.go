@@ -33,9 +33,32 @@ type serverConn struct {
 }
 
 func newServerConn(t *transport, server string, conn net.Conn) *serverConn {
-	conn.SetReadDeadline(time.Now().Add(t.handshakeTimeout))
 	return &serverConn{Conn: conn, t: t, server: server, in: bufio.NewReader(conn), reconnected: t.timeout() > 0,
 		stopClosing: context.AfterFunc(t.ctx, func() { conn.Close() })}
+}
+
+// quickHandshake is how long a handshake may take before the server must show that it is not paused.
+const quickHandshake = 500 * time.Millisecond
+
+// awaitHandshake waits for the first byte from the server, and sets the deadline for the rest of the handshake. A server
+// that is slow gets the whole timeout. One that is paused is left early, since leases run out meanwhile.
+func (c *serverConn) awaitHandshake() error {
+	deadline := time.Now().Add(c.t.handshakeTimeout)
+	defer c.Conn.SetReadDeadline(deadline)
+	if !c.t.mayLeaveEarly() {
+		return nil
+	}
+	c.Conn.SetReadDeadline(time.Now().Add(quickHandshake))
+	_, err := c.in.Peek(1)
+	if !errors.Is(err, os.ErrDeadlineExceeded) {
+		return nil // The next read repeats any other error.
+	}
+	if status, _ := c.t.status(c.t.ctx, c.server, c.RemoteAddr().String(), statusTimeout); status != "" {
+		return nil
+	}
+	c.Conn.SetReadDeadline(time.Now().Add(time.Millisecond)) // The response may have arrived meanwhile.
+	_, err = c.in.Peek(1)
+	return err
 }
 
 // SetReadDeadline ignores the library's deadlines. It would wait several session timeouts for the handshake, and two
@@ -88,6 +111,11 @@ func (c *serverConn) Read(p []byte) (int, error) {
 	}
 	if c.injected.Len() > 0 {
 		return c.injected.Read(p)
+	}
+	if c.received == 0 {
+		if err := c.awaitHandshake(); err != nil {
+			return 0, err
+		}
 	}
 	n, err := c.in.Read(p)
 	if n == 0 && c.handshakeRefused(err) && c.t.ensembleWasRestored(c.server, c.RemoteAddr().String(), c.lastZxid) {

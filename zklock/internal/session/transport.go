@@ -15,6 +15,7 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
+	"syscall"
 	"time"
 
 	"github.com/go-zookeeper/zk"
@@ -82,6 +83,18 @@ func (t *transport) roundLength() (n int) {
 		n += max(len(t.hosts[addr].ips), 1)
 	}
 	return n
+}
+
+// quickRounds is the number of failed rounds after which every server gets the whole timeout for its handshake: all may be
+// too slow to return their status.
+const quickRounds = 10
+
+// mayLeaveEarly reports whether a server that seems paused should be left for another.
+func (t *transport) mayLeaveEarly() bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	round := t.roundLength()
+	return round > 1 && t.attempts <= quickRounds*round
 }
 
 func (t *transport) Connected() {
@@ -198,12 +211,16 @@ func (t *transport) status(ctx context.Context, server, addr string, timeout tim
 	stop := context.AfterFunc(ctx, func() { conn.Close() })
 	defer stop()
 	conn.SetDeadline(time.Now().Add(timeout))
-	if _, err := conn.Write([]byte("srvr")); err != nil {
-		return "", err
+	conn.Write([]byte("srvr")) // The read fails too.
+	response, err := io.ReadAll(io.LimitReader(conn, 4096))
+	if len(response) == 0 && (err == nil || errors.Is(err, syscall.ECONNRESET)) {
+		return "", errClosedAtOnce
 	}
-	response, _ := io.ReadAll(io.LimitReader(conn, 4096))
 	return string(response), nil
 }
+
+var errClosedAtOnce = errors.New("the server closed the connection without a response: this host may have reached its " +
+	"maxClientCnxns, or the port may require TLS")
 
 // diagnose returns for each server why it grants no session.
 func (t *transport) diagnose() error {
