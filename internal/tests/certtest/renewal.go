@@ -29,7 +29,12 @@ func MutualConfig(certFile, keyFile string) *tls.Config {
 // returns its address.
 func Relay(t testing.TB, server, certFile, keyFile string) string {
 	t.Helper()
-	listener, err := tls.Listen("tcp", "127.0.0.1:0", MutualConfig(certFile, keyFile))
+	return relay(t, server, MutualConfig(certFile, keyFile))
+}
+
+func relay(t testing.TB, server string, config *tls.Config) string {
+	t.Helper()
+	listener, err := tls.Listen("tcp", "127.0.0.1:0", config)
 	if err != nil {
 		t.Fatal(err)
 	}

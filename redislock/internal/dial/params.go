@@ -113,7 +113,8 @@ func (t *Target) readParams(u *storeurl.URL, secure bool) error {
 	return p.err
 }
 
-// readTLS makes the TLS configuration. Each server's certificate must be for its own name.
+// readTLS makes the TLS configuration. A server's certificate must be for its own name or IP address. Clusters and
+// Sentinels announce IP addresses by default, so a server at one may also have a certificate for a host name in the URL.
 func (t *Target) readTLS(p *params) {
 	for theirs, ours := range map[string]string{"ssl_ca_certs": "ca", "ssl_certfile": "cert", "ssl_keyfile": "key"} {
 		if file := p.Take(theirs); file != "" {
@@ -141,9 +142,13 @@ func (t *Target) readTLS(p *params) {
 	}
 	t.options.TLSConfig = config()
 	t.options.TLSConfig.InsecureSkipVerify = skip
+	names := hostNames(t.options.InitAddress)
 	t.options.DialCtxFn = func(ctx context.Context, addr string, dialer *net.Dialer, _ *tls.Config) (net.Conn, error) {
 		current := config() // The files may have been renewed.
 		current.InsecureSkipVerify = skip
+		if host := hostOf(addr); !skip && isIP(host) && len(names) > 0 {
+			acceptNames(current, append([]string{host}, names...))
+		}
 		return connect(ctx, addr, dialer, current)
 	}
 }

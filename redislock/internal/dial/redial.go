@@ -114,14 +114,14 @@ func (r *redialer) offer(conn net.Conn) {
 	}
 }
 
-// redialing is a client whose Close also ends the dials of its redialer.
+// redialing is a client whose Close also ends its dials in the background.
 type redialing struct {
 	rueidis.Client
-	redialer *redialer
+	dials *driverkit.Lifetime
 }
 
 func (c redialing) Close() {
-	c.redialer.life.End()
+	c.dials.End()
 	c.Client.Close()
-	c.redialer.life.Wait()
+	c.dials.Wait()
 }

@@ -55,7 +55,7 @@ func withSlowNetwork(t *testing.T, f func(t *testing.T, n *slowNetwork, attempt 
 		r := newRedialer(n.dial)
 		defer func() {
 			began := time.Now()
-			redialing{noClient{}, r}.Close()
+			redialing{noClient{}, r.life}.Close()
 			if n.open.Load() != 0 || n.dialing.Load() != 0 || time.Since(began) != 0 {
 				t.Errorf("Close took %v, and left %d connections and %d dials", time.Since(began), n.open.Load(), n.dialing.Load())
 			}

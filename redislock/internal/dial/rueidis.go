@@ -1,7 +1,8 @@
 // Package dial connects pawl to Redis through rueidis: over the caller's client, or over one of its own for a URL.
 //
 // rueidis.go is the adapter. What it needs only because of how rueidis behaves is in shared.go, pool.go, slots.go,
-// sentinel.go and redial.go. library_test.go has a test for each such behaviour, which fails when rueidis changes it.
+// sentinel.go, probe.go and redial.go. library_test.go has a test for each such behaviour, which fails when rueidis
+// changes it.
 package dial
 
 import (
