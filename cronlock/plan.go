@@ -56,15 +56,8 @@ func parse(spec string) (pawl.Plan, error) {
 	if s.Next(time.Date(2000, 1, 1, 0, 0, 0, 0, time.UTC)).IsZero() {
 		return nil, errors.New("it is never due: none of its months has such a day")
 	}
-	if loc == time.UTC || s.Hour&everyHour == everyHour {
-		s.Location = loc
-		return s, nil
-	}
-	return wallClock{s, loc}, nil
+	return plan.Cron{Plan: zoned{s, loc}, Expression: strings.Join(fields, " "), Zone: loc}, nil
 }
-
-// everyHour has the bits of all hours in cron.SpecSchedule.Hour.
-const everyHour = 1<<24 - 1
 
 // cutZone removes a leading CRON_TZ= or TZ= from fields. Without one the zone is UTC.
 func cutZone(fields []string) (*time.Location, []string, error) {

@@ -6,45 +6,88 @@ import (
 	"github.com/robfig/cron/v3"
 )
 
-// wallClock is a cron schedule in a time zone whose clocks may change. It finds the next wall-clock reading on a
-// calendar without changes, and then the instant at which the zone first reaches that reading.
-type wallClock struct {
+// zoned is a cron schedule in a time zone whose clocks may change. robfig/cron loses and repeats ticks at such changes,
+// so it only computes readings of a wall clock, on a calendar without changes.
+type zoned struct {
 	spec *cron.SpecSchedule // in UTC, which stands for that calendar
 	loc  *time.Location     // time.Local means the zone of Next's argument, as in package cron
 }
 
-func (w wallClock) Next(t time.Time) time.Time {
-	loc := w.loc
+// everyHour has the bits of all hours in cron.SpecSchedule.Hour.
+const everyHour = 1<<24 - 1
+
+func (z zoned) Next(t time.Time) time.Time {
+	loc := z.loc
 	if loc == time.Local {
 		loc = t.Location()
 	}
-	for reading := w.spec.Next(readingAt(t, loc)); !reading.IsZero(); reading = w.spec.Next(reading) {
-		if tick := firstReached(reading, loc); tick.After(t) {
-			return tick.In(t.Location())
+	next := z.nextReached
+	if z.spec.Hour&everyHour == everyHour {
+		next = z.nextShown
+	}
+	tick := next(t.In(loc))
+	if tick.IsZero() {
+		return time.Time{}
+	}
+	return tick.In(t.Location())
+}
+
+// nextReached returns the first instant after t at which the clocks first reach or pass a reading that is due.
+func (z zoned) nextReached(t time.Time) time.Time {
+	for reading := z.spec.Next(readingAt(t)); !reading.IsZero(); reading = z.spec.Next(reading) {
+		if tick := firstReached(reading, t.Location()); tick.After(t) {
+			return tick
 		}
 	}
 	return time.Time{}
 }
 
-// readingAt returns what the clocks in loc show at t, as a time in UTC.
-func readingAt(t time.Time, loc *time.Location) time.Time {
-	_, offset := t.In(loc).Zone()
-	return t.UTC().Add(time.Duration(offset) * time.Second)
+// nextShown returns the first instant after t at which the clocks show a reading that is due. It tries the zone's
+// periods in order.
+func (z zoned) nextShown(t time.Time) time.Time {
+	for from := t.Add(1); ; from = periodEnd(from) {
+		reading := z.spec.Next(readingAt(from).Add(-1))
+		if reading.IsZero() {
+			return time.Time{}
+		}
+		if tick, ok := inPeriod(reading, from); ok {
+			return tick
+		}
+	}
 }
 
 // firstReached returns the first instant at which the clocks in loc show reading or a later time.
 func firstReached(reading time.Time, loc *time.Location) time.Time {
 	// No zone is a day ahead of UTC. Try the zone's periods in order from then on.
-	for from := reading.Add(-24 * time.Hour).In(loc); ; {
-		_, offset := from.Zone()
-		at := reading.Add(-time.Duration(offset) * time.Second)
-		_, end := from.ZoneBounds()
-		switch {
-		case at.Before(from): // the clocks skipped it at the start of this period
+	for from := reading.Add(-24 * time.Hour).In(loc); ; from = periodEnd(from) {
+		if reading.Before(readingAt(from)) { // The clocks skipped it at the start of this period.
 			return from
-		case end.IsZero() || at.Before(end) || !end.After(from):
+		}
+		if at, ok := inPeriod(reading, from); ok {
 			return at
 		}
-		from = end
 	}
+}
+
+// readingAt returns what the clocks in the zone of t show at t, as a time in UTC.
+func readingAt(t time.Time) time.Time {
+	_, offset := t.Zone()
+	return t.UTC().Add(time.Duration(offset) * time.Second)
+}
+
+// inPeriod returns when the clocks show reading if they do not change after from, and whether that is so.
+func inPeriod(reading, from time.Time) (time.Time, bool) {
+	_, offset := from.Zone()
+	at := reading.Add(-time.Duration(offset) * time.Second)
+	end := periodEnd(from)
+	return at, end.IsZero() || at.Before(end)
+}
+
+// periodEnd returns a time after t before which the clocks in its zone do not change, or zero if they never do.
+func periodEnd(t time.Time) time.Time {
+	_, end := t.ZoneBounds()
+	if !end.IsZero() && !end.After(t) { // Beyond a zone's table, package time ends a leap year one day early.
+		return t.Add(time.Hour)
+	}
+	return end
 }

@@ -4,6 +4,7 @@ package plan
 import (
 	"errors"
 	"fmt"
+	"strings"
 	"time"
 )
 
@@ -138,33 +139,37 @@ type inZone struct {
 
 func (z inZone) Next(t time.Time) time.Time { return z.plan.Next(t.In(z.loc)) }
 
-// Zone identifies a time zone by its offsets from UTC in January and July, in seconds.
-type Zone [2]int
-
-// reference returns the instant at which Zone[i] is the offset. It is fixed, so that all nodes compare the same.
-func reference(i int) time.Time {
-	return time.Date(2025, time.Month(1+6*i), 15, 0, 0, 0, 0, time.UTC)
+// Cron is the plan of a cron expression, which cronlock has parsed.
+type Cron struct {
+	Plan
+	Expression string         // without its zone
+	Zone       *time.Location // time.Local means the zone of Next's argument
 }
 
-// ZoneOf returns the Zone of loc.
-func ZoneOf(loc *time.Location) (z Zone) {
-	for i := range z {
-		_, z[i] = reference(i).In(loc).Zone()
-	}
-	return z
-}
-
-// SameIn reports whether p has the same tick after t for nodes in the zones a and b.
-func SameIn(p Plan, t time.Time, a, b Zone) bool {
-	for i := range a {
-		if !p.Next(t.In(time.FixedZone("", a[i]))).Equal(p.Next(t.In(time.FixedZone("", b[i])))) {
-			return false
+// Describe returns the expression of p, and the name of the time zone that its ticks are in. Each is empty if it is not
+// known, and a fixed period has no zone. Unless p is a result of In, the node's zone is that of now.
+func Describe(p Plan, now time.Time) (expression, zone string) {
+	switch p := p.(type) {
+	case inZone:
+		return Describe(p.plan, now.In(p.loc))
+	case Every:
+		return "@every " + shortDuration(time.Duration(p)), ""
+	case Cron:
+		if p.Zone == time.Local {
+			return p.Expression, ZoneName(now.Location())
 		}
+		return p.Expression, ZoneName(p.Zone)
 	}
-	return true
+	return "", ""
 }
 
-// FollowsZone reports whether the ticks of p depend on the time zone of Next's argument, which is the node's zone.
-func FollowsZone(p Plan, t time.Time) bool {
-	return !SameIn(p, t, Zone{}, Zone{-5 * 3600, 5*3600 + 45*60})
+// shortDuration is d.String() without zeros at its end: 1h, not 1h0m0s.
+func shortDuration(d time.Duration) string {
+	switch {
+	case d%time.Hour == 0:
+		return strings.TrimSuffix(d.String(), "0m0s")
+	case d%time.Minute == 0:
+		return strings.TrimSuffix(d.String(), "0s")
+	}
+	return d.String()
 }

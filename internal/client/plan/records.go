@@ -24,6 +24,9 @@ const (
 	RequestPrefix = EntryPrefix + "-rerun:"
 )
 
+// ZoneSuffix follows the name of a job in the name of its ZoneRecord.
+const ZoneSuffix = "@zone"
+
 // CutEntry splits the name of an entry into its prefix and the name of its job.
 func CutEntry(name string) (prefix, job string, ok bool) {
 	for _, prefix := range []string{HistoryPrefix, PausePrefix, RequestPrefix} {
@@ -46,7 +49,7 @@ func RecordOf(name string) Record {
 	if at < 0 {
 		return NoRecord
 	}
-	if name[at+1:] == "zone" {
+	if name[at:] == ZoneSuffix {
 		return ZoneRecord
 	}
 	if _, err := time.Parse(time.RFC3339Nano, name[at+1:]); err == nil {
