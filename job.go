@@ -28,9 +28,16 @@ type Job struct {
 	LastFailure *JobRun // the last run that has neither succeeded nor been interrupted, or nil
 
 	// Next is the next tick, or the zero time if the plan has ended. Its run starts up to Jitter later. If that time is
-	// long past and no run is in progress, no node is running the job.
+	// long past and no run is in progress, no node is running the job. For a fixed period behind [Schedule.Try], Jitter
+	// is that period, because other schedulers count from their own start.
 	Next   time.Time
 	Jitter time.Duration
+
+	// Expression is the plan as a cron expression, such as "0 3 * * *" or "@every 1h", and Zone names its time zone.
+	// Both are for display, and another process wrote them. They are empty if they are not known, as for a plan that is
+	// neither a fixed period nor from cronlock.Parse. A fixed period has no zone.
+	Expression string
+	Zone       string
 
 	Pause *JobPause // nil unless the job is paused
 
@@ -46,7 +53,8 @@ type Job struct {
 	stored *history.History // a pointer, so that Job is comparable
 }
 
-// Recent returns the last ten runs that have ended and the last ten series of skipped ticks, the latest tick first.
+// Recent returns the last ten runs that have ended and the last ten series of skipped ticks, the latest tick first. The
+// last run of the latest tick is included, however many older ticks were run after it.
 func (j Job) Recent() []JobRun {
 	if j.stored == nil {
 		return nil
@@ -166,7 +174,7 @@ func jobOf(name string, e *history.Entries) Job {
 	h := &e.History
 	job := Job{Name: name, Running: jobRunOf(h.Running), Last: jobRunOf(h.Last), LastSuccess: jobRunOf(h.Success),
 		LastFailure: jobRunOf(h.LastFailure()), Next: h.Next, Jitter: h.Jitter, Pause: jobPauseOf(e.Pause),
-		External: h.Caller != history.ByRun}
+		Expression: h.Expression, Zone: h.Zone, External: h.Caller != history.ByRun}
 	if h.Version > 0 {
 		job.stored = h
 	}

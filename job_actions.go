@@ -112,7 +112,7 @@ func (c *Client) RerunJob(ctx context.Context, name string, tick time.Time, atte
 // the time, so that a request which arrives late does not undo a later action.
 func (s jobStore) replace(ctx context.Context, prefix string, old []byte, version int64, entry any, keep time.Duration) error {
 	if damaged := old != nil && version == 0; damaged { // It may sort after every version.
-		err := s.remove(ctx, prefix)
+		err := s.remove(ctx, prefix+s.name)
 		if err != nil && !errors.Is(err, ErrNotHeld) {
 			return err
 		}
@@ -120,10 +120,10 @@ func (s jobStore) replace(ctx context.Context, prefix string, old []byte, versio
 	return s.write(ctx, prefix, max(version+1, time.Now().UnixMicro()), entry, keep)
 }
 
-// DeleteJob deletes the history, the pause and any request for a rerun of a schedule that is no longer in use. The
-// history would otherwise expire a week after its next tick. The records of ticks stay, so no tick runs again, and a
-// node that still runs the job starts a new history. DeleteJob returns [ErrNotHeld] if there is nothing to delete. ctx
-// bounds the call.
+// DeleteJob deletes the history, the pause, the recorded time zone and any request for a rerun of a schedule that is no
+// longer in use. The history and the zone would otherwise expire about a week after its next tick. The records of ticks
+// stay, so no tick runs again. A node that still runs the job starts a new history, and records its own zone. DeleteJob
+// returns [ErrNotHeld] if there is nothing to delete. ctx bounds the call.
 func (c *Client) DeleteJob(ctx context.Context, name string) error {
 	o := c.begin(ctx, "delete job", name)
 	store, err := c.openJob(name)
@@ -132,8 +132,10 @@ func (c *Client) DeleteJob(ctx context.Context, name string) error {
 	}
 	found := false
 	// The pause is last, so that a call which fails does not resume the job.
-	for _, prefix := range []string{plan.HistoryPrefix, plan.RequestPrefix, plan.PausePrefix} {
-		switch err := store.remove(ctx, prefix); {
+	entries := []string{plan.HistoryPrefix + name, plan.RequestPrefix + name, name + plan.ZoneSuffix,
+		plan.PausePrefix + name}
+	for _, entry := range entries {
+		switch err := store.remove(ctx, entry); {
 		case err == nil:
 			found = true
 		case errors.Is(err, ErrNotHeld):

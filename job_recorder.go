@@ -26,15 +26,11 @@ const (
 	otherStep   = 1
 )
 
-const (
-	historyTimeout   = 3 * time.Second    // bounds one change, and so the delay of a run
-	historyRetention = 7 * 24 * time.Hour // how long a history outlasts its next tick
-)
+// historyTimeout bounds one change, and so the delay of a run.
+const historyTimeout = 3 * time.Second
 
 // retentionOf returns how long h is kept from now.
-func retentionOf(h *history.History) time.Duration {
-	return min(max(time.Until(h.Next), 0), forever) + historyRetention
-}
+func retentionOf(h *history.History) time.Duration { return history.Retention(time.Until(h.Next)) }
 
 // recorder keeps the history of a job, for one goroutine at a time. None of its failures fails, skips or repeats a run.
 type recorder struct {
@@ -184,8 +180,7 @@ func (r *recorder) change(ctx context.Context, tick time.Time, mutex *Lease, edi
 		h.Add(*run)
 	}
 	edit(&h)
-	h.Jitter = r.s.opts.Jitter
-	h.Caller = r.s.caller
+	h.Describe(r.s.rules.Plan, r.s.caller, r.s.opts.Jitter, time.Now())
 	r.written = max(h.Version, r.written) + otherStep
 	if mutex.Err() == nil {
 		r.written += holderStep

@@ -66,9 +66,10 @@ func (s jobStore) write(ctx context.Context, prefix string, version int64, entry
 	return afterWrite(results.PutResult(withoutCause(ctx), prefix+s.name, value, ceilMillis(keep)))
 }
 
-// remove deletes an entry. It returns ErrNotHeld if there was none, and ErrHeld if it was written again meanwhile.
-func (s jobStore) remove(ctx context.Context, prefix string) error {
-	r, err := s.result(ctx, prefix+s.name)
+// remove deletes the entry with the given full name. It returns ErrNotHeld if there was none, and ErrHeld if it was
+// written again meanwhile.
+func (s jobStore) remove(ctx context.Context, name string) error {
+	r, err := s.result(ctx, name)
 	if err != nil {
 		return err
 	}
@@ -76,11 +77,14 @@ func (s jobStore) remove(ctx context.Context, prefix string) error {
 	if !errors.Is(err, ErrNotHeld) {
 		return err
 	}
-	value, err := s.read(ctx, prefix)
-	if value != nil {
+	_, err = s.result(ctx, name)
+	switch {
+	case err == nil:
 		return fmt.Errorf("it has just changed: stop the nodes that run it first (%w)", ErrHeld)
+	case errors.Is(err, ErrNotHeld): // Another caller has deleted it.
+		return nil
 	}
-	return err // nil if another caller has deleted it
+	return err
 }
 
 // history returns the history as it is stored. It is empty if the backend has none.

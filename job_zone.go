@@ -2,47 +2,75 @@ package pawl
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"time"
 
 	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/client/history"
 	"github.com/pawl-lock/pawl/internal/client/plan"
 )
 
-// This file checks that the nodes of a job agree on its time zone.
+// This file checks that the nodes of a job agree on its time zone. Each zone would otherwise run the job.
+//
+// The first node records its zone. Every node that agrees renews the record, so it lasts about as long as the history.
+// DeleteJob deletes both.
+
+// zoneRenewalInterval is how much of its time the record loses before a node renews it.
+const zoneRenewalInterval = 24 * time.Hour
+
+const zoneRemedy = "name the zone in the plan of every node, as in CRON_TZ=Europe/Berlin"
 
 // checkZone returns ErrInvalid if the plan depends on the node's time zone, and the zone that is recorded in the
-// backend gives other ticks. Each zone would otherwise run the job. If no zone is recorded, it records that of tick.
+// backend gives other ticks. The node's zone is that of tick.
 func (s *Schedule) checkZone(ctx context.Context, tick time.Time) error {
-	before := tick.Add(-1)
-	if tick.IsZero() || !plan.FollowsZone(s.plan, before) || !s.plan.Next(before).Equal(tick) {
+	if !plan.Has(s.plan, tick) || !plan.FollowsZone(s.plan, tick.Add(-1)) {
 		return nil
 	}
-	const remedy = "name the zone in the plan, as in CRON_TZ=Europe/Berlin"
-	own := plan.ZoneOf(tick.Location())
+	next := s.plan.Next(notBefore(tick).In(tick.Location()))
+	keep := history.Retention(time.Until(next)).Truncate(time.Second)
 	t := s.entry("zone")
 	l, err := t.obtain(ctx, modeTry)
-	if done, ok := errors.AsType[*driver.DoneError](err); ok {
-		var other plan.Zone
-		if json.Unmarshal(done.Value, &other) != nil || !plan.SameIn(s.plan, before, own, other) {
-			return invalid("schedule %q: the plan uses each node's time zone, and another node has a different one: %s",
-				s.name, remedy)
+	if recorded, ok := errors.AsType[*driver.DoneError](err); ok {
+		err := s.compareZone(tick, recorded.Value)
+		if err == nil && recorded.Remaining < keep-zoneRenewalInterval {
+			s.renewZone(ctx, recorded.Value, keep)
 		}
-		return nil
+		return err
 	}
 	switch {
 	case err == nil:
-		value, _ := json.Marshal(own)
-		l.end(byAbort, &storedResult{keep: max(s.retention(tick)/10, maxClockSkew).Truncate(time.Second), value: value})
+		l.end(byAbort, &storedResult{keep: keep, value: plan.EncodeZone(tick.Location())})
 	case errors.Is(err, errors.ErrUnsupported):
 		first := s.c.reported.First(t.name)
 		if first {
 			s.c.warn("pawl: the plan of a scheduled job uses each node's time zone, and this backend cannot check "+
-				"that they agree: "+remedy, "lock", s.name)
+				"that they agree: "+zoneRemedy, "lock", s.name)
 		}
 	case !errors.Is(err, ErrHeld): // held: another node is recording its zone, and the next tick checks that
 		return err
 	}
 	return nil
+}
+
+// compareZone returns ErrInvalid unless tick is also due in the zone of record.
+func (s *Schedule) compareZone(tick time.Time, record []byte) error {
+	zone, name, ok := plan.DecodeZone(record)
+	if ok && plan.SameIn(s.plan, tick.Add(-1), plan.ZoneOf(tick.Location()), zone) {
+		return nil
+	}
+	return invalid("schedule %q: %w: this node is in %s, and the job in %s. Correct this node's zone, or %s. "+
+		"If the job's zone is wrong, 'pawl job --delete' resets it, but also deletes the job's history and any pause",
+		s.name, plan.ErrOtherZone, plan.ZoneName(tick.Location()), printable(history.Truncate(name, history.MaxWho)),
+		zoneRemedy)
+}
+
+// renewZone stores the record again. A failure does no harm: the record has days left, and the next tick tries again.
+func (s *Schedule) renewZone(ctx context.Context, record []byte, keep time.Duration) {
+	results, ok := s.c.d.(driver.ResultStore)
+	if !ok {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, historyTimeout)
+	defer cancel()
+	results.PutResult(withoutCause(ctx), s.name+plan.ZoneSuffix, record, keep)
 }

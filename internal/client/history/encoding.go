@@ -5,8 +5,10 @@ import (
 	"fmt"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/client/plan"
 )
 
 // An entry is its version in decimal, followed by its JSON. The backend keeps the greater of two values.
@@ -20,6 +22,12 @@ type Entries struct {
 	History History
 	Pause   Pause
 	Request Request
+}
+
+// Retention returns how long a history is kept whose next tick is that far away: until a week after that tick.
+func Retention(untilNext time.Duration) time.Duration {
+	const week, century = 7 * 24 * time.Hour, 100 * 365 * 24 * time.Hour
+	return min(max(untilNext, 0), century) + week
 }
 
 // Encode returns the stored form of a History, a Pause or a Request.
@@ -69,6 +77,20 @@ func DecodeRequest(value []byte) Request {
 	r, version, _ := decode[Request](value)
 	r.Version = version
 	return r
+}
+
+// Announce returns what a call that cannot run its tick writes in place of the history stored, and for how long. If that
+// is nil, it is a history that waits for the tick. Any other already waits for a tick, and is only kept from expiring.
+// The write undoes no run of another node, whose history has a higher version.
+func Announce(stored []byte, p plan.Plan, tick, now time.Time) (value []byte, keep time.Duration, err error) {
+	h, err := Decode(stored)
+	if err == nil && stored == nil {
+		h.Follow(p, now)
+		h.Describe(p, ByRunTick, 0, now)
+		h.SetNext(tick)
+		stored, err = Encode(1, &h)
+	}
+	return stored, Retention(h.Next.Sub(now)).Truncate(time.Second), err
 }
 
 // Truncate returns valid text of at most limit bytes that begins as s does.

@@ -7,6 +7,8 @@ package history
 import (
 	"slices"
 	"time"
+
+	"github.com/pawl-lock/pawl/internal/client/plan"
 )
 
 // The outcomes of a run. They are a stored format, and pawl.JobRun explains them.
@@ -60,6 +62,10 @@ type History struct {
 	Period     Period    `json:"period,omitzero"`   // of the last writer's plan, when it wrote
 	Pending    time.Time `json:"pending,omitzero"`  // the first tick of that plan that was neither started nor skipped
 	Caller     Caller    `json:"caller,omitempty"`
+
+	// These are only shown. A node of 924b26fb drops them too.
+	Expression string `json:"expression,omitempty"`
+	Zone       string `json:"zone,omitempty"`
 }
 
 // Run is one run of the job's function.
@@ -116,6 +122,7 @@ func (h *History) Ended() []Run {
 func (h *History) setEnded(runs []Run) {
 	h.Last, h.Earlier = nil, nil
 	afterFailure := false
+	latest := latestOf(runs)
 	for i, r := range runs {
 		if afterFailure {
 			r.Error = Truncate(r.Error, maxOlderText)
@@ -124,12 +131,24 @@ func (h *History) setEnded(runs []Run) {
 		switch {
 		case i == 0:
 			h.Last = &r
-		case i < maxRecent:
+		case i < maxRecent, i == latest: // Late runs of older ticks must not displace the state of the job.
 			h.Earlier = append(h.Earlier, r)
 		case r.isFailure() && r.supersedes(h.OldFailure):
 			h.OldFailure = &r
 		}
 	}
+}
+
+// latestOf returns the index of the last run of the latest tick, or 0.
+func latestOf(runs []Run) int {
+	latest := 0
+	for i, r := range runs {
+		wrongClock := r.Tick.Sub(runs[0].Started) > plan.MaxClockSkew
+		if r.Tick.After(runs[latest].Tick) && !wrongClock {
+			latest = i
+		}
+	}
+	return latest
 }
 
 // endedWithout is Ended without any stage of run.

@@ -73,6 +73,19 @@ func (h *History) Follow(p plan.Plan, now time.Time) {
 	h.Period = Period{plan.Last(p, now).UTC(), p.Next(now).UTC()}
 }
 
+// Describe stores how the writer runs the job, for those who read the history without having its plan.
+func (h *History) Describe(p plan.Plan, caller Caller, jitter time.Duration, now time.Time) {
+	h.Caller = caller
+	h.Jitter = jitter
+	if period, ok := p.(plan.Every); ok && caller == ByTry {
+		// The other scheduler counts from its own start, so it may fire anywhere within a period.
+		h.Jitter = max(jitter, time.Duration(period))
+	}
+	expression, zone := plan.Describe(p, now)
+	h.Expression = Truncate(expression, MaxText)
+	h.Zone = Truncate(zone, MaxWho)
+}
+
 // SetNext sets the tick that the nodes wait for.
 func (h *History) SetNext(tick time.Time) {
 	h.Next = tick.UTC()
