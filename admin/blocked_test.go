@@ -161,3 +161,28 @@ func TestIdlePageRarelyRepeatsACostlyListing(t *testing.T) {
 		})
 	}
 }
+
+func TestHoldOfPawlAcquireIsAWarningWithItsExpiry(t *testing.T) {
+	for label, stuck := range map[string]bool{"ci:acquire": false, "renewed:acquire": true} {
+		inShop(t, func(s *shop) {
+			l, err := s.locks.With(pawl.Options{TTL: 10 * time.Minute, Holder: label}).Mutex("deploy").Lock(s.t.Context())
+			if err == nil && !stuck {
+				_, err = l.Detach()
+			}
+			if err != nil {
+				s.t.Fatal(err)
+			}
+			defer s.replica(func(ctx context.Context, c *pawl.Client) { c.Mutex("deploy").Do(ctx, working(0)) })()
+			time.Sleep(5*time.Minute + 30*time.Second)
+			if stuck {
+				s.wants("/", "deploy is stuck")
+				return
+			}
+			s.wants("/", "Nothing is stuck", "pawl acquire, expires in 4 min")
+			s.wants("/lock?store=main&name=deploy", "It is from pawl acquire, and expires in 4 min")
+			if text := s.get("/locks.json"); !strings.Contains(text, `"state":"odd"`) {
+				s.t.Errorf("it is no warning: %s", text)
+			}
+		})
+	}
+}

@@ -134,6 +134,8 @@ func (s *pageData) dialog() g.Node {
 		renewed = nodes{text("its session is "), bold("alive")}
 	case watch.Minimum:
 		renewed = nodes{text("no: its holder has finished, and this is its minimum hold")}
+	case watch.Detached:
+		renewed = nodes{text("never: it is from pawl acquire, and expires in "), s.Left(h.Until)}
 	case watch.Never:
 		renewed = nodes{text("never: it does not expire")}
 	case watch.Overdue:
@@ -143,6 +145,10 @@ func (s *pageData) dialog() g.Node {
 		bold("both may write"), text(".")}
 	if watch.Kept(h.Holder) {
 		warning = nodes{text("The work that the minimum hold protects "), bold("may run again early"), text(".")}
+	}
+	if h.Liveness(s.At) == watch.Detached {
+		warning = nodes{text("Its pipeline is not stopped. It finds out at pawl release, and until then "),
+			bold("both may write"), text(".")}
 	}
 	next := none()
 	if n := s.NextIn(); n != nil {

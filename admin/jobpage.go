@@ -78,7 +78,7 @@ func (s *pageData) jobPresent(j *watch.Job) g.Node {
 	return el("dl", out, fact("Next tick", next))
 }
 
-// jobPast lists the last success and the last failure, which may be older than the recent runs.
+// jobPast lists the last success and the last failure, which may be older than the recent runs, and the plan.
 func (s *pageData) jobPast(j *watch.Job) g.Node {
 	failure := nodes{text("none")}
 	if r := j.LastFailure; r != nil {
@@ -88,6 +88,8 @@ func (s *pageData) jobPast(j *watch.Job) g.Node {
 		}
 	}
 	return el("dl", fact("Last success", s.lastSuccess(j)), fact("Last failure", failure),
+		when(j.Expression != "", func() g.Node { return fact("Schedule", code(j.Expression)) }),
+		when(j.Zone != "", func() g.Node { return fact("Time zone", text(j.Zone)) }),
 		fact("Backend", text(j.Backend.Name)))
 }
 

@@ -102,8 +102,8 @@ func (s *pageData) jobDetails(j *watch.Job) g.Node {
 		return text("a rerun is requested, and needs a call")
 	case j.RerunRequested:
 		return text("a rerun is requested")
-	case j.Last != nil && j.Last.Error != "":
-		return nodes{attr("title", j.Last.Error), bold(j.Last.Outcome), text(": " + s.Abbreviate(j.Last.Error))}
+	case j.Latest != nil && j.Latest.Error != "":
+		return nodes{attr("title", j.Latest.Error), bold(j.Latest.Outcome), text(": " + s.Abbreviate(j.Latest.Error))}
 	case j.Rerunnable != nil && j.Rerunnable.Skipped > 0:
 		return text("the latest tick was skipped")
 	case j.LastFailure != nil:
@@ -189,7 +189,7 @@ var jobMetrics = []struct {
 	name, help string
 	of         func(watch.Job) float64
 }{
-	{"pawl_job_failing", "Whether the last run has failed, panicked, died or lost its lock.",
+	{"pawl_job_failing", "Whether the latest tick has failed, or the runs keep being interrupted.",
 		func(j watch.Job) float64 { return oneIf(j.Failing) }},
 	{"pawl_job_overdue", "Whether the job is behind its plan.",
 		func(j watch.Job) float64 { return oneIf(j.Overdue != "") }},

@@ -48,7 +48,7 @@ func TestShowsWhenAJobLastSucceeded(t *testing.T) {
 
 		time.Sleep(7 * time.Minute)
 		s.wants("/", "reportok5 min ago, took 5 min", "in 49 min")
-		s.wants(reportPage, "succeeded after 5 min on shop@web-1")
+		s.wants(reportPage, "succeeded after 5 min on shop@web-1", "Schedule@every 1h")
 
 		time.Sleep(time.Hour)
 		s.wants("/", "1 job needs attention", "reportfailingfailed: no paper65 min ago")

@@ -30,7 +30,7 @@ func (p *Page) secure(next http.Handler) http.Handler {
 		h.Set("Cross-Origin-Resource-Policy", "same-origin")
 		h.Set("Cache-Control", "no-store")
 		if !p.allowsHost(r.Host) {
-			why := fmt.Sprintf("The host %.100q is not allowed. Add it to --host or Options.Hosts.", r.Host)
+			why := fmt.Sprintf("The host %.100q is not allowed. Add it to the hosts of the page, as with --host.", r.Host)
 			http.Error(w, why, http.StatusMisdirectedRequest)
 			return
 		}

@@ -205,6 +205,9 @@ func (s *pageData) advice(r *watch.Row, h *watch.Hold) nodes {
 		return out
 	case watch.Overdue:
 		return nodes{bold("No need."), text(" It is no longer renewed, and expires in "), s.Left(h.Until)}
+	case watch.Detached:
+		return nodes{bold("Only if its pipeline has ended."), text(" It is from pawl acquire, and expires in "),
+			s.Left(h.Until)}
 	case watch.Never:
 		return nodes{bold("Only if its process is gone."), text(" It never expires")}
 	case watch.Unknown:

@@ -88,7 +88,7 @@ groups:
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: 'The last run of the job {{ $labels.name }} did not succeed. "pawl job NAME" shows its error.'
+          summary: 'The latest tick of the job {{ $labels.name }} has failed, or its runs keep being interrupted. "pawl job NAME" shows why.'
       - alert: PawlJobOverdue
         expr: max by (store, name) (pawl_job_overdue) == 1
         for: 1m

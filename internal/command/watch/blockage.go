@@ -61,6 +61,19 @@ func (l *Lock) blockersAge(now time.Time) time.Duration {
 	return now.Sub(holds[len(holds)-1].Since)
 }
 
+// detachedUntil returns when the last blocker expires if all of them are holds of pawl acquire, and otherwise zero.
+func (l *Lock) detachedUntil() (until time.Time) {
+	for _, h := range l.blockers() {
+		if !h.isDetached() {
+			return time.Time{}
+		}
+		if h.Until.After(until) {
+			until = h.Until
+		}
+	}
+	return until
+}
+
 func hasSameBlockers(l, old *Lock) bool {
 	for _, h := range old.blockers() {
 		if !slices.ContainsFunc(l.Holds, func(x Hold) bool { return x.ID == h.ID }) {

@@ -180,6 +180,8 @@ func (r *Row) Advice(h *Hold, now time.Time) string {
 		return "No need: its holder has finished, and the minimum hold ends by itself"
 	case Overdue:
 		return "No need: it is no longer renewed, and expires in " + Short(h.Until.Sub(now))
+	case Detached:
+		return "Only if its pipeline has ended: it is from pawl acquire, and expires in " + Short(h.Until.Sub(now))
 	case Never:
 		return "Only if its process is gone: it never expires"
 	case Unknown:

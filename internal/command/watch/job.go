@@ -8,18 +8,21 @@ import (
 	"time"
 
 	"github.com/pawl-lock/pawl"
+	"github.com/pawl-lock/pawl/internal/client/plan"
 )
 
 // Job is the history of a schedule with its assessment. The command line, the web UI and the metrics all use it, so
 // they agree.
 type Job struct {
 	pawl.Job
-	Backend *Backend // nil outside a Board
-	Failing bool     // the last run that has ended was neither a success nor an orderly shutdown
-	Overdue string   // why the job is behind its plan, or ""
-	Slow    bool     // the run in progress may hang, but it is too early for an alert
+	Backend *Backend     // nil outside a Board
+	Latest  *pawl.JobRun // the last ended run of the latest tick that has one, or nil; Last may be of an older tick
+	Failing bool         // Latest has failed, or interruptions keep the job from succeeding
+	Overdue string       // why the job is behind its plan, or ""
+	Slow    bool         // the run in progress may hang, but it is too early for an alert
 
-	read time.Time
+	whyFailing string // "" if the last run shows it
+	read       time.Time
 }
 
 // A job is overdue when a run should have begun this long ago. The time allows for a deployment and for clock skew.
@@ -38,17 +41,37 @@ const (
 	slowFactor = 10
 )
 
+// A deployment interrupts a tick once on each node that takes it over and is replaced next. A tick is failing if it was
+// interrupted minInterruptions times over more than overdueAfter, or maxInterruptions times. The history has no more.
+const (
+	minInterruptions = 3
+	maxInterruptions = 10
+)
+
 // longRun is how long a run may take if no later tick is known. PawlJobRunsLong in otel/alerts.yaml has the same limit.
 const longRun = 6 * time.Hour
 
 // JudgeJob assesses a history that was read at the given time. A paused job is neither failing nor overdue.
 func JudgeJob(history pawl.Job, read time.Time) Job {
 	j := Job{Job: history, read: read}
+	runs := j.endedRuns()
+	if len(runs) > 0 {
+		j.Latest = &runs[0]
+	}
 	if j.Pause != nil {
 		return j
 	}
-	interrupted := j.Last != nil && j.Last.Outcome == "interrupted"
-	j.Failing = j.Last != nil && IsFailure(j.Last)
+	interrupted := j.Latest != nil && j.Latest.Outcome == "interrupted"
+	switch {
+	case interrupted:
+		j.whyFailing = judgeInterruptions(runs)
+		j.Failing = j.whyFailing != ""
+	case j.Latest != nil && IsFailure(j.Latest):
+		j.Failing = true
+		if !j.Last.Tick.Equal(j.Latest.Tick) {
+			j.whyFailing = "the latest tick has not succeeded, and the last run was for an older one"
+		}
+	}
 	late := !j.Next.IsZero() && read.Sub(j.Next.Add(j.Jitter)) > overdueAfter
 	switch {
 	case j.Running != nil:
@@ -61,11 +84,48 @@ func JudgeJob(history pawl.Job, read time.Time) Job {
 		}
 	case late:
 		j.Overdue = "no node has started the tick that is due"
-	case interrupted && read.Sub(j.Last.Started.Add(j.Last.Duration).Add(j.Jitter)) > overdueAfter:
+	case interrupted && read.Sub(endOf(j.Latest).Add(j.Jitter)) > overdueAfter:
 		j.Overdue = "no node has taken over the interrupted run"
 	}
 	return j
 }
+
+// endedRuns returns the recent runs, the latest tick first, and within a tick the last run first. It leaves out a tick
+// in the future, which a node with a wrong clock has run, unless that was the last run.
+func (j *Job) endedRuns() []pawl.JobRun {
+	if j.Last == nil {
+		return nil
+	}
+	runs := slices.DeleteFunc(j.Recent(), func(r pawl.JobRun) bool {
+		inFuture := r.Tick.Sub(j.read) > plan.MaxClockSkew && !r.Tick.Equal(j.Last.Tick)
+		return inFuture || r.Outcome == "skipped"
+	})
+	if len(runs) == 0 {
+		return []pawl.JobRun{*j.Last}
+	}
+	return runs
+}
+
+// judgeInterruptions says why a job is failing whose runs begin with an interrupted one. It returns "" if a deployment
+// explains them.
+func judgeInterruptions(runs []pawl.JobRun) string {
+	n := 1 // the interruptions of the latest tick
+	for n < len(runs) && runs[n].Outcome == "interrupted" && runs[n].Tick.Equal(runs[0].Tick) {
+		n++
+	}
+	lasting := endOf(&runs[0]).Sub(endOf(&runs[n-1])) > overdueAfter
+	switch {
+	case n >= maxInterruptions, n >= minInterruptions && lasting:
+		return "its runs keep being interrupted, as by a time limit or by restarts"
+	case n == len(runs), runs[n].Outcome == "succeeded":
+		return ""
+	case runs[n].Outcome == "interrupted":
+		return "its last two ticks were interrupted, as by a time limit or by restarts"
+	}
+	return "a run has failed, and the next one was interrupted"
+}
+
+func endOf(r *pawl.JobRun) time.Time { return r.Started.Add(r.Duration) }
 
 // longestRun returns for how long a run may delay the next tick.
 func (j *Job) longestRun() time.Duration {
@@ -106,9 +166,9 @@ func (j *Job) State() string {
 		return "failing"
 	case j.Running != nil:
 		return "running"
-	case j.Last == nil:
+	case j.Latest == nil:
 		return "new"
-	case j.Last.Outcome == "interrupted":
+	case j.Latest.Outcome == "interrupted":
 		return "interrupted"
 	case j.Next.IsZero():
 		return "ended"
@@ -116,12 +176,13 @@ func (j *Job) State() string {
 	return "ok"
 }
 
-// Explanation says why the job is overdue or slow, or returns "".
+// Explanation says why the job is overdue, failing or slow. It returns "" if it is not, or if its last run shows why.
 func (j *Job) Explanation() string {
-	if j.Overdue == "" && j.Slow {
+	why := cmp.Or(j.Overdue, j.whyFailing)
+	if why == "" && j.Slow {
 		return "the run is taking far longer than usual"
 	}
-	return j.Overdue
+	return why
 }
 
 // RerunStatus says that a rerun is possible or requested, or returns "".

@@ -6,7 +6,7 @@ import (
 	"github.com/pawl-lock/pawl"
 )
 
-// JobJSON is a job in the JSON of the command line and the web UI. What does not exist is null.
+// JobJSON is a job in the JSON of the command line and the web UI. A run or a time that does not exist is null.
 type JobJSON struct {
 	Backend     string     `json:"store,omitempty"`
 	Name        string     `json:"name"`
@@ -24,6 +24,9 @@ type JobJSON struct {
 	Rerunnable     *runJSON   `json:"rerunnable"`
 	RerunRequested bool       `json:"rerun_requested"`
 	External       bool       `json:"external"`
+
+	Expression string `json:"expression,omitempty"`
+	Zone       string `json:"zone,omitempty"`
 }
 
 type pauseJSON struct {
@@ -49,7 +52,7 @@ func (j *Job) JSON() JobJSON {
 	out := JobJSON{Name: j.Name, State: j.State(), Failing: j.Failing, Overdue: j.Overdue != "",
 		Running: runJSONOf(j.Running), Last: runJSONOf(j.Last), LastSuccess: runJSONOf(j.LastSuccess),
 		LastFailure: runJSONOf(j.LastFailure), Recent: []*runJSON{}, Rerunnable: runJSONOf(j.Rerunnable),
-		RerunRequested: j.RerunRequested, External: j.External}
+		RerunRequested: j.RerunRequested, External: j.External, Expression: j.Expression, Zone: j.Zone}
 	for _, r := range j.Recent() {
 		out.Recent = append(out.Recent, runJSONOf(&r))
 	}

@@ -236,11 +236,17 @@ func (v *View) judge(l *Lock) Row {
 			minimum = h
 		}
 	}
+	detachedUntil := l.detachedUntil()
 	switch {
 	case minimum != nil && len(l.Holds) == 1 && minimum.Until.IsZero():
 		r.Remark.Text = "minimum hold"
 	case minimum != nil && len(l.Holds) == 1:
 		r.Remark = Remark{Text: "minimum hold, free in", Until: minimum.Until}
+	case !detachedUntil.IsZero(): // It is meant to last, and it ends by itself.
+		r.Remark = Remark{Text: "pawl acquire, expires in", Until: detachedUntil}
+		if waited > 0 || r.Refusing {
+			r.Severity = Warning
+		}
 	case r.Refusing && l.blockersAge(now) > l.refusingAfter():
 		r.Severity, r.Remark.Text = Stuck, "turns callers away"
 	case waited > 0 && l.UsualHold > 0 && unchanged > max(stuckFactor*l.UsualHold, minStuckTime):
@@ -278,12 +284,13 @@ func (v *View) judge(l *Lock) Row {
 type Liveness uint8
 
 const (
-	Unknown Liveness = iota // it has not been watched for long enough
-	Alive                   // renewed as it should be
-	Overdue                 // not renewed in time: it will expire
-	Never                   // it never expires
-	Session                 // it ends with its holder's session
-	Minimum                 // it was released, and its minimum hold keeps the name taken
+	Unknown  Liveness = iota // it has not been watched for long enough
+	Alive                    // renewed as it should be
+	Overdue                  // not renewed in time: it will expire
+	Never                    // it never expires
+	Session                  // it ends with its holder's session
+	Minimum                  // it was released, and its minimum hold keeps the name taken
+	Detached                 // it is from pawl acquire, so nothing renews it
 )
 
 // Liveness assesses a hold as of its last read, which may be long ago. A holder renews after a third of its TTL, so a
@@ -300,6 +307,8 @@ func (h *Hold) Liveness(time.Time) Liveness {
 		return Never
 	case h.Until.IsZero():
 		return Session
+	case h.isDetached():
+		return Detached
 	case left < h.overdueBelow():
 		return Overdue
 	case h.Renewed.IsZero():
