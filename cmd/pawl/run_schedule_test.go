@@ -222,3 +222,38 @@ func TestCronJobOnThreeMachines(t *testing.T) {
 		}
 	})
 }
+
+func TestCommandThatTrapsSIGTERMHasSucceeded(t *testing.T) {
+	f := newCronFleet(t, "file://"+t.TempDir(), "trap")
+	f.script("backup", `trap 'exit 0' TERM; `+backupScript)
+	p := f.call()
+	f.awaitRuns(1)
+	p.Process.Signal(syscall.SIGTERM)
+	f.exit(0, "has exited with 0 after SIGTERM, so its tick counts as succeeded", p)
+	f.want(1, "ok")
+}
+
+func TestCronLineThatIsAlwaysTerminatedIsFailing(t *testing.T) {
+	f := newCronFleet(t, "file://"+t.TempDir(), "timeout")
+	for run := range 2 {
+		p := f.call("--schedule", fmt.Sprintf("0 %d * * *", 2+run))
+		f.awaitRuns(run + 1)
+		p.Process.Signal(syscall.SIGTERM)
+		p.wantCode(-int(syscall.SIGTERM))
+	}
+	f.want(2, "failing")
+	f.prints("job timeout", 2, "last two ticks were interrupted")
+}
+
+func TestCallThatIsOnTimeOnlyInTheZoneOfCronTZ(t *testing.T) {
+	s := onURL(t, "file://"+t.TempDir())
+	s.env = append(s.env, "TZ=UTC", "CRON_TZ=Asia/Tokyo")
+	hour := time.Now().UTC().Hour() + 9
+	expression := fmt.Sprintf("* %d,%d * * *", hour%24, (hour+1)%24)
+	p := s.start("run", "--schedule", expression, "report", "--", "false")
+	p.wantCode(64)
+	p.wantErr("--schedule 'CRON_TZ=Asia/Tokyo " + expression + "'")
+	s.prints("job report", 2, "overdue", "^time zone: +UTC")
+	s.start("run", "--schedule", "CRON_TZ=Asia/Tokyo "+expression, "report", "--", "true").wantCode(0)
+	s.prints("job report", 0, "^time zone: +Asia/Tokyo")
+}

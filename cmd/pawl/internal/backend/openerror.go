@@ -13,6 +13,7 @@ import (
 	"github.com/go-sql-driver/mysql"
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"github.com/pawl-lock/pawl/cmd/pawl/internal/console"
 	"github.com/pawl-lock/pawl/driver"
 	"github.com/pawl-lock/pawl/internal/drivers/storeurl"
 	"github.com/pawl-lock/pawl/internal/drivers/textfile"
@@ -53,7 +54,7 @@ func (e *openError) Error() string {
 	if u, err := storeurl.Parse(e.url); err == nil && u.Password != "" && u.Password != u.User {
 		text = strings.NewReplacer("'"+u.Password+"'", "'***'", "`"+u.Password+"`", "`***`").Replace(text)
 	}
-	text = strings.ReplaceAll(text, createSchemaRemedy, "create it, or name the right one in the URL")
+	text = console.Reword(text)
 	if len(e.hints) > 0 {
 		text += " (" + strings.Join(e.hints, "; ") + ")"
 	}
@@ -61,9 +62,6 @@ func (e *openError) Error() string {
 }
 
 func (e *openError) Unwrap() error { return e.err }
-
-// createSchemaRemedy is what sqllock tells a Go programmer about a missing table.
-const createSchemaRemedy = "call CreateSchema once to create it, or name the right one"
 
 // IsDenial recognizes the servers' own replies to a wrong password or a missing privilege.
 func IsDenial(text string) bool {

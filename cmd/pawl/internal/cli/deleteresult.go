@@ -27,7 +27,8 @@ pawl shows the result and asks for confirmation. A script passes --id, so that i
 cannot delete a later result. A Once that is running is never affected.
 
 A schedule keeps its ticks as results, named JOB@TIME. Deleting one needs --tick,
-because a node may then run that tick again.
+because a node may then run that tick again. It starts no run: to repeat a tick,
+use 'pawl job --rerun'.
 
 Exit code 0: deleted; 1: NAME has no result or another one, or you said no.`,
 		Example: `  pawl delete-result charge:42
@@ -79,6 +80,10 @@ Exit code 0: deleted; 1: NAME has no result or another one, or you said no.`,
 				return r.target.failure(err)
 			}
 			g.log.detail("%q: result deleted", name)
+			if job, isTick := watch.JobOfTick(name); isTick {
+				g.log.note("%q: the record is deleted, but that starts no run. To repeat the latest tick if it has "+
+					"failed or was skipped: pawl job %s --rerun %s", name, r.target.flags(), nameOperand(job))
+			}
 			return nil
 		},
 	}
@@ -99,8 +104,9 @@ func checkDeletable(name string, opts pawl.DeleteOptions) error {
 
 // scheduleRecords says what each record of a schedule is, and how to delete it.
 var scheduleRecords = map[plan.Record]string{
-	plan.TickRecord:    "the record of a schedule's tick, which may run again without it: pass --tick to delete it",
-	plan.ZoneRecord:    "the time zone of a schedule, which keeps its nodes from running it twice: it expires by itself",
+	plan.TickRecord: "the record of a schedule's tick, which may run again without it: pass --tick to delete it",
+	plan.ZoneRecord: "the time zone of a schedule, which keeps its nodes from running it twice: " +
+		"'pawl job --delete' resets it, but also deletes the job's history and any pause",
 	plan.HistoryRecord: "the history of a job: delete it with 'pawl job --delete'",
 }
 
@@ -119,14 +125,16 @@ func confirmDeletion(t target, i pawl.Info, in io.Reader, out io.Writer) error {
 // proposeDeletion says that i is a stored result, and which command deletes it.
 func proposeDeletion(t target, i pawl.Info, code int) *failure {
 	what, flags := "the stored result of a Once", "--id "+watch.Quote(i.Result.ID)
+	purpose := "To delete it, so that it can run again"
 	switch record := plan.RecordOf(i.Name); record {
 	case plan.ZoneRecord, plan.HistoryRecord:
 		return &failure{code: code, text: fmt.Sprintf("%q is %s", i.Name, scheduleRecords[record])}
 	case plan.TickRecord:
 		what = "the record of a schedule's tick"
+		purpose = "'pawl job --rerun' repeats a tick. To delete only the record"
 		flags += " --tick"
 	}
 	return &failure{code: code,
-		text: fmt.Sprintf("%q is %s. To delete it, so that it can run again, run%s:", i.Name, what, passwordNote(t)),
+		text: fmt.Sprintf("%q is %s. %s, run%s:", i.Name, what, purpose, passwordNote(t)),
 		hint: fmt.Sprintf("  pawl delete-result %s %s %s", t.flags(), flags, nameOperand(i.Name))}
 }

@@ -31,7 +31,8 @@ type doctorLine struct {
 }
 
 func lineOf(f driver.Finding) doctorLine {
-	return doctorLine{Check: f.Check, Level: f.Level.String(), Why: f.Why, Remedy: f.Remedy}
+	return doctorLine{Check: f.Check, Level: f.Level.String(), Why: console.Reword(f.Why),
+		Remedy: console.Reword(f.Remedy)}
 }
 
 func (o *doctorOutput) add(found ...driver.Finding) {

@@ -28,8 +28,9 @@ func newJob(g *globals) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "job NAME",
 		Short: "Show, rerun, pause or resume a scheduled job",
-		Long: `Show the job NAME: its state, its last success and failure, its last ten runs,
-and skipped ticks. Exit code 1: it has no history; 2: it is failing or overdue.
+		Long: `Show the job NAME: its schedule and time zone, its state, its last success and
+failure, its last ten runs, and skipped ticks. Exit code 1: it has no history;
+2: it is failing or overdue.
 
 --rerun repeats the latest tick if it has failed or was skipped. One node runs it
 within about half a minute; the request lapses at the next tick. A job of
@@ -40,7 +41,8 @@ may still execute, pawl asks for confirmation; a script passes --attempt.
 no run, and the skipped ticks are not made up for.
 
 --delete removes the history and the pause of a job that was retired, and so ends
-its alerts. No tick runs again because of that.
+its alerts. No tick runs again because of that. It also resets the job's time
+zone: the next machine that calls the job sets it.
 
 These exit with 1 if the job has no history, or its state does not allow them.`,
 		Example: `  pawl job report
@@ -57,7 +59,7 @@ These exit with 1 if the job has no history, or its state does not allow them.`,
 	f.BoolVar(&o.pause, "pause", false, "skip all ticks until --resume")
 	f.StringVar(&o.reason, "reason", "", "why the job is paused; this `TEXT` is shown with your name")
 	f.BoolVar(&o.resume, "resume", false, "end a pause")
-	f.BoolVar(&o.remove, "delete", false, "delete the history of a retired job")
+	f.BoolVar(&o.remove, "delete", false, "delete the history, the pause and the recorded time zone")
 	c.MarkFlagsMutuallyExclusive("json", "rerun", "pause", "resume", "delete")
 	return c
 }
@@ -150,6 +152,12 @@ func printJob(w io.Writer, j watch.Job, where string) error {
 	}
 	line("name", field(j.Name))
 	line("backend", where)
+	if j.Expression != "" {
+		line("schedule", j.Expression)
+	}
+	if j.Zone != "" {
+		line("time zone", j.Zone)
+	}
 	if why := j.Explanation(); why != "" {
 		line("state", j.State()+": "+why)
 	} else {

@@ -5,8 +5,11 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"os"
 	"strings"
 	"sync"
+
+	"golang.org/x/term"
 
 	"github.com/pawl-lock/pawl/cmd/pawl/internal/console"
 )
@@ -48,6 +51,14 @@ func (p *printer) detail(format string, args ...any) {
 	}
 }
 
+// detailOrTerminal is detail, and note on a terminal. It explains to a person what cron must not mail.
+func (p *printer) detailOrTerminal(format string, args ...any) {
+	if f, ok := p.w.Raw.(*os.File); ok && term.IsTerminal(int(f.Fd())) && !p.verbose {
+		p.note(format, args...)
+	}
+	p.detail(format, args...)
+}
+
 // setStatus shows text on a terminal, in a line that the next message replaces.
 func (p *printer) setStatus(text string) {
 	p.mu.Lock()
@@ -78,7 +89,7 @@ var oneLine = strings.NewReplacer(":\n\t", ": ", "\n\t", "; ", "\n", "; ")
 
 func (p *printer) print(level slog.Level, text, hint string) {
 	// Redact first: a password that is shortened or escaped is no longer recognized.
-	text = console.Fit(oneLine.Replace(p.w.Redactor.Redact(text)), maxMessage)
+	text = console.Fit(oneLine.Replace(console.Reword(p.w.Redactor.Redact(text))), maxMessage)
 	if hint != "" {
 		text += "\n" + p.w.Redactor.Redact(hint)
 	}
@@ -94,10 +105,22 @@ func (p *printer) print(level slog.Level, text, hint string) {
 
 // logger returns a logger in the format of --log-format.
 func (p *printer) logger() *slog.Logger {
+	o := &slog.HandlerOptions{ReplaceAttr: rewordAttr}
 	if p.format == "json" {
-		return slog.New(slog.NewJSONHandler(console.JSONWriter{Writer: p.w}, nil))
+		return slog.New(slog.NewJSONHandler(console.JSONWriter{Writer: p.w}, o))
 	}
-	return slog.New(slog.NewTextHandler(p.w, nil))
+	return slog.New(slog.NewTextHandler(p.w, o))
+}
+
+// rewordAttr applies console.Reword to the message and the errors of a log record.
+func rewordAttr(_ []string, a slog.Attr) slog.Attr {
+	if err, ok := a.Value.Any().(error); ok {
+		return slog.Any(a.Key, console.RewordError(err))
+	}
+	if a.Key == slog.MessageKey {
+		return slog.String(a.Key, console.Reword(a.Value.String()))
+	}
+	return a
 }
 
 // driverLogger returns the logger for the warnings of drivers, which use the default one.

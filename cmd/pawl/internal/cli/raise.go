@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"strconv"
 	"strings"
 	"time"
@@ -44,23 +45,23 @@ Exit code 0: done; 1: the lock is held for longer than --store-timeout.`,
 			if err := g.checkName(args[0]); err != nil {
 				return err
 			}
-			return g.raise(c.Context(), args[0], token)
+			return g.raise(c.Context(), c.OutOrStdout(), args[0], token)
 		},
 	}
 }
 
 // raise is raiseToken, except that a signal lets it release the lock before the program ends.
-func (g *globals) raise(ctx context.Context, name string, token int64) error {
+func (g *globals) raise(ctx context.Context, out io.Writer, name string, token int64) error {
 	ctx, stop := console.Interruptible(ctx)
 	defer stop()
-	err := g.raiseToken(ctx, name, token)
+	err := g.raiseToken(ctx, out, name, token)
 	if code, cause := console.Interrupted(ctx); err != nil && cause != nil {
 		return console.Exit("raise", code, cause)
 	}
 	return err
 }
 
-func (g *globals) raiseToken(ctx context.Context, name string, token int64) error {
+func (g *globals) raiseToken(ctx context.Context, out io.Writer, name string, token int64) error {
 	t, err := g.target()
 	if err != nil {
 		return err
@@ -80,8 +81,8 @@ func (g *globals) raiseToken(ctx context.Context, name string, token int64) erro
 	}
 	if accepted := time.UnixMicro(token).Add(-handlerAhead); time.Now().Before(accepted) &&
 		token <= time.Now().Add(driver.RaiseLimit).UnixMicro() {
-		g.log.warn("token %d is more than a day ahead of the clock: a fence.Handler with the default Ahead "+
-			"refuses every holder of %q until %s. Increase its Ahead", token, name,
+		g.log.warn("token %d is more than a day ahead of the clock: by default, a service with a fence.Handler "+
+			"refuses every holder of %q until %s", token, name,
 			accepted.UTC().Format("2006-01-02 15:04 MST"))
 	}
 	h := driver.Hold{Kind: driver.Exclusive, Name: name, Permits: 1, TTL: pawl.DefaultTTL}
@@ -100,5 +101,8 @@ func (g *globals) raiseToken(ctx context.Context, name string, token int64) erro
 	if err := raiser.Raise(ctx, h, token); err != nil {
 		return t.failure(err)
 	}
-	return nil
+	if token <= h.Token {
+		_, err = fmt.Fprintf(out, "nothing to raise: the tokens of %q have already reached %d\n", name, h.Token)
+	}
+	return err
 }

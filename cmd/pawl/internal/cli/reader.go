@@ -8,6 +8,7 @@ import (
 
 	"github.com/pawl-lock/pawl"
 	"github.com/pawl-lock/pawl/cmd/pawl/internal/backend"
+	"github.com/pawl-lock/pawl/cmd/pawl/internal/console"
 	"github.com/pawl-lock/pawl/driver"
 	"github.com/pawl-lock/pawl/internal/drivers/driverkit"
 	"github.com/pawl-lock/pawl/internal/outcome"
@@ -95,13 +96,13 @@ func (r *reader) connectAndUnlock(ctx context.Context) (driver.Inspector, error)
 	return in, nil
 }
 
-// check returns err, or nil if it only says that the backend is unused.
+// check returns err as the web UI and pawl top show it, or nil if it only says that the backend is unused.
 func (r *reader) check(err error) error {
 	if backend.Unused(err) {
 		r.unused.Store(true)
 		return nil
 	}
-	return err
+	return console.RewordError(err)
 }
 
 func (r *reader) Inspect(ctx context.Context, name string) (driver.Record, error) {
@@ -127,7 +128,7 @@ func (r *reader) List(ctx context.Context, prefix string) iter.Seq2[driver.Recor
 				}
 			}
 		}
-		if r.check(err) != nil {
+		if err := r.check(err); err != nil {
 			yield(driver.Record{}, err)
 		}
 	}

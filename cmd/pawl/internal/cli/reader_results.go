@@ -34,7 +34,7 @@ func (r *reader) Result(ctx context.Context, name string) (result driver.Result,
 	if err != nil && r.check(err) == nil {
 		return driver.Result{}, driver.ErrNotHeld
 	}
-	return result, err
+	return result, r.check(err)
 }
 
 func (r *reader) ListResults(ctx context.Context, prefix string) iter.Seq2[driver.Result, error] {
@@ -48,7 +48,7 @@ func (r *reader) ListResults(ctx context.Context, prefix string) iter.Seq2[drive
 				}
 			}
 		}
-		if r.check(err) != nil {
+		if err := r.check(err); err != nil {
 			yield(driver.Result{}, err)
 		}
 	}

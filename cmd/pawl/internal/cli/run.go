@@ -140,7 +140,7 @@ With --schedule:
   cron, a systemd timer or a CronJob must start pawl at the times of EXPRESSION, which
   is in this machine's time zone unless it begins with CRON_TZ=ZONE. A call up to 10 s
   early belongs to the coming tick, and any other to the latest. If that tick
-    has succeeded or is paused      pawl exits with 0, and -v says why
+    has succeeded or is paused      pawl exits with 0, and says why on a terminal or with -v
     is running elsewhere            pawl exits with 0, although that run may still fail;
                                     -w awaits the outcome, and takes over if its node dies
     is still running after -w, or
@@ -150,6 +150,8 @@ With --schedule:
   No process waits between ticks, so a retry (--retries) or a rerun (pawl job --rerun)
   needs another call before the next tick. With --min-hold, a blocked tick is skipped
   despite -w, because a line without --schedule may have run it.
+  pawl does not follow the variable CRON_TZ, and refuses a call that is on time only there.
+  A command that exits with 0 has succeeded, even if SIGTERM has ended its work early.
   Unlike cron, pawl takes "*/2 * mon" as odd days and all Mondays, so restrict either the
   day of the month or the weekday.
 

@@ -74,7 +74,7 @@ func (inv *invocation) run() error {
 		st.Exit, st.Reason = f.code, f.text
 	}
 	if inv.statusFD > 0 {
-		st.Reason = inv.g.log.w.Redactor.Redact(st.Reason)
+		st.Reason = console.Reword(inv.g.log.w.Redactor.Redact(st.Reason))
 		if werr := json.NewEncoder(console.JSONWriter{Writer: inv.output(inv.statusFD)}).Encode(st); werr != nil {
 			inv.g.log.note("--status-fd %d: %v", inv.statusFD, werr)
 		}
@@ -102,7 +102,11 @@ func (inv *invocation) attempt() (result, error) {
 	var err error
 	inv.path, err = process.LookPath(inv.argv[0]) // before waiting for the lock
 	if err != nil {
-		return result{}, inv.notStarted(err)
+		return result{}, inv.refuse(inv.notStarted(err))
+	}
+	err = inv.checkCronZone(time.Now())
+	if err != nil {
+		return result{}, inv.refuse(err)
 	}
 	signals := make(chan os.Signal, 16)
 	process.Catch(signals, process.Ending()...)

@@ -20,6 +20,7 @@ import (
 	"github.com/pawl-lock/pawl/cmd/pawl/internal/run/process"
 	"github.com/pawl-lock/pawl/cronlock"
 	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/client/plan"
 	"github.com/pawl-lock/pawl/internal/command/watch"
 	"github.com/pawl-lock/pawl/internal/drivers/textfile"
 )
@@ -60,7 +61,7 @@ func parseSchedule(text string) (pawl.Plan, error) {
 		return nil, &failure{code: exitUsage, text: "run: --schedule: " + strings.TrimPrefix(err.Error(), "cronlock: "),
 			hint: "Write the five fields of a crontab in quotes, as in --schedule '0 3 * * *'."}
 	}
-	if strings.HasPrefix(text, "CRON_TZ=") || strings.HasPrefix(text, "TZ=") {
+	if namesZone(text) {
 		return p, nil
 	}
 	// Package time silently uses UTC for a zone that it does not know, and then names it so.
@@ -69,6 +70,12 @@ func parseSchedule(text string) (pawl.Plan, error) {
 		return nil, usage("run: --schedule: TZ=%q is not a known time zone: write a name such as Europe/Berlin", zone)
 	}
 	return cronlock.Parse("CRON_TZ=Local " + text)
+}
+
+// namesZone reports whether the value of --schedule begins with a time zone.
+func namesZone(text string) bool {
+	text = strings.TrimSpace(textfile.Unquote(text))
+	return strings.HasPrefix(text, "CRON_TZ=") || strings.HasPrefix(text, "TZ=")
 }
 
 // runTick runs the command if its tick is to be run here. id and begin are those of acquireAndRun.
@@ -93,6 +100,10 @@ func (inv *invocation) runTick(d driver.Driver, c *pawl.Client, signals chan os.
 		s.execute()
 		if s.lost == nil && (s.forwarded == process.Term || s.forwarded == os.Interrupt) {
 			cancel(nil) // As in a shutdown, a run that has not succeeded leaves its tick to another call.
+			if s.runError() == nil {
+				s.post(inv.g.log.warn, "%q: the command has exited with 0 after %s, so its tick counts as succeeded",
+					inv.name, process.SignalName(s.forwarded))
+			}
 		}
 		return s.runError()
 	})
@@ -109,6 +120,12 @@ func (inv *invocation) runTick(d driver.Driver, c *pawl.Client, signals chan os.
 	if errors.Is(err, errors.ErrUnsupported) {
 		return res, usage("run: --schedule needs the history of jobs, which %s cannot keep: use pawl's own layout",
 			inv.target)
+	}
+	if errors.Is(err, plan.ErrOtherZone) {
+		f := inv.target.failure(err)
+		f.hint = fmt.Sprintf("To reset the job's zone, and delete its history and any pause: pawl job %s --delete %s",
+			inv.target.flags(), nameOperand(inv.name))
+		return res, f
 	}
 	notRun, ok := errors.AsType[*pawl.TickError](err)
 	if !ok {
@@ -155,7 +172,7 @@ func (inv *invocation) tickNotRun(e *pawl.TickError, waited time.Duration) error
 	f := &failure{code: exitTickFailed}
 	switch {
 	case e.Reason == "succeeded", e.Reason == "paused", e.Reason == "running" && inv.wait == 0:
-		inv.g.log.detail("%s", text)
+		inv.g.log.detailOrTerminal("%s; the command is not run", text)
 		return nil
 	case e.Reason == "running", e.Reason == "blocked":
 		f.code = inv.conflict
