@@ -5,16 +5,18 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"time"
 
 	"github.com/pawl-lock/pawl/driver"
 	"github.com/pawl-lock/pawl/internal/client/due"
 	"github.com/pawl-lock/pawl/internal/client/history"
+	"github.com/pawl-lock/pawl/internal/client/holdsonly"
 	"github.com/pawl-lock/pawl/internal/client/plan"
 	"github.com/pawl-lock/pawl/internal/task"
 )
 
-// This file has Schedule.RunTick, for processes that another scheduler starts once per tick.
+// This file has Schedule.Try and Schedule.RunTick, for callers that get each tick from another scheduler.
 
 // TickError says why a call has not run a tick. It matches [ErrHeld].
 type TickError struct {
@@ -29,14 +31,15 @@ type TickError struct {
 	//	"failed"   and neither a retry nor a rerun is due
 	//	"unknown"  the tick is recorded, but no outcome was reported
 	//	"blocked"  the job's mutex is held, usually by an earlier run
-	//	"skipped"  by an earlier call, or because its record may have expired
+	//	"skipped"  the next tick became due during the wait, an earlier call has skipped it, or its record may have expired
 	Reason string
 
 	Run   *JobRun   // the run that Reason refers to, or nil
 	Pause *JobPause // nil unless the job is paused
 
-	refusal  error // of the job's mutex, or nil
-	changing bool  // another node is between a lock and the history, so a call in a moment may know more
+	decision due.Decision // of admit, or zero
+	held     error        // the response of the job's mutex, or nil
+	changing bool         // another node is between a lock and the history, so a call in a moment may know more
 }
 
 // reasonBlocked is the only TickError.Reason that is no due.Reason.
@@ -51,16 +54,15 @@ func (e *TickError) Error() string {
 		}
 		return text + "is skipped: the job is paused by " + printable(e.Pause.By) + detail(e.Pause.Reason)
 	case reasonBlocked:
-		if e.Run != nil {
-			return text + fmt.Sprintf("is blocked by the run of %s on %s", plan.Format(e.Run.Tick), printable(e.Run.Node))
-		}
-		if held, ok := errors.AsType[*HeldError](e.refusal); ok {
-			return text + fmt.Sprint("is blocked: the job's lock is held by ", held.Holder)
-		}
-		return text + "is blocked: the job's lock is held"
+		return text + "is blocked" + e.blocker()
 	case due.Skipped:
-		if e.Run == nil {
-			return text + "is too old to be run"
+		switch {
+		case e.decision.Reason == due.Missed && e.held != nil:
+			return text + "was skipped: until the next tick it was blocked" + e.blocker()
+		case e.decision.Reason == due.Missed:
+			return text + "was skipped: the next tick became due while this call waited"
+		case e.Run == nil:
+			return text + "is too old to be run: it may have been run already, and its record may have expired"
 		}
 		return text + "was skipped" + detail(e.Run.Error)
 	case due.Unknown:
@@ -76,6 +78,17 @@ func (e *TickError) Error() string {
 	return text + fmt.Sprintf(" in attempt %d on %s", e.Run.Attempt, printable(e.Run.Node)) + detail(e.Run.Error)
 }
 
+// blocker returns the end of a message about a blocked tick.
+func (e *TickError) blocker() string {
+	if e.Run != nil {
+		return fmt.Sprintf(" by the run of %s on %s", plan.Format(e.Run.Tick), printable(e.Run.Node))
+	}
+	if held, ok := errors.AsType[*HeldError](e.held); ok {
+		return fmt.Sprint(": the job's lock is held by ", held.Holder)
+	}
+	return ": the job's lock is held"
+}
+
 // detail returns a text of another process as the end of a message.
 func detail(text string) string {
 	if text == "" {
@@ -88,7 +101,56 @@ func detail(text string) string {
 func (e *TickError) Is(target error) bool { return target == ErrHeld }
 
 // Unwrap returns the [*HeldError] of the job's mutex, if that has refused the call.
-func (e *TickError) Unwrap() error { return e.refusal }
+func (e *TickError) Unwrap() error { return e.held }
+
+func (s *Schedule) tickError(tick time.Time, reason due.Reason, run *history.Run, pause history.Pause) *TickError {
+	return &TickError{Name: s.name, Tick: tick, Reason: string(reason), Run: jobRunOf(run), Pause: jobPauseOf(pause)}
+}
+
+// refusal returns the error for the decision d about c. held is the response of the job's mutex, or nil.
+func (s *Schedule) refusal(c due.Claim, d due.Decision, held error) *TickError {
+	e := s.tickError(c.Tick, reasonBlocked, nil, c.Pause)
+	e.decision = d
+	e.held = held
+	switch d.Reason {
+	case due.Paused:
+		e.Reason = string(due.Paused)
+	case due.TooOld, due.Missed:
+		e.Reason = string(due.Skipped)
+	}
+	if held != nil && c.History != nil {
+		e.Run = jobRunOf(c.History.Running)
+	}
+	return e
+}
+
+// Try acquires a tick without waiting, for callers that have their own scheduler. [ErrHeld] means that there is nothing
+// to do: another node is running the tick or has run it, or an earlier run is under way. As a [*TickError] it means that
+// the job is paused, or that the tick is so old that its record may have expired. [ErrUnavailable] means that the
+// backend did not decide. ctx bounds the call. After a success the caller must call End.
+//
+// A tick that an earlier run blocks is left to a later call, unless SkipMissed is set. Unlike [Schedule.RunTick], Try
+// starts no retry or rerun, does not limit the attempts, and needs no history.
+func (s *Schedule) Try(ctx context.Context, tick time.Time) (*Turn, error) {
+	if err := s.c.Mutex(s.name).check(); err != nil {
+		return nil, err
+	}
+	if s.plan == nil {
+		return nil, invalid("schedule %q: the plan is nil", s.name)
+	}
+	s = s.forCall(history.ByTry, s.plan, time.Local)
+	s.rules.Attempts = math.MaxInt
+	s.rules.Retries = 0
+	turn, err := s.admit(ctx, &recorder{s: s}, due.Claim{Tick: tick})
+	if refusal, ok := err.(*TickError); ok && refusal.held != nil {
+		return nil, refusal.held
+	}
+	if errors.Is(err, driver.ErrDone) {
+		return nil, fmt.Errorf("pawl: %q: the tick %s was run by another node: %w", s.name,
+			tick.UTC().Format(time.RFC3339), ErrHeld)
+	}
+	return turn, err
+}
 
 const (
 	maxTickPoll = 1500 * time.Millisecond      // between two tries of RunTick, on average
@@ -103,6 +165,10 @@ const (
 // waited for a run does not retry its failure. Even without a wait, it may take 4 s to learn about a run that is just
 // starting or ending. A blocked tick is left to a later call, unless SkipMissed is set.
 //
+// If the next tick becomes due during that wait, the tick is skipped, unless the call takes over a run that has begun. A
+// tick that the next one has superseded before the call is run, unless its record may have expired, under this plan or
+// an earlier one.
+//
 // After a run it returns the error or the panic of fn, joined with [ErrLost] if a lock was lost, and with [ErrUnknown] if
 // the outcome may not be stored. A backend without a history returns [errors.ErrUnsupported].
 func (s *Schedule) RunTick(ctx context.Context, tick time.Time, wait time.Duration, fn func(context.Context) error) error {
@@ -115,21 +181,41 @@ func (s *Schedule) RunTick(ctx context.Context, tick time.Time, wait time.Durati
 	case !plan.Has(s.plan, tick):
 		return invalid("schedule %q: %s is not a tick of its plan", s.name, plan.Format(tick))
 	}
-	giveUp := time.Now().Add(min(wait, forever))
+	call := &tickCall{s: s, recorder: &recorder{s: s}, giveUp: time.Now().Add(min(wait, forever)),
+		claim: due.Claim{Tick: tick, Called: plan.CallTime(ctx, time.Now())}}
 	if err := s.requireHistory(ctx, "RunTick"); err != nil {
 		return err
 	}
-	call := &tickCall{s: s, tick: tick, recorder: &recorder{s: s}}
-	turn, err := call.await(ctx, giveUp)
-	if err != nil {
-		return err
+	for turns := 1; ; turns++ {
+		turn, err := call.await(ctx)
+		if err != nil {
+			return err
+		}
+		run, end := turn.execute(ctx, call.recorder, fn)
+		if run.called {
+			return call.result(run, end)
+		}
+		// If the turn has only recorded that the tick has failed, a retry or a rerun may be due now.
+		mayRerun := run.Final && run.Outcome != history.Succeeded && end == nil
+		if !mayRerun || turns > 1 {
+			return turn.notCalledError(ctx, run)
+		}
 	}
-	run, end := turn.execute(ctx, call.recorder, fn)
-	if !run.called {
-		return turn.notCalledError(ctx, run)
-	}
-	if end == nil && call.recorder.unstored != nil {
-		end = fmt.Errorf("pawl: job %q: the run has ended, but its history could not be stored (%w)", s.name, ErrUnknown)
+}
+
+// tickCall is one call of RunTick.
+type tickCall struct {
+	s        *Schedule
+	claim    due.Claim
+	giveUp   time.Time
+	recorder *recorder
+	sawRun   bool // it has found the tick running elsewhere
+}
+
+// result returns the error of a call whose function was called. end is the error of ending its turn.
+func (c *tickCall) result(run *turnRun, end error) error {
+	if end == nil && c.recorder.unstored != nil {
+		end = fmt.Errorf("pawl: job %q: the run has ended, but its history could not be stored (%w)", c.s.name, ErrUnknown)
 	}
 	if end == nil || errors.Is(run.failure, ErrLost) {
 		return run.failure
@@ -137,28 +223,31 @@ func (s *Schedule) RunTick(ctx context.Context, tick time.Time, wait time.Durati
 	return join(run.failure, end)
 }
 
-// tickCall is one call of RunTick.
-type tickCall struct {
-	s        *Schedule
-	tick     time.Time
-	recorder *recorder
-	sawRun   bool // it has found the tick running elsewhere
-}
-
 // await tries until it has a turn or a lasting reason why not. It holds nothing between two tries, or other calls would
 // take a blocked tick for a running one.
-func (c *tickCall) await(ctx context.Context, giveUp time.Time) (*Turn, error) {
+func (c *tickCall) await(ctx context.Context) (*Turn, error) {
 	var changingSince time.Time
+	previous := &TickError{}
 	for tries := 0; ; tries++ {
 		turn, err := c.try(ctx)
 		if err == nil || ctx.Err() != nil {
 			return turn, err
 		}
-		var left time.Duration
-		if c.worthWaiting(err) {
-			left = time.Until(giveUp)
+		refusal, refused := err.(*TickError)
+		if !refused {
+			refusal = &TickError{}
 		}
-		if refusal, ok := err.(*TickError); ok && refusal.changing {
+		if refusal.decision.Reason == due.Missed && previous.held != nil { // It names what has blocked the tick.
+			refusal.held, refusal.Run = previous.held, previous.Run
+		}
+		if run := refusal.Run; run != nil && run.Outcome == history.Running && run.Tick.Equal(c.claim.Tick) {
+			c.sawRun = true
+		}
+		var left time.Duration
+		if refusal.Reason == string(due.Running) || refusal.decision.Action == due.Wait || errors.Is(err, ErrUnavailable) {
+			left = time.Until(c.giveUp)
+		}
+		if refusal.changing {
 			changingSince = cmp.Or(changingSince, time.Now())
 			left = max(left, changeTime-time.Since(changingSince))
 		} else {
@@ -174,148 +263,115 @@ func (c *tickCall) await(ctx context.Context, giveUp time.Time) (*Turn, error) {
 			}
 			return nil, wrap("schedule", c.s.name, context.Cause(ctx))
 		}
+		c.claim.Retried = true
+		previous = refusal
 	}
-}
-
-// worthWaiting reports whether a later try may have another result than err.
-func (c *tickCall) worthWaiting(err error) bool {
-	refusal, ok := err.(*TickError)
-	switch {
-	case !ok:
-		return errors.Is(err, ErrUnavailable)
-	case refusal.Reason == reasonBlocked:
-		d := c.s.rules.Blocked(due.Claim{Tick: c.tick, Takeover: c.sawRun})
-		return d.Action == due.Wait && (d.Until.IsZero() || time.Now().Before(d.Until))
-	}
-	return refusal.Reason == string(due.Running)
 }
 
 // try acquires the tick or a rerun of it, without waiting.
 func (c *tickCall) try(ctx context.Context) (*Turn, error) {
-	turn, _, err := c.s.claim(ctx, c.tick, modeTry)
+	turn, err := c.s.admit(ctx, c.recorder, c.claim)
+	refusal, refused := err.(*TickError)
 	switch {
-	case err == nil:
-		return c.tryClaimed(ctx, turn)
 	case ctx.Err() != nil:
-		return nil, err
-	case errors.Is(err, driver.ErrDone):
-		return c.tryRecorded(ctx)
-	case errors.Is(err, ErrHeld):
+	case errors.Is(err, driver.ErrDone), refused && refusal.decision.Reason == due.TooOld:
+		return c.tryAgain(ctx, refusal)
+	case errors.Is(err, ErrHeld) && !refused:
 		return nil, c.explainHeld(ctx)
 	}
-	return nil, err
+	return turn, err
 }
 
-// tryClaimed is try for a tick that this call holds.
-func (c *tickCall) tryClaimed(ctx context.Context, turn *Turn) (*Turn, error) {
-	defer turn.abortWithoutMutex()
-	pause, err := turn.readPause(ctx)
+// tryAgain is try for a tick that has had its turn. If tooOld is not nil, it only may have had one.
+func (c *tickCall) tryAgain(ctx context.Context, tooOld *TickError) (*Turn, error) {
+	entries, err := c.s.readEntries(ctx)
 	if err != nil {
 		return nil, err
 	}
-	claim := due.Claim{Tick: c.tick, Keep: turn.record.keep, Pause: pause}
-	switch c.s.rules.Claimed(time.Now(), claim).Reason {
-	case due.TooOld:
-		return nil, c.s.tickError(c.tick, due.Skipped, nil, pause)
-	case due.Paused:
-		turn.skip()
-		c.recorder.skip(ctx, c.tick, due.Paused)
-		return nil, c.s.tickError(c.tick, due.Paused, nil, pause)
-	}
-	refusal := turn.tryMutex(ctx)
-	if refusal == nil {
-		return turn, nil
-	}
-	if !errors.Is(refusal, ErrHeld) || ctx.Err() != nil {
-		return nil, refusal
-	}
-	entries, err := c.read(ctx)
-	if err != nil {
-		return nil, err
-	}
-	claim.Takeover = c.sawRun || entries.History.LastAttempt(c.tick) != nil
-	switch {
-	case c.s.rules.Blocked(claim).Action == due.Skip:
-		turn.skip()
-		c.recorder.skip(ctx, c.tick, due.Overlap)
-	case entries.History.Version == 0: // A job that is blocked from its first tick on must become overdue too.
-		c.recorder.report(c.recorder.announce(ctx, c.tick))
-	}
-	return nil, c.blocked(entries, refusal)
-}
-
-// tryRecorded is try for a tick that has had its turn.
-func (c *tickCall) tryRecorded(ctx context.Context) (*Turn, error) {
-	entries, err := c.read(ctx)
-	if err != nil {
-		return nil, err
-	}
-	rules := c.s.rules
+	tick, rules := c.claim.Tick, c.s.rules
 	if c.sawRun {
 		rules.Retries = 0
 	}
-	d := rules.Again(time.Now(), c.tick, entries)
-	last := entries.History.LastAttempt(c.tick)
-	if d.Action != due.Run {
-		refusal := c.s.tickError(c.tick, cmp.Or(d.Reason, due.Failed), last, entries.Pause)
+	d := rules.Again(time.Now(), tick, entries)
+	last := entries.History.LastAttempt(tick)
+	switch {
+	case d.Action == due.Run:
+	case tooOld != nil && (last == nil || last.Outcome == history.Skipped):
+		return nil, tooOld
+	default:
+		refusal := c.s.tickError(tick, cmp.Or(d.Reason, due.Failed), last, entries.Pause)
 		// A tick is recorded before its outcome is stored.
 		refusal.changing = d.Reason == due.Unknown || d.Reason == due.Running && last.Rerun == 0
 		return nil, refusal
 	}
-	turn, err := c.s.tryRerun(ctx, d)
-	if held, ok := errors.AsType[*HeldError](err); ok && held.Name == c.s.name {
-		return nil, c.blocked(entries, err)
+	turn, err := c.s.admit(ctx, c.recorder, due.Claim{Tick: tick, Rerun: d.Rerun})
+	if refusal, ok := err.(*TickError); ok && refusal.held != nil {
+		refusal.Run = jobRunOf(entries.History.Running)
+		return nil, refusal
 	}
 	switch {
 	case errors.Is(err, driver.ErrDone):
 		return nil, c.changing(due.Unknown, entries)
-	case errors.Is(err, ErrHeld) && ctx.Err() == nil:
+	case errors.Is(err, ErrHeld) && ctx.Err() == nil: // Another node has the rerun, or it is no longer due.
 		return nil, c.changing(due.Running, entries)
 	}
 	return turn, err
 }
 
-// explainHeld returns the error for a tick that another node holds.
+// explainHeld returns the error for a tick that another node holds. That node runs it, or waits for the job's mutex.
 func (c *tickCall) explainHeld(ctx context.Context) error {
-	entries, err := c.read(ctx)
+	entries, err := c.s.readEntries(ctx)
 	if err != nil {
 		return err
 	}
-	switch running := entries.History.Running; {
-	case running == nil:
+	running := entries.History.Running
+	if running != nil && running.Tick.Equal(c.claim.Tick) {
+		return c.s.tickError(c.claim.Tick, due.Running, running, entries.Pause)
+	}
+	holder, err := c.otherHolder(ctx)
+	switch {
+	case err != nil:
+		return err
+	case running == nil && holder == nil:
 		return c.changing(due.Running, entries)
-	case running.Tick.Equal(c.tick):
-		return c.s.tickError(c.tick, due.Running, running, entries.Pause)
-	case entries.Pause.Covers(c.tick):
-		return c.s.tickError(c.tick, due.Paused, nil, entries.Pause)
 	}
-	return c.blocked(entries, nil)
+	claim := c.claim
+	claim.History, claim.Pause = &entries.History, entries.Pause
+	if d := c.s.rules.Admit(time.Now(), claim); d.Action != due.Run {
+		return c.s.refusal(claim, d, nil)
+	}
+	held := &HeldError{Name: c.s.name, Holder: *cmp.Or(holder, &Holder{}), Waiters: -1}
+	refusal := c.s.refusal(claim, c.s.rules.Blocked(claim), held)
+	refusal.changing = running == nil
+	return refusal
 }
 
-// read returns the entries of the job, and notes a run of the tick.
-func (c *tickCall) read(ctx context.Context) (*history.Entries, error) {
-	entries, err := c.s.readEntries(ctx)
-	if err != nil {
-		return nil, err
+// otherHolder returns the holder of the job's mutex, or nil if that may be the holder of the tick. A run acquires its
+// tick first, and both locks through one client.
+func (c *tickCall) otherHolder(ctx context.Context) (*Holder, error) {
+	read, cancel := context.WithTimeout(holdsonly.Context(ctx), tryTimeout)
+	defer cancel()
+	var holders []Holder
+	for _, name := range []string{c.s.name, c.s.entry(plan.Format(c.claim.Tick)).name} {
+		info, err := c.s.c.Inspect(read, name)
+		if err != nil && !errors.Is(err, errors.ErrUnsupported) {
+			return nil, c.s.store().readError(ctx, err)
+		}
+		if len(info.Holders) == 0 {
+			return nil, nil
+		}
+		holders = append(holders, info.Holders[0])
 	}
-	if running := entries.History.Running; running != nil && running.Tick.Equal(c.tick) {
-		c.sawRun = true
+	mutex, tick := holders[0], holders[1]
+	sameClient := mutex.Label == tick.Label && mutex.Host == tick.Host && mutex.PID == tick.PID
+	if sameClient && !mutex.Since.Before(tick.Since) {
+		return nil, nil
 	}
-	return entries, nil
-}
-
-func (c *tickCall) blocked(entries *history.Entries, refusal error) *TickError {
-	e := c.s.tickError(c.tick, reasonBlocked, entries.History.Running, entries.Pause)
-	e.refusal = refusal
-	return e
+	return &mutex, nil
 }
 
 func (c *tickCall) changing(reason due.Reason, entries *history.Entries) *TickError {
-	e := c.s.tickError(c.tick, reason, nil, entries.Pause)
+	e := c.s.tickError(c.claim.Tick, reason, nil, entries.Pause)
 	e.changing = true
 	return e
-}
-
-func (s *Schedule) tickError(tick time.Time, reason due.Reason, run *history.Run, pause history.Pause) *TickError {
-	return &TickError{Name: s.name, Tick: tick, Reason: string(reason), Run: jobRunOf(run), Pause: jobPauseOf(pause)}
 }

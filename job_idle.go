@@ -92,7 +92,7 @@ func (n *jobNode) poll(ctx context.Context, limit time.Time) (*Turn, time.Time) 
 	d, err := n.decideAgain(ctx)
 	if err == nil && d.Action == due.Run && d.Rerun != n.latest.finished {
 		var turn *Turn
-		turn, err = n.s.tryRerun(ctx, d)
+		turn, err = n.s.admit(ctx, n.recorder, due.Claim{Tick: d.Tick, Rerun: d.Rerun})
 		if err == nil {
 			return turn, time.Time{}
 		}

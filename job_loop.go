@@ -3,6 +3,7 @@ package pawl
 import (
 	"cmp"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"math/rand/v2"
@@ -11,10 +12,13 @@ import (
 	"github.com/pawl-lock/pawl/driver"
 	"github.com/pawl-lock/pawl/internal/client/due"
 	"github.com/pawl-lock/pawl/internal/client/history"
+	"github.com/pawl-lock/pawl/internal/client/holdsonly"
+	"github.com/pawl-lock/pawl/internal/client/plan"
+	"github.com/pawl-lock/pawl/internal/drivers/driverkit"
 	"github.com/pawl-lock/pawl/internal/task"
 )
 
-// This file has the loop of Schedule.Run.
+// This file has the loop of Schedule.Run, and reads what a starting node needs for its decision about the latest tick.
 
 // jobNode is one call of Schedule.Run.
 type jobNode struct {
@@ -94,19 +98,27 @@ func (n *jobNode) runTick(ctx context.Context, tick time.Time) error {
 	n.latest = latestTick{at: tick}
 	claim := due.Claim{Tick: tick}
 	return n.s.retry(ctx, tick, func() error {
-		turn, err := n.await(ctx, claim)
+		deniedSince := n.s.c.failures.denialStart()
+		turn, err := n.s.admit(ctx, n.recorder, claim)
 		claim.Retried = true
-		if errors.Is(err, driver.ErrDone) {
+		refusal, refused := err.(*TickError)
+		switch {
+		case refused:
+			n.latest.skipped = refusal.decision.Reason
 			return nil
-		}
-		if err != nil {
+		case errors.Is(err, driver.ErrDone):
+			return nil
+		case errors.Is(err, ErrDenied): // The privileges may cover only the ticks.
+			n.s.c.failures.continueDenial(deniedSince)
+			return err
+		case err != nil:
 			return err
 		}
 		err = n.run(ctx, turn)
 		if err != nil || n.latest.run.Final {
 			return err
 		}
-		claim.Takeover = true
+		claim.Inherited = true // from its own turn
 		return errUnfinished
 	})
 }
@@ -134,74 +146,6 @@ func (s *Schedule) retry(ctx context.Context, tick time.Time, f func() error) er
 	return nil
 }
 
-// maxPauseAge is how long the acquisition of the job's mutex may take before the pause is read again.
-const maxPauseAge = time.Second
-
-// await acquires a tick and then the job's mutex. It returns driver.ErrDone if the tick has been run, or is skipped.
-func (n *jobNode) await(ctx context.Context, claim due.Claim) (*Turn, error) {
-	s := n.s
-	deniedSince := s.c.failures.denialStart()
-	turn, takeover, err := s.claim(ctx, claim.Tick, modeWait)
-	if err != nil {
-		return nil, err
-	}
-	defer turn.abortWithoutMutex()
-	claim.Takeover = claim.Takeover || takeover
-	d, err := turn.awaitMutex(ctx, claim)
-	if errors.Is(err, ErrDenied) { // The privileges may cover only the ticks.
-		s.c.failures.continueDenial(deniedSince)
-	}
-	if err != nil {
-		return nil, err
-	}
-	if d.Action == due.Run {
-		return turn, nil
-	}
-	n.latest.skipped = d.Reason
-	if d.Reason != due.TooOld {
-		turn.skip()
-	}
-	if d.Reason == due.Paused { // Other skips can wait until the node is idle, or until the next run.
-		n.recorder.skip(ctx, claim.Tick, d.Reason)
-	}
-	return nil, driver.ErrDone
-}
-
-// awaitMutex acquires the job's mutex for t, unless the tick is to be skipped. After an error t does not hold it.
-func (t *Turn) awaitMutex(ctx context.Context, claim due.Claim) (d due.Decision, err error) {
-	s := t.s
-	claim.Keep = t.record.keep
-	claim.RoundTrip = s.c.latency.roundTrip()
-	claim.Pause, err = t.readPause(ctx)
-	if err != nil {
-		return d, err
-	}
-	read := time.Now()
-	d = s.rules.Claimed(read, claim)
-	if d.Action == due.Skip {
-		return d, nil
-	}
-
-	policy := policyOf(s.rules.Blocked(claim))
-	claim.Waited, err = t.acquireMutex(ctx, policy)
-	if claim.Waited && (policy == failIfBusy || errors.Is(err, errSuperseded)) {
-		return due.Decision{Action: due.Skip, Tick: t.at, Reason: due.Overlap}, nil
-	}
-	if err != nil {
-		return d, err
-	}
-
-	if time.Since(read) > maxPauseAge {
-		claim.Pause, err = t.readPause(ctx)
-		if err != nil {
-			t.End(false)
-			return d, err
-		}
-	}
-	claim.RoundTrip = s.c.latency.roundTrip()
-	return s.rules.Acquired(time.Now(), claim), nil
-}
-
 // run runs turn and reports a failure. It returns an error only if a shutdown has interrupted the function.
 func (n *jobNode) run(ctx context.Context, turn *Turn) error {
 	run, end := turn.execute(ctx, n.recorder, n.fn)
@@ -216,4 +160,132 @@ func (n *jobNode) run(ctx context.Context, turn *Turn) error {
 		n.s.c.Mutex(n.s.name).notice(JobFailed, run.failure)
 	}
 	return nil
+}
+
+// firstDecision returns what a node does first.
+func (s *Schedule) firstDecision(ctx context.Context, now time.Time) (due.Decision, error) {
+	latest := plan.Last(s.plan, now)
+	next := s.plan.Next(now)
+	if latest.IsZero() && next.IsZero() {
+		s.c.warn("pawl: the plan of a scheduled job has no ticks", "lock", s.name)
+	}
+	if s.opts.Retries > 0 {
+		if err := s.requireHistory(ctx, "Retries"); err != nil {
+			return due.Decision{}, err
+		}
+	}
+	if err := s.checkZone(ctx, next); driverkit.Permanent(err) { // claim repeats the check if the backend has failed
+		return due.Decision{}, err
+	}
+	if err := s.checkPauseAccess(ctx, next); err != nil {
+		return due.Decision{}, err
+	}
+	var h *history.History
+	var earlier due.Record
+	var err error
+	switch need := s.rules.Needs(now); need {
+	case due.HistoryIfAtHand:
+		ctx, cancel := context.WithDeadline(ctx, s.rules.Deadline(latest))
+		defer cancel()
+		h, _ = s.readHistory(ctx, need)
+	case due.History:
+		err = s.retry(ctx, latest, func() (err error) {
+			h, err = s.readHistory(ctx, need)
+			if err == nil && s.rules.NeedsRecord(h) {
+				earlier, err = s.recordBefore(ctx, latest)
+			}
+			return err
+		})
+	}
+	return s.rules.Start(now, cmp.Or(h, &history.History{}), earlier), err
+}
+
+// checkPauseAccess returns ErrDenied if the node may not read the pause, which earlier releases did not need. Their
+// upgrade must fail at once, and not at the tick next, when no old node is left to run it.
+func (s *Schedule) checkPauseAccess(ctx context.Context, next time.Time) error {
+	if time.Until(next) < time.Minute { // The tick shows it soon enough, and must not be delayed.
+		return nil
+	}
+	read, cancel := context.WithTimeout(ctx, historyTimeout)
+	defer cancel()
+	_, err := s.store().read(read, plan.PausePrefix)
+	if errors.Is(err, ErrDenied) {
+		return s.store().pauseError(ctx, err)
+	}
+	return nil
+}
+
+// recordBefore returns the last record before tick, or the zero record.
+func (s *Schedule) recordBefore(ctx context.Context, tick time.Time) (due.Record, error) {
+	for range due.RememberedTicks {
+		tick = plan.Last(s.plan, tick.Add(-1))
+		if tick.IsZero() {
+			break
+		}
+		result, found, err := s.lookUp(ctx, tick)
+		if err != nil {
+			return due.Record{}, err
+		}
+		if found {
+			return recordOf(tick, result), nil
+		}
+	}
+	return due.Record{}, nil
+}
+
+// recordOf decodes the result of tickResult. Earlier releases and mutexes record no result.
+func recordOf(tick time.Time, result []byte) due.Record {
+	record := due.Record{Tick: tick}
+	if len(result) > 0 && (json.Unmarshal(result, &record.Next) != nil || record.Next.IsZero()) {
+		return due.Record{} // not of a plan that has a later tick
+	}
+	return record
+}
+
+// lookUp reads the record of a tick.
+func (s *Schedule) lookUp(ctx context.Context, tick time.Time) (result []byte, found bool, err error) {
+	t := s.entry(plan.Format(tick))
+	if err := t.check(); err != nil {
+		return nil, false, err
+	}
+	read, cancel := context.WithTimeout(ctx, s.readTimeout())
+	defer cancel()
+	r, err := s.store().result(read, t.name)
+	switch {
+	case err == nil:
+		return r.Value, true, nil
+	case errors.Is(err, ErrNotHeld):
+		return s.lookUpHold(ctx, t)
+	case errors.Is(err, errors.ErrUnsupported):
+		return s.lookUpWithoutResults(ctx, t)
+	}
+	return nil, false, s.store().readError(ctx, err)
+}
+
+// lookUpWithoutResults is lookUp on a backend that cannot read results. Those of pawl have no Once either, and refuse
+// it without a request. Only a third-party driver with Once but no driver.ResultStore has to acquire the tick.
+func (s *Schedule) lookUpWithoutResults(ctx context.Context, t *target) (result []byte, found bool, err error) {
+	l, err := t.obtain(ctx, modeWait)
+	l.abort()
+	if done, ok := errors.AsType[*driver.DoneError](err); ok {
+		return done.Value, true, nil
+	}
+	switch {
+	case heldAsMutex(err):
+		return nil, true, nil
+	case !errors.Is(err, errors.ErrUnsupported):
+		return nil, false, err
+	}
+	return s.lookUpHold(ctx, t)
+}
+
+// lookUpHold is lookUp for a tick without a result. It may be running, or be recorded as a mutex.
+func (s *Schedule) lookUpHold(ctx context.Context, t *target) (result []byte, found bool, err error) {
+	read, cancel := context.WithTimeout(ctx, s.readTimeout())
+	defer cancel()
+	info, err := s.c.Inspect(holdsonly.Context(read), t.name)
+	if err != nil && !errors.Is(err, errors.ErrUnsupported) {
+		return nil, false, s.store().readError(ctx, err)
+	}
+	return nil, len(info.Holders) > 0, nil
 }

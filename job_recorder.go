@@ -60,6 +60,7 @@ func (r *recorder) start(ctx context.Context, turn *Turn) history.Run {
 		}
 		h.MarkDied() // This node holds the mutex, so an earlier run does not.
 		run = rules.Attempt(next, h, r.lost)
+		h.AddLifetime(run.Tick, rules.Keep(run.Tick))
 		h.MarkStarted(rules.Plan, run)
 		h.SetNext(r.nextAfter(run.Tick))
 		if run.Outcome == history.Running {
@@ -114,6 +115,20 @@ func retryBriefly(ctx context.Context, f func() error) error {
 		if !task.Sleep(ctx, task.Jitter(backoff)) {
 			return err
 		}
+	}
+}
+
+// refused stores what the refusal d of a tick's own run means for the history.
+func (r *recorder) refused(ctx context.Context, c due.Claim, d due.Decision) {
+	empty := c.History == nil || c.History.Version == 0
+	switch {
+	case c.Rerun > 0, d.Reason == due.TooOld:
+	case r.s.caller == history.ByRun && d.Reason != due.Paused: // The node stores it when it is idle, or with its next run.
+	case r.s.caller == history.ByTry && empty: // A caller that uses End would never write again, and look overdue.
+	case d.Record, d.Reason == due.Missed:
+		r.skip(ctx, c.Tick, d.Reason)
+	case empty && c.History != nil: // A job that is blocked from its first tick on must become overdue too.
+		r.report(r.announce(ctx, c.Tick))
 	}
 }
 
@@ -175,6 +190,7 @@ func (r *recorder) change(ctx context.Context, tick time.Time, mutex *Lease, edi
 	h.Follow(r.s.rules.Plan, notBefore(tick))
 	if run := r.unstored; run != nil {
 		if run.Outcome != history.NotStarted {
+			h.AddLifetime(run.Tick, r.s.rules.Keep(run.Tick))
 			h.MarkStarted(r.s.rules.Plan, run.Run)
 		}
 		h.Add(*run)

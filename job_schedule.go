@@ -13,7 +13,7 @@ import (
 )
 
 // This file has the Schedule and its options. Package internal/client/due decides what a node does, and the other
-// files job_*.go read for it and apply its decisions: they acquire a tick (job_tick.go) and run the function
+// files job_*.go read for it and apply its decisions: they admit a tick (job_admit.go) and run the function
 // (job_run.go).
 
 // Plan says when a job is due. cronlock.Parse returns the Plan of a cron expression.
@@ -44,8 +44,8 @@ type Schedule struct {
 type ScheduleOptions struct {
 	// Jitter makes each node wait for a random part of this duration after a tick. Default: none.
 	Jitter time.Duration
-	// SkipMissed skips a tick that passes while no node is running, or while an earlier run is under way. Default: the
-	// latest such tick is run late.
+	// SkipMissed skips a tick if no node is running from its time to the end of its Jitter, or if an earlier run is
+	// under way. Default: the latest such tick is run late.
 	SkipMissed bool
 	// Attempts is how often a tick is started if its nodes die or lose the lock during the run. After that it counts as
 	// failed. A run that an orderly shutdown interrupts uses no attempt. Default: 2.
@@ -85,7 +85,8 @@ func (o ScheduleOptions) check() error {
 }
 
 // Schedule returns a job that runs once per period, of at least 1 ms. Periods begin at multiples of it since the year
-// 1, in UTC. Unless SkipMissed is set, Run starts with the current period, even on a first deployment.
+// 1, in UTC. Unless SkipMissed is set, Run starts with the current period, even on a first deployment. After
+// a change of the period, it waits for the next tick if that one may have been run.
 func (c *Client) Schedule(name string, period time.Duration) *Schedule {
 	return &Schedule{c: c, name: name, plan: plan.Every(period), periodic: true}
 }
@@ -148,23 +149,18 @@ func (s *Schedule) resolve(caller history.Caller, zone *time.Location, fn func(c
 	if fn == nil {
 		return nil, invalid("schedule %q: the function is nil", s.name)
 	}
-	s = s.forCall(caller)
-	s.plan = p
-	s.opts.Jitter = min(s.opts.Jitter, forever)
-	o := s.opts
-	s.rules = due.Rules{Plan: plan.In(p, zone), Periodic: s.periodic, SkipMissed: o.SkipMissed, Jitter: o.Jitter,
-		Attempts: cmp.Or(o.Attempts, defaultAttempts), Retries: o.Retries, RetryDelay: o.RetryDelay}
-	return s, nil
+	return s.forCall(caller, p, zone), nil
 }
 
-// forCall returns a copy of s whose events are marked as scheduled.
-func (s *Schedule) forCall(caller history.Caller) *Schedule {
+// forCall returns the copy of s for one call with the plan p. Its events are marked as scheduled.
+func (s *Schedule) forCall(caller history.Caller, p Plan, zone *time.Location) *Schedule {
 	c := *s.c
 	c.scheduled = true
-	call := *s
-	call.c = &c
-	call.caller = caller
-	return &call
+	o := s.opts
+	o.Jitter = min(max(o.Jitter, 0), forever)
+	rules := due.Rules{Caller: caller, Plan: plan.In(p, zone), Periodic: s.periodic, SkipMissed: o.SkipMissed,
+		Jitter: o.Jitter, Attempts: cmp.Or(o.Attempts, defaultAttempts), Retries: o.Retries, RetryDelay: o.RetryDelay}
+	return &Schedule{c: &c, name: s.name, plan: p, opts: o, caller: caller, rules: rules}
 }
 
 func (s *Schedule) store() jobStore { return s.c.jobStore(s.name) }

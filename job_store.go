@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/client/due"
 	"github.com/pawl-lock/pawl/internal/client/history"
 	"github.com/pawl-lock/pawl/internal/client/plan"
 	"github.com/pawl-lock/pawl/internal/drivers/driverkit"
@@ -164,6 +165,44 @@ func (s jobStore) decode(ctx context.Context, values entryValues) (*history.Entr
 	}
 	return &history.Entries{History: h, Pause: history.DecodePause(values[plan.PausePrefix]),
 		Request: history.DecodeRequest(values[plan.RequestPrefix])}, nil
+}
+
+// readTimeout bounds a read without which a run cannot start. Run allows for a slower backend, as Lock does.
+func (s *Schedule) readTimeout() time.Duration {
+	if s.caller == history.ByRun {
+		return max(tryTimeout, s.c.opts.TTL/3)
+	}
+	return tryTimeout
+}
+
+// readEntries reads the history, the pause and the request. It fails as an acquisition does.
+func (s *Schedule) readEntries(ctx context.Context) (*history.Entries, error) {
+	read, cancel := context.WithTimeout(ctx, 3*s.readTimeout())
+	defer cancel()
+	entries, err := s.store().entries(read)
+	if err != nil {
+		return nil, s.store().readError(ctx, err)
+	}
+	return entries, nil
+}
+
+// readHistory returns the history, which is empty if the backend keeps none or denies access: a job also runs without
+// one. It fails as an acquisition does, except that it returns nil if the history is only needed when it is at hand.
+func (s *Schedule) readHistory(ctx context.Context, need due.Evidence) (*history.History, error) {
+	timeout := s.readTimeout()
+	if need == due.HistoryIfAtHand {
+		timeout = min(timeout, historyTimeout)
+	}
+	read, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	h, err := s.store().currentHistory(read)
+	switch {
+	case err == nil, driverkit.Permanent(err):
+		return &h, nil
+	case need == due.HistoryIfAtHand:
+		return nil, nil
+	}
+	return nil, s.store().readError(ctx, err)
 }
 
 // readError returns the error of a failed read as Lock would: the cause of ctx, a permanent error, or ErrUnavailable.

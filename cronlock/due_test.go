@@ -146,7 +146,7 @@ func (s *service) serve(end time.Time) {
 	s.now = end
 
 	first := plan.Last(p, started)
-	if s.rules.SkipMissed || overtaken || first.Before(s.edited) {
+	if s.missed(first, started) || overtaken || first.Before(s.edited) {
 		first = p.Next(started)
 	}
 	for tick := first; tick.Add(s.rules.Jitter).Before(end); tick = p.Next(tick) {
@@ -154,6 +154,11 @@ func (s *service) serve(end time.Time) {
 			s.failf("the tick %v was not run", tick)
 		}
 	}
+}
+
+// missed reports whether SkipMissed forbids tick to a node that has started at the given time.
+func (s *service) missed(tick, started time.Time) bool {
+	return s.rules.SkipMissed && tick.Add(s.rules.Jitter).Before(started)
 }
 
 // run runs a tick unless it is recorded, on a node that has started at the given time.
@@ -164,7 +169,7 @@ func (s *service) run(tick, started time.Time) {
 		return
 	case tick.Before(s.edited):
 		s.failf("VIOLATION: the tick %v is run, although the job had another plan then", tick)
-	case tick.Before(started) && s.rules.SkipMissed:
+	case s.missed(tick, started):
 		s.failf("the missed tick %v is run", tick)
 	case !tick.Equal(plan.Last(p, s.now)):
 		s.failf("%v is not the latest tick", tick)

@@ -196,6 +196,29 @@ func TestLossAndLimits(t *testing.T) {
 	})
 }
 
+// A scheduler with a fixed period may fire at once, for a tick that a shorter period has run long ago.
+func TestLongerPeriodRepeatsNoTick(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		locks := pawl.New(memlock.New())
+		defer locks.Close()
+		runs := 0
+		fire := func(period time.Duration) {
+			Job{Locks: locks, Name: "j", Plan: Every(period)}.Wrap()(funcJob(func() { runs++ })).Run()
+		}
+		fire(5 * time.Minute)
+		time.Sleep(9 * time.Hour)
+		fire(24 * time.Hour)
+		if runs != 1 {
+			t.Errorf("VIOLATION: the tick at midnight was run %d times", runs)
+		}
+		time.Sleep(24 * time.Hour)
+		fire(24 * time.Hour)
+		if runs != 2 {
+			t.Errorf("%d runs after the next tick, want 2", runs)
+		}
+	})
+}
+
 type funcJob func()
 
 func (f funcJob) Run() { f() }

@@ -207,10 +207,16 @@ func TestCronJobOnThreeMachines(t *testing.T) {
 		server.Kill()
 		late.exit(69, "refused", late.call("-w", "0"))
 		calls := []*proc{late.call("-v"), late.call("-v"), late.call("-v")}
-		for _, p := range calls {
+		frequent := newCronFleet(t, url, "superseded")
+		frequent.script("code", "0")
+		superseded := frequent.call("-v", "--schedule", "@every 1s")
+		for _, p := range append(calls, superseded) {
 			p.awaitErr("waiting for the backend")
 		}
+		time.Sleep(2 * time.Second) // The call belongs to the coming tick, so the one after that is due now.
 		server.Restart()
+		frequent.exit(65, "was skipped: the next tick became due", superseded)
+		frequent.awaitRuns(0)
 		late.exit(0, "tick", calls...)
 		late.want(1, "ok")
 

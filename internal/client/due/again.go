@@ -23,7 +23,7 @@ func (r Rules) Again(now, tick time.Time, e *history.Entries) Decision {
 	if last == nil || state == Running || state == Succeeded || e.Pause.Active {
 		return skipAgain(tick, state, &e.Pause)
 	}
-	lapse := r.Deadline(tick).Add(-r.Jitter)
+	lapse := r.lapse(tick)
 	retryAt := last.Started.Add(last.Duration).Add(r.retryDelay(last))
 	mayOverlap := slices.ContainsFunc(e.History.Ended(), func(o history.Run) bool { return o.Abandoned && o.Tick.Equal(tick) })
 	switch {

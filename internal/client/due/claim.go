@@ -8,17 +8,31 @@ import (
 	"github.com/pawl-lock/pawl/internal/client/plan"
 )
 
-// This file has the decisions between the claim of a tick and the call of the function.
+// This file has the decisions between the claim of a tick and the call of the function. They are the same for all
+// callers, except for this:
+//
+//	                                    Run                  RunTick                  Try
+//	the tick or the mutex is held       it queues            it polls                 it returns
+//	the tick is superseded in a wait    skipped, recorded    skipped, not recorded    (it does not wait)
+//	likewise, a takeover                run, but SkipMissed  run                      (it does not wait)
+//	it was superseded before the call   (see After)          run                      run
+//	the last tick of a plan             recorded 30 days     recorded 30 days         recorded an hour
 
-// Claim is what a node knows about a tick whose Once it holds.
+// Claim is what a node knows about a tick whose Once it holds, or that of a rerun of it.
 type Claim struct {
-	Tick      time.Time
-	Keep      time.Duration // how long its record lasts
-	Pause     history.Pause // read after the claim
-	Takeover  bool          // an earlier holder has left it unfinished
-	Retried   bool          // the backend has failed since it became due
+	Tick    time.Time
+	Rerun   int       // see Decision
+	Called  time.Time // when RunTick was called, or the command began to wait for its backend
+	Retried bool      // this is not the caller's first try
+
+	Inherited bool          // the node has waited for another holder, which has not recorded the tick
 	Waited    bool          // the job's mutex had another holder
 	RoundTrip time.Duration // to the backend
+
+	// These are read after the claim.
+	History *history.History // nil: not read. It is empty if the job has none
+	Pause   history.Pause
+	Entries *history.Entries // instead of those two, for a rerun that has the job's mutex
 }
 
 // Latency alone must not make nodes skip their ticks, or a job with a very short period would never run.
@@ -26,49 +40,130 @@ const (
 	// A node does not wait for the job's mutex if the next tick follows its own within this many round trips. Such ticks
 	// would join the queue faster than their nodes can skip them.
 	queueRoundTrips = 5
-	// Unless the backend has failed, a node that has the job's mutex runs a tick that is at most this many round trips old.
+	// Unless the backend has failed, a node of Run still runs a tick that is at most this many round trips old.
 	skipRoundTrips = 20
+	// A first try of RunTick counts as a wait if it takes longer than this. A new process has measured no round trip.
+	maxFirstTry = time.Second
 )
 
-// Claimed decides whether the node goes on to acquire the job's mutex.
-func (r Rules) Claimed(now time.Time, c Claim) Decision {
+// shortestKeep is less than the lifetime of a record under any plan.
+const shortestKeep = maxSkewTicks * time.Millisecond
+
+// Queues reports whether the node waits in the backend's queue if the tick or the job's mutex is held.
+func (r Rules) Queues(c Claim) bool { return r.Caller == history.ByRun && c.Rerun == 0 }
+
+// NeedsToAdmit returns what a node must read, besides the pause, before it calls Admit for a tick's own run.
+func (r Rules) NeedsToAdmit(now time.Time, c Claim) Evidence {
+	switch age := now.Sub(c.Tick); {
+	case age > plan.MaxClockSkew: // Under an earlier plan its record may have lasted only this long.
+		return History
+	case r.Caller == history.ByRunTick && r.superseded(now, c): // Only the history shows a takeover.
+		return History
+	case age > shortestKeep, c.Inherited, r.Caller != history.ByRun:
+		return HistoryIfAtHand
+	}
+	return Nothing
+}
+
+// Admit decides whether a tick without a record may start. The node calls it before and after it acquires the job's
+// mutex.
+//
+// A tick that is superseded during a wait gives way to the next one. A takeover does not: its run has begun, and may
+// have left work half done.
+func (r Rules) Admit(now time.Time, c Claim) Decision {
+	byRun := r.Caller == history.ByRun
 	switch {
-	case now.Sub(c.Tick) > c.Keep: // Another node may have run it.
+	case c.Rerun > 0 && r.Again(now, c.Tick, c.Entries).Rerun != c.Rerun: // The job has changed meanwhile.
+		return skip(c.Tick, NotDue)
+	case c.Rerun > 0:
+		return Decision{Action: Run, Tick: c.Tick, Rerun: c.Rerun}
+	case r.recordMayHaveExpired(now, c):
 		return skip(c.Tick, TooOld)
 	case c.Pause.Covers(c.Tick):
-		return skip(c.Tick, Paused)
-	}
-	return run(c.Tick)
-}
-
-// Blocked decides whether and how long the node waits if the job's mutex is held.
-func (r Rules) Blocked(c Claim) Decision {
-	deadline := r.Deadline(c.Tick)
-	frequent := deadline.Sub(c.Tick) < queueRoundTrips*c.RoundTrip
-	switch {
-	case c.Takeover: // The node that died may still hold the mutex.
-		return wait(c.Tick, time.Time{})
-	case r.SkipMissed, frequent:
-		return skip(c.Tick, Overlap)
-	}
-	return wait(c.Tick, deadline)
-}
-
-// Acquired decides whether the tick is still to be run when the node has both locks.
-//
-// A tick that an earlier run or a failure has delayed gives way to the next one, once that is due. A takeover does not,
-// unless SkipMissed is set: its run has begun, and may have left work half done.
-func (r Rules) Acquired(now time.Time, c Claim) Decision {
-	old := now.Sub(c.Tick) > skipRoundTrips*c.RoundTrip
-	missed := r.SkipMissed && (old || c.Retried)
-	delayed := (c.Waited && old || c.Retried) && !c.Takeover
-	switch {
-	case c.Pause.Covers(c.Tick):
-		return skip(c.Tick, Paused)
-	case (missed || delayed) && now.After(r.Deadline(c.Tick)):
+		return skipForGood(c.Tick, Paused)
+	case !r.superseded(now, c):
+		return run(c.Tick)
+	case byRun && (r.SkipMissed || !c.isTakeover()): // Another node that waits for it must not run it even later.
+		return skipForGood(c.Tick, Missed)
+	case !c.isTakeover(): // A program may still pass it on purpose.
 		return skip(c.Tick, Missed)
 	}
 	return run(c.Tick)
+}
+
+// recordMayHaveExpired reports whether the tick may have been run to its end, although it has no record.
+func (r Rules) recordMayHaveExpired(now time.Time, c Claim) bool {
+	age := now.Sub(c.Tick)
+	if age >= r.Keep(c.Tick) {
+		return true
+	}
+	if c.History == nil {
+		return false
+	}
+	for _, l := range c.History.Lifetimes() {
+		if !l.Has(c.Tick) || age < l.Keep {
+			continue
+		}
+		// Unless the lifetime is known to be that of another plan, the tick may well have had a longer one.
+		otherPlan := l.Keep != 0 && l.Keep != r.Keep(l.Last)
+		if otherPlan || mayBeFinished(c.History, c.Tick) {
+			return true
+		}
+	}
+	return false
+}
+
+// mayBeFinished reports whether h shows a run that has finished tick, or may have lost such a run.
+func mayBeFinished(h *history.History, tick time.Time) bool {
+	last := h.LastAttempt(tick)
+	if last == nil {
+		return !h.ListsRunsOf(tick)
+	}
+	switch last.Outcome {
+	case history.Succeeded, history.Failed, history.Panicked: // A node of e5246f07 does not store Final.
+		return true
+	}
+	return last.Final || last.Rerun > 0
+}
+
+// superseded reports whether the next tick has become due while the caller waited.
+func (r Rules) superseded(now time.Time, c Claim) bool {
+	deadline := r.Deadline(c.Tick)
+	switch r.Caller {
+	case history.ByRun:
+		old := now.Sub(c.Tick) > skipRoundTrips*c.RoundTrip
+		waited := c.Retried || old && (c.Waited || c.Inherited || r.SkipMissed)
+		return waited && now.After(deadline)
+	case history.ByRunTick:
+		waited := c.Retried || now.Sub(c.Called) > maxFirstTry
+		return waited && c.Called.Before(deadline) && !now.Before(deadline)
+	}
+	return false
+}
+
+// isTakeover reports whether a run of the tick has begun. Without a history, any earlier holder may have begun one.
+func (c Claim) isTakeover() bool {
+	if c.History == nil || c.History.Version == 0 {
+		return c.Inherited
+	}
+	last := c.History.LastAttempt(c.Tick)
+	return last != nil && last.Outcome != history.Skipped || c.History.Starts(history.Run{Tick: c.Tick}) > 0
+}
+
+// Blocked decides whether and how long the caller waits if the job's mutex is held. One that does not queue releases
+// the tick meanwhile.
+func (r Rules) Blocked(c Claim) Decision {
+	deadline := r.Deadline(c.Tick)
+	frequent := r.Queues(c) && deadline.Sub(c.Tick) < queueRoundTrips*c.RoundTrip
+	switch {
+	case c.isTakeover(): // The node that died may still hold the mutex.
+		return wait(c.Tick, time.Time{})
+	case c.Inherited, !r.SkipMissed && !frequent: // A node may also die before it has stored its start.
+		return wait(c.Tick, deadline)
+	case !r.Queues(c) && c.History == nil: // It may be a takeover or a rerun, which a later call can still start.
+		return skip(c.Tick, Overlap)
+	}
+	return skipForGood(c.Tick, Overlap)
 }
 
 // Attempt returns next with the number of its attempt. If the function must not be called, it instead returns the run

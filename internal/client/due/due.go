@@ -1,16 +1,17 @@
 // Package due decides what a node of a scheduled job does next. It does no I/O and reads no clock: the node reads, calls
 // a method of [Rules], and applies the [Decision].
 //
-//	Start ──► Claimed ──► Blocked ──► Acquired ──► Attempt ──► (the run) ──► After
-//	             ▲                                    ▲                        │
-//	             │                                    └─── a rerun ─── Again ◄─┤
-//	             └──────────────────────── the next tick ──────────────────────┘
+//	Start ──► Admit ──► Blocked ──► Admit ──► Attempt ──► (the run) ──► After
+//	            ▲          ▲                                              │
+//	            │          └─────────────── a rerun ─────────── Again ◄───┤
+//	            └──────────────────────── the next tick ──────────────────┘
+//
+// Only Schedule.Run uses Start and After. RunTick and Try get their tick from their caller.
 //
 // No decision excludes another node. Only the Once of a tick or a rerun, and the job's mutex, do that.
 package due
 
 import (
-	"slices"
 	"time"
 
 	"github.com/pawl-lock/pawl/internal/client/history"
@@ -19,6 +20,7 @@ import (
 
 // Rules are the plan and the options of a job, with their defaults applied.
 type Rules struct {
+	Caller     history.Caller
 	Plan       plan.Plan
 	Periodic   bool // even a first deployment runs the current period
 	SkipMissed bool
@@ -34,6 +36,7 @@ type Decision struct {
 	Tick   time.Time
 	Until  time.Time // of Wait; zero: no limit
 	Reason Reason    // of Skip
+	Record bool      // of Skip: the node records the tick, so that only a rerun can still run it
 	Rerun  int       // of Run: the first attempt of a rerun, which names its Once; 0: the tick's own run
 }
 
@@ -71,15 +74,53 @@ func skip(tick time.Time, why Reason) Decision {
 	return Decision{Action: Skip, Tick: tick, Reason: why}
 }
 
-// LastTickRetention is how long the last tick of a plan stays due and recorded.
-const LastTickRetention = 30 * 24 * time.Hour
+// skipForGood is skip for a tick that the node holds, and records.
+func skipForGood(tick time.Time, why Reason) Decision {
+	return Decision{Action: Skip, Tick: tick, Reason: why, Record: true}
+}
 
-// Deadline returns when tick is superseded: when the next tick is due on every node.
-func (r Rules) Deadline(tick time.Time) time.Time {
-	if next := r.Plan.Next(tick); !next.IsZero() {
-		return next.Add(r.Jitter)
+const (
+	RememberedTicks = 30   // A run stays recorded for this many further ticks and plan.MaxClockSkew,
+	maxSkewTicks    = 3600 // but that skew counts for at most this many ticks.
+
+	lastTickRetention = 30 * 24 * time.Hour        // how long the last tick of a plan stays due and recorded
+	maxSpan           = 100 * 365 * 24 * time.Hour // keeps the sums of Keep from overflowing
+)
+
+// Keep returns how long after tick its record lasts at least.
+func (r Rules) Keep(tick time.Time) time.Duration {
+	const skew = plan.MaxClockSkew
+	jitter := min(r.Jitter, maxSpan) // A node may come that late.
+	last := tick
+	for range RememberedTicks {
+		next := r.Plan.Next(last)
+		switch {
+		case next.After(last):
+			last = next
+		case last.Equal(tick) && r.Caller != history.ByTry:
+			return lastTickRetention + skew + jitter
+		default:
+			return min(last.Sub(tick), maxSpan) + skew + jitter
+		}
 	}
-	return tick.Add(LastTickRetention)
+	span := min(last.Sub(tick), maxSpan)
+	return span + min(skew, min(span, skew)*(maxSkewTicks/RememberedTicks)) + jitter
+}
+
+// lapse returns when the tick after tick is due.
+func (r Rules) lapse(tick time.Time) time.Time {
+	if next := r.Plan.Next(tick); !next.IsZero() {
+		return next
+	}
+	return tick.Add(lastTickRetention)
+}
+
+// Deadline returns when tick is superseded: when the next tick is due on every node. Only Run waits for its jitter.
+func (r Rules) Deadline(tick time.Time) time.Time {
+	if r.Caller != history.ByRun || r.Plan.Next(tick).IsZero() {
+		return r.lapse(tick)
+	}
+	return r.lapse(tick).Add(r.Jitter)
 }
 
 // Record is the record of a tick.
@@ -88,27 +129,34 @@ type Record struct {
 	Next time.Time // the next tick of the plan that recorded it; zero: unknown
 }
 
-// Evidence is what Start needs to know.
+// Evidence is what a decision needs to know.
 type Evidence uint8
 
 const (
 	Nothing         Evidence = iota
 	HistoryIfAtHand          // the history, unless the backend fails
-	History                  // the history, and if NeedsRecord says so a record
+	History                  // the history. Start also needs a record if NeedsRecord says so
 )
 
 // Needs returns what a node must read before it calls Start.
 func (r Rules) Needs(now time.Time) Evidence {
 	_, single := r.Plan.(plan.Single)
+	latest := plan.Last(r.Plan, now)
 	switch {
-	case single, plan.Last(r.Plan, now).IsZero():
+	case single, latest.IsZero():
 		return Nothing
-	case r.SkipMissed:
+	case r.skipsAtStart(now, latest):
 		return HistoryIfAtHand
-	case r.Periodic:
+	case r.Periodic && !r.SkipMissed:
 		return Nothing
 	}
 	return History
+}
+
+// skipsAtStart reports whether SkipMissed applies to tick. A tick is not missed within its jitter: the nodes that were
+// running at its time may still be waiting, and may stop before they run it.
+func (r Rules) skipsAtStart(now, tick time.Time) bool {
+	return r.SkipMissed && now.Sub(tick) >= r.Jitter
 }
 
 // NeedsRecord reports whether h leaves it open if the plan was deployed before its latest tick. That is so if h has
@@ -134,13 +182,11 @@ func (r Rules) Start(now time.Time, h *history.History, earlier Record) Decision
 	switch {
 	case last != nil && last.Outcome == history.Running: // Its node may be about to stop, as in a rolling deployment.
 		return run(latest)
-	case r.SkipMissed:
+	case r.skipsAtStart(now, latest):
 		return skip(latest, Missed)
-	case r.Periodic:
+	case r.Periodic && !r.SkipMissed:
 		return run(latest)
-	case isFinished(last) && !r.ranPrevious(h, latest): // A more frequent plan may have run it, whose records expire sooner.
-		return skip(latest, NotDue)
-	case last != nil && last.Outcome != history.Skipped: // Only its Once can tell whether it is finished.
+	case last != nil && last.Outcome != history.Skipped: // Its Once and Admit tell whether it is finished.
 		return run(latest)
 	case h.Next.Equal(latest), h.Follows(r.Plan) && h.Awaits(latest): // A node has waited for it.
 		return run(latest)
@@ -148,24 +194,6 @@ func (r Rules) Start(now time.Time, h *history.History, earlier Record) Decision
 		return run(latest)
 	}
 	return skip(latest, NotDue)
-}
-
-// isFinished reports whether the last attempt of a tick, which may be nil, leaves nothing to take over under its Once.
-func isFinished(last *history.Run) bool {
-	if last == nil {
-		return false
-	}
-	switch last.Outcome {
-	case history.Succeeded, history.Failed, history.Panicked: // A node of e5246f07 does not store Final.
-		return true
-	}
-	return last.Final || last.Rerun > 0
-}
-
-// ranPrevious reports whether one of the latest runs is that of the plan's tick before tick.
-func (r Rules) ranPrevious(h *history.History, tick time.Time) bool {
-	previous := plan.Last(r.Plan, tick.Add(-1))
-	return slices.ContainsFunc(h.Ended(), func(o history.Run) bool { return o.Tick.Equal(previous) })
 }
 
 // wrote reports whether record exists, and shows no other plan.

@@ -1,7 +1,9 @@
 package due
 
 import (
+	"cmp"
 	"fmt"
+	"strings"
 	"testing"
 	"time"
 
@@ -24,6 +26,8 @@ func (d daily) Next(t time.Time) time.Time {
 func describe(d Decision) string {
 	text := fmt.Sprint(d.Action, " ", d.Tick.Sub(epoch).Hours())
 	switch {
+	case d.Record:
+		return text + ": " + string(d.Reason) + ", recorded"
 	case d.Reason != "":
 		return text + ": " + string(d.Reason)
 	case d.Rerun > 0:
@@ -46,6 +50,7 @@ func ran(hour int, r history.Run) history.History {
 	p := daily(hour % 24)
 	r.Tick, r.Started, r.Attempt = at(float64(hour)), at(float64(hour)), max(r.Attempt, 1)
 	h := deployed(history.History{}, p, float64(hour))
+	h.AddLifetime(r.Tick, Rules{Plan: p}.Keep(r.Tick))
 	h.Start(r)
 	if r.Outcome != history.Running {
 		h.Add(history.End{Run: r})
@@ -65,10 +70,11 @@ var (
 	running = history.Run{Outcome: history.Running}
 )
 
-// The table of docs/elections-and-jobs.md follows this one. The ticks are at the hours 3, 27, 51 and so on.
+// The table of docs/elections-and-jobs.md follows this one and the next. The ticks are at the hours 3, 27, 51 and so on.
 func TestDecisions(t *testing.T) {
 	plain := Rules{Plan: daily(3), Attempts: 2}
 	periodic, skipping, jittered, retrying := plain, plain, plain, plain
+	spread := Rules{Plan: daily(3), SkipMissed: true, Jitter: 2 * time.Hour}
 	periodic.Periodic = true
 	skipping.SkipMissed = true
 	jittered.Jitter = 2 * time.Hour
@@ -77,7 +83,6 @@ func TestDecisions(t *testing.T) {
 	var none history.History
 	record := Record{Tick: at(3), Next: at(27)}
 	paused := history.Pause{Active: true}
-	resumed := history.Pause{Past: []history.Span{{From: at(2), Until: at(4)}}}
 	request := history.Request{Tick: at(3), Attempt: 1}
 	attempt := func(n int, r history.Run) history.Run { r.Attempt, r.Rerun = n, n; return r }
 
@@ -85,9 +90,6 @@ func TestDecisions(t *testing.T) {
 		return r.Start(at(now), &h, earlier)
 	}
 	after := func(r Rules, now float64) Decision { d, _ := r.After(at(now), at(3)); return d }
-	claimed := func(tick, now float64, p history.Pause) Decision {
-		return plain.Claimed(at(now), Claim{Tick: at(tick), Keep: 721 * time.Hour, Pause: p})
-	}
 	again := func(r Rules, now float64, last history.Run, e history.Entries) Decision {
 		e.History = ran(3, last)
 		return r.Again(at(now), at(3), &e)
@@ -105,7 +107,6 @@ func TestDecisions(t *testing.T) {
 		{"first deployment of a period", start(periodic, 12, none, Record{}), "run 3"},
 		{"edited plan", start(plain, 28, ran(5, success), Record{}), "skip 27: not due"},
 		{"edited plan, history expired", start(plain, 28, none, Record{Tick: at(3), Next: at(15)}), "skip 27: not due"},
-		{"edited plan, shared tick", start(plain, 12, byOldNode(ran(3, success)), Record{}), "skip 3: not due"},
 		{"rollback", start(plain, 36, ran(29, success), record), "skip 27: not due"},
 		{"rollback, old history", start(plain, 36, byOldNode(ran(29, success)), record), "skip 27: not due"},
 
@@ -116,15 +117,13 @@ func TestDecisions(t *testing.T) {
 		{"downtime after an edit", start(plain, 52, deployed(ran(5, success), 3, 12), Record{}), "run 51"},
 		{"downtime, SkipMissed", start(skipping, 28, ran(3, success), record), "skip 27: missed"},
 
-		{"outage", skipping.Acquired(at(15), Claim{Tick: at(3), Retried: true}), "run 3"},
-		{"outage beyond the next tick", plain.Acquired(at(28), Claim{Tick: at(3), Retried: true}), "skip 3: missed"},
-		{"outage within its jitter", jittered.Acquired(at(28), Claim{Tick: at(3), Retried: true}), "run 3"},
+		{"deployment within the jitter, SkipMissed", start(spread, 28, ran(3, success), record), "run 27"},
+		{"deployment after the jitter, SkipMissed", start(spread, 29, ran(3, success), record), "skip 27: missed"},
+		{"first deployment within the jitter, SkipMissed", start(spread, 28, none, Record{}), "skip 27: not due"},
 
 		{"short run", after(plain, 4), "wait 27 until 27"},
 		{"long run", after(plain, 60), "run 51"},
 		{"long run, SkipMissed", after(skipping, 60), "skip 51: missed"},
-		{"long run elsewhere", plain.Blocked(Claim{Tick: at(27)}), "wait 27 until 51"},
-		{"long run elsewhere, SkipMissed", skipping.Blocked(Claim{Tick: at(27)}), "skip 27: overlap"},
 
 		{"error", again(plain, 4, failure, unasked), "skip 3: failed"},
 		{"error, first retry", again(retrying, 3.25, failure, unasked), "run 3 as attempt 2"},
@@ -135,14 +134,6 @@ func TestDecisions(t *testing.T) {
 		{"death, restart", start(plain, 4, ran(3, death), Record{}), "run 3"},
 		{"death, restart, SkipMissed", start(skipping, 4, ran(3, death), Record{}), "skip 3: missed"},
 		{"start during a run, SkipMissed", start(skipping, 4, ran(3, running), Record{}), "run 3"},
-		{"takeover, mutex still held", skipping.Blocked(Claim{Tick: at(3), Takeover: true}), "wait 3"},
-		{"late takeover", plain.Acquired(at(28), Claim{Tick: at(3), Takeover: true, Waited: true}), "run 3"},
-		{"takeover after 30 ticks", claimed(3, 725, history.Pause{}), "skip 3: too old"},
-
-		{"pause", claimed(3, 3, paused), "skip 3: paused"},
-		{"pause behind a run", plain.Acquired(at(4), Claim{Tick: at(3), Pause: paused}), "skip 3: paused"},
-		{"tick of an ended pause", claimed(3, 5, resumed), "skip 3: paused"},
-		{"tick after a pause", claimed(27, 27, resumed), "run 27"},
 
 		{"request", again(plain, 4, failure, asked), "run 3 as attempt 2"},
 		{"request, served", again(plain, 4, attempt(2, failure), asked), "skip 3: failed"},
@@ -152,6 +143,109 @@ func TestDecisions(t *testing.T) {
 		{"request, paused", again(plain, 4, failure, history.Entries{Request: request, Pause: paused}), "skip 3: failed"},
 	} {
 		if got := describe(c.got); got != c.want {
+			t.Errorf("%s: got %q, want %q", c.situation, got, c.want)
+		}
+	}
+}
+
+// Each row is decided for Run, RunTick and Try. It has one result if they agree, and otherwise one for each.
+func TestAdmission(t *testing.T) {
+	var plain Rules
+	skipping := Rules{SkipMissed: true}
+	jittered := Rules{Jitter: 2 * time.Hour}
+
+	none := &history.History{}
+	died, succeeded, earlier := new(ran(3, death)), new(ran(3, success)), new(ran(-21, success))
+	paused := history.Pause{Active: true}
+	resumed := history.Pause{Past: []history.Span{{From: at(2), Until: at(4)}}}
+	// edited is a history in which a plan whose records last four hours has run from one hour to another.
+	edited := func(from, to float64) *history.History {
+		return &history.History{Version: 1, Records: []history.Lifetime{{First: at(from), Last: at(to), Keep: 4 * time.Hour}}}
+	}
+	// old is a history in which a node of 924b26fb has run the given number of hourly ticks, from the hour 4 on.
+	old := func(runs int, skips ...history.Skip) *history.History {
+		h := &history.History{Version: 1, Skips: skips, Period: history.Period{Tick: at(float64(3 + runs))}}
+		for i := range runs {
+			h.SetLast(history.Run{Tick: at(float64(4 + i)), Started: at(float64(4 + i)), Outcome: history.Succeeded})
+		}
+		return h
+	}
+	died.Version, succeeded.Version, earlier.Version = 1, 1, 1
+
+	type decide func(Rules, Claim) Decision
+	admit := func(now float64) decide { return func(r Rules, c Claim) Decision { return r.Admit(at(now), c) } }
+	blocked := Rules.Blocked
+
+	for _, c := range []struct {
+		situation string
+		rules     Rules
+		decide    decide
+		claim     Claim // of the tick 3, called at that time by default
+		want      string
+	}{
+		{"on time", plain, admit(3), Claim{}, "run 3"},
+		{"outage", skipping, admit(15), Claim{Retried: true}, "run 3"},
+		{"outage beyond the next tick", plain, admit(28), Claim{Retried: true, History: earlier},
+			"skip 3: missed, recorded | skip 3: missed | run 3"},
+		{"outage within the next tick's jitter", jittered, admit(28), Claim{Retried: true, History: earlier},
+			"run 3 | skip 3: missed | run 3"},
+		{"earlier run beyond the next tick", plain, admit(28), Claim{Waited: true, History: earlier},
+			"skip 3: missed, recorded | skip 3: missed | run 3"},
+		{"slow backend beyond the next tick", plain, admit(28), Claim{History: earlier}, "run 3 | skip 3: missed | run 3"},
+		{"call just before the next tick", plain, admit(27), Claim{Called: at(27).Add(-time.Millisecond)}, "run 3"},
+		{"call after the next tick", plain, admit(99), Claim{Called: at(98), History: new(ran(75, success))}, "run 3"},
+		{"call after the next tick, outage", plain, admit(99), Claim{Called: at(98), Retried: true},
+			"skip 3: missed, recorded | run 3 | run 3"},
+
+		{"late takeover", plain, admit(28), Claim{Retried: true, History: died}, "run 3"},
+		{"late takeover, SkipMissed", skipping, admit(28), Claim{Retried: true, History: died},
+			"skip 3: missed, recorded | run 3 | run 3"},
+		{"late takeover without a history", plain, admit(28), Claim{Inherited: true, Waited: true, History: none}, "run 3"},
+		{"the other holder has not begun", plain, admit(28), Claim{Inherited: true, History: earlier},
+			"skip 3: missed, recorded | skip 3: missed | run 3"},
+		{"takeover after 30 ticks", plain, admit(725), Claim{History: died}, "skip 3: too old"},
+
+		{"record deleted", plain, admit(9), Claim{History: succeeded}, "run 3"},
+		{"record expired", plain, admit(724), Claim{Called: at(724)}, "skip 3: too old"},
+		{"edited plan, record expired", plain, admit(9), Claim{History: edited(0, 8)}, "skip 3: too old"},
+		{"edited plan, record would exist", plain, admit(6.9), Claim{History: edited(0, 6)}, "run 3"},
+		{"edited plan, after its last run", plain, admit(9), Claim{History: edited(0, 2)}, "run 3"},
+		{"edited plan, before its first run", plain, admit(9), Claim{History: edited(4, 8)}, "run 3"},
+		{"history of e5246f07, succeeded", plain, admit(9), Claim{History: new(byOldNode(*succeeded))}, "skip 3: too old"},
+		{"history of e5246f07, died", plain, admit(9), Claim{History: new(byOldNode(*died))}, "run 3"},
+		{"history of 924b26fb, all runs listed", plain, admit(20), Claim{History: old(9)}, "run 3"},
+		{"history of 924b26fb, run not listed", plain, admit(20), Claim{History: old(12)}, "skip 3: too old"},
+		{"history of 924b26fb, skipped", plain, admit(20), Claim{History: old(12, history.Skip{First: at(3), Last: at(3)})},
+			"run 3"},
+
+		{"pause", plain, admit(3), Claim{Pause: paused}, "skip 3: paused, recorded"},
+		{"tick of an ended pause", plain, admit(5), Claim{Pause: resumed}, "skip 3: paused, recorded"},
+		{"tick after a pause", plain, admit(27), Claim{Tick: at(27), Pause: resumed}, "run 27"},
+
+		{"mutex held", plain, blocked, Claim{History: earlier}, "wait 3 until 27"},
+		{"mutex held, jitter", jittered, blocked, Claim{}, "wait 3 until 29 | wait 3 until 27 | wait 3 until 27"},
+		{"mutex held, SkipMissed", skipping, blocked, Claim{History: none}, "skip 3: overlap, recorded"},
+		{"mutex held, SkipMissed, history not read", skipping, blocked, Claim{},
+			"skip 3: overlap, recorded | skip 3: overlap | skip 3: overlap"},
+		{"mutex held, SkipMissed, rerun", skipping, blocked, Claim{Rerun: 2}, "skip 3: overlap"},
+		{"mutex held, ticks closer than a handover", plain, blocked, Claim{RoundTrip: 5 * time.Hour},
+			"skip 3: overlap, recorded | wait 3 until 27 | wait 3 until 27"},
+		{"mutex held, takeover", skipping, blocked, Claim{History: died}, "wait 3"},
+		{"mutex held, the other holder has not begun", skipping, blocked, Claim{Inherited: true, History: earlier},
+			"wait 3 until 27"},
+	} {
+		c.claim.Tick = cmp.Or(c.claim.Tick, at(3))
+		c.claim.Called = cmp.Or(c.claim.Called, c.claim.Tick)
+		c.rules.Plan = daily(3)
+		var results []string
+		for _, caller := range []history.Caller{history.ByRun, history.ByRunTick, history.ByTry} {
+			c.rules.Caller = caller
+			results = append(results, describe(c.decide(c.rules, c.claim)))
+		}
+		if results[0] == results[1] && results[1] == results[2] {
+			results = results[:1]
+		}
+		if got := strings.Join(results, " | "); got != c.want {
 			t.Errorf("%s: got %q, want %q", c.situation, got, c.want)
 		}
 	}

@@ -66,6 +66,9 @@ type History struct {
 	// These are only shown. A node of 924b26fb drops them too.
 	Expression string `json:"expression,omitempty"`
 	Zone       string `json:"zone,omitempty"`
+
+	// A node of 924b26fb drops this field too. See Lifetimes for what its absence means.
+	Records []Lifetime `json:"records,omitempty"`
 }
 
 // Run is one run of the job's function.

@@ -11,9 +11,7 @@ import (
 
 // call is RunTick for the latest tick, in a new process.
 func (f *fleet) call(o pawl.ScheduleOptions, wait time.Duration, fn jobFunc) error {
-	n := f.add(pawl.Options{})
-	n.stop = func() {}
-	close(n.done)
+	n := f.addIdle()
 	return n.locks.Schedule("job", time.Hour).With(o).RunTick(f.t.Context(), time.Now().Truncate(time.Hour), wait,
 		func(ctx context.Context) error { return fn(ctx, n) })
 }
@@ -92,7 +90,7 @@ func TestRunTickBehindAnEarlierRun(t *testing.T) {
 		f.wantRefusal(pawl.ScheduleOptions{SkipMissed: true}, time.Hour, "blocked")
 		f.wantRefusal(o, 0, "skipped")
 		f.until("119m")
-		f.wantRefusal(o, day, "blocked") // until the next tick
+		f.wantRefusal(o, day, "skipped") // It is blocked until the next tick.
 		time.AfterFunc(time.Minute, func() { earlier.Unlock() })
 		wantIs(t, f.call(o, time.Hour, succeed), nil)
 		f.wantHistory("last: tick 2 attempt 1 succeeded; success: tick 2 attempt 1 succeeded; next: 3")

@@ -195,17 +195,14 @@ func TestRunThatFinishesDuringCloseIsRecorded(t *testing.T) {
 
 func TestScheduleLeavesBoundedRecords(t *testing.T) {
 	for period, limit := range map[time.Duration]int{time.Millisecond: 3631, time.Minute: 91, time.Hour: 32} {
-		bubble(t, func(t *testing.T, _ *memlock.Driver, locks *pawl.Client) {
+		bubble(t, func(t *testing.T, backend *memlock.Driver, locks *pawl.Client) {
 			ctx, cancel := context.WithTimeout(t.Context(), time.Duration(limit+50)*period)
 			defer cancel()
-			job, tick, n := locks.Schedule("job", period), time.Now(), 0
-			wantIs(t, job.Run(ctx, nothing), context.DeadlineExceeded)
-			for ; tick.Before(time.Now()); tick = tick.Add(period) {
-				if turn, err := job.Try(t.Context(), tick); err == nil {
-					turn.End(false)
-				} else {
-					n++
-				}
+			wantIs(t, locks.Schedule("job", period).Run(ctx, nothing), context.DeadlineExceeded)
+			n := 0
+			for _, err := range backend.ListResults(t.Context(), "job@") {
+				wantIs(t, err, nil)
+				n++
 			}
 			if n > limit || n < limit-3 {
 				t.Errorf("a period of %v leaves %d records, want about %d", period, n, limit)

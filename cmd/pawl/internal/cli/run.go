@@ -147,6 +147,8 @@ With --schedule:
     is blocked by an earlier run    pawl exits with 1 (-E)
     has failed or was skipped, or
     its outcome is unknown          pawl exits with 65
+  A tick is skipped if the next one becomes due while pawl waits for the backend or for
+  an earlier run, unless pawl takes over from a node that has died.
   No process waits between ticks, so a retry (--retries) or a rerun (pawl job --rerun)
   needs another call before the next tick. With --min-hold, a blocked tick is skipped
   despite -w, because a line without --schedule may have run it.

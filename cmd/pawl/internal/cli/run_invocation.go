@@ -29,7 +29,8 @@ type invocation struct {
 	*runOptions
 	path string // of the command
 	argv []string
-	tick time.Time // with --schedule
+
+	called, tick time.Time // with --schedule: when pawl was started, and the tick that this belongs to
 
 	fingerprint string // of the backend; see backend.Fingerprint
 	offers      string // the value of PAWL_JOIN for the command; empty: the inherited one

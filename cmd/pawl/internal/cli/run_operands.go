@@ -41,7 +41,8 @@ func (o *runOptions) invocation(args []string, dashFirst bool) (*invocation, err
 		}
 	}
 	if o.plan != nil { // The wait for the backend must not move the call to another tick.
-		inv.tick = plan.OfCall(o.plan, time.Now())
+		inv.called = time.Now()
+		inv.tick = plan.OfCall(o.plan, inv.called)
 	}
 	if o.skip && !o.waitSet {
 		o.nonblock = true

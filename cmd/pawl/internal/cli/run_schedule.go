@@ -81,7 +81,7 @@ func namesZone(text string) bool {
 // runTick runs the command if its tick is to be run here. id and begin are those of acquireAndRun.
 func (inv *invocation) runTick(d driver.Driver, c *pawl.Client, signals chan os.Signal, id string,
 	begin driver.Instant) (result, error) {
-	ctx, cancel := context.WithCancelCause(context.Background())
+	ctx, cancel := context.WithCancelCause(plan.WithCallTime(context.Background(), inv.called))
 	defer cancel(nil)
 	endWait := inv.beginTickWait(signals, cancel)
 	var s *supervisor

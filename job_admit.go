@@ -1,0 +1,280 @@
+package pawl
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"time"
+
+	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/client/due"
+	"github.com/pawl-lock/pawl/internal/client/history"
+	"github.com/pawl-lock/pawl/internal/client/plan"
+)
+
+// This file has admit, through which every run begins. It acquires the two locks of a run, the tick and the job's mutex.
+//
+// A schedule keeps these entries in the backend:
+//
+//	NAME               a Mutex, held during a run
+//	NAME@tick          a Once for each tick. Its result is the tick that the plan had next, which reveals an edited plan
+//	NAME@rerun-N@tick  a Once for each rerun or retry, which begins with attempt N
+//	NAME@zone          a Once with the nodes' time zone, only if the plan depends on it
+//	@job:NAME          a stored result with the history of runs and the counts of attempts
+//	@job-pause:NAME    a stored result with the pause
+//	@job-rerun:NAME    a stored result with the latest request for a rerun
+//
+// On a backend without Once a tick is a Mutex that stays held after its release.
+
+const (
+	maxPauseAge         = time.Second // how long a node may queue for the job's mutex before it reads the pause again
+	mutexCleanupTimeout = time.Second // how long a node that releases a tick waits for the cleanup of its request for that
+)
+
+// admit returns a Turn with both locks if the tick or rerun of c may start. Otherwise it holds nothing, and returns
+// driver.ErrDone if that is recorded, a *TickError if the rules refuse it, another ErrHeld if another node holds it, or
+// an error of the backend.
+func (s *Schedule) admit(ctx context.Context, rec *recorder, c due.Claim) (*Turn, error) {
+	t, err := s.claim(ctx, &c)
+	if err != nil {
+		return nil, err
+	}
+	d, held, err := t.decide(ctx, &c)
+	switch {
+	case err != nil:
+		return nil, err
+	case d.Action != due.Run:
+		rec.refused(ctx, c, d)
+		return nil, s.refusal(c, d, held)
+	}
+	return t, nil
+}
+
+// decide applies the rules to the tick that t holds, before and after it acquires the job's mutex. Unless the decision
+// is to run, it ends t. held is the response of the mutex, if another holder is the reason.
+func (t *Turn) decide(ctx context.Context, c *due.Claim) (d due.Decision, held, err error) {
+	defer func() { // also if a hook ends the goroutine
+		if d.Action != due.Run {
+			err = t.blameLoss(ctx, err)
+			t.rollBack(d)
+		}
+	}()
+	rules := t.s.rules
+	c.RoundTrip = t.s.c.latency.roundTrip()
+	if c.Rerun == 0 { // The caller has just decided about a rerun.
+		if err := t.readForTick(ctx, c); err != nil {
+			return d, nil, err
+		}
+		if first := rules.Admit(time.Now(), *c); first.Action != due.Run {
+			return first, nil, nil
+		}
+	}
+
+	read := time.Now()
+	ifBusy := rules.Blocked(*c)
+	mutex := t.s.jobMutex()
+	t.job, err = mutex.withEvents(t.tick.Context(ctx), func(ctx context.Context) (l *Lease, err error) {
+		l, c.Waited, err = t.s.obtain(ctx, mutex, *c, ifBusy)
+		return l, err
+	})
+	switch {
+	case c.Waited && errors.Is(err, errSuperseded):
+		return due.Decision{Action: due.Skip, Tick: t.at, Reason: due.Overlap, Record: true}, nil, nil
+	case c.Waited && (ifBusy.Action == due.Skip || !rules.Queues(*c)):
+		return ifBusy, err, nil
+	case err != nil:
+	case c.Rerun > 0:
+		c.Entries, err = t.s.readEntries(ctx)
+	case rules.Queues(*c) && time.Since(read) > maxPauseAge:
+		c.Pause, err = t.readPause(ctx)
+	}
+	if err != nil {
+		return d, nil, err
+	}
+	c.RoundTrip = t.s.c.latency.roundTrip()
+	return rules.Admit(time.Now(), *c), nil, nil
+}
+
+// rollBack ends a turn that d has not admitted.
+//
+// An interrupted request for the mutex may have been granted, and is removed before the tick is released. The next node
+// would take it for an earlier run, and might skip the tick.
+func (t *Turn) rollBack(d due.Decision) {
+	if d.Record {
+		t.end(byAbort, t.record)
+		return
+	}
+	if t.job == nil {
+		t.s.c.awaitCleanup(t.s.name, mutexCleanupTimeout)
+	}
+	t.end(byAbort, nil)
+}
+
+// jobMutex returns the lock that keeps runs from overlapping. It never lingers, which would look like a run.
+func (s *Schedule) jobMutex() *target {
+	c := *s.c
+	c.opts.Linger = 0
+	t := &c.Mutex(s.name).target
+	t.awaitsLateRelease = true // the mutex must be free before the tick: see Turn.rollBack
+	return t
+}
+
+// entry returns the Once with the given suffix. MaxHold bounds the run and not the hold on its tick: a run that takes
+// too long would take too long on another node as well.
+func (s *Schedule) entry(suffix string) *target {
+	c := *s.c
+	c.opts.MaxHold, c.opts.MinHold, c.opts.Linger = 0, 0, 0
+	return &target{c: &c, kind: driver.Once, name: s.name + "@" + suffix, permits: 1}
+}
+
+// rerunEntry returns the Once of the rerun that begins with the given attempt.
+func (s *Schedule) rerunEntry(tick time.Time, attempt int) *target {
+	return s.entry(fmt.Sprintf("rerun-%d@%s", attempt, plan.Format(tick)))
+}
+
+// tickResult is the result that is recorded for a tick, given the next one.
+func tickResult(next time.Time) []byte { return []byte(`"` + plan.Format(next) + `"`) }
+
+// claim acquires the Once of the tick or rerun of c, and sets c.Inherited. It returns a Turn without the job's mutex, or
+// driver.ErrDone if that Once is recorded.
+func (s *Schedule) claim(ctx context.Context, c *due.Claim) (*Turn, error) {
+	if err := s.checkZone(ctx, c.Tick); err != nil {
+		return nil, err
+	}
+	early := min(max(time.Until(c.Tick), 0), forever) // The lifetime of a record counts from its tick.
+	keep := ceilMillis(min(s.rules.Keep(c.Tick), forever) + early)
+	record := &storedResult{keep: keep, value: tickResult(s.plan.Next(c.Tick))}
+	t := s.entry(plan.Format(c.Tick))
+	tick, err := t.withEvents(ctx, func(ctx context.Context) (*Lease, error) {
+		l, waited, err := s.obtain(ctx, t, *c, due.Decision{Action: due.Wait})
+		c.Inherited = c.Inherited || waited
+		switch {
+		case heldAsMutex(err):
+			return nil, driver.ErrDone
+		case errors.Is(err, errors.ErrUnsupported):
+			record.value = nil
+			return t.claimAsMutex(ctx)
+		}
+		return l, err
+	})
+	if c.Rerun > 0 {
+		if err == nil { // A tick that no node has seen needs a record, or it could still be run beside its rerun.
+			err = tick.end(byAbort, record)
+		}
+		if err == nil || errors.Is(err, driver.ErrDone) {
+			tick, err = s.rerunEntry(c.Tick, c.Rerun).acquire(ctx, modeTry)
+		}
+	}
+	if err != nil {
+		return nil, err
+	}
+	return &Turn{s: s, at: c.Tick, rerun: c.Rerun, tick: tick, record: record}, nil
+}
+
+// claimAsMutex claims the tick t on a backend without Once. A held mutex does not show whether its holder has finished,
+// so the tick of a node that dies is not taken over.
+func (t *target) claimAsMutex(ctx context.Context) (*Lease, error) {
+	t.kind = driver.Exclusive
+	l, err := t.obtain(ctx, modeTry)
+	switch {
+	case errors.Is(err, ErrHeld):
+		return nil, driver.ErrDone
+	case err == nil:
+		l.unordered = true
+	}
+	return l, err
+}
+
+// heldAsMutex reports whether err may say that a tick is a held mutex, which is how the first release of package
+// cronlock records a run.
+func heldAsMutex(err error) bool {
+	if e, ok := errors.AsType[*driver.MismatchError](err); ok && e.Have != 0 {
+		return e.Have.Family() == driver.Exclusive
+	}
+	return errors.Is(err, ErrMismatch)
+}
+
+// readForTick adds the pause to c, and the history if the rules need it. The two reads share one time limit.
+func (t *Turn) readForTick(ctx context.Context, c *due.Claim) error {
+	var reading sync.WaitGroup
+	var historyErr, pauseErr error
+	if need := t.s.rules.NeedsToAdmit(time.Now(), *c); need != due.Nothing {
+		reading.Go(func() { c.History, historyErr = t.s.readHistory(ctx, need) })
+	}
+	c.Pause, pauseErr = t.readPause(ctx)
+	reading.Wait()
+	return cmp.Or(pauseErr, historyErr)
+}
+
+// readPause reads the pause of the job whose tick t holds. It fails as an acquisition does.
+func (t *Turn) readPause(ctx context.Context) (history.Pause, error) {
+	read, cancel := context.WithTimeout(t.tick.Context(ctx), t.s.readTimeout())
+	defer cancel()
+	store := t.s.store()
+	var value []byte
+	err := retryBriefly(read, func() (err error) {
+		value, err = store.read(read, plan.PausePrefix)
+		return err
+	})
+	if err == nil || errors.Is(err, errors.ErrUnsupported) {
+		return history.DecodePause(value), nil
+	}
+	return history.Pause{}, store.pauseError(ctx, err)
+}
+
+// blameLoss returns err, unless that is the result of losing the tick before its run.
+func (t *Turn) blameLoss(ctx context.Context, err error) error {
+	lost := t.tick.Err()
+	switch {
+	case err == nil, lost == nil, ctx.Err() != nil:
+		return err
+	case errors.Is(lost, ErrClosed):
+		return wrap("schedule", t.s.name, ErrClosed)
+	}
+	// The caller never had the tick, so the error must not match ErrLost.
+	return fmt.Errorf("pawl: %q: %w: %v", t.s.name, errNotStarted, lost)
+}
+
+// errSuperseded ends the wait for the job's mutex.
+var errSuperseded = fmt.Errorf("the next tick is due (%w)", ErrHeld)
+
+// obtain acquires t, a lock of the run of c, and reports whether it had another holder. A caller that queues then
+// applies ifBusy. It also waits for a backend that fails, until its tick is superseded.
+func (s *Schedule) obtain(ctx context.Context, t *target, c due.Claim, ifBusy due.Decision) (*Lease, bool, error) {
+	l, err := t.obtain(ctx, modeTry)
+	busy := errors.Is(err, ErrHeld) && ctx.Err() == nil // The cause of ctx may match ErrHeld too.
+	switch {
+	case !s.rules.Queues(c), busy && ifBusy.Action == due.Skip:
+	case busy && ifBusy.Until.IsZero():
+		l, err = t.obtain(ctx, modeWait)
+	case busy:
+		l, err = t.waitUntilSuperseded(ctx, err, ifBusy.Until)
+	case errors.Is(err, ErrUnavailable): // Lock allows for a slower backend than TryLock.
+		ctx, cancel := context.WithDeadline(ctx, s.rules.Deadline(c.Tick))
+		defer cancel()
+		l, err = t.obtain(ctx, modeWait)
+	}
+	return l, busy, err
+}
+
+// minWaitBehindRun keeps a node from claiming and skipping every tick of a short period during a long run. It does not
+// apply behind other waiters, or their waits could overlap for ever.
+const minWaitBehindRun = time.Second
+
+// waitUntilSuperseded is Lock for a job's mutex after the given refusal. It returns errSuperseded at giveUp, or after
+// minWaitBehindRun if that applies and is later. A waiter that stayed would delay the node of the next tick by a
+// handover. Where those are slow, all ticks could be superseded in the queue, one after another.
+func (t *target) waitUntilSuperseded(ctx context.Context, refusal error, giveUp time.Time) (*Lease, error) {
+	wait := time.Until(giveUp)
+	if held, ok := errors.AsType[*HeldError](refusal); ok && (held.Holder.ID != "" || held.Here) {
+		wait = max(wait, minWaitBehindRun)
+	}
+	// A deadline would make a request in flight look like a failure of the backend.
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	timer := time.AfterFunc(wait, func() { cancel(errSuperseded) })
+	defer timer.Stop()
+	return t.obtain(ctx, modeWait)
+}
