@@ -164,7 +164,7 @@ func checkBusy(a *analysis) {
 		during := span{c.Began - a.roundTrips(10) - a.Traits.Poll, c.Ended + a.roundTrips(10)}
 		if c.Step.Do == "turn" { // the tick may have been run at any time since it was due
 			during.from -= a.Program.Period.Std()
-			if a.mayBePaused(during) {
+			if a.mayBePaused(during) || c.wasSuperseded() {
 				continue
 			}
 		}

@@ -54,6 +54,7 @@ func TestChecksRejectFalsifiedHistories(t *testing.T) {
 	failing := Step{Do: "schedule", Locks: job.Locks, Timeout: 40 * second, Fails: true}
 	pause := Step{Do: "pause-job", Locks: job.Locks, At: job.At}
 	rerun := Step{Do: "rerun-job", Locks: job.Locks, At: 500 * millisecond}
+	call := Step{Do: "turn", Locks: job.Locks, Callback: true, RunTick: true}
 	deletion := Step{Do: "delete-result", Locks: once.Locks, At: 1500 * millisecond}
 	nesting := mutex
 	nesting.Nested = []*Step{&mutex}
@@ -84,10 +85,14 @@ func TestChecksRejectFalsifiedHistories(t *testing.T) {
 		"rerun":        {[]Step{failing}, func(h *History) { h.Runs[1].Due, h.Runs[1].Rerun = h.Runs[0].Due, 2 }},
 		"rerun-missed": {[]Step{failing, rerun}, func(h *History) { h.Runs, h.Program.Period = h.Runs[:1], 60*second }},
 		"pause":        {[]Step{schedule, pause}, func(h *History) { h.Runs[2].Due += time.Second }},
-		"grace":        {[]Step{longJob}, func(h *History) { h.Program.Grace = second }},
-		"job-history":  {[]Step{schedule, job}, func(h *History) { h.Calls[1].Job.Last.Outcome = "panicked" }},
-		"min-hold":     {[]Step{mutex, mutex}, func(h *History) { h.Calls[0].Step.MinHold = 2 * second }},
-		"max-hold":     {[]Step{mutex}, func(h *History) { h.Calls[0].Step.MaxHold = millisecond }},
+		"superseded":   {[]Step{call}, func(h *History) { h.Runs[0].Job.Granted += 5 * time.Second }},
+		"false-skip": {[]Step{call}, func(h *History) {
+			h.Calls[0].Err = &pawl.TickError{Reason: "skipped", Run: &pawl.JobRun{Error: "the next tick became due"}}
+		}},
+		"grace":       {[]Step{longJob}, func(h *History) { h.Program.Grace = second }},
+		"job-history": {[]Step{schedule, job}, func(h *History) { h.Calls[1].Job.Last.Outcome = "panicked" }},
+		"min-hold":    {[]Step{mutex, mutex}, func(h *History) { h.Calls[0].Step.MinHold = 2 * second }},
+		"max-hold":    {[]Step{mutex}, func(h *History) { h.Calls[0].Step.MaxHold = millisecond }},
 		"force-release": {[]Step{mutex, on("inspect", mutex.Locks[0])},
 			func(h *History) { h.Calls[1].ForceReleased = h.Leases[0].Hold }},
 		"close": {[]Step{mutex}, func(h *History) {

@@ -64,6 +64,9 @@ func Generate(target Target, seed uint64) *Program {
 	if disturbed {
 		g.addDisturbances()
 	}
+	if g.program.Uses("turn") && slices.Contains(target.Kinds, Once) && g.oneIn(3) {
+		g.addCronLines()
+	}
 
 	slices.SortStableFunc(g.program.Steps, func(a, b *Step) int { return cmp.Compare(a.At, b.At) })
 	slices.SortStableFunc(g.program.Faults, func(a, b *Fault) int { return cmp.Compare(a.At, b.At) })

@@ -172,6 +172,37 @@ func generateTurn(g *generator, s *Step) {
 	g.operateJob(s)
 }
 
+// addCronLines makes all processes call RunTick at each of several ticks, with a wait that outlasts them. A fault begins
+// during the first ticks, and may last until after the last.
+func (g *generator) addCronLines() {
+	const ticks = 4
+	period := pick(g, 3*second, 6*second)
+	g.program.Period = period
+	s := g.step(operationNamed("turn"), nil)
+	s.At = 0
+	s.Callback = true
+	s.RunTick = true
+	s.Wait = 2 * ticks * period
+	s.Timeout = 0
+	s.MoreCallers = ticks - 1
+	s.MoreRounds = 0
+	s.Interval = period
+	g.program.Steps = append(g.program.Steps, s)
+	g.copyToOtherProcesses(s)
+
+	lasting := slices.DeleteFunc(slices.Clone(g.target.Faults), func(k FaultKind) bool { return !k.Lasting })
+	if len(lasting) == 0 {
+		return
+	}
+	outage := g.addFault(pick(g, lasting...), s)
+	outage.At = g.upTo(period + s.Work)
+	outage.For = period + g.upTo(ticks*period)
+	outage.AfterRequests = 0
+	outage.Spared = 0
+	outage.AllProcesses = !g.oneIn(3)
+	outage.AllServers = true
+}
+
 func runTurn(c *caller) error {
 	tick := time.Now().Truncate(c.runner.history.Program.Period.Std())
 	if c.byRunTick() {
