@@ -77,11 +77,12 @@ func TestOverloadedLockServesCallersThatAreOnlyCancelled(t *testing.T) {
 		"Lock with a Wait that leaves too little time": {1, func(c *pawl.Client, _ int) doer {
 			return plain(c.With(pawl.Options{Wait: 990 * time.Millisecond}))
 		}},
-		"work that ignores its context": {1, func(c *pawl.Client, _ int) doer { return ignoringContext(plain(c)) }},
-		"write lock":                    {1, hotLocks["write lock"]},
-		"semaphore":                     {2, hotLocks["semaphore"]},
-		"segments":                      {2, func(c *pawl.Client, i int) doer { return anySegment{c.Striped("x", 2), i} }},
-		"All":                           {1, func(c *pawl.Client, _ int) doer { return pawl.All(c.Mutex("a"), c.Mutex("b")) }},
+		"work that ignores ctx": {1, func(c *pawl.Client, _ int) doer { return ignoringContext(plain(c)) }},
+		"write lock":            {1, hotLocks["write lock"]},
+		"semaphore":             {2, hotLocks["semaphore"]},
+
+		"segments": {2, func(c *pawl.Client, i int) doer { return anySegment{c.Striped("x", 2), i} }},
+		"All":      {1, func(c *pawl.Client, _ int) doer { return pawl.All(c.Mutex("a"), c.Mutex("b")) }},
 		"Lock of All": {1, func(c *pawl.Client, _ int) doer {
 			return lockAndUnlock(pawl.All(c.Mutex("a"), c.Mutex("b")).Lock)
 		}},
@@ -119,7 +120,9 @@ func TestPlainLockKeepsServingThousandsOfCallersASecond(t *testing.T) {
 
 // With MinHold, a grant whose caller has left cannot pass to another waiter.
 func TestOverloadedLockKeepsServingWithoutHandOffs(t *testing.T) {
-	for option, o := range map[string]pawl.Options{"MinHold": {MinHold: 50 * time.Millisecond}, "NoKeepalive": {NoKeepalive: true}} {
+	for option, o := range map[string]pawl.Options{
+		"MinHold": {MinHold: 50 * time.Millisecond}, "NoKeepalive": {NoKeepalive: true},
+	} {
 		for how, request := range map[string]request{
 			"deadline": withDeadline(sleepFor(roundTrip)), "cancelled": withCancellation(sleepFor(roundTrip)),
 		} {
@@ -193,6 +196,14 @@ func TestQueueThatKeepsUpStaysInOrder(t *testing.T) {
 			defer cancel()
 			ls, err := pawl.All(c.Mutex("x"), c.Mutex("y"), c.Mutex("z")).Lock(ctx)
 			return ls.Unlock, err
+		},
+		"a deadline that the work exceeds by far": func(c *pawl.Client) (func() error, error) {
+			ctx, cancel := context.WithTimeout(context.Background(), 920*time.Millisecond)
+			l, err := c.Mutex("x").Lock(ctx)
+			return func() error {
+				defer cancel()
+				return l.Unlock()
+			}, err
 		},
 		"Wait, which the work exceeds": func(c *pawl.Client) (func() error, error) {
 			l, err := c.With(pawl.Options{Wait: 980 * time.Millisecond}).Mutex("x").Lock(context.Background())
