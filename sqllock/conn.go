@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/pawl-lock/pawl/internal/drivers/driverkit"
 	"github.com/pawl-lock/pawl/sqllock/internal/dbconn"
 	"github.com/pawl-lock/pawl/sqllock/internal/fault"
 	"github.com/pawl-lock/pawl/sqllock/internal/role"
@@ -246,8 +247,21 @@ func (d *Driver) discardIdleSoon() {
 
 // poolExhausted returns an error if all connections of the pool are in use.
 func (d *Driver) poolExhausted() error {
-	if limit, inUse, _ := d.poolStats(); limit > 0 && inUse >= limit {
+	limit, inUse, _ := d.poolStats()
+	full := limit > 0 && inUse >= limit
+	if full && (d.pool != nil || d.db.HasHadWaiters()) {
 		return fault.PoolExhausted(limit)
 	}
 	return nil
+}
+
+var _ driverkit.Pooled = (*Driver)(nil)
+
+// PoolExhausted returns an error if requests are waiting because others use all connections of the pool. The client
+// adds it to the error of a call that has timed out.
+func (d *Driver) PoolExhausted() error {
+	if !d.scheduler.waitsForConnection() {
+		return nil
+	}
+	return d.poolExhausted()
 }

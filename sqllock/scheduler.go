@@ -295,6 +295,13 @@ func (s *scheduler) work() {
 	}
 }
 
+// waitsForConnection reports whether there are workers, and none of them has a connection.
+func (s *scheduler) waitsForConnection() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.workers > 0 && s.workers == s.starting
+}
+
 // leaveToOthers ends a worker that got no connection, if another one has a connection and will run the pending
 // requests. So a server at its connection limit makes requests merge instead of fail.
 func (s *scheduler) leaveToOthers() bool {

@@ -80,6 +80,7 @@ var (
 	_ driver.Inspector = (*Driver)(nil)
 	_ driver.Attacher  = (*Driver)(nil)
 	_ driver.Named     = (*Driver)(nil)
+	_ driverkit.Pooled = (*Driver)(nil)
 )
 
 // New returns a driver on the caller's pool, which stays the caller's. It does no I/O: the first call, or
@@ -190,7 +191,7 @@ func (d *Driver) held(ctx context.Context, t *table, h driver.Hold) (l *row, now
 // Release ends a hold: its row is marked as free or deleted, as the other users of the table do it. With end.Keep the
 // name stays held for that long.
 func (d *Driver) Release(ctx context.Context, h driver.Hold, end driver.End) error {
-	return d.doAs(ctx, ofRelease, "release", max(h.TTL, 5*time.Second), func(ctx context.Context, t *table) error {
+	err := d.doAs(ctx, ofRelease, "release", max(h.TTL, 5*time.Second), func(ctx context.Context, t *table) error {
 		l, now, err := d.held(ctx, t, h)
 		if err != nil {
 			return err
@@ -209,6 +210,10 @@ func (d *Driver) Release(ctx context.Context, h driver.Hold, end driver.End) err
 		n, err := d.write(ctx, s, txOptions{})
 		return expectOneRow(n, fault.AfterWrite(err)) // A retry would report a hold that it has released as lost.
 	})
+	if err == nil || isAnswer(err) || errors.Is(err, fault.ErrUnknown) {
+		return err
+	}
+	return notApplied(err)
 }
 
 // free writes the statement that marks a row as free or deletes it.

@@ -53,7 +53,7 @@ func (p *place) Try(ctx context.Context, span int) (driver.Grant, error) {
 	return g, err
 }
 
-// notApplied marks the failure of a Try that has sent no COMMIT, or whose COMMIT the server has rejected.
+// notApplied marks the failure of a request that has sent nothing that commits, or whose commit the server has rejected.
 func notApplied(err error) error {
 	if !errors.Is(err, driver.ErrNotDone) {
 		err = fmt.Errorf("%w: %w", driver.ErrNotDone, err)

@@ -6,6 +6,7 @@ import (
 	"sync"
 
 	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/sqllock/internal/fault"
 )
 
 // defaultConns is how many connections of a pool without a limit the driver uses, besides those of renewals.
@@ -49,6 +50,16 @@ func (d *Driver) slots(p priority) slots {
 		return b.releases
 	}
 	return b.others
+}
+
+// PoolExhausted returns an error if all connections of the pool are in use. The client adds it to the error of a call
+// that has timed out.
+func (d *Driver) PoolExhausted() error {
+	limit, inUse, _ := d.db.Usage()
+	if limit > 0 && inUse >= limit && d.db.HasHadWaiters() {
+		return fault.PoolExhausted(limit)
+	}
+	return nil
 }
 
 // run calls f when a slot is free, unless ctx ends first.

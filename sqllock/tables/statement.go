@@ -334,28 +334,29 @@ func (d *Driver) doAs(ctx context.Context, p priority, what string, ttl time.Dur
 			err = fault.Retry(ctx, attempt)
 		}
 	}
-	if s := d.db.Stats(); err != nil && ctx.Err() != nil && s.MaxOpenConnections > 0 &&
-		s.InUse >= s.MaxOpenConnections {
-		err = fmt.Errorf("%w: %w", fault.PoolExhausted(s.InUse), err)
-	}
-	if err != nil && ctx.Err() != nil { // It may have waited for a locked row.
-		d.terminator.Start()
+	if err != nil && ctx.Err() != nil {
+		if full := d.PoolExhausted(); full != nil {
+			err = fmt.Errorf("%w: %w", full, err)
+		}
+		d.terminator.Start() // It may have waited for a locked row.
 	}
 	return d.wrap(what, err)
 }
 
 // conn takes a connection from the pool. The caller must close it.
 func (d *Driver) conn(ctx context.Context) (*sql.Conn, error) {
+	take := d.opener.Conn
 	if d.kind == sqltx.SQLite {
-		return d.db.Conn(ctx)
+		take = d.db.Conn
 	}
-	return d.opener.Conn(ctx)
+	c, err := take(ctx)
+	return c, outcome.NotApplied(err)
 }
 
-// withConn calls f with a new connection, or with the pool if that needs none. The pool repeats a statement that could
-// not be sent.
+// withConn calls f with the pool if that has an idle connection, since it repeats a statement that could not be sent.
+// Otherwise it waits for a connection first, so that a timeout of that wait has a certain outcome.
 func withConn[T any](ctx context.Context, d *Driver, f func(fault.Conn) (T, error)) (result T, err error) {
-	if !d.opener.MustOpen() {
+	if _, _, idle := d.db.Usage(); idle > 0 {
 		return f(d.db)
 	}
 	c, err := d.conn(ctx)

@@ -84,6 +84,10 @@ type Driver struct {
 	dispatcher *dispatcher
 }
 
+// PoolExhausted returns an error if others use all connections of the go-redis client. The client of package pawl adds
+// it to the error of a call that has timed out.
+func (d *Driver) PoolExhausted() error { return d.s.PoolExhausted() }
+
 // New returns a Driver. It does no I/O.
 func New(s *server.Server, l Layout) *Driver {
 	d := &Driver{s: s, layout: l}

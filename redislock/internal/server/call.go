@@ -3,6 +3,7 @@ package server
 import (
 	"context"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/pawl-lock/pawl/internal/drivers/driverkit"
@@ -157,15 +158,48 @@ func (s *Server) await(parent context.Context, c *call, deadline time.Time) call
 				s.reset(s.Life, b.key, unresponsive)
 			}
 		})
+		if b.provesUnsent() {
+			return failed(wire.Unsent{Why: context.Cause(parent)})
+		}
 		return failed(lost(context.Cause(parent)))
 	}
 	b.ctx.end(context.DeadlineExceeded)
-	select {
-	case <-b.returned: // the library may know that it has sent nothing
-		return b.result
-	case <-time.After(10 * time.Millisecond):
-		return failed(errTimeout)
+	grace := returnGrace
+	if s.PoolExhausted() != nil {
+		grace = poolGrace
 	}
+	if b.returnsWithin(grace) { // the library may know that it has sent nothing
+		return b.result
+	}
+	return failed(errTimeout)
+}
+
+// These say how long the library has to return from a call whose context has ended. It is worth waiting longer for one
+// that is probably waiting for a connection.
+const returnGrace, poolGrace = 10 * time.Millisecond, 200 * time.Millisecond
+
+func (b *backgroundCall) returnsWithin(d time.Duration) bool {
+	select {
+	case <-b.returned:
+		return true
+	case <-time.After(d):
+		return false
+	}
+}
+
+// provesUnsent reports whether a call whose context has ended was still waiting for a full pool.
+func (b *backgroundCall) provesUnsent() bool {
+	if b.s.PoolExhausted() == nil || !b.returnsWithin(poolGrace) {
+		return false
+	}
+	results := b.result.all
+	if b.f == nil {
+		results = []wire.Result{b.result.one}
+	}
+	return len(results) > 0 && !slices.ContainsFunc(results, func(r wire.Result) bool {
+		_, unsent := r.Err.(wire.Unsent)
+		return !unsent || r.Resent
+	})
 }
 
 // workerIdleTimeout is how long a worker waits for another call.

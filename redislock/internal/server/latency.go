@@ -21,6 +21,7 @@ const (
 type latency struct {
 	rtt      atomic.Int64 // moving average of the round-trip time, in nanoseconds
 	timedOut atomic.Bool  // an attempt has timed out, and no response has arrived since
+	silent   atomic.Bool  // the same for an attempt that was sent, or may have been
 
 	// A driver.Instant. The average hides a server that is slow only at times, and one slow node of a cluster.
 	slowUntil atomic.Int64
@@ -44,6 +45,7 @@ func (l *latency) observeResponse(took time.Duration) {
 		l.slowUntil.Store(int64(driver.Now().Add(slowFor)))
 	}
 	l.timedOut.Store(false)
+	l.silent.Store(false)
 }
 
 // observeTimeout records an attempt without a response. Only the next response tells whether its connection was dead or

@@ -150,6 +150,7 @@ func (s *Server) retry(ctx context.Context, x *exchange) (wire.Reply, error) {
 		err = s.translate(err)
 		if isLost(err) {
 			x.lost = cmp.Or(x.lost, err)
+			s.latency.silent.Store(true)
 		}
 		silentUntilDeadline := isLost(err) && ctx.Err() == context.DeadlineExceeded
 		if x.Priority == Renewal && silentUntilDeadline {

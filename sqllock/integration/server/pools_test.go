@@ -14,6 +14,7 @@ import (
 
 	"github.com/pawl-lock/pawl"
 	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/tests/pooltest"
 	"github.com/pawl-lock/pawl/sqllock"
 	"github.com/pawl-lock/pawl/sqllock/sqltest"
 )
@@ -240,5 +241,35 @@ func testExhaustedPoolIsNamed(t *testing.T, s product) {
 	fill(t, db, 2, func() {
 		eventually(t, "the lease is lost", func() bool { return l.Err() != nil })
 		mustSay(t, "the lost lease", l.Err(), "pool is exhausted", "all 2")
+	})
+}
+
+func testFullPoolIsNamedInEveryCall(t *testing.T, s product) {
+	db := s.pool(t, "")
+	db.SetMaxOpenConns(1)
+	pooltest.Full(t, s.on(t, db, nil), func(while func()) { fill(t, db, 1, while) })
+	if s.dialect != sqllock.PostgreSQL {
+		return
+	}
+	config, err := pgxpool.ParseConfig(s.DSN)
+	check(t, err)
+	config.MaxConns = 1
+	pool, err := pgxpool.NewWithConfig(t.Context(), config)
+	check(t, err)
+	defer pool.Close()
+	pooltest.Full(t, sqllock.NewPgx(pool, &sqllock.Options{Table: s.table}), func(while func()) {
+		conn, err := pool.Acquire(within(t, soon))
+		check(t, err)
+		defer conn.Release()
+		while()
+	})
+}
+
+func testPausedServerIsNotBlamedOnThePool(t *testing.T, s product) {
+	db := s.pool(t, "")
+	db.SetMaxOpenConns(1)
+	pooltest.Silent(t, s.on(t, db, nil), func() func() {
+		s.Stop()
+		return s.Cont
 	})
 }

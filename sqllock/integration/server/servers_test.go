@@ -91,6 +91,7 @@ func TestServer(t *testing.T) {
 			{"busy", testLostRaceIsNotErrHeld},
 			{"parallel", testDifferentNamesRunInParallel},
 			{"exhausted_pool", testExhaustedPoolIsNamed},
+			{"full_pool", testFullPoolIsNamedInEveryCall},
 			{"unreadable", testUnreadableRowIsNeverFree},
 			{"demoted", testDemotedConnectionsAreReplaced},
 			{"demoted_observer", testObserverLeavesDemotedPrimary},
@@ -114,6 +115,7 @@ func TestFaults(t *testing.T) {
 	on(t, func(t *testing.T, s product) {
 		s.runAll(t, []serverTest{
 			{"frozen", testPausedServerDelaysNoCaller},
+			{"frozen_pool", testPausedServerIsNotBlamedOnThePool},
 			{"late", testLateRenewalRevivesNothing},
 			{"forgotten", testCrashAfterReleaseKeepsTokensAndMinimumHolds},
 			{"restart", testRestartKeepsHoldsAndWaiters},

@@ -44,6 +44,10 @@ func (p Pool) Usage() (limit, inUse, idle int) {
 	return s.MaxOpenConnections, s.InUse, s.Idle
 }
 
+// HasHadWaiters reports whether any call has waited for room in Source. Until then a pool that is full only has calls
+// that wait for the server, since a connection counts as in use while it is being opened.
+func (p Pool) HasHadWaiters() bool { return p.Stats().WaitCount > 0 }
+
 // Close leaves Source open.
 func (p Pool) Close() {
 	if p.DB != p.Source {

@@ -50,8 +50,8 @@ var ErrPoolExhausted = errors.New("the connection pool is exhausted")
 
 // PoolExhausted returns the error for a pool whose n connections are all in use.
 func PoolExhausted(n int) error {
-	return fmt.Errorf("%w (all %d are in use): allow more connections than there are concurrent transactions, "+
-		"or give the locks a pool of their own", ErrPoolExhausted, n)
+	return &driverkit.PoolError{Err: fmt.Errorf("%w (all %d are in use): allow more connections than there are "+
+		"concurrent transactions, or give the locks a pool of their own", ErrPoolExhausted, n)}
 }
 
 // Fault is the classification of an error.
