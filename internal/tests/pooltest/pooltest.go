@@ -25,7 +25,7 @@ func Full(t *testing.T, d driver.Driver, fill func(while func())) {
 	t.Helper()
 	locks := pawl.New(d)
 	defer locks.Close()
-	held, err := locks.Mutex("held").Lock(t.Context())
+	held, err := locks.With(pawl.Options{TTL: 10 * time.Minute}).Mutex("held").Lock(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}
