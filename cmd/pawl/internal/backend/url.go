@@ -12,7 +12,6 @@ import (
 	"strings"
 
 	"github.com/pawl-lock/pawl/driver"
-	"github.com/pawl-lock/pawl/filelock"
 	"github.com/pawl-lock/pawl/internal/drivers/storeurl"
 )
 
@@ -157,11 +156,20 @@ func absDirectory(raw string) (string, error) {
 // absSQLite returns the URL of a SQLite file with an absolute path.
 func absSQLite(raw string) string {
 	location, query, _ := strings.Cut(raw, "?")
-	file, err := absDirectory(location)
+	file, err := directory(location)
 	if err != nil {
 		return raw
 	}
-	return (&url.URL{Scheme: "sqlite", Path: file, RawQuery: query}).String()
+	if onDrive := strings.TrimPrefix(file, "/"); filepath.VolumeName(onDrive) != "" { // sqlite:///C:/locks.db
+		file = onDrive
+	}
+	file, err = filepath.Abs(file)
+	if err != nil {
+		return raw
+	}
+	u := pathURL("sqlite", file)
+	u.RawQuery = query
+	return u.String()
 }
 
 // serverVariables are the environment variables that can select another server for the same URL.
@@ -213,13 +221,4 @@ func postgresDefaults(u *storeurl.URL) (s string) {
 	add(noDatabase, "dbname", cmp.Or(os.Getenv("PGDATABASE"), u.Params.Get("user"), u.User, os.Getenv("PGUSER")))
 	add((noHost || noPort || noDatabase) && !u.Params.Has("service"), "service", os.Getenv("PGSERVICE"))
 	return s
-}
-
-// Local returns the URL of the default backend: this user's lock directory on this machine. It creates nothing.
-func Local() (URL, error) {
-	dir, err := filelock.DefaultPath()
-	if err != nil {
-		return URL{}, fmt.Errorf("%w; choose a backend with --backend or PAWL_BACKEND", err)
-	}
-	return URL{Text: (&url.URL{Scheme: "file", Path: dir}).String(), Kind: "file"}, nil
 }

@@ -6,9 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"net/url"
 	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 	"time"
@@ -180,7 +178,7 @@ func (o *options) run(cmd *cobra.Command) (err error) {
 				return exit(console.Internal, "make a temporary directory: %w", err)
 			}
 			defer os.RemoveAll(dir)
-			o.backends[0] = (&url.URL{Scheme: "file", Path: filepath.Join(dir, "locks")}).String()
+			o.backends[0] = backend.Temporary(dir)
 		}
 	}
 	p, err := o.plan(cmd)

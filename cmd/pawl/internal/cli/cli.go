@@ -85,7 +85,8 @@ func newRoot(g *globals, stdout io.Writer) *cobra.Command {
 		Long: `pawl runs commands under distributed locks, and shows and manages those locks.
 
 --backend or PAWL_BACKEND chooses the backend. Without either, locks are files in
-your state directory, and exclude only your own processes on this machine.`,
+your state directory (on Windows, a SQLite file), and exclude only your own
+processes on this machine.`,
 		SilenceErrors:              true,
 		SilenceUsage:               true,
 		DisableAutoGenTag:          true,

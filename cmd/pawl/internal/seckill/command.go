@@ -11,9 +11,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"net/url"
 	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 	"time"
@@ -33,7 +31,7 @@ const serverFlag = "as-server"
 
 // Command is `pawl seckill`. Its errors are *console.ExitError.
 func Command() *cobra.Command {
-	var o options
+	o := options{canPause: loadworker.CanPause}
 	var asServer bool
 	cmd := &cobra.Command{
 		Use:   "seckill [flags]",
@@ -41,7 +39,8 @@ func Command() *cobra.Command {
 		Long: `Run a flash sale: many buyers, few items, several server processes behind a balancer, one
 database. Each strategy sells from its own fresh stock, and what it sold is counted in the database
 afterwards. No server is needed: by default the shop lives in SQLite files and the locks in a
-directory, which are removed at the end.
+directory, which are removed at the end. On Windows the locks are in a SQLite file too, and the
+strategies that pause a process are left out.
 
 With a postgres:// or mysql:// backend, stock, orders, high-water marks and locks are in tables of that
 database, named pawl_seckill_ID_…, with a random ID. They are dropped at the end and at Ctrl-C, and
@@ -123,7 +122,7 @@ func (o *options) run(cmd *cobra.Command) (err error) {
 		return asExit(console.Usage, err)
 	}
 	for _, s := range left {
-		o.reportSkipped(cmd.ErrOrStderr(), s, "it cannot be shown on this kind of backend")
+		o.reportSkipped(cmd.ErrOrStderr(), s.strategy, s.why)
 	}
 	var html *os.File
 	if o.html != "" {
@@ -144,7 +143,7 @@ func (o *options) run(cmd *cobra.Command) (err error) {
 	defer os.RemoveAll(dir)
 	r := &run{options: *o, id: newID(), dir: dir, own: o.backend == "", clicks: clicks(o)}
 	if r.own {
-		r.backend = (&url.URL{Scheme: "file", Path: filepath.Join(dir, "locks")}).String()
+		r.backend = backend.Temporary(dir)
 	}
 	if r.command, err = loadworker.Command(cmd.CommandPath(), serverFlag); err != nil {
 		return asExit(console.Internal, err)
@@ -259,7 +258,7 @@ func (o *options) print(rep *report, stdout io.Writer, html *os.File, store stri
 // kind returns the display name of the backend's kind, without its address.
 func (r *run) kind() string {
 	names := map[string]string{"file": "files", "redis": "Redis", "redlock": "Redlock", "postgres": "PostgreSQL",
-		"mysql": "MySQL", "etcd": "etcd", "zk": "ZooKeeper"}
+		"mysql": "MySQL", "etcd": "etcd", "zk": "ZooKeeper", "sqlite": "SQLite"}
 	kind := backend.Kind(r.backend)
 	return cmp.Or(names[kind], kind)
 }

@@ -123,3 +123,30 @@ func TestPauseLevels(t *testing.T) {
 		}
 	}
 }
+
+// On Windows the locks are in SQLite, and no process can be paused.
+func TestStrategiesThatPauseAreLeftOutWhereTheyCannotRun(t *testing.T) {
+	o := options{buyers: 1, stock: 1, servers: 1, backend: "sqlite:///locks.db"}
+	chosen, left, err := o.chosen()
+	if err != nil || o.check() != nil || len(chosen) != len(strategies)-2 {
+		t.Errorf("got %d strategies, %v and %v, want all but two", len(chosen), err, o.check())
+	}
+	for _, s := range left {
+		if !s.pauses || !strings.Contains(s.why, "pause") {
+			t.Errorf("%s is left out: %s", s.name, s.why)
+		}
+	}
+	o.strategies = []string{"lock+token"}
+	if err := o.check(); err == nil || !strings.Contains(err.Error(), "pauses processes") {
+		t.Errorf("a strategy that was named: got %v, want a refusal", err)
+	}
+}
+
+func TestNaiveLockRunsBesideSQLite(t *testing.T) {
+	t.Parallel()
+	o := program(t, "--backend", "sqlite://"+filepath.Join(t.TempDir(), "locks.db"), "--strategy", "setnx-del",
+		"--buyers", "2000")
+	if o.code != 0 || !strings.Contains(o.stdout, "locks in SQLite") {
+		t.Errorf("exit code %d, %q, %q", o.code, o.stdout, o.stderr)
+	}
+}

@@ -23,7 +23,7 @@ type naiveLock interface {
 // hasNaive reports whether backends of a scheme have something like SET NX.
 func hasNaive(scheme string) bool {
 	switch scheme {
-	case "file", "redis", "rediss", "valkey", "valkeys", "unix", "redis+unix":
+	case "file", "sqlite", "redis", "rediss", "valkey", "valkeys", "unix", "redis+unix":
 		return true
 	}
 	return isSQLServer(scheme)
@@ -37,7 +37,7 @@ func openNaive(raw, key string, db *shopDB) (naiveLock, error) {
 		return nil, err
 	case !hasNaive(scheme):
 		return nil, errors.ErrUnsupported
-	case isSQLServer(scheme), scheme == "file":
+	case isSQLServer(scheme), scheme == "file", scheme == "sqlite":
 		return db.naive(key), nil
 	}
 	return openNaiveRedis(raw, key)
