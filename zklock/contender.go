@@ -67,7 +67,7 @@ func newContender(d *Driver, r driver.Request) *contender {
 
 // Try makes one attempt to acquire the lock.
 func (c *contender) Try(ctx context.Context, span int) (driver.Grant, error) {
-	if err := c.d.life.Ready(ctx); err != nil {
+	if err := c.d.ready(ctx); err != nil {
 		return driver.Grant{}, err
 	}
 	if c.leaving {

@@ -3,10 +3,12 @@ package zklock_test
 //lint:file-ignore SA1019 these are the tests of the deprecated API
 
 import (
+	"context"
 	"log/slog"
 	"testing"
 	"time"
 
+	"github.com/pawl-lock/pawl"
 	"github.com/pawl-lock/pawl/driver"
 	"github.com/pawl-lock/pawl/zklock"
 )
@@ -63,4 +65,17 @@ func TestNewOverTheCallersConnection(t *testing.T) {
 		wantIs(t, "a bad argument of New", err, driver.ErrInvalid)
 		bad.Close()
 	}
+}
+
+func TestElectionEndsWhenTheCallersConnectionIsClosed(t *testing.T) {
+	t.Parallel()
+	conn := connect(t, server.Addr, time.Minute)
+	locks := pawl.New(zklock.New(conn, &zklock.Options{Root: "/" + fresh()})).With(pawl.Options{TTL: 5 * time.Second})
+	defer locks.Close()
+	err := locks.Election("e").Run(ctxFor(t, 2*time.Minute), "", func(ctx context.Context) error {
+		conn.Close()
+		<-ctx.Done()
+		return nil
+	})
+	wantIs(t, "Run", err, driver.ErrInvalid)
 }

@@ -135,6 +135,14 @@ func (d *Driver) Close() error {
 	return nil
 }
 
+// ready returns nil if a call with ctx may begin, and otherwise the reason why not.
+func (d *Driver) ready(ctx context.Context) error {
+	if d.life.Err() == nil && d.session.ClosedByOwner() {
+		return invalid("the connection was closed: keep it open for as long as the driver, and restart this process")
+	}
+	return d.life.Ready(ctx)
+}
+
 func (d *Driver) disconnect() {
 	d.tasks.End()
 	d.session.Close()
@@ -164,7 +172,7 @@ func (d *Driver) onSessionExpired() {
 
 // Enter checks a request and returns its contender. It does no I/O.
 func (d *Driver) Enter(ctx context.Context, r driver.Request) (driver.Place, error) {
-	switch err := cmp.Or(d.life.Ready(ctx), r.Check(), checkID(r.ID)); {
+	switch err := cmp.Or(d.ready(ctx), r.Check(), checkID(r.ID)); {
 	case err != nil:
 		return nil, err
 	case r.Permits > maxWeight:

@@ -24,7 +24,20 @@ func Borrow(conn *zk.Conn, acl []zk.ACL) (*Session, error) {
 	}
 	ms := (*int32)(unsafe.Add(unsafe.Pointer(conn), field.Offset))
 	s.timeout = func() time.Duration { return readTimeout(ms) }
+	if field, ok := reflect.TypeFor[zk.Conn]().FieldByName("shouldQuit"); ok && field.Type == reflect.TypeOf(s.quit) {
+		s.quit = *(*chan struct{})(unsafe.Add(unsafe.Pointer(conn), field.Offset))
+	}
 	return s, nil
+}
+
+// ClosedByOwner reports whether a borrowed connection was closed. The library's errors for that are those of an outage.
+func (s *Session) ClosedByOwner() bool {
+	select {
+	case <-s.quit:
+		return true
+	default:
+		return false
+	}
 }
 
 // readTimeout reads the library's field, which it writes without a lock whenever it connects. A read returns the old or

@@ -41,7 +41,8 @@ type Config struct {
 // Session sends requests to an ensemble. It is safe for concurrent use.
 type Session struct {
 	conn      *zk.Conn
-	transport *transport // nil: conn is borrowed
+	transport *transport    // nil: conn is borrowed
+	quit      chan struct{} // is closed with a borrowed conn; nil: not known
 	timeout   func() time.Duration
 	acl       []zk.ACL
 	life      *driverkit.Lifetime // ends with Close

@@ -10,6 +10,7 @@ import (
 	"log/slog"
 	"math/rand/v2"
 	"net"
+	"os"
 	"slices"
 	"strconv"
 	"strings"
@@ -20,6 +21,7 @@ import (
 
 	"github.com/go-zookeeper/zk"
 
+	"github.com/pawl-lock/pawl/internal/drivers/driverkit"
 	"github.com/pawl-lock/pawl/internal/task"
 )
 
@@ -211,16 +213,15 @@ func (t *transport) status(ctx context.Context, server, addr string, timeout tim
 	stop := context.AfterFunc(ctx, func() { conn.Close() })
 	defer stop()
 	conn.SetDeadline(time.Now().Add(timeout))
-	conn.Write([]byte("srvr")) // The read fails too.
+	if _, err := conn.Write([]byte("srvr")); err != nil {
+		return "", err
+	}
 	response, err := io.ReadAll(io.LimitReader(conn, 4096))
-	if len(response) == 0 && (err == nil || errors.Is(err, syscall.ECONNRESET)) {
-		return "", errClosedAtOnce
+	if len(response) == 0 && !errors.Is(err, os.ErrDeadlineExceeded) {
+		return "", cmp.Or(err, io.EOF)
 	}
 	return string(response), nil
 }
-
-var errClosedAtOnce = errors.New("the server closed the connection without a response: this host may have reached its " +
-	"maxClientCnxns, or the port may require TLS")
 
 // diagnose returns for each server why it grants no session.
 func (t *transport) diagnose() error {
@@ -231,6 +232,9 @@ func (t *transport) diagnose() error {
 		t.mu.Unlock()
 		status, err := t.status(t.ctx, addr, resolved, statusTimeout)
 		switch {
+		case driverkit.IsAny(err, io.EOF, syscall.ECONNRESET, syscall.EPIPE):
+			err = errors.New("the server closed the connection without a response: " +
+				"this host may have reached its maxClientCnxns, or the port may require TLS")
 		case err != nil:
 		case strings.Contains(status, "Mode: read-only"):
 			err = errors.New("the server has lost its quorum and is read-only: locks need the majority")
