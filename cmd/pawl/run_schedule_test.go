@@ -248,7 +248,7 @@ func TestCronLineThatIsAlwaysTerminatedIsFailing(t *testing.T) {
 		p.wantCode(-int(syscall.SIGTERM))
 	}
 	f.want(2, "failing")
-	f.prints("job timeout", 2, "last two ticks were interrupted")
+	f.prints("job timeout", 2, "last two ticks were interrupted", "^last failure: +the last run")
 }
 
 func TestCallThatIsOnTimeOnlyInTheZoneOfCronTZ(t *testing.T) {

@@ -66,6 +66,9 @@ func JudgeJob(history pawl.Job, read time.Time) Job {
 	case interrupted:
 		j.whyFailing = judgeInterruptions(runs)
 		j.Failing = j.whyFailing != ""
+		if j.Failing && !slices.ContainsFunc(runs, func(r pawl.JobRun) bool { return IsFailure(&r) }) {
+			j.LastFailure = j.Latest // A failing job must not show that it has none.
+		}
 	case j.Latest != nil && IsFailure(j.Latest):
 		j.Failing = true
 		if !j.Last.Tick.Equal(j.Latest.Tick) {
