@@ -263,3 +263,11 @@ func TestCallThatIsOnTimeOnlyInTheZoneOfCronTZ(t *testing.T) {
 	s.start("run", "--schedule", "CRON_TZ=Asia/Tokyo "+expression, "report", "--", "true").wantCode(0)
 	s.prints("job report", 0, "^time zone: +Asia/Tokyo")
 }
+
+// cron would mail the message, so only a terminal gets it.
+func TestTerminalShowsWhyATickIsNotRun(t *testing.T) {
+	s := onFiles(t)
+	call := []string{"run", "--schedule", "0 12 29 2 *", "leap", "--", "true"}
+	s.start(call...).wantCode(0)
+	s.on("pawl", call...).await("has succeeded in attempt 1")
+}
