@@ -23,10 +23,9 @@ type JobJSON struct {
 	Pause          *pauseJSON `json:"pause"`
 	Rerunnable     *runJSON   `json:"rerunnable"`
 	RerunRequested bool       `json:"rerun_requested"`
+	Expression     string     `json:"expression,omitempty"`
+	Zone           string     `json:"zone,omitempty"`
 	External       bool       `json:"external"`
-
-	Expression string `json:"expression,omitempty"`
-	Zone       string `json:"zone,omitempty"`
 }
 
 type pauseJSON struct {
