@@ -158,8 +158,8 @@ func TestAllEndsADeadlockSoonAfterALongWait(t *testing.T) {
 	})
 }
 
-// Sixteen callers of All loop beside two that nest the locks in the other order. If their timeouts prolonged each other,
-// only about 300 calls would end in an hour.
+// Eight callers of All loop beside two that nest the locks in the other order. If their timeouts prolonged each other,
+// only about 400 calls would end in an hour.
 func TestAllKeepsServingBesideAnotherOrder(t *testing.T) {
 	inWorld(t, func(t *world) {
 		clients, work := t.replicas(4, time.Millisecond), sleepFor(100*time.Millisecond)
@@ -172,7 +172,7 @@ func TestAllKeepsServingBesideAnotherOrder(t *testing.T) {
 			}
 		}
 		var callers sync.WaitGroup
-		for i := range 16 {
+		for i := range 8 {
 			callers.Go(func() { loop(pawl.All(clients[i%3].Mutex("a"), clients[i%3].Mutex("b")), work) })
 		}
 		other := clients[3].With(pawl.Options{Logger: slog.New(slog.DiscardHandler)})
@@ -186,8 +186,8 @@ func TestAllKeepsServingBesideAnotherOrder(t *testing.T) {
 		}
 		callers.Wait()
 		t.Logf("%d calls", calls.Load())
-		if calls.Load() < 600 {
-			t.Error("want at least 600 calls")
+		if calls.Load() < 700 {
+			t.Error("want at least 700 calls")
 		}
 	})
 }
