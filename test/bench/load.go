@@ -22,8 +22,8 @@ const (
 // In the replicaScenarios, the replicas of a service are close to their Redis, and get twice as many calls as the lock
 // can serve. Among many replicas, each has at most one waiter.
 const (
-	replicaRate = 20
 	replicaWork = 100 * time.Millisecond
+	httpWork    = 40 * time.Millisecond // instead, over HTTP
 )
 
 // A demand is the way in which callers use a lock.
@@ -34,9 +34,13 @@ const (
 	deadlineForWork               // the same, and the deadline also covers the work
 	cancelledWait                 // they arrive at a fixed rate, and are cancelled without a deadline
 	cancelledWork                 // the same, and the cancellation also ends the work
+	httpRequests                  // the same as requests over HTTP, whose clients disconnect: see load_http.go
 	looping                       // busyGoroutines of each process loop without a deadline
 	loopingButFirst               // the same, but the first process has a single goroutine
 )
+
+// cancels reports whether callers leave without a deadline.
+func (d demand) cancels() bool { return d == cancelledWait || d == cancelledWork || d == httpRequests }
 
 // A scenario is one kind of load on one name. Each of its processes is an independent client.
 type scenario struct {
@@ -57,6 +61,8 @@ var (
 	busyFour          = scenario{"busy-4", looping, 4, 14 * time.Second}
 	busyTwenty        = scenario{"busy-20", looping, 20, 14 * time.Second}
 	busySingle        = scenario{"busy-single", loopingButFirst, 5, 8 * time.Second}
+	busyNew           = scenario{"busy-20-new", looping, 20, 8 * time.Second} // the clients have made no call before
+	replicasHTTP      = scenario{"replicas-http", httpRequests, 2, 10 * time.Second}
 
 	overloadScenarios = []scenario{overloadOne, overloadThree, overloadWork, overloadWait, overloadCancelled}
 	busyScenarios     = []scenario{busyFour, busyTwenty, busySingle}
@@ -64,15 +70,24 @@ var (
 		{"replicas-3", deadlineForWork, 3, 20 * time.Second},
 		{"replicas-20", deadlineForWork, 20, 20 * time.Second},
 		{"replicas-50", deadlineForWork, 50, 20 * time.Second},
+		replicasHTTP,
 	}
 )
 
 func (s scenario) hasReplicas() bool { return slices.Contains(replicaScenarios, s) }
 
+// replicaWork returns how long the work takes in one of the replicaScenarios.
+func (s scenario) replicaWork() time.Duration {
+	if s.demand == httpRequests {
+		return httpWork
+	}
+	return replicaWork
+}
+
 // gap returns the time between two callers that arrive at a fixed rate.
 func (s scenario) gap() time.Duration {
 	if s.hasReplicas() {
-		return time.Second / replicaRate
+		return s.replicaWork() / 2
 	}
 	return time.Second / arrivalRate
 }
@@ -106,6 +121,9 @@ func (m meter) runScenario(ctx context.Context, s scenario) (*loadLog, error) {
 			return err
 		}
 		r.sessions[i] = session
+		if s == busyNew {
+			return nil
+		}
 		return inParallel(2, func(int) error { return lockAndUnlock(setup, session, newName()) })
 	})
 	if err != nil {
@@ -131,6 +149,12 @@ func (r *loadRun) run(ctx context.Context) {
 	r.log = loadLog{processes: r.processes, from: from, to: from.Add(r.length)}
 	ctx, stop := cancelAfter(ctx, loadWarmup+r.length)
 	defer stop()
+	callOnce := r.callOnce
+	if r.demand == httpRequests {
+		service := r.startService()
+		defer service.close()
+		callOnce = service.request
+	}
 	var running sync.WaitGroup
 	defer running.Wait()
 	if r.demand == looping || r.demand == loopingButFirst {
@@ -148,7 +172,7 @@ func (r *loadRun) run(ctx context.Context) {
 	began := time.Now()
 	for i := 0; ctx.Err() == nil; i++ {
 		time.Sleep(time.Until(began.Add(time.Duration(i) * r.gap())))
-		running.Go(func() { r.callOnce(ctx, i%r.processes) })
+		running.Go(func() { callOnce(ctx, i%r.processes) })
 	}
 }
 
@@ -164,7 +188,9 @@ func cancelAfter(parent context.Context, d time.Duration) (context.Context, cont
 
 func (r *loadRun) loop(ctx context.Context, process int) {
 	for ctx.Err() == nil {
-		if err := r.call(ctx, ctx, process); err != nil {
+		c, err := r.call(ctx, ctx, process)
+		r.record(c)
+		if err != nil {
 			r.recordFailure(err)
 			r.work.roundTrip(ctx) // as a backoff
 		}
@@ -174,8 +200,7 @@ func (r *loadRun) loop(ctx context.Context, process int) {
 // callOnce is a caller that leaves after callerTimeout.
 func (r *loadRun) callOnce(ctx context.Context, process int) {
 	withTimeout := context.WithTimeout
-	cancels := r.demand == cancelledWait || r.demand == cancelledWork
-	if cancels {
+	if r.demand.cancels() {
 		withTimeout = cancelAfter
 	}
 	wait, cancel := withTimeout(ctx, callerTimeout)
@@ -184,15 +209,21 @@ func (r *loadRun) callOnce(ctx context.Context, process int) {
 	if r.demand == deadlineForWork || r.demand == cancelledWork {
 		work = wait
 	}
-	err := r.call(wait, work, process)
-	cancelled := cancels && errors.Is(err, context.Canceled) && !errors.Is(err, pawl.ErrUnavailable)
+	c, err := r.call(wait, work, process)
+	r.record(c)
+	r.recordUnexpected(err)
+}
+
+// recordUnexpected records the error of a caller that leaves, unless it says only that the caller has left.
+func (r *loadRun) recordUnexpected(err error) {
+	cancelled := r.demand.cancels() && errors.Is(err, context.Canceled) && !errors.Is(err, pawl.ErrUnavailable)
 	if err != nil && !errors.Is(err, pawl.ErrHeld) && !cancelled {
 		r.recordFailure(err)
 	}
 }
 
 // call acquires the lock within wait, works within work, and releases. It returns the error of Lock or Unlock.
-func (r *loadRun) call(wait, work context.Context, process int) error {
+func (r *loadRun) call(wait, work context.Context, process int) (lockCall, error) {
 	c := lockCall{process: process, began: time.Now()}
 	l, err := r.sessions[process].Lock(wait, r.lockName)
 	c.returned = time.Now()
@@ -203,10 +234,15 @@ func (r *loadRun) call(wait, work context.Context, process int) error {
 		r.holders.Add(-1)
 		err = l.Unlock()
 	}
+	return c, err
+}
+
+// record adds a call to the log, and returns its index.
+func (r *loadRun) record(c lockCall) int {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.log.calls = append(r.log.calls, c)
-	return err
+	return len(r.log.calls) - 1
 }
 
 // recordFailure records an error, unless the end of the run may have caused it.

@@ -16,6 +16,7 @@ const (
 	figureShare   = "least share"  // the acquisitions of the least served process, relative to an equal share
 	figureLongest = "longest wait" // of any process, from one of its leases to the next; infinite if it had none
 	figureFirst   = "single wait"  // the same for the first process
+	figureAll     = "all served"   // from the first call until the last process first gets the lock, including the warm-up
 	figureRTT     = "round trip"   // in milliseconds
 )
 
@@ -55,7 +56,7 @@ func (l *loadLog) served() []lockCall {
 func (l *loadLog) figures() figures {
 	never := math.Inf(1)
 	found := figures{figureErrors: float64(len(l.failures)), figureServed: 0, figureUse: 0, figureShare: 0,
-		figureP99: never, figureLongest: never, figureFirst: never}
+		figureP99: never, figureLongest: never, figureFirst: never, figureAll: never}
 	served := l.served()
 	if len(served) == 0 {
 		return found
@@ -80,6 +81,7 @@ func (l *loadLog) figures() figures {
 	found[figureShare] = slices.Min(shares)
 	found[figureLongest] = slices.Max(waits)
 	found[figureFirst] = waits[0]
+	found[figureAll] = l.allServedAfter(rtt)
 	return found
 }
 
@@ -107,6 +109,18 @@ func (l *loadLog) longestWait(calls []lockCall, rtt time.Duration) float64 {
 		released = c.returned.Add(c.held)
 	}
 	return roundTrips(max(longest, l.to.Sub(released)), rtt)
+}
+
+// allServedAfter returns the time from the first call until the last process was first served, in round trips.
+func (l *loadLog) allServedAfter(rtt time.Duration) float64 {
+	start := slices.MinFunc(l.calls, func(a, b lockCall) int { return a.began.Compare(b.began) }).began
+	first := slices.Repeat([]float64{math.Inf(1)}, l.processes)
+	for _, c := range l.calls {
+		if c.served {
+			first[c.process] = min(first[c.process], roundTrips(c.returned.Sub(start), rtt))
+		}
+	}
+	return slices.Max(first)
 }
 
 // formatFigure formats a figure of a scenario.

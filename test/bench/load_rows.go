@@ -45,6 +45,8 @@ func scenariosOf(kind, client string) []scenario {
 		return []scenario{overloadOne, overloadThree}
 	case kind == "redis":
 		return slices.Concat(overloadScenarios, replicaScenarios, busyScenarios)
+	case kind == "redlock":
+		return slices.Concat(overloadScenarios, busyScenarios, []scenario{busyNew})
 	}
 	return slices.Concat(overloadScenarios, busyScenarios)
 }
@@ -128,7 +130,7 @@ func (n *network) measureSideBySide(ctx context.Context, cells []*cell, limit in
 func (n *network) measureCell(ctx context.Context, c *cell) error {
 	m := meter{openers[c.client], c.backend.urlFor(c.client), n.rtt}
 	if c.scenario.hasReplicas() {
-		m = meter{openers[c.client], c.backend.directURL, replicaWork}
+		m = meter{openers[c.client], c.backend.directURL, c.scenario.replicaWork()}
 	}
 	log, err := m.runScenario(ctx, c.scenario)
 	if errors.Is(err, errors.ErrUnsupported) && slices.Contains(strictClients, c.client) {

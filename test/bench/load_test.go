@@ -37,7 +37,7 @@ func TestLoadFiguresDoNotDependOnTheRoundTrip(t *testing.T) {
 			lockCall{began: l.from, returned: l.from.Add(rtt), held: rtt / 2},                           // interrupted
 			lockCall{began: l.to.Add(-90 * rtt), returned: l.to})                                        // still waiting
 		want := figures{figureServed: 25, figureUse: 50, figureP99: 90, figureShare: 0.4, figureLongest: 80,
-			figureFirst: 21, figureErrors: 0, figureRTT: float64(rtt.Milliseconds())}
+			figureFirst: 21, figureAll: 130, figureErrors: 0, figureRTT: float64(rtt.Milliseconds())}
 		if got := l.figures(); !maps.Equal(got, want) {
 			t.Errorf("got %v, want %v", got, want)
 		}
@@ -55,9 +55,14 @@ func TestCollapseAndStarvationMissTargets(t *testing.T) {
 		want     string
 	}{
 		{"redis", overloadOne, logOf(rtt, 1, make([]int, 50)), "served 25, target 35"},
+		{"redis", overloadCancelled, logOf(rtt, 1, make([]int, 50)), "served 25, target 35"},
+		{"redlock", overloadCancelled, logOf(rtt, 1, make([]int, 50)), "served 25, target 30"},
 		{"s3", overloadOne, logOf(rtt, 1, nil), "served 0"},
 		{"etcd", overloadOne, failing, "errors 1, target 0"},
 		{"redis", replicaScenarios[2], logOf(rtt, 50, make([]int, 32)), "use 32, target 85"},
+		{"redis", replicasHTTP, logOf(rtt, 2, make([]int, 32)), "use 32, target 85"},
+		{"redlock", busyNew, logOf(rtt, 20, make([]int, 32)), "use 32, target 50"},
+		{"redlock", busyNew, logOf(rtt, 20, make([]int, 32)), "all served +Inf, target 150"},
 		{"redis", busyFour, logOf(rtt, 4, []int{0, 1, 2}), "least share 0,"},
 		{"redis", busyTwenty, logOf(rtt, 20, []int{0, 1, 2}), "longest wait +Inf"},
 		{"redis", busySingle, logOf(rtt, 5, []int{1, 2, 3, 4}), "single wait +Inf"},
@@ -84,6 +89,8 @@ func TestScenariosApplyTheirDemand(t *testing.T) {
 		{"held", deadlineForWait, pawl.ErrHeld, true, false},
 		{"broken", deadlineForWork, errBroken, true, true},
 		{"cancelled", cancelledWait, context.Canceled, false, false},
+		{"over HTTP", httpRequests, context.Canceled, false, false},
+		{"broken over HTTP", httpRequests, errBroken, false, true},
 		{"blames the backend", cancelledWait, errors.Join(context.Canceled, pawl.ErrUnavailable), false, true},
 	} {
 		t.Run(c.name, func(t *testing.T) {
@@ -137,6 +144,37 @@ func TestCallerThatLeavesEndsItsWork(t *testing.T) {
 	}
 }
 
+// The handler finishes its work in both cases. In the second, its release outlasts the client.
+func TestOnlyAResponseThatReachesItsClientIsServed(t *testing.T) {
+	t.Parallel()
+	for _, clientStays := range []bool{true, false} {
+		work, err := startEcho(time.Millisecond)
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer work.close()
+		ctx, leave := context.WithCancel(t.Context())
+		defer leave()
+		session := &bench.Session{Lock: func(request context.Context, _ string) (bench.Unlocker, error) {
+			return unlock(func(context.Context) error {
+				if !clientStays {
+					leave()
+					<-request.Done()
+				}
+				return nil
+			}), nil
+		}}
+		r := &loadRun{scenario: replicasHTTP, sessions: []*bench.Session{session}, work: work}
+		s := r.startService()
+		s.client.Timeout = time.Minute
+		s.request(ctx, 0)
+		s.close()
+		if len(r.log.calls) != 1 || r.log.calls[0].held == 0 || r.log.calls[0].served != clientStays {
+			t.Errorf("the client stays: %t, and the calls are %+v", clientStays, r.log.calls)
+		}
+	}
+}
+
 func TestLoadSectionsAreReplaced(t *testing.T) {
 	redis := &backend{kind: "redis", title: "Redis"}
 	r := &report{relayed: []*backend{redis}, cells: []*cell{
@@ -150,7 +188,7 @@ func TestLoadSectionsAreReplaced(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, want := range []string{"| Redis | pawl | 0 | **38** | – | – | – | 7 |", "|  | redsync | **6** | – | – | – | – | – |",
-		"| Redis | redsync | – | – | – | – | – | starved |"} {
+		"| Redis | redsync | – | – | – | – | – | – | – | starved |"} {
 		if !strings.Contains(page, want) {
 			t.Errorf("no row %q in:\n%s", want, page)
 		}

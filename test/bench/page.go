@@ -91,7 +91,8 @@ func (r *report) values() map[string]any {
 
 		"RoundTrip": r.medianRoundTrip(), "Limit": roundTripsPerSecond, "Rate": arrivalRate, "Goroutines": busyGoroutines,
 		"Overload": r.overloadTable(), "Strict": r.strictTable(), "Busy": r.busyTable(),
-		"ReplicaRate": replicaRate, "ReplicaWork": milliseconds(replicaWork), "Replicas": r.replicaTable(),
+		"ReplicaWork": milliseconds(replicaWork), "Replicas": r.replicaTable(),
+		"HTTPWork": milliseconds(httpWork), "HTTPTimeout": milliseconds(httpTimeout),
 
 		"Round": fleetRound.Seconds(), "FleetWork": milliseconds(fleetWork), "Pause": milliseconds(fleetPause),
 		"Connections": fleetConnections,

@@ -155,7 +155,11 @@ func (r *report) overloadTable() string {
 func (r *report) replicaTable() string {
 	var columns []loadColumn
 	for _, s := range replicaScenarios {
-		columns = append(columns, columnOf(fmt.Sprint(s.processes, " replicas"), figureUse, s))
+		header := fmt.Sprint(s.processes, " replicas")
+		if s == replicasHTTP {
+			header += ", over HTTP"
+		}
+		columns = append(columns, columnOf(header, figureUse, s))
 	}
 	return r.loadTable(loadClients, columns...)
 }
@@ -173,6 +177,8 @@ func (r *report) busyTable() string {
 		columnOf("p99 wait", figureP99, busyFour),
 		columnOf("least share", figureShare, busyFour),
 		columnOf("20 processes: use", figureUse, busyTwenty),
+		columnOf("all served", figureAll, busyTwenty),
+		columnOf("all served, new clients", figureAll, busyNew),
 		columnOf("longest wait", figureLongest, busyTwenty),
 		columnOf("single caller: longest wait", figureFirst, busySingle))
 }

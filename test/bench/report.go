@@ -157,7 +157,7 @@ func (r *report) measureCells(ctx context.Context, n *network, clients, scenario
 	r.relayed, r.cells = n.backends, n.cells(clients, scenarios)
 	if len(r.cells) == 0 {
 		var names []string
-		for _, s := range scenariosOf("redis", "pawl") {
+		for _, s := range append(scenariosOf("redis", "pawl"), busyNew) {
 			names = append(names, s.name)
 		}
 		return fmt.Errorf("nothing to measure: no such backend, client or case; the cases are %s",
