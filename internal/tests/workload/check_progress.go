@@ -90,13 +90,13 @@ func (a *analysis) restarts(at Moment) time.Duration {
 	return total
 }
 
-// use returns when callers worked under name. It leaves out short work that the caller's own deadline interrupted: such
-// a lease came too late to be of use.
+// use returns when callers worked under name. It leaves out short work that the caller's own deadline or cancellation
+// interrupted: such a lease came too late to be of use.
 func (a *analysis) use(name string) spans {
 	var used spans
 	for _, l := range a.leases[name] {
 		c := l.Call
-		if l.Finished || !c.Deadline || c.Step.Work > c.Step.Timeout/8 || l.Kind.ordered() {
+		if l.Finished || c.Cancelled == 0 || c.Step.Work > c.Step.Timeout/8 || l.Kind.ordered() {
 			used = append(used, span{l.Granted, l.Done})
 		}
 	}
@@ -112,9 +112,6 @@ func (a *analysis) mayWaste(c *Call) bool {
 	}
 	if len(c.Leases) > 0 || c.Err == nil {
 		return false
-	}
-	if isAll && c.Cancelled != 0 && !c.Deadline {
-		return true // it kept its position, so it may have got its first lock with no time left for the others
 	}
 	strict := slices.ContainsFunc(c.Step.Locks, func(l Lock) bool { return l.Kind.ordered() || l.Kind == Once })
 	return strict || c.Step.MinHold > 0 || c.waiting().length() < a.patience()

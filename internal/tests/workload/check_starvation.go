@@ -9,8 +9,6 @@ const (
 	// maxTurns is how many time slices one process may have while another waits. The guarantees allow one to a process
 	// that is ahead in the queue, and a new caller may overtake when the lock is free.
 	maxTurns = 3
-	// maxQuorumTurns is the same in a quorum, where a process that loses a split vote also loses its position.
-	maxQuorumTurns = 12
 	// The longest default of pawl.Options.Slice, as a time and in round trips.
 	maxSlice, sliceRoundTrips = 250 * time.Millisecond, 10
 )
@@ -30,18 +28,11 @@ func checkStarvation(a *analysis) {
 				s.from += a.patience() // it has then joined the queue
 				if other := a.favored(name, s, overtaking); other != nil {
 					a.failf("%v waits for %s from %v to %v, while %v has more than %d time slices", p, name, s.from, s.to,
-						other, a.maxTurns())
+						other, maxTurns)
 				}
 			}
 		}
 	}
-}
-
-func (a *analysis) maxTurns() int {
-	if a.Traits.Quorum {
-		return maxQuorumTurns
-	}
-	return maxTurns
 }
 
 // unserved returns when p waited for name alone, and nothing excused that.
@@ -124,7 +115,7 @@ func (a *analysis) favored(name string, s span, overtaking map[string]bool) *Pro
 		}
 		turns[p]++
 		ends[p] = l.Granted + slice
-		if turns[p] > a.maxTurns() {
+		if turns[p] > maxTurns {
 			return p
 		}
 	}

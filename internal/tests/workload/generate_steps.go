@@ -186,8 +186,8 @@ func (g *generator) placeInside(s, parent *Step) {
 	s.Locks = []Lock{outer}
 }
 
-// addArrivals adds callers that arrive at a fixed rate, often a higher one than a lock can serve, and give up after
-// many round trips. It scales all times with the latency.
+// addArrivals adds callers that arrive at a fixed rate, often a higher one than a lock can serve, and leave after many
+// round trips, at a deadline or by a cancellation. It scales all times with the latency.
 func (g *generator) addArrivals() {
 	op := pick(g, g.operations...)
 	if !op.nests || op.endless {
@@ -201,7 +201,7 @@ func (g *generator) addArrivals() {
 		Callback:    g.oneIn(2),
 		TTL:         pick(g, 10*second, 30*second),
 		Timeout:     latency * pick[Duration](g, 30, 60),
-		Cause:       pick(g, "", "", "canceled"),
+		Cause:       pick(g, "", "canceled"),
 		Work:        pick(g, 0, millisecond, latency),
 		Span:        pick(g, 0, 0, 1),
 		MoreCallers: pick(g, 15, 100, 300),
