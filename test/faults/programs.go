@@ -167,13 +167,16 @@ func (t trial) crowd() *workload.Program {
 	return newProgram(steps)
 }
 
-// overloadSteps are callers that arrive at a fixed rate for the time d, with a deadline that also covers their work.
-// All clients together send at least four times as many as each lock can serve.
+// overloadSteps are callers that arrive at a fixed rate for the time d, and leave at a time that also covers their work.
+// Those of one lock have no deadline, and are only cancelled. All clients together send at least four times as many as
+// each lock can serve.
 func overloadSteps(d time.Duration) (steps []workload.Step) {
 	const interval = 20 * time.Millisecond
 	pair := []workload.Lock{{Kind: workload.Exclusive, Name: "a"}, {Kind: workload.Exclusive, Name: "b"}}
+	cancelled := []workload.Lock{{Kind: workload.Exclusive, Name: "cancelled"}}
 	for _, s := range []workload.Step{
 		{Do: "lock", Locks: []workload.Lock{mutex}, Work: workload.Duration(interval)},
+		{Do: "lock", Locks: cancelled, Work: workload.Duration(interval), Cause: "canceled"},
 		{Do: "lock", Locks: []workload.Lock{permit}, Work: workload.Duration(3 * interval)},
 		{Do: "all", Locks: pair, Work: workload.Duration(interval)},
 	} {
