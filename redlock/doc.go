@@ -56,8 +56,8 @@
 // # Waiting
 //
 // A waiter joins the queue of every member that refuses it, and is notified by them. A released lock therefore passes
-// to the next waiter in three round trips. If the queues disagree about who is next, the order of the first working
-// member prevails.
+// to the next waiter in three round trips. Members in Redis or in memory order waiters by when they began to wait, so
+// they agree. If the queues disagree about who is next, the order of the first working member prevails.
 //
 // # Split votes
 //

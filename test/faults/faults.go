@@ -66,7 +66,7 @@ const (
 var faults = []fault{
 	{name: "none", description: "no fault", guarantee: K, ttl: longTTL, lossless: true},
 	{
-		name: overloaded, description: "overload: callers that time out or are cancelled arrive at four times the rate that a lock serves",
+		name: overloaded, description: "overload: callers, with or without deadlines, arrive four times as fast as a lock serves",
 		guarantee: K, once: true, reachable: true, lossless: true, ttl: mediumTTL, duration: fixed(5 * time.Second),
 		inject: func(_ *experiment, _ *process, s step) { time.Sleep(s.For) }, // The clients run overloadSteps.
 	},
