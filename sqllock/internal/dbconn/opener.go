@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/pawl-lock/pawl/internal/drivers/driverkit"
+	"github.com/pawl-lock/pawl/internal/task"
 )
 
 const (
@@ -24,6 +25,9 @@ const (
 	// A call that has waited for slowAttempt looks for another way to a connection, at each idlePoll.
 	slowAttempt = time.Second
 	idlePoll    = 100 * time.Millisecond
+
+	// detachedPoll is how often a call checks whether the detached attempt still fills a pool of one.
+	detachedPoll = 10 * time.Millisecond
 )
 
 // Usage returns the limit of a pool (0: none), and how many of its connections are in use and idle.
@@ -61,6 +65,12 @@ type attempt struct {
 // Conn is [sql.DB.Conn] for a context that ends with the Opener's lifetime at the latest. While a new connection is slow
 // to open, it also accepts one that has become idle.
 func (o *Opener) Conn(ctx context.Context) (*sql.Conn, error) {
+	// If an attempt fails while a call waits for room in the pool, database/sql makes the next one without a time limit.
+	for o.detachedFillsPool() {
+		if !task.Sleep(ctx, detachedPoll) {
+			return nil, noResponse(ctx)
+		}
+	}
 	if ctx.Err() != nil || !o.MustOpen() {
 		return o.db.Conn(ctx)
 	}
@@ -86,10 +96,22 @@ func (o *Opener) Conn(ctx context.Context) (*sql.Conn, error) {
 			}
 			poll.Reset(idlePoll)
 		case <-ctx.Done():
-			return nil, &net.OpError{Op: "dial", Net: "tcp",
-				Err: fmt.Errorf("no response yet from the server or from DNS: %w", ctx.Err())}
+			return nil, noResponse(ctx)
 		}
 	}
+}
+
+func noResponse(ctx context.Context) error {
+	return &net.OpError{Op: "dial", Net: "tcp", Err: fmt.Errorf("no response yet from the server or from DNS: %w", ctx.Err())}
+}
+
+// detachedFillsPool reports whether the detached attempt is in progress in a pool of one.
+func (o *Opener) detachedFillsPool() bool {
+	if !o.detached.Load() {
+		return false
+	}
+	size, _, _ := o.usage()
+	return size == 1
 }
 
 // start starts an attempt for a call, and reports whether it is the detached one.

@@ -44,7 +44,11 @@ func connect(t *testing.T, o *Opener, limit time.Duration) *sql.Conn {
 }
 
 func slowPool(t *testing.T, size int, delay time.Duration) *Opener {
-	db, life := sql.OpenDB(slowServer{delay: delay}), driverkit.NewLifetime(context.Background())
+	return poolOf(t, size, slowServer{delay: delay})
+}
+
+func poolOf(t *testing.T, size int, server sqldriver.Connector) *Opener {
+	db, life := sql.OpenDB(server), driverkit.NewLifetime(context.Background())
 	db.SetMaxOpenConns(size)
 	t.Cleanup(func() {
 		life.End()
@@ -68,5 +72,28 @@ func TestSlowAttemptYieldsToAnIdleConnection(t *testing.T) {
 		busy := connect(t, o, 2*time.Minute)
 		time.AfterFunc(time.Millisecond, func() { busy.Close() })
 		connect(t, o, slowAttempt).Close()
+	})
+}
+
+// movedServer is a model of a database whose name leads to a silent address until a failover.
+type movedServer struct {
+	slowServer
+	failover time.Time
+}
+
+func (s movedServer) Connect(ctx context.Context) (sqldriver.Conn, error) {
+	if time.Now().Before(s.failover) {
+		<-ctx.Done()
+		return nil, ctx.Err()
+	}
+	return s.slowServer, nil
+}
+
+func TestFormerAddressDoesNotKeepAPoolOfOne(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		for _, outage := range []time.Duration{3 * time.Second, 7 * time.Second, 30 * time.Second, 70 * time.Second} {
+			o := poolOf(t, 1, movedServer{failover: time.Now().Add(outage)})
+			connect(t, o, 3*outage+minDetached).Close()
+		}
 	})
 }
