@@ -14,7 +14,7 @@ import (
 	"github.com/pawl-lock/pawl/internal/client/plan"
 )
 
-// This file has admit, through which every run begins. It acquires the two locks of a run, the tick and the job's mutex.
+// This file has admit, through which every run begins. It acquires the run's locks, the tick and the job's mutex.
 //
 // A schedule keeps these entries in the backend:
 //
@@ -30,7 +30,7 @@ import (
 
 const (
 	maxPauseAge         = time.Second // how long a node may queue for the job's mutex before it reads the pause again
-	mutexCleanupTimeout = time.Second // how long a node that releases a tick waits for the cleanup of its request for that
+	mutexCleanupTimeout = time.Second // how long rollBack waits for the cleanup of a request for that mutex
 )
 
 // admit returns a Turn with both locks if the tick or rerun of c may start. Otherwise it holds nothing, and returns
@@ -201,7 +201,13 @@ func (t *Turn) readForTick(ctx context.Context, c *due.Claim) error {
 	var reading sync.WaitGroup
 	var historyErr, pauseErr error
 	if need := t.s.rules.NeedsToAdmit(time.Now(), *c); need != due.Nothing {
-		reading.Go(func() { c.History, historyErr = t.s.readHistory(ctx, need) })
+		read := ctx
+		if deadline, ok := ctx.Deadline(); ok && need == due.HistoryIfAtHand { // The run needs that time.
+			var cancel context.CancelFunc
+			read, cancel = context.WithTimeout(ctx, time.Until(deadline)/10)
+			defer cancel()
+		}
+		reading.Go(func() { c.History, historyErr = t.s.readHistory(read, need) })
 	}
 	c.Pause, pauseErr = t.readPause(ctx)
 	reading.Wait()

@@ -31,7 +31,7 @@ type TickError struct {
 	//	"failed"   and neither a retry nor a rerun is due
 	//	"unknown"  the tick is recorded, but no outcome was reported
 	//	"blocked"  the job's mutex is held, usually by an earlier run
-	//	"skipped"  the next tick became due during the wait, an earlier call has skipped it, or its record may have expired
+	//	"skipped"  for the next tick, by an earlier call, or because its record may have expired
 	Reason string
 
 	Run   *JobRun   // the run that Reason refers to, or nil

@@ -120,11 +120,12 @@ func retryBriefly(ctx context.Context, f func() error) error {
 
 // refused stores what the refusal d of a tick's own run means for the history.
 func (r *recorder) refused(ctx context.Context, c due.Claim, d due.Decision) {
+	caller := r.s.rules.Caller
 	empty := c.History == nil || c.History.Version == 0
 	switch {
 	case c.Rerun > 0, d.Reason == due.TooOld:
-	case r.s.caller == history.ByRun && d.Reason != due.Paused: // The node stores it when it is idle, or with its next run.
-	case r.s.caller == history.ByTry && empty: // A caller that uses End would never write again, and look overdue.
+	case caller == history.ByRun && d.Reason != due.Paused: // The node stores it when it is idle, or with its next run.
+	case caller == history.ByTry && empty: // A caller that uses End would never write again, and look overdue.
 	case d.Record, d.Reason == due.Missed:
 		r.skip(ctx, c.Tick, d.Reason)
 	case empty && c.History != nil: // A job that is blocked from its first tick on must become overdue too.
@@ -196,7 +197,7 @@ func (r *recorder) change(ctx context.Context, tick time.Time, mutex *Lease, edi
 		h.Add(*run)
 	}
 	edit(&h)
-	h.Describe(r.s.rules.Plan, r.s.caller, r.s.opts.Jitter, time.Now())
+	h.Describe(r.s.rules.Plan, r.s.rules.Caller, r.s.opts.Jitter, time.Now())
 	r.written = max(h.Version, r.written) + otherStep
 	if mutex.Err() == nil {
 		r.written += holderStep

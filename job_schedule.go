@@ -36,8 +36,7 @@ type Schedule struct {
 	opts     ScheduleOptions
 
 	// Set in the copy that one call of Run, RunTick or Try uses.
-	caller history.Caller
-	rules  due.Rules
+	rules due.Rules
 }
 
 // ScheduleOptions change how ticks are treated. The zero value is the default.
@@ -160,7 +159,7 @@ func (s *Schedule) forCall(caller history.Caller, p Plan, zone *time.Location) *
 	o.Jitter = min(max(o.Jitter, 0), forever)
 	rules := due.Rules{Caller: caller, Plan: plan.In(p, zone), Periodic: s.periodic, SkipMissed: o.SkipMissed,
 		Jitter: o.Jitter, Attempts: cmp.Or(o.Attempts, defaultAttempts), Retries: o.Retries, RetryDelay: o.RetryDelay}
-	return &Schedule{c: &c, name: s.name, plan: p, opts: o, caller: caller, rules: rules}
+	return &Schedule{c: &c, name: s.name, plan: p, opts: o, rules: rules}
 }
 
 func (s *Schedule) store() jobStore { return s.c.jobStore(s.name) }

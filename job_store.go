@@ -169,7 +169,7 @@ func (s jobStore) decode(ctx context.Context, values entryValues) (*history.Entr
 
 // readTimeout bounds a read without which a run cannot start. Run allows for a slower backend, as Lock does.
 func (s *Schedule) readTimeout() time.Duration {
-	if s.caller == history.ByRun {
+	if s.rules.Caller == history.ByRun {
 		return max(tryTimeout, s.c.opts.TTL/3)
 	}
 	return tryTimeout

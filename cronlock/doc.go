@@ -21,6 +21,8 @@
 // # What is not guaranteed
 //
 //   - A tick is lost if its node dies, or if the backend does not respond at that time.
+//   - A job without a history, as with gocron, does not remember an earlier plan. After a change to a less frequent plan,
+//     a scheduler that fires at once may repeat a tick that is over an hour old.
 //   - A node whose clock is more than an hour behind may repeat the ticks of the others.
 //   - If the lock is lost during a run, because of a pause or of an outage longer than the TTL, a node whose clock is
 //     behind may run that tick too. These libraries cannot cancel the job. Where the job has the run's context, it can

@@ -23,7 +23,7 @@ import (
 // gocron passes only the job's name and not the tick, so name each job with gocron.WithName and return its plan from
 // Plan. Use the same expression for both, including CRON_TZ: gocron's default zone is the local one, and that of
 // cronlock.Parse is UTC. A job without a plan is locked by its name alone, for at least MinHold. Two schedulers that are
-// further apart than that both run it, and a tick that comes sooner is skipped.
+// further apart than that both run it, a tick that comes sooner is skipped, and a pause has no effect.
 //
 // Lock does not wait. When it fails, gocron skips the run and calls the job's AfterLockError listener.
 type Locker struct {

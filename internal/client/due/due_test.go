@@ -160,7 +160,8 @@ func TestAdmission(t *testing.T) {
 	resumed := history.Pause{Past: []history.Span{{From: at(2), Until: at(4)}}}
 	// edited is a history in which a plan whose records last four hours has run from one hour to another.
 	edited := func(from, to float64) *history.History {
-		return &history.History{Version: 1, Records: []history.Lifetime{{First: at(from), Last: at(to), Keep: 4 * time.Hour}}}
+		lifetime := history.Lifetime{First: at(from), Last: at(to), Keep: 4 * time.Hour}
+		return &history.History{Version: 1, Records: []history.Lifetime{lifetime}}
 	}
 	// old is a history in which a node of 924b26fb has run the given number of hourly ticks, from the hour 4 on.
 	old := func(runs int, skips ...history.Skip) *history.History {

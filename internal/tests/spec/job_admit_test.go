@@ -256,6 +256,20 @@ func TestOldTickNeedsAHistoryOnlyIfThereCanBeOne(t *testing.T) {
 	})
 }
 
+func TestSilentHistoryLeavesTryItsTime(t *testing.T) {
+	withFleet(t, func(t *testing.T, f *fleet) {
+		n := f.addIdle()
+		n.onHistory(hang)
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
+		turn, err := n.locks.Schedule("job", time.Hour).Try(ctx, f.epoch)
+		if err != nil {
+			t.Fatal(err)
+		}
+		wantIs(t, turn.End(true), nil)
+	})
+}
+
 func TestBlockedTickFollowsSkipMissed(t *testing.T) {
 	for _, skip := range []bool{false, true} {
 		withSchedulers(t, allStarters, func(t *testing.T, s scheduler) {
