@@ -15,7 +15,7 @@ const tableLock = "table, every 10 ms"
 
 // openers are all clients, by their names in the results.
 var openers = map[string]bench.Opener{
-	"pawl":                   bench.Pawl(openDriver),
+	"pawl":                   openByURL,
 	pawlFair:                 openWith(lockFair),
 	pawlElection:             openWith(campaign),
 	pawlGoRedis:              openGoRedis,
@@ -30,6 +30,8 @@ var openers = map[string]bench.Opener{
 	tableLock:                openTable,
 	"GET_LOCK":               openGetLock,
 	"pg_advisory_lock":       openAdvisory,
+	floorLock:                openFloor,
+	notifyingFloor:           openNotifyingFloor,
 }
 
 // selected reports whether a client is among the wanted ones; none means all. Commas separate the names in the flag,

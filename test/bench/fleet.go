@@ -16,10 +16,11 @@ import (
 // This file runs a fleet: many independent clients with few callers each, on one server.
 
 const (
-	fleetWork     = 2 * time.Millisecond    // under the lock
-	fleetPause    = 10 * time.Millisecond   // the longest between two calls of a caller that pauses
-	fleetWarmup   = 1500 * time.Millisecond // in which pools connect, and all callers join their queues at once
-	fleetRound    = 2 * time.Second
+	fleetWork     = 2 * time.Millisecond  // under the lock
+	fleetPause    = 10 * time.Millisecond // the longest between two calls of a caller that pauses
+	fleetStart    = 3 * time.Second       // in which pools connect, and all callers join their queues at once
+	fleetWarmup   = 5 * time.Second       // includes fleetStart
+	fleetRound    = 1500 * time.Millisecond
 	catalogueSize = 1000
 
 	// fleetConnections limits a client of a peer that needs a connection for each caller.
@@ -28,12 +29,14 @@ const (
 
 // The figures of a fleet. A call includes its release.
 const (
-	fleetLeases     = "leases"      // per second
-	fleetP99        = "p99 wait"    // of a call, in microseconds
-	fleetCommands   = "commands"    // per call
-	fleetScripts    = "scripts"     // per call
-	fleetWrites     = "writes"      // per call
-	fleetServerTime = "server time" // per call, in microseconds
+	fleetLeases     = "leases/s"
+	fleetFirst      = "first seconds" // leases per second during fleetStart
+	fleetSessions   = "connections"   // of all clients, at the end of a round
+	fleetP99        = "p99 wait"      // of a call, in microseconds
+	fleetCommands   = "commands"      // per call
+	fleetScripts    = "scripts"       // per call
+	fleetWrites     = "writes"        // per call
+	fleetServerTime = "server time"   // per call, in microseconds
 )
 
 // tryCase names a bench.Case whose sessions make a single attempt in Lock, and return pawl.ErrHeld if that is refused.
@@ -45,6 +48,7 @@ type fleetScenario struct {
 	name             string
 	clients, callers int // callers of each client
 	tries, pauses    bool
+	noWork           bool
 	names            func(*rand.Rand) func() uint64 // returns the sequence of a caller's names
 }
 
@@ -54,6 +58,7 @@ var fleetScenarios = []fleetScenario{
 	{name: "queue", clients: 50, callers: 1, names: oneName},
 	{name: "catalogue", clients: 10, callers: 16, names: zipfNames},
 	{name: "orders", clients: 50, callers: 1, pauses: true, names: newNames},
+	{name: "single", clients: 1, callers: 1, noWork: true, names: oneName},
 }
 
 func oneName(*rand.Rand) func() uint64     { return func() uint64 { return 0 } }
@@ -62,7 +67,7 @@ func newNames(r *rand.Rand) func() uint64  { return r.Uint64 }
 
 var errFleetOverlap = errors.New("VIOLATION: two callers held one name")
 
-// A fleetRun is one round of a scenario.
+// A fleetRun is one client library in one scenario.
 type fleetRun struct {
 	fleetScenario
 	prefix string   // of its names
@@ -93,8 +98,10 @@ func (s fleetScenario) connect(ctx context.Context, open bench.Opener, url strin
 	return sessions, nil
 }
 
-// run measures one round with new clients. Any error of a call ends it, other than a refusal.
-func (s fleetScenario) run(ctx context.Context, open bench.Opener, url string, usage usageReader) (figures, error) {
+// run warms new clients up, and returns the medians of consecutive rounds. Any error of a call ends it, other than a
+// refusal.
+func (s fleetScenario) run(ctx context.Context, open bench.Opener, url string, usage usageReader,
+	rounds int) (figures, error) {
 	sessions, err := s.connect(ctx, open, url)
 	defer inParallel(len(sessions), func(i int) error { return sessions[i].Close() })
 	if err != nil {
@@ -105,19 +112,31 @@ func (s fleetScenario) run(ctx context.Context, open bench.Opener, url string, u
 	ctx, stop := context.WithCancelCause(ctx)
 	defer stop(nil)
 	r := &fleetRun{fleetScenario: s, prefix: newName() + "-"}
+	began := time.Now()
 	for i := range s.clients * s.callers {
 		random := rand.New(rand.NewPCG(uint64(i), 0))
 		callers.Go(func() { stop(r.loop(ctx, sessions[i%s.clients], random)) })
 	}
-	first, err := r.sampleAfter(ctx, fleetWarmup, usage)
+	cold, err := r.sampleAfter(ctx, fleetStart, usage)
 	if err != nil {
 		return nil, err
 	}
-	last, err := r.sampleAfter(ctx, fleetRound, usage)
+	previous, err := r.sampleAfter(ctx, fleetWarmup-fleetStart, usage)
 	if err != nil {
 		return nil, err
 	}
-	return last.since(first), nil
+	var measured []figures
+	for range rounds {
+		next, err := r.sampleAfter(ctx, fleetRound, usage)
+		if err != nil {
+			return nil, err
+		}
+		measured = append(measured, next.since(previous))
+		previous = next
+	}
+	found := medians(measured)
+	found[fleetFirst] = cold.since(fleetSample{at: began})[fleetLeases]
+	return found, nil
 }
 
 // loop is one caller. It returns when ctx ends or a call fails.
@@ -148,7 +167,9 @@ func (r *fleetRun) call(ctx context.Context, s *bench.Session, name string) erro
 	if overlaps {
 		return errors.Join(errFleetOverlap, l.Unlock())
 	}
-	time.Sleep(fleetWork)
+	if !r.noWork {
+		time.Sleep(fleetWork)
+	}
 	r.held.Delete(name)
 	return l.Unlock()
 }
@@ -195,7 +216,11 @@ func (s fleetSample) since(first fleetSample) figures {
 		fleetP99:    float64(waits[len(waits)*99/100].Microseconds()),
 	}
 	for name, total := range s.usage {
-		found[name] = (total - first.usage[name]) / float64(len(waits))
+		if name == fleetSessions {
+			found[name] = total
+		} else {
+			found[name] = (total - first.usage[name]) / float64(len(waits))
+		}
 	}
 	return found
 }

@@ -11,7 +11,8 @@ import (
 // fleetClients are the clients that are measured as a fleet, by backend.
 var fleetClients = map[string][]string{
 	"redis":    {pawlGoRedis, "bsm/redislock", "redsync", "rueidislock"},
-	"postgres": {pawlPgx, "pg_advisory_lock"},
+	"postgres": {pawlPgx, "pg_advisory_lock", floorLock, notifyingFloor},
+	"mariadb":  {"pawl", "GET_LOCK", floorLock},
 }
 
 // A fleetGroup compares the clients of one backend in one scenario.
@@ -25,8 +26,10 @@ type fleetGroup struct {
 // fleetGroups selects what to measure. No clients or scenarios means all.
 func fleetGroups(kinds, clients, scenarios []string) (groups []*fleetGroup) {
 	for _, kind := range kinds {
-		wanted := slices.DeleteFunc(slices.Clone(fleetClients[kind]), func(c string) bool { return !selected(c, clients) })
 		for _, s := range fleetScenarios {
+			wanted := slices.DeleteFunc(slices.Clone(fleetClients[kind]), func(c string) bool {
+				return !selected(c, clients) || (c == notifyingFloor && s.name != "queue")
+			})
 			if len(wanted) > 0 && (selected(s.name, scenarios) || slices.Contains(scenarios, "all")) {
 				groups = append(groups, &fleetGroup{kind: kind, scenario: s, clients: wanted})
 			}
@@ -35,7 +38,7 @@ func fleetGroups(kinds, clients, scenarios []string) (groups []*fleetGroup) {
 	return groups
 }
 
-// measure runs interleaved rounds of the clients on a new server, and keeps their medians.
+// measure runs the clients one after the other on a new server.
 func (g *fleetGroup) measure(ctx context.Context, rounds int, say func(string)) error {
 	s := &testkit.Standalone{}
 	defer s.Close()
@@ -51,18 +54,12 @@ func (g *fleetGroup) measure(ctx context.Context, rounds int, say func(string)) 
 		return err
 	}
 	defer counters.Close()
-	runs := make([][]figures, len(g.clients))
-	for range rounds {
-		for i, client := range g.clients {
-			found, err := g.scenario.run(ctx, openers[client], b.urlFor(client), usage)
-			if err != nil {
-				return fmt.Errorf("%s: %w", client, err)
-			}
-			runs[i] = append(runs[i], found)
+	for _, client := range g.clients {
+		found, err := g.scenario.run(ctx, openers[client], b.urlFor(client), usage, rounds)
+		if err != nil {
+			return fmt.Errorf("%s: %w", client, err)
 		}
-	}
-	for _, run := range runs {
-		g.found = append(g.found, medians(run))
+		g.found = append(g.found, found)
 	}
 	return nil
 }

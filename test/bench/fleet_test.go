@@ -29,8 +29,8 @@ func runFleet(t *testing.T, s fleetScenario, lockErr error) (found figures, err 
 			return &bench.Session{Lock: lock, Close: func() error { return nil }}, nil
 		}
 		found, err = s.run(t.Context(), open, "", func(context.Context) (figures, error) {
-			return figures{fleetCommands: 3 * float64(calls.Load())}, nil
-		})
+			return figures{fleetCommands: 3 * float64(calls.Load()), fleetSessions: float64(s.clients)}, nil
+		}, 1)
 	})
 	return found, err
 }
@@ -40,6 +40,9 @@ func TestFleetCountsPerCall(t *testing.T) {
 	found, err := runFleet(t, orders, nil)
 	if err != nil || found[fleetCommands] != 3 || found[fleetLeases] < 950 || found[fleetLeases] > 1050 {
 		t.Errorf("got %v, %v; want 3 commands and about 1,000 leases a second", found, err)
+	}
+	if found[fleetFirst] < 950 || found[fleetFirst] > 1050 || found[fleetSessions] != 7 {
+		t.Errorf("got %v; want as many leases in the first seconds, and 7 connections", found)
 	}
 	storm := fleetScenario{clients: 2, callers: 2, tries: true, pauses: true, names: oneName}
 	found, err = runFleet(t, storm, pawl.ErrHeld)
@@ -60,16 +63,22 @@ func TestFleetFailsOnErrorsAndTwoHolders(t *testing.T) {
 
 func TestFleetClientsTryOnce(t *testing.T) {
 	t.Parallel()
+	for kind := range fleetClients {
+		t.Run(kind, func(t *testing.T) { testFleetClientsTryOnce(t, kind) })
+	}
+}
+
+func testFleetClientsTryOnce(t *testing.T, kind string) {
 	s := &testkit.Standalone{}
 	defer s.Close()
-	started, err := launch(s, []string{"redis"}, setup{}, func(string) {})
+	started, err := launch(s, []string{kind}, setup{}, func(string) {})
 	if err != nil {
 		t.Fatal(err)
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	pair := fleetScenario{clients: 2, callers: 1, tries: true}
-	for _, client := range fleetClients["redis"] {
+	for _, client := range fleetClients[kind] {
 		sessions, err := pair.connect(ctx, openers[client], started[0].urlFor(client))
 		for _, session := range sessions {
 			defer session.Close()
@@ -84,7 +93,22 @@ func TestFleetClientsTryOnce(t *testing.T) {
 		if _, err := sessions[1].Lock(ctx, client); !errors.Is(err, pawl.ErrHeld) || ctx.Err() != nil {
 			t.Errorf("%s: got %v, want ErrHeld at once", client, err)
 		}
-		l.Unlock()
+		if err := l.Unlock(); err != nil {
+			t.Errorf("%s: %v", client, err)
+		}
+	}
+}
+
+func TestFleetTargetsNeedTheirFigure(t *testing.T) {
+	target := fleetTarget{statements: 4.5}
+	for want, found := range map[string]figures{
+		"":             {fleetCommands: 4.5},
+		"ABOVE":        {fleetCommands: 4.6},
+		"NOT MEASURED": {fleetLeases: 0},
+	} {
+		if got := target.judge(found); got != want {
+			t.Errorf("%v is judged %q, want %q", found, got, want)
+		}
 	}
 }
 
@@ -96,7 +120,7 @@ func TestFleetSectionIsPartOfThePage(t *testing.T) {
 		t.Fatal(err)
 	}
 	section, err := r.render(fleetPart)
-	if want := "| queue, 50 × 1 | pawl/go-redis | 300 | – | – | **44.0** |"; err != nil || !strings.Contains(section, want) {
+	if want := "| queue, 50 × 1 | pawl/go-redis | 300 | – | – | – | **44.0** |"; err != nil || !strings.Contains(section, want) {
 		t.Errorf("%v; no row %q in:\n%s", err, want, section)
 	}
 	before, _, after, err := fleetPart.split(page)

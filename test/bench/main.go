@@ -7,9 +7,9 @@
 //	go run . -counts                          requests, round trips and load on every backend; fails on a miss
 //	go run . -load - -backend redis           overload and the use of a contended lock, through the relay
 //	go run . -load ../../docs/benchmarks.md   rewrites those sections of that page, in under five minutes
-//	go run . -fleet - -backend redis          many clients on one Redis or PostgreSQL, and what a call costs the server
-//	go run . -fleet ../../docs/benchmarks.md  rewrites that section of that page, in about six minutes
-//	go run . -peers ../../docs/benchmarks.md  writes that page, in about twenty minutes
+//	go run . -fleet - -backend redis          many clients on one Redis or SQL server, and what a call costs the server
+//	go run . -fleet ../../docs/benchmarks.md  rewrites that section of that page, in about ten minutes
+//	go run . -peers ../../docs/benchmarks.md  writes that page, in about half an hour
 //
 // Each loopback round runs in new processes, and the rounds of all clients are interleaved, so that a busy moment of
 // the machine affects all of them. Requests are read from the server's own counters. To profile:
@@ -48,7 +48,7 @@ type options struct {
 
 func main() {
 	var o options
-	flag.IntVar(&o.rounds, "rounds", 3, "interleaved rounds of each client")
+	flag.IntVar(&o.rounds, "rounds", 3, "rounds of each client")
 	flag.DurationVar(&o.length, "for", 1200*time.Millisecond, "duration of a round")
 	flag.StringVar(&o.cases, "case", "",
 		"comma-separated cases, or all (default hot-1,held; with -round-trips, -load and -fleet all)")
@@ -65,7 +65,7 @@ func main() {
 	flag.StringVar(&o.load, "load", "",
 		"measure overload and the use of a contended lock, and replace their sections in this page; - prints them")
 	flag.StringVar(&o.fleet, "fleet", "",
-		"measure many clients on one Redis or PostgreSQL, and replace that section in this page; - prints it")
+		"measure many clients on one Redis or SQL server, and replace that section in this page; - prints it")
 	flag.BoolVar(&o.counts, "counts", false,
 		"count requests, round trips and callers served under load, and fail if one misses its target")
 	flag.BoolVar(&o.quick, "quick", false, "with -peers: one round only")
@@ -168,6 +168,7 @@ func (o *options) run(ctx context.Context) error {
 	case o.counts:
 		results, err = checkCounts(ctx, p, o.kinds("all"), say)
 		err = errors.Join(err, checkNetwork(ctx, os.Stdout, o.loadKinds(), say))
+		err = errors.Join(err, checkFleets(ctx, os.Stdout, o.kinds("all"), say))
 	case o.load != "":
 		results, err = o.write(ctx, loadPart, o.load, p)
 	case o.fleet != "":

@@ -95,8 +95,9 @@ func (r *report) values() map[string]any {
 		"HTTPWork": milliseconds(httpWork), "HTTPTimeout": milliseconds(httpTimeout),
 
 		"Round": fleetRound.Seconds(), "FleetWork": milliseconds(fleetWork), "Pause": milliseconds(fleetPause),
-		"Connections": fleetConnections,
-		"Redis":       r.fleetTable("redis", fleetScripts), "Postgres": r.fleetTable("postgres", fleetWrites),
+		"Connections": fleetConnections, "Start": fleetStart.Seconds(), "Warmup": fleetWarmup.Seconds(),
+		"Redis": r.fleetTable("redis", fleetScripts), "MariaDB": r.fleetTable("mariadb", fleetSessions),
+		"Postgres": r.fleetTable("postgres", fleetWrites, fleetSessions),
 
 		"Work": milliseconds(workTime), "WorkLimit": int(time.Second / workTime),
 		"Contended": r.loopbackTable(column{"cycles/s", workCase.Name, rate},

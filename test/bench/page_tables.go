@@ -225,20 +225,24 @@ func (r *report) clientsOf(b *backend) []string {
 	})
 }
 
-// fleetTable returns the table of one backend, or "" if that was not measured. own is the figure that only it has.
-func (r *report) fleetTable(kind, own string) string {
+// fleetTable returns the table of one backend, or "" if that was not measured. own are the figures that not all have.
+func (r *report) fleetTable(kind string, own ...string) string {
 	if !slices.ContainsFunc(r.fleet, func(g *fleetGroup) bool { return g.kind == kind }) {
 		return ""
 	}
-	names := []string{fleetLeases, fleetP99, fleetServerTime, fleetCommands, own}
-	t := newTable("case", "client", "leases/s", fleetP99, fleetServerTime, fleetCommands, own)
+	names := append([]string{fleetLeases, fleetFirst, fleetP99, fleetServerTime, fleetCommands}, own...)
+	t := newTable(append([]string{"case", "client"}, names...)...)
 	for _, g := range r.fleet {
 		if g.kind != kind {
 			continue
 		}
 		title := fmt.Sprintf("%s, %d × %d", g.scenario.name, g.scenario.clients, g.scenario.callers)
 		t.addGroup(title, g.clients, func(client string, i int) figure {
-			return fleetFigure(g.found[slices.Index(g.clients, client)], names[i])
+			f := fleetFigure(g.found[slices.Index(g.clients, client)], names[i])
+			if client == floorLock || client == notifyingFloor { // A limit is no rival.
+				return figure{text: f.text}
+			}
+			return f
 		})
 	}
 	return t.String()
@@ -250,8 +254,10 @@ func fleetFigure(found figures, name string) figure {
 		return noFigure
 	}
 	switch name {
-	case fleetLeases:
+	case fleetLeases, fleetFirst:
 		return figure{bench.Number(&x, 0), x, true}
+	case fleetSessions:
+		return figure{text: bench.Number(&x, 0)}
 	case fleetP99:
 		return figure{bench.Micros(&x), -x, true}
 	case fleetServerTime:

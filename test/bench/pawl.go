@@ -48,6 +48,14 @@ func campaign(ctx context.Context, locks *pawl.Client, name string) (*pawl.Lease
 	return locks.Election(name).Campaign(ctx, "")
 }
 
+// openByURL is the client "pawl".
+func openByURL(ctx context.Context, url string, c bench.Case) (*bench.Session, error) {
+	if c.Name == tryCase {
+		return openWith(tryLock)(ctx, url, c)
+	}
+	return bench.Pawl(openDriver)(ctx, url, c)
+}
+
 // openWith returns an opener of pawl whose sessions lock with acquire.
 func openWith(acquire acquireFunc) bench.Opener {
 	return func(ctx context.Context, url string, _ bench.Case) (*bench.Session, error) {

@@ -200,7 +200,11 @@ func duplicate(err error) bool {
 
 // openGetLock is MySQL's GET_LOCK, which needs a connection for each waiter.
 func openGetLock(ctx context.Context, url string, c bench.Case) (*bench.Session, error) {
-	return openSessionLock(ctx, url, c, "SELECT GET_LOCK(?, 100000)", "SELECT RELEASE_LOCK(?)")
+	lock := "SELECT GET_LOCK(?, 100000)"
+	if c.Name == tryCase {
+		lock = "SELECT GET_LOCK(?, 0)"
+	}
+	return openSessionLock(ctx, url, c, lock, "SELECT RELEASE_LOCK(?)")
 }
 
 // openAdvisory is PostgreSQL's pg_advisory_lock, which also does. Its keys are numbers.
