@@ -74,6 +74,10 @@ func encodeHead(kind driver.Kind, id string) []byte {
 	return append(out, `,"token":`...)
 }
 
+// idField returns the field of the column state that has the ID of a hold or a waiter. No string in the JSON can contain
+// it, because its quotes would be escaped.
+func idField(id string) string { return `"id":` + toASCII(marshal(id)) }
+
 func mayBeEscaped(r rune) bool {
 	return r < ' ' || r > '~' || r == '"' || r == '\\' || r == '<' || r == '>' || r == '&'
 }
@@ -96,7 +100,9 @@ func toASCII(text string) string {
 
 // decode parses the column state.
 func (r *record) decode(text string) error {
-	if err := json.Unmarshal([]byte(text), &r.Contents); err != nil {
+	if contents, ok := parseUsual(text); ok {
+		r.Contents = contents
+	} else if err := json.Unmarshal([]byte(text), &r.Contents); err != nil {
 		return r.unreadable(err.Error())
 	}
 	r.rememberQueue(text)
