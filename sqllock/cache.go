@@ -136,7 +136,9 @@ func (s *step) tryCachedWrite(ctx context.Context) (tried bool) {
 	if first.mayUseFastPath && len(row.Holds) == 0 {
 		// A notified waiter is writing the row at this moment. Let it finish.
 		task.Sleep(ctx, s.d.clock.roundTrip()/4)
-		return false
+		if len(row.Queue) < longQueue { // Only [step.tryAppend] can succeed after that.
+			return false
+		}
 	}
 
 	s.begin(snap)
@@ -215,13 +217,21 @@ func (r *record) nextEvent(now int64) int64 {
 
 // updateCache stores a row that was written, and forgets one whose contents on the server are not known.
 func (s *step) updateCache(w *write) {
-	if w.result.outcome == applied && w.Free() && !s.d.product.embedded {
-		s.d.freed.add(w.Name)
-	}
-	contentsKnown := w.result.outcome == applied && w.sole == nil // A sole release may keep waiters that it has not seen.
-	if !contentsKnown || s.d.product.embedded {
+	isOwn := func(waiter state.Waiter) bool { return waiter.Process == s.d.process }
+	switch {
+	case w.result.outcome != applied || s.d.product.embedded:
 		s.d.cache.remove(w.Name)
-		return
+	case w.Free():
+		s.d.cache.remove(w.Name)
+		s.d.freed.add(w.Name)
+	case w.sole == nil:
+		s.d.cache.putWritten(w.record)
+	case slices.ContainsFunc(w.Queue, isOwn):
+		s.d.cache.remove(w.Name) // The acquisition of that waiter would conflict.
+	default:
+		// A sole release keeps waiters that it has not seen, so the copy only shows the next Try that there is a queue.
+		stale := w.clone()
+		stale.rev = newRevision()
+		s.d.cache.putWritten(stale)
 	}
-	s.d.cache.putWritten(w.record)
 }

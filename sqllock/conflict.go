@@ -13,8 +13,8 @@ import (
 )
 
 // This file has three shortcuts for a row that many processes write, where a compare-and-swap often fails. A write that
-// conflicts returns the current row, a handover tolerates new waiters, and a renewal extends its hold without a
-// revision.
+// conflicts returns the current row, a handover tolerates changes further back in the queue, and a renewal extends its
+// hold without a revision.
 
 // maxRepeats limits how often one step applies its requests again, because other requests wait for its connection.
 const maxRepeats = 2
@@ -42,18 +42,18 @@ func (s *step) repeatOnReturnedRow(ctx context.Context) {
 	}
 }
 
-// base identifies a version of a row up to the end of its queue. The zero value matches no row.
+// base identifies a version of a row up to the end of one of its waiters. The zero value matches no row.
 //
-// It is for a shortcut that keeps new waiters from delaying a handover. The queue is the last part of the column state,
-// so a row that differs only by new waiters begins with the same text:
+// It is for a shortcut that keeps the rest of the queue from delaying a handover. That depends on no waiter behind the
+// first that it does not notify, and the queue is the last part of the column state:
 //
-//	read:    {"holds":[A],"line":[B,C]}
-//	prefix:  {"holds":[A],"line":[B,C
-//	stored:  {"holds":[A],"line":[B,C,D]}   D has joined since the read
-//	written: {"line":[B,C,D]}               the new contents, and what follows the prefix
+//	read:    {"holds":[A],"line":[B,C,D,E]}
+//	prefix:  {"holds":[A],"line":[B,C,D       the release of A notifies B and C
+//	stored:  {"holds":[A],"line":[B,C,D,F]}   E has left since the read, and F has joined
+//	written: {"line":[B,C,D,F]}               the new head, and what follows the prefix
 //
 // The statement swap_one applies a write with a base to such a row too. It then stores another revision than the write
-// has, so the cached copy, which lacks D, is not taken for the current one.
+// has, so the cached copy, which lacks F, is not taken for the current one.
 type base struct {
 	prefix string // of the column state
 	last   int64
@@ -85,26 +85,34 @@ func (r *record) base() base {
 	return base{prefix, r.Last, r.Limit}
 }
 
-// handoverBase returns the base for the write of a changed record, or the zero value if new waiters could have changed
-// the step's decision.
-func (s *step) handoverBase(changed *record) base {
+// allowOtherWaiters gives a write its base, unless the end of the queue could have changed the step's decision.
+func (s *step) allowOtherWaiters(w *write) {
 	onlyHandover := s.handover && len(s.requests) == 1 // Another request might depend on the end of the queue.
-	if !s.d.uses(handoverPrefix) || !onlyHandover || len(changed.Queue) == 0 {
-		return base{}
+	if !s.d.uses(handoverPrefix) || !onlyHandover || len(w.Queue) == 0 || s.base == (base{}) {
+		return
 	}
-	if last := changed.Queue[len(changed.Queue)-1]; last.At != 0 {
-		return base{} // The last waiter is notified, so one behind it may have to be too.
+	if last := w.Queue[len(w.Queue)-1]; last.At != 0 {
+		return // The last waiter is notified, so one behind it may have to be too.
 	}
-	return s.base
+	w.base = s.base
+	w.head = strings.TrimSuffix(w.state, queueEnd)
+	if rest := restOfQueue(w.Queue, w.head); strings.HasSuffix(w.base.prefix, rest) {
+		w.base.prefix = strings.TrimSuffix(w.base.prefix, rest)
+		w.head = strings.TrimSuffix(w.head, rest)
+	}
 }
 
-// openQueue returns the encoded contents for swap_one. With a base they lack the end of the queue, because the statement
-// appends the rest of the stored one.
-func (b base) openQueue(contents string) string {
-	if b == (base{}) {
-		return contents
+// restOfQueue returns the part of a queue's text that follows the first waiter that is not notified.
+func restOfQueue(queue []state.Waiter, text string) string {
+	next := 1 + slices.IndexFunc(queue, func(w state.Waiter) bool { return w.At == 0 })
+	if next == len(queue) {
+		return ""
 	}
-	return strings.TrimSuffix(contents, queueEnd)
+	start := strings.Index(text, ",{"+idField(queue[next].ID))
+	if start < 0 {
+		return ""
+	}
+	return text[start:]
 }
 
 const (

@@ -52,6 +52,9 @@ type dialect interface {
 	// reacquire runs the statement of that name.
 	reacquire(ctx context.Context, c *conn, a reacquisitions) mergedResponse
 
+	// join runs the statement of that name. It never waits for a locked row, and may return the current one.
+	join(ctx context.Context, c *conn, a appendage) (appended bool, current *snapshot, err error)
+
 	// swap writes each row that has not changed since it was read, if the server's clock is within w, and sets the
 	// result of each write. It never waits for a locked row. After a conflict it may return the current rows.
 	swap(ctx context.Context, c *conn, writes []*write, w window) (current *snapshot)

@@ -12,7 +12,8 @@
 //   - Every write is one autocommit statement. No transaction or row lock spans a round trip, so isolation levels and
 //     poolers do not matter, and a host that vanishes blocks nobody beyond its TTL. If PostgreSQL has received only
 //     part of that host's last request, a blocked client with the same database role ends the session.
-//   - A free name takes one statement to acquire and one to release.
+//   - A free name takes one statement to acquire and one to release. One that the client has just seen in use may take
+//     two to acquire.
 //   - Only the server's clock decides expiry. Client clocks and session time zones do not.
 //   - Fencing tokens increase across release, expiry, force-release, cleanup and a clock that is set back.
 //   - Waiters are queued in order of arrival. A waiting writer blocks new readers, and small requests for permits do

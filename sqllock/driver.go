@@ -74,10 +74,12 @@ var (
 // New returns a driver on the caller's pool, which stays the caller's: it is neither configured nor closed. New does no
 // I/O, and the first call reports invalid arguments. opts may be nil. The tables must exist: see [Driver.CreateSchema].
 //
-// One connection is enough. If the pool allows, 16 requests for different names run at the same time, each on a
-// connection that it keeps for a few statements; further requests are merged, and so are those for free mutexes that are
-// ready at the same moment. Polling, heartbeats and cleanup each borrow one more for a moment, and on PostgreSQL one
-// connection listens while there are waiters or long holds.
+// A held lock occupies no connection, but each request and renewal needs one for a moment. So the pool must allow more
+// connections than the program itself keeps at the same time. One more is enough for the locks to work. Allow three more:
+// on PostgreSQL one listens while there are waiters or long holds, and polling, heartbeats and cleanup borrow another.
+//
+// If the pool allows, 16 requests for different names run at the same time, each on a connection of its own. Further
+// requests are merged, and so are those for free mutexes that are ready at the same moment.
 func New(db *sql.DB, dialect Dialect, opts *Options) *Driver {
 	d := &Driver{kind: dialect, process: rand.Text(), life: driverkit.NewLifetime(context.Background())}
 	d.db = dbconn.NewPool(db, dialect)

@@ -42,6 +42,10 @@ func (s *step) tryFastAcquire(ctx context.Context) {
 	if len(s.requests) > 1 || !r.mayUseFastPath || r.attempts > 0 {
 		return
 	}
+	// On MySQL a refusal locks the row, which delays its release, and needs a read anyway.
+	if s.d.kind == MySQL && s.d.wasJustInUse(r.name) {
+		return
+	}
 	a, ok := s.acquisition(r)
 	if !ok {
 		return
@@ -49,15 +53,34 @@ func (s *step) tryFastAcquire(ctx context.Context) {
 	now, returned, err := s.c.dialect.acquire(ctx, s.c, a)
 	s.returned = returned
 	r.result = writeResult(now > 0, err)
+	s.lostFreeRow = returned != nil && returned.isGrantable(r.name)
 	s.afterFastPath(r, a, now)
+}
+
+// wasJustInUse reports whether the cache has a row that was written a moment ago.
+func (d *Driver) wasJustInUse(name string) bool {
+	row := d.cache.peek(name)
+	now, _ := d.clock.estimate()
+	return row != nil && row.isActive(now)
+}
+
+// isGrantable reports whether the fast path would grant a name as it is in s.
+func (s *snapshot) isGrantable(name string) bool {
+	row := s.record(name)
+	return row.err == nil && row.Free() && max(row.Last, s.floor) < s.Now
 }
 
 // acquisition returns false if not even a free name would be granted. The plain path then gives the answer.
 func (s *step) acquisition(r *request) (a acquisition, ok bool) {
 	template := s.grantAt(1, r)
 	template.rev = newRevision()
-	estimate, drift := s.d.clock.estimate()
-	return acquisition{template, estimate + (statementTimeout + 2*drift).Microseconds()}, r.answer == nil
+	return acquisition{template, s.d.deadline()}, r.answer == nil
+}
+
+// deadline returns the server's time until which a statement that checks no revision may take effect.
+func (d *Driver) deadline() int64 {
+	estimate, drift := d.clock.estimate()
+	return estimate + (statementTimeout + 2*drift).Microseconds()
 }
 
 // afterFastPath completes a request that has its result. now is the server's time, if it was granted.
@@ -71,7 +94,7 @@ func (s *step) afterFastPath(r *request, a acquisition, now int64) {
 		s.d.cache.putWritten(granted)
 		s.d.cleanup.startIfDue(r.name)
 	case unknown:
-		r.barrier.deadline = max(r.barrier.deadline, a.deadline)
+		r.barrier.add(a.deadline)
 	}
 }
 
@@ -82,10 +105,14 @@ func (s *step) afterFastPath(r *request, a acquisition, now int64) {
 // can never hold again. Later tokens exceed the deadline, and in every version of pawl a release lowers last only to
 // its own token. Cleanup moves last to the floor, which the statement checks too.
 //
+// The same stops the statement that appends a waiter, which requires last < deadline and now <= deadline.
+//
 // Only steps use a barrier, and the steps of one name never overlap.
 type barrier struct {
 	deadline int64 // of the last statement with an unknown outcome; 0: there was none
 }
+
+func (b *barrier) add(deadline int64) { b.deadline = max(b.deadline, deadline) }
 
 // raise changes a row so that the statement cannot acquire it.
 func (b *barrier) raise(rec *record) {

@@ -138,18 +138,19 @@ func (d *Driver) removeDeadWaiters(storedName string, snap *snapshot) {
 	d.life.Go(func() { d.do(d.life, "remove dead waiters", statementTimeout, r) }) // A later poll retries.
 }
 
-// recentlyActive is for how long after a write of their row waiters are assumed to be alive.
+// recentlyActive is for how long after a write a row is assumed to be in use, and its waiters to be alive.
 const recentlyActive = time.Second
+
+func (r *record) isActive(now int64) bool { return now-r.changedAt < recentlyActive.Microseconds() }
 
 // assumingLiveness returns the context for a Try. As a shortcut, a request that waits does not read the heartbeats of
 // the waiters in a row that was just written. If one of them is dead, the request is queued behind it until the poller
 // removes it.
 func (s *step) assumingLiveness(r *driver.Request, rec *record) state.Step {
 	current := s.Step
-	active := s.Now-rec.changedAt < recentlyActive.Microseconds()
 	// Any other request would fail because of a dead waiter, with ErrHeld or ErrMismatch.
 	wouldQueue := r.Wait && rec.Kind == r.Kind.Family()
-	if s.d.uses(assumedLiveness) && wouldQueue && active {
+	if s.d.uses(assumedLiveness) && wouldQueue && rec.isActive(s.Now) {
 		current.Alive = func(string) bool { return true }
 	}
 	return current

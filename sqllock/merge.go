@@ -142,6 +142,9 @@ func (s *step) mergedStatement() mergedStatement {
 	if len(s.requests) > maxMerged || repeatsName || keysDiffer {
 		return notMerged
 	}
+	if key.statement == mergedAcquire && len(s.requests) == 1 && s.d.kind == PostgreSQL {
+		return notMerged // For one row the upsert is no slower.
+	}
 	return key.statement
 }
 

@@ -4,6 +4,7 @@ import (
 	"encoding/hex"
 	"fmt"
 	"strings"
+	"time"
 
 	"github.com/pawl-lock/pawl/driver"
 	"github.com/pawl-lock/pawl/internal/drivers/state"
@@ -24,6 +25,9 @@ type message struct {
 const (
 	// pollPayload, with anything after it, tells the recipient to poll.
 	pollPayload = "?"
+
+	// timerPayload has the microseconds after which a waiter may acquire, and its ID. Earlier releases poll at once.
+	timerPayload = pollPayload + "after %d %s"
 
 	maxPayload = 7000 // bytes; the server allows a little more
 )
@@ -48,9 +52,12 @@ func (d *Driver) messages(writes []*write) []message {
 }
 
 func payload(list []state.Notification, w *write) string {
+	if n := list[0]; len(list) == 1 && w.delayOf(n) > 0 {
+		return fmt.Sprintf(timerPayload, w.delayOf(n).Microseconds(), n.ID)
+	}
 	var text strings.Builder
 	for _, n := range list {
-		if n.Signal == driver.Changed && n.At > w.changedAt { // The recipient's poller sets a timer for it.
+		if w.delayOf(n) > 0 { // The recipient's poller sets a timer for it.
 			return pollPayload
 		}
 		fmt.Fprintf(&text, "%d%s ", n.Signal, n.ID)
@@ -65,10 +72,18 @@ func payload(list []state.Notification, w *write) string {
 	return text.String()
 }
 
+// delayOf returns how long after a write the grace period of a notification begins. It is 0 for other signals.
+func (w *write) delayOf(n state.Notification) time.Duration {
+	if n.Signal != driver.Changed {
+		return 0
+	}
+	return state.Moment{Now: w.changedAt}.Left(n.At)
+}
+
 // receive handles the payload of a notification.
 func (d *Driver) receive(payload string) {
 	if strings.HasPrefix(payload, pollPayload) {
-		d.poller.pollNow()
+		d.receivePoll(payload)
 		return
 	}
 	recipients, rest, _ := strings.Cut(payload, "\n")
@@ -81,4 +96,15 @@ func (d *Driver) receive(payload string) {
 	for entry := range strings.FieldsSeq(recipients) {
 		d.deliver(entry[1:], driver.Signal(entry[0]-'0'))
 	}
+}
+
+// receivePoll handles a payload that begins with pollPayload.
+func (d *Driver) receivePoll(payload string) {
+	var micros int64
+	var id string
+	if _, err := fmt.Sscanf(payload, timerPayload, &micros, &id); err != nil {
+		d.poller.pollNow()
+		return
+	}
+	d.poller.pollFor(id, time.Duration(micros)*time.Microsecond)
 }

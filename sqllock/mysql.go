@@ -140,6 +140,15 @@ func appendRows(out []byte, writes []*write) []byte {
 	return out
 }
 
+func (m mysql) read(ctx context.Context, c *conn, statement string, args ...any) (*snapshot, error) {
+	if statement == "load" {
+		if s, err := m.remote.read(ctx, c, "load_initialized", args...); err != nil || s.version.Valid {
+			return s, err
+		}
+	}
+	return m.remote.read(ctx, c, statement, args...)
+}
+
 func (m mysql) acquire(ctx context.Context, c *conn, a acquisition) (int64, *snapshot, error) {
 	if m.product != mysqlserver.MariaDB && c.d.scheduler.limit() == 1 {
 		return 0, nil, nil // The statement waits for a locked row, and renewals need the only connection.

@@ -11,6 +11,7 @@
 -- NULL in one mode of MariaDB.
 
 -- name: now
+-- It has one value throughout a statement.
 TIMESTAMPDIFF(MICROSECOND, '1970-01-01', UTC_TIMESTAMP(6))
 
 -- name: schema
@@ -79,15 +80,19 @@ SELECT {read_only};
 -- name: load
 SELECT {fields}, l.state FROM {header} LEFT JOIN {lock} AS l ON l.k IN ($1);
 
+-- name: load_initialized
+-- The same without a derived table, which takes a fifth of the time. It returns nothing if the state table is empty.
+SELECT {fields}, l.state FROM {state} AS s LEFT JOIN {lock} AS l ON l.k IN ($1) WHERE s.one = 1;
+
 -- name: acquire
 -- Grants a free name ($1 key, $2 name, $3 rev, $4 kind, $5 limit, $6 further tokens, $7 TTL, $8 deadline, $9 to $11 the
 -- constant parts of the state). The token is the current time, which LAST_INSERT_ID reports; 0 means not granted. The
 -- first assignment decides, and the others see its result, except in one SQL mode of MariaDB.
 {nowait} INSERT INTO {lock} (k, name, rev, kind, lim, last, until, changed, state)
-SELECT $1, $2, $3, $4, $5, c.now + $6, c.now + $7, LAST_INSERT_ID(c.now),
-	CONCAT($9, c.now, ',"top":', c.now + $6, $10, c.now + $7, ',"since":', c.now, $11)
-FROM (SELECT {now} AS now) AS c, {state} AS s
-WHERE s.one = 1 AND s.version = 2 AND s.floor < c.now AND c.now <= $8 AND {writable}
+SELECT $1, $2, $3, $4, $5, {now} + $6, {now} + $7, LAST_INSERT_ID({now}),
+	CONCAT($9, {now}, ',"top":', {now} + $6, $10, {now} + $7, ',"since":', {now}, $11)
+FROM {state} AS s
+WHERE s.one = 1 AND s.version = 2 AND s.floor < {now} AND {now} <= $8 AND {writable}
 	AND LOCATE('SIMULTANEOUS', @@sql_mode) = 0 {skip_locked}
 ON DUPLICATE KEY UPDATE
 	rev = IF(LAST_INSERT_ID(IF(until <= VALUES(changed) AND last < VALUES(changed)
@@ -148,8 +153,8 @@ WHERE {selected} AND until > {now} AND {sole_hold} = $2 AND {writable};
 WHERE {selected} AND until > {now} AND {sole_hold} = ELT(FIELD(k, $1), $2) AND {writable};
 
 -- name: swap_one
--- Writes the row $1 if the clock is between $10 and $11, and either its revision is $2 or it differs from its base ($12
--- to $14) only by further waiters. With a base, of length $15, the state $9 lacks its closing brackets.
+-- Writes the row $1 if the clock is between $10 and $11, and either its revision is $2 or it begins with its base ($12
+-- to $14). With a base, of length $15, the state $9 is only what replaces that.
 {update} {unlocked} SET
 	state = CONCAT($9, IF($15 = 0, X'', SUBSTRING(state, $15 + 1))),
 	rev = $3 + (rev <> $2), kind = $4, lim = $5, last = $6, until = $7, changed = $8
@@ -163,6 +168,14 @@ WHERE {selected} AND {now} BETWEEN $10 AND $11 AND {writable}
 SET l.rev = IF(LAST_INSERT_ID(LAST_INSERT_ID() | v.mask) > 0, v.rev, v.rev), l.kind = v.kind, l.lim = v.lim,
 	l.last = v.last, l.until = v.until, l.changed = v.changed, l.state = v.state
 WHERE {selected} AND l.rev = v.was AND {now} BETWEEN $3 AND $4 AND {writable};
+
+-- name: join
+-- Appends the waiter $3 to the row $1 and gives it the revision $2, if the row ends with its queue, lacks the ID $4 and has
+-- the kind $5, and the deadline $6 has not passed. The column changed stays, since grace periods may count from it.
+{update} {unlocked} SET rev = $2, state = CONCAT(LEFT(state, LENGTH(state) - 2), ',', $3, ']}')
+WHERE {selected} AND kind = $5 AND last < $6 AND {now} <= $6 AND LOCATE($4, state) = 0 AND {writable}
+	AND RIGHT(state, 3) = '}]}' AND LOCATE('"line":[', state) > 0
+	AND LOCATE('":[', state, LOCATE('"line":[', state) + 8) = 0;
 
 -- name: extend
 -- Renews holds in the row $1 and gives it the revision $2, if they are unchanged and the first has not expired at $3. The

@@ -25,15 +25,18 @@ type place struct {
 	barrier    barrier
 
 	// Calls on one place never overlap, so these need no lock.
-	left    bool // Leave was called
-	stored  bool // the row may contain this place or its hold
-	queued  bool // a Try has joined the queue
-	unknown bool // a Try had an unknown outcome
+	left    bool          // Leave was called
+	stored  bool          // the row may contain this place or its hold
+	queued  bool          // a Try has joined the queue
+	unknown bool          // a Try had an unknown outcome
+	grace   time.Duration // of its last position in the queue
 }
 
 const (
 	// fallbackRetry is when a queued waiter retries in case it is never notified.
 	fallbackRetry = time.Minute
+
+	maxGrace = 3 * time.Second
 
 	// queueTimeout is for how long a waiter tries to get SQLite's write lock before it is refused without a position.
 	queueTimeout = 500 * time.Millisecond
@@ -50,19 +53,25 @@ func (p *place) Try(ctx context.Context, span int) (driver.Grant, error) {
 	}
 	var g driver.Grant
 	var contended bool
+	var position queuePosition
+	lastGrace := p.grace
 	r := p.newRequest(func(s *step, rec *record) error {
 		wasQueued := rec.Position(p.r.ID) >= 0
-		hold, err := rec.Try(s.assumingLiveness(&p.r, rec), p.r, span, p.d.gracePeriod(p.r.Hold))
+		hold, err := rec.Try(s.assumingLiveness(&p.r, rec), p.r, span, p.d.gracePeriod(p.r.Hold, lastGrace))
 		g = rec.Grant(hold, p.r, span, sent)
 		contended = len(rec.Queue) > 0
 		s.handover = wasQueued && err == nil
-		s.queued = s.queued || rec.Position(p.r.ID) >= 0
+		if i := rec.Position(p.r.ID); i >= 0 {
+			s.queued = true
+			s.joined = !wasQueued && i == len(rec.Queue)-1
+			position = rec.positionOf(i, s.Moment)
+		}
 		return err
 	})
 	p.d.allowReacquire(r, &p.r, span)
 	err := p.d.do(ctx, "acquire", p.r.TTL, r)
 	if err != nil {
-		return driver.Grant{}, p.notGranted(ctx, err)
+		return driver.Grant{}, p.notGranted(ctx, err, &position)
 	}
 	p.stored = true
 	p.d.granted(p.subscriber, g)
@@ -88,7 +97,8 @@ func (p *place) newRequest(apply func(*step, *record) error) *request {
 }
 
 // notGranted records what a Try that has returned err may have left in the row, and returns the error for its caller.
-func (p *place) notGranted(ctx context.Context, err error) error {
+// position is valid only if err is a refusal that has queued the place.
+func (p *place) notGranted(ctx context.Context, err error, position *queuePosition) error {
 	if refusal, ok := errors.AsType[unwrittenRefusal](err); ok {
 		return p.refusedUnwritten(ctx, refusal.error)
 	}
@@ -107,7 +117,8 @@ func (p *place) notGranted(ctx context.Context, err error) error {
 	if !ordered(p.r.Kind) {
 		held.Again = fallbackRetry
 	}
-	p.d.waiterQueued(p.subscriber)
+	p.grace = position.grace
+	p.d.waiterQueued(p.subscriber, *position)
 	return err
 }
 
@@ -171,10 +182,14 @@ func (p *place) Leave(ctx context.Context) error {
 func ordered(k driver.Kind) bool { return k == driver.Fair || k == driver.Leader }
 
 // gracePeriod returns for how long a name is reserved for a notified waiter. A dead waiter delays the others that long.
-func (d *Driver) gracePeriod(h driver.Hold) time.Duration {
-	grace := d.product.grace
+//
+// last is the grace period of a position that the waiter has lost, or 0. It is doubled, or a crowd of slow waiters would
+// take turns at losing their positions, and none would ever acquire.
+func (d *Driver) gracePeriod(h driver.Hold, last time.Duration) time.Duration {
+	longest := min(h.TTL, maxGrace)
+	grace := max(d.product.grace, min(2*last, longest))
 	if ordered(h.Kind) { // Order matters more than speed.
-		grace = min(h.TTL, 3*time.Second)
+		grace = longest
 	}
 	return grace + 4*d.clock.roundTrip()
 }

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/drivers/state"
 	"github.com/pawl-lock/pawl/internal/task"
 )
 
@@ -30,6 +31,7 @@ const (
 )
 
 // poller reads all names that are waited for or watched, with one statement, and signals the waiters and watches.
+// Each waiter has a time by which its row must be read, so a poll that was scheduled for it ends with its wait.
 type poller struct {
 	d      *Driver
 	worker worker
@@ -42,16 +44,45 @@ type poller struct {
 	heartbeatsAt time.Time         // when heartbeats were last read
 }
 
+// pollNow is for a change that may have been missed. It includes the waiters that are about to be queued, whose Try may
+// have seen the row before that change.
 func (p *poller) pollNow() {
+	p.d.subscribers.pollWithin(0, p.d.subscribers.allWaiters()...)
 	p.active.Store(true)
 	p.worker.runWithin(0)
 }
 
+// pollFor schedules a poll for the time at which the grace period of a waiter begins.
+func (p *poller) pollFor(id string, delay time.Duration) {
+	if s := p.d.subscribers.recipient(id, driver.Changed); s != nil {
+		p.d.subscribers.pollWithin(delay, s)
+		p.worker.runWithin(delay)
+	}
+}
+
+// add schedules the first poll for a waiter that has just seen its row. No change is missed: while the listener is live
+// it receives them, and when it starts or fails it calls pollNow.
+func (p *poller) add(s *subscriber) {
+	position := s.position.Load()
+	delay := min(position.untilChange, p.idleInterval())
+	if !p.d.listener.isLive() {
+		delay = min(delay, max(position.pause(position.ahead), minPollInterval))
+	}
+	p.d.subscribers.pollWithin(delay, s)
+	p.active.Store(true)
+	p.worker.runWithin(0) // That round retains the listener.
+}
+
+func (p *poller) idleInterval() time.Duration {
+	return min(task.Jitter(idlePollInterval), p.d.heartbeat.ttl()/4)
+}
+
 func (p *poller) exit() { p.d.listener.release(&p.listening) }
 
-// round polls once, and returns when to poll again.
+// round polls if that is due, and returns when to poll again.
 func (p *poller) round() time.Duration {
-	waiters, watches := p.d.subscribers.polled()
+	all := &p.d.subscribers
+	waiters, watches := all.polled()
 	if len(waiters) == 0 && len(watches) == 0 {
 		p.previous = nil
 		return never
@@ -59,6 +90,32 @@ func (p *poller) round() time.Duration {
 	if len(waiters) > 0 {
 		p.d.listener.retain(&p.listening)
 	}
+	if wait := all.untilPoll(waiters); wait > 0 && len(watches) == 0 {
+		return wait
+	}
+	all.beginPoll(waiters)
+	interval, err := p.poll(waiters, watches)
+	if err != nil {
+		interval = delayAfter(err)
+		all.pollWithin(interval, waiters...)
+	}
+	if len(watches) > 0 {
+		return min(interval, all.untilPoll(waiters))
+	}
+	return all.untilPoll(waiters)
+}
+
+// delayAfter returns when to poll again after an error.
+func delayAfter(err error) time.Duration {
+	if errors.Is(err, driver.ErrDenied) { // Each poll may cost a login.
+		return task.Jitter(idlePollInterval)
+	}
+	return task.Jitter(maxPollInterval)
+}
+
+// poll reads the rows, sends the signals, and schedules the next poll of each waiter. It returns the interval for those
+// who get no notifications.
+func (p *poller) poll(waiters []*subscriber, watches []*watch) (interval time.Duration, err error) {
 	byName := make(map[string][]*subscriber)
 	for _, w := range watches {
 		byName[w.name] = nil
@@ -66,60 +123,68 @@ func (p *poller) round() time.Duration {
 	for _, s := range waiters {
 		byName[s.name] = append(byName[s.name], s)
 	}
-	heartbeats := time.Since(p.heartbeatsAt) >= idlePollInterval
-	read := p.d.read
-	if heartbeats {
-		read = p.d.readWithHeartbeats
-	}
 	sent := time.Now()
-	snap, err := read(p.d.life, "poll", slices.Collect(maps.Keys(byName)))
-	if errors.Is(err, driver.ErrDenied) { // Each poll may cost a login.
-		return task.Jitter(idlePollInterval)
-	}
+	snap, err := p.read(slices.Collect(maps.Keys(byName)))
 	if err != nil {
-		return task.Jitter(maxPollInterval)
+		return 0, err
 	}
-	if heartbeats {
-		p.heartbeatsAt = time.Now()
-	}
-	next := min(task.Jitter(idlePollInterval), p.d.heartbeat.ttl()/4)
 	summaries := make(map[string]string, len(byName))
-	for name, waiters := range byName {
+	for name := range byName {
 		r := snap.record(name)
 		r.Purge(snap.Now)
 		summaries[name] = r.holdIDs() + strconv.Itoa(len(r.Queue))
+	}
+	interval = p.interval(summaries, time.Since(sent))
+	idle := p.idleInterval()
+	for name, waiters := range byName {
+		r := snap.record(name)
 		hadDeadWaiters := r.RemoveDeadWaiters(snap.isAlive)
 		if hadDeadWaiters {
 			p.d.removeDeadWaiters(name, snap)
 		}
-		next = min(next, signalWaiters(r, snap, waiters))
+		next := min(signalWaiters(r, snap, waiters), idle)
+		if !p.d.listener.isLive() {
+			next = min(next, max(interval, pauseOf(r, waiters)))
+		}
+		p.d.subscribers.pollWithin(next, waiters...)
 	}
 	for _, w := range watches {
 		w.update(snap.record(w.name))
 	}
+	return interval, nil
+}
+
+// read also reads the heartbeats of the waiters, if that is due.
+func (p *poller) read(names []string) (*snapshot, error) {
+	if time.Since(p.heartbeatsAt) < idlePollInterval {
+		return p.d.read(p.d.life, "poll", names)
+	}
+	snap, err := p.d.readWithHeartbeats(p.d.life, "poll", names)
+	if err == nil {
+		p.heartbeatsAt = time.Now()
+	}
+	return snap, err
+}
+
+// interval returns the delay after a poll that has taken some time, and has found rows with these summaries.
+func (p *poller) interval(summaries map[string]string, took time.Duration) time.Duration {
 	active := p.active.Swap(false)
 	if active || !maps.Equal(summaries, p.previous) {
 		p.previous = summaries
 		p.changedAt = time.Now()
 	}
-	if len(watches) > 0 || !p.d.listener.isLive() {
-		// The interval counts from request to request. Otherwise latency would lengthen it, and with it each handover.
-		interval := min(time.Since(p.changedAt)/8, maxPollInterval-minPollInterval) - time.Since(sent)
-		next = min(next, max(interval, minPollInterval)+rand.N(minPollInterval))
-	}
-	return next
+	// The interval counts from request to request. Otherwise latency would lengthen it, and with it each handover.
+	interval := min(time.Since(p.changedAt)/8, maxPollInterval-minPollInterval) - took
+	return max(interval, minPollInterval) + rand.N(minPollInterval)
 }
 
 // signalWaiters signals those of a row's waiters that should retry, and returns the time until that may change.
 func signalWaiters(r *record, snap *snapshot, waiters []*subscriber) time.Duration {
-	next := never
 	if r.err != nil {
-		return next // Their fallback timers find it. A signal at each poll would make them spin.
+		return never // Their fallback timers find it. A signal at each poll would make them spin.
 	}
 	starts := graceStarts(r, snap.Now)
-	for _, h := range r.Holds {
-		next = min(next, max(snap.Left(h.Until), minExpiryDelay))
-	}
+	next := r.untilExpiry(snap.Moment)
 	for _, s := range waiters {
 		switch start, queued := starts[s.id]; {
 		case !queued: // Its grace period has ended, or the row was deleted.
@@ -129,6 +194,15 @@ func signalWaiters(r *record, snap *snapshot, waiters []*subscriber) time.Durati
 		case start != 0:
 			s.notifyOnce(start)
 		}
+	}
+	return next
+}
+
+// untilExpiry returns when to poll for the first hold that expires.
+func (r *record) untilExpiry(m state.Moment) time.Duration {
+	next := never
+	for _, h := range r.Holds {
+		next = min(next, max(m.Left(h.Until), minExpiryDelay))
 	}
 	return next
 }

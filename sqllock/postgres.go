@@ -92,11 +92,7 @@ func (p *postgres) bind(text string, args []any) (string, []any, error) {
 	for _, arg := range args {
 		switch list := arg.(type) {
 		case [][]byte:
-			encoded := make([]string, len(list))
-			for i, b := range list {
-				encoded[i] = hex.EncodeToString(b)
-			}
-			arg = marshal(encoded)
+			arg = bytesArray(list)
 		case []string, []int64:
 			arg = marshal(list)
 		}
@@ -111,37 +107,42 @@ func marshal(v any) string {
 	return string(text)
 }
 
-func (*postgres) acquire(ctx context.Context, c *conn, a acquisition) (int64, *snapshot, error) {
-	current := newSnapshot()
-	if err := c.query(ctx, "acquire", current.scan, a.args()...); err != nil {
+func (p *postgres) acquire(ctx context.Context, c *conn, a acquisition) (int64, *snapshot, error) {
+	written, current, err := p.writeAndRead(ctx, c, "acquire", a.args()...)
+	switch {
+	case err != nil || !current.version.Valid: // Without the state row the statement returns nothing.
 		return 0, nil, err
-	}
-	if len(current.order) == 1 && current.order[0].rev == a.rev {
+	case written.has(0):
 		return current.Now, nil, nil
 	}
 	return 0, current, nil
 }
 
 func (p *postgres) reacquire(ctx context.Context, c *conn, a reacquisitions) mergedResponse {
-	if len(a.keys) == 1 { // For one row the upsert is no slower.
-		now, current, err := p.acquire(ctx, c, a.acquisition)
-		return mergedResponse{others: writeResult(now > 0, err), now: now, current: current}
-	}
-	args := append([]any{bytesArray(a.keys), textArray(a.heads)}, a.args()...)
+	args := append([]any{a.keys, textArray(a.heads)}, a.args()...)
 	return p.writeMerged(ctx, c, "reacquire", args...)
 }
 
 // writeMerged runs a statement that ends with the section "merged_result".
-func (*postgres) writeMerged(ctx context.Context, c *conn, statement string, args ...any) mergedResponse {
+func (p *postgres) writeMerged(ctx context.Context, c *conn, statement string, args ...any) mergedResponse {
+	written, current, err := p.writeAndRead(ctx, c, statement, args...)
+	if err != nil {
+		return mergedResponse{others: failedWriteResult(err)}
+	}
+	return mergedResponse{written: written, others: lostRace, now: current.Now, current: current}
+}
+
+// writeAndRead runs a statement that returns a snapshot, and in one more column the rows that it has written.
+func (*postgres) writeAndRead(ctx context.Context, c *conn, statement string, args ...any) (rowMask, *snapshot, error) {
 	current := newSnapshot()
 	var mask int64
 	err := c.query(ctx, statement, func(scan scanner) error {
 		return current.scan(func(dest ...any) error { return scan(append(dest, &mask)...) })
 	}, args...)
 	if err != nil {
-		return mergedResponse{others: failedWriteResult(err)}
+		return 0, nil, err
 	}
-	return mergedResponse{written: rowMask(mask), others: lostRace, now: current.Now, current: current}
+	return rowMask(mask), current, nil
 }
 
 func (p *postgres) swap(ctx context.Context, c *conn, writes []*write, w window) *snapshot {

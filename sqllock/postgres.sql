@@ -6,7 +6,8 @@
 -- the statements need no array types of a particular Go driver and their text never changes.
 
 -- name: now
-(EXTRACT(EPOCH FROM clock_timestamp()) * 1000000)::bigint
+-- EXTRACT would compute with the type numeric, which is slower. A double is exact to the microsecond until 2106.
+(date_part('epoch', clock_timestamp()) * 1000000)::bigint
 
 -- name: schema
 CREATE TABLE IF NOT EXISTS {lock} (
@@ -61,42 +62,40 @@ SELECT {read_only};
 (SELECT {now} AS now) AS c LEFT JOIN {state} AS s ON s.one = 1
 
 -- name: keys
-ANY (ARRAY(SELECT decode(x, 'hex') FROM json_array_elements_text($1::json) AS x))
+-- The planner must not see how many there are, or it plans each execution anew.
+ANY ((SELECT $1::bytea[])::bytea[])
 
 -- name: load
 SELECT {fields}, l.state FROM {header} LEFT JOIN {lock} AS l ON l.k = {keys};
 
+-- name: granted
+-- The columns of a row that acquire has granted, from the revision on.
+$3::bigint, $4::int, $5::bigint, c.now + $6::bigint, c.now + $7::bigint, c.now,
+	concat($9::text, c.now, ',"top":', c.now + $6::bigint, $10::text, c.now + $7::bigint, ',"since":', c.now, $11::text)
+
+-- name: may_grant
+c.version = 2 AND c.floor < c.now AND c.now <= $8::bigint
+
 -- name: acquire
 -- Grants a free name ($1 key, $2 name, $3 rev, $4 kind, $5 limit, $6 further tokens, $7 TTL, $8 deadline, $9 to $11 the
--- constant parts of the state). The token is the current time. It returns the new row without its state, or else the
--- current row.
+-- constant parts of the state). The token is the current time. It reads the row once, and returns that and whether it has
+-- written it. A refusal locks nothing.
 WITH c AS (
-	SELECT {now} AS now
-), n AS (
-	SELECT c.now, c.now + $6::bigint AS last, c.now + $7::bigint AS until,
-		$9::text || c.now || ',"top":' || (c.now + $6::bigint) || $10::text || (c.now + $7::bigint) ||
-		',"since":' || c.now || $11::text AS state
-	FROM c, {state} AS s WHERE s.one = 1 AND s.version = 2 AND s.floor < c.now AND c.now <= $8::bigint
-), updated AS (
-	UPDATE {lock} AS l SET rev = $3::bigint, kind = $4::bigint, lim = $5::bigint, last = n.last, until = n.until,
-		changed = n.now, state = n.state
-	FROM n WHERE l.k = (
-		SELECT f.k FROM {lock} AS f
-		WHERE f.k = $1::bytea AND f.until <= (SELECT now FROM c) AND f.last < (SELECT now FROM c)
-			AND (f.state = '{}' OR substr(f.state, 1, 10) = '{"holds":[' AND strpos(f.state, '"line":[') = 0)
-		FOR UPDATE SKIP LOCKED
-	) RETURNING l.rev
+	SELECT s.version, s.floor, {now} AS now, l.name, l.rev, l.kind, l.lim, l.last, l.until, l.changed, l.state
+	FROM {state} AS s LEFT JOIN {lock} AS l ON l.k = $1::bytea WHERE s.one = 1
 ), inserted AS (
 	INSERT INTO {lock} (k, name, rev, kind, lim, last, until, changed, state)
-	SELECT $1::bytea, $2::bytea, $3::bigint, $4::bigint, $5::bigint, n.last, n.until, n.now, n.state FROM n
-	WHERE NOT EXISTS (SELECT FROM {lock} WHERE k = $1::bytea)
-	ON CONFLICT (k) DO NOTHING RETURNING rev
-), w AS (
-	SELECT COALESCE((SELECT rev FROM updated), (SELECT rev FROM inserted)) AS rev
+	SELECT $1::bytea, $2::bytea, {granted} FROM c WHERE {may_grant} AND c.rev IS NULL
+	ON CONFLICT (k) DO NOTHING RETURNING 1
+), updated AS (
+	UPDATE {lock} AS l SET (rev, kind, lim, last, until, changed, state) = ({granted})
+	FROM c WHERE l.k = (
+		SELECT k FROM {lock} WHERE k = $1::bytea AND rev = c.rev AND {may_grant} AND c.until <= c.now AND c.last < c.now
+			AND (c.state = '{}' OR substr(c.state, 1, 10) = '{"holds":[' AND strpos(c.state, '"line":[') = 0)
+		FOR UPDATE SKIP LOCKED
+	) RETURNING 1
 )
-SELECT FALSE, s.version, s.floor, c.now, l.name, COALESCE(w.rev, l.rev), l.kind, l.lim, l.last, l.until, l.changed,
-	CASE WHEN w.rev IS NULL THEN l.state ELSE '{}' END
-FROM c CROSS JOIN w LEFT JOIN {state} AS s ON s.one = 1 LEFT JOIN {lock} AS l ON l.k = $1::bytea;
+SELECT FALSE, c.*, (EXISTS (SELECT FROM inserted) OR EXISTS (SELECT FROM updated))::int FROM c;
 
 -- name: merged_keys
 -- The keys $1 and their positions. The planner must not see how many there are, or it plans each execution anew. The
@@ -148,9 +147,18 @@ WITH c AS (
 )
 {merged_result};
 
+-- name: release_one
+-- The same for one row. Most of what a statement costs is the setup of its plan, so this one returns nothing.
+UPDATE {lock} SET rev = $4::bigint, last = $3::bigint, until = 0, changed = $5::bigint, state = '{}'
+WHERE k = (
+	SELECT k FROM {lock} WHERE k = $1::bytea AND rev = $2::bigint AND {now} BETWEEN $6::bigint AND $7::bigint
+		AND ($8::text = '' OR set_config('synchronous_commit', $8::text, true) <> '')
+	FOR UPDATE SKIP LOCKED
+);
+
 -- name: swap_one
--- Writes the row $1 if the clock is between $10 and $11, and either its revision is $2 or it differs from its base ($12
--- to $14) only by further waiters. $15 is synchronous_commit for this transaction, or ''. With the write it sends the
+-- Writes the row $1 if the clock is between $10 and $11, and either its revision is $2 or it begins with its base ($12
+-- to $14). $15 is synchronous_commit for this transaction, or ''. With the write it sends the
 -- notifications $16. It returns nothing if it has written, and otherwise the current row. See conflict.go for the base.
 WITH w AS (
 	UPDATE {lock} SET kind = $4::bigint, lim = $5::bigint, last = $6::bigint, until = $7::bigint, changed = $8::bigint,
@@ -193,6 +201,26 @@ SELECT d.k, (
 	SELECT COUNT(pg_notify(x.c, x.p)) FROM json_to_recordset($2::json) AS x(k text, c text, p text)
 		WHERE decode(x.k, 'hex') = d.k
 ) FROM (SELECT k FROM updated UNION ALL SELECT k FROM inserted) AS d;
+
+-- name: join
+-- Appends the waiter $3 to the row $1 and gives it the revision $2, if the row ends with its queue, lacks the ID $4 and has
+-- the kind $5, and the deadline $6 has not passed. $7 is synchronous_commit for this transaction, or ''. It returns the row
+-- and whether it has written it. Each use of a long column decompresses it, so the inner query makes one copy.
+WITH w AS (
+	UPDATE {lock} AS l SET rev = $2::bigint, state = left(f.state, -2) || ',' || $3::text || ']}'
+	FROM (
+		SELECT state || '' AS state FROM {lock}
+		WHERE k = $1::bytea AND kind = $5::int AND last < $6::bigint AND {now} <= $6::bigint
+			AND ($7::text = '' OR set_config('synchronous_commit', $7::text, true) <> '')
+		LIMIT 1 FOR UPDATE SKIP LOCKED
+	) AS f
+	WHERE l.k = $1::bytea AND strpos(f.state, $4::text) = 0
+		AND split_part(f.state, '"line":[', 2) LIKE '{%}]}' AND strpos(split_part(f.state, '"line":[', 2), '":[') = 0
+	RETURNING l.*
+)
+SELECT {fields}, l.state, COALESCE(l.rev = $2::bigint, FALSE)::int FROM {header} LEFT JOIN (
+	SELECT * FROM w UNION ALL SELECT * FROM {lock} WHERE k = $1::bytea AND NOT EXISTS (SELECT FROM w)
+) AS l ON TRUE;
 
 -- name: extend
 -- Renews holds in the row $1 and gives it the revision $2, if they are unchanged and the first has not expired at $3. The

@@ -105,6 +105,7 @@ type request struct {
 	mayUseFastPath bool
 	barrier        *barrier // of its place
 	holdID         string   // if it may be merged
+	appended       bool     // see [step.tryAppend]
 
 	// Only for a Try on SQLite, which a read may answer with an [unwrittenRefusal].
 	refusable  bool
@@ -120,7 +121,8 @@ type request struct {
 	answer error  // of apply
 	result result // of the current attempt
 
-	lastChance bool // the next attempt gets a new connection, so a read-only error is final
+	rowIsActive bool // at its last read
+	lastChance  bool // the next attempt gets a new connection, so a read-only error is final
 
 	// Guarded by scheduler.mu.
 	gathering  bool  // it waits for the end of [scheduler.gather]
@@ -150,10 +152,11 @@ func (r *request) shouldRetry() bool {
 	return false
 }
 
-// keepsConflicting reports whether a request has had conflicts so often or for so long that its row may be locked.
+// keepsConflicting reports whether a request has had conflicts so often or for so long that its row may be locked. A row
+// that was just written is merely busy.
 func (r *request) keepsConflicting(roundTrip time.Duration) bool {
 	spent := time.Duration(r.attempts) * roundTrip
-	return r.result.outcome == conflict && (r.attempts >= 8 || spent >= 100*time.Millisecond)
+	return r.result.outcome == conflict && !r.rowIsActive && (r.attempts >= 8 || spent >= 100*time.Millisecond)
 }
 
 // backoff returns the delay before the next attempt. Of all writers that race for a row only one wins per round trip,

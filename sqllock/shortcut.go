@@ -11,7 +11,8 @@ const (
 	cachedWrite      shortcut = 1 << iota // cache.go: no read before the write of a row that is known
 	fastAcquire                           // fastpath.go: no read before the acquisition of a free name
 	returnedRow                           // conflict.go: no read after a conflict, on PostgreSQL
-	handoverPrefix                        // conflict.go: no conflict between a handover and new waiters
+	handoverPrefix                        // conflict.go: no conflict between a handover and the rest of the queue
+	appendedWaiter                        // join.go: no conflict between those who join a long queue
 	soleRelease                           // solerelease.go: a small statement for the release of a row's only hold
 	renewalExtension                      // conflict.go: no second conflict for a renewal
 	assumedLiveness                       // heartbeat.go: no read of heartbeats before joining an active queue

@@ -82,6 +82,29 @@ func testEachShortcutSavesStatements(t *testing.T, db database) {
 			s.join(s.t.Context(), s.other, s.permit())
 			s.check(s.d.Release(s.counted, h, driver.End{}))
 		}},
+		{"handover beside a waiter that leaves", handoverPrefix, map[Dialect]int{PostgreSQL: 1, MySQL: 1}, func(s *scenario) {
+			h := acquire(s.t, s.d, s.permit())
+			acquire(s.t, s.d, s.permit())
+			var places []driver.Place
+			for range 5 {
+				places = append(places, s.join(s.t.Context(), s.other, s.permit()))
+			}
+			s.renew(s.t.Context(), h)
+			s.check(places[3].Leave(s.t.Context()))
+			s.check(s.d.Release(s.counted, h, driver.End{}))
+			if r, err := s.other.Inspect(s.t.Context(), s.name); err != nil || len(r.Holds) != 1 || r.Waiters != 4 {
+				s.t.Errorf("after the release the row is %+v, %v; want 1 hold and 4 waiters", r, err)
+			}
+		}},
+		{"joining a long queue", appendedWaiter, map[Dialect]int{PostgreSQL: 2, MySQL: 4}, func(s *scenario) {
+			acquire(s.t, s.other, s.permit())
+			acquire(s.t, s.other, s.permit())
+			for range longQueue {
+				s.join(s.t.Context(), s.other, s.permit())
+			}
+			s.busyFor = 8
+			s.join(s.counted, s.d, s.permit())
+		}},
 		{"release of the sole hold", soleRelease, map[Dialect]int{MySQL: 1}, func(s *scenario) {
 			h := acquire(s.t, s.d, mutex(s.name))
 			s.join(s.t.Context(), s.other, mutex(s.name))
@@ -177,9 +200,11 @@ func (s *scenario) renew(ctx context.Context, h driver.Hold) {
 }
 
 // join queues a waiter. On a busy machine the grace period of the waiter before it may have ended, and then it acquires.
-func (s *scenario) join(ctx context.Context, d *Driver, r driver.Request) {
+func (s *scenario) join(ctx context.Context, d *Driver, r driver.Request) driver.Place {
 	r.Wait = true
-	if _, err := enter(s.t, d, r).Try(ctx, 1); !errors.Is(err, driver.ErrHeld) {
+	p := enter(s.t, d, r)
+	if _, err := p.Try(ctx, 1); !errors.Is(err, driver.ErrHeld) {
 		s.check(err)
 	}
+	return p
 }

@@ -18,7 +18,7 @@ import (
 // however that has changed since the row was cached. That is enough because MySQL's waiters poll, so the release need
 // not know whom to notify. Whoever reads the row next starts the grace periods: see [record.startGraceAfterRelease].
 //
-// On PostgreSQL it compares revisions, and is only for several rows that become free and cause no notification.
+// On PostgreSQL it compares revisions, and is only for rows that become free and cause no notification.
 func (s *step) markSoleReleases(writes []*write) {
 	if !s.d.uses(soleRelease) || len(writes) != len(s.requests) || len(writes) > maxMerged {
 		return
@@ -33,10 +33,8 @@ func (s *step) markSoleReleases(writes []*write) {
 		if s.d.kind == MySQL && w.cached.Last != w.cached.Holds[0].Top { // See [mysql.releaseSoleHolds].
 			return
 		}
-		// PostgreSQL's statement stores no queue and notifies nobody. For one row the ordinary write is as good.
 		onlyFrees := w.Free() && len(w.Notifications) == 0
-		worthSharing := onlyFrees && len(writes) > 1
-		if s.d.kind == PostgreSQL && !worthSharing {
+		if s.d.kind == PostgreSQL && !onlyFrees {
 			return
 		}
 	}
@@ -92,14 +90,21 @@ func (m mysql) releaseSoleHolds(ctx context.Context, c *conn, writes []*write) {
 	}
 }
 
-// releaseSoleHolds sends the statement of PostgreSQL, and returns the rows that have had a conflict.
+// releaseSoleHolds sends the statement of PostgreSQL. The one for several rows returns those that have had a conflict.
 func (p *postgres) releaseSoleHolds(ctx context.Context, c *conn, writes []*write, valid window) *snapshot {
+	if len(writes) == 1 {
+		w := writes[0]
+		n, err := rowsAffected(c.exec(ctx, "release_one", w.key(), w.previous, w.Last, w.rev, w.changedAt, valid.from,
+			valid.to, c.d.synchronousCommit(w)))
+		w.result = writeResult(n > 0, err)
+		return nil
+	}
 	revisions, lasts := make([]int64, len(writes)), make([]int64, len(writes))
 	for i, w := range writes {
 		revisions[i] = w.previous
 		lasts[i] = w.Last
 	}
-	response := p.writeMerged(ctx, c, "release", bytesArray(keysOf(writes)), intArray(revisions), intArray(lasts),
+	response := p.writeMerged(ctx, c, "release", keysOf(writes), intArray(revisions), intArray(lasts),
 		writes[0].rev, writes[0].changedAt, valid.from, valid.to, c.d.synchronousCommit(writes...))
 	for i, w := range writes {
 		w.result = response.resultOf(i)

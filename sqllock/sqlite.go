@@ -117,6 +117,11 @@ func (*sqlite) reacquire(context.Context, *conn, reacquisitions) mergedResponse 
 	return mergedResponse{others: lostRace}
 }
 
+// join appends nothing: a transaction has no conflicts.
+func (*sqlite) join(context.Context, *conn, appendage) (bool, *snapshot, error) {
+	return false, nil, nil
+}
+
 // swap needs no comparison, because the rows were read in the same transaction. That may still fail to commit.
 func (*sqlite) swap(ctx context.Context, c *conn, writes []*write, _ window) *snapshot {
 	for _, w := range writes {

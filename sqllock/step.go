@@ -1,6 +1,7 @@
 package sqllock
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"math/rand/v2"
@@ -28,9 +29,11 @@ type step struct {
 	queued   bool // a request has joined a queue, or stays in one
 
 	// Only for shortcuts.
-	returned *snapshot // the current row, if the last write has conflicted and returned it
-	base     base      // of the first request's row, before any change
-	handover bool      // a request has released a hold, or turned a queued waiter into one
+	returned    *snapshot // the current row, if the last write has conflicted and returned it
+	base        base      // of the first request's row, before any change
+	handover    bool      // a request has released a hold, or turned a queued waiter into one
+	joined      bool      // a request has added its waiter to the end of a queue
+	lostFreeRow bool      // the fast path has found its row free, but another process was writing it
 }
 
 // write is a new version of a row.
@@ -42,6 +45,7 @@ type write struct {
 
 	// Only for shortcuts. Each lets the write apply to some rows with another revision than previous.
 	base base
+	head string      // with a base, the part of state that replaces its prefix
 	sole *state.Hold // as it was cached, if the write only releases the one hold of its row
 }
 
@@ -88,11 +92,12 @@ func (s *step) run(ctx context.Context) {
 		s.answerApplied()
 	}
 	s.dropFinished()
-	if len(s.requests) == 0 {
+	if len(s.requests) == 0 || s.lostFreeRow { // A write would conflict until that acquisition is flushed.
 		return
 	}
 	s.readApplyWrite(ctx)
 	s.repeatOnReturnedRow(ctx)
+	s.answerAppended(ctx)
 }
 
 // dropFinished keeps only the requests that were not sent yet or have had a conflict. So a step never repeats a request
@@ -152,6 +157,7 @@ func (s *step) beginAt(m state.Moment, floor int64) {
 	s.Step = state.Step{Moment: m, Floor: floor, Process: s.d.process, NoHoldNotifications: !s.d.product.notifies}
 	s.queued = false
 	s.handover = false
+	s.joined = false
 	s.base = base{}
 }
 
@@ -159,6 +165,7 @@ func (s *step) beginAt(m state.Moment, floor int64) {
 // [step.commit] replaces it with the result of the write.
 func (s *step) decide(ctx context.Context, r *request, snap *snapshot) error {
 	rec := snap.record(r.name)
+	r.rowIsActive = rec.isActive(s.Now)
 	if snap.readOnly && !r.readOnly { // Even an answer without a write, such as "not held", may be wrong.
 		s.c.readOnly = true
 		r.result = unwrittenResult(fault.ErrReadOnly)
@@ -201,7 +208,8 @@ func (s *step) writes(snap *snapshot) []*write {
 		if r == nil || !r.Changed {
 			continue
 		}
-		w := &write{record: r, previous: r.rev, state: encode(r.Contents), base: s.handoverBase(r)}
+		w := &write{record: r, previous: r.rev, state: encode(r.Contents)}
+		s.allowOtherWaiters(w)
 		r.rev = newRevision()
 		r.changedAt = s.Now
 		r.rememberQueue(w.state)
@@ -219,6 +227,10 @@ func (s *step) commit(ctx context.Context, writes []*write, valid window) error 
 		}
 	}
 	if len(writes) == 0 {
+		return nil
+	}
+	tried := s.tryAppend(ctx, writes[0])
+	if tried {
 		return nil
 	}
 	s.returned = s.c.dialect.swap(ctx, s.c, writes, valid)
@@ -242,5 +254,5 @@ func (s *step) commit(ctx context.Context, writes []*write, valid window) error 
 // args returns the arguments of the statement swap_one.
 func (w *write) args(valid window) []any {
 	return []any{w.key(), w.previous, w.rev, int64(w.Kind), int64(w.Limit), w.Last, w.End(), w.changedAt,
-		w.base.openQueue(w.state), valid.from, valid.to, w.base.prefix, w.base.last, int64(w.base.limit)}
+		cmp.Or(w.head, w.state), valid.from, valid.to, w.base.prefix, w.base.last, int64(w.base.limit)}
 }

@@ -7,6 +7,7 @@ import (
 	sqldriver "database/sql/driver"
 	"errors"
 	"io"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -37,6 +38,8 @@ func TestStep(t *testing.T) {
 			t.Run("NoWriteOutsideItsWindow", func(t *testing.T) { testNoWriteOutsideItsWindow(t, db) })
 			t.Run("LeaveUndoesATryWithoutResponse", func(t *testing.T) { testLeaveUndoesATryWithoutResponse(t, db) })
 			t.Run("EachShortcutSavesStatements", func(t *testing.T) { testEachShortcutSavesStatements(t, db) })
+			t.Run("LostFreeRowIsReadAgain", func(t *testing.T) { testLostFreeRowIsReadAgain(t, db) })
+			t.Run("Join", func(t *testing.T) { testJoin(t, db) })
 			t.Run("Merged", func(t *testing.T) { testMerged(t, db) })
 			t.Run("ConformanceWithoutShortcuts", func(t *testing.T) { testConformanceWithoutShortcuts(t, db) })
 		})
@@ -142,6 +145,36 @@ func testLeaveUndoesATryWithoutResponse(t *testing.T, db database) {
 				})
 			}
 		}
+	}
+}
+
+// The fast path finds a free row that another process is writing. A compare-and-swap would meet the same lock.
+func testLostFreeRowIsReadAgain(t *testing.T, db database) {
+	if db.kind != PostgreSQL {
+		return // MySQL's fast path returns no row, so a read always follows.
+	}
+	other, name := openTable(t, db.URL, "pawl_lock"), rand.Text()
+	release(t, other, acquire(t, other, mutex(name)))
+	tx, err := other.db.Begin()
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer tx.Rollback()
+	if _, err := tx.Exec("UPDATE pawl_lock SET last = last + 1" + (&merger{db: db}).where(name)); err != nil {
+		t.Fatal(err)
+	}
+	d := db.intercepted(t, 0)
+	release(t, d, acquire(t, d, mutex(rand.Text()))) // The handshake is not counted.
+	var writes []bool
+	_, err = enter(t, d, mutex(name)).Try(intercept(t.Context(), func(s statement) error {
+		writes = append(writes, s.writes())
+		if len(writes) == 2 {
+			return tx.Rollback()
+		}
+		return nil
+	}), 1)
+	if err != nil || !slices.Equal(writes, []bool{true, false, true}) {
+		t.Errorf("Try returns %v, and of its statements these write: %v", err, writes)
 	}
 }
 

@@ -20,10 +20,12 @@ type subscriber struct {
 	id         string
 	name       string // as stored
 	ttl        time.Duration
-	notifiedAt atomic.Int64 // the start of the last grace period that it was told about
+	notifiedAt atomic.Int64                  // the start of the last grace period that it was told about
+	position   atomic.Pointer[queuePosition] // at its last refusal; set before queued
 
 	// Guarded by subscribers.mu.
 	queued  bool
+	pollAt  time.Time // when the row of a waiter must be read; zero: no poll is scheduled
 	granted time.Time
 	expires driver.Instant
 }
@@ -104,6 +106,45 @@ func (all *subscribers) polled() (waiters []*subscriber, watches []*watch) {
 	return waiters, slices.Collect(maps.Keys(all.watches))
 }
 
+// pollWithin schedules a poll for some waiters, unless they have an earlier one.
+func (all *subscribers) pollWithin(delay time.Duration, waiters ...*subscriber) {
+	at := time.Now().Add(delay)
+	all.mu.Lock()
+	defer all.mu.Unlock()
+	for _, s := range waiters {
+		if s.pollAt.IsZero() || at.Before(s.pollAt) {
+			s.pollAt = at
+		}
+	}
+}
+
+// untilPoll returns the time until the first poll that is scheduled for some waiters.
+func (all *subscribers) untilPoll(waiters []*subscriber) time.Duration {
+	all.mu.Lock()
+	defer all.mu.Unlock()
+	now, first := time.Now(), never
+	for _, s := range waiters {
+		first = min(first, s.pollAt.Sub(now))
+	}
+	return first
+}
+
+// beginPoll clears the schedule of waiters whose rows are about to be read.
+func (all *subscribers) beginPoll(waiters []*subscriber) {
+	all.mu.Lock()
+	defer all.mu.Unlock()
+	for _, s := range waiters {
+		s.pollAt = time.Time{}
+	}
+}
+
+// allWaiters includes those whose Try is in flight.
+func (all *subscribers) allWaiters() []*subscriber {
+	all.mu.Lock()
+	defer all.mu.Unlock()
+	return slices.Collect(maps.Values(all.waiters))
+}
+
 // recipient returns who gets a signal for an ID, or nil. A hold that is lost is removed.
 func (all *subscribers) recipient(id string, signal driver.Signal) *subscriber {
 	all.mu.Lock()
@@ -118,12 +159,13 @@ func (all *subscribers) recipient(id string, signal driver.Signal) *subscriber {
 	return s
 }
 
-// waiterQueued starts polling for a waiter. A notification is a fact in the row, so an earlier one is not missed.
-func (d *Driver) waiterQueued(s *subscriber) {
+// waiterQueued starts polling for a waiter.
+func (d *Driver) waiterQueued(s *subscriber, position queuePosition) {
+	s.position.Store(&position)
 	d.subscribers.mu.Lock()
 	s.queued = d.subscribers.waiters[s.id] == s
 	d.subscribers.mu.Unlock()
-	d.poller.pollNow()
+	d.poller.add(s)
 	d.heartbeat.worker.runWithin(0)
 }
 
@@ -156,8 +198,8 @@ func (d *Driver) deliverOwn(w *write) {
 		case n.Process != d.process:
 		case n.Signal != driver.Changed:
 			d.deliver(n.ID, n.Signal)
-		case n.At > w.changedAt: // The poller sets a timer for it.
-			d.poller.pollNow()
+		case w.delayOf(n) > 0:
+			d.poller.pollFor(n.ID, w.delayOf(n))
 		default:
 			if s := d.subscribers.recipient(n.ID, n.Signal); s != nil {
 				s.notifyOnce(n.At)
