@@ -98,6 +98,28 @@ func queueIsShared(p pair) {
 	late.result()
 }
 
+// longQueueIsShared checks the order of waiters of both versions in a queue so long that SQL backends edit it in place.
+func longQueueIsShared(p pair) {
+	held := p.first.lock("fair", p.name)
+	var waiters []*peer
+	for n := range 6 {
+		waiter := p.layout.connect(p.T, []*tree{p.second.tree, p.first.tree}[n%2], longTTL)
+		waiter.start(request{Op: "lock", Kind: "fair", Name: p.name, Wait: timeout})
+		testkit.Eventually(p, "the waiter is in the queue", func() bool {
+			return p.first.do(request{Op: "inspect", Name: p.name}).Info.Waiters == n+1
+		})
+		waiters = append(waiters, waiter)
+	}
+	waiters[len(waiters)-1].pending("the lock is held")
+	p.first.unlock(held)
+	for _, waiter := range waiters {
+		next := waiter.result()
+		p.ordered(held, next)
+		waiter.unlock(next)
+		held = next
+	}
+}
+
 // otherKindsAreRefused checks a name that is used as two kinds of lock: wherever two processes of the release exclude
 // each other, an old and a new one do.
 func otherKindsAreRefused(p pair) {

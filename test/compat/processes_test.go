@@ -69,6 +69,7 @@ var scenarios = []scenario{
 	{"permits", []string{"semaphore"}, permitsAddUp},
 	{"permits-limit", []string{"semaphore"}, permitsStayWithinLimit},
 	{"fair-order", []string{"fair"}, queueIsShared},
+	{"long-queue", []string{"fair"}, longQueueIsShared},
 	{"other-kind", []string{"write"}, otherKindsAreRefused},
 	{"contended-mutex", nil, contended("mutex")},
 	{"contended-fair", []string{"fair"}, contended("fair")},
