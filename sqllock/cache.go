@@ -134,8 +134,7 @@ func (s *step) tryCachedWrite(ctx context.Context) (tried bool) {
 		return false // The name may well be free by now, and then the fast path is quicker.
 	}
 	if first.mayUseFastPath && len(row.Holds) == 0 {
-		// A notified waiter is writing the row at this moment. Let it finish.
-		task.Sleep(ctx, s.d.clock.roundTrip()/4)
+		s.awaitHandover(ctx, row, snap.Now)
 		if len(row.Queue) < longQueue { // Only [step.tryAppend] can succeed after that.
 			return false
 		}
@@ -162,6 +161,19 @@ func (s *step) tryCachedWrite(ctx context.Context) (tried bool) {
 		setResults(s.requests, unwrittenResult(err))
 	}
 	return true
+}
+
+// flushTime is about how long the acquisition by a notified waiter keeps its row locked.
+const flushTime = time.Millisecond
+
+// awaitHandover delays a new request for a name that is reserved, because a notified waiter is writing the row at this
+// moment. Behind a long queue the request can afford to wait for the end of that write.
+func (s *step) awaitHandover(ctx context.Context, row *record, now int64) {
+	delay := s.d.clock.roundTrip() / 4
+	if s.d.product.notifies && len(row.Queue) >= longQueue && row.isActive(now) {
+		delay += flushTime
+	}
+	task.Sleep(ctx, delay)
 }
 
 // cachedSnapshot returns the cached rows and the next time at which one of them changes by itself. It returns nil if a
