@@ -349,7 +349,7 @@ func TestTakeoverOutlastsAnOutage(t *testing.T) {
 			waiting := f.callCutOff(o)
 			wantIs(t, f.call(o, 0, die), pawl.ErrLost)
 			f.until("1h")
-			scheduler{f, byRunTick}.follow(everyHour, 15*time.Hour) // The run that died leaves the list of runs.
+			scheduler{f, byRunTick}.follow(everyHour, 12*time.Hour) // The run that died leaves the list of runs.
 			wantIs(t, waiting.reconnect(), nil)
 			want(t, "attempt", f.job().Last.Attempt, 2)
 		})
@@ -413,13 +413,15 @@ func TestRerunAfterTheLastAttemptHasDied(t *testing.T) {
 
 func TestRetryAfterARunWhoseRecordWasLost(t *testing.T) {
 	withFleet(t, func(t *testing.T, f *fleet) {
-		o := pawl.ScheduleOptions{Retries: 1}
-		wantIs(t, f.call(o, 0, func(_ context.Context, n *jobNode) error {
-			n.Expire("job@2000-01-01T00:00:00Z")
+		n := f.start(pawl.ScheduleOptions{}, func(_ context.Context, n *jobNode) error {
+			n.Break(errors.New("connection refused"))
+			time.AfterFunc(time.Minute, func() { n.Break(nil) })
 			return errNoPaper
-		}), errNoPaper)
+		})
 		f.until("10m")
-		wantIs(t, f.call(o, 0, succeed), nil)
+		n.shutDown()
+		wantIs(t, f.call(pawl.ScheduleOptions{Retries: 1}, 0, succeed), nil)
+		f.wantRecent("0#2 succeeded, 0#1 failed")
 	})
 }
 
