@@ -168,7 +168,7 @@ func (c *run) everyCallInAnOutage() {
 // everyCall makes all calls at once in one outage, each with a short and a long deadline.
 func (c *run) everyCall(n *node, outage string, begin func() (end func())) {
 	const short, long = 300 * time.Millisecond, 8 * time.Second // most drivers have a timeout between them
-	var calls []func()
+	calls := map[string]func(){}
 	for _, e := range exportedCalls {
 		if e.needs&^capabilitiesOf(n.Store) != 0 || !c.h.supports(e.kind) {
 			continue
@@ -183,19 +183,26 @@ func (c *run) everyCall(n *node, outage string, begin func() (end func())) {
 				e.prepare(s)
 			}
 			defer s.lease.Unlock()
-			calls = append(calls, func() {
+			what := fmt.Sprintf("%s with a timeout of %v, server %s", e.name, timeout, outage)
+			calls[what] = func() {
 				var cancel context.CancelFunc
 				s.ctx, cancel = context.WithTimeout(c.ctx, timeout)
 				defer cancel()
 				if err := e.call(s); !e.class.allows(err) {
-					c.errorf("%s with a timeout of %v, server %s: got %v, want %s", e.name, timeout, outage, err, e.class)
+					c.errorf("%s: got %v, want %s", what, err, e.class)
 				}
-			})
+			}
 		}
 	}
 	end := begin()
 	defer end()
-	c.mustEnd("the calls", c.start(len(calls), func(k int) { calls[k]() }), time.Minute)
+	running := map[string]<-chan struct{}{}
+	for what, call := range calls {
+		running[what] = c.start(1, func(int) { call() })
+	}
+	for what, done := range running {
+		c.mustEnd(what, done, time.Minute)
+	}
 	end()
 	c.recovers(n, 0)
 }
