@@ -248,7 +248,7 @@ func (d *Driver) discardIdleSoon() {
 // poolExhausted returns an error if all connections of the pool are in use.
 func (d *Driver) poolExhausted() error {
 	limit, inUse, _ := d.poolStats()
-	full := limit > 0 && inUse >= limit
+	full := limit > 0 && inUse >= limit && !d.opener.Connecting()
 	if full && (d.pool != nil || d.db.HasHadWaiters()) {
 		return fault.PoolExhausted(limit)
 	}

@@ -70,6 +70,7 @@ type Driver struct {
 	discarding      atomic.Bool           // idle connections are being closed in the background
 	unprepared      atomic.Bool           // a pooler shares PostgreSQL sessions, so pgx must not prepare statements
 	table           atomic.Pointer[table] // nil: not read yet
+	silentUntil     atomic.Int64          // a driver.Instant: see silentFor
 	nextCleanup     atomic.Int64          // a driver.Instant: when to delete expired rows again
 	cleaning        task.Group            // the cleanup in progress
 	cleanupFailures driverkit.CleanupFailures

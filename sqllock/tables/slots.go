@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"sync"
+	"time"
 
 	"github.com/pawl-lock/pawl/driver"
 	"github.com/pawl-lock/pawl/sqllock/internal/fault"
@@ -52,9 +53,15 @@ func (d *Driver) slots(p priority) slots {
 	return b.others
 }
 
-// PoolExhausted returns an error if all connections of the pool are in use. The client adds it to the error of a call
-// that has timed out.
+// silentFor is how long after the timeout of a statement a full pool is blamed on the server.
+const silentFor = 5 * time.Second
+
+// PoolExhausted returns an error if all connections of the pool are in use, unless they are waiting for the server. The
+// client adds it to the error of a call that has timed out.
 func (d *Driver) PoolExhausted() error {
+	if d.opener.Connecting() || driver.Now() < driver.Instant(d.silentUntil.Load()) {
+		return nil
+	}
 	limit, inUse, _ := d.db.Usage()
 	if limit > 0 && inUse >= limit && d.db.HasHadWaiters() {
 		return fault.PoolExhausted(limit)

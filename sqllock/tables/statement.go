@@ -335,6 +335,9 @@ func (d *Driver) doAs(ctx context.Context, p priority, what string, ttl time.Dur
 		}
 	}
 	if err != nil && ctx.Err() != nil {
+		if hadConnection := !errors.Is(err, driver.ErrNotDone); hadConnection {
+			d.silentUntil.Store(int64(driver.Now().Add(silentFor)))
+		}
 		if full := d.PoolExhausted(); full != nil {
 			err = fmt.Errorf("%w: %w", full, err)
 		}

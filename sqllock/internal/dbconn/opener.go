@@ -105,6 +105,9 @@ func noResponse(ctx context.Context) error {
 	return &net.OpError{Op: "dial", Net: "tcp", Err: fmt.Errorf("no response yet from the server or from DNS: %w", ctx.Err())}
 }
 
+// Connecting reports whether the detached attempt is waiting for the server.
+func (o *Opener) Connecting() bool { return o.detached.Load() }
+
 // detachedFillsPool reports whether the detached attempt is in progress in a pool of one.
 func (o *Opener) detachedFillsPool() bool {
 	if !o.detached.Load() {
