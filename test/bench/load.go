@@ -37,6 +37,7 @@ const (
 	httpRequests                  // the same as requests over HTTP, whose clients disconnect: see load_http.go
 	looping                       // busyGoroutines of each process loop without a deadline
 	loopingButFirst               // the same, but the first process has a single goroutine
+	loopingAlone                  // the same, but each process has a single goroutine
 )
 
 // cancels reports whether callers leave without a deadline.
@@ -157,10 +158,10 @@ func (r *loadRun) run(ctx context.Context) {
 	}
 	var running sync.WaitGroup
 	defer running.Wait()
-	if r.demand == looping || r.demand == loopingButFirst {
+	if r.demand == looping || r.demand == loopingButFirst || r.demand == loopingAlone {
 		for process := range r.processes {
 			goroutines := busyGoroutines
-			if process == 0 && r.demand == loopingButFirst {
+			if r.demand == loopingAlone || process == 0 && r.demand == loopingButFirst {
 				goroutines = 1
 			}
 			for range goroutines {

@@ -5,6 +5,7 @@
 //	go run . -case uncontended-16 -far 500us  with a round-trip time of 1 ms
 //	go run . -round-trips -backend redis      round trips, through a relay that delays all traffic
 //	go run . -counts                          requests, round trips and load on every backend; fails on a miss
+//	go run . -near - -backend redis           a round trip of 1 ms and 10 ms of work; a path rewrites that section
 //	go run . -load - -backend redis           overload and the use of a contended lock, through the relay
 //	go run . -load ../../docs/benchmarks.md   rewrites those sections of that page, in under five minutes
 //	go run . -fleet - -backend redis          many clients on one Redis or SQL server, and what a call costs the server
@@ -42,7 +43,7 @@ type options struct {
 	length, delay, far        time.Duration
 	cases, backends, clients  string
 	profile, json             string
-	peers, load, fleet        string
+	peers, near, load, fleet  string
 	counts, quick, roundTrips bool
 }
 
@@ -53,7 +54,7 @@ func main() {
 	flag.StringVar(&o.cases, "case", "",
 		"comma-separated cases, or all (default hot-1,held; with -round-trips, -load and -fleet all)")
 	flag.StringVar(&o.backends, "backend", "",
-		"comma-separated backends, or all (default redis; with -round-trips, -counts, -load, -fleet and -peers all)")
+		"comma-separated backends, or all (default redis; with -round-trips, -counts, -near, -load, -fleet and -peers all)")
 	flag.StringVar(&o.clients, "client", "", `comma-separated clients; "table" for "table, every 10 ms" (default all)`)
 	flag.BoolVar(&o.roundTrips, "round-trips", false, "count round trips through a relay that delays all traffic")
 	flag.DurationVar(&o.delay, "delay", defaultDelay,
@@ -62,6 +63,8 @@ func main() {
 	flag.StringVar(&o.profile, "profile", "", "write CPU, allocation, block and mutex profiles to this directory")
 	flag.StringVar(&o.json, "json", "", "write the results of the loopback cases to this file as JSON")
 	flag.StringVar(&o.peers, "peers", "", "measure everything and write the page to this file; - prints it")
+	flag.StringVar(&o.near, "near", "",
+		"measure a backend at a round trip of 1 ms, and replace that section in this page; - prints it")
 	flag.StringVar(&o.load, "load", "",
 		"measure overload and the use of a contended lock, and replace their sections in this page; - prints them")
 	flag.StringVar(&o.fleet, "fleet", "",
@@ -92,11 +95,10 @@ func (o *options) validate(args []string) error {
 	if len(args) > 0 || o.rounds < 1 || o.length <= 0 || o.delay <= 0 {
 		return errors.New("all numbers must be positive, and there are no arguments")
 	}
-	if o.load != "" && o.load != "-" && o.backends+o.clients+o.cases != "" {
-		return errors.New("-backend, -client and -case would leave rows out of the page: use them with -load -")
-	}
-	if o.fleet != "" && o.fleet != "-" && o.backends+o.clients+o.cases != "" {
-		return errors.New("-backend, -client and -case would leave rows out of the page: use them with -fleet -")
+	for name, path := range map[string]string{"near": o.near, "load": o.load, "fleet": o.fleet} {
+		if path != "" && path != "-" && o.backends+o.clients+o.cases != "" {
+			return fmt.Errorf("-backend, -client and -case would leave rows out of the page: use them with -%s -", name)
+		}
 	}
 	for _, kind := range list(o.backends) {
 		if slices.Contains(loadOnlyKinds, kind) && o.load == "" && o.peers == "" && !o.counts {
@@ -169,6 +171,8 @@ func (o *options) run(ctx context.Context) error {
 		results, err = checkCounts(ctx, p, o.kinds("all"), say)
 		err = errors.Join(err, checkNetwork(ctx, os.Stdout, o.loadKinds(), say))
 		err = errors.Join(err, checkFleets(ctx, os.Stdout, o.kinds("all"), say))
+	case o.near != "":
+		results, err = o.write(ctx, nearPart, o.near, p)
 	case o.load != "":
 		results, err = o.write(ctx, loadPart, o.load, p)
 	case o.fleet != "":

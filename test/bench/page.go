@@ -25,6 +25,7 @@ type part struct {
 
 var (
 	wholePage = part{measure: (*report).measureAll}
+	nearPart  = part{"## A backend in the same data center\n", "## Round trips\n", (*report).measureNear}
 	loadPart  = part{"## Overload\n", "## One contended name, with work\n", (*report).measureLoad}
 	fleetPart = part{"## Many replicas on one server\n", "## Throughput on loopback\n", (*report).measureFleet}
 )
@@ -86,6 +87,9 @@ func (r *report) values() map[string]any {
 	const rate, mean = "cycles_per_s", "mean_us"
 	return map[string]any{
 		"Machine": describeMachine(), "Servers": r.servers(), "Clients": describeClients(), "Rounds": r.rounds,
+
+		"NearDelay": milliseconds(nearDelay), "NearWork": milliseconds(nearWork), "NearLength": nearLength.Seconds(),
+		"Near": r.nearTable(),
 
 		"Delay": milliseconds(defaultDelay), "RoundTrips": r.roundTripTable(), "Transactions": r.transactionTable(),
 

@@ -59,6 +59,26 @@ func (f figure) beats(other figure) bool {
 	return f.ranked && f.score > other.score && f.text != other.text
 }
 
+func (r *report) nearTable() string {
+	t := newTable("backend", "client", "free lock", "one caller: leases/s", "longest wait", "eight callers: leases/s", "longest wait")
+	leases := func(c contention) figure { return figure{fmt.Sprintf("%.0f", c.leases), c.leases, true} }
+	wait := func(c contention) figure {
+		return figure{fmt.Sprintf("%.2f s", c.longestWait.Seconds()), -c.longestWait.Seconds(), true}
+	}
+	for _, g := range r.near {
+		t.addGroup(g.backend.title, nearClients[g.backend.kind], func(client string, i int) figure {
+			found, ok := g.found[client]
+			if !ok {
+				return noFigure
+			}
+			ms := found.freeCycle.Seconds() * 1000
+			free := figure{fmt.Sprintf("%.1f ms", ms), -ms, true}
+			return []figure{free, leases(found.one), wait(found.one), leases(found.eight), wait(found.eight)}[i]
+		})
+	}
+	return t.String()
+}
+
 func (r *report) roundTripTable() string {
 	t := newTable("backend", "client", "cycle", "16 at once", "handover", "gap", "share")
 	for _, b := range r.backends {

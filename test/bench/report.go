@@ -45,6 +45,7 @@ const slowRoundTrip = 30 * time.Millisecond
 // A report has the results of one run for the page.
 type report struct {
 	rounds   int
+	near     []nearGroup
 	relayed  []*backend // the backends of rows and cells
 	rows     []*row
 	cells    []*cell
@@ -58,6 +59,9 @@ func (r *report) measureAll(ctx context.Context, o *options, plan *bench.Plan) (
 	r.rounds = pageRounds
 	if o.quick {
 		r.rounds = 1
+	}
+	if err := r.measureNear(ctx, o, plan); err != nil {
+		return err
 	}
 	kinds := o.loadKinds()
 	if err := r.measureLocks(ctx, plan, kinds); err != nil {

@@ -52,7 +52,7 @@ type Proxy struct {
 	links   map[*Link]bool
 	blocked [2]bool
 	refuses bool
-	delay   time.Duration
+	delay   [2]time.Duration
 	cut     *CutPoint
 }
 
@@ -115,7 +115,10 @@ func (p *Proxy) Watch(read Reader, inspect Inspector) {
 func (p *Proxy) Block(w Direction, on bool) { p.set(func() { p.blocked[w] = on }) }
 
 // Delay sets the latency that is added in each direction.
-func (p *Proxy) Delay(d time.Duration) { p.set(func() { p.delay = d }) }
+func (p *Proxy) Delay(d time.Duration) { p.set(func() { p.delay = [2]time.Duration{d, d} }) }
+
+// DelayIn sets the latency that is added in one direction.
+func (p *Proxy) DelayIn(w Direction, d time.Duration) { p.set(func() { p.delay[w] = d }) }
 
 // Refuse sets whether the proxy closes new connections at once.
 func (p *Proxy) Refuse(on bool) { p.set(func() { p.refuses = on }) }
@@ -231,7 +234,7 @@ func (p *Proxy) relay(l *Link, w Direction, from, to net.Conn, read Reader, insp
 		data, err := read(from)
 		if len(data) > 0 {
 			p.mu.Lock()
-			due := time.Now().Add(p.delay)
+			due := time.Now().Add(p.delay[w])
 			p.mu.Unlock()
 			inFlight <- chunk{data, due}
 		}

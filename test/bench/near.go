@@ -1,0 +1,144 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/pawl-lock/pawl/cmd/pawl/bench"
+	"github.com/pawl-lock/pawl/internal/tests/testkit"
+)
+
+// This file measures what a service meets whose backend is in the same data center.
+
+const (
+	// nearDelay is added to each request. It is not split between the directions, because the timers of an idle Go
+	// process take at least a millisecond.
+	nearDelay = time.Millisecond
+
+	nearWork      = 10 * time.Millisecond
+	nearProcesses = 4
+	nearLength    = 5 * time.Second
+	nearCycles    = 300 // of a free lock
+)
+
+// nearClients are the clients of that measurement, by backend.
+var nearClients = map[string][]string{
+	"redis":     {pawlGoRedis, "rueidislock", "bsm/redislock", "redsync"},
+	"redlock":   {pawlGoRedis, "redsync"},
+	"postgres":  {"pawl", "pg_advisory_lock"},
+	"mysql-8.4": {"pawl", "GET_LOCK"},
+	"etcd":      {"pawl", "concurrency.Mutex"},
+	"zk":        {"pawl", withoutContext},
+}
+
+// A nearResult has the figures of one client.
+type nearResult struct {
+	freeCycle  time.Duration // the median
+	one, eight contention    // by the number of callers in each process
+}
+
+// A contention is the result of callers that loop on one name.
+type contention struct {
+	leases      float64       // in a second
+	longestWait time.Duration // of a call of Lock, including those that the end of the run cancelled
+}
+
+// A nearGroup has the results of one backend, by client.
+type nearGroup struct {
+	backend *backend
+	found   map[string]nearResult
+}
+
+// measureNear measures one backend at a time, and one client at a time: at this round trip, processor time counts.
+func (r *report) measureNear(ctx context.Context, o *options, plan *bench.Plan) error {
+	for _, kind := range o.kinds("all") {
+		clients := slices.DeleteFunc(slices.Clone(nearClients[kind]), func(c string) bool { return !selected(c, list(o.clients)) })
+		if len(clients) == 0 {
+			continue
+		}
+		g, err := measureNearGroup(ctx, kind, clients, plan.Progress)
+		if err != nil {
+			return err
+		}
+		r.near = append(r.near, g)
+	}
+	return nil
+}
+
+func measureNearGroup(ctx context.Context, kind string, clients []string, say func(string)) (nearGroup, error) {
+	s := &testkit.Standalone{}
+	defer s.Close()
+	started, err := launch(s, []string{kind}, setup{durable: true, delay: nearDelay, quorum: 3}, say)
+	if err != nil {
+		return nearGroup{}, err
+	}
+	b := started[0]
+	for _, relay := range b.relays {
+		relay.DelayIn(testkit.Down, 0)
+	}
+	b.awaitReady(ctx, say)
+	g := nearGroup{b, map[string]nearResult{}}
+	for _, client := range clients {
+		g.found[client], err = meter{openers[client], b.urlFor(client), nearWork}.measureNear(ctx)
+		if err != nil {
+			return nearGroup{}, fmt.Errorf("%s, %s: %w", kind, client, err)
+		}
+	}
+	return g, nil
+}
+
+func (m meter) measureNear(ctx context.Context) (found nearResult, err error) {
+	found.freeCycle, err = m.freeCycle(ctx)
+	if err != nil {
+		return found, err
+	}
+	found.one, err = m.contention(ctx, loopingAlone)
+	if err != nil {
+		return found, err
+	}
+	found.eight, err = m.contention(ctx, looping)
+	return found, err
+}
+
+// freeCycle returns the median time of Lock and Unlock of a new name.
+func (m meter) freeCycle(ctx context.Context) (time.Duration, error) {
+	var times []time.Duration
+	err := m.withClients(ctx, 1, 1, func(ctx context.Context, sessions []*bench.Session) error {
+		for range nearCycles {
+			took, err := timed(func() error { return lockAndUnlock(ctx, sessions[0], newName()) })
+			if err != nil {
+				return err
+			}
+			times = append(times, took)
+		}
+		return nil
+	})
+	if err != nil {
+		return 0, err
+	}
+	return median(times), nil
+}
+
+func (m meter) contention(ctx context.Context, d demand) (contention, error) {
+	log, err := m.runScenario(ctx, scenario{"near", d, nearProcesses, nearLength})
+	if err != nil {
+		return contention{}, err
+	}
+	if log.hasTwoHolders() {
+		return contention{}, errTwoHolders
+	}
+	return log.contention(), errors.Join(log.failures...)
+}
+
+func (l *loadLog) contention() contention {
+	found := contention{leases: float64(len(l.served())) / l.to.Sub(l.from).Seconds()}
+	for _, c := range l.calls {
+		if !c.returned.Before(l.from) {
+			found.longestWait = max(found.longestWait, c.returned.Sub(c.began))
+		}
+	}
+	return found
+}

@@ -1,0 +1,34 @@
+package main
+
+import (
+	"strings"
+	"testing"
+	"time"
+)
+
+func TestLongestWaitIncludesCallsThatNeverGotTheLock(t *testing.T) {
+	from := time.Now()
+	at := func(ms int) time.Time { return from.Add(time.Duration(ms) * time.Millisecond) }
+	log := loadLog{from: from, to: at(2000), calls: []lockCall{
+		{began: at(-5000), returned: at(-1), served: true}, // in the warm-up
+		{began: at(0), returned: at(10), served: true},
+		{began: at(100), returned: at(2000)},
+	}}
+	if got, want := log.contention(), (contention{0.5, 1900 * time.Millisecond}); got != want {
+		t.Errorf("got %v, want %v", got, want)
+	}
+}
+
+func TestNearSectionRanksEachColumn(t *testing.T) {
+	const ms = time.Millisecond
+	r := &report{near: []nearGroup{{&backend{kind: "redis", title: "Redis"}, map[string]nearResult{
+		pawlGoRedis: {2500 * time.Microsecond, contention{70, 50 * ms}, contention{90, 900 * ms}},
+		"redsync":   {2 * ms, contention{80, 7000 * ms}, contention{60, 800 * ms}},
+	}}}}
+	section, err := r.render(nearPart)
+	want := "| Redis | pawl/go-redis | 2.5 ms | 70 | **0.05 s** | **90** | 0.90 s |\n" +
+		"|  | redsync | **2.0 ms** | **80** | 7.00 s | 60 | **0.80 s** |\n"
+	if err != nil || !strings.Contains(section, want) {
+		t.Errorf("%v; no rows\n%sin:\n%s", err, want, section)
+	}
+}
