@@ -177,7 +177,9 @@ func (c *contender) createIfVacant(ctx context.Context) (*queue, error) {
 // enqueue creates the key at the end of the queue.
 func (c *contender) enqueue(ctx context.Context, q *queue) (*queue, error) {
 	c.adoptLimit(q)
-	return c.create(ctx, []compare{createdAt(c.key, 0)}, c.query(c.key), readAlways)
+	query := c.query(c.key)
+	query.counts = c.r.Kind == driver.Fair // the client recognizes the overload of a fair lock by HeldError.Ahead
+	return c.create(ctx, []compare{createdAt(c.key, 0)}, query, readAlways)
 }
 
 // readMode says when the transaction that creates a key also reads the queue.

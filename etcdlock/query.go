@@ -26,6 +26,7 @@ type query struct {
 	partial bool
 	ownKey  string // "": the contender is not in the queue
 	ownRev  int64  // 0: the same transaction creates its key
+	counts  bool   // the result must show how many contenders precede the own key
 }
 
 func (d *Driver) fullQuery(base string) query { return query{base: base, skip: d.skips.get(base)} }
@@ -77,7 +78,8 @@ func (d *Driver) finishQuery(ctx context.Context, q query, rev int64, responses 
 	return d.scan(ctx, q.base)
 }
 
-// partialQueue returns nil unless the responses show the holder and, from inside the queue, the predecessor.
+// partialQueue returns nil unless the responses show the holder, from inside the queue the predecessor, and the position
+// if the query counts.
 func (q query) partialQueue(rev int64, head *pb.RangeResponse, rest []*pb.ResponseOp) *queue {
 	kvs := head.Kvs
 	var tail []*mvccpb.KeyValue
@@ -107,6 +109,9 @@ func (q query) partialQueue(rev int64, head *pb.RangeResponse, rest []*pb.Respon
 		out.earlier = count
 	} else if noNested && out.entries[n].rev == rev {
 		out.earlier = count - 1
+	}
+	if q.counts && out.earlier < 0 {
+		return nil
 	}
 	return out
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -291,5 +292,37 @@ func counting(t *testing.T, c *etcdtest.Cluster) (*clientv3.Client, func() map[s
 		old := n
 		n = map[string]int{}
 		return old
+	}
+}
+
+// An overloaded FairMutex keeps serving only if its waiters know their positions. etcd's count includes nested keys.
+func TestFairPositionBesideNestedNames(t *testing.T) {
+	t.Parallel()
+	d := suite.Open(t, etcdtest.Start(t, etcdtest.Options{}).URL, nil)
+	for _, nestedFirst := range []bool{true, false} {
+		name := fmt.Sprint("orders-", nestedFirst)
+		names := []string{name, name + "/1"}
+		if nestedFirst {
+			slices.Reverse(names)
+		}
+		for _, name := range names {
+			acquire(t, d, name, time.Hour)
+		}
+		for i := range 20 {
+			r := newRequest(driver.Fair, name, time.Hour)
+			r.Wait = true
+			waiter, err := d.Enter(t.Context(), r)
+			if err != nil {
+				t.Fatal(err)
+			}
+			_, err = waiter.Try(t.Context(), 1)
+			held, ok := errors.AsType[*driver.HeldError](err)
+			if !ok {
+				t.Fatalf("waiter %d of %s: %v, want a refusal", i, name, err)
+			}
+			if held.Ahead != i {
+				t.Errorf("waiter %d of %s has %d ahead", i, name, held.Ahead)
+			}
+		}
 	}
 }
