@@ -2,6 +2,7 @@ package sqllock
 
 import (
 	"context"
+	"strings"
 
 	"github.com/pawl-lock/pawl/internal/drivers/state"
 )
@@ -38,7 +39,8 @@ func (s *step) tryAppend(ctx context.Context, w *write) (tried bool) {
 		return false
 	}
 	a := appendage{w, s.d.deadline()}
-	if s.base == (base{}) || w.Last >= a.deadline { // The statement would refuse this row each time.
+	hasID := strings.Contains(s.base.prefix, idField(a.waiter().ID)) // Its grace period or its hold has ended.
+	if s.base == (base{}) || hasID || w.Last >= a.deadline {         // The statement would refuse this row each time.
 		return false
 	}
 	s.d.cache.remove(r.name)

@@ -26,6 +26,7 @@ func testJoin(t *testing.T, db database) {
 		{"FailureAfterItIsUnknown", (*joiner).failureAfterItIsUnknown},
 		{"LockedRowIsNotAwaited", (*joiner).lockedRowIsNotAwaited},
 		{"RaisedTokenDoesNotPreventIt", (*joiner).raisedTokenDoesNotPreventIt},
+		{"LateWaiterJoinsAgain", (*joiner).lateWaiterJoinsAgain},
 		{"NameThatHasBecomeFreeIsGranted", (*joiner).nameThatHasBecomeFreeIsGranted},
 		{"OnlyAQueueIsExtended", (*joiner).onlyAQueueIsExtended},
 	} {
@@ -170,6 +171,29 @@ func (j *joiner) raisedTokenDoesNotPreventIt() {
 	}
 	j.wantHeld(j.place.Try(j.t.Context(), 1))
 	j.wantWaiters(longQueue + 1)
+}
+
+// The row still has the waiter, whose grace period ended long ago. The statement would refuse its ID each time.
+func (j *joiner) lateWaiterJoinsAgain() {
+	late := state.Waiter{ID: j.request.ID, Process: j.other.process, Kind: driver.Exclusive, Permits: 1, Grace: 1, At: 1}
+	text := encode(state.Contents{Queue: slices.Insert(j.row(j.name).Queue, 0, late)})
+	update := "UPDATE pawl_lock SET rev = 1, until = 0, changed = 1, state = '" + text + "'" + j.where(j.name)
+	if _, err := j.other.db.Exec(update); err != nil {
+		j.t.Fatal(err)
+	}
+	joins := 0
+	j.wantHeld(j.place.Try(intercept(j.t.Context(), func(s statement) error {
+		if s.isJoin() {
+			joins++
+		}
+		if joins == 10 {
+			return fmt.Errorf("the request keeps repeating its statement: %w", driver.ErrInvalid)
+		}
+		return nil
+	}), 1))
+	if row := j.row(j.name); row.Position(late.ID) != len(row.Queue)-1 {
+		j.t.Errorf("the waiter is not the last of %+v", row.Queue)
+	}
 }
 
 // The queue that the request has seen is gone when its statement arrives, and the last waiter has left the name free.
