@@ -106,7 +106,7 @@ func (r Rules) recordMayHaveExpired(now time.Time, c Claim) bool {
 		}
 		// Unless the lifetime is known to be that of another plan, the tick may well have had a longer one.
 		otherPlan := l.Keep != 0 && l.Keep != r.Keep(l.Last)
-		if otherPlan || mayBeFinished(c.History, c.Tick) {
+		if otherPlan || mayBeFinished(now, c.History, c.Tick) {
 			return true
 		}
 	}
@@ -114,10 +114,10 @@ func (r Rules) recordMayHaveExpired(now time.Time, c Claim) bool {
 }
 
 // mayBeFinished reports whether h shows a run that has finished tick, or may have lost such a run.
-func mayBeFinished(h *history.History, tick time.Time) bool {
+func mayBeFinished(now time.Time, h *history.History, tick time.Time) bool {
 	last := h.LastAttempt(tick)
 	if last == nil {
-		return !h.ListsRunsOf(tick)
+		return !h.ListsRunsOf(tick, now)
 	}
 	switch last.Outcome {
 	case history.Succeeded, history.Failed, history.Panicked: // A node of e5246f07 does not store Final.

@@ -171,6 +171,18 @@ func TestAdmission(t *testing.T) {
 		}
 		return h
 	}
+	// ahead is a history of 924b26fb with ten earlier runs. The first ones are of a node whose clock was a year ahead.
+	ahead := func(runs int) *history.History {
+		h := old(0)
+		for i := range 10 {
+			tick := at(float64(i - 10))
+			if i < runs {
+				tick = tick.AddDate(1, 0, 0)
+			}
+			h.SetLast(history.Run{Tick: tick, Started: tick, Outcome: history.Succeeded})
+		}
+		return h
+	}
 	died.Version, succeeded.Version, earlier.Version = 1, 1, 1
 
 	type decide func(Rules, Claim) Decision
@@ -218,6 +230,10 @@ func TestAdmission(t *testing.T) {
 		{"history of 924b26fb, run not listed", plain, admit(20), Claim{History: old(12)}, "skip 3: too old"},
 		{"history of 924b26fb, skipped", plain, admit(20), Claim{History: old(12, history.Skip{First: at(3), Last: at(3)})},
 			"run 3"},
+		{"history of 924b26fb, one run with a wrong clock", plain, admit(3), Claim{History: ahead(1)}, "run 3"},
+		{"history of 924b26fb, all runs with a wrong clock", plain, admit(3), Claim{History: ahead(10)}, "run 3"},
+		{"history of 924b26fb, wrong clock, run not listed", plain, admit(3), Claim{Tick: at(-21), Called: at(3),
+			History: ahead(1)}, "skip -21: too old"},
 
 		{"pause", plain, admit(3), Claim{Pause: paused}, "skip 3: paused, recorded"},
 		{"tick of an ended pause", plain, admit(5), Claim{Pause: resumed}, "skip 3: paused, recorded"},

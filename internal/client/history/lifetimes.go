@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"slices"
 	"time"
+
+	"github.com/pawl-lock/pawl/internal/client/plan"
 )
 
 // This file remembers how long the records of ticks last. That depends on the plan under which a tick was started, so
@@ -69,12 +71,14 @@ func (h *History) AddLifetime(tick time.Time, keep time.Duration) {
 }
 
 // ListsRunsOf reports whether a run of tick would still be among the latest runs.
-func (h *History) ListsRunsOf(tick time.Time) bool {
+//
+// It ignores the runs of a node whose clock was far ahead. They would make every tick seem too old, and no new run would
+// ever displace them.
+func (h *History) ListsRunsOf(tick, now time.Time) bool {
 	runs := h.Ended()
-	if len(runs) == 0 {
-		return true
-	}
 	complete := len(runs) < maxRecent && !h.Period.IsZero() // A node of e5246f07 keeps only the last run.
-	oldest := runs[min(len(runs), maxRecent)-1]
-	return complete || tick.After(oldest.Started)
+	runs = slices.DeleteFunc(runs[:min(len(runs), maxRecent)], func(r Run) bool {
+		return r.Started.Sub(now) > plan.MaxClockSkew
+	})
+	return complete || len(runs) == 0 || tick.After(runs[len(runs)-1].Started)
 }
