@@ -1,6 +1,10 @@
 package compat
 
-import "testing"
+import (
+	"strings"
+	"testing"
+	"time"
+)
 
 // actionsRepeatNoTick checks that no recorded tick runs again unasked beside a release that knows neither reruns nor
 // pauses, and that drops the new fields of the history whenever one of its nodes starts.
@@ -49,4 +53,56 @@ func actionsRepeatNoTick(t *testing.T, l layout, release *tree) {
 	now.do(request{Op: "resume", Name: name})
 	idles(old, "node", "after the pause")
 	idles(now, "node", "after the pause")
+}
+
+const day = 24 * time.Hour
+
+// wantCall fails the test unless the result of the call q begins with want. The result of a run is "ran".
+func (p pair) wantCall(from *peer, q request, want, situation string) {
+	p.Helper()
+	q.Op, q.Name = "call", p.name
+	r := from.do(q)
+	switch {
+	case r.Ran && want != "ran":
+		p.Fatalf("VIOLATION: the %s process ran %s", from.label, situation)
+	case !r.Ran && !strings.HasPrefix(r.Value, want):
+		p.Fatalf("%s: the %s process got %q, want %q", situation, from.label, r.Value, want)
+	}
+}
+
+// callsShareTicks checks that each tick succeeds once while the versions take turns in writing the history.
+func callsShareTicks(p pair) {
+	today := time.Now().Truncate(day)
+	daysAgo := func(n time.Duration) request { return request{Value: "0 0 * * *", Token: today.Add(-n * day).Unix()} }
+	p.wantCall(p.first, daysAgo(3), "ran", "the first tick")
+	p.wantCall(p.second, daysAgo(3), "succeeded", "a tick that has succeeded")
+
+	interrupted := daysAgo(1)
+	interrupted.Kind = "interrupt"
+	p.wantCall(p.first, interrupted, "ran", "a later tick")
+	p.wantCall(p.second, daysAgo(1), "ran", "the takeover of an interrupted run")
+	p.wantCall(p.first, daysAgo(1), "succeeded", "a tick that was taken over")
+
+	p.wantCall(p.first, daysAgo(0), "ran", "the latest tick")
+	p.wantCall(p.second, daysAgo(2), "ran", "a tick that was left out")
+	for n := range time.Duration(4) {
+		p.wantCall(p.first, daysAgo(n), "succeeded", "a tick again")
+		p.wantCall(p.second, daysAgo(n), "succeeded", "a tick again")
+	}
+}
+
+// zoneIsShared checks that each version reads the zone that the other has recorded, also after a renewal.
+func zoneIsShared(p pair) {
+	today := time.Now().Truncate(day)
+	in := func(hoursEast int, daysAgo time.Duration) request {
+		tick := today.Add(-daysAgo*day - time.Duration(hoursEast)*time.Hour)
+		return request{Value: "CRON_TZ=Local 0 0 * * *", Permits: hoursEast, Token: tick.Unix()}
+	}
+	const otherZone = "invalid"
+	p.wantCall(p.first, in(9, 1), "ran", "the first tick")
+	p.wantCall(p.second, in(2, 1), otherZone, "a tick of another zone")
+	p.wantCall(p.second, in(9, 1), "succeeded", "a tick that has succeeded")
+	p.wantCall(p.second, in(9, 0), "ran", "the next tick")
+	p.wantCall(p.first, in(2, 0), otherZone, "a tick of another zone")
+	p.wantCall(p.first, in(9, 0), "succeeded", "a tick that has succeeded")
 }

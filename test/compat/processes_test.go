@@ -87,6 +87,8 @@ var scenarios = []scenario{
 	{"cron", []string{"cron"}, tickIsDone("cron")},
 	{"cron-not-repeated", []string{"cron"}, cronIsNotRepeated},
 	{"history", []string{"cron", "histories"}, historyIsShared},
+	{"job-calls", []string{"histories", "calls"}, callsShareTicks},
+	{"job-zone", []string{"histories", "calls"}, zoneIsShared},
 	{"idempotency", []string{"once", "idempotency"}, responseIsReplayed},
 	{"idempotency-upload", []string{"once", "idempotency"}, uploadIsReplayed},
 	{"idempotency-redirect", []string{"once", "idempotency"}, redirectedRequestRunsOnce},
@@ -105,6 +107,7 @@ func runScenarios(t *testing.T, l layout, r *release) {
 		supported["idempotency"] = true
 		supported["histories"] = probe.send(request{Op: "job", Name: newName()}).Status != "unsupported"
 	}
+	supported["calls"] = slices.Contains(r.peerAPI, "api_924b26fb.go")
 	var kinds []string
 	for _, kind := range []string{"mutex", "fair", "write", "semaphore"} {
 		if supported[kind] {
