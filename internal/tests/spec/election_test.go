@@ -263,3 +263,19 @@ func TestDrainLimitsATermThatDoesNotEnd(t *testing.T) {
 		want(t, "a negative limit", errors.Is(err, pawl.ErrInvalid), true)
 	})
 }
+
+// An observer of a name that no candidate can have would wait for ever.
+func TestLeaderAndObserveRefuseAnInvalidName(t *testing.T) {
+	locks := pawl.New(memlock.New())
+	defer locks.Close()
+	for _, name := range []string{"", strings.Repeat("a", driver.MaxName+1)} {
+		_, leaderErr := locks.Election(name).Leader(t.Context())
+		var observeErr error
+		for _, observeErr = range locks.Election(name).Observe(t.Context()) {
+			break
+		}
+		if !errors.Is(leaderErr, pawl.ErrInvalid) || !errors.Is(observeErr, pawl.ErrInvalid) {
+			t.Errorf("a name of %d bytes: got %v and %v, want ErrInvalid", len(name), leaderErr, observeErr)
+		}
+	}
+}
