@@ -57,9 +57,8 @@ func (c *core) fullPool(err error) error {
 	if full, ok := errors.AsType[*driverkit.PoolError](err); ok {
 		return full
 	}
-	interrupted := driverkit.IsAny(err, context.DeadlineExceeded, context.Canceled)
-	if pooled, ok := c.d.(driverkit.Pooled); ok && interrupted {
-		return pooled.PoolExhausted()
+	if driverkit.IsAny(err, context.DeadlineExceeded, context.Canceled) {
+		return driverkit.PoolExhausted(c.d)
 	}
 	return nil
 }

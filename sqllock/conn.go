@@ -255,11 +255,12 @@ func (d *Driver) poolExhausted() error {
 	return nil
 }
 
-var _ driverkit.Pooled = (*Driver)(nil)
+// pooled lets the client name a full pool.
+type pooled = driverkit.Pooled
 
-// PoolExhausted returns an error if requests are waiting because others use all connections of the pool. The client
+// waitsForPool returns an error if requests are waiting because others use all connections of the pool. The client
 // adds it to the error of a call that has timed out.
-func (d *Driver) PoolExhausted() error {
+func (d *Driver) waitsForPool() error {
 	if !d.scheduler.waitsForConnection() {
 		return nil
 	}

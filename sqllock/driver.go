@@ -27,6 +27,7 @@ import (
 // a [driver.Watcher], a [driver.Attacher], a [driver.Raiser], a [driver.Resizer], a [driver.Limiter], a
 // [driver.ResultStore], a [driver.Examiner] and [driver.Named].
 type Driver struct {
+	pooled
 	db      dbconn.Pool
 	opener  *dbconn.Opener
 	ownsDB  bool
@@ -83,6 +84,7 @@ var (
 func New(db *sql.DB, dialect Dialect, opts *Options) *Driver {
 	d := &Driver{kind: dialect, process: rand.Text(), life: driverkit.NewLifetime(context.Background())}
 	d.db = dbconn.NewPool(db, dialect)
+	d.pooled = driverkit.NewPooled(d.waitsForPool)
 	d.opener = dbconn.NewOpener(d.life, d.db.DB, d.poolStats)
 	d.scheduler = scheduler{d: d, inFlight: make(map[string]*attempt)}
 	d.subscribers = subscribers{waiters: make(map[string]*subscriber), holds: make(map[string]*subscriber),

@@ -52,6 +52,7 @@ type clock struct {
 // Driver keeps mutexes in one table. It is safe for concurrent use. Besides [driver.Driver] it is a [driver.Inspector],
 // a [driver.Attacher] and [driver.Named].
 type Driver struct {
+	pooled
 	db     dbconn.Pool
 	opener *dbconn.Opener
 	ownsDB bool
@@ -81,7 +82,6 @@ var (
 	_ driver.Inspector = (*Driver)(nil)
 	_ driver.Attacher  = (*Driver)(nil)
 	_ driver.Named     = (*Driver)(nil)
-	_ driverkit.Pooled = (*Driver)(nil)
 )
 
 // New returns a driver on the caller's pool, which stays the caller's. It does no I/O: the first call, or
@@ -89,6 +89,7 @@ var (
 func New(db *sql.DB, dialect sqltx.Dialect, l Layout) *Driver {
 	d := &Driver{kind: dialect, syntax: syntaxes[dialect], life: driverkit.NewLifetime(context.Background())}
 	d.db = dbconn.NewPool(db, dialect)
+	d.pooled = driverkit.NewPooled(d.poolExhausted)
 	d.opener = dbconn.NewOpener(d.life, d.db.DB, d.db.Usage)
 	d.poll = poller{d: d, wake: make(chan struct{}, 1), places: map[*place]string{}}
 	d.terminator = stalled.New(d.life, d.db.DB, dialect)

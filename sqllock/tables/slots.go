@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/drivers/driverkit"
 	"github.com/pawl-lock/pawl/sqllock/internal/fault"
 )
 
@@ -56,9 +57,12 @@ func (d *Driver) slots(p priority) slots {
 // silentFor is how long after the timeout of a statement a full pool is blamed on the server.
 const silentFor = 5 * time.Second
 
-// PoolExhausted returns an error if all connections of the pool are in use, unless they are waiting for the server. The
+// pooled lets the client name a full pool.
+type pooled = driverkit.Pooled
+
+// poolExhausted returns an error if all connections of the pool are in use, unless they are waiting for the server. The
 // client adds it to the error of a call that has timed out.
-func (d *Driver) PoolExhausted() error {
+func (d *Driver) poolExhausted() error {
 	if d.opener.Connecting() || driver.Now() < driver.Instant(d.silentUntil.Load()) {
 		return nil
 	}

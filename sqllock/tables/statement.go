@@ -338,7 +338,7 @@ func (d *Driver) doAs(ctx context.Context, p priority, what string, ttl time.Dur
 		if hadConnection := !errors.Is(err, driver.ErrNotDone); hadConnection {
 			d.silentUntil.Store(int64(driver.Now().Add(silentFor)))
 		}
-		if full := d.PoolExhausted(); full != nil {
+		if full := d.poolExhausted(); full != nil {
 			err = fmt.Errorf("%w: %w", full, err)
 		}
 		d.terminator.Start() // It may have waited for a locked row.

@@ -127,11 +127,13 @@ func TestReadIsUnavailableOnlyInAnOutage(t *testing.T) {
 // fullPool is a model of a driver whose requests wait for a connection until their context ends.
 type fullPool struct {
 	*memlock.Driver
+	driverkit.Pooled
 	mark func(error) error // the outcome of such a request
 }
 
-func (fullPool) PoolExhausted() error {
-	return &driverkit.PoolError{Err: errors.New("the pool is full")}
+func newFullPool(mark func(error) error) fullPool {
+	full := func() error { return &driverkit.PoolError{Err: errors.New("the pool is full")} }
+	return fullPool{memlock.New(), driverkit.NewPooled(full), mark}
 }
 
 func (d fullPool) Enter(context.Context, driver.Request) (driver.Place, error) { return d, nil }
@@ -153,7 +155,7 @@ func TestFullPoolIsNamedToEveryCaller(t *testing.T) {
 		"TryLock": (*pawl.Mutex).TryLock, "Lock": (*pawl.Mutex).Lock, "Lock with a deadline": withDeadline,
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			locks := pawl.New(fullPool{memlock.New(), outcome.NotApplied})
+			locks := pawl.New(newFullPool(outcome.NotApplied))
 			defer locks.Close()
 			var wg sync.WaitGroup
 			for range 5 {
@@ -174,7 +176,7 @@ func TestFullPoolIsNamedToEveryCaller(t *testing.T) {
 
 func TestRequestThatMayStillGetAConnectionIsUnknown(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		locks := pawl.New(fullPool{memlock.New(), outcome.Unknown})
+		locks := pawl.New(newFullPool(outcome.Unknown))
 		defer locks.Close()
 		for _, lock := range []func(context.Context) (*pawl.Lease, error){locks.Mutex("a").TryLock, locks.Mutex("b").Lock} {
 			_, err := lock(t.Context())

@@ -26,6 +26,7 @@ import (
 	"time"
 
 	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/drivers/driverkit"
 	"github.com/pawl-lock/pawl/redislock/internal/server"
 	"github.com/pawl-lock/pawl/redislock/internal/wire"
 )
@@ -79,18 +80,18 @@ type Release struct {
 
 // Driver is what the drivers of all layouts have in common.
 type Driver struct {
+	pooled
 	s          *server.Server
 	layout     Layout
 	dispatcher *dispatcher
 }
 
-// PoolExhausted returns an error if others use all connections of the go-redis client. The client of package pawl adds
-// it to the error of a call that has timed out.
-func (d *Driver) PoolExhausted() error { return d.s.PoolExhausted() }
+// pooled lets the client name a full pool.
+type pooled = driverkit.Pooled
 
 // New returns a Driver. It does no I/O.
 func New(s *server.Server, l Layout) *Driver {
-	d := &Driver{s: s, layout: l}
+	d := &Driver{pooled: driverkit.NewPooled(s.PoolExhausted), s: s, layout: l}
 	d.dispatcher = newDispatcher(s, d.Renew)
 	return d
 }

@@ -37,7 +37,7 @@ func (ps *pools) get(name string) *pool {
 	return p.(*pool)
 }
 
-// PoolExhausted implements driverkit.Pooled. While the server is silent, it is the reason why a pool is full.
+// PoolExhausted is the check of a driverkit.Pooled. While the server is silent, it is the reason why a pool is full.
 func (s *Server) PoolExhausted() error {
 	pooled, ok := s.client.(wire.Pooled)
 	if !ok || s.opts.ConfigErr != nil || s.latency.silent.Load() {
