@@ -63,6 +63,9 @@ type pooled = driverkit.Pooled
 // poolExhausted returns an error if all connections of the pool are in use, unless they are waiting for the server. The
 // client adds it to the error of a call that has timed out.
 func (d *Driver) poolExhausted() error {
+	if d.life.ConfigErr != nil { // there may be no pool
+		return nil
+	}
 	if d.opener.Connecting() || driver.Now() < driver.Instant(d.silentUntil.Load()) {
 		return nil
 	}

@@ -8,6 +8,7 @@ import (
 
 	"github.com/pawl-lock/pawl"
 	"github.com/pawl-lock/pawl/fence/sqltx"
+	"github.com/pawl-lock/pawl/internal/drivers/driverkit"
 	"github.com/pawl-lock/pawl/sqllock/tables"
 	"github.com/pawl-lock/pawl/sqllock/tables/internal/rowtest"
 )
@@ -64,6 +65,9 @@ func testMisconfigurationIsExplained(t *testing.T, db rowtest.Database) {
 	}
 	says(t, "an unknown dialect", lock(t, tables.New(db.DB, sqltx.Dialect(99), good), "x"), "is not supported")
 	says(t, "no pool", lock(t, tables.New(nil, db.Dialect, good), "x"), "nil *sql.DB")
+	if err := driverkit.PoolExhausted(tables.New(nil, db.Dialect, good)); err != nil { // as after the timeout of a queued Lock
+		t.Errorf("no pool: %v", err)
+	}
 	says(t, "no tokens", lock(t, tables.New(db.DB, db.Dialect, tables.ShedLock{Table: "jobs", Tokens: "nowhere"}), "x"),
 		"nowhere", "create it")
 	closed, err := sql.Open(db.Server.Driver, db.Server.DSN)
