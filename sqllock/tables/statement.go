@@ -11,6 +11,7 @@ import (
 
 	"github.com/pawl-lock/pawl/driver"
 	"github.com/pawl-lock/pawl/fence/sqltx"
+	"github.com/pawl-lock/pawl/internal/drivers/sqlerr"
 	"github.com/pawl-lock/pawl/internal/outcome"
 	"github.com/pawl-lock/pawl/sqllock/internal/dbconn"
 	"github.com/pawl-lock/pawl/sqllock/internal/fault"
@@ -348,11 +349,10 @@ func (d *Driver) doAs(ctx context.Context, p priority, what string, ttl time.Dur
 
 // conn takes a connection from the pool. The caller must close it.
 func (d *Driver) conn(ctx context.Context) (*sql.Conn, error) {
-	take := d.opener.Conn
-	if d.kind == sqltx.SQLite {
-		take = d.db.Conn
+	c, err := d.opener.Conn(ctx)
+	if sqlerr.Of(err).SQLite != 0 { // A mark would hide the code, which says whether to retry and what to advise.
+		return nil, err
 	}
-	c, err := take(ctx)
 	return c, outcome.NotApplied(err)
 }
 
