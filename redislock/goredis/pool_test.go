@@ -56,10 +56,10 @@ func TestFullPoolsOfAClusterAreNamed(t *testing.T) {
 			return nil
 		})
 		close(releases)
-		for release := range releases {
-			defer release()
-		}
 		while()
+		for release := range releases {
+			release()
+		}
 	})
 }
 
