@@ -3,6 +3,7 @@ package etcdlock
 import (
 	"context"
 	"errors"
+	"maps"
 	"slices"
 	"strings"
 	"sync"
@@ -13,6 +14,7 @@ import (
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 
+	"github.com/pawl-lock/pawl/internal/drivers/driverkit"
 	"github.com/pawl-lock/pawl/internal/task"
 )
 
@@ -37,6 +39,7 @@ type watches struct {
 	received atomic.Bool   // a response has arrived since the last heartbeat
 	direct   atomic.Bool   // the server accepts the client's watch IDs, so it is not etcd's gRPC proxy
 	deniedAt time.Time     // when a stream was last replaced because of a denied watch; only for run
+	outage   driverkit.OutageTimer
 
 	mu     sync.Mutex
 	all    map[*watch]struct{}
@@ -71,7 +74,7 @@ func newWatches(d *Driver) *watches {
 		all: map[*watch]struct{}{}, stream: &watchStream{}}
 }
 
-// add starts a watch. notify is called when the watch is live, and for each change of its target.
+// add starts a watch. notify is called when the watch is live, for each change of its target, and once in an outage.
 func (ws *watches) add(target watchTarget, notify func()) *watch {
 	ws.start.Do(func() { ws.d.life.Go(ws.run) })
 	w := &watch{target: target, notify: notify}
@@ -100,12 +103,24 @@ func (ws *watches) remove(w *watch) {
 
 // run keeps a stream open until the driver is closed.
 func (ws *watches) run() {
+	defer ws.outage.Stop()
 	for ws.d.life.Err() == nil {
 		pause := 150 * time.Millisecond
 		if err := ws.serve(); is(err, rpctypes.ErrGRPCAuthFailed) { // A caller's client logs in for each stream.
 			pause = refusedLoginPause
 		}
+		ws.outage.Start(ws.notifyAll) // The next response stops it.
 		task.Sleep(ws.d.life, task.Jitter(pause))
+	}
+}
+
+// notifyAll makes the owners of all watches read, so that waiters learn of an outage.
+func (ws *watches) notifyAll() {
+	ws.mu.Lock()
+	all := slices.Collect(maps.Keys(ws.all))
+	ws.mu.Unlock()
+	for _, w := range all {
+		w.notify()
 	}
 }
 
@@ -223,6 +238,7 @@ func (ws *watches) handle(s *watchStream, r *pb.WatchResponse) error {
 	if err := ws.d.checkCluster(r.Header.GetClusterId()); err != nil {
 		return err
 	}
+	ws.outage.Stop()
 	denied := r.Created && r.Canceled && strings.Contains(r.CancelReason, desc(rpctypes.ErrGRPCPermissionDenied))
 	ws.mu.Lock()
 	switch {

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/drivers/driverkit"
 	"github.com/pawl-lock/pawl/internal/drivers/state"
 	"github.com/pawl-lock/pawl/internal/task"
 )
@@ -36,6 +37,7 @@ type poller struct {
 	d      *Driver
 	worker worker
 	active atomic.Bool // something has happened since the last round
+	outage driverkit.OutageTimer
 
 	// Used only by the worker.
 	listening    listenerUse
@@ -85,6 +87,7 @@ func (p *poller) round() time.Duration {
 	waiters, watches := all.polled()
 	if len(waiters) == 0 && len(watches) == 0 {
 		p.previous = nil
+		p.outage.Stop()
 		return never
 	}
 	if len(waiters) > 0 {
@@ -98,11 +101,22 @@ func (p *poller) round() time.Duration {
 	if err != nil {
 		interval = delayAfter(err)
 		all.pollWithin(interval, waiters...)
+		p.outage.Start(p.wakeWaiters)
+	} else {
+		p.outage.Stop()
 	}
 	if len(watches) > 0 {
 		return min(interval, all.untilPoll(waiters))
 	}
 	return all.untilPoll(waiters)
+}
+
+// wakeWaiters makes the queued waiters try again, so that they learn of an outage.
+func (p *poller) wakeWaiters() {
+	waiters, _ := p.d.subscribers.polled()
+	for _, s := range waiters {
+		s.Send(driver.Changed)
+	}
 }
 
 // delayAfter returns when to poll again after an error.

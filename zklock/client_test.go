@@ -2,6 +2,7 @@ package zklock_test
 
 import (
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -33,6 +34,14 @@ func TestClient(t *testing.T) {
 		Freeze: func(testing.TB) func() {
 			s.Stop()
 			return s.Cont
+		},
+		Kill: func(t testing.TB) func() {
+			s.Kill()
+			return sync.OnceFunc(func() {
+				if err := s.Restart(); err != nil {
+					t.Error(err)
+				}
+			})
 		},
 	})
 }

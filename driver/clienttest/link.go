@@ -18,6 +18,7 @@ import (
 type link struct {
 	testkit.Faulty
 	maxResult atomic.Int64 // overrides Limits.Result unless it is 0
+	tries     atomic.Int64 // calls of Try that have begun
 
 	isolated       atomic.Bool // see isolate
 	resultTimedOut atomic.Bool // a read or write of a stored result has timed out
@@ -331,6 +332,9 @@ func (w *link) Resize(ctx context.Context, name string, limit int) error {
 
 // intercept is the link's testkit.Fault.
 func (w *link) intercept(ctx context.Context, c testkit.Call) error {
+	if c.Method == "Try" {
+		w.tries.Add(1)
+	}
 	err := w.roundTrip(ctx, func() error { return c.Send(ctx) })
 	if c.Method != "Try" {
 		return err

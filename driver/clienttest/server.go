@@ -69,6 +69,22 @@ var serverCases = []Case{
 		},
 	},
 	{
+		Name: "killed under a waiter",
+		Sentence: "A waiter that is queued when the server goes down notices that within a few seconds, and ends with " +
+			"ErrUnavailable and not with ErrHeld.",
+		with:  mutex.with,
+		needs: kills,
+		check: func(c *run) {
+			for range 3 { // The machine may be slow.
+				if c.killUnderWaiters() {
+					return
+				}
+				c.name = freshName()
+			}
+			c.failf("a waiter with a long TTL has sent no request within %v of an outage", noticeLimit)
+		},
+	},
+	{
 		Name: "killed under a leader",
 		Sentence: "A leader stops in time when the server is down, and when it is back somebody leads again, " +
 			"with a larger term.",
@@ -191,6 +207,55 @@ var serverCases = []Case{
 		last:  true,
 		check: (*run).everyCallInAnOutage,
 	},
+}
+
+// noticeLimit is how soon a waiter tries again in an outage. It has no slack, which would hide a waiter that only polls.
+const noticeLimit = 5 * time.Second
+
+// killUnderWaiters kills the server under two waiters: one that ends with its TTL, and one that ends with its context.
+// It reports whether the second has tried again within noticeLimit.
+func (c *run) killUnderWaiters() (inTime bool) {
+	blocker := c.acquire(c.node(pawl.Options{}).Mutex(c.name), 0)
+	defer blocker.Unlock()
+	nodes := []*node{c.node(pawl.Options{TTL: c.shortTTL()}), c.node(pawl.Options{})}
+	ctx, stop := context.WithCancel(c.ctx)
+	defer stop()
+	var errs [2]error
+	var ended [2]<-chan struct{}
+	for k, n := range nodes {
+		ended[k] = c.start(1, func(int) {
+			for n.waiting() == 0 && ctx.Err() == nil { // On a slow machine, a short TTL may end before it is queued.
+				errs[k] = unlock(n.Mutex(c.name).Lock(ctx))
+				c.pause()
+			}
+		})
+		c.within(0, "a waiter is queued", func() bool { return n.waiting() > 0 })
+	}
+	time.Sleep(500 * time.Millisecond) // Some drivers try again when their subscription begins.
+
+	long := nodes[1]
+	before := long.tries.Load()
+	restart := c.h.Kill(c.tb)
+	defer restart()
+	killed := time.Now()
+	for long.tries.Load() == before && time.Since(killed) < noticeLimit {
+		time.Sleep(5 * time.Millisecond)
+	}
+	inTime = long.tries.Load() != before
+	c.mustEnd("a Lock with a short TTL", ended[0], noticeLimit+c.shortTTL())
+	// A TryLock beside a waiter gets the waiter's last refusal, until the client knows of the outage.
+	c.within(noticeLimit, "the waiter with a long TTL has noticed the outage", func() bool {
+		return !errors.Is(unlock(long.Mutex(c.name).TryLock(c.ctx)), pawl.ErrHeld)
+	})
+	stop()
+	c.mustEnd("a Lock whose context has ended", ended[1], 0)
+	for _, err := range errs {
+		c.mustBe("a Lock that waited", err, pawl.ErrUnavailable)
+		if errors.Is(err, pawl.ErrHeld) {
+			c.failf("a Lock that waited: got %v, which matches ErrHeld", err)
+		}
+	}
+	return inTime
 }
 
 // endsWith is mustBe for goroutines of a case.

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/drivers/driverkit"
 	"github.com/pawl-lock/pawl/internal/task"
 )
 
@@ -49,6 +50,8 @@ func (p *poller) remove(w *place) {
 }
 
 func (p *poller) work() {
+	var outage driverkit.OutageTimer
+	defer outage.Stop()
 	for changed := time.Now(); p.d.life.Err() == nil; {
 		p.mu.Lock()
 		places := slices.Collect(maps.Keys(p.places))
@@ -62,6 +65,9 @@ func (p *poller) work() {
 			poll := func(ctx context.Context, t *table) error { return p.pollBatch(ctx, t, batch) }
 			if err := p.d.do(p.d.life, "wait for", 5*time.Second, poll); err != nil {
 				interval = errorPollInterval
+				outage.Start(p.wakeWaiters)
+			} else {
+				outage.Stop()
 			}
 		}
 		select {
@@ -71,6 +77,15 @@ func (p *poller) work() {
 			changed = time.Now()
 			task.Sleep(p.d.life, minPollInterval)
 		}
+	}
+}
+
+// wakeWaiters makes all waiters try again, so that they learn of an outage.
+func (p *poller) wakeWaiters() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for w := range p.places {
+		w.notifier.Send(driver.Changed)
 	}
 }
 

@@ -302,6 +302,8 @@ func (d *dispatcher) receive(message string) {
 	ms, _ := strconv.Atoi(delay)
 	h, held := d.holds[message[1:]]
 	switch id := WaiterID(member); {
+	case message == server.Outage: // Their requests show it to the client.
+		d.wakeWaitersLocked()
 	case held && message[0] == '-':
 		d.forgetLocked(message[1:])
 		h.notify(driver.Lost)
@@ -326,12 +328,17 @@ func (d *dispatcher) notifyLater(id string, delay time.Duration) {
 	})
 }
 
-// catchUpLocked makes up for messages that were missed. All waiters try, spread over a tenth of a second, and holders
-// learn whether their holds were released or are wanted.
-func (d *dispatcher) catchUpLocked() {
+// wakeWaitersLocked makes all waiters try, spread over a tenth of a second.
+func (d *dispatcher) wakeWaitersLocked() {
 	for id := range d.waiters {
 		d.notifyLater(id, rand.N(100*time.Millisecond))
 	}
+}
+
+// catchUpLocked makes up for messages that were missed. All waiters try, and holders learn whether their holds were
+// released or are wanted.
+func (d *dispatcher) catchUpLocked() {
+	d.wakeWaitersLocked()
 	var holds []driver.Hold
 	for id, h := range d.holds {
 		if !h.unconfirmed {

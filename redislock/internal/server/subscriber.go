@@ -12,6 +12,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/pawl-lock/pawl/internal/drivers/driverkit"
 	"github.com/pawl-lock/pawl/internal/task"
 	"github.com/pawl-lock/pawl/redislock/internal/wire"
 )
@@ -39,6 +40,9 @@ const (
 // ClientChannels is what the channel of each pawl client begins with. Its listeners ignore the message "ping".
 const ClientChannels = "pawl:client:"
 
+// Outage is what the listeners of a client's channel receive when there has been no connection for a while.
+const Outage = "outage"
+
 var (
 	pingScript = Load(common, "ping")
 
@@ -55,6 +59,7 @@ type subscriber struct {
 	added     chan struct{} // capacity 1: there is a new channel
 	waiters   atomic.Int64  // see AddWaiters
 	suspected atomic.Bool   // a request has met a dead connection or a replica
+	outage    driverkit.OutageTimer
 
 	mu       sync.Mutex
 	running  bool
@@ -224,10 +229,14 @@ func (n *subscriber) setErr(err error) {
 
 // run keeps a connection until nobody listens.
 func (n *subscriber) run() {
+	defer n.outage.Stop()
 	for backoff := time.Duration(0); task.Sleep(n.s.Life, backoff) && n.restart(); {
 		began := time.Now()
-		switch err := n.serve(); {
+		err := n.serve()
+		n.outage.Start(n.reportOutage) // The next confirmation stops it.
+		switch {
 		case forbidden(err), err == errNoMessages:
+			n.outage.Stop()
 			n.setErr(err)
 			backoff = deniedRetry
 		case err == errUnused:
@@ -238,6 +247,18 @@ func (n *subscriber) run() {
 			backoff = min(backoff+minBackoff/2, maxBackoff)
 		default:
 			backoff = min(max(task.Jitter(2*backoff), minBackoff), maxBackoff)
+		}
+	}
+}
+
+// reportOutage delivers Outage on the channel of each client.
+func (n *subscriber) reportOutage() {
+	n.mu.Lock()
+	names := slices.Collect(maps.Keys(n.channels))
+	n.mu.Unlock()
+	for _, name := range names {
+		if strings.HasPrefix(name, ClientChannels) {
+			n.deliver(name, Outage)
 		}
 	}
 }
@@ -418,6 +439,7 @@ func (n *subscriber) confirm(name string) {
 	}
 	n.mu.Unlock()
 	if first {
+		n.outage.Stop()
 		n.deliver(name, "")
 	}
 }

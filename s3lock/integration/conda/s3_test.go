@@ -11,6 +11,7 @@ import (
 	"net/http/httptest"
 	"net/http/httputil"
 	"net/url"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -61,7 +62,7 @@ func TestSeaweedFS(t *testing.T) {
 		"CreatesNotAtomic": testCreatesNotAtomic, "ProbeObjects": testProbeObjects, "TwoStepDelete": testTwoStepDelete,
 		"OneWritePerSecond": testOneWritePerSecond, "UnquotedETags": testUnquotedETags, "ObjectLock": testObjectLock,
 		"RequiredEncryption": testRequiredEncryption, "DirectoryBucket": testDirectoryBucket,
-		"DeleteMarkers": testDeleteMarkers, "SilentServer": testSilentServer,
+		"DeleteMarkers": testDeleteMarkers, "SilentServer": testSilentServer, "WaiterInAnOutage": testWaiterInAnOutage,
 	} {
 		t.Run(name, func(t *testing.T) { test(t, s) })
 	}
@@ -109,6 +110,23 @@ func testClient(t *testing.T, s *s3test.Server) {
 		OpenProxied: func(t testing.TB) (driver.Driver, clienttest.Proxy) {
 			p := testkit.StartProxy(t, queue)
 			return newDriver(t, p.Addr, s3test.Admin, s3test.Secret, s3lock.Options{Path: pathOf(t)}), p
+		}})
+}
+
+// The server is shared, so a proxy that closes all connections stands for one that is down.
+func testWaiterInAnOutage(t *testing.T, s *s3test.Server) {
+	t.Parallel()
+	p := testkit.StartProxy(t, s.StartQueue())
+	cases := clienttest.Cases()
+	i := slices.IndexFunc(cases, func(c clienttest.Case) bool { return c.Name == "killed under a waiter" })
+	cases[i].Check(t, clienttest.Harness{Kinds: kinds, MinTTL: minTTL, Slack: 30 * time.Second,
+		Open: func(t testing.TB) driver.Driver {
+			return newDriver(t, p.Addr, s3test.Admin, s3test.Secret, s3lock.Options{Path: pathOf(t)})
+		},
+		Kill: func(testing.TB) func() {
+			p.Refuse(true)
+			p.Cut()
+			return func() { p.Refuse(false) }
 		}})
 }
 

@@ -49,6 +49,7 @@ type Session struct {
 
 	watches    watches
 	containers containers
+	outage     driverkit.OutageTimer
 }
 
 func newSession(acl []zk.ACL) *Session {
@@ -67,6 +68,10 @@ func Connect(config Config) (*Session, error) {
 		case ev.State == zk.StateExpired:
 			config.OnExpired()
 			s.watches.fireAll()
+		case ev.State == zk.StateDisconnected && s.life.Err() == nil:
+			s.outage.Start(s.watches.fireAll) // Waiters then try again, and learn of the outage.
+		case ev.State == zk.StateHasSession:
+			s.outage.Stop()
 		}
 	}
 	t := newTransport(config.Servers, config.TLS, config.Timeout)
@@ -101,5 +106,6 @@ func (s *Session) Close() {
 	if s.transport != nil {
 		s.transport.close()
 	}
+	s.outage.Stop()
 	s.life.Wait()
 }

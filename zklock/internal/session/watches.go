@@ -216,7 +216,7 @@ func (ws *watches) fire(targets ...Target) {
 	}
 }
 
-// fireAll fires all watches, which end with their session.
+// fireAll fires all watches: they have ended with their session, or cannot report anything in an outage.
 func (ws *watches) fireAll() {
 	ws.mu.Lock()
 	all := maps.Clone(ws.set)

@@ -10,9 +10,14 @@ import (
 	"github.com/pawl-lock/pawl/sqllock/tables/internal/rowtest"
 )
 
-func TestErrorsOfAnOutage(t *testing.T) {
+func TestErrorsOfAnOutage(t *testing.T) { checkCase(t, "the same errors in every call") }
+
+func TestWaiterNoticesAnOutage(t *testing.T) { checkCase(t, "killed under a waiter") }
+
+// checkCase runs one case of the client's suite on each database.
+func checkCase(t *testing.T, name string) {
 	cases := clienttest.Cases()
-	i := slices.IndexFunc(cases, func(c clienttest.Case) bool { return c.Name == "the same errors in every call" })
+	i := slices.IndexFunc(cases, func(c clienttest.Case) bool { return c.Name == name })
 	rowtest.Each(t, func(t *testing.T, db rowtest.Database) {
 		layout := tables.Plain{Table: "outage"}
 		db.Create(t, layout)
