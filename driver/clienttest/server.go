@@ -243,8 +243,9 @@ func (c *run) killUnderWaiters() (inTime bool) {
 	}
 	inTime = long.tries.Load() != before
 	c.mustEnd("a Lock with a short TTL", ended[0], noticeLimit+c.shortTTL())
-	// A TryLock beside a waiter gets the waiter's last refusal, until the client knows of the outage.
-	c.within(noticeLimit, "the waiter with a long TTL has noticed the outage", func() bool {
+	// A TryLock beside a waiter gets the waiter's last refusal, until the client knows of the outage. That may take
+	// the timeouts of a request and of its cleanup.
+	c.within(3*noticeLimit, "the waiter with a long TTL has noticed the outage", func() bool {
 		return !errors.Is(unlock(long.Mutex(c.name).TryLock(c.ctx)), pawl.ErrHeld)
 	})
 	stop()
