@@ -48,7 +48,7 @@ func TestLockAcrossStepsOnOtherLayouts(t *testing.T) {
 	t.Parallel()
 	hosts := []string{redistest.Start(t).Addr, redistest.Start(t).Addr, redistest.Start(t).Addr}
 	quorum := "redlock://" + strings.Join(hosts, ",") + "?max_ttl=10s" // New servers do not vote for that long.
-	onURL(t, quorum).expect(64, "MaxTTL", "acquire", "--ttl", "1h", "x")
+	onURL(t, quorum).expect(64, "max_ttl in the URL", "acquire", "--ttl", "1h", "x")
 	for _, url := range []string{"redis://" + hosts[0] + "?layout=plain", "redis://" + hosts[1] + "?layout=redisson",
 		quorum, "sqlite:locks.db"} {
 		s := onURL(t, url)
