@@ -85,6 +85,7 @@ func Silent(t *testing.T, d driver.Driver, freeze func() (resume func())) {
 	if err := locks.Mutex("a").Do(t.Context(), nothing); err != nil {
 		t.Fatal(err)
 	}
+	time.Sleep(time.Second) // The first call starts a cleanup, which would keep the connection and really fill the pool.
 	defer freeze()()
 	err := locks.Mutex("b").TryDo(t.Context(), nothing)
 	if namesPool(err) || !errors.Is(err, pawl.ErrUnavailable) || !errors.Is(err, pawl.ErrUnknown) {
