@@ -22,9 +22,10 @@ import (
 type watchTarget struct{ key, base string }
 
 type watch struct {
-	target watchTarget
-	notify func() // does not block; nil for a probe, which only makes the server respond
-	id     int64  // on the current stream, if watchStream.byID has it
+	created atomic.Bool // the server has confirmed it at least once
+	target  watchTarget
+	notify  func() // does not block; nil for a probe, which only makes the server respond
+	id      int64  // on the current stream, if watchStream.byID has it
 }
 
 // watches has all watches of a driver, on one stream.
@@ -254,7 +255,10 @@ func (ws *watches) handle(s *watchStream, r *pb.WatchResponse) error {
 		task.Wake(s.denied)
 	case r.Canceled && (w != nil || r.Created || r.WatchId == -1): // not at our request: the login may have expired
 		return errors.New(r.CancelReason)
-	case w != nil && (r.Created || slices.ContainsFunc(r.Events, w.matches)):
+	case w != nil && r.Created:
+		w.created.Store(true)
+		w.notify()
+	case w != nil && slices.ContainsFunc(r.Events, w.matches):
 		w.notify()
 	}
 	return nil
@@ -294,11 +298,14 @@ func (d *Driver) Watch(ctx context.Context, name string) (<-chan struct{}, error
 	w := d.watches.add(watchTarget{base: d.base(name)}, func() { task.Wake(changed) })
 	starting, cancel := context.WithTimeoutCause(ctx, minTimeout, errNoWatch)
 	defer cancel()
-	select {
-	case <-changed: // it is live
-	case <-starting.Done():
-		d.watches.remove(w)
-		return nil, context.Cause(starting)
+	for live := false; !live; {
+		select {
+		case <-changed:
+			live = w.created.Load() // An outage notifies too.
+		case <-starting.Done():
+			d.watches.remove(w)
+			return nil, context.Cause(starting)
+		}
 	}
 	return d.life.Relay(ctx, changed, func() { d.watches.remove(w) })
 }
