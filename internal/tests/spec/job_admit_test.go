@@ -8,12 +8,15 @@ import (
 	"slices"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/pawl-lock/pawl"
+	"github.com/pawl-lock/pawl/driver"
 	"github.com/pawl-lock/pawl/internal/client/history"
 	"github.com/pawl-lock/pawl/internal/client/plan"
 	"github.com/pawl-lock/pawl/internal/outcome"
+	"github.com/pawl-lock/pawl/memlock"
 )
 
 // starter runs one tick through one of the calls that take it as an argument.
@@ -470,4 +473,32 @@ func TestDeploymentWithinTheJitterKeepsTheTick(t *testing.T) {
 			f.wantRecent("1#1 succeeded")
 		})
 	}
+}
+
+// A search for earlier records would take 60 requests, and the node would then skip the tick that has passed meanwhile.
+func TestSkipMissedDeploymentWithinTheJitterRunsTheNextTick(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		locks := pawl.New(slowResults{memlock.New()})
+		defer locks.Close()
+		next := time.Now().Truncate(time.Second).Add(time.Second)
+		ctx, cancel := context.WithTimeout(t.Context(), 4*time.Second)
+		defer cancel()
+		var ticks []time.Time
+		job := locks.Schedule("job", time.Second).With(pawl.ScheduleOptions{SkipMissed: true, Jitter: 100 * time.Millisecond})
+		job.Run(ctx, func(ctx context.Context) error {
+			ticks = append(ticks, pawl.Tick(ctx))
+			return nil
+		})
+		if len(ticks) == 0 || !ticks[0].Equal(next) {
+			t.Errorf("ran the ticks %v, want %v first", ticks, next)
+		}
+	})
+}
+
+// slowResults takes 80 ms to read a result.
+type slowResults struct{ *memlock.Driver }
+
+func (d slowResults) Result(ctx context.Context, name string) (driver.Result, error) {
+	time.Sleep(80 * time.Millisecond)
+	return d.Driver.Result(ctx, name)
 }
