@@ -106,9 +106,13 @@ func (a *analysis) judgeUnlock(l *Lease) string {
 
 // turnedAway reports whether c has waited long enough for one lock of a healthy backend to learn that it is busy.
 func (a *analysis) turnedAway(c *Call) bool {
-	wait := span{c.Began, c.Ended}
-	return c.Step.Do == "lock" && len(c.Leases) == 0 && wait.length() >= a.patience() && a.calm(c, wait) &&
-		!c.Step.Locks[0].Kind.ordered()
+	if c.Step.Do != "lock" || len(c.Leases) > 0 {
+		return false
+	}
+	lock, wait := c.Step.Locks[0], span{c.Began, c.Ended}
+	// Each ordered waiter sends its own requests. A crowd of them overloads the backend for the other kinds too.
+	behindOrdered := a.mixed(lock.Name) && a.crowded(lock.Name, wait)
+	return wait.length() >= a.patience() && a.calm(c, wait) && !lock.Kind.ordered() && !behindOrdered
 }
 
 // undisturbed reports whether the program had no outage, and nothing that could end a hold of name.
