@@ -70,7 +70,7 @@ func drawChart(groups []barGroup) string {
 		fmt.Fprintf(&body, "<text x='%d' y='%d' %s>%s</text>\n", x, y, attribute, html.EscapeString(s))
 	}
 	text(margin, 26, "font-weight='bold'", "Share of the time in which a contended lock is used for work (higher is better)")
-	text(margin, 44, "fill='#57606a'", "Four processes with eight callers each loop on one name. A round trip takes 20 ms, and so does the work.")
+	text(margin, 44, "fill='#57606a'", "Four processes with eight callers each share one lock. Round trip: 20 ms. Work: 20 ms.")
 	y := 72
 	for _, group := range groups {
 		text(margin, y, "font-weight='bold'", group.backend)
