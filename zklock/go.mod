@@ -4,7 +4,7 @@ go 1.26
 
 require (
 	github.com/go-zookeeper/zk v1.0.4
-	github.com/pawl-lock/pawl v0.0.0-20261230232430-e7b01e00fc45
+	github.com/pawl-lock/pawl v0.0.0-20261231042614-466200e4488e
 )
 
 replace github.com/pawl-lock/pawl => ..

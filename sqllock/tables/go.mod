@@ -4,8 +4,8 @@ go 1.26.0
 
 require (
 	github.com/jackc/pgx/v5 v5.7.5
-	github.com/pawl-lock/pawl v0.0.0-20261230232430-e7b01e00fc45
-	github.com/pawl-lock/pawl/sqllock v0.0.0-20261230232430-e7b01e00fc45
+	github.com/pawl-lock/pawl v0.0.0-20261231042614-466200e4488e
+	github.com/pawl-lock/pawl/sqllock v0.0.0-20261231042614-466200e4488e
 )
 
 require (
