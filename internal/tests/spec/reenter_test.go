@@ -219,6 +219,42 @@ func TestInnerIsLostWithOuter(t *testing.T) {
 	})
 }
 
+// A caller that waits to re-enter a lease can notice its loss before the lease's contexts are cancelled.
+func TestWaiterForALostLeaseDoesNotAcquireTheLockAgain(t *testing.T) {
+	inWorld(t, func(t *world) {
+		a, _ := t.process()
+		outer := t.must(a.Mutex("x"))
+		ctx := outer.Context(t.Context())
+		inner := t.got(t.lock(ctx, a.Mutex("x")))
+		waiting := t.lock(ctx, a.Mutex("x"))
+		parent := &slowContext{Context: t.Context()}
+		outer.Context(parent) // the newest context is cancelled first
+		parent.slow.Store(true)
+		t.store.Expire("x")
+		time.Sleep(time.Minute)
+		wantIs(t, t.ended(waiting).err, pawl.ErrLost)
+		wantIs(t, inner.Unlock(), pawl.ErrLost)
+		wantIs(t, outer.Unlock(), pawl.ErrLost)
+	})
+}
+
+func TestContextsHaveEndedOnceErrReportsTheLoss(t *testing.T) {
+	inWorld(t, func(t *world) {
+		a, _ := t.process()
+		l := t.must(a.Mutex("x"))
+		ctx := l.Context(t.Context())
+		parent := &slowContext{Context: t.Context()}
+		first := l.Context(parent) // the newest context is cancelled first
+		parent.slow.Store(true)
+		go t.store.Expire("x")
+		<-first.Done()
+		wantIs(t, l.Err(), pawl.ErrLost)
+		wantIs(t, context.Cause(ctx), pawl.ErrLost)
+		time.Sleep(time.Second)
+		wantIs(t, l.Unlock(), pawl.ErrLost)
+	})
+}
+
 func TestReentryNeedsTheSameNameClientAndFamily(t *testing.T) {
 	inWorld(t, func(t *world) {
 		a, _ := t.process()
