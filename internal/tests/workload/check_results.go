@@ -111,8 +111,16 @@ func (a *analysis) turnedAway(c *Call) bool {
 	}
 	lock, wait := c.Step.Locks[0], span{c.Began, c.Ended}
 	// Each ordered waiter sends its own requests. A crowd of them overloads the backend for the other kinds too.
-	behindOrdered := a.mixed(lock.Name) && a.crowded(lock.Name, wait)
+	behindOrdered := a.mixed(lock.Name) && a.hasOrderedCall(lock.Name, wait) && a.crowded(lock.Name, wait)
 	return wait.length() >= a.patience() && a.calm(c, wait) && !lock.Kind.ordered() && !behindOrdered
+}
+
+// hasOrderedCall reports whether a call during s waits for name in strict order.
+func (a *analysis) hasOrderedCall(name string, s span) bool {
+	ordered := func(l Lock) bool { return l.Name == name && l.Kind.ordered() }
+	return slices.ContainsFunc(a.calls[name], func(c *Call) bool {
+		return s.overlaps(span{c.Began, c.Ended}) && slices.ContainsFunc(c.Step.Locks, ordered)
+	})
 }
 
 // undisturbed reports whether the program had no outage, and nothing that could end a hold of name.
