@@ -192,7 +192,7 @@ func (s *Schedule) firstDecision(ctx context.Context, now time.Time) (due.Decisi
 		err = s.retry(ctx, latest, func() (err error) {
 			h, err = s.readHistory(ctx, need)
 			if err == nil && s.rules.NeedsRecord(h) {
-				earlier, err = s.recordBefore(ctx, latest)
+				earlier, err = s.recordAtStart(ctx, latest, next)
 			}
 			return err
 		})
@@ -213,6 +213,21 @@ func (s *Schedule) checkPauseAccess(ctx context.Context, next time.Time) error {
 		return s.store().pauseError(ctx, err)
 	}
 	return nil
+}
+
+// recordAtStart returns the last record before latest, or the zero record. The search takes up to 60 requests. With
+// SkipMissed it ends halfway to the tick next, which would be skipped if it passed meanwhile.
+func (s *Schedule) recordAtStart(ctx context.Context, latest, next time.Time) (due.Record, error) {
+	if !s.opts.SkipMissed || next.IsZero() {
+		return s.recordBefore(ctx, latest)
+	}
+	search, cancel := context.WithTimeout(ctx, time.Until(next)/2)
+	defer cancel()
+	record, err := s.recordBefore(search, latest)
+	if err != nil && search.Err() != nil && ctx.Err() == nil {
+		return due.Record{}, nil
+	}
+	return record, err
 }
 
 // recordBefore returns the last record before tick, or the zero record.

@@ -161,12 +161,7 @@ func (r Rules) skipsAtStart(now, tick time.Time) bool {
 
 // NeedsRecord reports whether h leaves it open if the plan was deployed before its latest tick. That is so if h has
 // expired, or was written by a release that does not store its plan's period.
-//
-// With SkipMissed no record is needed. The search takes up to 60 requests, and a tick that passed meanwhile would be lost.
 func (r Rules) NeedsRecord(h *history.History) bool {
-	if r.SkipMissed {
-		return false
-	}
 	if h.Last == nil {
 		return h.Running == nil
 	}

@@ -475,7 +475,33 @@ func TestDeploymentWithinTheJitterKeepsTheTick(t *testing.T) {
 	}
 }
 
-// A search for earlier records would take 60 requests, and the node would then skip the tick that has passed meanwhile.
+// Only the record of an earlier tick shows that the job is not new.
+func TestDeploymentWithinTheJitterKeepsTheTickWithoutAHistory(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		store, start := memlock.New(), time.Now()
+		defer store.Close()
+		var ticks []time.Duration
+		runNode := func(until time.Duration) {
+			locks := pawl.New(mutexesOnly{store.Share()})
+			defer locks.Close()
+			ctx, cancel := context.WithDeadline(t.Context(), start.Add(until))
+			defer cancel()
+			job := locks.Schedule("job", time.Hour).With(pawl.ScheduleOptions{SkipMissed: true, Jitter: 10 * time.Minute})
+			job.Run(ctx, func(ctx context.Context) error {
+				ticks = append(ticks, pawl.Tick(ctx).Sub(start))
+				return nil
+			})
+		}
+		time.Sleep(20 * time.Minute)
+		runNode(2*time.Hour + 1)
+		runNode(3*time.Hour + 30*time.Minute)
+		if want := []time.Duration{time.Hour, 2 * time.Hour, 3 * time.Hour}; !slices.Equal(ticks, want) {
+			t.Errorf("ran the ticks %v, want %v", ticks, want)
+		}
+	})
+}
+
+// A whole search for earlier records takes 60 requests, and the node would skip the tick that has passed meanwhile.
 func TestSkipMissedDeploymentWithinTheJitterRunsTheNextTick(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		locks := pawl.New(slowResults{memlock.New()})
