@@ -228,6 +228,21 @@ func TestUnlockCancelsBeforeTheNextHolder(t *testing.T) {
 	}
 }
 
+// The goroutine that ended a lease may still be cancelling its contexts when the holder unlocks it.
+func TestUnlockCancelsALostLeaseBeforeItReleases(t *testing.T) {
+	bubble(t, func(t *testing.T, _ *memlock.Driver, locks *pawl.Client) {
+		l, _ := locks.With(pawl.Options{MaxHold: time.Second}).Mutex("x").Lock(t.Context())
+		older := l.Context(t.Context())
+		parent := &slowContext{Context: t.Context()}
+		newer := l.Context(parent)
+		parent.slow.Store(true)
+		<-newer.Done()
+		wantIs(t, l.Unlock(), pawl.ErrLost)
+		wantIs(t, context.Cause(older), pawl.ErrLost)
+		time.Sleep(time.Second)
+	})
+}
+
 // testing.T.Fatal ends its goroutine, also in a hook.
 func TestGoexitInAHookLeavesNoHold(t *testing.T) {
 	work := func(context.Context) error {
