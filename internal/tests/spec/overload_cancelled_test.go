@@ -51,6 +51,14 @@ func ignoringContext(k doer) doer {
 	})
 }
 
+// merge adds the calls of another rush that has ended.
+func (r *tally) merge(other *tally) {
+	r.served += other.served
+	r.held += other.held
+	r.cutShort += other.cutShort
+	r.other = append(r.other, other.other...)
+}
+
 // forgetCancellations removes the errors of callers that were cancelled while no holder was known.
 func (r *tally) forgetCancellations() *tally {
 	var other []error
@@ -66,6 +74,7 @@ func (r *tally) forgetCancellations() *tally {
 // Four times as many callers arrive as the locks can serve. Each is cancelled after a second, which also ends its work.
 func TestOverloadedLockServesCallersThatAreOnlyCancelled(t *testing.T) {
 	const work = 100 * time.Millisecond
+	const overloadedLast = "All whose last lock is overloaded"
 	plain := func(c *pawl.Client) doer { return lockAndUnlock(c.Mutex("x").Lock) }
 	for name, kind := range map[string]struct {
 		holders int // at a time
@@ -86,19 +95,26 @@ func TestOverloadedLockServesCallersThatAreOnlyCancelled(t *testing.T) {
 		"Lock of All": {1, func(c *pawl.Client, _ int) doer {
 			return lockAndUnlock(pawl.All(c.Mutex("a"), c.Mutex("b")).Lock)
 		}},
-		"All whose last lock is overloaded": {1, func(c *pawl.Client, i int) doer {
+		overloadedLast: {1, func(c *pawl.Client, i int) doer {
 			return pawl.All(c.Mutex(fmt.Sprint("buyer ", i)), c.Mutex("stock"))
 		}},
 	} {
 		for _, n := range []int{1, 3, 20} {
 			t.Run(fmt.Sprint(name, " in ", n), func(t *testing.T) {
+				rushes := 1
+				if name == overloadedLast && n == 20 { // The random timeouts of All vary one result by a tenth.
+					rushes = 4
+				}
 				inWorld(t, func(t *world) {
-					clients, request := t.replicas(n, time.Millisecond), withCancellation(sleepFor(work))
-					perSecond := kind.holders * int(time.Second/work)
-					got := randomRush(5*time.Second, time.Second/time.Duration(4*perSecond), func(i int) error {
-						return request(kind.lock(clients[i%n], i))
-					})
-					t.wantServed(got.forgetCancellations(), perSecond*8/10)
+					request, perSecond := withCancellation(sleepFor(work)), kind.holders*int(time.Second/work)
+					var sum tally
+					for range rushes {
+						clients := t.replicas(n, time.Millisecond)
+						sum.merge(randomRush(5*time.Second, time.Second/time.Duration(4*perSecond), func(i int) error {
+							return request(kind.lock(clients[i%n], i))
+						}))
+					}
+					t.wantServed(sum.forgetCancellations(), rushes*perSecond*8/10)
 				})
 			})
 		}
