@@ -59,6 +59,8 @@ func (r *report) measureAll(ctx context.Context, o *options, plan *bench.Plan) (
 	r.rounds = pageRounds
 	if o.quick {
 		r.rounds = 1
+	} else if r.takeover, err = measureTakeover(ctx); err != nil { // first, because it is built separately and may fail
+		return err
 	}
 	if err := r.measureNear(ctx, o, plan); err != nil {
 		return err
@@ -68,13 +70,7 @@ func (r *report) measureAll(ctx context.Context, o *options, plan *bench.Plan) (
 		return err
 	}
 	r.fleet = fleetGroups(kinds, nil, nil)
-	if err := r.measureGroups(ctx, plan.Progress); err != nil {
-		return err
-	}
-	if !o.quick {
-		r.takeover, err = measureTakeover(ctx)
-	}
-	return err
+	return r.measureGroups(ctx, plan.Progress)
 }
 
 // measureLocks measures through the relay and on loopback.

@@ -10,15 +10,18 @@ import (
 	"strings"
 )
 
-// measureTakeover runs BenchmarkTakeover of test/kubelock/clientgo and returns its metrics by unit. That benchmark is in a module
-// of its own, so that only it depends on client-go.
+// takeoverDir is the directory of BenchmarkTakeover, relative to the repository. That benchmark is in a module of its
+// own, so that only it depends on client-go.
+const takeoverDir = "test/kubelock/clientgo"
+
+// measureTakeover runs BenchmarkTakeover and returns its metrics by unit.
 func measureTakeover(ctx context.Context) (map[string]float64, error) {
 	root, err := exec.CommandContext(ctx, "go", "env", "GOWORK").Output()
 	if err != nil {
 		return nil, fmt.Errorf("finding the workspace: %w", err)
 	}
 	cmd := exec.CommandContext(ctx, "go", "test", "-run=-", "-bench=Takeover", "-benchtime=1x")
-	cmd.Dir = filepath.Join(filepath.Dir(strings.TrimSpace(string(root))), "test", "clientgo")
+	cmd.Dir = filepath.Join(filepath.Dir(strings.TrimSpace(string(root))), takeoverDir)
 	cmd.Env = append(os.Environ(), "GOWORK=off")
 	out, err := cmd.CombinedOutput()
 	if err != nil {
