@@ -5,7 +5,7 @@ go 1.26.0
 require (
 	github.com/go-sql-driver/mysql v1.8.1
 	github.com/jackc/pgx/v5 v5.7.5
-	github.com/pawl-lock/pawl v0.0.0-20261231073930-be7d29a47a03
+	github.com/pawl-lock/pawl v0.0.0-20261231075430-fcea686a7fd3
 )
 
 require (

@@ -4,8 +4,8 @@ go 1.26.0
 
 require (
 	github.com/jackc/pgx/v5 v5.7.5
-	github.com/pawl-lock/pawl v0.0.0-20261231073930-be7d29a47a03
-	github.com/pawl-lock/pawl/sqllock v0.0.0-20261231073930-be7d29a47a03
+	github.com/pawl-lock/pawl v0.0.0-20261231075430-fcea686a7fd3
+	github.com/pawl-lock/pawl/sqllock v0.0.0-20261231075430-fcea686a7fd3
 )
 
 require (
