@@ -13,16 +13,20 @@ import (
 // dialTimeout allows for one lost packet, and leaves a request time for the next address.
 const dialTimeout = 1500 * time.Millisecond
 
-// greetingTimeout is how long a server that has accepted a connection may take for its first byte.
-const greetingTimeout = 2 * time.Second
+// A server that has accepted a connection counts as slow if it sends nothing for slowGreeting, and as dead after
+// greetingTimeout. A server that was suspended for lack of use may need half of that to resume.
+const (
+	slowGreeting    = 2 * time.Second
+	greetingTimeout = time.Minute
+)
 
 // mysqlDialTimeout is the default of MySQL's parameter timeout. Go divides it among the addresses of a name.
 const mysqlDialTimeout = 10 * time.Second
 
 // limitDials bounds the TCP handshake with each address, if there are several. pgx would wait for a silent one until
 // connect_timeout, or without a limit. Unless connect_timeout is set, limitDials also bounds the wait for a server that
-// is paused, whose kernel still accepts connections.
-func limitDials(c *pgconn.Config) {
+// is paused, whose kernel still accepts connections, and calls onSlow in a new goroutine when a server is slow.
+func limitDials(c *pgconn.Config, onSlow func(address string)) {
 	var several atomic.Bool
 	several.Store(slices.ContainsFunc(c.Fallbacks, func(f *pgconn.FallbackConfig) bool {
 		return f.Host != c.Host || f.Port != c.Port
@@ -43,17 +47,22 @@ func limitDials(c *pgconn.Config) {
 		if err != nil || c.ConnectTimeout != 0 {
 			return conn, err
 		}
-		return &greetedConn{conn, time.AfterFunc(greetingTimeout, func() { conn.SetDeadline(time.Now()) })}, nil
+		return &greetedConn{
+			Conn:    conn,
+			slow:    time.AfterFunc(slowGreeting, func() { onSlow(address) }),
+			timeout: time.AfterFunc(greetingTimeout, func() { conn.SetDeadline(time.Now()) }),
+		}, nil
 	}
 }
 
-// greetedConn is a connection that times out unless its first read returns in time.
+// greetedConn is a connection whose timers run until its first read returns.
 type greetedConn struct {
 	net.Conn
-	timeout *time.Timer
+	slow, timeout *time.Timer
 }
 
 func (c *greetedConn) Read(p []byte) (int, error) {
+	defer c.slow.Stop()
 	defer c.timeout.Stop()
 	return c.Conn.Read(p)
 }

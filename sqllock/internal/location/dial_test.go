@@ -13,7 +13,7 @@ import (
 
 func TestSilentAddressLeavesTimeForTheNext(t *testing.T) {
 	for _, hosts := range []string{"first,second", "both"} {
-		if !reachesSecondAddress(t, hosts, limitDials) {
+		if !reachesSecondAddress(t, hosts, func(c *pgconn.Config) { limitDials(c, func(string) {}) }) {
 			t.Errorf("%s: the second address was not tried in time", hosts)
 		}
 	}

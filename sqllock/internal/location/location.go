@@ -102,8 +102,8 @@ func openPostgres(location string, u *storeurl.URL) (*sql.DB, string, error) {
 			return err
 		})
 	}
-	limitDials(&c.Config)
-	db := stdlib.OpenDB(*c, stdlib.OptionBeforeConnect(followCertificates(c, u.Params)))
+	certificates := stdlib.OptionBeforeConnect(followCertificates(c, u.Params))
+	db := sql.OpenDB(&postgresConnector{config: *c, options: []stdlib.OptionOpenDB{certificates}})
 	return db, fmt.Sprintf("%s/%s", net.JoinHostPort(c.Host, fmt.Sprint(c.Port)), c.Database), nil
 }
 

@@ -1,0 +1,113 @@
+package location
+
+// This file connects to a PostgreSQL with several addresses. pgx tries them in turn, and waits for each that has accepted
+// the connection. A server that then sends nothing may be paused or only slow, and a client cannot tell which. So pgx
+// goes on waiting, while spare attempts try the other addresses.
+
+import (
+	"context"
+	sqldriver "database/sql/driver"
+	"errors"
+	"net"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgconn"
+	"github.com/jackc/pgx/v5/stdlib"
+
+	"github.com/pawl-lock/pawl/internal/drivers/sqlerr"
+)
+
+// spareBackoff is the delay after a spare attempt has failed. By the next one, a standby may have been promoted.
+const spareBackoff = 2 * time.Second
+
+// postgresConnector is the connector of pgx, with spare attempts.
+type postgresConnector struct {
+	config  pgx.ConnConfig
+	options []stdlib.OptionOpenDB
+}
+
+// attempt is the result of one pass of pgx through the addresses.
+type attempt struct {
+	conn sqldriver.Conn
+	err  error
+}
+
+func (*postgresConnector) Driver() sqldriver.Driver { return stdlib.GetDefaultDriver() }
+
+// Connect returns the result of the first attempt, unless a spare one connects earlier or its login is refused.
+func (c *postgresConnector) Connect(ctx context.Context) (sqldriver.Conn, error) {
+	var attempts sync.WaitGroup
+	defer attempts.Wait()
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	returned := make(chan struct{})
+	defer close(returned)
+
+	slow := make(chan string)
+	onSlow := func(address string) {
+		select {
+		case slow <- address:
+		case <-returned:
+		}
+	}
+	start := func(config pgx.ConnConfig, results chan<- attempt) {
+		limitDials(&config.Config, onSlow)
+		attempts.Go(func() {
+			conn, err := stdlib.GetConnector(config, c.options...).Connect(ctx)
+			select {
+			case results <- attempt{conn, err}:
+			case <-returned:
+				if err == nil {
+					conn.Close()
+				}
+			}
+		})
+	}
+
+	first, spares := make(chan attempt), make(chan attempt)
+	start(c.config, first)
+	var slowAddresses []string
+	var retry <-chan time.Time
+	for {
+		select {
+		case result := <-first:
+			return result.conn, result.err
+		case address := <-slow:
+			slowAddresses = append(slowAddresses, address)
+			start(c.spareConfig(slowAddresses), spares)
+		case result := <-spares:
+			if result.err == nil || loginRefused(result.err) {
+				return result.conn, result.err
+			}
+			retry = time.After(spareBackoff)
+		case <-retry:
+			start(c.spareConfig(slowAddresses), spares)
+		}
+	}
+}
+
+// spareConfig returns the configuration of an attempt that skips slowAddresses. One of those may be the primary, so the
+// attempt accepts a standby only if target_session_attrs asks for one.
+func (c *postgresConnector) spareConfig(slowAddresses []string) pgx.ConnConfig {
+	config := c.config
+	config.DialFunc = func(ctx context.Context, network, address string) (net.Conn, error) {
+		if slices.Contains(slowAddresses, address) {
+			return nil, errors.New("the server has not responded yet")
+		}
+		return c.config.DialFunc(ctx, network, address)
+	}
+	if config.ValidateConnect == nil {
+		config.ValidateConnect = pgconn.ValidateConnectTargetSessionAttrsPrimary
+	}
+	return config
+}
+
+// loginRefused reports whether err is one of those after which pgx tries no further address.
+func loginRefused(err error) bool {
+	const invalidPassword, noDatabase, noPrivilege = "28P01", "3D000", "42501"
+	state := sqlerr.Of(err).SQLState
+	return state == invalidPassword || state == noDatabase || state == noPrivilege
+}

@@ -1,0 +1,135 @@
+package location
+
+import (
+	"context"
+	"net"
+	"strings"
+	"syscall"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgproto3"
+	"github.com/jackc/pgx/v5/stdlib"
+
+	"github.com/pawl-lock/pawl/internal/task"
+)
+
+const forever = 24 * time.Hour
+
+// modelServer is a model of PostgreSQL that knows the login and the query for its role. The zero value is a healthy primary.
+type modelServer struct {
+	greeting    time.Duration // the delay of its first byte
+	downFor     time.Duration // for how long it refuses connections
+	standbyFor  time.Duration // the time until its promotion
+	badPassword bool
+}
+
+func (s modelServer) serve(ctx context.Context, conn net.Conn, name string, age time.Duration) {
+	defer conn.Close()
+	wire := pgproto3.NewBackend(conn, conn)
+	wire.ReceiveStartupMessage()
+	if !task.Sleep(ctx, s.greeting) {
+		return
+	}
+	if s.badPassword {
+		wire.Send(&pgproto3.ErrorResponse{Severity: "FATAL", Code: "28P01"})
+		wire.Flush()
+		return
+	}
+	inRecovery := "f"
+	if age < s.standbyFor {
+		inRecovery = "t"
+	}
+	wire.Send(&pgproto3.AuthenticationOk{})
+	wire.Send(&pgproto3.ParameterStatus{Name: "name", Value: name})
+	for {
+		wire.Send(&pgproto3.ReadyForQuery{TxStatus: 'I'})
+		wire.Flush()
+		message, _ := wire.Receive() // A connection that stays open blocks here, which fails the test.
+		if _, ok := message.(*pgproto3.Query); !ok {
+			return
+		}
+		wire.Send(&pgproto3.RowDescription{Fields: make([]pgproto3.FieldDescription, 1)})
+		wire.Send(&pgproto3.DataRow{Values: [][]byte{[]byte(inRecovery)}})
+		wire.Send(&pgproto3.CommandComplete{})
+	}
+}
+
+// connectToModels returns the name of the server that a connection reaches, or its error. The servers are named a, b and c.
+func connectToModels(t *testing.T, servers []modelServer, params string) string {
+	config, err := pgx.ParseConfig("postgres://user@name/db?sslmode=disable" + params)
+	if err != nil {
+		t.Fatal(err)
+	}
+	began := time.Now()
+	config.LookupFunc = func(context.Context, string) ([]string, error) { return []string{"a", "b", "c"}[:len(servers)], nil }
+	config.DialFunc = func(_ context.Context, network, address string) (net.Conn, error) {
+		if network != "tcp" { // This is a cancel request.
+			return nil, syscall.ECONNREFUSED
+		}
+		server := servers[address[0]-'a']
+		if time.Since(began) < server.downFor {
+			return nil, syscall.ECONNREFUSED
+		}
+		near, far := net.Pipe()
+		go server.serve(t.Context(), far, address[:1], time.Since(began))
+		return near, nil
+	}
+	ctx, cancel := context.WithTimeout(t.Context(), 150*time.Second)
+	defer cancel()
+	conn, err := (&postgresConnector{config: *config}).Connect(ctx)
+	if err != nil {
+		return err.Error()
+	}
+	defer conn.Close()
+	return "reached " + conn.(*stdlib.Conn).Conn().PgConn().ParameterStatus("name")
+}
+
+func TestSlowAddressIsAwaitedAndDelaysNoOther(t *testing.T) {
+	var (
+		live    = modelServer{}
+		slow    = modelServer{greeting: 31 * time.Second}
+		paused  = modelServer{greeting: forever}
+		down    = modelServer{downFor: forever}
+		standby = modelServer{standbyFor: forever}
+	)
+	for _, c := range []struct {
+		name    string
+		servers []modelServer
+		params  string
+		want    string
+		seconds float64
+	}{
+		{"slow, slow", []modelServer{slow, slow}, "", "reached a", 31},
+		{"slow, down", []modelServer{slow, down}, "", "reached a", 31},
+		{"slow, standby", []modelServer{slow, standby}, "", "reached a", 31},
+		{"slow, unwanted standby", []modelServer{slow, standby}, "&target_session_attrs=primary", "reached a", 31},
+		{"down, slow", []modelServer{down, slow}, "", "reached b", 31},
+		{"down, standby", []modelServer{down, standby}, "", "reached b", 0},
+		{"down, down", []modelServer{down, down}, "", "connection refused", 0},
+		{"paused, live", []modelServer{paused, live}, "", "reached b", 2},
+		{"paused, slow", []modelServer{paused, slow}, "", "reached b", 33},
+		{"paused, paused, live", []modelServer{paused, paused, live}, "", "reached c", 4},
+		{"paused, restarted", []modelServer{paused, {downFor: 9 * time.Second}}, "", "reached b", 10},
+		{"paused, promoted", []modelServer{paused, {standbyFor: 9 * time.Second}}, "", "reached b", 10},
+		{"paused, standby", []modelServer{paused, standby}, "", "reached b", 60},
+		{"paused, wanted standby", []modelServer{paused, standby}, "&target_session_attrs=prefer-standby", "reached b", 2},
+		{"paused, wrong password", []modelServer{paused, {badPassword: true}}, "", "28P01", 2},
+		{"paused, down", []modelServer{paused, down}, "", "connection refused", 60},
+		{"connect_timeout", []modelServer{paused, standby}, "&connect_timeout=3", "reached b", 3},
+		{"the context ends", []modelServer{paused, paused, paused}, "", "deadline exceeded", 150},
+		{"one address", []modelServer{{greeting: 90 * time.Second}}, "", "reached a", 90},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				began := time.Now()
+				got := connectToModels(t, c.servers, c.params)
+				if took := time.Since(began); !strings.Contains(got, c.want) || took.Seconds() != c.seconds {
+					t.Errorf("got %q after %v, want %q after %vs", got, took, c.want, c.seconds)
+				}
+			})
+		})
+	}
+}
