@@ -20,6 +20,7 @@ const (
 	maxDetached = 150 * time.Second
 
 	// minDetached is the first limit in a pool of one, where the attempt keeps out all others. It triples at each timeout.
+	// A lower ceiling than maxDetached would shorten the recovery from an outage, but a slower connection would never open.
 	minDetached = 5 * time.Second
 
 	// A call that has waited for slowAttempt looks for another way to a connection, at each idlePoll.

@@ -97,3 +97,32 @@ func TestFormerAddressDoesNotKeepAPoolOfOne(t *testing.T) {
 		}
 	})
 }
+
+// A connection is this slow if a dead host precedes the live one, and connect_timeout is 30 s.
+func TestPoolOfOneOpensAVerySlowConnection(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		connect(t, slowPool(t, 1, 31*time.Second), 52*time.Second).Close()
+	})
+}
+
+// timedConnector is a model of a client library with a timeout for connecting.
+type timedConnector struct {
+	sqldriver.Connector
+	timeout time.Duration
+}
+
+func (c timedConnector) Connect(ctx context.Context) (sqldriver.Conn, error) {
+	ctx, cancel := context.WithTimeout(ctx, c.timeout)
+	defer cancel()
+	return c.Connector.Connect(ctx)
+}
+
+func TestPoolOfOneRecoversWithinItsTimeoutForConnecting(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const timeout = 10 * time.Second
+		for outage := time.Second; outage < 4*time.Minute; outage += 9 * time.Second {
+			server := movedServer{failover: time.Now().Add(outage)}
+			connect(t, poolOf(t, 1, timedConnector{server, timeout}), outage+timeout+time.Second).Close()
+		}
+	})
+}
