@@ -114,11 +114,10 @@ func (t Table) createIfMissing(ctx context.Context, db sqltx.Conn) (Table, error
 	if err == nil {
 		_, err = db.Exec(ctx, create)
 	}
-	const readOnlyTransaction = "25006"
 	switch {
 	case err == nil || t.probe(ctx, db) == nil: // Another process may have just created the table.
 		return t, nil
-	case !sqltx.Answered(err) || sqlerr.Of(err).SQLState == readOnlyTransaction:
+	case !sqltx.Answered(err) || sqlrole.PostgresRefused(err):
 		return t, fmt.Errorf("fence: find or create the table of high-water marks: %w", err)
 	}
 	return t, fmt.Errorf("fence: this user can neither read nor create the table of high-water marks (%w): "+

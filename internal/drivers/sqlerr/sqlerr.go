@@ -5,6 +5,7 @@
 package sqlerr
 
 import (
+	"errors"
 	"reflect"
 	"slices"
 	"strings"
@@ -50,6 +51,29 @@ func sqlState(err error) (state string) {
 		return ""
 	}
 	return state
+}
+
+// Routine returns the function of PostgreSQL's source that has raised err, or "". It distinguishes errors that share a
+// code, and unlike their messages it is not translated.
+func Routine(err error) string {
+	if e, ok := errors.AsType[interface { // pgdriver
+		error
+		Field(byte) string
+	}](err); ok {
+		return e.Field('R')
+	}
+	e, _ := errors.AsType[interface { // pgx and lib/pq
+		error
+		SQLState() string
+	}](err)
+	v := reflect.Indirect(reflect.ValueOf(e))
+	if v.Kind() != reflect.Struct {
+		return ""
+	}
+	if f, ok := v.Type().FieldByName("Routine"); ok && len(f.Index) == 1 && f.Type.Kind() == reflect.String {
+		return v.Field(f.Index[0]).String()
+	}
+	return ""
 }
 
 // mysqlNumber recognizes the error type of go-sql-driver/mysql and its forks, which has no method for the number.

@@ -10,6 +10,7 @@ import (
 	"fmt"
 
 	"github.com/pawl-lock/pawl/fence/sqltx"
+	"github.com/pawl-lock/pawl/internal/drivers/sqlerr"
 )
 
 // The SQL conditions that hold on a read-only server.
@@ -34,6 +35,19 @@ func ReadOnly(d sqltx.Dialect) string {
 		return MySQLReadOnly
 	}
 	return "0"
+}
+
+// PostgresRefused reports whether PostgreSQL has refused a statement because it is read-only. A standby also refuses all
+// serializable statements and all reads of unlogged tables, with the code of a feature that the server lacks.
+func PostgresRefused(err error) bool {
+	switch sqlerr.Of(err).SQLState {
+	case "25006": // read_only_sql_transaction
+		return true
+	case "0A000": // feature_not_supported
+		routine := sqlerr.Routine(err)
+		return routine == "GetSerializableTransactionSnapshot" || routine == "get_relation_info"
+	}
+	return false
 }
 
 // CheckMySQL returns ErrReadOnly if a server of the MySQL dialect is read-only.
