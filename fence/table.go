@@ -66,7 +66,8 @@ const maxResource = 1024
 // SQLite. On PostgreSQL above READ COMMITTED it gets the serialization failure 40001, as does a claim that had to
 // wait. On SQLite, use BEGIN IMMEDIATE.
 //
-// On a server that takes the snapshot at BEGIN, such as TiDB, even a claim that comes first can get ErrReadFirst.
+// On a server that takes the snapshot at BEGIN, such as TiDB, even a claim that comes first can get ErrReadFirst. So can
+// a serializable one that had to wait on MariaDB with innodb_snapshot_isolation.
 //
 // A holder that runs several transactions must claim in each.
 func (t Table) Claim(ctx context.Context, tx *sql.Tx, resource string, l Lease) error {

@@ -5,6 +5,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"strings"
 	"syscall"
 	"testing"
 
@@ -14,6 +15,8 @@ import (
 // StartMariaDB starts a MariaDB and waits until it answers. args are added to its command line, such as
 // "--transaction-isolation=READ-COMMITTED". It ends with the test. The programs mariadbd and mariadb-install-db must be
 // in the search path: Debian's package mariadb-server. If [UsesMySQL] is true, it is [StartMySQL].
+//
+// The environment variable MARIADB_ARGS may list further arguments for every MariaDB, separated by spaces.
 func StartMariaDB(t testing.TB, args ...string) *Server {
 	t.Helper()
 	return start(t, mysqlFamily(), args)
@@ -39,6 +42,7 @@ var mariadb = kind{
 			return nil, err
 		}
 		args := append(serverArgs(s), "--innodb-log-file-size=16M")
+		args = append(args, strings.Fields(os.Getenv("MARIADB_ARGS"))...)
 		return exec.Command(program, append(args, s.args...)...), nil
 	},
 	where: func(s *Server) {

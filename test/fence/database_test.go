@@ -159,7 +159,7 @@ func (d *database) claimed(ctx context.Context, level sql.IsolationLevel, resour
 // conflict reports whether the transaction would succeed if it ran again.
 func conflict(err error) bool {
 	if e, ok := errors.AsType[*mysql.MySQLError](err); ok {
-		return e.Number == 1213
+		return e.Number == 1213 || e.Number == 1020 // ER_LOCK_DEADLOCK, ER_CHECKREAD
 	}
 	if e, ok := errors.AsType[*pgconn.PgError](err); ok {
 		return e.Code == "40001" || e.Code == "40P01"
