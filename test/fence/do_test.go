@@ -201,6 +201,7 @@ func (d *database) misuse(t *testing.T) {
 	if d.Dialect == fence.PostgreSQL {
 		who = "reader"
 		d.exec(t, "CREATE ROLE reader LOGIN PASSWORD 'x'")
+		d.exec(t, "REVOKE CREATE ON SCHEMA public FROM PUBLIC") // Before PostgreSQL 15, everybody has that privilege.
 	} else {
 		d.exec(t, "CREATE USER "+who+" IDENTIFIED BY 'x'")
 		d.exec(t, "GRANT SELECT, INSERT, UPDATE ON pawl.stock TO "+who)
