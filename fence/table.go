@@ -69,6 +69,10 @@ const maxResource = 1024
 // On a server that takes the snapshot at BEGIN, such as TiDB, even a claim that comes first can get ErrReadFirst. So can
 // a serializable one that had to wait on MariaDB with innodb_snapshot_isolation.
 //
+// Claim does not apply [Table.Idle], so a holder that is paused inside tx blocks the next one until the server ends tx.
+// On PostgreSQL, send SET LOCAL idle_in_transaction_session_timeout, which may precede the claim. For MySQL and MariaDB,
+// see the settings at Table.Idle.
+//
 // A holder that runs several transactions must claim in each.
 func (t Table) Claim(ctx context.Context, tx *sql.Tx, resource string, l Lease) error {
 	return t.claimStd(ctx, tx, resource, l, asWriter)

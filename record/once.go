@@ -43,6 +43,9 @@ import (
 // To keep unknown outcomes rare, a commit that was sent may continue for three seconds after ctx has ended, and so
 // may the read that follows. MySQL's driver cannot cancel a commit at all: set readTimeout in its DSN.
 //
+// OnceInTx does not limit how long tx may be idle, so a process that is paused inside it keeps its rows locked. If other
+// requests need those rows, set a limit as [fence.Table.Claim] describes.
+//
 // A read-only server is an error even if it has the record, because its data may be outdated.
 //
 // If PostgreSQL has synchronous standbys, a recorded result is returned only once they have it. That costs a round

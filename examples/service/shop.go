@@ -91,6 +91,12 @@ func (s *shop) pay(ctx context.Context, buyer string) (receipt string, err error
 	}
 	return record.OnceInTx(ctx, s.locks, s.db, s.paid, "pay:"+buyer, 24*time.Hour,
 		func(ctx context.Context, tx *sql.Tx) (string, error) {
+			if s.paid.Dialect == fence.PostgreSQL { // A paused replica would keep the account's row locked.
+				_, err := tx.ExecContext(ctx, "SET LOCAL idle_in_transaction_session_timeout = '10s'")
+				if err != nil {
+					return "", err
+				}
+			}
 			_, err := tx.ExecContext(ctx, "UPDATE account SET cents = cents + 49900 WHERE id = 1")
 			return "paid by " + buyer, err
 		})

@@ -33,6 +33,11 @@ func TestMain(m *testing.M) {
 		}
 		return
 	}
+	if len(os.Args) > 1 && os.Args[1] == "buyer" {
+		mysql.SetLogger(log.New(io.Discard, "", 0))
+		buyer(os.Args[2], os.Args[3], os.Args[4], os.Args[5])
+		return
+	}
 	os.Exit(m.Run())
 }
 
