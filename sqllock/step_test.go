@@ -38,6 +38,7 @@ func TestStep(t *testing.T) {
 			t.Run("NoWriteOutsideItsWindow", func(t *testing.T) { testNoWriteOutsideItsWindow(t, db) })
 			t.Run("LeaveUndoesATryWithoutResponse", func(t *testing.T) { testLeaveUndoesATryWithoutResponse(t, db) })
 			t.Run("EachShortcutSavesStatements", func(t *testing.T) { testEachShortcutSavesStatements(t, db) })
+			t.Run("ReleaseNotifiesUnseenWaiters", func(t *testing.T) { testReleaseNotifiesUnseenWaiters(t, db) })
 			t.Run("LostFreeRowIsReadAgain", func(t *testing.T) { testLostFreeRowIsReadAgain(t, db) })
 			t.Run("Join", func(t *testing.T) { testJoin(t, db) })
 			t.Run("Merged", func(t *testing.T) { testMerged(t, db) })
