@@ -168,8 +168,8 @@ func testKilledConnectionsKeepExclusion(t *testing.T, s product) {
 }
 
 // A frozen server bounds nothing: ctx does, and Close does not wait for it.
-func testPausedServerDelaysNoCaller(t *testing.T, s product) {
-	d, d2 := s.open(t), s.open(t)
+func testPausedServerDelaysNoCaller(t *testing.T, s product, open openFunc) {
+	d, d2 := open(s, t), open(s, t)
 	a := mustAcquire(t, d, "x", time.Minute)
 	mustAcquire(t, d2, "y", time.Minute)
 	s.Stop()

@@ -10,8 +10,8 @@ import (
 )
 
 // A server that is killed and comes back has forgotten nothing: the holder holds, its tokens rise, waiters get in.
-func testRestartKeepsHoldsAndWaiters(t *testing.T, s product) {
-	d1, d2 := s.open(t), s.open(t)
+func testRestartKeepsHoldsAndWaiters(t *testing.T, s product, open openFunc) {
+	d1, d2 := open(s, t), open(s, t)
 	a := mustAcquire(t, d1, "x", time.Minute)
 	b := mustWait(t, d2, "x", time.Minute)
 	s.Kill()
@@ -38,9 +38,9 @@ func testRestartKeepsHoldsAndWaiters(t *testing.T, s product) {
 
 // A server that is killed right after a release may lose it: the name is then free when the hold expires. It loses
 // neither a minimum hold nor the largest token.
-func testCrashAfterReleaseKeepsTokensAndMinimumHolds(t *testing.T, s product) {
+func testCrashAfterReleaseKeepsTokensAndMinimumHolds(t *testing.T, s product, open openFunc) {
 	const ttl = 2 * time.Second
-	d := s.open(t)
+	d := open(s, t)
 	short, kept := mustAcquire(t, d, "short", ttl), mustAcquire(t, d, "kept", ttl)
 	if err := d.Release(within(t, soon), kept.Hold, driver.End{Keep: time.Hour}); err != nil {
 		t.Fatal(err)
@@ -48,7 +48,7 @@ func testCrashAfterReleaseKeepsTokensAndMinimumHolds(t *testing.T, s product) {
 	mustRelease(t, d, short)
 	s.Kill()
 	s.Restart()
-	d = s.open(t)
+	d = open(s, t)
 	if err := try(t, d, "kept"); !errors.Is(err, driver.ErrHeld) {
 		t.Errorf("VIOLATION: Try for a name with a minimum hold of an hour: %v", err)
 	}

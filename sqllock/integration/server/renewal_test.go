@@ -152,8 +152,8 @@ func testManyHoldsAreRenewedTogether(t *testing.T, s product) {
 }
 
 // A renewal from the cache that arrives after the hold has expired does not revive it.
-func testLateRenewalRevivesNothing(t *testing.T, s product) {
-	d := s.open(t)
+func testLateRenewalRevivesNothing(t *testing.T, s product, open openFunc) {
+	d := open(s, t)
 	a := mustAcquire(t, d, "late", time.Second)
 	s.Stop()
 	longer := a.Hold
@@ -165,5 +165,5 @@ func testLateRenewalRevivesNothing(t *testing.T, s product) {
 	if err := <-late; !errors.Is(err, driver.ErrNotHeld) {
 		t.Errorf("VIOLATION: Renew that arrived late: %v", err)
 	}
-	mustRelease(t, s.open(t), mustAcquire(t, s.open(t), "late", time.Minute))
+	mustRelease(t, open(s, t), mustAcquire(t, open(s, t), "late", time.Minute))
 }
