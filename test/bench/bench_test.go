@@ -198,6 +198,25 @@ func TestPageShowsLossesAndFailures(t *testing.T) {
 	}
 }
 
+func TestPageHasOneMachine(t *testing.T) {
+	page, err := new(report).render(wholePage)
+	if n := strings.Count(page, describeMachine()); err != nil || n != 1 {
+		t.Errorf("the page names its machine %d times: %v", n, err)
+	}
+	section := nearPart
+	section.measure = func(*report, context.Context, *options, *bench.Plan) error { return nil }
+	path := filepath.Join(t.TempDir(), "page.md")
+	for machine, wantRefusal := range map[string]bool{describeMachine(): false, "another machine": true} {
+		if err := savePage(path, strings.ReplaceAll(page, describeMachine(), machine)); err != nil {
+			t.Fatal(err)
+		}
+		_, err := new(options).write(t.Context(), section, path, nil)
+		if refused := err != nil; refused != wantRefusal {
+			t.Errorf("replacing a section in the page of %s: %v", machine, err)
+		}
+	}
+}
+
 // TestMeterCountsRoundTrips checks the meter with a lock that is known to need two round trips. A busy machine can
 // only add time, so there is no upper bound.
 func TestMeterCountsRoundTrips(t *testing.T) {

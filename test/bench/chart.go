@@ -1,10 +1,12 @@
 package main
 
 import (
+	"cmp"
 	"fmt"
 	"html"
 	"os"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 )
@@ -12,8 +14,8 @@ import (
 // This file draws the README's chart. It reads the page, so that a test can tell whether the two agree.
 
 const (
-	chartFile    = "contended-lock.svg"
-	chartHeading = "## Use of a contended lock\n"
+	chartFile   = "contended-lock.svg"
+	busyHeading = "## Use of a contended lock\n"
 )
 
 // savePage writes the page, and the chart beside it.
@@ -21,74 +23,120 @@ func savePage(path, page string) error {
 	if err := os.WriteFile(path, []byte(page), 0o644); err != nil {
 		return err
 	}
-	return os.WriteFile(filepath.Join(filepath.Dir(path), chartFile), []byte(drawChart(chartGroups(page))), 0o644)
+	return os.WriteFile(filepath.Join(filepath.Dir(path), chartFile), []byte(drawChart(chartRows(page))), 0o644)
 }
 
-// A barGroup has the bars of one backend.
-type barGroup struct {
-	backend string
-	bars    []bar
+// A panel shows one column of the page, whose figures are between 0 and 100.
+type panel struct {
+	heading, column string
+	caption         []string
+	suffix          string // of a figure
+}
+
+// panels begin with the near backend. Distance favours pawl, so a client without a near figure is not drawn.
+var panels = []panel{
+	{heading: nearPart.heading, column: "one caller: leases/s",
+		caption: []string{"Near, one caller each", "round trip 1 ms, work 10 ms", "leases a second"}},
+	{heading: nearPart.heading, column: "eight callers: leases/s",
+		caption: []string{"Near, eight callers each", "round trip 1 ms, work 10 ms", "leases a second"}},
+	{heading: busyHeading, column: "use", suffix: " %",
+		caption: []string{"Distant, eight callers each", "round trip 20 ms, work 20 ms", "time used for work"}},
 }
 
 type bar struct {
-	client  string
-	percent int
+	backend, client string
+	value           int
 }
 
-// chartGroups returns the column "use" of the page, without pawl's rows for other client libraries.
-func chartGroups(page string) []barGroup {
-	_, section, _ := strings.Cut(page, chartHeading)
+// bars returns the panel's figures in the order of the page.
+func (p panel) bars(page string) []bar {
+	_, section, _ := strings.Cut(page, p.heading)
 	section, _, _ = strings.Cut(section, "\n## ")
-	var groups []barGroup
+	var bars []bar
+	var backend string
+	column := -1
 	for line := range strings.Lines(section) {
 		cells := strings.Split(line, "|")
-		if len(cells) < 4 {
+		if column < 0 {
+			column = slices.Index(cells, " "+p.column+" ")
 			continue
 		}
-		backend, client := strings.TrimSpace(cells[1]), strings.TrimSpace(cells[2])
-		percent, err := strconv.Atoi(strings.Trim(cells[3], " *%"))
-		if err != nil || strings.HasPrefix(client, "pawl/") {
-			continue
+		if len(cells) <= column {
+			break
 		}
-		if backend != "" || len(groups) == 0 {
-			groups = append(groups, barGroup{backend: backend})
+		backend = cmp.Or(strings.TrimSpace(cells[1]), backend)
+		if value, err := strconv.Atoi(strings.Trim(cells[column], " *%")); err == nil {
+			bars = append(bars, bar{backend: backend, client: strings.TrimSpace(cells[2]), value: value})
 		}
-		last := &groups[len(groups)-1]
-		last.bars = append(last.bars, bar{client, percent})
 	}
-	return groups
+	return bars
 }
 
-func drawChart(groups []barGroup) string {
+// A chartRow has one client's figure for each panel.
+type chartRow struct {
+	backend, client string
+	values          []int
+}
+
+// chartRows returns the clients that have a figure in every panel.
+func chartRows(page string) []chartRow {
+	var all []bar
+	for _, p := range panels {
+		all = append(all, p.bars(page)...)
+	}
+	var rows []chartRow
+	for _, first := range panels[0].bars(page) {
+		row := chartRow{backend: first.backend, client: first.client}
+		for _, b := range all {
+			if b.backend == row.backend && b.client == row.client {
+				row.values = append(row.values, b.value)
+			}
+		}
+		if len(row.values) == len(panels) {
+			rows = append(rows, row)
+		}
+	}
+	return rows
+}
+
+func drawChart(rows []chartRow) string {
 	const (
-		width, margin, axis = 720, 16, 260
-		rowHeight, groupGap = 18, 8
-		pixelsPerPercent    = 4
+		margin, axis         = 16, 240
+		panelWidth, barWidth = 200, 150 // barWidth is the length for 100
+		rowHeight, groupGap  = 18, 8
+		bold, grey           = "font-weight='bold'", "fill='#57606a'"
 	)
 	var body strings.Builder
 	text := func(x, y int, attribute, s string) {
 		fmt.Fprintf(&body, "<text x='%d' y='%d' %s>%s</text>\n", x, y, attribute, html.EscapeString(s))
 	}
-	text(margin, 26, "font-weight='bold'", "Share of the time in which a contended lock is used for work (higher is better)")
-	text(margin, 44, "fill='#57606a'", "Four processes with eight callers each share one lock. Round trip: 20 ms. Work: 20 ms.")
-	y := 72
-	for _, group := range groups {
-		text(margin, y, "font-weight='bold'", group.backend)
-		for _, b := range group.bars {
-			colour := "#afb8c1"
-			if b.client == "pawl" {
-				colour = "#0969da"
-			}
-			length := b.percent * pixelsPerPercent
-			text(axis-8, y, "text-anchor='end'", b.client)
-			fmt.Fprintf(&body, "<rect x='%d' y='%d' width='%d' height='14' fill='%s'/>\n", axis, y-12, length, colour)
-			text(axis+length+6, y, "fill='#57606a'", fmt.Sprint(b.percent, " %"))
-			y += rowHeight
+	text(margin, 26, bold, "Four processes compete for one lock. Longer bars are better.")
+	for i, p := range panels {
+		for line, style := range []string{bold, grey, grey} {
+			text(axis+i*panelWidth, 54+line*rowHeight, style, p.caption[line])
 		}
-		y += groupGap
+	}
+	y := 108
+	for i, row := range rows {
+		if i == 0 || row.backend != rows[i-1].backend {
+			y += groupGap
+			text(margin, y, bold, row.backend)
+		}
+		text(axis-8, y, "text-anchor='end'", row.client)
+		colour := "#afb8c1"
+		if isPawl(row.client) {
+			colour = "#0969da"
+		}
+		for j, value := range row.values {
+			x := axis + j*panelWidth
+			length := value * barWidth / 100
+			fmt.Fprintf(&body, "<rect x='%d' y='%d' width='%d' height='14' fill='%s'/>\n", x, y-12, length, colour)
+			text(x+length+6, y, grey, fmt.Sprint(value, panels[j].suffix))
+		}
+		y += rowHeight
 	}
 	return fmt.Sprintf(`<svg xmlns='http://www.w3.org/2000/svg' width='%d' viewBox='0 0 %[1]d %d' font-family='sans-serif' font-size='13'>
 <rect width='100%%' height='100%%' fill='white'/>
 %s</svg>
-`, width, y-groupGap, &body)
+`, axis+len(panels)*panelWidth+margin, y, &body)
 }

@@ -6,20 +6,27 @@ import (
 	"testing"
 )
 
-func TestChartGroups(t *testing.T) {
-	page := "## Before\n| etcd | pawl | 1 % |\n" + chartHeading + `
-| backend | client | use | p99 wait |
-|---|---|---|---|
-| Redis | pawl | **84 %** | 50 |
-|  | pawl/go-redis | 83 % | 50 |
-|  | redsync | 43 % | 284 |
-| S3 | pawl | 21 % | 332 |
-
-## After
-| etcd | pawl | 2 % |
-`
-	want := []barGroup{{"Redis", []bar{{"pawl", 84}, {"redsync", 43}}}, {"S3", []bar{{"pawl", 21}}}}
-	if got := chartGroups(page); !reflect.DeepEqual(got, want) {
+func TestChartShowsNoDistantFigureWithoutANearOne(t *testing.T) {
+	redis := &backend{kind: "redis", title: "Redis"}
+	s3 := &backend{kind: "s3", title: "S3"}
+	distant := func(b *backend, client string, use float64) *cell {
+		return &cell{backend: b, client: client, scenario: busyFour, found: figures{figureUse: use}}
+	}
+	r := &report{
+		near: []nearGroup{{redis, map[string]nearResult{
+			pawlGoRedis: {one: contention{leases: 67}, eight: contention{leases: 78}},
+			"redsync":   {one: contention{leases: 73}, eight: contention{leases: 72}},
+		}}},
+		relayed: []*backend{redis, s3},
+		cells: []*cell{distant(redis, "pawl", 84), distant(redis, pawlGoRedis, 83), distant(redis, "redsync", 43),
+			distant(s3, "pawl", 21)},
+	}
+	page, err := r.render(wholePage)
+	if err != nil {
+		t.Fatal(err)
+	}
+	want := []chartRow{{"Redis", pawlGoRedis, []int{67, 78, 83}}, {"Redis", "redsync", []int{73, 72, 43}}}
+	if got := chartRows(page); !reflect.DeepEqual(got, want) {
 		t.Errorf("got %v, want %v", got, want)
 	}
 }
@@ -33,7 +40,7 @@ func TestChartShowsThePage(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if want := drawChart(chartGroups(string(page))); string(chart) != want {
+	if want := drawChart(chartRows(string(page))); string(chart) != want {
 		t.Errorf("docs/%s does not show the figures of the page; it should be:\n%s", chartFile, want)
 	}
 }

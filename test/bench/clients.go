@@ -20,6 +20,7 @@ var openers = map[string]bench.Opener{
 	pawlElection:             openWith(campaign),
 	pawlGoRedis:              openGoRedis,
 	pawlPgx:                  openPgx,
+	pawlPooled:               openPgx,
 	"SET NX PX, every 10 ms": openPolling,
 	"redsync":                openRedsync,
 	"bsm/redislock":          openBSM,

@@ -58,7 +58,7 @@ var fleetScenarios = []fleetScenario{
 	{name: "queue", clients: 50, callers: 1, names: oneName},
 	{name: "catalogue", clients: 10, callers: 16, names: zipfNames},
 	{name: "orders", clients: 50, callers: 1, pauses: true, names: newNames},
-	{name: "single", clients: 1, callers: 1, noWork: true, names: oneName},
+	poolerScenario,
 }
 
 func oneName(*rand.Rand) func() uint64     { return func() uint64 { return 0 } }

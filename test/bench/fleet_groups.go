@@ -21,15 +21,28 @@ type fleetGroup struct {
 	scenario fleetScenario
 	clients  []string
 	found    []figures // of each client
+
+	poolerVersion string // if one of the clients is pawlPooled
+}
+
+// clientsOn returns the clients that the scenario compares on a backend, in a new slice.
+func (s fleetScenario) clientsOn(kind string) []string {
+	if s.name == poolerScenario.name {
+		if kind != "postgres" {
+			return nil
+		}
+		return []string{pawlPgx, pawlPooled}
+	}
+	return slices.DeleteFunc(slices.Clone(fleetClients[kind]), func(c string) bool {
+		return c == notifyingFloor && s.name != "queue"
+	})
 }
 
 // fleetGroups selects what to measure. No clients or scenarios means all.
 func fleetGroups(kinds, clients, scenarios []string) (groups []*fleetGroup) {
 	for _, kind := range kinds {
 		for _, s := range fleetScenarios {
-			wanted := slices.DeleteFunc(slices.Clone(fleetClients[kind]), func(c string) bool {
-				return !selected(c, clients) || (c == notifyingFloor && s.name != "queue")
-			})
+			wanted := slices.DeleteFunc(s.clientsOn(kind), func(c string) bool { return !selected(c, clients) })
 			if len(wanted) > 0 && (selected(s.name, scenarios) || slices.Contains(scenarios, "all")) {
 				groups = append(groups, &fleetGroup{kind: kind, scenario: s, clients: wanted})
 			}
@@ -49,6 +62,12 @@ func (g *fleetGroup) measure(ctx context.Context, rounds int, say func(string)) 
 		return err
 	}
 	b := started[0]
+	if slices.Contains(g.clients, pawlPooled) {
+		g.poolerVersion, err = b.startPooler(ctx, s)
+		if err != nil {
+			return err
+		}
+	}
 	usage, counters, err := b.openUsage()
 	if err != nil {
 		return err

@@ -99,6 +99,27 @@ func testFleetClientsTryOnce(t *testing.T, kind string) {
 	}
 }
 
+func TestPooledClientIsBehindPgBouncer(t *testing.T) {
+	t.Parallel()
+	s := &testkit.Standalone{}
+	defer s.Close()
+	b := mustLaunch(t, s, "postgres")[0]
+	version, err := b.startPooler(t.Context(), s)
+	if err != nil || !strings.HasPrefix(version, "1.") {
+		t.Fatalf("the version is %q: %v", version, err)
+	}
+	if b.urlFor(pawlPooled) == b.urlFor(pawlPgx) {
+		t.Error("both clients connect to the same address")
+	}
+	sessions, err := poolerScenario.connect(t.Context(), openers[pawlPooled], b.urlFor(pawlPooled))
+	for _, session := range sessions {
+		session.Close()
+	}
+	if err != nil {
+		t.Error(err)
+	}
+}
+
 func TestFleetTargetsNeedTheirFigure(t *testing.T) {
 	target := fleetTarget{statements: 4.5}
 	for want, found := range map[string]figures{

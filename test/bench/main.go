@@ -10,7 +10,7 @@
 //	go run . -load ../../docs/benchmarks.md   rewrites those sections of that page, in about ten minutes
 //	go run . -fleet - -backend redis          many clients on one Redis or SQL server, and what a call costs the server
 //	go run . -fleet ../../docs/benchmarks.md  rewrites that section of that page, in about ten minutes
-//	go run . -peers ../../docs/benchmarks.md  writes that page, in about 40 minutes
+//	go run . -peers ../../docs/benchmarks.md  writes that page, in about 50 minutes
 //
 // Each loopback round runs in new processes, and the rounds of all clients are interleaved, so that a busy moment of
 // the machine affects all of them. Requests are read from the server's own counters. To profile:

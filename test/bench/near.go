@@ -59,7 +59,7 @@ func (r *report) measureNear(ctx context.Context, o *options, plan *bench.Plan) 
 		if len(clients) == 0 {
 			continue
 		}
-		g, err := measureNearGroup(ctx, kind, clients, plan.Progress)
+		g, err := measureNearGroup(ctx, kind, clients, r.rounds, plan.Progress)
 		if err != nil {
 			return err
 		}
@@ -68,7 +68,7 @@ func (r *report) measureNear(ctx context.Context, o *options, plan *bench.Plan) 
 	return nil
 }
 
-func measureNearGroup(ctx context.Context, kind string, clients []string, say func(string)) (nearGroup, error) {
+func measureNearGroup(ctx context.Context, kind string, clients []string, rounds int, say func(string)) (nearGroup, error) {
 	s := &testkit.Standalone{}
 	defer s.Close()
 	started, err := launch(s, []string{kind}, setup{durable: true, delay: nearDelay, quorum: 3}, say)
@@ -80,14 +80,55 @@ func measureNearGroup(ctx context.Context, kind string, clients []string, say fu
 		relay.DelayIn(testkit.Down, 0)
 	}
 	b.awaitReady(ctx, say)
-	g := nearGroup{b, map[string]nearResult{}}
-	for _, client := range clients {
-		g.found[client], err = meter{openers[client], b.urlFor(client), nearWork}.measureNear(ctx)
-		if err != nil {
-			return nearGroup{}, fmt.Errorf("%s, %s: %w", kind, client, err)
+	found, err := interleave(clients, rounds, func(client string) (nearResult, error) {
+		return meter{openers[client], b.urlFor(client), nearWork}.measureNear(ctx)
+	})
+	if err != nil {
+		return nearGroup{}, fmt.Errorf("%s, %w", kind, err)
+	}
+	return nearGroup{b, found}, nil
+}
+
+// interleave measures each client once in every round, and returns their medians. Each round begins with the next client,
+// so that neither a cold server nor a busy moment of the machine decides a comparison.
+func interleave(clients []string, rounds int, measure func(client string) (nearResult, error)) (map[string]nearResult, error) {
+	results := map[string][]nearResult{}
+	for round := range rounds {
+		for i := range clients {
+			client := clients[(round+i)%len(clients)]
+			result, err := measure(client)
+			if err != nil {
+				return nil, fmt.Errorf("%s: %w", client, err)
+			}
+			results[client] = append(results[client], result)
 		}
 	}
-	return g, nil
+	found := map[string]nearResult{}
+	for _, client := range clients {
+		found[client] = medianNearResult(results[client])
+	}
+	return found, nil
+}
+
+func medianNearResult(rounds []nearResult) nearResult {
+	var cycles []time.Duration
+	var one, eight []contention
+	for _, round := range rounds {
+		cycles = append(cycles, round.freeCycle)
+		one = append(one, round.one)
+		eight = append(eight, round.eight)
+	}
+	return nearResult{freeCycle: median(cycles), one: medianContention(one), eight: medianContention(eight)}
+}
+
+func medianContention(rounds []contention) contention {
+	var leases []float64
+	var waits []time.Duration
+	for _, round := range rounds {
+		leases = append(leases, round.leases)
+		waits = append(waits, round.longestWait)
+	}
+	return contention{leases: median(leases), longestWait: median(waits)}
 }
 
 func (m meter) measureNear(ctx context.Context) (found nearResult, err error) {

@@ -19,6 +19,24 @@ func TestLongestWaitIncludesCallsThatNeverGotTheLock(t *testing.T) {
 	}
 }
 
+func TestNearClientsTakeTurns(t *testing.T) {
+	resultOf := func(n time.Duration) nearResult {
+		return nearResult{n, contention{float64(2 * n), 3 * n}, contention{float64(4 * n), 5 * n}}
+	}
+	measured := []time.Duration{90, 20, 21, 11, 10, 19} // The first is on a cold server.
+	var order string
+	found, err := interleave([]string{"a", "b"}, 3, func(client string) (nearResult, error) {
+		order += client
+		return resultOf(measured[len(order)-1]), nil
+	})
+	if err != nil || order != "abbaab" {
+		t.Errorf("the order is %q, want abbaab: %v", order, err)
+	}
+	if found["a"] != resultOf(11) || found["b"] != resultOf(20) {
+		t.Errorf("got %v, want the medians %v and %v", found, resultOf(11), resultOf(20))
+	}
+}
+
 func TestNearSectionRanksEachColumn(t *testing.T) {
 	const ms = time.Millisecond
 	r := &report{near: []nearGroup{{&backend{kind: "redis", title: "Redis"}, map[string]nearResult{

@@ -55,6 +55,10 @@ func (o *options) write(ctx context.Context, p part, path string, plan *bench.Pl
 		if err != nil {
 			return nil, fmt.Errorf("%s: %w", path, err)
 		}
+		if machine := describeMachine(); !strings.Contains(before, machine+".") {
+			return nil, fmt.Errorf("%s was not measured on this machine (%s): pass - to print the section, "+
+				"or write the whole page with -peers", path, machine)
+		}
 	}
 	r := &report{rounds: o.rounds}
 	if err := p.measure(r, ctx, o, plan); err != nil {
@@ -101,7 +105,7 @@ func (r *report) values() map[string]any {
 		"Round": fleetRound.Seconds(), "FleetWork": milliseconds(fleetWork), "Pause": milliseconds(fleetPause),
 		"Connections": fleetConnections, "Start": fleetStart.Seconds(), "Warmup": fleetWarmup.Seconds(),
 		"Redis": r.fleetTable("redis", fleetScripts), "MariaDB": r.fleetTable("mariadb", fleetSessions),
-		"Postgres": r.fleetTable("postgres", fleetWrites, fleetSessions),
+		"Postgres": r.fleetTable("postgres", fleetWrites, fleetSessions), "Pooler": r.poolerVersion(),
 
 		"Work": milliseconds(workTime), "WorkLimit": int(time.Second / workTime),
 		"Contended": r.loopbackTable(column{"cycles/s", workCase.Name, rate},

@@ -62,15 +62,15 @@ func (r *report) measureAll(ctx context.Context, o *options, plan *bench.Plan) (
 	} else if r.takeover, err = measureTakeover(ctx); err != nil { // first, because it is built separately and may fail
 		return err
 	}
+	kinds := o.loadKinds()
+	r.fleet = fleetGroups(kinds, nil, nil)
+	if err := r.measureGroups(ctx, plan.Progress); err != nil { // early, because any error of a call ends the run
+		return err
+	}
 	if err := r.measureNear(ctx, o, plan); err != nil {
 		return err
 	}
-	kinds := o.loadKinds()
-	if err := r.measureLocks(ctx, plan, kinds); err != nil {
-		return err
-	}
-	r.fleet = fleetGroups(kinds, nil, nil)
-	return r.measureGroups(ctx, plan.Progress)
+	return r.measureLocks(ctx, plan, kinds)
 }
 
 // measureLocks measures through the relay and on loopback.

@@ -29,6 +29,8 @@ type backend struct {
 	readyAt     time.Time // Redlock grants nothing before
 
 	sqlDriver, dsn string // for database/sql
+	sqlServer      *sqltest.Server
+	pooledURL      string // set by startPooler
 }
 
 // A setup says how to start backends.
@@ -104,7 +106,7 @@ func (set setup) mysqlArgs() []string {
 }
 
 func sqlBackend(s *sqltest.Server) *backend {
-	return &backend{url: s.URL, hosts: []string{s.Addr}, sqlDriver: s.Driver, dsn: s.DSN}
+	return &backend{url: s.URL, hosts: []string{s.Addr}, sqlDriver: s.Driver, dsn: s.DSN, sqlServer: s}
 }
 
 func startRedis(s *testkit.Standalone, scheme string, n int) *backend {
@@ -171,6 +173,9 @@ func (b *backend) isRedis() bool { return b.kind == "redis" || b.kind == "redloc
 
 // urlFor returns the URL for a client's opener. Only pawl knows the scheme and the parameters of Redlock.
 func (b *backend) urlFor(client string) string {
+	if client == pawlPooled {
+		return b.pooledURL
+	}
 	if b.isRedis() && client != "pawl" && !slices.Contains(strictClients, client) {
 		return "redis://" + strings.Join(b.hosts, ",")
 	}
