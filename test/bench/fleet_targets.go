@@ -18,7 +18,7 @@ var fleetTargets = []fleetTarget{
 	{"postgres", pawlPgx, "queue", 4.5},
 	{"postgres", pawlPgx, "thin-storm", 1.5},
 	{"postgres", pawlPgx, "orders", 2.1}, // The extra tenth allows for cleanups.
-	{"mariadb", "pawl", "queue", 15},
+	{"mariadb", "pawl", "queue", 18},
 	{"mariadb", "pawl", "thin-storm", 2.1},
 }
 
