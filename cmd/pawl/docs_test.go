@@ -108,7 +108,7 @@ func program(page, snippet, name string) string {
 			if f := strings.Fields(line); len(f) == 3 && f[0] == "import" {
 				imports[f[1]] = f[2]
 			} else if len(f) > 2 {
-				declared = regexp.MustCompile(`(?m)^var `+f[1]+` .*\n`).ReplaceAllString(declared, "") + line
+				declared = regexp.MustCompile(`(?m)^var `+f[1]+` .*\n`).ReplaceAllString(declared, "") + line + "\n"
 			}
 		}
 	}
