@@ -6,6 +6,7 @@ import (
 	"errors"
 	"net"
 	"net/url"
+	"strconv"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -343,4 +344,16 @@ func TestClientSeesTheCaller(t *testing.T) {
 		l.Unlock()
 		return c.seen.Load()
 	})
+}
+
+// During a failover, the address of the primary may lead to a replica.
+func TestOpenAtAReplicaMayBeRetried(t *testing.T) {
+	t.Parallel()
+	s := redistest.Start(t, "--replicaof", "127.0.0.1", strconv.Itoa(redistest.Start(t).Port()))
+	_, err := redislock.Open(t.Context(), s.URL, nil)
+	if !errors.Is(err, pawl.ErrUnavailable) || errors.Is(err, pawl.ErrInvalid) {
+		t.Errorf("got %v, want ErrUnavailable", err)
+	}
+	s.Do("REPLICAOF", "NO", "ONE")
+	locktest.Open(t, s.URL, nil)
 }

@@ -147,12 +147,13 @@ func (c *client) closed() bool {
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), 100*time.Millisecond)
 	defer cancel()
-	for _, node := range c.Client.Nodes() {
+	nodes := c.Client.Nodes()
+	for _, node := range nodes {
 		if !errors.Is(node.Do(ctx, node.B().Ping().Build()).Error(), rueidis.ErrClosing) {
 			return false
 		}
 	}
-	return true
+	return len(nodes) > 0 // A cluster client lists no node while no primary is online.
 }
 
 // classify returns err as wire.Result describes it.

@@ -35,3 +35,16 @@ func TestPurgeAfterAHarmlessOne(t *testing.T) {
 		t.Errorf("a dead connection is left in the pool: %v", err)
 	}
 }
+
+// withoutNodes is a cluster client as it is while no primary is online.
+type withoutNodes struct{ rueidis.Client }
+
+func (withoutNodes) Mode() rueidis.ClientMode         { return rueidis.ClientModeCluster }
+func (withoutNodes) Nodes() map[string]rueidis.Client { return nil }
+
+// rueidis closes its connection to a failed primary, which ends the requests in flight with ErrClosing.
+func TestClusterWithoutAPrimaryIsNoClosedClient(t *testing.T) {
+	if c := (&client{Client: withoutNodes{}}); c.closed() {
+		t.Error("a failover of the only shard counts as Close, which is permanent")
+	}
+}

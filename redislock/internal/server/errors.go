@@ -229,7 +229,8 @@ func code(text string) string {
 	}
 	text = strings.TrimPrefix(text, "ERR ")
 	switch {
-	case strings.Contains(text, "non local key"), strings.Contains(text, "while the cluster is down"):
+	case strings.Contains(text, "non local key"), strings.Contains(text, "during rehashing of the slot"),
+		strings.Contains(text, "while the cluster is down"):
 		return "TRYAGAIN"
 	case strings.HasPrefix(text, "max number of clients"):
 		return "MAXCLIENTS"

@@ -14,7 +14,11 @@ import (
 )
 
 func TestRefusalsAreClassified(t *testing.T) {
+	const migrating = "ERR Unable to execute command 'del' in script because undeclared keys were accessed during " +
+		"rehashing of the slot"
 	for text, want := range map[string]error{
+		migrating: driver.ErrNotDone,
+		"ERR script tried accessing undeclared key":                                     driver.ErrInvalid,
 		"OOM command not allowed when used memory > 'maxmemory'.":                       driver.ErrNotDone,
 		"@user_script: 12: -OOM command not allowed when used memory > 'maxmemory'.":    driver.ErrNotDone,
 		"ERR Error running script (call to f_1): @user_script:1: -READONLY You can't":   driver.ErrNotDone,

@@ -114,7 +114,8 @@ func (s *Server) Verify(ctx context.Context) error {
 	case err != nil && !otherNodesMayWork:
 		return err
 	case err == nil && s.topology.found.Load().replica && !s.Cluster:
-		return Invalid("the server is a read-only replica; locks need the primary")
+		// This is not permanent: during a failover, the address of the primary may lead to a replica.
+		return outcome.NotApplied(errors.New(transients["READONLY"]))
 	}
 	return nil
 }
