@@ -31,6 +31,8 @@ func TestOutcomeOfARequest(t *testing.T) {
 			want: outcome.IsNotApplied},
 		{err: status.Error(codes.Unavailable, "error reading server preface: remote error: tls: bad certificate"),
 			want: outcome.IsNotApplied, permanent: true},
+		{err: status.Error(codes.Unavailable, "transport: authentication handshake failed: remote error: tls: internal error"),
+			want: outcome.IsNotApplied},
 		{err: rpctypes.ErrGRPCNoSpace, want: outcome.IsUnknown},
 		{err: rpctypes.ErrGRPCTimeout, want: outcome.IsUnknown, inFlight: true},
 		{err: rpctypes.ErrGRPCLeaderChanged, want: outcome.IsUnknown, inFlight: true},
