@@ -28,6 +28,7 @@ type api struct {
 	server, namespace string
 	leases            string      // the path of the collection
 	mayPatch          atomic.Bool // see store.checkPatch
+	reached           atomic.Bool // a response of the API server has shown that the URL is correct
 }
 
 func newAPI(client *http.Client, server, namespace string) *api {
@@ -88,6 +89,9 @@ func (a *api) call(ctx context.Context, method, path string, body object, out an
 // only if the server is ready and then refuses again.
 func (a *api) open(ctx context.Context, method, path string, body object) (*http.Response, error) {
 	res, err := a.send(ctx, method, path, body)
+	if err == nil || errors.Is(err, records.ErrConflict) {
+		a.reached.Store(true)
+	}
 	refusal, _ := errors.AsType[*statusError](err)
 	if refusal == nil || !driverkit.IsAny(err, driver.ErrDenied, driver.ErrInvalid) {
 		return res, err
@@ -168,6 +172,8 @@ func (a *api) classify(s *statusError, retryAfter time.Duration) error {
 			" that allows get, create, patch, watch, list and delete on leases.coordination.k8s.io")
 	case code == http.StatusNotFound && s.Details.Kind == "namespaces":
 		return fail(driver.ErrInvalid, "create the namespace, or choose another")
+	case (code == http.StatusNotFound || code < 400) && a.reached.Load():
+		return fmt.Errorf("kubelock: %w: the API server may be restarting behind a proxy", s)
 	case code == http.StatusNotFound, code < 400, code == http.StatusBadRequest && s.Message == "":
 		return fail(driver.ErrInvalid, "check the API server's URL")
 	case code == http.StatusBadRequest, code == http.StatusRequestEntityTooLarge, code == http.StatusUnprocessableEntity:

@@ -47,6 +47,8 @@ func (s *store) translate(ctx context.Context, op operation, x *exchange, err er
 	response := fmt.Sprintf("%s in %s: %d %.60s", op.name, s.location(), x.status, cmp.Or(code, http.StatusText(x.status)))
 	fail := func(kind error, remedy string) error { return fmt.Errorf("s3lock: %w: %s: %s", kind, response, remedy) }
 	region := x.header.Get("X-Amz-Bucket-Region")
+	// S3 redirects while it changes its routing, and a proxy may do so after its server has failed to respond.
+	rerouted := s.reached.Load() && (x.status == http.StatusTemporaryRedirect || x.status == http.StatusFound)
 	switch {
 	case code == "NoSuchKey":
 		return errNoSuchKey
@@ -62,6 +64,10 @@ func (s *store) translate(ctx context.Context, op operation, x *exchange, err er
 		return &records.ThrottledError{RetryAfter: x.retryAfter(), Unknown: true, Err: errors.New("s3lock: " + response)}
 	case x.status == http.StatusServiceUnavailable:
 		return &records.ThrottledError{RetryAfter: x.retryAfter(), Err: fail(driver.ErrNotDone, "the server is busy")}
+	case rerouted && op.writes:
+		return errors.New("s3lock: " + response)
+	case rerouted:
+		return fail(driver.ErrNotDone, "the server redirects temporarily")
 
 	case code == "NoSuchBucket":
 		return fail(driver.ErrInvalid, "the bucket does not exist: create it, or correct its name")

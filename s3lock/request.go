@@ -42,6 +42,9 @@ func (s *store) send(ctx context.Context, op operation, call func(option func(*s
 		if x.sent {
 			s.hadCredentials.Store(true)
 		}
+		if err == nil || errorCode(err) == "NoSuchKey" {
+			s.reached.Store(true)
+		}
 		if err == nil {
 			return x, nil
 		}

@@ -46,6 +46,7 @@ type store struct {
 	needsMD5         atomic.Bool // the server has rejected a write for the lack of a checksum
 	hasVersions      atomic.Bool // a write has shown that the bucket is versioned, or once was
 	hadCredentials   atomic.Bool // the client has signed a request
+	reached          atomic.Bool // a response has shown that the endpoint and the region are correct
 	notAtomic        atomic.Bool // the server has applied two concurrent writes of a probe
 	createsNotAtomic atomic.Bool // it has applied two concurrent creates
 	writes, deletes  probe
