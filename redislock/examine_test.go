@@ -1,11 +1,16 @@
 package redislock_test
 
 import (
+	"os"
+	"path/filepath"
 	"slices"
+	"strings"
 	"testing"
+	"time"
 
 	"github.com/pawl-lock/pawl"
 	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/tests/testkit"
 	"github.com/pawl-lock/pawl/redislock/internal/locktest"
 	"github.com/pawl-lock/pawl/redislock/redistest"
 )
@@ -37,4 +42,46 @@ func TestExamineMinReplicas(t *testing.T) {
 	if got := level(); got != want {
 		t.Errorf("got %v, want %v: TryLock returned %v", got, want, err)
 	}
+}
+
+// How Examine finds this depends on the version of Redis. It needs no privilege to write, or to read settings.
+func TestExamineFindsRefusedWrites(t *testing.T) {
+	t.Parallel()
+	s := redistest.Start(t)
+	s.Do("CONFIG", "SET", "save", "3600 1")
+	s.Do("ACL", "SETUSER", "reader", "on", ">secret", "~*", "&*", "+@all", "-@write", "-config")
+	reader := locktest.Open(t, "redis://reader:secret@"+s.Addr, nil)
+	locks := pawl.New(locktest.Open(t, s.URL, nil))
+	defer locks.Close()
+	wantCause := func(cause string) {
+		t.Helper()
+		var failures string
+		for _, f := range reader.Examine(t.Context(), time.Minute) {
+			if f.Level == driver.Failure {
+				failures += f.Why
+			}
+		}
+		lease, err := locks.Mutex("x").TryLock(t.Context())
+		if err == nil {
+			lease.Unlock()
+		}
+		if (err == nil) != (failures == "") || !strings.Contains(failures, cause) {
+			t.Errorf("TryLock returns %v, and Examine finds %q, want %q", err, failures, cause)
+		}
+	}
+	wantCause("")
+	s.Do("CONFIG", "SET", "maxmemory", "100kb")
+	wantCause("out of memory")
+	s.Do("CONFIG", "SET", "maxmemory", "0")
+
+	if err := os.Mkdir(filepath.Join(s.Dir, "dump.rdb"), 0o700); err != nil {
+		t.Fatal(err)
+	}
+	s.Do("BGSAVE")
+	testkit.Eventually(t, "the snapshot fails", func() bool {
+		return strings.Contains(s.Do("INFO", "persistence"), "rdb_last_bgsave_status:err")
+	})
+	wantCause("cannot save")
+	s.Do("CONFIG", "SET", "stop-writes-on-bgsave-error", "no")
+	wantCause("")
 }

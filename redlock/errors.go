@@ -23,6 +23,7 @@ var (
 	errBacklog        = fmt.Errorf("%w: it has not responded to many earlier requests", driver.ErrNotDone)
 	errLeftover       = errors.New("it has not yet released an earlier request of this process")
 	errVoteGone       = errors.New("its vote was gone before it was confirmed")
+	errRestarted      = errors.New("it restarted and may have lost holds")
 	errNoResponse     = errors.New("no response yet")
 )
 

@@ -1,11 +1,13 @@
 package redlock
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"net"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/pawl-lock/pawl/driver"
@@ -16,7 +18,8 @@ import (
 var _ driver.Examiner = (*Driver)(nil)
 
 // Examine implements [driver.Examiner]. It reports what [Driver.Warnings] finds, and the members' own findings.
-// Persistence and replicas matter differently in a quorum, so only Warnings judges those.
+// Persistence and replicas matter differently in a quorum, so only Warnings judges those. Members that refuse writes
+// are a failure only if the others are no majority.
 func (d *Driver) Examine(ctx context.Context, ttl time.Duration) []driver.Finding {
 	var l checkup.List
 	for _, w := range d.Warnings(ctx) {
@@ -25,21 +28,68 @@ func (d *Driver) Examine(ctx context.Context, ttl time.Duration) []driver.Findin
 	if len(l) == 0 {
 		l.Fine("quorum", "the %d members are independent", len(d.members))
 	}
-	all := make([][]driver.Finding, len(d.members))
-	task.Each(d.members, len(all), func(i int, m *member) {
-		if e, ok := m.d.(driver.Examiner); ok {
-			all[i] = e.Examine(ctx, ttl)
-		}
-	})
-	for i, fs := range all {
-		for _, f := range fs {
-			if !slices.Contains([]string{"persistence", "replicas"}, f.Check) {
-				f.Check = fmt.Sprintf("%s of member %d", f.Check, i+1)
-				l = append(l, f)
-			}
-		}
+	reports := make([]memberReport, len(d.members))
+	task.Each(d.members, len(reports), func(i int, m *member) { reports[i] = d.examineMember(ctx, m, ttl) })
+	d.examineVotes(&l, reports)
+	for _, report := range reports {
+		l = append(l, report.findings...)
 	}
 	return l
+}
+
+// memberReport is what Examine has found at one member.
+type memberReport struct {
+	findings   []driver.Finding
+	obstacle   error // why it does not vote until an operator acts
+	quarantine error // why it does not vote yet
+}
+
+func (d *Driver) examineMember(ctx context.Context, m *member, ttl time.Duration) (report memberReport) {
+	switch err := d.checkRestart(ctx, m); {
+	case errors.Is(err, errRestarted):
+		report.quarantine = err
+	case !errors.Is(err, driver.ErrDenied): // The application's user may have more privileges.
+		report.obstacle = err
+	}
+	examiner, ok := m.d.(driver.Examiner)
+	if !ok {
+		return report
+	}
+	for _, f := range examiner.Examine(ctx, ttl) {
+		switch {
+		case slices.Contains([]string{"persistence", "replicas", "failover"}, f.Check):
+		case f.Check == checkup.Writes && f.Level == driver.Failure:
+			report.obstacle = fmt.Errorf("%s (%s)", f.Why, f.Remedy)
+		default:
+			f.Check = fmt.Sprintf("%s of member %d", f.Check, m.index+1)
+			report.findings = append(report.findings, f)
+		}
+	}
+	return report
+}
+
+// examineVotes names the members that do not vote. A quarantine ends by itself, so it causes no failure.
+func (d *Driver) examineVotes(l *checkup.List, reports []memberReport) {
+	var reasons []string
+	working := 0
+	for i, report := range reports {
+		if report.obstacle == nil {
+			working++
+		}
+		if err := cmp.Or(report.obstacle, report.quarantine); err != nil {
+			reasons = append(reasons, fmt.Sprintf("member %d: %v", i+1, err))
+		}
+	}
+	summary := fmt.Sprintf("%d of %d members work, and a lock needs %d; %s", working, len(reports), d.majority,
+		strings.Join(reasons, "; "))
+	switch err := d.Check(); {
+	case err != nil:
+		l.Fail("votes", "correct the members or the options", "%v", err)
+	case working < d.majority:
+		l.Fail("votes", "restore these members", "%s", summary)
+	case len(reasons) > 0:
+		l.Fine("votes", "%s", summary)
+	}
 }
 
 // surveyTimeout is how long Warnings waits for the members.

@@ -100,8 +100,7 @@ func (m *member) quarantine(now driver.Instant) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if now < m.quarantinedUntil {
-		return fmt.Errorf("it restarted and may have lost holds: it votes again in %v",
-			m.quarantinedUntil.Sub(now).Round(time.Millisecond))
+		return fmt.Errorf("%w: it votes again in %v", errRestarted, m.quarantinedUntil.Sub(now).Round(time.Millisecond))
 	}
 	return nil
 }

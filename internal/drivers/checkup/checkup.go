@@ -8,6 +8,10 @@ import (
 	"github.com/pawl-lock/pawl/driver"
 )
 
+// Writes names the check that fails on a server which responds, but refuses the writes of every lock. A quorum counts
+// the members that fail it.
+const Writes = "writes"
+
 // List is findings, in order.
 type List []driver.Finding
 

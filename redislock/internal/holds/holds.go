@@ -177,8 +177,8 @@ func (d *Driver) Incarnation(ctx context.Context) (string, time.Duration, error)
 func (d *Driver) Survey(ctx context.Context) (driver.Survey, error) { return d.s.Survey(ctx) }
 
 // Examine is driver.Examiner. It needs the privileges for INFO, TIME and CONFIG GET.
-func (d *Driver) Examine(ctx context.Context, _ time.Duration) []driver.Finding {
-	return d.s.Examine(ctx)
+func (d *Driver) Examine(ctx context.Context, ttl time.Duration) []driver.Finding {
+	return d.s.Examine(ctx, ttl)
 }
 
 // Limits is driver.Limiter. Redis's default limit for a string is the only one.

@@ -33,7 +33,7 @@ var transients = map[string]string{
 	"NOREPLICAS":  "the server refuses writes since too few replicas are connected",
 	"MASTERDOWN":  "the server is a replica that lost its primary",
 	"CLUSTERDOWN": "the cluster is down",
-	"TRYAGAIN":    "the slot is migrating",
+	"TRYAGAIN":    "the slot is migrating or unavailable",
 	"ASK":         "the slot is migrating",
 	"MOVED":       "the slot is on another node",
 	"NOSCRIPT":    "the server keeps losing its scripts",

@@ -3,6 +3,7 @@ package server
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"regexp"
 	"slices"
@@ -16,10 +17,10 @@ import (
 )
 
 // This file has the checks of pawl doctor: it reads the settings and the state of each primary, and reports what could
-// lose a lock or delay a waiter.
+// refuse a lock, lose one or delay a waiter.
 
 // Examine is driver.Examiner.
-func (s *Server) Examine(ctx context.Context) []driver.Finding {
+func (s *Server) Examine(ctx context.Context, ttl time.Duration) []driver.Finding {
 	var l checkup.List
 	if s.Life.ConfigErr != nil {
 		l.Fail("options", "correct them", "%v", s.Life.ConfigErr)
@@ -31,7 +32,7 @@ func (s *Server) Examine(ctx context.Context) []driver.Finding {
 		return l
 	}
 	for _, node := range nodes {
-		examine(&l, s.opts.Replicas, node)
+		s.examineNode(&l, node, ttl)
 	}
 	if err := s.awaitProbe(ctx, s.probeKey()); isFinal(err) {
 		l.Fail("scripts", "see the message", "the server cannot keep locks: %v", err)
@@ -39,6 +40,9 @@ func (s *Server) Examine(ctx context.Context) []driver.Finding {
 	l = worst(l)
 	s.examineClockKey(ctx, &l)
 	s.examineMessages(ctx, &l)
+	if s.Cluster {
+		examineClusterFailover(&l, nodes, ttl)
+	}
 	return l
 }
 
@@ -55,12 +59,15 @@ func worst(all []driver.Finding) (l checkup.List) {
 	return l
 }
 
-func examine(l *checkup.List, confirm int, do node) {
-	if _, err := do("EVAL", "return 1", "0"); err != nil {
+func (s *Server) examineNode(l *checkup.List, do node, ttl time.Duration) {
+	switch _, err := do("EVAL", "return 1", "0"); {
+	case err == nil:
+		l.Fine("scripts", "scripts are allowed")
+	case isFinal(err):
 		l.Fail("scripts", "let the user run EVAL and EVALSHA (the package documentation of redislock has the ACL)",
 			"scripts are refused, and every lock is one: %v", err)
-	} else {
-		l.Fine("scripts", "scripts are allowed")
+	default:
+		l.Fail("scripts", "check the server and the network", "a script has failed, and every lock is one: %v", err)
 	}
 	before := time.Now()
 	r, err := do("TIME")
@@ -71,14 +78,96 @@ func examine(l *checkup.List, confirm int, do node) {
 		l.NotChecked("clock", err)
 	}
 	info, err := do.info()
+	if reason := s.writeRefusal(info, do); writeRemedies[reason] != "" {
+		l.Fail(checkup.Writes, writeRemedies[reason], "%s: it grants no locks", transients[reason])
+	}
 	if err != nil {
 		l.NotChecked("role, persistence and eviction", err)
 		return
 	}
-	examineRole(l, confirm, info)
+	examineRole(l, s.opts.Replicas, info)
 	examineMinReplicas(l, info, do)
 	examineDisk(l, info, do)
 	examineMemory(l, info)
+	if replicas, _ := strconv.Atoi(info["connected_slaves"]); replicas > 0 && !s.Cluster {
+		l.Fine("failover", "not checked: if Sentinels watch this server, set their down-after-milliseconds to %d or "+
+			"less (the default is 30000), or a failover can outlast leases with a TTL of %v", maxDetectionMillis(ttl), ttl)
+	}
+}
+
+// writeRemedies has the codes with which a primary refuses every lock until an operator acts.
+var writeRemedies = map[string]string{
+	"OOM":         "raise maxmemory, or delete what is not needed",
+	"MISCONF":     "free the disk, or correct the cause that the server's log names",
+	"NOREPLICAS":  "restore the replicas, or lower min-replicas-to-write",
+	"CLUSTERDOWN": "give every slot a working primary: see CLUSTER INFO and CLUSTER NODES",
+}
+
+// writeRefusal returns the code with which the server would refuse a write, or "" if it knows of none. It writes
+// nothing, and needs no privilege to write. info is empty if the user may not read it.
+func (s *Server) writeRefusal(info map[string]string, do node) string {
+	if s.Cluster {
+		if state, _ := do("CLUSTER", "INFO"); strings.Contains(state.String(), "cluster_state:fail") {
+			return "CLUSTERDOWN"
+		}
+	}
+	// Since Redis 7, a script with this header is refused whenever a write would be. Older servers cannot compile it.
+	_, err := do("EVAL", "#!lua\nreturn 1", "0")
+	if reason := codeOf(err); err == nil || writeRemedies[reason] != "" {
+		return reason
+	}
+	if isFull(info) {
+		return "OOM"
+	}
+	_, err = do("PING") // A server that cannot save refuses it like a write.
+	return codeOf(err)
+}
+
+// codeOf returns the code of the refusal in err, or "".
+func codeOf(err error) string {
+	refusal, _ := errors.AsType[wire.Refusal](err)
+	return code(string(refusal))
+}
+
+// isFull reports whether the server is above its memory limit and evicts nothing. The limit does not apply to the
+// buffers for replicas and for the append-only file.
+func isFull(info map[string]string) bool {
+	limit, _ := strconv.ParseInt(info["maxmemory"], 10, 64)
+	used, _ := strconv.ParseInt(info["used_memory"], 10, 64)
+	buffers, err := strconv.ParseInt(info["mem_not_counted_for_evict"], 10, 64)
+	return err == nil && limit > 0 && used-buffers > limit && info["maxmemory_policy"] == "noeviction"
+}
+
+// maxDetectionMillis is how long the failure of a primary may go unnoticed if leases are to outlast the failover.
+func maxDetectionMillis(ttl time.Duration) int64 { return (ttl / 6).Milliseconds() }
+
+// examineClusterFailover gives advice on what a failed node costs. The finding always passes, because deployments run
+// pawl doctor --strict on clusters with the default settings.
+func examineClusterFailover(l *checkup.List, nodes []node, ttl time.Duration) {
+	var advice []string
+	advise := func(setting, value, remedy string) {
+		state := "is " + value
+		if value == "?" {
+			state = "cannot be read"
+		}
+		advice = append(advice, setting+" "+state+": "+remedy)
+	}
+	limit := maxDetectionMillis(ttl)
+	for _, do := range nodes {
+		timeout := do.config("cluster-node-timeout")
+		if millis, err := strconv.ParseInt(timeout, 10, 64); err != nil || millis > limit {
+			advise("cluster-node-timeout", timeout,
+				fmt.Sprintf("set it to %d or less, or a failover can outlast leases with a TTL of %v", limit, ttl))
+		}
+		if coverage := do.config("cluster-require-full-coverage"); coverage != "no" {
+			advise("cluster-require-full-coverage", coverage, "set it to no, or a dead node blocks the locks of all nodes")
+		}
+		if len(advice) > 0 {
+			l.Fine("failover", "%s", strings.Join(advice, "; "))
+			return
+		}
+	}
+	l.Fine("failover", "the cluster's settings fit a TTL of %v", ttl)
 }
 
 func examineRole(l *checkup.List, confirm int, info map[string]string) {
