@@ -189,6 +189,7 @@ func (p *postgres) examine(ctx context.Context, c *conn, l *checkup.List) {
 	default:
 		l.Fine("persistence", "each lock is on disk before it is granted")
 	}
+	commitsWait := s["synchronous_commit"] != "local" && s["synchronous_commit"] != "off"
 	var replicas int
 	switch err := c.query(ctx, "replicas", into(&replicas)); {
 	case err != nil:
@@ -196,8 +197,11 @@ func (p *postgres) examine(ctx context.Context, c *conn, l *checkup.List) {
 	case replicas == 0:
 	case s["synchronous_standby_names"] == "":
 		warnOfLag(l, replicas, "synchronous_standby_names")
-	case s["synchronous_commit"] == "local" || s["synchronous_commit"] == "off":
+	case !commitsWait:
 		warnOfLag(l, replicas, "synchronous_commit = on")
+	}
+	if commitsWait && s["standby"] != "true" {
+		c.examineStandbys(ctx, l, s["synchronous_standby_names"])
 	}
 }
 
@@ -223,7 +227,7 @@ func (m mysql) examine(ctx context.Context, c *conn, l *checkup.List) {
 		l.Fail("role", "name a node of the cluster's primary component",
 			"this Galera node is not ready or rejects queries: it grants no locks")
 	default:
-		l.Fine("role", "the server accepts writes")
+		l.Fine("role", "the server is not read-only")
 	}
 	switch flush := s["innodb_flush_log_at_trx_commit"]; {
 	case flush == "":
@@ -259,6 +263,7 @@ func (mysql) examineReplicas(ctx context.Context, c *conn, l *checkup.List) {
 	case err != nil:
 		cannotTell(l, "replicas", morePrivileges, err)
 	case len(semiSync) > 0:
+		c.examineSemiSync(ctx, l)
 	case replicas > 0:
 		warnOfLag(l, replicas, "semi-synchronous replication")
 	case !visible:
