@@ -147,15 +147,34 @@ func hasOnlyALiveResult(r *state.Record) bool {
 func (d *Driver) Examine(context.Context, time.Duration) []driver.Finding {
 	var l checkup.List
 	l.Fine("directory", "the directory is local, and writable only by the users who share its locks")
+	d.examineWrites(&l)
 	const enough = 1 << 20 // a lock needs a few KB
 	var st syscall.Statfs_t
 	switch err := syscall.Statfs(existingAncestor(d.dir), &st); {
 	case err != nil:
 		l.NotChecked("space", err)
 	case uint64(st.Bavail)*uint64(st.Bsize) < enough || st.Files > 0 && st.Ffree < 16:
-		l.Fail("space", "free the disk", "the disk is full: no new lock can be acquired")
+		l.Fail("space", "free the disk", "the disk is full or almost full: on a full one, no new lock can be acquired")
 	default:
 		l.Fine("space", "the disk has space")
 	}
 	return l
+}
+
+// examineWrites finds what keeps every user from acquiring locks, and does not affect a driver that only reads.
+func (d *Driver) examineWrites(l *checkup.List) {
+	const mayWrite = 2 // W_OK
+	if syscall.Access(existingAncestor(d.dir), mayWrite) == syscall.EROFS {
+		l.Fail(checkup.Writes, "mount it for writing, or choose another directory",
+			"the file system is read-only: no lock can be acquired")
+		return
+	}
+	lockFile, err := d.open(lockFileName, syscall.O_RDONLY|syscall.O_NONBLOCK)
+	if err != nil {
+		return // It does not exist yet, or Inspect fails too.
+	}
+	defer lockFile.Close()
+	if err := checkLockFile(lockFile); err != nil {
+		l.Fail(checkup.Writes, "choose another directory", "no lock can be acquired: %v", err)
+	}
 }

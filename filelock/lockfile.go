@@ -113,15 +113,23 @@ func (f directory) openLockFile() (*os.File, error) {
 	if err != nil {
 		return nil, err
 	}
+	if err := checkLockFile(file); err != nil {
+		file.Close()
+		return nil, err
+	}
+	return file, nil
+}
+
+// checkLockFile returns an error if file has data of another program.
+func checkLockFile(file *os.File) error {
 	var floor [20]byte
 	file.ReadAt(floor[:], 0) // The first step reports an error.
 	// A power loss can leave zeros in place of the header.
 	if floor != [20]byte{} && strings.Trim(string(floor[:]), "0123456789") != "" {
-		file.Close()
-		return nil, fmt.Errorf("%w: %s is not pawl's lock file: give the locks a directory of their own",
+		return fmt.Errorf("%w: %s is not pawl's lock file: give the locks a directory of their own",
 			driver.ErrInvalid, file.Name())
 	}
-	return file, nil
+	return nil
 }
 
 func readHeader(lockFile *os.File) (header, error) {
