@@ -13,7 +13,7 @@ import (
 	"github.com/pawl-lock/pawl/internal/drivers/multidial"
 )
 
-// Examine implements [driver.Examiner]. With authentication enabled, only root may read the alarms.
+// Examine implements [driver.Examiner]. With authentication enabled, some versions let only root read the alarms.
 func (d *Driver) Examine(ctx context.Context, _ time.Duration) []driver.Finding {
 	var l checkup.List
 	if d.life.ConfigErr != nil {
