@@ -25,17 +25,37 @@ contexts: [{name: admin, context: {cluster: test, user: admin}}, {name: wrong, c
 	url := "kubernetes://?kubeconfig=" + file
 	exercised := startExercise(t, url, s.Token)
 	run(t, url, s.Token, everywhere...)
-	run(t, url+"&context=wrong", s.Token, step{"pawl run a true", 77, "denied"})
+	run(t, url+"&context=wrong", s.Token, refused(77, "denied")...)
 	run(t, strings.Replace(url, "//", "//missing", 1), s.Token, step{"pawl run a true", 64, "namespace"},
 		step{"pawl ls", 64, "create the namespace"})
 	run(t, "kubernetes://", s.Token, step{"KUBECONFIG=" + file + " pawl run a echo locked", 0, "locked"},
 		step{"cat " + file + " | KUBECONFIG=/dev/stdin pawl run a echo locked", 0, "locked"},
 		step{"KUBECONFIG=" + file + ".missing pawl run a true", 64, "no kubeconfig"})
+	checkRefusingNamespaces(t, s, url)
 	checkContextSwitch(t, s)
 	checkPluginInput(t, s)
 	exercised()
 	s.Kill()
 	run(t, url, s.Token, step{"timeout 60 pawl run a true", 69, "connection refused"})
+}
+
+// checkRefusingNamespaces checks doctor where Leases can be read, but not created.
+func checkRefusingNamespaces(t *testing.T, s *kubetest.Server, url string) {
+	const noLeases = `{"count/leases.coordination.k8s.io":"0"}`
+	const quota = `{"metadata":{"name":"q"},"spec":{"hard":` + noLeases + `},"status":{"hard":` + noLeases + `,"used":` + noLeases + `}}`
+	for _, r := range []struct{ method, path, body string }{
+		{"POST", "", `{"metadata":{"name":"full"}}`},
+		{"POST", "/full/resourcequotas", quota},
+		{"PUT", "/full/resourcequotas/q/status", quota}, // No controller runs.
+		{"POST", "", `{"metadata":{"name":"ending"}}`},
+		{"DELETE", "/ending", ""},
+	} {
+		if _, err := s.Do(r.method, "/api/v1/namespaces"+r.path, r.body); err != nil {
+			t.Fatal(err)
+		}
+	}
+	run(t, strings.Replace(url, "//", "//full", 1), s.Token, refused(77, "exceeded quota")...)
+	run(t, strings.Replace(url, "//", "//ending", 1), s.Token, refused(77, "being terminated")...)
 }
 
 // checkContextSwitch checks that a nested run joins a lock only in the same namespace.

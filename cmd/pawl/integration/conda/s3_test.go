@@ -42,6 +42,11 @@ var everywhere = []step{
 	{"pawl doctor", 0, "round trip"},
 }
 
+// refused returns the steps for a backend that refuses every lock: pawl run exits with code, and doctor names the cause.
+func refused(code int, cause string) []step {
+	return []step{{"pawl run a true", code, cause}, {"pawl doctor", 2, cause}, {"pawl doctor --exercise --strict", 2, cause}}
+}
+
 func run(t *testing.T, url, secret string, steps ...step) {
 	t.Helper()
 	for _, s := range steps {
@@ -82,12 +87,14 @@ func write(t *testing.T, text string) string {
 
 func TestS3(t *testing.T) {
 	t.Parallel()
-	s := s3test.Start(t, s3test.Options{})
+	s := s3test.Start(t, s3test.Options{Users: map[string]string{"reader": `{"Version": "2012-10-17", "Statement": [
+		{"Effect": "Allow", "Action": ["s3:GetObject", "s3:ListBucket"], "Resource": ["arn:aws:s3:::*"]}]}`}})
 	url := s.URL("locks")
 	startExercise(t, url, s3test.Secret)
 	run(t, url, s3test.Secret, everywhere...)
-	run(t, strings.Replace(url, "admin:", "nobody:", 1), s3test.Secret, step{"pawl run a true", 77, "access key ID"})
-	run(t, strings.Replace(url, "@deploy", "@missing", 1), s3test.Secret, step{"pawl run a true", 64, "create it"})
+	run(t, strings.Replace(url, "admin:", "nobody:", 1), s3test.Secret, refused(77, "access key ID")...)
+	run(t, strings.Replace(url, "admin:", "reader:", 1), s3test.Secret, refused(77, "s3:PutObject")...)
+	run(t, strings.Replace(url, "@deploy", "@missing", 1), s3test.Secret, refused(64, "create it")...)
 	checkProfiles(t, s, s3test.Start(t, s3test.Options{}))
 }
 

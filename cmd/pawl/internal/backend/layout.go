@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/drivers/checkup"
 	"github.com/pawl-lock/pawl/sqllock"
 	"github.com/pawl-lock/pawl/sqllock/tables"
 )
@@ -27,7 +28,7 @@ var layoutParams = map[string][]string{
 // clock is "database", as ShedLock's usingDbTime() has it, or the zone in which services write their own clock: UTC,
 // Europe/Berlin.
 func openLayout(ctx context.Context, u URL, prefix string) (driver.Driver, error) {
-	location, query, _ := strings.Cut(u.Text, "?")
+	_, query, _ := strings.Cut(u.Text, "?")
 	q, _ := url.ParseQuery(query)
 	if !q.Has("layout") {
 		return nil, nil
@@ -37,16 +38,7 @@ func openLayout(ctx context.Context, u URL, prefix string) (driver.Driver, error
 	if !ok {
 		return nil, &URLError{"unknown layout: write layout=shedlock or layout=plain, or omit it for pawl's own tables"}
 	}
-	var rest []string
-	for part := range strings.SplitSeq(query, "&") {
-		name, _, _ := strings.Cut(part, "=")
-		if part != "" && !slices.Contains(ours, name) {
-			rest = append(rest, part)
-		}
-	}
-	if len(rest) > 0 {
-		location += "?" + strings.Join(rest, "&")
-	}
+	location := withoutParams(u.Text, ours)
 	if layout == "shedlock" {
 		o := tables.ShedLock{Table: q.Get("table"), Tokens: q.Get("tokens"), Prefix: prefix}
 		if clock := q.Get("clock"); clock != "" && clock != "database" {
@@ -68,6 +60,46 @@ func openLayout(ctx context.Context, u URL, prefix string) (driver.Driver, error
 	return openTable(ctx, u.Kind, location, tables.Plain{
 		Table: q.Get("table"), LockKey: q.Get("key"), LockValue: q.Get("value"), ExpireTime: q.Get("expires"),
 		UTC: utc == "true", Tokens: q.Get("tokens"), Prefix: prefix,
+	})
+}
+
+// withoutParams removes parameters from a URL, and leaves the others as they are written.
+func withoutParams(raw string, names []string) string {
+	location, query, _ := strings.Cut(raw, "?")
+	var rest []string
+	for part := range strings.SplitSeq(query, "&") {
+		name, _, _ := strings.Cut(part, "=")
+		if part != "" && !slices.Contains(names, name) {
+			rest = append(rest, part)
+		}
+	}
+	if len(rest) > 0 {
+		location += "?" + strings.Join(rest, "&")
+	}
+	return location
+}
+
+// ExamineLayout returns the reasons why the database server at raw refuses all writes. The driver of a table layout
+// has no checks, so this uses those of sqllock that do not depend on the tables.
+func ExamineLayout(ctx context.Context, raw string, ttl time.Duration) []driver.Finding {
+	u, err := Parse(raw)
+	if err != nil || (u.Kind != "postgres" && u.Kind != "mysql") {
+		return nil
+	}
+	_, query, _ := strings.Cut(u.Text, "?")
+	q, _ := url.ParseQuery(query)
+	d, err := sqllock.OpenExisting(withoutParams(u.Text, layoutParams[q.Get("layout")]), nil)
+	if err != nil {
+		return nil
+	}
+	defer d.Close()
+	found := d.Examine(ctx, ttl)
+	examined := slices.ContainsFunc(found, func(f driver.Finding) bool { return f.Check == "tables" })
+	if !examined { // A layout may work on a server that sqllock refuses.
+		return nil
+	}
+	return slices.DeleteFunc(found, func(f driver.Finding) bool {
+		return f.Level != driver.Failure || (f.Check != "role" && f.Check != checkup.Writes)
 	})
 }
 

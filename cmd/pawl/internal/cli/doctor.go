@@ -25,7 +25,8 @@ func newDoctor(g *globals) *cobra.Command {
 		Short: "Check whether a backend is safe and fast enough for locks",
 		Long: `Check the configuration of the backend at URL (default: that of --backend). Each
 finding is ok, a warning (a rare event breaks locks) or a failure, with its reason
-and a fix. No lock is changed. On S3, it writes small probe objects.
+and a fix. No lock is changed. On S3, it writes small probe objects. A fault that
+only a write reveals, such as a missing privilege, needs --exercise.
 
 With --exercise, several clients then try every kind of lock, on random names that
 begin with pawl-doctor-. That takes up to about 30 seconds, needs the privileges of
@@ -125,6 +126,8 @@ func (g *globals) examine(ctx context.Context, t target, ttl time.Duration) ([]d
 	})
 	if examiner, ok := d.(driver.Examiner); ok {
 		check(func(ctx context.Context) { l = append(l, examiner.Examine(ctx, ttl)...) })
+	} else {
+		check(func(ctx context.Context) { l = append(l, backend.ExamineLayout(ctx, e.url, ttl)...) })
 	}
 	check(func(ctx context.Context) { g.examineOldVersions(ctx, &l, t) })
 	if inspector != nil && !backend.Unused(probeErr) { // Examine reports missing tables
