@@ -123,7 +123,8 @@ func TestSaysWhatIsStuck(t *testing.T) {
 		go other.Mutex("settle:eu").Lock(context.Background())
 		time.Sleep(5 * time.Second)
 		s.wants("/", "settle:eu is stuck, with 1 waiting", "Since3 min, from", "Usually held for 12 s",
-			"Not yet. It is alive, renewed", "Longest wait: 5 s", "usually held 12 s")
+			"Not yet. It is alive, renewed", "Longest wait: 5 s", "usually held 12 s",
+			"Check whether it waits for something else, such as a database row. If not, stop pid")
 		s.wants("/lock?store=main&name=settle:eu", "is stuck, with 1 waiting", "earlier3 holds", "12 sreleased",
 			"pawl unlock --token "+fmt.Sprint(l.Token())+" settle:eu")
 		other.Close()
@@ -339,11 +340,11 @@ func TestStreamSendsOnlyChanges(t *testing.T) {
 		s.lock("b")
 		time.Sleep(3 * time.Second)
 		events := strings.Split(strings.TrimSpace(stream(s, "/live")), "\n\n")
-		if len(events) < 3 || !strings.Contains(events[0], `id="answer"`) ||
-			!strings.Contains(events[0], `id="quiet"`) {
+		if len(events) < 4 || !strings.Contains(events[0], `id="answer"`) ||
+			!strings.Contains(events[1], `id="quiet"`) {
 			t.Fatalf("the stream begins with %q", events)
 		}
-		for _, e := range events[1:] { // only time goes on
+		for _, e := range events[2:] { // only time goes on
 			if !strings.Contains(e, `id="fresh"`) || strings.Contains(e, "<tr") || strings.Contains(e, "<tbody") {
 				t.Errorf("told again: %s", e)
 			}

@@ -119,64 +119,6 @@ func (s *pageData) more() g.Node {
 	return el("div", out...)
 }
 
-// dialog asks for the confirmation of a force-release.
-func (s *pageData) dialog() g.Node {
-	h, sign := s.Hold, s.Identifier()
-	label, what := "Hold ID", "hold ID"
-	if h.Token != 0 {
-		label, what = "Token", "token"
-	}
-	renewed := nodes{text("not seen yet")}
-	switch h.Liveness(s.At) {
-	case watch.Alive:
-		renewed = nodes{el("b", s.Ago(h.Renewed), text(" ago")), text(": it is alive")}
-	case watch.Session:
-		renewed = nodes{text("its session is "), bold("alive")}
-	case watch.Minimum:
-		renewed = nodes{text("no: its holder has finished, and this is its minimum hold")}
-	case watch.Detached:
-		renewed = nodes{text("never: it is from pawl acquire, and expires in "), s.Left(h.Until)}
-	case watch.Never:
-		renewed = nodes{text("never: it does not expire")}
-	case watch.Overdue:
-		renewed = nodes{bold("not in time"), text(": it expires in "), s.Left(h.Until), text(" anyway")}
-	}
-	warning := nodes{text(watch.Who(h.Holder) + " is not stopped. It finds out by its next renewal, and until then "),
-		bold("both may write"), text(".")}
-	if watch.Kept(h.Holder) {
-		warning = nodes{text("The work that the minimum hold protects "), bold("may run again early"), text(".")}
-	}
-	if h.Liveness(s.At) == watch.Detached {
-		warning = nodes{text("Its pipeline is not stopped. It finds out at pawl release, and until then "),
-			bold("both may write"), text(".")}
-	}
-	next := none()
-	if n := s.NextIn(); n != nil {
-		next = bold(watch.Who(*n))
-		if host := watch.Host(*n); host != "" {
-			next = nodes{next, text(" on " + host)}
-		}
-		next = nodes{next, text(" gets the lock at once. ")}
-	}
-	// The lock is named in the URL: a hidden field would not carry every byte of a name unchanged.
-	return el("dialog", attr("open"), attr("aria-labelledby", "breaking"),
-		el("form", attr("method", "post"), attr("action", s.To("break", s.Row.Lock, h.ID)),
-			el("h1", id("breaking"), text("Force-release "), code(s.Abbreviate(s.Name)), text("?")),
-			s.formError(),
-			el("dl", fact("Held by", person(h.Holder)), fact("Renewed", renewed...),
-				fact(label,
-					el("code", text(sign[0]), el("mark", text(sign[1]))))),
-			el("p", class("danger"), next,
-				warning),
-			el("label", text("The last four characters of the "+what+" "),
-				el("input", attr("name", "digits"), attr("required"), attr("autocomplete", "off"),
-					attr("maxlength", "4"), attr("autofocus"))),
-			el("label", text("Reason, logged with your user name "), code(s.Breaker), text(" "),
-				el("input", attr("name", "reason"), attr("autocomplete", "off"), attr("maxlength", "500"))),
-			el("p", class("actions"), button(s.To("lock", s.Row.Lock, ""), "Cancel"), text(" "),
-				el("button", class("break"), text("Force-release")))))
-}
-
 func (s *pageData) formError() g.Node {
 	return when(s.FormError != "", func() g.Node { return el("p", class("danger"), attr("role", "alert"), bold(s.FormError)) })
 }

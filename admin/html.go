@@ -59,7 +59,7 @@ func fact(name string, value ...g.Node) g.Node {
 
 // document returns the whole page.
 func (s *pageData) document() g.Node {
-	main := nodes{s.failures(), s.summary()}
+	main := nodes{s.outcome(), s.failures(), s.summary()}
 	switch s.kind {
 	case oneJob:
 		main = append(main, s.recentRuns())

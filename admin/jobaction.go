@@ -84,7 +84,7 @@ func (p *Page) serveJobAction(w http.ResponseWriter, r *http.Request, action str
 			refuse(http.StatusBadGateway, "The backend has not confirmed the change: "+err.Error())
 		default:
 			s.Backend.ReadJob(ctx, s.Name) // If this fails, a later poll shows the change.
-			seeOther(w, jobLink("job", s.Job))
+			showOutcome(w, jobLink("job", s.Job), action)
 		}
 	}
 }

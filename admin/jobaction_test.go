@@ -52,6 +52,10 @@ func (s *shop) submit(target, confirm, reason string, as func(*http.Request), st
 	if w.Code != status {
 		s.t.Errorf("%s: status %d, want %d: %s", target, w.Code, status, words(w.Body.String()))
 	}
+	if w.Code == http.StatusSeeOther {
+		says := map[string]string{"rerun": "You requested a rerun", "pause": "You paused", "resume": "You resumed"}
+		s.wants("/"+w.Header().Get("Location"), says[confirm])
+	}
 }
 
 func TestRerunsTheAttemptThatWasShown(t *testing.T) {

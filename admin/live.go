@@ -1,7 +1,6 @@
 package admin
 
 import (
-	"bytes"
 	"net/http"
 	"strings"
 	"time"
@@ -30,13 +29,17 @@ func (p *Page) live(w http.ResponseWriter, r *http.Request) {
 		if s.lacksSubject() {
 			return
 		}
-		var b bytes.Buffer
+		s.selectHold(s.Query.Get("hold"))
+		var changes update
 		for _, x := range append(s.parts(), part{id: "fresh", node: s.fresh()}) {
-			x.writeChanges(&b, sent)
+			changes.add(x, sent)
 		}
 		out.SetWriteDeadline(time.Now().Add(streamWriteTimeout)) // best effort: not every server supports it
-		if _, err := w.Write(event(b.String())); err != nil || out.Flush() != nil {
+		if _, err := w.Write(changes.events()); err != nil {
 			return
+		}
+		if err := out.Flush(); err != nil {
+			return // If w cannot flush, ending the response delivers the update, and the browser connects again.
 		}
 		select {
 		case <-tick.C:
@@ -48,19 +51,35 @@ func (p *Page) live(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
+// update is the HTML of the parts that have changed. Each field becomes an event of its own, because a browser's parser
+// keeps tbody and tr only among their own kind, and the pages of earlier releases parse an event as a whole.
+type update struct {
+	blocks, bodies, rows strings.Builder
+}
+
+// events encodes the update. The blocks are first, since they have the time from which the browser counts.
+func (u *update) events() []byte {
+	var out []byte
+	for _, html := range []string{u.blocks.String(), u.bodies.String(), u.rows.String()} {
+		if html != "" {
+			out = append(out, event(html)...)
+		}
+	}
+	return out
+}
+
 // event encodes text as one event. Each line needs its own field name.
 func event(text string) []byte {
 	text = strings.NewReplacer("\r", " ", "\n", "\ndata: ").Replace(strings.TrimSpace(text))
 	return []byte("data: " + text + "\n\n")
 }
 
-// writeChanges writes the part if it has changed, or only its changed rows if it has the same ones. sent remembers what
-// was written.
-func (x part) writeChanges(b *bytes.Buffer, sent map[string]string) {
+// add adds the part if it has changed, or only its changed rows if it has the same ones. sent remembers what was added.
+func (u *update) add(x part, sent map[string]string) {
 	if !x.body {
 		if now := x.html(); sent[x.id] != now {
 			sent[x.id] = now
-			b.WriteString(now)
+			u.blocks.WriteString(now)
 		}
 		return
 	}
@@ -71,7 +90,7 @@ func (x part) writeChanges(b *bytes.Buffer, sent map[string]string) {
 	before, again := sent[x.id]
 	same := again && before == ids
 	if !same {
-		b.WriteString(x.html())
+		u.bodies.WriteString(x.html())
 		for _, id := range strings.Fields(before) {
 			delete(sent, id)
 		}
@@ -79,7 +98,7 @@ func (x part) writeChanges(b *bytes.Buffer, sent map[string]string) {
 	for _, r := range x.rows {
 		now := r.html()
 		if same && sent[r.id] != now {
-			b.WriteString(now)
+			u.rows.WriteString(now)
 		}
 		sent[r.id] = now
 	}

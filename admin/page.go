@@ -48,9 +48,11 @@ type pageData struct {
 	From     int
 
 	Name      string // of one lock or job
+	Known     bool   // the lock has been read, so it is free if Row is nil
 	Row       *watch.Row
 	Past      []watch.Past
-	Hold      *watch.Hold // to force-release
+	HoldID    string      // of the hold to force-release
+	Hold      *watch.Hold // nil if the lock does not have that hold
 	FormError string
 
 	Job        *watch.Job
@@ -80,9 +82,26 @@ func (p *Page) pageData(r *http.Request, kind pageKind) *pageData {
 		s.Job = s.Backend.Job(s.Name)
 	default:
 		s.Backend.Want(s.Name)
-		s.Row, s.Past = s.Find(s.Backend, s.Name), s.Backend.Past(s.Name)
+		s.findLock()
 	}
 	return s
+}
+
+// findLock looks up the last known state of the page's lock.
+func (s *pageData) findLock() {
+	s.Known = s.Backend.Knows(s.Name) // This is first, since a poll may end between the two calls.
+	s.Row, s.Past = s.Find(s.Backend, s.Name), s.Backend.Past(s.Name)
+}
+
+// selectHold picks the hold to force-release.
+func (s *pageData) selectHold(id string) {
+	s.HoldID = id
+	if s.Row == nil {
+		return
+	}
+	if at := slices.IndexFunc(s.Row.Holds, func(h watch.Hold) bool { return h.ID == id }); at >= 0 {
+		s.Hold = &s.Row.Holds[at]
+	}
 }
 
 // lacksSubject reports whether the request for one lock or job does not say which.
@@ -122,12 +141,6 @@ func matches(r watch.Row, want string) bool {
 		slices.ContainsFunc(r.Queue, who)
 }
 
-// seeOther redirects to a relative URL. http.Redirect would make it absolute, and so lose a prefix that was stripped.
-func seeOther(w http.ResponseWriter, to string) {
-	w.Header().Set("Location", to)
-	w.WriteHeader(http.StatusSeeOther)
-}
-
 // page serves a whole HTML page.
 func (p *Page) page(w http.ResponseWriter, r *http.Request, kind pageKind) {
 	s := p.pageData(r, kind)
@@ -160,6 +173,9 @@ func (s *pageData) parts() []part {
 	case oneJob:
 		return append(out, part{id: "runs", node: s.recentRuns()})
 	case oneLock:
+		if s.HoldID != "" {
+			out = append(out, part{id: "renewed", node: s.renewed()}, part{id: "effect", node: s.effect()})
+		}
 		return append(out, part{id: "queue", node: s.queue()}, part{id: "more", node: s.more()})
 	}
 	return append(out, part{id: "names", node: s.names()}, part{id: "foot", node: s.foot()},
@@ -250,6 +266,9 @@ func (s *pageData) Stream() string {
 		q.Set("job", "1")
 	case oneLock:
 		q.Set("lock", "1")
+	}
+	if s.HoldID != "" {
+		q.Set("hold", s.HoldID)
 	}
 	return link("live", q)
 }

@@ -75,7 +75,7 @@ func (s *pageData) idleSummary() nodes {
 		in = " in " + s.Available()
 	}
 	switch {
-	case s.kind == oneLock && !s.Backend.Knows(s.Name):
+	case s.kind == oneLock && !s.Known:
 		return nodes{el("div", el("h1", text("Reading "), code(s.Abbreviate(s.Name))))}
 	case s.kind == oneLock:
 		return nodes{el("div", el("h1", code(s.Abbreviate(s.Name)), text(" is free")),
@@ -220,11 +220,7 @@ func (s *pageData) advice(r *watch.Row, h *watch.Hold) nodes {
 	if r.Severity != watch.Stuck {
 		return append(nodes{bold("No.")}, out...)
 	}
-	stop := ": stop its process first"
-	if h.PID != 0 {
-		stop = fmt.Sprintf(": stop pid %d first", h.PID)
-	}
-	return append(append(nodes{bold("Not yet.")}, out...), text(stop))
+	return nodes{bold("Not yet."), out, text(". " + h.StuckAdvice())}
 }
 
 // details returns the rest of what is known about a lock.

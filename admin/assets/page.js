@@ -2,10 +2,19 @@
 const id = x => document.getElementById(x)
 const pause = id('pause')
 const paused = () => pause.getAttribute('aria-pressed') === 'true'
-const state = (word, lost) => { id('fresh').firstChild.data = word + ', '; id('fresh').classList.toggle('lost', lost) }
+const lost = () => id('fresh').classList.contains('lost')
+
+// The label says whether updates arrive. Every update sets it to "Live", with the server's time.
+function label(words, className) {
+  id('fresh').firstChild.data = words
+  id('fresh').className = className
+}
+const showFrozen = () => label('Frozen, ', '')
+const showLost = () => label('No connection since ', 'lost')
 
 // Times are counted here, by the server's clock, so that a row is sent again only when something else in it has changed.
 let ahead = 0
+const setClock = () => { ahead = id('fresh').querySelector('time').dataset.now - Date.now() }
 const span = s => s < 120 ? [s, 's'] : s < 7200 ? [s / 60, 'min'] : s < 172800 ? [s / 3600, 'h'] : [s / 86400, 'd']
 function tick() {
   const now = Date.now() + ahead
@@ -22,41 +31,107 @@ function tick() {
     p.value = Math.max(0, (p.dataset.until - now) / 1000)
 }
 
-// A message is HTML, and each element in it takes the place of the one with its id. A stream begins with all of them,
-// so it may be closed at any time: while the page is paused, and while nobody sees it, since a browser has few
-// connections to one server.
-let stream
-function live() {
-  stream?.close()
-  if (paused() || document.hidden) return
-  stream = new EventSource(document.documentElement.dataset.live)
-  stream.onerror = () => {
-    state('No connection since', true)
-    if (stream.readyState === EventSource.CLOSED) setTimeout(live, 5000)
+// parse returns the elements of a message. Replicas up to 44f2e5f7 send parts of the table after other elements, where
+// the parser would drop their tags, so each is parsed separately.
+function parse(message) {
+  return message.split(/(<tbody id=.*?<\/tbody>|<tr id=.*?<\/tr>)/s).flatMap(html => {
+    const template = document.createElement('template')
+    template.innerHTML = html
+    return [...template.content.children]
+  })
+}
+
+// identity is the same for two versions of a node. A link is known by its target, and a row by its id or first cell.
+const identity = node => node.nodeName + ' ' + (node.id || node.getAttribute?.('href') || node.cells?.[0].textContent)
+
+// patch makes node equal to next. It keeps the nodes that both have, and with them the text that the user has selected.
+function patch(node, next) {
+  if (node.isEqualNode(next)) return
+  if (node.nodeType === Node.TEXT_NODE) {
+    node.data = next.data
+    return
   }
+  for (const name of node.getAttributeNames()) if (!next.hasAttribute(name)) node.removeAttribute(name)
+  for (const { name, value } of next.attributes) if (node.getAttribute(name) !== value) node.setAttribute(name, value)
+
+  const unused = [...node.childNodes]
+  const children = [...next.childNodes].map(child => {
+    const wanted = identity(child), at = unused.findIndex(old => identity(old) === wanted)
+    if (at < 0) return child
+    const [kept] = unused.splice(at, 1)
+    patch(kept, child)
+    return kept
+  })
+  for (const old of unused) old.remove()
+  children.forEach((child, at) => {
+    if (node.childNodes[at] !== child) node.insertBefore(child, node.childNodes[at] ?? null)
+  })
+}
+
+// apply shows a message. It is HTML, and each element in it is the new version of the one with its id.
+function apply(message) {
+  const focused = document.activeElement, area = focused.closest('.locks, #jobs, #answer, #names')
+  for (const next of parse(message)) if (id(next.id)) patch(id(next.id), next)
+  if (area && document.activeElement !== focused) { // A link loses the focus when it moves.
+    const links = [...area.querySelectorAll('a')]
+    links.find(link => link.href === focused.href)?.focus({ preventScroll: true })
+  }
+  setClock()
+  tick()
+}
+
+// A click is lost if its link moves between the press and the release, so messages wait meanwhile. The wait is limited,
+// because a browser does not report every release. On a touch screen, the click comes a moment after the release.
+const longestPress = 5000, clickDelay = 300
+let pressedUntil = 0
+document.onpointerdown = () => { pressedUntil = performance.now() + longestPress }
+document.onpointerup = document.onpointercancel = () => { pressedUntil = performance.now() + clickDelay }
+
+// A stream begins with all elements, so it may be closed at any time: while the page is frozen, and while nobody sees
+// it, since a browser has few connections to one server. It has a message every second.
+const longestSilence = 10000, pollDelay = 1000, retryDelay = 3000
+let stream, timer
+function schedule(action, delay) {
+  clearTimeout(timer)
+  timer = setTimeout(action, delay)
+}
+function connect() {
+  stream?.close()
+  clearTimeout(timer)
+  if (paused() || document.hidden) return showFrozen()
+
+  // A connection that stalls reports no error.
+  const expectMessage = () => schedule(() => { showLost(); connect() }, longestSilence)
+  const waiting = []
+  let delivered = false
+  expectMessage()
+  stream = new EventSource(document.documentElement.dataset.live)
   stream.onmessage = e => {
-    const at = document.activeElement.closest('[id]')?.id, link = document.activeElement.getAttribute('href')
-    const update = document.createElement('template')
-    update.innerHTML = e.data
-    for (const x of [...update.content.children]) id(x.id)?.replaceWith(x)
-    if (document.activeElement === document.body && at) {
-      const links = [...id(at)?.querySelectorAll('a') ?? []]
-      links.find(a => a.getAttribute('href') === link)?.focus({ preventScroll: true })
-    }
-    ahead = id('fresh').querySelector('time').dataset.now - Date.now()
-    tick()
+    delivered = true
+    waiting.push(e.data)
+    if (performance.now() < pressedUntil) return
+    waiting.splice(0).forEach(apply)
+    expectMessage()
+  }
+  // Behind a middleware that cannot flush, every stream ends after its first update. The page then polls.
+  stream.onerror = () => {
+    stream.close()
+    if (!delivered) showLost()
+    schedule(connect, delivered ? pollDelay : retryDelay)
   }
 }
-ahead = id('fresh').querySelector('time').dataset.now - Date.now()
+setClock()
 pause.hidden = false
 pause.onclick = () => {
   pause.setAttribute('aria-pressed', !paused())
-  if (paused()) state('Frozen', false)
-  live()
+  connect()
 }
-document.onvisibilitychange = live
-setInterval(() => paused() || tick(), 1000)
-live()
+document.onvisibilitychange = connect
+setInterval(() => paused() || lost() || tick(), 1000)
+connect()
+
+// The outcome of an action must not be shown again after a reload, or to somebody who is sent the address.
+if (id('outcome')) history.replaceState(null, '', location.search.replace(/&outcome=\w+/, ''))
 
 const dialog = document.querySelector('dialog')
 if (dialog) {

@@ -189,13 +189,20 @@ func (r *Row) Advice(h *Hold, now time.Time) string {
 	case Session:
 		alive = "its session is alive"
 	}
-	switch {
-	case r.Severity != Stuck:
+	if r.Severity != Stuck {
 		return "No: " + alive
-	case h.PID == 0:
-		return "Not yet: " + alive + ". Stop its process first"
 	}
-	return fmt.Sprintf("Not yet: %s. Stop pid %d first", alive, h.PID)
+	return "Not yet: " + alive + ". " + h.StuckAdvice()
+}
+
+// StuckAdvice says what to do about a holder that is alive while its lock is stuck. If the holder is itself blocked,
+// stopping it does not help, since the next one would wait for the same thing.
+func (h *Hold) StuckAdvice() string {
+	process := "its process"
+	if h.PID != 0 {
+		process = fmt.Sprint("pid ", h.PID)
+	}
+	return "Check whether it waits for something else, such as a database row. If not, stop " + process + " first"
 }
 
 // RenewalDue returns when it will be known whether the holder renews.

@@ -163,9 +163,8 @@ func (s *Backend) poll(ctx context.Context, names []string) {
 	var failed error
 	for _, name := range names {
 		wg.Go(func() {
-			i, err := s.Client.Inspect(holdsonly.Context(ctx), name)
+			err := s.ReadLock(ctx, name)
 			if err == nil {
-				s.record(i, time.Now())
 				return
 			}
 			mu.Lock()
@@ -178,6 +177,18 @@ func (s *Backend) poll(ctx context.Context, names []string) {
 	}
 	wg.Wait()
 	s.recordResult(failed)
+}
+
+// ReadLock updates one name from the backend.
+func (s *Backend) ReadLock(ctx context.Context, name string) error {
+	ctx, stop := context.WithTimeout(ctx, pollTimeout)
+	defer stop()
+	info, err := s.Client.Inspect(holdsonly.Context(ctx), name)
+	if err != nil {
+		return err
+	}
+	s.record(info, time.Now())
+	return nil
 }
 
 // list reads all names.

@@ -1,0 +1,102 @@
+package admin
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"net/http"
+	"net/url"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/pawl-lock/pawl"
+	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/outcome"
+	"github.com/pawl-lock/pawl/memlock"
+)
+
+// failingRelease is a backend whose releases return err, unless that is nil.
+type failingRelease struct {
+	*memlock.Driver
+	err error
+}
+
+func (d failingRelease) Release(ctx context.Context, h driver.Hold, end driver.End) error {
+	if d.err != nil {
+		return d.err
+	}
+	return d.Driver.Release(ctx, h, end)
+}
+
+func TestForceReleaseReportsItsOutcome(t *testing.T) {
+	reset := errors.New("connection reset")
+	poll := func(*shop, *pawl.Lease) { time.Sleep(3 * time.Second) }
+	end := func(_ *shop, l *pawl.Lease) { l.Unlock() }
+	succeed := func(s *shop, _ *pawl.Lease) { s.lock("stock") }
+	fail := func(s *shop, _ *pawl.Lease) { s.backend.Break(reset) }
+	type steps = []func(*shop, *pawl.Lease)
+	for _, c := range []struct {
+		name              string
+		before            steps
+		releaseErr        error
+		status            int
+		says, shows, logs string
+	}{
+		{"held", steps{poll}, nil, 303, "You force-released", "stock is free", "lock force-released"},
+		{"not yet polled", nil, nil, 303, "You force-released", "stock is free", "lock force-released"},
+		{"ended since the poll", steps{poll, end}, nil, 303, "already ended", "stock is free", "nothing to force-release"},
+		{"successor", steps{poll, end, succeed, poll}, nil, 303, "already ended", "stock is held", "nothing to force-release"},
+		{"unreadable", steps{fail}, nil, 303, "could not be read", "Reading stock", "force-release failed"},
+		{"not applied", steps{poll}, outcome.NotApplied(reset), 502, "release failed", "stock is held", "force-release failed"},
+		{"unknown", steps{poll}, outcome.Unknown(reset), 502, "not confirmed", "stock is held", "force-release not confirmed"},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			inShop(t, func(s *shop) {
+				s.page.Close()
+				s.backend = s.backend.Share()
+				reader := pawl.New(failingRelease{s.backend, c.releaseErr})
+				defer reader.Close()
+				s.page = New(&Options{Breaker: s.page.opts.Breaker, Logger: slog.New(slog.NewTextHandler(&s.log, nil))},
+					Store{Name: "main", Client: reader})
+				time.Sleep(300 * time.Millisecond)
+
+				lease := s.lock("stock")
+				info, err := s.locks.Inspect(s.t.Context(), "stock")
+				if err != nil {
+					s.t.Fatal(err)
+				}
+				for _, step := range c.before {
+					step(s, lease)
+				}
+				token := fmt.Sprint(lease.Token())
+				w := s.request("POST", "/break?store=main&name=stock", func(r *http.Request) {
+					r.PostForm = url.Values{"hold": {info.Holders[0].ID}, "digits": {token[len(token)-4:]}}
+					asAnn(r)
+				})
+				page := words(w.Body.String())
+				if w.Code == http.StatusSeeOther {
+					page = words(s.get("/" + w.Header().Get("Location")))
+				}
+				if w.Code != c.status || !strings.Contains(page, c.says) || !strings.Contains(page, c.shows) {
+					s.t.Errorf("want %d, %q and %q, got %d: %s", c.status, c.says, c.shows, w.Code, page)
+				}
+				if log := s.log.String(); strings.Count(log, "\n") != 1 || !strings.Contains(log, `msg="pawl: `+c.logs+`"`) {
+					s.t.Errorf("want one record %q, got: %s", c.logs, log)
+				}
+				s.backend.Break(nil)
+			})
+		})
+	}
+}
+
+// A dialog's stream may reconnect to a replica that has not read the lock.
+func TestDialogCallsAHoldEndedOnlyAfterARead(t *testing.T) {
+	inShop(t, func(s *shop) {
+		first, later, _ := strings.Cut(stream(s, "/live?lock=1&store=main&name=stock&hold=a:1"), "\n\n")
+		if strings.Contains(first, "has ended") || !strings.Contains(later, "This hold has ended") {
+			t.Errorf("the stream begins with %q, and continues with %q", words(first), words(later))
+		}
+	})
+}
