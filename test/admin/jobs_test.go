@@ -4,8 +4,6 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
-	"log/slog"
-	"net/http"
 	"strings"
 	"testing"
 	"time"
@@ -13,9 +11,7 @@ import (
 	"github.com/chromedp/chromedp"
 
 	"github.com/pawl-lock/pawl"
-	"github.com/pawl-lock/pawl/admin"
 	"github.com/pawl-lock/pawl/driver"
-	"github.com/pawl-lock/pawl/internal/tests/testkit"
 )
 
 // history stores the history of a job, since real runs cannot be days old. A run that is not given does not exist.
@@ -74,7 +70,8 @@ func TestJobsInEveryState(t *testing.T) {
 	until(t, url, "on standby")
 	ctx := browser(t)
 	see(t, ctx, "jobs-all", url+"?jobs=all", "No lock is stuck", "cleanupok", "reportrunning", "vat:quarterlynew",
-		"launch-mailended", "reindexinterrupted", "invoicesfailing", "thumbnailsfailingpanicked", "exportfailingdied",
+		"launch-mailended", "reindexinterruptedinterrupted: context canceled", "invoicesfailing",
+		"thumbnailsfailingpanicked", "exportfailingdied",
 		"syncoverdue", "no node has started the tick", "2 on standby")
 	see(t, ctx, "jobs", url, "5 of 10 jobs")
 	if y := eval[float64](t, ctx, `document.querySelector('td.lock').getBoundingClientRect().bottom`); y > 700 {
@@ -93,16 +90,12 @@ func TestRerunAndPauseByKeyboard(t *testing.T) {
 		locks.Schedule("invoices", period).RunTick(t.Context(), tick, 0, func(context.Context) error { return result })
 	}
 	call(errors.New("upload the invoice 71020: " + strings.Repeat("503 Service Unavailable; ", 15)))
-	url := open(t, &admin.Options{Breaker: func(*http.Request) string { return "oncall" },
-		Logger: slog.New(slog.DiscardHandler)}, map[string]*stage{"redis-main": main})
+	url := open(t, operator("oncall"), map[string]*stage{"redis-main": main})
 	until(t, url, "1 job needs attention")
 	ctx := browser(t)
 	shows := func(text string) {
 		t.Helper()
-		testkit.Eventually(t, text, func() bool { // There is no page during a navigation.
-			page, err := chromedp.Run(ctx, chromedp.Evaluate[string](`document.body.textContent`))
-			return err == nil && strings.Contains(page, text)
-		})
+		awaitText(t, ctx, "#answer", text)
 	}
 	confirm := func(action string) {
 		do(t, ctx, chromedp.Navigate(eval[string](t, ctx, `document.querySelector('a[href^=`+action+`]').href`)))
@@ -112,6 +105,7 @@ func TestRerunAndPauseByKeyboard(t *testing.T) {
 	do(t, ctx, chromedp.Navigate(url), chromedp.KeyEvent("j\r"))
 	shows("invoices is failing")
 	see(t, ctx, "job", eval[string](t, ctx, `location.href`), "Recent runs", "upload the invoice 71020")
+	awaitText(t, ctx, ".runs", "upload the invoice 71020")
 	confirm("rerun")
 	shows("requested")
 	call(nil)

@@ -6,9 +6,10 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"log/slog"
+	"maps"
 	"net/http"
 	neturl "net/url"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -17,7 +18,6 @@ import (
 	"github.com/chromedp/cdproto/emulation"
 	"github.com/chromedp/chromedp"
 
-	"github.com/pawl-lock/pawl/admin"
 	"github.com/pawl-lock/pawl/driver"
 	"github.com/pawl-lock/pawl/internal/tests/testkit"
 )
@@ -90,7 +90,18 @@ type look struct {
 	scheme        string
 }
 
-var looks = []look{{"light-1280", 1280, 900, "light"}, {"dark-1280", 1280, 900, "dark"}, {"dark-390", 390, 844, "dark"}}
+var looks = []look{{"light-1280", 1280, 900, "light"}, {"dark-1280", 1280, 900, "dark"}, {"light-800", 800, 1100, "light"},
+	{"dark-390", 390, 844, "dark"}}
+
+// visibleText is a script for the text of the page, without what its style hides.
+const visibleText = `(function text(node) {
+	if (node.nodeType === Node.TEXT_NODE) return node.data
+	return node.checkVisibility({visibilityProperty: true, opacityProperty: true}) ? [...node.childNodes].map(text).join('') : ''
+})(document.body)`
+
+// crampedCells is a script for the texts of the cells that are cut off after a few characters.
+const crampedCells = `[...document.querySelectorAll('th, td')].filter(x => x.checkVisibility() &&
+	x.clientWidth < 50 && x.scrollWidth > x.clientWidth).map(x => x.textContent)`
 
 // see keeps a picture of an address in each way, and wants these words on it.
 func see(t *testing.T, ctx context.Context, state, url string, words ...string) {
@@ -101,8 +112,9 @@ func see(t *testing.T, ctx context.Context, state, url string, words ...string) 
 			scale = 2
 		}
 		do(t, ctx, chromedp.EmulateViewport(l.width, l.height, chromedp.EmulateScale(scale)), scheme(l.scheme),
-			chromedp.Navigate(url), chromedp.Sleep(1500*time.Millisecond)) // the stream has begun
-		text := strings.Join(strings.Fields(eval[string](t, ctx, `document.body.textContent`)), " ")
+			chromedp.Navigate(url))
+		awaitUpdate(t, ctx)
+		text := strings.Join(strings.Fields(eval[string](t, ctx, visibleText)), " ")
 		for _, w := range words {
 			if !strings.Contains(text, w) {
 				t.Errorf("%s, %s: %q is not on the page:\n%.1500s", state, l.name, w, text)
@@ -110,6 +122,9 @@ func see(t *testing.T, ctx context.Context, state, url string, words ...string) 
 		}
 		if eval[bool](t, ctx, `document.documentElement.scrollWidth > innerWidth`) {
 			t.Errorf("%s, %s: the page is wider than the window", state, l.name)
+		}
+		if cells := eval[[]string](t, ctx, crampedCells); len(cells) > 0 {
+			t.Errorf("%s, %s: these cells have no room: %q", state, l.name, cells)
 		}
 		shot(t, ctx, state+"-"+l.name)
 	}
@@ -125,26 +140,34 @@ func scheme(name string) chromedp.Action[chromedp.Void] {
 	})
 }
 
+// get returns the body of an address.
+func get(t *testing.T, url string) string {
+	t.Helper()
+	r, err := http.Get(url)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer r.Body.Close()
+	body, err := io.ReadAll(r.Body)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return string(body)
+}
+
 // until waits until an address has a text.
 func until(t *testing.T, url, text string) {
 	t.Helper()
 	testkit.Eventually(t, text, func() bool {
-		r, err := http.Get(url)
-		if err != nil {
-			return false
-		}
-		defer r.Body.Close()
-		b, _ := io.ReadAll(r.Body)
-		return strings.Contains(string(b), text)
+		time.Sleep(50 * time.Millisecond)
+		return strings.Contains(get(t, url), text)
 	})
 }
 
 func TestStates(t *testing.T) {
 	t.Parallel()
 	main, orders := newStage(t), newStage(t)
-	url := open(t, &admin.Options{Breaker: func(*http.Request) string { return "oncall" },
-		Logger: slog.New(slog.NewTextHandler(io.Discard, nil))},
-		map[string]*stage{"redis-main": main, "orders-db": orders})
+	url := open(t, operator("oncall"), map[string]*stage{"redis-main": main, "orders-db": orders})
 	ctx := browser(t)
 	until(t, url, "Nothing is held")
 	see(t, ctx, "idle", url, "Nothing is held", "redis-main and orders-db are available",
@@ -160,55 +183,54 @@ func TestStates(t *testing.T) {
 		"never expires",
 		"not renewed, free in")
 	lock := url + "lock?store=redis-main&name=checkout%3Asettle%3Aeu"
-	see(t, ctx, "lock", lock, "is stuck, with 9 waiting", "holder", "Previous holders", "released",
+	see(t, ctx, "lock", lock, "is stuck, with 9 waiting", "holderbilling-worker pay-07", "Previous holders", "released",
 		fmt.Sprintf("pawl unlock --backend redis://redis-main --token %d checkout:settle:eu", h.Token))
 	see(t, ctx, "break", strings.Replace(lock, "lock?", "break?", 1)+"&hold="+h.ID,
 		"Force-release checkout:settle:eu?", "payments-api on pay-01 gets the lock at once", "both may write")
 	orders.fail(errors.New("connect 10.0.0.21:5432: connection refused"))
 	until(t, url, "unavailable")
 	see(t, ctx, "store-down", url, "orders-db: unavailable since", "connection refused",
-		"checkout:settle:eu is stuck", "unavailable")
+		"checkout:settle:eu is stuck", "orders-db unavailable")
 }
 
 // TestLive uses the page as people do, while it changes.
 func TestLive(t *testing.T) {
 	t.Parallel()
 	main := newStage(t)
-	main.hold("a", "api web-01 1", 0)
-	b := main.hold("b", "api web-01 1", 0)
-	main.hold("c", "api web-01 1", 0)
-	url := open(t, &admin.Options{Breaker: func(*http.Request) string { return "ann" },
-		Logger: slog.New(slog.DiscardHandler)},
-		map[string]*stage{"redis-main": main})
+	noTTL := func() time.Duration { return 0 } // No renewal sends its row again, so only the browser can count its age.
+	main.enter(ask{name: "a", who: "api web-01 1", left: noTTL}, false)
+	main.hold("b", "api web-01 1", 0)
+	c := main.hold("c", "api web-01 1", 0)
+	url := open(t, operator("ann"), map[string]*stage{"redis-main": main})
 	until(t, url, "3 held")
 	ctx := browser(t)
 	is := func(what, script string) {
 		t.Helper()
-		testkit.Eventually(t, what, func() bool { // while the browser goes to another page there is none
-			// A page shows its text before its script has run, and until then it ignores keys.
-			ok, err := chromedp.Run(ctx, chromedp.Evaluate[bool](`document.readyState === 'complete' && (`+script+`)`))
-			return ok && err == nil
-		})
+		await(t, ctx, what, script)
 	}
+	follows := func(what, script string) {
+		t.Helper()
+		soon(t, ctx, what, func() string { return script })
+	}
+	const names = `[...document.querySelectorAll('td.lock')].map(x => x.textContent).sort().join()`
 	do(t, ctx, chromedp.Navigate(url), chromedp.KeyEvent("j"), chromedp.KeyEvent("j"))
 	is("j j chooses the second row", `document.activeElement.textContent === 'b'`)
-	eval[bool](t, ctx, `document.body.mark = document.activeElement.closest('tr').mark = true`)
+	eval[bool](t, ctx, `document.body.mark = true`)
 	main.hold("aa", "api web-02 7", 0)
 	main.wait("b", "late web-03 9", 0)
-	is("a new row comes", `document.querySelectorAll('.lock').length === 5`) // and the title
-	is("the second row shows who waits",
+	until(t, url, "4 held, 1 waiting")
+	follows("a new row comes", names+` === 'a,aa,b,c'`)
+	follows("the second row shows who waits",
 		`document.activeElement.closest('tr').querySelector('.waiting').textContent === '1'`)
 	is("the row kept the focus, and the page was not loaded anew",
 		`document.activeElement.textContent === 'b' && document.body.mark`)
 	do(t, ctx, chromedp.KeyEvent("/"), chromedp.KeyEvent("web"))
-	main.free(b)
-	is("a row that went is gone",
-		`document.querySelectorAll('.lock').length === 4 ||
-			!document.querySelector('#quiet').textContent.includes('web-01 pid 1b')`)
+	main.free(c)
+	until(t, url, "3 held")
+	follows("a row that went is gone", names+` === 'a,aa,b'`)
 	is("what was typed stays", `document.activeElement.name === 'q' && document.activeElement.value.endsWith('web')`)
-	age := `document.querySelector('.lock + * + * + .age time').textContent`
-	was := eval[string](t, ctx, age)
-	is("time goes on", fmt.Sprintf(`%s !== %q`, age, was))
+	const age = `parseInt(document.querySelector('#quiet .age time').textContent)`
+	follows("time goes on", fmt.Sprint(age, ` > `, eval[int](t, ctx, age)))
 
 	// To break a hold, from the list, by keyboard alone.
 	do(t, ctx, chromedp.Navigate(url+"lock?store=redis-main&name=a"))
@@ -236,16 +258,19 @@ func TestScripts(t *testing.T) {
 	url := open(t, nil, map[string]*stage{"redis-main": main})
 	until(t, url, fmt.Sprint(len(evil), " held"))
 	ctx := browser(t)
-	pages := []string{url}
+	titles := map[string]string{url: "pawl"}
 	for _, name := range evil {
-		pages = append(pages, url+"lock?store=redis-main&name="+neturl.QueryEscape(name))
+		titles[url+"lock?store=redis-main&name="+neturl.QueryEscape(name)] = strings.ReplaceAll(name, "\u202e", `\u202e`) + " · pawl"
 	}
-	for _, page := range pages {
-		do(t, ctx, chromedp.EmulateViewport(390, 844), chromedp.Navigate(page), chromedp.Sleep(1200*time.Millisecond))
-		if !eval[bool](t, ctx,
-			`!('bad' in top) && document.querySelectorAll('script, img').length === 1 &&
-				!document.querySelector('b b')`) {
+	for _, page := range slices.Sorted(maps.Keys(titles)) {
+		do(t, ctx, chromedp.EmulateViewport(390, 844), chromedp.Navigate(page))
+		awaitUpdate(t, ctx)
+		// The content security policy would keep such elements from running, so look for the elements themselves.
+		if eval[bool](t, ctx, `!!document.querySelector('script:not([src]), img, [onload], b b')`) {
 			t.Errorf("%.100s: a name became a part of the page", page)
+		}
+		if title := eval[string](t, ctx, `document.title`); title != titles[page] {
+			t.Errorf("%.100s: the title is %.100q", page, title)
 		}
 		if eval[bool](t, ctx, `document.documentElement.scrollWidth > innerWidth`) {
 			t.Errorf("%.100s: the page is wider than the window", page)
