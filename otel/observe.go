@@ -110,6 +110,8 @@ func (w *observer) event(ctx context.Context, e pawl.Event) context.Context {
 		if e.Err != nil {
 			out = "error"
 			l.span.AddEvent("renewal failed")
+		}
+		if e.Err != nil && !errors.Is(e.Err, pawl.ErrNotHeld) { // A backend that reports a revoked lease works.
 			w.failures.Add(ctx, 1, g.with(requestKey, "renew"))
 		}
 		w.renew.Record(ctx, e.Took.Seconds(), g.with(outcomeKey, out))

@@ -91,7 +91,7 @@ func read(t *testing.T, r metric.Reader) map[string]float64 {
 	return got
 }
 
-func observed(store *memlock.Driver) (*pawl.Client, metric.Reader) {
+func observed(store driver.Driver) (*pawl.Client, metric.Reader) {
 	r := metric.NewManualReader()
 	c := pawl.New(store).With(pawl.Options{Group: "job:{id}", TTL: time.Second})
 	return pawlotel.Observe(c, &pawlotel.Options{MeterProvider: metric.NewMeterProvider(metric.WithReader(r))}), r
@@ -247,6 +247,29 @@ func TestOutageIsNotCountedAsContention(t *testing.T) {
 			"pawl.lock.acquire.duration mode=exclusive outcome=timeout":  1,
 			"pawl.lock.acquire.duration mode=exclusive outcome=error":    1,
 			"pawl.lock.backend.failures mode=exclusive request=lock":     1,
+		})
+	})
+}
+
+// forgetful is a backend that has lost its holds, without notifying their holders.
+type forgetful struct{ *memlock.Driver }
+
+func (forgetful) Renew(_ context.Context, holds []driver.Hold) []error {
+	return slices.Repeat([]error{pawl.ErrNotHeld}, len(holds))
+}
+
+func TestRenewalOfARevokedLeaseIsNoBackendFailure(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, r := observed(forgetful{memlock.New()})
+		defer c.Close()
+		l := take(t, t.Context(), c.Mutex("m"))
+		time.Sleep(time.Minute)
+		l.Unlock()
+		same(t, read(t, r), map[string]float64{
+			"pawl.lock.acquire.duration mode=exclusive outcome=acquired": 1,
+			"pawl.lock.renew.duration mode=exclusive outcome=error":      1,
+			"pawl.lock.hold.duration mode=exclusive outcome=lost":        1,
+			"pawl.lock.losses mode=exclusive reason=revoked":             1,
 		})
 	})
 }
