@@ -2,418 +2,311 @@ package metrics_test
 
 import (
 	"context"
-	"encoding/json"
-	"errors"
-	"fmt"
-	"log/slog"
-	"maps"
-	"net/http"
-	"net/http/httptest"
-	"os"
-	"os/exec"
-	"path/filepath"
+	"math/rand/v2"
 	"regexp"
 	"slices"
 	"strings"
-	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
-	"github.com/prometheus/client_golang/prometheus"
-	"github.com/prometheus/client_golang/prometheus/promhttp"
-	exporter "go.opentelemetry.io/otel/exporters/prometheus"
-	"go.opentelemetry.io/otel/sdk/metric"
-
 	"github.com/pawl-lock/pawl"
-	"github.com/pawl-lock/pawl/admin"
 	"github.com/pawl-lock/pawl/cronlock"
-	"github.com/pawl-lock/pawl/driver"
 	"github.com/pawl-lock/pawl/fence"
-	"github.com/pawl-lock/pawl/internal/task"
-	"github.com/pawl-lock/pawl/memlock"
-	pawlotel "github.com/pawl-lock/pawl/otel"
 )
 
-// An alertCase is a deployment that runs in fake time. Its real metrics are scraped, and promtool evaluates the rules
-// over them, so a rule that names a series which nothing exports fails its case.
-type alertCase struct {
-	name  string
-	lasts time.Duration
-	start func(*fleet)
-	fires []string // every alert that fires at some time
+const (
+	lost         = "PawlLockLost"
+	waiterStuck  = "PawlWaiterStuck"
+	blocked      = "PawlLockBlocked"
+	runsLong     = "PawlJobRunsLong"
+	unavailable  = "PawlBackendUnavailable"
+	renewalsFail = "PawlRenewalsFail"
+	unknown      = "PawlOutcomeUnknown"
+	lateWrite    = "PawlLateWriteRefused"
+	notice       = "PawlNotice"
+	down         = "PawlBackendDown"
+	stuck        = "PawlLockStuck"
+	failing      = "PawlJobFailing"
+	overdue      = "PawlJobOverdue"
+	paused       = "PawlJobPaused"
+	unread       = "PawlJobsUnread"
+)
+
+// Operators route and silence alerts by their labels, so those must not change.
+var alertLabels = map[string]struct{ severity, others string }{
+	lost:         {"warning", "job, pawl_lock_group, pawl_lock_loss_reason"},
+	waiterStuck:  {"warning", "job, pawl_lock_group, pawl_lock_mode"},
+	blocked:      {"warning", "job, pawl_lock_group, pawl_lock_mode"},
+	runsLong:     {"warning", "job, pawl_lock_group"},
+	unavailable:  {"critical", "job"},
+	renewalsFail: {"warning", "job"},
+	unknown:      {"info", "job, pawl_lock_request"},
+	lateWrite:    {"info", "job, pawl_lock_group"},
+	notice:       {"info", "job, pawl_lock_group, pawl_lock_notice"},
+	down:         {"critical", "store"},
+	stuck:        {"warning", "store"},
+	failing:      {"warning", "store, name"},
+	overdue:      {"warning", "store, name"},
+	paused:       {"info", "store, name"},
+	unread:       {"warning", "store"},
 }
 
+const (
+	second = time.Second
+	minute = time.Minute
+)
+
+func silent(name string, lasts time.Duration, start func(*fleet)) alertCase {
+	return alerting(name, lasts, start)
+}
+
+func alerting(name string, lasts time.Duration, start func(*fleet), fires ...firing) alertCase {
+	return alertCase{name: name, lasts: lasts, start: start, fires: fires}
+}
+
+// alertCases are the particular situations. TestAlertsOfFaults puts every rule through the general ones.
 var alertCases = []alertCase{
-	{"a long job with idle replicas", 25 * time.Minute, func(f *fleet) {
+	silent("a long job with idle replicas", 25*minute, func(f *fleet) {
 		for range 3 {
-			f.schedule(f.replica(), time.Hour, working(20*time.Minute))
+			f.schedule(f.replica(), time.Hour, working(20*minute))
 		}
-	}, nil},
-	{"a replica starts during a run that outlasts its period", 25 * time.Minute, func(f *fleet) {
-		f.schedule(f.replica(), time.Minute, working(20*time.Minute))
-		f.after(150*time.Second, func() { f.schedule(f.replica(), time.Minute, working(20*time.Minute)) })
-	}, nil},
-	{"a deployment interrupts a run", 20 * time.Minute, func(f *fleet) {
+	}),
+	silent("a replica starts during a run that outlasts its period", 25*minute, func(f *fleet) {
+		f.schedule(f.replica(), minute, working(20*minute))
+		f.after(150*second, func() { f.schedule(f.replica(), minute, working(20*minute)) })
+	}),
+	silent("a deployment interrupts a run", 20*minute, func(f *fleet) {
 		old := f.replica()
 		ctx, stop := context.WithCancel(f.ctx)
-		f.Go(func() { old.Schedule("report", time.Hour).Run(ctx, working(15*time.Minute)) })
-		f.after(time.Minute, stop)
-		f.after(3*time.Minute, func() { f.schedule(f.replica(), time.Hour, working(15*time.Minute)) })
-	}, nil},
-	{"a long job behind a cron wrapper", 10 * time.Minute, func(f *fleet) {
+		f.Go(func() { old.Schedule("report", time.Hour).Run(ctx, working(15*minute)) })
+		f.after(minute, stop)
+		f.after(3*minute, func() { f.schedule(f.replica(), time.Hour, working(15*minute)) })
+	}),
+	silent("a long job behind a cron wrapper", 10*minute, func(f *fleet) {
 		for range 3 {
-			job := cronlock.Job{Locks: f.replica(), Name: "report", Plan: cronlock.Every(time.Minute)}
-			f.every(time.Minute, func() { job.Do(f.ctx, working(time.Hour)) })
+			job := cronlock.Job{Locks: f.replica(), Name: "report", Plan: cronlock.Every(minute)}
+			f.every(minute, func() { job.Do(f.ctx, working(time.Hour)) })
 		}
-	}, nil},
-	{"the calls of a long cron job await its outcome", 10 * time.Minute, func(f *fleet) {
+	}),
+	silent("the calls of a long cron job await its outcome", 10*minute, func(f *fleet) {
 		tick := time.Now()
 		for range 3 {
 			job := f.replica().Schedule("report", time.Hour)
-			f.every(time.Second, func() { job.RunTick(f.ctx, tick, 20*time.Second, working(time.Hour)) })
+			f.every(second, func() { job.RunTick(f.ctx, tick, 20*second, working(time.Hour)) })
 		}
-	}, nil},
-	{"a leader and its candidates", 15 * time.Minute, func(f *fleet) {
+	}),
+	silent("a leader and its candidates", 15*minute, func(f *fleet) {
 		for range 3 {
 			c := f.replica()
 			f.Go(func() { c.Election("leader").Run(f.ctx, "", working(time.Hour)) })
 		}
-	}, nil},
-	{"callers wait for a long Once", 15 * time.Minute, func(f *fleet) { f.once(12 * time.Minute) }, nil},
-	{"callers time out on busy locks that change hands", 10 * time.Minute, func(f *fleet) {
+	}),
+	silent("callers wait for a long Once", 15*minute, func(f *fleet) { f.once(12 * minute) }),
+	silent("callers time out on busy locks that change hands", 10*minute, func(f *fleet) {
 		take(f.t, f.ctx, f.replica().Semaphore("pool", 2))
 		for range 2 {
 			c := f.replica()
-			f.every(time.Second, func() { c.Mutex("stock").Do(f.ctx, working(40*time.Second)) })
-			f.every(time.Second, func() { c.Semaphore("pool", 2).Do(f.ctx, working(40*time.Second)) })
+			f.every(second, func() { c.Mutex("stock").Do(f.ctx, working(40*second)) })
+			f.every(second, func() { c.Semaphore("pool", 2).Do(f.ctx, working(40*second)) })
 		}
 		c := f.replica()
 		f.requests(c, "stock")
 		f.tries(c.Mutex("stock"))
 		f.tries(c.Semaphore("pool", 2))
-	}, nil},
-	{"a minimum hold turns callers away", 6 * time.Minute, func(f *fleet) {
+	}),
+	silent("a minimum hold turns callers away", 6*minute, func(f *fleet) {
 		for range 2 {
 			f.requests(f.replica().With(pawl.Options{MinHold: time.Hour}), "mail")
 		}
-	}, nil},
+	}),
+	silent("a rolling deployment closes clients that hold locks", 8*minute, func(f *fleet) {
+		serve := func(c *pawl.Client) {
+			f.lead(c)
+			f.requests(c, "stock")
+			take(f.t, f.ctx, c.Semaphore("replicas", 6))
+		}
+		for n := range time.Duration(3) {
+			old := f.startProcess()
+			serve(old.client)
+			f.after((2+n)*minute, func() {
+				serve(f.replica())
+				old.client.Close()
+				f.sleep(minute)
+				f.exit(old)
+			})
+		}
+	}),
+	silent("two restarts, three minutes apart", 12*minute, func(f *fleet) { f.restarts(3 * minute) }),
+	silent("two restarts, seven minutes apart", 14*minute, func(f *fleet) { f.restarts(7 * minute) }),
+	silent("a restart fails the only calls of three replicas", 8*minute, func(f *fleet) {
+		for range 3 {
+			c := f.replica()
+			f.request(c, "stock")
+			f.after(2*minute+10*second, func() { f.request(c, "stock") })
+			f.after(2*minute+21*second, func() { f.request(c, "stock") })
+		}
+		f.after(2*minute+9*second, func() { f.outage(15 * second) })
+	}),
+	silent("one call in 300 fails, and the backend restarts", 14*minute, func(f *fleet) {
+		f.failCalls(second/4, time.Hour, func(n int) bool { return n%300 == 0 })
+		f.after(10*minute, func() { f.outage(15 * second) })
+	}),
+	{name: "a new Prometheus finds old events", monitoredFrom: 3 * minute, lasts: 13 * minute, start: func(f *fleet) {
+		for n := range time.Duration(3) {
+			p := f.startProcess()
+			f.after(n*minute, func() {
+				new(fence.Gate).Claim("row", f.loseLease(p.client))
+				f.releaseUnconfirmed(p)
+				f.useOtherLimit(p.client)
+			})
+		}
+	}},
 
-	{"a leaked lease, and callers that wait briefly", 4 * time.Minute, func(f *fleet) {
+	alerting("3 % of the calls fail at random", 50*minute, func(f *fleet) {
+		random := rand.New(rand.NewPCG(1, 2))
+		f.failCalls(second, 40*minute, func(int) bool { return random.IntN(100) < 3 })
+	}, firing{unavailable, 7 * minute, 47 * minute, minute}),
+	alerting("3 % of the calls of a quieter service fail", 50*minute, func(f *fleet) {
+		f.failCalls(5*second, 40*minute, func(n int) bool { return n%33 == 0 })
+	}, firing{unavailable, 9 * minute, 46 * minute, 3 * minute}),
+	alerting("one of three replicas is cut off", 16*minute, func(f *fleet) {
+		f.tries(f.replica().Mutex("stock"))
+		f.tries(f.replica().Mutex("order"))
+		f.failCalls(5*second, 6*minute, func(int) bool { return true })
+	}, firing{alert: unavailable, begins: 150 * second, ends: 14 * minute}),
+	alerting("two calls fail, at both ends of an outage", 21*minute, func(f *fleet) {
+		c := f.replica()
+		f.after(minute, func() { f.outage(10 * minute) })
+		for _, at := range []time.Duration{minute + second, 11*minute - 3*second, 11*minute + second} {
+			f.after(at, func() { f.request(c, "stock") })
+		}
+	}, firing{alert: down, begins: 2 * minute, ends: 13 * minute},
+		firing{alert: unavailable, begins: 11 * minute, ends: 19 * minute}),
+	alerting("the first calls of two replicas fail in an outage", 15*minute, func(f *fleet) {
+		f.after(minute, func() { f.outage(10 * minute) })
+		f.after(2*minute+second, func() { f.request(f.replica(), "stock") })
+		f.after(6*minute+second, func() { f.request(f.replica(), "stock") })
+	}, firing{alert: down, begins: 2 * minute, ends: 13 * minute},
+		firing{alert: unavailable, begins: 6 * minute, ends: 7 * minute}),
+	alerting("an outage is shorter than a long TTL", 16*minute, func(f *fleet) {
+		f.hold(f.replica().With(pawl.Options{TTL: 9 * minute}), "stock")
+		f.after(2*minute, func() { f.outage(6 * minute) })
+	}, firing{alert: down, begins: 3 * minute, ends: 10 * minute},
+		firing{renewalsFail, 5 * minute, 13 * minute, minute}),
+	alerting("the backend of a job is down", 16*minute, func(f *fleet) {
+		f.schedule(f.replica(), minute, succeed)
+		f.after(90*second, func() { f.outage(time.Hour) })
+	}, firing{alert: down, begins: 150 * second}, firing{alert: unavailable, begins: 4 * minute, leeway: minute}),
+
+	alerting("a process loses its only lease, and exits after a scrape", 15*minute, func(f *fleet) {
+		f.after(7*minute, func() {
+			p := f.startProcess()
+			f.loseLease(p.client)
+			f.sleep(minute)
+			f.exit(p)
+		})
+	}, firing{alert: lost, begins: 7 * minute, ends: 12 * minute}),
+	alerting("a process loses leases before and after a restart", 14*minute, func(f *fleet) {
+		p := f.startProcess()
+		f.request(p.client, "stock")
+		f.after(2*minute, func() {
+			f.loseLease(p.client)
+			f.loseLease(p.client)
+			f.sleep(4 * minute)
+			f.exit(p)
+			f.loseLease(f.startAs(p.instance).client)
+		})
+	}, firing{alert: lost, begins: 2 * minute, ends: 11 * minute}),
+
+	alerting("a leaked lease, and callers that wait briefly", 5*minute, func(f *fleet) {
 		f.hold(f.replica(), "stock")
 		f.requests(f.replica(), "stock")
-	}, []string{"PawlLockBlocked", "PawlLockStuck"}},
-	{"a leaked lease, and callers that only try", 3 * time.Minute, func(f *fleet) {
-		f.hold(f.connect(), "stock")
-		f.tries(f.replica().Mutex("stock"))
-	}, []string{"PawlLockBlocked"}},
-	{"a leaked lease in the only replica", 3 * time.Minute, func(f *fleet) {
+	}, firing{alert: blocked, begins: 2 * minute}, firing{alert: stuck, begins: 3 * minute}),
+	alerting("a leaked lease in the only replica", 4*minute, func(f *fleet) {
 		c := f.replica()
 		f.hold(c, "stock")
 		f.requests(c, "stock")
-	}, []string{"PawlLockBlocked"}},
-	{"all permits are leaked", 4 * time.Minute, func(f *fleet) {
+	}, firing{alert: blocked, begins: 2 * minute}),
+	alerting("all permits are leaked", 4*minute, func(f *fleet) {
 		for range 2 {
 			take(f.t, f.ctx, f.replica().Semaphore("pool", 2))
 		}
 		f.tries(f.replica().Semaphore("pool", 2))
-	}, []string{"PawlLockBlocked"}},
-	{"a holder hangs", 5 * time.Minute, func(f *fleet) {
-		f.hold(f.replica(), "stock")
-		c := f.replica()
-		f.Go(func() { c.Mutex("stock").Do(f.ctx, working(0)) })
-	}, []string{"PawlLockStuck", "PawlWaiterStuck"}},
-	{"a Once hangs", 66 * time.Minute, func(f *fleet) { f.once(24 * time.Hour) },
-		[]string{"PawlLockStuck", "PawlWaiterStuck"}},
-	{"the backend is down", 6 * time.Minute, func(f *fleet) {
-		f.requests(f.replica(), "stock")
-		f.after(2*time.Minute+time.Second, f.outage)
-	}, []string{"PawlBackendDown", "PawlBackendUnavailable"}},
-	{"the backend is down while locks are held", 8 * time.Minute, func(f *fleet) {
-		c := f.replica()
-		f.hold(c, "stock")
-		released := f.hold(c, "order")
-		f.after(2*time.Minute+time.Second, func() {
-			f.outage()
-			released.Unlock()
+	}, firing{alert: blocked, begins: 2 * minute}),
+	alerting("a Once hangs", 66*minute, func(f *fleet) {
+		f.once(24 * time.Hour)
+		c := f.replica().With(pawl.Options{Wait: 2 * second})
+		f.every(10*second, func() {
+			pawl.Once(f.ctx, c, "migration", time.Hour, func(context.Context) (int, error) { return 0, nil })
 		})
-	}, []string{"PawlBackendDown", "PawlLockLost", "PawlOutcomeUnknown", "PawlRenewalsFail"}},
-	{"a holder writes after a force-release", 5 * time.Minute, func(f *fleet) {
-		l := f.hold(f.replica(), "stock")
-		f.after(2*time.Minute, func() {
-			f.backend.Expire("stock")
-			new(fence.Gate).Claim("row", l)
-		})
-	}, []string{"PawlLateWriteRefused", "PawlLockLost"}},
-	{"a job fails", 6 * time.Minute, func(f *fleet) {
-		f.schedule(f.replica(), time.Minute, func(context.Context) error { return errors.New("the disk is full") })
-	}, []string{"PawlJobFailing", "PawlNotice"}},
-	{"a job panics", 6 * time.Minute, func(f *fleet) {
-		f.schedule(f.replica(), time.Minute, func(context.Context) error { panic("no paper") })
-	}, []string{"PawlJobFailing", "PawlNotice"}},
-	{"no node runs a job any more", 15 * time.Minute, func(f *fleet) {
-		c := f.replica()
-		f.schedule(c, time.Minute, working(time.Second))
-		f.after(90*time.Second, func() { c.Close() })
-	}, []string{"PawlJobOverdue"}},
-	{"a paused job has no nodes", 66 * time.Minute, func(f *fleet) {
-		c := f.replica()
-		f.schedule(c, time.Minute, working(time.Second))
-		f.after(30*time.Second, func() { c.PauseJob(f.ctx, "report", "ann", "upgrade") })
-		f.after(5*time.Minute+time.Second, func() { c.Close() })
-	}, []string{"PawlJobPaused"}},
-	{"a job hangs", 66 * time.Minute, func(f *fleet) {
-		f.schedule(f.replica(), time.Minute, working(24*time.Hour))
-	}, []string{"PawlJobOverdue"}},
-	{"a daily job hangs", 368 * time.Minute, func(f *fleet) {
-		f.schedule(f.replica(), 24*time.Hour, working(48*time.Hour))
-	}, []string{"PawlJobRunsLong"}},
-	{"the backend of a job is down", 16 * time.Minute, func(f *fleet) {
-		f.schedule(f.replica(), time.Minute, working(time.Second))
-		f.after(90*time.Second, f.outage)
-	}, []string{"PawlBackendDown", "PawlBackendUnavailable"}},
-	{"the history of a job is damaged", 7 * time.Minute, func(f *fleet) {
-		if err := f.backend.PutResult(f.ctx, "@job:report", []byte("?"), time.Hour); err != nil {
-			f.t.Error(err)
-		}
-	}, []string{"PawlJobsUnread"}},
+	}, firing{alert: blocked, begins: 60*minute + step}, firing{alert: waiterStuck, begins: 61 * minute},
+		firing{alert: stuck, begins: 62 * minute}),
+	alerting("a job panics", 6*minute, func(f *fleet) {
+		f.schedule(f.replica(), minute, func(context.Context) error { panic("no paper") })
+	}, firing{alert: failing, begins: minute}, firing{alert: notice, begins: minute}),
+	alerting("a job hangs", 66*minute, func(f *fleet) { f.schedule(f.replica(), minute, hang) },
+		firing{alert: overdue, begins: 61 * minute}),
 }
 
 func TestAlertRules(t *testing.T) {
-	rules, err := filepath.Abs("../../../otel/alerts.yaml")
-	if err != nil {
-		t.Fatal(err)
-	}
-	var tested []string
 	for _, c := range alertCases {
-		tested = append(tested, c.fires...)
 		t.Run(c.name, func(t *testing.T) {
-			var series map[string][]string
-			synctest.Test(t, func(t *testing.T) { series = record(t, c) })
-			evaluate(t, rules, c, series)
+			t.Parallel()
+			evaluate(t, c, record(t, c))
 		})
 	}
-	text, err := os.ReadFile(rules)
-	if err != nil {
-		t.Fatal(err)
-	}
-	page, err := os.ReadFile("../../../docs/operations.md")
-	if err != nil {
-		t.Fatal(err)
-	}
-	for _, m := range regexp.MustCompile(`alert: (\w+)`).FindAllStringSubmatch(string(text), -1) {
-		if !slices.Contains(tested, m[1]) {
-			t.Errorf("no case fires %s", m[1])
+}
+
+func TestAlertsHaveFaultsAndAdvice(t *testing.T) {
+	var tested []string
+	for _, fault := range faults {
+		for _, want := range fault.fires {
+			tested = append(tested, want.alert)
 		}
-		if !strings.Contains(string(page), "| `"+m[1]+"` |") {
+	}
+	page := readFile(t, "../../../docs/operations.md")
+	for _, m := range regexp.MustCompile(`alert: (\w+)`).FindAllStringSubmatch(readFile(t, rulesFile), -1) {
+		if !slices.Contains(tested, m[1]) {
+			t.Errorf("no fault fires %s", m[1])
+		}
+		if !strings.Contains(page, "| `"+m[1]+"` |") {
 			t.Errorf("docs/operations.md does not say what to do about %s", m[1])
 		}
 	}
 }
 
-// interval returns the time between two scrapes. A long case has fewer, to keep the test fast.
-func (c alertCase) interval() time.Duration {
-	if c.lasts > time.Hour {
-		return 2 * time.Minute
-	}
-	return 30 * time.Second
-}
-
-// record runs a case, and returns the values of each series in promtool's notation.
-func record(t *testing.T, c alertCase) map[string][]string {
-	ctx, stop := context.WithCancel(t.Context())
-	f := &fleet{t: t, ctx: ctx, backend: memlock.New(), targets: map[string]http.Handler{}}
-	page := admin.New(nil, admin.Store{Name: "main", Client: f.connect()})
-	f.targets["serve"] = page
-	c.start(f)
-	series := map[string][]string{}
-	for n := range int(c.lasts/c.interval()) + 1 {
-		synctest.Wait()
-		samples := f.scrape()
-		for name := range samples {
-			if series[name] == nil {
-				series[name] = slices.Repeat([]string{"_"}, n)
-			}
-		}
-		for name, values := range series {
-			value, ok := samples[name]
-			if !ok {
-				value = "stale"
-			}
-			series[name] = append(values, value)
-		}
-		time.Sleep(c.interval())
-	}
-	stop()
-	f.Wait()
-	page.Close()
-	for _, c := range f.clients {
-		c.Close()
-	}
-	return series
-}
-
-// evaluate has promtool check which alerts fire over the series.
-func evaluate(t *testing.T, rules string, c alertCase, series map[string][]string) {
-	type object = map[string]any
-	var input, want []object
-	for _, name := range slices.Sorted(maps.Keys(series)) {
-		input = append(input, object{"series": name, "values": strings.Join(series[name], " ")})
-	}
-	for _, alert := range c.fires {
-		want = append(want, object{"labels": fmt.Sprintf("{alertname=%q}", alert), "value": 1})
-	}
-	text, err := json.Marshal(object{ // JSON is YAML
-		"rule_files":          []string{rules},
-		"evaluation_interval": c.interval().String(),
-		"tests": []object{{
-			"interval":     c.interval().String(),
-			"input_series": input,
-			"promql_expr_test": []object{{
-				"expr":        `group by (alertname) (count_over_time(ALERTS{alertstate="firing"}[1d]))`,
-				"eval_time":   c.lasts.String(),
-				"exp_samples": want,
-			}},
-		}},
-	})
-	if err != nil {
-		t.Fatal(err)
-	}
-	file := filepath.Join(t.TempDir(), "case.yaml")
-	if err := os.WriteFile(file, text, 0o600); err != nil {
-		t.Fatal(err)
-	}
-	out, err := exec.Command("promtool", "test", "rules", file).CombinedOutput()
-	if err != nil {
-		t.Errorf("promtool, of Debian's package prometheus (make deps): %v\n%s", err, out)
-	}
-}
-
-// fleet is some replicas and a web UI on one backend.
-type fleet struct {
-	sync.WaitGroup
-	t       *testing.T
-	ctx     context.Context
-	backend *memlock.Driver
-
-	mu      sync.Mutex
-	drivers []*memlock.Driver
-	clients []*pawl.Client
-	targets map[string]http.Handler // by instance
-}
-
-func (f *fleet) connect() *pawl.Client {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	d := f.backend.Share()
-	c := pawl.New(d).With(pawl.Options{Logger: slog.New(slog.DiscardHandler)})
-	f.drivers = append(f.drivers, d)
-	f.clients = append(f.clients, c)
-	return c
-}
-
-// replica returns a new client whose metrics are scraped.
-func (f *fleet) replica() *pawl.Client {
-	registry := prometheus.NewRegistry()
-	reader, err := exporter.New(exporter.WithRegisterer(registry))
-	if err != nil {
-		f.t.Error(err)
-	}
-	meters := metric.NewMeterProvider(metric.WithReader(reader))
-	c := pawlotel.Observe(f.connect(), &pawlotel.Options{MeterProvider: meters})
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	f.targets[fmt.Sprint("replica-", len(f.targets))] = promhttp.HandlerFor(registry, promhttp.HandlerOpts{})
-	return c
-}
-
-// scrape returns the value of each of pawl's series, with the labels that Prometheus adds. No rule uses buckets.
-func (f *fleet) scrape() map[string]string {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	samples := map[string]string{}
-	for instance, target := range f.targets {
-		w := httptest.NewRecorder()
-		target.ServeHTTP(w, httptest.NewRequest("GET", "http://localhost/metrics", nil))
-		if w.Code != http.StatusOK {
-			f.t.Errorf("%s: %d %s", instance, w.Code, w.Body)
-		}
-		for line := range strings.Lines(w.Body.String()) {
-			if strings.HasPrefix(line, "pawl_") && !strings.Contains(line, "_bucket{") {
-				name, value, _ := strings.Cut(strings.TrimSpace(line), "} ")
-				samples[fmt.Sprintf(`%s,job="shop",instance=%q}`, name, instance)] = value
+// Prometheus expands a label that an alert lacks to nothing, without an error.
+func TestAlertTextsUseLabelsThatExist(t *testing.T) {
+	for _, rule := range strings.Split(readFile(t, rulesFile), "- alert: ")[1:] {
+		alert, _, _ := strings.Cut(rule, "\n")
+		labels := strings.Split(alertLabels[alert].others, ", ")
+		for _, m := range regexp.MustCompile(`\$labels\.(\w+)`).FindAllStringSubmatch(rule, -1) {
+			if !slices.Contains(labels, m[1]) {
+				t.Errorf("the text of %s uses the label %s, but it has only %q", alert, m[1], labels)
 			}
 		}
 	}
-	return samples
 }
 
-// after calls do after d.
-func (f *fleet) after(d time.Duration, do func()) {
-	f.Go(func() {
-		if task.Sleep(f.ctx, d) {
-			do()
-		}
-	})
-}
-
-// outage makes the backend fail for everybody.
-func (f *fleet) outage() {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	for _, d := range f.drivers {
-		d.Break(fmt.Errorf("connection refused: %w", driver.ErrNotDone))
-	}
-}
-
-func (f *fleet) hold(c *pawl.Client, name string) *pawl.Lease {
-	return take(f.t, f.ctx, c.Mutex(name))
-}
-
-// requests acquires a lock every few seconds, with the deadline of a request.
-func (f *fleet) requests(c *pawl.Client, name string) {
-	f.every(5*time.Second, func() { c.With(pawl.Options{Wait: 2 * time.Second}).Mutex(name).Do(f.ctx, working(0)) })
-}
-
-// tries tries a lock every few seconds.
-func (f *fleet) tries(m pawl.Locker) {
-	f.every(5*time.Second, func() {
-		l, err := m.TryLock(f.ctx)
-		if err == nil {
-			l.Unlock()
-		}
-	})
-}
-
-// every calls do repeatedly, each time after a pause.
-func (f *fleet) every(pause time.Duration, do func()) {
-	f.Go(func() {
-		for task.Sleep(f.ctx, pause) {
-			do()
-		}
-	})
-}
-
-// once has three replicas call a Once whose function takes d.
-func (f *fleet) once(d time.Duration) {
+// restarts restarts the backend of three busy replicas twice.
+func (f *fleet) restarts(apart time.Duration) {
 	for range 3 {
-		c := f.replica()
-		f.Go(func() {
-			pawl.Once(f.ctx, c, "migration", time.Hour, func(ctx context.Context) (int, error) {
-				return 0, working(d)(ctx)
-			})
-		})
+		f.tries(f.replica().Mutex("stock"))
 	}
+	f.after(2*minute+8*second, func() { f.outage(15 * second) })
+	f.after(2*minute+8*second+apart, func() { f.outage(15 * second) })
 }
 
-func (f *fleet) schedule(c *pawl.Client, period time.Duration, fn func(context.Context) error) {
-	f.Go(func() { c.Schedule("report", period).Run(f.ctx, fn) })
-}
-
-// working returns a function that takes d.
-func working(d time.Duration) func(context.Context) error {
-	return func(ctx context.Context) error {
-		task.Sleep(ctx, d)
-		return ctx.Err()
-	}
+// failCalls starts a replica that makes a call after each pause. For a time, the backend fails the chosen ones.
+func (f *fleet) failCalls(pause, lasts time.Duration, chosen func(n int) bool) {
+	p := f.startProcess()
+	began, calls := time.Now(), 0
+	f.every(pause, func() {
+		calls++
+		if time.Since(began) < lasts && chosen(calls) {
+			p.driver.Break(errRefused)
+			defer p.driver.Break(nil)
+		}
+		f.try(p.client.Mutex("payment"))
+	})
 }

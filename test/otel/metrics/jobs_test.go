@@ -3,11 +3,8 @@ package metrics_test
 import (
 	"context"
 	"errors"
-	"path/filepath"
 	"slices"
-	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/robfig/cron/v3"
@@ -29,18 +26,13 @@ type jobCase struct {
 	troubled time.Duration
 }
 
-const (
-	minute  = time.Minute
-	failing = "PawlJobFailing"
-	overdue = "PawlJobOverdue"
-)
-
 func stopped(name string, from, until time.Duration, alert string, start func(*fleet)) jobCase {
-	return jobCase{alertCase{name, until, start, []string{alert}}, from}
+	// The trouble begins in the minute before from, and the rules wait for a minute.
+	return jobCase{alerting(name, until, start, firing{alert: alert, begins: from, leeway: minute}), from}
 }
 
 func healthy(name string, lasts time.Duration, start func(*fleet)) jobCase {
-	return jobCase{alertCase: alertCase{name, lasts, start, nil}}
+	return jobCase{alertCase: silent(name, lasts, start)}
 }
 
 var (
@@ -87,7 +79,7 @@ var jobCases = []jobCase{
 		f.hold(f.connect(), "report")
 		f.cronLine(5*minute, 4*minute, succeed)
 	}),
-	stopped("a node is blocked, and restarts", 18*minute, 30*minute, overdue, func(f *fleet) {
+	stopped("a node is blocked, and restarts", 16*minute, 30*minute, overdue, func(f *fleet) {
 		f.Go(func() { f.node(5*minute, 22*minute, succeed) })
 		f.after(minute, func() { f.hold(f.connect(), "report") })
 		f.after(22*minute, func() { f.node(5*minute, time.Hour, succeed) })
@@ -168,17 +160,13 @@ var jobCases = []jobCase{
 }
 
 func TestJobAlerts(t *testing.T) {
-	rules, err := filepath.Abs("../../../otel/alerts.yaml")
-	if err != nil {
-		t.Fatal(err)
-	}
 	for _, c := range jobCases {
 		t.Run(c.name, func(t *testing.T) {
-			var series map[string][]string
-			synctest.Test(t, func(t *testing.T) { series = record(t, c.alertCase) })
-			evaluate(t, rules, c.alertCase, series)
-			for at := time.Duration(0); at <= c.lasts; at += c.interval() {
-				set := setGauges(series, int(at/c.interval()))
+			t.Parallel()
+			r := record(t, c.alertCase)
+			evaluate(t, c.alertCase, r)
+			for at := time.Duration(0); at <= c.lasts; at += step {
+				set := setGauges(r, int(at/step))
 				if c.fires == nil && len(set) > 0 || c.fires != nil && at >= c.troubled && len(set) == 0 {
 					t.Fatalf("after %v, the gauges that report trouble are %q", at, set)
 				}
@@ -188,12 +176,11 @@ func TestJobAlerts(t *testing.T) {
 }
 
 // setGauges returns the gauges that report trouble in a scrape.
-func setGauges(series map[string][]string, scrape int) (set []string) {
+func setGauges(r recording, scrape int) (set []string) {
 	gauges := []string{"pawl_job_failing", "pawl_job_overdue", "pawl_store_stuck", "pawl_store_unrenewed"}
-	for labelled, values := range series {
-		name, _, _ := strings.Cut(labelled, "{")
-		if slices.Contains(gauges, name) && values[scrape] == "1" {
-			set = append(set, name)
+	for s, values := range r.values {
+		if slices.Contains(gauges, s.metric) && values[scrape] == "1" {
+			set = append(set, s.metric)
 		}
 	}
 	return set

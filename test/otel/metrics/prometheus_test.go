@@ -57,24 +57,8 @@ func TestDashboardAndAlerts(t *testing.T) {
 	go outages(ctx, b, far)
 
 	prom := startPrometheus(t, strings.TrimPrefix(web.URL, "http://"))
-	var board struct {
-		Panels []struct {
-			Title   string
-			Targets []struct{ Expr string }
-		}
-	}
-	text, err := os.ReadFile("../../../otel/dashboard.json")
-	if err == nil {
-		err = json.Unmarshal(text, &board)
-	}
-	if err != nil || len(board.Panels) == 0 {
-		t.Fatal("the dashboard has no panels: ", err)
-	}
-	for _, p := range board.Panels {
-		for _, q := range p.Targets {
-			expr := strings.NewReplacer("$__rate_interval", "5s", "$job", ".*", "[1h]", "[5s]").Replace(q.Expr)
-			prom.until(t, p.Title+": "+expr, expr+" > 0")
-		}
+	for name, query := range dashboardQueries(t, 5*time.Second) {
+		prom.until(t, name, "("+strings.ReplaceAll(query, "15s", "1s")+") > 0")
 	}
 	for _, a := range []string{"PawlLockLost", "PawlWaiterStuck", "PawlRenewalsFail", "PawlOutcomeUnknown",
 		"PawlLateWriteRefused", "PawlNotice", "PawlLockBlocked"} {
@@ -147,14 +131,10 @@ type server string
 // startPrometheus runs a Prometheus that scrapes target and has the rules of alerts.yaml, with shorter times.
 func startPrometheus(t *testing.T, target string) server {
 	t.Helper()
-	rules, err := os.ReadFile("../../../otel/alerts.yaml")
-	if err != nil {
-		t.Fatal(err)
-	}
 	dir := t.TempDir()
 	files := map[string]string{
 		"alerts.yaml": strings.NewReplacer("for: 1m", "for: 0s", "[5m]", "[5s]", "> 60", "> 1",
-			"> 120", "> 1").Replace(string(rules)),
+			"> 120", "> 1", "offset 2m15s", "offset 1s").Replace(readFile(t, rulesFile)),
 		"prometheus.yaml": fmt.Sprintf(`
 global: {scrape_interval: 250ms, scrape_timeout: 250ms, evaluation_interval: 250ms}
 rule_files: [alerts.yaml]
