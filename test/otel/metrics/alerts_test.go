@@ -66,14 +66,15 @@ func alerting(name string, lasts time.Duration, start func(*fleet), fires ...fir
 
 // alertCases are the particular situations. TestAlertsOfFaults puts every rule through the general ones.
 var alertCases = []alertCase{
-	silent("a long job with idle replicas", 25*minute, func(f *fleet) {
+	// The idle nodes wait for the Once of the tick, so only a run of over an hour could raise an alert.
+	silent("a long job with idle replicas", 64*minute, func(f *fleet) {
 		for range 3 {
-			f.schedule(f.replica(), time.Hour, working(20*minute))
+			f.schedule(f.replica(), 2*time.Hour, working(90*minute))
 		}
 	}),
-	silent("a replica starts during a run that outlasts its period", 25*minute, func(f *fleet) {
-		f.schedule(f.replica(), minute, working(20*minute))
-		f.after(150*second, func() { f.schedule(f.replica(), minute, working(20*minute)) })
+	silent("a replica starts during a run that outlasts its period", 22*minute, func(f *fleet) {
+		f.schedule(f.replica(), 5*minute, working(20*minute))
+		f.after(330*second, func() { f.schedule(f.replica(), 5*minute, working(20*minute)) })
 	}),
 	silent("a deployment interrupts a run", 20*minute, func(f *fleet) {
 		old := f.replica()
@@ -88,13 +89,14 @@ var alertCases = []alertCase{
 			f.every(minute, func() { job.Do(f.ctx, working(time.Hour)) })
 		}
 	}),
-	silent("the calls of a long cron job await its outcome", 10*minute, func(f *fleet) {
-		tick := time.Now()
-		for range 3 {
-			job := f.replica().Schedule("report", time.Hour)
-			f.every(second, func() { job.RunTick(f.ctx, tick, 20*second, working(time.Hour)) })
-		}
-	}),
+	{name: "the calls of a long cron job await its outcome", monitoredFrom: 58 * minute, lasts: 64 * minute,
+		start: func(f *fleet) {
+			tick := time.Now()
+			for range 3 {
+				job := f.replica().Schedule("report", 2*time.Hour)
+				f.every(second, func() { job.RunTick(f.ctx, tick, 20*second, working(90*minute)) })
+			}
+		}},
 	silent("a leader and its candidates", 15*minute, func(f *fleet) {
 		for range 3 {
 			c := f.replica()

@@ -142,6 +142,7 @@ func (x fault) inService(starts, pause time.Duration) alertCase {
 	c.start = func(f *fleet) {
 		f.after(starts, func() {
 			p := f.startProcess()
+			f.try(p.client.Semaphore("pool", 2)) // The counters of a mode appear with its first call.
 			f.after(2*second, func() {
 				f.try(p.client.Mutex("stock"))
 				f.every(pause, func() { f.try(p.client.Mutex("stock")) })

@@ -14,6 +14,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 	"time"
@@ -32,7 +33,7 @@ import (
 )
 
 // Every query of the dashboard finds something in a Prometheus that scrapes a program in trouble, and the alerts
-// about locks fire with their texts. TestAlertRules checks when each rule fires and when it does not.
+// about locks fire with their texts. TestAlertsOfFaults checks when each rule fires and when it does not.
 func TestDashboardAndAlerts(t *testing.T) {
 	registry := prometheus.NewRegistry()
 	out, err := exporter.New(exporter.WithRegisterer(registry))
@@ -61,7 +62,7 @@ func TestDashboardAndAlerts(t *testing.T) {
 		prom.until(t, name, "("+strings.ReplaceAll(query, "15s", "1s")+") > 0")
 	}
 	for _, a := range []string{"PawlLockLost", "PawlWaiterStuck", "PawlRenewalsFail", "PawlOutcomeUnknown",
-		"PawlLateWriteRefused", "PawlNotice", "PawlLockBlocked"} {
+		"PawlLateWriteRefused", "PawlNotice", "PawlLockBlocked", "Texts"} {
 		prom.until(t, "alert "+a, fmt.Sprintf(`ALERTS{alertname=%q,alertstate="firing"}`, a))
 	}
 	r, err := http.Get(string(prom) + "/api/v1/alerts")
@@ -135,9 +136,10 @@ func startPrometheus(t *testing.T, target string) server {
 	files := map[string]string{
 		"alerts.yaml": strings.NewReplacer("for: 1m", "for: 0s", "[5m]", "[5s]", "> 60", "> 1",
 			"> 120", "> 1", "offset 2m15s", "offset 1s").Replace(readFile(t, rulesFile)),
+		"texts.yaml": textRules(t),
 		"prometheus.yaml": fmt.Sprintf(`
 global: {scrape_interval: 250ms, scrape_timeout: 250ms, evaluation_interval: 250ms}
-rule_files: [alerts.yaml]
+rule_files: [alerts.yaml, texts.yaml]
 scrape_configs: [{job_name: shop, static_configs: [{targets: [%q]}]}]
 `, target),
 	}
@@ -163,6 +165,16 @@ scrape_configs: [{job_name: shop, static_configs: [{targets: [%q]}]}]
 		}
 	})
 	return server("http://" + addr)
+}
+
+// textRules returns a rule that always fires, so that Prometheus expands the texts of all alerts.
+func textRules(t *testing.T) string {
+	var texts []string
+	for i, m := range regexp.MustCompile(`summary: (.*)`).FindAllStringSubmatch(readFile(t, rulesFile), -1) {
+		texts = append(texts, fmt.Sprintf("text%d: %s", i, m[1]))
+	}
+	return fmt.Sprintf("groups: [{name: texts, rules: [{alert: Texts, expr: vector(1), annotations: {%s}}]}]",
+		strings.Join(texts, ", "))
 }
 
 // until waits until a query has a result.

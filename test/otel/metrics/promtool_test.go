@@ -113,7 +113,8 @@ func (q *queries) wantOnly(fires []firing) {
 }
 
 func (q *queries) wantTimes(want firing) {
-	times := fmt.Sprintf(`max(timestamp(ALERTS{alertname=%q,alertstate="firing"})) + %v`, want.alert, q.origin.Seconds())
+	times := fmt.Sprintf(`max(timestamp(ALERTS{alertname=%q,alertstate="firing"})) + %v`,
+		want.alert, q.origin.Seconds())
 	first, last := q.overTime("min", times), q.overTime("max", times)
 	leeway := 2*q.interval + want.leeway
 	ends := span{want.ends - leeway, min(want.ends+leeway, q.end-q.interval)}
@@ -137,7 +138,8 @@ func (q *queries) wantLabels(alert string) {
 	present := strings.ReplaceAll(want.others+",", ",", `!="",`)
 	matching := fmt.Sprintf("group by (alertname, alertstate, severity, %s) (ALERTS{severity=%q, %s})",
 		want.others, want.severity, present)
-	q.want(alert+" has other labels", q.overTime("count", fmt.Sprintf("ALERTS{alertname=%q} unless %s", alert, matching)))
+	q.want(alert+" has other labels",
+		q.overTime("count", fmt.Sprintf("ALERTS{alertname=%q} unless %s", alert, matching)))
 }
 
 // wantOnDashboard asserts that the dashboard counts the lost leases, and that a graph of events shows one exactly if
