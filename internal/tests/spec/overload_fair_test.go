@@ -113,3 +113,19 @@ func TestOverloadedFairLockServesLongWork(t *testing.T) {
 		})
 	}
 }
+
+// candidate is a doer that works as the leader of an election.
+func candidate(c *pawl.Client) doer {
+	return lockAndUnlock(func(ctx context.Context) (*pawl.Lease, error) { return c.Election("x").Campaign(ctx, "") })
+}
+
+// Candidates arrive twice as fast as terms end. Each is elected just before its deadline, when its predecessor leaves.
+func TestCandidatesKeepTheirPositionsInAnOverload(t *testing.T) {
+	const term = 100 * time.Millisecond
+	inWorld(t, func(t *world) {
+		c, request := t.replicas(1, time.Millisecond)[0], withDeadline(sleepFor(term))
+		got := rush(term/2, func(int) error { return request(candidate(c)) })
+		want(t, "candidates that were never elected", got.held+len(got.other), 0)
+		want(t, "some terms were cut short", got.cutShort > 0, true)
+	})
+}
