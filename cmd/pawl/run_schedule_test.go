@@ -209,7 +209,7 @@ func TestCronJobOnThreeMachines(t *testing.T) {
 		calls := []*proc{late.call("-v"), late.call("-v"), late.call("-v")}
 		frequent := newCronFleet(t, url, "superseded")
 		frequent.script("code", "0")
-		superseded := frequent.call("-v", "--schedule", "@every 1s")
+		superseded := frequent.call("-v", "--schedule", "@every 1s", "-E", "99")
 		for _, p := range append(calls, superseded) {
 			p.awaitErr("waiting for the backend")
 		}
@@ -256,10 +256,10 @@ func TestCallThatIsOnTimeOnlyInTheZoneOfCronTZ(t *testing.T) {
 	s.env = append(s.env, "TZ=UTC", "CRON_TZ=Asia/Tokyo")
 	hour := time.Now().UTC().Hour() + 9
 	expression := fmt.Sprintf("* %d,%d * * *", hour%24, (hour+1)%24)
-	p := s.start("run", "--schedule", expression, "report", "--", "false")
-	p.wantCode(64)
+	p := s.start("run", "--schedule", expression, "report", "--", "sh", "-c", "exit 3")
+	p.wantCode(3)
 	p.wantErr("--schedule 'CRON_TZ=Asia/Tokyo " + expression + "'")
-	s.prints("job report", 2, "overdue", "^time zone: +UTC")
+	s.prints("job report", 2, "failing", "^time zone: +UTC")
 	s.start("run", "--schedule", "CRON_TZ=Asia/Tokyo "+expression, "report", "--", "true").wantCode(0)
 	s.prints("job report", 0, "^time zone: +Asia/Tokyo")
 }

@@ -20,6 +20,8 @@ func TestCommand(t *testing.T) {
 		{"flags", flagsRemain},
 		{"schemes", schemesRemain},
 		{"exit-codes", exitCodesRemain},
+		{"cron-zone", lineUnderCronTZRuns},
+		{"blocked-tick", blockedTickKeepsItsExitCode},
 		{"environment", environmentRemains},
 		{"json", jsonKeysRemain},
 		{"json-tags", jsonTagsRemain},

@@ -48,8 +48,12 @@ type result struct {
 	stdout, stderr string
 }
 
-func (s shell) run(args ...string) result {
+func (s shell) run(args ...string) result { return s.runWith(nil, args...) }
+
+// runWith is run with further environment variables.
+func (s shell) runWith(env []string, args ...string) result {
 	cmd := s.cmd(2*timeout, args...)
+	cmd.Env = append(cmd.Env, env...)
 	var stdout, stderr bytes.Buffer
 	cmd.Stdout, cmd.Stderr = &stdout, &stderr
 	if err := cmd.Run(); cmd.ProcessState == nil {

@@ -21,6 +21,7 @@ type request struct {
 	wait           time.Duration
 	waitSet        bool // -w was given
 	conflict       int
+	conflictSet    bool // -E was given
 	shared         bool
 	exclusive      bool
 	permits        int
@@ -78,6 +79,7 @@ func (r *request) checkFlags(c *cobra.Command) error {
 	case len(r.reason) > maxReason:
 		return usage("%s: --reason has %d bytes; the limit is %d", c.Name(), len(r.reason), maxReason)
 	}
+	r.conflictSet = c.Flags().Changed("conflict-exit-code")
 	r.waitSet = c.Flags().Changed("wait")
 	if r.waitSet && r.wait == 0 {
 		r.nonblock = true

@@ -148,11 +148,12 @@ With --schedule:
     has failed or was skipped, or
     its outcome is unknown          pawl exits with 65
   A tick is skipped if the next one becomes due while pawl waits for the backend or for
-  an earlier run, unless pawl takes over from a node that has died.
+  an earlier run, unless pawl takes over from a node that has died. If an earlier run was
+  the reason and you pass -E, pawl exits with that code instead of 65.
   No process waits between ticks, so a retry (--retries) or a rerun (pawl job --rerun)
   needs another call before the next tick. With --min-hold, a blocked tick is skipped
   despite -w, because a line without --schedule may have run it.
-  pawl does not follow the variable CRON_TZ, and refuses a call that is on time only there.
+  pawl does not follow the variable CRON_TZ, and warns of a call that is on time only there.
   A command that exits with 0 has succeeded, even if SIGTERM has ended its work early.
   Unlike cron, pawl takes "*/2 * mon" as odd days and all Mondays, so restrict either the
   day of the month or the weekday.

@@ -105,9 +105,8 @@ func (inv *invocation) attempt() (result, error) {
 	if err != nil {
 		return result{}, inv.refuse(inv.notStarted(err))
 	}
-	err = inv.checkCronZone(time.Now())
-	if err != nil {
-		return result{}, inv.refuse(err)
+	if warning := inv.cronZoneWarning(time.Now()); warning != "" {
+		inv.g.log.warn("%s", warning)
 	}
 	signals := make(chan os.Signal, 16)
 	process.Catch(signals, process.Ending()...)

@@ -78,6 +78,29 @@ func namesZone(text string) bool {
 	return strings.HasPrefix(text, "CRON_TZ=") || strings.HasPrefix(text, "TZ=")
 }
 
+// cronZoneWarning returns a warning if cron has evidently started the call in the zone of the variable CRON_TZ, while
+// the plan is in the machine's. Otherwise it returns "". pawl cannot follow the variable, because some crons ignore it.
+func (o *runOptions) cronZoneWarning(now time.Time) string {
+	zone := strings.TrimSpace(textfile.Unquote(os.Getenv("CRON_TZ")))
+	p, isCron := o.plan.(plan.Cron)
+	if zone == "" || !isCron || namesZone(o.schedule) || isOnTime(p, now) {
+		return ""
+	}
+	expression := "CRON_TZ=" + zone + " " + p.Expression
+	inVariable, err := cronlock.Parse(expression)
+	if err != nil || !isOnTime(inVariable, now) {
+		return ""
+	}
+	return fmt.Sprintf("this call is on time in %s, the zone of the variable CRON_TZ, but --schedule is in this "+
+		"machine's zone, %s, so the job may look overdue or lose runs. Write --schedule %s",
+		zone, plan.ZoneName(now.Location()), watch.Quote(expression))
+}
+
+// maxCallDelay is how long after a tick a call is on time.
+const maxCallDelay = time.Minute
+
+func isOnTime(p pawl.Plan, now time.Time) bool { return now.Sub(plan.OfCall(p, now)) < maxCallDelay }
+
 // runTick runs the command if its tick is to be run here. id and begin are those of acquireAndRun.
 func (inv *invocation) runTick(d driver.Driver, c *pawl.Client, signals chan os.Signal, id string,
 	begin driver.Instant) (result, error) {
@@ -170,6 +193,7 @@ func (inv *invocation) beginTickWait(signals <-chan os.Signal, cancel context.Ca
 func (inv *invocation) tickNotRun(e *pawl.TickError, waited time.Duration) error {
 	text := strings.TrimPrefix(e.Error(), "pawl: ")
 	f := &failure{code: exitTickFailed}
+	blockedUntilNextTick := e.Reason == "skipped" && e.Unwrap() != nil
 	switch {
 	case e.Reason == "succeeded", e.Reason == "paused", e.Reason == "running" && inv.wait == 0:
 		inv.g.log.detailOrTerminal("%s; the command is not run", text)
@@ -179,6 +203,8 @@ func (inv *invocation) tickNotRun(e *pawl.TickError, waited time.Duration) error
 		if inv.wait > 0 && waited >= inv.wait {
 			text += "; timed out after " + console.Short(inv.wait)
 		}
+	case blockedUntilNextTick && inv.conflictSet:
+		f.code = inv.conflict
 	case e.Reason == "failed":
 		f.hint = fmt.Sprintf("To run it again, request that and repeat this call before the next tick: "+
 			"pawl job %s --rerun -- %s", inv.target.flags(), watch.Quote(inv.name))

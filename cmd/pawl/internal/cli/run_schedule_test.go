@@ -1,15 +1,21 @@
 package cli
 
 import (
+	"context"
 	"testing"
+	"testing/synctest"
 	"time"
+
+	"github.com/pawl-lock/pawl"
+	"github.com/pawl-lock/pawl/internal/client/plan"
+	"github.com/pawl-lock/pawl/memlock"
 )
 
-func TestOnlyACallThatFollowsCronTZIsRefused(t *testing.T) {
+func TestOnlyACallThatFollowsCronTZGetsAWarning(t *testing.T) {
 	const tokyo = "Asia/Tokyo" // 03:00 there is 18:00 on the machine
 	for _, c := range []struct {
 		variable, schedule, at string
-		refused                bool
+		warned                 bool
 	}{
 		{tokyo, "0 3 * * *", "18:00:01", true},
 		{tokyo, "0 3 * * *", "17:59:55", true},
@@ -33,8 +39,36 @@ func TestOnlyACallThatFollowsCronTZIsRefused(t *testing.T) {
 		}
 		now, _ := time.Parse(time.DateTime, "2030-01-31 "+c.at)
 		o := &runOptions{schedule: c.schedule, plan: p}
-		if err := o.checkCronZone(now); (err != nil) != c.refused {
-			t.Errorf("%+v: got %v", c, err)
+		if got := o.cronZoneWarning(now); (got != "") != c.warned {
+			t.Errorf("%+v: got %q", c, got)
+		}
+	}
+}
+
+// The machine is in UTC, so each call belongs to a tick that is hours or days old.
+func TestEachStartByCronInAnotherZoneRunsOnce(t *testing.T) {
+	for _, zone := range []string{"America/New_York", "Asia/Tokyo", "Asia/Kolkata"} {
+		for _, expression := range []string{"0 3 * * *", "0 3 * * 1-5", "0 22 * * 1-5", "0 * * * *"} {
+			synctest.Test(t, func(t *testing.T) {
+				cron, _ := parseSchedule("CRON_TZ=" + zone + " " + expression)
+				line, _ := parseSchedule(expression)
+				locks := pawl.New(memlock.New())
+				defer locks.Close()
+				for range 100 { // The first records expire, and for the daily lines the clocks change.
+					time.Sleep(time.Until(cron.Next(time.Now())))
+					tick, runs := plan.OfCall(line, time.Now().UTC()), 0
+					var err error
+					for range 2 {
+						err = locks.ScheduleOn("job", line).RunTick(t.Context(), tick, 0, func(context.Context) error {
+							runs++
+							return nil
+						})
+					}
+					if runs != 1 {
+						t.Fatalf("%q under %s ran %d times at %v: %v", expression, zone, runs, time.Now(), err)
+					}
+				}
+			})
 		}
 	}
 }
