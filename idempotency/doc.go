@@ -23,6 +23,8 @@
 //	500  a mistake in the program or its configuration, such as a backend without Once; it is logged
 //	503  the backend is unavailable, the client is closed, or the handler's context ended and it wrote nothing
 //
+// An outage of the backend is logged at most once a minute, with the number of requests that it has refused.
+//
 // # Handlers
 //
 // Once the handler has started, a disconnect does not cancel it. Its context has the values of the request's, and ends

@@ -56,8 +56,9 @@ func Middleware(locks *pawl.Client, user func(*http.Request) string,
 		return nil, err
 	}
 	locks = locks.With(pawl.Options{Wait: wait})
+	outages := &outageLog{}
 	return func(next http.Handler) http.Handler {
-		return &handler{locks: locks, user: user, opts: o, next: next}
+		return &handler{locks: locks, user: user, opts: o, next: next, outages: outages}
 	}, nil
 }
 
@@ -85,10 +86,11 @@ func invalid(format string, args ...any) error {
 }
 
 type handler struct {
-	locks *pawl.Client
-	user  func(*http.Request) string
-	opts  Options
-	next  http.Handler
+	locks   *pawl.Client
+	user    func(*http.Request) string
+	opts    Options
+	next    http.Handler
+	outages *outageLog // shared by the handlers of one Middleware
 }
 
 // These end a run without a record.
@@ -112,6 +114,9 @@ func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	for out == nil && err == nil && req.mayFollow(stored) {
 		req.follow()
 		out, stored, err = h.once(w, req)
+	}
+	if err == nil {
+		h.outages.served(h.locks.Logger())
 	}
 	switch {
 	case out != nil:
@@ -238,8 +243,7 @@ func (h *handler) refuse(w http.ResponseWriter, req *request, err error) {
 	case errors.Is(err, pawl.ErrClosed), req.original.Context().Err() != nil:
 		unavailable.send(w)
 	case errors.Is(err, pawl.ErrUnavailable):
-		h.locks.Logger().Warn("idempotency: the backend is unavailable; the request gets 503", "name", req.name,
-			"error", err)
+		h.outages.refused(h.locks.Logger(), req.name, err)
 		unavailable.send(w)
 	default:
 		h.locks.Logger().Error("idempotency: the key cannot be checked; the request gets 500", "name", req.name,
