@@ -115,7 +115,7 @@ func formatInconclusive(results []result) string {
 // formatEvidence says what the conclusive trials show about progress and the survival of leases.
 func formatEvidence(results []result) string {
 	var w strings.Builder
-	w.WriteString("\nThe run also showed the following. " +
+	w.WriteString("\nThe torture run also checks leases and progress. " +
 		"It [supports no such claim](internals/torture.md#inconclusive-trials) for the backends that a row omits.\n\n" +
 		"| fault | result | on |\n|---|---|---|\n")
 	addRow := func(f fault, claim string, checked func(*result) bool) {
