@@ -59,8 +59,12 @@ func (t *target) blockedByOwnLease(ctx context.Context) bool {
 	return false
 }
 
-// outOfOrderLease returns a live lease in ctx that follows t in the lock order, or nil.
+// outOfOrderLease returns a live lease in ctx that follows t in the lock order, or nil. An election has no place in
+// that order.
 func (t *target) outOfOrderLease(ctx context.Context) *Lease {
+	if t.kind == driver.Leader {
+		return nil
+	}
 	for s := leasesOf(ctx); s != nil; s = s.outer {
 		if l := s.l; !l.unordered && t.compare(&target{c: l.h.client, name: l.Name()}) < 0 && l.Err() == nil {
 			return l

@@ -149,8 +149,10 @@ func (h *hold) blocksQueue() bool { return h.q != nil && h.q.exclusive == h }
 func (h *hold) goneAfter(why Reason) bool { return why == Revoked && !h.inDoubt }
 
 func (h *hold) newLease(parent *Lease, token int64, now driver.Instant) *Lease {
-	l := &Lease{h: h, token: token, acquired: now, next: h.leases, unordered: h.Kind == driver.Once}
+	l := &Lease{h: h, token: token, acquired: now, next: h.leases}
+	l.unordered = h.Kind == driver.Once || h.Kind == driver.Leader
 	if parent != nil {
+		l.unordered = parent.unordered
 		l.nesting = &nesting{parent: parent}
 	}
 	if l.next != nil {

@@ -77,6 +77,9 @@ func (t *Turn) decide(ctx context.Context, c *due.Claim) (d due.Decision, held, 
 	mutex := t.s.jobMutex()
 	t.job, err = mutex.withEvents(t.tick.Context(ctx), func(ctx context.Context) (l *Lease, err error) {
 		l, c.Waited, err = t.s.obtain(ctx, mutex, *c, ifBusy)
+		if err == nil {
+			l.unordered = true
+		}
 		return l, err
 	})
 	switch {
