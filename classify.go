@@ -4,13 +4,15 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os"
 
 	"github.com/pawl-lock/pawl/internal/drivers/driverkit"
 	"github.com/pawl-lock/pawl/internal/outcome"
 )
 
 // This file gives a failure of the backend its class in the calls that acquire nothing: ErrUnknown if a write may have
-// been applied, and otherwise ErrUnavailable. In all calls it names a full pool as the cause of a timeout.
+// been applied, and otherwise ErrUnavailable. In all calls it names the cause of a timeout: a full pool, or the failure
+// of an earlier request.
 
 // operation is one exported call that acquires nothing, such as Inspect.
 type operation struct {
@@ -49,6 +51,34 @@ func afterWrite(err error) error {
 		return err
 	}
 	return fmt.Errorf("%w: %w", ErrUnknown, err)
+}
+
+// explainedTimeout is a timeout that names why another request has failed. It matches only what the timeout matches,
+// because the two requests may have different outcomes.
+type explainedTimeout struct{ timeout, reason error }
+
+func (e *explainedTimeout) Error() string {
+	return fmt.Sprintf("%v; last error: %v", e.timeout, e.reason)
+}
+func (e *explainedTimeout) Unwrap() error { return e.timeout }
+
+// withReason returns err, and adds the reason of other if err is a timeout. Both may be nil. The last retry of a call
+// often has too little time for a response, and its timeout alone would hide what the server has said.
+func withReason(err, other error) error {
+	if e, ok := other.(*explainedTimeout); ok {
+		other = e.reason
+	}
+	if !isTimeout(err) || other == nil || isTimeout(other) {
+		return err
+	}
+	if e, ok := err.(*explainedTimeout); ok {
+		err = e.timeout
+	}
+	return &explainedTimeout{timeout: err, reason: other}
+}
+
+func isTimeout(err error) bool {
+	return driverkit.IsAny(err, context.DeadlineExceeded, os.ErrDeadlineExceeded)
 }
 
 // fullPool returns why a request that has failed with err got no connection, or nil if the pool is not the reason. It

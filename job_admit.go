@@ -261,11 +261,20 @@ func (s *Schedule) obtain(ctx context.Context, t *target, c due.Claim, ifBusy du
 	case busy:
 		l, err = t.waitUntilSuperseded(ctx, err, ifBusy.Until)
 	case errors.Is(err, ErrUnavailable): // Lock allows for a slower backend than TryLock.
-		ctx, cancel := context.WithDeadline(ctx, s.rules.Deadline(c.Tick))
-		defer cancel()
-		l, err = t.obtain(ctx, modeWait)
+		l, err = t.waitForBackend(ctx, err, s.rules.Deadline(c.Tick))
 	}
 	return l, busy, err
+}
+
+// waitForBackend is Lock until deadline, after a TryLock that has ended with failure.
+func (t *target) waitForBackend(ctx context.Context, failure error, deadline time.Time) (*Lease, error) {
+	ctx, cancel := context.WithDeadline(ctx, deadline)
+	defer cancel()
+	l, err := t.obtain(ctx, modeWait)
+	if _, unexplained := errors.AsType[*interruptedError](err); unexplained {
+		return nil, &explainedTimeout{timeout: err, reason: failure}
+	}
+	return l, err
 }
 
 // minWaitBehindRun keeps a node from claiming and skipping every tick of a short period during a long run. It does not

@@ -106,8 +106,9 @@ func (r *recorder) end(ctx context.Context, turn *Turn, run history.End) {
 // retryBriefly calls f until it succeeds, a few times at most, and returns its last error.
 func retryBriefly(ctx context.Context, f func() error) error {
 	const maxRetries = 3 // Other nodes may be waiting for the locks of the caller.
+	var err error
 	for retries := 0; ; retries++ {
-		err := f()
+		err = withReason(f(), err)
 		if err == nil || driverkit.Permanent(err) || retries == maxRetries {
 			return err
 		}

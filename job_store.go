@@ -209,7 +209,7 @@ func (s *Schedule) readHistory(ctx context.Context, need due.Evidence) (*history
 func (s jobStore) readError(ctx context.Context, err error) error {
 	switch {
 	case ctx.Err() == context.DeadlineExceeded:
-		err = driverkit.Unavailable(context.Cause(ctx))
+		err = driverkit.Unavailable(withReason(context.Cause(ctx), err))
 	case ctx.Err() != nil:
 		err = context.Cause(ctx)
 	case !driverkit.Permanent(err):

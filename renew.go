@@ -83,9 +83,10 @@ func (c *core) onRenewedLocked(h *hold, err error, sent, now driver.Instant, aft
 			c.events.add(func() { trace.emit(Event{Op: Renewed, Token: l.token, Took: now.Sub(sent), Err: err}) })
 		}
 	}
+	failure := withReason(err, h.renewErr)
 	switch {
 	case now >= h.deadline:
-		c.loseLocked(h, Expired, cmp.Or(err, h.renewErr), after)
+		c.loseLocked(h, Expired, cmp.Or(failure, h.renewErr), after)
 		return
 	case errors.Is(err, ErrNotHeld):
 		c.loseLocked(h, Revoked, nil, after)
@@ -96,7 +97,7 @@ func (c *core) onRenewedLocked(h *hold, err error, sent, now driver.Instant, aft
 	default:
 		h.renewAt = now.Add(task.Jitter(min(max(h.TTL/20, 2*time.Millisecond), time.Second)))
 	}
-	h.renewErr = err
+	h.renewErr = failure
 	c.timers.update(h)
 }
 

@@ -1,0 +1,77 @@
+package spec
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/pawl-lock/pawl"
+	"github.com/pawl-lock/pawl/driver"
+)
+
+// The last retry of a call often has too little time for a response. Its timeout must not hide what the server has said.
+
+const serverReason = "the database does not exist"
+
+var (
+	refusedWithReason = fault{Never: true, Err: fmt.Errorf("%s (%w)", serverReason, driver.ErrNotDone)}
+	unanswered        = fault{Never: true, Hang: true}
+)
+
+func TestTimeoutNamesTheLastReasonOfTheServer(t *testing.T) {
+	lock := func(t *world, k pawl.Locker) error { return k.Do(t.Context(), nothing) }
+	ofLock := []error{pawl.ErrUnavailable, pawl.ErrUnknown, context.DeadlineExceeded}
+	for name, c := range map[string]struct {
+		refused, silent string // the method that is refused at first, and the one that gets no response
+		call            func(*world, pawl.Locker) error
+		matches         []error
+	}{
+		"Lock":              {"Try", "Try", lock, ofLock},
+		"cleanup of a Lock": {"Leave", "Try", lock, ofLock},
+		"TryLock": {"Try", "Try", func(t *world, k pawl.Locker) error {
+			_, err := k.TryLock(t.Context())
+			return err
+		}, ofLock},
+		"Unlock": {"Release", "Release", func(t *world, k pawl.Locker) error {
+			return t.must(k).Unlock()
+		}, []error{pawl.ErrUnknown, context.DeadlineExceeded}},
+		"renewal": {"Renew", "Renew", func(t *world, k pawl.Locker) error {
+			return k.Do(t.Context(), sleepFor(time.Hour))
+		}, []error{pawl.ErrLost, context.DeadlineExceeded}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inWorld(t, func(t *world) {
+				client, wire := t.process()
+				defer wire.heal()
+				wire.next(c.refused, refusedWithReason, refusedWithReason)
+				wire.all(c.silent, unanswered)
+				err := c.call(t, client.Mutex("x"))
+				want(t, fmt.Sprintf("reasons in %q", err), strings.Count(errText(err), serverReason), 1)
+				wantIs(t, err, c.matches...)
+				if name != "TryLock" { // Its own timeout is joined with the error of the outage.
+					want(t, "an unknown outcome matches ErrNotDone", errors.Is(err, driver.ErrNotDone), false)
+				}
+			})
+		})
+	}
+}
+
+// The next tick is due before the first tries have ended, so the wait that follows them ends at once.
+func TestFrequentJobLogsTheReasonOfTheServer(t *testing.T) {
+	inWorld(t, func(t *world) {
+		var log strings.Builder
+		client, wire := t.process(pawl.Options{Logger: slog.New(slog.NewTextHandler(&log, nil))})
+		wire.all("Try", refusedWithReason)
+		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
+		defer cancel()
+		client.Schedule("job", 400*time.Millisecond).Run(ctx, nothing)
+		client.Close()
+		if !strings.Contains(log.String(), serverReason) {
+			t.Errorf("the log lacks the reason: %s", &log)
+		}
+	})
+}
