@@ -200,8 +200,8 @@ func (s *Schedule) firstDecision(ctx context.Context, now time.Time) (due.Decisi
 	return s.rules.Start(now, cmp.Or(h, &history.History{}), earlier), err
 }
 
-// checkPauseAccess returns ErrDenied if the node may not read the pause, which earlier releases did not need. Their
-// upgrade must fail at once, and not at the tick next, when no old node is left to run it.
+// checkPauseAccess returns ErrDenied if the node may not read the pause, which earlier releases did not need. Run
+// then fails at its start, while a rolling upgrade can still be stopped. next is the coming tick.
 func (s *Schedule) checkPauseAccess(ctx context.Context, next time.Time) error {
 	if time.Until(next) < time.Minute { // The tick shows it soon enough, and must not be delayed.
 		return nil

@@ -105,6 +105,7 @@ func (d *Driver) sweepPipes(ctx context.Context, names []string) {
 	if len(dead) <= len(names)/filesPerDeadPipe {
 		return
 	}
+	// The listing reads every record, and reading a record removes the holds of dead processes from it.
 	for range d.List(ctx, "") {
 	}
 	if ctx.Err() != nil {

@@ -292,8 +292,8 @@ func TestJoinedIsLost(t *testing.T) {
 				s.noOffers()
 				p.wantCode(75)
 			case "stopped":
-				// Who joined is gone a while before the outer one's own time is over, which could go on if it ran again
-				// within it.
+				// The nested run ends before the outer lease expires. Wait for that expiry, or the outer run would
+				// renew its lease and continue.
 				time.Sleep(time.Until(begin.Add(ttl)))
 				p.Process.Signal(syscall.SIGCONT)
 				p.wantCode(75)

@@ -105,7 +105,7 @@ func (r *runner) cycles(ctx context.Context, profile string, block bool) (sample
 	if a, err := ws[0].read(ctx, r.Warmup+r.length()); err != nil {
 		return nil, err
 	} else if !a.Ended {
-		return nil, errors.New("a worker said something else")
+		return nil, errors.New("the first worker did not report the end of its round")
 	}
 	after, err := r.count.read(ctx)
 	if err != nil {

@@ -22,7 +22,10 @@ func (v *view) next(name string, r *state.Record, renewed []string, lifetime int
 	if v.doc.Seq == 0 {
 		doc.Seq = v.hi // above that of a deleted predecessor
 	}
-	start := func(end int64) timer { return timer{doc.Nonce, max(end-v.now, 1), v.hi + max(end-v.now, 1)} }
+	start := func(end int64) timer {
+		remaining := max(end-v.now, 1)
+		return timer{Nonce: doc.Nonce, Remaining: remaining, Expires: v.hi + remaining}
+	}
 	// Only what this process has observed is passed on, never what it has concluded from timestamps.
 	carry := func(role timerRole, id string, t timer) timer {
 		t.Remaining = max(v.observedEnd(role, id, t)-v.now, 1)
@@ -64,7 +67,9 @@ func (v *view) next(name string, r *state.Record, renewed []string, lifetime int
 			q.Reserved = start(w.At + w.Grace)
 		}
 		q.Heartbeat = carry(heartbeatTimer, w.ID, old.Heartbeat)
-		if old.ID == "" || w.ID == v.self && q.Heartbeat.Remaining < lifetime*2/3 {
+		isNew := old.ID == ""
+		ownRunsOut := w.ID == v.self && q.Heartbeat.Remaining < lifetime*2/3
+		if isNew || ownRunsOut {
 			q.Heartbeat = start(v.now + lifetime)
 		} else if remaining, ok := called[w.ID]; ok {
 			q.Heartbeat = start(v.now + remaining)

@@ -31,7 +31,7 @@ import (
 	"github.com/pawl-lock/pawl/redislock/internal/wire"
 )
 
-// Layout says how holds are written in Redis. Of its requests only script, keys, arguments and slot count.
+// Layout says how holds are written in Redis. It sets only the script, keys, arguments and slot of a request.
 type Layout interface {
 	// Check returns why h cannot be in this layout, or nil.
 	Check(h driver.Hold) error
