@@ -9,6 +9,8 @@ MODULES    = $(shell go list -m -f '{{.Dir}}')
 # The modules with code that are not in the workspace.
 OUTSIDE    = tools test/fence/orm test/idempotency test/kubelock/clientgo test/migrations test/sim
 export PAWL_SERVERS ?= $(HOME)/.cache/pawl/servers
+# Root starts PostgreSQL as the user postgres, who cannot read root's home directory.
+export PAWL_POSTGRES_SERVERS ?= $(if $(filter 0,$(shell id -u)),/var/cache/pawl/servers,$(PAWL_SERVERS))
 FUZZTIME  ?= 10000x
 SIMTIME   ?= 10m
 # More flags for go test. If tests miss their timeouts on a slow machine, try -p=1.
@@ -25,8 +27,8 @@ CHECK      = test test-tools lint $(DOCS) test-conformance race-core test-sim-sh
 PARTS      = driver filelock internal memlock redlock
 NAMES      = admin bench cmd compat cronlock etcdlock examples faults fence growth idempotency install kubelock migrations otel \
 	pawlvet pitfalls programs record redislock s3lock sqllock zklock
-RELEASE    = $(NAMES:%=test-%) test-redis-versions test-mysql interop-shedlock test-docs test-sim reverts test-oldest \
-	race-library race-servers race-command vet-systems fuzz torture-short torture-crashes bench-counts
+RELEASE    = $(NAMES:%=test-%) test-redis-versions test-mysql test-sql-versions interop-shedlock test-docs test-sim reverts \
+	test-oldest race-library race-servers race-command vet-systems fuzz torture-short torture-crashes bench-counts
 
 # Tests in real time must not run beside other targets.
 .NOTPARALLEL:
@@ -53,8 +55,8 @@ quick:
 ## The groups of tests, each after the servers that it needs
 
 # APT lists the Debian packages of a group, and CONDA its servers from conda-forge.
-$(PARTS:%=test-%) $(NAMES:%=test-%) test-tools test-docs test-conformance test-redis-versions test-mysql test-oldest \
-interop-shedlock compat-latest race-core race-short race-library race-servers race-command: bin/testgroup
+$(PARTS:%=test-%) $(NAMES:%=test-%) test-tools test-docs test-conformance test-redis-versions test-mysql test-sql-versions \
+test-oldest interop-shedlock compat-latest race-core race-short race-library race-servers race-command: bin/testgroup
 	$(if $(APT),@scripts/deps.sh $(APT))
 	$(if $(CONDA),@scripts/conda.sh $(CONDA))
 	$(GROUP)
@@ -68,6 +70,7 @@ test-bench test-examples test-faults test-otel test-pitfalls test-programs race-
 	APT = pgbouncer faketime etcd-server etcd-client nutcracker prometheus
 test-compat test-growth test-oldest:            APT = pgbouncer etcd-server prometheus
 test-fence test-record test-sqllock test-mysql: APT = $(SQL) pgbouncer faketime
+test-sql-versions:                              APT = $(SQL) pgbouncer faketime
 test-migrations:                                APT = postgresql
 test-cronlock test-redis-versions:              APT = redis-server
 test-etcdlock test-kubelock:                    APT = etcd-server etcd-client
@@ -81,12 +84,13 @@ test-kubelock:                       CONDA = kubernetes
 test-mysql:                          CONDA = mysql-8.4
 test-redis-versions:                 CONDA = redis-6.2 redis-7.2 redis-8 valkey kvrocks
 test-s3lock:                         CONDA = seaweedfs
+test-sql-versions:                   CONDA = postgres-18 mysql-9
 
 # Aliases.
 compat:          test-compat
 test-checkers:   test-faults test-bench
 test-command:    test-cmd test-admin
-test-conda:      test-mysql test-redis-versions test-kubelock test-s3lock
+test-conda:      test-mysql test-sql-versions test-redis-versions test-kubelock test-s3lock
 test-etcd:       test-etcdlock
 test-frameworks: test-idempotency
 test-orm:        test-fence

@@ -1,15 +1,16 @@
 #!/bin/sh
 # scripts/conda.sh [DIRECTORY...] installs test servers that Debian lacks from conda-forge, by default all. Each gets a
-# directory of its own under $PAWL_SERVERS. It does nothing if they are there.
+# directory of its own under $PAWL_SERVERS, or for PostgreSQL under $PAWL_POSTGRES_SERVERS. It does nothing if they are there.
 set -eu
 : "${PAWL_SERVERS:?run this through make}"
 wanted=$*
 trap 'exit 130' HUP INT TERM
 
-# install DIRECTORY PROGRAM PACKAGE
+# install DIRECTORY PROGRAM PACKAGE [PARENT]
 install() {
 	case " ${wanted:-$1} " in *" $1 "*) ;; *) return 0 ;; esac
-	[ ! -x "$PAWL_SERVERS/$1/bin/$2" ] || return 0
+	prefix=${4:-$PAWL_SERVERS}/$1
+	[ ! -x "$prefix/bin/$2" ] || return 0
 	if ! command -v micromamba >/dev/null 2>&1; then
 		cat >&2 <<-TEXT
 			$3 is not in Debian, and micromamba, which installs it from conda-forge, is not in the PATH.
@@ -18,8 +19,7 @@ install() {
 		TEXT
 		exit 1
 	fi
-	echo "installing $3 into $PAWL_SERVERS/$1"
-	prefix=$PAWL_SERVERS/$1
+	echo "installing $3 into $prefix"
 	rm -rf "$prefix" # what a killed installation left
 	trap 'rm -rf "$prefix"' EXIT
 	micromamba create --quiet --yes --override-channels --channel conda-forge --prefix "$prefix" "$3"
@@ -27,6 +27,8 @@ install() {
 }
 
 [ -n "${MYSQL_BIN:-}" ] || install mysql-8.4 mysqld mysql-server=8.4.2
+install mysql-9 mysqld mysql-server=9.6
+install postgres-18 postgres postgresql=18.6 "${PAWL_POSTGRES_SERVERS:-}"
 install redis-6.2 redis-server redis-server=6.2.6
 install redis-7.2 redis-server redis-server=7.2.4
 install redis-8 redis-server redis-server=8.8

@@ -74,6 +74,14 @@ var groups = map[string][]step{
 	"test-mysql": {{env: "PAWL_MYSQL=1", omit: "TestConformanceByTheClientsClock .*" + notMySQL + " .*/" + notMySQL,
 		packages: `./sqllock ./sqllock/integration/server ./sqllock/tables/integration/plain
 		./sqllock/tables/integration/shedlock ./test/fence ./test/record`}},
+	"test-sql-versions": {
+		{env: newPostgres, packages: sqlDrivers, run: sqlSuites + " Test.*Standby.*", omit: ".*/" + notPostgres},
+		{env: newPostgres, packages: sqlGuards, omit: ".*" + notPostgres + " .*/" + notPostgres},
+		{env: newMySQL, packages: sqlDrivers, run: sqlSuites, omit: ".*/" + notMySQL},
+		{env: newMySQL, packages: sqlGuards, omit: ".*" + notMySQL + " .*/" + notMySQL},
+		{env: newMariaDB, packages: sqlDrivers, run: sqlSuites, omit: ".*/" + notMySQL},
+		{env: newMariaDB, packages: sqlGuards, omit: ".*" + notMySQL + " .*/" + notMySQL},
+	},
 	"interop-shedlock": {{packages: "./sqllock/tables/integration/interop", flags: "-tags=maven"}},
 	// The workspace has new versions of the client libraries. Each module by itself requires the oldest that it supports.
 	"test-oldest": {
@@ -103,6 +111,14 @@ const (
 	docTests       = "TestPages.* TestExcerptsMatchTheirSource TestRunPage TestChinesePages TestReadmeProgram"
 	notSimulations = "TestRedisModelConforms TestReplay TestSearch"
 	notMySQL       = "(?i:postgres|pgbouncer|sqlite).*"
+	notPostgres    = "(?i:mariadb|sqlite).*"
+
+	newPostgres = "POSTGRES_BIN=$PAWL_POSTGRES_SERVERS/postgres-18/bin"
+	newMySQL    = "PAWL_MYSQL=1 MYSQL_BIN=$PAWL_SERVERS/mysql-9/bin"
+	newMariaDB  = "MARIADB_ARGS=--innodb-snapshot-isolation=ON" // the default since MariaDB 11.6.2
+	sqlDrivers  = "./sqllock/integration/server ./sqllock/tables/integration/plain"
+	sqlSuites   = "TestConformance TestClient"
+	sqlGuards   = "./test/fence ./test/record"
 
 	redisServer  = "REDIS_SERVER=$PAWL_SERVERS/"
 	redisClients = "./redislock ./redislock/goredis"
