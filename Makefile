@@ -34,7 +34,7 @@ RELEASE    = $(NAMES:%=test-%) test-redis-versions test-mysql test-sql-versions 
 .NOTPARALLEL:
 .PHONY: $(CHECK) $(RELEASE) $(PARTS:%=test-%) check release-check quick race race-short race-build simulate replay torture \
 	bench bench-peers fmt tidy vet vet-workspace vet-others staticcheck pawlvet deps deps-servers deps-etcd deps-conda dist \
-	pins pins-check
+	pins pins-check ci-targets
 
 ## The tiers
 
@@ -47,6 +47,11 @@ check: $(CHECK)
 
 release-check: check $(RELEASE)
 	@echo 'make release-check has passed.'
+
+# The jobs of .github/workflows/ci.yml, as a line for $GITHUB_OUTPUT.
+CI_TARGETS = check $(if $(filter schedule workflow_dispatch,$(GITHUB_EVENT_NAME)),$(filter-out $(CHECK),$(RELEASE)))
+ci-targets:
+	@echo 'targets=[$(patsubst %,"%",$(strip $(CI_TARGETS)))]' | tr ' ' ,
 
 # The root module alone, with Go's test cache.
 quick:
@@ -71,6 +76,7 @@ test-bench test-examples test-faults test-otel test-pitfalls test-programs race-
 test-compat test-growth test-oldest:            APT = pgbouncer etcd-server prometheus
 test-fence test-record test-sqllock test-mysql: APT = $(SQL) pgbouncer faketime
 test-sql-versions:                              APT = $(SQL) pgbouncer faketime
+test-conformance:                               APT = pgbouncer
 test-migrations:                                APT = postgresql
 test-cronlock test-redis-versions:              APT = redis-server
 test-etcdlock test-kubelock:                    APT = etcd-server etcd-client

@@ -12,7 +12,7 @@ var groups = map[string][]step{
 
 	// The other groups of make check.
 	"test-docs": {{noServers: true, packages: "./cmd/pawl", run: docTests}},
-	"test-conformance": {{run: "TestConformance TestClient TestArrival.*", omit: "TestConformance/PgBouncer",
+	"test-conformance": {{run: "TestConformance TestClient TestArrival.* TestPooler.*", omit: "TestConformance/PgBouncer",
 		packages: "./redislock ./redislock/goredis ./sqllock/integration/server ./etcdlock ./etcdlock/integration/client ./zklock"}},
 	"race-core":      {{noServers: true, race: true, packages: ". ./internal/tests/spec ./memlock ./redlock ./fence ./idempotency"}},
 	"test-sim-short": {{noServers: true, maySkip: true, module: "test/sim", packages: ".", flags: "-short", omit: notSimulations}},
@@ -71,7 +71,7 @@ var groups = map[string][]step{
 		{env: redisServer + "valkey/bin/valkey-server", packages: redisClients, run: redisScripts + redisCluster},
 		{packages: "./redislock/integration/conda"},
 	},
-	"test-mysql": {{env: "PAWL_MYSQL=1", omit: "TestConformanceByTheClientsClock .*" + notMySQL + " .*/" + notMySQL,
+	"test-mysql": {{env: "PAWL_MYSQL=1", omit: "TestConformanceByTheClientsClock TestPooler.* .*" + notMySQL + " .*/" + notMySQL,
 		packages: `./sqllock ./sqllock/integration/server ./sqllock/tables/integration/plain
 		./sqllock/tables/integration/shedlock ./test/fence ./test/record`}},
 	"test-sql-versions": {
