@@ -59,12 +59,18 @@ func (s modelServer) serve(ctx context.Context, conn net.Conn, name string, age 
 
 // connectToModels returns the name of the server that a connection reaches, or its error. The servers are named a, b and c.
 func connectToModels(t *testing.T, servers []modelServer, params string) string {
-	config, err := pgx.ParseConfig("postgres://user@name/db?sslmode=disable" + params)
+	t.Setenv("PGSSLMODE", "disable")
+	config, err := pgx.ParseConfig("postgres://user@name/db?" + strings.TrimPrefix(params, "&"))
 	if err != nil {
 		t.Fatal(err)
 	}
 	began := time.Now()
-	config.LookupFunc = func(context.Context, string) ([]string, error) { return []string{"a", "b", "c"}[:len(servers)], nil }
+	config.LookupFunc = func(_ context.Context, host string) ([]string, error) {
+		if host != "name" {
+			return []string{host}, nil
+		}
+		return []string{"a", "b", "c"}[:len(servers)], nil
+	}
 	config.DialFunc = func(_ context.Context, network, address string) (net.Conn, error) {
 		if network != "tcp" { // This is a cancel request.
 			return nil, syscall.ECONNREFUSED
@@ -115,6 +121,7 @@ func TestSlowAddressIsAwaitedAndDelaysNoOther(t *testing.T) {
 		{"paused, restarted", []modelServer{paused, {downFor: 9 * time.Second}}, "", "reached b", 10},
 		{"paused, promoted", []modelServer{paused, {standbyFor: 9 * time.Second}}, "", "reached b", 10},
 		{"paused, standby", []modelServer{paused, standby}, "", "reached b", 60},
+		{"paused, standby, with and without TLS", []modelServer{paused, standby}, "&host=a,b&sslmode=allow", "reached b", 60},
 		{"paused, wanted standby", []modelServer{paused, standby}, "&target_session_attrs=prefer-standby", "reached b", 2},
 		{"paused, wrong password", []modelServer{paused, {badPassword: true}}, "", "28P01", 2},
 		{"paused, down", []modelServer{paused, down}, "", "connection refused", 60},

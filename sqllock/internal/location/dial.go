@@ -3,7 +3,9 @@ package location
 import (
 	"context"
 	"net"
+	"os"
 	"slices"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -37,9 +39,13 @@ func limitDials(c *pgconn.Config, onSlow func(address string)) {
 		several.CompareAndSwap(false, len(addresses) > 1)
 		return addresses, err
 	}
+	var dead sync.Map // addresses; with sslmode=prefer or allow, pgx dials each twice
 	c.DialFunc = func(ctx context.Context, network, address string) (net.Conn, error) {
 		if !several.Load() {
 			return dial(ctx, network, address)
+		}
+		if _, isDead := dead.Load(address); isDead {
+			return nil, os.ErrDeadlineExceeded
 		}
 		ctx, cancel := context.WithTimeout(ctx, dialTimeout)
 		defer cancel()
@@ -48,9 +54,12 @@ func limitDials(c *pgconn.Config, onSlow func(address string)) {
 			return conn, err
 		}
 		return &greetedConn{
-			Conn:    conn,
-			slow:    time.AfterFunc(slowGreeting, func() { onSlow(address) }),
-			timeout: time.AfterFunc(greetingTimeout, func() { conn.SetDeadline(time.Now()) }),
+			Conn: conn,
+			slow: time.AfterFunc(slowGreeting, func() { onSlow(address) }),
+			timeout: time.AfterFunc(greetingTimeout, func() {
+				dead.Store(address, true)
+				conn.SetDeadline(time.Now())
+			}),
 		}, nil
 	}
 }
