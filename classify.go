@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"strings"
 
 	"github.com/pawl-lock/pawl/internal/drivers/driverkit"
 	"github.com/pawl-lock/pawl/internal/outcome"
@@ -68,13 +69,24 @@ func withReason(err, other error) error {
 	if e, ok := other.(*explainedTimeout); ok {
 		other = e.reason
 	}
-	if !isTimeout(err) || other == nil || isTimeout(other) {
+	if !isTimeout(err) || !givesReason(other) {
 		return err
 	}
 	if e, ok := err.(*explainedTimeout); ok {
 		err = e.timeout
 	}
 	return &explainedTimeout{timeout: err, reason: other}
+}
+
+// givesReason reports whether err says more than that a context has ended. A driver that has retried until its deadline
+// puts its last failure after the timeout.
+func givesReason(err error) bool {
+	if isTimeout(err) {
+		text := err.Error()
+		return strings.Contains(text, context.DeadlineExceeded.Error()+": ") ||
+			strings.Contains(text, errNoResponse.Error()+": ")
+	}
+	return err != nil && !errors.Is(err, context.Canceled)
 }
 
 func isTimeout(err error) bool {

@@ -11,6 +11,7 @@ import (
 
 	"github.com/pawl-lock/pawl"
 	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/tests/testkit"
 )
 
 // The last retry of a call often has too little time for a response. Its timeout must not hide what the server has said.
@@ -74,4 +75,28 @@ func TestFrequentJobLogsTheReasonOfTheServer(t *testing.T) {
 			t.Errorf("the log lacks the reason: %s", &log)
 		}
 	})
+}
+
+// A driver may retry a refusal itself until its context ends. It then returns the refusal, alone or after the timeout.
+func TestTimeoutNamesTheReasonThatADriverHasRetried(t *testing.T) {
+	for _, alone := range []bool{true, false} {
+		for _, wait := range []time.Duration{time.Second, time.Hour} { // shorter and longer than a request
+			inWorld(t, func(t *world) {
+				client := pawl.New(testkit.WithFault(t.store.Share(), func(ctx context.Context, call testkit.Call) error {
+					if call.Method != "Try" {
+						return call.Send(ctx)
+					}
+					<-ctx.Done()
+					if alone {
+						return refusedWithReason.Err
+					}
+					return fmt.Errorf("%w: %w", context.Cause(ctx), refusedWithReason.Err)
+				}))
+				defer client.Close()
+				err := client.With(pawl.Options{Wait: wait}).Mutex("x").Do(t.Context(), nothing)
+				wantText(t, err, serverReason)
+				wantIs(t, err, pawl.ErrUnavailable)
+			})
+		}
+	}
 }

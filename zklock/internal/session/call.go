@@ -2,7 +2,7 @@ package session
 
 import (
 	"context"
-	"errors"
+	"fmt"
 	"time"
 
 	"github.com/go-zookeeper/zk"
@@ -74,7 +74,7 @@ func callIdempotent[T any](ctx context.Context, request func() (T, error)) (T, e
 		}
 		backoff := task.Backoff(10*time.Millisecond, 500*time.Millisecond, retries)
 		if !task.Sleep(ctx, task.Jitter(backoff)) {
-			return v, errors.Join(context.Cause(ctx), err)
+			return v, fmt.Errorf("%w: %w", context.Cause(ctx), err)
 		}
 	}
 }
