@@ -128,6 +128,6 @@ const (
 		TestDescriptionBelongsToItsLock TestRenewalsAreBatched TestOpen TestTransientRefusals TestExclusionAt.*
 		TestExclusionWith.* TestExclusionBehind.* TestPermanentErrorsEndLockAtOnce TestServiceWithoutAdminCommands
 		TestLocksFollowAnAddress.* TestStale.* TestRefusedWaitLeavesNoHold TestResentReleaseReportsNoLoss
-		TestRequestWithoutAWriteWaitsForReplicas TestExamineMinReplicas `
+		TestRequestWithoutAWriteWaitsForReplicas TestExamine.* `
 	redisCluster = "TestSlotsBehindOneAddress TestHoldsSurviveMigrationAndPlannedFailover"
 )
