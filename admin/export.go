@@ -148,7 +148,7 @@ func (p *Page) metrics(w http.ResponseWriter) {
 		name, help string
 		of         func(*watch.Backend) any
 	}{
-		{"pawl_store_up", "Whether the backend responds.", func(s *watch.Backend) any {
+		{"pawl_store_up", "Whether the backend can be read. It may still refuse locks.", func(s *watch.Backend) any {
 			if st := v.States[s]; st.Err != nil || st.LastSuccess.IsZero() {
 				return 0
 			}
