@@ -38,7 +38,10 @@ func (s *step) runInTransaction(ctx context.Context) {
 	if slices.ContainsFunc(changes, delayedRenewal) {
 		s.c.spin = dbconn.RenewalSpin
 	}
-	err := s.c.dialect.transact(ctx, s.c, func() error { return s.loadAndApply(ctx, s.d.scheduler.beginWrite(changes)) })
+	err := s.c.dialect.transact(ctx, s.c, func() error {
+		stillWanted := s.d.scheduler.beginWrite(changes)
+		return s.loadAndApply(ctx, stillWanted)
+	})
 	switch {
 	case errors.Is(err, fault.ErrUnknown):
 		setResults(changes, result{outcome: unknown, err: err})
@@ -242,8 +245,8 @@ func (tx *sqliteTx) protectToken(last int64) {
 	lead := horizonLead.Microseconds()
 	switch {
 	case last > max(tx.state.horizon, tx.began.Wall)+lead:
-		// It was raised, and as the horizon it would raise every name at the next boot. So its row is flushed instead.
-		// Cleanup keeps that until the clock has passed the token.
+		// Raise has moved this token far ahead of the clock. All names share the horizon, so moving that would raise all
+		// their tokens after a reboot. The row is flushed instead, and cleanup keeps it until the clock passes the token.
 		tx.durable = true
 	case last > tx.state.horizon-lead/2:
 		tx.state.horizon = max(last, tx.began.Wall) + lead
