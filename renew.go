@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/drivers/driverkit"
 	"github.com/pawl-lock/pawl/internal/task"
 )
 
@@ -154,7 +155,7 @@ func (t *holdTimers) remove(h *hold) { heap.Remove(t, int(h.index)) }
 func (t *holdTimers) renewalTime(sent driver.Instant, ttl time.Duration) driver.Instant {
 	step := max(ttl/30, time.Millisecond)
 	offset := driver.Instant(t.phase * float64(step))
-	at := sent.Add(ttl/3-time.Duration(rand.Int64N(int64(step)))) - offset
+	at := sent.Add(ttl/driverkit.RenewalsPerTTL-time.Duration(rand.Int64N(int64(step)))) - offset
 	n := (at + driver.Instant(step) - 1) / driver.Instant(step)
 	return n*driver.Instant(step) + offset
 }

@@ -6,6 +6,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/pawl-lock/pawl/internal/drivers/driverkit"
 )
 
 // View is a snapshot of all backends. Its rows are sorted: stuck locks, then those with a warning, both by waiters ×
@@ -293,8 +295,7 @@ const (
 	Detached                 // it is from pawl acquire, so nothing renews it
 )
 
-// Liveness assesses a hold as of its last read, which may be long ago. A holder renews after a third of its TTL, so a
-// healthy hold always has more than renewedShare of it left.
+// Liveness assesses a hold as of its last read, which may be long ago.
 func (h *Hold) Liveness(time.Time) Liveness {
 	left := h.Remaining
 	if left%time.Second == 0 && h.maxRemaining%time.Second == 0 { // the backend may round down to seconds
@@ -317,7 +318,8 @@ func (h *Hold) Liveness(time.Time) Liveness {
 	return Alive
 }
 
-const renewedShare = 0.6
+// renewedShare is the part of its TTL that a healthy hold always has left: a tenth less than when its renewal is due.
+const renewedShare = 0.9 * (1 - 1.0/driverkit.RenewalsPerTTL)
 
 // overdueBelow returns the remaining TTL below which a renewal is overdue. It allows for the renewal's own latency.
 func (h *Hold) overdueBelow() time.Duration {
