@@ -17,14 +17,14 @@ import (
 
 // operation is one exported call that acquires nothing, such as Inspect.
 type operation struct {
-	c        *core
+	core     *core
 	ctx      context.Context
 	op, name string
 	tooLate  bool // ctx had ended before the call, so its error says nothing about the backend
 }
 
 func (c *core) begin(ctx context.Context, op, name string) operation {
-	return operation{c: c, ctx: ctx, op: op, name: name, tooLate: ctx.Err() != nil}
+	return operation{core: c, ctx: ctx, op: op, name: name, tooLate: ctx.Err() != nil}
 }
 
 // wrap returns the error of o for err, which may be nil. The error of a write must have passed through afterWrite.
@@ -32,7 +32,7 @@ func (o operation) wrap(err error) error {
 	if o.isOutage(err) {
 		err = driverkit.Unavailable(err)
 	}
-	return wrap(o.op, o.name, o.c.namePool(err))
+	return wrap(o.op, o.name, o.core.namePool(err))
 }
 
 // isOutage reports whether err says that the backend has failed, and that nothing was applied.
@@ -100,7 +100,7 @@ func (c *core) fullPool(err error) error {
 		return full
 	}
 	if driverkit.IsAny(err, context.DeadlineExceeded, context.Canceled) {
-		return driverkit.PoolExhausted(c.d)
+		return driverkit.PoolExhausted(c.driver)
 	}
 	return nil
 }
@@ -135,9 +135,9 @@ func (c *core) poolTimeout(err error) error {
 func (t *target) blamePool(ctx context.Context, last attemptResult, err error) error {
 	tryTimedOut := errors.Is(err, ErrUnavailable) && context.Cause(ctx) == errNoResponse
 	if tryTimedOut && last != unknown {
-		if full := t.c.poolTimeout(err); full != nil {
+		if full := t.client.poolTimeout(err); full != nil {
 			return wrap("lock", t.name, driverkit.Unavailable(full))
 		}
 	}
-	return t.c.namePool(err)
+	return t.client.namePool(err)
 }

@@ -25,7 +25,7 @@ const (
 // waiter that has left, a hold that lingered, or a hold whose release was not confirmed. It is retried until it
 // succeeds, also beyond the TTL: on a backend with sessions the entry would stay for as long as the process lives.
 type cleanup struct {
-	h        *hold
+	hold     *hold
 	since    driver.Instant
 	inDoubt  bool // a request for it has failed, so it counts against maxCleanupsInDoubt
 	attempts int
@@ -83,7 +83,7 @@ func (c *core) cleanUpLocked(h *hold) { c.startCleanupLocked(c.trackCleanupLocke
 
 // trackCleanupLocked records that h needs a cleanup. The caller must start it or finish it.
 func (c *core) trackCleanupLocked(h *hold) *cleanup {
-	q, cu := &c.cleanups, &cleanup{h: h, since: driver.Now()}
+	q, cu := &c.cleanups, &cleanup{hold: h, since: driver.Now()}
 	if q.byName[h.Name] == nil {
 		q.byName[h.Name] = list.New()
 	}
@@ -97,11 +97,11 @@ func (c *core) trackCleanupLocked(h *hold) *cleanup {
 func (c *core) startCleanupLocked(cu *cleanup) {
 	cu.started = true
 	c.tasks.Add(1) // Close waits for it
-	if cu.h.q != nil {
-		cu.unblock = time.AfterFunc(cu.h.TTL, func() {
+	if cu.hold.queue != nil {
+		cu.unblock = time.AfterFunc(cu.hold.TTL, func() {
 			c.mu.Lock()
 			defer c.mu.Unlock()
-			c.unblockQueueLocked(cu.h)
+			c.unblockQueueLocked(cu.hold)
 		})
 	}
 	c.boundCleanupsLocked(cu)
@@ -118,8 +118,8 @@ func (c *core) boundCleanupsLocked(cu *cleanup) {
 	if q.inDoubt.Len() > maxCleanupsInDoubt {
 		oldest := q.inDoubt.Front().Value.(*cleanup)
 		if q.overflow.allow() {
-			oldest.h.client.warn("pawl: too many requests await cleanup; the oldest are left to expire with their "+
-				"TTL or session", "lock", oldest.h.Name)
+			oldest.hold.client.warn("pawl: too many requests await cleanup; the oldest are left to expire with their "+
+				"TTL or session", "lock", oldest.hold.Name)
 		}
 		c.finishCleanupLocked(oldest)
 	}
@@ -160,7 +160,7 @@ func (c *core) runCleanups() {
 		retries := min(cu.attempts, 1)
 		q.retrying += retries
 		c.mu.Unlock()
-		err := cu.send(c.base, cu.h.client.opts.requestTimeout())
+		err := cu.send(c.base, cu.hold.client.opts.requestTimeout())
 		c.mu.Lock()
 		q.retrying -= retries
 		if err == nil || driverkit.IsAny(err, ErrNotHeld, ErrClosed) || c.base.Err() != nil {
@@ -177,13 +177,13 @@ func (cu *cleanup) send(ctx context.Context, timeout time.Duration) error {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	cu.attempts++
-	return cu.h.sendRelease(ctx)
+	return cu.hold.sendRelease(ctx)
 }
 
 // retryCleanupLocked schedules the next attempt. The backoff grows further once the TTL has passed.
 func (c *core) retryCleanupLocked(cu *cleanup) {
 	limit := maxBackoff
-	if driver.Now().Sub(cu.since) > cu.h.TTL {
+	if driver.Now().Sub(cu.since) > cu.hold.TTL {
 		limit = maxPoll
 	}
 	cu.retry = time.AfterFunc(task.Jitter(task.Backoff(minBackoff, limit, cu.attempts-1)), func() {
@@ -206,7 +206,7 @@ func (c *core) finishCleanupLocked(cu *cleanup) {
 	if cu.finished != nil {
 		close(cu.finished)
 	}
-	q, h := &c.cleanups, cu.h
+	q, h := &c.cleanups, cu.hold
 	delete(q.byID, h.ID)
 	l := q.byName[h.Name]
 	l.Remove(cu.byName)

@@ -95,7 +95,7 @@ func TestCleanupFromTheSameInstantIsNoHolder(t *testing.T) {
 		defer c.Close()
 		m := c.FairMutex("x")
 		c.mu.Lock()
-		c.trackCleanupLocked(c.newHold(&waiter{t: &m.target}))
+		c.trackCleanupLocked(c.newHold(&waiter{target: &m.target}))
 		c.mu.Unlock()
 		if _, err := m.TryLock(t.Context()); errors.Is(err, ErrHeld) || !errors.Is(err, ErrUnavailable) {
 			t.Errorf("TryLock behind a position that its client has left: %v, want ErrUnavailable", err)

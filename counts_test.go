@@ -71,8 +71,8 @@ func (c *core) count(t *testing.T) {
 	defer c.mu.Unlock()
 	holds, permits := map[*localQueue]int32{}, map[*localQueue]int{}
 	for _, g := range c.timers.holds {
-		holds[g.q]++
-		permits[g.q] += g.Permits
+		holds[g.queue]++
+		permits[g.queue] += g.Permits
 	}
 	for k, lq := range c.queues {
 		var requests int32
@@ -80,7 +80,7 @@ func (c *core) count(t *testing.T) {
 			for w := q.head; w != nil; w = w.next {
 				if w.state == requesting {
 					requests++
-					permits[lq] += w.t.permits
+					permits[lq] += w.target.permits
 				}
 				if w.state == finished {
 					t.Errorf("%v: a finished waiter is still queued", k)

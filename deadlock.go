@@ -45,12 +45,12 @@ func (t *target) blockedByOwnLease(ctx context.Context) bool {
 	}
 	permits, counted := t.permits, map[*Lease]bool{}
 	for s := leasesOf(ctx); s != nil; s = s.outer {
-		h := s.l.h
+		h := s.lease.hold
 		bothRead := t.kind == driver.Read && h.Kind == driver.Read
-		if !t.names(s.l) || counted[s.l] || s.l.Err() != nil || bothRead {
+		if !t.names(s.lease) || counted[s.lease] || s.lease.Err() != nil || bothRead {
 			continue
 		}
-		counted[s.l] = true
+		counted[s.lease] = true
 		permits += h.Permits
 		if t.kind != driver.Permits || permits > h.limit {
 			return true
@@ -66,7 +66,7 @@ func (t *target) outOfOrderLease(ctx context.Context) *Lease {
 		return nil
 	}
 	for s := leasesOf(ctx); s != nil; s = s.outer {
-		if l := s.l; !l.unordered && t.compare(&target{c: l.h.client, name: l.Name()}) < 0 && l.Err() == nil {
+		if l := s.lease; !l.unordered && t.compare(&target{client: l.hold.client, name: l.Name()}) < 0 && l.Err() == nil {
 			return l
 		}
 	}
@@ -75,13 +75,13 @@ func (t *target) outOfOrderLease(ctx context.Context) *Lease {
 
 // watchInnerLeases reports a lease nested in l that still holds the lock longWait after l was unlocked.
 func (l *Lease) watchInnerLeases() {
-	c := l.h.client
+	c := l.hold.client
 	time.AfterFunc(longWait, func() {
 		c.mu.Lock()
 		defer c.mu.Unlock()
-		for inner := l.h.leases; inner != nil && !c.closed; inner = inner.next {
+		for inner := l.hold.leases; inner != nil && !c.closed; inner = inner.next {
 			if inner.nestedIn(l) {
-				c.Mutex(l.h.Name).notice(InnerLease, errors.New("a lease was unlocked, but one that re-entered it "+
+				c.Mutex(l.hold.Name).notice(InnerLease, errors.New("a lease was unlocked, but one that re-entered it "+
 					"was not, and still holds the lock: unlock that one too"))
 				return
 			}

@@ -34,7 +34,7 @@ func (h *hold) acceptsLease() bool {
 
 // suits reports whether h is the hold that t would request.
 func (h *hold) suits(t *target) bool {
-	return t.equivalent(&target{c: h.client, kind: h.Kind, permits: h.Permits})
+	return t.equivalent(&target{client: h.client, kind: h.Kind, permits: h.Permits})
 }
 
 // successor returns the waiter that a hand-off of h would go to, or nil.
@@ -47,7 +47,7 @@ func (q *localQueue) successor(h *hold, now driver.Instant) *waiter {
 		return nil
 	}
 	w = cmp.Or(w.substitute(now), w)
-	if !h.suits(w.t) {
+	if !h.suits(w.target) {
 		return nil
 	}
 	return w
@@ -75,13 +75,13 @@ func (c *core) handOffLocked(h *hold, w *waiter, now driver.Instant) {
 // not in flight. With work that is shorter than a round trip it always is, so h must wait for the response.
 func (q *localQueue) contenderInFlightWants(h *hold) bool {
 	w := q.contender
-	return h.Kind == driver.Permits && w != nil && !w.try && w.state == requesting && h.suits(w.t)
+	return h.Kind == driver.Permits && w != nil && !w.try && w.state == requesting && h.suits(w.target)
 }
 
 // setAsideLocked lets h linger until handOffSparesLocked, at most for the rest of its slice.
 func (c *core) setAsideLocked(h *hold) {
 	h.state = lingering
-	h.q.spares = append(h.q.spares, h)
+	h.queue.spares = append(h.queue.spares, h)
 	c.setEndLocked(h, h.sliceEnd())
 }
 
@@ -123,9 +123,11 @@ const (
 	fullSliceWait = 6
 )
 
-func (h *hold) withinSlice(now driver.Instant) bool { return h.q != nil && now < h.sliceEnd() }
+func (h *hold) withinSlice(now driver.Instant) bool { return h.queue != nil && now < h.sliceEnd() }
 
-func (h *hold) sliceEnd() driver.Instant { return h.start.Add(cmp.Or(h.client.opts.Slice, h.q.slice)) }
+func (h *hold) sliceEnd() driver.Instant {
+	return h.start.Add(cmp.Or(h.client.opts.Slice, h.queue.slice))
+}
 
 // startSliceLocked sets the default time slice of q at a grant.
 func (c *core) startSliceLocked(q *localQueue, now driver.Instant) {

@@ -30,7 +30,7 @@ type hold struct {
 	handOffs     int16       // how many more leases may follow without a request
 	index        int32       // in holdTimers
 	waiter       *waiter     // who requests it; notifications wake that waiter
-	q            *localQueue // nil if it is in none
+	queue        *localQueue // nil if it is in none
 	leases       *Lease      // an unordered list
 	lastToken    int64
 	start        driver.Instant // when it was granted
@@ -78,11 +78,11 @@ type loss struct {
 
 // newHold returns the hold that w is about to request.
 func (c *core) newHold(w *waiter) *hold {
-	t := w.t
+	t := w.target
 	var buf [64]byte
 	id := strconv.AppendInt(append(append(buf[:0], c.id...), ':'), c.seq.Add(1), 10)
-	return &hold{client: t.c, waiter: w, limit: t.limit,
-		Hold: driver.Hold{Kind: t.kind, Name: t.name, Permits: t.permits, TTL: t.c.opts.TTL, ID: string(id)}}
+	return &hold{client: t.client, waiter: w, limit: t.limit,
+		Hold: driver.Hold{Kind: t.kind, Name: t.name, Permits: t.permits, TTL: t.client.opts.TTL, ID: string(id)}}
 }
 
 // request returns the driver's request for h, without Wait and Deadline.
@@ -142,14 +142,14 @@ func (c *core) deactivateLocked(h *hold, s holdState) {
 func (h *hold) live() bool { return h.state == active || h.state == lingering }
 
 // blocksQueue reports whether h keeps all local waiters from sending requests.
-func (h *hold) blocksQueue() bool { return h.q != nil && h.q.exclusive == h }
+func (h *hold) blocksQueue() bool { return h.queue != nil && h.queue.exclusive == h }
 
 // goneAfter reports whether a loss for this reason leaves nothing of h to remove from the backend. If h is in doubt, an
 // earlier copy of its request may still arrive there.
 func (h *hold) goneAfter(why Reason) bool { return why == Revoked && !h.inDoubt }
 
 func (h *hold) newLease(parent *Lease, token int64, now driver.Instant) *Lease {
-	l := &Lease{h: h, token: token, acquired: now, next: h.leases}
+	l := &Lease{hold: h, token: token, acquired: now, next: h.leases}
 	l.unordered = h.Kind == driver.Once || h.Kind == driver.Leader
 	if parent != nil {
 		l.unordered = parent.unordered
@@ -209,10 +209,10 @@ func (c *core) expireLocked(h *hold, now driver.Instant, after *deferred) {
 
 // lose ends l, and all other leases of its hold, as lost.
 func (l *Lease) lose(why Reason) {
-	c := l.h.client.core
+	c := l.hold.client.core
 	var after deferred
 	c.mu.Lock()
-	c.loseLocked(l.h, why, nil, &after)
+	c.loseLocked(l.hold, why, nil, &after)
 	c.mu.Unlock()
 	after.run()
 }
@@ -234,7 +234,7 @@ func (c *core) loseLocked(h *hold, why Reason, err error, after *deferred) {
 	// The waiters have waited for this holder until now. But if its renewals failed, their timeouts are the backend's.
 	backendFailed := why == Expired && !h.client.opts.NoKeepalive
 	if h.blocksQueue() && h.leases != nil && !backendFailed {
-		h.q.busy.observeHolder(driver.Now())
+		h.queue.busy.observeHolder(driver.Now())
 	}
 	c.unblockQueueLocked(h)
 	if h.leases == nil {

@@ -23,7 +23,7 @@ func TestLossReportedAfterTheDeadlineIsAnExpiry(t *testing.T) {
 		}
 		locks.core.stopTimers()
 		time.Sleep(2 * time.Second)
-		l.h.notify(driver.Lost)
+		l.hold.notify(driver.Lost)
 
 		err = l.Unlock()
 		if lost, ok := errors.AsType[*LostError](err); !ok || lost.Reason != Expired {

@@ -94,7 +94,7 @@ func (c *core) infoOf(r driver.Record) Info {
 }
 
 func (c *Client) inspector(op string) (driver.Inspector, error) {
-	if i, ok := c.d.(driver.Inspector); ok {
+	if i, ok := c.driver.(driver.Inspector); ok {
 		return i, nil
 	}
 	return nil, fmt.Errorf("pawl: %s: this backend cannot be inspected: %w", op, errors.ErrUnsupported)
@@ -152,5 +152,5 @@ func (c *Client) Steal(ctx context.Context, name string, h Holder) error {
 	}
 	o := c.begin(ctx, "steal", name)
 	// The holder may use more of its reserved fencing tokens until it notices, so all of them count as used.
-	return o.wrap(afterWrite(c.d.Release(ctx, h.hold, driver.End{Last: math.MaxInt64})))
+	return o.wrap(afterWrite(c.driver.Release(ctx, h.hold, driver.End{Last: math.MaxInt64})))
 }

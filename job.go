@@ -148,7 +148,7 @@ func (c *Client) Jobs(ctx context.Context, prefix string) iter.Seq2[Job, error] 
 // listJobs returns the entries of jobs by name. One listing covers all kinds of entry, since some backends scan every
 // key for it. It ends before the caller sends further requests, which may need the same connection.
 func (c *Client) listJobs(ctx context.Context, prefix string) (map[string]entryValues, error) {
-	results, ok := c.d.(driver.ResultStore)
+	results, ok := c.driver.(driver.ResultStore)
 	if !ok {
 		return nil, errNoHistory
 	}

@@ -61,8 +61,8 @@ func (t *Turn) decide(ctx context.Context, c *due.Claim) (d due.Decision, held, 
 			t.rollBack(d)
 		}
 	}()
-	rules := t.s.rules
-	c.RoundTrip = t.s.c.latency.roundTrip()
+	rules := t.schedule.rules
+	c.RoundTrip = t.schedule.client.latency.roundTrip()
 	if c.Rerun == 0 { // The caller has just decided about a rerun.
 		if err := t.readForTick(ctx, c); err != nil {
 			return d, nil, err
@@ -74,9 +74,9 @@ func (t *Turn) decide(ctx context.Context, c *due.Claim) (d due.Decision, held, 
 
 	read := time.Now()
 	ifBusy := rules.Blocked(*c)
-	mutex := t.s.jobMutex()
+	mutex := t.schedule.jobMutex()
 	t.job, err = mutex.withEvents(t.tick.Context(ctx), func(ctx context.Context) (l *Lease, err error) {
-		l, c.Waited, err = t.s.obtain(ctx, mutex, *c, ifBusy)
+		l, c.Waited, err = t.schedule.obtain(ctx, mutex, *c, ifBusy)
 		if err == nil {
 			l.unordered = true
 		}
@@ -89,14 +89,14 @@ func (t *Turn) decide(ctx context.Context, c *due.Claim) (d due.Decision, held, 
 		return ifBusy, err, nil
 	case err != nil:
 	case c.Rerun > 0:
-		c.Entries, err = t.s.readEntries(ctx)
+		c.Entries, err = t.schedule.readEntries(ctx)
 	case rules.Queues(*c) && time.Since(read) > maxPauseAge:
 		c.Pause, err = t.readPause(ctx)
 	}
 	if err != nil {
 		return d, nil, err
 	}
-	c.RoundTrip = t.s.c.latency.roundTrip()
+	c.RoundTrip = t.schedule.client.latency.roundTrip()
 	return rules.Admit(time.Now(), *c), nil, nil
 }
 
@@ -110,14 +110,14 @@ func (t *Turn) rollBack(d due.Decision) {
 		return
 	}
 	if t.job == nil {
-		t.s.c.awaitCleanup(t.s.name, mutexCleanupTimeout)
+		t.schedule.client.awaitCleanup(t.schedule.name, mutexCleanupTimeout)
 	}
 	t.end(byAbort, nil)
 }
 
 // jobMutex returns the lock that keeps runs from overlapping. It never lingers, which would look like a run.
 func (s *Schedule) jobMutex() *target {
-	c := *s.c
+	c := *s.client
 	c.opts.Linger = 0
 	t := &c.Mutex(s.name).target
 	t.awaitsLateRelease = true // the mutex must be free before the tick: see Turn.rollBack
@@ -127,9 +127,9 @@ func (s *Schedule) jobMutex() *target {
 // entry returns the Once with the given suffix. MaxHold bounds the run and not the hold on its tick: a run that takes
 // too long would take too long on another node as well.
 func (s *Schedule) entry(suffix string) *target {
-	c := *s.c
+	c := *s.client
 	c.opts.MaxHold, c.opts.MinHold, c.opts.Linger = 0, 0, 0
-	return &target{c: &c, kind: driver.Once, name: s.name + "@" + suffix, permits: 1}
+	return &target{client: &c, kind: driver.Once, name: s.name + "@" + suffix, permits: 1}
 }
 
 // rerunEntry returns the Once of the rerun that begins with the given attempt.
@@ -173,7 +173,7 @@ func (s *Schedule) claim(ctx context.Context, c *due.Claim) (*Turn, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &Turn{s: s, at: c.Tick, rerun: c.Rerun, tick: tick, record: record}, nil
+	return &Turn{schedule: s, at: c.Tick, rerun: c.Rerun, tick: tick, record: record}, nil
 }
 
 // claimAsMutex claims the tick t on a backend without Once. A held mutex does not show whether its holder has finished,
@@ -203,14 +203,14 @@ func heldAsMutex(err error) bool {
 func (t *Turn) readForTick(ctx context.Context, c *due.Claim) error {
 	var reading sync.WaitGroup
 	var historyErr, pauseErr error
-	if need := t.s.rules.NeedsToAdmit(time.Now(), *c); need != due.Nothing {
+	if need := t.schedule.rules.NeedsToAdmit(time.Now(), *c); need != due.Nothing {
 		read := ctx
 		if deadline, ok := ctx.Deadline(); ok && need == due.HistoryIfAtHand { // The run needs that time.
 			var cancel context.CancelFunc
 			read, cancel = context.WithTimeout(ctx, time.Until(deadline)/10)
 			defer cancel()
 		}
-		reading.Go(func() { c.History, historyErr = t.s.readHistory(read, need) })
+		reading.Go(func() { c.History, historyErr = t.schedule.readHistory(read, need) })
 	}
 	c.Pause, pauseErr = t.readPause(ctx)
 	reading.Wait()
@@ -219,9 +219,9 @@ func (t *Turn) readForTick(ctx context.Context, c *due.Claim) error {
 
 // readPause reads the pause of the job whose tick t holds. It fails as an acquisition does.
 func (t *Turn) readPause(ctx context.Context) (history.Pause, error) {
-	read, cancel := context.WithTimeout(t.tick.Context(ctx), t.s.readTimeout())
+	read, cancel := context.WithTimeout(t.tick.Context(ctx), t.schedule.readTimeout())
 	defer cancel()
-	store := t.s.store()
+	store := t.schedule.store()
 	var value []byte
 	err := retryBriefly(read, func() (err error) {
 		value, err = store.read(read, plan.PausePrefix)
@@ -240,10 +240,10 @@ func (t *Turn) blameLoss(ctx context.Context, err error) error {
 	case err == nil, lost == nil, ctx.Err() != nil:
 		return err
 	case errors.Is(lost, ErrClosed):
-		return wrap("schedule", t.s.name, ErrClosed)
+		return wrap("schedule", t.schedule.name, ErrClosed)
 	}
 	// The caller never had the tick, so the error must not match ErrLost.
-	return fmt.Errorf("pawl: %q: %w: %v", t.s.name, errNotStarted, lost)
+	return fmt.Errorf("pawl: %q: %w: %v", t.schedule.name, errNotStarted, lost)
 }
 
 // errSuperseded ends the wait for the job's mutex.

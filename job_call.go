@@ -132,7 +132,7 @@ func (s *Schedule) refusal(c due.Claim, d due.Decision, held error) *TickError {
 // A tick that an earlier run blocks is left to a later call, unless SkipMissed is set. Unlike [Schedule.RunTick], Try
 // starts no retry or rerun, does not limit the attempts, and needs no history.
 func (s *Schedule) Try(ctx context.Context, tick time.Time) (*Turn, error) {
-	if err := s.c.Mutex(s.name).check(); err != nil {
+	if err := s.client.Mutex(s.name).check(); err != nil {
 		return nil, err
 	}
 	if s.plan == nil {
@@ -141,7 +141,7 @@ func (s *Schedule) Try(ctx context.Context, tick time.Time) (*Turn, error) {
 	s = s.forCall(history.ByTry, s.plan, time.Local)
 	s.rules.Attempts = math.MaxInt
 	s.rules.Retries = 0
-	turn, err := s.admit(ctx, &recorder{s: s}, due.Claim{Tick: tick})
+	turn, err := s.admit(ctx, &recorder{schedule: s}, due.Claim{Tick: tick})
 	if refusal, ok := err.(*TickError); ok && refusal.held != nil {
 		return nil, refusal.held
 	}
@@ -181,7 +181,7 @@ func (s *Schedule) RunTick(ctx context.Context, tick time.Time, wait time.Durati
 	case !plan.Has(s.plan, tick):
 		return invalid("schedule %q: %s is not a tick of its plan", s.name, plan.Format(tick))
 	}
-	call := &tickCall{s: s, recorder: &recorder{s: s}, giveUp: time.Now().Add(min(wait, forever)),
+	call := &tickCall{schedule: s, recorder: &recorder{schedule: s}, giveUp: time.Now().Add(min(wait, forever)),
 		claim: due.Claim{Tick: tick, Called: plan.CallTime(ctx, time.Now())}}
 	if err := s.requireHistory(ctx, "RunTick"); err != nil {
 		return err
@@ -205,7 +205,7 @@ func (s *Schedule) RunTick(ctx context.Context, tick time.Time, wait time.Durati
 
 // tickCall is one call of RunTick.
 type tickCall struct {
-	s        *Schedule
+	schedule *Schedule
 	claim    due.Claim
 	giveUp   time.Time
 	recorder *recorder
@@ -215,7 +215,7 @@ type tickCall struct {
 // result returns the error of a call whose function was called. end is the error of ending its turn.
 func (c *tickCall) result(run *turnRun, end error) error {
 	if end == nil && c.recorder.unstored != nil {
-		end = fmt.Errorf("pawl: job %q: the run has ended, but its history could not be stored (%w)", c.s.name, ErrUnknown)
+		end = fmt.Errorf("pawl: job %q: the run has ended, but its history could not be stored (%w)", c.schedule.name, ErrUnknown)
 	}
 	if end == nil || errors.Is(run.failure, ErrLost) {
 		return run.failure
@@ -261,7 +261,7 @@ func (c *tickCall) await(ctx context.Context) (*Turn, error) {
 			if errors.Is(err, ErrUnavailable) && ctx.Err() == context.DeadlineExceeded {
 				return nil, withCause(ctx, err)
 			}
-			return nil, wrap("schedule", c.s.name, context.Cause(ctx))
+			return nil, wrap("schedule", c.schedule.name, context.Cause(ctx))
 		}
 		c.claim.Retried = true
 		previous = refusal
@@ -270,7 +270,7 @@ func (c *tickCall) await(ctx context.Context) (*Turn, error) {
 
 // try acquires the tick or a rerun of it, without waiting.
 func (c *tickCall) try(ctx context.Context) (*Turn, error) {
-	turn, err := c.s.admit(ctx, c.recorder, c.claim)
+	turn, err := c.schedule.admit(ctx, c.recorder, c.claim)
 	refusal, refused := err.(*TickError)
 	switch {
 	case ctx.Err() != nil:
@@ -284,11 +284,11 @@ func (c *tickCall) try(ctx context.Context) (*Turn, error) {
 
 // tryAgain is try for a tick that has had its turn. If tooOld is not nil, it only may have had one.
 func (c *tickCall) tryAgain(ctx context.Context, tooOld *TickError) (*Turn, error) {
-	entries, err := c.s.readEntries(ctx)
+	entries, err := c.schedule.readEntries(ctx)
 	if err != nil {
 		return nil, err
 	}
-	tick, rules := c.claim.Tick, c.s.rules
+	tick, rules := c.claim.Tick, c.schedule.rules
 	if c.sawRun {
 		rules.Retries = 0
 	}
@@ -299,12 +299,12 @@ func (c *tickCall) tryAgain(ctx context.Context, tooOld *TickError) (*Turn, erro
 	case tooOld != nil && (last == nil || last.Outcome == history.Skipped):
 		return nil, tooOld
 	default:
-		refusal := c.s.tickError(tick, cmp.Or(d.Reason, due.Failed), last, entries.Pause)
+		refusal := c.schedule.tickError(tick, cmp.Or(d.Reason, due.Failed), last, entries.Pause)
 		// A tick is recorded before its outcome is stored.
 		refusal.changing = d.Reason == due.Unknown || d.Reason == due.Running && last.Rerun == 0
 		return nil, refusal
 	}
-	turn, err := c.s.admit(ctx, c.recorder, due.Claim{Tick: tick, Rerun: d.Rerun})
+	turn, err := c.schedule.admit(ctx, c.recorder, due.Claim{Tick: tick, Rerun: d.Rerun})
 	if refusal, ok := err.(*TickError); ok && refusal.held != nil {
 		refusal.Run = jobRunOf(entries.History.Running)
 		return nil, refusal
@@ -320,13 +320,13 @@ func (c *tickCall) tryAgain(ctx context.Context, tooOld *TickError) (*Turn, erro
 
 // explainHeld returns the error for a tick that another node holds. That node runs it, or waits for the job's mutex.
 func (c *tickCall) explainHeld(ctx context.Context) error {
-	entries, err := c.s.readEntries(ctx)
+	entries, err := c.schedule.readEntries(ctx)
 	if err != nil {
 		return err
 	}
 	running := entries.History.Running
 	if running != nil && running.Tick.Equal(c.claim.Tick) {
-		return c.s.tickError(c.claim.Tick, due.Running, running, entries.Pause)
+		return c.schedule.tickError(c.claim.Tick, due.Running, running, entries.Pause)
 	}
 	holder, err := c.otherHolder(ctx)
 	switch {
@@ -337,11 +337,11 @@ func (c *tickCall) explainHeld(ctx context.Context) error {
 	}
 	claim := c.claim
 	claim.History, claim.Pause = &entries.History, entries.Pause
-	if d := c.s.rules.Admit(time.Now(), claim); d.Action != due.Run {
-		return c.s.refusal(claim, d, nil)
+	if d := c.schedule.rules.Admit(time.Now(), claim); d.Action != due.Run {
+		return c.schedule.refusal(claim, d, nil)
 	}
-	held := &HeldError{Name: c.s.name, Holder: *cmp.Or(holder, &Holder{}), Waiters: -1}
-	refusal := c.s.refusal(claim, c.s.rules.Blocked(claim), held)
+	held := &HeldError{Name: c.schedule.name, Holder: *cmp.Or(holder, &Holder{}), Waiters: -1}
+	refusal := c.schedule.refusal(claim, c.schedule.rules.Blocked(claim), held)
 	refusal.changing = running == nil
 	return refusal
 }
@@ -352,10 +352,10 @@ func (c *tickCall) otherHolder(ctx context.Context) (*Holder, error) {
 	read, cancel := context.WithTimeout(holdsonly.Context(ctx), tryTimeout)
 	defer cancel()
 	var holders []Holder
-	for _, name := range []string{c.s.name, c.s.entry(plan.Format(c.claim.Tick)).name} {
-		info, err := c.s.c.Inspect(read, name)
+	for _, name := range []string{c.schedule.name, c.schedule.entry(plan.Format(c.claim.Tick)).name} {
+		info, err := c.schedule.client.Inspect(read, name)
 		if err != nil && !errors.Is(err, errors.ErrUnsupported) {
-			return nil, c.s.store().readError(ctx, err)
+			return nil, c.schedule.store().readError(ctx, err)
 		}
 		if len(info.Holders) == 0 {
 			return nil, nil
@@ -371,7 +371,7 @@ func (c *tickCall) otherHolder(ctx context.Context) (*Holder, error) {
 }
 
 func (c *tickCall) changing(reason due.Reason, entries *history.Entries) *TickError {
-	e := c.s.tickError(c.claim.Tick, reason, nil, entries.Pause)
+	e := c.schedule.tickError(c.claim.Tick, reason, nil, entries.Pause)
 	e.changing = true
 	return e
 }

@@ -55,9 +55,9 @@ func (n *jobNode) idle(ctx context.Context, next time.Time) *Turn {
 
 // awaitLastRetry is idle after the last tick of a plan. The node stays only for the retry of its own run.
 func (n *jobNode) awaitLastRetry(ctx context.Context) *Turn {
-	lapse := n.s.rules.Deadline(n.latest.at)
+	lapse := n.schedule.rules.Deadline(n.latest.at)
 	wake := time.Now()
-	for n.s.rules.HasRetry(&n.latest.run) && !wake.IsZero() && wake.Before(lapse) && sleepUntil(ctx, wake) {
+	for n.schedule.rules.HasRetry(&n.latest.run) && !wake.IsZero() && wake.Before(lapse) && sleepUntil(ctx, wake) {
 		var turn *Turn
 		turn, wake = n.poll(ctx, lapse)
 		if turn != nil {
@@ -72,10 +72,10 @@ func (n *jobNode) firstPoll() time.Time {
 	switch {
 	case n.latest.run.Outcome == history.Succeeded:
 		return time.Time{}
-	case n.s.rules.HasRetry(&n.latest.run):
+	case n.schedule.rules.HasRetry(&n.latest.run):
 		return time.Now()
 	case n.latest.skipped == due.Missed, n.latest.skipped == due.Overlap:
-		return n.latest.at.Add(n.s.opts.Jitter + startAllowance)
+		return n.latest.at.Add(n.schedule.opts.Jitter + startAllowance)
 	}
 	return time.Now().Add(rerunPoll)
 }
@@ -92,7 +92,7 @@ func (n *jobNode) poll(ctx context.Context, limit time.Time) (*Turn, time.Time) 
 	d, err := n.decideAgain(ctx)
 	if err == nil && d.Action == due.Run && d.Rerun != n.latest.finished {
 		var turn *Turn
-		turn, err = n.s.admit(ctx, n.recorder, due.Claim{Tick: d.Tick, Rerun: d.Rerun})
+		turn, err = n.schedule.admit(ctx, n.recorder, due.Claim{Tick: d.Tick, Rerun: d.Rerun})
 		if err == nil {
 			return turn, time.Time{}
 		}
@@ -103,7 +103,7 @@ func (n *jobNode) poll(ctx context.Context, limit time.Time) (*Turn, time.Time) 
 	case errors.Is(err, ErrClosed), d.Reason == due.Succeeded, d.Reason == due.NotDue:
 		return nil, time.Time{}
 	case err != nil && !errors.Is(err, ErrHeld) && ctx.Err() == nil:
-		n.s.c.failures.report(err)
+		n.schedule.client.failures.report(err)
 	case d.Action == due.Wait && d.Until.Before(again):
 		return nil, d.Until
 	}
@@ -112,7 +112,7 @@ func (n *jobNode) poll(ctx context.Context, limit time.Time) (*Turn, time.Time) 
 
 // decideAgain reads as much as the decision about a rerun needs.
 func (n *jobNode) decideAgain(ctx context.Context) (due.Decision, error) {
-	store, tick := n.s.store(), n.latest.at
+	store, tick := n.schedule.store(), n.latest.at
 	h, err := store.currentHistory(ctx)
 	if err != nil {
 		return due.Decision{}, err
@@ -133,7 +133,7 @@ func (n *jobNode) decideAgain(ctx context.Context) (due.Decision, error) {
 			return due.Decision{}, err
 		}
 	}
-	return n.s.rules.Again(time.Now(), tick, entries), nil
+	return n.schedule.rules.Again(time.Now(), tick, entries), nil
 }
 
 // storeSkip adds the latest tick to the history if this node has skipped it, so that an operator can rerun it.
@@ -142,7 +142,7 @@ func (n *jobNode) storeSkip(ctx context.Context) {
 	case due.Paused, due.Overlap:
 		n.recorder.skip(ctx, n.latest.at, n.latest.skipped)
 	case due.Missed: // The node has not claimed it. Another may have run it, and failed to report that.
-		_, recorded, err := n.s.lookUp(ctx, n.latest.at)
+		_, recorded, err := n.schedule.lookUp(ctx, n.latest.at)
 		if err == nil && !recorded {
 			n.recorder.skip(ctx, n.latest.at, due.Missed)
 		}
@@ -157,9 +157,9 @@ func (n *jobNode) correctNext(ctx context.Context, next time.Time) {
 	}
 	read, cancel := context.WithTimeout(ctx, historyTimeout)
 	defer cancel()
-	h, err := n.s.store().history(read)
+	h, err := n.schedule.store().history(read)
 	reportedBy := h.Next.Add(h.Jitter + startAllowance + rerunPoll) // A skip is stored by the first poll.
-	stale := !h.Follows(n.s.rules.Plan) || reportedBy.Before(time.Now())
+	stale := !h.Follows(n.schedule.rules.Plan) || reportedBy.Before(time.Now())
 	if err == nil && h.Running == nil && stale {
 		n.recorder.announced = false
 		n.recorder.catchUp(ctx, next)

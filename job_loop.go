@@ -22,7 +22,7 @@ import (
 
 // jobNode is one call of Schedule.Run.
 type jobNode struct {
-	s        *Schedule
+	schedule *Schedule
 	fn       func(context.Context) error
 	recorder *recorder
 	latest   latestTick
@@ -38,7 +38,7 @@ type latestTick struct {
 
 func (n *jobNode) loop(ctx context.Context) error {
 	now := time.Now()
-	d, err := n.s.firstDecision(ctx, now)
+	d, err := n.schedule.firstDecision(ctx, now)
 	for err == nil {
 		switch d.Action {
 		case due.Skip:
@@ -50,7 +50,7 @@ func (n *jobNode) loop(ctx context.Context) error {
 			switch {
 			case rerun != nil:
 				err = n.run(ctx, rerun)
-			case d.Tick.IsZero() && n.s.rules.HasRetry(&n.latest.run):
+			case d.Tick.IsZero() && n.schedule.rules.HasRetry(&n.latest.run):
 				return context.Cause(ctx)
 			case d.Tick.IsZero(): // The plan has ended.
 				return nil
@@ -69,9 +69,9 @@ func (n *jobNode) loop(ctx context.Context) error {
 }
 
 func (n *jobNode) nextDecision(now time.Time) (due.Decision, error) {
-	d, err := n.s.rules.After(now, n.latest.at)
+	d, err := n.schedule.rules.After(now, n.latest.at)
 	if err != nil {
-		return d, invalid("schedule %q: %v", n.s.name, err)
+		return d, invalid("schedule %q: %v", n.schedule.name, err)
 	}
 	return d, nil
 }
@@ -92,14 +92,14 @@ var errUnfinished = fmt.Errorf("a lock of the run was lost (%w)", ErrUnavailable
 
 // runTick sleeps until tick is due on this node. It returns when some node has run or skipped it, or it is superseded.
 func (n *jobNode) runTick(ctx context.Context, tick time.Time) error {
-	if !sleepUntil(ctx, tick.Add(rand.N(n.s.opts.Jitter+1))) {
+	if !sleepUntil(ctx, tick.Add(rand.N(n.schedule.opts.Jitter+1))) {
 		return context.Cause(ctx)
 	}
 	n.latest = latestTick{at: tick}
 	claim := due.Claim{Tick: tick}
-	return n.s.retry(ctx, tick, func() error {
-		deniedSince := n.s.c.failures.denialStart()
-		turn, err := n.s.admit(ctx, n.recorder, claim)
+	return n.schedule.retry(ctx, tick, func() error {
+		deniedSince := n.schedule.client.failures.denialStart()
+		turn, err := n.schedule.admit(ctx, n.recorder, claim)
 		claim.Retried = true
 		refusal, refused := err.(*TickError)
 		switch {
@@ -109,7 +109,7 @@ func (n *jobNode) runTick(ctx context.Context, tick time.Time) error {
 		case errors.Is(err, driver.ErrDone):
 			return nil
 		case errors.Is(err, ErrDenied): // The privileges may cover only the ticks.
-			n.s.c.failures.continueDenial(deniedSince)
+			n.schedule.client.failures.continueDenial(deniedSince)
 			return err
 		case err != nil:
 			return err
@@ -131,11 +131,11 @@ func (s *Schedule) retry(ctx context.Context, tick time.Time, f func() error) er
 			return nil
 		case ctx.Err() != nil:
 			return context.Cause(ctx)
-		case s.c.failures.final(err):
+		case s.client.failures.final(err):
 			return err
 		case !errors.Is(err, ErrHeld):
 			if err != errUnfinished { // The loss has been logged.
-				s.c.failures.report(err)
+				s.client.failures.report(err)
 			}
 			backoff := task.Backoff(minBackoff, maxBackoff, retries)
 			if !task.Sleep(ctx, task.Jitter(backoff)) {
@@ -151,13 +151,13 @@ func (n *jobNode) run(ctx context.Context, turn *Turn) error {
 	run, end := turn.execute(ctx, n.recorder, n.fn)
 	n.latest.run = run.Run
 	if errors.Is(end, ErrUnknown) {
-		n.s.c.failures.report(end)
+		n.schedule.client.failures.report(end)
 	}
 	switch {
 	case run.Outcome == history.Interrupted:
-		return cmp.Or(context.Cause(ctx), wrap("schedule", n.s.name, ErrClosed))
+		return cmp.Or(context.Cause(ctx), wrap("schedule", n.schedule.name, ErrClosed))
 	case run.failure != nil && (!turn.abandoned || run.Outcome == history.Panicked):
-		n.s.c.Mutex(n.s.name).notice(JobFailed, run.failure)
+		n.schedule.client.Mutex(n.schedule.name).notice(JobFailed, run.failure)
 	}
 	return nil
 }
@@ -167,7 +167,7 @@ func (s *Schedule) firstDecision(ctx context.Context, now time.Time) (due.Decisi
 	latest := plan.Last(s.plan, now)
 	next := s.plan.Next(now)
 	if latest.IsZero() && next.IsZero() {
-		s.c.warn("pawl: the plan of a scheduled job has no ticks", "lock", s.name)
+		s.client.warn("pawl: the plan of a scheduled job has no ticks", "lock", s.name)
 	}
 	if s.opts.Retries > 0 {
 		if err := s.requireHistory(ctx, "Retries"); err != nil {
@@ -298,7 +298,7 @@ func (s *Schedule) lookUpWithoutResults(ctx context.Context, t *target) (result 
 func (s *Schedule) lookUpHold(ctx context.Context, t *target) (result []byte, found bool, err error) {
 	read, cancel := context.WithTimeout(ctx, s.readTimeout())
 	defer cancel()
-	info, err := s.c.Inspect(holdsonly.Context(read), t.name)
+	info, err := s.client.Inspect(holdsonly.Context(read), t.name)
 	if err != nil && !errors.Is(err, errors.ErrUnsupported) {
 		return nil, false, s.store().readError(ctx, err)
 	}

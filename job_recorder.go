@@ -34,7 +34,7 @@ func retentionOf(h *history.History) time.Duration { return history.Retention(ti
 
 // recorder keeps the history of a job, for one goroutine at a time. None of its failures fails, skips or repeats a run.
 type recorder struct {
-	s           *Schedule
+	schedule    *Schedule
 	unsupported bool  // the backend keeps no history
 	written     int64 // the highest version that it has sent
 	log         logLimiter
@@ -49,8 +49,8 @@ type recorder struct {
 func (r *recorder) start(ctx context.Context, turn *Turn) history.Run {
 	ctx, cancel := context.WithTimeout(ctx, r.timeForRun(ctx)/10)
 	defer cancel()
-	rules := r.s.rules
-	node := fmt.Sprintf("%s (pid %d)", history.Truncate(r.s.c.opts.Holder, history.MaxWho), pid)
+	rules := r.schedule.rules
+	node := fmt.Sprintf("%s (pid %d)", history.Truncate(r.schedule.client.opts.Holder, history.MaxWho), pid)
 	next := history.Run{Hold: turn.job.ID(), Tick: turn.at.UTC(), Rerun: turn.rerun, Started: time.Now().UTC(), Node: node,
 		Outcome: history.Running}
 	run := rules.Attempt(next, &history.History{}, r.lost)
@@ -75,7 +75,7 @@ func (r *recorder) start(ctx context.Context, turn *Turn) history.Run {
 
 // timeForRun returns how long a run with ctx may take. The time for its history counts against that.
 func (r *recorder) timeForRun(ctx context.Context) time.Duration {
-	limit := cmp.Or(r.s.c.opts.MaxHold, forever)
+	limit := cmp.Or(r.schedule.client.opts.MaxHold, forever)
 	if deadline, ok := ctx.Deadline(); ok {
 		return min(limit, time.Until(deadline))
 	}
@@ -92,7 +92,7 @@ func (r *recorder) end(ctx context.Context, turn *Turn, run history.End) {
 		h.SetNext(r.nextAfter(run.Tick))
 		switch {
 		case run.Outcome == history.NotStarted:
-			h.MarkNotStarted(r.s.rules.Plan, run.Tick)
+			h.MarkNotStarted(r.schedule.rules.Plan, run.Tick)
 		case turn.job.Err() == nil && turn.job.ID() == run.Hold:
 			h.SetLast(run.Run)
 		}
@@ -121,7 +121,7 @@ func retryBriefly(ctx context.Context, f func() error) error {
 
 // refused stores what the refusal d of a tick's own run means for the history.
 func (r *recorder) refused(ctx context.Context, c due.Claim, d due.Decision) {
-	caller := r.s.rules.Caller
+	caller := r.schedule.rules.Caller
 	empty := c.History == nil || c.History.Version == 0
 	switch {
 	case c.Rerun > 0, d.Reason == due.TooOld:
@@ -137,7 +137,7 @@ func (r *recorder) refused(ctx context.Context, c due.Claim, d due.Decision) {
 // skip stores that tick is not run. Only a pause advances the next tick: a job that is blocked must become overdue.
 func (r *recorder) skip(ctx context.Context, tick time.Time, reason due.Reason) {
 	r.report(r.change(ctx, tick, nil, func(h *history.History) {
-		h.MarkSkipped(r.s.rules.Plan, tick, history.SkipReason(reason))
+		h.MarkSkipped(r.schedule.rules.Plan, tick, history.SkipReason(reason))
 		if reason == due.Paused || h.Next.IsZero() {
 			h.SetNext(r.nextAfter(tick))
 		}
@@ -181,7 +181,7 @@ func (r *recorder) change(ctx context.Context, tick time.Time, mutex *Lease, edi
 	}
 	ctx, cancel := context.WithTimeout(ctx, historyTimeout)
 	defer cancel()
-	h, err := r.s.store().history(ctx)
+	h, err := r.schedule.store().history(ctx)
 	if errors.Is(err, errors.ErrUnsupported) {
 		r.unsupported = true
 		return nil
@@ -189,23 +189,23 @@ func (r *recorder) change(ctx context.Context, tick time.Time, mutex *Lease, edi
 	if err != nil {
 		return err
 	}
-	h.Follow(r.s.rules.Plan, notBefore(tick))
+	h.Follow(r.schedule.rules.Plan, notBefore(tick))
 	if run := r.unstored; run != nil {
 		if run.Outcome != history.NotStarted {
-			h.AddLifetime(run.Tick, r.s.rules.Keep(run.Tick))
-			h.MarkStarted(r.s.rules.Plan, run.Run)
+			h.AddLifetime(run.Tick, r.schedule.rules.Keep(run.Tick))
+			h.MarkStarted(r.schedule.rules.Plan, run.Run)
 		}
 		h.Add(*run)
 	}
 	edit(&h)
-	h.Describe(r.s.rules.Plan, r.s.rules.Caller, r.s.opts.Jitter, time.Now())
+	h.Describe(r.schedule.rules.Plan, r.schedule.rules.Caller, r.schedule.opts.Jitter, time.Now())
 	r.written = max(h.Version, r.written) + otherStep
 	if mutex.Err() == nil {
 		r.written += holderStep
 	} else if r.unstored != nil {
 		r.written += outcomeStep
 	}
-	err = r.s.store().write(ctx, plan.HistoryPrefix, r.written, &h, retentionOf(&h))
+	err = r.schedule.store().write(ctx, plan.HistoryPrefix, r.written, &h, retentionOf(&h))
 	if err != nil {
 		return err
 	}
@@ -215,7 +215,9 @@ func (r *recorder) change(ctx context.Context, tick time.Time, mutex *Lease, edi
 }
 
 // nextAfter returns the tick that follows both tick and the present.
-func (r *recorder) nextAfter(tick time.Time) time.Time { return r.s.rules.Plan.Next(notBefore(tick)) }
+func (r *recorder) nextAfter(tick time.Time) time.Time {
+	return r.schedule.rules.Plan.Next(notBefore(tick))
+}
 
 // notBefore returns the present, or t if that is later.
 func notBefore(t time.Time) time.Time {
@@ -228,6 +230,6 @@ func notBefore(t time.Time) time.Time {
 // report logs err, unless it is nil, the client is closed or the recorder has logged recently.
 func (r *recorder) report(err error) {
 	if err != nil && !errors.Is(err, ErrClosed) && r.log.allow() {
-		r.s.c.warn("pawl: cannot store the history of a scheduled job", "lock", r.s.name, "err", err)
+		r.schedule.client.warn("pawl: cannot store the history of a scheduled job", "lock", r.schedule.name, "err", err)
 	}
 }

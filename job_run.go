@@ -20,12 +20,12 @@ import (
 
 // Turn is one node's run of a job for one tick, from [Schedule.Try] to End.
 type Turn struct {
-	s      *Schedule
-	at     time.Time
-	rerun  int           // the first attempt of the rerun that it is; 0: none
-	tick   *Lease        // of the tick's Once, or the rerun's
-	job    *Lease        // of the job's mutex
-	record *storedResult // what marks the tick as run
+	schedule *Schedule
+	at       time.Time
+	rerun    int           // the first attempt of the rerun that it is; 0: none
+	tick     *Lease        // of the tick's Once, or the rerun's
+	job      *Lease        // of the job's mutex
+	record   *storedResult // what marks the tick as run
 
 	abandoned bool  // the function has outlasted the mutex, so the tick was ended without it
 	recordErr error // of that end
@@ -68,7 +68,7 @@ func (t *Turn) end(reason endReason, result *storedResult) (err error) {
 // If ctx ends or a lock is lost before fn can start, Run gives the tick up, and returns the cause of ctx or
 // [ErrUnavailable]. If the history shows that the tick was run and only its record is missing, it returns [ErrHeld].
 func (t *Turn) Run(ctx context.Context, fn func(context.Context) error) (err error) {
-	rec := &recorder{s: t.s}
+	rec := &recorder{schedule: t.schedule}
 	run := t.begin(ctx, rec)
 	if run.Outcome != history.Running {
 		t.finish(ctx, rec, run)
@@ -125,7 +125,7 @@ func (t *Turn) execute(ctx context.Context, rec *recorder, fn func(context.Conte
 	if run.Outcome != history.Running {
 		return run, nil
 	}
-	jobCtx, cancel := withGrace(ctx, t.s.opts.Grace)
+	jobCtx, cancel := withGrace(ctx, t.schedule.opts.Grace)
 	defer cancel()
 	err := t.call(jobCtx, rec, run, func(ctx context.Context) error { return callJob(ctx, fn) })
 	run.judge(jobCtx, t, err)
@@ -151,11 +151,11 @@ func (t *Turn) begin(ctx context.Context, rec *recorder) *turnRun {
 func (t *Turn) notCalledError(ctx context.Context, run *turnRun) error {
 	switch run.Outcome {
 	case history.NotStarted:
-		return wrap("schedule", t.s.name, cmp.Or(context.Cause(ctx), errNotStarted))
+		return wrap("schedule", t.schedule.name, cmp.Or(context.Cause(ctx), errNotStarted))
 	case history.Succeeded:
-		return t.s.tickError(t.at, due.Succeeded, &run.Run, history.Pause{})
+		return t.schedule.tickError(t.at, due.Succeeded, &run.Run, history.Pause{})
 	}
-	return t.s.tickError(t.at, due.Failed, &run.Run, history.Pause{})
+	return t.schedule.tickError(t.at, due.Failed, &run.Run, history.Pause{})
 }
 
 // call calls fn. Until it returns, rec and the tick belong to a goroutine that abandons the run if it hangs.
@@ -206,7 +206,7 @@ func (t *Turn) abandon(ctx context.Context, rec *recorder, run turnRun) {
 	t.recordErr = t.recordTick()
 	t.abandoned = true
 	rec.end(ctx, t, history.End{Run: run.Run, Recorded: t.recordErr == nil})
-	t.s.c.Mutex(t.s.name).notice(JobFailed, failure)
+	t.schedule.client.Mutex(t.schedule.name).notice(JobFailed, failure)
 }
 
 // finish is End for a run with a history. A tick that counts as run is recorded first, so that a history which is slow
@@ -219,7 +219,7 @@ func (t *Turn) finish(ctx context.Context, rec *recorder, run *turnRun) error {
 	defer t.job.abort() // if a hook ends the goroutine
 	err := t.recordTick()
 	rec.end(ctx, t, history.End{Run: run.Run, Recorded: err == nil})
-	if !run.called || t.s.rules.HasRetry(&run.Run) { // MinHold follows only the last run of a tick.
+	if !run.called || t.schedule.rules.HasRetry(&run.Run) { // MinHold follows only the last run of a tick.
 		return join(t.job.abort(), err)
 	}
 	return join(t.job.Unlock(), err)
@@ -310,7 +310,7 @@ func withGrace(ctx context.Context, grace time.Duration) (context.Context, conte
 	stop := context.AfterFunc(ctx, func() {
 		leased := extended
 		for s := leasesOf(ctx); s != nil; s = s.outer {
-			leased = s.l.Context(leased)
+			leased = s.lease.Context(leased)
 		}
 		if task.Sleep(leased, grace) {
 			cancel(context.Cause(ctx))

@@ -29,7 +29,7 @@ type Plan interface {
 // Schedule is a job that runs once per tick, on one of the nodes that call Run. It is created by [Client.Schedule] or
 // [Client.ScheduleOn], and is safe for concurrent use.
 type Schedule struct {
-	c        *Client
+	client   *Client
 	name     string
 	plan     Plan
 	periodic bool // created by Client.Schedule
@@ -87,7 +87,7 @@ func (o ScheduleOptions) check() error {
 // 1, in UTC. Unless SkipMissed is set, Run starts with the current period, even on a first deployment. After
 // a change of the period, it waits for the next tick if that one may have been run.
 func (c *Client) Schedule(name string, period time.Duration) *Schedule {
-	return &Schedule{c: c, name: name, plan: plan.Every(period), periodic: true}
+	return &Schedule{client: c, name: name, plan: plan.Every(period), periodic: true}
 }
 
 // ScheduleOn returns a job that runs once per tick of plan. Unless SkipMissed is set, Run starts with the latest tick
@@ -95,7 +95,7 @@ func (c *Client) Schedule(name string, period time.Duration) *Schedule {
 // therefore wait for their next tick. A node that starts during a run of the latest tick always waits for that tick, so
 // that it can take it over.
 func (c *Client) ScheduleOn(name string, plan Plan) *Schedule {
-	return &Schedule{c: c, name: name, plan: plan}
+	return &Schedule{client: c, name: name, plan: plan}
 }
 
 // With returns the same schedule with other options.
@@ -128,14 +128,14 @@ func (s *Schedule) Run(ctx context.Context, fn func(context.Context) error) erro
 		return err
 	}
 	s.rules.RetryDelay = cmp.Or(s.rules.RetryDelay, defaultRetryDelay)
-	s.c = s.c.withFailureLog("pawl: cannot run a scheduled job: the backend keeps failing", s.name)
-	n := &jobNode{s: s, fn: fn, recorder: &recorder{s: s}}
+	s.client = s.client.withFailureLog("pawl: cannot run a scheduled job: the backend keeps failing", s.name)
+	n := &jobNode{schedule: s, fn: fn, recorder: &recorder{schedule: s}}
 	return n.loop(ctx)
 }
 
 // resolve checks s and fn, and returns the copy of s for one call of Run or RunTick in the given zone.
 func (s *Schedule) resolve(caller history.Caller, zone *time.Location, fn func(context.Context) error) (*Schedule, error) {
-	if err := s.c.Mutex(s.name).check(); err != nil {
+	if err := s.client.Mutex(s.name).check(); err != nil {
 		return nil, err
 	}
 	p, err := plan.Resolve(s.plan, time.Now())
@@ -153,21 +153,21 @@ func (s *Schedule) resolve(caller history.Caller, zone *time.Location, fn func(c
 
 // forCall returns the copy of s for one call with the plan p. Its events are marked as scheduled.
 func (s *Schedule) forCall(caller history.Caller, p Plan, zone *time.Location) *Schedule {
-	c := *s.c
+	c := *s.client
 	c.scheduled = true
 	o := s.opts
 	o.Jitter = min(max(o.Jitter, 0), forever)
 	rules := due.Rules{Caller: caller, Plan: plan.In(p, zone), Periodic: s.periodic, SkipMissed: o.SkipMissed,
 		Jitter: o.Jitter, Attempts: cmp.Or(o.Attempts, defaultAttempts), Retries: o.Retries, RetryDelay: o.RetryDelay}
-	return &Schedule{c: &c, name: s.name, plan: p, opts: o, rules: rules}
+	return &Schedule{client: &c, name: s.name, plan: p, opts: o, rules: rules}
 }
 
-func (s *Schedule) store() jobStore { return s.c.jobStore(s.name) }
+func (s *Schedule) store() jobStore { return s.client.jobStore(s.name) }
 
 // requireHistory returns errors.ErrUnsupported if the backend is known to keep no history, and ErrUnavailable if it has
 // used all the time of ctx.
 func (s *Schedule) requireHistory(ctx context.Context, feature string) error {
-	o := s.c.begin(ctx, "schedule", s.name)
+	o := s.client.begin(ctx, "schedule", s.name)
 	read, cancel := context.WithTimeout(ctx, historyTimeout)
 	defer cancel()
 	_, err := s.store().read(read, plan.HistoryPrefix)

@@ -21,11 +21,11 @@ var errNoHistory = fmt.Errorf("this backend keeps no history of jobs: %w", error
 // jobStore has the entries of one job, which its methods identify by prefix. On a backend without a history they all
 // return errors.ErrUnsupported.
 type jobStore struct {
-	d    driver.Driver
-	name string
+	driver driver.Driver
+	name   string
 }
 
-func (c *Client) jobStore(name string) jobStore { return jobStore{c.d, name} }
+func (c *Client) jobStore(name string) jobStore { return jobStore{c.driver, name} }
 
 // openJob is jobStore for a name that has not been checked.
 func (c *Client) openJob(name string) (jobStore, error) {
@@ -38,7 +38,7 @@ func (c *Client) openJob(name string) (jobStore, error) {
 
 // result returns the stored result with the given full name, or ErrNotHeld.
 func (s jobStore) result(ctx context.Context, name string) (driver.Result, error) {
-	results, ok := s.d.(driver.ResultStore)
+	results, ok := s.driver.(driver.ResultStore)
 	if !ok {
 		return driver.Result{}, errNoHistory
 	}
@@ -56,7 +56,7 @@ func (s jobStore) read(ctx context.Context, prefix string) ([]byte, error) {
 
 // write stores an entry for keep, unless the backend has a higher version.
 func (s jobStore) write(ctx context.Context, prefix string, version int64, entry any, keep time.Duration) error {
-	results, ok := s.d.(driver.ResultStore)
+	results, ok := s.driver.(driver.ResultStore)
 	if !ok {
 		return errNoHistory
 	}
@@ -74,7 +74,7 @@ func (s jobStore) remove(ctx context.Context, name string) error {
 	if err != nil {
 		return err
 	}
-	err = afterWrite(s.d.(driver.ResultStore).DeleteResult(withoutCause(ctx), r))
+	err = afterWrite(s.driver.(driver.ResultStore).DeleteResult(withoutCause(ctx), r))
 	if !errors.Is(err, ErrNotHeld) {
 		return err
 	}
@@ -108,7 +108,7 @@ func (s jobStore) currentHistory(ctx context.Context) (history.History, error) {
 
 // checkRunning ends the run in progress unless its hold on the job's mutex exists. A node that dies cannot say so.
 func (s jobStore) checkRunning(ctx context.Context, h history.History) (history.History, error) {
-	inspector, ok := s.d.(driver.Inspector)
+	inspector, ok := s.driver.(driver.Inspector)
 	if h.Running == nil || !ok {
 		return h, nil
 	}
@@ -170,7 +170,7 @@ func (s jobStore) decode(ctx context.Context, values entryValues) (*history.Entr
 // readTimeout bounds a read without which a run cannot start. Run allows for a slower backend, as Lock does.
 func (s *Schedule) readTimeout() time.Duration {
 	if s.rules.Caller == history.ByRun {
-		return max(tryTimeout, s.c.opts.TTL/3)
+		return max(tryTimeout, s.client.opts.TTL/3)
 	}
 	return tryTimeout
 }

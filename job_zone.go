@@ -41,9 +41,9 @@ func (s *Schedule) checkZone(ctx context.Context, tick time.Time) error {
 	case err == nil:
 		l.end(byAbort, &storedResult{keep: keep, value: plan.EncodeZone(tick.Location())})
 	case errors.Is(err, errors.ErrUnsupported):
-		first := s.c.reported.First(t.name)
+		first := s.client.reported.First(t.name)
 		if first {
-			s.c.warn("pawl: the plan of a scheduled job uses each node's time zone, and this backend cannot check "+
+			s.client.warn("pawl: the plan of a scheduled job uses each node's time zone, and this backend cannot check "+
 				"that they agree: "+zoneRemedy, "lock", s.name)
 		}
 	case !errors.Is(err, ErrHeld): // held: another node is recording its zone, and the next tick checks that
@@ -66,7 +66,7 @@ func (s *Schedule) compareZone(tick time.Time, record []byte) error {
 
 // renewZone stores the record again. A failure does no harm: the record has days left, and the next tick tries again.
 func (s *Schedule) renewZone(ctx context.Context, record []byte, keep time.Duration) {
-	results, ok := s.c.d.(driver.ResultStore)
+	results, ok := s.client.driver.(driver.ResultStore)
 	if !ok {
 		return
 	}

@@ -35,7 +35,7 @@ import (
 // as a warning. [Client.Inspect] shows a stored result, and [Client.DeleteResult] deletes it.
 func Once[T any](ctx context.Context, c *Client, key string, window time.Duration,
 	fn func(context.Context) (T, error)) (v T, err error) {
-	t := &target{c: c, kind: driver.Once, name: key, permits: 1}
+	t := &target{client: c, kind: driver.Once, name: key, permits: 1}
 	if err := t.check(); err != nil {
 		return v, err
 	}
@@ -43,7 +43,7 @@ func Once[T any](ctx context.Context, c *Client, key string, window time.Duratio
 		return v, invalid("once %q: a window of %v: at least 1ms", key, window)
 	}
 	for s := leasesOf(ctx); s != nil; s = s.outer {
-		if t.names(s.l) && s.l.h.Kind == driver.Once {
+		if t.names(s.lease) && s.lease.hold.Kind == driver.Once {
 			return v, invalid("once %q: called by its own function", key)
 		}
 	}
@@ -65,9 +65,9 @@ func Once[T any](ctx context.Context, c *Client, key string, window time.Duratio
 
 // recordResult ends l, the lease of the Once t, and stores v for window.
 func (t *target) recordResult(ctx context.Context, l *Lease, v any, window time.Duration) error {
-	value, err := resultjson.Marshal(v, t.c.warn)
+	value, err := resultjson.Marshal(v, t.client.warn)
 	size := len(value)
-	limit := t.c.limits().Result
+	limit := t.client.limits().Result
 	rec := &storedResult{keep: ceilMillis(window), value: value, short: shortForm(v, limit)}
 	if err != nil {
 		rec.value = []byte(noResultPrefix + "it cannot be encoded as JSON")
@@ -175,7 +175,7 @@ type Result struct {
 
 // storedResultOf returns the result of name, or nil if it has none.
 func (c *core) storedResultOf(ctx context.Context, name string) (*Result, error) {
-	store, ok := c.d.(driver.ResultStore)
+	store, ok := c.driver.(driver.ResultStore)
 	if !ok {
 		return nil, nil
 	}
@@ -216,7 +216,7 @@ func (c *Client) DeleteResult(ctx context.Context, name, id string, opts *Delete
 				"set DeleteOptions.Tick to delete it", name)
 		}
 	}
-	store, ok := c.d.(driver.ResultStore)
+	store, ok := c.driver.(driver.ResultStore)
 	if !ok {
 		return wrap(op, name, fmt.Errorf("this backend has no results: %w", errors.ErrUnsupported))
 	}

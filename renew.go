@@ -57,7 +57,7 @@ func (c *core) onTimer() {
 func (c *core) renew(batch []*hold, args []driver.Hold, timeout time.Duration) {
 	ctx, cancel := context.WithTimeout(c.base, timeout)
 	sent := driver.Now()
-	errs := c.d.Renew(ctx, args)
+	errs := c.driver.Renew(ctx, args)
 	cancel()
 	for len(errs) < len(batch) {
 		errs = append(errs, errors.New("the driver returned no result for this hold"))

@@ -20,9 +20,9 @@ import (
 // Each segment protects only its own part. An invariant over all parts, such as one order per buyer, needs a lock or a
 // constraint of its own.
 type Striped struct {
-	c    *Client
-	name string
-	n    int
+	client *Client
+	name   string
+	n      int
 }
 
 // maxSegments keeps segment numbers to three digits, so that their names sort in numeric order.
@@ -31,7 +31,7 @@ const maxSegments = 1000
 // Striped returns name split into n segments. n is 1 to 1000; otherwise its locks return [ErrInvalid]. Segment i is the
 // [Mutex] "name#iii", from 000, whatever n is. Callers with different n still exclude each other segment by segment,
 // but Of maps their keys differently.
-func (c *Client) Striped(name string, n int) *Striped { return &Striped{c: c, name: name, n: n} }
+func (c *Client) Striped(name string, n int) *Striped { return &Striped{client: c, name: name, n: n} }
 
 // Len returns the number of segments.
 func (s *Striped) Len() int { return s.n }
@@ -46,7 +46,7 @@ func (s *Striped) Of(key string) int {
 
 // Segment returns the lock of segment i, 0 to n-1. Use [All] to acquire several at once.
 func (s *Striped) Segment(i int) *Mutex {
-	c := s.c
+	c := s.client
 	if c == nil {
 		return &Mutex{}
 	}
@@ -56,7 +56,7 @@ func (s *Striped) Segment(i int) *Mutex {
 			s.name, i, s.n, maxSegments)
 		c = &bad
 	}
-	return &Mutex{target{c: c, kind: driver.Exclusive, name: fmt.Sprintf("%s#%03d", s.name, i), permits: 1}}
+	return &Mutex{target{client: c, kind: driver.Exclusive, name: fmt.Sprintf("%s#%03d", s.name, i), permits: 1}}
 }
 
 // Any runs fn under one segment after another, until fn returns true or an error. It starts at segment from, which may
@@ -102,7 +102,7 @@ func (s *Striped) any(ctx context.Context, from int, mode acquireMode,
 	if mode == modeTry {
 		return false, held
 	}
-	wait, cancel := s.c.opts.limitWait(ctx)
+	wait, cancel := s.client.opts.limitWait(ctx)
 	defer cancel()
 	var sequence lockSequence
 	var worked time.Duration

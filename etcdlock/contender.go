@@ -24,8 +24,8 @@ import (
 // If the response to the request that creates the key is lost, the lease is marked as tainted and Try has an unknown
 // outcome. Leave then revokes the lease, which deletes the key or makes the request fail when it arrives.
 type contender struct {
-	d      *Driver
-	r      driver.Request
+	driver *Driver
+	req    driver.Request
 	base   string
 	value  string // of its key
 	notify driverkit.Notifier
@@ -65,14 +65,14 @@ const (
 )
 
 func newContender(d *Driver, r driver.Request) *contender {
-	c := &contender{d: d, r: r, base: d.base(r.Name), limit: r.Limit, notify: driverkit.Notifier{Notify: r.Notify}}
-	c.r.Value = bytes.Clone(r.Value)
+	c := &contender{driver: d, req: r, base: d.base(r.Name), limit: r.Limit, notify: driverkit.Notifier{Notify: r.Notify}}
+	c.req.Value = bytes.Clone(r.Value)
 	c.value = c.encodeValue()
 	return c
 }
 
 func (c *contender) encodeValue() string {
-	r := &c.r
+	r := &c.req
 	if r.Kind == driver.Leader {
 		return string(r.Value)
 	}
@@ -80,20 +80,20 @@ func (c *contender) encodeValue() string {
 		Resized: c.resized}.encode()
 }
 
-func (c *contender) usesPeerToken() bool { return c.d.opts.PeerToken && hasPeerToken(c.r.Kind) }
+func (c *contender) usesPeerToken() bool { return c.driver.opts.PeerToken && hasPeerToken(c.req.Kind) }
 
 // errRetry makes Try start over, because the contender's key or lease is gone.
 var errRetry = errors.New("etcd: the contender's key or lease is gone")
 
 // Try makes one attempt to acquire the lock. For a free name that is one transaction.
 func (c *contender) Try(ctx context.Context, span int) (driver.Grant, error) {
-	if err := c.d.life.Ready(ctx); err != nil {
+	if err := c.driver.life.Ready(ctx); err != nil {
 		return driver.Grant{}, err
 	}
 	if span < 1 {
 		return driver.Grant{}, invalid("a grant has at least one token, not %d", span)
 	}
-	ctx, cancel := c.d.withTimeout(ctx, c.r.TTL)
+	ctx, cancel := c.driver.withTimeout(ctx, c.req.TTL)
 	defer cancel()
 	for range 8 {
 		g, err := c.attempt(ctx, span)
@@ -116,13 +116,13 @@ func (c *contender) attempt(ctx context.Context, span int) (driver.Grant, error)
 	q, err := read(ctx)
 	for err == nil {
 		n, queued := q.position(c.key)
-		dec := q.decide(&c.r, n, c.usesPeerToken())
+		dec := q.decide(&c.req, n, c.usesPeerToken())
 		switch {
 		case dec.done:
-			return driver.Grant{}, c.abort(ctx, c.d.doneError(ctx, q.result))
+			return driver.Grant{}, c.abort(ctx, c.driver.doneError(ctx, q.result))
 		case dec.mismatch != nil:
 			return driver.Grant{}, c.abort(ctx, dec.mismatch)
-		case dec.holder != nil && !c.r.Wait:
+		case dec.holder != nil && !c.req.Wait:
 			return driver.Grant{}, c.abort(ctx, c.heldError(q, dec))
 		case !queued:
 			q, err = c.enqueue(ctx, q)
@@ -130,7 +130,7 @@ func (c *contender) attempt(ctx context.Context, span int) (driver.Grant, error)
 		}
 		changed := c.adoptLimit(q)
 		if changed { // The limit was changed while the key was being created.
-			if _, _, err := c.d.txn(ctx, nil, []op{updateOp(c.key, c.rev, c.value)}, nil); err != nil {
+			if _, _, err := c.driver.txn(ctx, nil, []op{updateOp(c.key, c.rev, c.value)}, nil); err != nil {
 				return driver.Grant{}, err
 			}
 		}
@@ -143,13 +143,13 @@ func (c *contender) attempt(ctx context.Context, span int) (driver.Grant, error)
 }
 
 func (c *contender) heldError(q *queue, dec decision) *driver.HeldError {
-	return &driver.HeldError{Ahead: dec.ahead, By: heldBy(c.r.Name, q, dec.holder)}
+	return &driver.HeldError{Ahead: dec.ahead, By: heldBy(c.req.Name, q, dec.holder)}
 }
 
 // query returns the read that the contender's kind needs. ownKey is "" if the contender is not in the queue.
 func (c *contender) query(ownKey string) query {
-	q := c.d.fullQuery(c.base)
-	q.partial = !c.r.Kind.Shared() && c.r.Kind != driver.Once
+	q := c.driver.fullQuery(c.base)
+	q.partial = !c.req.Kind.Shared() && c.req.Kind != driver.Once
 	q.ownKey, q.ownRev = ownKey, c.rev
 	return q
 }
@@ -157,15 +157,15 @@ func (c *contender) query(ownKey string) query {
 // createIfVacant creates the key if the name has no other, and otherwise only reads the queue.
 func (c *contender) createIfVacant(ctx context.Context) (*queue, error) {
 	if c.lease == nil {
-		l, err := c.d.leases.get(ctx, c.r.TTL)
+		l, err := c.driver.leases.get(ctx, c.req.TTL)
 		if err != nil {
 			return nil, err
 		}
-		c.d.mu.Lock()
+		c.driver.mu.Lock()
 		c.lease = l
-		c.key = keyOf(c.base, l.id, c.r.Hold, c.usesPeerToken())
-		c.d.contenders[c.r.ID] = c
-		c.d.mu.Unlock()
+		c.key = keyOf(c.base, l.id, c.req.Hold, c.usesPeerToken())
+		c.driver.contenders[c.req.ID] = c
+		c.driver.mu.Unlock()
 	}
 	q := c.query("")
 	if c.lease.tainted.Load() { // an earlier request may have created the key
@@ -178,7 +178,7 @@ func (c *contender) createIfVacant(ctx context.Context) (*queue, error) {
 func (c *contender) enqueue(ctx context.Context, q *queue) (*queue, error) {
 	c.adoptLimit(q)
 	query := c.query(c.key)
-	query.counts = c.r.Kind == driver.Fair // the client recognizes the overload of a fair lock by HeldError.Ahead
+	query.counts = c.req.Kind == driver.Fair // the client recognizes the overload of a fair lock by HeldError.Ahead
 	return c.create(ctx, []compare{createdAt(c.key, 0)}, query, readAlways)
 }
 
@@ -196,7 +196,7 @@ func (c *contender) create(ctx context.Context, when []compare, query query, mod
 	if mode == readAlways {
 		then = append(then, reads...)
 	}
-	resp, inFlight, err := c.d.txn(ctx, when, then, reads)
+	resp, inFlight, err := c.driver.txn(ctx, when, then, reads)
 	if inFlight || errors.Is(err, errNoSpace) {
 		c.lease.tainted.Store(true)
 	}
@@ -205,29 +205,29 @@ func (c *contender) create(ctx context.Context, when []compare, query query, mod
 		c.reset()
 		return nil, errRetry
 	case notApplied(err) && !c.lease.tainted.Load():
-		c.d.leases.put(c.reset())
+		c.driver.leases.put(c.reset())
 		return nil, err
 	case err != nil:
 		return nil, err
 	}
 	rev := resp.Header.GetRevision()
-	q := &queue{rev: rev, entries: []entry{{key: c.key, id: c.r.ID, rev: rev}}}
+	q := &queue{rev: rev, entries: []entry{{key: c.key, id: c.req.ID, rev: rev}}}
 	if mode == readAlways || !resp.Succeeded {
-		q, err = c.d.finishQuery(ctx, query, rev, resp.Responses[len(resp.Responses)-len(reads):])
+		q, err = c.driver.finishQuery(ctx, query, rev, resp.Responses[len(resp.Responses)-len(reads):])
 		if err != nil {
 			return nil, err
 		}
 	}
 	n, queued := q.position(c.key)
 	deleted := !queued && mode == readAlways
-	foreign := queued && q.entries[n].id != c.r.ID // Somebody else has used the lease.
+	foreign := queued && q.entries[n].id != c.req.ID // Somebody else has used the lease.
 	switch {
 	case deleted, foreign:
-		c.d.leases.discard(c.reset())
+		c.driver.leases.discard(c.reset())
 		return nil, errRetry
 	case queued:
-		c.d.mu.Lock()
-		defer c.d.mu.Unlock()
+		c.driver.mu.Lock()
+		defer c.driver.mu.Unlock()
 		c.rev = q.entries[n].rev
 	}
 	return q, nil
@@ -241,20 +241,20 @@ func (c *contender) reread(ctx context.Context) (*queue, error) {
 	if c.sameWhen != nil {
 		then, otherwise = []op{existsOp(c.key)}, then
 	}
-	resp, _, err := c.d.txn(ctx, c.sameWhen, then, otherwise)
+	resp, _, err := c.driver.txn(ctx, c.sameWhen, then, otherwise)
 	if err != nil {
 		return nil, err
 	}
 	if c.sameWhen != nil && resp.Succeeded {
 		return nil, &driver.HeldError{By: c.lastHeld.By, Ahead: -1}
 	}
-	q, err := c.d.finishQuery(ctx, query, resp.Header.GetRevision(), resp.Responses)
+	q, err := c.driver.finishQuery(ctx, query, resp.Header.GetRevision(), resp.Responses)
 	if err != nil {
 		return nil, err
 	}
 	c.sameWhen = nil
 	if n, queued := q.position(c.key); !queued || q.entries[n].rev != c.rev { // deleted by hand, or with its lease
-		c.d.leases.discard(c.reset())
+		c.driver.leases.discard(c.reset())
 		return nil, errRetry
 	}
 	return q, nil
@@ -263,7 +263,7 @@ func (c *contender) reread(ctx context.Context) (*queue, error) {
 // adoptLimit takes over the limit of a semaphore that is in use. It returns true if that changes the key's value.
 func (c *contender) adoptLimit(q *queue) bool {
 	limit, resized := q.limit()
-	if c.r.Kind != driver.Permits || limit == 0 || (limit == c.limit && resized == c.resized) {
+	if c.req.Kind != driver.Permits || limit == 0 || (limit == c.limit && resized == c.resized) {
 		return false
 	}
 	c.limit, c.resized = limit, resized
@@ -274,7 +274,7 @@ func (c *contender) adoptLimit(q *queue) bool {
 // wait watches the blocker, keeps the lease alive from now on, and returns the *driver.HeldError. The client is notified
 // when the blocker is deleted, and also when the watch begins, since it may have been deleted before.
 func (c *contender) wait(q *queue, dec decision) error {
-	d := c.d
+	d := c.driver
 	c.lastHeld = c.heldError(q, dec)
 	c.sameWhen = nil
 	if q.partial {
@@ -300,7 +300,7 @@ func (c *contender) wait(q *queue, dec decision) error {
 
 // keepAlive keeps the lease of a waiter alive.
 func (c *contender) keepAlive(l *lease) {
-	d := c.d
+	d := c.driver
 	ctx, cancel := d.withTimeout(d.life, l.ttl/4)
 	err := d.leases.keepAlive(ctx, l)
 	cancel()
@@ -324,7 +324,7 @@ func (c *contender) withOutcome(err error) error {
 	case c.lease == nil: // It has no key.
 		return err
 	case driverkit.IsAny(err, driver.ErrDenied, driver.ErrInvalid): // These are final, so the client does not call Leave.
-		c.d.leases.discard(c.reset())
+		c.driver.leases.discard(c.reset())
 		return err
 	case c.state != stateNew: // A waiter keeps its position. The client calls Try or Leave next.
 		return outcome.NotApplied(err)
@@ -337,10 +337,10 @@ func (c *contender) withOutcome(err error) error {
 // abort ends an attempt with err, and deletes the key if there is one.
 func (c *contender) abort(ctx context.Context, err error) error {
 	if c.rev == 0 {
-		c.d.leases.put(c.reset())
+		c.driver.leases.put(c.reset())
 		return err
 	}
-	if failed := c.d.leases.revoke(ctx, c.lease); failed != nil {
+	if failed := c.driver.leases.revoke(ctx, c.lease); failed != nil {
 		return outcome.Unknown(fmt.Errorf("etcd: %w; the contender is still in the queue: %w", err, failed))
 	}
 	c.reset()
@@ -349,20 +349,20 @@ func (c *contender) abort(ctx context.Context, err error) error {
 
 // reset returns the contender to its initial state. The caller becomes the owner of its lease, which may be nil.
 func (c *contender) reset() *lease {
-	d := c.d
+	d := c.driver
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	l := c.lease
 	c.stopBackgroundLocked()
 	c.lease, c.key, c.rev, c.state = nil, "", 0, stateNew
-	if d.contenders[c.r.ID] == c {
-		delete(d.contenders, c.r.ID)
+	if d.contenders[c.req.ID] == c {
+		delete(d.contenders, c.req.ID)
 	}
 	return l
 }
 
 func (c *contender) stopBackgroundLocked() {
-	c.d.watches.remove(c.watch)
+	c.driver.watches.remove(c.watch)
 	if c.timer != nil {
 		c.timer.Stop()
 	}
@@ -371,7 +371,7 @@ func (c *contender) stopBackgroundLocked() {
 
 // Leave revokes the contender's lease.
 func (c *contender) Leave(ctx context.Context) error {
-	d := c.d
+	d := c.driver
 	c.beginEnd()
 	d.mu.Lock()
 	l, first := c.lease, !c.left
@@ -380,7 +380,7 @@ func (c *contender) Leave(ctx context.Context) error {
 	if l == nil {
 		return nil
 	}
-	ctx, cancel := d.withTimeout(ctx, c.r.TTL)
+	ctx, cancel := d.withTimeout(ctx, c.req.TTL)
 	defer cancel()
 	if err := d.leases.revoke(ctx, l); err != nil {
 		if first { // the client may not call again
@@ -395,8 +395,8 @@ func (c *contender) Leave(ctx context.Context) error {
 // beginEnd stops notifications, the watch and the keepalives, and reports whether the contender holds the lock.
 func (c *contender) beginEnd() (held bool) {
 	c.notify.Stop() // waits for a notification in progress, so not under Driver.mu
-	c.d.mu.Lock()
-	defer c.d.mu.Unlock()
+	c.driver.mu.Lock()
+	defer c.driver.mu.Unlock()
 	c.stopBackgroundLocked()
 	if c.ending && c.lease != nil { // the request of an earlier Release or Leave may still be in flight
 		c.lease.tainted.Store(true)

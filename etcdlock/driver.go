@@ -142,7 +142,7 @@ func (d *Driver) Enter(ctx context.Context, r driver.Request) (driver.Place, err
 	}
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if c := d.contenders[r.ID]; c != nil && c.r.Name == r.Name { // a duplicate of a request
+	if c := d.contenders[r.ID]; c != nil && c.req.Name == r.Name { // a duplicate of a request
 		return c, nil
 	}
 	return newContender(d, r), nil

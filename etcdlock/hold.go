@@ -14,7 +14,7 @@ const watchDelay = 50 * time.Millisecond
 
 // grant turns a contender into a hold. rev is the revision at which nothing blocked it.
 func (c *contender) grant(ctx context.Context, rev int64, span int) (driver.Grant, error) {
-	d, l := c.d, c.lease
+	d, l := c.driver, c.lease
 	if l.age() > l.ttl/2 { // too little of the lease is left, or none
 		err := d.leases.keepAlive(ctx, l)
 		if leaseGone(err) {
@@ -29,7 +29,7 @@ func (c *contender) grant(ctx context.Context, rev int64, span int) (driver.Gran
 	if c.usesPeerToken() {
 		span = 1
 		token = rev
-		if c.r.Kind == driver.Leader {
+		if c.req.Kind == driver.Leader {
 			token = c.rev
 		}
 	}
@@ -50,7 +50,7 @@ func (c *contender) grant(ctx context.Context, rev int64, span int) (driver.Gran
 }
 
 func (c *contender) watchOwnKey() {
-	d := c.d
+	d := c.driver
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if c.state == stateHeld && !c.ending && c.watch == nil {
@@ -61,9 +61,9 @@ func (c *contender) watchOwnKey() {
 
 // checkOwnKey reports the loss of a hold whose key is gone.
 func (c *contender) checkOwnKey(key string, rev int64) {
-	ctx, cancel := c.d.withTimeout(c.d.life, minTimeout)
+	ctx, cancel := c.driver.withTimeout(c.driver.life, minTimeout)
 	defer cancel()
-	resp, _, err := c.d.txn(ctx, []compare{createdAt(key, rev)}, nil, []op{existsOp(key)})
+	resp, _, err := c.driver.txn(ctx, []compare{createdAt(key, rev)}, nil, []op{existsOp(key)})
 	if err == nil && !resp.Succeeded {
 		c.lost(rev)
 	}
@@ -71,11 +71,11 @@ func (c *contender) checkOwnKey(key string, rev int64) {
 
 // lost notifies the client that the hold whose key was created at rev has ended.
 func (c *contender) lost(rev int64) {
-	c.d.mu.Lock()
+	c.driver.mu.Lock()
 	current := c.state == stateHeld && c.rev == rev
-	c.d.mu.Unlock()
+	c.driver.mu.Unlock()
 	if current {
-		c.d.leases.discard(c.reset())
+		c.driver.leases.discard(c.reset())
 		c.notify.Send(driver.Lost)
 	}
 }
@@ -83,10 +83,10 @@ func (c *contender) lost(rev int64) {
 // hold is a driver.Hold and its key.
 type hold struct {
 	driver.Hold
-	key   string
-	rev   int64
-	c     *contender // nil: another driver acquired it
-	lease *lease     // the contender's
+	key       string
+	rev       int64
+	contender *contender // nil: another driver acquired it
+	lease     *lease     // the contender's
 }
 
 // findHold finds a hold among those of this driver, or else in the cluster.
@@ -95,7 +95,7 @@ func (d *Driver) findHold(ctx context.Context, h driver.Hold) (hold, error) {
 		return hold{}, err
 	}
 	d.mu.Lock()
-	if c := d.contenders[h.ID]; c != nil && c.state == stateHeld && c.r.Name == h.Name {
+	if c := d.contenders[h.ID]; c != nil && c.state == stateHeld && c.req.Name == h.Name {
 		defer d.mu.Unlock()
 		if h.Token != 0 && h.Token != c.token {
 			return hold{}, driver.ErrNotHeld

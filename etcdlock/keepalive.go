@@ -21,7 +21,7 @@ type keepAliveStream struct {
 // keepAlive gives a lease its full TTL again.
 func (p *leasePool) keepAlive(ctx context.Context, l *lease) error {
 	sent := driver.Now()
-	r, _, err := send(ctx, p.d, func(ctx context.Context) (*pb.LeaseKeepAliveResponse, error) {
+	r, _, err := send(ctx, p.driver, func(ctx context.Context) (*pb.LeaseKeepAliveResponse, error) {
 		// A stream keeps the token with which it was opened. That of each idle stream, and of one new one, may have expired.
 		for refused := 0; ; refused++ {
 			r, err := p.sendKeepAlive(ctx, l.id)
@@ -46,7 +46,7 @@ func (p *leasePool) sendKeepAlive(ctx context.Context, id int64) (r *pb.LeaseKee
 	select {
 	case s = <-p.streams:
 	default:
-		streamCtx, s.cancel = context.WithCancel(p.d.life)
+		streamCtx, s.cancel = context.WithCancel(p.driver.life)
 	}
 	stop := context.AfterFunc(ctx, s.cancel)
 	if streamCtx != nil {
@@ -63,10 +63,10 @@ func (p *leasePool) sendKeepAlive(ctx context.Context, id int64) (r *pb.LeaseKee
 	if cancelled && err == nil {
 		err = ctx.Err()
 	}
-	stray := r.GetHeader().GetClusterId() != p.d.cluster.id.Load()
+	stray := r.GetHeader().GetClusterId() != p.driver.cluster.id.Load()
 	// etcd's gRPC proxy keeps a lease alive by itself while the stream is open, and delays further responses on it until
 	// its own next keepalive.
-	if err != nil || !p.d.watches.direct.Load() || stray {
+	if err != nil || !p.driver.watches.direct.Load() || stray {
 		s.cancel()
 		return r, err
 	}

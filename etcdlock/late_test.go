@@ -36,11 +36,11 @@ func TestLateRequestAcquiresNothing(t *testing.T) {
 	d := startDriver(t)
 	for _, arrived := range []bool{false, true} {
 		p := enter(t, d, "late", "a:1", false)
-		l, err := d.leases.get(t.Context(), p.r.TTL)
+		l, err := d.leases.get(t.Context(), p.req.TTL)
 		if err != nil {
 			t.Fatal(err)
 		}
-		p.lease, p.key = l, keyOf(p.base, l.id, p.r.Hold, false)
+		p.lease, p.key = l, keyOf(p.base, l.id, p.req.Hold, false)
 		late := func() bool { // the request, as it would arrive late
 			r, _, err := d.txn(t.Context(), d.skips.get(p.base).vacant(p.base), []op{putOp(plainKey(p.base, l.id), p.value, l)}, nil)
 			return err == nil && r.Succeeded
@@ -59,7 +59,7 @@ func TestLateRequestAcquiresNothing(t *testing.T) {
 		if _, err := q.Try(t.Context(), 1); err != nil {
 			t.Fatal(err)
 		}
-		if err := d.Release(t.Context(), q.r.Hold, driver.End{}); err != nil {
+		if err := d.Release(t.Context(), q.req.Hold, driver.End{}); err != nil {
 			t.Fatal(err)
 		}
 		if late() {
@@ -77,7 +77,7 @@ func TestLateCopyEndsWithItsHold(t *testing.T) {
 	}
 	l, key := p.lease, p.key
 	l.tainted.Store(true)
-	if err := errors.Join(d.Release(t.Context(), p.r.Hold, driver.End{}), p.Leave(t.Context())); err != nil {
+	if err := errors.Join(d.Release(t.Context(), p.req.Hold, driver.End{}), p.Leave(t.Context())); err != nil {
 		t.Fatal(err)
 	}
 	if _, _, err := d.txn(t.Context(), d.skips.get(p.base).vacant(p.base), []op{putOp(key, p.value, l)}, nil); !leaseGone(err) {
@@ -89,7 +89,7 @@ func TestLateCopyEndsWithItsHold(t *testing.T) {
 func TestForeignKeyUnderOwnLeaseIsNoHold(t *testing.T) {
 	d := startDriver(t)
 	p := enter(t, d, "adopted", "a:1", false)
-	l, err := d.leases.get(t.Context(), p.r.TTL)
+	l, err := d.leases.get(t.Context(), p.req.TTL)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -117,7 +117,7 @@ func TestLateReleaseSparesTheNextHold(t *testing.T) {
 	if _, err := enter(t, d, "released", "a:2", false).Try(t.Context(), 1); !errors.Is(err, driver.ErrHeld) {
 		t.Fatalf("VIOLATION: before the release is settled, the next Try returns %v", err)
 	}
-	if err := d.Release(t.Context(), p.r.Hold, driver.End{}); err != nil {
+	if err := d.Release(t.Context(), p.req.Hold, driver.End{}); err != nil {
 		t.Fatal(err)
 	}
 	q := enter(t, d, "released", "a:3", false)
@@ -128,7 +128,7 @@ func TestLateReleaseSparesTheNextHold(t *testing.T) {
 	if _, err := d.client.Delete(t.Context(), key); err != nil { // the late copy
 		t.Fatal(err)
 	}
-	if err := d.Renew(t.Context(), []driver.Hold{q.r.Hold})[0]; err != nil {
+	if err := d.Renew(t.Context(), []driver.Hold{q.req.Hold})[0]; err != nil {
 		t.Fatal(err)
 	}
 }
@@ -140,7 +140,7 @@ func TestExpiryKeepsAMinimumHold(t *testing.T) {
 	if _, err := p.Try(t.Context(), 1); err != nil {
 		t.Fatal(err)
 	}
-	h, err := d.findHold(t.Context(), p.r.Hold)
+	h, err := d.findHold(t.Context(), p.req.Hold)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -40,7 +40,7 @@ func (l *lease) nextKeepAlive() time.Duration { return max(l.ttl/4-l.age(), l.tt
 // attached to it; revoke or discard, which also delete its keys and make every late request for it fail; or by leaving
 // it to expire with the keys of a result, a minimum hold or a batch of renewed holds.
 type leasePool struct {
-	d       *Driver
+	driver  *Driver
 	client  pb.LeaseClient
 	streams chan keepAliveStream // idle ones
 
@@ -51,7 +51,7 @@ type leasePool struct {
 }
 
 func newLeasePool(d *Driver) *leasePool {
-	return &leasePool{d: d, client: clientv3.RetryLeaseClient(d.client),
+	return &leasePool{driver: d, client: clientv3.RetryLeaseClient(d.client),
 		streams: make(chan keepAliveStream, maxIdleStreams), idle: map[int64][]*lease{}}
 }
 
@@ -87,7 +87,7 @@ const maxAbandonedGrants = 64
 // grant returns a new lease. If ctx ends first, the request goes on and its lease goes to the pool. Beyond
 // maxAbandonedGrants it is cancelled, and a lease that it may have created expires.
 func (p *leasePool) grant(ctx context.Context, ttl time.Duration) (*lease, error) {
-	d, l := p.d, &lease{seconds: seconds(ttl)}
+	d, l := p.driver, &lease{seconds: seconds(ttl)}
 	done := make(chan error)
 	started := d.life.Go(func() {
 		background, cancel := d.withTimeout(context.Background(), ttl)
@@ -146,7 +146,7 @@ func (p *leasePool) put(l *lease) {
 
 // revoke ends a lease. One that has already ended is no error.
 func (p *leasePool) revoke(ctx context.Context, l *lease) error {
-	_, _, err := send(ctx, p.d, func(ctx context.Context) (*pb.LeaseRevokeResponse, error) {
+	_, _, err := send(ctx, p.driver, func(ctx context.Context) (*pb.LeaseRevokeResponse, error) {
 		return p.client.LeaseRevoke(ctx, &pb.LeaseRevokeRequest{ID: l.id})
 	})
 	if leaseGone(err) {
@@ -160,7 +160,7 @@ func (p *leasePool) discard(l *lease) {
 	if l == nil {
 		return
 	}
-	d := p.d
+	d := p.driver
 	d.life.Go(func() {
 		for end := driver.Now().Add(l.ttl); driver.Now() < end; {
 			ctx, cancel := d.withTimeout(d.life, minTimeout)
@@ -175,7 +175,7 @@ func (p *leasePool) discard(l *lease) {
 
 // timeToLive returns a lease's remaining and granted time.
 func (p *leasePool) timeToLive(ctx context.Context, id int64) (remaining, granted time.Duration, err error) {
-	r, _, err := send(ctx, p.d, func(ctx context.Context) (*pb.LeaseTimeToLiveResponse, error) {
+	r, _, err := send(ctx, p.driver, func(ctx context.Context) (*pb.LeaseTimeToLiveResponse, error) {
 		return p.client.LeaseTimeToLive(ctx, &pb.LeaseTimeToLiveRequest{ID: id})
 	})
 	if err != nil {
@@ -190,7 +190,7 @@ func (p *leasePool) close() {
 	idle := slices.Concat(slices.Collect(maps.Values(p.idle))...)
 	clear(p.idle)
 	p.mu.Unlock()
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(p.d.life), time.Second)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(p.driver.life), time.Second)
 	defer cancel()
 	task.Each(idle, len(idle), func(_ int, l *lease) { p.client.LeaseRevoke(ctx, &pb.LeaseRevokeRequest{ID: l.id}) })
 }

@@ -27,13 +27,13 @@ func (d *Driver) Renew(ctx context.Context, hs []driver.Hold) []error {
 		switch x, err := d.findHold(ctx, h); {
 		case err != nil:
 			errs[i] = err
-		case x.c == nil:
+		case x.contender == nil:
 			errs[i] = fmt.Errorf("etcd: only the driver that acquired a hold can renew it: %w", errors.ErrUnsupported)
 		default:
 			d.mu.Lock()
-			x.c.renewed = begun
-			ttl := max(x.c.ttl, time.Duration(seconds(h.TTL))*time.Second)
-			byTTL[ttl] = append(byTTL[ttl], renewal{hold: x, mustMove: x.c.ttl < ttl, err: &errs[i]})
+			x.contender.renewed = begun
+			ttl := max(x.contender.ttl, time.Duration(seconds(h.TTL))*time.Second)
+			byTTL[ttl] = append(byTTL[ttl], renewal{hold: x, mustMove: x.contender.ttl < ttl, err: &errs[i]})
 			d.mu.Unlock()
 		}
 	}
@@ -118,15 +118,15 @@ func (d *Driver) checkKey(r *renewal, resp *pb.ResponseOp) bool {
 	if kvs := resp.GetResponseRange().GetKvs(); len(kvs) > 0 && kvs[0].CreateRevision == r.rev {
 		r.leaseID = kvs[0].Lease
 		d.mu.Lock()
-		ours := r.leaseID == r.lease.id || slices.ContainsFunc(r.c.moves, func(m move) bool { return m.to == r.leaseID })
-		r.mustMove = r.mustMove || slices.ContainsFunc(r.c.moves, func(m move) bool { return m.from == r.leaseID })
+		ours := r.leaseID == r.lease.id || slices.ContainsFunc(r.contender.moves, func(m move) bool { return m.to == r.leaseID })
+		r.mustMove = r.mustMove || slices.ContainsFunc(r.contender.moves, func(m move) bool { return m.from == r.leaseID })
 		d.mu.Unlock()
 		if ours {
 			return true
 		}
 	}
 	*r.err = driver.ErrNotHeld
-	r.c.lost(r.rev)
+	r.contender.lost(r.rev)
 	return false
 }
 
@@ -148,10 +148,10 @@ func (d *Driver) move(ctx context.Context, ttl time.Duration, batch []renewal) e
 	ops := make([]op, len(batch))
 	d.mu.Lock()
 	for i, r := range batch {
-		if at := slices.IndexFunc(r.c.moves, func(m move) bool { return m.to == r.leaseID }); at > 0 {
-			r.c.moves = slices.Delete(r.c.moves, 0, at) // these began at leases that the key has left
+		if at := slices.IndexFunc(r.contender.moves, func(m move) bool { return m.to == r.leaseID }); at > 0 {
+			r.contender.moves = slices.Delete(r.contender.moves, 0, at) // these began at leases that the key has left
 		}
-		r.c.moves = append(r.c.moves, move{r.leaseID, l.id})
+		r.contender.moves = append(r.contender.moves, move{r.leaseID, l.id})
 		ops[i] = txnOp([]compare{createdAt(r.key, r.rev), attachedTo(r.key, r.leaseID)},
 			[]op{attachOp(r.key, l)}, []op{getOp(r.key)})
 	}
@@ -163,8 +163,8 @@ func (d *Driver) move(ctx context.Context, ttl time.Duration, batch []renewal) e
 	case errors.Is(err, errNoSpace): // the keys may have moved, but will not later: the next renewal reads where they are
 		d.mu.Lock()
 		for _, r := range batch {
-			if at := slices.Index(r.c.moves, move{r.leaseID, l.id}); at >= 0 {
-				r.c.moves[at].from = 0
+			if at := slices.Index(r.contender.moves, move{r.leaseID, l.id}); at >= 0 {
+				r.contender.moves[at].from = 0
 			}
 		}
 		d.mu.Unlock()
@@ -172,7 +172,7 @@ func (d *Driver) move(ctx context.Context, ttl time.Duration, batch []renewal) e
 	case err != nil:
 		d.mu.Lock()
 		for _, r := range batch {
-			r.c.moves = slices.DeleteFunc(r.c.moves, func(m move) bool { return m.to == l.id })
+			r.contender.moves = slices.DeleteFunc(r.contender.moves, func(m move) bool { return m.to == l.id })
 		}
 		d.mu.Unlock()
 		d.leases.put(l)
@@ -190,7 +190,7 @@ func (d *Driver) move(ctx context.Context, ttl time.Duration, batch []renewal) e
 			}
 		}
 		d.mu.Lock()
-		r.c.ttl = ttl
+		r.contender.ttl = ttl
 		d.mu.Unlock()
 	}
 	return nil
@@ -200,7 +200,7 @@ func (d *Driver) move(ctx context.Context, ttl time.Duration, batch []renewal) e
 // as any of its holds is renewed.
 func (d *Driver) expire(h hold, renewed driver.Instant) {
 	d.mu.Lock()
-	expired := h.c.state == stateHeld && h.c.rev == h.rev && h.c.renewed == renewed
+	expired := h.contender.state == stateHeld && h.contender.rev == h.rev && h.contender.renewed == renewed
 	d.mu.Unlock()
 	if !expired {
 		return
@@ -217,7 +217,7 @@ func (d *Driver) expire(h hold, renewed driver.Instant) {
 			same := []compare{createdAt(h.key, h.rev), attachedTo(h.key, live[0].leaseID)}
 			resp, _, err := d.txn(ctx, same, []op{deleteOp(h.key)}, nil)
 			if err == nil && resp.Succeeded {
-				h.c.lost(h.rev)
+				h.contender.lost(h.rev)
 				return
 			}
 		}

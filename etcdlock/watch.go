@@ -33,7 +33,7 @@ type watch struct {
 // None begins at an old revision, because the server serves those from a loop that runs every 100 ms. Instead a watch
 // notifies when it is created, also on a new stream, and its owner then reads the current state.
 type watches struct {
-	d        *Driver
+	driver   *Driver
 	client   pb.WatchClient
 	start    sync.Once
 	wake     chan struct{} // capacity 1: there are requests to send
@@ -71,13 +71,13 @@ const heartbeatInterval = 2 * time.Second
 const deniedInterval = 5 * time.Second
 
 func newWatches(d *Driver) *watches {
-	return &watches{d: d, client: pb.NewWatchClient(d.client.ActiveConnection()), wake: make(chan struct{}, 1),
+	return &watches{driver: d, client: pb.NewWatchClient(d.client.ActiveConnection()), wake: make(chan struct{}, 1),
 		all: map[*watch]struct{}{}, stream: &watchStream{}}
 }
 
 // add starts a watch. notify is called when the watch is live, for each change of its target, and once in an outage.
 func (ws *watches) add(target watchTarget, notify func()) *watch {
-	ws.start.Do(func() { ws.d.life.Go(ws.run) })
+	ws.start.Do(func() { ws.driver.life.Go(ws.run) })
 	w := &watch{target: target, notify: notify}
 	ws.mu.Lock()
 	defer ws.mu.Unlock()
@@ -105,13 +105,13 @@ func (ws *watches) remove(w *watch) {
 // run keeps a stream open until the driver is closed.
 func (ws *watches) run() {
 	defer ws.outage.Stop()
-	for ws.d.life.Err() == nil {
+	for ws.driver.life.Err() == nil {
 		pause := 150 * time.Millisecond
 		if err := ws.serve(); is(err, rpctypes.ErrGRPCAuthFailed) { // A caller's client logs in for each stream.
 			pause = refusedLoginPause
 		}
 		ws.outage.Start(ws.notifyAll) // The next response stops it.
-		task.Sleep(ws.d.life, task.Jitter(pause))
+		task.Sleep(ws.driver.life, task.Jitter(pause))
 	}
 }
 
@@ -128,7 +128,7 @@ func (ws *watches) notifyAll() {
 // serve opens a stream, creates all watches on it, and sends requests until it fails. It returns an error only if the
 // stream cannot be opened.
 func (ws *watches) serve() error {
-	ctx, cancel := context.WithCancel(ws.d.life)
+	ctx, cancel := context.WithCancel(ws.driver.life)
 	defer cancel()
 	s := &watchStream{byID: map[int64]*watch{}, denied: make(chan struct{}, 1)}
 	ws.mu.Lock()
@@ -141,7 +141,7 @@ func (ws *watches) serve() error {
 	if err != nil {
 		return err
 	}
-	ws.d.life.Go(func() {
+	ws.driver.life.Go(func() {
 		defer cancel()
 		for {
 			r, err := stream.Recv()
@@ -236,7 +236,7 @@ func (w *watch) createRequest() *pb.WatchRequest {
 // handle processes one response. An error ends the stream.
 func (ws *watches) handle(s *watchStream, r *pb.WatchResponse) error {
 	ws.received.Store(true)
-	if err := ws.d.checkCluster(r.Header.GetClusterId()); err != nil {
+	if err := ws.driver.checkCluster(r.Header.GetClusterId()); err != nil {
 		return err
 	}
 	ws.outage.Stop()

@@ -58,7 +58,7 @@ func (d *Driver) dryStep(ctx context.Context, file string, f func(*step, *state.
 		return err
 	}
 	dir, err := openDirectory(d.dir, failIfMissing) // it may have been created since Open
-	s := &step{d: d, isAlive: map[string]bool{}}
+	s := &step{driver: d, isAlive: map[string]bool{}}
 	var lockFile *os.File
 	if err == nil {
 		lockFile, err = dir.open(lockFileName, syscall.O_RDONLY|syscall.O_NONBLOCK)

@@ -15,8 +15,8 @@ import (
 
 // place is one request's position in the queue of a name.
 type place struct {
-	d       *Driver
-	r       driver.Request
+	driver  *Driver
+	req     driver.Request
 	stored  bool       // the record may have its position or hold
 	left    bool       // Leave was called
 	watched []*os.File // the FIFOs of the processes whose exit may admit it
@@ -31,7 +31,7 @@ func (d *Driver) Enter(_ context.Context, r driver.Request) (driver.Place, error
 	if err := r.Check(); err != nil {
 		return nil, err
 	}
-	return &place{d: d, r: r}, nil
+	return &place{driver: d, req: r}, nil
 }
 
 // Try is one step.
@@ -40,42 +40,42 @@ func (p *place) Try(ctx context.Context, span int) (driver.Grant, error) {
 		return driver.Grant{}, driverkit.ErrLeft
 	}
 	p.unwatch()
-	p.d.listen(p.r)
+	p.driver.listen(p.req)
 	var g driver.Grant
 	var others bool
 	var ahead []string
-	err := p.d.step(ctx, "try", p.r.Name, func(s *step, r *state.Record) error {
-		h, err := r.Try(s.Step, p.r, span, grace)
+	err := p.driver.step(ctx, "try", p.req.Name, func(s *step, r *state.Record) error {
+		h, err := r.Try(s.Step, p.req, span, grace)
 		if err != nil {
-			ahead = waitsFor(r, r.Position(p.r.ID))
+			ahead = waitsFor(r, r.Position(p.req.ID))
 			return err
 		}
-		g = r.Grant(h, p.r, span, s.sent) // s.sent is after the wait for the lock file
+		g = r.Grant(h, p.req, span, s.sent) // s.sent is after the wait for the lock file
 		others = len(r.Queue) > 0
 		return nil
 	})
 	if err == nil {
 		p.stored = true
 		if others && g.Span > 1 {
-			p.d.notify(p.r.ID, driver.Wanted)
+			p.driver.notify(p.req.ID, driver.Wanted)
 		}
-		return p.d.granted(p.r.Hold, g)
+		return p.driver.granted(p.req.Hold, g)
 	}
-	if p.r.Wait && errors.Is(err, errBusy) { // contention is no backend failure
+	if p.req.Wait && errors.Is(err, errBusy) { // contention is no backend failure
 		return driver.Grant{}, &driver.HeldError{Ahead: -1, Again: time.Millisecond}
 	}
 	held, refused := errors.AsType[*driver.HeldError](err)
-	waits := refused && p.r.Wait
+	waits := refused && p.req.Wait
 	if waits || !driver.Certain(err) { // After a failed flush, the record has the hold.
 		p.stored = true
 	}
 	if !p.stored {
-		p.d.unlisten(p.r.ID)
+		p.driver.unlisten(p.req.ID)
 	}
 	for _, process := range ahead {
 		p.watch(process)
 	}
-	if waits && !p.d.pipeExists() {
+	if waits && !p.driver.pipeExists() {
 		held.Again = time.Second
 	}
 	return driver.Grant{}, err
@@ -86,26 +86,26 @@ func (p *place) Leave(ctx context.Context) error {
 	p.left = true
 	p.unwatch()
 	if p.stored {
-		err := p.d.step(ctx, "leave", p.r.Name, func(s *step, r *state.Record) error {
-			r.Leave(s.Step, p.r.ID)
+		err := p.driver.step(ctx, "leave", p.req.Name, func(s *step, r *state.Record) error {
+			r.Leave(s.Step, p.req.ID)
 			return nil
 		})
 		if err != nil {
 			return err
 		}
 	}
-	p.d.unlisten(p.r.ID)
+	p.driver.unlisten(p.req.ID)
 	return nil
 }
 
 // watch signals Changed when a process exits, until unwatch.
 func (p *place) watch(process string) {
-	if process == p.d.process {
+	if process == p.driver.process {
 		return
 	}
-	fd, err := p.d.openPipe(process)
+	fd, err := p.driver.openPipe(process)
 	if errors.Is(err, errDead) {
-		p.d.notify(p.r.ID, driver.Changed)
+		p.driver.notify(p.req.ID, driver.Changed)
 	}
 	if err != nil {
 		return
@@ -113,8 +113,8 @@ func (p *place) watch(process string) {
 	pipe := os.NewFile(uintptr(fd), process)
 	p.watched = append(p.watched, pipe)
 	go func() {
-		if p.d.awaitExit(pipe, process) {
-			p.d.notify(p.r.ID, driver.Changed)
+		if p.driver.awaitExit(pipe, process) {
+			p.driver.notify(p.req.ID, driver.Changed)
 		}
 	}()
 }

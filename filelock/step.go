@@ -23,7 +23,7 @@ import (
 type step struct {
 	state.Step
 	header
-	d       *Driver
+	driver  *Driver
 	sent    driver.Instant  // before its clocks were read
 	isAlive map[string]bool // by process, cached for this step
 }
@@ -85,7 +85,7 @@ func (d *Driver) stepOn(ctx context.Context, what, file, name string, f func(*st
 
 // begin reads what a step needs besides the record.
 func (d *Driver) begin() (*step, error) {
-	s := &step{d: d, sent: driver.Now(), isAlive: map[string]bool{d.process: true}}
+	s := &step{driver: d, sent: driver.Now(), isAlive: map[string]bool{d.process: true}}
 	var err error
 	s.Moment, err = now()
 	if err != nil {
@@ -130,10 +130,10 @@ func (d *Driver) rebooted(lockFile *os.File, h header, bootID string) (bool, err
 // recoverIfRebooted repairs the directory after a reboot: all processes have ended, and unsynced writes may be torn.
 // It is harmless without a reboot as long as no process uses the directory: it keeps the holds that depend on none.
 func (s *step) recoverIfRebooted() error {
-	if rebooted, err := s.d.rebooted(s.d.lockFile, s.header, s.Boot); !rebooted {
+	if rebooted, err := s.driver.rebooted(s.driver.lockFile, s.header, s.Boot); !rebooted {
 		return err
 	}
-	files, err := os.ReadDir(s.d.dir)
+	files, err := os.ReadDir(s.driver.dir)
 	if err != nil {
 		return err
 	}
@@ -143,11 +143,11 @@ func (s *step) recoverIfRebooted() error {
 		_, isPipe := processOf(name)
 		switch {
 		case isPipe && f.Type() == fs.ModeNamedPipe:
-			os.Remove(s.d.path(name))
+			os.Remove(s.driver.path(name))
 		case strings.HasPrefix(name, recordPrefix) && f.Type().IsRegular():
-			t, r, err := s.d.openRecord(name, "")
+			t, r, err := s.driver.openRecord(name, "")
 			if errors.Is(err, errTorn) {
-				os.Remove(s.d.path(name))
+				os.Remove(s.driver.path(name))
 			}
 			if errors.Is(err, errUnreadable) {
 				continue
@@ -165,14 +165,14 @@ func (s *step) recoverIfRebooted() error {
 		}
 	}
 	s.boot = s.Boot // last, so that an interrupted recovery is repeated
-	return s.d.writeHeader(&s.header, s.floor)
+	return s.driver.writeHeader(&s.header, s.floor)
 }
 
 // alive reports whether a process may be running. A missing FIFO does not prove that it has exited.
 func (s *step) alive(process string) bool {
 	isAlive, known := s.isAlive[process]
 	if !known {
-		isAlive = !s.d.dead(process)
+		isAlive = !s.driver.dead(process)
 		s.isAlive[process] = isAlive
 	}
 	return isAlive
@@ -246,7 +246,7 @@ func (s *step) save(t *recordFile, r *state.Record) (flush bool, err error) {
 		if gone {
 			s.floor = r.Last
 		}
-		if err := s.d.writeHeader(&s.header, r.Last); err != nil {
+		if err := s.driver.writeHeader(&s.header, r.Last); err != nil {
 			return false, err
 		}
 	}

@@ -34,18 +34,18 @@ type record struct {
 
 // requester receives the notifications about a request and its hold.
 type requester struct {
-	d        *Driver
-	r        driver.Request
+	driver   *Driver
+	req      driver.Request
 	since    time.Time
 	notifier driverkit.Notifier
 }
 
 func (d *Driver) requester(r driver.Request) *requester {
-	return &requester{d: d, r: r, since: time.Now(), notifier: driverkit.Notifier{Notify: r.Notify}}
+	return &requester{driver: d, req: r, since: time.Now(), notifier: driverkit.Notifier{Notify: r.Notify}}
 }
 
 func (a *requester) notify(s driver.Signal) {
-	if a.d.life.Err() == nil {
+	if a.driver.life.Err() == nil {
 		a.notifier.Send(s)
 	}
 }
@@ -116,8 +116,8 @@ func (s *backend) forget(a *requester) {
 		return
 	}
 	s.mu.Lock()
-	if s.requests[a.r.ID] == a {
-		delete(s.requests, a.r.ID)
+	if s.requests[a.req.ID] == a {
+		delete(s.requests, a.req.ID)
 	}
 	s.mu.Unlock()
 	a.notifier.Stop()

@@ -23,18 +23,18 @@ func (d *Driver) Inspect(ctx context.Context, name string) (driver.Record, error
 	if err := d.begin(ctx, "Inspect"); err != nil {
 		return driver.Record{}, err
 	}
-	return d.s.inspect(name)
+	return d.backend.inspect(name)
 }
 
 // List yields the names in use, sorted.
 func (d *Driver) List(ctx context.Context, prefix string) iter.Seq2[driver.Record, error] {
 	return driverkit.List(func() ([]string, error) {
 		err := d.begin(ctx, "List")
-		d.s.mu.Lock()
-		defer d.s.mu.Unlock()
+		d.backend.mu.Lock()
+		defer d.backend.mu.Unlock()
 		other := func(name string) bool { return !strings.HasPrefix(name, prefix) }
-		return slices.DeleteFunc(slices.Sorted(maps.Keys(d.s.names)), other), err
-	}, d.s.inspect)
+		return slices.DeleteFunc(slices.Sorted(maps.Keys(d.backend.names)), other), err
+	}, d.backend.inspect)
 }
 
 func (s *backend) inspect(name string) (out driver.Record, err error) {
@@ -51,12 +51,12 @@ func (s *backend) show(m state.Moment, r *state.Record) driver.Record {
 		h := &out.Holds[i]
 		h.Value = bytes.Clone(h.Value)
 		if a := s.requests[h.ID]; a != nil {
-			h.TTL = a.r.TTL
+			h.TTL = a.req.TTL
 		}
 	}
 	for i := range out.Line {
 		if a := s.requests[out.Line[i].ID]; a != nil {
-			out.Line[i].Who, out.Line[i].Since = a.r.Who, a.since
+			out.Line[i].Who, out.Line[i].Since = a.req.Who, a.since
 		}
 	}
 	return out
@@ -67,7 +67,7 @@ func (d *Driver) Watch(ctx context.Context, name string) (<-chan struct{}, error
 	if err := d.begin(ctx, "Watch"); err != nil {
 		return nil, err
 	}
-	s, changes := d.s, make(chan struct{}, 1)
+	s, changes := d.backend, make(chan struct{}, 1)
 	s.mu.Lock()
 	s.watches[changes] = name
 	s.mu.Unlock()
@@ -99,18 +99,18 @@ func (d *Driver) Incarnation(ctx context.Context) (id string, age time.Duration,
 	if err := d.begin(ctx, "Incarnation"); err != nil {
 		return "", 0, err
 	}
-	d.s.mu.Lock()
-	defer d.s.mu.Unlock()
-	if d.s.incarnation.since == 0 {
-		return d.s.incarnation.id, math.MaxInt64, nil
+	d.backend.mu.Lock()
+	defer d.backend.mu.Unlock()
+	if d.backend.incarnation.since == 0 {
+		return d.backend.incarnation.id, math.MaxInt64, nil
 	}
-	return d.s.incarnation.id, driver.Now().Sub(d.s.incarnation.since), nil
+	return d.backend.incarnation.id, driver.Now().Sub(d.backend.incarnation.since), nil
 }
 
 // Wipe deletes all data, as a restart without persistence would: holds, queues, results and tokens. Nobody is notified.
 // It also works on a broken or closed driver.
 func (d *Driver) Wipe() {
-	s := d.s
+	s := d.backend
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for name, r := range s.names {

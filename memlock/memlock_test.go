@@ -100,10 +100,10 @@ func release(t *testing.T, d *Driver, a *asker) {
 // empty wants a backend in which nothing is left.
 func empty(t *testing.T, d *Driver) {
 	t.Helper()
-	d.s.mu.Lock()
-	defer d.s.mu.Unlock()
-	if len(d.s.names) > 0 || len(d.s.watches) > 0 {
-		t.Fatalf("left are %d names and %d watched names", len(d.s.names), len(d.s.watches))
+	d.backend.mu.Lock()
+	defer d.backend.mu.Unlock()
+	if len(d.backend.names) > 0 || len(d.backend.watches) > 0 {
+		t.Fatalf("left are %d names and %d watched names", len(d.backend.names), len(d.backend.watches))
 	}
 }
 
@@ -238,7 +238,7 @@ func TestNothingIsLeft(t *testing.T) {
 				b.refused(t)
 			}
 			b.place.Leave(t.Context())
-			r := d.s.names["n"]
+			r := d.backend.names["n"]
 			release(t, d, a)
 			empty(t, d)
 			if r.timer.Stop() {

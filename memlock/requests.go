@@ -20,9 +20,9 @@ type place struct {
 
 // Enter returns a place. It sends no request, so it fails only for an invalid request or a closed driver.
 func (d *Driver) Enter(_ context.Context, r driver.Request) (driver.Place, error) {
-	d.s.mu.Lock()
+	d.backend.mu.Lock()
 	d.calls["Enter"]++
-	d.s.mu.Unlock()
+	d.backend.mu.Unlock()
 	if err := cmp.Or(d.life.Ready(context.Background()), r.Check()); err != nil {
 		return nil, err
 	}
@@ -31,24 +31,24 @@ func (d *Driver) Enter(_ context.Context, r driver.Request) (driver.Place, error
 }
 
 func (p *place) Try(ctx context.Context, span int) (g driver.Grant, err error) {
-	s := p.d.s
-	if err := p.d.begin(ctx, "Try"); err != nil {
+	s := p.driver.backend
+	if err := p.driver.begin(ctx, "Try"); err != nil {
 		return g, err
 	}
 	if p.left {
 		return g, driverkit.ErrLeft
 	}
-	p.notifier.Set(p.r.Notify) // it was stopped if the hold of an earlier Try is lost
+	p.notifier.Set(p.req.Notify) // it was stopped if the hold of an earlier Try is lost
 	wanted := false
-	err = s.step(p.d.id, p.r.Name, func(now state.Step, r *state.Record) error {
-		h, err := r.Try(now, p.r, span, grace)
-		if err == nil || p.r.Wait && errors.Is(err, driver.ErrHeld) {
-			s.requests[p.r.ID] = p.requester
+	err = s.step(p.driver.id, p.req.Name, func(now state.Step, r *state.Record) error {
+		h, err := r.Try(now, p.req, span, grace)
+		if err == nil || p.req.Wait && errors.Is(err, driver.ErrHeld) {
+			s.requests[p.req.ID] = p.requester
 		}
 		if err != nil {
 			return err
 		}
-		g = r.Grant(h, p.r, span, driver.Now())
+		g = r.Grant(h, p.req, span, driver.Now())
 		wanted = len(r.Queue) > 0 && span > 1
 		return nil
 	})
@@ -60,15 +60,15 @@ func (p *place) Try(ctx context.Context, span int) (g driver.Grant, err error) {
 
 // Leave removes the place from the queue and releases what it may have acquired.
 func (p *place) Leave(ctx context.Context) error {
-	if err := p.d.begin(ctx, "Leave"); err != nil {
+	if err := p.driver.begin(ctx, "Leave"); err != nil {
 		return err
 	}
 	p.left = true
-	p.d.s.step(p.d.id, p.r.Name, func(now state.Step, r *state.Record) error {
-		r.Leave(now, p.r.ID)
+	p.driver.backend.step(p.driver.id, p.req.Name, func(now state.Step, r *state.Record) error {
+		r.Leave(now, p.req.ID)
 		return nil
 	})
-	p.d.s.forget(p.requester)
+	p.driver.backend.forget(p.requester)
 	return nil
 }
 
@@ -77,7 +77,7 @@ func (d *Driver) update(ctx context.Context, method, name string, f func(state.S
 	if err := d.begin(ctx, method); err != nil {
 		return err
 	}
-	return d.s.step(d.id, name, f)
+	return d.backend.step(d.id, name, f)
 }
 
 // Renew extends holds.
@@ -87,7 +87,7 @@ func (d *Driver) Renew(ctx context.Context, hs []driver.Hold) []error {
 	for i, h := range hs {
 		errs[i] = fail
 		if fail == nil {
-			errs[i] = d.s.step(d.id, h.Name, func(now state.Step, r *state.Record) error {
+			errs[i] = d.backend.step(d.id, h.Name, func(now state.Step, r *state.Record) error {
 				return r.Renew(now, h)
 			})
 		}
@@ -100,12 +100,12 @@ func (d *Driver) Release(ctx context.Context, h driver.Hold, end driver.End) err
 	var own *requester
 	end.Value = bytes.Clone(end.Value)
 	err := d.update(ctx, "Release", h.Name, func(now state.Step, r *state.Record) error {
-		if a := d.s.requests[h.ID]; a != nil && a.d == d {
+		if a := d.backend.requests[h.ID]; a != nil && a.driver == d {
 			own = a
 		}
 		return r.Release(now, h, end)
 	})
-	d.s.forget(own)
+	d.backend.forget(own)
 	return err
 }
 
@@ -119,12 +119,12 @@ func (d *Driver) Attach(ctx context.Context, r driver.Request) (g driver.Grant, 
 		err := rec.Attach(now, r.Hold, &g)
 		if err == nil {
 			g.Sent = driver.Now()
-			old = d.s.requests[r.ID]
-			d.s.requests[r.ID] = d.requester(r)
+			old = d.backend.requests[r.ID]
+			d.backend.requests[r.ID] = d.requester(r)
 		}
 		return err
 	})
-	d.s.forget(old)
+	d.backend.forget(old)
 	return g, err
 }
 

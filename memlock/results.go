@@ -19,7 +19,7 @@ func (d *Driver) Result(ctx context.Context, name string) (driver.Result, error)
 	if err := d.begin(ctx, "Result"); err != nil {
 		return driver.Result{}, err
 	}
-	return d.s.result(name)
+	return d.backend.result(name)
 }
 
 func (s *backend) result(name string) (driver.Result, error) {
@@ -39,14 +39,14 @@ func (d *Driver) ListResults(ctx context.Context, prefix string) iter.Seq2[drive
 			yield(driver.Result{}, err)
 			return
 		}
-		d.s.mu.Lock()
-		names := slices.Sorted(maps.Keys(d.s.names))
-		d.s.mu.Unlock()
+		d.backend.mu.Lock()
+		names := slices.Sorted(maps.Keys(d.backend.names))
+		d.backend.mu.Unlock()
 		for _, name := range names {
 			if !strings.HasPrefix(name, prefix) {
 				continue
 			}
-			r, err := d.s.result(name)
+			r, err := d.backend.result(name)
 			if err == nil && !yield(r, nil) {
 				return
 			}

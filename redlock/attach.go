@@ -17,7 +17,7 @@ func (d *Driver) Attach(ctx context.Context, r driver.Request) (driver.Grant, er
 		return driver.Grant{}, err
 	}
 	for _, m := range d.members {
-		if _, ok := m.d.(driver.Attacher); !ok {
+		if _, ok := m.driver.(driver.Attacher); !ok {
 			return driver.Grant{}, m.wrap(fmt.Errorf("it cannot attach holds: %w", errors.ErrUnsupported))
 		}
 	}
@@ -93,8 +93,8 @@ func (c *claim) forgetPlacesLocked(v *voter) {
 	if v.state == queued {
 		v.state = idle
 	}
-	c.d.tasks.Go(func() {
-		ended, cancel := context.WithCancel(c.d.base)
+	c.driver.tasks.Go(func() {
+		ended, cancel := context.WithCancel(c.driver.base)
 		cancel()
 		for _, p := range places {
 			if p != nil {
@@ -133,7 +133,7 @@ func (c *claim) attachAt(ctx context.Context, m *member, ttl time.Duration) (dri
 	}
 	r := c.memberRequest(v)
 	r.TTL, r.Wait = ttl, false
-	g, err := m.d.(driver.Attacher).Attach(ctx, r)
+	g, err := m.driver.(driver.Attacher).Attach(ctx, r)
 	if err == nil {
 		c.update(func() {
 			if !v.busy && !v.inCleanup() {

@@ -51,7 +51,7 @@ func (c *claim) startAttemptLocked(ctx context.Context, span int) {
 	now := driver.Now()
 	rejoin := c.mustRejoinLocked()
 	c.phase = phaseVoting
-	c.attempt = attempt{started: now, span: span, offer: c.d.clocks.offer(now), contest: newContest(ctx)}
+	c.attempt = attempt{started: now, span: span, offer: c.driver.clocks.offer(now), contest: newContest(ctx)}
 	c.retryAt = 0
 	for i := range c.voters {
 		v := &c.voters[i]
@@ -105,8 +105,8 @@ func (c *claim) tallyLocked(due func(driver.Instant) bool) {
 	switch {
 	case done, c.rejectionLocked() != nil:
 		c.failLocked(nil)
-	case !c.r.Wait && refusals > 0 && votes < c.need && possible+refusals >= c.need:
-		if votes+refusals >= c.d.majority {
+	case !c.req.Wait && refusals > 0 && votes < c.need && possible+refusals >= c.need:
+		if votes+refusals >= c.driver.majority {
 			c.contestLocked(due)
 		}
 	case possible < c.need && refusals > 0:
@@ -138,7 +138,7 @@ func (c *claim) tallyLocked(due func(driver.Instant) bool) {
 			}
 		}
 		c.chooseTokenLocked() // a late voter with a larger proposal is needed: the others must learn that one
-	case c.attempt.chosen && !c.r.Wait:
+	case c.attempt.chosen && !c.req.Wait:
 		c.seekSpareVotesLocked(due)
 	}
 }
@@ -150,7 +150,7 @@ func (c *claim) chooseTokenLocked() {
 	a.chosen, a.token = true, 0
 	for i := range c.voters {
 		if v := &c.voters[i]; v.hasVote() && v.err == nil {
-			if !c.d.tokens || v.vote.token == 0 {
+			if !c.driver.tokens || v.vote.token == 0 {
 				a.token = 0
 				return
 			}
@@ -182,7 +182,7 @@ func (c *claim) tryGrantLocked(token int64) bool {
 // grantLocked turns the claim into a hold, which lasts as long as the votes that support its token.
 func (c *claim) grantLocked(token int64, supports func(*voter) bool) {
 	a := &c.attempt
-	sent, until := a.started, a.started.Add(c.r.TTL)
+	sent, until := a.started, a.started.Add(c.req.TTL)
 	var limits []int // of a semaphore. A member where it was unused reports the limit of this very request
 	for i := range c.voters {
 		v := &c.voters[i]
@@ -195,7 +195,7 @@ func (c *claim) grantLocked(token int64, supports func(*voter) bool) {
 	}
 	c.phase = phaseHeld
 	c.lastToken = a.last(token)
-	c.until = until.Add(-drift(c.r.TTL))
+	c.until = until.Add(-drift(c.req.TTL))
 	c.grant = driver.Grant{Sent: sent, TTL: c.until.Sub(sent).Truncate(time.Millisecond), Token: token, Span: 1}
 	if token != 0 {
 		c.grant.Span = a.span
@@ -211,7 +211,7 @@ func (c *claim) failLocked(cause error) {
 	a := &c.attempt
 	a.err, a.took = c.attemptErrorLocked(cause), driver.Now().Sub(a.started)
 	c.phase = phaseIdle
-	if c.r.Wait && errors.Is(a.err, driver.ErrHeld) {
+	if c.req.Wait && errors.Is(a.err, driver.ErrHeld) {
 		c.phase = phaseWaiting
 	}
 }

@@ -12,8 +12,8 @@ import (
 // claim is one hold, or the request for one. Its phase says what the members should have, and its voters say what each
 // of them has. The coordinator (coordinator.go) sends the requests that close the gap.
 type claim struct {
-	d        *Driver
-	r        driver.Request
+	driver   *Driver
+	req      driver.Request
 	notifier driverkit.Notifier
 
 	mu       sync.Mutex // guards all that follows
@@ -134,7 +134,7 @@ func (v *voter) inCleanup() bool { return v.state >= releasing }
 
 func newClaim(d *Driver, r driver.Request) *claim {
 	r.Value = bytes.Clone(r.Value)
-	c := &claim{d: d, r: r, need: d.votesNeeded(r.Kind, r.Limit), voters: make([]voter, len(d.members))}
+	c := &claim{driver: d, req: r, need: d.votesNeeded(r.Kind, r.Limit), voters: make([]voter, len(d.members))}
 	c.notifier.Set(r.Notify)
 	for i, m := range d.members {
 		c.voters[i].member = m
@@ -155,7 +155,7 @@ func (c *claim) countLocked(f func(*voter) bool) (n int) {
 // holdLocked names the claim to a member, by that member's own token where it is known. A member may refuse an ID for
 // good once it was released without a token.
 func (c *claim) holdLocked(v *voter) driver.Hold {
-	h := c.r.Hold
+	h := c.req.Hold
 	h.Token = v.vote.token
 	return h
 }
@@ -168,7 +168,7 @@ func (c *claim) current(h driver.Hold) (g driver.Grant, left time.Duration, ok b
 }
 
 func (c *claim) matchesLocked(h driver.Hold) bool {
-	return c.r.Name == h.Name && (h.Token == 0 || h.Token == c.grant.Token)
+	return c.req.Name == h.Name && (h.Token == 0 || h.Token == c.grant.Token)
 }
 
 // onSignal handles what a member reports by itself.
@@ -182,7 +182,7 @@ func (c *claim) onSignal(v *voter, s driver.Signal) {
 			if v.state == queued && c.phase != phaseWaiting {
 				v.err = nil // The request is repeated at once.
 			}
-			if c.r.Wait && c.phase != phaseHeld {
+			if c.req.Wait && c.phase != phaseHeld {
 				c.signal = driver.Changed
 			}
 		case s == driver.Lost && v.hasVote():
@@ -203,5 +203,5 @@ func (v *voter) dropVote() { v.state, v.vote, v.raised, v.err = idle, vote{}, 0,
 // mayHaveMajorityLocked reports whether a majority has the claim or may have it. That also suffices for permits, which
 // more members had to grant.
 func (c *claim) mayHaveMajorityLocked() bool {
-	return c.countLocked(func(v *voter) bool { return v.hasVote() || v.state == unknown }) >= c.d.majority
+	return c.countLocked(func(v *voter) bool { return v.hasVote() || v.state == unknown }) >= c.driver.majority
 }

@@ -151,7 +151,7 @@ func (c *claim) isRefusedLocked(s standing) bool {
 		return true
 	case c.mayBeFreeWithoutLeftovers(s.leftovers, s.refusals):
 		return false
-	case c.r.Kind == driver.Permits: // a refusal names any one of the holders, who need not be the reason for it
+	case c.req.Kind == driver.Permits: // a refusal names any one of the holders, who need not be the reason for it
 		return s.votes == 0 && errors.Is(c.voters[0].err, driver.ErrHeld)
 	}
 	return c.holderLocked() != nil
@@ -169,8 +169,8 @@ func (c *claim) outrankedAtLocked(v *voter) bool {
 	if !errors.Is(v.err, driver.ErrHeld) {
 		return false
 	}
-	if id := v.rival(); id != "" && c.r.Kind != driver.Permits {
-		return id < c.r.ID
+	if id := v.rival(); id != "" && c.req.Kind != driver.Permits {
+		return id < c.req.ID
 	}
 	return !slices.ContainsFunc(c.voters[:v.index], func(earlier voter) bool { return earlier.hasVote() })
 }

@@ -56,8 +56,8 @@ func (c *claim) applyLocked(v *voter, r reply) {
 		case r.err == nil:
 			r.vote.afterWait = v.state == queued
 			v.state, v.vote, v.raised, v.queue = granted, r.vote, 0, nil
-			if c.phase != phaseHeld && r.vote.limit > c.r.Limit { // other clients are admitted by that limit
-				c.need = max(c.need, c.d.votesNeeded(driver.Permits, r.vote.limit))
+			if c.phase != phaseHeld && r.vote.limit > c.req.Limit { // other clients are admitted by that limit
+				c.need = max(c.need, c.driver.votesNeeded(driver.Permits, r.vote.limit))
 			}
 			if r.raised != 0 {
 				c.confirmLocked(v, r)
@@ -131,7 +131,7 @@ func (c *claim) advanceLocked() {
 	}
 	for i := range c.voters {
 		v := &c.voters[i]
-		if !v.busy && c.d.base.Err() == nil {
+		if !v.busy && c.driver.base.Err() == nil {
 			c.stepLocked(v, now, due)
 		}
 		c.trackLeftoverLocked(v)
@@ -160,7 +160,7 @@ func (c *claim) stepLocked(v *voter, now driver.Instant, due func(driver.Instant
 		return
 	}
 	if v.inCleanup() { // The last cleanup request failed. It is repeated in every phase.
-		if c.d.life.Err() == nil && due(v.retryAt) {
+		if c.driver.life.Err() == nil && due(v.retryAt) {
 			c.sendCleanupLocked(v)
 		}
 		return
@@ -227,8 +227,8 @@ func (c *claim) stepHeldLocked(v *voter, now driver.Instant) {
 func (c *claim) sendLocked(v *voter, request func(ctx context.Context) reply) {
 	v.busy = true
 	v.version++
-	c.d.run(func() {
-		ctx, cancel := context.WithTimeout(c.d.base, c.timeout())
+	c.driver.run(func() {
+		ctx, cancel := context.WithTimeout(c.driver.base, c.timeout())
 		r := request(ctx)
 		v.observe(ctx, r.err, c.timeout())
 		cancel()
@@ -243,7 +243,7 @@ func (c *claim) sendLocked(v *voter, request func(ctx context.Context) reply) {
 }
 
 // timeout bounds one request to a member.
-func (c *claim) timeout() time.Duration { return c.d.nodeTimeout(c.r.TTL) }
+func (c *claim) timeout() time.Duration { return c.driver.nodeTimeout(c.req.TTL) }
 
 // condition is a goroutine's wait for a state of the claim.
 type condition struct {
@@ -260,7 +260,7 @@ func (c *claim) await(ctx context.Context, holds func() bool) (err error) {
 		return nil
 	case <-ctx.Done():
 		err = outcome.Unknown(fmt.Errorf("redlock: %w", context.Cause(ctx)))
-	case <-c.d.life.Done():
+	case <-c.driver.life.Done():
 		err = driverkit.ErrInterrupted
 	}
 	c.update(func() {

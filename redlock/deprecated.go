@@ -23,7 +23,7 @@ func (d *Driver) Watch(ctx context.Context, name string) (<-chan struct{}, error
 	var subscribing task.Group
 	var running sync.WaitGroup
 	for _, m := range d.members {
-		if w, ok := m.d.(driver.Watcher); ok {
+		if w, ok := m.driver.(driver.Watcher); ok {
 			subscribing.Add(1)
 			running.Go(func() {
 				ticks, err := w.Watch(ctx, name)

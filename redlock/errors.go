@@ -107,7 +107,7 @@ func (e *QuorumError) Is(target error) bool {
 // rejectionLocked returns why the request can never be granted, or nil. Members that reject it as invalid or unsupported
 // may be misconfigured, so they count as failed while the others can still form a quorum.
 func (c *claim) rejectionLocked() error {
-	if err := c.d.Check(); err != nil {
+	if err := c.driver.Check(); err != nil {
 		return err
 	}
 	var first *voter
@@ -133,7 +133,7 @@ func (c *claim) attemptErrorLocked(cause error) error {
 	if err := c.rejectionLocked(); err != nil {
 		return err
 	}
-	e := c.d.newTally("lock", c.need)
+	e := c.driver.newTally("lock", c.need)
 	e.notApplied = true
 	var refusals []*driver.HeldError
 	var mismatch, done error
@@ -196,7 +196,7 @@ func (c *claim) heldErrorLocked(refusals []*driver.HeldError, votes int) *driver
 			e.Remaining = refusals[k].Remaining
 		}
 	}
-	if !c.r.Wait {
+	if !c.req.Wait {
 		return e
 	}
 	if len(refusals) <= len(c.voters)-c.need { // a member that failed may recover, and will not say so

@@ -51,7 +51,7 @@ func (d *Driver) examineMember(ctx context.Context, m *member, ttl time.Duration
 	case !errors.Is(err, driver.ErrDenied): // The application's user may have more privileges.
 		report.obstacle = err
 	}
-	examiner, ok := m.d.(driver.Examiner)
+	examiner, ok := m.driver.(driver.Examiner)
 	if !ok {
 		return report
 	}
@@ -113,7 +113,7 @@ func (d *Driver) Warnings(ctx context.Context) []string {
 	surveys := make([]survey, len(d.members))
 	task.Each(d.members, len(surveys), func(i int, m *member) {
 		a := &surveys[i]
-		if s, ok := m.d.(driver.Surveyed); ok {
+		if s, ok := m.driver.(driver.Surveyed); ok {
 			a.Survey, a.err = s.Survey(ctx)
 		}
 		if a.Host != "" {

@@ -154,7 +154,7 @@ func (d *Driver) readAll(ctx context.Context, op string,
 		err error
 	}
 	responses := eachMember(d, func(m *member) (s result) {
-		in, ok := m.d.(driver.Inspector)
+		in, ok := m.driver.(driver.Inspector)
 		if !ok {
 			return result{err: errors.ErrUnsupported}
 		}

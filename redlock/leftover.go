@@ -20,9 +20,9 @@ func (c *claim) trackLeftoverLocked(v *voter) {
 	leftover := unwanted && (v.busy || (v.state != idle && v.state != retired))
 	switch {
 	case leftover && !v.leftover:
-		v.addLeftover(c.r.Name, c.r.ID)
+		v.addLeftover(c.req.Name, c.req.ID)
 	case !leftover && v.leftover:
-		v.removeLeftover(c.r.Name, c.r.ID)
+		v.removeLeftover(c.req.Name, c.req.ID)
 	}
 	v.leftover = leftover
 }

@@ -13,7 +13,7 @@ import (
 // member is one backend of the quorum, and what all claims know about its health.
 type member struct {
 	index      int
-	d          driver.Driver
+	driver     driver.Driver
 	raiser     driver.Raiser     // nil: not supported
 	incarnated driver.Incarnated // nil: not supported
 	confirmer  confirmer         // nil: not supported
@@ -37,7 +37,7 @@ type confirmer interface {
 }
 
 func newMember(index int, d driver.Driver) *member {
-	m := &member{index: index, d: d, leftovers: map[string][]string{}}
+	m := &member{index: index, driver: d, leftovers: map[string][]string{}}
 	m.raiser, _ = d.(driver.Raiser)
 	m.incarnated, _ = d.(driver.Incarnated)
 	m.confirmer, _ = d.(confirmer)

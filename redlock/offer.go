@@ -97,7 +97,7 @@ func (c *clocks) offer(now driver.Instant) int64 {
 // ballotLocked returns the ballot for a request to a member. Its Span is 0 if the request is to be a plain Try: a hold
 // has its token already, and a member where the claim is queued has waiters, so it would take no offer.
 func (c *claim) ballotLocked(v *voter) ballot.Ballot {
-	if !c.d.tokens || c.phase != phaseVoting || v.queue != nil {
+	if !c.driver.tokens || c.phase != phaseVoting || v.queue != nil {
 		return ballot.Ballot{}
 	}
 	return ballot.Ballot{Offer: c.attempt.offer, Span: c.attempt.span}

@@ -13,8 +13,8 @@ import (
 
 // place is a claim as the driver.Place of one contender.
 type place struct {
-	c    *claim
-	left bool
+	claim *claim
+	left  bool
 }
 
 // Enter returns a place without doing any I/O. Fair and Leader need one order across all members, and are
@@ -26,7 +26,7 @@ func (d *Driver) Enter(ctx context.Context, r driver.Request) (driver.Place, err
 	if r.Wait && r.Arrival.IsZero() {
 		r.Arrival = time.Now() // It is the same for all members and all attempts: see split.go.
 	}
-	return &place{c: newClaim(d, r)}, nil
+	return &place{claim: newClaim(d, r)}, nil
 }
 
 // checkRequest refuses what a quorum cannot do.
@@ -49,7 +49,7 @@ func (d *Driver) checkRequest(ctx context.Context, r driver.Request) error {
 // Try makes one attempt. It returns when enough members have voted and confirmed the token, or when that has become
 // impossible. Later responses are handled in the background.
 func (p *place) Try(ctx context.Context, span int) (g driver.Grant, err error) {
-	c, d := p.c, p.c.d
+	c, d := p.claim, p.claim.driver
 	switch err := d.life.Ready(ctx); {
 	case err != nil:
 		return g, err
@@ -58,8 +58,8 @@ func (p *place) Try(ctx context.Context, span int) (g driver.Grant, err error) {
 	case span < 1:
 		return g, invalid("a grant has at least one token, not %d", span)
 	}
-	if first := d.findClaim(c.r.ID); first != nil { // the same request was made twice
-		if g, left, ok := first.current(c.r.Hold); ok && left > 0 {
+	if first := d.findClaim(c.req.ID); first != nil { // the same request was made twice
+		if g, left, ok := first.current(c.req.Hold); ok && left > 0 {
 			return g, nil
 		}
 	}
@@ -73,7 +73,7 @@ func (p *place) Try(ctx context.Context, span int) (g driver.Grant, err error) {
 	if err != nil {
 		return g, err
 	}
-	limit := c.r.TTL - drift(c.r.TTL)
+	limit := c.req.TTL - drift(c.req.TTL)
 	if deadline, ok := ctx.Deadline(); !ok || time.Until(deadline) >= limit {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeoutCause(ctx, limit, errTTLUsedUp)
@@ -106,9 +106,9 @@ var errTTLUsedUp = errors.New("the members took longer than the TTL to respond")
 // background.
 func (p *place) Leave(ctx context.Context) error {
 	p.left = true
-	d := p.c.d
-	claims := []*claim{p.c}
-	if first := d.findClaim(p.c.r.ID); first != nil && first != p.c { // the same request was made twice
+	d := p.claim.driver
+	claims := []*claim{p.claim}
+	if first := d.findClaim(p.claim.req.ID); first != nil && first != p.claim { // the same request was made twice
 		claims = append(claims, first)
 	}
 	for _, c := range claims {

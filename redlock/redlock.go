@@ -149,7 +149,7 @@ func (d *Driver) Check() error {
 func (d *Driver) Limits() (l driver.Limits) {
 	smaller := func(a, b int) int { return cmp.Or(min(a, b), a, b) } // 0 is no limit
 	for _, m := range d.members {
-		x := driver.LimitsOf(m.d)
+		x := driver.LimitsOf(m.driver)
 		l.Result, l.Value, l.Holder = smaller(l.Result, x.Result), smaller(l.Value, x.Value), smaller(l.Holder,
 			x.Holder)
 	}
@@ -193,8 +193,8 @@ func (d *Driver) Close() error {
 	d.tasks.Wait(4 * closeGrace) // for members that are slow to notice the cancellation
 	errs := make([]error, len(d.members))
 	task.Each(d.members, len(errs), func(i int, m *member) {
-		if m.d != nil {
-			errs[i] = m.wrap(m.d.Close())
+		if m.driver != nil {
+			errs[i] = m.wrap(m.driver.Close())
 		}
 	})
 	return errors.Join(errs...)
@@ -210,7 +210,7 @@ func (d *Driver) findClaim(id string) *claim {
 // quorumToken returns the token that the quorum agreed on for a hold that was acquired here, else reported.
 func (d *Driver) quorumToken(id string, reported int64) int64 {
 	if c := d.findClaim(id); c != nil {
-		g, _, _ := c.current(c.r.Hold)
+		g, _, _ := c.current(c.req.Hold)
 		return g.Token
 	}
 	if !d.tokens {
@@ -225,18 +225,18 @@ func (d *Driver) addClaim(c *claim) {
 	defer d.mu.Unlock()
 	if len(d.claims) >= d.sweepAt {
 		maps.DeleteFunc(d.claims, func(_ string, old *claim) bool {
-			_, left, _ := old.current(old.r.Hold)
-			return left <= -drift(old.r.TTL)
+			_, left, _ := old.current(old.req.Hold)
+			return left <= -drift(old.req.TTL)
 		})
 		d.sweepAt = 2*len(d.claims) + 64
 	}
-	d.claims[c.r.ID] = c
+	d.claims[c.req.ID] = c
 }
 
 func (d *Driver) removeClaim(c *claim) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if d.claims[c.r.ID] == c {
-		delete(d.claims, c.r.ID)
+	if d.claims[c.req.ID] == c {
+		delete(d.claims, c.req.ID)
 	}
 }

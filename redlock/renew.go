@@ -11,8 +11,8 @@ import (
 
 // renewal is one hold of a call of Renew.
 type renewal struct {
-	c     *claim // nil: another process acquired it
-	h     driver.Hold
+	claim *claim // nil: another process acquired it
+	hold  driver.Hold
 	err   *error // what Renew returns for it
 	tally *QuorumError
 }
@@ -28,7 +28,7 @@ func (d *Driver) Renew(ctx context.Context, hs []driver.Hold) []error {
 		errs[i] = err
 		if err == nil {
 			timeout = min(timeout, d.nodeTimeout(h.TTL))
-			rs = append(rs, renewal{c: c, h: h, err: &errs[i], tally: d.newTally("renew", need)})
+			rs = append(rs, renewal{claim: c, hold: h, err: &errs[i], tally: d.newTally("renew", need)})
 		}
 	}
 	if len(rs) == 0 {
@@ -49,14 +49,14 @@ func (d *Driver) Renew(ctx context.Context, hs []driver.Hold) []error {
 	for _, r := range rs {
 		err := r.tally.result(cause)
 		*r.err = err
-		if r.c == nil {
+		if r.claim == nil {
 			continue
 		}
-		r.c.update(func() {
+		r.claim.update(func() {
 			if err == nil {
-				r.c.until = max(r.c.until, sent.Add(r.h.TTL))
-			} else if errors.Is(err, driver.ErrNotHeld) && r.c.lostAt == 0 {
-				r.c.lostAt = driver.Now()
+				r.claim.until = max(r.claim.until, sent.Add(r.hold.TTL))
+			} else if errors.Is(err, driver.ErrNotHeld) && r.claim.lostAt == 0 {
+				r.claim.lostAt = driver.Now()
 			}
 		})
 	}
@@ -91,22 +91,22 @@ func (d *Driver) renewAt(ctx context.Context, m *member, rs []renewal, timeout t
 	hs := make([]driver.Hold, len(rs))
 	before := make([]voterSnapshot, len(rs))
 	for i, r := range rs {
-		hs[i] = r.h
+		hs[i] = r.hold
 		hs[i].Token = 0
-		if r.c != nil {
-			before[i] = r.c.snapshot(m)
+		if r.claim != nil {
+			before[i] = r.claim.snapshot(m)
 			hs[i].Token = before[i].hold.Token
 		}
-		hs[i].TTL += drift(r.h.TTL) // so that it lasts for the whole TTL by the local clock
+		hs[i].TTL += drift(r.hold.TTL) // so that it lasts for the whole TTL by the local clock
 	}
-	errs := m.d.Renew(ctx, hs)
+	errs := m.driver.Renew(ctx, hs)
 	m.observe(ctx, errs[len(errs)-1], timeout)
 	var missing []int
 	for i, r := range rs {
-		if r.c == nil {
+		if r.claim == nil {
 			continue
 		}
-		errs[i] = r.c.renewed(ctx, m, before[i], errs[i])
+		errs[i] = r.claim.renewed(ctx, m, before[i], errs[i])
 		if errors.Is(errs[i], driver.ErrNotHeld) {
 			missing = append(missing, i)
 		}
@@ -117,7 +117,7 @@ func (d *Driver) renewAt(ctx context.Context, m *member, rs []renewal, timeout t
 			for _, i := range missing {
 				// Only while a majority still has the hold: otherwise another client may have had it in between.
 				if r := rs[i]; r.tally.OK >= d.majority {
-					r.c.restore(m)
+					r.claim.restore(m)
 				}
 			}
 		})

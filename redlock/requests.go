@@ -13,7 +13,7 @@ import (
 
 // memberRequest returns what a member is asked for.
 func (c *claim) memberRequest(v *voter) driver.Request {
-	r := c.r
+	r := c.req
 	r.Token = 0
 	r.Notify = func(s driver.Signal) { c.onSignal(v, s) }
 	return r
@@ -30,7 +30,7 @@ func (c *claim) sendVoteLocked(v *voter) {
 		var err error
 		sent := driver.Now()
 		if place == nil {
-			place, err = v.d.Enter(ctx, r)
+			place, err = v.driver.Enter(ctx, r)
 			if err != nil {
 				return reply{op: opVote, err: err}
 			}
@@ -39,13 +39,13 @@ func (c *claim) sendVoteLocked(v *voter) {
 		switch {
 		case err == nil:
 			// A member may grant less than was requested, or count from an earlier instant.
-			until := min(sent.Add(c.r.TTL), min(g.Sent, driver.Now()).Add(g.TTL))
+			until := min(sent.Add(c.req.TTL), min(g.Sent, driver.Now()).Add(g.TTL))
 			voted := reply{op: opVote, vote: vote{token: g.Token, limit: g.Limit, sent: sent, until: until}}
-			c.d.readBallot(v.member, &b, &voted)
+			c.driver.readBallot(v.member, &b, &voted)
 			return voted
 		case !driver.Certain(err):
 			return reply{op: opVote, err: c.unknownOutcome(ctx, err), place: place}
-		case !c.r.Wait && refusedByLeftover(err, leftovers):
+		case !c.req.Wait && refusedByLeftover(err, leftovers):
 			return reply{op: opVote, err: errLeftover}
 		case r.Wait && errors.Is(err, driver.ErrHeld):
 			return reply{op: opVote, err: err, place: place}
@@ -61,7 +61,7 @@ func (c *claim) sendConfirmLocked(v *voter, last int64) {
 	h := c.holdLocked(v)
 	c.sendLocked(v, func(ctx context.Context) reply {
 		r := reply{op: opConfirm, raised: last}
-		r.unsafe, r.err = c.d.confirm(ctx, v.member, h, last)
+		r.unsafe, r.err = c.driver.confirm(ctx, v.member, h, last)
 		if r.err == nil && r.unsafe != nil && ctx.Err() != nil {
 			r.err = r.unsafe
 		}
@@ -93,7 +93,7 @@ func (c *claim) startCleanupLocked(v *voter) {
 	default:
 		return
 	}
-	v.expires = max(c.until, driver.Now().Add(c.r.TTL)).Add(drift(c.r.TTL))
+	v.expires = max(c.until, driver.Now().Add(c.req.TTL)).Add(drift(c.req.TTL))
 	c.sendCleanupLocked(v)
 }
 
@@ -109,7 +109,7 @@ func (c *claim) sendCleanupLocked(v *voter) {
 	c.sendLocked(v, func(ctx context.Context) reply {
 		err := driver.ErrNotHeld
 		if release {
-			err = v.d.Release(ctx, h, end)
+			err = v.driver.Release(ctx, h, end)
 		}
 		for _, p := range places {
 			if p != nil && isGone(err) {

@@ -105,7 +105,7 @@ func (d *Driver) callStores(ctx context.Context, e *QuorumError, request storeRe
 		return err
 	}
 	responses := eachMember(d, func(m *member) storeResponse {
-		store, ok := m.d.(driver.ResultStore)
+		store, ok := m.driver.(driver.ResultStore)
 		if !ok {
 			return storeResponse{err: errors.ErrUnsupported}
 		}
@@ -164,7 +164,7 @@ func (d *Driver) Result(ctx context.Context, name string) (driver.Result, error)
 
 // listResultsAt lists the results of one member, for as long as that responds and the listing is wanted.
 func (d *Driver) listResultsAt(wanted context.Context, m *member, store driver.ResultStore, prefix string) storeResponse {
-	in, ok := m.d.(driver.Inspector)
+	in, ok := m.driver.(driver.Inspector)
 	if !ok {
 		return storeResponse{err: errors.ErrUnsupported}
 	}

@@ -35,7 +35,7 @@ func (c *claim) keepVoteUntilLocked(v *voter) driver.Instant {
 	switch {
 	case v.err != nil: // it cannot count
 		return failed
-	case c.need == c.d.majority && c.holderLocked() != nil:
+	case c.need == c.driver.majority && c.holderLocked() != nil:
 		// Its release may be on the way to the other members. Where a grant needs more votes, it may be a waiter.
 		return min(failed.Add(4*roundTrip), latest)
 	case c.isOutOfOrderLocked(v):
@@ -97,7 +97,7 @@ func (c *claim) holderLocked() *driver.HeldBy {
 	for i := range c.voters {
 		if held, ok := errors.AsType[*driver.HeldError](c.voters[i].err); ok && held.By.ID != "" {
 			counts[held.By.ID]++
-			if counts[held.By.ID] == c.d.majority {
+			if counts[held.By.ID] == c.driver.majority {
 				return &held.By
 			}
 		}

@@ -19,7 +19,7 @@ const (
 )
 
 // isShared reports whether a member can vote for other claims too.
-func (c *claim) isShared() bool { return c.r.Kind == driver.Permits || c.r.Kind == driver.Read }
+func (c *claim) isShared() bool { return c.req.Kind == driver.Permits || c.req.Kind == driver.Read }
 
 // notePositionLocked records the response to a request for a vote.
 func (c *claim) notePositionLocked(v *voter, err error) {
@@ -55,6 +55,6 @@ func (c *claim) keepSharedVoteUntilLocked(v *voter) driver.Instant {
 		return c.attempt.ended()
 	}
 	// A hold lasts no longer than its oldest vote.
-	oldest := v.vote.sent.Add(max(c.r.TTL/2, c.timeout()))
+	oldest := v.vote.sent.Add(max(c.req.TTL/2, c.timeout()))
 	return min(c.movedAt.Add(c.timeout()), oldest)
 }

@@ -121,7 +121,7 @@ const (
 //
 // Only a write proves the cache right. So if a row would stay unchanged, it sets no result and returns false.
 func (s *step) tryCachedWrite(ctx context.Context) (tried bool) {
-	if !s.d.uses(cachedWrite) {
+	if !s.driver.uses(cachedWrite) {
 		return false
 	}
 	snap, nextEvent := s.cachedSnapshot()
@@ -169,8 +169,8 @@ const flushTime = time.Millisecond
 // awaitHandover delays a new request for a name that is reserved, because a notified waiter is writing the row at this
 // moment. Behind a long queue the request can afford to wait for the end of that write.
 func (s *step) awaitHandover(ctx context.Context, row *record, now int64) {
-	delay := s.d.clock.roundTrip() / 4
-	if s.d.product.notifies && len(row.Queue) >= longQueue && row.isActive(now) {
+	delay := s.driver.clock.roundTrip() / 4
+	if s.driver.product.notifies && len(row.Queue) >= longQueue && row.isActive(now) {
 		delay += flushTime
 	}
 	task.Sleep(ctx, delay)
@@ -179,7 +179,7 @@ func (s *step) awaitHandover(ctx context.Context, row *record, now int64) {
 // cachedSnapshot returns the cached rows and the next time at which one of them changes by itself. It returns nil if a
 // row is missing, or if that time is so near that the moment at which the write arrives would matter.
 func (s *step) cachedSnapshot() (snap *snapshot, nextEvent int64) {
-	now, drift := s.d.clock.estimate()
+	now, drift := s.driver.clock.estimate()
 	// An inspection has no write that would check the cache, and a retry has reason to doubt it.
 	first := s.requests[0]
 	mustRead := first.readOnly || first.attempts > 0
@@ -188,7 +188,7 @@ func (s *step) cachedSnapshot() (snap *snapshot, nextEvent int64) {
 	}
 	snap = newSnapshot()
 	for _, name := range s.names {
-		cached := s.d.cache.peek(name)
+		cached := s.driver.cache.peek(name)
 		if cached == nil {
 			return nil, 0
 		}
@@ -197,7 +197,7 @@ func (s *step) cachedSnapshot() (snap *snapshot, nextEvent int64) {
 		snap.add(r)
 		now = max(now, r.changedAt)
 	}
-	slack := minSlack + 2*s.d.clock.roundTrip() + 2*drift
+	slack := minSlack + 2*s.driver.clock.roundTrip() + 2*drift
 	snap.Moment = state.Moment{Now: now, Wall: now, Slack: slack.Microseconds()}
 	nextEvent = math.MaxInt64
 	for _, r := range snap.order {
@@ -229,21 +229,21 @@ func (r *record) nextEvent(now int64) int64 {
 
 // updateCache stores a row that was written, and forgets one whose contents on the server are not known.
 func (s *step) updateCache(w *write) {
-	isOwn := func(waiter state.Waiter) bool { return waiter.Process == s.d.process }
+	isOwn := func(waiter state.Waiter) bool { return waiter.Process == s.driver.process }
 	switch {
-	case w.result.outcome != applied || s.d.product.embedded:
-		s.d.cache.remove(w.Name)
+	case w.result.outcome != applied || s.driver.product.embedded:
+		s.driver.cache.remove(w.Name)
 	case w.Free():
-		s.d.cache.remove(w.Name)
-		s.d.freed.add(w.Name)
+		s.driver.cache.remove(w.Name)
+		s.driver.freed.add(w.Name)
 	case w.sole == nil:
-		s.d.cache.putWritten(w.record)
+		s.driver.cache.putWritten(w.record)
 	case slices.ContainsFunc(w.Queue, isOwn):
-		s.d.cache.remove(w.Name) // The acquisition of that waiter would conflict.
+		s.driver.cache.remove(w.Name) // The acquisition of that waiter would conflict.
 	default:
 		// A sole release keeps waiters that it has not seen, so the copy only shows the next Try that there is a queue.
 		stale := w.clone()
 		stale.rev = newRevision()
-		s.d.cache.putWritten(stale)
+		s.driver.cache.putWritten(stale)
 	}
 }

@@ -26,7 +26,7 @@ const (
 // cleanup deletes the rows of unused names and dead processes in the background. Each run scans a bounded range of the
 // primary key and continues where the last one stopped, so its cost does not depend on the size of the table.
 type cleanup struct {
-	d *Driver
+	driver *Driver
 
 	mu      sync.Mutex
 	running bool
@@ -50,7 +50,7 @@ func (c *cleanup) startIfDue(written string) {
 	}
 	if !c.running && now.After(c.next) {
 		c.next = now.Add(task.Jitter(cleanupInterval))
-		c.running = c.d.life.Go(c.run)
+		c.running = c.driver.life.Go(c.run)
 		c.started = true
 	}
 }
@@ -70,7 +70,7 @@ func (c *cleanup) beforeClose() {
 	if !due {
 		return
 	}
-	ctx, cancel := context.WithTimeout(c.d.life, finalCleanupTimeout)
+	ctx, cancel := context.WithTimeout(c.driver.life, finalCleanupTimeout)
 	defer cancel()
 	for _, from := range []string{written[:rand.N(min(len(written), maxPlainKey))+1], ""} {
 		c.cursor = []byte(from)
@@ -88,8 +88,8 @@ func (c *cleanup) beforeClose() {
 func (c *cleanup) run() {
 	for deleted := cleanupBatch; deleted >= cleanupBatch/2; {
 		var err error
-		deleted, err = c.scanOnce(c.d.life)
-		if c.d.life.Err() == nil {
+		deleted, err = c.scanOnce(c.driver.life)
+		if c.driver.life.Err() == nil {
 			c.failures.Note(nil, "sqllock", err)
 		}
 		if err != nil {
@@ -103,7 +103,7 @@ func (c *cleanup) run() {
 
 // scanOnce deletes the unused rows of one range.
 func (c *cleanup) scanOnce(ctx context.Context) (deleted int, err error) {
-	err = c.d.withConn(ctx, "clean up", statementTimeout, func(ctx context.Context, conn *conn) error {
+	err = c.driver.withConn(ctx, "clean up", statementTimeout, func(ctx context.Context, conn *conn) error {
 		return conn.dialect.transact(ctx, conn, func() (err error) {
 			deleted, err = c.deleteUnused(ctx, conn)
 			return err
@@ -126,7 +126,7 @@ func (c *cleanup) deleteUnused(ctx context.Context, conn *conn) (int, error) {
 		r.RemoveDeadWaiters(page.isAlive)
 		unused := len(r.Queue) == 0 && r.End() <= page.Now
 		if r.err == nil && unused { // A row that cannot be parsed may be held.
-			keys = append(keys, c.d.product.key(r.Name))
+			keys = append(keys, c.driver.product.key(r.Name))
 			revisions = append(revisions, r.rev)
 			floor = max(floor, r.Last)
 		}

@@ -87,7 +87,7 @@ func (c *conn) examineTables(ctx context.Context, l *checkup.List) {
 		err = c.checkReadable(ctx)
 	}
 	if err != nil {
-		l.Fail("tables", "see the error", "%v", c.d.wrap("read the tables", err))
+		l.Fail("tables", "see the error", "%v", c.driver.wrap("read the tables", err))
 		return
 	}
 	if len(missing) > 0 {
@@ -110,7 +110,7 @@ func (c *conn) examineTables(ctx context.Context, l *checkup.List) {
 		return
 	}
 	remedy := map[Dialect]string{PostgreSQL: "ALTER TABLE … SET LOGGED", MySQL: "ALTER TABLE … ENGINE=InnoDB"}
-	l.Fail("tables", remedy[c.d.kind], "%s: after a crash or a failover locks may be free and tokens may repeat",
+	l.Fail("tables", remedy[c.driver.kind], "%s: after a crash or a failover locks may be free and tokens may repeat",
 		strings.Join(unsafe, ", "))
 }
 
@@ -155,7 +155,7 @@ func warnOfLag(l *checkup.List, replicas int, setting string) {
 
 func (p *postgres) examine(ctx context.Context, c *conn, l *checkup.List) {
 	switch {
-	case p.d.pooler.Load():
+	case p.driver.pooler.Load():
 		l.Warn("pooler", "connect to the server itself",
 			"a pooler is between pawl and the server: waiters poll, and acquire up to %v late", maxPollInterval)
 	case p.seesPgx:

@@ -43,14 +43,14 @@ func (s *step) tryFastAcquire(ctx context.Context) {
 		return
 	}
 	// On MySQL a refusal locks the row, which delays its release, and needs a read anyway.
-	if s.d.kind == MySQL && s.d.wasJustInUse(r.name) {
+	if s.driver.kind == MySQL && s.driver.wasJustInUse(r.name) {
 		return
 	}
 	a, ok := s.acquisition(r)
 	if !ok {
 		return
 	}
-	now, returned, err := s.c.dialect.acquire(ctx, s.c, a)
+	now, returned, err := s.conn.dialect.acquire(ctx, s.conn, a)
 	s.returned = returned
 	r.result = writeResult(now > 0, err)
 	s.lostFreeRow = returned != nil && returned.isGrantable(r.name)
@@ -74,7 +74,7 @@ func (s *snapshot) isGrantable(name string) bool {
 func (s *step) acquisition(r *request) (a acquisition, ok bool) {
 	template := s.grantAt(1, r)
 	template.rev = newRevision()
-	return acquisition{template, s.d.deadline()}, r.answer == nil
+	return acquisition{template, s.driver.deadline()}, r.answer == nil
 }
 
 // deadline returns the server's time until which a statement that checks no revision may take effect.
@@ -90,9 +90,9 @@ func (s *step) afterFastPath(r *request, a acquisition, now int64) {
 		granted := s.grantAt(now, r)
 		granted.rev = a.rev
 		granted.changedAt = now
-		s.d.clock.observe(now)
-		s.d.cache.putWritten(granted)
-		s.d.cleanup.startIfDue(r.name)
+		s.driver.clock.observe(now)
+		s.driver.cache.putWritten(granted)
+		s.driver.cleanup.startIfDue(r.name)
 	case unknown:
 		r.barrier.add(a.deadline)
 	}
@@ -202,7 +202,7 @@ func (s *step) reacquire(ctx context.Context) {
 		a.keys[i] = keyOf(r.name)
 		a.heads[i] = string(encodeHead(driver.Exclusive, r.holdID))
 	}
-	response := s.c.dialect.reacquire(ctx, s.c, a)
+	response := s.conn.dialect.reacquire(ctx, s.conn, a)
 	s.returned = response.current
 	for i, r := range s.requests {
 		r.result = response.resultOf(i)

@@ -19,7 +19,7 @@ const minHeartbeatTTL, maxHeartbeatTTL = 2 * time.Second, 10 * time.Second
 // heartbeat keeps this driver's row in the process table fresh while it has waiters. Waiters of a process whose
 // heartbeat has expired are removed by the others.
 type heartbeat struct {
-	d      *Driver
+	driver *Driver
 	worker worker
 
 	mu      sync.Mutex
@@ -28,7 +28,7 @@ type heartbeat struct {
 }
 
 func (h *heartbeat) ttl() time.Duration {
-	all := &h.d.subscribers
+	all := &h.driver.subscribers
 	all.mu.Lock()
 	defer all.mu.Unlock()
 	ttl := maxHeartbeatTTL
@@ -70,7 +70,7 @@ func (h *heartbeat) ensure(ctx context.Context, c *conn) error {
 
 func (h *heartbeat) send(ctx context.Context, c *conn) error {
 	now, ttl := time.Now(), h.ttl()
-	n, err := rowsAffected(c.exec(ctx, "heartbeat", h.d.process, (ttl + 4*h.d.clock.roundTrip()).Microseconds()))
+	n, err := rowsAffected(c.exec(ctx, "heartbeat", h.driver.process, (ttl + 4*h.driver.clock.roundTrip()).Microseconds()))
 	if err == nil && n == 0 {
 		err = c.requirePrimary(ctx)
 	}
@@ -86,12 +86,12 @@ func (h *heartbeat) send(ctx context.Context, c *conn) error {
 
 // round sends a heartbeat if a quarter of the last one's TTL has passed.
 func (h *heartbeat) round() time.Duration {
-	if waiters, _ := h.d.subscribers.polled(); len(waiters) == 0 {
+	if waiters, _ := h.driver.subscribers.polled(); len(waiters) == 0 {
 		return never
 	}
 	if h.until(4) == 0 {
 		// The next round retries after an error.
-		h.d.withConn(h.d.life, "heartbeat", statementTimeout, func(ctx context.Context, c *conn) error {
+		h.driver.withConn(h.driver.life, "heartbeat", statementTimeout, func(ctx context.Context, c *conn) error {
 			return c.dialect.transact(ctx, c, func() error { return h.send(ctx, c) })
 		})
 	}
@@ -107,7 +107,7 @@ func (c *conn) loadHeartbeats(ctx context.Context, s *snapshot) error {
 			if _, seen := alive[w.Process]; seen {
 				continue
 			}
-			knownAlive := w.Process == c.d.process && c.d.heartbeat.fresh()
+			knownAlive := w.Process == c.driver.process && c.driver.heartbeat.fresh()
 			alive[w.Process] = knownAlive
 			if !knownAlive {
 				processes = append(processes, w.Process)
@@ -150,7 +150,7 @@ func (s *step) assumingLiveness(r *driver.Request, rec *record) state.Step {
 	current := s.Step
 	// Any other request would fail because of a dead waiter, with ErrHeld or ErrMismatch.
 	wouldQueue := r.Wait && rec.Kind == r.Kind.Family()
-	if s.d.uses(assumedLiveness) && wouldQueue && rec.isActive(s.Now) {
+	if s.driver.uses(assumedLiveness) && wouldQueue && rec.isActive(s.Now) {
 		current.Alive = func(string) bool { return true }
 	}
 	return current

@@ -17,14 +17,14 @@ const longHold = 50 * time.Millisecond
 // holdMonitor keeps the listener running while the driver has long holds, so that a holder learns at once that its hold
 // is lost or wanted. It also signals holds that have expired. It runs only if the server can notify.
 type holdMonitor struct {
-	d      *Driver
+	driver *Driver
 	worker worker
 	stale  atomic.Bool // notifications may have been missed
 
 	listening listenerUse // used only by the worker
 }
 
-func (m *holdMonitor) exit() { m.d.listener.release(&m.listening) }
+func (m *holdMonitor) exit() { m.driver.listener.release(&m.listening) }
 
 // recheck reads the rows of all holds, for what happened before the listener was ready.
 func (m *holdMonitor) recheck() {
@@ -39,7 +39,7 @@ func (m *holdMonitor) round() time.Duration {
 	}
 	var expired []string
 	next, long := never, false
-	all := &m.d.subscribers
+	all := &m.driver.subscribers
 	all.mu.Lock()
 	for id, s := range all.holds {
 		switch left, young := s.expires.Until(), longHold-time.Since(s.granted); {
@@ -54,24 +54,24 @@ func (m *holdMonitor) round() time.Duration {
 	}
 	all.mu.Unlock()
 	for _, id := range expired {
-		m.d.deliver(id, driver.Lost)
+		m.driver.deliver(id, driver.Lost)
 	}
 	if long {
-		m.d.listener.retain(&m.listening)
+		m.driver.listener.retain(&m.listening)
 	}
 	return max(next, minExpiryDelay)
 }
 
 func (m *holdMonitor) readHolds() {
-	m.d.subscribers.mu.Lock()
-	holds := slices.Collect(maps.Values(m.d.subscribers.holds))
-	m.d.subscribers.mu.Unlock()
+	m.driver.subscribers.mu.Lock()
+	holds := slices.Collect(maps.Values(m.driver.subscribers.holds))
+	m.driver.subscribers.mu.Unlock()
 	for batch := range slices.Chunk(holds, 1000) {
 		names := make([]string, len(batch))
 		for i, s := range batch {
 			names[i] = s.name
 		}
-		snap, err := m.d.read(m.d.life, "read holds", names)
+		snap, err := m.driver.read(m.driver.life, "read holds", names)
 		if err != nil || snap.readOnly {
 			return // Renewals find what is lost.
 		}
@@ -79,9 +79,9 @@ func (m *holdMonitor) readHolds() {
 			r := snap.record(s.name)
 			r.Purge(snap.Now)
 			if r.Find(driver.Hold{ID: s.id}) == nil {
-				m.d.deliver(s.id, driver.Lost)
+				m.driver.deliver(s.id, driver.Lost)
 			} else if len(r.Queue) > 0 {
-				m.d.deliver(s.id, driver.Wanted)
+				m.driver.deliver(s.id, driver.Wanted)
 			}
 		}
 	}

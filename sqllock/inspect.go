@@ -111,7 +111,7 @@ func (c *conn) page(ctx context.Context, statement string, from, end []byte, n i
 		return nil, nil, err
 	}
 	if int64(len(s.order)) == n {
-		next = append(c.d.product.key(s.order[n-1].Name), 0)
+		next = append(c.driver.product.key(s.order[n-1].Name), 0)
 	}
 	return s, next, c.loadHeartbeats(ctx, s)
 }

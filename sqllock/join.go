@@ -35,23 +35,23 @@ func (a appendage) args() []any {
 func (s *step) tryAppend(ctx context.Context, w *write) (tried bool) {
 	r := s.requests[0]
 	joinsLongQueue := len(s.requests) == 1 && s.joined && len(w.Queue) > longQueue
-	if !s.d.uses(appendedWaiter) || s.d.product.embedded || !joinsLongQueue || r.appended {
+	if !s.driver.uses(appendedWaiter) || s.driver.product.embedded || !joinsLongQueue || r.appended {
 		return false
 	}
-	a := appendage{w, s.d.deadline()}
+	a := appendage{w, s.driver.deadline()}
 	hasID := strings.Contains(s.base.prefix, idField(a.waiter().ID)) // Its grace period or its hold has ended.
 	if s.base == (base{}) || hasID || w.Last >= a.deadline {         // The statement would refuse this row each time.
 		return false
 	}
-	s.d.cache.remove(r.name)
-	appended, current, err := s.c.dialect.join(ctx, s.c, a)
+	s.driver.cache.remove(r.name)
+	appended, current, err := s.conn.dialect.join(ctx, s.conn, a)
 	s.returned = current
 	r.result = writeResult(appended, err)
 	switch r.result.outcome {
 	case applied:
 		r.result = result{outcome: pending}
 		r.appended = true
-		s.d.scheduler.markWritten(r)
+		s.driver.scheduler.markWritten(r)
 	case unknown:
 		r.barrier.add(a.deadline)
 	}

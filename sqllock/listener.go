@@ -40,7 +40,7 @@ var (
 // listener owns the connection on which PostgreSQL notifies this driver (LISTEN/NOTIFY). Where that does not work the
 // driver polls, and [Driver.Waiting] says why.
 type listener struct {
-	d      *Driver
+	driver *Driver
 	status atomic.Value // string
 
 	mu     sync.Mutex
@@ -78,7 +78,7 @@ func (l *listener) release(use *listenerUse) {
 
 // retain keeps the listener running for a user, if the server can notify. It may be repeated, and does not block.
 func (l *listener) retain(use *listenerUse) {
-	if use.retained || !l.d.product.notifies {
+	if use.retained || !l.driver.product.notifies {
 		return
 	}
 	use.retained = true
@@ -88,11 +88,11 @@ func (l *listener) retain(use *listenerUse) {
 	if l.users > 1 {
 		return
 	}
-	ctx, cancel := context.WithCancel(l.d.life)
+	ctx, cancel := context.WithCancel(l.driver.life)
 	previous, done := l.done, make(chan struct{})
 	l.cancel = cancel
 	l.done = done
-	l.d.life.Go(func() {
+	l.driver.life.Go(func() {
 		defer close(done)
 		if previous != nil {
 			<-previous
@@ -122,8 +122,8 @@ func (l *listener) run(ctx context.Context) {
 		if ctx.Err() != nil {
 			return
 		}
-		l.status.Store("polling: " + l.d.wrap("listen", err).Error())
-		l.d.poller.pollNow()
+		l.status.Store("polling: " + l.driver.wrap("listen", err).Error())
+		l.driver.poller.pollNow()
 		if driverkit.IsAny(err, errNoPgx, errSmallPool, errHandler, errPooler) {
 			task.Sleep(ctx, listenRetryUnsupported)
 		} else {
@@ -135,14 +135,14 @@ func (l *listener) run(ctx context.Context) {
 // receive handles notifications until the connection is lost or ctx ends.
 func (l *listener) receive(ctx context.Context, conn *pgx.Conn) error {
 	l.status.Store(statusLive)
-	l.d.poller.pollNow() // Find what happened before now.
-	l.d.holdMonitor.recheck()
+	l.driver.poller.pollNow() // Find what happened before now.
+	l.driver.holdMonitor.recheck()
 	for {
 		payload, err := nextPayload(ctx, conn)
 		if err != nil {
 			return err
 		}
-		l.d.receive(payload)
+		l.driver.receive(payload)
 	}
 }
 
@@ -164,12 +164,12 @@ func (l *listener) subscribe(ctx context.Context, f func(*pgx.Conn) error) error
 	defer release()
 	setup, cancel := context.WithTimeout(ctx, statementTimeout)
 	defer cancel()
-	c, err := l.d.connect(setup)
+	c, err := l.driver.connect(setup)
 	if err != nil {
 		return err
 	}
 	defer c.close()
-	if l.d.pooler.Load() {
+	if l.driver.pooler.Load() {
 		return errPooler
 	}
 	err = errNoPgx
@@ -190,12 +190,12 @@ func (l *listener) subscribe(ctx context.Context, f func(*pgx.Conn) error) error
 
 // listen subscribes, and waits for a probe that it sends through another connection.
 func (l *listener) listen(ctx context.Context, pgxConn *pgx.Conn) error {
-	channel := channelOf(l.d.process)
+	channel := channelOf(l.driver.process)
 	if _, err := pgxConn.Exec(ctx, `LISTEN "`+channel+`"`, pgx.QueryExecModeSimpleProtocol); err != nil {
 		return err
 	}
 	probe := pollPayload + rand.Text() // An earlier probe may still be buffered in this connection.
-	err := l.d.withConn(ctx, "notify", statementTimeout, func(ctx context.Context, c *conn) error {
+	err := l.driver.withConn(ctx, "notify", statementTimeout, func(ctx context.Context, c *conn) error {
 		_, err := c.exec(ctx, "notify", channel, probe)
 		return err
 	})
@@ -221,11 +221,11 @@ var listenersByPool = struct {
 
 // reserve counts one more listening connection, if the pool has room for it.
 func (l *listener) reserve() (release func(), ok bool) {
-	var pool any = l.d.db.Source
-	if l.d.pool != nil {
-		pool = l.d.pool
+	var pool any = l.driver.db.Source
+	if l.driver.pool != nil {
+		pool = l.driver.pool
 	}
-	limit, _, _ := l.d.poolStats()
+	limit, _, _ := l.driver.poolStats()
 	all := &listenersByPool
 	all.Lock()
 	defer all.Unlock()

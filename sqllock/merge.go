@@ -48,7 +48,7 @@ func (r *request) mergeable() bool { return r.mergeKey.statement != notMerged }
 //
 // The first such request yields the processor, for as long as others arrive. No worker is started for them meanwhile.
 func (s *scheduler) gather(r *request) (queued bool) {
-	if !r.mergeable() || !s.d.uses(mergeReady) {
+	if !r.mergeable() || !s.driver.uses(mergeReady) {
 		return false
 	}
 	s.mu.Lock()
@@ -112,7 +112,7 @@ func (s *scheduler) startGathered() {
 func (s *scheduler) nextKeyLocked(now time.Time, limit int) *mergeKey {
 	room := blockingLimit(limit)
 	connectionsUsedUp := s.workers >= room && len(s.pending)+len(s.inFlight) > room
-	if !s.d.uses(mergeReady) || connectionsUsedUp {
+	if !s.driver.uses(mergeReady) || connectionsUsedUp {
 		return nil
 	}
 	for _, r := range s.pending {
@@ -142,7 +142,7 @@ func (s *step) mergedStatement() mergedStatement {
 	if len(s.requests) > maxMerged || repeatsName || keysDiffer {
 		return notMerged
 	}
-	if key.statement == mergedAcquire && len(s.requests) == 1 && s.d.kind == PostgreSQL {
+	if key.statement == mergedAcquire && len(s.requests) == 1 && s.driver.kind == PostgreSQL {
 		return notMerged // For one row the upsert is no slower.
 	}
 	return key.statement
@@ -156,7 +156,7 @@ func (s *step) answerApplied() {
 	if !slices.ContainsFunc(s.requests, hasConflict) || !slices.ContainsFunc(s.requests, isApplied) {
 		return
 	}
-	scheduler := &s.d.scheduler
+	scheduler := &s.driver.scheduler
 	scheduler.mu.Lock()
 	for _, r := range s.requests {
 		if isApplied(r) {

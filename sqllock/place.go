@@ -19,8 +19,8 @@ import (
 // If the response to a Try is lost, Try returns an unknown outcome: the row may have the hold already, or the statement
 // may still be on its way. The client then calls [place.Leave] until that succeeds, which deals with both.
 type place struct {
-	d          *Driver
-	r          driver.Request
+	driver     *Driver
+	req        driver.Request
 	subscriber *subscriber
 	barrier    barrier
 
@@ -48,33 +48,33 @@ func (p *place) Try(ctx context.Context, span int) (driver.Grant, error) {
 	if p.left {
 		return driver.Grant{}, driverkit.ErrLeft
 	}
-	if p.r.Wait {
-		p.d.subscribers.addWaiter(p.subscriber) // Before the row shows it, so that no notification is missed.
+	if p.req.Wait {
+		p.driver.subscribers.addWaiter(p.subscriber) // Before the row shows it, so that no notification is missed.
 	}
 	var g driver.Grant
 	var contended bool
 	var position queuePosition
 	lastGrace := p.grace
 	r := p.newRequest(func(s *step, rec *record) error {
-		wasQueued := rec.Position(p.r.ID) >= 0
-		hold, err := rec.Try(s.assumingLiveness(&p.r, rec), p.r, span, p.d.gracePeriod(p.r.Hold, lastGrace))
-		g = rec.Grant(hold, p.r, span, sent)
+		wasQueued := rec.Position(p.req.ID) >= 0
+		hold, err := rec.Try(s.assumingLiveness(&p.req, rec), p.req, span, p.driver.gracePeriod(p.req.Hold, lastGrace))
+		g = rec.Grant(hold, p.req, span, sent)
 		contended = len(rec.Queue) > 0
 		s.handover = wasQueued && err == nil
-		if i := rec.Position(p.r.ID); i >= 0 {
+		if i := rec.Position(p.req.ID); i >= 0 {
 			s.queued = true
 			s.joined = !wasQueued && i == len(rec.Queue)-1
 			position = rec.positionOf(i, s.Moment)
 		}
 		return err
 	})
-	p.d.allowReacquire(r, &p.r, span)
-	err := p.d.do(ctx, "acquire", p.r.TTL, r)
+	p.driver.allowReacquire(r, &p.req, span)
+	err := p.driver.do(ctx, "acquire", p.req.TTL, r)
 	if err != nil {
 		return driver.Grant{}, p.notGranted(ctx, err, &position)
 	}
 	p.stored = true
-	p.d.granted(p.subscriber, g)
+	p.driver.granted(p.subscriber, g)
 	if contended {
 		p.subscriber.Send(driver.Wanted)
 	}
@@ -83,12 +83,12 @@ func (p *place) Try(ctx context.Context, span int) (driver.Grant, error) {
 
 // newRequest returns the request for a Try.
 func (p *place) newRequest(apply func(*step, *record) error) *request {
-	r := p.d.newRequest(p.r.Name, apply)
+	r := p.driver.newRequest(p.req.Name, apply)
 	r.yields = !p.queued
 	r.barrier = &p.barrier
 	// The fast path cannot find this place in the row, so it is only for one that is certainly not there.
-	r.mayUseFastPath = p.d.uses(fastAcquire) && !p.queued && !p.unknown
-	if p.d.product.embedded {
+	r.mayUseFastPath = p.driver.uses(fastAcquire) && !p.queued && !p.unknown
+	if p.driver.product.embedded {
 		r.refusable = true
 		r.refuseFrom = p.refuseFrom()
 		r.nextRead = time.Now().Add(refusalDelay)
@@ -108,26 +108,26 @@ func (p *place) notGranted(ctx context.Context, err error, position *queuePositi
 		return err
 	}
 	held, refused := errors.AsType[*driver.HeldError](err)
-	if !refused || !p.r.Wait {
-		p.d.subscribers.removeWaiter(p.subscriber) // Until the next Try.
+	if !refused || !p.req.Wait {
+		p.driver.subscribers.removeWaiter(p.subscriber) // Until the next Try.
 		return err
 	}
 	p.stored = true
 	p.queued = true
-	if !ordered(p.r.Kind) {
+	if !ordered(p.req.Kind) {
 		held.Again = fallbackRetry
 	}
 	p.grace = position.grace
-	p.d.waiterQueued(p.subscriber, *position)
+	p.driver.waiterQueued(p.subscriber, *position)
 	return err
 }
 
 // refuseFrom returns from when on a refusal is acceptable that has not queued the place.
 func (p *place) refuseFrom() time.Time {
 	switch {
-	case !p.r.Wait:
+	case !p.req.Wait:
 		return time.Now()
-	case ordered(p.r.Kind):
+	case ordered(p.req.Kind):
 		return time.Now().Add(never)
 	}
 	return time.Now().Add(queueTimeout)
@@ -136,15 +136,15 @@ func (p *place) refuseFrom() time.Time {
 // refusedUnwritten returns the error for a refusal that has left the row as it was.
 func (p *place) refusedUnwritten(ctx context.Context, refusal error) error {
 	if !p.queued {
-		p.d.subscribers.removeWaiter(p.subscriber) // Until the next Try.
+		p.driver.subscribers.removeWaiter(p.subscriber) // Until the next Try.
 	}
 	held, ok := errors.AsType[*driver.HeldError](refusal)
-	if !ok || !p.r.Wait {
+	if !ok || !p.req.Wait {
 		return refusal
 	}
-	callerLeaves := errors.Is(ctx.Err(), context.Canceled) || (p.r.Deadline != 0 && p.r.Deadline.Until() <= 0)
-	if ordered(p.r.Kind) && !callerLeaves { // The client would take the refusal for a position in the queue.
-		return p.d.failure("acquire", result{outcome: notApplied, err: errWriteLocked})
+	callerLeaves := errors.Is(ctx.Err(), context.Canceled) || (p.req.Deadline != 0 && p.req.Deadline.Until() <= 0)
+	if ordered(p.req.Kind) && !callerLeaves { // The client would take the refusal for a position in the queue.
+		return p.driver.failure("acquire", result{outcome: notApplied, err: errWriteLocked})
 	}
 	p.subscriber.Send(driver.Changed) // Nobody else will notify it. The next Try waits for the write lock again.
 	return held
@@ -160,13 +160,13 @@ var errWriteLocked = fmt.Errorf("another connection keeps the database locked: %
 // fast path finds the [barrier].
 func (p *place) Leave(ctx context.Context) error {
 	p.left = true
-	p.d.subscribers.stop(p.subscriber)
+	p.driver.subscribers.stop(p.subscriber)
 	if !p.stored {
 		return nil
 	}
 	mayBeDelayed := p.unknown
-	r := p.d.newRequest(p.r.Name, func(s *step, rec *record) error {
-		rec.Leave(s.Step, p.r.ID)
+	r := p.driver.newRequest(p.req.Name, func(s *step, rec *record) error {
+		rec.Leave(s.Step, p.req.ID)
 		if mayBeDelayed {
 			rec.Changed = true
 			rec.SkipFlush = false
@@ -174,7 +174,7 @@ func (p *place) Leave(ctx context.Context) error {
 		}
 		return nil
 	})
-	err := p.d.do(ctx, "leave", p.r.TTL, r)
+	err := p.driver.do(ctx, "leave", p.req.TTL, r)
 	p.stored = err != nil
 	return err
 }

@@ -95,7 +95,7 @@ func (h *heldRows) read(_ context.Context, c *conn, _ string, _ ...any) (*snapsh
 		for range h.ahead {
 			r.Queue = append(r.Queue, state.Waiter{ID: "ahead", Process: "other", Kind: r.Kind, Permits: 1})
 		}
-		r.Queue = append(r.Queue, state.Waiter{ID: r.Name, Process: c.d.process, Kind: r.Kind, Permits: 1})
+		r.Queue = append(r.Queue, state.Waiter{ID: r.Name, Process: c.driver.process, Kind: r.Kind, Permits: 1})
 	}
 	time.Sleep(time.Millisecond)
 	return snap, nil

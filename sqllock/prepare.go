@@ -27,10 +27,10 @@ const (
 
 // choosePrepared reports whether pgx may prepare the next statement. If that goes through a pooler, it sets c.trial.
 func (c *conn) choosePrepared() bool {
-	if c.d.unprepared.Load() || c.d.clock.roundTrip() > maxPreparedRoundTrip {
+	if c.driver.unprepared.Load() || c.driver.clock.roundTrip() > maxPreparedRoundTrip {
 		return false
 	}
-	if !c.d.pooler.Load() {
+	if !c.driver.pooler.Load() {
 		return true
 	}
 	history := dbconn.HistoryOf(c.sql)

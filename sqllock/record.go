@@ -193,7 +193,7 @@ func (c *conn) load(ctx context.Context, names []string) (*snapshot, error) {
 	keys := make([][]byte, len(names))
 	wanted := make(map[string]bool, len(names))
 	for i, name := range names {
-		keys[i] = c.d.product.key(name)
+		keys[i] = c.driver.product.key(name)
 		wanted[name] = true
 	}
 	s, err := c.read(ctx, "load", keys)
@@ -205,7 +205,7 @@ func (c *conn) load(ctx context.Context, names []string) (*snapshot, error) {
 			return nil, r.unreadable("it has the key of another name")
 		}
 	}
-	return s, c.d.accept(s)
+	return s, c.driver.accept(s)
 }
 
 // accept checks a snapshot, and updates the clock and the cache from it.

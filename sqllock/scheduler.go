@@ -30,7 +30,7 @@ const (
 // share no batch with other requests, and those leave them one connection. Renewals go before all other requests, also
 // before earlier ones for their name.
 type scheduler struct {
-	d *Driver
+	driver *Driver
 
 	mu       sync.Mutex
 	pending  []*request          // renewals first
@@ -51,7 +51,7 @@ type attempt struct {
 }
 
 // canBlock reports whether a request may wait for a locked row. SQLite has no row locks.
-func (s *scheduler) canBlock(r *request) bool { return !r.ofHolder && !s.d.product.embedded }
+func (s *scheduler) canBlock(r *request) bool { return !r.ofHolder && !s.driver.product.embedded }
 
 // blockingLimit returns how many of limit workers may run requests that can block.
 func blockingLimit(limit int) int { return max(limit-1, 1) }
@@ -107,14 +107,14 @@ func (s *scheduler) prependLocked(requests []*request) {
 
 // limit returns how many workers the pool has room for.
 func (s *scheduler) limit() int {
-	if s.d.product.embedded {
+	if s.driver.product.embedded {
 		return 1 // There is one write lock. Requests that wait for it share a transaction.
 	}
-	size, _, _ := s.d.poolStats()
+	size, _, _ := s.driver.poolStats()
 	if size == 0 {
 		return maxInFlight
 	}
-	if s.d.listener.isLive() {
+	if s.driver.listener.isLive() {
 		size--
 	}
 	return min(max(size, 1), maxInFlight)
@@ -124,7 +124,7 @@ func (s *scheduler) startLocked(limit int) {
 	if s.workers >= limit {
 		return
 	}
-	started := s.d.life.Go(s.work)
+	started := s.driver.life.Go(s.work)
 	if started {
 		s.workers++
 		s.starting++
@@ -191,7 +191,7 @@ func (s *scheduler) onlyBlockedRemain(requests []*request) bool {
 // abandon ends a request whose caller has stopped waiting, and returns what to report. answer counts only if res is
 // applied. A batch that is in flight continues, but the request gets no further attempt.
 func (s *scheduler) abandon(r *request, cause error) (res result, answer error) {
-	poolErr := s.d.poolExhausted()
+	poolErr := s.driver.poolExhausted()
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if r.finished() {
@@ -206,7 +206,7 @@ func (s *scheduler) abandon(r *request, cause error) (res result, answer error) 
 
 	err := cause
 	if r.lastErr != nil { // Only as text: it is explained here, and [Driver.wrap] would explain it again.
-		err = fmt.Errorf("%w: %v", cause, fault.Explain(r.lastErr, s.d.kind))
+		err = fmt.Errorf("%w: %v", cause, fault.Explain(r.lastErr, s.driver.kind))
 	}
 	waitsForPool := poolErr != nil && s.starting > 0 // Others have filled it, and a worker has no connection yet.
 	if !inFlight && waitsForPool {
@@ -214,11 +214,11 @@ func (s *scheduler) abandon(r *request, cause error) (res result, answer error) 
 	}
 
 	// On SQLite a request that is abandoned before its batch has the write lock is left out: see beginWrite.
-	mayBeWriting := inFlight && (!s.d.product.embedded || r.writing)
+	mayBeWriting := inFlight && (!s.driver.product.embedded || r.writing)
 	if mayBeWriting || r.wasUnknown {
 		return result{outcome: unknown, err: err}, nil
 	}
-	if r.refusal != nil && s.d.life.Err() == nil {
+	if r.refusal != nil && s.driver.life.Err() == nil {
 		return result{outcome: applied}, r.refusal
 	}
 	return result{outcome: notApplied, err: err}, nil
@@ -270,12 +270,12 @@ func (s *scheduler) setRefusal(r *request, refusal error) {
 // with a certain outcome while it waits for the pool.
 func (s *scheduler) work() {
 	for more := true; more; {
-		opens := s.d.opener.MustOpen()
-		ctx, cancel := context.WithTimeout(s.d.life, statementTimeout)
-		c, err := s.d.connect(ctx)
+		opens := s.driver.opener.MustOpen()
+		ctx, cancel := context.WithTimeout(s.driver.life, statementTimeout)
+		c, err := s.driver.connect(ctx)
 		cancel()
 		if !opens && errors.Is(err, context.DeadlineExceeded) { // An idle connection may have been silent.
-			s.d.discardIdleSoon()
+			s.driver.discardIdleSoon()
 		}
 		if err != nil {
 			left := s.leaveToOthers()
@@ -321,7 +321,7 @@ func (s *scheduler) take() []*request {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.starting--
-	if s.d.life.Err() != nil {
+	if s.driver.life.Err() != nil {
 		return nil
 	}
 	now := time.Now()
@@ -390,25 +390,25 @@ func (s *scheduler) run(c *conn, batch []*request) {
 	if len(batch) == 0 {
 		return
 	}
-	var parent context.Context = s.d.life
+	var parent context.Context = s.driver.life
 	if len(batch) == 1 {
 		parent = withValues{parent, batch[0].ctx}
 	}
-	ctx, cancel := context.WithTimeout(parent, statementTimeout+8*s.d.clock.roundTrip())
+	ctx, cancel := context.WithTimeout(parent, statementTimeout+8*s.driver.clock.roundTrip())
 	defer cancel()
 	s.mu.Lock()
 	s.inFlight[batch[0].name].cancel = cancel
 	s.mu.Unlock()
-	s.d.terminator.Watch(func() { newStep(c, batch).run(ctx) })
-	roundTrip := s.d.clock.roundTrip()
+	s.driver.terminator.Watch(func() { newStep(c, batch).run(ctx) })
+	roundTrip := s.driver.clock.roundTrip()
 	conflicting := slices.ContainsFunc(batch, func(r *request) bool { return r.keepsConflicting(roundTrip) })
 	if conflicting || ctx.Err() == context.DeadlineExceeded {
-		s.d.terminator.Start()
+		s.driver.terminator.Start()
 	}
 	if ctx.Err() == context.DeadlineExceeded {
-		s.d.discardIdleSoon()
+		s.driver.discardIdleSoon()
 	}
-	if ctx.Err() == context.Canceled && s.d.life.Err() == nil {
+	if ctx.Err() == context.Canceled && s.driver.life.Err() == nil {
 		reportAsTimeout(batch)
 	}
 	if c.readOnly {
@@ -432,7 +432,7 @@ func (c withValues) Value(key any) any {
 // retryOnNewConnection makes the refusals of a read-only server transient, until their requests have had a new
 // connection, which may reach a new primary. Each read-only connection is discarded, so the idle ones run out.
 func (s *scheduler) retryOnNewConnection(batch []*request) {
-	_, _, idle := s.d.poolStats()
+	_, _, idle := s.driver.poolStats()
 	for _, r := range batch {
 		if r.result.outcome == notApplied && fault.Of(r.result.err).ReadOnly {
 			r.result.transient = idle > 0 || !r.lastChance
@@ -443,7 +443,7 @@ func (s *scheduler) retryOnNewConnection(batch []*request) {
 
 // finish answers the requests of a batch or queues them again, and reports whether the worker should continue.
 func (s *scheduler) finish(batch []*request) (more bool) {
-	roundTrip, limit := s.d.clock.roundTrip(), s.limit()
+	roundTrip, limit := s.driver.clock.roundTrip(), s.limit()
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if len(batch) > 0 && s.canBlock(batch[0]) {
@@ -465,7 +465,7 @@ func (s *scheduler) finish(batch []*request) (more bool) {
 	if len(retries) > 0 {
 		s.requeueLocked(retries, roundTrip)
 	}
-	if s.d.life.Err() != nil || s.workers > limit || s.runnableLocked(1, limit) == 0 {
+	if s.driver.life.Err() != nil || s.workers > limit || s.runnableLocked(1, limit) == 0 {
 		s.workers--
 		return false
 	}

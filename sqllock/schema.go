@@ -179,7 +179,7 @@ func (t tableNames) placeholders() []string {
 // processes must find the same locks. So it separates a schema only if no table has the whole name and the schema
 // exists. final is false while no table exists, because either one may still be created.
 func (c *conn) resolveTables(ctx context.Context) (t tableNames, final bool, err error) {
-	whole := tableNames{c.d.kind, "", c.d.opts.Table}
+	whole := tableNames{c.driver.kind, "", c.driver.opts.Table}
 	t = c.tables
 	if t.schema == "" || whole.check() != nil {
 		return t, true, nil

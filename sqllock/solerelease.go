@@ -20,7 +20,7 @@ import (
 //
 // On PostgreSQL it compares revisions, and is only for rows that become free and cause no notification.
 func (s *step) markSoleReleases(writes []*write) {
-	if !s.d.uses(soleRelease) || len(writes) != len(s.requests) || len(writes) > maxMerged {
+	if !s.driver.uses(soleRelease) || len(writes) != len(s.requests) || len(writes) > maxMerged {
 		return
 	}
 	if slices.ContainsFunc(s.requests, func(r *request) bool { return !r.isRelease || r.answer != nil }) {
@@ -30,11 +30,11 @@ func (s *step) markSoleReleases(writes []*write) {
 		if len(w.cached.Holds) != 1 || len(w.Holds) != 0 {
 			return
 		}
-		if s.d.kind == MySQL && w.cached.Last != w.cached.Holds[0].Top { // See [mysql.releaseSoleHolds].
+		if s.driver.kind == MySQL && w.cached.Last != w.cached.Holds[0].Top { // See [mysql.releaseSoleHolds].
 			return
 		}
 		onlyFrees := w.Free() && len(w.Notifications) == 0
-		if s.d.kind == PostgreSQL && !onlyFrees {
+		if s.driver.kind == PostgreSQL && !onlyFrees {
 			return
 		}
 	}
@@ -95,7 +95,7 @@ func (p *postgres) releaseSoleHolds(ctx context.Context, c *conn, writes []*writ
 	if len(writes) == 1 {
 		w := writes[0]
 		n, err := rowsAffected(c.exec(ctx, "release_one", w.key(), w.previous, w.Last, w.rev, w.changedAt, valid.from,
-			valid.to, c.d.synchronousCommit(w)))
+			valid.to, c.driver.synchronousCommit(w)))
 		w.result = writeResult(n > 0, err)
 		return nil
 	}
@@ -105,7 +105,7 @@ func (p *postgres) releaseSoleHolds(ctx context.Context, c *conn, writes []*writ
 		lasts[i] = w.Last
 	}
 	response := p.writeMerged(ctx, c, "release", keysOf(writes), intArray(revisions), intArray(lasts),
-		writes[0].rev, writes[0].changedAt, valid.from, valid.to, c.d.synchronousCommit(writes...))
+		writes[0].rev, writes[0].changedAt, valid.from, valid.to, c.driver.synchronousCommit(writes...))
 	for i, w := range writes {
 		w.result = response.resultOf(i)
 	}

@@ -22,7 +22,7 @@ const eagerRows = 4 * listPage
 func (tx *sqliteTx) reboot(ctx context.Context) error {
 	s := &tx.state
 	floor := max(s.floor, s.horizon)
-	if _, err := tx.c.exec(ctx, "delete_all_heartbeats"); err != nil {
+	if _, err := tx.conn.exec(ctx, "delete_all_heartbeats"); err != nil {
 		return err
 	}
 	statement := "load_after"
@@ -48,17 +48,17 @@ func (tx *sqliteTx) reboot(ctx context.Context) error {
 // the other rows. It does not if they would expire early, as in a file from a machine that was started later.
 func (tx *sqliteTx) deferResults(ctx context.Context, from []byte, floor int64) (statement string, err error) {
 	var early bool
-	err = tx.c.query(ctx, "result_expires_early", into(&early), from)
+	err = tx.conn.query(ctx, "result_expires_early", into(&early), from)
 	if err != nil || early {
 		return "load_after", err
 	}
-	_, err = tx.c.exec(ctx, "defer_results", floor)
+	_, err = tx.conn.exec(ctx, "defer_results", floor)
 	return "load_after_but_results", err
 }
 
 // convertPage rewrites one page of rows. next is where the following page begins, or nil after the last one.
 func (tx *sqliteTx) convertPage(ctx context.Context, statement string, from []byte) (next []byte, err error) {
-	page, err := tx.c.dialect.read(ctx, tx.c, statement, from, int64(listPage))
+	page, err := tx.conn.dialect.read(ctx, tx.conn, statement, from, int64(listPage))
 	if err != nil {
 		return nil, err
 	}

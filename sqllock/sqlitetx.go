@@ -36,10 +36,10 @@ func (s *step) runInTransaction(ctx context.Context) {
 	}
 	delayedRenewal := func(r *request) bool { return r.isRenewal && r.attempts >= dbconn.BriefAttempts }
 	if slices.ContainsFunc(changes, delayedRenewal) {
-		s.c.spin = dbconn.RenewalSpin
+		s.conn.spin = dbconn.RenewalSpin
 	}
-	err := s.c.dialect.transact(ctx, s.c, func() error {
-		stillWanted := s.d.scheduler.beginWrite(changes)
+	err := s.conn.dialect.transact(ctx, s.conn, func() error {
+		stillWanted := s.driver.scheduler.beginWrite(changes)
 		return s.loadAndApply(ctx, stillWanted)
 	})
 	switch {
@@ -58,7 +58,7 @@ func (s *step) loadAndApply(ctx context.Context, requests []*request) error {
 		return nil
 	}
 	s.requests = requests
-	snap, err := s.c.load(ctx, s.names)
+	snap, err := s.conn.load(ctx, s.names)
 	if err != nil {
 		return err
 	}
@@ -81,7 +81,7 @@ func (s *step) refuseWithoutWriting(ctx context.Context, requests []*request) {
 	if len(s.requests) == 0 {
 		return
 	}
-	snap, err := s.c.load(ctx, s.names)
+	snap, err := s.conn.load(ctx, s.names)
 	if err != nil {
 		return // The requests are retried.
 	}
@@ -99,7 +99,7 @@ func (s *step) refuseWithoutWriting(ctx context.Context, requests []*request) {
 		if refusal != nil {
 			refusal = unwrittenRefusal{refusal}
 		}
-		s.d.scheduler.setRefusal(r, refusal)
+		s.driver.scheduler.setRefusal(r, refusal)
 		if refusal != nil && !time.Now().Before(r.refuseFrom) {
 			r.answer = refusal
 			r.result = result{outcome: applied}
@@ -115,7 +115,7 @@ const horizonLead = 10 * time.Minute
 
 // sqliteTx is a transaction that has the write lock.
 type sqliteTx struct {
-	c     *conn
+	conn  *conn
 	began state.Moment
 	state sqliteState
 
@@ -136,7 +136,7 @@ type sqliteState struct {
 // It does not use sql.Tx, which begins without that lock unless the caller's DSN says otherwise.
 func (q *sqlite) transact(ctx context.Context, c *conn, f func() error) error {
 	for {
-		tx := &sqliteTx{c: c}
+		tx := &sqliteTx{conn: c}
 		if err := q.commit(ctx, tx, f); err != nil || !tx.rebooted {
 			return err
 		}
@@ -148,7 +148,7 @@ func (q *sqlite) transact(ctx context.Context, c *conn, f func() error) error {
 
 // commit runs one transaction.
 func (q *sqlite) commit(ctx context.Context, tx *sqliteTx, f func() error) error {
-	c := tx.c
+	c := tx.conn
 	if err := tx.begin(ctx); err != nil {
 		return err
 	}
@@ -160,7 +160,7 @@ func (q *sqlite) commit(ctx context.Context, tx *sqliteTx, f func() error) error
 		err = fault.AfterWrite(err)
 	}
 	if err != nil {
-		c.d.heartbeat.invalidate()
+		c.driver.heartbeat.invalidate()
 		if _, err := c.execText(context.WithoutCancel(ctx), "ROLLBACK"); err != nil {
 			dbconn.Discard(c.sql)
 		}
@@ -178,11 +178,11 @@ func (q *sqlite) commit(ctx context.Context, tx *sqliteTx, f func() error) error
 
 // begin acquires the write lock, or returns a conflict.
 func (tx *sqliteTx) begin(ctx context.Context) error {
-	begin := func() error { return dbconn.BeginImmediate(ctx, tx.c.sql, tx.c.spin) }
-	if tx.c.d.ownsDB { // Its connections have no busy timeout.
+	begin := func() error { return dbconn.BeginImmediate(ctx, tx.conn.sql, tx.conn.spin) }
+	if tx.conn.driver.ownsDB { // Its connections have no busy timeout.
 		return begin()
 	}
-	return dbconn.WithoutBusyTimeout(ctx, tx.c.sql, begin)
+	return dbconn.WithoutBusyTimeout(ctx, tx.conn.sql, begin)
 }
 
 // run calls f between reading and writing the state row. After a reboot it converts the rows instead.
@@ -193,7 +193,7 @@ func (tx *sqliteTx) run(ctx context.Context, joined bool, f func() error) (err e
 	}
 	var header snapshot
 	s := &tx.state
-	err = tx.c.query(ctx, "state", into(&header.version, &s.boot, &s.floor, &s.horizon, &s.lastWrite))
+	err = tx.conn.query(ctx, "state", into(&header.version, &s.boot, &s.floor, &s.horizon, &s.lastWrite))
 	if err == nil {
 		err = header.check()
 	}
@@ -207,7 +207,7 @@ func (tx *sqliteTx) run(ctx context.Context, joined bool, f func() error) (err e
 				"SQLite locks are for the processes of one machine: %w", driver.ErrInvalid)
 		}
 		tx.rebooted = true
-		return tx.reboot(tx.c.d.life) // Without the timeout of ctx, or a large file would never be converted.
+		return tx.reboot(tx.conn.driver.life) // Without the timeout of ctx, or a large file would never be converted.
 	}
 	if err := f(); err != nil {
 		return err
@@ -223,14 +223,14 @@ func (tx *sqliteTx) run(ctx context.Context, joined bool, f func() error) (err e
 
 func (tx *sqliteTx) putState(ctx context.Context) error {
 	s := tx.state
-	_, err := tx.c.exec(ctx, "put_state", s.boot, s.floor, s.horizon, s.lastWrite)
+	_, err := tx.conn.exec(ctx, "put_state", s.boot, s.floor, s.horizon, s.lastWrite)
 	return err
 }
 
 // put writes a row. After an error it writes nothing more, because SQLite may have ended the transaction.
 func (tx *sqliteTx) put(ctx context.Context, r *record, contents string) error {
 	if tx.err == nil {
-		_, tx.err = tx.c.exec(ctx, "put", []byte(r.Name), int64(r.Kind), int64(r.Limit), r.Last, r.End(), contents)
+		_, tx.err = tx.conn.exec(ctx, "put", []byte(r.Name), int64(r.Kind), int64(r.Limit), r.Last, r.End(), contents)
 	}
 	tx.protectToken(r.Last)
 	tx.durable = tx.durable || r.Durable

@@ -22,8 +22,8 @@ import (
 type step struct {
 	state.Step // the time and the context for package state
 
-	d        *Driver
-	c        *conn
+	driver   *Driver
+	conn     *conn
 	requests []*request // those that are not finished; inspections first
 	names    []string
 	queued   bool // a request has joined a queue, or stays in one
@@ -59,7 +59,7 @@ const maxWriteDelay = retention / 2
 func newRevision() int64 { return 1 + rand.Int64N(1<<62) }
 
 func newStep(c *conn, batch []*request) *step {
-	s := &step{d: c.d, c: c, requests: make([]*request, 0, len(batch)), names: make([]string, 0, len(batch))}
+	s := &step{driver: c.driver, conn: c, requests: make([]*request, 0, len(batch)), names: make([]string, 0, len(batch))}
 	for _, r := range batch {
 		if r.readOnly { // It must not see changes that are not committed yet.
 			s.requests = slices.Insert(s.requests, 0, r)
@@ -75,7 +75,7 @@ func newStep(c *conn, batch []*request) *step {
 
 // run sets the result of each request. The scheduler decides which of them to retry.
 func (s *step) run(ctx context.Context) {
-	if s.d.product.embedded {
+	if s.driver.product.embedded {
 		s.runInTransaction(ctx)
 		return
 	}
@@ -126,7 +126,7 @@ func (s *step) read(ctx context.Context) (*snapshot, error) {
 	if s.hasReturnedRow() {
 		return s.takeReturnedRow()
 	}
-	return s.c.load(ctx, s.names)
+	return s.conn.load(ctx, s.names)
 }
 
 // applyAndWrite applies the requests to rows that were just read, writes those that have changed, and sets the results.
@@ -140,7 +140,7 @@ func (s *step) applyAndWrite(ctx context.Context, snap *snapshot) error {
 	}
 	writes := s.writes(snap)
 	if len(writes) > 0 && !snap.version.Valid { // The tables were emptied.
-		if _, err := s.c.exec(ctx, "initialize"); err != nil {
+		if _, err := s.conn.exec(ctx, "initialize"); err != nil {
 			return err
 		}
 	}
@@ -154,7 +154,7 @@ func (s *step) begin(snap *snapshot) {
 }
 
 func (s *step) beginAt(m state.Moment, floor int64) {
-	s.Step = state.Step{Moment: m, Floor: floor, Process: s.d.process, NoHoldNotifications: !s.d.product.notifies}
+	s.Step = state.Step{Moment: m, Floor: floor, Process: s.driver.process, NoHoldNotifications: !s.driver.product.notifies}
 	s.queued = false
 	s.handover = false
 	s.joined = false
@@ -167,7 +167,7 @@ func (s *step) decide(ctx context.Context, r *request, snap *snapshot) error {
 	rec := snap.record(r.name)
 	r.rowIsActive = rec.isActive(s.Now)
 	if snap.readOnly && !r.readOnly { // Even an answer without a write, such as "not held", may be wrong.
-		s.c.readOnly = true
+		s.conn.readOnly = true
 		r.result = unwrittenResult(fault.ErrReadOnly)
 		return nil
 	}
@@ -193,10 +193,10 @@ func (s *step) apply(r *request, rec *record) {
 
 // loadLiveness reads which of the processes that wait in a snapshot are alive.
 func (s *step) loadLiveness(ctx context.Context, snap *snapshot) error {
-	if err := s.c.loadHeartbeats(ctx, snap); err != nil {
+	if err := s.conn.loadHeartbeats(ctx, snap); err != nil {
 		return err
 	}
-	s.Alive = func(process string) bool { return process == s.d.process || snap.isAlive(process) }
+	s.Alive = func(process string) bool { return process == s.driver.process || snap.isAlive(process) }
 	return nil
 }
 
@@ -222,7 +222,7 @@ func (s *step) writes(snap *snapshot) []*write {
 // sent none of them.
 func (s *step) commit(ctx context.Context, writes []*write, valid window) error {
 	if s.queued { // Others remove a waiter whose process has no heartbeat.
-		if err := s.d.heartbeat.ensure(ctx, s.c); err != nil {
+		if err := s.driver.heartbeat.ensure(ctx, s.conn); err != nil {
 			return err
 		}
 	}
@@ -233,13 +233,13 @@ func (s *step) commit(ctx context.Context, writes []*write, valid window) error 
 	if tried {
 		return nil
 	}
-	s.returned = s.c.dialect.swap(ctx, s.c, writes, valid)
+	s.returned = s.conn.dialect.swap(ctx, s.conn, writes, valid)
 	results := make(map[string]result, len(writes))
 	for _, w := range writes {
 		results[w.Name] = w.result
 		s.updateCache(w)
 		if w.result.outcome == applied {
-			s.d.deliverOwn(w)
+			s.driver.deliverOwn(w)
 		}
 	}
 	for _, r := range s.requests {
@@ -247,7 +247,7 @@ func (s *step) commit(ctx context.Context, writes []*write, valid window) error 
 			r.result = res
 		}
 	}
-	s.d.cleanup.startIfDue(writes[0].Name)
+	s.driver.cleanup.startIfDue(writes[0].Name)
 	return nil
 }
 

@@ -27,8 +27,8 @@ import (
 // before that, the contender stays in the state creating until the next Try or Leave. The node is ephemeral, but the
 // session may live for ever, so Leave does not give up.
 type contender struct {
-	d        *Driver
-	r        driver.Request
+	driver   *Driver
+	req      driver.Request
 	dir      string      // of the name
 	queueDir string      // dir, or its subdirectory locksDir for a semaphore
 	kind     driver.Kind // of its node
@@ -50,7 +50,7 @@ type contender struct {
 }
 
 func newContender(d *Driver, r driver.Request) *contender {
-	c := &contender{d: d, r: r, dir: d.dir(r.Name), kind: r.Kind, data: nodeData(&r),
+	c := &contender{driver: d, req: r, dir: d.dir(r.Name), kind: r.Kind, data: nodeData(&r),
 		notify: &driverkit.Notifier{Notify: r.Notify}, left: make(chan struct{})}
 	c.queueDir = c.dir
 	switch r.Kind {
@@ -58,7 +58,7 @@ func newContender(d *Driver, r driver.Request) *contender {
 		c.kind = driver.Exclusive // every queue is fair
 	case driver.Permits:
 		c.queueDir, c.kind = c.dir+"/"+locksDir, driver.Exclusive
-		c.permits = &permits{c: c, dir: c.dir + "/" + leasesDir}
+		c.permits = &permits{contender: c, dir: c.dir + "/" + leasesDir}
 	case driver.Once:
 		d.sweeper.start()
 	}
@@ -67,15 +67,15 @@ func newContender(d *Driver, r driver.Request) *contender {
 
 // Try makes one attempt to acquire the lock.
 func (c *contender) Try(ctx context.Context, span int) (driver.Grant, error) {
-	if err := c.d.ready(ctx); err != nil {
+	if err := c.driver.ready(ctx); err != nil {
 		return driver.Grant{}, err
 	}
 	if c.leaving {
 		return driver.Grant{}, driverkit.ErrLeft
 	}
-	ctx, cancel := c.d.life.WithTimeout(ctx, c.r.TTL)
+	ctx, cancel := c.driver.life.WithTimeout(ctx, c.req.TTL)
 	defer cancel()
-	if g, ok := c.d.holds.grantOf(c.r.Hold); ok { // a duplicate of a request that was granted
+	if g, ok := c.driver.holds.grantOf(c.req.Hold); ok { // a duplicate of a request that was granted
 		return g, nil
 	}
 	if err := c.waitForBackpressure(ctx); err != nil {
@@ -101,7 +101,7 @@ func (c *contender) Try(ctx context.Context, span int) (driver.Grant, error) {
 		err = c.abort(ctx, err)
 	}
 	if errors.Is(err, driver.ErrHeld) {
-		c.queued = c.r.Wait
+		c.queued = c.req.Wait
 	}
 	return driver.Grant{}, c.withOutcome(err)
 }
@@ -127,7 +127,7 @@ func (c *contender) withOutcome(err error) error {
 // waitForBackpressure delays a contender without nodes while a renewal is late, and while many abandoned contenders may
 // still have a node: callers who cancel faster than the ensemble responds would fill the queue.
 func (c *contender) waitForBackpressure(ctx context.Context) error {
-	for c.hasNoNodes() && (c.d.leaving.Load() >= maxInFlight || c.d.renewals.acquisitionsWait()) {
+	for c.hasNoNodes() && (c.driver.leaving.Load() >= maxInFlight || c.driver.renewals.acquisitionsWait()) {
 		if !task.Sleep(ctx, task.Jitter(10*time.Millisecond)) {
 			return fmt.Errorf("zookeeper: earlier requests have no response yet: %w", context.Cause(ctx))
 		}
@@ -145,10 +145,10 @@ func (c *contender) reserve() error {
 	}
 	nodes := 1
 	if c.permits != nil {
-		nodes += c.r.Permits
+		nodes += c.req.Permits
 	}
-	n := nodes * pathBytes(c.dir, c.r.Hold)
-	err := c.d.budget.reserve(n)
+	n := nodes * pathBytes(c.dir, c.req.Hold)
+	err := c.driver.budget.reserve(n)
 	if err == nil {
 		c.reserved = n
 	}
@@ -158,7 +158,7 @@ func (c *contender) reserve() error {
 // unreserve frees that room if the contender has no nodes.
 func (c *contender) unreserve() {
 	if c.hasNoNodes() {
-		c.d.budget.free(c.reserved)
+		c.driver.budget.free(c.reserved)
 		c.reserved = 0
 	}
 }
@@ -171,7 +171,7 @@ func (c *contender) hasNoNodes() bool {
 // attempt is one round of Try for every kind but Permits.
 func (c *contender) attempt(ctx context.Context, span int) (driver.Grant, error) {
 	begun := driver.Now()
-	if !c.r.Wait && c.hasNoNodes() {
+	if !c.req.Wait && c.hasNoNodes() {
 		if err := c.precheck(ctx); err != nil {
 			return driver.Grant{}, err
 		}
@@ -188,17 +188,17 @@ func (c *contender) attempt(ctx context.Context, span int) (driver.Grant, error)
 	}
 	dec := l.decide(c.kind, own)
 	if dec.mismatch == 0 && l.hasSemaphore {
-		dec.mismatch, err = c.d.semaphoreInUse(ctx, c.dir)
+		dec.mismatch, err = c.driver.semaphoreInUse(ctx, c.dir)
 		if err != nil {
 			return driver.Grant{}, err
 		}
 	}
 	switch {
 	case dec.mismatch != 0:
-		return driver.Grant{}, c.abort(ctx, &driver.MismatchError{Have: dec.mismatch, Want: c.r.Kind})
+		return driver.Grant{}, c.abort(ctx, &driver.MismatchError{Have: dec.mismatch, Want: c.req.Kind})
 	case dec.blocker == "":
 		return c.grant(ctx, c.dir, l.czxid, []node{*own}, begun, span)
-	case !c.r.Wait:
+	case !c.req.Wait:
 		return driver.Grant{}, c.abort(ctx, &driver.HeldError{Ahead: dec.ahead})
 	}
 	return driver.Grant{}, c.waitInQueue(ctx, l, dec)
@@ -208,7 +208,7 @@ func (c *contender) attempt(ctx context.Context, span int) (driver.Grant, error)
 func (c *contender) waitInQueue(ctx context.Context, l listing, dec decision) error {
 	holder, err := c.watchNode(ctx, c.dir+"/"+dec.blocker)
 	if err == nil && dec.holder.name != dec.blocker {
-		holder, err = c.d.session.Get(ctx, c.dir+"/"+dec.holder.name)
+		holder, err = c.driver.session.Get(ctx, c.dir+"/"+dec.holder.name)
 	}
 	if err != nil {
 		return err
@@ -234,10 +234,10 @@ type blockedState struct {
 func (c *contender) pollBlocker(ctx context.Context) error {
 	b := c.blocked
 	c.blocked = nil
-	if b == nil || !c.d.session.IsSubscribed(c.watched[0], c.notify) {
+	if b == nil || !c.driver.session.IsSubscribed(c.watched[0], c.notify) {
 		return nil
 	}
-	got, err := c.d.session.GetAll(ctx, c.watched[0].Path, c.dir+"/"+b.holder, c.dir+"/"+c.node)
+	got, err := c.driver.session.GetAll(ctx, c.watched[0].Path, c.dir+"/"+b.holder, c.dir+"/"+c.node)
 	if err != nil || slices.ContainsFunc(got, func(n session.Content) bool { return !n.Exists() }) {
 		return err
 	}
@@ -248,7 +248,7 @@ func (c *contender) pollBlocker(ctx context.Context) error {
 // precheck refuses a request without Wait for a held lock, and writes nothing that others would see. The server may lag
 // behind a release, so the conflicting node must still exist after a sync.
 func (c *contender) precheck(ctx context.Context) error {
-	l, err := c.d.list(ctx, c.dir)
+	l, err := c.driver.list(ctx, c.dir)
 	if err != nil {
 		return err
 	}
@@ -257,12 +257,12 @@ func (c *contender) precheck(ctx context.Context) error {
 	if tickHasRun || len(l.results) > 0 || dec.blocker == "" {
 		return nil // results and semaphores are checked from inside the queue
 	}
-	if err := c.d.session.Sync(ctx, c.dir); err != nil {
+	if err := c.driver.session.Sync(ctx, c.dir); err != nil {
 		return err
 	}
-	holder, err := c.d.session.Get(ctx, c.dir+"/"+dec.oldest) // later nodes may be waiters, which come and go
+	holder, err := c.driver.session.Get(ctx, c.dir+"/"+dec.oldest) // later nodes may be waiters, which come and go
 	if err == nil && holder.Exists() && dec.mismatch == 0 && dec.holder.name != dec.oldest {
-		holder, err = c.d.session.Get(ctx, c.dir+"/"+dec.holder.name)
+		holder, err = c.driver.session.Get(ctx, c.dir+"/"+dec.holder.name)
 	}
 	switch {
 	case err != nil:
@@ -270,7 +270,7 @@ func (c *contender) precheck(ctx context.Context) error {
 	case !holder.Exists():
 		return errRetry
 	case dec.mismatch != 0:
-		return &driver.MismatchError{Have: dec.mismatch, Want: c.r.Kind}
+		return &driver.MismatchError{Have: dec.mismatch, Want: c.req.Kind}
 	}
 	return c.heldError(l, dec, holder)
 }
@@ -278,7 +278,7 @@ func (c *contender) precheck(ctx context.Context) error {
 func (c *contender) heldError(l listing, dec decision, holder session.Content) *driver.HeldError {
 	e := &driver.HeldError{Ahead: dec.ahead}
 	if holder.Exists() {
-		e.By = c.d.heldBy(c.r.Name, l.czxid, dec.holder, holder)
+		e.By = c.driver.heldBy(c.req.Name, l.czxid, dec.holder, holder)
 	}
 	return e
 }
@@ -287,7 +287,7 @@ func (c *contender) heldError(l listing, dec decision, holder session.Content) *
 func (c *contender) watchNode(ctx context.Context, path string) (session.Content, error) {
 	c.unwatch()
 	c.watched = []session.Target{session.DataOf(path)}
-	data, err := c.d.session.Subscribe(ctx, c.watched[0], c.notify)
+	data, err := c.driver.session.Subscribe(ctx, c.watched[0], c.notify)
 	if err == nil && !data.Exists() {
 		err = errRetry
 	}
@@ -296,7 +296,7 @@ func (c *contender) watchNode(ctx context.Context, path string) (session.Content
 
 func (c *contender) unwatch() {
 	for _, t := range c.watched {
-		c.d.session.Unsubscribe(t, c.notify)
+		c.driver.session.Unsubscribe(t, c.notify)
 	}
 	c.watched = nil
 }
@@ -308,11 +308,11 @@ func (c *contender) Leave(ctx context.Context) error {
 	if !c.leaving {
 		c.leaving = true
 		c.unwatch()
-		c.d.tasks.Go(func() {
-			c.d.leaving.Add(1)
-			defer c.d.leaving.Add(-1)
+		c.driver.tasks.Go(func() {
+			c.driver.leaving.Add(1)
+			defer c.driver.leaving.Add(-1)
 			for c.removeNodes() != nil {
-				if !task.Sleep(c.d.tasks, retryDelay) {
+				if !task.Sleep(c.driver.tasks, retryDelay) {
 					return
 				}
 			}
@@ -325,20 +325,20 @@ func (c *contender) Leave(ctx context.Context) error {
 		return nil
 	case <-ctx.Done():
 		return fmt.Errorf("zookeeper: the waiter's node in %s is not deleted yet: %w", c.dir, context.Cause(ctx))
-	case <-c.d.life.Done():
+	case <-c.driver.life.Done():
 		return driverkit.ErrClosed
 	}
 }
 
 // removeNodes makes one attempt to delete everything that the contender's requests have created.
 func (c *contender) removeNodes() error {
-	ctx, cancel := context.WithTimeout(c.d.tasks, max(c.r.TTL, time.Second))
+	ctx, cancel := context.WithTimeout(c.driver.tasks, max(c.req.TTL, time.Second))
 	defer cancel()
-	if h := c.d.holds.beginRelease(c.r.Hold); h != nil { // the grant never reached the caller
+	if h := c.driver.holds.beginRelease(c.req.Hold); h != nil { // the grant never reached the caller
 		if _, err := h.removeNodes(ctx); err != nil {
 			return err
 		}
-		c.d.holds.drop(h)
+		c.driver.holds.drop(h)
 	}
 	if c.permits != nil {
 		if err := c.permits.removeLeases(ctx); err != nil {
@@ -351,7 +351,7 @@ func (c *contender) removeNodes() error {
 // grant turns nodes in dir into a hold. begun is when the attempt began.
 func (c *contender) grant(ctx context.Context, dir string, dirCzxid int64, nodes []node, begun driver.Instant,
 	span int) (driver.Grant, error) {
-	d, path := c.d, dir+"/"+nodes[0].name
+	d, path := c.driver, dir+"/"+nodes[0].name
 	var first session.Content
 	if d.opts.PeerToken {
 		var err error
@@ -368,7 +368,7 @@ func (c *contender) grant(ctx context.Context, dir string, dirCzxid int64, nodes
 		return driver.Grant{}, c.abort(ctx, err)
 	}
 	maxTTL := d.maxTTL()
-	g := driver.Grant{TTL: min(c.r.TTL, maxTTL), Token: token, Span: span}
+	g := driver.Grant{TTL: min(c.req.TTL, maxTTL), Token: token, Span: span}
 	// Only a write proves that the session is alive: a follower serves reads for a while after it has lost the leader.
 	// The lease must therefore end maxTTL after the last write. If that shortens it by more than an eighth, write again.
 	g.Sent = min(begun, c.lastWrite.Add(maxTTL-g.TTL))
@@ -378,8 +378,8 @@ func (c *contender) grant(ctx context.Context, dir string, dirCzxid int64, nodes
 		}
 		g.Sent = begun
 	}
-	size := len(nodes) * pathBytes(c.dir, c.r.Hold)
-	h := &hold{d: d, Hold: c.r.Hold, dir: dir, nodes: nodes, grant: g, notify: c.notify, deadline: begun.Add(c.r.TTL),
+	size := len(nodes) * pathBytes(c.dir, c.req.Hold)
+	h := &hold{driver: d, Hold: c.req.Hold, dir: dir, nodes: nodes, grant: g, notify: c.notify, deadline: begun.Add(c.req.TTL),
 		reserved: size}
 	h.Token = token
 	if !d.holds.add(h, c.generation) {

@@ -100,7 +100,7 @@ var (
 func newDriver(opts Options) (d *Driver, err error) {
 	d = &Driver{opts: opts, life: driverkit.NewLifetime(context.Background()), tasks: driverkit.NewLifetime(context.Background())}
 	d.holds.byID, d.holds.drained = map[string]*hold{}, make(chan struct{})
-	d.sweeper.d = d
+	d.sweeper.driver = d
 	if len(opts.ACL) == 0 {
 		d.opts.ACL = zk.WorldACL(zk.PermAll)
 	}

@@ -15,7 +15,7 @@ func (c *contender) readQueue(ctx context.Context) (listing, *node, error) {
 	if err := c.resolveCreate(ctx); err != nil {
 		return listing{}, nil, err
 	}
-	if c.node != "" && c.generation != c.d.holds.currentGeneration() {
+	if c.node != "" && c.generation != c.driver.holds.currentGeneration() {
 		// The session has expired since the request. The node ended with it, unless the request had to wait for a
 		// connection: then it belongs to the new session, and would block the queue for as long as that lives.
 		if err := c.dequeue(ctx); err != nil {
@@ -27,7 +27,7 @@ func (c *contender) readQueue(ctx context.Context) (listing, *node, error) {
 	if c.node == "" {
 		l, err = c.enqueue(ctx)
 	} else {
-		l, err = c.d.list(ctx, c.queueDir)
+		l, err = c.driver.list(ctx, c.queueDir)
 	}
 	if err != nil {
 		return listing{}, nil, err
@@ -41,25 +41,25 @@ func (c *contender) readQueue(ctx context.Context) (listing, *node, error) {
 		if err := c.dequeue(ctx); err != nil {
 			return listing{}, nil, err
 		}
-		return listing{}, nil, c.d.resetCounter(ctx, c.queueDir)
+		return listing{}, nil, c.driver.resetCounter(ctx, c.queueDir)
 	}
 	return l, own, nil
 }
 
 // enqueue creates the node and lists the queue, usually in one round trip.
 func (c *contender) enqueue(ctx context.Context) (listing, error) {
-	id := c.r.ID
+	id := c.req.ID
 	if c.kind == driver.Once {
 		id += roleOnce
 	}
 	for {
-		c.generation = c.d.holds.currentGeneration()
+		c.generation = c.driver.holds.currentGeneration()
 		c.lastWrite = driver.Now()
-		creation := c.d.session.CreateAndList(ctx, c.queueDir, tag(id)+baseOf(c.kind), c.data)
+		creation := c.driver.session.CreateAndList(ctx, c.queueDir, tag(id)+baseOf(c.kind), c.data)
 		c.creating = creation
 		err := c.resolveCreate(ctx)
 		if c.creating == nil && errors.Is(err, zk.ErrNoNode) {
-			if err := c.d.session.MkdirAll(ctx, c.queueDir); err != nil {
+			if err := c.driver.session.MkdirAll(ctx, c.queueDir); err != nil {
 				return listing{}, err
 			}
 			continue
@@ -71,7 +71,7 @@ func (c *contender) enqueue(ctx context.Context) (listing, error) {
 		if err != nil {
 			return listing{}, err
 		}
-		return c.d.listing(c.queueDir, children), nil
+		return c.driver.listing(c.queueDir, children), nil
 	}
 }
 
@@ -81,7 +81,7 @@ func (c *contender) resolveCreate(ctx context.Context) error {
 	if c.creating == nil {
 		return nil
 	}
-	names, known, err := c.d.createdNodes(ctx, c.creating, c.r.ID)
+	names, known, err := c.driver.createdNodes(ctx, c.creating, c.req.ID)
 	if !known {
 		return err
 	}
@@ -129,7 +129,7 @@ func (c *contender) dequeue(ctx context.Context) error {
 	if c.node == "" {
 		return nil
 	}
-	if _, err := c.d.session.Delete(ctx, c.queueDir+"/"+c.node); err != nil {
+	if _, err := c.driver.session.Delete(ctx, c.queueDir+"/"+c.node); err != nil {
 		return err
 	}
 	c.node = ""

@@ -27,7 +27,7 @@ const (
 // A hold that is releasing still has its deadline. If no Release succeeds by then, expire deletes its nodes.
 type hold struct {
 	driver.Hold
-	d      *Driver
+	driver *Driver
 	dir    string
 	nodes  []node       // one, or one per permit
 	grant  driver.Grant // zero for a minimum hold and for another driver's hold
@@ -172,7 +172,7 @@ func (t *holdTable) drop(h *hold) bool {
 	h.expiryTimer.Stop()
 	h.watchTimer.Stop()
 	delete(t.byID, h.ID)
-	h.d.budget.free(h.reserved)
+	h.driver.budget.free(h.reserved)
 	if t.closed && len(t.byID) == 0 {
 		close(t.drained)
 	}
@@ -213,7 +213,7 @@ func (t *holdTable) sessionExpired() []*hold {
 
 // lost forgets a hold whose nodes are gone without a release, and notifies the client.
 func (h *hold) lost() {
-	if h.d.holds.drop(h) {
+	if h.driver.holds.drop(h) {
 		h.notify.Send(driver.Lost)
 	}
 }
@@ -224,7 +224,7 @@ func (h *hold) nodeDeleted() {
 		h.lost()
 		return
 	}
-	t := &h.d.holds
+	t := &h.driver.holds
 	t.mu.Lock()
 	live := t.byID[h.ID] == h && !h.releasing
 	if live {
@@ -241,21 +241,21 @@ func (h *hold) nodeDeleted() {
 
 // removeNodes deletes the hold's nodes and those that may have replaced them. It returns false if there were none.
 func (h *hold) removeNodes(ctx context.Context) (existed bool, err error) {
-	h.d.holds.mu.Lock()
+	h.driver.holds.mu.Lock()
 	replacements := h.replacements
-	h.d.holds.mu.Unlock()
-	existed, err = h.d.removeAll(ctx, h.dir, h.nodes)
+	h.driver.holds.mu.Unlock()
+	existed, err = h.driver.removeAll(ctx, h.dir, h.nodes)
 	if err != nil {
 		return false, err
 	}
-	replaced, err := h.d.removeAll(ctx, h.dir, replacements)
+	replaced, err := h.driver.removeAll(ctx, h.dir, replacements)
 	return existed || replaced, err
 }
 
 // expire deletes the nodes of a hold whose deadline has passed. It retries until they or the session are gone, because
 // a session survives an outage of any length. Only a closed driver gives up, which ends its session.
 func (h *hold) expire() {
-	d := h.d
+	d := h.driver
 	overdue, due := d.holds.beginExpiry(h)
 	if !due {
 		return
@@ -272,7 +272,7 @@ func (h *hold) expire() {
 
 // rewatch sets the watch that reports the deletion of the hold's node. It does not block.
 func (h *hold) rewatch(driver.Signal) {
-	d := h.d
+	d := h.driver
 	if !d.holds.isLive(h) {
 		return
 	}

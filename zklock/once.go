@@ -91,7 +91,7 @@ func (c *contender) checkResults(ctx context.Context, l listing) error {
 	}
 	for _, result := range l.results {
 		age := driver.Now().Sub(c.created)
-		got, err := c.d.session.GetAll(ctx, c.dir+"/"+result.name, c.queueDir+"/"+c.node)
+		got, err := c.driver.session.GetAll(ctx, c.dir+"/"+result.name, c.queueDir+"/"+c.node)
 		if err != nil {
 			return err
 		}
@@ -101,7 +101,7 @@ func (c *contender) checkResults(ctx context.Context, l listing) error {
 		}
 		switch left := remaining(result, stored.Stat, own.Stat.Ctime+age.Milliseconds()); {
 		case left <= 0:
-			existed, err := c.d.session.Delete(ctx, c.dir+"/"+result.name)
+			existed, err := c.driver.session.Delete(ctx, c.dir+"/"+result.name)
 			if err != nil {
 				return err
 			}
@@ -109,7 +109,7 @@ func (c *contender) checkResults(ctx context.Context, l listing) error {
 				return errRetry
 			}
 		case c.kind != driver.Once:
-			return c.abort(ctx, &driver.MismatchError{Have: driver.Once, Want: c.r.Kind})
+			return c.abort(ctx, &driver.MismatchError{Have: driver.Once, Want: c.req.Kind})
 		case len(stored.Data) == 0:
 			return c.abort(ctx, &driver.DoneError{Remaining: left})
 		default:
@@ -123,11 +123,11 @@ func (c *contender) checkResults(ctx context.Context, l listing) error {
 // mutex and record its run as a minimum hold. It turns their nodes in l into those of a Once, and reports whether one
 // of them has run the tick.
 func (c *contender) adoptFormat2Tick(l listing) (done bool) {
-	at := strings.LastIndexByte(c.r.Name, '@')
+	at := strings.LastIndexByte(c.req.Name, '@')
 	if c.kind != driver.Once || at < 0 {
 		return false
 	}
-	if _, err := time.Parse(time.RFC3339Nano, c.r.Name[at+1:]); err != nil {
+	if _, err := time.Parse(time.RFC3339Nano, c.req.Name[at+1:]); err != nil {
 		return false
 	}
 	for i := range l.nodes {

@@ -18,8 +18,8 @@ import (
 // permits is the state that a semaphore's contender has beside its node in the queue. The contender waits for its
 // predecessor, and at the head of the queue for the leases to shrink. See semaphore for the layout.
 type permits struct {
-	c   *contender
-	dir string // of the leases
+	contender *contender
+	dir       string // of the leases
 
 	creating *session.Creation // the transaction that creates the leases, until its outcome is known
 	leases   []node            // from their creation until the grant
@@ -41,7 +41,7 @@ func (p *permits) attempt(ctx context.Context, span int) (driver.Grant, error) {
 	if err := p.resolveCreate(ctx); err != nil {
 		return driver.Grant{}, err
 	}
-	if !p.c.r.Wait && p.c.hasNoNodes() {
+	if !p.contender.req.Wait && p.contender.hasNoNodes() {
 		if err := p.precheck(ctx); err != nil {
 			return driver.Grant{}, err
 		}
@@ -56,13 +56,13 @@ func (p *permits) attempt(ctx context.Context, span int) (driver.Grant, error) {
 
 // acquire joins the queue, and creates the leases if the contender is first and there is room for them.
 func (p *permits) acquire(ctx context.Context) error {
-	c := p.c
+	c := p.contender
 	queue, own, err := c.readQueue(ctx)
 	if err != nil {
 		return err
 	}
 	if dec := queue.decide(driver.Exclusive, own); dec.blocker != "" {
-		if !c.r.Wait {
+		if !c.req.Wait {
 			return p.tryInQueue(ctx, dec)
 		}
 		return p.waitInQueue(ctx, dec)
@@ -81,14 +81,14 @@ func (p *permits) acquire(ctx context.Context) error {
 		switch {
 		case err != nil:
 			return c.abort(ctx, err)
-		case s.leases.size()+c.r.Permits <= limit:
+		case s.leases.size()+c.req.Permits <= limit:
 			p.zxid = max(queue.pzxid, s.leases.pzxid)
 			err := p.createLeases(ctx, s, limit)
 			if driverkit.IsAny(err, zk.ErrBadVersion, zk.ErrNoNode) { // the limit has changed, or a node is gone
 				return errRetry
 			}
 			return err
-		case !c.r.Wait:
+		case !c.req.Wait:
 			return c.abort(ctx, p.heldError(ctx, s, 0))
 		case watching:
 			return p.heldError(ctx, s, 0)
@@ -98,16 +98,16 @@ func (p *permits) acquire(ctx context.Context) error {
 }
 
 func (p *permits) read(ctx context.Context) (*semaphore, error) {
-	return p.c.d.readSemaphore(ctx, p.c.dir, p.c.d.session.Read)
+	return p.contender.driver.readSemaphore(ctx, p.contender.dir, p.contender.driver.session.Read)
 }
 
 // readAndWatch is read that has the contender notified of the next change of the leases or the limit.
 func (p *permits) readAndWatch(ctx context.Context) (*semaphore, error) {
-	c := p.c
+	c := p.contender
 	c.unwatch()
 	c.watched = []session.Target{session.ChildrenOf(p.dir), session.DataOf(p.dir)}
-	return c.d.readSemaphore(ctx, c.dir, func(ctx context.Context, t session.Target) (session.Content, error) {
-		return c.d.session.Subscribe(ctx, t, c.notify)
+	return c.driver.readSemaphore(ctx, c.dir, func(ctx context.Context, t session.Target) (session.Content, error) {
+		return c.driver.session.Subscribe(ctx, t, c.notify)
 	})
 }
 
@@ -118,7 +118,7 @@ func (p *permits) effectiveLimit(s *semaphore) (int, error) {
 		p.seen, p.firstVersion = true, s.version
 	}
 	p.inUse = p.inUse || s.leases.hasPawlNodes() || s.version != p.firstVersion
-	r := &p.c.r
+	r := &p.contender.req
 	limit := r.Limit
 	if p.inUse && s.limit > 0 {
 		limit = s.limit
@@ -142,7 +142,7 @@ const maxTryInQueue = 250 * time.Millisecond
 // tryInQueue ends the attempt of such a contender if it is not first. Every acquisition passes through the queue, so
 // those ahead need not be waiting for permits: it returns errRetry if its predecessor leaves in time.
 func (p *permits) tryInQueue(ctx context.Context, dec decision) error {
-	c := p.c
+	c := p.contender
 	left := c.created.Add(maxTryInQueue).Until()
 	if deadline, ok := ctx.Deadline(); ok {
 		left = min(left, time.Until(deadline)/2) // leave time to delete the node
@@ -150,8 +150,8 @@ func (p *permits) tryInQueue(ctx context.Context, dec decision) error {
 	if left > 0 {
 		changed, blocker := make(chan struct{}, 1), session.DataOf(c.queueDir+"/"+dec.blocker)
 		n := &driverkit.Notifier{Notify: func(driver.Signal) { task.Wake(changed) }}
-		defer c.d.session.Unsubscribe(blocker, n)
-		node, err := c.d.session.Subscribe(ctx, blocker, n)
+		defer c.driver.session.Unsubscribe(blocker, n)
+		node, err := c.driver.session.Subscribe(ctx, blocker, n)
 		if err != nil {
 			return err
 		}
@@ -170,7 +170,7 @@ func (p *permits) tryInQueue(ctx context.Context, dec decision) error {
 
 // waitInQueue ends the attempt of a waiter that is not first.
 func (p *permits) waitInQueue(ctx context.Context, dec decision) error {
-	c, held := p.c, &driver.HeldError{Ahead: dec.ahead + 1}
+	c, held := p.contender, &driver.HeldError{Ahead: dec.ahead + 1}
 	if !p.seen {
 		s, err := p.read(ctx)
 		if err != nil {
@@ -186,7 +186,7 @@ func (p *permits) waitInQueue(ctx context.Context, dec decision) error {
 
 // precheck is contender.precheck for a semaphore.
 func (p *permits) precheck(ctx context.Context) error {
-	c := p.c
+	c := p.contender
 	for synced := false; ; synced = true {
 		s, err := p.read(ctx)
 		if err != nil {
@@ -197,18 +197,18 @@ func (p *permits) precheck(ctx context.Context) error {
 			p.seen, p.inUse = false, false
 		}
 		switch {
-		case err == nil && s.leases.size()+c.r.Permits <= limit:
+		case err == nil && s.leases.size()+c.req.Permits <= limit:
 			return nil
 		case synced && err != nil:
 			return err
 		case synced:
-			queue, err := c.d.list(ctx, c.queueDir)
+			queue, err := c.driver.list(ctx, c.queueDir)
 			if err != nil {
 				return err
 			}
 			return p.heldError(ctx, s, len(queue.nodes))
 		}
-		if err := c.d.session.Sync(ctx, c.dir); err != nil {
+		if err := c.driver.session.Sync(ctx, c.dir); err != nil {
 			return err
 		}
 	}
@@ -221,17 +221,17 @@ func (p *permits) heldError(ctx context.Context, s *semaphore, ahead int) error 
 	if len(s.leases.nodes) == 1 {
 		dec.holder = s.leases.nodes[0]
 		var err error
-		holder, err = p.c.d.session.Get(ctx, p.dir+"/"+dec.holder.name)
+		holder, err = p.contender.driver.session.Get(ctx, p.dir+"/"+dec.holder.name)
 		if err != nil {
 			return err
 		}
 	}
-	return p.c.heldError(s.leases, dec, holder)
+	return p.contender.heldError(s.leases, dec, holder)
 }
 
 // createLeases creates the leases and leaves the queue, in one transaction that fails if the limit has changed.
 func (p *permits) createLeases(ctx context.Context, s *semaphore, limit int) error {
-	c, d := p.c, p.c.d
+	c, d := p.contender, p.contender.driver
 	if s.version < 0 {
 		if err := d.session.MkdirAll(ctx, p.dir); err != nil {
 			return err
@@ -242,8 +242,8 @@ func (p *permits) createLeases(ctx context.Context, s *semaphore, limit int) err
 	if !s.leases.hasPawlNodes() {
 		ops[0] = &zk.SetDataRequest{Path: p.dir, Data: []byte(strconv.Itoa(limit)), Version: s.version}
 	}
-	prefix, data := p.dir+"/"+tag(c.r.ID)+baseOf(driver.Permits), c.data
-	for range c.r.Permits {
+	prefix, data := p.dir+"/"+tag(c.req.ID)+baseOf(driver.Permits), c.data
+	for range c.req.Permits {
 		ops = append(ops, d.session.CreateOp(prefix, data, zk.FlagEphemeralSequential))
 		data = []byte{} // readers take the holder from the first node
 	}
@@ -260,7 +260,7 @@ func (p *permits) resolveCreate(ctx context.Context) error {
 	if p.creating == nil {
 		return nil
 	}
-	names, known, err := p.c.d.createdNodes(ctx, p.creating, p.c.r.ID)
+	names, known, err := p.contender.driver.createdNodes(ctx, p.creating, p.contender.req.ID)
 	if !known {
 		return err
 	}
@@ -269,13 +269,13 @@ func (p *permits) resolveCreate(ctx context.Context) error {
 		return err
 	}
 	p.leases = parseListing(names).nodes
-	p.c.node = "" // The same transaction has deleted it.
+	p.contender.node = "" // The same transaction has deleted it.
 	return nil
 }
 
 // grant turns the leases into a hold.
 func (p *permits) grant(ctx context.Context, begun driver.Instant, span int) (g driver.Grant, err error) {
-	d := p.c.d
+	d := p.contender.driver
 	if slices.ContainsFunc(p.leases, node.counterExhausted) {
 		if err := p.removeLeases(ctx); err != nil {
 			return g, err
@@ -295,7 +295,7 @@ func (p *permits) grant(ctx context.Context, begun driver.Instant, span int) (g 
 		err = d.advanceZxid(ctx, p.dir+"/"+first.name, p.dirCzxid+int64(first.seq)-max(p.zxid, p.dirCzxid))
 	}
 	if err == nil {
-		g, err = p.c.grant(ctx, p.dir, p.dirCzxid, p.leases, begun, span)
+		g, err = p.contender.grant(ctx, p.dir, p.dirCzxid, p.leases, begun, span)
 	}
 	switch {
 	case err == nil:
@@ -313,7 +313,7 @@ func (p *permits) removeLeases(ctx context.Context) error {
 	if p.creating != nil {
 		return err
 	}
-	_, err = p.c.d.removeAll(ctx, p.dir, p.leases)
+	_, err = p.contender.driver.removeAll(ctx, p.dir, p.leases)
 	if err == nil {
 		p.leases = nil
 	}

@@ -183,7 +183,7 @@ func (d *Driver) replaceResult(ctx context.Context, name string, old storedResul
 	}
 	// recordResult deletes the node of this name, and names the result after this ID.
 	replaced := node{name: old.name, kind: driver.Once, id: driverkit.NewResultID()}
-	x := &hold{d: d, Hold: driver.Hold{Name: name}, dir: d.dir(name), nodes: []node{replaced}}
+	x := &hold{driver: d, Hold: driver.Hold{Name: name}, dir: d.dir(name), nodes: []node{replaced}}
 	existed, err := d.recordResult(ctx, x, end)
 	if err != nil {
 		return err

@@ -44,7 +44,7 @@ const (
 // sweeper deletes the expired results of all clients below the root. It runs when the driver is first used for a Once,
 // and then whenever a bucket is due.
 type sweeper struct {
-	d        *Driver
+	driver   *Driver
 	first    sync.Once
 	running  task.Group
 	busy     atomic.Bool // a sweep is in progress
@@ -81,18 +81,18 @@ func (s *sweeper) run() {
 		return
 	}
 	s.running.Add(1)
-	s.d.tasks.Go(func() {
+	s.driver.tasks.Go(func() {
 		defer s.running.Add(-1)
 		if s.busy.Swap(true) {
 			s.runAt(time.Now().Add(time.Second))
 			return
 		}
 		defer s.busy.Store(false)
-		ctx, cancel := context.WithTimeout(s.d.tasks, sweepTimeout)
+		ctx, cancel := context.WithTimeout(s.driver.tasks, sweepTimeout)
 		defer cancel()
 		err := s.sweep(ctx)
-		if s.d.tasks.Err() == nil {
-			s.failures.Note(s.d.opts.Logger, "zklock", err)
+		if s.driver.tasks.Err() == nil {
+			s.failures.Note(s.driver.opts.Logger, "zklock", err)
 		}
 		if err != nil {
 			s.runAt(time.Now().Add(sweepTimeout))
@@ -113,7 +113,7 @@ func (s *sweeper) close() {
 
 // sweep empties the buckets that are due, and schedules the next sweep.
 func (s *sweeper) sweep(ctx context.Context) error {
-	d, index := s.d, s.d.root+"/"+indexDir
+	d, index := s.driver, s.driver.root+"/"+indexDir
 	buckets, err := d.session.Children(ctx, index)
 	if err != nil {
 		return err
@@ -146,7 +146,7 @@ func (s *sweeper) sweep(ctx context.Context) error {
 
 // sweepBucket deletes the expired results of a bucket and then the bucket. If entries remain, it schedules a retry.
 func (s *sweeper) sweepBucket(ctx context.Context, bucket string, nowMs int64) error {
-	entries, err := s.d.session.Children(ctx, bucket)
+	entries, err := s.driver.session.Children(ctx, bucket)
 	if err != nil {
 		return err
 	}
@@ -154,7 +154,7 @@ func (s *sweeper) sweepBucket(ctx context.Context, bucket string, nowMs int64) e
 	task.Each(entries.Children, maxInFlight, func(i int, name string) {
 		errs[i] = s.sweepEntry(ctx, bucket, name, nowMs)
 	})
-	_, err = s.d.session.Delete(ctx, bucket)
+	_, err = s.driver.session.Delete(ctx, bucket)
 	if errors.Is(err, zk.ErrNotEmpty) { // A result that is still live is no failure.
 		s.runAt(time.Now().Add(sweepTimeout))
 		err = nil
@@ -164,7 +164,7 @@ func (s *sweeper) sweepBucket(ctx context.Context, bucket string, nowMs int64) e
 
 // sweepEntry deletes a result if it has expired, and then its entry. It leaves entries that it does not understand.
 func (s *sweeper) sweepEntry(ctx context.Context, bucket, name string, nowMs int64) error {
-	d := s.d
+	d := s.driver
 	entry, err := d.session.Get(ctx, bucket+"/"+name)
 	if err != nil || !entry.Exists() {
 		return err

@@ -91,7 +91,7 @@ func New(db *sql.DB, dialect sqltx.Dialect, l Layout) *Driver {
 	d.db = dbconn.NewPool(db, dialect)
 	d.pooled = driverkit.NewPooled(d.poolExhausted)
 	d.opener = dbconn.NewOpener(d.life, d.db.DB, d.db.Usage)
-	d.poll = poller{d: d, wake: make(chan struct{}, 1), places: map[*place]string{}}
+	d.poll = poller{driver: d, wake: make(chan struct{}, 1), places: map[*place]string{}}
 	d.terminator = stalled.New(d.life, d.db.DB, dialect)
 	if db == nil {
 		d.life.ConfigErr = invalid("New was called with a nil *sql.DB")
@@ -174,7 +174,7 @@ func (d *Driver) Enter(ctx context.Context, r driver.Request) (driver.Place, err
 	case !isID(r.ID):
 		return nil, invalid(`a hold's ID is "<uuid>:<number>", not %q`, r.ID)
 	}
-	return &place{d: d, r: r, notifier: driverkit.Notifier{Notify: r.Notify}}, nil
+	return &place{driver: d, req: r, notifier: driverkit.Notifier{Notify: r.Notify}}, nil
 }
 
 // held reads the row of a hold, or returns [driver.ErrNotHeld].

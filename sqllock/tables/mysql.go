@@ -57,7 +57,7 @@ func (mysql) readOnly() string { return role.MySQLReadOnly }
 func (mysql) writable() string { return " AND NOT " + role.MySQLReadOnly }
 
 // indexHint prevents a scan, which the server prefers for small tables and which would lock every row.
-func (mysql) indexHint(t *table) string { return " FORCE INDEX (" + t.d.kind.Quote(t.index) + ")" }
+func (mysql) indexHint(t *table) string { return " FORCE INDEX (" + t.driver.kind.Quote(t.index) + ")" }
 
 func (m mysql) unlocked(s *statement, t *table, rows []*row) (reference, condition string) {
 	keys := make([]string, len(rows))
@@ -65,21 +65,21 @@ func (m mysql) unlocked(s *statement, t *table, rows []*row) (reference, conditi
 		keys[i] = r.key
 	}
 	list := m.list(s, keys)
-	return t.product.Unlocked(s.d.quoted.table, s.d.kind.Quote(t.index), s.d.quoted.key, list[1:len(list)-1])
+	return t.product.Unlocked(s.driver.quoted.table, s.driver.kind.Quote(t.index), s.driver.quoted.key, list[1:len(list)-1])
 }
 
 func (m mysql) deleteUnchanged(s *statement, t *table, rows []*row) {
 	unlocked, where := m.unlocked(s, t, rows)
 	s.add("%s", t.product.Write("DELETE", fmt.Sprintf("l FROM %s WHERE %s AND %s%s", unlocked, where,
-		s.d.anyUnchanged(s, m.bytes(s.d.quoted.key), rows), m.writable())))
+		s.driver.anyUnchanged(s, m.bytes(s.driver.quoted.key), rows), m.writable())))
 }
 
 // extend changes nothing in a session whose autocommit was turned off after the table was checked.
 func (m mysql) extend(s *statement, t *table, rows []*row, until int64) {
-	q := s.d.quoted
+	q := s.driver.quoted
 	unlocked, where := m.unlocked(s, t, rows)
 	s.add("%s", t.product.Write("UPDATE", fmt.Sprintf("%s SET l.%s = %s WHERE %s AND %s AND @@autocommit%s", unlocked,
-		q.until, t.time(s, until), where, s.d.renewable(s, t, m.bytes(q.key), rows), m.writable())))
+		q.until, t.time(s, until), where, s.driver.renewable(s, t, m.bytes(q.key), rows), m.writable())))
 }
 
 // begin uses wait_timeout, the only limit on idle transactions that both MySQL and MariaDB have.
@@ -97,7 +97,7 @@ func (mysql) begin(ctx context.Context, c *sql.Conn, o txOptions) (restore strin
 }
 
 func (m mysql) columns(s *statement) {
-	schema, name := "DATABASE()", s.d.layout.table
+	schema, name := "DATABASE()", s.driver.layout.table
 	if before, after, ok := strings.Cut(name, "."); ok {
 		schema, name = m.text(s, before), after
 	}

@@ -16,8 +16,8 @@ import (
 
 // place is one acquisition. The table has no queue: the first request that finds the row free acquires it.
 type place struct {
-	d        *Driver
-	r        driver.Request
+	driver   *Driver
+	req      driver.Request
 	notifier driverkit.Notifier
 
 	// Calls on one place never overlap, so these need no lock.
@@ -34,17 +34,17 @@ func (p *place) Try(ctx context.Context, span int) (driver.Grant, error) {
 		return driver.Grant{}, invalid("%d tokens at once: at least 1 and at most %d", span, int64(state.WidestSpan))
 	}
 	var g driver.Grant
-	err := p.d.do(ctx, "acquire in", p.r.TTL, func(ctx context.Context, t *table) (err error) {
+	err := p.driver.do(ctx, "acquire in", p.req.TTL, func(ctx context.Context, t *table) (err error) {
 		g, err = p.attempt(ctx, t, span)
 		return err
 	})
 	switch {
 	case err == nil:
 		p.mayHold = true
-		p.d.poll.remove(p)
-		p.d.cleanupIfDue()
-	case p.r.Wait && errors.Is(err, driver.ErrHeld):
-		p.d.poll.add(p)
+		p.driver.poll.remove(p)
+		p.driver.cleanupIfDue()
+	case p.req.Wait && errors.Is(err, driver.ErrHeld):
+		p.driver.poll.add(p)
 	case errors.Is(err, fault.ErrUnknown):
 		p.mayHold = true
 	case !isAnswer(err):
@@ -62,11 +62,11 @@ func notApplied(err error) error {
 }
 
 func (p *place) attempt(ctx context.Context, t *table, span int) (driver.Grant, error) {
-	d, key := p.d, p.d.storedName(p.r.Name)
+	d, key := p.driver, p.driver.storedName(p.req.Name)
 	if err := t.fits(key); err != nil {
 		return driver.Grant{}, invalid("the name %.80q: %v", key, err)
 	}
-	g := driver.Grant{Sent: driver.Now(), TTL: p.r.TTL, Span: 1}
+	g := driver.Grant{Sent: driver.Now(), TTL: p.req.TTL, Span: 1}
 	snap, err := d.readPrimary(ctx, t, key)
 	if err != nil {
 		return driver.Grant{}, err
@@ -78,17 +78,17 @@ func (p *place) attempt(ctx context.Context, t *table, span int) (driver.Grant, 
 	}
 	l := snap.rows[key]
 	switch {
-	case l.heldAt(snap.now) && l.is(driver.Hold{ID: p.r.ID}): // A repeated request is the same hold.
-		if err := d.Renew(ctx, []driver.Hold{p.r.Hold})[0]; err != nil {
+	case l.heldAt(snap.now) && l.is(driver.Hold{ID: p.req.ID}): // A repeated request is the same hold.
+		if err := d.Renew(ctx, []driver.Hold{p.req.Hold})[0]; err != nil {
 			return driver.Grant{}, err
 		}
 		_, g.Token, _, _ = parse(l.by)
 		return g, nil
 	case l.heldAt(snap.now):
-		by := l.describe(p.r.Name, snap.now)
+		by := l.describe(p.req.Name, snap.now)
 		return driver.Grant{}, &driver.HeldError{By: by, Remaining: by.Remaining, Ahead: -1}
 	}
-	err = d.transact(ctx, txOptions{ttl: p.r.TTL}, func(tx *sql.Conn) error {
+	err = d.transact(ctx, txOptions{ttl: p.req.TTL}, func(tx *sql.Conn) error {
 		if d.layout.tokens != "" {
 			g.Span = span
 			g.Token, err = d.syntax.reserveTokens(ctx, d, tx, key, snap.now, span)
@@ -96,14 +96,14 @@ func (p *place) attempt(ctx context.Context, t *table, span int) (driver.Grant, 
 				return err
 			}
 			if g.Token < 1 || g.Token > state.LargestToken {
-				return invalid("the tokens of %q are used up: somebody changed the table %s", p.r.Name, d.layout.tokens)
+				return invalid("the tokens of %q are used up: somebody changed the table %s", p.req.Name, d.layout.tokens)
 			}
 		}
-		by, err := compose(p.r.ID, g.Token, p.r.Who, t.byChars)
+		by, err := compose(p.req.ID, g.Token, p.req.Who, t.byChars)
 		if err != nil {
 			return invalid("%s: %v", d.layout.table, err)
 		}
-		next := row{key: key, by: by, at: t.floor(snap.now), until: t.ceil(snap.now + p.r.TTL.Microseconds())}
+		next := row{key: key, by: by, at: t.floor(snap.now), until: t.ceil(snap.now + p.req.TTL.Microseconds())}
 		s := d.statement()
 		if l == nil {
 			d.insert(s, t, next)
@@ -121,22 +121,22 @@ func (p *place) attempt(ctx context.Context, t *table, span int) (driver.Grant, 
 // Leave releases what a Try of unknown outcome has acquired. A COMMIT that is still in flight keeps its row locked,
 // whether it inserts or updates it. So Leave inserts the same row, which waits for that COMMIT, and then reads it.
 func (p *place) Leave(ctx context.Context) error {
-	d := p.d
+	d := p.driver
 	p.hasLeft = true
 	d.poll.remove(p)
 	if !p.mayHold {
 		return nil
 	}
-	key := d.storedName(p.r.Name)
-	timeout := max(p.r.TTL, 5*time.Second)
+	key := d.storedName(p.req.Name)
+	timeout := max(p.req.TTL, 5*time.Second)
 	err := d.doAs(ctx, ofRelease, "undo an acquisition in", timeout, func(ctx context.Context, t *table) error {
 		snap, err := d.readPrimary(ctx, t, key)
 		if err != nil {
 			return err
 		}
-		return d.transact(ctx, txOptions{ttl: p.r.TTL}, func(tx *sql.Conn) error {
+		return d.transact(ctx, txOptions{ttl: p.req.TTL}, func(tx *sql.Conn) error {
 			s := d.statement()
-			d.insert(s, t, row{key: key, by: p.r.ID, at: t.floor(snap.now), until: t.floor(snap.now)})
+			d.insert(s, t, row{key: key, by: p.req.ID, at: t.floor(snap.now), until: t.floor(snap.now)})
 			switch n, err := s.exec(ctx, tx); {
 			case err == nil && n > 0:
 				return errNothingToUndo // There was no row. Roll the insert back.
@@ -148,7 +148,7 @@ func (p *place) Leave(ctx context.Context) error {
 				return err
 			}
 			l := snap.rows[key]
-			if !l.heldAt(snap.now) || !l.is(driver.Hold{ID: p.r.ID}) {
+			if !l.heldAt(snap.now) || !l.is(driver.Hold{ID: p.req.ID}) {
 				return errNothingToUndo
 			}
 			s = d.statement()

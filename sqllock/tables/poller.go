@@ -15,8 +15,8 @@ import (
 // poller signals the waiters of a driver when their row is free. One goroutine reads all names with one statement, soon
 // after a change and less often while nothing happens. It runs while there are waiters.
 type poller struct {
-	d    *Driver
-	wake chan struct{}
+	driver *Driver
+	wake   chan struct{}
 
 	mu      sync.Mutex
 	places  map[*place]string // the holder of the row at the last poll
@@ -37,7 +37,7 @@ func (p *poller) add(w *place) {
 		task.Wake(p.wake)
 	}
 	if !p.running {
-		p.running = p.d.life.Go(p.work)
+		p.running = p.driver.life.Go(p.work)
 	}
 }
 
@@ -52,7 +52,7 @@ func (p *poller) remove(w *place) {
 func (p *poller) work() {
 	var outage driverkit.OutageTimer
 	defer outage.Stop()
-	for changed := time.Now(); p.d.life.Err() == nil; {
+	for changed := time.Now(); p.driver.life.Err() == nil; {
 		p.mu.Lock()
 		places := slices.Collect(maps.Keys(p.places))
 		p.running = len(places) > 0
@@ -63,7 +63,7 @@ func (p *poller) work() {
 		interval := min(max(time.Since(changed)/8, minPollInterval), maxPollInterval)
 		for batch := range slices.Chunk(places, maxBatch) {
 			poll := func(ctx context.Context, t *table) error { return p.pollBatch(ctx, t, batch) }
-			if err := p.d.do(p.d.life, "wait for", 5*time.Second, poll); err != nil {
+			if err := p.driver.do(p.driver.life, "wait for", 5*time.Second, poll); err != nil {
 				interval = errorPollInterval
 				outage.Start(p.wakeWaiters)
 			} else {
@@ -72,10 +72,10 @@ func (p *poller) work() {
 		}
 		select {
 		case <-time.After(task.Jitter(interval)):
-		case <-p.d.life.Done():
+		case <-p.driver.life.Done():
 		case <-p.wake: // A waiter was added, or a row has changed.
 			changed = time.Now()
-			task.Sleep(p.d.life, minPollInterval)
+			task.Sleep(p.driver.life, minPollInterval)
 		}
 	}
 }
@@ -93,9 +93,9 @@ func (p *poller) wakeWaiters() {
 func (p *poller) pollBatch(ctx context.Context, t *table, places []*place) error {
 	keys := make([]string, len(places))
 	for i, w := range places {
-		keys[i] = p.d.storedName(w.r.Name)
+		keys[i] = p.driver.storedName(w.req.Name)
 	}
-	snap, err := p.d.read(ctx, t, keys...)
+	snap, err := p.driver.read(ctx, t, keys...)
 	if err != nil {
 		return err
 	}

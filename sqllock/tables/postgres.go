@@ -59,15 +59,15 @@ func (postgres) writable() string { return "" }
 func (postgres) indexHint(*table) string { return "" }
 
 func (postgres) deleteUnchanged(s *statement, _ *table, rows []*row) {
-	q := s.d.quoted
+	q := s.driver.quoted
 	s.add("DELETE FROM %[1]s WHERE %[2]s IN (SELECT %[2]s FROM %[1]s WHERE %[3]s%[4]s)", q.table, q.key,
-		s.d.anyUnchanged(s, q.key, rows), skipLocked)
+		s.driver.anyUnchanged(s, q.key, rows), skipLocked)
 }
 
 func (postgres) extend(s *statement, t *table, rows []*row, until int64) {
-	q := s.d.quoted
+	q := s.driver.quoted
 	s.add("UPDATE %[1]s SET %[2]s = %[3]s WHERE %[4]s IN (SELECT %[4]s FROM %[1]s WHERE %[5]s FOR UPDATE SKIP LOCKED)",
-		q.table, q.until, t.time(s, until), q.key, s.d.renewable(s, t, q.key, rows))
+		q.table, q.until, t.time(s, until), q.key, s.driver.renewable(s, t, q.key, rows))
 }
 
 func (postgres) begin(ctx context.Context, c *sql.Conn, o txOptions) (restore string, err error) {
@@ -90,7 +90,7 @@ func (postgres) columns(s *statement) {
 	t.name = 'timestamp with time zone' AS zoned, TRUE AS commits
 FROM pg_attribute AS a CROSS JOIN LATERAL (SELECT format_type(a.atttypid, NULL) AS name) AS t
 LEFT JOIN pg_collation AS c ON c.oid = a.attcollation
-WHERE a.attrelid = to_regclass(%s) AND a.attnum > 0 AND NOT a.attisdropped`, s.dollar(s.d.quoted.table))
+WHERE a.attrelid = to_regclass(%s) AND a.attnum > 0 AND NOT a.attisdropped`, s.dollar(s.driver.quoted.table))
 }
 
 // reserveTokens reserves span tokens above all earlier ones of a name, and returns the first.

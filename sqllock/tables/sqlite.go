@@ -30,7 +30,7 @@ func (sqlite) list(s *statement, vs []string) string {
 }
 
 func (q sqlite) time(s *statement, t *table, us int64) string {
-	if t.d.layout.unixMillis {
+	if t.driver.layout.unixMillis {
 		return q.num(s, us/1000)
 	}
 	return "'" + time.UnixMicro(us).UTC().Format("2006-01-02 15:04:05.000") + "'"
@@ -55,12 +55,12 @@ func (sqlite) writable() string           { return "" }
 func (sqlite) indexHint(*table) string    { return "" }
 
 func (sqlite) deleteUnchanged(s *statement, _ *table, rows []*row) {
-	s.add("DELETE FROM %s WHERE %s", s.d.quoted.table, s.d.anyUnchanged(s, s.d.quoted.key, rows))
+	s.add("DELETE FROM %s WHERE %s", s.driver.quoted.table, s.driver.anyUnchanged(s, s.driver.quoted.key, rows))
 }
 
 func (sqlite) extend(s *statement, t *table, rows []*row, until int64) {
-	n := s.d.quoted
-	s.add("UPDATE %s SET %s = %s WHERE %s", n.table, n.until, t.time(s, until), s.d.renewable(s, t, n.key, rows))
+	n := s.driver.quoted
+	s.add("UPDATE %s SET %s = %s WHERE %s", n.table, n.until, t.time(s, until), s.driver.renewable(s, t, n.key, rows))
 }
 
 // begin needs no timeout: the kernel releases the write lock of a process that ends.
@@ -70,7 +70,7 @@ func (sqlite) begin(ctx context.Context, c *sql.Conn, o txOptions) (restore stri
 
 // columns classifies by the declared type. A plain table may declare its time as a text.
 func (sqlite) columns(s *statement) {
-	l := s.d.layout
+	l := s.driver.layout
 	schema, name, qualified := strings.Cut(l.table, ".")
 	if !qualified {
 		schema, name = "main", l.table

@@ -50,13 +50,13 @@ var syntaxes = map[sqltx.Dialect]syntax{sqltx.PostgreSQL: postgres{}, sqltx.MySQ
 
 // statement is SQL text with its arguments.
 type statement struct {
-	d    *Driver
-	sql  strings.Builder
-	args []any
+	driver *Driver
+	sql    strings.Builder
+	args   []any
 }
 
 func (d *Driver) statement() *statement {
-	s := &statement{d: d}
+	s := &statement{driver: d}
 	if d.kind == sqltx.PostgreSQL {
 		s.sql.WriteString(stalled.Mark)
 	}
@@ -67,7 +67,7 @@ func (s *statement) add(format string, args ...any) { fmt.Fprintf(&s.sql, format
 
 // arguments returns the arguments as the database driver takes them.
 func (s *statement) arguments() []any {
-	if s.d.unprepared.Load() {
+	if s.driver.unprepared.Load() {
 		return dbconn.Unprepared(s.args)
 	}
 	return s.args
@@ -86,7 +86,7 @@ func (d *Driver) adaptToPooler(ctx context.Context) {
 func (s *statement) exec(ctx context.Context, e fault.Conn) (int64, error) {
 	r, err := e.ExecContext(ctx, s.sql.String(), s.arguments()...)
 	if err == nil {
-		err = fault.Confirm(ctx, s.d.kind)
+		err = fault.Confirm(ctx, s.driver.kind)
 	}
 	if err != nil {
 		return 0, err

@@ -18,7 +18,7 @@ import (
 
 // table is what the driver needs to know of the table's columns.
 type table struct {
-	d                 *Driver
+	driver            *Driver
 	keyChars, byChars int
 	step              int64               // the microseconds that a time is rounded to
 	zoned             bool                // PostgreSQL: times are instants, not readings of a wall clock
@@ -124,7 +124,7 @@ func (d *Driver) describe(columns []column) (*table, error) {
 			"zone: %s", until.name, d.layout.table, until.kind, remedy)
 	}
 	t := &table{
-		d: d, keyChars: cmp.Or(key.chars, noLimit), byChars: cmp.Or(by.chars, 255), step: 1, zoned: until.zoned,
+		driver: d, keyChars: cmp.Or(key.chars, noLimit), byChars: cmp.Or(by.chars, 255), step: 1, zoned: until.zoned,
 		widest: key.widest, collation: key.collation, index: key.index,
 	}
 	for range 6 - until.digits {
@@ -218,11 +218,11 @@ func (t *table) fits(name string) error {
 	case strings.ContainsRune(name, 0):
 		return errors.New("it has a NUL byte, and the table holds texts")
 	case n > t.keyChars:
-		return fmt.Errorf("it has %d characters, and the column %s takes %d", n, t.d.layout.key, t.keyChars)
+		return fmt.Errorf("it has %d characters, and the column %s takes %d", n, t.driver.layout.key, t.keyChars)
 	}
 	for _, r := range name {
 		if utf8.RuneLen(r) > t.widest {
-			return fmt.Errorf("the column %s cannot store %q: its character set is too small", t.d.layout.key, r)
+			return fmt.Errorf("the column %s cannot store %q: its character set is too small", t.driver.layout.key, r)
 		}
 	}
 	return nil
@@ -233,5 +233,5 @@ func (t *table) ceil(us int64) int64  { return (us + t.step - 1) / t.step * t.st
 func (t *table) floor(us int64) int64 { return us / t.step * t.step }
 
 func (t *table) time(s *statement, us int64) string {
-	return t.d.syntax.time(s, t, us)
+	return t.driver.syntax.time(s, t, us)
 }

@@ -11,7 +11,7 @@ import (
 
 // access is one request's exclusive use of an entry.
 type access struct {
-	e     *entry
+	entry *entry
 	queue chan struct{} // the queue of e that it holds, or nil
 	busy  bool          // it holds e.busy
 }
@@ -40,7 +40,7 @@ func (doc *document) isFirstWaiter(id string) bool {
 // admit begins the access of req. An acquisition that has used up its time behind requests that pause for other writers
 // ends with errContended. A timeout would be taken for a backend that does not respond.
 func (d *Driver) admit(ctx context.Context, a *access, req *request) error {
-	e := a.e
+	e := a.entry
 	pauses := e.pauses.Load()
 	begun := a.begin(ctx, d.queueFor(e, req))
 	if !begun && req.renews != nil {
@@ -84,20 +84,20 @@ func (a *access) begin(ctx context.Context, queue chan struct{}) bool {
 		return false
 	}
 	a.queue = queue
-	a.busy = acquire(ctx, a.e.busy)
+	a.busy = acquire(ctx, a.entry.busy)
 	return a.busy
 }
 
 // pause lets renewals and the other queues use the entry for d. It reports false if ctx has ended.
 func (a *access) pause(ctx context.Context, d time.Duration) bool {
-	<-a.e.busy
-	a.busy = task.Sleep(ctx, d) && acquire(ctx, a.e.busy)
+	<-a.entry.busy
+	a.busy = task.Sleep(ctx, d) && acquire(ctx, a.entry.busy)
 	return a.busy
 }
 
 func (a *access) end() {
 	if a.busy {
-		<-a.e.busy
+		<-a.entry.busy
 	}
 	if a.queue != nil {
 		<-a.queue

@@ -34,12 +34,12 @@ type gaps struct {
 
 // leaveGap returns nil if c may be written without a gap. Otherwise the round ends with its result.
 func (x *execution) leaveGap(ctx context.Context, c *change) error {
-	roundTrip := max(x.e.writeTook, x.elapsed())
+	roundTrip := max(x.entry.writeTook, x.elapsed())
 	if x.req.renews != nil || roundTrip <= 0 {
 		return nil
 	}
-	gap := x.e.gaps.left(c, roundTrip, x.req.timeout)
-	gap = max(gap, x.e.urgent.pause(c, x.req.timeout))
+	gap := x.entry.gaps.left(c, roundTrip, x.req.timeout)
+	gap = max(gap, x.entry.urgent.pause(c, x.req.timeout))
 	switch {
 	case gap <= 0:
 		return nil

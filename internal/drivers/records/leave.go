@@ -12,26 +12,26 @@ import (
 // for a name, so they would otherwise block the queue for a write each, and outlast Close.
 func (p *place) Leave(ctx context.Context) error {
 	p.left = true
-	p.d.unlisten(p.r.Name, p.r.ID, 0)
+	p.driver.unlisten(p.req.Name, p.req.ID, 0)
 	if !p.stored && len(p.unknown) == 0 {
 		return nil
 	}
-	e := p.d.ref(p.r.Name)
-	defer p.d.unref(e)
-	p.d.addLeaving(e, p.r.ID)
-	defer p.d.removeLeaving(e, p.r.ID)
+	e := p.driver.ref(p.req.Name)
+	defer p.driver.unref(e)
+	p.driver.addLeaving(e, p.req.ID)
+	defer p.driver.removeLeaving(e, p.req.ID)
 
-	req := &request{timeout: max(p.r.TTL, time.Second), unknown: p.unknown, barrier: true}
+	req := &request{timeout: max(p.req.TTL, time.Second), unknown: p.unknown, barrier: true}
 	req.apply = func(v *view, r *state.Record) error {
-		r.Leave(v.step(), p.r.ID)
-		for _, id := range p.d.leaving(e) {
+		r.Leave(v.step(), p.req.ID)
+		for _, id := range p.driver.leaving(e) {
 			if r.Position(id) >= 0 {
 				r.Leave(v.step(), id)
 			}
 		}
 		return nil
 	}
-	err := p.d.do(ctx, p.r.Name, req)
+	err := p.driver.do(ctx, p.req.Name, req)
 	if err == nil {
 		p.stored, p.unknown = false, nil
 	}

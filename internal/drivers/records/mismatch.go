@@ -21,16 +21,16 @@ func (p *place) try(v *view, r *state.Record, span int) (state.Hold, error) {
 		r.Queue = slices.DeleteFunc(r.Queue, hasNoKind)
 	}
 	queue := slices.Clone(r.Queue)
-	h, err := r.Try(v.step(), p.r, span, p.grace())
-	if !p.r.Wait || !errors.Is(err, driver.ErrMismatch) || !v.isAbandoned(r) {
+	h, err := r.Try(v.step(), p.req, span, p.grace())
+	if !p.req.Wait || !errors.Is(err, driver.ErrMismatch) || !v.isAbandoned(r) {
 		return h, err
 	}
 	r.Queue = queue
-	if r.Position(p.r.ID) < 0 {
-		r.Queue = append(r.Queue, state.Waiter{ID: p.r.ID, Permits: 1, Grace: p.grace().Microseconds()})
+	if r.Position(p.req.ID) < 0 {
+		r.Queue = append(r.Queue, state.Waiter{ID: p.req.ID, Permits: 1, Grace: p.grace().Microseconds()})
 	}
-	by := r.Holds[0].Describe(v.step().Moment, p.r.Name)
-	return state.Hold{}, &driver.HeldError{By: by, Remaining: by.Remaining, Ahead: r.Position(p.r.ID)}
+	by := r.Holds[0].Describe(v.step().Moment, p.req.Name)
+	return state.Hold{}, &driver.HeldError{By: by, Remaining: by.Remaining, Ahead: r.Position(p.req.ID)}
 }
 
 // isAbandoned reports whether r is in use only by holds whose timestamps have expired.

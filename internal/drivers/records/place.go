@@ -27,8 +27,8 @@ const maxDenial = 15 * time.Second
 
 // place is one request for a hold.
 type place struct {
-	d *Driver
-	r driver.Request
+	driver *Driver
+	req    driver.Request
 
 	tried    bool
 	observes bool     // it ends holds by observation only
@@ -45,17 +45,17 @@ func (d *Driver) Enter(_ context.Context, r driver.Request) (driver.Place, error
 		return nil, err
 	}
 	r.Value = bytes.Clone(r.Value)
-	return &place{d: d, r: r}, nil
+	return &place{driver: d, req: r}, nil
 }
 
 // grace returns how long the name is reserved for the waiter once it can be granted.
 func (p *place) grace() time.Duration {
 	grace := time.Second
-	if keepsOrder(p.r.Kind) {
-		grace = max(grace, min(p.r.TTL, maxOrderedGrace))
+	if keepsOrder(p.req.Kind) {
+		grace = max(grace, min(p.req.TTL, maxOrderedGrace))
 	}
-	if p.d.watcher == nil {
-		grace += 2 * p.d.opts.Poll
+	if p.driver.watcher == nil {
+		grace += 2 * p.driver.opts.Poll
 	}
 	return grace
 }
@@ -64,24 +64,24 @@ func (p *place) grace() time.Duration {
 // A waiting writer blocks new readers, and a large request for permits blocks small ones, so those must be found dead as
 // soon as a holder would.
 func (p *place) lifetime() time.Duration {
-	if p.r.Kind == driver.Write || p.r.Kind == driver.Permits {
-		return max(p.r.TTL, p.grace())
+	if p.req.Kind == driver.Write || p.req.Kind == driver.Permits {
+		return max(p.req.TTL, p.grace())
 	}
-	return max(min(3*p.r.TTL, maxLifetime), minLifetime, p.grace())
+	return max(min(3*p.req.TTL, maxLifetime), minLifetime, p.grace())
 }
 
 // canOutwait reports whether the caller waits long enough to see the holds of v expire.
 func (p *place) canOutwait(v *view) bool {
-	if p.r.Deadline == 0 {
-		return p.r.Wait
+	if p.req.Deadline == 0 {
+		return p.req.Wait
 	}
-	return p.r.Deadline.Until() > duration(max(v.lastObservedEnd()-v.now, 0))+p.grace()
+	return p.req.Deadline.Until() > duration(max(v.lastObservedEnd()-v.now, 0))+p.grace()
 }
 
 // prepare decides, at the first read, how the request judges expiry.
 func (p *place) prepare(v *view) {
 	if !p.tried {
-		p.observes = p.r.Kind == driver.Leader || p.canOutwait(v)
+		p.observes = p.req.Kind == driver.Leader || p.canOutwait(v)
 	}
 	v.useTimestamps = p.timestampRule()
 }
@@ -100,24 +100,24 @@ func (p *place) Try(ctx context.Context, span int) (driver.Grant, error) {
 	var g driver.Grant
 	var hadTurn bool
 	var refused bool // by the last version that was read
-	req := &request{timeout: p.r.TTL, id: p.r.ID, lifetime: p.lifetime().Microseconds(), writeOnSuccess: !p.r.Wait,
+	req := &request{timeout: p.req.TTL, id: p.req.ID, lifetime: p.lifetime().Microseconds(), writeOnSuccess: !p.req.Wait,
 		acquires: true, prepare: p.prepare}
 	req.apply = func(v *view, r *state.Record) error {
 		hadTurn = false
 		refused = true
 		if f := foreignHolder(r); f != nil {
 			p.checkTTL(v.Foreign)
-			by := describe(v, f, p.r.Name)
+			by := describe(v, f, p.req.Name)
 			return p.withPoll(v, r, &driver.HeldError{By: by, Remaining: by.Remaining, Ahead: -1})
 		}
 		p.replaceOldTokens(v, r)
 		h, err := p.try(v, r, span)
 		if held, ok := errors.AsType[*driver.HeldError](err); ok {
-			hadTurn = mayAcquire(r, p.r.ID, v.now)
+			hadTurn = mayAcquire(r, p.req.ID, v.now)
 			return p.withPoll(v, r, held)
 		}
 		refused = false
-		g = r.Grant(h, p.r, span, driver.Instant(duration(v.now)))
+		g = r.Grant(h, p.req, span, driver.Instant(duration(v.now)))
 		return err
 	}
 	req.done = func(e *entry, s *snapshot, err error) {
@@ -125,21 +125,21 @@ func (p *place) Try(ctx context.Context, span int) (driver.Grant, error) {
 		switch {
 		case err == nil:
 			p.stored = true
-			p.d.listenAsHolder(e, p.r, g)
-		case p.r.Wait && errors.Is(err, driver.ErrHeld):
+			p.driver.listenAsHolder(e, p.req, g)
+		case p.req.Wait && errors.Is(err, driver.ErrHeld):
 			p.stored = true
-			p.d.listen(e, &listener{role: waiting, id: p.r.ID, version: s.Version, hadTurn: hadTurn,
-				useTimestamps: p.timestampRule(), notifier: driverkit.Notifier{Notify: p.r.Notify}})
+			p.driver.listen(e, &listener{role: waiting, id: p.req.ID, version: s.Version, hadTurn: hadTurn,
+				useTimestamps: p.timestampRule(), notifier: driverkit.Notifier{Notify: p.req.Notify}})
 		}
 	}
-	err := p.d.do(ctx, p.r.Name, req)
+	err := p.driver.do(ctx, p.req.Name, req)
 	p.unknown = append(p.unknown, req.unknown...)
 	err = p.tolerateDenial(err)
-	if p.r.Wait && errors.Is(err, errCongested) { // The backend works, and the name is busy.
-		err = &driver.HeldError{Ahead: -1, Again: task.Jitter(p.d.opts.Poll)}
+	if p.req.Wait && errors.Is(err, errCongested) { // The backend works, and the name is busy.
+		err = &driver.HeldError{Ahead: -1, Again: task.Jitter(p.driver.opts.Poll)}
 	}
-	if p.r.Wait && errors.Is(err, errContended) { // Its next Try begins with the shortest backoff.
-		err = &driver.HeldError{Ahead: -1, Again: task.Jitter(p.d.opts.Poll / 10)}
+	if p.req.Wait && errors.Is(err, errContended) { // Its next Try begins with the shortest backoff.
+		err = &driver.HeldError{Ahead: -1, Again: task.Jitter(p.driver.opts.Poll / 10)}
 		if !refused {
 			err = fmt.Errorf("%w: %w", err, driverkit.ErrContended)
 		}
@@ -158,7 +158,7 @@ func (p *place) tolerateDenial(err error) error {
 		return err
 	}
 	p.deniedSince = cmp.Or(p.deniedSince, driver.Now())
-	if driver.Now().Sub(p.deniedSince) >= min(p.r.TTL/2, maxDenial) {
+	if driver.Now().Sub(p.deniedSince) >= min(p.req.TTL/2, maxDenial) {
 		return err
 	}
 	return outcome.NotApplied(fmt.Errorf("%v (%w)", err, driver.ErrNotDone)) // Only its text: ErrDenied is permanent.
@@ -166,16 +166,16 @@ func (p *place) tolerateDenial(err error) error {
 
 // checkTTL warns if the foreign holder's library may consider this request's hold expired while it is valid.
 func (p *place) checkTTL(f *Foreign) {
-	if f != nil && p.r.TTL > f.TTL {
-		p.d.warnOnce("client-go before 0.27 waits only for its own LeaseDuration, and may lead beside pawl: set a TTL of "+
-			"at most that", fmt.Errorf("%q has a TTL of %v and a holder with a duration of %v", p.r.Name, p.r.TTL, f.TTL))
+	if f != nil && p.req.TTL > f.TTL {
+		p.driver.warnOnce("client-go before 0.27 waits only for its own LeaseDuration, and may lead beside pawl: set a TTL of "+
+			"at most that", fmt.Errorf("%q has a TTL of %v and a holder with a duration of %v", p.req.Name, p.req.TTL, f.TTL))
 	}
 }
 
 // replaceOldTokens gives new tokens to the hold of an earlier attempt, if that was long ago. The attempt may have created
 // the record after the name was used and cleaned up: see errLateCreate. The caller has never seen the old tokens.
 func (p *place) replaceOldTokens(v *view, r *state.Record) {
-	if h := r.Find(driver.Hold{ID: p.r.ID}); h != nil && h.Token < v.lo-p.d.retention().Microseconds()/2 {
+	if h := r.Find(driver.Hold{ID: p.req.ID}); h != nil && h.Token < v.lo-p.driver.retention().Microseconds()/2 {
 		token := max(r.Last+1, v.lo)
 		h.Token, h.Top = token, token+h.Top-h.Token
 		r.Last = h.Top
@@ -184,12 +184,12 @@ func (p *place) replaceOldTokens(v *view, r *state.Record) {
 
 // withPoll tells a waiter when to try again without a notification: for its heartbeat, or to poll.
 func (p *place) withPoll(v *view, r *state.Record, held *driver.HeldError) error {
-	if !p.r.Wait {
+	if !p.req.Wait {
 		return held
 	}
 	held.Again = p.lifetime() * 2 / 5
-	if p.d.watcher == nil {
-		held.Again = min(held.Again, task.Jitter(p.d.opts.Poll))
+	if p.driver.watcher == nil {
+		held.Again = min(held.Again, task.Jitter(p.driver.opts.Poll))
 		if next := v.nextChange(r); next != never {
 			held.Again = min(held.Again, duration(next-v.now)+time.Millisecond)
 		}

@@ -57,7 +57,7 @@ func (d *Driver) do(ctx context.Context, name string, req *request) error {
 	defer cancel()
 	e := d.ref(name)
 	defer d.unref(e)
-	access := access{e: e}
+	access := access{entry: e}
 	defer access.end()
 	if err := d.admit(ctx, &access, req); err != nil {
 		return err
@@ -66,7 +66,7 @@ func (d *Driver) do(ctx context.Context, name string, req *request) error {
 
 	ctx, interrupt := context.WithCancelCause(ctx)
 	defer interrupt(nil)
-	x := execution{d: d, e: e, req: req, access: &access, interrupt: interrupt, started: localNow()}
+	x := execution{driver: d, entry: e, req: req, access: &access, interrupt: interrupt, started: localNow()}
 	err := x.round(ctx, d.usableSnapshot(e, req))
 	for err == errNextRound {
 		err = x.round(ctx, nil)

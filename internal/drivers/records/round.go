@@ -25,8 +25,8 @@ const maxConflictDoublings = 5
 
 // execution is what a request carries from one round to the next.
 type execution struct {
-	d      *Driver
-	e      *entry
+	driver *Driver
+	entry  *entry
 	req    *request
 	access *access
 
@@ -48,22 +48,22 @@ type execution struct {
 func (x *execution) round(ctx context.Context, cached *snapshot) error {
 	x.began = localNow()
 	x.cached = cached != nil
-	x.e.round.Store(&activeRound{x.began, x.interrupt})
+	x.entry.round.Store(&activeRound{x.began, x.interrupt})
 
 	// Read.
 	s, err := x.load(ctx, cached)
 	if err != nil {
-		return x.d.notApplied(ctx, err)
+		return x.driver.notApplied(ctx, err)
 	}
 	if x.showsLastWrite(s) {
-		return x.req.finish(x.e, s, x.lastSent.result)
+		return x.req.finish(x.entry, s, x.lastSent.result)
 	}
-	if x.req.acquires && x.d.view(s, "").isBeingDeleted() {
+	if x.req.acquires && x.driver.view(s, "").isBeingDeleted() {
 		return x.pause(ctx, task.Jitter(deletePoll))
 	}
 
 	// Apply.
-	c, err := x.d.plan(x.e, s, x.req)
+	c, err := x.driver.plan(x.entry, s, x.req)
 	if c.data == nil && x.cached {
 		return errNextRound // Without a write, nothing would confirm that the cached version is the current one.
 	}
@@ -71,7 +71,7 @@ func (x *execution) round(ctx context.Context, cached *snapshot) error {
 		return err
 	}
 	if c.data == nil {
-		return x.req.finish(x.e, s, c.result)
+		return x.req.finish(x.entry, s, c.result)
 	}
 
 	// Write.
@@ -88,9 +88,9 @@ func (x *execution) round(ctx context.Context, cached *snapshot) error {
 // load returns the version on which the round is based, once the backend accepts requests.
 func (x *execution) load(ctx context.Context, cached *snapshot) (*snapshot, error) {
 	if cached == nil {
-		return x.d.read(ctx, x.e)
+		return x.driver.read(ctx, x.entry)
 	}
-	return cached, x.d.awaitThrottle(ctx, x.e)
+	return cached, x.driver.awaitThrottle(ctx, x.entry)
 }
 
 // showsLastWrite reports whether s is what the request wrote last, although that write seemed to fail. A proxy has then
@@ -140,21 +140,21 @@ func (x *execution) yieldToRenewals(ctx context.Context, c *change) error {
 //
 // The last write may have been unusually slow, so only the last third of the request's time is given up.
 func (x *execution) isTooLateToRenew(ctx context.Context) bool {
-	needed := min(2*x.e.writeTook, duration(localNow()-x.started)/2)
+	needed := min(2*x.entry.writeTook, duration(localNow()-x.started)/2)
 	return x.req.renews != nil && (x.overtaken || x.conflicts > 0) && !hasTime(ctx, needed)
 }
 
 // commit writes c, and states the outcome.
 func (x *execution) commit(ctx context.Context, c *change) error {
 	x.lastSent = c
-	written, err := x.d.write(ctx, x.e, x.req, c, x.began)
+	written, err := x.driver.write(ctx, x.entry, x.req, c, x.began)
 	throttled, _ := errors.AsType[*ThrottledError](err)
 	switch {
 	case err == nil:
 		if x.req.renews != nil {
-			x.e.renewalInDoubt = false
+			x.entry.renewalInDoubt = false
 		}
-		return x.req.finish(x.e, written, c.result)
+		return x.req.finish(x.entry, written, c.result)
 	case throttled != nil && !throttled.Unknown:
 		return errNextRound // Its read waits for the end of the pause.
 	case errors.Is(err, ErrConflict):
@@ -166,9 +166,9 @@ func (x *execution) commit(ctx context.Context, c *change) error {
 	// The write may have been applied, or may still be for as long as its version is the current one.
 	x.req.unknown = append(x.req.unknown, c.view.Version)
 	if x.req.renews != nil {
-		x.e.renewalInDoubt = true
+		x.entry.renewalInDoubt = true
 	}
-	return outcome.Unknown(fmt.Errorf("%s: the outcome of a write is unknown: %w", x.d.opts.Backend, causeOr(ctx, err)))
+	return outcome.Unknown(fmt.Errorf("%s: the outcome of a write is unknown: %w", x.driver.opts.Backend, causeOr(ctx, err)))
 }
 
 // backOff follows the conflict of c. It waits for a few rounds, so that the processes spread out.
@@ -177,10 +177,10 @@ func (x *execution) backOff(ctx context.Context, c *change) error {
 		return errNextRound // The cache was out of date, which shows no contention.
 	}
 	round := x.elapsed()
-	backoff := task.Backoff(round/2, x.d.opts.Poll, min(x.conflicts, maxConflictDoublings))
+	backoff := task.Backoff(round/2, x.driver.opts.Poll, min(x.conflicts, maxConflictDoublings))
 	// A release has little time, and it saves the record all further renewals of its hold.
 	if x.req.releases || c.view.isUrgent(x.req) || c.isHandover(x.req) {
-		backoff = min(round/8, x.d.opts.Poll)
+		backoff = min(round/8, x.driver.opts.Poll)
 	}
 	x.conflicts++
 	pause := x.limitBackoff(c, task.Jitter(backoff))
@@ -193,15 +193,15 @@ func (x *execution) backOff(ctx context.Context, c *change) error {
 
 // giveWay ends the request without c, because other processes need the record.
 func (x *execution) giveWay(c *change, why error) error {
-	return x.req.finish(x.e, c.view.snapshot, fmt.Errorf("%s: %s: %w", x.d.opts.Backend, x.e.key, why))
+	return x.req.finish(x.entry, c.view.snapshot, fmt.Errorf("%s: %s: %w", x.driver.opts.Backend, x.entry.key, why))
 }
 
 // pause ends a round. It lets this process's renewals use the entry for d, and returns errNextRound unless ctx ends.
 func (x *execution) pause(ctx context.Context, d time.Duration) error {
-	x.e.pauses.Add(1)
+	x.entry.pauses.Add(1)
 	resumed := x.access.pause(ctx, d)
 	if !resumed {
-		return x.d.notApplied(ctx, nil)
+		return x.driver.notApplied(ctx, nil)
 	}
 	return errNextRound
 }

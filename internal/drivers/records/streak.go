@@ -25,15 +25,15 @@ func writesUntilGap(seq int64) int64 {
 
 // continuesStreak reports whether a write of c would follow the last one with neither a read nor a pause.
 func (x *execution) continuesStreak(c *change) bool {
-	return x.cached && duration(localNow()-c.view.received) < streakPauseRoundTrips*x.e.writeTook
+	return x.cached && duration(localNow()-c.view.received) < streakPauseRoundTrips*x.entry.writeTook
 }
 
 // countStreak is called before c is written.
 func (x *execution) countStreak(c *change) {
 	if x.continuesStreak(c) {
-		x.e.streak++
+		x.entry.streak++
 	} else {
-		x.e.streak = 0
+		x.entry.streak = 0
 	}
 }
 
@@ -41,11 +41,11 @@ func (x *execution) countStreak(c *change) {
 // pause, and only if they have the time: there may be no other process at all.
 func (x *execution) endStreak(ctx context.Context, c *change) error {
 	due := writesUntilGap(c.view.doc.Seq) < 2 // every other write is a release
-	if !due || !x.req.acquires || x.e.streak < minStreak || !x.continuesStreak(c) {
+	if !due || !x.req.acquires || x.entry.streak < minStreak || !x.continuesStreak(c) {
 		return nil
 	}
-	gap := min(gapRoundTrips*x.e.writeTook, x.req.timeout/4)
-	if !hasTime(ctx, 2*gap+3*x.e.writeTook) {
+	gap := min(gapRoundTrips*x.entry.writeTook, x.req.timeout/4)
+	if !hasTime(ctx, 2*gap+3*x.entry.writeTook) {
 		return nil
 	}
 	return x.pause(ctx, gap)

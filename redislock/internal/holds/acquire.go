@@ -29,8 +29,8 @@ import (
 //	it is refused otherwise, or not applied           the same
 //	cleanUp succeeds                         clear    clear
 type waiter struct {
-	d *Driver
-	r driver.Request
+	driver *Driver
+	req    driver.Request
 
 	queued  bool // it may be in the queue
 	pending bool // a request may be in flight, or may have been granted
@@ -46,12 +46,12 @@ type waiter struct {
 
 // Enter makes a place. It does no I/O.
 func (d *Driver) Enter(ctx context.Context, r driver.Request) (driver.Place, error) {
-	if err := cmp.Or(d.s.Life.Ready(ctx), r.Check(), d.layout.Check(r.Hold)); err != nil {
+	if err := cmp.Or(d.server.Life.Ready(ctx), r.Check(), d.layout.Check(r.Hold)); err != nil {
 		return nil, err
 	}
-	w := &waiter{d: d, r: r}
-	w.r.Value = bytes.Clone(r.Value)
-	w.r.TTL = d.layout.TTL(&w.r.Hold)
+	w := &waiter{driver: d, req: r}
+	w.req.Value = bytes.Clone(r.Value)
+	w.req.TTL = d.layout.TTL(&w.req.Hold)
 	return w, nil
 }
 
@@ -63,8 +63,8 @@ func (w *waiter) Try(ctx context.Context, span int) (driver.Grant, error) {
 	case span < 1:
 		return driver.Grant{}, server.Invalid("a grant has at least one token, not %d", span)
 	}
-	if w.r.Wait {
-		w.subscribed = w.d.dispatcher.addWaiter(w.r.ID, w.r.Notify)
+	if w.req.Wait {
+		w.subscribed = w.driver.dispatcher.addWaiter(w.req.ID, w.req.Notify)
 	}
 
 	g, err := w.attempt(ctx, span)
@@ -85,12 +85,12 @@ func (w *waiter) Try(ctx context.Context, span int) (driver.Grant, error) {
 // mustWait reports whether err is a refusal after which the waiter goes on waiting. The client then calls Try or Leave.
 func (w *waiter) mustWait(err error) bool {
 	_, held := errors.AsType[*driver.HeldError](err)
-	return held && w.r.Wait
+	return held && w.req.Wait
 }
 
 // attempt sends one request for the hold.
 func (w *waiter) attempt(ctx context.Context, span int) (driver.Grant, error) {
-	d, r := w.d, &w.r
+	d, r := w.driver, &w.req
 	span, queue := d.layout.Span(r, span)
 	if queue != "" { // Others may signal that they want the hold before its grant has arrived.
 		d.dispatcher.addHold(r, hold{queue: queue, unconfirmed: true})
@@ -102,7 +102,7 @@ func (w *waiter) attempt(ctx context.Context, span int) (driver.Grant, error) {
 	wasPending := w.pending
 	w.pending = true
 	g := driver.Grant{Sent: driver.Now(), TTL: r.TTL, Span: span}
-	response, err := d.s.Do(ctx, request)
+	response, err := d.server.Do(ctx, request)
 	// A permanent error, such as a missing privilege, may have stopped the script after its first write.
 	halfway := isFinal(err) && !errors.Is(err, driver.ErrNotDone)
 
@@ -140,7 +140,7 @@ func (w *waiter) confirmRefusal(ctx context.Context, response server.Response, r
 		w.cleanUp(ctx)
 		w.stopListening()
 
-	case response.Resent, w.r.Wait && !w.queued:
+	case response.Resent, w.req.Wait && !w.queued:
 		if err := w.cleanUp(ctx); err != nil {
 			return outcome.Unknown(fmt.Errorf("redis: a request that was sent twice may still arrive: %w", err))
 		}
@@ -150,9 +150,9 @@ func (w *waiter) confirmRefusal(ctx context.Context, response server.Response, r
 
 // rollBack releases a hold that too few replicas have confirmed.
 func (w *waiter) rollBack(ctx context.Context, token int64, why *server.ReplicationError) error {
-	h := w.r.Hold
+	h := w.req.Hold
 	h.Token = token
-	if _, _, err := w.d.release(ctx, Release{Hold: h, Leave: true}); err != nil {
+	if _, _, err := w.driver.release(ctx, Release{Hold: h, Leave: true}); err != nil {
 		return outcome.Unknown(fmt.Errorf("%w; it could not be released: %w", why, err))
 	}
 	w.queued = false
@@ -171,14 +171,14 @@ func (w *waiter) decode(ctx context.Context, key string, reply wire.Reply, g *dr
 			g.Span = 1 // An earlier copy has acquired the hold, and may have reserved fewer tokens.
 		}
 		token = reply.At(1).String()
-		if w.r.Kind == driver.Permits {
+		if w.req.Kind == driver.Permits {
 			g.Limit = int(reply.At(2).Int())
 		}
 	case "held":
 		e := &driver.HeldError{Remaining: Remaining(reply.At(1).Int()), Ahead: int(reply.At(3).Int()),
 			Again: time.Duration(reply.At(2).Int()) * time.Millisecond}
 		if owner, ok := reply.At(4).Value.(string); ok {
-			e.By = w.d.layout.Holder(ctx, &w.r, owner, reply.At(5).String())
+			e.By = w.driver.layout.Holder(ctx, &w.req, owner, reply.At(5).String())
 			e.By.Remaining = e.Remaining
 			if value := reply.At(6).String(); value != "" {
 				e.By.Value = []byte(value)
@@ -191,7 +191,7 @@ func (w *waiter) decode(ctx context.Context, key string, reply wire.Reply, g *dr
 			Remaining: time.Duration(reply.At(1).Int()) * time.Millisecond}
 	case "mismatch":
 		have := reply.At(1).String()
-		e := &driver.MismatchError{Have: driver.KindOf(have), Want: w.r.Kind, HaveLimit: int(reply.At(2).Int())}
+		e := &driver.MismatchError{Have: driver.KindOf(have), Want: w.req.Kind, HaveLimit: int(reply.At(2).Int())}
 		if other, ok := strings.CutPrefix(have, "type:"); ok {
 			return fmt.Errorf("redis key %q belongs to something else (a %s that is no lock of this layout): %w",
 				key, other, e)
@@ -231,12 +231,12 @@ func (w *waiter) cleanUp(ctx context.Context) error {
 	if !w.pending && !w.queued {
 		return nil
 	}
-	r := Release{Hold: w.r.Hold, Leave: true}
+	r := Release{Hold: w.req.Hold, Leave: true}
 	r.Token = 0 // whichever token the hold has got
 	if w.pending {
-		r.Bar = w.r.TTL + server.Late
+		r.Bar = w.req.TTL + server.Late
 	}
-	_, _, err := w.d.release(ctx, r)
+	_, _, err := w.driver.release(ctx, r)
 	if err == nil {
 		w.queued, w.pending = false, false
 	}

@@ -37,8 +37,8 @@ const (
 //	!<ID>           others wait for this hold
 //	-<ID>           somebody else has released this hold
 type dispatcher struct {
-	s     *server.Server
-	renew func(context.Context, []driver.Hold) []error
+	server *server.Server
+	renew  func(context.Context, []driver.Hold) []error
 
 	mu         sync.Mutex         // held while Notify runs, so that it does not run after Leave or Release has returned
 	clients    map[string]*client // by UUID
@@ -92,7 +92,7 @@ func expiryAfter(ttl time.Duration) driver.Instant {
 }
 
 func newDispatcher(s *server.Server, renew func(context.Context, []driver.Hold) []error) *dispatcher {
-	return &dispatcher{s: s, renew: renew, clients: map[string]*client{}, waiters: map[string]func(driver.Signal){},
+	return &dispatcher{server: s, renew: renew, clients: map[string]*client{}, waiters: map[string]func(driver.Signal){},
 		holds: map[string]hold{}}
 }
 
@@ -117,7 +117,7 @@ func (d *dispatcher) review(uuid string, c *client) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	switch {
-	case d.s.Life.Err() != nil:
+	case d.server.Life.Err() != nil:
 		return
 	case c.users > 0:
 		d.subscribeLocked(c)
@@ -140,7 +140,7 @@ func (d *dispatcher) subscribe(id string) {
 
 func (d *dispatcher) subscribeLocked(c *client) {
 	if c.stop == nil {
-		c.stop = d.s.Listen(d.receive, wire.Unsharded, c.channel)
+		c.stop = d.server.Listen(d.receive, wire.Unsharded, c.channel)
 	}
 }
 
@@ -151,7 +151,7 @@ func (d *dispatcher) addWaiter(id string, notify func(driver.Signal)) (live bool
 	before := len(d.waiters)
 	d.waiters[id] = notify
 	c := d.useLocked(id, len(d.waiters)-before)
-	return c.stop != nil && d.s.Live(c.channel)
+	return c.stop != nil && d.server.Live(c.channel)
 }
 
 func (d *dispatcher) removeWaiter(id string) {
@@ -220,7 +220,7 @@ func (d *dispatcher) checkAtLocked(t driver.Instant) {
 	time.AfterFunc(t.Until(), func() {
 		d.mu.Lock()
 		defer d.mu.Unlock()
-		if d.nextExpiry != t || d.s.Life.Err() != nil {
+		if d.nextExpiry != t || d.server.Life.Err() != nil {
 			return
 		}
 		if d.checking { // one check at a time, since each may take until its timeout
@@ -241,7 +241,7 @@ func (d *dispatcher) checkAtLocked(t driver.Instant) {
 			d.checkAtLocked(next)
 		}
 		if len(expired) > 0 {
-			d.checking = d.s.Life.Go(func() { d.checkExpired(expired) })
+			d.checking = d.server.Life.Go(func() { d.checkExpired(expired) })
 		}
 	})
 }
@@ -275,13 +275,13 @@ func (h *hold) toCheck(id string) driver.Hold {
 // check notifies the holders of those holds that the server no longer has. It does not block.
 func (d *dispatcher) check(holds []driver.Hold) {
 	if len(holds) > 0 {
-		d.s.Life.Go(func() { d.notifyLost(holds) })
+		d.server.Life.Go(func() { d.notifyLost(holds) })
 	}
 }
 
 // notifyLost is a check that blocks. It returns the result for each hold.
 func (d *dispatcher) notifyLost(holds []driver.Hold) []error {
-	errs := d.renew(d.s.Life, holds)
+	errs := d.renew(d.server.Life, holds)
 	for i, err := range errs {
 		if errors.Is(err, driver.ErrNotHeld) {
 			d.receive("-" + holds[i].ID)
@@ -322,7 +322,7 @@ func (d *dispatcher) notifyLater(id string, delay time.Duration) {
 	time.AfterFunc(delay, func() {
 		d.mu.Lock()
 		defer d.mu.Unlock()
-		if notify := d.waiters[id]; notify != nil && d.s.Life.Err() == nil {
+		if notify := d.waiters[id]; notify != nil && d.server.Life.Err() == nil {
 			notify(driver.Changed)
 		}
 	})
@@ -345,8 +345,8 @@ func (d *dispatcher) catchUpLocked() {
 			holds = append(holds, h.toCheck(id))
 		}
 		if h.queue != "" {
-			d.s.Life.Go(func() {
-				if waiters, _ := d.s.Read(d.s.Life, "ZCARD", h.queue); waiters.Int() > 0 {
+			d.server.Life.Go(func() {
+				if waiters, _ := d.server.Read(d.server.Life, "ZCARD", h.queue); waiters.Int() > 0 {
 					d.receive("!" + id)
 				}
 			})

@@ -81,7 +81,7 @@ type Release struct {
 // Driver is what the drivers of all layouts have in common.
 type Driver struct {
 	pooled
-	s          *server.Server
+	server     *server.Server
 	layout     Layout
 	dispatcher *dispatcher
 }
@@ -91,19 +91,19 @@ type pooled = driverkit.Pooled
 
 // New returns a Driver. It does no I/O.
 func New(s *server.Server, l Layout) *Driver {
-	d := &Driver{pooled: driverkit.NewPooled(s.PoolExhausted), s: s, layout: l}
+	d := &Driver{pooled: driverkit.NewPooled(s.PoolExhausted), server: s, layout: l}
 	d.dispatcher = newDispatcher(s, d.Renew)
 	return d
 }
 
 // Attach takes over a hold that another process acquired.
 func (d *Driver) Attach(ctx context.Context, r driver.Request) (driver.Grant, error) {
-	if err := cmp.Or(d.s.Life.ConfigErr, d.layout.Check(r.Hold), r.Check()); err != nil {
+	if err := cmp.Or(d.server.Life.ConfigErr, d.layout.Check(r.Hold), r.Check()); err != nil {
 		return driver.Grant{}, err
 	}
 	r.TTL = d.layout.TTL(&r.Hold)
 	channel := Channel(r.ID)
-	stop := d.s.Listen(func(message string) {
+	stop := d.server.Listen(func(message string) {
 		if message == "-"+r.ID {
 			d.dispatcher.receive(message)
 		} else if h := r.Hold; message == "" { // that message may have been missed
@@ -111,7 +111,7 @@ func (d *Driver) Attach(ctx context.Context, r driver.Request) (driver.Grant, er
 			d.dispatcher.check([]driver.Hold{h})
 		}
 	}, wire.Unsharded, channel)
-	d.s.Await(ctx, channel) // so that no release of the hold is missed
+	d.server.Await(ctx, channel) // so that no release of the hold is missed
 	sent := driver.Now()
 	if err := d.Renew(ctx, []driver.Hold{r.Hold})[0]; err != nil {
 		stop()
@@ -152,7 +152,7 @@ func (d *Driver) sendRaise(ctx context.Context, h driver.Hold, token int64, more
 	r.Timeout = max(h.TTL, time.Second)
 	r.Priority = server.Finishing
 	r.Replicate = true
-	return d.s.Do(ctx, r)
+	return d.server.Do(ctx, r)
 }
 
 func raiseError(result, token int64) error {
@@ -166,19 +166,19 @@ func raiseError(result, token int64) error {
 }
 
 // Deaf returns why waiters poll instead of being notified through pub/sub, or nil if they are notified.
-func (d *Driver) Deaf() error { return d.s.PubSubErr() }
+func (d *Driver) Deaf() error { return d.server.PubSubErr() }
 
 // Incarnation returns the server's run ID, and for how long it has run. A cluster is errors.ErrUnsupported.
 func (d *Driver) Incarnation(ctx context.Context) (string, time.Duration, error) {
-	return d.s.Incarnation(ctx)
+	return d.server.Incarnation(ctx)
 }
 
 // Survey returns what an operator should know of the server. A cluster is errors.ErrUnsupported.
-func (d *Driver) Survey(ctx context.Context) (driver.Survey, error) { return d.s.Survey(ctx) }
+func (d *Driver) Survey(ctx context.Context) (driver.Survey, error) { return d.server.Survey(ctx) }
 
 // Examine is driver.Examiner. It needs the privileges for INFO, TIME and CONFIG GET.
 func (d *Driver) Examine(ctx context.Context, ttl time.Duration) []driver.Finding {
-	return d.s.Examine(ctx, ttl)
+	return d.server.Examine(ctx, ttl)
 }
 
 // Limits is driver.Limiter. Redis's default limit for a string is the only one.

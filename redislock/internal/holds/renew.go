@@ -49,7 +49,7 @@ func (r *renewal) add(index int, ttl time.Duration, one server.Request) {
 
 // sendRenewal sends r, and stores the result for each of its holds in errs.
 func (d *Driver) sendRenewal(ctx context.Context, r *renewal, hs []driver.Hold, errs []error) {
-	response, err := d.s.Do(ctx, r.Request)
+	response, err := d.server.Do(ctx, r.Request)
 	if r.Names > 1 && server.RefusedTogether(err) {
 		task.Each(r.indexes, r.Names, func(_, i int) { errs[i] = d.Renew(ctx, hs[i:i+1])[0] })
 		return

@@ -24,7 +24,7 @@ var _ ballot.Place = (*waiter)(nil)
 
 // Vote is ballot.Place.
 func (w *waiter) Vote(ctx context.Context, b *ballot.Ballot) (driver.Grant, error) {
-	if l, ok := w.d.layout.(VotingLayout); ok && l.CanVote(&w.r) && w.d.s.Uses(server.Voting) {
+	if l, ok := w.driver.layout.(VotingLayout); ok && l.CanVote(&w.req) && w.driver.server.Uses(server.Voting) {
 		w.ballot = b
 		defer func() { w.ballot = nil }()
 	}
@@ -36,7 +36,7 @@ func (w *waiter) withBallot(acquire server.Request) server.Request {
 	if w.ballot == nil {
 		return acquire
 	}
-	return w.d.layout.(VotingLayout).Vote(acquire, w.ballot)
+	return w.driver.layout.(VotingLayout).Vote(acquire, w.ballot)
 }
 
 // decodeBallot sets the results of a vote, and returns its token. It returns any other reply as it is.

@@ -26,14 +26,14 @@ const (
 // wait follows an attempt that was refused and has queued the waiter. If the waiter was not subscribed, it may have
 // missed a release. So wait subscribes and makes a second attempt. It returns the result of Try.
 func (w *waiter) wait(ctx context.Context, span int, refusal error) (driver.Grant, error) {
-	how := w.d.layout.Waiting(&w.r)
+	how := w.driver.layout.Waiting(&w.req)
 	w.queued = how.Alive > 0
 	w.startListening(how)
 
 	var g driver.Grant
 	err := refusal
 	if !w.subscribed {
-		w.subscribed = w.d.s.Await(ctx, append(how.Channels, Channel(w.r.ID))...)
+		w.subscribed = w.driver.server.Await(ctx, append(how.Channels, Channel(w.req.ID))...)
 		if w.subscribed {
 			g, err = w.attemptAgain(ctx, span, refusal)
 		}
@@ -58,31 +58,31 @@ func (w *waiter) attemptAgain(ctx context.Context, span int, refusal error) (dri
 
 // startListening subscribes to whatever notifies the waiter, without waiting for the server.
 func (w *waiter) startListening(how Waiting) {
-	d, id := w.d, w.r.ID
+	d, id := w.driver, w.req.ID
 	if w.since == 0 {
 		w.since = driver.Now()
-		d.s.AddWaiters(1)
+		d.server.AddWaiters(1)
 	}
 	d.dispatcher.subscribe(id)
 	if w.stop == nil && how.Channels != nil {
 		w.subscribed = false
-		w.stop = d.s.Listen(func(message string) {
+		w.stop = d.server.Listen(func(message string) {
 			if message != "" {
 				d.dispatcher.notifyLater(id, 0)
 			}
 		}, how.Sharded, how.Channels...)
 	}
-	w.subscribed = w.subscribed && d.s.Live(how.Channels...)
+	w.subscribed = w.subscribed && d.server.Live(how.Channels...)
 }
 
 // stopListening ends all notifications of the waiter.
 func (w *waiter) stopListening() {
-	if w.r.Wait {
-		w.d.dispatcher.removeWaiter(w.r.ID)
+	if w.req.Wait {
+		w.driver.dispatcher.removeWaiter(w.req.ID)
 	}
 	if w.since != 0 {
 		w.since = 0
-		w.d.s.AddWaiters(-1)
+		w.driver.server.AddWaiters(-1)
 	}
 	if w.stop != nil {
 		w.stop()
@@ -96,7 +96,7 @@ func (w *waiter) scheduleRetry(e *driver.HeldError, how Waiting) {
 	switch {
 	case how.Alive == 0:
 		again = w.nextPoll(minUnqueuedPoll, maxUnqueuedPoll)
-	case !w.subscribed || w.d.s.PubSubErr() != nil:
+	case !w.subscribed || w.driver.server.PubSubErr() != nil:
 		again = w.nextPoll(minPoll, maxPoll)
 	default: // It is notified, and only has to stay alive in the queue.
 		again = how.Alive / 3
@@ -119,13 +119,13 @@ func (w *waiter) nextPoll(first, limit time.Duration) time.Duration {
 // describe returns what the queue must know of the waiter.
 func (w *waiter) describe(span int) Attempt {
 	a := Attempt{Span: span}
-	if !w.r.Wait {
+	if !w.req.Wait {
 		return a
 	}
 	const step = 20 * time.Millisecond // Only requests with equal arguments are merged, so the grace period is rounded.
-	a.Grace = min((2 * w.d.s.RTT()).Round(step), 2*time.Second)
-	if w.d.s.PubSubErr() != nil {
-		ordered := w.r.Kind == driver.Fair || w.r.Kind == driver.Leader
+	a.Grace = min((2 * w.driver.server.RTT()).Round(step), 2*time.Second)
+	if w.driver.server.PubSubErr() != nil {
+		ordered := w.req.Kind == driver.Fair || w.req.Kind == driver.Leader
 		starved := w.since != 0 && driver.Now().Sub(w.since) > starving
 		a.Polls = ordered || starved
 	} else {

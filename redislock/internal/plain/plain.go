@@ -51,7 +51,7 @@ type Options = struct {
 // redislock.Driver, but for Resize. Without Options.Fenced, Raise returns errors.ErrUnsupported.
 type Driver struct {
 	*common
-	s      *server.Server
+	server *server.Server
 	layout layout
 }
 
@@ -61,7 +61,7 @@ type common = holds.Driver
 type layout struct {
 	prefix, spring string
 	fenced         bool
-	s              *server.Server
+	server         *server.Server
 }
 
 // New makes a driver over a client that stays the caller's. It does no I/O. If clientErr is not nil, the client cannot
@@ -87,7 +87,7 @@ func serverOptions(o *Options, clientErr error) server.Options {
 }
 
 func newDriver(s *server.Server, o *Options) *Driver {
-	d := &Driver{s: s, layout: layout{prefix: o.Prefix, fenced: o.Fenced, s: s}}
+	d := &Driver{server: s, layout: layout{prefix: o.Prefix, fenced: o.Fenced, server: s}}
 	if o.SpringRegistry != "" {
 		d.layout.spring = o.Prefix + o.SpringRegistry
 		d.layout.prefix = d.layout.spring + ":"
@@ -98,14 +98,14 @@ func newDriver(s *server.Server, o *Options) *Driver {
 
 // Close stops what New or Open started. It releases nothing.
 func (d *Driver) Close() error {
-	d.s.Close()
+	d.server.Close()
 	return nil
 }
 
 // Watch ticks when one of pawl's clients released the name, and about once a second in any case. The channel is closed
 // when ctx ends or the driver is closed.
 func (d *Driver) Watch(ctx context.Context, name string) (<-chan struct{}, error) {
-	return d.s.Watch(ctx, wire.Unsharded, d.layout.channels(d.layout.prefix+name)...)
+	return d.server.Watch(ctx, wire.Unsharded, d.layout.channels(d.layout.prefix+name)...)
 }
 
 func (l *layout) Check(h driver.Hold) error {
@@ -114,7 +114,7 @@ func (l *layout) Check(h driver.Hold) error {
 		return fmt.Errorf("redislock: kind %s in the layout of plain strings: %w", h.Kind, errors.ErrUnsupported)
 	case strings.HasPrefix(l.prefix+h.Name, "pawl:"):
 		return invalid("keys that begin with pawl: are pawl's own; choose another name or a Prefix")
-	case l.s.Sharded() && !server.OneSlot(l.prefix+h.Name):
+	case l.server.Sharded() && !server.OneSlot(l.prefix+h.Name):
 		return invalid("the keys of %q would be on different nodes of a Redis Cluster, because of its braces", h.Name)
 	}
 	return driver.CheckName(h.Name)

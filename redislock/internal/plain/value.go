@@ -72,7 +72,7 @@ func (d *Driver) Inspect(ctx context.Context, name string) (driver.Record, error
 		return out, err
 	}
 	keys := slices.Delete(d.layout.keys(&h), 1, 2)
-	msg, err := d.s.Do(ctx, server.Request{Script: inspect, Keys: keys})
+	msg, err := d.server.Do(ctx, server.Request{Script: inspect, Keys: keys})
 	if err != nil || msg.Value == nil {
 		return out, err
 	}
@@ -88,7 +88,7 @@ func (d *Driver) Inspect(ctx context.Context, name string) (driver.Record, error
 // List scans the whole database. It yields every string key that begins with the prefix, since each of them is a lock
 // to this layout: give locks a Prefix of their own.
 func (d *Driver) List(ctx context.Context, prefix string) iter.Seq2[driver.Record, error] {
-	return d.s.List(ctx, d, func(keys []string) (names []string) {
+	return d.server.List(ctx, d, func(keys []string) (names []string) {
 		for _, key := range keys {
 			name := strings.TrimPrefix(key, d.layout.prefix)
 			if d.layout.Check(driver.Hold{Kind: driver.Exclusive, Name: name}) == nil {

@@ -26,7 +26,7 @@ const (
 // A description is stored with its hold or waiter. Older versions of pawl read and write only one key for each client,
 // so the registry keeps that key up to date, and reads it for a hold that has no description of its own.
 type clientRegistry struct {
-	s      *server.Server
+	server *server.Server
 	prefix string              // of those keys
 	writes *driverkit.Lifetime // in the background
 
@@ -48,7 +48,7 @@ type cachedClient struct {
 }
 
 func newClientRegistry(s *server.Server, prefix string) *clientRegistry {
-	return &clientRegistry{s: s, prefix: prefix, writes: driverkit.NewLifetime(context.Background()),
+	return &clientRegistry{server: s, prefix: prefix, writes: driverkit.NewLifetime(context.Background()),
 		own: map[string]*ownClient{}, cache: map[string]cachedClient{}}
 }
 
@@ -79,7 +79,7 @@ func (r *clientRegistry) register(id string, who *driver.Holder) string {
 }
 
 func (r *clientRegistry) do(ctx context.Context, uuid string, args ...string) (server.Response, error) {
-	return r.s.Do(ctx, server.Request{Timeout: time.Second, Keys: []string{r.prefix + uuid}, Args: args})
+	return r.server.Do(ctx, server.Request{Timeout: time.Second, Keys: []string{r.prefix + uuid}, Args: args})
 }
 
 // describe decodes the description that is stored with a hold or waiter. If that is "", it returns that of the client,

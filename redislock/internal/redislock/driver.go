@@ -44,7 +44,7 @@ type Options = struct {
 // polls every 50 to 500 ms.
 type Driver struct {
 	*common
-	s      *server.Server
+	server *server.Server
 	layout layout
 
 	format1 *format1.Detector
@@ -112,8 +112,8 @@ func newDriver(s *server.Server, name LayoutName, o Options) *Driver {
 	if name == Own {
 		o.Prefix = own
 	}
-	d := &Driver{s: s}
-	d.layout = layout{redisson: name == Redisson, s: s, opts: o, clients: newClientRegistry(s, own+clientKey)}
+	d := &Driver{server: s}
+	d.layout = layout{redisson: name == Redisson, server: s, opts: o, clients: newClientRegistry(s, own+clientKey)}
 	d.common = holds.New(s, &d.layout)
 	d.format1 = newDetector(&d.layout, givenPrefix, own)
 	return d
@@ -123,7 +123,7 @@ func newDriver(s *server.Server, name LayoutName, o Options) *Driver {
 // even if the server does not respond.
 func (d *Driver) Close() error {
 	d.layout.clients.close(holds.Idle(d.common))
-	d.s.Close()
+	d.server.Close()
 	return nil
 }
 
@@ -137,7 +137,7 @@ func (d *Driver) Attach(ctx context.Context, r driver.Request) (driver.Grant, er
 // with [driver.ErrNotHeld]. If the server may have shards, or gives scripts no INFO, the error matches
 // [errors.ErrUnsupported], and the caller must call both methods instead.
 func (d *Driver) RaiseAndIncarnation(ctx context.Context, h driver.Hold, token int64) (string, time.Duration, error) {
-	if !d.s.Single(ctx) {
+	if !d.server.Single(ctx) {
 		return "", 0, fmt.Errorf("redislock: the server may have shards: %w", errors.ErrUnsupported)
 	}
 	info, raiseErr := holds.RaiseWithInfo(ctx, d.common, h, token)
@@ -164,7 +164,7 @@ func (d *Driver) Resize(ctx context.Context, name string, limit int) error {
 	}
 	request := scriptRequest(script, d.layout.keys(h), []string{strconv.Itoa(limit)})
 	request.Timeout, request.Replicate = timeout, true
-	a, err := d.s.Do(ctx, request)
+	a, err := d.server.Do(ctx, request)
 	switch {
 	case err != nil:
 		return err

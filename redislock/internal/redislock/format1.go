@@ -12,7 +12,7 @@ import (
 // is the prefix of the keys that belong to no name.
 func newDetector(l *layout, prefix, own string) *format1.Detector {
 	return &format1.Detector{Logger: l.opts.Logger, Layout: format1.Layout{
-		Server: l.s, Prefix: prefix, Own: own,
+		Server: l.server, Prefix: prefix, Own: own,
 		Tokens: func(name string) []string {
 			keys := []string{l.name(driver.Once, name).own + ":token"}
 			if l.redisson { // format 1 has one key for all kinds

@@ -30,7 +30,7 @@ func (d *Driver) Inspect(ctx context.Context, name string) (driver.Record, error
 
 // inspect adds what a script finds; inspect.lua describes the reply.
 func (d *Driver) inspect(ctx context.Context, out *driver.Record, script *server.Script, keys []string) error {
-	a, err := d.s.Do(ctx, server.Request{Script: script, Keys: keys})
+	a, err := d.server.Do(ctx, server.Request{Script: script, Keys: keys})
 	who := d.layout.clients.describe
 	out.Limit += int(a.At(0).Int())
 	out.Waiters += int(a.At(1).Int())
@@ -108,7 +108,7 @@ func (d *Driver) List(ctx context.Context, prefix string) iter.Seq2[driver.Recor
 	default:
 		prefixes = append(prefixes, shared)
 	}
-	return d.s.List(ctx, d, func(keys []string) (names []string) {
+	return d.server.List(ctx, d, func(keys []string) (names []string) {
 		var locks []string
 		for _, key := range keys {
 			if rest, ok := strings.CutPrefix(key, own); ok && strings.HasSuffix(rest, "}") {
@@ -117,7 +117,7 @@ func (d *Driver) List(ctx context.Context, prefix string) iter.Seq2[driver.Recor
 				names = append(names, strings.TrimPrefix(key, d.layout.opts.Prefix))
 			}
 		}
-		for _, key := range d.s.WithoutField(ctx, locks, resultField) { // Results can far outnumber the holds.
+		for _, key := range d.server.WithoutField(ctx, locks, resultField) { // Results can far outnumber the holds.
 			names = append(names, prefix+strings.TrimSuffix(key[len(own):], "}"))
 		}
 		return names
@@ -134,5 +134,5 @@ func (d *Driver) Watch(ctx context.Context, name string) (<-chan struct{}, error
 			channels = append(channels, redissonChannel(n, k, ""))
 		}
 	}
-	return d.s.Watch(ctx, d.layout.redisson, channels...)
+	return d.server.Watch(ctx, d.layout.redisson, channels...)
 }

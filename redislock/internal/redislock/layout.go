@@ -18,7 +18,7 @@ import (
 // layout is pawl's own or Redisson's, as a holds.Layout. It makes requests of what the table in kinds.go says.
 type layout struct {
 	redisson bool
-	s        *server.Server
+	server   *server.Server
 	opts     Options
 	clients  *clientRegistry
 
@@ -63,7 +63,7 @@ func (l *layout) Check(h driver.Hold) error {
 	switch {
 	case l.form(h.Kind) == nil:
 		return fmt.Errorf("redislock: kind %d: %w", h.Kind, errors.ErrUnsupported)
-	case !l.redisson && !l.s.Sharded(): // any name will do
+	case !l.redisson && !l.server.Sharded(): // any name will do
 		return nil
 	}
 	switch n := l.name(h.Kind, h.Name); {
@@ -73,7 +73,7 @@ func (l *layout) Check(h driver.Hold) error {
 	case derived(n.main):
 		return invalid("key %q is how Redisson or pawl name what belongs to another lock; "+
 			"choose another name or a Prefix", n.main)
-	case l.s.Sharded() && !server.OneSlot(cmp.Or(n.main, n.own)):
+	case l.server.Sharded() && !server.OneSlot(cmp.Or(n.main, n.own)):
 		return invalid("the keys of %q would be on different nodes of a Redis Cluster, because of its braces", h.Name)
 	}
 	return nil

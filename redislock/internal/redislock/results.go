@@ -32,7 +32,7 @@ const expiryTolerance = 100 * time.Millisecond
 // resultKeys returns the keys of a Once, the lock first.
 func (d *Driver) resultKeys(name string) ([]string, error) {
 	h := driver.Hold{Kind: driver.Once, Name: name, Permits: 1}
-	if err := cmp.Or(d.s.Life.ConfigErr, driver.CheckName(name)); err != nil {
+	if err := cmp.Or(d.server.Life.ConfigErr, driver.CheckName(name)); err != nil {
 		return nil, err
 	}
 	if err := d.layout.Check(h); err != nil {
@@ -47,7 +47,7 @@ func (d *Driver) Result(ctx context.Context, name string) (driver.Result, error)
 	if err != nil {
 		return driver.Result{}, err
 	}
-	reply, err := d.s.Do(ctx, server.Request{Script: readResult, Keys: keys[:1]})
+	reply, err := d.server.Do(ctx, server.Request{Script: readResult, Keys: keys[:1]})
 	if err != nil {
 		return driver.Result{}, err
 	}
@@ -67,17 +67,17 @@ func (d *Driver) ListResults(ctx context.Context, prefix string) iter.Seq2[drive
 
 // ownNames returns the names that begin with prefix and have a lock in pawl's own layout.
 func (d *Driver) ownNames(ctx context.Context, prefix string) ([]string, error) {
-	if err := d.s.Life.Ready(ctx); err != nil {
+	if err := d.server.Life.Ready(ctx); err != nil {
 		return nil, err
 	}
 	own := strings.TrimSuffix(d.layout.name(driver.Once, prefix).own, "}")
-	if !d.s.Cluster { // A replica would respond to SCAN.
-		if _, err := d.s.Read(ctx, "EXISTS", own+"}"); err != nil {
+	if !d.server.Cluster { // A replica would respond to SCAN.
+		if _, err := d.server.Read(ctx, "EXISTS", own+"}"); err != nil {
 			return nil, err
 		}
 	}
 	var names []string
-	err := d.s.Scan(ctx, own, "", func(keys []string) error {
+	err := d.server.Scan(ctx, own, "", func(keys []string) error {
 		for _, key := range keys {
 			name, isLock := strings.CutSuffix(prefix+strings.TrimPrefix(key, own), "}")
 			if isLock && strings.HasPrefix(name, prefix) && driver.CheckName(name) == nil {
@@ -142,5 +142,5 @@ func (d *Driver) changeResult(ctx context.Context, script *server.Script, keys [
 	request := scriptRequest(script, keys, args)
 	request.Replicate = true
 	request.Timeout = 10 * time.Second // the replicas get a tenth of it
-	return d.s.Do(ctx, request)
+	return d.server.Do(ctx, request)
 }

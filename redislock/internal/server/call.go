@@ -112,14 +112,14 @@ func notAdmitted(why error) callResult {
 // backgroundCall is a call that runs in another goroutine.
 type backgroundCall struct {
 	call
-	s        *Server
+	server   *Server
 	ctx      callContext
 	result   callResult
 	returned chan struct{} // closed when result is set
 }
 
 func (b *backgroundCall) run() {
-	b.result = b.s.invoke(&b.ctx, &b.call)
+	b.result = b.server.invoke(&b.ctx, &b.call)
 	close(b.returned)
 }
 
@@ -131,7 +131,7 @@ func (s *Server) await(parent context.Context, c *call, deadline time.Time) call
 		defer cancel()
 		return s.invoke(ctx, c)
 	}
-	b := &backgroundCall{call: *c, s: s, returned: make(chan struct{}),
+	b := &backgroundCall{call: *c, server: s, returned: make(chan struct{}),
 		ctx: callContext{parent: parent, deadline: deadline, done: make(chan struct{})}}
 	defer b.ctx.end(context.Canceled)
 	if err := parent.Err(); err != nil { // so that the library sends nothing
@@ -189,7 +189,7 @@ func (b *backgroundCall) returnsWithin(d time.Duration) bool {
 
 // provesUnsent reports whether a call whose context has ended was still waiting for a full pool.
 func (b *backgroundCall) provesUnsent() bool {
-	if b.s.PoolExhausted() == nil || !b.returnsWithin(poolGrace) {
+	if b.server.PoolExhausted() == nil || !b.returnsWithin(poolGrace) {
 		return false
 	}
 	results := b.result.all

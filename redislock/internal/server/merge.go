@@ -32,7 +32,7 @@ type merger struct {
 
 // batch is the requests that share a script.
 type batch struct {
-	s       *Server
+	server  *Server
 	members []*pending    // guarded by merger.mu until sealed is set
 	sealed  bool          // it may have been sent; guarded by merger.mu
 	done    chan struct{} // closed when all members have their response and err
@@ -92,7 +92,7 @@ func (s *Server) enqueue(r *Request, deadline time.Time) (p *pending, gathers bo
 	if b := findBatch(m.waiting, r); b != nil {
 		return b.add(r, deadline), false
 	}
-	b := &batch{s: s, members: make([]*pending, 0, 16), done: make(chan struct{})}
+	b := &batch{server: s, members: make([]*pending, 0, 16), done: make(chan struct{})}
 	if gathers {
 		m.inFlight++
 		m.gathering = append(m.gathering, b)
@@ -195,7 +195,7 @@ func byPriority(a, b *batch) int { return cmp.Compare(a.members[0].Priority, b.m
 
 // run sends b, which is sealed, and then other batches for as long as any wait.
 func (b *batch) run() {
-	s := b.s
+	s := b.server
 	for b != nil {
 		all, deadline := combine(b.members)
 		response, err := s.send(s.Life, &all, deadline)

@@ -55,7 +55,7 @@ type listener struct{ receive func(message string) }
 
 // subscriber keeps the connection that receives messages, for as long as anybody listens.
 type subscriber struct {
-	s         *Server
+	server    *Server
 	added     chan struct{} // capacity 1: there is a new channel
 	waiters   atomic.Int64  // see AddWaiters
 	suspected atomic.Bool   // a request has met a dead connection or a replica
@@ -85,7 +85,7 @@ type channel struct {
 }
 
 func newSubscriber(s *Server) *subscriber {
-	n := &subscriber{s: s, added: make(chan struct{}, 1),
+	n := &subscriber{server: s, added: make(chan struct{}, 1),
 		channels: map[string]*channel{}, failed: make(chan struct{})}
 	if s.opts.NoMessages || s.opts.ConfigErr != nil {
 		n.disabled, n.err = true, cmp.Or(s.opts.ConfigErr, errors.New("it is set in Options"))
@@ -217,7 +217,7 @@ func (n *subscriber) setErr(err error) {
 	}
 	n.warned = n.warned || warn
 	n.mu.Unlock()
-	log := cmp.Or(n.s.opts.Logger, slog.Default())
+	log := cmp.Or(n.server.opts.Logger, slog.Default())
 	switch {
 	case warn && err == errNoMessages:
 		log.Warn("redislock: waiters poll, which is slower. Set Options.NoMessages to accept that", "err", err)
@@ -230,7 +230,7 @@ func (n *subscriber) setErr(err error) {
 // run keeps a connection until nobody listens.
 func (n *subscriber) run() {
 	defer n.outage.Stop()
-	for backoff := time.Duration(0); task.Sleep(n.s.Life, backoff) && n.restart(); {
+	for backoff := time.Duration(0); task.Sleep(n.server.Life, backoff) && n.restart(); {
 		began := time.Now()
 		err := n.serve()
 		n.outage.Start(n.reportOutage) // The next confirmation stops it.
@@ -295,16 +295,16 @@ func (n *subscriber) disconnected() {
 
 // serve opens a connection and keeps its subscriptions up to date, until it is lost or not needed any more.
 func (n *subscriber) serve() error {
-	if err := n.s.checkMessages(); err != nil {
+	if err := n.server.checkMessages(); err != nil {
 		return err
 	}
-	ctx, cancel := context.WithCancelCause(n.s.Life)
+	ctx, cancel := context.WithCancelCause(n.server.Life)
 	defer cancel(nil)
 	var conn wire.Subscriber
 	defer func() {
 		n.disconnected()
 		if conn != nil {
-			n.s.calls.Go(conn.Close)
+			n.server.calls.Go(conn.Close)
 		}
 	}()
 	for ticks, beat := time.Tick(heartbeatInterval/2), 0; ; {
@@ -315,20 +315,20 @@ func (n *subscriber) serve() error {
 		}
 		old := conn
 		if replace {
-			conn = n.s.client.Subscriber(wire.Handler{Subscribed: n.confirm, Message: n.deliver}, wire.Unsharded)
+			conn = n.server.client.Subscriber(wire.Handler{Subscribed: n.confirm, Message: n.deliver}, wire.Unsharded)
 		}
 		err := subscribe(ctx, conn, names)
 		if replace && old != nil { // only now, so that no message is missed
-			n.s.calls.Go(old.Close)
+			n.server.calls.Go(old.Close)
 		}
 		if err != nil {
 			if isTimeout(err) { // the next connection may come from the library's pool
-				n.s.reset(ctx, "", unresponsive)
+				n.server.reset(ctx, "", unresponsive)
 			}
 			return cmp.Or(context.Cause(ctx), err)
 		}
 		if old == nil {
-			n.s.Life.Go(func() { cancel(n.verify(ctx)) })
+			n.server.Life.Go(func() { cancel(n.verify(ctx)) })
 		}
 		select {
 		case <-n.added:
@@ -391,7 +391,7 @@ func subscribe(ctx context.Context, conn wire.Subscriber, names []string) error 
 // do not report.
 func (n *subscriber) verify(ctx context.Context) error {
 	for second := 0; ; second++ {
-		sharded := n.s.Sharded() // With shards, the number of receivers does not include those at other nodes.
+		sharded := n.server.Sharded() // With shards, the number of receivers does not include those at other nodes.
 		due := second == 0
 		if !due && !sharded {
 			suspected := n.suspected.Swap(false)
@@ -399,13 +399,13 @@ func (n *subscriber) verify(ctx context.Context) error {
 		}
 		if due {
 			name, subscribed := n.clientChannel()
-			timeout := max(time.Second, n.s.latency.timeout(Ordinary)) // Each one that times out causes another.
-			ping := Request{Timeout: timeout, Script: pingScript, Keys: []string{n.s.probeKey()}, Args: []string{name}}
-			switch reply, err := n.s.Do(ctx, ping); {
+			timeout := max(time.Second, n.server.latency.timeout(Ordinary)) // Each one that times out causes another.
+			ping := Request{Timeout: timeout, Script: pingScript, Keys: []string{n.server.probeKey()}, Args: []string{name}}
+			switch reply, err := n.server.Do(ctx, ping); {
 			case err != nil:
 			case reply.String() != "":
 				n.setErr(errors.New("cannot publish: " + reply.String()))
-			case reply.Int() == 0 && subscribed && !n.s.Sharded():
+			case reply.Int() == 0 && subscribed && !n.server.Sharded():
 				return errNotPrimary
 			default:
 				n.setErr(nil)
@@ -489,10 +489,10 @@ func (n *subscriber) startShardedLocked(c *channel) {
 		return
 	}
 	n.sharded++
-	ctx, cancel := context.WithCancel(n.s.Life)
+	ctx, cancel := context.WithCancel(n.server.Life)
 	confirmed := make(chan struct{})
 	c.shardConfirmed, c.stopSharded = confirmed, cancel
-	n.s.calls.Go(func() { n.keepSharded(ctx, c.name, confirmed) })
+	n.server.calls.Go(func() { n.keepSharded(ctx, c.name, confirmed) })
 }
 
 func (n *subscriber) stopShardedLocked(c *channel) {
@@ -515,7 +515,7 @@ func (n *subscriber) keepSharded(ctx context.Context, name string, confirmed cha
 			}
 		})
 		handler := wire.Handler{Message: n.deliver, Subscribed: func(string) { resumed() }}
-		conn := n.s.client.Subscriber(handler, wire.Sharded)
+		conn := n.server.client.Subscriber(handler, wire.Sharded)
 		err := serveSharded(ctx, conn, name)
 		conn.Close()
 		if forbidden(err) { // Redis 6 has no sharded messages, so nobody sends any

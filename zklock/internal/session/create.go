@@ -14,7 +14,7 @@ import (
 type Creation struct {
 	Dir string
 
-	s       *Session
+	session *Session
 	action  string            // for errors
 	created *future[[]string] // the names of the nodes
 	listed  *future[Content]  // only from CreateAndList
@@ -26,7 +26,7 @@ type Creation struct {
 // It also creates dir, unless it has used dir recently or a parent is missing. The creation then fails with
 // zk.ErrNoNode if dir does not exist.
 func (s *Session) CreateAndList(ctx context.Context, dir, prefix string, data []byte) *Creation {
-	c := &Creation{Dir: dir, s: s, action: "create a node in", created: newFuture[[]string](), listed: newFuture[Content]()}
+	c := &Creation{Dir: dir, session: s, action: "create a node in", created: newFuture[[]string](), listed: newFuture[Content]()}
 	mkdir := func() { s.createContainer(dir, c.listed) } // If this fails, so does create.
 	create := func() {
 		created, err := s.conn.Create(dir+"/"+prefix, data, zk.FlagEphemeralSequential, s.acl)
@@ -45,7 +45,7 @@ func (s *Session) CreateAndList(ctx context.Context, dir, prefix string, data []
 // StartTransaction sends a transaction whose CreateOps are all in dir, and does not wait for the response. action says
 // what it does to dir, as for [Describe].
 func (s *Session) StartTransaction(action, dir string, ops ...Op) *Creation {
-	return &Creation{Dir: dir, s: s, action: action, created: start(func() ([]string, error) {
+	return &Creation{Dir: dir, session: s, action: action, created: start(func() ([]string, error) {
 		responses, err := s.conn.Multi(ops...)
 		var names []string
 		for _, r := range responses {
@@ -77,5 +77,5 @@ func (c *Creation) Children(ctx context.Context, name string) (Content, error) {
 	if err == nil && slices.Contains(listed.Children, name) {
 		return listed, nil
 	}
-	return c.s.Children(ctx, c.Dir)
+	return c.session.Children(ctx, c.Dir)
 }

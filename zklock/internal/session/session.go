@@ -54,7 +54,7 @@ type Session struct {
 
 func newSession(acl []zk.ACL) *Session {
 	s := &Session{acl: acl, life: driverkit.NewLifetime(context.Background())}
-	s.watches = watches{s: s, set: map[Target]*watch{}, missing: map[string]bool{}}
+	s.watches = watches{session: s, set: map[Target]*watch{}, missing: map[string]bool{}}
 	return s
 }
 

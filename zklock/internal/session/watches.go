@@ -28,7 +28,7 @@ var errMustPoll = fmt.Errorf("%w, and is not watched", zk.ErrNoNode)
 // watches shares each watch among its subscribers. The library cannot remove a watch, so one without subscribers is
 // kept for the next.
 type watches struct {
-	s *Session
+	session *Session
 
 	mu      sync.Mutex
 	set     map[Target]*watch
@@ -54,7 +54,7 @@ func (s *Session) Subscribe(ctx context.Context, t Target, n *driverkit.Notifier
 	w.subscribers[n] = struct{}{}
 	fetch := ws.fetchAndWatch
 	if w.registered {
-		fetch = ws.s.fetch
+		fetch = ws.session.fetch
 	}
 	ws.mu.Unlock()
 
@@ -66,7 +66,7 @@ func (s *Session) Subscribe(ctx context.Context, t Target, n *driverkit.Notifier
 	case errors.Is(err, errMustPoll):
 		if !w.polled {
 			w.polled = true
-			ws.s.life.Go(func() { ws.poll(t, w) })
+			ws.session.life.Go(func() { ws.poll(t, w) })
 		}
 	case err == nil, t.children && missing:
 		w.registered = true // If it has fired meanwhile, it is no longer in the map, and this has no effect.
@@ -84,7 +84,7 @@ func (s *Session) Subscribe(ctx context.Context, t Target, n *driverkit.Notifier
 
 // fetchAndWatch is Session.fetch that also sets a watch.
 func (ws *watches) fetchAndWatch(t Target) (c Content, err error) {
-	conn := ws.s.conn
+	conn := ws.session.conn
 	var events <-chan zk.Event
 	defer func() { ws.forward(events) }()
 	if !t.children {
@@ -129,8 +129,8 @@ func (ws *watches) removeMissing(path string) {
 
 // poll fires w when its node exists or cannot be read. It ends earlier if w has no subscribers.
 func (ws *watches) poll(t Target, w *watch) {
-	for task.Sleep(ws.s.life, task.Jitter(pollInterval)) && ws.keepPolling(t, w) {
-		c, err := ws.s.Read(ws.s.life, t)
+	for task.Sleep(ws.session.life, task.Jitter(pollInterval)) && ws.keepPolling(t, w) {
+		c, err := ws.session.Read(ws.session.life, t)
 		if err != nil || c.Exists() {
 			ws.fire(t)
 			return
@@ -150,14 +150,14 @@ func (ws *watches) keepPolling(t Target, w *watch) bool {
 
 // forward reads the channel of a watch on a borrowed connection, which has no callback for events.
 func (ws *watches) forward(events <-chan zk.Event) {
-	if ws.s.transport != nil || events == nil {
+	if ws.session.transport != nil || events == nil {
 		return
 	}
-	ws.s.life.Go(func() {
+	ws.session.life.Go(func() {
 		select {
 		case ev := <-events:
 			ws.onEvent(ev)
-		case <-ws.s.life.Done():
+		case <-ws.session.life.Done():
 		}
 	})
 }
