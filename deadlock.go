@@ -66,7 +66,8 @@ func (t *target) outOfOrderLease(ctx context.Context) *Lease {
 		return nil
 	}
 	for s := leasesOf(ctx); s != nil; s = s.outer {
-		if l := s.lease; !l.unordered && t.compare(&target{client: l.hold.client, name: l.Name()}) < 0 && l.Err() == nil {
+		l := s.lease
+		if !l.unordered && t.compare(&target{client: l.hold.client, name: l.Name()}) < 0 && l.Err() == nil {
 			return l
 		}
 	}

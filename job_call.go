@@ -215,7 +215,8 @@ type tickCall struct {
 // result returns the error of a call whose function was called. end is the error of ending its turn.
 func (c *tickCall) result(run *turnRun, end error) error {
 	if end == nil && c.recorder.unstored != nil {
-		end = fmt.Errorf("pawl: job %q: the run has ended, but its history could not be stored (%w)", c.schedule.name, ErrUnknown)
+		end = fmt.Errorf("pawl: job %q: the run has ended, but its history could not be stored (%w)",
+			c.schedule.name, ErrUnknown)
 	}
 	if end == nil || errors.Is(run.failure, ErrLost) {
 		return run.failure

@@ -20,9 +20,9 @@ import (
 // Each segment protects only its own part. An invariant over all parts, such as one order per buyer, needs a lock or a
 // constraint of its own.
 type Striped struct {
-	client *Client
-	name   string
-	n      int
+	client   *Client
+	name     string
+	segments int
 }
 
 // maxSegments keeps segment numbers to three digits, so that their names sort in numeric order.
@@ -31,17 +31,19 @@ const maxSegments = 1000
 // Striped returns name split into n segments. n is 1 to 1000; otherwise its locks return [ErrInvalid]. Segment i is the
 // [Mutex] "name#iii", from 000, whatever n is. Callers with different n still exclude each other segment by segment,
 // but Of maps their keys differently.
-func (c *Client) Striped(name string, n int) *Striped { return &Striped{client: c, name: name, n: n} }
+func (c *Client) Striped(name string, n int) *Striped {
+	return &Striped{client: c, name: name, segments: n}
+}
 
 // Len returns the number of segments.
-func (s *Striped) Len() int { return s.n }
+func (s *Striped) Len() int { return s.segments }
 
 // Of returns the segment for key, by its 64-bit FNV-1a hash, which is the same in every process. Segment(Of(key)) is a
 // lock for key that about one in n other keys shares.
 func (s *Striped) Of(key string) int {
 	h := fnv.New64a()
 	h.Write([]byte(key))
-	return int(h.Sum64() % uint64(max(s.n, 1)))
+	return int(h.Sum64() % uint64(max(s.segments, 1)))
 }
 
 // Segment returns the lock of segment i, 0 to n-1. Use [All] to acquire several at once.
@@ -50,10 +52,10 @@ func (s *Striped) Segment(i int) *Mutex {
 	if c == nil {
 		return &Mutex{}
 	}
-	if s.n < 1 || s.n > maxSegments || i < 0 || i >= s.n || s.name == "" {
+	if s.segments < 1 || s.segments > maxSegments || i < 0 || i >= s.segments || s.name == "" {
 		bad := *c
 		bad.optsErr = invalid("striped %q: segment %d of %d: a name, 1 to %d segments, and one of them from 0 are needed",
-			s.name, i, s.n, maxSegments)
+			s.name, i, s.segments, maxSegments)
 		c = &bad
 	}
 	return &Mutex{target{client: c, kind: driver.Exclusive, name: fmt.Sprintf("%s#%03d", s.name, i), permits: 1}}
@@ -80,7 +82,7 @@ func (s *Striped) TryAny(ctx context.Context, from int, fn func(ctx context.Cont
 
 func (s *Striped) any(ctx context.Context, from int, mode acquireMode,
 	fn func(context.Context, int) (bool, error)) (bool, error) {
-	n := max(s.n, 1)
+	n := max(s.segments, 1)
 	from = (from%n + n) % n
 	var later []int
 	var held error
@@ -126,7 +128,7 @@ func (s *Striped) any(ctx context.Context, from int, mode acquireMode,
 // one segment at a time, so parts may change after their visit; for a snapshot, acquire the segments with [All]. Each
 // stops at the first error of fn or of a lock.
 func (s *Striped) Each(ctx context.Context, fn func(ctx context.Context, segment int) error) error {
-	for i := range max(s.n, 1) {
+	for i := range max(s.segments, 1) {
 		if err := s.Segment(i).Do(ctx, func(ctx context.Context) error { return fn(ctx, i) }); err != nil {
 			return err
 		}

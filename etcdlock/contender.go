@@ -65,7 +65,8 @@ const (
 )
 
 func newContender(d *Driver, r driver.Request) *contender {
-	c := &contender{driver: d, req: r, base: d.base(r.Name), limit: r.Limit, notify: driverkit.Notifier{Notify: r.Notify}}
+	c := &contender{driver: d, req: r, base: d.base(r.Name), limit: r.Limit,
+		notify: driverkit.Notifier{Notify: r.Notify}}
 	c.req.Value = bytes.Clone(r.Value)
 	c.value = c.encodeValue()
 	return c

@@ -118,8 +118,10 @@ func (d *Driver) checkKey(r *renewal, resp *pb.ResponseOp) bool {
 	if kvs := resp.GetResponseRange().GetKvs(); len(kvs) > 0 && kvs[0].CreateRevision == r.rev {
 		r.leaseID = kvs[0].Lease
 		d.mu.Lock()
-		ours := r.leaseID == r.lease.id || slices.ContainsFunc(r.contender.moves, func(m move) bool { return m.to == r.leaseID })
-		r.mustMove = r.mustMove || slices.ContainsFunc(r.contender.moves, func(m move) bool { return m.from == r.leaseID })
+		ours := r.leaseID == r.lease.id ||
+			slices.ContainsFunc(r.contender.moves, func(m move) bool { return m.to == r.leaseID })
+		r.mustMove = r.mustMove ||
+			slices.ContainsFunc(r.contender.moves, func(m move) bool { return m.from == r.leaseID })
 		d.mu.Unlock()
 		if ours {
 			return true

@@ -70,7 +70,8 @@ func (h *heartbeat) ensure(ctx context.Context, c *conn) error {
 
 func (h *heartbeat) send(ctx context.Context, c *conn) error {
 	now, ttl := time.Now(), h.ttl()
-	n, err := rowsAffected(c.exec(ctx, "heartbeat", h.driver.process, (ttl + 4*h.driver.clock.roundTrip()).Microseconds()))
+	lifetime := ttl + 4*h.driver.clock.roundTrip()
+	n, err := rowsAffected(c.exec(ctx, "heartbeat", h.driver.process, lifetime.Microseconds()))
 	if err == nil && n == 0 {
 		err = c.requirePrimary(ctx)
 	}

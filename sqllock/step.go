@@ -59,7 +59,8 @@ const maxWriteDelay = retention / 2
 func newRevision() int64 { return 1 + rand.Int64N(1<<62) }
 
 func newStep(c *conn, batch []*request) *step {
-	s := &step{driver: c.driver, conn: c, requests: make([]*request, 0, len(batch)), names: make([]string, 0, len(batch))}
+	s := &step{driver: c.driver, conn: c, requests: make([]*request, 0, len(batch)),
+		names: make([]string, 0, len(batch))}
 	for _, r := range batch {
 		if r.readOnly { // It must not see changes that are not committed yet.
 			s.requests = slices.Insert(s.requests, 0, r)
@@ -154,7 +155,8 @@ func (s *step) begin(snap *snapshot) {
 }
 
 func (s *step) beginAt(m state.Moment, floor int64) {
-	s.Step = state.Step{Moment: m, Floor: floor, Process: s.driver.process, NoHoldNotifications: !s.driver.product.notifies}
+	s.Step = state.Step{Moment: m, Floor: floor, Process: s.driver.process,
+		NoHoldNotifications: !s.driver.product.notifies}
 	s.queued = false
 	s.handover = false
 	s.joined = false

@@ -379,8 +379,8 @@ func (c *contender) grant(ctx context.Context, dir string, dirCzxid int64, nodes
 		g.Sent = begun
 	}
 	size := len(nodes) * pathBytes(c.dir, c.req.Hold)
-	h := &hold{driver: d, Hold: c.req.Hold, dir: dir, nodes: nodes, grant: g, notify: c.notify, deadline: begun.Add(c.req.TTL),
-		reserved: size}
+	h := &hold{driver: d, Hold: c.req.Hold, dir: dir, nodes: nodes, grant: g, notify: c.notify,
+		deadline: begun.Add(c.req.TTL), reserved: size}
 	h.Token = token
 	if !d.holds.add(h, c.generation) {
 		return driver.Grant{}, errNodeGone

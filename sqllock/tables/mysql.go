@@ -65,7 +65,8 @@ func (m mysql) unlocked(s *statement, t *table, rows []*row) (reference, conditi
 		keys[i] = r.key
 	}
 	list := m.list(s, keys)
-	return t.product.Unlocked(s.driver.quoted.table, s.driver.kind.Quote(t.index), s.driver.quoted.key, list[1:len(list)-1])
+	return t.product.Unlocked(s.driver.quoted.table, s.driver.kind.Quote(t.index), s.driver.quoted.key,
+		list[1:len(list)-1])
 }
 
 func (m mysql) deleteUnchanged(s *statement, t *table, rows []*row) {

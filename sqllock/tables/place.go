@@ -96,7 +96,8 @@ func (p *place) attempt(ctx context.Context, t *table, span int) (driver.Grant, 
 				return err
 			}
 			if g.Token < 1 || g.Token > state.LargestToken {
-				return invalid("the tokens of %q are used up: somebody changed the table %s", p.req.Name, d.layout.tokens)
+				return invalid("the tokens of %q are used up: somebody changed the table %s",
+					p.req.Name, d.layout.tokens)
 			}
 		}
 		by, err := compose(p.req.ID, g.Token, p.req.Who, t.byChars)

@@ -100,8 +100,8 @@ func (p *place) Try(ctx context.Context, span int) (driver.Grant, error) {
 	var g driver.Grant
 	var hadTurn bool
 	var refused bool // by the last version that was read
-	req := &request{timeout: p.req.TTL, id: p.req.ID, lifetime: p.lifetime().Microseconds(), writeOnSuccess: !p.req.Wait,
-		acquires: true, prepare: p.prepare}
+	req := &request{timeout: p.req.TTL, id: p.req.ID, lifetime: p.lifetime().Microseconds(),
+		writeOnSuccess: !p.req.Wait, acquires: true, prepare: p.prepare}
 	req.apply = func(v *view, r *state.Record) error {
 		hadTurn = false
 		refused = true
@@ -167,8 +167,9 @@ func (p *place) tolerateDenial(err error) error {
 // checkTTL warns if the foreign holder's library may consider this request's hold expired while it is valid.
 func (p *place) checkTTL(f *Foreign) {
 	if f != nil && p.req.TTL > f.TTL {
-		p.driver.warnOnce("client-go before 0.27 waits only for its own LeaseDuration, and may lead beside pawl: set a TTL of "+
-			"at most that", fmt.Errorf("%q has a TTL of %v and a holder with a duration of %v", p.req.Name, p.req.TTL, f.TTL))
+		p.driver.warnOnce("client-go before 0.27 waits only for its own LeaseDuration, and may lead beside pawl: "+
+			"set a TTL of at most that",
+			fmt.Errorf("%q has a TTL of %v and a holder with a duration of %v", p.req.Name, p.req.TTL, f.TTL))
 	}
 }
 

@@ -168,7 +168,8 @@ func (x *execution) commit(ctx context.Context, c *change) error {
 	if x.req.renews != nil {
 		x.entry.renewalInDoubt = true
 	}
-	return outcome.Unknown(fmt.Errorf("%s: the outcome of a write is unknown: %w", x.driver.opts.Backend, causeOr(ctx, err)))
+	return outcome.Unknown(fmt.Errorf("%s: the outcome of a write is unknown: %w",
+		x.driver.opts.Backend, causeOr(ctx, err)))
 }
 
 // backOff follows the conflict of c. It waits for a few rounds, so that the processes spread out.

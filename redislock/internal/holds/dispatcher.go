@@ -92,8 +92,8 @@ func expiryAfter(ttl time.Duration) driver.Instant {
 }
 
 func newDispatcher(s *server.Server, renew func(context.Context, []driver.Hold) []error) *dispatcher {
-	return &dispatcher{server: s, renew: renew, clients: map[string]*client{}, waiters: map[string]func(driver.Signal){},
-		holds: map[string]hold{}}
+	return &dispatcher{server: s, renew: renew, clients: map[string]*client{},
+		waiters: map[string]func(driver.Signal){}, holds: map[string]hold{}}
 }
 
 // useLocked changes the number of waiters and holds of the client that made id, and returns that client.

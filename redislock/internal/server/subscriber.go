@@ -400,7 +400,8 @@ func (n *subscriber) verify(ctx context.Context) error {
 		if due {
 			name, subscribed := n.clientChannel()
 			timeout := max(time.Second, n.server.latency.timeout(Ordinary)) // Each one that times out causes another.
-			ping := Request{Timeout: timeout, Script: pingScript, Keys: []string{n.server.probeKey()}, Args: []string{name}}
+			ping := Request{Timeout: timeout, Script: pingScript, Keys: []string{n.server.probeKey()},
+				Args: []string{name}}
 			switch reply, err := n.server.Do(ctx, ping); {
 			case err != nil:
 			case reply.String() != "":

@@ -26,7 +26,8 @@ type Creation struct {
 // It also creates dir, unless it has used dir recently or a parent is missing. The creation then fails with
 // zk.ErrNoNode if dir does not exist.
 func (s *Session) CreateAndList(ctx context.Context, dir, prefix string, data []byte) *Creation {
-	c := &Creation{Dir: dir, session: s, action: "create a node in", created: newFuture[[]string](), listed: newFuture[Content]()}
+	c := &Creation{Dir: dir, session: s, action: "create a node in",
+		created: newFuture[[]string](), listed: newFuture[Content]()}
 	mkdir := func() { s.createContainer(dir, c.listed) } // If this fails, so does create.
 	create := func() {
 		created, err := s.conn.Create(dir+"/"+prefix, data, zk.FlagEphemeralSequential, s.acl)
