@@ -17,7 +17,7 @@ const (
 var outcomeTexts = map[pageKind]map[string]struct{ headline, detail string }{
 	oneLock: {
 		outcomeReleased: {"You force-released the hold.", "Its holder was not stopped."},
-		outcomeEnded:    {"Nothing was released.", "That hold had already ended. Any hold below is a different one."},
+		outcomeEnded:    {"Nothing was released.", "That hold had already ended. The lock may have a new holder."},
 		outcomeUnread:   {"Nothing was released.", "The lock could not be read."},
 	},
 	oneJob: {

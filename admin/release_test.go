@@ -100,3 +100,17 @@ func TestDialogCallsAHoldEndedOnlyAfterARead(t *testing.T) {
 		}
 	})
 }
+
+// A replica that has lost its backend may have read the lock before the hold began.
+func TestDialogCallsNoHoldEndedDuringAnOutage(t *testing.T) {
+	inShop(t, func(s *shop) {
+		const target = "/live?lock=1&store=main&name=stock&hold=a:1"
+		stream(s, target)
+		s.backend.Break(errors.New("connection reset"))
+		defer s.backend.Break(nil)
+		stream(s, target)
+		if text := stream(s, target); strings.Contains(text, "has ended") {
+			t.Errorf("the stream says %q", words(text))
+		}
+	})
+}

@@ -89,7 +89,7 @@ document.onpointerup = document.onpointercancel = () => { pressedUntil = perform
 
 // A stream begins with all elements, so it may be closed at any time: while the page is frozen, and while nobody sees
 // it, since a browser has few connections to one server. It has a message every second.
-const longestSilence = 10000, pollDelay = 1000, retryDelay = 3000
+const longestSilence = 10000, pollDelay = 2000, retryDelay = 3000
 let stream, timer
 function schedule(action, delay) {
   clearTimeout(timer)
@@ -109,9 +109,8 @@ function connect() {
   stream.onmessage = e => {
     delivered = true
     waiting.push(e.data)
-    if (performance.now() < pressedUntil) return
-    waiting.splice(0).forEach(apply)
     expectMessage()
+    if (performance.now() >= pressedUntil) waiting.splice(0).forEach(apply)
   }
   // Behind a middleware that cannot flush, every stream ends after its first update. The page then polls.
   stream.onerror = () => {
@@ -138,6 +137,14 @@ if (dialog) {
   dialog.close()
   dialog.showModal()
   dialog.oncancel = e => { e.preventDefault(); location = dialog.querySelector('a.button').href }
+
+  // After a double click, the browser would show the outcome of the second request, which has done nothing.
+  const repeatDelay = 5000
+  let nextSubmit = 0
+  dialog.onsubmit = e => {
+    if (performance.now() < nextSubmit) e.preventDefault()
+    else nextSubmit = performance.now() + repeatDelay
+  }
 }
 
 document.onkeydown = e => {

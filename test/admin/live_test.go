@@ -314,3 +314,22 @@ func TestDialogFollowsItsHold(t *testing.T) {
 		t.Error("a reload would show the outcome again")
 	}
 }
+
+// The browser would show only the response to the second request, which releases nothing.
+func TestDoubleClickSubmitsOnce(t *testing.T) {
+	t.Parallel()
+	main := newStage(t)
+	hold := main.hold("stock", "api web-01 1", 0)
+	page := newPage(t, operator("ann"), map[string]*stage{"redis-main": main})
+	url := serve(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		page.ServeHTTP(w, r)
+		if r.Method == http.MethodPost {
+			time.Sleep(2 * time.Second) // The response is sent when this function returns.
+		}
+	}))
+	ctx := browser(t)
+	do(t, ctx, chromedp.Navigate(url+"break?store=redis-main&name=stock&hold="+hold.ID))
+	eval[bool](t, ctx, `document.querySelector('[name=digits]').value = document.querySelector('mark').textContent,
+		[0, 500].every(ms => setTimeout(() => document.querySelector('button.break').click(), ms))`)
+	awaitText(t, ctx, "main", "You force-released the hold")
+}
