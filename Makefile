@@ -22,7 +22,7 @@ JAVA       = default-jdk-headless maven
 
 # The tests of the pages run the command's test binary, which is built only on Linux.
 DOCS       = $(if $(filter Linux,$(shell uname)),test-docs)
-CHECK      = test test-tools lint $(DOCS) test-conformance race-core test-sim-short compat-latest
+CHECK      = test test-tools lint $(DOCS) test-conformance test-operations race-core test-sim-short compat-latest
 # The NAME of each test-NAME. Those of the first line are parts of make test.
 PARTS      = driver filelock internal memlock redlock
 NAMES      = admin bench cmd compat cronlock etcdlock examples faults fence growth idempotency install kubelock migrations otel \
@@ -61,7 +61,7 @@ quick:
 
 # APT lists the Debian packages of a group, and CONDA its servers from conda-forge.
 $(PARTS:%=test-%) $(NAMES:%=test-%) test-tools test-docs test-conformance test-redis-versions test-mysql test-sql-versions \
-test-oldest interop-shedlock compat-latest race-core race-short race-library race-servers race-command: bin/testgroup
+test-operations test-oldest interop-shedlock compat-latest race-core race-short race-library race-servers race-command: bin/testgroup
 	$(if $(APT),@scripts/deps.sh $(APT))
 	$(if $(CONDA),@scripts/conda.sh $(CONDA))
 	$(GROUP)
@@ -77,6 +77,7 @@ test-compat test-growth test-oldest:            APT = pgbouncer etcd-server prom
 test-fence test-record test-sqllock test-mysql: APT = $(SQL) pgbouncer faketime
 test-sql-versions:                              APT = $(SQL) pgbouncer faketime
 test-conformance:                               APT = pgbouncer
+test-operations:                                APT = chromium prometheus
 test-migrations:                                APT = postgresql
 test-cronlock test-redis-versions:              APT = redis-server
 test-etcdlock test-kubelock:                    APT = etcd-server etcd-client

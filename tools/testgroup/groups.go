@@ -14,8 +14,9 @@ var groups = map[string][]step{
 	"test-docs": {{noServers: true, packages: "./cmd/pawl", run: docTests}},
 	"test-conformance": {{run: "TestConformance TestClient TestArrival.* TestPooler.*", omit: "TestConformance/PgBouncer",
 		packages: "./redislock ./redislock/goredis ./sqllock/integration/server ./etcdlock ./etcdlock/integration/client ./zklock"}},
-	"race-core":      {{noServers: true, race: true, packages: ". ./internal/tests/spec ./memlock ./redlock ./fence ./idempotency"}},
-	"test-sim-short": {{noServers: true, maySkip: true, module: "test/sim", packages: ".", flags: "-short", omit: notSimulations}},
+	"test-operations": {{packages: "./test/admin ./test/otel/metrics", run: "TestOpenPagesEqualFreshOnes TestAlert.*"}},
+	"race-core":       {{noServers: true, race: true, packages: ". ./internal/tests/spec ./memlock ./redlock ./fence ./idempotency"}},
+	"test-sim-short":  {{noServers: true, maySkip: true, module: "test/sim", packages: ".", flags: "-short", omit: notSimulations}},
 	"compat-latest": {{packages: "./test/compat", flags: "-base=latest",
 		run: "TestAPI TestCommand TestProcesses TestGuards", omit: "TestProcesses/(kubernetes|s3)"}},
 
