@@ -18,8 +18,8 @@ import (
 var _ driver.Examiner = (*Driver)(nil)
 
 // Examine implements [driver.Examiner]. It reports what [Driver.Warnings] finds, and the members' own findings.
-// Persistence and replicas matter differently in a quorum, so only Warnings judges those. Members that refuse writes
-// are a failure only if the others are no majority.
+// Persistence and replicas matter differently in a quorum, so only Warnings judges those. Members that are full or
+// cannot save are a failure only if the others are no majority.
 func (d *Driver) Examine(ctx context.Context, ttl time.Duration) []driver.Finding {
 	var l checkup.List
 	for _, w := range d.Warnings(ctx) {

@@ -14,11 +14,14 @@ import (
 // This file finds a primary whose commits wait for replicas that are not connected. It serves reads as usual, but grants
 // no lock. These checks report nothing about what the user may not read.
 
+// neonStorage is the synchronous standby of every primary on Neon. pg_stat_replication does not list it.
+const neonStorage = "walproposer"
+
 // examineStandbys compares the connected standbys of PostgreSQL with its synchronous_standby_names. It goes by their
 // names, because only a privileged user sees their sync_state.
 func (c *conn) examineStandbys(ctx context.Context, l *checkup.List, setting string) {
 	needed, names := parseStandbyNames(setting)
-	if needed == 0 {
+	if needed == 0 || slices.Contains(names, neonStorage) {
 		return
 	}
 	standbys, err := c.pairs(ctx, "SELECT pid::text, application_name FROM pg_stat_replication")
@@ -89,22 +92,12 @@ func (c *conn) examineSemiSync(ctx context.Context, l *checkup.List) {
 
 // pairs runs a query that has two columns, and returns the second by the first.
 func (c *conn) pairs(ctx context.Context, query string) (map[string]string, error) {
-	query, args, err := c.dialect.bind(c, query, nil)
-	if err != nil {
-		return nil, err
-	}
-	rows, err := c.sql.QueryContext(ctx, query, args...)
-	if err != nil {
-		return nil, err
-	}
-	defer rows.Close()
 	pairs := make(map[string]string)
-	for rows.Next() {
+	err := c.queryText(ctx, query, func(scan scanner) error {
 		var name, value string
-		if err := rows.Scan(&name, &value); err != nil {
-			return nil, err
-		}
+		err := scan(&name, &value)
 		pairs[name] = value
-	}
-	return pairs, rows.Err()
+		return err
+	})
+	return pairs, err
 }

@@ -360,3 +360,9 @@ func readOnlyZooKeeper(t *testing.T) (string, func()) {
 		}
 	}
 }
+
+// This server is a model of Neon, whose storage confirms commits as a standby that pg_stat_replication does not list.
+func TestDoctorPassesTheUnlistedStandbyOfNeon(t *testing.T) {
+	t.Parallel()
+	postgresAwaiting("walproposer").changed(t).expect(0, "", "doctor")
+}

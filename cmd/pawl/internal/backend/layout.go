@@ -80,7 +80,7 @@ func withoutParams(raw string, names []string) string {
 }
 
 // ExamineLayout returns the reasons why the database server at raw refuses all writes. The driver of a table layout
-// has no checks, so this uses those of sqllock that do not depend on the tables.
+// has no checks, so this runs those of sqllock, and keeps the failures that do not depend on its tables.
 func ExamineLayout(ctx context.Context, raw string, ttl time.Duration) []driver.Finding {
 	u, err := Parse(raw)
 	if err != nil || (u.Kind != "postgres" && u.Kind != "mysql") {
