@@ -108,7 +108,8 @@ func (in *interpreter) run(s *Server, sha string, cmd wire.Command) (any, error)
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	if in.compiled[sha] == nil {
-		script, err := in.state.Load(strings.NewReader(cmd.Script), "user_script")
+		source := strings.TrimPrefix(cmd.Script, "#!lua") // The model ignores what this header of Redis 7 implies.
+		script, err := in.state.Load(strings.NewReader(source), "user_script")
 		if err != nil {
 			return nil, err
 		}
