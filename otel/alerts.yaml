@@ -9,8 +9,8 @@ groups:
         expr: |
           sum by (job, pawl_lock_group, pawl_lock_loss_reason) (
             increase(pawl_lock_losses_total{pawl_lock_loss_reason!="closing"}[5m]) > 0
-            # increase needs two samples. It misses an event during a gap in the scrapes, as of a paused process.
-            or last_over_time(pawl_lock_losses_total{pawl_lock_loss_reason!="closing"}[5m]) - last_over_time(pawl_lock_losses_total[1h] offset 5m) > 0
+            # increase needs two samples. It misses an event during a gap in the scrapes, as of a paused or restarted process.
+            or (last_over_time(pawl_lock_losses_total{pawl_lock_loss_reason!="closing"}[5m]) > 0) != last_over_time(pawl_lock_losses_total[1h] offset 5m)
             # It also misses a counter that first appears above 0. That is a new event, unless Prometheus itself is new.
             or last_over_time(pawl_lock_losses_total{pawl_lock_loss_reason!="closing"}[5m]) > 0
               unless last_over_time(pawl_lock_losses_total[1h] offset 5m)
@@ -55,15 +55,17 @@ groups:
         # restarts, raise the offsets that separate the windows.
         expr: |
           (
-            # An outage: over a quarter of the calls of the last two minutes failed. A new counter counts in full.
+            # An outage: over 30 % of the calls of the last two minutes failed. A new or reset counter counts in full.
+            # With a scrape a minute, the samples span only 60 s, of which a restart takes 25 %.
             sum by (job) (
               increase(pawl_lock_backend_failures_total{pawl_lock_request="lock"}[2m]) > 0
-              or pawl_lock_backend_failures_total{pawl_lock_request="lock"} unless last_over_time(pawl_lock_backend_failures_total[1h] offset 1m)
-            ) / sum by (job) (increase(pawl_lock_acquire_duration_seconds_count[2m]) or 0 * pawl_lock_acquire_duration_seconds_count) > 0.25
-            # A call also failed in the ten minutes before them.
+              or pawl_lock_backend_failures_total{pawl_lock_request="lock"}
+                unless pawl_lock_backend_failures_total >= last_over_time(pawl_lock_backend_failures_total[1h] offset 1m)
+            ) / sum by (job) (increase(pawl_lock_acquire_duration_seconds_count[2m]) or 0 * pawl_lock_acquire_duration_seconds_count) > 0.3
+            # A call also failed in the ten minutes before them, perhaps in a process that has since exited.
             and on (job) (
-              pawl_lock_backend_failures_total{pawl_lock_request="lock"} offset 2m15s > 0
-              unless pawl_lock_backend_failures_total offset 2m15s == last_over_time(pawl_lock_backend_failures_total[1h] offset 12m15s)
+              last_over_time(pawl_lock_backend_failures_total{pawl_lock_request="lock"}[10m] offset 2m15s) > 0
+              unless last_over_time(pawl_lock_backend_failures_total[10m] offset 2m15s) == last_over_time(pawl_lock_backend_failures_total[1h] offset 12m15s)
             )
           ) or (
             # A partial failure: over 1 % of the calls failed in each of three windows.
@@ -111,7 +113,7 @@ groups:
         expr: |
           sum by (job, pawl_lock_request) (
             increase(pawl_lock_unknowns_total[5m]) > 0
-            or last_over_time(pawl_lock_unknowns_total[5m]) - last_over_time(pawl_lock_unknowns_total[1h] offset 5m) > 0
+            or (last_over_time(pawl_lock_unknowns_total[5m]) > 0) != last_over_time(pawl_lock_unknowns_total[1h] offset 5m)
             or last_over_time(pawl_lock_unknowns_total[5m]) > 0
               unless last_over_time(pawl_lock_unknowns_total[1h] offset 5m)
               unless on () (up unless on () up offset 7m)
@@ -124,7 +126,7 @@ groups:
         expr: |
           sum by (job, pawl_lock_group) (
             increase(pawl_fence_rejections_total[5m]) > 0
-            or last_over_time(pawl_fence_rejections_total[5m]) - last_over_time(pawl_fence_rejections_total[1h] offset 5m) > 0
+            or (last_over_time(pawl_fence_rejections_total[5m]) > 0) != last_over_time(pawl_fence_rejections_total[1h] offset 5m)
             or last_over_time(pawl_fence_rejections_total[5m]) > 0
               unless last_over_time(pawl_fence_rejections_total[1h] offset 5m)
               unless on () (up unless on () up offset 7m)
@@ -137,7 +139,7 @@ groups:
         expr: |
           sum by (job, pawl_lock_group, pawl_lock_notice) (
             increase(pawl_lock_notices_total[5m]) > 0
-            or last_over_time(pawl_lock_notices_total[5m]) - last_over_time(pawl_lock_notices_total[1h] offset 5m) > 0
+            or (last_over_time(pawl_lock_notices_total[5m]) > 0) != last_over_time(pawl_lock_notices_total[1h] offset 5m)
             or last_over_time(pawl_lock_notices_total[5m]) > 0
               unless last_over_time(pawl_lock_notices_total[1h] offset 5m)
               unless on () (up unless on () up offset 7m)

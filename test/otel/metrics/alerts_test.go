@@ -153,14 +153,17 @@ var alertCases = []alertCase{
 		f.failCalls(second/4, time.Hour, func(n int) bool { return n%300 == 0 })
 		f.after(10*minute, func() { f.outage(15 * second) })
 	}),
+	// The restart fails 4 of the 15 calls between two scrapes that are a minute apart.
+	silent("one call fails, and the backend restarts between two scrapes", 8*minute, func(f *fleet) {
+		stock := f.replica().Mutex("stock")
+		f.every(4*second, func() { f.Go(func() { f.try(stock) }) })
+		f.after(minute-second, func() { f.outage(4 * second) })
+		f.after(5*minute+19*second, func() { f.outage(15 * second) })
+	}),
 	{name: "a new Prometheus finds old events", monitoredFrom: 3 * minute, lasts: 13 * minute, start: func(f *fleet) {
 		for n := range time.Duration(3) {
 			p := f.startProcess()
-			f.after(n*minute, func() {
-				new(fence.Gate).Claim("row", f.loseLease(p.client))
-				f.releaseUnconfirmed(p)
-				f.useOtherLimit(p.client)
-			})
+			f.after(n*minute, func() { f.causeEvents(p, "pool") })
 		}
 	}},
 
@@ -190,6 +193,22 @@ var alertCases = []alertCase{
 		f.after(6*minute+second, func() { f.request(f.replica(), "stock") })
 	}, firing{alert: down, begins: 2 * minute, ends: 13 * minute},
 		firing{alert: unavailable, begins: 6 * minute, ends: 7 * minute}),
+	alerting("a replica is replaced between two failed calls", 11*minute, func(f *fleet) {
+		old := f.startProcess()
+		f.after(second, func() { f.outage(time.Hour) })
+		f.after(minute+second, func() { f.request(old.client, "stock") })
+		f.after(3*minute+second, func() { f.exit(old) })
+		f.after(7*minute+second, func() { f.request(f.replica(), "stock") })
+	}, firing{alert: down, begins: minute}, firing{alert: unavailable, begins: 7 * minute, ends: 8 * minute}),
+	alerting("a replica restarts between failed calls", 14*minute, func(f *fleet) {
+		old := f.startProcess()
+		f.after(second, func() { f.outage(time.Hour) })
+		for range 2 {
+			f.after(minute+second, func() { f.request(old.client, "stock") })
+		}
+		f.after(3*minute+second, func() { f.exit(old) })
+		f.after(7*minute+second, func() { f.request(f.startAs(old.instance).client, "stock") })
+	}, firing{alert: down, begins: minute}, firing{alert: unavailable, begins: 7 * minute, ends: 11 * minute}),
 	alerting("an outage is shorter than a long TTL", 16*minute, func(f *fleet) {
 		f.hold(f.replica().With(pawl.Options{TTL: 9 * minute}), "stock")
 		f.after(2*minute, func() { f.outage(6 * minute) })
@@ -219,6 +238,20 @@ var alertCases = []alertCase{
 			f.loseLease(f.startAs(p.instance).client)
 		})
 	}, firing{alert: lost, begins: 2 * minute, ends: 11 * minute}),
+	{name: "counters return lower, long after a restart", monitoredFrom: minute, lasts: 17 * minute,
+		start: func(f *fleet) {
+			old := f.startProcess()
+			f.Go(func() {
+				f.causeEvents(old, "pool")
+				f.causeEvents(old, "workers")
+			})
+			f.after(2*minute+second, func() { f.exit(old) })
+			f.after(9*minute+second, func() { f.causeEvents(f.startAs(old.instance), "pool") })
+		},
+		fires: []firing{{alert: lost, begins: 9 * minute, ends: 14 * minute},
+			{alert: lateWrite, begins: 9 * minute, ends: 14 * minute},
+			{alert: unknown, begins: 9 * minute, ends: 14 * minute},
+			{alert: notice, begins: 9 * minute, ends: 14 * minute}}},
 
 	alerting("a leaked lease, and callers that wait briefly", 5*minute, func(f *fleet) {
 		f.hold(f.replica(), "stock")
@@ -288,6 +321,13 @@ func TestAlertTextsUseLabelsThatExist(t *testing.T) {
 			}
 		}
 	}
+}
+
+// causeEvents causes a loss, a refused write, an unknown outcome, and a notice about the semaphore.
+func (f *fleet) causeEvents(p process, semaphore string) {
+	new(fence.Gate).Claim("row", f.loseLease(p.client))
+	f.releaseUnconfirmed(p)
+	f.useOtherLimit(p.client, semaphore)
 }
 
 // restarts restarts the backend of three busy replicas twice.

@@ -55,7 +55,7 @@ var faults = []fault{
 		play:  func(f *fleet, p process, _ time.Duration) { f.releaseUnconfirmed(p) },
 		fires: []firing{{alert: unknown, ends: 5 * minute}}},
 	{name: "another limit",
-		play:  func(f *fleet, p process, _ time.Duration) { f.useOtherLimit(p.client) },
+		play:  func(f *fleet, p process, _ time.Duration) { f.useOtherLimit(p.client, "pool") },
 		fires: []firing{{alert: notice, ends: 5 * minute}}},
 	{name: "a leaked lease", lasts: 10 * minute,
 		play:  func(f *fleet, _ process, lasts time.Duration) { f.connect().Mutex("stock").Do(f.ctx, working(lasts)) },
@@ -220,8 +220,8 @@ func (f *fleet) releaseUnconfirmed(p process) {
 }
 
 // useOtherLimit causes one notice.
-func (f *fleet) useOtherLimit(c *pawl.Client) {
-	l := take(f.t, f.ctx, f.connect().Semaphore("pool", 2))
+func (f *fleet) useOtherLimit(c *pawl.Client, name string) {
+	l := take(f.t, f.ctx, f.connect().Semaphore(name, 2))
 	defer l.Unlock()
-	f.try(c.Semaphore("pool", 5))
+	f.try(c.Semaphore(name, 5))
 }

@@ -55,7 +55,8 @@ func evaluate(t *testing.T, c alertCase, r recording) {
 			if c.lasts < 30*time.Minute { // promtool limits the samples of a query.
 				checks.wantOnDashboard(t, c.fires, r.losses)
 			}
-			runPromtool(t, interval, object{"interval": step.String(), "input_series": input,
+			halfStep := fmt.Sprintf("%dms", step.Milliseconds()/2)
+			runPromtool(t, interval, object{"interval": halfStep, "input_series": input,
 				"promql_expr_test": checks.tests})
 		})
 	}

@@ -123,6 +123,9 @@ func (r recording) add(n int, samples map[series]string) {
 }
 
 // scrapedEvery returns the samples of a series at an interval. Like Prometheus, it spreads the instances over it.
+//
+// The result has a value for each half step, and dates all samples but the first half a step early. A real scrape never
+// coincides with an evaluation. One that did would lie on the edge of a range, and give it an additional sample.
 func (r recording) scrapedEvery(interval time.Duration, s series) string {
 	steps := int(interval / step)
 	values := slices.Clone(r.values[s])
@@ -131,5 +134,5 @@ func (r recording) scrapedEvery(interval time.Duration, s series) string {
 			values[n] = "_"
 		}
 	}
-	return strings.Join(values, " ")
+	return values[0] + " " + strings.Join(values[1:], " _ ")
 }
