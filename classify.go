@@ -63,13 +63,13 @@ func (e *explainedTimeout) Error() string {
 }
 func (e *explainedTimeout) Unwrap() error { return e.timeout }
 
-// withReason returns err, and adds the reason of other if err is a timeout. Both may be nil. The last retry of a call
-// often has too little time for a response, and its timeout alone would hide what the server has said.
+// withReason returns err, and adds the reason of other if err is a timeout without one. Both may be nil. The last retry
+// of a call often has too little time for a response, and its timeout alone would hide what the server has said.
 func withReason(err, other error) error {
 	if e, ok := other.(*explainedTimeout); ok {
 		other = e.reason
 	}
-	if !isTimeout(err) || !givesReason(other) {
+	if !isTimeout(err) || givesReason(err) || !givesReason(other) {
 		return err
 	}
 	if e, ok := err.(*explainedTimeout); ok {

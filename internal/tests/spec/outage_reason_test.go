@@ -100,3 +100,15 @@ func TestTimeoutNamesTheReasonThatADriverHasRetried(t *testing.T) {
 		}
 	}
 }
+
+func TestTimeoutWithAReasonKeepsIt(t *testing.T) {
+	inWorld(t, func(t *world) {
+		client, wire := t.process()
+		wire.next("Try", refusedWithReason)
+		wire.all("Try", fault{Never: true, Err: fmt.Errorf("%w: the row is locked", context.DeadlineExceeded)})
+		text := errText(client.Mutex("x").Do(t.Context(), nothing))
+		if strings.Count(text, "the row is locked") != 1 || strings.Contains(text, serverReason) {
+			t.Errorf("want only the latest reason, got: %s", text)
+		}
+	})
+}
