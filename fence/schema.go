@@ -121,6 +121,7 @@ func (t Table) createIfMissing(ctx context.Context, db sqltx.Conn) (Table, error
 		return t, fmt.Errorf("fence: find or create the table of high-water marks: %w", err)
 	}
 	return t, fmt.Errorf("fence: this user can neither read nor create the table of high-water marks (%w): "+
+		"grant it SELECT, INSERT and UPDATE on that table, and if the table is missing, first "+
 		"run this in a migration: %s", err, create)
 }
 
