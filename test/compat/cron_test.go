@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 )
@@ -42,6 +43,8 @@ func lineUnderCronTZRuns(t *testing.T, old, now shell) {
 
 // blockedTickKeepsItsExitCode makes calls that an earlier run blocks until after their next tick.
 func blockedTickKeepsItsExitCode(t *testing.T, old, now shell) {
+	var calls sync.WaitGroup
+	defer calls.Wait()
 	for _, s := range withSchedule(old, now) {
 		name := newName()
 		s.hold("--schedule", "@yearly", name)
@@ -50,8 +53,7 @@ func blockedTickKeepsItsExitCode(t *testing.T, old, now shell) {
 			"-E 99": {99, 65, 99},
 			"-E 1":  {1, 65, 1},
 		} {
-			t.Run(s.label+" "+flags, func(t *testing.T) {
-				t.Parallel()
+			calls.Go(func() {
 				code, state := codes.since, "skipped"
 				switch s.commit {
 				case "924b26fb":
@@ -62,7 +64,7 @@ func blockedTickKeepsItsExitCode(t *testing.T, old, now shell) {
 				line := []string{"run", "--schedule", "@every 3s", "-w", "10s", "--status-fd", "1"}
 				r := s.run(slices.Concat(line, strings.Fields(flags), []string{name, "true"})...)
 				if r.code != code || !strings.Contains(r.stdout, fmt.Sprintf("%q", state)) {
-					t.Errorf("got %+v, want the exit code %d and the state %s", r, code, state)
+					t.Errorf("%s pawl %s: got %+v, want the exit code %d and the state %s", s.label, flags, r, code, state)
 				}
 			})
 		}

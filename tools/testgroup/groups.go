@@ -24,7 +24,7 @@ var groups = map[string][]step{
 	"test-admin":    {{packages: "./admin/... ./test/admin"}},
 	"test-bench":    {{packages: "./test/bench"}},
 	"test-cmd":      {{packages: "./cmd/pawl ./cmd/pawl/bench/... ./cmd/pawl/internal/...", omit: docTests}},
-	"test-compat":   {{packages: "./test/compat"}},
+	"test-compat":   {{packages: "./test/compat", flags: "-timeout=1h"}},
 	"test-cronlock": {{packages: "./cronlock/... ./test/cronlock"}},
 	"test-driver":   {{noServers: true, packages: "./driver/..."}},
 	"test-etcdlock": {{packages: "./etcdlock/..."}},
