@@ -4,7 +4,7 @@ go 1.26
 
 require (
 	github.com/go-zookeeper/zk v1.0.4
-	github.com/pawl-lock/pawl v0.0.0-20261231075430-fcea686a7fd3
+	github.com/pawl-lock/pawl v0.0.0-20261231122513-1e8f2c30474f
 )
 
 replace github.com/pawl-lock/pawl => ..
