@@ -33,8 +33,8 @@
 // even if the caller's deadline has passed, so timeout means contention.
 //
 // pawl.lock.blocked.age runs from the first to the latest of three or more calls that one hold has refused. It ends when
-// this client acquires the lock, or five minutes after the last refusal. Leaders, schedules and minimum holds do not
-// count.
+// this client acquires the lock, or five minutes after the last refusal. A refusal names only one hold of a semaphore or
+// of several readers, so their age can begin later. Leaders, schedules and minimum holds do not count.
 //
 // The idle nodes of a Schedule are not counted as waiters. The history of jobs is in the backend, and package admin
 // exports it.

@@ -11,6 +11,7 @@ import (
 
 	"github.com/pawl-lock/pawl"
 	"github.com/pawl-lock/pawl/cronlock"
+	"github.com/pawl-lock/pawl/driver"
 	"github.com/pawl-lock/pawl/fence"
 )
 
@@ -263,11 +264,19 @@ var alertCases = []alertCase{
 		f.requests(c, "stock")
 	}, firing{alert: blocked, begins: 2 * minute}),
 	alerting("all permits are leaked", 4*minute, func(f *fleet) {
-		for range 2 {
-			take(f.t, f.ctx, f.replica().Semaphore("pool", 2))
-		}
+		f.leakPermits(2)
 		f.tries(f.replica().Semaphore("pool", 2))
 	}, firing{alert: blocked, begins: 2 * minute}),
+	// A refusal names the hold that expires first, so here it names each one every 40 s.
+	alerting("eight leaked permits are renewed in rotation", 6*minute, func(f *fleet) {
+		holds := f.leakPermits(8)
+		pool, renewed := f.replica().Semaphore("pool", 8), 0
+		f.every(5*second, func() {
+			f.try(pool)
+			f.check(f.backend.Renew(context.Background(), []driver.Hold{holds[renewed%len(holds)]})[0])
+			renewed++
+		})
+	}, firing{alert: blocked, begins: 165 * second}),
 	alerting("a Once hangs", 66*minute, func(f *fleet) {
 		f.once(24 * time.Hour)
 		c := f.replica().With(pawl.Options{Wait: 2 * second})
@@ -328,6 +337,18 @@ func (f *fleet) causeEvents(p process, semaphore string) {
 	new(fence.Gate).Claim("row", f.loseLease(p.client))
 	f.releaseUnconfirmed(p)
 	f.useOtherLimit(p.client, semaphore)
+}
+
+// leakPermits has n replicas hold all permits of the semaphore "pool". They do not renew them, since the random times of
+// renewals would decide which hold a refusal names.
+func (f *fleet) leakPermits(n int) []driver.Hold {
+	var holds []driver.Hold
+	for range n {
+		c := f.replica().With(pawl.Options{TTL: time.Hour, NoKeepalive: true})
+		l := take(f.t, f.ctx, c.Semaphore("pool", n))
+		holds = append(holds, driver.Hold{Kind: driver.Permits, Name: "pool", ID: l.ID(), TTL: l.TTL()})
+	}
+	return holds
 }
 
 // restarts restarts the backend of three busy replicas twice.
