@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"net/url"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -89,6 +90,49 @@ func TestForceReleaseReportsItsOutcome(t *testing.T) {
 			})
 		})
 	}
+}
+
+// lateInspect is a backend whose next read, once delay is set, returns that much after it has read the lock.
+type lateInspect struct {
+	*memlock.Driver
+	delay *atomic.Int64
+}
+
+func (d lateInspect) Inspect(ctx context.Context, name string) (driver.Record, error) {
+	r, err := d.Driver.Inspect(ctx, name)
+	time.Sleep(time.Duration(d.delay.Swap(0)))
+	return r, err
+}
+
+func TestPollInFlightDoesNotRestoreAForceReleasedHold(t *testing.T) {
+	inShop(t, func(s *shop) {
+		lease := s.lock("stock")
+		info, err := s.locks.Inspect(s.t.Context(), "stock")
+		if err != nil {
+			s.t.Fatal(err)
+		}
+		var delay atomic.Int64
+		reader := pawl.New(lateInspect{s.backend.Share(), &delay})
+		defer reader.Close()
+		s.page.Close()
+		s.page = New(&s.page.opts, Store{Name: "main", Client: reader})
+		time.Sleep(1500 * time.Millisecond)
+
+		delay.Store(int64(2 * time.Second))
+		time.Sleep(time.Second) // A poll has read the hold, and returns in 1.5 s.
+		token := fmt.Sprint(lease.Token())
+		s.request("POST", "/break?store=main&name=stock", func(r *http.Request) {
+			r.PostForm = url.Values{"hold": {info.Holders[0].ID}, "digits": {token[len(token)-4:]}}
+			asAnn(r)
+		})
+		for range 12 {
+			s.wants("/lock?store=main&name=stock", "stock is free", "force-released by")
+			time.Sleep(400 * time.Millisecond)
+		}
+		if past := s.page.board.Backends[0].Past("stock"); len(past) != 1 {
+			s.t.Errorf("want one previous holder, got %+v", past)
+		}
+	})
 }
 
 // A dialog's stream may reconnect to a replica that has not read the lock.

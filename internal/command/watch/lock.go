@@ -45,6 +45,7 @@ type Past struct {
 	Till     time.Time
 	End      string // "released", "expired", "ended" if it is not known how, or "force-released by …"
 	released bool
+	noticed  time.Time // when a read first found it ended
 }
 
 const (
@@ -68,10 +69,13 @@ func (l *Lock) Oldest() *Hold {
 	return &l.Holds[0]
 }
 
-// record updates a name with what the backend reported.
-func (s *Backend) record(i pawl.Info, now time.Time) {
+// record updates a name with what the backend reported to a read that lasted from began to now.
+func (s *Backend) record(i pawl.Info, began, now time.Time) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	if s.isOutdated(i, began) {
+		return
+	}
 	if w, ok := s.wanted[i.Name]; ok {
 		s.wanted[i.Name] = interest{w.at, true}
 	}
@@ -109,6 +113,17 @@ func (s *Backend) record(i pawl.Info, now time.Time) {
 	}
 	l.Blockage = blockageOf(l, old)
 	s.locks[i.Name] = l
+}
+
+// isOutdated reports whether a read shows a hold that another read has meanwhile found ended.
+func (s *Backend) isOutdated(i pawl.Info, began time.Time) bool {
+	for _, p := range s.past[i.Name] {
+		isShown := slices.ContainsFunc(i.Holders, func(h pawl.Holder) bool { return h.ID == p.Who.ID })
+		if isShown && p.noticed.After(began) {
+			return true
+		}
+	}
+	return false
 }
 
 // hold merges a hold as reported now with what is known of it from earlier reads.
@@ -191,7 +206,7 @@ func (s *Backend) recordEnded(old *Lock, now []pawl.Holder, at time.Time) {
 			continue
 		}
 		p := Past{Name: old.Name, Who: h.Holder, From: h.Since, About: h.About,
-			Till: old.Seen.Add(at.Sub(old.Seen) / 2), End: "released", released: true}
+			Till: old.Seen.Add(at.Sub(old.Seen) / 2), End: "released", released: true, noticed: at}
 		for _, n := range now { // it ended no later than the next one began
 			// If the hold was young when it was seen, many short ones may lie between the two.
 			isSuccessor := old.Seen.Sub(h.Since) >= pollInterval/4 || n.Since.Before(p.Till)

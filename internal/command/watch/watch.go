@@ -183,11 +183,12 @@ func (s *Backend) poll(ctx context.Context, names []string) {
 func (s *Backend) ReadLock(ctx context.Context, name string) error {
 	ctx, stop := context.WithTimeout(ctx, pollTimeout)
 	defer stop()
+	began := time.Now()
 	info, err := s.Client.Inspect(holdsonly.Context(ctx), name)
 	if err != nil {
 		return err
 	}
-	s.record(info, time.Now())
+	s.record(info, began, time.Now())
 	return nil
 }
 
@@ -208,7 +209,7 @@ func (s *Backend) list(ctx context.Context) (n int, err error) {
 			return 0, err
 		}
 		found[i.Name] = true
-		s.record(i, time.Now())
+		s.record(i, began, time.Now())
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
