@@ -56,6 +56,7 @@ var (
 		1152, 1158, 1159, 1160, 1161, // aborted connection, network errors
 		1105, 1180, 1598, // unknown error, error during commit, binary log failure
 		1969, 3024, // statement timeout of MariaDB and of MySQL
+		3100, // a replication hook has failed, perhaps after it sent the transaction to the group
 	}
 
 	// What pgx and lib/pq return for the commit of a transaction that had already failed. These errors have no code.

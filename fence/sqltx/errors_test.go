@@ -48,6 +48,7 @@ func TestClassification(t *testing.T) {
 		{withState("40003"), false, false},
 		{withState("57P01"), false, false},
 		{&MySQLError{1180}, false, false},
+		{&MySQLError{3100}, false, false},
 		{&MySQLError{2013}, false, false},
 
 		// An application's errors.

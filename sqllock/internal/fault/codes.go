@@ -259,6 +259,7 @@ var unknownOutcomes = map[sqltx.Dialect][]string{
 		"1161", // ER_NET_WRITE_INTERRUPTED
 		"1180", // ER_ERROR_DURING_COMMIT
 		"1317", // ER_QUERY_INTERRUPTED
+		"1598", // ER_BINLOG_LOGGING_IMPOSSIBLE
 		"1927", // ER_CONNECTION_KILLED (MariaDB)
 		"20",   // CR_*, the errors of a client, which a proxy passes on
 		"3100", // ER_RUN_HOOK_ERROR (MySQL)

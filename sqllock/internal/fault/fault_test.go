@@ -44,3 +44,12 @@ func TestNoErrorOfAFailoverOrARestartIsPermanent(t *testing.T) {
 		}
 	}
 }
+
+// The server may still recover such a commit from its binary log, or another member of its group may apply it.
+func TestFailedCommitOnMySQLHasAnUnknownOutcome(t *testing.T) {
+	for _, number := range []uint16{1180, 1598, 3100} {
+		if Of(&mysql.MySQLError{Number: number}).NotApplied {
+			t.Errorf("the error %d counts as not applied", number)
+		}
+	}
+}
