@@ -1,7 +1,6 @@
 package pawlotel
 
 import (
-	"cmp"
 	"errors"
 	"slices"
 	"sync"
@@ -13,11 +12,11 @@ import (
 
 const (
 	minRefusals   = 3               // by one hold, before it counts
-	maxRefusalGap = 5 * time.Minute // a hold is forgotten this long after its last refusal
+	maxRefusalGap = 5 * time.Minute // a lock is forgotten this long after its last refusal
 	// A hold no longer counts once only other holds have refused callers for this long.
-	replaceAfter    = 30 * time.Second
+	currentFor      = 30 * time.Second
 	maxBlockedNames = 1000 // per group
-	maxBlockers     = 16   // per name
+	maxSharedHolds  = 32   // per name
 	evictionSample  = 8
 )
 
@@ -28,7 +27,7 @@ type blockers struct {
 	byName map[string]blockedLock
 }
 
-// blockedLock has the holds that have refused callers since this client last acquired a lock.
+// blockedLock is a lock that has refused callers since this client last acquired it.
 type blockedLock struct {
 	holds []blocker
 	last  time.Time // of the latest refusal
@@ -61,17 +60,20 @@ func (bs *blockers) observe(e pawl.Event) {
 	}
 	isIdentified := held.Holder.ID != "" || held.Here
 	if isIdentified && !watch.Kept(held.Holder) {
-		bs.addRefusal(e.Name, held.Holder, rememberFor(e.Kind))
+		bs.addRefusal(e.Name, held.Holder, holdsToFollow(e.Kind, held.Holder))
 	}
 }
 
-// rememberFor returns how long a hold is remembered while other holds refuse callers of a kind. Permits and writers can
-// be refused by several holds at once. A refusal names only one of them, which changes as they are renewed.
-func rememberFor(kind string) time.Duration {
-	if kind == "permits" || kind == "write" {
-		return maxRefusalGap
+// holdsToFollow returns how many holds of a lock are followed at once.
+//
+// A refusal names only one hold of a semaphore or of several readers, and which one changes as they are renewed. But
+// without a token, successive readers may look like one hold, because Redisson uses the same ID for those of a thread.
+func holdsToFollow(kind string, by pawl.Holder) int {
+	isSharedByReaders := kind == "write" && by.Token != 0
+	if kind == "permits" || isSharedByReaders {
+		return maxSharedHolds
 	}
-	return replaceAfter
+	return 1
 }
 
 func (bs *blockers) forget(name string) {
@@ -80,38 +82,46 @@ func (bs *blockers) forget(name string) {
 	delete(bs.byName, name)
 }
 
-func (bs *blockers) addRefusal(name string, by pawl.Holder, remember time.Duration) {
+func (bs *blockers) addRefusal(name string, by pawl.Holder, maxHolds int) {
 	bs.mu.Lock()
 	defer bs.mu.Unlock()
 	lock, known := bs.byName[name]
 	if !known {
 		bs.makeRoomLocked()
 	}
-	now := time.Now()
-	lock.holds = slices.DeleteFunc(lock.holds, func(b blocker) bool { return !b.is(by) && now.Sub(b.last) > remember })
-	hold := lock.findOrAdd(by, now)
-	hold.refusals++
-	hold.last = now
-	lock.last = now
+	lock.last = time.Now()
+	lock.count(by, maxHolds)
 	bs.byName[name] = lock
 }
 
-// findOrAdd returns the entry of a hold. If there is no room for a new one, it replaces that with the fewest refusals.
-func (l *blockedLock) findOrAdd(by pawl.Holder, now time.Time) *blocker {
+// count counts the latest refusal for its hold. If maxHolds others are being followed, the hold can only replace one
+// that is no longer current.
+func (l *blockedLock) count(by pawl.Holder, maxHolds int) {
 	if i := slices.IndexFunc(l.holds, func(b blocker) bool { return b.is(by) }); i >= 0 {
-		return &l.holds[i]
+		l.holds[i].last = l.last
+		l.holds[i].refusals++
+		return
 	}
-	if len(l.holds) == maxBlockers {
-		i := slices.Index(l.holds, slices.MinFunc(l.holds, compareRefusals))
-		l.holds = slices.Delete(l.holds, i, i+1)
+	hold := blocker{id: by.ID, token: by.Token, first: l.last, last: l.last, refusals: 1}
+	if len(l.holds) < maxHolds {
+		l.holds = append(l.holds, hold)
+		return
 	}
-	l.holds = append(l.holds, blocker{id: by.ID, token: by.Token, first: now})
-	return &l.holds[len(l.holds)-1]
+	leastRecent := slices.MinFunc(l.holds, func(a, b blocker) int { return a.last.Compare(b.last) })
+	if !l.isCurrent(leastRecent) {
+		l.holds[slices.Index(l.holds, leastRecent)] = hold
+	}
 }
 
-func (l blockedLock) mostRefusals() int { return slices.MaxFunc(l.holds, compareRefusals).refusals }
+// isCurrent reports whether a hold is among those that the latest refusals have named.
+func (l blockedLock) isCurrent(b blocker) bool { return l.last.Sub(b.last) <= currentFor }
 
-func compareRefusals(a, b blocker) int { return cmp.Compare(a.refusals, b.refusals) }
+func (l blockedLock) mostRefusals() (n int) {
+	for _, b := range l.holds {
+		n = max(n, b.refusals)
+	}
+	return n
+}
 
 // makeRoomLocked makes room for one more name. Of a random sample it evicts the name with the fewest refusals, so that
 // many names that are each refused once do not hide a blocked one.
@@ -145,7 +155,7 @@ func (bs *blockers) longest() (d time.Duration) {
 			continue
 		}
 		for _, b := range lock.holds {
-			if b.refusals >= minRefusals && lock.last.Sub(b.last) <= replaceAfter {
+			if b.refusals >= minRefusals && lock.isCurrent(b) {
 				d = max(d, b.last.Sub(b.first))
 			}
 		}

@@ -10,40 +10,54 @@ import (
 )
 
 func TestBlockedAgeAmongSeveralHolds(t *testing.T) {
-	// inTurn has n holds refuse the calls one after another.
-	inTurn := func(n int) func(int) int { return func(call int) int { return call % n } }
-	replaced := func(call int) int { return call / 50 }
-	// besideNew has one hold refuse every eighth call, and a new hold each of the others.
-	besideNew := func(call int) int {
-		if call%8 == 0 {
+	// These functions return the number of the hold that refuses a call. There are 300 calls.
+	inTurn := func(holds, callsEach int) func(int) int {
+		return func(call int) int { return call / callsEach % holds }
+	}
+	besideNewHolds := func(call int) int {
+		if call%40 < 5 {
 			return 0
 		}
-		return call
+		return 1 + call/5
+	}
+	afterManyHolds := func(call int) int {
+		if call < 200 {
+			return 2 + call/5
+		}
+		return call % 2
 	}
 	for _, c := range []struct {
 		name, kind string
-		refusedBy  func(call int) (hold int)
+		hasToken   bool
+		pause      time.Duration
+		refusedBy  func(call int) int
 		want       time.Duration
 	}{
-		{"leaked permits", "permits", inTurn(8), 280 * time.Second},
-		{"a leaked reader", "write", besideNew, 280 * time.Second},
-		{"a permit that has ended", "permits", replaced, 45 * time.Second},
-		// Another client library may use the same ID for each hold of a thread.
-		{"a mutex whose holders return", "exclusive", inTurn(8), 0},
+		{"leaked permits", "permits", false, time.Second, inTurn(8, 5), 284 * time.Second},
+		{"more than are followed", "permits", false, time.Second / 2, inTurn(40, 1), 140 * time.Second},
+		{"two permits leak after a busy time", "permits", false, time.Second, afterManyHolds, 98 * time.Second},
+		{"a permit has ended", "permits", false, time.Second, inTurn(2, 250), 49 * time.Second},
+		{"a leaked reader", "write", true, time.Second, besideNewHolds, 284 * time.Second},
+		// A hold is replaced after 30 s, before its thread has the lock again.
+		{"readers reuse their IDs", "write", false, time.Second, inTurn(8, 5), 4 * time.Second},
+		{"holders reuse their IDs", "exclusive", false, time.Second, inTurn(8, 5), 4 * time.Second},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				var bs blockers
-				for call := range 60 {
-					time.Sleep(5 * time.Second)
-					held := &pawl.HeldError{Holder: pawl.Holder{ID: fmt.Sprint(c.refusedBy(call))}}
-					bs.observe(pawl.Event{Name: "pool", Kind: c.kind, Err: held})
+				for call := range 300 {
+					time.Sleep(c.pause)
+					holder := pawl.Holder{ID: fmt.Sprint(c.refusedBy(call))}
+					if c.hasToken {
+						holder.Token = 1 + int64(c.refusedBy(call))
+					}
+					bs.observe(pawl.Event{Name: "pool", Kind: c.kind, Err: &pawl.HeldError{Holder: holder}})
 				}
 				if got := bs.longest(); got != c.want {
 					t.Errorf("blocked for %v, want %v", got, c.want)
 				}
-				if n := len(bs.byName["pool"].holds); n > maxBlockers {
-					t.Errorf("%d holds are remembered", n)
+				if n := len(bs.byName["pool"].holds); n > maxSharedHolds {
+					t.Errorf("%d holds are followed", n)
 				}
 			})
 		})
