@@ -172,7 +172,8 @@ func TestPagesCompile(t *testing.T) {
 	c.Env = append(os.Environ(), "GOWORK="+filepath.Join(dir, "go.work"))
 	out, err := c.CombinedOutput()
 	for line := range strings.Lines(string(out)) {
-		if !strings.HasPrefix(line, "#") && !strings.Contains(line, "declared and not used") {
+		isProgress := strings.HasPrefix(line, "#") || strings.HasPrefix(line, "go: downloading ")
+		if !isProgress && !strings.Contains(line, "declared and not used") {
 			t.Error(strings.TrimSpace(line))
 		}
 	}
