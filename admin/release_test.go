@@ -92,7 +92,7 @@ func TestForceReleaseReportsItsOutcome(t *testing.T) {
 	}
 }
 
-// lateInspect is a backend whose next read, once delay is set, returns that much after it has read the lock.
+// lateInspect is a backend whose next Inspect reads the lock, and then waits for delay before it returns.
 type lateInspect struct {
 	*memlock.Driver
 	delay *atomic.Int64

@@ -26,9 +26,9 @@ import (
 // is then rolled back. f must do its work through tx, must not end tx, and must return the database's errors. It may
 // run up to ten times, because Do retries after a deadlock or a serialization failure.
 //
-// If Do returns an error, nothing was committed, unless the error matches [pawl.ErrUnknown]: then the commit got no
-// response, or f ended the transaction. (record.OnceInTx can resolve a commit without a response.) Otherwise an
-// error of f is returned unchanged, joined with a [*pawl.LostError] if the lease was lost.
+// If Do returns an error, nothing was committed, unless the error matches [pawl.ErrUnknown]: then the commit's outcome
+// is unknown, or f ended the transaction. (record.OnceInTx can resolve such a commit.) Otherwise an error of f is
+// returned unchanged, joined with a [*pawl.LostError] if the lease was lost.
 //
 // The high-water marks are in the table pawl_fence of the same database, which Do creates if it is missing. Use a
 // [Table] for another name, or to create it in a migration. A backend's Prefix is not part of the resource's name, so

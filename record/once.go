@@ -30,8 +30,8 @@ import (
 // of the lock backend is returned unchanged. If locks is nil, callers run concurrently and all but one are rolled back.
 //
 // fn must do its work through tx, must not end tx, and must return the database's errors. It may run up to ten times:
-// OnceInTx retries after a deadlock or a serialization failure, when another run was recorded first, when a commit got
-// no response, and when the lease was lost (except by MaxHold or Close). fn's context ends with ctx and with the lease,
+// OnceInTx retries after a deadlock or a serialization failure, when another run was recorded first, when a commit was
+// unconfirmed, and when the lease was lost (except by MaxHold or Close). fn's context ends with ctx and with the lease,
 // and tx is then rolled back. An error or a panic of fn rolls back and is not recorded. After an error OnceInTx reads
 // the record again, because fn may have failed on the work of a duplicate: it returns the recorded result if there is
 // one, and otherwise the error unchanged.
