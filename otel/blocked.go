@@ -13,7 +13,7 @@ import (
 const (
 	minRefusals   = 3               // by one hold, before it counts
 	maxRefusalGap = 5 * time.Minute // a lock is forgotten this long after its last refusal
-	// A hold no longer counts once only other holds have refused callers for this long.
+	// Once refusals have named only other holds for this long, a hold is left out until one names it again.
 	currentFor      = 30 * time.Second
 	maxBlockedNames = 1000 // per group
 	maxSharedHolds  = 32   // per name
@@ -66,11 +66,11 @@ func (bs *blockers) observe(e pawl.Event) {
 
 // holdsToFollow returns how many holds of a lock are followed at once.
 //
-// A refusal names only one hold of a semaphore or of several readers, and which one changes as they are renewed. But
-// without a token, successive readers may look like one hold, because Redisson uses the same ID for those of a thread.
+// A refusal names only one hold of a semaphore or of several readers, and which one changes as they are renewed. The
+// IDs of permits are unique. Readers also need a token, because Redisson gives all read holds of a thread the same ID.
 func holdsToFollow(kind string, by pawl.Holder) int {
-	isSharedByReaders := kind == "write" && by.Token != 0
-	if kind == "permits" || isSharedByReaders {
+	mayBeReaders := kind == "write" && by.Token != 0
+	if kind == "permits" || mayBeReaders {
 		return maxSharedHolds
 	}
 	return 1
@@ -94,8 +94,8 @@ func (bs *blockers) addRefusal(name string, by pawl.Holder, maxHolds int) {
 	bs.byName[name] = lock
 }
 
-// count counts the latest refusal for its hold. If maxHolds others are being followed, the hold can only replace one
-// that is no longer current.
+// count counts the refusal at l.last for its hold. If at least maxHolds others are being followed, the hold can only
+// replace one that is not current.
 func (l *blockedLock) count(by pawl.Holder, maxHolds int) {
 	if i := slices.IndexFunc(l.holds, func(b blocker) bool { return b.is(by) }); i >= 0 {
 		l.holds[i].last = l.last
@@ -123,8 +123,8 @@ func (l blockedLock) mostRefusals() (n int) {
 	return n
 }
 
-// makeRoomLocked makes room for one more name. Of a random sample it evicts the name with the fewest refusals, so that
-// many names that are each refused once do not hide a blocked one.
+// makeRoomLocked makes room for one more name. Of a random sample it evicts the name whose holds have refused
+// least often, so that many names that are each refused once do not hide a blocked one.
 func (bs *blockers) makeRoomLocked() {
 	if bs.byName == nil {
 		bs.byName = map[string]blockedLock{}

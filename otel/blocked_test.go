@@ -31,14 +31,14 @@ func TestBlockedAgeAmongSeveralHolds(t *testing.T) {
 		hasToken   bool
 		pause      time.Duration
 		refusedBy  func(call int) int
-		want       time.Duration
+		want       time.Duration // from the first to the last call that one hold has refused
 	}{
 		{"leaked permits", "permits", false, time.Second, inTurn(8, 5), 284 * time.Second},
 		{"more than are followed", "permits", false, time.Second / 2, inTurn(40, 1), 140 * time.Second},
 		{"two permits leak after a busy time", "permits", false, time.Second, afterManyHolds, 98 * time.Second},
 		{"a permit has ended", "permits", false, time.Second, inTurn(2, 250), 49 * time.Second},
 		{"a leaked reader", "write", true, time.Second, besideNewHolds, 284 * time.Second},
-		// A hold is replaced after 30 s, before its thread has the lock again.
+		// Each ID returns after 40 s, when another hold has already replaced it.
 		{"readers reuse their IDs", "write", false, time.Second, inTurn(8, 5), 4 * time.Second},
 		{"holders reuse their IDs", "exclusive", false, time.Second, inTurn(8, 5), 4 * time.Second},
 	} {

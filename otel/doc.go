@@ -33,9 +33,9 @@
 // even if the caller's deadline has passed, so timeout means contention.
 //
 // pawl.lock.blocked.age runs from the first to the latest of three or more calls that one hold has refused. It ends when
-// this client acquires the lock, or five minutes after the last refusal. A refusal names only one hold of a semaphore or
-// of several readers, so the age can begin late, and with dozens of holds and few calls never. Leaders, schedules and
-// minimum holds do not count.
+// this client acquires the lock, when refusals have named only other holds for 30 s, or five minutes after the last
+// refusal. A refusal names only one hold of a semaphore or of several readers, so the age can begin late. With dozens
+// of holds and few calls, it may never begin. Leaders, schedules and minimum holds do not count.
 //
 // The idle nodes of a Schedule are not counted as waiters. The history of jobs is in the backend, and package admin
 // exports it.
