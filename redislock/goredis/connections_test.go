@@ -23,17 +23,30 @@ import (
 )
 
 // fillPool has concurrent requests make the library open all the connections that it will.
+//
+// For five seconds after a slow response, the driver waits longer than a TryLock before it suspects a connection. The
+// first WAIT for a new replica can be that slow, so fillPool lets that time pass.
 func fillPool(t *testing.T, locks *pawl.Client, network *testkit.Proxy) {
+	const slowResponse, slowFor = 500 * time.Millisecond, 5 * time.Second
+	var wasSlow atomic.Bool
 	network.Delay(10 * time.Millisecond)
 	defer network.Delay(0)
 	task.Each(make([]struct{}, 16), 16, func(i int, _ struct{}) {
 		for range 5 {
+			began := time.Now()
 			err := locks.Mutex(fmt.Sprint(i)).Do(t.Context(), func(context.Context) error { return nil })
 			if err != nil {
 				t.Error(err)
 			}
+			if time.Since(began) >= slowResponse {
+				wasSlow.Store(true)
+			}
 		}
 	})
+	if wasSlow.Load() {
+		t.Log("a response was slow")
+		time.Sleep(slowFor)
+	}
 }
 
 // firstCalls wants TryLock, which has the shortest timeout, to work at once and from then on.
