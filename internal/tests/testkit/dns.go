@@ -7,19 +7,35 @@ import (
 	"net"
 	"net/netip"
 	"slices"
+	"sync"
+	"sync/atomic"
 	"testing"
 )
 
-// ResolveWith makes every name resolve to the IPv4 addresses that lookup returns, without a DNS server. It replaces
-// net.DefaultResolver, so the test must not be parallel.
+var (
+	replaceResolver sync.Once
+	currentLookup   atomic.Pointer[func() []string] // nil while no test uses ResolveWith
+)
+
+// ResolveWith makes every name resolve to the IPv4 addresses that lookup returns, without a DNS server. That holds for
+// the whole process until the test ends, so the test must not be parallel.
+//
+// It never restores net.DefaultResolver. That would be a data race with a dial that a library has left running.
 func ResolveWith(t testing.TB, lookup func() []string) {
-	original := net.DefaultResolver
-	t.Cleanup(func() { net.DefaultResolver = original })
-	net.DefaultResolver = &net.Resolver{PreferGo: true, Dial: func(context.Context, string, string) (net.Conn, error) {
-		client, server := net.Pipe()
-		go respondToQuery(server, lookup)
-		return client, nil
-	}}
+	replaceResolver.Do(func() { net.DefaultResolver = &net.Resolver{PreferGo: true, Dial: dialDNS} })
+	previous := currentLookup.Swap(&lookup)
+	t.Cleanup(func() { currentLookup.Store(previous) })
+}
+
+// dialDNS connects to the lookup of the current test, or else to the DNS server.
+func dialDNS(ctx context.Context, network, addr string) (net.Conn, error) {
+	lookup := currentLookup.Load()
+	if lookup == nil {
+		return new(net.Dialer).DialContext(ctx, network, addr)
+	}
+	client, server := net.Pipe()
+	go respondToQuery(server, *lookup)
+	return client, nil
 }
 
 // respondToQuery serves one DNS query over a stream (RFC 1035, section 4).
