@@ -3,7 +3,7 @@ module github.com/pawl-lock/pawl/redislock
 go 1.26
 
 require (
-	github.com/pawl-lock/pawl v0.0.0-20261231122513-1e8f2c30474f
+	github.com/pawl-lock/pawl v0.0.0-20261231195938-d68679b0ccf2
 	github.com/redis/rueidis v1.0.79
 )
 

@@ -4,7 +4,7 @@ go 1.26
 
 require (
 	github.com/go-zookeeper/zk v1.0.4
-	github.com/pawl-lock/pawl v0.0.0-20261231122513-1e8f2c30474f
+	github.com/pawl-lock/pawl v0.0.0-20261231195938-d68679b0ccf2
 )
 
 replace github.com/pawl-lock/pawl => ..

@@ -4,8 +4,8 @@ go 1.26.0
 
 require (
 	github.com/jackc/pgx/v5 v5.7.5
-	github.com/pawl-lock/pawl v0.0.0-20261231122513-1e8f2c30474f
-	github.com/pawl-lock/pawl/sqllock v0.0.0-20261231122513-1e8f2c30474f
+	github.com/pawl-lock/pawl v0.0.0-20261231195938-d68679b0ccf2
+	github.com/pawl-lock/pawl/sqllock v0.0.0-20261231195938-d68679b0ccf2
 )
 
 require (
