@@ -211,8 +211,7 @@ func (s *pageData) row(r watch.Row) g.Node {
 			who = append(who, text(" “"+watch.Plain(h.Note)+"”"))
 		}
 		if len(r.Holds) > 1 {
-			c := s.Holders(r.Lock)[0]
-			who = nodes{bold(fmt.Sprint(watch.Who(c.Who), " ×", c.N)), text(" " + s.Hosts(r.Lock))}
+			who = nodes{bold(r.SharedBy()), text(" " + s.Hosts(r.Lock))}
 		}
 		if h.Token != 0 {
 			token = "…" + h.Suffix()

@@ -95,3 +95,15 @@ func TestNamesTheHostOnce(t *testing.T) {
 		s.wants("/lock?store=main&name=a", fmt.Sprintf("@%s, pid %d", host, os.Getpid()))
 	})
 }
+
+func TestListCountsTheHoldersThatItDoesNotName(t *testing.T) {
+	inShop(t, func(s *shop) {
+		for _, label := range []string{"api@a", "api@b", "api@b", "api@c"} {
+			defer s.replica(func(ctx context.Context, c *pawl.Client) {
+				c.With(pawl.Options{Holder: label}).Semaphore("exports", 4).Do(ctx, working(time.Hour))
+			})()
+		}
+		time.Sleep(3 * time.Second)
+		s.wants("/", "api@b ×2 and 2 more")
+	})
+}

@@ -88,3 +88,18 @@ func TestNamesARefusingLockAndAPausedJob(t *testing.T) {
 		t.Errorf("the plain table is %q, %v", &table, err)
 	}
 }
+
+func TestAttributesNoHoldToAnotherHolder(t *testing.T) {
+	for labels, want := range map[string]string{
+		"api@a api@a":             "api@a ×2",
+		"api@a api@b api@b api@c": "api@b ×2 and 2 more",
+	} {
+		lock := &watch.Lock{}
+		for label := range strings.FieldsSeq(labels) {
+			lock.Holds = append(lock.Holds, watch.Hold{Holder: pawl.Holder{Label: label}})
+		}
+		if got := holders(watch.Row{Lock: lock}, time.Time{}); got != want {
+			t.Errorf("%s are shown as %q, want %q", labels, got, want)
+		}
+	}
+}

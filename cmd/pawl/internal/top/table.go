@@ -65,7 +65,7 @@ func holders(r watch.Row, _ time.Time) string {
 	case h == nil:
 		return "none"
 	case len(r.Holds) > 1:
-		return fmt.Sprintf("%s ×%d", watch.Who(h.Holder), len(r.Holds))
+		return r.SharedBy()
 	case h.Note != "":
 		return strings.TrimSpace(watch.Who(h.Holder)+" "+watch.Where(h.Holder)) + " “" + watch.Plain(h.Note) + "”"
 	default:
