@@ -4,7 +4,7 @@ go 1.26
 
 require (
 	github.com/go-zookeeper/zk v1.0.4
-	github.com/pawl-lock/pawl v0.0.0-20261231203754-5584af8c1ec1
+	github.com/pawl-lock/pawl v0.0.0-20261231212818-55ad906d9549
 )
 
 replace github.com/pawl-lock/pawl => ..
