@@ -102,6 +102,15 @@ func (s *pageData) Hosts(l *watch.Lock) string {
 	return strings.Join(hosts, ", ")
 }
 
+// Holders returns the holders of a lock, grouped by label.
+func (s *pageData) Holders(l *watch.Lock) []watch.Group {
+	var all []pawl.Holder
+	for _, h := range l.Holds {
+		all = append(all, h.Holder)
+	}
+	return watch.Groups(all)
+}
+
 // Kind returns what a lock is used as.
 func (s *pageData) Kind(l *watch.Lock) string {
 	if l.Kind == "permits" {

@@ -102,8 +102,9 @@ func TestListCountsTheHoldersThatItDoesNotName(t *testing.T) {
 			defer s.replica(func(ctx context.Context, c *pawl.Client) {
 				c.With(pawl.Options{Holder: label}).Semaphore("exports", 4).Do(ctx, working(time.Hour))
 			})()
+			time.Sleep(time.Second)
 		}
 		time.Sleep(3 * time.Second)
-		s.wants("/", "api@b ×2 and 2 more")
+		s.wants("/", "api@a ×1 and 3 more")
 	})
 }

@@ -151,7 +151,7 @@ func (s *pageData) facts(r *watch.Row) nodes {
 			who = append(who, text(", for “"+watch.Plain(h.Note)+"”"))
 		}
 		if len(r.Holds) > 1 {
-			who = nodes{groups(r.HolderGroups())}
+			who = nodes{groups(s.Holders(r.Lock))}
 			if hosts := s.Hosts(r.Lock); hosts != "" {
 				who = append(who, text(", on "+hosts))
 			}

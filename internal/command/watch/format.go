@@ -158,20 +158,17 @@ func Groups(all []pawl.Holder) []Group {
 	return out
 }
 
-// HolderGroups returns the holders of a lock, grouped by label.
-func (l *Lock) HolderGroups() []Group {
-	var all []pawl.Holder
-	for _, h := range l.Holds {
-		all = append(all, h.Holder)
-	}
-	return Groups(all)
-}
-
-// SharedBy names the largest group of a lock's holders, and counts the others. The lock must be held.
+// SharedBy names the oldest holder with the number of its holds, and counts the other holds. The lock must be held.
 func (l *Lock) SharedBy() string {
-	largest := l.HolderGroups()[0]
-	s := fmt.Sprintf("%s ×%d", Who(largest.Who), largest.N)
-	if others := len(l.Holds) - largest.N; others > 0 {
+	oldest := Who(l.Oldest().Holder)
+	others := 0
+	for _, h := range l.Holds {
+		if Who(h.Holder) != oldest {
+			others++
+		}
+	}
+	s := fmt.Sprintf("%s ×%d", oldest, len(l.Holds)-others)
+	if others > 0 {
 		s += fmt.Sprintf(" and %d more", others)
 	}
 	return s

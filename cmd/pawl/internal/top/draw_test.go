@@ -91,8 +91,8 @@ func TestNamesARefusingLockAndAPausedJob(t *testing.T) {
 
 func TestAttributesNoHoldToAnotherHolder(t *testing.T) {
 	for labels, want := range map[string]string{
-		"api@a api@a":             "api@a ×2",
-		"api@a api@b api@b api@c": "api@b ×2 and 2 more",
+		"api@a api@a":                   "api@a ×2",
+		"api@a api@b api@b api@b api@a": "api@a ×2 and 3 more", // the oldest holder, whose age the row shows
 	} {
 		lock := &watch.Lock{}
 		for label := range strings.FieldsSeq(labels) {
