@@ -3,7 +3,7 @@ module github.com/pawl-lock/pawl/admin
 go 1.26.0
 
 require (
-	github.com/pawl-lock/pawl v0.0.0-20261231212818-55ad906d9549
+	github.com/pawl-lock/pawl v0.0.0-20261231213352-65690e887bd7
 	maragu.dev/gomponents v1.2.0
 )
 

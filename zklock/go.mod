@@ -4,7 +4,7 @@ go 1.26
 
 require (
 	github.com/go-zookeeper/zk v1.0.4
-	github.com/pawl-lock/pawl v0.0.0-20261231212818-55ad906d9549
+	github.com/pawl-lock/pawl v0.0.0-20261231213352-65690e887bd7
 )
 
 replace github.com/pawl-lock/pawl => ..

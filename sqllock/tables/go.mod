@@ -4,8 +4,8 @@ go 1.26.0
 
 require (
 	github.com/jackc/pgx/v5 v5.7.5
-	github.com/pawl-lock/pawl v0.0.0-20261231212818-55ad906d9549
-	github.com/pawl-lock/pawl/sqllock v0.0.0-20261231212818-55ad906d9549
+	github.com/pawl-lock/pawl v0.0.0-20261231213352-65690e887bd7
+	github.com/pawl-lock/pawl/sqllock v0.0.0-20261231213352-65690e887bd7
 )
 
 require (
