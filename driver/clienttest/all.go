@@ -8,7 +8,6 @@ import (
 
 	"github.com/pawl-lock/pawl"
 	"github.com/pawl-lock/pawl/driver"
-	"github.com/pawl-lock/pawl/internal/tests/testkit"
 )
 
 var allCases = []Case{
@@ -41,7 +40,7 @@ var allCases = []Case{
 								c.errorf("the leases are in another order than the locks")
 							}
 							if in.Add(1) != 1 {
-								c.errorf("VIOLATION: two transfers at once")
+								c.errorf("%stwo transfers at once", c.violation())
 							}
 							f, t := balance[from].Load(), balance[to].Load()
 							time.Sleep(time.Millisecond)
@@ -57,7 +56,7 @@ var allCases = []Case{
 			}
 			wg.Wait()
 			if x, y := balance[a].Load(), balance[b].Load(); x != 0 || y != 0 { // as many transfers in each direction
-				c.failf("%sthe balances are %d and %d, want 0 and 0", testkit.ViolationIf(x+y != 0), x, y)
+				c.failf("%sthe balances are %d and %d, want 0 and 0", c.violationIf(x+y != 0), x, y)
 			}
 		},
 	},
@@ -108,7 +107,7 @@ var allCases = []Case{
 					c.failf("Lock: %v", err)
 				}
 				ctx := ls.Context(c.ctx)
-				c.mustEnd("the context of all when one is lost", ctx.Done(), c.shortTTL())
+				c.mustExpire("the context of all when one is lost", ls[1], ctx.Done())
 				c.mustBe("its cause", context.Cause(ctx), pawl.ErrLost)
 				c.mustBe("Err", ls.Err(), pawl.ErrLost)
 				c.mustBeHeld(c.lock(b, y))

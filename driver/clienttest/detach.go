@@ -6,6 +6,7 @@ import (
 
 	"github.com/pawl-lock/pawl"
 	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/tests/testkit"
 )
 
 var detachCases = []Case{
@@ -20,7 +21,7 @@ var detachCases = []Case{
 				o := pawl.Options{TTL: c.shortTTL()}
 				a, b, other := c.node(o), c.node(o), c.node(pawl.Options{})
 				l := c.acquire(c.lock(a, c.name), 0)
-				token := l.Token()
+				token, deadline := l.Token(), l.Deadline()
 				ticket, err := l.Detach()
 				if errors.Is(err, pawl.ErrLost) {
 					return false
@@ -31,6 +32,9 @@ var detachCases = []Case{
 				c.mustBe("a detached lease", l.Err(), pawl.ErrNotHeld)
 				c.mustBe("Unlock of it", l.Unlock(), pawl.ErrNotHeld)
 				_, err = c.lock(other, c.name).TryLock(c.ctx)
+				if err == nil && time.Now().Before(deadline) {
+					c.failf("VIOLATION: another acquired the lock of a detached lease before its deadline")
+				}
 				l, aerr := b.Attach(c.ctx, ticket)
 				if aerr != nil {
 					if errors.Is(aerr, pawl.ErrNotHeld) {
@@ -39,7 +43,7 @@ var detachCases = []Case{
 					c.failf("Attach: %v", aerr)
 				}
 				if !errors.Is(err, pawl.ErrHeld) {
-					c.failf("while the ticket was under way, another got %v, want ErrHeld", err)
+					c.failf("%swhile the ticket was under way, another got %v, want ErrHeld", testkit.ViolationIf(err == nil), err)
 				}
 				if l.Token() != token {
 					c.failf("VIOLATION: the token %d became %d", token, l.Token())

@@ -9,6 +9,7 @@ import (
 
 	"github.com/pawl-lock/pawl"
 	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/tests/testkit"
 )
 
 var elects = []driver.Kind{driver.Leader}
@@ -35,13 +36,13 @@ var electionCases = []Case{
 					err := n.Election(c.name).Run(ctx, "v", func(ctx context.Context) error {
 						l := pawl.FromContext(ctx, c.name)
 						mu.Lock()
-						if len(terms) > 0 {
+						if len(terms) > 0 { // After a stall, l may have ended before this function began.
 							last := terms[len(terms)-1].lease
 							if last.Err() == nil {
-								c.errorf("VIOLATION: a term begins while the previous one is still valid")
+								c.errorf("%sa term begins while the previous one is still valid", testkit.ViolationIf(l.Err() == nil))
 							}
 							if last.Token() >= l.Token() {
-								c.errorf("VIOLATION: the term %d is followed by %d", last.Token(), l.Token())
+								c.errorf("%sthe term %d is followed by %d", testkit.ViolationIf(l.Err() == nil), last.Token(), l.Token())
 							}
 						}
 						terms = append(terms, term{k, l})
@@ -78,7 +79,7 @@ var electionCases = []Case{
 					c.failf("%d starts and %d stops of one leader", starts[k].Load(), stops[k].Load())
 				}
 				if nodes[k].Election(c.name).IsLeader() {
-					c.failf("one still believes to lead")
+					c.failf("VIOLATION: one still believes to lead")
 				}
 			}
 		},
@@ -98,7 +99,7 @@ var electionCases = []Case{
 			ran := make(chan error, 1)
 			var term atomic.Int64
 			reason := errors.New("enough")
-			go func() {
+			c.enqueue(b, func() {
 				ran <- b.Election(c.name).Run(c.ctx, "b", func(ctx context.Context) error {
 					term.Store(tokenOf(ctx, c.name))
 					if !b.Election(c.name).IsLeader() {
@@ -110,10 +111,12 @@ var electionCases = []Case{
 					}
 					return reason
 				})
-			}()
-			c.within(0, "the second is queued", func() bool { return b.waiting() > 0 })
-			if !a.Election(c.name).IsLeader() || b.Election(c.name).IsLeader() {
-				c.failf("IsLeader is wrong")
+			})
+			if b.Election(c.name).IsLeader() {
+				c.failf("%sthe second candidate leads beside the first", c.violation())
+			}
+			if !a.Election(c.name).IsLeader() {
+				c.failf("IsLeader is false for the leader")
 			}
 			c.release(first)
 			c.within(0, "the second leads", func() bool { return term.Load() != 0 })
@@ -121,14 +124,13 @@ var electionCases = []Case{
 				c.failf("VIOLATION: the term %d is followed by %d", first.Token(), term.Load())
 			}
 			waiting := make(chan *pawl.Lease, 1)
-			go func() {
+			c.enqueue(a, func() {
 				l, err := a.Election(c.name).Campaign(c.ctx, "a")
 				if err != nil {
 					c.errorf("Campaign: %v", err)
 				}
 				waiting <- l
-			}()
-			c.within(0, "the first is queued again", func() bool { return a.waiting() > 0 })
+			})
 			close(resign)
 			c.within(0, "the first leads again", func() bool { return len(waiting) > 0 })
 			c.release(<-waiting)
@@ -261,14 +263,13 @@ var electionCases = []Case{
 				c.failf("Leader: got %+v, %v", l, err)
 			}
 			next := make(chan *pawl.Lease, 1)
-			go func() {
+			c.enqueue(b, func() {
 				l, err := b.Election(c.name).Campaign(c.ctx, "10.0.0.2:80")
 				if err != nil {
 					c.errorf("Campaign: %v", err)
 				}
 				next <- l
-			}()
-			c.within(0, "the second is queued", func() bool { return b.waiting() > 0 })
+			})
 			c.release(first)
 			c.within(0, "the second leads", func() bool { return len(next) > 0 })
 			second := <-next

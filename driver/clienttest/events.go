@@ -20,6 +20,9 @@ var eventCases = []Case{
 			a, b := c.node(pawl.Options{}), c.node(pawl.Options{})
 			for _, n := range []*node{a, b, b} {
 				if _, err := pawl.Once(c.ctx, n.Client, c.name, c.longTTL(), func(context.Context) (int, error) {
+					if n != a {
+						c.errorf("%sthe function ran again", c.violation())
+					}
 					return 1, nil
 				}); err != nil {
 					c.failf("Once: %v", err)
@@ -51,7 +54,7 @@ var eventCases = []Case{
 			time.Sleep(300 * time.Millisecond)
 			stop()
 			for range cap(ended) {
-				c.mustBe("the wait", <-ended, context.Canceled)
+				c.mustNotAcquire("the wait", <-ended, context.Canceled)
 			}
 			if n := a.warned("own lease"); n != 1 || a.warned(other) > 0 {
 				c.failf("%d warnings in all, %d about ordinary contention", n, a.warned(other))
@@ -150,7 +153,7 @@ var eventCases = []Case{
 			here := func(want bool) {
 				_, err := c.lock(a, c.name).TryLock(c.ctx)
 				if held, _ := errors.AsType[*pawl.HeldError](err); held == nil || held.Here != want {
-					c.failf("got %v, want a HeldError with Here: %v", err, want)
+					c.failf("%sgot %v, want a HeldError with Here: %v", c.violationIf(err == nil), err, want)
 				}
 			}
 			l := c.acquire(c.lock(a, c.name), 0)

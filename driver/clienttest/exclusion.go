@@ -56,13 +56,13 @@ var exclusionCases = []Case{
 				_, err = c.lock(b, c.name).TryLock(c.ctx)
 				held, ok := errors.AsType[*pawl.HeldError](err)
 				if !ok || !errors.Is(err, pawl.ErrHeld) {
-					c.failf("TryLock of what another client holds: got %v, want a *HeldError", err)
+					c.failf("%sTryLock of what another client holds: got %v, want a *HeldError", c.violationIf(err == nil), err)
 				}
 				if held.Here || held.Name != c.name {
 					c.failf("the HeldError says %+v", held)
 				}
 				err = c.lock(b, c.name).TryDo(c.ctx, func(context.Context) error {
-					c.errorf("VIOLATION: TryDo ran beside a holder")
+					c.errorf("%sTryDo ran beside a holder", c.violation())
 					return nil
 				})
 				c.mustBe("TryDo of what another client holds", err, pawl.ErrHeld)
@@ -103,7 +103,7 @@ var exclusionCases = []Case{
 								reading.Add(1)
 								defer reading.Add(-1)
 								if r.holders.Load() != 0 {
-									c.errorf("VIOLATION: a reader beside a writer")
+									c.errorf("%sa reader beside a writer", c.violation())
 								}
 								time.Sleep(time.Millisecond)
 								return nil
@@ -120,7 +120,7 @@ var exclusionCases = []Case{
 						err := n.RWMutex(c.name).Do(c.ctx, func(ctx context.Context) error {
 							r.visit(tokenOf(ctx, c.name))
 							if reading.Load() != 0 {
-								c.errorf("VIOLATION: a writer beside a reader")
+								c.errorf("%sa writer beside a reader", c.violation())
 							}
 							return nil
 						})
@@ -169,7 +169,7 @@ var exclusionCases = []Case{
 						for range rounds {
 							err := n.Semaphore(c.name, limit).Weight(weight).Do(c.ctx, func(context.Context) error {
 								if got := in.Add(int64(weight)); got > limit {
-									c.errorf("VIOLATION: %d of %d permits are out", got, limit)
+									c.errorf("%s%d of %d permits are out", c.violation(), got, limit)
 								}
 								time.Sleep(time.Millisecond)
 								in.Add(-int64(weight))

@@ -46,7 +46,7 @@ var expiryCases = []Case{
 		needs: inspects,
 		check: func(c *run) {
 			ttl := c.shortTTL()
-			if c.h.Bubble != nil {
+			if c.fakeTime() {
 				ttl = c.longTTL() // Only this tells a second wait for the TTL from the slack.
 			}
 			dead, operator := c.connected(c.node(pawl.Options{TTL: ttl})), c.node(pawl.Options{})
@@ -192,8 +192,10 @@ func (c *run) electionDelays(many int) (one, all time.Duration) {
 
 	// enqueue returns when n is a candidate for name. The channel receives the time at which it leads.
 	enqueue := func(n *node, name string) <-chan time.Time {
-		before, leads := n.waiting(), make(chan time.Time, 1)
-		candidates.Go(func() {
+		leads := make(chan time.Time, 1)
+		candidates.Add(1)
+		c.enqueue(n, func() {
+			defer candidates.Done()
 			for ctx.Err() == nil && n.err() == nil {
 				if l, err := campaigning(ctx, n, name); err == nil {
 					leads <- time.Now()
@@ -203,7 +205,6 @@ func (c *run) electionDelays(many int) (one, all time.Duration) {
 				c.pause()
 			}
 		})
-		c.within(0, "a candidate is queued", func() bool { return n.waiting() > before })
 		return leads
 	}
 

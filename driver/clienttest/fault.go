@@ -155,8 +155,7 @@ var faultCases = []Case{
 		check: func(c *run) {
 			a, b := c.node(pawl.Options{}), c.node(pawl.Options{})
 			l := c.acquire(c.lock(a, c.name), 0)
-			got := c.lockAsync(func() (*pawl.Lease, error) { return c.lock(b, c.name).Lock(c.ctx) })
-			c.within(0, "the waiter is queued", func() bool { return b.waiting() > 0 })
+			got := c.enqueueLock(b, c.lock(b, c.name))
 			b.fail(3, deadConnection)
 			c.release(l)
 			c.within(0, "the waiter gets in", func() bool { return len(got) > 0 })
@@ -189,15 +188,14 @@ var faultCases = []Case{
 			l := c.acquire(c.lock(a, c.name), 0)
 			ctx, stop := context.WithCancel(c.ctx)
 			ended := make(chan error, 1)
-			go func() {
+			c.enqueue(b, func() {
 				_, err := c.lock(b, c.name).Lock(ctx)
 				ended <- err
-			}()
-			c.within(0, "the waiter is queued", func() bool { return b.waiting() > 0 })
+			})
 			b.stall()
 			stop()
 			c.within(0, "the wait ends", func() bool { return len(ended) > 0 })
-			c.mustBe("the wait", <-ended, context.Canceled)
+			c.mustNotAcquire("the wait", <-ended, context.Canceled)
 			c.release(l)
 			b.heal()
 			c.release(c.acquireDespiteFaults(func() (*pawl.Lease, error) { return c.lock(b, c.name).TryLock(c.ctx) }))
@@ -217,8 +215,7 @@ var faultCases = []Case{
 			l := c.acquire(c.lock(a, c.name), 0)
 			ctx, stop := context.WithCancel(c.ctx)
 			ended := make(chan error, 1)
-			go func() { _, err := c.lock(b, c.name).Lock(ctx); ended <- err }()
-			c.within(0, "the waiter is queued", func() bool { return b.waiting() > 0 })
+			c.enqueue(b, func() { ended <- unlock(c.lock(b, c.name).Lock(ctx)) })
 			const many = 1000
 			b.fail(many, deadConnection)
 			c.pause() // A request in flight would acquire the lock.
@@ -241,7 +238,10 @@ var faultCases = []Case{
 			a.delayGrants()
 			for _, do := range []func(context.Context, func(context.Context) error) error{c.lock(a, c.name).TryDo,
 				c.lock(a, c.name).Do} {
-				err := do(c.ctx, func(context.Context) error { c.errorf("it ran"); return nil })
+				err := do(c.ctx, func(context.Context) error {
+					c.errorf("VIOLATION: the function ran after the TTL")
+					return nil
+				})
 				if err == nil || errors.Is(err, pawl.ErrLost) || errors.Is(err, pawl.ErrHeld) {
 					c.failf("got %v", err)
 				}
@@ -259,7 +259,7 @@ var faultCases = []Case{
 			l := c.acquire(c.lock(a, c.name), 0)
 			b.fail(1, denied)
 			_, err := c.lock(b, c.name).Lock(c.ctx)
-			c.mustBe("Lock of who is denied", err, pawl.ErrDenied)
+			c.mustNotAcquire("Lock of who is denied", err, pawl.ErrDenied)
 			c.mustBeHeld(c.lock(b, c.name))
 			c.release(l)
 		},
@@ -304,35 +304,4 @@ func (c *run) lockAsync(lock func() (*pawl.Lease, error)) <-chan *pawl.Lease {
 		got <- l
 	}()
 	return got
-}
-
-// checkKeepsPosition queues two clients, drops the response with which the first acquires, and checks that it is still
-// served first.
-func (c *run) checkKeepsPosition(lock func(n *node) (*pawl.Lease, error)) {
-	c.tb.Helper()
-	nodes := c.newNodes(3, pawl.Options{})
-	for try := 1; ; try++ { // On a busy machine a late waiter loses its position, so try three times.
-		held := <-c.lockAsync(func() (*pawl.Lease, error) { return lock(nodes[0]) })
-		served := make(chan int, 2)
-		var wg sync.WaitGroup
-		for k := 1; k <= 2; k++ {
-			before := nodes[k].waiting()
-			wg.Go(func() {
-				l := <-c.lockAsync(func() (*pawl.Lease, error) { return lock(nodes[k]) })
-				served <- k
-				l.Unlock()
-			})
-			c.within(0, fmt.Sprintf("waiter %d is queued", k), func() bool { return nodes[k].waiting() > before })
-		}
-		nodes[1].fail(1, lostResponse)
-		c.release(held)
-		c.within(0, "both are served", func() bool { return len(served) == 2 })
-		wg.Wait()
-		if <-served == 1 {
-			return
-		}
-		if try == 3 {
-			c.failf("the second was served before the first, whose response was lost")
-		}
-	}
 }

@@ -1,6 +1,8 @@
 package clienttest
 
 import (
+	"errors"
+
 	"github.com/pawl-lock/pawl"
 	"github.com/pawl-lock/pawl/driver"
 	"github.com/pawl-lock/pawl/fence"
@@ -36,20 +38,14 @@ var fenceCases = []Case{
 				if err := gate.Claim(c.name, asleep); err != nil {
 					c.failf("a late write that nobody can know of yet: %v", err)
 				}
-				if err := gate.Claim(c.name, quick); err != nil {
-					c.failf("the next holder: %v", err)
-				}
+				c.mustAccept("the next holder", gate.Claim(c.name, quick))
 				c.mustBe("a late write", gate.Claim(c.name, asleep), fence.ErrStale)
 				c.mustBe("a claim with a lease that was lost", gate.Claim(c.name, slow), fence.ErrStale)
-				if err := gate.Claim(c.name, quick); err != nil {
-					c.failf("the next holder's write: %v", err)
-				}
+				c.mustAccept("the next holder's write", gate.Claim(c.name, quick))
 				c.release(quick)
 				c.mustBe("a claim with a lease that was unlocked", gate.Claim(c.name, quick), fence.ErrStale)
 				third := c.acquire(c.lock(c.node(pawl.Options{}), c.name), 0)
-				if err := gate.Claim(c.name, third); err != nil {
-					c.failf("the third holder: %v", err)
-				}
+				c.mustAccept("the third holder", gate.Claim(c.name, third))
 				c.release(third)
 				return true
 			})
@@ -82,9 +78,7 @@ var fenceCases = []Case{
 				}
 				for k := range readers {
 					for _, r := range []*pawl.Lease{readers[len(readers)-1-k], readers[0]} {
-						if err := gate.ClaimShared(c.name, r); err != nil {
-							c.failf("a reader beside others: %v", err)
-						}
+						c.mustAccept("a reader beside others", gate.ClaimShared(c.name, r))
 					}
 				}
 				c.mustBe("the late writer", gate.Claim(c.name, asleep), fence.ErrStale)
@@ -92,12 +86,19 @@ var fenceCases = []Case{
 					c.release(r)
 				}
 				next := c.acquire(c.node(pawl.Options{}).RWMutex(c.name), 0)
-				if err := gate.Claim(c.name, next); err != nil {
-					c.failf("the next writer: %v", err)
-				}
+				c.mustAccept("the next writer", gate.Claim(c.name, next))
 				c.release(next)
 				return true
 			})
 		},
 	},
+}
+
+// mustAccept fails the case unless a guard has accepted the claim of the current holder. If it finds that holder's token
+// stale, the tokens are out of order.
+func (c *run) mustAccept(what string, err error) {
+	c.tb.Helper()
+	if err != nil {
+		c.failf("%s%s: %v", c.violationIf(errors.Is(err, fence.ErrStale)), what, err)
+	}
 }

@@ -62,8 +62,7 @@ var inspectCases = []Case{
 			l := c.acquire(a.Mutex(c.name), 0)
 			ctx, stop := context.WithCancel(c.ctx)
 			defer stop()
-			go b.Mutex(c.name).Do(ctx, func(context.Context) error { return nil })
-			c.within(0, "the first waiter is queued", func() bool { return b.waiting() > 0 })
+			c.enqueue(b, func() { b.Mutex(c.name).Do(ctx, func(context.Context) error { return nil }) })
 			got := c.lockAsync(func() (*pawl.Lease, error) { return b.Mutex(c.name).Lock(c.ctx) })
 			c.pause()
 			stop()
@@ -103,7 +102,7 @@ var inspectCases = []Case{
 				if t := c.ordered(next.Token()); t <= l.Token() && t != 0 {
 					c.failf("VIOLATION: the token %d is followed by %d", l.Token(), t)
 				}
-				c.mustEnd("the stolen lease", l.Done(), c.shortTTL())
+				c.mustExpire("the stolen lease", l, l.Done())
 				c.mustBe("Unlock of it", l.Unlock(), pawl.ErrLost)
 				c.mustBe("a second Steal", b.Steal(c.ctx, c.name, i.Holders[0]), pawl.ErrNotHeld)
 				if err := next.Err(); err != nil {

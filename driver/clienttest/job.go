@@ -143,7 +143,7 @@ func (c *run) attempts() bool {
 		return historyFailed(nodes...) || last != nil && last.Tick.Equal(tick) && last.Outcome == "failed"
 	})
 	if starts.Load() > 2 && !historyFailed(nodes...) {
-		c.failf("the tick was started %d times, want 2", starts.Load())
+		c.failf("VIOLATION: the tick was started %d times, want 2", starts.Load())
 	}
 	return starts.Load() == 2 && !historyFailed(nodes...)
 }

@@ -19,6 +19,7 @@ type link struct {
 	testkit.Faulty
 	maxResult atomic.Int64 // overrides Limits.Result unless it is 0
 	tries     atomic.Int64 // calls of Try that have begun
+	grants    atomic.Int64 // calls of Try that have succeeded
 
 	isolated       atomic.Bool // see isolate
 	resultTimedOut atomic.Bool // a read or write of a stored result has timed out
@@ -338,6 +339,9 @@ func (w *link) intercept(ctx context.Context, c testkit.Call) error {
 	err := w.roundTrip(ctx, func() error { return c.Send(ctx) })
 	if c.Method != "Try" {
 		return err
+	}
+	if err == nil {
+		w.grants.Add(1)
 	}
 	w.mu.Lock()
 	late := w.late

@@ -25,7 +25,7 @@ var lossCases = []Case{
 			a.crash()
 			next := c.acquire(c.lock(b, c.name), 2*c.shortTTL())
 			c.mustBe("a lease when another holds the name", l.Err(), pawl.ErrLost)
-			c.mustEnd("the context of a lost lease", ctx.Done(), 0)
+			c.mustEnd("VIOLATION: the context of a lease whose lock has another holder", ctx.Done(), 0)
 			c.mustBe("its cause", context.Cause(ctx), pawl.ErrLost)
 			if t := c.ordered(next.Token()); t <= l.Token() && t != 0 {
 				c.failf("VIOLATION: the token %d is followed by %d", l.Token(), t)
@@ -116,7 +116,7 @@ var lossCases = []Case{
 				ran := false
 				err := c.lock(a, c.name).Do(c.ctx, func(ctx context.Context) error {
 					ran = true
-					c.mustEnd("the context of a lease that nobody renews", ctx.Done(), c.shortTTL())
+					c.mustExpire("the context of a lease that nobody renews", pawl.FromContext(ctx, c.name), ctx.Done())
 					return nil
 				})
 				if !ran && slow(err) {
@@ -189,17 +189,16 @@ var closeCases = []Case{
 			ctx := l.Context(c.ctx)
 			blocker := c.acquire(c.lock(b, other), 0)
 			waited := make(chan error, 1)
-			go func() {
+			c.enqueue(a, func() {
 				_, err := c.lock(a, other).Lock(c.ctx)
 				waited <- err
-			}()
-			c.within(0, "the waiter is queued", func() bool { return a.waiting() > 0 })
+			})
 			closed := make(chan error, 1)
 			go func() { closed <- a.Close() }()
 			c.mustEnd("the context of a lease of a closed client", ctx.Done(), 0)
 			c.mustBe("its cause", context.Cause(ctx), pawl.ErrLost, pawl.ErrClosed)
 			c.within(0, "the wait ends", func() bool { return len(waited) > 0 })
-			c.mustBe("a wait of a closed client", <-waited, pawl.ErrClosed)
+			c.mustNotAcquire("a wait of a closed client", <-waited, pawl.ErrClosed)
 			c.pause()
 			if len(closed) > 0 {
 				c.failf("Close did not wait for the Unlock: %v", <-closed)

@@ -9,7 +9,6 @@ import (
 
 	"github.com/pawl-lock/pawl"
 	"github.com/pawl-lock/pawl/driver"
-	"github.com/pawl-lock/pawl/internal/tests/testkit"
 )
 
 var recordsOnce = []driver.Kind{driver.Once}
@@ -45,7 +44,7 @@ var onceCases = []Case{
 			}
 			wg.Wait()
 			if n := runs.Load(); n != 1 {
-				c.failf("%s%d runs", testkit.ViolationIf(n > 1), n)
+				c.failf("%s%d runs", c.violationIf(n > 1), n)
 			}
 		},
 	},
@@ -76,7 +75,7 @@ var onceCases = []Case{
 				return order{ID: 4}, nil
 			})
 			if err != nil || o.ID != 3 {
-				c.failf("%sa caller after that: got %+v, %v, want what was recorded", testkit.ViolationIf(err == nil), o, err)
+				c.failf("%sa caller after that: got %+v, %v, want what was recorded", c.violationIf(err == nil), o, err)
 			}
 		},
 	},
@@ -92,7 +91,7 @@ var onceCases = []Case{
 				_, err := pawl.Once(c.ctx, a.Client, c.name, c.longTTL(), func(ctx context.Context) (order, error) {
 					ran, first = true, tokenOf(ctx, c.name)
 					a.crash()
-					c.mustEnd("the context of a run that was cut off", ctx.Done(), c.shortTTL())
+					c.mustExpire("the context of a run that was cut off", pawl.FromContext(ctx, c.name), ctx.Done())
 					return order{ID: 1}, nil
 				})
 				if ran || !slow(err) {
@@ -104,8 +103,11 @@ var onceCases = []Case{
 			got, err := pawl.Once(ctx, b.Client, c.name, c.longTTL(), func(ctx context.Context) (order, error) {
 				return order{2, tokenOf(ctx, c.name)}, nil
 			})
-			if err != nil || got.ID != 2 || got.Token <= first && first != 0 {
-				c.failf("the next caller: got %+v, %v, want a run with a token beyond %d", got, err, first)
+			if err != nil || got.ID != 2 {
+				c.failf("the next caller: got %+v, %v, want its own run", got, err)
+			}
+			if got.Token <= first && first != 0 {
+				c.failf("VIOLATION: the token %d is followed by %d", first, got.Token)
 			}
 		},
 	},
@@ -138,7 +140,7 @@ var onceCases = []Case{
 					return order{ID: 3}, nil
 				})
 				if err != nil || got.ID != 2 {
-					c.failf("%slater: got %+v, %v, want the second run", testkit.ViolationIf(err == nil), got, err)
+					c.failf("%slater: got %+v, %v, want the second run", c.violationIf(err == nil), got, err)
 				}
 			}
 		},
@@ -156,10 +158,13 @@ var onceCases = []Case{
 					runs++
 					return make([]byte, 1000), nil
 				})
+				if runs > 1 {
+					c.failf("%s%d runs", c.violation(), runs)
+				}
 				c.mustBe("Once", err, pawl.ErrNoResult, pawl.ErrInvalid)
 			}
-			if runs != 1 {
-				c.failf("VIOLATION: %d runs", runs)
+			if runs == 0 {
+				c.failf("the function did not run")
 			}
 		},
 	},

@@ -35,7 +35,7 @@ var optionCases = []Case{
 			c.release(c.acquire(c.lock(a, c.name), 0))
 			next := c.acquire(c.lock(b, c.name), time.Second)
 			if kept := time.Since(begin); kept < time.Second {
-				c.failf("it was kept for %v", kept)
+				c.failf("VIOLATION: it was kept for %v", kept)
 			}
 			c.release(next)
 		},
@@ -120,8 +120,7 @@ var limitCases = []Case{
 			a, b := c.node(pawl.Options{}), c.node(pawl.Options{})
 			c.mustBe("Resize of what nobody uses", a.Semaphore(c.name, 2).Resize(c.ctx), pawl.ErrNotHeld)
 			l := c.acquire(a.Semaphore(c.name, 1), 0)
-			got := c.lockAsync(func() (*pawl.Lease, error) { return b.Semaphore(c.name, 1).Lock(c.ctx) })
-			c.within(0, "the waiter is queued", func() bool { return b.waiting() > 0 })
+			got := c.enqueueLock(b, b.Semaphore(c.name, 1))
 			if err := a.Semaphore(c.name, 2).Resize(c.ctx); err != nil {
 				c.failf("Resize to more: %v", err)
 			}

@@ -46,11 +46,10 @@ func (c *run) outage() {
 	}
 	blocker := c.acquire(other.Mutex(c.name), 0)
 	defer blocker.Unlock()
-	waiter := c.start(1, func(int) {
+	waiter := c.enqueue(n, func() {
 		l, _ := n.Mutex(c.name).Lock(c.ctx)
 		l.Unlock()
 	})
-	c.within(0, "a waiter is queued", func() bool { return n.waiting() > 0 })
 	before := labelledGoroutines(c.name)
 
 	resume := c.silence(n)

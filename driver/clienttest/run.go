@@ -26,6 +26,7 @@ type run struct {
 	tb      testing.TB
 	ctx     context.Context // ends long after any case should
 	name    string
+	began   time.Time
 
 	doublings int // how often the short TTL was doubled
 	cancel    context.CancelFunc
@@ -72,7 +73,7 @@ func (n *node) Write(b []byte) (int, error) {
 }
 
 func newRun(t testing.TB, h Harness, l subtest) *run {
-	c := &run{h: h, subtest: l, tb: t, name: freshName()}
+	c := &run{h: h, subtest: l, tb: t, name: freshName(), began: time.Now()}
 	c.ctx, c.cancel = context.WithTimeout(context.Background(), time.Minute+40*h.MinTTL+4*h.Slack)
 	return c
 }
@@ -179,6 +180,8 @@ func (c *run) shortTTL() time.Duration { return c.h.MinTTL << c.doublings }
 // slack returns how long something may take that is due at once.
 func (c *run) slack() time.Duration { return c.h.Slack }
 
+func (c *run) fakeTime() bool { return c.h.Bubble != nil }
+
 // pause sleeps long enough to show that something does not happen.
 func (c *run) pause() { time.Sleep(100 * time.Millisecond) }
 
@@ -223,6 +226,27 @@ func (c *run) acquire(l pawl.Locker, due time.Duration) *pawl.Lease {
 	}
 }
 
+// enqueue calls wait in a new goroutine, and returns when n has one more waiter. wait must request a lock that has another
+// holder, so a grant is a violation. The channel is closed when wait has returned.
+func (c *run) enqueue(n *node, wait func()) <-chan struct{} {
+	c.tb.Helper()
+	waiters, grants := n.waiting(), n.grants.Load()
+	done := c.start(1, func(int) { wait() })
+	c.within(0, "the waiter is queued", func() bool { return n.waiting() > waiters || n.grants.Load() > grants })
+	if n.grants.Load() > grants {
+		c.failf("%sa waiter acquired a lock that has another holder", c.violation())
+	}
+	return done
+}
+
+// enqueueLock is enqueue for l.Lock. The channel receives the lease.
+func (c *run) enqueueLock(n *node, l pawl.Locker) <-chan *pawl.Lease {
+	c.tb.Helper()
+	got := make(chan *pawl.Lease, 1)
+	c.enqueue(n, func() { got <- <-c.lockAsync(func() (*pawl.Lease, error) { return l.Lock(c.ctx) }) })
+	return got
+}
+
 // slow reports whether err may come from a backend that took longer than the TTL.
 func slow(err error) bool {
 	return errors.Is(err, pawl.ErrUnknown) || errors.Is(err, pawl.ErrLost) || errors.Is(err, driver.ErrNotDone)
@@ -241,13 +265,13 @@ func (c *run) mustBeHeld(l pawl.Locker) {
 	c.tb.Helper()
 	if lease, err := l.TryLock(c.ctx); err == nil {
 		lease.Unlock()
-		c.failf("VIOLATION: TryLock acquired a lock that has another holder")
+		c.failf("%sTryLock acquired a lock that has another holder", c.violation())
 	} else if !errors.Is(err, pawl.ErrHeld) || errors.Is(err, pawl.ErrUnavailable) {
 		c.failf("TryLock of what another holds: got %v, want ErrHeld", err)
 	}
 }
 
-// mustBe fails the case unless err matches all of targets.
+// mustBe fails the case unless err matches all of targets. A success in place of a refusal is a violation.
 func (c *run) mustBe(what string, err error, targets ...error) {
 	c.tb.Helper()
 	if errors.Is(err, pawl.ErrUnavailable) && !strings.Contains(err.Error(), pawl.ErrUnavailable.Error()) {
@@ -255,20 +279,46 @@ func (c *run) mustBe(what string, err error, targets ...error) {
 	}
 	for _, t := range targets {
 		if !errors.Is(err, t) {
-			c.failf("%s: got %v, want %v", what, err, t)
+			c.failf("%s%s: got %v, want %v", c.violationIfAccepted(err, targets...), what, err, t)
 		}
 	}
+}
+
+// mustNotAcquire is mustBe for a wait that ends with another error than ErrHeld while the lock has another holder.
+func (c *run) mustNotAcquire(what string, err, target error) {
+	c.tb.Helper()
+	if err == nil {
+		c.failf("%s%s: it acquired a lock that has another holder", c.violation(), what)
+	}
+	c.mustBe(what, err, target)
 }
 
 // mustEnd fails the case unless done is closed within due plus the slack.
 func (c *run) mustEnd(what string, done <-chan struct{}, due time.Duration) {
 	c.tb.Helper()
-	t := time.NewTimer(due + c.slack())
+	if !closedWithin(done, due+c.slack()) {
+		c.failf("%s: not over within %v", what, due+c.slack())
+	}
+}
+
+// mustExpire is mustEnd for the context of l, a lease with a short TTL that is not renewed. It is a violation if l is
+// still valid by then.
+func (c *run) mustExpire(what string, l *pawl.Lease, done <-chan struct{}) {
+	c.tb.Helper()
+	timeout := c.shortTTL() + c.slack()
+	if !closedWithin(done, timeout) {
+		c.failf("%s%s: not over within %v", testkit.ViolationIf(l.Err() == nil), what, timeout)
+	}
+}
+
+func closedWithin(done <-chan struct{}, timeout time.Duration) bool {
+	t := time.NewTimer(timeout)
 	defer t.Stop()
 	select {
 	case <-done:
+		return true
 	case <-t.C:
-		c.failf("%s: not over within %v", what, due+c.slack())
+		return false
 	}
 }
 
@@ -285,10 +335,10 @@ type criticalSection struct {
 // visit runs the critical section once, as the holder with the given token.
 func (r *criticalSection) visit(token int64) {
 	if n := r.holders.Add(1); n != 1 {
-		r.c.errorf("VIOLATION: %d holders at once", n)
+		r.c.errorf("%s%d holders at once", r.c.violation(), n)
 	}
 	if before := r.token.Swap(token); before >= token && token != 0 {
-		r.c.errorf("VIOLATION: the token %d of a holder is followed by %d", before, token)
+		r.c.errorf("%sthe token %d of a holder is followed by %d", r.c.violation(), before, token)
 	}
 	n := r.count.Load()
 	time.Sleep(time.Millisecond)
@@ -301,7 +351,7 @@ func (r *criticalSection) visit(token int64) {
 func (r *criticalSection) done(n int) {
 	r.c.tb.Helper()
 	if got := r.count.Load(); got != int64(n) {
-		r.c.failf("%s%d of %d visits are in the counter", testkit.ViolationIf(got != r.visits.Load()), got, n)
+		r.c.failf("%s%d of %d visits are in the counter", r.c.violationIf(got != r.visits.Load()), got, n)
 	}
 }
 

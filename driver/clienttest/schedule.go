@@ -9,6 +9,7 @@ import (
 
 	"github.com/pawl-lock/pawl"
 	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/tests/testkit"
 )
 
 var scheduleCases = []Case{
@@ -181,7 +182,7 @@ func (c *run) ticks() bool {
 				mu.Lock()
 				if len(runs) > 0 {
 					if last := runs[len(runs)-1]; last.lease.Err() == nil {
-						c.errorf("VIOLATION: a run begins while another is under way")
+						c.errorf("%sa run begins while another is under way", testkit.ViolationIf(r.lease.Err() == nil))
 					}
 				}
 				first := !slices.ContainsFunc(runs, func(o *jobRun) bool { return !o.tick.Equal(r.tick) })

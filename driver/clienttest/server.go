@@ -34,9 +34,9 @@ var serverCases = []Case{
 				c.failf("TryLock with 300 ms returned after %v", d)
 			}
 			if err == nil || errors.Is(err, pawl.ErrHeld) {
-				c.failf("TryLock without a response: got %v", err)
+				c.failf("%sTryLock without a response: got %v", testkit.ViolationIf(err == nil && l.Err() == nil), err)
 			}
-			c.mustEnd("a lease that cannot be renewed", l.Done(), c.shortTTL())
+			c.mustExpire("a lease that cannot be renewed", l, l.Done())
 			c.mustBe("the lease", l.Err(), pawl.ErrLost)
 			resume()
 			c.recovers(b, l.Token())
@@ -60,9 +60,9 @@ var serverCases = []Case{
 			defer stop()
 			_, err := c.lock(b, c.name).TryLock(ctx)
 			if err == nil || errors.Is(err, pawl.ErrHeld) {
-				c.failf("TryLock of a dead server: got %v", err)
+				c.failf("%sTryLock of a dead server: got %v", testkit.ViolationIf(err == nil && l.Err() == nil), err)
 			}
-			c.mustEnd("a lease that cannot be renewed", l.Done(), c.shortTTL())
+			c.mustExpire("a lease that cannot be renewed", l, l.Done())
 			restart()
 			c.recovers(b, l.Token())
 			c.mustBe("Unlock of the lost lease", l.Unlock(), pawl.ErrLost)
@@ -95,15 +95,17 @@ var serverCases = []Case{
 			ctx, stop := context.WithCancel(c.ctx)
 			defer stop()
 			var starts, stops, term atomic.Int64
+			var leader atomic.Pointer[pawl.Lease]
 			var wg sync.WaitGroup
 			for _, n := range nodes {
 				wg.Go(func() {
 					err := n.Election(c.name).Run(ctx, "v", func(ctx context.Context) error {
+						l := pawl.FromContext(ctx, c.name)
+						leader.Store(l)
 						starts.Add(1)
 						defer stops.Add(1)
-						t := tokenOf(ctx, c.name)
-						if before := term.Swap(t); before >= t {
-							c.errorf("VIOLATION: the term %d is followed by %d", before, t)
+						if before := term.Swap(l.Token()); before >= l.Token() {
+							c.errorf("%sthe term %d is followed by %d", testkit.ViolationIf(l.Err() == nil), before, l.Token())
 						}
 						<-ctx.Done()
 						return nil
@@ -114,7 +116,8 @@ var serverCases = []Case{
 			c.within(0, "somebody leads", func() bool { return starts.Load() == 1 })
 			restart := c.h.Kill(c.tb)
 			defer restart()
-			c.within(c.shortTTL(), "the leader has stopped", func() bool { return stops.Load() == 1 })
+			c.mustExpire("a term that cannot be renewed", leader.Load(), leader.Load().Done())
+			c.within(0, "the leader has stopped", func() bool { return stops.Load() == 1 })
 			restart()
 			c.within(4*c.shortTTL(), "somebody leads again", func() bool { return starts.Load() > 1 })
 			stop()
@@ -137,7 +140,7 @@ var serverCases = []Case{
 			_, first := pawl.Once(c.ctx, a.Client, c.name, c.longTTL(), func(ctx context.Context) (order, error) {
 				restart := c.h.Kill(c.tb)
 				defer restart()
-				c.mustEnd("the context of a run without a server", ctx.Done(), c.shortTTL())
+				c.mustExpire("the context of a run without a server", pawl.FromContext(ctx, c.name), ctx.Done())
 				return order{ID: 1}, nil
 			})
 			var got order
@@ -149,7 +152,7 @@ var serverCases = []Case{
 				return err == nil
 			})
 			if first == nil && got.ID != 1 || errors.Is(first, pawl.ErrLost) && got.ID != 2 {
-				c.failf("the first caller was told %v, the next got %+v", first, got)
+				c.failf("%sthe first caller was told %v, the next got %+v", c.violation(), first, got)
 			}
 			later, err := pawl.Once(c.ctx, c.node(o).Client, c.name, c.longTTL(), func(context.Context) (order, error) {
 				return order{ID: 3}, nil
@@ -189,7 +192,7 @@ var serverCases = []Case{
 			time.Sleep(3 * time.Second)
 			before := runs.Load()
 			if before > atKill+1 { // one was in progress
-				c.failf("%d runs while the server was down", before-atKill)
+				c.failf("VIOLATION: %d runs while the server was down", before-atKill)
 			}
 			restart()
 			c.within(4*c.shortTTL()+2*time.Second, "two more ticks are run", func() bool {
@@ -223,13 +226,12 @@ func (c *run) killUnderWaiters() (inTime bool) {
 	var errs [2]error
 	var ended [2]<-chan struct{}
 	for k, n := range nodes {
-		ended[k] = c.start(1, func(int) {
+		ended[k] = c.enqueue(n, func() {
 			for n.waiting() == 0 && ctx.Err() == nil { // On a slow machine, a short TTL may end before it is queued.
 				errs[k] = unlock(n.Mutex(c.name).Lock(ctx))
 				c.pause()
 			}
 		})
-		c.within(0, "a waiter is queued", func() bool { return n.waiting() > 0 })
 	}
 	time.Sleep(500 * time.Millisecond) // Some drivers try again when their subscription begins.
 
@@ -251,7 +253,7 @@ func (c *run) killUnderWaiters() (inTime bool) {
 	stop()
 	c.mustEnd("a Lock whose context has ended", ended[1], 0)
 	for _, err := range errs {
-		c.mustBe("a Lock that waited", err, pawl.ErrUnavailable)
+		c.mustNotAcquire("a Lock that waited", err, pawl.ErrUnavailable)
 		if errors.Is(err, pawl.ErrHeld) {
 			c.failf("a Lock that waited: got %v, which matches ErrHeld", err)
 		}

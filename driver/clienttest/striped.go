@@ -10,7 +10,6 @@ import (
 
 	"github.com/pawl-lock/pawl"
 	"github.com/pawl-lock/pawl/driver"
-	"github.com/pawl-lock/pawl/internal/tests/testkit"
 )
 
 var stripedCases = []Case{
@@ -59,7 +58,7 @@ var stripedCases = []Case{
 			}
 			wg.Wait()
 			if s, t := sold.Load(), turned.Load(); s != items || t != buyers-items {
-				c.failf("%s%d sold and %d turned away, want %d and %d", testkit.ViolationIf(s > items),
+				c.failf("%s%d sold and %d turned away, want %d and %d", c.violationIf(s > items),
 					s, t, items, buyers-items)
 			}
 		},

@@ -3,8 +3,6 @@ package clienttest
 import (
 	"context"
 	"errors"
-	"fmt"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -24,20 +22,18 @@ var waitingCases = []Case{
 			a, b := c.node(o), c.node(o)
 			for range 3 {
 				l := c.acquire(c.lock(a, c.name), 0)
-				before := b.waiting()
 				got := make(chan *pawl.Lease, 1)
-				go func() {
+				c.enqueue(b, func() {
 					defer close(got)
 					next, err := c.lock(b, c.name).Lock(c.ctx)
 					if err != nil {
 						c.errorf("Lock: %v", err)
 					}
 					got <- next
-				}()
-				c.within(0, "the waiter is queued", func() bool { return b.waiting() > before })
+				})
 				select {
-				case <-got:
-					c.failf("VIOLATION: got in beside the holder")
+				case next := <-got:
+					c.failf("%sthe wait ended beside the holder", c.violationIf(next != nil))
 				case <-time.After(100 * time.Millisecond):
 				}
 				c.release(l)
@@ -59,19 +55,7 @@ var waitingCases = []Case{
 		Name:     "first come, first served",
 		Sentence: "A FairMutex serves the waiters of all clients in order of arrival.",
 		variants: []variant{fair},
-		check: func(c *run) {
-			nodes := c.newNodes(3, pawl.Options{})
-			// On a busy machine a late waiter loses its position, so try three times.
-			for try := 1; ; try++ {
-				got := c.served(nodes)
-				if slices.IsSorted(got) {
-					return
-				}
-				if try == 3 {
-					c.failf("they came in order and were served as %v", got)
-				}
-			}
-		},
+		check:    (*run).checkOrderOfArrival,
 	},
 	{
 		Name:     "others have their turn",
@@ -150,17 +134,16 @@ var waitingCases = []Case{
 			l := c.acquire(c.lock(a, c.name), 0)
 			ctx, stop := context.WithCancel(c.ctx)
 			ended := make(chan error, 1)
-			go func() {
+			c.enqueue(b, func() {
 				_, err := c.lock(b, c.name).Lock(ctx)
 				ended <- err
-			}()
-			c.within(0, "the waiter is queued", func() bool { return b.waiting() > 0 })
+			})
 			stop()
 			c.within(0, "the wait ends", func() bool { return len(ended) > 0 })
 			err := <-ended
 			c.mustBe("a cancelled wait", err, context.Canceled, pawl.ErrHeld)
 			_, err = c.lock(&node{Client: b.With(pawl.Options{Wait: 50 * time.Millisecond})}, c.name).Lock(c.ctx)
-			c.mustBe("a wait of 50 ms", err, context.DeadlineExceeded)
+			c.mustNotAcquire("a wait of 50 ms", err, context.DeadlineExceeded)
 			c.release(l)
 			c.release(c.acquire(c.lock(a, c.name), 0)) // No abandoned waiter blocks the queue.
 			c.release(c.acquire(c.lock(b, c.name), 0))
@@ -183,7 +166,7 @@ var waitingCases = []Case{
 						l, err := c.lock(b, c.name).Lock(brief)
 						stop()
 						if err == nil {
-							c.errorf("VIOLATION: got in beside the holder")
+							c.errorf("%sgot in beside the holder", c.violation())
 							l.Unlock()
 							return
 						}
@@ -309,41 +292,13 @@ func (c *run) tryAmongLocks(locks func(n *node, name string) (lock, try pawl.Loc
 		lease, err := try.TryLock(c.ctx)
 		if err == nil {
 			lease.Unlock()
-			c.failf("VIOLATION: TryLock acquired a lock that has another holder")
+			c.failf("%sTryLock acquired a lock that has another holder", c.violation())
 		}
 		if errors.Is(err, pawl.ErrHeld) {
 			return nil
 		}
 		return err
 	})
-}
-
-// served queues six waiters of three clients one after another, and returns the order in which they acquired.
-func (c *run) served(nodes []*node) []int {
-	c.tb.Helper()
-	holder := c.acquire(c.lock(nodes[0], c.name), 0)
-	var mu sync.Mutex
-	var got []int
-	var wg sync.WaitGroup
-	for k := range 6 {
-		n := nodes[k%3]
-		before := n.waiting()
-		wg.Go(func() {
-			err := c.lock(n, c.name).Do(c.ctx, func(context.Context) error {
-				mu.Lock()
-				defer mu.Unlock()
-				got = append(got, k)
-				return nil
-			})
-			if err != nil {
-				c.errorf("Do: %v", err)
-			}
-		})
-		c.within(0, fmt.Sprintf("waiter %d is queued", k), func() bool { return n.waiting() > before })
-	}
-	c.release(holder)
-	wg.Wait()
-	return got
 }
 
 var unsupportedCases = []Case{

@@ -142,7 +142,7 @@ func (c *run) contests(want int, try func(n *node, k, round int) (unlocker, erro
 			}
 		}
 		if winners > want {
-			c.failf("VIOLATION: %d clients acquired at once", winners)
+			c.failf("%s%d clients acquired at once", c.violation(), winners)
 		}
 		if winners == want || failure != nil {
 			return failure
