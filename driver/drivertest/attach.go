@@ -2,6 +2,7 @@ package drivertest
 
 import (
 	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/tests/testkit"
 )
 
 var attachRules = []Rule{
@@ -15,7 +16,7 @@ var attachRules = []Rule{
 			a := c.enter(d1).mustAcquire()
 			b := c.mustAttach(d2, a)
 			if b.grant.Token != a.grant.Token {
-				c.failf("attached is token %d, granted was %d", b.grant.Token, a.grant.Token)
+				c.failf(violation+"attached is token %d, granted was %d", b.grant.Token, a.grant.Token)
 			}
 			if b.grant.Sent == 0 || b.grant.Sent > b.at || b.grant.TTL <= 0 || b.grant.Span < 1 {
 				c.failf("Attach returns %+v at %d", b.grant, b.at)
@@ -109,14 +110,14 @@ var attachRules = []Rule{
 				r.Hold = a.r.Hold
 				change(&r)
 				if _, err := d2.(driver.Attacher).Attach(c.ctx, r); !isNotHeld(err) {
-					c.failf("Attach of a hold that never was should be ErrNotHeld, got: %s", describe(err))
+					c.failf("%sAttach of a hold that never was should be ErrNotHeld, got: %s", testkit.ViolationIf(err == nil), describe(err))
 				}
 			}
 			a.mustHold()
 			r := a.r
 			a.release()
 			if _, err := d2.(driver.Attacher).Attach(c.ctx, r); !isNotHeld(err) {
-				c.failf("Attach of a released hold should be ErrNotHeld, got: %s", describe(err))
+				c.failf("%sAttach of a released hold should be ErrNotHeld, got: %s", testkit.ViolationIf(err == nil), describe(err))
 			}
 			c.rival(d1).mustAcquire()
 		},

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/tests/testkit"
 )
 
 var cancellationRules = []Rule{
@@ -59,7 +60,7 @@ var cancellationRules = []Rule{
 			}
 			a.place = p
 			if _, err := p.Try(ctx, 1); !errors.Is(err, driver.ErrHeld) {
-				c.failf("Try for a taken name: %s", describe(err))
+				c.failf("%sTry for a taken name: %s", testkit.ViolationIf(err == nil), describe(err))
 			}
 			cancel()
 			c.pause()

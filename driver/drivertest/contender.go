@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/tests/testkit"
 )
 
 // contender is one request: its place, its notifications, and its grant.
@@ -198,7 +199,7 @@ func (a *contender) mustHold() {
 	a.c.tb.Helper()
 	before := a.validUntil()
 	if err := a.renew(); err != nil && driver.Now() < before {
-		a.c.failf("the holder's Renew: %s", describe(err))
+		a.c.failf("%sthe holder's Renew: %s", testkit.ViolationIf(isNotHeld(err)), describe(err))
 	}
 }
 
@@ -213,7 +214,7 @@ func (a *contender) renewFor(d time.Duration) bool {
 			return false
 		}
 		if err != nil {
-			a.c.failf("a renewal in time: %s", describe(err))
+			a.c.failf("%sa renewal in time: %s", testkit.ViolationIf(isNotHeld(err)), describe(err))
 		}
 	}
 	return true

@@ -76,12 +76,12 @@ func (c *run) mustMatchModel(b differential.Backend, p differential.Program, wha
 	if d == nil {
 		return
 	}
-	marker := ""
-	if d.Violation {
-		marker = violation
+	fail := c.failf
+	if d.Violation { // Check has ruled out an expiry.
+		fail = c.violatedf
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), shrinkTime)
 	defer cancel()
 	d = b.Shrink(ctx, d)
-	c.failf("%s%s: %v\n\tto replay it, run this test with %s='%v'", marker, what, d, replayVariable, d.Program)
+	fail("%s: %v\n\tto replay it, run this test with %s='%v'", what, d, replayVariable, d.Program)
 }

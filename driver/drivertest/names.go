@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/tests/testkit"
 )
 
 var nameRules = []Rule{
@@ -66,7 +67,7 @@ var nameRules = []Rule{
 					err := b.try(1)
 					var m *driver.MismatchError
 					if !errors.As(err, &m) || !errors.Is(err, driver.ErrMismatch) || errors.Is(err, driver.ErrHeld) {
-						c.failf("%s on a name in use as %s should be a *MismatchError, got: %s", want, have, describe(err))
+						c.failf("%s%s on a name in use as %s should be a *MismatchError, got: %s", testkit.ViolationIf(err == nil), want, have, describe(err))
 					}
 					if m.Have != 0 && m.Have.Family() != have.Family() || m.Want != 0 &&
 						m.Want.Family() != want.Family() {

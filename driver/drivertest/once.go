@@ -93,7 +93,7 @@ var onceRules = []Rule{
 					c.failf("a waiter was not notified of the result")
 				}
 				if done := b.mustBeDone(); string(done.Value) != "result" {
-					c.failf("a waiter got %q", done.Value)
+					c.failf(violation+"a waiter got %q", done.Value)
 				}
 				b.leave()
 			}

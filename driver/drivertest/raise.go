@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/tests/testkit"
 )
 
 var raiseRules = []Rule{
@@ -110,7 +111,7 @@ var raiseRules = []Rule{
 			high := a.grant.Token + 1000*wideSpan
 			for _, h := range []driver.Hold{over.r.Hold, never} {
 				if err := d1.(driver.Raiser).Raise(c.ctx, h, high); !isNotHeld(err) {
-					c.failf("Raise for a hold that is not there should be ErrNotHeld, got: %s", describe(err))
+					c.failf("%sRaise for a hold that is not there should be ErrNotHeld, got: %s", testkit.ViolationIf(err == nil), describe(err))
 				}
 			}
 			a.release()

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/tests/testkit"
 )
 
 var releaseRules = []Rule{
@@ -141,7 +142,7 @@ var releaseRules = []Rule{
 				}
 				for i, want := range []error{driver.ErrHeld, driver.ErrNotHeld, driver.ErrNotHeld, driver.ErrHeld} {
 					if !errors.Is(errs[i], want) {
-						c.failf("while the name is kept, step %d should return %q, got: %s", i, want, describe(errs[i]))
+						c.failf("%swhile the name is kept, step %d should return %q, got: %s", testkit.ViolationIf(errs[i] == nil), i, want, describe(errs[i]))
 					}
 				}
 				b := c.enter(d2, waits).mustAcquireWithin(keep + c.slack())

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/tests/testkit"
 )
 
 var renewalRules = []Rule{
@@ -184,9 +185,9 @@ var renewalRules = []Rule{
 			for i, err := range errs {
 				switch {
 				case live[i] && err != nil:
-					c.failf("Renew of a live hold (%s, number %d of the batch): %s", hs[i].Kind, i, describe(err))
+					c.failf("%sRenew of a live hold (%s, number %d of the batch): %s", testkit.ViolationIf(isNotHeld(err)), hs[i].Kind, i, describe(err))
 				case !live[i] && !isNotHeld(err):
-					c.failf("Renew of an ended hold (%s, number %d of the batch) should be ErrNotHeld, got: %s",
+					c.failf("%sRenew of an ended hold (%s, number %d of the batch) should be ErrNotHeld, got: %s", testkit.ViolationIf(err == nil),
 						hs[i].Kind, i, describe(err))
 				}
 			}

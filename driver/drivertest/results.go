@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/tests/testkit"
 )
 
 var resultRules = []Rule{
@@ -254,7 +255,7 @@ func (c *run) mustHaveResult(d driver.Driver, value string) driver.Result {
 	c.tb.Helper()
 	r, err := results(d).Result(c.ctx, c.name)
 	if err != nil {
-		c.failf("Result: %s", describe(err))
+		c.failf("%sResult: %s", testkit.ViolationIf(isNotHeld(err)), describe(err))
 	}
 	if r.Name != c.name || !bytes.Equal(r.Value, []byte(value)) {
 		c.failf(violation+"Result returns %s for %s, want %s for %s", show(string(r.Value)), show(r.Name), show(value),

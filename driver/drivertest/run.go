@@ -72,12 +72,22 @@ func (c *run) errorf(format string, args ...any) {
 	c.tb.Errorf("%s", c.report(format, args...))
 }
 
+// violatedf is failf for a safety failure that no stall can explain, however long the case has taken.
+func (c *run) violatedf(format string, args ...any) {
+	c.tb.Helper()
+	c.tb.Fatalf("%s", c.withRule(violation+fmt.Sprintf(format, args...)))
+}
+
 // report describes a failure. It is no safety failure if the machine was so slow that a long TTL may have ended.
 func (c *run) report(format string, args ...any) string {
 	text := fmt.Sprintf(format, args...)
 	if took := time.Since(c.began); !c.fakeTime() && took > c.longTTL() {
 		text = strings.Replace(text, violation, fmt.Sprintf("after %v, which is longer than the TTL: ", took.Round(time.Second)), 1)
 	}
+	return c.withRule(text)
+}
+
+func (c *run) withRule(text string) string {
 	return fmt.Sprintf("%s: %s\n\trule %s: %s", c.kind, text, c.subtest.Rule, c.subtest.Sentence)
 }
 

@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 
 	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/tests/testkit"
 )
 
 var sema = []driver.Kind{driver.Permits}
@@ -246,7 +247,7 @@ func (a *contender) mustNeverFit(limit int) {
 	err := a.try(1)
 	var m *driver.MismatchError
 	if !errors.As(err, &m) || !errors.Is(err, driver.ErrMismatch) {
-		a.c.failf("%d permits of a semaphore of %d should be a *MismatchError, got: %s", a.r.Permits, limit, describe(err))
+		a.c.failf("%s%d permits of a semaphore of %d should be a *MismatchError, got: %s", testkit.ViolationIf(err == nil), a.r.Permits, limit, describe(err))
 	}
 	if m.HaveLimit != limit {
 		a.c.failf("the MismatchError says that the limit is %d, want %d", m.HaveLimit, limit)

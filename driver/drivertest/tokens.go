@@ -129,7 +129,7 @@ var tokenRules = []Rule{
 			for i := range 10 {
 				a := c.enter([]driver.Driver{d1, d2}[i%2]).mustAcquire()
 				if (a.grant.Token == 0) != (first.grant.Token == 0) {
-					c.failf("the first token was %d, a later one %d", first.grant.Token, a.grant.Token)
+					c.violatedf("the first token was %d, a later one %d", first.grant.Token, a.grant.Token)
 				}
 				a.release()
 			}
@@ -171,6 +171,6 @@ func (c *run) mustRise(last int64, a *contender) {
 		return // A backend without tokens; another rule checks that it never has any.
 	}
 	if a.grant.Token <= last {
-		c.failf(violation+"token %d follows %d", a.grant.Token, last)
+		c.violatedf("token %d follows %d", a.grant.Token, last)
 	}
 }
