@@ -7,6 +7,7 @@
 //
 // A test on a real server can miss a timeout on a busy machine, so it is named and repeated once. Nothing is repeated
 // after a panic, a data race or a message with "VIOLATION:", because a retry would hide exactly the rare faults.
+// On GitHub Actions, each repeat is also a warning of the run.
 package main
 
 import (
@@ -24,7 +25,7 @@ func main() {
 		os.Exit(2)
 	}
 	name := os.Args[1]
-	r := runner{out: os.Stdout, flags: os.Args[2:]}
+	r := runner{out: os.Stdout, flags: os.Args[2:], onGitHub: os.Getenv("GITHUB_ACTIONS") == "true"}
 	if !r.runGroup(name, groups[name]) {
 		os.Exit(1)
 	}

@@ -12,6 +12,9 @@ import (
 
 var unsafeOutput = regexp.MustCompile(`(?m)VIOLATION:|WARNING: DATA RACE|race detected during execution|^\s*(panic|fatal error): `)
 
+// progressLine matches the lines with which go test announces a test.
+var progressLine = regexp.MustCompile(`(?m)^=== .*\n`)
+
 // test identifies a test or a subtest. Without a name it is the package itself.
 type test struct{ pkg, name string }
 
@@ -36,6 +39,7 @@ type results struct {
 	out      io.Writer         // receives a line for each package, and the output of each failure
 	running  map[test][]string // the output of each test and package that has not ended
 	outcomes map[test]string   // "pass", "fail" or "skip". A package is here only if it failed outside its tests
+	failures map[test]string   // the output of each test function that failed, with that of its failed subtests
 	final    bool              // a failure must not be repeated
 }
 
@@ -98,6 +102,7 @@ func (r *results) endPackage(pkg test, e event) {
 func (r *results) showFailure(t test) {
 	text := strings.Join(r.running[t], "")
 	fmt.Fprint(r.out, text)
+	r.failures[t.topLevel()] += progressLine.ReplaceAllString(text, "")
 	if unsafeOutput.MatchString(text) {
 		r.final = true
 	}

@@ -16,8 +16,9 @@ const maxRetries = 10
 
 // runner runs the steps of a group, and adds up their results.
 type runner struct {
-	out   io.Writer
-	flags []string // the user's, for go test
+	out      io.Writer
+	flags    []string // the user's, for go test
+	onGitHub bool     // each repeat is also a warning of the workflow run
 
 	passed, skipped int
 	failures        []string
@@ -88,7 +89,7 @@ func (r *runner) goTest(s step) (*results, error) {
 	if err := cmd.Start(); err != nil {
 		return nil, err
 	}
-	got := &results{out: r.out, running: map[test][]string{}, outcomes: map[test]string{}}
+	got := &results{out: r.out, running: map[test][]string{}, outcomes: map[test]string{}, failures: map[test]string{}}
 	if err := got.read(events); err != nil {
 		return nil, errors.Join(err, cmd.Process.Kill(), cmd.Wait())
 	}
@@ -107,6 +108,9 @@ func (r *runner) repeat(s step, got *results) error {
 	}
 	for _, t := range failed {
 		fmt.Fprintln(r.out, "repeating", t)
+		if r.onGitHub {
+			warnOfRepeat(r.out, t, got.failures[t])
+		}
 		r.repeated = append(r.repeated, t)
 		again, err := r.goTest(s.only(t))
 		if err != nil {

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 )
@@ -28,6 +29,19 @@ func TestFlaky(t *testing.T) {
 
 func TestSound(t *testing.T) {}
 `
+
+// inFlakyModule returns s for a new module with the package flaky.
+func inFlakyModule(t *testing.T, s step, statement string) step {
+	s.module, s.packages = t.TempDir(), "."
+	for name, text := range map[string]string{
+		"go.mod": "module flaky\n\ngo 1.26\n", "flaky_test.go": fmt.Sprintf(flaky, statement),
+	} {
+		if err := os.WriteFile(filepath.Join(s.module, name), []byte(text), 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+	return s
+}
 
 func TestOutcomeOfAGroup(t *testing.T) {
 	const timeout = `t.Error("no reply within 5s")`
@@ -57,21 +71,39 @@ func TestOutcomeOfAGroup(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
-			s := c.step
-			s.module, s.packages = t.TempDir(), "."
-			for name, text := range map[string]string{
-				"go.mod": "module flaky\n\ngo 1.26\n", "flaky_test.go": fmt.Sprintf(flaky, c.statement),
-			} {
-				if err := os.WriteFile(filepath.Join(s.module, name), []byte(text), 0o600); err != nil {
-					t.Fatal(err)
-				}
-			}
+			s := inFlakyModule(t, c.step, c.statement)
 			var out strings.Builder
 			r := runner{out: &out, flags: c.flags}
 			passed := r.runGroup("group", []step{s})
 			repeated := strings.Contains(out.String(), "repeated once: flaky TestFlaky\n")
 			if passed != c.passes || repeated != c.repeated || !strings.Contains(out.String(), c.want) {
 				t.Errorf("passed %v and repeated %v, want %v and %v with %q:\n%s", passed, repeated, c.passes, c.repeated, c.want, &out)
+			}
+		})
+	}
+}
+
+func TestRepeatIsAWarningOnGitHub(t *testing.T) {
+	const start = `^::warning title=Repeated test::flaky TestFlaky failed and was repeated:%0A +flaky_test.go:\d+: `
+	for _, c := range []struct {
+		name, statement string
+		onGitHub        bool
+		want            string // a pattern for all workflow commands
+	}{
+		{"escaped", `t.Error("only 5%0A of\r\nall")`, true, start + `only 5%250A of%0D%0A +all%0A.*FAIL: TestFlaky .*\n$`},
+		{"long", `t.Errorf("%3000s", "end")`, true, start + ` +…\n$`},
+		{"violation", `t.Error("VIOLATION: two holders")`, true, `^$`},
+		{"no failure", ``, true, `^$`},
+		{"elsewhere", `t.Error("no reply")`, false, `^$`},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			t.Parallel()
+			var out strings.Builder
+			r := runner{out: &out, onGitHub: c.onGitHub}
+			r.runGroup("group", []step{inFlakyModule(t, step{}, c.statement)})
+			commands := strings.Join(regexp.MustCompile(`(?m)^::.*\n`).FindAllString(out.String(), -1), "")
+			if !regexp.MustCompile(c.want).MatchString(commands) {
+				t.Errorf("got the commands %q, want a match of %q", commands, c.want)
 			}
 		})
 	}
