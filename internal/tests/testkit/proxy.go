@@ -46,6 +46,7 @@ type Proxy struct {
 	mu      sync.Mutex
 	read    Reader
 	inspect Inspector
+	meter   Meter
 	changed *sync.Cond
 	closed  bool
 	target  string
@@ -62,11 +63,26 @@ type Inspector func(l *Link, w Direction, data []byte) Action
 // Reader reads the next chunk for an Inspector from a connection.
 type Reader func(from io.Reader) ([]byte, error)
 
+// Meter observes what clients send through a proxy, and can delay it.
+type Meter interface {
+	// Connect is called for each new connection, and its result once the client's side has been closed.
+	Connect() (disconnect func())
+	// Request is called for each chunk from a client, and returns when the proxy may forward it.
+	Request() time.Time
+}
+
+type noMeter struct{}
+
+func (noMeter) Connect() func()    { return func() {} }
+func (noMeter) Request() time.Time { return time.Now() }
+
 // Link is a pair of connections: from a client to the proxy, and from the proxy to the server.
 type Link struct {
 	Note           any // state of the Inspector, which is called for both directions concurrently
 	client, server net.Conn
 	blackholed     bool // guarded by Proxy.mu
+	meter          Meter
+	disconnect     func() // from the meter
 }
 
 // End closes the link.
@@ -84,7 +100,8 @@ func NewProxyAt(addr, target string) (*Proxy, error) {
 	if err != nil {
 		return nil, err
 	}
-	p := &Proxy{Addr: l.Addr().String(), listener: l, target: target, links: map[*Link]bool{}, read: readAvailable}
+	p := &Proxy{Addr: l.Addr().String(), listener: l, target: target, links: map[*Link]bool{}, read: readAvailable,
+		meter: noMeter{}}
 	p.changed = sync.NewCond(&p.mu)
 	p.wg.Go(p.accept)
 	return p, nil
@@ -109,6 +126,9 @@ func (p *Proxy) Watch(read Reader, inspect Inspector) {
 	}
 	p.set(func() { p.read, p.inspect = read, inspect })
 }
+
+// Measure passes the connections accepted from now on through m.
+func (p *Proxy) Measure(m Meter) { p.set(func() { p.meter = m }) }
 
 // Block starts or stops buffering the traffic in one direction. Buffered data is delivered late, as after a TCP
 // retransmission.
@@ -180,18 +200,21 @@ func (p *Proxy) accept() {
 			return
 		}
 		p.mu.Lock()
-		target, refuses := p.target, p.refuses
+		target, refuses, meter := p.target, p.refuses, p.meter
 		p.mu.Unlock()
+		disconnect := meter.Connect()
 		if refuses {
 			client.Close()
+			disconnect()
 			continue
 		}
 		server, err := net.Dial("tcp", target)
 		if err != nil {
 			client.Close()
+			disconnect()
 			continue
 		}
-		l := &Link{client: client, server: server}
+		l := &Link{client: client, server: server, meter: meter, disconnect: disconnect}
 		p.mu.Lock()
 		read, inspect := p.read, p.inspect
 		p.links[l] = true
@@ -233,14 +256,21 @@ func (p *Proxy) relay(l *Link, w Direction, from, to net.Conn, read Reader, insp
 	for {
 		data, err := read(from)
 		if len(data) > 0 {
+			due := time.Now()
+			if w == Up {
+				due = l.meter.Request()
+			}
 			p.mu.Lock()
-			due := time.Now().Add(p.delay[w])
+			due = due.Add(p.delay[w])
 			p.mu.Unlock()
 			inFlight <- chunk{data, due}
 		}
 		if err != nil {
 			break
 		}
+	}
+	if w == Up {
+		l.disconnect()
 	}
 	close(inFlight)
 	<-sent
