@@ -11,14 +11,21 @@ import (
 )
 
 // This file removes, in the background, what the client may have left in the backend. Its workers and its backlog are
-// bounded, so that an outage cannot exhaust the process.
+// bounded, so that an outage cannot exhaust the process. So is the rate of its retries, which would otherwise grow with
+// the backlog for as long as the outage lasts.
 
 const (
-	// maxCleanupWorkers limits concurrent cleanup requests. Retries use at most half of the workers, so that a shard
-	// that is down does not delay first attempts on the others.
+	// maxCleanupWorkers limits concurrent cleanup requests.
 	maxCleanupWorkers = 128
 	// maxCleanupsInDoubt limits the cleanups that an outage can leave behind. Beyond it the oldest is dropped.
 	maxCleanupsInDoubt = 1 << 15
+
+	// A cleanup is overdue if it has failed, and is older than overdueAfter. The attempts of overdue cleanups need one
+	// of a few slots, so that a shard that is down does not delay the cleanups on the others. An attempt that fails
+	// keeps its slot for about maxBackoff. So a backend that fails them all gets at most about 8 a second.
+	overdueAfter        = 2 * time.Second
+	overdueSlots        = maxCleanupWorkers / 2 // if the last attempt of an overdue cleanup has succeeded
+	overdueSlotsFailing = 8                     // otherwise
 )
 
 // cleanup removes from the backend something that no caller uses: a request with an unknown outcome, the position of a
@@ -41,13 +48,14 @@ type cleanup struct {
 
 // cleanupQueue is a client's record of what may be left in the backend. It is guarded by core.mu.
 type cleanupQueue struct {
-	byID         map[string]*cleanup
-	byName       map[string]*list.List // oldest first
-	inDoubt      list.List             // started cleanups that are inDoubt, oldest first
-	first, retry list.List             // cleanups that wait for a worker
-	workers      int
-	retrying     int // workers that are busy with a retry
-	overflow     logLimiter
+	byID            map[string]*cleanup
+	byName          map[string]*list.List // oldest first
+	inDoubt         list.List             // started cleanups that are inDoubt, oldest first
+	recent, overdue list.List             // cleanups that wait for a worker
+	workers         int
+	slotsInUse      int  // by attempts of overdue cleanups
+	overdueSucceeds bool // the last of those attempts has succeeded
+	overflow        logLimiter
 }
 
 func (q *cleanupQueue) init() { q.byID, q.byName = map[string]*cleanup{}, map[string]*list.List{} }
@@ -125,30 +133,39 @@ func (c *core) boundCleanupsLocked(cu *cleanup) {
 	}
 }
 
-// readyCleanupLocked queues cu for a worker, and starts one if the limits allow.
+// readyCleanupLocked queues cu for a worker.
 func (c *core) readyCleanupLocked(cu *cleanup) {
 	q := &c.cleanups
-	if cu.attempts == 0 {
-		cu.ready = q.first.PushBack(cu)
+	if cu.attempts > 0 && driver.Now().Sub(cu.since) > overdueAfter {
+		cu.ready = q.overdue.PushBack(cu)
 	} else {
-		cu.ready = q.retry.PushBack(cu)
+		cu.ready = q.recent.PushBack(cu)
 	}
-	if q.workers < maxCleanupWorkers && (cu.attempts == 0 || q.retrying < maxCleanupWorkers/2) {
+	c.startCleanupWorkerLocked()
+}
+
+// startCleanupWorkerLocked starts a worker if there is a cleanup for it, and the limit allows.
+func (c *core) startCleanupWorkerLocked() {
+	q := &c.cleanups
+	if q.workers < maxCleanupWorkers && q.nextList() != nil {
 		q.workers++
 		c.tasks.Go(c.runCleanups)
 	}
 }
 
-// next removes and returns the cleanup that a worker should attempt, or nil.
-func (q *cleanupQueue) next() *cleanup {
-	l := &q.first
-	if l.Len() == 0 && q.retrying < maxCleanupWorkers/2 {
-		l = &q.retry
+// nextList returns the list whose first cleanup a worker should attempt, or nil.
+func (q *cleanupQueue) nextList() *list.List {
+	slots := overdueSlotsFailing
+	if q.overdueSucceeds {
+		slots = overdueSlots
 	}
-	if l.Len() == 0 {
-		return nil
+	switch {
+	case q.recent.Len() > 0:
+		return &q.recent
+	case q.overdue.Len() > 0 && q.slotsInUse < slots:
+		return &q.overdue
 	}
-	return l.Remove(l.Front()).(*cleanup)
+	return nil
 }
 
 // runCleanups is a worker. It returns when no cleanup is ready.
@@ -156,20 +173,44 @@ func (c *core) runCleanups() {
 	q := &c.cleanups
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	for cu := q.next(); cu != nil; cu = q.next() {
-		retries := min(cu.attempts, 1)
-		q.retrying += retries
+	for l := q.nextList(); l != nil; l = q.nextList() {
+		cu := l.Remove(l.Front()).(*cleanup)
+		overdue := l == &q.overdue
+		if overdue {
+			q.slotsInUse++
+		}
 		c.mu.Unlock()
 		err := cu.send(c.base, cu.hold.client.opts.requestTimeout())
 		c.mu.Lock()
-		q.retrying -= retries
-		if err == nil || driverkit.IsAny(err, ErrNotHeld, ErrClosed) || c.base.Err() != nil {
+		finished := err == nil || driverkit.IsAny(err, ErrNotHeld, ErrClosed) || c.base.Err() != nil
+		if finished {
 			c.finishCleanupLocked(cu)
 		} else if !cu.done {
 			c.retryCleanupLocked(cu)
 		}
+		if overdue {
+			q.overdueSucceeds = finished
+			c.endOverdueAttemptLocked()
+		}
 	}
 	q.workers--
+}
+
+// endOverdueAttemptLocked frees the slot of an attempt: at once if it has succeeded, and otherwise after a pause.
+func (c *core) endOverdueAttemptLocked() {
+	free := func() {
+		c.cleanups.slotsInUse--
+		c.startCleanupWorkerLocked()
+	}
+	if c.cleanups.overdueSucceeds {
+		free()
+		return
+	}
+	time.AfterFunc(task.Jitter(maxBackoff), func() {
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		free()
+	})
 }
 
 // send makes one attempt. Only the owner of cu calls it: a waiter or a worker.
@@ -217,8 +258,8 @@ func (c *core) finishCleanupLocked(cu *cleanup) {
 		q.inDoubt.Remove(cu.byAge)
 	}
 	if cu.ready != nil { // Remove ignores an element of another list
-		q.first.Remove(cu.ready)
-		q.retry.Remove(cu.ready)
+		q.recent.Remove(cu.ready)
+		q.overdue.Remove(cu.ready)
 	}
 	for _, t := range [...]*time.Timer{cu.retry, cu.unblock} {
 		if t != nil {

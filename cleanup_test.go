@@ -72,8 +72,8 @@ func TestCleanupQueueIsBounded(t *testing.T) {
 		}
 		c.mu.Lock()
 		q := &c.cleanups
-		if len(q.byID) != maxCleanupsInDoubt || q.first.Len()+q.retry.Len() > len(q.byID) || q.byName["0"] != nil {
-			t.Errorf("%d cleanups, %d of them ready; the oldest: %v", len(q.byID), q.first.Len()+q.retry.Len(),
+		if len(q.byID) != maxCleanupsInDoubt || q.recent.Len()+q.overdue.Len() > len(q.byID) || q.byName["0"] != nil {
+			t.Errorf("%d cleanups, %d of them ready; the oldest: %v", len(q.byID), q.recent.Len()+q.overdue.Len(),
 				q.byName["0"])
 		}
 		c.mu.Unlock()

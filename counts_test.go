@@ -110,7 +110,7 @@ func (c *core) empty(t *testing.T) {
 		t.Errorf("%d queues and %d holds are left", len(c.queues), holds)
 	}
 	q := &c.cleanups
-	if n := len(q.byID) + len(q.byName) + q.inDoubt.Len() + q.first.Len() + q.retry.Len() + q.workers; n > 0 {
+	if n := len(q.byID) + len(q.byName) + q.inDoubt.Len() + q.recent.Len() + q.overdue.Len() + q.workers; n > 0 {
 		t.Errorf("the cleanup queue is not empty: %v", q.byID)
 	}
 }
