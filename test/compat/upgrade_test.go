@@ -37,7 +37,7 @@ func excepted(t *testing.T, old *tree, scenario string) bool {
 }
 
 // upgrade has a process of a release with an earlier stored format store all that outlives it. The process exits, and
-// after the steps of docs/upgrading.md a new one must find all of it.
+// after the steps of docs/internals/older-commits.md a new one must find all of it.
 func upgrade(t *testing.T, l layout, release *tree, supported map[string]bool) {
 	workingTree(t).command(t) // built before anything can expire
 	old, now := l.connect(t, release, longTTL), l.connect(t, workingTree(t), longTTL)
@@ -87,7 +87,7 @@ func upgrade(t *testing.T, l layout, release *tree, supported map[string]bool) {
 	}
 }
 
-// migrate takes the step that docs/upgrading.md asks for after 6ad6850, for a layout in which the lock name was used.
+// migrate takes the step that docs/internals/older-commits.md asks for after 6ad6850, for a layout in which the lock name was used.
 func (l layout) migrate(t *testing.T, name string) {
 	url, prefix := l.url, ""
 	switch l.driver {

@@ -39,7 +39,7 @@ func (d *Driver) Enter(ctx context.Context, r driver.Request) (driver.Place, err
 	return d.format1.Wrap(p, &r.Hold), nil
 }
 
-// Migrate implements pawl migrate, which docs/upgrading.md describes. It is for modules of this tree, since the type of
+// Migrate implements pawl migrate (docs/internals/older-commits.md). It is for modules of this tree, since the type of
 // the items is internal.
 func (d *Driver) Migrate(ctx context.Context, dryRun bool, report func(migration.Item)) error {
 	return d.format1.Migrate(ctx, dryRun, report)
