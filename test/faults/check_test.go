@@ -116,7 +116,7 @@ func TestInconclusiveTrialSupportsNoClaim(t *testing.T) {
 	dir := t.TempDir()
 	pages := map[string][]string{
 		"guarantees.md":        {"| no fault | K | K |", "| no fault | leases survive | sentinel |", "callers are served | etcd |"},
-		"internals/torture.md": {"2 of 6 trials", "| no fault | redis |"},
+		"internals/torture.md": {"2 of 6 trials", " processors, "},
 	}
 	empty := fstest.MapFS{}
 	for name := range pages {

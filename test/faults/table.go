@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"runtime"
 	"slices"
 	"strings"
 )
@@ -39,7 +40,7 @@ const (
 	tableEnd   = "<!-- written by test/faults: end -->\n"
 )
 
-// writeTable replaces the table in the page at path, and the list of inconclusive trials in internals/torture.md beside
+// writeTable replaces the table in the page at path, and the count of inconclusive trials in internals/torture.md beside
 // that page. Both then show this run and nothing of an earlier one.
 func writeTable(path string, results []result) error {
 	if err := replaceSection(path, formatTable(results)); err != nil {
@@ -91,25 +92,11 @@ func formatTable(results []result) string {
 	return w.String()
 }
 
-// formatInconclusive lists the trials of a single fault that a slow machine made inconclusive.
+// formatInconclusive counts the trials that a slow machine made inconclusive.
 func formatInconclusive(results []result) string {
-	var w strings.Builder
 	slow := slices.DeleteFunc(slices.Clone(results), func(r result) bool { return !r.inconclusive })
-	fmt.Fprintf(&w, "In the run that wrote the table, %d of %d trials were inconclusive. These had a single fault:\n\n",
-		len(slow), len(results))
-	w.WriteString("| fault | inconclusive on |\n|---|---|\n")
-	for _, f := range faults {
-		var names []string
-		for _, b := range backends {
-			if resultOf(b, f, slow) != nil {
-				names = append(names, b.name)
-			}
-		}
-		if len(names) > 0 {
-			fmt.Fprintf(&w, "| %s | %s |\n", f.description, strings.Join(names, ", "))
-		}
-	}
-	return w.String()
+	return fmt.Sprintf("In the run that wrote the table, on %s/%s with %d processors, %d of %d trials were inconclusive.\n",
+		runtime.GOOS, runtime.GOARCH, runtime.NumCPU(), len(slow), len(results))
 }
 
 // formatEvidence says what the conclusive trials show about progress and the survival of leases.
