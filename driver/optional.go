@@ -86,7 +86,8 @@ func LimitsOf(d Driver) Limits {
 // Named is an optional interface that identifies the backend.
 type Named interface {
 	// Store names the backend and the namespace in it, without secrets and in the same way in every process, such as
-	// "redis 10.0.0.4:6379/0 app:". The client orders the locks of several backends by it. It does no I/O.
+	// "redis 10.0.0.4:6379/0 app:". The client orders the locks of several backends by it. Equal strings do not
+	// prove that two drivers share a backend: for that, the client looks for a hold's ID with [Inspector]. It does no I/O.
 	Store() string
 }
 

@@ -1,0 +1,229 @@
+package pawl
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/drivers/driverkit"
+	"github.com/pawl-lock/pawl/internal/task"
+)
+
+// This file decides whether tied locks of one call of All are one lock. Two locks are tied if they have one name, and
+// their drivers differ but return the same Store string. Two pools of one database do that, and so do two databases.
+//
+// Exclusion depends on one rule: All acquires every tied lock, unless its client shows the ID of a hold that this call
+// has on another one. Hold IDs are unique, so both clients then use one backend. Only mergeIfShown drops a lock.
+//
+// That a client does not show the ID proves nothing, since it may read a lagging copy or lack a privilege. So All waits
+// for a tied lock only if it has seen another holder or a waiter. Otherwise the round is undecided.
+
+// maxUndecidedRounds limits the undecided rounds in a row. Their backoffs add up to 0.62 s.
+const maxUndecidedRounds = 6
+
+// errMerged ends a round whose leases do not fit the set any more.
+var errMerged = errors.New("two locks are one")
+
+// undecidedError ends a round that cannot tell whether a tied lock is one that it holds.
+type undecidedError struct{ error }
+
+func (e *undecidedError) Unwrap() error { return e.error }
+
+// tiedWith reports whether t and o, which are not known to be the same lock, may be.
+func (t *target) tiedWith(o *target) bool {
+	if t.name != o.name || t.sameLock(o) {
+		return false
+	}
+	a, named := t.client.driver.(driver.Named)
+	b, alsoNamed := o.client.driver.(driver.Named)
+	return named && alsoNamed && a.Store() == b.Store()
+}
+
+// compareTied orders a lock that ctx re-enters before those that it is tied with. All could otherwise wait for the
+// caller's own lease.
+func compareTied(ctx context.Context, a, b *target) int {
+	if !a.tiedWith(b) {
+		return 0
+	}
+	switch reentersA, reentersB := a.outerLease(ctx) != nil, b.outerLease(ctx) != nil; {
+	case reentersA && !reentersB:
+		return -1
+	case reentersB && !reentersA:
+		return 1
+	}
+	return 0
+}
+
+// markTies records which locks are tied. It turns hand-off off for them, and with it Linger and the sharing of a read
+// hold, because the ID of an old hold may also be in a copy of its database.
+func (s *lockSet) markTies() {
+	for i, t := range s.locks {
+		for j := i - 1; j >= 0 && s.locks[j].name == t.name; j-- {
+			if !t.tiedWith(s.locks[j]) {
+				continue
+			}
+			if s.ties == nil {
+				s.ties = map[int][]int{}
+			}
+			s.ties[i] = append(s.ties[i], j)
+			s.ties[j] = append(s.ties[j], i)
+		}
+	}
+	for i := range s.ties {
+		t := s.locks[i]
+		t.client = t.client.With(Options{Span: 1, Slice: time.Millisecond})
+	}
+}
+
+// holdsTie reports whether got has a lease on a lock that is tied with lock i.
+func (s *lockSet) holdsTie(i int, got Leases) bool {
+	return slices.ContainsFunc(s.ties[i], func(j int) bool { return got[j] != nil })
+}
+
+// acquireTied puts a lease on lock i into got, or merges it with a tied lock that has one there.
+func (s *lockSet) acquireTied(ctx context.Context, i int, got Leases, mode acquireMode) error {
+	t := s.locks[i]
+	before, err := t.observe(ctx, mode)
+	if err != nil {
+		return err
+	}
+	if merged, err := s.mergeIfShown(i, got, before); merged {
+		return err
+	}
+	got[i], err = s.sequence.tryLock(ctx, t)
+	if refusal, ok := errors.AsType[*HeldError](err); ok {
+		after, err := t.observeRefusal(ctx, mode, refusal)
+		if err != nil {
+			return err
+		}
+		if merged, err := s.mergeIfShown(i, got, after); merged {
+			return err
+		}
+		if !before.inUse && !after.inUse {
+			return t.noProofError(after.obstacle)
+		}
+	}
+	if mode == modeWait && driverkit.IsAny(err, ErrHeld, ErrUnavailable) {
+		got[i], err = s.lockFurther(ctx, t)
+	}
+	return err
+}
+
+// mergeIfShown merges lock i with the tied lock whose hold its client has shown, if there is one. The earlier of the two
+// remains. The error is errMerged if the round lacks the lease that the merged lock needs.
+func (s *lockSet) mergeIfShown(i int, got Leases, shown observation) (merged bool, err error) {
+	for _, j := range s.ties[i] {
+		if got[j] == nil || !slices.Contains(shown.holdIDs, got[j].ID()) {
+			continue
+		}
+		kept, dropped := min(i, j), max(i, j)
+		both := *s.locks[kept] // a copy, since the events of a lease refer to its target
+		if err := both.merge(s.locks[dropped]); err != nil {
+			return true, err
+		}
+		s.drop(dropped, kept)
+		if got[kept] == nil || !both.equivalent(s.locks[kept]) {
+			s.locks[kept] = &both
+			return true, errMerged
+		}
+		return true, nil
+	}
+	return false, nil
+}
+
+// drop removes a lock from the set. Its arguments of All get the lease of the lock kept.
+func (s *lockSet) drop(dropped, kept int) {
+	s.locks[dropped] = nil
+	for argument, i := range s.index {
+		if i == dropped {
+			s.index[argument] = kept
+		}
+	}
+}
+
+// observation is what a client shows of a lock.
+type observation struct {
+	holdIDs  []string
+	inUse    bool  // it has holders or waiters, and no holder is anonymous
+	obstacle error // why the client can never read the lock, or nil
+}
+
+// observe reads the lock of t. A read that may succeed later returns an *undecidedError.
+func (t *target) observe(ctx context.Context, mode acquireMode) (observation, error) {
+	inspector, ok := t.client.driver.(driver.Inspector)
+	if !ok {
+		return observation{obstacle: errors.New("this backend cannot be inspected")}, nil
+	}
+	timeout := tryTimeout
+	if mode == modeWait {
+		timeout = max(timeout, t.client.opts.requestTimeout())
+	}
+	read, cancel := context.WithTimeout(withoutCause(ctx), timeout)
+	defer cancel()
+	o := t.client.begin(ctx, "lock", t.name)
+	record, err := inspector.Inspect(read, t.name)
+	switch {
+	case err == nil:
+	case ctx.Err() != nil:
+		return observation{}, &interruptedError{o.wrap(err)}
+	case driverkit.Permanent(err):
+		return observation{obstacle: err}, nil
+	default:
+		return observation{}, &undecidedError{o.wrap(err)}
+	}
+	var ids []string
+	for _, h := range record.Holds {
+		ids = append(ids, h.ID)
+	}
+	inUse := len(ids) > 0 || record.Waiters > 0
+	return observation{holdIDs: ids, inUse: inUse && !slices.Contains(ids, "")}, nil
+}
+
+// observeRefusal returns the holder that a refusal of t names. If it names nobody, observeRefusal reads the lock.
+func (t *target) observeRefusal(ctx context.Context, mode acquireMode, refusal *HeldError) (observation, error) {
+	switch {
+	case refusal.Here:
+		return observation{inUse: true}, nil
+	case refusal.Holder.ID != "":
+		return observation{holdIDs: []string{refusal.Holder.ID}, inUse: true}, nil
+	}
+	return t.observe(ctx, mode)
+}
+
+// noProofError is the error of a tied lock whose holder may be this call. obstacle may be nil.
+func (t *target) noProofError(obstacle error) error {
+	err := fmt.Errorf("pawl: All: %q is given through two clients that may use one backend, which does not show who "+
+		"holds it: use one client for each backend, or let both clients inspect the lock (%w)", t.name,
+		errors.ErrUnsupported)
+	return &undecidedError{join(err, obstacle)}
+}
+
+// retryUndecided counts the undecided rounds in a row, given the error of the last round. It reports whether that was
+// undecided and another round may follow, and then it has slept for a backoff.
+func (s *lockSet) retryUndecided(ctx context.Context, err error) bool {
+	if _, undecided := errors.AsType[*undecidedError](err); !undecided {
+		s.undecided = 0
+		return false
+	}
+	s.undecided++
+	if s.undecided == maxUndecidedRounds {
+		return false
+	}
+	task.Sleep(ctx, task.Jitter(task.Backoff(minBackoff, maxBackoff, s.undecided-1)))
+	return true
+}
+
+// firstAfterUndecided returns the lock to begin with after a round that was undecided at lock i. That is i, since All
+// cannot block itself while it holds nothing, and the other client may show more. But a lease that ctx carries stays
+// held, and must be re-entered first.
+func (s *lockSet) firstAfterUndecided(ctx context.Context, i int) int {
+	for _, j := range s.ties[i] {
+		if t := s.locks[j]; t != nil && t.outerLease(ctx) != nil {
+			return j
+		}
+	}
+	return i
+}
