@@ -46,6 +46,7 @@ func Cases() []Case {
 		{"option", optionCases},
 		{"limit", limitCases},
 		{"all", allCases},
+		{"all", allTieCases},
 		{"striped", stripedCases},
 		{"detach", detachCases},
 		{"fence", fenceCases},
