@@ -57,6 +57,20 @@ func compareTied(ctx context.Context, a, b *target) int {
 	return 0
 }
 
+// firstTiedWith returns the first lease before l whose lock is tied with that of l, or nil.
+func (ls Leases) firstTiedWith(l *Lease) *Lease {
+	for _, earlier := range ls[:slices.Index(ls, l)] {
+		if l == nil || earlier == nil || earlier.hold.client.core == l.hold.client.core {
+			continue
+		}
+		t := target{client: l.hold.client, name: l.Name()}
+		if t.tiedWith(&target{client: earlier.hold.client, name: earlier.Name()}) {
+			return earlier
+		}
+	}
+	return nil
+}
+
 // markTies records which locks are tied. It turns hand-off off for them, and with it Linger and the sharing of a read
 // hold, because the ID of an old hold may also be in a copy of its database.
 func (s *lockSet) markTies() {

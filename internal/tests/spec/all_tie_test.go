@@ -86,7 +86,7 @@ func poolOf(t *testing.T, database *memlock.Driver, f flaws) (*pawl.Client, *poo
 	}
 	c := pawl.New(shown)
 	t.Cleanup(func() { c.Close() })
-	return c.With(pawl.Options{Wait: time.Hour}), p
+	return c.With(pawl.Options{Wait: 5 * time.Minute}), p
 }
 
 func clientOf(t *testing.T, database *memlock.Driver) *pawl.Client {
@@ -259,6 +259,19 @@ func TestAllMergesLocksOfOneDriver(t *testing.T) {
 		want(t, "the lease of the same client", leases[2], leases[0])
 		want(t, "the lease of the same driver", leases[3], leases[0])
 		wantHeld(t, two, "[exclusive 1]")
+	})
+}
+
+// Tokens of two databases cannot be compared, and processes of earlier releases fence with that of the first.
+func TestAllPutsTheFirstOfTiedLeasesIntoTheContext(t *testing.T) {
+	inBothModes(t, func(t *testing.T, acquire lockAll) {
+		a, b, c := clientOf(t, memlock.New()), clientOf(t, memlock.New()), clientOf(t, memlock.New())
+		leases := acquire.must(t, t.Context(), mutexX(a), mutexX(b), mutexX(c))
+		ctx := leases.Context(t.Context())
+		want(t, "the lease in the context", pawl.FromContext(ctx, "x").ID(), leases[0].ID())
+		want(t, "re-entry of the second", mutexX(b).TryDo(ctx, nothing), nil)
+		leases[1].Unlock()
+		want(t, "the context's error", ctx.Err(), context.Canceled)
 	})
 }
 
