@@ -27,12 +27,13 @@ import (
 // run up to ten times, because Do retries after a deadlock or a serialization failure.
 //
 // If Do returns an error, nothing was committed, unless the error matches [pawl.ErrUnknown]: then the commit's outcome
-// is unknown, or f ended the transaction. (record.OnceInTx can resolve such a commit.) Otherwise an error of f is
-// returned unchanged, joined with a [*pawl.LostError] if the lease was lost.
+// is unknown, or f ended the transaction. The failure of a later call does not show that such a commit has failed, but
+// record.OnceInTx can resolve it. An error of the acquisition is that of Lock, except that it never matches ErrUnknown.
+// An error of f is returned unchanged, joined with a [*pawl.LostError] if the lease was lost.
 //
-// The high-water marks are in the table pawl_fence of the same database, which Do creates if it is missing. Use a
-// [Table] for another name, or to create it in a migration. A backend's Prefix is not part of the resource's name, so
-// applications that share a database and keep their locks apart by a Prefix need a Table each.
+// The high-water marks are in the table pawl_fence of the same database, which the first Do with a pool creates if it
+// is missing. Use a [Table] for another name, or to create it in a migration. A backend's Prefix is not part of the
+// resource's name, so applications that share a database and keep their locks apart by a Prefix need a Table each.
 //
 // The transaction locks the resource's row until it ends, so the next holder waits for it even after the lease has
 // expired; see [Table.Idle]. If the locks use the same pool, it needs more connections than there are concurrent
@@ -69,6 +70,9 @@ func DoIn[T any](ctx context.Context, db sqltx.DB[T], t Table, lock *pawl.Mutex,
 		return err
 	}
 	l, err := lock.Lock(ctx)
+	if errors.Is(err, pawl.ErrUnknown) {
+		return &notBegunError{err}
+	}
 	if err != nil {
 		return err
 	}
@@ -96,6 +100,20 @@ func DoIn[T any](ctx context.Context, db sqltx.DB[T], t Table, lock *pawl.Mutex,
 		return err
 	}
 }
+
+// notBegunError matches all that an error of Lock matches, except ErrUnknown, which after Do means that the work may be
+// committed. It has no Unwrap, through which errors.Is would find ErrUnknown.
+type notBegunError struct{ lockErr error }
+
+func (e *notBegunError) Error() string {
+	return "fence: no transaction was begun: " + e.lockErr.Error()
+}
+
+func (e *notBegunError) Is(target error) bool {
+	return target != pawl.ErrUnknown && errors.Is(e.lockErr, target)
+}
+
+func (e *notBegunError) As(target any) bool { return errors.As(e.lockErr, target) }
 
 // isConflict reports whether a transaction collided with another one, so that a retry can succeed.
 func isConflict(err error) bool { return errors.Is(err, ErrReadFirst) || sqltx.Conflict(err) }
