@@ -75,7 +75,7 @@ func (t *Turn) decide(ctx context.Context, c *due.Claim) (d due.Decision, held, 
 	read := time.Now()
 	ifBusy := rules.Blocked(*c)
 	mutex := t.schedule.jobMutex()
-	t.job, err = mutex.withEvents(t.tick.Context(ctx), func(ctx context.Context) (l *Lease, err error) {
+	t.mutexLease, err = mutex.withEvents(t.tickLease.Context(ctx), func(ctx context.Context) (l *Lease, err error) {
 		l, c.Waited, err = t.schedule.obtain(ctx, mutex, *c, ifBusy)
 		if err == nil {
 			l.unordered = true
@@ -109,7 +109,7 @@ func (t *Turn) rollBack(d due.Decision) {
 		t.end(byAbort, t.record)
 		return
 	}
-	if t.job == nil {
+	if t.mutexLease == nil {
 		t.schedule.client.awaitCleanup(t.schedule.name, mutexCleanupTimeout)
 	}
 	t.end(byAbort, nil)
@@ -173,7 +173,7 @@ func (s *Schedule) claim(ctx context.Context, c *due.Claim) (*Turn, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &Turn{schedule: s, at: c.Tick, rerun: c.Rerun, tick: tick, record: record}, nil
+	return &Turn{schedule: s, at: c.Tick, rerun: c.Rerun, tickLease: tick, record: record}, nil
 }
 
 // claimAsMutex claims the tick t on a backend without Once. A held mutex does not show whether its holder has finished,
@@ -219,7 +219,7 @@ func (t *Turn) readForTick(ctx context.Context, c *due.Claim) error {
 
 // readPause reads the pause of the job whose tick t holds. It fails as an acquisition does.
 func (t *Turn) readPause(ctx context.Context) (history.Pause, error) {
-	read, cancel := context.WithTimeout(t.tick.Context(ctx), t.schedule.readTimeout())
+	read, cancel := context.WithTimeout(t.tickLease.Context(ctx), t.schedule.readTimeout())
 	defer cancel()
 	store := t.schedule.store()
 	var value []byte
@@ -235,7 +235,7 @@ func (t *Turn) readPause(ctx context.Context) (history.Pause, error) {
 
 // blameLoss returns err, unless that is the result of losing the tick before its run.
 func (t *Turn) blameLoss(ctx context.Context, err error) error {
-	lost := t.tick.Err()
+	lost := t.tickLease.Err()
 	switch {
 	case err == nil, lost == nil, ctx.Err() != nil:
 		return err

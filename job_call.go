@@ -165,9 +165,9 @@ const (
 // waited for a run does not retry its failure. Even without a wait, it may take 4 s to learn about a run that is just
 // starting or ending. A blocked tick is left to a later call, unless SkipMissed is set.
 //
-// If the next tick becomes due during that wait, the tick is skipped, unless the call takes over a run that has begun. A
-// tick that the next one has superseded before the call is run, unless its record may have expired, under this plan or
-// an earlier one.
+// If the next tick becomes due during that wait, the tick is skipped, unless the call takes over a run that has begun. If
+// the next tick was already due when RunTick was called, the tick still runs, unless it is so old that its record may
+// have expired under this plan or an earlier one.
 //
 // After a run it returns the error or the panic of fn, joined with [ErrLost] if a lock was lost, and with [ErrUnknown] if
 // the outcome may not be stored. A backend without a history returns [errors.ErrUnsupported].

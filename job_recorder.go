@@ -51,11 +51,11 @@ func (r *recorder) start(ctx context.Context, turn *Turn) history.Run {
 	defer cancel()
 	rules := r.schedule.rules
 	node := fmt.Sprintf("%s (pid %d)", history.Truncate(r.schedule.client.opts.Holder, history.MaxWho), pid)
-	next := history.Run{Hold: turn.job.ID(), Tick: turn.at.UTC(), Rerun: turn.rerun, Started: time.Now().UTC(), Node: node,
+	next := history.Run{Hold: turn.mutexLease.ID(), Tick: turn.at.UTC(), Rerun: turn.rerun, Started: time.Now().UTC(), Node: node,
 		Outcome: history.Running}
 	run := rules.Attempt(next, &history.History{}, r.lost)
-	err := r.change(ctx, turn.at, turn.job, func(h *history.History) {
-		if turn.job.Err() != nil {
+	err := r.change(ctx, turn.at, turn.mutexLease, func(h *history.History) {
+		if turn.mutexLease.Err() != nil {
 			return
 		}
 		h.MarkDied() // This node holds the mutex, so an earlier run does not.
@@ -93,14 +93,14 @@ func (r *recorder) end(ctx context.Context, turn *Turn, run history.End) {
 		switch {
 		case run.Outcome == history.NotStarted:
 			h.MarkNotStarted(r.schedule.rules.Plan, run.Tick)
-		case turn.job.Err() == nil && turn.job.ID() == run.Hold:
+		case turn.mutexLease.Err() == nil && turn.mutexLease.ID() == run.Hold:
 			h.SetLast(run.Run)
 		}
 	}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), historyTimeout)
 	defer cancel()
 	// A node that is shutting down, or that has its own scheduler, has no later chance.
-	r.report(retryBriefly(ctx, func() error { return r.change(ctx, turn.at, turn.job, edit) }))
+	r.report(retryBriefly(ctx, func() error { return r.change(ctx, turn.at, turn.mutexLease, edit) }))
 }
 
 // retryBriefly calls f until it succeeds, a few times at most, and returns its last error.

@@ -20,12 +20,12 @@ import (
 
 // Turn is one node's run of a job for one tick, from [Schedule.Try] to End.
 type Turn struct {
-	schedule *Schedule
-	at       time.Time
-	rerun    int           // the first attempt of the rerun that it is; 0: none
-	tick     *Lease        // of the tick's Once, or the rerun's
-	job      *Lease        // of the job's mutex
-	record   *storedResult // what marks the tick as run
+	schedule   *Schedule
+	at         time.Time
+	rerun      int           // the first attempt of the rerun that it is; 0: none
+	tickLease  *Lease        // of the tick's Once, or the rerun's
+	mutexLease *Lease        // of the job's mutex
+	record     *storedResult // what marks the tick as run
 
 	abandoned bool  // the function has outlasted the mutex, so the tick was ended without it
 	recordErr error // of that end
@@ -34,8 +34,8 @@ type Turn struct {
 // Context returns a child of parent that is cancelled at End, and when the tick or the job's mutex is lost. It carries
 // the tick for the function [Tick].
 func (t *Turn) Context(parent context.Context) context.Context {
-	ctx := t.job.Context(t.tick.Context(parent))
-	return context.WithValue(plan.WithClaim(ctx, t.tick.Name()), tickKey{}, t.at)
+	ctx := t.mutexLease.Context(t.tickLease.Context(parent))
+	return context.WithValue(plan.WithClaim(ctx, t.tickLease.Name()), tickKey{}, t.at)
 }
 
 // End ends the run. If ran is true, the tick is recorded as by [Schedule.Run]; otherwise another node may run it. End
@@ -52,13 +52,13 @@ func (t *Turn) recordTick() error {
 	if t.abandoned {
 		return t.recordErr
 	}
-	return t.tick.end(byAbort, t.record)
+	return t.tickLease.end(byAbort, t.record)
 }
 
 // end releases the job's mutex and then the tick, also if a hook ends the goroutine. result may be nil.
 func (t *Turn) end(reason endReason, result *storedResult) (err error) {
-	defer func() { err = join(err, t.tick.end(byAbort, result)) }()
-	return t.job.end(reason, nil)
+	defer func() { err = join(err, t.tickLease.end(byAbort, result)) }()
+	return t.mutexLease.end(reason, nil)
 }
 
 // Run calls fn with the turn's Context, and then ends the turn as End(true) does, so the caller must not call End. It
@@ -111,7 +111,22 @@ var errNotStarted = fmt.Errorf("the tick was lost before its run began (%w)", Er
 // errGoexit is the error of a function that neither returned nor panicked.
 var errGoexit = errors.New("the function ended its goroutine")
 
-// turnRun is the run of a Turn.
+// turnRun is the run of a Turn. If it is Final, its tick is recorded. Otherwise the tick is released, for another node to
+// take over.
+//
+//	what happened                                     Outcome      Final                decided by
+//	the history shows that the tick is finished       as stored    yes                  begin
+//	the tick has no attempts left                     Failed       yes                  begin
+//	ctx or a lease ended before the call              NotStarted   no                   begin
+//	the function returned nil                         Succeeded    yes                  judge
+//	it returned an error, or exceeded MaxHold         Failed       yes                  judge
+//	it panicked                                       Panicked     yes                  judge
+//	it returned an error at a shutdown                Interrupted  no                   judge
+//	it returned after the loss of a lease             Lost         if it returned nil   judge
+//	it ended its goroutine                            Died         no                   call
+//	it has not stopped after the loss of the mutex    Failed       yes                  abandon
+//
+// No node takes over from [Turn.Run], so there every run whose function was called is Final.
 type turnRun struct {
 	history.Run
 	called  bool  // the function was called
@@ -135,13 +150,13 @@ func (t *Turn) execute(ctx context.Context, rec *recorder, fn func(context.Conte
 // begin stores the start of a run. The function may be called only if its outcome is history.Running.
 func (t *Turn) begin(ctx context.Context, rec *recorder) *turnRun {
 	run := &turnRun{Run: rec.start(ctx, t)}
-	switch {
-	case run.Outcome == history.Failed && !run.Final: // It has no attempts left.
-		run.Final = true
+	if run.Outcome == history.Failed && !run.Final { // It has no attempts left.
 		run.failure = errors.New(run.Error)
+	}
+	switch {
 	case run.Outcome != history.Running:
 		run.Final = true
-	case ctx.Err() != nil, t.tick.Err() != nil, t.job.Err() != nil:
+	case ctx.Err() != nil, t.tickLease.Err() != nil, t.mutexLease.Err() != nil:
 		run.Outcome = history.NotStarted
 	}
 	return run
@@ -182,23 +197,23 @@ func (t *Turn) outlastsMutex(running context.Context) bool {
 	select {
 	case <-running.Done():
 		return false
-	case <-t.job.Done():
+	case <-t.mutexLease.Done():
 	}
-	lost, ok := errors.AsType[*LostError](t.job.Err())
+	lost, ok := errors.AsType[*LostError](t.mutexLease.Err())
 	if !ok {
 		return false
 	}
-	timeToStop := t.job.TTL()
+	timeToStop := t.mutexLease.TTL()
 	if lost.Reason == TooLong {
-		timeToStop = time.Until(t.job.Deadline())
+		timeToStop = time.Until(t.mutexLease.Deadline())
 	}
-	return task.Sleep(running, timeToStop) && t.tick.Err() == nil
+	return task.Sleep(running, timeToStop) && t.tickLease.Err() == nil
 }
 
 // abandon records the tick of a run that does not stop. The other nodes wait for that tick, and would never reach a later
 // one. Releasing it instead would start it a second time, beside the first.
 func (t *Turn) abandon(ctx context.Context, rec *recorder, run turnRun) {
-	failure := fmt.Errorf("the function has not stopped, and may still be running: %w", t.job.Err())
+	failure := fmt.Errorf("the function has not stopped, and may still be running: %w", t.mutexLease.Err())
 	run.Duration = time.Since(run.Started)
 	run.setOutcome(history.Failed, failure)
 	run.Final = true
@@ -216,19 +231,19 @@ func (t *Turn) finish(ctx context.Context, rec *recorder, run *turnRun) error {
 		rec.end(ctx, t, history.End{Run: run.Run})
 		return t.end(byAbort, nil)
 	}
-	defer t.job.abort() // if a hook ends the goroutine
+	defer t.mutexLease.abort() // if a hook ends the goroutine
 	err := t.recordTick()
 	rec.end(ctx, t, history.End{Run: run.Run, Recorded: err == nil})
 	if !run.called || t.schedule.rules.HasRetry(&run.Run) { // MinHold follows only the last run of a tick.
-		return join(t.job.abort(), err)
+		return join(t.mutexLease.abort(), err)
 	}
-	return join(t.job.Unlock(), err)
+	return join(t.mutexLease.Unlock(), err)
 }
 
 // judge sets the outcome of a run whose function, called with a child of ctx, has returned err.
 func (r *turnRun) judge(ctx context.Context, turn *Turn, err error) {
 	r.Duration = time.Since(r.Started)
-	lost, _ := errors.AsType[*LostError](turn.job.Err())
+	lost, _ := errors.AsType[*LostError](turn.mutexLease.Err())
 	r.failure = err
 	if lost != nil {
 		r.failure = withLoss(err, lost)
@@ -237,30 +252,27 @@ func (r *turnRun) judge(ctx context.Context, turn *Turn, err error) {
 	closing := lost != nil && lost.Reason == Closing
 	tooLong := lost != nil && lost.Reason == TooLong
 
-	// A function that returns nil has done its work, whatever became of its locks.
-	r.Final = err == nil
 	switch {
 	case panicked:
 		r.setOutcome(history.Panicked, err)
-		r.Final = true
 	case turn.abandoned:
 		r.setOutcome(history.Failed, r.failure)
-		r.Final = true
 	case err == nil && (lost == nil || closing):
 		r.setOutcome(history.Succeeded, nil)
 		r.failure = nil
 	case err != nil && (closing || ctx.Err() != nil):
 		r.setOutcome(history.Interrupted, r.failure)
-	case turn.tick.Err() != nil || lost != nil && !tooLong:
+	case turn.tickLease.Err() != nil || lost != nil && !tooLong:
 		if lost == nil {
-			r.failure = withLoss(err, turn.tick.Err())
+			r.failure = withLoss(err, turn.tickLease.Err())
 		}
 		r.setOutcome(history.Lost, r.failure)
 	default:
 		r.setOutcome(history.Failed, r.failure)
-		r.Final = true
 		r.Retryable = lost == nil
 	}
+	// A function that returns nil has done its work, whatever became of its locks.
+	r.Final = err == nil || r.Outcome == history.Failed || r.Outcome == history.Panicked
 }
 
 // setOutcome sets the outcome, and the text of err, which may be nil.
