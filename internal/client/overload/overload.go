@@ -21,6 +21,19 @@
 // A fair waiter cannot be served after later ones, so one that yields leaves the queue for good. That needs better
 // reasons: only its deadline makes it late, and only the waiters ahead show an overload, never a slow holder. A
 // candidate of an election is never late.
+//
+// # An example
+//
+// Callers have no deadline, and are cancelled after 1 s. Their work takes 100 ms, and they allow 10 ms for a handover.
+//
+//  1. A caller gets the lock after 950 ms, and is cancelled 50 ms later. The lock has reached it too late: expectedStay
+//     becomes 1 s, needed becomes 440 ms (maxNeeded of that stay), and tooLate is set. Had the lease before it been used,
+//     this one cancellation would have counted as chance.
+//  2. A waiter is now late after 560 ms, and yields to a newer one.
+//  3. That one finishes its work. used is set, tooLate is cleared, and work becomes 100 ms. needed moves halfway to
+//     150 ms (workMargin times the work), so it becomes 295 ms. The next waiter is late after 1 s - 295 ms - 10 ms.
+//  4. A waiter that is still there after 1.25 s (outlastFactor times expectedStay) is served in order again.
+//  5. If the lock reaches nobody too late for 64 s (rememberedStays), the estimate expires, and no waiter is late.
 package overload
 
 import (
@@ -36,7 +49,7 @@ const (
 
 	workMargin    = 1.5  // a caller needs this multiple of the estimated work
 	workDecay     = 0.94 // what remains of that estimate after a shorter lease or a lost position
-	outlastFactor = 1.25 // a waiter that stays for this multiple of the guess has outlasted it
+	outlastFactor = 1.25 // a waiter that stays for this multiple of the expected stay has outlasted it
 	maxOverrun    = 0.06 // work that passes its deadline by more than this part of its time was not ended by it
 
 	rememberedStays = 64                         // an overload is remembered for this many times the stay of a caller
@@ -91,15 +104,15 @@ func (l Lease) waitedForQueue(now driver.Instant) bool {
 
 // estimate is what a client knows about a lock that has reached a caller too late.
 type estimate struct {
-	guess   time.Duration // how long callers stay before they are cancelled; 0: unknown
-	needed  time.Duration // the time that a caller needs once it has the lock
-	work    time.Duration // the longest recent lease; 0: unknown
-	expires driver.Instant
-	tooLate bool // no lease has been used since the lock last came too late
+	expectedStay time.Duration // a guess of how long callers stay before they are cancelled; 0: unknown
+	needed       time.Duration // the time that a caller needs once it has the lock
+	work         time.Duration // the longest recent lease; 0: unknown
+	expires      driver.Instant
+	tooLate      bool // no lease has been used since the lock last came too late
 }
 
-// outlasted reports whether a waiter that has stayed for d has outlasted the guess, or there is none.
-func (e *estimate) outlasted(d time.Duration) bool { return d >= scale(e.guess, outlastFactor) }
+// outlasted reports whether a waiter that has stayed for d has outlasted the expected stay, or there is none.
+func (e *estimate) outlasted(d time.Duration) bool { return d >= scale(e.expectedStay, outlastFactor) }
 
 // observe records a lease of the given length, and moves e.needed halfway to what the work needs.
 func (e *estimate) observe(lease time.Duration) {
@@ -116,7 +129,7 @@ func (e *estimate) leavesAt(w Wait, now driver.Instant) driver.Instant {
 	if w.Fair || !w.Cancellable || e.outlasted(now.Sub(w.Since)) {
 		return w.Deadline
 	}
-	cancelledAt := w.Since.Add(e.guess)
+	cancelledAt := w.Since.Add(e.expectedStay)
 	if reached(w.Deadline, cancelledAt) {
 		return w.Deadline
 	}
@@ -170,16 +183,16 @@ func (l *Lock) OnLateGrant(w Wait, now driver.Instant) {
 // OnServed records that a waiter with the given time of arrival has got a lease. It need not be one that can leave.
 func (l *Lock) OnServed(since driver.Instant) { l.newestServed = max(l.newestServed, since) }
 
-// OnFinish learns from w, which has ended with a lease or an error. It reports whether a wrong guess has prolonged that
-// wait. The lease then says nothing about how long callers stay, and must not be passed to OnLeaseEnd.
+// OnFinish learns from w, which has ended with a lease or an error. It reports whether a wrong expected stay has
+// prolonged that wait. The lease then says nothing about how long callers stay, and must not be passed to OnLeaseEnd.
 func (l *Lock) OnFinish(w Wait, now driver.Instant) (prolonged bool) {
 	e := l.estimate
-	if e == nil || e.guess == 0 || !w.Cancellable || !e.outlasted(now.Sub(w.Since)) {
+	if e == nil || e.expectedStay == 0 || !w.Cancellable || !e.outlasted(now.Sub(w.Since)) {
 		return false
 	}
 	overtaken := w.Since < l.newestServed
-	if !overtaken { // Even in order of arrival, waiters stay for longer than the guess.
-		e.guess = 0
+	if !overtaken { // Even in order of arrival, waiters stay for longer than expected.
+		e.expectedStay = 0
 	}
 	return overtaken
 }
@@ -232,7 +245,7 @@ func (l *Lock) record(w Wait, now driver.Instant) {
 	}
 	l.estimate.extend(now.Sub(w.Since), now)
 	if !reached(w.Deadline, now) {
-		l.estimate.guess = now.Sub(w.Since)
+		l.estimate.expectedStay = now.Sub(w.Since)
 	}
 }
 

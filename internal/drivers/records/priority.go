@@ -23,13 +23,31 @@ const (
 	// whether a backlog is of live holders.
 	maxYield   = 700 * time.Millisecond
 	maxRecheck = 400 * time.Millisecond
+
+	// rechecksPerTTL shortens that pause for a short TTL, so that a renewal has time for a second conflict.
+	rechecksPerTTL = 25
 )
+
+// A fraction is a part of a TTL.
+type fraction struct{ numerator, denominator int64 }
+
+// The time that a hold has left says how urgent its renewal is. A renewal is due when two thirds of the TTL are left.
+// The hold then passes these points, in this order.
+var (
+	holdLate       = fraction{1, 2} // its renewal is urgent, and other renewals yield to a backlog of such holds
+	holdLosing     = fraction{2, 5} // it may be losing every conflict, so punctual renewals yield even to one such hold
+	holdCritical   = fraction{1, 3} // new holders yield to a backlog of such holds
+	holdLastChance = fraction{1, 6} // its renewal yields to nobody, since holders with even less time are probably dead
+	holdAbandoned  = fraction{1, 8} // its holder is probably dead, so no renewal yields to this hold alone
+)
+
+func (f fraction) of(ttl int64) int64 { return ttl * f.numerator / f.denominator }
 
 var errCongested = fmt.Errorf("its holders need all writes of its record for their renewals: use a longer TTL or more "+
 	"names (%w)", driver.ErrNotDone)
 
-// renewedLate reports whether s renews a hold that had less than half of its TTL left in previous. A renewal is due at two
-// thirds. Unlike the time that a hold has left, this does not mistake dead holders or short TTLs for a backlog.
+// renewedLate reports whether s renews a hold that was late in previous. Unlike the time that a hold has left, this does
+// not mistake dead holders or short TTLs for a backlog.
 func (s *snapshot) renewedLate(previous *snapshot) bool {
 	if len(previous.doc.Holds) <= minBacklog {
 		return false
@@ -39,7 +57,7 @@ func (s *snapshot) renewedLate(previous *snapshot) bool {
 			continue
 		}
 		left := previous.observedEnd(holdTimer, old.ID, old.Timer) - previous.received
-		if h := s.doc.hold(old.ID); h != nil && left < h.Timer.Remaining/2 {
+		if h := s.doc.hold(old.ID); h != nil && left < holdLate.of(h.Timer.Remaining) {
 			return true
 		}
 	}
@@ -67,7 +85,7 @@ func (v *view) timeLeft(req *request) int64 {
 
 // isUrgent reports whether req is a renewal that is late.
 func (v *view) isUrgent(req *request) bool {
-	return req.renews != nil && (req.inDoubt || v.timeLeft(req) < req.timeout.Microseconds()/2)
+	return req.renews != nil && (req.inDoubt || v.timeLeft(req) < holdLate.of(req.timeout.Microseconds()))
 }
 
 // isHandover reports whether c makes the first waiter the only holder. The lock is unused until that is written. Only
@@ -82,11 +100,11 @@ func (v *view) backlog(req *request) int {
 	var before int64
 	switch {
 	case req.acquires && v.doc.hold(req.id) == nil:
-		before = v.now + ttl/3
-	case req.renews == nil, req.inDoubt, left < ttl/6: // Holders with even less time are probably dead.
+		before = v.now + holdCritical.of(ttl)
+	case req.renews == nil, req.inDoubt, left < holdLastChance.of(ttl):
 		return 0
 	default:
-		before = v.now + min(left, ttl/2)
+		before = v.now + min(left, holdLate.of(ttl))
 	}
 	return v.holdsEndingBetween(req, v.now, before)
 }
@@ -126,7 +144,7 @@ func (v *view) yieldsToOneHold(req *request) bool {
 	ttl := req.timeout.Microseconds()
 	return slices.ContainsFunc(v.doc.Holds, func(h storedHold) bool {
 		left := v.holdEnd(&h) - v.now
-		return !h.isKept() && ttl/8 < left && left < ttl*2/5 && v.wasRenewedBefore(&h, req)
+		return !h.isKept() && holdAbandoned.of(ttl) < left && left < holdLosing.of(ttl) && v.wasRenewedBefore(&h, req)
 	})
 }
 
@@ -152,8 +170,8 @@ func (v *view) yield(req *request, previous *snapshot, roundTrip time.Duration) 
 		return 0, nil
 	case congested && req.acquires:
 		return 0, errCongested
-	case previous == nil: // With a short TTL, a longer pause would leave a renewal no time for a second conflict.
-		return min(8*roundTrip, maxRecheck, req.timeout/25), nil
+	case previous == nil:
+		return min(8*roundTrip, maxRecheck, req.timeout/rechecksPerTTL), nil
 	case congested && v.renewedSince(previous):
 		return task.Jitter(min(time.Duration(backlog)*2*roundTrip, maxYield)), nil
 	}

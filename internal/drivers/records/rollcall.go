@@ -46,7 +46,9 @@ func (v *view) rollCallTime(r *state.Record) int64 {
 	if stored := v.doc.queued(first.ID); first.At == 0 || stored == nil || stored[0].isCalled() {
 		return never
 	}
-	// The rest of the grace period is what a live waiter is allowed beyond its polls.
+	// The first waiter is overdue once it has had the time for its polls and a second to respond. That is 2 s before its
+	// grace period ends: after 1 s of a grace period of 3 s, and after 3 s of one that two polls have extended to 5 s.
+	// With a short TTL, the grace period may be only 1 s, and the waiter is overdue after a third of it.
 	return first.At + max(first.Grace-maxOrderedGrace.Microseconds()*2/3, first.Grace/3)
 }
 
