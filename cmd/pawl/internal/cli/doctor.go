@@ -29,7 +29,7 @@ and a fix. No lock is changed. On S3, it writes small probe objects. A fault tha
 only a write reveals, such as a missing privilege, needs --exercise.
 
 With --exercise, several clients then try every kind of lock, on random names that
-begin with pawl-doctor-. That takes up to about 30 seconds, needs the privileges of
+begin with pawl-doctor-. That takes at most a minute, needs the privileges of
 an application, and is safe beside other locks. A check that cannot be finished,
 as on a slow server, is skipped, which counts as a warning.
 

@@ -48,14 +48,14 @@ func newRun(g *globals) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "run [flags] NAME [--] COMMAND [ARGUMENT...]",
 		Short: "Run a command while holding a lock",
-		Long: `Run a command while holding the lock NAME, and stop it before anyone else can
-acquire that lock.
+		Long: `Run a command while holding the lock NAME, and stop it if the lock is lost.
 
 COMMAND is executed directly, without a shell. Flags end at NAME.
 
-pawl renews the lease while the command runs. If it cannot, or the lock is
-force-released, the command's process group gets SIGTERM and then SIGKILL, before
-the lease expires. The lock is released when the whole group has ended.
+pawl renews the lease while the command runs. If it cannot, the command's process
+group gets SIGTERM and then SIGKILL, before the lease expires. It gets them after a
+force-release too, but can then run beside the next holder until pawl notices, plus
+--kill-after. The lock is released when the whole group has ended.
 
 A pawl run inside COMMAND with the same backend and NAME joins the lock.`,
 		Example: `  pawl run backup -- pg_dump -f /var/backups/db.sql db
