@@ -3,6 +3,7 @@ package cli
 import (
 	"cmp"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -31,7 +32,7 @@ func foldFlag(name string) string {
 	return strings.ToLower(strings.NewReplacer("-", "", "_", "").Replace(name))
 }
 
-// misspelledFlag returns advice on the first flag in args that has another tool's spelling, or "".
+// misspelledFlag returns advice on the first flag in args that has a typo or another tool's spelling, or "".
 func misspelledFlag(c *cobra.Command, args []string) string {
 	operands := 0 // including the name of c
 	for i := 0; i < len(args) && args[i] != "--"; i++ {
@@ -79,22 +80,63 @@ func flagAdvice(c *cobra.Command, typed string) string {
 			meant = f
 		}
 	})
+	if long, ok := strings.CutPrefix(typed, "--"); ok && meant == nil {
+		meant = similarFlag(c, long)
+	}
 	if meant == nil {
 		return ""
 	}
 	return fmt.Sprintf("unknown flag: %s: did you mean --%s?", typed, meant.Name)
 }
 
-// explainMissingOperands adds the usual cause to the error of c for one operand too few.
-func explainMissingOperands(c *cobra.Command) {
+// similarFlag returns a flag of c of whose name typed is a typo, or nil.
+func similarFlag(c *cobra.Command, typed string) (similar *pflag.Flag) {
+	c.Flags().VisitAll(func(f *pflag.Flag) {
+		if !f.Hidden && isTypo(typed, f.Name) {
+			similar = f
+		}
+	})
+	return similar
+}
+
+// isTypo reports whether typed is name with one letter added, left out, replaced, or swapped with the next.
+func isTypo(typed, name string) bool {
+	if slices.Contains(transpositions(name), typed) {
+		return true
+	}
+	for typed != "" && name != "" && typed[0] == name[0] {
+		typed, name = typed[1:], name[1:]
+	}
+	rest := func(s string) string { return s[min(len(s), 1):] }
+	return rest(typed) == name || typed == rest(name) || rest(typed) == rest(name)
+}
+
+// transpositions returns the spellings of name with two adjacent letters swapped, which cobra counts as two typos.
+func transpositions(name string) (all []string) {
+	for i := 1; i < len(name); i++ {
+		letters := []byte(name)
+		letters[i-1], letters[i] = letters[i], letters[i-1]
+		all = append(all, string(letters))
+	}
+	return all
+}
+
+// explainWrongOperands adds the usual cause to the error of c for one operand too few or too many.
+func explainWrongOperands(c *cobra.Command) {
 	check := c.Args
 	if check == nil {
 		return
 	}
 	c.Args = func(c *cobra.Command, args []string) error {
 		err := check(c, args)
-		if err != nil && check(c, append([]string{"NAME"}, args...)) == nil {
+		if err == nil {
+			return nil
+		}
+		if check(c, append([]string{"NAME"}, args...)) == nil {
 			return fmt.Errorf("an argument is missing (is a variable unset?): %s", c.UseLine())
+		}
+		if i := slices.IndexFunc(args, func(arg string) bool { return c.Flag(arg) != nil }); i >= 0 {
+			return fmt.Errorf("too many arguments: did you mean --%s?", args[i])
 		}
 		return err
 	}

@@ -155,7 +155,8 @@ processes on this machine.`,
 		benchcmd.Command(),
 		newVersion())
 	for _, c := range root.Commands() {
-		explainMissingOperands(c)
+		explainWrongOperands(c)
+		c.SuggestFor = append(c.SuggestFor, transpositions(c.Name())...)
 	}
 	return root
 }
