@@ -97,7 +97,7 @@ func testCleanupBesideAcquisition(t *testing.T, s *sqltest.Server) {
 		t.Fatal(err)
 	}
 	if _, err := pawl.New(d).Mutex("x").TryLock(t.Context()); !errors.Is(err, pawl.ErrHeld) {
-		t.Errorf("VIOLATION: after the cleanup TryLock returned %v", err)
+		t.Errorf("%safter the cleanup TryLock returned %v", testkit.ViolationIf(err == nil), err)
 	}
 }
 

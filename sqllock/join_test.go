@@ -13,6 +13,7 @@ import (
 
 	"github.com/pawl-lock/pawl/driver"
 	"github.com/pawl-lock/pawl/internal/drivers/state"
+	"github.com/pawl-lock/pawl/internal/tests/testkit"
 )
 
 func testJoin(t *testing.T, db database) {
@@ -66,7 +67,7 @@ func (s statement) isJoin() bool { return strings.Contains(s.text, "']}'") }
 func (j *joiner) wantHeld(_ driver.Grant, err error) {
 	j.t.Helper()
 	if !errors.Is(err, driver.ErrHeld) {
-		j.t.Fatalf("Try returns %v, want ErrHeld", err)
+		j.t.Fatalf("%sTry returns %v, want ErrHeld", testkit.ViolationIf(err == nil), err)
 	}
 }
 

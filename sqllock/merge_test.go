@@ -247,7 +247,7 @@ func (m *merger) onlyTheCachedHoldsAreReleased() {
 	waiter := mutex(wanted.Name)
 	waiter.Wait = true
 	if _, err := enter(m.t, m.other, waiter).Try(m.t.Context(), 1); !errors.Is(err, driver.ErrHeld) {
-		m.t.Fatal(err)
+		m.t.Fatalf("%sgot %v, want ErrHeld", testkit.ViolationIf(err == nil), err)
 	}
 
 	m.want(m.releaseAll(requests), driver.ErrNotHeld)

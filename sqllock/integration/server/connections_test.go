@@ -59,7 +59,7 @@ func testClosedIdleConnectionsCauseNoError(t *testing.T, s product) {
 			{"Inspect", func() error { _, err := d.Inspect(within(t, soon), "held"); return err }},
 			{"TryLock of what is held", func() error {
 				if _, err := locks.Mutex("held").TryLock(within(t, soon)); !errors.Is(err, driver.ErrHeld) {
-					return fmt.Errorf("not refused: %w", err)
+					return fmt.Errorf("%snot refused: %w", testkit.ViolationIf(err == nil), err)
 				}
 				return nil
 			}},

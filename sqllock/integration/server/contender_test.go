@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/tests/testkit"
 )
 
 // soon is how long something may take on a busy machine that should take no time.
@@ -99,7 +100,7 @@ func mustWait(t testing.TB, d driver.Driver, name string, ttl time.Duration) *co
 		t.Fatal(err)
 	}
 	if _, err := c.place.Try(within(t, soon), 1); !errors.Is(err, driver.ErrHeld) {
-		t.Fatalf("Try for %q, which is held: %v", name, err)
+		t.Fatalf("%sTry for %q, which is held: %v", testkit.ViolationIf(err == nil), name, err)
 	}
 	return c
 }

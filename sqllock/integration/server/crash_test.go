@@ -7,6 +7,7 @@ import (
 
 	"github.com/pawl-lock/pawl"
 	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/tests/testkit"
 )
 
 // A server that is killed and comes back has forgotten nothing: the holder holds, its tokens rise, waiters get in.
@@ -25,7 +26,7 @@ func testRestartKeepsHoldsAndWaiters(t *testing.T, s product, open openFunc) {
 	s.Restart()
 	eventually(t, "renewed after the restart", func() bool { return renew(t, d1, a) == nil })
 	if _, err := pawl.New(d2).Mutex("x").TryLock(within(t, soon)); !errors.Is(err, driver.ErrHeld) {
-		t.Errorf("VIOLATION: TryLock of what is held since before the restart: %v", err)
+		t.Errorf("%sTryLock of what is held since before the restart: %v", testkit.ViolationIf(err == nil), err)
 	}
 	mustRelease(t, d1, a)
 	if err := b.get(within(t, soon)); err != nil {
@@ -50,7 +51,7 @@ func testCrashAfterReleaseKeepsTokensAndMinimumHolds(t *testing.T, s product, op
 	s.Restart()
 	d = open(s, t)
 	if err := try(t, d, "kept"); !errors.Is(err, driver.ErrHeld) {
-		t.Errorf("VIOLATION: Try for a name with a minimum hold of an hour: %v", err)
+		t.Errorf("%sTry for a name with a minimum hold of an hour: %v", testkit.ViolationIf(err == nil), err)
 	}
 	var next *contender
 	eventually(t, "the name is free", func() bool {

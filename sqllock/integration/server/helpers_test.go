@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/tests/testkit"
 	"github.com/pawl-lock/pawl/sqllock"
 )
 
@@ -48,7 +49,7 @@ func exchange(t testing.TB, d1, d2 *sqllock.Driver) {
 		t.Errorf("VIOLATION: token %d follows %d", b.Token, a.Token)
 	}
 	if err := try(t, d1, "x"); !errors.Is(err, driver.ErrHeld) {
-		t.Errorf("VIOLATION: Try for what another holds: %v", err)
+		t.Errorf("%sTry for what another holds: %v", testkit.ViolationIf(err == nil), err)
 	}
 	mustRelease(t, d2, b)
 	var dead *contender

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/tests/testkit"
 	"github.com/pawl-lock/pawl/sqllock"
 	"github.com/pawl-lock/pawl/sqllock/sqltest"
 )
@@ -86,7 +87,7 @@ func testLockedRowDelaysNoOtherName(t *testing.T, s product) {
 		cancel()
 		wg.Wait()
 	} else if err := try(t, other, "slow"); !errors.Is(err, driver.ErrHeld) {
-		t.Errorf("Try for a held name whose row is locked: %v", err)
+		t.Errorf("%sTry for a held name whose row is locked: %v", testkit.ViolationIf(err == nil), err)
 	}
 	if err := tx.Rollback(); err != nil {
 		t.Fatal(err)

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/tests/testkit"
 	"github.com/pawl-lock/pawl/sqllock"
 )
 
@@ -95,7 +96,7 @@ func testRepeatedRefusalTakesOneStatement(t *testing.T, s product) {
 		for range 2 {
 			sent.drain()
 			if err := try(t, d, "stock"); !errors.Is(err, driver.ErrHeld) {
-				t.Fatalf("got %v, want ErrHeld", err)
+				t.Fatalf("%sgot %v, want ErrHeld", testkit.ViolationIf(err == nil), err)
 			}
 		}
 		return sent.about("stock") == 1

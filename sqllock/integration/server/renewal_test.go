@@ -127,7 +127,7 @@ func testManyHoldsAreRenewedTogether(t *testing.T, s product) {
 	t.Logf("%d renewals in %v", many, time.Since(begun))
 	for i, err := range errs {
 		if over := i%10 == 0; over != (err == driver.ErrNotHeld) || !over && err != nil {
-			t.Errorf("hold %d: %v", i, err)
+			t.Errorf("%shold %d: %v", testkit.ViolationIf(over && err == nil), i, err)
 		}
 	}
 	var listed []string

@@ -264,7 +264,7 @@ func testFencedMoneyAfterAnAsynchronousFailover(t *testing.T, pair replicaPair) 
 	rejected := func(t *testing.T, a account, l *pawl.Lease) {
 		t.Helper()
 		if err := a.withdraw(ctx, l, 1); !errors.Is(err, fence.ErrStale) {
-			t.Errorf("VIOLATION: the holder with the lower token got %v, want ErrStale", err)
+			t.Errorf("%sthe holder with the lower token got %v, want ErrStale", testkit.ViolationIf(err == nil), err)
 		}
 	}
 

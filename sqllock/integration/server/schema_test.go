@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/tests/testkit"
 	"github.com/pawl-lock/pawl/sqllock"
 )
 
@@ -27,7 +28,7 @@ func testDotInTableNameSelectsASchema(t *testing.T, s product) {
 	}
 	s.exec(t, "CREATE SCHEMA later")
 	if err := try(t, s.open(t), "x"); !errors.Is(err, driver.ErrHeld) {
-		t.Errorf("VIOLATION: a name that is held in the table with a dot: %v", err)
+		t.Errorf("%sa name that is held in the table with a dot: %v", testkit.ViolationIf(err == nil), err)
 	}
 }
 

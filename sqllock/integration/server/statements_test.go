@@ -17,6 +17,7 @@ import (
 	"github.com/jackc/pgx/v5/stdlib"
 
 	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/tests/testkit"
 	"github.com/pawl-lock/pawl/sqllock"
 )
 
@@ -135,7 +136,7 @@ func testRefusalWritesNothing(t *testing.T, s product) {
 		const calls = 3
 		for range calls {
 			if err := try(t, d, "stock"); !errors.Is(err, driver.ErrHeld) {
-				t.Fatalf("%s: got %v, want ErrHeld", when, err)
+				t.Fatalf("%s%s: got %v, want ErrHeld", testkit.ViolationIf(err == nil), when, err)
 			}
 		}
 		if n := sent.about("stock"); n != calls {

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/tests/testkit"
 	"github.com/pawl-lock/pawl/sqllock"
 )
 
@@ -72,7 +73,7 @@ func testDeadWaitersBlockForOneTTL(t *testing.T, s product) {
 			t.Fatal(err)
 		}
 		if _, err := c.place.Try(within(t, soon), 1); !errors.Is(err, driver.ErrHeld) {
-			t.Fatalf("Try for what is held: %v", err)
+			t.Fatalf("%sTry for what is held: %v", testkit.ViolationIf(err == nil), err)
 		}
 		return c
 	}

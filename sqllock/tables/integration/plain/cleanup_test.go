@@ -86,6 +86,6 @@ func testCleanupDeletesExpiredRows(t *testing.T, db rowtest.Database) {
 		t.Error(err)
 	}
 	if n := db.Count(t, "SELECT COUNT(*) FROM swept WHERE lock_key = 'theirs'"); n != 1 {
-		t.Error("a peer's row is gone")
+		t.Error("VIOLATION: a peer's row is gone")
 	}
 }

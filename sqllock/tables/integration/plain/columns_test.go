@@ -9,6 +9,7 @@ import (
 
 	"github.com/pawl-lock/pawl/driver"
 	"github.com/pawl-lock/pawl/fence/sqltx"
+	"github.com/pawl-lock/pawl/internal/tests/testkit"
 	"github.com/pawl-lock/pawl/sqllock/tables"
 	"github.com/pawl-lock/pawl/sqllock/tables/internal/rowtest"
 )
@@ -66,7 +67,7 @@ func testOtherColumnNamesAndTypesWork(t *testing.T, db rowtest.Database) {
 		h.Name = name
 		var held *driver.HeldError
 		if err := rowtest.Try(t.Context(), d, h); !errors.As(err, &held) || held.Remaining >= 0 {
-			t.Errorf("a row whose end is %s: %v", end, err)
+			t.Errorf("%sa row whose end is %s: %v", testkit.ViolationIf(err == nil), end, err)
 		}
 		listed := 0
 		for r, err := range d.List(t.Context(), name) {
@@ -120,7 +121,7 @@ func testWholeSecondsEndNoHoldEarly(t *testing.T, db rowtest.Database) {
 			time.Sleep(20 * time.Millisecond)
 		}
 		if lived := time.Since(begun); lived < h.TTL-time.Millisecond {
-			t.Errorf("a hold of %v ended after %v", h.TTL, lived)
+			t.Errorf("VIOLATION: a hold of %v ended after %v", h.TTL, lived)
 		}
 	}
 }

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/tests/testkit"
 	"github.com/pawl-lock/pawl/sqllock/tables"
 	"github.com/pawl-lock/pawl/sqllock/tables/internal/rowtest"
 )
@@ -62,7 +63,7 @@ func testOneOfSimultaneousTriesWins(t *testing.T, db rowtest.Database) {
 					if err == nil && winners.Add(1) == 1 {
 						winner = h
 					} else if !errors.Is(err, driver.ErrHeld) {
-						t.Errorf("VIOLATION: a request that did not win returned %v", err)
+						t.Errorf("%sa request that did not win returned %v", testkit.ViolationIf(err == nil), err)
 					}
 				})
 			}

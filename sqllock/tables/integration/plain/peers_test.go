@@ -142,7 +142,7 @@ func testOtherProgramsAreExcluded(t *testing.T, db rowtest.Database, utc bool) {
 	case <-time.After(300 * time.Millisecond):
 	}
 	if !s.unlock("job") {
-		t.Error("the peer lost what it held")
+		t.Error("VIOLATION: the peer lost what it held")
 	}
 	if err := <-got; err != nil {
 		t.Fatal(err)
@@ -219,7 +219,7 @@ func testOtherProgramsAreExcluded(t *testing.T, db rowtest.Database, utc bool) {
 					work()
 					others.Add(1)
 					if !s.unlock("crowd") {
-						t.Error("a peer's row was taken from it")
+						t.Error("VIOLATION: a peer's row was taken from it")
 					}
 				}
 				time.Sleep(2 * time.Millisecond)

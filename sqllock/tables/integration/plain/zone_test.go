@@ -10,6 +10,7 @@ import (
 
 	"github.com/pawl-lock/pawl/driver"
 	"github.com/pawl-lock/pawl/fence/sqltx"
+	"github.com/pawl-lock/pawl/internal/tests/testkit"
 	"github.com/pawl-lock/pawl/sqllock/tables"
 	"github.com/pawl-lock/pawl/sqllock/tables/internal/rowtest"
 )
@@ -70,7 +71,7 @@ func testZones(t *testing.T, db rowtest.Database) {
 				t.Fatal(err)
 			}
 			if err := rowtest.Try(t.Context(), d, holdOf("held")); !errors.Is(err, driver.ErrHeld) {
-				t.Errorf("VIOLATION: %s: a row that lasts another hour: %v", what, err)
+				t.Errorf("%s%s: a row that lasts another hour: %v", testkit.ViolationIf(err == nil), what, err)
 			}
 			if err := rowtest.Try(t.Context(), d, holdOf("expired")); err != nil {
 				t.Errorf("%s: an expired row: %v", what, err)

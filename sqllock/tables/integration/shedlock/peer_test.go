@@ -79,7 +79,7 @@ func testPeer(t *testing.T, db rowtest.Database, p *testkit.Peer, d *tables.Driv
 		t.Error("VIOLATION: the peer acquired a lock that pawl holds")
 	}
 	if p.Bool("extend %s 60000", job) || p.Bool("unlock %s", job) {
-		t.Error("the peer touched what it does not hold")
+		t.Error("VIOLATION: the peer touched what it does not hold")
 	}
 	if err := lease.Unlock(); err != nil {
 		t.Fatal(err)
@@ -106,7 +106,7 @@ func testPeer(t *testing.T, db rowtest.Database, p *testkit.Peer, d *tables.Driv
 	case <-time.After(300 * time.Millisecond):
 	}
 	if !p.Bool("extend %s 60000", job) || !p.Bool("unlock %s", job) {
-		t.Error("the peer lost what it held")
+		t.Error("VIOLATION: the peer lost what it held")
 	}
 	if err := <-waiting; err != nil {
 		t.Fatal(err)
@@ -131,7 +131,7 @@ func testPeer(t *testing.T, db rowtest.Database, p *testkit.Peer, d *tables.Driv
 		t.Fatal(err)
 	}
 	if p.Bool("extend %sshort 60000", prefix) || p.Bool("unlock %sshort", prefix) {
-		t.Error("the peer touched what it lost")
+		t.Errorf("%sthe peer touched what it lost", testkit.ViolationIf(lease.Err() == nil))
 	}
 	if lease.Err() != nil {
 		t.Errorf("the lease: %v", lease.Err())

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/tests/testkit"
 	"github.com/pawl-lock/pawl/sqllock/sqltest"
 )
 
@@ -138,7 +139,7 @@ func IdleWaiters(t *testing.T, db Database, d driver.Driver) {
 				t.Fatal(err)
 			}
 			if _, err := p.Try(t.Context(), 1); !errors.Is(err, driver.ErrHeld) {
-				t.Fatalf("a name that is taken: %v", err)
+				t.Fatalf("%sa name that is taken: %v", testkit.ViolationIf(err == nil), err)
 			}
 			places = append(places, p)
 		}

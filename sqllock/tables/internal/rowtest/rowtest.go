@@ -16,6 +16,7 @@ import (
 	"github.com/pawl-lock/pawl/driver"
 	"github.com/pawl-lock/pawl/driver/drivertest"
 	"github.com/pawl-lock/pawl/fence/sqltx"
+	"github.com/pawl-lock/pawl/internal/tests/testkit"
 	"github.com/pawl-lock/pawl/sqllock/sqltest"
 	"github.com/pawl-lock/pawl/sqllock/tables"
 )
@@ -186,7 +187,7 @@ func names(t *testing.T, d1, d2 driver.Driver) {
 		held[h.Name] = h
 		h.ID += "0"
 		if err := Try(ctx, d2, h); !errors.Is(err, driver.ErrHeld) {
-			t.Errorf("VIOLATION: %q is held, another request for it got: %v", h.Name, err)
+			t.Errorf("%s%q is held, another request for it got: %v", testkit.ViolationIf(err == nil), h.Name, err)
 		}
 	}
 	if len(held) < 40 {
