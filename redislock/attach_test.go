@@ -26,7 +26,7 @@ func TestAttachStopsListening(t *testing.T) {
 		t.Fatal(err)
 	}
 	if _, err := second.Attach(t.Context(), a.r); !errors.Is(err, driver.ErrNotHeld) {
-		t.Fatalf("Attach of what is over: %v", err)
+		t.Fatalf("%sAttach of what is over: %v", testkit.ViolationIf(err == nil), err)
 	}
 	testkit.Eventually(t, "nobody listens", func() bool {
 		reply := do(t, raw, "PUBSUB", "CHANNELS")

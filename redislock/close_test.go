@@ -69,7 +69,10 @@ func TestCloseLeavesNothing(t *testing.T) {
 			t.Fatal(err)
 		}
 		a := newContender(t, d, driver.Exclusive, "orders", lasting(time.Second)).get()
-		newContender(t, d, driver.Exclusive, "orders").refused()
+		trusted := func() bool { return a.grant.Sent.Add(a.grant.TTL).Until() > 0 }
+		if err := newContender(t, d, driver.Exclusive, "orders").try(); !errors.Is(err, driver.ErrHeld) {
+			t.Fatalf("%sa waiter: got %v, want ErrHeld", testkit.ViolationIf(err == nil && trusted()), err)
+		}
 		newContender(t, d, driver.Fair, "fair").get().release()
 		if _, err := d.Watch(t.Context(), "orders"); err != nil {
 			t.Fatal(err)
@@ -84,7 +87,7 @@ func TestCloseLeavesNothing(t *testing.T) {
 			t.Errorf("Enter after Close: %v", err)
 		}
 		if number(t, raw, "EXISTS", "pawl:{orders}") != 1 {
-			t.Error("Close released a hold")
+			t.Errorf("%sClose released a hold", testkit.ViolationIf(trusted()))
 		}
 		do(t, raw, "FLUSHALL")
 	}

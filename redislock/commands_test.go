@@ -94,7 +94,7 @@ func TestHashOfTheApplicationIsNotRead(t *testing.T) {
 		return commandsOf(t, raw, func() {
 			_, err := tryOnce(t, d, driver.Hold{Kind: kind, Name: "k", TTL: time.Minute})
 			if !errors.Is(err, driver.ErrMismatch) {
-				t.Errorf("%s: %v, want ErrMismatch", kind, err)
+				t.Errorf("%s%s: %v, want ErrMismatch", testkit.ViolationIf(err == nil), kind, err)
 			}
 		})
 	}

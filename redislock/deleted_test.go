@@ -92,10 +92,10 @@ func TestHoldEndsWhenItsKeyIsDeletedOrReplaced(t *testing.T) {
 	w.refused()
 	do(t, raw, "DEL", "pawl:{orders}")
 	if err := a.renew(); !errors.Is(err, driver.ErrNotHeld) {
-		t.Errorf("Renew: %v", err)
+		t.Errorf("%sRenew: %v", testkit.ViolationIf(err == nil), err)
 	}
 	if err := d.Release(t.Context(), a.r.Hold, driver.End{}); !errors.Is(err, driver.ErrNotHeld) {
-		t.Errorf("Release: %v", err)
+		t.Errorf("%sRelease: %v", testkit.ViolationIf(err == nil), err)
 	}
 	w.get()
 	// Replaced by something else, it is nobody's lock and says so.
@@ -112,16 +112,16 @@ func TestHoldEndsWhenItsKeyIsDeletedOrReplaced(t *testing.T) {
 				do(t, raw, plant...)
 				err := newContender(t, d, kind, "k").try()
 				if !errors.Is(err, driver.ErrMismatch) {
-					t.Errorf("%s over a key made by %q: %v", kind, plant, err)
+					t.Errorf("%s%s over a key made by %q: %v", testkit.ViolationIf(err == nil), kind, plant, err)
 				} else if !strings.Contains(err.Error(), strconv.Quote(key)) {
 					t.Errorf("%s over a key made by %q: the error does not name the key: %v", kind, plant, err)
 				}
 				h := driver.Hold{Kind: kind, Name: "k", ID: idOf(d), Permits: 1, TTL: time.Second}
 				if err := d.Renew(t.Context(), []driver.Hold{h})[0]; !errors.Is(err, driver.ErrNotHeld) {
-					t.Errorf("Renew of %s over a key made by %q: %v", kind, plant, err)
+					t.Errorf("%sRenew of %s over a key made by %q: %v", testkit.ViolationIf(err == nil), kind, plant, err)
 				}
 				if err := d.Release(t.Context(), h, driver.End{}); !errors.Is(err, driver.ErrNotHeld) {
-					t.Errorf("Release of %s over a key made by %q: %v", kind, plant, err)
+					t.Errorf("%sRelease of %s over a key made by %q: %v", testkit.ViolationIf(err == nil), kind, plant, err)
 				}
 			}
 		}

@@ -24,13 +24,13 @@ func TestSharedHoldsEndWithoutTheirExpiries(t *testing.T) {
 			holder := newContender(t, d, kind, name, lasting(time.Hour)).get()
 			do(t, raw, "DEL", lock+":holds")
 			if err := newContender(t, d, kind, name, noWait).try(); !errors.Is(err, driver.ErrHeld) {
-				t.Fatalf("VIOLATION: a request beside the holder returned %v", err)
+				t.Fatalf("%sa request beside the holder returned %v", testkit.ViolationIf(err == nil), err)
 			}
 			allKeysExpire(t, raw)
 
 			do(t, raw, "DEL", lock+":holds")
 			if err := d.Release(t.Context(), holder.r.Hold, driver.End{}); !errors.Is(err, driver.ErrNotHeld) {
-				t.Errorf("Release of a hold that can no longer be renewed returned %v", err)
+				t.Errorf("%sRelease of a hold that can no longer be renewed returned %v", testkit.ViolationIf(err == nil), err)
 				do(t, raw, "DEL", lock)
 			}
 
@@ -59,7 +59,7 @@ func TestSharedLockEndsWithItsLastHold(t *testing.T) {
 		testkit.Retry(t, 20*time.Second, "a mutex "+name, newContender(t, d, driver.Exclusive, name, noWait).try)
 	}
 	if err := newContender(t, d, driver.Write, "alive", noWait).try(); !errors.Is(err, driver.ErrHeld) {
-		t.Errorf("VIOLATION: a writer beside a reader: %v", err)
+		t.Errorf("%sa writer beside a reader: %v", testkit.ViolationIf(err == nil), err)
 	}
 }
 

@@ -40,7 +40,7 @@ func TestForeignKeysSurvive(t *testing.T) {
 				if err := a.try(); err == nil && kind == driver.Permits { // any integer may be Redisson's semaphore
 					a.release()
 				} else if !errors.Is(err, driver.ErrMismatch) {
-					t.Errorf("%s after %q: %v, want ErrMismatch", kind, write, err)
+					t.Errorf("%s%s after %q: %v, want ErrMismatch", testkit.ViolationIf(err == nil), kind, write, err)
 				}
 				d.Resize(t.Context(), "k", 7)
 				if number(t, raw, "EXISTS", "k") == 0 || text(t, raw, "DUMP", "k") != before {
@@ -124,7 +124,7 @@ func TestLocksNeverUseKeysOfTheApplication(t *testing.T) {
 		}
 	}
 	if got := text(t, raw, "GET", "stock:1001"); got != "40" {
-		t.Errorf("the application's key holds %q", got)
+		t.Errorf("VIOLATION: the application's key holds %q", got)
 	}
 }
 

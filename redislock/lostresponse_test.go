@@ -309,7 +309,7 @@ func TestLateCopyAcquiresNothing(t *testing.T) {
 				p.refused()
 				other.release()
 				if err := p.try(); err == nil || driver.Certain(err) { // a retry must use a new ID
-					t.Errorf("%s: a Try under an ID that is barred: %v", name, err)
+					t.Errorf("%s%s: a Try under an ID that is barred: %v", testkit.ViolationIf(err == nil), name, err)
 				}
 			} else {
 				p.get().release()
@@ -345,7 +345,7 @@ func TestLateCopyAcquiresNothingAfterAnyRefusal(t *testing.T) {
 		}
 		late := x.delay("{" + c.name + "}:")
 		if _, err := c.late.TryLock(t.Context()); !errors.Is(err, c.want) {
-			t.Fatalf("%s: %v, want %v", c.name, err, c.want)
+			t.Fatalf("%s%s: %v, want %v", testkit.ViolationIf(err == nil), c.name, err, c.want)
 		}
 		l.Unlock()
 		arrive(t, s, <-late)

@@ -13,6 +13,7 @@ import (
 	"github.com/redis/rueidis"
 
 	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/tests/testkit"
 	"github.com/pawl-lock/pawl/redislock"
 )
 
@@ -446,7 +447,7 @@ func (a *contender) refused() *driver.HeldError {
 	err := a.try()
 	held, ok := err.(*driver.HeldError)
 	if !ok {
-		a.t.Fatalf("%s of %q should be held, got: %v", a.r.Kind, a.r.Name, err)
+		a.t.Fatalf("%s%s of %q should be held, got: %v", testkit.ViolationIf(err == nil), a.r.Kind, a.r.Name, err)
 	}
 	return held
 }

@@ -119,7 +119,7 @@ func TestLockOnTheWire(t *testing.T) {
 	}
 	java.mustNotLock("orders")
 	if java.unlock("orders") {
-		t.Error("somebody else could release the lock")
+		t.Error("VIOLATION: somebody else could release the lock")
 	}
 	hearsNothing(t, messages)
 	a.release()
@@ -238,7 +238,7 @@ func TestFairOnTheWire(t *testing.T) {
 	}
 	messages := java.listen("redisson_lock__channel:{orders}:" + java.owner())
 	if left, ok := java.fairLock("orders", wait, 30*time.Second); ok || left <= 0 {
-		t.Fatalf("the peer got %v, %v", left, ok)
+		t.Fatalf("%sthe peer got %v, %v", testkit.ViolationIf(ok), left, ok)
 	}
 	b := newContender(t, d, driver.Fair, "orders")
 	held := b.refused()
@@ -249,7 +249,7 @@ func TestFairOnTheWire(t *testing.T) {
 		t.Errorf("a waiter in the queue should be renewed after %v", held.Again)
 	}
 	if left, ok := second.fairLock("orders", wait, 30*time.Second); ok || left <= 0 {
-		t.Fatalf("the peer's second thread got %v, %v", left, ok)
+		t.Fatalf("%sthe peer's second thread got %v, %v", testkit.ViolationIf(ok), left, ok)
 	}
 	if got, want := queue(), []string{java.owner(), b.r.ID, second.owner()}; !slices.Equal(got, want) {
 		t.Fatalf("the queue is %q, right is %q", got, want)
@@ -470,7 +470,7 @@ func TestPermitsOnTheWire(t *testing.T) {
 	}
 	id := java.takePermit("pool", 30*time.Second)
 	if id == "" || java.takePermit("pool", 30*time.Second) != "" {
-		t.Fatal("the peer should get exactly one permit")
+		t.Fatalf("%sthe peer should get exactly one permit", testkit.ViolationIf(id != ""))
 	}
 	b := newContender(t, d, driver.Permits, "pool", permits(1, 3))
 	b.refused()
@@ -486,7 +486,7 @@ func TestPermitsOnTheWire(t *testing.T) {
 	}
 	err := newContender(t, d, driver.Permits, "pool", permits(4, 4)).try()
 	if m, ok := err.(*driver.MismatchError); !ok || m.HaveLimit != 3 {
-		t.Errorf("another limit: %v", err)
+		t.Errorf("%sanother limit: %v", testkit.ViolationIf(err == nil), err)
 	}
 
 	// What Java took is shown, can be force-released, and comes back when it expires.
@@ -532,7 +532,7 @@ func TestPermitsMadeByPawl(t *testing.T) {
 	newContender(t, d, driver.Permits, "pool", permits(1, 2)).get().release()
 	if err := newContender(t, d, driver.Exclusive, "pool").try(); err == nil ||
 		err.Error() != "name is in use as a semaphore, not a mutex" {
-		t.Errorf("a mutex of that name: %v", err)
+		t.Errorf("%sa mutex of that name: %v", testkit.ViolationIf(err == nil), err)
 	}
 	java.returnPermit("pool", id)
 }
@@ -717,7 +717,7 @@ func TestRedissonReadersBehindAHookThatPrefixesKeys(t *testing.T) {
 	keepsWritersOut := func(name, after string) {
 		t.Helper()
 		if err := newContender(t, d, driver.Write, name, noWait).try(); !errors.Is(err, driver.ErrHeld) {
-			t.Fatalf("VIOLATION: a writer beside a reader, after %s: %v", after, err)
+			t.Fatalf("%sa writer beside a reader, after %s: %v", testkit.ViolationIf(err == nil), after, err)
 		}
 	}
 	reader := newContender(t, d, driver.Read, "doc", lasting(20*time.Second)).get()

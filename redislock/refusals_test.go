@@ -150,7 +150,8 @@ func TestServerFillsUpWhileAWaiterSubscribes(t *testing.T) {
 	waiter := newContender(t, locktest.Open(t, "redis://"+network.Addr, nil), driver.Exclusive, "orders")
 	err := waiter.try()
 	if n := number(t, raw, "ZCARD", "pawl:{orders}:line"); n != 1 || !errors.Is(err, driver.ErrHeld) {
-		t.Fatalf("Try left %d waiters in the queue and returned %v, want one and ErrHeld", n, err)
+		t.Fatalf("%sTry left %d waiters in the queue and returned %v, want one and ErrHeld",
+			testkit.ViolationIf(err == nil), n, err)
 	}
 	testkit.Eventually(t, "the server is full", full.Load)
 	do(t, raw, "CONFIG", "SET", "maxmemory", "0")

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/tests/testkit"
 	"github.com/pawl-lock/pawl/redislock"
 	"github.com/pawl-lock/pawl/redislock/internal/locktest"
 )
@@ -51,7 +52,7 @@ func TestResultsLeaveOtherKeysAlone(t *testing.T) {
 	d := locktest.Open(t, s.URL, nil)
 	do(t, raw, "SET", "pawl:{a}", "data")
 	if err := d.PutResult(t.Context(), "a", []byte("value"), time.Minute); !errors.Is(err, driver.ErrMismatch) {
-		t.Errorf("PutResult over a string: %v", err)
+		t.Errorf("%sPutResult over a string: %v", testkit.ViolationIf(err == nil), err)
 	}
 	if _, err := d.Result(t.Context(), "a"); !errors.Is(err, driver.ErrNotHeld) {
 		t.Errorf("Result of a string: %v", err)

@@ -97,7 +97,7 @@ func TestRenewalsAreBatched(t *testing.T) {
 	for i, err := range errs {
 		gone := i == 0 || i == 500 || i == 999
 		if gone != (err == driver.ErrNotHeld) || !gone && err != nil {
-			t.Errorf("hold %d (%s): %v", i, holds[i].Kind, err)
+			t.Errorf("%shold %d (%s): %v", testkit.ViolationIf(gone && err == nil), i, holds[i].Kind, err)
 		}
 	}
 	if calls := after["evalsha"] - before["evalsha"]; calls < 1 || calls > n/100 {

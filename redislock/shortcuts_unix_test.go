@@ -16,6 +16,7 @@ import (
 
 	"github.com/pawl-lock/pawl/driver"
 	"github.com/pawl-lock/pawl/internal/task"
+	"github.com/pawl-lock/pawl/internal/tests/testkit"
 	"github.com/pawl-lock/pawl/redislock/internal/dial"
 	"github.com/pawl-lock/pawl/redislock/internal/server"
 	"github.com/pawl-lock/pawl/redislock/redistest"
@@ -70,7 +71,7 @@ func BenchmarkShortcuts(b *testing.B) {
 					_, err = p.Try(b.Context(), 1)
 				}
 				if !errors.Is(err, driver.ErrHeld) {
-					b.Fatalf("got %v, want ErrHeld", err)
+					b.Fatalf("%sgot %v, want ErrHeld", testkit.ViolationIf(err == nil), err)
 				}
 			}
 		}

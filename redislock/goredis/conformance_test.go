@@ -155,7 +155,7 @@ func TestBothLibrariesStoreTheSameKeys(t *testing.T) {
 			_, err = p.Try(t.Context(), 1)
 		}
 		if !errors.Is(err, driver.ErrHeld) {
-			t.Fatalf("%s: a rival: %v", kind, err)
+			t.Fatalf("%s%s: a rival: %v", testkit.ViolationIf(err == nil), kind, err)
 		}
 		var out []string
 		keys, _ := raw.Keys(t.Context(), "*").Result()
@@ -190,7 +190,7 @@ func TestBothLibrariesStoreTheSameKeys(t *testing.T) {
 		t.Fatal(err)
 	}
 	if _, err := pawl.New(theirs).Mutex("orders").TryLock(t.Context()); !errors.Is(err, pawl.ErrHeld) {
-		t.Errorf("VIOLATION: over rueidis beside a holder over go-redis: %v", err)
+		t.Errorf("%sover rueidis beside a holder over go-redis: %v", testkit.ViolationIf(err == nil), err)
 	}
 	got := make(chan error, 1)
 	go func() {

@@ -37,7 +37,7 @@ func waitsFor(t *testing.T, d driver.Driver, name string) (place driver.Place, t
 		t.Fatal(err)
 	}
 	if _, err := place.Try(t.Context(), 1); !errors.Is(err, driver.ErrHeld) {
-		t.Fatal(err)
+		t.Fatalf("%sgot %v, want ErrHeld", testkit.ViolationIf(err == nil), err)
 	}
 	time.Sleep(time.Second) // for the notification that follows the first subscription
 	told.Store(false)
@@ -162,7 +162,7 @@ func TestUnsubscribeIsNeverSent(t *testing.T) {
 	s.Do("BGSAVE")
 	testkit.Eventually(t, "MISCONF", func() bool { _, err := s.Command("DEL", "x"); return err != nil })
 	if err := try(d, t.Context(), "held"); !errors.Is(err, driver.ErrHeld) {
-		t.Errorf("Try of a held name: %v", err)
+		t.Errorf("%sTry of a held name: %v", testkit.ViolationIf(err == nil), err)
 	}
 }
 

@@ -242,7 +242,7 @@ func TestWaitUsesTheConnectionThatWrote(t *testing.T) {
 	two := pawl.New(over(t, single(t, primary, redis.Options{}), &redislock.Options{Replicas: 2}))
 	_, err := two.Mutex("invoices").TryLock(t.Context())
 	if err == nil || !strings.Contains(err.Error(), "only 1 of 2 replicas") || !errors.Is(err, driver.ErrNotDone) {
-		t.Errorf("with one of two replicas: %v", err)
+		t.Errorf("%swith one of two replicas: %v", testkit.ViolationIf(err == nil), err)
 	}
 	if r, err := one.Inspect(t.Context(), "invoices"); err != nil || len(r.Holds) > 0 {
 		t.Errorf("after an acquisition that was not confirmed: %+v, %v", r, err)

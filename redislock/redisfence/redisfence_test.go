@@ -154,7 +154,7 @@ func TestScript(t *testing.T) {
 		t.Errorf("a failing body: got %v", err)
 	}
 	if err := g.Claim(ctx, "failing", hold("h", 8)); !errors.Is(err, fence.ErrStale) {
-		t.Errorf("a failing body has claimed: got %v for an older token", err)
+		t.Errorf("%sa failing body has claimed: got %v for an older token", testkit.ViolationIf(err == nil), err)
 	}
 	if err := redisfence.NewScript("this is not Lua").Exec(ctx, g, "unborn", hold("h", 9), nil,
 		nil).Error(); err == nil || errors.Is(err, fence.ErrStale) {
@@ -163,7 +163,7 @@ func TestScript(t *testing.T) {
 	// A stale script does nothing at all.
 	mark := redisfence.NewScript("return redis.call('SET', KEYS[1], 'written')")
 	if err := mark.Exec(ctx, g, "r", hold("h", 4), []string{"target"}, nil).Error(); !errors.Is(err, fence.ErrStale) {
-		t.Errorf("stale: got %v", err)
+		t.Errorf("%sstale: got %v", testkit.ViolationIf(err == nil), err)
 	}
 	if n, _ := c.Do(ctx, c.B().Exists().Key("target").Build()).AsInt64(); n != 0 {
 		t.Error("VIOLATION: the stale script ran")
@@ -251,7 +251,7 @@ func TestCluster(t *testing.T) {
 	}
 	if err := set.Exec(ctx, g, "{stock:1}", hold("h", 4), []string{"{stock:1}:left"},
 		[]string{"9"}).Error(); !errors.Is(err, fence.ErrStale) {
-		t.Errorf("stale: got %v", err)
+		t.Errorf("%sstale: got %v", testkit.ViolationIf(err == nil), err)
 	}
 }
 
@@ -266,7 +266,7 @@ func TestCheck(t *testing.T) {
 		t.Errorf("a writer after the check of a larger number: %v", err)
 	}
 	if err := g.Check(ctx, "r", hold("late", 6)); !errors.Is(err, fence.ErrStale) {
-		t.Errorf("an older reader: %v, want ErrStale", err)
+		t.Errorf("%san older reader: %v, want ErrStale", testkit.ViolationIf(err == nil), err)
 	}
 }
 

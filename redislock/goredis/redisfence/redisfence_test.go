@@ -92,7 +92,7 @@ func TestOnlyClaimsRaiseTheMark(t *testing.T) {
 		t.Fatal(err)
 	}
 	if err := g.Claim(ctx, "r", hold("a", 5)); !errors.Is(err, fence.ErrStale) {
-		t.Errorf("VIOLATION: a writer that is older than a reader got %v", err)
+		t.Errorf("%sa writer that is older than a reader got %v", testkit.ViolationIf(err == nil), err)
 	}
 	if ttl := c.TTL(ctx, "marks:r").Val(); ttl < 50*time.Minute || ttl > time.Hour {
 		t.Errorf("the mark is kept for %v, want an hour", ttl)

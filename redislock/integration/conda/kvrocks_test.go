@@ -197,7 +197,7 @@ func TestKvrocksMarkThatExpiresDuringAClaimIsSetAgain(t *testing.T) {
 					t.Fatal(err)
 				}
 				if err := g.Claim(t.Context(), resource, token(2)); !errors.Is(err, fence.ErrStale) {
-					t.Errorf("VIOLATION: %s: token 2 after token 3: got %v, want ErrStale", resource, err)
+					t.Errorf("%s%s: token 2 after token 3: got %v, want ErrStale", testkit.ViolationIf(err == nil), resource, err)
 					break
 				}
 			}
@@ -221,7 +221,7 @@ func TestKvrocksKeyOfAnotherTypeIsKept(t *testing.T) {
 	defer d.Close()
 	err = try(t, d, driver.Hold{Kind: driver.Exclusive, Name: "orders", ID: "holder:1", Permits: 1, TTL: time.Minute})
 	if !errors.Is(err, driver.ErrMismatch) {
-		t.Errorf("got %v, want ErrMismatch", err)
+		t.Errorf("%sgot %v, want ErrMismatch", testkit.ViolationIf(err == nil), err)
 	}
 	if n, err := client.Do(t.Context(), client.B().Scard().Key("orders").Build()).AsInt64(); n != 1 {
 		t.Errorf("VIOLATION: the application's set has %d members (%v)", n, err)

@@ -58,7 +58,7 @@ func TestForeignHolds(t *testing.T) {
 		_, err := locks.Mutex(name).TryLock(t.Context())
 		var held *pawl.HeldError
 		if !errors.As(err, &held) || held.Holder.ID != id && name != "mine" || strings.Contains(err.Error(), "ADDED") {
-			t.Errorf("TryLock of %s: %v by %q, want %q", name, err, held.Holder.ID, id)
+			t.Errorf("%sTryLock of %s: %v by %q, want %q", testkit.ViolationIf(err == nil), name, err, held.Holder.ID, id)
 		}
 		i, err := locks.Inspect(t.Context(), name)
 		if err != nil || len(i.Holders) != 1 {

@@ -192,15 +192,15 @@ func TestForeignClient(t *testing.T) {
 	}
 	lease.Unlock()
 	if got := s.Do("GET", "mutex:orders"); got != "thief" {
-		t.Errorf("the key holds %q, want the thief's value", got)
+		t.Errorf("VIOLATION: the key holds %q, want the thief's value", got)
 	}
 	s.Do("SET", "mutex:forever", "x")
 	if _, err := locks.Mutex("forever").TryLock(t.Context()); err == nil {
-		t.Error("a key without expiry is held")
+		t.Error("VIOLATION: a key without expiry is held")
 	}
 	s.Do("HSET", "mutex:hash", "a", "1")
 	if _, err := locks.Mutex("hash").TryLock(t.Context()); err == nil {
-		t.Error("a hash is no lock of this layout")
+		t.Error("VIOLATION: a hash is no lock of this layout")
 	}
 }
 

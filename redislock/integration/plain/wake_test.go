@@ -53,7 +53,7 @@ func wait(t testing.TB, p *plain.Driver, name string) *waiter {
 		t.Fatal(err)
 	}
 	if _, err := w.place.Try(t.Context(), 1); err == nil {
-		t.Fatalf("%s was free", name)
+		t.Fatalf("VIOLATION: %s was free", name)
 	}
 	t.Cleanup(func() { w.leave() })
 	return w

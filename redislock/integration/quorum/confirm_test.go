@@ -69,7 +69,7 @@ func TestRaiseAndIncarnation(t *testing.T) {
 	check := func(when string, want error) {
 		id, age, err := d.RaiseAndIncarnation(t.Context(), h, g.Token+1)
 		if !errors.Is(err, want) {
-			t.Fatalf("%s: got %v, want %v", when, err, want)
+			t.Fatalf("%s%s: got %v, want %v", testkit.ViolationIf(err == nil), when, err, want)
 		}
 		wantID, most, err := d.Incarnation(t.Context())
 		if err != nil {

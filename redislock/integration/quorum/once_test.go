@@ -60,7 +60,7 @@ func TestReleasedVoteIsNoRecord(t *testing.T) {
 	}
 	place := enter(q, "mine:1")
 	if _, err := place.Try(ctx, 1); !errors.Is(err, driver.ErrHeld) {
-		t.Fatalf("the first attempt returned %v", err)
+		t.Fatalf("%sthe first attempt returned %v", testkit.ViolationIf(err == nil), err)
 	}
 	<-releasing
 	for _, d := range []driver.Driver{first, second} {

@@ -156,10 +156,10 @@ func TestMembersFail(t *testing.T) {
 	select {
 	case <-lease.Done():
 	case <-time.After(30 * time.Second):
-		t.Fatal("a lease outlived its majority")
+		t.Fatalf("%sa lease outlived its majority", testkit.ViolationIf(lease.Err() == nil))
 	}
 	if !errors.Is(lease.Err(), pawl.ErrLost) {
-		t.Errorf("the lease ended with %v", lease.Err())
+		t.Errorf("%sthe lease ended with %v", testkit.ViolationIf(lease.Err() == nil), lease.Err())
 	}
 	s[2].Cont()
 	s[0].Restart()

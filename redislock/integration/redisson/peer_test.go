@@ -122,7 +122,7 @@ func (th *thread) expect(want string) outcome {
 	select {
 	case o := <-th.received:
 		if o.what != want {
-			th.t.Fatalf("%s says %q, want %q", th.p.side, o.what, want)
+			th.t.Fatalf("%s%s says %q, want %q", testkit.ViolationIf(want == "refused" && o.what == "ok"), th.p.side, o.what, want)
 		}
 		return o
 	case <-time.After(testTimeout):
@@ -150,7 +150,7 @@ func (th *thread) waits(d time.Duration) {
 	th.t.Helper()
 	select {
 	case o := <-th.received:
-		th.t.Fatalf("%s says %q, and should wait", th.p.side, o.what)
+		th.t.Fatalf("%s%s says %q, and should wait", testkit.ViolationIf(o.what == "ok"), th.p.side, o.what)
 	case <-time.After(d):
 	}
 }

@@ -68,7 +68,7 @@ func TestReplicas(t *testing.T) {
 	three := pawl.New(locktest.Open(t, s.URL, &redislock.Options{Replicas: 3}))
 	_, err := three.Mutex("invoices").TryLock(t.Context())
 	if err == nil || !strings.Contains(err.Error(), "only 2 of 3 replicas") || !errors.Is(err, driver.ErrNotDone) {
-		t.Errorf("with two of three replicas: %v", err)
+		t.Errorf("%swith two of three replicas: %v", testkit.ViolationIf(err == nil), err)
 	}
 	if r, err := both.Inspect(t.Context(), "invoices"); err != nil || len(r.Holds) > 0 {
 		t.Errorf("after an acquisition that was not confirmed: %+v, %v", r, err)
@@ -76,7 +76,7 @@ func TestReplicas(t *testing.T) {
 	s.CutOff(s.Primary())
 	if _, err := c.Mutex("invoices").TryLock(t.Context()); err == nil ||
 		!strings.Contains(err.Error(), "only 0 of 2 replicas") {
-		t.Errorf("without a replica: %v", err)
+		t.Errorf("%swithout a replica: %v", testkit.ViolationIf(err == nil), err)
 	}
 	select {
 	case <-lease.Done():
@@ -84,7 +84,7 @@ func TestReplicas(t *testing.T) {
 			t.Errorf("the lease ended with %v", lease.Err())
 		}
 	case <-time.After(30 * time.Second):
-		t.Error("a lease that no replica knows was renewed")
+		t.Errorf("%sa lease that no replica knows was renewed", testkit.ViolationIf(lease.Err() == nil))
 	}
 }
 

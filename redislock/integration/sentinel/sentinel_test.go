@@ -117,7 +117,7 @@ func TestFailoverThatLosesTheLock(t *testing.T) {
 	}
 	var stale *fence.StaleError
 	if err := guard.Claim("stock", a); !errors.As(err, &stale) {
-		t.Errorf("the first holder's claim after the second's: %v", err)
+		t.Errorf("%sthe first holder's claim after the second's: %v", testkit.ViolationIf(err == nil), err)
 	}
 	// The first one finds out when it renews or unlocks: not by a request that the dead server may have carried out.
 	for range 5 { // until none of its connections is the dead one's
@@ -125,7 +125,7 @@ func TestFailoverThatLosesTheLock(t *testing.T) {
 		time.Sleep(100 * time.Millisecond)
 	}
 	if err := a.Unlock(); !errors.Is(err, pawl.ErrLost) {
-		t.Errorf("Unlock of the lost lease: %v", err)
+		t.Errorf("%sUnlock of the lost lease: %v", testkit.ViolationIf(err == nil), err)
 	}
 	if err := b.Unlock(); err != nil {
 		t.Errorf("Unlock by the second holder: %v", err)
