@@ -115,7 +115,7 @@ func TestLateReleaseSparesTheNextHold(t *testing.T) {
 	key := p.key
 	p.beginEnd() // a release has begun, and its request is held up
 	if _, err := enter(t, d, "released", "a:2", false).Try(t.Context(), 1); !errors.Is(err, driver.ErrHeld) {
-		t.Fatalf("VIOLATION: before the release is settled, the next Try returns %v", err)
+		t.Fatalf("%sbefore the release is settled, the next Try returns %v", testkit.ViolationIf(err == nil), err)
 	}
 	if err := d.Release(t.Context(), p.req.Hold, driver.End{}); err != nil {
 		t.Fatal(err)
@@ -155,6 +155,6 @@ func TestExpiryKeepsAMinimumHold(t *testing.T) {
 		return len(d.contenders) == 0
 	})
 	if _, err := enter(t, d, "kept", "a:2", false).Try(t.Context(), 1); !errors.Is(err, driver.ErrHeld) {
-		t.Errorf("VIOLATION: during the minimum hold, Try returns %v", err)
+		t.Errorf("%sduring the minimum hold, Try returns %v", testkit.ViolationIf(err == nil), err)
 	}
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/pawl-lock/pawl/driver"
 	"github.com/pawl-lock/pawl/etcdlock"
 	"github.com/pawl-lock/pawl/etcdlock/etcdtest"
+	"github.com/pawl-lock/pawl/internal/tests/testkit"
 )
 
 type tracingKV struct{ clientv3.KV }
@@ -46,7 +47,7 @@ func TestClientWithANamespace(t *testing.T) {
 		}
 		if shared {
 			if _, err := locks.Mutex("job").TryLock(t.Context()); !errors.Is(err, pawl.ErrHeld) {
-				t.Errorf("VIOLATION: TryLock beside a concurrency.Mutex on the same client: %v", err)
+				t.Errorf("%sTryLock beside a concurrency.Mutex on the same client: %v", testkit.ViolationIf(err == nil), err)
 			}
 		}
 	}

@@ -16,6 +16,7 @@ import (
 
 	"github.com/pawl-lock/pawl"
 	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/tests/safety"
 	"github.com/pawl-lock/pawl/internal/tests/testkit"
 	"github.com/pawl-lock/pawl/zklock"
 	"github.com/pawl-lock/pawl/zklock/zktest"
@@ -97,10 +98,8 @@ func ctxFor(t testing.TB, d time.Duration) context.Context {
 func wantIs(t testing.TB, what string, err error, targets ...error) {
 	t.Helper()
 	for _, x := range targets {
-		if err == nil && (x == driver.ErrHeld || x == driver.ErrDone) {
-			t.Errorf("VIOLATION: %s: granted, want %v", what, x)
-		} else if !errors.Is(err, x) {
-			t.Errorf("%s: got %v, want it to match %v", what, err, x)
+		if !errors.Is(err, x) {
+			t.Errorf("%s%s: got %v, want it to match %v", safety.ViolationIfAccepted(err, x), what, err, x)
 		}
 	}
 }

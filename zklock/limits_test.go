@@ -40,7 +40,7 @@ func testFullSession(t *testing.T, s *zktest.Server) {
 		}
 		_, err = waiter.Try(t.Context(), 1)
 		if err := errors.Join(err, waiter.Leave(t.Context())); !errors.Is(err, driver.ErrHeld) {
-			t.Fatalf("a waiter: %v", err)
+			t.Fatalf("%sa waiter: %v", testkit.ViolationIf(err == nil), err)
 		}
 	}
 	acquire(t, d, request(driver.Exclusive, name(0), time.Hour))

@@ -48,7 +48,7 @@ func TestTicksOfFormat2(t *testing.T) {
 		t.Fatal(err)
 	}
 	if _, err := waiter.Try(t.Context(), 1); !errors.Is(err, driver.ErrHeld) {
-		t.Errorf("VIOLATION: a tick that format 2 is running: %v", err)
+		t.Errorf("%sa tick that format 2 is running: %v", testkit.ViolationIf(err == nil), err)
 	}
 	if err := d.Release(t.Context(), old, driver.End{Keep: time.Minute}); err != nil {
 		t.Fatal(err)

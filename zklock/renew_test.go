@@ -112,7 +112,7 @@ func TestRenewalsAreBatched(t *testing.T) {
 	for i, err := range d.Renew(t.Context(), holds) {
 		gone := i == 0 || i == 300 || i == 301 || i == 999
 		if gone != errors.Is(err, driver.ErrNotHeld) || !gone && err != nil {
-			t.Errorf("hold %d: %v", i, err)
+			t.Errorf("%shold %d: %v", testkit.ViolationIf(gone && err == nil), i, err)
 		}
 	}
 }

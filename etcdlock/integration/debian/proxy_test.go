@@ -74,7 +74,7 @@ func TestHandoverBehindTheGRPCProxy(t *testing.T) {
 			t.Fatal(err)
 		}
 		if _, err := waiters[i].Try(t.Context(), 1); !errors.Is(err, driver.ErrHeld) {
-			t.Fatalf("VIOLATION: Try beside a holder: %v", err)
+			t.Fatalf("%sTry beside a holder: %v", testkit.ViolationIf(err == nil), err)
 		}
 	}
 	for i := range n {

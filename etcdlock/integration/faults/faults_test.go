@@ -273,6 +273,9 @@ func TestLeasesEndFirstInAMinority(t *testing.T) {
 		l := lock(t, majority.Mutex(fmt.Sprintf("hundred/%d", i)))
 		got[i] = time.Now()
 		defer l.Unlock()
+		if leases[i].Err() == nil {
+			t.Errorf("VIOLATION: lease %d is valid although its name has another holder", i)
+		}
 		if l.Token() <= leases[i].Token() {
 			t.Errorf("VIOLATION: token %d follows %d", l.Token(), leases[i].Token())
 		}
@@ -280,7 +283,7 @@ func TestLeasesEndFirstInAMinority(t *testing.T) {
 	wg.Wait()
 	for i, l := range leases {
 		if !errors.Is(l.Err(), pawl.ErrLost) {
-			t.Errorf("lease %d: %v", i, l.Err())
+			t.Errorf("%slease %d: %v", testkit.ViolationIf(l.Err() == nil), i, l.Err())
 		}
 	}
 	for i, at := range got {
@@ -388,7 +391,7 @@ func TestRevokedLeaseIsNoticed(t *testing.T) {
 		t.Fatal("the holder was not notified")
 	}
 	if err := l.Unlock(); err == nil {
-		t.Error("Unlock of a lost lease returns nil")
+		t.Error("VIOLATION: Unlock of a lost lease returns nil")
 	}
 
 	l = lock(t, a.Mutex("revoked"))

@@ -133,7 +133,7 @@ func TestCostBesideNestedNames(t *testing.T) {
 		}
 		for _, d := range []driver.Driver{d, d, suite.Open(t, c.URL, nil)} {
 			if _, err := try(t, d, newRequest(kind, "orders", time.Hour)); !errors.Is(err, driver.ErrHeld) {
-				t.Errorf("VIOLATION: %s beside another client's mutex: %v", kind, err)
+				t.Errorf("%s%s beside another client's mutex: %v", testkit.ViolationIf(err == nil), kind, err)
 			}
 		}
 		r, err := other.Inspect(t.Context(), "orders")
@@ -168,7 +168,7 @@ func TestLongSharedQueue(t *testing.T) {
 		t.Fatalf("the last permit: limit %d, %v", g.Limit, err)
 	}
 	if _, err := try(t, d, newRequest(driver.Permits, "pool", time.Hour)); !errors.Is(err, driver.ErrHeld) {
-		t.Errorf("VIOLATION: a permit beyond the limit: %v", err)
+		t.Errorf("%sa permit beyond the limit: %v", testkit.ViolationIf(err == nil), err)
 	}
 }
 
@@ -236,7 +236,7 @@ func TestRequestsPerCycle(t *testing.T) {
 	}()
 	for range rounds {
 		if _, err := m.TryLock(t.Context()); !errors.Is(err, pawl.ErrHeld) {
-			t.Fatal(err)
+			t.Fatalf("%sgot %v, want ErrHeld", testkit.ViolationIf(err == nil), err)
 		}
 	}
 	if n := count(); len(n) != 1 || n["/etcdserverpb.KV/Txn"] != rounds {
@@ -248,7 +248,7 @@ func TestRequestsPerCycle(t *testing.T) {
 	for range 1000 {
 		wg.Go(func() {
 			if _, err := m.Lock(ctx); !errors.Is(err, context.Canceled) {
-				t.Error(err)
+				t.Errorf("%sgot %v, want context.Canceled", testkit.ViolationIf(err == nil), err)
 			}
 		})
 	}
@@ -318,7 +318,7 @@ func TestFairPositionBesideNestedNames(t *testing.T) {
 			_, err = waiter.Try(t.Context(), 1)
 			held, ok := errors.AsType[*driver.HeldError](err)
 			if !ok {
-				t.Fatalf("waiter %d of %s: %v, want a refusal", i, name, err)
+				t.Fatalf("%swaiter %d of %s: %v, want a refusal", testkit.ViolationIf(err == nil), i, name, err)
 			}
 			if held.Ahead != i {
 				t.Errorf("waiter %d of %s has %d ahead", i, name, held.Ahead)

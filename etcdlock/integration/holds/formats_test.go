@@ -13,6 +13,7 @@ import (
 	"github.com/pawl-lock/pawl/driver"
 	"github.com/pawl-lock/pawl/etcdlock/etcdtest"
 	"github.com/pawl-lock/pawl/etcdlock/etcdtest/suite"
+	"github.com/pawl-lock/pawl/internal/tests/testkit"
 )
 
 func newRequest(kind driver.Kind, name string, ttl time.Duration) driver.Request {
@@ -72,7 +73,7 @@ func TestStoredFormats(t *testing.T) {
 				t.Fatalf("the remaining 3 of 5 permits: limit %d, %v", g.Limit, err)
 			}
 			if _, err := try(t, d, newRequest(driver.Permits, name, time.Minute)); !errors.Is(err, driver.ErrHeld) {
-				t.Errorf("VIOLATION: the sixth of 5 permits: %v", err)
+				t.Errorf("%sthe sixth of 5 permits: %v", testkit.ViolationIf(err == nil), err)
 			}
 		})
 	}
@@ -106,7 +107,7 @@ func TestStoredFormats(t *testing.T) {
 			putContender(t, raw, name, suffix, "?")
 			for _, kind := range suite.Kinds {
 				if _, err := try(t, d, newRequest(kind, name, time.Minute)); !errors.Is(err, driver.ErrHeld) {
-					t.Errorf("VIOLATION: %s beside the key %q: %v", kind, suffix, err)
+					t.Errorf("%s%s beside the key %q: %v", testkit.ViolationIf(err == nil), kind, suffix, err)
 				}
 			}
 			r, err := d.Inspect(t.Context(), name)

@@ -19,6 +19,7 @@ import (
 	"github.com/pawl-lock/pawl/etcdlock"
 	"github.com/pawl-lock/pawl/etcdlock/etcdtest"
 	"github.com/pawl-lock/pawl/etcdlock/etcdtest/suite"
+	"github.com/pawl-lock/pawl/internal/tests/testkit"
 )
 
 // intercepted returns a driver whose transactions pass through f, which calls send to let one go on.
@@ -95,7 +96,7 @@ func TestRenewalRaces(t *testing.T) {
 			}))
 			errs := d.Renew(t.Context(), holds)
 			if !errors.Is(errs[0], driver.ErrNotHeld) || errors.Join(errs[1:]...) != nil {
-				t.Errorf("Renew: %v, want ErrNotHeld for the first hold only", errs)
+				t.Errorf("%sRenew: %v, want ErrNotHeld for the first hold only", testkit.ViolationIf(errs[0] == nil), errs)
 			}
 			if got := leaseOf(t, raw, holds[0].Name); got != minHoldLease {
 				t.Errorf("the renewal moved a released key from the lease %x to %x", minHoldLease, got)
@@ -162,7 +163,7 @@ func TestUnrenewedHoldExpires(t *testing.T) {
 			t.Errorf("VIOLATION: the name was free %v before the trust in it ended", trust.Sub(now))
 		}
 		if !errors.Is(b.Err(), pawl.ErrLost) {
-			t.Errorf("the old lease: %v", b.Err())
+			t.Errorf("%sthe old lease: %v", testkit.ViolationIf(b.Err() == nil), b.Err())
 		}
 		t.Logf("round %d: free after %v", round, time.Since(begun))
 		if err := a.Err(); err != nil {
@@ -227,7 +228,7 @@ func TestRenewalsAreBatched(t *testing.T) {
 	}
 	for i, err := range d.Renew(t.Context(), hs) {
 		if (i == 7) != errors.Is(err, driver.ErrNotHeld) || i != 7 && err != nil {
-			t.Errorf("hold %d: %v", i, err)
+			t.Errorf("%shold %d: %v", testkit.ViolationIf(i == 7 && err == nil), i, err)
 		}
 	}
 }

@@ -25,6 +25,7 @@ import (
 	"github.com/pawl-lock/pawl/etcdlock"
 	"github.com/pawl-lock/pawl/etcdlock/etcdtest"
 	"github.com/pawl-lock/pawl/etcdlock/etcdtest/suite"
+	"github.com/pawl-lock/pawl/internal/tests/testkit"
 )
 
 const (
@@ -316,7 +317,7 @@ func TestInspectAndForceRelease(t *testing.T) {
 		t.Fatal("the next one did not acquire the lock")
 	}
 	if err := d.Release(t.Context(), h.Hold, driver.End{}); err != driver.ErrNotHeld {
-		t.Errorf("ending it again: %v", err)
+		t.Errorf("%sending it again: %v", testkit.ViolationIf(err == nil), err)
 	}
 	found := false
 	for r, err := range d.List(t.Context(), "sh") {
@@ -509,7 +510,7 @@ func TestInterruptedEtcdctlLeavesTheQueue(t *testing.T) {
 	cmd.Wait()
 	select {
 	case <-got:
-		t.Fatal("the name is held")
+		t.Fatal("VIOLATION: the name is held")
 	case <-time.After(short):
 	}
 	a.unlock(t)

@@ -122,7 +122,7 @@ func TestLeaderKilled(t *testing.T) {
 		}
 		if i%10 == 0 {
 			if _, err := rival.Mutex(names[i]).TryLock(t.Context()); !errors.Is(err, pawl.ErrHeld) {
-				t.Errorf("a rival of holder %d: %v", i, err)
+				t.Errorf("%sa rival of holder %d: %v", testkit.ViolationIf(err == nil && lease.Err() == nil), i, err)
 			}
 		}
 		if err := lease.Unlock(); err != nil {
@@ -238,7 +238,8 @@ func TestMinority(t *testing.T) {
 			select {
 			case <-lease.Done():
 			case <-time.After(testTimeout):
-				t.Error("a holder on the side of a minority is not notified of its loss")
+				t.Errorf("%sa holder on the side of a minority is not notified of its loss",
+					testkit.ViolationIf(lease.Err() == nil))
 			}
 		})
 	}

@@ -73,6 +73,15 @@ func start(t testing.TB, cmd *exec.Cmd) *testkit.Peer {
 	return p
 }
 
+// mustBeBusy fails the test unless the peer tries the lock in vain.
+func mustBeBusy(t *testing.T, p *testkit.Peer) {
+	t.Helper()
+	p.Send("try 300")
+	if got := p.Receive(); got != "busy" {
+		t.Fatalf("%sthe peer responded %q, want \"busy\"", testkit.ViolationIf(got == "locked"), got)
+	}
+}
+
 // mustBlock fails the test if the peer responds within a short time.
 func mustBlock(t *testing.T, p *testkit.Peer) {
 	t.Helper()
@@ -130,8 +139,7 @@ func bothWays(t *testing.T, ours pawl.Locker, p *testkit.Peer) {
 		if lease == nil {
 			return
 		}
-		p.Send("try 300")
-		p.Expect("busy")
+		mustBeBusy(t, p)
 		p.Send("lock")
 		mustBlock(t, p)
 		if err := lease.Unlock(); err != nil {
@@ -214,7 +222,7 @@ func TestCuratorSemaphore(t *testing.T) {
 	p.Send("lock")
 	p.Expect("locked")
 	if _, err := sem.TryLock(t.Context()); !errors.Is(err, pawl.ErrHeld) {
-		t.Errorf("the fourth of three permits: %v", err)
+		t.Errorf("%sthe fourth of three permits: %v", testkit.ViolationIf(err == nil), err)
 	}
 	p.Send("unlock")
 	p.Expect("unlocked")
@@ -222,8 +230,7 @@ func TestCuratorSemaphore(t *testing.T) {
 	if err != nil {
 		t.Fatalf("the third permit: %v", err)
 	}
-	p.Send("try 300")
-	p.Expect("busy")
+	mustBeBusy(t, p)
 	p.Send("lock")
 	mustBlock(t, p)
 	if err := two.Unlock(); err != nil {
@@ -392,7 +399,7 @@ func TestCuratorMismatch(t *testing.T) {
 	p.Expect("locked")
 	c := client(t, nil)
 	if _, err := c.Mutex(name).TryLock(t.Context()); !errors.Is(err, pawl.ErrMismatch) {
-		t.Errorf("a mutex on Curator's semaphore: %v", err)
+		t.Errorf("%sa mutex on Curator's semaphore: %v", testkit.ViolationIf(err == nil), err)
 	}
 	p.Send("unlock")
 	p.Expect("unlocked")
