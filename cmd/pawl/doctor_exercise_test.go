@@ -57,7 +57,7 @@ func checkExercise(t *testing.T, s *sandbox) {
 			skipped++
 			t.Logf("%s was skipped: %s", c.Check, c.Why)
 		default:
-			t.Errorf("%s: %s: %s", c.Check, c.Level, c.Why)
+			t.Errorf("%s%s: %s: %s", testkit.ViolationIf(c.Level == "failure"), c.Check, c.Level, c.Why)
 		}
 	}
 	if skipped > len(r.Exercise.Checks)/2 {

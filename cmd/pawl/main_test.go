@@ -14,6 +14,7 @@ import (
 	"os/signal"
 	"path/filepath"
 	"strconv"
+	"strings"
 	"syscall"
 	"testing"
 	"time"
@@ -113,8 +114,18 @@ func scriptCode(ts *testscript.TestScript, neg bool, args []string) {
 		got = e.ExitCode()
 	}
 	if got != want {
-		ts.Fatalf("exit code %d, want %d", got, want)
+		ts.Fatalf("%sexit code %d, want %d", violationIfRan(args[1:], got, want), got, want)
 	}
+}
+
+// violationIfRan returns the prefix of a safety failure if a command has succeeded although it should have found its lock
+// held, or reported that it was lost.
+func violationIfRan(args []string, got, want int) string {
+	const held, lost = 1, 75
+	line := strings.Join(args, " ")
+	acquires := strings.Contains(line, " run ") || strings.Contains(line, " acquire ")
+	refused := acquires && (want == held || strings.Contains(line, fmt.Sprint("--conflict-exit-code ", want)))
+	return testkit.ViolationIf(got == 0 && (refused || want == lost))
 }
 
 // scriptAwait waits for a file to exist.

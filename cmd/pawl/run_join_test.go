@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"syscall"
@@ -64,7 +65,8 @@ func TestJoin(t *testing.T) {
 			lines := strings.Split(string(b), "\n")
 			if len(lines) != 4 || lines[0] != lines[1] || !strings.HasSuffix(lines[0], " exclusive x") ||
 				lines[2] != "other 1" {
-				t.Errorf("facts %q, want the same twice and the other kept out", lines)
+				t.Errorf("%sfacts %q, want the same twice and the other kept out",
+					testkit.ViolationIf(slices.Contains(lines, "other 0")), lines)
 			}
 			s.start("run", "-w", "20", "x", "--", "true").wantCode(0)
 			s.noOffers()
@@ -157,7 +159,7 @@ func TestJoinersExclude(t *testing.T) {
 		touch out; wait $!`)
 	p.wantCode(0)
 	if got := p.out.String(); got != "1\n9\n0\n" {
-		t.Errorf("got %q", got)
+		t.Errorf("%sgot %q", testkit.ViolationIf(strings.Count(got, "0") > 1 || strings.Contains(got, "ran")), got)
 	}
 	p.wantErr("held by another command inside the outer pawl run (exit 9)")
 
@@ -227,7 +229,10 @@ func TestLockLastsUntilTheLastJoiner(t *testing.T) {
 			return strings.Contains(p.err.String(), "has ended, but not a pawl run inside it that joined the lock")
 		})
 		time.Sleep(7 * time.Second) // past the ttl
-		s.start("run", "-n", "x", "--", "true").wantCode(1)
+		// After a stall beyond the TTL, another may run, but only if the command was ended.
+		if code := s.start("run", "-n", "x", "--", "true").code(); code != 1 {
+			t.Errorf("%sanother run ended with %d, want 1", testkit.ViolationIf(code == 0 && group(pgid) > 0), code)
+		}
 		if group(pgid) == 0 {
 			t.Error("the one that joined was ended")
 		}
@@ -248,7 +253,7 @@ func TestLastChildIsSignaled(t *testing.T) {
 	p.Process.Signal(syscall.SIGTERM)
 	p.wantCode(0)
 	if n := group(pgid); n != 0 {
-		t.Errorf("%d processes are left", n)
+		t.Errorf("VIOLATION: %d processes are left", n)
 	}
 	s.noOffers()
 }

@@ -22,10 +22,11 @@ import (
 // the name to another.
 func goneBefore(t *testing.T, pgid int, frozen time.Time, ttl time.Duration) {
 	t.Helper()
-	after := lastAlive(t, pgid, frozen).Sub(frozen) // and not when a busy test saw that it was gone
+	last, stall := watchGroup(t, pgid, frozen)
+	after := last.Sub(frozen) // and not when a busy test saw that it was gone
 	t.Logf("gone %v after the backend froze; the trust deadline is at most %v, the ttl %v", after, ttl-ttl/10, ttl)
 	if after > ttl {
-		t.Errorf("gone %v after the backend froze, ttl %v", after, ttl)
+		t.Errorf("%sgone %v after the backend froze, ttl %v", testkit.ViolationIf(after-stall > ttl), after, ttl)
 	}
 }
 
@@ -127,7 +128,7 @@ func TestForceReleaseStopsTheCommand(t *testing.T) {
 		p.wantCode(75)
 		p.wantErr("it was force-released, deleted or has expired")
 		if n := group(pgid); n != 0 {
-			t.Errorf("%d processes are left", n)
+			t.Errorf("VIOLATION: %d processes are left", n)
 		}
 	})
 }
@@ -175,7 +176,7 @@ func TestMaxHold(t *testing.T) {
 		p.wantCode(75)
 		p.wantErr("the lock was held for --max-hold 4s")
 		if n := group(pgid); n != 0 {
-			t.Errorf("%d processes are left", n)
+			t.Errorf("VIOLATION: %d processes are left", n)
 		}
 		// Nothing was lost in the backend, so the name is free at once and not when the ttl of 30 s is over.
 		s.start("run", "-w", "10", "x", "--", "true").wantCode(0)

@@ -160,7 +160,7 @@ func (p *proc) code() int {
 func (p *proc) wantCode(want int) {
 	p.t.Helper()
 	if got := p.code(); got != want {
-		p.t.Errorf("exit code %d, want %d; stderr: %s", got, want, p.err.String())
+		p.t.Errorf("%sexit code %d, want %d; stderr: %s", violationIfRan(p.Args, got, want), got, want, p.err.String())
 	}
 }
 
@@ -225,15 +225,23 @@ func group(pgid int) int {
 // if that was the last one: the end of it came later.
 func lastAlive(t *testing.T, pgid int, alive time.Time) time.Time {
 	t.Helper()
+	last, _ := watchGroup(t, pgid, alive)
+	return last
+}
+
+// watchGroup is lastAlive that also returns the longest time between two polls, for which the machine may have stalled.
+func watchGroup(t *testing.T, pgid int, alive time.Time) (last time.Time, stall time.Duration) {
+	t.Helper()
 	testkit.Eventually(t, "the command is gone", func() bool {
 		now := time.Now()
+		stall = max(stall, now.Sub(alive))
 		if group(pgid) == 0 {
 			return true
 		}
 		alive = now
 		return false
 	})
-	return alive
+	return alive, stall
 }
 
 // holds is a script that says in file "held", with its process group, that it runs, and ends when there is a file "go".
@@ -350,7 +358,7 @@ func TestSignalEndsCommand(t *testing.T) {
 			t.Errorf("%v: pawl says %q", sig, said)
 		}
 		if n := group(pgid); n != 0 {
-			t.Errorf("%v: %d processes are left", sig, n)
+			t.Errorf("VIOLATION: %v: %d processes are left", sig, n)
 		}
 	}
 }
@@ -467,7 +475,7 @@ func TestLockDelay(t *testing.T) {
 		s.start("run", "--lock-delay", "0.5", "y", "--", "false").wantCode(1)
 		s.start("run", "-w", "20", "y", "--", "true").wantCode(0)
 		if d := time.Since(begin); d < 500*time.Millisecond {
-			t.Errorf("free %v after the failure, want at least 500ms", d)
+			t.Errorf("VIOLATION: free %v after the failure, want at least 500ms", d)
 		}
 	})
 }

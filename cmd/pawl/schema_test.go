@@ -13,6 +13,7 @@ import (
 
 	"github.com/pawl-lock/pawl"
 	"github.com/pawl-lock/pawl/fence"
+	"github.com/pawl-lock/pawl/internal/tests/testkit"
 	"github.com/pawl-lock/pawl/record"
 	"github.com/pawl-lock/pawl/sqllock"
 	"github.com/pawl-lock/pawl/sqllock/sqltest"
@@ -68,7 +69,8 @@ func testMigration(t *testing.T, db *sql.DB, kind string, lockDialect sqllock.Di
 		first, err := record.OnceInTx(ctx, locks, db, record.Table{Dialect: dialect}, "order", time.Hour,
 			func(context.Context, *sql.Tx) (int, error) { return run, nil })
 		if err != nil || first != 1 {
-			t.Errorf("call %d of OnceInTx: %d, %v; want the result of the first", run, first, err)
+			t.Errorf("%scall %d of OnceInTx: %d, %v; want the result of the first",
+				testkit.ViolationIf(err == nil), run, first, err)
 		}
 	}
 	wantRows("pawl_once", 1)

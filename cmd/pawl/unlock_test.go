@@ -68,7 +68,7 @@ func TestUnlockEndsALiveHolder(t *testing.T) {
 		s.start("run", "-w", "60", "x", "--", "true").wantCode(0)
 		p.wantCode(75)
 		if n := group(pgid); n != 0 {
-			t.Errorf("%d processes are left", n)
+			t.Errorf("VIOLATION: %d processes are left", n)
 		}
 	})
 }

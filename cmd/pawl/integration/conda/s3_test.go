@@ -33,6 +33,14 @@ type step struct {
 	output  string
 }
 
+// isViolation reports whether another exit code shows that a held lock was acquired, or that a check of the locks failed.
+func (s step) isViolation(code int) bool {
+	if strings.Contains(s.command, "--exercise") {
+		return s.code == 0 && code == 2
+	}
+	return s.code == 1 && code == 0 && strings.Contains(s.command, " -n ")
+}
+
 // everywhere are the steps for every backend.
 var everywhere = []step{
 	{"pawl run deploy -- pawl ls", 0, "deploy"},
@@ -55,7 +63,8 @@ func run(t *testing.T, url, secret string, steps ...step) {
 		out, _ := cmd.CombinedOutput()
 		if code := cmd.ProcessState.ExitCode(); code != s.code || !strings.Contains(string(out), s.output) ||
 			strings.Contains(string(out), secret) {
-			t.Errorf("%s: exit code %d and %q, want %d and %q, without the secret", s.command, code, out, s.code, s.output)
+			t.Errorf("%s%s: exit code %d and %q, want %d and %q, without the secret",
+				testkit.ViolationIf(s.isViolation(code)), s.command, code, out, s.code, s.output)
 		}
 	}
 }

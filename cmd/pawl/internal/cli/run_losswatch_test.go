@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/tests/testkit"
 )
 
 const ms = driver.Instant(time.Millisecond)
@@ -109,12 +110,12 @@ func TestLossWatchAlwaysKillsInTime(t *testing.T) {
 			}
 			if act == doKill {
 				if now >= last {
-					t.Fatalf("seed %d: killed at %v, deadline %v", seed, now, last)
+					t.Fatalf("VIOLATION: seed %d: killed at %v, deadline %v", seed, now, last)
 				}
 				break
 			}
 			if g := w.watchdogAt(); g <= 0 || g >= last {
-				t.Fatalf("seed %d: the guard kills at %v, deadline %v", seed, g, last)
+				t.Fatalf("%sseed %d: the guard kills at %v, deadline %v", testkit.ViolationIf(g >= last), seed, g, last)
 			}
 			if next <= now || step > 10000 {
 				t.Fatalf("seed %d: at %v the next step is %v", seed, now, next)

@@ -8,6 +8,7 @@ import (
 
 	"github.com/pawl-lock/pawl"
 	"github.com/pawl-lock/pawl/internal/client/plan"
+	"github.com/pawl-lock/pawl/internal/tests/testkit"
 	"github.com/pawl-lock/pawl/memlock"
 )
 
@@ -65,7 +66,8 @@ func TestEachStartByCronInAnotherZoneRunsOnce(t *testing.T) {
 						})
 					}
 					if runs != 1 {
-						t.Fatalf("%q under %s ran %d times at %v: %v", expression, zone, runs, time.Now(), err)
+						t.Fatalf("%s%q under %s ran %d times at %v: %v",
+							testkit.ViolationIf(runs > 1), expression, zone, runs, time.Now(), err)
 					}
 				}
 			})

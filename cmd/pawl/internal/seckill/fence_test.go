@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/pawl-lock/pawl/fence"
+	"github.com/pawl-lock/pawl/internal/tests/testkit"
 )
 
 // The SQL guard of package fence, on a real database. (Its module has no driver to test it with.)
@@ -56,7 +57,7 @@ func TestClaim(t *testing.T) {
 			t.Errorf("claim %d: got %v, want nil", i, err)
 		case c.seen != 0 && (!stale || !errors.Is(err, fence.ErrStale) || s.Token != c.lease.token ||
 			s.Seen != c.seen || s.Resource != c.resource):
-			t.Errorf("claim %d: got %v, want stale, %d seen", i, err, c.seen)
+			t.Errorf("%sclaim %d: got %v, want stale, %d seen", testkit.ViolationIf(err == nil), i, err, c.seen)
 		}
 	}
 }
@@ -98,7 +99,7 @@ func TestClaimInATableOfAnyName(t *testing.T) {
 			t.Errorf("%s: %v", name, err)
 		}
 		if err := l.claim(ctx, tb, "r", sentLease{"k", "h:1", 1}); !errors.Is(err, fence.ErrStale) {
-			t.Errorf("%s: got %v, want ErrStale", name, err)
+			t.Errorf("%s%s: got %v, want ErrStale", testkit.ViolationIf(err == nil), name, err)
 		}
 	}
 }
@@ -124,7 +125,7 @@ func TestClaimWaitsForTheTransactionBefore(t *testing.T) {
 	go func() { second <- other.claim(ctx, l.fence, "r", sentLease{"k", "h:1", 1}) }()
 	select {
 	case err := <-second:
-		t.Errorf("the second claim did not wait: %v", err)
+		t.Errorf("%sthe second claim did not wait: %v", testkit.ViolationIf(err == nil), err)
 	case <-time.After(50 * time.Millisecond):
 	}
 	close(leave)
@@ -132,7 +133,7 @@ func TestClaimWaitsForTheTransactionBefore(t *testing.T) {
 		t.Errorf("the first claim: %v", err)
 	}
 	if err := <-second; !errors.Is(err, fence.ErrStale) {
-		t.Errorf("the second claim, with a smaller token: got %v, want ErrStale", err)
+		t.Errorf("%sthe second claim, with a smaller token: got %v, want ErrStale", testkit.ViolationIf(err == nil), err)
 	}
 }
 
@@ -193,7 +194,8 @@ func TestClaimBeforeTheRead(t *testing.T) {
 		}
 		consistent := n.orders == 5-left
 		if before && (!errors.Is(late, fence.ErrStale) || !consistent) {
-			t.Errorf("with a claim before the read: late write %v, %d orders, %d left; want it refused", late, n.orders,
+			t.Errorf("%swith a claim before the read: late write %v, %d orders, %d left; want it refused",
+				testkit.ViolationIf(late == nil || !consistent), late, n.orders,
 				left)
 		}
 		if !before && (late != nil || consistent) {

@@ -32,6 +32,9 @@ func program(t *testing.T, args ...string) programResult {
 	if _, ok := errors.AsType[*exec.ExitError](err); err != nil && !ok {
 		t.Fatal(err)
 	}
+	if strings.Contains(stderr.String(), "twice to one buyer") { // It reports that only of a safe strategy.
+		t.Errorf("VIOLATION: %s", &stderr)
+	}
 	mustBeEmpty(t, tmp)
 	return programResult{cmd.ProcessState.ExitCode(), stdout.String(), stderr.String()}
 }

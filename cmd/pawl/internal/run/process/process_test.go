@@ -200,12 +200,12 @@ func TestHoldOutlivesTheSupervisor(t *testing.T) {
 		t.Fatal("nothing is left of the command, although its watchdog does not run")
 	}
 	if free() {
-		t.Error("free while the command runs")
+		t.Error("VIOLATION: free while the command runs")
 	}
 	unix.Kill(dog, unix.SIGCONT)
 	testkit.Eventually(t, "free in the end", free)
 	if n := watchdog.Members(s.pid); n != 0 {
-		t.Errorf("free with %d processes left", n)
+		t.Errorf("VIOLATION: free with %d processes left", n)
 	}
 	testkit.Eventually(t, "the file is removed", func() bool { _, err := os.Stat(scratch); return os.IsNotExist(err) })
 }
@@ -337,7 +337,7 @@ func TestGoneWaitsForTheGroup(t *testing.T) {
 	go func() { said <- s.out.Scan() }()
 	select {
 	case <-said:
-		t.Fatalf("said %q while a process of the group was alive", s.out.Text())
+		t.Fatalf("VIOLATION: said %q while a process of the group was alive", s.out.Text())
 	case <-time.After(200 * time.Millisecond):
 	}
 	if err := os.WriteFile(file, nil, 0o600); err != nil {

@@ -93,22 +93,22 @@ func TestJoiners(t *testing.T) {
 	t.Setenv(Variable, o.Environ())
 	a, b, c := find(t, "s", "x"), find(t, "s", "x"), find(t, "s", "x")
 	if !a.TryLock(true) || !b.TryLock(true) || c.TryLock(false) {
-		t.Error("want two readers and no writer")
+		t.Error("VIOLATION: want two readers and no writer")
 	}
 	if o.Alone() {
-		t.Error("alone with two readers")
+		t.Error("VIOLATION: alone with two readers")
 	}
 	a.Close()
 	if b.Close(); !c.TryLock(false) {
 		t.Error("want the writer in after the readers")
 	}
 	if o.Alone() {
-		t.Error("alone with a writer")
+		t.Error("VIOLATION: alone with a writer")
 	}
 	c.Close()
 	late := find(t, "s", "x")
 	if !o.Alone() || late.TryLock(true) || late.TryLock(false) {
-		t.Error("want the holder alone, and nobody let in after it")
+		t.Error("VIOLATION: want the holder alone, and nobody let in after it")
 	}
 }
 
