@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/pawl-lock/pawl"
+	"github.com/pawl-lock/pawl/internal/tests/testkit"
 )
 
 const reportPage = "/job?store=main&name=report"
@@ -78,7 +79,7 @@ func TestRerunsTheAttemptThatWasShown(t *testing.T) {
 		s.submit(form, "rerun", "", asAnn, http.StatusConflict)
 		time.Sleep(time.Minute)
 		if n := runs.Load(); n != 2 {
-			t.Errorf("one form has caused %d reruns", n-1)
+			t.Errorf("%sone form has caused %d reruns", testkit.ViolationIf(n > 2), n-1)
 		}
 		s.submit(s.press("rerun"), "rerun", "", asAnn, http.StatusSeeOther)
 		time.Sleep(time.Minute)

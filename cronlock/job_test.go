@@ -11,6 +11,7 @@ import (
 
 	"github.com/pawl-lock/pawl"
 	"github.com/pawl-lock/pawl/internal/client/plan"
+	"github.com/pawl-lock/pawl/internal/tests/testkit"
 	"github.com/pawl-lock/pawl/memlock"
 )
 
@@ -151,11 +152,11 @@ func TestLossAndLimits(t *testing.T) {
 			return nil
 		})
 		if !errors.Is(err, pawl.ErrLost) {
-			t.Errorf("a run that took too long: got %v, want ErrLost", err)
+			t.Errorf("%sa run that took too long: got %v, want ErrLost", testkit.ViolationIf(err == nil), err)
 		}
 		time.Sleep(time.Minute)
 		if _, err := j.Try(t.Context()); !errors.Is(err, pawl.ErrHeld) {
-			t.Errorf("while the tick is remembered: got %v, want ErrHeld", err)
+			t.Errorf("%swhile the tick is remembered: got %v, want ErrHeld", testkit.ViolationIf(err == nil), err)
 		}
 		time.Sleep(time.Hour)
 		if r, err := j.Try(t.Context()); err != nil {

@@ -14,6 +14,7 @@ import (
 
 	"github.com/pawl-lock/pawl/fence"
 	"github.com/pawl-lock/pawl/fence/guardtest"
+	"github.com/pawl-lock/pawl/internal/tests/testkit"
 )
 
 // A forged token keeps the real holders out of a Handler for a day at most, and a reader's token keeps nobody out.
@@ -48,7 +49,7 @@ func TestForgedTokens(t *testing.T) {
 		t.Errorf("a writer after a reader with a larger number: %v", err)
 	}
 	if _, err := r.ReadShared(t.Context(), at(0)); err == nil || !strings.Contains(err.Error(), "stale") {
-		t.Errorf("a reader that is older than the newest writer: %v", err)
+		t.Errorf("%sa reader that is older than the newest writer: %v", testkit.ViolationIf(err == nil), err)
 	}
 }
 

@@ -21,6 +21,7 @@ import (
 	"github.com/pawl-lock/pawl"
 	"github.com/pawl-lock/pawl/fence"
 	"github.com/pawl-lock/pawl/fence/guardtest"
+	"github.com/pawl-lock/pawl/internal/tests/testkit"
 	"github.com/pawl-lock/pawl/memlock"
 )
 
@@ -291,7 +292,7 @@ func TestTransportSendsNothingUnguarded(t *testing.T) {
 	}
 	if _, err := (&fence.Transport{Base: base}).RoundTrip(httptest.NewRequest("GET", "http://shop/stock",
 		nil)); !errors.Is(err, fence.ErrStale) {
-		t.Errorf("no lease in the context: got %v", err)
+		t.Errorf("%sno lease in the context: got %v", testkit.ViolationIf(err == nil), err)
 	}
 }
 

@@ -41,7 +41,7 @@ func TestFilesOfAnApplicationAreKept(t *testing.T) {
 		t.Fatal(err)
 	}
 	if err := try(d, "pid", "a:2"); err == nil {
-		t.Error("a name whose file is an application's was acquired")
+		t.Error("VIOLATION: a name whose file is an application's was acquired")
 	}
 	for range d.List(t.Context(), "") {
 	}

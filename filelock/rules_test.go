@@ -19,6 +19,7 @@ import (
 	"github.com/pawl-lock/pawl"
 	"github.com/pawl-lock/pawl/driver"
 	"github.com/pawl-lock/pawl/filelock"
+	"github.com/pawl-lock/pawl/internal/tests/testkit"
 )
 
 func request(name, id string) driver.Request {
@@ -89,7 +90,7 @@ func TestWaiterWithoutPipePolls(t *testing.T) {
 	for _, again := range []time.Duration{0, time.Second} {
 		_, err = p.Try(t.Context(), 1)
 		if held, ok := errors.AsType[*driver.HeldError](err); !ok || held.Again != again {
-			t.Errorf("%v (%+v), want to be told to look after %v", err, held, again)
+			t.Errorf("%s%v (%+v), want to be told to look after %v", testkit.ViolationIf(err == nil), err, held, again)
 		}
 		os.Remove(b.Name())
 	}
@@ -288,7 +289,7 @@ func TestMalformedNotifications(t *testing.T) {
 		t.Fatal(err)
 	}
 	if _, err := p.Try(t.Context(), 1); !errors.Is(err, driver.ErrHeld) {
-		t.Fatal(err)
+		t.Fatalf("%sgot %v, want ErrHeld", testkit.ViolationIf(err == nil), err)
 	}
 	f, err := os.OpenFile(b.Name(), os.O_WRONLY, 0)
 	if err != nil {

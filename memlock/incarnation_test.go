@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/tests/testkit"
 )
 
 func TestWipe(t *testing.T) {
@@ -29,7 +30,7 @@ func TestWipe(t *testing.T) {
 		b.refused(t)
 		d.Wipe()
 		if err := d.Release(t.Context(), a.Hold, driver.End{}); !errors.Is(err, driver.ErrNotHeld) {
-			t.Errorf("Release of a forgotten hold: got %v, want ErrNotHeld", err)
+			t.Errorf("%sRelease of a forgotten hold: got %v, want ErrNotHeld", testkit.ViolationIf(err == nil), err)
 		}
 		a.hears(t, driver.Wanted) // from before; nobody is told of a loss
 		b.get(t)

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/tests/testkit"
 )
 
 const ttl = 30 * time.Second
@@ -75,7 +76,7 @@ func (a *asker) refused(t *testing.T) *driver.HeldError {
 	err := a.try(t)
 	var held *driver.HeldError
 	if !errors.As(err, &held) {
-		t.Fatalf("Try: got %v, want a HeldError", err)
+		t.Fatalf("%sTry: got %v, want a HeldError", testkit.ViolationIf(err == nil), err)
 	}
 	return held
 }
@@ -118,7 +119,7 @@ func TestExpire(t *testing.T) {
 		a.hears(t, driver.Lost)
 		b.hears(t, driver.Changed)
 		if err := d.Renew(t.Context(), []driver.Hold{a.Hold})[0]; err != driver.ErrNotHeld {
-			t.Fatalf("Renew: got %v, want ErrNotHeld", err)
+			t.Fatalf("%sRenew: got %v, want ErrNotHeld", testkit.ViolationIf(err == nil), err)
 		}
 		if b.get(t); b.Token <= a.Token {
 			t.Fatalf("VIOLATION: token %d follows %d", b.Token, a.Token)
@@ -167,7 +168,7 @@ func TestBreak(t *testing.T) {
 		ask(t, other, driver.Exclusive, "n").get(t)
 		d.Break(nil)
 		if err := d.Renew(t.Context(), []driver.Hold{a.Hold})[0]; err != driver.ErrNotHeld {
-			t.Fatalf("Renew: got %v, want ErrNotHeld", err)
+			t.Fatalf("%sRenew: got %v, want ErrNotHeld", testkit.ViolationIf(err == nil), err)
 		}
 	})
 }
@@ -489,7 +490,7 @@ func TestConcurrency(t *testing.T) {
 					}
 					mu.Lock()
 					if in[name]++; in[name] > 1 {
-						t.Errorf("%d hold %s", in[name], name)
+						t.Errorf("VIOLATION: %d hold %s", in[name], name)
 					}
 					mu.Unlock()
 					time.Sleep(time.Millisecond)

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/tests/testkit"
 	"github.com/pawl-lock/pawl/memlock"
 	"github.com/pawl-lock/pawl/redlock"
 )
@@ -94,7 +95,7 @@ func TestOnceResultIsFoundWithAMemberDown(t *testing.T) {
 			_, _, _, err := try(t, other, request(once))
 			var done *driver.DoneError
 			if !errors.As(err, &done) || string(done.Value) != "v" {
-				t.Errorf("member %d down: got %v", down+1, err)
+				t.Errorf("%smember %d down: got %v", testkit.ViolationIf(err == nil), down+1, err)
 			}
 		}
 	})

@@ -12,6 +12,7 @@ import (
 
 	"github.com/pawl-lock/pawl"
 	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/tests/testkit"
 	"github.com/pawl-lock/pawl/redlock"
 )
 
@@ -98,7 +99,7 @@ func TestHeldSemaphoreIsBusyAfterAnEarlierTry(t *testing.T) {
 					w.set(distant(latency, latency))
 				}
 				if _, _, _, err := try(t, d, request(permit)); !errors.Is(err, driver.ErrHeld) {
-					t.Fatalf("%d members: got %v, want ErrHeld", members, err)
+					t.Fatalf("%s%d members: got %v, want ErrHeld", testkit.ViolationIf(err == nil), members, err)
 				}
 			}
 			time.Sleep(time.Second) // for the requests in flight
@@ -134,7 +135,7 @@ func TestHeldSemaphoreIsBusyForConcurrentTries(t *testing.T) {
 		})
 		time.Sleep(50 * time.Millisecond)
 		if _, _, _, err := try(t, d, request(permit)); !errors.Is(err, driver.ErrHeld) {
-			t.Errorf("got %v, want ErrHeld", err)
+			t.Errorf("%sgot %v, want ErrHeld", testkit.ViolationIf(err == nil), err)
 		}
 		stop()
 		wg.Wait()

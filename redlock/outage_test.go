@@ -344,7 +344,7 @@ func TestSlowMembersTimeOutAndKeepNothing(t *testing.T) {
 		}
 		p, _, _, err := try(t, d, request(func(r *driver.Request) { r.Name, r.TTL = "short", 300*time.Millisecond }))
 		if err == nil {
-			t.Fatal("granted when nothing was left")
+			t.Fatal("VIOLATION: granted when nothing was left")
 		}
 		wantSays(t, err, "unknown outcome after 100ms")
 		if err := p.Leave(t.Context()); err != nil {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/pawl-lock/pawl"
 	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/tests/testkit"
 	"github.com/pawl-lock/pawl/memlock"
 	"github.com/pawl-lock/pawl/redlock"
 )
@@ -54,7 +55,7 @@ func TestRestartLeavesLostHolderItsTimeToStop(t *testing.T) {
 			t.Errorf("VIOLATION: the next holder has the lock %v before the deadline of the first", early)
 		}
 		if err := lease.Unlock(); !errors.Is(err, pawl.ErrLost) {
-			t.Errorf("Unlock returned %v, want ErrLost", err)
+			t.Errorf("%sUnlock returned %v, want ErrLost", testkit.ViolationIf(err == nil), err)
 		}
 	})
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/pawl-lock/pawl"
 	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/tests/testkit"
 )
 
 // A waiter that is notified again and again must not keep the vote that the waiter with priority needs.
@@ -32,7 +33,7 @@ func TestWaiterThatKeepsRetryingReleasesItsVote(t *testing.T) {
 		defer p.Leave(context.Background())
 		for end := time.Now().Add(12 * roundTrip); time.Now().Before(end); {
 			if _, err := p.Try(t.Context(), 1); !errors.Is(err, driver.ErrHeld) {
-				t.Fatalf("got %v, want ErrHeld", err)
+				t.Fatalf("%sgot %v, want ErrHeld", testkit.ViolationIf(err == nil), err)
 			}
 		}
 		if wires[2].Calls("Release") == 0 {

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/tests/safety"
 	"github.com/pawl-lock/pawl/internal/tests/testkit"
 	"github.com/pawl-lock/pawl/memlock"
 	"github.com/pawl-lock/pawl/redlock"
@@ -202,7 +203,7 @@ func renew(t *testing.T, d driver.Driver, h driver.Hold) error {
 func wantIs(t *testing.T, what string, err, target error) {
 	t.Helper()
 	if !errors.Is(err, target) {
-		t.Errorf("%s: got %v, want it to match %q", what, err, target)
+		t.Errorf("%s%s: got %v, want it to match %q", safety.ViolationIfAccepted(err, target), what, err, target)
 	}
 }
 

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/pawl-lock/pawl"
+	"github.com/pawl-lock/pawl/internal/tests/testkit"
 	"github.com/pawl-lock/pawl/memlock"
 )
 
@@ -73,7 +74,7 @@ func TestMaxHoldOfTheSecondClientCountsFromAttach(t *testing.T) {
 			return context.Cause(ctx)
 		})
 		if held := time.Since(attached); !errors.Is(err, pawl.ErrLost) || held != time.Minute {
-			t.Errorf("%v after %v, want ErrLost after a minute", err, held)
+			t.Errorf("%s%v after %v, want ErrLost after a minute", testkit.ViolationIf(err == nil), err, held)
 		}
 	})
 }

@@ -102,7 +102,8 @@ func killReplicas(t *testing.T, phones, kills int, where ...string) {
 	t.Logf("%d replicas killed; %d phones: %d left, %d orders, %d customers told that they have one, %d.%02d booked",
 		killed.Load()-3, phones, left, orders, size(&sold), cents/100, cents%100)
 	if left != 0 || orders != phones || size(&sold) != phones || cents != phones*49900 || size(&paid) != phones {
-		t.Error("want none left, and an order, a customer and a payment for each phone")
+		t.Errorf("%swant none left, and an order, a customer and a payment for each phone",
+			testkit.ViolationIf(left < 0 || orders > phones || size(&sold) > phones || cents > phones*49900))
 	}
 }
 

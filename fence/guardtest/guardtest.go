@@ -102,6 +102,14 @@ type step struct {
 	seen int64 // of the *StaleError; 0: passes
 }
 
+// violationIf returns the prefix of a safety failure if unsafe is true. It is for a check that a timeout can also fail.
+func violationIf(unsafe bool) string {
+	if unsafe {
+		return "VIOLATION: "
+	}
+	return ""
+}
+
 func play(ctx context.Context, r Register, steps []step) error {
 	for i, s := range steps {
 		var got int
@@ -117,7 +125,7 @@ func play(ctx context.Context, r Register, steps []step) error {
 		what := fmt.Sprintf("step %d, %s %d by token %d of %.20s", i, s.do, s.v, s.l.Token(), s.l.(Shown).Hold)
 		if s.seen == 0 {
 			if err != nil || got != s.v {
-				return fmt.Errorf("%s: got %d, %v", what, got, err)
+				return fmt.Errorf("%s%s: got %d, %v", violationIf(err == nil), what, got, err)
 			}
 			continue
 		}
@@ -182,13 +190,13 @@ func ended(ctx context.Context, open func(string) Register) error {
 		{"a nil lease", (*pawl.Lease)(nil), fence.ErrStale},
 		{"token 0", by("a", 0), fence.ErrNoToken}, {"token -1", by("a", -1), fence.ErrNoToken}} {
 		if _, err := r.Read(ctx, c.l); !errors.Is(err, c.want) {
-			return fmt.Errorf("read with %s: got %v, want %v", c.what, err, c.want)
+			return fmt.Errorf("%sread with %s: got %v, want %v", violationIf(err == nil), c.what, err, c.want)
 		}
 		if _, err := r.ReadShared(ctx, c.l); !errors.Is(err, c.want) {
-			return fmt.Errorf("shared read with %s: got %v, want %v", c.what, err, c.want)
+			return fmt.Errorf("%sshared read with %s: got %v, want %v", violationIf(err == nil), c.what, err, c.want)
 		}
 		if err := r.Write(ctx, c.l, 1); !errors.Is(err, c.want) {
-			return fmt.Errorf("write with %s: got %v, want %v", c.what, err, c.want)
+			return fmt.Errorf("%swrite with %s: got %v, want %v", violationIf(err == nil), c.what, err, c.want)
 		}
 	}
 	return play(ctx, r, []step{{"read", by("b", 1), 0, 0}})
@@ -296,7 +304,7 @@ func pause(ctx context.Context, open func(string) Register) error {
 		defer b.Unlock()
 		now, err := r.Read(ctx, b)
 		if err != nil || now != 10 {
-			return fmt.Errorf("the new holder reads %d, %w, want 10", now, err)
+			return fmt.Errorf("%sthe new holder reads %d, %w, want 10", violationIf(err == nil), now, err)
 		}
 		if err := r.Write(ctx, asleep, old-2); !errors.Is(err, fence.ErrStale) {
 			return fmt.Errorf("VIOLATION: the late write, after the new holder's read: got %v, want ErrStale", err)
@@ -308,7 +316,7 @@ func pause(ctx context.Context, open func(string) Register) error {
 			return fmt.Errorf("VIOLATION: the late write, after the new holder's: got %v, want ErrStale", err)
 		}
 		if v, err := r.ReadShared(ctx, b); err != nil || v != 9 {
-			return fmt.Errorf("at the end: got %d, %w, want 9", v, err)
+			return fmt.Errorf("%sat the end: got %d, %w, want 9", violationIf(err == nil), v, err)
 		}
 		return nil
 	})

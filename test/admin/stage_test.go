@@ -106,7 +106,7 @@ func (s *stage) request(a ask, wait bool) (driver.Hold, driver.Place) {
 	}
 	g, err := p.Try(context.Background(), 1)
 	if wait != errors.Is(err, driver.ErrHeld) {
-		s.t.Fatalf("%s: %v", a.name, err)
+		s.t.Fatalf("%s%s: %v", testkit.ViolationIf(wait && err == nil), a.name, err)
 	}
 	if h.Token = g.Token; !wait {
 		s.mu.Lock()

@@ -91,7 +91,7 @@ func testFleetClientsTryOnce(t *testing.T, kind string) {
 			t.Fatalf("%s: %v", client, err)
 		}
 		if _, err := sessions[1].Lock(ctx, client); !errors.Is(err, pawl.ErrHeld) || ctx.Err() != nil {
-			t.Errorf("%s: got %v, want ErrHeld at once", client, err)
+			t.Errorf("%s%s: got %v, want ErrHeld at once", testkit.ViolationIf(err == nil), client, err)
 		}
 		if err := l.Unlock(); err != nil {
 			t.Errorf("%s: %v", client, err)

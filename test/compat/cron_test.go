@@ -7,6 +7,8 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"github.com/pawl-lock/pawl/internal/tests/testkit"
 )
 
 // These scenarios of TestCommand have the exit codes of pawl run --schedule on which two releases disagree.
@@ -35,7 +37,8 @@ func lineUnderCronTZRuns(t *testing.T, old, now shell) {
 				t.Errorf("%s pawl, %q: got %+v, want the exit code %d and %q", s.label, expression, first, code, output)
 			}
 			if second := now.runWith(env, line...); second.code != 0 || first.stdout+second.stdout != "ran\n" {
-				t.Errorf("%q did not run once: %s pawl: %+v; then new pawl: %+v", expression, s.label, first, second)
+				t.Errorf("%s%q did not run once: %s pawl: %+v; then new pawl: %+v",
+					testkit.ViolationIf(first.stdout+second.stdout == "ran\nran\n"), expression, s.label, first, second)
 			}
 		}
 	}

@@ -148,7 +148,8 @@ func historyIsAResult(t *testing.T, l layout, release *tree) {
 	}
 	// A history is not JSON, so Once finds the result but cannot decode it.
 	if r := old.send(request{Op: "once", Name: history}); r.Ran || !strings.Contains(r.Error, "the recorded result is no string") {
-		t.Errorf("the old process finds no finished Once at %s (ran: %v): %s", history, r.Ran, r.Error)
+		t.Errorf("%sthe old process finds no finished Once at %s (ran: %v): %s",
+			testkit.ViolationIf(r.Ran), history, r.Ran, r.Error)
 	}
 }
 

@@ -132,14 +132,14 @@ func TestLockerWithoutPlan(t *testing.T) {
 		t.Fatal(err)
 	}
 	if _, err := b.Lock(t.Context(), "job"); !errors.Is(err, pawl.ErrHeld) && time.Since(begin) < time.Second {
-		t.Errorf("within MinHold: got %v, want ErrHeld", err)
+		t.Errorf("%swithin MinHold: got %v, want ErrHeld", testkit.ViolationIf(err == nil), err)
 	}
 	testkit.Eventually(t, "the name is free again", func() bool {
 		l, err := b.Lock(t.Context(), "job")
 		return err == nil && l.Unlock(t.Context()) == nil
 	})
 	if d := time.Since(begin); d < time.Second-10*time.Millisecond {
-		t.Errorf("it was free after %v", d)
+		t.Errorf("VIOLATION: it was free after %v", d)
 	}
 }
 
@@ -188,7 +188,7 @@ func TestElector(t *testing.T) {
 		for k, e := range electors {
 			if e.IsLeader(t.Context()) == nil {
 				if who >= 0 {
-					t.Errorf("%d and %d lead", who, k)
+					t.Errorf("VIOLATION: %d and %d lead", who, k)
 				}
 				who = k
 			}
@@ -210,6 +210,6 @@ func TestElector(t *testing.T) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.runs[first] != had || len(c.runs) != 2 {
-		t.Errorf("%d has left, and the runs are %v", first, c.runs)
+		t.Errorf("%s%d has left, and the runs are %v", testkit.ViolationIf(c.runs[first] > had+1), first, c.runs)
 	}
 }

@@ -69,7 +69,7 @@ func TestRobfig(t *testing.T) {
 		}
 	}
 	if ran > len(ticks) {
-		t.Errorf("%d runs of %d ticks", ran, len(ticks))
+		t.Errorf("VIOLATION: %d runs of %d ticks", ran, len(ticks))
 	}
 	t.Logf("%d runs of %d ticks", ran, len(ticks))
 }

@@ -20,6 +20,7 @@ import (
 
 	"github.com/pawl-lock/pawl/fence"
 	"github.com/pawl-lock/pawl/fence/guardtest"
+	"github.com/pawl-lock/pawl/internal/tests/testkit"
 	"github.com/pawl-lock/pawl/sqllock/sqltest"
 )
 
@@ -220,7 +221,7 @@ func blocked(t *testing.T, f func() error) (wait func() error) {
 	t.Cleanup(wg.Wait)
 	select {
 	case err := <-done:
-		t.Fatalf("it was not blocked: %v", err)
+		t.Fatalf("%sit was not blocked: %v", testkit.ViolationIf(err == nil), err)
 	case <-time.After(100 * time.Millisecond):
 	}
 	return func() error {

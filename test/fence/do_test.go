@@ -129,7 +129,7 @@ func (d *database) do(t *testing.T, sell selling) {
 		return nil // and tries to continue
 	})
 	if !errors.Is(err, pawl.ErrLost) {
-		t.Errorf("the lease was lost: got %v", err)
+		t.Errorf("%sthe lease was lost: got %v", testkit.ViolationIf(err == nil), err)
 	}
 	if n := d.stock(t, "lost"); n != 5 {
 		t.Errorf("VIOLATION: a holder that had lost its lease has changed 5 to %d", n)

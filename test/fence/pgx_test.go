@@ -10,6 +10,7 @@ import (
 
 	"github.com/pawl-lock/pawl/fence"
 	"github.com/pawl-lock/pawl/fence/guardtest"
+	"github.com/pawl-lock/pawl/internal/tests/testkit"
 	"github.com/pawl-lock/pawl/sqllock/pgxfence"
 )
 
@@ -77,7 +78,7 @@ func (d *database) pgxClaims(t *testing.T) {
 				t.Fatal(err)
 			}
 			if err := older.Write(ctx, hold("older", 1), 6); !errors.Is(err, fence.ErrStale) {
-				t.Errorf("VIOLATION: the write of an older hold returned %v", err)
+				t.Errorf("%sthe write of an older hold returned %v", testkit.ViolationIf(err == nil), err)
 			}
 		})
 	}

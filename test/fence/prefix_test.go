@@ -9,6 +9,7 @@ import (
 
 	"github.com/pawl-lock/pawl"
 	"github.com/pawl-lock/pawl/fence"
+	"github.com/pawl-lock/pawl/internal/tests/testkit"
 	"github.com/pawl-lock/pawl/sqllock"
 )
 
@@ -34,7 +35,8 @@ func TestApplicationsWithPrefixesNeedTheirOwnTables(t *testing.T) {
 		err := fence.Do(ctx, d.DB, billing, nothing)
 		_, stale := errors.AsType[*fence.StaleError](err)
 		if !stale || !strings.Contains(err.Error(), "Prefix") || !strings.Contains(err.Error(), "Table.Name") {
-			t.Errorf("in a shared table: got %v, want a StaleError with the cause and the remedy", err)
+			t.Errorf("%sin a shared table: got %v, want a StaleError with the cause and the remedy",
+				testkit.ViolationIf(err == nil), err)
 		}
 		return fence.Table{Name: "billing_fence"}.Do(ctx, d.DB, billing, nothing)
 	})

@@ -10,6 +10,7 @@ import (
 	"github.com/pawl-lock/pawl/driver"
 	"github.com/pawl-lock/pawl/fence"
 	"github.com/pawl-lock/pawl/filelock"
+	"github.com/pawl-lock/pawl/internal/tests/testkit"
 	"github.com/pawl-lock/pawl/sqllock"
 )
 
@@ -64,6 +65,6 @@ func (d *database) renewals(t *testing.T) {
 		t.Fatal(err)
 	}
 	if n := d.stock(t, "slow"); n != 99 {
-		t.Errorf("stock: got %d, want 99", n)
+		t.Errorf("%sstock: got %d, want 99", testkit.ViolationIf(n < 99), n)
 	}
 }

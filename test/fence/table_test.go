@@ -11,6 +11,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/pawl-lock/pawl/fence"
+	"github.com/pawl-lock/pawl/internal/tests/testkit"
 )
 
 func TestSQLite(t *testing.T) {
@@ -95,7 +96,7 @@ func (d *database) rollback(t *testing.T) {
 		t.Fatal(err)
 	}
 	if err := d.Claim(t.Context(), tx, "rollback", hold("a", 2)); !errors.Is(err, fence.ErrStale) {
-		t.Fatalf("VIOLATION: an older one: got %v, want ErrStale", err)
+		t.Fatalf("%san older one: got %v, want ErrStale", testkit.ViolationIf(err == nil), err)
 	}
 	if err := tx.Rollback(); err != nil {
 		t.Fatal(err)
@@ -117,7 +118,7 @@ func (d *database) row(t *testing.T) {
 	began := time.Now()
 	err := d.claimed(short, sql.LevelDefault, "row", hold("b", 6), false, func(*sql.Tx) error { return nil })
 	if err == nil || errors.Is(err, fence.ErrStale) || time.Since(began) > 10*time.Second {
-		t.Errorf("a claim behind another, given up: got %v after %v", err, time.Since(began))
+		t.Errorf("%sa claim behind another, given up: got %v after %v", testkit.ViolationIf(err == nil), err, time.Since(began))
 	}
 	wait := blocked(t, func() error {
 		return d.claimed(t.Context(), sql.LevelDefault, "row", hold("b", 6), false, func(tx *sql.Tx) error {
@@ -167,7 +168,7 @@ func (d *database) snapshot(t *testing.T) {
 			t.Fatal(err)
 		}
 		if err := wait(); err != nil || seen != int(token) {
-			t.Errorf("behind token %d: read %d, %v, want %d", 2*token+1, seen, err, token)
+			t.Errorf("%sbehind token %d: read %d, %v, want %d", testkit.ViolationIf(err == nil), 2*token+1, seen, err, token)
 		}
 	}
 }
@@ -327,7 +328,7 @@ func (d *database) privileges(t *testing.T, table, user, dsn string) {
 		t.Errorf("token 5: got %v, want nil", err)
 	}
 	if err := claim(4); !errors.Is(err, fence.ErrStale) {
-		t.Errorf("VIOLATION: token 4: got %v, want ErrStale", err)
+		t.Errorf("%stoken 4: got %v, want ErrStale", testkit.ViolationIf(err == nil), err)
 	}
 }
 

@@ -9,6 +9,7 @@ import (
 
 	"github.com/pawl-lock/pawl"
 	"github.com/pawl-lock/pawl/fence"
+	"github.com/pawl-lock/pawl/internal/tests/safety"
 	"github.com/pawl-lock/pawl/memlock"
 	_ "modernc.org/sqlite"
 )
@@ -83,7 +84,7 @@ func TestClaimRefusesAnExpiredLease(t *testing.T) {
 	wantIs(t, sell(ctx, slow), fence.ErrStale, pawl.ErrLost)                  // so does the lease itself, once asked
 	wantIs(t, sell(ctx, pawl.FromContext(ctx, "stock:1001")), fence.ErrStale) // no lease in ctx
 	slow.Unlock()
-	want(t, "stock", stockLeft(t, db), 4)
+	want(t, "VIOLATION: stock", stockLeft(t, db), 4)
 }
 
 // pausedLease is the lease of a process that has not noticed yet that it was stopped for too long.
@@ -119,7 +120,7 @@ func TestTransactionInsideDoEndsWithTheLease(t *testing.T) {
 		})
 	}
 	wantIs(t, sell(true), pawl.ErrLost)
-	want(t, "stock after the lost lease", stockLeft(t, db), 5)
+	want(t, "VIOLATION: stock after the lost lease", stockLeft(t, db), 5)
 	want(t, "sale", sell(false), error(nil))
 	want(t, "stock after the sale", stockLeft(t, db), 4)
 }
@@ -135,7 +136,7 @@ func wantIs(t *testing.T, err error, targets ...error) {
 	t.Helper()
 	for _, target := range targets {
 		if !errors.Is(err, target) {
-			t.Errorf("got %v, want it to match %v", err, target)
+			t.Errorf("%sgot %v, want it to match %v", safety.ViolationIfAccepted(err, target), err, target)
 		}
 	}
 }

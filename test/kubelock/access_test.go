@@ -330,7 +330,7 @@ func TestTTLAboveThatOfClientGoIsAWarning(t *testing.T) {
 			_, err = p.Try(t.Context(), 1)
 		}
 		if !errors.Is(err, driver.ErrHeld) {
-			t.Fatalf("VIOLATION: a campaign beside a client-go leader gave %v", err)
+			t.Fatalf("%sa campaign beside a client-go leader gave %v", testkit.ViolationIf(err == nil), err)
 		}
 		if warned := log.contain("client-go before 0.27"); warned != want {
 			t.Errorf("with a TTL of %v, a warning: %v", ttl, warned)

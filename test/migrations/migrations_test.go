@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/pawl-lock/pawl/internal/tests/testkit"
 	"github.com/pawl-lock/pawl/sqllock/sqltest"
 )
 
@@ -55,7 +56,8 @@ func TestReplicasMigrateOnce(t *testing.T) {
 			err := db.QueryRow(`SELECT (SELECT COUNT(*) FROM users), indisvalid
 				FROM pg_index WHERE indexrelid = 'users_name'::regclass`).Scan(&users, &indexed)
 			if err != nil || users != 1 || !indexed {
-				t.Errorf("%d users, valid index: %t, error: %v; want one user and the index", users, indexed, err)
+				t.Errorf("%s%d users, valid index: %t, error: %v; want one user and the index",
+					testkit.ViolationIf(users > 1), users, indexed, err)
 			}
 		})
 	}

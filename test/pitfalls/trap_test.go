@@ -10,6 +10,7 @@ import (
 
 	"github.com/pawl-lock/pawl"
 	"github.com/pawl-lock/pawl/fence"
+	"github.com/pawl-lock/pawl/internal/tests/safety"
 	"github.com/pawl-lock/pawl/internal/tests/testkit"
 	"github.com/pawl-lock/pawl/redislock"
 	"github.com/pawl-lock/pawl/redislock/redistest"
@@ -47,7 +48,7 @@ func during(t *testing.T, first func(work) error, second func() error) (error, e
 func is(t *testing.T, what string, got, want error) {
 	t.Helper()
 	if !errors.Is(got, want) || want == nil && got != nil {
-		t.Errorf("%s: got %v, want %v", what, got, want)
+		t.Errorf("%s%s: got %v, want %v", safety.ViolationIfAccepted(got, want), what, got, want)
 	}
 }
 
@@ -208,7 +209,8 @@ func TestTrap06Failover(t *testing.T) {
 	is(t, "pawl's lock, too, is lost with the primary", err, nil)
 	defer newer.Unlock()
 	if lease.Err() != nil || newer.Token() <= lease.Token() {
-		t.Errorf("tokens %d and then %d, the first lease %v: want it alive and the number to rise", lease.Token(),
+		t.Errorf("%stokens %d and then %d, the first lease %v: want it alive and the number to rise",
+			testkit.ViolationIf(newer.Token() <= lease.Token()), lease.Token(),
 			newer.Token(), lease.Err())
 	}
 	balance := 100
@@ -222,7 +224,7 @@ func TestTrap06Failover(t *testing.T) {
 	is(t, "right: the newer holder", withdraw(&gate, newer, &balance, 100), nil)
 	is(t, "right: the older holder", withdraw(&gate, lease, &balance, 100), fence.ErrStale)
 	if balance != 0 {
-		t.Errorf("right: got %d, want 0", balance)
+		t.Errorf("VIOLATION: right: got %d, want 0", balance)
 	}
 }
 
@@ -315,6 +317,6 @@ func TestTrap09UncommittedAtUnlock(t *testing.T) {
 		is(t, "right: a sale", sell(ctx, db), nil)
 	}
 	if n := db.left(t); n != 0 {
-		t.Errorf("right: %d left, want 0", n)
+		t.Errorf("VIOLATION: right: %d left, want 0", n)
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"io"
 	"net/http"
 	"net/http/httptest"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -19,6 +20,7 @@ import (
 	"github.com/pawl-lock/pawl"
 	"github.com/pawl-lock/pawl/fence"
 	"github.com/pawl-lock/pawl/fence/guardtest"
+	"github.com/pawl-lock/pawl/internal/tests/testkit"
 	"github.com/pawl-lock/pawl/redislock/redisfence"
 	"github.com/pawl-lock/pawl/redislock/redistest"
 	"github.com/pawl-lock/pawl/sqllock/sqltest"
@@ -277,10 +279,13 @@ func guards(t *testing.T, b *backend) {
 	defer locks.Close()
 	err = locks.Mutex(item).Do(t.Context(), func(ctx context.Context) error {
 		for name, r := range all {
+			if slices.ContainsFunc(slow.said(), func(l line) bool { return slices.Equal(l.words, []string{"wrote", name}) }) {
+				t.Errorf("VIOLATION: %s has accepted the late write", name)
+			}
 			slow.await(0, "stale", name)
 			quick.await(0, "wrote", name)
 			if n, err := r.read(ctx, pawl.FromContext(ctx, item)); err != nil || n != inStock-10 {
-				t.Errorf("%s: %d, %v, want %d", name, n, err, inStock-10)
+				t.Errorf("%s%s: %d, %v, want %d", testkit.ViolationIf(err == nil), name, n, err, inStock-10)
 			}
 		}
 		return nil
@@ -338,9 +343,9 @@ func gateGuards(t *testing.T, b *backend) {
 	}
 	mine := stock
 	if err := sell(asleep, read, 1); !errors.Is(err, fence.ErrStale) {
-		t.Errorf("the late write: got %v, want ErrStale", err)
+		t.Errorf("%sthe late write: got %v, want ErrStale", testkit.ViolationIf(err == nil), err)
 	}
 	if err := sell(quick, mine, 10); err != nil || stock != inStock-10 {
-		t.Errorf("the next holder's: %v, %d in stock", err, stock)
+		t.Errorf("%sthe next holder's: %v, %d in stock", testkit.ViolationIf(err == nil), err, stock)
 	}
 }

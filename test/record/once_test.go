@@ -128,7 +128,7 @@ func (d *database) duplicates(t *testing.T) {
 					return d.insert(ctx, tx, key, "the first")
 				})
 			if err != nil || o.Who != "the first" {
-				t.Errorf("got %+v, %v", o, err)
+				t.Errorf("%sgot %+v, %v", testkit.ViolationIf(err == nil), o, err)
 			}
 		})
 	}
@@ -257,7 +257,7 @@ func (d *database) errors(t *testing.T) {
 		t.Errorf("the next: got %q, %v", v, err)
 	}
 	if v, err := once(nil); err != nil || v != "yes \x00 � ü" { // as JSON has it
-		t.Errorf("the one after: got %q, %v", v, err)
+		t.Errorf("%sthe one after: got %q, %v", testkit.ViolationIf(err == nil), v, err)
 	}
 	if _, err := record.OnceInTx(t.Context(), locks[0], d.DB, d.Table, key, day,
 		func(context.Context, *sql.Tx) (int, error) { return 0, nil }); err == nil {
@@ -277,7 +277,7 @@ func (d *database) keys(t *testing.T) {
 					return 100*i + k, nil
 				})
 			if err != nil || got != k {
-				t.Errorf("%.20q: got %d, %v, want %d", key, got, err, k)
+				t.Errorf("%s%.20q: got %d, %v, want %d", testkit.ViolationIf(err == nil), key, got, err, k)
 			}
 		}
 	}
@@ -292,7 +292,8 @@ func (d *database) largeResult(t *testing.T) {
 				got, err := record.OnceInTx(t.Context(), nil, d.DB, d.Table, key, day,
 					func(context.Context, *sql.Tx) (string, error) { return value, nil })
 				if err != nil || got != want {
-					t.Fatalf("got %.20q (%d bytes), %v, want %.20q (%d bytes)", got, len(got), err, want, size)
+					t.Fatalf("%sgot %.20q (%d bytes), %v, want %.20q (%d bytes)",
+						testkit.ViolationIf(err == nil), got, len(got), err, want, size)
 				}
 			}
 			d.expire(t, key, time.Minute)
@@ -326,7 +327,7 @@ func (d *database) windows(t *testing.T) {
 		t.Errorf("got %d, want 1", v)
 	}
 	if v := call(time.Millisecond); v != 1 { // the window is the first one's
-		t.Errorf("got %d, want 1", v)
+		t.Errorf("VIOLATION: got %d, want 1", v)
 	}
 	var ends int64
 	if err := d.QueryRow(d.q("SELECT ends FROM pawl_once WHERE name = ?"), []byte(key)).Scan(&ends); err != nil {
@@ -449,7 +450,7 @@ func (d *database) cancelled(t *testing.T) {
 			t.Errorf("got %v, want its cause, and not ErrUnknown", err)
 		}
 		if n := d.orders(t, key); n != 0 {
-			t.Errorf("%d orders", n)
+			t.Errorf("VIOLATION: %d orders", n)
 		}
 	}
 	o, err := record.OnceInTx(t.Context(), locks[0], d.DB, d.Table, key, day, d.making(key, "next"))
@@ -474,7 +475,7 @@ func (d *database) lost(t *testing.T) {
 			return o, err
 		})
 	if err != nil || o.Who != "2" || d.orders(t, key) != 1 {
-		t.Errorf("got %+v, %v and %d orders, want the second run's", o, err, d.orders(t, key))
+		t.Errorf("%sgot %+v, %v and %d orders, want the second run's", testkit.ViolationIf(err == nil), o, err, d.orders(t, key))
 	}
 	key += " too long"
 	brief := locks[0].With(pawl.Options{MaxHold: time.Second}) // enough to begin a transaction on a busy machine
@@ -486,7 +487,7 @@ func (d *database) lost(t *testing.T) {
 			return order{}, ctx.Err()
 		})
 	if !errors.Is(err, pawl.ErrLost) || runs != 1 {
-		t.Errorf("got %v after %d runs, want ErrLost after one", err, runs)
+		t.Errorf("%sgot %v after %d runs, want ErrLost after one", testkit.ViolationIf(err == nil || runs > 1), err, runs)
 	}
 }
 
@@ -554,7 +555,7 @@ func (d *database) paused(t *testing.T) {
 	o, err := record.OnceInTx(t.Context(), nil, d.DB, d.Table, key, day,
 		func(ctx context.Context, tx *sql.Tx) (o order, err error) {
 			if runs++; runs > 1 {
-				t.Error("it ran again")
+				t.Error("VIOLATION: it ran again")
 			}
 			if d.server != nil {
 				if o, err = d.insert(ctx, tx, key, "slow"); err != nil {
@@ -604,7 +605,7 @@ func (d *database) late(t *testing.T) {
 		t.Error("VIOLATION: the late run was committed")
 	}
 	if n := d.orders(t, key); n != 2 || runs != 2 {
-		t.Errorf("%d orders in %d runs, want two in two windows", n, runs)
+		t.Errorf("%s%d orders in %d runs, want two in two windows", testkit.ViolationIf(n > 2), n, runs)
 	}
 }
 
@@ -635,17 +636,18 @@ func (d *database) slowCommit(t *testing.T) {
 		key := t.Name()
 		if o, err := call(key, "first", 1, 300*time.Millisecond); err != nil || o.Who != "first" ||
 			d.orders(t, key) != 1 {
-			t.Errorf("got %+v, %v and %d orders", o, err, d.orders(t, key))
+			t.Errorf("%sgot %+v, %v and %d orders", testkit.ViolationIf(d.orders(t, key) > 1), o, err, d.orders(t, key))
 		}
 	})
 	t.Run("too slow", func(t *testing.T) {
 		key := t.Name()
 		if o, err := call(key, "first", 9, 300*time.Millisecond); !errors.Is(err, pawl.ErrUnknown) {
-			t.Errorf("got %+v, %v, want ErrUnknown", o, err)
+			t.Errorf("%sgot %+v, %v, want ErrUnknown", testkit.ViolationIf(err == nil), o, err)
 		}
 		o, err := call(key, "second", 0, 0)
 		if err != nil || d.orders(t, key) != 1 {
-			t.Errorf("the next: got %+v, %v and %d orders, want one", o, err, d.orders(t, key))
+			t.Errorf("%sthe next: got %+v, %v and %d orders, want one",
+				testkit.ViolationIf(d.orders(t, key) > 1), o, err, d.orders(t, key))
 		}
 		if n := d.number(t, "SELECT COUNT(*) FROM orders WHERE item = ? AND who = ?", key, o.Who); n != 1 {
 			t.Errorf("VIOLATION: it returns %+v, which was not committed", o)
@@ -664,7 +666,8 @@ func (d *database) slowCommit(t *testing.T) {
 				return d.insert(ctx, tx, key, "refused")
 			})
 		if err == nil || errors.Is(err, pawl.ErrUnknown) || runs != 1 || d.orders(t, key) != 0 {
-			t.Errorf("got %v after %d runs, and %d orders", err, runs, d.orders(t, key))
+			t.Errorf("%sgot %v after %d runs, and %d orders",
+				testkit.ViolationIf(err == nil || d.orders(t, key) > 0), err, runs, d.orders(t, key))
 		}
 	})
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/pawl-lock/pawl"
+	"github.com/pawl-lock/pawl/internal/tests/testkit"
 	"github.com/pawl-lock/pawl/sqllock/pgxfence"
 )
 
@@ -32,7 +33,7 @@ func TestPgx(t *testing.T) {
 						return order{key, "me"}, err
 					})
 				if err != nil || o != (order{key, "me"}) {
-					t.Errorf("%s: got %+v, %v", key, o, err)
+					t.Errorf("%s%s: got %+v, %v", testkit.ViolationIf(err == nil), key, o, err)
 				}
 			})
 		}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/pawl-lock/pawl/fence"
 	"github.com/pawl-lock/pawl/fence/sqltx"
+	"github.com/pawl-lock/pawl/internal/tests/testkit"
 	"github.com/pawl-lock/pawl/record"
 )
 
@@ -60,7 +61,7 @@ func (d *database) readOnly(t *testing.T) {
 		for _, who := range []string{"first", "second"} {
 			o, err := record.OnceIn(t.Context(), nil, pool, d.Table, t.Name(), day, d.making(t.Name(), who))
 			if err != nil || o.Who != "first" {
-				t.Errorf("with reads from a replica: got %+v, %v", o, err)
+				t.Errorf("%swith reads from a replica: got %+v, %v", testkit.ViolationIf(err == nil), o, err)
 			}
 		}
 	}

@@ -132,7 +132,7 @@ func (x *pair) mustBeHeld(name string) {
 	x.Helper()
 	l, err := x.c.Mutex(name).TryLock(x.Context())
 	if !errors.Is(err, pawl.ErrHeld) {
-		x.Errorf("%s is the peer's, and pawl's TryLock answers %v", name, err)
+		x.Errorf("%s%s is the peer's, and pawl's TryLock answers %v", testkit.ViolationIf(err == nil), name, err)
 	}
 	l.Unlock()
 }
@@ -140,7 +140,7 @@ func (x *pair) mustBeHeld(name string) {
 func (x *pair) mustBeTaken(name string) {
 	x.Helper()
 	if l, err := x.peer.take(x.prefix+name, long); err == nil {
-		x.Errorf("%s is pawl's, and the peer got it", name)
+		x.Errorf("VIOLATION: %s is pawl's, and the peer got it", name)
 		l.release()
 	}
 }
@@ -214,8 +214,8 @@ func (x *pair) peerHolds() {
 		x.Errorf("the peer's extension: %v", err)
 	}
 	select {
-	case <-got:
-		x.Fatal("pawl got what the peer extended")
+	case l := <-got:
+		x.Fatalf("%spawl got what the peer extended", testkit.ViolationIf(l != nil))
 	case <-time.After(brief):
 	}
 	if err := l.release(); err != nil {
@@ -260,7 +260,7 @@ func (x *pair) theft() {
 		x.Fatal("the theft was not noticed")
 	}
 	if !errors.Is(lease.Err(), pawl.ErrLost) {
-		x.Errorf("the stolen lease ended with %v", lease.Err())
+		x.Errorf("%sthe stolen lease ended with %v", testkit.ViolationIf(lease.Err() == nil), lease.Err())
 	}
 	lease.Unlock()
 	x.mustBeHeld("stolen")
@@ -288,7 +288,7 @@ func (x *pair) late() {
 	lease := x.lock("late")
 	for what, err := range map[string]error{"extension": l.extend(long), "release": l.release()} {
 		if err == nil {
-			x.Errorf("the peer's late %s worked", what)
+			x.Errorf("VIOLATION: the peer's late %s worked", what)
 		}
 	}
 	if err := lease.Unlock(); err != nil {
@@ -318,7 +318,7 @@ func (x *pair) both() {
 	var wg sync.WaitGroup
 	enter := func(who string) {
 		if inside.Add(1) != 1 {
-			x.Errorf("%s is not alone", who)
+			x.Errorf("VIOLATION: %s is not alone", who)
 		}
 		time.Sleep(time.Millisecond)
 		inside.Add(-1)
@@ -381,7 +381,7 @@ func TestQuorum(t *testing.T) {
 			t.Error("no token")
 		}
 		if l, err := rs.take("orders", long); err == nil {
-			t.Errorf("%s: redsync got what pawl holds", round)
+			t.Errorf("%s%s: redsync got what pawl holds", testkit.ViolationIf(lease.Err() == nil), round)
 			l.release()
 		}
 		waits := make(chan error, 1)
@@ -435,10 +435,10 @@ func TestQuorum(t *testing.T) {
 	}
 	lease := get("dead")
 	if err := dead.release(); err == nil {
-		t.Error("redsync released what is pawl's")
+		t.Errorf("%sredsync released what is pawl's", testkit.ViolationIf(lease.Err() == nil))
 	}
 	if l, err := rs.take("dead", long); err == nil {
-		t.Error("redsync got what pawl holds")
+		t.Errorf("%sredsync got what pawl holds", testkit.ViolationIf(lease.Err() == nil))
 		l.release()
 	}
 	if err := lease.Unlock(); err != nil {

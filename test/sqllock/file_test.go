@@ -17,6 +17,7 @@ import (
 
 	"github.com/pawl-lock/pawl"
 	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/tests/testkit"
 	"github.com/pawl-lock/pawl/sqllock"
 )
 
@@ -241,7 +242,7 @@ func TestContainerWithOwnBootID(t *testing.T) {
 	exec(t, "UPDATE pawl_lock_state SET boot = 'container'")
 	mustSay(t, try(t, first, "y"), "a boot ID of its own")
 	if err := try(t, open(t), "x"); !errors.Is(err, driver.ErrHeld) {
-		t.Errorf("VIOLATION: a process with another boot ID got %v, want ErrHeld", err)
+		t.Errorf("%sa process with another boot ID got %v, want ErrHeld", testkit.ViolationIf(err == nil), err)
 	}
 }
 
@@ -262,7 +263,7 @@ func TestCleanup(t *testing.T) {
 		}
 	}
 	if err := try(t, d, "held"); !errors.Is(err, driver.ErrHeld) {
-		t.Errorf("VIOLATION: after cleanup a held name returned %v", err)
+		t.Errorf("%safter cleanup a held name returned %v", testkit.ViolationIf(err == nil), err)
 	}
 	if h := hold(t, d, driver.Exclusive, "raised"); h.Token <= ahead {
 		t.Errorf("VIOLATION: token %d after %d", h.Token, ahead)

@@ -214,7 +214,8 @@ func TestTablesReadTimesInAnyZone(t *testing.T) {
 		}
 		for name := range forms {
 			if err := try(t, d, "held "+name); !errors.Is(err, driver.ErrHeld) {
-				t.Errorf("VIOLATION: %+v: a row in the form %q that lasts another hour: %v", layout, name, err)
+				t.Errorf("%s%+v: a row in the form %q that lasts another hour: %v",
+					testkit.ViolationIf(err == nil), layout, name, err)
 			}
 			if err := try(t, d, "expired "+name); err != nil {
 				t.Errorf("%+v: an expired row in the form %q: %v", layout, name, err)

@@ -10,6 +10,7 @@ import (
 
 	"github.com/pawl-lock/pawl"
 	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/tests/testkit"
 	"github.com/pawl-lock/pawl/sqllock"
 	"github.com/pawl-lock/pawl/sqllock/tables"
 )
@@ -127,14 +128,14 @@ func TestHeldWhileTheDatabaseIsLocked(t *testing.T) {
 	for name, locks := range clients {
 		defer locks.Close()
 		if _, err := locks.Mutex("report").TryLock(t.Context()); !errors.Is(err, pawl.ErrHeld) {
-			t.Errorf("%s: TryLock: %v", name, err)
+			t.Errorf("%s%s: TryLock: %v", testkit.ViolationIf(err == nil), name, err)
 		}
 		briefly := locks.With(pawl.Options{Wait: time.Second})
 		if _, err := briefly.Mutex("report").Lock(t.Context()); !errors.Is(err, pawl.ErrHeld) {
-			t.Errorf("%s: Lock: %v", name, err)
+			t.Errorf("%s%s: Lock: %v", testkit.ViolationIf(err == nil), name, err)
 		}
 		if _, err := briefly.FairMutex("fair").Lock(t.Context()); !errors.Is(err, pawl.ErrHeld) {
-			t.Errorf("%s: Lock of a FairMutex: %v", name, err)
+			t.Errorf("%s%s: Lock of a FairMutex: %v", testkit.ViolationIf(err == nil), name, err)
 		}
 	}
 

@@ -16,6 +16,7 @@ import (
 	"github.com/pawl-lock/pawl/internal/drivers/driverkit"
 	"github.com/pawl-lock/pawl/internal/drivers/records"
 	"github.com/pawl-lock/pawl/internal/task"
+	"github.com/pawl-lock/pawl/internal/tests/testkit"
 )
 
 // losing returns a server, and a function that makes all writes conflict for a time.
@@ -119,7 +120,7 @@ func TestWritersTryLockKnowsOfALocalReader(t *testing.T) {
 		time.Sleep(200 * time.Millisecond)
 
 		if err := lock.TryDo(t.Context(), noWork); !errors.Is(err, pawl.ErrHeld) {
-			t.Errorf("got %v, want ErrHeld", err)
+			t.Errorf("%sgot %v, want ErrHeld", testkit.ViolationIf(err == nil), err)
 		}
 		time.Sleep(4 * time.Second) // for the end of the conflicts
 	})

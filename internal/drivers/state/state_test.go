@@ -9,6 +9,7 @@ import (
 
 	"github.com/pawl-lock/pawl/driver"
 	"github.com/pawl-lock/pawl/internal/drivers/state"
+	"github.com/pawl-lock/pawl/internal/tests/testkit"
 )
 
 func at(now int64, process string) state.Step {
@@ -49,7 +50,7 @@ func TestAskWhoLives(t *testing.T) {
 		t.Fatal(err)
 	}
 	if _, err := r.Try(at(2, "gone"), dead, 1, time.Second); !errors.Is(err, driver.ErrHeld) {
-		t.Fatal(err)
+		t.Fatalf("%sgot %v, want ErrHeld", testkit.ViolationIf(err == nil), err)
 	}
 	r.Release(at(3, "p"), driver.Hold{ID: held.ID}, driver.End{})
 	s := at(4, "p")
@@ -96,7 +97,7 @@ func TestLinked(t *testing.T) {
 	var held *driver.HeldError
 	if _, err := r.Try(step(5, "c"), ask(driver.Exclusive, "c"), 1, time.Second); !errors.As(err, &held) ||
 		held.Ahead != 0 {
-		t.Errorf("c stands behind the dead b: %v", err)
+		t.Errorf("%sc stands behind the dead b: %v", testkit.ViolationIf(err == nil), err)
 	}
 	gone["a"] = true
 	if h, err := r.Try(step(6, "c"), ask(driver.Exclusive, "c"), 1, time.Second); err != nil || h.ID != "c" {

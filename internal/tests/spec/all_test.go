@@ -311,7 +311,7 @@ func TestAllOfTwoAccountsInEitherOrder(t *testing.T) {
 			})
 		}
 		wg.Wait()
-		want(t, "sum", balance["a"]+balance["b"], 200)
+		wantSafe(t, "sum", balance["a"]+balance["b"], 200)
 	})
 }
 

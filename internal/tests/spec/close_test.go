@@ -11,6 +11,7 @@ import (
 
 	"github.com/pawl-lock/pawl"
 	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/tests/testkit"
 	"github.com/pawl-lock/pawl/memlock"
 )
 
@@ -50,7 +51,7 @@ func TestCloseEndsWaits(t *testing.T) {
 		for name, ch := range waits {
 			select {
 			case a := <-ch:
-				t.Fatalf("%s: it does not wait: %v", name, a.err)
+				t.Fatalf("%s%s: it does not wait: %v", testkit.ViolationIf(a.err == nil), name, a.err)
 			default:
 			}
 		}

@@ -49,7 +49,7 @@ func TestDetachAndAttach(t *testing.T) {
 				if err != nil {
 					t.Fatal(err)
 				}
-				want(t, "token", l2.Token(), l.Token())
+				wantSafe(t, "token", l2.Token(), l.Token())
 				want(t, "id", l2.ID(), l.ID())
 				want(t, "name", l2.Name(), "x")
 				if d := time.Until(l2.Deadline()); d >= 10*time.Second || d < 8*time.Second {
@@ -91,7 +91,7 @@ func TestDetachAfterHandOff(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		want(t, "token", l2.Token(), l.Token())
+		wantSafe(t, "token", l2.Token(), l.Token())
 		inner, err := b.Mutex("x").TryLock(l2.Context(t.Context())) // it is a lease like any other
 		if err != nil {
 			t.Fatal(err)
@@ -215,7 +215,7 @@ func TestAttachedLeaseIsRenewedAndUsesUpItsTicket(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		want(t, "token", l.Token(), lease.Token())
+		wantSafe(t, "token", l.Token(), lease.Token())
 		time.Sleep(time.Hour)
 		_, err = web.Mutex("upload:5").TryLock(t.Context())
 		wantIs(t, err, pawl.ErrHeld)

@@ -95,7 +95,7 @@ func TestMinimalDriverIsEnough(t *testing.T) {
 			})
 		}
 		wg.Wait()
-		want(t, "n", n, 20)
+		wantSafe(t, "n", n, 20)
 		_, err := locks.RWMutex("x").Lock(t.Context())
 		wantIs(t, err, errors.ErrUnsupported)
 		_, err = locks.Inspect(t.Context(), "x")

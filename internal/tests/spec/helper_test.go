@@ -14,6 +14,7 @@ import (
 	"github.com/pawl-lock/pawl"
 	"github.com/pawl-lock/pawl/driver"
 	"github.com/pawl-lock/pawl/internal/task"
+	"github.com/pawl-lock/pawl/internal/tests/safety"
 	"github.com/pawl-lock/pawl/internal/tests/testkit"
 	"github.com/pawl-lock/pawl/memlock"
 )
@@ -107,11 +108,17 @@ func want(t testing.TB, what string, got, exp any) {
 	}
 }
 
+// wantSafe is want for a value that shows exclusion, the order of tokens, or how often something has run.
+func wantSafe(t testing.TB, what string, got, exp any) {
+	t.Helper()
+	want(t, "VIOLATION: "+what, got, exp)
+}
+
 func wantIs(t testing.TB, err error, targets ...error) {
 	t.Helper()
 	for _, x := range targets {
 		if !errors.Is(err, x) {
-			t.Errorf("got %v, want it to match %v", err, x)
+			t.Errorf("%sgot %v, want it to match %v", safety.ViolationIfAccepted(err, x), err, x)
 		}
 	}
 }

@@ -35,7 +35,7 @@ func TestMinHoldRunsAShortJobOnOneNode(t *testing.T) {
 			})
 		}
 		wg.Wait()
-		want(t, "runs", runs.Load(), int32(4))
+		wantSafe(t, "runs", runs.Load(), int32(4))
 	})
 }
 
@@ -146,7 +146,7 @@ func TestMinHoldKeepsTheNameHeldAfterUnlock(t *testing.T) {
 			wg.Go(func() {
 				l := (<-ch).l
 				if d := time.Since(begin); d < 10*time.Second {
-					t.Errorf("taken after %v", d)
+					t.Errorf("VIOLATION: taken after %v", d)
 				}
 				l.Unlock()
 			})

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/pawl-lock/pawl"
+	"github.com/pawl-lock/pawl/internal/tests/testkit"
 	"github.com/pawl-lock/pawl/memlock"
 )
 
@@ -18,7 +19,7 @@ func TestHolderIsShownAndForceReleased(t *testing.T) {
 		lease, _ := ci.Mutex("deploy:prod").Lock(t.Context())
 		_, err := locks.Mutex("deploy:prod").TryLock(t.Context())
 		if held, ok := errors.AsType[*pawl.HeldError](err); !ok || held.Holder.Label != "ci-3" {
-			t.Errorf("got %v", err)
+			t.Errorf("%sgot %v", testkit.ViolationIf(err == nil), err)
 		}
 		t.Log(err)
 		names := []string{}
@@ -35,7 +36,7 @@ func TestHolderIsShownAndForceReleased(t *testing.T) {
 		}
 		mine, err := locks.Mutex("deploy:prod").TryLock(t.Context())
 		if err != nil || mine.Token() <= lease.Token() {
-			t.Fatal(err, mine.Token(), lease.Token())
+			t.Fatalf("%sthe token %d follows %d: %v", testkit.ViolationIf(err == nil), mine.Token(), lease.Token(), err)
 		}
 		wantIs(t, locks.Steal(t.Context(), "deploy:prod", i.Holders[0]), pawl.ErrNotHeld) // the old hold, not the new
 		time.Sleep(11 * time.Second)                                                      // next renewal

@@ -165,7 +165,7 @@ func TestLongerPeriodDoesNotRepeatItsCurrentTick(t *testing.T) {
 		defer cancel()
 		var r ran
 		f.observer.Schedule("job", day).Run(ctx, func(ctx context.Context) error { r.note(ctx, ""); return nil })
-		want(t, "runs", r.String(), "00:00 at 00:00:00")
+		wantSafe(t, "runs", r.String(), "00:00 at 00:00:00")
 	})
 }
 

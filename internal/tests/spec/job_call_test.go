@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/pawl-lock/pawl"
+	"github.com/pawl-lock/pawl/internal/tests/testkit"
 )
 
 // call is RunTick for the latest tick, in a new process.
@@ -28,7 +29,7 @@ func wantTickError(t *testing.T, err error, reason string) {
 	t.Helper()
 	t.Log(err)
 	if e, ok := errors.AsType[*pawl.TickError](err); !ok || e.Reason != reason || !errors.Is(err, pawl.ErrHeld) {
-		t.Errorf("got %v, want a TickError with the reason %q", err, reason)
+		t.Errorf("%sgot %v, want a TickError with the reason %q", testkit.ViolationIf(err == nil), err, reason)
 	}
 }
 

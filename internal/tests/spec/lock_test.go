@@ -54,7 +54,7 @@ func TestTryLockTellsABusyLockFromAFailedBackend(t *testing.T) {
 			})
 		}
 		wg.Wait()
-		want(t, "sold", sold, 10)
+		wantSafe(t, "sold", sold, 10)
 		if busy == 0 {
 			t.Error("nobody was turned away")
 		}
@@ -114,7 +114,7 @@ func TestUnclosedIdleClientLeavesNoGoroutine(t *testing.T) {
 			})
 		}
 		wg.Wait()
-		want(t, "stock", s.Stock, 7)
+		wantSafe(t, "stock", s.Stock, 7)
 		want(t, "gave up", waited.Load(), int32(2))
 		// no Close: nothing is held, so nothing runs, and the bubble ends
 	})

@@ -39,12 +39,12 @@ func TestOnceRunsItsFunctionOncePerWindow(t *testing.T) {
 			wg.Go(func() {
 				o, err := create("k1")
 				if err != nil || o.ID != 2 {
-					t.Error(o, err)
+					t.Errorf("%sgot %+v, %v, want the result of the second run", testkit.ViolationIf(err == nil), o, err)
 				}
 			})
 		}
 		wg.Wait()
-		want(t, "created", n, 2)
+		wantSafe(t, "created", n, 2)
 		time.Sleep(25 * time.Hour)
 		o, _ := create("k1")
 		want(t, "after the window", o.ID, 3)
@@ -78,7 +78,7 @@ func TestPausedRunCannotOverwriteALaterResult(t *testing.T) {
 		v, err := pawl.Once(t.Context(), other, "k", time.Hour, func(context.Context) (string, error) {
 			return "fast", nil
 		})
-		want(t, "second run", v+errText(err), "fast")
+		wantSafe(t, "second run", v+errText(err), "fast")
 		wantIs(t, <-slow, pawl.ErrLost)
 		v, err = pawl.Once(t.Context(), other, "k", time.Hour, func(context.Context) (string, error) {
 			return "third", nil

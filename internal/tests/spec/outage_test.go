@@ -92,7 +92,8 @@ func TestForceReleasedHoldOfARepeatedRequestIsLeft(t *testing.T) {
 			t.Fatal(err)
 		}
 		if err := l.Unlock(); !errors.Is(err, pawl.ErrLost) || left.Load() == 0 {
-			t.Errorf("Unlock of a stolen lease: %v, and the place was left %d times", err, left.Load())
+			t.Errorf("%sUnlock of a stolen lease: %v, and the place was left %d times",
+				testkit.ViolationIf(err == nil), err, left.Load())
 		}
 		c.Close()
 		o.Close()

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/pawl-lock/pawl"
+	"github.com/pawl-lock/pawl/internal/tests/testkit"
 	"github.com/pawl-lock/pawl/memlock"
 )
 
@@ -352,7 +353,7 @@ func TestTryLockIsNotStarvedByRejectedLocks(t *testing.T) {
 				time.Sleep(time.Second / 2)
 				err = locker(c.With(pawl.Options{TTL: time.Hour})).TryDo(t.Context(), nothing)
 				if !errors.Is(err, pawl.ErrMismatch) {
-					t.Errorf("TryDo: %v, want ErrMismatch", err)
+					t.Errorf("%sTryDo: %v, want ErrMismatch", testkit.ViolationIf(err == nil), err)
 				}
 				cancel()
 				callers.Wait()

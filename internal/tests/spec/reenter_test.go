@@ -357,7 +357,7 @@ func TestGoroutinesThatShareALeaseExcludeEachOther(t *testing.T) {
 			return errors.Join(errs...)
 		})
 		want(t, "err", err, error(nil))
-		want(t, "at once", most.Load(), int32(1))
+		wantSafe(t, "at once", most.Load(), int32(1))
 	})
 }
 

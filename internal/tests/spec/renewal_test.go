@@ -11,6 +11,7 @@ import (
 
 	"github.com/pawl-lock/pawl"
 	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/tests/testkit"
 	"github.com/pawl-lock/pawl/memlock"
 )
 
@@ -87,7 +88,7 @@ func TestOutageEndsALeaseOnlyAtItsDeadline(t *testing.T) {
 					}
 					wantIs(t, l.Err(), pawl.ErrLost)
 					if d := last.Sub(begin); d > ttl-ttl/31 {
-						t.Errorf("trusted for %v of %v", d, ttl)
+						t.Errorf("VIOLATION: trusted for %v of %v", d, ttl)
 					}
 					lost, _ := errors.AsType[*pawl.LostError](l.Err())
 					want(t, "reason", lost.Reason, pawl.Expired)
@@ -127,11 +128,11 @@ func TestLeaseEndsBeforeItsHoldExpires(t *testing.T) {
 					for end := time.Now().Add(3 * ttl); time.Now().Before(end) && l.Err() == nil; time.Sleep(ttl / 50) {
 						r, err := t.ledger.direct.Inspect(t.Context(), "x")
 						if err != nil || len(r.Holds) != 1 {
-							t.Fatalf("live, but the store has %v, %v", r.Holds, err)
+							t.Fatalf("%slive, but the store has %v, %v", testkit.ViolationIf(err == nil), r.Holds, err)
 						}
 						left := time.Until(l.Deadline())
 						if margin := r.Holds[0].Remaining - left + time.Microsecond; margin < min(ttl/10, time.Second) {
-							t.Fatalf("trusted for %v, kept for %v", left, r.Holds[0].Remaining)
+							t.Fatalf("VIOLATION: trusted for %v, kept for %v", left, r.Holds[0].Remaining)
 						}
 					}
 					// As long as a renewal waits. Renewals come at whole milliseconds, which is coarse for the shortest
@@ -173,7 +174,7 @@ func TestShorterTTLOfTheBackendApplies(t *testing.T) {
 		c := pawl.New(miser{wire})
 		l := t.must(c.Mutex("x"))
 		if d := time.Until(l.Deadline()); d >= 10*time.Second {
-			t.Errorf("trusted for %v of 10 s", d)
+			t.Errorf("VIOLATION: trusted for %v of 10 s", d)
 		}
 		l.Unlock()
 		c.Close()
@@ -197,7 +198,7 @@ func TestNoKeepaliveSendsNoRenewal(t *testing.T) {
 		theirs := t.lock(t.Context(), b.Mutex("x"))
 		<-l.Done()
 		if d := time.Since(begin); d >= pawl.DefaultTTL || d < pawl.DefaultTTL*9/10 {
-			t.Errorf("lost after %v", d)
+			t.Errorf("%slost after %v", testkit.ViolationIf(d >= pawl.DefaultTTL), d)
 		}
 		wantIs(t, l.Err(), pawl.ErrLost)
 		t.waits(theirs)

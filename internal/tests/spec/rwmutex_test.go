@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/pawl-lock/pawl"
+	"github.com/pawl-lock/pawl/internal/tests/testkit"
 	"github.com/pawl-lock/pawl/memlock"
 )
 
@@ -26,7 +27,7 @@ func TestReadersShareAGrant(t *testing.T) {
 		late := t.must(a.RWMutex("x").RLocker())
 		want(t, "tries", wire.Calls("Try"), 2)
 		if late.ID() == rs[0].ID() || late.Token() <= rs[0].Token() {
-			t.Errorf("late reader: token %d of %s", late.Token(), late.ID())
+			t.Errorf("%slate reader: token %d of %s", testkit.ViolationIf(late.Token() <= rs[0].Token()), late.Token(), late.ID())
 		}
 		for _, r := range rs {
 			want(t, "token", r.Token(), rs[0].Token())

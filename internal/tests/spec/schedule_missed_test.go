@@ -120,7 +120,7 @@ func TestLastTickOfAPlanIsNotRepeated(t *testing.T) {
 			}
 			return time.Time{}
 		})
-		want(t, "runs", deploy(t, open, twice, 3*day), "03:00 at 03:00:00, 03:00 at 03:00:00")
+		wantSafe(t, "runs", deploy(t, open, twice, 3*day), "03:00 at 03:00:00, 03:00 at 03:00:00")
 		for _, down := range []time.Duration{0, 30 * time.Minute, time.Hour, day, 40 * day} {
 			time.Sleep(down)
 			if runs := deploy(t, open, twice, time.Minute); runs != "" {
@@ -142,7 +142,7 @@ func TestTickHeldAsMutexCountsAsRun(t *testing.T) {
 		defer cancel()
 		var r ran
 		wantIs(t, job.Run(ctx, func(ctx context.Context) error { r.note(ctx, ""); return nil }), context.DeadlineExceeded)
-		want(t, "runs", r.String(), "01:00 at 01:00:00")
+		wantSafe(t, "runs", r.String(), "01:00 at 01:00:00")
 	})
 }
 
@@ -225,7 +225,7 @@ func TestPlanThatCountsFromEachStart(t *testing.T) {
 			})
 		}
 		wg.Wait()
-		want(t, "runs", r.String(), "01:00 at 01:00:00, 02:00 at 02:00:00")
+		wantSafe(t, "runs", r.String(), "01:00 at 01:00:00, 02:00 at 02:00:00")
 	})
 }
 
@@ -242,7 +242,7 @@ func TestOneShotPlan(t *testing.T) {
 					return nil
 				}), nil)
 			}
-			want(t, "runs", runs, 1)
+			wantSafe(t, "runs", runs, 1)
 		})
 	}
 }

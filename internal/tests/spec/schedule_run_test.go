@@ -36,7 +36,7 @@ func TestThreeNodesRunEachTickOnce(t *testing.T) {
 			})
 		}
 		wg.Wait()
-		want(t, "runs", runs.Load(), int32(6))
+		wantSafe(t, "runs", runs.Load(), int32(6))
 		time.Sleep(time.Hour)
 	})
 }
@@ -77,7 +77,7 @@ func TestTickOfADisconnectedNodeIsRunByAnother(t *testing.T) {
 		for _, n := range runs {
 			total += n
 		}
-		want(t, "runs of eleven ticks", total, 11)
+		wantSafe(t, "runs of eleven ticks", total, 11)
 	})
 }
 
@@ -185,7 +185,7 @@ func TestStoppingNodeFreesTheMutexBeforeItsTick(t *testing.T) {
 		defer stop()
 		runs := 0
 		late.Schedule("job", time.Hour).With(options).Run(standby, func(context.Context) error { runs++; return nil })
-		want(t, "runs", runs, 1)
+		wantSafe(t, "runs", runs, 1)
 	}
 	for _, closes := range []bool{false, true} {
 		for _, responds := range []bool{false, true} {

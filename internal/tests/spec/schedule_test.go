@@ -149,7 +149,7 @@ func TestScheduleMaxHold(t *testing.T) {
 			})
 		}
 		wg.Wait()
-		want(t, "runs", r.String(), "00:00 at 00:00:00, 01:00 at 01:00:00")
+		wantSafe(t, "runs", r.String(), "00:00 at 00:00:00, 01:00 at 01:00:00")
 		synctest.Wait()
 		time.Sleep(3 * time.Hour)
 	})

@@ -213,7 +213,7 @@ func TestSemaphoreAdmitsUpToItsLimit(t *testing.T) {
 			})
 		}
 		wg.Wait()
-		want(t, "most", most.Load(), int32(5))
+		wantSafe(t, "most", most.Load(), int32(5))
 		big, err := slots.Weight(4).Lock(t.Context())
 		if err != nil {
 			t.Fatal(err)

@@ -61,8 +61,8 @@ func TestStripedSale(t *testing.T) {
 			})
 		}
 		wg.Wait()
-		want(t, "sold", sold, items)
-		want(t, "the most at once", most, parts)
+		wantSafe(t, "sold", sold, items)
+		wantSafe(t, "the most at once", most, parts)
 		if d := time.Since(start); d > items*time.Millisecond/2 {
 			t.Errorf("the sale took %v, hardly less than one after the other", d)
 		}
@@ -109,7 +109,7 @@ func TestStripedSegmentsAndTheirVisits(t *testing.T) {
 		time.Sleep(time.Minute)
 		l2.Unlock()
 		synctest.Wait()
-		want(t, "while 1 is held", visits(), "[3 0]")
+		wantSafe(t, "while 1 is held", visits(), "[3 0]")
 		l1.Unlock()
 		want(t, "Any after all", <-ended, error(nil))
 		want(t, "then the others", visits(), "[1 2]")
@@ -145,7 +145,7 @@ func TestStripedSegmentsAndTheirVisits(t *testing.T) {
 		_, err = s.TryAny(ctx, 0, no)
 		want(t, "a broken store is not busy", err != nil && !errors.Is(err, pawl.ErrHeld), true)
 		backend.Break(nil)
-		want(t, "and fn did not run", visits(), "[]")
+		wantSafe(t, "and fn did not run", visits(), "[]")
 
 		// Several segments at once, in the order of everybody.
 		ls, err := pawl.All(s.Segment(3), s.Segment(0)).Lock(ctx)
@@ -167,7 +167,7 @@ func TestStripedSegmentsAndTheirVisits(t *testing.T) {
 		}
 		_, err = locks.Striped(strings.Repeat("x", 4093), 2).Segment(0).TryLock(ctx)
 		wantIs(t, err, pawl.ErrInvalid)
-		want(t, "fn never ran", visits(), "[]")
+		wantSafe(t, "fn never ran", visits(), "[]")
 	})
 }
 

@@ -10,6 +10,7 @@ import (
 
 	"github.com/pawl-lock/pawl"
 	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/tests/testkit"
 	"github.com/pawl-lock/pawl/memlock"
 )
 
@@ -115,7 +116,7 @@ func (t *world) waits(ch <-chan answer) {
 	synctest.Wait()
 	select {
 	case a := <-ch:
-		t.Fatalf("it does not wait: lease %v, error %v", a.l, a.err)
+		t.Fatalf("%sit does not wait: lease %v, error %v", testkit.ViolationIf(a.err == nil), a.l, a.err)
 	default:
 	}
 }

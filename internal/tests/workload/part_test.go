@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/pawl-lock/pawl"
+	"github.com/pawl-lock/pawl/internal/tests/testkit"
 	"github.com/pawl-lock/pawl/memlock"
 )
 
@@ -68,10 +69,10 @@ func TestMergedPartsAreOneHistory(t *testing.T) {
 		t.Errorf("the root of %v is %v; the context of %v was live until %v", nested, nested.Root, outer, outer.Live)
 	}
 	if err := call(p.Steps[1]).Err; !errors.Is(err, pawl.ErrHeld) || errors.Is(err, pawl.ErrUnavailable) {
-		t.Errorf("TryLock: %v, want only ErrHeld", err)
+		t.Errorf("%sTryLock: %v, want only ErrHeld", testkit.ViolationIf(err == nil), err)
 	}
 	if got, want := call(p.Steps[3]).Result, call(p.Steps[2]).ID; got != want {
-		t.Errorf("the second Once has the result %d, want %d", got, want)
+		t.Errorf("VIOLATION: the second Once has the result %d, want %d", got, want)
 	}
 	if err := call(p.Steps[4]).Leases[0].UnlockErr; reasonOf(err) != pawl.TooLong {
 		t.Errorf("Unlock after MaxHold: %v", err)

@@ -13,6 +13,7 @@ import (
 	"github.com/pawl-lock/pawl"
 	"github.com/pawl-lock/pawl/fence"
 	"github.com/pawl-lock/pawl/fence/sqltx"
+	"github.com/pawl-lock/pawl/internal/tests/testkit"
 	"github.com/pawl-lock/pawl/record"
 )
 
@@ -104,7 +105,7 @@ func (d database) onceInTx(t *testing.T) {
 				return result, err
 			})
 		if err != nil || got != "first" {
-			t.Errorf("got %q, %v, want the first result", got, err)
+			t.Errorf("%sgot %q, %v, want the first result", testkit.ViolationIf(err == nil), got, err)
 		}
 	}
 	d.wantStock(t, "after two calls", 1)

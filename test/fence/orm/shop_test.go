@@ -13,6 +13,7 @@ import (
 	"github.com/pawl-lock/pawl"
 	"github.com/pawl-lock/pawl/fence"
 	"github.com/pawl-lock/pawl/fence/guardtest"
+	"github.com/pawl-lock/pawl/internal/tests/testkit"
 	"github.com/pawl-lock/pawl/memlock"
 	"github.com/pawl-lock/pawl/sqllock/sqltest"
 )
@@ -142,7 +143,7 @@ func (d database) check(t *testing.T, s shop) {
 	must(t, lease.Unlock())
 	must(t, s.sellInDo(ctx, lock))
 	if err := s.sellInOwnTx(ctx, paused); !errors.Is(err, fence.ErrStale) {
-		t.Errorf("VIOLATION: a paused holder: got %v, want ErrStale", err)
+		t.Errorf("%sa paused holder: got %v, want ErrStale", testkit.ViolationIf(err == nil), err)
 	}
 	d.wantStock(t, "after a paused holder's sale", 88)
 }

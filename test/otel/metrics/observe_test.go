@@ -115,7 +115,7 @@ func TestMetricsOfEachKind(t *testing.T) {
 	outer := take(t, ctx, c.Mutex("m"))
 	take(t, outer.Context(ctx), c.Mutex("m")).Unlock()
 	if _, err := c.Mutex("m").TryLock(ctx); !errors.Is(err, pawl.ErrHeld) {
-		t.Fatal(err)
+		t.Fatalf("%sgot %v, want ErrHeld", testkit.ViolationIf(err == nil), err)
 	}
 	outer.Unlock()
 	for _, err := range []error{
@@ -198,7 +198,7 @@ func TestMetricsOfTrouble(t *testing.T) {
 	late := take(t, ctx, c.Mutex("m"))
 	store.Expire("m")
 	if err := gate.Claim("row", late); !errors.Is(err, fence.ErrStale) {
-		t.Fatal(err)
+		t.Fatalf("%sgot %v, want ErrStale", testkit.ViolationIf(err == nil), err)
 	}
 	late.Unlock()
 	l := take(t, ctx, c.Mutex("m"))
@@ -234,7 +234,7 @@ func TestOutageIsNotCountedAsContention(t *testing.T) {
 		impatient := c.With(pawl.Options{Wait: 500 * time.Millisecond}).Mutex("m")
 		l := take(t, t.Context(), c.With(pawl.Options{TTL: time.Hour}).Mutex("m"))
 		if _, err := impatient.Lock(t.Context()); !errors.Is(err, pawl.ErrHeld) {
-			t.Fatal(err)
+			t.Fatalf("%sgot %v, want ErrHeld", testkit.ViolationIf(err == nil), err)
 		}
 		l.Unlock()
 		store.Break(fmt.Errorf("connection refused: %w", driver.ErrNotDone))
