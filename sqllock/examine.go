@@ -20,8 +20,8 @@ import (
 // This file has the checks of pawl doctor: the tables, the clock, notifications, and the settings of each kind of
 // database that could lose a lock.
 
-// Examine checks the server's role, durability, replication and clock, the tables, and how waiters are notified. It
-// changes nothing and needs only the SELECT privilege. What it cannot check is a warning that says "cannot tell".
+// Examine checks the server's role, durability, replication and clock, the tables and their schema, and how waiters are
+// notified. It changes nothing and needs only the SELECT privilege. What it cannot check is a warning that says "cannot tell".
 func (d *Driver) Examine(ctx context.Context, _ time.Duration) []driver.Finding {
 	var l checkup.List
 	if d.life.ConfigErr != nil {
@@ -31,6 +31,7 @@ func (d *Driver) Examine(ctx context.Context, _ time.Duration) []driver.Finding 
 	err := d.withConn(ctx, "examine", time.Minute, func(ctx context.Context, c *conn) error {
 		c.dialect.examine(ctx, c, &l)
 		c.examineTables(ctx, &l)
+		c.examineVisibility(ctx, &l)
 		if !d.product.embedded {
 			c.examineClock(ctx, &l)
 		}

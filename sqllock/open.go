@@ -84,6 +84,10 @@ type Options struct {
 	// Table is the name of the table that holds the locks. Its companions are called Table_process and Table_state.
 	// "schema.table" names a schema (on MySQL, a database) if that schema exists and no table has the whole name, dot
 	// included. In SQLite a dot is always part of the name. Default: pawl_lock.
+	//
+	// On PostgreSQL, each connection's search_path resolves a name without a schema, so clients may use different tables
+	// and not exclude each other. If another schema has such tables, the driver logs one warning to slog.Default: when it
+	// has created its tables, or at the first use of the caller's pool. Name the schema that is already in use then.
 	Table string
 
 	// Prefix is put before every name in the database, so that several applications can use one table.

@@ -284,6 +284,21 @@ DELETE FROM {process} WHERE until < {now} - $1;
 SELECT 'not logged' FROM pg_class WHERE relpersistence <> 'p' AND oid =
 	to_regclass(CASE WHEN $1::text = '' THEN '' ELSE quote_ident($1::text) || '.' END || quote_ident($2::text));
 
+-- name: schemas
+-- The schemas with a lock table of a name, and whether (schema, name) is that one. An application's own table of that name
+-- has no state table beside it.
+SELECT n.nspname, t.oid IS NOT DISTINCT FROM own.oid
+FROM pg_class AS t JOIN pg_namespace AS n ON n.oid = t.relnamespace,
+	to_regclass(CASE WHEN $1::text = '' THEN '' ELSE quote_ident($1::text) || '.' END || quote_ident($2::text)) AS own (oid)
+WHERE t.relname = $2::text::name AND (t.oid = own.oid OR t.relkind IN ('r', 'p') AND t.relpersistence <> 't' AND
+	EXISTS (SELECT FROM pg_class WHERE relname = ($2::text || '_state')::name AND relnamespace = n.oid))
+ORDER BY n.nspname;
+
+-- name: row_security
+-- Whether policies decide which rows of a table (schema, name) this user sees.
+SELECT row_security_active(oid) FROM pg_class WHERE oid =
+	to_regclass(CASE WHEN $1::text = '' THEN '' ELSE quote_ident($1::text) || '.' END || quote_ident($2::text));
+
 -- name: settings
 SELECT name, setting FROM pg_settings
 WHERE name IN ('fsync', 'synchronous_commit', 'synchronous_standby_names', 'transaction_read_only')

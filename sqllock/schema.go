@@ -47,8 +47,10 @@ func (c *conn) createTables(ctx context.Context) error {
 			return err
 		}
 	}
-	_, err := c.checkTables(ctx)
-	return err
+	if _, err := c.checkTables(ctx); err != nil {
+		return err
+	}
+	return c.warnOfOtherSchemas(ctx, newTables)
 }
 
 // checkTables compares the tables that exist with the schema, and returns those that do not exist.

@@ -41,6 +41,7 @@ var rewordings = [][2]string{
 	{"let sqllock.Open, CreateSchema or pawl run create them", "let pawl run create them"},
 	{"everywhere, or another Options.Table", "everywhere, or another database"},
 	{"set Options.Table to another name, or drop", "use another database, or drop"},
+	{`in Options.Table as "schema.table"`, "as search_path in the URL"},
 	{"give the locks a pgx pool of at least", "allow pawl at least"},
 	{"to the primary, without an OnNotification handler", "to the primary"},
 	{"transactions, or give the locks a pool of their own", "transactions"},

@@ -1,0 +1,200 @@
+package server_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log"
+	"log/slog"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgxpool"
+
+	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/sqllock"
+)
+
+// schemaWarnings collects the warnings about schemas in the default log. A test that uses it cannot be parallel.
+type schemaWarnings struct {
+	mu    sync.Mutex
+	lines []string
+}
+
+func captureSchemaWarnings(t *testing.T) *schemaWarnings {
+	w := &schemaWarnings{}
+	logger, output, flags := slog.Default(), log.Writer(), log.Flags()
+	t.Cleanup(func() {
+		slog.SetDefault(logger)
+		log.SetOutput(output)
+		log.SetFlags(flags)
+	})
+	slog.SetDefault(slog.New(slog.NewTextHandler(w, nil)))
+	return w
+}
+
+func (w *schemaWarnings) Write(line []byte) (int, error) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if strings.Contains(string(line), "several schemas") {
+		w.lines = append(w.lines, string(line))
+	}
+	return len(line), nil
+}
+
+// want checks that one warning with all of parts was logged since the last call, or none if there are no parts.
+func (w *schemaWarnings) want(t *testing.T, when string, parts ...string) {
+	t.Helper()
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	lines := w.lines
+	w.lines = nil
+	if len(lines) != min(len(parts), 1) {
+		t.Fatalf("%s: %d warnings: %q", when, len(lines), lines)
+	}
+	for _, part := range parts {
+		mustSay(t, when, errors.New(lines[0]), "level=WARN", part)
+	}
+}
+
+// as returns the product as another user reaches it, who has the tests' password.
+func (s product) as(user string) product {
+	server := *s.Server
+	login := strings.NewReplacer("pawl:", user+":", "user=pawl", "user="+user)
+	server.URL, server.DSN = login.Replace(s.URL), login.Replace(s.DSN)
+	s.Server = &server
+	return s
+}
+
+// withOwnSchema creates a user with a schema of its own name, which the default search_path prefers.
+func (s product) withOwnSchema(t *testing.T, user string) product {
+	s.exec(t, fmt.Sprintf("CREATE USER %s PASSWORD '%s'; CREATE SCHEMA AUTHORIZATION %[1]s", user, s.secrets()[0]))
+	return s.as(user)
+}
+
+func (s product) onCallersPool(t *testing.T) *sqllock.Driver {
+	d := sqllock.New(s.pool(t, ""), s.dialect, &sqllock.Options{Table: s.table})
+	t.Cleanup(func() { d.Close() })
+	return d
+}
+
+func TestTablesInSeveralSchemasAreReportedOnce(t *testing.T) {
+	s, warnings := postgres(t), captureSchemaWarnings(t)
+	s.exec(t, "CREATE SCHEMA unrelated; CREATE TABLE unrelated.pawl_lock (n INT)")
+	shop := s.withOwnSchema(t, "shop")
+	mustAcquire(t, shop.open(t), "held", time.Minute)
+	check(t, try(t, shop.onCallersPool(t), "a"))
+	warnings.want(t, "with one set of tables")
+
+	s.open(t)
+	warnings.want(t, "after the creation of a second set", "the new table public.pawl_lock", "use shop.pawl_lock have",
+		"already in use (shop)")
+	check(t, try(t, s.open(t), "b"))
+	warnings.want(t, "at a later Open")
+
+	d := shop.onCallersPool(t)
+	var callers sync.WaitGroup
+	for i := range 8 {
+		callers.Go(func() {
+			if err := try(t, d, fmt.Sprint("c", i)); err != nil {
+				t.Error(err)
+			}
+		})
+	}
+	callers.Wait()
+	check(t, d.CreateSchema(within(t, soon)))
+	warnings.want(t, "on the caller's pool", "leads to shop.pawl_lock", "use public.pawl_lock have", "in use (here shop)")
+
+	third := s.withOwnSchema(t, "third")
+	s.exec(t, "ALTER USER third SET search_path = third")
+	check(t, third.onCallersPool(t).CreateSchema(within(t, soon)))
+	warnings.want(t, "after a creation on the caller's pool", "public.pawl_lock, shop.pawl_lock", "already in use, in")
+
+	s.table = "shop.pawl_lock"
+	if err := try(t, s.onCallersPool(t), "held"); !errors.Is(err, driver.ErrHeld) {
+		t.Errorf("VIOLATION: with the remedy, a lock that is held in the other schema: %v", err)
+	}
+	s.table = "unrelated.locks"
+	s.open(t)
+	s.table = "shop.locks"
+	s.open(t)
+	warnings.want(t, "with a schema in Options.Table")
+}
+
+// catalogReads counts the statements that look for other schemas.
+type catalogReads struct{ atomic.Int64 }
+
+func (n *catalogReads) TraceQueryStart(ctx context.Context, _ *pgx.Conn, q pgx.TraceQueryStartData) context.Context {
+	if strings.Contains(q.SQL, "relnamespace") {
+		n.Add(1)
+	}
+	return ctx
+}
+
+func (*catalogReads) TraceQueryEnd(context.Context, *pgx.Conn, pgx.TraceQueryEndData) {}
+
+func TestOnlyTheFirstRequestLooksForSchemas(t *testing.T) {
+	s, warnings := postgres(t), captureSchemaWarnings(t)
+	s.open(t)
+	useNewPool := func() {
+		config, err := pgxpool.ParseConfig(s.URL)
+		check(t, err)
+		reads := &catalogReads{}
+		config.ConnConfig.Tracer = reads
+		pool, err := pgxpool.NewWithConfig(t.Context(), config)
+		check(t, err)
+		defer pool.Close()
+		d := sqllock.NewPgx(pool, nil)
+		defer d.Close()
+		for range 5 {
+			mustRelease(t, d, mustAcquire(t, d, "x", time.Minute))
+			pool.Reset()
+		}
+		if n := reads.Load(); n != 1 {
+			t.Errorf("%d statements have looked for schemas, want 1", n)
+		}
+	}
+	useNewPool()
+	warnings.want(t, "with one set of tables")
+
+	ddl, err := sqllock.Schema(sqllock.PostgreSQL, nil)
+	check(t, err)
+	for i := range 7 {
+		s.exec(t, fmt.Sprintf("CREATE SCHEMA tenant%d; SET search_path = tenant%[1]d; %s", i, ddl))
+	}
+	useNewPool()
+	warnings.want(t, "with a schema for each tenant", "tenant4.pawl_lock and 2 more", "in use (here public)")
+}
+
+func TestLocksWorkIfTheSchemasCannotBeRead(t *testing.T) {
+	t.Parallel()
+	s := postgres(t)
+	shop := s.withOwnSchema(t, "shop")
+	s.exec(t, "REVOKE SELECT ON pg_class FROM PUBLIC")
+	shop.open(t)
+	check(t, try(t, shop.onCallersPool(t), "x"))
+}
+
+func TestExamineNamesSchemasAndRowSecurity(t *testing.T) {
+	t.Parallel()
+	s := postgres(t)
+	shop := s.withOwnSchema(t, "shop")
+	examine(t, shop.open(t)).want(t, "schema", driver.Fine, "the tables are in the schema shop")
+	all := examine(t, s.onCallersPool(t))
+	all.want(t, "schema", driver.Fine, "leads to no table, and clients that use shop.pawl_lock")
+	all.want(t, "schema", driver.Fine, "already in use (shop)")
+
+	owner := s.open(t)
+	examine(t, owner).want(t, "schema", driver.Fine, "leads to public.pawl_lock, and clients that use shop.pawl_lock")
+
+	s.exec(t, "CREATE USER app PASSWORD '"+s.secrets()[0]+"'; GRANT ALL ON ALL TABLES IN SCHEMA public TO app")
+	s.exec(t, "ALTER TABLE pawl_lock ENABLE ROW LEVEL SECURITY")
+	s.examineAs(t, "app").want(t, "row security", driver.Fine, "in the tables pawl_lock. ")
+	if f, ok := examine(t, owner)["row security"]; ok {
+		t.Errorf("for the owner, who is exempt: %+v", f)
+	}
+}
