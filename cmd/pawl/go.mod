@@ -6,14 +6,14 @@ go 1.26.0
 require (
 	github.com/creack/pty v1.1.24
 	github.com/go-analyze/charts v0.6.4
-	github.com/go-sql-driver/mysql v1.10.1
+	github.com/go-sql-driver/mysql v1.11.0
 	github.com/pawl-lock/pawl v0.0.0-20261231213352-65690e887bd7
 	github.com/pawl-lock/pawl/admin v0.0.0-20261231213352-65690e887bd7
 	github.com/pawl-lock/pawl/cronlock v0.0.0-20261231213352-65690e887bd7
 	github.com/pawl-lock/pawl/etcdlock v0.0.0-20261231213352-65690e887bd7
 	github.com/pawl-lock/pawl/s3lock v0.0.0-20261231213352-65690e887bd7
 	github.com/pawl-lock/pawl/zklock v0.0.0-20261231213352-65690e887bd7
-	go.yaml.in/yaml/v3 v3.0.5
+	go.yaml.in/yaml/v3 v3.0.6
 	golang.org/x/crypto v0.61.0
 	golang.org/x/text v0.45.0
 	maragu.dev/gomponents v1.4.0
@@ -49,8 +49,8 @@ require (
 	github.com/grpc-ecosystem/grpc-gateway/v2 v2.29.0 // indirect
 	github.com/jackc/pgpassfile v1.0.0 // indirect
 	github.com/jackc/pgservicefile v0.0.0-20240606120523-5a60cdf6a761 // indirect
-	github.com/jackc/pgx/v5 v5.13.0
-	github.com/jackc/puddle/v2 v2.2.3 // indirect
+	github.com/jackc/pgx/v5 v5.14.1
+	github.com/jackc/puddle/v2 v2.2.4 // indirect
 	github.com/robfig/cron/v3 v3.0.1 // indirect
 	github.com/russross/blackfriday/v2 v2.1.0 // indirect
 	go.etcd.io/etcd/api/v3 v3.7.3 // indirect
@@ -78,7 +78,7 @@ require (
 	github.com/pawl-lock/pawl/redislock v0.0.0-20261231213352-65690e887bd7
 	github.com/pawl-lock/pawl/sqllock v0.0.0-20261231213352-65690e887bd7
 	github.com/pawl-lock/pawl/sqllock/tables v0.0.0-20261231213352-65690e887bd7
-	github.com/redis/rueidis v1.0.79
+	github.com/redis/rueidis v1.0.80
 	github.com/remyoudompheng/bigfft v0.0.0-20230129092748-24d4a6f8daec // indirect
 	github.com/rogpeppe/go-internal v1.16.0
 	github.com/spf13/cobra v1.10.2
@@ -88,5 +88,5 @@ require (
 	modernc.org/libc v1.80.1 // indirect
 	modernc.org/mathutil v1.7.1 // indirect
 	modernc.org/memory v1.12.1 // indirect
-	modernc.org/sqlite v1.62.0
+	modernc.org/sqlite v1.64.0
 )

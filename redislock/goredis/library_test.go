@@ -101,13 +101,20 @@ func TestGoRedisResubscribesByItself(t *testing.T) {
 	}
 }
 
+// since reports whether go-redis has version 9.minor or a later one.
+func since(minor int) bool {
+	have, _ := strconv.Atoi(strings.Split(redis.Version(), ".")[1])
+	return have >= minor
+}
+
 // The workaround is that a script reports the failure of one of several requests as {"error", text}.
-func TestGoRedisStopsReadingAtAnErrorInAnArray(t *testing.T) {
+func TestGoRedisStopsReadingAtAnErrorInAnArrayBefore924(t *testing.T) {
 	t.Parallel()
 	c := newGoRedis(t, redis.Options{Addr: redistest.Start(t).Addr})
 	const script = "return {1, redis.error_reply('OOM command not allowed'), 3}"
-	if reply, err := c.Eval(t.Context(), script, nil).Result(); err == nil {
-		t.Errorf("it read the whole array: %v", reply)
+	reply, err := c.Eval(t.Context(), script, nil).Result()
+	if readAll := err == nil; readAll != since(24) {
+		t.Errorf("version %s returned %v, with the error %v", redis.Version(), reply, err)
 	}
 }
 
@@ -139,7 +146,7 @@ func TestGoRedisKeepsItsSlotTableAfterANodeFails(t *testing.T) {
 }
 
 // The workaround is the temporary client in node.
-func TestGoRedisListsNoNodeWithoutSlots(t *testing.T) {
+func TestGoRedisListsNoNodeWithoutSlotsBefore924(t *testing.T) {
 	t.Parallel()
 	first := redistest.NewCluster(t, 1, false, 60_000).Primaries[0]
 	empty := redistest.Start(t, "--cluster-enabled", "yes")
@@ -153,7 +160,11 @@ func TestGoRedisListsNoNodeWithoutSlots(t *testing.T) {
 		listed.Add(1)
 		return nil
 	})
-	if err != nil || listed.Load() != 1 {
-		t.Errorf("it listed %d nodes, with the error %v", listed.Load(), err)
+	want := int32(1)
+	if since(24) {
+		want = 2
+	}
+	if err != nil || listed.Load() != want {
+		t.Errorf("version %s listed %d nodes, with the error %v", redis.Version(), listed.Load(), err)
 	}
 }
