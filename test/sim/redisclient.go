@@ -21,7 +21,7 @@ type redisClient struct {
 func (c *redisClient) Cluster() bool                              { return false }
 func (c *redisClient) HonorsDeadline() bool                       { return !c.link.world.program.Has(pooled) }
 func (c *redisClient) Purge(context.Context, wire.Command, bool)  {}
-func (c *redisClient) Nodes(context.Context) ([]wire.Node, error) { return nil, nil }
+func (c *redisClient) Nodes(context.Context) (map[string]wire.Node, error) { return nil, nil }
 func (c *redisClient) Close()                                     {}
 
 func (c *redisClient) Pool(context.Context, string, bool) string {

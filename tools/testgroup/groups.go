@@ -130,5 +130,5 @@ const (
 		TestExclusionWith.* TestExclusionBehind.* TestPermanentErrorsEndLockAtOnce TestServiceWithoutAdminCommands
 		TestLocksFollowAnAddress.* TestStale.* TestRefusedWaitLeavesNoHold TestResentReleaseReportsNoLoss
 		TestRequestWithoutAWriteWaitsForReplicas TestExamine.* `
-	redisCluster = "TestSlotsBehindOneAddress TestHoldsSurviveMigrationAndPlannedFailover"
+	redisCluster = "TestSlotsBehindOneAddress TestHoldsSurviveMigrationAndPlannedFailover TestDeadPrimaryWith.*"
 )

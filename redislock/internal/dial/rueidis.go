@@ -100,13 +100,13 @@ func (c *client) Pipeline(ctx context.Context, addr string, cmds []wire.Command)
 // Addr returns the address of the one server, or of the primary that the client knows and the replica that it reads.
 func (c *client) Addr() string { return strings.Join(slices.Sorted(maps.Keys(c.Client.Nodes())), ",") }
 
-func (c *client) Nodes(context.Context) ([]wire.Node, error) {
-	var out []wire.Node
-	for _, node := range c.Client.Nodes() {
-		out = append(out, func(ctx context.Context, cmd wire.Command) wire.Result {
+func (c *client) Nodes(context.Context) (map[string]wire.Node, error) {
+	out := map[string]wire.Node{}
+	for addr, node := range c.Client.Nodes() {
+		out[addr] = func(ctx context.Context, cmd wire.Command) wire.Result {
 			built, _ := c.build(cmd, onShared) // it has no keys
 			return c.result(node.Do(c.sharedContext(ctx), built))
-		})
+		}
 	}
 	return out, nil
 }

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -20,7 +21,8 @@ import (
 // node sends one command to one server.
 type node func(name string, args ...string) (wire.Reply, error)
 
-// primaries returns the one server, or the primaries of a cluster. A node whose role cannot be read counts as one.
+// primaries returns the one server, or the primaries of a cluster. A node whose role cannot be read counts as one. So
+// does an owner of slots that the client does not list, and every command to it fails.
 func (s *Server) primaries(ctx context.Context) ([]node, error) {
 	if err := s.Life.Ready(ctx); err != nil {
 		return nil, err
@@ -33,6 +35,7 @@ func (s *Server) primaries(ctx context.Context) ([]node, error) {
 	}
 	nodes, err := s.client.Nodes(ctx)
 	var all []node
+	var responsive node
 	for _, send := range nodes {
 		do := node(func(name string, args ...string) (wire.Reply, error) {
 			limit := timeLimit{deadline: time.Now().Add(maxTimeout)}
@@ -41,11 +44,46 @@ func (s *Server) primaries(ctx context.Context) ([]node, error) {
 			})[0]
 			return result.Reply, s.translate(result.Err)
 		})
-		if info, _ := do.info("replication"); info["role"] != "slave" {
+		info, err := do.info("replication")
+		if err == nil || forbidden(err) {
+			responsive = do
+		}
+		if info["role"] != "slave" {
 			all = append(all, do)
 		}
 	}
-	return all, s.translate(err)
+	if responsive == nil {
+		return all, s.translate(err)
+	}
+	for _, addr := range missingPrimaries(responsive.slotOwners(), nodes, len(all)) {
+		missing := notSent(fmt.Errorf("a primary has failed, or the client does not know it yet: see %s in CLUSTER NODES", addr))
+		all = append(all, func(string, ...string) (wire.Reply, error) { return wire.Reply{}, missing })
+	}
+	return all, nil
+}
+
+// slotOwners returns the addresses of the primaries that have slots, or none if the user may not read them. CLUSTER
+// SHARDS would not do: on Redis 8 it shows no slots for a failed primary that still has them.
+func (do node) slotOwners() []string {
+	ranges, _ := do("CLUSTER", "SLOTS")
+	var owners []string
+	for r := range ranges.All {
+		primary := r.At(2)
+		owners = append(owners, net.JoinHostPort(primary.At(0).String(), strconv.FormatInt(primary.At(1).Int(), 10)))
+	}
+	slices.Sort(owners)
+	return slices.Compact(owners)
+}
+
+// missingPrimaries returns the owners of slots that the client does not list. Their locks must not seem to be free. A
+// client that rewrites addresses lists none of the owners, so then the number of its primaries decides.
+func missingPrimaries(owners []string, listed map[string]wire.Node, primaries int) []string {
+	missing := slices.DeleteFunc(slices.Clone(owners), func(addr string) bool { return listed[addr] != nil })
+	rewritten := len(missing) == len(owners)
+	if rewritten && primaries >= len(owners) {
+		return nil
+	}
+	return missing
 }
 
 // only returns the one server; a cluster has none.

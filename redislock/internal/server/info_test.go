@@ -1,0 +1,28 @@
+package server
+
+import (
+	"context"
+	"slices"
+	"testing"
+
+	"github.com/pawl-lock/pawl/redislock/internal/wire"
+)
+
+func TestMissingPrimaries(t *testing.T) {
+	owners := []string{"a:1", "b:1"}
+	for name, c := range map[string]struct{ listed, want []string }{
+		"all are listed":                       {[]string{"a:1", "b:1"}, nil},
+		"one has failed":                       {[]string{"a:1"}, []string{"b:1"}},
+		"one has failed, and another is empty": {[]string{"a:1", "c:1"}, []string{"b:1"}},
+		"rewritten addresses":                  {[]string{"nat:1", "nat:2"}, nil},
+		"too few rewritten addresses":          {[]string{"nat:1"}, owners},
+	} {
+		listed := map[string]wire.Node{}
+		for _, addr := range c.listed {
+			listed[addr] = func(context.Context, wire.Command) wire.Result { return wire.Result{} }
+		}
+		if got := missingPrimaries(owners, listed, len(listed)); !slices.Equal(got, c.want) {
+			t.Errorf("%s: got %q, want %q", name, got, c.want)
+		}
+	}
+}
