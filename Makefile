@@ -5,7 +5,7 @@
 #
 # CONTRIBUTING.md says which group to run after which change, and tools/testgroup/groups.go which tests a group has.
 
-MODULES    = $(shell go list -m -f '{{.Dir}}')
+MODULES    = $(shell awk '$$1 ~ /^\./ { print $$1 }' go.work)
 # The modules with code that are not in the workspace.
 OUTSIDE    = tools test/fence/orm test/idempotency test/kubelock/clientgo test/migrations test/sim
 export PAWL_SERVERS ?= $(HOME)/.cache/pawl/servers
@@ -119,7 +119,7 @@ fuzz: deps-servers
 
 ## The simulator: docs/internals/simulator.md. Only these targets build with the overlay of the Go runtime.
 
-OVERLAY = $$(bin/simoverlay .cache/simoverlay)
+OVERLAY = $(shell bin/simoverlay .cache/simoverlay)
 SIM     = GOWORK=off go -C test/sim test -vet=off -count=1 -timeout 30m $(OVERLAY)
 
 # The saved programs of known faults, and fixed seeds on every simulated backend.
@@ -129,12 +129,12 @@ test-sim test-sim-short: bin/testgroup bin/simoverlay
 # New seeds, for SIMTIME. Failing programs are shrunk, and saved in .cache/sim.
 simulate: bin/simoverlay
 	@mkdir -p .cache/sim
-	$(SIM) -v -timeout 0 -run '^TestSearch$$' . -for $(SIMTIME) -out $(CURDIR)/.cache/sim $(SIMFLAGS)
+	$(SIM) -v -timeout 0 -run '^TestSearch$$' . -for $(SIMTIME) -out '$(CURDIR)/.cache/sim' $(SIMFLAGS)
 
 # Runs the saved program PROGRAM, and prints its calls and messages.
 replay: bin/simoverlay
 	@test -f '$(PROGRAM)' || { echo 'name a saved program: make replay PROGRAM=FILE'; exit 1; }
-	$(SIM) -v -run '^TestReplay$$' . -program $(abspath $(PROGRAM)) $(SIMFLAGS)
+	$(SIM) -v -run '^TestReplay$$' . -program "$$(realpath '$(PROGRAM)')" $(SIMFLAGS)
 
 # Puts known faults back, one at a time, and fails unless a saved program finds each. PATCHES names some of them.
 reverts: bin/simoverlay
@@ -173,7 +173,8 @@ bench-counts: deps deps-conda
 lint: fmt tidy vet-workspace vet-others staticcheck pawlvet
 
 fmt:
-	@out=$$(gofmt -l $$(git ls-files '*.go')); test -z "$$out" || { echo "not gofmt-ed:"; echo "$$out"; exit 1; }
+	@test -n "$$(git ls-files '*.go')" || { echo 'git lists no Go files: run this in a clone, not in a source archive'; exit 1; }
+	@out=$$(gofmt -l $$(git ls-files '*.go')) && test -z "$$out" || { echo "not gofmt-ed:"; echo "$$out"; exit 1; }
 
 vet: vet-workspace vet-others vet-systems
 
@@ -191,7 +192,7 @@ vet-systems:
 
 staticcheck: bin/staticcheck
 	bin/staticcheck work
-	for m in $(OUTSIDE); do (cd $$m && GOWORK=off $(CURDIR)/bin/staticcheck ./...) || exit; done
+	for m in $(OUTSIDE); do (cd $$m && GOWORK=off '$(CURDIR)/bin/staticcheck' ./...) || exit; done
 
 # pawl's own code and examples have none of the mistakes that its linter knows.
 pawlvet:

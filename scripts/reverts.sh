@@ -9,7 +9,7 @@ cd "$(dirname "$0")/.."
 limit=${1:?usage: scripts/reverts.sh TIME [PATCH...]}
 shift
 [ $# -gt 0 ] || set -- test/sim/testdata/reverts/*.patch
-overlay=$(bin/simoverlay .cache/simoverlay)
+overlay=$(bin/simoverlay .cache/simoverlay) # quoted flags
 scratch=$(mktemp -d)
 trap 'rm -rf "$scratch"' EXIT
 trap 'exit 1' INT TERM
@@ -17,8 +17,7 @@ mkdir "$scratch/tree"
 git ls-files -z --cached --others --exclude-standard | tar -c --null --ignore-failed-read -T - | tar -x -C "$scratch/tree"
 
 # build NAME compiles the simulator in the copy.
-# shellcheck disable=SC2086 # a list
-build() { GOWORK=off go -C "$scratch/tree/test/sim" test -c -vet=off $overlay -o "$scratch/$1"; }
+build() { eval 'GOWORK=off go -C "$scratch/tree/test/sim" test -c -vet=off -o "$scratch/$1"' "$overlay"; }
 
 # simulate NAME FLAG... runs that simulator, where its only known fault is the one in $scratch/testdata.
 simulate() {

@@ -1,10 +1,11 @@
 // Command simoverlay writes a build overlay with which the Go runtime draws its random decisions from a seed, so that a
 // run of the simulator in test/sim repeats exactly. It does not change the Go installation.
 //
-//	go test $(simoverlay DIR) .
+//	eval "go test $(simoverlay DIR) ."
 //
-// It writes the overlay to DIR and prints the flags that make the go command use it. If it cannot patch the installed
-// Go version, it says so on standard error and prints no flags. The simulator then still runs, but seeds do not repeat.
+// It writes the overlay to DIR and prints the flags that make the go command use it, quoted for a shell. If it cannot
+// patch the installed Go version, it says so on standard error and prints no flags. The simulator then still runs, but
+// seeds do not repeat.
 package main
 
 import (
@@ -47,7 +48,7 @@ func main() {
 	if err != nil {
 		log.Fatal(err)
 	}
-	fmt.Printf("-overlay=%s -tags=seeded\n", overlay)
+	fmt.Printf("-overlay='%s' -tags=seeded\n", strings.ReplaceAll(overlay, "'", `'\''`))
 }
 
 func findGo() (installation, error) {
