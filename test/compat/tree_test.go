@@ -4,9 +4,11 @@ import (
 	"bytes"
 	"crypto/sha256"
 	"fmt"
+	"io/fs"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"runtime"
 	"slices"
 	"strings"
@@ -41,7 +43,7 @@ func (r *release) tree(t *testing.T) *tree {
 	if err != nil {
 		t.Fatal(err)
 	}
-	home := filepath.Join(cache, "pawl", "compat", r.commit)
+	home := filepath.Join(cache, "pawl", "compat", modulePath, r.commit)
 	dir := produce(t, filepath.Join(home, "src"), func(path string) error {
 		archive := path + ".tar"
 		if _, err := output("../..", "git", "archive", "-o", archive, r.commit); err != nil {
@@ -50,10 +52,34 @@ func (r *release) tree(t *testing.T) *tree {
 		if err := os.Mkdir(path, 0o755); err != nil {
 			return err
 		}
-		_, err := output(path, "tar", "-xf", archive)
-		return err
+		if _, err := output(path, "tar", "-xf", archive); err != nil {
+			return err
+		}
+		return adoptModulePath(path)
 	})
 	return &tree{label: "old", commit: r.commit, dir: dir, out: filepath.Join(home, runtime.Version()), peerAPI: r.peerAPI}
+}
+
+// adoptModulePath gives the release in dir the module path of the working tree, in case the repository has moved since.
+func adoptModulePath(dir string) error {
+	goMod, err := os.ReadFile(filepath.Join(dir, "go.mod"))
+	if err != nil {
+		return err
+	}
+	former := regexp.MustCompile(`(?m)^module (\S+)`).FindSubmatch(goMod)[1]
+	if string(former) == modulePath {
+		return nil
+	}
+	return filepath.WalkDir(dir, func(path string, entry fs.DirEntry, err error) error {
+		if err != nil || !entry.Type().IsRegular() {
+			return err
+		}
+		text, err := os.ReadFile(path)
+		if err != nil {
+			return err
+		}
+		return os.WriteFile(path, bytes.ReplaceAll(text, former, []byte(modulePath)), 0o644)
+	})
 }
 
 // command returns the path of the pawl command.

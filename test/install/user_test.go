@@ -25,11 +25,10 @@ func newUser(t *testing.T, repo *repository) *user {
 // mirrorEnv returns an environment in which pawl comes only from the repository in dir, as in docs/install.md. All
 // other modules come from this machine's cache, or from where it is configured to look.
 func mirrorEnv(t *testing.T, dir string) []string {
-	const owner = "github.com/pawl-lock"
 	cached := "file://" + filepath.Join(goEnv(t, "GOMODCACHE"), "cache", "download")
 	return append(os.Environ(), "GOWORK=off", "GOFLAGS=-modcacherw "+goEnv(t, "GOFLAGS"),
 		"GOPROXY="+cached+","+goEnv(t, "GOPROXY"),
-		"GOPRIVATE="+owner, "GONOPROXY="+owner, "GONOSUMDB="+owner+","+goEnv(t, "GONOSUMDB"),
+		"GOPRIVATE="+root, "GONOPROXY="+root, "GONOSUMDB="+root+","+goEnv(t, "GONOSUMDB"),
 		"GIT_CONFIG_GLOBAL="+os.DevNull, // it may name another mirror
 		"GIT_CONFIG_COUNT=1", "GIT_CONFIG_KEY_0=url.file://"+dir+".insteadOf", "GIT_CONFIG_VALUE_0=https://"+root)
 }

@@ -19,7 +19,7 @@ var progressLine = regexp.MustCompile(`(?m)^=== .*\n`)
 type test struct{ pkg, name string }
 
 func (t test) String() string {
-	return strings.TrimSpace(strings.TrimPrefix(t.pkg, "github.com/pawl-lock/") + " " + t.name)
+	return strings.TrimSpace(strings.Replace(t.pkg, "github.com/pawl-lock/pawl", "pawl", 1) + " " + t.name)
 }
 
 // topLevel returns the test function that t belongs to.

@@ -24,8 +24,7 @@ var otherNames = regexp.MustCompile(`ZooKeeper|PgBouncer|ShedLock|TryLock|LeaseD
 // literals returns the texts in the source of the command and of the parts of pawl that it links, with their positions.
 // Literals that are joined by + count as one.
 func literals(t *testing.T) map[string]string {
-	const format = `{{if .Module}}{{if eq (printf "%.25s" .Module.Path) "github.com/pawl-lock/pawl"}}` +
-		`{{range .GoFiles}}{{$.Dir}}/{{.}}{{"\n"}}{{end}}{{end}}{{end}}`
+	const format = `{{if .Module}}{{if .Module.Main}}{{range .GoFiles}}{{$.Dir}}/{{.}}{{"\n"}}{{end}}{{end}}{{end}}`
 	files, err := exec.Command("go", "list", "-deps", "-f", format, "../..").Output()
 	if err != nil {
 		t.Fatal(err)
