@@ -20,26 +20,42 @@ fail() {
 # pins prints "DIRECTORY VERSION" for each pin in the go.mod files on its input.
 pins() { sed -n "s,.*$root\([^ ]*\) \(v[0-9][^ ]*\).*,.\1 \2,p" | sort -u; }
 
-# with_pins VERSION copies a go.mod, with that version in all pins.
-with_pins() { sed "s,\($root[^ ]*\) v[0-9][^ ]*,\1 $1,"; }
+# without_pins copies a go.mod, and leaves out the versions of its pins.
+without_pins() { sed "s,\($root[^ ]*\) v[0-9][^ ]*,\1,"; }
 
 pinned_versions() { cat $mods | pins | cut -d' ' -f2 | sort -u; }
 
-# version_of COMMIT prints its pseudo-version.
+# stamp_of COMMIT prints its time and its hash, with which its pseudo-versions end. stamp_in VERSION prints that end.
+stamp_of() { TZ=UTC0 git log -1 --no-show-signature --date=format-local:%Y%m%d%H%M%S --format=%cd-%H "$1" | cut -c1-27; }
+stamp_in() { printf %s "$1" | tail -c 27; }
+
+# version_of DIRECTORY COMMIT prints the pseudo-version of that module, which sorts above its tags that COMMIT descends from.
 version_of() {
-	echo "v0.0.0-$(TZ=UTC0 git log -1 --no-show-signature --date=format-local:%Y%m%d%H%M%S --format=%cd-%H "$1" | cut -c1-27)"
+	prefix=$(echo "$1/" | cut -c3-) # of the module's tags: "" or "redislock/"
+	tag=$(git -c versionsort.suffix=- tag --list "${prefix}v[01].*" --merged "$2" --sort=-version:refname | head -n 1)
+	tag=${tag#"$prefix"}
+	case $tag in
+	"") echo "v0.0.0-$(stamp_of "$2")" ;;
+	*-*) echo "$tag.0.$(stamp_of "$2")" ;;
+	*) echo "${tag%.*}.$((${tag##*.} + 1))-0.$(stamp_of "$2")" ;;
+	esac
 }
 
-# is_on_main VERSION succeeds for the pseudo-version of a commit of main.
+# is_on_main VERSION succeeds for a pseudo-version of a commit of main.
 is_on_main() {
-	git merge-base --is-ancestor "${1##*-}" "$main" 2>/dev/null && [ "$(version_of "${1##*-}")" = "$1" ]
+	git merge-base --is-ancestor "${1##*-}" "$main" 2>/dev/null && [ "$(stamp_of "${1##*-}")" = "$(stamp_in "$1")" ]
+}
+
+# mod_at DIRECTORY VERSION prints the go.mod of that version. It fails if the module had another path then.
+mod_at() {
+	git show "${2##*-}:$1/go.mod" 2>/dev/null | grep -qx "module $root${1#.}" && git show "${2##*-}:$1/go.mod"
 }
 
 # broken_pins follows the pins of the go.mod files on its input, and the pins of those versions, as the go command does.
 # It prints the ones that cannot be fetched from main.
 broken_pins() {
 	pins | while read -r dir version; do
-		if is_on_main "$version" && text=$(git show "${version##*-}:$dir/go.mod" 2>/dev/null); then
+		if is_on_main "$version" && text=$(mod_at "$dir" "$version"); then
 			echo "$text" | broken_pins
 		else
 			echo "$root${dir#.} $version"
@@ -55,7 +71,7 @@ changes_since() {
 	git diff --name-only "$commit" -- "$@"
 	git ls-files --others --exclude-standard -- "$@"
 	for mod in $mods; do
-		[ "$(git show "$commit:$mod" 2>/dev/null | with_pins v0)" = "$(with_pins v0 <"$mod")" ] || echo "${mod#./}"
+		[ "$(git show "$commit:$mod" 2>/dev/null | without_pins)" = "$(without_pins <"$mod")" ] || echo "${mod#./}"
 	done
 }
 
@@ -78,16 +94,21 @@ check() {
 
 update() {
 	base=$(git merge-base HEAD "$main")
-	new=$(version_of "$base")
-	# The go command selects the version with the latest time, so the times must rise from pin to pin.
+	new=$(version_of . "$base")
 	for old in $(pinned_versions); do
-		if is_on_main "$old" && [ "$(printf '%s\n' "$old" "$new" | sort | tail -n 1)" != "$new" ]; then
+		is_on_main "$old" || continue
+		# The go command selects the version with the latest time, so the times must rise from pin to pin.
+		printf '%s\n' "$(stamp_in "$old")" "$(stamp_in "$new")" | sort -C ||
 			fail "$new is older than the pin $old: check the clock, and add a commit to $main"
-		fi
+		[ "${old%%-*}" = v0.0.0 ] || [ "${new%%-*}" != v0.0.0 ] || fail "this needs the tags: run git fetch --tags"
 	done
 	[ "$(git log -1 --no-show-signature --format=%ct "$base")" -lt "$(date +%s)" ] || sleep 1
+	edits=
+	for dir in $(scripts/published.sh); do
+		edits="$edits s,\($root${dir#.}\) v[0-9][^ ]*,\1 $(version_of "$dir" "$base"),;"
+	done
 	for mod in $mods; do
-		text=$(with_pins "$new" <"$mod")
+		text=$(sed "$edits" "$mod")
 		printf '%s\n' "$text" >"$mod"
 	done
 	echo "Pinned $new. Commit the go.mod files, and run make pins-check. Never amend or rebase the pinned commit."

@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -30,16 +31,21 @@ func TestInstall(t *testing.T) {
 }
 
 func testName(module string) string {
-	return strings.ReplaceAll(strings.TrimPrefix(module, "github.com/pawl-lock/"), "/", ".")
+	return strings.ReplaceAll("pawl"+strings.TrimPrefix(module, root), "/", ".")
 }
 
-// installFromTags releases two versions. Then each module is got, built and moved to the later version alone, the
-// programs of README.md are built, and the command is installed.
+// installFromTags releases a pre-release and two versions, after each of which main must be newer. Then each module is
+// got, built and moved to the later version alone, the programs of README.md are built, and the command is installed.
 func (s *user) installFromTags(t *testing.T, repo *repository) {
 	stamp := time.Now().UnixNano() // module caches never forget what a version was
-	first, second := fmt.Sprintf("v0.0.1-install.%d", stamp), fmt.Sprintf("v0.0.2-install.%d", stamp)
-	modules := repo.release(first)
-	repo.release(second)
+	first, second := fmt.Sprintf("v0.%d.9", stamp), fmt.Sprintf("v0.%d.10", stamp)
+	var modules []string
+	for i, version := range []string{first + "-rc.1", first, second} {
+		modules = repo.release(version)
+		t.Run("main after "+[]string{"a pre-release", "the first", "the second"}[i], func(t *testing.T) {
+			s.moveToMain(t, modules, version)
+		})
+	}
 
 	for _, m := range modules {
 		t.Run(testName(m), func(t *testing.T) {
@@ -72,6 +78,38 @@ func (s *user) installFromTags(t *testing.T, repo *repository) {
 	t.Run("command", func(t *testing.T) { s.installCommand(t, root+"/cmd/pawl@"+first, first) })
 }
 
+// moveToMain gets each module at the tag and then at main, and installs the command from main.
+func (s *user) moveToMain(t *testing.T, modules []string, tag string) {
+	for _, m := range modules {
+		dir := s.newModule(t, "package main\n\nfunc main() {}\n")
+		s.run(t, dir, "go", "get", m+"@"+tag)
+		s.run(t, dir, "go", "get", m+"@main")
+		for line := range strings.Lines(s.run(t, dir, "go", "list", "-m", root+"...")) {
+			mustBeNewer(t, "after go get "+m+"@main", strings.Fields(line), tag)
+		}
+	}
+	command := s.run(t, t.TempDir(), "go", "list", "-m", "-f", "{{.Version}}", root+"/cmd/pawl@main")
+	program := s.installCommand(t, root+"/cmd/pawl@main", strings.TrimSpace(command))
+	for _, m := range regexp.MustCompile(`(?m)^\t(?:mod|dep)\t(`+root+`\S*\t\S+)`).FindAllStringSubmatch(
+		s.run(t, "", "go", "version", "-m", program), -1) {
+		mustBeNewer(t, "after go install", strings.Fields(m[1]), tag)
+	}
+}
+
+// mustBeNewer checks that a module, which is a path and a version, has a pseudo-version that sorts just above tag.
+func mustBeNewer(t *testing.T, when string, module []string, tag string) {
+	t.Helper()
+	want := tag + ".0."
+	if !strings.Contains(tag, "-") {
+		dot := strings.LastIndex(tag, ".")
+		patch, _ := strconv.Atoi(tag[dot+1:])
+		want = fmt.Sprintf("%s.%d-0.", tag[:dot], patch+1)
+	}
+	if !strings.HasPrefix(module[1], want) {
+		t.Errorf("%s: %s is at %s, which is not newer than %s", when, module[0], module[1], tag)
+	}
+}
+
 // installAsSubmodule follows the recipe in the manual, and builds a clone of the result.
 func (s *user) installAsSubmodule(t *testing.T, repo *repository) {
 	readme := repo.read("README.md")
@@ -96,8 +134,8 @@ func (s *user) installAsSubmodule(t *testing.T, repo *repository) {
 	s.run(t, teammate, "go", "build", "-mod=readonly", "-o", os.DevNull, ".")
 }
 
-// installCommand checks that go install makes a pawl that knows its version, and locks.
-func (s *user) installCommand(t *testing.T, query, version string) {
+// installCommand checks that go install makes a pawl that knows its version, and locks. It returns its path.
+func (s *user) installCommand(t *testing.T, query, version string) string {
 	dir := t.TempDir()
 	s.run(t, dir, "env", "GOBIN="+dir, "go", "install", query)
 	for _, args := range [][]string{{"version"}, {"--version"}} {
@@ -109,6 +147,7 @@ func (s *user) installCommand(t *testing.T, query, version string) {
 		"locked"); out != "locked\n" {
 		t.Errorf("pawl run printed %q", out)
 	}
+	return filepath.Join(dir, "pawl")
 }
 
 // goRedisProgram uses everything that pawl offers over go-redis.

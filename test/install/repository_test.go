@@ -81,14 +81,20 @@ func (r *repository) read(name string) string {
 	return string(b)
 }
 
-// release tags a version, and returns the paths of its modules.
-func (r *repository) release(version string) (modules []string) {
+// announce adds a version to the changelog.
+func (r *repository) announce(version string) {
 	r.t.Helper()
 	log := strings.Replace(r.read("CHANGELOG.md"), "## Unreleased\n", "## Unreleased\n\n## "+version+"\n", 1)
 	if err := os.WriteFile(filepath.Join(r.dir, "CHANGELOG.md"), []byte(log), 0o666); err != nil {
 		r.t.Fatal(err)
 	}
 	r.commit(version)
+}
+
+// release tags a version, and returns the paths of its modules.
+func (r *repository) release(version string) (modules []string) {
+	r.t.Helper()
+	r.announce(version)
 	r.run("scripts/release", version)
 	for tag := range strings.Lines(r.run("git", "tag", "--list", "*"+version)) {
 		modules = append(modules, strings.TrimSuffix(root+"/"+strings.TrimSuffix(strings.TrimSpace(tag), version), "/"))
