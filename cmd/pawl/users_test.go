@@ -12,6 +12,8 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+
+	"github.com/pawl-lock/pawl/internal/tests/testkit"
 )
 
 // machine is a machine with a victim, root, and an ordinary user who attacks. Both have the program and the directory
@@ -25,6 +27,9 @@ const other, sharedGroup = 4242, 4343
 
 func newMachine(t *testing.T) *machine {
 	t.Helper()
+	if os.Geteuid() != 0 {
+		t.Fatal("only root can act as two users: run this test with make test-cmd, or with go test -exec sudo")
+	}
 	dir, err := os.MkdirTemp("", "pawl-machine-")
 	if err != nil {
 		t.Fatal(err)
@@ -83,7 +88,7 @@ func (w *machine) want(code int, uid uint32, script string, env ...string) strin
 	w.t.Helper()
 	got, out := w.as(uid, script, env...)
 	if got != code {
-		w.t.Errorf("user %d, %s: exit code %d, want %d: %s", uid, script, got, code, out)
+		w.t.Errorf("%suser %d, %s: exit code %d, want %d: %s", violationIfRan([]string{script}, got, code), uid, script, got, code, out)
 	}
 	return out
 }
@@ -92,9 +97,6 @@ func (w *machine) want(code int, uid uint32, script string, env ...string) strin
 // or block anything of the other's.
 func TestOtherUserOnOneMachine(t *testing.T) {
 	t.Parallel()
-	if os.Geteuid() != 0 {
-		return // only root can become two users
-	}
 	w := newMachine(t)
 	done := make(chan string)
 	go func() {
@@ -126,9 +128,6 @@ func TestOtherUserOnOneMachine(t *testing.T) {
 // lock.
 func TestOtherUserForgesAnOffer(t *testing.T) {
 	t.Parallel()
-	if os.Geteuid() != 0 {
-		return
-	}
 	w := newMachine(t)
 	w.check(os.WriteFile(w.path("root/late.sh"), []byte(`
 		while ! test -e $ROOT/tmp/go; do sleep 0.05; done
@@ -140,8 +139,8 @@ func TestOtherUserForgesAnOffer(t *testing.T) {
 		sed "1s/.*/09000000000000000000 09000000000000000000/" $ROOT/root/offer >$join; chmod 644 $join;
 			touch $ROOT/tmp/go`)
 	out := w.want(0, 0, "while ! test -s late.code; do sleep 0.05; done; cat late.code late.out")
-	if !strings.HasPrefix(out, "64\n") || strings.Contains(out, "beside the holder\n") {
-		t.Errorf("who has outlived its pawl run, and finds a forged lock, should end with 64: %s", out)
+	if ran := strings.Contains(out, "beside the holder\n"); ran || !strings.HasPrefix(out, "64\n") {
+		t.Errorf("%swho has outlived its pawl run, and finds a forged lock, should end with 64: %s", testkit.ViolationIf(ran), out)
 	}
 }
 
@@ -149,9 +148,6 @@ func TestOtherUserForgesAnOffer(t *testing.T) {
 // file outside is read, written, changed or deleted, whatever somebody puts into the directory.
 func TestOtherUserInASharedDirectory(t *testing.T) {
 	t.Parallel()
-	if os.Geteuid() != 0 {
-		return
-	}
 	w := newMachine(t)
 	w.want(0, 0,
 		fmt.Sprintf("install -d -o root -g %d -m 2770 $ROOT/shared && echo precious >precious && chmod 600 precious",

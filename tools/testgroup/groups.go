@@ -21,9 +21,12 @@ var groups = map[string][]step{
 		run: "TestAPI TestCommand TestProcesses TestGuards", omit: "TestProcesses/(kubernetes|s3)"}},
 
 	// The group test-NAME has the tests in NAME and test/NAME. CONTRIBUTING.md lists the exceptions.
-	"test-admin":    {{packages: "./admin/... ./test/admin"}},
-	"test-bench":    {{packages: "./test/bench"}},
-	"test-cmd":      {{packages: "./cmd/pawl ./cmd/pawl/bench/... ./cmd/pawl/internal/...", omit: docTests}},
+	"test-admin": {{packages: "./admin/... ./test/admin"}},
+	"test-bench": {{packages: "./test/bench"}},
+	"test-cmd": {
+		{packages: "./cmd/pawl ./cmd/pawl/bench/... ./cmd/pawl/internal/...", omit: docTests + " " + rootTests},
+		{asRoot: true, packages: "./cmd/pawl", run: rootTests},
+	},
 	"test-compat":   {{packages: "./test/compat", flags: "-timeout=1h"}},
 	"test-cronlock": {{packages: "./cronlock/... ./test/cronlock"}},
 	"test-driver":   {{noServers: true, packages: "./driver/..."}},
@@ -101,7 +104,10 @@ var groups = map[string][]step{
 	"race-servers": {{race: true, packages: `./redislock ./redislock/internal/... ./redislock/goredis ./redislock/integration/plain
 		./sqllock/integration/server ./sqllock/tables/integration/plain ./etcdlock ./etcdlock/integration/client
 		./etcdlock/integration/faults ./zklock ./zklock/internal/session`}},
-	"race-command": {{race: true, packages: "./cmd/pawl", omit: docTests}},
+	"race-command": {
+		{race: true, packages: "./cmd/pawl", omit: docTests + " " + rootTests},
+		{race: true, asRoot: true, packages: "./cmd/pawl", run: rootTests},
+	},
 
 	// A part of the race groups: the client suite over each backend.
 	"race-short": {{race: true, run: "TestClient", packages: `./filelock ./internal/drivers/records ./redislock
@@ -110,6 +116,7 @@ var groups = map[string][]step{
 
 const (
 	docTests       = "TestPages.* TestExcerptsMatchTheirSource TestRunPage TestChinesePages TestReadmeProgram"
+	rootTests      = "TestOtherUser.*"
 	notSimulations = "TestRedisModelConforms TestReplay TestSearch"
 	notMySQL       = "(?i:postgres|pgbouncer|sqlite).*"
 	notPostgres    = "(?i:mariadb|sqlite).*"

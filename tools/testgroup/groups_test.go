@@ -229,6 +229,9 @@ func TestFirstTierRepeatsAndSkipsNothing(t *testing.T) {
 		if !s.noServers || s.maySkip {
 			t.Errorf("make test may repeat or skip a test of %s", s.packages)
 		}
+		if s.asRoot {
+			t.Errorf("make test needs root for %s", s.packages)
+		}
 	}
 }
 

@@ -25,7 +25,7 @@ func main() {
 		os.Exit(2)
 	}
 	name := os.Args[1]
-	r := runner{out: os.Stdout, flags: os.Args[2:], onGitHub: os.Getenv("GITHUB_ACTIONS") == "true"}
+	r := runner{out: os.Stdout, flags: os.Args[2:], sudo: os.Geteuid() > 0, onGitHub: os.Getenv("GITHUB_ACTIONS") == "true"}
 	if !r.runGroup(name, groups[name]) {
 		os.Exit(1)
 	}

@@ -18,6 +18,7 @@ const maxRetries = 10
 type runner struct {
 	out      io.Writer
 	flags    []string // the user's, for go test
+	sudo     bool     // the user is not root
 	onGitHub bool     // each repeat is also a warning of the workflow run
 
 	passed, skipped int
@@ -57,6 +58,10 @@ func (r *runner) runStep(s step) error {
 	}
 	if err := r.compile(s); err != nil {
 		return fmt.Errorf("compiling: %w", err)
+	}
+	if s.asRoot && r.sudo {
+		fmt.Fprintf(r.out, "Running %s in %s with sudo, since they need root.\n", s.run, s.packages)
+		s.flags += " -exec=sudo"
 	}
 	got, err := r.goTest(s)
 	if err != nil {

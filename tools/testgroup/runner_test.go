@@ -108,3 +108,21 @@ func TestRepeatIsAWarningOnGitHub(t *testing.T) {
 		})
 	}
 }
+
+// The program sudo is a model here, which only notes that it was called.
+func TestStepAsRootUsesSudo(t *testing.T) {
+	bin := t.TempDir()
+	if err := os.WriteFile(filepath.Join(bin, "sudo"), []byte("#!/bin/sh\nBY_SUDO=1 exec \"$@\"\n"), 0o700); err != nil {
+		t.Fatal(err)
+	}
+	t.Setenv("PATH", bin+string(os.PathListSeparator)+os.Getenv("PATH"))
+	const needsSudo = `if os.Getenv("BY_SUDO") == "" { t.Error("not root") }`
+	for _, c := range []struct{ asRoot, sudo, used bool }{{true, true, true}, {true, false, false}, {false, true, false}} {
+		var out strings.Builder
+		r := runner{out: &out, sudo: c.sudo}
+		passed := r.runGroup("group", []step{inFlakyModule(t, step{noServers: true, asRoot: c.asRoot}, needsSudo)})
+		if announced := strings.Contains(out.String(), "with sudo"); passed != c.used || announced != c.used {
+			t.Errorf("%+v: passed %v, announced %v:\n%s", c, passed, announced, &out)
+		}
+	}
+}

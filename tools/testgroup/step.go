@@ -21,6 +21,7 @@ type step struct {
 
 	noServers bool // so a failure is never repeated
 	maySkip   bool // some tests need a flag, or a certain release of Go
+	asRoot    bool // for another user, sudo runs the test binary
 }
 
 // command returns a go command in the step's module.
