@@ -16,10 +16,12 @@ import (
 // session cannot run another statement instead, because pgx names each by the SHA-256 of its text.
 
 const (
-	// maxPreparedRoundTrip is the round trip up to which statements are prepared.
+	// maxPreparedRoundTrip is the round trip up to which a direct connection prepares statements, from its first one on.
 	maxPreparedRoundTrip = 5 * time.Millisecond
 
-	// unpreparedStatements is how many statements a connection to a pooler runs before it prepares any.
+	// unpreparedStatements is how many statements a connection to a pooler runs before it prepares any. By then the
+	// extra round trips are a small share at any latency. A limit would also hit a busy server, which needs the saving
+	// most, since the measured round trip includes the server's work.
 	unpreparedStatements = 100
 
 	serializationFailure = "40001"
@@ -27,11 +29,11 @@ const (
 
 // choosePrepared reports whether pgx may prepare the next statement. If that goes through a pooler, it sets c.trial.
 func (c *conn) choosePrepared() bool {
-	if c.driver.unprepared.Load() || c.driver.clock.roundTrip() > maxPreparedRoundTrip {
+	if c.driver.unprepared.Load() {
 		return false
 	}
 	if !c.driver.pooler.Load() {
-		return true
+		return c.driver.clock.roundTrip() <= maxPreparedRoundTrip
 	}
 	history := dbconn.HistoryOf(c.sql)
 	if history == nil || history.Unprepared.Load() {

@@ -32,6 +32,7 @@ func TestPooler(t *testing.T) {
 	t.Parallel()
 	postgres(t, "-c", "log_statement=all").runAll(t, []serverTest{
 		{"prepares", testBusyClientPrepares},
+		{"slow", testBusyClientPreparesAtAnyLatency},
 		{"falls_back", testFallbackFailsNoCall},
 		{"examined", testFallbackCausesNoFinding},
 		{"modes", testOnlyTheDefaultModePrepares},
@@ -77,6 +78,13 @@ func testBusyClientPrepares(t *testing.T, s product) {
 	s.wantOnlyPrepared(t, d)
 }
 
+// To the client, a busy server looks like a distant one.
+func testBusyClientPreparesAtAnyLatency(t *testing.T, s product) {
+	d := s.behindPooler(t, keepingStatements()).far(t, 10*time.Millisecond).onOneConnection(t)
+	runCycles(t, d, "x", busyCycles)
+	s.wantOnlyPrepared(t, d)
+}
+
 func testFallbackFailsNoCall(t *testing.T, s product) {
 	const connections = 4
 	pooler := s.behindPooler(t, withoutTracking(t))
@@ -105,7 +113,7 @@ func testFallbackFailsNoCall(t *testing.T, s product) {
 			callers.Wait()
 		}
 		refused := 0
-		eventually(t, "the client tries a prepared statement", func() bool {
+		repeatUntilTried(t, func() bool {
 			refused = s.logOf(load).refused
 			return refused > 0
 		})
@@ -128,7 +136,7 @@ func testFallbackCausesNoFinding(t *testing.T, s product) {
 			}
 		}
 	}
-	eventually(t, "the client tries a prepared statement", func() bool { return s.logOf(examine).refused > 0 })
+	repeatUntilTried(t, func() bool { return s.logOf(examine).refused > 0 })
 }
 
 func testOnlyTheDefaultModePrepares(t *testing.T, s product) {
@@ -216,11 +224,23 @@ func (s product) onOneConnection(t *testing.T) *sqllock.Driver {
 // warmUp keeps a driver busy until it has tried a prepared statement, and returns it.
 func (s product) warmUp(t testing.TB, d *sqllock.Driver) *sqllock.Driver {
 	t.Helper()
-	eventually(t, "the client tries a prepared statement", func() bool {
+	repeatUntilTried(t, func() bool {
 		got := s.logOf(func() { runCycles(t, d, "warm", busyCycles) })
 		return got.prepared+got.refused > 0
 	})
 	return d
+}
+
+// repeatUntilTried calls round until it reports that the client has tried a prepared statement. That takes a number of
+// statements, however slow the machine is.
+func repeatUntilTried(t testing.TB, round func() (tried bool)) {
+	t.Helper()
+	const maxRounds = 100
+	for n := 1; !round(); n++ {
+		if n == maxRounds || t.Failed() {
+			t.Fatalf("the client has tried no prepared statement in %d rounds", n)
+		}
+	}
 }
 
 // runCycles acquires and releases a name n times.
