@@ -75,10 +75,7 @@ func (ls Leases) firstTiedWith(l *Lease) *Lease {
 // hold, because the ID of an old hold may also be in a copy of its database.
 func (s *lockSet) markTies() {
 	for i, t := range s.locks {
-		for j := i - 1; j >= 0 && s.locks[j].name == t.name; j-- {
-			if !t.tiedWith(s.locks[j]) {
-				continue
-			}
+		for j := i - 1; j >= 0 && t.tiedWith(s.locks[j]); j-- { // they are adjacent in the lock order
 			if s.ties == nil {
 				s.ties = map[int][]int{}
 			}
