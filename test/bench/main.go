@@ -10,6 +10,7 @@
 //	go run . -load ../../docs/benchmarks.md   rewrites those sections of that page, in about ten minutes
 //	go run . -fleet - -backend redis          many clients on one Redis or SQL server, and what a call costs the server
 //	go run . -fleet ../../docs/benchmarks.md  rewrites that section of that page, in about ten minutes
+//	go run . -trouble - -backend etcd         what clients send to a backend in trouble; a path rewrites that section
 //	go run . -peers ../../docs/benchmarks.md  writes that page, in about 50 minutes
 //
 // Each loopback round runs in new processes, and the rounds of all clients are interleaved, so that a busy moment of
@@ -44,6 +45,7 @@ type options struct {
 	cases, backends, clients  string
 	profile, json             string
 	peers, near, load, fleet  string
+	trouble                   string
 	counts, quick, roundTrips bool
 }
 
@@ -54,7 +56,7 @@ func main() {
 	flag.StringVar(&o.cases, "case", "",
 		"comma-separated cases, or all (default hot-1,held; with -round-trips, -load and -fleet all)")
 	flag.StringVar(&o.backends, "backend", "",
-		"comma-separated backends, or all (default redis; with -round-trips, -counts, -near, -load, -fleet and -peers all)")
+		"comma-separated backends, or all (default redis; with -round-trips, -counts, -near, -load, -fleet, -trouble and -peers all)")
 	flag.StringVar(&o.clients, "client", "", `comma-separated clients; "table" for "table, every 10 ms" (default all)`)
 	flag.BoolVar(&o.roundTrips, "round-trips", false, "count round trips through a relay that delays all traffic")
 	flag.DurationVar(&o.delay, "delay", defaultDelay,
@@ -69,6 +71,8 @@ func main() {
 		"measure overload and the use of a contended lock, and replace their sections in this page; - prints them")
 	flag.StringVar(&o.fleet, "fleet", "",
 		"measure many clients on one Redis or SQL server, and replace that section in this page; - prints it")
+	flag.StringVar(&o.trouble, "trouble", "",
+		"count what clients send to a backend in trouble, and replace that section in this page; - prints it")
 	flag.BoolVar(&o.counts, "counts", false,
 		"count requests, round trips and callers served under load, and fail if one misses its target")
 	flag.BoolVar(&o.quick, "quick", false, "with -peers: one round only")
@@ -95,7 +99,7 @@ func (o *options) validate(args []string) error {
 	if len(args) > 0 || o.rounds < 1 || o.length <= 0 || o.delay <= 0 {
 		return errors.New("all numbers must be positive, and there are no arguments")
 	}
-	for name, path := range map[string]string{"near": o.near, "load": o.load, "fleet": o.fleet} {
+	for name, path := range map[string]string{"near": o.near, "load": o.load, "fleet": o.fleet, "trouble": o.trouble} {
 		if path != "" && path != "-" && o.backends+o.clients+o.cases != "" {
 			return fmt.Errorf("-backend, -client and -case would leave rows out of the page: use them with -%s -", name)
 		}
@@ -177,6 +181,8 @@ func (o *options) run(ctx context.Context) error {
 		results, err = o.write(ctx, loadPart, o.load, p)
 	case o.fleet != "":
 		results, err = o.write(ctx, fleetPart, o.fleet, p)
+	case o.trouble != "":
+		results, err = o.write(ctx, troublePart, o.trouble, p)
 	case o.peers != "":
 		results, err = o.write(ctx, wholePage, o.peers, p)
 	default:

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/pawl-lock/pawl/cmd/pawl/bench"
+	"github.com/pawl-lock/pawl/internal/tests/loadtest"
 )
 
 // This file writes docs/benchmarks.md, or a part of it, from a report.
@@ -24,10 +25,11 @@ type part struct {
 }
 
 var (
-	wholePage = part{measure: (*report).measureAll}
-	nearPart  = part{"## A backend in the same data center\n", "## Round trips\n", (*report).measureNear}
-	loadPart  = part{"## Overload\n", "## One contended name, with work\n", (*report).measureLoad}
-	fleetPart = part{"## Many replicas on one server\n", "## Throughput on loopback\n", (*report).measureFleet}
+	wholePage   = part{measure: (*report).measureAll}
+	nearPart    = part{"## A backend in the same data center\n", "## Round trips\n", (*report).measureNear}
+	loadPart    = part{"## Overload\n", "## One contended name, with work\n", (*report).measureLoad}
+	fleetPart   = part{"## Many replicas on one server\n", "## Throughput on loopback\n", (*report).measureFleet}
+	troublePart = part{"## A backend in trouble\n", "## Elections on Kubernetes\n", (*report).measureTrouble}
 )
 
 // split divides a page into the part, which may be missing, and the text around it.
@@ -116,6 +118,10 @@ func (r *report) values() map[string]any {
 		"Concurrent": r.loopbackTable(column{"1,000 names: cycles/s", "uncontended-1000", rate},
 			column{"mean", "uncontended-1000", mean},
 			column{"one name: cycles/s", "hot-1", rate}, column{"mean", "hot-1", mean}),
+
+		"Trouble": r.troubleTable(), "TroubleClients": loadtest.Clients, "TroubleRate": loadtest.Rate,
+		"TroubleDeadline": loadtest.Deadline.Seconds(), "TroubleLatency": loadtest.SlowLatency.Seconds(),
+		"TroublePeriod": loadtest.RealPeriod.Seconds(),
 
 		"Takeover": r.takeoverTable(),
 	}

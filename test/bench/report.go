@@ -50,6 +50,7 @@ type report struct {
 	rows     []*row
 	cells    []*cell
 	fleet    []*fleetGroup
+	trouble  []troubleRow
 	backends []*backend // those of results
 	results  []bench.Result
 	takeover map[string]float64
@@ -69,6 +70,11 @@ func (r *report) measureAll(ctx context.Context, o *options, plan *bench.Plan) (
 	}
 	if err := r.measureNear(ctx, o, plan); err != nil {
 		return err
+	}
+	if !o.quick {
+		if err := r.measureTrouble(ctx, o, plan); err != nil {
+			return err
+		}
 	}
 	return r.measureLocks(ctx, plan, kinds)
 }
