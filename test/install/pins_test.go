@@ -2,8 +2,10 @@ package install
 
 import (
 	"os"
+	"os/exec"
 	"path/filepath"
 	"regexp"
+	"strconv"
 	"strings"
 	"testing"
 )
@@ -85,11 +87,31 @@ func TestStalePinsAreNotFetched(t *testing.T) {
 
 // readmeCommand returns the arguments of the first line "go VERB …@main" of the README.
 func readmeCommand(t *testing.T, repo *repository, verb string) []string {
-	line := regexp.MustCompile(`(?m)^go (` + verb + ` \S+@main)`).FindStringSubmatch(repo.read("README.md"))
+	line := regexp.MustCompile(`(?m)^go (` + verb + ` \S+@main[^#\n]*)`).FindStringSubmatch(repo.read("README.md"))
 	if line == nil {
 		t.Fatalf("README.md has no line go %s …@main", verb)
 	}
 	return strings.Fields(line[1])
+}
+
+// checkGoRedisVersion fails if the module in dir has an older go-redis than the manual advises, or if a page has another
+// line to install goredis than the README.
+func (s *user) checkGoRedisVersion(t *testing.T, dir string, repo *repository) {
+	advice := regexp.MustCompile(`Prefer go-redis 9\.(\d+)\.0 or later`).FindStringSubmatch(repo.read("docs/redis.md"))
+	if advice == nil {
+		t.Fatal("docs/redis.md advises no version of go-redis")
+	}
+	version := strings.TrimSpace(s.run(t, dir, "go", "list", "-m", "-f", "{{.Version}}", goRedis))
+	minor, _ := strconv.Atoi(strings.Split(version, ".")[1])
+	if advised, _ := strconv.Atoi(advice[1]); minor < advised {
+		t.Errorf("the README selects go-redis %s, but docs/redis.md says %q", version, advice[0])
+	}
+	want := strings.Join(readmeCommand(t, repo, "get"), " ")
+	for line := range strings.Lines(repo.run("git", "grep", "go get .*/goredis@", "--", "*.md")) {
+		if !strings.Contains(line, want) {
+			t.Errorf("%s: want go %s", strings.TrimSpace(line), want)
+		}
+	}
 }
 
 // installFromMain gets each module without a tag, and follows the README.
@@ -100,8 +122,10 @@ func (s *user) installFromMain(t *testing.T, repo *repository) {
 	}
 	t.Run("README", func(t *testing.T) {
 		dir := s.newModule(t, programs(t, repo.read("README.md"))[0])
+		output(t, exec.Command("go", "mod", "download", goRedis)) // The user sees only the versions in the cache.
 		s.run(t, dir, "go", readmeCommand(t, repo, "get")...)
 		s.run(t, dir, "go", "build", "-o", os.DevNull, ".")
+		s.checkGoRedisVersion(t, dir, repo)
 
 		// The first step of a Dockerfile has these two files, and an empty cache.
 		s.run(t, dir, "go", "mod", "tidy")
