@@ -34,7 +34,7 @@ RELEASE    = $(NAMES:%=test-%) test-redis-versions test-mysql test-sql-versions 
 .NOTPARALLEL:
 .PHONY: $(CHECK) $(RELEASE) $(PARTS:%=test-%) check release-check quick race race-short race-build simulate replay torture \
 	bench bench-peers fmt tidy vet vet-workspace vet-others staticcheck pawlvet deps deps-servers deps-etcd deps-conda dist \
-	pins pins-check ci-targets
+	pins pins-check ci-targets test-newest
 
 ## The tiers
 
@@ -49,7 +49,7 @@ release-check: check $(RELEASE)
 	@echo 'make release-check has passed.'
 
 # The jobs of .github/workflows/ci.yml, as a line for $GITHUB_OUTPUT.
-CI_TARGETS = check $(if $(filter schedule workflow_dispatch,$(GITHUB_EVENT_NAME)),$(filter-out $(CHECK),$(RELEASE)))
+CI_TARGETS = check $(if $(filter schedule workflow_dispatch,$(GITHUB_EVENT_NAME)),$(filter-out $(CHECK),$(RELEASE)) test-newest)
 ci-targets:
 	@echo 'targets=[$(patsubst %,"%",$(strip $(CI_TARGETS)))]' | tr ' ' ,
 
@@ -92,6 +92,11 @@ test-mysql:                          CONDA = mysql-8.4
 test-redis-versions:                 CONDA = redis-6.2 redis-7.2 redis-8 valkey kvrocks
 test-s3lock:                         CONDA = seaweedfs
 test-sql-versions:                   CONDA = postgres-18 mysql-9
+
+# Its result depends on what the client libraries have published, so no tier has it.
+test-newest: bin/testgroup deps-servers
+	@scripts/deps.sh pgbouncer
+	scripts/newest.sh $(GROUP)
 
 # Aliases.
 compat:          test-compat

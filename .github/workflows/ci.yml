@@ -1,4 +1,5 @@
-# A push or a pull request runs make check. A weekly or a manual run adds a job for each group of make release-check.
+# A push or a pull request runs make check. A weekly or a manual run adds a job for each group of make release-check,
+# and one for make test-newest.
 name: CI
 on:
   push:

@@ -109,6 +109,15 @@ var groups = map[string][]step{
 		{race: true, asRoot: true, packages: "./cmd/pawl", run: rootTests},
 	},
 
+	// Only the weekly workflow runs this group, after scripts/newest.sh has upgraded the client libraries.
+	"test-newest": {
+		{run: "TestConformance TestClient", packages: `./redislock ./redislock/goredis ./redislock/integration/cluster
+			./sqllock/integration/server ./test/sqllock ./etcdlock ./etcdlock/integration/client ./zklock`},
+		{run: "TestGoRedis.* TestRueidis.* TestDeadPrimaryWith.* TestLibrary.* TestPgx.* TestDriverStillNeedsItsWorkarounds",
+			packages: `./redislock/goredis ./redislock/internal/dial ./sqllock/internal/location ./test/sqllock ./etcdlock
+			./zklock/internal/session`},
+	},
+
 	// A part of the race groups: the client suite over each backend.
 	"race-short": {{race: true, run: "TestClient", packages: `./filelock ./internal/drivers/records ./redislock
 		./redislock/goredis ./sqllock/integration/server ./etcdlock/integration/client ./zklock`}},

@@ -84,7 +84,7 @@ func dryRun(t *testing.T, target string) string {
 
 // groupsOf returns the groups that a make target runs.
 func groupsOf(t *testing.T, target string) (names []string) {
-	for _, m := range regexp.MustCompile(`(?m)^bin/testgroup (\S+)`).FindAllStringSubmatch(dryRun(t, target), -1) {
+	for _, m := range regexp.MustCompile(`(?m)^(?:scripts/newest.sh )?bin/testgroup (\S+)`).FindAllStringSubmatch(dryRun(t, target), -1) {
 		names = append(names, m[1])
 	}
 	return names
@@ -207,11 +207,24 @@ func TestEveryGroupIsADocumentedTarget(t *testing.T) {
 		if !slices.Contains(groupsOf(t, name), name) {
 			t.Errorf("make %s does not run its group", name)
 		}
-		if !slices.Contains(released, name) && !slices.Contains(partsOfOtherGroups, name) {
+		if !slices.Contains(released, name) && !slices.Contains(partsOfOtherGroups, name) && name != "test-newest" {
 			t.Errorf("make release-check does not run %s", name)
 		}
 		if !byTheRule[name] && !regexp.MustCompile("`(make )?"+name+"`").MatchString(guide) {
 			t.Errorf("CONTRIBUTING.md does not say when to run %s", name)
+		}
+	}
+}
+
+// Another project's release must not fail a commit or a release of pawl.
+func TestOnlyTheWeeklyRunTestsTheNewestLibraries(t *testing.T) {
+	if slices.Contains(groupsOf(t, "release-check"), "test-newest") {
+		t.Error("make release-check runs test-newest")
+	}
+	for event, want := range map[string]bool{"push": false, "pull_request": false, "schedule": true} {
+		t.Setenv("GITHUB_EVENT_NAME", event)
+		if jobs := dryRun(t, "ci-targets"); strings.Contains(jobs, "test-newest") != want {
+			t.Errorf("the jobs for the event %s: %s", event, jobs)
 		}
 	}
 }
