@@ -103,7 +103,7 @@ func (c *cleanup) run() {
 
 // scanOnce deletes the unused rows of one range.
 func (c *cleanup) scanOnce(ctx context.Context) (deleted int, err error) {
-	err = c.driver.withConn(ctx, "clean up", statementTimeout, func(ctx context.Context, conn *conn) error {
+	err = c.driver.withConnToWrite(ctx, "clean up", func(ctx context.Context, conn *conn) error {
 		return conn.dialect.transact(ctx, conn, func() (err error) {
 			deleted, err = c.deleteUnused(ctx, conn)
 			return err

@@ -92,7 +92,7 @@ func (h *heartbeat) round() time.Duration {
 	}
 	if h.until(4) == 0 {
 		// The next round retries after an error.
-		h.driver.withConn(h.driver.life, "heartbeat", statementTimeout, func(ctx context.Context, c *conn) error {
+		h.driver.withConnToWrite(h.driver.life, "heartbeat", func(ctx context.Context, c *conn) error {
 			return c.dialect.transact(ctx, c, func() error { return h.send(ctx, c) })
 		})
 	}

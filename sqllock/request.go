@@ -11,7 +11,9 @@ import (
 	"github.com/pawl-lock/pawl/driver"
 	"github.com/pawl-lock/pawl/internal/drivers/driverkit"
 	"github.com/pawl-lock/pawl/internal/outcome"
+	"github.com/pawl-lock/pawl/internal/task"
 	"github.com/pawl-lock/pawl/sqllock/internal/fault"
+	"github.com/pawl-lock/pawl/sqllock/internal/sessions"
 )
 
 // This file follows one operation from its caller to its result. It classifies the outcome of each attempt, decides
@@ -162,6 +164,9 @@ func (r *request) keepsConflicting(roundTrip time.Duration) bool {
 // backoff returns the delay before the next attempt. Of all writers that race for a row only one wins per round trip,
 // so those that yield spread their attempts over several.
 func (r *request) backoff(roundTrip time.Duration) time.Duration {
+	if isHeldBack(r.result.err) {
+		return task.Jitter(sessions.RetryDelay)
+	}
 	delay := fault.Backoff(r.attempts)
 	if r.yields && r.result.outcome == conflict {
 		delay += rand.N(time.Duration(min(r.attempts, 8))*roundTrip + 1)

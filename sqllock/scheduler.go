@@ -105,19 +105,20 @@ func (s *scheduler) prependLocked(requests []*request) {
 	s.pending = slices.Insert(s.pending, i, append(renewals, others...)...)
 }
 
-// limit returns how many workers the pool has room for.
+// limit returns how many workers the pool and the server have room for.
 func (s *scheduler) limit() int {
 	if s.driver.product.embedded {
 		return 1 // There is one write lock. Requests that wait for it share a transaction.
 	}
+	most := min(maxInFlight, s.driver.sessions.Room())
 	size, _, _ := s.driver.poolStats()
 	if size == 0 {
-		return maxInFlight
+		return most
 	}
 	if s.driver.listener.isLive() {
 		size--
 	}
-	return min(max(size, 1), maxInFlight)
+	return min(max(size, 1), most)
 }
 
 func (s *scheduler) startLocked(limit int) {
@@ -168,8 +169,8 @@ func (s *scheduler) countLocked(most int, matches func(*request) bool) (n int) {
 	return n
 }
 
-// onlyBlockedRemain reports whether some of the requests have finished, and each of the others has had a conflict or
-// waits for an earlier request for its name.
+// onlyBlockedRemain reports whether some of the requests have finished, and each of the others has had a conflict,
+// is held back, or waits for an earlier request for its name.
 func (s *scheduler) onlyBlockedRemain(requests []*request) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -181,7 +182,7 @@ func (s *scheduler) onlyBlockedRemain(requests []*request) bool {
 	for _, r := range requests {
 		if r.finished() {
 			finished = true
-		} else if !behind[r] && !fault.Of(r.lastErr).Conflict {
+		} else if !behind[r] && !fault.Of(r.lastErr).Conflict && !isHeldBack(r.lastErr) {
 			return false
 		}
 	}
@@ -399,7 +400,9 @@ func (s *scheduler) run(c *conn, batch []*request) {
 	s.mu.Lock()
 	s.inFlight[batch[0].name].cancel = cancel
 	s.mu.Unlock()
-	s.driver.terminator.Watch(func() { newStep(c, batch).run(ctx) })
+	if admitted := c.admit(ctx, batch); len(admitted) > 0 {
+		s.driver.terminator.Watch(func() { newStep(c, admitted).run(ctx) })
+	}
 	roundTrip := s.driver.clock.roundTrip()
 	conflicting := slices.ContainsFunc(batch, func(r *request) bool { return r.keepsConflicting(roundTrip) })
 	if conflicting || ctx.Err() == context.DeadlineExceeded {

@@ -1,0 +1,298 @@
+// Package sessions bounds the sessions that one driver has on a MySQL or MariaDB server.
+//
+// A statement that waits, for its commit or for a lock, keeps its session after the client has closed the connection. The
+// pool then opens another connection, so its limit does not bound the sessions. A [Limiter] counts such a session as
+// abandoned until the server's process list no longer shows its statement, and holds back requests meanwhile.
+//
+// Only the server can tell a stalled commit from a dead connection or a failover. So the connection is not kept until it
+// responds, which would also take it from the application. Nor is the statement killed: one that waits for a
+// semi-synchronous replica could commit without it.
+package sessions
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strconv"
+	"sync"
+	"time"
+
+	"github.com/pawl-lock/pawl/internal/task"
+	"github.com/pawl-lock/pawl/sqllock/internal/dbconn"
+)
+
+// ErrStalled names the possible causes of a request that was held back, or whose write has had no response.
+var ErrStalled = errors.New("a statement has had no response: the server's commits may be stalled (check its disk and " +
+	"its semi-synchronous replicas), or another program may keep rows locked")
+
+// Class is the purpose of a session. One that serves several has the highest of them.
+type Class uint8
+
+// The classes.
+const (
+	Read  Class = iota
+	Write       // any write but the next two
+	Release
+	Renewal
+	classes
+)
+
+// A request gets a slot if fewer than shared are taken, or if its class has fewer than are reserved for it. So at most
+// 20 + 3 + 3 + 8 = 34 are taken.
+const shared, maxSlots = 20, 34
+
+var reserved = [classes]int{Read: 3, Release: 3, Renewal: 8}
+
+const (
+	// RetryDelay is the mean delay before a request that was held back asks for a slot again.
+	RetryDelay = 50 * time.Millisecond
+
+	// The time between two checks, while requests are held back and while renewals are.
+	checkInterval, renewalCheckInterval = 250 * time.Millisecond, 100 * time.Millisecond
+
+	// After a failover the old primary may stay up with its commits stalled, and only a new connection reaches the new
+	// one. So the connections are replaced while sessions stay abandoned, and more often if those hold back all writes.
+	replaceInterval, replaceIntervalIfFull = 5 * time.Second, time.Second
+
+	// lateFor is how long a late write still counts for [Limiter.Stalled], since other requests have waited behind it.
+	lateFor = 5 * time.Second
+)
+
+// Slot is the permission to use one session. The zero value marks no statement.
+//
+//	Take ──> in use ──Return──> free
+//	           └──Abandon──> abandoned ──Check──> free
+type Slot struct {
+	// Mark is a comment with which each statement must begin, so that the process list shows whose it is.
+	Mark string
+
+	class Class
+	key   string
+}
+
+// Limiter hands out slots. It refuses none while no session is abandoned. It is safe for concurrent use, and a nil
+// Limiter has no limit.
+type Limiter struct {
+	prefix string // of all its marks
+
+	mu        sync.Mutex
+	serial    uint64
+	taken     [classes]int       // in use or abandoned
+	writing   map[Slot]time.Time // the slots in use that have sent a write, and when they have sent the last
+	abandoned map[Slot]struct{}
+	seen      time.Time     // when a session was last abandoned, or found to be still running
+	late      time.Time     // when a late write has last ended
+	replaced  time.Time     // when connections were last closed
+	checked   time.Time     // when the last check was due
+	took      time.Duration // by the last check
+}
+
+// NewLimiter returns a Limiter whose marks differ from those of all others.
+func NewLimiter() *Limiter {
+	return &Limiter{prefix: "/* pawl " + rand.Text()[:10] + " ", writing: make(map[Slot]time.Time),
+		abandoned: make(map[Slot]struct{})}
+}
+
+// Allows reports whether [Limiter.Take] would succeed.
+func (l *Limiter) Allows(class Class, key string) bool {
+	if l == nil {
+		return true
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.allowsLocked(class, key)
+}
+
+func (l *Limiter) allowsLocked(class Class, key string) bool {
+	if len(l.abandoned) == 0 {
+		return true
+	}
+	for s := range l.abandoned {
+		if key != "" && s.key == key {
+			return false
+		}
+	}
+	return !l.fullLocked() || l.taken[class] < reserved[class]
+}
+
+// fullLocked reports whether the shared slots are taken.
+func (l *Limiter) fullLocked() bool {
+	total := 0
+	for _, n := range l.taken {
+		total += n
+	}
+	return total >= shared
+}
+
+// Take returns a slot, or false if the request is held back. The caller must return the slot or abandon it.
+//
+// key, unless it is empty, names the row that the request may wait for. It is held back while a session with that key is
+// abandoned, since it would only wait behind that one. So one locked row takes one slot.
+func (l *Limiter) Take(class Class, key string) (_ Slot, ok bool) {
+	if l == nil {
+		return Slot{}, true
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if !l.allowsLocked(class, key) {
+		return Slot{}, false
+	}
+	l.taken[class]++
+	l.serial++
+	return Slot{l.prefix + strconv.FormatUint(l.serial, 10) + markEnd, class, key}, true
+}
+
+// NoteWrite records that a slot is about to send a write. It ignores the zero value.
+func (l *Limiter) NoteWrite(s Slot) {
+	if s == (Slot{}) {
+		return
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.endWriteLocked(s)
+	l.writing[s] = time.Now()
+}
+
+func (l *Limiter) endWriteLocked(s Slot) {
+	if sent, ok := l.writing[s]; ok && isLate(sent) {
+		l.late = time.Now()
+	}
+	delete(l.writing, s)
+}
+
+func isLate(sent time.Time) bool { return time.Since(sent) >= dbconn.MinSilence }
+
+// Return frees a slot whose statements have all ended. It ignores the zero value.
+func (l *Limiter) Return(s Slot) {
+	if s == (Slot{}) {
+		return
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.endWriteLocked(s)
+	l.taken[s.class]--
+}
+
+// Abandon keeps a slot taken until a check shows that its statement has ended. It ignores the zero value.
+func (l *Limiter) Abandon(s Slot) {
+	if s == (Slot{}) {
+		return
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.endWriteLocked(s)
+	l.abandoned[s] = struct{}{}
+	l.seen = time.Now()
+	l.replaced = l.seen
+}
+
+// Room returns how many connections may be open beside the abandoned sessions. It is at least two, so that a renewal
+// need not wait for another request.
+func (l *Limiter) Room() int {
+	if l == nil {
+		return maxSlots
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return max(maxSlots-len(l.abandoned), 2)
+}
+
+// Stalled reports whether a write is late or has just been, or an abandoned session was known to exist within the given
+// time.
+func (l *Limiter) Stalled(within time.Duration) bool {
+	if l == nil {
+		return false
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for _, sent := range l.writing {
+		if isLate(sent) {
+			return true
+		}
+	}
+	return time.Since(l.late) < lateFor || len(l.abandoned) > 0 && time.Since(l.seen) < within
+}
+
+// ClaimCheck reports whether a request that is held back should call [Limiter.Check] now. It does not wait for an earlier
+// check, whose connection may be dead.
+func (l *Limiter) ClaimCheck(class Class) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	interval := checkInterval
+	if class == Renewal {
+		interval = renewalCheckInterval
+	}
+	if time.Since(l.checked) < interval {
+		return false
+	}
+	l.checked = time.Now()
+	return true
+}
+
+// Lister returns the marks of the statements that the server is running, of those that begin with prefix.
+type Lister func(ctx context.Context, prefix string) (marks []string, err error)
+
+// Check frees the abandoned slots whose statements have ended. If it returns true, the caller must close the connection
+// that list has used, and the idle ones.
+func (l *Limiter) Check(ctx context.Context, list Lister) (reconnect bool) {
+	l.mu.Lock()
+	suspects := slices.Collect(maps.Keys(l.abandoned)) // The list may be too old to show one that is abandoned later.
+	timeout := dbconn.MinSilence + 2*l.took            // A slow server gets 0.5 s, then 1.5 s, then 3.5 s.
+	l.mu.Unlock()
+
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	began := time.Now()
+	running, err := list(ctx, l.prefix)
+
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.took = time.Since(began)
+	if err == nil {
+		l.freeLocked(slices.DeleteFunc(suspects, func(s Slot) bool { return slices.Contains(running, s.Mark) }))
+		l.seen = time.Now()
+	}
+	reconnect = err != nil || l.replacementDueLocked()
+	if reconnect {
+		l.replaced = time.Now()
+	}
+	return reconnect
+}
+
+func (l *Limiter) freeLocked(ended []Slot) {
+	for _, s := range ended {
+		if _, abandoned := l.abandoned[s]; abandoned { // Another check may have freed it.
+			delete(l.abandoned, s)
+			l.taken[s.class]--
+		}
+	}
+}
+
+func (l *Limiter) replacementDueLocked() bool {
+	interval := replaceInterval
+	if l.fullLocked() {
+		interval = replaceIntervalIfFull
+	}
+	return len(l.abandoned) > 0 && time.Since(l.replaced) >= interval
+}
+
+// Await is [Limiter.Take] for a request that can wait. It calls check whenever a check is due, and fails if that does.
+func (l *Limiter) Await(ctx context.Context, class Class, key string, check func() error) (Slot, error) {
+	for {
+		s, ok := l.Take(class, key)
+		if ok {
+			return s, nil
+		}
+		if l.ClaimCheck(class) {
+			if err := check(); err != nil {
+				return Slot{}, err
+			}
+		}
+		if !l.Allows(class, key) && !task.Sleep(ctx, task.Jitter(RetryDelay)) {
+			return Slot{}, fmt.Errorf("%w: %w", context.Cause(ctx), ErrStalled)
+		}
+	}
+}
