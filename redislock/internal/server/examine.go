@@ -31,8 +31,14 @@ func (s *Server) Examine(ctx context.Context, ttl time.Duration) []driver.Findin
 		l.Fail("cluster", "see CLUSTER INFO and CLUSTER NODES", "the nodes of the cluster cannot be found: %v", err)
 		return l
 	}
-	for _, node := range nodes {
-		s.examineNode(&l, node, ttl)
+	var responding []node
+	for _, do := range nodes {
+		err := examineScripts(&l, do)
+		if err != nil && !isFinal(err) && codeOf(err) == "" {
+			continue // There was no response. The other checks would only wait, and blame the user's privileges.
+		}
+		responding = append(responding, do)
+		s.examineNode(&l, do)
 	}
 	if err := s.awaitProbe(ctx, s.probeKey()); isFinal(err) {
 		l.Fail("scripts", "see the message", "the server cannot keep locks: %v", err)
@@ -40,8 +46,13 @@ func (s *Server) Examine(ctx context.Context, ttl time.Duration) []driver.Findin
 	l = worst(l)
 	s.examineClockKey(ctx, &l)
 	s.examineMessages(ctx, &l)
-	if s.Cluster {
-		examineClusterFailover(&l, nodes, ttl)
+	switch {
+	case len(responding) == 0:
+	case s.Cluster:
+		examineCluster(&l, responding)
+		s.examineClusterFailover(&l, responding, len(nodes), ttl)
+	default:
+		s.examineFailover(&l, responding[0], ttl)
 	}
 	return l
 }
@@ -59,8 +70,10 @@ func worst(all []driver.Finding) (l checkup.List) {
 	return l
 }
 
-func (s *Server) examineNode(l *checkup.List, do node, ttl time.Duration) {
-	switch _, err := do("EVAL", "return 1", "0"); {
+// examineScripts runs a script, and returns its error.
+func examineScripts(l *checkup.List, do node) error {
+	_, err := do("EVAL", "return 1", "0")
+	switch {
 	case err == nil:
 		l.Fine("scripts", "scripts are allowed")
 	case isFinal(err):
@@ -69,6 +82,10 @@ func (s *Server) examineNode(l *checkup.List, do node, ttl time.Duration) {
 	default:
 		l.Fail("scripts", "check the server and the network", "a script has failed, and every lock is one: %v", err)
 	}
+	return err
+}
+
+func (s *Server) examineNode(l *checkup.List, do node) {
 	before := time.Now()
 	r, err := do("TIME")
 	after := time.Now()
@@ -89,10 +106,6 @@ func (s *Server) examineNode(l *checkup.List, do node, ttl time.Duration) {
 	examineMinReplicas(l, info, do)
 	examineDisk(l, info, do)
 	examineMemory(l, info)
-	if replicas, _ := strconv.Atoi(info["connected_slaves"]); replicas > 0 && !s.Cluster {
-		l.Fine("failover", "not checked: if Sentinels watch this server, set their down-after-milliseconds to %d or "+
-			"less (the default is 30000), or a failover can outlast leases with a TTL of %v", maxDetectionMillis(ttl), ttl)
-	}
 }
 
 // writeRemedies has the codes with which a primary refuses every lock until an operator acts.
@@ -138,38 +151,6 @@ func isFull(info map[string]string) bool {
 	return err == nil && limit > 0 && used-buffers > limit && info["maxmemory_policy"] == "noeviction"
 }
 
-// maxDetectionMillis is how long the failure of a primary may go unnoticed if leases are to outlast the failover.
-func maxDetectionMillis(ttl time.Duration) int64 { return (ttl / 6).Milliseconds() }
-
-// examineClusterFailover gives advice on what a failed node costs. The finding always passes, because deployments run
-// pawl doctor --strict on clusters with the default settings.
-func examineClusterFailover(l *checkup.List, nodes []node, ttl time.Duration) {
-	var advice []string
-	advise := func(setting, value, remedy string) {
-		state := "is " + value
-		if value == "?" {
-			state = "cannot be read"
-		}
-		advice = append(advice, setting+" "+state+": "+remedy)
-	}
-	limit := maxDetectionMillis(ttl)
-	for _, do := range nodes {
-		timeout := do.config("cluster-node-timeout")
-		if millis, err := strconv.ParseInt(timeout, 10, 64); err != nil || millis > limit {
-			advise("cluster-node-timeout", timeout,
-				fmt.Sprintf("set it to %d or less, or a failover can outlast leases with a TTL of %v", limit, ttl))
-		}
-		if coverage := do.config("cluster-require-full-coverage"); coverage != "no" {
-			advise("cluster-require-full-coverage", coverage, "set it to no, or a dead node blocks the locks of all nodes")
-		}
-		if len(advice) > 0 {
-			l.Fine("failover", "%s", strings.Join(advice, "; "))
-			return
-		}
-	}
-	l.Fine("failover", "the cluster's settings fit a TTL of %v", ttl)
-}
-
 func examineRole(l *checkup.List, confirm int, info map[string]string) {
 	if role := info["role"]; role != "master" {
 		l.Fail("role", "name the primary, or its Sentinels (redis+sentinel://)",
@@ -177,11 +158,15 @@ func examineRole(l *checkup.List, confirm int, info map[string]string) {
 		return
 	}
 	l.Fine("role", "the server is a primary")
-	if n, _ := strconv.Atoi(info["connected_slaves"]); n > confirm {
-		l.Warn("replicas",
-			"protect what matters with fencing tokens (package fence), or have all replicas confirm each lock "+
-				"(Options.Replicas)", "%d replicas get each lock a little later: "+
-				"a failover loses those that they did not get, while their holders still work", n)
+	switch replicas, err := strconv.Atoi(info["connected_slaves"]); {
+	case err != nil:
+	case replicas < confirm:
+		l.Fail(checkup.Writes, "restore the replicas, or let fewer confirm",
+			"%d of the %d replicas that must confirm each lock are connected: no lock is granted", replicas, confirm)
+	case replicas > confirm:
+		l.Warn("replicas", "protect what matters with fencing tokens (package fence)",
+			"%d replicas get each lock a little later: "+
+				"a failover loses those that they did not get, while their holders still work", replicas)
 	}
 }
 
@@ -193,17 +178,21 @@ func examineMinReplicas(l *checkup.List, info map[string]string, do node) {
 	}
 	var version [3]int
 	fmt.Sscanf(info["redis_version"], "%d.%d.%d", &version[0], &version[1], &version[2])
-	need, _ := strconv.Atoi(do.config("min-replicas-to-write"))
-	need = max(need, 1) // CONFIG may be refused
 	switch {
 	case slices.Compare(version[:], []int{6, 2, 7}) < 0:
 		l.Warn("min-replicas", "upgrade to Redis 6.2.7 or later",
 			"Redis %s does not apply min-replicas-to-write to scripts: a primary that is cut off still grants locks",
 			info["redis_version"])
-	case good < need:
+	case good < do.minReplicas():
 		l.Fail("min-replicas", "restore the replicas, or lower min-replicas-to-write",
 			"%d replicas are up to date, fewer than min-replicas-to-write: the server refuses locks", good)
 	}
+}
+
+// minReplicas returns min-replicas-to-write of a server that uses it. It assumes 1 if the user may not read it.
+func (do node) minReplicas() int {
+	n, _ := strconv.Atoi(do.config("min-replicas-to-write"))
+	return max(n, 1)
 }
 
 func examineDisk(l *checkup.List, info map[string]string, do node) {

@@ -29,7 +29,6 @@ var rewordings = [][2]string{
 	{"package redislock documents an ACL", aclAdvice},
 	{"the package documentation of redislock has the ACL", aclAdvice},
 	{"host[:port],host[:port], or use a cluster client", "host[:port],host[:port]"},
-	{", or have all replicas confirm each lock (Options.Replicas)", ""},
 	{"waiters poll, which is slower. Set Options.NoMessages to accept that", "waiters poll, which is slower"},
 	{"use layout=plain (package plain)", "use layout=plain"},
 	{"tokens without Options.Fenced", "this layout has no fencing tokens"},
