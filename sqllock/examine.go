@@ -148,7 +148,7 @@ func (d *Driver) examineWaiting(ctx context.Context, l *checkup.List) {
 }
 
 func warnOfLag(l *checkup.List, replicas int, setting string) {
-	l.Warn("replicas", "have the server wait for a replica ("+setting+
+	l.Warn("replicas", "have the server wait for one of at least two replicas ("+setting+
 		"), or protect what matters with fencing tokens (package fence)",
 		"%d replicas get each lock a little later: a failover gives away those that it did not get, "+
 			"while their holders still work", replicas)
@@ -201,7 +201,8 @@ func (p *postgres) examine(ctx context.Context, c *conn, l *checkup.List) {
 	case !commitsWait:
 		warnOfLag(l, replicas, "synchronous_commit = on")
 	}
-	if commitsWait && s["standby"] != "true" {
+	replicates := s["max_wal_senders"] != "0" // Otherwise the server ignores synchronous_standby_names.
+	if commitsWait && replicates && s["standby"] != "true" {
 		c.examineStandbys(ctx, l, s["synchronous_standby_names"])
 	}
 }

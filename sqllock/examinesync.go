@@ -13,6 +13,9 @@ import (
 
 // This file finds a primary whose commits wait for replicas that are not connected. It serves reads as usual, but grants
 // no lock. These checks report nothing about what the user may not read.
+//
+// A primary that needs every replica gets advice in a finding that passes, because deployments run pawl doctor --strict
+// on such servers.
 
 // neonStorage is the synchronous standby of every primary on Neon. pg_stat_replication does not list it.
 const neonStorage = "walproposer"
@@ -34,7 +37,11 @@ func (c *conn) examineStandbys(ctx context.Context, l *checkup.List, setting str
 			connected++
 		}
 	}
-	if connected < needed {
+	switch {
+	case connected == needed:
+		l.Fine("failover", "commits need every standby that is connected and listed in synchronous_standby_names (%s): "+
+			"add one, or locks fail from the loss of any of these servers until the setting is changed", setting)
+	case connected < needed:
 		l.Fail(checkup.Writes, "restore the standbys, or change synchronous_standby_names",
 			"every commit waits for synchronous standbys (%s), and %d of the %d needed are connected: "+
 				"the server grants no locks", setting, connected, needed)
@@ -83,7 +90,12 @@ func (c *conn) examineSemiSync(ctx context.Context, l *checkup.List) {
 	needed = max(needed, 1) // MariaDB has no such variable.
 	millis, _ := strconv.ParseUint(values["timeout"], 10, 64)
 	waitsLong := values["wait_no_replica"] == "ON" && millis > uint64(maxSemiSyncWait.Milliseconds())
-	if connected, err := strconv.Atoi(values["clients"]); err == nil && connected < needed && waitsLong {
+	switch connected, err := strconv.Atoi(values["clients"]); {
+	case err != nil || !waitsLong:
+	case connected == needed:
+		l.Fine("failover", "commits need every semi-synchronous replica: "+
+			"add one, or locks fail for up to %d s after the loss of any of these servers", millis/1000)
+	case connected < needed:
 		l.Fail(checkup.Writes, "restore the replicas, or turn semi-synchronous replication off",
 			"commits wait up to %d s for semi-synchronous replicas, and %d of the %d needed are connected: "+
 				"the server grants no locks meanwhile", millis/1000, connected, needed)

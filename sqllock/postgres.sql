@@ -301,7 +301,7 @@ SELECT row_security_active(oid) FROM pg_class WHERE oid =
 
 -- name: settings
 SELECT name, setting FROM pg_settings
-WHERE name IN ('fsync', 'synchronous_commit', 'synchronous_standby_names', 'transaction_read_only')
+WHERE name IN ('fsync', 'max_wal_senders', 'synchronous_commit', 'synchronous_standby_names', 'transaction_read_only')
 UNION ALL SELECT 'standby', pg_is_in_recovery()::text;
 
 -- name: replicas

@@ -124,6 +124,7 @@ func TestDoctorPassesWhereRunDoes(t *testing.T) {
 		setup  setup
 		strict int    // the exit code with --strict
 		advice string // a pattern for a finding that passes
+		absent string // a text that must not be printed
 	}{
 		{name: "redis, harmless failed snapshot, without CONFIG",
 			setup: redisWith(configure("stop-writes-on-bgsave-error", "no"), failSnapshot, deny("-config"))},
@@ -133,18 +134,26 @@ func TestDoctorPassesWhereRunDoes(t *testing.T) {
 			setup: func(t *testing.T) (string, func()) { return redistest.NewSentinel(t, onDisk...).URL, func() {} }},
 		{name: "redis cluster, defaults", setup: clusterWith(),
 			advice: "cluster-node-timeout is 15000: set it to 5000.*cluster-require-full-coverage is yes"},
-		{name: "redis cluster, as advised", advice: "failover: .* fit",
+		{name: "redis cluster, one node with the advised settings", advice: "failover: a primary has no replica[^;]*; [^;]*three[^;]*$",
 			setup: clusterWith(configure("cluster-node-timeout", "5000"), configure("cluster-require-full-coverage", "no"))},
+		{name: "redis cluster, open slot", setup: clusterWithOpenSlot, advice: "cluster: .*slots are open: 7 .*--cluster fix"},
+		{name: "redis cluster, without CLUSTER NODES", setup: clusterWith(deny("-cluster|nodes")), advice: "cluster: not checked"},
 		{name: "redis cluster, without CONFIG", setup: clusterWith(deny("-config")), advice: "cluster-node-timeout cannot be read"},
 
 		{name: "redlock, one full", setup: redlockWith(fillMemory), strict: 1, advice: "member 1: .*out of memory"},
 		{name: "redlock, one failed snapshot", setup: redlockWith(failSnapshot), advice: "member 1: .*cannot save"},
 		{name: "redlock, one down", setup: redlockWith(killRedis), strict: 1},
 
-		{name: "postgres, its standby", setup: postgresAwaiting(`FIRST 1 (east, "West")`, "west")},
+		{name: "postgres, its standby", setup: postgresAwaiting(`FIRST 1 (east, "West")`, "west"),
+			advice: "failover: commits need every standby"},
+		{name: "postgres, a standby to spare", setup: postgresAwaiting("ANY 1 (east, west)", "east", "west"), absent: "failover:"},
+		{name: "postgres, standby names without WAL senders", setup: sqlWith(postgresWithoutWALSenders), absent: "standby"},
 		{name: "postgres, ShedLock, not durable", setup: shedLockWith("ALTER ROLE app SET synchronous_commit = off")},
 		{name: "postgres, no standby, local commits", setup: sqlWith(durablePostgres, "ALTER ROLE app SET synchronous_commit = local",
 			"ALTER SYSTEM SET synchronous_standby_names = '*'", "SELECT pg_reload_conf()")},
+		{name: "mariadb, its replica", setup: sqlWith(replicatedMariaDB, semiSync+"86400000"),
+			advice: "failover: commits need every semi-synchronous replica"},
+		{name: "mariadb, its replica, short wait", setup: sqlWith(replicatedMariaDB, semiSync+"1000"), absent: "failover:"},
 		{name: "mariadb, no replica, short wait", setup: sqlWith(durableMariaDB, semiSync+"1000")},
 		{name: "mariadb, no replica, no wait",
 			setup: sqlWith(durableMariaDB, "SET GLOBAL rpl_semi_sync_master_wait_no_slave = 0", semiSync+"86400000")},
@@ -152,7 +161,11 @@ func TestDoctorPassesWhereRunDoes(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
 			s := c.setup.changed(t)
-			wantLine(t, s.expect(0, "", "doctor"), "ok .*"+c.advice)
+			output := s.expect(0, "", "doctor")
+			wantLine(t, output, "ok .*"+c.advice)
+			if c.absent != "" && strings.Contains(output, c.absent) {
+				t.Errorf("the output contains %q", c.absent)
+			}
 			s.expect(c.strict, "", "doctor", "--strict")
 			wantLock(s)
 		})
@@ -224,6 +237,15 @@ func clusterWith(changes ...redisChange) setup {
 	}
 }
 
+// clusterWithOpenSlot has a resharding that was interrupted after its first step.
+func clusterWithOpenSlot(t *testing.T) (string, func()) {
+	c := redistest.NewCluster(t, 2, false, 60_000)
+	for _, s := range c.Primaries {
+		s.Do("CONFIG", "SET", "appendonly", "yes")
+	}
+	return c.URL, func() { c.Primaries[1].Do("CLUSTER", "SETSLOT", "7", "IMPORTING", c.Primaries[0].ID()) }
+}
+
 // redlockWith applies each change to another of three members. Their addresses differ, so that doctor has no warning.
 func redlockWith(changes ...redisChange) setup {
 	return func(t *testing.T) (string, func()) {
@@ -262,9 +284,34 @@ func durablePostgres(t *testing.T) *sqltest.Server {
 	return s
 }
 
+// postgresWithoutWALSenders ignores its synchronous_standby_names.
+func postgresWithoutWALSenders(t *testing.T) *sqltest.Server {
+	s := durablePostgres(t)
+	execAll(t, s, "ALTER SYSTEM SET max_wal_senders = 0", "ALTER SYSTEM SET synchronous_standby_names = 'former'")
+	s.Restart()
+	return s
+}
+
 func durableMariaDB(t *testing.T) *sqltest.Server {
 	s := sqltest.StartMariaDB(t, "--innodb-flush-log-at-trx-commit=1", "--log-bin=log", "--server-id=1", "--sync-binlog=1")
 	execAll(t, s, "CREATE USER app IDENTIFIED BY 'hidden'", "GRANT ALL ON pawl.* TO app", "GRANT PROCESS ON *.* TO app")
+	return s
+}
+
+// replicatedMariaDB has one semi-synchronous replica.
+func replicatedMariaDB(t *testing.T) *sqltest.Server {
+	s := durableMariaDB(t)
+	execAll(t, s, "GRANT REPLICATION SLAVE ON *.* TO app", "RESET MASTER", semiSync+"1000")
+	replica := sqltest.StartMariaDB(t, "--server-id=2", "--rpl-semi-sync-slave-enabled")
+	source := fmt.Sprintf("CHANGE MASTER TO MASTER_HOST = '127.0.0.1', MASTER_PORT = %s, MASTER_USER = 'app', "+
+		"MASTER_PASSWORD = 'hidden'", asApp(s).Port())
+	execAll(t, replica, source, "START SLAVE")
+	db := s.DB()
+	testkit.Eventually(t, "the replica is connected", func() bool {
+		var name, clients string
+		err := db.QueryRow("SHOW STATUS LIKE 'Rpl_semi_sync_master_clients'").Scan(&name, &clients)
+		return err == nil && clients == "1"
+	})
 	return s
 }
 
