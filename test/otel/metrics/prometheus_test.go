@@ -16,6 +16,7 @@ import (
 	"path/filepath"
 	"regexp"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -35,34 +36,10 @@ import (
 // Every query of the dashboard finds something in a Prometheus that scrapes a program in trouble, and the alerts
 // about locks fire with their texts. TestAlertsOfFaults checks when each rule fires and when it does not.
 func TestDashboardAndAlerts(t *testing.T) {
-	registry := prometheus.NewRegistry()
-	out, err := exporter.New(exporter.WithRegisterer(registry))
-	if err != nil {
-		t.Fatal(err)
-	}
-	web := httptest.NewServer(promhttp.HandlerFor(registry, promhttp.HandlerOpts{}))
-	defer web.Close()
-	store, meters := memlock.New(), metric.NewMeterProvider(metric.WithReader(out))
-	client := func(d *memlock.Driver, name string) *pawl.Client {
-		c := pawl.New(d).With(pawl.Options{Group: "job:{id}", TTL: time.Second, Logger: slog.New(slog.DiscardHandler)})
-		return pawlotel.Observe(c, &pawlotel.Options{MeterProvider: meters,
-			Attributes: []attribute.KeyValue{attribute.String("store", name)}})
-	}
-	far := store.Share()
-	a, b := client(store, "near"), client(far, "far")
-	defer a.Close()
-	defer b.Close()
-	ctx, stop := context.WithCancel(t.Context())
-	defer stop()
-	go trouble(ctx, a, store)
-	go outages(ctx, b, far)
-
-	prom := startPrometheus(t, strings.TrimPrefix(web.URL, "http://"))
-	for name, query := range dashboardQueries(t, 5*time.Second) {
-		prom.until(t, name, "("+strings.ReplaceAll(query, "15s", "1s")+") > 0")
-	}
-	for _, a := range []string{"PawlLockLost", "PawlWaiterStuck", "PawlRenewalsFail", "PawlOutcomeUnknown",
-		"PawlLateWriteRefused", "PawlNotice", "PawlLockBlocked", "Texts"} {
+	troubled := startTroubledProgram(t)
+	prom := startPrometheus(t, map[environment]*program{{}: troubled})
+	prom.wantDashboard(t, environment{})
+	for _, a := range append(alertsOfTrouble, "Texts") {
 		prom.until(t, "alert "+a, fmt.Sprintf(`ALERTS{alertname=%q,alertstate="firing"}`, a))
 	}
 	r, err := http.Get(string(prom) + "/api/v1/alerts")
@@ -74,7 +51,66 @@ func TestDashboardAndAlerts(t *testing.T) {
 		!strings.Contains(string(text), "of job:{id} was lost") {
 		t.Errorf("the alerts say: %s (%v)", text, err)
 	}
-	checkNames(t, web.URL)
+	checkNames(t, troubled.web.URL)
+}
+
+// The same program is scraped beside healthy ones, which have the same job and share one label of its environment.
+func TestDashboardAndAlertsInASharedPrometheus(t *testing.T) {
+	healthy := startProgram(t)
+	locks := healthy.client(t, memlock.New(), "near").With(pawl.Options{TTL: time.Hour})
+	defer take(t, t.Context(), locks.Mutex("fine")).Unlock()
+	prom := startPrometheus(t,
+		map[environment]*program{production: startTroubledProgram(t), staging: healthy, overseas: healthy})
+	prom.wantDashboard(t, environment{})
+	prom.wantDashboard(t, production)
+	for _, a := range alertsOfTrouble {
+		prom.until(t, "alert "+a, fmt.Sprintf(`ALERTS{%salertname=%q,alertstate="firing"}`, production.labels(), a))
+	}
+	for _, other := range []environment{staging, overseas} {
+		board := dashboardQueries(t, other, 5*time.Second)
+		prom.until(t, "one lease in "+other.labels(), board["Held now/A"]+" == 1")
+		prom.until(t, "no waiter in "+other.labels(), "absent("+board["Waiting now/A"]+" > 0)")
+		prom.until(t, "no alert in "+other.labels(), "absent(last_over_time(ALERTS{"+other.labels()+"}[1h]))")
+	}
+}
+
+var alertsOfTrouble = []string{lost, waiterStuck, renewalsFail, unknown, lateWrite, notice, blocked}
+
+// program is a process that exports metrics.
+type program struct {
+	web    *httptest.Server
+	meters *metric.MeterProvider
+}
+
+func startProgram(t *testing.T) *program {
+	registry := prometheus.NewRegistry()
+	out, err := exporter.New(exporter.WithRegisterer(registry))
+	if err != nil {
+		t.Fatal(err)
+	}
+	web := httptest.NewServer(promhttp.HandlerFor(registry, promhttp.HandlerOpts{}))
+	t.Cleanup(web.Close)
+	return &program{web, metric.NewMeterProvider(metric.WithReader(out))}
+}
+
+func (p *program) client(t *testing.T, d *memlock.Driver, name string) *pawl.Client {
+	c := pawl.New(d).With(pawl.Options{Group: "job:{id}", TTL: time.Second, Logger: slog.New(slog.DiscardHandler)})
+	c = pawlotel.Observe(c, &pawlotel.Options{MeterProvider: p.meters,
+		Attributes: []attribute.KeyValue{attribute.String("store", name)}})
+	t.Cleanup(func() { c.Close() })
+	return c
+}
+
+func startTroubledProgram(t *testing.T) *program {
+	p := startProgram(t)
+	store := memlock.New()
+	far := store.Share()
+	a, b := p.client(t, store, "near"), p.client(t, far, "far")
+	var wg sync.WaitGroup
+	wg.Go(func() { trouble(t.Context(), a, store) })
+	wg.Go(func() { outages(t.Context(), b, far) })
+	t.Cleanup(wg.Wait)
+	return p
 }
 
 // checkNames has promtool check the exposition. Only the deprecated gauge may be reported.
@@ -129,9 +165,14 @@ func outages(ctx context.Context, c *pawl.Client, store *memlock.Driver) {
 
 type server string
 
-// startPrometheus runs a Prometheus that scrapes target and has the rules of alerts.yaml, with shorter times.
-func startPrometheus(t *testing.T, target string) server {
+// startPrometheus runs a Prometheus that scrapes programs and has the rules of alerts.yaml, with shorter times.
+func startPrometheus(t *testing.T, programs map[environment]*program) server {
 	t.Helper()
+	var targets []string
+	for e, p := range programs { // Prometheus drops empty labels.
+		targets = append(targets, fmt.Sprintf("{targets: [%q], labels: {cluster: %q, namespace: %q}}",
+			p.web.Listener.Addr(), e.cluster, e.namespace))
+	}
 	dir := t.TempDir()
 	files := map[string]string{
 		"alerts.yaml": strings.NewReplacer("for: 1m", "for: 0s", "[5m]", "[5s]", "> 60", "> 1",
@@ -140,8 +181,8 @@ func startPrometheus(t *testing.T, target string) server {
 		"prometheus.yaml": fmt.Sprintf(`
 global: {scrape_interval: 250ms, scrape_timeout: 250ms, evaluation_interval: 250ms}
 rule_files: [alerts.yaml, texts.yaml]
-scrape_configs: [{job_name: shop, static_configs: [{targets: [%q]}]}]
-`, target),
+scrape_configs: [{job_name: shop, static_configs: [%s]}]
+`, strings.Join(targets, ", ")),
 	}
 	for name, text := range files {
 		if err := os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600); err != nil {
@@ -175,6 +216,14 @@ func textRules(t *testing.T) string {
 	}
 	return fmt.Sprintf("groups: [{name: texts, rules: [{alert: Texts, expr: vector(1), annotations: {%s}}]}]",
 		strings.Join(texts, ", "))
+}
+
+// wantDashboard waits until every query of the dashboard has a result above 0.
+func (s server) wantDashboard(t *testing.T, selected environment) {
+	t.Helper()
+	for name, query := range dashboardQueries(t, selected, 5*time.Second) {
+		s.until(t, name, "("+strings.ReplaceAll(query, "15s", "1s")+") > 0")
+	}
 }
 
 // until waits until a query has a result.

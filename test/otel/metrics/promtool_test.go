@@ -1,6 +1,7 @@
 package metrics_test
 
 import (
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"os"
@@ -23,6 +24,7 @@ type alertCase struct {
 	fires         []firing      // every alert that fires at some time
 	monitoredFrom time.Duration // when Prometheus and the web UI start
 	gaps          []span        // when all scrapes fail
+	environment   environment   // of the alerts, and what the dashboard selects
 }
 
 // A firing is an alert that fires once, without interruption. Scrapes and evaluations may move its begin and its end by
@@ -46,7 +48,7 @@ func evaluate(t *testing.T, c alertCase, r recording) {
 					input = append(input, object{"series": s.String(), "values": r.scrapedEvery(interval, s)})
 				}
 			}
-			checks := &queries{origin: c.monitoredFrom, end: c.lasts, interval: interval}
+			checks := &queries{origin: c.monitoredFrom, end: c.lasts, interval: interval, environment: c.environment}
 			checks.wantOnly(c.fires)
 			for _, want := range c.fires {
 				checks.wantTimes(want)
@@ -56,14 +58,14 @@ func evaluate(t *testing.T, c alertCase, r recording) {
 				checks.wantOnDashboard(t, c.fires, r.losses)
 			}
 			halfStep := fmt.Sprintf("%dms", step.Milliseconds()/2)
-			runPromtool(t, interval, object{"interval": halfStep, "input_series": input,
+			runPromtool(t, rulesFile, interval, object{"interval": halfStep, "input_series": input,
 				"promql_expr_test": checks.tests})
 		})
 	}
 }
 
-func runPromtool(t *testing.T, interval time.Duration, test object) {
-	rules, err := filepath.Abs(rulesFile)
+func runPromtool(t *testing.T, rules string, interval time.Duration, test object) {
+	rules, err := filepath.Abs(rules)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -91,6 +93,7 @@ func runPromtool(t *testing.T, interval time.Duration, test object) {
 type queries struct {
 	origin, end time.Duration // promtool counts time from origin
 	interval    time.Duration
+	environment environment
 	tests       []object
 }
 
@@ -137,16 +140,17 @@ func (q *queries) wantWithin(message, seconds string, s span) {
 func (q *queries) wantLabels(alert string) {
 	want := alertLabels[alert]
 	present := strings.ReplaceAll(want.others+",", ",", `!="",`)
-	matching := fmt.Sprintf("group by (alertname, alertstate, severity, %s) (ALERTS{severity=%q, %s})",
-		want.others, want.severity, present)
+	matching := fmt.Sprintf(
+		"group by (alertname, alertstate, severity, cluster, namespace, %s) (ALERTS{severity=%q, cluster=%q, namespace=%q, %s})",
+		want.others, want.severity, q.environment.cluster, q.environment.namespace, present)
 	q.want(alert+" has other labels",
-		q.overTime("count", fmt.Sprintf("ALERTS{alertname=%q} unless %s", alert, matching)))
+		q.overTime("count", fmt.Sprintf(`ALERTS{alertname=%q, alertstate="firing"} unless %s`, alert, matching)))
 }
 
 // wantOnDashboard asserts that the dashboard counts the lost leases, and that a graph of events shows one exactly if
 // its alert fires.
 func (q *queries) wantOnDashboard(t *testing.T, fires []firing, losses int64) {
-	board := dashboardQueries(t, 4*q.interval) // as Grafana chooses it
+	board := dashboardQueries(t, q.environment, 4*q.interval) // as Grafana chooses it
 	q.want("the dashboard counts other losses", "("+board["Lost in the last hour/A"]+") or vector(0)",
 		object{"labels": "{}", "value": losses})
 	const events = "Losses, unknown outcomes, refused late writes, backend failures"
@@ -163,16 +167,25 @@ func (q *queries) wantOnDashboard(t *testing.T, fires []firing, losses int64) {
 	}
 }
 
-// dashboardQueries returns the queries of the dashboard, by their panel's title and their letter.
-func dashboardQueries(t *testing.T, rateInterval time.Duration) map[string]string {
+// dashboardQueries returns the queries of the dashboard, by their panel's title and their letter. A label that selected
+// leaves empty is set to "All".
+func dashboardQueries(t *testing.T, selected environment, rateInterval time.Duration) map[string]string {
 	var board struct {
+		Templating struct {
+			List []struct{ Name, AllValue string }
+		}
 		Panels []struct {
 			Title   string
 			Targets []struct{ RefID, Expr string }
 		}
 	}
 	err := json.Unmarshal([]byte(readFile(t, "../../../otel/dashboard.json")), &board)
-	variables := strings.NewReplacer("$__rate_interval", rateInterval.String(), "$job", ".*")
+	chosen := map[string]string{"cluster": selected.cluster, "namespace": selected.namespace}
+	values := []string{"$__rate_interval", rateInterval.String()}
+	for _, variable := range board.Templating.List {
+		values = append(values, "$"+variable.Name, cmp.Or(chosen[variable.Name], variable.AllValue))
+	}
+	variables := strings.NewReplacer(values...)
 	all := map[string]string{}
 	for _, panel := range board.Panels {
 		for _, target := range panel.Targets {

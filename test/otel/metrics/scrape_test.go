@@ -33,10 +33,11 @@ type recording struct {
 type series struct {
 	metric, labels string
 	instance       int
+	environment    environment
 }
 
 func (s series) String() string {
-	return fmt.Sprintf(`%s{job="shop",instance="%d",%s}`, s.metric, s.instance, s.labels)
+	return fmt.Sprintf(`%s{%sjob="shop",instance="%d",%s}`, s.metric, s.environment.labels(), s.instance, s.labels)
 }
 
 // record runs a case in fake time.
@@ -83,12 +84,12 @@ func (f *fleet) scrape(page http.Handler) map[series]string {
 		if w.Code != http.StatusOK {
 			f.t.Errorf("instance %d: %d %s", instance, w.Code, w.Body)
 		}
-		samples[series{"up", "", instance}] = "1"
+		samples[series{metric: "up", instance: instance}] = "1"
 		for line := range strings.Lines(w.Body.String()) {
 			if strings.HasPrefix(line, "pawl_") && !strings.Contains(line, "_bucket{") { // No rule uses buckets.
 				metric, rest, _ := strings.Cut(strings.TrimSpace(line), "{")
 				labels, value, _ := strings.Cut(rest, "} ")
-				samples[series{metric, labels, instance}] = value
+				samples[series{metric: metric, labels: labels, instance: instance}] = value
 			}
 		}
 	}
