@@ -87,7 +87,8 @@ func TestAlertsOfANewEnvironment(t *testing.T) {
 func TestAlertsGroupAndJoinByEnvironment(t *testing.T) {
 	rules := regexp.MustCompile(`(?m)#.*|summary:.*`).ReplaceAllString(readFile(t, rulesFile), "")
 	rules = strings.ReplaceAll(rules, "unless on (cluster) (up unless on (cluster) up ", "") // the age of a Prometheus
-	for _, clause := range regexp.MustCompile(`\b(sum|min|max|avg|count|group|on|absent)\b[^(]*\([^)]*\)`).FindAllString(rules, -1) {
+	clauses := regexp.MustCompile(`\b(sum|min|max|avg|count|group|on|absent)\b[^(]*\([^)]*\)`)
+	for _, clause := range clauses.FindAllString(rules, -1) {
 		if !strings.Contains(clause, "(cluster, namespace, ") {
 			t.Errorf("%s mixes environments", clause)
 		}
@@ -108,7 +109,8 @@ func TestDashboardSelectsAnEnvironmentInEveryQuery(t *testing.T) {
 // The sample rules of docs/operations.md fire if production lacks a series that other environments have.
 func TestAlertSamplesOfTheManual(t *testing.T) {
 	rules := "groups:\n- name: samples\n  rules:\n"
-	for _, m := range regexp.MustCompile("(?s)```yaml\n(.*?)```").FindAllStringSubmatch(readFile(t, "../../../docs/operations.md"), -1) {
+	page := readFile(t, "../../../docs/operations.md")
+	for _, m := range regexp.MustCompile("(?s)```yaml\n(.*?)```").FindAllStringSubmatch(page, -1) {
 		for line := range strings.Lines(m[1]) {
 			rules += "  " + line
 		}
