@@ -21,9 +21,6 @@ const (
 	ShortStallTime = 5 * time.Second
 )
 
-// sparesLeases reports whether a lease with the default TTL must survive f.
-func (f Fault) sparesLeases() bool { return f == Slow || f == ShortStall }
-
 // begin starts f, for a caller that ends it after d.
 func (f Fault) begin(m *Model, b Backend, d time.Duration) (end func()) {
 	switch f {

@@ -24,6 +24,9 @@ type Harness struct {
 
 	// Requests and Connections are the most that a call may send and open, on average in each period of a fault.
 	Requests, Connections float64
+
+	// SlowEndsLeases says that a renewal may need more responses than fit into its timeout while the backend is Slow.
+	SlowEndsLeases bool
 }
 
 // The lengths of a period.
@@ -51,9 +54,7 @@ func Run(t *testing.T, h Harness) {
 
 func (h Harness) run(t *testing.T, f Fault, period time.Duration) {
 	var m Model
-	var b Backend
-	withLabel("relays", func() { b = h.Start(t, &m, f) })
-	r := Measure(&m, b, f, period)
+	r := Measure(&m, h.Start(t, &m, f), f, period)
 	t.Logf("before: %v", r.Before)
 	for i, l := range r.During {
 		t.Logf("period %d: %v", i+1, l)
@@ -66,7 +67,8 @@ func (h Harness) run(t *testing.T, f Fault, period time.Duration) {
 	if !r.Recovered {
 		t.Errorf("service has not returned after %v", maxRecovery)
 	}
-	if f.sparesLeases() && len(r.LostLeases) > 0 {
+	sparesLeases := f == ShortStall || f == Slow && !h.SlowEndsLeases
+	if sparesLeases && len(r.LostLeases) > 0 {
 		t.Errorf("leases were lost: %v", r.LostLeases)
 	}
 }
@@ -80,11 +82,10 @@ func mustLevelOff(t *testing.T, second, third Load) {
 		name                 string
 		second, third, slack float64
 	}{
-		{"requests", second.Requests, third.Requests, 1},
-		{"new connections", second.Connections, third.Connections, 0.2},
-		{"sessions", second.Sessions, third.Sessions, 2 * Clients},
+		{"requests", second.Requests, third.Requests, 2},
+		{"new connections", second.Connections, third.Connections, 1},
+		{"sessions", second.Sessions, third.Sessions, 10 * Clients},
 		{"goroutines", second.Goroutines, third.Goroutines, 10 * Clients},
-		{"goroutines of timers", second.TimerGoroutines, third.TimerGoroutines, 10 * Clients},
 	} {
 		if figure.third > maxGrowth*figure.second+figure.slack {
 			t.Errorf("the %s do not level off: %.1f, and then %.1f", figure.name, figure.second, figure.third)

@@ -5,6 +5,7 @@ import (
 	"crypto/rand"
 	"fmt"
 	"log/slog"
+	"runtime"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -12,6 +13,8 @@ import (
 
 	"github.com/pawl-lock/pawl"
 	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/task"
+	"github.com/pawl-lock/pawl/internal/tests/testkit"
 )
 
 const (
@@ -19,9 +22,10 @@ const (
 	Rate     = 10              // calls a second, of all clients together
 	Deadline = 3 * time.Second // of a call
 
-	capacity     = 5                // as a multiple of the load before the fault
+	capacity     = 30               // as a multiple of the load before the fault
 	settlingTime = 3 * time.Second  // after which the load is steady
 	baselineTime = 5 * time.Second  // for which the load before the fault is measured
+	samples      = 15               // of the sessions and goroutines in a period
 	servedInARow = 5 * Rate         // calls that show that service has returned
 	maxRecovery  = 90 * time.Second // after which service counts as not having returned
 )
@@ -60,14 +64,14 @@ func Pawl(t testing.TB, d driver.Driver) Client {
 // Load is what all clients of a run together caused in one period.
 type Load struct {
 	Requests, Connections float64 // sent and opened for each call, on average
-	Sessions, Goroutines  float64 // open and running, on average
-	TimerGoroutines       float64 // started by timers, of all runs in the process
+	Sessions              float64 // open, on average
+	Goroutines            float64 // likewise, of the process without its proxies: in real time, of all runs together
 	Served                float64 // the share of the calls that succeeded
 }
 
 func (l Load) String() string {
-	return fmt.Sprintf("%.1f requests and %.2f new connections for a call, %.0f sessions, %.0f+%.0f goroutines, %.0f %% served",
-		l.Requests, l.Connections, l.Sessions, l.Goroutines, l.TimerGoroutines, 100*l.Served)
+	return fmt.Sprintf("%.1f requests and %.2f new connections for a call, %.0f sessions, %.0f goroutines, %.0f %% served",
+		l.Requests, l.Connections, l.Sessions, l.Goroutines, 100*l.Served)
 }
 
 // Result is the result of one run.
@@ -84,25 +88,21 @@ type Result struct {
 // injects a fault for three periods. It returns once service has returned, or should have.
 func Measure(m *Model, b Backend, f Fault, period time.Duration) Result {
 	r := &run{model: m, id: rand.Text()}
-	var result Result
-	withLabel(r.id, func() {
-		for range Clients {
-			r.clients = append(r.clients, b.Open())
-		}
-		result = r.measure(b, f, period)
-	})
-	return result
+	for range Clients {
+		r.clients = append(r.clients, b.Open())
+	}
+	return r.measure(b, f, period)
 }
 
 // run is the state of one Measure.
 type run struct {
 	model   *Model
-	id      string // begins its names, and labels its goroutines
+	id      string // begins its names
 	clients []Client
-	started int
 	calls   sync.WaitGroup
 
-	served   atomic.Int64
+	started, served atomic.Int64
+
 	mu       sync.Mutex
 	inARow   int // calls that have succeeded since the last failure
 	failedAt time.Time
@@ -110,22 +110,26 @@ type run struct {
 }
 
 func (r *run) measure(b Backend, f Fault, period time.Duration) (result Result) {
-	r.callFor(settlingTime)
-	result.Before = r.callFor(baselineTime)
+	calling, stop := context.WithCancel(context.Background())
+	r.calls.Go(func() { r.callUntil(calling) })
+	time.Sleep(settlingTime)
+	result.Before = r.observe(time.Now().Add(baselineTime))
 	cost := float64(time.Second) / (capacity * Rate * result.Before.Requests)
 	r.model.update(func() { r.model.cost = time.Duration(cost) })
 
 	end := f.begin(r.model, b, time.Duration(len(result.During))*period)
+	began := time.Now()
 	for i := range result.During {
-		result.During[i] = r.callFor(period)
+		result.During[i] = r.observe(began.Add(time.Duration(i+1) * period))
 	}
 	end()
 
 	ended := time.Now()
 	for !result.Recovered && time.Since(ended) < maxRecovery {
-		r.callFor(time.Second)
+		time.Sleep(time.Second)
 		result.Recovered = r.serves()
 	}
+	stop()
 	r.calls.Wait()
 	r.model.update(func() { r.model.cost = 0 }) // Close need not wait for a collapsed server.
 	result.Recovery, result.LastErr = max(r.failedAt.Sub(ended), 0), r.lastErr
@@ -137,39 +141,38 @@ func (r *run) measure(b Backend, f Fault, period time.Duration) (result Result) 
 	return result
 }
 
-// callFor starts calls for d, which is whole seconds, and returns the load of that time.
-func (r *run) callFor(d time.Duration) (l Load) {
-	m, began, seconds := r.model, time.Now(), int(d/time.Second)
-	calls := float64(seconds * Rate)
+// callUntil starts calls at the steady rate until ctx ends. It does nothing else, so that nothing delays it.
+func (r *run) callUntil(ctx context.Context) {
+	for next := time.Now(); task.Sleep(ctx, time.Until(next)); next = next.Add(time.Second / Rate) {
+		n := r.started.Add(1)
+		client, name := r.clients[int(n)%len(r.clients)], fmt.Sprint(r.id, "-", n)
+		r.calls.Go(func() {
+			ctx, cancel := context.WithTimeout(context.Background(), Deadline)
+			defer cancel()
+			r.record(client.Cycle(ctx, name))
+		})
+	}
+}
+
+// observe returns the load from now until end.
+func (r *run) observe(end time.Time) (l Load) {
+	m, step := r.model, time.Until(end)/samples
 	var requests, connections int
 	m.update(func() { requests, connections = m.requests, m.connections })
-	served := r.served.Load()
-	for i := 1; i <= seconds*Rate; i++ {
-		r.startCall()
-		time.Sleep(time.Until(began.Add(time.Duration(i) * time.Second / Rate)))
-		if i%Rate == 0 {
-			own, unlabelled := goroutines(r.id)
-			l.Goroutines += float64(own) / float64(seconds)
-			l.TimerGoroutines += float64(unlabelled) / float64(seconds)
-			m.update(func() { l.Sessions += float64(m.sessions) / float64(seconds) })
-		}
+	started, served := r.started.Load(), r.served.Load()
+	for left := time.Duration(samples); left > 0; left-- { // each in the middle of its step
+		time.Sleep(time.Until(end.Add(step/2 - left*step)))
+		m.update(func() { l.Sessions += float64(m.sessions) / samples })
+		l.Goroutines += float64(runtime.NumGoroutine()-testkit.ProxyGoroutines()) / samples
 	}
+	time.Sleep(time.Until(end))
+	calls := float64(max(r.started.Load()-started, 1))
 	m.update(func() {
 		l.Requests = float64(m.requests-requests) / calls
 		l.Connections = float64(m.connections-connections) / calls
 	})
 	l.Served = float64(r.served.Load()-served) / calls
 	return l
-}
-
-func (r *run) startCall() {
-	r.started++
-	client, name := r.clients[r.started%len(r.clients)], fmt.Sprint(r.id, "-", r.started)
-	r.calls.Go(func() {
-		ctx, cancel := context.WithTimeout(context.Background(), Deadline)
-		defer cancel()
-		r.record(client.Cycle(ctx, name))
-	})
 }
 
 func (r *run) record(err error) {

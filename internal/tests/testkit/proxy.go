@@ -4,6 +4,7 @@ import (
 	"io"
 	"net"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 )
@@ -227,6 +228,11 @@ func (p *Proxy) accept() {
 	}
 }
 
+var proxyGoroutines atomic.Int64
+
+// ProxyGoroutines returns how many goroutines the connections of all proxies have.
+func ProxyGoroutines() int { return int(proxyGoroutines.Load()) }
+
 // chunk is data that was read, and the time at which it is due.
 type chunk struct {
 	data []byte
@@ -235,6 +241,8 @@ type chunk struct {
 
 // relay copies one direction until either side closes. Data that was read is delivered even if its sender is gone.
 func (p *Proxy) relay(l *Link, w Direction, from, to net.Conn, read Reader, inspect Inspector) {
+	proxyGoroutines.Add(2) // this one and the sender
+	defer proxyGoroutines.Add(-2)
 	inFlight := make(chan chunk, 1<<10) // buffered, so that latency does not limit throughput
 	sent := make(chan struct{})
 	go func() {
