@@ -40,6 +40,7 @@ type Opener struct {
 	life  *driverkit.Lifetime
 	db    *sql.DB
 	usage Usage
+	pacer pacer
 
 	detached atomic.Bool   // the detached attempt is in progress
 	expired  time.Duration // the limit of the last detached attempt, if that has exceeded it; guarded by detached
@@ -75,6 +76,18 @@ func (o *Opener) Conn(ctx context.Context) (*sql.Conn, error) {
 	if ctx.Err() != nil || !o.MustOpen() {
 		return o.db.Conn(ctx)
 	}
+	if err := o.pacer.await(ctx); err != nil {
+		return nil, err
+	}
+	conn, err := o.open(ctx)
+	if ctx.Err() == nil { // Otherwise the error may be this call's own.
+		o.pacer.record(err)
+	}
+	return conn, err
+}
+
+// open is Conn for a pool that has no idle connection.
+func (o *Opener) open(ctx context.Context) (*sql.Conn, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	results := make(chan attempt)
