@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/pawl-lock/pawl"
-	"github.com/pawl-lock/pawl/internal/tests/testkit"
 	"github.com/pawl-lock/pawl/memlock"
 )
 
@@ -74,7 +73,7 @@ func TestMaxHoldOfTheSecondClientCountsFromAttach(t *testing.T) {
 			return context.Cause(ctx)
 		})
 		if held := time.Since(attached); !errors.Is(err, pawl.ErrLost) || held != time.Minute {
-			t.Errorf("%s%v after %v, want ErrLost after a minute", testkit.ViolationIf(err == nil), err, held)
+			t.Errorf("VIOLATION: %v after %v, want ErrLost after a minute", err, held)
 		}
 	})
 }

@@ -9,7 +9,6 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/pawl-lock/pawl/internal/tests/testkit"
 	"github.com/pawl-lock/pawl/memlock"
 )
 
@@ -42,7 +41,7 @@ func TestReplicasEnqueueOneTaskForEachTick(t *testing.T) {
 		const retried = "digest:2000-01-01T01:00:00Z"
 		want := []string{"digest:2000-01-01T00:00:00Z", retried, retried, "digest:2000-01-01T02:00:00Z"}
 		if !slices.Equal(ids, want) {
-			t.Errorf("%senqueued %q, want %q", testkit.ViolationIf(len(ids) > len(want)), ids, want)
+			t.Errorf("VIOLATION: enqueued %q, want %q", ids, want)
 		}
 	})
 }

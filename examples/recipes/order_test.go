@@ -9,7 +9,6 @@ import (
 	"testing/synctest"
 
 	"github.com/pawl-lock/pawl"
-	"github.com/pawl-lock/pawl/internal/tests/testkit"
 	"github.com/pawl-lock/pawl/memlock"
 )
 
@@ -36,7 +35,7 @@ func TestOrderIsBusy(t *testing.T) {
 		}
 		defer lease.Unlock()
 		if code := post(locks, succeed); code != http.StatusConflict { // waits 2 s of fake time
-			t.Errorf("%sstatus %d, want 409", testkit.ViolationIf(code == http.StatusNoContent), code)
+			t.Errorf("status %d, want 409", code)
 		}
 	})
 }

@@ -21,7 +21,6 @@ import (
 
 	"github.com/pawl-lock/pawl"
 	"github.com/pawl-lock/pawl/fence"
-	"github.com/pawl-lock/pawl/internal/tests/testkit"
 	"github.com/pawl-lock/pawl/memlock"
 	"github.com/pawl-lock/pawl/record"
 	"github.com/pawl-lock/pawl/redislock/redistest"
@@ -96,7 +95,7 @@ func TestByName(t *testing.T) {
 			t.Fatal(err)
 		}
 		if err := b.Unlock("x"); !errors.Is(err, pawl.ErrLost) {
-			t.Errorf("%sUnlock of the lost lease: %v", testkit.ViolationIf(err == nil), err)
+			t.Errorf("VIOLATION: Unlock of the lost lease: %v", err)
 		}
 		if free() {
 			t.Error("VIOLATION: the first caller released the lock of the second")

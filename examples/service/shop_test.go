@@ -16,7 +16,6 @@ import (
 
 	"github.com/pawl-lock/pawl"
 	"github.com/pawl-lock/pawl/fence"
-	"github.com/pawl-lock/pawl/internal/tests/testkit"
 	"github.com/pawl-lock/pawl/memlock"
 )
 
@@ -72,7 +71,7 @@ func TestLastPhones(t *testing.T) {
 		all.Wait()
 		if left, orders := number(t, shops[0], "SELECT n FROM stock"),
 			number(t, shops[0], "SELECT COUNT(*) FROM orders"); left != 0 || orders != 5 {
-			t.Errorf("%s%d phones left and %d orders, want 0 and 5", testkit.ViolationIf(left < 0 || orders > 5), left, orders)
+			t.Errorf("VIOLATION: %d phones left and %d orders, want 0 and 5", left, orders)
 		}
 	})
 }
@@ -105,10 +104,10 @@ func TestPaidOnce(t *testing.T) {
 		}
 		all.Wait()
 		if got := number(t, shops[0], "SELECT cents FROM account"); got != 20*49900 {
-			t.Errorf("%s%d cents were booked, want those of 20 phones: %d", testkit.ViolationIf(got > 20*49900), got, 20*49900)
+			t.Errorf("VIOLATION: %d cents were booked, want those of 20 phones: %d", got, 20*49900)
 		}
 		if most.Load() != 5 {
-			t.Errorf("%s%d calls to the partner at a time, want 5", testkit.ViolationIf(most.Load() > 5), most.Load())
+			t.Errorf("VIOLATION: %d calls to the partner at a time, want 5", most.Load())
 		}
 		if _, err := shops[0].pay(t.Context(), "nobody"); !errors.Is(err, sql.ErrNoRows) {
 			t.Errorf("to pay without an order returned %v", err)
@@ -130,14 +129,13 @@ func TestReportEachNight(t *testing.T) {
 		}
 		time.Sleep(time.Hour) // fake time begins at midnight: the first report is due at once
 		if got := number(t, shops[0], "SELECT COUNT(*) FROM reports"); got != 1 {
-			t.Errorf("%s%d reports on the first day, want 1", testkit.ViolationIf(got > 1), got)
+			t.Errorf("VIOLATION: %d reports on the first day, want 1", got)
 		}
 		time.Sleep(7 * 24 * time.Hour)
 		stop()
 		all.Wait()
 		if got := number(t, shops[0], "SELECT COUNT(*) FROM reports"); got != 8 || runs.Load() != 8 {
-			t.Errorf("%s%d reports from %d runs after a week, want 8 of each",
-				testkit.ViolationIf(got > 8 || runs.Load() > 8), got, runs.Load())
+			t.Errorf("VIOLATION: %d reports from %d runs after a week, want 8 of each", got, runs.Load())
 		}
 	})
 }
@@ -195,7 +193,7 @@ func TestDeploymentLetsTheReportFinish(t *testing.T) {
 		all.Wait()
 		last, reports := history(t, shops[0]).Last, number(t, shops[0], "SELECT COUNT(*) FROM reports")
 		if last.Outcome != "succeeded" || last.Attempt != 1 || reports != 1 {
-			t.Errorf("%s%d reports, and the last run is %+v", testkit.ViolationIf(reports > 1), reports, last)
+			t.Errorf("VIOLATION: %d reports, and the last run is %+v", reports, last)
 		}
 	})
 }
@@ -226,13 +224,12 @@ func TestClientDisconnectsAndRetries(t *testing.T) {
 		first.Go(func() { pay(shops[0], time.Second) })
 		time.Sleep(2 * time.Second)
 		if w := pay(shops[1], time.Minute); w.Code != http.StatusConflict {
-			t.Errorf("%sa retry during the payment got %d %s", testkit.ViolationIf(w.Code == http.StatusOK), w.Code, w.Body)
+			t.Errorf("VIOLATION: a retry during the payment got %d %s", w.Code, w.Body)
 		}
 		first.Wait()
 		w := pay(shops[2], time.Minute)
 		if w.Body.String() != "paid by ann\n" || w.Header().Get("Idempotent-Replayed") != "true" {
-			t.Errorf("%sa retry after the payment got %d %v %s",
-				testkit.ViolationIf(w.Code == http.StatusOK), w.Code, w.Header(), w.Body)
+			t.Errorf("VIOLATION: a retry after the payment got %d %v %s", w.Code, w.Header(), w.Body)
 		}
 		if cents := number(t, shops[0], "SELECT cents FROM account"); charges.Load() != 1 || cents != 49900 {
 			t.Errorf("VIOLATION: %d charges, and %d cents were booked", charges.Load(), cents)
@@ -253,7 +250,7 @@ func TestLeader(t *testing.T) {
 		store.Expire("front page")
 		time.Sleep(2 * time.Second)
 		if now := number(t, shops[0], "SELECT term FROM page"); old == 0 || now <= old {
-			t.Errorf("%sthe terms were %d and then %d, want a larger one", testkit.ViolationIf(now < old), old, now)
+			t.Errorf("VIOLATION: the terms were %d and then %d, want a larger one", old, now)
 		}
 		stop()
 		all.Wait()
@@ -264,7 +261,7 @@ func TestLeader(t *testing.T) {
 			t.Fatal(err)
 		}
 		if page, err := shops[0].frontPage(t.Context()); err != nil || page != "100 phones left" {
-			t.Errorf("%sthe page says %q, %v: an old leader has changed it", testkit.ViolationIf(err == nil), page, err)
+			t.Errorf("VIOLATION: the page says %q, %v: an old leader has changed it", page, err)
 		}
 	})
 }
