@@ -165,7 +165,7 @@ func examineLatency(ctx context.Context, l *checkup.List, i driver.Inspector, tt
 	for range 5 {
 		begin := time.Now()
 		if err := probe(ctx, i); err != nil {
-			l.Fail("round trip", "check the user's privileges and the server", "cannot read a lock: %v", err)
+			l.Fail("round trip", "check the server, and the user's privileges if it has denied access", "cannot read a lock: %v", err)
 			return
 		}
 		trips = append(trips, time.Since(begin))
