@@ -137,9 +137,14 @@ func (s *scheduler) resume() {
 	limit := s.limit()
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.runnableLocked(1, limit) > 0 {
-		s.startLocked(limit)
+	if s.runnableLocked(1, limit) == 0 {
+		return
 	}
+	// Requests that are held back again need no connection each. A renewal does not rely on a worker that is connecting.
+	if first := s.pending[0]; s.starting > 0 && isHeldBack(first.lastErr) && !first.isRenewal {
+		return
+	}
+	s.startLocked(limit)
 }
 
 // canRunLocked reports whether a pending request could run now.
