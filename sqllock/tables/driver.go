@@ -20,6 +20,7 @@ import (
 	"github.com/pawl-lock/pawl/sqllock/internal/fault"
 	"github.com/pawl-lock/pawl/sqllock/internal/location"
 	"github.com/pawl-lock/pawl/sqllock/internal/role"
+	"github.com/pawl-lock/pawl/sqllock/internal/sessions"
 	"github.com/pawl-lock/pawl/sqllock/internal/stalled"
 )
 
@@ -67,6 +68,7 @@ type Driver struct {
 	role   role.Tracker
 
 	terminator *stalled.Terminator
+	sessions   *sessions.Limiter // only for MySQL
 
 	discarding      atomic.Bool           // idle connections are being closed in the background
 	unprepared      atomic.Bool           // a pooler shares PostgreSQL sessions, so pgx must not prepare statements
@@ -93,6 +95,9 @@ func New(db *sql.DB, dialect sqltx.Dialect, l Layout) *Driver {
 	d.opener = dbconn.NewOpener(d.life, d.db.DB, d.db.Usage)
 	d.poll = poller{driver: d, wake: make(chan struct{}, 1), places: map[*place]string{}}
 	d.terminator = stalled.New(d.life, d.db.DB, dialect)
+	if dialect == sqltx.MySQL {
+		d.sessions = sessions.NewLimiter()
+	}
 	if db == nil {
 		d.life.ConfigErr = invalid("New was called with a nil *sql.DB")
 		return d
@@ -209,8 +214,10 @@ func (d *Driver) Release(ctx context.Context, h driver.Hold, end driver.End) err
 		} else {
 			d.free(s, t, l, now)
 		}
-		n, err := d.write(ctx, s, txOptions{})
-		return expectOneRow(n, fault.AfterWrite(err)) // A retry would report a hold that it has released as lost.
+		return d.admit(ctx, sessions.Release, "", func(ctx context.Context) error {
+			n, err := d.write(ctx, s, txOptions{})
+			return expectOneRow(n, fault.AfterWrite(err)) // A retry would report a hold that it has released as lost.
+		})
 	})
 	if err == nil || isAnswer(err) || errors.Is(err, fault.ErrUnknown) {
 		return err

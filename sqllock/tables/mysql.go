@@ -122,8 +122,9 @@ FROM information_schema.COLUMNS AS c WHERE TABLE_SCHEMA = %[2]s AND TABLE_NAME =
 func (m mysql) reserveTokens(ctx context.Context, d *Driver, tx *sql.Conn, key string, now int64, span int) (last int64,
 	err error) {
 	table, name := d.quoted.tokens, "X'"+hex.EncodeToString([]byte(key))+"'"
-	if _, err := tx.ExecContext(ctx, fmt.Sprintf("INSERT INTO %s (name, last) VALUES (%s, %d) ON DUPLICATE KEY "+
-		"UPDATE last = GREATEST(last, %d) + %d", table, name, now+int64(span)-1, now-1, span)); err != nil {
+	reserve := fmt.Sprintf("INSERT INTO %s (name, last) VALUES (%s, %d) ON DUPLICATE KEY "+
+		"UPDATE last = GREATEST(last, %d) + %d", table, name, now+int64(span)-1, now-1, span)
+	if _, err := tx.ExecContext(ctx, marked(ctx, reserve)); err != nil {
 		return 0, err
 	}
 	err = tx.QueryRowContext(ctx, fmt.Sprintf("SELECT last FROM %s WHERE name = %s", table, name)).Scan(&last)

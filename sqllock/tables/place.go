@@ -88,7 +88,7 @@ func (p *place) attempt(ctx context.Context, t *table, span int) (driver.Grant, 
 		by := l.describe(p.req.Name, snap.now)
 		return driver.Grant{}, &driver.HeldError{By: by, Remaining: by.Remaining, Ahead: -1}
 	}
-	err = d.transact(ctx, txOptions{ttl: p.req.TTL}, func(tx *sql.Conn) error {
+	err = d.transact(ctx, txOptions{key: key, ttl: p.req.TTL}, func(ctx context.Context, tx *sql.Conn) error {
 		if d.layout.tokens != "" {
 			g.Span = span
 			g.Token, err = d.syntax.reserveTokens(ctx, d, tx, key, snap.now, span)
@@ -135,7 +135,7 @@ func (p *place) Leave(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		return d.transact(ctx, txOptions{ttl: p.req.TTL}, func(tx *sql.Conn) error {
+		return d.transact(ctx, txOptions{key: key, ttl: p.req.TTL}, func(ctx context.Context, tx *sql.Conn) error {
 			s := d.statement()
 			d.insert(s, t, row{key: key, by: p.req.ID, at: t.floor(snap.now), until: t.floor(snap.now)})
 			switch n, err := s.exec(ctx, tx); {

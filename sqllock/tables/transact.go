@@ -9,6 +9,7 @@ import (
 	"github.com/pawl-lock/pawl/fence/sqltx"
 	"github.com/pawl-lock/pawl/sqllock/internal/dbconn"
 	"github.com/pawl-lock/pawl/sqllock/internal/fault"
+	"github.com/pawl-lock/pawl/sqllock/internal/sessions"
 )
 
 // The server ends a transaction that is idle for the hold's TTL, within these bounds. Otherwise a host that vanishes
@@ -17,6 +18,7 @@ const minIdleTimeout, maxIdleTimeout = time.Second, 10 * time.Second
 
 // txOptions say how a transaction begins.
 type txOptions struct {
+	key  string        // of the row
 	ttl  time.Duration // of the hold
 	spin time.Duration // for how long to retry for SQLite's write lock
 }
@@ -31,7 +33,7 @@ func (d *Driver) write(ctx context.Context, s *statement, o txOptions) (n int64,
 	if d.kind != sqltx.SQLite {
 		return withConn(ctx, d, func(c fault.Conn) (int64, error) { return s.exec(ctx, c) })
 	}
-	err = d.transact(ctx, o, func(tx *sql.Conn) error {
+	err = d.transact(ctx, o, func(ctx context.Context, tx *sql.Conn) error {
 		n, err = s.exec(ctx, tx)
 		return err
 	})
@@ -39,16 +41,21 @@ func (d *Driver) write(ctx context.Context, s *statement, o txOptions) (n int64,
 }
 
 // transact runs f in a transaction. An error without [fault.ErrUnknown] means that nothing was applied.
+func (d *Driver) transact(ctx context.Context, o txOptions, f func(context.Context, *sql.Conn) error) error {
+	return d.admit(ctx, sessions.Write, o.key, func(ctx context.Context) error { return d.runTransaction(ctx, o, f) })
+}
+
+// runTransaction is transact without a slot.
 //
 // It does not use sql.Tx, whose Commit has no context: MySQL's driver would wait for a silent server without limit.
-func (d *Driver) transact(ctx context.Context, o txOptions, f func(tx *sql.Conn) error) error {
+func (d *Driver) runTransaction(ctx context.Context, o txOptions, f func(context.Context, *sql.Conn) error) error {
 	c, err := d.conn(ctx)
 	if err != nil {
 		return err
 	}
 	defer c.Close()
 	exec := func(statement string) error {
-		_, err := c.ExecContext(ctx, statement)
+		_, err := c.ExecContext(ctx, marked(ctx, statement))
 		return err
 	}
 	restore, err := d.syntax.begin(ctx, c, o)
@@ -56,7 +63,7 @@ func (d *Driver) transact(ctx context.Context, o txOptions, f func(tx *sql.Conn)
 		return err
 	}
 	if err == nil {
-		err = f(c)
+		err = f(ctx, c)
 	}
 	if err == nil {
 		commitErr := exec("COMMIT")
