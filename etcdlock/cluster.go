@@ -35,9 +35,6 @@ type absence struct {
 	successor atomic.Uint64 // the ID of a cluster that has responded after replacedAfter; 0: none
 }
 
-// renewalKey marks the context of a renewal.
-type renewalKey struct{}
-
 // fromFirstCluster sends a request, and refuses a response from another cluster. It repeats a renewal then, so that a stray
 // endpoint costs no lease. Other requests fail, because another process may have taken the other cluster for the first.
 func fromFirstCluster[T response](ctx context.Context, d *Driver, request func(context.Context) (T, error)) (T, error) {
@@ -47,7 +44,7 @@ func fromFirstCluster[T response](ctx context.Context, d *Driver, request func(c
 			return resp, err
 		}
 		err = d.checkCluster(resp.GetHeader().GetClusterId())
-		if err == nil || ctx.Value(renewalKey{}) == nil || sent > len(d.client.Endpoints()) {
+		if err == nil || !isRenewal(ctx) || sent > len(d.client.Endpoints()) {
 			return resp, err
 		}
 	}

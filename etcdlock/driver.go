@@ -55,6 +55,10 @@ type Driver struct {
 	skips        skipCache
 	cluster      firstCluster
 	life         *driverkit.Lifetime
+	cleanupSlots chan struct{} // has an element for each slot in use
+
+	// Reads may be quick while commits are slow, so they do not pay for the copies of writes.
+	readBudget, writeBudget budget
 
 	mu         sync.Mutex
 	contenders map[string]*contender // by hold ID: all that have a lease
@@ -78,7 +82,8 @@ var (
 // logs a warning otherwise.
 func New(client *clientv3.Client, opts *Options) *Driver {
 	d := &Driver{client: client, opts: *cmp.Or(opts, &Options{}), contenders: map[string]*contender{},
-		life: driverkit.NewLifetime(clientv3.WithRequireLeader(context.Background()))}
+		life:         driverkit.NewLifetime(clientv3.WithRequireLeader(context.Background())),
+		cleanupSlots: make(chan struct{}, cleanupSlots)}
 	switch {
 	case client == nil || client.ActiveConnection() == nil:
 		d.life.ConfigErr = invalid("the client is nil or was not made by clientv3.New")
@@ -87,7 +92,9 @@ func New(client *clientv3.Client, opts *Options) *Driver {
 	case d.opts.MaxRequestBytes < 0:
 		d.life.ConfigErr = invalid("Options.MaxRequestBytes is negative")
 	default:
-		d.kv, d.leases, d.watches = clientv3.RetryKVClient(client), newLeasePool(d), newWatches(d)
+		d.kv = pb.NewKVClient(client.ActiveConnection())
+		d.leases = newLeasePool(d)
+		d.watches = newWatches(d)
 		d.warnAboutNamespace()
 	}
 	return d

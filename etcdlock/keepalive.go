@@ -21,7 +21,7 @@ type keepAliveStream struct {
 // keepAlive gives a lease its full TTL again.
 func (p *leasePool) keepAlive(ctx context.Context, l *lease) error {
 	sent := driver.Now()
-	r, _, err := send(ctx, p.driver, func(ctx context.Context) (*pb.LeaseKeepAliveResponse, error) {
+	r, _, err := send(ctx, p.driver, sendOptions{}, func(ctx context.Context) (*pb.LeaseKeepAliveResponse, error) {
 		// A stream keeps the token with which it was opened. That of each idle stream, and of one new one, may have expired.
 		for refused := 0; ; refused++ {
 			r, err := p.sendKeepAlive(ctx, l.id)

@@ -9,7 +9,6 @@ import (
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
-	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/pawl-lock/pawl/driver"
 	"github.com/pawl-lock/pawl/internal/drivers/driverkit"
@@ -51,7 +50,7 @@ type leasePool struct {
 }
 
 func newLeasePool(d *Driver) *leasePool {
-	return &leasePool{driver: d, client: clientv3.RetryLeaseClient(d.client),
+	return &leasePool{driver: d, client: pb.NewLeaseClient(d.client.ActiveConnection()),
 		streams: make(chan keepAliveStream, maxIdleStreams), idle: map[int64][]*lease{}}
 }
 
@@ -84,13 +83,18 @@ func (p *leasePool) get(ctx context.Context, ttl time.Duration) (*lease, error) 
 // maxAbandonedGrants limits the requests for leases that go on without a caller, and so their goroutines in an outage.
 const maxAbandonedGrants = 64
 
-// grant returns a new lease. If ctx ends first, the request goes on and its lease goes to the pool. Beyond
-// maxAbandonedGrants it is cancelled, and a lease that it may have created expires.
+// grant returns a new lease. If ctx ends first, no further copy is sent, but one in flight goes on and its lease goes to
+// the pool. Beyond maxAbandonedGrants it is cancelled, and a lease that it may have created expires.
 func (p *leasePool) grant(ctx context.Context, ttl time.Duration) (*lease, error) {
 	d, l := p.driver, &lease{seconds: seconds(ttl)}
+	detached := context.Background()
+	if isRenewal(ctx) {
+		detached = asRenewal(detached)
+	}
+	o := sendOptions{writes: true, persists: true, abandoned: ctx.Done()}
 	done := make(chan error)
 	started := d.life.Go(func() {
-		background, cancel := d.withTimeout(context.Background(), ttl)
+		background, cancel := d.withTimeout(detached, ttl)
 		defer cancel()
 		stop := context.AfterFunc(ctx, func() {
 			if p.abandoned.Add(1) > maxAbandonedGrants {
@@ -103,7 +107,7 @@ func (p *leasePool) grant(ctx context.Context, ttl time.Duration) (*lease, error
 			}
 		}()
 		l.refreshed.Store(int64(driver.Now()))
-		r, _, err := send(background, d, func(ctx context.Context) (*pb.LeaseGrantResponse, error) {
+		r, _, err := send(background, d, o, func(ctx context.Context) (*pb.LeaseGrantResponse, error) {
 			return p.client.LeaseGrant(ctx, &pb.LeaseGrantRequest{TTL: l.seconds})
 		})
 		if err == nil {
@@ -146,7 +150,8 @@ func (p *leasePool) put(l *lease) {
 
 // revoke ends a lease. One that has already ended is no error.
 func (p *leasePool) revoke(ctx context.Context, l *lease) error {
-	_, _, err := send(ctx, p.driver, func(ctx context.Context) (*pb.LeaseRevokeResponse, error) {
+	o := sendOptions{writes: true, persists: true}
+	_, _, err := send(ctx, p.driver, o, func(ctx context.Context) (*pb.LeaseRevokeResponse, error) {
 		return p.client.LeaseRevoke(ctx, &pb.LeaseRevokeRequest{ID: l.id})
 	})
 	if leaseGone(err) {
@@ -161,21 +166,21 @@ func (p *leasePool) discard(l *lease) {
 		return
 	}
 	d := p.driver
+	revoke := func(ctx context.Context) bool { return p.revoke(ctx, l) == nil }
 	d.life.Go(func() {
-		for end := driver.Now().Add(l.ttl); driver.Now() < end; {
-			ctx, cancel := d.withTimeout(d.life, minTimeout)
-			err := p.revoke(ctx, l)
-			cancel()
-			if err == nil || !task.Sleep(d.life, retryDelay) {
-				return
-			}
+		untilExpiry, cancel := context.WithTimeout(d.life, l.ttl)
+		defer cancel()
+		done := d.tryCleanup(revoke) // It needs no slot: with a hung member, a third of all leases are discarded.
+		if !done {
+			d.repeatCleanup(untilExpiry, revoke)
 		}
 	})
 }
 
 // timeToLive returns a lease's remaining and granted time.
 func (p *leasePool) timeToLive(ctx context.Context, id int64) (remaining, granted time.Duration, err error) {
-	r, _, err := send(ctx, p.driver, func(ctx context.Context) (*pb.LeaseTimeToLiveResponse, error) {
+	o := sendOptions{persists: true}
+	r, _, err := send(ctx, p.driver, o, func(ctx context.Context) (*pb.LeaseTimeToLiveResponse, error) {
 		return p.client.LeaseTimeToLive(ctx, &pb.LeaseTimeToLiveRequest{ID: id})
 	})
 	if err != nil {

@@ -19,7 +19,7 @@ import (
 // Renew extends holds of this driver, up to 100 with one read and a few keepalives.
 func (d *Driver) Renew(ctx context.Context, hs []driver.Hold) []error {
 	errs := make([]error, len(hs))
-	ctx, cancel := d.withTimeout(context.WithValue(ctx, renewalKey{}, true), driverkit.LongestTTL(hs, 0))
+	ctx, cancel := d.withTimeout(asRenewal(ctx), driverkit.LongestTTL(hs, 0))
 	defer cancel()
 	begun := driver.Now()
 	byTTL := map[time.Duration][]renewal{}
@@ -201,28 +201,34 @@ func (d *Driver) move(ctx context.Context, ttl time.Duration, batch []renewal) e
 // expire deletes a hold that has not been renewed since renewed. A shared lease would not do that: it lives for as long
 // as any of its holds is renewed.
 func (d *Driver) expire(h hold, renewed driver.Instant) {
-	d.mu.Lock()
-	expired := h.contender.state == stateHeld && h.contender.rev == h.rev && h.contender.renewed == renewed
-	d.mu.Unlock()
-	if !expired {
+	isExpired := func() bool {
+		d.mu.Lock()
+		defer d.mu.Unlock()
+		return h.contender.state == stateHeld && h.contender.rev == h.rev && h.contender.renewed == renewed
+	}
+	if !isExpired() {
 		return
 	}
 	d.life.Go(func() {
-		ctx, cancel := d.withTimeout(d.life, minTimeout)
-		defer cancel()
-		// A release without a response may have made the key a minimum hold, which has another lease and must stay.
-		live, _, err := d.readLeases(ctx, []renewal{{hold: h, err: new(error)}})
-		if err == nil && len(live) == 0 {
-			return
-		}
-		if err == nil {
-			same := []compare{createdAt(h.key, h.rev), attachedTo(h.key, live[0].leaseID)}
-			resp, _, err := d.txn(ctx, same, []op{deleteOp(h.key)}, nil)
-			if err == nil && resp.Succeeded {
-				h.contender.lost(h.rev)
-				return
-			}
-		}
-		time.AfterFunc(retryDelay, func() { d.expire(h, renewed) })
+		d.repeatCleanup(d.life, func(ctx context.Context) bool { return !isExpired() || d.deleteExpired(ctx, h) })
 	})
+}
+
+// deleteExpired makes one attempt to delete the key of a hold, and reports whether the hold is gone.
+func (d *Driver) deleteExpired(ctx context.Context, h hold) bool {
+	// A release without a response may have made the key a minimum hold, which has another lease and must stay.
+	live, _, err := d.readLeases(ctx, []renewal{{hold: h, err: new(error)}})
+	if err != nil {
+		return false
+	}
+	if len(live) == 0 {
+		return true
+	}
+	same := []compare{createdAt(h.key, h.rev), attachedTo(h.key, live[0].leaseID)}
+	resp, _, err := d.txn(ctx, same, []op{deleteOp(h.key)}, nil)
+	if err != nil || !resp.Succeeded {
+		return false
+	}
+	h.contender.lost(h.rev)
+	return true
 }

@@ -3,6 +3,7 @@ package etcdlock
 import (
 	"context"
 	"math"
+	"slices"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc"
@@ -20,10 +21,14 @@ const maxTxnOps = 100
 func (d *Driver) txn(ctx context.Context, when []compare, then, otherwise []op) (resp *pb.TxnResponse, inFlight bool,
 	err error) {
 	r := &pb.TxnRequest{Compare: when, Success: then, Failure: otherwise}
-	return send(ctx, d, func(ctx context.Context) (*pb.TxnResponse, error) {
+	o := sendOptions{writes: slices.ContainsFunc(then, isWrite) || slices.ContainsFunc(otherwise, isWrite)}
+	return send(ctx, d, o, func(ctx context.Context) (*pb.TxnResponse, error) {
 		return d.kv.Txn(ctx, r, grpc.MaxCallRecvMsgSize(math.MaxInt32))
 	})
 }
+
+// isWrite is true for a nested transaction too: the driver nests only writes.
+func isWrite(o op) bool { return o.GetRequestRange() == nil }
 
 // createdAt is true if a key was created at rev, or, for 0, does not exist.
 func createdAt(key string, rev int64) compare {

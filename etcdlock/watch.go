@@ -66,6 +66,12 @@ type watchStream struct {
 // heartbeatInterval is how often a stream has to respond, or is replaced by one to another member.
 const heartbeatInterval = 2 * time.Second
 
+// The limits of the backoff between two streams.
+const (
+	minStreamPause = 150 * time.Millisecond
+	maxStreamPause = time.Second
+)
+
 // deniedInterval is the shortest time between two streams that are replaced because of a denied watch. etcd 3.4 reports an
 // expired token like a missing permission, so a new stream may help. But each costs a login.
 const deniedInterval = 5 * time.Second
@@ -105,9 +111,14 @@ func (ws *watches) remove(w *watch) {
 // run keeps a stream open until the driver is closed.
 func (ws *watches) run() {
 	defer ws.outage.Stop()
-	for ws.driver.life.Err() == nil {
-		pause := 150 * time.Millisecond
-		if err := ws.serve(); is(err, rpctypes.ErrGRPCAuthFailed) { // A caller's client logs in for each stream.
+	for failures := 0; ws.driver.life.Err() == nil; failures++ {
+		opened := time.Now()
+		err := ws.serve()
+		if time.Since(opened) >= heartbeatInterval { // Only streams that fail quickly need a backoff.
+			failures = 0
+		}
+		pause := task.Backoff(minStreamPause, maxStreamPause, failures)
+		if is(err, rpctypes.ErrGRPCAuthFailed) { // A caller's client logs in for each stream.
 			pause = refusedLoginPause
 		}
 		ws.outage.Start(ws.notifyAll) // The next response stops it.

@@ -9,6 +9,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/backoff"
 	"google.golang.org/grpc/status"
 
 	"github.com/pawl-lock/pawl/etcdlock"
@@ -35,7 +36,7 @@ func TestLoadLevelsOff(t *testing.T) {
 		b.Open = func() loadtest.Client { return loadtest.Pawl(t, etcdlock.New(modelledClient(t, m, endpoints), nil)) }
 		return b
 	}
-	loadtest.Run(t, loadtest.Harness{Start: start, Requests: 25, Connections: 0.5})
+	loadtest.Run(t, loadtest.Harness{Start: start, Requests: 8, Connections: 1})
 }
 
 // loseQuorum leaves all three members running, without a leader.
@@ -62,8 +63,11 @@ func modelledClient(t *testing.T, m *loadtest.Model, endpoints []string) *client
 		s, err := open(ctx, desc, conn, method, opts...)
 		return modelledStream{s, m}, err
 	}
-	client, err := clientv3.New(clientv3.Config{Endpoints: endpoints, Logger: zap.NewNop(),
-		DialOptions: []grpc.DialOption{grpc.WithChainUnaryInterceptor(unary), grpc.WithChainStreamInterceptor(stream)}})
+	// The backoff is that of etcdlock.Open. With gRPC's own, the client may reconnect half a minute after a fault.
+	reconnect := grpc.WithConnectParams(grpc.ConnectParams{MinConnectTimeout: 3 * time.Second,
+		Backoff: backoff.Config{BaseDelay: 100 * time.Millisecond, Multiplier: 1.6, Jitter: 0.2, MaxDelay: 2 * time.Second}})
+	client, err := clientv3.New(clientv3.Config{Endpoints: endpoints, Logger: zap.NewNop(), DialOptions: []grpc.DialOption{
+		reconnect, grpc.WithChainUnaryInterceptor(unary), grpc.WithChainStreamInterceptor(stream)}})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -1,0 +1,104 @@
+package etcdlock
+
+// This file limits the further copies of all requests of a driver. A copy passes one member that has failed, but only
+// adds load if the whole cluster is slow. The two cases differ in whether other requests get quick responses.
+
+import (
+	"sync"
+	"time"
+)
+
+const (
+	// tokensPerWin lets the requests that an election has left without a response recover in a few rounds.
+	tokensPerWin = 5
+
+	// maxHedgeDelay is half the time of a TryLock, which so passes a hung member even right after a slow response.
+	maxHedgeDelay = time.Second
+)
+
+// budget decides whether a request may send a further copy. It is safe for concurrent use, and reads no clock.
+//
+// A copy costs one token. A response within hedgeDelay earns one, and a charged copy that responds first earns
+// tokensPerWin. So with one of three members hung, 300 requests earn 200 tokens for the 100 that wait. A cluster that is
+// slow as a whole earns none, and gets only a probe: one copy in each delay for the whole driver.
+//
+// There is at most one token for each request in progress, so a healthy period saves none for a later stall.
+type budget struct {
+	mu        sync.Mutex
+	requests  int // in progress
+	tokens    int
+	probed    time.Time     // when the last probe was allowed
+	responded time.Time     // when the last response arrived
+	latency   time.Duration // of that response
+}
+
+// begin counts a request until end is called.
+func (b *budget) begin() {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.requests++
+}
+
+func (b *budget) end() {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.requests--
+	b.tokens = min(b.tokens, b.requests)
+}
+
+// success describes the copy of a request that has succeeded first.
+type success struct {
+	latency time.Duration
+	charged bool // the copy has cost a token or the probe
+}
+
+// earn records the success of a request.
+func (b *budget) earn(now time.Time, s success) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.responded = now
+	b.latency = s.latency
+	switch {
+	case s.charged:
+		b.tokens += tokensPerWin
+	case s.latency < hedgeDelay:
+		b.tokens++
+	}
+}
+
+// delay returns how long a copy may take before it counts as late: twice the latency of a recent response, but at least
+// hedgeDelay and at most maxHedgeDelay.
+func (b *budget) delay(now time.Time) time.Duration {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.delayLocked(now)
+}
+
+func (b *budget) delayLocked(now time.Time) time.Duration {
+	if now.Sub(b.responded) >= maxHedgeDelay {
+		return hedgeDelay
+	}
+	return min(max(2*b.latency, hedgeDelay), maxHedgeDelay)
+}
+
+// spendToken spends a token, and reports whether there was one.
+func (b *budget) spendToken() bool {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if b.tokens == 0 {
+		return false
+	}
+	b.tokens--
+	return true
+}
+
+// spendProbe spends the probe, and reports whether it was due.
+func (b *budget) spendProbe(now time.Time) bool {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if now.Sub(b.probed) < b.delayLocked(now) {
+		return false
+	}
+	b.probed = now
+	return true
+}

@@ -1,0 +1,186 @@
+package etcdlock
+
+// This file sends the copies of one request. gRPC sends each to the next member in turn. Concurrent requests share that
+// turn, so a copy may reach the same member as the one before it.
+
+import (
+	"context"
+	"math"
+	"time"
+)
+
+const (
+	hedgeDelay = 250 * time.Millisecond // before a request is also sent to another member
+	maxHedged  = 10                     // copies of one request that are in flight at once
+	budgetPoll = hedgeDelay / 2         // how often a copy that is due checks the budget
+
+	// paidHeadStart is by how many copies later the gaps begin to grow, if tokens pay for the copies.
+	paidHeadStart = 2
+)
+
+// hedging says how sendHedged sends the copies of a request.
+type hedging struct {
+	members    int
+	maxPending int             // copies in flight at once; with 1, a copy only follows one that has failed
+	delay      time.Duration   // before the second copy
+	retryFor   time.Duration   // for how long a request that all members refuse is retried
+	budget     *budget         // nil: each copy is sent when it is due
+	abandoned  <-chan struct{} // once it is closed, no further copy is sent; may be nil
+	translate  func(context.Context, error) error
+}
+
+// electionTime returns for how long a request waits for the cluster to elect a leader.
+func electionTime(members int) time.Duration { return time.Duration(max(members, 3)) * time.Second }
+
+// gap returns the time from the nth copy to the next one. It grows by half: 250 ms, 375 ms, 562 ms and so on.
+func (h *hedging) gap(nth int) time.Duration {
+	const maxSteps = 10
+	steps := min(max(nth-1, 0), maxSteps)
+	return time.Duration(float64(h.delay) * math.Pow(1.5, float64(steps)))
+}
+
+// copies is the state of one request. It decides when to send a copy, and reads no clock.
+type copies struct {
+	hedging
+	begun, lastSent time.Time
+	sent, pending   int
+	refusals        int  // failures after which another member may succeed
+	refused         bool // the last event was such a failure
+}
+
+// isOver reports whether the request has failed for good.
+func (c *copies) isOver(now time.Time) bool {
+	switch {
+	case c.pending > 0:
+		return false
+	case !c.refused, c.isAbandoned():
+		return true
+	}
+	return !c.nextIsFree() && now.Sub(c.begun)+c.pause(now) > c.retryFor
+}
+
+// nextIsFree reports whether the next copy needs no budget and no pause. That is the first one, and one for each
+// other member after a refusal.
+func (c *copies) nextIsFree() bool { return c.sent == 0 || (c.refused && c.refusals < c.members) }
+
+func (c *copies) isAbandoned() bool {
+	select {
+	case <-c.abandoned:
+		return true
+	default:
+		return false
+	}
+}
+
+// allowsCopy reports whether a further copy is to be sent now. If so, it has charged the budget.
+func (c *copies) allowsCopy(now time.Time) bool {
+	waited := now.Sub(c.lastSent)
+	switch {
+	case c.pending >= c.maxPending, c.isAbandoned():
+		return false
+	case c.nextIsFree():
+		return true
+	case c.budget == nil:
+		return waited >= c.firstDue()
+	case c.pending == 0: // all have refused, but a leader may be elected soon
+		return c.budget.spendToken() || c.budget.spendProbe(now)
+	case waited < max(c.firstDue(), c.budget.delay(now)):
+		return false
+	case c.budget.spendToken():
+		return true
+	}
+	return waited >= c.gap(c.sent) && c.budget.spendProbe(now)
+}
+
+// firstDue returns the shortest time from the last copy to a hedge.
+func (c *copies) firstDue() time.Duration {
+	if c.budget == nil {
+		return c.gap(c.sent)
+	}
+	return c.gap(c.sent - paidHeadStart)
+}
+
+// pause returns how long to wait before allowsCopy may change its decision.
+func (c *copies) pause(now time.Time) time.Duration {
+	untilDue := c.firstDue() - now.Sub(c.lastSent)
+	waitsForBudget := c.pending == 0 && c.budget != nil
+	if untilDue <= 0 || waitsForBudget {
+		return budgetPoll
+	}
+	return untilDue
+}
+
+func (c *copies) onSent(now time.Time) {
+	c.sent++
+	c.pending++
+	c.lastSent = now
+	c.refused = false
+}
+
+func (c *copies) onFailed(err error) {
+	c.pending--
+	c.refused = tryAnotherMember(err)
+	if c.refused {
+		c.refusals++
+	}
+}
+
+// sendHedged sends copies of a request until one succeeds. Its results are those of send.
+func sendHedged[T any](ctx context.Context, h hedging, request func(context.Context) (T, error)) (
+	resp T, inFlight bool, err error) {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	if h.budget != nil {
+		h.budget.begin()
+		defer h.budget.end()
+	}
+	type result struct {
+		resp T
+		err  error
+		success
+	}
+	results := make(chan result, h.maxPending)
+	c := copies{hedging: h, begun: time.Now()}
+	sendCopy := func(now time.Time) {
+		charged := !c.nextIsFree()
+		c.onSent(now)
+		go func() {
+			resp, err := request(ctx)
+			results <- result{resp, err, success{time.Since(now), charged}}
+		}()
+	}
+	sendCopy(c.begun)
+	timer := time.NewTimer(h.delay)
+	defer timer.Stop()
+	for {
+		select {
+		case <-timer.C:
+		case r := <-results:
+			if r.err == nil {
+				if h.budget != nil {
+					h.budget.earn(time.Now(), r.success)
+				}
+				return r.resp, inFlight || c.pending > 1, nil
+			}
+			c.onFailed(r.err)
+			failed := h.translate(ctx, r.err)
+			if err == nil || notApplied(err) {
+				err = failed
+			}
+			inFlight = inFlight || mayBeInFlight(failed)
+		case <-ctx.Done():
+			if err == nil || (notApplied(err) && c.pending > 0) {
+				err = h.translate(ctx, ctx.Err())
+			}
+			return resp, inFlight || c.pending > 0, err
+		}
+		now := time.Now()
+		if c.isOver(now) {
+			return resp, inFlight, err
+		}
+		if ctx.Err() == nil && c.allowsCopy(now) {
+			sendCopy(now)
+		}
+		timer.Reset(c.pause(now))
+	}
+}
