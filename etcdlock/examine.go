@@ -2,7 +2,11 @@ package etcdlock
 
 import (
 	"context"
+	"errors"
+	"fmt"
 	"net"
+	"slices"
+	"strings"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -13,7 +17,8 @@ import (
 	"github.com/pawl-lock/pawl/internal/drivers/multidial"
 )
 
-// Examine implements [driver.Examiner]. With authentication enabled, some versions let only root read the alarms.
+// Examine implements [driver.Examiner]. With authentication enabled, some versions let only root read the alarms
+// and the members' status.
 func (d *Driver) Examine(ctx context.Context, _ time.Duration) []driver.Finding {
 	var l checkup.List
 	if d.life.ConfigErr != nil {
@@ -27,25 +32,42 @@ func (d *Driver) Examine(ctx context.Context, _ time.Duration) []driver.Finding 
 		l.Warn("endpoints", addressesRemedy, "%s (the host is %s)", addressesWarning, name)
 	}
 	d.examineMembers(ctx, &l)
-	alarms, err := d.client.AlarmList(ctx)
-	switch {
-	case err != nil:
-		l.NotChecked("alarms", err)
-	case len(alarms.Alarms) == 0:
+	d.examineAlarms(ctx, &l)
+	return l
+}
+
+// notChecked adds a check whose request has failed. It blames privileges only for a denial.
+func notChecked(l *checkup.List, check string, err error) {
+	if errors.Is(err, driver.ErrDenied) {
+		l.NotChecked(check, err)
+		return
+	}
+	l.Warn(check, "make sure that most members run and reach each other", "cannot be checked: %v", err)
+}
+
+func (d *Driver) examineAlarms(ctx context.Context, l *checkup.List) {
+	ctx, cancel := d.withTimeout(ctx, inspectTimeout)
+	defer cancel()
+	maintenance := pb.NewMaintenanceClient(d.client.ActiveConnection())
+	o := sendOptions{writes: true, persists: true} // The server commits even a request to read the alarms.
+	alarms, _, err := send(ctx, d, o, func(ctx context.Context) (*pb.AlarmResponse, error) {
+		return maintenance.Alarm(ctx, &pb.AlarmRequest{Action: pb.AlarmRequest_GET})
+	})
+	if err != nil {
+		notChecked(l, "alarms", err)
+		return
+	}
+	if len(alarms.Alarms) == 0 {
 		l.Fine("alarms", "no alarm is raised")
-	default:
-		for _, a := range alarms.Alarms {
-			if a.Alarm == pb.AlarmType_NOSPACE {
-				l.Fail("alarms",
-					"compact, run etcdctl defrag, raise --quota-backend-bytes if need be, then etcdctl alarm disarm",
-					"member %x has raised NOSPACE: the cluster grants no new locks until it is disarmed", a.MemberID)
-			} else {
-				l.Fail("alarms", "replace that member, then etcdctl alarm disarm", "member %x has raised %s",
-					a.MemberID, a.Alarm)
-			}
+	}
+	for _, a := range alarms.Alarms {
+		if a.Alarm == pb.AlarmType_NOSPACE {
+			l.Fail("alarms", "compact, run etcdctl defrag, raise --quota-backend-bytes if need be, then etcdctl alarm disarm",
+				"member %x has raised NOSPACE: the cluster grants no new locks until it is disarmed", a.MemberID)
+		} else {
+			l.Fail("alarms", "replace that member, then etcdctl alarm disarm", "member %x has raised %s", a.MemberID, a.Alarm)
 		}
 	}
-	return l
 }
 
 const (
@@ -73,29 +95,33 @@ func (d *Driver) nameWithSeveralAddresses(ctx context.Context) string {
 
 // examineMembers checks whether the cluster can lose a member, and how full it is.
 func (d *Driver) examineMembers(ctx context.Context, l *checkup.List) {
-	members, err := d.client.MemberList(ctx)
+	members, err := d.listVoters(ctx)
 	if err != nil {
-		l.NotChecked("members", err)
+		notChecked(l, "members", err)
 		return
 	}
-	voters, down := 0, 0
+	var failed []string
 	var full float64
-	for _, m := range members.Members {
-		if m.IsLearner {
-			continue
+	for _, m := range members {
+		s, err := d.status(ctx, m.ClientURLs)
+		switch {
+		case errors.Is(err, driver.ErrDenied):
+			notChecked(l, "members", err)
+			return
+		case err != nil:
+			failed = append(failed, describeMember(m)+" does not respond")
+		case s.Leader == 0:
+			failed = append(failed, describeMember(m)+" has no leader")
 		}
-		voters++
-		s := d.status(ctx, m.ClientURLs)
-		if s == nil {
-			down++
-		} else if s.DbSizeQuota > 0 {
+		if err == nil && s.DbSizeQuota > 0 {
 			full = max(full, float64(s.DbSize)/float64(s.DbSizeQuota))
 		}
 	}
-	switch {
-	case down > 0:
-		l.Warn("members", "bring them back",
-			"%d of %d members do not respond: with more than %d the cluster grants no locks", down, voters, (voters-1)/2)
+	switch voters := len(members); {
+	case len(failed) > 0:
+		l.Warn("members", "bring them back, and let them reach the other members",
+			"%d of %d members are unavailable (%s): with more than %d the cluster grants no locks",
+			len(failed), voters, strings.Join(failed, ", "), (voters-1)/2)
 	case voters%2 == 0:
 		l.Warn("members", "run an odd number of members",
 			"there are %d members: one more than are needed to survive the loss of %d", voters, (voters-1)/2)
@@ -108,14 +134,39 @@ func (d *Driver) examineMembers(ctx context.Context, l *checkup.List) {
 	}
 }
 
-// status returns a member's status, or nil if it does not respond.
-func (d *Driver) status(ctx context.Context, urls []string) *clientv3.StatusResponse {
+// listVoters returns the members that are no learners. A member responds to this request even without a leader.
+func (d *Driver) listVoters(ctx context.Context) ([]*pb.Member, error) {
+	ctx, cancel := d.life.WithTimeout(ctx, inspectTimeout)
+	defer cancel()
+	cluster := pb.NewClusterClient(d.client.ActiveConnection())
+	list, _, err := send(ctx, d, sendOptions{persists: true}, func(ctx context.Context) (*pb.MemberListResponse, error) {
+		return cluster.MemberList(ctx, &pb.MemberListRequest{})
+	})
+	if err != nil {
+		return nil, err
+	}
+	return slices.DeleteFunc(list.Members, (*pb.Member).GetIsLearner), nil
+}
+
+// describeMember returns a member's name and address, or its ID if it has never started.
+func describeMember(m *pb.Member) string {
+	if len(m.ClientURLs) == 0 {
+		return fmt.Sprintf("%x", m.ID)
+	}
+	return m.Name + " at " + addressOf(m.ClientURLs[0])
+}
+
+// status returns a member's status from the first of its URLs that responds.
+func (d *Driver) status(ctx context.Context, urls []string) (*clientv3.StatusResponse, error) {
 	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
 	defer cancel()
+	failure := errors.New("the member has no address")
 	for _, u := range urls {
-		if s, err := d.client.Status(ctx, u); err == nil {
-			return s
+		s, err := d.client.Status(ctx, u)
+		if err == nil {
+			return s, nil
 		}
+		failure = translate(ctx, err)
 	}
-	return nil
+	return nil, failure
 }
