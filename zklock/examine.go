@@ -3,6 +3,7 @@ package zklock
 import (
 	"context"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/pawl-lock/pawl/driver"
@@ -40,9 +41,11 @@ func (d *Driver) examineEnsemble(ctx context.Context, l *checkup.List) {
 	if total == 0 {
 		return
 	}
+	advice := adviceOnSilent(members)
 	members = slices.DeleteFunc(members, func(m session.Member) bool { return m.Mode == "" })
 	if len(members) < 2 {
-		l.Fine("ensemble", "not checked: %d of %d addresses report their mode to the command srvr", len(members), total)
+		l.Fine("ensemble", "not checked: %d of %d addresses report their mode to the command srvr%s", len(members), total,
+			advice)
 		return
 	}
 	for i, a := range members {
@@ -57,5 +60,20 @@ func (d *Driver) examineEnsemble(ctx context.Context, l *checkup.List) {
 			}
 		}
 	}
-	l.Fine("ensemble", "%d of %d addresses report their mode, and those fit one ensemble", len(members), total)
+	l.Fine("ensemble", "%d of %d addresses report their mode, and those fit one ensemble%s", len(members), total, advice)
+}
+
+// adviceOnSilent returns a clause about the addresses that report no mode. It returns "" if all do, or if none does:
+// srvr is then refused, since at least one server is up.
+func adviceOnSilent(members []session.Member) string {
+	var silent []string
+	for _, m := range members {
+		if m.Mode == "" {
+			silent = append(silent, m.Addr)
+		}
+	}
+	if len(silent) == 0 || len(silent) == len(members) {
+		return ""
+	}
+	return "; check " + strings.Join(silent, " and ") + ", which may be down, outside the quorum, or refuse srvr"
 }

@@ -25,4 +25,5 @@ func TestExamineNoticesServersThatAreNoEnsemble(t *testing.T) {
 	check("two addresses of one server", testkit.StartProxy(t, server.Addr).Addr, fine, "2 of 2")
 	second.Stop()
 	check("a silent server", second.Addr, fine, "not checked")
+	check("a silent server", second.Addr, fine, second.Addr+", which may be down")
 }
