@@ -62,28 +62,38 @@ type renewal struct {
 // maxLeasesPerBatch is how many leases the keys of one batch may have before they move to a shared one.
 const maxLeasesPerBatch = 4
 
-// renewBatch extends holds of one TTL. It reads their keys, and either keeps their leases alive or moves them to a new one.
+// renewBatch renews holds of one TTL, and sets the error of each that has none of its own.
 func (d *Driver) renewBatch(ctx context.Context, ttl time.Duration, batch []renewal) {
-	live, leases, err := d.readLeases(ctx, batch)
-	mustMove := slices.ContainsFunc(live, func(r renewal) bool { return r.mustMove })
-	if mustMove || len(leases) > maxLeasesPerBatch {
-		err = d.move(ctx, ttl, live)
-		if notApplied(err) && !mustMove {
-			err = nil // a full cluster grants no leases, but keeps the existing ones alive
-		} else {
-			leases = nil
-		}
-	}
-	for _, l := range leases {
-		if err == nil {
-			err = d.leases.keepAlive(ctx, l)
-		}
-	}
+	err := d.extend(ctx, ttl, batch)
 	for _, r := range batch {
 		if *r.err == nil {
 			*r.err = err
 		}
 	}
+}
+
+// extend reads the keys of a batch, and either moves them to a new lease or keeps their leases alive.
+func (d *Driver) extend(ctx context.Context, ttl time.Duration, batch []renewal) error {
+	live, leases, err := d.readLeases(ctx, batch)
+	if err != nil {
+		return err
+	}
+	if slices.ContainsFunc(live, func(r renewal) bool { return r.mustMove }) {
+		return d.move(ctx, ttl, live)
+	}
+	if len(leases) > maxLeasesPerBatch {
+		err := d.move(ctx, ttl, live)
+		keysStayed := notApplied(err) // A full cluster grants no leases, but keeps the existing ones alive.
+		if !keysStayed {
+			return err
+		}
+	}
+	for _, l := range leases {
+		if err := d.leases.keepAlive(ctx, l); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // readLeases reads the keys of a batch. It returns the holds that still exist, and their leases.
@@ -121,7 +131,7 @@ func (d *Driver) checkKey(r *renewal, resp *pb.ResponseOp) bool {
 		ours := r.leaseID == r.lease.id ||
 			slices.ContainsFunc(r.contender.moves, func(m move) bool { return m.to == r.leaseID })
 		r.mustMove = r.mustMove ||
-			slices.ContainsFunc(r.contender.moves, func(m move) bool { return m.from == r.leaseID })
+			slices.ContainsFunc(r.contender.moves, func(m move) bool { return m.from == r.leaseID && !m.settled })
 		d.mu.Unlock()
 		if ours {
 			return true
@@ -137,7 +147,10 @@ func (d *Driver) checkKey(r *renewal, resp *pb.ResponseOp) bool {
 //
 // While a move may still be applied, keepalives of the present lease prove nothing: the key may yet go to a lease that
 // ends earlier. The next renewal must therefore move the key itself.
-type move struct{ from, to int64 }
+type move struct {
+	from, to int64
+	settled  bool // it may have been applied, but cannot be applied later
+}
 
 var errMoved = errors.New("etcd: another renewal moved the key meanwhile")
 
@@ -153,7 +166,7 @@ func (d *Driver) move(ctx context.Context, ttl time.Duration, batch []renewal) e
 		if at := slices.IndexFunc(r.contender.moves, func(m move) bool { return m.to == r.leaseID }); at > 0 {
 			r.contender.moves = slices.Delete(r.contender.moves, 0, at) // these began at leases that the key has left
 		}
-		r.contender.moves = append(r.contender.moves, move{r.leaseID, l.id})
+		r.contender.moves = append(r.contender.moves, move{from: r.leaseID, to: l.id})
 		ops[i] = txnOp([]compare{createdAt(r.key, r.rev), attachedTo(r.key, r.leaseID)},
 			[]op{attachOp(r.key, l)}, []op{getOp(r.key)})
 	}
@@ -162,11 +175,11 @@ func (d *Driver) move(ctx context.Context, ttl time.Duration, batch []renewal) e
 	switch {
 	case err != nil && inFlight:
 		return outcome.Unknown(fmt.Errorf("%w; the keys may have moved", err))
-	case errors.Is(err, errNoSpace): // the keys may have moved, but will not later: the next renewal reads where they are
+	case errors.Is(err, errNoSpace): // The next renewal reads where the keys are.
 		d.mu.Lock()
 		for _, r := range batch {
-			if at := slices.Index(r.contender.moves, move{r.leaseID, l.id}); at >= 0 {
-				r.contender.moves[at].from = 0
+			if at := slices.Index(r.contender.moves, move{from: r.leaseID, to: l.id}); at >= 0 {
+				r.contender.moves[at].settled = true
 			}
 		}
 		d.mu.Unlock()
