@@ -14,6 +14,9 @@ const (
 
 	// maxHedgeDelay is half the time of a TryLock, which so passes a hung member even right after a slow response.
 	maxHedgeDelay = time.Second
+
+	// quickFor is for how long a quick response outweighs slow ones, which may be left over from a slow period.
+	quickFor = 2 * time.Second
 )
 
 // budget decides whether a request may send a further copy. It is safe for concurrent use, and reads no clock.
@@ -28,6 +31,7 @@ type budget struct {
 	requests  int // in progress
 	tokens    int
 	probed    time.Time     // when the last probe was allowed
+	quick     time.Time     // when the last response within hedgeDelay arrived
 	responded time.Time     // when the last response arrived
 	latency   time.Duration // of that response
 }
@@ -58,16 +62,20 @@ func (b *budget) earn(now time.Time, s success) {
 	defer b.mu.Unlock()
 	b.responded = now
 	b.latency = s.latency
+	isQuick := s.latency < hedgeDelay
+	if isQuick {
+		b.quick = now
+	}
 	switch {
 	case s.charged:
 		b.tokens += tokensPerWin
-	case s.latency < hedgeDelay:
+	case isQuick:
 		b.tokens++
 	}
 }
 
-// delay returns how long a copy may take before it counts as late: twice the latency of a recent response, but at least
-// hedgeDelay and at most maxHedgeDelay.
+// delay returns how long a copy may take before it counts as late. That is hedgeDelay, unless all recent responses
+// were slow. Then it is twice the latency of the last one, but at most maxHedgeDelay.
 func (b *budget) delay(now time.Time) time.Duration {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -75,10 +83,10 @@ func (b *budget) delay(now time.Time) time.Duration {
 }
 
 func (b *budget) delayLocked(now time.Time) time.Duration {
-	if now.Sub(b.responded) >= maxHedgeDelay {
+	if now.Sub(b.quick) < quickFor || now.Sub(b.responded) >= maxHedgeDelay {
 		return hedgeDelay
 	}
-	return min(max(2*b.latency, hedgeDelay), maxHedgeDelay)
+	return min(2*b.latency, maxHedgeDelay)
 }
 
 // spendToken spends a token, and reports whether there was one.

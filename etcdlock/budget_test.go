@@ -66,3 +66,15 @@ func TestBudgetAllowsOneProbeInEachDelay(t *testing.T) {
 		}
 	}
 }
+
+func TestLeftoverOfASlowPeriodDelaysNoHedge(t *testing.T) {
+	var b budget
+	b.earn(someTime, quickResponse)
+	for _, c := range []struct{ after, want time.Duration }{{time.Second, hedgeDelay}, {quickFor, 2 * slowResponse.latency}} {
+		now := someTime.Add(c.after)
+		b.earn(now, slowResponse)
+		if got := b.delay(now); got != c.want {
+			t.Errorf("a slow response %v after a quick one causes a delay of %v, want %v", c.after, got, c.want)
+		}
+	}
+}
