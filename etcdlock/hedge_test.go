@@ -292,6 +292,7 @@ func TestAbandonedRequestSendsNoFurtherCopy(t *testing.T) {
 			close(abandoned)
 			m := newModelCluster(failed, failed, failed)
 			m.send(ctx, sendOptions{writes: true, abandoned: abandoned})
+			synctest.Wait()
 			if got := len(m.copies); got != 1 {
 				t.Errorf("%s: %d copies, want 1", what, got)
 			}

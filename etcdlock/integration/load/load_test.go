@@ -36,7 +36,9 @@ func TestLoadLevelsOff(t *testing.T) {
 		b.Open = func() loadtest.Client { return loadtest.Pawl(t, etcdlock.New(modelledClient(t, m, endpoints), nil)) }
 		return b
 	}
-	loadtest.Run(t, loadtest.Harness{Start: start, Requests: 8, Connections: 1})
+	// Refusals cost the most. A call has time for two attempts at three members, and the probes, cleanups and renewals
+	// of the clients add up to 7 for each call. About 5 in all are usual.
+	loadtest.Run(t, loadtest.Harness{Start: start, Requests: 13, Connections: 1})
 }
 
 // loseQuorum leaves all three members running, without a leader.
