@@ -35,7 +35,7 @@ func (c *cuts) before(addr, to string) (*testkit.Proxy, error) {
 			if err != nil {
 				return testkit.Cut
 			}
-			l.Note = [2]string{req.Header.Get("X-Server-From"), c.owner[to]}
+			l.Note = ends{fromID: req.Header.Get("X-Server-From"), toAddr: to}
 		}
 		if c.apart(l) {
 			return testkit.Cut
@@ -48,9 +48,12 @@ func (c *cuts) before(addr, to string) (*testkit.Proxy, error) {
 	return p, nil
 }
 
+// ends are the two members of a connection. It may be older than the knowledge of which member has toAddr.
+type ends struct{ fromID, toAddr string }
+
 func (c *cuts) apart(l *testkit.Link) bool {
-	ends, _ := l.Note.([2]string)
-	return c.off[ends[0]] || c.off[ends[1]]
+	e, _ := l.Note.(ends)
+	return c.off[e.fromID] || c.off[c.owner[e.toAddr]]
 }
 
 // set cuts a member off, or lets it in again.
