@@ -87,7 +87,7 @@ type busyClient struct {
 	mu          sync.Mutex
 	renewed     map[string]time.Time // the last renewal of each lease
 	unexplained error                // of a call for a free name, without a word of stalled commits
-	longest     time.Duration        // of the application's queries
+	queries     int                  // of the application, that have succeeded
 	sessions    []int
 }
 
@@ -179,11 +179,13 @@ func (c *busyClient) load(ctx context.Context, calls *sync.WaitGroup) {
 	every(200*time.Millisecond, func(i int) { c.locks.Inspect(ctx, fmt.Sprint("unused ", i)) })
 	if c.db != nil {
 		every(500*time.Millisecond, func(int) {
-			began := time.Now()
-			c.db.ExecContext(ctx, "SELECT 1")
-			c.mu.Lock()
-			defer c.mu.Unlock()
-			c.longest = max(c.longest, time.Since(began))
+			ctx, cancel := context.WithTimeout(ctx, 3*time.Second) // Or it would keep a silent connection for good.
+			defer cancel()
+			if _, err := c.db.ExecContext(ctx, "SELECT 1"); err == nil {
+				c.mu.Lock()
+				defer c.mu.Unlock()
+				c.queries++
+			}
 		})
 	}
 }
@@ -196,8 +198,9 @@ func countSessions(t *testing.T, admin *sql.DB, user string) (n int) {
 
 // While the server's commits stall, a busy client has few sessions and says why its calls fail. However the fault ends, the
 // leases survive and calls succeed again.
+//
+// It does not run in parallel, because its load would make other tests miss their timeouts.
 func TestStalledCommits(t *testing.T) {
-	t.Parallel()
 	var unlock func()
 	for _, fault := range []struct {
 		name       string
@@ -282,8 +285,8 @@ func (c *busyClient) checkFault(t *testing.T, stalls bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	most := slices.Max(c.sessions)
-	t.Logf("%s: at most %d sessions, and %d at the end; the application has waited for at most %v", c.name, most,
-		c.sessions[len(c.sessions)-1], c.longest.Round(time.Millisecond))
+	t.Logf("%s: at most %d sessions, and %d at the end; %d queries of the application have succeeded", c.name, most,
+		c.sessions[len(c.sessions)-1], c.queries)
 	if most > maxSessions {
 		t.Errorf("%s: %d sessions, want at most %d: %v", c.name, most, maxSessions, c.sessions)
 	}
