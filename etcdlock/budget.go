@@ -9,7 +9,7 @@ import (
 )
 
 const (
-	// tokensPerWin lets the requests that an election has left without a response recover in a few rounds.
+	// tokensPerWin pays for the copies that pass a failed member of a cluster that is slow as well.
 	tokensPerWin = 5
 
 	// maxHedgeDelay is half the time of a TryLock, which so passes a hung member even right after a slow response.
@@ -21,9 +21,12 @@ const (
 
 // budget decides whether a request may send a further copy. It is safe for concurrent use, and reads no clock.
 //
-// A copy costs one token. A response within hedgeDelay earns one, and a charged copy that responds first earns
-// tokensPerWin. So with one of three members hung, 300 requests earn 200 tokens for the 100 that wait. A cluster that is
-// slow as a whole earns none, and gets only a probe: one copy in each delay for the whole driver.
+// A copy costs one token. A response within hedgeDelay earns one. So with one of three members hung, 300 requests earn
+// 200 tokens for the 100 that wait. A cluster that is slow as a whole earns none, and gets only a probe: one copy in each
+// delay for the whole driver.
+//
+// A charged copy that responds first earns tokensPerWin. If it was quick, as the first probe after an election is, it
+// earns a token for every request in progress.
 //
 // There is at most one token for each request in progress, so a healthy period saves none for a later stall.
 type budget struct {
@@ -67,6 +70,8 @@ func (b *budget) earn(now time.Time, s success) {
 		b.quick = now
 	}
 	switch {
+	case s.charged && isQuick: // The cluster is fast, so the other requests that are late have probably been lost.
+		b.tokens = b.requests
 	case s.charged:
 		b.tokens += tokensPerWin
 	case isQuick:

@@ -37,6 +37,7 @@ func TestBudgetPaysForCopiesOnlyIfTheyHelp(t *testing.T) {
 		"few responses are quick":      {1000, 10, quickResponse, 10},
 		"the cluster is slow":          {1000, 2000, slowResponse, 0},
 		"a probe has won":              {1000, 1, success{latency: time.Second, charged: true}, tokensPerWin},
+		"a probe has won quickly":      {1000, 1, success{latency: time.Millisecond, charged: true}, 1000},
 		"nothing waits":                {0, 2000, quickResponse, 0},
 	} {
 		if got := tokensAfter(c.waiting, c.succeeded, c.success); got != c.want {

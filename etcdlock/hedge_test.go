@@ -168,11 +168,17 @@ func TestHungMemberIsPassedRightAfterASlowPeriod(t *testing.T) {
 
 // What the followers forward to a leader that hangs is lost. No new call earns a token here.
 func TestRequestsRecoverFromAHungLeader(t *testing.T) {
-	wantNoMoreFailures(t, func(ctx context.Context) int {
-		m := newModelCluster(hung, hung, hung)
-		time.AfterFunc(1500*time.Millisecond, func() { m.become(hung, healthy, healthy) })
-		return m.run(ctx, calls{1000, 0, 5 * time.Second})
-	})
+	for election := time.Second; election <= 2*time.Second; election += 100 * time.Millisecond {
+		for _, timeout := range []time.Duration{tryLockTime, 3 * time.Second, 5 * time.Second} {
+			t.Run(fmt.Sprintf("election of %v, timeout of %v", election, timeout), func(t *testing.T) {
+				wantNoMoreFailures(t, func(ctx context.Context) int {
+					m := newModelCluster(hung, hung, hung)
+					time.AfterFunc(election, func() { m.become(hung, healthy, healthy) })
+					return m.run(ctx, calls{1000, 0, timeout})
+				})
+			})
+		}
+	}
 }
 
 func TestClusterInTroubleGetsFewCopies(t *testing.T) {
