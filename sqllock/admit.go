@@ -23,6 +23,8 @@ func isHeldBack(err error) bool { return errors.Is(err, sessions.ErrStalled) }
 
 func (r *request) class() sessions.Class {
 	switch {
+	case r.waitsForRow: // It must not take a slot that other names need for their renewals and releases.
+		return sessions.Write
 	case r.isRenewal:
 		return sessions.Renewal
 	case r.isRelease:
@@ -33,7 +35,7 @@ func (r *request) class() sessions.Class {
 	return sessions.Write
 }
 
-// slotKey returns the key for [sessions.Limiter.Take]. Only a write that inserts may wait for its row.
+// slotKey returns the key for [sessions.Limiter.Take]. Only a request of the class Write may wait for its row.
 func (r *request) slotKey() string {
 	if r.class() != sessions.Write {
 		return ""

@@ -89,7 +89,7 @@ func makeRoom[V any](byName map[string]V) {
 	}
 }
 
-// cacheable leaves out free rows, which the fast path acquires without reading them, and large values.
+// cacheable leaves out free rows, which the fast path acquires without reading them, reserved rows and large values.
 func cacheable(r *record) bool {
 	onlyKept := len(r.Holds) == 1 && r.Holds[0].IsKept() // a minimum hold or a result
 	if onlyKept && len(r.Queue) == 0 {
@@ -99,7 +99,7 @@ func cacheable(r *record) bool {
 	for _, h := range r.Holds {
 		size += len(h.Value)
 	}
-	return r.err == nil && !r.Free() && size <= maxCachedSize
+	return r.err == nil && r.reservation == 0 && !r.Free() && size <= maxCachedSize
 }
 
 func (c *rowCache) remove(name string) {

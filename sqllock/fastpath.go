@@ -67,7 +67,7 @@ func (d *Driver) wasJustInUse(name string) bool {
 // isGrantable reports whether the fast path would grant a name as it is in s.
 func (s *snapshot) isGrantable(name string) bool {
 	row := s.record(name)
-	return row.err == nil && row.Free() && max(row.Last, s.floor) < s.Now
+	return row.err == nil && row.Free() && row.reservation == 0 && max(row.Last, s.floor) < s.Now
 }
 
 // acquisition returns false if not even a free name would be granted. The plain path then gives the answer.

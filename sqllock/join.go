@@ -40,7 +40,8 @@ func (s *step) tryAppend(ctx context.Context, w *write) (tried bool) {
 	}
 	a := appendage{w, s.driver.deadline()}
 	hasID := strings.Contains(s.base.prefix, idField(a.waiter().ID)) // Its grace period or its hold has ended.
-	if s.base == (base{}) || hasID || w.Last >= a.deadline {         // The statement would refuse this row each time.
+	reserved := strings.HasPrefix(s.base.prefix, reservationStart)
+	if s.base == (base{}) || hasID || reserved || w.Last >= a.deadline { // The statement would refuse this row each time.
 		return false
 	}
 	s.driver.cache.remove(r.name)

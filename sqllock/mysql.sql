@@ -2,6 +2,7 @@
 --
 -- {lock}, {process} and {state} stand for the quoted table names. {update}, {delete}, {unlocked}, {selected}, {nowait}
 -- and {skip_locked} keep a statement from waiting for locked rows, and differ between the two products: see mysql.go.
+-- So does {update_waiting}, which lets a statement wait.
 -- {read_only} is the condition of package role. Every write checks it, because the server lets administrators write to
 -- a replica. Any other word in braces stands for an earlier section.
 --
@@ -169,12 +170,16 @@ SET l.rev = IF(LAST_INSERT_ID(LAST_INSERT_ID() | v.mask) > 0, v.rev, v.rev), l.k
 	l.last = v.last, l.until = v.until, l.changed = v.changed, l.state = v.state
 WHERE {selected} AND l.rev = v.was AND {now} BETWEEN $3 AND $4 AND {writable};
 
+-- name: unreserved
+LEFT(state, 15) <> '{"reservation":'
+
 -- name: join
--- Appends the waiter $3 to the row $1 and gives it the revision $2, if the row ends with its queue, lacks the ID $4 and has
--- the kind $5, and the deadline $6 has not passed. The column changed stays, since grace periods may count from it.
+-- Appends the waiter $3 to the row $1 and gives it the revision $2, if the row has no reservation, ends with its queue, lacks
+-- the ID $4 and has the kind $5, and the deadline $6 has not passed. The column changed stays, since grace periods may count
+-- from it.
 {update} {unlocked} SET rev = $2, state = CONCAT(LEFT(state, LENGTH(state) - 2), ',', $3, ']}')
 WHERE {selected} AND kind = $5 AND last < $6 AND {now} <= $6 AND LOCATE($4, state) = 0 AND {writable}
-	AND RIGHT(state, 3) = '}]}' AND LOCATE('"line":[', state) > 0
+	AND {unreserved} AND RIGHT(state, 3) = '}]}' AND LOCATE('"line":[', state) > 0
 	AND LOCATE('":[', state, LOCATE('"line":[', state) + 8) = 0;
 
 -- name: extend
@@ -182,6 +187,11 @@ WHERE {selected} AND kind = $5 AND last < $6 AND {now} <= $6 AND LOCATE($4, stat
 -- last one then expires at $4. See conflict.go.
 {update} {unlocked} SET rev = $2, until = GREATEST(until, $4), changed = {now}, state = {extended}
 WHERE {selected} AND {now} < $3 AND {unchanged} AND {writable};
+
+-- name: extend_waiting
+-- The same, but it waits for a locked row. See rowwait.go.
+{update_waiting} {lock} SET rev = $2, until = GREATEST(until, $4), changed = {now}, state = {extended}
+WHERE k = $1 AND {now} < $3 AND {unchanged} AND {writable};
 
 -- name: insert
 {nowait} INSERT IGNORE INTO {lock} (k, name, rev, kind, lim, last, until, changed, state)
@@ -207,6 +217,13 @@ SELECT k FROM {lock} WHERE k >= $1 AND k < $2 ORDER BY k LIMIT 1 OFFSET $3;
 
 -- name: is_result
 (kind = 7 AND LEFT(state, 31) = '{"holds":[{"kind":7,"id":"kept/')
+
+-- name: reserve
+-- Reserves the row $1 for the time $3 and gives it the revision $2, unless it has a reservation or a result. It waits for a
+-- locked row. LAST_INSERT_ID reports the end of the reservation. See reservation.go.
+{update_waiting} {lock} SET rev = $2,
+	state = CONCAT('{"reservation":', LAST_INSERT_ID({now} + $3), IF(state = '{}', '}', CONCAT(',', SUBSTRING(state, 2))))
+WHERE k = $1 AND (state = '{}' OR LEFT(state, 2) = '{"') AND {unreserved} AND NOT {is_result} AND {writable};
 
 -- name: list
 -- Up to $3 rows of a range that may have holds or waiters.

@@ -15,6 +15,7 @@ import (
 func parseUsual(text string) (c state.Contents, ok bool) {
 	p := parser{rest: text}
 	p.object(func() {
+		parseNumber(&p, "reservation", new(int64)) // See [reservationIn].
 		p.list("holds", func() { c.Holds = append(c.Holds, p.hold()) })
 		p.list("line", func() {
 			if c.Queue == nil {

@@ -37,7 +37,7 @@ func wantSameAsJSON(t *testing.T, text string) {
 }
 
 func TestDamagedStateIsParsedAsJSONOrNotAtAll(t *testing.T) {
-	text := encode(usualContents())
+	text := withReservation(encode(usualContents()), 12)
 	for i := range len(text) {
 		wantSameAsJSON(t, text[:i])
 		wantSameAsJSON(t, text[:i]+text[i+1:])

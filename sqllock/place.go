@@ -85,6 +85,7 @@ func (p *place) Try(ctx context.Context, span int) (driver.Grant, error) {
 func (p *place) newRequest(apply func(*step, *record) error) *request {
 	r := p.driver.newRequest(p.req.Name, apply)
 	r.yields = !p.queued
+	r.urgent = p.queued
 	r.barrier = &p.barrier
 	// The fast path cannot find this place in the row, so it is only for one that is certainly not there.
 	r.mayUseFastPath = p.driver.uses(fastAcquire) && !p.queued && !p.unknown

@@ -203,9 +203,9 @@ SELECT d.k, (
 ) FROM (SELECT k FROM updated UNION ALL SELECT k FROM inserted) AS d;
 
 -- name: join
--- Appends the waiter $3 to the row $1 and gives it the revision $2, if the row ends with its queue, lacks the ID $4 and has
--- the kind $5, and the deadline $6 has not passed. $7 is synchronous_commit for this transaction, or ''. It returns the row
--- and whether it has written it. Each use of a long column decompresses it, so the inner query makes one copy.
+-- Appends the waiter $3 to the row $1 and gives it the revision $2, if the row has no reservation, ends with its queue, lacks
+-- the ID $4 and has the kind $5, and the deadline $6 has not passed. $7 is synchronous_commit for this transaction, or ''. It
+-- returns the row and whether it has written it. Each use of a long column decompresses it, so the inner query makes one copy.
 WITH w AS (
 	UPDATE {lock} AS l SET rev = $2::bigint, state = left(f.state, -2) || ',' || $3::text || ']}'
 	FROM (
@@ -214,7 +214,7 @@ WITH w AS (
 			AND ($7::text = '' OR set_config('synchronous_commit', $7::text, true) <> '')
 		LIMIT 1 FOR UPDATE SKIP LOCKED
 	) AS f
-	WHERE l.k = $1::bytea AND strpos(f.state, $4::text) = 0
+	WHERE l.k = $1::bytea AND strpos(f.state, $4::text) = 0 AND left(f.state, 15) <> '{"reservation":'
 		AND split_part(f.state, '"line":[', 2) LIKE '{%}]}' AND strpos(split_part(f.state, '"line":[', 2), '":[') = 0
 	RETURNING l.*
 )
@@ -227,6 +227,19 @@ SELECT {fields}, l.state, COALESCE(l.rev = $2::bigint, FALSE)::int FROM {header}
 -- last one then expires at $4. See conflict.go.
 UPDATE {lock} SET rev = $2::bigint, until = GREATEST(until, $4::bigint), changed = {now}, state = {extended}
 WHERE k = (SELECT k FROM {lock} WHERE k = $1::bytea AND {now} < $3::bigint AND {unchanged} FOR UPDATE SKIP LOCKED);
+
+-- name: awaited
+-- Selects the row $1 for an UPDATE that waits briefly if it is locked. Above READ COMMITTED such a wait would end in a
+-- serialization failure, so there a locked row is skipped.
+k = $1::bytea AND set_config('lock_timeout', '250ms', true) <> '' AND (
+	current_setting('transaction_isolation') IN ('read committed', 'read uncommitted')
+	OR EXISTS (SELECT FROM {lock} WHERE k = $1::bytea FOR UPDATE SKIP LOCKED)
+)
+
+-- name: extend_waiting
+-- The same as extend, but it waits for a locked row. See rowwait.go.
+UPDATE {lock} SET rev = $2::bigint, until = GREATEST(until, $4::bigint), changed = {now}, state = {extended}
+WHERE {awaited} AND {now} < $3::bigint AND {unchanged};
 
 -- name: notify
 SELECT pg_notify($1, $2);
@@ -243,6 +256,20 @@ SELECT k FROM {lock} WHERE k >= $1::bytea AND k < $2::bytea ORDER BY k LIMIT 1 O
 
 -- name: is_result
 (kind = 7 AND substr(state, 1, 31) = '{"holds":[{"kind":7,"id":"kept/')
+
+-- name: reserve
+-- Reserves the row $1 for the time $3 and gives it the revision $2, unless it has a reservation or a result. It waits for a
+-- locked row, and not for the disk. It returns the row and whether it has written it. See reservation.go.
+WITH w AS (
+	UPDATE {lock} SET rev = $2::bigint,
+		state = concat('{"reservation":', {now} + $3::bigint, CASE WHEN state <> '{}' THEN ',' END, substr(state, 2))
+	WHERE {awaited} AND (state = '{}' OR left(state, 2) = '{"') AND left(state, 15) <> '{"reservation":' AND NOT {is_result}
+		AND set_config('synchronous_commit', 'off', true) <> ''
+	RETURNING *
+)
+SELECT {fields}, l.state, COALESCE(l.rev = $2::bigint, FALSE)::int FROM {header} LEFT JOIN (
+	SELECT * FROM w UNION ALL SELECT * FROM {lock} WHERE k = $1::bytea AND NOT EXISTS (SELECT FROM w)
+) AS l ON TRUE;
 
 -- name: list
 -- Up to $3 rows of a range that may have holds or waiters.

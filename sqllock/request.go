@@ -97,9 +97,10 @@ type request struct {
 
 	isRelease bool // a second application would give another answer
 	isRenewal bool // it goes before all other requests
-	ofHolder  bool // a renewal or release: it inserts no row, so it never waits for a locked one
+	ofHolder  bool // a renewal or release: it inserts no row, so it waits for a locked one only with waitsForRow
 	readOnly  bool // it changes nothing, so its answer does not wait for the writes of its batch
 	yields    bool // it backs off after a conflict, in favor of holders and queued waiters
+	urgent    bool // a renewal, or the Try of a queued waiter: no reservation delays it
 
 	mergeKey mergeKey // only for the first attempt
 
@@ -123,18 +124,21 @@ type request struct {
 	answer error  // of apply
 	result result // of the current attempt
 
+	contention contention
+
 	rowIsActive bool // at its last read
 	lastChance  bool // the next attempt gets a new connection, so a read-only error is final
 
 	// Guarded by scheduler.mu.
-	gathering  bool  // it waits for the end of [scheduler.gather]
-	abandoned  bool  // the caller has stopped waiting
-	writing    bool  // SQLite: the current attempt has the write lock
-	refusal    error // SQLite: the last [unwrittenRefusal]
-	attempts   int
-	notBefore  time.Time
-	lastErr    error // why the last attempt was retried
-	wasUnknown bool  // an earlier attempt had an unknown outcome
+	gathering   bool  // it waits for the end of [scheduler.gather]
+	abandoned   bool  // the caller has stopped waiting
+	writing     bool  // SQLite: the current attempt has the write lock
+	refusal     error // SQLite: the last [unwrittenRefusal]
+	waitsForRow bool  // the next or current attempt does: see rowwait.go
+	attempts    int
+	notBefore   time.Time
+	lastErr     error // why the last attempt was retried
+	wasUnknown  bool  // an earlier attempt had an unknown outcome
 }
 
 func (d *Driver) newRequest(name string, apply func(*step, *record) error) *request {
@@ -168,11 +172,17 @@ func (r *request) backoff(roundTrip time.Duration) time.Duration {
 		return task.Jitter(sessions.RetryDelay)
 	}
 	delay := fault.Backoff(r.attempts)
-	if r.yields && r.result.outcome == conflict {
+	if r.yieldsToReservation() {
+		delay = max(delay, r.contention.pause())
+	}
+	goesNext := r.waitsForRow || r.contention.hasReservation()
+	if r.yields && r.result.outcome == conflict && !goesNext {
 		delay += rand.N(time.Duration(min(r.attempts, 8))*roundTrip + 1)
 	}
 	return delay
 }
+
+func (r *request) yieldsToReservation() bool { return r.contention.mustYield() && !r.urgent }
 
 // do runs a request and returns its answer. It gives up when ctx ends, or after timeout (0: a minute).
 func (d *Driver) do(ctx context.Context, what string, timeout time.Duration, r *request) error {

@@ -28,7 +28,7 @@ const (
 //
 // An INSERT may wait for a row that somebody else has locked. So on a server renewals and releases, which never insert,
 // share no batch with other requests, and those leave them one connection. Renewals go before all other requests, also
-// before earlier ones for their name.
+// before earlier ones for their name. rowwait.go has the rules for the requests that wait for a busy row on purpose.
 type scheduler struct {
 	driver *Driver
 
@@ -37,7 +37,8 @@ type scheduler struct {
 	inFlight map[string]*attempt // by name
 	workers  int
 	starting int // workers that are about to take a batch
-	mayBlock int // batches in flight that may wait for a locked row
+	mayBlock int // batches in flight that may insert, and so wait for a locked row
+	rowWaits int // batches in flight whose requests have waitsForRow
 
 	// Only for [scheduler.gather].
 	gathered int  // requests that are gathering
@@ -46,11 +47,12 @@ type scheduler struct {
 
 // attempt is a batch in flight.
 type attempt struct {
-	began  time.Time
-	cancel context.CancelFunc // nil until it runs
+	began       time.Time
+	cancel      context.CancelFunc // nil until it runs
+	waitsForRow bool
 }
 
-// canBlock reports whether a request may wait for a locked row. SQLite has no row locks.
+// canBlock reports whether a request may insert, and so wait for a locked row. SQLite has no row locks.
 func (s *scheduler) canBlock(r *request) bool { return !r.ofHolder && !s.driver.product.embedded }
 
 // blockingLimit returns how many of limit workers may run requests that can block.
@@ -150,6 +152,9 @@ func (s *scheduler) resume() {
 // canRunLocked reports whether a pending request could run now.
 func (s *scheduler) canRunLocked(r *request, now time.Time, limit int) bool {
 	if s.canBlock(r) && s.mayBlock >= blockingLimit(limit) {
+		return false
+	}
+	if r.waitsForRow && s.rowWaits >= rowWaitLimit(limit) {
 		return false
 	}
 	return !r.gathering && s.inFlight[r.name] == nil && !r.notBefore.After(now)
@@ -343,6 +348,10 @@ func (s *scheduler) take() []*request {
 	if len(batch) > 0 && s.canBlock(batch[0]) {
 		s.mayBlock++
 	}
+	if len(batch) > 0 && batch[0].waitsForRow {
+		a.waitsForRow = true
+		s.rowWaits++
+	}
 	if s.starting == 0 && s.runnableLocked(1, limit) > 0 {
 		s.startLocked(limit)
 	}
@@ -367,6 +376,8 @@ func (s *scheduler) selectLocked(now time.Time, limit int) (batch, rest []*reque
 		case len(batch) >= share && !names[r.name]: // No other worker could run a request for a name in the batch.
 			return false
 		case len(batch) > 0 && s.canBlock(r) != s.canBlock(batch[0]):
+			return false
+		case len(batch) > 0 && !mayShareBatch(r, batch[0]):
 			return false
 		case !eligible(r):
 			return false
@@ -457,6 +468,9 @@ func (s *scheduler) finish(batch []*request) (more bool) {
 	if len(batch) > 0 && s.canBlock(batch[0]) {
 		s.mayBlock--
 	}
+	if len(batch) > 0 && batch[0].waitsForRow {
+		s.rowWaits--
+	}
 	s.merging = len(batch) > 1 && batch[0].mergeable()
 	var retries []*request
 	for _, r := range batch {
@@ -494,8 +508,9 @@ func (s *scheduler) requeueLocked(retries []*request, roundTrip time.Duration) {
 		if r.result.outcome == unknown {
 			r.wasUnknown = true
 		}
+		r.waitsForRow = r.wantsRowWait() && s.driver.uses(rowWait)
 		delay := r.backoff(roundTrip)
-		if r.yields {
+		if r.yields || r.yieldsToReservation() {
 			s.delayLocked(delay, r)
 		} else {
 			together = append(together, r)

@@ -15,6 +15,7 @@ const (
 	appendedWaiter                        // join.go: no conflict between those who join a long queue
 	soleRelease                           // solerelease.go: a small statement for the release of a row's only hold
 	renewalExtension                      // conflict.go: no second conflict for a renewal
+	rowWait                               // rowwait.go, reservation.go: no long series of conflicts for any request
 	assumedLiveness                       // heartbeat.go: no read of heartbeats before joining an active queue
 	unflushedRelease                      // postgres.go: no wait for the disk after a release, on PostgreSQL
 	reacquisition                         // fastpath.go: no upsert for a mutex that this driver has just released

@@ -80,6 +80,10 @@ func (s *step) run(ctx context.Context) {
 		s.runInTransaction(ctx)
 		return
 	}
+	if s.requests[0].waitsForRow {
+		s.runWaiting(ctx)
+		return
+	}
 	merged := s.mergedStatement()
 	if merged == mergedAcquire {
 		s.reacquire(ctx)
@@ -96,6 +100,11 @@ func (s *step) run(ctx context.Context) {
 	if len(s.requests) == 0 || s.lostFreeRow { // A write would conflict until that acquisition is flushed.
 		return
 	}
+	s.runPlain(ctx)
+}
+
+// runPlain is the plain path, and its repetitions within one step.
+func (s *step) runPlain(ctx context.Context) {
 	s.readApplyWrite(ctx)
 	s.repeatOnReturnedRow(ctx)
 	s.answerAppended(ctx)
@@ -139,6 +148,7 @@ func (s *step) applyAndWrite(ctx context.Context, snap *snapshot) error {
 			return err
 		}
 	}
+	s.honorReservations(snap)
 	writes := s.writes(snap)
 	if len(writes) > 0 && !snap.version.Valid { // The tables were emptied.
 		if _, err := s.conn.exec(ctx, "initialize"); err != nil {
@@ -177,6 +187,9 @@ func (s *step) decide(ctx context.Context, r *request, snap *snapshot) error {
 		r.result = result{outcome: notApplied, err: rec.err}
 		return nil
 	}
+	if !s.driver.product.embedded { // SQLite has no compare-and-swap.
+		r.contention.observe(rec, s.Now, s.driver.clock.roundTrip(), r.yields)
+	}
 	s.apply(r, rec)
 	if errors.Is(r.answer, state.ErrLivenessUnknown) {
 		if err := s.loadLiveness(ctx, snap); err != nil {
@@ -210,7 +223,7 @@ func (s *step) writes(snap *snapshot) []*write {
 		if r == nil || !r.Changed {
 			continue
 		}
-		w := &write{record: r, previous: r.rev, state: encode(r.Contents)}
+		w := &write{record: r, previous: r.rev, state: withReservation(encode(r.Contents), r.reservation)}
 		s.allowOtherWaiters(w)
 		r.rev = newRevision()
 		r.changedAt = s.Now

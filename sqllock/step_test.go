@@ -41,6 +41,7 @@ func TestStep(t *testing.T) {
 			t.Run("ReleaseNotifiesUnseenWaiters", func(t *testing.T) { testReleaseNotifiesUnseenWaiters(t, db) })
 			t.Run("LostFreeRowIsReadAgain", func(t *testing.T) { testLostFreeRowIsReadAgain(t, db) })
 			t.Run("Join", func(t *testing.T) { testJoin(t, db) })
+			t.Run("Reservation", func(t *testing.T) { testReservation(t, db) })
 			t.Run("Merged", func(t *testing.T) { testMerged(t, db) })
 			t.Run("ConformanceWithoutShortcuts", func(t *testing.T) { testConformanceWithoutShortcuts(t, db) })
 		})

@@ -40,14 +40,37 @@ func Parse(version, comment string) (Product, error) {
 	if strings.Contains(strings.ToLower(version+comment), "mariadb") {
 		product, oldest = MariaDB, []int{10, 6, 0}
 	}
-	have := make([]int, 3)
-	// MariaDB puts 5.5.5- before its version for old clients, and some proxies pass that on.
-	n, _ := fmt.Sscanf(strings.TrimPrefix(version, "5.5.5-"), "%d.%d.%d", &have[0], &have[1], &have[2])
-	if slices.Compare(have[:n], oldest[:n]) < 0 {
+	if have := numbers(version); slices.Compare(have, oldest[:len(have)]) < 0 {
 		return 0, fmt.Errorf("the server has version %s: upgrade it to MySQL 8.0.1 or MariaDB 10.6, or later: %w",
 			version, driver.ErrInvalid)
 	}
 	return product, nil
+}
+
+// numbers returns the up to three numbers with which a version begins.
+func numbers(version string) []int {
+	have := make([]int, 3)
+	// MariaDB puts 5.5.5- before its version for old clients, and some proxies pass that on.
+	n, _ := fmt.Sscanf(strings.TrimPrefix(version, "5.5.5-"), "%d.%d.%d", &have[0], &have[1], &have[2])
+	return have[:n]
+}
+
+// UpdateWaiting returns the beginning of an UPDATE that waits for a locked row, and then changes its latest version. MariaDB
+// waits for a second, which is the shortest time that it accepts. MySQL cannot be told so for one statement.
+//
+// With innodb_snapshot_isolation, the default since MariaDB 11.6.2, the statement would fail if the row has changed meanwhile.
+func (p Product) UpdateWaiting(version string) string {
+	if p != MariaDB {
+		return "UPDATE"
+	}
+	have := numbers(version)
+	within := func(from, to []int) bool { return slices.Compare(have, from) >= 0 && slices.Compare(have, to) < 0 }
+	hasVariable := within([]int{10, 6, 18}, []int{10, 7}) || within([]int{10, 11, 8}, []int{11}) ||
+		slices.Compare(have, []int{11, 4, 2}) >= 0
+	if hasVariable {
+		return "SET STATEMENT innodb_lock_wait_timeout = 1, innodb_snapshot_isolation = 0 FOR UPDATE"
+	}
+	return "SET STATEMENT innodb_lock_wait_timeout = 1 FOR UPDATE"
 }
 
 // Write returns the UPDATE or DELETE statement verb+rest such that sql_safe_updates does not refuse its joins. On

@@ -2,6 +2,7 @@ package mysqlserver
 
 import (
 	"errors"
+	"strings"
 	"testing"
 
 	"github.com/pawl-lock/pawl/driver"
@@ -16,6 +17,18 @@ func TestParse(t *testing.T) {
 		got, err := Parse(version, "")
 		if got != want || errors.Is(err, driver.ErrInvalid) != (want == 0) {
 			t.Errorf("%s: got %v, %v, want %v", version, got, err, want)
+		}
+	}
+}
+
+// A server refuses a statement that names a variable which it lacks.
+func TestSnapshotIsolationIsNamedOnlyWhereItExists(t *testing.T) {
+	for version, want := range map[string]bool{
+		"10.6.17-MariaDB": false, "5.5.5-10.6.18-MariaDB": true, "10.10.7-MariaDB": false, "10.11.7-MariaDB": false,
+		"10.11.8-MariaDB": true, "11.3.2-MariaDB": false, "11.4.2-MariaDB-log": true, "12.0.2-MariaDB": true, "MariaDB": false,
+	} {
+		if got := MariaDB.UpdateWaiting(version); strings.Contains(got, "innodb_snapshot_isolation") != want {
+			t.Errorf("%s: %s", version, got)
 		}
 	}
 }

@@ -1,0 +1,235 @@
+package sqllock
+
+import (
+	"encoding/json"
+	"fmt"
+	"math"
+	"reflect"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/internal/drivers/state"
+)
+
+// These tests need no server. reservation_server_test.go has those of the statements.
+
+const testRoundTrip = 20 * time.Millisecond
+
+// reader is a request that reads its row in fake time.
+type reader struct {
+	contention
+	row    record
+	offset time.Duration // of the server's clock
+	yields bool
+}
+
+func (r *reader) now() int64 { return time.Now().Add(r.offset).UnixMicro() }
+
+// read takes a round trip.
+func (r *reader) read() {
+	time.Sleep(testRoundTrip)
+	r.observe(&r.row, r.now(), testRoundTrip, r.yields)
+}
+
+// readNewVersion reads a version of the row that has the given age.
+func (r *reader) readNewVersion(age time.Duration) {
+	r.row.rev++
+	r.row.changedAt = r.now() + (testRoundTrip - age).Microseconds()
+	r.read()
+}
+
+// reserveFor gives the row a reservation that has the given time left at the next read.
+func (r *reader) reserveFor(left time.Duration) {
+	r.row.reservation = r.now() + (testRoundTrip + left).Microseconds()
+}
+
+func TestWhenARequestReserves(t *testing.T) {
+	const never = 1000
+	for _, c := range []struct {
+		name string
+		want int // reads
+		read func(*reader)
+	}{
+		{"faster writers", 2, func(r *reader) { r.readNewVersion(time.Millisecond) }},
+		{"equal writers", reservingScore, func(r *reader) { r.readNewVersion(testRoundTrip) }},
+		{"the clock was set back", reservingScore, func(r *reader) { r.readNewVersion(-time.Hour) }},
+		{"a row that stays locked", never, func(r *reader) {
+			r.row.rev, r.row.changedAt = 1, r.now()+testRoundTrip.Microseconds()
+			r.read()
+		}},
+		{"a reserved row", never, func(r *reader) {
+			r.reserveFor(minReservation)
+			r.readNewVersion(0)
+		}},
+		{"a stored result", never, func(r *reader) {
+			r.row.Kind, r.row.Holds = driver.Once, []state.Hold{{Kind: driver.Once, ID: "kept/a"}}
+			r.readNewVersion(0)
+		}},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			var r reader
+			reads := 0
+			for ; !r.shouldReserve() && reads < never; reads++ {
+				c.read(&r)
+			}
+			if reads != c.want {
+				t.Errorf("%s: it reserves after %d reads, want %d", c.name, reads, c.want)
+			}
+		})
+	}
+}
+
+func TestHolderReservesBeforeANewRequest(t *testing.T) {
+	for _, yields := range []bool{false, true} {
+		synctest.Test(t, func(t *testing.T) {
+			r := reader{yields: yields}
+			for range reservingScore {
+				r.reserveFor(minReservation)
+				r.readNewVersion(testRoundTrip)
+			}
+			r.row.reservation = 0
+			r.readNewVersion(testRoundTrip)
+			if r.shouldReserve() == yields {
+				t.Errorf("yields: %v, reserves: %v", yields, r.shouldReserve())
+			}
+		})
+	}
+}
+
+func TestReservationCoversFourRoundTripsWithinItsBounds(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var r reader
+		r.read()
+		r.read()
+		if got, want := r.length(), minReservation+4*testRoundTrip; got != want {
+			t.Errorf("it lasts %v, want %v", got, want)
+		}
+		time.Sleep(time.Minute)
+		r.read()
+		if got := r.length(); got != maxReservation {
+			t.Errorf("after a pause it lasts %v", got)
+		}
+	})
+}
+
+func TestAbandonedReservationBlocksForAtMostASecond(t *testing.T) {
+	const ms = time.Millisecond
+	for _, c := range []struct {
+		name       string
+		left, want time.Duration
+		step       time.Duration // of the server's clock, before each further read
+	}{
+		{"short", 100 * ms, 100 * ms, 0},
+		{"longest", time.Second, time.Second, 0},
+		{"ended", -ms, 0, 0},
+		{"too long", 1001 * ms, 0, 0},
+		{"clock set forward", time.Second, testRoundTrip, time.Hour},
+		{"clock set back", time.Second, testRoundTrip, -time.Hour},
+		{"clock stopped", 100 * ms, time.Second, -testRoundTrip},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			var r reader
+			r.reserveFor(c.left)
+			r.read()
+			began := time.Now()
+			for r.mustYield() && time.Since(began) < time.Minute {
+				r.offset += c.step
+				r.read()
+			}
+			if got := time.Since(began); got != c.want {
+				t.Errorf("%s: the request yields for %v, want %v", c.name, got, c.want)
+			}
+		})
+	}
+}
+
+func TestRowIsBusyOnlyWhileOthersWriteIt(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var r reader
+		check := func(what string, want bool) {
+			if r.rowIsBusy != want {
+				t.Errorf("%s: busy is %v", what, r.rowIsBusy)
+			}
+		}
+		r.readNewVersion(time.Second)
+		check("an old row", false)
+		r.readNewVersion(time.Second)
+		check("a second version", true)
+		r.read()
+		check("the same version", false)
+		r = reader{}
+		r.readNewVersion(5 * time.Millisecond)
+		check("a row that was just written", true)
+		time.Sleep(justWritten)
+		r.read()
+		check("that row, once it has stayed locked", false)
+	})
+}
+
+func TestWhoWritesAReservedRow(t *testing.T) {
+	const end = 7
+	other := contention{reservation: end, left: time.Millisecond}
+	owner := contention{reservation: end, left: time.Millisecond, own: end}
+	for _, c := range []struct {
+		name                   string
+		requests               []*request
+		changed, writes, keeps bool
+		want                   attemptOutcome
+	}{
+		{"another request", []*request{{contention: other}}, true, false, true, conflict},
+		{"its refusal", []*request{{contention: other}}, false, false, true, applied},
+		{"an urgent one", []*request{{contention: other, urgent: true}}, true, true, true, applied},
+		{"both", []*request{{contention: other, urgent: true}, {contention: other}}, true, false, true, conflict},
+		{"any after its end", []*request{{contention: contention{reservation: end}}}, true, true, false, applied},
+		{"its owner and another", []*request{{contention: other}, {contention: owner}}, true, true, false, applied},
+		{"the refusal of its owner", []*request{{contention: owner}}, false, true, false, applied},
+	} {
+		rec := &record{reservation: end, Record: state.Record{Changed: c.changed}}
+		setResults(c.requests, result{outcome: applied})
+		honorReservation(rec, c.requests)
+		if rec.Changed != c.writes || (rec.reservation == end) != c.keeps || c.requests[0].result.outcome != c.want {
+			t.Errorf("%s: writes %v, the reservation is %d, the outcome %v", c.name, rec.Changed, rec.reservation,
+				c.requests[0].result.outcome)
+		}
+	}
+}
+
+func TestReservationIsALeadingFieldThatChangesNoContents(t *testing.T) {
+	const end = 1798761600000000
+	if got, want := withReservation("{}", end), `{"reservation":1798761600000000}`; got != want { // as in test/compat
+		t.Errorf("the stored format is %s, want %s", got, want)
+	}
+	all := usualContents()
+	escaped := state.Contents{Holds: []state.Hold{{ID: `"reservation":1,é`, Value: []byte("v")}}}
+	for _, want := range []state.Contents{all, {Holds: all.Holds}, {Queue: all.Queue}, {}, escaped} {
+		text := withReservation(encode(want), end)
+		var r record
+		if err := r.decode(text); err != nil || r.reservation != end || !reflect.DeepEqual(r.Contents, want) {
+			t.Errorf("%s is read as %+v, %v", text, r, err)
+		}
+		if !json.Valid([]byte(text)) || reservationIn(encode(want)) != 0 || cacheable(&r) {
+			t.Errorf("%s is no JSON, has a reservation by itself, or is cached", text)
+		}
+	}
+}
+
+func TestDamagedReservationBlocksNobody(t *testing.T) {
+	hold := `"holds":[{"kind":1,"id":"a:1"}]}`
+	for _, value := range []any{`"soon"`, "null", "[1]", -1, 0, 1.5, int64(math.MaxInt64), "99999999999999999999999"} {
+		synctest.Test(t, func(t *testing.T) {
+			var r reader
+			err := r.row.decode(fmt.Sprint(reservationStart, value, ",", hold))
+			r.read()
+			if err != nil || len(r.row.Holds) != 1 || r.mustYield() {
+				t.Errorf("%v: the row is %+v, %v; the request yields: %v", value, r.row.Contents, err, r.mustYield())
+			}
+		})
+	}
+	for _, text := range []string{reservationStart + "}", reservationStart + "1,}", reservationStart + "1" + hold} {
+		if new(record).decode(text) == nil {
+			t.Errorf("VIOLATION: %s is no JSON, and is accepted", text)
+		}
+	}
+}
