@@ -1,6 +1,7 @@
 package clienttest_test
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"maps"
@@ -35,8 +36,11 @@ func init() {
 		"renewal/under load on other names":      {"queues renewals behind acquisitions": oneConnection()},
 		"renewal/among other holders":            {"lets acquisitions win every conflict": losesConflicts()},
 		"renewal/beside a busy queue":            {"lets waiters win every conflict": losesToWaiters()},
-		"waiting/beside a loop":                  {"lets the last holder win every conflict": favorsLastHolder()},
 		"expiry/dead candidates":                 {"waits for each dead candidate": waitsForEach()},
+		"waiting/beside a loop": {
+			"lets the last holder win every conflict":   favorsLastHolder(),
+			"lets acquisitions win against any release": releasesLast(),
+		},
 		"expiry/free or shown as held": {
 			"hides a hold that still blocks":   hidesExpired,
 			"keeps the kind of a dead holder":  keepsKind(),
@@ -196,6 +200,20 @@ func favorsLastHolder() hooks {
 		last.set(p.r.Name, p.d)
 		return err
 	}}
+}
+
+// releasesLast delays the release of a permit by two seconds unless its driver was the first to use the name.
+func releasesLast() hooks {
+	var first memory[string, *bad]
+	return hooks{
+		enter: func(d *bad, r *driver.Request) { first.update(r.Name, func(old *bad) *bad { return cmp.Or(old, d) }) },
+		release: func(d *bad, h driver.Hold, _ *driver.End) bool {
+			if h.Kind == driver.Permits && first.get(h.Name) != d {
+				time.Sleep(2 * time.Second)
+			}
+			return true
+		},
+	}
 }
 
 // waitsForEach delays a grant by a second for each waiter that was once ahead of it.

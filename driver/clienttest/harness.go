@@ -50,6 +50,10 @@ type Harness struct {
 	// DeadWaitersAddUp says that the backend cannot tell which waiters are alive, so that each dead one delays a queue.
 	DeadWaitersAddUp bool
 
+	// FavorsNearClients says that a request can keep losing its conditional write to a client that is nearer to the
+	// backend, for as long as that client loops on the name.
+	FavorsNearClients bool
+
 	// Together is how many cases run at once in real time, most with up to four drivers. 0: 8.
 	Together int
 
@@ -135,6 +139,7 @@ const (
 	freezes
 	kills
 	proxies
+	servesDistantClients
 )
 
 func capabilitiesOf(d driver.Driver) (p capabilities) {
@@ -171,6 +176,9 @@ func (h Harness) capabilities() (p capabilities) {
 	}
 	if h.OpenProxied != nil {
 		p |= proxies
+	}
+	if !h.FavorsNearClients {
+		p |= servesDistantClients
 	}
 	return p
 }

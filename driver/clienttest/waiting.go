@@ -94,36 +94,12 @@ var waitingCases = []Case{
 		},
 	},
 	{
-		Name:     "beside a loop",
-		Sentence: "A caller that acquires a lock again as soon as it has released it does not starve a more distant client.",
-		variants: []variant{mutex},
-		check: func(c *run) {
-			distant := func(delay time.Duration) pawl.Locker {
-				n, proxy := c.proxiedNode(pawl.Options{})
-				c.connected(n)
-				if proxy != nil {
-					proxy.Delay(delay)
-				}
-				return c.lock(n, c.name)
-			}
-			looping, other := distant(8*time.Millisecond), distant(12*time.Millisecond)
-			var cycles atomic.Int64
-			var stop atomic.Bool
-			var wg sync.WaitGroup
-			wg.Go(func() {
-				for !stop.Load() {
-					looping.Do(c.ctx, func(context.Context) error { cycles.Add(1); return nil })
-					time.Sleep(time.Millisecond)
-				}
-			})
-			defer wg.Wait()
-			defer stop.Store(true)
-			for range 3 {
-				before := cycles.Load()
-				c.within(0, "the loop runs", func() bool { return cycles.Load() > before+2 })
-				c.release(c.acquire(other, c.slack()))
-			}
-		},
+		Name: "beside a loop",
+		Sentence: "A caller that acquires a lock again as soon as it has released it keeps no more distant client from " +
+			"acquiring or releasing it.",
+		variants: []variant{mutex, permit},
+		needs:    servesDistantClients,
+		check:    (*run).checkBesideLoop,
 	},
 	{
 		Name:     "a wait ends with its context",
@@ -244,6 +220,62 @@ var waitingCases = []Case{
 			})
 		},
 	},
+}
+
+// checkBesideLoop lets a distant client acquire and release a lock that a near one loops on. A first request that happens to
+// find the lock free proves nothing, so the calls begin at several points of the loop's cycle.
+func (c *run) checkBesideLoop() {
+	const ms = time.Millisecond
+	starts := []time.Duration{0, 3 * ms, 6 * ms} // after the loop's work has begun
+	at := func(delay time.Duration) *node {
+		n, proxy := c.proxiedNode(pawl.Options{})
+		c.connected(n)
+		if proxy != nil {
+			proxy.Delay(delay)
+		}
+		return n
+	}
+	near, distant := at(ms), at(15*ms)
+	c.rounds(len(starts), func(round int) error {
+		working, stop := c.loop(c.lock(near, c.name), 5*ms)
+		defer stop()
+		for range 2 {
+			c.mustEnd("a cycle of the loop", working, 0)
+		}
+		time.Sleep(starts[round%len(starts)])
+		l := c.acquire(c.lock(distant, c.name), 0)
+
+		began := time.Now()
+		err := l.Unlock()
+		if took := time.Since(began); err == nil && took > c.slack() {
+			c.failf("Unlock took %v", took)
+		}
+		return err
+	})
+}
+
+// loop acquires l again and again until stop is called. A receive from working returns when a hold has just begun.
+func (c *run) loop(l pawl.Locker, work time.Duration) (working <-chan struct{}, stop func()) {
+	began := make(chan struct{})
+	var stopped atomic.Bool
+	var wg sync.WaitGroup
+	wg.Go(func() {
+		for !stopped.Load() {
+			l.Do(c.ctx, func(context.Context) error {
+				select {
+				case began <- struct{}{}:
+				default:
+				}
+				time.Sleep(work)
+				return nil
+			})
+			time.Sleep(time.Millisecond)
+		}
+	})
+	return began, func() {
+		stopped.Store(true)
+		wg.Wait()
+	}
 }
 
 // tryAmongLocks calls TryLock between two Lock calls of its client, and fails the case unless it returns ErrHeld. The

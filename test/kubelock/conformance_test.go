@@ -70,6 +70,7 @@ func TestConformance(t *testing.T) {
 
 func TestClient(t *testing.T) {
 	clienttest.Run(t, clienttest.Harness{Open: open, Kinds: kinds, Lost: true, Freeze: server.Freeze,
+		FavorsNearClients: true,
 
 		OpenProxied: func(t testing.TB) (driver.Driver, clienttest.Proxy) {
 			p := testkit.StartProxy(t, strings.TrimPrefix(server.URL, "https://"))

@@ -106,7 +106,7 @@ func testClient(t *testing.T, s *s3test.Server) {
 	queue := s.StartQueue()
 	open, stall := suite(t, queue)
 	clienttest.Run(t, clienttest.Harness{Open: open, Kinds: kinds, MinTTL: minTTL, Freeze: stall,
-		Slack: 30 * time.Second,
+		Slack: 30 * time.Second, FavorsNearClients: true,
 		OpenProxied: func(t testing.TB) (driver.Driver, clienttest.Proxy) {
 			p := testkit.StartProxy(t, queue)
 			return newDriver(t, p.Addr, s3test.Admin, s3test.Secret, s3lock.Options{Path: pathOf(t)}), p
