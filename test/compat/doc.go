@@ -17,6 +17,7 @@
 //   - TestCommand covers commands, flags, URL schemes, exit codes, JSON keys, environment variables and HTTP routes.
 //   - TestProcesses/BACKEND/LAYOUT runs an old and a new process on one backend, in both directions. For 6ad6850
 //     it also reads stored data after the migration step; testdata/exceptions lists what cannot work, with reasons.
+//   - TestReservedRow/BACKEND lets old processes use a SQL row that a new one has reserved.
 //   - TestMigrate covers pawl migrate, and the warnings before it.
 //   - TestGuards/RESOURCE does the same for fence marks and OnceInTx records.
 package compat

@@ -92,6 +92,14 @@ func inspect(ctx context.Context, q request) (response, error) {
 	return response{Info: info}, err
 }
 
+// list returns the first lock whose name begins with q.Name, if there is one.
+func list(ctx context.Context, q request) (response, error) {
+	for info, err := range locks.List(ctx, q.Name) {
+		return response{Info: info}, err
+	}
+	return response{}, nil
+}
+
 func leader(ctx context.Context, q request) (response, error) {
 	l, err := locks.Election(q.Name).Leader(ctx)
 	return response{Value: string(l.Value), Token: l.Term}, err
