@@ -6,6 +6,7 @@
 //	go run . -round-trips -backend redis      round trips, through a relay that delays all traffic
 //	go run . -counts                          requests, round trips and load on every backend; fails on a miss
 //	go run . -near - -backend redis           a round trip of 1 ms and 10 ms of work; a path rewrites that section
+//	go run . -distant -                       a distant process beside a near loop on SQL; a path rewrites that section
 //	go run . -load - -backend redis           overload and the use of a contended lock, through the relay
 //	go run . -load ../../docs/benchmarks.md   rewrites those sections of that page, in about ten minutes
 //	go run . -fleet - -backend redis          many clients on one Redis or SQL server, and what a call costs the server
@@ -45,7 +46,7 @@ type options struct {
 	cases, backends, clients  string
 	profile, json             string
 	peers, near, load, fleet  string
-	trouble                   string
+	trouble, distant          string
 	counts, quick, roundTrips bool
 }
 
@@ -56,7 +57,7 @@ func main() {
 	flag.StringVar(&o.cases, "case", "",
 		"comma-separated cases, or all (default hot-1,held; with -round-trips, -load and -fleet all)")
 	flag.StringVar(&o.backends, "backend", "",
-		"comma-separated backends, or all (default redis; with -round-trips, -counts, -near, -load, -fleet, -trouble and -peers all)")
+		"comma-separated backends, or all (default redis; with -round-trips, -counts, -near, -distant, -load, -fleet, -trouble and -peers all)")
 	flag.StringVar(&o.clients, "client", "", `comma-separated clients; "table" for "table, every 10 ms" (default all)`)
 	flag.BoolVar(&o.roundTrips, "round-trips", false, "count round trips through a relay that delays all traffic")
 	flag.DurationVar(&o.delay, "delay", defaultDelay,
@@ -67,6 +68,8 @@ func main() {
 	flag.StringVar(&o.peers, "peers", "", "measure everything and write the page to this file; - prints it")
 	flag.StringVar(&o.near, "near", "",
 		"measure a backend at a round trip of 1 ms, and replace that section in this page; - prints it")
+	flag.StringVar(&o.distant, "distant", "",
+		"measure a distant process beside a near one on SQL, and replace that section in this page; - prints it")
 	flag.StringVar(&o.load, "load", "",
 		"measure overload and the use of a contended lock, and replace their sections in this page; - prints them")
 	flag.StringVar(&o.fleet, "fleet", "",
@@ -99,7 +102,8 @@ func (o *options) validate(args []string) error {
 	if len(args) > 0 || o.rounds < 1 || o.length <= 0 || o.delay <= 0 {
 		return errors.New("all numbers must be positive, and there are no arguments")
 	}
-	for name, path := range map[string]string{"near": o.near, "load": o.load, "fleet": o.fleet, "trouble": o.trouble} {
+	parts := map[string]string{"near": o.near, "distant": o.distant, "load": o.load, "fleet": o.fleet, "trouble": o.trouble}
+	for name, path := range parts {
 		if path != "" && path != "-" && o.backends+o.clients+o.cases != "" {
 			return fmt.Errorf("-backend, -client and -case would leave rows out of the page: use them with -%s -", name)
 		}
@@ -177,6 +181,8 @@ func (o *options) run(ctx context.Context) error {
 		err = errors.Join(err, checkFleets(ctx, os.Stdout, o.kinds("all"), say))
 	case o.near != "":
 		results, err = o.write(ctx, nearPart, o.near, p)
+	case o.distant != "":
+		results, err = o.write(ctx, distantPart, o.distant, p)
 	case o.load != "":
 		results, err = o.write(ctx, loadPart, o.load, p)
 	case o.fleet != "":

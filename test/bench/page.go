@@ -27,6 +27,7 @@ type part struct {
 var (
 	wholePage   = part{measure: (*report).measureAll}
 	nearPart    = part{"## A backend in the same data center\n", "## Round trips\n", (*report).measureNear}
+	distantPart = part{"## A distant process on SQL\n", "## Many replicas on one server\n", (*report).measureDistant}
 	loadPart    = part{"## Overload\n", "## One contended name, with work\n", (*report).measureLoad}
 	fleetPart   = part{"## Many replicas on one server\n", "## Throughput on loopback\n", (*report).measureFleet}
 	troublePart = part{"## A backend in trouble\n", "## Elections on Kubernetes\n", (*report).measureTrouble}
@@ -108,6 +109,8 @@ func (r *report) values() map[string]any {
 		"Connections": fleetConnections, "Start": fleetStart.Seconds(), "Warmup": fleetWarmup.Seconds(),
 		"Redis": r.fleetTable("redis", fleetScripts), "MariaDB": r.fleetTable("mariadb", fleetSessions),
 		"Postgres": r.fleetTable("postgres", fleetWrites, fleetSessions), "Pooler": r.poolerVersion(),
+
+		"Distant": r.distantTable(), "DistantWork": milliseconds(distantWork), "DistantLength": distantLength.Seconds(),
 
 		"Work": milliseconds(workTime), "WorkLimit": int(time.Second / workTime),
 		"Contended": r.loopbackTable(column{"cycles/s", workCase.Name, rate},

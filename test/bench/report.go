@@ -50,6 +50,7 @@ type report struct {
 	rows     []*row
 	cells    []*cell
 	fleet    []*fleetGroup
+	distant  []distantGroup
 	trouble  []troubleRow
 	backends []*backend // those of results
 	results  []bench.Result
@@ -72,6 +73,9 @@ func (r *report) measureAll(ctx context.Context, o *options, plan *bench.Plan) (
 		return err
 	}
 	if !o.quick {
+		if err := r.measureDistant(ctx, o, plan); err != nil {
+			return err
+		}
 		if err := r.measureTrouble(ctx, o, plan); err != nil {
 			return err
 		}
