@@ -120,7 +120,17 @@ func (s *Server) Verify(ctx context.Context) error {
 	return nil
 }
 
-// knownSingle reports whether names may share a script now. It does not block, and renews evidence that is getting old.
+// Three functions say whether names may share a script. They differ in what they do about evidence that is too old.
+//
+//	function        called by                                      with old evidence
+//	knownSingle     the merger, for a request that need not wait   returns false, and the request is sent alone
+//	Single          a driver, before it builds a request           goes by it
+//	requireSingle   retry, before each attempt of such a request   waits for a probe
+//
+// So only requireSingle decides safety: whoever has put several names into a request, it is not sent on old evidence.
+
+// knownSingle reports whether fresh evidence shows one server. It never blocks, since the merger calls it under its
+// mutex. It starts a probe if the evidence is getting old.
 func (s *Server) knownSingle() bool {
 	if s.Cluster || s.opts.NoMerging || s.topology.crossSlot.Load() {
 		return false
@@ -132,8 +142,8 @@ func (s *Server) knownSingle() bool {
 	return age < probeMaxAge && s.topology.mode() == single
 }
 
-// Single reports whether names may share a script, as Request.Names does. It probes the server if the evidence is too
-// old. If that fails, it goes by the last findings: such a request is not sent without fresh ones.
+// Single reports whether the last findings, however old, show one server. A driver calls it to choose the form of a
+// request, such as one renewal for many names. It blocks only if the server was never probed.
 func (s *Server) Single(ctx context.Context) bool {
 	mayBeSingle := !s.Cluster && !s.opts.NoMerging // Otherwise no probe could change the result.
 	neverProbed := s.topology.found.Load() == nil
@@ -143,7 +153,7 @@ func (s *Server) Single(ctx context.Context) bool {
 	return s.knownSingle() || s.topology.mode() == single
 }
 
-// requireSingle returns nil if names may share a script. It blocks while the evidence is renewed.
+// requireSingle returns nil if a request with several names may be sent now. It blocks while the evidence is renewed.
 func (s *Server) requireSingle(ctx context.Context) error {
 	if s.knownSingle() {
 		return nil
