@@ -222,6 +222,13 @@ func forbidden(err error) bool {
 	return ok && isFinal(Explain(refusal))
 }
 
+// badCredentials reports whether the server has refused a connection as a whole, and not for lack of a privilege.
+func badCredentials(err error) bool {
+	refusal, _ := errors.AsType[wire.Refusal](err)
+	explained := Explain(refusal)
+	return errors.Is(explained, driver.ErrDenied) && !strings.HasPrefix(explained.Error(), needsACL)
+}
+
 // code returns the first word of a refusal, also of one that the server wrapped because it came up inside a script.
 func code(text string) string {
 	if _, inner, wrapped := strings.Cut(text, ": -"); wrapped && strings.Contains(text, "user_script") {

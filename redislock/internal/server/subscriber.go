@@ -68,7 +68,7 @@ type subscriber struct {
 	err      error         // why there are no messages
 	failed   chan struct{} // closed while err is set
 	disabled bool          // by Options.NoMessages
-	warned   bool
+	warned   []string      // the warnings that were logged
 }
 
 // channel is a channel that is wanted or subscribed to.
@@ -202,29 +202,38 @@ func (s *Server) PubSubErr() error {
 	return s.subscriber.err
 }
 
-// setErr records why there are no messages, or with nil that there are.
+// setErr records why there are no messages, or with nil that there are. It logs each kind of cause once.
 func (n *subscriber) setErr(err error) {
+	warning := warningFor(err)
 	n.mu.Lock()
-	changed := (err == nil) != (n.err == nil)
-	warn := changed && err != nil && !n.warned
-	if changed {
-		n.err = err
-		if err == nil {
-			n.failed = make(chan struct{})
-		} else {
-			close(n.failed)
-		}
-	}
-	n.warned = n.warned || warn
-	n.mu.Unlock()
-	log := cmp.Or(n.server.opts.Logger, slog.Default())
 	switch {
-	case warn && err == errNoMessages:
-		log.Warn("redislock: waiters poll, which is slower. Set Options.NoMessages to accept that", "err", err)
-	case warn:
-		log.Warn("redislock: the server does not allow pub/sub, so waiters poll, "+
-			"which is slower. Allow it: ACL SETUSER … &redisson_* &pawl:* +subscribe +publish", "err", err)
+	case err == nil && n.err != nil:
+		n.failed = make(chan struct{})
+	case err != nil && n.err == nil:
+		close(n.failed)
 	}
+	n.err = err
+	warn := err != nil && !slices.Contains(n.warned, warning)
+	if warn {
+		n.warned = append(n.warned, warning)
+	}
+	n.mu.Unlock()
+	if warn {
+		cmp.Or(n.server.opts.Logger, slog.Default()).Warn(warning, "err", err)
+	}
+}
+
+// warningFor returns what to log if err is why there are no messages.
+func warningFor(err error) string {
+	switch {
+	case err == errNoMessages:
+		return "redislock: waiters poll, which is slower. Set Options.NoMessages to accept that"
+	case badCredentials(err):
+		return "redislock: the server refuses the credentials of new connections, so waiters poll, and locks will fail " +
+			"when the open connections end. Correct the user name and the password"
+	}
+	return "redislock: the server does not allow pub/sub, so waiters poll, " +
+		"which is slower. Allow it: ACL SETUSER … &redisson_* &pawl:* +subscribe +publish"
 }
 
 // run keeps a connection until nobody listens.
