@@ -121,32 +121,6 @@ func TestStallKeepsThePool(t *testing.T) {
 	}
 }
 
-// Each response takes longer than the first attempt of a request waits. integration/slow has more, in fake time.
-func TestSlowServerCausesFewConnections(t *testing.T) {
-	eachWay(t, func(t *testing.T, open opener) {
-		s := redistest.Start(t)
-		network := testkit.StartProxy(t, s.Addr)
-		locks := locksOver(t, open(t, network.Addr, nil))
-		fillPool(t, locks, network)
-		s.Do("CONFIG", "RESETSTAT")
-		network.Delay(300 * time.Millisecond) // in each direction
-		defer network.Delay(0)
-		const calls = 50
-		var served atomic.Int32
-		task.Each(make([]struct{}, calls), calls, func(i int, _ struct{}) {
-			time.Sleep(time.Duration(i) * 200 * time.Millisecond)
-			if locks.Mutex(fmt.Sprint("order:", i)).TryDo(t.Context(), nothing) == nil {
-				served.Add(1)
-			}
-		})
-		opened := statistic(s, "total_connections_received")
-		t.Logf("%d of %d calls were served, with %d new connections", served.Load(), calls, opened)
-		if served.Load() < calls*3/4 || opened > calls/2 {
-			t.Error("want three quarters served, with at most one connection for two calls")
-		}
-	})
-}
-
 // patientRueidis returns a client with one shared connection, which it keeps for an hour if that is silent.
 func patientRueidis(t *testing.T, addr string, o rueidis.ClientOption) rueidis.Client {
 	o.InitAddress, o.ForceSingleClient = []string{addr}, true

@@ -18,13 +18,13 @@ type redisClient struct {
 	link   *link
 }
 
-func (c *redisClient) Cluster() bool                              { return false }
-func (c *redisClient) HonorsDeadline() bool                       { return !c.link.world.program.Has(pooled) }
-func (c *redisClient) Purge(context.Context, wire.Command, bool)  {}
+func (c *redisClient) Cluster() bool                                       { return false }
+func (c *redisClient) HonorsDeadline() bool                                { return !c.link.world.program.Has(pooled) }
+func (c *redisClient) Purge(context.Context, wire.Command, bool)           {}
 func (c *redisClient) Nodes(context.Context) (map[string]wire.Node, error) { return nil, nil }
-func (c *redisClient) Close()                                     {}
+func (c *redisClient) Close()                                              {}
 
-func (c *redisClient) Pool(context.Context, string, bool) string {
+func (c *redisClient) Pool(context.Context, string, wire.Use) string {
 	if c.link.world.program.Has(pooled) {
 		return "pool"
 	}

@@ -6,6 +6,7 @@
 package loadtest
 
 import (
+	"cmp"
 	"sync"
 	"testing"
 	"time"
@@ -18,6 +19,9 @@ type Harness struct {
 
 	// Bubble runs f in fake time. nil: real time.
 	Bubble func(t *testing.T, f func(t *testing.T))
+
+	// Period is the length of a period in fake time. 0: a minute.
+	Period time.Duration
 
 	// Faults are the faults that the backend can have. nil: all.
 	Faults []Fault
@@ -45,7 +49,7 @@ func Run(t *testing.T, h Harness) {
 	defer subtests.Wait()
 	for _, f := range faults {
 		if h.Bubble != nil {
-			t.Run(string(f), func(t *testing.T) { h.Bubble(t, func(t *testing.T) { h.run(t, f, fakePeriod) }) })
+			t.Run(string(f), func(t *testing.T) { h.Bubble(t, func(t *testing.T) { h.run(t, f, cmp.Or(h.Period, fakePeriod)) }) })
 			continue
 		}
 		subtests.Go(func() { t.Run(string(f), func(t *testing.T) { h.run(t, f, RealPeriod) }) })

@@ -98,7 +98,7 @@ func TestRueidisIgnoresAContextWhileItsBufferIsFull(t *testing.T) {
 	}
 }
 
-// The workaround is avoidsShared.
+// The workaround is DistrustShared.
 func TestRueidisKeepsItsConnectionToAReplica(t *testing.T) {
 	t.Parallel()
 	s, primary := redistest.Start(t), redistest.Start(t)

@@ -6,25 +6,22 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/pawl-lock/pawl/driver"
+	"github.com/redis/rueidis"
+
 	"github.com/pawl-lock/pawl/internal/task"
 	"github.com/pawl-lock/pawl/redislock/internal/wire"
 )
 
-// rueidis keeps its shared connection when that is silent or leads to a replica, and pawl must not close a connection of
-// the application. So for a while commands are marked as blocking, which makes each take a connection of rueidis's pool.
+// This file uses rueidis's pool, when route.go says so. A command that is marked as blocking takes a connection of it.
 //
 // A dedicated connection is only ever closed, never returned to the pool: rueidis would send UNSUBSCRIBE on it, and it
 // panics if the server refuses that.
 
-const (
-	avoidSharedFor = 15 * time.Second // longer than rueidis takes to notice a dead connection by its own PING
-	purgeTimeout   = 2 * time.Second
-)
+const purgeTimeout = 2 * time.Second
 
-func (c *client) Pool(_ context.Context, key string, pipeline bool) string {
+func (c *client) Pool(_ context.Context, key string, use wire.Use) string {
 	switch {
-	case !pipeline && (c.Cluster() || !c.avoidsShared()):
+	case use != wire.ForPipeline && (c.Cluster() || !c.router.wouldPool(use)):
 		return ""
 	case c.Cluster():
 		return "node " + c.owners.guess(c.slot(key))
@@ -32,15 +29,30 @@ func (c *client) Pool(_ context.Context, key string, pipeline bool) string {
 	return "server"
 }
 
-func (c *client) avoidsShared() bool {
-	until := c.avoidSharedUntil.Load()
-	return until != 0 && int64(driver.Now()) < until
+// doPooled sends a command on a connection of the pool. charged says that it has taken a unit of the budget.
+func (c *client) doPooled(ctx context.Context, cmd rueidis.Completed, charged bool) wire.Result {
+	result := c.result(c.Client.Do(ctx, cmd))
+	switch {
+	case !responded(result.Err):
+	case !c.Cluster(): // The pool works, so all commands may use it.
+		c.router.refund(poolBudget)
+	case charged: // That says nothing about the other nodes.
+		c.router.refund(1)
+	}
+	c.evictReplica(ctx, result.Err)
+	return result
 }
 
-// usePool counts a connection of the pool as in use, until done is called.
-func (c *client) usePool() (done func()) {
-	c.raisePeak(c.inUse.Add(1))
-	return func() { c.inUse.Add(-1) }
+// usePool counts a connection of the pool as in use, until done is called with the result. Only one that has responded
+// returns to the pool. If the others counted too, a purge would open as many again.
+func (c *client) usePool() (done func(error)) {
+	atFirst := c.inUse.Add(1)
+	return func(err error) {
+		atLast := c.inUse.Add(-1) + 1
+		if responded(err) {
+			c.raisePeak(max(atFirst, atLast))
+		}
+	}
 }
 
 func (c *client) raisePeak(n int32) {
@@ -68,26 +80,23 @@ func (c *client) evictReplica(ctx context.Context, err error) {
 
 func (c *client) Purge(ctx context.Context, probe wire.Command, stuck bool) {
 	busy := c.inUse.Load()
-	n := int(c.peak.Swap(busy))
-	if !c.Cluster() { // A probe for a busy connection would open another. In a cluster it may be that of another node.
+	n := int(c.peak.Swap(0))
+	if c.Cluster() { // The connections may be those of other nodes, which later purges reach.
+		c.raisePeak(int32(n / 2))
+	} else { // A probe for a busy connection would open another.
 		n = max(n-int(busy), 0)
-	}
-	if stuck {
-		c.avoidSharedUntil.Store(int64(driver.Now().Add(avoidSharedFor)))
 	}
 	if stuck || c.Cluster() {
 		n = max(n, 1)
 	}
 	var alive atomic.Int32 // probes may share a connection that works, so each may stand for another one in the pool
 	task.Each(make([]struct{}, n), wire.MaxInFlight, func(int, struct{}) {
-		defer c.usePool()()
 		// A connection that rueidis has switched to pipelining ignores the deadline, and waits for the context only.
 		ctx, cancel := context.WithTimeout(ctx, purgeTimeout+time.Second)
 		defer cancel()
 		cmd, _ := c.build(probe, onPool) // it has one key
-		err := c.result(c.Client.Do(ioDeadline{ctx, time.Now().Add(purgeTimeout)}, cmd)).Err
-		c.evictReplica(ctx, err)
-		if err == nil {
+		result := c.doPooled(ioDeadline{ctx, time.Now().Add(purgeTimeout)}, cmd, false)
+		if result.Err == nil {
 			c.raisePeak(alive.Add(1))
 		}
 	})

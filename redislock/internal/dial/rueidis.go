@@ -1,8 +1,8 @@
 // Package dial connects pawl to Redis through rueidis: over the caller's client, or over one of its own for a URL.
 //
-// rueidis.go is the adapter. What it needs only because of how rueidis behaves is in shared.go, pool.go, slots.go,
-// sentinel.go, probe.go and redial.go. library_test.go has a test for each such behaviour, which fails when rueidis
-// changes it.
+// rueidis.go is the adapter. What it needs only because of how rueidis behaves is in shared.go, route.go, pool.go,
+// slots.go, sentinel.go, probe.go and redial.go. library_test.go has a test for each such behaviour, which fails
+// when rueidis changes it.
 package dial
 
 import (
@@ -23,15 +23,15 @@ import (
 	"github.com/pawl-lock/pawl/redislock/internal/wire"
 )
 
-// client is a wire.Client over rueidis. Commands use rueidis's shared connection, unless pool.go says otherwise.
+// client is a wire.Client over rueidis. Commands use rueidis's shared connection, unless route.go says otherwise.
 type client struct {
 	rueidis.Client
-	own              bool         // nobody else uses the client
-	sent, answered   atomic.Int64 // sequence numbers on the shared connection: of the last command, and the last response
-	avoidSharedUntil atomic.Int64 // a driver.Instant
-	pooled           atomic.Int32 // pool connections that Do uses now in a cluster
-	inUse, peak      atomic.Int32 // pool connections in use, and how many the pool may have because of this client
-	owners           slotOwners
+	own            bool         // nobody else uses the client
+	sent, answered atomic.Int64 // sequence numbers on the shared connection: of the last command, and the last response
+	pooled         atomic.Int32 // pool connections that Do uses now in a cluster
+	inUse, peak    atomic.Int32 // pool connections in use, and how many the pool may have because of this client
+	owners         slotOwners
+	router         router
 }
 
 // Over returns a wire.Client over c, which stays the caller's.
@@ -40,13 +40,17 @@ func Over(c rueidis.Client) wire.Client { return &client{Client: c} }
 func (c *client) Cluster() bool { return c.Mode() == rueidis.ClientModeCluster }
 
 func (c *client) Do(ctx context.Context, cmd wire.Command) wire.Result {
-	pooled := c.avoidsShared()
+	use := wire.ForCommand
+	if cmd.Renewal {
+		use = wire.ForRenewal
+	}
+	pooled, charged := c.router.route(use)
 	if pooled && c.Cluster() { // its node is not known, and waiting for a silent one would delay the others
 		defer c.pooled.Add(-1)
 		pooled = c.pooled.Add(1) <= wire.MaxInFlight
 	}
-	if pooled {
-		defer c.usePool()()
+	if charged && !pooled {
+		c.router.refund(1)
 	}
 	built, err := c.build(cmd, pooled)
 	if err != nil {
@@ -55,17 +59,15 @@ func (c *client) Do(ctx context.Context, cmd wire.Command) wire.Result {
 	if !pooled {
 		return c.doShared(ctx, built)
 	}
-	result := c.result(c.Client.Do(ctx, built))
-	c.evictReplica(ctx, result.Err)
+	done := c.usePool()
+	result := c.doPooled(ctx, built, charged)
+	done(result.Err)
 	return result
 }
 
 func (c *client) Pipeline(ctx context.Context, addr string, cmds []wire.Command) []wire.Result {
 	// WAIT would block the shared connection. A single command checks the connection that the next WAIT will take.
-	pooled := len(cmds) == 1 || cmds[len(cmds)-1].Name == "WAIT" || c.avoidsShared()
-	if pooled {
-		defer c.usePool()()
-	}
+	pooled := len(cmds) == 1 || cmds[len(cmds)-1].Name == "WAIT" || c.router.wouldPool(wire.ForPipeline)
 	built := make([]rueidis.Completed, len(cmds))
 	for i, cmd := range cmds {
 		var err error
@@ -82,13 +84,19 @@ func (c *client) Pipeline(ctx context.Context, addr string, cmds []wire.Command)
 			return []wire.Result{{Err: wire.Unsent{Why: err}}}
 		}
 	}
-	if !pooled {
+	var done func(error)
+	if pooled {
+		done = c.usePool()
+	} else {
+		command := c.router.beginShared(ctx)
+		done = func(err error) { c.router.endShared(command, err) }
 		ctx = c.sharedContext(ctx)
 	}
 	results := make([]wire.Result, len(cmds))
 	for i, r := range node.DoMulti(ctx, built...) {
 		results[i] = c.result(r)
 	}
+	done(results[len(results)-1].Err)
 	if c.Cluster() && keyed == 0 {
 		c.owners.learn(c.slot(cmds[0].Keys[0]), addr, results[0].Err)
 	} else if pooled {

@@ -20,6 +20,16 @@ type route struct {
 	priority Priority
 }
 
+func (r route) use() wire.Use {
+	switch {
+	case r.pipeline:
+		return wire.ForPipeline
+	case r.priority == Renewal:
+		return wire.ForRenewal
+	}
+	return wire.ForCommand
+}
+
 // timeLimit bounds a call of the client library.
 type timeLimit struct {
 	deadline time.Time
@@ -83,7 +93,7 @@ func (s *Server) call(parent context.Context, r route, limit timeLimit,
 // admit makes a call once there is room for it, with a context that ends at the limit. It returns then at the latest,
 // and within a second of the end of parent.
 func (s *Server) admit(parent context.Context, c *call, limit timeLimit) callResult {
-	switch name := s.client.Pool(parent, c.key, c.pipeline); {
+	switch name := s.client.Pool(parent, c.key, c.use()); {
 	case name != "":
 		// An abandoned call does not count: its connection may be dead, and the library has others.
 		g := &s.pools.get(name).gate

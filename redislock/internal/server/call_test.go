@@ -24,9 +24,9 @@ type slowClient struct {
 	purges int
 }
 
-func (*slowClient) Cluster() bool                               { return false }
-func (*slowClient) HonorsDeadline() bool                        { return false }
-func (c *slowClient) Pool(context.Context, string, bool) string { return c.pool }
+func (*slowClient) Cluster() bool                                   { return false }
+func (*slowClient) HonorsDeadline() bool                            { return false }
+func (c *slowClient) Pool(context.Context, string, wire.Use) string { return c.pool }
 
 func (c *slowClient) Do(_ context.Context, cmd wire.Command) wire.Result {
 	c.mu.Lock()

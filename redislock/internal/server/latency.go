@@ -15,6 +15,7 @@ const (
 	firstTimeout = 500 * time.Millisecond // of the first attempt; it doubles with each one that times out
 	slowTimeout  = 2 * time.Second        // of any attempt, at least, while the server may be slow
 	slowFor      = 5 * time.Second        // after a response that took firstTimeout or longer
+	refusingFor  = 2 * time.Second        // after a request that was turned away; longer than the backoff of a caller
 )
 
 // latency is what recent attempts have shown about the server's speed.
@@ -25,6 +26,8 @@ type latency struct {
 
 	// A driver.Instant. The average hides a server that is slow only at times, and one slow node of a cluster.
 	slowUntil atomic.Int64
+
+	refusingUntil atomic.Int64 // a driver.Instant: see Server.worthAnotherConnection
 }
 
 // RTT returns the recent round-trip time, or 0 if it is not known yet.
@@ -46,6 +49,15 @@ func (l *latency) observeResponse(took time.Duration) {
 	}
 	l.timedOut.Store(false)
 	l.silent.Store(false)
+	l.refusingUntil.Store(0)
+}
+
+// observeRefusing records that the server closes new connections at once, or that they lead to a replica.
+func (l *latency) observeRefusing() { l.refusingUntil.Store(int64(driver.Now().Add(refusingFor))) }
+
+func (l *latency) refusing() bool {
+	until := l.refusingUntil.Load()
+	return until != 0 && int64(driver.Now()) < until
 }
 
 // observeTimeout records an attempt without a response. Only the next response tells whether its connection was dead or

@@ -123,9 +123,9 @@ type echoClient struct {
 	scripts, requests atomic.Int32
 }
 
-func (*echoClient) Cluster() bool                             { return false }
-func (*echoClient) HonorsDeadline() bool                      { return true }
-func (*echoClient) Pool(context.Context, string, bool) string { return "" }
+func (*echoClient) Cluster() bool                                 { return false }
+func (*echoClient) HonorsDeadline() bool                          { return true }
+func (*echoClient) Pool(context.Context, string, wire.Use) string { return "" }
 
 func (c *echoClient) Do(_ context.Context, cmd wire.Command) wire.Result {
 	var results []any

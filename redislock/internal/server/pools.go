@@ -51,7 +51,8 @@ type failure uint8
 
 const (
 	closed       failure = iota // the library has noticed that, and dropped it
-	unresponsive                // it is silent, or its replies belong to other requests
+	unresponsive                // it is silent, or the server is slow
+	mismatched                  // its replies belong to other requests
 	atReplica
 )
 
@@ -68,6 +69,7 @@ func (s *Server) reset(ctx context.Context, key string, why failure) {
 	} else if s.Cluster && key != "" {
 		probe.Keys = []string{key}
 	}
+	s.avoidShared(why, probe)
 	bounded, cancel := context.WithTimeout(ctx, purgeWait)
 	p := s.pools.get(s.client.Pool(bounded, probe.Keys[0], wire.ForPipeline))
 	cancel()
@@ -91,5 +93,22 @@ func (s *Server) reset(ctx context.Context, key string, why failure) {
 	select {
 	case <-purging.Done():
 	case <-ctx.Done():
+	}
+}
+
+// avoidShared tells a client whose commands share a connection what an attempt has found out.
+func (s *Server) avoidShared(why failure, probe wire.Command) {
+	client, shares := s.client.(wire.Sharing)
+	if !shares {
+		return
+	}
+	switch why {
+	case unresponsive:
+		needsProbe := client.SuspectShared()
+		if needsProbe {
+			s.calls.Go(func() { client.ProbeShared(s.Life, probe) })
+		}
+	case mismatched, atReplica:
+		client.DistrustShared()
 	}
 }

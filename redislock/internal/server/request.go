@@ -203,12 +203,32 @@ func (x *exchange) nextLimit() timeLimit {
 // library learns that a connection is dead only by using it.
 func (s *Server) recoverFromLoss(ctx context.Context, x *exchange, err error) (again bool) {
 	why := closed
-	if isTimeout(err) || errors.Is(err, errMismatch) {
+	switch {
+	case isTimeout(err):
 		why = unresponsive
+	case errors.Is(err, errMismatch):
+		why = mismatched
 	}
 	s.reset(ctx, firstKey(x.Keys), why)
 	x.losses++
+	if why == closed {
+		return s.worthAnotherConnection(x, x.losses < maxAttempts)
+	}
 	return x.losses < maxAttempts
+}
+
+// worthAnotherConnection reports whether x, which was turned away at once, is to be sent again without a backoff.
+//
+// That passes connections that were closed, or that lead to an old primary. But once a request has used all its attempts,
+// the server turns away new connections too, as does a proxy without a backend. Until it responds again, only renewals
+// get further attempts. The other requests are retried by their callers, with a backoff.
+func (s *Server) worthAnotherConnection(x *exchange, attemptsLeft bool) bool {
+	refusing := !attemptsLeft || s.latency.refusing()
+	if !refusing {
+		return true
+	}
+	s.latency.observeRefusing()
+	return attemptsLeft && x.Priority == Renewal
 }
 
 // recoverFromRefusal removes the cause of a refusal if it can, and reports whether x is to be sent again. m is the mode
@@ -239,7 +259,7 @@ func (s *Server) recoverFromRefusal(ctx context.Context, x *exchange, m mode, re
 	case code == "READONLY": // The address may lead to a new primary by now.
 		s.reset(ctx, firstKey(x.Keys), atReplica)
 		x.readOnly++
-		return x.readOnly < maxReadOnly
+		return s.worthAnotherConnection(x, x.readOnly < maxReadOnly)
 	}
 	return false
 }
@@ -247,6 +267,7 @@ func (s *Server) recoverFromRefusal(ctx context.Context, x *exchange, m mode, re
 // attempt sends a request once, and returns the reply after checking that it belongs to the request.
 func (s *Server) attempt(ctx context.Context, x *exchange, m mode, limit timeLimit) (wire.Reply, error) {
 	cmd := s.command(x, m)
+	cmd.Renewal = x.Priority == Renewal
 	var result wire.Result
 	var unconfirmed error
 	if x.wait > 0 || x.pipeline {

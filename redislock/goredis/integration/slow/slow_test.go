@@ -1,5 +1,5 @@
-// Package slow_test tests locks over go-redis on a slow server, in fake time. go-redis shares timers among all its
-// clients, so no test in real time can run in the same process.
+// Package slow_test tests locks over both libraries on a server in trouble, in fake time. go-redis shares timers among
+// all its clients, so no test in real time can run in the same process.
 package slow_test
 
 import (
@@ -50,7 +50,7 @@ func TestSlowRedisStillGrants(t *testing.T) {
 func TestBusyRedisRecoversFromAStall(t *testing.T) {
 	server := redistest.Start(t)
 	inFakeTime(t, server, func(t *testing.T, r *relay) {
-		r.cost = scriptsTake(10 * ms)
+		r.setCost(scriptsTake(10 * ms))
 		all := make([]*pawl.Client, 8)
 		for i := range all {
 			client := redisClient(t, redis.Options{Addr: server.Addr, Dialer: r.dial, Protocol: 2, PoolSize: 20})

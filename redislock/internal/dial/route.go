@@ -1,0 +1,157 @@
+package dial
+
+import (
+	"container/list"
+	"context"
+	"sync"
+	"time"
+
+	"github.com/pawl-lock/pawl/driver"
+	"github.com/pawl-lock/pawl/redislock/internal/wire"
+)
+
+// This file decides whether a command takes the shared connection, or one of the pool.
+//
+// rueidis keeps its shared connection when that is silent or leads to a replica, and pawl must not close a connection of
+// the application. The pool gets past it. But if the server is only slow, the pool makes it slower: each timeout there
+// closes a connection, and a new one costs another round trip. So after a timeout, commands use the pool only while the
+// shared connection owes a response, and only for as long as the pool does better.
+//
+//	the shared connection                  renewals   other commands
+//	is trusted                             shared     shared
+//	is suspected, and owes no response     shared     shared
+//	is suspected, and owes a response      pool       pool within the budget, and otherwise shared
+//	is distrusted                          pool       pool
+//
+// A cluster has shared connections to each node, and the application's client may have several to one server. rueidis
+// does not say which a command takes, so they count as one.
+
+const (
+	avoidSharedFor = 15 * time.Second // longer than rueidis takes to notice a dead connection by its own PING
+	incidentGap    = 5 * time.Second  // a timeout after so long without one begins a new incident
+
+	// The budget of commands that the pool has not responded to. On a server that stalls for 10 s, 16 + 10 commands
+	// take a new connection.
+	poolBudget, poolBudgetRefill = wire.MaxInFlight, time.Second
+
+	// Of the commands in flight, only so many of the oldest are checked for having been abandoned.
+	maxChecked = 64
+)
+
+// router keeps the state of the table above. It is safe for concurrent use.
+type router struct {
+	mu           sync.Mutex
+	suspectedAt  driver.Instant
+	distrustedAt driver.Instant
+	probing      bool      // a probe is on the shared connection, which stays suspected meanwhile
+	inFlight     list.List // the contexts of the commands on the shared connection, oldest first
+	unanswered   bool      // nothing has had a response there since a command has ended without one
+	budgetFullAt driver.Instant
+}
+
+// suspect follows a timeout, and reports whether a probe is to be sent. probeEnded must then follow.
+//
+// The first timeout of an incident moves commands to the pool, on whichever connection it was, since a firewall drops
+// them all. A later one does not by itself. It may be one of the pool, and commands would then keep each other there.
+func (r *router) suspect() (probe bool) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if !within(r.suspectedAt, incidentGap) {
+		r.unanswered, r.budgetFullAt = true, 0
+	}
+	r.suspectedAt = driver.Now()
+	probe = r.unanswered && !r.probing
+	if probe {
+		r.probing = true
+	}
+	return probe
+}
+
+func (r *router) probeEnded() {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.probing = false
+}
+
+func (r *router) distrust() {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.distrustedAt = driver.Now()
+}
+
+// beginShared records a command on the shared connection. endShared must follow when rueidis returns from it.
+func (r *router) beginShared(ctx context.Context) *list.Element {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.inFlight.PushBack(ctx)
+}
+
+func (r *router) endShared(command *list.Element, err error) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.inFlight.Remove(command)
+	r.unanswered = !responded(err)
+}
+
+func responded(err error) bool {
+	_, refused := err.(wire.Refusal)
+	return err == nil || refused
+}
+
+// wouldPool reports whether a command would take a connection of the pool now.
+func (r *router) wouldPool(use wire.Use) bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	pooled, _ := r.routeLocked(use)
+	return pooled
+}
+
+// route is wouldPool for a command that is about to be sent. charged says that it has taken a unit of the budget.
+func (r *router) route(use wire.Use) (pooled, charged bool) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	pooled, charged = r.routeLocked(use)
+	if charged {
+		r.budgetFullAt = max(r.budgetFullAt, driver.Now()).Add(poolBudgetRefill)
+	}
+	return pooled, charged
+}
+
+func (r *router) routeLocked(use wire.Use) (pooled, charged bool) {
+	switch {
+	case within(r.distrustedAt, avoidSharedFor):
+		return true, false
+	case !r.suspectedLocked() || !r.owesResponseLocked():
+		return false, false
+	case use != wire.ForCommand:
+		return true, false
+	}
+	hasBudget := r.budgetFullAt.Sub(driver.Now()) <= (poolBudget-1)*poolBudgetRefill
+	return hasBudget, hasBudget
+}
+
+// refund returns units to the budget.
+func (r *router) refund(units int) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.budgetFullAt = r.budgetFullAt.Add(-time.Duration(units) * poolBudgetRefill)
+}
+
+func (r *router) suspectedLocked() bool { return r.probing || within(r.suspectedAt, avoidSharedFor) }
+
+func (r *router) owesResponseLocked() bool {
+	if r.unanswered {
+		return true
+	}
+	e := r.inFlight.Front()
+	for checked := 0; e != nil && checked < maxChecked; checked++ {
+		if abandoned := e.Value.(context.Context).Err() != nil; abandoned {
+			return true
+		}
+		e = e.Next()
+	}
+	return false
+}
+
+// within reports whether an instant is set, and less than d ago.
+func within(at driver.Instant, d time.Duration) bool { return at != 0 && driver.Now().Sub(at) < d }
