@@ -73,11 +73,15 @@ func (o *Opener) Conn(ctx context.Context) (*sql.Conn, error) {
 			return nil, noResponse(ctx)
 		}
 	}
-	if ctx.Err() != nil || !o.MustOpen() {
-		return o.db.Conn(ctx)
-	}
-	if err := o.pacer.await(ctx); err != nil {
+	if err := ctx.Err(); err != nil {
 		return nil, err
+	}
+	connect, err := o.pacer.await(ctx, o.MustOpen)
+	if err != nil {
+		return nil, err
+	}
+	if !connect {
+		return o.db.Conn(ctx)
 	}
 	conn, err := o.open(ctx)
 	if ctx.Err() == nil { // Otherwise the error may be this call's own.

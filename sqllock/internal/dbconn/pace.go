@@ -15,6 +15,10 @@ import (
 // reconnectInterval is the time between two attempts to connect, from a failure until the next success.
 const reconnectInterval = 100 * time.Millisecond
 
+// pacedPoll is how often a call that waits for the next attempt looks for an idle connection. A server at its limit still
+// serves those that exist.
+const pacedPoll = 5 * time.Millisecond
+
 // pacer lets the calls that wait for a new connection share one attempt, while attempts fail.
 type pacer struct {
 	mu       sync.Mutex
@@ -23,19 +27,20 @@ type pacer struct {
 	next     time.Time // when the next attempt may begin
 }
 
-// await blocks until the caller may connect. It returns an error instead if another attempt has failed meanwhile, so
-// no call gets an error that is older than itself.
-func (p *pacer) await(ctx context.Context) error {
+// await blocks until the caller may connect, or need not any longer. It returns an error instead if another attempt has
+// failed meanwhile, so no call gets an error that is older than itself.
+func (p *pacer) await(ctx context.Context, mustOpen func() bool) (connect bool, err error) {
 	arrived := time.Now()
-	for {
+	for mustOpen() {
 		wait, err := p.poll(arrived)
 		if wait == 0 {
-			return err
+			return err == nil, err
 		}
-		if !task.Sleep(ctx, wait) {
-			return fmt.Errorf("%w: %v", noResponse(ctx), err)
+		if !task.Sleep(ctx, min(wait, pacedPoll)) {
+			return false, fmt.Errorf("%w: %v", noResponse(ctx), err)
 		}
 	}
+	return false, nil
 }
 
 // poll returns the result of await, or how long to wait and the last failure.

@@ -71,3 +71,32 @@ func TestCallGetsNoErrorThatIsOlderThanItself(t *testing.T) {
 		conn.Close()
 	})
 }
+
+// A server at its limit refuses new connections, while the one that exists works.
+func TestCallThatWaitsForAnAttemptTakesAnIdleConnection(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		server := &closingServer{attempts: new(atomic.Int64)}
+		o := poolOf(t, 0, server)
+		only, err := o.Conn(t.Context())
+		if err != nil {
+			t.Fatal(err)
+		}
+		server.returns = time.Now().Add(time.Hour)
+		if _, err := o.Conn(t.Context()); err == nil {
+			t.Fatal("the server has accepted a second connection")
+		}
+		time.AfterFunc(time.Millisecond, func() { only.Close() })
+		began := time.Now()
+		task.Each(make([]int, 4), 4, func(int, int) {
+			conn, err := o.Conn(t.Context())
+			if err != nil {
+				t.Error(err)
+				return
+			}
+			conn.Close()
+		})
+		if took := time.Since(began); took >= reconnectInterval/2 {
+			t.Errorf("the calls have waited for %v", took)
+		}
+	})
+}
