@@ -44,6 +44,12 @@ const (
 // 20 + 3 + 3 + 8 = 34 are taken.
 const shared, maxSlots = 20, 34
 
+// maxPerRow is how many abandoned slots one row may have before the first of them is late.
+const maxPerRow = 4
+
+// maxBrokenChecks is after how many checks in a row that fail, and not by a timeout, the server counts as refusing them.
+const maxBrokenChecks = 3
+
 var reserved = [classes]int{Read: 3, Release: 3, Renewal: 8}
 
 const (
@@ -71,6 +77,7 @@ type Slot struct {
 
 	class Class
 	key   string
+	since time.Time // when it was taken
 }
 
 // Limiter hands out slots. It refuses none while no session is abandoned. It is safe for concurrent use, and a nil
@@ -88,6 +95,7 @@ type Limiter struct {
 	replaced  time.Time     // when connections were last closed
 	checked   time.Time     // when the last check was due
 	took      time.Duration // by the last check
+	broken    int           // checks since the last success that have failed, and not by a timeout
 }
 
 // NewLimiter returns a Limiter whose marks differ from those of all others.
@@ -110,12 +118,26 @@ func (l *Limiter) allowsLocked(class Class, key string) bool {
 	if len(l.abandoned) == 0 {
 		return true
 	}
-	for s := range l.abandoned {
-		if key != "" && s.key == key {
-			return false
-		}
+	if key != "" && l.rowIsBlockedLocked(key) {
+		return false
 	}
 	return !l.fullLocked() || l.taken[class] < reserved[class]
+}
+
+// rowIsBlockedLocked disregards a few young statements, since a caller that is cancelled abandons one on a healthy
+// server too.
+func (l *Limiter) rowIsBlockedLocked(key string) bool {
+	young := 0
+	for s := range l.abandoned {
+		switch {
+		case s.key != key:
+		case isLate(s.since):
+			return true
+		default:
+			young++
+		}
+	}
+	return young >= maxPerRow
 }
 
 // fullLocked reports whether the shared slots are taken.
@@ -129,8 +151,8 @@ func (l *Limiter) fullLocked() bool {
 
 // Take returns a slot, or false if the request is held back. The caller must return the slot or abandon it.
 //
-// key, unless it is empty, names the row that the request may wait for. It is held back while a session with that key is
-// abandoned, since it would only wait behind that one. So one locked row takes one slot.
+// key, unless it is empty, names the row that the request may wait for. It is held back while an abandoned session with
+// that key is late, since it would only wait behind that one. So one locked row takes at most maxPerRow slots.
 func (l *Limiter) Take(class Class, key string) (_ Slot, ok bool) {
 	if l == nil {
 		return Slot{}, true
@@ -142,7 +164,7 @@ func (l *Limiter) Take(class Class, key string) (_ Slot, ok bool) {
 	}
 	l.taken[class]++
 	l.serial++
-	return Slot{l.prefix + strconv.FormatUint(l.serial, 10) + markEnd, class, key}, true
+	return Slot{l.prefix + strconv.FormatUint(l.serial, 10) + markEnd, class, key, time.Now()}, true
 }
 
 // NoteWrite records that a slot is about to send a write. It ignores the zero value.
@@ -251,9 +273,16 @@ func (l *Limiter) Check(ctx context.Context, list Lister) (reconnect bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.took = time.Since(began)
-	if err == nil {
+	switch {
+	case err == nil:
+		l.broken = 0
 		l.freeLocked(slices.DeleteFunc(suspects, func(s Slot) bool { return slices.Contains(running, s.Mark) }))
 		l.seen = time.Now()
+	case ctx.Err() == nil:
+		l.broken++
+		if l.broken >= maxBrokenChecks { // Nothing else would ever free them.
+			l.freeLocked(suspects)
+		}
 	}
 	reconnect = err != nil || l.replacementDueLocked()
 	if reconnect {

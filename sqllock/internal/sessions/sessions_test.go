@@ -3,6 +3,7 @@ package sessions
 import (
 	"context"
 	"errors"
+	"io"
 	"slices"
 	"sync"
 	"testing"
@@ -10,6 +11,7 @@ import (
 	"time"
 
 	"github.com/pawl-lock/pawl/internal/task"
+	"github.com/pawl-lock/pawl/sqllock/internal/dbconn"
 )
 
 // server is a model of a process list.
@@ -17,6 +19,7 @@ type server struct {
 	mu      sync.Mutex
 	running []string
 	latency time.Duration
+	err     error // of every check
 	checks  int
 }
 
@@ -28,7 +31,7 @@ func (s *server) list(ctx context.Context, _ string) ([]string, error) {
 	if latency > 0 && !task.Sleep(ctx, latency) {
 		return nil, ctx.Err()
 	}
-	return running, nil
+	return running, s.err
 }
 
 // stall abandons a statement that keeps running, and reports whether it has got a slot.
@@ -128,18 +131,50 @@ func TestSlotsInUseCount(t *testing.T) {
 	}
 }
 
-func TestOneRowTakesOneSlot(t *testing.T) {
-	l, s := NewLimiter(), new(server)
-	s.stall(l, Write, "locked")
-	l.Check(t.Context(), s.list)
-	if l.Allows(Write, "locked") || !l.Allows(Write, "other") || !l.Allows(Write, "") {
-		t.Error("not exactly the requests for the locked row are held back")
-	}
-	s.resume()
-	l.Check(t.Context(), s.list)
-	if !l.Allows(Write, "locked") {
-		t.Error("the row is held back after its statement has ended")
-	}
+func TestRowWithALateStatementTakesNoFurtherSlot(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l, s := NewLimiter(), new(server)
+		s.stall(l, Write, "locked")
+		time.Sleep(dbconn.MinSilence)
+		l.Check(t.Context(), s.list)
+		if l.Allows(Write, "locked") || !l.Allows(Write, "other") || !l.Allows(Write, "") {
+			t.Error("not exactly the requests for the locked row are held back")
+		}
+		s.resume()
+		l.Check(t.Context(), s.list)
+		if !l.Allows(Write, "locked") {
+			t.Error("the row is held back after its statement has ended")
+		}
+	})
+}
+
+// On a healthy server, a caller that is cancelled abandons a statement that is about to end.
+func TestFewCancelledStatementsDoNotHoldBackTheirRow(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l, s := NewLimiter(), new(server)
+		n := 0
+		for n < shared && s.stall(l, Write, "row") {
+			n++
+		}
+		if n != maxPerRow {
+			t.Errorf("the row has got %d slots, want %d", n, maxPerRow)
+		}
+	})
+}
+
+// A proxy may close the connection at a statement that it does not know, or reply with an error that means anything.
+func TestCheckThatAlwaysFailsHoldsNothingBackForGood(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l, s := NewLimiter(), &server{err: io.ErrUnexpectedEOF}
+		s.fill(l, Write)
+		l.Check(t.Context(), s.list)
+		if l.Allows(Write, "") {
+			t.Error("one broken connection has freed the slots")
+		}
+		if err := s.await(l, Write, time.Second); err != nil {
+			t.Error(err)
+		}
+	})
 }
 
 func TestEndOfAStallIsNoticedSoon(t *testing.T) {
@@ -199,6 +234,7 @@ func TestCheckFreesOnlyWhatItsListCouldShow(t *testing.T) {
 		synctest.Wait()
 		s.stall(l, Write, "later")
 		checks.Wait()
+		time.Sleep(dbconn.MinSilence)
 		if l.Allows(Write, "later") || !l.Allows(Write, "ended") {
 			t.Error("the checks have freed the wrong slots")
 		}
