@@ -2,6 +2,7 @@ package sqllock
 
 import (
 	"context"
+	"errors"
 	"slices"
 )
 
@@ -45,11 +46,19 @@ func (s *step) runWaiting(ctx context.Context) {
 		return
 	}
 	if err := s.reserve(ctx); err != nil { // A reservation changes no hold and no waiter, so its outcome does not matter.
-		setResults(s.requests, unwrittenResult(err))
+		setResults(s.requests, failedReservationResult(err))
 		forgetContention(s.requests)
 		return
 	}
 	s.runPlain(ctx)
+}
+
+// failedReservationResult lets a request go on after a wait that has timed out or was interrupted.
+func failedReservationResult(err error) result {
+	if errors.Is(err, context.DeadlineExceeded) || errors.Is(err, context.Canceled) {
+		return lostRace
+	}
+	return unwrittenResult(err)
 }
 
 // extendWaiting sends the extensions that the last attempt has recorded. Those beyond one statement get another attempt.

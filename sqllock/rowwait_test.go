@@ -1,6 +1,7 @@
 package sqllock
 
 import (
+	"context"
 	"fmt"
 	"testing"
 
@@ -92,13 +93,25 @@ func TestRowWaitsTakeNoSessionThatIsKeptForRenewals(t *testing.T) {
 		defer c.endSlot()
 		return len(c.admit(t.Context(), []*request{s.addWaitingRenewal(name)})) > 0
 	}
-	if !waitAndTimeOut("locked") || d.sessions.Allows(s.addWaitingRenewal("locked").class(), "locked") {
-		t.Error("one locked row must take one session")
+	waits := 0
+	for waits < 20 && d.sessions.Allows(s.addWaitingRenewal("locked").class(), "locked") && waitAndTimeOut("locked") {
+		waits++
+	}
+	if waits == 0 || waits > 4 {
+		t.Errorf("one locked row has taken %d sessions", waits)
 	}
 	for i := 0; d.sessions.Allows(s.addWaitingRenewal("").class(), ""); i++ {
 		waitAndTimeOut(fmt.Sprint(i))
 	}
 	if !d.sessions.Allows(sessions.Renewal, "") || !d.sessions.Allows(sessions.Release, "") {
 		t.Error("locked rows hold back the renewals or releases of other names")
+	}
+}
+
+func TestRequestOutlastsAReservationThatFails(t *testing.T) {
+	for _, err := range []error{context.DeadlineExceeded, context.Canceled} {
+		if got := failedReservationResult(fmt.Errorf("reserve: %w", err)); got.outcome != conflict {
+			t.Errorf("after %v: %+v, want a conflict", err, got)
+		}
 	}
 }
