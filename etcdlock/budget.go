@@ -80,7 +80,7 @@ func (b *budget) earn(now time.Time, s success) {
 }
 
 // delay returns how long a copy may take before it counts as late. That is hedgeDelay, unless all recent responses
-// were slow. Then it is twice the latency of the last one, but at most maxHedgeDelay.
+// were slow. Then it is a quarter more than the latency of the last one, but at most maxHedgeDelay.
 func (b *budget) delay(now time.Time) time.Duration {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -91,7 +91,7 @@ func (b *budget) delayLocked(now time.Time) time.Duration {
 	if now.Sub(b.quick) < quickFor || now.Sub(b.responded) >= maxHedgeDelay {
 		return hedgeDelay
 	}
-	return min(2*b.latency, maxHedgeDelay)
+	return min(b.latency+b.latency/4, maxHedgeDelay)
 }
 
 // spendToken spends a token, and reports whether there was one.

@@ -49,7 +49,7 @@ func TestBudgetPaysForCopiesOnlyIfTheyHelp(t *testing.T) {
 func TestBudgetAllowsOneProbeInEachDelay(t *testing.T) {
 	for latency, want := range map[time.Duration]time.Duration{
 		time.Millisecond:       hedgeDelay,
-		400 * time.Millisecond: 800 * time.Millisecond,
+		400 * time.Millisecond: 500 * time.Millisecond,
 		time.Minute:            maxHedgeDelay,
 	} {
 		var b budget
@@ -71,7 +71,7 @@ func TestBudgetAllowsOneProbeInEachDelay(t *testing.T) {
 func TestLeftoverOfASlowPeriodDelaysNoHedge(t *testing.T) {
 	var b budget
 	b.earn(someTime, quickResponse)
-	for _, c := range []struct{ after, want time.Duration }{{time.Second, hedgeDelay}, {quickFor, 2 * slowResponse.latency}} {
+	for _, c := range []struct{ after, want time.Duration }{{time.Second, hedgeDelay}, {quickFor, slowResponse.latency * 5 / 4}} {
 		now := someTime.Add(c.after)
 		b.earn(now, slowResponse)
 		if got := b.delay(now); got != c.want {

@@ -23,7 +23,7 @@ type hedging struct {
 	members    int
 	maxPending int             // copies in flight at once; with 1, a copy only follows one that has failed
 	delay      time.Duration   // before the second copy
-	retryFor   time.Duration   // for how long a request that all members refuse is retried
+	retryFor   time.Duration   // for how long a request that all members refuse is retried, from the first refusal
 	budget     *budget         // nil: each copy is sent when it is due
 	abandoned  <-chan struct{} // once it is closed, no further copy is sent; may be nil
 	translate  func(context.Context, error) error
@@ -42,10 +42,11 @@ func (h *hedging) gap(nth int) time.Duration {
 // copies is the state of one request. It decides when to send a copy, and reads no clock.
 type copies struct {
 	hedging
-	begun, lastSent time.Time
-	sent, pending   int
-	refusals        int  // failures after which another member may succeed
-	refused         bool // the last event was such a failure
+	lastSent      time.Time
+	firstRefused  time.Time
+	sent, pending int
+	refusals      int  // failures after which another member may succeed
+	refused       bool // the last event was such a failure
 }
 
 // isOver reports whether the request has failed for good.
@@ -56,7 +57,7 @@ func (c *copies) isOver(now time.Time) bool {
 	case !c.refused, c.isAbandoned():
 		return true
 	}
-	return !c.nextIsFree() && now.Sub(c.begun)+c.pause(now) > c.retryFor
+	return !c.nextIsFree() && now.Sub(c.firstRefused)+c.pause(now) > c.retryFor
 }
 
 // nextIsFree reports whether the next copy needs no budget and no pause. That is the first one, and one for each
@@ -117,12 +118,16 @@ func (c *copies) onSent(now time.Time) {
 	c.refused = false
 }
 
-func (c *copies) onFailed(err error) {
+func (c *copies) onFailed(now time.Time, err error) {
 	c.pending--
 	c.refused = tryAnotherMember(err)
-	if c.refused {
-		c.refusals++
+	if !c.refused {
+		return
 	}
+	if c.refusals == 0 {
+		c.firstRefused = now
+	}
+	c.refusals++
 }
 
 // sendHedged sends copies of a request until one succeeds. Its results are those of send.
@@ -140,7 +145,7 @@ func sendHedged[T any](ctx context.Context, h hedging, request func(context.Cont
 		success
 	}
 	results := make(chan result, h.maxPending)
-	c := copies{hedging: h, begun: time.Now()}
+	c := copies{hedging: h}
 	sendCopy := func(now time.Time) {
 		charged := !c.nextIsFree()
 		c.onSent(now)
@@ -149,7 +154,7 @@ func sendHedged[T any](ctx context.Context, h hedging, request func(context.Cont
 			results <- result{resp, err, success{time.Since(now), charged}}
 		}()
 	}
-	sendCopy(c.begun)
+	sendCopy(time.Now())
 	timer := time.NewTimer(h.delay)
 	defer timer.Stop()
 	for {
@@ -162,7 +167,7 @@ func sendHedged[T any](ctx context.Context, h hedging, request func(context.Cont
 				}
 				return r.resp, inFlight || c.pending > 1, nil
 			}
-			c.onFailed(r.err)
+			c.onFailed(time.Now(), r.err)
 			failed := h.translate(ctx, r.err)
 			if err == nil || notApplied(err) {
 				err = failed

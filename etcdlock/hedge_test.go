@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -201,7 +202,7 @@ func TestClusterInTroubleGetsFewCopies(t *testing.T) {
 			const count = 1000
 			began := time.Now()
 			m.run(t.Context(), calls{count, 10 * time.Millisecond, 5 * time.Second})
-			probes := int(time.Since(began) / hedgeDelay)
+			probes := 1 + int(time.Since(began)/hedgeDelay) // The first is due at once.
 			if got, want := len(m.copies), int(c.want*count)+probes; got > want {
 				t.Errorf("%s: %d copies for %d calls, want at most %d", what, got, count, want)
 			}
@@ -353,5 +354,56 @@ func TestGrantForARenewalNeedsNoBudget(t *testing.T) {
 	}
 	if budgeted.Load() > 0 {
 		t.Error("the request is not marked as a renewal")
+	}
+}
+
+// A member that forwards a request to a leader that has just died refuses it only after seconds.
+func TestLateRefusalIsRetriedWithOneMember(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m := newModelCluster(func(context.Context) error {
+			time.Sleep(7 * time.Second)
+			return rpctypes.ErrGRPCTimeoutDueToLeaderFail
+		})
+		time.AfterFunc(time.Second, func() { m.become(healthy) })
+		if _, err := m.send(t.Context(), sendOptions{writes: true, persists: true}); err != nil {
+			t.Error(err)
+		}
+	})
+}
+
+// No response is quick here, so hedges wait longer. Without a budget, 4.5 % of the calls fail.
+func TestHungMemberOfADistantClusterIsPassed(t *testing.T) {
+	for _, interval := range []time.Duration{10 * time.Millisecond, time.Second} {
+		synctest.Test(t, func(t *testing.T) {
+			distant := responds(300 * time.Millisecond)
+			m := newModelCluster(hung, distant, distant)
+			m.random = rand.New(rand.NewPCG(1, 2))
+			if got := m.run(t.Context(), calls{1000, interval, tryLockTime}); got > 80 {
+				t.Errorf("%d of 1000 calls fail, one every %v; want at most 80", got, interval)
+			}
+		})
+	}
+}
+
+// The first copy is applied, and its response is lost.
+func TestRevokeSucceedsIfALaterCopyFindsNoLease(t *testing.T) {
+	var revokes atomic.Int32
+	loseFirst := func(ctx context.Context, method string, request, response any, conn *grpc.ClientConn, invoke grpc.UnaryInvoker,
+		opts ...grpc.CallOption) error {
+		err := invoke(ctx, method, request, response, conn, opts...)
+		if strings.HasSuffix(method, "/LeaseRevoke") && revokes.Add(1) == 1 {
+			return rpctypes.ErrGRPCTimeoutDueToConnectionLost
+		}
+		return err
+	}
+	d := New(newLibraryClient(t, clientv3.Config{Endpoints: []string{etcdtest.Start(t, etcdtest.Options{}).Members[0].Addr},
+		DialOptions: []grpc.DialOption{grpc.WithChainUnaryInterceptor(loseFirst)}}), nil)
+	defer d.Close()
+	l, err := d.leases.grant(t.Context(), time.Minute)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := d.leases.revoke(t.Context(), l); err != nil || revokes.Load() != 2 {
+		t.Errorf("after %d copies: %v", revokes.Load(), err)
 	}
 }

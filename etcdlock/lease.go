@@ -152,11 +152,12 @@ func (p *leasePool) put(l *lease) {
 func (p *leasePool) revoke(ctx context.Context, l *lease) error {
 	o := sendOptions{writes: true, persists: true}
 	_, _, err := send(ctx, p.driver, o, func(ctx context.Context) (*pb.LeaseRevokeResponse, error) {
-		return p.client.LeaseRevoke(ctx, &pb.LeaseRevokeRequest{ID: l.id})
+		resp, err := p.client.LeaseRevoke(ctx, &pb.LeaseRevokeRequest{ID: l.id})
+		if leaseGone(err) { // An earlier copy may have revoked it, whose error must not count.
+			return &pb.LeaseRevokeResponse{}, nil
+		}
+		return resp, err
 	})
-	if leaseGone(err) {
-		return nil
-	}
 	return err
 }
 
