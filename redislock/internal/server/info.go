@@ -55,7 +55,11 @@ func (s *Server) primaries(ctx context.Context) ([]node, error) {
 	if responsive == nil {
 		return all, s.translate(err)
 	}
-	for _, addr := range missingPrimaries(responsive.slotOwners(), nodes, len(all)) {
+	owners, err := responsive.slotOwners()
+	if err != nil {
+		return nil, err
+	}
+	for _, addr := range missingPrimaries(owners, nodes, len(all)) {
 		missing := notSent(fmt.Errorf("a primary has failed, or the client does not know it yet: see %s in CLUSTER NODES", addr))
 		all = append(all, func(string, ...string) (wire.Reply, error) { return wire.Reply{}, missing })
 	}
@@ -64,15 +68,17 @@ func (s *Server) primaries(ctx context.Context) ([]node, error) {
 
 // slotOwners returns the addresses of the primaries that have slots, or none if the user may not read them. CLUSTER
 // SHARDS would not do: on Redis 8 it shows no slots for a failed primary that still has them.
-func (do node) slotOwners() []string {
-	ranges, _ := do("CLUSTER", "SLOTS")
-	var owners []string
+func (do node) slotOwners() (owners []string, _ error) {
+	ranges, err := do("CLUSTER", "SLOTS")
+	if _, refused := errors.AsType[wire.Refusal](err); err != nil && !refused {
+		return nil, err
+	}
 	for r := range ranges.All {
 		primary := r.At(2)
 		owners = append(owners, net.JoinHostPort(primary.At(0).String(), strconv.FormatInt(primary.At(1).Int(), 10)))
 	}
 	slices.Sort(owners)
-	return slices.Compact(owners)
+	return slices.Compact(owners), nil
 }
 
 // missingPrimaries returns the owners of slots that the client does not list. Their locks must not seem to be free. A

@@ -26,3 +26,13 @@ func TestMissingPrimaries(t *testing.T) {
 		}
 	}
 }
+
+// Without the owners, a listing could leave out the locks of a failed primary.
+func TestOnlyARefusalExcusesUnknownSlotOwners(t *testing.T) {
+	for cause, excused := range map[error]bool{wire.Refusal("NOPERM"): true, wire.Refusal("ERR unknown command"): true, errTimeout: false} {
+		do := node(func(string, ...string) (wire.Reply, error) { return wire.Reply{}, new(Server).translate(cause) })
+		if _, err := do.slotOwners(); (err == nil) != excused {
+			t.Errorf("after %v: %v", cause, err)
+		}
+	}
+}
