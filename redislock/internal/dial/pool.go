@@ -8,6 +8,7 @@ import (
 
 	"github.com/redis/rueidis"
 
+	"github.com/pawl-lock/pawl/driver"
 	"github.com/pawl-lock/pawl/internal/task"
 	"github.com/pawl-lock/pawl/redislock/internal/wire"
 )
@@ -31,13 +32,14 @@ func (c *client) Pool(_ context.Context, key string, use wire.Use) string {
 
 // doPooled sends a command on a connection of the pool. charged says that it has taken a unit of the budget.
 func (c *client) doPooled(ctx context.Context, cmd rueidis.Completed, charged bool) wire.Result {
+	sent := driver.Now()
 	result := c.result(c.Client.Do(ctx, cmd))
 	switch {
 	case !responded(result.Err):
-	case !c.Cluster(): // The pool works, so all commands may use it.
-		c.router.refund(poolBudget)
+	case !c.Cluster():
+		c.router.poolResponded(sent)
 	case charged: // That says nothing about the other nodes.
-		c.router.refund(1)
+		c.router.refund()
 	}
 	c.evictReplica(ctx, result.Err)
 	return result

@@ -25,10 +25,19 @@ import (
 //
 // A cluster has shared connections to each node, and the application's client may have several to one server. rueidis
 // does not say which a command takes, so they count as one.
+//
+// A shared connection that responds long after the pool has done so may lead to an old primary, which was paused while its
+// address moved. It is then distrusted.
+//
+// In a cluster the pool rarely has an idle connection to the right node. So there a renewal stays on the shared connection
+// while that responds, however late.
 
 const (
 	avoidSharedFor = 15 * time.Second // longer than rueidis takes to notice a dead connection by its own PING
 	incidentGap    = 5 * time.Second  // a timeout after so long without one begins a new incident
+
+	maxOvertaking   = 500 * time.Millisecond // by which the pool may respond before the probe, on the same server
+	respondsLateFor = time.Second            // after the response to an abandoned command
 
 	// The budget of commands that the pool has not responded to. On a server that stalls for 10 s, 16 + 10 commands
 	// take a new connection.
@@ -43,9 +52,12 @@ type router struct {
 	mu           sync.Mutex
 	suspectedAt  driver.Instant
 	distrustedAt driver.Instant
-	probing      bool      // a probe is on the shared connection, which stays suspected meanwhile
-	inFlight     list.List // the contexts of the commands on the shared connection, oldest first
-	unanswered   bool      // nothing has had a response there since a command has ended without one
+	lateAt       driver.Instant // of the last response to an abandoned command
+	probedAt     driver.Instant // when the last probe was sent
+	overtakenAt  driver.Instant // when the pool first responded to a later command than the probe that is in flight
+	probing      bool           // a probe is on the shared connection, which stays suspected meanwhile
+	inFlight     list.List      // the contexts of the commands on the shared connection, oldest first
+	unanswered   bool           // nothing has had a response there since a command has ended without one
 	budgetFullAt driver.Instant
 }
 
@@ -62,7 +74,7 @@ func (r *router) suspect() (probe bool) {
 	r.suspectedAt = driver.Now()
 	probe = r.unanswered && !r.probing
 	if probe {
-		r.probing = true
+		r.probing, r.probedAt = true, driver.Now()
 	}
 	return probe
 }
@@ -70,7 +82,23 @@ func (r *router) suspect() (probe bool) {
 func (r *router) probeEnded() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.probing = false
+	r.probing, r.overtakenAt = false, 0
+}
+
+// poolResponded records the response to a command that was sent to the pool of a single server at that time.
+func (r *router) poolResponded(sent driver.Instant) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.budgetFullAt = 0 // The pool works, so all commands may use it.
+	if r.probing && r.overtakenAt == 0 && sent >= r.probedAt {
+		r.overtakenAt = driver.Now()
+	}
+}
+
+func (r *router) isProbing() bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.probing
 }
 
 func (r *router) distrust() {
@@ -89,8 +117,24 @@ func (r *router) beginShared(ctx context.Context) *list.Element {
 func (r *router) endShared(command *list.Element, err error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.inFlight.Remove(command)
+	ctx := r.inFlight.Remove(command).(context.Context)
 	r.unanswered = !responded(err)
+	if r.unanswered {
+		return
+	}
+	if abandoned := ctx.Err() != nil; abandoned {
+		r.lateAt = driver.Now()
+	}
+	if r.overtakenAt != 0 && !within(r.overtakenAt, maxOvertaking) {
+		r.distrustedAt = driver.Now()
+	}
+}
+
+// onlySlow reports whether the shared connection has just responded to an abandoned command, and is not distrusted.
+func (r *router) onlySlow() bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return within(r.lateAt, respondsLateFor) && !within(r.distrustedAt, avoidSharedFor)
 }
 
 func responded(err error) bool {
@@ -130,11 +174,11 @@ func (r *router) routeLocked(use wire.Use) (pooled, charged bool) {
 	return hasBudget, hasBudget
 }
 
-// refund returns units to the budget.
-func (r *router) refund(units int) {
+// refund returns a unit to the budget.
+func (r *router) refund() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.budgetFullAt = r.budgetFullAt.Add(-time.Duration(units) * poolBudgetRefill)
+	r.budgetFullAt = r.budgetFullAt.Add(-poolBudgetRefill)
 }
 
 func (r *router) suspectedLocked() bool { return r.probing || within(r.suspectedAt, avoidSharedFor) }

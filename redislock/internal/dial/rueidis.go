@@ -45,12 +45,15 @@ func (c *client) Do(ctx context.Context, cmd wire.Command) wire.Result {
 		use = wire.ForRenewal
 	}
 	pooled, charged := c.router.route(use)
+	if cmd.Renewal && c.Cluster() && c.router.onlySlow() {
+		pooled = false
+	}
 	if pooled && c.Cluster() { // its node is not known, and waiting for a silent one would delay the others
 		defer c.pooled.Add(-1)
 		pooled = c.pooled.Add(1) <= wire.MaxInFlight
 	}
 	if charged && !pooled {
-		c.router.refund(1)
+		c.router.refund()
 	}
 	built, err := c.build(cmd, pooled)
 	if err != nil {

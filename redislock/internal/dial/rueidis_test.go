@@ -48,3 +48,18 @@ func TestClusterWithoutAPrimaryIsNoClosedClient(t *testing.T) {
 		t.Error("a failover of the only shard counts as Close, which is permanent")
 	}
 }
+
+// single is a client of one server.
+type single struct{ rueidis.Client }
+
+func (single) Mode() rueidis.ClientMode { return rueidis.ClientModeStandalone }
+
+// A probe has no deadline, and may be dialing. rueidis lets other commands wait for that dial, whatever their contexts say.
+func TestNoDeadlineIsPromisedBesideAProbe(t *testing.T) {
+	c := &client{Client: single{}, own: true}
+	before := c.HonorsDeadline()
+	c.SuspectShared()
+	if !before || c.HonorsDeadline() {
+		t.Errorf("HonorsDeadline is %v before the probe, and %v beside it", before, c.HonorsDeadline())
+	}
+}

@@ -14,9 +14,10 @@ import (
 // there, unless the client is pawl's own and has only one shared connection. With several, only a command that is still
 // in flight shows that one of them is silent.
 
-// HonorsDeadline is true if the buffer of the shared connection surely has room.
+// HonorsDeadline is true if the buffer of the shared connection surely has room, and no probe may be dialing it.
 func (c *client) HonorsDeadline() bool {
-	return c.own && !c.Cluster() && c.sent.Load()-c.answered.Load() < ownBuffer/4
+	hasRoom := c.sent.Load()-c.answered.Load() < ownBuffer/4
+	return c.own && !c.Cluster() && hasRoom && !c.router.isProbing()
 }
 
 // uninterrupted is a context that rueidis checks before it sends a command, and that does not interrupt it later.

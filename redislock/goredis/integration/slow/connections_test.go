@@ -2,6 +2,7 @@ package slow_test
 
 import (
 	"bytes"
+	"errors"
 	"fmt"
 	"sync"
 	"testing"
@@ -9,6 +10,7 @@ import (
 
 	"github.com/pawl-lock/pawl"
 	"github.com/pawl-lock/pawl/internal/task"
+	"github.com/pawl-lock/pawl/internal/tests/testkit"
 	"github.com/pawl-lock/pawl/redislock/redistest"
 )
 
@@ -26,10 +28,13 @@ func singleSetups(server *redistest.Server) []setup {
 	return []setup{{"Open", opened, server}, {"rueidis", overRueidis, server}, {"go-redis", overGoRedis, server}}
 }
 
-func allSetups(t *testing.T) []setup {
+func clusterSetups(t *testing.T) []setup {
 	node := redistest.NewCluster(t, 3, false, 60_000).Primaries[0]
-	return append(singleSetups(redistest.Start(t)),
-		setup{"Open of a cluster", openedCluster, node}, setup{"rueidis of a cluster", overRueidis, node})
+	return []setup{{"Open of a cluster", openedCluster, node}, {"rueidis of a cluster", overRueidis, node}}
+}
+
+func allSetups(t *testing.T) []setup {
+	return append(singleSetups(redistest.Start(t)), clusterSetups(t)...)
 }
 
 // client is a client that has been in use, and holds a lease.
@@ -93,8 +98,9 @@ func TestSlowServerCausesFewConnections(t *testing.T) {
 	}{
 		// Each response takes longer than the first attempt of a request waits.
 		{"600 ms", func(r *relay) { r.delay.Store(int64(600 * ms)) }, 0, 10 * time.Second, 25},
-		// A TryLock has no time for the handshake of a new connection.
-		{"1.2 s", func(r *relay) { r.delay.Store(int64(1200 * ms)) }, 5 * time.Second, time.Minute, 75},
+		// A TryLock has no time for the handshake of a new connection. rueidis chooses among its connections at random, which
+		// cannot be seeded: in 110 runs there were 5 to 69 new ones, and the last call failed after 21 s.
+		{"1.2 s", func(r *relay) { r.delay.Store(int64(1200 * ms)) }, 30 * time.Second, time.Minute, 90},
 		{"stall of 3 s", func(r *relay) { r.stall(3 * time.Second) }, 15 * time.Second, time.Minute, 60},
 		{"stall of 10 s", func(r *relay) { r.stall(10 * time.Second) }, 40 * time.Second, time.Minute, 100},
 	} {
@@ -182,9 +188,58 @@ func TestCallsLeaveADemotedPrimaryAtOnce(t *testing.T) {
 			eachSetup(t, singleSetups(old), func(t *testing.T, r *relay, locks client) {
 				defer refuseWrites(t, []*redistest.Server{old})()
 				arrive(10, 0, gap, locks.try(t))
+				r.everywhere.Store(true)
 				r.movedTo.Store(&promoted.Addr)
 				locks.wantServedWithin(t, 120*ms)
 			})
 		})
 	}
+}
+
+// The primary is paused, and its address leads to a new one. It then resumes, and accepts writes until it is demoted.
+// This holds only for rueidis: go-redis can keep an idle connection to the old primary.
+func TestCallsDoNotReturnToAnOldPrimaryThatResumes(t *testing.T) {
+	old, promoted := redistest.Start(t), redistest.Start(t)
+	for name, open := range map[string]way{"Open": opened, "rueidis": overRueidis} {
+		t.Run(name, func(t *testing.T) {
+			inFakeTime(t, promoted, func(t *testing.T, direct *relay) {
+				r := &relay{only: old.Addr}
+				locks, other := client{Client: locksOf(t, open(t, r, old.Addr))}, locksOf(t, open(t, direct, promoted.Addr))
+				r.disconnectAtEnd(t)
+				direct.disconnectAtEnd(t)
+				must(t, "warm-up", locks.tryMany(t).lastErr)
+				held, err := other.Mutex("held").Lock(t.Context())
+				must(t, "Lock", err)
+				defer held.Unlock()
+
+				r.stall(5 * time.Second)
+				r.movedTo.Store(&promoted.Addr)
+				arrive(5, 0, 6*time.Second, locks.try(t))
+				if err := locks.Mutex("held").TryDo(t.Context(), nothing); !errors.Is(err, pawl.ErrHeld) {
+					t.Errorf("%sa name that is held on the new primary: %v", testkit.ViolationIf(err == nil), err)
+				}
+			})
+		})
+	}
+}
+
+// Calls time out, so the shared connections always owe responses. A renewal has time for one response, but not for the
+// handshake of a new connection.
+func TestLeasesSurviveASlowClusterUnderLoad(t *testing.T) {
+	eachSetup(t, clusterSetups(t), func(t *testing.T, r *relay, locks client) {
+		var leases []*pawl.Lease
+		for i := range 4 {
+			lease, err := locks.Mutex(fmt.Sprint(t.Name(), i)).Lock(t.Context())
+			must(t, "Lock", err)
+			defer lease.Unlock()
+			leases = append(leases, lease)
+			time.Sleep(2200 * ms)
+		}
+		r.everywhere.Store(true)
+		r.delay.Store(int64(2500 * ms))
+		arrive(5, 0, 45*time.Second, locks.try(t))
+		for _, lease := range leases {
+			must(t, "a lease", lease.Err())
+		}
+	})
 }

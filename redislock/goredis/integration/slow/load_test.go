@@ -24,6 +24,9 @@ func TestLoadLevelsOff(t *testing.T) {
 		wantLoad(t, opened, server, []limit{{loadtest.Slow, 4, 0.3}, {loadtest.ShortStall, 4, 0.3}, {loadtest.Stall, 2.5, 1.5},
 			{loadtest.Disconnect, 0, 16}, {loadtest.Refusal, 33, 11}})
 	})
+	t.Run("rueidis", func(t *testing.T) { // It sends PING on each of its four shared connections.
+		wantLoad(t, overRueidis, server, []limit{{loadtest.Slow, 7, 0.3}, {loadtest.ShortStall, 5, 0.3}, {loadtest.Stall, 5, 1.5}})
+	})
 	t.Run("go-redis", func(t *testing.T) {
 		wantLoad(t, overGoRedis, server, []limit{{loadtest.Slow, 4, 0.3}, {loadtest.ShortStall, 4, 0.3}, {loadtest.Stall, 2.5, 1.5},
 			{loadtest.Disconnect, 0, 16}, {loadtest.Refusal, 43, 11}})

@@ -44,6 +44,7 @@ type relay struct {
 	delay, dials atomic.Int64
 	refusing     atomic.Bool            // it closes each new connection at once
 	silencing    atomic.Bool            // each new connection is silent
+	everywhere   atomic.Bool            // the delays apply to all addresses, despite only
 	movedTo      atomic.Pointer[string] // the server of new connections, whatever their address
 
 	// These are set before the first connection, and may be zero.
@@ -74,7 +75,8 @@ func (r *relay) dial(_ context.Context, _, addr string) (net.Conn, error) {
 		near.Close()
 		return tcpLike{client}, nil
 	}
-	server, err := net.Dial("tcp", *cmp.Or(r.movedTo.Load(), &addr))
+	addr = *cmp.Or(r.movedTo.Load(), &addr)
+	server, err := net.Dial("tcp", addr)
 	if err != nil {
 		return nil, err
 	}
@@ -155,7 +157,7 @@ func (r *relay) servedAt(addr string, command []byte) time.Time {
 	r.mu.Unlock()
 	at := time.Now()
 	switch {
-	case r.only != "" && addr != r.only:
+	case r.only != "" && addr != r.only && !r.everywhere.Load():
 		return at
 	case r.meter != nil:
 		at = r.meter.Request()
