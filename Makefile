@@ -22,7 +22,7 @@ JAVA       = default-jdk-headless maven
 
 # The tests of the pages run the command's test binary, which is built only on Linux.
 DOCS       = $(if $(filter Linux,$(shell uname)),test-docs)
-CHECK      = test test-tools lint $(DOCS) test-conformance test-operations race-core test-sim-short compat-latest
+CHECK      = test test-tools lint $(DOCS) test-conformance test-load test-operations race-core test-sim-short compat-latest
 # The NAME of each test-NAME. Those of the first line are parts of make test.
 PARTS      = driver filelock internal memlock redlock
 NAMES      = admin bench cmd compat cronlock etcdlock examples faults fence growth idempotency install kubelock migrations otel \
@@ -60,14 +60,14 @@ quick:
 ## The groups of tests, each after the servers that it needs
 
 # APT lists the Debian packages of a group, and CONDA its servers from conda-forge.
-$(PARTS:%=test-%) $(NAMES:%=test-%) test-tools test-docs test-conformance test-redis-versions test-mysql test-sql-versions \
+$(PARTS:%=test-%) $(NAMES:%=test-%) test-tools test-docs test-conformance test-load test-redis-versions test-mysql test-sql-versions \
 test-operations test-oldest interop-shedlock compat-latest race-core race-short race-library race-servers race-command: bin/testgroup
 	$(if $(APT),@scripts/deps.sh $(APT))
 	$(if $(CONDA),@scripts/conda.sh $(CONDA))
 	$(GROUP)
 
 test-admin test-cmd race-command: deps
-test-conformance compat-latest race-short test-bench test-compat test-examples test-faults test-growth test-oldest \
+test-conformance test-load compat-latest race-short test-bench test-compat test-examples test-faults test-growth test-oldest \
 	test-otel test-pitfalls test-programs race-servers: deps-servers
 test-etcdlock: deps-etcd
 

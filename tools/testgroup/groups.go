@@ -14,6 +14,10 @@ var groups = map[string][]step{
 	"test-docs": {{noServers: true, packages: "./cmd/pawl", run: docTests}},
 	"test-conformance": {{run: "TestConformance TestClient TestArrival.* TestPooler.*", omit: "TestConformance/PgBouncer",
 		packages: "./redislock ./redislock/goredis ./sqllock/integration/server ./etcdlock ./etcdlock/integration/client ./zklock"}},
+	"test-load": { // The first step mostly waits. test-redislock has the other faults and clients of Redis.
+		{flags: "-p=3", packages: "./etcdlock/integration/load ./sqllock/integration/load ./zklock/integration/load"},
+		{packages: "./redislock/goredis/integration/slow", run: "TestLoadLevelsOff/Open/(slow|.*stall)"},
+	},
 	"test-operations": {{packages: "./test/admin ./test/otel/metrics", run: "TestOpenPagesEqualFreshOnes TestAlert.*"}},
 	"race-core":       {{noServers: true, race: true, packages: ". ./internal/tests/spec ./memlock ./redlock ./fence ./idempotency"}},
 	"test-sim-short":  {{noServers: true, maySkip: true, module: "test/sim", packages: ".", flags: "-short", omit: notSimulations}},
