@@ -80,6 +80,9 @@ func (o *Opener) Conn(ctx context.Context) (*sql.Conn, error) {
 	if err != nil {
 		return nil, err
 	}
+	if !connect && o.detachedFillsPool() { // Another call has begun an attempt meanwhile.
+		return o.Conn(ctx)
+	}
 	if !connect {
 		return o.db.Conn(ctx)
 	}

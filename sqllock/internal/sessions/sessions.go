@@ -278,7 +278,7 @@ func (l *Limiter) Check(ctx context.Context, list Lister) (reconnect bool) {
 		l.broken = 0
 		l.freeLocked(slices.DeleteFunc(suspects, func(s Slot) bool { return slices.Contains(running, s.Mark) }))
 		l.seen = time.Now()
-	case ctx.Err() == nil:
+	case ctx.Err() == nil && l.took < dbconn.MinSilence: // The driver may have a timeout of its own.
 		l.broken++
 		if l.broken >= maxBrokenChecks { // Nothing else would ever free them.
 			l.freeLocked(suspects)
