@@ -36,7 +36,7 @@ const (
 	avoidSharedFor = 15 * time.Second // longer than rueidis takes to notice a dead connection by its own PING
 	incidentGap    = 5 * time.Second  // a timeout after so long without one begins a new incident
 
-	maxOvertaking   = 500 * time.Millisecond // by which the pool may respond before the probe, on the same server
+	minOvertaking   = 500 * time.Millisecond // by which the pool must respond first to show that it has another server
 	respondsLateFor = time.Second            // after the response to an abandoned command
 
 	// The budget of commands that the pool has not responded to. On a server that stalls for 10 s, 16 + 10 commands
@@ -52,14 +52,21 @@ type router struct {
 	mu           sync.Mutex
 	suspectedAt  driver.Instant
 	distrustedAt driver.Instant
-	lateAt       driver.Instant // of the last response to an abandoned command
-	probedAt     driver.Instant // when the last probe was sent
-	overtakenAt  driver.Instant // when the pool first responded to a later command than the probe that is in flight
+	lateAt       driver.Instant // when the oldest command in flight last had a response after it was abandoned
 	probing      bool           // a probe is on the shared connection, which stays suspected meanwhile
-	inFlight     list.List      // the contexts of the commands on the shared connection, oldest first
+	inFlight     list.List      // each a *sharedCommand, oldest first
 	unanswered   bool           // nothing has had a response there since a command has ended without one
 	budgetFullAt driver.Instant
 }
+
+// sharedCommand is a command in flight on the shared connection.
+type sharedCommand struct {
+	ctx  context.Context
+	sent driver.Instant
+	due  driver.Instant // if the pool has overtaken it: until when the same server would respond to it too
+}
+
+func (c *sharedCommand) abandoned() bool { return c.ctx.Err() != nil }
 
 // suspect follows a timeout, and reports whether a probe is to be sent. probeEnded must then follow.
 //
@@ -74,7 +81,7 @@ func (r *router) suspect() (probe bool) {
 	r.suspectedAt = driver.Now()
 	probe = r.unanswered && !r.probing
 	if probe {
-		r.probing, r.probedAt = true, driver.Now()
+		r.probing = true
 	}
 	return probe
 }
@@ -82,7 +89,7 @@ func (r *router) suspect() (probe bool) {
 func (r *router) probeEnded() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.probing, r.overtakenAt = false, 0
+	r.probing = false
 }
 
 // poolResponded records the response to a command that was sent to the pool of a single server at that time.
@@ -90,8 +97,12 @@ func (r *router) poolResponded(sent driver.Instant) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.budgetFullAt = 0 // The pool works, so all commands may use it.
-	if r.probing && r.overtakenAt == 0 && sent >= r.probedAt {
-		r.overtakenAt = driver.Now()
+	if r.inFlight.Len() == 0 {
+		return
+	}
+	oldest, now := r.inFlight.Front().Value.(*sharedCommand), driver.Now()
+	if oldest.sent <= sent && oldest.due == 0 {
+		oldest.due = now.Add(max(minOvertaking, 2*now.Sub(sent))) // It may have needed a handshake first.
 	}
 }
 
@@ -111,21 +122,22 @@ func (r *router) distrust() {
 func (r *router) beginShared(ctx context.Context) *list.Element {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return r.inFlight.PushBack(ctx)
+	return r.inFlight.PushBack(&sharedCommand{ctx: ctx, sent: driver.Now()})
 }
 
-func (r *router) endShared(command *list.Element, err error) {
+func (r *router) endShared(e *list.Element, err error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	ctx := r.inFlight.Remove(command).(context.Context)
+	wasOldest := e == r.inFlight.Front() // Otherwise another node of a cluster may be silent.
+	command := r.inFlight.Remove(e).(*sharedCommand)
 	r.unanswered = !responded(err)
 	if r.unanswered {
 		return
 	}
-	if abandoned := ctx.Err() != nil; abandoned {
+	if wasOldest && command.abandoned() {
 		r.lateAt = driver.Now()
 	}
-	if r.overtakenAt != 0 && !within(r.overtakenAt, maxOvertaking) {
+	if command.due != 0 && driver.Now() > command.due {
 		r.distrustedAt = driver.Now()
 	}
 }
@@ -189,7 +201,7 @@ func (r *router) owesResponseLocked() bool {
 	}
 	e := r.inFlight.Front()
 	for checked := 0; e != nil && checked < maxChecked; checked++ {
-		if abandoned := e.Value.(context.Context).Err() != nil; abandoned {
+		if e.Value.(*sharedCommand).abandoned() {
 			return true
 		}
 		e = e.Next()

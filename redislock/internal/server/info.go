@@ -70,7 +70,7 @@ func (s *Server) primaries(ctx context.Context) ([]node, error) {
 // SHARDS would not do: on Redis 8 it shows no slots for a failed primary that still has them.
 func (do node) slotOwners() (owners []string, _ error) {
 	ranges, err := do("CLUSTER", "SLOTS")
-	if _, refused := errors.AsType[wire.Refusal](err); err != nil && !refused {
+	if err != nil && !forbidden(err) {
 		return nil, err
 	}
 	for r := range ranges.All {

@@ -28,8 +28,13 @@ func TestMissingPrimaries(t *testing.T) {
 }
 
 // Without the owners, a listing could leave out the locks of a failed primary.
-func TestOnlyARefusalExcusesUnknownSlotOwners(t *testing.T) {
-	for cause, excused := range map[error]bool{wire.Refusal("NOPERM"): true, wire.Refusal("ERR unknown command"): true, errTimeout: false} {
+func TestOnlyALastingRefusalExcusesUnknownSlotOwners(t *testing.T) {
+	for cause, excused := range map[error]bool{
+		wire.Refusal("NOPERM this user has no permissions to run the 'cluster|slots' command"): true,
+		wire.Refusal("ERR unknown command 'CLUSTER'"):                                          true,
+		wire.Refusal("LOADING Redis is loading the dataset in memory"):                         false,
+		errTimeout: false,
+	} {
 		do := node(func(string, ...string) (wire.Reply, error) { return wire.Reply{}, new(Server).translate(cause) })
 		if _, err := do.slotOwners(); (err == nil) != excused {
 			t.Errorf("after %v: %v", cause, err)
