@@ -23,10 +23,10 @@ import (
 const (
 	reservationStart = `{"reservation":`
 
-	// Each version of its row that a request reads adds 1 to its score, or fasterWriterScore if it is from a faster
-	// writer. Among equals a compare-and-swap is a fair lottery, and cheaper than a reservation.
-	reservingScore    = 12
-	fasterWriterScore = reservingScore / 2
+	// A request reserves after it has read so many versions of its row, or so many in a row from a faster writer. Among
+	// equals a compare-and-swap is a fair lottery, and cheaper than a reservation. A write of theirs that needs no read
+	// looks faster too, so one or two such versions show nothing.
+	maxVersions, maxFasterVersions = 12, 3
 
 	// The reservation of a process that dies or pauses delays the others for a time within these bounds.
 	minReservation, maxReservation = 100 * time.Millisecond, time.Second
@@ -61,7 +61,8 @@ func withReservation(text string, end int64) string {
 
 // contention is what a request has learned from reading its row. It decides without I/O.
 type contention struct {
-	score     int
+	versions  int  // that it has read
+	faster    int  // of those, the last ones in a row that are from a faster writer
 	rowIsBusy bool // others write the row, so whoever has it locked is most likely only committing
 
 	rev      int64         // at the last read
@@ -88,19 +89,22 @@ func (c *contention) observe(rec *record, now int64, roundTrip time.Duration, yi
 	switch {
 	case rec.rev == c.rev: // A row that stays locked has only one version.
 	case age >= 0 && age < roundTrip:
-		c.score += fasterWriterScore
+		c.versions++
+		c.faster++
 	default:
-		c.score++
+		c.versions++
+		c.faster = 0
 	}
 	c.rowIsBusy = rec.rev != c.rev && !isFirst || age >= 0 && age < justWritten+roundTrip
 	c.rev = rec.rev
 
 	c.observeReservation(rec.reservation, now)
 	if c.mustYield() && yields {
-		c.score /= 2
+		c.versions /= 2
+		c.faster /= 2
 	}
 	if rec.isResult() { // The statement would refuse it.
-		c.score = 0
+		c.versions, c.faster = 0, 0
 	}
 }
 
@@ -123,7 +127,10 @@ func (c *contention) mustYield() bool { return c.left > 0 && c.reservation != c.
 // hasReservation reports whether the row had the request's own reservation at the last read, expired or not.
 func (c *contention) hasReservation() bool { return c.own != 0 && c.reservation == c.own }
 
-func (c *contention) shouldReserve() bool { return c.score >= reservingScore && c.left == 0 }
+func (c *contention) shouldReserve() bool {
+	keepsLosing := c.versions >= maxVersions || c.faster >= maxFasterVersions
+	return keepsLosing && c.left == 0
+}
 
 // length returns for how long to reserve the row. Up to four round trips follow: the row is read, heartbeats are read and
 // written, and the row is written. With reads that were 20 ms apart, that is 180 ms.

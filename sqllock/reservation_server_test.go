@@ -141,7 +141,7 @@ func (r *reserver) reserve(length time.Duration) (end int64) {
 // besideNearerWriter returns a context in whose requests a model of a nearer process comes first: each of their writes
 // finds the row locked and about to change, unless it has a reservation. A write that waits for the row finds it changed.
 func (r *reserver) besideNearerWriter(beforeReserving func()) context.Context {
-	const most = 5 * reservingScore
+	const most = 5 * maxVersions
 	writes := 0
 	var open *sql.Tx
 	commit := func() {

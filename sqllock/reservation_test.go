@@ -52,9 +52,12 @@ func TestWhenARequestReserves(t *testing.T) {
 		want int // reads
 		read func(*reader)
 	}{
-		{"faster writers", 2, func(r *reader) { r.readNewVersion(time.Millisecond) }},
-		{"equal writers", reservingScore, func(r *reader) { r.readNewVersion(testRoundTrip) }},
-		{"the clock was set back", reservingScore, func(r *reader) { r.readNewVersion(-time.Hour) }},
+		{"faster writers", maxFasterVersions, func(r *reader) { r.readNewVersion(time.Millisecond) }},
+		{"equal writers, of which every second needs no read", maxVersions, func(r *reader) {
+			r.readNewVersion(time.Duration(r.row.rev%2) * testRoundTrip)
+		}},
+		{"equal writers", maxVersions, func(r *reader) { r.readNewVersion(testRoundTrip) }},
+		{"the clock was set back", maxVersions, func(r *reader) { r.readNewVersion(-time.Hour) }},
 		{"a row that stays locked", never, func(r *reader) {
 			r.row.rev, r.row.changedAt = 1, r.now()+testRoundTrip.Microseconds()
 			r.read()
@@ -85,7 +88,7 @@ func TestHolderReservesBeforeANewRequest(t *testing.T) {
 	for _, yields := range []bool{false, true} {
 		synctest.Test(t, func(t *testing.T) {
 			r := reader{yields: yields}
-			for range reservingScore {
+			for range maxVersions {
 				r.reserveFor(minReservation)
 				r.readNewVersion(testRoundTrip)
 			}
