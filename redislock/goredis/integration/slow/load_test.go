@@ -12,7 +12,7 @@ import (
 )
 
 // limit is the most requests and new connections that a call may cause during a fault. Each command is a request, also
-// in a handshake. Without a fault, a call sends a little over two.
+// in a handshake. Without a fault, a call sends a little over two. At a disconnect, only those in flight arrive.
 type limit struct {
 	fault                 loadtest.Fault
 	requests, connections float64
@@ -22,21 +22,21 @@ func TestLoadLevelsOff(t *testing.T) {
 	server := []*redistest.Server{redistest.Start(t)}
 	t.Run("Open", func(t *testing.T) {
 		wantLoad(t, opened, server, []limit{{loadtest.Slow, 4, 0.3}, {loadtest.ShortStall, 4, 0.3}, {loadtest.Stall, 2.5, 1.5},
-			{loadtest.Disconnect, 0, 16}, {loadtest.Refusal, 33, 11}})
+			{loadtest.Disconnect, 0.1, 16}, {loadtest.Refusal, 33, 11}})
 	})
 	t.Run("rueidis", func(t *testing.T) { // It sends PING on each of its four shared connections.
 		wantLoad(t, overRueidis, server, []limit{{loadtest.Slow, 7, 0.3}, {loadtest.ShortStall, 5, 0.3}, {loadtest.Stall, 5, 1.5}})
 	})
 	t.Run("go-redis", func(t *testing.T) {
 		wantLoad(t, overGoRedis, server, []limit{{loadtest.Slow, 4, 0.3}, {loadtest.ShortStall, 4, 0.3}, {loadtest.Stall, 2.5, 1.5},
-			{loadtest.Disconnect, 0, 16}, {loadtest.Refusal, 43, 11}})
+			{loadtest.Disconnect, 0.1, 16}, {loadtest.Refusal, 43, 11}})
 	})
 }
 
 func TestLoadOnAClusterLevelsOff(t *testing.T) {
 	nodes := redistest.NewCluster(t, 3, false, 60_000).Primaries
 	wantLoad(t, openedCluster, nodes, []limit{{loadtest.Slow, 4, 0.3}, {loadtest.ShortStall, 4, 0.3}, {loadtest.Stall, 2.5, 1.5},
-		{loadtest.Disconnect, 0, 20}, {loadtest.Refusal, 20, 0.1}})
+		{loadtest.Disconnect, 0.1, 20}, {loadtest.Refusal, 20, 0.1}})
 }
 
 // wantLoad runs the general test for the faults of limits. All servers have one capacity, and each fault together.
