@@ -2,7 +2,10 @@ package sqllock
 
 import (
 	"testing"
+	"testing/synctest"
+	"time"
 
+	"github.com/pawl-lock/pawl/sqllock/internal/dbconn"
 	"github.com/pawl-lock/pawl/sqllock/internal/sessions"
 )
 
@@ -12,10 +15,15 @@ func abandon(t *testing.T, d *Driver, key string) {
 	if !ok {
 		t.Fatal("there is no slot")
 	}
+	time.Sleep(dbconn.MinSilence)
 	d.sessions.Abandon(slot)
 }
 
 func TestBatchRunsWithoutItsRequestsThatAreHeldBack(t *testing.T) {
+	synctest.Test(t, testBatchRunsWithoutItsRequestsThatAreHeldBack)
+}
+
+func testBatchRunsWithoutItsRequestsThatAreHeldBack(t *testing.T) {
 	d := New(unconnected(t), MySQL, nil)
 	defer d.Close()
 	abandon(t, d, "locked")
@@ -30,6 +38,7 @@ func TestBatchRunsWithoutItsRequestsThatAreHeldBack(t *testing.T) {
 		t.Errorf("the request that is held back has the result %+v", locked.result)
 	}
 
+	time.Sleep(dbconn.MinSilence)
 	c.unanswered = true
 	c.endSlot()
 	if !d.sessions.Allows(sessions.Write, "free") {
