@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 	"testing"
 	"time"
@@ -88,6 +89,7 @@ func (c client) tryMany(t *testing.T) (r tally) {
 	return r
 }
 
+// rueidis chooses among its connections at random, which cannot be seeded. So the limit is for the median of five runs.
 func TestSlowServerCausesFewConnections(t *testing.T) {
 	setups := allSetups(t)
 	for _, c := range []struct {
@@ -98,21 +100,27 @@ func TestSlowServerCausesFewConnections(t *testing.T) {
 	}{
 		// Each response takes longer than the first attempt of a request waits.
 		{"600 ms", func(r *relay) { r.delay.Store(int64(600 * ms)) }, 0, 10 * time.Second, 25},
-		// A TryLock has no time for the handshake of a new connection. rueidis chooses among its connections at random, which
-		// cannot be seeded: in 110 runs there were 5 to 69 new ones, and the last call failed after 21 s.
-		{"1.2 s", func(r *relay) { r.delay.Store(int64(1200 * ms)) }, 30 * time.Second, time.Minute, 90},
+		// A TryLock has no time for the handshake of a new connection.
+		{"1.2 s", func(r *relay) { r.delay.Store(int64(1200 * ms)) }, 30 * time.Second, time.Minute, 80},
 		{"stall of 3 s", func(r *relay) { r.stall(3 * time.Second) }, 15 * time.Second, time.Minute, 60},
 		{"stall of 10 s", func(r *relay) { r.stall(10 * time.Second) }, 40 * time.Second, time.Minute, 100},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			eachSetup(t, setups, func(t *testing.T, r *relay, locks client) {
-				c.begin(r)
-				result := arrive(5, c.from, c.to, locks.try(t))
-				t.Logf("%d new connections, %v", r.dials.Load(), result)
-				if result.served < result.calls*9/10 || r.dials.Load() > c.dials {
-					t.Errorf("want nine tenths served, with at most %d new connections", c.dials)
+			for _, s := range setups {
+				var dials []int64
+				eachSetup(t, slices.Repeat([]setup{s}, 5), func(t *testing.T, r *relay, locks client) {
+					c.begin(r)
+					result := arrive(5, c.from, c.to, locks.try(t))
+					dials = append(dials, r.dials.Load())
+					if result.served < result.calls*9/10 {
+						t.Errorf("%v; want nine tenths served", result)
+					}
+				})
+				slices.Sort(dials)
+				if len(dials) > 0 && dials[len(dials)/2] > c.dials {
+					t.Errorf("%s: %v new connections, want a median of at most %d", s.name, dials, c.dials)
 				}
-			})
+			}
 		})
 	}
 }
