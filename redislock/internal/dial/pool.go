@@ -97,7 +97,7 @@ func (c *client) Purge(ctx context.Context, probe wire.Command, stuck bool) {
 		ctx, cancel := context.WithTimeout(ctx, purgeTimeout+time.Second)
 		defer cancel()
 		cmd, _ := c.build(probe, onPool) // it has one key
-		done := func(error) {} // In a cluster, the count would add up the probes of all nodes.
+		done := func(error) {}           // In a cluster, the count would add up the probes of all nodes.
 		if !c.Cluster() {
 			done = c.usePool()
 		}
