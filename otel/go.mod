@@ -3,7 +3,7 @@ module github.com/pawl-lock/pawl/otel
 go 1.26
 
 require (
-	github.com/pawl-lock/pawl v0.0.0-20270101061256-0f11143e4460
+	github.com/pawl-lock/pawl v0.0.0-20270101063418-fa68555fbdc9
 	go.opentelemetry.io/otel v1.32.0
 	go.opentelemetry.io/otel/metric v1.32.0
 	go.opentelemetry.io/otel/trace v1.32.0

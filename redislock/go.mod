@@ -3,7 +3,7 @@ module github.com/pawl-lock/pawl/redislock
 go 1.26
 
 require (
-	github.com/pawl-lock/pawl v0.0.0-20270101061256-0f11143e4460
+	github.com/pawl-lock/pawl v0.0.0-20270101063418-fa68555fbdc9
 	github.com/redis/rueidis v1.0.79
 )
 

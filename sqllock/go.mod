@@ -5,7 +5,7 @@ go 1.26.0
 require (
 	github.com/go-sql-driver/mysql v1.8.1
 	github.com/jackc/pgx/v5 v5.7.5
-	github.com/pawl-lock/pawl v0.0.0-20270101061256-0f11143e4460
+	github.com/pawl-lock/pawl v0.0.0-20270101063418-fa68555fbdc9
 )
 
 require (

@@ -4,8 +4,8 @@ go 1.26.0
 
 require (
 	github.com/jackc/pgx/v5 v5.7.5
-	github.com/pawl-lock/pawl v0.0.0-20270101061256-0f11143e4460
-	github.com/pawl-lock/pawl/sqllock v0.0.0-20270101061256-0f11143e4460
+	github.com/pawl-lock/pawl v0.0.0-20270101063418-fa68555fbdc9
+	github.com/pawl-lock/pawl/sqllock v0.0.0-20270101063418-fa68555fbdc9
 )
 
 require (
