@@ -93,7 +93,8 @@ var groups = map[string][]step{
 	"interop-shedlock": {{packages: "./sqllock/tables/integration/interop", flags: "-tags=maven"}},
 	// The workspace has new versions of the client libraries. Each module by itself requires the oldest that it supports.
 	"test-oldest": {
-		{module: "redislock/goredis", packages: "./...", omit: ".*Conformance.* .*Client.*"},
+		// The limits on load are those of a current go-redis. The oldest opens up to five times as many connections.
+		{module: "redislock/goredis", packages: "./...", omit: ".*Conformance.* .*Client.* TestLoadLevelsOff/go-redis"},
 		{module: "sqllock", packages: "./integration/server", run: "TestConformance"},
 		{module: "etcdlock", packages: ".", run: "TestConformance"},
 		{module: "s3lock", packages: "./integration/conda", run: "TestSeaweedFS/(Probe|Errors|Responses|Cleanup|Pages|Rotation|Race)"},
