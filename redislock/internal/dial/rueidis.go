@@ -6,6 +6,7 @@
 package dial
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -45,6 +46,10 @@ func (c *client) Do(ctx context.Context, cmd wire.Command) wire.Result {
 		use = wire.ForRenewal
 	}
 	pooled, charged := c.router.route(use)
+	if charged && hasEnded(ctx) { // It would use up the budget, and show nothing about the pool.
+		c.router.refund()
+		return wire.Result{Err: wire.Unsent{Why: cmp.Or(ctx.Err(), context.DeadlineExceeded)}}
+	}
 	if cmd.Renewal && c.Cluster() && c.router.onlySlow() {
 		pooled = false
 	}
@@ -66,6 +71,12 @@ func (c *client) Do(ctx context.Context, cmd wire.Command) wire.Result {
 	result := c.doPooled(ctx, built, charged)
 	done(result.Err)
 	return result
+}
+
+// hasEnded reports whether ctx has ended or has reached its deadline, whose timer may not have fired yet.
+func hasEnded(ctx context.Context) bool {
+	at, ok := ctx.Deadline()
+	return ctx.Err() != nil || ok && time.Until(at) <= 0
 }
 
 func (c *client) Pipeline(ctx context.Context, addr string, cmds []wire.Command) []wire.Result {

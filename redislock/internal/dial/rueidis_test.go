@@ -63,3 +63,26 @@ func TestNoDeadlineIsPromisedBesideAProbe(t *testing.T) {
 		t.Errorf("HonorsDeadline is %v before the probe, and %v beside it", before, c.HonorsDeadline())
 	}
 }
+
+// Requests that have waited for the same thing can reach their deadline together. They show nothing about the pool.
+func TestCommandsThatHaveEndedLeaveTheBudget(t *testing.T) {
+	raw, err := rueidis.NewClient(rueidis.ClientOption{InitAddress: []string{redistest.Start(t).Addr}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer raw.Close()
+	c := &client{Client: raw}
+	c.SuspectShared()
+	cancelled, cancel := context.WithCancel(t.Context())
+	cancel()
+	for name, ctx := range map[string]context.Context{"cancelled": cancelled, "due": ioDeadline{t.Context(), time.Now()}} {
+		for range 2 * poolBudget {
+			if c.Do(ctx, wire.Command{Name: "PING"}).Err == nil {
+				t.Fatalf("%s: the command was sent", name)
+			}
+		}
+		if !c.router.wouldPool(wire.ForCommand) {
+			t.Errorf("%s: the next command would take the silent shared connection", name)
+		}
+	}
+}
