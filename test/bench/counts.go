@@ -55,8 +55,9 @@ var countTargets = []struct {
 	// waiters; on PostgreSQL it polls once. Heartbeats, renewals and cleanups bring that to 13 and 4 a second.
 	{"idle", "commands_per_s", "requests per second with 200 waiters", 5,
 		map[string]float64{"mariadb": 15, "mysql-8.4": 15, "redlock": 3 * 5}},
-	// Redlock has a few for each member.
-	{"idle", "goroutines_per_item", "goroutines per waiter", 0.05, map[string]float64{"redlock": 0.1}},
+	// Redlock has seven for each of its three members, however many waiters there are: three for the subscription, and
+	// rueidis's two for each of two connections. That is 0.105.
+	{"idle", "goroutines_per_item", "goroutines per waiter", 0.05, map[string]float64{"redlock": 0.11}},
 	// Leases that were acquired slowly fall into all five renewal ticks of a second, and a tick takes several requests
 	// on MySQL and etcd. Renewed one by one, they would take at least 500.
 	{"held", "commands_per_s", "requests per second to renew 1,000 leases of 6 s", 20,
