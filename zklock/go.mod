@@ -4,7 +4,7 @@ go 1.26
 
 require (
 	github.com/go-zookeeper/zk v1.0.4
-	github.com/pawl-lock/pawl v0.0.0-20270101063418-fa68555fbdc9
+	github.com/pawl-lock/pawl v0.0.0-20270101100607-e343ba7af759
 )
 
 replace github.com/pawl-lock/pawl => ..
