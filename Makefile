@@ -165,7 +165,7 @@ bench:
 	@scripts/deps.sh redis-server
 	cd test/bench && go run .
 
-# pawl beside its peers, on real servers, in about 40 minutes; writes docs/benchmarks.md.
+# pawl beside its peers, on real servers, in about 50 minutes; writes docs/benchmarks.md.
 bench-peers: deps deps-conda
 	cd test/bench && go run . -peers ../../docs/benchmarks.md
 
