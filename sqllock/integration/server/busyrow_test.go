@@ -51,9 +51,14 @@ func (s product) change(db *sql.DB, names ...string) (*sql.Tx, error) {
 }
 
 // besideCommits returns a driver whose writes each arrive while a commit keeps the row "busy" locked, as long as the
-// returned number of them is positive. The commits are a model of other processes, which yield to a reservation.
+// returned number of them is positive. The commits are a model of other processes, which honor a reservation.
 func (s product) besideCommits(t *testing.T, settings string) (*sqllock.Driver, *atomic.Int32) {
-	db, left := s.DB(), new(atomic.Int32)
+	var unprepared string
+	if s.dialect == sqllock.PostgreSQL {
+		// The proxy must see the text of each statement, and a pooler may lose those that the model prepares.
+		unprepared = "default_query_exec_mode=exec"
+	}
+	db, left := s.pool(t, unprepared), new(atomic.Int32)
 	var commits sync.WaitGroup
 	t.Cleanup(commits.Wait)
 	proxy := testkit.StartProxy(t, s.Addr)
@@ -62,7 +67,9 @@ func (s product) besideCommits(t *testing.T, settings string) (*sqllock.Driver, 
 			return testkit.Pass
 		}
 		var text string
-		db.QueryRow("SELECT state FROM " + s.table).Scan(&text)
+		if err := db.QueryRow("SELECT state FROM " + s.table).Scan(&text); err != nil {
+			t.Errorf("the model cannot see a reservation: %v", err)
+		}
 		if strings.HasPrefix(text, `{"reservation":`) {
 			return testkit.Pass
 		}
@@ -79,10 +86,7 @@ func (s product) besideCommits(t *testing.T, settings string) (*sqllock.Driver, 
 	})
 	server := *s.Server
 	server.DSN = strings.Replace(s.DSN, s.Addr, proxy.Addr, 1)
-	if s.dialect == sqllock.PostgreSQL {
-		settings += "default_query_exec_mode=exec" // The proxy must see the text of each statement.
-	}
-	return s.on(t, product{&server, s.dialect, s.table}.pool(t, settings), nil), left
+	return s.on(t, product{&server, s.dialect, s.table}.pool(t, settings+unprepared), nil), left
 }
 
 func testRequestsWaitForACommit(t *testing.T, s product) {
